@@ -1,5 +1,5 @@
-// Package replicamanager manages the Raft replicas that one node hosts. It opens them at startup, then opens, replaces and
-// deletes them as the cluster metadata changes. Only package node calls it. It never decides where replicas belong
+// Package replicamanager manages the Raft replicas that one node hosts. It opens them at startup, then opens, replaces
+// and deletes them as the cluster metadata changes. Only package node calls it. It never decides where replicas belong
 // (package metadata does) and never changes a group's Raft configuration (package rebalance does).
 package replicamanager
 
@@ -116,14 +116,17 @@ func (m *Manager) Open(g *membership.Genesis, table *atomic.Pointer[route.Table]
 			return err
 		}
 	}
+
 	m.Membership.ExchangeAllPositions(g)
 	dirs := slices.Clone(m.identity.Groups)
 	for _, spec := range g.State.Groups {
 		dir := placement.ReplicaDir(spec.Name, placement.ReplicaName(m.node, g.Numbers[spec.Name]))
-		if slices.Contains(spec.Replicas(), m.node) && !slices.Contains(dirs, dir) && !slices.Contains(m.identity.Dropped, dir) {
+		known := slices.Contains(dirs, dir) || slices.Contains(m.identity.Dropped, dir)
+		if slices.Contains(spec.Replicas(), m.node) && !known {
 			dirs = append(dirs, dir)
 		}
 	}
+
 	for _, dir := range dirs {
 		name, number, err := placement.ParseReplicaDir(dir)
 		state := m.State.Load()
@@ -131,7 +134,8 @@ func (m *Manager) Open(g *membership.Genesis, table *atomic.Pointer[route.Table]
 		initial := g.State.Group(name)
 		switch replica := placement.ReplicaName(m.node, number); {
 		case err != nil || initial == nil && number == 0:
-			return fmt.Errorf("%s lists group %q, which does not exist in this cluster: %s", membership.IdentityFile, dir, storage.DamageAdvice)
+			return fmt.Errorf("%s lists group %q, which does not exist in this cluster: %s",
+				membership.IdentityFile, dir, storage.DamageAdvice)
 		case current == nil:
 			continue // Run opens it once this node's metadata includes the group
 		case metadata.ReplicaOutdated(state, name, replica) && current.RecoveredFrom != replica:
@@ -140,7 +144,9 @@ func (m *Manager) Open(g *membership.Genesis, table *atomic.Pointer[route.Table]
 		}
 		spec := *current
 		if number == 0 {
-			spec.Voters, spec.Learners = initial.Voters, initial.Learners // a founding replica starts with the group's bootstrap configuration
+			// A founding replica starts with the group's bootstrap configuration.
+			spec.Voters = initial.Voters
+			spec.Learners = initial.Learners
 		}
 		if err := m.open(g, spec, number); err != nil {
 			return err
@@ -229,7 +235,8 @@ func (m *Manager) leaseGrant() time.Duration {
 // RecordStart saves the identity file with this run's start count and lease duration. Replicas may grant leader
 // leases only afterwards. An earlier run's longer lease stays on record, as it may outlast another restart.
 func (m *Manager) RecordStart(incarnation uint64) error {
-	m.identity.Incarnation, m.identity.LeaseGrant = incarnation, max(m.leaseGrant(), m.priorGrant).Milliseconds()
+	m.identity.Incarnation = incarnation
+	m.identity.LeaseGrant = max(m.leaseGrant(), m.priorGrant).Milliseconds()
 	return m.identity.Save(m.Settings.DataDir)
 }
 
@@ -248,7 +255,8 @@ func (m *Manager) Close() {
 	}
 	m.identity.LeaseGrant = m.leaseGrant().Milliseconds()
 	if err := m.identity.Save(m.Settings.DataDir); err != nil {
-		m.Log.Warn("failed to save the node identity; the node will briefly refuse to vote after its next start", "error", err)
+		m.Log.Warn("failed to save the node identity; the node will briefly refuse to vote after its next start",
+			"error", err)
 	}
 }
 

@@ -38,7 +38,8 @@ func (m *Manager) Run() {
 		if err != nil {
 			continue
 		}
-		m.State.Follow(resp.Str(s.Encode())) // update the cached metadata first, so that it includes any group that this node may come to lead
+		// Update the cached metadata first, so that it includes any group that this node may come to lead.
+		m.State.Follow(resp.Str(s.Encode()))
 		for _, spec := range s.Groups {
 			m.reconcile(spec.Name, removedAt)
 		}
@@ -134,9 +135,12 @@ func (m *Manager) CheckComplete() error {
 			continue
 		}
 		want := status.Member{Name: placement.ReplicaName(m.node, number), Voter: slices.Contains(spec.Voters, m.node)}
-		if g := m.Groups()[spec.Name]; g == nil || g.Replica() != want.Name || !slices.Contains(g.Configuration(), want) {
+		g := m.Groups()[spec.Name]
+		joined := g != nil && g.Replica() == want.Name && slices.Contains(g.Configuration(), want)
+		if !joined {
 			if s.Settings[metadata.MembersPaused] != "" {
-				return fmt.Errorf("the replica of group %s is not copied while membership changes are paused: phononctl node resume", spec.Name)
+				return fmt.Errorf("the replica of group %s is not copied while membership changes are paused: phononctl node resume",
+					spec.Name)
 			}
 			return fmt.Errorf("the replica of group %s is being copied", spec.Name)
 		}
@@ -205,7 +209,8 @@ func (m *Manager) fullyReplicated(name string) bool {
 		if g.Name == name {
 			return g.Leader != "" && !slices.ContainsFunc(g.Replicas, func(r health.Report) bool {
 				missing := r.Unreachable && (r.Voter || !slices.Contains(dead, r.Node))
-				return missing || r.Node == g.Leader && (!r.Settled || r.Changing != "" || len(r.Replicas) != len(spec.Replicas()))
+				changing := !r.Settled || r.Changing != "" || len(r.Replicas) != len(spec.Replicas())
+				return missing || (r.Node == g.Leader && changing)
 			})
 		}
 	}

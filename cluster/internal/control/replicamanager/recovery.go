@@ -18,8 +18,8 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// This file replaces the replicas of a group that was recovered after losing quorum. Each recovery starts a new recovery
-// generation: see system.Group.RecoveryGen.
+// This file replaces the replicas of a group that was recovered after losing quorum. Each recovery starts a new
+// recovery generation: see system.Group.RecoveryGen.
 
 // RetireOutdated takes out of service the replicas that a recovery of their group has superseded.
 func (m *Manager) RetireOutdated(s *system.State) {
@@ -67,13 +67,16 @@ func (m *Manager) recoverSystem(q membership.SystemRecovery) error {
 	if text == "" { // the replica started without a leader and has not applied its log yet
 		text = m.State.Load().Encode()
 	}
-	if _, _, err := q.Plan(text, m.State.Load(), m.Settings.Mirror.Has); err != nil { // dry run, so that a bad plan fails before the replica is closed
+	// Dry run, so that a bad plan fails before the replica is closed.
+	if _, _, err := q.Plan(text, m.State.Load(), m.Settings.Mirror.Has); err != nil {
 		return err
 	}
 	m.retire(old)
 	var next *system.State
 	err := m.recoverFrom(old, func(machine fsm.State) (_ *system.Group, change []command.Call, err error) {
-		if next, change, err = q.Plan(machine.Read(metadata.Call("SYS.STATE")[0]).Str, m.State.Load(), m.Settings.Mirror.Has); err != nil {
+		stored := machine.Read(metadata.Call("SYS.STATE")[0]).Str
+		next, change, err = q.Plan(stored, m.State.Load(), m.Settings.Mirror.Has)
+		if err != nil {
 			return nil, nil, err
 		}
 		return next.Group(placement.System), change, nil

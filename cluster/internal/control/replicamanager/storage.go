@@ -28,7 +28,8 @@ func (m *Manager) logStoreKind(dir string) string {
 	if m.Settings.LogStore != config.LogStoreAuto {
 		return m.Settings.LogStore
 	}
-	for _, dir := range append([]string{dir}, m.identity.Groups...) { // check dir too: after a crash it may exist without being listed in the identity file
+	// Check dir too: after a crash it may exist without being listed in the identity file.
+	for _, dir := range append([]string{dir}, m.identity.Groups...) {
 		if kind := storage.KindOf(m.path(dir)); kind != "" {
 			return kind
 		}
@@ -41,7 +42,8 @@ func (m *Manager) logStoreKind(dir string) string {
 func (m *Manager) claimStorage(dir string) (*storage.Storage, error) {
 	listed := slices.Contains(m.identity.Groups, dir)
 	if listed && m.OpenStorage == nil && !storage.HasLog(m.path(dir)) {
-		return nil, fmt.Errorf("%s has lost its log, including this node's votes: %s", m.path(dir), storage.DamageAdvice)
+		return nil, fmt.Errorf("%s has lost its log, including this node's votes: %s",
+			m.path(dir), storage.DamageAdvice)
 	}
 	s, err := m.openStorage(dir)
 	if err != nil || listed {

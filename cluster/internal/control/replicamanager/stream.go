@@ -23,8 +23,8 @@ type stream struct {
 	end    context.CancelFunc
 }
 
-func newStream(mux *transport.Mux, acquaint func(context.Context, string) error, node, group, replica string) *stream {
-	s := &stream{Listener: mux.HandleReplica(group, replica), mux: mux, verify: acquaint, node: node, group: group}
+func newStream(mux *transport.Mux, verify func(context.Context, string) error, node, group, replica string) *stream {
+	s := &stream{Listener: mux.HandleReplica(group, replica), mux: mux, verify: verify, node: node, group: group}
 	s.open, s.end = context.WithCancel(context.Background())
 	return s
 }
