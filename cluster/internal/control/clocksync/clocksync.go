@@ -20,8 +20,9 @@ const (
 
 // Report is a node's reading of its own clocks.
 type Report struct {
-	Wall   int64            `json:"wall"`             // the node's wall clock, in Unix ms
-	Groups map[string]int64 `json:"groups,omitempty"` // the cluster wall time of each group that the node leads, in Unix ms
+	Wall int64 `json:"wall"` // the node's wall clock, in Unix ms
+	// Groups holds the cluster wall time of each group that the node leads, in Unix ms.
+	Groups map[string]int64 `json:"groups,omitempty"`
 }
 
 // Clocks compares the wall clocks of all nodes.

@@ -86,6 +86,7 @@ func compare(self string, nodes []string, heard map[string]reading, last *Compar
 	if len(known) == 0 {
 		return f
 	}
+
 	slices.SortFunc(known, byZero)
 	f.earliest = known[0].zero
 	f.zero = median(narrowed(known))
@@ -96,6 +97,7 @@ func compare(self string, nodes []string, heard map[string]reading, last *Compar
 		}
 	}
 	f.Agreed = 2*near > len(known) && (near > 1 || len(nodes) == 1)
+
 	for _, node := range nodes {
 		c := Clock{Node: node}
 		if r, ok := heard[node]; ok {
@@ -141,7 +143,8 @@ func narrowed(known []reading) []reading {
 	if len(exact) == 0 {
 		return known
 	}
-	at, known := median(exact), slices.Clone(known)
+	at := median(exact)
+	known = slices.Clone(known)
 	for i, r := range known {
 		if r.err > MaxSkew {
 			known[i].zero = min(max(at, r.zero-r.err), r.zero+r.err)
@@ -166,7 +169,8 @@ func (f *Comparison) time(uptime time.Duration, last int64) int64 {
 	switch {
 	case f.Agreed:
 		return (f.zero + uptime).Milliseconds()
-	case here < minValidTime: // a new group has no wall time: use the earliest clock, since a later one could expire keys early
+	case here < minValidTime:
+		// A new group has no wall time: use the earliest clock, since a later one could expire keys early.
 		return (f.earliest + uptime).Milliseconds()
 	case (own - here).Abs() <= MaxSkew:
 		return own.Milliseconds()

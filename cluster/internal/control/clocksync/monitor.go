@@ -20,8 +20,8 @@ import (
 // calls to notice a hung node.
 const pollInterval = 5 * time.Second
 
-// Monitor feeds [Clocks] with readings of all nodes' wall clocks, logs clock skew, and advances the cluster wall time of
-// the groups that this node leads if it lags.
+// Monitor feeds [Clocks] with readings of all nodes' wall clocks, logs clock skew, and advances the cluster wall time
+// of the groups that this node leads if it lags.
 type Monitor struct {
 	Clocks  *Clocks
 	Peers   *rpc.Peers

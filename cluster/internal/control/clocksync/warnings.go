@@ -13,18 +13,23 @@ func (f *Comparison) Warnings() map[string]string {
 	warnings := map[string]string{}
 	for _, c := range f.Clocks {
 		if c.Wrong && f.Agreed {
-			warnings["the clock of node "+c.Node] = fmt.Sprintf("node %s: its clock is %s the majority of nodes; synchronize it with NTP", c.Node, ahead(c.Ahead))
+			warnings["the clock of node "+c.Node] = fmt.Sprintf("node %s: its clock is %s the majority of nodes; synchronize it with NTP",
+				c.Node, ahead(c.Ahead))
 		} else if c.Wrong {
-			warnings["the clocks of the nodes"] = "node clocks disagree and there is no majority: " + describeSkew(f.Clocks) + "; synchronize them with NTP"
+			warnings["the clocks of the nodes"] = "node clocks disagree and there is no majority: " +
+				describeSkew(f.Clocks) + "; synchronize them with NTP"
 		}
 	}
 	for _, g := range f.Groups {
+		subject := "the time of group " + g.Name
 		switch {
 		case !g.Wrong:
 		case g.Ahead > 0:
-			warnings["the time of group "+g.Name] = fmt.Sprintf("group %s: its wall time is %s the majority of nodes; to preview a correction, run phononctl clock set --dry-run", g.Name, ahead(g.Ahead))
+			warnings[subject] = fmt.Sprintf("group %s: its wall time is %s the majority of nodes; to preview a correction, run phononctl clock set --dry-run",
+				g.Name, ahead(g.Ahead))
 		default:
-			warnings["the time of group "+g.Name] = fmt.Sprintf("group %s: its wall time is %s the majority of nodes; it will be stepped forward once all nodes respond and run this release", g.Name, ahead(g.Ahead))
+			warnings[subject] = fmt.Sprintf("group %s: its wall time is %s the majority of nodes; it will be stepped forward once all nodes respond and run this release",
+				g.Name, ahead(g.Ahead))
 		}
 	}
 	return warnings
