@@ -26,18 +26,21 @@ func (g *Group) Survival(state *system.State, network Network) (s Survival) {
 	var healthy []*system.Node
 	for _, r := range g.Replicas {
 		if r.Voter && r.Trouble == "" {
-			healthy = append(healthy, cmp.Or(state.Node(r.Node), &system.Node{ID: r.Node})) // a removed node votes for a moment longer
+			// A removed node votes for a moment longer.
+			healthy = append(healthy, cmp.Or(state.Node(r.Node), &system.Node{ID: r.Node}))
 		}
 	}
 	quorum := g.Voters/2 + 1
 	if len(healthy) < quorum {
 		return s
 	}
+
 	for _, n := range state.Nodes {
 		if !network.keepsQuorum(healthy, quorum, LinkEnd{Node: n.ID}) {
 			s.FatalNodes = append(s.FatalNodes, n.ID)
 		}
-		if placement.Goal(state.Goal) == placement.GoalRegion && !network.keepsQuorum(healthy, quorum, LinkEnd{Region: n.Region}) {
+		coversRegions := placement.Goal(state.Goal) == placement.GoalRegion
+		if coversRegions && !network.keepsQuorum(healthy, quorum, LinkEnd{Region: n.Region}) {
 			s.FatalRegions = append(s.FatalRegions, n.Region)
 		}
 	}

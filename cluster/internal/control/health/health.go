@@ -15,9 +15,10 @@ import (
 
 const (
 	// contactTimeout is how long a replica may be silent towards its leader, which polls ten times per election
-	// timeout, before it counts as down. shortContactTimeout applies if the evaluating node cannot reach it
-	// either.
-	contactTimeout, shortContactTimeout = 3 * time.Second, time.Second
+	// timeout, before it counts as down.
+	contactTimeout = 3 * time.Second
+	// shortContactTimeout applies instead if the evaluating node cannot reach the replica either.
+	shortContactTimeout = time.Second
 	// legacyMaxLag is how many entries a replica may lag and still count as caught up, under a leader of
 	// release 0.2.0. Newer leaders report their index of a few seconds ago for that comparison.
 	legacyMaxLag = 1000
@@ -129,12 +130,13 @@ func evaluateReplica(r *Report, lead *status.Status) Replica {
 	restarting := ""
 	if p := peer(lead, r.Node); p != nil {
 		restarting = r.restartProgress(p)
-		s.down = restarting != "" || p.Contact < 0 || p.Contact > contactTimeout || r.Unreachable && p.Contact > shortContactTimeout
+		s.down = restarting != "" || r.lostContact(p)
 		disk = max(disk, p.Space.Level)
 		slow = slow || p.Space.Slow
 		filling = p.Filling
 		last = p.Last
 	}
+
 	follows := lead != nil && r.Node != lead.Node
 	if follows {
 		s.Lag = lead.LastLog - min(last, lead.LastLog)
@@ -155,6 +157,7 @@ func evaluateReplica(r *Report, lead *status.Status) Replica {
 		s.Trouble = fmt.Sprintf("lags by %d entries", s.Lag)
 		s.Behind = true
 	}
+
 	s.Risk = s.Trouble
 	switch {
 	case r.Unreachable && (s.Trouble == "" || s.down):
@@ -171,6 +174,15 @@ func evaluateReplica(r *Report, lead *status.Status) Replica {
 		s.slow = true
 	}
 	return s
+}
+
+// lostContact reports whether the replica has been silent for too long, according to its leader's view p.
+func (r *Report) lostContact(p *status.Peer) bool {
+	timeout := contactTimeout
+	if r.Unreachable {
+		timeout = shortContactTimeout
+	}
+	return p.Contact < 0 || p.Contact > timeout
 }
 
 // restartProgress describes a node that has restarted since it last responded to the leader, or returns "". The
@@ -215,17 +227,20 @@ func applyLag(s, lead *status.Status) uint64 {
 	if older := s.Done == 0 && s.Recent == 0; lead == nil || older { // older releases do not report these indexes
 		return 0
 	}
-	return min(recentIndex(lead), lead.Commit) - min(s.Done, recentIndex(lead), lead.Commit)
+	due := min(recentIndex(lead), lead.Commit)
+	return due - min(s.Done, due)
 }
 
 // checkQuorum determines whether a quorum can store entries, and which nodes it cannot do without.
 func (g *Group) checkQuorum() {
-	votes := 0
-	stores := 0
-	slow := 0
-	sureVotes := 0
-	sureStores := 0
-	quick := 0
+	var ( // the numbers of voters that
+		votes      int // can vote
+		stores     int // can store entries
+		slow       int // have a slow disk, and no other risk
+		sureVotes  int // can vote, and answer the evaluating node
+		sureStores int // have no risk, except for a slow disk
+		quick      int // have no risk at all
+	)
 	for _, r := range g.Replicas {
 		if r.Voter {
 			g.Voters++
@@ -237,6 +252,7 @@ func (g *Group) checkQuorum() {
 			quick += one(r.Risk == "")
 		}
 	}
+
 	quorum := g.Voters/2 + 1
 	g.Readable = votes >= quorum
 	g.Writable = stores >= quorum
@@ -245,13 +261,16 @@ func (g *Group) checkQuorum() {
 	if !g.Writable {
 		g.Why = g.troubles()
 	}
+
 	for _, r := range g.Replicas {
 		if !r.Voter || r.down {
 			continue
 		}
 		// Stopping a healthy voter must leave a quorum that can store entries. Stopping an impaired one need
 		// only leave a quorum that can vote.
-		stops := sureVotes-one(!r.unconfirmed) < quorum || r.Trouble == "" && sureStores-one(r.Risk == "" || r.slow) < quorum
+		votesLeft := sureVotes - one(!r.unconfirmed)
+		storesLeft := sureStores - one(r.Risk == "" || r.slow)
+		stops := votesLeft < quorum || (r.Trouble == "" && storesLeft < quorum)
 		// If the group already depends on a slow disk, stopping a node does not make it slower.
 		slows := quick >= quorum && quick-one(r.Risk == "") < quorum
 		if stops || slows {
@@ -290,7 +309,8 @@ func (g *Group) troubles() string {
 	if g.Voters < 3 {
 		return strings.Join(list, ", ")
 	}
-	return fmt.Sprintf("%d of its %d voters must store entries, but %s", g.Voters/2+1, g.Voters, strings.Join(list, ", "))
+	return fmt.Sprintf("%d of its %d voters must store entries, but %s",
+		g.Voters/2+1, g.Voters, strings.Join(list, ", "))
 }
 
 // RejectAll marks the group as unavailable for a reason unrelated to its replicas, and every live node as
@@ -299,7 +319,10 @@ func (g *Group) RejectAll(why error) {
 	if why == nil {
 		return
 	}
-	g.Readable, g.Writable, g.Why, g.Needed = false, false, why.Error(), nil
+	g.Readable = false
+	g.Writable = false
+	g.Why = why.Error()
+	g.Needed = nil
 	for _, r := range g.Replicas {
 		if !r.down {
 			g.Needed = append(g.Needed, NeededNode{Node: r.Node, Why: g.Why})
@@ -307,8 +330,8 @@ func (g *Group) RejectAll(why error) {
 	}
 }
 
-// markHidden records that the group may be serving out of this node's sight. Any voter may then be needed, even one that
-// looks down.
+// markHidden records that the group may be serving out of this node's sight. Any voter may then be needed, even one
+// that looks down.
 func (g *Group) markHidden(why string) {
 	g.Why = why
 	g.Needed = nil

@@ -1,7 +1,6 @@
 package health
 
 import (
-	"maps"
 	"slices"
 	"time"
 
@@ -43,6 +42,46 @@ func pairOf(a, b string) nodePair { return nodePair{min(a, b), max(a, b)} }
 // FailedLinks returns the failed links that the nodes report, except those to nodes that are down. Links that have
 // failed alike between a region and another region, or a node, are returned as one.
 func FailedLinks(state *system.State, groups []GroupView, reports NodeReports) (list []FailedLink) {
+	links := reportedLinks(state, groups, reports)
+	linked := map[string]bool{}
+	for pair := range links {
+		linked[pair[0]] = true
+		linked[pair[1]] = true
+	}
+
+	members := map[LinkEnd][]string{}
+	var regions, nodes []LinkEnd
+	for _, n := range state.Nodes {
+		if Down(groups, n.ID) && !linked[n.ID] {
+			continue
+		}
+		region := LinkEnd{Region: n.Region}
+		node := LinkEnd{Node: n.ID, Region: n.Region}
+		members[region] = append(members[region], n.ID)
+		members[node] = []string{n.ID}
+		nodes = append(nodes, node)
+		if len(members[region]) == 2 {
+			regions = append(regions, region)
+		}
+	}
+
+	// Regions come before nodes, so that each link is covered by the widest ends possible.
+	for _, ends := range [][2][]LinkEnd{{regions, regions}, {nodes, regions}, {regions, nodes}, {nodes, nodes}} {
+		for _, a := range ends[0] {
+			for _, b := range ends[1] {
+				if link, ok := takeAll(links, members[a], members[b]); ok {
+					link.A = a
+					link.B = b
+					list = append(list, link)
+				}
+			}
+		}
+	}
+	return list
+}
+
+// reportedLinks returns the failed links between single nodes, with both directions merged.
+func reportedLinks(state *system.State, groups []GroupView, reports NodeReports) map[nodePair]FailedLink {
 	links := map[nodePair]FailedLink{}
 	for from, report := range reports {
 		for _, l := range report.Links {
@@ -68,35 +107,7 @@ func FailedLinks(state *system.State, groups []GroupView, reports NodeReports) (
 			}
 		}
 	}
-	// Regions come before nodes, so that each link is covered by the widest ends possible.
-	members := map[LinkEnd][]string{}
-	var regions, nodes []LinkEnd
-	for _, n := range state.Nodes {
-		if Down(groups, n.ID) && !slices.ContainsFunc(slices.Collect(maps.Keys(links)), func(p nodePair) bool {
-			return slices.Contains(p[:], n.ID)
-		}) {
-			continue
-		}
-		region := LinkEnd{Region: n.Region}
-		node := LinkEnd{Node: n.ID, Region: n.Region}
-		members[region], members[node] = append(members[region], n.ID), []string{n.ID}
-		nodes = append(nodes, node)
-		if len(members[region]) == 2 {
-			regions = append(regions, region)
-		}
-	}
-	for _, ends := range [][2][]LinkEnd{{regions, regions}, {nodes, regions}, {regions, nodes}, {nodes, nodes}} {
-		for _, a := range ends[0] {
-			for _, b := range ends[1] {
-				if link, ok := takeAll(links, members[a], members[b]); ok {
-					link.A = a
-					link.B = b
-					list = append(list, link)
-				}
-			}
-		}
-	}
-	return list
+	return links
 }
 
 // takeAll removes the links between two sets of nodes and merges them, if all have failed in the same way.
@@ -107,10 +118,12 @@ func takeAll(links map[nodePair]FailedLink, as, bs []string) (all FailedLink, ok
 		for _, b := range bs {
 			l, failed := links[pairOf(a, b)]
 			alike := l.DropsLarge == first.DropsLarge && l.OneWay == first.OneWay && (l.Via == nil) == (first.Via == nil)
-			if !failed || !alike || l.OneWay && l.A.Node != a {
+			reversed := l.OneWay && l.A.Node != a
+			if !failed || !alike || reversed {
 				return all, false
 			}
-			all, pairs = all.merge(l), append(pairs, pairOf(a, b))
+			all = all.merge(l)
+			pairs = append(pairs, pairOf(a, b))
 		}
 	}
 	for _, p := range pairs {

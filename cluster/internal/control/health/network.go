@@ -7,7 +7,8 @@ import (
 	"phonond/fsm/system"
 )
 
-// Network tells which nodes could still reach each other after a further failure. In the zero value, no link has failed.
+// Network tells which nodes could still reach each other after a further failure. In the zero value, no link has
+// failed.
 type Network struct {
 	Links  []FailedLink
 	relays []*system.Node // the running nodes that relay for others if asked
@@ -35,7 +36,10 @@ func (n Network) Between(a, b *system.Node) *FailedLink {
 // connects reports whether two nodes reach each other, directly or over one relay, without the nodes of lost.
 func (n Network) connects(a, b *system.Node, lost LinkEnd) bool {
 	link := n.Between(a, b)
-	return link == nil || link.Via != nil && slices.ContainsFunc(n.relays, func(r *system.Node) bool {
+	if link == nil {
+		return true
+	}
+	return link.Via != nil && slices.ContainsFunc(n.relays, func(r *system.Node) bool {
 		return !lost.has(r) && n.Between(a, r) == nil && n.Between(r, b) == nil
 	})
 }

@@ -91,7 +91,11 @@ func nodeStates(all, unreachable, running []string, reports NodeReports) map[str
 
 // Down reports whether a node does not respond, and no node that does respond hears from it.
 func Down(groups []GroupView, node string) bool {
-	return len(groups) > 0 && slices.Contains(groups[0].UnreachableNodes, node) && !slices.Contains(groups[0].Running, node)
+	if len(groups) == 0 {
+		return false
+	}
+	g := &groups[0] // every view lists the nodes of the whole cluster
+	return slices.Contains(g.UnreachableNodes, node) && !slices.Contains(g.Running, node)
 }
 
 // UnreadyNode is a node that is down or catching up.

@@ -19,11 +19,12 @@ const (
 // exhaust the node's file descriptors. The initial limit is resp.max_clients unless RLIMIT_NOFILE is too low for that.
 // If RLIMIT_NOFILE is very low, clients get a quarter of it.
 func MaxClients(conf *config.Config, log *slog.Logger) (initial, highest int) {
-	open, nodes := math.MaxInt32, 0
+	open := math.MaxInt32
 	var limit syscall.Rlimit // the Go runtime has already raised the soft limit to the hard limit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit); err == nil && uint64(limit.Cur) < math.MaxInt32 {
 		open = int(limit.Cur)
 	}
+	nodes := 0
 	for _, r := range conf.Regions {
 		nodes += len(r.Hosts)
 	}
@@ -32,6 +33,7 @@ func MaxClients(conf *config.Config, log *slog.Logger) (initial, highest int) {
 	if conf.Sentinel.Listen != config.Off {
 		ports = 2 // the Sentinel port accepts as many clients again
 	}
+
 	initial = conf.RESP.MaxClients
 	highest = max(max(open-own, open/4)/ports, 1)
 	if initial > highest {

@@ -16,7 +16,8 @@ func PasswordDigests(clusterID string, passwords []string) []string {
 	digests := []string{}
 	for _, password := range passwords {
 		mac := hmac.New(sha256.New, []byte(clusterID))
-		mac.Write([]byte(strings.TrimSpace(password))) // a line of a password file is accepted with and without its spaces
+		// A line of a password file is accepted with and without its spaces.
+		mac.Write([]byte(strings.TrimSpace(password)))
 		digests = append(digests, hex.EncodeToString(mac.Sum(nil)))
 	}
 	slices.Sort(digests)
@@ -38,6 +39,7 @@ func (reports NodeReports) PasswordWarnings() (list []string) {
 			accepting[digest] = append(accepting[digest], node)
 		}
 	}
+
 	var differences []string
 	format := "no password is accepted by all nodes (%s): give them the same resp.password"
 	for _, nodes := range accepting {
@@ -46,14 +48,16 @@ func (reports NodeReports) PasswordWarnings() (list []string) {
 			format = "%s: finish the rotation of resp.password"
 			continue
 		}
-		differences = append(differences, fmt.Sprintf("a password is accepted by %s, but not by %s", strings.Join(nodes, ", "), strings.Join(others, ", ")))
+		differences = append(differences, fmt.Sprintf("a password is accepted by %s, but not by %s",
+			strings.Join(nodes, ", "), strings.Join(others, ", ")))
 	}
 	if len(differences) > 0 {
 		slices.Sort(differences)
 		list = append(list, fmt.Sprintf(format, strings.Join(slices.Compact(differences), "; ")))
 	}
 	if len(with) > 0 && len(without) > 0 {
-		list = append(list, fmt.Sprintf("resp.password is set on %s, but not on %s", strings.Join(with, ", "), strings.Join(without, ", ")))
+		list = append(list, fmt.Sprintf("resp.password is set on %s, but not on %s",
+			strings.Join(with, ", "), strings.Join(without, ", ")))
 	}
 	return list
 }

@@ -68,7 +68,8 @@ func (p *Probes) Stop() { p.stopping.Store(true) }
 // Reset makes the node unready again, as at startup. It is called when a group's recovery discards a replica.
 func (p *Probes) Reset() { p.reset.Store(true) }
 
-// Unready says that the node is stopping, or that an assigned replica has not joined its group. Otherwise it returns "".
+// Unready says that the node is stopping, or that an assigned replica has not joined its group. Otherwise it returns
+// "".
 func (p *Probes) Unready() string {
 	if p.stopping.Load() {
 		return ErrStopping.Error()
@@ -137,8 +138,8 @@ func (p *Probes) Run() {
 	}
 }
 
-// problems compares the local replicas with their leaders. It queries no other nodes, so that one hung node does not make
-// the rest unready.
+// problems compares the local replicas with their leaders. It queries no other nodes, so that one hung node does not
+// make the rest unready.
 func (p *Probes) problems() (list []Problem) {
 	if err := p.Assignment.CheckComplete(); err != nil {
 		list = append(list, Problem{Severity: Syncing, Why: err.Error()})
@@ -162,10 +163,11 @@ func (p *Probes) leaderStatuses(groups map[string]*group.Group) map[string]*stat
 	}
 	delete(nodes, "")
 	leaders := map[string]*status.Status{}
-	for _, s := range slices.Concat(tasks.Map(slices.Collect(maps.Keys(nodes)), func(id string) []status.Status {
+	replies := tasks.Map(slices.Collect(maps.Keys(nodes)), func(id string) []status.Status {
 		all, _ := p.Survey.Node(ctx, id) // ignore the error: without the leader's response, readiness is Unknown
 		return all
-	})...) {
+	})
+	for _, s := range slices.Concat(replies...) {
 		if s.Serving {
 			leaders[s.Group] = &s
 		}
@@ -188,6 +190,7 @@ func (p *Probes) Serving(ctx context.Context, name string) error {
 	if name != "" {
 		return p.Survey.State.Ping(ctx, name)
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, serveTimeout)
 	defer cancel()
 	for _, name := range p.Placement.EssentialGroups() {

@@ -22,7 +22,8 @@ func ReadProcess() (u Process) {
 	}
 	var r syscall.Rusage
 	if syscall.Getrusage(syscall.RUSAGE_SELF, &r) == nil {
-		u.System, u.User = time.Duration(r.Stime.Nano()), time.Duration(r.Utime.Nano())
+		u.System = time.Duration(r.Stime.Nano())
+		u.User = time.Duration(r.Utime.Nano())
 	}
 	return u
 }

@@ -33,7 +33,8 @@ func ServeStartup(ln net.Listener, waitsFor func() string) {
 		}
 		text := waitsFor()
 		c.SetDeadline(time.Now().Add(rpc.Timeout))
-		io.WriteString(c, text[:min(len(text), maxStartupText)]) // fits the socket's buffer, so a slow caller delays no other
+		// The text fits the socket's buffer, so a slow caller delays no other.
+		io.WriteString(c, text[:min(len(text), maxStartupText)])
 		c.Close()
 	}
 }

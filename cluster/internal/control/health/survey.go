@@ -51,13 +51,14 @@ type GroupView struct {
 	LastLog            uint64 // the leader's last log index
 	Token              uint64 // the highest fencing token on any replica
 	Replicas           []Report
-	Voters, DownVoters []string          // the current voters, and those of them that did not report
-	UnreachableNodes   []string          // all unreachable nodes of the cluster, with or without a replica of this group
-	Running            []string          // those of UnreachableNodes that are known to be running
-	NodeStates         map[string]string // the state of each node of the cluster, such as [status.NodeDown]
-	Removed            []string          // nodes that have a replica but were removed from the cluster
-	Planned            int               // the number of voters that the metadata assigns
-	Health             Group
+	Voters, DownVoters []string // the current voters, and those of them that did not report
+	// UnreachableNodes lists those of the cluster, with or without a replica of this group.
+	UnreachableNodes []string
+	Running          []string          // those of UnreachableNodes that are known to be running
+	NodeStates       map[string]string // the state of each node of the cluster, such as [status.NodeDown]
+	Removed          []string          // nodes that have a replica but were removed from the cluster
+	Planned          int               // the number of voters that the metadata assigns
+	Health           Group
 	// HiddenLeader is a leader that this node cannot reach, and Followers are the nodes that hear from it. Leader is
 	// then "".
 	HiddenLeader string
@@ -83,9 +84,10 @@ func (s *Survey) Node(ctx context.Context, node string) (all []status.Status, er
 	if node == s.Peers.Self {
 		all = s.Local.Statuses()
 	} else {
-		if all, err = rpc.CallJSON[[]status.Status](ctx, s.Peers, node, "status", nil); err != nil {
-			return nil, err
-		}
+		all, err = rpc.CallJSON[[]status.Status](ctx, s.Peers, node, "status", nil)
+	}
+	if err != nil {
+		return nil, err
 	}
 	state := s.State.Load()
 	return slices.DeleteFunc(all, func(r status.Status) bool {
@@ -111,7 +113,8 @@ func (s *Survey) GroupsAndReports() (groups []GroupView, reports NodeReports) {
 }
 
 func (s *Survey) groups(reports func() NodeReports) []GroupView {
-	state, began := s.State.Load(), time.Now()
+	state := s.State.Load()
+	began := time.Now()
 	statuses := s.Nodes()
 	list := s.assess(state, statuses, reports())
 	if slices.ContainsFunc(list, func(g GroupView) bool { return g.WhyHidden() != "" }) {
@@ -120,7 +123,9 @@ func (s *Survey) groups(reports func() NodeReports) []GroupView {
 	return list
 }
 
-func (s *Survey) assess(state *system.State, statuses map[string][]status.Status, reports NodeReports) (list []GroupView) {
+func (s *Survey) assess(
+	state *system.State, statuses map[string][]status.Status, reports NodeReports,
+) (list []GroupView) {
 	gated := s.Gate.Err()
 	unreachable := slices.DeleteFunc(state.NodeIDs(), func(id string) bool {
 		_, up := statuses[id]
@@ -128,6 +133,7 @@ func (s *Survey) assess(state *system.State, statuses map[string][]status.Status
 	})
 	running := s.running(unreachable, statuses)
 	states := nodeStates(state.NodeIDs(), unreachable, running, reports)
+
 	for _, spec := range state.Groups {
 		g := GroupView{
 			Name:             spec.Name,
@@ -139,7 +145,8 @@ func (s *Survey) assess(state *system.State, statuses map[string][]status.Status
 		}
 		latest := g.findVoters(&spec, statuses)
 		ids := spec.Replicas()
-		for _, id := range slices.Concat(latest.Voters, latest.Learners) { // a member that is being removed may still vote or lead
+		// A member that is being removed may still vote or lead.
+		for _, id := range slices.Concat(latest.Voters, latest.Learners) {
 			if !slices.Contains(ids, id) {
 				ids = append(ids, id)
 			}
@@ -147,6 +154,7 @@ func (s *Survey) assess(state *system.State, statuses map[string][]status.Status
 		for _, id := range ids {
 			g.add(state, id, statuses)
 		}
+
 		g.Health = Evaluate(g.Name, g.Leader, g.Replicas)
 		g.findHiddenLeader()
 		if why := g.WhyHidden(); why != "" {
@@ -182,6 +190,7 @@ func (g *GroupView) add(state *system.State, id string, statuses map[string][]st
 		}
 	}
 	r.Opening = up && !r.Reported
+
 	g.Replicas = append(g.Replicas, r)
 	g.Epoch = max(g.Epoch, r.Epoch)
 	g.Token = max(g.Token, r.Token)
@@ -207,7 +216,8 @@ func (g *GroupView) findVoters(spec *system.Group, statuses map[string][]status.
 			}
 		}
 	}
-	g.Voters, g.Planned = latest.Voters, len(spec.Voters)
+	g.Voters = latest.Voters
+	g.Planned = len(spec.Voters)
 	if len(g.Voters) == 0 {
 		g.Voters = spec.Voters
 	}
@@ -284,7 +294,8 @@ func (s *Survey) CheckSetTime() error {
 	})
 	if len(missing) > 0 {
 		slices.Sort(missing)
-		return fmt.Errorf("this needs all nodes, but these are unreachable or run an older release: %s", strings.Join(missing, ", "))
+		return fmt.Errorf("this needs all nodes, but these are unreachable or run an older release: %s",
+			strings.Join(missing, ", "))
 	}
 	return metadata.CheckFeatureLevel(state, metadata.RequiredFeatureLevel(command))
 }

@@ -44,10 +44,12 @@ func checkCapacity(nodes map[string][]status.Status, bytesByGroup, leaving map[s
 		}
 		r := replicas[0] // all replicas of a node report the same memory and disk
 		if free := r.MemoryLimit - r.MemoryUsed; r.MemoryLimit > 0 && max(need-freed, 0) > free {
-			short = append(short, fmt.Sprintf("%s needs %s of memory and has %s below max_memory", node, size(need), size(max(free, 0))))
+			short = append(short, fmt.Sprintf("%s needs %s of memory and has %s below max_memory",
+				node, size(need), size(max(free, 0))))
 		}
 		if free := diskHeadroom(r.Space); diskCopies*need > free {
-			short = append(short, fmt.Sprintf("%s needs %s of disk space and has %s above disk.low", node, size(diskCopies*need), size(free)))
+			short = append(short, fmt.Sprintf("%s needs %s of disk space and has %s above disk.low",
+				node, size(diskCopies*need), size(free)))
 		}
 	}
 	if len(short) > 0 {
@@ -73,7 +75,8 @@ func size(bytes int64) string {
 // CheckNewReplicas returns an error unless the nodes can take the replicas that a change adds: each must be
 // reachable and have enough memory and disk space for a copy of the group.
 func (s *Survey) CheckNewReplicas(before, after *system.State) error {
-	for deadline := time.Now().Add(startGrace); ; {
+	deadline := time.Now().Add(startGrace)
+	for {
 		err := checkNewReplicas(s.Nodes(), before, after)
 		if !errors.Is(err, errUnreachable) || time.Now().After(deadline) {
 			return err
@@ -152,7 +155,8 @@ func CheckRoom(nodes map[string][]status.Status, node string, copies []string) e
 		return fmt.Errorf("%s has a %s disk", node, r.Space.Level)
 	}
 	var added []status.Status
-	for _, r.Group = range copies {
+	for _, name := range copies {
+		r.Group = name
 		added = append(added, r)
 	}
 	return checkCapacity(map[string][]status.Status{node: added}, groupSizes(nodes), nil)

@@ -64,9 +64,13 @@ func (s *Survey) surveyAgain(first map[string][]status.Status, began time.Time) 
 
 // findHiddenLeader records a leader that this node cannot reach, although followers hear from it.
 func (g *GroupView) findHiddenLeader() {
+	if g.Leader != "" {
+		return
+	}
 	for _, r := range g.Replicas {
 		leader := heardLeader(&r.Status)
-		if g.Leader == "" && slices.Contains(g.UnreachableNodes, leader) && (g.HiddenLeader == "" || leader == g.HiddenLeader) {
+		agrees := g.HiddenLeader == "" || leader == g.HiddenLeader
+		if agrees && slices.Contains(g.UnreachableNodes, leader) {
 			g.HiddenLeader = leader
 			g.Followers = append(g.Followers, r.Node)
 		}
@@ -96,9 +100,11 @@ func (g *GroupView) WhyHidden() string {
 	switch {
 	case g.Leader != "":
 	case g.HiddenLeader != "":
-		return fmt.Sprintf("its leader %s is unreachable from node %s, but is followed by %s", g.HiddenLeader, g.asker, strings.Join(g.Followers, ", "))
+		return fmt.Sprintf("its leader %s is unreachable from node %s, but is followed by %s",
+			g.HiddenLeader, g.asker, strings.Join(g.Followers, ", "))
 	case g.Spare() >= 0 && len(g.DownVoters) > (len(g.Voters)-1)/2:
-		return fmt.Sprintf("a quorum of its voters is running, but node %s cannot reach %s", g.asker, strings.Join(g.hiddenVoters(), ", "))
+		return fmt.Sprintf("a quorum of its voters is running, but node %s cannot reach %s",
+			g.asker, strings.Join(g.hiddenVoters(), ", "))
 	}
 	return ""
 }
@@ -116,9 +122,11 @@ func (g *GroupView) WhyNoLeader(recovery string) string {
 	down := slices.DeleteFunc(slices.Clone(g.DownVoters), func(id string) bool {
 		return slices.Contains(g.Running, id)
 	})
-	start := slices.DeleteFunc(slices.Clone(down), func(id string) bool { return slices.Contains(g.Removed, id) }) // a removed node would exit if restarted
+	// A removed node would exit if restarted.
+	start := slices.DeleteFunc(slices.Clone(down), func(id string) bool { return slices.Contains(g.Removed, id) })
 	if len(down)-len(start) > (len(g.Voters)-1)/2 {
 		return why + "too many of them were removed from the cluster: " + recovery
 	}
-	return why + fmt.Sprintf("restart %s with the old data directory, or check the network; only if permanently lost, %s", strings.Join(start, ", "), recovery)
+	return why + fmt.Sprintf("restart %s with the old data directory, or check the network; only if permanently lost, %s",
+		strings.Join(start, ", "), recovery)
 }
