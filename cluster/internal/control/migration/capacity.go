@@ -21,16 +21,18 @@ import (
 // current conditions.
 func (m *Migrator) Check(ctx context.Context, s *system.State) error {
 	if down := m.queryLeaders(ctx, 0).Unreachable; len(down) > 0 {
-		return fmt.Errorf("a migration needs all groups, but group %s has no reachable leader: see phononctl status", strings.Join(down, ", "))
+		return fmt.Errorf("a migration needs all groups, but group %s has no reachable leader: see phononctl status",
+			strings.Join(down, ", "))
 	}
 	before, err := newTable(0, s.KeyPlacement())
 	if err != nil {
 		return err
 	}
+
 	var mu sync.Mutex
 	arriving := map[string]int64{}
 	leaving := map[string]int64{}
-	if err := forEach(before.Owners(s.RegionNames()), func(from string) error {
+	err = forEach(before.Owners(s.RegionNames()), func(from string) error {
 		sizes, err := m.sizesFrom(ctx, s, from)
 		mu.Lock()
 		defer mu.Unlock()
@@ -39,7 +41,8 @@ func (m *Migrator) Check(ctx context.Context, s *system.State) error {
 			leaving[from] += size
 		}
 		return err
-	}); err != nil {
+	})
+	if err != nil {
 		return err
 	}
 	return m.Survey.CheckMigration(arriving, leaving)
@@ -97,15 +100,18 @@ const largeChunk = 1 << 20
 // disk and exceed max_memory, but must not fill the disk.
 func (m *migration) checkCapacity(name string, size int64) error {
 	if size == 0 {
-		_, err := m.probe(name, "move.open", m.attempt(name), m.from.Name(), "0") // a no-op write, to check that the group is writable
+		// A no-op write, to check that the group is writable.
+		_, err := m.probe(name, "move.open", m.attempt(name), m.from.Name(), "0")
 		return err
 	}
 	_, err := m.probe(name, "move.room")
 	why, noSpace := errors.AsType[*groupapi.NoSpaceError](err)
+	lowDisk := noSpace && why.Level == status.SpaceLow
+	tolerated := m.returning && (lowDisk || errors.Is(err, groupapi.ErrNoMemory))
 	switch {
 	case err == nil && size < largeChunk:
 		return nil
-	case err == nil, m.returning && (noSpace && why.Level == status.SpaceLow || errors.Is(err, groupapi.ErrNoMemory)):
+	case err == nil || tolerated:
 		return m.fitsOnDisks(name, size)
 	}
 	return err
@@ -120,19 +126,23 @@ const diskFactor = 4
 func (m *migration) fitsOnDisks(name string, size int64) error {
 	spec := m.State.Load().Group(name)
 	var short []string
-	fits, leaderFits := 0, false
-	if m.queryReplicas(m.Tasks.Ctx, spec, func(node string, s status.Status) bool {
+	fits := 0
+	leaderFits := false
+	quorumFits := m.queryReplicas(m.Tasks.Ctx, spec, func(node string, s status.Status) bool {
 		switch {
 		case s.Group == "" || !slices.Contains(s.Voters, node):
 		case s.Space.Room < diskFactor*uint64(size):
 			short = append(short, node)
 		default:
-			fits, leaderFits = fits+1, leaderFits || s.Serving
+			fits++
+			leaderFits = leaderFits || s.Serving
 		}
 		return s.Group != "" && leaderFits && fits > len(s.Voters)/2
-	}) || len(short) == 0 {
+	})
+	if quorumFits || len(short) == 0 {
 		return nil
 	}
 	slices.Sort(short)
-	return fmt.Errorf("group %s: the next %d KiB of keys would fill the disk of %s", name, size>>10, strings.Join(short, ", "))
+	return fmt.Errorf("group %s: the next %d KiB of keys would fill the disk of %s",
+		name, size>>10, strings.Join(short, ", "))
 }

@@ -100,6 +100,7 @@ func (m *migration) migrateChunk(c *chunk, previous *steps) error {
 	if previous.closed.wait() != nil || !m.mayContinue(c.resumed) {
 		return errStopped
 	}
+
 	began := time.Now()
 	token, err := m.probe(m.from.Name(), "move.close", m.attempt(m.from.Name()), strconv.Itoa(c.end))
 	if err != nil {
@@ -130,7 +131,9 @@ func (m *migration) migrateChunk(c *chunk, previous *steps) error {
 	if err := m.clear(all, c.end, &previous.cleared); err != nil {
 		return err
 	}
-	c.clearing = max(time.Since(began)-time.Duration(min(1+len(all)/clearBatch, 2))*m.trips.to(m.from.Name()), 0)
+	rounds := min(1+len(all)/clearBatch, 2) // all batches but the last are sent together
+	travel := time.Duration(rounds) * m.trips.to(m.from.Name())
+	c.clearing = max(time.Since(began)-travel, 0)
 	c.cleared.end(nil)
 	return nil
 }
@@ -164,13 +167,16 @@ func (m *migration) transfer(c *chunk, previous *steps, leaving map[string][]fsm
 	if err := forEach(others, func(name string) error { return loads[name].run(leaving[name], token) }); err != nil {
 		return err
 	}
-	split, sent := false, int64(0)
+
+	split := false // whether any value was sent in parts
+	sent := int64(0)
 	for _, l := range loads {
 		c.delay = max(c.delay, l.delay)
 		split = split || l.versions != nil
 		sent += l.bytes
 	}
 	c.excess = max(sent-c.size, 0)
+
 	if err := m.secureLoads(c, leaving); err != nil {
 		return err
 	}
@@ -180,9 +186,11 @@ func (m *migration) transfer(c *chunk, previous *steps, leaving map[string][]fsm
 	if !split { // otherwise only this chunk's move.open can tell whether its values are complete
 		c.loaded.end(nil)
 	}
-	if err := forEach(others, func(name string) error {
-		return m.exec(name, append([]string{"move.open", m.attempt(name), m.from.Name(), strconv.Itoa(c.end)}, loads[name].versions...)...)
-	}); err != nil {
+	open := func(name string) error {
+		args := []string{"move.open", m.attempt(name), m.from.Name(), strconv.Itoa(c.end)}
+		return m.exec(name, append(args, loads[name].versions...)...)
+	}
+	if err := forEach(others, open); err != nil {
 		return err
 	}
 	c.loaded.end(nil)
@@ -208,16 +216,17 @@ func (m *migration) clear(keys []fsm.KeyName, slot int, after *step) error {
 	}
 	last := []string{"move.clear", attempt, "0", "0"}
 	if n := len(calls) - 1; n >= 0 {
-		calls, last = calls[:n], calls[n]
+		last = calls[n]
+		calls = calls[:n]
 	}
-	if _, err := inParallel(calls, maxRequests, func(args []string) error {
-		return m.exec(m.from.Name(), args...)
-	}); err != nil {
+
+	send := func(args []string) error { return m.exec(m.from.Name(), args...) }
+	if _, err := inParallel(calls, maxRequests, send); err != nil {
 		return err
 	}
 	if after != nil && after.wait() != nil {
 		return errStopped
 	}
 	last[2] = strconv.Itoa(slot)
-	return m.exec(m.from.Name(), last...)
+	return send(last)
 }

@@ -40,11 +40,9 @@ func (m *Migrator) Remaining(move uint64, groups []string) (sum Remaining) {
 		e, ok := found[groups[0]]
 		switch {
 		case ok && e.Move == move && e.Rate > 0:
-			sum = Remaining{
-				Bytes:   sum.Bytes + e.Bytes,
-				Rate:    sum.Rate + e.Rate,
-				Seconds: max(sum.Seconds, e.Bytes/e.Rate+1),
-			}
+			sum.Bytes += e.Bytes
+			sum.Rate += e.Rate
+			sum.Seconds = max(sum.Seconds, e.Bytes/e.Rate+1)
 			groups = groups[1:]
 		case waiting == 0:
 			return Remaining{}

@@ -63,9 +63,12 @@ func (o *outgoingKeys) onReplace() {
 
 // scan collects the names of the keys that leave the group, from the given slot on, up to about maxScannedKeys.
 func (o *outgoingKeys) scan(from int, snapshot func() fsm.Backup) {
+	// Reset before the snapshot, so that every change is in it or recorded afterwards.
 	o.mu.Lock()
-	o.changed, o.replaced = map[int]map[fsm.KeyName]string{}, false // before the snapshot, so that every change is in it or recorded afterwards
+	o.changed = map[int]map[fsm.KeyName]string{}
+	o.replaced = false
 	o.mu.Unlock()
+
 	o.bySlot = map[int][]outgoingKey{}
 	o.scanned = fsm.AllSlots
 	o.bytes = 0
@@ -79,7 +82,8 @@ func (o *outgoingKeys) scan(from int, snapshot func() fsm.Backup) {
 			return true
 		}
 		o.bySlot[slot] = append(o.bySlot[slot], outgoingKey{KeyName: k, to: to, slot: slot, size: size + keyBytes})
-		for total++; total > maxScannedKeys && o.scanned > from+1; {
+		total++
+		for total > maxScannedKeys && o.scanned > from+1 {
 			o.scanned--
 			total -= len(o.bySlot[o.scanned])
 			delete(o.bySlot, o.scanned)
@@ -90,9 +94,14 @@ func (o *outgoingKeys) scan(from int, snapshot func() fsm.Backup) {
 
 // take removes the scanned keys of the slots [from, end), where end is at most limit, and about size bytes later.
 func (o *outgoingKeys) take(from, limit int, size int64) (keys []outgoingKey, end int) {
-	for end = from; end < min(limit, o.scanned) && (size > 0 || o.bySlot[end] == nil); end++ {
+	for end = from; end < min(limit, o.scanned); end++ {
+		if size <= 0 && o.bySlot[end] != nil { // a full chunk still takes empty slots
+			break
+		}
 		for _, k := range o.bySlot[end] {
-			keys, size, o.bytes = append(keys, k), size-k.size, o.bytes-k.size
+			keys = append(keys, k)
+			size -= k.size
+			o.bytes -= k.size
 		}
 		delete(o.bySlot, end)
 	}

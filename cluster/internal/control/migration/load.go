@@ -52,28 +52,33 @@ func (l *load) run(keys []fsm.KeyName, token int64) error {
 			return l.sendChunks(fsm.MoveWatches, slices.Values(l.state.WatchChunks(fsm.BackupBlock/4, keys)))
 		},
 	}
-	batches := l.batches(keys)
-	for _, batch := range batches {
+	limit := len(jobs) + maxRequests // only the jobs with keys count towards maxRequests
+	for _, batch := range l.batches(keys) {
 		jobs = append(jobs, func() (int, error) { return l.sendKeys(batch) })
 	}
-	if _, err := inParallel(jobs, maxRequests+len(jobs)-len(batches), func(job func() (int, error)) error {
+
+	_, err := inParallel(jobs, limit, func(job func() (int, error)) error {
 		requests, err := job()
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		l.delay = max(l.delay, time.Since(began)-time.Duration(requests)*l.m.trips.to(l.to))
 		return err
-	}); err != nil {
+	})
+	if err != nil {
 		return err
 	}
+
 	// Create the owning sessions in the destination after their keys, so that even a full group accepts them.
 	queued, err := inParallel(l.state.Sessions(keys), maxSessions, l.extendSession)
 	l.delay += queued
 	return err
 }
 
-// batches divides keys into lists of up to [Limits.Chunk] bytes. A larger key is alone in its list. It also sets l.bytes.
+// batches divides keys into lists of up to [Limits.Chunk] bytes. A larger key is alone in its list. It also sets
+// l.bytes.
 func (l *load) batches(keys []fsm.KeyName) (list [][]fsm.KeyName) {
-	first, bytes := 0, int64(0)
+	first := 0
+	bytes := int64(0)
 	for i, k := range keys {
 		size := l.state.Size(k) + keyBytes
 		if size > keyBytes {
@@ -101,6 +106,7 @@ func (l *load) sendKeys(batch []fsm.KeyName) (requests int, err error) {
 	if inParts {
 		args = []string{fsm.MovePart, l.m.attempt(l.to), strconv.Itoa(first.DB), first.Key}
 	}
+
 	var version []string
 	for block := range l.state.MigrationBlocks(int(size), batch) {
 		if !l.m.from.IsLeader() { // the new leader sends the keys again
@@ -135,10 +141,12 @@ func (l *load) sendChunks(name string, chunks iter.Seq[string]) (requests int, e
 }
 
 func (l *load) extendSession(id string) error {
-	ctx, cancel := context.WithTimeout(l.m.Tasks.Ctx, 2*stepTimeout) // covers another node's abandoned attempt: see ADR 16
+	// The timeout covers another node's abandoned attempt: see ADR 16.
+	ctx, cancel := context.WithTimeout(l.m.Tasks.Ctx, 2*stepTimeout)
 	defer cancel()
 	errReply := l.m.Router.Get().Sessions.Extend(ctx, id, l.to)
-	if sessionlease.Lost(errReply) { // the session has closed meanwhile; its copy in the destination would hold the keys until its TTL expires
+	// The session has closed meanwhile; its copy in the destination would hold the keys until its TTL expires.
+	if sessionlease.Lost(errReply) {
 		errReply = l.m.Router.Get().Sessions.CloseSubsession(ctx, id, l.to, "its session has ended")
 	}
 	if errReply.IsError() {
@@ -155,12 +163,14 @@ func inParallel[T any](items []T, limit int, f func(T) error) (queued time.Durat
 	running := 0
 	for _, item := range items {
 		if running == limit {
-			running, err = running-1, <-results
+			err = <-results
+			running--
 			if err != nil {
 				break
 			}
 		}
-		running, queued = running+1, time.Since(began)
+		running++
+		queued = time.Since(began)
 		go func() { results <- f(item) }()
 	}
 	for range running {

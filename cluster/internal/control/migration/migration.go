@@ -42,18 +42,22 @@ func (m *migration) run() error {
 	if err != nil {
 		return err
 	}
+
 	// Every group must have the plan before any slot is closed to clients.
-	if err := forEach(m.State.Load().RegionNames(), func(name string) error {
+	err = forEach(m.State.Load().RegionNames(), func(name string) error {
 		_, err := m.probe(name, "move.begin", m.number(), m.text)
 		return err
-	}); err != nil {
+	})
+	if err != nil {
 		return err
 	}
 	if err := m.beginAttempt(); err != nil {
 		return err
 	}
+
 	m.keys = newOutgoingKeys(m.from.Name(), plan)
-	defer m.from.Watch(m.keys.onChange, m.keys.onReplace)()
+	unwatch := m.from.Watch(m.keys.onChange, m.keys.onReplace)
+	defer unwatch()
 	defer m.estimates.Delete(m.from.Name())
 	return m.migrateChunks()
 }
@@ -61,7 +65,8 @@ func (m *migration) run() error {
 // idle reports whether the source has finished, or is paused with no keys in transit. It then writes no log entries.
 func (m *migration) idle() bool {
 	at := m.progress()
-	return at.Cleared == fsm.AllSlots || m.paused() && at.Number == m.move && at.Closed == at.Cleared
+	noneInTransit := at.Number == m.move && at.Closed == at.Cleared
+	return at.Cleared == fsm.AllSlots || (m.paused() && noneInTransit)
 }
 
 func (m *migration) paused() bool { return m.State.Load().Settings[metadata.MigrationPaused] != "" }
@@ -72,12 +77,15 @@ const recheckInterval = 100 * time.Millisecond
 // migrateChunks starts chunks in slot order as the pacer admits them. After a failure it starts no more, and it
 // returns only when none is in flight.
 func (m *migration) migrateChunks() (failure error) {
-	pace, meter := newPacer(m.Limits), rateMeter{}
+	pace := newPacer(m.Limits)
+	var meter rateMeter
 	last := finishedChunk(m.progress().Cleared)
 	stopped := false
 	done := make(chan *chunk)
 	for {
-		wait, closed, now := recheckInterval, m.progress().Closed, m.conditions()
+		wait := recheckInterval
+		closed := m.progress().Closed
+		now := m.conditions()
 		now.resuming = last.end < closed // an interrupted attempt has left slots closed to clients: finish those first
 		switch {
 		case stopped, last.end == fsm.AllSlots, !m.mayContinue(now.resuming):
@@ -108,6 +116,7 @@ func (m *migration) migrateChunks() (failure error) {
 			last = c
 			continue
 		}
+
 		m.estimates.Store(m.from.Name(), estimate{
 			Move:  m.move,
 			Bytes: m.keys.bytes + pace.bytes,
@@ -135,7 +144,8 @@ func (m *migration) mayContinue(closed bool) bool {
 	if m.generations == nil && s.Features >= feature.Attempts { // the next attempt has a name
 		return false
 	}
-	return m.from.IsLeader() && s.LastMigration == m.move && m.Tasks.Ctx.Err() == nil && (closed || !m.paused())
+	inCharge := m.from.IsLeader() && s.LastMigration == m.move && m.Tasks.Ctx.Err() == nil
+	return inCharge && (closed || !m.paused())
 }
 
 // conditions returns what limits the migration's pace at present.

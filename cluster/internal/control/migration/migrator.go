@@ -1,5 +1,5 @@
 // Package migration moves keys between groups, and derives the routing table from the cluster metadata. Package
-// cluster runs the [Migrator], and package admin reports its progress. It never decides where keys belong: package
+// node runs the [Migrator], and package admin reports its progress. It never decides where keys belong: package
 // metadata does.
 package migration
 
@@ -66,6 +66,7 @@ func (m *Migrator) Run() {
 			m.State.Propagate(m.Tasks.Ctx, s.Epoch) // otherwise other nodes would not look for keys in their new group
 			known = s.Migration.Number
 		}
+
 		groups := m.Groups.All()
 		for name, g := range groups {
 			if name == placement.System || !g.IsLeader() {
@@ -114,8 +115,9 @@ func (m *Migrator) advance(s *system.State) (err error) {
 	if r := s.Migration.Rollback; s.Migration.RollbackStep() == system.RollbackSettle && len(r.Moved) > 0 {
 		next = &system.Rollback{Step: system.RollbackReturn, Abandoned: r.Abandoned, Moved: r.Moved}
 	}
+
 	ended := false
-	if _, err := m.State.Change(m.Tasks.Ctx, func(now *system.State) error {
+	_, err = m.State.Change(m.Tasks.Ctx, func(now *system.State) error {
 		ended = false
 		switch {
 		case now.Migration == nil || now.Migration.Number != s.Migration.Number:
@@ -127,7 +129,8 @@ func (m *Migrator) advance(s *system.State) (err error) {
 			ended = true
 		}
 		return nil
-	}); err != nil || !ended {
+	})
+	if err != nil || !ended {
 		return err
 	}
 	m.Log.Info("migration finished", "move", s.Migration.Number, "cancelled", s.Migration.Rollback != nil)

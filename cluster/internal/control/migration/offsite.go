@@ -36,7 +36,8 @@ func (m *migration) requireOffsite(groups map[string]int64) error {
 func (m *migration) awaitOffsite(groups map[string]int64) {
 	if err := m.requireOffsite(groups); err != nil {
 		m.skipOffsite.Store(m.returning)
-		m.Log.Warn("some keys were migrated without a replica outside their new region", "group", m.from.Name(), "error", err)
+		m.Log.Warn("some keys were migrated without a replica outside their new region",
+			"group", m.from.Name(), "error", err)
 	}
 }
 
@@ -75,16 +76,18 @@ func (m *migration) waitOffsite(ctx context.Context, name string) error {
 			away = append(away, id)
 		}
 	}
+
 	want := uint64(0) // the leader's last index when the wait started
 	for len(away) > 0 {
 		logs := map[string]uint64{}
-		if m.queryReplicas(ctx, spec, func(node string, s status.Status) bool {
+		copied := m.queryReplicas(ctx, spec, func(node string, s status.Status) bool {
 			logs[node] = s.LastLog
 			if want == 0 && s.Serving {
 				want = s.LastLog
 			}
 			return want > 0 && slices.ContainsFunc(away, func(id string) bool { return logs[id] >= want })
-		}) {
+		})
+		if copied {
 			return nil
 		}
 		if ctx.Err() != nil {
@@ -101,7 +104,9 @@ const offsitePollInterval = 20 * time.Millisecond
 
 // queryReplicas passes the status of each of a group's replicas to enough, until that returns true, and reports
 // whether it did. The status is zero for a node that does not respond within a second.
-func (m *migration) queryReplicas(ctx context.Context, spec *system.Group, enough func(node string, s status.Status) bool) bool {
+func (m *migration) queryReplicas(
+	ctx context.Context, spec *system.Group, enough func(node string, s status.Status) bool,
+) bool {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	nodes := spec.Replicas()

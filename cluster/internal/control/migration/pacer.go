@@ -82,7 +82,8 @@ func (p *pacer) next(c conditions) (size int64, wait time.Duration) {
 	}
 	if !p.yields(c) { // space the chunks evenly, or the last of a burst would wait for the whole window
 		size = max(p.window/windowChunks, p.Chunk)
-		wait = time.Duration(float64(p.latency)*min(float64(p.started.size)/float64(p.window), 1)) - time.Since(p.started.began)
+		share := min(float64(p.started.size)/float64(p.window), 1)
+		wait = time.Duration(float64(p.latency)*share) - time.Since(p.started.began)
 	} else {
 		size = min(p.window, max(p.Window/windowChunks, p.Chunk))
 		work := p.finished.delay + p.finished.clearing
@@ -93,7 +94,8 @@ func (p *pacer) next(c conditions) (size int64, wait time.Duration) {
 	}
 	if c.rate > 0 && !c.resuming {
 		size = min(size, max(c.rate/chunksPerSecond, 1))
-		wait = max(wait, time.Duration(float64(p.started.size+p.excess)/float64(c.rate)*float64(time.Second))-time.Since(p.started.began))
+		seconds := float64(p.started.size+p.excess) / float64(c.rate)
+		wait = max(wait, time.Duration(seconds*float64(time.Second))-time.Since(p.started.began))
 	}
 	return size, max(wait, 0)
 }
@@ -110,11 +112,15 @@ func (p *pacer) start(f *flight) {
 
 // finish records the end of a chunk, and adapts the window to its delay.
 func (p *pacer) finish(f *flight, c conditions) {
-	p.chunks, p.bytes, p.finished, p.idleFrom = p.chunks-1, p.bytes-f.size, *f, time.Now()
+	p.chunks--
+	p.bytes -= f.size
+	p.finished = *f
+	p.idleFrom = time.Now()
 	p.excess += f.excess
 	if latency := time.Since(f.began) - f.delay; p.latency == 0 || latency < p.latency {
 		p.latency = latency
 	}
+
 	target := idleDelay
 	if p.yields(c) {
 		target = busyDelay
@@ -127,7 +133,8 @@ func (p *pacer) finish(f *flight, c conditions) {
 	}
 	// The link carries at least a chunk's size per delay. Growing beyond that would show only a window later.
 	proven := min(float64(f.size)*float64(p.latency+target)/float64(max(f.delay, 1)), float64(p.Window))
-	p.window = max(p.window, min(p.window+int64((factor-1)*float64(f.size)), fits, int64(proven)))
+	grown := p.window + int64((factor-1)*float64(f.size))
+	p.window = max(p.window, min(grown, fits, int64(proven)))
 }
 
 // roundTrips holds, for each group, the shortest recent time of a write without data. That is mostly distance, which

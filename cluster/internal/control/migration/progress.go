@@ -31,7 +31,9 @@ func (m *Migrator) Progress(move uint64) Progress {
 
 func (m *Migrator) queryLeaders(ctx context.Context, move uint64) Progress {
 	names := m.State.Load().RegionNames()
-	replies := tasks.Map(names, func(name string) resp.Value { return m.Router.Get().RunOne(ctx, 0, name, "move.state") })
+	replies := tasks.Map(names, func(name string) resp.Value {
+		return m.Router.Get().RunOne(ctx, 0, name, "move.state")
+	})
 	p := Progress{Least: fsm.AllSlots, Idle: true}
 	for i, reply := range replies {
 		done := 0
@@ -54,9 +56,10 @@ func (m *Migrator) queryLeaders(ctx context.Context, move uint64) Progress {
 
 // groupState is a reply to move.state.
 type groupState struct {
-	fsm.MigrationState        // without the plan
-	released           int    // outgoing keys may be deleted in the slots below this one, which their targets have therefore opened
-	token              uint64 // the group's last fencing token if it was recovered during the migration, else 0
+	fsm.MigrationState // without the plan
+	// Outgoing keys may be deleted in the slots below this one, which their targets have therefore opened.
+	released int
+	token    uint64 // the group's last fencing token if it was recovered during the migration, else 0
 }
 
 func parseState(reply resp.Value) (s groupState) {
@@ -159,12 +162,13 @@ func (m *Migrator) localStalls(move uint64) (reasons []string) {
 
 // Stalls queries the given leaders for the reasons why a migration is stalled.
 func (m *Migrator) Stalls(move uint64, leaders []string) (reasons []string) {
-	for _, some := range rpc.CallAll(m.Peers, func(ctx context.Context, node string) ([]string, error) {
+	replies := rpc.CallAll(m.Peers, func(ctx context.Context, node string) ([]string, error) {
 		if !slices.Contains(leaders, node) {
 			return nil, nil
 		}
 		return rpc.CallJSON[[]string](ctx, m.Peers, node, "move-stalls", move)
-	}) {
+	})
+	for _, some := range replies {
 		reasons = append(reasons, some...)
 	}
 	slices.Sort(reasons)

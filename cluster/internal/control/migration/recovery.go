@@ -21,7 +21,8 @@ func Latest(s *system.State) (fsm.LatestMigration, error) {
 	if s.Migration == nil {
 		latest.Text = finalPlan(s)
 	} else {
-		latest.Text, latest.Moving = encodePlan(s), s.Migration.RollbackStep() != system.RollbackSettle
+		latest.Text = encodePlan(s)
+		latest.Moving = s.Migration.RollbackStep() != system.RollbackSettle
 		if s.Migration.RollbackStep() == system.RollbackHalt {
 			latest.Began--
 		}
@@ -82,6 +83,7 @@ func (m *migration) beginAttempt() error {
 	if at.Number != m.move {
 		return errStopped
 	}
+
 	options := []string{strconv.Itoa(at.released), strconv.Itoa(at.Closed)}
 	if at.token != 0 {
 		options = append(options, "RECOVERED")
@@ -90,12 +92,14 @@ func (m *migration) beginAttempt() error {
 		opened int64
 		err    error
 	}
-	opened := int64(0)
-	for _, a := range tasks.Map(m.others(), func(to string) answer {
+	answers := tasks.Map(m.others(), func(to string) answer {
 		reply, err := m.send(to, append([]string{fsm.MoveAttempt, m.attempt(to)}, options...)...)
 		return answer{opened: reply.Int, err: err}
-	}) {
-		opened, err = max(opened, a.opened), errors.Join(err, a.err)
+	})
+	opened := int64(0)
+	for _, a := range answers {
+		opened = max(opened, a.opened)
+		err = errors.Join(err, a.err)
 	}
 	if err != nil || at.token == 0 {
 		return err
@@ -104,7 +108,8 @@ func (m *migration) beginAttempt() error {
 }
 
 // accountForRecoveries corrects the outcome of a halt for groups that were recovered during the migration. Such a group
-// may have lost the step that opened some slots. If their source has deleted keys in them, they count as moved nevertheless.
+// may have lost the step that opened some slots. If their source has deleted keys in them, they count as moved
+// nevertheless.
 func (m *Migrator) accountForRecoveries(r *system.Rollback, groups []string) error {
 	states := map[string]groupState{}
 	for _, name := range groups {
@@ -133,7 +138,9 @@ func (m *Migrator) resolveRecovered(s *system.State) {
 	}
 	text := finalPlan(s)
 	for name, g := range m.Groups.All() {
-		if spec := s.Group(name); name == placement.System || spec == nil || spec.RecoveryGen == 0 || !g.IsLeader() {
+		spec := s.Group(name)
+		recovered := spec != nil && spec.RecoveryGen != 0
+		if name == placement.System || !recovered || !g.IsLeader() {
 			continue
 		}
 		one := migration{Migrator: m, from: g, move: s.LastMigration, text: text}

@@ -72,7 +72,9 @@ func (m *migration) resolveHalted(r *system.Rollback) error {
 // resolve gives the group the final placement, and deletes the keys that it stores but does not own.
 // options are those of move.settle.
 func (m *migration) resolve(options ...string) error {
-	if at := m.latest(); at.Number > m.move || at.Number == m.move && at.Text == m.text && at.Cleared == fsm.AllSlots {
+	at := m.latest()
+	resolved := at.Number == m.move && at.Text == m.text && at.Cleared == fsm.AllSlots
+	if resolved || at.Number > m.move {
 		return nil
 	}
 	if err := m.exec(m.from.Name(), append([]string{"move.settle", m.number(), m.text}, options...)...); err != nil {
@@ -81,6 +83,7 @@ func (m *migration) resolve(options ...string) error {
 	if at := m.latest(); at.Number != m.move || at.Text != m.text {
 		return errDeposed
 	}
+
 	for {
 		orphans := m.snapshot().OrphanedKeys(maxScannedKeys)
 		slot := 0

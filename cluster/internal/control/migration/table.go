@@ -39,16 +39,19 @@ func placesOf(s *system.State, now *route.Table) (*route.Table, error) {
 	if err != nil {
 		return nil, err
 	}
+
+	tracked := func(number uint64) bool { return now != nil && now.Progress().Move() == number }
 	progress := func(number uint64) *route.Progress {
-		if now != nil && now.Progress().Move() == number {
+		if tracked(number) {
 			return now.Progress()
 		}
 		return route.NewProgress(number)
 	}
-	if n := s.Migration.Number; s.Migration.RollbackStep() == system.RollbackHalt && (now == nil || now.Progress().Move() != n) {
+	n := s.Migration.Number
+	if s.Migration.RollbackStep() == system.RollbackHalt && !tracked(n) {
 		return places.During(progress(n - 1).Halt()), nil
 	}
-	return places.During(progress(s.Migration.Number)), nil
+	return places.During(progress(n)), nil
 }
 
 func newTable(epoch uint64, p system.KeyPlacement) (*route.Table, error) {
@@ -80,7 +83,8 @@ func planOf(s *system.State) migrationPlan {
 	if r := s.Migration.Rollback; r != nil && r.Step != system.RollbackHalt {
 		t.Halted = map[string]map[string]int{}
 		t.Return = r.Step == system.RollbackReturn
-		maps.Copy(t.Halted, r.Moved) // copy instead of assigning: r.Moved is nil if no key had moved, but Halted must not be nil
+		// Copy instead of assigning: r.Moved is nil if no key had moved, but Halted must not be nil.
+		maps.Copy(t.Halted, r.Moved)
 	}
 	return t
 }
