@@ -23,15 +23,16 @@ import (
 
 // Leader manages the leadership and membership of the groups that this node leads.
 type Leader struct {
-	Node, Region string        // this node's id and region
-	HomeDelay    time.Duration // how long a voter in a group's preferred region must stay healthy before leadership returns to it
-	Log          *slog.Logger
-	Tasks        *tasks.Tasks
-	State        *metadata.State
-	Peers        *rpc.Peers
-	Survey       *health.Survey
-	Disk         *storage.SpaceMonitor
-	Slow         *SlowDisk
+	Node, Region string // this node's id and region
+	// HomeDelay is how long a voter in a group's preferred region must stay healthy before leadership returns to it.
+	HomeDelay time.Duration
+	Log       *slog.Logger
+	Tasks     *tasks.Tasks
+	State     *metadata.State
+	Peers     *rpc.Peers
+	Survey    *health.Survey
+	Disk      *storage.SpaceMonitor
+	Slow      *SlowDisk
 
 	Groups group.Local
 	Mux    *late.Value[*transport.Mux]

@@ -32,7 +32,8 @@ func (l *Leader) TransferIfUnfit() {
 			if err != nil {
 				continue
 			}
-			l.Log.Warn("transferring leadership because this node is a witness or low on disk space", "group", name, "to", target, "disk", level, "witness", witness)
+			l.Log.Warn("transferring leadership because this node is a witness or low on disk space",
+				"group", name, "to", target, "disk", level, "witness", witness)
 			l.transferTo(g, target)
 			notBefore[name] = time.Now().Add(transferBackoff)
 		}
@@ -80,12 +81,17 @@ func (l *Leader) TransferIfDiskSlow() {
 		}
 		for name, g := range l.Groups.All() {
 			waited, write := g.DiskWait()
-			hurry = hurry || write >= storage.SlowWrite && g.IsLeader()
-			if write < storage.SlowWrite || !l.Slow.Recently() && (!g.IsLeader() || waited < maxDiskWait) {
+			if write < storage.SlowWrite {
+				continue
+			}
+			hurry = hurry || g.IsLeader()
+			delaysClients := g.IsLeader() && waited >= maxDiskWait
+			if !delaysClients && !l.Slow.Recently() {
 				continue
 			}
 			if l.Slow.mark() {
-				l.Log.Warn("this node's disk is slow and is delaying clients", "group", name, "write", write, "waited", waited)
+				l.Log.Warn("this node's disk is slow and is delaying clients",
+					"group", name, "write", write, "waited", waited)
 			}
 			if !g.IsLeader() || waited < maxDiskWait || time.Now().Before(notBefore[name]) {
 				continue
@@ -115,12 +121,24 @@ func (l *Leader) fasterTarget(name string, g *group.Group, write time.Duration) 
 			}
 		}
 	}
-	faster := storage.FasterVoters(write, others)
-	state := l.State.Load()
-	candidates := slices.DeleteFunc(slices.Clone(state.Group(name).Leaders), func(id string) bool {
-		node := state.Node(id)
-		return !faster[id] || node == nil || node.Region != l.Region && write < slowerThanRemote
-	})
+	candidates := l.fasterLeaders(name, write, others)
 	target, _ := l.pickTarget(g, candidates, status.SpaceOK)
 	return target
+}
+
+// fasterLeaders returns the nodes that would serve a group's clients faster, given the write latencies of this node and
+// of the other voters.
+func (l *Leader) fasterLeaders(name string, write time.Duration, others map[string]time.Duration) (list []string) {
+	faster := storage.FasterVoters(write, others)
+	state := l.State.Load()
+	for _, id := range state.Group(name).Leaders {
+		node := state.Node(id)
+		if node == nil || !faster[id] {
+			continue
+		}
+		if node.Region == l.Region || write >= slowerThanRemote {
+			list = append(list, id)
+		}
+	}
+	return list
 }

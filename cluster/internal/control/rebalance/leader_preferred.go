@@ -23,7 +23,7 @@ func (l *Leader) ReturnToPreferred() {
 		for name, g := range l.Groups.All() {
 			state := l.State.Load()
 			spec := state.Group(name)
-			if spec == nil || !g.IsLeader() || spec.Pinned == "" && l.Region == spec.Home || slices.Contains(preferredLeaders(state, spec), l.Node) {
+			if spec == nil || !g.IsLeader() || l.isPreferred(state, spec) {
 				delete(misplaced, name)
 				continue
 			}
@@ -38,6 +38,14 @@ func (l *Leader) ReturnToPreferred() {
 			l.returnTo(g, preferredLeaders(state, spec), m)
 		}
 	}
+}
+
+// isPreferred reports whether this node is one of those that should lead a group.
+func (l *Leader) isPreferred(s *system.State, g *system.Group) bool {
+	if g.Pinned == "" && l.Region == g.Home {
+		return true
+	}
+	return slices.Contains(preferredLeaders(s, g), l.Node)
 }
 
 // misplacement tracks a group that this node leads although another should.
@@ -77,7 +85,8 @@ func (l *Leader) returnTo(g *group.Group, candidates []string, m *misplacement) 
 	m.notBefore = time.Now().Add(l.HomeDelay)
 }
 
-// preferredLeaders returns the voters that should lead a group, best first. It is empty if the pinned node may not lead.
+// preferredLeaders returns the voters that should lead a group, best first. It is empty if the pinned node may not
+// lead.
 func preferredLeaders(s *system.State, g *system.Group) []string {
 	return slices.DeleteFunc(slices.Clone(g.Leaders), func(id string) bool {
 		if g.Pinned != "" {

@@ -55,9 +55,11 @@ func (l *Leader) transferGroup(name, to string) error {
 	spec := l.State.Load().Group(name)
 	switch {
 	case to != "" && !slices.Contains(spec.Voters, to):
-		return fmt.Errorf("node %s is not a voter of group %s; its voters are %s", to, name, strings.Join(spec.Voters, ", "))
+		return fmt.Errorf("node %s is not a voter of group %s; its voters are %s",
+			to, name, strings.Join(spec.Voters, ", "))
 	case to != "" && !slices.Contains(spec.Leaders, to):
-		return fmt.Errorf("node %s is in a witness region and cannot lead: choose one of %s", to, strings.Join(spec.Leaders, ", "))
+		return fmt.Errorf("node %s is in a witness region and cannot lead: choose one of %s",
+			to, strings.Join(spec.Leaders, ", "))
 	}
 	leader, term := "", uint64(0)
 	for _, g := range l.Survey.Groups() {
@@ -78,7 +80,8 @@ func (l *Leader) transferGroup(name, to string) error {
 	}
 	switch next := l.leaderAfter(term, name, spec.Voters); {
 	case next == "":
-		return fmt.Errorf("%w: no node has taken over from %s as leader of group %s yet: check phononctl groups", ErrUnknownOutcome, leader, name)
+		return fmt.Errorf("%w: no node has taken over from %s as leader of group %s yet: check phononctl groups",
+			ErrUnknownOutcome, leader, name)
 	case to != "" && next != to:
 		return fmt.Errorf("node %s was elected to lead group %s, not node %s", next, name, to)
 	}
@@ -104,14 +107,13 @@ func (l *Leader) requestTransfer(leader string, t transferRequest) error {
 func (l *Leader) leaderAfter(term uint64, name string, voters []string) string {
 	ctx, cancel := context.WithTimeout(l.Tasks.Ctx, takeoverTimeout)
 	defer cancel()
+	tookOver := func(s status.Status) bool { return s.Group == name && s.Serving && s.Term > term }
 	found := make(chan string, len(voters))
 	for _, id := range voters {
 		go func() {
 			for ctx.Err() == nil {
 				all, _ := l.Survey.Node(ctx, id)
-				if slices.ContainsFunc(all, func(s status.Status) bool {
-					return s.Group == name && s.Serving && s.Term > term
-				}) {
+				if slices.ContainsFunc(all, tookOver) {
 					found <- id
 					return
 				}
@@ -139,14 +141,17 @@ func (l *Leader) handleTransfer(t transferRequest) error {
 // transferAndWait is like [Leader.Transfer], but waits for the outcome. It returns nil if this node is no
 // longer the leader.
 func (l *Leader) transferAndWait(g *group.Group, to string) error {
-	ctx, cancel := context.WithTimeout(l.Tasks.Ctx, transferTimeout-time.Second) // leave time to report the error to the caller
+	// Leave time to report the error to the caller.
+	ctx, cancel := context.WithTimeout(l.Tasks.Ctx, transferTimeout-time.Second)
 	defer cancel()
 	err := l.Transfer(ctx, g, to)
-	for errors.Is(err, group.ErrTransferring) && g.IsLeader() && ctx.Err() == nil { // another transfer is in progress, for example away from a slow disk
+	// Another transfer is in progress, for example away from a slow disk.
+	for errors.Is(err, group.ErrTransferring) && g.IsLeader() && ctx.Err() == nil {
 		time.Sleep(takeoverPollInterval)
 		err = l.Transfer(ctx, g, to)
 	}
-	if errors.Is(err, group.ErrTransferUnconfirmed) { // the transfer may still succeed; clients are served while this node waits to step down
+	// The transfer may still succeed; clients are served while this node waits to step down.
+	if errors.Is(err, group.ErrTransferUnconfirmed) {
 		awaitStepDown(ctx, g)
 	}
 	if !g.IsLeader() {

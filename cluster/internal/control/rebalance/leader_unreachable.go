@@ -17,8 +17,8 @@ import (
 const (
 	quietAfter = 3500 * time.Millisecond // a follower is quiet if its connections have been idle for this long
 	askAfter   = 2 * time.Second         // the leader asks when most followers have been quiet for this long
-	// quietPoll adds to the outage twice. The rest of its 10 s goes to the election, and to a dial of the old leader that a
-	// node without a replica may have just begun.
+	// quietPoll adds to the outage twice. The rest of its 10 s goes to the election, and to a dial of the old leader
+	// that a node without a replica may have just begun.
 	quietPoll = 250 * time.Millisecond
 )
 
@@ -52,7 +52,7 @@ func (l *Leader) TransferIfUnreachable() {
 func (l *Leader) quietMajority(g *group.Group) (quiet []string) {
 	responding := 0
 	for _, p := range g.Peers() {
-		if !p.Voter || p.Contact < 0 || p.Contact >= maxContactAge {
+		if !p.Voter || !inContact(p.Contact) {
 			continue
 		}
 		responding++
@@ -84,7 +84,8 @@ func (l *Leader) giveWay(g *group.Group) bool {
 	if err != nil {
 		return false
 	}
-	l.Log.Warn("transferring leadership because the followers cannot connect to this node", "group", g.Name(), "to", target)
+	l.Log.Warn("transferring leadership because the followers cannot connect to this node",
+		"group", g.Name(), "to", target)
 	l.transferTo(g, target)
 	return true
 }

@@ -70,7 +70,8 @@ func (c *changer) check(l *Leader, g *group.Group) {
 		if step.Action == placement.Add || !hasEvenVoters(g) {
 			break
 		}
-		step, err = l.changeMember(g, since) // at once, because an even number of voters may not survive the loss of a region
+		// At once, because an even number of voters may not survive the loss of a region.
+		step, err = l.changeMember(g, since)
 	}
 	switch {
 	case err != nil:
@@ -83,7 +84,8 @@ func (c *changer) check(l *Leader, g *group.Group) {
 	g.SetChangeBlocker(step.Blocker)
 	if step.TransferLeadership && time.Now().After(c.retryAt) {
 		if err := l.Transfer(l.Tasks.Ctx, g, ""); err != nil {
-			l.Log.Warn("failed to transfer leadership of a group that this node is leaving", "group", g.Name(), "error", err)
+			l.Log.Warn("failed to transfer leadership of a group that this node is leaving",
+				"group", g.Name(), "error", err)
 			c.retryAt = time.Now().Add(transferBackoff) // back off, because each transfer attempt blocks writes
 		}
 	}
@@ -104,7 +106,8 @@ func (l *Leader) changeMember(g *group.Group, since uint64) (step placement.Step
 		return placement.Step{Blocker: "membership changes are paused: phononctl node resume"}, nil
 	}
 	if metadata.ReplicaOutdated(s, g.Name(), g.Replica()) {
-		l.State.Follow(resp.Str(s.Encode())) // applying the metadata shuts this replica down: its group has been recovered without it
+		// Applying the metadata shuts this replica down: its group has been recovered without it.
+		l.State.Follow(resp.Str(s.Encode()))
 		return step, metadata.ErrStarting
 	}
 	voters, learners := metadata.ReplicaNames(s.Group(g.Name()))

@@ -13,9 +13,9 @@ import (
 
 	"phonond/cluster/internal/control/health"
 	"phonond/cluster/internal/control/metadata"
-	"phonond/cluster/internal/group"
 	"phonond/cluster/internal/placement"
 	"phonond/cluster/internal/tasks"
+	"phonond/cluster/status"
 	"phonond/fsm/system"
 	"phonond/redisproto/feature"
 )
@@ -77,7 +77,7 @@ func (r *Repairer) Run() {
 			continue
 		}
 		waits := ""
-		if err := r.check(g); err != nil {
+		if err := r.check(g.Peers()); err != nil {
 			waits = metadata.Reason(err)
 		}
 		if waits != "" && waits != r.waits && r.Tasks.Ctx.Err() == nil {
@@ -96,17 +96,13 @@ func (r *Repairer) interval() time.Duration {
 }
 
 // check makes at most one decision. The error says what holds up a decision that is due.
-func (r *Repairer) check(g *group.Group) error {
-	s, now := r.State.Load(), time.Now()
-	contact := map[string]time.Duration{r.Node: 0}
-	for _, p := range g.Peers() {
-		if known, twice := contact[p.Node]; p.Contact >= 0 && (!twice || p.Contact < known) { // a node has two replicas while one replaces the other
-			contact[p.Node] = p.Contact
-		}
-	}
-	silent := r.watch.observe(s, contact, now)
+func (r *Repairer) check(peers []status.Peer) error {
+	s := r.State.Load()
+	now := time.Now()
+	silent := r.watch.observe(s, r.contacts(peers), now)
 	dead := metadata.DeadNodes(s)
 	suspects := slices.DeleteFunc(slices.Clone(silent), func(id string) bool { return slices.Contains(dead, id) })
+
 	var held error
 	if back := r.returned(dead, now); len(back) > 0 {
 		held = r.markAlive(s, back)
@@ -117,7 +113,9 @@ func (r *Repairer) check(g *group.Group) error {
 	if r.Delay == 0 {
 		return held
 	}
-	// A repair may have taken the vote of a live node. That node does not wait for the delay to replace one that is down.
+
+	// A repair may have taken the vote of a live node. That node does not wait for the delay to replace one that is
+	// down.
 	if len(dead) > 0 && len(suspects) > 0 && r.wouldMove(s, silent, metadata.Substitute) {
 		moved, err := r.substitute(s)
 		if moved {
@@ -125,6 +123,7 @@ func (r *Repairer) check(g *group.Group) error {
 		}
 		held = cmp.Or(held, err)
 	}
+
 	if len(suspects) > 0 && s.Features >= feature.Repair {
 		r.askPeers(suspects)
 	}
@@ -148,12 +147,31 @@ func (r *Repairer) check(g *group.Group) error {
 	return held
 }
 
+// contacts returns how long ago each node last answered this one, if it ever has.
+func (r *Repairer) contacts(peers []status.Peer) map[string]time.Duration {
+	ages := map[string]time.Duration{r.Node: 0}
+	for _, p := range peers {
+		if p.Contact < 0 {
+			continue
+		}
+		// A node has two replicas while one replaces the other.
+		if known, twice := ages[p.Node]; !twice || p.Contact < known {
+			ages[p.Node] = p.Contact
+		}
+	}
+	return ages
+}
+
 var errLargeOutage = errors.New("a third of the nodes are down")
 
+// planner is [metadata.Repair] or [metadata.Substitute].
+type planner func(*system.State, placement.Health, metadata.HasMirror) error
+
 // wouldMove reports whether change moves a vote or a replica, if the nodes that are not silent have room.
-func (r *Repairer) wouldMove(s *system.State, silent []string, change func(*system.State, placement.Health, metadata.HasMirror) error) bool {
+func (r *Repairer) wouldMove(s *system.State, silent []string, change planner) bool {
 	after := *s
-	return change(&after, placement.Health{Down: silent}, r.HasMirror) == nil && len(metadata.DescribeChanges(s, &after)) > 0
+	err := change(&after, placement.Health{Down: silent}, r.HasMirror)
+	return err == nil && len(metadata.DescribeChanges(s, &after)) > 0
 }
 
 // askPeers records when other nodes last heard from the given ones.
@@ -204,8 +222,10 @@ func (r *Repairer) repair(s *system.State, id string) error {
 	case err != nil:
 		return err
 	case id != "":
-		r.Log.Warn("demoted a node that has been down for longer than repair_after", "other", id, "repair_after", r.Delay, "moves", cmp.Or(moves, "none"))
-		r.History.AddNodeEvent(id, fmt.Sprintf("the node was demoted after being down for %v: %s", r.Delay, cmp.Or(moves, "no other node can take over")))
+		r.Log.Warn("demoted a node that has been down for longer than repair_after",
+			"other", id, "repair_after", r.Delay, "moves", cmp.Or(moves, "none"))
+		outcome := cmp.Or(moves, "no other node can take over")
+		r.History.AddNodeEvent(id, fmt.Sprintf("the node was demoted after being down for %v: %s", r.Delay, outcome))
 	case moves != "":
 		r.Log.Info("moved the votes of demoted nodes", "moves", moves)
 		r.History.AddNodeEvent("", "repair moved the votes of demoted nodes: "+moves)

@@ -36,7 +36,8 @@ func (r *Repairer) survey(s *system.State) view {
 		return began.Sub(r.watch.nodes[id].heard) < silenceThreshold
 	})
 	for name, lead := range v.leaders {
-		v.health.Voters[name], v.health.Leaders[name] = lead.Voters, lead.Node
+		v.health.Voters[name] = lead.Voters
+		v.health.Leaders[name] = lead.Node
 	}
 	return v
 }
