@@ -1,4 +1,5 @@
-// Package control is the control plane. The metadata says what the cluster should be, and background loops bring it there.
+// Package control is the control plane. The metadata says what the cluster should be, and background loops bring it
+// there.
 //
 //	metadata        each node's copy of the system group's state, and the changes to it
 //	membership      bootstrap; joining, replacing and removing nodes; disaster recovery
