@@ -73,7 +73,9 @@ const changeTimeout = 10 * time.Second
 // changeFailed returns the reply to a change that failed. As for any other command, the prefix is TIMEOUT if the
 // change may have been applied.
 func changeFailed(err error) resp.Value {
-	if routed, ok := errors.AsType[*route.Error](err); ok && routed.Maybe || errors.Is(err, rebalance.ErrUnknownOutcome) {
+	routed, ok := errors.AsType[*route.Error](err)
+	maybeApplied := ok && routed.Maybe
+	if maybeApplied || errors.Is(err, rebalance.ErrUnknownOutcome) {
 		return resp.Err("TIMEOUT " + metadata.Reason(err))
 	}
 	return resp.Err("ERR " + metadata.Reason(err))

@@ -82,7 +82,8 @@ func (c *Commands) checkImport(args [][]byte) resp.Value {
 func (c *Commands) beginImport(args [][]byte) resp.Value {
 	name := importName(args[2])
 	line := redactImport(string(args[3]))
-	if line == "" || len(line) > maxImportArgs || !utf8.ValidString(line) || strings.ContainsFunc(line, unicode.IsControl) {
+	printable := utf8.ValidString(line) && !strings.ContainsFunc(line, unicode.IsControl)
+	if line == "" || len(line) > maxImportArgs || !printable {
 		return resp.Err(fmt.Sprintf("ERR invalid import arguments: must be one line of text of at most %d bytes", maxImportArgs))
 	}
 	return c.changeImports(func(s *system.State) error {

@@ -27,8 +27,9 @@ func (c *Commands) members([][]byte) resp.Value {
 	var list []resp.Value
 	for _, node := range c.Membership.Nodes() {
 		status := "unknown"
-		switch _, replies := replies[node.ID]; {
-		case alive[node.ID] && !replies:
+		_, responds := replies[node.ID]
+		switch {
+		case alive[node.ID] && !responds:
 			status = "suspect"
 		case alive[node.ID]:
 			status = "alive"

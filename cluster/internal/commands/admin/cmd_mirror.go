@@ -243,17 +243,31 @@ func (c *Commands) comparisons(region, group string, replies map[string]mirrorRe
 // maxMirrorLag is the mirror lag above which PHONON.STATUS warns.
 const maxMirrorLag = time.Minute
 
-// urgency ranks a mirror status from 0 (healthy) to 3 (most urgent).
-func urgency(s mirrortoredis.Status) int {
+// mirrorUrgency ranks the problems of a mirror, from none to the most urgent.
+type mirrorUrgency int
+
+const (
+	mirrorHealthy mirrorUrgency = iota
+	mirrorFailing
+	mirrorLagging
+	mirrorRefused
+)
+
+func urgency(s mirrortoredis.Status) mirrorUrgency {
 	switch {
 	case s.State == mirrortoredis.Refused:
-		return 3
+		return mirrorRefused
 	case s.LagMs > maxMirrorLag.Milliseconds():
-		return 2
-	case s.State != mirrortoredis.OK && s.State != mirrortoredis.Resync:
-		return 1
+		return mirrorLagging
+	case !isCopying(s):
+		return mirrorFailing
 	}
-	return 0
+	return mirrorHealthy
+}
+
+// isCopying reports whether a mirror works. If so, its Error is left over from an earlier failure.
+func isCopying(s mirrortoredis.Status) bool {
+	return s.State == mirrortoredis.OK || s.State == mirrortoredis.Resync
 }
 
 // mirrorWarnings returns the most urgent problem of each node whose mirror is failing or lagging.
@@ -267,16 +281,17 @@ func mirrorWarnings(replies map[string]mirrorReply) (list []string) {
 		})
 		text := ""
 		switch urgency(worst) {
-		case 3:
+		case mirrorRefused:
 			text = fmt.Sprintf("node %s: the mirror's Redis rejects this node", id)
-		case 2:
-			text = fmt.Sprintf("node %s: the mirror is %v behind, state %s", id, (time.Duration(worst.LagMs) * time.Millisecond).Round(time.Second), worst.State)
-		case 1:
+		case mirrorLagging:
+			lag := (time.Duration(worst.LagMs) * time.Millisecond).Round(time.Second)
+			text = fmt.Sprintf("node %s: the mirror is %v behind, state %s", id, lag, worst.State)
+		case mirrorFailing:
 			text = fmt.Sprintf("node %s: the mirror is in state %s", id, worst.State)
 		default:
 			continue
 		}
-		if worst.State != mirrortoredis.OK && worst.State != mirrortoredis.Resync && worst.Error != "" { // in states OK and Resync, Error is left over from an earlier failure
+		if !isCopying(worst) && worst.Error != "" {
 			text += ": " + worst.Error
 		}
 		list = append(list, text)

@@ -29,9 +29,10 @@ func (c *Commands) placePrefix(args [][]byte) resp.Value {
 	if len(prefix) > int(c.Config.RESP.MaxKey) {
 		return resp.Err(fmt.Sprintf("ERR the prefix exceeds the maximum key length of %d bytes", c.Config.RESP.MaxKey))
 	}
-	if word := strings.ToLower(where); (word == placement.Everywhere || word == metadata.Home) && !slices.ContainsFunc(c.State.Load().RegionNames(), func(r string) bool {
-		return strings.EqualFold(r, word)
-	}) {
+	word := strings.ToLower(where)
+	isReadScope := word == placement.Everywhere || word == metadata.Home
+	isWord := func(region string) bool { return strings.EqualFold(region, word) }
+	if isReadScope && !slices.ContainsFunc(c.State.Load().RegionNames(), isWord) {
 		return c.setReadScope(args[4:], prefix, word)
 	}
 	return c.place(args[4:], func(s *system.State) error {
@@ -40,7 +41,7 @@ func (c *Commands) placePrefix(args [][]byte) resp.Value {
 				return metadata.PlacePrefix(s, prefix, region, c.HasMirror)
 			}
 		}
-		if word := strings.ToLower(where); word == metadata.Spread || word == metadata.Default {
+		if word == metadata.Spread || word == metadata.Default {
 			return metadata.PlacePrefix(s, prefix, word, c.HasMirror)
 		}
 		return metadata.PlacePrefix(s, prefix, where, c.HasMirror)

@@ -39,7 +39,8 @@ func (c *Commands) cancelMigration(args [][]byte) resp.Value {
 	}
 	for _, g := range groups {
 		away := slices.DeleteFunc(slices.Clone(g.Replicas), func(r health.Report) bool { return r.Region == g.Home })
-		if g.Name != placement.System && len(away) > 0 && !slices.ContainsFunc(away, func(r health.Report) bool { return r.Reported }) {
+		allAwayDown := len(away) > 0 && !slices.ContainsFunc(away, func(r health.Report) bool { return r.Reported })
+		if g.Name != placement.System && allAwayDown {
 			lines = append(lines, fmt.Sprintf("keys that move back to group %s have no copy outside region %s until node %s is up", g.Name, g.Home, away[0].Node))
 		}
 	}

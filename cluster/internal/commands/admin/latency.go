@@ -43,12 +43,13 @@ func (c *Commands) measureRoundTrips() roundTrips {
 		return nil
 	}
 	t := roundTrips{}
-	for from, answer := range rpc.CallAll(c.Peers, func(ctx context.Context, node string) (map[string]time.Duration, error) {
+	answers := rpc.CallAll(c.Peers, func(ctx context.Context, node string) (map[string]time.Duration, error) {
 		if !slices.Contains(nodes, node) {
 			return nil, nil
 		}
 		return rpc.CallJSON[map[string]time.Duration](ctx, c.Peers, node, "trips", nodes)
-	}) {
+	})
+	for from, answer := range answers {
 		for to, took := range answer {
 			pair := regionPair(state.Node(from).Region, state.Node(to).Region)
 			if best, known := t[pair]; !known || took < best {
@@ -65,8 +66,12 @@ func (c *Commands) roundTripsTo(nodes []string) map[string]time.Duration {
 	ctx, cancel := context.WithTimeout(c.Peers.Ctx, rpc.Timeout/2)
 	defer cancel()
 	to := map[string]time.Duration{}
-	for i, trips := range tasks.Map(nodes, func(id string) (trips []time.Duration) {
-		for node := state.Node(id); node != nil && node.Region != c.Region && len(trips) < probeAttempts; {
+	measured := tasks.Map(nodes, func(id string) (trips []time.Duration) {
+		node := state.Node(id)
+		if node == nil || node.Region == c.Region {
+			return nil
+		}
+		for range probeAttempts {
 			began := time.Now()
 			if _, err := c.Peers.Call(ctx, id, "features", nil); err != nil {
 				break
@@ -74,7 +79,8 @@ func (c *Commands) roundTripsTo(nodes []string) map[string]time.Duration {
 			trips = append(trips, time.Since(began))
 		}
 		return trips
-	}) {
+	})
+	for i, trips := range measured {
 		if len(trips) > 0 {
 			to[nodes[i]] = slices.Min(trips)
 		}
@@ -178,7 +184,7 @@ func (c *Commands) latencyChanges(before, after *system.State) (list []string) {
 		}
 		old, ok := t.writeLatency(before, was)
 		wait, known := t.writeLatency(after, now)
-		if ok && known && max(old-wait, wait-old) >= time.Millisecond {
+		if ok && known && (wait-old).Abs() >= time.Millisecond {
 			list = append(list, fmt.Sprintf("group %s: a write will wait %v for other regions, instead of %v", now.Name, wait.Round(time.Millisecond), old.Round(time.Millisecond)))
 		}
 	}

@@ -113,7 +113,9 @@ func (l *locality) suggestedPrefixes(region string, table *route.Table) string {
 			all += count
 		}
 		home := l.state.Group(table.Region([]byte(prefix))).Home
-		if here := l.samples[prefix][region]; all >= minSamples && 100*here >= minLocalPercent*all && home != region && len(list) < maxSuggestions {
+		here := l.samples[prefix][region]
+		usedMostlyHere := all >= minSamples && 100*here >= minLocalPercent*all
+		if usedMostlyHere && home != region && len(list) < maxSuggestions {
 			list = append(list, prefix)
 		}
 	}
@@ -133,7 +135,9 @@ func (l *locality) suggestedEverywhere(region string, table *route.Table) string
 			}
 		}
 		home := l.state.Group(table.Region([]byte(prefix))).Home
-		if home == region && reads >= max(minSamples, readsPerWrite*writes) && !slices.Contains(l.state.Everywhere, prefix) && len(list) < maxSuggestions {
+		readMostly := reads >= max(minSamples, readsPerWrite*writes)
+		alreadyEverywhere := slices.Contains(l.state.Everywhere, prefix)
+		if home == region && readMostly && !alreadyEverywhere && len(list) < maxSuggestions {
 			list = append(list, prefix)
 		}
 	}

@@ -40,6 +40,20 @@ func (c *Commands) status([][]byte) resp.Value {
 	}
 	// These nodes are unsafe to stop whatever the groups' health; any group's list will do.
 	groups[0].Health.Needed = slices.Concat(groups[0].Health.Needed, badConfigs, network.SoleRelays(state))
+
+	healthy := !slices.ContainsFunc(groups, func(g health.GroupView) bool { return !g.Health.Writable })
+	goalUnmet := slices.ContainsFunc(groups, func(g health.GroupView) bool {
+		return !g.Health.Survival(state, network).Met
+	})
+	warnings := slices.Concat(
+		c.warnings(state, groups, reports, network),
+		recordWarnings(groups, records),
+		backup.FailureWarnings(state),
+		c.clockWarnings(),
+		mirrorWarnings(mirrors),
+		files,
+		c.upgradeWarnings(state, groups),
+	)
 	return resp.Fields(
 		"node", c.Peers.Self,
 		"region", c.Region,
@@ -55,16 +69,13 @@ func (c *Commands) status([][]byte) resp.Value {
 		"witness_regions", strings.Join(state.Witnesses, ","),
 		"nodes", len(state.Nodes),
 		"groups", len(state.Groups),
-		"healthy", !slices.ContainsFunc(groups, func(g health.GroupView) bool { return !g.Health.Writable }),
+		"healthy", healthy,
 		"last_backup", max(metadata.LastBackup(state).Unix(), 0),
 		"back_to", metadata.RollbackRelease(state),
 		"members_paused", state.Settings[metadata.MembersPaused] != "",
-		"warnings", resp.Strs(slices.Concat(c.warnings(state, groups, reports, network), recordWarnings(groups, records), backup.FailureWarnings(state),
-			c.clockWarnings(), mirrorWarnings(mirrors), files, c.upgradeWarnings(state, groups))...),
+		"warnings", resp.Strs(warnings...),
 		"health", healthList(state, groups, network),
-		"goal_unmet", slices.ContainsFunc(groups, func(g health.GroupView) bool {
-			return !g.Health.Survival(state, network).Met
-		}),
+		"goal_unmet", goalUnmet,
 		"failed_links", resp.ListOf(network.Links, showLink),
 		"unready_nodes", resp.ListOf(health.UnreadyNodes(state, groups, reports), showUnready),
 		"node_states", stateList(groups[0].NodeStates),
@@ -135,7 +146,7 @@ func showLink(l health.FailedLink) resp.Value {
 		"via", resp.Strs(l.Via...), "down_seconds", int64(l.For.Seconds()), "drops_large", l.DropsLarge, "one_way", l.OneWay)
 }
 
-// fileWarnings collects [Commands.FileWarnings] from all nodes.
+// fileWarnings collects [Files.Warnings] from all nodes.
 func (c *Commands) fileWarnings() (list []string) {
 	replies := rpc.CallAllJSON[[]string](c.Peers, "certificates", nil)
 	for _, node := range slices.Sorted(maps.Keys(replies)) {

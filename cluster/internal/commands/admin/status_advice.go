@@ -71,15 +71,18 @@ func restoreWarning(state *system.State, groups []health.GroupView) string {
 // leaveWarning reports that a node is leaving, and how to cancel that.
 func (c *Commands) leaveWarning(state *system.State, groups []health.GroupView, node system.Node) string {
 	text := fmt.Sprintf("node %s is leaving: keep it running until it disappears from phononctl members", node.ID)
-	if region := state.Region(node.Region); region != nil && region.Removed && !slices.Contains(state.Witnesses, node.Region) {
-		if simulate(state, groups, func(s *system.State) error {
-			return metadata.AddRegion(s, node.Region, nil, c.HasMirror)
-		}) != nil {
+	region := state.Region(node.Region)
+	regionRemoved := region != nil && region.Removed && !slices.Contains(state.Witnesses, node.Region)
+	if regionRemoved {
+		addRegion := func(s *system.State) error { return metadata.AddRegion(s, node.Region, nil, c.HasMirror) }
+		if simulate(state, groups, addRegion) != nil {
 			text += fmt.Sprintf(`; to keep it, first re-add its region with "phononctl region add %s"`, node.Region)
 		}
-	} else if simulate(state, groups, func(s *system.State) error {
-		return metadata.CancelLeave(s, node.ID, c.HasMirror)
-	}) != nil {
+		return text
+	}
+
+	cancelLeave := func(s *system.State) error { return metadata.CancelLeave(s, node.ID, c.HasMirror) }
+	if simulate(state, groups, cancelLeave) != nil {
 		text += fmt.Sprintf(`; to keep it, run "phononctl node leave %s --cancel"`, node.ID)
 	}
 	return text
@@ -120,12 +123,13 @@ func noLeaderAdvice(state *system.State, groups []health.GroupView, g *health.Gr
 		return "it was just recovered and is about to elect one"
 	}
 	recovery := fmt.Sprintf(`"phononctl recover %s"`, g.Name)
+	systemHidden := slices.ContainsFunc(groups, func(o health.GroupView) bool {
+		return o.Name == placement.System && o.WhyHidden() != ""
+	})
 	switch {
 	case !hasData:
 		recovery = "restore a backup"
-	case g.Name != placement.System && slices.ContainsFunc(groups, func(o health.GroupView) bool {
-		return o.Name == placement.System && o.WhyHidden() != ""
-	}):
+	case g.Name != placement.System && systemHidden:
 		recovery = "recover it from a node that reaches group system"
 	case g.Name != placement.System && !systemHasLeader(groups):
 		recovery = "recover group system first"

@@ -107,9 +107,8 @@ func (c *Commands) repairWarnings(state *system.State, groups []health.GroupView
 		}
 	}
 	if len(voters) > 0 && allHaveLeaders(groups) { // without a quorum nothing can be repaired, and that has its own warning
-		decider := groups[slices.IndexFunc(groups, func(g health.GroupView) bool {
-			return g.Name == placement.System
-		})].Leader
+		i := slices.IndexFunc(groups, func(g health.GroupView) bool { return g.Name == placement.System })
+		decider := groups[i].Leader
 		list = append(list, c.repairOutlook(state, down, voters, reports[decider]))
 	}
 	return list

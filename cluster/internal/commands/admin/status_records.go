@@ -50,11 +50,9 @@ func recordWarnings(groups []health.GroupView, replies map[string]map[string]rec
 	var all recordCounts
 	for _, g := range groups {
 		n := replies[g.Leader][g.Name]
-		all = recordCounts{
-			DeadLetters:      all.DeadLetters + n.DeadLetters,
-			Failing:          all.Failing + n.Failing,
-			OldestCompletion: max(all.OldestCompletion, n.OldestCompletion),
-		}
+		all.DeadLetters += n.DeadLetters
+		all.Failing += n.Failing
+		all.OldestCompletion = max(all.OldestCompletion, n.OldestCompletion)
 	}
 	count := func(n int, noun string) string {
 		if n != 1 {

@@ -86,14 +86,16 @@ func replicaWarnings(state *system.State, g *health.GroupView) (list []string) {
 
 // leaderWarnings reports a group that has no reachable leader, or whose leader is pinned or outside its home region.
 func leaderWarnings(state *system.State, groups []health.GroupView, g *health.GroupView) []string {
-	switch leader := state.Node(g.Leader); {
+	leader := state.Node(g.Leader)
+	homeHasNodes := slices.ContainsFunc(state.Nodes, func(o system.Node) bool { return o.Region == g.Home })
+	switch {
 	case g.WhyHidden() != "":
 		return []string{fmt.Sprintf("group %s cannot be reached: %s; check the network, and use another node meanwhile", g.Name, g.WhyHidden())}
 	case leader == nil:
 		return []string{fmt.Sprintf("group %s has no leader: %s", g.Name, noLeaderAdvice(state, groups, g))}
 	case pinned(state, g) != "":
 		return []string{fmt.Sprintf(`group %s is pinned to node %s, outside its home %s; "phononctl transfer-leader %[1]s" lets leadership return`, g.Name, pinned(state, g), g.Home)}
-	case leader.Region != g.Home && slices.ContainsFunc(state.Nodes, func(o system.Node) bool { return o.Region == g.Home }):
+	case leader.Region != g.Home && homeHasNodes:
 		return []string{fmt.Sprintf("group %s is led from region %s instead of its home %s, until a voter there is healthy for 30 seconds",
 			g.Name, leader.Region, g.Home)}
 	}
@@ -108,7 +110,8 @@ func healthWarnings(state *system.State, groups []health.GroupView) (list []stri
 		if g.Leader != "" && !g.Health.Writable {
 			list = append(list, fmt.Sprintf("group %s cannot be written: %s", g.Name, g.Health.Why))
 		}
-		if g.Leader != "" && g.Health.Spare == 0 && len(g.Health.Survival(state, health.Network{}).FatalNodes) == 0 { // goalWarnings covers the loss of quorum
+		noSpare := g.Leader != "" && g.Health.Spare == 0
+		if noSpare && len(g.Health.Survival(state, health.Network{}).FatalNodes) == 0 { // goalWarnings covers the loss of quorum
 			degraded = append(degraded, g.Name)
 			for _, r := range g.Health.Replicas {
 				if cause := r.Node + " " + r.Risk; r.Voter && r.Risk != "" && !slices.Contains(causes, cause) {

@@ -76,9 +76,7 @@ func (c *Commands) All() []redisproto.Command {
 			row("phonon.restore|state", 2, "O(1)", "", "Returns the id of the restore in progress (empty if none) and advice for the operator.", c.state).Unaudited(),
 			row("phonon.restore|cancel", -2, "O(N)", "[id]", "Deletes the keys loaded so far, or rolls back an uncommitted in-place restore.", c.cancelRestore).ShowArgs(),
 			row("phonon.restore|regions", -3, "O(N)", "key [key ...]", "Returns the region that owns each key, whether or not the key exists.", c.regionsOf).Unaudited(),
-			row("phonon.restore|capacity", -2, "O(N)", "[region bytes ...]", "Returns an error unless the nodes have enough memory and disk space for the given additional bytes.", func(args [][]byte) resp.Value {
-				return c.capacity(args[2:])
-			}).Unaudited(),
+			row("phonon.restore|capacity", -2, "O(N)", "[region bytes ...]", "Returns an error unless the nodes have enough memory and disk space for the given additional bytes.", c.capacity).Unaudited(),
 			row("phonon.restore|traffic", 2, "O(N)", "", TrafficSummary, c.traffic).Unaudited(),
 			row("phonon.restore|check", 3, "O(N)", "prefix", "Returns the error that OPEN would return, without changing anything.", c.check).Unaudited(),
 			row("phonon.restore|compare", 5, "O(M)", "region prefix cursor", "Counts one batch of the keys that an in-place restore would delete, and lists those held by clients. The scan starts and ends with an empty cursor.", c.compare).Unaudited(),

@@ -52,7 +52,9 @@ func (s snapshot) reader() string { return s.reply.Field("reader").Str }
 // between the rounds. It returns the earlier round: in the later one, a source may have deleted keys that their
 // destination had not opened at the time of its own snapshot.
 func (c *cut) open(ctx context.Context) ([]snapshot, resp.Value) {
-	defer c.Table.Load().Progress().Hold()()
+	resume := c.Table.Load().Progress().Hold()
+	defer resume()
+
 	earlier, reply := c.round(ctx)
 	for deadline := time.Now().Add(cutTimeout); !reply.IsError(); {
 		var later []snapshot
@@ -78,7 +80,7 @@ func (c *cut) open(ctx context.Context) ([]snapshot, resp.Value) {
 // round opens a snapshot of each group that is not down. The caller must release them even after a failure.
 func (c *cut) round(ctx context.Context) (opened []snapshot, failure resp.Value) {
 	names := slices.DeleteFunc(c.state.RegionNames(), func(name string) bool { return c.down[name] })
-	for i, reply := range tasks.Map(names, func(name string) resp.Value {
+	replies := tasks.Map(names, func(name string) resp.Value {
 		timeout := rpc.Timeout
 		if slices.Contains(c.owners, name) {
 			timeout = ownerTimeout
@@ -86,7 +88,8 @@ func (c *cut) round(ctx context.Context) (opened []snapshot, failure resp.Value)
 		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
 		return c.Router.Get().RunOne(ctx, 0, name, fsm.OpenBackup)
-	}) {
+	})
+	for i, reply := range replies {
 		switch {
 		case reply.IsOutage():
 			c.down[names[i]] = true
@@ -114,9 +117,10 @@ func (c *cut) accept(snapshots []snapshot) resp.Value {
 			return errStale
 		}
 	}
-	for _, reply := range tasks.Map(snapshots, func(s snapshot) resp.Value {
+	replies := tasks.Map(snapshots, func(s snapshot) resp.Value {
 		return c.callReader(readRequest{Reader: s.reader(), Cut: ownerships(snapshots)})
-	}) {
+	})
+	for _, reply := range replies {
 		if reply.IsError() {
 			return reply
 		}

@@ -52,7 +52,8 @@ func FailureWarnings(s *system.State) []string {
 	if err != nil { // no job has ever uploaded
 		nightly, _ = strconv.ParseInt(s.Settings[lastLocalSetting], 10, 64)
 	}
-	if nightly > f.TimeMs || time.Since(at) > retiredAfter && metadata.LastBackup(s).After(at) {
+	retired := time.Since(at) > retiredAfter && metadata.LastBackup(s).After(at)
+	if nightly > f.TimeMs || retired {
 		return nil
 	}
 	return []string{fmt.Sprintf("the last nightly backup failed at %s on %s: %s", at.UTC().Format(time.RFC3339), f.Host, f.Reason)}

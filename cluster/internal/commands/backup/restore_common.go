@@ -51,14 +51,14 @@ func (c *Commands) unknownRegion(name []byte) resp.Value {
 	return resp.OK
 }
 
-// capacity replies with an error unless the groups have enough capacity. The arguments are pairs of region and
-// bytes.
+// capacity implements PHONON.RESTORE CAPACITY [region bytes ...].
 func (c *Commands) capacity(args [][]byte) resp.Value {
-	if len(args)%2 != 0 {
+	pairs := args[2:]
+	if len(pairs)%2 != 0 {
 		return resp.ErrSyntax
 	}
 	bytes := map[string]int64{}
-	for pair := range slices.Chunk(args, 2) {
+	for pair := range slices.Chunk(pairs, 2) {
 		n, err := strconv.ParseUint(string(pair[1]), 10, 50)
 		if err != nil {
 			return resp.ErrNotInteger

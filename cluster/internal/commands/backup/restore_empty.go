@@ -273,11 +273,14 @@ func (c *Commands) cancelRestore(args [][]byte) resp.Value {
 	if len(args) > 2 {
 		named = string(args[2])
 	}
-	switch phase := parseGated(id).phase; {
+	namedID := parseRestoreID(named)
+	namesInPlace := named != "" && (namedID == inPlace || wasCommitted(s.Settings, namedID))
+	phase := parseGated(id).phase
+	switch {
 	case inPlace != "" && named == "":
 		return c.cancelInPlace(inPlace)
-	case named != "" && (parseRestoreID(named) == inPlace || wasCommitted(s.Settings, parseRestoreID(named))):
-		return c.cancelInPlace(parseRestoreID(named))
+	case namesInPlace:
+		return c.cancelInPlace(namedID)
 	case id == "" && inPlace == "":
 		return resp.Err("ERR no restore is under way")
 	case named != "" && named != id:

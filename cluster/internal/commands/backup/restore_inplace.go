@@ -249,7 +249,13 @@ func isHoldID(id []byte) bool { return strings.HasPrefix(string(id), string(step
 // endInPlace commits a restore and waits for it to complete.
 func (c *Commands) endInPlace(id string) resp.Value {
 	reply := c.commitInPlace(id, nil, nil)
-	for !reply.IsError() && inPlaceOf(c.State.Load().Settings).ID == id && c.Tasks.Pause(restorePollInterval, true) {
+	if reply.IsError() {
+		return reply
+	}
+	for inPlaceOf(c.State.Load().Settings).ID == id {
+		if !c.Tasks.Pause(restorePollInterval, true) {
+			break
+		}
 	}
 	return reply
 }

@@ -29,8 +29,10 @@ func (c *Commands) Run() {
 		following.Wait()
 		s := c.State.Load()
 		r := inPlaceOf(s.Settings)
-		switch expired, g := lease.expired(r), groups[placement.System]; {
-		case g == nil || !g.IsLeader():
+		expired := lease.expired(r)
+		systemGroup := groups[placement.System]
+		switch {
+		case systemGroup == nil || !systemGroup.IsLeader():
 			lease = leaseWatch{} // a new leader restarts the restore's timeout: its client could not renew it without a leader
 		case r.Step == stepCommitted && c.applied(r.ID):
 			c.end(r, "in-place restore completed")

@@ -32,7 +32,7 @@ func (c *Commands) restoreRules(client *redisproto.Client, args [][]byte) resp.V
 		return errAdoptingRules
 	}
 	var reasons []string
-	if _, err := c.State.Change(c.Peers.Ctx, func(s *system.State) error {
+	_, err := c.State.Change(c.Peers.Ctx, func(s *system.State) error {
 		switch {
 		case !loading(s, id):
 			return errEnded
@@ -41,7 +41,8 @@ func (c *Commands) restoreRules(client *redisproto.Client, args [][]byte) resp.V
 		}
 		reasons = addRules(s, rules, c.HasMirror)
 		return nil
-	}); err != nil {
+	})
+	if err != nil {
 		return errReply(err)
 	}
 	// Any node may receive the next block, and routes its keys without asking their groups.
@@ -53,10 +54,12 @@ func (c *Commands) restoreRules(client *redisproto.Client, args [][]byte) resp.V
 
 // awaitRules waits for the end of a migration that a restore has started. It returns false on timeout.
 func (c *Commands) awaitRules() bool {
-	for deadline := time.Now().Add(rulesTimeout); c.currentRestore() != "" && c.State.Load().Migration != nil; c.refresh() {
+	deadline := time.Now().Add(rulesTimeout)
+	for c.currentRestore() != "" && c.State.Load().Migration != nil {
 		if time.Now().After(deadline) || !c.Tasks.Pause(restorePollInterval, true) {
 			return false
 		}
+		c.refresh()
 	}
 	return true
 }
@@ -90,12 +93,15 @@ func addRules(s *system.State, rules [][]byte, mirrors metadata.HasMirror) (reas
 
 // addRule adds a rule, unless its prefix has one. The empty prefix stands for the default placement.
 func addRule(s *system.State, prefix, where string, mirrors metadata.HasMirror) error {
-	switch everywhere := where == placement.Everywhere; {
+	everywhere := where == placement.Everywhere
+	hasRule := slices.ContainsFunc(s.Rules, func(r system.Rule) bool { return r.Prefix == prefix })
+	alreadySpread := prefix == "" && metadata.DefaultOwner(s) == ""
+	switch {
 	case everywhere && slices.Contains(s.Everywhere, prefix):
 		return nil
 	case everywhere:
 		return errors.Join(metadata.CheckFeatureLevel(s, feature.Chunks), metadata.SetReadScope(s, prefix, where))
-	case slices.ContainsFunc(s.Rules, func(r system.Rule) bool { return r.Prefix == prefix }), prefix == "" && metadata.DefaultOwner(s) == "":
+	case hasRule, alreadySpread:
 		return nil
 	case s.Settings[metadata.MigrationPaused] != "":
 		return errors.New("key migration is paused")

@@ -34,7 +34,8 @@ func (c *Commands) source(args [][]byte) resp.Value {
 		return resp.Err("ERR invalid backup: the IDs of the clusters that it comes from must be 1 to 64 bytes long")
 	}
 	_, err := c.State.Change(c.Peers.Ctx, func(s *system.State) error {
-		if r.ID == "" || !loading(s, r.ID) && inPlaceOf(s.Settings).ID != r.ID {
+		inProgress := loading(s, r.ID) || inPlaceOf(s.Settings).ID == r.ID
+		if r.ID == "" || !inProgress {
 			return errEnded
 		}
 		// Older nodes would copy to a mirror before their replicas are complete.

@@ -9,7 +9,7 @@ import (
 	"phonond/cluster/internal/control/metadata"
 )
 
-// phase is the progress of a restore that shuts clients out ([gatedRestore]).
+// restorePhase is the progress of a restore that shuts clients out ([gatedRestore]).
 type restorePhase int
 
 const (
@@ -44,7 +44,9 @@ func parseGated(text string) gatedRestore {
 // checkNoInPlace returns an error during an in-place restore. It guards the steps that delete all keys, which
 // are safe only when restoring into an empty cluster.
 func checkNoInPlace(settings map[string]string) error {
-	if p := parseGated(settings[metadata.RestoreSetting]).phase; p == phaseHeld || p == phaseReplacing || settings[inPlaceSetting] != "" {
+	phase := parseGated(settings[metadata.RestoreSetting]).phase
+	gatedInPlace := phase == phaseHeld || phase == phaseReplacing
+	if gatedInPlace || settings[inPlaceSetting] != "" {
 		return errors.New(RestoreAdvice(settings))
 	}
 	return nil

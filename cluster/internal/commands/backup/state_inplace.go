@@ -53,15 +53,46 @@ type inPlaceRestore struct {
 var errEnded = errors.New("this restore has ended: it was cancelled or superseded by another restore")
 
 // inPlaceOf decodes the in-place restore in settings.
-func inPlaceOf(settings map[string]string) (r inPlaceRestore) {
-	if text := settings[inPlaceSetting]; text != "" {
-		fmt.Sscanf(text, "%s %s %d %d %q", &r.Step, &r.ID, &r.Renewals, &r.Recovery, &r.Prefix) // cannot fail: the text comes from String
+func inPlaceOf(settings map[string]string) inPlaceRestore {
+	return parseInPlace(settings[inPlaceSetting])
+}
+
+// store makes r the in-place restore in settings.
+func (r inPlaceRestore) store(settings map[string]string) {
+	settings[inPlaceSetting] = r.String()
+}
+
+// String returns the stored form, which nodes of other releases read too: the fields in order, as in
+//
+//	fenced ABC 7 3 "user:"
+func (r inPlaceRestore) String() string {
+	return fmt.Sprintf("%s %s %d %d %s", r.Step, r.ID, r.Renewals, r.Recovery, strconv.QuoteToASCII(r.Prefix))
+}
+
+// parseInPlace is the inverse of [inPlaceRestore.String]. It ignores anything after the prefix, and returns the zero
+// value for an empty text.
+func parseInPlace(text string) inPlaceRestore {
+	if text == "" {
+		return inPlaceRestore{}
 	}
+	step, rest, _ := strings.Cut(text, " ")
+	id, rest, _ := strings.Cut(rest, " ")
+	renewals, rest, _ := strings.Cut(rest, " ")
+	recovery, rest, _ := strings.Cut(rest, " ")
+
+	// The conversions cannot fail, because only store writes the setting.
+	r := inPlaceRestore{Step: Step(step), ID: id}
+	r.Renewals, _ = strconv.ParseUint(renewals, 10, 64)
+	r.Recovery, _ = strconv.ParseUint(recovery, 10, 64)
+	quoted, _ := strconv.QuotedPrefix(rest)
+	r.Prefix, _ = strconv.Unquote(quoted)
 	return r
 }
 
-func (r inPlaceRestore) String() string {
-	return fmt.Sprint(r.Step, " ", r.ID, " ", r.Renewals, " ", r.Recovery, " ", strconv.QuoteToASCII(r.Prefix))
+// validRestoreID reports whether id fits into the stored form as one word.
+func validRestoreID(id string) bool {
+	forbidden := func(c rune) bool { return c <= ' ' || c > '~' }
+	return id != "" && len(id) <= maxID && !strings.ContainsFunc(id, forbidden)
 }
 
 // Outdated reports whether any group was recovered since the restore started. That group may have lost any part
@@ -81,7 +112,7 @@ func startInPlace(settings map[string]string, r inPlaceRestore) error {
 	now := inPlaceOf(settings)
 	closed := parseGated(settings[metadata.RestoreSetting])
 	switch {
-	case r.ID == "" || len(r.ID) > maxID || strings.ContainsFunc(r.ID, func(c rune) bool { return c <= ' ' || c > '~' }):
+	case !validRestoreID(r.ID):
 		return fmt.Errorf("invalid restore id: must be 1 to %d printable ASCII characters without spaces", maxID)
 	case len(r.Prefix) > maxPrefix:
 		return fmt.Errorf("the key prefix to restore is longer than %d bytes", maxPrefix)
@@ -97,20 +128,21 @@ func startInPlace(settings map[string]string, r inPlaceRestore) error {
 		return fmt.Errorf("a restore of the keys that begin with %q was interrupted, and some of them are missing: restore these first", closed.prefix)
 	}
 	r.Step = stepStaging
-	settings[inPlaceSetting] = r.String()
+	r.store(settings)
 	return nil
 }
 
 // update changes the in-place restore with this id. It does nothing if that restore is committed.
 func update(settings map[string]string, id string, change func(*inPlaceRestore)) error {
-	switch r := inPlaceOf(settings); {
-	case wasCommitted(settings, id):
-	case r.ID != id || id == "":
-		return errEnded
-	default:
-		change(&r)
-		settings[inPlaceSetting] = r.String()
+	if wasCommitted(settings, id) {
+		return nil
 	}
+	r := inPlaceOf(settings)
+	if id == "" || r.ID != id {
+		return errEnded
+	}
+	change(&r)
+	r.store(settings)
 	return nil
 }
 

@@ -58,9 +58,12 @@ func Reply(args [][]byte, sections []Section) resp.Value {
 	wants := func(name string) bool {
 		return slices.ContainsFunc(args[1:], func(a []byte) bool { return strings.EqualFold(string(a), name) })
 	}
+	wantsAll := wants("all") || wants("everything")
+	wantsDefault := len(args) == 1 || wants("default")
+
 	var texts []string
 	for _, s := range sections {
-		if wants(s.Name) || wants("all") || wants("everything") || !s.Extra && (len(args) == 1 || wants("default")) {
+		if wantsAll || wants(s.Name) || wantsDefault && !s.Extra {
 			texts = append(texts, "# "+s.Name+"\r\n"+lines(s.Fields()))
 		}
 	}
@@ -205,8 +208,14 @@ func (c *Commands) infoPhonond() []redisproto.Field {
 	}
 	list = append(list, field("messages_lost", c.Broker.MessagesLost()), field("events_dropped", c.Broker.EventsDropped()))
 	for _, s := range c.Survey.Local.Statuses() {
-		list = append(list, field("group_"+s.Group, fmt.Sprintf("state=%s,leader=%s,term=%d,last_log=%d,commit=%d,entries=%d,requests=%d,scripts=%d,script_retries=%d,waiting=%d,snapshots=%d,snapshot_bytes=%d,snapshot_stall_us=%d,snapshot_ms=%d,restore_ms=%d",
-			s.State, s.Leader, s.Term, s.LastLog, s.Commit, s.Entries, s.Requests, s.Scripts, s.ScriptRetries, s.Waiting, s.Snapshots, s.SnapshotBytes, s.SnapshotStall.Microseconds(), s.SnapshotTook.Milliseconds(), s.RestoreTook.Milliseconds())))
+		value := fmt.Sprintf("state=%s,leader=%s,term=%d,last_log=%d,commit=%d,"+
+			"entries=%d,requests=%d,scripts=%d,script_retries=%d,waiting=%d,"+
+			"snapshots=%d,snapshot_bytes=%d,snapshot_stall_us=%d,snapshot_ms=%d,restore_ms=%d",
+			s.State, s.Leader, s.Term, s.LastLog, s.Commit,
+			s.Entries, s.Requests, s.Scripts, s.ScriptRetries, s.Waiting,
+			s.Snapshots, s.SnapshotBytes, s.SnapshotStall.Microseconds(), s.SnapshotTook.Milliseconds(),
+			s.RestoreTook.Milliseconds())
+		list = append(list, field("group_"+s.Group, value))
 	}
 	return list
 }
@@ -222,9 +231,10 @@ func (c *Commands) infoKeyspace() []redisproto.Field {
 	defer cancel()
 	owners := c.Table.Load().Owners(c.State.Load().RegionNames())
 	var sizes [command.Databases]struct{ keys, expires, ttls int64 }
-	for _, reply := range tasks.Map(owners, func(name string) resp.Value {
+	replies := tasks.Map(owners, func(name string) resp.Value {
 		return router.RunOne(ctx, 0, name, "KEYSPACE")
-	}) {
+	})
+	for _, reply := range replies {
 		for _, db := range reply.Elems { // each element holds: database, keys, keys with a TTL, mean TTL
 			size := &sizes[db.Elems[0].Int]
 			size.keys += db.Elems[1].Int
@@ -235,7 +245,8 @@ func (c *Commands) infoKeyspace() []redisproto.Field {
 	var list []redisproto.Field
 	for db, s := range sizes {
 		if s.keys > 0 {
-			list = append(list, field(fmt.Sprintf("db%d", db), fmt.Sprintf("keys=%d,expires=%d,avg_ttl=%d", s.keys, s.expires, s.ttls/max(s.expires, 1))))
+			value := fmt.Sprintf("keys=%d,expires=%d,avg_ttl=%d", s.keys, s.expires, s.ttls/max(s.expires, 1))
+			list = append(list, field(fmt.Sprintf("db%d", db), value))
 		}
 	}
 	return list
@@ -263,8 +274,9 @@ func (c *Commands) infoMirror() []redisproto.Field {
 			last.Error = s.Error
 			last.ErrorMs = s.ErrorMs
 		}
-		groups = append(groups, field("mirror_group_"+s.Group, fmt.Sprintf("role=%s,state=%s,lag_entries=%d,lag_ms=%d,waiting=%d,copied=%d,deleted=%d,commands=%d,resyncs=%d",
-			s.Role, s.State, s.LagEntries, s.LagMs, s.Waiting, s.Copied, s.Deleted, s.Commands, s.Resyncs)))
+		value := fmt.Sprintf("role=%s,state=%s,lag_entries=%d,lag_ms=%d,waiting=%d,copied=%d,deleted=%d,commands=%d,resyncs=%d",
+			s.Role, s.State, s.LagEntries, s.LagMs, s.Waiting, s.Copied, s.Deleted, s.Commands, s.Resyncs)
+		groups = append(groups, field("mirror_group_"+s.Group, value))
 	}
 	return append([]redisproto.Field{
 		field("mirror_state", string(state)), field("mirror_lag_ms", last.LagMs), field("mirror_waiting", last.Waiting),

@@ -111,12 +111,13 @@ func (c *Commands) readEvents(client *redisproto.Client, args [][]byte) resp.Val
 		return reply
 	}
 	interrupted := false
-	if instead, ok := client.Block(q.block, func(ctx context.Context) {
+	instead, ok := client.Block(q.block, func(ctx context.Context) {
 		for ctx.Err() == nil && len(q.events) == 0 && !reply.IsError() {
 			reply = c.readOnce(ctx, &q, eventsPollTimeout)
 		}
 		interrupted = ctx.Err() != nil
-	}); !ok {
+	})
+	if !ok {
 		return instead
 	}
 	switch {

@@ -100,72 +100,99 @@ func parseCount(arg []byte) (n int, ok bool) {
 	return n, err == nil && n >= 0
 }
 
+// topQuery holds the options of LOCK.TOP.
+type topQuery struct {
+	count   int
+	clients int
+	by      string   // HELD, WAITED or WANTED; "" ranks keys by their total wait time
+	name    string   // selects the locks of a client
+	match   string   // how name is matched: PART or EXACT
+	key     []string // one or none
+}
+
+func parseTop(options [][]byte) (q topQuery, ok bool) {
+	q = topQuery{count: defaultTop, clients: math.MaxInt32}
+	for option := range slices.Chunk(options, 2) {
+		if len(option) < 2 || !q.set(string(option[0]), option[1]) {
+			return q, false
+		}
+	}
+	filtered := q.name != "" || q.key != nil
+	return q, q.by != "" || !filtered
+}
+
+// set applies an option, and reports whether it is valid.
+func (q *topQuery) set(option string, value []byte) (ok bool) {
+	switch strings.ToUpper(option) {
+	case "COUNT":
+		q.count, ok = parseCount(value)
+		return ok
+	case "CLIENTS":
+		q.clients, ok = parseCount(value)
+		return ok && q.clients > 0 // redaction needs the first holder
+	case "BY":
+		q.by = strings.ToUpper(string(value))
+		return slices.Contains([]string{"HELD", "WAITED", "WANTED"}, q.by)
+	case "KEY":
+		q.key = []string{string(value)}
+		return true
+	case "CLIENT":
+		q.name = string(value)
+		q.match = "PART"
+		return true
+	case "HOLDER":
+		q.name = string(value)
+		q.match = "EXACT"
+		return len(value) > 0
+	}
+	return false
+}
+
+// request returns the internal read that asks a group for its first count locks.
+func (q *topQuery) request(count int) []string {
+	if q.by == "" {
+		return []string{"hottest", strconv.Itoa(count)}
+	}
+	return append([]string{"foremost", q.by, strconv.Itoa(count), q.name, strconv.Itoa(q.clients), q.match}, q.key...)
+}
+
+// excludes reports whether the query's filters reject a lock.
+func (q *topQuery) excludes(lock resp.Value) bool {
+	_, involved := fsm.ClientFilter{Text: q.name, Exact: q.match == "EXACT"}.FilterReply(lock)
+	otherKey := q.key != nil && lock.Field("key").Str != q.key[0]
+	return !involved || otherKey
+}
+
+func fromOlderLeader(lock resp.Value) bool { return lock.Field("holder-count").Kind == resp.Nil }
+
 // topLocks implements LOCK.TOP.
 func (c *Commands) topLocks(client *redisproto.Client, args [][]byte) resp.Value {
-	count := defaultTop
-	clients := math.MaxInt32
-	by := ""
-	name := ""
-	match := ""
-	var key []string // one or none
-	for i := 1; i < len(args); i += 2 {
-		if i+1 == len(args) {
-			return resp.ErrSyntax
-		}
-		ok := true
-		switch value := args[i+1]; strings.ToUpper(string(args[i])) {
-		case "COUNT":
-			count, ok = parseCount(value)
-		case "CLIENTS":
-			clients, ok = parseCount(value)
-			ok = ok && clients > 0 // redaction needs the first holder
-		case "BY":
-			by = strings.ToUpper(string(value))
-			ok = slices.Contains([]string{"HELD", "WAITED", "WANTED"}, by)
-		case "KEY":
-			key = []string{string(value)}
-		case "CLIENT":
-			name, match = string(value), "PART"
-		case "HOLDER":
-			name = string(value)
-			match = "EXACT"
-			ok = len(value) > 0
-		default:
-			ok = false
-		}
-		if !ok {
-			return resp.ErrSyntax
-		}
-	}
-	ask := []string{"hottest", strconv.Itoa(count)}
-	rank := "waited-ms"
-	if by != "" {
-		ask = append([]string{"foremost", by, strconv.Itoa(count), name, strconv.Itoa(clients), match}, key...)
-		rank = "rank"
-	} else if name != "" || key != nil {
+	q, ok := parseTop(args[1:])
+	if !ok {
 		return resp.ErrSyntax
 	}
-	replies, errReply := c.askOwners(client.Context(), client.DB(), ask...)
+	replies, errReply := c.askOwners(client.Context(), client.DB(), q.request(q.count)...)
 	if errReply.IsError() {
 		return errReply
 	}
 	all := concat(replies)
-	if (match == "EXACT" || key != nil) && slices.ContainsFunc(all, func(l resp.Value) bool {
-		return l.Field("holder-count").Kind == resp.Nil
-	}) {
-		// A leader of an older release ignores KEY and matches parts of names, so it may have filled its reply with others.
-		ask[2] = strconv.Itoa(math.MaxInt32)
-		replies, errReply = c.askOwners(client.Context(), client.DB(), ask...)
+
+	// A leader of an older release ignores KEY and matches parts of names, so it may have filled its reply with others.
+	exact := q.match == "EXACT" || q.key != nil
+	if exact && slices.ContainsFunc(all, fromOlderLeader) {
+		replies, errReply = c.askOwners(client.Context(), client.DB(), q.request(math.MaxInt32)...)
 		if errReply.IsError() {
 			return errReply
 		}
-		all = slices.DeleteFunc(concat(replies), func(l resp.Value) bool {
-			_, involved := fsm.ClientFilter{Text: name, Exact: match == "EXACT"}.FilterReply(l)
-			return !involved || key != nil && l.Field("key").Str != key[0]
-		})
+		all = slices.DeleteFunc(concat(replies), q.excludes)
+	}
+
+	rank := "waited-ms"
+	if q.by != "" {
+		rank = "rank"
 	}
 	slices.SortStableFunc(all, func(a, b resp.Value) int { return cmp.Compare(b.Field(rank).Int, a.Field(rank).Int) })
-	return resp.List(all[:min(count, len(all))]...)
+	return resp.List(all[:min(q.count, len(all))]...)
 }
 
 // heldReferences implements REF.HELD.

@@ -49,7 +49,9 @@ func (b *Broker) send(origin rpc.Origin, messages []redisproto.Message) (total [
 		n := len(wanted)
 		size := int64(len(body) + broadcastCost)
 		var ack chan []int
-		if full := p.inFlight.Add(size) > window; (full || !counted) && !p.unresponsive.Load() {
+		windowFull := p.inFlight.Add(size) > window
+		needsAck := windowFull || !counted
+		if needsAck && !p.unresponsive.Load() {
 			ack = make(chan []int, 1)
 			pending = append(pending, pendingAck{from: p, counts: ack, counted: counted})
 		}
@@ -83,7 +85,8 @@ func (b *Broker) Publish(ctx context.Context, origin rpc.Origin, messages []redi
 	}
 	deadline := time.Now().Add(replyTimeout)
 	for _, a := range pending {
-		if counts := b.awaitAck(ctx, a, deadline); !a.counted {
+		counts := b.awaitAck(ctx, a, deadline)
+		if !a.counted {
 			add(total, counts)
 		}
 	}

@@ -112,7 +112,8 @@ type changesReply struct {
 func (f *Feed) poll(ctx context.Context, q changesQuery, led func() []string) (a changesReply) {
 	over := time.NewTimer(pollTimeout)
 	defer over.Stop()
-	for waiting := true; ; {
+	waiting := true
+	for {
 		var news <-chan struct{}
 		a, news = f.since(q)
 		if !waiting || a.Missed || len(a.Keys) > 0 {

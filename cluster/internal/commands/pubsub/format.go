@@ -17,7 +17,9 @@ func appendMessages(b []byte, messages []redisproto.Message) []byte {
 		if m.Shard {
 			kind = 1
 		}
-		b = rpc.AppendString(rpc.AppendString(append(b, kind), m.Channel), m.Payload)
+		b = append(b, kind)
+		b = rpc.AppendString(b, m.Channel)
+		b = rpc.AppendString(b, m.Payload)
 	}
 	return b
 }
@@ -91,7 +93,9 @@ func appendUpdate(b []byte, u update) []byte {
 	if u.more {
 		more = 1
 	}
-	b = append(binary.AppendUvarint(appendStream(b, u.node, u.stream), u.seq), more)
+	b = appendStream(b, u.node, u.stream)
+	b = binary.AppendUvarint(b, u.seq)
+	b = append(b, more)
 	for _, c := range u.counts {
 		kind := byte(kindChannel)
 		switch {
@@ -100,7 +104,9 @@ func appendUpdate(b []byte, u update) []byte {
 		case c.Pattern:
 			kind = kindPattern
 		}
-		b = binary.AppendUvarint(rpc.AppendString(append(b, kind), c.Name), uint64(c.count))
+		b = append(b, kind)
+		b = rpc.AppendString(b, c.Name)
+		b = binary.AppendUvarint(b, uint64(c.count))
 	}
 	return b
 }

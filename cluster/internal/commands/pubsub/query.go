@@ -24,7 +24,8 @@ func (b *Broker) Query(ctx context.Context, query [][]byte) (answers []resp.Valu
 	defer cancel()
 	others := b.members()
 	var silent []string
-	for i, a := range tasks.Map(others, func(p *peer) answer { return b.ask(ctx, p.id, query) }) {
+	replies := tasks.Map(others, func(p *peer) answer { return b.ask(ctx, p.id, query) })
+	for i, a := range replies {
 		switch {
 		case a.err == nil:
 			answers = append(answers, a.value)

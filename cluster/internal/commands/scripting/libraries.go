@@ -187,7 +187,8 @@ func (c *Commands) flush(client *redisproto.Client, args [][]byte) resp.Value {
 	case len(args) == 3 && !strings.EqualFold(string(args[2]), "SYNC") && !strings.EqualFold(string(args[2]), "ASYNC"):
 		return resp.Err("ERR FUNCTION FLUSH only supports SYNC|ASYNC option")
 	}
-	return okUnless(c.change(client.Context(), func([]system.Library) (none []system.Library, errReply resp.Value) { return none, errReply }))
+	deleteAll := func([]system.Library) ([]system.Library, resp.Value) { return nil, resp.Value{} }
+	return okUnless(c.change(client.Context(), deleteAll))
 }
 
 func errSubcommand(args [][]byte) resp.Value {

@@ -92,5 +92,6 @@ func (h host) Allowed(args [][]byte) (allowed, known bool) {
 var scriptLevels = [...]slog.Level{slog.LevelDebug, slog.LevelDebug, slog.LevelInfo, slog.LevelWarn}
 
 func (h host) Log(level int, message string) {
-	h.scripts.log.Log(context.Background(), scriptLevels[min(max(level, 0), len(scriptLevels)-1)], "script log message", "message", message)
+	level = min(max(level, 0), len(scriptLevels)-1)
+	h.scripts.log.Log(context.Background(), scriptLevels[level], "script log message", "message", message)
 }

@@ -174,7 +174,8 @@ func (s *Sentinel) mayRest(r report) bool {
 func (s *Sentinel) fetch(ctx context.Context, node string, p poll) (r report, held bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, pollHold+rpc.Timeout)
 	defer cancel()
-	if r, err = rpc.CallJSON[report](ctx, s.Peers, node, methodPoll, p); !errors.Is(err, groupapi.ErrUncertain) {
+	r, err = rpc.CallJSON[report](ctx, s.Peers, node, methodPoll, p)
+	if !errors.Is(err, groupapi.ErrUncertain) {
 		return r, err == nil, err
 	}
 	// Release 0.2.0 lacks the method.

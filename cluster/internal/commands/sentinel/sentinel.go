@@ -1,6 +1,6 @@
 // Package sentinel lets clients that are configured for Redis Sentinel find a working node. A master name stands
 // for the leader of a group, so all nodes give the same answer. The package elects nobody: Raft elects the
-// leaders, and any node serves any command, so a stale answer costs time but never a write.
+// leaders, and any node serves any command, so a stale answer costs time but never a write. Package node runs it.
 package sentinel
 
 import (
@@ -117,7 +117,8 @@ func (s *Sentinel) Run() {
 			t.observe(r, time.Now())
 			v := t.view(s.State.Load(), s.Membership.Nodes(), time.Now())
 			s.apply(v)
-			s.dismiss(history.update(v, s.Peers.Self, s.Region, s.received.take(s.Peers.Self), s.probes.cutOffFrom, time.Now()))
+			referred := s.received.take(s.Peers.Self)
+			s.dismiss(history.update(v, s.Peers.Self, s.Region, referred, s.probes.cutOffFrom, time.Now()))
 		case <-s.Tasks.Ctx.Done():
 			return
 		}
@@ -182,9 +183,10 @@ func (s *Sentinel) AwaitSwitch(ctx context.Context) (switched bool) {
 	if s.port == nil || s.clients.ClientCount() == 0 {
 		return false
 	}
-	if !s.awaitView(ctx, switchTimeout, func(v *view) bool {
+	leadsNothing := func(v *view) bool {
 		return !slices.ContainsFunc(v.masters, func(m master) bool { return m.leader == s.Peers.Self })
-	}) {
+	}
+	if !s.awaitView(ctx, switchTimeout, leadsNothing) {
 		return false
 	}
 	tasks.Sleep(ctx, switchGrace)

@@ -43,20 +43,16 @@ func (s *substitution) update(state *system.State, self, from string, reached ma
 	defer s.mu.Unlock()
 	s.results[from] = results{reached: reached, received: now}
 	maps.DeleteFunc(s.results, func(_ string, r results) bool { return now.Sub(r.received) > maxResultAge })
-	successes, failures := 0, 0
-	for _, r := range s.results {
-		if ok, probed := r.reached[self]; ok {
-			successes++
-		} else if probed {
-			failures++
-		}
-	}
-	// One success is enough: a failed link, or a firewall between regions, is no fault of the port.
-	if blocked := failures > 0 && successes == 0; blocked != s.blocked {
+
+	if blocked := s.allProbesFail(self); blocked != s.blocked {
 		s.blocked = blocked
 		s.since = now
 	}
-	if lasted := now.Sub(s.since); s.blocked && lasted >= blockedAfter || !s.blocked && lasted >= unblockedAfter {
+	delay := unblockedAfter
+	if s.blocked {
+		delay = blockedAfter
+	}
+	if now.Sub(s.since) >= delay {
 		s.needed = s.blocked
 	}
 	if s.needed {
@@ -65,6 +61,20 @@ func (s *substitution) update(state *system.State, self, from string, reached ma
 	changed = chosen != s.chosen
 	s.chosen = chosen
 	return chosen, changed
+}
+
+// allProbesFail reports whether a node was probed, and nobody reached it. One success is enough: a failed link, or a
+// firewall between regions, is no fault of the port.
+func (s *substitution) allProbesFail(node string) bool {
+	failed := false
+	for _, r := range s.results {
+		reached, probed := r.reached[node]
+		if reached {
+			return false
+		}
+		failed = failed || probed
+	}
+	return failed
 }
 
 // current returns the substitute, or "".
@@ -91,15 +101,23 @@ func (s *substitution) choose(state *system.State, self string) (best string) {
 	if me == nil {
 		return ""
 	}
+	const (
+		inWitnessRegion = iota + 1
+		inOtherRegion
+		inThisRegion
+	)
 	bestRank := 0
 	for _, n := range state.Nodes {
-		rank := 2
-		if n.Region == me.Region {
-			rank = 3
-		} else if slices.Contains(state.Witnesses, n.Region) {
-			rank = 1
+		if n.ID == self || !s.reachable(state, n, me.Region) {
+			continue
 		}
-		if n.ID != self && s.reachable(state, n, me.Region) && (rank > bestRank || rank == bestRank && n.ID == s.chosen) {
+		rank := inOtherRegion
+		if n.Region == me.Region {
+			rank = inThisRegion
+		} else if slices.Contains(state.Witnesses, n.Region) {
+			rank = inWitnessRegion
+		}
+		if rank > bestRank || rank == bestRank && n.ID == s.chosen {
 			best, bestRank = n.ID, rank
 		}
 	}
@@ -110,7 +128,11 @@ func (s *substitution) choose(state *system.State, self string) (best string) {
 // not show that, because client ports are often closed to other regions.
 func (s *substitution) reachable(state *system.State, n system.Node, region string) bool {
 	for id, r := range s.results {
-		if from := state.Node(id); from != nil && r.reached[n.ID] && (from.Region == region || from.Region != n.Region) {
+		from := state.Node(id)
+		if from == nil || !r.reached[n.ID] {
+			continue
+		}
+		if from.Region == region || from.Region != n.Region {
 			return true
 		}
 	}

@@ -36,6 +36,7 @@ type leader struct {
 	replaced bool
 }
 
+// peer is what a node last reported about itself.
 type peer struct {
 	sentinel, replica string
 	down              []string // see [report.Down]
@@ -65,15 +66,18 @@ func (t *tracker) observe(r report, now time.Time) {
 	}
 	t.peers[r.node] = p
 	for group, e := range r.Leads {
-		if old := t.leaders[group]; old.replaced || !e.before(old.epoch) {
-			t.leaders[group] = leader{
-				node:       r.node,
-				substitute: r.Substitute,
-				epoch:      e,
-				confirmed:  now,
-				everSelf:   old.everSelf || r.node == t.self || r.Substitute == t.self,
-				replaced:   false,
-			}
+		old := t.leaders[group]
+		deposed := e.before(old.epoch) && !old.replaced
+		if deposed {
+			continue
+		}
+		namesSelf := r.node == t.self || r.Substitute == t.self
+		t.leaders[group] = leader{
+			node:       r.node,
+			substitute: r.Substitute,
+			epoch:      e,
+			confirmed:  now,
+			everSelf:   old.everSelf || namesSelf,
 		}
 	}
 }
@@ -119,14 +123,45 @@ func (t *tracker) responding(nodes []string, within time.Duration, now time.Time
 
 func quorum(g *system.Group) int { return len(g.Voters)/2 + 1 }
 
-// view returns the current view. It forgets deleted groups, whose terms start over if they are created again.
+// view returns the current view.
 func (t *tracker) view(state *system.State, nodes []system.Node, now time.Time) *view {
+	t.reconcileLeaders(state)
+	primary := state.Slots[0].Region // the group of the keys that match no rule; the first one if they are spread
+
+	v := &view{}
+	t.addPorts(v, nodes, now)
+	for _, name := range t.settings.Names {
+		if state.Group(name) == nil || name == placement.System {
+			t.addMaster(v, name, state.Group(primary), nodes, now)
+		}
+	}
+	for _, g := range state.Groups {
+		if g.Name != placement.System {
+			t.addMaster(v, g.Name, &g, nodes, now)
+		}
+	}
+	t.redirectClients(v, primary)
+
+	// Right after the start, another sentinel's answer is better than a guess.
+	if v.allKnown() || now.Sub(t.started) >= t.downAfter {
+		t.complete = true
+	}
+	v.cutOff = v.allDown() || !t.complete
+	return v
+}
+
+// reconcileLeaders marks the leaders that a recovery has replaced. It forgets deleted groups, whose terms start over
+// if they are created again.
+func (t *tracker) reconcileLeaders(state *system.State) {
 	maps.DeleteFunc(t.leaders, func(group string, _ leader) bool { return state.Group(group) == nil })
 	for group, l := range t.leaders {
 		l.replaced = metadata.NumberOutdated(state, group, l.epoch.Generation)
 		t.leaders[group] = l
 	}
-	v := &view{cutOff: true}
+}
+
+// addPorts adds the nodes' Sentinel ports and replica ports to v.
+func (t *tracker) addPorts(v *view, nodes []system.Node, now time.Time) {
 	for _, n := range nodes {
 		p := t.peers[n.ID]
 		if p.sentinel != "" && n.ID != t.self {
@@ -136,38 +171,34 @@ func (t *tracker) view(state *system.State, nodes []system.Node, now time.Time) 
 			v.replicas = append(v.replicas, newInstance(n.ID, p.replica, p.heard, t.downAfter, now))
 		}
 	}
-	primary := state.Slots[0].Region // the group of the keys that match no rule; the first one if they are spread
-	add := func(name, group string) {
-		m, ok := t.master(state.Group(group), nodes, now)
-		if !ok || v.master(name) != nil {
-			return
-		}
-		m.name = name
-		v.masters = append(v.masters, m)
-		v.cutOff = v.cutOff && m.down
-		if m.down && t.leaders[group].everSelf {
+}
+
+// addMaster adds a group's master to v, unless the name is taken or the group has no node.
+func (t *tracker) addMaster(v *view, name string, g *system.Group, nodes []system.Node, now time.Time) {
+	m, ok := t.master(g, nodes, now)
+	if !ok || v.master(name) != nil {
+		return
+	}
+	m.name = name
+	v.masters = append(v.masters, m)
+}
+
+// redirectClients sets v.divert and v.disconnect if clients may be connected to this node for a master that is down.
+func (t *tracker) redirectClients(v *view, primary string) {
+	for _, m := range v.masters {
+		if m.down && t.leaders[m.group].everSelf {
 			v.divert = true
-			v.disconnect = v.disconnect || group == primary
+			if m.group == primary {
+				v.disconnect = true
+			}
 		}
 	}
-	for _, name := range t.settings.Names {
-		if state.Group(name) == nil || name == placement.System {
-			add(name, primary)
-		}
-	}
-	for _, g := range state.Groups {
-		if g.Name != placement.System {
-			add(g.Name, g.Name)
-		}
-	}
-	if v.cutOff && (v.divert || t.settings.Replicas && slices.ContainsFunc(v.masters, master.known)) {
+
+	namedAsReplica := t.settings.Replicas && slices.ContainsFunc(v.masters, master.known)
+	if v.allDown() && (v.divert || namedAsReplica) {
 		v.divert = true
 		v.disconnect = true
 	}
-	// Right after the start, another sentinel's answer is better than a guess.
-	t.complete = t.complete || now.Sub(t.started) >= t.downAfter || !slices.ContainsFunc(v.masters, func(m master) bool { return !m.known() })
-	v.cutOff = v.cutOff || !t.complete
-	return v
 }
 
 // master returns a group's master, without a name. ok is false if the group has no node.
@@ -183,25 +214,36 @@ func (t *tracker) master(g *system.Group, nodes []system.Node, now time.Time) (m
 		quorum: quorum(g),
 		usable: t.responding(g.Voters, t.downAfter, now),
 	}
-	if n, known := firstOf(nodes, l.substitute, l.node); known {
+
+	n, leaderKnown := firstOf(nodes, l.substitute, l.node)
+	if leaderKnown {
 		m.instance = newInstance(n.ID, n.RESPAddr, l.confirmed, t.leaderTimeout(g, now), now)
-		m.region = n.Region
 		m.leader = l.node
-	} else if n, ok = firstOf(nodes, slices.Concat(g.Leaders, g.Voters)...); ok {
-		m.instance = newInstance(n.ID, n.RESPAddr, t.started, 0, now)
-		m.region = n.Region
 	} else {
-		return m, false
-	}
-	if m.down {
-		m.downVotes = 1
-		for id, p := range t.peers {
-			if id != t.self && now.Sub(p.heard) < t.downAfter && slices.Contains(p.down, g.Name) {
-				m.downVotes++
-			}
+		// Name the node that should lead. With a timeout of zero, it is down.
+		n, ok = firstOf(nodes, slices.Concat(g.Leaders, g.Voters)...)
+		if !ok {
+			return m, false
 		}
+		m.instance = newInstance(n.ID, n.RESPAddr, t.started, 0, now)
+	}
+	m.region = n.Region
+
+	if m.down {
+		m.downVotes = 1 + t.othersReportingDown(g.Name, now)
 	}
 	return m, true
+}
+
+// othersReportingDown counts the other responding sentinels that report a group's master as down.
+func (t *tracker) othersReportingDown(group string, now time.Time) (n int) {
+	for id, p := range t.peers {
+		responds := now.Sub(p.heard) < t.downAfter
+		if id != t.self && responds && slices.Contains(p.down, group) {
+			n++
+		}
+	}
+	return n
 }
 
 // firstOf returns the first of the ids that is a member with a client port.

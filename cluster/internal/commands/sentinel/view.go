@@ -64,6 +64,16 @@ func (v *view) master(name string) *master {
 	return nil
 }
 
+// allDown reports whether no name has a reachable master.
+func (v *view) allDown() bool {
+	return !slices.ContainsFunc(v.masters, func(m master) bool { return !m.down })
+}
+
+// allKnown reports whether no master is a guess.
+func (v *view) allKnown() bool {
+	return !slices.ContainsFunc(v.masters, func(m master) bool { return !m.known() })
+}
+
 // replicasOf returns the replica ports of all nodes but the master.
 func (v *view) replicasOf(m *master) []instance {
 	return slices.DeleteFunc(slices.Clone(v.replicas), func(r instance) bool { return r.node == m.node })

@@ -90,12 +90,12 @@ func (a *Trail) flushDenials() {
 	a.mu.Unlock()
 	for _, user := range slices.Sorted(maps.Keys(denials)) {
 		if n := denials[user] - maxDenials; n > 0 {
-			a.write(history.Event{
+			event := history.Event{
 				What:    fmt.Sprintf("%d more commands (denied)", n),
 				Who:     user,
 				Outcome: redisproto.AuditDenied,
-			},
-				"user", user, "outcome", redisproto.AuditDenied, "suppressed", n)
+			}
+			a.write(event, "user", user, "outcome", redisproto.AuditDenied, "suppressed", n)
 		}
 	}
 }

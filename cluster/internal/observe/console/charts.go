@@ -122,7 +122,12 @@ func (t timeline) chart(m metric, node string, nodes, groups []string) chart {
 	}
 	for style, name := range names {
 		values := t.line(func(n client.NodeHistory, s client.Measure) bool {
-			return s.What == m.what && (node == "" || n.Node == node) && (m.byGroup && s.Group == name || !m.byGroup && n.Node == name)
+			lineName := n.Node
+			if m.byGroup {
+				lineName = s.Group
+			}
+			nodeSelected := node == "" || n.Node == node
+			return s.What == m.what && nodeSelected && lineName == name
 		}, largest)
 		switch {
 		case values != nil && (name != "system" || slices.Max(values) > 0): // that group has no clients' data

@@ -1,5 +1,5 @@
-// Package console is the web UI: nodes, groups, warnings, locks, sessions, references, records and recent metrics. Package
-// cluster mounts it on the HTTP port. It is an ordinary client of its node, with the user's ACL rights, and never
+// Package console is the web UI: nodes, groups, warnings, locks, sessions, references, records and recent metrics.
+// Package node mounts it on the HTTP port. It is an ordinary client of its node, with the user's ACL rights, and never
 // accesses node state directly.
 //
 // Data that could not be read is never shown as empty: a failed page has only its error (see [server.render]), and
@@ -93,7 +93,8 @@ func (s *server) Close() {
 }
 
 // contentSecurityPolicy restricts pages to resources served by this node.
-const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self'; frame-ancestors 'none'; base-uri 'none'"
+const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; " +
+	"connect-src 'self'; form-action 'self'; frame-ancestors 'none'; base-uri 'none'"
 
 func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h := w.Header()

@@ -55,7 +55,8 @@ var lockOrders = []lockOrder{
 func (r *request) topLocks(ctx context.Context, q client.TopQuery) ([]lockRow, error) {
 	list, err := inAllDatabases(ctx, r, func(a client.Admin) ([]client.LockInfo, error) { return a.TopLocks(ctx, q) })
 	rows := rowsOf(list)
-	rank := lockOrders[slices.IndexFunc(lockOrders, func(o lockOrder) bool { return o.By == q.By })].rank
+	order := slices.IndexFunc(lockOrders, func(o lockOrder) bool { return o.By == q.By })
+	rank := lockOrders[order].rank
 	slices.SortStableFunc(rows, func(a, b lockRow) int { return cmp.Compare(rank(b), rank(a)) })
 	return rows, err
 }
@@ -172,8 +173,7 @@ func readLock(r *request) (any, error) {
 	defer r.parts.Wait()
 	clients := min(max(r.offset("holders"), r.offset("waiters")), math.MaxInt32) + r.rows + 1
 	l.LockInfo, err = describeLock(r.ctx, db, key, clients)
-	switch {
-	case holdsData(err), errors.Is(err, redis.Nil):
+	if holdsData(err) || errors.Is(err, redis.Nil) {
 		l.Data = holdsData(err)
 		l.Elsewhere, err = inAllDatabases(r.ctx, r, func(a client.Admin) ([]int, error) {
 			if _, err := a.Lock(r.ctx, key); !errors.Is(err, redis.Nil) && !holdsData(err) {
@@ -187,9 +187,10 @@ func readLock(r *request) (any, error) {
 	l.Grants.Total, l.Waiters.Total = max(l.Grants.Total, l.HolderCount), max(l.Waiters.Total, l.WaiterCount)
 	// The form appears only for a token in the address, so that a refresh cannot turn it against the next holder.
 	token := r.query.Get("token")
-	if i := slices.IndexFunc(l.Holders, func(h client.Holder) bool {
+	i := slices.IndexFunc(l.Holders, func(h client.Holder) bool {
 		return strconv.FormatUint(h.Token, 10) == token
-	}); i >= 0 && l.Forcible() {
+	})
+	if i >= 0 && l.Forcible() {
 		l.Chosen = &l.Holders[i]
 	}
 	return l, err

@@ -95,7 +95,9 @@ func readNode(r *request) (any, error) {
 	n.Charts = chartQuery{Node: m.ID, Section: resources, Minutes: r.chartQuery().Minutes}
 	n.history = slices.DeleteFunc(slices.Clone(t.History.value), func(h client.NodeHistory) bool { return h.Node != m.ID })
 	n.Unavailable = slices.ContainsFunc(t.Status.Health, func(g client.GroupHealth) bool { return !g.Readable })
-	switch needed, hint := t.Status.RestartObstacles(m.ID, 1), restartHint(t.Slow, m.ID); {
+	needed := t.Status.RestartObstacles(m.ID, 1)
+	hint := restartHint(t.Slow, m.ID)
+	switch {
 	case t.starting(m.ID) != "":
 		n.Restart = finding{Class: "bad", Text: t.starting(m.ID)}
 	case t.state(m.ID) == status.NodeUnreachable:

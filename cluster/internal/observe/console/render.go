@@ -56,7 +56,8 @@ type cachedPage struct {
 func (p cachedPage) write(w http.ResponseWriter) {
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	w.Header().Set("Cache-Control", "no-store")
-	w.Write(bytes.Replace(p.body, []byte(`data-age="0"`), fmt.Appendf(nil, `data-age="%d"`, time.Since(p.read).Milliseconds()), 1))
+	age := fmt.Appendf(nil, `data-age="%d"`, time.Since(p.read).Milliseconds())
+	w.Write(bytes.Replace(p.body, []byte(`data-age="0"`), age, 1))
 }
 
 func (s *server) servePage(p page) http.HandlerFunc {

@@ -196,5 +196,6 @@ func restartHint(slow []slowNode, node string) string {
 	if others == nil {
 		return ""
 	}
-	return " First find out why " + andList(others) + pick(others, " is", " are") + " slow: during the restart, writes may depend on " + pick(others, "it.", "them.")
+	return " First find out why " + andList(others) + pick(others, " is", " are") +
+		" slow: during the restart, writes may depend on " + pick(others, "it.", "them.")
 }

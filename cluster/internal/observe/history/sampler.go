@@ -108,49 +108,12 @@ func (s *Sampler) elections(now time.Time) {
 
 // values returns a sample that covers the time since the last call.
 func (s *Sampler) values() map[Name]int64 {
-	seconds := int64(SampleInterval / time.Second)
 	v := s.resources()
 	if server := s.Server.Get(); server != nil {
-		calls := server.Meter().LatencyHistogram()
-		since := make([]int64, len(calls))
-		total := int64(0)
-		for i, n := range calls {
-			if i < len(s.calls) {
-				since[i] = max(n-s.calls[i], 0) // CONFIG RESETSTAT resets the counters
-			}
-			total += since[i]
-		}
-		s.calls = calls
-		top := func(i int) int64 { return stats.BucketBound(i).Microseconds() }
-		v[Name{What: "commands"}] = total / seconds
-		v[Name{What: "command-p50"}], v[Name{What: "command-p99"}] = percentile(since, top, 50), percentile(since, top, 99)
-		v[Name{What: "clients"}] = int64(server.ClientCount())
+		s.sampleServer(v, server)
 	}
 	for name, g := range s.Groups.All() {
-		commits, syncs := s.Timers(name)
-		_, _, v[Name{What: "sync-p99", Group: name}] = syncs.Take()
-		_, _, commit := commits.Take()
-		entries := g.Entries()
-		if g.IsLeader() {
-			v[Name{What: "commits", Group: name}], v[Name{What: "commit-p99", Group: name}] = max(entries-s.entries[name], 0)/seconds, commit
-			c, sessions := g.Counts()
-			for what, n := range map[string]int{
-				"sessions":     sessions,
-				"waiting":      g.Waiters(),
-				"locks":        c.Locks,
-				"lock-waiters": c.Waiters,
-				"references":   c.References,
-				"completions":  c.Completions,
-			} {
-				v[Name{What: what, Group: name}] = int64(n)
-			}
-			if s.State.Supports(feature.Jobs) {
-				v[Name{What: "dead-letters", Group: name}], v[Name{What: "failing", Group: name}] = int64(c.DeadLetters), int64(c.Failing)
-				v[Name{What: "oldest-record", Group: name}], v[Name{What: "oldest-completion", Group: name}] = c.OldestRecord*1000, c.OldestCompletion*1000
-			}
-			v[Name{What: "lock-wait-p99", Group: name}] = s.lockWait(name, g.LockStats().Wait)
-		}
-		s.entries[name] = entries
+		s.sampleGroup(v, name, g)
 	}
 	for _, m := range s.Mirror.MirrorStatus() {
 		if m.Role == "writer" {
@@ -158,6 +121,58 @@ func (s *Sampler) values() map[Name]int64 {
 		}
 	}
 	return v
+}
+
+// sampleServer adds the rate and latency of commands, and the number of clients, to v.
+func (s *Sampler) sampleServer(v map[Name]int64, server *redisproto.Server) {
+	calls := server.Meter().LatencyHistogram()
+	since := make([]int64, len(calls))
+	total := int64(0)
+	for i, n := range calls {
+		if i < len(s.calls) {
+			since[i] = max(n-s.calls[i], 0) // CONFIG RESETSTAT resets the counters
+		}
+		total += since[i]
+	}
+	s.calls = calls
+	top := func(i int) int64 { return stats.BucketBound(i).Microseconds() }
+	v[Name{What: "commands"}] = total / stepSeconds
+	v[Name{What: "command-p50"}], v[Name{What: "command-p99"}] = percentile(since, top, 50), percentile(since, top, 99)
+	v[Name{What: "clients"}] = int64(server.ClientCount())
+}
+
+// sampleGroup adds the values of a local replica to v. A follower has only the latency of its disk.
+func (s *Sampler) sampleGroup(v map[Name]int64, name string, g *group.Group) {
+	set := func(what string, value int64) { v[Name{What: what, Group: name}] = value }
+
+	commits, syncs := s.Timers(name)
+	_, _, syncP99 := syncs.Take()
+	_, _, commitP99 := commits.Take()
+	entries := g.Entries()
+	newEntries := max(entries-s.entries[name], 0)
+	s.entries[name] = entries
+
+	set("sync-p99", syncP99)
+	if !g.IsLeader() {
+		return
+	}
+
+	counts, sessions := g.Counts()
+	set("commits", newEntries/stepSeconds)
+	set("commit-p99", commitP99)
+	set("sessions", int64(sessions))
+	set("waiting", int64(g.Waiters()))
+	set("locks", int64(counts.Locks))
+	set("lock-waiters", int64(counts.Waiters))
+	set("references", int64(counts.References))
+	set("completions", int64(counts.Completions))
+	if s.State.Supports(feature.Jobs) {
+		set("dead-letters", int64(counts.DeadLetters))
+		set("failing", int64(counts.Failing))
+		set("oldest-record", counts.OldestRecord*1000)
+		set("oldest-completion", counts.OldestCompletion*1000)
+	}
+	set("lock-wait-p99", s.lockWait(name, g.LockStats().Wait))
 }
 
 // resources samples the node's CPU, memory and disk. It omits what is unknown or unlimited.
@@ -198,7 +213,7 @@ func (s *Sampler) lockWait(name string, now lockstats.Histogram) int64 {
 const livenessInterval = 2 * time.Second
 
 // Watch records nodes going down and coming up again, until ctx is done. Only one node of the cluster
-// does so at a time: see [Source].
+// does so at a time: see [Sampler.downNodes].
 func (s *Sampler) Watch(ctx context.Context) {
 	var before []string
 	for range tasks.Ticks(ctx, livenessInterval) {

@@ -1,5 +1,5 @@
 // Package httpserver serves a node's HTTP port: health probes, metrics, profiles and the console. Package
-// cluster starts it. It reaches the node only through the functions in [Config].
+// node starts it. It reaches the node only through [Config].
 package httpserver
 
 import (
@@ -89,7 +89,13 @@ func New(cfg Config) *Server {
 	mux.Handle("GET /metrics", s.authorize("info", make(limiter, maxScrapes).wrap(cfg.Metrics)))
 	mux.Handle("GET /targets", s.authorize("info", http.HandlerFunc(s.targets)))
 	profiles := make(limiter, maxProfiles)
-	for path, page := range map[string]http.HandlerFunc{"": pprof.Index, "profile": pprof.Profile, "symbol": pprof.Symbol, "trace": pprof.Trace} {
+	profilePages := map[string]http.HandlerFunc{
+		"":        pprof.Index,
+		"profile": pprof.Profile,
+		"symbol":  pprof.Symbol,
+		"trace":   pprof.Trace,
+	}
+	for path, page := range profilePages {
 		mux.Handle("/debug/pprof/"+path, s.authorize("debug", profiles.wrap(page)))
 	}
 	s.http = http.Server{
@@ -104,20 +110,25 @@ func New(cfg Config) *Server {
 		ConnState:         s.conns.track,
 	}
 	if cfg.TLS != nil {
-		s.http.TLSConfig = &tls.Config{GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
-			conf, err := cfg.TLS.GetConfigForClient(hello)
-			if err != nil {
-				return nil, err
-			}
-			conf = conf.Clone()
-			conf.NextProtos = []string{"h2", "http/1.1"}
-			if conf.ClientAuth == tls.RequireAndVerifyClientCert {
-				conf.ClientAuth = tls.VerifyClientCertIfGiven // probes have no client certificate
-			}
-			return conf, nil
-		}}
+		s.http.TLSConfig = tlsForHTTP(cfg)
 	}
 	return s
+}
+
+// tlsForHTTP adapts cfg.TLS to the HTTP port: it offers HTTP/2, and leaves it to the handlers to require a certificate.
+func tlsForHTTP(cfg Config) *tls.Config {
+	return &tls.Config{GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+		conf, err := cfg.TLS.GetConfigForClient(hello)
+		if err != nil {
+			return nil, err
+		}
+		conf = conf.Clone()
+		conf.NextProtos = []string{"h2", "http/1.1"}
+		if conf.ClientAuth == tls.RequireAndVerifyClientCert {
+			conf.ClientAuth = tls.VerifyClientCertIfGiven // probes have no client certificate
+		}
+		return conf, nil
+	}}
 }
 
 // Serve answers requests until the server is closed.

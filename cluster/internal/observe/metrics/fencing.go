@@ -15,7 +15,9 @@ type FencingRejects struct{ atomic.Int64 }
 func (f *FencingRejects) Observe(calls []command.Call, replies []resp.Value) {
 	for i, c := range calls {
 		v := replies[i]
-		if c.Spec.Has(command.LostIsZero) && v.Kind == resp.Integer && v.Int == 0 || c.Spec.Has(command.LostIsNil) && v.Kind == resp.Nil {
+		lostAsZero := c.Spec.Has(command.LostIsZero) && v.Kind == resp.Integer && v.Int == 0
+		lostAsNil := c.Spec.Has(command.LostIsNil) && v.Kind == resp.Nil
+		if lostAsZero || lostAsNil {
 			f.Add(1)
 		}
 	}

@@ -101,7 +101,8 @@ func (g graph) reduce(queues []*queue) {
 			}
 		}
 	}
-	for add(queues); len(work) > 0; {
+	add(queues)
+	for len(work) > 0 {
 		q := work[0]
 		work = work[1:]
 		q.pending = false
@@ -148,7 +149,8 @@ func (g graph) waits(q *queue) func(Waiter) (Wait, bool) {
 		// Queues are FIFO, so a waiter that the holders would admit still waits for the first one. That one is
 		// blocked at this lock by other holders, or at another one if it needs several.
 		first := q.Waiters[0]
-		behind := first.party() != w.party() && g.blocked[first.party()] > 0 && (first.Multi || conflicts(first, permits[first.party()]+permits[w.party()]))
+		firstBlocked := first.party() != w.party() && g.blocked[first.party()] > 0
+		behind := firstBlocked && (first.Multi || conflicts(first, permits[first.party()]+permits[w.party()]))
 		return Wait{Waiter: w, Lock: q.Lock, Blocker: first.Client, Queued: true}, behind
 	}
 }
