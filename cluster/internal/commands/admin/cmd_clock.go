@@ -32,6 +32,7 @@ func (c *Commands) clock(args [][]byte) resp.Value {
 	if !set {
 		return c.listClocks(f)
 	}
+
 	if err := c.checkSetTime(f); err != nil {
 		return resp.Err("ERR the time cannot be set: " + err.Error())
 	}
@@ -51,10 +52,11 @@ func (c *Commands) clock(args [][]byte) resp.Value {
 
 // correctTime sets a group's wall time. With dry, it only reports the effect.
 func (c *Commands) correctTime(g clocksync.Group, dry bool) resp.Value {
-	expires, by := c.expiring(g.Name), -g.Ahead
+	expires := c.expiring(g.Name)
 	if expires.IsError() {
 		return expires
 	}
+	by := -g.Ahead
 	if !dry {
 		var err error
 		if by, err = c.Clock.SetTime(g.Name); err != nil {
@@ -105,5 +107,10 @@ func (c *Commands) listClocks(f *clocksync.Comparison) resp.Value {
 		return resp.Fields("group", g.Name, "leader", g.Leader, "ahead_ms", g.Ahead.Milliseconds(), "wrong", g.Wrong)
 	})
 	now, _ := c.Clock.Clocks.Now()
-	return resp.Fields("agreed", f.Agreed, "time", time.UnixMilli(now).UTC().Format(time.RFC3339), "nodes", nodes, "groups", groups)
+	return resp.Fields(
+		"agreed", f.Agreed,
+		"time", time.UnixMilli(now).UTC().Format(time.RFC3339),
+		"nodes", nodes,
+		"groups", groups,
+	)
 }

@@ -41,18 +41,33 @@ func (c *Commands) recover(args [][]byte) resp.Value {
 	case len(args) != 2:
 		return resp.ErrSyntax
 	}
+
 	list, unreachable, first, err := c.Membership.Recoverable(name)
 	if err != nil {
 		return resp.Err("ERR " + err.Error())
 	}
 	var found []resp.Value
 	for _, s := range list {
-		found = append(found, resp.Fields("node", s.Node, "replica", s.Replica, "term", s.Position.Term, "index", s.Position.Index, "wall", s.Wall))
+		found = append(found, resp.Fields(
+			"node", s.Node,
+			"replica", s.Replica,
+			"term", s.Position.Term,
+			"index", s.Position.Index,
+			"wall", s.Wall,
+		))
 	}
+
 	// Writes may be lost from the last entry's time on, less the possible skew of its leader's clock.
 	since := max(0, list[0].Wall-clocksync.MaxSkew.Milliseconds())
-	return resp.Fields("group", name, "from", list[0].Replica, "wall", since, "replicas", resp.List(found...), "silent", resp.Strs(unreachable...), "first", first,
-		"shortage", c.shortage(name, list[0].Replica, unreachable))
+	return resp.Fields(
+		"group", name,
+		"from", list[0].Replica,
+		"wall", since,
+		"replicas", resp.List(found...),
+		"silent", resp.Strs(unreachable...),
+		"first", first,
+		"shortage", c.shortage(name, list[0].Replica, unreachable),
+	)
 }
 
 // shortage lists the nodes that lack memory or disk space for the replicas that a recovery would assign them,

@@ -84,11 +84,13 @@ func (c *Commands) beginImport(args [][]byte) resp.Value {
 	line := redactImport(string(args[3]))
 	printable := utf8.ValidString(line) && !strings.ContainsFunc(line, unicode.IsControl)
 	if line == "" || len(line) > maxImportArgs || !printable {
-		return resp.Err(fmt.Sprintf("ERR invalid import arguments: must be one line of text of at most %d bytes", maxImportArgs))
+		return resp.Err(fmt.Sprintf("ERR invalid import arguments: must be one line of text of at most %d bytes",
+			maxImportArgs))
 	}
 	return c.changeImports(func(s *system.State) error {
 		if s.Settings[name] == "" && len(imports(s)) >= maxImports {
-			return fmt.Errorf("%d other imports are not complete: finish them, or run phononctl import --cancel", maxImports)
+			return fmt.Errorf("%d other imports are not complete: finish them, or run phononctl import --cancel",
+				maxImports)
 		}
 		if s.Settings == nil {
 			s.Settings = map[string]string{}
@@ -135,15 +137,18 @@ func (c *Commands) importWarnings(state *system.State, groups []health.GroupView
 	for _, name := range state.RegionNames() {
 		oneByte[name] = 1
 	}
+
 	when := "if phononctl import was interrupted"
 	if !allHaveLeaders(groups) {
 		when = "when all groups have a leader"
 	} else if c.Survey.CheckCapacity(oneByte) != nil {
 		when = "when there is enough capacity"
 	}
+
 	for _, name := range names {
 		line := redactImport(state.Settings[name]) // an older release may have stored a password
-		text := fmt.Sprintf("an import is not complete, so keys may be missing; %s, \"phononctl import %s\" continues it", when, line)
+		text := fmt.Sprintf(
+			"an import is not complete, so keys may be missing; %s, \"phononctl import %s\" continues it", when, line)
 		if systemHasLeader(groups) {
 			text += `; "phononctl import --cancel" abandons it and keeps the keys that were copied`
 		}

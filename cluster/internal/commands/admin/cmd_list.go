@@ -21,8 +21,10 @@ func (c *Commands) members([][]byte) resp.Value {
 	alive := map[string]bool{c.Peers.Self: true}
 	known := map[string]bool{c.Peers.Self: true}
 	for _, m := range c.Gossip.Get().Members() {
-		known[m.ID], alive[m.ID] = true, alive[m.ID] || m.Alive
+		known[m.ID] = true
+		alive[m.ID] = alive[m.ID] || m.Alive
 	}
+
 	replies := c.Survey.Nodes() // query the nodes directly: gossip may take minutes to detect that a node is down
 	var list []resp.Value
 	for _, node := range c.Membership.Nodes() {
@@ -37,8 +39,15 @@ func (c *Commands) members([][]byte) resp.Value {
 			status = "dead"
 		}
 		list = append(list, resp.Fields(
-			"id", node.ID, "region", node.Region, "status", status, "cluster_addr", node.ClusterAddr, "resp_addr", node.RESPAddr,
-			"gossip_addr", node.GossipAddr, "version", node.Version, "incarnation", node.Incarnation, "self", node.ID == c.Peers.Self,
+			"id", node.ID,
+			"region", node.Region,
+			"status", status,
+			"cluster_addr", node.ClusterAddr,
+			"resp_addr", node.RESPAddr,
+			"gossip_addr", node.GossipAddr,
+			"version", node.Version,
+			"incarnation", node.Incarnation,
+			"self", node.ID == c.Peers.Self,
 			"demoted", node.Dead,
 		))
 	}
@@ -60,6 +69,7 @@ func (c *Commands) regions([][]byte) resp.Value {
 		groups[g.Name] = g
 	}
 	wg.Wait()
+
 	nodes := map[string]int{}
 	for _, node := range state.Nodes {
 		nodes[node.Region]++
@@ -71,13 +81,33 @@ func (c *Commands) regions([][]byte) resp.Value {
 			continue
 		}
 		g := groups[r.Name]
-		list = append(list, resp.Fields("name", r.Name, "goal", state.Goal, "epoch", g.Epoch, "slots", slotsOf(state, r.Name),
-			"leader", g.Leader, "nodes", nodes[r.Name], "token", g.Token, "home", g.Home, "round_trips", rtts.format(r.Name, all),
-			"from_afar", used.remoteShare(r.Name), "near_reads", used.localReads[r.Name].NearReads, "near_age", used.meanStaleness(r.Name), "everywhere_reads", used.localReads[r.Name].Everywhere,
-			"wanted", used.suggestedPrefixes(r.Name, c.Table.Load()), "wanted_everywhere", used.suggestedEverywhere(r.Name, c.Table.Load())))
+		list = append(list, resp.Fields(
+			"name", r.Name,
+			"goal", state.Goal,
+			"epoch", g.Epoch,
+			"slots", slotsOf(state, r.Name),
+			"leader", g.Leader,
+			"nodes", nodes[r.Name],
+			"token", g.Token,
+			"home", g.Home,
+			"round_trips", rtts.format(r.Name, all),
+			"from_afar", used.remoteShare(r.Name),
+			"near_reads", used.localReads[r.Name].NearReads,
+			"near_age", used.meanStaleness(r.Name),
+			"everywhere_reads", used.localReads[r.Name].Everywhere,
+			"wanted", used.suggestedPrefixes(r.Name, c.Table.Load()),
+			"wanted_everywhere", used.suggestedEverywhere(r.Name, c.Table.Load()),
+		))
 	}
+
 	for _, name := range state.Witnesses {
-		list = append(list, resp.Fields("name", name, "goal", state.Goal, "nodes", nodes[name], "witness", true, "round_trips", rtts.format(name, all)))
+		list = append(list, resp.Fields(
+			"name", name,
+			"goal", state.Goal,
+			"nodes", nodes[name],
+			"witness", true,
+			"round_trips", rtts.format(name, all),
+		))
 	}
 	return resp.List(list...)
 }
@@ -103,8 +133,16 @@ func (c *Commands) groups([][]byte) resp.Value {
 		if node := state.Node(g.Leader); node != nil {
 			leaderRegion = node.Region
 		}
-		list = append(list, resp.Fields("group", g.Name, "epoch", g.Epoch, "leader", g.Leader, "leader_region", leaderRegion,
-			"home_region", g.Home, "term", g.Term, "replicas", replicas, "pinned", pinned(state, &g)))
+		list = append(list, resp.Fields(
+			"group", g.Name,
+			"epoch", g.Epoch,
+			"leader", g.Leader,
+			"leader_region", leaderRegion,
+			"home_region", g.Home,
+			"term", g.Term,
+			"replicas", replicas,
+			"pinned", pinned(state, &g),
+		))
 	}
 	return resp.List(list...)
 }
@@ -138,6 +176,7 @@ func (c *Commands) digests(args [][]byte) resp.Value {
 	if len(args) == 2 && c.State.Load().Group(string(args[1])) == nil {
 		return c.State.NoGroup(args[1])
 	}
+
 	var list []resp.Value
 	for _, g := range c.Survey.Groups() {
 		if len(args) == 2 && g.Name != string(args[1]) {
@@ -145,7 +184,12 @@ func (c *Commands) digests(args [][]byte) resp.Value {
 		}
 		for _, r := range g.Replicas {
 			if r.Reported {
-				list = append(list, resp.Fields("group", g.Name, "node", r.Node, "index", r.Applied, "digest", fmt.Sprintf("%016x", r.Digest)))
+				list = append(list, resp.Fields(
+					"group", g.Name,
+					"node", r.Node,
+					"index", r.Applied,
+					"digest", fmt.Sprintf("%016x", r.Digest),
+				))
 			}
 		}
 	}
@@ -162,6 +206,7 @@ func (c *Commands) history(args [][]byte) resp.Value {
 		}
 		since = n
 	}
+
 	histories, responded := c.Archive.Since(since)
 	var list []resp.Value
 	for _, node := range c.Membership.Nodes() {
@@ -173,10 +218,25 @@ func (c *Commands) history(args [][]byte) resp.Value {
 			return resp.Fields("what", s.What, "group", s.Group, "values", resp.ListOf(s.Values, resp.Int64))
 		})
 		events := resp.ListOf(h.Events, func(e history.Event) resp.Value {
-			return resp.Fields("at", e.At, "what", e.What, "group", e.Group, "who", e.Who, "node", e.Node, "client", e.Client, "outcome", e.Outcome)
+			return resp.Fields(
+				"at", e.At,
+				"what", e.What,
+				"group", e.Group,
+				"who", e.Who,
+				"node", e.Node,
+				"client", e.Client,
+				"outcome", e.Outcome,
+			)
 		})
-		list = append(list, resp.Fields("node", node.ID, "region", node.Region, "from", h.From, "step", int64(history.SampleInterval/time.Second),
-			"series", series, "events", events, "unreachable", !responded[node.ID]))
+		list = append(list, resp.Fields(
+			"node", node.ID,
+			"region", node.Region,
+			"from", h.From,
+			"step", int64(history.SampleInterval/time.Second),
+			"series", series,
+			"events", events,
+			"unreachable", !responded[node.ID],
+		))
 	}
 	return resp.List(list...)
 }

@@ -59,7 +59,9 @@ func AnnounceMigration(peers *rpc.Peers) {
 
 // queryMirroredRegions calls all nodes for PHONON.MIRROR subcommand [region]. It also returns the regions that
 // the command applies to.
-func (c *Commands) queryMirroredRegions(do string, args [][]byte) (replies map[string]mirrorReply, regions []string, errReply resp.Value) {
+func (c *Commands) queryMirroredRegions(
+	do string, args [][]byte,
+) (replies map[string]mirrorReply, regions []string, errReply resp.Value) {
 	q := mirrorRequest{Do: do}
 	switch len(args) {
 	case 2:
@@ -76,14 +78,17 @@ func (c *Commands) queryMirroredRegions(do string, args [][]byte) (replies map[s
 	case q.Region == "":
 		return replies, regions, errReply
 	case !slices.Contains(regions, q.Region):
-		return nil, nil, resp.Err(fmt.Sprintf("ERR region %q has no mirror; the regions with one are %s", q.Region, strings.Join(regions, ", ")))
+		return nil, nil, resp.Err(fmt.Sprintf("ERR region %q has no mirror; the regions with one are %s",
+			q.Region, strings.Join(regions, ", ")))
 	}
 	return replies, []string{q.Region}, errReply
 }
 
 // queryReplicatedRegions is like queryMirroredRegions, but omits regions that lack a replica of some group. No
 // node there can feed that group to the mirror, so a retrying client would wait forever.
-func (c *Commands) queryReplicatedRegions(do string, args [][]byte) (replies map[string]mirrorReply, regions []string, errReply resp.Value) {
+func (c *Commands) queryReplicatedRegions(
+	do string, args [][]byte,
+) (replies map[string]mirrorReply, regions []string, errReply resp.Value) {
 	replies, all, errReply := c.queryMirroredRegions(do, args)
 	if errReply.IsError() {
 		return nil, nil, errReply
@@ -161,7 +166,13 @@ func (c *Commands) showMirrors(args [][]byte) resp.Value {
 // there are none.
 func mirrorRows(node system.Node, a mirrorReply, answered bool) (rows []resp.Value) {
 	none := func(state, reason string) []resp.Value {
-		return []resp.Value{resp.Fields("region", node.Region, "node", node.ID, "group", "", "state", state, "error", reason)}
+		return []resp.Value{resp.Fields(
+			"region", node.Region,
+			"node", node.ID,
+			"group", "",
+			"state", state,
+			"error", reason,
+		)}
 	}
 	switch {
 	case !answered:
@@ -169,10 +180,26 @@ func mirrorRows(node system.Node, a mirrorReply, answered bool) (rows []resp.Val
 	case !a.Mirror:
 		return none("off", "the node has no mirror in its configuration")
 	}
+
 	for _, s := range a.Copies {
-		rows = append(rows, resp.Fields("region", node.Region, "node", node.ID, "group", s.Group, "target", s.Target,
-			"role", string(s.Role), "state", string(s.State), "writer", s.Writer, "lag_entries", s.LagEntries, "lag_ms", s.LagMs, "waiting", s.Waiting,
-			"copied", s.Copied, "deleted", s.Deleted, "commands", s.Commands, "resyncs", s.Resyncs, "error", s.Error, "error_ms", s.ErrorMs))
+		rows = append(rows, resp.Fields(
+			"region", node.Region,
+			"node", node.ID,
+			"group", s.Group,
+			"target", s.Target,
+			"role", string(s.Role),
+			"state", string(s.State),
+			"writer", s.Writer,
+			"lag_entries", s.LagEntries,
+			"lag_ms", s.LagMs,
+			"waiting", s.Waiting,
+			"copied", s.Copied,
+			"deleted", s.Deleted,
+			"commands", s.Commands,
+			"resyncs", s.Resyncs,
+			"error", s.Error,
+			"error_ms", s.ErrorMs,
+		))
 	}
 	return rows
 }
@@ -201,7 +228,9 @@ func (c *Commands) startOnMirrors(do string, args [][]byte) resp.Value {
 	for _, region := range regions {
 		for _, group := range c.State.Load().RegionNames() {
 			if !done[region+" "+group] {
-				return resp.Err(fmt.Sprintf("TRYAGAIN no reachable node is mirroring group %s in region %s: another node will take over within seconds", group, region))
+				return resp.Err(fmt.Sprintf(
+					"TRYAGAIN no reachable node is mirroring group %s in region %s: another node will take over within seconds",
+					group, region))
 			}
 		}
 	}
@@ -228,14 +257,34 @@ func (c *Commands) comparisons(region, group string, replies map[string]mirrorRe
 	for _, node := range c.Membership.Nodes() {
 		for _, found := range replies[node.ID].Compared {
 			if node.Region == region && found.Group == group {
-				rows = append(rows, resp.Fields("region", region, "node", node.ID, "group", group, "running", found.Running, "compared", found.Compared, "keys", found.Keys,
-					"missing", found.Missing, "extra", found.Extra, "different", found.Different, "ttl", found.TTL, "examples", resp.Strs(found.Examples...),
-					"error", found.Error, "took_ms", found.TookMs, "uncovered", found.Uncovered, "uncovered_examples", resp.Strs(found.UncoveredExamples...)))
+				rows = append(rows, resp.Fields(
+					"region", region,
+					"node", node.ID,
+					"group", group,
+					"running", found.Running,
+					"compared", found.Compared,
+					"keys", found.Keys,
+					"missing", found.Missing,
+					"extra", found.Extra,
+					"different", found.Different,
+					"ttl", found.TTL,
+					"examples", resp.Strs(found.Examples...),
+					"error", found.Error,
+					"took_ms", found.TookMs,
+					"uncovered", found.Uncovered,
+					"uncovered_examples", resp.Strs(found.UncoveredExamples...),
+				))
 			}
 		}
 	}
 	if rows == nil {
-		rows = []resp.Value{resp.Fields("region", region, "node", "", "group", group, "running", false, "error", "no reachable node has verified it")}
+		rows = []resp.Value{resp.Fields(
+			"region", region,
+			"node", "",
+			"group", group,
+			"running", false,
+			"error", "no reachable node has verified it",
+		)}
 	}
 	return rows
 }

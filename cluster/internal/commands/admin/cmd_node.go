@@ -30,7 +30,8 @@ func (c *Commands) leaveNode(args [][]byte) resp.Value {
 // requireReachable returns an error if a node that must hand off its replicas is down.
 func (c *Commands) requireReachable(id string) error {
 	if _, err := c.Survey.Node(c.Peers.Ctx, id); err != nil {
-		return metadata.AdviseRemoval("node "+id+" is unreachable", "restart it or, if it is lost, remove it", id, c.HasMirror)
+		return metadata.AdviseRemoval("node "+id+" is unreachable", "restart it or, if it is lost, remove it", id,
+			c.HasMirror)
 	}
 	return nil
 }
@@ -69,20 +70,25 @@ func membersOf(groups []health.GroupView) map[string]metadata.Members {
 // removeNode implements PHONON.NODE REMOVE node [FORCE] [DRYRUN].
 func (c *Commands) removeNode(args [][]byte) resp.Value {
 	level := 0
-	if c.State.Load().Features < feature.Members { // the node being removed may be the only one whose old release keeps the feature level low
+	// The node being removed may be the only one whose old release keeps the feature level low.
+	if c.State.Load().Features < feature.Members {
 		level = c.Membership.Levels(string(args[2])).Supported(c.State.Load(), string(args[2]))
 	}
+
 	node := c.State.Load().Node(string(args[2]))
-	leaving := node != nil && node.Leaving // removing a node that is already leaving needs no FORCE: the operator has accepted its loss
+	// Removing a node that is already leaving needs no FORCE: the operator has accepted its loss.
+	leaving := node != nil && node.Leaving
 	return c.changeNodes(args, forced(args) || leaving, func(s *system.State, id string) error {
 		if _, err := c.Survey.Node(c.Peers.Ctx, id); err == nil {
-			return metadata.AdviseLeave("node "+id+" is up", "let it leave instead, so that its replicas move first", id, c.HasMirror)
+			return metadata.AdviseLeave("node "+id+" is up", "let it leave instead, so that its replicas move first",
+				id, c.HasMirror)
 		}
 		if node := s.Node(id); node != nil && !forced(args) {
 			ctx, cancel := context.WithTimeout(c.Peers.Ctx, rpc.Timeout)
 			defer cancel()
 			if group := c.Membership.LeaderlessGroup(ctx, s, node); group != "" {
-				return fmt.Errorf("%w: group %s has no leader, and may need the data directory of node %s to elect one. Use --force to remove the node anyway", metadata.ErrRejected, group, id)
+				return fmt.Errorf("%w: group %s has no leader, and may need the data directory of node %s to elect one. Use --force to remove the node anyway",
+					metadata.ErrRejected, group, id)
 			}
 		}
 		metadata.RaiseFeatureLevel(s, level)
@@ -120,13 +126,16 @@ func (c *Commands) changeNodes(args [][]byte, force bool, change func(s *system.
 	}
 	ctx, cancel := context.WithTimeout(c.Peers.Ctx, changeTimeout)
 	defer cancel()
+
 	objection := ""
 	groups := c.Survey.Groups()
 	for _, g := range groups {
 		if g.Name == placement.System && g.Leader == "" && g.Spare() < 0 { // fail fast: no leader can be elected
-			return resp.Err("ERR membership cannot change while the system group has no leader: " + noLeaderAdvice(c.State.Load(), groups, &g))
+			return resp.Err("ERR membership cannot change while the system group has no leader: " +
+				noLeaderAdvice(c.State.Load(), groups, &g))
 		}
 	}
+
 	members := membersOf(groups)
 	before, after, err := c.State.ChangeOrPreview(ctx, dry, func(before, s *system.State) error {
 		metadata.AdoptMembers(s, members)
@@ -147,6 +156,7 @@ func (c *Commands) changeNodes(args [][]byte, force bool, change func(s *system.
 	if err != nil {
 		return changeFailed(err)
 	}
+
 	moves := append(metadata.DescribeChanges(before, after), c.latencyChanges(before, after)...)
 	if objection != "" {
 		moves = append(moves, "this would be refused: "+objection)
@@ -160,7 +170,8 @@ func (c *Commands) risk(before, after *system.State) string {
 	if weaker := metadata.AddedWarnings(before, after, c.HasMirror); len(weaker) > 0 {
 		reasons = append(reasons, "afterwards, "+strings.Join(weaker, "; "))
 	}
-	if len(after.Nodes) >= len(before.Nodes) { // skip this check for a removal: the node is down, so its replicas are lost anyway
+	// Skip this check for a removal: the node is down, so its replicas are lost anyway.
+	if len(after.Nodes) >= len(before.Nodes) {
 		if err := c.Survey.CheckNewReplicas(before, after); err != nil {
 			reasons = append(reasons, err.Error())
 		}

@@ -22,13 +22,15 @@ import (
 
 // placePrefix implements PHONON.PLACE PREFIX prefix region|spread|default|everywhere|home [DRYRUN].
 func (c *Commands) placePrefix(args [][]byte) resp.Value {
-	prefix, where := string(args[2]), string(args[3])
+	prefix := string(args[2])
+	where := string(args[3])
 	if trap := config.TrapIn(prefix); trap != "" {
 		return resp.Err("ERR " + trap)
 	}
 	if len(prefix) > int(c.Config.RESP.MaxKey) {
 		return resp.Err(fmt.Sprintf("ERR the prefix exceeds the maximum key length of %d bytes", c.Config.RESP.MaxKey))
 	}
+
 	word := strings.ToLower(where)
 	isReadScope := word == placement.Everywhere || word == metadata.Home
 	isWord := func(region string) bool { return strings.EqualFold(region, word) }
@@ -52,7 +54,8 @@ func (c *Commands) placePrefix(args [][]byte) resp.Value {
 func (c *Commands) placeDefault(args [][]byte) resp.Value {
 	where := config.Placement(strings.ToLower(string(args[2])))
 	if where != config.PlacementPrimary && where != config.PlacementSpread {
-		return resp.Err(fmt.Sprintf("ERR invalid default placement: must be %s or %s", config.PlacementPrimary, config.PlacementSpread))
+		return resp.Err(fmt.Sprintf("ERR invalid default placement: must be %s or %s",
+			config.PlacementPrimary, config.PlacementSpread))
 	}
 	return c.place(args[3:], func(s *system.State) error { return metadata.PlaceDefault(s, where, c.HasMirror) })
 }
@@ -92,7 +95,8 @@ func (c *Commands) place(options [][]byte, change func(s *system.State) error) r
 		if err := change(s); err != nil || s.LastMigration == before.LastMigration {
 			return err
 		}
-		if err := metadata.CheckFeatureLevel(s, feature.Members); err != nil { // older nodes do not support the commands that the migration's pre-check sends
+		// Older nodes do not support the commands that the migration's pre-check sends.
+		if err := metadata.CheckFeatureLevel(s, feature.Members); err != nil {
 			return err
 		}
 		ctx, cancel := context.WithTimeout(c.Peers.Ctx, changeTimeout)
@@ -102,12 +106,14 @@ func (c *Commands) place(options [][]byte, change func(s *system.State) error) r
 	if err != nil {
 		return changeFailed(err)
 	}
+
 	lines := metadata.DescribeChanges(before, after)
 	if after.Migration != nil {
 		lines = append(lines, multiKeyNote(after))
 	}
 	if rate := metadata.MigrationRateLimit(after); rate > 0 && after.Migration != nil {
-		lines = append(lines, fmt.Sprintf("key migration is limited to %v per second: phononctl place --rate changes that", config.Size(rate)))
+		lines = append(lines, fmt.Sprintf(
+			"key migration is limited to %v per second: phononctl place --rate changes that", config.Size(rate)))
 	}
 	if after.Settings[metadata.MigrationPaused] != "" {
 		lines = append(lines, "key migration is paused: phononctl place --resume resumes it")
@@ -141,7 +147,8 @@ func (c *Commands) limitMigrations(args [][]byte) resp.Value {
 	if !ok || rate > 0 && rate < minMigrationRate {
 		return resp.Err("ERR invalid rate: must be unlimited, or a size per second of at least 1kb, such as 10mb")
 	}
-	if err := metadata.CheckFeatureLevel(c.latest(), feature.Jobs); err != nil { // an older leader would ignore the limit
+	// An older leader would ignore the limit.
+	if err := metadata.CheckFeatureLevel(c.latest(), feature.Jobs); err != nil {
 		return changeFailed(err)
 	}
 	return c.set(metadata.MigrationRate, strconv.FormatInt(rate, 10))(args)
@@ -163,14 +170,27 @@ func (c *Commands) listPlaces([][]byte) resp.Value {
 		places = s.Migration.KeyPlacement
 		percent = min(99, 100*at.Least/fsm.AllSlots)
 		at.Idle = at.Idle && paused
-		if step := s.Migration.RollbackStep(); step == system.RollbackHalt || step == system.RollbackSettle { // pausing the migration does not stop these rollback steps
+		// Pausing the migration does not stop these rollback steps.
+		if step := s.Migration.RollbackStep(); step == system.RollbackHalt || step == system.RollbackSettle {
 			percent = 0
 			at.Idle = false
 		}
 	}
-	return resp.Fields("rules", listRules(s, places), "moved_percent", percent, "paused", paused, "move", s.LastMigration, "slots", at.Slots, "still", at.Idle,
-		"cancelled", s.Migration != nil && s.Migration.Rollback != nil, "unreachable", resp.Strs(at.Unreachable...),
-		"rate_limit", metadata.MigrationRateLimit(s), "bytes_left", left.Bytes, "bytes_per_second", left.Rate, "seconds_left", left.Seconds)
+
+	return resp.Fields(
+		"rules", listRules(s, places),
+		"moved_percent", percent,
+		"paused", paused,
+		"move", s.LastMigration,
+		"slots", at.Slots,
+		"still", at.Idle,
+		"cancelled", s.Migration != nil && s.Migration.Rollback != nil,
+		"unreachable", resp.Strs(at.Unreachable...),
+		"rate_limit", metadata.MigrationRateLimit(s),
+		"bytes_left", left.Bytes,
+		"bytes_per_second", left.Rate,
+		"seconds_left", left.Seconds,
+	)
 }
 
 // latest returns the latest metadata, or the cached metadata if the system group has no leader.

@@ -29,19 +29,25 @@ func (c *Commands) cancelMigration(args [][]byte) resp.Value {
 	if err != nil {
 		return changeFailed(err)
 	}
-	lines := append(metadata.DescribeChanges(before, after), "the previous rules apply again, and keys that have already moved will move back")
+
+	lines := append(metadata.DescribeChanges(before, after),
+		"the previous rules apply again, and keys that have already moved will move back")
 	if before.Settings[metadata.MigrationPaused] != "" {
 		lines = append(lines, "this also resumes the paused migration")
 	}
 	groups := c.Survey.Groups()
 	if why := blockingGroups(groups); why != "" {
-		lines = append(lines, "the keys move back only once all groups are writable or recovered: "+why+". "+whileBlocked)
+		lines = append(lines, "the keys move back only once all groups are writable or recovered: "+why+". "+
+			whileBlocked)
 	}
+
 	for _, g := range groups {
 		away := slices.DeleteFunc(slices.Clone(g.Replicas), func(r health.Report) bool { return r.Region == g.Home })
 		allAwayDown := len(away) > 0 && !slices.ContainsFunc(away, func(r health.Report) bool { return r.Reported })
 		if g.Name != placement.System && allAwayDown {
-			lines = append(lines, fmt.Sprintf("keys that move back to group %s have no copy outside region %s until node %s is up", g.Name, g.Home, away[0].Node))
+			lines = append(lines, fmt.Sprintf(
+				"keys that move back to group %s have no copy outside region %s until node %s is up", g.Name, g.Home,
+				away[0].Node))
 		}
 	}
 	return resp.Strs(lines...)
@@ -83,18 +89,22 @@ func (c *Commands) migrationWarnings(state *system.State, groups []health.GroupV
 	case state.Features >= feature.Merge:
 		back = `; "phononctl place --cancel" moves the keys back`
 	}
+
 	if why := blockingGroups(groups); why != "" {
-		return []string{fmt.Sprintf("%s is waiting until all groups are writable or recovered: %s. %s", what, why, whileBlocked)}
+		return []string{fmt.Sprintf("%s is waiting until all groups are writable or recovered: %s. %s",
+			what, why, whileBlocked)}
 	}
 	if state.Settings[metadata.MigrationPaused] != "" {
 		return []string{what + ` is paused; "phononctl place --resume" resumes it` + back}
 	}
+
 	var leaders []string
 	for _, g := range groups {
 		leaders = append(leaders, g.Leader)
 	}
 	if reasons := c.Migrator.Stalls(state.Migration.Number, leaders); len(reasons) > 0 {
-		return []string{fmt.Sprintf("%s is stalled: %s. It resumes automatically once that is fixed%s", what, strings.Join(reasons, "; "), back)}
+		return []string{fmt.Sprintf("%s is stalled: %s. It resumes automatically once that is fixed%s",
+			what, strings.Join(reasons, "; "), back)}
 	}
 	if state.Migration.Rollback != nil {
 		return []string{"the keys of a cancelled migration are being moved back; phononctl place --list shows the progress"}

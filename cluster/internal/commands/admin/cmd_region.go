@@ -28,7 +28,9 @@ func (c *Commands) changeRegion(args [][]byte, force bool, change func(s *system
 }
 
 // regionRoleCommand returns a command handler that changes a region's role.
-func (c *Commands) regionRoleCommand(change func(s *system.State, name string, mirrors metadata.HasMirror) error) func([][]byte) resp.Value {
+func (c *Commands) regionRoleCommand(
+	change func(s *system.State, name string, mirrors metadata.HasMirror) error,
+) func([][]byte) resp.Value {
 	return func(args [][]byte) resp.Value {
 		return c.changeRegion(args, forced(args), func(s *system.State, name string) error {
 			return change(s, name, c.HasMirror)
@@ -47,15 +49,18 @@ func (c *Commands) survive(args [][]byte) resp.Value {
 func (c *Commands) addRegion(args [][]byte) resp.Value {
 	up := slices.Collect(maps.Keys(c.Survey.Nodes()))
 	added := ""
-	reply := c.changeRegion(args, true, func(s *system.State, name string) error { // implies FORCE: a new region has no nodes, so it always adds a fault tolerance warning
+	// Implies FORCE: a new region has no nodes, so it always adds a fault tolerance warning.
+	reply := c.changeRegion(args, true, func(s *system.State, name string) error {
 		if metadata.IsReservedName(name) {
-			return fmt.Errorf("%w: the name %s is reserved by phononctl place: choose another name", metadata.ErrRejected, strings.ToLower(name))
+			return fmt.Errorf("%w: the name %s is reserved by phononctl place: choose another name",
+				metadata.ErrRejected, strings.ToLower(name))
 		}
 		added = name
 		return metadata.AddRegion(s, name, up, c.HasMirror)
 	})
 	if !reply.IsError() && c.State.Load().Group(added) != nil {
-		_ = c.State.Ping(c.Peers.Ctx, added) // wait for the new group's leader, so that PHONON.STATUS does not warn about it
+		// Wait for the new group's leader, so that PHONON.STATUS does not warn about it.
+		_ = c.State.Ping(c.Peers.Ctx, added)
 	}
 	return reply
 }
@@ -65,7 +70,8 @@ func (c *Commands) removeRegion(args [][]byte) resp.Value {
 	empty := !slices.ContainsFunc(c.State.Load().Nodes, func(node system.Node) bool {
 		return strings.EqualFold(node.Region, string(args[2]))
 	})
-	return c.changeRegion(args, forced(args) || empty, func(s *system.State, name string) error { // removing an empty region cannot reduce fault tolerance
+	// Removing an empty region cannot reduce fault tolerance.
+	return c.changeRegion(args, forced(args) || empty, func(s *system.State, name string) error {
 		for _, node := range s.Nodes {
 			if node.Region != name {
 				continue

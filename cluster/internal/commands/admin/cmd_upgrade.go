@@ -16,13 +16,27 @@ func (c *Commands) upgradeStatus([][]byte) resp.Value {
 	if s.Features < feature.Highest {
 		behind = c.Membership.Levels("").Behind(s)
 	}
-	return resp.Fields("features", s.Features, "newest", feature.Highest, "back_to", metadata.RollbackRelease(s), "held", metadata.UpgradeHeld(s), "behind", resp.Strs(behind...))
+	return resp.Fields(
+		"features", s.Features,
+		"newest", feature.Highest,
+		"back_to", metadata.RollbackRelease(s),
+		"held", metadata.UpgradeHeld(s),
+		"behind", resp.Strs(behind...),
+	)
 }
 
 // holdUpgrade implements PHONON.UPGRADE HOLD.
 func (c *Commands) holdUpgrade([][]byte) resp.Value {
 	ctx, cancel := context.WithTimeout(c.Peers.Ctx, changeTimeout)
 	defer cancel()
+	if err := c.setHold(ctx); err != nil {
+		return resp.Err("ERR " + resp.OneLine(err.Error()))
+	}
+	return c.upgradeStatus(nil)
+}
+
+// setHold records the hold, unless it is too late for one.
+func (c *Commands) setHold(ctx context.Context) error {
 	levels := c.Membership.Levels("")
 	check := func() error {
 		s, err := c.State.Latest(ctx)
@@ -31,19 +45,18 @@ func (c *Commands) holdUpgrade([][]byte) resp.Value {
 		}
 		return levels.CheckHold(s)
 	}
-	err := check()
-	if err == nil {
-		err = c.State.Share(ctx, metadata.UpgradeHeldSetting, "yes")
+
+	if err := check(); err != nil {
+		return err
 	}
-	if err == nil {
-		if err = check(); err != nil { // the upgrade finished concurrently: clear the hold just set, or it would block the next upgrade
-			err = errors.Join(err, c.State.Share(ctx, metadata.UpgradeHeldSetting, ""))
-		}
+	if err := c.State.Share(ctx, metadata.UpgradeHeldSetting, "yes"); err != nil {
+		return err
 	}
-	if err != nil {
-		return resp.Err("ERR " + resp.OneLine(err.Error()))
+	if err := check(); err != nil {
+		// The upgrade finished concurrently: clear the hold just set, or it would block the next upgrade.
+		return errors.Join(err, c.State.Share(ctx, metadata.UpgradeHeldSetting, ""))
 	}
-	return c.upgradeStatus(nil)
+	return nil
 }
 
 // finishUpgrade implements PHONON.UPGRADE FINISH.

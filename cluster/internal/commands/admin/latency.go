@@ -42,6 +42,7 @@ func (c *Commands) measureRoundTrips() roundTrips {
 	if len(probers) < 2 {
 		return nil
 	}
+
 	t := roundTrips{}
 	answers := rpc.CallAll(c.Peers, func(ctx context.Context, node string) (map[string]time.Duration, error) {
 		if !slices.Contains(nodes, node) {
@@ -155,9 +156,12 @@ func (c *Commands) everywhereLatency(s *system.State, prefix string, everywhere 
 			before, after = after, before
 		}
 		if ok && known {
-			list = append(list, fmt.Sprintf("group %s: a write of these keys will wait %v for other regions, instead of %v", name, after.Round(time.Millisecond), before.Round(time.Millisecond)))
+			list = append(list, fmt.Sprintf(
+				"group %s: a write of these keys will wait %v for other regions, instead of %v", name,
+				after.Round(time.Millisecond), before.Round(time.Millisecond)))
 		} else {
-			list = append(list, fmt.Sprintf("group %s: the write latency of these keys is unknown, because a region is unreachable", name))
+			list = append(list, fmt.Sprintf(
+				"group %s: the write latency of these keys is unknown, because a region is unreachable", name))
 		}
 	}
 	return list
@@ -172,6 +176,7 @@ func (c *Commands) latencyChanges(before, after *system.State) (list []string) {
 		slices.Sort(list)
 		return append(list, g.Home)
 	}
+
 	var t roundTrips
 	for i := range after.Groups {
 		now := &after.Groups[i]
@@ -185,7 +190,8 @@ func (c *Commands) latencyChanges(before, after *system.State) (list []string) {
 		old, ok := t.writeLatency(before, was)
 		wait, known := t.writeLatency(after, now)
 		if ok && known && (wait-old).Abs() >= time.Millisecond {
-			list = append(list, fmt.Sprintf("group %s: a write will wait %v for other regions, instead of %v", now.Name, wait.Round(time.Millisecond), old.Round(time.Millisecond)))
+			list = append(list, fmt.Sprintf("group %s: a write will wait %v for other regions, instead of %v",
+				now.Name, wait.Round(time.Millisecond), old.Round(time.Millisecond)))
 		}
 	}
 	return list

@@ -46,6 +46,7 @@ func (c *Commands) locality() locality {
 		written:    map[string]map[string]int64{},
 		localReads: map[string]usage{},
 	}
+
 	add := func(to map[string]map[string]int64, counts map[string]int64, region string) {
 		for name, count := range counts {
 			if to[name] == nil {
@@ -54,6 +55,7 @@ func (c *Commands) locality() locality {
 			to[name][region] += count
 		}
 	}
+
 	for id, u := range rpc.CallAllJSON[usage](c.Peers, "usage", nil) {
 		if node := l.state.Node(id); node != nil {
 			add(l.calls, u.Groups, node.Region)

@@ -108,15 +108,29 @@ func healthList(state *system.State, groups []health.GroupView, network health.N
 	return resp.ListOf(groups, func(g health.GroupView) resp.Value {
 		var replicas []resp.Value
 		for _, r := range g.Health.Replicas {
-			replicas = append(replicas, resp.Fields("node", r.Node, "voter", r.Voter, "lacks", r.Lag, "trouble", r.Trouble))
+			replicas = append(replicas, resp.Fields(
+				"node", r.Node,
+				"voter", r.Voter,
+				"lacks", r.Lag,
+				"trouble", r.Trouble,
+			))
 		}
 		needed := resp.ListOf(g.Health.Needed, func(n health.NeededNode) resp.Value {
 			return resp.Fields("node", n.Node, "why", n.Why)
 		})
 		survival := g.Health.Survival(state, network)
-		return resp.Fields("group", g.Name, "readable", g.Health.Readable, "writable", g.Health.Writable, "why", g.Health.Why,
-			"spare", g.Health.Spare, "needed", needed, "replicas", resp.List(replicas...),
-			"fatal_nodes", resp.Strs(survival.FatalNodes...), "fatal_regions", resp.Strs(survival.FatalRegions...), "pinned", pinned(state, &g))
+		return resp.Fields(
+			"group", g.Name,
+			"readable", g.Health.Readable,
+			"writable", g.Health.Writable,
+			"why", g.Health.Why,
+			"spare", g.Health.Spare,
+			"needed", needed,
+			"replicas", resp.List(replicas...),
+			"fatal_nodes", resp.Strs(survival.FatalNodes...),
+			"fatal_regions", resp.Strs(survival.FatalRegions...),
+			"pinned", pinned(state, &g),
+		)
 	})
 }
 
@@ -142,8 +156,16 @@ func showUnready(n health.UnreadyNode) resp.Value {
 
 // showLink encodes a failed link.
 func showLink(l health.FailedLink) resp.Value {
-	return resp.Fields("from", l.A.Node, "from_region", l.A.Region, "to", l.B.Node, "to_region", l.B.Region,
-		"via", resp.Strs(l.Via...), "down_seconds", int64(l.For.Seconds()), "drops_large", l.DropsLarge, "one_way", l.OneWay)
+	return resp.Fields(
+		"from", l.A.Node,
+		"from_region", l.A.Region,
+		"to", l.B.Node,
+		"to_region", l.B.Region,
+		"via", resp.Strs(l.Via...),
+		"down_seconds", int64(l.For.Seconds()),
+		"drops_large", l.DropsLarge,
+		"one_way", l.OneWay,
+	)
 }
 
 // fileWarnings collects [Files.Warnings] from all nodes.
@@ -178,7 +200,8 @@ func (c *Commands) badConfigs() (list []health.NeededNode) {
 		if problem := replies[node]; problem != "" {
 			list = append(list, health.NeededNode{
 				Node: node,
-				Why:  fmt.Sprintf("phonond config check fails on node %s, so it may fail to restart: %s", node, problem),
+				Why: fmt.Sprintf("phonond config check fails on node %s, so it may fail to restart: %s",
+					node, problem),
 			})
 		}
 	}

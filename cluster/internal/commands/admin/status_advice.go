@@ -50,7 +50,8 @@ func (c *Commands) checkAdvice(err error, state *system.State, groups []health.G
 	}
 	after := simulate(state, groups, advice.Change)
 	if after == nil {
-		return fmt.Errorf("%w: %s, and the cluster cannot do without it: add a node first", metadata.ErrRejected, advice.Problem)
+		return fmt.Errorf("%w: %s, and the cluster cannot do without it: add a node first",
+			metadata.ErrRejected, advice.Problem)
 	}
 	if risk := c.risk(state, after); risk != "" {
 		return fmt.Errorf("%w --force, if you accept this: %s", err, risk)
@@ -122,6 +123,7 @@ func noLeaderAdvice(state *system.State, groups []health.GroupView, g *health.Gr
 		}
 		return "it was just recovered and is about to elect one"
 	}
+
 	recovery := fmt.Sprintf(`"phononctl recover %s"`, g.Name)
 	systemHidden := slices.ContainsFunc(groups, func(o health.GroupView) bool {
 		return o.Name == placement.System && o.WhyHidden() != ""

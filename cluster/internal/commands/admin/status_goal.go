@@ -20,7 +20,8 @@ func goalWarnings(state *system.State, groups []health.GroupView, network health
 	names := map[risk][]string{}
 	for _, g := range groups {
 		s := g.Health.Survival(state, network)
-		if g.Leader == "" || g.Planned < 3 || s.Fatal() == 0 { // metadata.ResilienceWarnings covers groups with fewer than three voters
+		// metadata.ResilienceWarnings covers groups with fewer than three voters.
+		if g.Leader == "" || g.Planned < 3 || s.Fatal() == 0 {
 			continue
 		}
 		var failures []string
@@ -36,12 +37,14 @@ func goalWarnings(state *system.State, groups []health.GroupView, network health
 		}
 		names[r] = append(names[r], g.Name)
 	}
+
 	for _, r := range risks {
 		noun := "group"
 		if len(names[r]) > 1 {
 			noun = "groups"
 		}
-		list = append(list, fmt.Sprintf("the survival goal is not met, because %s: losing %s would stop %s %s", r.causes, r.failures, noun, strings.Join(names[r], ", ")))
+		list = append(list, fmt.Sprintf("the survival goal is not met, because %s: losing %s would stop %s %s",
+			r.causes, r.failures, noun, strings.Join(names[r], ", ")))
 	}
 	return list
 }
@@ -77,7 +80,9 @@ func orList(names []string) string {
 }
 
 // repairWarnings says what repair has done about nodes that are down, and what it will do and when.
-func (c *Commands) repairWarnings(state *system.State, groups []health.GroupView, reports health.NodeReports) (list []string) {
+func (c *Commands) repairWarnings(
+	state *system.State, groups []health.GroupView, reports health.NodeReports,
+) (list []string) {
 	var down, voters []string
 	suspended := metadata.RepairSuspended(state)
 	for _, node := range state.Nodes {
@@ -99,14 +104,18 @@ func (c *Commands) repairWarnings(state *system.State, groups []health.GroupView
 		case node.Dead && !isDown:
 			list = append(list, fmt.Sprintf("node %s is up, but stays demoted until it has caught up", node.ID))
 		case node.Dead && !planned && votes:
-			list = append(list, fmt.Sprintf("node %s is demoted after being down for repair_after: its votes are moving to other nodes", node.ID))
+			list = append(list, fmt.Sprintf(
+				"node %s is demoted after being down for repair_after: its votes are moving to other nodes", node.ID))
 		case node.Dead && !planned:
-			list = append(list, fmt.Sprintf("node %s is demoted after being down for repair_after: it has no votes until it is up again", node.ID))
+			list = append(list, fmt.Sprintf(
+				"node %s is demoted after being down for repair_after: it has no votes until it is up again", node.ID))
 		case isDown && planned: // also a demoted node, if nothing could be moved
 			voters = append(voters, node.ID)
 		}
 	}
-	if len(voters) > 0 && allHaveLeaders(groups) { // without a quorum nothing can be repaired, and that has its own warning
+
+	// Without a quorum nothing can be repaired, and that has its own warning.
+	if len(voters) > 0 && allHaveLeaders(groups) {
 		i := slices.IndexFunc(groups, func(g health.GroupView) bool { return g.Name == placement.System })
 		decider := groups[i].Leader
 		list = append(list, c.repairOutlook(state, down, voters, reports[decider]))
@@ -128,9 +137,12 @@ func (c *Commands) repairOutlook(state *system.State, down, voters []string, dec
 			longest = max(longest, decider.DownFor(id))
 		}
 		if left := (c.Config.RepairAfter - longest).Round(time.Second); left > 0 {
-			return fmt.Sprintf("repair will replace the votes of %s in %v at the earliest (repair_after is %v)", whom, left, c.Config.RepairAfter)
+			return fmt.Sprintf("repair will replace the votes of %s in %v at the earliest (repair_after is %v)",
+				whom, left, c.Config.RepairAfter)
 		}
-		return fmt.Sprintf("repair is due to replace the votes of %s (repair_after is %v); if it does not, see the log of group system's leader", whom, c.Config.RepairAfter)
+		return fmt.Sprintf(
+			"repair is due to replace the votes of %s (repair_after is %v); if it does not, see the log of group system's leader",
+			whom, c.Config.RepairAfter)
 	}
 	return fmt.Sprintf("the votes of %s stay where they are: %s", whom, why)
 }

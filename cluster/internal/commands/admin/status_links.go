@@ -27,7 +27,8 @@ func linkWarnings(links []health.FailedLink) (list []string) {
 		if len(l.Via) > 0 {
 			relay = "its traffic is relayed by " + strings.Join(l.Via, ", ")
 		}
-		list = append(list, fmt.Sprintf("the link between %v and %v %s for %v, and %s: %s", l.A, l.B, fault, l.For.Round(time.Second), relay, remedy))
+		list = append(list, fmt.Sprintf("the link between %v and %v %s for %v, and %s: %s",
+			l.A, l.B, fault, l.For.Round(time.Second), relay, remedy))
 	}
 	return append(list, oneWayWarnings(oneWay)...)
 }

@@ -54,6 +54,7 @@ func recordWarnings(groups []health.GroupView, replies map[string]map[string]rec
 		all.Failing += n.Failing
 		all.OldestCompletion = max(all.OldestCompletion, n.OldestCompletion)
 	}
+
 	count := func(n int, noun string) string {
 		if n != 1 {
 			noun += "s"
@@ -63,10 +64,13 @@ func recordWarnings(groups []health.GroupView, replies map[string]map[string]rec
 	if all.DeadLetters > 0 {
 		list = append(list, fmt.Sprintf(`%s will not be stored until retried: "phononctl records --state dead" shows the errors; `+
 			`after fixing their cause, run "phononctl records retry --all", but check your database first: `+
-			`a retried record is stored after newer ones, and twice if a failed attempt has committed`, count(all.DeadLetters, "dead letter")))
+			`a retried record is stored after newer ones, and twice if a failed attempt has committed`,
+			count(all.DeadLetters, "dead letter")))
 	}
 	if all.Failing > 0 {
-		list = append(list, fmt.Sprintf(`workers fail to store the records of %s, and keep trying: "phononctl records --failing" shows the errors`, count(all.Failing, "resource")))
+		list = append(list, fmt.Sprintf(
+			`workers fail to store the records of %s, and keep trying: "phononctl records --failing" shows the errors`,
+			count(all.Failing, "resource")))
 	}
 	if all.OldestCompletion > lateCompletion {
 		list = append(list, fmt.Sprintf(`a completion has waited %v to be stored: "phononctl records" lists the oldest records first; `+

@@ -17,7 +17,9 @@ import (
 
 // This file builds the warnings of PHONON.STATUS. Each states a problem and what to do about it.
 
-func (c *Commands) warnings(state *system.State, groups []health.GroupView, reports health.NodeReports, network health.Network) (list []string) {
+func (c *Commands) warnings(
+	state *system.State, groups []health.GroupView, reports health.NodeReports, network health.Network,
+) (list []string) {
 	if metadata.Restoring(state.Settings) {
 		list = append(list, restoreWarning(state, groups))
 	}
@@ -32,18 +34,30 @@ func (c *Commands) warnings(state *system.State, groups []health.GroupView, repo
 	if state.Settings[metadata.MembersPaused] != "" {
 		list = append(list, `membership changes are paused; "phononctl node resume" resumes them`)
 	}
+
 	for _, g := range groups {
 		list = append(list, replicaWarnings(state, &g)...)
 		list = append(list, leaderWarnings(state, groups, &g)...)
 	}
 	if rejections := c.Membership.Rejections.Load(); rejections != nil {
 		for _, addr := range slices.Sorted(maps.Keys(*rejections)) {
-			list = append(list, fmt.Sprintf("the regions setting lists %s, but the node at that address rejects this node: %s", addr, (*rejections)[addr]))
+			list = append(list, fmt.Sprintf(
+				"the regions setting lists %s, but the node at that address rejects this node: %s", addr,
+				(*rejections)[addr]))
 		}
 	}
 	list = append(list, c.migrationWarnings(state, groups)...)
-	return slices.Concat(list, healthWarnings(state, groups), goalWarnings(state, groups, network), c.repairWarnings(state, groups, reports),
-		c.unreachableWarnings(state, groups, reports, network), health.NodeWarnings(groups), fullDisks(groups), slowDisks(groups), metadata.ResilienceWarnings(state, c.HasMirror))
+	return slices.Concat(
+		list,
+		healthWarnings(state, groups),
+		goalWarnings(state, groups, network),
+		c.repairWarnings(state, groups, reports),
+		c.unreachableWarnings(state, groups, reports, network),
+		health.NodeWarnings(groups),
+		fullDisks(groups),
+		slowDisks(groups),
+		metadata.ResilienceWarnings(state, c.HasMirror),
+	)
 }
 
 // unreachableNodes maps each unreachable node to the groups that it has replicas of, which may be none.
@@ -78,7 +92,9 @@ func replicaWarnings(state *system.State, g *health.GroupView) (list []string) {
 			list = append(list, fmt.Sprintf("group %s: its replicas are being moved", g.Name))
 		}
 		if r.Leases && !r.Leased && len(r.Voters) > 1 {
-			list = append(list, fmt.Sprintf("group %s: despite reads: lease, its leader contacts a quorum for every read, because %s", g.Name, g.WhyNoLease()))
+			list = append(list, fmt.Sprintf(
+				"group %s: despite reads: lease, its leader contacts a quorum for every read, because %s", g.Name,
+				g.WhyNoLease()))
 		}
 	}
 	return list
@@ -90,11 +106,14 @@ func leaderWarnings(state *system.State, groups []health.GroupView, g *health.Gr
 	homeHasNodes := slices.ContainsFunc(state.Nodes, func(o system.Node) bool { return o.Region == g.Home })
 	switch {
 	case g.WhyHidden() != "":
-		return []string{fmt.Sprintf("group %s cannot be reached: %s; check the network, and use another node meanwhile", g.Name, g.WhyHidden())}
+		return []string{fmt.Sprintf("group %s cannot be reached: %s; check the network, and use another node meanwhile",
+			g.Name, g.WhyHidden())}
 	case leader == nil:
 		return []string{fmt.Sprintf("group %s has no leader: %s", g.Name, noLeaderAdvice(state, groups, g))}
 	case pinned(state, g) != "":
-		return []string{fmt.Sprintf(`group %s is pinned to node %s, outside its home %s; "phononctl transfer-leader %[1]s" lets leadership return`, g.Name, pinned(state, g), g.Home)}
+		return []string{fmt.Sprintf(
+			`group %s is pinned to node %s, outside its home %s; "phononctl transfer-leader %[1]s" lets leadership return`,
+			g.Name, pinned(state, g), g.Home)}
 	case leader.Region != g.Home && homeHasNodes:
 		return []string{fmt.Sprintf("group %s is led from region %s instead of its home %s, until a voter there is healthy for 30 seconds",
 			g.Name, leader.Region, g.Home)}
@@ -111,7 +130,8 @@ func healthWarnings(state *system.State, groups []health.GroupView) (list []stri
 			list = append(list, fmt.Sprintf("group %s cannot be written: %s", g.Name, g.Health.Why))
 		}
 		noSpare := g.Leader != "" && g.Health.Spare == 0
-		if noSpare && len(g.Health.Survival(state, health.Network{}).FatalNodes) == 0 { // goalWarnings covers the loss of quorum
+		// goalWarnings covers the loss of quorum.
+		if noSpare && len(g.Health.Survival(state, health.Network{}).FatalNodes) == 0 {
 			degraded = append(degraded, g.Name)
 			for _, r := range g.Health.Replicas {
 				if cause := r.Node + " " + r.Risk; r.Voter && r.Risk != "" && !slices.Contains(causes, cause) {
@@ -133,12 +153,15 @@ func healthWarnings(state *system.State, groups []health.GroupView) (list []stri
 }
 
 // unreachableWarnings explains what to do about each unreachable node.
-func (c *Commands) unreachableWarnings(state *system.State, groups []health.GroupView, reports health.NodeReports, network health.Network) (list []string) {
+func (c *Commands) unreachableWarnings(
+	state *system.State, groups []health.GroupView, reports health.NodeReports, network health.Network,
+) (list []string) {
 	unreachable := unreachableNodes(groups)
 	self := state.Node(c.Peers.Self)
 	leaderless := func(name string) bool {
 		return slices.ContainsFunc(groups, func(g health.GroupView) bool { return g.Name == name && g.Leader == "" })
 	}
+
 	for _, id := range slices.Sorted(maps.Keys(unreachable)) {
 		what := fmt.Sprintf("node %s is %s", id, groups[0].NodeStates[id])
 		switch node := state.Node(id); {
@@ -147,13 +170,16 @@ func (c *Commands) unreachableWarnings(state *system.State, groups []health.Grou
 			list = append(list, fmt.Sprintf("node %s is starting, but %s", id, reports[id].Starting))
 		case !health.Down(groups, id) && network.Between(self, node) != nil: // the link has its own warning
 		case node.Leaving && allHaveLeaders(groups):
-			list = append(list, what+" while leaving, so it has probably left; if this persists, "+c.removeAdvice(state, groups, node))
+			advice := c.removeAdvice(state, groups, node)
+			list = append(list, what+" while leaving, so it has probably left; if this persists, "+advice)
 		case !health.Down(groups, id):
-			list = append(list, what+" from node "+c.Peers.Self+", but other nodes hear from it: if this persists, check the network")
+			list = append(list, what+" from node "+c.Peers.Self+
+				", but other nodes hear from it: if this persists, check the network")
 		case slices.ContainsFunc(unreachable[id], leaderless):
 			list = append(list, what+": restart it with its data directory, or check its network to node "+c.Peers.Self)
 		default:
-			list = append(list, what+": restart it, with an empty data_dir if its disk is lost; only if it will never come back, "+
+			list = append(list, what+
+				": restart it, with an empty data_dir if its disk is lost; only if it will never come back, "+
 				c.removeAdvice(state, groups, node))
 		}
 	}
@@ -183,10 +209,12 @@ func slowDisks(groups []health.GroupView) (warnings []string) {
 	for _, g := range groups {
 		for _, r := range g.Replicas {
 			if r.Reported && r.SlowDisk {
-				slow[r.Node], tooSlow[r.Node] = max(slow[r.Node], r.LogWrite), r.Space.Slow
+				slow[r.Node] = max(slow[r.Node], r.LogWrite)
+				tooSlow[r.Node] = r.Space.Slow
 			}
 		}
 	}
+
 	for _, id := range slices.Sorted(maps.Keys(slow)) {
 		so := "its groups transfer leadership to a faster node where possible"
 		if tooSlow[id] {
@@ -196,7 +224,8 @@ func slowDisks(groups []health.GroupView) (warnings []string) {
 		if slow[id] < storage.SlowWrite {
 			is = "was recently slow"
 		}
-		warnings = append(warnings, fmt.Sprintf("node %s: its disk %s: a write currently takes %v; %s", id, is, slow[id].Round(time.Millisecond), so))
+		warnings = append(warnings, fmt.Sprintf("node %s: its disk %s: a write currently takes %v; %s",
+			id, is, slow[id].Round(time.Millisecond), so))
 	}
 	return warnings
 }
@@ -212,7 +241,8 @@ func (c *Commands) clockWarnings() (list []string) {
 
 // upgradeWarnings reports the nodes that an upgrade is waiting for.
 func (c *Commands) upgradeWarnings(state *system.State, groups []health.GroupView) []string {
-	if state.Features < feature.Highest && systemHasLeader(groups) { // without a leader in the system group, the upgrade cannot be finished anyway
+	// Without a leader in the system group, the upgrade cannot be finished anyway.
+	if state.Features < feature.Highest && systemHasLeader(groups) {
 		if text := c.Membership.Levels("").Warning(state); text != "" {
 			return []string{text}
 		}

@@ -22,8 +22,11 @@ func (c *Commands) beginBackup(client *redisproto.Client, args [][]byte) resp.Va
 	}
 	var warnings []string
 	if !c.refresh() {
-		warnings = append(warnings, fmt.Sprintf("the system group was unavailable, so users, settings, rules and functions are those that node %s last knew", c.Peers.Self))
+		warnings = append(warnings, fmt.Sprintf(
+			"the system group was unavailable, so users, settings, rules and functions are those that node %s last knew",
+			c.Peers.Self))
 	}
+
 	if reply := c.checkNotRestoring(args[2:]); reply.IsError() {
 		return reply
 	}
@@ -32,6 +35,7 @@ func (c *Commands) beginBackup(client *redisproto.Client, args [][]byte) resp.Va
 	if err != nil {
 		return errReply(err)
 	}
+
 	cut := &cut{Commands: c, state: s, owners: table.Owners(s.RegionNames()), down: map[string]bool{}}
 	snapshots, reply := cut.open(client.Context())
 	if reply.IsError() {
@@ -44,13 +48,16 @@ func (c *Commands) beginBackup(client *redisproto.Client, args [][]byte) resp.Va
 			missing = append(missing, resp.Fields("group", name, "keys", resp.Strs(describeKeys(s, name)...)))
 		}
 	}
+
 	var token uint64
 	if len(cut.down) > 0 { // a surviving replica may know the tokens of a group without a quorum
 		token = c.Survey.LastToken()
 	}
 	users := s.Users
 	if !c.mayCall(client, "acl", "list") {
-		users, warnings = nil, append(warnings, fmt.Sprintf("the backup has no users, because user %q lacked the permission +acl|list", client.User()))
+		users = nil
+		warnings = append(warnings, fmt.Sprintf(
+			"the backup has no users, because user %q lacked the permission +acl|list", client.User()))
 	}
 	return resp.Fields("groups", groups, "missing", resp.List(missing...), "token", token, "origin", origin(s),
 		"users", mapReply(users), "settings", mapReply(settings.Stored(s.Settings)), "warnings", resp.Strs(warnings...))
@@ -92,6 +99,7 @@ func describeKeys(s *system.State, group string) (list []string) {
 			list = append(list, keys)
 		}
 	}
+
 	places := []system.KeyPlacement{s.KeyPlacement()}
 	if s.Migration != nil {
 		places = append(places, s.Migration.Destination())

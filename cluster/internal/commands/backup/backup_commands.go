@@ -21,8 +21,14 @@ func (c *Commands) OpenReader(b fsm.Backup) resp.Value {
 	if err != nil {
 		return resp.ErrInternal
 	}
-	return resp.Fields("reader", c.Peers.Self+"/"+c.Readers.Add(b), "keys", b.Keys(), "time-ms", b.Time(), "token", b.LastToken(),
-		"group", o.Group, "ownership", string(ownership))
+	return resp.Fields(
+		"reader", c.Peers.Self+"/"+c.Readers.Add(b),
+		"keys", b.Keys(),
+		"time-ms", b.Time(),
+		"token", b.LastToken(),
+		"group", o.Group,
+		"ownership", string(ownership),
+	)
 }
 
 // open implements PHONON.BACKUP OPEN region [restore-id].
@@ -77,7 +83,9 @@ func (c *Commands) callReader(q readRequest) resp.Value {
 	block, err := c.Peers.Call(c.Peers.Ctx, node, "backup", in)
 	switch {
 	case err != nil:
-		return resp.Err(fmt.Sprintf("ERR the snapshot for this backup is gone from node %q: it was idle for a minute, or the node is down or has restarted", node))
+		return resp.Err(fmt.Sprintf(
+			"ERR the snapshot for this backup is gone from node %q: it was idle for a minute, or the node is down or has restarted",
+			node))
 	case len(block) == 0:
 		return resp.Null
 	}

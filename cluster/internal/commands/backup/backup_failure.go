@@ -56,5 +56,6 @@ func FailureWarnings(s *system.State) []string {
 	if nightly > f.TimeMs || retired {
 		return nil
 	}
-	return []string{fmt.Sprintf("the last nightly backup failed at %s on %s: %s", at.UTC().Format(time.RFC3339), f.Host, f.Reason)}
+	return []string{fmt.Sprintf("the last nightly backup failed at %s on %s: %s",
+		at.UTC().Format(time.RFC3339), f.Host, f.Reason)}
 }

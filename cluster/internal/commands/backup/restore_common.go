@@ -90,7 +90,8 @@ func (c *Commands) onAllGroups(args ...string) resp.Value {
 // sendItems runs a command in each group that owns some of the items, with that group's items as the last
 // argument.
 func (c *Commands) sendItems(items []fsm.BackupItem, args ...string) resp.Value {
-	table, raw := c.Table.Load(), map[string][]byte{}
+	table := c.Table.Load()
+	raw := map[string][]byte{}
 	for _, i := range items {
 		if err := metadata.CheckFeatureLevel(c.State.Load(), i.Level()); err != nil {
 			return resp.Err("ERR the backup has records that cannot be restored during this upgrade: " + err.Error())

@@ -29,6 +29,7 @@ func (c *Commands) beginRestore(args [][]byte) resp.Value {
 	if reply := c.checkLoad(token); reply.IsError() {
 		return reply
 	}
+
 	old, reply := c.stopEarlier()
 	if reply.IsError() {
 		return reply
@@ -36,6 +37,7 @@ func (c *Commands) beginRestore(args [][]byte) resp.Value {
 	if !c.awaitRules() {
 		return errAdoptingRules
 	}
+
 	if reply := c.setRestore(old, id); reply.IsError() {
 		return reply
 	}
@@ -43,8 +45,10 @@ func (c *Commands) beginRestore(args [][]byte) resp.Value {
 		if reply := c.onAllGroups("flushall"); reply.IsError() {
 			return reply
 		}
-	} else if reply := c.requireEmpty(); reply.IsError() { // a client may have written after the first emptiness check, before clients were shut out
-		if other := c.checkLoading(id); other.IsError() { // the keys found were loaded by a newer restore, which has superseded this one
+	} else if reply := c.requireEmpty(); reply.IsError() {
+		// A client may have written after the first emptiness check, before clients were shut out.
+		if other := c.checkLoading(id); other.IsError() {
+			// The keys found were loaded by a newer restore, which has superseded this one.
 			return other
 		}
 		c.setRestore(id, "")
@@ -59,7 +63,8 @@ func (c *Commands) checkLoad(token uint64) resp.Value {
 		return resp.Err("ERR " + err.Error())
 	}
 	s := c.State.Load()
-	if s.Migration != nil && s.Settings[metadata.RestoreSetting] == "" { // an interrupted restore may still be adding its rules
+	// An interrupted restore may still be adding its rules.
+	if s.Migration != nil && s.Settings[metadata.RestoreSetting] == "" {
 		return errReply(errMoving)
 	}
 	if err := metadata.CheckFeatureLevel(s, metadata.RequiredFeatureLevel(fsm.LoadBackup)); err != nil {
@@ -119,7 +124,8 @@ func (c *Commands) setRestore(before, id string) resp.Value {
 		return errReply(err)
 	case len(missing) > 0 && id != "":
 		c.swapSetting(id, before)
-		return resp.Err("ERR nothing was restored: these nodes have not confirmed that they will reject clients during the restore: " + strings.Join(missing, ", ") + ". Nodes that have just started may need a few seconds: try again")
+		return resp.Err("ERR nothing was restored: these nodes have not confirmed that they will reject clients during the restore: " +
+			strings.Join(missing, ", ") + ". Nodes that have just started may need a few seconds: try again")
 	}
 	return resp.OK
 }
@@ -154,7 +160,9 @@ func (c *Commands) requireEmpty() resp.Value {
 			case size.IsError():
 				return size
 			case size.Int > 0:
-				return resp.Err(fmt.Sprintf("ERR the cluster is not empty: database %d has %d keys in region %s. To replace these keys with the backup, use \"phononctl restore --replace\": it first saves them to a file", db, size.Int, group))
+				return resp.Err(fmt.Sprintf(
+					"ERR the cluster is not empty: database %d has %d keys in region %s. To replace these keys with the backup, use \"phononctl restore --replace\": it first saves them to a file",
+					db, size.Int, group))
 			}
 		}
 	}
@@ -224,6 +232,7 @@ func (c *Commands) loadBlock(args [][]byte) resp.Value {
 	if c.Table.Load().Migrating() {
 		return errAdoptingRules
 	}
+
 	items, err := fsm.Block(args[3]).Items()
 	if err != nil {
 		return resp.Err("ERR " + err.Error())
@@ -231,6 +240,7 @@ func (c *Commands) loadBlock(args [][]byte) resp.Value {
 	if metadata.CheckFeatureLevel(c.State.Load(), feature.Merge) != nil {
 		return c.sendItems(items, fsm.LoadBackup)
 	}
+
 	keys, nodelists := fsm.SplitNodelists(items)
 	loaded := c.sendItems(keys, fsm.LoadBackup)
 	if loaded.IsError() {
@@ -269,10 +279,13 @@ func (c *Commands) cancelRestore(args [][]byte) resp.Value {
 	if err != nil {
 		return errReply(err)
 	}
-	id, inPlace, named := s.Settings[metadata.RestoreSetting], inPlaceOf(s.Settings).ID, ""
+	id := s.Settings[metadata.RestoreSetting]
+	inPlace := inPlaceOf(s.Settings).ID
+	named := ""
 	if len(args) > 2 {
 		named = string(args[2])
 	}
+
 	namedID := parseRestoreID(named)
 	namesInPlace := named != "" && (namedID == inPlace || wasCommitted(s.Settings, namedID))
 	phase := parseGated(id).phase
@@ -288,8 +301,10 @@ func (c *Commands) cancelRestore(args [][]byte) resp.Value {
 	case phase == phaseHeld:
 		return c.setRestore(id, "")
 	case phase == phaseReplacing:
-		return resp.Err("ERR it is too late to cancel, because keys are already being replaced: " + RestoreAdvice(s.Settings))
+		return resp.Err("ERR it is too late to cancel, because keys are already being replaced: " +
+			RestoreAdvice(s.Settings))
 	}
+
 	if reply := c.stopRestore(id); reply.IsError() {
 		return reply
 	}

@@ -66,7 +66,12 @@ func (c *Commands) state([][]byte) resp.Value {
 	if id == "" {
 		id = s.Settings[inPlaceSetting]
 	}
-	return resp.Fields("id", id, "advice", RestoreAdvice(s.Settings), "in-place", inPlaceOf(s.Settings).ID, "doubtful", doubtfulID(s.Settings))
+	return resp.Fields(
+		"id", id,
+		"advice", RestoreAdvice(s.Settings),
+		"in-place", inPlaceOf(s.Settings).ID,
+		"doubtful", doubtfulID(s.Settings),
+	)
 }
 
 // openRestore implements PHONON.RESTORE OPEN id prefix.
@@ -155,7 +160,8 @@ func (c *Commands) commitInPlace(id string, token []byte, libraries []system.Lib
 		prepared = c.onAllGroups(fsm.RestorePrepare, id)
 	}
 	_, err := c.State.Change(c.Peers.Ctx, func(s *system.State) error {
-		if prepared.IsError() && !wasCommitted(s.Settings, id) { // ignore a failed PREPARE if this is a retry of a committed restore, which groups may have finished
+		// Ignore a failed PREPARE if this is a retry of a committed restore, which groups may have finished.
+		if prepared.IsError() && !wasCommitted(s.Settings, id) {
 			return errUnprepared
 		}
 		if len(libraries) > 0 && !wasCommitted(s.Settings, id) {

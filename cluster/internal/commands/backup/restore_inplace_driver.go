@@ -33,7 +33,8 @@ func (c *Commands) Run() {
 		systemGroup := groups[placement.System]
 		switch {
 		case systemGroup == nil || !systemGroup.IsLeader():
-			lease = leaseWatch{} // a new leader restarts the restore's timeout: its client could not renew it without a leader
+			// A new leader restarts the restore's timeout: its client could not renew it without a leader.
+			lease = leaseWatch{}
 		case r.Step == stepCommitted && c.applied(r.ID):
 			c.end(r, "in-place restore completed")
 		case r.Step == stepCommitted:
@@ -52,6 +53,7 @@ func (c *Commands) resolve(g *group.Group) {
 	if here.Phase == fsm.RestoreNone {
 		return
 	}
+
 	run := func(command string) resp.Value {
 		return c.Router.Get().RunOne(c.Tasks.Ctx, 0, g.Name(), command, here.ID)
 	}
@@ -104,7 +106,8 @@ func (c *Commands) end(r inPlaceRestore, message string) {
 	switch {
 	case err != nil: // the next poll retries the change
 	case doubtfulID(s.Settings) == r.ID:
-		c.Log.Error("a group was recovered during an in-place restore and may have kept its old keys: run the restore again", "id", r.ID, "prefix", r.Prefix)
+		c.Log.Error("a group was recovered during an in-place restore and may have kept its old keys: run the restore again",
+			"id", r.ID, "prefix", r.Prefix)
 	default:
 		c.Log.Info(message, "id", r.ID, "prefix", r.Prefix)
 	}

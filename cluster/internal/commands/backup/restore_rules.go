@@ -31,6 +31,7 @@ func (c *Commands) restoreRules(client *redisproto.Client, args [][]byte) resp.V
 	case !c.awaitRules():
 		return errAdoptingRules
 	}
+
 	var reasons []string
 	_, err := c.State.Change(c.Peers.Ctx, func(s *system.State) error {
 		switch {
@@ -45,6 +46,7 @@ func (c *Commands) restoreRules(client *redisproto.Client, args [][]byte) resp.V
 	if err != nil {
 		return errReply(err)
 	}
+
 	// Any node may receive the next block, and routes its keys without asking their groups.
 	if !c.awaitRules() || len(c.State.AwaitAll(c.Peers.Ctx, c.State.Load().Epoch)) > 0 {
 		return errAdoptingRules
@@ -77,7 +79,8 @@ func addRules(s *system.State, rules [][]byte, mirrors metadata.HasMirror) (reas
 		if next.Migration != nil {
 			next.FinishMigration()
 		}
-		planned, reasons = next, append(reasons, "")
+		planned = next
+		reasons = append(reasons, "")
 	}
 	if planned.LastMigration != s.LastMigration {
 		to := planned.KeyPlacement()

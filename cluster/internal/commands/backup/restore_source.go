@@ -33,6 +33,7 @@ func (c *Commands) source(args [][]byte) resp.Value {
 	case r.Cluster == "" || r.Origin == "" || max(len(r.Cluster), len(r.Origin)) > maxClusterID:
 		return resp.Err("ERR invalid backup: the IDs of the clusters that it comes from must be 1 to 64 bytes long")
 	}
+
 	_, err := c.State.Change(c.Peers.Ctx, func(s *system.State) error {
 		inProgress := loading(s, r.ID) || inPlaceOf(s.Settings).ID == r.ID
 		if r.ID == "" || !inProgress {

@@ -37,7 +37,8 @@ func parseGated(text string) gatedRestore {
 	case phase == phaseNone || len(words) != 3:
 		return gatedRestore{phase: phaseLoading}
 	}
-	prefix, _ := strconv.Unquote(words[2]) // ignore the error: nodes write only valid prefixes, and "" (all keys) is a safe fallback
+	// Ignore the error: nodes write only valid prefixes, and "" (all keys) is a safe fallback.
+	prefix, _ := strconv.Unquote(words[2])
 	return gatedRestore{phase: phase, prefix: prefix}
 }
 

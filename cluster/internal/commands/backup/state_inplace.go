@@ -125,7 +125,8 @@ func startInPlace(settings map[string]string, r inPlaceRestore) error {
 	case closed.phase == phaseLoading:
 		return errors.New(`a backup is being restored into this previously empty cluster: wait, or cancel it with "phononctl restore --cancel"`)
 	case closed.phase == phaseReplacing && !strings.HasPrefix(closed.prefix, r.Prefix):
-		return fmt.Errorf("a restore of the keys that begin with %q was interrupted, and some of them are missing: restore these first", closed.prefix)
+		return fmt.Errorf("a restore of the keys that begin with %q was interrupted, and some of them are missing: restore these first",
+			closed.prefix)
 	}
 	r.Step = stepStaging
 	r.store(settings)
@@ -204,5 +205,6 @@ func (r inPlaceRestore) advice() string {
 	case stepFenced:
 		return "a restore blocks " + r.Keys() + " with the error LOADING" + back
 	}
-	return "a restore is replacing " + r.Keys() + ", which get the error LOADING meanwhile; it is committed, and every group with a quorum will complete it automatically"
+	return "a restore is replacing " + r.Keys() +
+		", which get the error LOADING meanwhile; it is committed, and every group with a quorum will complete it automatically"
 }

@@ -23,7 +23,9 @@ var autoDetecting = map[string]bool{"rueidis": true, "valkey": true}
 
 // hideFromAutoDetect makes a CLUSTER subcommand reply to rueidis and valkey-go like a standalone Redis, unless
 // resp.cluster_enabled is set.
-func (c *Commands) hideFromAutoDetect(run func(*redisproto.Client, [][]byte) resp.Value) func(*redisproto.Client, [][]byte) resp.Value {
+func (c *Commands) hideFromAutoDetect(
+	run func(*redisproto.Client, [][]byte) resp.Value,
+) func(*redisproto.Client, [][]byte) resp.Value {
 	return func(client *redisproto.Client, args [][]byte) resp.Value {
 		if !c.Config.RESP.ClusterEnabled && autoDetecting[client.Library()] {
 			return errNoCluster
@@ -69,15 +71,23 @@ func (c *Commands) clusterInfo([][]byte) resp.Value {
 			myEpoch = s.epoch
 		}
 	}
+
 	state := "ok"
 	assigned := countSlots(c.State.Load().Slots)
 	if ok < assigned {
 		state = "fail"
 	}
 	return verbatim(lines([]redisproto.Field{
-		field("cluster_enabled", 1), field("cluster_state", state), field("cluster_slots_assigned", assigned), field("cluster_slots_ok", ok),
-		field("cluster_slots_pfail", 0), field("cluster_slots_fail", assigned-ok), field("cluster_known_nodes", nodes),
-		field("cluster_size", size), field("cluster_current_epoch", currentEpoch), field("cluster_my_epoch", myEpoch),
+		field("cluster_enabled", 1),
+		field("cluster_state", state),
+		field("cluster_slots_assigned", assigned),
+		field("cluster_slots_ok", ok),
+		field("cluster_slots_pfail", 0),
+		field("cluster_slots_fail", assigned-ok),
+		field("cluster_known_nodes", nodes),
+		field("cluster_size", size),
+		field("cluster_current_epoch", currentEpoch),
+		field("cluster_my_epoch", myEpoch),
 	}))
 }
 
@@ -121,10 +131,12 @@ func (c *Commands) clusterNodes([][]byte) resp.Value {
 				flags = "myself," + flags
 			}
 			if n.failed {
-				flags, link = flags+",fail", "disconnected"
+				flags += ",fail"
+				link = "disconnected"
 			}
 			_, bus, _ := net.SplitHostPort(n.ClusterAddr)
-			fmt.Fprintf(&b, "%s %s@%s %s %s 0 0 %d %s%s\n", RedisID(n.ID), n.RESPAddr, bus, flags, master, s.epoch, link, slots)
+			fmt.Fprintf(&b, "%s %s@%s %s %s 0 0 %d %s%s\n",
+				RedisID(n.ID), n.RESPAddr, bus, flags, master, s.epoch, link, slots)
 		}
 	}
 	return verbatim(b.String())
@@ -138,11 +150,13 @@ func (c *Commands) clusterSlots([][]byte) resp.Value {
 		for _, n := range s.nodes {
 			if !n.failed {
 				host, port := n.endpoint()
-				nodes = append(nodes, resp.List(resp.Str(host), resp.Int(port), resp.Str(RedisID(n.ID)), resp.EmptyArray))
+				node := resp.List(resp.Str(host), resp.Int(port), resp.Str(RedisID(n.ID)), resp.EmptyArray)
+				nodes = append(nodes, node)
 			}
 		}
 		for _, r := range s.slots {
-			list.Elems = append(list.Elems, resp.List(append([]resp.Value{resp.Int(int(r.First)), resp.Int(int(r.Last))}, nodes...)...))
+			bounds := []resp.Value{resp.Int(int(r.First)), resp.Int(int(r.Last))}
+			list.Elems = append(list.Elems, resp.List(append(bounds, nodes...)...))
 		}
 	}
 	return list

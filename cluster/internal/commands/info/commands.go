@@ -50,7 +50,9 @@ type Commands struct {
 // cluster_enabled:0 rather than an error, which ioredis's cluster client would treat as a failed node. See also
 // hideFromAutoDetect.
 func (c *Commands) All() []redisproto.Command {
-	row := func(name string, arity int, since, complexity, syntax, summary string, run func(args [][]byte) resp.Value) redisproto.Command {
+	row := func(
+		name string, arity int, since, complexity, syntax, summary string, run func(args [][]byte) resp.Value,
+	) redisproto.Command {
 		return redisproto.Command{
 			Spec: command.Spec{
 				Name:       name,
@@ -64,9 +66,11 @@ func (c *Commands) All() []redisproto.Command {
 			Run: func(_ *redisproto.Client, args [][]byte) resp.Value { return run(args) },
 		}
 	}
-	info := row("info", -1, "1.0.0", "O(N)", "[section [section ...]]", "Returns information and statistics about the node, in Redis's format.", nil)
+
+	info := row("info", -1, "1.0.0", "O(N)", "[section [section ...]]",
+		"Returns information and statistics about the node, in Redis's format.", nil)
 	info.Run = c.info
-	info.Flags = info.Flags | command.Loading
+	info.Flags |= command.Loading
 	info.Group = "server"
 	info.Categories = []string{"dangerous"}
 	cluster := redisproto.Command{
@@ -80,11 +84,19 @@ func (c *Commands) All() []redisproto.Command {
 			Summary: "Describes the cluster in the formats of Redis Cluster.",
 		},
 		Subs: []redisproto.Command{
-			row("cluster|info", 2, "3.0.0", "O(1)", "", "Returns the state of the cluster. Requires resp.cluster_enabled.", c.clusterInfo),
+			row("cluster|info", 2, "3.0.0", "O(1)", "",
+				"Returns the state of the cluster. Requires resp.cluster_enabled.",
+				c.clusterInfo),
 			row("cluster|myid", 2, "3.0.0", "O(1)", "", "Returns this node's id in Redis's format.", c.clusterMyID),
-			row("cluster|nodes", 2, "3.0.0", "O(N)", "", "Lists the nodes with their roles, health and slots. Requires resp.cluster_enabled.", c.clusterNodes),
-			row("cluster|slots", 2, "3.0.0", "O(N)", "", "Lists the slot ranges, each with its master followed by the reachable replicas.", c.clusterSlots),
-			row("cluster|shards", 2, "7.0.0", "O(N)", "", "Lists the shards with their slots and nodes.", c.clusterShards),
+			row("cluster|nodes", 2, "3.0.0", "O(N)", "",
+				"Lists the nodes with their roles, health and slots. Requires resp.cluster_enabled.",
+				c.clusterNodes),
+			row("cluster|slots", 2, "3.0.0", "O(N)", "",
+				"Lists the slot ranges, each with its master followed by the reachable replicas.",
+				c.clusterSlots),
+			row("cluster|shards", 2, "7.0.0", "O(N)", "",
+				"Lists the shards with their slots and nodes.",
+				c.clusterShards),
 			row("cluster|keyslot", 3, "3.0.0", "O(1)", "key", "Returns the hash slot of a key.", clusterKeySlot),
 		},
 	}

@@ -27,22 +27,24 @@ import (
 func (c *Commands) info(client *redisproto.Client, args [][]byte) resp.Value {
 	server := c.Server.Get()
 	return Reply(args, []Section{ // in Redis's order
-		{"Server", false, c.infoServer},
-		{"Clients", false, server.InfoClients},
-		{"Memory", false, c.infoMemory},
-		{"Persistence", false, c.infoPersistence},
-		{"Stats", false, c.infoStats},
-		{"Replication", false, func() []redisproto.Field { return append(roleFields(client), c.infoReplication()...) }},
-		{"CPU", false, CPU},
-		{"Modules", false, func() []redisproto.Field { return nil }},
-		{"Commandstats", true, server.InfoCommandStats},
-		{"Errorstats", false, server.InfoErrorStats},
-		{"Latencystats", true, server.InfoLatencyStats},
-		{"Cluster", false, c.infoCluster},
-		{"Phonond", false, c.infoPhonond},
-		{"Locks", false, c.infoLocks},
-		{"Mirror", false, c.infoMirror},
-		{"Keyspace", false, c.infoKeyspace},
+		{Name: "Server", Fields: c.infoServer},
+		{Name: "Clients", Fields: server.InfoClients},
+		{Name: "Memory", Fields: c.infoMemory},
+		{Name: "Persistence", Fields: c.infoPersistence},
+		{Name: "Stats", Fields: c.infoStats},
+		{Name: "Replication", Fields: func() []redisproto.Field {
+			return append(roleFields(client), c.infoReplication()...)
+		}},
+		{Name: "CPU", Fields: CPU},
+		{Name: "Modules", Fields: func() []redisproto.Field { return nil }},
+		{Name: "Commandstats", Extra: true, Fields: server.InfoCommandStats},
+		{Name: "Errorstats", Fields: server.InfoErrorStats},
+		{Name: "Latencystats", Extra: true, Fields: server.InfoLatencyStats},
+		{Name: "Cluster", Fields: c.infoCluster},
+		{Name: "Phonond", Fields: c.infoPhonond},
+		{Name: "Locks", Fields: c.infoLocks},
+		{Name: "Mirror", Fields: c.infoMirror},
+		{Name: "Keyspace", Fields: c.infoKeyspace},
 	})
 }
 
@@ -88,11 +90,23 @@ func (c *Commands) infoServer() []redisproto.Field {
 	up := int64(now.Sub(c.Started).Seconds())
 	executable, _ := os.Executable()
 	return []redisproto.Field{
-		field("redis_version", c.Config.RESP.RedisVersion), field("redis_git_sha1", "00000000"), field("redis_git_dirty", 0), field("redis_build_id", "0"),
-		field("redis_mode", Mode(c.Config)), field("phonond_version", c.Version),
-		field("os", runtime.GOOS+" "+runtime.GOARCH), field("arch_bits", strconv.IntSize), field("go_version", runtime.Version()), field("process_id", os.Getpid()),
-		field("run_id", c.RunID), field("tcp_port", port), field("server_time_usec", now.UnixMicro()), field("uptime_in_seconds", up), field("uptime_in_days", up/86400),
-		field("executable", executable), field("config_file", ""),
+		field("redis_version", c.Config.RESP.RedisVersion),
+		field("redis_git_sha1", "00000000"),
+		field("redis_git_dirty", 0),
+		field("redis_build_id", "0"),
+		field("redis_mode", Mode(c.Config)),
+		field("phonond_version", c.Version),
+		field("os", runtime.GOOS+" "+runtime.GOARCH),
+		field("arch_bits", strconv.IntSize),
+		field("go_version", runtime.Version()),
+		field("process_id", os.Getpid()),
+		field("run_id", c.RunID),
+		field("tcp_port", port),
+		field("server_time_usec", now.UnixMicro()),
+		field("uptime_in_seconds", up),
+		field("uptime_in_days", up/86400),
+		field("executable", executable),
+		field("config_file", ""),
 	}
 }
 
@@ -105,19 +119,34 @@ func (c *Commands) infoMemory() []redisproto.Field {
 	if u.Resident == 0 {
 		u.Resident = m.Mapped
 	}
+
 	data, scripts := int64(0), 0
 	for _, s := range c.Survey.Local.Statuses() {
-		data, scripts = data+s.Bytes, max(scripts, s.CachedScripts) // each group caches the scripts used with its keys
+		data += s.Bytes
+		scripts = max(scripts, s.CachedScripts) // each group caches the scripts used with its keys
 	}
-	list := slices.Concat(sizeFields("used_memory", m.Heap), sizeFields("used_memory_rss", u.Resident), sizeFields("used_memory_peak", peak))
-	list = append(list, field("used_memory_peak_perc", fmt.Sprintf("%.2f%%", 100*float64(m.Heap)/float64(max(peak, 1)))),
-		field("used_memory_overhead", m.Overhead), field("used_memory_dataset", data),
-		field("used_memory_dataset_perc", fmt.Sprintf("%.2f%%", 100*float64(data)/float64(max(m.Heap, 1)))))
+	list := slices.Concat(
+		sizeFields("used_memory", m.Heap),
+		sizeFields("used_memory_rss", u.Resident),
+		sizeFields("used_memory_peak", peak),
+	)
+	list = append(list,
+		field("used_memory_peak_perc", fmt.Sprintf("%.2f%%", 100*float64(m.Heap)/float64(max(peak, 1)))),
+		field("used_memory_overhead", m.Overhead),
+		field("used_memory_dataset", data),
+		field("used_memory_dataset_perc", fmt.Sprintf("%.2f%%", 100*float64(data)/float64(max(m.Heap, 1)))),
+	)
 	list = append(list, sizeFields("total_system_memory", u.Machine)...)
 	list = append(list, sizeFields("maxmemory", limit)...)
-	return append(list, field("maxmemory_policy", "noeviction"), field("mem_fragmentation_ratio", fmt.Sprintf("%.2f", float64(u.Resident)/float64(max(m.Heap, 1)))),
-		field("mem_fragmentation_bytes", u.Resident-m.Heap), field("mem_clients_normal", c.Server.Get().ClientBuffers()), field("mem_allocator", "go"),
-		field("lazyfree_pending_objects", 0), field("number_of_cached_scripts", scripts))
+	return append(list,
+		field("maxmemory_policy", "noeviction"),
+		field("mem_fragmentation_ratio", fmt.Sprintf("%.2f", float64(u.Resident)/float64(max(m.Heap, 1)))),
+		field("mem_fragmentation_bytes", u.Resident-m.Heap),
+		field("mem_clients_normal", c.Server.Get().ClientBuffers()),
+		field("mem_allocator", "go"),
+		field("lazyfree_pending_objects", 0),
+		field("number_of_cached_scripts", scripts),
+	)
 }
 
 // sizeFields returns a byte count as Redis does: as a number, and as a name_human field.
@@ -137,16 +166,25 @@ func (c *Commands) infoStats() []redisproto.Field {
 	for _, s := range c.Survey.Local.Statuses() {
 		expired += s.Reaped
 	}
-	return append(c.Server.Get().InfoStats(), field("expired_keys", expired), field("evicted_keys", 0),
-		field("sync_full", 0), field("sync_partial_ok", 0), field("sync_partial_err", 0), field("total_forks", 0), field("latest_fork_usec", 0))
+	return append(c.Server.Get().InfoStats(),
+		field("expired_keys", expired),
+		field("evicted_keys", 0),
+		field("sync_full", 0),
+		field("sync_partial_ok", 0),
+		field("sync_partial_err", 0),
+		field("total_forks", 0),
+		field("latest_fork_usec", 0),
+	)
 }
 
 // CPU returns the fields of the section CPU, which describe the whole process.
 func CPU() []redisproto.Field {
 	u := health.ReadProcess()
 	return []redisproto.Field{
-		field("used_cpu_sys", fmt.Sprintf("%.6f", u.System.Seconds())), field("used_cpu_user", fmt.Sprintf("%.6f", u.User.Seconds())),
-		field("used_cpu_sys_children", "0.000000"), field("used_cpu_user_children", "0.000000"),
+		field("used_cpu_sys", fmt.Sprintf("%.6f", u.System.Seconds())),
+		field("used_cpu_user", fmt.Sprintf("%.6f", u.User.Seconds())),
+		field("used_cpu_sys_children", "0.000000"),
+		field("used_cpu_user_children", "0.000000"),
 	}
 }
 
@@ -157,15 +195,24 @@ func (c *Commands) infoPersistence() []redisproto.Field {
 	}
 	// An acknowledged write is on disk on a quorum. Redis has no field for that, so report a current save and a
 	// healthy AOF, which is what monitoring tools check.
-	disk, watched := c.Disk.Space(), c.Disk.Enabled()
+	disk := c.Disk.Space()
+	watched := c.Disk.Enabled()
 	written := "ok"
 	if disk.Level == status.SpaceFull {
 		written = "err"
 	}
+
 	list := []redisproto.Field{
-		field("loading", loading), field("async_loading", 0), field("rdb_changes_since_last_save", 0), field("rdb_bgsave_in_progress", 0),
-		field("rdb_last_save_time", time.Now().Unix()), field("rdb_last_bgsave_status", "ok"),
-		field("aof_enabled", 1), field("aof_rewrite_in_progress", 0), field("aof_last_bgrewrite_status", "ok"), field("aof_last_write_status", written),
+		field("loading", loading),
+		field("async_loading", 0),
+		field("rdb_changes_since_last_save", 0),
+		field("rdb_bgsave_in_progress", 0),
+		field("rdb_last_save_time", time.Now().Unix()),
+		field("rdb_last_bgsave_status", "ok"),
+		field("aof_enabled", 1),
+		field("aof_rewrite_in_progress", 0),
+		field("aof_last_bgrewrite_status", "ok"),
+		field("aof_last_write_status", written),
 		field("last_backup_time", max(metadata.LastBackup(c.State.Load()).Unix(), 0)),
 	}
 	if watched {
@@ -181,15 +228,27 @@ func roleFields(client *redisproto.Client) []redisproto.Field {
 	if !replica {
 		return []redisproto.Field{field("role", "master")}
 	}
-	return []redisproto.Field{field("role", "slave"), field("master_host", host), field("master_port", port), field("master_link_status", "up")}
+	return []redisproto.Field{
+		field("role", "slave"),
+		field("master_host", host),
+		field("master_port", port),
+		field("master_link_status", "up"),
+	}
 }
 
 // infoReplication lists no replicas. Tools read this section to discover Redis replicas, which nodes are not.
 func (c *Commands) infoReplication() []redisproto.Field {
 	return []redisproto.Field{
-		field("connected_slaves", 0), field("master_failover_state", "no-failover"), field("master_replid", c.RunID),
-		field("master_replid2", strings.Repeat("0", len(c.RunID))), field("master_repl_offset", 0), field("second_repl_offset", -1),
-		field("repl_backlog_active", 0), field("repl_backlog_size", 0), field("repl_backlog_first_byte_offset", 0), field("repl_backlog_histlen", 0),
+		field("connected_slaves", 0),
+		field("master_failover_state", "no-failover"),
+		field("master_replid", c.RunID),
+		field("master_replid2", strings.Repeat("0", len(c.RunID))),
+		field("master_repl_offset", 0),
+		field("second_repl_offset", -1),
+		field("repl_backlog_active", 0),
+		field("repl_backlog_size", 0),
+		field("repl_backlog_first_byte_offset", 0),
+		field("repl_backlog_histlen", 0),
 	}
 }
 
@@ -204,9 +263,16 @@ func (c *Commands) infoCluster() []redisproto.Field {
 func (c *Commands) infoPhonond() []redisproto.Field {
 	list := []redisproto.Field{field("node", c.Peers.Self), field("region", c.Config.Region)}
 	if s := c.State.Load(); s != nil {
-		list = append(list, field("cluster_id", s.ID), field("state_epoch", s.Epoch), field("default_placement", string(metadata.DefaultPlacement(s))))
+		list = append(list,
+			field("cluster_id", s.ID),
+			field("state_epoch", s.Epoch),
+			field("default_placement", string(metadata.DefaultPlacement(s))),
+		)
 	}
-	list = append(list, field("messages_lost", c.Broker.MessagesLost()), field("events_dropped", c.Broker.EventsDropped()))
+	list = append(list,
+		field("messages_lost", c.Broker.MessagesLost()),
+		field("events_dropped", c.Broker.EventsDropped()),
+	)
 	for _, s := range c.Survey.Local.Statuses() {
 		value := fmt.Sprintf("state=%s,leader=%s,term=%d,last_log=%d,commit=%d,"+
 			"entries=%d,requests=%d,scripts=%d,script_retries=%d,waiting=%d,"+
@@ -229,6 +295,7 @@ func (c *Commands) infoKeyspace() []redisproto.Field {
 	// Clients send INFO when they connect, so a quick reply that omits a group is better than a late one.
 	ctx, cancel := context.WithTimeout(c.Peers.Ctx, infoTimeout)
 	defer cancel()
+
 	owners := c.Table.Load().Owners(c.State.Load().RegionNames())
 	var sizes [command.Databases]struct{ keys, expires, ttls int64 }
 	replies := tasks.Map(owners, func(name string) resp.Value {
@@ -242,6 +309,7 @@ func (c *Commands) infoKeyspace() []redisproto.Field {
 			size.ttls += db.Elems[2].Int * db.Elems[3].Int
 		}
 	}
+
 	var list []redisproto.Field
 	for db, s := range sizes {
 		if s.keys > 0 {
@@ -279,8 +347,11 @@ func (c *Commands) infoMirror() []redisproto.Field {
 		groups = append(groups, field("mirror_group_"+s.Group, value))
 	}
 	return append([]redisproto.Field{
-		field("mirror_state", string(state)), field("mirror_lag_ms", last.LagMs), field("mirror_waiting", last.Waiting),
-		field("mirror_last_error", last.Error), field("mirror_last_error_ms", last.ErrorMs),
+		field("mirror_state", string(state)),
+		field("mirror_lag_ms", last.LagMs),
+		field("mirror_waiting", last.Waiting),
+		field("mirror_last_error", last.Error),
+		field("mirror_last_error_ms", last.ErrorMs),
 	}, groups...)
 }
 
@@ -294,8 +365,14 @@ func (c *Commands) infoLocks() []redisproto.Field {
 		sessions += g.Sessions()
 	}
 	list := []redisproto.Field{
-		field("lock_granted", t.Granted), field("lock_contended", t.Contended), field("lock_released", t.Released), field("lock_expired", t.Expired),
-		field("lock_forced", t.Forced), field("sessions_ended", t.Ended), field("fencing_rejects", c.Fencing.Load()), field("lock_waiters", waiting),
+		field("lock_granted", t.Granted),
+		field("lock_contended", t.Contended),
+		field("lock_released", t.Released),
+		field("lock_expired", t.Expired),
+		field("lock_forced", t.Forced),
+		field("sessions_ended", t.Ended),
+		field("fencing_rejects", c.Fencing.Load()),
+		field("lock_waiters", waiting),
 		field("sessions_open", sessions),
 	}
 	list = append(list, histogram("lock_wait", t.Wait)...)

@@ -90,6 +90,7 @@ func assignShards(state *system.State, nodes []*clusterNode) []*shard {
 		s.epoch = max(s.epoch, term)
 		byGroup[spec.Name] = s
 	}
+
 	for _, n := range nodes {
 		switch {
 		case len(byMaster) == 0:
@@ -120,6 +121,7 @@ func findMaster(spec *system.Group, nodes []*clusterNode) (master *clusterNode, 
 		}
 		term = max(term, s.Term)
 	}
+
 	if leader := online[latest.Leader]; leader != nil {
 		return leader, term
 	}

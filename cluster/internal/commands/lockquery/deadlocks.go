@@ -23,6 +23,7 @@ func (c *Commands) Deadlocks(ctx context.Context) (cycles [][]deadlock.Wait, err
 	client := func(v resp.Value) deadlock.Client {
 		return deadlock.Client{Owner: v.Field("owner").Str, Session: v.Field("session").Str}
 	}
+
 	var locks []deadlock.Lock
 	for _, v := range concat(replies) {
 		l := deadlock.Lock{

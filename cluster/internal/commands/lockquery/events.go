@@ -44,13 +44,15 @@ func (c *Commands) parseEvents(db int, args [][]byte) (q eventsQuery, errReply r
 		case name != "COUNT" && name != "BLOCK":
 			return q, resp.ErrSyntax
 		case err != nil || v < 0 || name == "COUNT" && (v < 1 || v > maxEventsRead):
-			return q, resp.Err("ERR COUNT must be from 1 to " + strconv.Itoa(maxEventsRead) + ", and BLOCK must be 0 (forever) or more, in ms")
+			return q, resp.Err("ERR COUNT must be from 1 to " + strconv.Itoa(maxEventsRead) +
+				", and BLOCK must be 0 (forever) or more, in ms")
 		case name == "COUNT":
 			q.count = int(v)
 		default:
 			q.block = time.Duration(min(v, math.MaxInt64/int64(time.Millisecond))) * time.Millisecond
 		}
 	}
+
 	groups := c.owners()
 	if !strings.HasSuffix(q.pattern, "*") {
 		groups = []string{c.Table.Load().Region(args[1])}
@@ -110,6 +112,7 @@ func (c *Commands) readEvents(client *redisproto.Client, args [][]byte) resp.Val
 	if q.block < 0 || len(q.events) > 0 || reply.IsError() {
 		return reply
 	}
+
 	interrupted := false
 	instead, ok := client.Block(q.block, func(ctx context.Context) {
 		for ctx.Err() == nil && len(q.events) == 0 && !reply.IsError() {
@@ -142,6 +145,7 @@ func (c *Commands) readOnce(ctx context.Context, q *eventsQuery, wait time.Durat
 		group string
 		reply resp.Value
 	}
+
 	replies := make(chan answer, len(q.cursor))
 	for group, since := range q.cursor {
 		go func() { replies <- answer{group: group, reply: c.groupEvents(ctx, q, group, since, wait)} }()
@@ -164,6 +168,9 @@ func (c *Commands) readOnce(ctx context.Context, q *eventsQuery, wait time.Durat
 }
 
 // groupEvents reads the events of one group.
-func (c *Commands) groupEvents(ctx context.Context, q *eventsQuery, group, since string, wait time.Duration) resp.Value {
-	return c.Router.Get().RunOne(ctx, q.db, group, "told", q.pattern, since, strconv.Itoa(q.count), strconv.FormatInt(wait.Milliseconds(), 10))
+func (c *Commands) groupEvents(
+	ctx context.Context, q *eventsQuery, group, since string, wait time.Duration,
+) resp.Value {
+	return c.Router.Get().RunOne(ctx, q.db, group, "told", q.pattern, since, strconv.Itoa(q.count),
+		strconv.FormatInt(wait.Milliseconds(), 10))
 }

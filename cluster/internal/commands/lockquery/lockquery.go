@@ -46,7 +46,13 @@ func (c *Commands) All() []redisproto.Command {
 		},
 		Run: c.readEvents,
 	}
-	list := func(name, group string, arity int, complexity, syntax, summary string, run func(*redisproto.Client, [][]byte) resp.Value) redisproto.Command {
+
+	list := func(
+		name, group string,
+		arity int,
+		complexity, syntax, summary string,
+		run func(*redisproto.Client, [][]byte) resp.Value,
+	) redisproto.Command {
 		const flags = command.Local | command.NoScript | command.NeedsEveryKey
 		return redisproto.Command{
 			Spec: command.Spec{
@@ -61,14 +67,23 @@ func (c *Commands) All() []redisproto.Command {
 			Run: run,
 		}
 	}
-	top := list("lock.top", "lock", -1, "O(M); O(N) with CLIENT", "[COUNT count] [BY HELD|WAITED|WANTED [CLIENT text | HOLDER name] [KEY key] [CLIENTS count]]",
-		"Lists the keys with the most total wait time. With BY, lists the locks held longest, waited for longest, or with the most waiters.", c.topLocks)
+
+	top := list("lock.top", "lock", -1, "O(M); O(N) with CLIENT",
+		"[COUNT count] [BY HELD|WAITED|WANTED [CLIENT text | HOLDER name] [KEY key] [CLIENTS count]]",
+		"Lists the keys with the most total wait time. With BY, lists the locks held longest, waited for longest, or with the most waiters.",
+		c.topLocks)
 	top.ShowsOwners = true
 	return []redisproto.Command{
 		events, top,
-		list("lock.stats", "lock", 1, "O(W)", "", "Counts the sessions, and the keys, locks, waiters, references and completions of each database.", c.lockStats),
-		list("lock.deadlocks", "lock", 1, "O(W)", "", "Lists the cycles of clients that wait for each other's locks, in all databases.", c.listDeadlocks),
-		list("ref.held", "reference", 3, "O(N)", "name count", "Lists the references of the process, session, address or connection with exactly this name.", c.heldReferences),
+		list("lock.stats", "lock", 1, "O(W)", "",
+			"Counts the sessions, and the keys, locks, waiters, references and completions of each database.",
+			c.lockStats),
+		list("lock.deadlocks", "lock", 1, "O(W)", "",
+			"Lists the cycles of clients that wait for each other's locks, in all databases.",
+			c.listDeadlocks),
+		list("ref.held", "reference", 3, "O(N)", "name count",
+			"Lists the references of the process, session, address or connection with exactly this name.",
+			c.heldReferences),
 	}
 }
 

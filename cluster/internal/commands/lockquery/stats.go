@@ -15,9 +15,16 @@ var statsFields = []struct {
 	age     bool // the groups' values are combined by maximum, not by sum
 	records bool // known only at [feature.Jobs]
 }{
-	{name: "keys"}, {name: "locks"}, {name: "waiters"}, {name: "resources"}, {name: "references"}, {name: "completions"},
-	{name: "dead-letters", records: true}, {name: "failing", records: true},
-	{name: "oldest-record-ms", age: true, records: true}, {name: "oldest-completion-ms", age: true, records: true},
+	{name: "keys"},
+	{name: "locks"},
+	{name: "waiters"},
+	{name: "resources"},
+	{name: "references"},
+	{name: "completions"},
+	{name: "dead-letters", records: true},
+	{name: "failing", records: true},
+	{name: "oldest-record-ms", age: true, records: true},
+	{name: "oldest-completion-ms", age: true, records: true},
 }
 
 // lockStats implements LOCK.STATS.
@@ -41,6 +48,7 @@ func combineStats(replies []resp.Value, tracksRecords bool) resp.Value {
 			byDB[db] = append(byDB[db], counts)
 		}
 	}
+
 	var databases []resp.Value
 	for _, db := range slices.Sorted(maps.Keys(byDB)) {
 		fields := []any{"db", db}

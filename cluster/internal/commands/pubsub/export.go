@@ -59,7 +59,9 @@ func (b *Broker) SetSubscribers(t redisproto.Topic, count int) {
 // sends this node all messages, which takes at most replyTimeout plus leaseDuration.
 func (b *Broker) Announce(ctx context.Context) {
 	b.mu.RLock()
-	version, known, peers := b.version, b.peers.Load() != nil, b.members()
+	version := b.version
+	known := b.peers.Load() != nil
+	peers := b.members()
 	for _, p := range peers {
 		if len(p.export.unsent) > 0 {
 			tasks.Wake(p.export.wake)
@@ -159,7 +161,8 @@ func (b *Broker) runStream(p *peer) (established bool) {
 		return false
 	}
 	b.mu.Lock()
-	e.stream, e.unsent = u.stream, maps.Clone(b.local.channels)
+	e.stream = u.stream
+	e.unsent = maps.Clone(b.local.channels)
 	maps.Copy(e.unsent, b.local.patterns)
 	e.setStalled(false)
 	b.mu.Unlock()

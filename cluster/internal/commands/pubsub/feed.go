@@ -60,7 +60,8 @@ func (f *Feed) Changed(keys []command.KeyChange, all bool) {
 	if f.size > maxFeedSize { // drop the older half; only slow subscribers still need it
 		half := (len(f.list) + 1) / 2
 		f.size -= sizeOf(f.list[:half])
-		f.first, f.list = f.first+uint64(half), slices.Clone(f.list[half:])
+		f.first += uint64(half)
+		f.list = slices.Clone(f.list[half:])
 	}
 	if all {
 		f.reset()
@@ -117,7 +118,8 @@ func (f *Feed) poll(ctx context.Context, q changesQuery, led func() []string) (a
 		var news <-chan struct{}
 		a, news = f.since(q)
 		if !waiting || a.Missed || len(a.Keys) > 0 {
-			a.Groups = led() // read after the changes: if this node has just become leader, the next poll sees the reset
+			// Read after the changes: if this node has just become leader, the next poll sees the reset.
+			a.Groups = led()
 			return a
 		}
 		select {
@@ -157,7 +159,13 @@ func (a changesReply) encode() []byte {
 	for _, k := range a.Keys {
 		keys = append(keys, resp.Str(k.Key), resp.Str(k.By))
 	}
-	return resp.List(resp.Int64(int64(a.Feed)), resp.Int64(int64(a.After)), resp.Flag(a.Missed), resp.Strs(a.Groups...), resp.List(keys...)).AppendBinary(nil)
+	return resp.List(
+		resp.Int64(int64(a.Feed)),
+		resp.Int64(int64(a.After)),
+		resp.Flag(a.Missed),
+		resp.Strs(a.Groups...),
+		resp.List(keys...),
+	).AppendBinary(nil)
 }
 
 var errChanges = errors.New("malformed change feed reply")

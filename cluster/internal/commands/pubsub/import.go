@@ -41,7 +41,9 @@ type imported struct {
 
 // route returns the messages to send to the peer: all, unless it has granted a lease. If the table is current,
 // route adds the peer's subscribers to total and sets counted.
-func (in *imported) route(messages []redisproto.Message, total []int, now time.Duration) (wanted []redisproto.Message, counted bool) {
+func (in *imported) route(
+	messages []redisproto.Message, total []int, now time.Duration,
+) (wanted []redisproto.Message, counted bool) {
 	in.mu.RLock()
 	defer in.mu.RUnlock()
 	if !in.current || in.lost {
@@ -97,6 +99,7 @@ func (in *imported) apply(u update) error {
 	if in.loading != nil {
 		t = *in.loading
 	}
+
 	for _, c := range u.counts {
 		t.set(c.Topic, c.count)
 	}
@@ -177,7 +180,8 @@ func (b *Broker) renewLease(p *peer) (watch bool) {
 
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if stream == in.stream || in.loading != nil { // otherwise a new table has arrived, to which the reply does not apply
+	// The reply does not apply to a new table that has arrived meanwhile.
+	if stream == in.stream || in.loading != nil {
 		in.lost = err != nil
 	}
 	if err == nil && stream != 0 && stream == in.stream {

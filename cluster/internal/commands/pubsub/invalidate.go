@@ -130,7 +130,8 @@ func (h *invalidator) pollLoop(ctx context.Context, node string) {
 		case err != nil:
 			h.Tasks.Pause(retryInterval, false)
 			continue
-		case a.Missed && len(a.Groups) > 0: // a reset matters only if the node leads a group; else the new leader reports it
+		case a.Missed && len(a.Groups) > 0:
+			// A reset matters only if the node leads a group; else the new leader reports it.
 			h.Server.Get().InvalidateAll()
 		case len(a.Keys) > 0:
 			h.Server.Get().Invalidate(a.Keys)

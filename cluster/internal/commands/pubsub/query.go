@@ -34,7 +34,8 @@ func (b *Broker) Query(ctx context.Context, query [][]byte) (answers []resp.Valu
 		}
 	}
 	if len(silent) > 0 && !b.mayOmit(query, silent) {
-		incomplete = resp.Err("TRYAGAIN the reply would be incomplete: no answer from node " + strings.Join(silent, ", ") + ", which may have clients")
+		incomplete = resp.Err("TRYAGAIN the reply would be incomplete: no answer from node " +
+			strings.Join(silent, ", ") + ", which may have clients")
 	}
 	return answers, incomplete
 }

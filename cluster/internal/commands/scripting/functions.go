@@ -62,7 +62,9 @@ func (s Scripts) Function(name string) (f scripts.Function, ok bool) {
 			NoWrites: slices.Contains(known.Flags, "no-writes"),
 			AllowOOM: slices.Contains(known.Flags, "allow-oom"),
 		},
-		Run: func(ctx context.Context, user string, call func([][]byte) resp.Value, keys, argv [][]byte) (reply resp.Value, whole bool) {
+		Run: func(
+			ctx context.Context, user string, call func([][]byte) resp.Value, keys, argv [][]byte,
+		) (reply resp.Value, whole bool) {
 			l, errReply := known.library.compile()
 			if errReply.IsError() {
 				return errReply, true

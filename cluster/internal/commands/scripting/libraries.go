@@ -40,7 +40,13 @@ type Commands struct {
 // Command returns the FUNCTION command with its subcommands. FCALL is a data command and belongs to package
 // fsm.
 func (c *Commands) Command() redisproto.Command {
-	row := func(name string, arity int, complexity, syntax, summary string, flags command.Flags, run func(*redisproto.Client, [][]byte) resp.Value) redisproto.Command {
+	row := func(
+		name string,
+		arity int,
+		complexity, syntax, summary string,
+		flags command.Flags,
+		run func(*redisproto.Client, [][]byte) resp.Value,
+	) redisproto.Command {
 		return redisproto.Command{
 			Spec: command.Spec{
 				Name:       name,
@@ -54,6 +60,7 @@ func (c *Commands) Command() redisproto.Command {
 			Run: run,
 		}
 	}
+
 	// A function runs with its caller's permissions and may contain any code, so users restricted to some keys
 	// may neither change nor read libraries.
 	const shared = command.NeedsEveryKey
@@ -67,14 +74,28 @@ func (c *Commands) Command() redisproto.Command {
 			Summary: "Manages libraries of functions.",
 		},
 		Subs: []redisproto.Command{
-			row("function|load", -3, "O(N)", "[REPLACE] code", "Loads a library of functions on all nodes and returns its name.", shared|command.Write|command.DenyOOM, c.load),
-			row("function|delete", 3, "O(N)", "library", "Deletes a library with its functions.", shared|command.Write, c.delete).ShowArgs(),
-			row("function|flush", -2, "O(N)", "[ASYNC|SYNC]", "Deletes all libraries.", shared|command.Write, c.flush).ShowArgs(),
-			row("function|list", -2, "O(N)", "[LIBRARYNAME pattern] [WITHCODE]", "Lists the libraries and their functions.", shared, c.list),
-			row("function|dump", 2, "O(N)", "", "Serializes all libraries for FUNCTION RESTORE. The format is that of Redis 7.0.", shared, c.dump),
-			row("function|restore", -3, "O(N)", "payload [FLUSH|APPEND|REPLACE]", "Loads libraries from a FUNCTION DUMP payload of phonond or Redis 7.0.", shared|command.Write|command.DenyOOM, c.restore),
+			row("function|load", -3, "O(N)", "[REPLACE] code",
+				"Loads a library of functions on all nodes and returns its name.",
+				shared|command.Write|command.DenyOOM, c.load),
+			row("function|delete", 3, "O(N)", "library",
+				"Deletes a library with its functions.",
+				shared|command.Write, c.delete).ShowArgs(),
+			row("function|flush", -2, "O(N)", "[ASYNC|SYNC]",
+				"Deletes all libraries.",
+				shared|command.Write, c.flush).ShowArgs(),
+			row("function|list", -2, "O(N)", "[LIBRARYNAME pattern] [WITHCODE]",
+				"Lists the libraries and their functions.",
+				shared, c.list),
+			row("function|dump", 2, "O(N)", "",
+				"Serializes all libraries for FUNCTION RESTORE. The format is that of Redis 7.0.",
+				shared, c.dump),
+			row("function|restore", -3, "O(N)", "payload [FLUSH|APPEND|REPLACE]",
+				"Loads libraries from a FUNCTION DUMP payload of phonond or Redis 7.0.",
+				shared|command.Write|command.DenyOOM, c.restore),
 			row("function|kill", 2, "O(1)", "", "Does the same as SCRIPT KILL.", command.AllowBusy, c.kill).Audited(),
-			row("function|stats", 2, "O(N)", "", "Returns the longest-running function in the cluster, and the numbers of libraries and functions.", shared|command.AllowBusy, c.stats),
+			row("function|stats", 2, "O(N)", "",
+				"Returns the longest-running function in the cluster, and the numbers of libraries and functions.",
+				shared|command.AllowBusy, c.stats),
 		},
 	}
 }
@@ -95,28 +116,32 @@ func (r replyError) Error() string { return r.reply.Str }
 // change updates the cluster's libraries and waits until all reachable nodes have applied the update. The
 // callback may run several times, each time with the latest libraries; if it returns an error reply, nothing
 // changes.
-func (c *Commands) change(ctx context.Context, change func(list []system.Library) ([]system.Library, resp.Value)) (errReply resp.Value) {
+func (c *Commands) change(
+	ctx context.Context, change func(list []system.Library) ([]system.Library, resp.Value),
+) (errReply resp.Value) {
 	level := 0
 	if c.State.Load().Features < feature.Members { // a new cluster may not have raised its feature level yet
 		level = c.Membership.Supported("")
 	}
+
 	s, err := c.State.Change(ctx, func(s *system.State) error {
 		list, errReply := change(s.Libraries)
 		switch size := system.LibrariesSize(list); {
 		case errReply.IsError():
 			return replyError{errReply}
 		case size > system.MaxLibraries:
-			return replyError{resp.Err(fmt.Sprintf("ERR the function libraries would total %d bytes (limit %d)", size, system.MaxLibraries))}
+			return replyError{resp.Err(fmt.Sprintf("ERR the function libraries would total %d bytes (limit %d)",
+				size, system.MaxLibraries))}
 		case len(list) > 0 || len(s.Libraries) > 0:
 			s.Libraries = list
 			metadata.RaiseFeatureLevel(s, level)
 		}
 		return nil
 	})
-	switch refused, ok := errors.AsType[replyError](err); {
-	case ok:
+	if refused, ok := errors.AsType[replyError](err); ok {
 		return refused.reply
-	case err != nil:
+	}
+	if err != nil {
 		return resp.Err("ERR " + resp.OneLine(err.Error()))
 	}
 	c.State.AwaitAll(ctx, s.Epoch)
@@ -132,6 +157,7 @@ func (c *Commands) load(client *redisproto.Client, args [][]byte) resp.Value {
 			return resp.Err("ERR Unknown option given: " + resp.OneLine(string(option)))
 		}
 	}
+
 	name, errReply := lua.LibraryName(code)
 	switch {
 	case c.Memory.Full():
@@ -139,6 +165,7 @@ func (c *Commands) load(client *redisproto.Client, args [][]byte) resp.Value {
 	case errReply.IsError():
 		return errReply
 	}
+
 	var loaded *system.Library
 	errReply = c.change(client.Context(), func(list []system.Library) ([]system.Library, resp.Value) {
 		others, replaced := withoutLibraries(list, []system.Library{{Name: name}})
@@ -192,7 +219,8 @@ func (c *Commands) flush(client *redisproto.Client, args [][]byte) resp.Value {
 }
 
 func errSubcommand(args [][]byte) resp.Value {
-	return resp.Err("ERR unknown subcommand or wrong number of arguments for '" + string(args[1]) + "'. Try FUNCTION HELP.")
+	return resp.Err("ERR unknown subcommand or wrong number of arguments for '" + string(args[1]) +
+		"'. Try FUNCTION HELP.")
 }
 
 // FUNCTION LIST [LIBRARYNAME pattern] [WITHCODE]
@@ -212,6 +240,7 @@ func (c *Commands) list(_ *redisproto.Client, args [][]byte) resp.Value {
 			named = true
 		}
 	}
+
 	list := []resp.Value{}
 	for _, l := range c.State.Load().Libraries {
 		if !glob.Match(pattern, strings.ToLower(l.Name)) {
@@ -261,6 +290,7 @@ func (c *Commands) restore(client *redisproto.Client, args [][]byte) resp.Value 
 	case !slices.Contains([]string{"FLUSH", "APPEND", "REPLACE"}, policy):
 		return resp.Err("ERR Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE.")
 	}
+
 	restored, errReply := c.Parse(client.Context(), args[2])
 	if errReply.IsError() {
 		return errReply
@@ -347,5 +377,6 @@ func (c *Commands) stats(*redisproto.Client, [][]byte) resp.Value {
 	for _, l := range libraries {
 		functions += len(l.Functions)
 	}
-	return resp.Fields("running_script", script, "engines", resp.Fields("LUA", resp.Fields("libraries_count", len(libraries), "functions_count", functions)))
+	counts := resp.Fields("libraries_count", len(libraries), "functions_count", functions)
+	return resp.Fields("running_script", script, "engines", resp.Fields("LUA", counts))
 }

@@ -29,7 +29,9 @@ type Scripts struct {
 }
 
 // New returns a Scripts with no functions; [Scripts.Follow] installs them.
-func New(limits config.Scripts, log *slog.Logger, server *late.Value[*redisproto.Server], state *metadata.State) Scripts {
+func New(
+	limits config.Scripts, log *slog.Logger, server *late.Value[*redisproto.Server], state *metadata.State,
+) Scripts {
 	engine := lua.New(lua.Limits{Time: limits.Time, Steps: int64(limits.Steps), Memory: int(limits.Memory)})
 	s := Scripts{
 		Engine:    engine,
@@ -65,7 +67,9 @@ func (s Scripts) Flags(text string) scripts.Flags {
 	return scripts.Flags{Declared: f.Shebang, NoWrites: f.NoWrites, AllowOOM: f.AllowOOM}
 }
 
-func (s Scripts) Run(ctx context.Context, user string, call func([][]byte) resp.Value, sha, text string, keys, argv [][]byte) (reply resp.Value, whole bool) {
+func (s Scripts) Run(
+	ctx context.Context, user string, call func([][]byte) resp.Value, sha, text string, keys, argv [][]byte,
+) (reply resp.Value, whole bool) {
 	return s.Engine.Run(ctx, host{scripts: s, user: user, call: call}, sha, text, keys, argv)
 }
 

@@ -19,12 +19,15 @@ var errNoMaster = resp.Err("ERR No such master with that name")
 // commands returns the commands of the Sentinel port. All but FAILOVER answer from memory, because some clients wait
 // only 0.1 s.
 func (s *Sentinel) commands() []redisproto.Command {
-	row := func(name string, arity int, syntax, summary string, run func(v *view, args [][]byte) resp.Value) redisproto.Command {
+	row := func(
+		name string, arity int, syntax, summary string, run func(v *view, args [][]byte) resp.Value,
+	) redisproto.Command {
 		return redisproto.Command{
 			Spec: command.Spec{Name: name, Arity: arity, Flags: command.Local, Syntax: syntax, Summary: summary},
 			Run:  func(_ *redisproto.Client, args [][]byte) resp.Value { return run(s.view.Load(), args) },
 		}
 	}
+
 	named := func(name, summary string, run func(*view, *master) resp.Value) redisproto.Command {
 		return row("sentinel|"+name, 3, "name", summary, func(v *view, args [][]byte) resp.Value {
 			if m := v.master(string(args[2])); m != nil {
@@ -39,20 +42,26 @@ func (s *Sentinel) commands() []redisproto.Command {
 		{
 			Spec: command.Spec{Name: "sentinel", Arity: -2, Flags: command.Local},
 			Subs: []redisproto.Command{
-				row("sentinel|get-master-addr-by-name", 3, "name", "Returns the host and port of a master.", s.masterAddr),
+				row("sentinel|get-master-addr-by-name", 3, "name",
+					"Returns the host and port of a master.",
+					s.masterAddr),
 				row("sentinel|masters", 2, "", "Describes all masters.", s.masters),
 				row("sentinel|myid", 2, "", "Returns this node's id.", func(*view, [][]byte) resp.Value {
 					return resp.Str(info.RedisID(s.Peers.Self))
 				}),
 				named("master", "Describes a master.", s.master),
-				row("sentinel|get-primary-addr-by-name", 3, "name", "Valkey's name for GET-MASTER-ADDR-BY-NAME.", s.masterAddr),
+				row("sentinel|get-primary-addr-by-name", 3, "name",
+					"Valkey's name for GET-MASTER-ADDR-BY-NAME.",
+					s.masterAddr),
 				row("sentinel|primaries", 2, "", "Valkey's name for MASTERS.", s.masters),
 				named("primary", "Valkey's name for MASTER.", s.master),
 				named("sentinels", "Describes the other sentinels.", s.sentinels),
 				named("replicas", "Describes the replicas of a master.", s.replicas),
 				named("slaves", "Same as REPLICAS.", s.replicas),
 				named("ckquorum", "Checks whether enough voters respond to elect a master.", checkQuorum),
-				s.clients.Restrict(named("failover", "Transfers the leadership of a master's group to another node.", s.failover), transferCommand),
+				s.clients.Restrict(
+					named("failover", "Transfers the leadership of a master's group to another node.", s.failover),
+					transferCommand),
 			},
 		},
 	}
@@ -84,9 +93,15 @@ func (s *Sentinel) master(v *view, m *master) resp.Value {
 	if m.objectivelyDown() {
 		flags = "o_down,master"
 	}
-	return s.describe(m.instance, m.name, flags, "config-epoch", strconv.FormatUint(m.term, 10), "num-slaves", strconv.Itoa(len(v.replicasOf(m))),
-		"num-other-sentinels", strconv.Itoa(len(v.sentinels)), "quorum", strconv.Itoa(m.quorum), "role-reported", "master",
-		"failover-timeout", millis(electionFactor*s.downAfter()), "parallel-syncs", strconv.Itoa(m.voters-1))
+	return s.describe(m.instance, m.name, flags,
+		"config-epoch", strconv.FormatUint(m.term, 10),
+		"num-slaves", strconv.Itoa(len(v.replicasOf(m))),
+		"num-other-sentinels", strconv.Itoa(len(v.sentinels)),
+		"quorum", strconv.Itoa(m.quorum),
+		"role-reported", "master",
+		"failover-timeout", millis(electionFactor*s.downAfter()),
+		"parallel-syncs", strconv.Itoa(m.voters-1),
+	)
 }
 
 // SENTINEL SENTINELS name
@@ -104,26 +119,34 @@ func (s *Sentinel) replicas(v *view, m *master) resp.Value {
 		if i.down || m.down {
 			link = "err"
 		}
-		return s.describe(i, i.addr, "slave", "master-host", host, "master-port", port, "master-link-status", link, "role-reported", "slave")
+		return s.describe(i, i.addr, "slave",
+			"master-host", host,
+			"master-port", port,
+			"master-link-status", link,
+			"role-reported", "slave",
+		)
 	})
 }
 
 // describe returns the fields of an instance, and then more. Some clients depend on the order of the first five.
 func (s *Sentinel) describe(i instance, name, flags string, more ...any) resp.Value {
-	more = append(more, "down-after-milliseconds", millis(s.downAfter()), "last-ok-ping-reply", millis(time.Since(i.heard)))
+	more = append(more, "down-after-milliseconds", millis(s.downAfter()),
+		"last-ok-ping-reply", millis(time.Since(i.heard)))
 	if i.down {
 		flags = "s_down," + flags + ",disconnected"
 		more = append(more, "s-down-time", millis(time.Since(i.downSince)))
 	}
 	host, port, _ := net.SplitHostPort(i.addr)
-	return resp.Fields(append([]any{"name", name, "ip", host, "port", port, "runid", info.RedisID(i.node), "flags", flags}, more...)...)
+	first := []any{"name", name, "ip", host, "port", port, "runid", info.RedisID(i.node), "flags", flags}
+	return resp.Fields(append(first, more...)...)
 }
 
 func millis(d time.Duration) string { return strconv.FormatInt(max(d.Milliseconds(), 0), 10) }
 
 // ROLE
 func role(v *view, _ [][]byte) resp.Value {
-	return resp.List(resp.Str("sentinel"), resp.ListOf(v.masters, func(m master) resp.Value { return resp.Str(m.name) }))
+	names := resp.ListOf(v.masters, func(m master) resp.Value { return resp.Str(m.name) })
+	return resp.List(resp.Str("sentinel"), names)
 }
 
 // transferCommand is the command of the client port whose permission SENTINEL FAILOVER requires.
@@ -166,7 +189,8 @@ func (s *Sentinel) failover(_ *view, m *master) resp.Value {
 func checkQuorum(_ *view, m *master) resp.Value {
 	usable := strconv.Itoa(m.usable) + " usable Sentinels. "
 	if m.usable < m.quorum {
-		return resp.Err("NOQUORUM " + usable + "Not enough available Sentinels to reach the specified quorum for this master. " +
+		return resp.Err("NOQUORUM " + usable +
+			"Not enough available Sentinels to reach the specified quorum for this master. " +
 			"Not enough available Sentinels to reach the majority and authorize a failover")
 	}
 	return resp.Status("OK " + usable + "Quorum and failover authorization can be reached")

@@ -71,7 +71,9 @@ type masterships map[string]*mastership
 
 // update records a view, and the groups for which sentinels have sent clients to this node. It returns the periods
 // whose clients should leave. They stay if this node is cut off from the master's client port, as they probably are too.
-func (ms masterships) update(v *view, self, region string, referred []string, cutOffFrom func(node string) bool, now time.Time) (leave periods) {
+func (ms masterships) update(
+	v *view, self, region string, referred []string, cutOffFrom func(node string) bool, now time.Time,
+) (leave periods) {
 	maps.DeleteFunc(ms, func(group string, _ *mastership) bool { return v.master(group) == nil })
 	for _, m := range v.masters {
 		if m.name != m.group {
@@ -84,13 +86,8 @@ func (ms masterships) update(v *view, self, region string, referred []string, cu
 		}
 		h.referred = h.referred || slices.Contains(referred, m.group)
 		named := m.node == self && (m.known() || !v.cutOff)
-		if named && !h.current {
-			h.periods = append(h.periods[max(0, len(h.periods)+1-maxPeriods):], period{from: now})
-		}
-		if named || h.current {
-			h.periods[len(h.periods)-1].until = now
-		}
-		h.current = named
+		h.recordPeriod(named, now)
+
 		switch {
 		case m.down || m.region == region || cutOffFrom(m.node):
 			h.away = time.Time{}
@@ -101,4 +98,15 @@ func (ms masterships) update(v *view, self, region string, referred []string, cu
 		}
 	}
 	return leave
+}
+
+// recordPeriod starts, extends or ends the last period, depending on whether this node is named as the master.
+func (h *mastership) recordPeriod(named bool, now time.Time) {
+	if named && !h.current {
+		h.periods = append(h.periods[max(0, len(h.periods)+1-maxPeriods):], period{from: now})
+	}
+	if named || h.current {
+		h.periods[len(h.periods)-1].until = now
+	}
+	h.current = named
 }

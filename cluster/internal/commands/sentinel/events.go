@@ -22,7 +22,8 @@ func events(old, next *view) (list []redisproto.Message) {
 		if was == nil {
 			continue
 		}
-		subject, suffix := "master "+m.name+" "+m.hostPort(), " @ "+m.name+" "+m.hostPort()
+		subject := "master " + m.name + " " + m.hostPort()
+		suffix := " @ " + m.name + " " + m.hostPort()
 		if was.addr != m.addr {
 			add("+switch-master", m.name+" "+was.hostPort()+" "+m.hostPort())
 			if !announced[m.group] { // node-redis misses +switch-master

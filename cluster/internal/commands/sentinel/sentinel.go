@@ -80,7 +80,8 @@ func New(cfg Config) *Sentinel {
 	s := &Sentinel{Config: cfg}
 	s.probes.byNode = map[string]*probe{}
 	s.substitution.results = map[string]results{}
-	s.sent.groups, s.received.groups = map[string][]string{}, map[string][]string{}
+	s.sent.groups = map[string][]string{}
+	s.received.groups = map[string][]string{}
 	s.claims.byGroup = map[string]claim{}
 	s.view.Store(&view{cutOff: true})
 	return s
@@ -139,7 +140,8 @@ func (s *Sentinel) apply(next *view) {
 	}
 	for _, m := range next.masters {
 		if was := old.master(m.name); was != nil && m.down && !was.down {
-			s.Log.Warn("Sentinel reports a master as down: its group has no reachable leader", "name", m.name, "group", m.group)
+			s.Log.Warn("Sentinel reports a master as down: its group has no reachable leader", "name", m.name,
+				"group", m.group)
 		}
 	}
 	if next.cutOff != old.cutOff {

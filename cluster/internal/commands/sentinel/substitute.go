@@ -38,7 +38,9 @@ type results struct {
 }
 
 // update records a sentinel's results. It returns the substitute, or "" for none, and whether that has changed.
-func (s *substitution) update(state *system.State, self, from string, reached map[string]bool, now time.Time) (chosen string, changed bool) {
+func (s *substitution) update(
+	state *system.State, self, from string, reached map[string]bool, now time.Time,
+) (chosen string, changed bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.results[from] = results{reached: reached, received: now}

@@ -78,7 +78,8 @@ func (s *Shared) Packing() *fsm.EncodingLimits {
 // encodingLimits holds the sizes up to which Redis would use a compact encoding. They affect only OBJECT ENCODING.
 type encodingLimits struct {
 	hashEntries, hashValue, setEntries, zsetEntries, zsetValue atomic.Int64
-	listSize, listDepth                                        atomic.Int64 // stored but without effect: Redis 7.0 has only one list encoding
+	// Stored but without effect: Redis 7.0 has only one list encoding.
+	listSize, listDepth atomic.Int64
 }
 
 // encodingParam is one of the encoding limits. Its Set affects only this node.
@@ -91,13 +92,39 @@ type encodingParam struct {
 func (e *encodingLimits) params() []encodingParam {
 	d := &fsm.DefaultEncodingLimits
 	return []encodingParam{
-		{redisproto.Number("hash-max-listpack-entries", &e.hashEntries, 0, math.MaxInt64), "hash-max-ziplist-entries", d.HashEntries},
-		{redisproto.Bytes("hash-max-listpack-value", &e.hashValue, 0, math.MaxInt64), "hash-max-ziplist-value", d.HashValue},
-		{redisproto.Number("set-max-intset-entries", &e.setEntries, 0, math.MaxInt64), "", d.SetEntries},
-		{redisproto.Number("zset-max-listpack-entries", &e.zsetEntries, 0, math.MaxInt64), "zset-max-ziplist-entries", d.ZSetEntries},
-		{redisproto.Bytes("zset-max-listpack-value", &e.zsetValue, 0, math.MaxInt64), "zset-max-ziplist-value", d.ZSetValue},
-		{redisproto.Number("list-max-listpack-size", &e.listSize, math.MinInt32, math.MaxInt32), "list-max-ziplist-size", -2},
-		{redisproto.Number("list-compress-depth", &e.listDepth, 0, math.MaxInt32), "", 0},
+		{
+			Setting:      redisproto.Number("hash-max-listpack-entries", &e.hashEntries, 0, math.MaxInt64),
+			alias:        "hash-max-ziplist-entries",
+			defaultValue: d.HashEntries,
+		},
+		{
+			Setting:      redisproto.Bytes("hash-max-listpack-value", &e.hashValue, 0, math.MaxInt64),
+			alias:        "hash-max-ziplist-value",
+			defaultValue: d.HashValue,
+		},
+		{
+			Setting:      redisproto.Number("set-max-intset-entries", &e.setEntries, 0, math.MaxInt64),
+			defaultValue: d.SetEntries,
+		},
+		{
+			Setting:      redisproto.Number("zset-max-listpack-entries", &e.zsetEntries, 0, math.MaxInt64),
+			alias:        "zset-max-ziplist-entries",
+			defaultValue: d.ZSetEntries,
+		},
+		{
+			Setting:      redisproto.Bytes("zset-max-listpack-value", &e.zsetValue, 0, math.MaxInt64),
+			alias:        "zset-max-ziplist-value",
+			defaultValue: d.ZSetValue,
+		},
+		{
+			Setting:      redisproto.Number("list-max-listpack-size", &e.listSize, math.MinInt32, math.MaxInt32),
+			alias:        "list-max-ziplist-size",
+			defaultValue: -2,
+		},
+		{
+			Setting:      redisproto.Number("list-compress-depth", &e.listDepth, 0, math.MaxInt32),
+			defaultValue: 0,
+		},
 	}
 }
 
@@ -189,7 +216,9 @@ func (p Params) keyspaceEvents() redisproto.Setting {
 			if classes&fsm.EventMiss != 0 { // a cache that is filled on these events would stay empty
 				return nil, errors.New("the class m is not supported: phonond sends no key miss events")
 			}
-			return func(ctx context.Context) error { return p.Cluster.Share(ctx, notifySetting, classLetters(classes)) }, nil
+			return func(ctx context.Context) error {
+				return p.Cluster.Share(ctx, notifySetting, classLetters(classes))
+			}, nil
 		},
 	}
 }

@@ -42,11 +42,14 @@ func outcomeOf(done string, err error) outcome {
 	switch {
 	case err == nil:
 	case refused, errors.Is(err, client.ErrNotApplied), denied(err), redis.HasErrorPrefix(err, "WRONGTYPE"):
-		o.Class, o.Text = "bad", "Nothing was changed: "+reason(err)
+		o.Class = "bad"
+		o.Text = "Nothing was changed: " + reason(err)
 	case errors.Is(err, client.ErrUnknownOutcome):
-		o.Class, o.Text = "warn", "Unknown outcome: the change may still take effect, so check before you retry. Cause: "+reason(err)
+		o.Class = "warn"
+		o.Text = "Unknown outcome: the change may still take effect, so check before you retry. Cause: " + reason(err)
 	default:
-		o.Class, o.Text = "bad", "Failed: "+reason(err)
+		o.Class = "bad"
+		o.Text = "Failed: " + reason(err)
 	}
 	return o
 }

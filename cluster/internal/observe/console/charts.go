@@ -22,20 +22,38 @@ var sections = []struct {
 	title   string
 	metrics []metric
 }{
-	{"Commands", []metric{
-		{"commands", "Commands per second", "", false}, {"command-p99", "Command latency p99", "us", false},
-		{"command-p50", "Command latency p50", "us", false}, {"clients", "Connections", "", false}, {"waiting", "Blocked clients", "", true}}},
-	{resources, []metric{{"cpu", "CPU", "%", false}, {"memory", "Memory", "bytes", false}, {"disk-free", "Free disk space", "bytes", false}}},
-	{"Replication", []metric{
-		{"commits", "Commits per second", "", true}, {"commit-p99", "Commit latency p99", "us", true},
-		{"sync-p99", "Disk fsync latency p99", "us", false}, {"mirror-lag", "Mirror lag", "us", false}}},
-	{"Locks and sessions", []metric{
-		{"locks", "Locks held", "", true}, {"lock-waiters", "Lock waiters", "", true},
-		{"lock-wait-p99", "Lock wait p99", "us", true}, {"sessions", "Sessions", "", true}}},
-	{"References and records", []metric{
-		{"references", "References", "", true}, {"completions", "Pending completions", "", true},
-		{"oldest-record", "Oldest unstored record", "us", true}, {"oldest-completion", "Oldest completion", "us", true},
-		{"failing", "Failing resources", "", true}, {"dead-letters", "Dead letters", "", true}}},
+	{title: "Commands", metrics: []metric{
+		{what: "commands", title: "Commands per second"},
+		{what: "command-p99", title: "Command latency p99", unit: "us"},
+		{what: "command-p50", title: "Command latency p50", unit: "us"},
+		{what: "clients", title: "Connections"},
+		{what: "waiting", title: "Blocked clients", byGroup: true},
+	}},
+	{title: resources, metrics: []metric{
+		{what: "cpu", title: "CPU", unit: "%"},
+		{what: "memory", title: "Memory", unit: "bytes"},
+		{what: "disk-free", title: "Free disk space", unit: "bytes"},
+	}},
+	{title: "Replication", metrics: []metric{
+		{what: "commits", title: "Commits per second", byGroup: true},
+		{what: "commit-p99", title: "Commit latency p99", unit: "us", byGroup: true},
+		{what: "sync-p99", title: "Disk fsync latency p99", unit: "us"},
+		{what: "mirror-lag", title: "Mirror lag", unit: "us"},
+	}},
+	{title: "Locks and sessions", metrics: []metric{
+		{what: "locks", title: "Locks held", byGroup: true},
+		{what: "lock-waiters", title: "Lock waiters", byGroup: true},
+		{what: "lock-wait-p99", title: "Lock wait p99", unit: "us", byGroup: true},
+		{what: "sessions", title: "Sessions", byGroup: true},
+	}},
+	{title: "References and records", metrics: []metric{
+		{what: "references", title: "References", byGroup: true},
+		{what: "completions", title: "Pending completions", byGroup: true},
+		{what: "oldest-record", title: "Oldest unstored record", unit: "us", byGroup: true},
+		{what: "oldest-completion", title: "Oldest completion", unit: "us", byGroup: true},
+		{what: "failing", title: "Failing resources", byGroup: true},
+		{what: "dead-letters", title: "Dead letters", byGroup: true},
+	}},
 }
 
 // chartQuery selects charts. An empty Node or Section selects all.
@@ -88,8 +106,10 @@ func chartsOf(all []client.NodeHistory, q chartQuery) charts {
 	c := charts{From: t.from, Step: t.step, Events: []int64{}, Charts: []chart{}}
 	other, _ := events(all, q.Node)
 	for _, e := range other {
-		c.Events, c.Notes = append(c.Events, e.At/1000), append(c.Notes, cmp.Or(e.Node, "cluster")+": "+e.What)
+		c.Events = append(c.Events, e.At/1000)
+		c.Notes = append(c.Notes, cmp.Or(e.Node, "cluster")+": "+e.What)
 	}
+
 	var nodes, groups []string
 	for _, n := range all {
 		nodes = append(nodes, n.Node)
@@ -120,6 +140,7 @@ func (t timeline) chart(m metric, node string, nodes, groups []string) chart {
 		c.By = "group"
 		names = groups
 	}
+
 	for style, name := range names {
 		values := t.line(func(n client.NodeHistory, s client.Measure) bool {
 			lineName := n.Node

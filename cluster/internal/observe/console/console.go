@@ -51,20 +51,20 @@ var (
 
 // pages defines the pages by their paths.
 var pages = map[string]page{
-	"/{$}":        {"overview", clusterTab, "", readOverview, nil},
-	"/node":       {"node", clusterTab, "Node", readNode, transferAllLeaderships},
-	"/group":      {"group", clusterTab, "Raft group", readGroup, transferLeader},
-	"/leave":      {"leave", clusterTab, "Remove node", readLeave, leave},
-	"/moves":      {"moves", clusterTab, "Placement", readMoves, controlMoves},
-	"/locks":      {"locks", locksTab, "", readLocks, nil},
-	"/lock":       {"lock", locksTab, "Lock", readLock, forceLock},
-	"/sessions":   {"sessions", sessionsTab, "", readSessions, nil},
-	"/holder":     {"holder", sessionsTab, "Client", readHolder, nil},
-	"/references": {"references", referencesTab, "", readReferences, nil},
-	"/resource":   {"resource", referencesTab, "Resource", readResource, nil},
-	"/records":    {"records", recordsTab, "", readRecords, nil},
-	"/record":     {"record", recordsTab, "Record", readRecord, nil},
-	"/hour":       {"hour", metricsTab, "", readHour, nil},
+	"/{$}":        {template: "overview", tab: clusterTab, read: readOverview},
+	"/node":       {template: "node", tab: clusterTab, kind: "Node", read: readNode, act: transferAllLeaderships},
+	"/group":      {template: "group", tab: clusterTab, kind: "Raft group", read: readGroup, act: transferLeader},
+	"/leave":      {template: "leave", tab: clusterTab, kind: "Remove node", read: readLeave, act: leave},
+	"/moves":      {template: "moves", tab: clusterTab, kind: "Placement", read: readMoves, act: controlMoves},
+	"/locks":      {template: "locks", tab: locksTab, read: readLocks},
+	"/lock":       {template: "lock", tab: locksTab, kind: "Lock", read: readLock, act: forceLock},
+	"/sessions":   {template: "sessions", tab: sessionsTab, read: readSessions},
+	"/holder":     {template: "holder", tab: sessionsTab, kind: "Client", read: readHolder},
+	"/references": {template: "references", tab: referencesTab, read: readReferences},
+	"/resource":   {template: "resource", tab: referencesTab, kind: "Resource", read: readResource},
+	"/records":    {template: "records", tab: recordsTab, read: readRecords},
+	"/record":     {template: "record", tab: recordsTab, kind: "Record", read: readRecord},
+	"/hour":       {template: "hour", tab: metricsTab, read: readHour},
 }
 
 // New returns a console. dial connects to the node as an already authenticated user. addr is the browser's

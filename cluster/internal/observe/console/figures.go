@@ -41,6 +41,7 @@ func (o overview) Figures() []figure {
 		}
 		return f
 	}
+
 	counted := func(label, link, what string, of func(client.DatabaseStats) int64) figure {
 		f := newFigure(label, link, lines.total(what, o.Groups, sum))
 		if o.Stats.Err != nil {
@@ -61,6 +62,7 @@ func (o overview) Figures() []figure {
 		}
 		return f
 	}
+
 	oldest := func(label, what string, of func(client.DatabaseStats) int64) figure {
 		f := newFigure(label, "/records", lines.total(what, o.Groups, largest))
 		switch ms := o.total(of, largest); {
@@ -75,6 +77,7 @@ func (o overview) Figures() []figure {
 		}
 		return f
 	}
+
 	mirror := newFigure("Mirror lag", "/hour", lines.combined("mirror-lag", largest))
 	mirror.Value, mirror.Note = o.mirrorLag()
 	all := []figure{
@@ -91,11 +94,15 @@ func (o overview) Figures() []figure {
 	return append(all,
 		counted("References", "/references", "references", func(d client.DatabaseStats) int64 { return d.References }),
 		counted("Pending completions", "/references", "completions", completions),
-		oldest("Oldest unstored record", "oldest-record", func(d client.DatabaseStats) int64 { return d.OldestRecordMs }),
+		oldest("Oldest unstored record", "oldest-record", func(d client.DatabaseStats) int64 {
+			return d.OldestRecordMs
+		}),
 		oldest("Oldest completion", "oldest-completion", func(d client.DatabaseStats) int64 {
 			return d.OldestCompletionMs
 		}),
-		counted("Failing resources", recordsLink(failingView, ""), "failing", func(d client.DatabaseStats) int64 { return d.Failing }),
+		counted("Failing resources", recordsLink(failingView, ""), "failing", func(d client.DatabaseStats) int64 {
+			return d.Failing
+		}),
 		counted("Dead letters", recordsLink(client.RecordDead, ""), "dead-letters", deadLetters),
 	)
 }
@@ -166,6 +173,7 @@ func newFigure(label, link string, values []int64) figure {
 	if len(points) < 2 {
 		return f
 	}
+
 	peak := float64(max(slices.Max(points), 1))
 	var line, area strings.Builder
 	for i, v := range points {

@@ -35,7 +35,8 @@ func readHour(r *request) (any, error) {
 	if h.Node != "" && !slices.ContainsFunc(h.Nodes, func(n client.NodeHistory) bool { return n.Node == h.Node }) {
 		return nil, fmt.Errorf("no history of node %q is known", h.Node)
 	}
-	h.Log, h.Slow = r.eventLog(all, h.Node), slowOn(slowNow(all), h.Node)
+	h.Log = r.eventLog(all, h.Node)
+	h.Slow = slowOn(slowNow(all), h.Node)
 	c := chartsOf(all, h.chartQuery)
 	for _, chart := range c.Charts {
 		for _, l := range chart.Lines {

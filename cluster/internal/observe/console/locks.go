@@ -46,9 +46,24 @@ type lockOrder struct {
 }
 
 var lockOrders = []lockOrder{
-	{client.LongestHeld, "All locks", "No lock is held.", lockRow.HeldMs},
-	{client.LongestWaited, "Longest wait", "No lock has waiters.", lockRow.WaitedMs},
-	{client.MostWanted, "Most waiters", "No lock has waiters.", func(l lockRow) int64 { return int64(l.Waiters()) }},
+	{
+		By:    client.LongestHeld,
+		Text:  "All locks",
+		Empty: "No lock is held.",
+		rank:  lockRow.HeldMs,
+	},
+	{
+		By:    client.LongestWaited,
+		Text:  "Longest wait",
+		Empty: "No lock has waiters.",
+		rank:  lockRow.WaitedMs,
+	},
+	{
+		By:    client.MostWanted,
+		Text:  "Most waiters",
+		Empty: "No lock has waiters.",
+		rank:  func(l lockRow) int64 { return int64(l.Waiters()) },
+	},
 }
 
 // topLocks merges the top locks of all databases, in the order of q.
@@ -92,7 +107,8 @@ func readLocks(r *request) (any, error) {
 		return nil, errors.New("the order must be held, waited or wanted")
 	}
 	rows, err := r.topLocks(r.ctx, client.TopQuery{By: by, Count: r.wanted("from"), MaxClients: 1})
-	l.Order, l.Locks = lockOrders[i], pageOfTop(r, "from", rows)
+	l.Order = lockOrders[i]
+	l.Locks = pageOfTop(r, "from", rows)
 	return l, err
 }
 
@@ -183,8 +199,10 @@ func readLock(r *request) (any, error) {
 		})
 		l.Elsewhere = slices.DeleteFunc(l.Elsewhere, func(other int) bool { return other == db.DB() })
 	}
-	l.Grants, l.Waiters = pageOf(r, "holders", l.Holders), pageOf(r, "waiters", l.Queue)
-	l.Grants.Total, l.Waiters.Total = max(l.Grants.Total, l.HolderCount), max(l.Waiters.Total, l.WaiterCount)
+	l.Grants = pageOf(r, "holders", l.Holders)
+	l.Waiters = pageOf(r, "waiters", l.Queue)
+	l.Grants.Total = max(l.Grants.Total, l.HolderCount)
+	l.Waiters.Total = max(l.Waiters.Total, l.WaiterCount)
 	// The form appears only for a token in the address, so that a refresh cannot turn it against the next holder.
 	token := r.query.Get("token")
 	i := slices.IndexFunc(l.Holders, func(h client.Holder) bool {
@@ -211,6 +229,7 @@ func forceLock(r *request) (string, error) {
 	if strings.TrimSpace(why) == "" {
 		return "", refuse("a reason is required for the audit log")
 	}
+
 	// Until an upgrade is finished, LOCK.FORCE deletes any string, so check first. The user may lack permission for
 	// LOCK.INFO.
 	switch _, err := db.Lock(r.ctx, key); {
@@ -219,6 +238,7 @@ func forceLock(r *request) (string, error) {
 	case errors.Is(err, client.ErrNotApplied), errors.Is(err, client.ErrUnknownOutcome):
 		return "", notApplied{err}
 	}
+
 	taken, err := db.ForceLock(r.ctx, key, token, why)
 	if err == nil && !taken {
 		err = refuse("the lock has since been released or changed holders")

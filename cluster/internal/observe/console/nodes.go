@@ -27,6 +27,7 @@ func readGroup(r *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	t := topology{Status: states.value, Groups: groups}
 	found := t.group(r.query.Get("name"))
 	if found == nil {
@@ -90,10 +91,13 @@ func readNode(r *request) (any, error) {
 	if m == nil {
 		return nil, fmt.Errorf("there is no node %q", r.query.Get("name"))
 	}
+
 	n := node{nodeView: t.nodeView(*m), Leads: ledBy(t.Groups, m.ID), Slow: slowOn(t.Slow, m.ID)}
 	n.Log = &result[eventLog]{value: r.eventLog(t.History.value, m.ID), Err: t.History.Err}
 	n.Charts = chartQuery{Node: m.ID, Section: resources, Minutes: r.chartQuery().Minutes}
-	n.history = slices.DeleteFunc(slices.Clone(t.History.value), func(h client.NodeHistory) bool { return h.Node != m.ID })
+	n.history = slices.DeleteFunc(slices.Clone(t.History.value), func(h client.NodeHistory) bool {
+		return h.Node != m.ID
+	})
 	n.Unavailable = slices.ContainsFunc(t.Status.Health, func(g client.GroupHealth) bool { return !g.Readable })
 	needed := t.Status.RestartObstacles(m.ID, 1)
 	hint := restartHint(t.Slow, m.ID)
@@ -151,7 +155,8 @@ func transferAllLeaderships(r *request) (string, error) {
 		case err != nil && i == 0:
 			return "", err
 		case err != nil:
-			return "", fmt.Errorf("only the leadership of %s was transferred. For %s: %s", andList(names[:i]), name, reason(err))
+			return "", fmt.Errorf("only the leadership of %s was transferred. For %s: %s",
+				andList(names[:i]), name, reason(err))
 		}
 	}
 	return "Transferred leadership of " + andList(names) + ".", nil

@@ -29,8 +29,10 @@ type overview struct {
 
 func readOverview(r *request) (any, error) {
 	var o overview
-	o.Regions, o.Places = fetch(r, r.Regions), fetch(r, r.Places)
-	o.Stats, o.Deadlocks = fetch(r, r.Stats), fetch(r, r.Deadlocks)
+	o.Regions = fetch(r, r.Regions)
+	o.Places = fetch(r, r.Places)
+	o.Stats = fetch(r, r.Stats)
+	o.Deadlocks = fetch(r, r.Deadlocks)
 	o.Resources = fetch(r, func(ctx context.Context) ([]client.Resource, error) {
 		return r.topResources(ctx, overviewRows+1)
 	})
@@ -78,6 +80,7 @@ func (o overview) Verdict() verdict {
 			degraded = append(degraded, g.Group)
 		}
 	}
+
 	nodes := ""
 	for _, state := range []string{status.NodeDown, status.NodeUnreachable, status.NodeStarting} {
 		if ids := o.nodesIn(state); ids != nil {
@@ -108,6 +111,7 @@ func (o overview) Verdict() verdict {
 	case nodes != "":
 		return verdict{Class: "warn", State: "Degraded", Detail: nodes + "All groups accept writes."}
 	}
+
 	up := pick(o.Members, "The node is up.", fmt.Sprintf("All %d nodes are up.", len(o.Members)))
 	var stuck []string
 	if n := len(o.Deadlocks.value); n > 0 {
@@ -129,7 +133,8 @@ func failedLinks(links []client.FailedLink) string {
 		return ""
 	case 1:
 		l := links[0]
-		return fmt.Sprintf("The link between %s and %s has failed. ", cmp.Or(l.From, "region "+l.FromRegion), cmp.Or(l.To, "region "+l.ToRegion))
+		return fmt.Sprintf("The link between %s and %s has failed. ",
+			cmp.Or(l.From, "region "+l.FromRegion), cmp.Or(l.To, "region "+l.ToRegion))
 	}
 	return fmt.Sprintf("%d links have failed. ", len(links))
 }
@@ -178,6 +183,7 @@ func (o overview) Findings() (list []finding) {
 		}
 		list = append(list, f)
 	}
+
 	for _, g := range o.Status.Health {
 		if !g.Writable && !explained[g.Group] {
 			list = append(list, finding{
@@ -194,6 +200,7 @@ func (o overview) Findings() (list []finding) {
 			Text:  "this node may be partitioned from a healthy cluster. Look at another node's console before you act",
 		})
 	}
+
 	for _, n := range o.Slow {
 		list = append(list, finding{
 			Class:    "warn",
@@ -218,7 +225,8 @@ func (o overview) Restarts() string {
 	case len(free) == 0:
 		return "No node is safe to restart."
 	case len(free) < len(up):
-		return "Only " + andList(free) + pick(free, " is safe to restart.", " are safe to restart, one at a time.") + restartHint(o.Slow, "")
+		safe := pick(free, " is safe to restart.", " are safe to restart, one at a time.")
+		return "Only " + andList(free) + safe + restartHint(o.Slow, "")
 	}
 	return "Any node is safe to restart, one at a time." + restartHint(o.Slow, "")
 }

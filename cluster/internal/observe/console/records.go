@@ -17,11 +17,35 @@ const failingView = "failing"
 type recordView struct{ Name, Text, About, Empty string }
 
 var recordViews = []recordView{
-	{"", "All", "Not stored yet, oldest first", "No records"},
-	{client.RecordDead, "Dead letters", "Not stored until an operator retries them", "No dead letters"},
-	{failingView, "Failing", "Failed at least once, and will be tried again", "No failing records"},
-	{client.RecordReady, "Ready", "Waiting for a worker of their type", "No ready records"},
-	{client.RecordOpen, "Open", "Updates are still being merged into them", "No open records"},
+	{
+		Text:  "All",
+		About: "Not stored yet, oldest first",
+		Empty: "No records",
+	},
+	{
+		Name:  client.RecordDead,
+		Text:  "Dead letters",
+		About: "Not stored until an operator retries them",
+		Empty: "No dead letters",
+	},
+	{
+		Name:  failingView,
+		Text:  "Failing",
+		About: "Failed at least once, and will be tried again",
+		Empty: "No failing records",
+	},
+	{
+		Name:  client.RecordReady,
+		Text:  "Ready",
+		About: "Waiting for a worker of their type",
+		Empty: "No ready records",
+	},
+	{
+		Name:  client.RecordOpen,
+		Text:  "Open",
+		About: "Updates are still being merged into them",
+		Empty: "No open records",
+	},
 }
 
 // restrictedScan is how many records of each group and database are searched for those that a user may read.
@@ -46,6 +70,7 @@ func readRecords(r *request) (any, error) {
 		}
 		page.Views = append(page.Views, tab{Path: recordsLink(v.Name, page.Prefix), Text: v.Text})
 	}
+
 	filter := client.RecordFilter{State: page.View.Name, Prefix: page.Prefix, Count: r.wanted("from")}
 	if _, err := r.Stats(r.ctx); denied(err) { // LOCK.STATS needs all keys
 		page.Restricted = true
@@ -56,6 +81,7 @@ func readRecords(r *request) (any, error) {
 		filter.State = ""
 		read = client.Admin.FailingRecords
 	}
+
 	list, err := inAllDatabases(r.ctx, r, func(a client.Admin) ([]client.RecordInfo, error) {
 		return read(a, r.ctx, filter)
 	})
@@ -86,6 +112,7 @@ func readRecord(r *request) (any, error) {
 	if err != nil {
 		return nil, errors.New("the generation must be a number")
 	}
+
 	name := r.query.Get("name")
 	info, err := db.Record(r.ctx, name, generation)
 	if errors.Is(err, redis.Nil) {
@@ -94,6 +121,7 @@ func readRecord(r *request) (any, error) {
 			Gone:       true,
 		}, nil
 	}
+
 	shown := min(len(info.Payload), shownPayloadBytes)
 	// The template would replace NUL before the page is made visible.
 	page := record{RecordInfo: info, Text: visible(string(info.Payload[:shown])), Cut: shown < len(info.Payload)}

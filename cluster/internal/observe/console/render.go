@@ -111,6 +111,7 @@ func (s *server) render(p page, hr *http.Request, rows int) ([]byte, error) {
 		Outcome: s.outcomeIn(q),
 		Charts:  p.tab == metricsTab || p.template == "node",
 	}
+
 	data, notice, err := s.read(hr, rows, p.read)
 	var b bytes.Buffer
 	v.Err = err
@@ -129,7 +130,9 @@ func (s *server) render(p page, hr *http.Request, rows int) ([]byte, error) {
 }
 
 // read runs read as the user of hr. notice says why the data is incomplete, if it is.
-func (s *server) read(hr *http.Request, rows int, read func(*request) (any, error)) (data any, notice string, err error) {
+func (s *server) read(
+	hr *http.Request, rows int, read func(*request) (any, error),
+) (data any, notice string, err error) {
 	u, err := s.user(hr)
 	if err != nil {
 		return nil, "", err

@@ -60,6 +60,7 @@ func readHolder(r *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var waits []wait
 	onlyAwaited := 0
 	for _, l := range awaited {
@@ -84,6 +85,8 @@ func readHolder(r *request) (any, error) {
 			grants = append(grants, grant{Lock: l, Holder: g})
 		}
 	}
-	h.Held, h.Awaited, h.Cut = pageOfTop(r, "held", grants), pageOfTop(r, "waits", waits), len(awaited) > maxListed
+	h.Held = pageOfTop(r, "held", grants)
+	h.Awaited = pageOfTop(r, "waits", waits)
+	h.Cut = len(awaited) > maxListed
 	return h, err
 }

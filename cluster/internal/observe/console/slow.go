@@ -25,7 +25,9 @@ var latencyMetrics = []struct {
 	what, counts string
 	least        int64
 }{
-	{"command-p99", "command", 20_000}, {"commit-p99", "commit", 20_000}, {"sync-p99", "fsync", 20_000},
+	{what: "command-p99", counts: "command", least: 20_000},
+	{what: "commit-p99", counts: "commit", least: 20_000},
+	{what: "sync-p99", counts: "fsync", least: 20_000},
 }
 
 // slowPeriod is a period in which one latency metric of a node was high.
@@ -129,7 +131,8 @@ type run struct {
 // runs returns the ranges of samples above limit. Missing samples are ignored.
 func runs(values []int64, limit int64) (list []run) {
 	var r run
-	above, below := 0, 0 // samples of the current run above the limit, and consecutive samples below it at the run's end
+	// Samples of the current run above the limit, and consecutive samples below it at the run's end.
+	above, below := 0, 0
 	for i, v := range values {
 		switch {
 		case v > limit:
@@ -138,7 +141,8 @@ func runs(values []int64, limit int64) (list []run) {
 			}
 			r.last = i
 			r.most = max(r.most, v)
-			above, below = above+1, 0
+			above++
+			below = 0
 		case v >= 0 && above > 0:
 			below++
 			if below == minNormalSamples {

@@ -39,13 +39,16 @@ func sum(a, b int64) int64     { return a + b }
 func largest(a, b int64) int64 { return max(a, b) }
 
 // line combines the series that keep selects. It is nil if they have no sample, and has -1 where one is missing.
-func (t timeline) line(keep func(client.NodeHistory, client.Measure) bool, combine func(a, b int64) int64) (line []int64) {
+func (t timeline) line(
+	keep func(client.NodeHistory, client.Measure) bool, combine func(a, b int64) int64,
+) (line []int64) {
 	for _, n := range t.nodes {
 		for _, s := range n.Series {
 			if t.step == 0 || !keep(n, s) {
 				continue
 			}
-			offset := int(math.Ceil(float64(n.From-t.from) / float64(t.step))) // puts each node's latest sample at the end
+			// Puts each node's latest sample at the end.
+			offset := int(math.Ceil(float64(n.From-t.from) / float64(t.step)))
 			for i, v := range s.Values {
 				at := offset + i
 				if v < 0 || at < 0 || at >= t.length {
@@ -94,8 +97,12 @@ func (t timeline) total(what string, groups []client.Group, combine func(a, b in
 func (t timeline) latest(what string, combine func(a, b int64) int64) (v int64, ok bool) {
 	for _, n := range t.nodes {
 		for _, s := range n.Series {
-			if last := len(s.Values) - 1; s.What == what && !n.Unreachable && last >= 0 && s.Values[last] >= 0 {
-				v, ok = combine(v, s.Values[last]), true
+			if s.What != what || n.Unreachable || len(s.Values) == 0 {
+				continue
+			}
+			if last := s.Values[len(s.Values)-1]; last >= 0 {
+				v = combine(v, last)
+				ok = true
 			}
 		}
 	}

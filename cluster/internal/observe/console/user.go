@@ -37,7 +37,8 @@ func (s *server) user(r *http.Request) (*user, error) {
 	for name, u := range s.users {
 		if len(s.users) >= maxUsers {
 			delete(s.users, name)
-			time.AfterFunc(readTimeout, func() { u.client.Close() }) // close the client later, because a request may still be using it
+			// Close the client later, because a request may still be using it.
+			time.AfterFunc(readTimeout, func() { u.client.Close() })
 		}
 	}
 	u, err := s.connect(name, "")
@@ -72,6 +73,7 @@ func (u *user) lastHour(ctx context.Context) ([]client.NodeHistory, error) {
 	if time.Since(u.fetchedAt) < historyCacheTTL {
 		return u.hour, nil
 	}
+
 	since := time.Now().Add(-time.Hour)
 	var audits []client.Audit
 	var reading sync.WaitGroup
@@ -85,15 +87,18 @@ func (u *user) lastHour(ctx context.Context) ([]client.NodeHistory, error) {
 	if err != nil || len(all) == 0 {
 		return nil, err
 	}
+
 	forced := client.NodeHistory{
 		From:   all[0].From,
 		Step:   all[0].Step,
 		Series: []client.Measure{},
 		Events: []client.Event{},
 	}
+
 	for _, a := range audits {
 		if a.TimeMs > since.UnixMilli() {
-			what := fmt.Sprintf(`lock "%s" of "%s" was released by force: %s`, clip(a.Key), clip(cmp.Or(a.Owner, a.Holder)), clip(a.Reason))
+			what := fmt.Sprintf(`lock "%s" of "%s" was released by force: %s`,
+				clip(a.Key), clip(cmp.Or(a.Owner, a.Holder)), clip(a.Reason))
 			forced.Events = append(forced.Events, client.Event{At: a.TimeMs, What: what, Client: a.Client})
 		}
 	}

@@ -56,7 +56,8 @@ func (a *Archive) Since(after int64) (all map[string]History, responded map[stri
 		all[node] = merge(History{}, h, after)
 	}
 	for node, h := range latest {
-		all[node], responded[node] = merge(a.nodes[node], h, after), true
+		all[node] = merge(a.nodes[node], h, after)
+		responded[node] = true
 	}
 	return all, responded
 }
@@ -82,7 +83,8 @@ func merge(old, latest History, after int64) History {
 	merged := History{From: end - int64(n-1)*stepSeconds}
 	series := map[Name][]int64{}
 	for _, h := range []History{old, latest} {
-		offset := int(math.Round(float64(h.From-merged.From) / float64(stepSeconds))) // a restart shifts the sampling times
+		// A restart shifts the sampling times.
+		offset := int(math.Round(float64(h.From-merged.From) / float64(stepSeconds)))
 		for _, s := range h.Series {
 			for i, v := range s.Values {
 				if v == Missing || offset+i < 0 || offset+i >= n {
@@ -95,6 +97,7 @@ func merge(old, latest History, after int64) History {
 			}
 		}
 	}
+
 	for _, s := range latest.Series { // a series without a value still tells that the node has it
 		if series[s.Name] == nil {
 			series[s.Name] = slices.Repeat([]int64{Missing}, n)
@@ -104,6 +107,13 @@ func merge(old, latest History, after int64) History {
 		merged.Series = append(merged.Series, Series{Name: name, Values: values})
 	}
 	sortSeries(merged.Series)
+	merged.Events = mergeEvents(old, latest, max(after, end-3600))
+	return merged
+}
+
+// mergeEvents returns the events of latest, preceded by the earlier ones of old. It drops those that are not after
+// the given Unix time.
+func mergeEvents(old, latest History, after int64) []Event {
 	earlier := old.Events
 	if len(latest.Events) > 0 {
 		i, _ := slices.BinarySearchFunc(earlier, latest.Events[0].At, func(e Event, at int64) int {
@@ -112,8 +122,7 @@ func merge(old, latest History, after int64) History {
 		earlier = earlier[:i]
 	}
 	events := slices.DeleteFunc(slices.Concat(earlier, latest.Events), func(e Event) bool {
-		return e.At <= max(after, end-3600)*1000
+		return e.At <= after*1000
 	})
-	merged.Events = events[max(len(events)-2*MaxEvents, 0):]
-	return merged
+	return events[max(len(events)-2*MaxEvents, 0):]
 }

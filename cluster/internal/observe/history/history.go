@@ -77,6 +77,7 @@ func (r *Recorder) Record(now time.Time, values map[Name]int64) {
 		r.series = map[Name]*[kept]int64{}
 		r.slot = slot - 1
 	}
+
 	for gap := max(r.slot+1, slot-int64(kept)+1); gap <= slot; gap++ {
 		for _, s := range r.series {
 			s[gap%int64(kept)] = Missing
@@ -96,7 +97,8 @@ func (r *Recorder) Record(now time.Time, values map[Name]int64) {
 		s[slot%int64(kept)] = v
 	}
 	maps.DeleteFunc(r.series, func(_ Name, s *[kept]int64) bool {
-		return !slices.ContainsFunc(s[:], func(v int64) bool { return v != Missing }) // drop series without any value, such as those of a replica that has left the node
+		// Drop series without any value, such as those of a replica that has left the node.
+		return !slices.ContainsFunc(s[:], func(v int64) bool { return v != Missing })
 	})
 }
 

@@ -69,7 +69,8 @@ func (s *Sampler) Timers(name string) (commits, syncs *Percentiles) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.commits[name] == nil {
-		s.commits[name], s.syncs[name] = new(Percentiles), new(Percentiles)
+		s.commits[name] = new(Percentiles)
+		s.syncs[name] = new(Percentiles)
 	}
 	return s.commits[name], s.syncs[name]
 }
@@ -137,7 +138,8 @@ func (s *Sampler) sampleServer(v map[Name]int64, server *redisproto.Server) {
 	s.calls = calls
 	top := func(i int) int64 { return stats.BucketBound(i).Microseconds() }
 	v[Name{What: "commands"}] = total / stepSeconds
-	v[Name{What: "command-p50"}], v[Name{What: "command-p99"}] = percentile(since, top, 50), percentile(since, top, 99)
+	v[Name{What: "command-p50"}] = percentile(since, top, 50)
+	v[Name{What: "command-p99"}] = percentile(since, top, 99)
 	v[Name{What: "clients"}] = int64(server.ClientCount())
 }
 
@@ -182,7 +184,8 @@ func (s *Sampler) resources() map[Name]int64 {
 		v[Name{What: "memory-limit"}] = limit
 	}
 	if size := s.Disk.Size(); size > 0 {
-		v[Name{What: "disk-free"}], v[Name{What: "disk-size"}] = int64(s.Disk.Space().Free), size
+		v[Name{What: "disk-free"}] = int64(s.Disk.Space().Free)
+		v[Name{What: "disk-size"}] = size
 	}
 	if s.Memory.Measure != nil { // simulated nodes share a process, and must not send figures that differ in a replay
 		return v
@@ -191,8 +194,10 @@ func (s *Sampler) resources() map[Name]int64 {
 		cores := int64(runtime.GOMAXPROCS(0))
 		used := p.System + p.User - s.cpu
 		s.cpu += used
-		v[Name{What: "cpu"}] = int64(used) / cores / int64(SampleInterval/10_000) // in hundredths of a percent of all cores
-		v[Name{What: "cores"}], v[Name{What: "memory-resident"}] = cores, p.Resident
+		// In hundredths of a percent of all cores.
+		v[Name{What: "cpu"}] = int64(used) / cores / int64(SampleInterval/10_000)
+		v[Name{What: "cores"}] = cores
+		v[Name{What: "memory-resident"}] = p.Resident
 	}
 	return v
 }

@@ -22,12 +22,15 @@ func (s *Server) authorize(command string, h http.Handler) http.Handler {
 		case s.cfg.NeedsCertificate && !verified(r):
 			http.Error(w, "a client certificate signed by a CA in resp.tls.client_ca is required", http.StatusForbidden)
 		case !s.cfg.Accounts.HasPassword() && !trusted(r):
-			http.Error(w, "this node has no password, so only local clients may view this page: set resp.password", http.StatusForbidden)
+			http.Error(w, "this node has no password, so only local clients may view this page: set resp.password",
+				http.StatusForbidden)
 		case (given || s.cfg.Accounts.HasPassword()) && !s.cfg.Accounts.Authenticate(user, password):
 			w.Header().Set("WWW-Authenticate", `Basic realm="phonond", charset="UTF-8"`)
-			http.Error(w, "log in with the credentials of the Redis port; without ACL users, the user name is default", http.StatusUnauthorized)
+			http.Error(w, "log in with the credentials of the Redis port; without ACL users, the user name is default",
+				http.StatusUnauthorized)
 		case command != "" && !s.cfg.Accounts.MayRun(user, command):
-			http.Error(w, "user "+strconv.Quote(user)+" needs permission for the command "+command, http.StatusForbidden)
+			http.Error(w, "user "+strconv.Quote(user)+" needs permission for the command "+command,
+				http.StatusForbidden)
 		default:
 			r.SetBasicAuth(user, "")
 			h.ServeHTTP(w, r)

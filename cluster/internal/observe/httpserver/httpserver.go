@@ -85,7 +85,8 @@ func New(cfg Config) *Server {
 	mux.HandleFunc("GET /livez", s.livez)
 	mux.HandleFunc("GET /servez", probe(cfg.Probes.Serving, "serving"))
 	mux.HandleFunc("GET /readyz", probe(cfg.Probes.Ready, "ready"))
-	mux.Handle("/", s.authorize("", make(limiter, maxConsoleRequests).wrap(cfg.Console))) // the node checks the ACL for each command that the console sends
+	// The node checks the ACL for each command that the console sends.
+	mux.Handle("/", s.authorize("", make(limiter, maxConsoleRequests).wrap(cfg.Console)))
 	mux.Handle("GET /metrics", s.authorize("info", make(limiter, maxScrapes).wrap(cfg.Metrics)))
 	mux.Handle("GET /targets", s.authorize("info", http.HandlerFunc(s.targets)))
 	profiles := make(limiter, maxProfiles)
@@ -95,6 +96,7 @@ func New(cfg Config) *Server {
 		"symbol":  pprof.Symbol,
 		"trace":   pprof.Trace,
 	}
+
 	for path, page := range profilePages {
 		mux.Handle("/debug/pprof/"+path, s.authorize("debug", profiles.wrap(page)))
 	}

@@ -44,6 +44,7 @@ func (c collector) Collect(to chan<- prometheus.Metric) {
 	if server := c.Server.Get(); server != nil {
 		out.server(server)
 	}
+
 	var tally lockstats.Stats
 	for name, g := range c.Groups.All() {
 		out.group(name, g, c.State.Load(), closed, c.tracksRecords())
@@ -54,17 +55,20 @@ func (c collector) Collect(to chan<- prometheus.Metric) {
 	if n, ok := c.Locks.CountDeadlocks(c.Ctx); ok {
 		out.set(deadlocks, float64(n))
 	}
+
 	for _, m := range c.Mirror.MirrorStatus() {
 		out.set(mirrorLag, float64(m.LagMs)/1000, m.Group)
 		out.set(mirrorWaiting, float64(m.Waiting), m.Group)
 		out.set(mirrorOK, boolValue(m.State == mirrortoredis.OK), m.Group)
 	}
-	space, watched := c.Disk.Space(), c.Disk.Enabled()
+	space := c.Disk.Space()
+	watched := c.Disk.Enabled()
 	out.set(diskSlow, boolValue(space.Slow))
 	if watched {
 		out.set(diskFree, float64(space.Free))
 		out.set(diskLevel, float64(space.Level))
 	}
+
 	used, limit := c.Memory.Usage()
 	out.set(memoryUsed, float64(used))
 	out.set(memoryLimit, float64(limit))
@@ -130,6 +134,7 @@ func (s sink) server(server *redisproto.Server) {
 		s.set(commands, float64(c.Rejected), c.Name, "rejected")
 		s.histogram(commandDuration, c.Took, bounds, c.Coarse(), c.Name)
 	}
+
 	for kind, n := range server.Meter().Errors() {
 		s.set(errorReplies, float64(n), kind)
 	}
@@ -170,6 +175,7 @@ func (s sink) group(name string, g *group.Group, state *system.State, closed err
 	if v.State != "leader" && v.LastContact >= 0 {
 		s.set(leaderContact, v.LastContact.Seconds(), name)
 	}
+
 	for _, p := range g.Peers() {
 		if p.Last > 0 || p.Filling {
 			s.set(peerLag, float64(v.LastLog-min(p.Last, v.LastLog)), name, p.Node)

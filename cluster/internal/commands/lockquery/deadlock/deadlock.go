@@ -169,11 +169,13 @@ func (g graph) cycles(queues []*queue) (all [][]Wait) {
 			}
 		}
 	}
+
 	for _, p := range parties {
 		var path []Wait
 		for w, ok := next[p]; ok; w, ok = next[p] {
 			delete(next, p)
-			path, p = append(path, w), w.Blocker.party()
+			path = append(path, w)
+			p = w.Blocker.party()
 		}
 		if start := slices.IndexFunc(path, func(w Wait) bool { return w.party() == p }); start >= 0 {
 			all = append(all, path[start:])
