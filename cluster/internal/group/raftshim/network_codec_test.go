@@ -29,9 +29,11 @@ func randomMessage(r *rand.Rand) any {
 		}
 	}
 	request := &raft.AppendEntriesRequest{
-		RPCHeader: header, Term: number(), Leader: data(8),
+		RPCHeader: header, Term: number(),
 		PrevLogEntry: number(), PrevLogTerm: number(), LeaderCommitIndex: number(),
 	}
+	//lint:ignore SA1019 the library still sends the field
+	request.Leader = data(8)
 	times := []time.Time{{}, time.Unix(0, r.Int64()), time.Unix(1, 0).In(time.FixedZone("", 5400))}
 	for range 1<<r.IntN(5) - r.IntN(2) {
 		request.Entries = append(request.Entries, &raft.Log{
