@@ -45,7 +45,7 @@ var typical = []Defect{
 		Name: "read-without-barrier", What: "a leader serves reads without a ReadIndex round",
 		Sign:  Anomaly + `|stale cache`,
 		File:  "cluster/internal/group/reads/readindex.go",
-		Edits: []Edit{{"	next := r.cfg.State.NextDeadline()\n", "	next := r.cfg.State.NextDeadline()\n	if next >= 0 {\n		done(nil)\n		return\n	}\n"}},
+		Edits: []Edit{{"	if clock || ", "	if true {\n		done(nil)\n		return\n	}\n	if clock || "}},
 		Chaos: []string{"-short", "-duration=20m", "-nemeses=pause-leader"},
 	},
 	{
@@ -106,7 +106,7 @@ var typical = []Defect{
 		Name: "no-first-entry", What: "a new leader serves before an entry of its term is applied",
 		File: "cluster/internal/group/leadership/terms.go",
 		Edits: []Edit{
-			{"if !t.Lead.sawOtherLeader.Load() && t.Raft.Barrier(0).Error() != nil {", "if false {"},
+			{"if !t.cfg.Lead.sawOtherLeader.Load() && t.cfg.Raft.Barrier(0).Error() != nil {", "if false {"},
 			{"	if f.Error() != nil {\n", "	if len(requests) == 0 {\nreturn 0, true\n}\nif f.Error() != nil {\n"},
 		},
 		Faults: "crash-all,disk-slow,crash",
@@ -126,7 +126,7 @@ var typical = []Defect{
 	{
 		Name: "refused-on-retry", What: "a retry of a possibly applied request takes the no-op fast path",
 		File:  "cluster/internal/group/submit.go",
-		Edits: []Edit{{"!ok || r.Retry || ", "!ok || "}},
+		Edits: []Edit{{"!noOp || r.Retry || ", "!noOp || "}},
 	},
 	{
 		Name: "watch-ignored", What: "EXEC ignores WATCH",
@@ -147,10 +147,12 @@ var typical = []Defect{
 		Sign: queueAnomaly,
 		File: "cluster/internal/route/request.go",
 		Edits: []Edit{{
-			"\t\t\tq.wait.Ended = q.wait.client.Err() != nil\n",
-			`			next := r.waitIDs.begin(q.wait.client, q.group, q.calls[0], true)
+			"\t\tq.wait.noteEnded()\n",
+			`		if q.wait != nil {
+			next := r.waitIDs.begin(q.wait.client, q.group, q.calls[0], true)
 			q.wait, q.decoded, q.body = next.wait, next.decoded, next.body
-			q.wait.Ended = q.wait.client.Err() != nil
+		}
+		q.wait.noteEnded()
 `,
 		}},
 	},
@@ -170,7 +172,7 @@ var typical = []Defect{
 		Name: "caches-not-warned", What: "tracking clients are not invalidated when their node loses a group's change feed",
 		Sign:   `stale cache`,
 		File:   "cluster/internal/commands/pubsub/invalidate.go",
-		Edits:  []Edit{{"			h.flushedAt[name], missed = time.Now(), true\n", "			h.flushedAt[name] = time.Now()\n"}},
+		Edits:  []Edit{{"			h.flushedAt[name] = time.Now()\n			missed = true\n", "			h.flushedAt[name] = time.Now()\n"}},
 		Faults: "region-cut", Workload: "caches",
 	},
 	{
@@ -276,7 +278,7 @@ var typical = []Defect{
 		Name: "damage-stays", What: "an in-place restore does not delete the existing keys",
 		Sign:   `restored keys differ from the backup`,
 		File:   "fsm/restore_apply.go",
-		Edits:  []Edit{{"if t.db = db; RestoreCovers(s.Prefix, key) && !t.restoreKeeps(db, key, e) {", "if t.db = db; false {"}},
+		Edits:  []Edit{{"if RestoreCovers(s.Prefix, key) && !t.restoreKeeps(db, key, e) {", "if false {"}},
 		Faults: "restore",
 	},
 	{
@@ -326,7 +328,7 @@ var typical = []Defect{
 		File: "cluster/internal/route/followerread/followerread.go",
 		Edits: []Edit{
 			{"ok && age <= r.MaxAge && c.accepts", "ok && c.accepts"},
-			{"p.asked == 0 || age > r.MaxAge || seen.epoch", "p.asked == 0 || seen.epoch"},
+			{"tooStale := p.asked == 0 || age > r.MaxAge", "tooStale := p.asked == 0"},
 		},
 		Faults: "region-cut", Workload: "commands",
 	},
@@ -334,7 +336,7 @@ var typical = []Defect{
 		Name: "no-intent", What: "the leader proposes a write without waiting for its write intent",
 		File: "cluster/internal/group/everywhere/intent.go",
 		Edits: []Edit{
-			{"closed, ready := l.closed, l.ready(i.seq, l.uptime())", "closed, ready := l.closed, true"},
+			{"ready := l.ready(i.seq, l.uptime())", "ready := true"},
 			{"b.intents > 0 && l.ready(b.seq, now)", "b.intents > 0 && now > 0"},
 		},
 		Workload: "order",

@@ -21,7 +21,7 @@ var blind = []Defect{
 	{
 		Name: "effects-without-watch", What: "a transaction with a slow script checks its watched keys only before the script runs",
 		File:  "cluster/internal/group/scripts/speculate.go",
-		Edits: []Edit{{"Reads: of.Reads, ", ""}},
+		Edits: []Edit{{"of.Reads,", "nil,"}},
 	},
 	{
 		Name: "read-overtakes-write", What: "a pipelined read joins the leading reads, ahead of a write between them",
@@ -30,8 +30,11 @@ var blind = []Defect{
 	},
 	{
 		Name: "last-attempt-decides", What: "a rejected retry makes a node forget that an earlier attempt may have been applied",
-		File:  "cluster/internal/route/request.go",
-		Edits: []Edit{{"q.maybeApplied = q.maybeApplied || ", "q.maybeApplied = "}},
+		File: "cluster/internal/route/request.go",
+		Edits: []Edit{{
+			"case q.mayHaveApplied(result):\n\t\tq.maybeApplied = true",
+			"default:\n\t\tq.maybeApplied = q.mayHaveApplied(result)",
+		}},
 	},
 	{
 		Name: "wrong-wait-acknowledged", What: "a finished blocking call acknowledges the node's newest one, whose retry then runs again",
@@ -56,12 +59,12 @@ var blind = []Defect{
 	{
 		Name: "read-index-short", What: "a ReadIndex round in a group of five voters needs one too few",
 		File: "cluster/internal/group/reads/readindex.go", Sign: `stale read: `,
-		Edits: []Edit{{"(len(rd.voters)+1)/2, len(rd.voters)", "min(1, len(rd.voters)), len(rd.voters)"}},
+		Edits: []Edit{{"rd.need = (len(rd.voters) + 1) / 2", "rd.need = min(1, len(rd.voters))"}},
 	},
 	{
 		Name: "lease-from-response", What: "a leader measures a lease grant from the response, so the lease outlasts the grant",
 		File: "cluster/internal/group/reads/lease.go", Sign: `stale read: `,
-		Edits: []Edit{{"max(asked+p.LeaseGrant-", "max(l.Uptime()+p.LeaseGrant-"}},
+		Edits: []Edit{{"max(asked+p.LeaseGrant-", "max(l.cfg.Uptime()+p.LeaseGrant-"}},
 	},
 	{
 		Name: "dead-letter-overtakes", What: "a retried dead letter gets a later generation than the open one, which is stored after it",

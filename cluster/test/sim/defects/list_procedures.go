@@ -25,7 +25,7 @@ var procedures = []Defect{
 	{
 		Name: "candidate-keeps-leader", What: "a candidate that has installed a snapshot rejects all others for a lost leader's sake",
 		File: "cluster/internal/group/raftshim/inbox.go", Sign: `no progress with a quorum`,
-		Edits: []Edit{{"if snapshot != nil { // raft would stay", "if false { // raft would stay"}, {"b.forgetLeaderIfCandidate()\n", "\n"}},
+		Edits: []Edit{{"b.deliver(heartbeatFor(req), nil) // raft would stay", "// raft would stay"}, {"b.forgetLeaderIfCandidate()\n", "\n"}},
 	},
 	{
 		Name: "waiter-outlives-proposer", What: "the proposer id of a blocked call expires, and the call is resent",

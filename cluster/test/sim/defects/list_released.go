@@ -7,14 +7,14 @@ var released = []Defect{
 		File: "fsm/machine_readset.go",
 		Edits: []Edit{
 			{`return spec.Flags&(command.NoScript|command.Internal) != 0 && spec.Group != "scripting"`, "return false"},
-			{"r.exclusive, r.everyKey = true, true", ""},
+			{"r.exclusive = true\n\t\tr.everyKey = true", ""},
 		},
 	},
 	{
 		Name: "log-matching", What: "a deposed leader sends its successor's entries, and a follower merges them without comparing terms",
 		File: "cluster/internal/group/raftshim/inbox_append.go", Sign: `Log Matching|not from that term's leader`,
 		Edits: []Edit{
-			{"(entryID{next.PrevLogTerm, next.PrevLogEntry}) == entryAfter(merged, len(merged.Entries))", "next.PrevLogEntry == lastIndexOf(merged)"},
+			{"previous == entryAfter(merged, len(merged.Entries))", "previous.index == lastIndexOf(merged)"},
 			{"if req.LastLogTerm > req.Term {", "if false {"},
 			{"if err := checkTerms(req); err != nil {", "if err := checkTerms(req); false {"},
 			{"; last.index > 0 {", "; false {"},
@@ -23,7 +23,7 @@ var released = []Defect{
 			"cluster/internal/group/raftshim/transport.go": {{"if term != t.store.term.Load() && !SkipTermCheck {", "if false {"}},
 			// The release did check the term of a backlog. Without that, the defect would be easier to trigger.
 			"cluster/internal/group/raftshim/pipeline.go": {{
-				"request.Entries, request.LeaderCommitIndex = entries, p.store.raft.Load().CommitIndex()",
+				"request.Entries = entries\n\trequest.LeaderCommitIndex = p.store.raft.Load().CommitIndex()",
 				`r := p.store.raft.Load()
 	if commit := r.CommitIndex(); r.CurrentTerm() == request.Term {
 		request.Entries, request.LeaderCommitIndex = entries, commit
@@ -35,7 +35,7 @@ var released = []Defect{
 		Name: "retry-in-batch", What: "a retried script runs beside its first attempt, and conflicts with it or publishes again",
 		File: "cluster/internal/group/scripts/evaluate.go",
 		Edits: []Edit{
-			{"return !t.replayed && ", "return !t.replayed && !t.watched && "},
+			{"if t.replayed {\n\t\treturn false", "if t.replayed || t.watched {\n\t\treturn false"},
 			{"if a.Status() == fsm.Applied && len(", "if (a.Status() == fsm.Applied || a.Status() == fsm.Duplicate) && len("},
 		},
 		Also: map[string][]Edit{
