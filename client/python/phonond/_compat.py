@@ -23,8 +23,7 @@ _MODULES = {
 # Definitions that a release has in another module: that module, the one in _internal, and their names.
 _DEFINITIONS = (
     ("completion", "jobs.job", (
-        "EXECUTE_TIMEOUT", "Handler", "Job", "Policy", "Result", "Select", "Task", "Verdict", "Watch",
-        "callback_handler")),
+        "Handler", "Job", "Policy", "Result", "Select", "Task", "Verdict", "Watch", "callback_handler")),
     ("outbox", "updates.delivery", ("Goal",)),
 )
 

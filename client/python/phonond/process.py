@@ -3,7 +3,7 @@
 import threading
 import uuid
 import weakref
-from typing import Any, Callable, List, Optional, Protocol, Sequence, Union
+from typing import TYPE_CHECKING, Any, Callable, List, Optional, Protocol, Sequence, Union, cast
 
 from . import connections
 from ._internal.jobs.scheduler import Scheduler
@@ -20,6 +20,9 @@ from .exceptions import NotAcquiredError, PhononError
 from .lock import Lock
 from .reference import Reference, _set_default_process
 from .semaphore import Semaphore
+
+if TYPE_CHECKING:
+    from .update import Update
 
 # phonon considers a process dead after this many missed heartbeats.
 MISSED_HEARTBEATS = 5
@@ -136,12 +139,12 @@ class Process:
 
     stop = close  # phonon's name
 
-    def unknown(self, clear: bool = False) -> List[Any]:
+    def unknown(self, clear: bool = False) -> List["Update"]:
         """Like LruCache.unknown, for updates that belong to no cache."""
         found = self._outbox.unknown()
         if clear:
             self._outbox.given_up = [each for each in self._outbox.given_up if each not in found]
-        return [each.update for each in found]
+        return [cast("Update", each.update) for each in found]
 
     def __enter__(self) -> "Process":
         return self
@@ -235,4 +238,4 @@ def default_process() -> Process:
         return _default
 
 
-_set_default_process(default_process)
+_set_default_process(lambda: default_process())  # looked up at each call, so that a test can patch it

@@ -12,6 +12,7 @@ import tempfile
 import threading
 import unittest
 from pathlib import Path
+from unittest import mock
 
 import phonond
 from phonond._internal.jobs.claiming import describe
@@ -86,6 +87,7 @@ class LayoutTest(unittest.TestCase):
         graph = import_graph()
         self.assertIn("phonond._internal.updates.outbox", graph["phonond.cache"])
         self.assertEqual(set().union(*graph.values()) - graph.keys(), set(), "an alias would hide a cycle")
+        graph["phonond.process"].remove("phonond.update")  # only type checkers follow it, for Process.unknown
         graphlib.TopologicalSorter(graph).prepare()  # raises CycleError
 
     def test_machinery_imports_only_lower_layers(self):
@@ -103,6 +105,12 @@ class LayoutTest(unittest.TestCase):
 
 
 class ReleasedNamesTest(unittest.TestCase):
+    def test_patches_take_effect(self):
+        with mock.patch("phonond.completion.EXECUTE_TIMEOUT", 7):
+            self.assertEqual(phonond.completion.Policy(print).timeout, 7)
+        with mock.patch("phonond.process.default_process", side_effect=ZeroDivisionError):
+            self.assertRaises(ZeroDivisionError, phonond.Reference, "resource")
+
     def export(self, release):
         """Returns a directory with a release's package."""
         directory = tempfile.TemporaryDirectory()

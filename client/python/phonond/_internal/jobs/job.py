@@ -8,13 +8,11 @@ import enum
 import os
 from typing import Any, Callable, List, NamedTuple, Optional, Protocol, Tuple
 
+from ... import completion
 from ...completion import Complete, Completion
 from ..runtime.claims import Claim, Mutex
 from ..runtime.clock import now
 from ..sessions.lease import Lease
-
-# The default deadline of a handler, in seconds. It is far above any healthy database call.
-EXECUTE_TIMEOUT = 600.0
 
 # From this many crashes, a record is claimed and executed alone. A crash counts against every claim of the session, so
 # a single one is usually a killed worker's, whose thousands of records must not be taken over one by one.
@@ -27,7 +25,7 @@ class Policy:
     def __init__(self, store: Callable[[List[Any]], object]) -> None:
         self.store = store  # takes up to batch_size results of Handler.load
         self.batch_size = 1
-        self.timeout: Optional[float] = EXECUTE_TIMEOUT
+        self.timeout: Optional[float] = completion.EXECUTE_TIMEOUT
         self.max_attempts: Optional[int] = None
         self.in_caller = False  # whether an explicit flush calls store in its own thread, as phonon does
         self.stored_at = float("-inf")  # when store last succeeded

@@ -5,10 +5,11 @@ import inspect
 from numbers import Real
 from typing import Any, Dict, FrozenSet, Iterator, List, Optional, Protocol, Sequence, Tuple, Type
 
+from ...completion import EXECUTE_TIMEOUT
 from ...completion import Completion
 from ...exceptions import ConfigError
 from ...fields import Field
-from ..jobs.job import EXECUTE_TIMEOUT, Policy
+from ..jobs.job import Policy
 
 # Maximum length of REF.MERGE's TYPE argument, in bytes.
 LONGEST_TYPE = 256
