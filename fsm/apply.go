@@ -37,7 +37,8 @@ type applying struct {
 	*machine
 	outcomes []Outcome
 	waiters  []waiter // blocked calls of this entry, in serving order
-	served   uint64   // state version at the last attempt to serve all blocked calls
+	// triedAtVersion is the state version at which all waiters were last tried. They are tried again once it is stale.
+	triedAtVersion uint64
 }
 
 // request executes request i of the entry.
@@ -104,6 +105,7 @@ func (a *applying) executeOnce(i int, r *oplog.Request) error {
 		out.Status = Overrun
 		return nil
 	case !a.readsUnchanged(r) && a.WatchMigrated(r) == nil:
+		// A watched key that has migrated is no conflict: the request is redirected below, to the group that can tell.
 		out.Status = Conflict
 		return nil
 	}
@@ -178,10 +180,12 @@ func (a *applying) execute(r *oplog.Request) Outcome {
 		a.atomic = r.Kind == oplog.Exec || r.Kind == oplog.Effects
 		reply, writes := a.call(&r.Calls[i])
 		a.atomic = false
-		if a.missing != nil && !wrote {
-			return Outcome{Status: NoIntent, Missing: a.missing}
+		// A call that lacked a write intent was rolled back. If no earlier call has written, the request has had no
+		// effect, and can be retried as a whole.
+		if a.undeclared != nil && !wrote {
+			return Outcome{Status: NoIntent, Missing: a.undeclared}
 		}
-		if a.missing != nil && r.Kind == oplog.Run {
+		if a.undeclared != nil && r.Kind == oplog.Run {
 			break // a blocked call was served, so the write intent check is stale; the proposer resends the rest
 		}
 		wrote = wrote || writes

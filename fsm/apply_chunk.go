@@ -12,7 +12,7 @@ import (
 type partialRequest struct {
 	proposer, seq uint64
 	data          []byte // append-only; clones share the array, and read only up to their own length
-	whole         uint64
+	whole         uint64 // length of the complete request, in bytes
 }
 
 // maxPartialRequests is the number of incomplete requests that the machine keeps. A leader writes at most two
@@ -28,6 +28,7 @@ func (m *machine) addChunk(r *oplog.Request) (whole *oplog.Request, missing bool
 	i := slices.IndexFunc(m.partialRequests, func(u partialRequest) bool {
 		return u.proposer == r.ProposerID && u.seq == r.Seq
 	})
+	// A first chunk starts its request afresh, and evicts the oldest incomplete request if there is no room.
 	if r.Fragment.From == 0 {
 		if i >= 0 {
 			m.partialRequests = slices.Delete(m.partialRequests, i, i+1)

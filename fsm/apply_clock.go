@@ -16,7 +16,12 @@ import (
 // million of elapsed time.
 const slewPPM = 500
 
-// mayJump is a sentinel for Machine.slew, set at the start of a term. It lets the first entry that advances the
+const (
+	nsPerMs = 1_000_000
+	maxSlew = 1000 * nsPerMs // limit of machine.slew
+)
+
+// mayJump is a sentinel for machine.slew, set at the start of a term. It lets the first entry that advances the
 // cluster clock step the wall time forward.
 const mayJump = -1
 
@@ -50,12 +55,12 @@ func (m *machine) advance(e *oplog.Entry, term uint64) {
 		}
 	}
 	// The clock usually advances by a few ms per entry, which permits less than 1 ms of wall time correction.
-	// So m.slew accumulates the permitted correction in ns, up to 1 s.
-	m.slew = min(m.slew+passed*slewPPM, 1e9)
-	step := min(m.slew/1e6, max(ahead, -ahead))
-	m.slew -= step * 1e6
+	// So m.slew accumulates the permitted correction in ns: a millionth of a ms is one ns.
+	m.slew = min(m.slew+passed*slewPPM, maxSlew)
+	step := min(m.slew/nsPerMs, max(ahead, -ahead))
+	m.slew -= step * nsPerMs
 	if ahead < 0 {
-		step = -min(step, passed)
+		step = -min(step, passed) // the wall time may stand still, but not go back
 	}
 	m.wall += passed + step
 }
@@ -95,8 +100,9 @@ func (m *machine) NextDeadline() int64 {
 	key, _ := m.ks.nextKeyExpiry()
 	grant, _ := m.ks.nextHolderExpiry()
 	absolute, _ := m.ks.nextAbsoluteExpiry()
-	at := m.instant().ClockOf(expiry.Time(-absolute.At))
-	if at != 0 && m.slew == mayJump { // the next entry may step the wall time past any deadline, so reads must wait for it
+	at := m.instant().ClockOf(expiry.Time(-absolute.At)) // a negative expiry.Time is a wall time
+	if at != 0 && m.slew == mayJump {
+		// The next entry may step the wall time past any deadline, so reads must wait for it.
 		at = min(at, max(m.clock, 1))
 	}
 	return expiry.Earliest(expiry.Earliest(key.At, grant.At), at)

@@ -8,10 +8,12 @@ import (
 )
 
 // run executes a command. A panic drops the command's changes and yields an error reply on every replica;
-// otherwise all replicas would crash on this entry, again after every restart. Missing write intents also drop
-// the changes, and are listed in m.missing.
+// otherwise all replicas would crash on this entry, again after every restart.
+//
+// run has a second result, m.undeclared, which is valid until the next call. If it is not nil, the command wrote
+// read-everywhere keys in those buckets without a write intent, and its changes were dropped.
 func (m *machine) run(cmd *commandDef, c *command.Call) (reply resp.Value) {
-	m.missing = nil
+	m.undeclared = nil
 	if !cmd.ArityOK(len(c.Args)) {
 		return resp.ErrArity(cmd.Name)
 	}
@@ -39,8 +41,8 @@ func (m *machine) run(cmd *commandDef, c *command.Call) (reply resp.Value) {
 		t.keepScripts()
 	}
 	if m.checksIntents() {
-		m.missing = t.missingIntents()
-		if m.missing != nil {
+		m.undeclared = t.missingIntents()
+		if m.undeclared != nil {
 			t.finishEdit(false)
 			return errtext.NoIntent // reaches the client only if an earlier call of the request has written
 		}

@@ -22,6 +22,7 @@ var levelCommands = group("server",
 		flags(command.Internal),
 )
 
+// setLevelCmd implements LEVEL.SET level.
 func setLevelCmd(t *txn, args [][]byte) resp.Value {
 	level, ok := parseInt32(args[1])
 	if !ok || level < FirstLoggedLevel {

@@ -129,6 +129,10 @@ func (b Block) Items() ([]BackupItem, error) {
 	return splitItems(content)
 }
 
+// splitItems splits encoded items without decoding their values. An item starts as follows. A continuation has no
+// deadline.
+//
+//	length (uvarint) | kind and flags (1) | database (1) | key length (uvarint) | key | deadline (varint)
 func splitItems(rest []byte) (list []BackupItem, err error) {
 	for len(rest) > 0 {
 		length, used := binary.Uvarint(rest)
@@ -144,17 +148,21 @@ func splitItems(rest []byte) (list []BackupItem, err error) {
 		if m <= 0 || size > uint64(len(item)-2-m) {
 			return nil, fmt.Errorf("%w: key of item %d is truncated", ErrBlock, len(list))
 		}
+		flags, db := item[0], item[1]
+		keyStart := 2 + m
+		keyEnd := keyStart + int(size)
+
 		ends := int64(0)
-		if item[0]&(moreBit|ttlBit) == 0 {
-			ends, _ = binary.Varint(item[2+m+int(size):])
+		if flags&(moreBit|ttlBit) == 0 {
+			ends, _ = binary.Varint(item[keyEnd:])
 		}
-		held := item[0]&(lockBit|ttlBit) != 0 || item[0]&plainLockBit != 0 && ends != 0
+		held := flags&(lockBit|ttlBit) != 0 || flags&plainLockBit != 0 && ends != 0
 		list = append(list, BackupItem{
 			Ends: ends,
-			DB:   int(item[1]),
-			Key:  item[2+m : 2+m+int(size)],
-			More: item[0]&moreBit != 0,
-			Lock: item[0]&lockBit != 0,
+			DB:   int(db),
+			Key:  item[keyStart:keyEnd],
+			More: flags&moreBit != 0,
+			Lock: flags&lockBit != 0,
 			Held: held,
 			Raw:  rest[:end],
 		})
@@ -323,6 +331,7 @@ func decodeBackupItem(d *codec.Decoder, h dict.Hasher) (i backupItem) {
 	return i
 }
 
+// loadBackupCmd implements BACKUP.LOAD items.
 func loadBackupCmd(t *txn, args [][]byte) resp.Value {
 	return t.load(args[1], func(string) bool { return true }, false)
 }

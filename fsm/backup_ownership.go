@@ -38,7 +38,8 @@ func (o *Ownership) Claim(plan MigrationPlan, key []byte) uint64 {
 	if o.Move == 0 {
 		return unplanned
 	}
-	// Two groups serve a key only if one was recovered to an earlier state. Then the later owner wins.
+	// Two groups serve a key only if one was recovered to an earlier state. Then the later owner wins: each migration
+	// has two ranks above those of all earlier ones, the lower for its source and the higher for its target.
 	switch from, to, slot := plan.Of(key); {
 	case o.Group == from && (to == from || slot >= o.Closed):
 		return served + 2*o.Move

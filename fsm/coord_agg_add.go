@@ -38,6 +38,31 @@ type declaration struct {
 	confirm  bool
 }
 
+func aggDeclareCmd(t *txn, args [][]byte) resp.Value {
+	q, _ := parseDeclaration(args)
+	r := q.resource
+	a := t.head(r)
+	isNew, wasKnown := len(a.fields) == 0, t.hasOwnReference(r)
+	q.extend(a)
+	t.putHead(a)
+	switch {
+	case isNew: // if a client has deleted the head, what is left cannot be decoded
+		t.deleteParts(r)
+		t.delete(r.completions())
+		t.putOwnReference(r)
+		t.openGeneration(a)
+		q.confirm = q.confirm || wasKnown
+	case !wasKnown: // its node list was deleted, or imported without the timer
+		t.putOwnReference(r)
+		t.recoverAggregator(r)
+	}
+	if q.confirm {
+		t.checkPositions(t.head(r))
+	}
+	return resp.OK
+}
+
+// parseDeclaration parses AGG.DECLARE aggregator field operator [field operator ...] [CONFIRM].
 func parseDeclaration(args [][]byte) (q declaration, errReply resp.Value) {
 	q.resource = resource(args[1])
 	q.confirm = len(args)%2 == 1
@@ -107,30 +132,6 @@ func aggDeclareGrows(v *view, args [][]byte) bool {
 	return slices.ContainsFunc(q.fields, func(f aggregate.Field) bool { return a.fields.Index(f.Name) < 0 })
 }
 
-func aggDeclareCmd(t *txn, args [][]byte) resp.Value {
-	q, _ := parseDeclaration(args)
-	r := q.resource
-	a := t.head(r)
-	isNew, wasKnown := len(a.fields) == 0, t.hasOwnReference(r)
-	q.extend(a)
-	t.putHead(a)
-	switch {
-	case isNew: // if a client has deleted the head, what is left cannot be decoded
-		t.deleteParts(r)
-		t.delete(r.completions())
-		t.putOwnReference(r)
-		t.openGeneration(a)
-		q.confirm = q.confirm || wasKnown
-	case !wasKnown: // its node list was deleted, or imported without the timer
-		t.putOwnReference(r)
-		t.recoverAggregator(r)
-	}
-	if q.confirm {
-		t.checkPositions(t.head(r))
-	}
-	return resp.OK
-}
-
 func (t *txn) deleteParts(r resource) {
 	for _, part := range [...]string{headPart, sourcesPart, writersPart, deadPart} {
 		t.delete(r.part(part))
@@ -147,6 +148,31 @@ type addition struct {
 	cells                      [][]byte // the key and the values of each row
 }
 
+func aggAddCmd(t *txn, args [][]byte) resp.Value {
+	q, errReply := parseAddition(&t.view, args)
+	if errReply.IsError() {
+		return errReply
+	}
+	if reply, refused := q.refusal(&t.view); refused {
+		return reply
+	}
+	if errReply := q.checkCells(); errReply.IsError() {
+		return errReply
+	}
+	t.addRows(q.aggregator, q.eachRow)
+	switch q.part {
+	case sourcesPart:
+		t.begin(q.aggregator)
+		t.editHash(q.aggregator.part(sourcesPart), func(h object.Hash) { h.Set(q.source, q.position) })
+	case writersPart:
+		t.editHash(q.aggregator.part(writersPart), func(h object.Hash) { t.advanceWriter(h, q.source, q.position) })
+	}
+	return addedReply(true, q.position)
+}
+
+// parseAddition parses:
+//
+//	AGG.ADD aggregator [SOURCE|WRITER name previous position] FIELDS numfields field ... [row value ... ...]
 func parseAddition(v *view, args [][]byte) (q addition, errReply resp.Value) {
 	q.aggregator, errReply = v.aggregator(args[1])
 	if errReply.IsError() {
@@ -239,28 +265,6 @@ func positionReply(position string) resp.Value {
 		return resp.Null
 	}
 	return resp.Str(position)
-}
-
-func aggAddCmd(t *txn, args [][]byte) resp.Value {
-	q, errReply := parseAddition(&t.view, args)
-	if errReply.IsError() {
-		return errReply
-	}
-	if reply, refused := q.refusal(&t.view); refused {
-		return reply
-	}
-	if errReply := q.checkCells(); errReply.IsError() {
-		return errReply
-	}
-	t.addRows(q.aggregator, q.eachRow)
-	switch q.part {
-	case sourcesPart:
-		t.begin(q.aggregator)
-		t.editHash(q.aggregator.part(sourcesPart), func(h object.Hash) { h.Set(q.source, q.position) })
-	case writersPart:
-		t.editHash(q.aggregator.part(writersPart), func(h object.Hash) { t.advanceWriter(h, q.source, q.position) })
-	}
-	return addedReply(true, q.position)
 }
 
 func (q *addition) checkCells() (errReply resp.Value) {
@@ -357,6 +361,7 @@ func (t *txn) advanceWriter(h object.Hash, writer, position string) {
 	}
 }
 
+// aggPositionCmd implements AGG.POSITION aggregator source.
 func aggPositionCmd(v *view, args [][]byte) resp.Value {
 	a, errReply := v.aggregator(args[1])
 	switch {

@@ -49,6 +49,7 @@ func aggregatorGroup(cmds ...commandDef) []commandDef {
 	return group("aggregator", cmds...)
 }
 
+// aggInfoCmd implements AGG.INFO aggregator.
 func aggInfoCmd(v *view, args [][]byte) resp.Value {
 	a, errReply := v.aggregator(args[1])
 	if errReply.IsError() {
@@ -71,12 +72,13 @@ func aggInfoCmd(v *view, args [][]byte) resp.Value {
 		"rows", rows,
 		"age-ms", age,
 		"dead-letters", deadLetters(v.hash(a.completions())),
-		"workers", v.hash(a.nodelist()).Len()-1,
+		"workers", v.hash(a.nodelist()).Len()-1, // without the aggregator's own reference
 		"confirmed", v.confirmed(a.resource),
 		"sources", resp.Pairs(sources...),
 	)
 }
 
+// aggForgetCmd implements AGG.FORGET aggregator [source].
 func aggForgetCmd(t *txn, args [][]byte) resp.Value {
 	a, errReply := t.aggregator(args[1])
 	switch {

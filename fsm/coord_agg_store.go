@@ -23,6 +23,62 @@ type rowsClaim struct {
 	columns          []int // the fields that the worker stores
 }
 
+// aggClaimCmd implements AGG.CLAIM. It registers or removes the worker, and lets it claim the oldest unstored
+// generation if that is due.
+func aggClaimCmd(t *txn, args [][]byte) resp.Value {
+	q, _ := parseRowsClaim(&t.view, args)
+	r := q.resource
+	t.checkPositions(q.aggregator)
+	switch {
+	case q.registered(&t.view):
+	case q.leaves:
+		t.dereference(r, q.process, "", releasePlain)
+	default:
+		if _, _, errReply := t.reference(r, q.process, q.session); errReply.IsError() {
+			return errReply
+		}
+	}
+
+	if oldest, _ := t.unstored(q.aggregator); oldest == 0 || q.blocked(&t.view) {
+		return q.wait(&t.view, 0)
+	}
+	if delay := q.delay(&t.view); delay > 0 {
+		return q.wait(&t.view, delay)
+	}
+	if errReply := q.checkFields(&t.view); errReply.IsError() {
+		return errReply
+	}
+
+	if !t.hasCompletion(r) {
+		t.endRows(q.aggregator, true)
+	}
+	// A repeated call gets a new token too, so that a delayed AGG.REJECT of one attempt cannot reach the next.
+	c, token := t.elect(r, q.process, q.session)
+	positions := resp.Str(noteOf(c).positions)
+	if c.last == unconfirmedMark {
+		positions = resp.Null
+	}
+	_, newest := t.unstored(q.aggregator)
+	return resp.List(
+		resp.Str("claimed"),
+		resp.Int64(int64(c.generation)),
+		resp.Int64(int64(newest)),
+		resp.Int64(int64(token)),
+		positions,
+		resp.Int64(int64(t.fence(q.aggregator))),
+	)
+}
+
+// aggClaimNoOp answers only the calls whose reply does not depend on the clock, which is stale between entries.
+func aggClaimNoOp(v *view, args [][]byte) (resp.Value, bool) {
+	q, errReply := parseRowsClaim(v, args)
+	if errReply.IsError() {
+		return errReply, true
+	}
+	oldest, _ := v.unstored(q.aggregator)
+	return q.wait(v, 0), q.checked && q.registered(v) && (oldest == 0 || q.blocked(v))
+}
+
 func aggClaimSession(args [][]byte) string {
 	if len(args) < 5 || !is(args[3], "SESSION") {
 		return ""
@@ -30,6 +86,9 @@ func aggClaimSession(args [][]byte) string {
 	return string(args[4])
 }
 
+// parseRowsClaim parses:
+//
+//	AGG.CLAIM aggregator process SESSION id EVERY milliseconds [LEAVE] FIELDS numfields field [field ...]
 func parseRowsClaim(v *view, args [][]byte) (q rowsClaim, errReply resp.Value) {
 	q.process = string(args[2])
 	q.session = aggClaimSession(args)
@@ -97,60 +156,6 @@ func (q *rowsClaim) blocked(v *view) bool {
 	return x != nil && (x.Owner != q.process || x.Session() != q.session)
 }
 
-// aggClaimNoOp answers only the calls whose reply does not depend on the clock, which is stale between entries.
-func aggClaimNoOp(v *view, args [][]byte) (resp.Value, bool) {
-	q, errReply := parseRowsClaim(v, args)
-	if errReply.IsError() {
-		return errReply, true
-	}
-	oldest, _ := v.unstored(q.aggregator)
-	return q.wait(v, 0), q.checked && q.registered(v) && (oldest == 0 || q.blocked(v))
-}
-
-func aggClaimCmd(t *txn, args [][]byte) resp.Value {
-	q, _ := parseRowsClaim(&t.view, args)
-	r := q.resource
-	t.checkPositions(q.aggregator)
-	switch {
-	case q.registered(&t.view):
-	case q.leaves:
-		t.dereference(r, q.process, "", releasePlain)
-	default:
-		if _, _, errReply := t.reference(r, q.process, q.session); errReply.IsError() {
-			return errReply
-		}
-	}
-
-	if oldest, _ := t.unstored(q.aggregator); oldest == 0 || q.blocked(&t.view) {
-		return q.wait(&t.view, 0)
-	}
-	if delay := q.delay(&t.view); delay > 0 {
-		return q.wait(&t.view, delay)
-	}
-	if errReply := q.checkFields(&t.view); errReply.IsError() {
-		return errReply
-	}
-
-	if !t.hasCompletion(r) {
-		t.endRows(q.aggregator, true)
-	}
-	// A repeated call gets a new token too, so that a delayed AGG.REJECT of one attempt cannot reach the next.
-	c, token := t.elect(r, q.process, q.session)
-	positions := resp.Str(noteOf(c).positions)
-	if c.last == unconfirmedMark {
-		positions = resp.Null
-	}
-	_, newest := t.unstored(q.aggregator)
-	return resp.List(
-		resp.Str("claimed"),
-		resp.Int64(int64(c.generation)),
-		resp.Int64(int64(newest)),
-		resp.Int64(int64(token)),
-		positions,
-		resp.Int64(int64(t.fence(q.aggregator))),
-	)
-}
-
 // fence returns the number that the guard must record with the oldest generation: the last one before the next.
 //
 // Replicas that a recovery has given up may still be running, with a longer version of that generation and successors
@@ -168,7 +173,7 @@ func (v *view) fence(a *aggregator) uint64 {
 // ends it sooner, because nobody else would store it. A backoff lasts at most one interval, too.
 func (q *rowsClaim) delay(v *view) int64 {
 	if !v.hasCompletion(q.resource) {
-		if q.leaves && v.hash(q.nodelist()).Len() == 1 {
+		if q.leaves && v.hash(q.nodelist()).Len() == 1 { // only the aggregator's own reference is left
 			return 0
 		}
 		return v.timerOf(q.resource).Since + q.every - v.now()
@@ -216,9 +221,10 @@ func (v *view) claimedRows(args [][]byte) (a *aggregator, c completion, reply re
 // A page of AGG.READ ends after pageRows rows or about pageBytes bytes, so that it does not hold up other calls.
 const (
 	pageRows, pageBytes = 10_000, 1 << 20
-	pageStep            = 20
+	pageStep            = 20 // rows scanned between two checks of those limits
 )
 
+// aggReadCmd implements AGG.READ aggregator token cursor FIELDS numfields field [field ...].
 func aggReadCmd(v *view, args [][]byte) resp.Value {
 	a, c, reply, ok := v.claimedRows(args)
 	if !ok {
@@ -232,7 +238,8 @@ func aggReadCmd(v *view, args [][]byte) resp.Value {
 		return resp.ErrSyntax
 	}
 
-	// Each group orders a hash in its own way, so a cursor must not outlive a migration: rows would be skipped.
+	// Each group orders a hash by its own seed, so a cursor that outlived a migration would skip rows. To detect that,
+	// a cursor ends with a fingerprint of the seed: the hash of an arbitrary constant.
 	order := fmt.Sprintf("-%x", uint32(v.hasher().SumString(partInfix)))
 	text, sameOrder := strings.CutSuffix(string(args[3]), order)
 	cursor, err := strconv.ParseUint(text, 10, 64)
@@ -266,6 +273,7 @@ func aggReadCmd(v *view, args [][]byte) resp.Value {
 	return resp.List(resp.Str("0"), resp.List(cells...))
 }
 
+// aggRejectCmd implements AGG.REJECT aggregator token row error.
 func aggRejectCmd(t *txn, args [][]byte) resp.Value {
 	a, c, reply, ok := t.claimedRows(args)
 	if !ok {
@@ -289,6 +297,7 @@ func aggRejectCmd(t *txn, args [][]byte) resp.Value {
 	return resp.Int(1)
 }
 
+// aggDoneCmd implements AGG.DONE aggregator token [positions].
 func aggDoneCmd(t *txn, args [][]byte) resp.Value {
 	a, c, reply, ok := t.claimedRows(args)
 	switch {

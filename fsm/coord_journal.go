@@ -134,6 +134,7 @@ var journalCommands = group("lock",
 		flags(command.Internal),
 )
 
+// hottestCmd implements HOTTEST count.
 func hottestCmd(v *view, args [][]byte) resp.Value {
 	n, ok := parseCount(args[1])
 	if !ok || v.machine().cfg.Hottest == nil {
@@ -145,15 +146,17 @@ func hottestCmd(v *view, args [][]byte) resp.Value {
 // lockEventsCmd implements the internal command TOLD, which returns the events after an index that match a key
 // pattern. The reply starts with the index of the last event scanned. For the index "$", it has only the index
 // of the latest event.
+//
+//	TOLD key|prefix* since count [milliseconds]
 func lockEventsCmd(v *view, args [][]byte) resp.Value {
 	j := v.machine().journal
 	if is(args[2], "$") {
 		return resp.List(resp.Int64(int64(j.last)))
 	}
-	since, ok := numeric.ParseInt(args[2])
-	count, ok2 := numeric.ParseInt(args[3])
+	since, validSince := numeric.ParseInt(args[2])
+	count, validCount := numeric.ParseInt(args[3])
 	switch {
-	case !ok || !ok2 || since < 0 || count < 1:
+	case !validSince || !validCount || since < 0 || count < 1:
 		return resp.ErrSyntax
 	case since == 0: // start at the oldest retained event
 		since = int64(j.first - 1)

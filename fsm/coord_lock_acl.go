@@ -66,7 +66,8 @@ func filterLock(key string, l resp.Value, mayRead func(key string) bool) (_ resp
 		return l, true
 	}
 	h := holders[0]
-	if !usedAsLock(key, h.Field("owner").Str, h.Field("held-ms").Int != -1) {
+	setIfAbsent := h.Field("held-ms").Int != -1 // only SET NX and similar record when they stored a string
+	if !usedAsLock(key, h.Field("owner").Str, setIfAbsent) {
 		return l, false
 	}
 	if !mayRead(key) {
@@ -176,10 +177,12 @@ func (v *view) withoutValue(key []byte, h *holder.Holder) *holder.Holder {
 	return &hidden
 }
 
+// revokeCmd implements LOCK.REVOKE key token [REASON text].
 func revokeCmd(t *txn, args [][]byte) resp.Value {
 	return t.force(args, t.plainString(args[1]) == nil)
 }
 
+// revokeNoOp is the precheck of LOCK.REVOKE key token [REASON text].
 func revokeNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	if v.isOrdinaryString(args[1]) {
 		return errtext.NotLock, true
@@ -187,6 +190,7 @@ func revokeNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	return forceNoOp(v, args)
 }
 
+// extendNoOp is the precheck of LOCK.EXTEND key token milliseconds.
 func extendNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	if reply, ok := renewNoOp(v, args); ok {
 		return reply, true
@@ -199,13 +203,16 @@ func (v *view) withoutOrdinaryStrings(args [][]byte) [][]byte {
 	return slices.Concat(args[:3], slices.DeleteFunc(slices.Clone(releaseKeys(args)), v.isOrdinaryString))
 }
 
+// unlockCmd implements LOCK.UNLOCK key token [key ...].
 func unlockCmd(t *txn, args [][]byte) resp.Value {
 	args = t.withoutOrdinaryStrings(args)
 	if !t.isOrdinaryString(args[1]) {
 		return releaseCmd(t, args)
 	}
 	if len(args) > 3 { // the first key is not a lock, but the additional keys are still released
-		if reply := releaseCmd(t, slices.Concat(args[:1], args[3:4], args[2:3], args[4:])); reply.IsError() {
+		name, token, others := args[0], args[2], args[3:]
+		withoutFirst := slices.Concat([][]byte{name, others[0], token}, others[1:])
+		if reply := releaseCmd(t, withoutFirst); reply.IsError() {
 			return reply
 		}
 	}

@@ -30,7 +30,29 @@ type claim struct {
 	limit, permits int64 // LIMIT (0 if not given) and PERMITS of SEM.ACQUIRE
 }
 
+// claimCmd implements LOCK.ACQUIRE, LOCK.MULTI and SEM.ACQUIRE.
+func claimCmd(t *txn, args [][]byte) resp.Value {
+	q, errReply := parseClaim(args, longestTTL(&t.view))
+	if errReply.IsError() {
+		return errReply
+	}
+	return q.grant(t)
+}
+
+// claimNoOp replies to a lock or semaphore request that is invalid or cannot be granted.
+func claimNoOp(v *view, args [][]byte) (resp.Value, bool) {
+	q, errReply := parseClaim(args, longestTTL(v))
+	if errReply.IsError() {
+		return errReply, true
+	}
+	return q.rejected(v)
+}
+
 // parseClaim parses a lock or semaphore request. longest is the maximum TTL in ms: see [longestTTL].
+//
+//	LOCK.ACQUIRE key owner milliseconds [option ...]
+//	LOCK.MULTI numkeys key [key ...] owner milliseconds [option ...]
+//	SEM.ACQUIRE key owner milliseconds [option ...]
 func parseClaim(args [][]byte, longest int64) (q claim, errReply resp.Value) {
 	q = claim{delay: -1, wait: -1, permits: 1}
 	rest := args[1:]
@@ -51,6 +73,7 @@ func parseClaim(args [][]byte, longest int64) (q claim, errReply resp.Value) {
 	q.owner = string(rest[n])
 	rest = rest[n+1:]
 
+	// rest[0] is the TTL. It is parsed after the options, because 0 is valid only with SESSION.
 	for i := 1; i < len(rest); i++ {
 		switch a := rest[i]; {
 		case is(a, "SHARED") && !q.semaphore:
@@ -284,23 +307,6 @@ func remaining(v *view, until int64) int64 {
 		return -1
 	}
 	return until - v.now()
-}
-
-func claimCmd(t *txn, args [][]byte) resp.Value {
-	q, errReply := parseClaim(args, longestTTL(&t.view))
-	if errReply.IsError() {
-		return errReply
-	}
-	return q.grant(t)
-}
-
-// claimNoOp replies to a lock or semaphore request that is invalid or cannot be granted.
-func claimNoOp(v *view, args [][]byte) (resp.Value, bool) {
-	q, errReply := parseClaim(args, longestTTL(v))
-	if errReply.IsError() {
-		return errReply, true
-	}
-	return q.rejected(v)
 }
 
 // checkSemaphore is [claim.check] for semaphores. A new owner is admitted if enough permits are free. If the

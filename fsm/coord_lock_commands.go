@@ -93,8 +93,8 @@ func parseToken(arg []byte) (token uint64, errReply resp.Value) {
 }
 
 // findHolder returns the lock of a key, and its holder with the given token. If there is no such holder, h is
-// nil and the result none is the reply to send: an error for a bad token or key type, else the argument lost.
-func findHolder(v *view, key, token []byte, lost resp.Value) (l lock, h *holder.Holder, none resp.Value) {
+// nil and notHeld is the reply to send: an error for a bad token or key type, else the argument lost.
+func findHolder(v *view, key, token []byte, lost resp.Value) (l lock, h *holder.Holder, notHeld resp.Value) {
 	n, errReply := parseToken(token)
 	if errReply.IsError() {
 		return l, nil, errReply
@@ -106,6 +106,11 @@ func findHolder(v *view, key, token []byte, lost resp.Value) (l lock, h *holder.
 	return l, l.holders.ByToken(n), lost
 }
 
+// renewCmd implements:
+//
+//	LOCK.RENEW key token milliseconds
+//	LOCK.EXTEND key token milliseconds
+//	SEM.RENEW key token milliseconds
 func renewCmd(t *txn, args [][]byte) resp.Value {
 	if reply, ok := renewNoOp(&t.view, args); ok {
 		return reply
@@ -126,13 +131,17 @@ func renewNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	if _, errReply := parseLockTTL(args[3], longestTTL(v), false); errReply.IsError() {
 		return errReply, true
 	}
-	_, h, none := findHolder(v, args[1], args[2], resp.Int(0))
-	return none, h == nil
+	_, h, notHeld := findHolder(v, args[1], args[2], resp.Int(0))
+	return notHeld, h == nil
 }
 
 // releaseKeys returns the additional keys of LOCK.RELEASE, which follow the token.
 func releaseKeys(args [][]byte) [][]byte { return args[min(len(args), 3):] }
 
+// releaseCmd implements:
+//
+//	LOCK.RELEASE key token [key ...]
+//	SEM.RELEASE key token
 func releaseCmd(t *txn, args [][]byte) resp.Value {
 	first := resp.Null
 	for i, key := range slices.Concat(args[1:2], releaseKeys(args)) {
@@ -147,11 +156,15 @@ func releaseCmd(t *txn, args [][]byte) resp.Value {
 	return first
 }
 
+// undoCmd takes back an acquisition whose client never got the reply. If another call of the same owner has returned
+// the grant too (Repeats > 0), that caller relies on it, so only the count is lowered.
+//
+//	LOCK.UNDO key token [key ...]
 func undoCmd(t *txn, args [][]byte) resp.Value {
 	for _, key := range slices.Concat(args[1:2], releaseKeys(args)) {
-		l, h, none := findHolder(&t.view, key, args[2], resp.Null)
+		l, h, notHeld := findHolder(&t.view, key, args[2], resp.Null)
 		if h == nil {
-			return none
+			return notHeld
 		}
 		switch {
 		case h.Holds > 1 && !l.isSemaphore(): // acquired several times: undo only the last acquisition
@@ -173,9 +186,9 @@ func undoCmd(t *txn, args [][]byte) resp.Value {
 // release releases one hold of the grant with the given token. A reentrant lock must be released as many times
 // as it was acquired.
 func (t *txn) release(key, token []byte) resp.Value {
-	l, h, none := findHolder(&t.view, key, token, resp.Null)
+	l, h, notHeld := findHolder(&t.view, key, token, resp.Null)
 	if h == nil {
-		return none
+		return notHeld
 	}
 	if h.Holds > 1 && !l.isSemaphore() {
 		h = l.holders.Edit(h, func(h *holder.Holder) { h.Holds-- })
@@ -189,23 +202,27 @@ func (t *txn) release(key, token []byte) resp.Value {
 }
 
 func releaseNoOp(v *view, args [][]byte) (resp.Value, bool) {
-	none := resp.Null
+	notHeld := resp.Null
 	for i, key := range slices.Concat(args[1:2], releaseKeys(args)) {
 		_, h, reply := findHolder(v, key, args[2], resp.Null)
 		if h != nil {
 			return reply, false
 		}
 		if i == 0 || reply.IsError() {
-			none = reply
+			notHeld = reply
 		}
 	}
-	return none, true
+	return notHeld, true
 }
 
+// checkCmd implements:
+//
+//	LOCK.CHECK key token
+//	SEM.CHECK key token
 func checkCmd(v *view, args [][]byte) resp.Value {
-	_, h, none := findHolder(v, args[1], args[2], resp.Int(0))
+	_, h, notHeld := findHolder(v, args[1], args[2], resp.Int(0))
 	if h == nil {
-		return none
+		return notHeld
 	}
 	return resp.Int(1)
 }
@@ -250,10 +267,11 @@ func (t *txn) force(args [][]byte, withOwner bool) resp.Value {
 	return resp.Int(1)
 }
 
+// forceNoOp is the precheck of LOCK.FORCE key token [REASON text].
 func forceNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	if _, errReply := forceReason(args); errReply.IsError() {
 		return errReply, true
 	}
-	_, h, none := findHolder(v, args[1], args[2], resp.Int(0))
-	return none, h == nil
+	_, h, notHeld := findHolder(v, args[1], args[2], resp.Int(0))
+	return notHeld, h == nil
 }

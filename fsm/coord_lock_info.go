@@ -79,6 +79,9 @@ func (v *view) heldFor(h *holder.Holder) int64 {
 }
 
 // infoCmd implements LOCK.INFO and SEM.INFO.
+//
+//	LOCK.INFO key
+//	SEM.INFO key
 func infoCmd(v *view, args [][]byte) resp.Value {
 	l, found, ok := v.lockAt(args[1])
 	switch {
@@ -168,21 +171,23 @@ func (f *lockFilter) listed(v *view, e *record, l *lock) bool {
 }
 
 // eachLock calls f for a page of about count locks, starting at cursor, and returns the next cursor, or 0 at
-// the end. If any == true it visits all keys, because clients may use every string as a lock.
-func (v *view) eachLock(cursor uint64, count int, any bool, f func(name string, e record)) (next uint64) {
+// the end. With allKeys it visits all keys, because clients may use every string as a lock.
+func (v *view) eachLock(cursor uint64, count int, allKeys bool, f func(name string, e record)) (next uint64) {
 	d := &v.machine().ks[v.db]
 	visit := func(name string, e record) {
 		if !v.expired(&e) {
 			f(name, e)
 		}
 	}
-	if any {
+	if allKeys {
 		return d.keys.Scan(cursor, count, visit)
 	}
 	return d.locks.scan(d.keys, cursor, count, visit)
 }
 
 // lockListCmd implements LOCK.LIST. The cursor works like that of SCAN.
+//
+//	LOCK.LIST cursor [MATCH pattern] [COUNT count] [OLDER milliseconds] [NOTTL]
 func lockListCmd(v *view, args [][]byte) resp.Value {
 	cursor, ok := ParseCursor(args[1])
 	if !ok {

@@ -44,6 +44,7 @@ type topQuery struct {
 	clients int    // the most holders, and the most waiters, to describe per lock
 }
 
+// parseTopQuery parses FOREMOST HELD|WAITED|WANTED count [client [clients [EXACT|PART [key]]]].
 func parseTopQuery(args [][]byte) (q topQuery, ok bool) {
 	count, ok := parseCount(args[2])
 	clients := int64(math.MaxInt32)

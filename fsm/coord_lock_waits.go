@@ -5,6 +5,8 @@ import "phonond/redisproto/resp"
 // lockWaitsCmd implements the internal command LOCK.WAITS, which returns a group's part of the wait-for graph: the
 // holders and waiters of each contended lock, in all databases. It omits grants and waits that are younger than the
 // given age, and locks without a lock record, whose owners are secret.
+//
+//	LOCK.WAITS milliseconds
 func lockWaitsCmd(v *view, args [][]byte) resp.Value {
 	age, ok := parseCount(args[1])
 	if !ok {

@@ -25,6 +25,9 @@ import (
 // During a generation, processes accumulate data in the key R: the payload. The process that ends the
 // generation must handle the payload, for example by writing it to a database. If its reference belongs to a
 // session, that job is stored as a [completion], so that another process can take over after a crash.
+//
+// A completion may thus be executed twice. Applications prevent a second write with a guard: their database records
+// the last generation stored, and skips any that is not newer.
 type resource string
 
 func (r resource) nodelist() []byte      { return []byte(phononPrefix + string(r) + nodelistSuffix) }

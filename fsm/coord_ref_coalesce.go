@@ -29,6 +29,8 @@ func (v *view) coalescing(q *merge) (c completion, ok bool) {
 	if err != nil || !h.Has([]byte(prefix+pendingSuffix)) || v.find([]byte(q.resource)) != nil {
 		return c, false
 	}
+	// The completion must be behind an older one, so that no executor has seen it. And no newer one may have a payload,
+	// or this update would be stored before earlier ones.
 	queued, overtaken := false, false
 	v.eachGeneration(h, func(n uint64, other string) bool {
 		queued = queued || n < generation

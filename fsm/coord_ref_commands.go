@@ -93,6 +93,7 @@ func refAcquireSession(args [][]byte) string {
 	return ""
 }
 
+// refAcquireCmd implements REF.ACQUIRE resource process [SESSION id].
 func refAcquireCmd(t *txn, args [][]byte) resp.Value {
 	// A delayed duplicate must not recreate a reference that REF.MERGE has released. The check is not in
 	// refAcquireNoOp, because records of past merges expire only when a log entry advances the clock.
@@ -107,6 +108,7 @@ func refAcquireCmd(t *txn, args [][]byte) resp.Value {
 	return resp.List(resp.Int(count), resp.Int64(int64(generation)))
 }
 
+// refAcquireNoOp is the precheck of REF.ACQUIRE resource process [SESSION id].
 func refAcquireNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	session, errReply := refSession(args)
 	switch {
@@ -139,6 +141,7 @@ func (v *view) references(r resource, process []byte) (h object.Hash, generation
 	return h, generation, has, errReply
 }
 
+// refTouchCmd implements REF.TOUCH resource process [MODIFIED].
 func refTouchCmd(t *txn, args [][]byte) resp.Value {
 	r := resource(args[1])
 	h, generation, _, _ := t.references(r, args[2])
@@ -151,6 +154,7 @@ func refTouchCmd(t *txn, args [][]byte) resp.Value {
 	return resp.List(resp.Int(h.Len()), resp.Int64(t.counter(r.timesModified())), resp.Int64(int64(generation)))
 }
 
+// refTouchNoOp is the precheck of REF.TOUCH resource process [MODIFIED].
 func refTouchNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	if len(args) > 4 || len(args) == 4 && !is(args[3], "MODIFIED") {
 		return resp.ErrSyntax, true
@@ -190,11 +194,13 @@ func refReleaseRewrite(args [][]byte) [][]byte {
 	return args
 }
 
+// refDeferCmd implements REF.DEFER resource process.
 func refDeferCmd(t *txn, args [][]byte) resp.Value {
 	_, reply := t.releaseReference(resource(args[1]), string(args[2]), releaseDefer, false)
 	return reply
 }
 
+// refReleaseCmd implements REF.RELEASE resource process [COMPLETE|DEFER].
 func refReleaseCmd(t *txn, args [][]byte) resp.Value {
 	how, _ := parseReleaseMode(args)
 	_, reply := t.releaseReference(resource(args[1]), string(args[2]), how, true)
@@ -237,6 +243,8 @@ func releaseReply(count int, last bool, c completion, token uint64) resp.Value {
 
 // refReleaseNoOp answers REF.RELEASE from a process without a reference, usually with nil. If the process
 // released the last reference and the payload is still pending, its possibly lost reply is repeated.
+//
+//	REF.RELEASE resource process [COMPLETE|DEFER]
 func refReleaseNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	if _, ok := parseReleaseMode(args); !ok {
 		return resp.ErrSyntax, true
@@ -272,6 +280,7 @@ type completionClaim struct {
 	wait             int64 // WAIT timeout in ms; 0 blocks forever, -1 does not block
 }
 
+// parseCompletionClaim parses REF.WAITLAST resource process SESSION id [WAIT milliseconds].
 func parseCompletionClaim(args [][]byte) (q completionClaim, errReply resp.Value) {
 	if len(args) < 5 {
 		return q, resp.ErrSyntax
@@ -349,6 +358,7 @@ func refWaitLastNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	return q.rejected(v)
 }
 
+// refDoneCmd implements REF.DONE resource token.
 func refDoneCmd(t *txn, args [][]byte) resp.Value {
 	r := resource(args[1])
 	key := r.completions()
@@ -359,6 +369,7 @@ func refDoneCmd(t *txn, args [][]byte) resp.Value {
 	return resp.Int(1)
 }
 
+// refDoneNoOp is the precheck of REF.DONE resource token.
 func refDoneNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	token, errReply := parseToken(args[2])
 	if errReply.IsError() {
@@ -371,6 +382,7 @@ func refDoneNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	return resp.Int(0), l.claimedWith(token) == nil
 }
 
+// refYieldCmd implements REF.YIELD resource token.
 func refYieldCmd(t *txn, args [][]byte) resp.Value {
 	token, errReply := parseToken(args[2])
 	if errReply.IsError() {
@@ -389,6 +401,7 @@ func (t *txn) addRepeats(r resource, n int64) uint64 {
 	return l.holders.First().Token
 }
 
+// refUndoCmd implements REF.UNDO resource token.
 func refUndoCmd(t *txn, args [][]byte) resp.Value {
 	token, errReply := parseToken(args[2])
 	if errReply.IsError() {
@@ -406,6 +419,7 @@ func refUndoCmd(t *txn, args [][]byte) resp.Value {
 	return refYieldCmd(t, args)
 }
 
+// refCountCmd implements REF.COUNT resource.
 func refCountCmd(v *view, args [][]byte) resp.Value {
 	h, _, _, errReply := v.references(resource(args[1]), nil)
 	if errReply.IsError() {
@@ -414,6 +428,7 @@ func refCountCmd(v *view, args [][]byte) resp.Value {
 	return resp.Int(h.Len())
 }
 
+// refInfoCmd implements REF.INFO resource.
 func refInfoCmd(v *view, args [][]byte) resp.Value {
 	r := resource(args[1])
 	h, generation, _, errReply := v.references(r, nil)
@@ -464,6 +479,7 @@ func refInfoCmd(v *view, args [][]byte) resp.Value {
 	)
 }
 
+// refPendingCmd implements REF.PENDING [COUNT count].
 func refPendingCmd(v *view, args [][]byte) resp.Value {
 	count, errReply := countOption(args[1:])
 	if errReply.IsError() {
@@ -481,6 +497,8 @@ func refPendingCmd(v *view, args [][]byte) resp.Value {
 }
 
 // refListCmd implements REF.LIST.
+//
+//	REF.LIST [COUNT count]
 func refListCmd(v *view, args [][]byte) resp.Value {
 	count, errReply := countOption(args[1:])
 	if errReply.IsError() {
@@ -499,6 +517,8 @@ func refListCmd(v *view, args [][]byte) resp.Value {
 }
 
 // refHoldingsCmd implements the internal command REF.HOLDINGS, a group's part of REF.HELD.
+//
+//	REF.HOLDINGS client count
 func refHoldingsCmd(v *view, args [][]byte) resp.Value {
 	client := ClientFilter{Text: string(args[1]), Exact: true}
 	count, ok := parseCount(args[2])

@@ -28,7 +28,7 @@ const (
 )
 
 const (
-	// maxQueued is [maxCompletions] for a hash with dead letters, in generations.
+	// maxQueued is [maxCompletions] for a hash with dead letters, in generations of up to five fields each.
 	maxQueued = maxCompletions / 5
 	// maxJobError limits the stored error of a job, in bytes.
 	maxJobError = 1024
@@ -176,7 +176,7 @@ func countDeadLetters(h object.Hash, n int) {
 
 // executor returns the holder that executes the oldest completion, or nil. l is the lock record of the hash.
 func (l *lock) executor() *holder.Holder {
-	if h := l.holders.First(); h != nil && h.Until == 0 {
+	if h := l.holders.First(); h != nil && h.Until == 0 { // a holder that expires is a backoff
 		return h
 	}
 	return nil
@@ -197,7 +197,11 @@ func (j job) backoff(first int64, token uint64) int64 {
 	for n := j.attempts; n > 1 && delay < maxBackoff; n-- {
 		delay = min(3*delay, maxBackoff)
 	}
-	return delay + int64(token*0x9e3779b97f4a7c15>>33)%(delay/4)
+
+	// Fibonacci hashing scatters consecutive tokens. The jitter is less than a quarter of the delay.
+	const goldenRatio = 0x9e3779b97f4a7c15
+	jitter := int64(token*goldenRatio>>33) % (delay / 4)
+	return delay + jitter
 }
 
 // attempt describes a failed execution.
@@ -226,8 +230,8 @@ func (t *txn) fail(r resource, a attempt) (j job, delay int64, dead bool) {
 	h.Set(c.prefix+jobSuffix, j.encode())
 	l := lock{mode: completions}
 	exhausted := j.attempts >= a.maxAttempts || a.crashed && j.crashes >= maxCrashes
-	dead = exhausted && !t.isAggregator(r)
-	switch { // an aggregator's dead letters are single rows
+	dead = exhausted && !t.isAggregator(r) // an aggregator's dead letters are single rows, never a generation
+	switch {
 	case dead:
 		h.Delete([]byte(c.prefix + pendingSuffix))
 		h.Set(c.prefix+deadSuffix, strconv.FormatInt(c.modifications, 10))

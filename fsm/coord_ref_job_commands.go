@@ -61,6 +61,7 @@ type jobClaim struct {
 	types            []string // the types to claim; nil for all
 }
 
+// parseJobClaim parses REF.CLAIM resource process SESSION id [UNTIL generation] [TYPE name ...].
 func parseJobClaim(args [][]byte) (q jobClaim, errReply resp.Value) {
 	if len(args) < 5 || len(args)%2 == 0 || !is(args[3], "SESSION") || len(args[4]) == 0 {
 		return q, resp.ErrSyntax
@@ -160,6 +161,8 @@ func refClaimCmd(t *txn, args [][]byte) resp.Value {
 }
 
 // parseFailure parses REF.FAIL. The executor is nil if the token holds nothing.
+//
+//	REF.FAIL resource token error [MAXATTEMPTS count]
 func parseFailure(v *view, args [][]byte) (a attempt, errReply resp.Value) {
 	token, errReply := parseToken(args[2])
 	a = attempt{err: string(args[3]), maxAttempts: unlimitedAttempts}
@@ -189,6 +192,7 @@ func refFailNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	return resp.NullArray, a.executor == nil
 }
 
+// refFailCmd implements REF.FAIL resource token error [MAXATTEMPTS count].
 func refFailCmd(t *txn, args [][]byte) resp.Value {
 	a, _ := parseFailure(&t.view, args)
 	j, delay, dead := t.fail(resource(args[1]), a)
@@ -215,6 +219,7 @@ func (v *view) recordArg(args [][]byte) (row recordRow, errReply resp.Value) {
 	return row, errReply
 }
 
+// refRetryCmd implements REF.RETRY resource generation.
 func refRetryCmd(t *txn, args [][]byte) resp.Value {
 	row, errReply := t.recordArg(args)
 	r := resource(args[1])
@@ -238,6 +243,7 @@ func refRetryCmd(t *txn, args [][]byte) resp.Value {
 	return resp.Int64(int64(row.generation))
 }
 
+// refDropCmd implements REF.DROP resource generation.
 func refDropCmd(t *txn, args [][]byte) resp.Value {
 	row, errReply := t.recordArg(args)
 	r := resource(args[1])

@@ -45,6 +45,43 @@ type merge struct {
 	coalesce      bool // see [view.coalescing]
 }
 
+// refMergeCmd implements REF.MERGE: see [parseMerge] for its syntax.
+func refMergeCmd(t *txn, args [][]byte) resp.Value {
+	if reply, ok := refMergeNoOp(&t.view, args); ok {
+		return reply
+	}
+
+	q, _ := parseMerge(args) // refMergeNoOp has checked the arguments
+	var released releaseResult
+	var reply resp.Value
+	if c, ok := t.coalescing(&q); ok {
+		released, reply = t.mergeQueued(&q, c)
+	} else {
+		released, reply = t.mergeOpen(&q)
+	}
+
+	t.receipts = append(t.receipts, &receipt{
+		db:            t.db,
+		resource:      q.resource,
+		owner:         q.owner,
+		at:            t.now(),
+		count:         released.count,
+		last:          released.last,
+		modifications: released.modifications,
+		generation:    released.generation,
+	})
+	return mergedReply(reply)
+}
+
+func refMergeNoOp(v *view, args [][]byte) (resp.Value, bool) {
+	q, errReply := parseMerge(args)
+	if errReply.IsError() {
+		return errReply, true
+	}
+	return q.noOp(v)
+}
+
+// refMergeLevel returns the feature level that REF.MERGE resource process digest payload [option ...] needs.
 func refMergeLevel(args [][]byte) int {
 	level := feature.Merge
 	for i := 5; i < len(args); i++ {
@@ -70,6 +107,9 @@ func refMergeRewrite(args [][]byte) [][]byte {
 	return args
 }
 
+// parseMerge parses:
+//
+//	REF.MERGE resource process digest payload [TYPE name] [COMPLETE] [MAXAGE ms] [NOCLAIM] [SPLIT] [COALESCE]
 func parseMerge(args [][]byte) (q merge, errReply resp.Value) {
 	// The name under which the call was logged decides which options it may have.
 	mayCoalesce := is(args[0], "REF.COALESCE")
@@ -176,41 +216,6 @@ func mergedReply(release resp.Value) resp.Value {
 
 func changedReply(payload resp.Value, recordType string) resp.Value {
 	return resp.List(resp.Str("changed"), payload, resp.Str(recordType))
-}
-
-func refMergeNoOp(v *view, args [][]byte) (resp.Value, bool) {
-	q, errReply := parseMerge(args)
-	if errReply.IsError() {
-		return errReply, true
-	}
-	return q.noOp(v)
-}
-
-func refMergeCmd(t *txn, args [][]byte) resp.Value {
-	if reply, ok := refMergeNoOp(&t.view, args); ok {
-		return reply
-	}
-
-	q, _ := parseMerge(args) // refMergeNoOp has checked the arguments
-	var released releaseResult
-	var reply resp.Value
-	if c, ok := t.coalescing(&q); ok {
-		released, reply = t.mergeQueued(&q, c)
-	} else {
-		released, reply = t.mergeOpen(&q)
-	}
-
-	t.receipts = append(t.receipts, &receipt{
-		db:            t.db,
-		resource:      q.resource,
-		owner:         q.owner,
-		at:            t.now(),
-		count:         released.count,
-		last:          released.last,
-		modifications: released.modifications,
-		generation:    released.generation,
-	})
-	return mergedReply(reply)
 }
 
 // mergeOpen stores the payload in the open generation, and releases the reference.

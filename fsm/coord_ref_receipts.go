@@ -247,6 +247,8 @@ func (b *backup) ReceiptChunks(size int, keys []KeyName) iter.Seq[string] {
 		s, now := &b.m.receipts, b.m.clock
 		var chunk bytes.Buffer
 		e := codec.NewEncoder(&chunk)
+		// pending is set while the chunk has something to send. A shortened retry window must reach the target even if
+		// there are no receipts.
 		pending := s.window(now) < s.ttl
 		e.Varint(s.window(now))
 		for _, k := range keys {
@@ -280,6 +282,8 @@ func (b *backup) ReceiptChunks(size int, keys []KeyName) iter.Seq[string] {
 }
 
 // moveReceiptsCmd loads the REF.MERGE receipts of migrated keys. It is idempotent: receipts never change.
+//
+//	MOVE.RECEIPTS number chunk
 func moveReceiptsCmd(t *txn, args [][]byte) resp.Value {
 	if _, ok := t.currentMigration(args); !ok {
 		return errtext.Migration

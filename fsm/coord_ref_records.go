@@ -177,6 +177,7 @@ func (v *view) describeRecord(row *recordRow) resp.Value {
 	return resp.Pairs(append(common.Elems, details.Elems...)...)
 }
 
+// refInspectCmd implements REF.INSPECT resource [GENERATION generation] [COUNT count].
 func refInspectCmd(v *view, args [][]byte) resp.Value {
 	r := resource(args[1])
 	count := int64(defaultRecordCount)
@@ -224,6 +225,7 @@ type recordQuery struct {
 	count         int64
 }
 
+// parseRecordQuery parses REF.RECORDS [STATE state] [TYPE name] [PREFIX prefix] [COUNT count].
 func parseRecordQuery(args [][]byte) (q recordQuery, errReply resp.Value) {
 	q.count = defaultRecordCount
 	for i := 1; i < len(args); i += 2 {

@@ -12,7 +12,7 @@ import (
 // It is a holder without a session or hash field, and the only holder of a node list that expires. As a holder, it is
 // indexed, migrated and backed up like a grant with a TTL.
 //
-// holder.since is when the open generation's first update was merged. It is 0 if the timer only waits for references
+// Its Since is when the open generation's first update was merged. It is 0 if the timer only waits for references
 // without a session to become stale.
 const timerOwner = "(max-age)"
 
@@ -30,6 +30,7 @@ func (l *lock) timer() *holder.Holder {
 	if l == nil || l.mode != references || l.holders.FirstExpiry() == 0 {
 		return nil
 	}
+	// Only the timer has a deadline, so it is the one holder that has expired at the end of time.
 	for h := range l.holders.Expired(math.MaxInt64) {
 		return h
 	}
@@ -95,7 +96,7 @@ func (t *txn) setTimer(r resource, since, until int64) {
 func (t *txn) limitAge(r resource, maxAge int64) {
 	switch old, until := t.timerOf(r), t.now()+maxAge; {
 	case old == nil || old.Since == 0:
-		t.setTimer(r, cmp.Or(t.now(), -1), until)
+		t.setTimer(r, cmp.Or(t.now(), -1), until) // never 0, which means that nothing was merged
 	case until < old.Until:
 		t.setTimer(r, old.Since, until)
 	}

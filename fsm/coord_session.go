@@ -173,15 +173,18 @@ func (t *txn) commitSessions() {
 	}
 }
 
-// sessionBytes is the memory of a session without its strings.
-const sessionBytes = 240
+// The memory of a session and of a [subSession], without their strings.
+const (
+	sessionBytes    = 240
+	subSessionBytes = 40
+)
 
 func sessionWeight(n *dict.Item[sessionState]) int64 {
 	s := &n.Val
 	total := sessionBytes + 2*heapsize.Text(s.id) + heapsize.Text(s.name) + heapsize.Text(s.meta) +
 		heapsize.Text(s.client) + heapsize.Text(s.bound)
 	for _, p := range s.subSessions {
-		total += 40 + heapsize.Text(p.group)
+		total += subSessionBytes + heapsize.Text(p.group)
 	}
 	return total
 }

@@ -52,6 +52,7 @@ var sessionCommands = group("session",
 		flags(command.Internal).scatter(command.AllGroups),
 )
 
+// sessionPutCmd implements SESSION.PUT id milliseconds name meta client bound grace [born [limit]].
 func sessionPutCmd(t *txn, args [][]byte) resp.Value {
 	ttl, _ := numeric.ParseInt(args[2])
 	grace, ok := numeric.ParseInt(args[7])
@@ -88,7 +89,7 @@ func sessionPutCmd(t *txn, args [][]byte) resp.Value {
 	case isSubSession && old.incarnation < s.incarnation:
 		// This group still has the sub-session of an earlier session with the same id.
 		const reason = "its id is used again"
-		if len(args) == 9 {
+		if hasLimit := len(args) > 9; !hasLimit {
 			t.endSession(*old, reason)
 		} else if limit, ok := parseCount(args[9]); !ok {
 			return resp.ErrSyntax
@@ -138,6 +139,8 @@ const subSessionOpenTimeout = 30_000
 // sessionPartCmd coordinates opening a sub-session in another group. It replies 1 if the sub-session is already
 // open, nil if another node is opening it, and otherwise with the data needed to open it. After opening it, the
 // node confirms by calling again with the session's incarnation as a third argument.
+//
+//	SESSION.PART id group [born]
 func sessionPartCmd(t *txn, args [][]byte) resp.Value {
 	s := *t.session(string(args[1]))
 	s.subSessions = slices.Clone(s.subSessions)
@@ -161,6 +164,7 @@ func sessionPartCmd(t *txn, args [][]byte) resp.Value {
 	)
 }
 
+// sessionPartNoOp is the precheck of SESSION.PART id group [born].
 func sessionPartNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	s := v.session(string(args[1]))
 	if s == nil || len(args) > 3 && string(args[3]) != strconv.FormatInt(s.incarnation, 10) {
@@ -181,6 +185,7 @@ func (s *sessionState) subSessionIndex(group string) int {
 	return slices.IndexFunc(s.subSessions, func(p subSession) bool { return p.group == group })
 }
 
+// sessionBindCmd implements SESSION.BIND id bound.
 func sessionBindCmd(t *txn, args [][]byte) resp.Value {
 	s := *t.session(string(args[1]))
 	s.bound = string(args[2])
@@ -189,6 +194,8 @@ func sessionBindCmd(t *txn, args [][]byte) resp.Value {
 }
 
 // sessionBindNoOp replies if the session is unknown, or already bound to the connection.
+//
+//	SESSION.BIND id bound
 func sessionBindNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	s := v.session(string(args[1]))
 	if s == nil {
@@ -200,6 +207,7 @@ func sessionBindNoOp(v *view, args [][]byte) (resp.Value, bool) {
 // SessionBound is the command that returns a session's connection. It requires feature level 7.
 const SessionBound = "session.bound"
 
+// sessionBoundCmd implements SESSION.BOUND id.
 func sessionBoundCmd(v *view, args [][]byte) resp.Value {
 	if s := v.session(string(args[1])); s != nil {
 		return resp.Str(s.bound)
@@ -207,6 +215,7 @@ func sessionBoundCmd(v *view, args [][]byte) resp.Value {
 	return errtext.NoSession
 }
 
+// sessionEndCmd implements SESSION.END id reason [bound].
 func sessionEndCmd(t *txn, args [][]byte) resp.Value {
 	s := *t.session(string(args[1]))
 	t.endSession(s, string(args[2]))
@@ -220,11 +229,13 @@ func (s *sessionState) appendSubSessionGroups(list []resp.Value) []resp.Value {
 	return list
 }
 
+// sessionEndNoOp is the precheck of SESSION.END id reason [bound].
 func sessionEndNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	s := v.session(string(args[1]))
 	return resp.Int(0), s == nil || len(args) > 3 && s.bound != string(args[3])
 }
 
+// sessionStopCmd implements SESSION.STOP id reason limit [bound].
 func sessionStopCmd(t *txn, args [][]byte) resp.Value {
 	s := *t.session(string(args[1]))
 	limit, _ := parseCount(args[3])
@@ -232,6 +243,7 @@ func sessionStopCmd(t *txn, args [][]byte) resp.Value {
 	return resp.List(s.appendSubSessionGroups([]resp.Value{resp.Int(1), resp.Flag(left)})...)
 }
 
+// sessionStopNoOp is the precheck of SESSION.STOP id reason limit [bound].
 func sessionStopNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	if _, ok := parseCount(args[3]); !ok {
 		return resp.ErrSyntax, true
@@ -241,6 +253,7 @@ func sessionStopNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	return resp.List(resp.Int(0), resp.Flag(v.draining(id))), s == nil || len(args) > 4 && s.bound != string(args[4])
 }
 
+// sessionDrainCmd implements SESSION.DRAIN id limit.
 func sessionDrainCmd(t *txn, args [][]byte) resp.Value {
 	limit, ok := parseCount(args[2])
 	if !ok {
@@ -257,10 +270,12 @@ func sessionDrainCmd(t *txn, args [][]byte) resp.Value {
 	return resp.Flag(left)
 }
 
+// sessionDrainingCmd implements SESSION.DRAINING id.
 func sessionDrainingCmd(v *view, args [][]byte) resp.Value {
 	return resp.Flag(v.draining(string(args[1])))
 }
 
+// sessionAliveCmd implements SESSION.ALIVE id.
 func sessionAliveCmd(v *view, args [][]byte) resp.Value {
 	s := v.session(string(args[1]))
 	if s == nil {
@@ -273,6 +288,7 @@ func sessionAliveCmd(v *view, args [][]byte) resp.Value {
 	return resp.List(reply...)
 }
 
+// sessionShowCmd implements SESSION.SHOW id.
 func sessionShowCmd(v *view, args [][]byte) resp.Value {
 	if s := v.session(string(args[1])); s != nil {
 		return v.sessionPairs(s)
@@ -297,6 +313,7 @@ func (v *view) sessionPairs(s *sessionState) resp.Value {
 
 const sessionOwns = "session.owns"
 
+// sessionOwnsCmd implements SESSION.OWNS id.
 func sessionOwnsCmd(v *view, args [][]byte) resp.Value {
 	var list []resp.Value
 	for g := range v.machine().grantsOf(string(args[1])) {
@@ -321,6 +338,8 @@ const sessionPageSize = 1000
 
 // sessionAllCmd implements SESSION.ALL. It lists a page of this group's sessions, including those of other
 // groups that have lost a grant here.
+//
+//	SESSION.ALL cursor
 func sessionAllCmd(v *view, args [][]byte) resp.Value {
 	cursor, ok := ParseCursor(args[1])
 	if !ok {
@@ -339,6 +358,8 @@ func sessionAllCmd(v *view, args [][]byte) resp.Value {
 const sessionOldest = "session.oldest"
 
 // sessionOldestCmd implements SESSION.OLDEST.
+//
+//	SESSION.OLDEST count client
 func sessionOldestCmd(v *view, args [][]byte) resp.Value {
 	count, ok := parseCount(args[1])
 	if !ok {

@@ -44,6 +44,7 @@ func (o sessionKeys) each(session string, f func(key string, token uint64) bool)
 func (o sessionKeys) sessions(f func(session string)) {
 	for last, found := "", true; found; {
 		found = false
+		// Appending a zero byte gives the lowest id above last, so this seeks to the next session.
 		o.tree.Ascend(sessionKey{session: last + "\x00"}, func(k sessionKey) bool {
 			last, found = k.session, true
 			return false

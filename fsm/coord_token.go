@@ -111,6 +111,7 @@ func (t *txn) newToken() uint64 {
 	return t.keyToken()
 }
 
+// raiseTokensCmd implements MOVE.TOKENS token.
 func raiseTokensCmd(t *txn, args [][]byte) resp.Value {
 	token, err := strconv.ParseUint(string(args[1]), 10, 64)
 	if err != nil {
@@ -122,6 +123,8 @@ func raiseTokensCmd(t *txn, args [][]byte) resp.Value {
 
 // raiseInEpochCmd implements the legacy TOKEN.RAISE. Its behaviour must not change, because replicas of
 // different releases may apply the same call.
+//
+//	TOKEN.RAISE token
 func raiseInEpochCmd(t *txn, args [][]byte) resp.Value {
 	token, err := strconv.ParseUint(string(args[1]), 10, 64)
 	last := t.machine().token(t.tokens)

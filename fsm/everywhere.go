@@ -40,6 +40,7 @@ var everywhereCommands = group("server",
 		flags(command.Internal),
 )
 
+// everywhereGuardCmd implements EVERYWHERE.GUARD [prefix ...].
 func everywhereGuardCmd(t *txn, args [][]byte) resp.Value {
 	t.everywhere = &everywhere{guarded: len(args) > 1}
 	for _, prefix := range args[1:] {
@@ -50,6 +51,8 @@ func everywhereGuardCmd(t *txn, args [][]byte) resp.Value {
 
 // everywhereSetCmd sets the prefixes in logs below feature level 5. A removed prefix is kept until all
 // leaseholders have applied its removal; the first argument is the index that they have all applied.
+//
+//	EVERYWHERE.SET settled [prefix ...]
 func everywhereSetCmd(t *txn, args [][]byte) resp.Value {
 	appliedIndex, err := strconv.ParseUint(string(args[1]), 10, 64)
 	if err != nil {

@@ -15,6 +15,7 @@ import (
 // DeclareIntents is the command with which a log entry announces which read-everywhere keys it may write.
 const DeclareIntents = "everywhere.intents"
 
+// declareIntentsCmd implements EVERYWHERE.INTENTS buckets.
 func declareIntentsCmd(t *txn, args [][]byte) resp.Value {
 	buckets, ok := ParseBuckets(args[1])
 	if !ok {
@@ -89,7 +90,7 @@ func (m *machine) dryRun(calls []command.Call) (missing Buckets) {
 	for i := range calls {
 		if cmd := m.table.lookup(calls[i].Args); cmd.Write != nil {
 			c.run(cmd, &calls[i])
-			for _, b := range c.missing {
+			for _, b := range c.undeclared {
 				missing = missing.Add(b)
 			}
 		}

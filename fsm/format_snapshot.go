@@ -19,6 +19,16 @@ import (
 // [Snapshot.WriteTo] uses the lowest version that can represent the state, so that older releases can read it.
 const SnapshotVersion = 6
 
+// The snapshot formats, and what each adds to the one before.
+const (
+	snapshotBase      = 1
+	snapshotMigration = 2 // the migration, and streams
+	snapshotChunks    = 3 // partial requests and read-everywhere prefixes
+	snapshotReceipts  = 4 // receipts, draining sessions, the guard flag and the in-place restore
+	snapshotLevel     = 5 // the feature level
+	snapshotAttempts  = 6 // migration attempts and watched keys
+)
+
 const snapshotMagic = "PHSN"
 
 // Snapshot is the state of a machine after an entry. Taking it costs O(1). It can be written while
@@ -82,23 +92,23 @@ func (s *snapshot) WriteTo(w io.Writer) (int64, error) {
 		})
 	}
 
-	if s.m.snapshotVersion() > 1 {
+	if s.m.snapshotVersion() >= snapshotMigration {
 		encodeMigration(e, s.m.migration)
 	}
-	if s.m.snapshotVersion() > 2 {
+	if s.m.snapshotVersion() >= snapshotChunks {
 		encodePartialRequests(e, s.m.partialRequests)
 		encodeEverywhere(e, s.m.everywhere.prefixes)
 	}
-	if s.m.snapshotVersion() > 3 {
+	if s.m.snapshotVersion() >= snapshotReceipts {
 		encodeReceipts(e, s.m)
 		encodeDraining(e, s.m)
 		encodeGuarded(e, s.m)
 		encodeRestoring(e, s.m.restoring)
 	}
-	if s.m.snapshotVersion() > 4 {
+	if s.m.snapshotVersion() >= snapshotLevel {
 		e.Uvarint(uint64(s.m.level))
 	}
-	if s.m.snapshotVersion() > 5 {
+	if s.m.snapshotVersion() >= snapshotAttempts {
 		if s.m.migration != nil {
 			encodeAttempts(e, s.m.migration)
 		}
@@ -129,6 +139,7 @@ func orError(m *machine, err error) (Machine, error) {
 	return m, nil
 }
 
+// restore reads a snapshot. If earlier is not nil, the new machine shares the unchanged keys with it.
 func restore(cfg Config, r io.Reader, earlier *machine) (*machine, error) {
 	d := codec.NewDecoder(r)
 	m := newMachine(cfg)
@@ -163,23 +174,23 @@ func restore(cfg Config, r io.Reader, earlier *machine) (*machine, error) {
 		}
 	}
 
-	if version > 1 {
+	if version >= snapshotMigration {
 		m.migration = decodeMigration(d, m)
 	}
-	if version > 2 {
+	if version >= snapshotChunks {
 		m.partialRequests = decodePartialRequests(d)
 		m.everywhere.prefixes = decodeEverywhere(d)
 	}
-	if version > 3 {
+	if version >= snapshotReceipts {
 		decodeReceipts(d, m)
 		decodeDraining(d, m)
 		decodeGuarded(d, m)
 		m.restoring = decodeRestoring(d)
 	}
-	if version > 4 {
+	if version >= snapshotLevel {
 		m.level = int(d.Uvarint())
 	}
-	if version > 5 {
+	if version >= snapshotAttempts {
 		if m.migration != nil {
 			decodeAttempts(d, m.migration)
 		}
@@ -203,21 +214,21 @@ func (m *machine) snapshotVersion() byte {
 	s := m.migration
 	hasAttempts := s != nil && (s.recovered() || len(s.attempts) > 0)
 	if hasAttempts || !m.watches.empty() {
-		return 6
+		return snapshotAttempts
 	}
 	if m.level != 0 {
-		return 5
+		return snapshotLevel
 	}
 	if !m.receipts.empty() || m.draining.Len() > 0 || m.everywhere.guarded || m.restoring != nil {
-		return 4
+		return snapshotReceipts
 	}
 	if len(m.partialRequests)+len(m.everywhere.prefixes) > 0 {
-		return 3
+		return snapshotChunks
 	}
 	if m.migration != nil || slices.ContainsFunc(m.ks[:], func(d database) bool { return d.streams > 0 }) {
-		return 2
+		return snapshotMigration
 	}
-	return 1
+	return snapshotBase
 }
 
 func encodeHeader(e *codec.Encoder, m *machine) {
@@ -305,7 +316,7 @@ func decodeHeader(d *codec.Decoder, m *machine) (version byte) {
 		d.Failf("missing magic bytes %q", snapshotMagic)
 	}
 	version = d.Byte()
-	if version < 1 || version > SnapshotVersion {
+	if version < snapshotBase || version > SnapshotVersion {
 		d.Failf("unsupported format version %d, this release supports up to %d", version, SnapshotVersion)
 	}
 	if name := d.Text(); name != m.cfg.Group {

@@ -140,7 +140,7 @@ type machine struct {
 	entryWall     int64   // wall time in the entry being applied
 	released      int64   // number of grants of ended sessions that the current entry has released
 	intents       Buckets // buckets of read-everywhere keys that the current entry may write
-	missing       Buckets // buckets that the last call wrote without a write intent; it was rolled back
+	undeclared    Buckets // if not nil, the last call was rolled back for lack of these intents: see [machine.run]
 	atomic        bool    // a transaction or the effects of a script are being applied: see [machine.run]
 
 	speculative   bool         // this is a clone, whose writes are not part of the log
@@ -275,7 +275,7 @@ func (m *machine) read(v *view, c command.Call) (reply resp.Value) {
 	case m.fenced(cmd, &c):
 		return ErrRestoring
 	}
-	defer m.recovered(cmd, &reply)
+	defer m.recoverPanic(cmd, &reply)
 	return cmd.Read(v, c.Args)
 }
 
@@ -284,8 +284,8 @@ func (m *machine) NoOp(c command.Call) (reply resp.Value, ok bool) {
 	if cmd == nil || !cmd.ArityOK(len(c.Args)) || m.misrouted(cmd, &c) {
 		return reply, false
 	}
-	ok = true
-	defer m.recovered(cmd, &reply)
+	ok = true // if the handler panics, the error that recoverPanic sets is the final reply
+	defer m.recoverPanic(cmd, &reply)
 	v := &view{untracked: m, db: c.DB}
 	switch {
 	case m.fenced(cmd, &c):
@@ -298,8 +298,8 @@ func (m *machine) NoOp(c command.Call) (reply resp.Value, ok bool) {
 	return reply, false
 }
 
-// recovered is deferred to turn a panic in a read command into an error reply.
-func (m *machine) recovered(cmd *commandDef, reply *resp.Value) {
+// recoverPanic is deferred to turn a panic in a read command into an error reply.
+func (m *machine) recoverPanic(cmd *commandDef, reply *resp.Value) {
 	if p := recover(); p != nil {
 		m.onPanic(cmd.Name, p)
 		*reply = resp.ErrInternal

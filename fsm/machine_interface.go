@@ -176,7 +176,8 @@ type Admission interface {
 type Waits interface {
 	// Ready reports whether a blocked call could complete now, with a result or an error, ignoring older waiters.
 	Ready(c *BlockingCall) bool
-	// Poppable reports whether a key holds a list or sorted set that a blocked pop could take from. For streams, use
+	// Poppable reports whether the pops that are blocked on a key must be woken. Either the key holds a list or sorted
+	// set to take from, or they must get an error because it has migrated or is being restored. For streams, use
 	// [Waits.Ready].
 	Poppable(db int, key string) bool
 	// Holds reports whether the client of a queued call already holds the requested grant. Such a call is served
@@ -188,10 +189,10 @@ type Waits interface {
 	// ReadNow returns the reply that a blocking call gets without a log entry. ok is false if the call must keep
 	// waiting, or needs an entry.
 	//
-	// XREAD fails only on its first attempt (arrives is true); afterwards it keeps waiting even if a key changes
+	// XREAD fails only on its first attempt; afterwards it keeps waiting even if a key changes
 	// type. XREADGROUP fails when its stream or group is deleted. The caller is responsible for the state being
 	// fresh enough.
-	ReadNow(c *BlockingCall, arrives bool) (reply resp.Value, ok bool)
+	ReadNow(c *BlockingCall, firstAttempt bool) (reply resp.Value, ok bool)
 	// HasLockEvents reports whether a call of the internal command TOLD can return without waiting for a new event.
 	HasLockEvents(c command.Call) bool
 }

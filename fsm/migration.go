@@ -189,24 +189,24 @@ func (b *backup) EachOutgoing(f func(k KeyName, to string, slot int, size int64)
 		return
 	}
 	var buf []byte
-	on := true
+	more := true
 	visit := func(k KeyName, size int64) bool {
 		buf = append(buf[:0], k.Key...)
 		if from, to, slot := b.m.migration.plan.Of(buf); from == b.m.cfg.Group && to != from {
-			on = f(k, to, slot, size)
+			more = f(k, to, slot, size)
 		}
-		return on
+		return more
 	}
 	for db := range b.m.ks {
 		b.m.ks[db].keys.Each(func(key string, v record) bool {
 			return visit(KeyName{DB: db, Key: key}, v.Bytes()+int64(len(key)))
 		})
-		if !on {
+		if !more {
 			return
 		}
 	}
 	b.m.receiptsWithoutKey()(visit)
-	if on {
+	if more {
 		b.m.eachMissingWatch(visit)
 	}
 }

@@ -94,6 +94,7 @@ func parseDatabase(arg []byte) (db int, ok bool) {
 // AllSlots is the number of slots, and so the exclusive upper bound of a slot range.
 const AllSlots = 1 << 14
 
+// moveBeginCmd implements MOVE.BEGIN number places.
 func moveBeginCmd(t *txn, args [][]byte) resp.Value {
 	n, err := strconv.ParseUint(string(args[1]), 10, 64)
 	if old := t.machine().migration; old != nil && old.number >= n {
@@ -113,6 +114,8 @@ func moveBeginCmd(t *txn, args [][]byte) resp.Value {
 // moveSettleCmd sets a group's key ownership after a migration that it did not complete, because the migration
 // was halted or the group was recovered from an earlier state. The plan in the argument moves no keys.
 // RECOVERED says that a target was recovered, whose lost replicas may have served the keys that this group reopens.
+//
+//	MOVE.SETTLE number places [RECOVERED]
 func moveSettleCmd(t *txn, args [][]byte) resp.Value {
 	n, err := strconv.ParseUint(string(args[1]), 10, 64)
 	s := migration{number: n, text: string(args[2]), closed: AllSlots}
@@ -135,6 +138,8 @@ const MoveHalt = "move.halt"
 
 // moveHaltCmd increments the migration's number and changes nothing else. This fences leaders that are still
 // working on the migration: the group rejects their commands, so the progress that it reports here is final.
+//
+//	MOVE.HALT number places
 func moveHaltCmd(t *txn, args [][]byte) resp.Value {
 	n, err := strconv.ParseUint(string(args[1]), 10, 64)
 	s := migration{text: string(args[2])}
@@ -142,7 +147,7 @@ func moveHaltCmd(t *txn, args [][]byte) resp.Value {
 	switch {
 	case err != nil, old != nil && old.number > n:
 		return errtext.Migration
-	case old != nil && old.number+1 >= n:
+	case old != nil && old.number+1 >= n: // the migration to halt is number n-1, or already n after a retry
 		s = *old
 		if s.number != n {
 			s.number = n
@@ -163,6 +168,7 @@ func moveHaltCmd(t *txn, args [][]byte) resp.Value {
 	return resp.List(list...)
 }
 
+// moveCloseCmd implements MOVE.CLOSE number slot.
 func moveCloseCmd(t *txn, args [][]byte) resp.Value {
 	s, ok := t.currentMigration(args)
 	slot, valid := parseSlot(args[2])
@@ -176,16 +182,18 @@ func moveCloseCmd(t *txn, args [][]byte) resp.Value {
 	return resp.Int64(int64(t.machine().LastToken()))
 }
 
+// moveOpenCmd implements MOVE.OPEN number group slot [database key version ...].
 func moveOpenCmd(t *txn, args [][]byte) resp.Value {
 	s, ok := t.currentMigration(args)
 	slot, valid := parseSlot(args[3])
 	if !ok || !valid || (len(args)-4)%3 != 0 {
 		return errtext.Migration
 	}
-	for last := range slices.Chunk(args[4:], 3) {
-		if db, known := parseDatabase(last[0]); !known {
+	for triple := range slices.Chunk(args[4:], 3) {
+		database, key, version := triple[0], triple[1], triple[2]
+		if db, known := parseDatabase(database); !known {
 			return errtext.Migration
-		} else if t.overwritten(&s, db, last[1], last[2]) {
+		} else if t.overwritten(&s, db, key, version) {
 			return errtext.Overwritten
 		}
 	}
@@ -212,6 +220,8 @@ func (t *txn) openSlots(s *migration, from string, end int) {
 
 // moveLoadCmd skips keys that this group already serves. They are sent again if the source group changes its
 // leader, and may have been written here meanwhile.
+//
+//	MOVE.LOAD number block
 func moveLoadCmd(t *txn, args [][]byte) resp.Value {
 	s, ok := t.currentMigration(args)
 	if !ok {
@@ -227,6 +237,8 @@ func moveLoadCmd(t *txn, args [][]byte) resp.Value {
 // movePartCmd keeps the parts of a deposed leader and those of its successor apart. Both may be sending the same
 // value, and a first part replaces it while later parts append to it. So each later part, and finally move.open,
 // names the version that its sender's previous part has left.
+//
+//	MOVE.PART number database key block [version]
 func movePartCmd(t *txn, args [][]byte) resp.Value {
 	s, ok := t.currentMigration(args)
 	db, known := parseDatabase(args[2])
@@ -253,6 +265,8 @@ func (t *txn) overwritten(s *migration, db int, key, version []byte) bool {
 }
 
 // moveWatchesCmd skips the keys that this group already serves, as [moveLoadCmd] does.
+//
+//	MOVE.WATCHES number chunk
 func moveWatchesCmd(t *txn, args [][]byte) resp.Value {
 	if _, ok := t.currentMigration(args); !ok {
 		return errtext.Migration
@@ -271,6 +285,8 @@ func moveWatchesCmd(t *txn, args [][]byte) resp.Value {
 
 // moveClearCmd deletes migrated keys without notifications, because for clients they still exist, in another
 // group.
+//
+//	MOVE.CLEAR number slot database [key ...]
 func moveClearCmd(t *txn, args [][]byte) resp.Value {
 	s, ok := t.currentMigration(args)
 	slot, valid := parseSlot(args[2])
@@ -284,6 +300,8 @@ func moveClearCmd(t *txn, args [][]byte) resp.Value {
 	for _, key := range args[4:] {
 		if !s.has(t.machine().cfg.Group, key) && t.findIn(db, key) != nil {
 			t.stage(db, key, true, record{})
+			// A key is deleted only after its target has opened its slot. Record that, because a recovery of the target
+			// may lose the step: see [moveAttemptCmd].
 			if slot == 0 && len(s.attempts) > 0 {
 				_, _, keySlot := s.plan.Of(key)
 				released = max(released, min(keySlot+1, s.closed))

@@ -36,6 +36,7 @@ func (a Attempt) String() string {
 	return fmt.Sprintf("%d %d %d %s", a.Number, a.Source, a.Target, a.From)
 }
 
+// parseAttempt parses the result of [Attempt.String]: "number", or "number source target from".
 func parseAttempt(arg []byte) (a Attempt, ok bool) {
 	fields := strings.SplitN(string(arg), " ", 4)
 	numbers := []*uint64{&a.Number}
@@ -116,6 +117,8 @@ const (
 )
 
 // moveAttemptCmd admits an attempt. RECOVERED says that the source was recovered during this migration.
+//
+//	MOVE.ATTEMPT attempt released closed [RECOVERED]
 func moveAttemptCmd(t *txn, args [][]byte) resp.Value {
 	m := t.machine()
 	a, named := parseAttempt(args[1])
@@ -146,6 +149,7 @@ func moveAttemptCmd(t *txn, args [][]byte) resp.Value {
 	return resp.Int(s.openedFrom(a.From))
 }
 
+// moveConfirmCmd implements MOVE.CONFIRM attempt slot.
 func moveConfirmCmd(t *txn, args [][]byte) resp.Value {
 	s, ok := t.currentMigration(args)
 	opened, valid := parseSlot(args[2])

@@ -66,4 +66,5 @@ func (m *machine) ReplacedSince(_ int, since uint64) bool {
 	return false
 }
 
+// held reports whether a key has a lock record, or is a string with a TTL that SET NX or similar has stored.
 func (e *record) held() bool { return e.lock() != nil || e.plain() != nil && e.expiry() != 0 }

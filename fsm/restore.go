@@ -100,6 +100,7 @@ var restoreCommands = group("server",
 // the start of its text.
 var ErrRestoreEnded = resp.Err("ERR this restore has ended: it was cancelled, or another one has begun since")
 
+// restoreBeginCmd implements RESTORE.BEGIN id number prefix.
 func restoreBeginCmd(t *txn, args [][]byte) resp.Value {
 	number, err := strconv.ParseUint(string(args[2]), 10, 64)
 	switch old := t.machine().restoring; {
@@ -145,10 +146,12 @@ func restoreTo(phase RestorePhase) func(*txn, *stagedRestore, [][]byte) resp.Val
 
 // restoreStageCmd stages the items of a block, and replies with the number of keys. It decodes them first, so
 // that applying them cannot fail.
+//
+//	RESTORE.STAGE id block items
 func restoreStageCmd(t *txn, s *stagedRestore, args [][]byte) resp.Value {
 	block, err := strconv.ParseUint(string(args[2]), 10, 64)
-	items, damaged := splitItems(args[3])
-	if err != nil || damaged != nil {
+	items, itemsErr := splitItems(args[3])
+	if err != nil || itemsErr != nil {
 		return errtext.BackupItem
 	}
 	keyItems, nodelistItems := SplitNodelists(items)
@@ -166,7 +169,7 @@ func restoreStageCmd(t *txn, s *stagedRestore, args [][]byte) resp.Value {
 		}
 	}
 	switch {
-	case block != 0 && block <= s.block:
+	case block != 0 && block <= s.block: // a retry: the block is already staged
 	case s.Phase >= RestorePrepared:
 		return ErrRestoreEnded
 	default:
@@ -177,9 +180,10 @@ func restoreStageCmd(t *txn, s *stagedRestore, args [][]byte) resp.Value {
 	return resp.Int(count)
 }
 
+// restoreAbortCmd implements RESTORE.ABORT id.
 func restoreAbortCmd(t *txn, args [][]byte) resp.Value {
 	if s := t.machine().restoring; s != nil && s.ID == string(args[1]) && s.Phase != RestoreApplying {
-		t.restoring = &stagedRestore{}
+		t.restoring = &stagedRestore{} // the zero value ends the restore; nil would mean no change
 	}
 	return resp.OK
 }
@@ -221,7 +225,7 @@ func encodeRestoring(e *codec.Encoder, s *stagedRestore) {
 		e.Uvarint(n)
 	}
 	if s.stored == nil {
-		e.Byte(command.Databases)
+		e.Byte(command.Databases) // an impossible database stands for no key
 	} else {
 		e.Byte(byte(s.stored.db))
 		e.Text(s.stored.key)

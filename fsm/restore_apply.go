@@ -76,6 +76,8 @@ func (v *view) outlivesRestore(key string, e *record) bool {
 
 // restoreCompareCmd previews a restore for one page of keys. It replies with the next cursor (empty at the
 // start and the end), the database, the number and memory of the keys that would be deleted, and the held keys.
+//
+//	RESTORE.COMPARE prefix cursor
 func restoreCompareCmd(v *view, args [][]byte) resp.Value {
 	var at keyCursor
 	if len(args[2]) > 0 {
@@ -132,7 +134,7 @@ func restoreApplyCmd(t *txn, s *stagedRestore, _ [][]byte) resp.Value {
 	case s.nodelists.bytes > 0:
 		s.nodelists = t.applyChunks(s, s.nodelists)
 	default:
-		*s = stagedRestore{}
+		*s = stagedRestore{} // the restore is complete
 		return resp.Int(0)
 	}
 	return resp.Int(1)
@@ -150,7 +152,7 @@ func (t *txn) applyChunks(s *stagedRestore, chunks chunkList) chunkList {
 		switch {
 		case i.more && s.stores(i.db, i.key):
 			t.continueValue([]byte(i.key), &i.record)
-		case i.more:
+		case i.more: // a fragment of a key that was skipped
 		case t.restoreKey(s, &i):
 			s.stored = &dbKey{db: i.db, key: i.key}
 		default:
@@ -254,6 +256,8 @@ func (t *txn) completeRestored(r resource, nodelist *record, modifications int64
 
 // restoreReferencesCmd loads the hashes of reference holders (node lists) into an empty cluster. The references
 // stay valid under a new generation id, as after REF.RELEASE COMPLETE: see [txn.restoreReferences] for why.
+//
+//	RESTORE.REFERENCES items
 func restoreReferencesCmd(t *txn, args [][]byte) resp.Value {
 	items, err := splitItems(args[1])
 	if err != nil {

@@ -105,7 +105,8 @@ func (s *lockScript) noOp(v *view, keys, argv [][]byte) (reply resp.Value, ok bo
 	return reply, !r.changes || reply.IsError()
 }
 
-// scriptRun is one execution of a script.
+// scriptRun is one execution of a script. The numbers passed to fail, pexpire, plus and touch are line numbers in the
+// Lua source, which Redis cites in its errors.
 type scriptRun struct {
 	*view
 	tx         *txn // transaction that the script writes to; nil for a dry run
@@ -178,6 +179,7 @@ func (s *scriptRun) pexpire(ttl []byte, line int) resp.Value {
 	return resp.Int(1)
 }
 
+// acquire stores the token ARGV[1] under KEYS[1] unless that exists. ARGV[2] is the TTL in ms, or empty for none.
 func (s *scriptRun) acquire() resp.Value {
 	key, token := arg(s.keys, 1), arg(s.argv, 1)
 	if key == nil || token == nil {
@@ -197,6 +199,7 @@ func (s *scriptRun) acquire() resp.Value {
 	return resp.Int(1)
 }
 
+// release deletes KEYS[1] if it holds the token ARGV[1].
 func (s *scriptRun) release() resp.Value {
 	_, own, errReply := s.get()
 	if errReply.IsError() || !own {
@@ -213,6 +216,7 @@ func orZero(errReply resp.Value) resp.Value {
 	return resp.Int(0)
 }
 
+// extend adds ARGV[2] ms to the TTL of KEYS[1], if it has one and holds the token ARGV[1].
 func (s *scriptRun) extend() resp.Value {
 	left, ok, errReply := s.left()
 	if errReply.IsError() || !ok {
@@ -225,6 +229,7 @@ func (s *scriptRun) extend() resp.Value {
 	return s.pexpire(ttl, 13)
 }
 
+// extendOrReplace is like extend if ARGV[3] is "0". Otherwise ARGV[2] replaces the TTL.
 func (s *scriptRun) extendOrReplace() resp.Value {
 	left, ok, errReply := s.left()
 	if errReply.IsError() || !ok {
@@ -264,6 +269,7 @@ func (s *scriptRun) plus(n int64, line int) (sum []byte, errReply resp.Value) {
 		": attempt to perform arithmetic on field '?' (a "+what+" value)"), line)
 }
 
+// deleteOrAbsent is like release, but replies -1 if the key does not exist.
 func (s *scriptRun) deleteOrAbsent() resp.Value {
 	held, own, errReply := s.get()
 	switch {
@@ -289,6 +295,7 @@ func touch(line int) func(*scriptRun) resp.Value {
 	}
 }
 
+// touchOrSet resets the TTL of the caller's lock to ARGV[2] ms, or acquires the lock if it is free.
 func (s *scriptRun) touchOrSet() resp.Value {
 	held, own, errReply := s.get()
 	switch {

@@ -152,6 +152,10 @@ func (v *view) hasScript(sha string) bool {
 	return v.cachedScripts().bySHA.Has([]byte(sha))
 }
 
+// evalCmd implements:
+//
+//	EVAL script numkeys [key [key ...]] [arg [arg ...]]
+//	EVAL.AS script numkeys [key [key ...]] [arg [arg ...]] builtin
 func evalCmd(t *txn, args [][]byte) resp.Value {
 	keys, argv, errReply := ScriptArgs(args)
 	if errReply.IsError() {
@@ -216,6 +220,8 @@ func evalshaNoOp(v *view, args [][]byte) (resp.Value, bool) {
 }
 
 // ScriptArgs returns the keys and the other arguments of a call of EVAL or a similar command.
+//
+//	EVAL script numkeys [key ...] [arg ...]
 func ScriptArgs(args [][]byte) (keys, argv [][]byte, errReply resp.Value) {
 	if namesBuiltin(args) {
 		args = args[:len(args)-1]
@@ -233,6 +239,7 @@ func ScriptArgs(args [][]byte) (keys, argv [][]byte, errReply resp.Value) {
 	}
 }
 
+// scriptLoadCmd implements SCRIPT LOAD script.
 func scriptLoadCmd(t *txn, args [][]byte) resp.Value {
 	sha := ScriptSHA(args[2])
 	t.loadScript(sha, args[2])
@@ -245,6 +252,7 @@ func scriptLoadNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	return resp.Str(sha), v.hasScript(sha)
 }
 
+// scriptExistsCmd implements SCRIPT EXISTS sha1 [sha1 ...].
 func scriptExistsCmd(v *view, args [][]byte) resp.Value {
 	v.readsUnversioned()
 	elems := make([]resp.Value, len(args)-2)
@@ -254,6 +262,7 @@ func scriptExistsCmd(v *view, args [][]byte) resp.Value {
 	return resp.List(elems...)
 }
 
+// scriptFlushCmd implements SCRIPT FLUSH [ASYNC|SYNC].
 func scriptFlushCmd(t *txn, args [][]byte) resp.Value {
 	if !validFlush(args[2:]) {
 		return resp.Err("ERR SCRIPT FLUSH only support SYNC|ASYNC option")

@@ -67,6 +67,7 @@ func (e *record) footprint(key string) int64 {
 	}
 	o := e.Object()
 	length, tree := int64(o.Len()), o.Bytes()
+	// The size of the tree, less its fixed and per-element overhead, is the size of the strings.
 	if text := tree - fixed - length*each; fitsInPack(length, text) {
 		return e.bytes(key) - tree + heapsize.Pack + text // the padding of the strings pays for their lengths
 	}
@@ -131,6 +132,7 @@ var memoryCommands = group("server",
 		flags(command.Internal).scatter(command.AllGroups),
 )
 
+// memoryUsageCmd implements MEMORY USAGE key [SAMPLES count].
 func memoryUsageCmd(v *view, args [][]byte) resp.Value {
 	// MEMORY USAGE accepts the SAMPLES option, but the result does not depend on it.
 	for i := 3; i < len(args); i += 2 {

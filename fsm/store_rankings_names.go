@@ -20,6 +20,7 @@ const maxNames = 16
 
 var nameSeed = maphash.MakeSeed()
 
+// nameSetOf returns the set of one name: three bits, each chosen by six bits of its hash.
 func nameSetOf(name string) nameSet {
 	if name == "" {
 		return 0

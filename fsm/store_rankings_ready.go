@@ -82,6 +82,8 @@ func (x readyIndex) classes(q *recordQuery) func(yield func(readyClass) bool) {
 			yield(readyClass{hasPayload: true, recordType: *q.recordType})
 			return
 		}
+		// Skip from type to type without visiting their entries. Appending a zero byte gives the lowest string above a
+		// type, so each seek lands on the first entry of the next one.
 		for next, more := (readyClass{hasPayload: true}), true; more; next.recordType += "\x00" {
 			more = false
 			x.Ascend(readyEntry{readyClass: next}, func(e readyEntry) bool {

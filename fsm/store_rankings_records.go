@@ -28,9 +28,9 @@ const rankUntracked = math.MaxInt64
 
 // backlog summarizes a phonon_R.completions hash. The rankings keep it, because the hash is edited in place.
 type backlog struct {
-	pending, dead  int
-	merged, ended  int64
-	ready, failing bool
+	pending, dead  int        // numbers of completions and of dead letters
+	merged, ended  int64      // times of the oldest pending [job], or rankUntracked
+	ready, failing bool       // the oldest completion can be claimed; the oldest job has failed before
 	class          readyClass // of the oldest completion, if that is ready
 }
 
@@ -85,6 +85,7 @@ func rerank(ranking *cowtree.Sorted[ranked], name string, was int64, had bool, i
 	}
 }
 
+// backlogOf summarizes e, the record of a key phonon_R.completions. e is nil if the key does not exist.
 func backlogOf(e *record) (b backlog) {
 	if e == nil || e.Kind() != object.KindHash {
 		return b

@@ -24,7 +24,8 @@ type waiter struct {
 func (a *applying) wait(at int, o *proposer, r *oplog.Request) {
 	a.outcomes[at].Status = Waiting
 	a.waiters = append(a.waiters, waiter{at: at, proposer: o, request: r, call: ParseBlocking(r.Calls[0])})
-	if a.served == a.version { // nothing changed since the older blocked calls were tried, so try only the new one
+	if a.triedAtVersion == a.version {
+		// No key has changed since the older waiters were tried, so serve would try nobody. Try just the new one.
 		a.serveFrom(len(a.waiters) - 1)
 	}
 	a.serve()
@@ -33,8 +34,9 @@ func (a *applying) wait(at int, o *proposer, r *oplog.Request) {
 // serve executes all waiters that can proceed, oldest first. It repeats until the state stops changing, because
 // a call such as BLMOVE can unblock others.
 func (a *applying) serve() {
-	for len(a.waiters) > 0 && a.served != a.version {
-		a.served = a.version
+	for len(a.waiters) > 0 && a.triedAtVersion != a.version {
+		a.triedAtVersion = a.version
+		// Each pass rebuilds the reservations, so that a waiter sees only those of older ones.
 		a.reserved = nil
 		a.serveFrom(0)
 	}
@@ -66,8 +68,10 @@ func (a *applying) tryServe(w *waiter) bool {
 		reply = redirect.Reply()
 	} else {
 		reply, _ = a.call(&c)
-		if a.missing != nil {
-			*out = Outcome{Status: NoIntent, Missing: a.missing}
+		// The call was rolled back if it wrote a read-everywhere key that the entry has not declared. The outcome tells
+		// the leader which declarations the call needs.
+		if a.undeclared != nil {
+			*out = Outcome{Status: NoIntent, Missing: a.undeclared}
 			return false
 		}
 	}
@@ -86,7 +90,7 @@ func (a *applying) keepWaiting(w *waiter) {
 }
 
 func (m *machine) Poppable(db int, key string) bool {
-	if !m.migration.has(m.cfg.Group, []byte(key)) || m.fencedKey(db, []byte(key)) {
+	if !m.Serves([]byte(key)) || m.fencedKey(db, []byte(key)) {
 		return true // the waiter must be woken to get its redirect or ErrRestoring
 	}
 	e := (&view{untracked: m}).findIn(db, []byte(key))
@@ -99,26 +103,42 @@ func (v *view) hasNewEntries(args [][]byte) bool {
 	return !reply.IsError() && reply.Kind != resp.NilArray
 }
 
-func (m *machine) ReadNow(c *BlockingCall, arrives bool) (reply resp.Value, ok bool) {
-	redirect := m.Misrouted([]command.Call{c.Call})
+func (m *machine) ReadNow(c *BlockingCall, firstAttempt bool) (reply resp.Value, ok bool) {
 	switch {
-	case redirect != nil && c.Grouped:
-		return redirect.Reply(), true
-	case c.Grouped && m.Fenced(c.Call):
-		return ErrRestoring, true
 	case c.Grouped:
-		return m.groupGone(c)
-	case !c.Reads:
-		return reply, false
-	case arrives:
+		return m.xreadgroupError(c)
+	case c.Reads:
+		return m.tryXRead(c, firstAttempt)
+	}
+	return reply, false // pops and acquisitions write, so they need a log entry
+}
+
+// tryXRead returns the reply to an XREAD. ok is false if the call must keep waiting.
+func (m *machine) tryXRead(c *BlockingCall, firstAttempt bool) (reply resp.Value, ok bool) {
+	if firstAttempt {
+		// A new call reads all its streams. Any reply but "no entries" ends it, an error included.
 		reply = m.Read(c.Call)
 		return reply, reply.Kind != resp.NilArray
 	}
-	execute, ok := m.servable(c, nil)
-	if ok {
-		reply = m.Read(execute)
+
+	// A call that has blocked reads only the first of its streams that has new entries.
+	narrowed, ok := m.servable(c, nil)
+	if !ok {
+		return reply, false
 	}
-	return reply, ok
+	return m.Read(narrowed), true
+}
+
+// xreadgroupError returns the error that ends a blocked XREADGROUP, if there is one. Delivering entries changes the
+// consumer group, so an error is the only reply that the call can get without a log entry.
+func (m *machine) xreadgroupError(c *BlockingCall) (errReply resp.Value, failed bool) {
+	if redirect := m.Misrouted([]command.Call{c.Call}); redirect != nil {
+		return redirect.Reply(), true
+	}
+	if m.Fenced(c.Call) {
+		return ErrRestoring, true
+	}
+	return m.groupGone(c)
 }
 
 // groupGone returns the error for a blocked XREADGROUP whose stream or consumer group was deleted.

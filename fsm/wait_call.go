@@ -107,6 +107,7 @@ var claimWait = &waitDef{
 	},
 	undo: func(args [][]byte, reply resp.Value) [][]byte {
 		q, _ := parseClaim(args, maxTTL) // valid, because it was granted
+		// The reply is [token, TTL, holds], and the inverse is LOCK.UNDO key token [key ...].
 		token := strconv.AppendInt(nil, reply.Elems[0].Int, 10)
 		return append([][]byte{[]byte("LOCK.UNDO"), q.keys[0], token}, q.keys[1:]...)
 	},
@@ -128,6 +129,7 @@ var completionWait = &waitDef{
 		return waitIfValid(q.wait, errReply)
 	},
 	undo: func(args [][]byte, reply resp.Value) [][]byte {
+		// The reply is [modifications, generation, token, payload], and the inverse is REF.UNDO resource token.
 		return [][]byte{[]byte("REF.UNDO"), args[1], strconv.AppendInt(nil, reply.Elems[2].Int, 10)}
 	},
 }
@@ -202,7 +204,7 @@ func (v *view) holdsClaim(c *BlockingCall) bool {
 // key of another type would cause an error.
 func (m *machine) servable(c *BlockingCall, reserved reservedKeys) (execute command.Call, ok bool) {
 	if !m.accepts(c.Call) {
-		return c.Call, true
+		return c.Call, true // it completes with a redirect or ErrRestoring
 	}
 	v := &view{untracked: m, db: c.DB}
 	if c.Queued {
@@ -273,9 +275,9 @@ func (r reservedKeys) any(db int, keys [][]byte) bool {
 	})
 }
 
-// isReserved reports whether an older call waits for any of the keys. An entry carries such waiters ahead of its
-// requests, but behind the effects of forks. So a fork consults the leader's queues, and a call that they turn away
-// leaves no effect.
+// isReserved reports whether an older call waits for any of the keys. In a log entry, waiters come before ordinary
+// requests, so they have already put their keys into machine.reserved. The effects of a fork come before the waiters,
+// and would overtake them. So a fork looks at the leader's wait queues instead.
 func (t *txn) isReserved(keys [][]byte) bool {
 	m := t.machine()
 	if !m.speculative || m.cfg.Queue == nil {

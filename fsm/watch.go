@@ -53,7 +53,7 @@ func newGeneration(h dict.Hasher) *dict.Dict[registration] {
 	return dict.New(h, func(n *dict.Item[registration]) int64 { return heapsize.Key + heapsize.Text(n.Key) })
 }
 
-// watchName appends a key's database and name to buf.
+// watchName appends the name of a registration to buf: one byte for the database, then the key.
 func watchName[T string | []byte](buf []byte, db int, key T) []byte {
 	return append(append(buf, byte(db)), key...)
 }
@@ -126,6 +126,7 @@ func (m *machine) stamp(db int, key []byte) (stamp uint64, fresh bool) {
 	return stamp, registered && generation == m.watches.current
 }
 
+// watchNoOp replies to WATCH.KEYS key [key ...] if all keys are registered in the current generation.
 func watchNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	stamps := make([]resp.Value, len(args)-1)
 	for i, key := range args[1:] {
@@ -138,6 +139,7 @@ func watchNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	return resp.List(stamps...), true
 }
 
+// watchCmd implements WATCH.KEYS key [key ...]. It registers each key, and keeps the stamp of one that has any.
 func watchCmd(t *txn, args [][]byte) resp.Value {
 	m := t.machine()
 	stamps := make([]resp.Value, len(args)-1)
@@ -184,12 +186,12 @@ func (m *machine) touchWatch(db int, key string, gone bool) {
 	var buf [128]byte
 	name := watchName(buf[:0], db, key)
 	switch r, generation := m.watches.find(name); {
-	case generation == nil:
+	case generation == nil: // nobody watches the key
 	case gone && r.missing: // the key had expired before WATCH
 	case !gone && !m.Serves([]byte(key)): // a migration loads the key
-	case gone, r.missing:
+	case gone, r.missing: // deleted or created: the registration no longer describes the key
 		generation.Delete(name)
-	case r.stamp != 0:
+	case r.stamp != 0: // overwritten: from now on, the stamp derives from the key's version
 		generation.Set(string(name), registration{})
 	}
 }
