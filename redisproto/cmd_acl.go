@@ -19,37 +19,40 @@ func aclCommands() Command {
 	return Command{
 		Spec: container("acl", -2, "server", "6.0.0", "Manages users and their permissions."),
 		Subs: []Command{
-			newCommand("acl|setuser", -3, own|command.Admin, aclSetUser, "6.0.0", "O(N)", "username [rule [rule ...]]",
+			newCommand("acl|setuser", -3, clientOnly|command.Admin, aclSetUser, "6.0.0", "O(N)",
+				"username [rule [rule ...]]",
 				"Creates or changes a user, on all nodes.").
 				ShowArgs().redacting(redactSetUser),
-			newCommand("acl|deluser", -3, own|command.Admin, aclDelUser, "6.0.0", "O(N)", "username [username ...]",
+			newCommand("acl|deluser", -3, clientOnly|command.Admin, aclDelUser, "6.0.0", "O(N)",
+				"username [username ...]",
 				"Deletes users on all nodes, and closes their connections.").
 				ShowArgs().redacting(redactUser),
-			newCommand("acl|getuser", 3, own|command.Admin, aclGetUser, "6.0.0", "O(N)", "username",
+			newCommand("acl|getuser", 3, clientOnly|command.Admin, aclGetUser, "6.0.0", "O(N)", "username",
 				"Shows the permissions of a user.").
 				redacting(redactUser).Unaudited(),
-			newCommand("acl|list", 2, own|command.Admin, aclList, "6.0.0", "O(N)", "", "Shows the rules of all users.").
+			newCommand("acl|list", 2, clientOnly|command.Admin, aclList, "6.0.0", "O(N)", "",
+				"Shows the rules of all users.").
 				Unaudited(),
-			newCommand("acl|users", 2, own|command.Admin, aclUsers, "6.0.0", "O(N)", "",
+			newCommand("acl|users", 2, clientOnly|command.Admin, aclUsers, "6.0.0", "O(N)", "",
 				"Lists the names of the users.").
 				Unaudited(),
-			newCommand("acl|log", -2, own|command.Admin, aclLog, "6.0.0", "O(N)", "[count|RESET]",
+			newCommand("acl|log", -2, clientOnly|command.Admin, aclLog, "6.0.0", "O(N)", "[count|RESET]",
 				"Lists the logins and commands that this node has denied.").
 				AuditIf(resetsLog).ShowArgs(),
-			newCommand("acl|dryrun", -4, own|command.Admin, aclDryRun, "7.0.0", "O(1)",
+			newCommand("acl|dryrun", -4, clientOnly|command.Admin, aclDryRun, "7.0.0", "O(1)",
 				"username command [arg [arg ...]]",
 				"Checks whether a user may execute a command, without executing it.").
 				redacting(redactDryRun).Unaudited(),
-			newCommand("acl|load", 2, own|command.Admin, aclLoad, "6.0.0", "O(1)", "",
+			newCommand("acl|load", 2, clientOnly|command.Admin, aclLoad, "6.0.0", "O(1)", "",
 				"Always fails: users are stored in the cluster, not in a file."),
-			newCommand("acl|save", 2, own|command.Admin, replyOK, "6.0.0", "O(1)", "",
+			newCommand("acl|save", 2, clientOnly|command.Admin, replyOK, "6.0.0", "O(1)", "",
 				"Does nothing: users are stored in the cluster, not in a file.").
 				Unaudited(),
-			categories(newCommand("acl|whoami", 2, own, aclWhoAmI, "6.0.0", "O(1)", "",
+			categories(newCommand("acl|whoami", 2, clientOnly, aclWhoAmI, "6.0.0", "O(1)", "",
 				"Returns the user of this connection.")),
-			categories(newCommand("acl|cat", -2, own, aclCat, "6.0.0", "O(1)", "[category]",
+			categories(newCommand("acl|cat", -2, clientOnly, aclCat, "6.0.0", "O(1)", "[category]",
 				"Lists the ACL categories, or the commands in one.")),
-			categories(newCommand("acl|genpass", -2, own, aclGenPass, "6.0.0", "O(1)", "[bits]",
+			categories(newCommand("acl|genpass", -2, clientOnly, aclGenPass, "6.0.0", "O(1)", "[bits]",
 				"Generates a random password.")),
 		},
 	}
@@ -161,14 +164,14 @@ func (s *Server) ParseUsers(lines []acl.Line) (map[string]string, error) {
 // ACL DELUSER username [username ...]
 func aclDelUser(c *Client, args [][]byte) resp.Value {
 	deleted := 0
-	own := false
+	self := false
 	for _, name := range args[2:] {
 		if string(name) == defaultUser {
 			return resp.Err("ERR The 'default' user cannot be removed")
 		}
-		own = own || string(name) == c.User()
+		self = self || string(name) == c.User()
 	}
-	c.account.deletingSelf.Store(own)
+	c.account.deletingSelf.Store(self)
 	reply := c.srv.changeUsers(c.ctx, func(users map[string]string) error {
 		deleted = 0
 		for _, name := range args[2:] {
@@ -184,7 +187,7 @@ func aclDelUser(c *Client, args [][]byte) resp.Value {
 		c.quit = c.srv.users.named(c.User()) == nil // the client's own user may have been deleted despite the error
 		return reply
 	}
-	c.quit = c.quit || own
+	c.quit = c.quit || self
 	return resp.Int(deleted)
 }
 

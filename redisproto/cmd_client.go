@@ -50,16 +50,11 @@ func clientList(c *Client, args [][]byte) resp.Value {
 	if f.named() {
 		return c.listByID(args, &f)
 	}
-	answers, errReply := c.survey(args...)
-	if !errReply.IsError() && len(args) == 2 && slices.ContainsFunc(answers, resp.Value.IsError) {
-		// Release 0.4.0 needs a filter.
-		normal, first := c.survey(args[0], args[1], []byte("TYPE"), []byte("normal"))
-		subscribers, second := c.survey(args[0], args[1], []byte("TYPE"), []byte("pubsub"))
-		answers = append(normal, subscribers...)
-		errReply = first
-		if second.IsError() {
-			errReply = second
-		}
+
+	answers, errReply := c.queryVisibleNodes(args...)
+	unfiltered := len(args) == 2
+	if unfiltered && !errReply.IsError() && slices.ContainsFunc(answers, resp.Value.IsError) {
+		answers, errReply = c.listEachType(args)
 	}
 	if errReply.IsError() {
 		return errReply
@@ -67,7 +62,19 @@ func clientList(c *Client, args [][]byte) resp.Value {
 	return joinLists(answers)
 }
 
-// listByID executes CLIENT LIST ID. The clients may be on any node, also in cluster mode.
+// listEachType is the fallback for nodes of release 0.4.0, which reject a CLIENT LIST query without a filter. Every
+// client is of type normal or pubsub, so two filtered queries cover them all.
+func (c *Client) listEachType(args [][]byte) (answers []resp.Value, errReply resp.Value) {
+	normal, normalErr := c.queryVisibleNodes(args[0], args[1], []byte("TYPE"), []byte("normal"))
+	pubsub, pubsubErr := c.queryVisibleNodes(args[0], args[1], []byte("TYPE"), []byte("pubsub"))
+	if pubsubErr.IsError() {
+		return nil, pubsubErr
+	}
+	return append(normal, pubsub...), normalErr
+}
+
+// listByID executes CLIENT LIST ID. The clients may be on any node, also in cluster mode, so it asks all nodes
+// rather than the visible ones. A node that does not answer matters only if some client was not found.
 func (c *Client) listByID(args [][]byte, f *clientFilter) resp.Value {
 	if len(c.srv.clients.matching(f)) == len(f.ids) {
 		return verbatim(c.srv.list(f))
@@ -92,6 +99,7 @@ func joinLists(answers []resp.Value) resp.Value {
 	return verbatim(text.String())
 }
 
+// parseList parses the whole command: CLIENT LIST [TYPE type | ID id [id ...]].
 func (f *clientFilter) parseList(args [][]byte) (errReply resp.Value) {
 	switch {
 	case len(args) == 2:
@@ -134,18 +142,21 @@ func (f *clientFilter) parseType(name []byte) (errReply resp.Value) {
 
 // CLIENT KILL address, or CLIENT KILL filter value [filter value ...]
 //
-// A client selected by id or address may be on another node.
+// The first form is the old syntax: it does not spare the caller, and replies with OK or an error instead of a count.
+// A client selected by id or address is sought on the other nodes if it is not on this one.
 func clientKill(c *Client, args [][]byte) resp.Value {
-	f := clientFilter{skipMe: len(args) > 3}
+	oldSyntax := len(args) == 3
+	f := clientFilter{skipMe: !oldSyntax}
 	query := args
-	killed := 0
-	if len(args) == 3 {
+	if oldSyntax {
 		query = [][]byte{args[0], args[1], []byte("ADDR"), args[2]}
 	}
 	if errReply := f.parseKill(query[2:], &c.srv.users); errReply.IsError() {
 		return errReply
 	}
-	if len(args) > 3 || f.named() { // an empty address matches no client
+
+	killed := 0
+	if !oldSyntax || f.named() { // an empty address matches no client
 		killed = c.srv.kill(&f, c)
 	}
 	if f.named() && len(c.srv.clients.matching(&clientFilter{ids: f.ids, addr: f.addr})) == 0 {
@@ -155,7 +166,8 @@ func clientKill(c *Client, args [][]byte) resp.Value {
 		}
 		killed += int(elsewhere.Int)
 	}
-	if len(args) > 3 {
+
+	if !oldSyntax {
 		return resp.Int(killed)
 	}
 	if killed == 0 {
@@ -216,6 +228,7 @@ func (s *Server) kill(f *clientFilter, by *Client) (killed int) {
 	return killed
 }
 
+// parseKill parses the arguments that follow CLIENT KILL: filter value [filter value ...].
 func (f *clientFilter) parseKill(args [][]byte, users *users) resp.Value {
 	for ; len(args) > 0; args = args[2:] {
 		if len(args) == 1 {

@@ -9,12 +9,14 @@ import (
 	"phonond/redisproto/respcodec"
 )
 
-// Common flag sets: anyTime marks commands that work in every node state, "own" adds that scripts cannot call
-// them, and preAuth adds that they also work before AUTH.
+// Common flag sets.
 const (
-	anyTime = command.Local | command.Loading | command.Stale
-	preAuth = anyTime | command.NoScript | command.Fast | command.NoAuth
-	own     = anyTime | command.NoScript
+	// anyState marks a command that this node answers even while it is starting or has no leader.
+	anyState = command.Local | command.Loading | command.Stale
+	// clientOnly is anyState for a command that scripts cannot call.
+	clientOnly = anyState | command.NoScript
+	// preAuth is clientOnly for a fast command that also works before AUTH.
+	preAuth = clientOnly | command.Fast | command.NoAuth
 )
 
 // connCommands returns the connection, transaction, Pub/Sub, ACL, COMMAND and CONFIG commands.
@@ -30,55 +32,59 @@ func connCommands() []Command {
 		unqueued(newCommand("quit", -1, preAuth|command.AllowBusy, quit, "1.0.0", "O(1)", "", "Closes the connection.")),
 		unqueued(newCommand("reset", 1, preAuth|command.AllowBusy, reset, "6.2.0", "O(1)", "",
 			"Resets the connection to its initial state.")),
-		early("ping", -1, command.Local|command.Fast, ping, "1.0.0", "O(1)", "[message]",
+		earlyCommand("ping", -1, command.Local|command.Fast, ping, "1.0.0", "O(1)", "[message]",
 			"Returns PONG, or the message."),
-		early("echo", 2, anyTime|command.Fast, echoArg, "1.0.0", "O(1)", "message", "Returns the message."),
-		categories(newCommand("monitor", 1, own|command.Admin, monitor, "1.0.0", "O(1)", "",
+		earlyCommand("echo", 2, anyState|command.Fast, echoArg, "1.0.0", "O(1)", "message", "Returns the message."),
+		categories(newCommand("monitor", 1, clientOnly|command.Admin, monitor, "1.0.0", "O(1)", "",
 			"Shows the commands that this node executes.")),
 		newCommand("wait", 3, command.Local|command.NoScript, waitReplicas, "3.0.0", "O(1)", "numreplicas timeout",
 			"Waits until earlier writes have reached a number of replicas."),
-		early("select", 2, anyTime|command.Fast, selectDB, "1.0.0", "O(1)", "index", "Selects the database."),
+		earlyCommand("select", 2, anyState|command.Fast, selectDB, "1.0.0", "O(1)", "index", "Selects the database."),
 		{
 			Spec: container("client", -2, "connection", "2.4.0", "Manages client connections."),
 			Subs: []Command{
-				early("client|id", 2, own, clientID, "5.0.0", "O(1)", "", "Returns the id of this connection."),
-				early("client|getname", 2, own, clientGetName, "2.6.9", "O(1)", "",
+				earlyCommand("client|id", 2, clientOnly, clientID, "5.0.0", "O(1)", "",
+					"Returns the id of this connection."),
+				earlyCommand("client|getname", 2, clientOnly, clientGetName, "2.6.9", "O(1)", "",
 					"Returns the name of this connection."),
-				early("client|setname", 3, own, clientSetName, "2.6.9", "O(1)", "name", "Names this connection."),
-				early("client|setinfo", 4, own, clientSetInfo, "7.2.0", "O(1)", "LIB-NAME name | LIB-VER version",
+				earlyCommand("client|setname", 3, clientOnly, clientSetName, "2.6.9", "O(1)", "name",
+					"Names this connection."),
+				earlyCommand("client|setinfo", 4, clientOnly, clientSetInfo, "7.2.0", "O(1)",
+					"LIB-NAME name | LIB-VER version",
 					"Sets the name or version of the client's library."),
-				newCommand("client|info", 2, own, clientInfo, "6.2.0", "O(1)", "", "Describes this connection."),
-				newCommand("client|list", -2, own|command.Admin, clientList, "2.4.0", "O(N)",
+				newCommand("client|info", 2, clientOnly, clientInfo, "6.2.0", "O(1)", "", "Describes this connection."),
+				newCommand("client|list", -2, clientOnly|command.Admin, clientList, "2.4.0", "O(N)",
 					"[TYPE NORMAL|MASTER|REPLICA|PUBSUB] [ID id [id ...]]",
 					"Describes the connections.").
 					Unaudited(),
-				newCommand("client|kill", -3, own|command.Admin, clientKill, "2.4.0", "O(log(N))",
+				newCommand("client|kill", -3, clientOnly|command.Admin, clientKill, "2.4.0", "O(log(N))",
 					"address | [ID id] [ADDR address] [LADDR address] [USER name] [TYPE type] [SKIPME YES|NO] ...",
 					"Closes connections.").
 					ShowArgs(),
-				newCommand("client|pause", -3, own|command.Admin, clientPause, "2.9.50", "O(1)", "timeout [WRITE|ALL]",
+				newCommand("client|pause", -3, clientOnly|command.Admin, clientPause, "2.9.50", "O(1)",
+					"timeout [WRITE|ALL]",
 					"Pauses the clients of this node.").
 					ShowArgs(),
-				newCommand("client|unpause", 2, own|command.Admin, clientUnpause, "6.2.0", "O(1)", "",
+				newCommand("client|unpause", 2, clientOnly|command.Admin, clientUnpause, "6.2.0", "O(1)", "",
 					"Resumes the paused clients of this node."),
-				newCommand("client|tracking", -3, own, clientTracking, "6.0.0",
+				newCommand("client|tracking", -3, clientOnly, clientTracking, "6.0.0",
 					"O(1)", "ON|OFF [REDIRECT id] [PREFIX prefix ...] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]",
 					"Turns invalidation messages for client-side caching on or off."),
-				early("client|trackinginfo", 2, own, clientTrackingInfo, "6.2.0", "O(1)", "",
+				earlyCommand("client|trackinginfo", 2, clientOnly, clientTrackingInfo, "6.2.0", "O(1)", "",
 					"Shows what CLIENT TRACKING has set."),
-				early("client|getredir", 2, own, clientGetRedir, "6.0.0", "O(1)", "",
+				earlyCommand("client|getredir", 2, clientOnly, clientGetRedir, "6.0.0", "O(1)", "",
 					"Returns the id of the connection that receives this one's invalidations."),
-				early("client|caching", 3, own, clientCaching, "6.0.0", "O(1)", "YES|NO",
+				earlyCommand("client|caching", 3, clientOnly, clientCaching, "6.0.0", "O(1)", "YES|NO",
 					"Sets whether the keys of the next command are tracked, in OPTIN or OPTOUT mode."),
-				newCommand("client|reply", 3, own, clientReply, "3.2.0", "O(1)", "ON|OFF|SKIP",
+				newCommand("client|reply", 3, clientOnly, clientReply, "3.2.0", "O(1)", "ON|OFF|SKIP",
 					"Turns replies on or off."),
-				newCommand("client|unblock", -3, own|command.Admin, clientUnblock, "5.0.0", "O(1)",
+				newCommand("client|unblock", -3, clientOnly|command.Admin, clientUnblock, "5.0.0", "O(1)",
 					"id [TIMEOUT|ERROR]",
 					"Unblocks a connection that is blocked in a command.").
 					ShowArgs(),
-				early("client|no-evict", 3, own|command.Admin, clientNoEvict, "7.0.0", "O(1)", "ON|OFF",
+				earlyCommand("client|no-evict", 3, clientOnly|command.Admin, clientNoEvict, "7.0.0", "O(1)", "ON|OFF",
 					"Accepted, without effect: the client may still be disconnected at resp.max_buffers.").Unaudited(),
-				early("client|no-touch", 3, own, clientNoTouch, "7.2.0", "O(1)", "ON|OFF",
+				earlyCommand("client|no-touch", 3, clientOnly, clientNoTouch, "7.2.0", "O(1)", "ON|OFF",
 					"Accepted, without effect: reads never affect when keys are removed."),
 			},
 		},
@@ -89,19 +95,19 @@ func connCommands() []Command {
 			Run:   commandAll,
 			Early: true,
 			Subs: []Command{
-				early("command|count", 2, anyTime, commandCount, "2.8.13", "O(1)", "", "Counts the commands."),
-				early("command|info", -2, anyTime, commandInfo, "2.8.13", "O(M)", "[name [name ...]]",
+				earlyCommand("command|count", 2, anyState, commandCount, "2.8.13", "O(1)", "", "Counts the commands."),
+				earlyCommand("command|info", -2, anyState, commandInfo, "2.8.13", "O(M)", "[name [name ...]]",
 					"Returns the arity, flags and key positions of commands."),
-				early("command|docs", -2, anyTime, commandDocs, "7.0.0", "O(M)", "[name [name ...]]",
+				earlyCommand("command|docs", -2, anyState, commandDocs, "7.0.0", "O(M)", "[name [name ...]]",
 					"Returns the documentation of commands."),
-				early("command|list", -2, anyTime, commandList, "7.0.0", "O(N)",
+				earlyCommand("command|list", -2, anyState, commandList, "7.0.0", "O(N)",
 					"[FILTERBY MODULE name | ACLCAT category | PATTERN pattern]",
 					"Lists the names of commands."),
-				early("command|getkeysandflags", -4, anyTime, commandGetKeysAndFlags, "7.0.0", "O(M)",
+				earlyCommand("command|getkeysandflags", -4, anyState, commandGetKeysAndFlags, "7.0.0", "O(M)",
 					"command [arg ...]",
 					"Extracts the keys of a command, with their access flags.").
 					redacting(redactInner),
-				early("command|getkeys", -4, anyTime, commandGetKeys, "2.8.13", "O(M)", "command [arg ...]",
+				earlyCommand("command|getkeys", -4, anyState, commandGetKeys, "2.8.13", "O(M)", "command [arg ...]",
 					"Extracts the keys of a command.").
 					redacting(redactInner),
 			},
@@ -109,15 +115,16 @@ func connCommands() []Command {
 		{
 			Spec: container("config", -2, "server", "2.0.0", "Reads and changes settings."),
 			Subs: []Command{
-				newCommand("config|get", -3, own|command.Admin, configGet, "2.0.0", "O(M)", "pattern [pattern ...]",
+				newCommand("config|get", -3, clientOnly|command.Admin, configGet, "2.0.0", "O(M)",
+					"pattern [pattern ...]",
 					"Shows settings.").
 					Unaudited(),
-				newCommand("config|set", -4, own|command.Admin, configSet, "2.0.0", "O(M)",
+				newCommand("config|set", -4, clientOnly|command.Admin, configSet, "2.0.0", "O(M)",
 					"name value [name value ...]",
 					"Changes settings of this node until it restarts."),
-				newCommand("config|rewrite", 2, own|command.Admin, configRewrite, "2.8.0", "O(1)", "",
+				newCommand("config|rewrite", 2, clientOnly|command.Admin, configRewrite, "2.8.0", "O(1)", "",
 					"Always fails: the node never writes its configuration file."),
-				newCommand("config|resetstat", 2, own|command.Admin, configResetStat, "2.0.0", "O(1)", "",
+				newCommand("config|resetstat", 2, clientOnly|command.Admin, configResetStat, "2.0.0", "O(1)", "",
 					"Resets the counters of INFO."),
 			},
 		},
@@ -146,8 +153,11 @@ func newCommand(
 	}
 }
 
-// early declares a command that may run before earlier data commands of the pipeline. See [Command.Early].
-func early(name string, arity int, flags command.Flags, run runFunc, since, complexity, syntax, summary string) Command {
+// earlyCommand declares a command that may run before earlier data commands of the pipeline.
+// See [Command.Early].
+func earlyCommand(
+	name string, arity int, flags command.Flags, run runFunc, since, complexity, syntax, summary string,
+) Command {
 	c := newCommand(name, arity, flags, run, since, complexity, syntax, summary)
 	c.Early = true
 	return c
@@ -169,7 +179,7 @@ func container(name string, arity int, group, since, summary string) command.Spe
 	return command.Spec{
 		Name:    name,
 		Arity:   arity,
-		Flags:   anyTime,
+		Flags:   anyState,
 		Group:   group,
 		Since:   since,
 		Syntax:  "subcommand [arg ...]",

@@ -16,7 +16,7 @@ func persistenceCommands() []Command {
 	const admin = command.Local | command.NoScript | command.Admin
 	const aboutMaster = "NO ONE"
 	return []Command{
-		categories(newCommand("lastsave", 1, anyTime|command.Fast, lastSave, "1.0.0", "O(1)", "",
+		categories(newCommand("lastsave", 1, anyState|command.Fast, lastSave, "1.0.0", "O(1)", "",
 			"Returns the current time: every acknowledged write is on disk."),
 			"admin", "dangerous"),
 		newCommand("save", 1, admin|command.NoMulti, replyOK, "1.0.0", "O(1)", "",
@@ -28,7 +28,8 @@ func persistenceCommands() []Command {
 		newCommand("bgrewriteaof", 1, admin, bgrewriteaof, "1.0.0", "O(1)", "",
 			"Does nothing: nodes compact their logs automatically.").
 			Unaudited(),
-		newCommand("shutdown", -1, own|command.Admin|command.NoMulti|command.AllowBusy, shutdown, "1.0.0", "O(1)",
+		newCommand("shutdown", -1, clientOnly|command.Admin|command.NoMulti|command.AllowBusy, shutdown, "1.0.0",
+			"O(1)",
 			"[NOSAVE|SAVE] [NOW] [FORCE] [ABORT]",
 			"Always fails: stop a node with a signal."),
 		newCommand("replicaof", 3, admin|command.Stale, replicaOf, "5.0.0", "O(1)", aboutMaster,

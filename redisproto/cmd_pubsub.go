@@ -13,43 +13,46 @@ const maxSubscriptions = 100_000
 
 func pubsubCommands() []Command {
 	rows := []Command{
-		newCommand("subscribe", -2, own|command.PubSub, subscribe(channels, "subscribe"), "2.0.0", "O(1)",
+		newCommand("subscribe", -2, clientOnly|command.PubSub, subscribe(channels, "subscribe"), "2.0.0", "O(1)",
 			"channel [channel ...]",
 			"Subscribes to channels."),
-		newCommand("unsubscribe", -1, own|command.PubSub, unsubscribe(channels, "unsubscribe"), "2.0.0", "O(1)",
+		newCommand("unsubscribe", -1, clientOnly|command.PubSub, unsubscribe(channels, "unsubscribe"), "2.0.0", "O(1)",
 			"[channel [channel ...]]",
 			"Unsubscribes from the given channels, or from all."),
-		newCommand("psubscribe", -2, own|command.PubSub, subscribe(patterns, "psubscribe"), "2.0.0", "O(1)",
+		newCommand("psubscribe", -2, clientOnly|command.PubSub, subscribe(patterns, "psubscribe"), "2.0.0", "O(1)",
 			"pattern [pattern ...]",
 			"Subscribes to the channels that match patterns."),
-		newCommand("punsubscribe", -1, own|command.PubSub, unsubscribe(patterns, "punsubscribe"), "2.0.0", "O(1)",
+		newCommand("punsubscribe", -1, clientOnly|command.PubSub, unsubscribe(patterns, "punsubscribe"), "2.0.0",
+			"O(1)",
 			"[pattern [pattern ...]]",
 			"Unsubscribes from the given patterns, or from all."),
-		shardChannels(-1, newCommand("ssubscribe", -2, own|command.PubSub, subscribe(shards, "ssubscribe"),
+		shardChannels(-1, newCommand("ssubscribe", -2, clientOnly|command.PubSub, subscribe(shards, "ssubscribe"),
 			"7.0.0", "O(1)", "shardchannel [shardchannel ...]",
 			"Subscribes to shard channels.")),
-		shardChannels(-1, newCommand("sunsubscribe", -1, own|command.PubSub, unsubscribe(shards, "sunsubscribe"),
+		shardChannels(-1, newCommand("sunsubscribe", -1, clientOnly|command.PubSub, unsubscribe(shards, "sunsubscribe"),
 			"7.0.0", "O(1)", "[shardchannel [shardchannel ...]]",
 			"Unsubscribes from the given shard channels, or from all.")),
-		early("publish", 3, anyTime|command.PubSub|command.Fast, publish(false), "2.0.0", "O(N)", "channel message",
+		earlyCommand("publish", 3, anyState|command.PubSub|command.Fast, publish(false), "2.0.0", "O(N)",
+			"channel message",
 			"Sends a message to the subscribers of a channel, on all nodes."),
-		shardChannels(1, early("spublish", 3, anyTime|command.PubSub|command.Fast, publish(true), "7.0.0", "O(N)",
+		shardChannels(1, earlyCommand("spublish", 3, anyState|command.PubSub|command.Fast, publish(true), "7.0.0",
+			"O(N)",
 			"shardchannel message",
 			"Sends a message to the subscribers of a shard channel, on all nodes.")),
 		{
 			Spec: container("pubsub", -2, "pubsub", "2.8.0", "Inspects Pub/Sub subscriptions."),
 			Subs: []Command{
-				newCommand("pubsub|channels", -2, anyTime|command.PubSub, pubsubChannels, "2.8.0", "O(N)", "[pattern]",
+				newCommand("pubsub|channels", -2, anyState|command.PubSub, pubsubChannels, "2.8.0", "O(N)", "[pattern]",
 					"Lists the channels that have subscribers."),
-				newCommand("pubsub|numsub", -2, anyTime|command.PubSub, pubsubNumSub, "2.8.0", "O(M)",
+				newCommand("pubsub|numsub", -2, anyState|command.PubSub, pubsubNumSub, "2.8.0", "O(M)",
 					"[channel [channel ...]]",
 					"Counts the subscribers of channels."),
-				newCommand("pubsub|numpat", 2, anyTime|command.PubSub, pubsubNumPat, "2.8.0", "O(1)", "",
+				newCommand("pubsub|numpat", 2, anyState|command.PubSub, pubsubNumPat, "2.8.0", "O(1)", "",
 					"Counts the patterns that have subscribers."),
-				newCommand("pubsub|shardchannels", -2, anyTime|command.PubSub, pubsubChannels, "7.0.0", "O(N)",
+				newCommand("pubsub|shardchannels", -2, anyState|command.PubSub, pubsubChannels, "7.0.0", "O(N)",
 					"[pattern]",
 					"Lists the shard channels that have subscribers."),
-				newCommand("pubsub|shardnumsub", -2, anyTime|command.PubSub, pubsubNumSub, "7.0.0", "O(M)",
+				newCommand("pubsub|shardnumsub", -2, anyState|command.PubSub, pubsubNumSub, "7.0.0", "O(M)",
 					"[shardchannel [shardchannel ...]]",
 					"Counts the subscribers of shard channels."),
 			},
@@ -195,9 +198,9 @@ func publish(shard bool) runFunc {
 	}
 }
 
-// survey returns the answers to a query from the nodes that the client sees as one server, or an error reply if some
-// are missing. In cluster mode that is this node alone, because cluster clients ask each node and add up the replies.
-func (c *Client) survey(query ...[]byte) (answers []resp.Value, errReply resp.Value) {
+// queryVisibleNodes is [Backend.QueryNodes] for the nodes that the client sees as one server. In cluster mode that is
+// this node alone, because cluster clients ask each node and add up the replies.
+func (c *Client) queryVisibleNodes(query ...[]byte) (answers []resp.Value, errReply resp.Value) {
 	if c.srv.cfg.Mode == "cluster" {
 		return []resp.Value{c.srv.HandleQuery(query)}, errReply
 	}
@@ -209,7 +212,7 @@ func pubsubChannels(c *Client, args [][]byte) resp.Value {
 	if len(args) > 3 {
 		return errSubcommand(args)
 	}
-	answers, errReply := c.survey(args[1:]...)
+	answers, errReply := c.queryVisibleNodes(args[1:]...)
 	if errReply.IsError() {
 		return errReply
 	}
@@ -234,7 +237,7 @@ func pubsubNumSub(c *Client, args [][]byte) resp.Value {
 	if len(args) == 2 {
 		return resp.EmptyArray
 	}
-	answers, errReply := c.survey(args[1:]...)
+	answers, errReply := c.queryVisibleNodes(args[1:]...)
 	if errReply.IsError() {
 		return errReply
 	}
@@ -256,7 +259,7 @@ func pubsubNumSub(c *Client, args [][]byte) resp.Value {
 
 // PUBSUB NUMPAT
 func pubsubNumPat(c *Client, _ [][]byte) resp.Value {
-	answers, errReply := c.survey([]byte("PATTERNS"))
+	answers, errReply := c.queryVisibleNodes([]byte("PATTERNS"))
 	if errReply.IsError() {
 		return errReply
 	}

@@ -16,8 +16,8 @@ import (
 
 // serverCommands returns the commands about this node.
 func serverCommands() []Command {
-	const admin = own | command.Admin
-	const polls = anyTime | command.Admin
+	const admin = clientOnly | command.Admin
+	const scriptableAdmin = anyState | command.Admin
 	group := func(rows ...Command) []Command {
 		for i := range rows {
 			rows[i].Group = "server"
@@ -25,10 +25,11 @@ func serverCommands() []Command {
 		return rows
 	}
 	return group(append(persistenceCommands(),
-		categories(newCommand("role", 1, own|command.Fast, role, "2.8.12", "O(1)", "",
+		categories(newCommand("role", 1, clientOnly|command.Fast, role, "2.8.12", "O(1)", "",
 			"Reports master, because every node accepts writes. With sentinel.replicas, resp.replica_listen reports slave."),
 			"admin", "dangerous"),
-		early("lolwut", -1, command.Local|command.ReadOnly|command.Fast, lolwut, "5.0.0", "O(1)", "[VERSION version]",
+		earlyCommand("lolwut", -1, command.Local|command.ReadOnly|command.Fast, lolwut, "5.0.0", "O(1)",
+			"[VERSION version]",
 			"Shows the Redis version that this server is compatible with."),
 		newCommand("debug", -2, admin, debugCmd, "1.0.0", "O(1)", "SLEEP seconds",
 			"Sleeps. Rejected unless enabled in the node's configuration."),
@@ -52,13 +53,13 @@ func serverCommands() []Command {
 		Command{
 			Spec: container("slowlog", -2, "server", "2.2.12", "Inspects this node's slow log."),
 			Subs: []Command{
-				newCommand("slowlog|get", -2, polls, slowlogGet, "2.2.12", "O(M)", "[count]",
+				newCommand("slowlog|get", -2, scriptableAdmin, slowlogGet, "2.2.12", "O(M)", "[count]",
 					"Shows the last slow commands.").
 					Unaudited(),
-				newCommand("slowlog|len", 2, polls, slowlogLen, "2.2.12", "O(1)", "",
+				newCommand("slowlog|len", 2, scriptableAdmin, slowlogLen, "2.2.12", "O(1)", "",
 					"Counts the entries of the slow log.").
 					Unaudited(),
-				newCommand("slowlog|reset", 2, polls, slowlogReset, "2.2.12", "O(M)", "", "Empties the slow log."),
+				newCommand("slowlog|reset", 2, scriptableAdmin, slowlogReset, "2.2.12", "O(M)", "", "Empties the slow log."),
 			},
 		},
 		Command{
@@ -192,17 +193,31 @@ type Memory struct {
 
 // ReadMemory returns the current memory use without stopping the world.
 func ReadMemory() Memory {
+	const (
+		objects = iota
+		unused
+		free
+		released
+		total
+		live
+	)
 	samples := []metrics.Sample{
-		{Name: "/memory/classes/heap/objects:bytes"},
-		{Name: "/memory/classes/heap/unused:bytes"},
-		{Name: "/memory/classes/heap/free:bytes"},
-		{Name: "/memory/classes/heap/released:bytes"},
-		{Name: "/memory/classes/total:bytes"},
-		{Name: "/gc/heap/live:bytes"},
+		objects:  {Name: "/memory/classes/heap/objects:bytes"},
+		unused:   {Name: "/memory/classes/heap/unused:bytes"},
+		free:     {Name: "/memory/classes/heap/free:bytes"},
+		released: {Name: "/memory/classes/heap/released:bytes"},
+		total:    {Name: "/memory/classes/total:bytes"},
+		live:     {Name: "/gc/heap/live:bytes"},
 	}
 	metrics.Read(samples)
-	n := func(i int) int64 { return int64(samples[i].Value.Uint64()) }
-	m := Memory{Heap: n(0), Idle: n(1) + n(2), Mapped: n(4) - n(3), Live: n(5)}
+
+	size := func(sample int) int64 { return int64(samples[sample].Value.Uint64()) }
+	m := Memory{
+		Heap:   size(objects),
+		Live:   size(live),
+		Idle:   size(unused) + size(free),
+		Mapped: size(total) - size(released),
+	}
 	m.Overhead = m.Mapped - m.Heap - m.Idle
 	return m
 }

@@ -101,7 +101,8 @@ func TestCommandCanHaveBothBackendAndLocalSubcommands(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.Commands = []Command{{
 		Spec: container("object", -2, "generic", "2.2.3", ""),
-		Subs: []Command{early("object|here", 2, command.Local, func(*Client, [][]byte) resp.Value { return resp.Status("here") }, "", "", "", "Here.")},
+		Subs: []Command{earlyCommand("object|here", 2, command.Local, func(*Client, [][]byte) resp.Value { return resp.Status("here") }, "", "", "",
+			"Here.")},
 	}}
 	_, addr := start(t, cfg, newMemBackend())
 	dial(t, addr).exchange(cmd("OBJECT", "ENCODING", "k")+cmd("OBJECT", "HERE"), "+object|encoding\r\n+here\r\n")

@@ -159,13 +159,13 @@ func (t *table) find(args [][]byte) (e *entry, ok bool) {
 
 // named returns the entry with a name in the form of COMMAND INFO: "get" or "client|id".
 func (t *table) named(name []byte) *entry {
-	first, second, sub := strings.Cut(string(name), "|")
-	args := [][]byte{[]byte(first), []byte(second)}
-	if !sub {
+	cmdName, subName, isSub := strings.Cut(string(name), "|")
+	args := [][]byte{[]byte(cmdName), []byte(subName)}
+	if !isSub {
 		args = args[:1]
 	}
 	e, ok := t.find(args)
-	if !ok || sub != strings.Contains(e.spec.Name, "|") {
+	if !ok || isSub != strings.Contains(e.spec.Name, "|") {
 		return nil
 	}
 	return e

@@ -53,12 +53,13 @@ type watchedKey struct {
 
 func multiCommands() []Command {
 	rows := []Command{
-		early("multi", 1, own|command.AllowBusy|command.Fast, multi, "1.2.0", "O(1)", "", "Starts a transaction."),
-		newCommand("exec", 1, own|command.NoSlowlog, multiExec, "1.2.0", "O(M)", "",
+		earlyCommand("multi", 1, clientOnly|command.AllowBusy|command.Fast, multi, "1.2.0", "O(1)", "",
+			"Starts a transaction."),
+		newCommand("exec", 1, clientOnly|command.NoSlowlog, multiExec, "1.2.0", "O(M)", "",
 			"Executes all commands of a transaction."),
-		early("discard", 1, own|command.AllowBusy|command.Fast, discard, "2.0.0", "O(M)", "",
+		earlyCommand("discard", 1, clientOnly|command.AllowBusy|command.Fast, discard, "2.0.0", "O(M)", "",
 			"Discards a transaction."),
-		newCommand("watch", -2, own|command.AllowBusy|command.Fast, watch, "2.2.0", "O(M)", "key [key ...]",
+		newCommand("watch", -2, clientOnly|command.AllowBusy|command.Fast, watch, "2.2.0", "O(M)", "key [key ...]",
 			"Aborts the next transaction if any of the keys changes."),
 	}
 	for i := range rows {
@@ -70,7 +71,7 @@ func multiCommands() []Command {
 	watched.LastKey = -1
 	watched.KeyStep = 1
 	watched.Access = "RO"
-	forget := early("unwatch", 1, own|command.AllowBusy|command.Fast, unwatch, "2.2.0", "O(M)", "",
+	forget := earlyCommand("unwatch", 1, clientOnly|command.AllowBusy|command.Fast, unwatch, "2.2.0", "O(M)", "",
 		"Unwatches all keys.")
 	forget.Group = "transactions"
 	return append(rows, forget)

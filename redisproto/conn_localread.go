@@ -33,9 +33,9 @@ type localReads struct {
 
 func localReadCommands() []Command {
 	list := []Command{
-		newCommand("readonly", 1, anyTime|command.Fast, readOnly, "3.0.0", "O(1)", "",
+		newCommand("readonly", 1, anyState|command.Fast, readOnly, "3.0.0", "O(1)", "",
 			"Lets the nearest replica serve this connection's reads, which may be a few seconds stale."),
-		newCommand("readwrite", 1, anyTime|command.Fast, readWrite, "3.0.0", "O(1)", "", "Turns READONLY off."),
+		newCommand("readwrite", 1, anyState|command.Fast, readWrite, "3.0.0", "O(1)", "", "Turns READONLY off."),
 	}
 	for i := range list {
 		list[i].Group = "cluster"

@@ -72,7 +72,8 @@ func (b outageBackend) Wait(ctx context.Context, call command.Call, stalled func
 func closingConfig() Config {
 	cfg := DefaultConfig()
 	cfg.CloseOnOutage = true
-	cfg.Commands = []Command{newCommand("local", 1, own, func(*Client, [][]byte) resp.Value { return errDown }, "1.0.0", "O(1)", "", "Fails.")}
+	cfg.Commands = []Command{newCommand("local", 1, clientOnly, func(*Client, [][]byte) resp.Value { return errDown }, "1.0.0", "O(1)", "",
+		"Fails.")}
 	return cfg
 }
 

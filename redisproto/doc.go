@@ -3,7 +3,8 @@
 // batches. It never stores keys and knows nothing of the cluster.
 //
 // The conn_* files serve a connection, cmd_* implement the commands that the node answers itself, and epoll_*
-// are the Linux event loop. Package clientconn moves the bytes.
+// are the Linux event loop. Package clientconn moves the bytes. The sizes that CONFIG SET accepts are parsed here,
+// by the rules of Redis (see [Bytes]), and not by cluster/shared/input.
 //
 // # Ownership
 //

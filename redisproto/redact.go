@@ -10,7 +10,8 @@ import (
 )
 
 // The functions in this file are the [command.Spec.Redact] of the commands that carry passwords. Each shows only what
-// it recognizes, because a malformed call may have its password anywhere.
+// it recognizes, because a malformed call may have its password anywhere. Each returns what to show in place of
+// args[i], or nil to hide the argument entirely.
 
 // redacting sets the function that removes the secrets from each argument.
 func (c Command) redacting(redact func(args [][]byte, i int) []byte) Command {
@@ -35,11 +36,18 @@ func shownIf(safe bool, arg []byte) []byte {
 
 func redactAll([][]byte, int) []byte { return nil }
 
+// HELLO [protover [AUTH username password] [SETNAME clientname]]
 func redactHello(args [][]byte, i int) []byte {
-	is := func(at int, word string) bool { return at > 0 && bytes.EqualFold(args[at], []byte(word)) }
-	_, number := respcodec.Integer(args[i])
-	known := i == 1 && number || is(i, "AUTH") || is(i, "SETNAME") || is(i-1, "SETNAME")
-	return shownIf(known && !is(i-1, "AUTH") && !is(i-2, "AUTH"), args[i])
+	wordAt := func(at int, word string) bool { return at > 0 && bytes.EqualFold(args[at], []byte(word)) }
+	if wordAt(i-1, "AUTH") || wordAt(i-2, "AUTH") {
+		return nil // the user name or the password, even if it looks like a keyword
+	}
+
+	_, isNumber := respcodec.Integer(args[i])
+	isVersion := i == 1 && isNumber
+	isKeyword := wordAt(i, "AUTH") || wordAt(i, "SETNAME")
+	isClientName := wordAt(i-1, "SETNAME")
+	return shownIf(isVersion || isKeyword || isClientName, args[i])
 }
 
 // redactUser shows a user name, unless it may be a misplaced password.
@@ -50,6 +58,7 @@ func redactUser(args [][]byte, i int) []byte {
 	return redactRule(args[i])
 }
 
+// ACL SETUSER username [rule ...]
 func redactSetUser(args [][]byte, i int) []byte {
 	if i == 2 {
 		return redactUser(args, i)
@@ -58,9 +67,13 @@ func redactSetUser(args [][]byte, i int) []byte {
 }
 
 // redactInner hides the arguments of the command that COMMAND GETKEYS is given, which may be MIGRATE or AUTH.
+//
+//	COMMAND GETKEYS command [arg ...]
 func redactInner(args [][]byte, i int) []byte { return shownIf(i == 2, args[i]) }
 
 // redactDryRun hides the command after the user name, which may be AUTH.
+//
+//	ACL DRYRUN username command [arg ...]
 func redactDryRun(args [][]byte, i int) []byte { return shownIf(i == 2, redactUser(args, 2)) }
 
 // redactRule is [acl.Redact], but also hides a password appended to a rule without a space.
@@ -73,7 +86,10 @@ func redactRule(arg []byte) []byte {
 }
 
 // redactSetting hides the settings that phonond lacks, such as masterauth, and the value of requirepass.
+//
+//	CONFIG SET name value [name value ...]
 func (s *Server) redactSetting(args [][]byte, i int) []byte {
-	name := s.settings[strings.ToLower(string(args[i-i%2]))].Name
-	return shownIf(name != "" && (i%2 == 0 || name != "requirepass"), args[i])
+	nameAt := i - i%2 // names are at the even positions
+	name := s.settings[strings.ToLower(string(args[nameAt]))].Name
+	return shownIf(name != "" && (i == nameAt || name != "requirepass"), args[i])
 }

@@ -53,7 +53,7 @@ func sharedWithSentinel() []Command {
 	list := slices.DeleteFunc(connCommands(), private)
 	client := &list[slices.IndexFunc(list, func(c Command) bool { return c.Name == "client" })]
 	client.Subs = append(slices.DeleteFunc(client.Subs, private), // rueidis turns tracking on for every connection
-		early("client|tracking", -3, own, replyOK, "6.0.0", "O(1)", "ON|OFF [option ...]",
+		earlyCommand("client|tracking", -3, clientOnly, replyOK, "6.0.0", "O(1)", "ON|OFF [option ...]",
 			"Accepted, without effect: this port serves no keys."))
 	return list
 }

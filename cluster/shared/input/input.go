@@ -1,5 +1,7 @@
 // Package input leniently parses what operators type: durations, sizes, booleans, log levels, addresses, and text
 // and secret files from any editor. The configuration, CONFIG SET and phononctl share it. It never opens a file.
+//
+// The sizes that CONFIG SET accepts are an exception: package redisproto parses them, by the rules of Redis.
 package input
 
 import (

@@ -87,7 +87,7 @@ func commands(t *testing.T) string {
 		}
 	}
 	for _, file := range specFiles {
-		for _, r := range rows(t, "../redisproto/"+file.name, []string{"newCommand", "early"}, 8) {
+		for _, r := range rows(t, "../redisproto/"+file.name, []string{"newCommand", "earlyCommand"}, 8) {
 			s := command.Spec{Name: r[0], Group: file.group, Since: r[4], Complexity: r[5], Syntax: r[6], Summary: r[7]}
 			if strings.HasPrefix(s.Name, "config|") {
 				s.Group = "server"
