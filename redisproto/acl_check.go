@@ -59,7 +59,8 @@ func deniedText(why acl.Reason, e *entry) resp.Value {
 	return resp.Err("NOPERM this user has no permissions to run the '" + e.spec.Name + "' command")
 }
 
-// check returns whether a user may execute a command. If not, object is the key or channel that is denied.
+// check returns acl.Allowed, or why a user may not execute a command. object is the key, channel or inner command
+// that is denied, if any.
 func (t *table) check(u *acl.User, e *entry, args [][]byte) (why acl.Reason, object string) {
 	if u.Unlimited() || e.spec.Has(command.NoAuth) {
 		return acl.Allowed, ""
@@ -109,13 +110,14 @@ func keysToCheck(spec *command.Spec, args [][]byte) []acl.Key {
 	first, others := accessOf(spec, args)
 	keys := make([]acl.Key, 0, len(named))
 	for i, key := range named {
+		flags := first
 		if i > 0 {
-			first = others
+			flags = others
 		}
 		if spec.MoreKeys == nil || slices.ContainsFunc(args[1:], func(arg []byte) bool {
 			return bytes.Equal(arg, key)
 		}) {
-			keys = append(keys, acl.Key{Name: string(key), Access: parseAccess(first)})
+			keys = append(keys, acl.Key{Name: string(key), Access: parseAccess(flags)})
 		}
 	}
 	return keys

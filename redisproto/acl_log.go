@@ -14,10 +14,10 @@ import (
 const (
 	// maxDenials is the default of acllog-max-len.
 	maxDenials = 128
-	// maxDenied is the length in bytes at which an ACL LOG entry truncates its object and user name.
-	maxDenied = 256
-	// sameDenial is the window within which identical denials share an entry.
-	sameDenial = time.Minute
+	// maxDenialText is the length in bytes at which an ACL LOG entry truncates its object and user name.
+	maxDenialText = 256
+	// denialMergeWindow is the window within which identical denials share an entry.
+	denialMergeWindow = time.Minute
 )
 
 // denials holds the latest denied logins and commands for ACL LOG.
@@ -40,8 +40,8 @@ type denial struct {
 func (d *denials) note(n denial) {
 	n.count = 1
 	n.last = time.Now()
-	n.object = n.object[:min(len(n.object), maxDenied)]
-	n.user = n.user[:min(len(n.user), maxDenied)]
+	n.object = n.object[:min(len(n.object), maxDenialText)]
+	n.user = n.user[:min(len(n.user), maxDenialText)]
 	if n.context == "" {
 		n.context = "toplevel"
 	}
@@ -49,7 +49,7 @@ func (d *denials) note(n denial) {
 	defer d.mu.Unlock()
 	for i, old := range d.latest {
 		same := old.reason == n.reason && old.context == n.context && old.object == n.object && old.user == n.user
-		if same && n.last.Sub(old.last) < sameDenial {
+		if same && n.last.Sub(old.last) < denialMergeWindow {
 			n.count += old.count
 			d.latest = append(d.latest[:i], d.latest[i+1:]...)
 			break

@@ -55,6 +55,7 @@ func keySpecs(s *command.Spec) []resp.Value {
 		return nil
 	}
 	first, others := access(s)
+	// In a key specification, the last key counts from the first key, or from the end of the call if negative.
 	last := s.LastKey
 	if last > 0 {
 		last -= s.FirstKey

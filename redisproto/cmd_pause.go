@@ -84,7 +84,8 @@ func (c *Client) waitWhilePaused(spec *command.Spec) bool {
 		}
 
 		c.executePending()
-		cause := c.block(max(time.Until(p.until), 1), func(ctx context.Context) {
+		timeout := max(time.Until(p.until), time.Nanosecond) // 0 would mean no timeout
+		cause := c.block(timeout, func(ctx context.Context) {
 			select {
 			case <-ctx.Done():
 			case <-p.ended:

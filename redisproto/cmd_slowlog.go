@@ -20,7 +20,7 @@ const (
 // slowlog keeps the latest slow commands of this node's clients.
 type slowlog struct {
 	threshold atomic.Int64 // minimum duration to log, in µs; negative disables the slow log
-	length    atomic.Int64
+	length    atomic.Int64 // maximum number of entries
 
 	mu      sync.Mutex
 	nextID  int64
@@ -57,7 +57,7 @@ func (l *slowlog) note(spec *command.Spec, args [][]byte, took time.Duration, ad
 func abridged(spec *command.Spec, args [][]byte) []string {
 	n := len(args)
 	if n > slowlogArgs {
-		n = slowlogArgs - 1
+		n = slowlogArgs - 1 // leave room for the note
 	}
 	short := make([]string, 0, n+1)
 	for i := range n {

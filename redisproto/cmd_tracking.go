@@ -27,11 +27,11 @@ func clientTracking(c *Client, args [][]byte) resp.Value {
 		c.endTracking()
 		return resp.OK
 	}
-	old := &trackOptions{bcast: o.bcast}
+	old := &trackOptions{bcast: o.bcast} // if tracking is off, compare with options that cannot conflict
 	if c.tracked != nil {
 		old = c.tracked.options.Load()
 	}
-	errReply = o.fits(old, prefixes)
+	errReply = o.checkConflicts(old, prefixes)
 	if errReply.IsError() {
 		return errReply
 	}
@@ -90,8 +90,8 @@ func (c *Client) parseTracking(args [][]byte) (o trackOptions, prefixes []string
 	return o, prefixes, errReply
 }
 
-// fits returns an error reply if the options conflict with each other or with the client's current ones.
-func (o *trackOptions) fits(old *trackOptions, prefixes []string) (errReply resp.Value) {
+// checkConflicts returns an error reply if the options conflict with each other or with the client's current ones.
+func (o *trackOptions) checkConflicts(old *trackOptions, prefixes []string) (errReply resp.Value) {
 	switch {
 	case !o.bcast && len(prefixes) > 0:
 		return resp.Err("ERR PREFIX option requires BCAST mode to be enabled")

@@ -66,15 +66,15 @@ func multiCommands() []Command {
 		rows[i].Unqueued = true
 		rows[i].Group = "transactions"
 	}
-	watched := &rows[3]
-	watched.FirstKey = 1
-	watched.LastKey = -1
-	watched.KeyStep = 1
-	watched.Access = "RO"
-	forget := earlyCommand("unwatch", 1, clientOnly|command.AllowBusy|command.Fast, unwatch, "2.2.0", "O(M)", "",
+	watchRow := &rows[3]
+	watchRow.FirstKey = 1
+	watchRow.LastKey = -1
+	watchRow.KeyStep = 1
+	watchRow.Access = "RO"
+	unwatchRow := earlyCommand("unwatch", 1, clientOnly|command.AllowBusy|command.Fast, unwatch, "2.2.0", "O(M)", "",
 		"Unwatches all keys.")
-	forget.Group = "transactions"
-	return append(rows, forget)
+	unwatchRow.Group = "transactions"
+	return append(rows, unwatchRow)
 }
 
 // MULTI
@@ -164,11 +164,11 @@ func (t *transaction) enqueue(e *entry, args [][]byte, maxBytes, maxCommands int
 	}
 	t.bytes += size
 	if !t.aborted {
-		own := make([][]byte, len(args)) // copy, so that the arguments do not pin the read buffer
+		copied := make([][]byte, len(args)) // so that the arguments do not pin the read buffer
 		for i, a := range args {
-			own[i] = bytes.Clone(a)
+			copied[i] = bytes.Clone(a)
 		}
-		t.queue = append(t.queue, queuedCommand{entry: e, args: own})
+		t.queue = append(t.queue, queuedCommand{entry: e, args: copied})
 	}
 	t.length.Add(1)
 	return true
@@ -187,6 +187,7 @@ func multiExec(c *Client, _ [][]byte) resp.Value {
 		return errAborted
 	}
 	queue := c.tx.queue
+	// Each command was checked when it was queued. Check again only if the permissions have changed since MULTI.
 	if u := c.account.perms.Load(); u != c.tx.perms {
 		for _, cmd := range queue {
 			if why, _ := c.srv.table.check(u, cmd.entry, cmd.args); why != acl.Allowed {

@@ -160,6 +160,8 @@ func clientUnblock(c *Client, args [][]byte) resp.Value {
 }
 
 // unblock executes CLIENT UNBLOCK locally. here is false if the client is not on this node.
+//
+//	CLIENT UNBLOCK id [TIMEOUT|ERROR]
 func (s *Server) unblock(args [][]byte) (reply resp.Value, here bool) {
 	cause := errBlockTimeout
 	switch {

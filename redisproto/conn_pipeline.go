@@ -38,7 +38,7 @@ func (c *Client) run(args [][]byte) {
 }
 
 // dispatch checks a command, and then executes it or queues it in the open transaction. The first check that fails
-// decides the error.
+// decides the error. A case with an empty body has already rejected or dropped the command in its condition.
 func (c *Client) dispatch(args [][]byte) {
 	e, ok := c.srv.table.find(args)
 	if ok && c.srv.cfg.CloseOnOutage {

@@ -55,7 +55,8 @@ func match(pattern, s string) (matches bool, steps int) {
 		return pattern == "", 0
 	}
 	p, i := 0, 0
-	star, taken := -1, 0
+	// afterStar is the position in pattern after the last star, or -1. starEnd is where that star's match ends in s.
+	afterStar, starEnd := -1, 0
 	for i < len(s) {
 		if p < len(pattern) {
 			if pattern[p] == '*' {
@@ -64,7 +65,7 @@ func match(pattern, s string) (matches bool, steps int) {
 				if p == len(pattern) {
 					return true, steps
 				}
-				star, taken = p, i
+				afterStar, starEnd = p, i
 				continue
 			}
 			next, ok := matchElement(pattern, p, s[i])
@@ -75,11 +76,11 @@ func match(pattern, s string) (matches bool, steps int) {
 				continue
 			}
 		}
-		if star < 0 {
+		if afterStar < 0 {
 			return false, steps
 		}
-		taken++
-		p, i = star, taken
+		starEnd++
+		p, i = afterStar, starEnd
 	}
 	for p < len(pattern) && pattern[p] == '*' {
 		steps++
