@@ -292,7 +292,7 @@ func (r *run) sha1hex(args []vm.Value) []vm.Value {
 		r.raise("wrong number of arguments")
 	}
 	s, _ := args[0].ToText()
-	r.state.Spend(len(s) / 16)
+	r.state.Spend(len(s) / vm.ScanBytesPerStep)
 	sum := sha1.Sum([]byte(s))
 	return r.state.Return(r.state.NewString(hex.EncodeToString(sum[:])))
 }

@@ -124,7 +124,7 @@ func (b *buffer) grow(n int) {
 func (b *buffer) add(s string) {
 	b.grow(len(s))
 	b.b = append(b.b, s...)
-	b.st.Spend(len(s) / 64)
+	b.st.Spend(len(s) / vm.BulkBytesPerStep)
 }
 
 func (b *buffer) addByte(c byte) {

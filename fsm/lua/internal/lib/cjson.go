@@ -265,7 +265,7 @@ const hexDigits = "0123456789abcdef"
 
 func (e *jsonEncoder) text(s string) {
 	e.grow(len(s) + 2)
-	e.st.Spend(len(s) / 16)
+	e.st.Spend(len(s) / vm.ScanBytesPerStep)
 	e.addByte('"')
 	for i := range len(s) {
 		switch c := s[i]; c {

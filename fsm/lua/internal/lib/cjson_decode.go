@@ -151,7 +151,7 @@ func (d *jsonDecoder) text() {
 			d.at++
 		}
 		b.add(d.s[from:d.at])
-		d.st.Spend((d.at - from) / 16)
+		d.st.Spend((d.at - from) / vm.ScanBytesPerStep)
 		switch d.byteAt(d.at) {
 		case '"':
 			d.at++

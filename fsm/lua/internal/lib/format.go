@@ -226,7 +226,7 @@ func (sp *spec) float(f float64) string {
 // quote appends a string in the form of a Lua literal.
 func quote(b *buffer, s string) {
 	b.addByte('"')
-	b.st.Spend(len(s) / 16)
+	b.st.Spend(len(s) / vm.ScanBytesPerStep)
 	for i := range len(s) {
 		switch c := s[i]; c {
 		case '"', '\\', '\n':

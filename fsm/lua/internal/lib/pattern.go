@@ -303,7 +303,7 @@ func (m *matcher) backReference(s int, digit byte) int {
 	}
 	c := m.captures[l]
 	size := max(c.size, 0)
-	m.st.Spend(size / 16)
+	m.st.Spend(size / vm.ScanBytesPerStep)
 	if len(m.src)-s >= size && m.src[c.start:c.start+size] == m.src[s:s+size] {
 		return s + size
 	}
@@ -373,7 +373,7 @@ func findOrMatch(st *vm.State, args []vm.Value, find bool) []vm.Value {
 }
 
 func plainFind(st *vm.State, s, p string, start int) []vm.Value {
-	st.Spend((len(s) - start + len(p)) / 16)
+	st.Spend((len(s) - start + len(p)) / vm.ScanBytesPerStep)
 	i := strings.Index(s[start:], p)
 	if i < 0 {
 		return st.Return(vm.Nil)
@@ -489,5 +489,5 @@ func (m *matcher) fill(b *buffer, template string, start, end int) {
 			b.add(s)
 		}
 	}
-	m.st.Spend(len(template) / 8)
+	m.st.Spend(len(template) / vm.TemplateBytesPerStep)
 }

@@ -74,7 +74,7 @@ func mapBytes(st *vm.State, args []vm.Value, f func(byte) byte) []vm.Value {
 	s := text(st, args, 1)
 	b := buffer{st: st}
 	b.grow(len(s))
-	st.Spend(len(s) / 16)
+	st.Spend(len(s) / vm.ScanBytesPerStep)
 	for i := range len(s) {
 		b.b = append(b.b, f(s[i]))
 	}
@@ -102,7 +102,7 @@ func rep(st *vm.State, args []vm.Value) []vm.Value {
 	}
 	b := buffer{st: st}
 	b.grow(n * len(s))
-	st.Spend(n*len(s)/64 + n/4)
+	st.Spend(n*len(s)/vm.BulkBytesPerStep + n/vm.RepeatsPerStep)
 	for range n {
 		b.b = append(b.b, s...)
 	}
@@ -113,7 +113,7 @@ func reverse(st *vm.State, args []vm.Value) []vm.Value {
 	s := text(st, args, 1)
 	b := buffer{st: st}
 	b.grow(len(s))
-	st.Spend(len(s) / 16)
+	st.Spend(len(s) / vm.ScanBytesPerStep)
 	for i := len(s) - 1; i >= 0; i-- {
 		b.b = append(b.b, s[i])
 	}

@@ -242,7 +242,7 @@ func (st *State) Less(a, b Value) bool {
 		}
 	case *String:
 		if y, ok := b.ref.(*String); ok {
-			st.Spend(min(len(x.s), len(y.s)) / 64)
+			st.Spend(min(len(x.s), len(y.s)) / BulkBytesPerStep)
 			return x.s < y.s
 		}
 	}
@@ -261,7 +261,7 @@ func (st *State) lessEqual(a, b Value) bool {
 		}
 	case *String:
 		if y, ok := b.ref.(*String); ok {
-			st.Spend(min(len(x.s), len(y.s)) / 64)
+			st.Spend(min(len(x.s), len(y.s)) / BulkBytesPerStep)
 			return x.s <= y.s
 		}
 	}
@@ -306,7 +306,7 @@ func (st *State) concat(vs []Value, at []*site) Value {
 		}
 		if n-from >= 2 {
 			st.Charge(stringBytes + size)
-			st.Spend(size / 64)
+			st.Spend(size / BulkBytesPerStep)
 			var b strings.Builder
 			b.Grow(size)
 			for i := len(texts) - 1; i >= 0; i-- {

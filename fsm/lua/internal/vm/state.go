@@ -128,6 +128,15 @@ func (st *State) Reset() {
 	st.Host = nil
 }
 
+// An operation whose work grows with its input divides the input's size by one of these rates, and passes the result
+// to [State.Spend]. Otherwise a few calls on large strings could do far more work than the step limit intends.
+const (
+	BulkBytesPerStep     = 64 // bytes allocated, copied or compared as a block
+	ScanBytesPerStep     = 16 // bytes searched, hashed or converted, which is slower
+	TemplateBytesPerStep = 8  // bytes of a replacement string that string.gsub expands
+	RepeatsPerStep       = 4  // repetitions in string.rep, charged in addition to the bytes copied
+)
+
 // Spend charges n steps for a library's work, and aborts the run if the step or time limit is exceeded.
 func (st *State) Spend(n int) {
 	st.fuel -= int64(n)

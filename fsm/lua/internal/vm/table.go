@@ -282,7 +282,7 @@ func (t *Table) resize(st *State, arraySize, hashSize int) {
 	if st != nil {
 		grown := max(arraySize-len(t.array), 0)*valueBytes + hashCap*nodeBytes
 		st.Charge(grown)
-		st.Spend(grown / 64)
+		st.Spend(grown / BulkBytesPerStep)
 	}
 	oldArray, oldNodes := t.array, t.nodes
 	t.nodes = nil
