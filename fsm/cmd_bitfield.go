@@ -51,6 +51,10 @@ func bitfieldAccess(args [][]byte) string {
 	return "RO access"
 }
 
+// bitfieldCmd implements:
+//
+//	BITFIELD key [GET encoding offset | [OVERFLOW WRAP|SAT|FAIL] SET encoding offset value | INCRBY encoding
+//	    offset increment ...]
 func bitfieldCmd(t *txn, args [][]byte) resp.Value {
 	ops, size, errReply := parseBitfield(args[2:])
 	if errReply.IsError() {
@@ -92,6 +96,7 @@ func bitfieldNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	return v.readBitfield(args[1], ops), true
 }
 
+// bitfieldROCmd implements BITFIELD_RO key [GET encoding offset [GET encoding offset ...]].
 func bitfieldROCmd(v *view, args [][]byte) resp.Value {
 	ops, size, errReply := parseBitfield(args[2:])
 	switch {
@@ -124,10 +129,11 @@ func readBitfield(s string, ops []bitfieldOp) resp.Value {
 func parseBitfield(args [][]byte) (ops []bitfieldOp, size int64, errReply resp.Value) {
 	rule := overflowWrap
 	for len(args) > 0 {
-		op, n := bitfieldOp{overflow: rule}, 4
+		op := bitfieldOp{overflow: rule}
+		used := 4 // SET|INCRBY type offset value
 		switch a, left := args[0], len(args)-1; {
 		case is(a, "GET") && left >= 2:
-			n = 3
+			used = 3 // GET type offset
 		case is(a, "SET") && left >= 3:
 			op.kind = bitfieldSet
 		case is(a, "INCRBY") && left >= 3:
@@ -156,7 +162,7 @@ func parseBitfield(args [][]byte) (ops []bitfieldOp, size int64, errReply resp.V
 			size = max(size, op.integer.end())
 		}
 		ops = append(ops, op)
-		args = args[n:]
+		args = args[used:]
 	}
 	return ops, size, errReply
 }
@@ -189,9 +195,9 @@ func parseBitInteger(kind, at []byte) (n bitInteger, errReply resp.Value) {
 		return n, errBitfieldType
 	}
 	n.bits = uint(width)
-	hash := bytes.HasPrefix(at, []byte("#"))
+	inWidths := bytes.HasPrefix(at, []byte("#"))
 	n.offset, ok = numeric.ParseInt(bytes.TrimPrefix(at, []byte("#")))
-	if hash {
+	if inWidths {
 		n.offset *= width // may overflow as in Redis; the range check below applies to the wrapped value
 	}
 	if !ok || n.offset < 0 || n.offset>>3 >= MaxString || n.end() > MaxString {
@@ -268,6 +274,7 @@ func (op bitfieldOp) result(old int64) (value int64, fits bool) {
 	} else {
 		value = old + op.value
 		over = op.value > 0 && old > greatest-op.value
+		// This is old+op.value < least, rearranged so that it cannot overflow even for math.MinInt64.
 		under = op.value < 0 && old <= least-(op.value+1)
 	}
 	switch {
@@ -278,5 +285,6 @@ func (op bitfieldOp) result(old int64) (value int64, fits bool) {
 	case op.overflow == overflowSaturate:
 		return least, false
 	}
+	// Wrap around: keep only the low bits that the type holds.
 	return op.integer.extend(uint64(value) << (64 - op.integer.bits) >> (64 - op.integer.bits)), false
 }

@@ -46,6 +46,7 @@ func parseBitOffset(arg []byte) (offset int64, ok bool) {
 // bitMask returns the mask of a bit within its byte. Bit 0 is the most significant.
 func bitMask(offset int64) byte { return 0x80 >> (offset & 7) }
 
+// setbitCmd implements SETBIT key offset value.
 func setbitCmd(t *txn, args [][]byte) resp.Value {
 	offset, ok := parseBitOffset(args[2])
 	if !ok {
@@ -80,6 +81,7 @@ func zeroExtend(s string, n int) []byte {
 	return b
 }
 
+// getbitCmd implements GETBIT key offset.
 func getbitCmd(v *view, args [][]byte) resp.Value {
 	offset, ok := parseBitOffset(args[2])
 	if !ok {
@@ -93,6 +95,7 @@ func getbitCmd(v *view, args [][]byte) resp.Value {
 	return resp.Flag(i < len(s) && s[i]&bitMask(offset) != 0)
 }
 
+// bitopCmd implements BITOP AND|OR|XOR|NOT destkey key [key ...].
 func bitopCmd(t *txn, args [][]byte) resp.Value {
 	var combine func(a, b byte) byte
 	switch op := args[1]; {
@@ -174,6 +177,7 @@ func clampBits(start, end, unit int64, n int) bitRange {
 	return bitRange{from: start * unit, to: end*unit + unit - 1}
 }
 
+// bitcountCmd implements BITCOUNT key [start end [BYTE|BIT]].
 func bitcountCmd(v *view, args [][]byte) resp.Value {
 	s, found, ok := getString(v, args[1])
 	switch {
@@ -229,6 +233,7 @@ func (r bitRange) mask(i int64) byte {
 	return mask
 }
 
+// bitposCmd implements BITPOS key bit [start [end [BYTE|BIT]]].
 func bitposCmd(v *view, args [][]byte) resp.Value {
 	bit, ok := numeric.ParseInt(args[2])
 	switch {

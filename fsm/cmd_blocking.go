@@ -55,6 +55,7 @@ var blockingCommands = append(
 func blpopCmd(t *txn, args [][]byte) resp.Value { return t.blockingPop(args, object.Left) }
 func brpopCmd(t *txn, args [][]byte) resp.Value { return t.blockingPop(args, object.Right) }
 
+// blockingPop implements BLPOP|BRPOP key [key ...] timeout.
 func (t *txn) blockingPop(args [][]byte, at object.End) resp.Value {
 	key, l, _ := firstExisting[object.List](&t.view, args[1:len(args)-1])
 	return resp.List(resp.Str(string(key)), t.popElements(key, l, at, 1)[0])
@@ -88,6 +89,7 @@ func popNoOp[T object.Object](v *view, keys [][]byte) (reply resp.Value, ok bool
 	return errReply, key == nil
 }
 
+// blmoveCmd implements BLMOVE source destination LEFT|RIGHT LEFT|RIGHT timeout.
 func blmoveCmd(t *txn, args [][]byte) resp.Value { return lmoveCmd(t, args[:5]) }
 
 func blmoveNoOp(v *view, args [][]byte) (resp.Value, bool) {
@@ -99,6 +101,7 @@ func blmoveNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	return listMoveNoOp(v, args)
 }
 
+// brpoplpushCmd implements BRPOPLPUSH source destination timeout.
 func brpoplpushCmd(t *txn, args [][]byte) resp.Value { return rpoplpushCmd(t, args[:3]) }
 
 // listMoveNoOp replies to BLMOVE or BRPOPLPUSH if the timeout is invalid, or if the source key is missing or
@@ -114,7 +117,10 @@ func listMoveNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	return resp.Null, l.Len() == 0
 }
 
+// blmpopCmd implements BLMPOP timeout numkeys key [key ...] LEFT|RIGHT [COUNT count].
 func blmpopCmd(t *txn, args [][]byte) resp.Value { return lmpopCmd(t, args[1:]) }
+
+// bzmpopCmd implements BZMPOP timeout numkeys key [key ...] MIN|MAX [COUNT count].
 func bzmpopCmd(t *txn, args [][]byte) resp.Value { return zmpopCmd(t, args[1:]) }
 
 // bmpopNoOp returns the no-op fast path of BLMPOP or BZMPOP: see [parseMultiPop]. As in Redis, the timeout
@@ -135,6 +141,7 @@ func bmpopNoOp[T object.Object](leftWord, rightWord string) func(v *view, args [
 func bzpopminCmd(t *txn, args [][]byte) resp.Value { return t.blockingZPop(args, object.Left) }
 func bzpopmaxCmd(t *txn, args [][]byte) resp.Value { return t.blockingZPop(args, object.Right) }
 
+// blockingZPop implements BZPOPMIN|BZPOPMAX key [key ...] timeout.
 func (t *txn) blockingZPop(args [][]byte, at object.End) resp.Value {
 	key, z, _ := firstExisting[object.ZSet](&t.view, args[1:len(args)-1])
 	m := t.popMembers(key, z, at, 1)[0]

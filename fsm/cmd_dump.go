@@ -29,6 +29,7 @@ var (
 	errBusyKey      = resp.Err("BUSYKEY Target key name already exists.")
 )
 
+// dumpCmd implements DUMP key.
 func dumpCmd(v *view, args [][]byte) resp.Value {
 	e := v.find(args[1])
 	if e == nil {
@@ -87,6 +88,7 @@ func checkBetween(arg []byte, greatest int64, text string) (errReply resp.Value)
 	return errReply
 }
 
+// restoreCmd implements RESTORE key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency].
 func restoreCmd(t *txn, args [][]byte) resp.Value {
 	ttl, _ := numeric.ParseInt(args[2])
 	v, err := object.ParseDump(args[3], t.hasher())

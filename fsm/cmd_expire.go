@@ -141,6 +141,7 @@ func (c expireCondition) allows(current, at int64) bool {
 	return true
 }
 
+// persistCmd implements PERSIST key.
 func persistCmd(t *txn, args [][]byte) resp.Value {
 	e := t.find(args[1])
 	if e == nil || e.expiry() == 0 {
@@ -150,18 +151,22 @@ func persistCmd(t *txn, args [][]byte) resp.Value {
 	return resp.Int(1)
 }
 
+// ttlCmd implements TTL key.
 func ttlCmd(v *view, args [][]byte) resp.Value {
 	return v.deadlineReply(args[1], func(x expiry.Time) int64 { return seconds(v.instant().ClockOf(x) - v.now()) })
 }
 
+// pttlCmd implements PTTL key.
 func pttlCmd(v *view, args [][]byte) resp.Value {
 	return v.deadlineReply(args[1], func(x expiry.Time) int64 { return v.instant().ClockOf(x) - v.now() })
 }
 
+// expiretimeCmd implements EXPIRETIME key.
 func expiretimeCmd(v *view, args [][]byte) resp.Value {
 	return v.deadlineReply(args[1], func(x expiry.Time) int64 { return seconds(v.instant().UnixOf(x)) })
 }
 
+// pexpiretimeCmd implements PEXPIRETIME key.
 func pexpiretimeCmd(v *view, args [][]byte) resp.Value {
 	return v.deadlineReply(args[1], v.instant().UnixOf)
 }

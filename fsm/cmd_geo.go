@@ -92,6 +92,7 @@ func parseUnit(arg []byte) (meters float64, ok bool) {
 	return 0, false
 }
 
+// geoaddCmd implements GEOADD key [NX|XX] [CH] longitude latitude member [longitude latitude member ...].
 func geoaddCmd(t *txn, args [][]byte) resp.Value {
 	o, elems := parseGeoaddOptions(args[2:])
 	if len(elems) == 0 || len(elems)%3 != 0 || o.nx && o.xx {

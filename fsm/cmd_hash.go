@@ -65,6 +65,7 @@ func hmsetCmd(t *txn, args [][]byte) resp.Value {
 	return resp.OK
 }
 
+// setFields implements HSET|HMSET key field value [field value ...].
 func (t *txn) setFields(name string, args [][]byte) (added int, errReply resp.Value) {
 	if len(args)%2 != 0 {
 		return 0, resp.ErrArity(name)
@@ -98,6 +99,7 @@ func (t *txn) setField(key []byte, h object.Hash, name []byte, value, event stri
 	t.setObject(key, h, event)
 }
 
+// hgetCmd implements HGET key field.
 func hgetCmd(h object.Hash, args [][]byte) resp.Value { return fieldReply(h, args[2]) }
 
 func fieldReply(h object.Hash, name []byte) resp.Value {
@@ -107,6 +109,7 @@ func fieldReply(h object.Hash, name []byte) resp.Value {
 	return resp.Null
 }
 
+// hmgetCmd implements HMGET key field [field ...].
 func hmgetCmd(h object.Hash, args [][]byte) resp.Value {
 	elems := make([]resp.Value, len(args)-2)
 	for i, name := range args[2:] {
@@ -149,6 +152,7 @@ func fieldsReply(h object.Hash, k resp.Kind, emit func(elems []resp.Value, name,
 	return reply
 }
 
+// hexistsCmd implements HEXISTS key field.
 func hexistsCmd(h object.Hash, args [][]byte) resp.Value {
 	_, found := h.Get(args[2])
 	return resp.Flag(found)
@@ -156,11 +160,13 @@ func hexistsCmd(h object.Hash, args [][]byte) resp.Value {
 
 func hlenCmd(h object.Hash, _ [][]byte) resp.Value { return resp.Int(h.Len()) }
 
+// hstrlenCmd implements HSTRLEN key field.
 func hstrlenCmd(h object.Hash, args [][]byte) resp.Value {
 	s, _ := h.Get(args[2])
 	return resp.Int(len(s))
 }
 
+// hscanCmd implements HSCAN key cursor [MATCH pattern] [COUNT count].
 func hscanCmd(v *view, args [][]byte) resp.Value {
 	h, ok := get[object.Hash](v, args[1])
 	if !ok {
@@ -226,6 +232,7 @@ func hincrbyfloatCmd(t *txn, args [][]byte) resp.Value {
 	return resp.Str(s)
 }
 
+// hrandfieldCmd implements HRANDFIELD key [count [WITHVALUES]].
 func hrandfieldCmd(v *view, args [][]byte) resp.Value {
 	randomOptions, errReply := parseRandomOptions(args, "WITHVALUES")
 	if errReply.IsError() {

@@ -49,6 +49,7 @@ func getSketch(v *view, key []byte) (s hyperloglog.Sketch, errReply resp.Value) 
 	return s, errReply
 }
 
+// pfaddCmd implements PFADD key [element [element ...]].
 func pfaddCmd(t *txn, args [][]byte) resp.Value {
 	s, errReply := getSketch(&t.view, args[1])
 	if errReply.IsError() {
@@ -100,6 +101,10 @@ func pfaddNoOp(v *view, args [][]byte) (reply resp.Value, ok bool) {
 
 // pfcountCmd implements PFCOUNT. Unlike Redis, it does not cache the estimate in the value, because reads must
 // not modify the state.
+//
+// Usage:
+//
+//	PFCOUNT key [key ...]
 func pfcountCmd(v *view, args [][]byte) resp.Value {
 	if len(args) > 2 {
 		values, _, errReply := unionSketches(v, args[1:])
@@ -140,6 +145,7 @@ func unionSketches(v *view, keys [][]byte) (values hyperloglog.Values, dense boo
 	return values, dense, errReply
 }
 
+// pfmergeCmd implements PFMERGE destkey [sourcekey [sourcekey ...]].
 func pfmergeCmd(t *txn, args [][]byte) resp.Value {
 	values, dense, errReply := unionSketches(&t.view, args[1:])
 	if errReply.IsError() {
@@ -156,6 +162,10 @@ func pfmergeCmd(t *txn, args [][]byte) resp.Value {
 
 // pfdebugCmd handles the PFDEBUG calls that convert a HyperLogLog to the dense encoding. pfdebugNoOp handles
 // all others.
+//
+// Usage:
+//
+//	PFDEBUG GETREG|DECODE|ENCODING|TODENSE key
 func pfdebugCmd(t *txn, args [][]byte) resp.Value {
 	s, _ := getSketch(&t.view, args[2])
 	if s.ToDense() != nil {

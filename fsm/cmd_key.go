@@ -49,6 +49,10 @@ var serverCommands = group("server",
 		flags(command.Fast|command.Clock|command.HideAccess).since("2.6.0").complexity("O(1)"),
 )
 
+// delCmd implements:
+//
+//	DEL key [key ...]
+//	UNLINK key [key ...]
 func delCmd(t *txn, args [][]byte) resp.Value {
 	n := 0
 	for _, key := range args[1:] {
@@ -69,6 +73,10 @@ func delNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	return resp.Int(0), true
 }
 
+// existsCmd implements:
+//
+//	EXISTS key [key ...]
+//	TOUCH key [key ...]
 func existsCmd(v *view, args [][]byte) resp.Value {
 	n := 0
 	for _, key := range args[1:] {
@@ -79,6 +87,7 @@ func existsCmd(v *view, args [][]byte) resp.Value {
 	return resp.Int(n)
 }
 
+// typeCmd implements TYPE key.
 func typeCmd(v *view, args [][]byte) resp.Value {
 	if e := v.find(args[1]); e != nil {
 		return resp.Status(e.Kind().String())
@@ -86,6 +95,7 @@ func typeCmd(v *view, args [][]byte) resp.Value {
 	return resp.Status("none")
 }
 
+// renameCmd implements RENAME key newkey.
 func renameCmd(t *txn, args [][]byte) resp.Value {
 	e := t.find(args[1])
 	if e == nil {
@@ -95,6 +105,7 @@ func renameCmd(t *txn, args [][]byte) resp.Value {
 	return resp.OK
 }
 
+// renamenxCmd implements RENAMENX key newkey.
 func renamenxCmd(t *txn, args [][]byte) resp.Value {
 	e := t.find(args[1])
 	if e == nil {
@@ -145,6 +156,7 @@ var errNotInt32 = resp.Err("ERR value is out of range, value must between -21474
 
 var errSameObject = resp.Err("ERR source and destination objects are the same")
 
+// copyCmd implements COPY source destination [DB destination-db] [REPLACE].
 func copyCmd(t *txn, args [][]byte) resp.Value {
 	db, replace := t.db, false
 	for i := 3; i < len(args); i++ {
@@ -174,6 +186,7 @@ func copyCmd(t *txn, args [][]byte) resp.Value {
 	return resp.Int(1)
 }
 
+// moveCmd implements MOVE key db.
 func moveCmd(t *txn, args [][]byte) resp.Value {
 	db, errReply := ParseDB(args[2])
 	switch {
@@ -198,6 +211,7 @@ func dbsizeCmd(v *view, _ [][]byte) resp.Value {
 	return resp.Int(d.keys.Len() - d.expiries.CountExpired(v.instant()))
 }
 
+// flushdbCmd implements FLUSHDB [ASYNC|SYNC].
 func flushdbCmd(t *txn, args [][]byte) resp.Value {
 	if !validFlush(args[1:]) {
 		return resp.ErrSyntax
@@ -206,6 +220,7 @@ func flushdbCmd(t *txn, args [][]byte) resp.Value {
 	return resp.OK
 }
 
+// flushallCmd implements FLUSHALL [ASYNC|SYNC].
 func flushallCmd(t *txn, args [][]byte) resp.Value {
 	if !validFlush(args[1:]) {
 		return resp.ErrSyntax
@@ -257,6 +272,7 @@ var swapdbCommands = group("server",
 		categories("keyspace", "dangerous").wakes(command.AllWaiters).showArgs().complexity("O(1)"),
 )
 
+// swapdbCmd implements SWAPDB index1 index2.
 func swapdbCmd(t *txn, args [][]byte) resp.Value {
 	first, ok := parseInt32(args[1])
 	if !ok {

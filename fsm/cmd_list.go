@@ -74,6 +74,7 @@ func rpushCmd(t *txn, args [][]byte) resp.Value  { return t.push(args, object.Ri
 func lpushxCmd(t *txn, args [][]byte) resp.Value { return t.push(args, object.Left, true) }
 func rpushxCmd(t *txn, args [][]byte) resp.Value { return t.push(args, object.Right, true) }
 
+// push implements LPUSH|RPUSH|LPUSHX|RPUSHX key element [element ...].
 func (t *txn) push(args [][]byte, at object.End, onlyIfExists bool) resp.Value {
 	l, ok := get[object.List](&t.view, args[1])
 	switch {
@@ -93,6 +94,7 @@ func (t *txn) push(args [][]byte, at object.End, onlyIfExists bool) resp.Value {
 func lpopCmd(t *txn, args [][]byte) resp.Value { return t.pop("lpop", args, object.Left) }
 func rpopCmd(t *txn, args [][]byte) resp.Value { return t.pop("rpop", args, object.Right) }
 
+// pop implements LPOP|RPOP key [count].
 func (t *txn) pop(name string, args [][]byte, at object.End) resp.Value {
 	if len(args) > 3 {
 		return resp.ErrArity(name)
@@ -130,6 +132,7 @@ func (t *txn) popElements(key []byte, l object.List, at object.End, count int64)
 	return elems
 }
 
+// lrangeCmd implements LRANGE key start stop.
 func lrangeCmd(v *view, args [][]byte) resp.Value {
 	start, stop, ok := parseRange(args[2], args[3])
 	if !ok {

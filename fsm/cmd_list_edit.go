@@ -8,6 +8,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
+// lindexCmd implements LINDEX key index.
 func lindexCmd(l object.List, args [][]byte) resp.Value {
 	if l.Len() == 0 {
 		return resp.Null
@@ -22,6 +23,7 @@ func lindexCmd(l object.List, args [][]byte) resp.Value {
 	return resp.Null
 }
 
+// lsetCmd implements LSET key index element.
 func lsetCmd(t *txn, l object.List, args [][]byte) resp.Value {
 	if l.Len() == 0 {
 		return resp.ErrNoSuchKey
@@ -42,6 +44,7 @@ func lsetCmd(t *txn, l object.List, args [][]byte) resp.Value {
 	return resp.OK
 }
 
+// lremCmd implements LREM key count element.
 func lremCmd(t *txn, args [][]byte) resp.Value {
 	count, ok := numeric.ParseInt(args[2])
 	if !ok {
@@ -83,6 +86,7 @@ func lremCmd(t *txn, args [][]byte) resp.Value {
 	return resp.Int(len(found))
 }
 
+// linsertCmd implements LINSERT key BEFORE|AFTER pivot element.
 func linsertCmd(t *txn, args [][]byte) resp.Value {
 	after := is(args[2], "AFTER")
 	if !after && !is(args[2], "BEFORE") {
@@ -117,6 +121,7 @@ func linsertCmd(t *txn, args [][]byte) resp.Value {
 	return resp.Int(r.Len())
 }
 
+// ltrimCmd implements LTRIM key start stop.
 func ltrimCmd(t *txn, args [][]byte) resp.Value {
 	start, stop, ok := parseRange(args[2], args[3])
 	if !ok {
@@ -152,6 +157,7 @@ func ltrimCmd(t *txn, args [][]byte) resp.Value {
 	return resp.OK
 }
 
+// lposCmd implements LPOS key element [RANK rank] [COUNT num-matches] [MAXLEN len].
 func lposCmd(v *view, args [][]byte) resp.Value {
 	rank := int64(1)
 	count := int64(-1)
@@ -228,6 +234,7 @@ func listPositions(l object.List, element string, rank, count, maxLen int64) (fo
 	return found
 }
 
+// lmoveCmd implements LMOVE source destination LEFT|RIGHT LEFT|RIGHT.
 func lmoveCmd(t *txn, args [][]byte) resp.Value {
 	from, ok1 := parseEnd(args[3])
 	to, ok2 := parseEnd(args[4])
@@ -237,6 +244,7 @@ func lmoveCmd(t *txn, args [][]byte) resp.Value {
 	return t.moveElement(args[1], args[2], from, to)
 }
 
+// rpoplpushCmd implements RPOPLPUSH source destination.
 func rpoplpushCmd(t *txn, args [][]byte) resp.Value {
 	return t.moveElement(args[1], args[2], object.Right, object.Left)
 }
@@ -278,6 +286,7 @@ func (t *txn) moveElement(source, destination []byte, from, to object.End) resp.
 	return resp.Str(element)
 }
 
+// lmpopCmd implements LMPOP numkeys key [key ...] LEFT|RIGHT [COUNT count].
 func lmpopCmd(t *txn, args [][]byte) resp.Value {
 	p, errReply := parseMultiPop(args[1:], "LEFT", "RIGHT")
 	if errReply.IsError() {

@@ -29,6 +29,7 @@ var objectCommands = group("generic",
 	).since("2.2.3"),
 )
 
+// objectEncodingCmd implements OBJECT ENCODING key.
 func objectEncodingCmd(v *view, args [][]byte) resp.Value {
 	e := v.find(args[2])
 	if e == nil {
@@ -45,10 +46,15 @@ func objectEncodingCmd(v *view, args [][]byte) resp.Value {
 	return resp.Str(stringEncoding(e.Str(), how))
 }
 
+// objectRefcountCmd implements OBJECT REFCOUNT key.
 func objectRefcountCmd(v *view, args [][]byte) resp.Value { return v.objectNumber(args[2], 1) }
 
 // objectIdletimeCmd fails, as in Redis under an LFU policy: a program that removes idle keys would find none. Replicas
 // below feature level 7 reply 0.
+//
+// Usage:
+//
+//	OBJECT IDLETIME key
 func objectIdletimeCmd(v *view, args [][]byte) resp.Value {
 	if v.find(args[2]) != nil && v.hasLevel(feature.Attempts) {
 		return errtext.IdleTime
@@ -63,6 +69,7 @@ func (v *view) objectNumber(key []byte, n int) resp.Value {
 	return resp.Int(n)
 }
 
+// objectFreqCmd implements OBJECT FREQ key.
 func objectFreqCmd(v *view, args [][]byte) resp.Value {
 	if v.find(args[2]) == nil {
 		return resp.Null

@@ -38,6 +38,7 @@ func scanPatterns(args [][]byte) (pattern [][]byte) {
 	return pattern
 }
 
+// keysCmd implements KEYS pattern.
 func keysCmd(v *view, args [][]byte) resp.Value {
 	pattern := string(args[1])
 	all := glob.All(pattern)
@@ -53,6 +54,7 @@ func keysCmd(v *view, args [][]byte) resp.Value {
 	return resp.List(names...)
 }
 
+// scanCmd implements SCAN cursor [MATCH pattern] [COUNT count] [TYPE type].
 func scanCmd(v *view, args [][]byte) resp.Value {
 	cursor, ok := ParseCursor(args[1])
 	if !ok {
@@ -95,6 +97,9 @@ func ParseCursor(arg []byte) (uint64, bool) {
 	return n, err == nil
 }
 
+// defaultScanCount is the COUNT of a scan that gives none, as in Redis.
+const defaultScanCount = 10
+
 // scanOptions are the options of SCAN and similar commands.
 type scanOptions struct {
 	count   int
@@ -105,8 +110,8 @@ type scanOptions struct {
 
 func (o *scanOptions) matches(s string) bool { return !o.match || glob.Match(o.pattern, s) }
 
-func parseScanOptions(args [][]byte, keys bool) (o scanOptions, errReply resp.Value) {
-	o.count = 10
+func parseScanOptions(args [][]byte, allowType bool) (o scanOptions, errReply resp.Value) {
+	o.count = defaultScanCount
 	for i := 0; i < len(args); i += 2 {
 		if i+1 == len(args) {
 			return o, resp.ErrSyntax
@@ -124,7 +129,7 @@ func parseScanOptions(args [][]byte, keys bool) (o scanOptions, errReply resp.Va
 		case is(name, "MATCH"):
 			o.pattern = string(arg)
 			o.match = !glob.All(o.pattern)
-		case is(name, "TYPE") && keys:
+		case is(name, "TYPE") && allowType:
 			o.kind = string(appendLower(nil, arg))
 		default:
 			return o, resp.ErrSyntax
@@ -136,6 +141,10 @@ func parseScanOptions(args [][]byte, keys bool) (o scanOptions, errReply resp.Va
 // scanElements implements HSCAN, SSCAN and ZSCAN. If whole is true, Redis would use a compact encoding, and the
 // first call returns the whole collection regardless of COUNT. A collection returned whole is sorted by order: see
 // [object.Elements.Listed]. emit appends one element to the reply.
+//
+// Usage:
+//
+//	HSCAN|SSCAN|ZSCAN key cursor [MATCH pattern] [COUNT count]
 func scanElements[V any](v *view, d object.Elements[V], args [][]byte, whole bool, order func(a, b object.Element[V]) int,
 	emit func(elems []resp.Value, name string, val V) []resp.Value) resp.Value {
 	cursor, ok := ParseCursor(args[2])

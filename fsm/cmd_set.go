@@ -62,6 +62,7 @@ var setCommands = group("set",
 		since("2.8.0").complexity("O(M) a call, O(N) in all"),
 )
 
+// saddCmd implements SADD key member [member ...].
 func saddCmd(t *txn, s object.Set, args [][]byte) resp.Value {
 	s = edit(t, s)
 	n := 0
@@ -108,8 +109,10 @@ func memberOrder(s object.Set) func(a, b object.Element[struct{}]) int {
 
 func scardCmd(s object.Set, _ [][]byte) resp.Value { return resp.Int(s.Len()) }
 
+// sismemberCmd implements SISMEMBER key member.
 func sismemberCmd(s object.Set, args [][]byte) resp.Value { return resp.Flag(s.Has(args[2])) }
 
+// smismemberCmd implements SMISMEMBER key member [member ...].
 func smismemberCmd(s object.Set, args [][]byte) resp.Value {
 	elems := make([]resp.Value, len(args)-2)
 	for i, member := range args[2:] {
@@ -134,6 +137,7 @@ func spopEffect(args [][]byte, reply resp.Value) [][]byte {
 	return effect
 }
 
+// spopCmd implements SPOP key [count].
 func spopCmd(t *txn, args [][]byte) resp.Value {
 	if len(args) > 3 {
 		return resp.ErrSyntax
@@ -165,6 +169,7 @@ func spopCmd(t *txn, args [][]byte) resp.Value {
 	return resp.Value{Kind: resp.Set, Elems: elems}
 }
 
+// srandmemberCmd implements SRANDMEMBER key [count].
 func srandmemberCmd(v *view, args [][]byte) resp.Value {
 	options, errReply := parseRandomOptions(args, "")
 	if errReply.IsError() {
@@ -177,6 +182,7 @@ func srandmemberCmd(v *view, args [][]byte) resp.Value {
 	return randomElements(v, s.Elements, options, func(struct{}) resp.Value { return resp.Null })
 }
 
+// smoveCmd implements SMOVE source destination member.
 func smoveCmd(t *txn, args [][]byte) resp.Value {
 	from, ok := get[object.Set](&t.view, args[1])
 	if ok && !from.Exists() {
@@ -203,6 +209,7 @@ func smoveCmd(t *txn, args [][]byte) resp.Value {
 	}
 }
 
+// sscanCmd implements SSCAN key cursor [MATCH pattern] [COUNT count].
 func sscanCmd(v *view, args [][]byte) resp.Value {
 	s, ok := get[object.Set](v, args[1])
 	if !ok {

@@ -48,6 +48,7 @@ func (v *view) sets(keys [][]byte) (sets []object.Set, ok bool) {
 	return sets, true
 }
 
+// sintercardCmd implements SINTERCARD numkeys key [key ...] [LIMIT limit].
 func sintercardCmd(v *view, args [][]byte) resp.Value {
 	keys, rest, errReply := parseNumKeys(args[1:])
 	if errReply.IsError() {

@@ -155,6 +155,9 @@ func (a *streamAdd) choose(last streamid.ID, now int64) (id streamid.ID, ok bool
 	return a.id, last.Before(a.id)
 }
 
+// xaddCmd implements:
+//
+//	XADD key [NOMKSTREAM] [MAXLEN|MINID [=|~] threshold [LIMIT count]] *|id field value [field value ...]
 func xaddCmd(t *txn, args [][]byte) resp.Value {
 	a, errReply := parseStreamAdd(args)
 	if errReply.IsError() {
@@ -209,6 +212,7 @@ func xaddEffect(args [][]byte, reply resp.Value) [][]byte {
 	return call
 }
 
+// xtrimCmd implements XTRIM key MAXLEN|MINID [=|~] threshold [LIMIT count].
 func xtrimCmd(t *txn, args [][]byte) resp.Value {
 	var o stream.Trim
 	limited := false

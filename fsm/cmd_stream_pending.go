@@ -80,6 +80,10 @@ func parseStreamClaim(args [][]byte, now int64) (c streamClaim, errReply resp.Va
 	return c, errReply
 }
 
+// xclaimCmd implements:
+//
+//	XCLAIM key group consumer min-idle-time id [id ...] [IDLE ms] [TIME unix-time-milliseconds] [RETRYCOUNT
+//	    count] [FORCE] [JUSTID] [LASTID id]
 func xclaimCmd(t *txn, args [][]byte) resp.Value {
 	s, g, errReply := t.pendingGroup(args)
 	if errReply.IsError() {
@@ -137,6 +141,7 @@ func claimedEntryReply(s *stream.Stream, id streamid.ID, justID bool) resp.Value
 // autoclaimScanFactor is the number of pending entries that XAUTOCLAIM scans per entry in its COUNT.
 const autoclaimScanFactor = 10
 
+// xautoclaimCmd implements XAUTOCLAIM key group consumer min-idle-time start [COUNT count] [JUSTID].
 func xautoclaimCmd(t *txn, args [][]byte) resp.Value {
 	minIdle, ok := numeric.ParseInt(args[4])
 	if !ok {
@@ -221,6 +226,7 @@ func (v *view) idleFor(p stream.PendingEntry, ms int64) bool {
 	return p.Idle(v.wallNow()) >= ms
 }
 
+// xackCmd implements XACK key group id [id ...].
 func xackCmd(t *txn, args [][]byte) resp.Value {
 	s, _ := get[*stream.Stream](&t.view, args[1])
 	ids, _ := parseStreamIDs(args[3:])

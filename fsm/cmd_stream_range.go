@@ -32,10 +32,12 @@ func entryReplies(s *stream.Stream, from, to streamid.ID, count int64, back bool
 
 func xlenCmd(s *stream.Stream, _ [][]byte) resp.Value { return resp.Int(s.Len()) }
 
+// xrangeCmd implements XRANGE key start end [COUNT count].
 func xrangeCmd(v *view, args [][]byte) resp.Value {
 	return v.streamRange(args, args[2], args[3], false)
 }
 
+// xrevrangeCmd implements XREVRANGE key end start [COUNT count].
 func xrevrangeCmd(v *view, args [][]byte) resp.Value {
 	return v.streamRange(args, args[3], args[2], true)
 }
@@ -80,6 +82,7 @@ func parseStreamIDs(args [][]byte) (ids []streamid.ID, ok bool) {
 	return ids, true
 }
 
+// xdelCmd implements XDEL key id [id ...].
 func xdelCmd(t *txn, s *stream.Stream, args [][]byte) resp.Value {
 	if s == nil {
 		return resp.Int(0)
@@ -102,6 +105,7 @@ func xdelCmd(t *txn, s *stream.Stream, args [][]byte) resp.Value {
 	return resp.Int(n)
 }
 
+// xsetidCmd implements XSETID key last-id [ENTRIESADDED entries-added] [MAXDELETEDID max-deleted-id].
 func xsetidCmd(t *txn, args [][]byte) resp.Value {
 	id, ok := streamid.Parse(args[2], 0)
 	if !ok {

@@ -102,6 +102,7 @@ func parseGroupID(s *stream.Stream, arg []byte) (id streamid.ID, ok bool) {
 	return id, true
 }
 
+// xgroupCreateCmd implements XGROUP CREATE key group id|$ [MKSTREAM] [ENTRIESREAD entries-read].
 func xgroupCreateCmd(t *txn, args [][]byte) resp.Value {
 	o, errReply := parseGroupOptions(args, true)
 	if errReply.IsError() {
@@ -128,6 +129,7 @@ func xgroupCreateCmd(t *txn, args [][]byte) resp.Value {
 	return resp.OK
 }
 
+// xgroupSetidCmd implements XGROUP SETID key group id|$ [ENTRIESREAD entries-read].
 func xgroupSetidCmd(t *txn, args [][]byte) resp.Value {
 	o, errReply := parseGroupOptions(args, false)
 	if errReply.IsError() {
@@ -167,6 +169,7 @@ func (t *txn) setGroup(key []byte, s *stream.Stream, g *stream.Group, event stri
 	}
 }
 
+// xgroupDestroyCmd implements XGROUP DESTROY key group.
 func xgroupDestroyCmd(t *txn, args [][]byte) resp.Value {
 	s, errReply := t.existingStream(args[2], errXGroupNoKey)
 	if errReply.IsError() {
@@ -182,6 +185,7 @@ func xgroupDestroyCmd(t *txn, args [][]byte) resp.Value {
 	return resp.Int(1)
 }
 
+// xgroupCreateconsumerCmd implements XGROUP CREATECONSUMER key group consumer.
 func xgroupCreateconsumerCmd(t *txn, args [][]byte) resp.Value {
 	s, g, errReply := t.streamGroupOf(args)
 	if errReply.IsError() {
@@ -196,6 +200,7 @@ func xgroupCreateconsumerCmd(t *txn, args [][]byte) resp.Value {
 	return resp.Int(1)
 }
 
+// xgroupDelconsumerCmd implements XGROUP DELCONSUMER key group consumer.
 func xgroupDelconsumerCmd(t *txn, args [][]byte) resp.Value {
 	s, g, errReply := t.streamGroupOf(args)
 	if errReply.IsError() {

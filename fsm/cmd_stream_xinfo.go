@@ -12,6 +12,7 @@ import (
 // streamInfoEntries is how many entries XINFO STREAM key FULL shows without COUNT.
 const streamInfoEntries = 10
 
+// xinfoStreamCmd implements XINFO STREAM key [FULL [COUNT count]].
 func xinfoStreamCmd(v *view, args [][]byte) resp.Value {
 	s, errReply := v.existingStream(args[2], resp.ErrNoSuchKey)
 	if errReply.IsError() {
@@ -120,6 +121,7 @@ func groupProgress(s *stream.Stream, g *stream.Group) (read, lag resp.Value) {
 	return read, lag
 }
 
+// xinfoGroupsCmd implements XINFO GROUPS key.
 func xinfoGroupsCmd(v *view, args [][]byte) resp.Value {
 	s, errReply := v.existingStream(args[2], resp.ErrNoSuchKey)
 	if errReply.IsError() {
@@ -140,6 +142,7 @@ func xinfoGroupsCmd(v *view, args [][]byte) resp.Value {
 	return resp.List(groups...)
 }
 
+// xinfoConsumersCmd implements XINFO CONSUMERS key group.
 func xinfoConsumersCmd(v *view, args [][]byte) resp.Value {
 	s, errReply := v.existingStream(args[2], resp.ErrNoSuchKey)
 	if errReply.IsError() {

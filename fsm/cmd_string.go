@@ -85,6 +85,7 @@ func (t *txn) growString(key []byte, s string, how revision) {
 	t.replace(key, record{Value: object.Text(s), revision: how})
 }
 
+// getCmd implements GET key.
 func getCmd(v *view, args [][]byte) resp.Value {
 	switch s, found, ok := getString(v, args[1]); {
 	case !ok:
@@ -104,6 +105,10 @@ func setAccess(args [][]byte) string {
 	return "OW update"
 }
 
+// setCmd implements:
+//
+//	SET key value [NX|XX|IFEQ comparison-value|IFNE comparison-value] [GET] [EX seconds|PX milliseconds|EXAT
+//	    unix-time-seconds|PXAT unix-time-milliseconds|KEEPTTL]
 func setCmd(t *txn, args [][]byte) resp.Value {
 	if len(args) == 3 {
 		t.setString(args[1], t.storable(args[2]), 0)
@@ -195,6 +200,7 @@ func setNoOp(v *view, args [][]byte) (reply resp.Value, ok bool) {
 	return resp.Null, true
 }
 
+// setnxCmd implements SETNX key value.
 func setnxCmd(t *txn, args [][]byte) resp.Value {
 	t.setPlainLock(args[1], string(args[2]), 0)
 	return resp.Int(1)
@@ -207,6 +213,7 @@ func setnxNoOp(v *view, args [][]byte) (resp.Value, bool) {
 func setexCmd(t *txn, args [][]byte) resp.Value  { return t.setWithTTL("setex", 1000, args) }
 func psetexCmd(t *txn, args [][]byte) resp.Value { return t.setWithTTL("psetex", 1, args) }
 
+// setWithTTL implements SETEX|PSETEX key ttl value.
 func (t *txn) setWithTTL(name string, unit int64, args [][]byte) resp.Value {
 	at, errReply := t.parseTTL(name, args[2], unit)
 	if errReply.IsError() {
@@ -217,6 +224,7 @@ func (t *txn) setWithTTL(name string, unit int64, args [][]byte) resp.Value {
 	return resp.OK
 }
 
+// getsetCmd implements GETSET key value.
 func getsetCmd(t *txn, args [][]byte) resp.Value {
 	old := getCmd(&t.view, args)
 	if !old.IsError() {
@@ -225,6 +233,7 @@ func getsetCmd(t *txn, args [][]byte) resp.Value {
 	return old
 }
 
+// getdelCmd implements GETDEL key.
 func getdelCmd(t *txn, args [][]byte) resp.Value {
 	old := getCmd(&t.view, args)
 	if !old.IsError() {
@@ -233,6 +242,9 @@ func getdelCmd(t *txn, args [][]byte) resp.Value {
 	return old
 }
 
+// getexCmd implements:
+//
+//	GETEX key [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|PERSIST]
 func getexCmd(t *txn, args [][]byte) resp.Value {
 	o, ok := parseSetOptions(false, args[2:])
 	if !ok {
@@ -254,6 +266,7 @@ func getexCmd(t *txn, args [][]byte) resp.Value {
 	return old
 }
 
+// mgetCmd implements MGET key [key ...].
 func mgetCmd(v *view, args [][]byte) resp.Value {
 	elems := make([]resp.Value, len(args)-1)
 	for i, key := range args[1:] {
@@ -265,6 +278,7 @@ func mgetCmd(v *view, args [][]byte) resp.Value {
 	return resp.List(elems...)
 }
 
+// msetCmd implements MSET key value [key value ...].
 func msetCmd(t *txn, args [][]byte) resp.Value {
 	if len(args)%2 == 0 {
 		return resp.ErrArity("mset")
@@ -275,6 +289,7 @@ func msetCmd(t *txn, args [][]byte) resp.Value {
 	return resp.OK
 }
 
+// msetnxCmd implements MSETNX key value [key value ...].
 func msetnxCmd(t *txn, args [][]byte) resp.Value {
 	if len(args)%2 == 0 {
 		return resp.ErrArity("msetnx")

@@ -16,6 +16,11 @@ var compareCommands = group("string",
 )
 
 // delexCmd implements DELEX and DELIFEQ, whose prechecks evaluate the condition.
+//
+// Usage:
+//
+//	DELEX key [IFEQ value|IFNE value]
+//	DELIFEQ key value
 func delexCmd(t *txn, args [][]byte) resp.Value { return resp.Flag(t.delete(args[1])) }
 
 func delexNoOp(v *view, args [][]byte) (reply resp.Value, ok bool) {

@@ -9,9 +9,13 @@ import (
 	"phonond/redisproto/resp"
 )
 
+// incrCmd implements INCR key.
 func incrCmd(t *txn, args [][]byte) resp.Value { return t.increment(args[1], 1) }
+
+// decrCmd implements DECR key.
 func decrCmd(t *txn, args [][]byte) resp.Value { return t.increment(args[1], -1) }
 
+// incrbyCmd implements INCRBY key increment.
 func incrbyCmd(t *txn, args [][]byte) resp.Value {
 	by, ok := numeric.ParseInt(args[2])
 	if !ok {
@@ -20,6 +24,7 @@ func incrbyCmd(t *txn, args [][]byte) resp.Value {
 	return t.increment(args[1], by)
 }
 
+// decrbyCmd implements DECRBY key decrement.
 func decrbyCmd(t *txn, args [][]byte) resp.Value {
 	by, ok := numeric.ParseInt(args[2])
 	switch {
@@ -55,6 +60,7 @@ func overflows(n, by int64) bool {
 	return by > 0 && n > math.MaxInt64-by || by < 0 && n < math.MinInt64-by
 }
 
+// incrbyfloatCmd implements INCRBYFLOAT key increment.
 func incrbyfloatCmd(t *txn, args [][]byte) resp.Value {
 	s, found, ok := getString(&t.view, args[1])
 	if !ok {
@@ -77,6 +83,7 @@ func incrbyfloatCmd(t *txn, args [][]byte) resp.Value {
 	return resp.Str(s)
 }
 
+// appendCmd implements APPEND key value.
 func appendCmd(t *txn, args [][]byte) resp.Value {
 	s, found, ok := getString(&t.view, args[1])
 	switch {
@@ -93,6 +100,7 @@ func appendCmd(t *txn, args [][]byte) resp.Value {
 	return resp.Int(len(s) + len(args[2]))
 }
 
+// strlenCmd implements STRLEN key.
 func strlenCmd(v *view, args [][]byte) resp.Value {
 	s, _, ok := getString(v, args[1])
 	if !ok {
@@ -101,6 +109,7 @@ func strlenCmd(v *view, args [][]byte) resp.Value {
 	return resp.Int(len(s))
 }
 
+// setrangeCmd implements SETRANGE key offset value.
 func setrangeCmd(t *txn, args [][]byte) resp.Value {
 	offset, ok := numeric.ParseInt(args[2])
 	switch {
@@ -125,6 +134,10 @@ func setrangeCmd(t *txn, args [][]byte) resp.Value {
 	return resp.Int(len(b))
 }
 
+// getrangeCmd implements:
+//
+//	GETRANGE key start end
+//	SUBSTR key start end
 func getrangeCmd(v *view, args [][]byte) resp.Value {
 	start, stop, ok := parseRange(args[2], args[3])
 	if !ok {

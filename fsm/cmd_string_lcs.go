@@ -50,6 +50,7 @@ func parseLCSOptions(args [][]byte) (o lcsOptions, errReply resp.Value) {
 	return o, errReply
 }
 
+// lcsCmd implements LCS key1 key2 [LEN] [IDX] [MINMATCHLEN min-match-len] [WITHMATCHLEN].
 func lcsCmd(v *view, args [][]byte) resp.Value {
 	a, _, ok1 := getString(v, args[1])
 	b, _, ok2 := getString(v, args[2])
@@ -127,9 +128,13 @@ func interval(from int, n int64) resp.Value {
 }
 
 // walk calls f for the matches of one longest common subsequence, the last match first.
+//
+// It backtracks from the ends of both strings. Equal bytes belong to the subsequence: they extend the current match if
+// they directly precede it in both strings, and otherwise start a new one. Where the bytes differ, it drops the one
+// whose removal leaves the longer common subsequence.
 func (t *lcsTable) walk(f func(m lcsMatch)) {
 	var m lcsMatch
-	end := func() {
+	flush := func() {
 		if m.n > 0 {
 			f(m)
 		}
@@ -140,7 +145,7 @@ func (t *lcsTable) walk(f func(m lcsMatch)) {
 		case t.a[i-1] == t.b[j-1]:
 			i, j = i-1, j-1
 			if m.a != i+1 || m.b != j+1 {
-				end()
+				flush()
 			}
 			m = lcsMatch{a: i, b: j, n: m.n + 1}
 		case t.at(i-1, j) > t.at(i, j-1):
@@ -149,7 +154,7 @@ func (t *lcsTable) walk(f func(m lcsMatch)) {
 			j--
 		}
 	}
-	end()
+	flush()
 }
 
 // text returns the longest common subsequence.

@@ -17,6 +17,7 @@ var versionCommands = group("transactions",
 		lastKey(-1, 1).flags(command.Internal).precheck(watchNoOp).level(atLevel(feature.Attempts)),
 )
 
+// keyversionCmd implements KEYVERSION key [key ...].
 func keyversionCmd(v *view, args [][]byte) resp.Value {
 	versions := make([]resp.Value, len(args)-1)
 	for i, key := range args[1:] {

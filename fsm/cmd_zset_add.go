@@ -34,6 +34,7 @@ func (o *zaddOptions) parse(args [][]byte) (rest [][]byte) {
 	return nil
 }
 
+// zaddCmd implements ZADD key [NX|XX] [GT|LT] [CH] [INCR] score member [score member ...].
 func zaddCmd(t *txn, args [][]byte) resp.Value {
 	var o zaddOptions
 	elems := o.parse(args[2:])
@@ -50,6 +51,7 @@ func zaddCmd(t *txn, args [][]byte) resp.Value {
 	return t.zadd(args[1], o, elems)
 }
 
+// zincrbyCmd implements ZINCRBY key increment member.
 func zincrbyCmd(t *txn, args [][]byte) resp.Value {
 	o := zaddOptions{incr: true}
 	elems := o.parse(args[2:]) // like Redis, parse ZADD's options here; any option then causes a syntax error
@@ -133,6 +135,7 @@ func (t *txn) storeScores(key []byte, z object.ZSet, changed int, event string) 
 	}
 }
 
+// zscoreCmd implements ZSCORE key member.
 func zscoreCmd(z object.ZSet, args [][]byte) resp.Value { return scoreReply(z, args[2]) }
 
 func scoreReply(z object.ZSet, name []byte) resp.Value {
@@ -142,6 +145,7 @@ func scoreReply(z object.ZSet, name []byte) resp.Value {
 	return resp.Null
 }
 
+// zmscoreCmd implements ZMSCORE key member [member ...].
 func zmscoreCmd(z object.ZSet, args [][]byte) resp.Value {
 	elems := make([]resp.Value, len(args)-2)
 	for i, name := range args[2:] {
@@ -152,6 +156,7 @@ func zmscoreCmd(z object.ZSet, args [][]byte) resp.Value {
 
 func zcardCmd(z object.ZSet, _ [][]byte) resp.Value { return resp.Int(z.Len()) }
 
+// zrankCmd implements ZRANK key member.
 func zrankCmd(z object.ZSet, args [][]byte) resp.Value {
 	if s, ok := z.Score(args[2]); ok {
 		return resp.Int(z.Rank(object.Member{Score: s, Name: string(args[2])}))
@@ -167,6 +172,7 @@ func zrevrankCmd(z object.ZSet, args [][]byte) resp.Value {
 	return reply
 }
 
+// zscanCmd implements ZSCAN key cursor [MATCH pattern] [COUNT count].
 func zscanCmd(v *view, args [][]byte) resp.Value {
 	z, ok := get[object.ZSet](v, args[1])
 	if !ok {
@@ -183,6 +189,7 @@ func zscanCmd(v *view, args [][]byte) resp.Value {
 		})
 }
 
+// zrandmemberCmd implements ZRANDMEMBER key [count [WITHSCORES]].
 func zrandmemberCmd(v *view, args [][]byte) resp.Value {
 	options, errReply := parseRandomOptions(args, "WITHSCORES")
 	if errReply.IsError() {

@@ -217,6 +217,7 @@ func zcombineStoreCmd(name string, op zop, weights bool) writeFunc {
 	}
 }
 
+// zintercardCmd implements ZINTERCARD numkeys key [key ...] [LIMIT limit].
 func zintercardCmd(v *view, args [][]byte) resp.Value {
 	c, errReply := v.zcombination("zintercard", args[1:], zoptions{limit: true})
 	if errReply.IsError() {

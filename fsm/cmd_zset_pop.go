@@ -8,6 +8,7 @@ import (
 func zpopminCmd(t *txn, args [][]byte) resp.Value { return t.zpop(args, object.Left) }
 func zpopmaxCmd(t *txn, args [][]byte) resp.Value { return t.zpop(args, object.Right) }
 
+// zpop implements ZPOPMIN|ZPOPMAX key [count].
 func (t *txn) zpop(args [][]byte, at object.End) resp.Value {
 	if len(args) > 3 {
 		return resp.ErrSyntax
@@ -41,6 +42,7 @@ func (t *txn) popMembers(key []byte, z object.ZSet, at object.End, count int64) 
 	return list
 }
 
+// zmpopCmd implements ZMPOP numkeys key [key ...] MIN|MAX [COUNT count].
 func zmpopCmd(t *txn, args [][]byte) resp.Value {
 	p, errReply := parseMultiPop(args[1:], "MIN", "MAX")
 	if errReply.IsError() {

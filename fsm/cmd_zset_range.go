@@ -141,6 +141,7 @@ func (r *zrange) bounds() (find func(z object.ZSet) object.Ranks, errReply resp.
 	}, errReply
 }
 
+// zcountCmd implements ZCOUNT key min max.
 func zcountCmd(v *view, args [][]byte) resp.Value {
 	b, ok := parseScoreRange(args[2], args[3])
 	if !ok {
@@ -149,6 +150,7 @@ func zcountCmd(v *view, args [][]byte) resp.Value {
 	return v.countRange(args[1], b.ranks)
 }
 
+// zlexcountCmd implements ZLEXCOUNT key min max.
 func zlexcountCmd(v *view, args [][]byte) resp.Value {
 	b, ok := parseLexRange(args[2], args[3])
 	if !ok {
