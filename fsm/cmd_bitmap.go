@@ -97,7 +97,7 @@ func getbitCmd(v *view, args [][]byte) resp.Value {
 
 // bitopCmd implements BITOP AND|OR|XOR|NOT destkey key [key ...].
 func bitopCmd(t *txn, args [][]byte) resp.Value {
-	var combine func(a, b byte) byte
+	var combine func(a, b byte) byte // nil for NOT
 	switch op := args[1]; {
 	case is(op, "AND"):
 		combine = func(a, b byte) byte { return a & b }
@@ -146,6 +146,9 @@ func bitopCmd(t *txn, args [][]byte) resp.Value {
 	return resp.Int(longest)
 }
 
+// bitsPerByte is the size of BYTE, the default unit of a range.
+const bitsPerByte = 8
+
 // bitRange is an inclusive range of bit offsets. It is empty if from > to.
 type bitRange struct{ from, to int64 }
 
@@ -155,7 +158,7 @@ func parseBitUnit(arg []byte) (size int64, ok bool) {
 	case is(arg, "BIT"):
 		return 1, true
 	case is(arg, "BYTE"):
-		return 8, true
+		return bitsPerByte, true
 	}
 	return 0, false
 }
@@ -189,7 +192,7 @@ func bitcountCmd(v *view, args [][]byte) resp.Value {
 	var within bitRange
 	switch len(args) {
 	case 2:
-		within = clampBits(0, -1, 8, len(s))
+		within = clampBits(0, -1, bitsPerByte, len(s))
 	case 4, 5:
 		start, end, ok := parseRange(args[2], args[3])
 		if !ok {
@@ -198,7 +201,7 @@ func bitcountCmd(v *view, args [][]byte) resp.Value {
 		if start < 0 && end < 0 && start > end {
 			return resp.Int(0) // Redis returns 0 for this range without validating BIT or BYTE
 		}
-		unit := int64(8)
+		unit := int64(bitsPerByte)
 		if len(args) == 5 {
 			unit, ok = parseBitUnit(args[4])
 			if !ok {
@@ -247,7 +250,7 @@ func bitposCmd(v *view, args [][]byte) resp.Value {
 	case !ok:
 		return resp.ErrWrongType
 	case !found: // a missing key counts as infinitely many zeros
-		return resp.Int64(-bit)
+		return resp.Int64(-bit) // the first 0 is at position 0; there is no 1, which is reported as -1
 	}
 	within, endless, errReply := parseBitposRange(args[3:], len(s))
 	switch {
@@ -270,7 +273,7 @@ func parseBitposRange(args [][]byte, n int) (r bitRange, endless bool, errReply 
 	}
 	start := int64(0)
 	end := int64(-1)
-	unit := int64(8)
+	unit := int64(bitsPerByte)
 	ok := true
 	if len(args) > 0 {
 		start, ok = numeric.ParseInt(args[0])

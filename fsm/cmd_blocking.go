@@ -61,6 +61,8 @@ func (t *txn) blockingPop(args [][]byte, at object.End) resp.Value {
 	return resp.List(resp.Str(string(key)), t.popElements(key, l, at, 1)[0])
 }
 
+// bpopNoOp replies to "command key [key ...] timeout" if the call is invalid or there is nothing to pop. It runs as a
+// precheck, so blockingPop and blockingZPop can assume that they find an element.
 func bpopNoOp[T object.Object](v *view, args [][]byte) (resp.Value, bool) {
 	if _, errReply := lastTimeout(args); errReply.IsError() {
 		return errReply, true
@@ -204,6 +206,8 @@ func (c *BlockingCall) popsFrom(kind object.Kind, first, n int) {
 	c.Keys = c.Args[first : first+n]
 }
 
+// undoBLPop and the functions below return the command that puts back what a pop removed. They read the reply of the
+// pop: [key, element] for a list, [key, member, score] for a sorted set, and [key, [item ...]] for BLMPOP and BZMPOP.
 func undoBLPop(_ [][]byte, r resp.Value) [][]byte { return undoCommand("LPUSH", r, r.Elems[1]) }
 func undoBRPop(_ [][]byte, r resp.Value) [][]byte { return undoCommand("RPUSH", r, r.Elems[1]) }
 func undoBZPop(_ [][]byte, r resp.Value) [][]byte {

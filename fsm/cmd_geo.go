@@ -135,6 +135,7 @@ func geoPoint(z object.ZSet, name []byte) (p geo.Point, ok bool) {
 	return geo.At(score), true
 }
 
+// geodistCmd implements GEODIST key member1 member2 [unit].
 func geodistCmd(v *view, args [][]byte) resp.Value {
 	unit := 1.
 	switch {

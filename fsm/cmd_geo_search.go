@@ -38,6 +38,7 @@ func geosearchCmd(v *view, args [][]byte) resp.Value {
 	return q.reply()
 }
 
+// geosearchstoreCmd implements GEOSEARCHSTORE destination source option [option ...].
 func geosearchstoreCmd(t *txn, args [][]byte) resp.Value {
 	q, errReply := t.parseArea(args, 2)
 	if errReply.IsError() {

@@ -84,6 +84,7 @@ func (t *txn) setFields(name string, args [][]byte) (added int, errReply resp.Va
 	return added, resp.Value{}
 }
 
+// hsetnxCmd implements HSETNX key field value.
 func hsetnxCmd(t *txn, h object.Hash, args [][]byte) resp.Value {
 	if _, ok := h.Get(args[2]); ok {
 		return resp.Int(0)
@@ -179,6 +180,7 @@ func hscanCmd(v *view, args [][]byte) resp.Value {
 	return scanElements(v, h.Elements, args, listpack, object.ByName, appendField)
 }
 
+// hincrbyCmd implements HINCRBY key field increment.
 func hincrbyCmd(t *txn, args [][]byte) resp.Value {
 	by, ok := numeric.ParseInt(args[3])
 	if !ok {
@@ -203,6 +205,7 @@ func hincrbyCmd(t *txn, args [][]byte) resp.Value {
 	return resp.Int64(n)
 }
 
+// hincrbyfloatCmd implements HINCRBYFLOAT key field increment.
 func hincrbyfloatCmd(t *txn, args [][]byte) resp.Value {
 	by, ok := numeric.ParseLongDouble(args[3])
 	switch {

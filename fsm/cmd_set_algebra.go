@@ -14,6 +14,7 @@ import (
 // setOp computes a set from several sets. A missing key counts as an empty set.
 type setOp func(sets []object.Set, h dict.Hasher) object.Set
 
+// combineCmd returns the handler of SUNION|SINTER|SDIFF key [key ...].
 func combineCmd(op setOp) readFunc {
 	return func(v *view, args [][]byte) resp.Value {
 		sets, ok := v.sets(args[1:])
@@ -24,6 +25,7 @@ func combineCmd(op setOp) readFunc {
 	}
 }
 
+// combineStoreCmd returns the handler of SUNIONSTORE|SINTERSTORE|SDIFFSTORE destination key [key ...].
 func combineStoreCmd(op setOp, event string) writeFunc {
 	return func(t *txn, args [][]byte) resp.Value {
 		sets, ok := t.sets(args[2:])

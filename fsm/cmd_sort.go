@@ -28,7 +28,7 @@ var sortCommands = group("generic",
 // sortOptions are the options of SORT.
 type sortOptions struct {
 	desc, alpha   bool
-	offset, count int64
+	offset, count int64    // LIMIT; a negative count means no limit
 	by            []byte   // BY pattern; nil if not given
 	get           [][]byte // GET patterns
 	store         []byte   // destination key of STORE; nil if not given
@@ -126,6 +126,7 @@ func splitSortPattern(p []byte) (key, field []byte) {
 	return p, nil
 }
 
+// sortCmd implements SORT key [option ...] [STORE destination]. See sortSyntax for the options.
 func sortCmd(t *txn, args [][]byte) resp.Value {
 	o, errReply := parseSortOptions(args[2:], false)
 	if errReply.IsError() {
@@ -143,6 +144,7 @@ func sortCmd(t *txn, args [][]byte) resp.Value {
 	return resp.Int(l.Len())
 }
 
+// sortROCmd implements SORT_RO key [option ...].
 func sortROCmd(v *view, args [][]byte) resp.Value {
 	o, errReply := parseSortOptions(args[2:], true)
 	if errReply.IsError() {
@@ -161,7 +163,7 @@ func (v *view) sortAndGet(key []byte, o *sortOptions) resp.Value {
 
 // sort returns the elements under key, in the order and within the limits of the options.
 func (v *view) sort(key []byte, o *sortOptions) (elems []string, errReply resp.Value) {
-	sorted := !o.unsorted()
+	mustSort := !o.unsorted()
 	e := v.find(key)
 	switch {
 	case e == nil:
@@ -178,10 +180,10 @@ func (v *view) sort(key []byte, o *sortOptions) (elems []string, errReply resp.V
 	switch c := e.Object().(type) {
 	case object.Set:
 		c.Each(add)
-		if (o.store != nil || v.inScript()) && !sorted {
+		if (o.store != nil || v.inScript()) && !mustSort {
 			// A set has no defined order, but a stored list must be the same on all replicas. Like Redis, sort
 			// for STORE and in scripts.
-			sorted = true
+			mustSort = true
 			o.alpha = true
 			o.by = nil
 		}
@@ -192,7 +194,7 @@ func (v *view) sort(key []byte, o *sortOptions) (elems []string, errReply resp.V
 	}
 
 	switch {
-	case sorted:
+	case mustSort:
 		elems, errReply = v.sortElements(elems, o)
 		if errReply.IsError() {
 			return nil, errReply

@@ -84,30 +84,30 @@ type streamAdd struct {
 	auto     bool // "*": generate the whole id
 	autoSeq  bool // "ms-*": generate the sequence number
 	id       streamid.ID
-	elems    [][]byte
-	at       int // index of the id argument in args
+	elems    [][]byte // alternating fields and values
+	idIndex  int      // index of the id argument in args
 }
 
 func parseStreamAdd(args [][]byte) (a streamAdd, errReply resp.Value) {
 	limited := false
-	for a.at = 2; a.at < len(args); {
-		arg := args[a.at]
+	for a.idIndex = 2; a.idIndex < len(args); {
+		arg := args[a.idIndex]
 		if string(arg) == "*" {
 			a.auto = true
 			break
 		}
-		next, errReply := parseTrimOption(&a.trim, args, a.at)
+		next, errReply := parseTrimOption(&a.trim, args, a.idIndex)
 		if errReply.IsError() {
 			return a, errReply
 		}
-		if next > a.at {
+		if next > a.idIndex {
 			limited = limited || is(arg, "LIMIT")
-			a.at = next
+			a.idIndex = next
 			continue
 		}
 		if is(arg, "NOMKSTREAM") {
 			a.noCreate = true
-			a.at++
+			a.idIndex++
 			continue
 		}
 		ok := false
@@ -122,8 +122,8 @@ func parseStreamAdd(args [][]byte) (a streamAdd, errReply resp.Value) {
 	if errReply.IsError() {
 		return a, errReply
 	}
-	if a.at+1 < len(args) {
-		a.elems = args[a.at+1:]
+	if a.idIndex+1 < len(args) {
+		a.elems = args[a.idIndex+1:]
 	}
 	switch {
 	case len(a.elems) == 0 || len(a.elems)%2 != 0:
@@ -208,7 +208,7 @@ func xaddEffect(args [][]byte, reply resp.Value) [][]byte {
 		return nil
 	}
 	call := append([][]byte{}, args...)
-	call[a.at] = []byte(reply.Str)
+	call[a.idIndex] = []byte(reply.Str)
 	return call
 }
 

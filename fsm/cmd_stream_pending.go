@@ -82,8 +82,8 @@ func parseStreamClaim(args [][]byte, now int64) (c streamClaim, errReply resp.Va
 
 // xclaimCmd implements:
 //
-//	XCLAIM key group consumer min-idle-time id [id ...] [IDLE ms] [TIME unix-time-milliseconds] [RETRYCOUNT
-//	    count] [FORCE] [JUSTID] [LASTID id]
+//	XCLAIM key group consumer min-idle-time id [id ...] [IDLE ms] [TIME unix-time-milliseconds]
+//	    [RETRYCOUNT count] [FORCE] [JUSTID] [LASTID id]
 func xclaimCmd(t *txn, args [][]byte) resp.Value {
 	s, g, errReply := t.pendingGroup(args)
 	if errReply.IsError() {

@@ -194,6 +194,7 @@ func zsubtract(c *zcombination, h dict.Hasher) object.ZSet {
 	return z
 }
 
+// zcombineCmd returns the handler of ZUNION|ZINTER|ZDIFF numkeys key [key ...] [option ...].
 func zcombineCmd(name string, op zop, weights bool) readFunc {
 	return func(v *view, args [][]byte) resp.Value {
 		c, errReply := v.zcombination(name, args[1:], zoptions{weights: weights, scores: true})
@@ -205,6 +206,7 @@ func zcombineCmd(name string, op zop, weights bool) readFunc {
 	}
 }
 
+// zcombineStoreCmd is like zcombineCmd for the STORE variants, which take a destination key before numkeys.
 func zcombineStoreCmd(name string, op zop, weights bool) writeFunc {
 	return func(t *txn, args [][]byte) resp.Value {
 		c, errReply := t.zcombination(name, args[2:], zoptions{weights: weights})

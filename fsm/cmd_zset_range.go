@@ -38,6 +38,7 @@ func zrangeCmd(by rangeBy, reverse bool, name string) readFunc {
 	}
 }
 
+// zrangestoreCmd implements ZRANGESTORE destination source start stop [option ...].
 func zrangestoreCmd(t *txn, args [][]byte) resp.Value {
 	list, errReply := t.zrangeMembers(&zrange{}, args[2:], "zrangestore")
 	if errReply.IsError() {
@@ -72,10 +73,11 @@ func (v *view) zrangeMembers(r *zrange, args [][]byte, name string) ([]object.Me
 	return z.Members(within, r.reverse), resp.Value{}
 }
 
+// parse parses "key start stop [BYSCORE|BYLEX] [REV] [LIMIT offset count] [WITHSCORES]".
 func (r *zrange) parse(args [][]byte, name string) resp.Value {
 	r.start = args[1]
 	r.stop = args[2]
-	fixed := name == ""
+	fixed := name == "" // the command itself implies the unit and direction, as ZREVRANGEBYSCORE does
 	for i := 3; i < len(args); i++ {
 		switch a := args[i]; {
 		case is(a, "WITHSCORES") && name != "zrangestore":
@@ -167,6 +169,7 @@ func (v *view) countRange(key []byte, find func(z object.ZSet) object.Ranks) res
 	return resp.Int(find(z).Len())
 }
 
+// zremrangeCmd returns the handler of ZREMRANGEBYRANK|ZREMRANGEBYSCORE|ZREMRANGEBYLEX key start stop.
 func zremrangeCmd(by rangeBy, event string) writeFunc {
 	return func(t *txn, args [][]byte) resp.Value {
 		r := zrange{by: by, start: args[2], stop: args[3]}
@@ -205,10 +208,10 @@ type scoreRange struct {
 }
 
 func parseScoreRange(low, high []byte) (r scoreRange, ok bool) {
-	var ok1, ok2 bool
-	r.low, r.lowOpen, ok1 = parseScoreBound(low)
-	r.high, r.highOpen, ok2 = parseScoreBound(high)
-	return r, ok1 && ok2
+	var lowOK, highOK bool
+	r.low, r.lowOpen, lowOK = parseScoreBound(low)
+	r.high, r.highOpen, highOK = parseScoreBound(high)
+	return r, lowOK && highOK
 }
 
 // parseScoreBound parses a score bound, which is exclusive if prefixed with "(".
@@ -238,10 +241,10 @@ type lexBound struct {
 }
 
 func parseLexRange(low, high []byte) (r lexRange, ok bool) {
-	var ok1, ok2 bool
-	r.low, ok1 = parseLexBound(low)
-	r.high, ok2 = parseLexBound(high)
-	return r, ok1 && ok2
+	var lowOK, highOK bool
+	r.low, lowOK = parseLexBound(low)
+	r.high, highOK = parseLexBound(high)
+	return r, lowOK && highOK
 }
 
 // parseLexBound parses "-", "+", "[name" or "(name".

@@ -30,7 +30,13 @@ func (r *Reader) Uint(n int) uint64 {
 }
 
 // Length reads a big-endian length of 6, 14, 32 or 64 bits. If encoded is set, n identifies a special string
-// encoding instead.
+// encoding instead. The first byte selects the form:
+//
+//	00nnnnnn           6 bits
+//	01nnnnnn nnnnnnnn  14 bits
+//	10000000           32 bits follow
+//	10000001           64 bits follow
+//	11nnnnnn           string encoding n: 0, 1 and 2 are integers of 8, 16 and 32 bits, and 3 is LZF
 func (r *Reader) Length() (n uint64, encoded bool) {
 	first := byte(r.Uint(1))
 	switch low := uint64(first & 0x3f); first >> 6 {
@@ -109,6 +115,8 @@ func (r *Reader) LZF(b []byte, n uint64) []byte {
 			out = append(out, in.Bytes(c+1)...)
 			continue
 		}
+		// A back reference. The top 3 bits are its length minus 2; if all are set, the next byte is added. The low
+		// 5 bits and one more byte are its distance from the end of the output, minus 1.
 		size := c >> 5
 		if size == 7 {
 			size += in.Uint(1)
@@ -223,7 +231,14 @@ func OlderListpack(b []byte) []byte {
 	return out
 }
 
-// packed reads an element of a listpack.
+// packed reads an element of a listpack. The first byte selects the form:
+//
+//	0nnnnnnn           unsigned integer
+//	10nnnnnn           string of n bytes
+//	110nnnnn nnnnnnnn  signed integer
+//	1110nnnn nnnnnnnn  string of n bytes
+//	0xf0               string with a 32-bit length
+//	0xf1 to 0xf4       signed integer of 16, 24, 32 or 64 bits
 func (r *Reader) packed() string {
 	signed := func(n uint64, bits int) string { return strconv.FormatInt(int64(n<<(64-bits))>>(64-bits), 10) }
 	first := r.Uint(1)

@@ -102,7 +102,7 @@ func (st *State) callNative(fn *Native, args []Value) []Value {
 	fr := st.push(nil, nativeWeight)
 	fr.regs = nil
 	fr.varargs = nil
-	st.Spend(2)
+	st.Spend(stepsPerCall)
 	rets := fn.fn(st, args)
 	st.pop(nativeWeight)
 	return rets
@@ -142,7 +142,7 @@ func (st *State) callLua(fn *Closure, args []Value) []Value {
 
 // enter allocates the registers of a call and stores the arguments in them.
 func (st *State) enter(fr *frame, p *Proto, args []Value) {
-	st.Spend(2)
+	st.Spend(stepsPerCall)
 	regs := st.alloc(p.slots)
 	fr.regs = regs
 	fr.varargs = nil

@@ -50,6 +50,9 @@ type frame struct {
 }
 
 const (
+	// stepsPerCall is the fixed cost of a function call.
+	stepsPerCall = 2
+	// checkEvery is the number of steps between checks of the context and the deadline.
 	checkEvery = 2048
 	// maxDepth limits the depth of calls, as in the reference implementation.
 	maxDepth = 20000
@@ -97,6 +100,12 @@ func (st *State) Protect(f func()) (err error) {
 // Execute calls a function that [Compile] has returned.
 func (st *State) Execute(p *Proto) []Value { return st.callLua(&Closure{proto: p}, nil) }
 
+// Reset keeps buffers up to these sizes for the next run, so that one large script does not hold memory for good.
+const (
+	maxKeptFrames = 64
+	maxKeptValues = 1024
+)
+
 // Reset clears all state of the last run except global variables.
 func (st *State) Reset() {
 	st.stack.reset()
@@ -106,8 +115,8 @@ func (st *State) Reset() {
 		}
 		*st.frames[i] = frame{st: st}
 	}
-	if len(st.frames) > 64 {
-		st.frames = st.frames[:64:64]
+	if len(st.frames) > maxKeptFrames {
+		st.frames = st.frames[:maxKeptFrames:maxKeptFrames]
 	}
 	st.depth = 0
 	st.weight = 0
@@ -118,10 +127,10 @@ func (st *State) Reset() {
 	st.ret = st.ret[:0]
 	st.tailArgs = st.tailArgs[:0]
 	st.tailFn = nil
-	if cap(st.ret) > 1024 {
+	if cap(st.ret) > maxKeptValues {
 		st.ret = nil
 	}
-	if cap(st.tailArgs) > 1024 {
+	if cap(st.tailArgs) > maxKeptValues {
 		st.tailArgs = nil
 	}
 	st.ctx = nil
@@ -145,6 +154,8 @@ func (st *State) Spend(n int) {
 	}
 }
 
+// refuel moves steps from the remaining budget into fuel, and checks the time. Handing out the budget in portions
+// lets Spend enforce both limits with one comparison, without reading the clock at every step.
 func (st *State) refuel() {
 	for st.fuel < 0 {
 		if st.left <= 0 {
