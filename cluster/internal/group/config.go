@@ -253,7 +253,7 @@ type Limits struct {
 // withDefaults replaces the thresholds that are 0.
 func (l Limits) withDefaults() Limits {
 	l.EntryBytes = cmp.Or(l.EntryBytes, proposer.MaxEntryBytes)
-	l.EntryRequests = cmp.Or(l.EntryRequests, 4096)
+	l.EntryRequests = cmp.Or(l.EntryRequests, proposer.MaxEntryRequests)
 	l.SlowScript = cmp.Or(l.SlowScript, 4*time.Millisecond)
 	l.SlowScripts = cmp.Or(l.SlowScripts, int64(runtime.GOMAXPROCS(0)/2), 1)
 	l.EntryWaiters = cmp.Or(l.EntryWaiters, 64)

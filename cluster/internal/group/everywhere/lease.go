@@ -27,15 +27,16 @@ func (l *Lease) Learn(a Announcement) {
 }
 
 func (l *Lease) learn(a Announcement) {
-	switch same := a.Leadership == l.last.Leadership; {
-	case a.Leadership < l.last.Leadership, same && a.Seq <= l.last.Seq:
+	switch sameLeadership := a.Leadership == l.last.Leadership; {
+	case a.Leadership < l.last.Leadership, sameLeadership && a.Seq <= l.last.Seq:
 		return
-	case !same:
+	case !sameLeadership:
 		l.until = 0
 		l.minIndex[fsm.AllKeys] = a.Index
 	case a.Seq > l.last.Seq+1: // missed an announcement, so any key may have been written in between
 		l.minIndex[fsm.AllKeys] = a.Index
 	default:
+		// A bucket that is no longer open may have been written, by an entry no later than a.Index.
 		for _, b := range l.last.Open {
 			if !a.Open.Has(b) {
 				l.minIndex[b] = a.Index
@@ -80,6 +81,8 @@ func (l *Lease) Allows(now time.Duration, f fsm.Footprint) bool {
 	if l.released || now >= l.until || f.Index < l.minIndex[fsm.AllKeys] {
 		return false
 	}
+	// Keys expire without an announcement. Estimate the cluster clock, erring on the late side, and leave any key
+	// that may have expired by then to the leader.
 	horizon := l.clock + (now - l.requestedAt + expiryMargin).Milliseconds()
 	if f.Deadline != 0 && f.Deadline <= horizon {
 		return false

@@ -31,8 +31,9 @@ type Ledger struct {
 
 // bucket is the state of a hash bucket of keys. It is open (not readable locally) during a write to it.
 type bucket struct {
-	intents, entries int
-	seq              uint64 // sequence number of the announcement that stops local reads of the bucket
+	intents int    // open intents that cover the bucket
+	entries int    // unapplied entries that may change it
+	seq     uint64 // sequence number of the announcement that stops local reads of the bucket
 }
 
 type pendingAnnouncement struct {
@@ -65,12 +66,15 @@ const resendAfter = 200 * time.Millisecond
 // forgetAfter is how long a silent leaseholder is remembered.
 const forgetAfter = 5 * LeaseDuration
 
+// firstSeq is the sequence number of a leadership's first announcement.
+const firstSeq = 1
+
 // NewLedger returns the ledger for a new leadership. index is its first entry, which the leader has applied.
 func NewLedger(uptime func() time.Duration, term, index uint64) *Ledger {
 	return &Ledger{
 		uptime:         uptime,
 		wake:           make(chan struct{}, 1),
-		last:           Announcement{Leadership: index, Term: term, Seq: 1, Index: index},
+		last:           Announcement{Leadership: index, Term: term, Seq: firstSeq, Index: index},
 		index:          index,
 		buckets:        map[fsm.Bucket]*bucket{},
 		holders:        map[uint64]*holder{},
@@ -107,6 +111,8 @@ func (l *Ledger) Grant(r Request, clock int64) Grant {
 		h.granted = l.last.Seq
 	}
 	g.LeaseDuration = LeaseDuration
+	// A write waits until the replica acknowledges its announcement or loses its lease. So that renewals cannot delay
+	// the write forever, the lease ends one LeaseDuration after the oldest announcement that the replica may lack.
 	if i := slices.IndexFunc(l.pending, func(r pendingAnnouncement) bool { return h.unaware(r.seq, now) }); i >= 0 {
 		g.LeaseDuration = max(l.pending[i].began+LeaseDuration-now, 0)
 	}
@@ -117,7 +123,7 @@ func (l *Ledger) Grant(r Request, clock int64) Grant {
 func (l *Ledger) holder(r Request) *holder {
 	h := l.holders[r.Holder]
 	if h == nil {
-		h = &holder{replica: r.Replica, required: 1}
+		h = &holder{replica: r.Replica, required: firstSeq}
 		l.holders[r.Holder] = h
 	}
 	h.lastRequest = l.uptime()
@@ -221,16 +227,17 @@ func (l *Ledger) prunePending(now time.Duration) (wait time.Duration) {
 	maps.DeleteFunc(l.holders, func(_ uint64, h *holder) bool { return now-h.lastRequest > forgetAfter })
 
 	for ; len(l.pending) > 0; l.pending = l.pending[1:] {
-		r, lacking := l.pending[0], false
+		r, anyUnaware := l.pending[0], false
 		for _, h := range l.holders {
 			if h.unaware(r.seq, now) {
-				lacking = true
+				anyUnaware = true
 				wait = min(wait, h.until-now)
 			} else if h.until > r.began && max(h.acked, h.granted) < r.seq {
+				// Its lease ended before it acknowledged. It gets no new one until it does.
 				h.required = r.seq
 			}
 		}
-		if lacking {
+		if anyUnaware {
 			break
 		}
 	}

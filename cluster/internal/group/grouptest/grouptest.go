@@ -52,45 +52,45 @@ func Run(t *testing.T, test func(r *Harness), names ...string) {
 	})
 }
 
-func (r *Harness) closeAll() {
-	r.Net.HealAll()
-	for _, d := range r.Disks {
+func (h *Harness) closeAll() {
+	h.Net.HealAll()
+	for _, d := range h.Disks {
 		d.Repair()
 	}
-	for name := range r.Running {
-		r.Crash(name)
+	for name := range h.Running {
+		h.Crash(name)
 	}
 }
 
 // OpenAll starts all replicas.
-func (r *Harness) OpenAll() {
-	r.T.Helper()
-	for _, s := range r.Servers {
-		r.Open(string(s.ID))
+func (h *Harness) OpenAll() {
+	h.T.Helper()
+	for _, s := range h.Servers {
+		h.Open(string(s.ID))
 	}
 }
 
 // Open starts a replica on its disk.
-func (r *Harness) Open(name string) *Replica {
-	r.T.Helper()
-	n, err := r.TryOpen(name)
+func (h *Harness) Open(name string) *Replica {
+	h.T.Helper()
+	n, err := h.TryOpen(name)
 	if err != nil {
-		r.T.Fatal(err)
+		h.T.Fatal(err)
 	}
 	return n
 }
 
 // TryOpen is like Open, but returns the error of [group.Open].
-func (r *Harness) TryOpen(name string) (*Replica, error) {
-	r.T.Helper()
-	r.proposers++
-	n := &Replica{Harness: r, Node: name, ProposerID: r.proposers}
+func (h *Harness) TryOpen(name string) (*Replica, error) {
+	h.T.Helper()
+	h.proposers++
+	n := &Replica{Harness: h, Node: name, ProposerID: h.proposers}
 	cfg := group.Config{
 		Name:    "eu",
 		Node:    name,
-		Servers: r.Servers,
-		Stream:  r.Listen(name),
-		Storage: r.Disks[name].storage(),
+		Servers: h.Servers,
+		Stream:  h.Listen(name),
+		Storage: h.Disks[name].storage(),
 		Machine: fsm.Config{Group: "eu", Seed: [2]uint64{1, 2}, Table: fsm.DataCommands()},
 		Timing:  group.DefaultTiming(),
 		Limits:  group.DefaultLimits(),
@@ -102,11 +102,11 @@ func (r *Harness) TryOpen(name string) (*Replica, error) {
 			n.fatal = append(n.fatal, err)
 		},
 	}
-	if r.Heartbeats {
-		cfg.Peers = r.serveHeartbeats(n, r.Net.Host(name, ""))
+	if h.Heartbeats {
+		cfg.Peers = h.serveHeartbeats(n, h.Net.Host(name, ""))
 	}
-	if r.Configure != nil {
-		r.Configure(&cfg)
+	if h.Configure != nil {
+		h.Configure(&cfg)
 	}
 
 	g, err := group.Open(cfg)
@@ -116,38 +116,38 @@ func (r *Harness) TryOpen(name string) (*Replica, error) {
 	n.Group = g
 	n.Config = cfg
 	n.opened.Store(true)
-	r.Running[name] = n
+	h.Running[name] = n
 	return n, nil
 }
 
 // Crash stops a replica. Its disk keeps what was written.
-func (r *Harness) Crash(name string) {
-	r.T.Helper()
-	r.Net.Crash(name)
-	if err := r.Running[name].Close(); err != nil {
-		r.T.Errorf("close %s: %v", name, err)
+func (h *Harness) Crash(name string) {
+	h.T.Helper()
+	h.Net.Crash(name)
+	if err := h.Running[name].Close(); err != nil {
+		h.T.Errorf("close %s: %v", name, err)
 	}
-	delete(r.Running, name)
+	delete(h.Running, name)
 }
 
 // Wait waits, in virtual time, until ok returns true.
-func (r *Harness) Wait(what string, ok func() bool) {
-	r.T.Helper()
+func (h *Harness) Wait(what string, ok func() bool) {
+	h.T.Helper()
 	for range 60 * 100 {
 		if ok() {
 			return
 		}
 		time.Sleep(10 * time.Millisecond)
 	}
-	r.T.Fatalf("timed out after a minute waiting for %s", what)
+	h.T.Fatalf("timed out after a minute waiting for %s", what)
 }
 
 // Leader waits for a serving leader other than the named replicas, and returns it.
-func (r *Harness) Leader(not ...string) *Replica {
-	r.T.Helper()
+func (h *Harness) Leader(not ...string) *Replica {
+	h.T.Helper()
 	var found *Replica
-	r.Wait("a leader", func() bool {
-		for name, n := range r.Running {
+	h.Wait("a leader", func() bool {
+		for name, n := range h.Running {
 			if !slices.Contains(not, name) && n.IsLeader() {
 				found = n
 			}
@@ -158,23 +158,23 @@ func (r *Harness) Leader(not ...string) *Replica {
 }
 
 // Follower returns a running voter that is not leader.
-func (r *Harness) Follower() *Replica {
-	leader := r.Leader()
-	for _, s := range r.Servers {
-		if n := r.Running[string(s.ID)]; n != nil && n != leader && s.Suffrage == raft.Voter {
+func (h *Harness) Follower() *Replica {
+	leader := h.Leader()
+	for _, s := range h.Servers {
+		if n := h.Running[string(s.ID)]; n != nil && n != leader && s.Suffrage == raft.Voter {
 			return n
 		}
 	}
-	r.T.Fatal("no follower")
+	h.T.Fatal("no follower")
 	return nil
 }
 
 // AwaitConvergence waits until all running replicas have applied the same entries.
-func (r *Harness) AwaitConvergence() {
-	r.T.Helper()
-	r.Wait("equal digests", func() bool {
+func (h *Harness) AwaitConvergence() {
+	h.T.Helper()
+	h.Wait("equal digests", func() bool {
 		seen := map[[2]uint64]bool{}
-		for _, n := range r.Running {
+		for _, n := range h.Running {
 			index, digest := n.Digest()
 			seen[[2]uint64{index, digest}] = true
 		}
@@ -182,16 +182,16 @@ func (r *Harness) AwaitConvergence() {
 	})
 }
 
-// The components' limits and intervals, as the tests expect them.
+// Copies of unexported limits and intervals. Each must equal the original that is named beside it.
 const (
-	ClockLogInterval    = 10 * time.Second
-	MinEntrySpacing     = 2 * time.Millisecond
-	SpaceMaxAge         = 10 * time.Second
-	PollInterval        = time.Second
-	SnapshotPoll        = 5 * time.Second
-	SlowScript          = 4 * time.Millisecond
-	MaxConflicts        = 3
-	MaxSessionsPerEntry = 512
+	ClockLogInterval    = 10 * time.Second     // proposer.clockLogInterval
+	MinEntrySpacing     = 2 * time.Millisecond // proposer.minEntrySpacing
+	SpaceMaxAge         = 10 * time.Second     // admission.spaceMaxAge
+	PollInterval        = time.Second          // group.pollInterval
+	SnapshotPoll        = 5 * time.Second      // group.snapshotPoll
+	SlowScript          = 4 * time.Millisecond // the default of group.Limits.SlowScript
+	MaxConflicts        = 3                    // scripts.maxConflicts
+	MaxSessionsPerEntry = 512                  // sessions.maxSessionsPerEntry
 )
 
 // Must ends the test if err is not nil.

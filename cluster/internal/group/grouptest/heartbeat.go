@@ -16,11 +16,11 @@ const heartbeatPort = 7380
 
 // serveHeartbeats serves heartbeats for n, and returns the Peers through which n sends its own. They travel
 // over the simulated network, subject to its partitions and delays.
-func (r *Harness) serveHeartbeats(n *Replica, host *simnet.Host) groupapi.Peers {
-	r.T.Helper()
+func (h *Harness) serveHeartbeats(n *Replica, host *simnet.Host) groupapi.Peers {
+	h.T.Helper()
 	ln, err := host.Listen(fmt.Sprintf("%s:%d", n.Node, heartbeatPort))
 	if err != nil {
-		r.T.Fatal(err)
+		h.T.Fatal(err)
 	}
 	go func() {
 		for {

@@ -35,29 +35,29 @@ type Replica struct {
 }
 
 // Machine returns the replica's state machine, which the caller may read while the group is idle.
-func (n *Replica) Machine() (m fsm.Machine) {
-	n.View(func(s fsm.State) { m = s.(fsm.Machine) })
+func (r *Replica) Machine() (m fsm.Machine) {
+	r.View(func(s fsm.State) { m = s.(fsm.Machine) })
 	return m
 }
 
 // LeaderClock returns the cluster clock of a leader, in ms: the timestamp of its next entry.
-func (n *Replica) LeaderClock() int64 {
-	now, _ := n.WallTime()
-	n.View(func(s fsm.State) { now -= s.Offset() })
+func (r *Replica) LeaderClock() int64 {
+	now, _ := r.WallTime()
+	r.View(func(s fsm.State) { now -= s.Offset() })
 	return now
 }
 
 // NextDeadline returns the earliest deadline of a key on the cluster clock, or 0.
-func (n *Replica) NextDeadline() (at int64) {
-	n.View(func(s fsm.State) { at = s.(fsm.Expiry).NextDeadline() })
+func (r *Replica) NextDeadline() (at int64) {
+	r.View(func(s fsm.State) { at = s.(fsm.Expiry).NextDeadline() })
 	return at
 }
 
 // Failures returns the errors that the replica has passed to Fatal.
-func (n *Replica) Failures() []error {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return slices.Clone(n.fatal)
+func (r *Replica) Failures() []error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return slices.Clone(r.fatal)
 }
 
 // Result is the outcome of a request: the arguments of its Done callback.
@@ -93,41 +93,41 @@ func sendTo(results chan<- Result) func(answer.Answer) {
 }
 
 // Send submits an attempt of a request, as a node does, and returns a channel for its outcome.
-func (n *Replica) Send(req oplog.Request, retry bool) <-chan Result {
+func (r *Replica) Send(req oplog.Request, retry bool) <-chan Result {
 	done := make(chan Result, 2) // capacity 2, so that an erroneous second answer does not block
-	n.Submit(groupapi.Request{Request: req, Encoded: req.Append(nil), Retry: retry}, func(r groupapi.Result) {
-		done <- Result{Replies: r.Replies, Err: r.Err}
+	r.Submit(groupapi.Request{Request: req, Encoded: req.Append(nil), Retry: retry}, func(got groupapi.Result) {
+		done <- Result{Replies: got.Replies, Err: got.Err}
 	})
 	return done
 }
 
 // Propose proposes a request and returns a channel for its outcome.
-func (n *Replica) Propose(req oplog.Request) <-chan Result {
-	return n.Send(req, true) // a retry goes through the log even if it changes nothing
+func (r *Replica) Propose(req oplog.Request) <-chan Result {
+	return r.Send(req, true) // a retry goes through the log even if it changes nothing
 }
 
 // Request returns the next request of the replica's proposer.
-func (n *Replica) Request(calls ...command.Call) oplog.Request {
-	n.seq++
+func (r *Replica) Request(calls ...command.Call) oplog.Request {
+	r.seq++
 	return oplog.Request{
 		Kind:       oplog.Run,
-		ProposerID: n.ProposerID,
-		Seq:        n.seq,
-		Acked:      n.seq,
+		ProposerID: r.ProposerID,
+		Seq:        r.seq,
+		Acked:      r.seq,
 		Calls:      calls,
 	}
 }
 
 // Do executes one command through the log.
-func (n *Replica) Do(args ...string) (resp.Value, error) {
-	n.Harness.T.Helper()
-	if !n.registered {
-		if err := n.register(n.ProposerID); err != nil {
+func (r *Replica) Do(args ...string) (resp.Value, error) {
+	r.Harness.T.Helper()
+	if !r.registered {
+		if err := r.register(r.ProposerID); err != nil {
 			return resp.Value{}, err
 		}
-		n.registered = true
+		r.registered = true
 	}
-	out := <-n.Propose(n.Request(n.Config.Machine.Table.Call(args...)))
+	out := <-r.Propose(r.Request(r.Config.Machine.Table.Call(args...)))
 	if out.Err != nil {
 		return resp.Value{}, out.Err
 	}
@@ -135,29 +135,29 @@ func (n *Replica) Do(args ...string) (resp.Value, error) {
 }
 
 // register registers a proposer ID with the group.
-func (n *Replica) register(id uint64) error {
-	out := <-n.Propose(oplog.Request{Kind: oplog.RegisterProposer, ProposerID: id, Node: n.Node})
+func (r *Replica) register(id uint64) error {
+	out := <-r.Propose(oplog.Request{Kind: oplog.RegisterProposer, ProposerID: id, Node: r.Node})
 	return out.Err
 }
 
 // Must executes a command that has to succeed.
-func (n *Replica) Must(args ...string) resp.Value {
-	n.Harness.T.Helper()
-	v, err := n.Do(args...)
+func (r *Replica) Must(args ...string) resp.Value {
+	r.Harness.T.Helper()
+	v, err := r.Do(args...)
 	if err != nil || v.IsError() {
-		n.Harness.T.Fatalf("%v at %s: %+v, %v", args, n.Node, v, err)
+		r.Harness.T.Fatalf("%v at %s: %+v, %v", args, r.Node, v, err)
 	}
 	return v
 }
 
 // Get performs a linearizable read of a key.
-func (n *Replica) Get(key string) (resp.Value, error) {
-	return n.Query("GET", key)
+func (r *Replica) Get(key string) (resp.Value, error) {
+	return r.Query("GET", key)
 }
 
 // Query executes one command as a linearizable read.
-func (n *Replica) Query(args ...string) (resp.Value, error) {
-	res := n.QueryAll(Call(args...))
+func (r *Replica) Query(args ...string) (resp.Value, error) {
+	res := r.QueryAll(Call(args...))
 	if res.Err != nil {
 		return resp.Value{}, res.Err
 	}
@@ -165,18 +165,18 @@ func (n *Replica) Query(args ...string) (resp.Value, error) {
 }
 
 // QueryAll executes calls as one linearizable read.
-func (n *Replica) QueryAll(calls ...command.Call) groupapi.Result {
+func (r *Replica) QueryAll(calls ...command.Call) groupapi.Result {
 	done := make(chan groupapi.Result, 1)
-	n.Submit(groupapi.Request{Request: oplog.Request{Calls: calls}}, func(r groupapi.Result) { done <- r })
+	r.Submit(groupapi.Request{Request: oplog.Request{Calls: calls}}, func(got groupapi.Result) { done <- got })
 	res := <-done
 	res.Resolve(calls)
 	return res
 }
 
 // OpenSession opens a session at the leader.
-func (n *Replica) OpenSession(name, ttl string) (id string) {
+func (r *Replica) OpenSession(name, ttl string) (id string) {
 	id = name + "@eu"
-	n.Must("SESSION.PUT", id, ttl, "", "", "", "", "0")
+	r.Must("SESSION.PUT", id, ttl, "", "", "", "", "0")
 	return id
 }
 

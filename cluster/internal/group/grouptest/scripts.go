@@ -124,24 +124,24 @@ func RunScripted(t *testing.T, test func(r *Harness)) {
 }
 
 // Evaluate submits a request with scripts.
-func (n *Replica) Evaluate(req oplog.Request) <-chan Result {
+func (r *Replica) Evaluate(req oplog.Request) <-chan Result {
 	done := make(chan Result, 2)
-	n.Scripts().Submit(req, false, sendTo(done))
+	r.Scripts().Submit(req, false, sendTo(done))
 	return done
 }
 
 // EvaluateAsOtherProposer is like Evaluate but uses a separate proposer ID, so that the replica's later
 // requests do not acknowledge this one while it runs.
-func (n *Replica) EvaluateAsOtherProposer(calls ...command.Call) <-chan Result {
-	n.Harness.T.Helper()
+func (r *Replica) EvaluateAsOtherProposer(calls ...command.Call) <-chan Result {
+	r.Harness.T.Helper()
 	const proposerID = 1 << 40
-	if err := n.register(proposerID); err != nil {
-		n.Harness.T.Fatal(err)
+	if err := r.register(proposerID); err != nil {
+		r.Harness.T.Fatal(err)
 	}
-	return n.Evaluate(oplog.Request{Kind: oplog.Run, ProposerID: proposerID, Seq: 1, Acked: 1, Calls: calls})
+	return r.Evaluate(oplog.Request{Kind: oplog.Run, ProposerID: proposerID, Seq: 1, Acked: 1, Calls: calls})
 }
 
 // Eval runs a script with one key.
-func (n *Replica) Eval(text, key string) Result {
-	return <-n.Evaluate(n.Request(Call("EVAL", text, "1", key)))
+func (r *Replica) Eval(text, key string) Result {
+	return <-r.Evaluate(r.Request(Call("EVAL", text, "1", key)))
 }

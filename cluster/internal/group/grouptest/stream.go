@@ -14,12 +14,12 @@ import (
 const raftPort = 7379
 
 // Listen returns the named host's end of Raft's connections.
-func (r *Harness) Listen(name string) raft.StreamLayer {
-	r.T.Helper()
-	host := r.Net.Host(name, "")
+func (h *Harness) Listen(name string) raft.StreamLayer {
+	h.T.Helper()
+	host := h.Net.Host(name, "")
 	ln, err := host.Listen(fmt.Sprintf("%s:%d", name, raftPort))
 	if err != nil {
-		r.T.Fatal(err)
+		h.T.Fatal(err)
 	}
 	return simStream{Listener: ln, host: host, name: name}
 }

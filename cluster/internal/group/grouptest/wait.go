@@ -23,17 +23,17 @@ type BlockedCall struct {
 }
 
 // RegisterWaitProposer registers WaitProposer with the group.
-func (n *Replica) RegisterWaitProposer() {
-	n.Harness.T.Helper()
-	if err := n.register(WaitProposer); err != nil {
-		n.Harness.T.Fatal(err)
+func (r *Replica) RegisterWaitProposer() {
+	r.Harness.T.Helper()
+	if err := r.register(WaitProposer); err != nil {
+		r.Harness.T.Fatal(err)
 	}
 }
 
 // WaitFor submits a blocking call with sequence number seq to this replica.
-func (n *Replica) WaitFor(seq uint64, args ...string) *BlockedCall {
+func (r *Replica) WaitFor(seq uint64, args ...string) *BlockedCall {
 	w := NewWait(seq, args...)
-	n.SubmitWait(w)
+	r.SubmitWait(w)
 	return w
 }
 
@@ -48,10 +48,10 @@ func NewWait(seq uint64, args ...string) *BlockedCall {
 }
 
 // Poll returns the call's reply once all goroutines are idle, or "" if there is none.
-func (w *BlockedCall) Poll() string {
+func (c *BlockedCall) Poll() string {
 	synctest.Wait()
 	select {
-	case out := <-w.Got:
+	case out := <-c.Got:
 		switch v := out.Replies[0]; {
 		case out.Err != nil:
 			return out.Err.Error()
@@ -70,16 +70,16 @@ func (w *BlockedCall) Poll() string {
 }
 
 // Eventually waits three seconds, and then returns the call's reply, or "" if there is none.
-func (w *BlockedCall) Eventually() string {
+func (c *BlockedCall) Eventually() string {
 	time.Sleep(3 * time.Second)
-	return w.Poll()
+	return c.Poll()
 }
 
 // Want checks the result of [BlockedCall.Eventually].
-func (w *BlockedCall) Want(t *testing.T, want string) {
+func (c *BlockedCall) Want(t *testing.T, want string) {
 	t.Helper()
-	if got := w.Eventually(); got != want {
-		t.Errorf("waiter %d got %q, want %q", w.Seq, got, want)
+	if got := c.Eventually(); got != want {
+		t.Errorf("waiter %d got %q, want %q", c.Seq, got, want)
 	}
 }
 
@@ -95,21 +95,21 @@ func RunWaitTest(t *testing.T, test func(r *Harness, n *Replica)) {
 }
 
 // Granted returns the owner that holds the lock.
-func (n *Replica) Granted() string { return n.Must("GET", "k").Str }
+func (r *Replica) Granted() string { return r.Must("GET", "k").Str }
 
 // Take acquires the lock and returns its token.
-func (n *Replica) Take(owner, ttl string, more ...string) string {
-	v := n.Must(slices.Concat([]string{"LOCK.ACQUIRE", "k", owner, ttl}, more)...)
+func (r *Replica) Take(owner, ttl string, more ...string) string {
+	v := r.Must(slices.Concat([]string{"LOCK.ACQUIRE", "k", owner, ttl}, more)...)
 	return strconv.FormatInt(v.Elems[0].Int, 10)
 }
 
 // SendWait submits a blocking call, as a node does.
-func (n *Replica) SendWait(seq uint64, args ...string) (*groupapi.Wait, <-chan Result) {
+func (r *Replica) SendWait(seq uint64, args ...string) (*groupapi.Wait, <-chan Result) {
 	done := make(chan Result, 2)
 	w := &groupapi.Wait{ProposerID: WaitProposer, Seq: seq, Call: fsm.ParseBlocking(Call(args...)), Since: time.Now()}
-	n.Submit(groupapi.Request{Wait: w}, func(r groupapi.Result) { done <- Result{Replies: r.Replies, Err: r.Err} })
+	r.Submit(groupapi.Request{Wait: w}, func(got groupapi.Result) { done <- Result{Replies: got.Replies, Err: got.Err} })
 	return w, done
 }
 
 // SubmitWait submits an attempt of a blocking call.
-func (n *Replica) SubmitWait(w *BlockedCall) { n.Submit(groupapi.Request{Wait: w.Wait}, w.Reply) }
+func (r *Replica) SubmitWait(w *BlockedCall) { r.Submit(groupapi.Request{Wait: w.Wait}, w.Reply) }

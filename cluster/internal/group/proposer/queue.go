@@ -19,6 +19,9 @@ import (
 // be quick to write.
 const MaxEntryBytes = 256 << 10
 
+// MaxEntryRequests is the default limit on the number of requests in a log entry.
+const MaxEntryRequests = 4096
+
 // overlapBytes is how many bytes must be queued before an entry is proposed out of turn. Smaller batches wait and keep
 // growing, which pays off because an entry's fixed cost on each replica equals that of about fifty small requests.
 const overlapBytes = 16 << 10

@@ -57,6 +57,9 @@ func (e *Everywhere) Read(least uint64, calls []command.Call) (replies []resp.Va
 	return replies, epoch, f.Index, ok && f.Index >= least && e.lease.Allows(e.cfg.Uptime(), f)
 }
 
+// renewInterval is how often a replica renews its read lease.
+const renewInterval = everywhere.LeaseDuration / 4
+
 // Run keeps renewing this replica's read lease while the group has keys that replicas may read locally, until
 // ctx is done.
 func (e *Everywhere) Run(ctx context.Context) {
@@ -64,13 +67,13 @@ func (e *Everywhere) Run(ctx context.Context) {
 		return
 	}
 
-	again := time.NewTimer(everywhere.LeaseDuration / 4)
+	again := time.NewTimer(renewInterval)
 	defer again.Stop()
 	for {
 		changed := e.cfg.Lead.Changed()
 		if e.cfg.State.Guarded() && !e.lease.Released() {
 			e.requestLease()
-			again.Reset(everywhere.LeaseDuration / 4)
+			again.Reset(renewInterval)
 		}
 		select {
 		case <-again.C:

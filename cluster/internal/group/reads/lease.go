@@ -46,6 +46,9 @@ func NewLease(cfg LeaseConfig) *Lease { return &Lease{cfg: cfg} }
 // driftDivisor bounds the tolerated clock drift between voters: one part in driftDivisor.
 const driftDivisor = 50
 
+// renewalsPerGrant is how often grants are requested within the duration of one.
+const renewalsPerGrant = 3
+
 // Maintain periodically requests lease grants while this replica is the leader, until ctx is done.
 func (l *Lease) Maintain(ctx context.Context) {
 	if l.cfg.Grant == 0 || l.cfg.Peers == nil {
@@ -59,7 +62,7 @@ func (l *Lease) Maintain(ctx context.Context) {
 		if lead := l.cfg.Lead.Current(); lead != nil {
 			l.requestGrants(lead)
 		}
-		again.Reset(l.cfg.Grant / 3)
+		again.Reset(l.cfg.Grant / renewalsPerGrant)
 		select {
 		case <-again.C:
 		case <-changed:
@@ -109,13 +112,14 @@ func (l *Lease) handleGrant(lead *leadership.Period, voter string, p groupapi.He
 	}
 	l.grants[voter] = max(asked+p.LeaseGrant-p.LeaseGrant/driftDivisor, l.grants[voter])
 
-	var all []time.Duration
+	// The lease lasts while a quorum of grants does: sort them latest first, and take the last one that it needs.
+	var expiries []time.Duration
 	for _, v := range l.cfg.Raft.OtherVoters() {
-		all = append(all, l.grants[v])
+		expiries = append(expiries, l.grants[v])
 	}
-	slices.SortFunc(all, func(a, b time.Duration) int { return cmp.Compare(b, a) })
-	if need := (len(all) + 1) / 2; need > 0 { // need is how many other voters form a quorum with the leader
-		l.until.Store(int64(all[need-1]))
+	slices.SortFunc(expiries, func(a, b time.Duration) int { return cmp.Compare(b, a) })
+	if need := (len(expiries) + 1) / 2; need > 0 { // need is how many other voters form a quorum with the leader
+		l.until.Store(int64(expiries[need-1]))
 	}
 }
 
@@ -130,21 +134,21 @@ func (l *Lease) Drop() {
 // Suspend invalidates the lease and waits until all grants have expired, so that the voters may vote.
 // Calling resume allows a new lease.
 func (l *Lease) Suspend(ctx context.Context) (resume func()) {
-	set := func(off bool) (wait time.Duration) {
+	setSuspended := func(suspended bool) (wait time.Duration) {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		l.suspended = off
-		if off {
+		l.suspended = suspended
+		if suspended {
 			l.until.Store(0)
 		}
 		return l.grantsEnd - l.cfg.Uptime()
 	}
 
 	// A voter's promise not to vote may arrive late, which extends the wait.
-	for wait := set(true); wait > 0 && ctx.Err() == nil; wait = set(true) {
+	for wait := setSuspended(true); wait > 0 && ctx.Err() == nil; wait = setSuspended(true) {
 		tasks.Sleep(ctx, wait)
 	}
-	return func() { set(false) }
+	return func() { setSuspended(false) }
 }
 
 // Valid reports whether lead still holds its lease.

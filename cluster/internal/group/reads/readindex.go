@@ -128,7 +128,7 @@ func (r *Reader) beginRound(lead *leadership.Period) *round {
 	r.rounds.number++
 	rd := &round{number: r.rounds.number, lead: lead, index: r.cfg.Raft.CommitIndex(), reads: r.rounds.waiting}
 	rd.voters = r.cfg.Raft.OtherVoters()
-	rd.need = (len(rd.voters) + 1) / 2
+	rd.need = (len(rd.voters) + 1) / 2 // with the leader itself, a majority
 	rd.outstanding = len(rd.voters)
 	rd.initial = rd.need
 	if rd.number%fullRoundInterval == 0 {
@@ -177,15 +177,15 @@ func (r *Reader) handleRoundTimer(rd *round) {
 	}
 }
 
-// countResponse counts a voter's response. same is true if the voter is still in the leader's term.
-func (r *Reader) countResponse(rd *round, voter string, same bool) {
+// countResponse counts a voter's response. sameTerm is true if the voter is still in the leader's term.
+func (r *Reader) countResponse(rd *round, voter string, sameTerm bool) {
 	r.rounds.mu.Lock()
 	if rd.ended {
 		r.rounds.mu.Unlock()
 		return
 	}
 	rd.outstanding--
-	if same {
+	if sameTerm {
 		rd.need--
 		r.rounds.lastConfirmed[voter] = max(r.rounds.lastConfirmed[voter], rd.number)
 	}
@@ -196,7 +196,7 @@ func (r *Reader) countResponse(rd *round, voter string, same bool) {
 	switch {
 	case confirmed || lost:
 		r.endRound(rd, confirmed)
-	case !same:
+	case !sameTerm:
 		r.askVoters(rd, len(rd.voters))
 	}
 }
@@ -204,18 +204,19 @@ func (r *Reader) countResponse(rd *round, voter string, same bool) {
 // endRound finishes a round. If a quorum confirmed the leader's term, the reads proceed once the round's commit
 // index is applied. Otherwise they go through the log.
 func (r *Reader) endRound(rd *round, confirmed bool) {
-	first := false
+	// A response and the timer may both try to end the round. Only the first caller finishes its reads.
+	endedHere := false
 	r.nextRound(func(rs *rounds) {
-		first = !rd.ended
+		endedHere = !rd.ended
 		rd.ended = true
-		if first {
+		if endedHere {
 			rs.pacer.Done()
 		}
-		if first && confirmed {
+		if endedHere && confirmed {
 			rs.pacer.Observe(time.Since(rd.began))
 		}
 	})
-	if !first {
+	if !endedHere {
 		return
 	}
 	rd.timer.Stop()

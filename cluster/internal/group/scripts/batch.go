@@ -15,13 +15,35 @@ const maxScriptBatch = 512
 // scriptBatch is a batch of script requests whose results the proposer waits for.
 type scriptBatch struct {
 	runner   *Runner
-	requests []*evaluation
+	requests []*scriptRequest
 
-	mu       sync.Mutex
-	waiting  []*evaluated // script requests that have not started yet
-	done     []*evaluated
-	closed   bool // the proposer has stopped waiting for this batch
-	finished chan struct{}
+	mu        sync.Mutex
+	unstarted []*trial // script requests that have not started yet
+	done      []*trial
+	closed    bool // the proposer has stopped waiting for this batch
+	finished  chan struct{}
+}
+
+// Run implements [proposer.ScriptBatch].
+func (b *scriptBatch) Run(next *proposer.NextEntry) (calls []*proposer.Proposal, reads []proposer.ScriptRead) {
+	b.fork(next)
+	r := b.runner
+	done := r.dispatch(b)
+	for _, t := range done {
+		switch c, read := r.effects(t); {
+		case c != nil && len(c.Request) > r.cfg.EntryBytes && len(done) > 1:
+			// Effects this large are split into chunks, whose entries precede the batch's own. Each of those advances
+			// the clock and may expire keys, which would shift the versions that the other requests have read from
+			// the fork. Run this request again, in a batch of its own.
+			t.holdsLog = true
+			r.evaluateAgain(t.scriptRequest)
+		case c != nil:
+			calls = append(calls, c)
+		case read:
+			reads = append(reads, t)
+		}
+	}
+	return calls, reads
 }
 
 // Fail fails the batch's requests instead of running them.
@@ -32,19 +54,19 @@ func (b *scriptBatch) Fail(err error) {
 }
 
 // next returns the next script request to start, or nil if none is left or the batch is closed.
-func (b *scriptBatch) next() *evaluated {
+func (b *scriptBatch) next() *trial {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.closed || len(b.waiting) == 0 {
+	if b.closed || len(b.unstarted) == 0 {
 		return nil
 	}
-	t := b.waiting[0]
-	b.waiting = b.waiting[1:]
+	t := b.unstarted[0]
+	b.unstarted = b.unstarted[1:]
 	return t
 }
 
 // add adds a result to the batch. It returns false if the proposer has stopped waiting.
-func (b *scriptBatch) add(t *evaluated) bool {
+func (b *scriptBatch) add(t *trial) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if !b.closed {
@@ -55,12 +77,12 @@ func (b *scriptBatch) add(t *evaluated) bool {
 
 // close marks the end of the proposer's wait. It returns the results so far and the script requests that were
 // not started.
-func (b *scriptBatch) close() (done []*evaluated, left []*evaluation) {
+func (b *scriptBatch) close() (done []*trial, left []*scriptRequest) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.closed = true
-	for _, t := range b.waiting {
-		left = append(left, t.evaluation)
+	for _, t := range b.unstarted {
+		left = append(left, t.scriptRequest)
 	}
 	return b.done, left
 }
@@ -73,18 +95,20 @@ func (b *scriptBatch) fork(next *proposer.NextEntry) {
 		defer b.runner.cfg.State.RUnlock()
 	}
 	fork := state.Fork(next.Timestamp, next.Wall)
-	// Only an entry can expire a key, and a ReadIndex round does not know the deadlines that are still in flight.
-	expired := next.Preview != nil && fork.StateVersion() != state.StateVersion()
+	// Forking advances the clock, which may expire keys. A reply must not reveal an expiry before an entry has logged
+	// it. ReadIndex sees to that for deadlines in the applied state, but does not know those set by entries in flight.
+	// So if forking a preview changed it, read-only requests must ask ReadIndex to wait for an entry.
+	needsClockEntry := next.Preview != nil && fork.StateVersion() != state.StateVersion()
 
 	b.finished = make(chan struct{})
 	for _, e := range b.requests {
-		t := &evaluated{evaluation: e, lead: next.Lead, after: next.InFlight}
-		t.run = speculation{runner: b.runner, fork: fork, clock: expired}
+		t := &trial{scriptRequest: e, lead: next.Lead, after: next.InFlight}
+		t.spec = speculation{runner: b.runner, fork: fork, clock: needsClockEntry}
 		if out, ok := state.CachedOutcome(e.Request.ProposerID, e.Request.Seq); ok {
 			t.replies = out.Replies
 			t.replayed = true
 		}
-		b.waiting = append(b.waiting, t)
+		b.unstarted = append(b.unstarted, t)
 	}
 }
 
@@ -96,7 +120,7 @@ func (r *Runner) work(b *scriptBatch) {
 	idle := time.NewTimer(workerIdleTimeout)
 	defer idle.Stop()
 	for {
-		r.run(b)
+		r.runInOrder(b)
 		idle.Reset(workerIdleTimeout)
 		select {
 		case b = <-r.idleWorker:
@@ -108,22 +132,22 @@ func (r *Runner) work(b *scriptBatch) {
 	}
 }
 
-// run runs the script requests of a batch in order, until their writes fill a log entry.
-func (r *Runner) run(b *scriptBatch) {
+// runInOrder runs the script requests of a batch in order, until their writes fill a log entry.
+func (r *Runner) runInOrder(b *scriptBatch) {
 	defer close(b.finished)
 	size := 0
-	alone := true
+	pristine := true // no request has written to the fork yet
 	began := time.Now()
 	for t := b.next(); t != nil; t = b.next() {
-		t.pristine = alone
+		t.pristine = pristine
 		r.try(t)
 		if !b.add(t) {
 			r.finishSlow(t)
 			return
 		}
 
-		size += t.run.size + int(resp.Size(t.replies))
-		alone = alone && len(t.run.effects) == 0
+		size += t.spec.size + int(resp.Size(t.replies))
+		pristine = pristine && len(t.spec.effects) == 0
 		if r.endsBatch(t, size, began) {
 			return
 		}
@@ -131,23 +155,23 @@ func (r *Runner) run(b *scriptBatch) {
 }
 
 // endsBatch reports whether t must be the last request of a batch, which has the given size and start time.
-func (r *Runner) endsBatch(t *evaluated, size int, began time.Time) bool {
+func (r *Runner) endsBatch(t *trial, size int, began time.Time) bool {
 	switch {
-	case t.run.undone, t.err != nil: // the fork has changes that will not be proposed
+	case t.spec.undone, t.err != nil: // the fork has changes that will not be proposed
 		return true
-	case t.run.reads.Exclusive(): // the fork has changes that no read set could validate
+	case t.spec.reads.Exclusive(): // the fork has changes that no read set could validate
 		return true
 	case size > r.cfg.EntryBytes:
 		return true
-	case r.cfg.Waiters.Awaited(t.run.effects): // blocked calls must be served next
+	case r.cfg.Waiters.Awaited(t.spec.effects): // blocked calls must be served next
 		return true
 	}
 	return time.Since(began) >= r.cfg.SlowAfter/2 // leaves the last script half of the proposer's wait
 }
 
-// evaluate runs a batch of scripts and returns the results that are ready in time. It requeues the scripts that
+// dispatch hands a batch to a worker and returns the results that are ready in time. It requeues the scripts that
 // were not started.
-func (r *Runner) evaluate(b *scriptBatch) []*evaluated {
+func (r *Runner) dispatch(b *scriptBatch) []*trial {
 	unlimited := b.requests[0].holdsLog
 	select {
 	case r.idleWorker <- b:
@@ -155,15 +179,15 @@ func (r *Runner) evaluate(b *scriptBatch) []*evaluated {
 		r.cfg.Tasks.Go(func() { r.work(b) })
 	}
 
-	var over <-chan time.Time
+	var timeout <-chan time.Time
 	if !unlimited {
 		timer := time.NewTimer(r.cfg.SlowAfter)
 		defer timer.Stop()
-		over = timer.C
+		timeout = timer.C
 	}
 	select {
 	case <-b.finished:
-	case <-over:
+	case <-timeout:
 	}
 
 	done, left := b.close()
@@ -172,25 +196,4 @@ func (r *Runner) evaluate(b *scriptBatch) []*evaluated {
 		r.slow.Add(1) // the script counts as slow until finishSlow has handled its result
 	}
 	return done
-}
-
-// Run implements [proposer.ScriptBatch].
-func (b *scriptBatch) Run(next *proposer.NextEntry) (calls []*proposer.Proposal, reads []proposer.ScriptRead) {
-	b.fork(next)
-	r := b.runner
-	done := r.evaluate(b)
-	for _, t := range done {
-		switch c, read := r.effects(t); {
-		case c != nil && len(c.Request) > r.cfg.EntryBytes && len(done) > 1:
-			// The entries of its chunks would precede the batch's, and could expire keys, which shifts the versions
-			// that the other requests have read from the fork.
-			t.holdsLog = true
-			r.evaluateAgain(t.evaluation)
-		case c != nil:
-			calls = append(calls, c)
-		case read:
-			reads = append(reads, t)
-		}
-	}
-	return calls, reads
 }

@@ -16,12 +16,12 @@ import (
 // state.
 type builtinScript struct {
 	runner *Runner
-	*evaluation
+	*scriptRequest
 	call command.Call
 }
 
 // asBuiltin returns the request as a builtinScript, or nil if the Lua interpreter must run it.
-func (r *Runner) asBuiltin(e *evaluation) *builtinScript {
+func (r *Runner) asBuiltin(e *scriptRequest) *builtinScript {
 	calls := e.Request.Calls
 	singleCall := len(calls) == 1 && e.Request.Kind == oplog.Run && len(e.Request.Reads) == 0
 	if e.Retry || e.skipBuiltin || !singleCall {
@@ -36,16 +36,16 @@ func (r *Runner) asBuiltin(e *evaluation) *builtinScript {
 	if !known {
 		return nil
 	}
-	like := r.cfg.Host.Engine.LockScript(sha, text)
-	if like == "" {
+	equivalent := r.cfg.Host.Engine.LockScript(sha, text)
+	if equivalent == "" {
 		return nil
 	}
 
-	args := append([][]byte{[]byte("EVAL"), []byte(like)}, c.Args[2:]...)
+	args := append([][]byte{[]byte("EVAL"), []byte(equivalent)}, c.Args[2:]...)
 	return &builtinScript{
-		runner:     r,
-		evaluation: e,
-		call:       command.Call{Spec: r.cfg.Table.Lookup(args), DB: c.DB, Args: args, Client: c.Client},
+		runner:        r,
+		scriptRequest: e,
+		call:          command.Call{Spec: r.cfg.Table.Lookup(args), DB: c.DB, Args: args, Client: c.Client},
 	}
 }
 
@@ -79,77 +79,78 @@ func (r *Runner) Cached(c command.Call, wait bool) (sha, text string, known bool
 // its keys. If the script would fail, ok is false and the client's own script must be evaluated: the error has
 // to name a line of that script, and writes made before the error have to persist, whereas failing built-in
 // code changes nothing.
-func (n *builtinScript) try() (reply resp.Value, changes, ok bool, reads []command.KeyVersion) {
-	m := n.runner.cfg.State.RLock()
-	defer n.runner.cfg.State.RUnlock()
-	if m.Misrouted([]command.Call{n.call}) != nil || m.Fenced(n.call) {
+func (b *builtinScript) try() (reply resp.Value, changes, ok bool, reads []command.KeyVersion) {
+	m := b.runner.cfg.State.RLock()
+	defer b.runner.cfg.State.RUnlock()
+	if m.Misrouted([]command.Call{b.call}) != nil || m.Fenced(b.call) {
 		return reply, false, false, nil // fall back to running the client's script, which produces the right error
 	}
-	reply, changes = m.TryLockScript(n.call)
+	reply, changes = m.TryLockScript(b.call)
 	if reply.IsError() {
 		return reply, false, false, nil
 	}
 
-	keys, _ := n.call.Spec.Keys(nil, n.call.Args)
+	keys, _ := b.call.Spec.Keys(nil, b.call.Args)
 	for _, key := range keys {
-		reads = append(reads, command.KeyVersion{DB: n.call.DB, Key: key, Version: m.Version(n.call.DB, key)})
+		reads = append(reads, command.KeyVersion{DB: b.call.DB, Key: key, Version: m.Version(b.call.DB, key)})
 	}
 	return reply, changes, true, reads
 }
 
 // run serves the script like a read if it would change nothing, and otherwise proposes the well-known script.
-func (n *builtinScript) run() {
-	_, changes, ok, _ := n.try()
+func (b *builtinScript) run() {
+	_, changes, ok, _ := b.try()
 	if !ok || changes {
-		n.propose()
+		b.propose()
 		return
 	}
-	n.runner.cfg.Reader.Confirm(false, func(c answer.Confirmation) {
+	b.runner.cfg.Reader.Confirm(false, func(c answer.Confirmation) {
 		// A delayed first attempt may find that a retry has been applied, and a further retry may have joined it.
-		reply, changes, ok, _ := n.try()
-		stillNoOp := ok && !changes && !n.applied()
+		reply, changes, ok, _ := b.try()
+		stillNoOp := ok && !changes && !b.applied()
 		if stillNoOp || !c.OK() {
-			n.Done(c.Replies(reply))
+			b.Done(c.Replies(reply))
 			return
 		}
-		n.propose()
+		b.propose()
 	})
 }
 
 // applied reports whether the state machine has the replies of this request.
-func (n *builtinScript) applied() bool {
-	m := n.runner.cfg.State.RLock()
-	defer n.runner.cfg.State.RUnlock()
-	_, ok := m.CachedOutcome(n.Request.ProposerID, n.Request.Seq)
+func (b *builtinScript) applied() bool {
+	m := b.runner.cfg.State.RLock()
+	defer b.runner.cfg.State.RUnlock()
+	_, ok := m.CachedOutcome(b.Request.ProposerID, b.Request.Seq)
 	return ok
 }
 
 // propose proposes the built-in lock script. If one of its keys changes before the entry is applied, it might
 // fail, so the client's own script is then run in the interpreter instead.
-func (n *builtinScript) propose() {
-	_, _, ok, reads := n.try()
-	if !ok || n.runner.cfg.Admission.MemoryFull() || n.runner.cfg.Admission.SpaceError() != nil {
-		n.evaluate()
+func (b *builtinScript) propose() {
+	_, _, ok, reads := b.try()
+	if !ok || b.runner.cfg.Admission.MemoryFull() || b.runner.cfg.Admission.SpaceError() != nil {
+		b.interpret()
 		return
 	}
 
-	r := n.Request
-	r.Calls = []command.Call{n.call}
+	r := b.Request
+	r.Calls = []command.Call{b.call}
 	r.Reads = reads
-	n.runner.cfg.Queue.Submit(&proposer.Proposal{
+	b.runner.cfg.Queue.Submit(&proposer.Proposal{
 		Request: r.Append(nil),
 		Calls:   r.Calls,
 		Done: func(a answer.Answer) {
 			if a.Status() == fsm.Conflict {
-				n.evaluate()
+				b.interpret()
 				return
 			}
-			n.Done(a)
+			b.Done(a)
 		},
 	})
 }
 
-func (n *builtinScript) evaluate() {
-	n.skipBuiltin = true
-	n.runner.schedule(n.evaluation)
+// interpret schedules the client's own script for the Lua interpreter.
+func (b *builtinScript) interpret() {
+	b.skipBuiltin = true
+	b.runner.schedule(b.scriptRequest)
 }

@@ -154,6 +154,11 @@ func (s *scriptCalls) checkOwnership(c command.Call) (errReply resp.Value) {
 
 // local executes a script's commands that do not involve the state machine, and rejects those that scripts may
 // not use. It returns the zero Value for state machine commands.
+//
+//	PING [message]
+//	ECHO message
+//	PUBLISH|SPUBLISH channel message
+//	SELECT index
 func (s *scriptCalls) local(args [][]byte) resp.Value {
 	name := strings.ToLower(string(args[0]))
 	switch {
@@ -211,16 +216,17 @@ func forbidden(args [][]byte) resp.Value {
 	name := strings.ToLower(string(args[0]))
 	arity, ok := forbiddenCommands[name]
 	if !ok {
-		complete := slices.Contains([]string{"acl", "client", "config", "function", "latency", "module"}, name)
+		// forbiddenCommands has all the subcommands of these, but only some of CLUSTER and SCRIPT.
+		allListed := slices.Contains([]string{"acl", "client", "config", "function", "latency", "module"}, name)
 		switch {
-		case !complete && name != "cluster" && name != "script":
+		case !allListed && name != "cluster" && name != "script":
 			return resp.Value{}
 		case len(args) > 1:
 			arity, ok = forbiddenCommands[name+"|"+strings.ToLower(string(args[1]))]
 		}
 		switch {
 		case ok:
-		case !complete: // any other subcommand is left to the state machine's command table
+		case !allListed: // any other subcommand is left to the state machine's command table
 			return resp.Value{}
 		case len(args) == 1:
 			return errScriptArity

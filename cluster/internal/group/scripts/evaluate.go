@@ -21,8 +21,8 @@ const (
 	maxAttempts  = 10
 )
 
-// evaluation is a request with scripts that is waiting to be evaluated.
-type evaluation struct {
+// scriptRequest is a request with scripts that is waiting to be evaluated.
+type scriptRequest struct {
 	Request oplog.Request
 	// Retry is true if an earlier attempt may have been applied. The request then goes through the log even if
 	// it writes nothing, because only the log can tell whether that attempt was applied and with which replies.
@@ -43,7 +43,7 @@ type evaluation struct {
 }
 
 // schedule queues a request with scripts for its first or next run.
-func (r *Runner) schedule(e *evaluation) {
+func (r *Runner) schedule(e *scriptRequest) {
 	if r.cfg.Lead.Current() == nil {
 		e.Done(answer.Failed(groupapi.ErrNotLeader))
 		return
@@ -81,10 +81,10 @@ func (r *Runner) admitNonScripts(calls []command.Call) error {
 	return nil
 }
 
-// evaluated is a request whose scripts have run on a copy of the state, with the result.
-type evaluated struct {
-	*evaluation
-	run  speculation
+// trial is one run of a request's scripts on a copy of the state, with its result. A request may need several.
+type trial struct {
+	*scriptRequest
+	spec speculation
 	lead *leadership.Period // the leadership during which the scripts ran
 	// after is nil unless the scripts saw uncommitted entries. It is closed when those are complete.
 	after <-chan struct{}
@@ -98,59 +98,59 @@ type evaluated struct {
 }
 
 // try runs a request with scripts on its fork, a private copy of the state.
-func (r *Runner) try(t *evaluated) {
+func (r *Runner) try(t *trial) {
 	if t.replayed {
 		return
 	}
 	t.tries++
 	r.runs.Add(1)
 
-	t.redirect = t.run.fork.WatchMigrated(&t.Request)
+	t.redirect = t.spec.fork.WatchMigrated(&t.Request)
 	t.watched = t.redirect == nil && slices.ContainsFunc(t.Request.Reads, func(v command.KeyVersion) bool {
-		return !t.run.fork.Unchanged(v)
+		return !t.spec.fork.Unchanged(v)
 	})
 	if !t.watched && t.redirect == nil {
-		t.redirect = t.run.fork.Misrouted(t.Request.Calls)
+		t.redirect = t.spec.fork.Misrouted(t.Request.Calls)
 	}
 	if t.watched || t.redirect != nil {
 		t.replies = make([]resp.Value, len(t.Request.Calls)) // if the log applies these, the router resends the calls
 		return
 	}
-	if t.Request.Kind == oplog.Exec && t.run.fork.Fenced(t.Request.Calls...) {
+	if t.Request.Kind == oplog.Exec && t.spec.fork.Fenced(t.Request.Calls...) {
 		t.replies = slices.Repeat([]resp.Value{fsm.ErrRestoring}, len(t.Request.Calls))
 		return
 	}
 
 	ctx, running, end := r.running.begin(r.cfg.Tasks.Ctx)
 	defer end()
-	t.run.ctx = ctx
-	t.run.running = running
-	t.run.aborted = t.abortedEarlier
-	t.replies = t.run.executeAll(t.Request.Calls, t.Request.Kind == oplog.Exec)
-	t.abortedEarlier = t.run.aborted
+	t.spec.ctx = ctx
+	t.spec.running = running
+	t.spec.aborted = t.abortedEarlier
+	t.replies = t.spec.executeAll(t.Request.Calls, t.Request.Kind == oplog.Exec)
+	t.abortedEarlier = t.spec.aborted
 
 	if r.cfg.Tasks.Ctx.Err() != nil {
 		t.err = groupapi.ErrNotLeader // the script was aborted, and its effects are not proposed
-	} else if buckets := r.cfg.State.Predict(t.run.effects); t.intent.MissesAny(buckets) {
+	} else if buckets := r.cfg.State.Predict(t.spec.effects); t.intent.MissesAny(buckets) {
 		t.err = &proposer.NoIntentError{Missing: buckets}
 	}
 }
 
 // needsEntry reports whether only the log can answer a request. That includes one that merely publishes, because the
 // log is what deduplicates its messages, and one that may have read an earlier script's uncommitted writes.
-func (t *evaluated) needsEntry() bool {
+func (t *trial) needsEntry() bool {
 	if t.replayed {
 		return false
 	}
-	hasEffects := len(t.run.effects)+len(t.run.messages) > 0
+	hasEffects := len(t.spec.effects)+len(t.spec.messages) > 0
 	return hasEffects || t.Retry || !t.pristine
 }
 
 // finishSlow handles the result of a slow script, which has missed the entry of its fork.
-func (r *Runner) finishSlow(t *evaluated) {
-	if t.err == nil && t.needsEntry() && !t.run.reads.ValidLater() {
-		t.holdsLog = t.run.reads.Pinned()
-		r.evaluateAgain(t.evaluation)
+func (r *Runner) finishSlow(t *trial) {
+	if t.err == nil && t.needsEntry() && !t.spec.reads.ValidLater() {
+		t.holdsLog = t.spec.reads.Pinned()
+		r.evaluateAgain(t.scriptRequest)
 	} else if c, read := r.effects(t); c != nil {
 		r.proposeUnder(c, t.lead)
 	} else if read {
@@ -184,7 +184,7 @@ func (r *Runner) proposeUnder(c *proposer.Proposal, lead *leadership.Period) {
 // effects returns a proposal with the writes that a request's scripts made. It returns nil in two cases:
 //   - The run is void. The request runs again, or Done has received the error.
 //   - The request can be served like a read. read is true, and the caller must reply.
-func (r *Runner) effects(t *evaluated) (c *proposer.Proposal, read bool) {
+func (r *Runner) effects(t *trial) (c *proposer.Proposal, read bool) {
 	switch {
 	case proposer.MissingIntents(t.err) != nil:
 		r.evaluateAfter(t, proposer.MissingIntents(t.err))
@@ -192,11 +192,11 @@ func (r *Runner) effects(t *evaluated) (c *proposer.Proposal, read bool) {
 		t.Done(answer.Failed(t.err))
 	case t.needsEntry():
 		return &proposer.Proposal{
-			Request: t.run.request(&t.Request, t.replies),
-			Calls:   t.run.effects,
+			Request: t.spec.request(&t.Request, t.replies),
+			Calls:   t.spec.effects,
 			Once:    true,
 			Done:    t.finishWrite,
-			Rerun:   func() { r.evaluateAgain(t.evaluation) },
+			Rerun:   func() { r.evaluateAgain(t.scriptRequest) },
 		}, false
 	default:
 		return nil, true
@@ -205,26 +205,26 @@ func (r *Runner) effects(t *evaluated) (c *proposer.Proposal, read bool) {
 }
 
 // finishWrite handles the outcome of a request's effects.
-func (t *evaluated) finishWrite(a answer.Answer) {
+func (t *trial) finishWrite(a answer.Answer) {
 	conflict := a.Status() == fsm.Conflict
 	switch missing := proposer.MissingIntents(a.Err()); {
 	case missing != nil:
-		t.run.runner.evaluateAfter(t, missing)
+		t.spec.runner.evaluateAfter(t, missing)
 	case t.redirect != nil && (conflict || a.Status() == fsm.Applied): // the log has shown that no attempt was applied
 		t.Done(answer.Failed(t.redirect))
 	case conflict && !t.watched && t.tries < maxAttempts:
-		t.run.runner.evaluateAgain(t.evaluation)
+		t.spec.runner.evaluateAgain(t.scriptRequest)
 	default:
-		if a.Status() == fsm.Applied && len(t.run.messages) > 0 && t.run.runner.cfg.Host.Publish != nil {
-			t.run.runner.cfg.Host.Publish(t.run.messages)
+		if a.Status() == fsm.Applied && len(t.spec.messages) > 0 && t.spec.runner.cfg.Host.Publish != nil {
+			t.spec.runner.cfg.Host.Publish(t.spec.messages)
 		}
-		t.run.auditCalls(a)
+		t.spec.auditCalls(a)
 		t.Done(a)
 	}
 }
 
 // evaluateAgain reruns a request after a conflict.
-func (r *Runner) evaluateAgain(e *evaluation) {
+func (r *Runner) evaluateAgain(e *scriptRequest) {
 	r.reruns.Add(1)
 	e.holdsLog = e.holdsLog || e.tries >= maxConflicts
 	r.schedule(e)
@@ -232,16 +232,16 @@ func (r *Runner) evaluateAgain(e *evaluation) {
 
 // evaluateAfter reruns a script request once replicas have stopped reading the given key buckets locally. The
 // first run's writes are discarded, because the keys that it read may change in the meantime.
-func (r *Runner) evaluateAfter(t *evaluated, more fsm.Buckets) {
-	e := t.evaluation
+func (r *Runner) evaluateAfter(t *trial, more fsm.Buckets) {
+	e := t.scriptRequest
 	e.tries-- // this attempt does not count as a conflict
 	e.intent.Widen(t.lead, more, &e.Done, func() { r.schedule(e) })
 }
 
 // Confirm replies to a script request that needs no log entry, once the state that it saw is known to be both
 // recent enough and committed.
-func (t *evaluated) Confirm() {
-	t.run.runner.cfg.Reader.ReadIndex(t.run.clock, func(err error) {
+func (t *trial) Confirm() {
+	t.spec.runner.cfg.Reader.ReadIndex(t.spec.clock, func(err error) {
 		if t.after == nil || err != nil {
 			t.Finish(err)
 			return
@@ -255,8 +255,8 @@ func (t *evaluated) Confirm() {
 
 // Finish replies to a script request that needs no log entry. A nil err means that the scripts saw a
 // sufficiently recent state. That state is committed unless the leadership has ended.
-func (t *evaluated) Finish(err error) {
-	if err == nil && t.run.runner.cfg.Lead.Current() != t.lead {
+func (t *trial) Finish(err error) {
+	if err == nil && t.spec.runner.cfg.Lead.Current() != t.lead {
 		err = groupapi.ErrNotLeader
 	}
 	c := answer.Confirm(err)
@@ -267,7 +267,7 @@ func (t *evaluated) Finish(err error) {
 		t.Done(c.Reject(t.redirect))
 	default:
 		a := c.Replies(t.replies...)
-		t.run.auditCalls(a)
+		t.spec.auditCalls(a)
 		t.Done(a)
 	}
 }

@@ -83,7 +83,7 @@ type Runner struct {
 	runs, reruns atomic.Int64
 
 	mu     sync.Mutex
-	queued []*evaluation // the requests that wait for the proposer
+	queued []*scriptRequest // the requests that wait for the proposer
 	closed error
 	// retries holds the requests that were accepted and not yet answered, with the callbacks of their later attempts.
 	retries map[requestID][]func(answer.Answer)
@@ -112,7 +112,7 @@ func (r *Runner) Submit(req oplog.Request, retry bool, done func(answer.Answer))
 		return
 	}
 
-	e := &evaluation{
+	e := &scriptRequest{
 		Request: req,
 		Retry:   retry,
 		Done: func(a answer.Answer) {
@@ -151,7 +151,7 @@ func (r *Runner) answerRetries(id requestID, a answer.Answer) {
 }
 
 // enqueue queues a request for the proposer.
-func (r *Runner) enqueue(e *evaluation) error {
+func (r *Runner) enqueue(e *scriptRequest) error {
 	r.mu.Lock()
 	err := r.closed
 	if err == nil && len(r.queued) >= maxQueued {
@@ -175,7 +175,7 @@ func (r *Runner) Take() proposer.ScriptBatch {
 	}
 
 	n := min(len(r.queued), maxScriptBatch)
-	if i := slices.IndexFunc(r.queued[:n], func(e *evaluation) bool { return e.holdsLog }); i >= 0 {
+	if i := slices.IndexFunc(r.queued[:n], func(e *scriptRequest) bool { return e.holdsLog }); i >= 0 {
 		n = max(i, 1)
 	}
 	batch := &scriptBatch{runner: r, requests: r.queued[:n:n]}
@@ -190,7 +190,7 @@ func (r *Runner) Take() proposer.ScriptBatch {
 }
 
 // putBack puts requests that were not started back at the front of the queue.
-func (r *Runner) putBack(left []*evaluation) {
+func (r *Runner) putBack(left []*scriptRequest) {
 	if len(left) == 0 {
 		return
 	}

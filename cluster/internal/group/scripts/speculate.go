@@ -136,7 +136,7 @@ func (t *speculation) add(c command.Call) {
 	if n := len(t.effects); n > t.begun && c.Spec.Name == "del" {
 		last := &t.effects[n-1]
 		alike := last.Spec == c.Spec && last.DB == c.DB && last.Client == c.Client
-		keys := len(last.Args) + len(c.Args) - 2
+		keys := len(last.Args) + len(c.Args) - 2 // without the two command names
 		if alike && keys <= maxMergedDelKeys {
 			last.Args = append(last.Args, c.Args[1:]...)
 			return
@@ -172,6 +172,9 @@ func (t *speculation) request(of *oplog.Request, replies []resp.Value) []byte {
 }
 
 // script runs the script of EVAL, EVALSHA or their _RO variants.
+//
+//	EVAL script numkeys [key ...] [arg ...]
+//	EVALSHA sha1 numkeys [key ...] [arg ...]
 func (t *speculation) script(c command.Call) resp.Value {
 	bySHA := c.Spec.Scripting == command.RunSHA
 	if bySHA && len(c.Args[1]) != 2*sha1.Size {
@@ -213,8 +216,8 @@ type runFunc func(context.Context, *scriptCalls) (reply resp.Value, complete boo
 
 // execute runs the script or function of a call, if its flags allow that.
 func (t *speculation) execute(c command.Call, flags Flags, run runFunc) resp.Value {
-	only := c.Spec.Has(command.ReadOnlyScript)
-	if only && flags.Declared && !flags.NoWrites {
+	readOnlyCall := c.Spec.Has(command.ReadOnlyScript)
+	if readOnlyCall && flags.Declared && !flags.NoWrites {
 		return errScriptWrites
 	}
 	s := &scriptCalls{
@@ -222,7 +225,7 @@ func (t *speculation) execute(c command.Call, flags Flags, run runFunc) resp.Val
 		db:          c.DB,
 		client:      c.Client,
 		user:        c.User(),
-		readOnly:    only || flags.NoWrites,
+		readOnly:    readOnlyCall || flags.NoWrites,
 		noMemory:    !flags.AllowOOM && t.runner.cfg.Admission.MemoryFull(),
 		marked:      c.TrackingID() != "",
 	}

@@ -207,6 +207,8 @@ func (c *selection) add(queue []*waiter, n int) {
 	}
 }
 
+// take selects w and the waiters that must accompany it: those ahead of it if it needs several locks, and the first
+// waiter on each key to which it pushes.
 func (c *selection) take(w *waiter) {
 	w.selectedIn = c.t.selections
 	if w.call.Queued && len(w.keys) > 1 {

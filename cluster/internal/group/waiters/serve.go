@@ -122,7 +122,7 @@ func (s *Service) ServeReadyKeys() {
 		return
 	}
 
-	left := keys[:0]
+	readyKeys := keys[:0]
 	var readers []*waiter
 	m := s.cfg.State.RLock()
 	holds := memoize(m.Holds)
@@ -130,15 +130,15 @@ func (s *Service) ServeReadyKeys() {
 	grantable := func(w *waiter) bool { return w != nil && ready(w) }
 	for _, k := range keys {
 		next := s.table.next(k, holds)
-		now, servable := s.readableNow(m, k, ready)
-		readers = append(readers, now...)
-		if servable || m.Poppable(k.DB, k.Name) || grantable(next) || s.table.anyUrgent(k) {
-			left = append(left, k)
+		readable, needsEntry := s.readableNow(m, k, ready)
+		readers = append(readers, readable...)
+		if needsEntry || m.Poppable(k.DB, k.Name) || grantable(next) || s.table.anyUrgent(k) {
+			readyKeys = append(readyKeys, k)
 		}
 	}
 	s.cfg.State.RUnlock()
 
-	s.addReadyKeys(left...)
+	s.addReadyKeys(readyKeys...)
 	s.replyToReaders(false, readers...)
 	s.replyToFailing()
 	s.decideDeferred()

@@ -105,25 +105,25 @@ func (s *Service) waitToWrite(wait *attempt) {
 	w := newWaiter(wait)
 	ended := wait.Ended
 	w.arrived = s.cfg.Lead.Now()
-	var full error
+	var admitErr error
 	if !ended {
-		full = s.cfg.Admission.Admit(w.request)
+		admitErr = s.cfg.Admission.Admit(w.request)
 	}
 
 	m := s.cfg.State.RLock()
 	cached, replied := m.CachedOutcome(wait.ProposerID, wait.Seq)
 	errReply := m.ErrorReply(wait.Call)
-	rejected := errReply.IsError() || full != nil
+	rejected := errReply.IsError() || admitErr != nil
 	is := s.readinessOf(m, w)
 	// Check now that the caller's proposer ID is registered. Otherwise the entry that could serve the call
 	// would reject it and serve a younger waiter instead.
-	unknown := !ended && !m.HasProposer(wait.ProposerID)
+	unknownProposer := !ended && !m.HasProposer(wait.ProposerID)
 
 	// Add the waiter while the state's lock still blocks Apply. Otherwise an entry could push to its key unnoticed.
 	var next followUp
 	grantable := wait.Call.Queued && is == servable
 	switch {
-	case replied, unknown:
+	case replied, unknownProposer:
 	case !rejected && (ended || grantable):
 		next = s.table.addReady(w, is)
 	default:
@@ -140,12 +140,12 @@ func (s *Service) waitToWrite(wait *attempt) {
 		wait.reply(answer.Logged(cached))
 	case next.known:
 		s.followUp(next)
-	case unknown:
+	case unknownProposer:
 		wait.reply(answer.Failed(groupapi.ErrUnknownProposer))
 	case errReply.IsError():
 		s.confirm(func(c answer.Confirmation) { wait.reply(c.Replies(errReply)) })
-	case full != nil: // a later leader may have served an earlier attempt
-		s.confirm(func(c answer.Confirmation) { wait.reply(c.Reject(full)) })
+	case admitErr != nil: // a later leader may have served an earlier attempt
+		s.confirm(func(c answer.Confirmation) { wait.reply(c.Reject(admitErr)) })
 	case is == servable:
 		s.addReadyKeys(w.keys...)
 	}

@@ -22,7 +22,7 @@ func (s *Service) waitToRead(wait *attempt) {
 	added := newWaiter(wait)
 	m := s.cfg.State.RLock()
 	_, added.ready = m.ReadNow(wait.Call, true)
-	// As in [Service.Submit], the waiter must be in the table before another entry is applied.
+	// As in [Service.waitToWrite], the waiter must be in the table before another entry is applied.
 	next := s.table.add(added, blocked, false)
 	s.cfg.State.RUnlock()
 
@@ -63,15 +63,15 @@ func (s *Service) replyToReaders(arrive bool, list ...*waiter) {
 
 // readableNow returns the calls blocked on stream k that can be served without a log entry, and reports whether
 // a log entry could serve any of the others.
-func (s *Service) readableNow(m fsm.Machine, k applied.Key, ready func(*waiter) bool) (now []*waiter, recheck bool) {
+func (s *Service) readableNow(m fsm.Machine, k applied.Key, ready func(*waiter) bool) (readable []*waiter, needsEntry bool) {
 	for _, w := range s.table.ofStream(k) {
 		if _, ok := m.ReadNow(w.call, false); ok {
-			now = append(now, w)
-		} else if w.call.Grouped && !recheck {
-			recheck = ready(w)
+			readable = append(readable, w)
+		} else if w.call.Grouped && !needsEntry {
+			needsEntry = ready(w)
 		}
 	}
-	return now, recheck
+	return readable, needsEntry
 }
 
 // ofStream returns the XREAD and XREADGROUP calls waiting on k.
@@ -86,7 +86,7 @@ func (t *table) ofStream(k applied.Key) (list []*waiter) {
 	return list
 }
 
-// removeReader removes a waiter if it is ready or its client has stopped waiting, and returns the Wait to reply
+// removeReader removes a waiter if it is ready or its client has stopped waiting, and returns the attempt to reply
 // to. It returns nil if the waiter stays, already has a reply, or is in an entry in flight.
 func (t *table) removeReader(w *waiter, ready bool) *attempt {
 	t.mu.Lock()
