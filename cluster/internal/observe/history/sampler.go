@@ -22,6 +22,9 @@ import (
 	"phonond/redisproto/stats"
 )
 
+// microsPerMilli converts milliseconds to microseconds, the unit of durations in a sample.
+const microsPerMilli = 1000
+
 // Source provides a node's values for the history. Only Survey may block.
 type Source struct {
 	Server *late.Value[*redisproto.Server]
@@ -81,19 +84,19 @@ func (s *Sampler) Run(ctx context.Context) {
 	s.entries = map[string]int64{}
 	s.elected = map[string]int64{}
 	s.AddEvent(Event{At: time.Now().UnixMilli(), What: "the node has started"})
-	s.values() // sets the baseline for the first deltas
+	s.takeSample() // sets the baseline for the first deltas
 	last := s.Uptime() / SampleInterval
 	for now := range tasks.Ticks(ctx, time.Second) {
-		s.elections(now)
+		s.recordElections(now)
 		if slot := s.Uptime() / SampleInterval; slot != last {
 			last = slot
-			s.Record(now, s.values())
+			s.Record(now, s.takeSample())
 		}
 	}
 }
 
-// elections records an event for each group that has elected this node since the last call.
-func (s *Sampler) elections(now time.Time) {
+// recordElections records an event for each group that has elected this node since the last call.
+func (s *Sampler) recordElections(now time.Time) {
 	for name, g := range s.Groups.All() {
 		elected, term := g.Elections()
 		if elected > s.elected[name] {
@@ -107,9 +110,9 @@ func (s *Sampler) elections(now time.Time) {
 	}
 }
 
-// values returns a sample that covers the time since the last call.
-func (s *Sampler) values() map[Name]int64 {
-	v := s.resources()
+// takeSample returns a sample that covers the time since the last call, and advances the baselines.
+func (s *Sampler) takeSample() map[Name]int64 {
+	v := s.takeResources()
 	if server := s.Server.Get(); server != nil {
 		s.sampleServer(v, server)
 	}
@@ -118,7 +121,7 @@ func (s *Sampler) values() map[Name]int64 {
 	}
 	for _, m := range s.Mirror.MirrorStatus() {
 		if m.Role == "writer" {
-			v[Name{What: "mirror-lag", Group: m.Group}] = m.LagMs * 1000
+			v[Name{What: "mirror-lag", Group: m.Group}] = m.LagMs * microsPerMilli
 		}
 	}
 	return v
@@ -171,14 +174,14 @@ func (s *Sampler) sampleGroup(v map[Name]int64, name string, g *group.Group) {
 	if s.State.Supports(feature.Jobs) {
 		set("dead-letters", int64(counts.DeadLetters))
 		set("failing", int64(counts.Failing))
-		set("oldest-record", counts.OldestRecord*1000)
-		set("oldest-completion", counts.OldestCompletion*1000)
+		set("oldest-record", counts.OldestRecord*microsPerMilli)
+		set("oldest-completion", counts.OldestCompletion*microsPerMilli)
 	}
-	set("lock-wait-p99", s.lockWait(name, g.LockStats().Wait))
+	set("lock-wait-p99", s.takeLockWait(name, g.LockStats().Wait))
 }
 
-// resources samples the node's CPU, memory and disk. It omits what is unknown or unlimited.
-func (s *Sampler) resources() map[Name]int64 {
+// takeResources samples the node's CPU, memory and disk. It omits what is unknown or unlimited.
+func (s *Sampler) takeResources() map[Name]int64 {
 	v := map[Name]int64{{What: "memory"}: s.Memory.Used().Heap}
 	if limit := s.Memory.Limit.Load(); limit > 0 {
 		v[Name{What: "memory-limit"}] = limit
@@ -202,8 +205,8 @@ func (s *Sampler) resources() map[Name]int64 {
 	return v
 }
 
-// lockWait returns the p99 lock wait time since the last call, in µs.
-func (s *Sampler) lockWait(name string, now lockstats.Histogram) int64 {
+// takeLockWait returns the p99 lock wait time since the last call, in µs.
+func (s *Sampler) takeLockWait(name string, now lockstats.Histogram) int64 {
 	since := make([]int64, len(now.Counts))
 	last := s.waits[name]
 	for i, n := range now.Counts {
