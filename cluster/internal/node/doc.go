@@ -4,8 +4,8 @@
 //
 // # Starting
 //
-// [Start] takes the first four steps and returns. The others run in the background, where a failure goes to
-// Config.Fatal and [Node.Ready].
+// [Start] takes the first four steps and returns; load does steps 1 and 2 for it. finishStart takes the last two in
+// the background, where a failure goes to Config.Fatal and [Node.Ready].
 //
 //  1. openDataDir locks the data directory, and reads the node's identity and what it knows of its peers.
 //  2. newNode constructs the parts in dependency order. It starts nothing.
