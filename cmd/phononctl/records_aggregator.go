@@ -76,35 +76,43 @@ func (a *app) forgetSource() *cobra.Command {
 	yes := c.Flags().Bool("yes", false, "skip the confirmation prompt")
 	a.db.flag(c.Flags(), findsDatabase)
 	c.RunE = a.untimed(func(ctx context.Context, args []string) error {
-		var info client.AggregatorInfo
-		err := a.withTimeout(ctx, func(ctx context.Context) (err error) {
-			info, err = a.findAggregator(ctx, args[0])
-			return err
-		})
-		source := cli.Escape(args[1])
-		position, known := info.Sources[args[1]]
-		switch {
-		case err != nil:
-			return err
-		case !known:
-			return fmt.Errorf("%s has no source %s: \"phononctl records aggregator %s\" lists its sources",
-				cli.Escape(info.Name), source, resourceArgument(info.Name))
-		case !*yes:
-			a.notify("If a worker of database %d reads %s again, its events up to %s count a second time.",
-				info.DB, source, cli.Escape(position))
-			if err := a.confirm("Type yes to forget it: "); err != nil {
-				return err
-			}
-		}
-
-		return a.withTimeout(ctx, func(ctx context.Context) error {
-			if _, err := a.client.Admin().In(info.DB).ForgetSource(ctx, info.Name, args[1]); err != nil {
-				return err
-			}
-			result := map[string]any{"aggregator": info.Name, "db": info.DB, "source": args[1], "position": position}
-			text := fmt.Sprintf("Forgot %s in database %d, which was at %s.", source, info.DB, cli.Escape(position))
-			return a.out.message(result, text)
-		})
+		return a.runForgetSource(ctx, args[0], args[1], *yes)
 	})
 	return c
+}
+
+// runForgetSource drops an aggregator's position in a source, after a prompt unless confirmed is true. Each request
+// has its own timeout, so that the time spent at the prompt does not count.
+func (a *app) runForgetSource(ctx context.Context, aggregator, source string, confirmed bool) error {
+	var info client.AggregatorInfo
+	err := a.withTimeout(ctx, func(ctx context.Context) (err error) {
+		info, err = a.findAggregator(ctx, aggregator)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+
+	escapedSource := cli.Escape(source)
+	position, known := info.Sources[source]
+	switch {
+	case !known:
+		return fmt.Errorf("%s has no source %s: \"phononctl records aggregator %s\" lists its sources",
+			cli.Escape(info.Name), escapedSource, resourceArgument(info.Name))
+	case !confirmed:
+		a.notify("If a worker of database %d reads %s again, its events up to %s count a second time.",
+			info.DB, escapedSource, cli.Escape(position))
+		if err := a.confirm("Type yes to forget it: "); err != nil {
+			return err
+		}
+	}
+
+	return a.withTimeout(ctx, func(ctx context.Context) error {
+		if _, err := a.client.Admin().In(info.DB).ForgetSource(ctx, info.Name, source); err != nil {
+			return err
+		}
+		result := map[string]any{"aggregator": info.Name, "db": info.DB, "source": source, "position": position}
+		text := fmt.Sprintf("Forgot %s in database %d, which was at %s.", escapedSource, info.DB, cli.Escape(position))
+		return a.out.message(result, text)
+	})
 }
