@@ -98,8 +98,13 @@ func keysToCheck(spec *command.Spec, args [][]byte) []acl.Key {
 	case spec.Name == "events":
 		return []acl.Key{{Name: strings.TrimSuffix(string(args[1]), "*"), Access: acl.Read, Prefix: true}}
 	default: // require access to all keys, because SORT's BY and GET patterns can name any
-		return []acl.Key{{Access: acl.Read, Prefix: true}}
+		return append(namedKeys(spec, args), acl.Key{Access: acl.Read, Prefix: true})
 	}
+	return namedKeys(spec, args)
+}
+
+// namedKeys returns the keys among a call's arguments, with the access that it needs.
+func namedKeys(spec *command.Spec, args [][]byte) []acl.Key {
 	named, ok := spec.Keys(nil, args)
 	switch {
 	case !ok: // the command should reject these arguments; to be safe, require all keys
