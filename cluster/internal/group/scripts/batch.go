@@ -18,8 +18,8 @@ type scriptBatch struct {
 	requests []*scriptRequest
 
 	mu        sync.Mutex
-	unstarted []*trial // script requests that have not started yet
-	done      []*trial
+	unstarted []*execution // script requests that have not started yet
+	done      []*execution
 	closed    bool // the proposer has stopped waiting for this batch
 	finished  chan struct{}
 }
@@ -54,7 +54,7 @@ func (b *scriptBatch) Fail(err error) {
 }
 
 // next returns the next script request to start, or nil if none is left or the batch is closed.
-func (b *scriptBatch) next() *trial {
+func (b *scriptBatch) next() *execution {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.closed || len(b.unstarted) == 0 {
@@ -66,7 +66,7 @@ func (b *scriptBatch) next() *trial {
 }
 
 // add adds a result to the batch. It returns false if the proposer has stopped waiting.
-func (b *scriptBatch) add(t *trial) bool {
+func (b *scriptBatch) add(t *execution) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if !b.closed {
@@ -77,7 +77,7 @@ func (b *scriptBatch) add(t *trial) bool {
 
 // close marks the end of the proposer's wait. It returns the results so far and the script requests that were
 // not started.
-func (b *scriptBatch) close() (done []*trial, left []*scriptRequest) {
+func (b *scriptBatch) close() (done []*execution, left []*scriptRequest) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.closed = true
@@ -102,7 +102,7 @@ func (b *scriptBatch) fork(next *proposer.NextEntry) {
 
 	b.finished = make(chan struct{})
 	for _, e := range b.requests {
-		t := &trial{scriptRequest: e, lead: next.Lead, after: next.InFlight}
+		t := &execution{scriptRequest: e, lead: next.Lead, after: next.InFlight}
 		t.spec = speculation{runner: b.runner, fork: fork, clock: needsClockEntry}
 		if out, ok := state.CachedOutcome(e.Request.ProposerID, e.Request.Seq); ok {
 			t.replies = out.Replies
@@ -155,7 +155,7 @@ func (r *Runner) runInOrder(b *scriptBatch) {
 }
 
 // endsBatch reports whether t must be the last request of a batch, which has the given size and start time.
-func (r *Runner) endsBatch(t *trial, size int, began time.Time) bool {
+func (r *Runner) endsBatch(t *execution, size int, began time.Time) bool {
 	switch {
 	case t.spec.undone, t.err != nil: // the fork has changes that will not be proposed
 		return true
@@ -171,7 +171,7 @@ func (r *Runner) endsBatch(t *trial, size int, began time.Time) bool {
 
 // dispatch hands a batch to a worker and returns the results that are ready in time. It requeues the scripts that
 // were not started.
-func (r *Runner) dispatch(b *scriptBatch) []*trial {
+func (r *Runner) dispatch(b *scriptBatch) []*execution {
 	unlimited := b.requests[0].holdsLog
 	select {
 	case r.idleWorker <- b:

@@ -81,8 +81,8 @@ func (r *Runner) admitNonScripts(calls []command.Call) error {
 	return nil
 }
 
-// trial is one run of a request's scripts on a copy of the state, with its result. A request may need several.
-type trial struct {
+// execution is one run of a request's scripts on a copy of the state, with its result. A request may need several.
+type execution struct {
 	*scriptRequest
 	spec speculation
 	lead *leadership.Period // the leadership during which the scripts ran
@@ -98,7 +98,7 @@ type trial struct {
 }
 
 // try runs a request with scripts on its fork, a private copy of the state.
-func (r *Runner) try(t *trial) {
+func (r *Runner) try(t *execution) {
 	if t.replayed {
 		return
 	}
@@ -138,7 +138,7 @@ func (r *Runner) try(t *trial) {
 
 // needsEntry reports whether only the log can answer a request. That includes one that merely publishes, because the
 // log is what deduplicates its messages, and one that may have read an earlier script's uncommitted writes.
-func (t *trial) needsEntry() bool {
+func (t *execution) needsEntry() bool {
 	if t.replayed {
 		return false
 	}
@@ -147,7 +147,7 @@ func (t *trial) needsEntry() bool {
 }
 
 // finishSlow handles the result of a slow script, which has missed the entry of its fork.
-func (r *Runner) finishSlow(t *trial) {
+func (r *Runner) finishSlow(t *execution) {
 	if t.err == nil && t.needsEntry() && !t.spec.reads.ValidLater() {
 		t.holdsLog = t.spec.reads.Pinned()
 		r.evaluateAgain(t.scriptRequest)
@@ -184,7 +184,7 @@ func (r *Runner) proposeUnder(c *proposer.Proposal, lead *leadership.Period) {
 // effects returns a proposal with the writes that a request's scripts made. It returns nil in two cases:
 //   - The run is void. The request runs again, or Done has received the error.
 //   - The request can be served like a read. read is true, and the caller must reply.
-func (r *Runner) effects(t *trial) (c *proposer.Proposal, read bool) {
+func (r *Runner) effects(t *execution) (c *proposer.Proposal, read bool) {
 	switch {
 	case proposer.MissingIntents(t.err) != nil:
 		r.evaluateAfter(t, proposer.MissingIntents(t.err))
@@ -205,7 +205,7 @@ func (r *Runner) effects(t *trial) (c *proposer.Proposal, read bool) {
 }
 
 // finishWrite handles the outcome of a request's effects.
-func (t *trial) finishWrite(a answer.Answer) {
+func (t *execution) finishWrite(a answer.Answer) {
 	conflict := a.Status() == fsm.Conflict
 	switch missing := proposer.MissingIntents(a.Err()); {
 	case missing != nil:
@@ -232,7 +232,7 @@ func (r *Runner) evaluateAgain(e *scriptRequest) {
 
 // evaluateAfter reruns a script request once replicas have stopped reading the given key buckets locally. The
 // first run's writes are discarded, because the keys that it read may change in the meantime.
-func (r *Runner) evaluateAfter(t *trial, more fsm.Buckets) {
+func (r *Runner) evaluateAfter(t *execution, more fsm.Buckets) {
 	e := t.scriptRequest
 	e.tries-- // this attempt does not count as a conflict
 	e.intent.Widen(t.lead, more, &e.Done, func() { r.schedule(e) })
@@ -240,7 +240,7 @@ func (r *Runner) evaluateAfter(t *trial, more fsm.Buckets) {
 
 // Confirm replies to a script request that needs no log entry, once the state that it saw is known to be both
 // recent enough and committed.
-func (t *trial) Confirm() {
+func (t *execution) Confirm() {
 	t.spec.runner.cfg.Reader.ReadIndex(t.spec.clock, func(err error) {
 		if t.after == nil || err != nil {
 			t.Finish(err)
@@ -255,7 +255,7 @@ func (t *trial) Confirm() {
 
 // Finish replies to a script request that needs no log entry. A nil err means that the scripts saw a
 // sufficiently recent state. That state is committed unless the leadership has ended.
-func (t *trial) Finish(err error) {
+func (t *execution) Finish(err error) {
 	if err == nil && t.spec.runner.cfg.Lead.Current() != t.lead {
 		err = groupapi.ErrNotLeader
 	}
