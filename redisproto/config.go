@@ -100,7 +100,7 @@ type Config struct {
 	CheckFeatureLevel func(level int) resp.Value
 	// AdoptSession, if not nil, is called for a session in which the client may have got a grant, until it reports the
 	// session as settled. It binds the session to the client if that is needed to keep it, or returns an error reply.
-	AdoptSession func(c *Client, id string) (settled bool, errReply resp.Value)
+	AdoptSession func(ctx context.Context, c *Client, id string) (settled bool, errReply resp.Value)
 	// SessionOf returns the session that a [command.SessionAware] call names, or "". AdoptSession requires it.
 	SessionOf func(command.Call) string
 	// ResetStats, if not nil, is called by CONFIG RESETSTAT after the server has reset its own counters.

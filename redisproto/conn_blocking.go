@@ -108,6 +108,7 @@ func (c *Client) executeBlocking(call command.Call) bool {
 	c.inLoop.needsGoroutine = true
 	c.executePending()
 	c.lastCmd.Store(call.Spec)
+	overdue := overdueAfter(timeout)
 	spent, _ := c.prepareSessions(call) // a blocking call outwaits an outage, so a failure is left to confirmGrant
 	if timeout > 0 {
 		timeout = max(timeout-spent, time.Millisecond)
@@ -116,7 +117,7 @@ func (c *Client) executeBlocking(call command.Call) bool {
 	var reply resp.Value
 	served := false
 	cause := c.block(timeout, func(ctx context.Context) {
-		reply, served = c.srv.backend.Wait(ctx, call, c.stalled)
+		reply, served = c.srv.backend.Wait(command.WithSpent(ctx, overdue()), call, c.stalled)
 	})
 	c.waited = 0
 	if cause == errHalfClosed && served && c.wire.Pipelined() {
@@ -139,13 +140,25 @@ func (c *Client) executeBlocking(call command.Call) bool {
 	c.quit = errors.Is(cause, errDisconnected)
 	if !c.quit {
 		c.record(call.Spec, call.Args, reply, 0)
-		c.reply(c.confirmGrant(call, reply))
+		c.reply(c.confirmGrant(call, reply, overdue()))
 		c.flush()
 	}
 	if c.quit && served && !reply.IsError() {
 		c.srv.backend.Undo(call, reply)
 	}
 	return true
+}
+
+// overdueAfter starts the clock of a call that blocks for timeout, or without a limit if that is 0. The result tells how
+// long ago the timeout ended. Only that time counts against the request timeout.
+func overdueAfter(timeout time.Duration) func() time.Duration {
+	began := time.Now()
+	return func() time.Duration {
+		if timeout == 0 {
+			return 0
+		}
+		return max(time.Since(began)-timeout, 0)
+	}
 }
 
 // CLIENT UNBLOCK id [TIMEOUT|ERROR]

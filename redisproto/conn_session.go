@@ -31,14 +31,14 @@ func (c *Client) unsettledSession(call command.Call) string {
 }
 
 // adoptSession makes sure that the session of a call does not end with a connection that has closed, or returns an
-// error reply.
-func (c *Client) adoptSession(call command.Call) (errReply resp.Value) {
+// error reply. spent is how much of its timeout the call has used.
+func (c *Client) adoptSession(call command.Call, spent time.Duration) (errReply resp.Value) {
 	id := c.unsettledSession(call)
 	if id == "" {
 		return errReply
 	}
 	c.inLoop.needsGoroutine = true
-	settled, errReply := c.srv.cfg.AdoptSession(c, id)
+	settled, errReply := c.srv.cfg.AdoptSession(command.WithSpent(c.ctx, spent), c, id)
 	if settled {
 		c.SettleSession(id)
 	}
@@ -54,7 +54,7 @@ func (c *Client) prepareSessions(calls ...command.Call) (spent time.Duration, er
 			continue
 		}
 		began := time.Now()
-		v := c.adoptSession(call)
+		v := c.adoptSession(call, 0)
 		spent = max(spent, time.Since(began))
 		if v.IsError() && !strings.HasPrefix(v.Str, "NOSESSION ") {
 			return spent, v
@@ -65,21 +65,21 @@ func (c *Client) prepareSessions(calls ...command.Call) (spent time.Duration, er
 
 // confirmGrant returns the reply to a call, unless it may be a grant that is about to be taken away. It repeats the
 // check of [Client.prepareSessions], because a connection that waits for a reply does not notice that its client has
-// left. The check has a timeout of its own, since giving up early would leave a grant's outcome unknown.
-func (c *Client) confirmGrant(call command.Call, reply resp.Value) resp.Value {
+// left. spent is how much of its timeout the call has used.
+func (c *Client) confirmGrant(call command.Call, reply resp.Value, spent time.Duration) resp.Value {
 	if reply.IsError() {
 		return reply
 	}
-	if errReply := c.adoptSession(call); errReply.IsError() {
+	if errReply := c.adoptSession(call, spent); errReply.IsError() {
 		return resp.Outage("TIMEOUT the call may be applied, but its session could not be confirmed (" + errReply.Str + ")")
 	}
 	return reply
 }
 
 // confirmTransaction is [Client.confirmGrant] for the outcome of EXEC.
-func (c *Client) confirmTransaction(calls []command.Call, outcome resp.Value) resp.Value {
+func (c *Client) confirmTransaction(calls []command.Call, outcome resp.Value, spent time.Duration) resp.Value {
 	for i, reply := range outcome.Elems[:min(len(calls), len(outcome.Elems))] {
-		if v := c.confirmGrant(calls[i], reply); v.IsError() && !reply.IsError() {
+		if v := c.confirmGrant(calls[i], reply, spent); v.IsError() && !reply.IsError() {
 			return v
 		}
 	}

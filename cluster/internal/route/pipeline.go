@@ -27,7 +27,7 @@ const (
 // Scripts and exclusive commands, such as LOCK.ACQUIRE, go into separate requests. Together, they would hold the log
 // while the scripts run: see [fsm.ReadSet].
 func (r *Router) Do(ctx context.Context, calls []command.Call) (replies []resp.Value) {
-	deadline := command.Deadline(ctx, r.cfg.Timeout)
+	deadline := time.Now().Add(command.Remaining(ctx, r.cfg.Timeout))
 	original := calls
 	r.learnLockScripts(calls)
 	if known := r.withBuiltins(calls); known != nil { // before the split, because built-in scripts need none

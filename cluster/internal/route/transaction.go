@@ -94,7 +94,7 @@ func (r *Router) Exec(ctx context.Context, watched []command.KeyVersion, calls [
 	if reads := r.AsReads(calls); readOnly(reads) {
 		calls = reads
 	}
-	ctx, cancel := context.WithDeadline(ctx, command.Deadline(ctx, r.cfg.Timeout))
+	ctx, cancel := context.WithTimeout(ctx, command.Remaining(ctx, r.cfg.Timeout))
 	defer cancel()
 	q, reply, err := r.doUnit(ctx, unit{
 		calls:   calls,

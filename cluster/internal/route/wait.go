@@ -165,7 +165,7 @@ func (r *Router) Wait(ctx context.Context, c command.Call, stalled func(resp.Val
 func (r *Router) withGrace(ctx context.Context) (context.Context, context.CancelFunc) {
 	withGrace, end := context.WithCancel(r.detached)
 	stop := context.AfterFunc(ctx, func() {
-		t := time.AfterFunc(r.cfg.Timeout, end)
+		t := time.AfterFunc(command.Remaining(ctx, r.cfg.Timeout), end)
 		context.AfterFunc(withGrace, func() { t.Stop() })
 	})
 	return withGrace, func() {

@@ -2,19 +2,34 @@ package integration
 
 import (
 	"strconv"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"phonond/cluster/config"
+	"phonond/redisproto/resp"
 )
 
-// A connection's first call in a session waits for the session's group twice: to check the session, and to run.
+// A connection's first call in a session waits for the session's group to check the session and to run. If
+// the session is bound to another connection, it is checked again afterwards.
 func TestCheckingASessionCountsAgainstTheRequestTimeout(t *testing.T) {
 	t.Parallel()
-	for _, inTransaction := range []bool{false, true} {
+	const acquire = "LOCK.ACQUIRE lock worker 0 SESSION s@us"
+	for _, tc := range []struct {
+		open      string
+		roundTrip time.Duration
+		commands  []string
+	}{
+		{"", 700 * time.Millisecond, []string{acquire}},
+		{"", 700 * time.Millisecond, []string{acquire + " WAIT 10"}},
+		{"", 700 * time.Millisecond, []string{"MULTI", acquire, "EXEC"}},
+		{"CONN", 240 * time.Millisecond, []string{acquire}},
+		{"CONN", 240 * time.Millisecond, []string{acquire + " WAIT 10"}},
+		{"CONN", 240 * time.Millisecond, []string{"MULTI", acquire, "EXEC"}},
+	} {
 		synctest.Test(t, func(t *testing.T) {
-			const timeout, oneWay = time.Second, 350 * time.Millisecond
+			const timeout = time.Second
 			c := New(t, Region{Name: "us", Nodes: 3}, Region{Name: "eu", Nodes: 1})
 			defer c.Close()
 			c.Configure = func(conf *config.Config) {
@@ -25,19 +40,16 @@ func TestCheckingASessionCountsAgainstTheRequestTimeout(t *testing.T) {
 			near, far := c.Client("us-1"), c.Client("eu-1")
 			defer near.Close()
 			defer far.Close()
-			session := near.Do("SESSION.OPEN", "60000").Str
+			near.Do(strings.Fields("SESSION.OPEN 60000 ID s " + tc.open)...)
 			far.Do("SET", "warm", "up")
-			c.Net.Latency("us", "eu", 2*oneWay)
-			if inTransaction {
-				far.Do("MULTI")
-			}
+			c.Net.Latency("us", "eu", tc.roundTrip)
 			began := time.Now()
-			reply := far.Do("REF.ACQUIRE", "resource", "worker", "SESSION", session)
-			if inTransaction {
-				reply = far.Do("EXEC")
+			var reply resp.Value
+			for _, command := range tc.commands {
+				reply = far.Do(strings.Fields(command)...)
 			}
 			if took := time.Since(began).Round(100 * time.Millisecond); took != timeout || !reply.IsError() {
-				t.Errorf("transaction %v: got %v after %v, want an error after %v", inTransaction, reply, took, timeout)
+				t.Errorf("%v: got %v after %v, want an error after %v", tc, reply, took, timeout)
 			}
 		})
 	}

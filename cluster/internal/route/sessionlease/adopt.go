@@ -9,6 +9,7 @@ import (
 	"phonond/cluster/internal/peer/rpc"
 	"phonond/fsm"
 	"phonond/fsm/errtext"
+	"phonond/redisproto/command"
 	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
@@ -42,8 +43,8 @@ func (s *Sessions) Handlers() map[string]rpc.Handler {
 // session, because its program may acquire through a pool, and close that one connection to release everything.
 //
 // settled reports that the session does not depend on another connection, so that c need not call Adopt again.
-func (s *Sessions) Adopt(c Conn, id string) (settled bool, errReply resp.Value) {
-	ctx, cancel := s.withTimeout(c)
+func (s *Sessions) Adopt(ctx context.Context, c Conn, id string) (settled bool, errReply resp.Value) {
+	ctx, cancel := context.WithTimeout(ctx, command.Remaining(ctx, s.cfg.Timeout))
 	defer cancel()
 	bound := s.boundTo(ctx, id)
 	switch {
