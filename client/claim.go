@@ -96,7 +96,7 @@ func (who claimant) command(q claimRequest, types []string) []any {
 func (p *Process) claimAll(ctx context.Context, requests []claimRequest, sel selector) []claimResult {
 	s := p.current()
 	results := make([]claimResult, len(requests))
-	var open []int
+	var open []int // the indexes of the requests that still need an answer
 	for i, q := range requests {
 		if s.lease.Err() != nil {
 			results[i].err = fmt.Errorf("%w: the session is unconfirmed", ErrNotApplied)
@@ -123,6 +123,8 @@ func (p *Process) claimAll(ctx context.Context, requests []claimRequest, sel sel
 		}
 		send(open, func(int) []string { return sel.types })
 
+		// Completions run in order. If one of another type precedes the wanted generation, claim it too, provided
+		// that this process can execute its type.
 		var shared []int
 		for _, i := range open {
 			inTheWay := results[i].state == RecordReady && requests[i].until != 0
@@ -131,6 +133,8 @@ func (p *Process) claimAll(ctx context.Context, requests []claimRequest, sel sel
 			}
 		}
 		send(shared, func(i int) []string { return []string{results[i].recordType} })
+
+		// Only the requests for which the server has refused REF.CLAIM itself are left to the emulation.
 		open = slices.DeleteFunc(open, func(i int) bool { return !p.c.jobs.claim.refusedBy(results[i].err) })
 	}
 	p.emulateClaims(ctx, s, requests, results, open, sel)
@@ -153,6 +157,12 @@ func (p *Process) claimReply(who claimant, resource string, reply result) claimR
 	return r
 }
 
+// parseClaim parses a reply of REF.CLAIM, which is one of these lists:
+//
+//	claimed generation token times-modified payload type attempts crashes
+//	busy generation state type retry-ms last-error
+//	dead generation last-error
+//	none
 func parseClaim(resource string, reply any) claimResult {
 	list, _ := reply.([]any)
 	num := func(i int) int64 {

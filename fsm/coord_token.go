@@ -27,8 +27,11 @@ import (
 //   - Restore or import: the source cluster may have issued tokens beyond its last known one
 //     ([TokensSince], [TokensAfterRestore], [TokensAbove]).
 //
-// The state holds the last token as epoch<<48 + counter, modulo 2^64. From feature level 6, a recovery raises the epoch
-// by more than the token, and the counter wraps around.
+// The state does not hold the last token itself, but two numbers: the token is epoch<<48 + counter, modulo 2^64. The
+// epoch also fences the log, so every recovery must raise it. That alone would add 2^48 to the token, which is nine
+// years of microseconds. From feature level 6, the counter therefore goes negative to compensate, by unsigned
+// wraparound. For example, the token 6<<48 + 500 has epoch 6 and counter 500. After a recovery that raises it by 100, it
+// has epoch 7 and counter 600 - 1<<48.
 
 // tokenBits is the width of the counter in a token.
 const tokenBits = 48
@@ -102,7 +105,7 @@ func (m *machine) token(n uint64) uint64 { return m.epoch<<tokenBits + m.counter
 // that changes the epoch, log entries in flight are ignored, and their requests are retried.
 func (m *machine) advanceTokens(token uint64) {
 	m.epoch = max(m.epoch, token>>tokenBits)
-	m.counter = token - m.epoch<<tokenBits
+	m.counter = token - m.epoch<<tokenBits // wraps around if recoveries have taken the epoch past the token
 }
 
 // newToken returns a fencing token that is higher than all earlier ones.
@@ -128,11 +131,12 @@ func raiseTokensCmd(t *txn, args [][]byte) resp.Value {
 func raiseInEpochCmd(t *txn, args [][]byte) resp.Value {
 	token, err := strconv.ParseUint(string(args[1]), 10, 64)
 	last := t.machine().token(t.tokens)
+	middleOfEpoch := t.machine().epoch<<tokenBits + 1<<(tokenBits-1)
 	switch {
 	case err != nil:
 		return errtext.Token
 	case token <= last:
-	case token >= t.machine().epoch<<tokenBits+1<<(tokenBits-1):
+	case token >= middleOfEpoch:
 		return errtext.TokenTooHigh(string(args[1]), last)
 	default:
 		t.tokens += token - last

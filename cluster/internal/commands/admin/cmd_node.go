@@ -69,14 +69,18 @@ func membersOf(groups []health.GroupView) map[string]metadata.Members {
 
 // removeNode implements PHONON.NODE REMOVE node [FORCE] [DRYRUN].
 func (c *Commands) removeNode(args [][]byte) resp.Value {
+	id := string(args[2])
+
+	// A removal needs the level feature.Members, and the node being removed may be the only one whose old release keeps
+	// the cluster below it. So ask which level the others support, and raise it in the same change.
 	level := 0
-	// The node being removed may be the only one whose old release keeps the feature level low.
 	if c.State.Load().Features < feature.Members {
-		level = c.Membership.Levels(string(args[2])).Supported(c.State.Load(), string(args[2]))
+		level = c.Membership.Levels(id).Supported(c.State.Load(), id)
 	}
 
-	node := c.State.Load().Node(string(args[2]))
-	// Removing a node that is already leaving needs no FORCE: the operator has accepted its loss.
+	// If the node is already leaving, the operator has accepted the lower fault tolerance. That does not cover a group
+	// that may need the node's data to elect a leader, which always takes FORCE.
+	node := c.State.Load().Node(id)
 	leaving := node != nil && node.Leaving
 	return c.changeNodes(args, forced(args) || leaving, func(s *system.State, id string) error {
 		if _, err := c.Survey.Node(c.Peers.Ctx, id); err == nil {
@@ -142,7 +146,7 @@ func (c *Commands) changeNodes(args [][]byte, force bool, change func(s *system.
 		if err := change(s, string(args[2])); err != nil {
 			return c.checkAdvice(err, before, groups)
 		}
-		objection = ""
+		objection = "" // the function runs again after a concurrent change
 		if !force {
 			if risk := c.risk(before, s); risk != "" {
 				objection = risk + ". Use --force to proceed anyway"
