@@ -35,6 +35,9 @@ type AggregatorOptions[K Key, V any] struct {
 	Store func(ctx context.Context, tx *sql.Tx, rows []Row[K, V]) error
 	// StoreOnce replaces DB and Store for other databases. It may be called again with the same key and rows, and must
 	// then change nothing. It must store either all rows or none.
+	//
+	// After a [Permanent] error, it gets each half of the rows under a new key. So it must reject a key again that it
+	// has rejected once, or those halves count twice.
 	StoreOnce func(ctx context.Context, idempotencyKey string, rows []Row[K, V]) error
 	// Every is the interval: a key is stored at most once in each. Default [DefaultInterval].
 	Every time.Duration

@@ -17,6 +17,9 @@ import (
 // resource. The process that releases the last reference executes the record, once per generation of
 // references. Merging never waits for executing: a record that cannot be stored now waits in the cluster.
 //
+// An update starts a record of its own if the merged record would be too large, or if its merge has conflicted with
+// those of other processes for a second.
+//
 // Unexpired updates exist only in this process and are lost if it dies. If updates come from a stream, keep the
 // stream position in the record, so that both are stored atomically. If only the session is lost, [Cache.All]
 // returns the remaining updates, which can be added to the cache of a new [Process].

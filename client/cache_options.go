@@ -45,12 +45,21 @@ type Update[T any] struct {
 	Execute func(ctx context.Context, name string, c Completion, record T) error
 	// ExecuteBatch, if set, is called instead of Execute, with records of distinct names. It must store all or none,
 	// in one transaction. After an error, it is called with parts of the batch to find the records at fault.
+	//
+	// Unless the error is [Permanent], up to three records are first tried alone. If they all fail, the database is
+	// taken to be at fault, and the whole batch is retried after a backoff.
 	ExecuteBatch func(ctx context.Context, records []Record[T]) error
 	// Encode and Decode serialize a record. The default is JSON, in which case [Cache.Set] rejects an update
 	// that would not survive a round trip, such as one with an unexported field.
 	//
+	// Tag such a field `json:"-"` to leave it out. Set also rejects invalid UTF-8, NaN, and an integer above 2^53 in an
+	// interface value.
+	//
 	// The cache notices if Decode drops a field of a JSON payload. For other formats, Decode must keep unknown fields
 	// or return [ErrUnknownField]. After any other error, the record becomes a dead letter.
+	//
+	// A dropped field does not count if its value is null, [] or {}. Otherwise the cache leaves the record to a process
+	// that knows the field, and puts its own update into a new record.
 	Encode func(T) ([]byte, error)
 	Decode func([]byte) (T, error)
 }
@@ -97,6 +106,8 @@ type CacheOptions struct {
 	// MaxAttempts is the number of failed attempts after which a record becomes a dead letter. Default: 10 if the
 	// cache has stored other records shortly before three of the failures, and otherwise 2,880, which takes about a
 	// day. A record with an unknown field, or whose call has not returned, gets at least 2,880.
+	//
+	// A hung call may yet store the record, so retrying its dead letter could store it twice.
 	MaxAttempts int
 	// RetiredFields lists the JSON fields that stored records may have, and that the cache may drop. A nested field is
 	// written as "address.zip". Arrays do not count as a level, and "*" matches any name, such as a map's key.

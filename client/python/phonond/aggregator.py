@@ -47,6 +47,18 @@ class Aggregator:
 
     It is thread-safe, and may be created before a fork. It flushes when the process exits.
 
+    sum, min and max take 64-bit integers or finite floats, and last also takes text or bytes. Sums of integers are
+    exact. If no event had a value for a field, its sum is 0, and any other result is None.
+
+    An interval begins with its first event. With connect, store gets up to about 10,000 rows at a time, and all rows of
+    an interval are committed together. If it raises PermanentError, the rows at fault become dead letters. Further
+    rejected rows of a key join its dead letter. After another error, store is retried at least once per interval, and
+    meanwhile the cluster holds each key at most twice.
+
+    Without connect, store gets all rows of an interval. It must store all or none of them, and nothing if it has stored
+    that idempotency key. After a PermanentError, it gets each half under a new key. So it must reject a key again that
+    it has rejected once, or those halves count twice.
+
     :param fields: the operator of each field: "sum", "min", "max" or "last"
     :param connect: opens a connection to PostgreSQL, SQLite or MySQL, which is closed after each transaction
     :param store: store(cursor, rows) adds rows to a table, without committing. Each row is a dict with "key" and the
@@ -141,6 +153,9 @@ class Aggregator:
         self, key: Key, values: Mapping[str, Value], *, source: Optional[str] = None, position: Any = None,
     ) -> None:
         """Adds an event's values to a key. If it raises, the event is not added.
+
+        While too many events are unsent, it waits for the client's timeout, and then raises BackPressureError. A
+        source's events are sent once a second.
 
         :param source: the name of the input, such as a file or a partition. Only one thread may add from each
         :param position: the event's place in the source: an integer or a stream id, which must increase. The event is
@@ -276,6 +291,8 @@ class Aggregator:
         """Flushes, and waits until the rows are stored, or left to another worker that stores them.
 
         A PendingError means that the rows are safe in the cluster, but not stored yet.
+
+        It may wait up to ttl for the other workers. on_error must not wait for it.
         """
         self._close(timeout, patient=True)
 

@@ -38,6 +38,13 @@ class LruCache:
     An update is flushed when it has been unchanged for its soft_session, when its hard_session elapses, when it is the
     least recently used of more than max_entries, when expire is called, or when its process is closed.
 
+    A full cache evicts 1 % of its updates. set first flushes the cached update of its key if that has another
+    collection, or would become too large. An update starts a record of its own if the merged record would be too large,
+    or if its merge has conflicted with others for a second.
+
+    A worker keeps up to 10,000 merged records in memory while they wait for execute. It forgets older ones, which are
+    taken over later. But it keeps updates with attributes that their records do not hold, and set then waits for room.
+
     :param on_error: called with the key and the exception if merging an update or executing its record fails. Both
         are retried.
     """
@@ -348,6 +355,9 @@ class LruCache:
     def unknown(self, clear: bool = False) -> List[Tuple[Any, Update]]:
         """Returns the (key, update) pairs whose merge outcome is unknown.
 
+        The client resends such a merge until its receipt expires, after at most ten minutes. The next flush then raises
+        UnknownOutcomeError once, and the update stays listed until it is cleared.
+
         :param clear: whether to forget the updates that are not retried because their receipts have expired
         """
         with self._mu:
@@ -388,6 +398,12 @@ class LruCache:
         """Merges all updates, and waits until the records whose generations they ended are stored.
 
         Continues after an exception, and raises the most serious one at the end.
+
+        An error about an unmerged update is more serious than one about an unstored record.
+
+        It makes one attempt to store each record. It waits up to 40 s for a backoff to end (Process.close waits four
+        seconds), and up to execute_timeout for a background call of execute. It waits for the cluster or another worker
+        until nothing has progressed for the process's ttl plus the client's timeout.
         """
         late, lost = self._late_changes(list(self._forced))
         self._expire(self._everything(late), lost, whole=True)

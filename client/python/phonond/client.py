@@ -54,6 +54,15 @@ def _dial(kind: Any, options: Dict[str, Any], timeout: float, address: Address) 
 class Client:
     """A thread-safe connection pool for a cluster. It also has redis-py's command methods, such as get and set.
 
+    Commands, pipelines and transactions are not retried. After a pipeline's NotAppliedError, none of its commands was
+    applied. A connection that breaks between watch and sending EXEC raises WatchError, and one that breaks later raises
+    UnknownOutcomeError.
+
+    When its node fails, pubsub() subscribes again on another, so the confirmations repeat, and messages in between are
+    lost. If no node answers for timeout, the call raises NotAppliedError, and the next call tries again.
+
+    The errors of pipelines and subscriptions are also instances of redis-py's ConnectionError or ResponseError.
+
     :param hosts: the nodes: one address such as "localhost:6379", a list of addresses, or a list per region
     :param region: the local region, whose nodes are preferred
     :param db: the database number

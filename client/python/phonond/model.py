@@ -24,6 +24,8 @@ class Model(Update):
 
             def on_complete(self):
                 store(self.id, self.pages)
+
+    soft_session is 30 seconds, and hard_session an hour. If the class sets TTL, they are TTL and twice TTL.
     """
 
     # A model completes after this many seconds without a change. If a subclass overrides TTL, a model that keeps

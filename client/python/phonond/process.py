@@ -127,6 +127,12 @@ class Process:
         Updates that could not be merged stay in their caches. Raises the first error, unless an earlier call already
         raised one for the same update.
 
+        It also stores records that other workers have abandoned, for up to five seconds. Updates that other threads add
+        meanwhile are flushed too, and later ones raise ClosedError.
+
+        A normal exit flushes as well. For the workers of RQ and Celery, the package wraps os._exit to do so; calls from
+        other code still exit at once.
+
         :param timeout: seconds after which it raises PendingError, and leaves unstored records to other processes.
             Merging, without which updates would be lost, may take longer.
         """

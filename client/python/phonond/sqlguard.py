@@ -61,6 +61,8 @@ def store(connection: Any, updates: Iterable[U], write: Callable[[Any, U], objec
 
     Call it from execute_batch, or from execute with [self].
 
+    It refuses a connection in autocommit mode, or inside Django's atomic().
+
     :param connection: a connection of DB-API (as of psycopg or sqlite3), Django or SQLAlchemy, that nothing else uses
         meanwhile. The cursor is always DB-API's.
     """

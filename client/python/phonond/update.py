@@ -142,7 +142,21 @@ class Update:
         raise NotImplementedError(f"{type(self).__name__} must define merge")
 
     def execute(self) -> Any:
-        """Stores the completed record. If it raises, it is retried later."""
+        """Stores the completed record. If it raises, it is retried later.
+
+        Calls normally run one after another in background threads. They overlap if one takes more than a second, or if
+        several threads flush at once.
+
+        A flush that waits for the record calls execute in the flushing thread, without a deadline. It does not if
+        execute is async def, if the class sets execute_timeout, execute_batch, background_references, retired_fields or
+        an effective max_attempts, or once the program has called merge_all.
+
+        A plain function that exceeds execute_timeout keeps its thread. A worker allows three such calls per resource,
+        and 32 in all. The record is then tried for at least a day, whatever max_attempts says.
+
+        execute may add updates to a cache, and flush it. That flush need not wait for records that were already waiting
+        when this call began, or whose own execute is in a flush too, which could deadlock.
+        """
         raise NotImplementedError(f"{type(self).__name__} must define execute, or the class method execute_batch")
 
     # Methods that subclasses may override
@@ -156,7 +170,16 @@ class Update:
         raise NotImplementedError(f"{cls.__name__} does not define execute_batch")
 
     def state(self) -> Dict[str, Any]:
-        """Returns additional attributes to store in the record."""
+        """Returns additional attributes to store in the record.
+
+        If a record has a field that the class lacks, a merge preserves it; with pickles or a custom encoding, the
+        update starts a new generation instead. The worker leaves executing that record to one whose class has the
+        field. This counts as a failed attempt, but the record is tried for at least a day.
+
+        If a record lacks a field, merge and execute see the default from clear, a class attribute or the Model's
+        declaration. Without one, the attribute is missing. If merge then raises AttributeError, or if the record cannot
+        be decoded, the update starts a new generation.
+        """
         return {}
 
     def clear(self) -> Optional[Dict[str, Any]]:
@@ -167,7 +190,18 @@ class Update:
         return None
 
     def encode(self) -> bytes:
-        """Serializes the record for storage in the cluster."""
+        """Serializes the record for storage in the cluster.
+
+        The default is JSON. These types also come back unchanged, even as dictionary keys: tuple, set, frozenset,
+        bytes, bytearray, complex, Decimal, UUID, dates and times, Counter, OrderedDict, deque, defaultdict with a
+        built-in factory, and enums, named tuples and classes that are defined at the top level of a module. Other
+        subclasses of str, int and float come back as their base type. For any other type, override encode and decode.
+
+        With pickled, records are Python 2 pickles, which a worker changes under the resource's lock. No code from a
+        pickle is ever run, so instances of custom classes, and time zones other than fixed offsets, are rejected. A str
+        key and a unicode key with the same text are combined with merge. If that fails, or if their dictionary is
+        inside a list, the str key becomes bytes.
+        """
         return pickles.dumps(self) if self.pickled else documents.dumps(type(self).__name__, self.__getstate__())
 
     @classmethod
@@ -220,7 +254,12 @@ class Update:
         return now() - self._began >= self.hard_session or now() - self._touched >= self.soft_session
 
     def force_expiry(self) -> None:
-        """Like end_session, but executes the record even if other references remain."""
+        """Like end_session, but executes the record even if other references remain.
+
+        Those references then apply to the next record. If the object changes afterwards, the next flush merges only the
+        difference. It raises EncodingError unless merge, given the old state and that difference, produces the new
+        state.
+        """
         self._forced = True
         if self._id is not None:  # otherwise it gets its _id later, from a cache
             delivery = self._delivery_of_change()
@@ -257,6 +296,9 @@ class Update:
         """Merges the update into the record. If it held the last reference, executes the record.
 
         It is safe to retry after an exception: the update is merged at most once.
+
+        After an UnknownOutcomeError, here or from init_cache, never create a second update for the same event: the
+        process keeps retrying the first, which Process.unknown lists.
         """
         self._block = block
         delivery = self._delivery_of_change()
