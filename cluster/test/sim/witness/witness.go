@@ -5,6 +5,26 @@
 // agree (reference.go). A client's reply must then be the logged one, or else the shadow's in some state between call
 // and return (client.go). waiters.go checks that blocked calls are served, and in order. quorum.go checks that leaders
 // confirm their reads, and migration.go what spans several groups.
+//
+// These rules must hold:
+//
+//   - A command in the log was applied once, and its client got the reply that applying it produced. A rejected command
+//     was never applied.
+//   - Any other reply, such as that to a read, is one that the shadow gives in some state between the call and its
+//     return. Since the command is not in the log, it must also change nothing in that state.
+//   - A leader never answers a read, or reports a conflict or a timeout, from an outdated state. It must have applied
+//     an entry since the request arrived, or a quorum must have answered heartbeats that were sent since then. A lease
+//     counts only until the first of a quorum's grants can have ended.
+//   - A leader never validates a request against a key version that existed only in a fork, its uncommitted copy of the
+//     state.
+//   - A connection's commands keep their order. EXEC succeeds only in an entry that finds the watched keys unchanged. A
+//     message that a script publishes arrives at most once.
+//   - A session lives for at least its TTL after its last keep-alive.
+//   - The target of a migration opens exactly the keys that its source has closed. A flush or SWAPDB reaches every key,
+//     and KEYS lists each once.
+//   - A waiter that can be served is served. No lock command overtakes one that has waited for half a second.
+//   - A refusal must have applied nothing. OOM, MISCONF, CROSSSLOT and a missing feature level also need a cause among
+//     the run's faults or the command's keys.
 package witness
 
 import (
