@@ -41,7 +41,8 @@ type Mirror interface {
 	MirrorStatus() []mirrortoredis.Status
 }
 
-// Sampler periodically samples a node into a [Recorder].
+// Sampler periodically samples a node into a [Recorder]. Latencies, ages and mirror-lag are in µs, sizes in bytes,
+// and cpu in hundredths of a percent.
 type Sampler struct {
 	Source
 	Recorder
