@@ -31,6 +31,9 @@ type AggregatorOptions[K Key, V any] struct {
 	// DB is a PostgreSQL, SQLite or MySQL database. Store adds rows to a table in it, without committing. If the
 	// database rejects a row, or the error is [Permanent], the rows are halved until those at fault are found. They
 	// become dead letters.
+	//
+	// Store gets up to about 10,000 rows at a time, and all rows of an interval are committed together. It must return
+	// the database's errors.
 	DB    *sql.DB
 	Store func(ctx context.Context, tx *sql.Tx, rows []Row[K, V]) error
 	// StoreOnce replaces DB and Store for other databases. It may be called again with the same key and rows, and must
@@ -296,6 +299,8 @@ func (a *Aggregator[K, V]) Flush(ctx context.Context) error {
 // Close flushes, and waits until the rows are stored, or left to another process that stores them. [ErrPending] means
 // that they are safe in the cluster, but not stored yet. If the flush fails, Close may be called again. If ctx is done,
 // Close still tries for up to five seconds.
+//
+// It may wait up to [AggregatorOptions.TTL] for the other processes.
 func (a *Aggregator[K, V]) Close(ctx context.Context) error {
 	ctx, cancel := withGracePeriod(ctx)
 	defer cancel()

@@ -120,7 +120,10 @@ async def end_session(update: Update, force: bool = False) -> None:
 
 
 class LruCache:
-    """The asyncio version of phonond.LruCache. A call runs to completion even if its task is cancelled."""
+    """The asyncio version of phonond.LruCache. A call runs to completion even if its task is cancelled.
+
+    expire_all and Process.close wait for such calls.
+    """
 
     def __init__(self, max_entries: int = 10000, **options: Any) -> None:
         self._sync = cache.LruCache(max_entries, **options)

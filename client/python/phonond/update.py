@@ -56,7 +56,8 @@ class Update:
     :param collection: distinguishes records with the same _id
     :param spec: for use by execute: selects the record to change
     :param doc: for use by merge and execute: the change
-    :param init_cache: whether to merge the change immediately, so that it is not lost if this process dies
+    :param init_cache: whether to merge the change immediately, so that it is not lost if this process dies. Pass _id
+        with it
     :param block: whether to wait for locks
     :param hard_session: seconds after which the record is executed even if other references remain
     :param soft_session: seconds without a change after which the update is flushed from the cache

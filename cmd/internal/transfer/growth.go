@@ -118,6 +118,7 @@ func (m *endpoint) memoryInCluster(ctx context.Context, db int, items []item) ([
 }
 
 // growth returns what the keys add to the target, so that a copy can be repeated without capacity for a duplicate.
+// A key that the target has counts only if it is replaced from a file, and then by as much as its value grows.
 func (c *Copier) growth(ctx context.Context, keys []sampledKey) (all []Growth, err error) {
 	byDB := map[int][]sampledKey{}
 	for _, k := range keys {

@@ -161,6 +161,9 @@ var (
 // SENTINEL FAILOVER name
 //
 // Unlike Redis, it replies when the failover is complete, so that a stop hook need not poll.
+//
+// It fails with NOGOODSLAVE if no voter can take over, and logs why; with INPROG while this sentinel runs another
+// failover of the group; and with TIMEOUT if the outcome is unknown.
 func (s *Sentinel) failover(_ *view, m *master) resp.Value {
 	if s.Settings.RESP.TLS.ClientCA != "" && s.Settings.Sentinel.TLS == config.Off {
 		return errNoCertificate
