@@ -6,6 +6,9 @@
 //
 // plan.go makes the seed's choices, clients*.go drive the workloads, and nemesis.go schedules the faults in faults*.go.
 // monitor.go checks Raft's invariants, and liveness.go that a quorum serves its clients while other faults persist.
+//
+// Three seeds in four generate commands from the syntax in the command table, and package witness checks their replies.
+// The others run the workloads of package history, whose models can also catch a bug in the state machine itself.
 package sim
 
 import (

@@ -1,6 +1,18 @@
 // Package migration moves keys between groups, and derives the routing table from the cluster metadata. Package
 // node runs the [Migrator], and package admin reports its progress. It never decides where keys belong: package
 // metadata does.
+//
+// ADR 26 describes the steps of a chunk. A group stores only the slots below which keys are closed, open and deleted,
+// so a chunk takes each step once all earlier chunks are ready for it.
+//
+// A change of leader begins no new [fsm.Attempt]: closed keys do not change, and dropping or invalidating keys visits
+// all keys of the group in one entry.
+//
+// Each step of a rollback is stored as a migration with its own number. Groups reject earlier numbers, which fences the
+// leaders that still work on the previous step.
+//
+// Commands in any group slow a migration, even if they share no node with it. A client that starts during an idle
+// migration competes with a full window for about a second.
 package migration
 
 import (

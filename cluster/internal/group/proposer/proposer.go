@@ -8,6 +8,9 @@
 //  2. the writes of [Scripts], because they were computed on the state before this entry;
 //  3. blocked calls from [Waiters], because they are older than the new requests;
 //  4. the queued requests, and one chunk of a large one.
+//
+// Chunks also bound memory. raft's codec copies a long value again for every 256 KiB that it reads, and raft-wal keeps
+// a buffer of the largest write per file.
 package proposer
 
 import (
