@@ -33,6 +33,7 @@ func (c *Commands) raiseAfterImport(args [][]byte) resp.Value {
 }
 
 // afterRestore returns the floor for the tokens after a restore, given the source cluster's highest token.
+// The floor is the wall time in µs or, if the source's tokens were ahead of that, 2^40 above them.
 func afterRestore(last uint64) (uint64, error) { return fsm.TokensAfterRestore(last, time.Now()) }
 
 // raiseTokens makes every group issue fencing tokens above floor(token).
