@@ -14,6 +14,9 @@ import (
 	"phonond/redisproto/resp"
 )
 
+// A client reads a group's backup through a reader: a snapshot that stays in memory on the node that led the group when
+// it was opened. The reader's name includes that node, so any node can forward READ and CLOSE to it.
+
 // OpenReader registers a reader for b and returns the reply to backup.open. It is called on the group's leader.
 func (c *Commands) OpenReader(b fsm.Backup) resp.Value {
 	o := b.Ownership()
@@ -155,7 +158,8 @@ func recordsNightly(args [][]byte) bool {
 	return len(options) > 0
 }
 
-// nightlyAge reads linearizably, because the next holder of the job's lock must see the previous holder's record.
+// nightlyAge replies with the milliseconds since the time in setting, or with null if there is none. It reads
+// linearizably, because the next holder of the job's lock must see the previous holder's record.
 func (c *Commands) nightlyAge(setting string) resp.Value {
 	s, err := c.State.Latest(c.Peers.Ctx)
 	if err != nil {

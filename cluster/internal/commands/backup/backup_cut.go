@@ -16,6 +16,14 @@ import (
 	"phonond/redisproto/resp"
 )
 
+// Each group has its own log, so the snapshots of a backup cannot all be taken at the same instant. A key that migrates
+// between two groups meanwhile could end up in both snapshots, or in neither. A cut is a set of snapshots, one per
+// group, between which no key has changed its owner.
+//
+// To find one, this file compares the snapshots' [fsm.Ownership], which says how far a migration has come in a group. A
+// migration takes the slots in ascending order: the source closes them to clients, the target stores their keys and
+// opens them, and the source then clears (deletes) its copies.
+
 // These limits keep PHONON.BACKUP BEGIN within phononctl's default timeout.
 const (
 	// ownerTimeout is how long a backup waits for a group that owns keys. It covers an election.
@@ -52,6 +60,7 @@ func (s snapshot) reader() string { return s.reply.Field("reader").Str }
 // between the rounds. It returns the earlier round: in the later one, a source may have deleted keys that their
 // destination had not opened at the time of its own snapshot.
 func (c *cut) open(ctx context.Context) ([]snapshot, resp.Value) {
+	// Ask a running migration to pause between its chunks, so that two rounds have a chance to agree.
 	resume := c.Table.Load().Progress().Hold()
 	defer resume()
 
@@ -111,7 +120,8 @@ func (c *cut) round(ctx context.Context) (opened []snapshot, failure resp.Value)
 
 // accept makes the readers omit the copies of keys that another group owns.
 func (c *cut) accept(snapshots []snapshot) resp.Value {
-	// A later migration may have moved keys to a group that is not among the snapshots, and not known to be missing.
+	// If a snapshot shows a migration that c.state does not know, c.owners is out of date: keys may have moved to a
+	// group that is down, and the backup would not report them as missing. It is then safe only with all groups.
 	if slices.ContainsFunc(snapshots, func(s snapshot) bool { return s.Move > c.state.LastMigration }) {
 		if !c.refresh() || len(snapshots) < len(c.State.Load().Regions) {
 			return errStale
@@ -135,13 +145,15 @@ func (c *cut) release(snapshots []snapshot) {
 	}
 }
 
+// sameOwnership ignores Cleared, because a source deletes only copies of keys that it has already handed over.
 func sameOwnership(a, b snapshot) bool {
 	a.Cleared = b.Cleared
 	return reflect.DeepEqual(a.Ownership, b.Ownership)
 }
 
-// withClearedOpen returns the ownerships of a cut in which each group has opened the slots that a source has cleared.
-// A recovered target may have lost that step, and its copies of the keys are the only ones.
+// withClearedOpen returns a copy of cut in which every slot that a source has cleared counts as opened by the targets.
+// That is normally true already. But a target that was recovered from quorum loss may have lost the entry that opened
+// the slots. Its copies of those keys are the only ones left, so the backup must not omit them.
 func withClearedOpen(cut []fsm.Ownership) []fsm.Ownership {
 	cut = slices.Clone(cut)
 	for i, target := range cut {
@@ -163,7 +175,8 @@ func ownerships(snapshots []snapshot) (list []fsm.Ownership) {
 	return list
 }
 
-// ownedBy returns a filter for the items of a group's snapshot, which accepts the valid copies. It is nil if all are valid.
+// ownedBy returns a filter that accepts the items of a group's snapshot that belong in the backup. Of several copies of
+// a key, that is the one with the highest [fsm.Ownership.Claim]. The filter is nil if no key has ever migrated.
 func ownedBy(group string, cut []fsm.Ownership) (_ func(fsm.BackupItem) bool, err error) {
 	if !slices.ContainsFunc(cut, func(o fsm.Ownership) bool { return o.Move > 0 }) {
 		return nil, nil

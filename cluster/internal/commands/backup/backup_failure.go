@@ -37,7 +37,8 @@ func (c *Commands) recordFailure(args [][]byte) resp.Value {
 	return resp.OK
 }
 
-// retiredAfter is the age from which a failure is taken for that of a job that has been turned off.
+// retiredAfter is how long a nightly job may report nothing after a failure before it is assumed to be turned off. From
+// then on, any backup made after the failure ends the warning.
 const retiredAfter = 48 * time.Hour
 
 // FailureWarnings says when and why the last nightly backup failed, unless a later one has succeeded. A backup that is

@@ -98,7 +98,7 @@ func (r *Readers) read(id string, number int) ([]byte, error) {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if !b.idle.Stop() {
+	if !b.idle.Stop() { // the reader has just timed out or been closed
 		return nil, ErrClosed
 	}
 	defer b.idle.Reset(IdleTimeout)

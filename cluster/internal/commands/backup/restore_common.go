@@ -59,6 +59,7 @@ func (c *Commands) capacity(args [][]byte) resp.Value {
 	}
 	bytes := map[string]int64{}
 	for pair := range slices.Chunk(pairs, 2) {
+		// The limit of 50 bits (1 PiB) keeps the sums in the capacity check from overflowing.
 		n, err := strconv.ParseUint(string(pair[1]), 10, 50)
 		if err != nil {
 			return resp.ErrNotInteger

@@ -15,6 +15,11 @@ import (
 	"phonond/redisproto/resp"
 )
 
+// This file restores a backup into an empty cluster. BEGIN stores the restore's id in [metadata.RestoreSetting], which
+// makes every node reject data commands. LOAD writes the backup's blocks directly into the groups, and END removes the
+// setting. The cluster was empty and clients are shut out, so all keys belong to the restore. CANCEL, or the BEGIN of a
+// rerun, can therefore undo an interrupted restore with FLUSHALL.
+
 // stoppedSetting holds the id of the last restore that was stopped before it finished.
 const stoppedSetting = "restore-stopped"
 
@@ -63,7 +68,8 @@ func (c *Commands) checkLoad(token uint64) resp.Value {
 		return resp.Err("ERR " + err.Error())
 	}
 	s := c.State.Load()
-	// An interrupted restore may still be adding its rules.
+	// A migration forbids a restore, unless an interrupted restore has started it to apply the backup's placement
+	// rules. The caller waits for that one to end.
 	if s.Migration != nil && s.Settings[metadata.RestoreSetting] == "" {
 		return errReply(errMoving)
 	}
@@ -207,7 +213,8 @@ func (l *loads) add(id string, requests int) {
 	}
 }
 
-// HasStaleLoads reports whether this node still runs a request of a restore that s marks as stopped.
+// HasStaleLoads reports whether this node still runs a request of a restore that s marks as stopped. The node does not
+// confirm s until that request has ended, so that its keys cannot arrive after the FLUSHALL.
 func (c *Commands) HasStaleLoads(s *system.State) bool {
 	c.loads.mu.Lock()
 	defer c.loads.mu.Unlock()
@@ -223,7 +230,7 @@ func (c *Commands) HasStaleLoads(s *system.State) bool {
 func (c *Commands) loadBlock(args [][]byte) resp.Value {
 	id := string(args[2])
 	if isHoldID(args[2]) {
-		return c.stageBlock(parseRestoreID(id), "0", args[3])
+		return c.stageBlock(parseRestoreID(id), "0", args[3]) // an in-place restore by phononctl 0.2.1
 	}
 	defer c.loads.begin(id)() // count the request before checking the restore id, so that HasStaleLoads cannot miss it
 	if reply := c.checkLoading(id); reply.IsError() {
@@ -238,9 +245,11 @@ func (c *Commands) loadBlock(args [][]byte) resp.Value {
 		return resp.Err("ERR " + err.Error())
 	}
 	if metadata.CheckFeatureLevel(c.State.Load(), feature.Merge) != nil {
-		return c.sendItems(items, fsm.LoadBackup)
+		return c.sendItems(items, fsm.LoadBackup) // older releases lack fsm.RestoreReferences
 	}
 
+	// A node list holds the references to a resource. Restoring it may queue the resource's record as a completion, so
+	// the other keys, which include that record, go first.
 	keys, nodelists := fsm.SplitNodelists(items)
 	loaded := c.sendItems(keys, fsm.LoadBackup)
 	if loaded.IsError() {
@@ -257,7 +266,7 @@ func (c *Commands) loadBlock(args [][]byte) resp.Value {
 func (c *Commands) endRestore(args [][]byte) resp.Value {
 	id := string(args[2])
 	if isHoldID(args[2]) {
-		return c.endInPlace(parseRestoreID(id))
+		return c.endInPlace(parseRestoreID(id)) // an in-place restore by phononctl 0.2.1
 	}
 	s, err := c.State.Change(c.Peers.Ctx, func(s *system.State) error {
 		if !loading(s, id) {
@@ -286,6 +295,8 @@ func (c *Commands) cancelRestore(args [][]byte) resp.Value {
 		named = string(args[2])
 	}
 
+	// Only a restore into an empty cluster may get past this switch, because the code below deletes all keys. phaseHeld
+	// and phaseReplacing mean that release 0.2.1 has left an in-place restore unfinished.
 	namedID := parseRestoreID(named)
 	namesInPlace := named != "" && (namedID == inPlace || wasCommitted(s.Settings, namedID))
 	phase := parseGated(id).phase

@@ -15,6 +15,11 @@ import (
 
 // This file holds the commands of an in-place restore (ADR 35). They are idempotent and any node may run them,
 // so a restore survives the failure of a node.
+//
+// An in-place restore replaces the keys with a prefix in a running cluster, by a two-phase commit. OPEN records the
+// restore, STAGE stores the backup's blocks in the groups without changing any key, and FENCE makes the groups reject
+// commands on the prefix. COMMIT prepares all groups, and records the decision in the system group. Their leaders then
+// replace the keys: see [Commands.Run]. Until the commit, the client must RENEW a lease, or the restore rolls back.
 
 // begin records an in-place restore in s, if the cluster can accept one.
 func begin(s *system.State, r inPlaceRestore) error {
@@ -36,7 +41,7 @@ func lastRecovery(s *system.State) (n uint64) {
 	return n
 }
 
-// check implements PHONON.RESTORE CHECK prefix.
+// check implements PHONON.RESTORE CHECK prefix. It is a dry run of OPEN, on a copy of the metadata.
 func (c *Commands) check(args [][]byte) resp.Value {
 	s, err := c.State.Latest(c.Peers.Ctx)
 	if err == nil {
@@ -98,6 +103,8 @@ func (c *Commands) stage(args [][]byte) resp.Value {
 	return c.stageBlock(string(args[2]), string(args[3]), args[4])
 }
 
+// stageBlock sends a block's items to the groups that own them. A group recognizes a retry by the block's number. The
+// number "0" turns that off, for a client that does not number its blocks.
 func (c *Commands) stageBlock(id, number string, block fsm.Block) resp.Value {
 	if reply := c.checkInPlace(id); reply.IsError() {
 		return reply

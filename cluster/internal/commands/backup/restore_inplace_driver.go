@@ -27,6 +27,7 @@ func (c *Commands) Run() {
 			}
 		}
 		following.Wait()
+		// Only the system group's leader ends a restore: when all groups have applied it, or when it cannot commit.
 		s := c.State.Load()
 		r := inPlaceOf(s.Settings)
 		expired := lease.expired(r)
@@ -37,7 +38,7 @@ func (c *Commands) Run() {
 			lease = leaseWatch{}
 		case r.Step == stepCommitted && c.applied(r.ID):
 			c.end(r, "in-place restore completed")
-		case r.Step == stepCommitted:
+		case r.Step == stepCommitted: // a committed restore is never rolled back
 		case r.Outdated(lastRecovery(s)):
 			c.end(r, "in-place restore rolled back because a group was recovered")
 		case expired:
@@ -75,6 +76,7 @@ func (c *Commands) resolve(g *group.Group) {
 			return
 		}
 	}
+	// Each call applies one bounded step, and replies 1 until the restore is complete in this group.
 	reply := run(fsm.RestoreApply)
 	for reply.Int == 1 && g.IsLeader() {
 		reply = run(fsm.RestoreApply)
@@ -119,6 +121,8 @@ type leaseWatch struct {
 	since time.Time
 }
 
+// expired reports whether r has a lease, and has not changed for longer than [Lease]. Each renewal changes r.Renewals,
+// so the lease can be timed on this node's clock alone.
 func (w *leaseWatch) expired(r inPlaceRestore) bool {
 	if r != w.last {
 		w.last = r

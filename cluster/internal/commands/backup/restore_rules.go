@@ -14,6 +14,9 @@ import (
 	"phonond/redisproto/resp"
 )
 
+// A restore into an empty cluster applies the backup's placement rules before it loads the keys. Like any change of
+// placement, that takes a migration, although there are no keys to move yet.
+
 // rulesTimeout is how long a command waits for the groups to adopt restored rules. That migration has no keys to move.
 const rulesTimeout = 10 * time.Second
 
@@ -47,7 +50,8 @@ func (c *Commands) restoreRules(client *redisproto.Client, args [][]byte) resp.V
 		return errReply(err)
 	}
 
-	// Any node may receive the next block, and routes its keys without asking their groups.
+	// Wait until every node has the rules. Any node may receive the next block, and it sends each key to the group that
+	// its own routing table names.
 	if !c.awaitRules() || len(c.State.AwaitAll(c.Peers.Ctx, c.State.Load().Epoch)) > 0 {
 		return errAdoptingRules
 	}
@@ -69,6 +73,8 @@ func (c *Commands) awaitRules() bool {
 // addRules starts one migration for all rules that fit the cluster. For each pair of prefix and target, it returns why
 // the rule does not fit, or "".
 func addRules(s *system.State, rules [][]byte, mirrors metadata.HasMirror) (reasons []string) {
+	// Adding a rule starts a migration, and only one can run at a time. So add the rules to a copy of the metadata, and
+	// pretend each time that the migration has finished.
 	planned := *s
 	for rule := range slices.Chunk(rules, 2) {
 		next := planned
@@ -82,6 +88,7 @@ func addRules(s *system.State, rules [][]byte, mirrors metadata.HasMirror) (reas
 		planned = next
 		reasons = append(reasons, "")
 	}
+	// Replace the pretended migrations with a real one, from the original placement to the final one.
 	if planned.LastMigration != s.LastMigration {
 		to := planned.KeyPlacement()
 		planned.Slots = s.Slots

@@ -12,6 +12,7 @@ import (
 )
 
 // This file records which cluster's backup was restored, so that its mirrors can be taken over (ADR 48).
+// That cluster may itself have been restored from another. The first cluster in such a chain is called the origin.
 
 // sourceSetting holds the [metadata.Restored] of a restore that has not completed.
 const sourceSetting = "restore-source"
@@ -57,6 +58,7 @@ func (c *Commands) recordSource(s *system.State, id string) error {
 	r.TimeMs = time.Now().UnixMilli()
 	r.Positions = map[uint32][2]uint64{}
 	for _, group := range s.RegionNames() {
+		// The reply holds the group's epoch and the index of its last applied entry.
 		at := c.Router.Get().RunOne(c.Peers.Ctx, 0, group, "position")
 		if at.IsError() {
 			return fmt.Errorf("group %s: %s", group, at.Str)

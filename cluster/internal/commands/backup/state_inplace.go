@@ -183,6 +183,8 @@ func clearInPlace(settings map[string]string, recovery uint64) {
 	if r.Step == stepCommitted && r.Outdated(recovery) {
 		settings[doubtfulSetting] = r.ID
 	}
+	// An interrupted in-place restore of release 0.2.1 may still be shutting clients out. Readmit them if this restore
+	// has replaced the keys, or if that one had not changed any.
 	if r.Step == stepCommitted || parseGated(settings[metadata.RestoreSetting]).phase == phaseHeld {
 		delete(settings, metadata.RestoreSetting)
 	}

@@ -135,6 +135,7 @@ func (c *Commands) clusterNodes([][]byte) resp.Value {
 				link = "disconnected"
 			}
 			_, bus, _ := net.SplitHostPort(n.ClusterAddr)
+			// Redis's format is: id address@bus-port flags master ping-sent pong-received epoch link-state slots.
 			fmt.Fprintf(&b, "%s %s@%s %s %s 0 0 %d %s%s\n",
 				RedisID(n.ID), n.RESPAddr, bus, flags, master, s.epoch, link, slots)
 		}

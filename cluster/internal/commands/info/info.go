@@ -335,9 +335,11 @@ func (c *Commands) infoMirror() []redisproto.Field {
 	for _, s := range list {
 		last.LagMs = max(last.LagMs, s.LagMs)
 		last.Waiting += s.Waiting
+		// Resync is worse than OK, and any other state is worse than both.
 		if state == mirrortoredis.OK || state == mirrortoredis.Resync && s.State != mirrortoredis.OK {
 			state = s.State
 		}
+		// Keep the most recent error. ErrorMs is its age, or negative if there was none.
 		if s.ErrorMs >= 0 && (last.ErrorMs < 0 || s.ErrorMs < last.ErrorMs) {
 			last.Error = s.Error
 			last.ErrorMs = s.ErrorMs

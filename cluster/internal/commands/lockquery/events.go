@@ -60,7 +60,8 @@ func (c *Commands) parseEvents(db int, args [][]byte) (q eventsQuery, errReply r
 	return q, q.start(string(args[3]), groups)
 }
 
-// start initializes the cursor of each queried group.
+// start initializes the cursor of each queried group. from is "0", "$", or a list of groups and event indexes such as
+// "east:17,west:4". A group that the list omits is read from its oldest retained event.
 func (q *eventsQuery) start(from string, groups []string) (errReply resp.Value) {
 	first := "0"
 	if from == "$" {
@@ -167,7 +168,8 @@ func (c *Commands) readOnce(ctx context.Context, q *eventsQuery, wait time.Durat
 	return q.reply()
 }
 
-// groupEvents reads the events of one group.
+// groupEvents reads the events of one group with the internal command TOLD. The reply's first element is the index of
+// the last event scanned, which is the group's next cursor. The matching events follow.
 func (c *Commands) groupEvents(
 	ctx context.Context, q *eventsQuery, group, since string, wait time.Duration,
 ) resp.Value {

@@ -178,6 +178,7 @@ func (q *topQuery) excludes(lock resp.Value) bool {
 	return !involved || otherKey
 }
 
+// fromOlderLeader reports whether a lock was listed by an older release, which does not send the field holder-count.
 func fromOlderLeader(lock resp.Value) bool { return lock.Field("holder-count").Kind == resp.Nil }
 
 // topLocks implements LOCK.TOP.

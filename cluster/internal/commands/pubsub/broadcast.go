@@ -9,6 +9,10 @@ import (
 	"phonond/redisproto"
 )
 
+// PUBLISH replies with the number of receivers on all nodes. To save a round trip, each node keeps a copy of every
+// other node's table of subscriber counts ([imported]). Where that copy is not current, the publisher waits for the
+// node's acknowledgement, which carries the counts.
+
 const (
 	// replyTimeout is how long a client waits for a silent node.
 	replyTimeout = time.Second

@@ -10,6 +10,13 @@ import (
 	"phonond/redisproto"
 )
 
+// Every peer keeps a copy of this node's table of subscriber counts, so that it need not send messages that nobody here
+// subscribes to. A stale copy would then lose the messages for a new subscriber. So a peer may filter messages only
+// while it holds a lease from this node, and sends all messages otherwise.
+//
+// Before this node confirms a subscription, it waits until each peer has acknowledged the new count. If a peer does not
+// respond, this node stops renewing its lease, and waits for that to expire instead.
+
 const (
 	// leaseDuration is how long after granting a lease this node assumes that the holder filters messages.
 	leaseDuration = time.Second
@@ -55,8 +62,8 @@ func (b *Broker) SetSubscribers(t redisproto.Topic, count int) {
 	}
 }
 
-// Announce sends the recorded subscriber counts to the other nodes. It waits until each node has them, or else
-// sends this node all messages, which takes at most replyTimeout plus leaseDuration.
+// Announce sends the recorded subscriber counts to the other nodes. It waits until each node has acknowledged them or
+// has no lease left, which takes at most replyTimeout plus leaseDuration.
 func (b *Broker) Announce(ctx context.Context) {
 	b.mu.RLock()
 	version := b.version
@@ -112,7 +119,8 @@ func (e *export) remaining(version uint64, now, deadline time.Duration) time.Dur
 	return e.leaseEnd - now
 }
 
-// serveLease handles a lease request from another node.
+// serveLease handles a lease request from another node. It refuses, with an empty reply, if the peer's copy is not from
+// the open stream, or lacks a change that Announce has stopped waiting for.
 func (b *Broker) serveLease(in []byte) ([]byte, error) {
 	node, stream, err := decodeLeaseRequest(in)
 	p := b.peer(node)
@@ -150,6 +158,7 @@ func (b *Broker) exportLoop(p *peer) {
 // runStream opens a stream and sends updates until one fails. It reports whether p received the whole table.
 func (b *Broker) runStream(p *peer) (established bool) {
 	e := &p.export
+	// Setting the lowest bit keeps the random id from being 0, which means no stream.
 	u := update{node: b.cfg.Peers.Self, stream: rand.Uint64() | 1, more: true}
 	send := func() bool {
 		_, err := b.cfg.Peers.CallOnce(p.ctx, p.id, methodUpdate, appendUpdate(nil, u))
@@ -166,6 +175,7 @@ func (b *Broker) runStream(p *peer) (established bool) {
 	maps.Copy(e.unsent, b.local.patterns)
 	e.setStalled(false)
 	b.mu.Unlock()
+	// The first pass sends the whole table, and each later one the counts that have changed.
 	for {
 		b.mu.Lock()
 		counts, version := e.unsent, b.version

@@ -12,6 +12,10 @@ import (
 	"phonond/redisproto"
 )
 
+// This node keeps a copy of each peer's table of subscriber counts, from which PUBLISH counts its receivers. It may
+// also withhold the messages that the peer has no subscriber for, but only under a lease: the peer's promise that, for
+// a short time, it will confirm no subscription that the copy lacks.
+
 const (
 	// leaseHeld is how long after requesting a lease this node uses it. The margin covers clock drift.
 	leaseHeld = leaseDuration * 9 / 10
@@ -81,6 +85,8 @@ var (
 	errUnknownNode   = errors.New("subscriber update from an unknown node")
 )
 
+// apply applies the next update from the peer. Update 0 starts a new stream, whose counts are collected in in.loading.
+// The first update without the flag more completes that table, and later ones change it in place.
 func (in *imported) apply(u update) error {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -108,7 +114,7 @@ func (in *imported) apply(u update) error {
 		in.loading = nil
 		in.current = true
 	}
-	in.lost = in.lost && in.loading != nil
+	in.lost = in.lost && in.loading != nil // a lost peer counts again once its table is complete
 	if !in.watched {
 		tasks.Wake(in.wake)
 	}
@@ -159,7 +165,7 @@ func (b *Broker) renewLease(p *peer) (watch bool) {
 	in.mu.Lock()
 	asked, stream := b.cfg.Uptime(), in.stream
 	if in.loading != nil {
-		stream = 0
+		stream = 0 // the peer grants no lease for stream 0, so the request only checks that it is alive
 	}
 	in.askedAt = asked
 	in.watched = true
@@ -187,6 +193,7 @@ func (b *Broker) renewLease(p *peer) (watch bool) {
 	if err == nil && stream != 0 && stream == in.stream {
 		in.current = string(reply) == leaseGranted
 		if in.current {
+			// Count from before the request was sent, so that the lease ends here sooner than at the peer.
 			in.leaseEnd = asked + leaseHeld
 		}
 	}

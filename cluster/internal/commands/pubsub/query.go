@@ -40,9 +40,12 @@ func (b *Broker) Query(ctx context.Context, query [][]byte) (answers []resp.Valu
 	return answers, incomplete
 }
 
-// mayOmit reports whether a reply is complete without the silent nodes. That holds for CLIENT if they are a minority
-// that no node hears from, because their clients cannot use the cluster. Otherwise RQ, whose workers list the clients
-// when they start, could not start any while a machine is off. A subscription can be a lock, and so counts regardless.
+// mayOmit reports whether a reply counts as complete without the silent nodes.
+//
+// It does for CLIENT if they are a minority that no node hears from, because their clients cannot use the cluster.
+// Without this exception, the job queue RQ could start no worker while a machine is off, since its workers list the
+// clients when they start. There is no exception for PUBSUB: a program may use a subscription as a lock, and would take
+// a missing subscriber for a free lock.
 func (b *Broker) mayOmit(query [][]byte, silent []string) bool {
 	minority := 2*len(silent) < len(b.members())+1
 	return bytes.EqualFold(query[0], []byte("CLIENT")) && minority && !slices.ContainsFunc(silent, b.aliveInGossip)

@@ -50,6 +50,7 @@ func (s Scripts) Follow(list []system.Library) {
 	s.functions.Store(&all)
 }
 
+// Function looks up a function for FCALL. The results of its Run are like those of [Scripts.Run].
 func (s Scripts) Function(name string) (f scripts.Function, ok bool) {
 	known, ok := (*s.functions.Load())[strings.ToLower(name)]
 	if !ok {
@@ -74,6 +75,7 @@ func (s Scripts) Function(name string) (f scripts.Function, ok bool) {
 	}, true
 }
 
+// Refresh fetches the latest libraries in the background, and then calls done, even if that has failed.
 func (s Scripts) Refresh(done func()) {
 	go func() {
 		s.state.TryRefresh()

@@ -55,6 +55,7 @@ var lockForms = sync.OnceValue(func() map[string]string {
 	return forms
 })
 
+// LockScript returns the built-in lock script that is equivalent to text, or "".
 func (s Scripts) LockScript(sha, text string) string {
 	if form := s.NormalForm(sha, text); form != "" {
 		return lockForms()[form]
@@ -67,6 +68,8 @@ func (s Scripts) Flags(text string) scripts.Flags {
 	return scripts.Flags{Declared: f.Shebang, NoWrites: f.NoWrites, AllowOOM: f.AllowOOM}
 }
 
+// Run runs a script, and passes each of its commands to call. whole is false if cancellation or a limit has aborted the
+// script, whose changes must then be rolled back.
 func (s Scripts) Run(
 	ctx context.Context, user string, call func([][]byte) resp.Value, sha, text string, keys, argv [][]byte,
 ) (reply resp.Value, whole bool) {

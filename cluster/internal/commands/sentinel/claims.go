@@ -10,15 +10,19 @@ import (
 	"phonond/fsm/system"
 )
 
-// A node becomes a leader only after another has stopped leading, or has gone silent. So while every group's leader
-// keeps reporting, a held poll of a node that leads nothing has no news to wait for, and the sentinel only asks once
-// per restInterval whether that node is alive. As soon as a leader is in doubt, it holds polls at all nodes.
+// A sentinel learns of new leaders by long-polling the nodes. This file saves some of those polls while leadership is
+// stable. A claim is a node's recent report that it leads a group.
+//
+// A node becomes a leader only after another has stopped leading, or has gone silent. So while every group has a valid
+// claim, a node that leads nothing has no news. Its poller then rests: it only checks once per restInterval that the
+// node is alive. As soon as a claim expires or is withdrawn, the sentinel long-polls all nodes again.
 
 const (
 	// restInterval is well below minDownAfter and maxResultAge.
 	restInterval = time.Second
-	// claimValidity is the time between a leader's reports, with room for a round trip. Its followers wait for an
-	// election timeout, so resting requires that to be at least minRestElection.
+	// claimValidity is the time between a leader's reports, with room for a round trip. The claim of a silent leader
+	// must expire before a successor is elected, so pollers rest only with an election timeout of minRestElection or
+	// more.
 	claimValidity   = pollHold + 250*time.Millisecond
 	minRestElection = time.Second
 )

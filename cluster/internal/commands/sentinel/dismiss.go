@@ -7,9 +7,13 @@ import (
 	"time"
 )
 
-// Most libraries stay with a former master for as long as it serves them. If the new one is in another region, each of
-// their commands may then cross regions twice. So the former master closes the connections that Sentinel may have
-// sent to it: those opened while it was a master for which some client asked. A client that comes back stays.
+// Most client libraries stay with a former master for as long as it serves them. If the new master is in another
+// region, each of their commands may then cross regions twice. So the former master dismisses these clients: it closes
+// their connections, which makes them ask a sentinel again.
+//
+// A node cannot tell which of its clients use Sentinel. It closes the connections that were opened while it was the
+// master, provided that some sentinel has given its address to a client (a referral). A client that reconnects to the
+// same node is left alone, because its new connection is from after that period.
 
 const (
 	// dismissAfter is how long the new master must have been up before clients are sent to it. It exceeds namingSkew,
@@ -76,7 +80,7 @@ func (ms masterships) update(
 ) (leave periods) {
 	maps.DeleteFunc(ms, func(group string, _ *mastership) bool { return v.master(group) == nil })
 	for _, m := range v.masters {
-		if m.name != m.group {
+		if m.name != m.group { // an alias of the primary group, which is also listed under its own name
 			continue
 		}
 		h := ms[m.group]
@@ -85,6 +89,7 @@ func (ms masterships) update(
 			ms[m.group] = h
 		}
 		h.referred = h.referred || slices.Contains(referred, m.group)
+		// Until a leader is known, the master is a guess, which clients get only if the Sentinel port answers.
 		named := m.node == self && (m.known() || !v.cutOff)
 		h.recordPeriod(named, now)
 

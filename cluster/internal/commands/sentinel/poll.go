@@ -178,7 +178,7 @@ func (s *Sentinel) fetch(ctx context.Context, node string, p poll) (r report, he
 	if !errors.Is(err, groupapi.ErrUncertain) {
 		return r, err == nil, err
 	}
-	// Release 0.2.0 lacks the method.
+	// The node may run release 0.2.0, which lacks methodPoll. Derive its leaderships from its replicas' status.
 	statuses, err := s.Survey.Node(ctx, node)
 	r = report{Leads: map[string]epoch{}, partial: true}
 	for _, status := range statuses {

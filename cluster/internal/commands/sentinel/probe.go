@@ -103,9 +103,12 @@ func (ps *probes) forget(node string) {
 	delete(ps.byNode, node)
 }
 
-// resultsFor returns the results that a node needs: only its own, unless it may have to choose a substitute.
-// A success from before the node's port was blocked must not lead to a substitute, because one firewall rule may have
-// blocked both ports.
+// resultsFor returns the probe results to send to a node: whether each client port was reached. Normally the node needs
+// only its own result. If its port is blocked, or it has a substitute already, it gets all of them, so that it can
+// choose the node that sentinels name in its place: see [substitution].
+//
+// For the first choice, successes from before the node's port was blocked are omitted, because one firewall rule may
+// have blocked both ports.
 func (ps *probes) resultsFor(node string, substituted bool) map[string]bool {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()

@@ -29,10 +29,12 @@ type leader struct {
 	substitute string // the node that it wants named instead, if any
 	epoch      epoch
 	confirmed  time.Time // when it last reported that it leads
-	// everSelf is set if this node has been the group's master. Clients stay with a former master in the master's region.
+	// everSelf is set if this node has ever been the group's master. It may then still have the group's clients,
+	// because it sends them away only if the master moves to another region.
 	everSelf bool
-	// replaced is set if a recovery has replaced its generation. The valid one can have a lower number, if the group
-	// was recovered on the losing side of a partition.
+	// replaced is set if a recovery has superseded this leader's generation. Any leader that reports next is then
+	// accepted, even with a lower epoch: if the group was recovered on both sides of a partition, the generation that
+	// prevails can have the lower number.
 	replaced bool
 }
 
@@ -130,6 +132,7 @@ func (t *tracker) view(state *system.State, nodes []system.Node, now time.Time) 
 
 	v := &view{}
 	t.addPorts(v, nodes, now)
+	// The configured names are aliases of the primary group, unless a data group has the same name.
 	for _, name := range t.settings.Names {
 		if state.Group(name) == nil || name == placement.System {
 			t.addMaster(v, name, state.Group(primary), nodes, now)
@@ -194,6 +197,7 @@ func (t *tracker) redirectClients(v *view, primary string) {
 		}
 	}
 
+	// With all masters down, this node is of no use to any client, including those that were sent to it as a replica.
 	namedAsReplica := t.settings.Replicas && slices.ContainsFunc(v.masters, master.known)
 	if v.allDown() && (v.divert || namedAsReplica) {
 		v.divert = true

@@ -14,8 +14,9 @@ type view struct {
 	// cutOff is set if the port must not answer: no group has a reachable leader, or the node has just started and has
 	// yet to hear from some.
 	cutOff bool
-	// divert is set if Sentinel clients may be connected to this node for a name that is down. disconnect is set if
-	// that name concerns most of its clients.
+	// divert is set if Sentinel clients may be connected to this node for a master that is down. The node then closes a
+	// connection after a CLUSTERDOWN reply, so that its client asks a sentinel again. disconnect is also set if that is
+	// the primary group's master, or all masters are down. The node then closes its client connections at once.
 	divert, disconnect bool
 }
 

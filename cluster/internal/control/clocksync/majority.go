@@ -7,8 +7,9 @@ import (
 	"time"
 )
 
-// reading is an estimate of a node's wall clock. zero is the Unix time that the clock showed when the local
-// uptime was 0. It stays constant unless the clock is stepped.
+// reading is an estimate of a node's wall clock. Readings are taken at different times, so to be comparable, each is
+// stored as an offset from this node's uptime: the clock shows zero plus that uptime. Apart from drift, zero stays
+// constant unless the clock is stepped.
 type reading struct {
 	zero   time.Duration
 	err    time.Duration            // error bound of the field zero
@@ -37,6 +38,7 @@ func newReading(a Report, asked, answered time.Duration) reading {
 // next merges a new clock reading r into the previous one. If r is less precise and consistent with it, the
 // previous estimate is kept.
 func (last reading) next(r reading) reading {
+	// The previous estimate loses precision with age, as the clocks drift. last.err is 0 if there is none.
 	err := last.err + (r.at-last.at)/driftDivisor
 	if last.err > 0 && err < r.err && (r.zero-last.zero).Abs() <= r.err+err {
 		r.zero = last.zero

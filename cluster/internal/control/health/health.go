@@ -158,6 +158,8 @@ func evaluateReplica(r *Report, lead *status.Status) Replica {
 		s.Behind = true
 	}
 
+	// Risk words the Trouble for operators. It also covers replicas that count towards the quorum, but should not be
+	// relied on: those that this node cannot reach, that lag in applying entries, or that have a slow disk.
 	s.Risk = s.Trouble
 	switch {
 	case r.Unreachable && (s.Trouble == "" || s.down):
@@ -257,6 +259,7 @@ func (g *Group) checkQuorum() {
 	g.Readable = votes >= quorum
 	g.Writable = stores >= quorum
 	g.Spare = stores - quorum
+	// A voter with a slow disk is no spare. But it does count towards the quorum, so it never makes Spare negative.
 	g.Spare = max(g.Spare-slow, min(g.Spare, 0))
 	if !g.Writable {
 		g.Why = g.troubles()

@@ -49,6 +49,7 @@ func FailedLinks(state *system.State, groups []GroupView, reports NodeReports) (
 		linked[pair[1]] = true
 	}
 
+	// Collect the possible ends of links. A region is one only if it has at least two running nodes.
 	members := map[LinkEnd][]string{}
 	var regions, nodes []LinkEnd
 	for _, n := range state.Nodes {
@@ -80,7 +81,8 @@ func FailedLinks(state *system.State, groups []GroupView, reports NodeReports) (
 	return list
 }
 
-// reportedLinks returns the failed links between single nodes, with both directions merged.
+// reportedLinks returns the failed links between single nodes, with both directions merged. If only one end reports a
+// link, A.Node names that end, which gives a one-way failure its direction.
 func reportedLinks(state *system.State, groups []GroupView, reports NodeReports) map[nodePair]FailedLink {
 	links := map[nodePair]FailedLink{}
 	for from, report := range reports {

@@ -57,7 +57,8 @@ func (r NodeReport) DownFor(node string) time.Duration {
 	return 0
 }
 
-// Undialable reports whether a node has not reported, and dials another node that cannot dial it.
+// Undialable reports whether a node is running but accepts no connections. That is the case if it has sent no report,
+// and another node says that it gets connections from it but cannot dial it.
 func (reports NodeReports) Undialable(node string) bool {
 	if _, reported := reports[node]; reported {
 		return false

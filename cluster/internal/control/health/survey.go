@@ -112,11 +112,14 @@ func (s *Survey) GroupsAndReports() (groups []GroupView, reports NodeReports) {
 	return groups, reports
 }
 
+// groups surveys and assesses all groups. reports is a function so that the caller can collect them concurrently.
 func (s *Survey) groups(reports func() NodeReports) []GroupView {
 	state := s.State.Load()
 	began := time.Now()
 	statuses := s.Nodes()
 	list := s.assess(state, statuses, reports())
+	// A group seems to be running on nodes that this one cannot reach. But nodes that have just crashed look the same,
+	// because their peers heard from them a moment ago. A second survey tells the two cases apart.
 	if slices.ContainsFunc(list, func(g GroupView) bool { return g.WhyHidden() != "" }) {
 		return s.assess(state, s.surveyAgain(statuses, began), reports())
 	}

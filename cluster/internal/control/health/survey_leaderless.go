@@ -26,8 +26,8 @@ func heardLeader(s *status.Status) string {
 	return ""
 }
 
-// running returns those of the unreachable nodes that have just exchanged Raft messages with a reachable one, or whose
-// small packets or own connections arrive.
+// running returns those of the unreachable nodes that show signs of life. Either they have just exchanged Raft messages
+// with a reachable node, or their link to this node has failed only for large packets or in one direction.
 func (s *Survey) running(unreachable []string, statuses map[string][]status.Status) []string {
 	heard := map[string]bool{}
 	for _, l := range s.Local.Report().Links {
@@ -87,6 +87,7 @@ func (g *GroupView) hiddenVoters() []string {
 // Spare returns how many more voters can fail before no leader can be elected. It is negative only if quorum is lost
 // as far as any reachable node knows.
 func (g *GroupView) Spare() int {
+	// A group tolerates the loss of a minority of its voters. DownVoters includes the hidden ones, which still vote.
 	spare := (len(g.Voters)-1)/2 - len(g.DownVoters) + len(g.hiddenVoters())
 	if g.HiddenLeader != "" { // a leader steps down when it loses its quorum
 		return max(spare, 0)

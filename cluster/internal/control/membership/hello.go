@@ -160,6 +160,7 @@ func (m *Membership) hello() hello {
 func (m *Membership) reply(h hello) hello {
 	a := m.hello()
 	g := m.Genesis.Load()
+	// Without a cluster, this node can only check that both would bootstrap the same one.
 	if g == nil {
 		// The hashes also differ if rules or regions are merely reordered, so compare the settings too.
 		if h.Plan != a.Plan && !maps.Equal(h.Settings, a.Settings) {

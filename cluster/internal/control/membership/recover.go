@@ -91,6 +91,8 @@ func (m *Membership) checkRecoverable(name string, strict bool) (first string, e
 				g.Name, g.WhyHidden())
 		case g.Name == name && g.Spare() >= 0:
 			return "", fmt.Errorf("group %s has a quorum and will elect a leader: there is nothing to recover", name)
+		// The cases after this one concern a system group without a leader. It must have one to record the recovery of
+		// any other group.
 		case g.Name != placement.System || g.Leader != "":
 		case g.Spare() >= 0:
 			return "", errors.New("the system group is about to elect a leader: try again in a few seconds")
@@ -160,7 +162,7 @@ func (m *Membership) recoverFrom(name string, from Survivor, up []string) error 
 		return err
 	}
 	out, err := m.Peers.CallOnce(ctx, from.Node, "rescue", in)
-	if err == nil && len(out) > 0 {
+	if err == nil && len(out) > 0 { // a reply that is not empty is the text of an error
 		err = errors.New(string(out))
 	}
 	return err

@@ -118,6 +118,7 @@ func (s *State) Change(ctx context.Context, change func(now *system.State) error
 			return nil, err
 		}
 
+		// SYS.CHANGE replies with the new epoch, or with 0 if another change came first. The loop then starts over.
 		epoch := strconv.FormatUint(now.Epoch, 10)
 		replies, err := s.Run(ctx, placement.System, Call("SYS.CHANGE", epoch, now.Encode()))
 		switch {
@@ -151,7 +152,7 @@ func (s *State) ChangeOrPreview(
 		}
 		after, err = system.Decode(now.Encode())
 		if dry && err == nil {
-			*now = *before
+			*now = *before // Change stores nothing if the metadata is unmodified
 		}
 		return err
 	})

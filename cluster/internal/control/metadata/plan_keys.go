@@ -118,6 +118,7 @@ func startMigration(s *system.State, to system.KeyPlacement) error {
 	if s.Migration != nil {
 		return errMigrating
 	}
+	// A rule without a region spreads its keys over the slot ranges in to.Spread, which nothing else uses.
 	if !slices.ContainsFunc(to.Rules, func(r system.Rule) bool { return r.Region == "" }) {
 		to.Spread = nil
 	}

@@ -11,6 +11,13 @@ import (
 	"phonond/fsm/system"
 )
 
+// The functions in this file edit the plan: the voters and learners that the metadata assigns to each group. The
+// groups' leaders then change their Raft configurations to match.
+//
+// A replica's Raft ID consists of its node's id and a replica number. Replicas from the bootstrap have number 0, and
+// every later one takes a new number from the counter LastNumber. So an empty replica is never mistaken for an earlier
+// one on the same node, whose votes and entries it lacks.
+
 // HasMirror reports whether a region has a mirror.
 type HasMirror func(region string) bool
 
@@ -124,6 +131,8 @@ func adopt(s *system.State, g *system.Group, now Members) {
 		for _, name := range names {
 			node := placement.ReplicaNode(name)
 			number := placement.ReplicaNumber(name)
+			// The high bits of an incarnation hold the value of LastNumber when the node's data directory joined: see
+			// firstIncarnation. A replica with a lower number was in an earlier directory.
 			if n := s.Node(node); n == nil || number < n.Incarnation>>incarnationBits {
 				continue
 			}

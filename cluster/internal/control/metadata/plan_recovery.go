@@ -50,6 +50,8 @@ func RecoverGroup(s *system.State, name, from string, up []string, mirrors HasMi
 		void.Last = s.LastNumber
 		s.VoidNumbers = append(s.VoidNumbers, void)
 	}
+	// All replicas get new numbers, and the first of them is the recovery generation. So any replica with a lower
+	// number predates the recovery: see [ReplicaOutdated].
 	g.RecoveryGen = s.LastNumber + 1
 	g.RecoveredFrom = from
 	for _, node := range g.Replicas() {

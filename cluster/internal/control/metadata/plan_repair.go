@@ -10,6 +10,10 @@ import (
 	"phonond/redisproto/feature"
 )
 
+// A repair moves votes away from a node that has been down for long. This file tells two states apart. A node is down
+// if it does not answer at present, which the caller observes. It is dead if the metadata marks it so, which operators
+// see as "demoted". A dead node stays a member, and may be running again before its mark is cleared.
+
 // RepairSuspended returns why no node may be marked dead or alive at present, or "".
 func RepairSuspended(s *system.State) string {
 	recovered, _ := recovering(s)
@@ -60,7 +64,7 @@ func Repair(s *system.State, h placement.Health, mirrors HasMirror) error {
 	return edit(s, h, mirrors, placement.Repair)
 }
 
-// Substitute moves votes from nodes that are down to learners beside them: see [placement.Substitute].
+// Substitute moves votes from nodes that are down to learners in the same region: see [placement.Substitute].
 func Substitute(s *system.State, h placement.Health, mirrors HasMirror) error {
 	return edit(s, h, mirrors, placement.Substitute)
 }
@@ -70,6 +74,8 @@ type editor func(
 	current []placement.Group, nodes []placement.Node, regions []string, goal placement.Goal, h placement.Health,
 ) ([]placement.Group, error)
 
+// edit applies change to the groups in s. A dead node that answers again is presented to change as alive, so that it
+// keeps its votes, but also as having no room, so that it gets no new ones.
 func edit(s *system.State, h placement.Health, mirrors HasMirror, change editor) error {
 	nodes := PlacementNodes(stayingNodes(s), s.Witnesses, mirrors)
 	for i := range nodes {

@@ -62,6 +62,7 @@ func MembersMatch(s *system.State, group string, members []status.Member) bool {
 	}
 	voters, learners := ReplicaNames(spec)
 	for _, m := range members {
+		// A voter must be planned as a voter only, and a learner as a learner only.
 		if m.Voter != slices.Contains(voters, m.Name) || m.Voter == slices.Contains(learners, m.Name) {
 			return false
 		}

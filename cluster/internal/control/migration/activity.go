@@ -11,6 +11,9 @@ import (
 	"phonond/redisproto/feature"
 )
 
+// A migration slows down while clients are busy, and its source groups share one rate limit. Clients may use any node,
+// so each source's leader polls all nodes for their activity. [migration.conditions] passes the result to the pacer.
+
 // nodeActivity is what a node reports during a migration.
 type nodeActivity struct {
 	Commands  int64               // how many commands on keys the node's clients have run

@@ -12,6 +12,15 @@ import (
 	"phonond/redisproto/command"
 )
 
+// A chunk migrates in four steps (ADR 26):
+//
+//  1. Close: the source stops serving the chunk's slots, so that their keys cannot change.
+//  2. Load: the destinations store the keys, hidden from clients.
+//  3. Open: the destinations start serving the slots.
+//  4. Clear: the source deletes its copies.
+//
+// Several chunks can be in flight, each in its own goroutine.
+
 // chunk is a range of slots whose keys migrate together. Commands on those keys wait meanwhile.
 type chunk struct {
 	from, end int
@@ -33,7 +42,8 @@ type steps struct {
 // errStopped is returned for a chunk that was given up, because an earlier one failed or the migration must stop.
 var errStopped = errors.New("the migration has stopped")
 
-// step is a stage that a chunk and all earlier ones have passed, or that one of them will never pass.
+// step is a result that the next chunk waits for. It ends with nil once this chunk and all earlier ones have passed a
+// stage, or with an error if one of them never will. Only the first call of end counts.
 type step struct {
 	once sync.Once
 	done chan struct{}
@@ -74,7 +84,8 @@ func finishedChunk(end int) *chunk {
 	return c
 }
 
-// nextChunk returns the chunk of about size bytes that follows last. It is entirely below the slot closed, or above it.
+// nextChunk returns the chunk of about size bytes that follows last. The source has already closed the slots below
+// closed. A chunk never spans that bound, so either all of its slots are resumed or none.
 func (m *migration) nextChunk(last *chunk, size int64, closed int) *chunk {
 	c := &chunk{from: last.end, resumed: last.end < closed, steps: newSteps()}
 	if !c.resumed {
@@ -101,6 +112,8 @@ func (m *migration) migrateChunk(c *chunk, previous *steps) error {
 		return errStopped
 	}
 
+	// Close the slots. The keys are read from the local replica, which must therefore have applied this step. If it has
+	// not, another node leads the group.
 	began := time.Now()
 	token, err := m.probe(m.from.Name(), "move.close", m.attempt(m.from.Name()), strconv.Itoa(c.end))
 	if err != nil {
@@ -120,6 +133,7 @@ func (m *migration) migrateChunk(c *chunk, previous *steps) error {
 	}
 	c.transit = time.Since(began)
 
+	// The destinations serve the keys. Give them time to replicate that to another region before deleting the copies.
 	var all []fsm.KeyName
 	receivers := map[string]int64{}
 	for name, keys := range leaving {
@@ -131,6 +145,7 @@ func (m *migration) migrateChunk(c *chunk, previous *steps) error {
 	if err := m.clear(all, c.end, &previous.cleared); err != nil {
 		return err
 	}
+	// The pacer needs the time that the deletion took apart from its round trips.
 	rounds := min(1+len(all)/clearBatch, 2) // all batches but the last are sent together
 	travel := time.Duration(rounds) * m.trips.to(m.from.Name())
 	c.clearing = max(time.Since(began)-travel, 0)
@@ -183,7 +198,9 @@ func (m *migration) transfer(c *chunk, previous *steps, leaving map[string][]fsm
 	if err := previous.loaded.wait(); err != nil {
 		return err
 	}
-	if !split { // otherwise only this chunk's move.open can tell whether its values are complete
+	// The next chunk's move.open also opens this chunk's slots, and may normally do so from here on. But if a value was
+	// sent in parts, it must wait for this chunk's own move.open, which verifies that the value is intact.
+	if !split {
 		c.loaded.end(nil)
 	}
 	open := func(name string) error {
@@ -200,8 +217,12 @@ func (m *migration) transfer(c *chunk, previous *steps, leaving map[string][]fsm
 // clearBatch is how many migrated keys one entry deletes. No other entry is applied meanwhile.
 const clearBatch = 4000
 
-// clear deletes migrated keys from the source. Its last entry also records that all slots below slot are done, and so
-// follows all others, and the step after if that is not nil.
+// clear deletes migrated keys from the source, in concurrent batches of the form
+//
+//	move.clear attempt slot database [key ...]
+//
+// A slot other than 0 records that all slots below it are done. So only the last batch carries slot. It is sent when
+// all other batches have succeeded, and the step after too, unless that is nil.
 func (m *migration) clear(keys []fsm.KeyName, slot int, after *step) error {
 	var byDB [command.Databases][]string
 	for _, k := range keys {

@@ -35,6 +35,7 @@ func (m *Migrator) Remaining(move uint64, groups []string) (sum Remaining) {
 		a, _ := rpc.CallJSON[nodeActivity](ctx, m.Peers, node, "move-activity", nil)
 		return a
 	})
+	// Read only as many replies as it takes to cover all groups, so that a silent node that leads none causes no delay.
 	found := map[string]estimate{}
 	for waiting := len(nodes); len(groups) > 0; {
 		e, ok := found[groups[0]]
@@ -57,7 +58,8 @@ func (m *Migrator) Remaining(move uint64, groups []string) (sum Remaining) {
 // ratePeriod is how long a migration's speed is averaged over, at least. The most is twice that.
 const ratePeriod = 5 * time.Second
 
-// rateMeter measures a migration's recent speed, between the ends of chunks.
+// rateMeter measures a migration's recent speed, between the ends of chunks. The speed is taken from the sample older
+// to latest. Once per ratePeriod, newer replaces older, so that the interval moves on without becoming short.
 type rateMeter struct {
 	older, newer, latest rateSample
 	limit                int64 // the rate limit under which the samples were taken

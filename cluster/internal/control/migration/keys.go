@@ -83,6 +83,8 @@ func (o *outgoingKeys) scan(from int, snapshot func() fsm.Backup) {
 		}
 		o.bySlot[slot] = append(o.bySlot[slot], outgoingKey{KeyName: k, to: to, slot: slot, size: size + keyBytes})
 		total++
+		// Keys do not arrive in slot order. If there are too many, leave the highest slots to a later scan, but keep at
+		// least one slot so that the migration advances.
 		for total > maxScannedKeys && o.scanned > from+1 {
 			o.scanned--
 			total -= len(o.bySlot[o.scanned])
@@ -92,7 +94,8 @@ func (o *outgoingKeys) scan(from int, snapshot func() fsm.Backup) {
 	})
 }
 
-// take removes the scanned keys of the slots [from, end), where end is at most limit, and about size bytes later.
+// take removes and returns the scanned keys of the slots [from, end). It takes whole slots until it has size bytes, or
+// reaches the slot limit or the end of the scan.
 func (o *outgoingKeys) take(from, limit int, size int64) (keys []outgoingKey, end int) {
 	for end = from; end < min(limit, o.scanned); end++ {
 		if size <= 0 && o.bySlot[end] != nil { // a full chunk still takes empty slots

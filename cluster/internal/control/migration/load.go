@@ -97,7 +97,11 @@ func (l *load) batches(keys []fsm.KeyName) (list [][]fsm.KeyName) {
 	return list
 }
 
-// sendKeys sends one batch, block by block.
+// sendKeys sends one batch, block by block, and returns the number of requests.
+//
+// A large value is alone in its batch, and is sent in parts that the destination appends to each other. A deposed
+// leader may be sending the same value, and its parts must not mix with these. So the reply to each part is the key's
+// new version, which the next part must name. The last version goes into l.versions, for move.open to check.
 func (l *load) sendKeys(batch []fsm.KeyName) (requests int, err error) {
 	size := partFactor * l.m.Limits.Chunk
 	first := batch[0]

@@ -20,7 +20,9 @@ type migration struct {
 	from *group.Group
 	move uint64 // the migration's number
 	text string // the encoded migrationPlan
-	// generations holds the groups' recovery generations, which name this attempt. It is nil if attempts have no names.
+	// generations holds the recovery generation of each data group that has ever been recovered. Commands carry those
+	// of their source and target, so that a group can reject a sender that has missed a recovery: see [fsm.Attempt]. It
+	// is nil below [feature.Attempts], where commands carry only the migration's number.
 	generations map[string]uint64
 	// returning is set while a cancelled migration moves keys back. That waits neither for capacity nor for
 	// copies in other regions, or a migration stuck on either could not be cancelled.
@@ -117,6 +119,7 @@ func (m *migration) migrateChunks() (failure error) {
 			continue
 		}
 
+		// No chunk can start yet. Publish the progress, and wait for a chunk to end or for the next check.
 		m.estimates.Store(m.from.Name(), estimate{
 			Move:  m.move,
 			Bytes: m.keys.bytes + pace.bytes,
@@ -141,7 +144,8 @@ func (m *migration) migrateChunks() (failure error) {
 // mayContinue reports whether this node should work on a chunk. A pause does not stop one that is closed already.
 func (m *migration) mayContinue(closed bool) bool {
 	s := m.State.Load()
-	if m.generations == nil && s.Features >= feature.Attempts { // the next attempt has a name
+	// The feature level has risen since this attempt began. Stop, so that the next one sends recovery generations.
+	if m.generations == nil && s.Features >= feature.Attempts {
 		return false
 	}
 	inCharge := m.from.IsLeader() && s.LastMigration == m.move && m.Tasks.Ctx.Err() == nil
@@ -151,7 +155,9 @@ func (m *migration) mayContinue(closed bool) bool {
 // conditions returns what limits the migration's pace at present.
 func (m *migration) conditions() conditions {
 	s := m.State.Load()
-	if s.Features < feature.Jobs { // older nodes report no activity, and would take over a wide window in one chunk
+	// During an upgrade, send one chunk at a time. Older nodes do not report their clients' activity, and if one became
+	// the leader, it would resume all chunks in flight as a single large one.
+	if s.Features < feature.Jobs {
 		return conditions{load: 1, held: true}
 	}
 	a := m.activity.summary(m.move)
@@ -160,6 +166,7 @@ func (m *migration) conditions() conditions {
 		c.rate = max(limit/int64(max(a.sources, 1)), 1)
 	}
 	if a.known {
+		// Commands per second times seconds per command estimates the part of the time in which a client is waiting.
 		c.load = min(1, a.commands*max(m.trips.to(m.from.Name()), minCommandTime).Seconds())
 	}
 	return c

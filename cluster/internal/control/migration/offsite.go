@@ -15,8 +15,12 @@ import (
 	"phonond/fsm/system"
 )
 
-// requireOffsite waits until the latest entries of the given groups are replicated outside their leaders'
-// regions. Otherwise losing a region could lose old keys that have only just migrated there.
+// A group whose quorum is in one region commits entries before any other region has them, so the loss of that region
+// loses its latest entries. During a migration, those entries hold keys that may have been written long ago. The
+// migration therefore waits until they are offsite: on a replica outside the destination's home region.
+
+// requireOffsite waits until the latest entries of the given groups are offsite, and fails after offsiteTimeout. It
+// uses only the keys of the map.
 func (m *migration) requireOffsite(groups map[string]int64) error {
 	if m.skipOffsite.Load() {
 		return nil
@@ -41,10 +45,11 @@ func (m *migration) awaitOffsite(groups map[string]int64) {
 	}
 }
 
-// secureLoads waits until a chunk's keys are stored outside their destinations' home regions, before they are opened.
-// An opened key cannot return to the source, so a lagging replica would expose a whole window to the loss of a region.
-// The first attempt fails after a timeout. Later ones go on, because clients are waiting for the closed slots; their
-// load has just shown that the destination is up.
+// secureLoads waits until a chunk's keys are offsite, in those destinations that have a quorum in their home region. It
+// runs before the destinations open the slots, because from then on the source's copies cannot be used again.
+//
+// A timeout fails the chunk the first time. When the chunk is resumed, or during a rollback, the timeout is only
+// logged: clients are waiting for the closed slots, and the destination has just stored the keys, so it is up.
 func (m *migration) secureLoads(c *chunk, leaving map[string][]fsm.KeyName) error {
 	state := m.State.Load()
 	exposed := map[string]int64{}

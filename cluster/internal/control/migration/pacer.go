@@ -5,6 +5,10 @@ import (
 	"time"
 )
 
+// This file is the congestion control of a migration, which sends keys in chunks. The window limits the bytes of all
+// chunks in flight. The signal of congestion is a chunk's delay: the time that its destination took to store it, less
+// the network's round trips. The window shrinks if the delay is above a target, and grows if it is below.
+
 // Limits are the thresholds of a key migration. Only tests change them.
 type Limits struct {
 	// Chunk is the size in bytes of the smallest chunk, and of one request's keys.
@@ -86,6 +90,8 @@ func (p *pacer) next(c conditions) (size int64, wait time.Duration) {
 		wait = time.Duration(float64(p.latency)*share) - time.Since(p.started.began)
 	} else {
 		size = min(p.window, max(p.Window/windowChunks, p.Chunk))
+		// Clients are active for the part c.load of the time, so the last chunk has cost them about work*c.load. Start
+		// the next one late enough that this cost is only p.Share of the time between the two.
 		work := p.finished.delay + p.finished.clearing
 		wait = time.Duration(float64(work)*c.load/p.Share) - time.Since(p.finished.began)
 		if c.held {
@@ -93,6 +99,7 @@ func (p *pacer) next(c conditions) (size int64, wait time.Duration) {
 		}
 	}
 	if c.rate > 0 && !c.resuming {
+		// Wait until the rate limit has allowed for the bytes of the previous chunk.
 		size = min(size, max(c.rate/chunksPerSecond, 1))
 		seconds := float64(p.started.size+p.excess) / float64(c.rate)
 		wait = max(wait, time.Duration(seconds*float64(time.Second))-time.Since(p.started.began))
@@ -125,13 +132,16 @@ func (p *pacer) finish(f *flight, c conditions) {
 	if p.yields(c) {
 		target = busyDelay
 	}
+	// Assume that the delay is proportional to the bytes in flight. A factor below 1 means that there were too many.
 	factor := min(float64(target)/float64(max(f.delay, 1)), maxGrowth)
 	fits := int64(factor * float64(f.inFlight)) // the bytes in flight that would meet the target
 	if factor < 1 {
 		p.window = max(min(p.window, fits), p.Chunk)
 		return
 	}
-	// The link carries at least a chunk's size per delay. Growing beyond that would show only a window later.
+	// Each chunk adds its share of the growth, so that the window has grown by factor once all of it has been sent. An
+	// overshoot would show only a window later, so growth is capped by a bandwidth-delay product: the speed that this
+	// chunk has proven (its size per delay), times the time that a chunk may take.
 	proven := min(float64(f.size)*float64(p.latency+target)/float64(max(f.delay, 1)), float64(p.Window))
 	grown := p.window + int64((factor-1)*float64(f.size))
 	p.window = max(p.window, min(grown, fits, int64(proven)))

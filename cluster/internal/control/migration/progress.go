@@ -57,11 +57,15 @@ func (m *Migrator) queryLeaders(ctx context.Context, move uint64) Progress {
 // groupState is a reply to move.state.
 type groupState struct {
 	fsm.MigrationState // without the plan
-	// Outgoing keys may be deleted in the slots below this one, which their targets have therefore opened.
+	// The group may have begun to delete outgoing keys in the slots below released. It does that only after their
+	// targets have opened those slots.
 	released int
 	token    uint64 // the group's last fencing token if it was recovered during the migration, else 0
 }
 
+// parseState parses a reply of move.state, in which missing fields count as 0:
+//
+//	number closed cleared [released [token]]
 func parseState(reply resp.Value) (s groupState) {
 	var fields [5]int64
 	for i := range min(len(reply.Elems), len(fields)) {

@@ -14,6 +14,10 @@ import (
 )
 
 // This file keeps a migration consistent when one of its groups is recovered: see [fsm.Attempt].
+//
+// A group that is recovered from quorum loss may have lost its latest entries. A source can thus forget that it has
+// closed slots which a target serves, and a target that it has opened slots whose keys the source has deleted. So
+// before keys move again, each side learns the other's progress. An attempt is a source's work between two recoveries.
 
 // Latest describes the latest migration in s to a group that is being recovered.
 func Latest(s *system.State) (fsm.LatestMigration, error) {
@@ -24,7 +28,7 @@ func Latest(s *system.State) (fsm.LatestMigration, error) {
 		latest.Text = encodePlan(s)
 		latest.Moving = s.Migration.RollbackStep() != system.RollbackSettle
 		if s.Migration.RollbackStep() == system.RollbackHalt {
-			latest.Began--
+			latest.Began-- // a halt takes the number after that of the migration that it stops
 		}
 	}
 	var err error
@@ -72,7 +76,8 @@ func (m *migration) beginAttempt() error {
 	if m.generations == nil {
 		return nil
 	}
-	// The local replica must not lend the name of a recovery to the state that the recovery has replaced.
+	// If a recovery has superseded the local replica, its stale keys must not be sent under the new generation, which
+	// the targets would accept.
 	if metadata.ReplicaOutdated(m.State.Load(), source, m.from.Replica()) {
 		return errDeposed
 	}
@@ -84,6 +89,8 @@ func (m *migration) beginAttempt() error {
 		return errStopped
 	}
 
+	// Each target opens the slots in which the source has deleted keys, in case it has lost that step, and replies with
+	// the slot below which it serves the source's keys. at.token is set only if the source was recovered.
 	options := []string{strconv.Itoa(at.released), strconv.Itoa(at.Closed)}
 	if at.token != 0 {
 		options = append(options, "RECOVERED")
@@ -104,6 +111,7 @@ func (m *migration) beginAttempt() error {
 	if err != nil || at.token == 0 {
 		return err
 	}
+	// A recovered source serves no outgoing key until this tells it which slots must stay closed.
 	return m.exec(source, fsm.MoveConfirm, m.attempt(source), strconv.FormatInt(opened, 10))
 }
 

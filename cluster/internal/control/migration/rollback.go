@@ -9,6 +9,10 @@ import (
 	"phonond/fsm/system"
 )
 
+// A cancelled migration is rolled back in three steps. Halt stops it in all groups, and finds out which slots have
+// moved. Settle gives the keys in transit back to their sources, and deletes duplicate copies. Return is a migration in
+// the opposite direction, for the keys that had moved. This file implements the first two.
+
 // halt stops a cancelled migration in all groups that may own keys, and returns the next step of the rollback.
 // A key counts as migrated exactly if its destination has started serving its slot, because from then on
 // clients may have changed it there.
@@ -29,6 +33,7 @@ func (m *Migrator) halt(s *system.State) (*system.Rollback, error) {
 		opened, err := m.send(to, call...)
 		mu.Lock()
 		defer mu.Unlock()
+		// The reply has a pair for each source: its name, and the slot below which this group serves its keys.
 		for pair := range slices.Chunk(opened.Elems, 2) {
 			setMoved(next, pair[0].Str, to, int(pair[1].Int))
 		}
@@ -59,6 +64,8 @@ func (m *migration) resolveHalted(r *system.Rollback) error {
 			}
 		}
 		m.awaitOffsite(opened)
+		// A group was recovered during the migration, and its lost replicas may have granted locks on the keys in
+		// transit. This group's fencing tokens must exceed theirs before it serves those keys again.
 		if r.Token != 0 {
 			if err := m.exec(m.from.Name(), fsm.RaiseTokens, strconv.FormatUint(r.Token, 10)); err != nil {
 				return err
@@ -84,6 +91,7 @@ func (m *migration) resolve(options ...string) error {
 		return errDeposed
 	}
 
+	// Delete in rounds, to bound the key names in memory. Only the last round records that all slots are done.
 	for {
 		orphans := m.snapshot().OrphanedKeys(maxScannedKeys)
 		slot := 0

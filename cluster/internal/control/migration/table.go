@@ -40,6 +40,8 @@ func placesOf(s *system.State, now *route.Table) (*route.Table, error) {
 		return nil, err
 	}
 
+	// Keep what the current table has learned about the slots that have moved. Cancelling a migration gives it the next
+	// number without moving any key back, so the halt inherits the progress of number n-1.
 	tracked := func(number uint64) bool { return now != nil && now.Progress().Move() == number }
 	progress := func(number uint64) *route.Progress {
 		if tracked(number) {
@@ -72,7 +74,8 @@ func newTable(epoch uint64, p system.KeyPlacement) (*route.Table, error) {
 type migrationPlan struct {
 	Before system.KeyPlacement `json:"before"`
 	After  system.KeyPlacement `json:"after"`
-	// Halted and Return are set only while a cancelled migration is rolled back.
+	// Halted and Return are set only while a cancelled migration is rolled back. Halted[from][to] is the slot below
+	// which keys had moved between two groups, and Return says that those keys are moving back.
 	Halted map[string]map[string]int `json:"halted,omitzero"`
 	Return bool                      `json:"return,omitempty"`
 }

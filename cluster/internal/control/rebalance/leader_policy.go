@@ -28,6 +28,7 @@ func (l *Leader) TransferIfUnfit() {
 			if !g.IsLeader() || time.Now().Before(notBefore[name]) {
 				continue
 			}
+			// Levels go from best to worst. The target's must be better than this node's, or SpaceOK if that is too.
 			target, err := l.pickTarget(g, l.State.Load().Group(name).Leaders, max(level, status.SpaceLow)-1)
 			if err != nil {
 				continue

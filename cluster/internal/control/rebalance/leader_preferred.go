@@ -11,6 +11,9 @@ import (
 	"phonond/redisproto/feature"
 )
 
+// A group should be led from its home region. If an operator transfers its leadership to a node elsewhere, the metadata
+// records that node as pinned, and it is preferred instead. Otherwise the transfer would soon be undone.
+
 // pinTimeout bounds the change of a pin, which needs the system group. A transfer does not.
 const pinTimeout = 2 * time.Second
 

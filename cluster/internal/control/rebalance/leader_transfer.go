@@ -97,6 +97,7 @@ func (l *Leader) requestTransfer(leader string, t transferRequest) error {
 	if err != nil {
 		return err
 	}
+	// The reply is the text of the leader's error, or empty on success.
 	if out, err := l.Peers.CallOnce(ctx, leader, "transfer", in); err == nil && len(out) > 0 {
 		return errors.New(string(out))
 	}

@@ -11,14 +11,16 @@ import (
 	"phonond/cluster/status"
 )
 
-// Raft needs only the connections that the leader dials, so it keeps a leader in office to which no node can forward a
-// request. The followers cannot tell it so, either. But each reads the leader's clock every five seconds, so the leader
-// notices their silence, and then asks them. The sum of these two durations exceeds that interval.
+// A leader may be able to dial its followers while they cannot dial it. Raft needs only the leader's connections, so
+// that leader stays in office, although no node can forward a request to it, or call it to say so.
+//
+// The leader must therefore notice this itself. Every node calls it every five seconds to read its clock. If most
+// followers have not done so for quietAfter plus askAfter, which is longer, it asks them whether they can dial it.
 const (
 	quietAfter = 3500 * time.Millisecond // a follower is quiet if its connections have been idle for this long
 	askAfter   = 2 * time.Second         // the leader asks when most followers have been quiet for this long
-	// quietPoll adds to the outage twice. The rest of its 10 s goes to the election, and to a dial of the old leader
-	// that a node without a replica may have just begun.
+	// quietPoll is the time between checks. It is short because it can prolong both waits above, and the outage should
+	// end within 10 s. That must also cover the election, and a dial of the old leader that has just begun.
 	quietPoll = 250 * time.Millisecond
 )
 
@@ -47,8 +49,8 @@ func (l *Leader) TransferIfUnreachable() {
 	}
 }
 
-// quietMajority returns the voters that respond to this leader but have not dialled it lately, if most of those that
-// respond are such.
+// quietMajority returns the voters that respond to this leader but have not dialled it lately. It returns nil unless
+// they are more than half of the voters that respond.
 func (l *Leader) quietMajority(g *group.Group) (quiet []string) {
 	responding := 0
 	for _, p := range g.Peers() {

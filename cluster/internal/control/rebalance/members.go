@@ -70,7 +70,7 @@ func (c *changer) check(l *Leader, g *group.Group) {
 		if step.Action == placement.Add || !hasEvenVoters(g) {
 			break
 		}
-		// At once, because an even number of voters may not survive the loss of a region.
+		// Take the next step at once, because an even number of voters may not survive the loss of a region.
 		step, err = l.changeMember(g, since)
 	}
 	switch {

@@ -20,6 +20,10 @@ import (
 	"phonond/redisproto/feature"
 )
 
+// A node that does not answer the system group's leader is silent, and it is down if no other node hears from it
+// either. When it has been down for Repairer.Delay, it is marked as dead in the metadata, and its votes move to other
+// nodes where that helps. Operators see the mark as "demoted". A suspect is a silent node without the mark.
+
 // Repairer marks nodes as dead when nobody has heard from them for a delay, and as alive when they have returned.
 // It acts only on the system group's leader, and changes only the metadata: [Leader.ChangeMembers] moves the votes.
 // While all nodes answer, it sends nothing, because every node has a replica of the system group, and Raft knows
@@ -103,7 +107,7 @@ func (r *Repairer) check(peers []status.Peer) error {
 	dead := metadata.DeadNodes(s)
 	suspects := slices.DeleteFunc(slices.Clone(silent), func(id string) bool { return slices.Contains(dead, id) })
 
-	var held error
+	var held error // why a decision that is due could not be made; the later ones are still tried
 	if back := r.returned(dead, now); len(back) > 0 {
 		held = r.markAlive(s, back)
 		if held == nil {
@@ -114,8 +118,8 @@ func (r *Repairer) check(peers []status.Peer) error {
 		return held
 	}
 
-	// A repair may have taken the vote of a live node. That node does not wait for the delay to replace one that is
-	// down.
+	// An earlier repair may have shrunk a group from five voters to three, which also makes a live node a learner. If a
+	// voter in its region then fails, that learner takes over without waiting for the delay.
 	if len(dead) > 0 && len(suspects) > 0 && r.wouldMove(s, silent, metadata.Substitute) {
 		moved, err := r.substitute(s)
 		if moved {
@@ -127,6 +131,7 @@ func (r *Repairer) check(peers []status.Peer) error {
 	if len(suspects) > 0 && s.Features >= feature.Repair {
 		r.askPeers(suspects)
 	}
+	// Many silent nodes suggest a partition or a regional outage. Mark none of them, and restart their delay.
 	if metadata.LargeOutage(s, silent) {
 		r.watch.outage = time.Now()
 		if slices.ContainsFunc(suspects, func(id string) bool { return now.Sub(r.watch.nodes[id].heard) >= r.Delay }) {
@@ -209,6 +214,7 @@ func (r *Repairer) repair(s *system.State, id string) error {
 	if metadata.LargeOutage(s, v.absent) {
 		return errLargeOutage
 	}
+	// The survey has asked the other nodes again, and one of them may have heard from this one.
 	if id != "" && (!slices.Contains(v.health.Down, id) || r.watch.silence(id, time.Now()) < r.Delay) {
 		return nil
 	}
@@ -236,7 +242,7 @@ func (r *Repairer) repair(s *system.State, id string) error {
 	return nil
 }
 
-// substitute moves the votes of nodes that are down to learners beside them, and reports whether it has moved any.
+// substitute moves the votes of nodes that are down to learners in the same region, and reports whether any moved.
 func (r *Repairer) substitute(s *system.State) (moved bool, err error) {
 	if why := metadata.RepairSuspended(s); why != "" {
 		return false, errors.New(why)
@@ -311,8 +317,8 @@ func (r *Repairer) awaitChanges(s *system.State, v view) error {
 	return nil
 }
 
-// decide changes the metadata, unless it has come to forbid that, or one of the observed nodes has started again. It
-// returns a description of the moves.
+// decide applies change to the latest metadata, and returns a description of the moves. It fails if the decision is out
+// of date: repair has been suspended meanwhile, or one of the observed nodes has restarted or left.
 func (r *Repairer) decide(observed []string, change func(before, s *system.State) error) (moves string, err error) {
 	ctx, cancel := context.WithTimeout(r.Tasks.Ctx, decisionTimeout)
 	defer cancel()

@@ -47,6 +47,10 @@ func (m *Manager) Run() {
 }
 
 // reconcile takes one step towards hosting the replica of a group that the metadata assigns to this node.
+//
+// It first disposes of a retired replica, which a recovery of the group has superseded: that one either seeds the
+// recovered group or is closed. Next, it opens a replica that is missing. Last, it deletes one that is not assigned,
+// but only after the leader has reported it as removed for deleteDelay, because until then the group may need its vote.
 func (m *Manager) reconcile(groupName string, removedAt map[string]time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

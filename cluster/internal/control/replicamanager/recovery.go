@@ -84,7 +84,7 @@ func (m *Manager) recoverSystem(q membership.SystemRecovery) error {
 	if err != nil {
 		return err
 	}
-	next.Epoch++
+	next.Epoch++ // as SYS.CHANGE has done in the recovered group
 	m.State.Follow(resp.Str(next.Encode()))
 	return nil
 }

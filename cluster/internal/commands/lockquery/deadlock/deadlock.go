@@ -91,6 +91,8 @@ type queue struct {
 	pending bool // the queue is in the work list
 }
 
+// reduce removes every waiter that no blocked party stands in the way of. When a party loses its last wait, it stops
+// being blocked, so the queues that it affects are examined again. The waiters that remain can never be served.
 func (g graph) reduce(queues []*queue) {
 	var work []*queue
 	add := func(list []*queue) {
@@ -123,6 +125,7 @@ func (g graph) reduce(queues []*queue) {
 // waits returns a function that tells which blocked party keeps a waiter of q from being served, if any. A party
 // does not block itself: that is ordinary contention between the threads of one process.
 func (g graph) waits(q *queue) func(Waiter) (Wait, bool) {
+	// Only blocked holders count, because the others will release what they hold.
 	var holders []Holder // one for each blocked party
 	permits, total := map[party]int64{}, int64(0)
 	for _, h := range q.Holders {
@@ -137,6 +140,7 @@ func (g graph) waits(q *queue) func(Waiter) (Wait, bool) {
 	}
 	return func(w Waiter) (Wait, bool) {
 		other := slices.IndexFunc(holders, func(h Holder) bool { return h.party() != w.party() })
+		// conflicts reports whether the blocked holders keep w out, not counting own of their permits.
 		conflicts := func(w Waiter, own int64) bool {
 			if q.Limit > 0 {
 				return total-own+w.Permits > q.Limit
