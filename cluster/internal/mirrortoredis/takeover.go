@@ -9,6 +9,10 @@ import (
 	"phonond/redisproto/command"
 )
 
+// Several nodes of a region may have a replica of a group, but only one of them, the writer, copies it to the target
+// Redis. They coordinate through the [cursor], a hash in the target that names the writer and records its progress. The
+// other nodes poll the cursor, and one of them takes over if the writer stops updating it.
+
 // standBy waits until the cursor names this node as the writer or this node can take over. A nil result means
 // that the caller must check the cursor again.
 func (c *copier) standBy(ctx context.Context) error {
@@ -16,7 +20,7 @@ func (c *copier) standBy(ctx context.Context) error {
 	conn := c.conn
 	first := conn.cursor.version
 	last := conn.cursor
-	since := time.Now()
+	since := time.Now() // when the writer was last seen to do its job
 	defer c.published.update(func(n *storedStatus) { n.unattended = time.Time{} })
 
 	for {
@@ -39,7 +43,7 @@ func (c *copier) standBy(ctx context.Context) error {
 		})
 
 		switch {
-		case behind:
+		case behind: // writing would replace the target's values with older ones
 		case conn.cursor.writer == c.mirror.cfg.Node:
 			return nil
 		case c.isVacant(conn.cursor), time.Since(since) >= c.takeoverTimeout:
@@ -100,6 +104,8 @@ func (c *copier) takeOver(ctx context.Context) error {
 
 	err := conn.commit(ctx, nil, next, 0)
 	if errors.Is(err, errFull) {
+		// A Redis that is out of memory rejects the transaction, but still runs this script. Without keys to delete,
+		// the script only updates the cursor.
 		err = conn.deleteByScript(ctx, conn.cursorDB, nil, next)
 	}
 	if err == nil {
@@ -138,6 +144,7 @@ func (c *copier) checkKeys(ctx context.Context) error {
 
 	for db := range command.Databases {
 		to, ok := c.database(db)
+		// A SCAN both starts and ends with the cursor "0", so "" stands for a scan that has not started.
 		for from := ""; ok && from != "0"; {
 			keys, next, err := c.scan(ctx, c.conn, to, max(from, "0"))
 			if err != nil {

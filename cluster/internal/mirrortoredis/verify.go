@@ -121,7 +121,8 @@ func size(m fsm.State, db int) int {
 	return int(m.Read(command.Call{DB: db, Args: [][]byte{[]byte("DBSIZE")}}).Int)
 }
 
-// database compares the keys of one database, then looks for keys that the target should not have.
+// database compares the group's database db with the target's database to. It returns the keys that differ, and those
+// that the target should not have.
 func (v *verifier) database(ctx context.Context, db, to int) (suspects []dbKey, err error) {
 	for cursor, first := uint64(0), true; first || cursor != 0; first = false {
 		var list []item
@@ -142,6 +143,7 @@ func (v *verifier) database(ctx context.Context, db, to int) (suspects []dbKey, 
 		v.comparison.update(func(r *Comparison) { r.Compared += uint64(len(list)) })
 	}
 
+	// A SCAN both starts and ends with the cursor "0", so "" stands for a scan that has not started.
 	for from := ""; from != "0"; {
 		keys, next, err := v.scan(ctx, v.conn, to, max(from, "0"))
 		if err != nil {
@@ -215,7 +217,8 @@ func (v *verifier) recheck(ctx context.Context, suspects []dbKey, last bool) (re
 				continue
 			}
 
-			// Only for a missing key is i known not to be nil.
+			// A difference proves nothing if the key has changed meanwhile, or if the target has just let it expire.
+			// Expiry is checked only for a key that the target lacks; in the other cases, i may be nil.
 			if v.changedSince(s, i, toCopy) || differs == missing && v.expires(i) {
 				if !last {
 					remain = append(remain, s)
@@ -248,6 +251,7 @@ func (v *verifier) expires(i changefeed.Image) bool {
 	}
 	var now int64
 	clock := v.source.Now()
+	// The offset converts the cluster clock to Unix time in ms.
 	v.source.View(func(m fsm.State) { now = clock + m.Offset() })
 	return i.ExpireAt() <= now+ttlTolerance
 }

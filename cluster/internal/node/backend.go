@@ -84,7 +84,10 @@ func (b *backend) serving() (r *route.Router, errReply resp.Value) {
 	return r, errReply
 }
 
-// BatchKey keeps calls in separate batches if they cannot share a request, or if one would delay the others.
+// BatchKey tells the Redis server which clients' calls it may combine into one batch: those with equal keys. A batch is
+// answered as a whole, so a slow call would delay the others. Writes that may wait for replicas to stop reading their
+// keys locally therefore get the zero key, and are not combined. Reads that this region can serve are kept apart from
+// those that go to the leader.
 func (b *backend) BatchKey(calls []command.Call) (key redisproto.BatchKey) {
 	r, _ := b.serving()
 	if r == nil || slices.ContainsFunc(calls, b.everywhere.WaitsForIntent) {
@@ -202,8 +205,9 @@ func (b *backend) Publish(ctx context.Context, messages []redisproto.Message) []
 	return b.broker.Publish(ctx, b.origin(messages[0].Cause), messages)
 }
 
-// origin returns the group and recovery generation that have just executed cause, which may be nil. Nodes that know
-// of a later generation drop the messages of its transaction, whose writes are lost.
+// origin returns the group that has just executed cause, with the number of its last recovery. cause is a command of
+// the transaction that publishes the messages, or nil. If the group was recovered without this node's knowledge, the
+// transaction's writes are lost. The origin lets nodes that know of the recovery drop its messages too.
 func (b *backend) origin(cause *command.Call) rpc.Origin {
 	if cause == nil {
 		return rpc.Origin{}

@@ -23,7 +23,8 @@ type secrets struct {
 	gossipKeys     [][]byte
 }
 
-// Expiry returns the expiry time of each certificate by use. USE_ca is the first of that use's issuers to expire.
+// Expiry returns when the certificates expire, by their use, such as "clients". A key with the suffix "_ca" has the
+// earliest expiry among the issuers for that use.
 func (c *credentials) Expiry() map[string]time.Time {
 	expiry := map[string]time.Time{}
 	for _, cert := range c.Load().certificates {

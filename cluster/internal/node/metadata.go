@@ -119,7 +119,9 @@ func (f *metadataFollower) Follow(text resp.Value) {
 
 	s, err := system.Decode(text.Str)
 	if old := f.state.Load(); err == nil && s.Newer(old) {
-		if f.groups.Running() { // first, so that no request that is routed by s reaches a replica that s replaces
+		// Retire the replicas that a recovery has replaced before applying s. Otherwise a request that is routed by the
+		// new metadata could still reach one of them.
+		if f.groups.Running() {
 			f.replicas.RetireOutdated(s)
 		}
 		err = f.apply(s)
@@ -161,7 +163,9 @@ func outdatesLocalReads(old, next *system.State) bool {
 func (f *metadataFollower) apply(s *system.State) error {
 	previous := f.table.Load()
 	recovered := metadata.HasNewRecovery(f.state.Load(), s)
-	if recovered { // a recovered source may serve slots again that it had closed
+	// The previous table remembers which slots a running migration has moved out of each group. A recovery may have
+	// lost those steps, so that the group serves the slots again. That progress must not be carried over.
+	if recovered {
 		previous = nil
 	}
 	table, err := migration.RoutingTable(s, previous)
@@ -185,7 +189,9 @@ func (f *metadataFollower) apply(s *system.State) error {
 	f.clocks.SetNodes(s.NodeIDs())
 	f.broker.SetNodes(s.NodeIDs())
 
-	if recovered { // before any frame that depends on s is sent
+	// Announce the recovery before s takes effect here. A peer then learns of it before it handles any request or reply
+	// that relies on it.
+	if recovered {
 		f.peers.AnnounceRecovery([]byte(s.Encode()))
 	}
 	f.state.Store(s)

@@ -28,7 +28,7 @@ func (n *Node) Alive() error {
 	if _, err := bufio.NewReader(client).ReadString('\n'); err != nil {
 		return err
 	}
-	n.Statuses()
+	n.Statuses() // called only because it blocks if a replica hangs
 	return nil
 }
 
@@ -48,7 +48,7 @@ func (n *Node) Ready(ctx context.Context) error {
 		}
 		select {
 		case err := <-n.failed:
-			n.failed <- err
+			n.failed <- err // put it back for other callers
 			return err
 		case <-ctx.Done():
 			return errors.Join(ctx.Err(), err)

@@ -28,6 +28,7 @@ func (n *Node) Stop(ctx context.Context) {
 	for _, g := range n.groups.All() {
 		wg.Go(func() { g.ReleaseLease(ctx) })
 	}
+	// After handing over, keep serving until Sentinel clients have had time to switch to the new leader.
 	if n.transferLeaderships(ctx) && n.sentinel.AwaitSwitch(ctx) {
 		n.transferLeaderships(ctx) // the node may have been elected again meanwhile
 	}
@@ -123,7 +124,7 @@ func (n *Node) drain(ctx context.Context) {
 		drains.Go(g.Drain)
 	}
 	drains.Wait()
-	if !inTime() {
+	if !inTime() { // the function above has started, so wait for it to finish
 		<-closed
 	}
 }

@@ -146,7 +146,8 @@ func (t *topology) system() Group {
 		}
 	}
 
-	// If one region must hold a quorum, let it be the first region, in which the leader should run.
+	// Start with a limit per region that is just below a quorum, and raise it only if that yields too few voters. If
+	// one region must hold a quorum, let it be the first region, in which the leader should run.
 	d := t.newAssignment(System, t.regions[0])
 	for limit := want / 2; len(d.voters) < want; limit++ {
 		d.fromHome(limit, want)
@@ -178,9 +179,9 @@ func (t *topology) region(name string) Group {
 	planned := d.voters
 	d.avoidDead()
 
-	// A node that loses its vote along with a dead one keeps its replica, so that nothing is copied when the vote
-	// returns.
-	// So does a node that is down.
+	// Two kinds of nodes have a replica even without a vote, so that nothing needs to be copied if they get one later:
+	// a live node that avoidDead has dropped to keep the number of voters odd, and a node that has a replica and is
+	// down or dead.
 	keep := slices.DeleteFunc(slices.Clone(planned), func(id string) bool { return t.dead[id] })
 	for _, id := range slices.Concat(d.current.Voters, d.current.Learners) {
 		if _, stays := t.regionOf[id]; stays && !t.up(id) {
@@ -228,8 +229,9 @@ func (d *assignment) currentRole(id string) int {
 	return 0
 }
 
-// claim ranks a node's claim to a vote: voters come before learners, and those that are up before the others. A
-// learner that has just returned comes before a voter that is down.
+// claim ranks a node as a candidate for a vote; higher is better. The first condition in the list that holds decides.
+// Current voters come before learners, and those before nodes without a replica, so that little has to change. The
+// exception is a learner that was dead and has just returned: it comes before a voter that is down.
 func (d *assignment) claim(id string) int {
 	up := !slices.Contains(d.health.Down, id)
 	voter := slices.Contains(d.current.Voters, id)
@@ -246,8 +248,8 @@ func (d *assignment) claim(id string) int {
 	return -slices.Index(inOrder, true)
 }
 
-// pick returns the best node in region that skip does not exclude. It prefers nodes that are not dead, then those
-// with the best claim, then the node with the fewest replicas so far, then the lowest ID.
+// pick returns the best node in region that skip does not exclude, or false if there is none. It prefers nodes that are
+// not dead, then those with the best claim, then the node with the fewest replicas so far, then the lowest ID.
 func (d *assignment) pick(region string, skip func(id string) bool) (string, bool) {
 	left := slices.DeleteFunc(slices.Clone(d.at[region]), skip)
 	if len(left) == 0 {

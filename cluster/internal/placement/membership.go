@@ -95,8 +95,9 @@ func newTransition(leader string, members []status.Member, voters, learners []st
 	return t
 }
 
-// demoteDead demotes a dead voter that is to become a learner, just before its replacement is promoted. Not later: in
-// a group of three, too few voters would be up for the promotion. Not earlier: it may return during the copy.
+// demoteDead demotes a dead voter that is to become a learner. It waits until a replacement has caught up, if one is
+// needed, because the dead voter may return in the meantime. But it must precede the promotion: in a group of three, a
+// fourth voter would raise the quorum to three while only two of the current voters are up.
 func (t *transition) demoteDead() (Step, bool) {
 	replaceable := t.ready > 0 || t.kept == len(t.voters)
 	if !replaceable || t.up < quorum(t.voting-1) {
@@ -154,8 +155,9 @@ func (t *transition) promote() (Step, bool) {
 	// A fourth voter tolerates no more failed nodes than three, and in three regions it makes one of them
 	// indispensable. So a group that only grows waits until the fifth can follow at once.
 	grows := t.voting == 3 && t.kept == 3 && len(t.voters) == MaxVoters
-	// If one of the three is down, the fourth voter completes the new quorum itself. Demoting the one that is down
-	// first would be safer for availability, but would leave one region a quorum, and so risk acknowledged writes.
+	// Normally, the current voters that are up must suffice for the larger quorum. A group that grows also counts the
+	// new voter, so that it can proceed while one of its three is down. Demoting that one first would be safer for
+	// availability, but would give one region a quorum, whose loss could then lose acknowledged writes.
 	upAfter := t.up + one(grows)
 
 	for _, name := range t.voters {

@@ -4,12 +4,15 @@ import (
 	"slices"
 )
 
+// A node is down if it does not answer. It is dead if it has been down for so long that the cluster has marked it as
+// such ([Node.Dead]). A node that is neither is up.
+
 // Health is what [Repair] knows about the running cluster, besides which nodes are dead. The zero value describes
 // a cluster in which all other nodes are up and have room.
 type Health struct {
 	// Down lists the nodes that do not answer. Those that are not dead keep their roles, and get no new ones.
 	Down []string
-	// Returned lists the nodes that have just lost their marks. They take back the votes of nodes that are down.
+	// Returned lists the nodes that were dead, and have just come back. They take the votes of nodes that are down.
 	Returned []string
 	// Fits reports whether a node may get a vote, and new replicas of the given groups, which may be none.
 	Fits func(node string, copies []string) bool
@@ -120,7 +123,9 @@ func (d *assignment) replaceDead() {
 			continue
 		}
 		options := d.alternatives(id)
-		// A dead node cannot catch up, so it cannot gain a vote. Nor can a group grow while one of three is down.
+		// Keeping the dead voter is an option only if the running group can reach that configuration. The node must
+		// vote already, because it cannot catch up to be promoted. And the plan must not add two voters, as in growing
+		// from three to five. Without any alternative, the dead voter stays regardless.
 		mayStay := slices.Contains(d.votingNow(), id) && len(d.voters) <= len(d.votingNow())+1
 		if len(options) == 0 || mayStay {
 			options = slices.Insert(options, 0, d.voters) // first, so that it wins a tie
@@ -144,10 +149,12 @@ func (d *assignment) choose(options [][]string) {
 func (d *assignment) alternatives(dead string) (options [][]string) {
 	rest := without(d.voters, dead)
 	unfit := func(id string) bool { return slices.Contains(d.voters, id) || !d.canTake(id) }
+	// A swap within the dead node's region leaves every region its number of votes, so look no further.
 	if id, ok := d.pick(d.regionOf[dead], unfit); ok {
 		return [][]string{append(rest, id)}
 	}
 
+	// Otherwise, swap it for a node of another region, or drop it and a second voter to go from five voters to three.
 	for _, region := range slices.Concat([]string{d.home}, d.away) {
 		if id, ok := d.pick(region, unfit); ok {
 			options = append(options, append(slices.Clone(rest), id))
@@ -167,8 +174,15 @@ func (d *assignment) alternatives(dead string) (options [][]string) {
 	return options
 }
 
-// merit ranks a set of voters that would replace d.voters. Higher is better, and earlier elements decide. It counts on
-// the nodes that are merely down, because the choice stays when they return. Every option is safe without them too.
+// merit ranks a set of voters that would replace d.voters. Higher is better. The elements are, by priority:
+//
+//  1. whether the group has a quorum, and survives the failure of one more node;
+//  2. whether no region gains a quorum of the votes;
+//  3. how few regions there are whose loss would stop the group;
+//  4. how many more nodes may fail.
+//
+// Nodes that are down but not dead count as up, because the choice stays when they return. Every option is safe without
+// them too.
 func (d *assignment) merit(voters []string) []int {
 	t := d.tolerance(voters, func(id string) bool { return !d.dead[id] })
 	if d.concentrates(voters) { // a second spare node would be lost again when the votes spread out
@@ -183,7 +197,8 @@ func (d *assignment) concentrates(voters []string) bool {
 	return region != "" && region != QuorumRegion(d.voters, d.locate)
 }
 
-// cost ranks sets of voters of equal merit. Lower is better, and earlier elements decide.
+// cost ranks sets of voters of equal merit; lower is better. It prefers, in this order: fewer promotions, more running
+// voters in the home region, fewer new replicas to copy, and a set in which the leader keeps its vote.
 func (d *assignment) cost(voters []string) []int {
 	promoted := 0
 	home := 0

@@ -45,6 +45,8 @@ func (r *Router) try(q *request) *attempt {
 		}
 	}
 
+	// This node does not lead the group, so forward the request. The first three cases fail the attempt without sending
+	// anything, which makes it certain that this attempt is not applied.
 	a.node = r.target(q.group, g)
 	searching := leaderUnknown(g) // any replica can supply a leader hint
 	unappliedWrite := !q.readOnly && !q.maybeApplied

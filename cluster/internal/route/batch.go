@@ -32,7 +32,7 @@ func (r *Router) BatchKey(calls []command.Call) (group string, kind Kind) {
 	table := r.cfg.Table.Load()
 	for i := range calls {
 		c := &calls[i]
-		name, whole := "", false
+		name, whole := "", false // whole is true if the group name owns all keys of c
 		if r.mayShareRequest(c) {
 			name, whole = r.owner(table, c)
 		}
@@ -66,8 +66,9 @@ func (r *Router) runsBuiltin(c *command.Call) bool {
 func (r *Router) kindOf(c *command.Call, group string) Kind {
 	switch {
 	case c.Spec.Has(command.Write):
-		// A remote leader drops replies that are too large. For a write that returns data, such as LPOP, that would
-		// lose the data. From this feature level on, the state machine ends a request before its replies add up to that.
+		// A remote leader drops the replies to a request if they are too large in total. For a write that returns data,
+		// such as LPOP, that would lose the data. From the level feature.Jobs on, the state machine ends a request
+		// before that happens. Below it, such writes are batched only if this node is the leader.
 		if r.cfg.Metadata.Supports(feature.Jobs) || !returnsData(c) {
 			return Writes
 		}

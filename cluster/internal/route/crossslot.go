@@ -142,7 +142,10 @@ func (t *Table) regionOfPattern(pattern []byte, special string) string {
 	if n < 0 {
 		return t.Region(pattern)
 	}
-	const prefix = "phonon_" // phonon's key prefix, which is not always part of the tag that places the key
+	// The text before the first wildcard is normally a prefix of every matching key's tag. The exception is a key such
+	// as phonon_R.refcount, whose tag is R: see [Tag]. So "phonon_eu:*" also matches keys whose tags start with "eu:",
+	// and "pho*" matches keys with any tag. Those must be in the same region too.
+	const prefix = "phonon_"
 	head := tag[:n]
 	region := t.regionOfPrefix(head)
 	if rest, ok := bytes.CutPrefix(head, []byte(prefix)); ok && t.regionOfPrefix(rest) != region {
@@ -165,6 +168,7 @@ func (t *Table) regionOfPrefix(head []byte) string {
 	case region == "":
 		region = t.spread.only()
 	}
+	// A rule with a longer prefix may place some of the keys elsewhere.
 	for _, r := range t.rules {
 		if len(r.Prefix) > len(head) && r.Prefix[:len(head)] == string(head) && r.Region != region {
 			return ""

@@ -11,6 +11,11 @@ import (
 	"phonond/redisproto/command"
 )
 
+// A migration, or move, transfers keys between groups after a change of placement. Migrations are numbered. Each group
+// hands over its outgoing keys in the order of their slots, so one number describes its progress: the slots below it
+// are closed. A group answers a call on keys that it does not serve with a redirect ([fsm.WrongGroup]) that includes
+// this number. The router records it, and sends the call again. Clients never see a redirect.
+
 // Places holds the slot tables before and after a migration.
 type Places struct {
 	Before, After *Table
@@ -42,7 +47,7 @@ func (p Places) Of(key []byte) (from, to string, slot int) {
 // Progress is this node's view of a migration: the slot up to which each group has stopped serving its outgoing
 // keys. It may lag, which costs a redirect.
 type Progress struct {
-	move  uint64
+	move  uint64 // the number of the migration
 	first uint64 // the number that the migration had before it was canceled; else equal to move
 	// By group: the slot below which it has stopped serving outgoing keys; copy-on-write.
 	closed atomic.Pointer[map[string]int]
@@ -119,8 +124,9 @@ func (p Places) During(progress *Progress) *Table {
 	return t
 }
 
-// frozen returns a table that ignores further progress. A round is built from one: otherwise a call could go to a key's
-// new group, and overtake an earlier call that the old group has yet to redirect.
+// frozen returns a table that ignores further progress of the migration. A pipeline routes all calls that it sends at
+// once by such a table. Otherwise, of two calls on one key, the first could go to the old group and the second to the
+// new one. The second would then run while the first is still being redirected.
 func (t *Table) frozen() *Table {
 	if t.progress == nil {
 		return t
@@ -173,8 +179,9 @@ func (t *Table) WithStamps() *Table {
 	return &next
 }
 
-// Stamp returns c with the number of the latest migration, if t decides which groups get c. A group that knows of a
-// later migration redirects the call.
+// Stamp adds the number of the latest migration in t to a command on all keys, such as KEYS or FLUSHALL. Other calls
+// are returned unchanged. With an outdated table, such a command could miss a group that has gained keys, and it names
+// no key that would cause a redirect. The number lets a group that knows of a later migration redirect it anyway.
 func (t *Table) Stamp(c command.Call) command.Call {
 	if !t.stamps || !spansKeyspace(c) {
 		return c
@@ -229,7 +236,8 @@ func (d *redirects) note(table *Table, redirect *fsm.WrongGroup) {
 	d.redirect = true
 }
 
-// splitByMigration reports whether the keys of calls span groups only because of the current migration.
+// splitByMigration reports whether the keys of calls span groups only because of the current migration. If so, it notes
+// that in p.redirects, so that [pipeline.awaitMigration] backs off and eventually gives up.
 func (p *pipeline) splitByMigration(table *Table, watched []command.KeyVersion, calls []command.Call) bool {
 	together := func(t *Table) bool {
 		_, whole := p.router.commonGroup(t, watched, calls)
@@ -257,6 +265,7 @@ func (p *pipeline) awaitMigration() {
 	} else if d.since.IsZero() {
 		d.since = time.Now()
 	}
+	// If a redirect has updated the table, the calls may have a new destination, so retry them at once.
 	if !d.learned {
 		d.pause = min(max(2*d.pause, minRedirectDelay), maxRedirectDelay)
 		tasks.Sleep(p.ctx, d.pause)

@@ -42,8 +42,9 @@ func (r *Router) busyCause(name string) error {
 	return groupapi.ErrBusy
 }
 
-// worthAsking reports whether q should go to a node although its group seems partitioned. The metadata lists the planned
-// voters, and during a membership change others can have a quorum.
+// worthAsking reports whether q should go to a node although its group seems partitioned. That impression may be wrong:
+// it rests on the planned voters in the metadata, and during a membership change the actual voters differ, and may have
+// a quorum. So a node that responds is still asked.
 func (r *Router) worthAsking(node string, q *request) bool {
 	if node == "" || q.wait.heldBack() {
 		return false

@@ -181,6 +181,9 @@ func (p *pipeline) dispatch(table *Table, i int) bool {
 		}
 	}
 
+	// whole is true if a single group owns all keys of the call. If not, a command that must run in one group fails,
+	// unless a migration has separated its keys only for a while. Any other command is scattered over the groups, once
+	// all earlier calls have finished.
 	name, whole := p.router.owner(table, c)
 	switch {
 	case whole:
@@ -301,6 +304,7 @@ func (p *pipeline) handleResult(q *request) {
 		overtaken = overtaken || !resent
 	}
 
+	// The replies cover a prefix of the calls. q.err says why the rest have none, which decides whether to resend them.
 	rest := q.at[len(q.replies):]
 	if len(rest) == 0 {
 		return
@@ -331,8 +335,11 @@ func (p *pipeline) handleResult(q *request) {
 	}
 }
 
-// handleReply records the group's reply to call i, and reports whether the call will be resent. An overtaken call
-// never is, because it would run after calls that the client has sent behind it.
+// handleReply records the group's reply to call i, and reports whether the call will be resent. That happens, once, if
+// the call failed because its session has to be opened in the group again.
+//
+// overtaken means that a later call of the same request has its final reply. Resending would then break the order of
+// the pipeline, so the session is only reopened, and the client is told to retry.
 func (p *pipeline) handleReply(i int, reply resp.Value, overtaken bool) (resent bool) {
 	p.replies[i] = reply
 	switch {

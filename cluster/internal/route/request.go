@@ -111,7 +111,9 @@ func (r *Router) retry(ctx context.Context, q *request) ([]resp.Value, error) {
 		if result == completed {
 			redirectedAfterRecovery := err != nil && a.generation != generation
 			if redirectedAfterRecovery && q.mayRepeatEffect() {
-				// The lost replicas may have applied an earlier attempt, and sent the result to the key's next group.
+				// A redirect normally proves that the request was not applied. But the replicas lost in the recovery
+				// may have applied an earlier attempt, and then migrated the changed key. Following the redirect would
+				// apply the request a second time.
 				return nil, q.uncertain(groupapi.ErrUncertain)
 			}
 			r.finishWait(q, replies, err)
@@ -133,6 +135,7 @@ func (r *Router) retry(ctx context.Context, q *request) ([]resp.Value, error) {
 		if ctx.Err() != nil { // do not start an attempt whose outcome would be ignored
 			return replies, q.failure(ctx, err)
 		}
+		// A group remembers request ids only for a limited time. After that, it would take a retry for a new request.
 		if q.mayRepeatEffect() && !q.ids.deduplicates(firstSent, time.Now()) {
 			return replies, q.uncertain(err)
 		}

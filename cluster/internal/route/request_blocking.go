@@ -13,7 +13,7 @@ type wait struct {
 	groupapi.Wait                  // the template for each attempt
 	client        context.Context  // canceled when the client stops waiting
 	stalled       func(resp.Value) // see [Router.Wait]
-	leaderServes  bool             // see [Router.servesDespitePartition]
+	leaderServes  bool             // the group seems partitioned, but has just answered a read
 }
 
 // stopped returns a channel that is closed when the client stops waiting, so that the leader can be notified.
@@ -56,7 +56,8 @@ func (w *wait) rejectedByLeader(ctx context.Context) bool { return w != nil && c
 // heldBack reports whether w is a blocking call that must not be sent to a group that seems partitioned.
 func (w *wait) heldBack() bool { return w != nil && !w.leaderServes }
 
-// probeBeforeWait decides [wait.heldBack] for the next attempt of a blocking call.
+// probeBeforeWait precedes each attempt. A blocking call cannot fail fast once a replica has queued it, so a group that
+// seems partitioned is first tested with a read. The result is kept in q.wait, where [wait.heldBack] finds it.
 func (r *Router) probeBeforeWait(ctx context.Context, q *request) {
 	if q.wait != nil {
 		q.wait.leaderServes = r.servesDespitePartition(ctx, q.group)

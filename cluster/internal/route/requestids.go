@@ -9,6 +9,11 @@ import (
 	"phonond/fsm/oplog"
 )
 
+// The id of a write request consists of a proposer id, which this process chooses at random, and a sequence number. A
+// group caches the replies by id, and answers a retry from that cache instead of applying it again. Each request also
+// acknowledges the finished ones, whose replies the group can then discard. A proposer id must be registered with the
+// group before use, and the group drops it, with its replies, once it has been idle for [Config.ProposerIdle].
+
 // maxInFlight bounds this node's in-flight requests per group. It is half the group's deduplication window, so
 // the window never overflows.
 const maxInFlight = fsm.MaxUnacked / 2
@@ -16,8 +21,9 @@ const maxInFlight = fsm.MaxUnacked / 2
 // requestIDs assigns sequence numbers to one proposer's requests to one group, and tracks which are in flight.
 type requestIDs struct {
 	proposer uint64 // the proposer id
-	// keptFor is how long the group certainly keeps the proposer id and its cached replies after a request with that id
-	// was sent and applied. The cluster clock never outruns real time, and a margin covers a retry's way into the log.
+	// keptFor is how long after sending a request it is safe to retry it. If the group has applied the request, it
+	// keeps the reply for the idle timeout, measured on the cluster clock, which never runs faster than real time.
+	// keptFor is a fifth shorter, which leaves the retry time to reach the log.
 	keptFor      time.Duration
 	mu           sync.Mutex
 	next         uint64              // the last sequence number assigned
@@ -26,7 +32,7 @@ type requestIDs struct {
 	freed        chan struct{}       // closed when a full window gets a free slot
 	registering  chan struct{}       // semaphore, held while the proposer id is being registered
 	registeredAt time.Time           // time of the last registration; guarded by registering
-	kept         period              // while the group certainly keeps the proposer id, by its registrations alone
+	kept         period              // the latest unbroken period in which registrations keep the id from expiring
 }
 
 // period is an interval of this node's time.
@@ -101,11 +107,15 @@ func (ids *requestIDs) deduplicates(firstSent, now time.Time) bool {
 	ids.mu.Lock()
 	defer ids.mu.Unlock()
 	expires := firstSent.Add(ids.keptFor)
+	// The request itself keeps the proposer id alive until expires. A later retry is safe only if registrations took
+	// over before then, and have left no gap since.
 	keptByRegistrations := ids.kept.from.Before(expires) && now.Before(ids.kept.until)
 	return now.Before(expires) || keptByRegistrations
 }
 
-// noteRegistration records a registration that was applied between two times.
+// noteRegistration records a registration that the group applied at an unknown moment between sent and answered. The id
+// is thus certain to exist from answered until keptFor after sent. If the previous period ended before the answer, the
+// id may have expired in between, so a new period begins.
 func (ids *requestIDs) noteRegistration(sent, answered time.Time) {
 	ids.mu.Lock()
 	defer ids.mu.Unlock()

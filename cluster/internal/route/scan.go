@@ -12,8 +12,10 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// scanPosition is the cross-group state of a SCAN. It is stored in the high bits of the client's cursor; the
-// low bits are the current group's cursor.
+// scanPosition is the cross-group state of a SCAN. It is stored in the client's cursor, whose fields are, from the
+// highest bit to the lowest:
+//
+//	move (moveBits) | again (1 bit) | group (groupBits) | the group's own cursor (fsm.CursorBits)
 type scanPosition struct {
 	group int // the group being scanned, as an index into Metadata.Regions
 	// A key may migrate to a group that was already visited, so a SCAN repeats its pass over all groups if a
@@ -83,7 +85,8 @@ func scanCount(args [][]byte) int {
 	return 10
 }
 
-// scanGroup fetches one page from the group that cursor points to.
+// scanGroup fetches one page from the group that cursor points to. It returns an error reply or, like SCAN, a list of
+// the next cursor and the keys.
 func (r *Router) scanGroup(ctx context.Context, c command.Call, cursor uint64) resp.Value {
 	regions := r.cfg.Metadata.Regions()
 	at := parsePosition(cursor)

@@ -39,6 +39,7 @@ func (r *Router) broadcast(ctx context.Context, table *Table, c command.Call) (r
 		if err == nil {
 			return reply, nil
 		}
+		// Once any attempt may have changed a group, no later error may claim that nothing was applied.
 		applied = applied || err.Maybe
 		err.Maybe = applied
 		redirect, ok := errors.AsType[*fsm.WrongGroup](err.Cause)
@@ -72,7 +73,7 @@ func (r *Router) sendPasses(ctx context.Context, table *Table, c command.Call) (
 	}
 	second, err := r.sendToAll(ctx, table, c)
 	if err != nil {
-		err.Maybe = flushes
+		err.Maybe = flushes // the first pass has already deleted keys
 		return resp.Value{}, err
 	}
 	return withoutDuplicates(join(c.Spec, append(first, second...))), nil

@@ -125,7 +125,8 @@ func (r *Router) builtinCall(c *command.Call) (like command.Call, ok bool) {
 	return command.Call{Spec: as.Spec, DB: c.DB, Args: args, Client: c.Client}, fsm.LockScriptAccepts(args)
 }
 
-// replaced reports whether call i was replaced by a built-in script.
+// replaced reports whether call i was replaced by a built-in script. A replaced call has its own slice of arguments,
+// while any other shares the original's, so comparing addresses is enough.
 func (p *pipeline) replaced(i int) bool {
 	return p.original != nil && &p.original[i].Args[0] != &p.calls[i].Args[0]
 }

@@ -23,6 +23,8 @@ const sparkWidth, sparkHeight, sparkPoints = 120, 32, 60
 // group has replied.
 func (o overview) Figures() []figure {
 	lines := timelineOf(o.History.value, 3600)
+	// sampled makes a figure from the nodes' latest samples of the metric what. idle is the note for a metric without a
+	// current sample. Memory is always sampled, so if that series is empty too, sampling has not begun.
 	sampled := func(label, what, idle string, combine func(a, b int64) int64, format func(int64) string) figure {
 		values := lines.combined(what, combine)
 		f := newFigure(label, "/hour", values)
@@ -42,6 +44,8 @@ func (o overview) Figures() []figure {
 		return f
 	}
 
+	// counted makes a figure from the current statistics, summed over all databases. Only its sparkline comes from the
+	// samples. A nil function selects the number of sessions, which belong to no database.
 	counted := func(label, link, what string, of func(client.DatabaseStats) int64) figure {
 		f := newFigure(label, link, lines.total(what, o.Groups, sum))
 		if o.Stats.Err != nil {
@@ -63,6 +67,7 @@ func (o overview) Figures() []figure {
 		return f
 	}
 
+	// oldest is like counted for an age in ms, and shows the highest of all databases.
 	oldest := func(label, what string, of func(client.DatabaseStats) int64) figure {
 		f := newFigure(label, "/records", lines.total(what, o.Groups, largest))
 		switch ms := o.total(of, largest); {
@@ -174,6 +179,8 @@ func newFigure(label, link string, values []int64) figure {
 		return f
 	}
 
+	// In SVG, y grows downward. Each run of points without a gap is one subpath: M starts it, and L draws to the next
+	// point. The area also starts at the bottom edge, returns there with V, and is closed by Z.
 	peak := float64(max(slices.Max(points), 1))
 	var line, area strings.Builder
 	for i, v := range points {

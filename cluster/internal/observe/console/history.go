@@ -63,7 +63,7 @@ func formatSample(unit string, v int64) string {
 	case unit == "bytes" && v >= 1<<30:
 		return fmt.Sprintf("%.1f GiB", float64(v)/(1<<30))
 	case unit == "bytes":
-		return count((v+1<<19)>>20) + " MiB"
+		return count((v+1<<19)>>20) + " MiB" // rounded to the nearest
 	case unit == "us":
 		return micros(v)
 	}

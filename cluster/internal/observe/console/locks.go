@@ -187,8 +187,10 @@ func readLock(r *request) (any, error) {
 		})), err
 	})}
 	defer r.parts.Wait()
+	// Read enough holders and waiters to fill the requested page of both tables, and one more to detect a next page.
 	clients := min(max(r.offset("holders"), r.offset("waiters")), math.MaxInt32) + r.rows + 1
 	l.LockInfo, err = describeLock(r.ctx, db, key, clients)
+	// If the key is no lock in this database, the user may have chosen the wrong one, so look in the others.
 	if holdsData(err) || errors.Is(err, redis.Nil) {
 		l.Data = holdsData(err)
 		l.Elsewhere, err = inAllDatabases(r.ctx, r, func(a client.Admin) ([]int, error) {

@@ -152,8 +152,9 @@ type finding struct{ Class, Text, Link, LinkText string }
 
 // Findings lists the node's warnings and the slow nodes, failures first. It omits what the status line says.
 func (o overview) Findings() (list []finding) {
-	explained := map[string]bool{}
+	explained := map[string]bool{} // the groups whose outage a warning describes
 	for _, text := range o.Status.Warnings {
+		// Warnings are plain text. One about a node or a group starts with "node NAME" or "group NAME".
 		kind, rest, _ := strings.Cut(text, " ")
 		name, rest, _ := strings.Cut(rest, " ")
 		name = strings.TrimSuffix(name, ":")
@@ -209,6 +210,7 @@ func (o overview) Findings() (list []finding) {
 			LinkText: "View metrics",
 		})
 	}
+	// The class "bad" sorts before "warn".
 	slices.SortStableFunc(list, func(a, b finding) int { return strings.Compare(a.Class, b.Class) })
 	return list
 }

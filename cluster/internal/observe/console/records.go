@@ -123,7 +123,8 @@ func readRecord(r *request) (any, error) {
 	}
 
 	shown := min(len(info.Payload), shownPayloadBytes)
-	// The template would replace NUL before the page is made visible.
+	// Whole pages pass through visible, but that is too late for a binary payload: by then, html/template has replaced
+	// its NUL bytes.
 	page := record{RecordInfo: info, Text: visible(string(info.Payload[:shown])), Cut: shown < len(info.Payload)}
 	if info.Type == client.RecordTypeAggregator {
 		if aggregator, err := db.Aggregator(r.ctx, name); err == nil {

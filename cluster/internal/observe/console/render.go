@@ -86,7 +86,8 @@ func (s *server) servePage(p page) http.HandlerFunc {
 			until: now.Add(min(max(minCacheTTL, cacheTTLFactor*now.Sub(began)), maxCacheTTL)),
 			body:  body,
 		}
-		if r.Context().Err() == nil { // otherwise the page may show only that this browser has gone
+		// If the browser has disconnected, the reads were canceled. Do not serve the resulting errors to others.
+		if r.Context().Err() == nil {
 			s.mu.Lock()
 			maps.DeleteFunc(s.cache, func(_ string, p cachedPage) bool { return now.After(p.until) })
 			s.cache[address] = cached

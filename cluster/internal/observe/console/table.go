@@ -29,7 +29,8 @@ func (r *request) offset(param string) int {
 	return max(n, 0)
 }
 
-// wanted returns how many rows of a list to read for [pageOfTop].
+// wanted returns how many rows of a list to read for [pageOfTop]: all up to the end of the requested page, and one
+// more, which shows whether the list goes on.
 func (r *request) wanted(param string) int {
 	return min(min(r.offset(param), maxListed)+r.rows, maxListed) + 1
 }

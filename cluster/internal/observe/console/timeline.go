@@ -47,7 +47,8 @@ func (t timeline) line(
 			if t.step == 0 || !keep(n, s) {
 				continue
 			}
-			// Puts each node's latest sample at the end.
+			// The timeline ends with the newest sample of any node, and the other nodes took theirs up to a step
+			// earlier. Rounding up puts all of those in the last position.
 			offset := int(math.Ceil(float64(n.From-t.from) / float64(t.step)))
 			for i, v := range s.Values {
 				at := offset + i
@@ -72,7 +73,8 @@ func (t timeline) combined(what string, combine func(a, b int64) int64) []int64 
 	return t.line(func(_ client.NodeHistory, s client.Measure) bool { return s.What == what }, combine)
 }
 
-// total combines a metric of the groups' leaders. It is missing wherever one of the groups lacks a sample.
+// total combines a metric of the groups' leaders. It has -1 wherever one of the groups lacks a sample. Groups without
+// any sample are left out.
 func (t timeline) total(what string, groups []client.Group, combine func(a, b int64) int64) (sums []int64) {
 	for _, g := range groups {
 		line := t.line(func(_ client.NodeHistory, s client.Measure) bool {

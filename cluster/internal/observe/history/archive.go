@@ -124,5 +124,5 @@ func mergeEvents(old, latest History, after int64) []Event {
 	events := slices.DeleteFunc(slices.Concat(earlier, latest.Events), func(e Event) bool {
 		return e.At <= after*1000
 	})
-	return events[max(len(events)-2*MaxEvents, 0):]
+	return events[max(len(events)-2*MaxEvents, 0):] // ordinary events and audit entries each have that limit
 }

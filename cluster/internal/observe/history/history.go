@@ -56,7 +56,8 @@ type History struct {
 	Events []Event  `json:"events"`
 }
 
-// Recorder keeps the last hour of a node's series and events in bounded memory.
+// Recorder keeps the last hour of a node's series and events in bounded memory. Time is divided into slots of one
+// [SampleInterval]. Each series is a ring buffer, which holds the sample of a slot at the index slot % kept.
 type Recorder struct {
 	Uptime func() time.Duration // a monotonic clock that keeps running during suspend
 
@@ -78,6 +79,8 @@ func (r *Recorder) Record(now time.Time, values map[Name]int64) {
 		r.slot = slot - 1
 	}
 
+	// The positions after the previous sample still hold values from an hour ago, so clear them up to the current slot.
+	// There are several if the process was paused.
 	for gap := max(r.slot+1, slot-int64(kept)+1); gap <= slot; gap++ {
 		for _, s := range r.series {
 			s[gap%int64(kept)] = Missing

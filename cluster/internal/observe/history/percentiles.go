@@ -15,6 +15,9 @@ type Percentiles struct {
 // There are eight buckets per power of two of microseconds. The last holds everything above half an hour.
 const percentileBuckets = 32 * 8
 
+// bucketOf returns the bucket of a duration in µs. Values below 8 are their own bucket. Of a larger value, only the
+// four leading bits count: their position selects a row of eight buckets, and the three bits after the first select one
+// in that row. For example, 16 and 17 share bucket 16, and 32 to 35 share bucket 24.
 func bucketOf(us uint64) int {
 	if us < 8 {
 		return int(us)

@@ -162,6 +162,7 @@ func (s sink) server(server *redisproto.Server) {
 	s.set(authFailures, float64(n.AuthFailures.Load()))
 }
 
+// group sends the metrics of a local replica. closed is non-nil while a restore shuts clients out.
 func (s sink) group(name string, g *group.Group, state *system.State, closed error, tracksRecords bool) {
 	v := g.Status()
 	s.set(leads, boolValue(v.Serving), name)

@@ -103,6 +103,8 @@ func (t *table) prune(now time.Time, conflictDelay time.Duration) []Conflict {
 			delete(t.known, id)
 		}
 	}
+	// memberlist knows each incarnation (start) of a node under a different name, so it sees no conflict if two of them
+	// are alive at once. That is normal just after a restart, but if it lasts, two processes share the ID.
 	for _, m := range t.live {
 		best := t.known[m.ID].Member
 		if _, alive := t.live[best.name()]; alive && best.Incarnation > m.Incarnation {

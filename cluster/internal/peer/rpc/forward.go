@@ -55,7 +55,8 @@ func (p *Peer) Forward(address string, r *groupapi.Request, done func(Reply)) (i
 		if kind == frameRead {
 			return oplog.AppendCalls(b, r.Calls)
 		}
-		// A wait has no use for Acked, and releases that lack the term ignore it.
+		// The frame has no field for [groupapi.Wait.Term], so the term travels in the request's field Acked, which
+		// blocking calls do not use otherwise. Older releases, which do not check the term, ignore that field.
 		if w := r.Wait; w != nil && w.Term != 0 {
 			withTerm := r.Request
 			withTerm.Acked = w.Term
@@ -94,6 +95,7 @@ func (p *Peers) serveRequest(f frame, done func(Reply)) {
 
 	g.Submit(r, func(res groupapi.Result) {
 		if res.Deferred != nil {
+			// The leader has confirmed the read, but has left its execution to us. This callback must not block.
 			go func(res groupapi.Result) {
 				res.Resolve(calls)
 				done(Reply{Result: res})

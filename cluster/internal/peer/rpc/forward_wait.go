@@ -65,7 +65,8 @@ func (ws *remoteWaits) cancelAll() {
 	}
 }
 
-// serveWait submits a forwarded blocking call to the local replica.
+// serveWait submits a forwarded blocking call to the local replica. The payload consists of a byte that is 1 if the
+// client has stopped waiting, the time that it has waited in µs, the [GroupAddress], and the encoded request.
 func (p *Peers) serveWait(ws *remoteWaits, f frame, done func(Reply)) {
 	d := Decoder{Rest: f.payload}
 	ended, age := d.Byte() != 0, d.Uvarint()
@@ -95,7 +96,7 @@ func (p *Peers) serveWait(ws *remoteWaits, f frame, done func(Reply)) {
 		Call:       fsm.ParseBlocking(req.Calls[0]),
 		Since:      since,
 		Ended:      ended,
-		Term:       req.Acked,
+		Term:       req.Acked, // the sender reuses this field for the term: see [Peer.Forward]
 	}
 	ws.add(f.id, remoteWait{group: g, wait: w})
 	g.Submit(groupapi.Request{Wait: w}, func(res groupapi.Result) {

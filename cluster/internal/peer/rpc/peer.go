@@ -35,10 +35,12 @@ type Peer struct {
 	mu      sync.Mutex
 	conn    *clientConn // nil while disconnected
 	dialing bool
-	next    uint64
+	next    uint64 // the id of the latest frame
 	pending map[uint64]pendingFrame
 	outbox
 	liveness
+	// These are offsets into the stream of bytes sent to the peer, and restart at 0 when a connection fails. They tell
+	// whether a frame can still be withdrawn, whether the peer may have executed it, and whether a write may block.
 	queued   int // total bytes of frames queued for the current connection
 	written  int // queued bytes passed to the connection so far; a partly written frame is never executed
 	consumed int // queued bytes that the peer has certainly read
@@ -144,6 +146,8 @@ func (p *Peer) Withdraw(id uint64) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	q, ok := p.pending[id]
+	// p.out holds the end of the stream, up to the offset p.queued. If the frame starts before p.out does, it has
+	// already been taken for writing.
 	at := len(p.out) - (p.queued - q.start)
 	if !ok || at < 0 {
 		return false
@@ -287,6 +291,8 @@ func (p *Peer) read(c *clientConn) {
 		}
 
 		payload := begun.complete(f)
+		// No callback waits for this id. The reply is either empty and answers a ping, or has the metadata with which
+		// the peer announces a recovery: see [Peers.AnnounceRecovery].
 		if f.id == controlID {
 			if metadata := decodeReply(payload).data; len(metadata) > 0 {
 				p.peers.Metadata.ApplyRecovery(metadata)
@@ -296,10 +302,10 @@ func (p *Peer) read(c *clientConn) {
 		p.mu.Lock()
 		q, ok := p.pending[f.id]
 		delete(p.pending, f.id)
-		p.consumed = max(p.consumed, q.end)
+		p.consumed = max(p.consumed, q.end) // the peer reads in order, so it has read all earlier frames too
 		p.mu.Unlock()
 		switch {
-		case !ok:
+		case !ok: // the frame was withdrawn, or has already failed
 		case len(payload) > smallReply: // decode in the background, so that later replies are not delayed
 			p.peers.running.Go(func() { q.done(decodeReply(payload)) })
 		default:

@@ -88,6 +88,8 @@ func (p *Peer) holdFrames(c *clientConn) (last uint64, ok bool) {
 		end:   p.queued,
 	}
 
+	// Take the queue, which ends with the ping, for the old connection, and start a fresh one for the new connection.
+	// c.sending stays set, so that no sender flushes the new queue to the old connection.
 	queued := p.out
 	p.out = nil
 	p.announced = nil

@@ -83,6 +83,8 @@ func (p *Peers) cutReplica(payload []byte) (g Replica, rest []byte, err error) {
 	return g, rest, nil
 }
 
+// appendHeartbeat encodes the reply to a heartbeat. The last two fields are optional, and are recognized by their
+// position. So the lease grant is written even if it is 0 when the slow-disk flag follows it.
 func appendHeartbeat(b []byte, p groupapi.HeartbeatResponse) []byte {
 	b = binary.AppendUvarint(binary.AppendUvarint(b, p.Term), p.Index)
 	b = append(binary.AppendVarint(b, p.Clock), byte(p.Space.Level))

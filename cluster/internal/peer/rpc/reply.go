@@ -73,6 +73,13 @@ func (r *Reply) size() int64 {
 // Append appends the encoded reply to b.
 func (r Reply) Append(b []byte) []byte { return appendReply(b, r, nil) }
 
+// appendReply encodes r. If sink is not nil, it may take the bytes encoded so far, and only the rest is returned. A
+// reply starts with a byte for the error code and the leader hint. What follows depends on the code:
+//
+//	0 (success)    the number of RESP values, the values, and then r.data or scriptedMark
+//	codeNotLeader  the leader's term, if it is known
+//	codeNoSpace    a byte for the space level, and the list of nodes as text
+//	any other      nothing
 func appendReply(b []byte, r Reply, sink resp.Sink) []byte {
 	code := byte(0)
 	if r.Err != nil {
@@ -119,6 +126,8 @@ func appendReply(b []byte, r Reply, sink resp.Sink) []byte {
 // it.
 const scriptedMark = 1
 
+// decodeReply is the inverse of [appendReply]. A malformed reply yields [groupapi.ErrUncertain], because its request
+// may have been applied.
 func decodeReply(b []byte) Reply {
 	d := Decoder{Rest: b}
 	code := d.Byte()
@@ -163,6 +172,6 @@ func decodeReply(b []byte) Reply {
 		b = rest
 	}
 	r.data = b
-	r.Scripted = n > 0 && len(b) > 0
+	r.Scripted = n > 0 && len(b) > 0 // only scriptedMark can follow RESP values
 	return r
 }

@@ -37,7 +37,8 @@ func (l *largeReplies) add(id uint64, r Reply, size int64) {
 	l.size += size
 }
 
-// append appends the next frame to b: one chunk, or a whole reply if the peer does not support chunks.
+// append appends the next frame to b. A chunked reply consists of a frameChunk with an upper bound on its size, further
+// ones with the data, and an empty frameReply. A peer that does not support chunks gets the whole reply at once.
 func (l *largeReplies) append(b []byte, chunks bool) []byte {
 	first := &l.waiting[0]
 	if !chunks {

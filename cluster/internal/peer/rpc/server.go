@@ -58,7 +58,7 @@ func (p *Peers) track(s *serverConn) bool {
 type serverConn struct {
 	net.Conn
 	peers  *Peers
-	calls  chan struct{}
+	calls  chan struct{} // a semaphore that limits the running call handlers to maxCalls
 	waits  remoteWaits
 	origin Origin // of the next notification; only the reader uses it
 
@@ -182,6 +182,8 @@ func (s *serverConn) reply(f frame, a Reply) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.announce()
+	// A batch of several reads keeps the lower limit even if the peer supports chunks, because the peer can repeat the
+	// reads in smaller batches. It cannot do that with a write or a single read.
 	limit := int64(MaxReply)
 	if s.chunks && (f.kind != frameRead || len(a.Replies) == 1) {
 		limit = maxChunkedReply

@@ -136,7 +136,7 @@ func (m *Mux) acceptHandshake(c *conn, deadline time.Time) (*listener, error) {
 	if rejection != nil {
 		return nil, m.sendRejection(c, rejection)
 	}
-	if _, err := c.Conn.Write([]byte{0}); err != nil {
+	if _, err := c.Conn.Write([]byte{0}); err != nil { // the code for an accepted connection
 		return nil, err
 	}
 	return l, c.raw.SetDeadline(time.Time{})
@@ -161,6 +161,8 @@ func (m *Mux) admit(c *conn, caller *x509.Certificate) (*listener, *RejectedErro
 		}
 	}
 
+	// Both ends must belong to the same cluster. The exception is Hello, with which a node that has no cluster id yet
+	// creates or joins a cluster.
 	ours := m.clusterID()
 	stranger := p.Service == Hello && (ours.IsZero() || p.Cluster.IsZero())
 	switch {
@@ -177,7 +179,7 @@ func (m *Mux) admit(c *conn, caller *x509.Certificate) (*listener, *RejectedErro
 	case Raft:
 		want.replica = p.To
 	case Relay:
-		want.group = ""
+		want.group = "" // the preamble's Group names the destination, and one listener serves all destinations
 	}
 	m.mu.Lock()
 	l := m.services[want]

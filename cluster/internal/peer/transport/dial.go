@@ -56,6 +56,8 @@ func (m *Mux) dial(ctx context.Context, l *link, addr, to string, s Service, gro
 	defer cancel()
 	defer context.AfterFunc(m.ctx, cancel)()
 
+	// An address that is not a member's is dialled once, directly. A member is dialled over its current route, and
+	// again whenever the route changes during the dial. The initial value of err starts that loop.
 	var c *conn
 	err := errRerouted
 	if l == nil {

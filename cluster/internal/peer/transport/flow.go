@@ -57,8 +57,10 @@ func (c *conn) Write(b []byte) (int, error) {
 	began := f.now.Load()
 	f.askedAt.CompareAndSwap(0, began)
 	n, err := c.Conn.Write(b)
-	// A write that spans a tick has waited for the peer to make room. An upload that fills the link does so at nearly
-	// every tick. A write that does so by chance only delays the next check.
+	// During a long upload, such as a snapshot, the peer sends nothing, so the connection would seem stalled. But a
+	// write that has blocked on a full socket buffer completes only when the peer takes data, which shows that the path
+	// works. We assume that a write has blocked if a tick has passed during it. If that was a coincidence, the next
+	// check of the path is merely delayed.
 	if now := f.now.Load(); err == nil && now > began {
 		f.askedAt.Store(now)
 		f.heardAt.Store(now)

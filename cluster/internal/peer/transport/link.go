@@ -8,6 +8,10 @@ import (
 	"time"
 )
 
+// A path to a peer is either direct, or leads through one other member, the relay. The route is the path that new
+// connections take. A probe tests one path by opening a connection on it. When a connection stalls or a dial fails, a
+// check probes the current path and, if necessary, the others, and may change the route: see [link.check].
+
 // direct stands for the direct path, where the name of a relay is expected.
 const direct = ""
 
@@ -39,7 +43,7 @@ type route struct {
 	dropsLarge bool      // the direct link drops large packets
 	since      time.Time // when the direct link failed
 	downAt     int64     // the tick at which the check began that found the peer down
-	oneWay     bool      // the peer's own connections have carried data since, and a later check has failed too
+	oneWay     bool      // the peer is still down, but connections that it dialled have carried data after downAt
 }
 
 func (r *route) failed() bool { return r.down || r.via != direct }
@@ -64,9 +68,9 @@ type link struct {
 
 	retrying     bool // the direct link is being probed while a relay is in use
 	retriedAt    time.Time
-	workingSince time.Time // since when those probes have succeeded
-	returnedAt   time.Time
-	returnDelay  time.Duration
+	workingSince time.Time     // since when those probes have succeeded
+	returnedAt   time.Time     // when the route last changed from a relay to a working direct link
+	returnDelay  time.Duration // how long the probes must succeed before the direct link is used again
 }
 
 func newLink(m *Mux, peer, region string) *link {
@@ -105,9 +109,11 @@ func (l *link) endDial(f *flow, c *conn, err error) error {
 		f.dialling = false
 		f.abort = func() { c.raw.Close() } // closing TLS would block on the failed path
 	}
+	// Check the link if a peer that counts as down has answered, or one that counts as up has not. A rejected handshake
+	// is an answer too.
 	answered := err == nil || errors.Is(err, ErrRefused)
 	if !abandoned && answered == l.route.Load().down {
-		l.requested = true // the result contradicts the route
+		l.requested = true
 	}
 	l.mu.Unlock()
 	if err != nil {

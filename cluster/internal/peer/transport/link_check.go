@@ -30,9 +30,12 @@ func (l *link) check(r *route) {
 	if !r.down {
 		next.downAt = l.mux.ticks.Load()
 	}
-	// Decide this before the probes, so that a peer that returns does not count.
+	// The link works one way if this node cannot reach the peer, but has heard from it since it went down. Look before
+	// probing: a peer that comes back just after the probes have failed would otherwise seem to be such a case.
 	next.oneWay = r.down && l.mux.heardAt(l.peer) > r.downAt
 
+	// Probe the current path, and if it does not succeed at once, the others too. Past this step, either the current
+	// path has answered, or other holds the fastest alternative.
 	current := l.newProbes()
 	defer current.close()
 	current.start(r.via)
@@ -51,6 +54,8 @@ func (l *link) check(r *route) {
 		}
 	}
 
+	// A path whose probe fails may still carry its open connections. It is dead only if those are silent too, or if it
+	// drops large packets. A change of route closes the connections on a dead path, and leaves others to their users.
 	dead := !l.heardWithin(r.via, minLead)
 	if !dead && !current.succeeded() && current.pending > 0 {
 		// Something gets through: the path is congested, drops new connections, or carries only small packets.
@@ -70,7 +75,9 @@ func (l *link) check(r *route) {
 		}
 		return
 	}
-	if dead && !l.connectedVia(other.via) { // the peer would close those connections too, if they are idle
+	// Switch to the other path, and ask the peer to close its ends of the dead connections. It cannot tell which path a
+	// connection takes, and closes all silent ones. So do not ask if there are connections on the new path already.
+	if dead && !l.connectedVia(other.via) {
 		other.reportAbandoned()
 	}
 	next.via = other.via
@@ -81,7 +88,8 @@ func (l *link) check(r *route) {
 	l.reroute(r, next, dead)
 }
 
-// markDown replaces route r after the probes of its path, which are current, and those of all others have failed.
+// markDown replaces route r with next, marked as down, after no path has answered. current holds the failed probes of
+// the path of r.
 func (l *link) markDown(r *route, next route, current *probes) {
 	next.via = direct
 	next.down = true
@@ -109,7 +117,9 @@ func (l *link) retryDirect(r *route) {
 	if next != *r {
 		l.reroute(r, next, false)
 	}
-	if next.dropsLarge || !l.heardWithin(direct, minLead) { // connections that outlived the change of route
+	// Direct connections were left open if they still made progress when the route changed to the relay. Once the
+	// direct link is dead, close those that are stuck.
+	if next.dropsLarge || !l.heardWithin(direct, minLead) {
 		l.abandon(func(f *flow) bool { return f.via == direct && f.stalled() && l.route.Load().via != direct })
 	}
 }

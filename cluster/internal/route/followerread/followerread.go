@@ -78,7 +78,8 @@ type Replica interface {
 	KnowsMigration(number uint64) bool
 }
 
-// position is a group's log position at a point in time.
+// position is a place in a group's log. The epoch rises when the group is recovered, and indexes are comparable only
+// within one epoch. A state that has reached the position includes all writes acknowledged before the time asked.
 type position struct {
 	asked        time.Duration // uptime at which this position was requested from the leader
 	epoch, index uint64
@@ -133,7 +134,8 @@ func (r *Reads) AnsweredLatest() int64 { return r.latest.Load() }
 type Client struct {
 	reads *Reads
 	since time.Duration // when the client last got a reply from the leader, whose log position is unknown
-	// By group: the newest log position observed; its time is set only if it was fetched after c.since.
+	// seen holds, by group, the newest position that the client has read at. Its field asked is nonzero only if the
+	// leader has reported a position to this client after since. The index then covers all of the client's writes.
 	seen map[string]position
 }
 
@@ -200,6 +202,7 @@ func (r *Reads) forEachGroup(calls []command.Call, together bool, read groupRead
 	}
 
 	for len(calls) > 0 {
+		// whole is false if the call's keys span groups.
 		owner, whole := r.router.Owner(calls[0])
 		if !whole {
 			return nil, false
@@ -235,7 +238,9 @@ func readableLocally(s *command.Spec) bool {
 	return plainRead && inRedis && !s.Has(command.Clock)
 }
 
-// read serves calls for one group.
+// read serves calls for one group. It tries a linearizable read in this region if the keys allow that, then a read with
+// bounded staleness, and finally the leader. Unlike an ordinary read, that last one also fetches the leader's position,
+// which tells when the client can return to the replica.
 func (c *Client) read(
 	ctx context.Context, name string, calls []command.Call, allowStale bool,
 ) (replies []resp.Value, ok bool) {
@@ -283,7 +288,7 @@ func (r *Reads) readLatest(
 	} else {
 		replies, p, ok = readLatestLocal(g, seen, calls)
 	}
-	p.asked = 0
+	p.asked = 0 // this position was not reported by the leader: see [Client.saw]
 	if ok {
 		r.latest.Add(int64(len(calls)))
 	}
@@ -295,8 +300,12 @@ func readLatestLocal(g Replica, seen position, calls []command.Call) (replies []
 	return replies, p, ok && p.epoch >= seen.epoch
 }
 
-// accepts reports whether a client that has observed log position seen may read at position p. It must see its
-// own writes and never go back in time. Equal timestamps do not order events, so comparisons are strict.
+// accepts reports whether a client that has observed log position seen may read at position p. The client must never go
+// back in the log, and must see its own writes. The indexes of those writes are unknown, so there are two ways to prove
+// that p includes them. Either p was requested from the leader after the last write was answered, or seen was, and p is
+// at least as far. In both cases, the request must be later than the last [Reads.Invalidate].
+//
+// Equal timestamps do not order events, so their comparisons are strict.
 func (c *Client) accepts(seen, p position) bool {
 	barrier := time.Duration(c.reads.invalidatedAt.Load())
 	recent := p.asked > max(c.since, barrier)
@@ -338,10 +347,11 @@ func (r *Reads) readLocal(
 		least = max(least, seen.index)
 	}
 	replies, p.index = g.ReadAt(p.epoch, least, calls)
-	return replies, p, p.index > 0
+	return replies, p, p.index > 0 // ReadAt returns the index 0 if it cannot serve the calls
 }
 
-// readFromLeader executes calls on the leader and fetches its log position in the same request.
+// readFromLeader executes calls on the leader and fetches its log position in the same request. The position is the
+// first reply, a list of the epoch and the index.
 func (r *Reads) readFromLeader(
 	ctx context.Context, name string, calls ...command.Call,
 ) (replies []resp.Value, p position, ok bool) {

@@ -159,7 +159,9 @@ func parseRequest(b []byte) (q readRequest, err error) {
 	return q, nil
 }
 
-// parseReply decodes the reply to a [readRequest] that was sent at uptime asked.
+// parseReply decodes the reply to a [readRequest] that was sent at uptime asked. It consists of the age of the
+// neighbor's state in ns, its epoch and index, and one value per call. The neighbor sends an age because the uptimes of
+// two nodes are not comparable. Counting it back from when the request was sent can only overestimate the staleness.
 func parseReply(b []byte, asked time.Duration, calls int) (replies []resp.Value, p position, ok bool) {
 	d := rpc.Decoder{Rest: b}
 	p = position{asked: asked - time.Duration(d.Uvarint()), epoch: d.Uvarint(), index: d.Uvarint()}

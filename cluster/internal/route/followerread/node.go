@@ -157,6 +157,7 @@ func (n *Node) SyncPrefixes() {
 
 // syncPrefixesOf updates the prefixes of one group, if they differ from those in the metadata.
 func (n *Node) syncPrefixesOf(name string, g *group.Group) {
+	// SetEverywhere changes nothing itself. It returns the command to run, or nil if the prefixes already match.
 	if g.SetEverywhere(n.State.Load().Everywhere) == nil {
 		return
 	}

@@ -38,9 +38,13 @@ func (s *Sessions) Handlers() map[string]rpc.Handler {
 	})}
 }
 
-// Adopt binds a session to c if its own connection has closed, or its node has stopped. A library that reconnects and
-// resends a request would otherwise get a grant that ends with the grace period. A connection that is open keeps its
-// session, because its program may acquire through a pool, and close that one connection to release everything.
+// Adopt is called when connection c uses a session that may be bound to another connection. A bound session ends a
+// grace period after its connection closes. If a client library reconnects and resends a request, it would thus get a
+// lock that is about to be released. So Adopt binds the session to c if its connection has closed, or that connection's
+// node has stopped.
+//
+// A connection that is still open keeps its session: the program may acquire locks through a pool, and rely on closing
+// that one connection to release them all.
 //
 // settled reports that the session does not depend on another connection, so that c need not call Adopt again.
 func (s *Sessions) Adopt(ctx context.Context, c Conn, id string) (settled bool, errReply resp.Value) {
@@ -121,6 +125,7 @@ func (s *Sessions) askConnState(ctx context.Context, node string, q connQuery) (
 }
 
 func (s *Sessions) localConnState(q connQuery) connState {
+	// A connection's name starts with the id of the process that accepted it: see [Sessions.connName].
 	if !strings.HasPrefix(q.Conn, s.run) {
 		return connElsewhere
 	}

@@ -68,6 +68,8 @@ func (s *Sessions) CloseSubsession(ctx context.Context, id, group, reason string
 func (s *Sessions) closeIn(
 	ctx context.Context, group, id, reason string, bound ...string,
 ) (reply resp.Value, subsessions []resp.Value, left bool) {
+	// Older releases know only SESSION.END, which releases everything in one log entry. It replies with the list of the
+	// other groups, or with 0 if it has closed nothing.
 	if !s.canDrain() {
 		reply = s.do(ctx, group, append([]string{"session.end", id, reason}, bound...)...)
 		if reply.Kind != resp.Array {
@@ -75,6 +77,8 @@ func (s *Sessions) closeIn(
 		}
 		return resp.Int(1), reply.Elems, false
 	}
+	// SESSION.STOP releases up to drainLimit grants, and leaves the rest to later entries. Its reply is a list: whether
+	// it closed the session, whether grants are left, and then the other groups.
 	reply = s.do(ctx, group, append([]string{fsm.SessionStop, id, reason, drainLimit}, bound...)...)
 	if len(reply.Elems) < 2 {
 		return reply, nil, false
@@ -93,8 +97,8 @@ func (s *Sessions) awaitDrained(ctx context.Context, group, id string) bool {
 	return false
 }
 
-// put executes SESSION.PUT; args[0] is the session id. If a closed session with that id still has locks to
-// release, put waits for that.
+// put executes SESSION.PUT; args[0] is the session id. The group replies with a nil array while a closed session with
+// that id still has locks to release. put then waits for that, and tries again.
 func (s *Sessions) put(ctx context.Context, group string, args ...string) resp.Value {
 	for {
 		reply := s.do(ctx, group, append([]string{"session.put"}, args...)...)

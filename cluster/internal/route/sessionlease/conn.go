@@ -46,8 +46,8 @@ type binding struct {
 	cancel context.CancelFunc
 }
 
-// bind keeps a session alive until the connection has closed and the grace period has passed. It then closes
-// the session, unless another connection has taken it over.
+// bind keeps a session alive until the connection has closed and the grace period has passed. It then closes the
+// session, unless another connection has taken it over. bound is the name of c, and ttl and grace are in ms.
 func (s *Sessions) bind(c Conn, id, bound string, ttl, grace int64) {
 	c.SetPeerTimeout(time.Duration(ttl) * time.Millisecond)
 	ctx, cancel := context.WithCancel(s.cfg.Detached)
