@@ -11,6 +11,10 @@ import (
 	"phonond/redisproto/resp"
 )
 
+// A migration moves keys in slot order. The source group closes some slots, which means that it stops serving their
+// outgoing keys, and sends those keys to their target groups. Each target stores them and then opens the slots, which
+// means that it starts serving them. Finally the source deletes its copies.
+
 // A recovery takes one group back to an earlier state, while the other side of a migration keeps its own (ADR 26).
 //
 // A recovered source cannot tell which slots its targets have opened, so it serves no outgoing key until they have
@@ -56,7 +60,8 @@ func parseAttempt(arg []byte) (a Attempt, ok bool) {
 	return a, true
 }
 
-// admitted is an [Attempt] that a target has admitted.
+// admitted is a target's record of the latest [Attempt] that a source has announced with MOVE.ATTEMPT. source and
+// target are the recovery generations of the two groups in that attempt.
 type admitted struct {
 	from           string
 	source, target uint64
@@ -79,7 +84,9 @@ func (s *migration) admits(group string, a Attempt) bool {
 	switch {
 	case a.Number != s.number || a.Target < s.recovery:
 		return false
-	case a.From == "": // its sender has not learned of level 7 yet
+	// The sender has not learned of level 7 yet, so its command has no recovery generations. Once a recovered source
+	// has announced an attempt, such a command could be from before that recovery.
+	case a.From == "":
 		return !slices.ContainsFunc(s.attempts, func(known admitted) bool { return known.source != 0 })
 	case a.From == group:
 		return true
@@ -116,9 +123,13 @@ const (
 	MoveConfirm = "move.confirm"
 )
 
-// moveAttemptCmd admits an attempt. RECOVERED says that the source was recovered during this migration.
+// moveAttemptCmd runs in a target group, and admits an attempt unless the group knows of a later recovery of either
+// side. It replies with the slot below which this group serves the source's keys.
 //
 //	MOVE.ATTEMPT attempt released closed [RECOVERED]
+//
+// The source has begun to delete its keys in the slots below released, and has stopped serving those below closed.
+// RECOVERED says that the source was recovered during this migration.
 func moveAttemptCmd(t *txn, args [][]byte) resp.Value {
 	m := t.machine()
 	a, named := parseAttempt(args[1])
@@ -142,14 +153,21 @@ func moveAttemptCmd(t *txn, args [][]byte) resp.Value {
 		slices.SortFunc(s.attempts, func(a, b admitted) int { return strings.Compare(a.from, b.from) })
 		t.migration = &s
 	}
-	t.openSlots(&s, a.From, released) // a recovery of this group may have lost that step
+	// The source deletes keys only after their target has opened the slots. A recovery of this group may have lost that
+	// step, so repeat it.
+	t.openSlots(&s, a.From, released)
+	// A recovered source serves the slots that are not open here again, so copies that arrived before its recovery may
+	// become stale. Drop them once, on the first attempt after that recovery.
 	if sourceRecovered := len(args) > 4; sourceRecovered && earlier.source < a.Source {
 		t.dropKeys(s.incoming(m.cfg.Group, a.From, s.openedFrom(a.From), AllSlots))
 	}
 	return resp.Int(s.openedFrom(a.From))
 }
 
-// moveConfirmCmd implements MOVE.CONFIRM attempt slot.
+// moveConfirmCmd runs in a recovered source group, which serves no outgoing key until then. slot is the highest of the
+// targets' replies to MOVE.ATTEMPT. The slots below it stay closed, even if the recovery has lost their closing.
+//
+//	MOVE.CONFIRM attempt slot
 func moveConfirmCmd(t *txn, args [][]byte) resp.Value {
 	s, ok := t.currentMigration(args)
 	opened, valid := parseSlot(args[2])
@@ -175,7 +193,8 @@ func (t *txn) replaceMigration(next *migration, targetRecovered bool) {
 	if old.recovered() {
 		t.dropKeys(func(key []byte) bool { return !next.has(group, key) })
 	}
-	// A registration that stayed behind would vouch for its key when that migrates back.
+	// Drop the WATCH registrations of the keys that have left. Writes in the other group do not update them, so a key
+	// that migrated back would look unchanged.
 	t.migration = next
 	t.unwatched = func(key []byte) bool { return !next.has(group, key) }
 }

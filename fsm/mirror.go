@@ -5,6 +5,10 @@ import (
 	"phonond/fsm/internal/dict"
 )
 
+// This file is the state machine's side of a mirror, an external Redis to which keys are copied in the background. The
+// machine lists each changed key in a [changefeed.Feed]. The mirror takes keys from that feed, and reads an image of
+// each: its current value, with its expiry and version.
+
 // change returns the change that the current command makes to a key.
 func (m *machine) change(db int, key string) changefeed.Change {
 	return changefeed.Change{DB: db, Key: key, Version: m.version, Index: m.applyingIndex, Clock: m.clock}
@@ -15,6 +19,8 @@ func (m *machine) feedChange(c *changefeed.Feed, db int, key string, old *dict.I
 	if !c.Covers(db, key) {
 		return
 	}
+	// The feed may ask for the previous value, so that the mirror can send only the difference for a large key. If the
+	// result is nil, the new value is sent whole.
 	c.Add(m.change(db, key), func() changefeed.Image {
 		// An old value stored by the current entry is not kept: its collection may have been edited in place.
 		if old == nil || m.owns(&old.Val) {
@@ -57,6 +63,7 @@ func (m *machine) DeletedSince(db int, since uint64) bool {
 	return m.ReplacedSince(db, since)
 }
 
+// ReplacedSince checks all databases, because SWAPDB records only those that receive keys.
 func (m *machine) ReplacedSince(_ int, since uint64) bool {
 	for _, version := range m.deletions.byDatabase {
 		if version > since {

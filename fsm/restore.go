@@ -11,6 +11,9 @@ import (
 	"phonond/redisproto/resp"
 )
 
+// An in-place restore replaces the keys with a given prefix by those of a backup, while the cluster keeps running. The
+// backup arrives in blocks of items. An item is a key with its value, or a further fragment of a large value.
+
 // An in-place restore is a two-phase commit (ADR 35). Each group first stages the backup's items alongside its
 // live keys. It deletes keys only after all items are staged, and from then on needs neither extra capacity nor
 // outside input to finish.
@@ -154,6 +157,8 @@ func restoreStageCmd(t *txn, s *stagedRestore, args [][]byte) resp.Value {
 	if err != nil || itemsErr != nil {
 		return errtext.BackupItem
 	}
+	// Applying a node list queues its resource's payload for processing, so the payload must be there by then. Node
+	// lists are therefore kept apart, and applied last.
 	keyItems, nodelistItems := SplitNodelists(items)
 	keys := appendItems(nil, keyItems)
 	nodelists := appendItems(nil, nodelistItems)
@@ -190,7 +195,7 @@ func restoreAbortCmd(t *txn, args [][]byte) resp.Value {
 
 func restoreIDCmd(v *view, _ [][]byte) resp.Value { return resp.Str(v.machine().Restoring().ID) }
 
-// commitRestore applies the staged restore state.
+// commitRestore makes the restore state that a command has left in t.restoring the machine's.
 func (t *txn) commitRestore() {
 	m := t.machine()
 	fences := t.restoring.fences(t.machine().restoring)
@@ -299,6 +304,7 @@ func (m *machine) Fenced(calls ...command.Call) bool {
 	})
 }
 
+// fenced reports whether a call must fail with [ErrRestoring], because it may use a key that is being replaced.
 func (m *machine) fenced(cmd *commandDef, c *command.Call) bool {
 	s := m.restoring
 	switch {
@@ -325,5 +331,7 @@ func (m *machine) fencedKey(db int, key []byte) bool {
 		return false
 	}
 	e := (&view{untracked: m}).findIn(db, key)
+	// Only a live lock is exempt. The key that the restore has stored last does not count as one, because more
+	// fragments of its value may follow.
 	return e == nil || !e.IsString() || !e.held() || s.stores(db, string(key))
 }

@@ -9,6 +9,15 @@ import (
 	"phonond/redisproto/resp"
 )
 
+// This file has the last phase of an in-place restore (see restore.go), which replaces live keys by a backup's items.
+//
+// Resources need special care, because the application's database does not go back in time with the cluster. A
+// resource's node list is the hash of its reference holders, and the token of that key is the id of its current
+// generation. When a generation ends, its payload becomes a completion, which a worker stores in the database. The
+// application's guard skips a completion unless its generation is higher than the last one stored. So a restored
+// payload must keep its old generation, or it could be stored twice. New updates need a new one, or they could be
+// skipped.
+
 // scanStep is the number of keys that one restore command scans. It bounds the delay for other requests.
 const scanStep = 8192
 
@@ -43,6 +52,7 @@ func (v *view) restoreKeeps(db int, key string, e *record) bool {
 	if e != nil && v.outlivesRestore(key, e) {
 		return true
 	}
+	// The remaining cases all depend on a node list with a lock record, which would be in the lock index.
 	if v.machine().ks[db].locks.empty() {
 		return false
 	}
@@ -52,6 +62,7 @@ func (v *view) restoreKeeps(db int, key string, e *record) bool {
 	if name, ok := ResourceOf(key); ok {
 		return v.referencesIn(db, resource(name)) != nil
 	}
+	// The key may be a resource's payload, which is stored under the resource's own name.
 	l := v.referencesIn(db, resource(key))
 	return l != nil && !v.marksAggregator(l.timer()) // an aggregator does not use the key with its name
 }
@@ -64,8 +75,8 @@ func (v *view) referencesIn(db int, r resource) *lock {
 	return nil
 }
 
-// outlivesRestore reports whether a key holds grants or unstored records. A dead letter cannot be replaced by the
-// backup's copy of its generation, which a guard skips once it has stored a later one.
+// outlivesRestore reports whether a key holds grants or unstored records. That includes dead letters. If the backup's
+// copy of the same generation replaced one, the guard would skip it once a later generation had been stored.
 func (v *view) outlivesRestore(key string, e *record) bool {
 	if e.held() {
 		return true
@@ -116,6 +127,8 @@ func restoreCompareCmd(v *view, args [][]byte) resp.Value {
 
 // restoreApplyCmd performs one step of a prepared restore. It deletes the live keys first, so that they and the
 // decoded items are never in memory together.
+//
+// It replies 1 if it must be called again, and 0 once the restore is complete.
 func restoreApplyCmd(t *txn, s *stagedRestore, _ [][]byte) resp.Value {
 	if s.Phase < RestorePrepared {
 		return errtext.Unprepared
@@ -162,6 +175,7 @@ func (t *txn) applyChunks(s *stagedRestore, chunks chunkList) chunkList {
 	return rest
 }
 
+// stores reports whether key is the one that the restore has just stored, to which further fragments belong.
 func (s *stagedRestore) stores(db int, key string) bool {
 	return s.stored != nil && *s.stored == dbKey{db: db, key: key}
 }
@@ -176,6 +190,7 @@ func (t *txn) restoreKey(s *stagedRestore, i *backupItem) bool {
 	l := i.record.lock()
 	switch {
 	case nodelist && t.marksAggregator(l.timer()):
+		// This is an aggregator's node list. It is recreated without the workers of the backup.
 		if s.covers([]byte(r)) {
 			t.putOwnReference(r)
 			t.recoverAggregator(r)
@@ -187,6 +202,7 @@ func (t *txn) restoreKey(s *stagedRestore, i *backupItem) bool {
 	case !s.covers([]byte(i.key)):
 		return false
 	case l != nil && l.permanent:
+		// A permanent semaphore keeps its limit, but none of its holders.
 		t.putLock([]byte(i.key), lock{mode: l.mode, permanent: true, limit: l.limit})
 		return false
 	case l != nil && l.mode != completions:
@@ -195,6 +211,7 @@ func (t *txn) restoreKey(s *stagedRestore, i *backupItem) bool {
 		// New generation id: the application may already have stored a payload under the old one.
 		i.record.token = t.newToken()
 	case l != nil:
+		// Pending completions are restored without their executor, so that any worker can claim them.
 		i.record.setLock(lock{mode: completions}.seal())
 		i.sessions = nil
 	}
@@ -242,6 +259,7 @@ func (v *view) hasRecordFrom(r resource, generation uint64) (found bool) {
 	return found
 }
 
+// completeRestored queues a resource's restored payload as a completion of the generation in the backup's node list.
 func (t *txn) completeRestored(r resource, nodelist *record, modifications int64) {
 	last := ""
 	if h := nodelist.lock().holders.First(); h != nil {

@@ -15,12 +15,14 @@ type chunkList struct {
 	claimed *atomic.Int64
 }
 
+// with returns the list with one more chunk, and leaves l unchanged.
 func (l chunkList) with(chunk string) chunkList {
 	if chunk == "" {
 		return l
 	}
 	n := int64(len(l.chunks))
 	if l.claimed == nil || !l.claimed.CompareAndSwap(n, n+1) {
+		// The next element of the array may belong to another copy. Clipping makes append allocate a new array.
 		l.chunks = slices.Clip(l.chunks)
 		l.claimed = new(atomic.Int64)
 		l.claimed.Store(n + 1)

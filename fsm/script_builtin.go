@@ -193,6 +193,7 @@ func (s *scriptRun) acquire() resp.Value {
 	if s.tx != nil {
 		s.tx.setPlainLock(key, string(token), 0)
 	}
+	// The Lua script tests ARGV[2] ~= '', which also holds for a missing argument. PEXPIRE then fails.
 	if ttl := arg(s.argv, 2); ttl == nil || len(ttl) > 0 {
 		return s.pexpire(ttl, 4)
 	}

@@ -16,11 +16,12 @@ type editable[T any] interface {
 // edit returns a writable copy of c. The command must not use c afterwards. It must store the result under the same
 // key, store nothing, or fail.
 //
-// Copying nodes for every call would dominate a long transaction, so edit works in place when only the key can
-// reach the nodes. That is the case if the key was stored after machine.sharedVersion. Anything that may share
-// nodes raises sharedVersion to the current version: the start of an entry (readers may hold the previous
-// state), cloning the machine, [Machine.CatchUp], and storing a collection that did not come from edit, as COPY
-// does.
+// A large collection is a copy-on-write tree. Copying its nodes for every call would dominate a long transaction, so
+// edit works in place when nothing but the key can reach them.
+//
+// machine.sharedVersion tells when that is. Anything that may share nodes raises it to the current version: the start
+// of an entry (readers may hold the previous state), cloning the machine, [Machine.CatchUp], and storing a collection
+// that did not come from edit, as COPY does. A key with a higher version was stored after all of these.
 func edit[T editable[T]](t *txn, c T) T {
 	c = c.Edit(t.hasher(), t.canEditInPlace(c))
 	t.edits = append(t.edits, c)

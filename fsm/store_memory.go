@@ -11,7 +11,7 @@ import (
 )
 
 // fitsInPack reports whether a collection of length elements, whose strings have content bytes in total, is small
-// enough to be packed.
+// enough to be stored as a pack, the compact form of package packed, instead of a B-tree.
 func fitsInPack(length, content int64) bool {
 	return length <= packed.MaxEntries && content+length*heapsize.PackedEntry <= packed.MaxBytes
 }
@@ -69,7 +69,9 @@ func (e *record) footprint(key string) int64 {
 	length, tree := int64(o.Len()), o.Bytes()
 	// The size of the tree, less its fixed and per-element overhead, is the size of the strings.
 	if text := tree - fixed - length*each; fitsInPack(length, text) {
-		return e.bytes(key) - tree + heapsize.Pack + text // the padding of the strings pays for their lengths
+		// A pack also stores the length of each string. text includes the strings' allocation padding, which a pack
+		// does not have, so that stands in for the lengths.
+		return e.bytes(key) - tree + heapsize.Pack + text
 	}
 	return e.bytes(key)
 }

@@ -8,8 +8,9 @@ import (
 	"phonond/fsm/internal/dict"
 )
 
-// rankings orders and counts the locks and resources of a database, so that a list costs only what it returns. It
-// is derived from the keys, so snapshots omit it.
+// rankings holds sorted indexes and counts of the locks and resources of a database. With them, a command can list the
+// oldest locks or the most referenced resources without scanning all keys. They are derived from the keys, so snapshots
+// omit them.
 type rankings struct {
 	locks     *cowtree.Sorted[ranked] // by the time of the oldest grant: see lockRank
 	resources *cowtree.Sorted[ranked] // by the negated number of references
@@ -18,7 +19,8 @@ type rankings struct {
 	heldLocks, references int
 }
 
-// ranked is an entry of a ranking. The lowest rank comes first.
+// ranked is an entry of a ranking, which is sorted by rank and then by name. clients summarizes who uses the named
+// lock, resource or session, so that a search for one client can skip most entries.
 type ranked struct {
 	rank    int64
 	name    string
@@ -110,6 +112,8 @@ func objectLen(e *record) int {
 	return e.Object().Len()
 }
 
+// replaceResource ranks a resource whose node list, the hash of its references, has changed to e. was is the previous
+// number of references, or -1 if there was no node list.
 func (r *rankings) replaceResource(name string, was int, e *record) {
 	is := objectLen(e)
 	if was >= 0 && was != is {

@@ -10,8 +10,9 @@ import (
 	"phonond/fsm/internal/object"
 )
 
-// readyIndex orders the resources whose oldest completion is ready by its type, and then by name. With it, a worker's
-// poll does not visit the backlog of another application.
+// readyIndex holds the resources whose oldest completion is ready, which means that a worker can claim it. They are
+// sorted by the type of that completion, and then by name. So a worker that polls for its own type does not visit the
+// backlog of another application.
 type readyIndex struct{ *btree.BTreeG[readyEntry] }
 
 // readyClass is the type of a completion. One without a payload takes its type from a later record, so any query may

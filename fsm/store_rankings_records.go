@@ -9,6 +9,10 @@ import (
 )
 
 // recordRankings orders and counts the resources that have unstored records. Entries are named after the resource.
+//
+// A record holds the merged updates of a resource. When its generation ends, it is queued as a completion until a
+// worker stores it in the application's database, or it fails for good and becomes a dead letter. A completion is
+// tracked if it has a [job], which holds its times and failed attempts. The age of an untracked one is unknown.
 type recordRankings struct {
 	backlogs *dict.Dict[backlog]
 	timers   *cowtree.Sorted[ranked] // resources with a timer, by the cluster clock time of the first merge

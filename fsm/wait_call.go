@@ -231,6 +231,7 @@ func (v *view) grantable(c *BlockingCall, reserved reservedKeys) bool {
 	if claim == nil {
 		return true // an invalid call completes immediately, with an error
 	}
+	// A rejection that is not an error means that the grant is unavailable, so the call keeps waiting.
 	if rejection, rejected := claim.rejected(v); rejected && !rejection.IsError() {
 		return false
 	}
@@ -275,9 +276,11 @@ func (r reservedKeys) any(db int, keys [][]byte) bool {
 	})
 }
 
-// isReserved reports whether an older call waits for any of the keys. In a log entry, waiters come before ordinary
-// requests, so they have already put their keys into machine.reserved. The effects of a fork come before the waiters,
-// and would overtake them. So a fork looks at the leader's wait queues instead.
+// isReserved reports whether an older call waits for any of the keys.
+//
+// In a log entry, waiters come before ordinary requests, so they have already put their keys into machine.reserved. A
+// script is different: the leader runs it on a fork, a private copy of the state, and logs its writes ahead of the
+// waiters. To keep it from overtaking them, a fork looks at the leader's wait queues instead.
 func (t *txn) isReserved(keys [][]byte) bool {
 	m := t.machine()
 	if !m.speculative || m.cfg.Queue == nil {

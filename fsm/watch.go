@@ -18,6 +18,9 @@ import (
 //
 // Only a key's first WATCH in a generation needs a log entry, and a key that nobody watches costs nothing.
 
+// Clients never remove their registrations. Instead, the state keeps two sets of them, called generations. WATCH puts a
+// key into the current one. When that is too old or too large, it becomes the previous one, whose content is dropped.
+
 // Watch is the command that registers keys, and returns their stamps. It requires feature level 7.
 const Watch = "watch.keys"
 
@@ -27,7 +30,8 @@ const (
 	maxWatchBytes = 16 << 20
 )
 
-// stampBits marks a stamp, which takes the place of a version in a request's reads.
+// stampBits marks a stamp, which takes the place of a version in a request's reads. They are bits 62 and 61, which
+// leaves the lower 61 bits for a hash: see [machine.newStamp].
 const stampBits = absentBit | absentBit>>1
 
 // IsStamp reports whether a watched version is a stamp, which stays valid if its key migrates.
@@ -110,8 +114,11 @@ func (m *machine) newStamp(origin byte, version uint64) uint64 {
 	return stampBits | m.hasher().Sum(append(input, m.cfg.Group...))>>3
 }
 
-// stamp returns a key's stamp, or 0 if it is missing and not registered as such. fresh reports whether the current
-// generation vouches for the stamp.
+// stamp returns a key's stamp, or 0 if it is missing and not registered as such. fresh reports whether the key has a
+// valid registration in the current generation, so that WATCH need not register it again.
+//
+// A stamp that is stored in the registration takes precedence, which is how it survives a migration. A write clears it
+// (see [machine.touchWatch]), and the stamp is then a hash of the key's version.
 func (m *machine) stamp(db int, key []byte) (stamp uint64, fresh bool) {
 	version := m.Version(db, key)
 	r, generation := m.watches.find(watchName(nil, db, key))
@@ -160,6 +167,8 @@ type stagedWatch struct {
 	registration
 }
 
+// commitWatches drops the registrations that t.unwatched selects, and puts the command's own into the current
+// generation.
 func (t *txn) commitWatches() {
 	m := t.machine()
 	if t.unwatched != nil {
@@ -173,7 +182,9 @@ func (t *txn) commitWatches() {
 		m.watches.previous.Delete(name)
 		m.watches.current.Set(string(name), w.registration)
 		if w.missing && m.cfg.Changed != nil && m.outgoing([]byte(w.key)) {
-			m.cfg.Changed(w.db, w.key, "") // a migration that has scanned the keys already learns of new ones in this way
+			// The registration must migrate although its key does not exist. The migration may have scanned the keys
+			// already, and learns of later ones only as changes.
+			m.cfg.Changed(w.db, w.key, "")
 		}
 	}
 }

@@ -71,6 +71,8 @@ func (t *table) check(u *acl.User, e *entry, args [][]byte) (why acl.Reason, obj
 	if why != acl.Allowed || e.spec.Calls == nil {
 		return why, object
 	}
+	// A built-in script runs as Go code, so no redis.call checks its commands. Check here that the user may run each of
+	// them on the script's keys.
 	for _, name := range e.spec.Calls(args) {
 		inner := t.byName[name]
 		for i := range call.Keys {
@@ -119,6 +121,7 @@ func namedKeys(spec *command.Spec, args [][]byte) []acl.Key {
 		if i > 0 {
 			flags = others
 		}
+		// A key that is not among the arguments was derived from a resource name, whose permission covers it.
 		if spec.MoreKeys == nil || slices.ContainsFunc(args[1:], func(arg []byte) bool {
 			return bytes.Equal(arg, key)
 		}) {
@@ -181,6 +184,8 @@ func (t *table) checkInScript(u *acl.User, e *entry, args [][]byte) (why acl.Rea
 }
 
 // MayCall reports whether a script running as user may execute a command. The user "" is unrestricted.
+//
+// known is false if there is no such command.
 func (s *Server) MayCall(user string, args [][]byte) (allowed, known bool) {
 	e, known := s.table.find(args)
 	if user == "" || !known {
@@ -241,6 +246,7 @@ func (c *Client) filterReply(spec *command.Spec, args [][]byte, reply resp.Value
 	case reply.Kind != resp.Array:
 		return reply
 	case spec.Name == "scan":
+		// The reply is [cursor, keys].
 		return resp.List(reply.Elems[0], hide(reply.Elems[1]))
 	}
 	return hide(reply)

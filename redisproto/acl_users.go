@@ -127,7 +127,8 @@ func (us *users) replace(change func(*userSet), clients func() []*Client) (gone 
 	defer us.mu.Unlock()
 	next := *us.current.Load()
 	change(&next)
-	// Clients may have logged in under stale rules.
+	// Until the users are confirmed, the node has only those from before its restart. A client may then have logged in
+	// with a password that the cluster has since revoked, so new rules make its login subject to a second check.
 	outdated := !us.confirmed.Load() && !maps.Equal(next.rules, us.current.Load().rules)
 	next.byName = map[string]*acl.User{}
 	for name, rules := range next.rules {
@@ -143,6 +144,8 @@ func (us *users) replace(change func(*userSet), clients func() []*Client) (gone 
 		}
 	}
 	us.current.Store(&next)
+	// A client gets its user's new permissions. It is disconnected instead if the user was deleted, or if it fails that
+	// second check. A configured password does not come from the rules, so it passes while the user is enabled.
 	for _, c := range clients() {
 		before := c.account.perms.Load()
 		if before == nil || before == us.unrestricted {
@@ -212,6 +215,8 @@ func (us *users) reset(a *account, source *users, anonymous bool) bool {
 }
 
 // login gives an account a user of source, and reports whether the credentials were valid.
+//
+// source is us, except on the Sentinel port, which checks credentials against the users of the client port.
 func (us *users) login(a *account, source *users, name, password string) bool {
 	us.mu.Lock()
 	defer us.mu.Unlock()

@@ -133,6 +133,7 @@ func (s *Server) hasAdmin(rules map[string]string) bool {
 		}
 		return u.NoPassword || len(u.Passwords) > 0 || s.users.hasConfiguredPassword(name)
 	}
+	// A default user without stored rules is unrestricted.
 	if _, ok := rules[defaultUser]; !ok {
 		return true
 	}
@@ -173,6 +174,7 @@ func aclDelUser(c *Client, args [][]byte) resp.Value {
 	}
 	c.account.deletingSelf.Store(self)
 	reply := c.srv.changeUsers(c.ctx, func(users map[string]string) error {
+		// The backend may call this function more than once.
 		deleted = 0
 		for _, name := range args[2:] {
 			if _, ok := users[string(name)]; ok {

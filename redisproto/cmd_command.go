@@ -99,7 +99,9 @@ func (e *entry) flags() (names []string) {
 	return names
 }
 
-// info describes e as COMMAND INFO does.
+// info describes e as COMMAND INFO does. The tips are always empty:
+//
+//	name arity flags first-key last-key key-step categories tips key-specs subcommands
 func (e *entry) info() resp.Value {
 	s := e.spec
 	var cats, subs []resp.Value

@@ -47,6 +47,10 @@ func flagSet(flags string) resp.Value {
 
 // keySpecs returns the key specifications for COMMAND INFO. The first key gets a separate specification if its
 // flags differ from those of the other keys.
+//
+// A key specification tells a client how to find keys in a call, in two steps. begin_search gives the starting point: a
+// fixed index, or the argument after a keyword. find_keys gives the keys from there on: a range, or a count that is
+// itself an argument ("keynum").
 func keySpecs(s *command.Spec) []resp.Value {
 	if s.LastChannel != 0 {
 		return []resp.Value{keyRange("not_key", 1, min(s.LastChannel, 0), 1)}
@@ -63,7 +67,8 @@ func keySpecs(s *command.Spec) []resp.Value {
 	var specs []resp.Value
 	switch {
 	case s.KeywordKeys != nil:
-		// The first half of the rest, as in XREAD.
+		// As in XREAD, the keys are the first half of the arguments after the keyword. The last key -1 extends the
+		// range to the end of the call, and the limit 2 halves it.
 		specs = append(specs, keysAfterWord(first, s.Keyword, s.KeywordFrom, -1, 2))
 	case s.NumKeys > 0:
 		if s.FirstKey > 0 {
@@ -77,6 +82,7 @@ func keySpecs(s *command.Spec) []resp.Value {
 	case others != first && s.MoreKeys == nil:
 		specs = append(specs,
 			keyRange(first, s.FirstKey, 0, 1),
+			// This range starts one argument later, so a positive last shrinks by one. A negative one stays.
 			keyRange(others, s.FirstKey+1, last-max(min(last, 1), 0), s.KeyStep))
 	default:
 		specs = append(specs, keyRange(first, s.FirstKey, last, s.KeyStep))

@@ -241,6 +241,7 @@ func pubsubNumSub(c *Client, args [][]byte) resp.Value {
 	if errReply.IsError() {
 		return errReply
 	}
+	// Each node answers [channel, count, channel, count, ...], in the order of the arguments.
 	sums := make([]int64, len(args)-2)
 	for _, answer := range answers {
 		if len(answer.Elems) != 2*len(sums) {

@@ -132,6 +132,9 @@ func scriptDebug(c *Client, args [][]byte) resp.Value {
 }
 
 // ROLE
+//
+// The reply is ["master", offset, replicas] or ["slave", host, port, state, offset]. The replication offset is always
+// 0.
 func role(c *Client, _ [][]byte) resp.Value {
 	if host, port, replica := c.ReplicaOf(); replica {
 		number, _ := strconv.Atoi(port)

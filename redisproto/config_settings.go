@@ -197,6 +197,8 @@ func (s *Server) requirePass() Setting {
 }
 
 // outputLimits returns the client-output-buffer-limit setting.
+//
+// Its value has four words for each class of clients: class hard-limit soft-limit soft-seconds.
 func (s *Server) outputLimits() Setting {
 	t := &s.transport.Limits
 	const name = "client-output-buffer-limit"

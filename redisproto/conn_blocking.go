@@ -22,7 +22,8 @@ var (
 	errHalfClosed   = fmt.Errorf("%w, perhaps only its sending side", errDisconnected)
 )
 
-// An EOF within halfCloseWindow after a command blocks counts as a half-close that was sent with the command.
+// A client may send its commands, shut down its sending side, and still read the replies. The server sees the same EOF
+// as for a disconnect. An EOF within halfCloseWindow after a command blocks is taken for such a half-close.
 const halfCloseWindow = time.Second
 
 var replyUnblocked = resp.Err("UNBLOCKED client unblocked via CLIENT UNBLOCK")
@@ -57,6 +58,7 @@ func (c *Client) block(timeout time.Duration, f func(ctx context.Context)) (caus
 	c.blocked.Store(wait)
 	c.srv.clients.blocked.Add(1)
 	began := time.Now()
+	// Only a read reveals a disconnect, so keep reading in the background while f blocks.
 	stop := c.wire.ReadAhead(func() {
 		wait.gone = errDisconnected
 		if time.Since(began) < halfCloseWindow {
@@ -109,7 +111,9 @@ func (c *Client) executeBlocking(call command.Call) bool {
 	c.executePending()
 	c.lastCmd.Store(call.Spec)
 	overdue := overdueAfter(timeout)
-	spent, _ := c.prepareSessions(call) // a blocking call outwaits an outage, so a failure is left to confirmGrant
+	// A blocking call keeps waiting during an outage, so a failure to check its session does not end it here.
+	// confirmGrant repeats the check before the reply is sent.
+	spent, _ := c.prepareSessions(call)
 	if timeout > 0 {
 		timeout = max(timeout-spent, time.Millisecond)
 	}
@@ -125,6 +129,7 @@ func (c *Client) executeBlocking(call command.Call) bool {
 	}
 
 	switch {
+	// A call that was served keeps its reply, even if the wait was cancelled at the same time.
 	case served && reply.Kind != resp.None:
 	case cause == errBlockTimeout:
 		reply = resp.NullArray
@@ -143,6 +148,7 @@ func (c *Client) executeBlocking(call command.Call) bool {
 		c.reply(c.confirmGrant(call, reply, overdue()))
 		c.flush()
 	}
+	// The call may have taken a list element or a lock for a client that has gone. Give that back.
 	if c.quit && served && !reply.IsError() {
 		c.srv.backend.Undo(call, reply)
 	}

@@ -25,7 +25,9 @@ type outageState struct {
 	closing bool // an outage reply was withheld: no later command runs, and no later reply is sent
 }
 
-// dialect is what a connection's commands have revealed about its program.
+// dialect is what a connection's commands have revealed about its program. One of phonond's own commands settles the
+// question for good. Otherwise only the first two commands matter, because the Go client opens every connection with
+// PING and HELLO: see [outageState.knowsPhonond].
 type dialect byte
 
 const (

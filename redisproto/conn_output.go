@@ -15,6 +15,8 @@ const longReply = 16 << 10
 
 // sendReplies sends the replies to a pipeline.
 func (c *Client) sendReplies(now time.Time) {
+	// If the client should move to another node, or the server is shutting down, these replies are its last. Corking
+	// sends them together with the FIN, so that the client does not send a command that would go unanswered.
 	if dismisses := c.srv.dismisses.Load(); dismisses != nil && (*dismisses)(c) {
 		c.divert = true
 	}
@@ -43,7 +45,7 @@ func (c *Client) closesForShutdown() bool {
 	return !c.tx.open && c.wire.DrainsWithin(lastReplies) && !c.wire.Pipelined()
 }
 
-// write appends a reply to the output buffer.
+// write appends a reply to the output buffer, and sends the buffer if it has grown large.
 func (c *Client) write(v resp.Value) {
 	if c.outage.closing || v.IsOutage() && c.closeInsteadOf(v) {
 		return
@@ -53,21 +55,27 @@ func (c *Client) write(v resp.Value) {
 	}
 
 	size := v.Size()
+	// c.out.unsent covers all replies of a batch that are not encoded yet. behind is the size of those after v.
 	behind := max(c.out.unsent-size, 0)
+	// After a subscription change, sending has to wait until the other nodes know of it. Keep buffering, so that a
+	// pipeline of such changes waits only once.
 	if c.box.subs.unannounced && int64(len(c.out.buf))+size < min(maxUnannounced, c.wire.Out.Limit()/2) {
 		c.out.buf = respcodec.AppendReply(c.out.buffer(), v, c.wire.Proto())
 		c.out.unsent = behind
 		return
 	}
 
+	// The encoder passes a long reply to [Client.Take] in chunks. Take reads unsent and overlong, and sets partial.
 	c.out.unsent = max(c.out.unsent, size)
 	c.out.partial = false
 	c.out.overlong = size > c.wire.Out.Limit()
 	c.out.buf = respcodec.AppendReplyParts(c.out.buffer(), v, c.wire.Proto(), c)
 	switch {
+	// The tail of a reply that went out in chunks is sent like the other chunks.
 	case c.out.partial:
 		c.out.buf = c.Take(c.out.buf)
 	case len(c.out.buf) < resp.PartSize:
+	// v is only an element of the reply to EXEC, so the buffer is a chunk of an incomplete reply.
 	case c.tx.executing:
 		c.out.buf = c.Take(c.out.buf)
 	default:

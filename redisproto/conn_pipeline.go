@@ -22,6 +22,10 @@ const (
 )
 
 // run answers one command, or adds it to the pending calls.
+//
+// The pending calls are the data commands that have collected in c.batch, so that a pipeline reaches the backend as one
+// batch. [Client.executePending] runs them when the input is used up, when the batch is full, or before a command that
+// must follow them. Replies that the node produces meanwhile are held, so that all are sent in order.
 func (c *Client) run(args [][]byte) {
 	c.out.commands++
 	c.box.holdIfListening()
@@ -30,6 +34,7 @@ func (c *Client) run(args [][]byte) {
 		c.executePending() // execute now, while CLIENT REPLY still suppresses this command's reply
 		c.out.drop.this = false
 	}
+	// CLIENT REPLY SKIP applies to the command after it.
 	c.out.drop.this = c.out.drop.next
 	c.out.drop.next = false
 	if c.tracked != nil && !c.tx.open {
@@ -134,6 +139,8 @@ func (c *Client) execute(e *entry, args [][]byte) {
 	} else if c.submit(e, args) {
 		return
 	}
+	// The command did not join the batch, and may have seen the leader's latest state. Later READONLY reads must not
+	// return anything older.
 	if !e.dataless {
 		c.localReads.sawLatest()
 	}
@@ -175,7 +182,9 @@ func (c *Client) submit(e *entry, args [][]byte) (batched bool) {
 	if e.blocks && !c.inLoop.executes && c.executeBlocking(call) {
 		return false
 	}
-	if !c.inLoop.executes && c.unsettledSession(call) != "" { // the event loop executes only calls in settled sessions
+	// The call's session may be bound to a connection that has closed: see conn_session.go. Checking that can block, so
+	// the event loop leaves such calls to the client's goroutine. The time spent counts against the batch's timeout.
+	if !c.inLoop.executes && c.unsettledSession(call) != "" {
 		c.executePending()
 		spent, errReply := c.prepareSessions(call)
 		if errReply.IsError() {

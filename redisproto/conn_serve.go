@@ -27,12 +27,14 @@ func (c *Client) readLoop() (looped bool) {
 		}
 	}()
 
+	// The event loop may have handed the client over with replies that were too long for it to write.
 	if replies := c.inLoop.longReplies; replies != nil {
 		c.inLoop.longReplies = nil
 		c.deliver(replies)
 	}
 
 	for !c.quit {
+		// Take in all commands that have arrived before answering any, so that a pipeline becomes one batch.
 		args, err := c.wire.In.Next()
 		if args != nil {
 			c.run(args)
@@ -50,6 +52,8 @@ func (c *Client) readLoop() (looped bool) {
 		}
 
 		switch {
+		// Every complete command has been answered. Unless the connection ends, wait for more input: in the event loop
+		// if that takes the client, and otherwise here.
 		case c.quit:
 		case err != nil:
 			if !c.sendProtocolError(err) {

@@ -8,6 +8,13 @@ import (
 	"phonond/redisproto/resp"
 )
 
+// A session may be bound to a connection, and then ends a grace period after that connection closes. A library that
+// reconnects and resends a request could so get a lock in a session that is about to end. To prevent that, a connection
+// adopts the session that a call names: if the session's own connection has closed, it is bound to this one instead.
+//
+// A session is settled if it is bound to this connection or to none, and then needs no further check. One that is bound
+// to another open connection stays unsettled, and is checked before and after each call.
+
 // maxSettled bounds the sessions that a connection remembers as settled.
 const maxSettled = 128
 
@@ -63,9 +70,11 @@ func (c *Client) prepareSessions(calls ...command.Call) (spent time.Duration, er
 	return spent, errReply
 }
 
-// confirmGrant returns the reply to a call, unless it may be a grant that is about to be taken away. It repeats the
-// check of [Client.prepareSessions], because a connection that waits for a reply does not notice that its client has
-// left. spent is how much of its timeout the call has used.
+// confirmGrant returns the reply to a call, or an error if the call's session cannot be confirmed, since a grant in it
+// may be about to end. spent is how much of its timeout the call has used.
+//
+// It repeats the check of [Client.prepareSessions], to which the session's old connection may still have looked open: a
+// connection that waits for a reply does not notice that its client has left.
 func (c *Client) confirmGrant(call command.Call, reply resp.Value, spent time.Duration) resp.Value {
 	if reply.IsError() {
 		return reply

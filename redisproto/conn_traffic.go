@@ -5,7 +5,8 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// isTraffic reports whether bulk work should yield to a call that got this reply.
+// isTraffic reports whether a call with this reply shows that an application is busy. Bulk work, such as a restore or an
+// import, slows down while there are such calls. Its own calls must not count, nor those that idle clients send anyway.
 func (c *Client) isTraffic(spec *command.Spec, reply *resp.Value) bool {
 	switch {
 	case c.attrs.name == command.BulkClientName:

@@ -52,6 +52,8 @@ func (b *loopBatch) do(s *Server) (replies []resp.Value) {
 		return replies
 	}
 
+	// The local replica cannot serve the whole batch. Try each client separately, so that one client's calls do not
+	// send those of all others to the leader.
 	local := make([][]resp.Value, len(b.clients)) // nil for clients whose calls must go to the leader
 	var left []command.Call
 	for i, c := range b.clients {

@@ -6,6 +6,12 @@ import (
 )
 
 // loopState is the event loop's per-client state.
+//
+// idle works as a lock. It is true while the client waits for input in the event loop. Whoever swaps it to false owns
+// the client, until it calls release or handOff.
+//
+// epoll is edge-triggered, so it reports input only once. If the client is not idle at that time, the event loop sets
+// readPending, and release makes epoll report the input again.
 type loopState struct {
 	idle        atomic.Bool
 	readPending atomic.Bool // bytes arrived while the client was not idle
@@ -69,6 +75,7 @@ func (l *eventLoop) release(c *Client) {
 		}
 	}
 	state.idle.Store(true)
+	// wake does nothing to a client that is not idle, so look for a kill or shutdown that came before the store.
 	if c.ctx.Err() != nil || c.wire.Draining() {
 		l.wake(c)
 	} else if state.readPending.Swap(false) {

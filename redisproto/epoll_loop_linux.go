@@ -89,6 +89,7 @@ func (l *eventLoop) start() {
 
 // close stops the event loop, which must have no clients left.
 func (l *eventLoop) close() {
+	// Wait for a start that is in progress, and prevent a later one.
 	l.begin.Do(func() {})
 	if l.wakeFD != nil {
 		close(l.closed)
@@ -116,6 +117,7 @@ func (l *eventLoop) run() {
 			l.watchdogWake <- struct{}{}
 		}
 		l.execute(inline)
+		// If the swap fails, the watchdog has given the loop to another goroutine during the batch.
 		if !l.busyIteration.CompareAndSwap(number, 0) {
 			return
 		}
@@ -152,6 +154,7 @@ func (l *eventLoop) watchdog() {
 		}
 
 		busy := l.busyIteration.Load()
+		// The loop is stuck if two consecutive ticks find it in the same batch.
 		if busy != 0 && busy == last && l.busyIteration.CompareAndSwap(busy, 0) {
 			l.ends.Go(l.run)
 		}

@@ -7,8 +7,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// openWakeFD creates the outer epoll instance on which Go's poller waits while the event loop sleeps. It is
-// disarmed while the event loop is busy; otherwise each arriving command would wake a thread needlessly.
+// openWakeFD creates a second epoll instance, which watches only l.epoll, and registers it with Go's poller. That lets
+// the event loop sleep like any goroutine that waits for the network.
+//
+// If Go's poller watched l.epoll directly, each arriving command would wake a thread, even while the loop is busy. The
+// second instance reports a single event each time that [eventLoop.sleep] arms it, and is silent otherwise.
 func (l *eventLoop) openWakeFD() error {
 	fd, err := unix.EpollCreate1(unix.EPOLL_CLOEXEC)
 	if err != nil {

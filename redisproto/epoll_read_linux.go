@@ -23,6 +23,8 @@ func (l *eventLoop) gather() (batches []*loopBatch, ok bool) {
 	l.served = 0
 	l.again = 0
 	batches = l.take(batches, l.events[:n])
+	// Clients that were answered together tend to send again together, and one large batch is cheaper than several
+	// small ones. So keep polling for the recently active clients, with short pauses while over a quarter are missing.
 	for polls, pauses := 1, 0; l.served < l.activeClients && polls < gatherPolls; polls++ {
 		n = l.poll()
 		if n > 0 {
@@ -36,6 +38,7 @@ func (l *eventLoop) gather() (batches []*loopBatch, ok bool) {
 		pause := unix.NsecToTimespec(int64(gatherPause))
 		unix.Nanosleep(&pause, nil)
 	}
+	// The active clients are those of this iteration and the previous one. l.again of them were in both.
 	l.activeClients = l.served + before - l.again
 	return batches, true
 }
@@ -78,6 +81,9 @@ func (l *eventLoop) countServed(state *loopState) {
 // receive reads a client's commands and runs those that need no backend. It returns the batch key of the rest;
 // if none remain, it sends the replies. If the event loop cannot serve the commands, the client moves to its
 // own goroutine, which runs them.
+//
+// received reports whether the event loop has taken on the commands. The caller still owns the client only if the batch
+// key is not zero.
 func (l *eventLoop) receive(c *Client) (batchKey BatchKey, received bool) {
 	defer func() {
 		if why := recover(); why != nil {
@@ -99,11 +105,13 @@ func (l *eventLoop) receive(c *Client) (batchKey BatchKey, received bool) {
 		l.handOff(c)
 		return batchKey, false
 	}
+	// The parsed arguments point into these n bytes, so later reads must not reuse them.
 	l.input = l.input[n:]
 
 	var buf [8][][]byte
 	commands, simple := l.parseSimple(c, buf[:0])
 	if !simple || more {
+		// No command has run yet, so the client's goroutine can parse the same input from its start.
 		c.wire.In.Rewind()
 		l.handOff(c)
 		return batchKey, false
@@ -124,6 +132,8 @@ func (l *eventLoop) receive(c *Client) (batchKey BatchKey, received bool) {
 	}
 
 	batchKey = c.srv.backend.BatchKey(c.batch.calls)
+	// A shared batch reads in the same way for all its clients. That does not suit a READONLY client, which has its own
+	// reader, nor a tracking client if the batch may read locally: see [Client.tryLocalRead].
 	readsAlone := c.localReads.reader != nil || (batchKey.Local && c.tracked != nil)
 	if batchKey == (BatchKey{}) || readsAlone {
 		l.handOff(c)

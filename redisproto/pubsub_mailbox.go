@@ -46,6 +46,8 @@ func (b *mailbox) send(f frame) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	proto := b.wire.Proto()
+	// A message must not overtake held ones. For a RESP3 subscriber, it also waits if a command is still unread in the
+	// socket, because that command came first: see awaitBytes. Behind a blocked command, that wait could be endless.
 	isNext := !b.held && len(b.queue) == 0
 	if isNext && (b.blocked || proto == 2 || b.subs.total() == 0 || !b.wire.Unread()) {
 		b.wire.Write(f.in(proto)) // a write error closes the connection by itself

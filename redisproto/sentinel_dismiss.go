@@ -5,9 +5,11 @@ import (
 	"time"
 )
 
-// DismissClients makes the clients for whose time of connection selects returns true ask a sentinel again: each
-// connection is closed right after its next replies. So every command that was executed is answered. A connection
-// stays for as long as closing it would lose something else. A nil function dismisses nobody.
+// DismissClients closes connections so that their clients ask a sentinel for the master again. selects chooses them by
+// the time at which they connected; nil dismisses nobody.
+//
+// A connection is closed right after its next replies, so every command that was executed is answered. It stays open
+// for as long as it has state that a new connection would lack: see [Client.mayBeDismissed].
 func (s *Server) DismissClients(selects func(connected time.Time) bool) {
 	if selects == nil {
 		s.dismisses.Store(nil)

@@ -64,6 +64,8 @@ func (s *Server) accept(ln net.Listener, config *tls.Config) error {
 
 // admit creates a client for conn, or rejects conn and returns nil.
 func (s *Server) admit(conn net.Conn, config *tls.Config) *Client {
+	// A client is told if protected mode or maxclients keeps it out. If the registry refuses all clients, as after
+	// [Server.RejectClients], the connection is closed silently, and does not count as rejected.
 	errReply, silent := errProtected, s.clients.rejecting.Load()
 	if !s.cfg.Protected || s.HasPassword() || local(conn.RemoteAddr()) {
 		c, full := s.clients.add(func(id int64) *Client { return newClient(s, id, conn, config) })

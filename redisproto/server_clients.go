@@ -92,7 +92,10 @@ func (r *registry) evictLargest(b *clientconn.Budget, ownBytes, extra int64) (so
 	var most *Client
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	soon = b.Held.Load() // includes clients already removed from the registry
+	// soon is the memory that closing connections are about to free. Some of them have left the registry already, so it
+	// is computed as the total less what the live clients hold. The same loop finds the largest client that holds more
+	// than the caller, and leaves its size in ownBytes.
+	soon = b.Held.Load()
 	missing := soon + extra - b.Limit.Load()
 	for _, c := range r.byID {
 		if c.wire.Closing() {

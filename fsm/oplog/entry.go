@@ -144,7 +144,8 @@ func (r *Request) Append(b []byte) []byte {
 	return b
 }
 
-// clientBit is set in the database number of a call that carries its client's address and name.
+// clientBit is set in the encoded database number of a call if [command.Call.Client] follows. The number of databases
+// is a power of two, so no valid database number has this bit.
 const clientBit = command.Databases
 
 // AppendCalls appends the bytes of calls to b.

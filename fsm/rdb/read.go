@@ -160,6 +160,7 @@ func (r *Reader) WalkIntset(b []byte, visit func(string)) {
 		return
 	}
 	for range n {
+		// Shifting to the top and back extends the sign to 64 bits.
 		shift := 64 - 8*width
 		visit(strconv.FormatInt(int64(in.Uint(width)<<shift)>>shift, 10))
 	}
@@ -201,8 +202,12 @@ func (r *Reader) WalkListpack(b []byte, visit func(string)) {
 	}
 }
 
-// OlderListpack returns a listpack with back-lengths as [backBytes] sizes them, which is what Redis before 8.8 and
-// RESTORE expect. Later servers omit the superfluous zero byte. Any other input is returned as it is.
+// OlderListpack converts a listpack of Redis 8.8 or later to the form that earlier servers and RESTORE expect. Any
+// other input is returned as it is.
+//
+// Each element is followed by its back-length: its size in groups of 7 bits, the highest first, with the top bit set in
+// every byte but the first. For a few sizes, earlier servers write a superfluous leading zero (see [backBytes]), which
+// later ones omit. For example, 16383 is 00 ff ff in the older form and 7f ff in the newer.
 func OlderListpack(b []byte) []byte {
 	const shortestAffected = 1<<14 - 1
 	if len(b) < shortestAffected {
@@ -215,6 +220,8 @@ func OlderListpack(b []byte) []byte {
 		in.packed()
 		size := before - len(in.B)
 		n := backBytes(size)
+		// If the size fits in n-1 bytes, the older form starts with a zero. Insert it where it is missing. The byte
+		// that was first then needs its top bit.
 		if size>>(7*(n-1)) == 0 && n > 1 && len(in.B) > 0 && in.B[0] != 0 {
 			at := len(b) - len(in.B)
 			out = append(append(out, b[copied:at]...), 0, b[at]|0x80)

@@ -122,6 +122,7 @@ func (g *Group) Unowned() (ids []streamid.ID, err error) {
 	for _, p := range g.Pending {
 		free[p.ID] = true
 	}
+	// The entries released by XNACK are checked as if one more consumer had them.
 	for _, c := range append(slices.Clip(g.Consumers), Consumer{IDs: g.released}) {
 		for _, id := range c.IDs {
 			if !free[id] {
@@ -197,6 +198,12 @@ type Entry struct {
 }
 
 // ParseNode decodes the elements of a node's listpack, whose ids are relative to master. It does not check their order.
+//
+// The elements are a header and then the entries. An entry has the first form if its flags include [EntrySameFields]:
+//
+//	header: entry-count deleted-count name-count name... 0
+//	entry:  flags ms-delta seq-delta value... element-count
+//	entry:  flags ms-delta seq-delta field-count (name value)... element-count
 func ParseNode(master string, elems []string) (node Node, ok bool) {
 	if len(master) != 16 {
 		return node, false
@@ -252,6 +259,7 @@ func RestorableStream(dump []byte) []byte {
 		return value
 	}
 
+	// Copy the nodes that have entries, and find the true length and last id on the way.
 	var nodes Writer
 	var kept, length uint64
 	var newest streamid.ID
@@ -270,7 +278,8 @@ func RestorableStream(dump []byte) []byte {
 		newest = node.Entries[len(node.Entries)-1].ID
 		nodes.Text(master)
 		if len(older) == len(listpack) {
-			nodes.B = append(nodes.B, stored[:len(stored)-len(r.B)]...) // it stays compressed
+			// The listpack is unchanged, so copy the bytes that r.Text has consumed, which may be compressed.
+			nodes.B = append(nodes.B, stored[:len(stored)-len(r.B)]...)
 		} else {
 			nodes.Text(string(older))
 		}

@@ -36,6 +36,7 @@ const listpackHeader = 6
 
 func NewListpack() *ListpackWriter { return &ListpackWriter{b: make([]byte, listpackHeader, 256)} }
 
+// Int writes an integer in the shortest form that holds it. [Reader.packed] lists the forms.
 func (w *ListpackWriter) Int(n int64) {
 	at := len(w.b)
 	switch {
@@ -71,6 +72,9 @@ func (w *ListpackWriter) Text(s []byte) {
 }
 
 // end appends the back-length of the element that starts at offset at, which allows reverse traversal.
+//
+// The back-length is the element's size in groups of 7 bits, the highest first. Every byte but the first has its top
+// bit set, which tells a reader that moves backwards to continue.
 func (w *ListpackWriter) end(at int) {
 	size := len(w.b) - at
 	for i := backBytes(size) - 1; i >= 0; i-- {

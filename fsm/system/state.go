@@ -21,6 +21,10 @@ import (
 )
 
 // State is the state of the system group.
+//
+// Features is the cluster's feature level, and Goal its survival goal, "node" or "region". Epoch is the revision of the
+// state: every change increments it. It is unrelated to [Region.Epoch]. Witnesses are the regions that only supply
+// voters.
 type State struct {
 	Features  int      `json:"features"`
 	Name      string   `json:"name"`

@@ -93,6 +93,7 @@ func (s *State) validateFeatures() error {
 }
 
 func (p KeyPlacement) validate(regions []string) error {
+	// ruled holds the regions that a rule may name. The empty name spreads the rule's keys, which requires p.Spread.
 	ruled := regions
 	var spread error
 	if p.Spread != nil {

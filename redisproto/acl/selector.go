@@ -216,6 +216,8 @@ func (s *selector) mayUse(key Key) bool {
 	})
 }
 
+// covers reports whether the pattern matches a key or, if key.Prefix is set, every key with that prefix. The latter is
+// recognized only for a pattern that is literal text followed by a star, such as "app:*".
 func (k keyPattern) covers(key Key) bool {
 	if !key.Prefix {
 		return k.pattern == every || glob.Match(k.pattern, key.Name)

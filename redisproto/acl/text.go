@@ -111,6 +111,8 @@ func (c *Catalog) UserOf(l Line) (*User, error) {
 // mayBePassword reports whether rule i may be a password without its ">", or the rest of a password that
 // contains a space.
 func (l Line) mayBePassword(i int) bool {
+	// If the line has a password or nopass elsewhere, an unrecognized word is taken for a mistyped rule, unless it
+	// directly follows a password.
 	needsNone := slices.ContainsFunc(l.Rules, func(r string) bool {
 		return IsPassword(r) || strings.EqualFold(r, "nopass")
 	})

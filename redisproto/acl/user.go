@@ -138,6 +138,8 @@ func (u *User) addSelector(rules string) error {
 	return nil
 }
 
+// applyPassword applies a rule that starts with the byte how: >password and #hash add a password, and <password and
+// !hash remove one.
 func (u *User) applyPassword(how byte, text string) error {
 	sum := text
 	if how == '>' || how == '<' {
@@ -187,6 +189,7 @@ func (u *User) Check(call *Call) (reason Reason, object string) {
 		if why == Allowed {
 			return Allowed, ""
 		}
+		// Report the denial of the selector that came closest to allowing the call.
 		if why > reason {
 			reason, object = why, what
 		}

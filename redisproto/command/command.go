@@ -282,6 +282,14 @@ const maxSender = 512
 
 // Signature encodes who sent a call: the client's address and name, its ACL user if a script must run with
 // restricted permissions (otherwise ""), and its [Call.TrackingID].
+//
+// A signature has up to five fields, separated by zero bytes. Missing fields at the end count as empty:
+//
+//	0  the address, then a space and the name if the client has one
+//	1  the restricted user
+//	2  the tracking id
+//	3  the unrestricted user, added by WithAccount
+//	4  the number of a migration, added by Call.RoutedAfter
 func Signature(addr, name, user, trackingID string) string {
 	if name != "" {
 		addr += " " + name
@@ -319,6 +327,7 @@ func (c *Call) TrackingID() string { return c.signed(2) }
 // WithAccount adds the name of an unrestricted ACL user to a client [Signature], for auditing. It requires
 // feature level [feature.Merge]: older nodes would parse the name as part of the tracking id.
 func WithAccount(signature, user string) string {
+	// Pad the signature to three separators, so that the user becomes field 3.
 	return signature + "\x00\x00\x00"[strings.Count(signature, "\x00"):] + user
 }
 

@@ -15,6 +15,7 @@ func (s *Spec) Redacted(args [][]byte, i int) []byte {
 	switch {
 	case len(args[i]) == 0 && s.Redact == nil:
 		return []byte{}
+	// The names of the command and subcommand are never secret.
 	case i <= strings.Count(s.Name, "|"):
 		return args[i]
 	case s.Redact != nil:
@@ -27,7 +28,13 @@ func (s *Spec) Redacted(args [][]byte, i int) []byte {
 	return RedactURLs(args[i])
 }
 
-// A password may contain unescaped characters, so it reaches to the last @ of its word.
+// These match the three places where a URL can have a password:
+//
+//	redis://secret@host
+//	redis://user:secret@host
+//	redis://host?password=secret
+//
+// A password after a user name may contain an unescaped @, so that match extends to the last @ before a space.
 var (
 	onlyPassword  = regexp.MustCompile(`://(:|[^\s:/]*)@`) // redis-cli takes the word for a password
 	urlPassword   = regexp.MustCompile(`(://[^\s:/]*):\S*@`)
@@ -39,6 +46,7 @@ func RedactURLs(text []byte) []byte {
 	if !bytes.Contains(text, []byte("://")) {
 		return text
 	}
-	text = urlPassword.ReplaceAll(text, []byte("$1:@")) // the colon marks the name as a user's, also for a second pass
+	// Keep the colon. Without it, onlyPassword would take the user name for a password and remove it.
+	text = urlPassword.ReplaceAll(text, []byte("$1:@"))
 	return queryPassword.ReplaceAll(onlyPassword.ReplaceAll(text, []byte("://")), []byte("$1"))
 }

@@ -95,7 +95,9 @@ func decode(b []byte, depth int, text func([]byte) string) (Value, []byte, error
 				return Value{}, nil, err
 			}
 			if len(v.Elems) == maxPrealloc {
-				// Extrapolate the size: repeatedly growing a huge slice would stall the garbage collector.
+				// Repeatedly growing a huge slice would stall the garbage collector, but the count n is untrusted. So
+				// estimate how many elements the remaining bytes hold from the average size so far, and add a
+				// sixteenth.
 				like := uint64(len(b)) * maxPrealloc / uint64(whole-len(b))
 				v.Elems = slices.Grow(v.Elems, int(min(n-maxPrealloc, like+like/16+1)))
 			}

@@ -43,6 +43,15 @@ type Limits struct {
 // once.
 //
 // However the input is split into reads, the validator scans each length line once and never scans an argument.
+//
+// A command is a line with the number of arguments, and then a length line and the bytes of each. Input that does not
+// start with * is an inline command, a single line of words. These are the two forms of GET k:
+//
+//	*2\r\n$3\r\nGET\r\n$1\r\nk\r\n
+//	GET k\r\n
+//
+// The fields record how far validation has come, so that it can resume after the next read. The validate methods return
+// false without an error if they need more input.
 type validator struct {
 	pos     int // start of the unvalidated bytes
 	count   int // number of arguments of the command at Reader.start

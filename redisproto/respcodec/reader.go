@@ -42,6 +42,8 @@ type Reader struct {
 func (r *Reader) ReadBuffer() []byte {
 	r.want = max(r.want, minRead)
 	begun := r.buf[r.start:]
+	// Replace the buffer if it has too little room, or if a long command has left it oversized. Callers may retain
+	// earlier arguments, so the incomplete command (begun) is copied to a new buffer, not to the front of this one.
 	if cap(r.buf)-len(r.buf) < r.want || len(begun) == 0 && cap(r.buf) > 2*maxRead {
 		size := 2 * len(begun)
 		if r.missing > 0 && r.size >= 0 { // the argument's size is known: grow no more than it needs

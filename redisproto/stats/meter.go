@@ -219,6 +219,7 @@ func (m *Meter) Errors() map[string]int64 {
 // the last bucket is unbounded.
 const latencyBuckets = 36
 
+// bucketOf returns the first bucket whose bound, 1024<<i ns, is at least took. Subtracting 1 makes the bound inclusive.
 func bucketOf(took time.Duration) int {
 	if took <= 0 {
 		return 0
@@ -248,6 +249,7 @@ func CoarseBounds() []time.Duration {
 func (c *CommandCounts) Coarse() []int64 {
 	counts := make([]int64, (lastBound-firstBound)/2+2)
 	for i, n := range c.Buckets {
+		// The buckets up to firstBound form the first coarse one, and each further pair forms the next.
 		counts[min((max(i-firstBound, 0)+1)/2, len(counts)-1)] += n
 	}
 	return counts

@@ -8,6 +8,9 @@ import (
 const windowBuckets = 10
 
 // Window counts the events of the last second. It is safe for concurrent use, and the zero value is ready.
+//
+// Time is divided into ticks of 100 ms, whose counts are kept in a ring. Each bucket remembers its tick, so a count
+// from an earlier round is recognized as stale without a timer.
 type Window struct {
 	mu      sync.Mutex
 	buckets [windowBuckets]struct{ tick, count uint64 }

@@ -73,7 +73,10 @@ func (c *Conn) reserveBuffer(size int64) error {
 	if more == 0 {
 		return nil
 	}
-	late := int64(0) // bytes that evicted clients should have freed by now; one that sent QUIT may read its replies slowly
+	// EvictLargest counts the memory of closing connections as about to be freed, and evicts nobody if that suffices.
+	// But it may take long: a client that sent QUIT may read its replies slowly. So every evictEvery tries, late adds
+	// that memory to the request, which cancels it out and forces another eviction.
+	late := int64(0)
 	for tries := 0; !all.take(size, more, 0); tries++ {
 		soon, enough := all.EvictLargest(all, size, more+late)
 		late = 0

@@ -194,6 +194,7 @@ func (c *Conn) expired(err error) bool {
 // readBy sets the read deadline, unless Drain has set one.
 func (c *Conn) readBy(t time.Time) {
 	c.Conn.SetReadDeadline(t)
+	// Check only after setting t, which may have overwritten the deadline of a concurrent Drain.
 	if by := c.drainBy.Load(); by != 0 {
 		c.Conn.SetReadDeadline(time.Unix(0, by))
 	}

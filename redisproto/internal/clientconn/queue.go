@@ -92,6 +92,8 @@ func (q *Queue) Write(b []byte) (int, error) {
 		return 0, q.err
 	}
 
+	// If nothing is queued ahead of b, try the socket first. A timeout only means that the client is slow, and the
+	// remaining bytes are queued.
 	rest := b
 	if !q.sending && !q.queued {
 		n, err := q.writeSoon(b)
@@ -122,6 +124,7 @@ func (q *Queue) Write(b []byte) (int, error) {
 	q.waiting.Add(extra)
 	q.queue = q.queue.add(rest)
 	if !q.sending {
+		// The sending goroutine makes blocking writes, for which the socket must be in Go's poller.
 		q.attach()
 		q.sending = true
 		q.t.Tasks.Go(q.send)
@@ -172,6 +175,7 @@ func (q *Queue) writeSoon(b []byte) (int, error) {
 	if q.detached {
 		return q.socket.writeNow(b)
 	}
+	// Set the deadline twice as far ahead as needed, so that most writes need not move it.
 	if now := time.Now(); q.until.Sub(now) < writeGrace {
 		q.until = now.Add(2 * writeGrace)
 		q.Conn.SetWriteDeadline(q.until)
@@ -249,6 +253,7 @@ func (q *Queue) send() {
 			q.signalSpace()
 			q.t.Budget.Held.Add(-q.waiting.Swap(0))
 			q.until = time.Time{}
+			// Close and CloseWrite leave their work to this goroutine while it is sending.
 			last := q.err != nil || !q.closeBy.IsZero()
 			if q.halfClose && !last {
 				closeWrite(q.Conn)
@@ -282,6 +287,8 @@ func (q *Queue) send() {
 	}
 }
 
+// writeSome writes one chunk of the queue within the write timeout. After Close, the client has at most closeGrace for
+// the chunk, and until closeBy for all of them. A shutdown brings closeBy forward, once.
 func (q *Queue) writeSome(b []byte) (int, error) {
 	q.mu.Lock()
 	q.signalSpace()

@@ -15,6 +15,8 @@ import (
 
 // socket is a connection that can move between Go's network poller and the event loop's epoll instance. Left in
 // Go's poller, it would wake a thread on every arrival even though no goroutine is waiting.
+//
+// The socket is called attached while it is in Go's poller, and detached while it is in the event loop's.
 type socket struct {
 	net.Conn // the accepted connection; only its addresses are used after the first detach
 
@@ -152,6 +154,7 @@ func (s *socket) detach(epoll int, event unix.EpollEvent) bool {
 	if err != nil {
 		return false
 	}
+	// A descriptor leaves Go's poller only by being closed, so continue with a duplicate.
 	fd := -1
 	raw.Control(func(old uintptr) { fd, _ = unix.FcntlInt(old, unix.F_DUPFD_CLOEXEC, 0) })
 	if fd < 0 {
