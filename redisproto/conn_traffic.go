@@ -5,7 +5,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// isTraffic reports whether a call with this reply shows that an application is busy. Bulk work, such as a restore or an
+// isTraffic reports whether a call with this reply shows that an application is busy. Bulk work, such as a restore or
 // import, slows down while there are such calls. Its own calls must not count, nor those that idle clients send anyway.
 func (c *Client) isTraffic(spec *command.Spec, reply *resp.Value) bool {
 	switch {
