@@ -46,6 +46,8 @@ func (a *applying) request(i int, r *oplog.Request) (err error) {
 	out := &a.outcomes[i]
 	defer func() { a.sum.request(r, out.Status) }()
 
+	// A large request arrives in chunks. Earlier chunks are only buffered. The last one executes the reassembled
+	// request, and gets its outcome.
 	if r.Kind == oplog.Chunk {
 		whole, missing, err := a.addChunk(r)
 		switch {
@@ -81,7 +83,8 @@ func (a *applying) request(i int, r *oplog.Request) (err error) {
 	return a.executeOnce(i, r)
 }
 
-// executeOnce executes request i, which comes from a proposer, and caches its replies. A retry gets the cached replies.
+// executeOnce executes request i, which comes from a proposer (a node process), and caches its replies. A retry gets
+// the cached replies. Only the status Applied is cached: with any other, no call has taken effect.
 func (a *applying) executeOnce(i int, r *oplog.Request) error {
 	out := &a.outcomes[i]
 	o := a.proposers[r.ProposerID]
@@ -133,6 +136,7 @@ func (a *applying) executeOnce(i int, r *oplog.Request) error {
 		return nil
 	}
 
+	// The calls were only the scripts' writes. The client gets the replies that the leader computed for the scripts.
 	if r.Kind == oplog.Effects {
 		out.Replies = r.Replies
 	}
@@ -157,6 +161,10 @@ func (m *machine) checkCommands(calls []command.Call) error {
 
 // execute executes the calls of a request. Blocked calls are retried after each call if the request's kind is
 // Run, and otherwise once at the end.
+//
+// A Run request is a pipeline, so it may stop between two calls: the remaining replies stay zero, and the proposer
+// resends those calls. That happens if the replies grow too large, or if a call writes a read-everywhere key that the
+// entry has not declared with a write intent. Transactions and the effects of scripts cannot be split in this way.
 func (a *applying) execute(r *oplog.Request) Outcome {
 	if missing := a.missingForRequest(r.Calls); len(missing) > 0 {
 		return Outcome{Status: NoIntent, Missing: missing}
@@ -196,8 +204,10 @@ func (a *applying) execute(r *oplog.Request) Outcome {
 				if r.Kind == oplog.Run {
 					break
 				}
+				// The request cannot be split, so the client will not get this reply. Later writes might then delete
+				// data that it has never seen, as in LRANGE followed by DEL. From feature level 7, the whole request
+				// therefore fails, provided that it has not written yet.
 				if !wrote && a.level >= feature.Attempts && slices.ContainsFunc(r.Calls[i:], a.writes) {
-					// The writes may delete what the client has not received, as in LRANGE followed by DEL.
 					return failAll(r, errtext.RepliesTooLong)
 				}
 				reply = errtext.ReplyDropped
@@ -208,6 +218,7 @@ func (a *applying) execute(r *oplog.Request) Outcome {
 		if r.Kind == oplog.Run {
 			a.serve()
 		}
+		// Releases below feature level 6 do not limit write replies, and all replicas must stop at the same call.
 		if r.Kind == oplog.Run && writes && a.level >= feature.Jobs {
 			writeBudget -= a.canonical(reply).Size()
 			if writeBudget < 0 {

@@ -22,8 +22,9 @@ const maxPartialRequests = 2
 // maxPreallocBytes limits the buffer allocated up front for a declared request length.
 const maxPreallocBytes = 64 << 20
 
-// addChunk adds a chunk, and returns the reassembled request if it was the last. missing is true if an earlier
-// chunk never reached the log.
+// addChunk adds a chunk, and returns the reassembled request if it was the last. It then also sets m.mainArgument for
+// [txn.storable], and the caller must clear that. missing is true if the chunk does not continue a buffered request,
+// because an earlier chunk never reached the log or was evicted.
 func (m *machine) addChunk(r *oplog.Request) (whole *oplog.Request, missing bool, err error) {
 	i := slices.IndexFunc(m.partialRequests, func(u partialRequest) bool {
 		return u.proposer == r.ProposerID && u.seq == r.Seq

@@ -43,7 +43,7 @@ func (m *machine) advance(e *oplog.Entry, term uint64) {
 	if term != m.term {
 		m.slew = mayJump
 	}
-	ahead := e.Wall - (m.wall + passed)
+	ahead := e.Wall - (m.wall + passed) // the correction that the wall time needs, in ms
 	if m.slew == mayJump {
 		if passed == 0 {
 			return // leave m.slew at mayJump: a later entry will add the time spent without a leader
@@ -155,8 +155,10 @@ func (m *machine) expireHolders(db int, key string) {
 		m.expireKey(db, key)
 		return
 	}
-	// A key in transit only has its timer postponed, or loses grants that its source loses too. It keeps its version,
-	// by which a migration tells that no other sender has replaced it: see [movePartCmd].
+	// A key that the group stores but does not serve may be arriving in a migration. The sender checks the key's
+	// version to learn whether another sender has replaced it (see [movePartCmd]), and an expiry must not look like
+	// that. So from feature level 7 the key keeps its version. That is safe, because the expiry only postpones the
+	// key's timer, or removes grants that expire in the source group too.
 	t.keepVersions = m.level >= feature.Attempts && !t.owns([]byte(key))
 	if timer := e.lock().timer(); timer != nil {
 		m.expireTimer(key, e, timer)
@@ -170,8 +172,9 @@ func (m *machine) expireHolders(db int, key string) {
 	t.commit()
 }
 
-// expireTimer fires the timer in record e. A key that is not a node list has one only after RENAME or MOVE, or
-// from a crafted backup; it loses its lock record.
+// expireTimer fires the timer in record e. A timer is a pseudo-holder of a [resource]'s node list, whose expiry ends an
+// overdue generation and releases stale references. Any other key has one only after RENAME or MOVE, or from a crafted
+// backup; it loses its lock record.
 func (m *machine) expireTimer(key string, e *record, timer *holder.Holder) {
 	t := &m.tx
 	if r, ok := resourceOfNodelist(key); ok && e.Kind() == object.KindHash {

@@ -37,6 +37,7 @@ func (m *machine) run(cmd *commandDef, c *command.Call) (reply resp.Value) {
 		return cmd.Read(&t.view, c.Args)
 	}
 	reply = cmd.Write(t, c.Args)
+	// A failed command is committed too, but with nothing left of its changes except the scripts that it has cached.
 	if reply.IsError() {
 		t.keepScripts()
 	}
@@ -147,6 +148,8 @@ func (t *txn) commitKeys() {
 		m.sum.stored(c.db, c.key, &c.record)
 		m.keyChanged(c.db, c.key, c.old, false, t.trackingID)
 	}
+	// After a command such as COPY, two keys share the tree nodes of a collection. Raising sharedVersion keeps later
+	// commands from changing those nodes in place: see [edit].
 	if shared {
 		m.sharedVersion = m.version
 	}

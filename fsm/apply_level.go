@@ -36,6 +36,9 @@ func (m *machine) Level() int { return m.level }
 
 // canonical returns a reply in the form that is the same in all releases, however they word their errors. Whatever
 // replicas must agree on, such as the digest or where a request stops, may depend on a reply only through this form.
+//
+// Below feature level 6, that form has the error texts of release 0.3.0. From that level, it has only the first word of
+// each error.
 func (m *machine) canonical(reply resp.Value) resp.Value {
 	if m.level < feature.Jobs {
 		return errtext.Released(reply)

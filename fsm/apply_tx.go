@@ -40,7 +40,7 @@ type unversionedChanges struct {
 	lockEvents []LockEvent
 	audits     []audit
 	receipts   []*receipt
-	evicted    int64          // REF.MERGE retry records up to this cluster clock time may be evicted; 0 if none
+	evicted    int64          // REF.MERGE receipts up to this cluster clock time may be missing; 0 if none
 	migration  *migration     // new migration state; nil if unchanged
 	restoring  *stagedRestore // new in-place restore state; nil if unchanged
 	everywhere *everywhere    // new read-everywhere prefixes; nil if unchanged
@@ -49,7 +49,7 @@ type unversionedChanges struct {
 	minToken   uint64         // fencing tokens issued after this command must exceed minToken
 
 	watches   []stagedWatch
-	unwatched func(key []byte) bool // selects the keys whose registrations are dropped; nil if none
+	unwatched func(key []byte) bool // selects the keys whose WATCH registrations are dropped; nil if none
 
 	droppedReceipts []*receipt
 	keepVersions    bool // the stored keys keep their versions: see [machine.expireHolders]
@@ -115,6 +115,7 @@ func (t *txn) staged(db int, key []byte) *stagedKey {
 
 // stage records that the command stores e under a key, or deletes the key if gone is true.
 func (t *txn) stage(db int, key []byte, gone bool, e record) {
+	// Grants must not depend on wall clocks, so the deadline of a key with a lock record moves to the cluster clock.
 	if e.expiry().Absolute() && e.lock() != nil {
 		e.setExpiry(expiry.At(t.deadline(&e)))
 	}
@@ -180,7 +181,8 @@ func (t *txn) replace(key []byte, e record) {
 	t.putIn(t.db, key, e)
 }
 
-// storable returns an argument as a string that a key can keep.
+// storable returns an argument as a string that a key can keep. That is a copy, except for the large argument of a
+// chunked request, whose buffer nothing else uses: see [mainArgument].
 func (t *txn) storable(arg []byte) string {
 	main := t.untracked.mainArgument
 	isMain := len(arg) == len(main) && len(arg) > 0 && &arg[0] == &main[0]
@@ -240,6 +242,7 @@ func (t *txn) setExpiry(key []byte, x expiry.Time) {
 		return
 	}
 	has := extras{expiry: x, lock: e.lock(), plain: e.plainLockAfter(e.Str(), x)}
+	// For a lock or semaphore, the new expiry applies to the grants. The key outlives them by the lock delay.
 	if has.lock != nil && e.IsString() {
 		has.lock = has.lock.endAt(at)
 		has.expiry = expiry.At(has.lock.freeAt())
@@ -292,8 +295,8 @@ func (t *txn) reportForced(db int, key []byte, e *record) {
 	t.db = selected
 }
 
-// flush deletes every key of database db, except those that a migration has loaded and not opened yet. They still
-// belong to their source, and a resource among them may be incomplete.
+// flush deletes every key of database db, except those that a migration has copied here and that the group does not
+// serve yet. They still belong to their source group, and a resource among them may be incomplete.
 func (t *txn) flush(db int) {
 	t.flushed[db] = true
 	t.database(db).sessionKeys.sessions(t.countLoss)
@@ -309,6 +312,7 @@ func (t *txn) flush(db int) {
 	if !t.receiving() {
 		return
 	}
+	// The commit empties the database before it stores the staged keys, so staging a key again preserves it.
 	for key, e := range t.database(db).keys.Each {
 		if !t.owns([]byte(key)) {
 			t.stage(db, []byte(key), false, e)

@@ -161,6 +161,10 @@ const (
 	absoluteBit = 0x08
 )
 
+// key writes a key as one item, followed by continuations if its value is large. After their length, they hold:
+//
+//	first item:   kind and flags | database | key | deadline | token | [lock record] | [plain lock] | value
+//	continuation: kind and moreBit | database | key | next part of the value
 func (w *blockWriter) key(db int, key string, v *record) {
 	if !w.migrating {
 		v = w.m.withoutMergeFields(db, key, v)

@@ -72,6 +72,9 @@ func (i *BackupItem) Nodelist() bool {
 }
 
 // Level returns the feature level that a cluster needs to load the item, or 0 if any will do.
+//
+// Only the hashes of a [resource] need a level: an aggregator's node list needs level 7, and any other timer or a
+// completion with a [job] needs level 6.
 func (i *BackupItem) Level() int {
 	if _, ok := ResourceOf(string(i.Key)); !ok {
 		return 0
@@ -251,7 +254,7 @@ func (b Block) Count(c *BackupCounts) error {
 		case l == nil:
 		case l.mode == references:
 			c.References += l.holders.Len()
-			if l.timer() != nil {
+			if l.timer() != nil { // the node list's timer is stored as a holder, but is not a reference
 				c.References--
 			}
 		case l.mode == semaphore:
@@ -378,6 +381,7 @@ func (t *txn) loadKey(i *backupItem, migrating bool) bool {
 		if passed {
 			return false
 		}
+		// The key had a TTL in its source group, which was converted to a wall time only for the transfer.
 		if migrating && !i.absolute {
 			has.expiry = expiry.At(t.instant().ClockOf(has.expiry))
 		}
@@ -420,6 +424,8 @@ func (t *txn) loadLock(l *lock, sessions []sessionState, migrating bool) *lock {
 		s.id += "@" + t.machine().cfg.Group
 		if t.session(s.id) == nil {
 			s.opened = t.now()
+			// A later session must have a higher incarnation. The log index ensures that within an epoch, and the epoch
+			// in the high bits does so across recoveries.
 			s.incarnation = int64(t.machine().epoch<<tokenBits | t.machine().index)
 			t.putSession(s)
 		}
@@ -429,6 +435,7 @@ func (t *txn) loadLock(l *lock, sessions []sessionState, migrating bool) *lock {
 		c.delayEnd += t.now()
 	}
 	c.holders.EditAll(func(h *holder.Holder) {
+		// In a node list's timer, Since is the time of the generation's first update. If there is none, it must stay 0.
 		if isTimer := l.mode == references && h.Until != 0; !isTimer || h.Since != 0 {
 			h.Since = t.heldSince(h.Since, migrating)
 		}

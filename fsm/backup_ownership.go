@@ -26,8 +26,9 @@ func (b *backup) Ownership() Ownership {
 	return o
 }
 
-// Claim ranks a group's copy of a key. Among ownerships that held at the same instant, the highest claim marks the
-// valid copy; a claim of 0 never does. plan is the decoded o.Plan, and is not used if there was no migration.
+// Claim ranks a group's copy of a key. During a migration, the backups of two groups may both contain the key. If their
+// ownerships held at the same instant, the copy with the highest claim is the valid one; a claim of 0 never is. plan is
+// the decoded o.Plan, and is not used if there was no migration.
 func (o *Ownership) Claim(plan MigrationPlan, key []byte) uint64 {
 	const (
 		none      = iota // the copy is incomplete, or a leftover

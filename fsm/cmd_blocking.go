@@ -206,8 +206,9 @@ func (c *BlockingCall) popsFrom(kind object.Kind, first, n int) {
 	c.Keys = c.Args[first : first+n]
 }
 
-// undoBLPop and the functions below return the command that puts back what a pop removed. They read the reply of the
-// pop: [key, element] for a list, [key, member, score] for a sorted set, and [key, [item ...]] for BLMPOP and BZMPOP.
+// undoBLPop and the functions below return the command that puts back what a pop removed, for a client that has
+// disconnected before the reply. They read that reply: [key, element] for a list, [key, member, score] for a sorted
+// set, [key, [element ...]] for BLMPOP, and [key, [[member, score] ...]] for BZMPOP.
 func undoBLPop(_ [][]byte, r resp.Value) [][]byte { return undoCommand("LPUSH", r, r.Elems[1]) }
 func undoBRPop(_ [][]byte, r resp.Value) [][]byte { return undoCommand("RPUSH", r, r.Elems[1]) }
 func undoBZPop(_ [][]byte, r resp.Value) [][]byte {

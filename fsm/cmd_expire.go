@@ -46,8 +46,8 @@ var expireCommands = group("generic",
 // expireEffect rewrites a script's EXPIRE for the log without NX, XX, GT or LT, which the leader has checked.
 func expireEffect(args [][]byte, _ resp.Value) [][]byte { return args[:3] }
 
-// expireCmd returns the handler of a command whose argument counts units of this many ms, from now unless it is
-// absolute.
+// expireCmd returns the handler of EXPIRE or one of its variants. unit is the number of ms per unit of the command's
+// argument. That argument is a Unix time if absolute is set, and otherwise a TTL.
 func expireCmd(name string, unit int64, absolute bool) writeFunc {
 	return func(t *txn, args [][]byte) resp.Value {
 		cond, errReply := parseExpireCondition(args[3:])
@@ -171,7 +171,7 @@ func pexpiretimeCmd(v *view, args [][]byte) resp.Value {
 	return v.deadlineReply(args[1], v.instant().UnixOf)
 }
 
-// seconds rounds ms to seconds.
+// seconds rounds ms to the nearest second. Unlike (ms+500)/1000, it cannot overflow.
 func seconds(ms int64) int64 { return ms/1000 + (ms%1000+500)/1000 }
 
 // deadlineReply implements TTL and similar commands: f converts the key's deadline to the reply.

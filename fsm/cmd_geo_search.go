@@ -110,6 +110,8 @@ func (t *txn) storeFound(q *geoSearch, event string) resp.Value {
 	return resp.Int(z.Len())
 }
 
+// find returns the points in the area. A score is a geohash, so a few ranges of scores cover the area. They also cover
+// points outside it, which is why each one is tested. COUNT without ANY implies sorting by distance.
 func (q *geoSearch) find() []geoResult {
 	if !q.z.Exists() {
 		return nil

@@ -137,7 +137,8 @@ func hvalsCmd(h object.Hash, _ [][]byte) resp.Value {
 	})
 }
 
-// fieldsReply builds a reply of kind k by calling emit for each field.
+// fieldsReply builds a reply of kind k by calling emit for each field. A hash with few enough fields for Redis's
+// compact encoding is sorted by name, because clients may expect a small hash to have a predictable order.
 func fieldsReply(h object.Hash, k resp.Kind, emit func(elems []resp.Value, name, value string) []resp.Value) resp.Value {
 	reply := resp.Value{Kind: k, Elems: make([]resp.Value, 0, 2*h.Len())}
 	switch {

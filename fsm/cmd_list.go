@@ -53,8 +53,7 @@ var listCommands = group("list",
 		numKeys(1).since("7.0.0").access("RW access delete").complexity("O(M*log(N))"),
 )
 
-// pushed and popped return the keyspace events of a push and a pop.
-
+// pushEvent and popEvent return the keyspace events of a push and a pop.
 func pushEvent(e object.End) string {
 	if e == object.Left {
 		return "lpush"

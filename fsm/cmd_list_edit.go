@@ -64,7 +64,7 @@ func lremCmd(t *txn, args [][]byte) resp.Value {
 	}
 	if count < 0 {
 		limit = -count
-		if limit < 0 {
+		if limit < 0 { // negating math.MinInt64 overflows
 			limit = math.MaxInt64
 		}
 		l.EachBack(l.Len()-1, visit)
@@ -135,6 +135,7 @@ func ltrimCmd(t *txn, args [][]byte) resp.Value {
 		return resp.OK
 	}
 	from, to := clampRange(start, stop, l.Len())
+	// If most elements go, copying the rest is cheaper than popping them.
 	if kept := to - from + 1; kept < l.Len()/2 {
 		r := object.NewList()
 		l.Each(from, func(i int, element string) bool {

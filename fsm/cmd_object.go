@@ -147,7 +147,7 @@ const (
 	storedAsText  revision = 1 << 62 // written by INCRBYFLOAT: never encoded as an integer
 	editedInPlace revision = 2 << 62 // written by APPEND or a similar command: never encoded compactly
 
-	revisionForm revision = 3 << 62
+	revisionForm revision = 3 << 62 // the mask of those two bits
 )
 
 func (m revision) version() uint64 { return uint64(m &^ revisionForm) }

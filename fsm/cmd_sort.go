@@ -138,7 +138,8 @@ func sortCmd(t *txn, args [][]byte) resp.Value {
 	}
 	l := object.NewList()
 	for _, e := range sorted.Elems { // a missing value is stored as ""
-		l.Push(object.Right, strings.Clone(e.Str)) // or each element could keep the pack of another hash in memory
+		// A value from a small hash is a substring of that hash's buffer, and would keep all of it in memory.
+		l.Push(object.Right, strings.Clone(e.Str))
 	}
 	t.replaceObject(o.store, l, "sortstore")
 	return resp.Int(l.Len())

@@ -10,7 +10,8 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// streamClaim holds the options of XCLAIM.
+// streamClaim holds the options of XCLAIM, which gives pending entries to another consumer. An entry is pending from
+// its delivery to a consumer of a group until XACK.
 type streamClaim struct {
 	ids     []streamid.ID
 	minIdle int64
@@ -18,7 +19,7 @@ type streamClaim struct {
 	retries int64 // delivery count to set; -1 to increment it
 	force   bool
 	justID  bool
-	last    streamid.ID
+	last    streamid.ID // LASTID: the group's last delivered id is raised to this
 }
 
 func parseStreamClaim(args [][]byte, now int64) (c streamClaim, errReply resp.Value) {
@@ -104,7 +105,7 @@ func xclaimCmd(t *txn, args [][]byte) resp.Value {
 	for _, id := range o.ids {
 		p, pending := g.Find(id)
 		switch {
-		case !s.Has(id):
+		case !s.Has(id): // the entry is not in the stream, so it must not stay pending
 			g.Ack(id)
 			continue
 		case !pending && !o.force, pending && !t.idleFor(p, o.minIdle):
@@ -222,7 +223,7 @@ func (v *view) idleFor(p stream.PendingEntry, ms int64) bool {
 	if ms <= 0 {
 		return true
 	}
-	v.pin()
+	v.pin() // the result depends on the clock, which may advance before a script's writes are applied
 	return p.Idle(v.wallNow()) >= ms
 }
 

@@ -143,6 +143,7 @@ func xgroupSetidCmd(t *txn, args [][]byte) resp.Value {
 		return errSubcommandSyntax("XGROUP", args)
 	}
 	id, ok := parseGroupID(s, args[4])
+	// Unlike CREATE, SETID also accepts "-" and "+" for the lowest and the highest id.
 	switch string(args[4]) {
 	case "-":
 		ok = true

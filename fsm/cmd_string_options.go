@@ -132,11 +132,14 @@ func (v *view) parseUnixTime(name string, arg []byte, unit int64) (at expiry.Tim
 	return at, passed, resp.Value{}
 }
 
-// pinnedDeadline is how near a deadline must be, in ms, to pass between a script's start and its entry. That time is
-// bounded by the script's time limit and the leader's queue, which take seconds.
+// pinnedDeadline is the distance in ms below which an absolute deadline makes a script depend on the clock.
+//
+// The leader runs a script first, and logs its writes afterwards. If a deadline passed in between, the replicas would
+// delete a key that the script saw as stored. [ReadSet.Pin] prevents that. A distant deadline needs no pin, because the
+// script's time limit and the leader's queue bound the gap to seconds.
 const pinnedDeadline = 10 * 60 * 1000
 
-// expiryOf returns the expiry for a Unix time in ms, which is not never, and whether it has already passed.
+// expiryOf converts a Unix time in ms to an expiry, and reports whether it has passed. Here 0 does not mean never.
 func (v *view) expiryOf(unix int64) (at expiry.Time, passed bool) {
 	left := unix - v.wallNow()
 	switch {
@@ -145,6 +148,8 @@ func (v *view) expiryOf(unix int64) (at expiry.Time, passed bool) {
 	case left < pinnedDeadline:
 		v.pin()
 	}
+	// From feature level 6, the deadline stays a wall time, which an expiry.Time holds as a negative number. Older
+	// releases convert it to the cluster clock.
 	if v.keepsAbsoluteDeadlines() {
 		return expiry.Time(-unix), false
 	}

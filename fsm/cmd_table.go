@@ -190,6 +190,8 @@ func container(name, summary string, subs ...commandDef) commandDef {
 	return commandDef{Subs: subs, Spec: spec(name, -2, 0, 0, "", summary)}
 }
 
+// spec follows the conventions of Redis. arity counts the command's name too, and -n means at least n arguments.
+// firstKey is the index of the first key in the arguments, or 0 if no key has a fixed position.
 func spec(name string, arity, firstKey int, flags command.Flags, syntax, summary string) command.Spec {
 	return command.Spec{
 		Name:     name,
@@ -240,7 +242,7 @@ func (c commandDef) keyOptions(names ...string) commandDef {
 	c.KeyOptions = names
 	return c.moreKeys(func(args [][]byte) (keys [][]byte) {
 		for _, name := range names {
-			for i := -c.Arity; i+1 < len(args); i++ {
+			for i := -c.Arity; i+1 < len(args); i++ { // the options follow the required arguments
 				if is(args[i], name) {
 					keys = append(keys, args[i+1])
 				}
@@ -255,6 +257,7 @@ func (c commandDef) readingForm(name string) commandDef {
 	return c
 }
 
+// signed declares which calls are logged with their client's address and name.
 func (c commandDef) signed(f func(args [][]byte) bool) commandDef {
 	c.Signed = f
 	return c

@@ -10,6 +10,10 @@ import (
 )
 
 // The internal commands with which nodes implement WATCH: [Watch] or, below feature level 7, KEYVERSION.
+//
+// Both return a number for each key. The node sends these numbers with EXEC, which runs only if [Keys.Unchanged]
+// accepts them all. KEYVERSION returns the key's version, or for a missing key a number with [absentBit]. [Watch]
+// returns a stamp, which unlike a version stays valid if the key migrates to another group.
 var versionCommands = group("transactions",
 	read("keyversion", -2, 1, keyversionCmd, "key [key ...]", "Returns the versions of keys.").
 		lastKey(-1, 1).flags(command.Internal),
@@ -90,6 +94,7 @@ func (m *machine) Unchanged(read command.KeyVersion) bool {
 		return stamp == read.Version
 	}
 	version := m.Version(read.DB, read.Key)
+	// A key that was missing at WATCH must still be missing, and must not have been created and deleted in between.
 	if since := read.Version &^ absentBit; since != read.Version {
 		return version == 0 && max(*m.lastDeletion(read.DB, read.Key), m.deletions.byDatabase[read.DB]) <= since
 	}

@@ -144,7 +144,8 @@ func zunite(c *zcombination, h dict.Hasher) object.ZSet {
 		small := !src.z.Scores.Large() && !src.s.Large()
 		for m := range src.each {
 			if small {
-				m.Name = strings.Clone(m.Name) // or each member of the union could keep another pack in memory
+				// The name is a substring of a small collection's buffer, and would keep all of it in memory.
+				m.Name = strings.Clone(m.Name)
 			}
 			f := src.weigh(m.Score)
 			if old := sums.Get([]byte(m.Name)); old != nil {

@@ -18,9 +18,14 @@ import (
 // aggregator is a [resource] whose records are tables that the state machine merges: see ADR 55. It requires feature
 // level 7.
 //
-// It holds a permanent reference to itself, so no release ends a generation. The timer of its node list marks it as an
-// aggregator, and dates the open generation. Its other references belong to the workers that store it. An ended
-// generation is a [completion], and so is each dead letter, which holds one row.
+// Clients merge rows into the open generation. A worker periodically ends that generation, and stores it in the
+// application's database. A source is an input from which clients read events, and its position says how far they have
+// read. With each generation, the worker updates the guard: a database row that holds the last generation stored and
+// the sources' positions. The guard makes workers skip any generation that is not newer.
+//
+// An aggregator holds a permanent reference to itself, so no release ends a generation. Its other references belong to
+// its workers. The timer of its node list, a pseudo-holder, marks it as an aggregator, and records when the open
+// generation began. An ended generation is a [completion], and so is each dead letter, which holds one row.
 //
 // The rest of its state is in the keys that [resource.part] names. It does not use the key R.
 type aggregator struct {
@@ -28,8 +33,8 @@ type aggregator struct {
 	generation uint64 // the id of the open generation
 	fields     aggregate.Fields
 	used       fieldSet // the fields that have values in the open generation
-	begun      bool     // the open generation has rows, or other positions than the previous one
-	checked    bool     // a worker that stores it has been seen: see [txn.checkPositions]
+	begun      bool     // the open generation has something to store: rows, or a changed position
+	checked    bool     // [txn.checkPositions] has run, which happens for the first worker
 }
 
 const (
@@ -76,6 +81,7 @@ var partName = regexp.MustCompile(`^(head|sources|writers|dead|rows\.\d+)`)
 // AggregatorOf returns the aggregator that a key is a part of. ok is false for any other key, and for the keys that
 // [ResourceOf] knows.
 func AggregatorOf(key string) (name string, ok bool) {
+	// The aggregator's name may itself contain partInfix, so try each occurrence.
 	for from := 0; ; from++ {
 		i := strings.Index(key[from:], partInfix)
 		if i < 0 {
@@ -100,6 +106,9 @@ func (s fieldSet) with(i int) fieldSet {
 	return fieldSet(b)
 }
 
+// encode returns the aggregator's head, the string that holds the fields of this struct as an [aggregate.List]:
+//
+//	generation used begun checked [field operator ...]
 func (a *aggregator) encode() string {
 	items := []string{
 		strconv.FormatUint(a.generation, 10),
@@ -199,7 +208,7 @@ func (t *txn) begin(a *aggregator) {
 	if !a.begun {
 		a.begun = true
 		t.putHead(a)
-		t.setTimer(a.resource, cmp.Or(t.now(), -1), t.now()+longestMaxAge)
+		t.setTimer(a.resource, cmp.Or(t.now(), -1), t.now()+longestMaxAge) // a start of 0 would mean "not begun"
 	}
 }
 
@@ -249,7 +258,8 @@ func (t *txn) endRows(a *aggregator, confirmed bool) {
 	t.openGeneration(a)
 }
 
-// confirmed reports whether the positions of an aggregator's sources are valid: see [txn.recoverAggregator].
+// confirmed reports whether the positions of an aggregator's sources are valid. They are not while any queued
+// generation has the [unconfirmedMark]: see [txn.recoverAggregator].
 func (v *view) confirmed(r resource) bool {
 	h, confirmed := v.hash(r.completions()), true
 	v.eachGeneration(h, func(_ uint64, prefix string) bool {
@@ -262,9 +272,12 @@ func (v *view) confirmed(r resource) bool {
 
 // recoverAggregator handles an aggregator whose state may be older than its database, as after a recovery or restore.
 //
-// The open generation ends under its old id, which the guard skips if it has stored more. Then the positions are behind
-// the database too, and readers that resumed at them would count events twice. So an empty generation follows, whose id
-// fences the executors of lost ones, and no source advances until its executor has reported the database's positions.
+// The database may already have the open generation, and later ones that the cluster has lost. So the open generation
+// ends under its old id, which lets the guard skip it in that case.
+//
+// The sources' positions may be behind the database too, and readers that resumed at them would count events twice. So
+// an empty, unconfirmed generation follows. No source advances until its worker has reported the database's positions.
+// Its id is new, so once it is stored, the guard also stops workers that still hold a lost generation.
 func (t *txn) recoverAggregator(r resource) {
 	a := t.head(r)
 	if a.begun {
@@ -297,6 +310,9 @@ func (v *view) openRows(r resource) (row recordRow, ok bool) {
 }
 
 // dropRows deletes what an aggregator keeps for a record outside its completion.
+//
+// Dropping an unconfirmed generation must not make the positions count as confirmed. So one with rows is replaced by an
+// empty one, and an empty one cannot be dropped.
 func (t *txn) dropRows(row *recordRow) (errReply resp.Value) {
 	switch r, hadRows := row.resource, t.delete(row.resource.rows(row.generation)); {
 	case row.state == stateOpen:

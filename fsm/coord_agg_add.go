@@ -35,9 +35,11 @@ const (
 type declaration struct {
 	resource resource
 	fields   aggregate.Fields
-	confirm  bool
+	confirm  bool // CONFIRM: have the sources' positions read from the database; see [txn.checkPositions]
 }
 
+// aggDeclareCmd implements AGG.DECLARE, which aggDeclareNoOp has validated. An aggregator's state is in ordinary keys
+// that a client can delete, so the command also repairs one that has lost its head or its node list.
 func aggDeclareCmd(t *txn, args [][]byte) resp.Value {
 	q, _ := parseDeclaration(args)
 	r := q.resource
@@ -51,7 +53,7 @@ func aggDeclareCmd(t *txn, args [][]byte) resp.Value {
 		t.delete(r.completions())
 		t.putOwnReference(r)
 		t.openGeneration(a)
-		q.confirm = q.confirm || wasKnown
+		q.confirm = q.confirm || wasKnown // if it existed before, its database may have positions
 	case !wasKnown: // its node list was deleted, or imported without the timer
 		t.putOwnReference(r)
 		t.recoverAggregator(r)
@@ -125,7 +127,8 @@ func aggDeclareNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	return resp.OK, unchanged
 }
 
-// aggDeclareGrows lets a worker declare known fields in a full group, whose rows it is about to store.
+// aggDeclareGrows reports whether the call adds a field. Other calls must succeed even if the group is out of memory,
+// because a worker declares the aggregator before it stores rows, which frees memory.
 func aggDeclareGrows(v *view, args [][]byte) bool {
 	q, _ := parseDeclaration(args)
 	a := v.head(q.resource)
@@ -139,9 +142,13 @@ func (t *txn) deleteParts(r resource) {
 }
 
 // addition holds the arguments of AGG.ADD.
+//
+// A call may name a source or a writer. It then applies only if that is at the position previous, and moves it to
+// position, so that a retry adds nothing. The positions of sources are stored in the database with the rows. Those of
+// writers stay in the cluster, and expire after [writerTTL].
 type addition struct {
 	*aggregator
-	// part is sourcesPart or writersPart if the call has a condition: that source is at the position previous.
+	// part is the hash that holds the position: sourcesPart, writersPart, or "" for an unconditional call.
 	part                       string
 	source, previous, position string
 	columns                    []int    // the index of the field of each value in a row
@@ -234,7 +241,7 @@ func (a *aggregator) parseColumns(args [][]byte) (columns []int, rest [][]byte, 
 func (q *addition) currentPosition(v *view) string {
 	position, _ := v.hash(q.aggregator.part(q.part)).Get([]byte(q.source))
 	if q.part == writersPart && position != "" {
-		position, _ = aggregate.List(position).Next()
+		position, _ = aggregate.List(position).Next() // a writer's value is the list (position, expiry)
 	}
 	return position
 }
@@ -321,7 +328,7 @@ func (t *txn) addRows(a *aggregator, rows func(yield func(key []byte, values []s
 		}
 	})
 
-	if len(merged) > 0 {
+	if len(merged) > 0 { // there was at least one row
 		t.begin(a)
 	}
 	if used != a.used {
@@ -329,6 +336,7 @@ func (t *txn) addRows(a *aggregator, rows func(yield func(key []byte, values []s
 		t.putHead(a)
 	}
 
+	// Even without an overflow, existing dead letters may need the new values: see [deadRows.refresh].
 	if len(overflowed) == 0 && (t.hash(a.part(deadPart)).Len() == 0 || !a.fields.HasLast()) {
 		return
 	}

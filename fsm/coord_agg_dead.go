@@ -20,6 +20,7 @@ type deadRow struct {
 	err string
 }
 
+// deadRowOf decodes a dead letter, whose payload lists the row's key and then its values.
 func deadRowOf(c completion) deadRow {
 	key, row := aggregate.List(c.payload.Str).Next()
 	return deadRow{key: key, row: row, err: c.job.err}
@@ -27,9 +28,11 @@ func deadRowOf(c completion) deadRow {
 
 // deadRows edits the dead letters of an aggregator.
 type deadRows struct {
-	t              *txn
-	fields         aggregate.Fields
-	letters, index object.Hash // phonon_R.completions, and the deadPart
+	t      *txn
+	fields aggregate.Fields
+	// letters is the hash phonon_R.completions, in which the names of a dead letter's fields start with its generation
+	// (the prefix). index maps a row's key to the prefix of its newest dead letter.
+	letters, index object.Hash
 }
 
 func (t *txn) editDeadRows(a *aggregator, change func(*deadRows)) {
@@ -55,8 +58,11 @@ func (d *deadRows) put(prefix, key string, row aggregate.List) {
 	d.letters.Set(prefix+".payload", string(aggregate.Join(key)+row))
 }
 
-// add makes a row a dead letter. If it would overflow the key's letter, it begins another. Only the newest letter of a
-// key has the fields with the operator last, so that none is stale.
+// add merges a row into the newest dead letter of its key, or creates the first one.
+//
+// If a sum would overflow, the row starts a further letter. The values of fields with the operator "last" then move
+// from the old letter to the new one. Only the newest letter is kept up to date by [deadRows.refresh], so retrying the
+// old one would otherwise store stale values.
 func (d *deadRows) add(dead deadRow) {
 	values := d.fields.Values(dead.row)
 	prefix, old, joins := d.find([]byte(dead.key))
@@ -144,7 +150,7 @@ func (v *view) showRows(row *recordRow) resp.Value {
 // cellText returns a key or value for operators to read: without the client libraries' type tag, and quoted if it is
 // not UTF-8.
 func cellText(cell string) string {
-	if len(cell) >= 2 && cell[0] == 0 {
+	if len(cell) >= 2 && cell[0] == 0 { // a type tag is a zero byte and a letter
 		cell = cell[2:]
 	}
 	if !utf8.ValidString(cell) {

@@ -18,13 +18,21 @@ import (
 type rowsClaim struct {
 	*aggregator
 	process, session string
-	every            int64 // the interval in ms
-	leaves           bool
+	every            int64 // EVERY: how long a generation stays open, in ms
+	leaves           bool  // LEAVE: the worker gives up its reference
 	columns          []int // the fields that the worker stores
 }
 
 // aggClaimCmd implements AGG.CLAIM. It registers or removes the worker, and lets it claim the oldest unstored
 // generation if that is due.
+//
+// A worker is a client that stores an [aggregator] in a database. After a claim, it fetches the rows with AGG.READ,
+// reports those that the database refuses with AGG.REJECT, and finishes with AGG.DONE. The reply is one of:
+//
+//	claimed generation newest-generation token positions fence
+//	wait oldest-generation newest-generation delay-ms
+//
+// positions is nil if the worker must read the sources' positions from its database, and pass them to AGG.DONE.
 func aggClaimCmd(t *txn, args [][]byte) resp.Value {
 	q, _ := parseRowsClaim(&t.view, args)
 	r := q.resource
@@ -118,7 +126,8 @@ func parseRowsClaim(v *view, args [][]byte) (q rowsClaim, errReply resp.Value) {
 	return q, errReply
 }
 
-// registered reports whether the worker's reference is as the call wants it.
+// registered reports whether the worker's reference needs no change: it exists in the call's session or, with LEAVE, it
+// does not exist.
 func (q *rowsClaim) registered(v *view) bool {
 	own := v.lockOfMode(q.nodelist(), references).reference(q.process)
 	if q.leaves {
@@ -156,10 +165,13 @@ func (q *rowsClaim) blocked(v *view) bool {
 	return x != nil && (x.Owner != q.process || x.Session() != q.session)
 }
 
-// fence returns the number that the guard must record with the oldest generation: the last one before the next.
+// fence returns the number that the worker must record in the guard when it stores the oldest generation. The guard is
+// the database row that makes workers skip all generations up to its number. The fence is the id of the next generation
+// minus one, so it also covers the unused ids between the two.
 //
-// Replicas that a recovery has given up may still be running, with a longer version of that generation and successors
-// of their own. If the guard took those after the shorter version, their positions would cover events that it lacks.
+// That matters after a recovery. The abandoned replicas may still be running, add rows to their copy of the oldest
+// generation, and give such ids to its successors. If the database accepted a successor after this group's shorter
+// copy, its positions would cover events that were never stored.
 func (v *view) fence(a *aggregator) uint64 {
 	if pending := v.completions(a.resource); len(pending) > 1 {
 		return pending[1].generation - 1
@@ -179,6 +191,7 @@ func (q *rowsClaim) delay(v *view) int64 {
 		return v.timerOf(q.resource).Since + q.every - v.now()
 	}
 	l := v.lockOfMode(q.completions(), completions)
+	// After a failed attempt, a pseudo-holder with an expiry blocks further claims: see [backoffOwner].
 	if backoff := l.holders.First(); backoff != nil && backoff.Until != 0 && !q.leaves {
 		return min(backoff.Until, backoff.Since+q.every) - v.now()
 	}
@@ -286,6 +299,8 @@ func aggRejectCmd(t *txn, args [][]byte) resp.Value {
 	}
 	d := deadRow{key: string(key), row: aggregate.List(strings.Clone(row)), err: string(args[4])}
 	t.editHash(a.rows(c.generation), func(h object.Hash) { h.Delete(key) })
+	// Later generations, including the open one, may have newer values for the row's fields with the operator "last".
+	// The dead letter takes those, so that retrying it cannot bring back older ones.
 	later := append(t.completions(a.resource)[1:], completion{generation: a.generation})
 	t.editDeadRows(a, func(dead *deadRows) {
 		dead.add(d)
@@ -298,6 +313,9 @@ func aggRejectCmd(t *txn, args [][]byte) resp.Value {
 }
 
 // aggDoneCmd implements AGG.DONE aggregator token [positions].
+//
+// Only an unconfirmed generation needs positions: those that the worker has found in its database, as a URL query. They
+// override the cluster's: see [txn.recoverAggregator].
 func aggDoneCmd(t *txn, args [][]byte) resp.Value {
 	a, c, reply, ok := t.claimedRows(args)
 	switch {

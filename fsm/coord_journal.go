@@ -165,7 +165,7 @@ func lockEventsCmd(v *view, args [][]byte) resp.Value {
 	case uint64(since) < j.first-1:
 		return errtext.Compacted(j.first - 1)
 	}
-	reply := []resp.Value{resp.Null}
+	reply := []resp.Value{resp.Null} // a placeholder for the index of the last event scanned
 	for i := uint64(since) + 1; i <= j.last && int64(len(reply)) <= count; i++ {
 		since = int64(i)
 		if e := j.at(i); e.About(v.db, string(args[1])) {

@@ -80,8 +80,9 @@ func (v *view) lockIn(e *record) (l lock, ok bool) {
 	return e.lock().withoutExpired(v), true
 }
 
-// lockHeldBy returns a key's native lock, if GET shows the given owner. Libraries renew a lock by storing its value
-// again. Below feature level 7 that removes the lock, like any other value.
+// lockHeldBy returns the lock record of a key, and whether owner is its oldest holder, which is the one that GET shows.
+// Some libraries renew a lock by storing its value again, and such a SET must keep the lock. Older releases remove it,
+// as for any other value, so held is always false below feature level 7.
 func (v *view) lockHeldBy(key []byte, owner string) (l lock, held bool) {
 	e := v.find(key)
 	if e == nil || e.lock() == nil {
@@ -127,7 +128,7 @@ func (l *lock) freeAt() int64 {
 	switch {
 	case l.permanent, x.Never:
 		return 0
-	case x.Last == 0:
+	case x.Last == 0: // there are no holders
 		return l.delayEnd
 	}
 	return max(l.delayEnd, x.Last+min(l.delay, math.MaxInt64-x.Last))

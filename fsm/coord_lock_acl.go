@@ -108,11 +108,13 @@ func clientOption(args [][]byte) (f ClientFilter) {
 	return f
 }
 
-// FilterReply reports whether a lock description involves the client. An exact filter also removes other clients,
-// which leaders of older releases include.
+// FilterReply reports whether the client is among the holders or waiters in a lock description. An exact filter also
+// removes all other clients from the description, because leaders of older releases do not.
 func (f ClientFilter) FilterReply(l resp.Value) (_ resp.Value, involved bool) {
+	// A lock with a lock record ("native") is never redacted, so the leader's match stands. It could not be repeated
+	// here anyway, because the description may list only some of the holders.
 	if !f.Exact && l.Field("native").Int == 1 {
-		return l, true // nothing was redacted, and the client may be among the omitted holders
+		return l, true
 	}
 	for _, field := range []string{"holders", "queue"} {
 		own := filterList(l.Field(field), func(c resp.Value) (resp.Value, bool) {

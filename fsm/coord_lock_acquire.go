@@ -156,6 +156,7 @@ func parseLockTTL(arg []byte, longest int64, unlimited bool) (ms int64, errReply
 	return ms, errReply
 }
 
+// holds reports whether the owner already has a grant on all keys, in the call's session.
 func (q *claim) holds(v *view) bool {
 	for _, key := range q.keys {
 		if l, _, _ := v.lockAt(key); l.holders.ByOwner(q.owner, q.session) == nil {
@@ -190,6 +191,9 @@ func (q *claim) rejected(v *view) (rejection resp.Value, rejected bool) {
 }
 
 // check tests whether the request can be granted on one key. own is the owner's existing grant there, or nil.
+//
+// l is the lock record to which the grant would be added. A rejection is the nil reply if the key is merely busy, and
+// otherwise an error.
 func (q *claim) check(v *view, key []byte) (l lock, own *holder.Holder, rejection resp.Value, rejected bool) {
 	l, found, ok := v.lockAt(key)
 	own = l.holders.ByOwner(q.owner, q.session)

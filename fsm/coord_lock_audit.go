@@ -51,6 +51,8 @@ func lockAuditCmd(v *view, args [][]byte) resp.Value {
 	return resp.List(list...)
 }
 
+// encodeAudits writes the audit records to a snapshot. They are preceded by the index of the last lock event, which is
+// all that a snapshot keeps of the [journal].
 func encodeAudits(e *codec.Encoder, m *machine) {
 	e.Uvarint(m.journal.last)
 	e.Uvarint(uint64(len(m.audits)))

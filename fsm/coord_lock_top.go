@@ -88,7 +88,7 @@ func topLocksCmd(v *view, args [][]byte) resp.Value {
 	return resp.List(list...)
 }
 
-// onlyLock returns a ranking of one key, or an empty one if the key is neither a ranked lock nor free and awaited.
+// onlyLock returns a ranking with just this key if it is a lock, or if it does not exist but has waiters.
 func (v *view) onlyLock(key string) []ranked {
 	e := v.find([]byte(key))
 	if lockRank(key, e) != 0 || (e == nil && v.hasWaiters(key)) {
@@ -102,7 +102,8 @@ func (v *view) hasWaiters(key string) bool {
 	return queue != nil && len(queue(v.db, key)) > 0
 }
 
-// longestHeld ranks the locks by their negated age.
+// longestHeld returns the locks that have been held longest, among those that q's client holds or waits for. The lowest
+// rank comes first, so a result's rank is its negated age.
 func (v *view) longestHeld(q topQuery) (top []ranked) {
 	awaited := map[string]bool{}
 	for _, k := range v.machine().contendedLocks() {
@@ -113,6 +114,8 @@ func (v *view) longestHeld(q topQuery) (top []ranked) {
 			awaited[k.Key] = true
 		}
 	}
+	// In the database's index, a lock's rank is the time of its oldest grant. r.clients is a Bloom filter of its
+	// holders, which saves looking up most locks of other clients.
 	mayMatch := q.client.mayMatch()
 	for r := range v.machine().ks[v.db].rankings.locks.Scan {
 		if len(top) == q.count {
@@ -149,7 +152,9 @@ func (v *view) heldBy(e *record, f ClientFilter) bool {
 func (v *view) mostContended(q topQuery, byAge bool) (top []ranked) {
 	for _, k := range v.machine().contendedLocks() {
 		e := v.findIn(k.DB, []byte(k.Key))
-		if k.DB != v.db || e != nil && lockRank(k.Key, e) == 0 { // a free key has a queue behind LOCK.MULTI
+		// Skip keys that are not locks, but keep missing ones: a free lock has a queue if its first waiter is a
+		// LOCK.MULTI that still needs another key.
+		if k.DB != v.db || e != nil && lockRank(k.Key, e) == 0 {
 			continue
 		}
 		queue := v.machine().cfg.Queue(k.DB, k.Key)

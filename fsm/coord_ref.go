@@ -84,7 +84,8 @@ func (v *view) lockOfMode(key []byte, m mode) lock {
 	return lock{mode: m}
 }
 
-// putLockedHash stores a hash and its lock record.
+// putLockedHash stores a hash and its lock record. A record without holders is dropped, unless its mode is completions:
+// then it marks a completion that waits for an executor.
 func (t *txn) putLockedHash(key []byte, h object.Hash, l lock, event string) {
 	// Remove the lock record first. Otherwise setObject, which deletes an empty hash as DEL does, would report
 	// every holder's grant as forcibly lost.
@@ -139,6 +140,8 @@ func (t *txn) reference(r resource, process, session string) (count int, generat
 		return 0, 0, resp.ErrWrongType
 	}
 	l := t.lockOfMode(key, references)
+	// Every reference is a field of the hash, and one in a session is also a holder in the lock record. If the process
+	// acquires it again, that holder is kept only if the session is the same.
 	old := l.reference(process)
 	kept := old != nil && old.Session() == session
 	if session != "" && !kept && l.holders.Len() >= maxHolders {
@@ -184,7 +187,7 @@ const (
 	releaseComplete               // COMPLETE: finish the payload now, even if other references remain
 	releaseDefer                  // DEFER: leave the final payload to another process; see [deferredField]
 	releaseDeferEmpty             // like releaseDefer if the resource has no payload, else a plain release
-	releaseCoalesced              // the update has gone into a completion, and the resource has no payload to queue
+	releaseCoalesced              // queue no completion: REF.MERGE has put the update into an existing one
 )
 
 // dereference releases a process's reference. held is false if it has none.
@@ -205,6 +208,7 @@ func (t *txn) dereference(r resource, process, reason string, how releaseMode) (
 		return d, false
 	}
 
+	// Read the generation's state first, because removing the last reference deletes the node list.
 	d.generation = t.find(key).token
 	d.modifications = t.counter(r.timesModified())
 	l := t.lockOfMode(key, references)
@@ -229,6 +233,7 @@ func (t *txn) dereference(r resource, process, reason string, how releaseMode) (
 		return d, true
 	}
 
+	// The generation has ended. References that remain after COMPLETE carry over to a new one.
 	if d.count > 0 {
 		t.addToCounter(r.refcount(), -1)
 		t.renumber(r)
@@ -247,7 +252,8 @@ func (t *txn) dereference(r resource, process, reason string, how releaseMode) (
 		t.setRecordType(r, "") // without a session the payload is not queued for storing; the client handles it itself
 		return d, true
 	}
-	// A tracked payload is never deferred: folding it into the next generation would void its maximum age.
+	// The next reference folds a deferred payload into its own generation. A payload whose first merge is recorded (a
+	// tracked one) could then exceed its maximum age, so it is never deferred.
 	deferred := d.merged == 0 && (how == releaseDefer || how == releaseDeferEmpty && t.find([]byte(r)) == nil)
 	t.complete(r, process, d)
 	if deferred {
@@ -256,7 +262,7 @@ func (t *txn) dereference(r resource, process, reason string, how releaseMode) (
 	return d, true
 }
 
-// renumber gives the open generation of a resource, if there is one, a new id.
+// renumber gives the open generation of a resource, if there is one, a new id. That id is the node list's token.
 func (t *txn) renumber(r resource) {
 	if e := t.find(r.nodelist()); e != nil {
 		next := *e

@@ -11,9 +11,11 @@ import (
 // leaves a few records per resource, however many flushes there are. The completion keeps its generation, so a
 // client that waits for that generation also waits for the added updates.
 //
-// That is safe only if no executor has seen the completion: a guard would skip what is added to a stored generation.
-// Only the oldest completion can be claimed, and one that is the oldest stays so. But lost replicas, or the source of
-// a backup, may have got further. So coalescing needs coalescingField, which recoveries and backups remove.
+// That is safe only if no executor has seen the completion. The application's database skips a generation that it has
+// already stored, so updates that were added afterwards would be lost. Only the oldest completion can be claimed, so
+// one that is still behind another has never had an executor. After a recovery or restore, however, the lost replicas
+// or the backup's source cluster may have executed it. So a completion takes updates only while coalescingField names
+// it, and recoveries and backups remove that field.
 
 // coalescingField holds the generation of the completion that may take further updates. It requires feature level 7.
 const coalescingField = "coalescing"

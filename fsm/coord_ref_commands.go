@@ -124,6 +124,7 @@ func refAcquireNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	r := resource(args[1])
 	waiting, _ := get[object.Hash](v, r.completions())
 	_, _, has, _ := v.references(r, args[2])
+	// Releasing a new reference could queue another completion, so a full queue admits only existing references.
 	return errtext.QueueFull, !has && v.queueFull(waiting)
 }
 
@@ -210,6 +211,7 @@ func refReleaseCmd(t *txn, args [][]byte) resp.Value {
 // releaseReference releases an existing reference, and returns the reply of REF.RELEASE. If that finishes the
 // payload, no older one is pending, and claim is set, the process also gets the right to store it.
 func (t *txn) releaseReference(r resource, process string, how releaseMode, claim bool) (releaseResult, resp.Value) {
+	// COMPLETE is ignored while the queue of completions is full: the generation stays open if references remain.
 	if waiting, _ := get[object.Hash](&t.view, r.completions()); how == releaseComplete && t.queueFull(waiting) {
 		how = releasePlain
 	}
@@ -218,6 +220,8 @@ func (t *txn) releaseReference(r resource, process string, how releaseMode, clai
 	if !d.last || d.session == "" || !claim {
 		return d, releaseReply(d.count, d.last, c, 0)
 	}
+	// Completions run in order, so only the oldest can be claimed. A draining session has ended, and is still releasing
+	// its grants, so it must not get another.
 	if oldest, ok := t.oldestCompletion(r); !ok || oldest.generation != d.generation || t.draining(d.session) {
 		return d, releaseReply(d.count, true, c, 0)
 	}
@@ -225,6 +229,9 @@ func (t *txn) releaseReference(r resource, process string, how releaseMode, clai
 	return d, releaseReply(d.count, true, c, token)
 }
 
+// releaseReply returns the reply of REF.RELEASE. token is 0 unless the caller has become the executor of c.
+//
+//	references-left generation-ended times-modified generation token|nil payload|nil
 func releaseReply(count int, last bool, c completion, token uint64) resp.Value {
 	right, payload := resp.Null, resp.Null
 	if token != 0 {
@@ -391,7 +398,7 @@ func refYieldCmd(t *txn, args [][]byte) resp.Value {
 	return resp.Flag(t.yieldCompletion(resource(args[1]).completions(), token))
 }
 
-// addRepeats adds n to holder.repeats of the process that is storing r's oldest payload, and returns its token.
+// addRepeats adds n to [holder.Holder.Repeats] of the executor of r's oldest completion, and returns its token.
 func (t *txn) addRepeats(r resource, n int64) uint64 {
 	key := r.completions()
 	l := t.lockOfMode(key, completions)
@@ -401,7 +408,8 @@ func (t *txn) addRepeats(r resource, n int64) uint64 {
 	return l.holders.First().Token
 }
 
-// refUndoCmd implements REF.UNDO resource token.
+// refUndoCmd implements REF.UNDO resource token, which takes back a claim whose client never got the reply. If another
+// call has returned the same claim (Repeats > 0), that caller relies on it, so only the count is lowered.
 func refUndoCmd(t *txn, args [][]byte) resp.Value {
 	token, errReply := parseToken(args[2])
 	if errReply.IsError() {
@@ -486,6 +494,7 @@ func refPendingCmd(v *view, args [][]byte) resp.Value {
 		return errReply
 	}
 	list := []resp.Value{}
+	// The index of grants by session lists unclaimed completions under the empty session id.
 	v.machine().ks[v.db].sessionKeys.each("", func(key string, _ uint64) bool {
 		r := resourceOf(key, completionsSuffix)
 		if int64(len(list)) < count && v.find([]byte(key)) != nil && !v.isAggregator(r) {
@@ -510,6 +519,7 @@ func refListCmd(v *view, args [][]byte) resp.Value {
 			break
 		}
 		if key := resource(r.name).nodelist(); v.find(key) != nil && v.isListed(string(key)) {
+			// The rank is the negated reference count, so that the most referenced resources come first.
 			list = append(list, resp.Fields("resource", r.name, "references", -r.rank))
 		}
 	}
@@ -549,6 +559,7 @@ func refHoldingsCmd(v *view, args [][]byte) resp.Value {
 				add(r.name, h)
 			}
 		}
+		// A reference without a session is only a field of the node list, so only its process name can match.
 		if _, _, has, _ := v.references(resource(r.name), args[1]); has && inSessions.reference(client.Text) == nil {
 			add(r.name, &holder.Holder{Owner: client.Text})
 		}

@@ -124,7 +124,8 @@ func (v *view) eachGeneration(h object.Hash, f func(generation uint64, prefix st
 	}
 }
 
-// eachQueued is [view.eachGeneration] from feature level 6.
+// eachQueued is [view.eachGeneration] from feature level 6. A hash with dead letters can be very large, so it lists its
+// pending generations in [queueField]. Any other hash is scanned.
 func eachQueued(h object.Hash, f func(generation uint64, prefix string) bool) {
 	queue, indexed := h.Get([]byte(queueField))
 	if !indexed {
@@ -217,6 +218,7 @@ func (t *txn) elect(r resource, process, session string) (completion, uint64) {
 	key := r.completions()
 	first, _ := t.oldestCompletion(r)
 	h, _ := get[object.Hash](&t.view, key)
+	// An executor may store the payload, so the next reference must not fold it back into the resource.
 	if deferred, _ := h.Get([]byte(deferredField)); deferred == strconv.FormatUint(first.generation, 10) {
 		t.undefer(r)
 		h, _ = get[object.Hash](&t.view, key)
@@ -248,6 +250,8 @@ func (t *txn) yieldCompletion(key []byte, token uint64) bool {
 
 // putCompletions stores h as phonon_R.completions. l holds the process that is storing a payload, if any.
 func (t *txn) putCompletions(r resource, h object.Hash, l lock, event string) {
+	// A lock record without holders tells REF.PENDING that a completion waits for an executor. So a hash that has only
+	// dead letters, or only the type of the open generation, must not have one.
 	queue, indexed := t.queueOf(h)
 	nonePending := (indexed && queue == "") || (h.Len() == 1 && h.Has([]byte(typeField)))
 	if nonePending {

@@ -45,8 +45,8 @@ const (
 // keepsJobs reports whether the fields of jobs have a meaning.
 func (v *view) keepsJobs() bool { return v.hasLevel(feature.Jobs) }
 
-// sparingJobs makes a hash command reject the fields of jobs, from feature level 7. The command's fields are the
-// arguments 2, 2+step, and so on.
+// sparingJobs wraps a hash command such as HSET, so that from feature level 7 clients cannot change the fields of jobs
+// in phonon_R.completions. The command's field names are the arguments 2, 2+step, and so on.
 func sparingJobs(step int, f writeFunc) writeFunc {
 	return func(t *txn, args [][]byte) resp.Value {
 		if isCompletionsKey(unsafeString(args[1])) && t.hasLevel(feature.Attempts) {
@@ -77,7 +77,7 @@ func isJobField(name string) bool {
 // cluster, and serve only for reports. The zero value means that the completion is not tracked.
 type job struct {
 	merged, ended     int64 // when the first update was merged, and when the completion was queued
-	attempts, crashes int64 // failed attempts, and how many of them ended with the executor's session
+	attempts, crashes int64 // failed attempts, and how many of them failed because the executor's session ended
 	err               string
 }
 
@@ -190,8 +190,8 @@ func (l *lock) claimedWith(token uint64) *holder.Holder {
 	return nil
 }
 
-// backoff returns the delay in ms after a job's latest failure. The jitter spreads the retries of jobs that failed
-// together; it derives from the claim's token, so all replicas agree.
+// backoff returns the delay in ms after a job's latest failure. first is the delay after its first one. The jitter
+// spreads the retries of jobs that failed together; it derives from the claim's token, so all replicas agree.
 func (j job) backoff(first int64, token uint64) int64 {
 	delay := first
 	for n := j.attempts; n > 1 && delay < maxBackoff; n-- {
@@ -294,8 +294,8 @@ func (t *txn) removeDeadLetter(h object.Hash, prefix string) {
 
 // requeue moves a dead letter to the end of the resource's queue, and returns its new generation.
 //
-// A guard skips generations below the last one stored. So the letter needs a new generation, and the open generation,
-// which will be stored after it, needs an even newer one.
+// The application's database skips any generation that is not newer than the last one stored: see [resource]. So the
+// letter needs a new generation, and the open generation, which will be stored after it, needs an even newer one.
 func (t *txn) requeue(r resource, letter completion) (generation uint64) {
 	key := r.completions()
 	t.undefer(r)

@@ -35,8 +35,8 @@ func (a *app) references() *cobra.Command {
 	return c
 }
 
-// refs is the released name of references. Scripts rely on it to list the names of the pending completions of one
-// database.
+// refs is the name that the command references has in older releases. Without an argument it keeps their output, on
+// which scripts rely: the names of one database's resources that have a pending completion.
 func (a *app) refs() *cobra.Command {
 	c := &cobra.Command{
 		Use:    "refs [RESOURCE]",

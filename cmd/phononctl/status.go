@@ -74,7 +74,8 @@ func regionCount(s client.Status) string {
 	return fmt.Sprintf("%s (%d witness)", plural(s.Regions+witnesses, "region"), witnesses)
 }
 
-// healthText says what "healthy" covers whenever a reader could doubt it. Scripts read the first word.
+// healthText returns the value of the row "healthy", which only says whether all groups accept writes. A note explains
+// that if the cluster is unhealthy or has warnings. The first word must be "true" or "false", for scripts.
 func healthText(s client.Status) string {
 	if !s.Healthy {
 		return "false (not all groups accept writes)"
@@ -116,6 +117,7 @@ func ruleRows(rules string, terminal bool) (rows [][]string) {
 	return rows
 }
 
+// placementRule captures the prefix and the placement of one rule. The prefix may itself contain "=" or ";".
 var placementRule = regexp.MustCompile(`(?s)(.*?)=([^=;]+)(?:;|$)`)
 
 // groupHealth describes a group's availability and how many more failures it tolerates.

@@ -5,7 +5,8 @@ import (
 	"time"
 )
 
-// The tables of phononctl. A column is essential unless it says otherwise.
+// The tables of phononctl. On a narrow terminal, the least important columns are dropped, and the cells of elastic ones
+// are shortened. A column that states no importance is never dropped.
 var (
 	membersTable = table{
 		{name: "NODE"},

@@ -8,7 +8,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// inexactTokens is the first token that a float64 confuses with the next. One digit too many exceeds it.
+// inexactTokens is the first token that a float64 cannot tell from the next. A real token that is typed with one digit
+// too many exceeds it, so the limit also catches that mistake.
 const inexactTokens = 1 << 53
 
 func (a *app) tokens() *cobra.Command {

@@ -21,7 +21,7 @@ const (
 	maxGCPercent = 200
 	// minGCPercent is GOGC for a large heap.
 	minGCPercent = 40
-	// freeGarbage is the garbage that is not worth saving, in bytes.
+	// freeGarbage is how many bytes of garbage [gcPercent] aims for even if max_memory leaves less room.
 	freeGarbage = 128 << 20
 )
 
@@ -50,6 +50,8 @@ func tuneGC(ctx context.Context, maxMemory func() int64, set func(percent int) (
 	if os.Getenv("GOGC") != "" {
 		return
 	}
+	// Go has no hook for the end of a collection. So tune registers itself as the cleanup of an unreachable object, and
+	// runs again when the next collection frees that.
 	var tune func(current int)
 	tune = func(current int) {
 		if ctx.Err() != nil {
@@ -61,7 +63,7 @@ func tuneGC(ctx context.Context, maxMemory func() int64, set func(percent int) (
 		if percent != current { // setting it stops the world
 			set(percent)
 		}
-		runtime.AddCleanup(new(*byte), tune, percent) // the next collection frees the object
+		runtime.AddCleanup(new(*byte), tune, percent)
 	}
 	tune(0)
 }
@@ -85,7 +87,8 @@ type scavenger struct {
 	notBefore time.Time // end of the cooldown
 }
 
-// due records a sample of the client count, and reports whether to scavenge.
+// due records a sample of the client count, and reports whether to scavenge. It takes two low samples in a row, so that
+// clients that reconnect at once do not trigger it.
 func (t *scavenger) due(now time.Time, clients int) bool {
 	t.peak = max(t.peak, clients)
 	before := t.wasLow

@@ -25,8 +25,8 @@ type reloader struct {
 func (r reloader) run(ctx context.Context, conf *config.Config, used [sha256.Size]byte, sighup <-chan os.Signal) {
 	tick := time.NewTicker(reloadInterval)
 	defer tick.Stop()
-	failure := ""
-	last := used
+	failure := "" // the error of the latest reload, if it failed
+	last := used  // the fingerprint at the previous tick
 	for {
 		select {
 		case <-ctx.Done():

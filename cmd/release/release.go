@@ -72,7 +72,7 @@ func buildInfo() *debug.BuildInfo {
 	return new(debug.BuildInfo)
 }
 
-// pseudo matches Go pseudo-versions.
+// pseudo matches the end of a Go pseudo-version, and captures the commit's time and hash.
 var pseudo = regexp.MustCompile(`[-.](\d{14})-([0-9a-f]{12})$`)
 
 func describe(info *debug.BuildInfo, archive string) string {
@@ -108,6 +108,7 @@ func find(info *debug.BuildInfo, archive string) (c Commit, number string) {
 		}
 	}
 
+	// The module's version is either a pseudo-version, which identifies a commit, or the tag of a release.
 	if m := pseudo.FindStringSubmatch(module.Version); m != nil && c.Hash == "" {
 		c.Hash = m[2]
 		c.Time, _ = time.Parse("20060102150405", m[1])
@@ -115,6 +116,8 @@ func find(info *debug.BuildInfo, archive string) (c Commit, number string) {
 		return c, tag
 	}
 
+	// A build from a source archive has no VCS settings, but archive.txt then reads "hash unix-time [tag]". In a
+	// checkout, that file still holds the placeholder.
 	if words := strings.Fields(archive); c.Hash == "" && len(words) > 1 && words[0] != "$Format:%H" {
 		seconds, _ := strconv.ParseInt(words[1], 10, 64)
 		c.Hash = words[0]

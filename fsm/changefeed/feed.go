@@ -72,7 +72,9 @@ func (c *Feed) Take(n int) []Change {
 		}
 		c.dbs[k.DB].remove(k)
 		k = c.oldest()
-		if k == nil || k.Version > taken.Version { // SWAPDB gives two changes the same version
+		// SWAPDB gives two changes the same version, so c.missing advances only once the last change of a version is
+		// taken.
+		if k == nil || k.Version > taken.Version {
 			c.missing = max(c.missing, taken.Version)
 		}
 	}
@@ -186,6 +188,8 @@ func (c *Feed) Add(ch Change, old func() Image) {
 		return
 	}
 	d := &c.dbs[ch.DB]
+	// A key that is already listed only moves to the end. Its old value stays, because the target has not received the
+	// earlier change either.
 	if s := d.byName[ch.Key]; s != 0 {
 		k := d.at(s)
 		d.unlink(k)
@@ -257,6 +261,7 @@ func (c *Feed) oldest() (first *changedKey) {
 // insert puts a change from Take back into the list, unless a newer change supersedes it.
 func (c *Feed) insert(back Change) {
 	d := &c.dbs[back.DB]
+	// A change of the whole database supersedes all older changes in it, whether it is listed or is being put back.
 	if d.all() && d.at(d.first).Version > back.Version {
 		return
 	}

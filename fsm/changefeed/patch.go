@@ -24,6 +24,7 @@ func (i *image) Patch(c *Change, key string) (commands [][]any, ok bool) {
 		return nil, false
 	}
 
+	// A patch may change at most half of the elements, or half of the bytes of a string.
 	p := patch{left: i.Len() / 2}
 	if !i.value.IsString() {
 		p.left = min(p.left, maxPatchElements)
@@ -64,9 +65,11 @@ func (i *image) patchableFrom(was *image) bool {
 	if was.value.Kind() != i.value.Kind() {
 		return false
 	}
-	if was.value.Packed() || i.value.Packed() { // a pack is smaller than Feed.MinKept
+	if was.value.Packed() || i.value.Packed() { // a packed collection is too small to be worth a patch
 		return false
 	}
+	// If the old value expires in the target before the patch arrives, the patch creates a partial value. An unchanged
+	// deadline deletes that again, but a new one may keep it. So the old deadline must then be far enough away.
 	expiryChanged := was.key.Expiry != 0 && was.key.Expiry != i.key.Expiry
 	return !expiryChanged || i.taken.ClockOf(was.key.Expiry) >= i.taken.Clock+minPatchedTTL
 }
@@ -113,6 +116,7 @@ func difference[V comparable](p *patch, was, now object.Elements[V], remove stri
 // list adds the commands that turn the old list (was) into the new one (now): trim the ends, overwrite changed
 // elements, and push new ones. If the two do not overlap, the new list is sent whole.
 func (p *patch) list(was, now object.List) {
+	// The lists have n positions in common, which start at index inWas of the old one and inNow of the new one.
 	inWas, inNow, n := object.Overlap(was, now)
 	p.left -= now.Len() - n
 	if n <= 0 || p.left < 0 {

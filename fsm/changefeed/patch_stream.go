@@ -30,6 +30,7 @@ func (p *patch) stream(was, now *stream.Stream) {
 		id, _ := streamid.ID{}.Next()
 		p.addCommand("XADD", p.key, "MAXLEN", "0", id.String(), "x", "") // creates an empty stream
 	}
+	// One XTRIM removes all deleted entries before the first remaining one. Only the others need XDEL.
 	if first := now.First(); len(gone) > 0 && (now.Len() == 0 || gone[0].Before(first)) {
 		if now.Len() == 0 {
 			p.addCommand("XTRIM", p.key, "MAXLEN", "0")
@@ -107,6 +108,8 @@ func (p *patch) streamGroup(s *stream.Stream, was, now *stream.Group) {
 		}
 		return p.left >= 0
 	})
+	// XCLAIM with FORCE makes an entry pending with a given consumer, delivery time and delivery count. Consecutive new
+	// or changed entries that agree in all three share one command.
 	var last stream.PendingEntry // the previous entry, whose consumer, time and count the current XCLAIM uses
 	var claim []any
 	send := func() {
