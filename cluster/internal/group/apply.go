@@ -97,6 +97,8 @@ func (a *applier) execute(m fsm.Machine, l *raft.Log, e *oplog.Entry) (result ap
 	clockBefore := m.Clock()
 	began := time.Now()
 	a.feed.wanted = a.cfg.Feed != nil && a.lead.Led(l.Term) && a.cfg.Feed.HasSubscribers()
+	// An entry records the term and the epoch for which it was built. If an election or a change of epoch has come in
+	// between, the state machine ignores its requests.
 	result.Void = e.Term != l.Term || e.Epoch != m.Epoch()
 	result.Outcomes, err = a.applyTraced(m, l, e)
 	groupapi.ObserveSince(a.cfg.Timers.Apply, began)
@@ -209,9 +211,9 @@ func (a *applier) StoreConfiguration(index uint64, _ raft.Configuration) {
 
 // changeBatch collects the changes of one entry for the [Feed].
 type changeBatch struct {
-	wanted bool
+	wanted bool // this replica proposed the entry, and the feed has subscribers
 	keys   []command.KeyChange
-	all    bool
+	all    bool // any key may have changed
 }
 
 func (f *changeBatch) changed(key, by string) {

@@ -49,6 +49,8 @@ func (g *Group) LeaderTerm() (term uint64, ok bool) {
 
 // TermWithLeader returns this replica's term if it knows of a leader in it, else 0.
 func (g *Group) TermWithLeader() uint64 {
+	// The term and the leader cannot be read atomically. Reading the term again shows that it has not changed in
+	// between.
 	if term := g.raft.CurrentTerm(); g.Leader() != "" && g.raft.CurrentTerm() == term {
 		return term
 	}

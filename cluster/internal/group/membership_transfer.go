@@ -61,6 +61,7 @@ func (m *membership) transfer(ctx context.Context, node string) error {
 		return context.Cause(ctx)
 	}
 
+	// Voters that have granted this leader a lease would reject the target, so first let their grants expire.
 	resumeLease := m.lease.Suspend(ctx)
 	defer resumeLease()
 
@@ -69,6 +70,7 @@ func (m *membership) transfer(ctx context.Context, node string) error {
 	defer cancel()
 	defer context.AfterFunc(m.stopped, cancel)()
 
+	// Stop the log from growing, let the target receive all of it, and then tell the target to campaign.
 	resume, err := m.queue.Pause(ctx)
 	defer resume()
 	if err != nil {
@@ -78,13 +80,15 @@ func (m *membership) transfer(ctx context.Context, node string) error {
 	} else {
 		err = m.sendTimeoutNow(ctx, lead, target)
 	}
+	// err is never nil here. Success shows only in that this replica has stepped down.
 	if m.lead.Current() != lead {
 		return nil
 	}
 	return fmt.Errorf("transfer leadership to node %s: %w", node, err)
 }
 
-// sendTimeoutNow makes the target start an election, and waits until this replica steps down.
+// sendTimeoutNow makes the target start an election, and waits until this replica steps down or ctx is done. It always
+// returns an error, which matters only if this replica is still the leader.
 func (m *membership) sendTimeoutNow(ctx context.Context, lead *leadership.Period, target raft.Server) error {
 	err := m.exchange(ctx, lead, func() error { return m.raft.SendTimeoutNow(target) })
 	if err == nil {

@@ -101,6 +101,7 @@ func (s *snapshotter) adjustRetention(low bool) {
 	if low {
 		trailing = min(s.cfg.Limits.TrailingEntries, maxTrailing)
 	}
+	// The average entry size changes all the time, so reconfigure raft only if it is off by more than a factor of two.
 	if now := s.raft.ReloadableConfig().TrailingLogs; trailing < now/2 || trailing > now*2 {
 		s.raft.Reload(func(c *raft.ReloadableConfig) { c.TrailingLogs = trailing })
 	}

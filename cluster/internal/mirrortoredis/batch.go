@@ -129,6 +129,7 @@ func (c *copier) put(
 	if i.Bytes() > int64(c.byteLimit) {
 		return c.putLarge(ctx, d, db, key, i)
 	}
+	// Writing a string replaces the old value, but the commands that build a collection would add to it.
 	if i.Type() != "string" {
 		d.do(db, "DEL", key)
 	}
@@ -177,7 +178,7 @@ func (c *copier) putLarge(ctx context.Context, d *batch, db int, key string, i c
 	}
 
 	d.do(db, "RENAME", part, key)
-	d.do(db, "PERSIST", key)
+	d.do(db, "PERSIST", key) // RENAME has carried over the temporary key's TTL
 	expire(d, db, key, i)
 	return nil
 }

@@ -34,6 +34,8 @@ func (c *copier) commit(ctx context.Context, d *batch) error {
 	commands := d.all()
 	began := time.Now()
 	err := c.transact(func(next cursor) error { return c.conn.commit(ctx, commands, next, d.until) })
+	// A Redis that is out of memory rejects the transaction because it writes the cursor. If the batch has only
+	// deletions, a script can still execute them.
 	if errors.Is(err, errFull) && len(d.commands) == 0 {
 		err = c.deleteByScript(ctx, d.deletions)
 	}
@@ -89,6 +91,8 @@ func (c *copier) transact(send func(next cursor) error) error {
 // nextCursor returns the cursor (the progress record in the target) for the next transaction to write. It holds
 // the position reached before that transaction: see advance.
 func (c *copier) nextCursor() cursor {
+	// Pending sweeps (scans of whole databases) exist only in this node's memory. Until they finish, the cursor keeps
+	// the position and the clock offset from before them, so that another writer would find the same work to do.
 	at := c.progress.reached
 	offset := c.progress.offset
 	for _, s := range c.progress.sweeps {
@@ -124,6 +128,8 @@ func (c *copier) nextCursor() cursor {
 		origin:     c.mirror.cfg.Layout.Restored().Origin,
 		time:       timestamp(),
 	}
+	// The writers of the other groups watch the field changed, and resync after a recovery or migration of this group:
+	// see ownership.go. A cursor of release 0.2.1 or older has no generation, which counts as the first.
 	if next.generation != cmp.Or(last.generation, firstGeneration) || next.ownership != last.ownership {
 		next.changed = strconv.FormatUint(next.heartbeat, 10)
 	}

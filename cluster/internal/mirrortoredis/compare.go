@@ -35,6 +35,7 @@ type item struct {
 func (v *verifier) differing(ctx context.Context, to int, list []item) (map[string]difference, error) {
 	found := map[string]difference{}
 	for len(list) > 0 {
+		// Read about verifyBytes of values per round trip, but at least one key.
 		n := 0
 		bytes := int64(0)
 		for n < len(list) && (n == 0 || bytes < verifyBytes) {
@@ -80,6 +81,7 @@ func (v *verifier) compareAll(ctx context.Context, to int, list []item, found ma
 		if err != nil {
 			return classify(err)
 		}
+		// PTTL returns the remaining time in ms, -1 for a key without a TTL, and -2 for a missing key.
 		expireAt := int64(0)
 		if ms >= 0 {
 			expireAt = clock.Val().UnixMilli() + ms

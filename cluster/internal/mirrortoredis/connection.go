@@ -48,12 +48,12 @@ type connection struct {
 	client     *redis.Client
 	redis      *redis.Conn
 	addr       string
-	key        string // key of the cursor, the hash that records the mirror's progress
-	cursorDB   int    // the database that holds the cursor; it is selected between transactions
-	cursor     cursor // the cursor as last read from the target
-	missingDBs []int  // configured databases that the target does not have
-	selection  string // checksum of the settings that choose which keys to copy: see [Target.selection]
-	stop       func() bool
+	key        string      // key of the cursor, the hash that records the mirror's progress
+	cursorDB   int         // the database that holds the cursor; it is selected between transactions
+	cursor     cursor      // the cursor as last read from the target
+	missingDBs []int       // configured databases that the target does not have
+	selection  string      // checksum of the settings that choose which keys to copy: see [Target.selection]
+	stop       func() bool // keeps the end of the dial's context from closing the connection
 }
 
 func (conn *connection) close() {
@@ -104,6 +104,7 @@ func (conn *connection) commit(ctx context.Context, commands [][]any, next curso
 	p.Do(ctx, "SELECT", conn.cursorDB)
 	p.Do(ctx, next.write(conn.key)...)
 	if until != 0 {
+		// PEXPIREAT deletes the cursor at once if the time has passed. Otherwise PERSIST undoes it.
 		p.Do(ctx, "PEXPIREAT", conn.key, until)
 		p.Do(ctx, "PERSIST", conn.key)
 	}
@@ -168,6 +169,7 @@ func (conn *connection) exec(ctx context.Context, p redis.Pipeliner, next cursor
 		return classify(first) // the first error is more specific than EXECABORT
 	}
 
+	// EXEC returns one reply per queued command. commands starts with MULTI, so reply i belongs to command i+1.
 	replies, _ := done.Val().([]any)
 	for i, r := range replies {
 		if errReply, ok := r.(error); ok {

@@ -30,6 +30,9 @@ const (
 )
 
 // copier copies the keys of one group while this node is the writer, and stands by otherwise.
+//
+// The writer is the one node of the region that may write the group's keys to the target Redis. It is named in the
+// [cursor], a hash in the target that also records how far the copy has come.
 type copier struct {
 	mirror  *mirror
 	group   string

@@ -40,6 +40,8 @@ const firstGeneration = "0"
 // cursorKey goes between the target's prefix and the group name in a cursor's key.
 const cursorKey = "phonond:mirror:"
 
+// cursorFields are the names of the hash's fields, in the order of the struct. Three differ from the struct's: beat is
+// heartbeat, choice is selection, and life is generation.
 var cursorFields = []string{
 	"cluster", "epoch", "version", "index", "seen", "offset", "writer", "beat", "choice",
 	"life", "ownership", "changed", "basis",
@@ -96,6 +98,8 @@ func readCursor(key string) []any {
 	return args
 }
 
+// parseCursor parses the reply to [readCursor], which has one element for each of cursorFields, nil if the field is
+// missing. If all are missing, the target has no cursor, and the result is the zero value.
 func parseCursor(reply any) (c cursor, err error) {
 	list, _ := reply.([]any)
 	if len(list) != len(cursorFields) {

@@ -131,8 +131,8 @@ func (t *Target) explain(err error) error {
 	var why *externalredis.Error
 	closed := errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
 	switch {
-	case errors.As(err, &why):
-	case errors.As(err, &op) && op.Op == "dial":
+	case errors.As(err, &why): // the error already has an explanation
+	case errors.As(err, &op) && op.Op == "dial": // no connection was made, so TLS is not the cause
 	case t.TLS == nil && closed:
 		return fmt.Errorf("%w: if this port accepts only TLS, set tls.enabled of the mirror", err)
 	case t.TLS != nil && errors.Is(err, context.DeadlineExceeded):

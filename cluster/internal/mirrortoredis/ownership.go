@@ -50,6 +50,8 @@ func (c *copier) followOwnership(ctx context.Context) error {
 		o.latest = now
 		o.since = time.Now()
 	}
+	// A migration changes the ownership with every chunk of slots, and each published change makes all groups resync.
+	// So publish it only once the migration has ended or stalled.
 	if !c.mirror.cfg.Layout.Moving() || time.Since(o.since) >= stallTimeout {
 		o.published = now
 	}
@@ -126,9 +128,10 @@ func basisOf(own, others string) string {
 // minFragment is a lower bound on the first fragment of a value that migrates in several log entries.
 const minFragment = fsm.BackupBlock / 8
 
-// ownsChange reports whether this group is responsible for copying a change. A migrated key is copied as soon as
-// it is stored, which is before the group serves it, unless it may be incomplete. The resync after the migration
-// copies it then.
+// ownsChange reports whether this group is responsible for copying a change. That holds for the keys that it serves,
+// and for those that are migrating to it, which are copied as soon as they are stored. But a large value migrates in
+// several log entries, so what is stored may be only a part of it. Such a key is left to the resync after the
+// migration.
 func (c *copier) ownsChange(m fsm.State, ch *changefeed.Change) bool {
 	if ch.All || m.Serves([]byte(ch.Key)) {
 		return true

@@ -12,6 +12,8 @@ import (
 //
 // It also drops the changes that the target already has from the change list.
 func (c *copier) compareReplica(at cursor) (behind, ahead bool) {
+	// c.known remembers the newest state that the target has ever been seen to hold. Readers may have seen that state,
+	// so a replica counts as behind until it has reached it, even if the cursor has since gone back or disappeared.
 	if at.exists() {
 		last := c.known
 		c.known = at
@@ -22,6 +24,8 @@ func (c *copier) compareReplica(at cursor) (behind, ahead bool) {
 		}
 	}
 
+	// The loop repeats only because Done drops a limited number of changes per call, so that View does not block the
+	// replica for long.
 	mine := cursor{generation: c.replicaGeneration()}
 	for more := true; more; {
 		c.source.View(func(m fsm.State) {
@@ -34,6 +38,8 @@ func (c *copier) compareReplica(at cursor) (behind, ahead bool) {
 				// recovery, a replica is empty until its first snapshot.
 				behind = !c.later(mine, c.known) || m.Index() == 0
 			}
+			// When a restored cluster takes the target over, it writes cursors without a selection, whose index is the
+			// one from which a replica holds the whole backup.
 			if at.selection == "" && at.epoch == m.Epoch() && m.Index() < at.index {
 				behind = true // nothing was copied since replaceCursors, and the replica lacks part of the backup
 			}

@@ -38,6 +38,8 @@ func payload(m fsm.State, db int, key string) (i changefeed.Image, toCopy bool) 
 // step copies up to pageSize changed keys, and continues the pending database scans by one page. It reports
 // whether more work is ready.
 func (c *copier) step(ctx context.Context) (more bool, err error) {
+	// Take the changes and their current values from one state of the replica. They are sent only afterwards, because
+	// no entry is applied during View.
 	var list []pendingChange
 	var end position
 	var newEpoch, restoring bool
@@ -118,7 +120,7 @@ func (c *copier) copyAll(ctx context.Context, list []pendingChange, end position
 	for n := range list {
 		s := &list[n]
 		switch ch := &s.change; {
-		case ch.All:
+		case ch.All: // the whole database was flushed or swapped
 			c.addSweep(sweep{db: ch.DB, from: positionBefore(ch), findExtra: true})
 		case !s.toCopy:
 			if to, ok := c.database(ch.DB); ok {
@@ -137,6 +139,7 @@ func (c *copier) copyAll(ctx context.Context, list []pendingChange, end position
 		}
 	}
 
+	// With nothing to send, a transaction is needed only as a heartbeat, which keeps standby nodes from taking over.
 	if d.empty() && time.Since(c.lastHeartbeat) < heartbeatInterval {
 		c.progress.reached = end
 		return len(list), nil
@@ -167,6 +170,8 @@ func (c *copier) freeMemory(ctx context.Context) error {
 	// Update the cursor first, or a standby node would consider this one dead and take over.
 	err := c.deleteByScript(ctx, nil)
 
+	// Go through the change list once. The changes that are not deletions are set aside until the end, or Take would
+	// return them again.
 	var rest [][]changefeed.Change
 	for left := c.changes.Len(); left > 0 && err == nil; left -= pageSize {
 		var changes, later []changefeed.Change

@@ -41,6 +41,9 @@ func (c *copier) inherit(ctx context.Context) error {
 	at := c.conn.cursor
 	last := c.succession
 	forced := c.force.Swap(false)
+	// There is nothing to inherit if the cluster was not restored, or the cursor is not a predecessor's. And unless the
+	// operator forces it, an attempt for the same restore is not repeated if it was refused, or if it found no
+	// predecessor and the group still has no cursor.
 	switch {
 	case r == Restore{}, at.exists() && !c.isPredecessor(at, r):
 		c.succession = succession{}
@@ -58,6 +61,8 @@ func (c *copier) inherit(ctx context.Context) error {
 		return err
 	}
 
+	// Watch the cursors of all groups for predecessorTimeout. A live writer updates its cursor every second, so any
+	// change from the first reading shows that the predecessor is still running.
 	now := first
 	began := time.Now()
 	for {
@@ -125,6 +130,7 @@ func (c *copier) checkPredecessor(r Restore, first, now map[string]cursor, force
 func (c *copier) findGroups(ctx context.Context) ([]string, error) {
 	groups := slices.Clone(c.mirror.cfg.Layout.Groups())
 	prefix := c.mirror.cursorKey("")
+	// SCAN both starts and ends at "0". The loop starts with "" to tell the two apart, and max turns that into "0".
 	for from := ""; from != "0"; {
 		keys, next, err := c.conn.scan(ctx, c.conn.cursorDB, max(from, "0"), prefix)
 		if err != nil {

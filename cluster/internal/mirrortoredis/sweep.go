@@ -58,6 +58,9 @@ func (c *copier) resume() {
 		return
 	}
 
+	// What this node remembers of the target is outdated, so start from the cursor. Its version can be trusted only if
+	// it is from the replica's own history, no full resync was left unfinished (version 0), and the same keys are
+	// selected.
 	c.progress.written = at
 	c.progress.sweeps = nil
 	c.progress.generation = generation
@@ -80,6 +83,9 @@ func (c *copier) resume() {
 // findGaps schedules database scans (sweeps) for changes missing from the change list. It also does so when the
 // cluster clock has shifted against Unix time, which invalidates the expiry times in the target.
 func (c *copier) findGaps(m fsm.State) {
+	// The change list is complete only after version known. If the target is older, the keys that changed in between
+	// can be found by their versions. That fails after a flush or SWAPDB, so all keys are sent then. Deleted keys can
+	// be found only by scanning the target.
 	if known := c.changes.Since(); known > c.progress.reached.version {
 		since := c.progress.reached.version
 		for db := range command.Databases {

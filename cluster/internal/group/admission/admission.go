@@ -112,6 +112,7 @@ func (c *Controller) Update() *groupapi.NoSpaceError {
 		}
 	}
 
+	// The levels sort from ok to full, so the first disks form the quorum with the most space.
 	slices.SortStableFunc(known, func(a, b reportedSpace) int { return cmp.Compare(a.Level, b.Level) })
 	level := mine.Level
 	if quorum := len(voters)/2 + 1; quorum <= len(known) {

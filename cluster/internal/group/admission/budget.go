@@ -39,6 +39,8 @@ const freeReadBytes = 1 << 10
 
 // Take charges n bytes, or returns [groupapi.ErrBusy].
 func (b *Budget) Take(c Class, n int64) error {
+	// Charge first, so that concurrent requests see each other without a lock. The decision goes by the usage before
+	// this request, so its own size never gets it rejected.
 	own := b.used[c].Add(n) - n
 	total := own
 	for other := range Class(len(shares)) {
@@ -73,7 +75,7 @@ func Charge(r *groupapi.Request) (c Class, bytes int64) {
 		return Brief, callBytes(r.Wait.Call.Call)
 	case r.Wait != nil:
 		return Waiter, callBytes(r.Wait.Call.Call)
-	case r.Encoded == nil:
+	case r.Encoded == nil: // a read-only request
 		bytes = callBytes(r.Calls...)
 		if bytes <= freeReadBytes {
 			bytes = 0

@@ -103,6 +103,8 @@ func (s *State) Predict(calls []command.Call) fsm.Buckets {
 		return nil
 	}
 	buckets := c.Predict(calls)
+	// A call that ends a session also changes the keys that the session holds. Its arguments name only the session, so
+	// those keys come from the state.
 	for i := range calls {
 		if calls[i].Spec.Wakes == command.SessionWaiters && len(calls[i].Args) > 1 {
 			m := s.RLock()
@@ -117,7 +119,7 @@ func (s *State) Predict(calls []command.Call) fsm.Buckets {
 // block Apply.
 func (s *State) ReadFrom(calls []command.Call, f func(m fsm.State)) {
 	from, apart := s.RLock().Reader(calls)
-	if apart {
+	if apart { // from is a copy, which needs no lock
 		s.RUnlock()
 	} else {
 		defer s.RUnlock()

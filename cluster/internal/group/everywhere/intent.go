@@ -21,6 +21,8 @@ type Intent struct {
 func (l *Ledger) Open(buckets fsm.Buckets, done func(i *Intent, ready bool)) {
 	l.mu.Lock()
 	i := &Intent{ledger: l, buckets: buckets, done: done}
+	// A bucket that is not open yet goes into the next announcement. One that another write has opened keeps its
+	// earlier announcement, so the intent may be ready at once.
 	for _, name := range buckets {
 		b := l.buckets[name]
 		if b == nil {

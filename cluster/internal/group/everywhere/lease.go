@@ -14,8 +14,8 @@ type Lease struct {
 	last        Announcement            // the latest announcement received from the leader
 	minIndex    [fsm.AllKeys + 1]uint64 // per bucket, the log index that the replica must apply before reading it
 	requestedAt time.Duration           // when the lease was requested
-	until       time.Duration
-	clock       int64 // the cluster clock at some time after requestedAt
+	until       time.Duration           // when the lease expires
+	clock       int64                   // the cluster clock at some time after requestedAt
 	released    bool
 }
 
@@ -26,11 +26,14 @@ func (l *Lease) Learn(a Announcement) {
 	l.learn(a)
 }
 
+// learn records an announcement, unless it is a duplicate or older than the last one. An announcement lists only the
+// writes in progress, so learn infers which ones have finished, and raises minIndex for their buckets. The element for
+// [fsm.AllKeys] applies to every read.
 func (l *Lease) learn(a Announcement) {
 	switch sameLeadership := a.Leadership == l.last.Leadership; {
 	case a.Leadership < l.last.Leadership, sameLeadership && a.Seq <= l.last.Seq:
 		return
-	case !sameLeadership:
+	case !sameLeadership: // the new leader does not know of this lease, and earlier writes may have changed any key
 		l.until = 0
 		l.minIndex[fsm.AllKeys] = a.Index
 	case a.Seq > l.last.Seq+1: // missed an announcement, so any key may have been written in between

@@ -41,15 +41,18 @@ type pendingAnnouncement struct {
 	began time.Duration
 }
 
+// holder is the leader's record of a leaseholder. A leaseholder learns of announcements in two ways: they are sent to
+// it, and it acknowledges them; and each lease comes with the latest one.
 type holder struct {
 	replica     string
 	until       time.Duration // when the replica's latest lease expires
 	lastRequest time.Duration // when the replica last requested a lease
 	acked       uint64        // the last announcement that the replica has acknowledged
-	// granted is an announcement that the replica surely knows, since all its unexpired leases included it.
+	// granted is the announcement that came with the first of the replica's consecutive leases. It needs no
+	// acknowledgement: a replica that has received neither it nor a later one has no lease either.
 	granted uint64
-	// Announcement that the replica must acknowledge before it gets another lease: the first one, or one that it left
-	// unanswered.
+	// required is the announcement that the replica must acknowledge before it gets another lease. At first that is the
+	// leadership's first announcement, and later one that the replica left unanswered until its lease expired.
 	required uint64
 	released bool
 }
@@ -107,6 +110,8 @@ func (l *Ledger) Grant(r Request, clock int64) Grant {
 		return g
 	}
 
+	// A renewal proves nothing about what the replica knows: if this reply is lost, it reads on under its earlier
+	// lease.
 	if now >= h.until {
 		h.granted = l.last.Seq
 	}
@@ -211,6 +216,8 @@ func (l *Ledger) announce(now time.Duration) bool {
 	l.last.Seq++
 	l.last.Index = l.index
 	l.last.Open = slices.Sorted(maps.Keys(l.buckets))
+	// Writes wait only for announcements that open a bucket. A replica that misses the closing of a bucket merely goes
+	// on forwarding its reads.
 	if opens {
 		l.pending = append(l.pending, pendingAnnouncement{seq: l.last.Seq, began: now})
 	}

@@ -72,6 +72,12 @@ func (g Grant) Append(b []byte) []byte {
 }
 
 // Parse decodes a [Request], an [Announcement] or a [Grant].
+//
+// After the marker and the kind, the layouts are as follows. Numbers are uvarints, and the last field takes the rest.
+//
+//	request, release  holder replica
+//	announcement      leadership term seq index open-buckets
+//	grant             duration-ns clock-ms announcement (with its own marker and kind)
 func Parse(b []byte) (message any, err error) {
 	if len(b) < 2 || b[0] != marker {
 		return nil, errMessage

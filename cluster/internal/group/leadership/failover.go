@@ -56,6 +56,7 @@ func (e *Elections) WatchForFailover() {
 func (e *Elections) campaignInTurn(dead raft.ServerID, turn int, since time.Time) {
 	election := e.cfg.HomeTimeout
 	term := e.cfg.Raft.CurrentTerm()
+	// gone sleeps for d, and then reports whether the old leader has stayed silent and has no successor.
 	gone := func(d time.Duration) bool { return e.leaderless(dead, d) && !e.cfg.Raft.LastContact().After(since) }
 	if !gone(election / silenceDivisor) {
 		return

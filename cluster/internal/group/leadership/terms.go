@@ -91,7 +91,8 @@ func (t *Terms) Begin() {
 		}
 
 		t.cfg.Lead.Begin(p)
-		// A replica that fails, or a leadership that raft takes away, before this check may have missed p.
+		// A failure of the replica, or the loss of the leadership, ends the current period. If either happened just
+		// before p became current, it found nothing to end, so p must be ended here.
 		if t.cfg.State.Failed() || t.cfg.Raft.State() != raft.Leader || t.cfg.Raft.CurrentTerm() != p.Term {
 			t.cfg.Lead.End(p)
 			return
@@ -104,8 +105,9 @@ func (t *Terms) Begin() {
 // prepare commits the first entry of a term, after which this replica has every acknowledged write. It then recovers
 // the clocks. It returns nil if the leadership was lost meanwhile.
 func (t *Terms) prepare() *Period {
-	// After the whole group has restarted, the log is not applied yet, and may raise the epoch. The first entry would
-	// then be void, and the term would lose its one chance to step the wall time over the downtime.
+	// After the whole group has restarted, the log is not applied yet, and one of its entries may raise the epoch. A
+	// first entry that was built before that would carry the old epoch, and be ignored. The term would then lose its
+	// one chance to step the wall time forward over the downtime. So wait until the log is applied.
 	if !t.cfg.Lead.sawOtherLeader.Load() && t.cfg.Raft.Barrier(0).Error() != nil {
 		return nil
 	}
@@ -153,6 +155,9 @@ func (t *Terms) commit(term uint64, requests ...oplog.Request) (index uint64, ok
 }
 
 // OpensTerm reports whether data encodes the first entry of a term, which is written even to a full disk.
+//
+// Entries that only advance the clock have no requests either. But the proposer gives those a digest to check, which
+// [Terms.commit] does not.
 func OpensTerm(data []byte) bool {
 	e, err := applied.DecodeChecked(data)
 	return err == nil && len(e.Requests) == 0 && e.CheckIndex == 0
@@ -224,6 +229,9 @@ func (t *Terms) recoverClock() (clock int64, at time.Time) {
 		case p := <-responses:
 			now := time.Now()
 			best := clock + now.Sub(at).Milliseconds()
+			// A replica that has not applied the entry on which the local estimate is based may still follow the clock
+			// of an earlier leader. That clock can be ahead, and adopting it would expire keys early. The empty
+			// responses that stand for this replica and for errors never win.
 			if p.Index >= mine.Basis && p.Clock > best {
 				clock = p.Clock
 				at = now

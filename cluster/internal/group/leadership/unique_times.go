@@ -44,6 +44,8 @@ func (i *uniqueTimes) next(now int64) int64 {
 
 // UniqueTime refines the state machine's millisecond TIME reply to a unique time in µs.
 func (t *Tracker) UniqueTime(reply resp.Value) int64 {
+	// The reply is [seconds, microseconds], and the latter are a multiple of 1000. The leader's monotonic clock
+	// supplies the last three digits.
 	seconds, _ := strconv.ParseInt(reply.Elems[0].Str, 10, 64)
 	us, _ := strconv.ParseInt(reply.Elems[1].Str, 10, 64)
 	if lead := t.Current(); lead != nil {

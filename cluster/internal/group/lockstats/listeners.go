@@ -62,6 +62,7 @@ func (t *Tracker) AwaitEvents(ctx context.Context, state *applied.State, c comma
 	t.listeners.join(waiting)
 	defer t.listeners.leave(waiting)
 
+	// Check only after joining the listeners, so that no event can come unnoticed between the check and the wait.
 	has := state.RLock().HasLockEvents(c)
 	state.RUnlock()
 	if has {

@@ -139,6 +139,7 @@ func (t *Tracker) note(e *fsm.LockEvent) {
 		t.all.Ended++
 		return
 	}
+	// The event has ended a grant. Held is -1 if it is unknown how long that lasted.
 	if e.Held >= 0 {
 		held := time.Duration(e.Held) * time.Millisecond
 		t.all.Hold.note(held)

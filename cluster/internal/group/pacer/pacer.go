@@ -14,11 +14,13 @@ const (
 	Never = time.Hour
 )
 
-// Pacer spaces log entries or ReadIndex rounds evenly over their latency, so that a request does not wait for the
-// round trip of the one before.
+// Pacer spaces operations, which are log entries or ReadIndex rounds, evenly over their latency, so that a request does
+// not wait for the round trip of the one before. For example, if a commit takes 72 ms, an entry may start every 3 ms,
+// and 25 may be in flight.
 //
-// It goes by the lowest recent latency, which is mostly distance. Queueing beyond that fills the pipeline instead,
-// so that requests accumulate into larger, cheaper batches. Below MinSpacing, one operation is in flight at a time.
+// It goes by the lowest recent latency, which mostly reflects the distance to the quorum. If load makes operations take
+// longer than that, the limit on those in flight is reached. Requests then accumulate into larger batches, which are
+// cheaper. If the latency is below MinSpacing, one operation is in flight at a time.
 type Pacer struct {
 	MinSpacing time.Duration // limits the rate of operations, each of which has a fixed cost
 

@@ -65,7 +65,7 @@ func (t roundTrips) toQuorum(voters []string) time.Duration {
 			known = append(known, trip)
 		}
 	}
-	need := (len(voters) + 1) / 2
+	need := (len(voters) + 1) / 2 // voters excludes this replica, which completes the majority
 	if need == 0 || len(known) < need {
 		return 0
 	}

@@ -22,9 +22,9 @@ import (
 type proposed struct {
 	data    []byte
 	lead    *leadership.Period
-	intents fsm.Buckets
+	intents fsm.Buckets // the hash buckets of everywhere keys that the entry may change
 	calls   []*Proposal
-	reads   []func(error)
+	reads   []func(error) // the callbacks of the reads that wait for the entry to be applied
 	// done is closed once the requests and reads of this entry, and of all earlier ones, are complete. If the
 	// entry failed, the leadership has ended by then.
 	done chan struct{}
@@ -56,6 +56,7 @@ func (p *Proposer) send(due bool) bool {
 		return false
 	}
 
+	// Collect the requests. Scripts run here, on a copy of the state, and only their writes go into the entry.
 	batch := p.takeScripts(next)
 	calls, reads := p.cfg.Queue.take()
 	logged := p.stamp(next) // after taking the requests, so that no TTL starts before its request arrived
@@ -67,7 +68,9 @@ func (p *Proposer) send(due bool) bool {
 
 	level := p.levelToLog(logged, writes, calls)
 	if len(writes) > 0 && level > next.level(logged) {
-		// At another level, the log could refuse what a script was told it had written.
+		// This entry raises the feature level, but the scripts ran at the old one. At the new level, the state machine
+		// could refuse a write that a script saw succeed. So propose the entry without their writes, even if it is
+		// otherwise empty, and run the scripts again afterwards.
 		for _, w := range writes {
 			w.Rerun()
 		}
@@ -82,6 +85,8 @@ func (p *Proposer) send(due bool) bool {
 	}
 	calls = p.withWaiters(next, writes, calls)
 	if len(calls)+len(reads) == 0 && !due {
+		// There is no entry whose commit would prove that this replica is still the leader. So the scripts that only
+		// read must confirm that themselves.
 		for _, r := range scriptReads {
 			r.Confirm()
 		}
@@ -145,8 +150,9 @@ func (p *Proposer) withWaiters(next *NextEntry, writes, queued []*Proposal) []*P
 }
 
 // levelToLog returns the feature level that an entry with the given requests must raise the group to, or 0. logged is
-// the level in the applied state. Every entry raises the level until one is applied, so that no command runs at the
-// old level in the meantime.
+// the level in the applied state. The raise is repeated in every entry until one of them is applied, so that no command
+// runs at the old level in the meantime. Levels below [fsm.FirstLoggedLevel] are never logged, because their releases
+// lack the command.
 func (p *Proposer) levelToLog(logged int, writes, calls []*Proposal) int {
 	level := p.cfg.FeatureLevel()
 	if level != 0 && logged < fsm.FirstLoggedLevel { // a call's sender may have learned of that level before this node
@@ -271,9 +277,11 @@ func (p *Proposer) complete(e *proposed, f raft.ApplyFuture, err error) {
 	}
 	outcomes := f.Response().(applied.Result).Outcomes
 	for i, c := range calls {
-		if c.complete != nil {
+		if c.complete != nil { // the last chunk carries the outcome of the whole request
 			c = c.complete
 		}
+		// NoIntent means that the request was rolled back, because it changed everywhere keys that replicas may still
+		// be reading locally. It must be proposed again once they have been told to stop.
 		switch out := &outcomes[i]; {
 		case out.Status != fsm.NoIntent:
 			c.Done(answer.Logged(*out))

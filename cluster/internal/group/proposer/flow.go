@@ -12,15 +12,16 @@ import (
 // nearer than that, batching saves more time than pipelining.
 const minEntrySpacing = 2 * time.Millisecond
 
-// flow is the part of a [Queue] that decides when the next entry is proposed.
+// flow is the part of a [Queue] that decides when the next entry is proposed. That moment is called the entry's turn.
+// The pacer spaces the turns and limits the entries in flight (its window), and [linger] may delay a turn further.
 type flow struct {
 	pacer.Pacer
 	linger    linger
-	bytes     int  // the size of the entries in flight
-	reserved  bool // the proposer is building an entry
-	deferred  bool // the proposer waits for its turn
-	requested bool // see [Queue.RequestEntry]
-	backlog   bool
+	bytes     int           // the size of the entries in flight
+	reserved  bool          // the proposer is building an entry
+	deferred  bool          // the proposer waits for its turn
+	requested bool          // see [Queue.RequestEntry]
+	backlog   bool          // more scripts or waiters are ready than the last entry could take
 	drained   chan struct{} // not nil while proposals are paused; signalled when no entry is left
 }
 
@@ -46,6 +47,7 @@ func (q *Queue) delay() time.Duration {
 // signalIfWorthwhile wakes the proposer, unless it would only go on waiting for its turn. q.mu must be held.
 func (q *Queue) signalIfWorthwhile() {
 	d := q.delay()
+	// If only time stands between the entry and its turn, the proposer must wake once to set its timer.
 	needsTimer := d != pacer.Never && !q.flow.deferred
 	if d == 0 || needsTimer {
 		q.Wake()

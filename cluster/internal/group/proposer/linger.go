@@ -5,11 +5,13 @@ import "time"
 // minLingerCalls is how many calls an entry must have answered for the next one to wait for their clients.
 const minLingerCalls = 8
 
-// linger delays an entry until two thirds of the last one's clients have sent their next commands. Otherwise the
-// clients of different nodes take turns, each node's in an entry of their own.
+// linger briefly delays an entry, so that it can take more requests. Most clients send their next command as soon as
+// they get a reply. An entry that starts right after the last one just misses those commands, so the clients of
+// different nodes end up taking turns, each node's in an entry of their own. The entry therefore waits until two thirds
+// as many calls have arrived as the last one answered.
 //
-// That matters only if the replicas are busy: entries then take longer than they can, and fewer of them take less
-// time in total. So the wait is bounded by the last entry's queueing delay, and is zero on replicas that keep up.
+// Fewer entries save time only if the replicas are busy, which shows as a latency above the lowest recent one. So the
+// wait is bounded by that excess, and is zero on replicas that keep up.
 type linger struct {
 	calls    int       // how many queued calls end the wait; 0 if the next entry does not wait
 	deadline time.Time // when the wait ends regardless

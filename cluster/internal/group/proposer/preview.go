@@ -63,6 +63,8 @@ func (p *Proposer) previewState(lead *leadership.Period) (fsm.Machine, error) {
 }
 
 // lastIndex returns the index of the last proposed entry, or 0 if its outcome is known.
+//
+// Raft assigns the index on its own goroutine, some time after the proposal, so lastIndex may have to wait for that.
 func (p *Proposer) lastIndex() uint64 {
 	for !p.last.finished() {
 		index, appended := p.cfg.Raft.IndexOf(p.last.data)
@@ -77,6 +79,8 @@ func (p *Proposer) lastIndex() uint64 {
 	return 0
 }
 
+// previewEntry applies one entry of the log to the preview. It reports the blocked calls that the entry serves, so that
+// the next entry does not repeat them.
 func (p *Proposer) previewEntry(index uint64) error {
 	var l raft.Log
 	if err := p.cfg.Raft.GetLog(index, &l); err != nil || l.Type != raft.LogCommand {

@@ -73,8 +73,8 @@ func MissingIntents(err error) fsm.Buckets {
 // they may read locally) are about to change, so that they forward those reads to the leader.
 type Intent struct {
 	buckets fsm.Buckets
-	widened int
-	open    *everywhere.Intent
+	widened int                // how often Widen was called
+	open    *everywhere.Intent // the intent in the leader's ledger, or nil
 }
 
 // maxWidened is how often keys may be added to a write intent before it is extended to all keys. Otherwise a
@@ -104,6 +104,7 @@ func (i *Intent) Widen(lead *leadership.Period, more fsm.Buckets, done *func(ans
 		i.buckets = fsm.Buckets{fsm.AllKeys}
 	}
 
+	// Close the previous intent only once the wider one is ready, so that its buckets need not be announced again.
 	lead.Ledger.Open(i.buckets, func(wider *everywhere.Intent, ready bool) {
 		i.open.Close()
 		i.open = wider

@@ -102,8 +102,9 @@ type Config struct {
 	FeatureLevel func() int
 	// CommitTime, if not nil, records how long each entry took from its proposal until it was applied.
 	CommitTime groupapi.Observer
-	// ManyWaiters is the number of blocked calls in an entry above which a preview is cheaper than repeating, in the
-	// next entry, those that are already served.
+	// ManyWaiters is the number of blocked calls in an entry above which the next entry uses a [preview]. Without one,
+	// the proposer cannot tell which calls an entry in flight serves, and must repeat them all. With many calls, that
+	// costs more than the preview.
 	ManyWaiters int
 }
 
@@ -144,7 +145,7 @@ func (p *Proposer) Fail(err error) {
 // step waits for one event and handles it. It returns false when the group stops.
 func (p *Proposer) step(timer *time.Timer) bool {
 	timer.Reset(p.nextTimeout())
-	due := false
+	due := false // the timer asks for an entry, even if nothing is queued
 	select {
 	case <-p.cfg.Tasks.Ctx.Done():
 		return false
@@ -204,7 +205,8 @@ func (p *Proposer) sleep() time.Duration {
 		return pacer.Never // the proposer is woken when space is freed
 	}
 
-	// Clamp first, because a distant deadline would overflow a time.Duration.
+	// A key expires once the clock has passed its deadline, hence the extra millisecond. Clamp before converting,
+	// because a distant deadline would overflow a time.Duration.
 	away := min(next+1-lead.Now(), clockLogInterval.Milliseconds())
 	due := min(time.Duration(away)*time.Millisecond, clockLogInterval-time.Since(p.sent))
 	return max(due, minTickInterval-time.Since(p.ticked), 0)

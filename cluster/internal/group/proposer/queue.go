@@ -49,7 +49,7 @@ type Queue struct {
 	queuedCalls int             // the number of commands in calls
 	large       []*largeRequest // requests being proposed in chunks, oldest first
 	reads       []func(error)
-	bytes       int64
+	bytes       int64 // the size of calls, and of the unsent parts of large
 	flow        flow
 	roundTrips  roundTrips
 	closed      error
@@ -71,6 +71,8 @@ func (q *Queue) Submit(c *Proposal) {
 		return
 	}
 
+	// The state machine answers TIME in whole milliseconds, and the leader refines that to unique microseconds. The
+	// first byte of an encoded request is its kind.
 	if c.Clock {
 		done := c.Done
 		inTx := oplog.RequestKind(c.Request[0]) == oplog.Exec
@@ -101,8 +103,9 @@ func (q *Queue) Propose(lead *leadership.Period, c *Proposal, buckets fsm.Bucket
 	}
 }
 
-// add checks lead under the lock. A period ends before the queue is failed, so a request that passes the check is
-// either proposed or failed.
+// add queues a request, unless the leadership lead has ended. A replica that steps down first ends its leadership, and
+// then fails everything in the queue. Checking lead under the lock therefore ensures that no request slips in after
+// that, to be left without an answer.
 func (q *Queue) add(lead *leadership.Period, c *Proposal) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -36,8 +36,10 @@ type exchanges struct {
 	failed   time.Time // when a request last failed or was rejected
 }
 
-// newIdleFollowers chooses the silence so that the next notice, which raft offers within twice its CommitTimeout, is
-// answered with a fifth of the leader's lease to spare. No follower's election timeout is shorter than that lease.
+// newIdleFollowers derives the silence from the leader's lease, after which a leader without responses steps down. Once
+// the silence has passed, raft may take up to twice its CommitTimeout to offer the next commit notice. A fifth of the
+// lease is then left for the response. Followers do not time out either, because no election timeout is shorter than
+// that lease.
 func newIdleFollowers(conf *raft.Config) *idleFollowers {
 	return &idleFollowers{
 		silence: min(conf.LeaderLeaseTimeout*4/5-2*conf.CommitTimeout, maxSilence),

@@ -252,6 +252,7 @@ func (b *inbox) deliver(message any, data io.Reader) raft.RPCResponse {
 		return raft.RPCResponse{Error: raft.ErrRaftShutdown}
 	}
 
+	// Other messages are answered quickly. For those, incoming stays nil, and no further RPC is read meanwhile.
 	var incoming <-chan raft.RPC
 	if writesToDisk(message) {
 		incoming = b.in

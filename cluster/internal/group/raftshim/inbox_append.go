@@ -101,6 +101,8 @@ func trimApplied(req *raft.AppendEntriesRequest, applied uint64, termOf func(ind
 	if req.PrevLogEntry > applied {
 		return nil
 	}
+	// The first n entries are already applied. If the last of them is compacted, its term is unknown, which is
+	// acceptable only if the request has nothing to append after it.
 	n := int(min(applied-req.PrevLogEntry, uint64(len(req.Entries))))
 	if last := entryAfter(req, n); last.index > 0 {
 		term := termOf(last.index)

@@ -92,7 +92,7 @@ func (r *retentionLog) DeleteRange(from, to uint64) error {
 	if err != nil {
 		return err
 	}
-	if to < last {
+	if to < last { // a prefix, so this is a compaction
 		to = r.compactionLimit(to)
 		if to < from {
 			return nil
@@ -134,6 +134,8 @@ func (r *retentionLog) appendedAfter(last uint64) <-chan struct{} {
 	return more
 }
 
+// indexOf implements [Raft.IndexOf]. Raft stores the proposed slice without copying it, so the address of the first
+// byte identifies a command, even among others with the same content.
 func (r *retentionLog) indexOf(command []byte) (index uint64, appended <-chan struct{}) {
 	r.mu.Lock()
 	last, end := r.lastCommand, r.end

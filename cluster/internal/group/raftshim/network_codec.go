@@ -13,7 +13,8 @@ import (
 // them. The bytes are exactly those of the MessagePack library, which still handles other messages, large ones, and any
 // input that deviates from the layouts below.
 
-// fields reads or writes the fields of a message, so that each layout is stated once.
+// fields reads or writes the fields of a message, so that each layout is stated once. A message is a MessagePack map
+// from field names to values, in alphabetical order. begin takes the number of fields.
 type fields interface {
 	begin(count byte)
 	uint(name string, v *uint64)
@@ -97,7 +98,8 @@ func (c *conn) encode(message any) error {
 	return err
 }
 
-// decode reads a message. Nothing is consumed, and message is unchanged, unless the whole of it fits its layout.
+// decode reads a message. It first tries the layout on the bytes that are already buffered, without consuming them. If
+// the message is incomplete there, or does not fit the layout, the library decodes it from the start.
 func (c *conn) decode(message any) error {
 	buffered, _ := c.r.Peek(c.r.Buffered())
 	d := &decoder{rest: buffered}
@@ -127,7 +129,7 @@ func decodeWhole[M any](d *decoder, message *M, layout func(fields, *M)) {
 // encoder implements [fields]. It only reads the message, whose entries are shared between goroutines.
 type encoder struct {
 	out      []byte
-	declined bool
+	declined bool // the message is left to the library, and out must be discarded
 }
 
 func (e *encoder) begin(count byte) { e.out = append(e.out, fixMap+count) }
@@ -217,7 +219,7 @@ func (e *encoder) entries(name string, v *[]*raft.Log) {
 // decoder implements [fields]. Its results mean nothing once it has declined.
 type decoder struct {
 	rest     []byte
-	declined bool
+	declined bool // the input is incomplete or deviates from the layout, and is left to the library
 }
 
 func (d *decoder) require(ok bool) {
@@ -257,7 +259,7 @@ func (d *decoder) field(name string) int {
 func (d *decoder) uint(name string, v *uint64) {
 	first := d.field(name)
 	if typeUint8 <= first && first <= typeUint64 {
-		*v = d.number(1 << (first - typeUint8))
+		*v = d.number(1 << (first - typeUint8)) // the four consecutive type bytes stand for 1, 2, 4 and 8 bytes
 		return
 	}
 	d.require(first <= maxFixInt)

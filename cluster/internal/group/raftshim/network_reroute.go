@@ -9,7 +9,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// rerouted is implemented by the connections of a stream layer whose path to a node can change.
+// rerouted is implemented by the connections of a stream layer whose path to a node can change. For example, a third
+// node relays the traffic while the direct link is down. A connection keeps the path on which it was dialled, so it
+// must then be replaced by a new one, its successor.
 type rerouted interface {
 	// Superseded reports whether a new connection would take a better path.
 	Superseded() bool

@@ -105,14 +105,17 @@ func (p *pipeline) AppendEntries(
 		return nil, p.sendCommitIndex(args)
 	}
 
+	// rest is the part that is still to be sent, and end the index at which to stop.
 	rest := *args
 	end := lastIndexOf(args)
 	if len(args.Entries) == p.limits.entries() {
-		// Raft would send the next batch only after a new entry or a timer. But entries stop when the follower is
-		// needed most: for the quorum, or as the next leader.
+		// A full batch suggests that the follower lags further behind, so go on to the end of the log. Raft would send
+		// the next batch only after a new entry or a timer. But no new entries come while the group waits for this very
+		// follower, to complete a quorum or to take over as leader.
 		end = p.store.raft.Load().LastIndex()
 	}
 
+	// From here on, args.Entries is a result: it holds the last entry that was sent, from which raft continues.
 	args.Entries = nil
 	for len(rest.Entries) > 0 {
 		n, err := p.send(rest)
@@ -133,8 +136,9 @@ func (p *pipeline) AppendEntries(
 		}
 	}
 
-	// A follower that has yet to acknowledge committed entries is not part of the quorum, so no client waits for
-	// it. Pausing lets entries accumulate, which saves a distant replica most of its messages and disk writes.
+	// Hold raft back while the oldest entry in flight is one that was committed without this follower. The follower is
+	// then not part of the quorum, so no client waits for it. Pausing lets entries accumulate, which saves a distant
+	// replica most of its messages and disk writes.
 	return nil, p.await(nil, func() bool {
 		for _, m := range p.inFlight {
 			if len(m.request.Entries) > 0 {

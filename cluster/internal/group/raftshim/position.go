@@ -41,6 +41,7 @@ const keyTerm = "CurrentTerm"
 func (r *Raft) Position() (p Position, err error) {
 	w := r.store
 	p.Vote, err = w.GetUint64([]byte(keyTerm))
+	// Each store has its own error for a missing key, and they share only the text.
 	if err != nil && err.Error() != errNotFound.Error() {
 		return p, err
 	}
@@ -58,6 +59,7 @@ func (r *Raft) Position() (p Position, err error) {
 		p.Index = l.Index
 	}
 
+	// After a snapshot was installed, the log may be empty or end before it.
 	snapshots, err := w.snapshots.List()
 	for _, s := range snapshots {
 		p = p.Max(Position{Term: s.Term, Index: s.Index})

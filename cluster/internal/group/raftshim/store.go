@@ -35,7 +35,7 @@ type guardedStore struct {
 	snapshots raft.SnapshotStore
 	closer    io.Closer
 	path      string
-	limit     time.Duration
+	limit     time.Duration // how long a disk operation may take before it counts as hung
 	space     func() status.Space
 	fatal     func(error)
 
@@ -50,7 +50,7 @@ type guardedStore struct {
 
 	mu         sync.Mutex
 	watchdogs  map[int]*time.Timer // timers of the disk operations in progress
-	next       int
+	next       int                 // the next key in watchdogs
 	closed     bool
 	err        error  // the first failure; nothing is written after it
 	unreadable error  // the most recent error from opening a snapshot

@@ -189,9 +189,9 @@ const syncBytes = 1 << 20
 type guardedSink struct {
 	raft.SnapshotSink
 	s       *guardedSnapshots
-	spare   uint64
-	written int // bytes written since free space was last checked
-	dirty   int // bytes written since the last fsync
+	spare   uint64 // bytes of free space to leave to the log; the snapshot fails below that
+	written int    // bytes written since free space was last checked
+	dirty   int    // bytes written since the last fsync
 }
 
 func (k *guardedSink) Write(b []byte) (n int, err error) {

@@ -93,6 +93,8 @@ func (t transport) AppendEntries(
 		}
 		return nil
 	}
+	// A rejection does not state its reason. The follower sets NoRetryBackoff for a log mismatch, and a higher term
+	// means that this leader is deposed. Raft handles both. Anything else is taken as a failure to store the entries.
 	logDiffers := resp.NoRetryBackoff
 	deposed := resp.Term > args.Term
 	if logDiffers || deposed {

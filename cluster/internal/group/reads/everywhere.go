@@ -199,8 +199,9 @@ func (e *Everywhere) grantLease(r everywhere.Request, done func(answer []byte, e
 		return
 	}
 
-	// Replicas with a read lease use this leader's clock to tell which keys may have expired. Until that clock
-	// is in the log, the next leader may continue from an earlier leader's, which may be ahead: see [applied.Clock].
+	// Replicas with a read lease use this leader's clock to tell which keys may have expired. Until an entry has
+	// recorded that clock, the next leader may continue from an earlier leader's, which may be ahead: see
+	// [applied.Clock]. So if there is no such entry yet, make ReadIndex wait for one.
 	logged := func() bool { return e.cfg.State.Clock().Logged > lead.Clock }
 	e.cfg.Reader.ReadIndex(!logged(), func(err error) {
 		if err == nil && (e.cfg.Lead.Current() != lead || !logged()) {

@@ -85,6 +85,8 @@ func (l *Lease) requestGrants(lead *leadership.Period) {
 		return
 	}
 	asked := l.cfg.Uptime()
+	// A voter is bound by its grant even if its response is lost, so Suspend must wait for every grant that was
+	// requested.
 	l.noteGrant(asked, l.cfg.Grant)
 	l.mu.Unlock()
 

@@ -115,7 +115,7 @@ func (r *Reader) nextRound(update func(*rounds)) {
 	finish(orphans, groupapi.ErrNotLeader)
 	switch {
 	case rd == nil:
-	case len(rd.voters) == 0:
+	case len(rd.voters) == 0: // the leader is the only voter, and so a quorum by itself
 		r.endRound(rd, true)
 	default:
 		r.askVoters(rd, rd.initial)

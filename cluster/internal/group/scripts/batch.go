@@ -13,6 +13,11 @@ import (
 const maxScriptBatch = 512
 
 // scriptBatch is a batch of script requests whose results the proposer waits for.
+//
+// A worker goroutine runs the requests in order on one fork, a private copy of the state, so each sees the writes of
+// those before it. The proposer normally waits for at most [Config.SlowAfter], and then closes the batch. Finished
+// requests go into its entry, unstarted ones return to the queue, and one that is still running continues as a slow
+// script.
 type scriptBatch struct {
 	runner   *Runner
 	requests []*scriptRequest
@@ -192,6 +197,7 @@ func (r *Runner) dispatch(b *scriptBatch) []*execution {
 
 	done, left := b.close()
 	r.putBack(left)
+	// A request that is in neither list is still running.
 	if len(done)+len(left) < len(b.requests) {
 		r.slow.Add(1) // the script counts as slow until finishSlow has handled its result
 	}

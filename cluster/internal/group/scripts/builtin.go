@@ -105,7 +105,10 @@ func (b *builtinScript) run() {
 		return
 	}
 	b.runner.cfg.Reader.Confirm(false, func(c answer.Confirmation) {
-		// A delayed first attempt may find that a retry has been applied, and a further retry may have joined it.
+		// Try again, because only the state after the confirmation may be reported. The script may also change nothing
+		// merely because a retry of this very request has overtaken it, and has already released the lock, for example.
+		// The right reply is then that of the retry, which the log returns. That matters because a further retry may be
+		// waiting to share this answer.
 		reply, changes, ok, _ := b.try()
 		stillNoOp := ok && !changes && !b.applied()
 		if stillNoOp || !c.OK() {

@@ -131,6 +131,9 @@ func waitTime(cmd *command.Spec, args [][]byte) (ms int64, errReply resp.Value) 
 // checkOwnership returns an error reply if the group does not own all keys of a call, or is restoring one of
 // them.
 func (s *scriptCalls) checkOwnership(c command.Call) (errReply resp.Value) {
+	// There are two opinions on who owns the keys. what is the objection of this node's routing table, if any, and
+	// misrouted that of the state machine. If only the state machine objects, the key is migrating, and the client may
+	// try again.
 	what := ""
 	if s.runner.cfg.Host.WrongGroup != nil {
 		what = s.runner.cfg.Host.WrongGroup(&c)
@@ -184,7 +187,8 @@ func (s *scriptCalls) local(args [][]byte) resp.Value {
 	return forbidden(args)
 }
 
-// forbiddenCommands maps the connection and server commands that Redis forbids in scripts to their arities.
+// forbiddenCommands maps the connection and server commands that Redis forbids in scripts to their arities. As in
+// Redis, an arity includes the command's name, -n means at least n, and a subcommand is written command|subcommand.
 var forbiddenCommands = arities(`
 	auth -2 debug -2 discard 1 exec 1 hello -1 monitor 1 multi 1 psubscribe -2 punsubscribe -1 quit -1 reset 1 role 1
 	bgrewriteaof 1 bgsave -1 failover -1 psync -3 replconf -1 replicaof 3 save 1 shutdown -1 slaveof 3 sync 1

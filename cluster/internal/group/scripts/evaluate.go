@@ -97,7 +97,7 @@ type execution struct {
 	err      error // why the run is void
 }
 
-// try runs a request with scripts on its fork, a private copy of the state.
+// try runs a request with scripts on its fork, a private copy of the state, and leaves the result in t.
 func (r *Runner) try(t *execution) {
 	if t.replayed {
 		return
@@ -105,6 +105,8 @@ func (r *Runner) try(t *execution) {
 	t.tries++
 	r.runs.Add(1)
 
+	// Nothing runs if a watched key has migrated or changed, or if another group owns a key of the calls. Migration is
+	// checked first, because this group cannot tell whether a key has changed once it has left.
 	t.redirect = t.spec.fork.WatchMigrated(&t.Request)
 	t.watched = t.redirect == nil && slices.ContainsFunc(t.Request.Reads, func(v command.KeyVersion) bool {
 		return !t.spec.fork.Unchanged(v)
@@ -132,6 +134,8 @@ func (r *Runner) try(t *execution) {
 	if r.cfg.Tasks.Ctx.Err() != nil {
 		t.err = groupapi.ErrNotLeader // the script was aborted, and its effects are not proposed
 	} else if buckets := r.cfg.State.Predict(t.spec.effects); t.intent.MissesAny(buckets) {
+		// The scripts wrote everywhere keys that replicas may still be reading locally. The state machine would roll
+		// those writes back, so the replicas must be told first: see evaluateAfter.
 		t.err = &proposer.NoIntentError{Missing: buckets}
 	}
 }
@@ -146,7 +150,10 @@ func (t *execution) needsEntry() bool {
 	return hasEffects || t.Retry || !t.pristine
 }
 
-// finishSlow handles the result of a slow script, which has missed the entry of its fork.
+// finishSlow handles the result of a slow script: one that was still running when the proposer stopped waiting for it.
+// Its writes can go only into a later entry, which must check by key versions that what the script has read is
+// unchanged. If versions cannot show that, the request runs again. If that would recur on every run (the read set is
+// pinned), as when the writes depend on the clock, the proposer waits for the next run however long it takes.
 func (r *Runner) finishSlow(t *execution) {
 	if t.err == nil && t.needsEntry() && !t.spec.reads.ValidLater() {
 		t.holdsLog = t.spec.reads.Pinned()
@@ -205,6 +212,9 @@ func (r *Runner) effects(t *execution) (c *proposer.Proposal, read bool) {
 }
 
 // finishWrite handles the outcome of a request's effects.
+//
+// A conflict means that a key has changed which the scripts read, or which the client watches. The outcome does not say
+// which, so the request runs again. If that run finds a watched key changed, the client gets the conflict.
 func (t *execution) finishWrite(a answer.Answer) {
 	conflict := a.Status() == fsm.Conflict
 	switch missing := proposer.MissingIntents(a.Err()); {

@@ -14,7 +14,9 @@ type Host struct {
 	// WrongGroup checks a call made by a script. If another group owns one of its keys, WrongGroup returns an
 	// explanation for the client, and otherwise "". If it is nil, this group owns every key.
 	WrongGroup func(c *command.Call) string
-	// Stamp, if not nil, adds to a call what the group needs to tell that WrongGroup has judged it by an old table.
+	// Stamp, if not nil, marks a call that spans the key space, such as KEYS, with the latest migration in this node's
+	// routing table. If the group knows of a later migration, WrongGroup has judged the call by an outdated table, and
+	// the group rejects it.
 	Stamp func(c command.Call) command.Call
 	// Publish, if not nil, is called with the messages that a script has published, in order, after
 	// the script's request has succeeded. Publish must not block.

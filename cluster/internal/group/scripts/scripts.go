@@ -120,7 +120,9 @@ func (r *Runner) Submit(req oplog.Request, retry bool, done func(answer.Answer))
 			done(a)
 		},
 	}
-	// This only saves the run that would find out that it is exclusive.
+	// An exclusive command reads state that has no version, such as the counter of fencing tokens. Its result is valid
+	// only in the very next entry, so the proposer must wait for it. A slow run would find that out and be repeated;
+	// checking here only saves that run.
 	e.holdsLog = slices.ContainsFunc(req.Calls, func(c command.Call) bool {
 		return c.Spec.Has(command.Write) && fsm.IsExclusive(c.Spec)
 	})
@@ -136,7 +138,7 @@ func (r *Runner) join(id requestID, done func(answer.Answer)) (joined bool) {
 	if joined {
 		retries = append(retries, done)
 	}
-	r.retries[id] = retries
+	r.retries[id] = retries // for a first attempt, the nil list marks the request as being evaluated
 	return joined
 }
 
@@ -166,7 +168,8 @@ func (r *Runner) enqueue(e *scriptRequest) error {
 	return err
 }
 
-// Take dequeues the next batch. A request that the log waits for is returned alone.
+// Take dequeues the next batch. A request for which the proposer must wait without a time limit (holdsLog) gets a batch
+// of its own.
 func (r *Runner) Take() proposer.ScriptBatch {
 	r.mu.Lock()
 	if len(r.queued) == 0 || r.slow.Load() >= r.cfg.MaxSlow {

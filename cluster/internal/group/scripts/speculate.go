@@ -80,6 +80,8 @@ func (t *speculation) executeAll(calls []command.Call, inTx bool) []resp.Value {
 			replies[i] = t.call(c)
 		}
 
+		// The reply of a write is kept whatever its size, because the write has happened. Any other reply that does not
+		// fit becomes an error, unless the router can resend the call in a new request with a full budget.
 		size := replies[i].Size()
 		if size > t.replyBudget && !c.Spec.Has(command.Write) {
 			replies[i] = errLongReplies
@@ -105,8 +107,10 @@ func (t *speculation) record(c command.Call, try func(command.Call) resp.Value) 
 		return t.time(reply)
 	}
 
-	// The log must have every built-in script that the fork has, or an EVALSHA would fail there after its client was
-	// told that it ran. But a failed EVAL is not logged, and the request that cached the script may be rejected.
+	// A built-in script, one that the state machine implements in Go, is logged as the call itself. Every replica must
+	// therefore have it cached whenever the fork has, or an EVALSHA would fail there after its client was told that it
+	// ran. Two cases need an explicit SCRIPT LOAD. A failed EVAL caches its script on the fork, but is not logged. And
+	// an EVALSHA may rely on an earlier request on the same fork, which may yet be rejected.
 	switch {
 	case c.Spec.Scripting == command.RunText && reply.IsError() && t.fork.Wrote(before):
 		t.add(t.loadOf(c.Args[1]))
@@ -191,6 +195,7 @@ func (t *speculation) script(c command.Call) resp.Value {
 	if bySHA {
 		text, known = t.fork.Script(c.Args[1])
 		if !known {
+			// The script cache has no versions, so a later entry could not check that the script is still missing.
 			t.reads.Pin()
 			return resp.ErrNoScript
 		}
@@ -292,6 +297,8 @@ func (t *speculation) savepoint() savepoint {
 	}
 }
 
+// rollBack discards what was recorded after a savepoint. Only in a transaction does the savepoint hold a copy of the
+// fork. Otherwise the fork keeps the script's changes, and undone ensures that nothing else runs on it.
 func (t *speculation) rollBack(to savepoint) {
 	t.fork = to.fork
 	t.effects = t.effects[:to.effects]

@@ -59,7 +59,7 @@ type trackedSession struct {
 	slack         time.Duration // the process's total suspended time (Expirer.slack) at the last keep-alive
 	at            time.Time     // when the session is checked next
 	heapIndex     int           // index in Expirer.due; -1 while the session is being expired
-	ending        bool
+	ending        bool          // its expiry is being proposed, so keep-alives are refused
 }
 
 // The timing of the session expirer.
@@ -177,6 +177,8 @@ func (e *Expirer) next() (lead *leadership.Period, ended []string, sleep time.Du
 		if s.at.After(now) {
 			return e.lead, ended, min(s.at.Sub(now), expirerMaxSleep)
 		}
+		// A keep-alive does not reorder the heap, so the session may have been extended since this check was scheduled.
+		// Its real deadline also includes any time for which the process was suspended after the last keep-alive.
 		if end := s.lastKeepAlive.Add(s.ttl + e.slack - s.slack); end.After(now) {
 			s.at = end
 			heap.Fix(&e.due, 0)
@@ -187,7 +189,7 @@ func (e *Expirer) next() (lead *leadership.Period, ended []string, sleep time.Du
 		ended = append(ended, s.id)
 	}
 	if len(e.due) > 0 {
-		sleep = time.Nanosecond
+		sleep = time.Nanosecond // the batch is full, and more sessions may be due
 	}
 	return e.lead, ended, sleep
 }

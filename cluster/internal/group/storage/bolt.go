@@ -97,6 +97,8 @@ func prepareOnce(path string) error {
 		return Damaged(path, fmt.Errorf("file has %d bytes, want at least %d", info.Size(), want))
 	}
 
+	// Open the database only for its file lock, so that the pages are not rewritten while another process writes to
+	// them.
 	lock, err := bbolt.Open(path, 0o600, &bbolt.Options{ReadOnly: true, Timeout: fileLock})
 	if err != nil {
 		return boltError(path, err)
@@ -107,6 +109,8 @@ func prepareOnce(path string) error {
 // boltSize returns the page size and the number of pages of a bbolt file. Both are 0 if neither
 // meta page is valid; bbolt reports that when it opens the file.
 func boltSize(f io.ReaderAt) (page, pages int64, err error) {
+	// The second meta page starts one page into the file, but the page size is itself stored in the meta pages, and the
+	// first may be damaged. So try offset 0 and every power of two. The valid page with the later transaction wins.
 	newest := uint64(0)
 	for at := int64(0); at <= maxBoltPage; at = max(2*at, minBoltPage) {
 		b := make([]byte, boltMetaSize)

@@ -38,6 +38,7 @@ func fillHoles(path string) error {
 	if err != nil {
 		return err
 	}
+	// Blocks counts the allocated space in units of 512 bytes, whatever the file system's block size.
 	if s, ok := info.Sys().(*syscall.Stat_t); !ok || s.Blocks*512 >= info.Size() {
 		return nil
 	}

@@ -88,6 +88,6 @@ func (s *memorySnapshot) Close() error {
 }
 
 func (s *memorySnapshot) Cancel() error {
-	s.ended.Do(func() {})
+	s.ended.Do(func() {}) // keeps a later Close from publishing the snapshot
 	return nil
 }

@@ -127,6 +127,8 @@ func (r *walRepair) Load(dir string) (types.PersistentState, error) {
 		return s, nil
 	}
 
+	// The newest segment has an index, so it was sealed, but the node stopped before the list recorded that. Complete
+	// the rotation: mark the segment as sealed, and list a successor, whose file the library will create.
 	newest := &s.Segments[last]
 	newest.MaxIndex = newest.BaseIndex + end.entries - 1
 	newest.IndexStart = uint64(end.index)
@@ -176,6 +178,8 @@ func (r *walRepair) checkSealed(dir string, s types.SegmentInfo) error {
 		return err
 	}
 	defer f.Close()
+	// The index follows the entries, and holds the file offset of each. If the element for the last entry can be read,
+	// the file is long enough for all of them.
 	var offset [indexElement]byte
 	at := s.IndexStart + indexElement*(s.MaxIndex-s.BaseIndex)
 	if n, err := f.ReadAt(offset[:], int64(at)); n < len(offset) {
@@ -195,6 +199,8 @@ func (r *walRepair) repairNewest(dir string, s types.SegmentInfo) (end segmentEn
 	if err != nil {
 		return end, err
 	}
+	// begun means that Create has finished for this segment, so its file must exist at its full size. Otherwise a crash
+	// may have left no file, or one without entries, which is deleted so that the library creates it again.
 	begun := string(existing) == name
 	f, err := r.OpenWriter(dir, name)
 	if errors.Is(err, os.ErrNotExist) && !begun {
@@ -241,6 +247,7 @@ type segmentEnd struct {
 
 // findEnd reads a segment and returns the end of its valid part.
 func findEnd(b []byte) (end segmentEnd) {
+	// now advances with every frame. end follows it only at a commit frame whose checksum matches the batch.
 	now := segmentEnd{offset: segmentHead}
 	for now.offset+frameHeader <= len(b) {
 		kind, n, next := frameAt(b, now.offset)
@@ -271,7 +278,7 @@ func frameAt(b []byte, at int) (kind, n uint32, next int) {
 	n = binary.LittleEndian.Uint32(b[at+4:])
 	next = at + frameHeader
 	if kind == frameEntry || kind == frameIndex {
-		next += (int(n) + frameHeader - 1) &^ (frameHeader - 1)
+		next += (int(n) + frameHeader - 1) &^ (frameHeader - 1) // n, rounded up to a multiple of eight
 	}
 	return kind, n, next
 }

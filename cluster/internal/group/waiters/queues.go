@@ -127,7 +127,8 @@ func (t *table) next(k applied.Key, holds func(*waiter) bool) *waiter {
 	return nil
 }
 
-// markFailing lists a waiter for [Service.replyToFailing]. t.mu must be held.
+// markFailing records that a waiter's session has ended, so that its call can only get an error. Such a waiter is
+// called failing, and [Service.replyToFailing] answers it. t.mu must be held.
 func (t *table) markFailing(w *waiter) {
 	w.failing = true
 	t.failing = append(t.failing, w)

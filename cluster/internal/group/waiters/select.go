@@ -43,7 +43,7 @@ func (s *Service) Select(calls, queued []*proposer.Proposal, timestamp int64) []
 
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.selections++
+	t.selections++ // a new number deselects all waiters at once: see [selection.has]
 	proposals := proposalsByWaiter{}
 	unused = c.takeProposed(queued, proposals)
 	for _, k := range released {
@@ -62,6 +62,7 @@ func (s *Service) Select(calls, queued []*proposer.Proposal, timestamp int64) []
 		}
 	}
 
+	// The waiters that came from the proposer's queue have a proposal, and already count as in flight.
 	requests := make([]*proposer.Proposal, len(c.waiters))
 	for i, w := range c.byAge() {
 		requests[i] = proposals[w]
@@ -109,11 +110,12 @@ func (s *Service) releasedBy(calls []*proposer.Proposal) (released []applied.Key
 
 // selection collects the waiters for one entry. t.mu must be held until it is complete.
 type selection struct {
-	// timestamp is the entry's. Scripts may have run since it was read. A call for a lock that has arrived meanwhile is
-	// late: its TTL would start before its client asked. So the entry takes place without it, as it would have at its
-	// timestamp, even if the call has an earlier queue position than a waiter that the entry serves.
+	// timestamp is the entry's time on the cluster clock. Scripts may have run since it was read, and a call for a lock
+	// may have arrived meanwhile. If this entry granted that lock, its TTL would start before the client asked. So the
+	// call is left out, as if the entry had been built at its timestamp, even if the call has an earlier queue position
+	// than a waiter that the entry serves.
 	timestamp int64
-	late      bool
+	late      bool // such a call was left out, so the ready keys need another entry
 
 	t       *table
 	waiters []*waiter
@@ -154,6 +156,7 @@ func (c *selection) full() bool {
 func (c *selection) addWokenBy(call *command.Call, perKey int) {
 	t := c.t
 	c.keys, _ = call.Spec.Keys(c.keys[:0], call.Args)
+	// Some writes affect more than the keys that they name in their own database. The named keys follow below.
 	switch call.Spec.Wakes {
 	case command.AllWaiters:
 		for _, queue := range t.pops {

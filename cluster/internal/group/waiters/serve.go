@@ -68,6 +68,8 @@ func (s *Service) proposeWaiterAfter(w *waiter, buckets fsm.Buckets) {
 			Once:    true,
 			Waiter:  w,
 			Done: func(a answer.Answer) {
+				// The intent is what keeps replicas from reading the keys locally. It normally ends with the entry, but
+				// a waiter that a younger call may have overtaken keeps it for its next try: see [table.keepIntent].
 				kept := unserved(a) && s.awaitsOrdinaryKey(w) && s.table.keepIntent(w, i)
 				if !kept {
 					i.Close()
@@ -95,6 +97,8 @@ func unserved(a answer.Answer) bool { return a.Status() == fsm.Waiting || a.Err(
 // entryDone handles the outcome of an entry that contained the call of a waiter. An unserved call gets that outcome
 // only if its client has stopped waiting.
 func (s *Service) entryDone(w *waiter, a answer.Answer) {
+	// The entry would have served the call, but that changes everywhere keys which replicas may still be reading
+	// locally. Tell them to stop, and propose the call again.
 	if missing := proposer.MissingIntents(a.Err()); missing != nil {
 		s.proposeWaiterAfter(w, missing.Union(s.cfg.State.Predict([]command.Call{w.call.Call})))
 		return

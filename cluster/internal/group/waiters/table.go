@@ -111,9 +111,11 @@ type table struct {
 
 // followUp is the work left for [Service.followUp] once the locks are released.
 type followUp struct {
-	known     bool     // the waiter is in the table and will get a reply
+	// known is true if the table has decided how the attempt goes on: it has joined an existing waiter, or is being
+	// served or ended. It is false for a new waiter that simply waits.
+	known     bool
 	replaced  *attempt // the attempt that a resend has replaced; it gets ErrUncertain
-	cancelled *attempt // the attempt that ends unserved, as its confirmation allows
+	cancelled *attempt // the attempt that ends unserved; it fails instead if its confirmation has failed
 	confirm   *attempt // the ended attempt that needs a ReadIndex round before it can be cancelled
 	propose   *waiter  // the waiter to include in the next entry
 }
@@ -161,6 +163,8 @@ func (t *table) enter(w *waiter) {
 // replace redirects a waiter's reply to a new attempt of the same call. t.mu must be held.
 func (t *table) replace(w *waiter, receiver *attempt, is readiness) followUp {
 	next := followUp{known: true}
+	// If the earlier attempt has its reply, the waiter is still here only because an entry in flight contains its call.
+	// The new attempt then waits for the outcome of that entry.
 	if w.state == stateAnswered {
 		w.wait = receiver
 		w.state = stateInFlight
@@ -191,6 +195,8 @@ func (t *table) end(w *waiter, is readiness, next *followUp) {
 			next.confirm = w.wait
 		}
 	case is == behindGrant:
+		// The lock is free, so the call may time out only once an older waiter has really been granted it.
+		// [Service.decideDeferred] checks again.
 		if !w.deferred {
 			w.deferred = true
 			t.deferred = append(t.deferred, w)
@@ -273,6 +279,8 @@ func (t *table) entryDone(w *waiter, unserved bool) (receiver *attempt, recheck 
 		return nil, false
 	}
 
+	// Several entries in flight may contain the call, and any of them may serve it. So a client that has stopped
+	// waiting times out only with the last one.
 	timedOut := w.wait.Ended && w.entries == 0
 	keepsWaiting := unserved && w.state == stateInFlight && !timedOut
 	if keepsWaiting {
@@ -289,6 +297,8 @@ func (t *table) entryDone(w *waiter, unserved bool) (receiver *attempt, recheck 
 	}
 
 	t.leavePosition(w, unserved)
+	// The same client may be waiting with other calls, for example through a second node. Those get the same grant, so
+	// they must not wait their turn.
 	if w.call.Queued && !unserved {
 		for _, other := range t.queued[w.keys[0]] {
 			if other != w && other.call.Identity == w.call.Identity {

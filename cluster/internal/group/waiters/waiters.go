@@ -135,6 +135,8 @@ func (s *Service) waitToWrite(wait *attempt) {
 	}
 	s.cfg.State.RUnlock()
 
+	// A rejection is based on this replica's state, which is stale if it has been deposed. So error replies and
+	// refusals for lack of space wait until a quorum has confirmed the leadership.
 	switch {
 	case replied:
 		wait.reply(answer.Logged(cached))
@@ -175,6 +177,8 @@ func (s *Service) readinessOf(m fsm.Machine, w *waiter) readiness {
 	if !m.Ready(w.call) {
 		return blocked
 	}
+	// The state would allow the call, but older waiters go first. If one of them cannot be served itself, or no entry
+	// can be written, no grant is imminent, and the call is simply blocked.
 	ahead := s.waitersAhead(m, w)
 	stuck := func(o *waiter) bool { return !m.Ready(o.call) || len(s.waitersAhead(m, o)) > 0 }
 	switch {
@@ -238,7 +242,10 @@ func (s *Service) End(wait *groupapi.Wait) {
 	s.endWait(wait, answer.Confirmation{})
 }
 
-// endWait serves an ended call if it is ready. Otherwise it cancels the call, once c is decided.
+// endWait serves or cancels a call whose client has stopped waiting. Telling the client that the call is still blocked
+// is a read, so endWait often runs twice. At first, c is undecided, and a blocked call starts a ReadIndex round. The
+// second time, c is the result of that round, and the call is cancelled unless it has become ready. If c has failed,
+// the state may be stale, and is not consulted.
 func (s *Service) endWait(wait *groupapi.Wait, c answer.Confirmation) {
 	var next followUp
 	m := s.cfg.State.RLock()

@@ -35,7 +35,8 @@ func (s *Service) waitToRead(wait *attempt) {
 	}
 }
 
-// readBlocking answers a blocking call from a confirmed state. arrive is true for a newly arrived call.
+// readBlocking answers a blocking call from a confirmed state. arrive is true for a newly arrived call. Only then does
+// XREAD fail on a key of the wrong type; a call that is already waiting goes on waiting.
 func (s *Service) readBlocking(c answer.Confirmation, call *fsm.BlockingCall, arrive bool) answer.Answer {
 	m := s.cfg.State.RLock()
 	defer s.cfg.State.RUnlock()
