@@ -68,9 +68,11 @@ type Status struct {
 	Waiting           int   // blocked calls queued on this leader
 	Snapshots         int64 // snapshots written since the start
 	SnapshotBytes     int64 // size of the last snapshot
-	SnapshotStall     time.Duration
-	SnapshotTook      time.Duration
-	RestoreTook       time.Duration
+	// How long the last snapshot blocked the applying of entries, how long it took to write, and how long the last
+	// restore of a snapshot took.
+	SnapshotStall time.Duration
+	SnapshotTook  time.Duration
+	RestoreTook   time.Duration
 }
 
 // Peer is the leader's view of another replica.

@@ -41,6 +41,7 @@ func (a *app) restore() *cobra.Command {
 		}
 		wrongArgs := cancel != (len(args) == 0)
 		cancelWithOptions := cancel && (inPlace.wanted || keysOnly || inPlace.users)
+		// Of the flags in inPlace, only --with-users is allowed without --replace.
 		lacksReplace := !inPlace.wanted && inPlace != (replaceFlags{users: inPlace.users})
 		contradictory := keysOnly && inPlace.users
 		if wrongArgs || cancelWithOptions || lacksReplace || contradictory {

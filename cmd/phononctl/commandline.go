@@ -46,7 +46,8 @@ func parseCommandLine(root *cobra.Command, args []string) (l commandLine, err er
 		wantsHelp = true
 	}
 	l.findCommand()
-	// Clients choose the names of resources, which may start with a dash.
+	// The name of a resource may start with a dash. So for the subcommands of records, the words after -- are
+	// arguments, and not a command to run.
 	if strings.HasPrefix(pathOf(l.command), recordsName+" ") {
 		l.positional = append(l.positional, l.child...)
 		l.child = nil
@@ -97,7 +98,8 @@ func (l *commandLine) scan(args []string, flags map[string]*pflag.Flag) (given [
 
 		name, value, hasValue := strings.Cut(strings.TrimPrefix(arg[1:], "-"), "=")
 		f := l.flag(name, flags)
-		// -h asks for help only at the end of the line. Anywhere else, exit code 0 would hide that the command did not run.
+		// -h is both the flag for help and redis-cli's flag for the host. It asks for help only at the end of the line.
+		// Anywhere else, the help's exit code 0 would hide that the command did not run.
 		endsLine := !hasValue && len(args) == 0 && !l.dashes
 		if r := redisFlag(name); r != nil && arg[1] != '-' && (r != hostFlag || !endsLine) {
 			f = r
@@ -110,7 +112,7 @@ func (l *commandLine) scan(args []string, flags map[string]*pflag.Flag) (given [
 		case f.Name == "help":
 			return nil, pflag.ErrHelp
 		case hasValue:
-		case f.NoOptDefVal != "":
+		case f.NoOptDefVal != "": // a flag that needs no value, such as a boolean
 			value = f.NoOptDefVal
 		case len(args) == 0:
 			return nil, fmt.Errorf("flag needs an argument: -%s", name)

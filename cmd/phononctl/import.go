@@ -101,6 +101,8 @@ func (a *app) copyKeys(ctx context.Context, verb string, m *copyFlags) error {
 		return exitCode{code: exitUsage, text: err.Error()}
 	}
 
+	// other is the side that is not this cluster: the RDB file or Redis of an import, or the Redis of an export. At
+	// first only its name is set. A Redis is contacted further down, once all arguments have been checked.
 	var other transfer.Server
 	var address redisAddress
 	var db string

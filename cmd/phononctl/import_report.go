@@ -72,6 +72,8 @@ func size(n int64) string {
 
 // reportError returns an error if any requested key or function was not copied completely, or differs.
 func reportError(r transfer.Report, o transfer.Options) error {
+	// left counts the keys that could not be copied. kept counts those whose value in the target was kept because of
+	// --skip. The comparison finds that their values differ, but the user has asked for that, so it is no error.
 	var left, kept, differ int64
 	for _, k := range r.Skipped {
 		if o.Existing == transfer.Skip && k.Reason == transfer.ErrExists.Error() {

@@ -43,6 +43,8 @@ func (j *lockJob) startChild(l grant) (*child, error) {
 	c := &child{group: syscall.Getpgrp()}
 	if tty, err := os.OpenFile("/dev/tty", os.O_RDWR|unix.O_NOCTTY, 0); err == nil {
 		c.tty = tty
+		// A shared group cannot be signaled as a whole, because it contains phononctl. Where descendants cannot be
+		// found in another way, the group is therefore shared only if it is in the terminal's foreground.
 		c.shared = tracksOrphans || foreground(tty) == c.group
 	}
 
@@ -156,6 +158,10 @@ func (j *lockJob) runChild(p *client.Process, l grant, signals <-chan os.Signal,
 }
 
 // watchChild forwards signals to the command until it exits. If the command had to be terminated, why is the reason.
+//
+// The command must not outlive the lock. It is terminated if the lock is lost, if phononctl is killed, or if the
+// session is about to expire. It then gets SIGTERM, and SIGKILL after --kill-after, which is repeated until no
+// descendant is left.
 func (j *lockJob) watchChild(
 	c *child, l grant, signals <-chan os.Signal, d jeopardyChan,
 ) (status syscall.WaitStatus, why string) {
@@ -185,6 +191,8 @@ func (j *lockJob) watchChild(
 			}
 			c.forward(s.(syscall.Signal))
 		case at := <-d:
+			// Keep-alives are failing, and the session expires at this time; zero means that they work again. SIGTERM
+			// must come early enough for SIGKILL to precede the expiry.
 			term = nil
 			if !at.IsZero() {
 				term = time.After(time.Until(at) - killMargin - j.killAfter)
@@ -206,6 +214,8 @@ func (j *lockJob) watchChild(
 				status = s
 				exited = true
 			}
+			// If the command has exited by itself, its descendants may live on. If it was terminated, wait for them
+			// too, until ended is closed.
 			running = more && why != ""
 		}
 	}
@@ -253,6 +263,7 @@ func (j *lockJob) extendHold(p *client.Process, l grant, left time.Duration) err
 		err = client.Classify(err)
 		switch {
 		case tries == 1 && errors.Is(released.Err(), redis.Nil):
+			// The token did not hold the lock. On a retry that proves nothing: an earlier try may have released it.
 			return fmt.Errorf("%w: %s", client.ErrLost, j.name)
 		case !isUnavailable(err), ctx.Err() != nil:
 			return nil

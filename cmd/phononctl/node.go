@@ -84,6 +84,7 @@ func (a *app) transferLeader() *cobra.Command {
 		case g.Pinned != "":
 			lines = append(lines, "Leadership will return to node "+g.Pinned+", which is still pinned. "+
 				"Repeat the command once group system has a quorum.")
+		// There is nothing to add if the new leader is not confirmed yet, or is in the home region, where it will stay.
 		case g.Leader == "" || g.Leader != result.Leader || g.LeaderRegion == g.HomeRegion:
 		case result.Node == "":
 			lines = append(lines, "Leadership will return to region "+g.HomeRegion+". To prevent that, name the node.")

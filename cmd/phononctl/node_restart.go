@@ -82,6 +82,7 @@ func (a *app) pollRestart(ctx context.Context, node string, maxDown int, wait bo
 	for first := true; ; first = false {
 		var next restartResult
 		asked := a.withTimeout(ctx, func(ctx context.Context) (err error) {
+			// If the queried node cannot give a verdict, ask the next one, until each address has had a turn.
 			for range strings.Split(a.addr, ",") {
 				next, err = mayRestart(ctx, a.client.Admin(), node, maxDown)
 				if !errors.Is(err, errOldRelease) && !errors.Is(err, errMinority) {
@@ -135,6 +136,7 @@ func (a *app) rotateAddrs() error {
 	return err
 }
 
+// mayRestart asks one node whether node can be restarted safely. An error means that there is no verdict.
 func mayRestart(ctx context.Context, admin client.Admin, node string, maxDown int) (restartResult, error) {
 	answer := restartResult{Node: node, Why: []string{}}
 	members, err := admin.Members(ctx)
@@ -154,6 +156,8 @@ func mayRestart(ctx context.Context, admin client.Admin, node string, maxDown in
 	}
 
 	answer.Why = append(answer.Why, status.RestartObstacles(node, maxDown)...)
+	// A status without obstacles is checked twice more. The queried node may be cut off from a quorum that depends on
+	// node, and the status of an older release may not yet show that another node has stopped.
 	mayServeElsewhere := func(g client.GroupHealth) bool { return mayBeMajority(g, node) }
 	if len(answer.Why) == 0 && slices.ContainsFunc(status.Health, mayServeElsewhere) {
 		return answer, fmt.Errorf("queried node %s, but %w", status.Node, errMinority)
@@ -177,7 +181,8 @@ func mayRestart(ctx context.Context, admin client.Admin, node string, maxDown in
 	return answer, nil
 }
 
-// downWith returns how many nodes would be down or catching up during a restart of node.
+// downWith returns how many nodes would be down or catching up during a restart of node. That is the lowest value of
+// --max-down at which the restart has no obstacles.
 func downWith(status client.Status, node string) int {
 	down := 1
 	for down <= status.Nodes && len(status.RestartObstacles(node, down)) > 0 {

@@ -105,6 +105,9 @@ func (t table) fit(rows [][]string, full []int, available int) (fitted [][]strin
 }
 
 // allot returns the width of each column, or 0 to drop it.
+//
+// The essential columns get their minimum widths first. Then, in order of importance, each other column is added if it
+// fits, and each elastic one grows to fairElasticWidth. Any room that is left goes to the elastic columns.
 func (t table) allot(rows [][]string, full []int, available int) []int {
 	widths := make([]int, len(t))
 	room := func() int { return available - tableWidth(widths) }
@@ -124,7 +127,8 @@ func (t table) allot(rows [][]string, full []int, available int) []int {
 	}
 	slices.SortStableFunc(order, func(i, j int) int { return cmp.Compare(t[i].importance, t[j].importance) })
 
-	// If even the essential columns do not fit, the longest cells get lines of their own.
+	// If even the essential columns do not fit, room is negative. Narrow the widest column to its longest cell that
+	// does fit. Longer cells are not cut: [printer.align] continues their rows on the next line.
 	for room() < 0 {
 		widest := slices.Index(widths, slices.Max(widths))
 		narrower := max(len(t[widest].name), 1)

@@ -38,6 +38,8 @@ func (a *app) place() *cobra.Command {
 			m.prepare = func() error { return a.setRate(ctx, limit) }
 		}
 
+		// Comparing p with a literal checks that none of its other flags is set. An empty case is an invalid
+		// combination, and leads to the usage error below.
 		switch {
 		case len(args) == 2 && p == (placeFlags{}):
 			did := fmt.Sprintf("Migrating keys that start with %q. \"phononctl place --list\" shows the progress.", args[0])
@@ -57,10 +59,10 @@ func (a *app) place() *cobra.Command {
 			m.announce = false
 			did := "The migration is cancelled, and its keys are moving back. \"phononctl place --list\" shows the progress."
 			return m.do(ctx, changeResult{}, did, "PHONON.PLACE", "CANCEL")
-		case m.dry:
+		case m.dry: // the remaining forms have no dry run
 		case limited && p == placeFlags{}:
 			return a.limitMigrations(ctx, limit)
-		case limited:
+		case limited: // the remaining forms do not take --rate
 		case p == placeFlags{list: true}:
 			return a.listPlaces(ctx)
 		case p == placeFlags{pause: true}:

@@ -41,7 +41,7 @@ func (a *app) progress(text string) {
 
 const (
 	clearLine = "\r\x1b[K"
-	columns   = 79 // default to the width of a progress bar with its numbers
+	columns   = 79 // the width into which a progress bar and its numbers are fitted
 	// With auto-wrap off, a narrow terminal truncates the line. A wrapped line could not be cleared.
 	noWrap = "\x1b[?7l"
 	wrap   = "\x1b[?7h"
@@ -127,6 +127,7 @@ type reading struct {
 // rateWindow is the window of a rateMeter.
 const rateWindow = 10 * time.Second
 
+// at records the progress at the time now, and returns the rate of the current phase in keys per second.
 func (p *rateMeter) at(now time.Time, n transfer.Progress) float64 {
 	if n.Phase != p.phase {
 		p.phase = n.Phase

@@ -66,7 +66,8 @@ func (a *app) changeRecords(verb string, change recordChange) *cobra.Command {
 	return c
 }
 
-// retryCaveat is the risk of retrying a dead letter, which gets a generation that no guard has seen.
+// retryCaveat is the risk of retrying a dead letter. It gets a new generation, so a database that skips the generations
+// that it has already stored cannot recognize it as a duplicate.
 const retryCaveat = "A retried dead letter is stored after newer records, " +
 	"and twice if one of its failed attempts has committed, as after a timeout or a crash. Check your database first."
 

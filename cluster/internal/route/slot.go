@@ -117,7 +117,7 @@ type Table struct {
 	migration *Places
 	progress  *Progress // progress of the running migration; nil if there is none
 	latest    uint64    // the number of the latest migration, running or finished
-	stamps    bool      // see [Table.Stamp]
+	stamps    bool      // calls such as KEYS carry latest, to detect an outdated table: see [Table.Stamp]
 
 	homes map[string]string // by group: the region where its leader should run, for error messages; defaults to its name
 }
@@ -235,9 +235,11 @@ func (r *Router) Owner(c command.Call) (group string, ok bool) {
 	return r.owner(r.cfg.Table.Load(), &c)
 }
 
-// owner is like [Router.Owner] with a given table.
+// owner is like [Router.Owner] with a given table. whole is true if the named group can execute all of c: it owns every
+// key of c, and every key that a pattern in c, as in SORT BY, can match.
 func (r *Router) owner(table *Table, c *command.Call) (name string, whole bool) {
 	var buf [8][]byte
+	// A command on the whole key space, such as KEYS, has a single owner only if one group owns all keys.
 	if c.Spec.Scatter == command.AllGroups {
 		if c.Spec.Join == command.Pages && table.latest > 0 {
 			return "", false // a SCAN cursor may date from a time when the keys spanned groups

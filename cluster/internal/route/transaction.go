@@ -25,6 +25,9 @@ type unit struct {
 
 // doUnit executes u. It returns the request that got replies, or else nil and the reply for the client.
 func (r *Router) doUnit(ctx context.Context, u unit) (q *request, reply resp.Value, err error) {
+	// A unit needs the same retries and redirects as plain calls, so it runs as a pipeline with one placeholder call,
+	// whose index is 0. The placeholder gets a reply only if the unit fails or is answered early. The group's replies
+	// are in the request, which dispatchUnit leaves in u.sent.
 	p := pipeline{router: r, ctx: ctx, calls: make([]command.Call, 1), unit: &u}
 	reply = p.run()[0]
 	if len(p.failed) > 0 {
@@ -44,12 +47,13 @@ func (p *pipeline) dispatchUnit(table *Table) {
 	name, whole := p.router.commonGroup(table, u.watched, u.calls)
 	switch {
 	case whole:
+		// One group owns all keys. Send the request, unless the unit gives an early reply instead.
 		u.sent, p.replies[0] = u.request(name)
 		if p.replies[0].Kind == resp.None {
 			u.sent.calls = table.stampAll(u.sent.calls)
 			p.requests = append(p.requests, u.sent)
 		}
-	case p.splitByMigration(table, u.watched, u.calls):
+	case p.splitByMigration(table, u.watched, u.calls): // the keys will be together again once all have migrated
 		p.retry = append(p.retry, 0)
 	default:
 		p.replies[0] = table.crossSlot(u.watched, u.calls)
@@ -80,6 +84,7 @@ func (p *pipeline) handleUnitResult(q *request) {
 	case len(q.replies) < len(q.calls): // nothing was executed: an earlier attempt was redirected
 		p.retry = append(p.retry, 0)
 	case len(q.calls) == 1 && q.replies[0].IsError() && p.lostSubsession(0, q.calls[0], q.replies[0]):
+		// The call's session is not open in this group after all. Retry once, which opens it there.
 		p.reopened = append(p.reopened, 0)
 		p.retry = append(p.retry, 0)
 	}
@@ -102,6 +107,7 @@ func (r *Router) Exec(ctx context.Context, watched []command.KeyVersion, calls [
 		request: func(name string) (*request, resp.Value) {
 			address := r.address(name)
 			if slices.ContainsFunc(watched, func(w command.KeyVersion) bool { return !r.canValidate(address, w) }) {
+				// A watched key that the group cannot check counts as changed.
 				return nil, resp.NullArray
 			}
 			if errReply := r.openSubsessions(ctx, calls); errReply.IsError() {
@@ -177,6 +183,7 @@ func (r *Router) Undo(ctx context.Context, c command.Call) resp.Value {
 
 // commonGroup returns the group that owns all keys of a transaction. whole is false if they span groups.
 func (r *Router) commonGroup(table *Table, watched []command.KeyVersion, calls []command.Call) (name string, whole bool) {
+	// The first owner that is passed to in becomes the transaction's group, and all later ones must equal it.
 	in := func(owner string) bool {
 		if name == "" {
 			name = owner
@@ -193,6 +200,7 @@ func (r *Router) commonGroup(table *Table, watched []command.KeyVersion, calls [
 		c := &calls[i]
 		owner, ok := "", true
 		if c.Spec.Scatter == command.AllGroups {
+			// A command such as KEYS has an owner only if all keys that it can touch are in one group.
 			owner = table.scopes(c)[0].region
 		} else if keys, valid := c.Spec.Keys(buf[:0], c.Args); valid && len(keys) > 0 {
 			owner, ok = r.owner(table, c)

@@ -42,6 +42,7 @@ func (u *usage) record(group string, calls []command.Call) {
 	}
 	n := uint64(len(calls))
 	count.(*atomic.Int64).Add(int64(n))
+	// Take one sample for each multiple of sampleEvery that the running total passes with these n calls.
 	all := u.calls.Add(n)
 	for i := range all/sampleEvery - (all-n)/sampleEvery {
 		u.sample(&calls[i*sampleEvery])

@@ -24,7 +24,7 @@ type waitIDs struct {
 	idle     time.Duration // see [Config.ProposerIdle]
 	mu       sync.Mutex
 	next     uint64 // counts calls that are sent for the first time
-	repeated uint64 // counts the others
+	repeated uint64 // counts calls that are sent again under a new number: see [firstWaitSeq]
 	byGroup  map[string]*groupWaitIDs
 }
 
@@ -63,6 +63,8 @@ func (ws *waitIDs) begin(client context.Context, name string, c command.Call, re
 	}
 	b := ws.of(name)
 
+	// The request also acknowledges up to maxDone finished calls, so that the group can drop their replies. They stay
+	// in b.done until finish learns that the request has reached the log.
 	call := fsm.ParseBlocking(c)
 	n := min(len(b.done), maxDone)
 	if call.Reads { // XREAD never reaches the log, so it cannot acknowledge the replies of earlier calls
@@ -94,10 +96,12 @@ func (ws *waitIDs) finish(name string, w *wait, replied bool) {
 	}
 }
 
-// KeepWaitsRegistered keeps the proposer id of blocking calls registered with each group that has had one, until ctx is
-// done. A waiter writes no log entry, so the id would expire under it: the waiter would lose its turn, and could not be
-// resent to a new leader. That also holds for a call that arrives just before the id expires, which is why the id is
-// kept while no call waits.
+// KeepWaitsRegistered periodically renews the proposer id of this node's blocking calls, until ctx is done.
+//
+// A group forgets a proposer id that has been idle for too long, and a blocked call writes no log entry while it waits.
+// If the id expired meanwhile, the call would lose its turn, and could not be resent to a new leader. The same would
+// happen to a call that arrives just before the id expires. So the id is renewed in every group that has ever had a
+// blocking call from this node, even while none is waiting.
 func (r *Router) KeepWaitsRegistered(ctx context.Context) {
 	interval := r.cfg.ProposerIdle / 5
 	for range tasks.Ticks(ctx, interval/12) { // a failed registration is retried at the next tick
@@ -117,12 +121,13 @@ func (ws *waitIDs) idsOf(name string) *requestIDs {
 	return ws.of(name).requestIDs
 }
 
-// Wait executes a blocking call. ctx is canceled when the client stops waiting; ok is then false unless the
-// call was served.
+// Wait executes a blocking call. ctx is canceled when the client stops waiting; ok is then false unless the call was
+// served.
 //
-// A call that has reached a replica may have been served, so it outwaits the loss of the quorum, for as long as
-// the group would recognize it: see [requestIDs.deduplicates]. Meanwhile, Wait calls stalled after each attempt, on the
-// caller's goroutine, with the reply that giving up would yield.
+// If the group loses its quorum after the call has reached a replica, the call may already have taken a lock or an
+// element. Wait then keeps retrying, for as long as the group would recognize a retry as the same call: see
+// [requestIDs.deduplicates]. After each such attempt it calls stalled, on the caller's goroutine, with the reply that
+// giving up would yield.
 func (r *Router) Wait(ctx context.Context, c command.Call, stalled func(resp.Value)) (reply resp.Value, ok bool) {
 	since := time.Now()
 	withGrace, cancel := r.withGrace(ctx)
@@ -187,8 +192,12 @@ func (r *Router) endWait(q *request, a *attempt) {
 	}
 }
 
-// knownTerm returns the value for [groupapi.Wait.Term] in a forwarded call. g is the local replica, or nil. No leader has
-// term 1, so a node that knows of none learns the term from the first reply.
+// knownTerm returns the latest Raft term in which this node knows that the group had a leader. g is the local replica,
+// or nil. A forwarded call carries the term, and the leader of a later term rejects it, so that a delayed copy cannot
+// run twice: see [groupapi.Wait.Term].
+//
+// The result is at least 1, because 0 would turn that check off. No leader has term 1, so a node that knows of none
+// learns the term from the rejection of its first attempt.
 func (r *Router) knownTerm(name string, g *group.Group) uint64 {
 	term, address := uint64(1), r.address(name)
 	if g != nil {

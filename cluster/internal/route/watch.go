@@ -14,6 +14,10 @@ import (
 const keyVersion = "keyversion"
 
 // Watch returns the current versions of keys for [Router.Exec], or an error reply.
+//
+// From the level feature.Attempts, the group registers the keys as watched, and returns a stamp for each: a version
+// that stays valid if the key migrates to another group. Below that level, Watch reads the keys' plain versions, which
+// only the same group can check.
 func (r *Router) Watch(ctx context.Context, db int, keys [][]byte) ([]command.KeyVersion, resp.Value) {
 	name := keyVersion
 	if r.cfg.Metadata.Supports(feature.Attempts) {
@@ -31,7 +35,8 @@ func (r *Router) Watch(ctx context.Context, db int, keys [][]byte) ([]command.Ke
 			return &request{group: name, calls: calls, readOnly: readOnly(calls)}, resp.Value{}
 		},
 	})
-	if failure, ok := errors.AsType[*Error](err); ok && failure.Maybe { // a registration has no effect that clients see
+	// Clients cannot see whether a key is registered, so an unknown outcome is reported as a plain failure.
+	if failure, ok := errors.AsType[*Error](err); ok && failure.Maybe {
 		return nil, (&Error{Group: failure.Group, Cause: failure.Cause}).Reply()
 	}
 	switch {
@@ -61,8 +66,11 @@ func (r *Router) callOn(name string, db int, keys ...[]byte) command.Call {
 	return command.Call{Spec: r.cfg.Commands.Lookup(args), DB: db, Args: args}
 }
 
-// canValidate reports whether the group with the given address can tell if a watched key has changed. After a recovery,
-// replicas that are lost may have written the key, in any group that it has passed through.
+// canValidate reports whether the group with the given address can tell if a watched key has changed.
+//
+// A disaster recovery may lose writes, and gives the group a new address. So the group can tell if it has the address
+// that WATCH saw. Otherwise the key may have migrated, which only a stamp survives. It may have passed through any
+// group on its way, so no group may have been recovered since WATCH.
 func (r *Router) canValidate(address string, w command.KeyVersion) bool {
 	return w.Group == address || fsm.IsStamp(w.Version) && w.Recovery == r.lastRecovery()
 }
@@ -75,7 +83,8 @@ func (r *Router) lastRecovery() (n uint64) {
 	return n
 }
 
-// execEmpty executes a transaction without commands. It sends one read, because a redirect travels in a call's reply.
+// execEmpty executes a transaction without commands, which must still fail if a watched key has changed. If the keys
+// have migrated, the group says so in the reply to a call. So execEmpty adds one harmless read, and drops its result.
 func (r *Router) execEmpty(ctx context.Context, watched []command.KeyVersion) resp.Value {
 	if len(watched) > 0 {
 		read := r.callOn(keyVersion, watched[0].DB, watched[0].Key)

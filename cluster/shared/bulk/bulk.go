@@ -54,9 +54,9 @@ type Pacer struct {
 
 	mu          sync.Mutex
 	sampling    chan struct{} // closed by the sample in flight; nil if there is none
-	sampledAt   time.Time
-	unsupported bool
-	busyUntil   time.Time
+	sampledAt   time.Time     // when the last call of rate returned
+	unsupported bool          // rate has returned errors.ErrUnsupported
+	busyUntil   time.Time     // holdFor after the last sample that saw active clients
 }
 
 // NewPacer returns a pacer that calls rate only while there is work.
@@ -94,7 +94,8 @@ func Split[T any](ctx context.Context, p *Pacer, items []T, cost func(T) int, st
 	return nil
 }
 
-// takeTurn runs step once the previous step's turn has ended. A timer ends the turn, so a step may run steps itself.
+// takeTurn runs step once the previous step's turn has ended. A turn lasts for the step and the pause after it, but at
+// most maxInterval. A timer ends it even if the step is still running, so a step that runs other steps cannot deadlock.
 func (p *Pacer) takeTurn(ctx context.Context, maxInterval time.Duration, step func() error) error {
 	select {
 	case p.turn <- struct{}{}:
@@ -104,7 +105,7 @@ func (p *Pacer) takeTurn(ctx context.Context, maxInterval time.Duration, step fu
 	began := time.Now()
 	end := time.AfterFunc(maxInterval, func() { <-p.turn })
 	err := step()
-	if end.Stop() {
+	if end.Stop() { // the step has finished within its turn, so the turn ends after the pause
 		took := time.Since(began)
 		end.Reset(min(took*time.Duration(p.policy.PauseFactor), maxInterval-took))
 	}

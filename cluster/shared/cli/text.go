@@ -100,6 +100,8 @@ func Wrap(text string, columns int) []string {
 
 	var lines []string
 	line := ""
+	// add appends s to the current line, which may be room columns wide. It starts a new line if s does not fit, and
+	// splits s if that is not enough. continued is the suffix for each line that it ends.
 	add := func(s string, room int, continued string) {
 		if line != "" && Width(line)+Width(s) > room {
 			lines = append(lines, line+continued)
@@ -114,11 +116,13 @@ func Wrap(text string, columns int) []string {
 	}
 
 	for _, m := range phrase.FindAllStringSubmatch(text, -1) {
-		command := m[1]
+		command := m[1] // empty if the match is an ordinary word
 		if Width(command) <= columns {
 			add(m[0], columns, "")
 			continue
 		}
+		// The command is wider than a line, so it is added word by word. A break before its first word needs no
+		// backslash.
 		backslash, continued := "", ""
 		if command[0] == '"' || strings.HasSuffix(line, ":") { // else it is a sentence about phononctl
 			backslash = ` \`

@@ -9,11 +9,14 @@ import (
 	"mvdan.cc/sh/v3/syntax"
 )
 
-// UploadScript returns the upload command as a script for "bash -e -o pipefail". That shell ignores the failure of
-// "a" in "a && b; c", so the script exits there.
+// UploadScript returns the upload command as a script for "bash -e -o pipefail".
 //
-// hidden says why the script may still exit with 0 after its copy has failed. Such a command is run, but does not count
-// as an upload.
+// The nightly job knows only the script's exit status, so the script must fail if the copy fails. The copy is the
+// command that is passed the backup file, such as: scp "$1" host:. Even with -e, the shell ignores the failure of "a"
+// in "a && b; c", so UploadScript rewrites that to "a && b || exit; c".
+//
+// Other ways to lose the status, such as "|| true", are only detected: hidden then says why the script may exit with 0
+// after a failed copy. Such a script is run, but does not count as an upload.
 func (s Settings) UploadScript() (script string, hidden error) {
 	file, err := syntax.NewParser().Parse(strings.NewReader(s.Upload), "")
 	if err != nil { // the error would quote the command, which may contain credentials
@@ -21,7 +24,7 @@ func (s Settings) UploadScript() (script string, hidden error) {
 	}
 
 	u := newUpload(file)
-	var ends []uint
+	var ends []uint                    // the offsets at which to insert "|| exit"
 	checked := map[*syntax.Stmt]bool{} // the statements whose status another one tests
 	for _, n := range nodes(file) {
 		hidden = cmp.Or(hidden, u.hidesFailure(n))
@@ -35,7 +38,7 @@ func (s Settings) UploadScript() (script string, hidden error) {
 
 	script = s.Upload
 	slices.Sort(ends)
-	for _, end := range slices.Backward(ends) {
+	for _, end := range slices.Backward(ends) { // backward, so that an insertion does not shift the remaining offsets
 		script = script[:end] + " || exit" + script[end:]
 	}
 	return script, hidden
@@ -47,6 +50,8 @@ type upload struct {
 	names []string // the parameters that hold the backup file's name
 }
 
+// newUpload finds the variables that are assigned the backup file's name, as in f="$1". The output of a command, as in
+// f=$(basename "$1"), does not count.
 func newUpload(file *syntax.File) upload {
 	u := upload{file: file, names: []string{"1", "@"}}
 	for _, n := range nodes(file) {
@@ -61,8 +66,10 @@ func newUpload(file *syntax.File) upload {
 	return u
 }
 
-// needsExit reports whether the script would go on after a failed "a" in "a && b", and could then succeed. It cannot if
-// "b" leaves, and what follows retries or fails, as in "put && exit 0; exit 1".
+// needsExit reports whether s has the form "a && b", and needs "|| exit" so that a failure of "a" fails the script.
+//
+// The last statement does not, because its status is the script's. Nor does one whose author handles the failure: "b"
+// is an exit, return or break, and a later statement retries the copy or fails, as in "put && exit 0; exit 1".
 func (u upload) needsExit(s *syntax.Stmt) bool {
 	if !isAndList(s) || s == u.file.Stmts[len(u.file.Stmts)-1] {
 		return false
@@ -103,6 +110,7 @@ func (u upload) hidesFailure(n syntax.Node) error {
 			return errBackground
 		}
 	case *syntax.BinaryCmd:
+		// In "copy || b", the command "b" must retry the copy, fail, or be an assignment that a failing exit follows.
 		call, ok := n.Y.Cmd.(*syntax.CallExpr)
 		defersExit := ok && len(call.Args) == 0 && u.later(n, fails) // as in "put || status=$?; exit $status"
 		handled := u.copies(n.Y) || fails(n.Y) || defersExit

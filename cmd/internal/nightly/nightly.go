@@ -80,7 +80,9 @@ func (j *Job) Run(ctx context.Context) (Result, error) {
 	}
 }
 
-// attempt holds the lock only while it works, so that a machine with a local fault does not delay the others.
+// attempt writes, uploads and records a backup, unless another job has just done so. If an earlier attempt has left a
+// file in j.written, it uploads that one. The lock is released between attempts, so that a machine with a local fault
+// does not delay the others.
 func (j *Job) attempt(ctx context.Context, partial bool) (r Result, err error) {
 	if holder, err := j.lock(ctx); err == nil {
 		defer holder.Close(context.WithoutCancel(ctx)) // if this fails, the session expires
@@ -176,8 +178,9 @@ func RecordFailure(ctx context.Context, c *client.Client, failure error) {
 	_, _ = c.Do(ctx, "PHONON.BACKUP", "FAILED", host, failure.Error()) // the job logs the failure itself
 }
 
-// recordCommand returns the command that reads the jobs' record. Jobs without an upload have their own, or one such
-// machine could keep all others from uploading.
+// recordCommand returns the command that asks the cluster for the age of the last nightly backup, in ms. With DONE
+// appended, it records a new one. Backups that stay on their machine are recorded separately, as LOCAL. Otherwise one
+// machine without an upload command could make all others skip their uploads.
 func (j *Job) recordCommand() []any {
 	if j.Upload == "" {
 		return []any{"PHONON.BACKUP", "NIGHTLY", "LOCAL"}

@@ -18,7 +18,9 @@ var (
 	clientSecrets = []string{"clients-ca.crt", "password"}
 )
 
-// sources returns the path of the original of each file that all nodes get.
+// sources returns, by file name, the path of the original of each secret that all nodes get. The original is the file
+// at the top of m.dir, or in m.extra. The directories of nodes and clients hold copies of it. An operator may rotate a
+// secret in either place, so a [history] of its versions decides whether a copy may be overwritten.
 func (m *certGenerator) sources() (map[string]string, error) {
 	paths := map[string]string{}
 	names, err := secretsIn(m.extra)
@@ -51,6 +53,8 @@ func (m *certGenerator) loadHistory() error {
 			return err
 		}
 		is := m.history.latest(name)
+		// An original that has changed to a version that it had before may be a stale file. Distributing it would undo
+		// a rotation, so the operator has to ask for that.
 		reverted := was != "" && is != was && m.history.count(name, is) > 1
 		if reverted && !slices.Contains(m.replace, name) {
 			return fmt.Errorf(
@@ -61,8 +65,11 @@ func (m *certGenerator) loadHistory() error {
 	return m.history.checkReplace(m.replace)
 }
 
-// inferHistory starts the history of a secret in a directory of release 0.3.0. A copy is an earlier version if it
-// predates the original. Its file time counts only if it is still that of the run that issued the certificate beside it.
+// inferHistory starts the history of a secret in a directory of release 0.3.0, which kept none. It records the copies
+// that are older than the original as earlier versions, so that the original may replace them.
+//
+// Only file times show which is older, and editing or copying a file changes them. So a copy's time is trusted only if
+// it is within a minute of when the certificate beside it was issued, which shows that the same run wrote both.
 func (m *certGenerator) inferHistory(name, source string) error {
 	original, _ := os.Stat(source) // if it is missing, --force creates a new one
 	for parent, certFile := range map[string]string{"nodes": "node.crt", "clients": "client.crt"} {

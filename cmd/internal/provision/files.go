@@ -141,6 +141,8 @@ func (s *staging) commit(names ...string) error {
 
 	for _, name := range names {
 		path := filepath.Join(s.parent, name)
+		// A rename cannot replace a directory that has files, so the old one is moved aside first. After a crash
+		// between the two renames, clean puts it back.
 		if info, err := os.Lstat(path); err == nil && info.IsDir() {
 			if err := os.Rename(path, filepath.Join(s.parent, replacedPrefix+name)); err != nil {
 				return err

@@ -21,8 +21,12 @@ const (
 	historyVersion = 1
 )
 
-// history lists, by file name, the digests of the versions that a secret has had, oldest first. It travels with a
-// node's directory, because copying loses the file times.
+// history lists, by file name, the digests of the versions that a secret has had, oldest first.
+//
+// A secret, such as the password file, is copied from the top of init's directory to each node's directory, and from
+// there to the node's machine. An operator may rotate it in any of these places, and a later run must not overwrite it
+// with an older version. File times cannot tell which is older, because copying loses them. So each place keeps a
+// history, and [history.accept] compares those of the source and the destination.
 type history map[string][]string
 
 type storedHistory struct {
@@ -115,14 +119,17 @@ func (h history) accept(offered history, name, path string, forced bool) (bool, 
 		return false, err
 	}
 	next := offered.latest(name)
+	// The counts are compared because undoing a rotation repeats a version, which the destination must get again.
 	unseen := offered.count(name, next) > h.count(name, next)
 	switch {
 	case forced || present == "" || unseen && slices.Contains(offered[name], present):
 		h[name] = offered[name]
 		return true, nil
 	case unseen && (len(offered[name]) > 1 || len(h[name]) > 0): // otherwise nothing shows that the source has changed
+		// The source has a new version, but the destination holds one that the source never had.
 		return false, errBothChanged
 	}
+	// The source offers nothing new, so a file that differs is kept.
 	return present == next, nil
 }
 

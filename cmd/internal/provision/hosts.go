@@ -45,7 +45,7 @@ func parseNodes(arg string) ([]node, error) {
 			switch {
 			case err != nil:
 				return nil, err
-			case named && i > 0:
+			case named && i > 0: // in REGION/NODE=HOST,HOST, all hosts are names of the same node
 				last := &nodes[len(nodes)-1]
 				last.Hosts = append(last.Hosts, n.Hosts...)
 			default:

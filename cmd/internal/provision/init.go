@@ -138,6 +138,8 @@ func (o *initOptions) run(report, stderr io.Writer) (err error) {
 		return err
 	}
 
+	// From here on, the generator works on a copy of the previous run's files in the staging directory. Its messages
+	// are rewritten to name the real directory, because the operator never sees the other.
 	outputs := slices.Concat(sharedFiles, []string{historyFile, planFile, "nodes", "clients"})
 	for _, name := range outputs {
 		if err := copyTree(filepath.Join(s.dir, name), filepath.Join(o.dir, name)); err != nil {
@@ -189,7 +191,9 @@ func (o *initOptions) checkEdits(p *plan, m *certGenerator) error {
 
 // apply applies the command line to a plan.
 func (o *initOptions) apply(p *plan, notes io.Writer) error {
-	tolerated := p.sharedAddresses() // release 0.3.0 accepted them, and they must not block a renewal
+	// Release 0.3.0 allowed several nodes to be given the same address. Such a plan must still get its certificates
+	// renewed, so only the conflicts that this command line adds are errors.
+	tolerated := p.sharedAddresses()
 	p.Cluster = cmp.Or(o.cluster, p.Cluster)
 	p.Days = cmp.Or(o.days, p.Days)
 	for _, name := range splitList(strings.Join(o.clients, ",")) {

@@ -114,6 +114,8 @@ func (in installer) copy(from string, stdout, stderr io.Writer) (err error) {
 		}
 	}
 
+	// Assemble the files in the staging directory as the node would find them, so that they can be checked before any
+	// installed file changes.
 	names, err := filesIn(from)
 	names = slices.DeleteFunc(names, func(name string) bool { return strings.HasPrefix(name, ".") })
 	for _, name := range names {
@@ -144,7 +146,8 @@ func (in installer) copy(from string, stdout, stderr io.Writer) (err error) {
 		is, _ := digestOf(filepath.Join(s.dir, name))
 		return name == historyFile || err == nil && was == is
 	})
-	// The history goes last, so that a rerun after a crash still takes the remaining files for newer.
+	// The history of the secrets is committed last. If it came first, a rerun after a crash would conclude that the new
+	// secrets had been installed already, and would keep the old ones.
 	if err := s.commit(append(in.withNewDirs(names), historyFile)...); err != nil {
 		return err
 	}

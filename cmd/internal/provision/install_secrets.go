@@ -9,8 +9,9 @@ import (
 	"phonond/cluster/shared/pki"
 )
 
-// keepNewer puts back into the staging directory each installed secret that may be newer than the staged one. It also
-// stages the resulting history.
+// keepNewer keeps an installation from undoing what the operator has changed on this machine, such as a rotated
+// password. If an installed file may be newer than the staged one, keepNewer copies it over the staged one, and returns
+// a warning. It also stages the resulting [history].
 func (in installer) keepNewer(staged string) (warnings []string, err error) {
 	offered, errOffered := readHistory(staged)
 	installed, errInstalled := readHistory(in.to)
@@ -20,8 +21,9 @@ func (in installer) keepNewer(staged string) (warnings []string, err error) {
 		return nil, err
 	}
 
-	// The secrets of another cluster are neither older nor newer, and must not be mixed with these. A CA that
-	// this node once had marks an outdated directory instead.
+	// With --force, the machine may be moving to another cluster. All secrets are then replaced, because those of two
+	// clusters must not be mixed. The sign is that neither side's CA has signed the other's node certificate. An
+	// outdated directory from before a CA rotation looks the same, but its CA is in this machine's history.
 	unknownCA := installed.count("cluster-ca.crt", clusterCA) == 0
 	otherCluster := in.force && foreign(staged, "node", in.to) && foreign(in.to, "node", staged) && unknownCA
 	var kept []string
@@ -51,9 +53,12 @@ func (in installer) keepNewer(staged string) (warnings []string, err error) {
 		}
 	}
 
+	// The certificates that init issues are new in every run, so they have no history, and normally replace the
+	// installed ones. The exception is an installed certificate that the operator has obtained from another CA.
 	for pair, ca := range keyPairs {
 		issued := exists(filepath.Join(staged, pair+".crt")) && !slices.Contains(names, pair+".crt")
-		// A certificate is not the operator's own if init has merely retired its CA.
+		// That the staged CA has not signed the installed certificate is not enough, because init's CA may have been
+		// rotated. It is the operator's own if its CA file was kept above, or if the installed CA has not signed it.
 		own := slices.Contains(kept, ca) || foreign(in.to, pair, in.to)
 		if issued && own && !in.force && foreign(in.to, pair, staged) && !in.renewsOwn(staged, pair) {
 			kept = append(kept, pair+".crt", pair+".key")
@@ -76,8 +81,9 @@ func (in installer) renewsOwn(staged, pair string) bool {
 	return old != nil && next != nil && !next.NotBefore.Before(old.NotBefore) && foreign(staged, pair, staged)
 }
 
-// foreign reports whether a certificate chain in certDir leads to none of its CAs in caDir. It is false if either file is
-// unusable, which the configuration check reports.
+// foreign reports whether a certificate is from another CA: no certificate in certDir/PAIR.crt was signed by one in the
+// matching CA file of caDir (see [keyPairs]). It is false if either file is unusable, which the configuration check
+// reports.
 func foreign(certDir, pair, caDir string) bool {
 	chain, _ := readCertificates(filepath.Join(certDir, pair+".crt"))
 	cas, _ := readCertificates(filepath.Join(caDir, keyPairs[pair]))

@@ -127,6 +127,8 @@ func checkNodeDir(dir string, existing config.DataCheck) (warnings []string, err
 		return nil, err
 	}
 
+	// The configuration names files in installDir, where they are not yet. So check a temporary copy that names those
+	// in dir, and translate the paths in the messages back.
 	moved := path + ".check"
 	quoted := strconv.Quote(dir + "/") // paths in the file are quoted too
 	relocated := bytes.ReplaceAll(text, []byte(installDir+"/"), []byte(quoted[1:len(quoted)-1]))

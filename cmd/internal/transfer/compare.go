@@ -35,7 +35,9 @@ func (c *Copier) comparePage(ctx context.Context, p page) (t Tally, err error) {
 		return t, err
 	}
 	t.Checked = known.Keys
-	t.Skipped = slices.DeleteFunc(known.Skipped, func(k Keys) bool { // a new reason means keys that were written since
+	// Skipped keys must not be reported twice. Only a reason that the copy phase never gave is certain to be about
+	// other keys, which were written since.
+	t.Skipped = slices.DeleteFunc(known.Skipped, func(k Keys) bool {
 		return slices.ContainsFunc(c.state.Tally.Skipped, func(old Keys) bool { return old.Reason == k.Reason })
 	})
 
@@ -80,6 +82,8 @@ func (c *Copier) compare(ctx context.Context, db int, items []item) ([]verdict, 
 	return found, nil
 }
 
+// compareWhole compares values that are small enough to read at once. For each index i in places, it stores the verdict
+// on items[i] in found[i].
 func (c *Copier) compareWhole(ctx context.Context, db int, items []item, places []int, found []verdict) error {
 	if len(places) == 0 {
 		return nil
@@ -118,6 +122,7 @@ func compareValues(ours, theirs value) verdict {
 	case !ours.equal(theirs):
 		return different
 	case a != b && max(a-b, b-a) > tolerance+ours.late+theirs.late:
+		// The TTLs differ by more than the tolerance and the round trips of the two reads can explain.
 		return differentTTL
 	}
 	return same
@@ -168,6 +173,8 @@ func (c *Copier) compareLarge(ctx context.Context, db int, it item) (verdict, er
 		return err
 	})
 	if redis.HasErrorPrefix(err, "WRONGTYPE") || errors.Is(err, errDiffers) {
+		// A chunk also differs if the target lacks the key altogether. That is expected if the copy has skipped the key
+		// for an element that is too long, so look for one before reporting the key as missing.
 		there, failed := to.Exists(ctx, it.key).Result()
 		if failed != nil || there > 0 {
 			return different, failed
@@ -183,6 +190,7 @@ func (c *Copier) compareLarge(ctx context.Context, db int, it item) (verdict, er
 		return same, err
 	}
 
+	// The target has every chunk, but may have further elements or another TTL. Index 0 is the source, 1 the target.
 	var lengths [2]int64
 	var values [2]value
 	for i, side := range []source{c.from, c.to} {

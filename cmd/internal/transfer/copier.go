@@ -95,18 +95,18 @@ type Copier struct {
 	o       Options
 	from    source
 	to      *endpoint
-	cluster *endpoint // the source if it is a phonond cluster, else nil
-	dbs     []int
+	cluster *endpoint        // the source if it is a phonond cluster, else nil
+	dbs     []int            // the source databases to copy, in ascending order
 	held    map[int][]string // by database: the locks that sessions hold in the source, sorted
 
 	libraries []Library
-	gaps      []string
+	gaps      []string // see [Report.Gaps]
 
 	mu         sync.Mutex
 	all        Tally // key counts of the SCAN pages that are done
 	lost       Tally // counts of the keys in databases that the target does not have
 	state      state
-	total      int64
+	total      int64          // the number of keys in dbs when the run began
 	parts      []atomic.Int64 // per worker, the keys done in its current page
 	quietUntil time.Time      // reportRetry logs nothing before this time
 
@@ -216,7 +216,7 @@ func (c *Copier) run(ctx context.Context) error {
 		return err
 	}
 
-	if c.state.Phase == copying {
+	if c.state.Phase == copying { // a resumed run may already be in the phase comparing
 		if err := c.walk(ctx, c.copyPage); err != nil {
 			return err
 		}

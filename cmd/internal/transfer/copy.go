@@ -103,6 +103,7 @@ func batches(items []item) (list [][]item) {
 			size = 0
 		}
 		last := len(list) - 1
+		// A batch is a subslice of items, so extending it by one adds this item.
 		list[last] = list[last][:len(list[last])+1]
 		size += it.size
 	}
@@ -115,6 +116,7 @@ func (c *Copier) copyWhole(ctx context.Context, db int, items []item, t *Tally) 
 	if err != nil {
 		return err
 	}
+	// Keys expire by the target's clock. Below, now.Add(time.Since(at)) is its current time.
 	now, err := c.to.now(ctx)
 	if err != nil {
 		return err
@@ -122,7 +124,7 @@ func (c *Copier) copyWhole(ctx context.Context, db int, items []item, t *Tally) 
 	at := time.Now()
 
 	p := c.to.db(c.target(db)).Pipeline()
-	sent := make([]*redis.StatusCmd, len(items))
+	sent := make([]*redis.StatusCmd, len(items)) // nil for the items that get no RESTORE
 	sizes := make([]int, len(items))
 	var oversized []item
 	for i, v := range values {
@@ -142,6 +144,8 @@ func (c *Copier) copyWhole(ctx context.Context, db int, items []item, t *Tally) 
 			continue
 		}
 
+		// The command is RESTORE key ttl payload [ABSTTL] [REPLACE]. An absolute deadline is preferred, because the
+		// time in transit does not extend it.
 		args := []any{"restore", items[i].key, 0, data}
 		if v.ttl >= 0 {
 			args[2] = left
@@ -160,8 +164,9 @@ func (c *Copier) copyWhole(ctx context.Context, db int, items []item, t *Tally) 
 		return err
 	}
 
-	var busy []item
-	// Without ABSTTL, the TTLs started only when the target received the values.
+	var busy []item // the keys that the target already has
+	// Without ABSTTL, the TTLs started only when the target received the values. If that took long, a second pipeline
+	// corrects the deadlines.
 	late := c.to.version < absoluteSince && time.Since(at).Milliseconds() > maxTTLLatency
 	p = c.to.db(c.target(db)).Pipeline()
 	for i, cmd := range sent {
@@ -200,7 +205,7 @@ func (c *Copier) copyWhole(ctx context.Context, db int, items []item, t *Tally) 
 }
 
 // absoluteSince is the first version of Redis that has RESTORE ... ABSTTL.
-const absoluteSince = 50000
+const absoluteSince = 50000 // 5.0.0
 
 func keyIsLong(err error) bool {
 	return externalredis.IsReply(err) && strings.Contains(err.Error(), "key is too long")

@@ -130,7 +130,7 @@ func (f *fileSource) read(ctx context.Context, db int, items []item, what conten
 // load adds the contents to a value.
 func (f *fileSource) load(e *rdbfile.Entry, v *value, what contents) error {
 	v.elems = e.Elements
-	if v.elems == nil {
+	if v.elems == nil { // an entry does not hold a large value, so read it from the file
 		err := f.Walk(e, func(s string) error {
 			v.elems = append(v.elems, s)
 			return nil
@@ -142,8 +142,8 @@ func (f *fileSource) load(e *rdbfile.Entry, v *value, what contents) error {
 	if v.kind != "stream" {
 		return nil
 	}
-	v.elems = append(v.elems, "")
-	if what == elementsOnly { // as from a server
+	v.elems = append(v.elems, "") // endpoint.read adds the same element, to tell an empty stream from no key
+	if what == elementsOnly {     // as from a server
 		return nil
 	}
 	dump, err := f.Dump(e)

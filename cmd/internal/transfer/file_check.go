@@ -13,8 +13,8 @@ import (
 	"phonond/fsm"
 )
 
-// firstEarlyCheck is the amount of data in a stream after which the target's capacity is first checked. It is checked
-// again whenever the amount has doubled.
+// firstEarlyCheck is the amount of data from a pipe or a gzip file after which the target's capacity is first checked.
+// It is checked again whenever the amount has doubled.
 const firstEarlyCheck = 16 << 20
 
 // fileCheck observes the first pass over a file.
@@ -81,8 +81,9 @@ func (c *Copier) findFileGaps(f *rdbfile.File) error {
 	return nil
 }
 
-// namesAOFBase recognizes a base whose contents do not say so: a snapshot that was made the base, or the append-only
-// file of an older Redis, which keeps its name when Redis 7 adopts it.
+// namesAOFBase reports whether a file's name shows that it is the base of an append-only file (AOF), to which Redis
+// adds later writes in other files. The contents do not say so if an ordinary snapshot was made the base, or if Redis 7
+// has adopted the AOF of an older version. The latter keeps its name, and has a manifest beside it.
 func namesAOFBase(path string) bool {
 	path = strings.TrimSuffix(path, ".gz")
 	_, err := os.Stat(path + ".manifest")
@@ -117,10 +118,13 @@ func (c *fileCheck) add(e *rdbfile.Entry) {
 	}
 }
 
-// capacity refuses a stream, whose end may be arbitrarily far, once the target cannot hold what has been read: the
-// keys so far, and size bytes of the unfinished entry e, or of other records if e is nil.
+// capacity returns an error if the target cannot hold what has been read so far. It applies only to a pipe or a gzip
+// file, which may be arbitrarily long, and is kept in a temporary file as it is read.
+//
+// size is the number of bytes read since the last complete key. They belong to the unfinished entry e, or to records
+// other than keys if e is nil.
 func (c *fileCheck) capacity(ctx context.Context, e *rdbfile.Entry, size int64) error {
-	const maxShrink = 4 // an entry of a stream can take several times more in the file than in memory
+	const maxShrink = 4 // a Redis stream can take several times more space in the file than in memory
 	unfinished := sampledKey{Growth: Growth{Bytes: size}}
 	if e != nil {
 		unfinished = sampleOf(e, size/maxShrink)

@@ -23,8 +23,11 @@ type sampledKey struct {
 	Growth
 }
 
-// sizeSample represents any number of keys by at most pageKeys of them, and preserves their total size. It takes a
-// key every step bytes, so a large key represents itself.
+// sizeSample represents any number of keys by at most pageKeys of them, and preserves their total size.
+//
+// Consecutive keys are merged into one sample until it has step bytes. The sample takes the name of the last of them,
+// so a key of at least step bytes appears under its own name. When there are too many samples, step grows, and they are
+// merged again in the same way.
 type sizeSample struct {
 	keys        []sampledKey
 	step, total int64
@@ -163,9 +166,10 @@ func (c *Copier) growthIn(ctx context.Context, db *redis.Client, keys []sampledK
 		case keyIsLong(err):
 		case err != nil && !errors.Is(err, redis.Nil):
 			return nil, err
-		case n == 0:
+		case n == 0: // the target lacks the key, according to either command
 			growth = append(growth, k.Growth)
 		case measure && k.own > n+n/8: // a smaller difference may be an error of the estimate
+			// The value grows from n to k.own bytes. Assume that all keys that it represents grow in proportion.
 			growth = append(growth, Growth{
 				Key:   k.Key,
 				Bytes: int64(float64(k.Bytes) / float64(k.own) * float64(k.own-n)),

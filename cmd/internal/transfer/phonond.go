@@ -73,6 +73,7 @@ func (m *endpoint) heldLocks(ctx context.Context, db int) (keys []string, err er
 		if err != nil {
 			return nil, err
 		}
+		// The reply is [next cursor, locks].
 		if len(page) != 2 {
 			return nil, fmt.Errorf("the reply of %s to LOCK.LIST %w", m.Name, errReply)
 		}
@@ -113,7 +114,8 @@ func resourceOf(key string) (resource string, ok bool) {
 	return "", false
 }
 
-// referenced returns the keys of phonon resources that a session references, or whose final value it stores.
+// referenced reports which of the items belong to a phonon resource that is in use: a session holds a reference to it,
+// or has claimed one of its completions.
 func (m *endpoint) referenced(ctx context.Context, db int, items []item) (map[string]bool, error) {
 	p := m.db(db).Pipeline()
 	asked := map[string]*redis.Cmd{}

@@ -127,6 +127,7 @@ func (m *endpoint) read(ctx context.Context, db int, items []item, what contents
 		if err == nil {
 			v.ttl, err = ttls[i].Result()
 		}
+		// PTTL replies -2 for a missing key. A key that has vanished keeps the zero value in the result.
 		vanished := err == nil && (len(v.elems) == 0 || v.ttl == -2 || remaining(v.ttl, now) <= 0)
 		switch {
 		case keyIsLong(err):
@@ -167,6 +168,7 @@ func (m *endpoint) length(ctx context.Context, db int, it item) (int64, error) {
 }
 
 func (m *endpoint) readTTL(ctx context.Context, db int, it item) (value, error) {
+	// A TTL that is marked as infinitely stale makes refreshTTLs read it.
 	v := []value{{kind: it.kind, late: math.MaxInt64}}
 	err := m.refreshTTLs(ctx, db, []item{it}, v)
 	return v[0], err
@@ -235,6 +237,8 @@ func (m *endpoint) readChunks(ctx context.Context, db int, it item, most int64, 
 		return err
 	}
 
+	// count is the size of a chunk: in bytes for a string, and otherwise the number of elements of average size that
+	// make up chunkBytes.
 	count := min(chunkBytes, most)
 	if it.kind != "string" {
 		count = min(max(length*chunkBytes/max(it.size, 1), 1), chunkElements)

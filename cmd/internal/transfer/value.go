@@ -71,13 +71,16 @@ func (v value) dump(phonond bool) []byte {
 			w.B = appendScore(w.B, e, phonond)
 			continue
 		case rdbType == rdb.Quicklist:
-			w.B = append(w.B, rdb.Plain)
+			w.B = append(w.B, rdb.Plain) // each element is a quicklist node of its own, so no listpack is needed
 		}
 		w.Text(e)
 	}
 	return w.Seal(rdb.OldVersion)
 }
 
+// appendScore appends a score of a sorted set: as a binary float64 for the type rdb.ZSet if asBits is set, and
+// otherwise for rdb.ZSetText, as a length byte and decimal text. There, the lengths 254 and 255 stand for the
+// infinities.
 func appendScore(b []byte, text string, asBits bool) []byte {
 	f, _ := strconv.ParseFloat(text, 64)
 	f += 0 // turns -0 into 0

@@ -38,7 +38,9 @@ type Job struct {
 	progress atomic.Pointer[Progress]
 	reached  atomic.Bool // a step has succeeded; until then errors are not retried, since the address may be wrong
 	pace     *bulk.Pacer // see [Job.pacer]
-	closedBy string      // id of the restore that shuts clients out, with which this job may still take a backup
+	// closedBy is the id of an unfinished restore because of which the cluster rejects clients, if any. The job passes
+	// it to PHONON.BACKUP, so that it may take a backup nevertheless.
+	closedBy string
 }
 
 // Progress returns the job's current progress.
@@ -132,6 +134,8 @@ func (j *Job) Create(ctx context.Context, w io.Writer) (s Summary, err error) {
 		TimeMs:    began.UnixMilli(),
 	}
 
+	// BEGIN opens the snapshots of all groups. If an older release lacks that subcommand, or the user may not run it,
+	// the backup falls back to format 1. Release 0.1.0 lacks PHONON.BACKUP altogether.
 	v, err := j.retry(ctx, j.backupCommand("BEGIN"))
 	switch {
 	case unknownCommand(err) || redis.HasErrorPrefix(err, errPrefixOlderLeader):
@@ -157,7 +161,7 @@ func (j *Job) backupCommand(args ...any) []any {
 
 // create writes the backup that a reply to PHONON.BACKUP BEGIN describes.
 func (j *Job) create(ctx context.Context, w io.Writer, s *Summary, reply map[string]any) error {
-	var waiting []groupReader
+	var waiting []groupReader // the snapshots that are open, and not yet copied
 	for _, v := range replyList(reply["groups"]) {
 		waiting = append(waiting, parseReader(v))
 	}

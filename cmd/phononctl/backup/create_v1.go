@@ -47,6 +47,7 @@ func (j *Job) createV1(ctx context.Context, w io.Writer, s *Summary, why string)
 			}
 		}
 
+		// A key that has migrated between two of the snapshots may be in neither, so check that none has moved.
 		after, err := admin.Places(ctx)
 		if err == nil && (!after.Still || after.Move != places.Move || after.Slots != places.Slots) {
 			return errMoving

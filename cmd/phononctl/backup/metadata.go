@@ -74,6 +74,8 @@ func (j *Job) readMetadata(ctx context.Context, reply map[string]any) (m metadat
 	if err != nil && !denied(err) { // the reply has a warning about the denial
 		return m, fmt.Errorf("users: %w", err)
 	}
+	// ACL LIST shows all passwords of the default user, and the reply only those that the cluster stores. The rest come
+	// from the node's configuration.
 	m.ConfiguredPasswords = without(users[defaultUser].hashes, parseUser(m.Users[defaultUser]).hashes)
 	m.Rules, err = j.rules(ctx)
 	return m, err
@@ -127,6 +129,7 @@ func (j *Job) newRules(ctx context.Context, rules []client.Place, a *Applied) (a
 		return nil, err
 	}
 	for _, r := range rules {
+		// A prefix can have two rules that do not conflict: one that places its keys, and one to read them everywhere.
 		i := slices.IndexFunc(present, func(p client.Place) bool {
 			return p.Prefix == r.Prefix && (p.Region == everywhere) == (r.Region == everywhere)
 		})
@@ -151,7 +154,7 @@ func (j *Job) restoreRules(ctx context.Context, id string, rules []client.Place,
 		args = append(args, r.Prefix, r.Region)
 	}
 	v, err := j.step(ctx, args...)
-	reasons := stringList(v)
+	reasons := stringList(v) // for each rule, why it was skipped, or "" if it was applied
 	switch {
 	case denied(err):
 		reasons = slices.Repeat([]string{err.Error()}, len(rules))

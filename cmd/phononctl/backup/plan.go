@@ -60,14 +60,21 @@ func (p *plan) sends(i fsm.BackupItem) bool {
 }
 
 // stores reports whether an in-place restore will store an item, and records skipped in-use resources.
+//
+// Clients keep their locks and references during such a restore. So it neither brings back those in the backup, nor
+// overwrites a key that a client holds, or the keys of a resource that a client references.
 func (p *plan) stores(i fsm.BackupItem) bool {
 	key := string(i.Key)
+	// name becomes the resource R to which the key would belong. ofResource is true for its auxiliary keys, such as
+	// phonon_R.nodelist, and false for its data: the key R itself, or a part of the aggregator R.
 	name, ofResource := fsm.ResourceOf(key)
 	if aggregator, ok := fsm.AggregatorOf(key); ok {
 		name = aggregator
 	} else if !ofResource {
 		name = key
 	}
+	// i.Lock marks locks, semaphores, and the hashes that the REF commands maintain. Of those hashes, only the node
+	// list holds references; the completions are data to restore.
 	grant := i.Lock && (!ofResource || i.Nodelist())
 	if grant || !fsm.RestoreCovers(p.prefix, key) {
 		return false
@@ -107,6 +114,8 @@ func (p *plan) compare(ctx context.Context) error {
 	return nil
 }
 
+// addPresent adds a page of PHONON.RESTORE COMPARE to the plan. The page describes existing keys of one database: the
+// number and size of those that the restore would delete, and the names of those that clients hold.
 func (p *plan) addPresent(region string, page map[string]any) {
 	db, _ := page["database"].(int64)
 	deleted, _ := page["deleted"].(int64)
@@ -155,7 +164,7 @@ func (p *plan) addBlock(ctx context.Context, b fsm.Block) error {
 			continue
 		}
 		p.growth[regions[n]] += sizes[n]
-		if !i.More {
+		if !i.More { // a large value spans several items, and counts once
 			p.place(regions[n], i.DB).Stored++
 		}
 	}
@@ -268,7 +277,8 @@ func (p *plan) counter(file io.Reader) func(context.Context, fsm.Block) error {
 }
 
 // checkAnyPlacement fails only if total bytes cannot fit under any placement rules, since a restore may change them.
-// Some group gets at least an equal share.
+// However the keys are placed, some group gets at least an equal share of them. So the backup is certain to be too
+// large if no group has room for such a share.
 func (p *plan) checkAnyPlacement(ctx context.Context, total int64) error {
 	groups, err := p.groups(ctx)
 	for _, group := range groups {

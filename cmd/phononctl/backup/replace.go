@@ -54,7 +54,15 @@ const (
 	pollEvery = 100 * time.Millisecond
 )
 
-// replacement is an in-place restore in progress.
+// replacement is an in-place restore in progress: one that replaces the keys of a cluster that is serving clients. It
+// is a transaction across the groups, driven by these subcommands of PHONON.RESTORE:
+//
+//	OPEN    starts the restore, with a lease that RENEW extends
+//	STAGE   uploads a part of the backup, which the groups keep beside their keys
+//	FENCE   blocks the affected keys, so that their last values can be saved
+//	COMMIT  has the groups replace the keys, which they complete without this process
+//
+// Until the commit, CANCEL or the expiry of the lease rolls the restore back.
 type replacement struct {
 	*plan
 	Replacement
@@ -137,6 +145,8 @@ func (r *replacement) check(ctx context.Context) (err error) {
 	return err
 }
 
+// run prepares and commits the restore, and waits for its completion. pending is true if keys may have changed although
+// there is an error.
 func (r *replacement) run(ctx context.Context, save func(func(io.Writer) error) error) (pending bool, err error) {
 	commit, err := r.prepare(ctx, save)
 	sent := err == nil
@@ -144,15 +154,16 @@ func (r *replacement) run(ctx context.Context, save func(func(io.Writer) error) 
 		_, err = r.step(ctx, commit...)
 	}
 	if err != nil {
+		// Try to roll back. The reply to CANCEL also shows whether a COMMIT that seemed to fail has taken effect.
 		switch failed := r.cancel(ctx, r.id); {
 		case redis.HasErrorPrefix(failed, errPrefixCommitted): // the commit succeeded, and only its reply was lost
 		case redis.HasErrorPrefix(err, errPrefixEnded):
-			return false, ErrRolledBack
+			return false, ErrRolledBack // something else had already ended the restore
 		case failed == nil, redis.HasErrorPrefix(failed, errPrefixEnded),
 			redis.HasErrorPrefix(failed, errPrefixNoRestore):
-			return false, err
+			return false, err // the restore is rolled back, or never began
 		default:
-			return sent, err
+			return sent, err // CANCEL has failed too, so the outcome is unknown if COMMIT was sent
 		}
 	}
 

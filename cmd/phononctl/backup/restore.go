@@ -58,6 +58,7 @@ func (j *Job) verify(
 	})
 
 	if err == nil {
+		// A restore must raise the fencing tokens above all of the source cluster, so there must be room above them.
 		if _, high := fsm.TokensAbove(s.token(began)); high != nil {
 			err = fmt.Errorf("the backup cannot be restored: %w", high)
 		}
@@ -100,6 +101,8 @@ func (j *Job) Restore(ctx context.Context, file io.ReadSeeker) (r Restored, begu
 		return r, false, err
 	}
 	rules, err := j.newRules(ctx, m.Rules, &r.Applied)
+	// If possible, check the capacity before BEGIN shuts clients out. New placement rules change which regions need it,
+	// and are added only after BEGIN, so in that case placeAndCheck does it.
 	if err == nil && p != nil && len(rules) == 0 {
 		err = p.checkCapacity(ctx)
 	}

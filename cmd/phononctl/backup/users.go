@@ -112,10 +112,12 @@ func (j *Job) checkDefaultLogin(ctx context.Context, m metadata, a *Applied) err
 	return nil
 }
 
-// rulesToRestore returns the arguments of ACL SETUSER for a saved user, or the reason to skip it.
+// rulesToRestore returns the arguments of ACL SETUSER for a user, or the reason to skip it. saved is the user in the
+// backup, and present the one in the cluster.
 //
-// The operator's own user loses no password and no permission. It gains the saved passwords only if they give the same
-// access as before.
+// isOperator marks the user who runs the restore, and must not be locked out halfway. That user loses no password and
+// no permission. It gains the saved passwords only if its permissions are the same as in the backup, so that an old
+// password gives no more access than it did.
 func rulesToRestore(name string, saved, present user, isOperator bool) (rules []string, reason string) {
 	const own = "it runs this restore, and could be locked out. In the backup it has "
 	switch {

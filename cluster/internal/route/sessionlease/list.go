@@ -12,7 +12,10 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// List executes SESSION.LIST.
+// List executes SESSION.LIST [HOLDER name] [COUNT n]. With an option, it lists the oldest sessions first.
+//
+// Each group reports the sessions that were opened in it, and also its sub-sessions that have lost a grant. A
+// sub-session stands for a session of another group, so it is not listed: its losses are added to that session's.
 func (s *Sessions) List(c Conn, args [][]byte) resp.Value {
 	count, client, ok := parseListOptions(args[1:])
 	if !ok {
@@ -84,6 +87,7 @@ func (s *Sessions) listAll(ctx context.Context, group string) resp.Value {
 		if v.IsError() || len(v.Elems) == 0 {
 			return v
 		}
+		// A page is the next cursor, followed by the sessions.
 		all = append(all, v.Elems[1:]...)
 		cursor = v.Elems[0].Str
 		if cursor == "0" {

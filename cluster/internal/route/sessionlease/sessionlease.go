@@ -199,6 +199,8 @@ func (s *Sessions) Open(c Conn, args [][]byte) resp.Value {
 	}
 	ctx, cancel := s.withTimeout(c)
 	defer cancel()
+	// The arguments of SESSION.PUT are: id ttl name meta client connection grace. It replies OK if it has created the
+	// session, and 0 if the session was already open.
 	put := []string{id, strconv.FormatInt(o.ttl, 10), o.name, o.meta, Describe(c), bound, strconv.FormatInt(o.grace, 10)}
 	reply := s.put(ctx, s.cfg.Home, put...)
 	for reply.Kind == resp.Integer { // the session exists: keep it alive, or reopen it if it has just expired
@@ -249,10 +251,12 @@ func (s *Sessions) rebind(ctx context.Context, c Conn, id string) resp.Value {
 	if grace.IsError() {
 		return grace
 	}
-	s.bind(c, id, bound, reply.Elems[0].Int, grace.Int)
+	s.bind(c, id, bound, reply.Elems[0].Int, grace.Int) // the first element is the TTL
 	return reply
 }
 
+// keepAlive renews a session in its home group, and then its sub-sessions. It returns the list [ttl, losses]: the TTL
+// in ms, and the number of grants that the session has lost in all groups.
 func (s *Sessions) keepAlive(ctx context.Context, id string) resp.Value {
 	group, ok := s.groupOf(id)
 	if !ok {
@@ -263,6 +267,8 @@ func (s *Sessions) keepAlive(ctx context.Context, id string) resp.Value {
 		return reply
 	}
 
+	// The reply is [ttl, losses, [group, opened], ...], with one pair for each sub-session. opened is 0 until the home
+	// group has recorded that the sub-session exists.
 	ttl := reply.Elems[0]
 	losses := reply.Elems[1].Int
 	subsessions := reply.Elems[2:]

@@ -13,6 +13,9 @@ import (
 	"phonond/redisproto/resp"
 )
 
+// subsessionKey identifies a sub-session. A session is stored in its home group, but a grant is stored in the group of
+// its key. If that is another group, it needs its own copy of the session, the sub-session, so that it can release the
+// grant when the session expires.
 type subsessionKey struct{ session, group string }
 
 // maxSubsessions bounds the cache of sub-sessions, which represent a session in other groups.
@@ -92,6 +95,12 @@ func (s *Sessions) Extend(ctx context.Context, id, group string) (errReply resp.
 	return s.extend(ctx, id, home, group)
 }
 
+// extend makes sure that a session has a sub-session in group. Several nodes may try that at once, so the home group
+// chooses one. Its reply to SESSION.PART is one of:
+//
+//	1                                       the sub-session is already open
+//	[ttl, name, meta, client, incarnation]  this node is to open it, with these properties of the session
+//	null                                    it is being opened, so ask again
 func (s *Sessions) extend(ctx context.Context, id, home, group string) (errReply resp.Value) {
 	for {
 		state := s.do(ctx, home, "session.part", id, group)
@@ -126,14 +135,14 @@ func (s *Sessions) open(ctx context.Context, id, home, group string, info []resp
 // after which another node may try instead.
 const openTimeout = 25 * time.Second
 
-// openSubsession opens a session in another group, even if the client stops waiting. It keeps the session alive
-// there until its own (home) group has recorded that, however long it takes: once that is recorded, an expiry
-// in the other group closes the whole session.
+// openSubsession opens a session in another group, even if the client stops waiting. info is the list [ttl, name, meta,
+// client, incarnation] from the home group. The incarnation tells apart sessions that have used the same id.
 func (s *Sessions) openSubsession(id, home, group string, info []resp.Value) (errReply resp.Value) {
 	ctx, cancel := context.WithTimeout(s.cfg.Detached, openTimeout)
 	defer cancel()
 	ttl := time.Duration(info[0].Int) * time.Millisecond
 	created := strconv.FormatInt(info[4].Int, 10)
+	// The arguments "" and "0" say that the sub-session is bound to no connection, and has no grace period.
 	put := []string{id, strconv.FormatInt(info[0].Int, 10), info[1].Str, info[2].Str, info[3].Str, "", "0", created}
 	if s.canDrain() {
 		put = append(put, drainLimit)
@@ -148,6 +157,9 @@ func (s *Sessions) openSubsession(id, home, group string, info []resp.Value) (er
 		slow = time.Since(began) >= ttl/2
 	}
 
+	// SESSION.PART with the incarnation tells the home group that the sub-session is open. From then on, a missing
+	// sub-session closes the whole session. That call may take longer than the TTL, so keep the sub-session alive until
+	// this function returns.
 	s.tasks.Go(func() {
 		for range tasks.Ticks(ctx, ttl/4) {
 			s.do(ctx, group, "session.alive", id)

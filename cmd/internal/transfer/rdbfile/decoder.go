@@ -146,7 +146,8 @@ func (d *decoder) skip(n uint64) {
 	}
 }
 
-// lengthOrEncoding is like [rdb.Reader.Length].
+// lengthOrEncoding reads the prefix of a string, which takes 1 to 9 bytes: see [rdb.Reader.Length]. n is the string's
+// length, or, if encoded is true, the number of the special encoding in which it is stored.
 func (d *decoder) lengthOrEncoding() (n uint64, encoded bool) {
 	if d.err != nil {
 		return 0, false
@@ -221,11 +222,11 @@ func (d *decoder) bytesUpTo(limit int64) ([]byte, int64) {
 		return nil, int64(n)
 	case !encoded:
 		return d.bytes(n), int64(n)
-	case n < lzf:
+	case n < lzf: // the encodings 0, 1 and 2 are integers of 1, 2 and 4 bytes
 		width := 1 << n
 		b := strconv.AppendInt(nil, signed(d.Uint(width), width), 10)
 		return b, int64(len(b))
-	case n == lzf:
+	case n == lzf: // the compressed length, the uncompressed length, and the compressed bytes
 		packed := d.Count()
 		whole := d.Number()
 		var r rdb.Reader
@@ -253,8 +254,12 @@ func signed(n uint64, width int) int64 {
 	return int64(n<<shift) >> shift
 }
 
-// skipLZF skips n bytes of LZF data and returns the length to which they expand, or 0 if they are invalid. See
-// [rdb.Reader.LZF].
+// skipLZF skips n bytes of LZF data and returns the length to which they expand, or 0 if they are invalid. The data is
+// a sequence of these items, in bits:
+//
+//	000LLLLL                    L+1 literal bytes follow
+//	LLLDDDDD DDDDDDDD           repeat L+2 bytes, from D+1 bytes before the end of the output
+//	111DDDDD LLLLLLLL DDDDDDDD  the same for L+9 bytes
 func (d *decoder) skipLZF(n uint64) (whole uint64) {
 	end := d.offset + int64(n)
 	for d.offset < end && d.err == nil {
@@ -269,7 +274,7 @@ func (d *decoder) skipLZF(n uint64) (whole uint64) {
 			size += d.Uint(1)
 		}
 		back := (c&31)<<8 | d.Uint(1)
-		if back >= whole && d.offset <= end {
+		if back >= whole && d.offset <= end { // the item refers to bytes before the start of the output
 			d.skip(uint64(end - d.offset))
 			return 0
 		}

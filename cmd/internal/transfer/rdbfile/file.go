@@ -86,7 +86,7 @@ type Entry struct {
 
 	rdbType byte
 	value   int64 // the offset of the value
-	asOf    int64
+	asOf    int64 // the asOf of [File.Scan], so that Walk leaves out the same expired hash fields
 }
 
 // NoExpiry is the expiry time of a key or field that does not expire.
@@ -104,7 +104,7 @@ type Observer struct {
 	Partial func(e *Entry, size int64) error
 }
 
-// unknownSize is the size of a stream.
+// unknownSize stands for the size of a pipe or a gzip file, which is not known before its end.
 const unknownSize = math.MaxInt64
 
 // Open reads and checks the whole file, whose size is [math.MaxInt64] if it is not known. A defect is returned as an
@@ -195,7 +195,8 @@ func (f *File) readHeader() error {
 	return nil
 }
 
-// checkTrailer checks what follows the last entry, where d is.
+// checkTrailer verifies the checksum, and classifies whatever follows it. d must be just past the opcode opEOF. The
+// checksum covers all bytes before it; a server that has checksums turned off stores 0.
 func (f *File) checkTrailer(ctx context.Context, d *decoder) error {
 	end := d.offset
 	var stored uint64
@@ -346,6 +347,7 @@ func (d *decoder) readRecord(op byte) {
 	case opFunctionPreGA:
 		d.fail("a function has the format of a release candidate of Redis 7.0: import from the running server")
 	case opModuleAux:
+		// A module id is a name of 9 characters, followed by a version of 10 bits.
 		d.noteModule(moduleName(d.Number()>>10, 9))
 		d.skipModuleData()
 	case opKeyMeta:
@@ -353,7 +355,7 @@ func (d *decoder) readRecord(op byte) {
 			d.fail("the file was saved during a slot migration, and has only some keys of those slots: save it again afterwards")
 		}
 		for n := d.Count(); n > 0 && d.err == nil; n-- {
-			d.noteModule(moduleName(d.Uint(4)>>8, 4))
+			d.noteModule(moduleName(d.Uint(4)>>8, 4)) // the top 24 bits are a name of 4 characters
 			d.skipModuleData()
 		}
 	case opTemplate:

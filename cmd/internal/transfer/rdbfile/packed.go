@@ -53,8 +53,8 @@ func walkListpack(b []byte, visit func(string)) bool {
 	return !r.Bad && matchesHeader(b, binary.LittleEndian.Uint16(b[4:]), n)
 }
 
-// matchesHeader reports whether a listpack or ziplist has the length in its first four bytes, and n is the count of
-// its header. The largest count stands for any number.
+// matchesHeader checks the header of a listpack or ziplist b in which n elements were found. The first four bytes must
+// be the length of b. count, the header's number of elements, must be n, or 65535, which means unknown.
 func matchesHeader(b []byte, count uint16, n int) bool {
 	return uint64(binary.LittleEndian.Uint32(b)) == uint64(len(b)) && (int(count) == n || count == math.MaxUint16)
 }
@@ -88,6 +88,13 @@ func zipLength(r *rdb.Reader) uint64 {
 	return n
 }
 
+// ziplistElement reads an element, whose first byte gives its encoding:
+//
+//	00nnnnnn                      a string of n bytes
+//	01nnnnnn nnnnnnnn             the same, with a length of 14 bits
+//	10xxxxxx                      a string whose length follows in 4 bytes, big-endian
+//	0xfe, 0xc0, 0xf0, 0xd0, 0xe0  a signed little-endian integer of 1, 2, 3, 4 or 8 bytes
+//	0xf1 to 0xfd                  the integers 0 to 12
 func ziplistElement(r *rdb.Reader) string {
 	integer := func(width int) string { return strconv.FormatInt(signed(r.Uint(width), width), 10) }
 	switch first := r.Uint(1); {

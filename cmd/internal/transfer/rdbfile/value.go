@@ -78,7 +78,8 @@ func (d *decoder) element() text {
 	return d.textUpTo(maxInline)
 }
 
-// emit passes on an element of the current entry.
+// emit passes an element of the current entry to d.visit, if that is set. Otherwise it collects the elements in the
+// entry, and drops them all once the entry exceeds maxInline: [File.Walk] reads such a value again when it is needed.
 func (d *decoder) emit(t text) {
 	e := d.entry
 	e.Size += t.n + elementOverhead
@@ -148,7 +149,7 @@ func (d *decoder) readValue(rdbType byte) {
 		e.Type = "array"
 		d.skipArray()
 	case typeModule:
-		e.Type = moduleName(d.Number()>>10, 9)
+		e.Type = moduleName(d.Number()>>10, 9) // the low 10 bits of a module id are its version
 		d.skipModuleData()
 	case typeModulePreGA:
 		d.fail("a module value has the format of a release candidate of Redis 4.0: import from the running server")
@@ -211,7 +212,8 @@ func (d *decoder) readZSet(rdbType byte) {
 	}
 }
 
-// textScore reads a score in the format of Redis before 4.0.
+// textScore reads a score in the format of Redis before 4.0: a length byte and decimal text. The three highest lengths
+// stand for special values, and have no text.
 func (d *decoder) textScore() float64 {
 	switch n := d.Uint(1); n {
 	case 253:
@@ -256,7 +258,13 @@ func (d *decoder) readHash(rdbType byte) {
 	}
 }
 
-// readExpiringHash reads a hash of Redis whose fields have expiry times. In the file, 0 stands for none.
+// readExpiringHash reads a hash of Redis whose fields have expiry times. It has one of these layouts:
+//
+//	hash table: [earliest] count, then (expiry, field, value) for each field
+//	listpack:   [earliest] a listpack of (field, value, expiry) for each field
+//
+// earliest is the lowest expiry time, which the PreGA types of release candidates lack. An expiry is 0 for none, and
+// otherwise a Unix time in ms, except that typeHashExpiry stores it relative to earliest.
 func (d *decoder) readExpiringHash(rdbType byte) {
 	expiry := func(stored, base int64) int64 {
 		if stored == 0 {
@@ -304,6 +312,7 @@ func (d *decoder) readTemplateHash(rdbType byte) {
 		return
 	}
 
+	// The first element of the listpack is the id of the template, so the count of values starts at -1.
 	var fields []text
 	values := -1
 	d.unpack(listpack, 1, func(s []string) {
@@ -333,6 +342,8 @@ func (d *decoder) integer(s string) int64 {
 func (d *decoder) readStream(rdbType byte) {
 	var last streamid.ID
 	s := rdb.ReadStream(d, rdbType, func(master string) {
+		// A stream is stored as listpacks of entries, called nodes. The ids in a node are relative to master. An entry
+		// with SameFields stores only its values, and shares the node's field names.
 		var elems []string
 		d.unpack(listpack, 1, func(s []string) { elems = append(elems, s[0]) })
 		node, ok := rdb.ParseNode(master, elems)
