@@ -17,6 +17,11 @@ const (
 )
 
 // The REF.* commands of feature level 6, which treat completions as jobs.
+//
+// A completion is a finished generation of a resource, whose record waits for a worker to store it. The completions of
+// a resource R queue in the hash phonon_R.completions, and only the oldest can be claimed. The lock record of that hash
+// says who has it: its holder is either the worker, or a placeholder that expires when the backoff after a failed
+// attempt is over. Storing the hash with an empty lock record therefore lets the next worker claim.
 var jobCommands = group("reference",
 	write("ref.claim", -5, 1, refClaimCmd, "resource process SESSION id [UNTIL generation] [TYPE name [TYPE name ...]]",
 		"Claims the oldest completion without waiting. Returns 'claimed' with the record, 'busy', 'dead' or 'none'.").
@@ -93,8 +98,8 @@ func claimedReply(c completion, token uint64) resp.Value {
 	)
 }
 
-// noOp returns the reply to a REF.CLAIM, and whether that is final. If not, it is the reply for a claim that must
-// give way to a waiting REF.WAITLAST.
+// noOp returns the reply to a REF.CLAIM that changes nothing, and true. If the completion can be claimed, it returns
+// false, together with the reply "busy". The caller needs that reply if a waiting REF.WAITLAST has priority.
 func (q *jobClaim) noOp(v *view) (resp.Value, bool) {
 	h, ok := get[object.Hash](v, q.resource.completions())
 	switch {
@@ -113,6 +118,7 @@ func (q *jobClaim) noOp(v *view) (resp.Value, bool) {
 		return resp.List(resp.Str("none")), true
 	}
 	row := v.headRow(q.resource, c)
+	// A caller that already holds the claim gets the same token again, so that a retry is harmless.
 	if x := row.holder; row.state == stateExecuting && x.Owner == q.process && x.Session() == q.session {
 		return claimedReply(row.completion, x.Token), true
 	}
@@ -124,6 +130,7 @@ func (q *jobClaim) noOp(v *view) (resp.Value, bool) {
 		resp.Int64(v.retryIn(&row)),
 		resp.Str(c.job.err),
 	)
+	// The two types differ if the completion has no payload, and is listed under a later record's: see [view.headRow].
 	wanted := q.types == nil || slices.Contains(q.types, row.recordType) || slices.Contains(q.types, c.recordType)
 	return busy, row.state != stateReady || !wanted
 }
@@ -237,7 +244,7 @@ func refRetryCmd(t *txn, args [][]byte) resp.Value {
 		row.generation = t.requeue(r, row.completion)
 	case row.state == stateOpen:
 		t.endGeneration(r)
-	case row.state == stateBackoff:
+	case row.state == stateBackoff: // an empty lock record ends the backoff
 		t.putCompletions(r, h, lock{mode: completions}, "hset")
 	}
 	return resp.Int64(int64(row.generation))
@@ -269,6 +276,7 @@ func refDropCmd(t *txn, args [][]byte) resp.Value {
 		t.resetTimer(r)
 		return resp.Int(1)
 	}
+	// The record is in the hash. The lock record belongs to the oldest completion, so it is cleared only with that one.
 	t.undefer(r)
 	h, _ := get[object.Hash](&t.view, r.completions())
 	l := t.lockOfMode(r.completions(), completions)

@@ -28,6 +28,16 @@ const anyDigest = "*"
 
 // merge holds the arguments of REF.MERGE, a compare-and-swap of a resource's payload that also releases the
 // caller's reference. The owner name is the idempotency key: see [receipt].
+//
+// The client combines its update with the stored payload, and sends the result with the digest of the payload that it
+// started from. The reply is one of these lists:
+//
+//	merged references-left last times-modified generation token payload
+//	changed payload type [queued]
+//	noref retry-window-ms
+//
+// After "changed", the client must combine its update with the returned payload and try again. "noref" means that the
+// owner has neither a reference nor a receipt: see [receipts.window].
 type merge struct {
 	resource   resource
 	owner      string
@@ -42,7 +52,7 @@ type merge struct {
 	split   bool  // queue the stored payload instead of replacing it
 
 	unconditional bool // the digest is [anyDigest]
-	coalesce      bool // see [view.coalescing]
+	coalesce      bool // the update may go into a queued completion: see [view.coalescing]
 }
 
 // refMergeCmd implements REF.MERGE: see [parseMerge] for its syntax.
@@ -185,6 +195,8 @@ func (q *merge) noOp(v *view) (resp.Value, bool) {
 	case !ok: // phonon_R.completions is not a hash, so the final payload could not be queued
 		return resp.ErrWrongType, true
 	case stored == nil:
+		// The open generation has no payload. The digest must match the queued completion that would take the update,
+		// or be empty if there is none.
 		if c, ok := v.coalescing(q); ok {
 			changed := changedReply(c.payload, c.recordType)
 			return resp.List(append(changed.Elems, resp.Str(stateQueued))...), !q.expects(c.payload.Str)
@@ -198,6 +210,7 @@ func (q *merge) noOp(v *view) (resp.Value, bool) {
 		recordType, _ := waiting.Get([]byte(typeField))
 		return changedReply(resp.Str(stored.Str()), recordType), true
 	}
+	// The digest matches, so the merge goes ahead, unless SPLIT finds no room to queue the stored payload.
 	return errtext.QueueFull, q.split && v.queueFull(waiting)
 }
 
@@ -240,6 +253,7 @@ func (t *txn) mergeOpen(q *merge) (releaseResult, resp.Value) {
 		how = releaseComplete
 	}
 	released, reply := t.releaseReference(r, q.owner, how, !q.noClaim)
+	// The timer counts as a holder, so limitAge could not add it to a full node list. The release may have made room.
 	if q.tracked && !released.last && t.hasLevel(feature.Attempts) {
 		t.ensureTimer(r, q.maxAge)
 	}

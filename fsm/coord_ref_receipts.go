@@ -103,7 +103,8 @@ func (s *receipts) add(r *receipt) {
 	}
 }
 
-// evictUpTo records that receipts created up to cluster clock time at may be missing.
+// evictUpTo records that receipts created up to cluster clock time at may be missing. It stores at least 1, because 0
+// means that none are.
 func (s *receipts) evictUpTo(at int64) { s.evicted = max(s.evicted, at, 1) }
 
 func (s *receipts) dropOldest() *receipt {
@@ -124,7 +125,7 @@ func (s *receipts) drop(r *receipt) {
 
 // expire deletes expired receipts.
 func (s *receipts) expire(now int64) {
-	if s.evicted+s.ttl < now {
+	if s.evicted+s.ttl < now { // the evicted receipts would have expired anyway
 		s.evicted = 0
 	}
 	for n := 0; n < maxReceiptExpiries && s.byAge != nil; n++ {
@@ -289,6 +290,8 @@ func moveReceiptsCmd(t *txn, args [][]byte) resp.Value {
 		return errtext.Migration
 	}
 	d := codec.NewBytesDecoder(args[2])
+	// A chunk starts with the source's retry window. If the source has evicted receipts, this group lacks them too, and
+	// must not report a longer window. This is the inverse of [receipts.window], on this group's clock.
 	if window := d.Varint(); window < t.machine().receipts.ttl {
 		t.evicted = max(t.now()-window-1, 1)
 	}
@@ -303,6 +306,9 @@ func moveReceiptsCmd(t *txn, args [][]byte) resp.Value {
 
 // receiptsWithoutKey yields the key phonon_R.nodelist, and the size of one receipt, for each resource R that
 // has REF.MERGE receipts although that key does not exist.
+//
+// Receipts migrate with that key, but outlive it, because releasing the last reference deletes it. A migration that
+// visited only the existing keys would leave them behind.
 func (m *machine) receiptsWithoutKey() iter.Seq2[KeyName, int64] {
 	return func(yield func(KeyName, int64) bool) {
 		var last *receipt

@@ -36,8 +36,9 @@ type recordRow struct {
 
 // headRow describes c, the oldest completion of a resource.
 //
-// A worker that dies before it has merged leaves a completion without a payload or type. That takes the type of the
-// record that it blocks, so that the workers of that type remove it.
+// A worker that dies before it has merged leaves a completion without a payload or type. Workers that ask only for
+// their own types would never claim it, and it would block the records behind it. So it is listed under the type of the
+// next record that has a payload.
 func (v *view) headRow(r resource, c completion) recordRow {
 	l := v.lockOfMode(r.completions(), completions)
 	row := recordRow{completion: c, resource: r, state: stateReady, holder: l.holders.First()}
@@ -258,7 +259,10 @@ func parseRecordQuery(args [][]byte) (q recordQuery, errReply resp.Value) {
 func (q *recordQuery) wants(state string) bool { return q.state == "" || q.state == state }
 
 // refRecordsCmd implements REF.RECORDS. It lists the completions first, then the open records, then the dead letters.
-// Workers poll for the state ready, so that has a ranking of its own, and its cost does not grow during an outage.
+// It finds each kind through a ranking, which is a sorted index of the resources that have such records.
+//
+// Workers poll with STATE ready. Those records have indexes of their own, so that a poll need not skip all the records
+// that back off while the workers' database is down.
 func refRecordsCmd(v *view, args [][]byte) resp.Value {
 	q, errReply := parseRecordQuery(args)
 	if errReply.IsError() {

@@ -21,10 +21,12 @@ func (m *machine) endOpenGenerations(db int) {
 
 // endOpenGeneration ends the open generation of a resource after a recovery.
 //
-// The lost replicas may have ended that generation, and a worker may have stored it. Updates merged into it from now
-// on would then be skipped by the worker's guard. So its payload is queued as it is, under the id that the guard may
-// have seen, and later updates get a new id. For the same reason, a deferred completion is not folded back, and a
-// queued one takes no more updates.
+// Workers avoid storing a record twice with a guard: their database remembers the last generation stored, and skips any
+// that is not newer. The lost replicas may have ended the generation that is still open here, and a worker may have
+// stored it. The guard would then skip all further updates that are merged into it.
+//
+// So its payload is queued as it is, under the id that the guard may have seen, and later updates get a new id. For the
+// same reason, a deferred completion is not folded back, and a queued one takes no more updates.
 func (t *txn) endOpenGeneration(r resource) {
 	if t.isAggregator(r) {
 		t.recoverAggregator(r)
@@ -39,7 +41,8 @@ func (t *txn) endOpenGeneration(r resource) {
 		t.undefer(r)
 		waiting, _ = get[object.Hash](&t.view, r.completions())
 	}
-	// A payload that only phonon's programs have written stays where they expect it: they use no guard.
+	// Without a lock record or a type, the payload is taken to come from programs that use the library phonon. They
+	// have no guard, and expect to find it under the resource's key, so it stays there.
 	if t.openPayload(r) != nil && (t.find(r.nodelist()).lock() != nil || waiting.Has([]byte(typeField))) {
 		t.endGeneration(r)
 	} else {
@@ -47,8 +50,8 @@ func (t *txn) endOpenGeneration(r resource) {
 	}
 }
 
-// invalidateKeys does for the selected keys what a recovery does for those that its group serves. It is for keys that
-// were in transit then, and visits all keys.
+// invalidateKeys revokes the locks and ends the open generations among the selected keys. A recovery does that for the
+// keys that its group serves; this makes up for it on keys that were migrating at the time. It visits all keys.
 func (t *txn) invalidateKeys(selected func(key []byte) bool) {
 	defer func(db int) { t.db = db }(t.db)
 	for db := range command.Databases {

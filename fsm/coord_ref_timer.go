@@ -8,12 +8,15 @@ import (
 	"phonond/fsm/internal/object"
 )
 
-// A node list may have a timer, which bounds how long the resource's payload stays unstored: see REF.MERGE MAXAGE.
-// It is a holder without a session or hash field, and the only holder of a node list that expires. As a holder, it is
-// indexed, migrated and backed up like a grant with a TTL.
+// timerOwner is the owner name of a resource's timer, which bounds how long its payload stays unstored: see REF.MERGE
+// MAXAGE.
 //
-// Its Since is when the open generation's first update was merged. It is 0 if the timer only waits for references
-// without a session to become stale.
+// The timer is kept with the node list, the hash phonon_R.nodelist that has a field for each reference. It is a holder
+// in that key's lock record, so it is indexed, migrated and backed up like a grant with a TTL. It has no session or
+// hash field, and is the only holder of a node list that expires.
+//
+// Its Until is when it fires. Its Since is when the open generation's first update was merged, or 0 if the timer only
+// waits for references without a session to become stale.
 const timerOwner = "(max-age)"
 
 const (
@@ -41,7 +44,7 @@ func (l *lock) timer() *holder.Holder {
 // session. The result is never the timer, whatever the process is called.
 func (l lock) reference(process string) *holder.Holder {
 	if process == timerOwner && l.timer() != nil {
-		l.holders.Remove(l.timer())
+		l.holders.Remove(l.timer()) // l is a copy, so the stored record keeps its timer
 	}
 	return l.holders.ByName(process)
 }
@@ -74,7 +77,8 @@ func (t *txn) setTimer(r resource, since, until int64) {
 	case old != nil && until == 0:
 		l.holders.Remove(old)
 	case old != nil:
-		// The token stays: a timer is also postponed in a closed slot, whose tokens the destination has already passed.
+		// The timer keeps its token, because it is also postponed while its key migrates. By then the destination has
+		// raised its counter above this group's last token, and a new one could be higher than that counter.
 		l.holders.Edit(old, func(h *holder.Holder) {
 			h.Since = since
 			h.Until = until
@@ -129,6 +133,8 @@ func (t *txn) resetTimer(r resource) {
 func (v *view) staleReferences(r resource) (stale []string, next int64) {
 	h, _ := get[object.Hash](v, r.nodelist())
 	l := v.lockOfMode(r.nodelist(), references)
+	// Every reference has a hash field, but only one with a session has a holder too. Comparing the counts saves the
+	// scan if all have sessions. A field's value is the time of its last refresh, in Unix ms.
 	inSessions := l.holders.Len()
 	if l.timer() != nil {
 		inSessions--
@@ -183,6 +189,8 @@ func (t *txn) fireTimer(r resource, timer *holder.Holder) {
 	}
 	nodes, _ := get[object.Hash](&t.view, r.nodelist())
 	stale, _ := t.staleReferences(r)
+	// The payload is queued if it has reached its maximum age, or if all references are stale, so that no process is
+	// left to store it.
 	if t.openPayload(r) != nil && (timer.Since != 0 || len(stale) == nodes.Len()) {
 		t.endGeneration(r)
 	}

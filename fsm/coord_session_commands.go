@@ -14,6 +14,13 @@ import (
 
 // Internal session commands, each addressed to a single group. Package cluster/internal/route/sessionlease implements
 // client commands such as SESSION.OPEN with one or more of them.
+//
+// A session lives in its home group, and has a sub-session in each other group where it holds grants. An id can be used
+// again, so the argument born gives the incarnation: a number that is higher for a later session with the same id. The
+// argument bound names the connection whose closing ends the session, after grace ms.
+//
+// A precheck runs before its handler, and answers the call itself if it returns true. That is why such handlers can
+// assume that the session exists.
 var sessionCommands = group("session",
 	write("session.put", -8, 0, sessionPutCmd, "id milliseconds name meta client bound grace [born [limit]]",
 		"Opens a session, or with born a sub-session of that incarnation. With limit, a sub-session of an earlier incarnation ends as by SESSION.STOP. Replies OK, 0 if already open, or nil while an ended session with this id is draining.").
@@ -61,6 +68,7 @@ func sessionPutCmd(t *txn, args [][]byte) resp.Value {
 		return resp.ErrSyntax
 	}
 
+	// The log index makes a later incarnation higher. The epoch goes above it, because a recovery may lose entries.
 	s := sessionState{
 		id:          id,
 		ttl:         ttl,
@@ -87,7 +95,8 @@ func sessionPutCmd(t *txn, args [][]byte) resp.Value {
 	case isSubSession && old.incarnation > s.incarnation: // a delayed call for an earlier session with the same id
 		return errtext.NoSession
 	case isSubSession && old.incarnation < s.incarnation:
-		// This group still has the sub-session of an earlier session with the same id.
+		// This group still has the sub-session of an earlier session with the same id, which must end first. With a
+		// limit, that may take several entries, and the reply is nil until all its grants are released.
 		const reason = "its id is used again"
 		if hasLimit := len(args) > 9; !hasLimit {
 			t.endSession(*old, reason)
@@ -98,7 +107,7 @@ func sessionPutCmd(t *txn, args [][]byte) resp.Value {
 		}
 	case old.ttl != ttl:
 		return errtext.OtherTTL
-	case s.bound == "":
+	case s.bound == "": // the session is already open, and there is no connection to bind it to
 		return resp.Int(0)
 	default: // the client reopens the session on another connection
 		bound, grace := s.bound, s.grace
@@ -119,8 +128,9 @@ const (
 	maxSessionsIfFull = 10_000
 )
 
-// sessionPutGrows also exempts SESSION.PUT from the memory and disk limits if a migration has already loaded the
-// session's grants here, because their keys are unavailable until the session is open.
+// sessionPutGrows reports whether the memory and disk limits apply to a SESSION.PUT. Two kinds of session are exempt:
+// one whose name has [storerPrefix], and one whose grants a migration has already loaded here, because their keys are
+// unavailable until the session is open.
 func sessionPutGrows(v *view, args [][]byte) bool {
 	if bytes.HasPrefix(args[3], []byte(storerPrefix)) && v.machine().sessions.Len() < maxSessionsIfFull {
 		return false
@@ -177,6 +187,8 @@ func sessionPartNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	case s.subSessions[at].opened:
 		return resp.Int(1), true
 	}
+	// A node is opening the sub-session. Its confirmation, which has born, passes. Other calls get nil until it times
+	// out.
 	return resp.NullArray, len(args) == 3 && v.now()-s.subSessions[at].since < subSessionOpenTimeout
 }
 

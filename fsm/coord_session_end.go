@@ -84,6 +84,7 @@ func (t *txn) stopSession(s sessionState, reason string, limit int64) (left bool
 // drain releases grants of an ended session until the entry has released limit grants in total, and reports
 // whether any remain. The limit is per entry, because one entry may end thousands of sessions.
 func (t *txn) drain(id, reason string, limit int64) (left bool) {
+	// After a clean end, a last reference to a resource without a payload is released as with DEFER.
 	how := releasePlain
 	if reason == "" {
 		how = releaseDeferEmpty
@@ -131,7 +132,9 @@ func (t *txn) endOrphans() {
 	}
 }
 
-// ReleasedPanic is the only panic that a log below feature level 7 is known to cause.
+// ReleasedPanic is the value with which [txn.releaseAll] reproduces a panic of releases up to 0.4.0. A panic rolls back
+// its command, so replicas of different releases would diverge unless all raise it. It is the only panic that a log
+// below feature level 7 is known to cause.
 const ReleasedPanic = "fsm: session holds a reference whose node list was deleted"
 
 // releaseAll releases grants of one session, which are in the order of their keys.
@@ -145,8 +148,9 @@ func (t *txn) releaseAll(grants iter.Seq[grant], reason string) {
 		if g.db != last.db || g.key != last.key {
 			last, nodelist = g, t.lockOfMode(key, references)
 		} else if nodelist.holders.ByToken(g.token) != nil && t.find(key) == nil && !t.hasLevel(feature.Attempts) {
-			// A client deleted this reference's hash field, and the previous release then deleted the hash.
-			// Releases up to 0.4.0 panic here, and replaying their logs must have the same effect.
+			// The session has several references in this node list. A client deleted the hash field of this one, so
+			// releasing the one before it emptied and deleted the hash. Releases up to 0.4.0 panic here, and replaying
+			// their logs must have the same effect.
 			panic(ReleasedPanic)
 		}
 		t.releaseGrant(key, g.token, reason, releasePlain)
@@ -196,6 +200,7 @@ func (m *machine) Draining(cursor uint64, limit int) (ids []string, next uint64)
 		cursor = 0
 		m.draining.Scan(cursor, limit, add)
 	}
+	// The cursor advances by only one session, so that each gets its turn at the head of the list.
 	return ids, m.draining.Scan(cursor, 1, func(_, _ string) {})
 }
 

@@ -52,7 +52,7 @@ const latestWall = 1 << 52 / 1000
 // group is such a one. wall is the wall time in Unix ms.
 func FirstToken(m State, wall int64) (token uint64, unused bool) {
 	token = tokenAt(min(wall, latestWall))
-	return token, m.LastToken() == 1<<tokenBits && token > m.LastToken()
+	return token, m.LastToken() == 1<<tokenBits && token > m.LastToken() // a new group has epoch 1 and counter 0
 }
 
 // tokenAt returns the wall time in microseconds, given in Unix ms.
@@ -164,6 +164,8 @@ func (m *machine) tokenAfter(r Recovery) uint64 {
 	if r.Wall <= m.wall || r.Wall > latestWall {
 		return (max(r.Known, last)>>tokenBits + 1) << tokenBits
 	}
+	// The result is at least the wall time, which covers another group's token unless that is ahead of it. In that case
+	// a migration may have raised the lost replicas to that token, and they counted on from there.
 	if r.Known > now {
 		last = max(last, r.Known)
 	}
@@ -186,6 +188,8 @@ func (m *machine) BeginEpoch(r Recovery) {
 // invalidateGrants raises the epoch and the tokens, and invalidates what clients hold from before a recovery.
 func (m *machine) invalidateGrants(r Recovery) {
 	token := m.tokenAfter(r)
+	// The epoch must rise, and its first token, epoch<<48, must be at least token. The -1 avoids skipping an epoch if
+	// token is exactly such a first token.
 	m.epoch = max(m.epoch, (token-1)>>tokenBits) + 1
 	m.advanceTokens(token)
 	if r.Wall != 0 || !m.receipts.empty() { // otherwise the cluster may be below the feature level of receipts
@@ -201,6 +205,7 @@ func (m *machine) invalidateGrants(r Recovery) {
 			m.tx.commit()
 		}
 	}
+	// Every session counts a loss, which makes its client check its grants again.
 	var all []sessionState
 	for _, s := range m.sessions.Each {
 		all = append(all, s)

@@ -35,6 +35,8 @@ func (t *txn) missingIntents() (missing Buckets) {
 	switch {
 	case m.intents.Covers(AllKeys):
 		return nil
+	// These changes can affect any key without naming it: SWAPDB, a flush, new prefixes, and a step of a migration or
+	// restore that changes which keys may be read.
 	case t.swapped[0] != t.swapped[1],
 		slices.Contains(t.flushed[:], true),
 		t.everywhere != nil,
@@ -53,9 +55,12 @@ func (t *txn) missingIntents() (missing Buckets) {
 	return missing
 }
 
-// missingForRequest returns the write intents (declared writes of read-everywhere keys) that a multi-call
-// request lacks. It runs first, because only a single call can be rolled back. A command with key arguments
-// writes only keys with the same tags, as routing also assumes. Commands without keys are dry-run on a clone.
+// missingForRequest returns the write intents that a request with several calls lacks. The check at commit comes too
+// late for such a request: it rolls back one call, and the earlier ones would stay applied. So this runs before the
+// first call.
+//
+// A command with key arguments writes only keys with the same tags, as routing also assumes, so its arguments give its
+// buckets. If any write has no keys, the request is tried on a copy of the state.
 func (m *machine) missingForRequest(calls []command.Call) (missing Buckets) {
 	if !m.checksIntents() || len(calls) < 2 || m.intents.Covers(AllKeys) {
 		return nil

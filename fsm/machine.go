@@ -121,7 +121,7 @@ type machine struct {
 	// partialRequests holds the chunked requests that are still incomplete, oldest first. All chunks of a
 	// request must arrive in one term.
 	partialRequests []partialRequest
-	mainArgument    []byte // of the reassembled request that is being applied: see [mainArgument]
+	mainArgument    []byte // a large argument of this request that a key may keep uncopied: see [mainArgument]
 
 	epoch     uint64     // raised by a recovery, and when the high bits of the tokens pass it
 	counter   uint64     // the last fencing token minus epoch<<48, modulo 2^64

@@ -26,6 +26,7 @@ func (m *machine) Preview() Machine {
 	p.speculative = false
 	p.cfg.OnPanic = nil
 	p.cfg.Events = nil
+	// Both machines will append chunks to these buffers. Without spare capacity, the preview gets its own copy first.
 	for i := range p.partialRequests {
 		p.partialRequests[i].data = slices.Clip(p.partialRequests[i].data)
 	}
@@ -66,6 +67,7 @@ func (m *machine) try(c command.Call, scripted bool) resp.Value {
 }
 
 func (m *machine) Wrote(stateVersion uint64) bool {
+	// A write to a key raises the version. Other changes, such as to a session, show only in the call's transaction.
 	return m.version != stateVersion || !reflect.ValueOf(&m.tx.unversionedChanges).Elem().IsZero()
 }
 
@@ -115,7 +117,7 @@ func (m *machine) clone() *machine {
 	m.cloning.Lock()
 	defer m.cloning.Unlock()
 	deletions := *m.deletions
-	m.sharedVersion = m.version
+	m.sharedVersion = m.version // the copy shares all existing collections, so they must not be edited in place
 	return &machine{
 		cfg:             m.cfg,
 		table:           m.table,

@@ -9,21 +9,25 @@ import (
 	"phonond/redisproto/feature"
 )
 
-// ReadSet records what one request reads on a fork. The log can validate only keys, by their versions. Everything
-// else is unversioned: the token counter, sessions, receipts, the journal, and any state that is added later. A
-// command can reach it only through [view.machine], which makes the request exclusive.
+// ReadSet records what one request reads on a fork, for optimistic concurrency control. The leader runs a script on a
+// fork, a private copy of the state as the next entry will find it, and logs only its effects. Other writes may reach
+// the log first, so replicas apply the effects only if the keys that were read still have the same versions.
 //
-// The replies of an exclusive request hold only for the exact state of its fork. Its effects must therefore go into
-// the entry for which the fork was made.
+// Only keys can be validated in that way. Everything else is unversioned: the token counter, sessions, receipts, the
+// journal, and any state that is added later. A command can reach it only through [view.machine], which makes the
+// request exclusive.
+//
+// The replies of an exclusive request hold only for the exact state of its fork. Its effects must therefore go into the
+// entry for which the fork was made.
 type ReadSet struct {
 	keys      []command.KeyVersion
 	seen      map[dbKey]struct{} // the keys, as a set
 	everyKey  bool               // any change of any key is a conflict
-	exclusive bool
-	pinned    bool
-	unlogged  bool // a key had a version that only the fork has assigned
+	exclusive bool               // the request has read unversioned state
+	pinned    bool               // see [ReadSet.Pin]
+	unlogged  bool               // a key had a version that only the fork has assigned
 
-	stateVersion  uint64 // of the fork before the request
+	stateVersion  uint64 // the fork's state version before the request
 	loggedVersion uint64 // the last version that a log entry has assigned
 }
 
@@ -44,8 +48,11 @@ func (r *ReadSet) Pin() { r.pinned = true }
 // Pinned reports whether the request is valid only in the entry for which its fork was made, however often it runs.
 func (r *ReadSet) Pinned() bool { return r.exclusive || r.pinned }
 
-// ValidLater reports whether any later entry can validate the request. That excludes versions that only the fork has
-// assigned, to an earlier request or an expiry: if those do not happen in the log, other writes get the same versions.
+// ValidLater reports whether the request can still be validated if it misses the entry for which its fork was made.
+//
+// It cannot if it has read a version that only the fork has assigned, for an earlier request or an expiry. Versions
+// come from a counter. If that write never reaches the log, a different one gets the same version, and the check could
+// pass for a value that the request has not seen.
 func (r *ReadSet) ValidLater() bool {
 	if r.everyKey && (r.stateVersion != r.loggedVersion || r.stateVersion == 0) { // a request cannot depend on version 0
 		return false
@@ -130,27 +137,29 @@ func (v *view) database(db int) *database {
 
 // The following methods reach the machine without a record. Each states why that is safe.
 
-// hasher is constant.
+// hasher returns the hash function of keys, which never changes.
 func (v *view) hasher() dict.Hasher { return v.untracked.hasher() }
 
-// expired depends on the clock. A key that expires before the request's entry changes its version.
+// expired reports whether a key has expired. That depends on the clock, but a key that expires before the request's
+// entry also changes its version, so validation notices it.
 func (v *view) expired(e *record) bool { return v.untracked.expired(e) }
 
 // keepsAbsoluteDeadlines reports whether a Unix time is stored as such, or converted to the cluster clock. Both forms
 // give the same replies until the wall time is corrected.
 func (v *view) keepsAbsoluteDeadlines() bool { return v.untracked.level >= feature.Jobs }
 
-// inScript describes the call, not the state.
+// inScript reports whether a script has made the call, which does not depend on the state.
 func (v *view) inScript() bool { return v.untracked.scripted }
 
-// extend uses only spare buffers.
+// extend appends to a string. It uses the machine only for spare buffers, which do not affect the result.
 func (t *txn) extend(s string, more []byte) string { return t.untracked.extend(s, more) }
 
 // owns reports whether the group serves a key. A key that it ceases to serve stays listed until it is deleted, and a
 // caller that gets false must consult [view.machine].
 func (v *view) owns(key []byte) bool { return v.untracked.migration.has(v.untracked.cfg.Group, key) }
 
-// receiving matters only for loaded keys, and a load changes the state version.
+// receiving reports whether a migration may have loaded keys that the group does not serve yet. The answer matters only
+// if there are such keys, and loading one changes the state version.
 func (v *view) receiving() bool { return v.untracked.migration.receiving() }
 
 // hasLevel reports whether the log has reached a feature level. The level never falls, but a later entry may find a

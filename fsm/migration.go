@@ -119,6 +119,8 @@ func (m *machine) misrouted(cmd *commandDef, c *command.Call) bool {
 	if s == nil {
 		return false
 	}
+	// A call such as FLUSHDB reaches each group at a different time. A key that migrates in between could leave its
+	// source before the call gets there, and arrive after its destination has executed the call.
 	if cmd.Scatter == command.AllGroups {
 		if known, ok := c.Migration(); ok && known < s.number {
 			return true
@@ -205,6 +207,7 @@ func (b *backup) EachOutgoing(f func(k KeyName, to string, slot int, size int64)
 			return
 		}
 	}
+	// REF.MERGE receipts and WATCH registrations migrate with their key, even if that key does not exist.
 	b.m.receiptsWithoutKey()(visit)
 	if more {
 		b.m.eachMissingWatch(visit)
@@ -233,6 +236,7 @@ func (b *backup) OutgoingBytes(places MigrationPlan, sample int) map[string]int6
 			seen++
 			return seen < sample
 		})
+		// Keys are ordered by hash, so the first ones are a random sample, which is scaled up to the whole database.
 		for to, size := range sizes {
 			total[to] += int64(float64(size) * float64(keys.Len()) / float64(seen))
 		}

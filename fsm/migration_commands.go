@@ -14,6 +14,18 @@ import (
 	"phonond/redisproto/resp"
 )
 
+// A migration moves keys from a source group to target groups, one range of slots at a time. After MOVE.BEGIN, the main
+// steps for each range are:
+//
+//	MOVE.CLOSE  the source stops serving the keys
+//	MOVE.LOAD   a target stores them, but does not serve them yet
+//	MOVE.OPEN   the target starts to serve them
+//	MOVE.CLEAR  the source deletes its copies
+//
+// So no key is served by two groups at once. The argument number names the migration, and in these steps also the
+// sender's [Attempt], so that a group can reject commands that are out of date. The argument places is an encoded
+// [MigrationPlan].
+
 // MoveLoad is the command that loads a block from [Backup.MigrationBlocks].
 const MoveLoad = "move.load"
 
@@ -208,6 +220,8 @@ func (t *txn) openSlots(s *migration, from string, end int) {
 	if end <= start {
 		return
 	}
+	// If this group was recovered, its lost replicas may already have served the slots below doubtful, and granted
+	// locks that the source's copies do not show. Those keys are invalidated, as the recovery did with the group's own.
 	if doubtful := min(s.attemptOf(from).doubtful, end); start < doubtful {
 		t.invalidateKeys(s.incoming(t.machine().cfg.Group, from, start, doubtful))
 	}
@@ -276,6 +290,7 @@ func moveWatchesCmd(t *txn, args [][]byte) resp.Value {
 		if d.Err != nil {
 			return errtext.Migration
 		}
+		// The name is one byte for the database, followed by the key.
 		if key := name[1:]; !t.owns([]byte(key)) {
 			t.watches = append(t.watches, stagedWatch{dbKey: dbKey{db: int(name[0]), key: key}, registration: r})
 		}
@@ -316,6 +331,9 @@ func moveClearCmd(t *txn, args [][]byte) resp.Value {
 	return resp.OK
 }
 
+// moveStateCmd implements MOVE.STATE. Its reply is this list:
+//
+//	number closed cleared [released [last-token]]
 func moveStateCmd(v *view, _ [][]byte) resp.Value {
 	s := v.machine().Migration()
 	state := []resp.Value{resp.Int64(int64(s.Number)), resp.Int(s.Closed), resp.Int(s.Cleared)}

@@ -134,6 +134,7 @@ func (op Operator) apply(a, b number) (result number, ok bool) {
 		return number{float: sum, isFloat: true}, !math.IsInf(sum, 0)
 	}
 	sum := a.integer + b.integer
+	// Unless it has wrapped around, the sum exceeds a exactly if b is positive.
 	return number{integer: sum}, (sum > a.integer) == (b.integer > 0)
 }
 
@@ -159,7 +160,7 @@ func parseNumber(text string) (n number, ok bool) {
 		return n, err == nil
 	}
 	n.float, err = strconv.ParseFloat(text, 64)
-	return n, err == nil && !strings.ContainsAny(text, "xX_")
+	return n, err == nil && !strings.ContainsAny(text, "xX_") // ParseFloat also accepts Go's hexadecimal syntax
 }
 
 func (n number) asFloat() float64 {

@@ -41,6 +41,8 @@ func (c *comparison[K]) compareNodes(a, b reflect.Value, in Span[K]) {
 	y := b.Elem().FieldByName("items")
 	under := a.Elem().FieldByName("children")
 	otherChildren := b.Elem().FieldByName("children")
+	// Children can be compared in pairs only if both nodes divide the range at the same keys. Otherwise, and for a
+	// leaf, the whole range counts as changed.
 	if under.IsNil() || otherChildren.IsNil() || !sameKeys(x, y) {
 		c.spans = append(c.spans, in)
 		return

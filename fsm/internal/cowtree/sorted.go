@@ -132,6 +132,7 @@ func (s *Sorted[T]) writableRoot() *sortedNode[T] {
 // Set adds an item, or replaces an equal one.
 func (s *Sorted[T]) Set(item T) {
 	if root := s.writableRoot(); len(root.items) == maxItems {
+		// The new root has no items yet. It gets its first when insert splits its only child.
 		s.root = &sortedNode[T]{owner: s.owner, count: root.count, children: []*sortedNode[T]{root}}
 	}
 	s.insert(s.root, item)
@@ -237,7 +238,7 @@ func (s *Sorted[T]) rebalance(n *sortedNode[T], i int) {
 		return
 	}
 	right := s.writable(&n.children[i+1])
-	var gain int // of the left subtree
+	var gain int // how many items the left subtree gains; negative if it loses some
 	if len(left.items) < len(right.items) {
 		gain = 1
 		left.items = append(left.items, n.items[i])

@@ -10,7 +10,7 @@ type Parts struct{ First, Both, Second bool }
 // hash order, which is much faster than a lookup per key. Items in both take their value from d.
 func (d *Dict[V]) Combine(o *Dict[V], keep Parts) *Dict[V] {
 	result := NewSmall(d.Hasher, d.weight)
-	common, bytes := 0, int64(0)
+	common, bytes := 0, int64(0) // the number and the memory of the items that are in both dicts
 	load := func(hash uint64, chain *Item[V]) {
 		if chain != nil {
 			result.tree.Load(hash, chain)
@@ -105,12 +105,14 @@ func Diff[V comparable](was, now *Dict[V], f func(n *Item[V], exists bool) bool)
 		}
 	}
 	a, b := was.tree.Iter(), now.tree.Iter()
+	// Within each range of hashes that may differ, walk both trees in step. old and more say whether a and b,
+	// respectively, are still in the range.
 	for _, in := range cowtree.Diff(&was.tree.Map, &now.tree.Map) {
 		old := a.Seek(in.From) && a.Key() <= in.To
 		more := b.Seek(in.From) && b.Key() <= in.To
 		for (old || more) && wanted {
-			at := !more || old && a.Key() <= b.Key()
-			with := !old || more && b.Key() <= a.Key()
+			at := !more || old && a.Key() <= b.Key()   // the lowest remaining hash occurs in the old dict
+			with := !old || more && b.Key() <= a.Key() // it occurs in the new dict
 			switch {
 			case !with:
 				compare(a.Value(), nil)

@@ -132,6 +132,8 @@ func (d *Dict[V]) Has(key []byte) bool { return d.Get(key) != nil }
 func (d *Dict[V]) Set(key string, val V) bool {
 	h := d.Hasher.SumString(key)
 	n := &Item[V]{Key: key, Val: val}
+	// Collisions are rare, so store the item as if it were alone, which takes one descent of the tree. If that has
+	// displaced other keys with the same hash, store the whole chain instead.
 	prev, _ := d.tree.Set(h, n)
 	old := prev.find(key)
 	if prev != nil && (old == nil || prev.next != nil) {
@@ -254,7 +256,7 @@ func (d *Dict[V]) LoadItem(n *Item[V]) bool {
 	last, head, some := d.tree.Max()
 	switch {
 	case !some || h > last:
-		if n.next != nil {
+		if n.next != nil { // the rest of the chain belongs to the other dict
 			n = &Item[V]{Key: n.Key, Val: n.Val}
 		}
 		d.tree.Load(h, n)

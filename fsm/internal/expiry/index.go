@@ -81,6 +81,8 @@ func (i Index) MeanTTL(now Instant) int64 {
 	if m == 0 {
 		return relative
 	}
+	// This is the weighted mean (relative*n + absolute*m) / (n+m). It divides first and adds the remainder's share
+	// separately, because the products could overflow.
 	return relative + (absolute-relative)/int64(n+m)*int64(m) + (absolute-relative)%int64(n+m)*int64(m)/int64(n+m)
 }
 
@@ -90,7 +92,7 @@ func meanLeft(tree *cowtree.Sorted[Deadline], now int64) (mean int64, n int) {
 	n = tree.Len() - expired
 	samples := min(n, ttlSamples)
 	for i := range samples {
-		next := tree.At(expired + (2*i+1)*n/(2*samples))
+		next := tree.At(expired + (2*i+1)*n/(2*samples)) // the middle of the i-th of equally large parts
 		mean += (next.At - now) / int64(samples)
 	}
 	return mean, n

@@ -77,7 +77,7 @@ type Range struct{ Low, High float64 }
 
 // scores returns the scores of the points in a cell.
 func (c cell) scores() Range {
-	smaller := 2 * (finest - c.level)
+	smaller := 2 * (finest - c.level) // each finer level appends two bits to the code
 	return Range{Low: float64(c.number() << smaller), High: float64((c.number() + 1) << smaller)}
 }
 
@@ -134,7 +134,7 @@ func (p Point) Geohash() string {
 	n := cell{lon: longitudes.part(p.Lon, finest), lat: axis{min: -90, max: 90}.part(p.Lat, finest)}.number()
 	text := make([]byte, 11)
 	for i := range text {
-		text[i] = alphabet[n>>47&31]
+		text[i] = alphabet[n>>47&31] // the highest 5 of the 52 bits
 		n = n << 5 & (1<<52 - 1)
 	}
 	text[10] = alphabet[0]

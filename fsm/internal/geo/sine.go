@@ -61,6 +61,8 @@ var sinCosTable = func() (all [102]sinCos) {
 		divisor *= float64(i * perRadian)
 		term := doubleDouble{high: 1 / divisor}
 		term.low = math.FMA(-term.high, divisor, 1) / divisor
+		// Term i is x^i / i!. Odd terms belong to the sine and even ones to the cosine, and in each the signs
+		// alternate.
 		if i&2 != 0 {
 			term = doubleDouble{high: -term.high, low: -term.low}
 		}
@@ -70,6 +72,7 @@ var sinCosTable = func() (all [102]sinCos) {
 			one.cos = one.cos.plus(term)
 		}
 	}
+	// Starting from the angle 0, each entry adds that small angle to the one before.
 	all[0].cos.high = 1
 	for i := range all[1:] {
 		all[i+1] = all[i].plus(one)
@@ -133,6 +136,7 @@ func arcsine(sin float64) float64 {
 	// x is the sine of the small difference between the wanted angle and sinCosTable[i].
 	x := sinCosTable[i].cos.times(doubleDouble{high: sin}).minus(sinCosTable[i].sin.times(cos))
 	xx := x.high * x.high
+	// The difference is arcsin x = x + x^3*more, by its Taylor series.
 	more := math.FMA(xx, math.FMA(xx, math.FMA(xx, math.FMA(xx, 63./2816, 35./1152), 5./112), 3./40), 1./6)
 	angle := sum(float64(i)/perRadian, x.high)
 	return angle.high + (angle.low + math.FMA(x.high*xx, more, x.low))

@@ -38,7 +38,7 @@ type several struct {
 	few  []*Holder    // all holders of a small set; unused once the index is built
 	many *holderIndex // the index, used once the set has grown beyond fewHolders
 
-	// Every write to a key reads these several times.
+	// These cache [Set.FirstExpiry] and [Set.Bytes], which every write to a key reads several times.
 	firstExpiry, bytes int64
 }
 
@@ -270,6 +270,8 @@ func (s Set) ByOwner(owner, session string) (found *Holder) {
 	if s.many() == nil {
 		return s.firstOfFew(func(h *Holder) bool { return h.Owner == owner && h.Session() == session })
 	}
+	// The first half of a key holds the two hashes, and the second the token. Hashes can collide, so each candidate is
+	// looked up and compared.
 	s.many().byOwner.under(ownerKey(owner, session, 0), halfDigits).walk(nil, func(leaf *trie) bool {
 		if h := s.ByToken(leaf.key[1]); h.Owner == owner && h.Session() == session {
 			found = h
@@ -285,6 +287,8 @@ func (s Set) ByName(owner string) (found *Holder) {
 	if s.many() == nil {
 		return s.firstOfFew(func(h *Holder) bool { return h.Owner == owner })
 	}
+	// The first quarter of a key is the owner's hash. Below it, keys are ordered by session before token, so the first
+	// match need not be the oldest.
 	s.many().byOwner.under(ownerKey(owner, "", 0), halfDigits/2).walk(nil, func(leaf *trie) bool {
 		if h := s.ByToken(leaf.key[1]); h.Owner == owner && (found == nil || h.Token < found.Token) {
 			found = h

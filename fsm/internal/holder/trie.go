@@ -31,6 +31,7 @@ const (
 	keyDigits  = 2 * halfDigits
 )
 
+// digit returns the i-th hexadecimal digit of the key, counted from the most significant. It selects a branch's child.
 func (k trieKey) digit(i int) int {
 	return int(k[i/halfDigits]>>(64-digitBits-i%halfDigits*digitBits)) & (trieRadix - 1)
 }
@@ -146,7 +147,7 @@ func (n *trie) with(leaf *trie) *trie {
 		return leaf
 	}
 	switch common := n.key.common(leaf.key); {
-	case common < n.depth():
+	case common < n.depth(): // the key leaves the prefix that all of n shares, so a new branch goes above n
 		b := branch{depth: common, expiries: n.expiries().merge(leaf.expiries())}
 		b.children[n.key.digit(common)], b.children[leaf.key.digit(common)] = n, leaf
 		return newBranch(leaf.key, &b)
@@ -172,7 +173,7 @@ func (n *trie) without(key trieKey) *trie {
 				sibling, siblings = c, siblings+1
 			}
 		}
-		if siblings == 1 {
+		if siblings == 1 { // a branch needs two children, so the last one takes its place
 			return sibling
 		}
 	}
@@ -245,6 +246,8 @@ func diffTries(a, b *trie, f func(was, is *Holder)) {
 			f(a.holder, b.holder)
 		}
 	default:
+		// With path compression, a and b may branch at different digits. Split both at the first digit in which any of
+		// their keys differ.
 		depth := min(a.depth(), b.depth(), a.key.common(b.key))
 		for digit := range trieRadix {
 			if x, y := a.part(depth, digit), b.part(depth, digit); x != y {

@@ -15,8 +15,12 @@ import (
 
 // Elements holds the fields of a hash, or the members of a set or sorted set. V is string, struct{} or float64.
 //
-// A pack has the same order as a [dict.Dict]: by hash. It never holds two names with the same hash, because random
-// choices treat those specially. Only the result of newElements or Edit may be changed.
+// A large collection is a [dict.Dict]. A small one is a pack: a single string of bytes with all elements. A key stores
+// a sealed pack, which is immutable, and a command edits a copy, the draft. A draft that outgrows the limits of a pack
+// becomes a dict. Only the result of newElements or Edit may be changed.
+//
+// Replicas may differ in the form, so both must give the same results. A pack therefore has the order of a dict: by
+// hash. It never holds two names with the same hash, because a dict gives those one position in random choices.
 type Elements[V any] struct{ handle }
 
 // elementsData is what the handle of elements refers to, unless it is a sealed pack.
@@ -46,7 +50,7 @@ func (e Elements[V]) editData(h dict.Hasher, take bool) elementsData[V] {
 	}
 	d := elementsData[V]{form: form{draft: packed.Edit(e.pack())}, dict: dict.Dict[V]{Hasher: h}}
 	if e.Exists() {
-		d.above = math.MaxUint64
+		d.above = math.MaxUint64 // a pack does not store its hashes, so the highest is unknown
 	}
 	return d
 }
@@ -105,6 +109,7 @@ func (e Elements[V]) Get(name []byte) (val V, ok bool) {
 		return val, false
 	}
 	p := e.peek()
+	// A string value points into the pack, so it needs one that later edits of the draft leave intact.
 	if _, isText := any(&val).(*string); isText {
 		p = e.pack()
 	}
@@ -150,7 +155,7 @@ func (d *elementsData[V]) setInDraft(name string, val V) (added, ok bool) {
 	if i < p.Len() {
 		old := p.At(int(offsets[i]))
 		if found {
-			if old.Name != name {
+			if old.Name != name { // a hash collision, which a pack must not hold
 				return false, false
 			}
 			growth := weight - weighElement(name, unpackValue[V](old.Value))
@@ -230,6 +235,7 @@ func (e Elements[V]) collides() bool { return e.Large() && e.data().dict.Collide
 func (e Elements[V]) repack(limit int) Elements[V] {
 	var none V
 	d := &e.data().dict
+	// Subtracting the fixed overhead of each element from the memory estimate leaves the bytes of text.
 	if !e.Large() || e.collides() || !hasShrunk(d.Len(), d.Bytes()-int64(d.Len())*weighElement("", none), limit) {
 		return e
 	}

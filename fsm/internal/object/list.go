@@ -12,6 +12,9 @@ import (
 
 // List is the Redis list type. A large one is a B-tree with consecutive integer keys that may be negative. LPUSH
 // takes the next lower key and RPUSH the next higher, so every access is O(log N).
+//
+// A small list is a [packed.Pack], whose entries hold the elements as their names. A command edits a copy of the pack,
+// the draft, and moves it into a B-tree if an element does not fit.
 type List struct{ handle }
 
 // listData is what the handle of a list refers to, unless it is a sealed pack.

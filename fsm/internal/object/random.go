@@ -15,8 +15,9 @@ func (r *Random) Next() uint64 {
 // below returns a number in [0, n). The modulo bias is below 2^-32 for any n that fits in memory.
 func (r *Random) below(n int) int { return int(r.Next() % uint64(n)) }
 
-// sample returns count different numbers from 0 to n-1 in no particular order. Its cost grows with
-// count, or with n-count if that is less.
+// sample returns count different numbers from 0 to n-1 in no particular order, in time proportional to count. It draws
+// until it has enough different ones. For more than half of the numbers, too many draws would be repeats, so it uses a
+// partial Fisher-Yates shuffle instead.
 func (r *Random) sample(n, count int) []int {
 	chosen := make([]int, 0, count)
 	if count > n/2 {

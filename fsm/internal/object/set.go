@@ -30,14 +30,14 @@ func (s Set) Each(f func(member string) bool) {
 func Union(sets []Set, h dict.Hasher) Set {
 	var result Set
 	for _, s := range sets {
-		if s.Len() > result.Len() {
+		if s.Len() > result.Len() { // always add the smaller set to the larger
 			result, s = s.Edit(h, false), result
 		}
 		switch {
 		case s.Len() == 0:
 		case result.muchLarger(s):
 			for member := range s.Each {
-				result.Add(strings.Clone(member)) // or each member of the union could keep another pack in memory
+				result.Add(strings.Clone(member)) // member may point into a pack, and would keep all of it in memory
 			}
 		default:
 			result = result.combine(s, dict.Parts{First: true, Both: true, Second: true}, h)

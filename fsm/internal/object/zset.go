@@ -17,11 +17,14 @@ import (
 	"phonond/fsm/internal/packed"
 )
 
-// ZSet is the Redis sorted set type. Its members are indexed both by name and by score: a large one has a second
-// B-tree, and in a pack each score is tagged with its member's rank.
+// ZSet is the Redis sorted set type. Its members are indexed both by name and by score. A large set has a B-tree for
+// each order. A small one is a single [packed.Pack], ordered by the hashes of the names. There, the first byte of each
+// value, its tag, holds the member's rank by score. A pack that a command is editing is called a draft.
 type ZSet struct{ Scores Elements[float64] }
 
 // zsetData is what the handle of a sorted set refers to, unless it is a sealed pack.
+//
+// elementsData must be the first field, because [Elements] uses the same pointer as an *elementsData.
 type zsetData struct {
 	elementsData[float64]
 	order *btree.BTreeG[Member] // nil unless the set is large
@@ -56,8 +59,8 @@ func ScoreOrder(a, b Element[float64]) int {
 	return Member{Score: a.Value, Name: a.Name}.compare(Member{Score: b.Value, Name: b.Name})
 }
 
-// packScore encodes a score: a byte for the rank, then the score's bits, big-endian, without trailing zero bytes.
-// A small integer has two or three.
+// packScore encodes a score: a byte for the rank, then the score's bits, big-endian, without trailing zero bytes. The
+// bits of a small integer thus take at most three bytes. The rank is 0 until [ZSet.rerank] or [ZSet.index] sets it.
 func packScore(score float64) string {
 	var b [9]byte
 	n := math.Float64bits(score)
@@ -135,6 +138,7 @@ func (z ZSet) Edit(h dict.Hasher, take bool) ZSet {
 
 func (z ZSet) FinishEdit(keep bool) {
 	d := z.data()
+	// The tree by score has no undo log of its own, so a rollback repeats in it each change that the dict undoes.
 	d.dict.FinishEdit(keep, func(n *dict.Item[float64], restored bool) {
 		if restored {
 			d.order.Set(Member{Score: n.Val, Name: n.Key})
@@ -200,6 +204,9 @@ func (z ZSet) Delete(name []byte) bool {
 
 // rerank updates the ranks in a draft after a member has changed. had and has tell whether it exists before and after,
 // with the scores was and is.
+//
+// The members behind its old place move down by one, and those behind its new place move up. Its own rank is the number
+// of members before it.
 func (z ZSet) rerank(name string, was float64, had bool, is float64, has bool) {
 	draft := &z.data().draft
 	own := packed.Entry{}

@@ -178,6 +178,9 @@ func (s *Stream) hasGaps(from streamid.ID) bool {
 }
 
 // entriesAddedUpTo returns how many entries with ids up to id were ever added, or UnknownRead.
+//
+// The stream counts only the total, so the answer is known only at its ends. At the last id, it is that total. At the
+// first entry, it follows from the number of entries that are gone, provided that all of them preceded that entry.
 func (s *Stream) entriesAddedUpTo(id streamid.ID) int64 {
 	first := s.First()
 	switch {

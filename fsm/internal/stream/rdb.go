@@ -33,6 +33,11 @@ func (s *Stream) Dump() []byte {
 
 // listpack encodes the block as a Redis stream listpack. Its master entry has the counts of live and deleted
 // entries, and the shared field names.
+//
+//	master entry: live deleted name-count name... 0
+//	each entry:   flags ms-delta seq-delta (value... | field-count name value ...) element-count
+//
+// The deltas are relative to the block's first id. Deleted entries are not stored, so their count is 0.
 func (b *block) listpack() []byte {
 	r := b.reader()
 	w := rdb.NewListpack()
@@ -74,7 +79,7 @@ func ReadRDB(r *rdb.Reader, rdbType byte) *Stream {
 	s.Added = in.Added
 	r.Bad = r.Bad || in.Length != uint64(s.n) || s.Last.Before(s.Newest())
 	for _, g := range in.Groups {
-		if rdbType == rdb.Stream1 {
+		if rdbType == rdb.Stream1 { // this format has no entries-read counter
 			g.Read = s.entriesAddedUpTo(g.Last)
 		}
 		r.Bad = r.Bad || !s.addGroup(&g)

@@ -102,7 +102,8 @@ func define(t *vm.Table, functions map[string]native) {
 	}
 }
 
-// buffer builds a string. Its memory is pinned until value is called.
+// buffer builds a string. The VM cannot see its bytes, so they are pinned: they count toward the script's memory limit
+// until value is called.
 type buffer struct {
 	st  *vm.State
 	b   []byte
@@ -112,6 +113,7 @@ type buffer struct {
 // grow ensures capacity for n more bytes.
 func (b *buffer) grow(n int) {
 	if need := len(b.b) + n; need > b.cap {
+		// A small buffer doubles. A large one grows by 1 MiB or a quarter, because spare capacity counts as memory too.
 		size := max(need, b.cap+min(b.cap, max(b.cap/4, 1<<20)), 64)
 		b.st.Pin(size - b.cap)
 		b.cap = size

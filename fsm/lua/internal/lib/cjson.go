@@ -10,13 +10,13 @@ import (
 // cjsonSettings are the settings of cjson. A script can change them for itself.
 type cjsonSettings struct {
 	convert       bool // encode sparse arrays as objects
-	ratio, safe   int
+	ratio, safe   int  // an array is sparse if its highest index exceeds both safe and ratio times its item count
 	encodeDepth   int
 	decodeDepth   int
 	precision     int
 	encodeInvalid string // how NaN and infinity are encoded: off, on, null
 	decodeInvalid bool
-	keepBuffer    bool
+	keepBuffer    bool // scripts can set and read it, but it has no effect
 }
 
 var cjsonDefaults = cjsonSettings{
@@ -90,8 +90,8 @@ func boolOption(field func(*cjsonSettings) *bool) native {
 	}
 }
 
-// switchArg parses argument n as a boolean, "on", "off" or one of words. The parameter otherwise is the
-// default.
+// switchArg parses argument n as a boolean, "on", "off" or one of words. If the argument is nil, it uses otherwise. A
+// boolean, and a default of "true" or "false", is returned as "on" or "off".
 func switchArg(st *vm.State, args []vm.Value, n int, otherwise string, words ...string) string {
 	v := arg(args, n)
 	if b, ok := v.Bool(); ok {

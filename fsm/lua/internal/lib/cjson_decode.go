@@ -183,6 +183,9 @@ func (d *jsonDecoder) text() {
 }
 
 // unicode reads \uXXXX, or a surrogate pair of these. size is 0 if there is no valid character.
+//
+// A pair is a high surrogate (D800 to DBFF) followed by a low one (DC00 to DFFF). Each carries ten bits of the
+// character's offset from 0x10000. Neither is valid alone.
 func (d *jsonDecoder) unicode() (r rune, size int) {
 	r = d.hex4(d.at + 2)
 	if r < 0 || r&0xFC00 == 0xDC00 {

@@ -7,6 +7,17 @@ import (
 	"phonond/fsm/lua/internal/vm"
 )
 
+// A MessagePack value starts with a type byte. The short forms hold the value or its length in that byte's low bits. In
+// the others, it follows as a big-endian number, whose size doubles from one type byte to the next.
+//
+//	00-7f  integer from 0 to 127        ca-cb  float of 4 or 8 bytes
+//	80-8f  map of up to 15 pairs        cc-cf  unsigned integer of 1 to 8 bytes
+//	90-9f  array of up to 15 elements   d0-d3  signed integer of 1 to 8 bytes
+//	a0-bf  string of up to 31 bytes     d9-db  string with a length of 1 to 4 bytes
+//	c0     nil                          dc-dd  array with a length of 2 or 4 bytes
+//	c2-c3  false, true                  de-df  map with a length of 2 or 4 bytes
+//	e0-ff  integer from -32 to -1
+
 // CMsgpack returns the "cmsgpack" library.
 func CMsgpack() *vm.Table {
 	t := vm.NewShared()
@@ -127,6 +138,7 @@ func (e *msgpackEncoder) number(v vm.Value) {
 	}
 }
 
+// table encodes t as an array if its keys are exactly 1 to n, and otherwise as a map.
 func (e *msgpackEncoder) table(t *vm.Table, depth int) {
 	most := 0.0
 	count := 0
@@ -171,6 +183,8 @@ type msgpackDecoder struct {
 	depth int
 }
 
+// msgpackUnpack decodes up to limit values, starting at a byte offset. It returns the offset at which to continue, or
+// -1 at the end of the input, and then the values. If limit and offset are both 0, it returns all values and no offset.
 func msgpackUnpack(st *vm.State, args []vm.Value, limit, offset int64) []vm.Value {
 	s := text(st, args, 1)
 	all := limit == 0 && offset == 0

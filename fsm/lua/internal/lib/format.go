@@ -116,6 +116,7 @@ func (sp *spec) append(st *vm.State, b *buffer, args []vm.Value, n int) {
 		quote(b, text(st, args, n))
 	case 's':
 		s := text(st, args, n)
+		// C Lua copies such a long string as it is. Any other goes through sprintf, which stops at a NUL byte.
 		if sp.precision < 0 && len(s) >= 100 {
 			b.add(s)
 			return
@@ -195,7 +196,7 @@ func (sp *spec) float(f float64) string {
 	if precision < 0 {
 		precision = 6
 	}
-	verb := sp.verb | 0x20
+	verb := sp.verb | 0x20 // in lower case; the result is converted back below for %E and %G
 	finite := !math.IsNaN(f) && !math.IsInf(f, 0)
 	var s string
 	switch {

@@ -11,11 +11,15 @@ const (
 	// maxMatchDepth limits the matcher's recursion depth, which grows with the pattern's length.
 	maxMatchDepth = 5000
 
-	captureOpen     = -1
-	capturePosition = -2
+	// These take the place of a capture's size.
+	captureOpen     = -1 // its closing parenthesis has not been reached
+	capturePosition = -2 // it is "()", which captures a position instead of text
 )
 
-// matcher matches a pattern at positions of a string. Each attempt costs a step.
+// matcher matches a Lua pattern by backtracking, like lstrlib.c in C Lua. Each attempt costs a step.
+//
+// In its methods, s is an offset in src and p an offset in pat. A class is a part of the pattern that matches one byte,
+// such as "x", ".", "%d" or "[a-z]". The methods that match return the offset in src after the match, or -1.
 type matcher struct {
 	st       *vm.State
 	src, pat string
@@ -62,6 +66,7 @@ func (m *matcher) match(s, p int) int {
 				m.st.Errorf("missing '[' after '%%f' in pattern")
 			}
 			end := m.classEnd(p)
+			// The frontier %f[set] matches between a byte that is not in the set and one that is.
 			if m.set(m.at(s-1), p, end-1) || !m.set(m.at(s), p, end-1) {
 				return -1
 			}
@@ -116,6 +121,7 @@ func (m *matcher) at(s int) byte {
 	return m.src[s]
 }
 
+// classEnd returns the offset after the class that starts at p. A "]" that comes first in a set is a member of it.
 func (m *matcher) classEnd(p int) int {
 	c := m.pat[p]
 	p++
@@ -145,6 +151,7 @@ func (m *matcher) classEnd(p int) int {
 	return p
 }
 
+// single reports whether c matches the class pat[p:end].
 func (m *matcher) single(c byte, p, end int) bool {
 	switch m.pat[p] {
 	case '.':
@@ -210,12 +217,14 @@ func inClass(c, class byte) bool {
 	default:
 		return class == c
 	}
-	return in != (class >= 'A' && class <= 'Z')
+	return in != (class >= 'A' && class <= 'Z') // an upper-case letter, as in %D, means the complement
 }
 
 func isAlpha(c byte) bool { return c|0x20 >= 'a' && c|0x20 <= 'z' }
 func isDigit(c byte) bool { return c >= '0' && c <= '9' }
 
+// maxExpand repeats the class pat[p:end] as often as possible, and then gives back one byte at a time until the rest of
+// the pattern matches.
 func (m *matcher) maxExpand(s, p, end int) int {
 	i := 0
 	for s+i < len(m.src) && m.single(m.src[s+i], p, end) {
@@ -230,6 +239,7 @@ func (m *matcher) maxExpand(s, p, end int) int {
 	return -1
 }
 
+// minExpand repeats the class pat[p:end] as seldom as the rest of the pattern allows.
 func (m *matcher) minExpand(s, p, end int) int {
 	for {
 		if r := m.match(s, end+1); r >= 0 {
@@ -242,6 +252,7 @@ func (m *matcher) minExpand(s, p, end int) int {
 	}
 }
 
+// open starts a capture and matches the rest of the pattern. what is captureOpen or capturePosition.
 func (m *matcher) open(s, p, what int) int {
 	if m.level >= maxCaptures {
 		m.st.Errorf("too many captures")
@@ -256,6 +267,8 @@ func (m *matcher) open(s, p, what int) int {
 	return r
 }
 
+// close ends the innermost open capture and matches the rest of the pattern. If that fails, it reopens the capture for
+// the next attempt.
 func (m *matcher) close(s, p int) int {
 	l := m.level - 1
 	for ; l >= 0 && m.captures[l].size != captureOpen; l-- {
@@ -271,6 +284,7 @@ func (m *matcher) close(s, p int) int {
 	return r
 }
 
+// balance matches %bxy: the text from an x to the y that balances it. p is the offset of x.
 func (m *matcher) balance(s, p int) int {
 	if p+1 >= len(m.pat) {
 		m.st.Errorf("unbalanced pattern")
@@ -391,7 +405,7 @@ func gmatch(st *vm.State, args []vm.Value) []vm.Value {
 			if end := m.match(at, 0); end >= 0 {
 				start := at
 				at = end
-				if end == start {
+				if end == start { // the next call would find the same empty match again
 					at++
 				}
 				return st.Return(m.all(start, end, true)...)

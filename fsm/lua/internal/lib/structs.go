@@ -10,6 +10,17 @@ import (
 )
 
 // Struct returns the "struct" library.
+//
+// It converts between Lua values and binary data, as described by a format string with these options:
+//
+//	b B, h H, l L  integer of 1, 2 or 8 bytes; lower case is signed
+//	in In          integer of n bytes, by default 4
+//	T              unsigned integer of 8 bytes
+//	f d            float of 4 or 8 bytes
+//	cn             string of n bytes; c0 packs a whole string, and unpacks as many bytes as the previous value says
+//	s              string that ends with a NUL byte
+//	x              a byte of padding
+//	< > !n         little-endian, big-endian, and alignment to at most n bytes
 func Struct() *vm.Table {
 	t := vm.NewShared()
 	define(t, map[string]native{"pack": structPack, "unpack": structUnpack, "size": structSize})
@@ -257,7 +268,7 @@ func (l *layout) integer(s string, signed bool) float64 {
 		return float64(v)
 	}
 	if size := len(s); size > 0 && size < 8 && v>>(8*size-1) != 0 {
-		v |= ^uint64(0) << (8 * size)
+		v |= ^uint64(0) << (8 * size) // sign extension
 	}
 	return float64(int64(v))
 }

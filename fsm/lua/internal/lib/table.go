@@ -166,8 +166,10 @@ func (s *sorter) swap(i, j int, a, b vm.Value) {
 	s.set(j, a)
 }
 
+// sort sorts the elements from t[l] to t[u], inclusive.
 func (s *sorter) sort(l, u int) {
 	for l < u {
+		// Sort the first, middle and last elements. Their median becomes the pivot.
 		s.order(l, u)
 		if u-l == 1 {
 			return
@@ -181,6 +183,8 @@ func (s *sorter) sort(l, u int) {
 		if u-l == 2 {
 			return
 		}
+		// Park the pivot at u-1, and partition the elements between l and it. Those two stop the scans, so a scan can
+		// leave the range only if the comparison function is inconsistent.
 		pivot := s.t.GetInt(i)
 		s.swap(i, u-1, pivot, s.t.GetInt(u-1))
 		i, j := l, u-1
@@ -210,8 +214,8 @@ func (s *sorter) sort(l, u int) {
 			s.swap(i, j, a, b)
 		}
 		s.swap(u-1, i, s.t.GetInt(u-1), s.t.GetInt(i))
-		// Sort the smaller half first, so that the recursion is at most as deep as the logarithm of
-		// the length.
+		// The pivot is in its final place, i. The smaller side becomes j..i and is sorted by recursion, while the loop
+		// goes on with the larger as l..u. That keeps the recursion's depth logarithmic.
 		if i-l < u-i {
 			j, i, l = l, i-1, i+1
 		} else {

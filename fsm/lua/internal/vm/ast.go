@@ -3,7 +3,7 @@ package vm
 // variable is a local variable of a function.
 type variable struct {
 	name     string
-	slot     int
+	slot     int  // index of its register in the function's frame
 	captured bool // a closure uses the variable, so it lives in a cell
 }
 
@@ -66,14 +66,14 @@ type function struct {
 	parent   *function
 	params   []*variable
 	vararg   bool
-	argTable *variable
-	next     int // first free register
-	slots    int // total number of registers
+	argTable *variable // the implicit local "arg" of a vararg function; nil if the body uses "..."
+	next     int       // first free register
+	slots    int       // total number of registers
 	upvalues []upvalue
 	body     []statement
-	hasDots  bool // the body uses the vararg expression "..."
-	active   []*variable
-	loops    int
+	hasDots  bool        // the body uses the vararg expression "..."
+	active   []*variable // while parsing: the locals in scope, innermost last
+	loops    int         // while parsing: the number of loops around the current statement
 	line     int
 }
 

@@ -4,7 +4,7 @@ package vm
 type Closure struct {
 	proto *Proto
 	up    []*cell
-	id    uint32
+	id    uint32 // fake address that tostring prints
 	mark  uint32
 }
 
@@ -26,13 +26,13 @@ type cell struct {
 type Proto struct {
 	source   string // name of the source, see Compile
 	params   int
-	slots    int
+	slots    int   // number of registers, which hold the parameters and local variables
 	captured []int // parameters that live in cells
 	vararg   bool
 	argTable int // register of the table `arg` of older Lua versions, -1 if there is none
 	upvalues []upvalue
 	body     block
-	weight   int
+	weight   int // estimate of the Go stack that a call uses, from the depth of the syntax tree
 }
 
 // upvalue locates a variable that a new closure captures: in the registers of the enclosing function, or among
@@ -49,10 +49,11 @@ type signal int
 const (
 	proceed signal = iota
 	breakLoop
-	returned
-	tailCalled
+	returned   // the results are in State.ret
+	tailCalled // the function to call is in State.tailFn, and its arguments in State.tailArgs
 )
 
+// nativeWeight is the equivalent of Proto.weight for a Go function.
 const nativeWeight = 6
 
 // Call calls f on behalf of a library function. The results are valid until the next call.
@@ -66,7 +67,8 @@ func (st *State) Call(f Value, args ...Value) []Value {
 	return rets
 }
 
-// call calls any callable value. Calls through Go functions count more toward the Go stack limit.
+// call calls a function, or a value with the metamethod __call. at is the calling expression, for error texts. It is
+// nil if Go code makes the call, in which case a Lua function counts toward maxNested.
 func (st *State) call(f Value, args []Value, at *site) []Value {
 	switch fn := f.ref.(type) {
 	case *Native:
@@ -108,6 +110,8 @@ func (st *State) callNative(fn *Native, args []Value) []Value {
 	return rets
 }
 
+// callLua calls a Lua function. Tail calls must not grow the stack, so a body that ends with one does not make the call
+// itself. It returns tailCalled, and the loop here runs the next function in the same frame.
 func (st *State) callLua(fn *Closure, args []Value) []Value {
 	weight := fn.proto.weight
 	fr := st.push(fn, weight)
@@ -180,6 +184,7 @@ func (st *State) newCell(v Value) Value {
 // PCall calls a function and catches an error that it raises. The results are valid until the next
 // call. It does not catch an [*Abort].
 func (st *State) PCall(f Value, args []Value) (rets []Value, caught *Error) {
+	// An error is a Go panic, which skips the cleanup of the calls that it unwinds. So save what they would restore.
 	depth := st.depth
 	weight := st.weight
 	nested := st.nested
@@ -200,7 +205,7 @@ func (st *State) PCall(f Value, args []Value) (rets []Value, caught *Error) {
 			caught = e
 		}
 	}()
-	rets = st.call(f, args, &site{})
+	rets = st.call(f, args, &site{}) // with a nil site, the call would count toward maxNested twice
 	st.nested--
 	st.stack.release(m)
 	return rets, nil

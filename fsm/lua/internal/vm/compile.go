@@ -64,8 +64,8 @@ const compiledBytes = 24
 type compiler struct {
 	source string
 	cost   int64 // number of nodes compiled so far in the current block
-	depth  int
-	most   int
+	depth  int   // depth of the current node in the syntax tree
+	most   int   // greatest depth so far, which determines how much Go stack the function needs
 }
 
 func compile(source string, f *function) *Proto {
@@ -151,6 +151,7 @@ func (c *compiler) statement(s statement) exec {
 		f := c.closure(s.f)
 		return func(fr *frame) signal {
 			if captured {
+				// The cell must exist before the closure, because a recursive function captures its own variable.
 				fr.regs[slot] = fr.st.newCell(Nil)
 				fr.regs[slot].ref.(*cell).v = f(fr)
 			} else {

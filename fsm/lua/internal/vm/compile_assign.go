@@ -119,8 +119,9 @@ func (c *compiler) setVariable(e expression, line int) func(fr *frame, v Value) 
 	panic("vm: cannot assign")
 }
 
-// plain reports whether evaluating an expression runs no other code, so that values computed before it need not
-// be kept on the stack.
+// plain reports whether evaluating an expression runs no other code. Other code may allocate, and so cause the live
+// memory to be measured. Values computed earlier must then be on the VM's stack, because the measurement cannot see Go
+// variables. Before a plain expression, that is unnecessary.
 func plain(e expression) bool {
 	switch e.(type) {
 	case *constExpr, *localExpr, *upvalExpr:

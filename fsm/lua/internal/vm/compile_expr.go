@@ -68,6 +68,8 @@ func (c *compiler) multi(e expression) evalMulti {
 	return nil
 }
 
+// index compiles object[key], with fast paths for a constant string and for a key that runs no code. Otherwise the
+// object stays on the stack while the key is evaluated, so that memory accounting sees it.
 func (c *compiler) index(e *indexExpr) eval {
 	object := c.expr(e.object)
 	at := describe(e.object, e.line)
@@ -146,6 +148,8 @@ func (c *compiler) call(e *callExpr) evalMulti {
 	}
 }
 
+// tailCall compiles "return f(...)". A Lua function is not called here, but left in State.tailFn for [State.callLua],
+// which reuses the frame. Anything else is called at once, and leaves its results in State.ret.
 func (c *compiler) tailCall(e *callExpr) exec {
 	args := c.arguments(e)
 	at := args.at
@@ -230,6 +234,12 @@ func (c *compiler) closure(e *functionExpr) eval {
 // table.
 const itemsPerFlush = 50
 
+// table compiles a table constructor. Its items are the values without a key. If it ends with a call or "...", all
+// values of that expression become items.
+//
+// Scripts can observe how C Lua builds the table, so this follows the same steps. The initial sizes affect the order of
+// iteration. And a field with a key is stored at once, while items wait on the stack and are stored in batches, so
+// {"a", [1] = "b"} has "a" at index 1.
 func (c *compiler) table(e *tableExpr) eval {
 	items := e.items
 	var rest evalMulti

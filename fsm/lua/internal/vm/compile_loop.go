@@ -118,6 +118,9 @@ func loopNumber(fr *frame, at *site, e eval, what string) float64 {
 	return f
 }
 
+// genericFor compiles "for vars in values". The values fill three hidden registers: an iterator function, its state,
+// and a control value. Each round calls the function with the other two, and its first result is the next control
+// value.
 func (c *compiler) genericFor(s *genericFor) exec {
 	values := c.adjusted(s.values, 3)
 	sets := make([]func(*frame, Value), len(s.vars))
@@ -160,7 +163,8 @@ func (c *compiler) genericFor(s *genericFor) exec {
 	}
 }
 
-// condition compiles the condition of a loop, and returns its cost in steps.
+// condition compiles the condition of a loop, and returns its cost in steps. A block is charged each time it starts, so
+// the caller adds that cost to the loop's body, to have it charged in every round.
 func (c *compiler) condition(e expression) (eval, int64) {
 	before := c.cost
 	cond := c.expr(e)

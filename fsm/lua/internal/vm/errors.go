@@ -62,6 +62,7 @@ func (st *State) where(level int) Position {
 			return Position{Source: fr.fn.proto.source, Line: fr.site.line}
 		}
 		level--
+		// The frames that tail calls have replaced still count as levels, but their positions are lost.
 		if fr.tails > 0 {
 			level -= fr.tails
 			if level < 0 {
@@ -118,7 +119,7 @@ func (st *State) ArgError(n int, msg string) {
 	if st.depth > 1 {
 		if caller := st.frames[st.depth-2]; caller.fn != nil && caller.site != nil && caller.site.kind != "" {
 			name = caller.site.name
-			if caller.site.kind == "method" {
+			if caller.site.kind == "method" { // the receiver is not counted as an argument
 				n--
 				if n == 0 {
 					st.Errorf("calling '%s' on bad self (%s)", name, msg)

@@ -24,6 +24,11 @@ const (
 //
 // It returns "" unless the script only calls commands with keys, arguments and constants, compares values and
 // adds numbers.
+//
+// Values are represented as text: a constant, KEYS[n], ARGV[n], a sum in parentheses, or %n for the result of the n-th
+// command on the path. For example, the usual script that releases a lock has this form:
+//
+//	get KEYS[1]; if %1 == ARGV[1] {del KEYS[1]; return 1} else {return 0}
 func NormalForm(text string) (form string) {
 	if len(text) > formBytes {
 		return ""
@@ -246,7 +251,7 @@ func (f *analyzer) binary(e *binaryExpr, p *path, after with) *step {
 		case "<=":
 			return f.decide(b+" < "+a, p, no, yes)
 		case "+":
-			return after(p, "("+min(a, b)+" + "+max(a, b)+")")
+			return after(p, "("+min(a, b)+" + "+max(a, b)+")") // sorted, so that a + b and b + a have one form
 		}
 		panic(unsupported{})
 	})
@@ -258,6 +263,7 @@ func (f *analyzer) equal(a, b string, p *path, yes, no then) *step {
 	if isResult(b) || !isResult(a) && isText(b) && b[0] != '"' {
 		a, b = b, a
 	}
+	// fixed reports whether v is a constant, and not a result, a key, an argument or a sum.
 	fixed := func(v string) bool { return !isResult(v) && (!isText(v) || v[0] == '"') && v[0] != '(' }
 	switch get := strings.HasPrefix(p.from[a], "get "); {
 	case a == b:
@@ -266,7 +272,7 @@ func (f *analyzer) equal(a, b string, p *path, yes, no then) *step {
 		return no(p)
 	case get && b == "false":
 		return f.test(a, p, no, yes)
-	case strings.HasPrefix(p.from[a], "setnx ") && b == "0":
+	case strings.HasPrefix(p.from[a], "setnx ") && b == "0": // SETNX returns only 0 or 1
 		return f.decide(a+" == 1", p, no, yes)
 	}
 	return f.decide(a+" == "+b, p, yes, no)
@@ -302,6 +308,8 @@ func (f *analyzer) decide(condition string, p *path, yes, no then) *step {
 	is, not := p.clone(), p.clone()
 	is.decided[condition] = true
 	not.decided[condition] = false
+	// A true condition may prove that a key exists: GET has returned a value, or SETNX has returned 1. That lets
+	// [analyzer.call] predict the result of a later command on the key.
 	v, other, compared := strings.Cut(condition, " == ")
 	command, key, _ := strings.Cut(p.from[v], " ")
 	found := command == "get" && (!compared || isText(other))
@@ -341,6 +349,8 @@ func (f *analyzer) call(e *callExpr, p *path, after with) *step {
 		p = p.clone()
 		result := fmt.Sprintf("%%%d", len(p.from)+1)
 		p.from[result] = name + " " + args[0]
+		// DEL and PEXPIRE return 1 for a key that is known to exist. Using that constant gives the same form to a
+		// script that returns their result and to one that returns 1.
 		switch there := p.there[args[0]]; {
 		case name == "get" || name == "pttl":
 		case there && (name == "del" && len(args) == 1 || name == "pexpire" && len(args) == 2):

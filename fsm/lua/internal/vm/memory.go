@@ -83,6 +83,8 @@ func (st *State) reachable() int {
 	return w.bytes
 }
 
+// walker adds up the memory of reachable objects, like the mark phase of a garbage collector. Each measurement has a
+// new epoch, and an object whose mark equals it has been counted. So marks never need to be cleared.
 type walker struct {
 	epoch uint32
 	bytes int

@@ -1,6 +1,7 @@
 package vm
 
-// priorities are the left and the right priority of each binary operator.
+// priorities are the left and the right priority of each binary operator. A higher one binds more tightly. An operator
+// whose right priority is the lower one is right-associative.
 var priorities = map[string][2]int{
 	"or": {1, 1}, "and": {2, 2},
 	"<": {3, 3}, ">": {3, 3}, "<=": {3, 3}, ">=": {3, 3}, "~=": {3, 3}, "==": {3, 3},
@@ -232,6 +233,8 @@ func (p *parser) functionBody(method bool, line int) *functionExpr {
 			p.syntax("<name> or '...' expected")
 		}
 	}
+	// For programs written for Lua 5.0, a vararg function has a local "arg" with a table of its extra arguments. The
+	// table is built only if the body does not use "...".
 	if f.vararg {
 		f.argTable = p.declare("arg")
 	}

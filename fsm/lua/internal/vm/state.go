@@ -31,8 +31,8 @@ type State struct {
 	weight int // estimated use of the Go stack, in nested evaluations
 	nested int // number of nested calls from libraries to scripts
 
-	ret      []Value
-	tailFn   *Closure
+	ret      []Value  // results of the latest call; the next call overwrites them
+	tailFn   *Closure // target of a pending tail call: see [State.callLua]
 	tailArgs []Value
 
 	memory
@@ -258,6 +258,7 @@ const segmentSize = 1024
 
 func (s *stack) init() { s.segments = [][]Value{make([]Value, segmentSize)} }
 
+// alloc pushes n nil values on the stack, and returns them. They are valid until an earlier mark is released.
 func (st *State) alloc(n int) []Value {
 	s := &st.stack
 	seg := s.segments[s.at]
@@ -270,6 +271,8 @@ func (st *State) alloc(n int) []Value {
 	return vs
 }
 
+// allocNext is alloc for values that do not fit in the current segment. It clears the unused rest of that segment,
+// because memory accounting scans all of it, and would count stale values as live.
 func (st *State) allocNext(n int) []Value {
 	s := &st.stack
 	clear(s.segments[s.at][s.top:])
@@ -279,6 +282,7 @@ func (st *State) allocNext(n int) []Value {
 	}
 	s.top = 0
 	if s.at == len(s.segments) {
+		// Charge may scan the stack, so the current segment needs an entry before its memory is allocated.
 		s.segments = append(s.segments, nil)
 		size := max(n, segmentSize<<min(s.at, 6))
 		st.Charge(size * valueBytes)

@@ -14,9 +14,9 @@ type Table struct {
 	free   int    // all nodes from this index on are in use
 	meta   *Table
 	id     uint32 // fake address that tostring prints
-	mark   uint32
-	locked bool // the table is read-only for scripts
-	shared bool // shared by all interpreter states: read-only, and charged to none
+	mark   uint32 // the last measurement of memory that counted the table: see [walker]
+	locked bool   // the table is read-only for scripts
+	shared bool   // shared by all interpreter states: read-only, and charged to none
 }
 
 type node struct {
@@ -118,6 +118,7 @@ func (t *Table) getString(s *String) Value {
 	}
 }
 
+// hashMod maps a hash to a node. It divides by an odd number, because the low bits of a number's hash are often all 0.
 func (t *Table) hashMod(h uint32) int { return int(h % (uint32(len(t.nodes)-1) | 1)) }
 
 // position returns the node at which the chain of a key begins.
@@ -180,6 +181,10 @@ func (t *Table) put(st *State, key, val Value) {
 }
 
 // insert adds a new key to the hash part, like luaH_newkey.
+//
+// A key's chain must start at its main position, the node that its hash selects. If that node is taken by a key of
+// another chain, that key moves to a free node. If it is taken by one of the same chain, the new key gets the free
+// node. The table is resized only when no node is free.
 func (t *Table) insert(st *State, key, val Value) {
 	if len(t.nodes) == 0 {
 		t.rehash(st, key)
@@ -238,6 +243,8 @@ func arrayBin(key Value) int {
 // rehash resizes the table for one more key. The array part gets the largest size that is more than half full,
 // and the hash part the smallest size that holds the other keys.
 func (t *Table) rehash(st *State, extra Value) {
+	// Count the keys, including the new one. The candidates are those that could be in the array part, and bins[b]
+	// counts the ones above 2^(b-1) and up to 2^b.
 	var bins [maxArrayBits + 1]int
 	total := 1
 	for i, v := range t.array {
@@ -260,6 +267,7 @@ func (t *Table) rehash(st *State, extra Value) {
 		bins[b]++
 		candidates++
 	}
+	// Try each power of two as the array's size. below is the number of keys that such an array would hold.
 	inArray, size, below := 0, 0, 0
 	for b, power := 0, 1; power/2 < candidates; b, power = b+1, power*2 {
 		if b > maxArrayBits {
@@ -310,6 +318,10 @@ func (t *Table) resize(st *State, arraySize, hashSize int) {
 }
 
 // Len returns a border of the table: t[n] exists and t[n+1] does not.
+//
+// A table with holes has several borders, and this finds the same one as C Lua's luaH_getn. It bisects between an index
+// i that is 0 or present and an index j that is absent. If the array part ends with nil, that is j. Otherwise j is
+// doubled until it is absent from the hash part.
 func (t *Table) Len() int {
 	j := len(t.array)
 	if j > 0 && t.array[j-1].IsNil() {
@@ -353,6 +365,7 @@ func (t *Table) Len() int {
 // the last field k is nil. ok is false if the table has no such key.
 func (t *Table) Next(key Value) (k, v Value, ok bool) {
 	i := 0
+	// Set i to the position after the key. Positions run through the array part, and then through the nodes.
 	if !key.IsNil() {
 		if n := int(key.num); arrayBin(key) >= 0 && n <= len(t.array) {
 			i = n
