@@ -83,6 +83,8 @@ func (a Admin) Stats(ctx context.Context) (s Stats, _ error) {
 		return s, err
 	}
 
+	// A cluster that does not track records omits their counts, which would then read as 0. To tell a missing field
+	// from a zero, the reply is decoded a second time, into a string.
 	var reported struct {
 		Databases []struct {
 			DeadLetters string `json:"dead_letters"` // a string is empty if the field is missing
@@ -122,8 +124,9 @@ func InAllDatabases[T any](ctx context.Context, a Admin, list func(Admin) ([]T, 
 		}
 	}
 
-	// Database 0 is always asked, so that a missing permission for the list is reported. A second one shows whether
-	// SELECT is permitted, before all others would be denied too.
+	// The databases are listed in two rounds. The first has database 0, even if that is empty, so that a missing
+	// permission for the list is reported. It also has one other database, which shows whether the user may run SELECT.
+	// Only then does the second round ask the rest, which would otherwise all be denied.
 	first := append([]int{0}, others[:min(len(others), 1)]...)
 	all := []T{}
 	for _, dbs := range [][]int{first, others[len(first)-1:]} {

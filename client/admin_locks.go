@@ -156,7 +156,7 @@ func (a Admin) Locks(ctx context.Context, f LockFilter) ([]LockInfo, error) {
 		args = append(args, "NOTTL")
 	}
 
-	all, at := []LockInfo{}, map[string]int{}
+	all, at := []LockInfo{}, map[string]int{} // at maps a key to its index in all
 	for {
 		list, next, err := a.lockPage(ctx, args)
 		if err != nil {
@@ -180,7 +180,7 @@ func (a Admin) Locks(ctx context.Context, f LockFilter) ([]LockInfo, error) {
 			return f.only(all), nil
 		}
 		pageSize = min(2*pageSize, lockPageSize)
-		args[3] = pageSize
+		args[3] = pageSize // the value of COUNT
 	}
 }
 
@@ -251,7 +251,7 @@ type TopQuery struct {
 func (a Admin) TopLocks(ctx context.Context, q TopQuery) ([]LockInfo, error) {
 	args := []any{"LOCK.TOP", "COUNT", q.Count, "BY", q.By, "CLIENT", q.Client}
 	if q.Holder != "" {
-		args[5], args[6] = "HOLDER", q.Holder
+		args[5], args[6] = "HOLDER", q.Holder // replaces the option CLIENT
 	}
 	args = withOptional(args, "KEY", q.Key)
 	if q.MaxClients > 0 {
@@ -262,7 +262,7 @@ func (a Admin) TopLocks(ctx context.Context, q TopQuery) ([]LockInfo, error) {
 	for i := range list {
 		l := &list[i]
 		l.DB = a.DB()
-		// Older leaders do not count.
+		// The leaders of older releases do not report these totals, so the lengths of the lists stand in.
 		l.HolderCount = max(l.HolderCount, len(l.Holders))
 		l.WaiterCount = max(l.WaiterCount, len(l.Queue))
 	}

@@ -148,6 +148,8 @@ func (s Status) unready() []UnreadyNode {
 	for _, g := range s.Health {
 		for _, r := range g.Replicas {
 			listed := slices.ContainsFunc(list, func(n UnreadyNode) bool { return n.Node == r.Node })
+			// Trouble is the server's text. A node whose only trouble is disk space, as in "has a full disk", is not
+			// counted as down or catching up.
 			if r.Trouble != "" && !strings.HasSuffix(r.Trouble, " disk") && !listed {
 				list = append(list, UnreadyNode{Node: r.Node, Why: r.Trouble, Down: r.Trouble == "does not answer"})
 			}

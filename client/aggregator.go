@@ -15,6 +15,13 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
+// An aggregator has two halves, which meet only in the cluster. The sender combines events into batches, which the
+// cluster merges into a table of rows. After each interval, that table ends as a generation, and the storer of one
+// process writes it to the database.
+//
+// A source is an input that can be read again, such as a file. The cluster keeps the position of its last counted
+// event, and applies a batch only if it continues from there. That makes each event count once.
+
 // ErrSourceLost is returned when an aggregator's source is not where this process left it, usually because another
 // process reads it too. Its unsent events were discarded. Call [Aggregator.Position], and read on from there.
 var ErrSourceLost = errors.New("client: source lost")
@@ -71,16 +78,17 @@ type Aggregator[K Key, V any] struct {
 	sources map[string]*source[K]
 	event   rowsEvent[K]
 	current V             // the values being added; reflection on an argument would move it to the heap
-	fields  reflect.Value // current
+	fields  reflect.Value // refers to current
 }
 
-// source is the application's side of a source.
+// source is what this process knows about one source. After a restart, the application may replay events that are
+// counted already. These are ignored, so last can be behind counted.
 type source[K Key] struct {
-	chain   *chain[K]
-	counted Position // events up to this position are counted, or in a batch
-	last    Position // that of the previous event, which may have been ignored
+	chain   *chain[K] // the batches that the cluster has not acknowledged
+	counted Position  // events up to this position are counted, or in a batch
+	last    Position  // the position of the previous event, even if that was ignored
 	event   rowsEvent[K]
-	told    bool // the application has seen that the chain is lost
+	told    bool // ErrSourceLost has been returned to the application
 }
 
 // coveredBy reports whether the cluster, being at the given position, has all events that this process has counted.
@@ -179,6 +187,7 @@ func (a *Aggregator[K, V]) AddManyFrom(ctx context.Context, source string, at Po
 	}
 }
 
+// addFrom adds an event of a source, unless it is counted already. The sender's mutex must be held.
 func (a *Aggregator[K, V]) addFrom(s *source[K], at Position, rows []Row[K, V]) error {
 	if err := a.setEvent(rows...); err != nil {
 		return err
@@ -202,6 +211,7 @@ func (a *Aggregator[K, V]) addFrom(s *source[K], at Position, rows []Row[K, V]) 
 		s.counted = at
 	}
 	s.last = at
+	// The source keeps this event to recognize a repetition. Swapping the buffers avoids a copy.
 	s.event, a.event = a.event, s.event
 	return nil
 }
@@ -223,7 +233,7 @@ func (a *Aggregator[K, V]) setEvent(rows ...Row[K, V]) error {
 			return err
 		}
 		if key := reflect.ValueOf(&e.keys[i]).Elem(); key.Kind() == reflect.String {
-			if key.Len() > maxCell-2 {
+			if key.Len() > maxCell-2 { // a type tag may take two bytes
 				return fmt.Errorf("%w: the key has %d bytes, and the limit is %d", ErrRecord, key.Len(), maxCell-2)
 			}
 			size += key.Len()
@@ -246,6 +256,11 @@ func (a *Aggregator[K, V]) Position(ctx context.Context, source string) (Positio
 	return a.resume(ctx, source)
 }
 
+// resume asks the cluster for a source's position, and returns where the application must read on. If the process's own
+// state of the source disagrees with the cluster, it starts afresh from the cluster's position.
+//
+// Starting afresh may drop events that the application has added. A caller that asks only to report its progress would
+// not read them again, and they would be skipped silently. So resume first returns [ErrSourceLost], once.
 func (a *Aggregator[K, V]) resume(ctx context.Context, name string) (at Position, _ error) {
 	if name == "" || len(name) > maxLabel {
 		return at, fmt.Errorf("%w: the name of a source must have 1 to %d bytes", ErrConfig, maxLabel)
@@ -261,12 +276,13 @@ func (a *Aggregator[K, V]) resume(ctx context.Context, name string) (at Position
 	a.sender.mu.Lock()
 	defer a.sender.mu.Unlock()
 	switch s := a.sources[name]; {
-	case s == nil, s.told:
+	case s == nil, s.told: // the source is new, or the application knows of the loss
 	case s.chain.lost == nil && s.chain.acknowledged == cell:
+		// The cluster is where this process left it. The application may rewind, so any position may come next.
 		s.last = Position{}
 		return s.counted, nil
 	case s.chain.lost == nil && s.coveredBy(at): // another reader is ahead
-	default: // a caller that only reports its progress would skip the lost events
+	default: // events were lost, and the application does not know yet
 		s.told = true
 		if s.chain.lost == nil {
 			s.chain.lose(a.cluster.schema.name, cell)
@@ -323,8 +339,9 @@ type aggregatorCluster struct {
 	report func(error)
 
 	declared atomic.Bool
-	// confirm is set if the database may be ahead of a cluster that does not know the aggregator, so that it has to
-	// confirm the sources' positions.
+	// confirm adds CONFIRM to the declaration. A cluster that does not know the aggregator may have lost it, so that
+	// the database has later positions than the cluster. With CONFIRM, sources wait until a storing process has
+	// reported those positions. It is set if this process stores, or has declared the aggregator before.
 	confirm atomic.Bool
 }
 
@@ -355,7 +372,8 @@ func (a *aggregatorCluster) declare(ctx context.Context) error {
 	return nil
 }
 
-// pipeline sends commands once. A refusal that will pass wraps [ErrNotApplied].
+// pipeline sends commands once, after declaring the aggregator if necessary. It wraps temporary refusals in
+// [ErrNotApplied], so that callers retry them.
 func (a *aggregatorCluster) pipeline(ctx context.Context, commands [][]any) []result {
 	if err := a.declare(ctx); err != nil {
 		return slices.Repeat([]result{{err: err}}, len(commands))

@@ -15,24 +15,29 @@ import (
 type rowsAttempt[K Key, V any] struct {
 	*storer[K, V]
 	rowsClaim
-	deadline *time.Timer
-	rejected []rejection
+	deadline *time.Timer // cancels the attempt after StoreTimeout; restarted for each page and each write
+	rejected []rejection // not reported to the cluster yet
 }
 
+// rejection is a row that cannot be stored. AGG.REJECT makes it a dead letter.
 type rejection struct {
-	key string // the cell
+	key string // as the cluster encodes it
 	err error
 }
 
-// readRow is a row with the cell of its key.
+// readRow is a decoded row. cell is its key as the cluster encodes it, which AGG.REJECT needs.
 type readRow[K Key, V any] struct {
 	cell string
 	row  Row[K, V]
 }
 
-// writeRows stores rows, or returns a rejection after undoing that. path names the half, if the rows are one.
+// writeRows stores either all rows or none. It returns a rejection if some row is at fault, and err for any other
+// failure. path says which part of a bisection the rows are: "" is the whole, "0" its first half, "01" the second half
+// of that, and so on.
 type writeRows[K Key, V any] func(rows []Row[K, V], path string) (rejection, err error)
 
+// run stores the generation, and tells the cluster. An earlier attempt may have stored it already. In an SQL database,
+// the [guard] row detects that. Without one, it is up to StoreOnce and its idempotency key.
 func (a *rowsAttempt[K, V]) run(ctx context.Context) error {
 	if a.guard == nil {
 		return a.storeUnguarded(ctx)
@@ -41,7 +46,8 @@ func (a *rowsAttempt[K, V]) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if a.positions != nil { // the cluster does not need them
+	// The cluster needs the database's positions only if the claim came without any, as after a recovery.
+	if a.positions != nil {
 		positions = ""
 	}
 	return a.done(ctx, positions)
@@ -49,14 +55,17 @@ func (a *rowsAttempt[K, V]) run(ctx context.Context) error {
 
 func (a *rowsAttempt[K, V]) done(ctx context.Context, positions string) error {
 	_, err := a.cluster.call(ctx, "AGG.DONE", a.token, positions)
-	if redis.HasErrorPrefix(err, "NOCLAIM") { // either an earlier attempt has succeeded, or the next claim repeats it
+	// NOCLAIM is harmless. Either this is a retry of an AGG.DONE that was applied, or the claim was lost, and the next
+	// worker will find that the generation is stored.
+	if redis.HasErrorPrefix(err, "NOCLAIM") {
 		return nil
 	}
 	return err
 }
 
-// storeGuarded returns the sources' positions in the database. It reads the rows only while the guard is locked, so that
-// no other attempt is about to reject one of them.
+// storeGuarded stores the generation in one SQL transaction, and returns the sources' positions in the database. It
+// locks the guard before it reads any rows. Otherwise it could store a row that another attempt is about to make a dead
+// letter.
 func (a *rowsAttempt[K, V]) storeGuarded(ctx context.Context) (positions string, _ error) {
 	tx, stored, err := a.guard.begin(ctx, a.oldest)
 	if err != nil {
@@ -74,7 +83,8 @@ func (a *rowsAttempt[K, V]) storeGuarded(ctx context.Context) (positions string,
 		if err := a.bisect(page, "", write); err != nil || len(a.rejected) == 0 {
 			return err
 		}
-		// After the commit, a retry would skip them.
+		// Rejected rows must become dead letters before the commit. If the process died just after committing, the next
+		// attempt would skip the whole generation, and these rows would be lost.
 		for _, r := range a.cluster.c.pipelineRetrying(ctx, a.rejections()) {
 			if r.err != nil {
 				return r.err
@@ -93,7 +103,9 @@ func (a *rowsAttempt[K, V]) storeGuarded(ctx context.Context) (positions string,
 	return tx.positions, tx.commit(ctx, a.fence)
 }
 
-// storeUnguarded passes the same rows with an idempotency key in every attempt, so rejections wait for the end.
+// storeUnguarded stores the generation with StoreOnce. An idempotency key must stand for the same rows in every
+// attempt, so the rows are read in full and sorted. For the same reason AGG.REJECT, which removes a row from the
+// generation, is sent only at the end, in one transaction with AGG.DONE.
 func (a *rowsAttempt[K, V]) storeUnguarded(ctx context.Context) error {
 	var all []readRow[K, V]
 	err := a.eachPage(ctx, func(page []readRow[K, V]) error {
@@ -146,6 +158,7 @@ func (a *rowsAttempt[K, V]) eachPage(ctx context.Context, f func(page []readRow[
 			return cmp.Or(err, errBadReply)
 		}
 
+		// The reply has the next cursor, which is "0" at the end, and a flat list: each row's key, then its fields.
 		cells, _ := reply[1].([]any)
 		page := make([]readRow[K, V], 0, len(cells)/(1+len(schema.columns)))
 		for cells := range slices.Chunk(cells, 1+len(schema.columns)) {

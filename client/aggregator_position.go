@@ -48,6 +48,7 @@ func (p Position) Offset() int64 { return p.offset }
 // String returns the offset or the stream id. The zero value is "0", after which XREAD returns all entries.
 func (p Position) String() string { return cmp.Or(p.cell(), "0") }
 
+// cell returns the position as the AGG commands write it. That of a new source is empty.
 func (p Position) cell() string {
 	switch p.kind {
 	case offsetPosition:

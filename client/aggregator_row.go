@@ -34,8 +34,12 @@ const (
 	maxCell  = 64 << 10
 )
 
-// absentCell stands for a value that a row does not have. Any other cell that starts with it has a type tag as its
-// second byte.
+// A cell is the string that encodes one key or value. absentCell, a single NUL byte, stands for a value that a row does
+// not have.
+//
+// Keys and values of the operator last are text, unless they start with a NUL byte and a type tag: i for an integer, f
+// for a float, b for bytes, or s for text that itself starts with NUL. So text may have only maxCell-2 bytes. The
+// values of the other operators are always numbers, and have no tag.
 const absentCell = "\x00"
 
 // value is one field of a row. Which of its members is used depends on the field's type.
@@ -145,6 +149,8 @@ func (s *schema) extract(from reflect.Value, values []value) (size int, _ error)
 }
 
 // merge adds next to row. It returns false, and changes nothing, if a sum would overflow.
+//
+// A number uses either integer or float, and the other stays 0. So each operator can be applied to both.
 func (s *schema) merge(row, next []value) bool {
 	for i := range s.columns {
 		if s.columns[i].operator == "sum" && sumOverflows(&row[i], &next[i]) {
@@ -174,6 +180,7 @@ func (s *schema) merge(row, next []value) bool {
 }
 
 func sumOverflows(a, b *value) bool {
+	// Unless the addition wraps around, the sum exceeds a exactly if b is positive.
 	wraps := (a.integer+b.integer > a.integer) != (b.integer > 0)
 	return wraps || math.IsInf(a.float+b.float, 0)
 }

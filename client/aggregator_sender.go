@@ -11,6 +11,13 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
+// AGG.ADD is not naturally idempotent, yet it must be sent again after a lost reply. So each batch names the position
+// at which the previous one ended, and the cluster applies it only if it is at that position. The reply has the
+// cluster's position, which shows which batches have been applied.
+//
+// The events of a source have the positions that the application gives them. Those of [Aggregator.Add] have none, so
+// they belong to the writer: a stand-in for a source, with a random name, whose positions number its batches.
+
 const (
 	// Events are combined for this long before they are sent. A process that dies loses a writer's unsent events, whereas
 	// those of a source are read again.
@@ -31,18 +38,18 @@ const (
 // rowsEvent is the rows of one event.
 type rowsEvent[K Key] struct {
 	keys   []K
-	values []value // those of all keys
-	size   int
+	values []value // one per column for the first key, then for the second, and so on
+	size   int     // bytes of text in the keys and values
 }
 
-// chain is a source or a writer. Each of its batches is applied only if the cluster is at the end of the previous one.
+// chain is the queue of unacknowledged batches of one source, or of the writer.
 type chain[K Key] struct {
 	name           string
 	acknowledged   string // the position in the cluster, as far as is known
 	acknowledgedAt time.Time
-	open           *batch[K]
-	sealed         []*batch[K]
-	lost           error
+	open           *batch[K]   // the batch that takes new events, or nil
+	sealed         []*batch[K] // the batches that are ready to be sent, oldest first
+	lost           error       // set once the cluster has reported an unexpected position for a source
 }
 
 func (c *chain[K]) lose(aggregator, position string) {
@@ -53,12 +60,12 @@ func (c *chain[K]) lose(aggregator, position string) {
 // batch holds combined events. A key occurs again if its sum would overflow. A sealed batch's rows never change.
 type batch[K Key] struct {
 	rowsEvent[K]
-	index    map[K]int
+	index    map[K]int // the latest row of each key; nil once the batch is sealed
 	began    time.Time
-	position Position
+	position Position // where the chain is after this batch
 	// doubtfulSince is when it was first sent without a definite reply, in the time of [Client.now].
 	doubtfulSince time.Time
-	ended         bool
+	ended         bool // acknowledged or discarded
 }
 
 // sender combines the events that are added to an aggregator, and sends them to the cluster exactly once.
@@ -74,9 +81,9 @@ type sender[K Key] struct {
 	written     int64       // the number of the writer's batches
 	chains      []*chain[K] // those that have batches
 	rows, bytes int         // in all batches
-	spareIndex  map[K]int   // that of a full batch, so that the next one need not grow its own
+	spareIndex  map[K]int   // the emptied index of a full batch, which the next batch reuses
 	failure     error       // why the last attempt failed
-	dropped     error       // for the next flush
+	dropped     error       // reports discarded batches of the writer; the next flush returns it
 	closed      bool
 }
 
@@ -157,6 +164,7 @@ func (s *sender[K]) add(c *chain[K], e *rowsEvent[K], at Position) {
 	}
 
 	width := len(schema.columns)
+	// The size is an upper bound. The whole event counts if it adds a row, or may put longer text into one.
 	grown := schema.hasText
 	for n, key := range e.keys {
 		values := e.values[n*width : (n+1)*width]
@@ -180,6 +188,7 @@ func (s *sender[K]) add(c *chain[K], e *rowsEvent[K], at Position) {
 	}
 }
 
+// seal closes a chain's open batch to further events, so that every attempt sends the same rows. s.mu must be held.
 func (s *sender[K]) seal(c *chain[K]) {
 	b := c.open
 	if c == s.writer {
@@ -195,7 +204,8 @@ func (s *sender[K]) seal(c *chain[K]) {
 	c.sealed = append(c.sealed, b)
 }
 
-// flush waits until the batches that exist have ended, or until none of them has for [Config.Timeout].
+// flush waits until all current batches are acknowledged or discarded. It gives up after [Config.Timeout] without
+// progress.
 func (s *sender[K]) flush(ctx context.Context) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -212,6 +222,8 @@ func (s *sender[K]) flush(ctx context.Context) error {
 	for len(awaited) > 0 {
 		waiting := len(awaited)
 		s.await(ctx, func() bool {
+			// Waiting is pointless if the cluster refuses the events. But the cause of an old refusal may have been
+			// fixed, so only an attempt that has ended during this flush counts. Each attempt replaces s.changed.
 			refused := s.changed != before && errors.Is(s.failure, ErrConfig)
 			return refused || slices.ContainsFunc(awaited, ended)
 		})
@@ -270,7 +282,9 @@ func (s *sender[K]) run(ctx context.Context) {
 			backoff = retryEvery
 			continue
 		}
-		if backoff < retryMax && 2*backoff >= retryMax { // once per outage, and not for a failover
+		// Report only the failure at which the backoff reaches its maximum. That happens once per outage, and not at
+		// all during a brief failover.
+		if backoff < retryMax && 2*backoff >= retryMax {
 			s.cluster.report(failure)
 		}
 		pause(ctx, jitter(backoff))
@@ -328,7 +342,7 @@ func (s *sender[K]) send(ctx context.Context, due []sending[K]) (failure error) 
 	defer s.mu.Unlock()
 	for i, r := range results {
 		d := due[i]
-		reply, _ := r.value.([]any)
+		reply, _ := r.value.([]any) // whether the batch was applied, and the chain's position
 		if r.err == nil && len(reply) != 2 {
 			r.err = fmt.Errorf("%w: %w", ErrUnknownOutcome, errBadReply)
 		}
@@ -339,7 +353,7 @@ func (s *sender[K]) send(ctx context.Context, due []sending[K]) (failure error) 
 		case r.err == nil && !d.batch.ended:
 			position, _ := reply[1].(string)
 			s.observe(d, position)
-		case r.err == nil:
+		case r.err == nil: // an earlier reply has ended the batch
 		case isUnavailable(r.err) && !errors.Is(r.err, redis.ErrClosed), errors.Is(r.err, ErrConfig):
 			failure = r.err
 		default:
@@ -371,8 +385,12 @@ func (s *sender[K]) command(d sending[K]) []any {
 	return args
 }
 
-// observe handles the position in a reply. Only the reply to a chain's first batch can prove that the chain is broken.
-// A source's events up to that position are counted, even if another reader has sent them.
+// observe handles the cluster's position in the reply to a batch. s.mu must be held.
+//
+// If one of the chain's batches ends at that position, all events up to there are counted, even if another reader of
+// the source has sent them. Any other position means that the batch was not applied. For a later batch of a pipeline,
+// the reason may be merely that its predecessor failed. For the first, the cluster is not where this process left it:
+// it has forgotten the writer, or the source is lost.
 func (s *sender[K]) observe(d sending[K], position string) {
 	c := d.chain
 	i := slices.IndexFunc(c.sealed, func(b *batch[K]) bool { return b.position.cell() == position })
@@ -406,11 +424,16 @@ func (s *sender[K]) end(c *chain[K], batches []*batch[K]) {
 	}
 }
 
+// doubtfulBatches returns the writer's batches that may or may not have been applied.
 func (s *sender[K]) doubtfulBatches() []*batch[K] {
 	return slices.DeleteFunc(slices.Clone(s.writer.sealed), func(b *batch[K]) bool { return b.doubtfulSince.IsZero() })
 }
 
-// checkWriter replaces the writer before the cluster may forget it. A first batch would otherwise be applied again.
+// checkWriter gives the writer a new name before the cluster may forget the old one. That costs nothing while no batch
+// is in doubt, so an idle writer is renamed early.
+//
+// A batch in doubt must be retried under the old name. If it is the writer's first, the retries must stop in time: a
+// forgotten writer looks like a new one, so the cluster would apply that batch again.
 func (s *sender[K]) checkWriter() {
 	doubtful, now := s.doubtfulBatches(), s.cluster.c.now()
 	switch {
@@ -422,6 +445,8 @@ func (s *sender[K]) checkWriter() {
 }
 
 // replaceWriter continues under a new id after the cluster has forgotten the writer's position.
+//
+// It discards the batches that may have been applied, since they could count twice under the new id.
 func (s *sender[K]) replaceWriter() {
 	if doubtful := s.doubtfulBatches(); len(doubtful) > 0 {
 		rows := s.rows

@@ -16,6 +16,9 @@ import (
 
 // guard is an aggregator's row in the table phonond_aggregators: the last stored generation, and the positions of the
 // sources at its end. The Python package uses the same table.
+//
+// The guard makes storing idempotent. The transaction that writes a generation's rows also locks and advances the
+// guard, so a second attempt waits for the first, and then sees whether it has committed.
 type guard struct {
 	db      *sql.DB
 	number  int // of the Redis database
@@ -50,6 +53,10 @@ type guardedTx struct {
 }
 
 // begin locks the guard, and reports whether the generation is stored already.
+//
+// The application's Store must not commit, but it can, for example by DDL in MySQL. To detect that, begin writes the
+// negated generation to the guard, and [guardedTx.commit] overwrites it. So another transaction sees a negative number
+// only after a premature commit.
 func (g *guard) begin(ctx context.Context, generation int64) (_ *guardedTx, stored bool, err error) {
 	tx := &guardedTx{guard: g}
 	tx.conn, err = g.db.Conn(ctx)
@@ -66,7 +73,8 @@ func (g *guard) begin(ctx context.Context, generation int64) (_ *guardedTx, stor
 	if err != nil {
 		return nil, false, err
 	}
-	if tx.lock(ctx) != nil { // a user without the privilege to create tables can still use an existing one
+	// The table is created only after a failure, so that a user who may not create tables can use an existing one.
+	if tx.lock(ctx) != nil {
 		if err := tx.createAndLock(ctx); err != nil {
 			return nil, false, err
 		}
@@ -89,7 +97,7 @@ func (g *guard) begin(ctx context.Context, generation int64) (_ *guardedTx, stor
 	case max(last, -last) >= generation:
 		return tx, true, nil
 	}
-	return tx, false, tx.record(ctx, -generation) // until commit has seen all rows
+	return tx, false, tx.record(ctx, -generation) // marks the generation as incomplete
 }
 
 func (g *guard) findDialect(ctx context.Context, conn *sql.Conn) (int32, error) {
@@ -112,6 +120,8 @@ func (g *guard) findDialect(ctx context.Context, conn *sql.Conn) (int32, error) 
 }
 
 // lock begins the transaction. A worker that hangs must not keep the guard locked, so the database gets a timeout too.
+//
+// It locks the guard with an upsert that changes nothing, which also works if the row does not exist yet.
 func (tx *guardedTx) lock(ctx context.Context) (err error) {
 	tx.Tx, err = tx.conn.BeginTx(ctx, nil)
 	if err != nil {
@@ -192,6 +202,7 @@ func (tx *guardedTx) write(ctx context.Context, store func() error) (rejection, 
 	return rejection, nil
 }
 
+// commit advances the guard to fence, and commits. All generations up to that number then count as stored.
 func (tx *guardedTx) commit(ctx context.Context, fence int64) error {
 	if err := tx.record(ctx, fence); err != nil {
 		return err
@@ -234,6 +245,7 @@ func concernsRow(err error) bool {
 	}
 	var coded interface{ Code() int }
 	if errors.As(err, &coded) && strings.Contains(reflect.TypeOf(coded).String(), "sqlite") {
+		// The low byte of an extended result code is the primary code.
 		return slices.Contains(sqliteRowCodes, int64(coded.Code()&0xff))
 	}
 	for e := err; e != nil; e = errors.Unwrap(e) {

@@ -19,7 +19,7 @@ const (
 	expiryMargin = 2 * time.Second
 	// maxOverdueAttempts is how many attempts may still run after their deadline. Each keeps a connection.
 	maxOverdueAttempts = 3
-	// storerPrefix begins the name of a session that even a full cluster opens.
+	// storerPrefix begins the name of a storer's session. The cluster opens such a session even when it is full.
 	storerPrefix = "aggregator/"
 )
 
@@ -45,8 +45,11 @@ type rowsClaim struct {
 	oldest, newest int64         // the unstored generations, or 0
 	delay          time.Duration // until the oldest is due, or 0 if that is unknown
 	token          int64         // if it is not 0, this worker must store the oldest generation
-	positions      *string       // nil if the cluster needs those in the database
-	fence          int64         // what the guard records for the generation
+	// positions holds the sources' positions at the end of the generation. It is nil if the cluster may be behind the
+	// database, as after a recovery. AGG.DONE must then report the database's positions.
+	positions *string
+	// fence is the number that the database records as stored: the last one before the next generation.
+	fence int64
 }
 
 func newStorer[K Key, V any](ctx context.Context, cluster *aggregatorCluster, o AggregatorOptions[K, V]) *storer[K, V] {
@@ -72,7 +75,7 @@ func newStorer[K Key, V any](ctx context.Context, cluster *aggregatorCluster, o 
 }
 
 func (s *storer[K, V]) run(ctx context.Context) {
-	reported := ""
+	reported := "" // the last reported error, so that a lasting failure is reported once
 	for !s.left.Load() && ctx.Err() == nil {
 		claim, err := s.claim(ctx)
 		wait := min(cmp.Or(claim.delay, s.o.Every), jitter(claimInterval))
@@ -108,6 +111,7 @@ func (s *storer[K, V]) leaveOnce(ctx context.Context) (err error) {
 	s.left.Store(true)
 	close(s.leaving)
 	defer s.cancel()
+	// Wait for run to finish its attempt and give up the turn. If ctx ends first, that attempt is cancelled.
 	stop := context.AfterFunc(ctx, s.cancel)
 	s.turn <- struct{}{}
 	stop()
@@ -121,10 +125,14 @@ func (s *storer[K, V]) leaveOnce(ctx context.Context) (err error) {
 	return err
 }
 
+// storeRest returns once the generations that exist at its start are stored, or can be left to another worker.
+//
+// The cluster ends the open generation early only for the last worker to leave. Another worker may be dead but still
+// registered, so storeRest keeps asking until such a worker's session would have expired.
 func (s *storer[K, V]) storeRest(ctx context.Context) error {
 	// After this time, the workers that are still registered were alive when this one began to leave.
 	certain := time.Now().Add(s.o.TTL + expiryMargin)
-	last := int64(0)
+	last := int64(0) // the newest generation in the first reply; later ones are not waited for
 	for {
 		claim, err := s.claim(ctx)
 		last = cmp.Or(last, claim.newest)
@@ -156,7 +164,9 @@ func (s *storer[K, V]) claim(ctx context.Context) (claim rowsClaim, err error) {
 		if err != nil {
 			return claim, err
 		}
-		s.process.registerOwner(s.owner) // the process holds nothing that it could lose, so it replaces a lost session
+		// Registering the owner keeps the process from releasing its claims as orphans. It does not count as holding a
+		// grant, so the process opens a new session if it loses this one.
+		s.process.registerOwner(s.owner)
 	}
 
 	options := []any{"EVERY", milliseconds(s.o.Every)}
@@ -180,6 +190,10 @@ func (s *storer[K, V]) claim(ctx context.Context) (claim rowsClaim, err error) {
 	return parseRowsClaim(reply)
 }
 
+// parseRowsClaim parses a reply of AGG.CLAIM, which is one of these lists:
+//
+//	wait oldest newest delay-ms
+//	claimed oldest newest token positions fence
 func parseRowsClaim(reply []any) (claim rowsClaim, _ error) {
 	number := func(i int) int64 {
 		n, _ := reply[i].(int64)
@@ -231,7 +245,7 @@ func (s *storer[K, V]) store(ctx context.Context, claim rowsClaim) error {
 	if err == nil {
 		return nil
 	}
-	// The next claim replaces this one anyway.
+	// An error of REF.FAIL is ignored, because this worker's next AGG.CLAIM replaces the claim anyway.
 	s.cluster.c.doCancelable(ctx, "REF.FAIL", s.cluster.schema.name, claim.token, errorCell(err))
 	return fmt.Errorf("store generation %d: %w", claim.oldest, err)
 }

@@ -72,8 +72,8 @@ type cached[T any] struct {
 	acquiring chan struct{}
 	// flushing is non-nil while the update is being merged, and is closed when that attempt ends.
 	flushing chan struct{}
-	doubt    doubt
-	split    bool      // see merge.split
+	doubt    doubt     // whether an unanswered merge may have been applied
+	split    bool      // an attempt has asked to start a new record with this update
 	lost     error     // why the update is in Cache.unknown
 	failures int       // number of consecutive merges that have failed with ErrRecord
 	retryAt  time.Time // no background merge starts earlier
@@ -99,6 +99,7 @@ func NewCache[T any](p *Process, u Update[T], o CacheOptions) (*Cache[T], error)
 		return nil, fmt.Errorf("%w: set both Update.Encode and Update.Decode, or neither", ErrConfig)
 	}
 
+	// Any of these options keeps the values of a flush's context from the callbacks: see [Update.Execute].
 	detached := u.ExecuteBatch != nil || o.BackgroundReferences || o.ExecuteTimeout > 0 || o.MaxAttempts > 0
 	o = o.withDefaults()
 	c := &Cache[T]{
@@ -132,8 +133,10 @@ const (
 	// claimCapacity is the backlog of claimed records at which a cache stops claiming, or four times that with
 	// [Update.ExecuteBatch].
 	claimCapacity = 4096
-	// claimHeadroom covers the pipelines of merges and reports in flight, and the reports that gather meanwhile. So a
-	// record needs a REF.CLAIM of its own only if the database lags.
+	// claimHeadroom is how many claims may exceed the capacity because they wait for the cluster, not the database:
+	// those in the pipelines of merges and reports, plus one batch of reports that gathers meanwhile. A merge that
+	// finds no room cannot claim its record, which costs a REF.CLAIM later. That should happen only if the database
+	// lags.
 	claimHeadroom = (flushDepth + reportDepth + 1) * flushBatch
 	// minTracked is the least number of unstored generations that a cache remembers; see [tracker].
 	minTracked = 50_000
@@ -179,6 +182,8 @@ func (c *Cache[T]) Set(ctx context.Context, name string, update T) error {
 		case next.done || err != nil:
 			return err
 		case next.obstacle != nil:
+			// The obstacle is either this name's own entry, which takes no more updates, or one that must be evicted to
+			// make room. If an eviction fails for a reason specific to that entry, the next round picks another.
 			_, failed := c.flush(ctx, []*cached[T]{next.obstacle})
 			if len(failed) == 0 || next.hasAlternative && failed[0].isStuck() {
 				continue
@@ -285,6 +290,7 @@ func (c *Cache[T]) add(ctx context.Context, name string, update T) (added bool, 
 	}
 	c.mu.Unlock()
 
+	// Without an entry, no merge will release the reference.
 	if !added && ref.held.Load() {
 		_, err = ref.Release(ctx, nil)
 	} else if !added {
@@ -389,6 +395,7 @@ func (c *Cache[T]) Pop(ctx context.Context, name string) (update T, ok bool, err
 		return update, false, nil
 	}
 
+	// Wait for a background REF.ACQUIRE, which would leave a reference behind if it came after the release.
 	if e.acquiring != nil {
 		<-e.acquiring
 	}

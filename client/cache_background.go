@@ -88,12 +88,14 @@ func (c *Cache[T]) isCrowded() bool {
 	return nearlyFull || blocksSet
 }
 
-// evictLoop merges the least recently used updates while the cache is crowded. It spares half of the capacity.
+// evictLoop merges the least recently used updates while the cache is crowded. It never evicts so many that the cache
+// would be less than half full.
 func (c *Cache[T]) evictLoop() {
 	c.runPipelines(c.evictNow, flushDepth, func() (send func() failures) {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		if !c.isCrowded() || c.p.Err() != nil { // see Cache.freeze
+		// Once the process has ended, Cache.All hands out the unmerged updates, so they must not be sent.
+		if !c.isCrowded() || c.p.Err() != nil {
 			return nil
 		}
 

@@ -9,6 +9,10 @@ import (
 	"time"
 )
 
+// A flush moves cached updates into the cluster. It freezes a batch of entries, so that they cannot change while c.mu
+// is released, merges them, and removes those that succeeded. A merge may end its resource's generation, whose record
+// the executor then stores in the background. Expire, ExpireAll and Close also wait for that, with a watcher.
+
 // flushBatch is the number of updates per pipeline. Set blocks on a name only while its batch is being merged.
 const flushBatch = 1000
 
@@ -117,15 +121,19 @@ func (c *Cache[T]) Close(ctx context.Context) error {
 	return c.expireAll(ctx, true)
 }
 
+// expireAll implements ExpireAll. With takeOver, it also stores the records that no process has claimed.
 func (c *Cache[T]) expireAll(ctx context.Context, takeOver bool) error {
 	w := c.x.watch(ctx)
 	defer w.close()
 	failed := c.expire(ctx, w, c.allEntries(), c.x.allTracked)
 	unavailable := func(f failure) bool { return isUnavailable(f.err) && !f.isStuck() }
-	if w.caller != nil || w.stopped || slices.ContainsFunc(failed, unavailable) { // more waiting would be in vain
+	// Further waiting is in vain if a wait has given up, or the cluster is unavailable. And a flush from within
+	// Update.Execute could end up waiting for the very record that its caller is storing.
+	if w.caller != nil || w.stopped || slices.ContainsFunc(failed, unavailable) {
 		return c.errorOf(failed)
 	}
 
+	// The cache may have ended more generations than it could track. Those have to be looked up in the cluster.
 	if !slices.ContainsFunc(failed, failure.isPending) {
 		failed = append(failed, w.awaitUntracked(ctx, c.created.Add(-c.o.Hard))...)
 	}
@@ -136,27 +144,32 @@ func (c *Cache[T]) expireAll(ctx context.Context, takeOver bool) error {
 	return c.errorOf(failed)
 }
 
-// expire merges entries, and waits for the generations that this ends and for those that earlier returns.
+// expire merges entries, and waits until the generations that this ends are stored. It also waits for those that
+// previous merges have ended, which the function earlier lists.
 func (c *Cache[T]) expire(
 	ctx context.Context, w *watcher, entries []*cached[T], earlier func() []generationID,
 ) failures {
 	c.lendValues(ctx, w, entries, earlier)
 	attempt := func() (unmerged, unstored failures) {
 		ended, unmerged := c.flush(ctx, entries)
-		if w.caller == nil { // otherwise they include the caller's own
+		// Within Update.Execute, the earlier generations include the one being stored, which cannot finish first.
+		if w.caller == nil {
 			ended = append(ended, earlier()...)
 		}
 		w.add(ended, false)
 		return unmerged, w.wait(ctx)
 	}
 	unmerged, unstored := attempt()
-	if len(unstored) == 0 && slices.ContainsFunc(unmerged, failure.isBlocked) { // the queues may have become shorter
+	// A merge is blocked while too many records of its resource wait to be stored. The wait may have shortened that
+	// queue, so a second attempt can succeed.
+	if len(unstored) == 0 && slices.ContainsFunc(unmerged, failure.isBlocked) {
 		unmerged, unstored = attempt()
 	}
 	return append(unmerged, unstored...)
 }
 
-// lendValues gives the values of a flush's context to the calls for its records. earlier may be nil.
+// lendValues makes the values of ctx visible to the calls of [Update.Execute] for the records that w waits for,
+// although those calls run in the executor's goroutines. earlier is as for [Cache.expire], or nil.
 func (c *Cache[T]) lendValues(ctx context.Context, w *watcher, entries []*cached[T], earlier func() []generationID) {
 	if c.detached.Load() {
 		return
@@ -176,8 +189,8 @@ func (c *Cache[T]) lendValues(ctx context.Context, w *watcher, entries []*cached
 	w.resources = resources
 }
 
-// allEntries returns the entries for which a full flush answers: the cached ones, and those that were given up as
-// unknown since the last such flush began.
+// allEntries returns the entries whose outcome a full flush must report: the cached ones, and those that were given up
+// as unknown since the last such flush began.
 func (c *Cache[T]) allEntries() []*cached[T] {
 	entries := c.selectEntries(func(*cached[T]) bool { return true })
 	c.mu.Lock()
@@ -246,7 +259,7 @@ func (c *Cache[T]) freeze(ctx context.Context, batch []*cached[T]) (frozen []*ca
 		switch {
 		case e.lost != nil: // another merge has given the update up
 			failed = append(failed, failure{resource: e.ref.resource, err: e.lost})
-		case c.entries[e.name] != e:
+		case c.entries[e.name] != e: // merged or popped meanwhile
 		case stopped != nil && !e.frozen():
 			failed = append(failed, failure{resource: c.o.Prefix + e.name, err: withOutcome(ErrNotApplied, stopped)})
 		case cancelled != nil:
@@ -287,6 +300,8 @@ func (c *Cache[T]) mergeFrozen(
 		}
 	}
 
+	// A merge that ends a generation can claim its record in the same command. The executor needs room for each such
+	// claim, so the merges beyond the reservation ask to leave their records unclaimed.
 	reserved := c.x.reserve(len(batch))
 	merges := make([]*merge, len(batch))
 	for i, e := range batch {
@@ -306,7 +321,7 @@ func (c *Cache[T]) mergeFrozen(
 
 	ended = c.p.splitGenerations(ctx, merges)
 	var claims []*job
-	spilled := false
+	spilled := false // a record was left unclaimed for lack of room
 	for _, m := range merges {
 		if m.state != mergeApplied {
 			failed = append(failed, failure{resource: m.ref.resource, err: m.err})
@@ -314,6 +329,7 @@ func (c *Cache[T]) mergeFrozen(
 			ended = append(ended, generationID{resource: m.ref.resource, generation: m.receipt.completion.Generation})
 			spilled = spilled || m.noClaim
 		}
+		// A claim is held under the reference's owner name, which must stay registered until the claim ends.
 		if won := m.ref.claimOf(m.receipt.completion, c.recordType); won != nil {
 			claims = append(claims, won)
 		} else if m.leavesCache() {

@@ -20,6 +20,9 @@ type pendingCompletion struct {
 }
 
 // emulateClaims answers the requests with the given indexes by means of REF.INFO and REF.WAITLAST.
+//
+// REF.WAITLAST claims a resource's oldest completion, whatever its type or generation. So a first pipeline inspects the
+// completions, and a second claims those that are wanted. The answers are written to results.
 func (p *Process) emulateClaims(
 	ctx context.Context, s session, requests []claimRequest, results []claimResult, indexes []int, sel selector,
 ) {
@@ -70,7 +73,9 @@ func (p *Process) emulateClaims(
 			continue
 		}
 		c := &job{Completion: done, recordType: r.recordType, lease: s.lease, unregister: who[n].unregister}
-		if r.generation != 0 && r.generation != c.Generation { // the type of this one was not checked
+		// If the inspected completion has left the queue between the two pipelines, the claim is for another one, whose
+		// type was not checked. It is given back.
+		if r.generation != 0 && r.generation != c.Generation {
 			unwanted = append(unwanted, &outcome{job: c, yield: true})
 		} else {
 			r.state = stateClaimed
@@ -93,6 +98,8 @@ func parsePending(r result) ([]pendingCompletion, error) {
 }
 
 // parseWaitLast parses the reply to REF.WAITLAST: the final payload that this process must now handle.
+//
+//	times-modified generation token payload
 func parseWaitLast(resource string, r result) (c Completion, err error) {
 	if r.err != nil {
 		return c, r.err

@@ -11,9 +11,12 @@ import (
 // after the other.
 const minSuspension = 5 * time.Millisecond
 
+// slept is the latest result of asleep. It rises only in steps of at least minSuspension, which hides the noise.
 var slept atomic.Int64
 
 // asleep returns the total time that the machine has been suspended since its start.
+//
+// That is the difference between CLOCK_BOOTTIME, which runs during a suspension, and CLOCK_MONOTONIC, which does not.
 func asleep() time.Duration {
 	for {
 		before := clock(unix.CLOCK_MONOTONIC)

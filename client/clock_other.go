@@ -26,6 +26,7 @@ func asleep() time.Duration {
 	if sleeps.began.IsZero() {
 		sleeps.began = now
 	}
+	// Round(0) strips the monotonic reading, so the first difference is in wall time, and the second is monotonic.
 	ahead := now.Round(0).Sub(sleeps.began.Round(0)) - now.Sub(sleeps.began)
 	if ahead-sleeps.ahead > minSuspension {
 		sleeps.total += ahead - sleeps.ahead

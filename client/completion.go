@@ -65,7 +65,9 @@ func recovering(f func() error) (err error) {
 		}
 	}()
 	err = f()
-	_ = errors.Is(err, errPermanent) // the methods of an error are the program's too, and panic if it is a nil pointer
+	// The callback may return a nil pointer as its error, whose Is or Unwrap method then panics. Provoke that here,
+	// where the panic is recovered.
+	_ = errors.Is(err, errPermanent)
 	return err
 }
 
@@ -118,13 +120,14 @@ func (p *Process) complete(ctx context.Context, c *job, f Complete, until uint64
 	inner, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(c.lease, cancel)()
+	// The report is deferred, so that the claim also ends if f calls runtime.Goexit. o.err then keeps this value.
 	o := &outcome{job: c, err: errGoexit, until: until}
 	defer func() {
 		switch {
 		case o.err == nil:
 			p.callbacks.noteStored()
 			o.chain = c.Generation < until
-		case inner.Err() != nil || c.lease.Err() != nil:
+		case inner.Err() != nil || c.lease.Err() != nil: // f was cancelled, which is not the record's fault
 			o.yield = true
 		default:
 			o.maxAttempts = p.callbacks.noteFailed(c, o.err)

@@ -32,7 +32,8 @@ type retryPolicy struct {
 	swept      time.Time
 }
 
-// strikes counts the failures of a record that each followed a newly stored record.
+// strikes counts the failures that are probably a record's own fault, because the database has stored another record
+// shortly before each of them.
 type strikes struct {
 	count  int
 	latest time.Time

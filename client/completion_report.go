@@ -19,14 +19,14 @@ type outcome struct {
 	// interrupted is set, with yield, if closing the process has cancelled the call. The claim then ends with the session,
 	// which counts as a crash: the record may be why the worker shuts down.
 	interrupted bool
-	maxAttempts int
+	maxAttempts int    // the record becomes a dead letter once it has failed this often
 	chain       bool   // claim the resource's next completion in the same round trip
 	until       uint64 // the latest generation for chain; 0 for any
 
 	// Set by [Process.report].
-	dead      bool
-	next      *job
-	reportErr error
+	dead      bool  // the record has become a dead letter
+	next      *job  // the claim that chain has won, or nil
+	reportErr error // why the report itself has failed
 }
 
 // stored reports whether the record is stored, and the cluster knows that.
@@ -37,7 +37,8 @@ func (o *outcome) unreported() error {
 	return fmt.Errorf("executed, but it may be executed again: %w", o.reportErr)
 }
 
-// command returns the command that reports the outcome.
+// command returns the command that reports the outcome. canFail says whether REF.FAIL is available. Without it, a
+// failed claim is merely given up, and the process keeps the backoff itself.
 func (o *outcome) command(canFail bool) []any {
 	token := decimal(o.Token)
 	switch {
@@ -93,6 +94,7 @@ func (p *Process) report(ctx context.Context, all []*outcome, sel selector) {
 			o.reportErr = r.err
 		}
 
+		// REF.FAIL replies with "backoff" or "dead", the number of attempts, and the backoff in ms.
 		list, _ := r.value.([]any)
 		switch {
 		case !failed:
@@ -111,6 +113,7 @@ func (p *Process) report(ctx context.Context, all []*outcome, sel selector) {
 			})
 		}
 	}
+	// An older release or an ACL rule has refused REF.FAIL for these. That is remembered, so this call uses REF.YIELD.
 	p.report(ctx, refused, sel)
 }
 
@@ -138,7 +141,7 @@ func (p *Process) sendReports(ctx context.Context, all []*outcome, commands [][]
 	p.c.window.observe(replies)
 	for n, o := range chained {
 		r := p.claimReply(who[n], o.Resource, replies[len(all)+n])
-		p.c.jobs.claim.refusedBy(r.err)
+		p.c.jobs.claim.refusedBy(r.err) // called only to remember a refusal
 		o.next = r.claim
 	}
 

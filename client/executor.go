@@ -35,9 +35,10 @@ const (
 	gatherDelay = 2 * time.Millisecond
 	// stalledAfter is how long an executor may be unable to start a call before it leaves its queue to others.
 	stalledAfter = 10 * time.Second
-	// suspectCrashes is the number of crashes from which a process holds only one such record at a time. A crash
-	// counts against every claim of the session, so records could otherwise reach the cluster's limit together. A
-	// single crash is usually a killed worker's, and its thousands of claims must not be taken over one by one.
+	// suspectCrashes is the number of crashes from which a record is suspected of causing them. When a session expires,
+	// the cluster counts a crash against all records that it had claimed, so one bad record could turn the others into
+	// dead letters. A process therefore holds only one suspect at a time. A single crash is not enough: it usually
+	// means that a worker was killed, and its thousands of claims must not be taken over one by one.
 	suspectCrashes = 2
 )
 
@@ -46,6 +47,9 @@ const (
 // while they have work. Records that fail, or find no room, wait in the cluster.
 //
 // Lock order: Cache.mu, executor.mu, then the locks of the Process.
+//
+// A claim is the exclusive right to execute one completion. A worker calls the application for a batch of claims, and a
+// reporter sends their outcomes to the cluster, which ends them.
 type executor struct {
 	handler
 	p      *Process
@@ -58,9 +62,9 @@ type executor struct {
 	retired     bool // the cache is closed; guarded by p.mu
 
 	mu      sync.Mutex
-	queue   []*job
-	parts   [][]*job // batches that are executed as they are, before the queue
-	reports []*outcome
+	queue   []*job     // claims that wait for a worker
+	parts   [][]*job   // parts of failed batches, and claims that must run alone; they precede the queue
+	reports []*outcome // outcomes that wait for a reporter
 	// active counts, by resource, the claims and the requests for one that are in flight. Each ends with an event.
 	active    map[string]int
 	held      int // claims, and room reserved for more
@@ -69,8 +73,8 @@ type executor struct {
 	suspects  int // claims with at least suspectCrashes
 
 	workers, reporters int
-	gathering          bool // a reporter is about to take the reports
-	lastStart          time.Time
+	gathering          bool              // a reporter is about to take the reports
+	lastStart          time.Time         // when a call or a worker last started, or a worker ended
 	executing          map[*job]struct{} // the claims that have had a call
 	abandoned          int               // calls that are still running after their deadline
 	hung               map[string]int    // the resources of abandoned calls for a single record
@@ -99,6 +103,7 @@ func (p *Process) newExecutor(h handler, policy *retryPolicy) *executor {
 
 	var earlier []*executor
 	p.mu.Lock()
+	// An executor without types comes from OnCompletion, and must leave alone what the existing executors handle.
 	if x.types == nil {
 		earlier = slices.Clone(p.executors)
 		x.accepts = leaveTo(earlier)
@@ -160,6 +165,8 @@ func (x *executor) reserve(n int) int {
 }
 
 // merged ends a reservation. It tracks the generations that the merges have ended, and queues their claims.
+//
+// spilled says that a merge has left a record unclaimed for lack of room, so that a poll has to find it.
 func (x *executor) merged(reserved int, ended []generationID, claims []*job, spilled bool) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -169,7 +176,7 @@ func (x *executor) merged(reserved int, ended []generationID, claims []*job, spi
 		x.tracked.add(id)
 	}
 	for i, c := range claims {
-		x.admit(c, i < reserved) // without NOCLAIM, there can be more claims than room
+		x.admit(c, i < reserved) // older releases lack NOCLAIM, and may grant more claims than were reserved
 	}
 	if spilled {
 		signal(x.rescan)
@@ -191,10 +198,11 @@ func (x *executor) claim(ctx context.Context, requests []claimRequest, force boo
 	var indexes []int
 	var send []claimRequest
 	x.mu.Lock()
+	// Each request reserves its room and its resource, because x.mu is released while the cluster is asked.
 	room := x.room(x.capacity)
 	for i, q := range requests {
 		switch {
-		case q.verify:
+		case q.verify: // asks about a generation that has left the queue, so it needs no room
 		case x.active[q.resource] > 0:
 			results[i].state = stateActive
 			continue
@@ -226,6 +234,7 @@ func (x *executor) claim(ctx context.Context, requests []claimRequest, force boo
 		if r.claim != nil {
 			x.admit(r.claim, true)
 		} else if !send[n].verify {
+			// A watcher that found the resource active waits for an event, even if nothing was claimed.
 			x.publish(event{generationID: generationID{resource: send[n].resource}})
 		}
 	}
@@ -250,7 +259,8 @@ func (x *executor) admit(c *job, fits bool) {
 	case !fits:
 		x.reports = append(x.reports, &outcome{job: c, yield: true})
 	case c.crashes >= suspectCrashes || x.active[c.Resource] > 1:
-		// An earlier claim of the resource may be queued if the cluster has revoked it.
+		// A suspect runs alone. So does a second claim of a resource, since a batch must have distinct names: the first
+		// claim may still be queued here after the cluster has revoked it.
 		x.parts = append(x.parts, []*job{c})
 	default:
 		x.queue = append(x.queue, c)
@@ -259,6 +269,7 @@ func (x *executor) admit(c *job, fits bool) {
 
 // dispatch starts the workers and reporters that have something to do. x.mu must be held.
 func (x *executor) dispatch() {
+	// Claims that cannot be executed here are given back, so that other processes can take them.
 	if x.p.Err() != nil || x.stalled() {
 		for _, c := range append(x.queue, slices.Concat(x.parts...)...) {
 			x.reports = append(x.reports, &outcome{job: c, yield: true})
@@ -295,6 +306,8 @@ func (x *executor) finish(all []*outcome) {
 		waiting := x.tracked.generations[o.Resource]
 		succeeded := o.err == nil && !o.yield
 		laterWaits := len(waiting) > 0 && waiting[len(waiting)-1] > o.Generation
+		// Claim the resource's next completion along with the report, if there may be one. Nothing was queued behind a
+		// fresh claim, so it is worth asking only if this cache has ended a later generation since.
 		o.chain = succeeded && (!o.fresh || laterWaits)
 	}
 	x.reports = append(x.reports, all...)
@@ -302,6 +315,8 @@ func (x *executor) finish(all []*outcome) {
 }
 
 // sendReports reports one pipeline of outcomes, and releases their claims.
+//
+// If gather is set, it first waits briefly for the running workers to add more outcomes.
 func (x *executor) sendReports(gather bool) {
 	if gather {
 		pause(x.p.ctx, gatherDelay)

@@ -18,14 +18,16 @@ const (
 	returnGrace = time.Second
 )
 
-// errStillRunning counts as unsuitable, because the call may yet store the record. Had that become a dead letter, a
-// retry would store it again.
+// errStillRunning is the error for a record whose call has ignored its deadline. That call may yet store the record. If
+// the record became a dead letter meanwhile, an operator's retry would store it twice. The mark errUnsuitable puts that
+// off, by giving the record the high limit on attempts.
 var errStillRunning = markedError{
 	error: errors.New("a call for this record has not returned, although its context is done"),
 	mark:  errUnsuitable,
 }
 
-// call is a running call of handler.execute. Its context holds it under the executor as the key.
+// call is a running call of handler.execute. It is a value of the call's context, with the executor as the key, so that
+// a flush can tell that it was started from within the callback.
 type call struct {
 	batch               []*job
 	returned, abandoned bool // guarded by executor.mu
@@ -61,12 +63,15 @@ func (x *executor) probe(batch []*job, batchErr error) {
 		x.failAlone(failed, err)
 		batch = batch[1:]
 		if err == nil || errors.Is(err, errPermanent) {
+			// This is no outage, so bisection can find the records at fault.
 			x.split(batch, batchErr)
 			return
 		}
 	}
 
-	// A record gets its last attempt alone, so that it never becomes a dead letter because of others.
+	// All probes have failed, so the database is taken to be down, and the rest of the batch fails without further
+	// calls. Only a record on its last attempt is tried alone, so that it never becomes a dead letter because of
+	// others.
 	limit := x.policy.batchLimit()
 	isLast := func(c *job) bool { return c.attempts+1 >= int64(limit) }
 	x.requeue(slices.DeleteFunc(slices.Clone(batch), func(c *job) bool { return !isLast(c) }), 1)
@@ -147,6 +152,8 @@ func (x *executor) try(batch []*job) (failed []*job, err error) {
 	} else if ready[0].lease.Err() == nil {
 		return ready, err
 	}
+	// The call has either succeeded, or failed after its lease ended. Such a failure is not the records' fault, so
+	// their claims are given up without counting an attempt.
 	finished = append(finished, outcomesOf(ready, outcome{
 		yield:       err != nil,
 		interrupted: err != nil && errors.Is(x.p.Err(), ErrClosed),
@@ -161,8 +168,8 @@ func (x *executor) isHung(resource string) bool {
 	return x.hung[resource] > 0
 }
 
-// call calls handler.execute in a goroutine of its own, which it abandons soon after the deadline. The claims' leases
-// are valid, so they end together.
+// call calls handler.execute in a goroutine of its own, which it abandons soon after the deadline. All claims of the
+// batch belong to the current session, so the lease of the first serves as the context for all.
 func (x *executor) call(batch []*job, values []any) error {
 	running := &call{batch: slices.Clone(batch)}
 	ctx := context.WithValue(x.contextFor(batch[0]), x, running)

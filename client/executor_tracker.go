@@ -78,9 +78,11 @@ func (x *executor) untrack(id generationID) {
 	x.tracked.remove(id)
 }
 
-// checkTracked forgets the tracked generations that other processes have stored, and claims those that are ready,
-// until the process ends, or the executor is replaced and none is left. A user who may not list completions has no
-// other retries.
+// checkTracked periodically asks the cluster about the tracked generations. It forgets those that other processes have
+// stored, and claims those that are ready. For a user who may not list completions, this is the only way in which
+// failed records are retried in the background.
+//
+// It runs until the process ends, or until the executor has been replaced and tracks nothing.
 func (x *executor) checkTracked() {
 	next := func() bool {
 		if pause(x.polling, jitter(x.p.o.TTL/2)) {
@@ -97,8 +99,11 @@ func (x *executor) checkTracked() {
 	}
 }
 
-// awaitUntracked waits for the generations that the tracker has omitted. Any record of the cache's type that is old
-// enough may be one of them. None was first merged before oldest.
+// awaitUntracked waits for the generations that the tracker had no room for. Their names are unknown, so it lists the
+// unstored records of the cache's type, and waits for all that had their first merge before the last overflow. A
+// listing may be incomplete, so it repeats that until none is found.
+//
+// A dead letter whose first merge was before oldest predates this cache, and is ignored.
 func (w *watcher) awaitUntracked(ctx context.Context, oldest time.Time) failures {
 	x := w.x
 	x.mu.Lock()
@@ -121,7 +126,8 @@ func (w *watcher) awaitUntracked(ctx context.Context, oldest time.Time) failures
 			if row.State == RecordOpen || tooRecent || earlierDeadLetter {
 				continue
 			}
-			// REF.PENDING has no types or generations, so only its records that this cache can claim are waited for.
+			// Without REF.RECORDS, the list comes from REF.PENDING, which has no types or generations. Such a row may
+			// be another cache's, so it is optional: it is executed if it can be claimed, and causes no error.
 			w.add([]generationID{{resource: row.Resource, generation: row.Generation}}, row.Generation == anyGeneration)
 			found = found || row.Generation != anyGeneration
 		}

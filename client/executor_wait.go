@@ -56,12 +56,15 @@ type watcher struct {
 }
 
 // target is a resource that a watcher waits for.
+//
+// A resource's completions form a queue, which they leave in the order of their generations. So whenever the watcher
+// sees a generation at the head, it knows that all earlier ones have left, although not whether they were stored.
 type target struct {
 	resource    string
-	generations []uint64 // ascending; the flush waits for these
-	required    uint64   // the latest generation for which the flush answers; later ones are only taken over
-	floor       uint64   // earlier generations have left the queue, stored or as dead letters
-	due         bool
+	generations []uint64  // ascending; the flush waits for these
+	required    uint64    // generations up to this one must be stored; later ones are optional
+	floor       uint64    // earlier generations have left the queue, stored or as dead letters
+	due         bool      // the target is in watcher.due
 	pollAt      time.Time // zero unless another process or a backoff is in the way
 	interval    time.Duration
 	backedOff   bool   // the deadline has been extended for a backoff
@@ -138,7 +141,9 @@ func (w *watcher) wait(ctx context.Context) (failed failures) {
 	w.noteProgress()
 	for {
 		now := time.Now()
-		executing := !now.Before(w.deadline) && w.isExecuting() // first, because the call may end with an event
+		// A call that is still running keeps the wait alive past the deadline. That is checked before the events are
+		// applied. In the other order, a call that ended in between would be seen neither as running nor as done.
+		executing := !now.Before(w.deadline) && w.isExecuting()
 		w.applyEvents()
 		var stop error
 		switch {
@@ -191,7 +196,7 @@ func (w *watcher) isExecuting() bool {
 	return false
 }
 
-// giveUp stops waiting for a target.
+// giveUp stops waiting for a target. That counts as a failure unless only optional generations are left.
 func (w *watcher) giveUp(t *target, cause error) {
 	delete(w.targets, t.resource)
 	if t.generations[0] > t.required {
@@ -215,6 +220,7 @@ func (w *watcher) resolve(t *target, generation uint64, dead error) {
 	if !found {
 		return
 	}
+	// An optional dead letter causes no error here, so it stays tracked until a flush reports it.
 	reported := dead != nil && generation <= t.required
 	if reported {
 		w.failed = append(w.failed, failure{resource: t.resource, err: dead})
@@ -229,6 +235,8 @@ func (w *watcher) resolve(t *target, generation uint64, dead error) {
 	}
 }
 
+// applyEvents updates the targets with the outcomes of the executor's own claims. A failed attempt at or before an
+// awaited generation ends the wait for that resource.
 func (w *watcher) applyEvents() {
 	w.x.mu.Lock()
 	events := w.events
@@ -246,6 +254,7 @@ func (w *watcher) applyEvents() {
 		case e.err != nil && e.generation <= t.generations[len(t.generations)-1]:
 			t.err = e.err
 			t.floor = e.generation
+		// A request has won no claim. If a poll is scheduled, asking again at once would be a busy loop.
 		case e.generation == 0 && !t.pollAt.IsZero():
 			continue
 		}
@@ -286,7 +295,9 @@ func (w *watcher) ask(ctx context.Context) bool {
 	x.mu.Lock()
 	room := min(x.room(x.capacity), x.p.c.window.size())
 	x.mu.Unlock()
-	if w.caller != nil { // the claims that fill the executor may all be waiting like this one
+	// A flush from within a callback ignores the capacity. The executor may be full of calls that all wait for such a
+	// flush, and then room would never become free.
+	if w.caller != nil {
 		room = x.p.c.window.size()
 	}
 
@@ -298,6 +309,8 @@ func (w *watcher) ask(ctx context.Context) bool {
 		if w.targets[t.resource] != t {
 			continue
 		}
+		// One request for the last generation claims whichever completion is at the head of the queue. Each generation
+		// that has left the queue needs a request of its own, to learn whether it became a dead letter.
 		for i, g := range t.generations {
 			if verify := g < t.floor; verify || i == len(t.generations)-1 {
 				requests = append(requests, claimRequest{resource: t.resource, until: g, verify: verify})
@@ -343,6 +356,7 @@ func (w *watcher) applyResult(t *target, q claimRequest, r claimResult) {
 
 // applyObstacle schedules the next poll for a target whose completion cannot be claimed now.
 func (w *watcher) applyObstacle(t *target, r claimResult) {
+	// r.generation is the head of the queue. If awaited generations precede it, their outcome can be asked for at once.
 	if r.generation != 0 {
 		if r.generation > t.floor {
 			w.noteProgress()

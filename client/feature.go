@@ -19,7 +19,8 @@ type feature struct {
 	refused   atomic.Pointer[time.Time]
 }
 
-// jobFeatures are the parts of feature level 6. ACL rules can forbid each command separately.
+// jobFeatures tracks the commands of feature level 6: the options of REF.MERGE, REF.CLAIM, REF.FAIL and REF.RECORDS.
+// Each has its own state, because ACL rules can forbid commands separately.
 type jobFeatures struct {
 	mergeOptions, claim, fail, records feature
 	coalesce                           feature // REF.MERGE's COALESCE and digest "*", of level 7
@@ -43,6 +44,8 @@ func (f *feature) refusedBy(err error) bool {
 	if err == nil {
 		return false
 	}
+	// NOPERM may also concern a key, which says nothing about the command. An older release answers an unknown option
+	// with a syntax error.
 	forbidden := redis.HasErrorPrefix(err, "NOPERM") && strings.Contains(err.Error(), "to run")
 	if !forbidden && !needsUpgrade(err) && !redis.HasErrorPrefix(err, "syntax error") {
 		return false
@@ -67,6 +70,7 @@ func (c *Client) supportsMergeOptions(ctx context.Context, resource string) (boo
 	if confirmed := f.confirmed.Load(); confirmed || !f.usable() {
 		return confirmed, nil
 	}
+	// REF.INSPECT serves as the probe, because it has the same feature level as the options, and changes nothing.
 	_, err := c.doCancelable(ctx, "REF.INSPECT", resource, "COUNT", 0)
 	if isUnavailable(err) {
 		return false, withOutcome(ErrNotApplied, err)

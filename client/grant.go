@@ -107,6 +107,8 @@ func (p *Process) acquire(ctx context.Context, q grantRequest, mode waitMode) (*
 
 // requestGrant sends the acquire command, which is idempotent per owner. It returns the send time, or the zero time if
 // the command had to queue.
+//
+// The reply has the fencing token, the remaining TTL, and the number of holds or permits.
 func (p *Process) requestGrant(
 	ctx context.Context, q grantRequest, owner string, mode waitMode,
 ) (reply []int64, sent time.Time, err error) {
@@ -272,7 +274,7 @@ func (g *grant) release(ctx context.Context) error {
 		return g.p.c.doHedged(ctx, &sent, args...)
 	})
 	switch {
-	case errors.Is(err, redis.Nil) && sent.Load() == 1:
+	case errors.Is(err, redis.Nil) && sent.Load() == 1: // the only attempt found no such grant
 		return fmt.Errorf("%w: %s", ErrLost, g.keys[0])
 	case errors.Is(err, redis.Nil): // an earlier attempt has already released the grant
 		return nil

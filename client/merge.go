@@ -13,6 +13,11 @@ import (
 // This file drives merges to their outcome. merge_attempt.go sends the single calls of REF.MERGE, which
 // docs/commands.md describes.
 
+// REF.MERGE is a compare-and-swap. The client merges its update into the record that it believes to be stored, at first
+// none, and sends the result with the digest of that record. If the cluster has another record, it returns that, and
+// the client tries again. Otherwise it stores the result, releases the reference, and keeps a receipt under the
+// reference's owner name. The receipt makes a retry harmless, but only until it expires.
+
 // mergeState is the progress of a merge within one flush. A merge alternates between the first two states until it
 // reaches one of the others, which are final. A conflict or a retryable error leaves the state as it is.
 //
@@ -60,11 +65,13 @@ type merge struct {
 
 	stored     []byte // the record as last reported by the cluster
 	storedType string
-	conflicts  int       // how often the cluster has reported another record, the first time included
-	contended  time.Time // when it first did
+	// conflicts counts the replies that had another record. The first is not a lost race, since the first attempt is
+	// sent without knowing the record.
+	conflicts int
+	contended time.Time // when the first conflict occurred
 
 	// These hold in any state, and are never reset.
-	sessionEnded bool // the cluster has said so, and no delayed REF.ACQUIRE can restore the reference
+	sessionEnded bool // the cluster has replied NOSESSION, so no delayed REF.ACQUIRE can restore the reference
 	split        bool // an attempt has asked to end the stored record's generation
 }
 
@@ -192,8 +199,9 @@ func (m *merge) failure(stopped, processErr error) error {
 	return withOutcome(ErrNotApplied, err)
 }
 
-// acquireMissing acquires the references that were never held. They do not share a pipeline with their merges: once
-// the receipt has been evicted, a delayed pair could be applied a second time.
+// acquireMissing acquires the references that were never held. That takes a round trip of its own. If REF.ACQUIRE and
+// REF.MERGE shared a pipeline, a delayed copy of it could arrive after the receipt has been evicted, restore the
+// reference, and apply the update a second time.
 func (p *Process) acquireMissing(ctx context.Context, merges []*merge) {
 	var missing []*merge
 	var refs []*Reference
@@ -229,7 +237,7 @@ func (p *Process) reacquire(ctx context.Context, merges []*merge) {
 	for i, r := range p.c.pipeline(ctx, commands) {
 		_, err := p.noteUnknownOutcome(r.value, r.err)
 		switch m := lost[i]; {
-		case err == nil, redis.HasErrorPrefix(err, "MERGED"):
+		case err == nil, redis.HasErrorPrefix(err, "MERGED"): // MERGED means that REF.MERGE will find a receipt
 			m.state = mergePending
 		case errors.Is(p.wrapSessionLost(session, err), ErrSessionLost):
 			// The next REF.MERGE reveals whether an earlier attempt was applied.
@@ -300,6 +308,7 @@ func (p *Process) splitGenerations(ctx context.Context, merges []*merge) (ended 
 		mergedInto := splits[i].receipt.completion.Generation
 		rows, err := decodeAs[[]RecordInfo](r.value, r.err)
 		if err != nil {
+			// Without the list, fall back on the two ends of the range.
 			rows = []RecordInfo{{Generation: acquiredIn}, {Generation: mergedInto - 1}}
 		}
 		for _, row := range rows {

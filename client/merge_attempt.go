@@ -39,7 +39,7 @@ func (c *Client) probeDialect(ctx context.Context, resource string) (mergeDialec
 // dialectFor returns the dialect of a merge's next attempt, given the result of [Client.probeDialect].
 func (c *Client) dialectFor(m *merge, supported mergeDialect) mergeDialect {
 	switch {
-	case m.doubt.emulated:
+	case m.doubt.emulated: // only the emulation can find the receipt of an emulated attempt
 		return dialectEmulated
 	case supported < dialectOptions, c.jobs.coalesce.refusedWithin(coalesceRetry):
 		return supported
@@ -112,6 +112,8 @@ func (c *Client) encodeAttempt(ctx context.Context, a *attempt) (err error) {
 const longestMaxAge = 1 << 40
 
 func (a attempt) command() []any {
+	// The digest "*" matches any record. A split does not depend on the stored record, so it uses "*" where the cluster
+	// supports that, and then cannot lose another race.
 	expected := "*"
 	if !a.splits || a.dialect < dialectOverride {
 		expected = digest(a.stored)
@@ -148,7 +150,7 @@ func (p *Process) sendAttempts(ctx context.Context, batch []attempt) {
 		commands := make([][]any, len(batch))
 		for i, a := range batch {
 			commands[i] = a.command()
-			a.split = a.split || a.splits
+			a.split = a.split || a.splits // the merge remembers whether any of its attempts has split
 		}
 		results = p.c.pipeline(ctx, commands)
 		p.c.window.observe(results)
@@ -184,7 +186,11 @@ func (p *Process) recordResult(a attempt, r result, sent time.Time) {
 	}
 }
 
-// recordReply records the reply to an attempt.
+// recordReply records the reply to an attempt, which is one of these lists:
+//
+//	merged ...             the rest is a reply of REF.RELEASE
+//	changed payload type   the stored record is not the expected one
+//	noref milliseconds     there is no reference, and the owner has not merged within that time
 func (p *Process) recordReply(a attempt, reply any, sent time.Time) error {
 	m := a.merge
 	list, _ := reply.([]any)

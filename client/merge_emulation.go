@@ -39,9 +39,9 @@ const emulatedReceiptTTL = 10 * time.Minute
 func (r *Reference) receiptKey() string {
 	_, rest, _ := strings.Cut(r.resource, "{")
 	switch {
-	case strings.Index(rest, "}") > 0:
+	case strings.Index(rest, "}") > 0: // the resource has a hash tag, which the key inherits
 		return "phonon_" + r.resource + ".receipt." + r.owner
-	case strings.Contains(r.resource, "}"):
+	case strings.Contains(r.resource, "}"): // the brace would end a tag too early
 		return ""
 	}
 	return "phonon_{" + r.resource + "}.receipt." + r.owner
@@ -90,6 +90,8 @@ type emulatedMerge struct {
 }
 
 // run reads the watched keys, and commits if the reference exists and the record is the expected one.
+//
+// It is the callback of Watch, which can return only an error, so it leaves its result in e.reply.
 func (e *emulatedMerge) run(ctx context.Context, tx *redis.Tx) error {
 	// Read the receipt last, in case a delayed transaction has just removed the reference.
 	pipe := tx.Pipeline()
@@ -156,7 +158,9 @@ func (e *emulatedMerge) releaseCommand() []any {
 // mergedReply converts the reply to REF.RELEASE into that of a successful REF.MERGE.
 func mergedReply(released any) any {
 	list, ok := released.([]any)
-	if !ok { // a repeated REF.RELEASE gets its original reply only if it released the last reference
+	// A repeated REF.RELEASE gets its original reply only if it released the last reference, and nil otherwise. For
+	// nil, substitute a reply which says that no generation has ended: see parseRelease.
+	if !ok {
 		list = []any{int64(0), int64(0), int64(0), int64(0), nil, nil}
 	}
 	return append([]any{"merged"}, list...)

@@ -81,11 +81,13 @@ const maxPipelineBytes = 4 << 20
 // pipeline and follows the observed sizes. The zero value is the largest window.
 type window struct{ shift atomic.Int32 }
 
+// The largest window has 1<<maxWindowShift commands. window.shift says how often that is halved.
 const maxWindowShift = 10
 
 func (w *window) size() int { return 1 << (maxWindowShift - w.shift.Load()) }
 
-// observe adapts the window to the results of a pipeline.
+// observe adapts the window to the results of a pipeline. The window doubles, or shrinks to an eighth if a reply was
+// lost. It is also capped, so that a window full of the largest payload seen fits into maxPipelineBytes.
 func (w *window) observe(results []result) {
 	size, largest := 2*w.size(), 1
 	for _, r := range results {
@@ -100,7 +102,7 @@ func (w *window) observe(results []result) {
 	}
 	if len(results) > 0 {
 		size = max(min(size, maxPipelineBytes/largest, 1<<maxWindowShift), 1)
-		w.shift.Store(int32(maxWindowShift + 1 - bits.Len(uint(size))))
+		w.shift.Store(int32(maxWindowShift + 1 - bits.Len(uint(size)))) // rounds size down to a power of two
 	}
 }
 

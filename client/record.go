@@ -151,7 +151,8 @@ func (c *codec[T]) adopt(update T) (T, error) {
 	return own, err
 }
 
-// encode implements merge.encode for an entry.
+// encode implements merge.encode for an entry: it merges the entry's update into the stored record, and encodes the
+// result. If split is true, the payload is the update alone.
 func (c *Cache[T]) encode(
 	e *cached[T], stored []byte, storedType string, canSplit bool,
 ) (payload []byte, split bool, err error) {
@@ -169,6 +170,8 @@ func (c *Cache[T]) encode(
 				return nil
 			})
 		} else if canSplit && (!c.isForeign(storedType) || errors.Is(err, ErrUnknownField)) {
+			// The stored record is corrupt, or has a field that this program would drop. It is left as it is, and the
+			// update starts a new record. An undecodable record of another type remains an error.
 			split = true
 			err = nil
 		}
@@ -192,6 +195,9 @@ func (c *Cache[T]) isForeign(recordType string) bool {
 }
 
 // decode implements handler.decode.
+//
+// A record that another program may be able to decode is left to that program. Any other failure makes it a dead
+// letter.
 func (c *Cache[T]) decode(done *job) (any, error) {
 	value, err := c.codec.unmarshal(done.Payload)
 	switch {

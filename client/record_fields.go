@@ -45,7 +45,9 @@ func lostField(stored, kept []byte, retired fieldPatterns, recode func([]byte) (
 	if lost != "" || !changed {
 		return lost
 	}
-	// Only zero values are missing. They may belong to known fields with omitempty, which keep other values.
+	// Only zero values are missing. That proves nothing, because a known field with omitempty drops them too.
+	// findMissing has replaced them in record with values that are not zero, so a second round trip tells the two cases
+	// apart: only an unknown field goes missing again.
 	probe, err := json.Marshal(record)
 	if err == nil {
 		kept, err = recode(probe)
@@ -97,6 +99,8 @@ func replaceZero(v any, changed *bool) (other any, zero bool) {
 	case []any:
 		return v, len(v) == 0
 	case map[string]any:
+		// An object is zero if all its members are, like an empty struct. The exception is one such as {"a": null},
+		// which has members but nothing to replace.
 		hasScalars := len(v) == 0
 		for name, member := range v {
 			v[name], zero = replaceZero(member, &hasScalars)

@@ -60,6 +60,8 @@ func (r *Reference) take(ctx context.Context) error {
 }
 
 // acquired records the reply to a REF.ACQUIRE that [Process.keep] has accepted.
+//
+// The reply has the reference count and the generation.
 func (r *Reference) acquired(reply []int64) error {
 	if len(reply) != 2 {
 		return errBadReply
@@ -69,8 +71,10 @@ func (r *Reference) acquired(reply []int64) error {
 	return nil
 }
 
-// A key that ends like one of a resource's auxiliary keys is placed with that resource. So a resource with such a name
-// can be in another group than its own auxiliary keys. A cache then appends escapeSuffix, as the Python client does.
+// The cluster keeps auxiliary keys for a resource R, such as R.lock, and places them in R's group by their suffix. If a
+// resource's own name has such a suffix, it is mistaken for an auxiliary key. It can then be placed in another group
+// than its real auxiliary keys, and its commands fail with CROSSSLOT. A cache then appends escapeSuffix to the name, as
+// the Python client does.
 const escapeSuffix = "\x1f"
 
 func endsLikeAuxiliaryKey(resource string) bool {
@@ -81,7 +85,8 @@ func endsLikeAuxiliaryKey(resource string) bool {
 	return false
 }
 
-// escape renames the resource of a reference that is not held, and reports whether that avoids err.
+// escape appends escapeSuffix to the resource if err calls for that, and reports whether it did. The caller should then
+// try again. The reference must not be held.
 func (r *Reference) escape(err error) bool {
 	if !redis.HasErrorPrefix(err, "CROSSSLOT") || !endsLikeAuxiliaryKey(r.resource) {
 		return false
@@ -159,6 +164,7 @@ func (r *Reference) TimesModified(ctx context.Context) (int64, error) {
 	return r.touch(r.p.c.doRetrying(ctx, "REF.TOUCH", r.resource, r.owner))
 }
 
+// touch returns the modification count in a reply of REF.TOUCH: reference count, modification count, generation.
 func (r *Reference) touch(v any, err error) (int64, error) {
 	reply, err := numbers(v, err)
 	switch {
@@ -200,8 +206,9 @@ func (r *Reference) Release(ctx context.Context, complete Complete) (last bool, 
 	return true, r.p.completeUntil(ctx, request, r.claimOf(c, ""), complete)
 }
 
-// claimOf returns the claim that the release of the reference has won, or nil if c has no token. The reference's
-// owner name stays in use, so the process ends with the session.
+// claimOf returns the claim that the release of the reference has won, or nil if c has no token. The claim inherits the
+// reference's owner name, which counts as holding a grant. Losing the session therefore ends the process, so the
+// process's context can serve as the claim's lease.
 func (r *Reference) claimOf(c Completion, recordType string) *job {
 	if c.Token == 0 {
 		return nil
@@ -212,6 +219,7 @@ func (r *Reference) claimOf(c Completion, recordType string) *job {
 // abandon releases a reference. If it was the last, another process must store the resource's payload.
 func (p *Process) abandon(ctx context.Context, resource, owner string) (c Completion, last bool, err error) {
 	c, last, err = p.dereference(ctx, resource, owner, "DEFER")
+	// Older releases lack DEFER. A plain release may make this process the executor, so it gives that claim back.
 	if needsUpgrade(err) || redis.HasErrorPrefix(err, "syntax error") {
 		c, last, err = p.dereference(ctx, resource, owner)
 	}
@@ -245,6 +253,10 @@ func (p *Process) dereference(
 }
 
 // parseRelease parses the reply to REF.RELEASE. last reports whether the last reference was released.
+//
+//	references generation-ended times-modified generation token payload
+//
+// The token and the payload are set only if the caller must execute the completion.
 func parseRelease(resource string, reply any) (c Completion, last bool, err error) {
 	list, ok := reply.([]any)
 	if !ok || len(list) != 6 {

@@ -34,7 +34,7 @@ func (p *Process) openSession(do func(args ...any) (any, error)) (id string, sen
 	// the first request.
 	sent = p.c.now()
 	id, err = text(do("SESSION.OPEN", milliseconds(p.o.TTL), "ID", randomID(), "NAME", p.o.Name, "META", p.o.Meta))
-	// Opening was so slow that much of the TTL may have elapsed.
+	// If opening was slow, much of the TTL may have elapsed. Renew the session until a reply comes promptly.
 	for err == nil && p.c.now().Sub(sent) > p.o.TTL/heartbeatsPerTTL {
 		sent = p.c.now()
 		_, err = do("SESSION.KEEPALIVE", id)
@@ -191,6 +191,8 @@ func inSession[T any](
 		if err != nil && !sessionLost {
 			return none, p.failure(ctx, err)
 		}
+		// The session is lost or unconfirmed, so even a successful reply cannot be relied on. A heartbeat will confirm
+		// the session or replace it, and then the request is repeated.
 		signal(p.renewNow)
 		if !pause(asking, jitter(retryEvery)) {
 			p.scheduleOrphanScan() // the request may have been granted; a background scan then releases the grant

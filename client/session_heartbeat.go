@@ -16,8 +16,9 @@ const (
 	connectTrips = 4
 )
 
-// distance estimates the round trip of the next connection for heartbeats. After repeated failures, only more distant
-// nodes may be left. The bound keeps one slow dial from using up the TTL.
+// distance estimates the round-trip time of the next connection for heartbeats, from the duration of the last dial.
+// After repeated failures, only more distant nodes may be left, so the estimate is at least TTL/32 for each failure
+// after the first. The cap of TTL/8 keeps one slow dial from using up the TTL.
 func (p *Process) distance(failures int) time.Duration {
 	measured := time.Duration(p.c.dialer.latency.Load())
 	return min(max(measured, time.Duration(failures-1)*p.o.TTL/32), p.o.TTL/8)
@@ -31,7 +32,7 @@ func (p *Process) keepAlive() {
 	trip := p.distance(0)
 	conn := p.c.newDedicatedConn(perNode+2*trip, 0)
 	failed := 0
-	connecting := connectTrips * trip
+	connecting := connectTrips * trip // extra time for a heartbeat that has to connect first
 	defer func() { conn.close() }()
 
 	backoff := heartbeatBackoff
@@ -60,7 +61,9 @@ func (p *Process) keepAlive() {
 		if isUnavailable(err) {
 			conn.close()
 			failed++
-			skip := 0 // the first node may be partitioned, so later dials start with other nodes
+			// The preferred node may accept connections although it is cut off from its cluster. So the dials alternate
+			// between starting further down the list and starting at its top: skip is 1, 0, 2, 0, 3 and so on.
+			skip := 0
 			if failed%2 == 1 {
 				skip = (failed + 1) / 2
 			}
@@ -75,6 +78,8 @@ func (p *Process) keepAlive() {
 
 // heartbeat renews the session once. If the cluster reports lost grants, heartbeat first finds out which; only
 // then does the reply confirm the remaining grants.
+//
+// SESSION.KEEPALIVE replies with the TTL, and the total number of grants that the session has lost.
 func (p *Process) heartbeat(conn *dedicatedConn, limit time.Duration) error {
 	ctx, cancel := context.WithTimeout(p.ctx, limit)
 	defer cancel()

@@ -39,7 +39,7 @@ func (p *Process) listen() {
 
 // receiveLosses receives messages until the connection breaks, or does not answer a PING.
 func (p *Process) receiveLosses(sub *redis.PubSub) {
-	asked := false
+	asked := false // a PING is unanswered
 	for {
 		message, err := sub.ReceiveTimeout(p.ctx, p.o.TTL/heartbeatsPerTTL)
 		var late net.Error
@@ -70,6 +70,8 @@ func (p *Process) reconcile(conn *dedicatedConn, limit time.Duration) error {
 	ctx, cancel := context.WithTimeout(p.ctx, limit)
 	defer cancel()
 	p.mu.Lock()
+	// The grants are noted before the cluster is asked. One acquired later could be missing from the reply, and would
+	// be taken for lost.
 	held := slices.Collect(maps.Keys(p.held))
 	p.mu.Unlock()
 

@@ -8,6 +8,10 @@ import (
 	"time"
 )
 
+// Normally, the process that ends a generation claims its completion in the same command. A completion is left
+// unclaimed if that process dies, fails to store it, or has no room for it. Takeover is how such completions get
+// executed: each executor polls the cluster for them, and claims those that it can handle.
+
 const (
 	// takeoverEvery is the interval between polls for completions that no process has claimed.
 	takeoverEvery = time.Second
@@ -56,7 +60,8 @@ func (x *executor) takeOverLoop(earlier []*executor) {
 			count = fullListing
 			listedFully = time.Now()
 		}
-		// REF.PENDING is costly, so without REF.RECORDS there are fewer polls.
+		// Without REF.RECORDS, as with an older release, a poll needs the costly REF.PENDING. Routine polls are then
+		// skipped, unless this executor has unstored generations or a full listing is due.
 		worthPolling := requested || waiting || count == fullListing || x.p.c.jobs.records.usable()
 		if worthPolling {
 			rows, err := x.list(x.p.ctx, count, RecordReady)
@@ -153,6 +158,7 @@ func (x *executor) listRecords(ctx context.Context, count int, states []string) 
 
 // takeOver claims listed records as room allows, for up to takeoverEvery. It reports whether it has won any.
 func (x *executor) takeOver(rows []RecordInfo) (won bool) {
+	// Suspects are records that may have crashed their executors. Only one is held at a time: see suspectCrashes.
 	var ordinary, suspects []claimRequest
 	for _, row := range rows {
 		q := claimRequest{resource: row.Resource}
@@ -205,7 +211,8 @@ func (x *executor) leftovers(ctx context.Context) (all []generationID) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	for resource := range x.active {
-		// Counts as stored once the current claim has ended.
+		// The claim's generation is not at hand, so the lowest one stands in. A watcher waits while the resource is
+		// active, and then learns from the cluster that nothing up to generation 1 is queued.
 		all = append(all, generationID{resource: resource, generation: 1})
 	}
 	return all

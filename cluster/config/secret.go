@@ -111,6 +111,8 @@ const maxPasswords = 16
 
 // readSecrets loads the passwords, users and keys that are configured as files.
 func (c *Config) readSecrets() (problems Problems) {
+	// read passes the content of a setting's file to set. taken says that the secret is also given directly, which is
+	// an error.
 	read := func(key, path string, taken bool, set func([]byte) error) {
 		if path == "" {
 			return

@@ -195,7 +195,7 @@ func choice[T ~string](p *T, options ...T) scalar[T] {
 	}
 }
 
-// optional allows a setting with a fixed list of values to be empty.
+// optional allows a setting to be empty.
 func optional[T ~string](v scalar[T]) value {
 	valid := v.valid
 	v.valid = func(t T) error {

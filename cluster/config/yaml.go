@@ -101,6 +101,7 @@ func (l *loader) file(path string, data []byte) bool {
 func (l *loader) warnOfCutPasswords(path string, n *yaml.Node) {
 	for i := 0; n.Kind == yaml.MappingNode && i < len(n.Content); i += 2 {
 		k, v := n.Content[i], n.Content[i+1]
+		// A plain scalar has no style bits, apart from that of an explicit tag.
 		unquoted := v.Style&^yaml.TaggedStyle == 0
 		if strings.HasSuffix("."+k.Value, ".password") && unquoted && v.LineComment != "" {
 			l.c.loadWarnings = append(l.c.loadWarnings, fmt.Sprintf(
@@ -156,6 +157,7 @@ func (t table) read(n *yaml.Node, prefix string) (wrong Problems) {
 		}
 		lines[key] = k.Line
 
+		// Without a space after the colon, as in {password:abc}, YAML takes the name and the value for one key.
 		name, _, glued := strings.Cut(key, ":")
 		s, known := t[key]
 		afterInlinePassword := i > 0 && n.Style == yaml.FlowStyle && n.Content[i-2].Value == "password"

@@ -83,6 +83,8 @@ func changeFailed(err error) resp.Value {
 
 // All returns the commands to register with the Redis server.
 func (c *Commands) All() []redisproto.Command {
+	// A row has the name, arity, complexity, syntax, summary and handler. As in Redis, the arity includes the command's
+	// name, and a negative one is a minimum.
 	row := redisproto.AdminCommand
 	container := redisproto.AdminContainer
 	withOption := func(n int) func([][]byte) bool { return func(args [][]byte) bool { return len(args) > n } }

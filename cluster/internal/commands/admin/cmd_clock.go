@@ -62,6 +62,7 @@ func (c *Commands) correctTime(g clocksync.Group, dry bool) resp.Value {
 		if by, err = c.Clock.SetTime(g.Name); err != nil {
 			return route.ErrorReply(err)
 		}
+		// The adjustment should cancel out the offset that was measured before.
 		if (by + g.Ahead).Abs() > clocksync.MaxSkew {
 			return resp.Err(fmt.Sprintf("ERR the time of group %s may not have been set as planned: its leader or its time changed meanwhile; "+
 				"check it with phononctl clock", g.Name))

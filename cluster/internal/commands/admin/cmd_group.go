@@ -75,7 +75,7 @@ func (c *Commands) recover(args [][]byte) resp.Value {
 func (c *Commands) shortage(name, from string, unreachable []string) string {
 	before := c.State.Load()
 	up := slices.DeleteFunc(before.NodeIDs(), func(id string) bool { return slices.Contains(unreachable, id) })
-	after, err := system.Decode(before.Encode())
+	after, err := system.Decode(before.Encode()) // a deep copy, on which the recovery is tried
 	if err != nil || metadata.RecoverGroup(after, name, from, up, c.HasMirror) != nil {
 		return "" // the recovery itself reports this error
 	}

@@ -133,6 +133,7 @@ func (c *Commands) importWarnings(state *system.State, groups []health.GroupView
 	if len(names) == 0 {
 		return nil
 	}
+	// Asking whether each group can grow by one byte shows whether any is full.
 	oneByte := map[string]int64{}
 	for _, name := range state.RegionNames() {
 		oneByte[name] = 1

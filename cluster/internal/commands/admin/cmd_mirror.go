@@ -128,6 +128,7 @@ func (c *Commands) mirrored(replies map[string]mirrorReply) (regions []string) {
 		has, answered := c.HasMirror(region), false
 		for _, node := range state.Nodes {
 			if a, ok := replies[node.ID]; ok && node.Region == region {
+				// The first reply overrides this node's configuration. After that, any node with a mirror suffices.
 				has = a.Mirror || answered && has
 				answered = true
 			}
@@ -217,6 +218,8 @@ func (c *Commands) startOnMirrors(do string, args [][]byte) resp.Value {
 	if errReply.IsError() {
 		return errReply
 	}
+	// The query has already started the work. What remains is to check that, for each region and group, it has reached
+	// the node that writes to the mirror, or a node that knows of no writer.
 	done := map[string]bool{}
 	for _, node := range c.State.Load().Nodes {
 		for _, s := range replies[node.ID].Copies {

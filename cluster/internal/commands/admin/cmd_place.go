@@ -31,6 +31,8 @@ func (c *Commands) placePrefix(args [][]byte) resp.Value {
 		return resp.Err(fmt.Sprintf("ERR the prefix exceeds the maximum key length of %d bytes", c.Config.RESP.MaxKey))
 	}
 
+	// The keywords everywhere and home change where keys can be read, and move none. If a region has the same name as a
+	// keyword, the region is meant.
 	word := strings.ToLower(where)
 	isReadScope := word == placement.Everywhere || word == metadata.Home
 	isWord := func(region string) bool { return strings.EqualFold(region, word) }
@@ -78,11 +80,14 @@ func (c *Commands) setReadScope(options [][]byte, prefix, where string) resp.Val
 	return resp.Strs(c.everywhereLatency(after, prefix, where == placement.Everywhere)...)
 }
 
+// dryRun reports whether the options are just DRYRUN. ok is false if there is any other option.
 func dryRun(options [][]byte) (dry, ok bool) {
 	dry = len(options) == 1 && strings.EqualFold(string(options[0]), "DRYRUN")
 	return dry, dry || len(options) == 0
 }
 
+// place applies a change of the key placement, and replies with a description of its effects. If the change starts a
+// migration, that must first pass the migrator's check.
 func (c *Commands) place(options [][]byte, change func(s *system.State) error) resp.Value {
 	dry, ok := dryRun(options)
 	if !ok {
@@ -168,8 +173,9 @@ func (c *Commands) listPlaces([][]byte) resp.Value {
 			left = c.Migrator.Remaining(s.Migration.Number, at.Unfinished)
 		}
 		places = s.Migration.KeyPlacement
+		// The slowest group determines the progress. 100 is reserved for when there is no migration.
 		percent = min(99, 100*at.Least/fsm.AllSlots)
-		at.Idle = at.Idle && paused
+		at.Idle = at.Idle && paused // unless it is paused, the migration may move keys at any moment
 		// Pausing the migration does not stop these rollback steps.
 		if step := s.Migration.RollbackStep(); step == system.RollbackHalt || step == system.RollbackSettle {
 			percent = 0

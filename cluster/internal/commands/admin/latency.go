@@ -118,6 +118,7 @@ func (t roundTrips) writeLatency(s *system.State, g *system.Group) (wait time.Du
 		}
 	}
 	slices.Sort(waits)
+	// A write commits once the nearest majority of the voters has it, so the farthest of that majority decides.
 	return waits[len(waits)/2], true
 }
 

@@ -38,7 +38,8 @@ func (c *Commands) status([][]byte) resp.Value {
 	for _, bad := range badConfigs {
 		files = append(files, bad.Why)
 	}
-	// These nodes are unsafe to stop whatever the groups' health; any group's list will do.
+	// A node is also unsafe to stop if it would fail to restart, or is the only relay of a failed link. The reply lists
+	// needed nodes only by group. Clients search all groups, so these nodes are added to the first.
 	groups[0].Health.Needed = slices.Concat(groups[0].Health.Needed, badConfigs, network.SoleRelays(state))
 
 	healthy := !slices.ContainsFunc(groups, func(g health.GroupView) bool { return !g.Health.Writable })

@@ -43,6 +43,9 @@ func simulate(state *system.State, groups []health.GroupView, change func(*syste
 }
 
 // checkAdvice adapts the command that an error suggests to what the cluster would accept.
+//
+// It tries the suggested change on a copy of the metadata. The text of an Advice ends with its command, so --force can
+// be appended if the change needs it.
 func (c *Commands) checkAdvice(err error, state *system.State, groups []health.GroupView) error {
 	advice, ok := errors.AsType[*metadata.Advice](err)
 	if !ok {
@@ -112,6 +115,7 @@ func (c *Commands) removeAdvice(state *system.State, groups []health.GroupView, 
 
 // noLeaderAdvice explains what to do about a group without a leader.
 func noLeaderAdvice(state *system.State, groups []health.GroupView, g *health.GroupView) string {
+	// A hidden group has a leader or a quorum that this node cannot reach, so it needs no recovery.
 	if why := g.WhyHidden(); why != "" {
 		return why + "; use another node"
 	}

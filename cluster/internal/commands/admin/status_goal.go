@@ -49,7 +49,7 @@ func goalWarnings(state *system.State, groups []health.GroupView, network health
 	return list
 }
 
-// whyUnmet names the causes of a group's fatal failures.
+// whyUnmet explains why a group would not survive a failure that the survival goal covers.
 func whyUnmet(state *system.State, g *health.Group, s health.Survival) string {
 	var causes []string
 	for _, r := range g.Replicas {
@@ -58,6 +58,7 @@ func whyUnmet(state *system.State, g *health.Group, s health.Survival) string {
 		}
 	}
 	slices.Sort(causes)
+	// Failed links are a cause if fewer failures would be fatal with an intact network.
 	if s.Fatal() > g.Survival(state, health.Network{}).Fatal() {
 		causes = append(causes, "a link has failed")
 	}
@@ -80,6 +81,9 @@ func orList(names []string) string {
 }
 
 // repairWarnings says what repair has done about nodes that are down, and what it will do and when.
+//
+// Repair demotes a node that has been down for repair_after: it sets Dead in the metadata, and plans the groups' voters
+// without that node. The Raft configurations follow later, so a node can still vote although it is not planned to.
 func (c *Commands) repairWarnings(
 	state *system.State, groups []health.GroupView, reports health.NodeReports,
 ) (list []string) {
@@ -123,8 +127,8 @@ func (c *Commands) repairWarnings(
 	return list
 }
 
-// repairOutlook says whether and when repair will replace voters that are down. decider is the report of the
-// system group's leader, which repairs only what it has missed for the whole delay itself.
+// repairOutlook says whether and when repair will replace voters that are down. decider is the report of the system
+// group's leader. That node decides on repairs, and counts only the downtime that it has observed itself.
 func (c *Commands) repairOutlook(state *system.State, down, voters []string, decider health.NodeReport) string {
 	whom := strings.Join(voters, ", ")
 	helps, why := metadata.RepairOutlook(state, down, c.HasMirror)

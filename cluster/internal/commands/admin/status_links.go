@@ -47,6 +47,8 @@ func oneWayWarnings(links []health.FailedLink) (list []string) {
 				targets = append(targets, l.B.String())
 			}
 		}
+		// In each link, A cannot dial B. Blame the end of the first link that has more such failures. In a tie, blame B
+		// if it is a single node rather than a region.
 		if len(diallers) > len(targets) || len(diallers) == len(targets) && first.B.Node != "" {
 			list = append(list, fmt.Sprintf("%v accepts no connections from %s, although its own connections work: "+
 				"check the inbound firewall rules for its cluster port, and cluster.advertise", first.B, orList(diallers)))

@@ -130,7 +130,8 @@ func healthWarnings(state *system.State, groups []health.GroupView) (list []stri
 			list = append(list, fmt.Sprintf("group %s cannot be written: %s", g.Name, g.Health.Why))
 		}
 		noSpare := g.Leader != "" && g.Health.Spare == 0
-		// goalWarnings covers the loss of quorum.
+		// Without a spare voter, one more failure either costs the quorum or makes it depend on a slow disk.
+		// goalWarnings reports the first case, so only the second is left here.
 		if noSpare && len(g.Health.Survival(state, health.Network{}).FatalNodes) == 0 {
 			degraded = append(degraded, g.Name)
 			for _, r := range g.Health.Replicas {

@@ -36,6 +36,8 @@ func (c *Commands) beginBackup(client *redisproto.Client, args [][]byte) resp.Va
 		return errReply(err)
 	}
 
+	// A cut is a set of snapshots, one per group, that together hold each key once, even during a migration. Opening it
+	// records in cut.down the groups that did not answer. The backup goes on without them, and names what it lacks.
 	cut := &cut{Commands: c, state: s, owners: table.Owners(s.RegionNames()), down: map[string]bool{}}
 	snapshots, reply := cut.open(client.Context())
 	if reply.IsError() {
