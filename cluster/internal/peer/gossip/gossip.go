@@ -99,7 +99,7 @@ func (g *Gossip) SetKeys(keys [][]byte) error {
 	if err := g.keys.UseKey(keys[0]); err != nil {
 		return err
 	}
-	for _, old := range g.keys.GetKeys() {
+	for _, old := range slices.Clone(g.keys.GetKeys()) { // RemoveKey shifts the keyring's own slice
 		if !slices.ContainsFunc(keys, func(key []byte) bool { return bytes.Equal(key, old) }) {
 			if err := g.keys.RemoveKey(old); err != nil {
 				return err
