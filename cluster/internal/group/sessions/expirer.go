@@ -162,6 +162,7 @@ func (e *Expirer) failed(ids []string) {
 			s.ending = false
 			s.at = time.Now().Add(expirerMaxSleep)
 			heap.Push(&e.due, s)
+			e.Wake() // if the expiry ran in the background, Run has gone to sleep without this session
 		}
 	}
 }

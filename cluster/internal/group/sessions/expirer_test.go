@@ -38,7 +38,11 @@ func TestProcessSuspensionExtendsSessionTTL(t *testing.T) {
 		if k.Touch("s@eu") {
 			t.Error("keep-alive was accepted for an expiring session")
 		}
+		<-k.wake
 		k.failed(ended)
+		if len(k.wake) == 0 {
+			t.Error("the expirer sleeps on after a failed expiry")
+		}
 		if !k.Touch("s@eu") {
 			t.Error("keep-alive was rejected after the expiry failed")
 		}
