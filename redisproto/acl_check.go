@@ -95,6 +95,8 @@ func keysToCheck(spec *command.Spec, args [][]byte) []acl.Key {
 		return []acl.Key{{Access: accessTo(spec), Prefix: true}}
 	case showsNames(spec) || len(args) == 0:
 		return nil
+	case spec.Name == "sort" && hasAmbiguousStore(args):
+		return []acl.Key{{Access: acl.Read | acl.Write, Prefix: true}}
 	case spec.Patterns == nil:
 	case len(spec.Patterns(args)) == 0:
 	case spec.Name == "events":
@@ -103,6 +105,22 @@ func keysToCheck(spec *command.Spec, args [][]byte) []acl.Key {
 		return append(namedKeys(spec, args), acl.Key{Access: acl.Read, Prefix: true})
 	}
 	return namedKeys(spec, args)
+}
+
+// hasAmbiguousStore reports whether SORT stores into a key that is named like one of its options. The spec then takes
+// the key for that option, and may name the wrong destination. Replicas of all releases must agree on a call's keys, so
+// the spec cannot change.
+func hasAmbiguousStore(args [][]byte) bool {
+	for i := 2; i+1 < len(args); i++ {
+		if !bytes.EqualFold(args[i], []byte("STORE")) {
+			continue
+		}
+		switch strings.ToUpper(string(args[i+1])) {
+		case "BY", "GET", "LIMIT", "STORE":
+			return true
+		}
+	}
+	return false
 }
 
 // namedKeys returns the keys among a call's arguments, with the access that it needs.

@@ -24,6 +24,7 @@ type clientFilter struct {
 	addr, laddr string // remote and local address
 	kind, user  string // client type and ACL user
 	skipMe      bool   // do not close the connection that sent CLIENT KILL
+	none        bool   // an address is empty, and so matches no client
 }
 
 func (f *clientFilter) fits(c *Client) bool {
@@ -31,7 +32,8 @@ func (f *clientFilter) fits(c *Client) bool {
 	if c.box.subs.total() > 0 {
 		kind = "pubsub"
 	}
-	return (f.ids == nil || f.ids[c.id]) &&
+	return !f.none &&
+		(f.ids == nil || f.ids[c.id]) &&
 		(f.kind == "" || f.kind == kind) &&
 		(f.user == "" || f.user == c.User()) &&
 		(f.addr == "" || f.addr == c.addr) &&
@@ -155,10 +157,7 @@ func clientKill(c *Client, args [][]byte) resp.Value {
 		return errReply
 	}
 
-	killed := 0
-	if !oldSyntax || f.named() { // an empty address matches no client
-		killed = c.srv.kill(&f, c)
-	}
+	killed := c.srv.kill(&f, c)
 	if f.named() && len(c.srv.clients.matching(&clientFilter{ids: f.ids, addr: f.addr})) == 0 {
 		elsewhere := c.countElsewhere(query)
 		if elsewhere.IsError() {
@@ -244,8 +243,10 @@ func (f *clientFilter) parseKill(args [][]byte, users *users) resp.Value {
 			f.ids = map[int64]bool{id: true}
 		case "addr":
 			f.addr = string(value)
+			f.none = f.none || f.addr == ""
 		case "laddr":
 			f.laddr = string(value)
+			f.none = f.none || f.laddr == ""
 		case "type":
 			if errReply := f.parseType(value); errReply.IsError() {
 				return errReply

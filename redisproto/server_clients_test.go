@@ -33,6 +33,8 @@ func TestClientCommandsReachClientsOnOtherNodes(t *testing.T) {
 	q = dial(t, there)
 	q.exchange(cmd("PING"), "+PONG\r\n")
 	address := q.LocalAddr().String()
+	p.exchange(cmd("CLIENT", "KILL", "ADDR", "", "SKIPME", "no"), ":0\r\n")
+	p.exchange(cmd("CLIENT", "KILL", "LADDR", "", "SKIPME", "no"), ":0\r\n")
 	p.exchange(cmd("CLIENT", "KILL", "ADDR", address, "TYPE", "pubsub"), ":0\r\n")
 	p.exchange(cmd("CLIENT", "KILL", "ADDR", address), ":1\r\n")
 	q.wantEnd()

@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 )
 
-func TestSortWithAPatternNeedsWriteAccessToItsDestination(t *testing.T) {
+func TestSortNeedsWriteAccessToItsDestination(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := New(t, Region{Name: "us", Nodes: 1})
@@ -15,8 +15,11 @@ func TestSortWithAPatternNeedsWriteAccessToItsDestination(t *testing.T) {
 		conn := c.Client("us-1")
 		defer conn.Close()
 		conn.Do("RPUSH", "{a}list", "1")
-		conn.Do("ACL", "SETUSER", "reader", "on", ">secret", "+@all", "%R~*", "~{a}own")
+		conn.Do("ACL", "SETUSER", "reader", "on", ">secret", "+@all", "%R~*", "~{a}own", "~by")
 		conn.Do("AUTH", "reader", "secret")
+		if v := conn.Do("SORT", "{a}list", "STORE", "by", "STORE", "{a}other"); !strings.HasPrefix(v.Str, "NOPERM") {
+			t.Errorf("a second STORE into a read-only key: got %v, want NOPERM", v)
+		}
 		for _, option := range []string{"BY", "GET"} {
 			if v := conn.Do("SORT", "{a}list", option, "{a}w*", "STORE", "{a}own"); v.Int != 1 {
 				t.Errorf("%s into a writable key: got %v, want 1", option, v)
