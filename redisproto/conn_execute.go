@@ -1,0 +1,51 @@
+package redisproto
+
+import (
+	"time"
+
+	"phonond/redisproto/command"
+	"phonond/redisproto/resp"
+)
+
+// do executes calls as local reads if possible, and otherwise in the backend.
+func (c *Client) do(calls []command.Call) []resp.Value {
+	spent := c.batch.spent
+	c.batch.spent = 0
+	if replies, ok := c.tryLocalRead(calls, false); ok {
+		return replies
+	}
+	defer c.localReads.sawLatest()
+
+	began := time.Now()
+	replies := c.srv.do(command.WithSpent(c.ctx, spent), calls)
+
+	// A call and the checks of its session share one request timeout, of which spent is the part already used. In a
+	// pipeline, the backend's time is not counted: one slow call would leave no time to confirm the locks that the
+	// others have acquired, and their clients would get TIMEOUT.
+	if len(calls) == 1 {
+		spent += time.Since(began)
+	}
+	for i := range min(len(calls), len(replies)) {
+		if calls[i].Spec.Has(command.SessionAware) {
+			replies[i] = c.confirmGrant(calls[i], replies[i], spent)
+		}
+	}
+	return replies
+}
+
+// exec is like [Client.do], but executes calls as one transaction.
+func (c *Client) exec(calls []command.Call) resp.Value {
+	if len(c.tx.watched.versions) == 0 {
+		if replies, ok := c.tryLocalRead(calls, true); ok {
+			return resp.List(replies...)
+		}
+	}
+	defer c.localReads.sawLatest()
+	spent, errReply := c.prepareSessions(calls...)
+	if errReply.IsError() {
+		return errReply
+	}
+	began := time.Now()
+	outcome := c.srv.backend.Exec(command.WithSpent(c.ctx, spent), c.tx.watched.versions, calls)
+	return c.confirmTransaction(calls, outcome, spent+time.Since(began))
+}
