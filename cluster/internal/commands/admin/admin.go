@@ -183,7 +183,7 @@ func (c *Commands) All() []redisproto.Command {
 			row("phonon.import|begin", 4, "O(N)", "source arguments",
 				"Records an import, so that PHONON.STATUS prints the command that continues it.",
 				c.beginImport).ShowArgs(),
-			row("phonon.import|traffic", 2, "O(N)", "", backup.TrafficSummary, c.traffic).Unaudited(),
+			row("phonon.import|traffic", 2, "O(N)", "", backup.TrafficSummary, c.Backup.Traffic).Unaudited(),
 			row("phonon.import|end", -2, "O(N)", "[source]",
 				"Deletes the record of one import, or of all imports.",
 				c.endImport).ShowArgs(),

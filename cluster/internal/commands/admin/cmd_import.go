@@ -100,9 +100,6 @@ func (c *Commands) beginImport(args [][]byte) resp.Value {
 	})
 }
 
-// traffic implements PHONON.IMPORT TRAFFIC.
-func (c *Commands) traffic([][]byte) resp.Value { return resp.Int64(c.Backup.ClientRate()) }
-
 // endImport implements PHONON.IMPORT END [source].
 func (c *Commands) endImport(args [][]byte) resp.Value {
 	if len(args) > 3 {

@@ -107,7 +107,7 @@ func (c *Commands) All() []redisproto.Command {
 			row("phonon.restore|capacity", -2, "O(N)", "[region bytes ...]",
 				"Returns an error unless the nodes have enough memory and disk space for the given additional bytes.",
 				c.capacity).Unaudited(),
-			row("phonon.restore|traffic", 2, "O(N)", "", TrafficSummary, c.traffic).Unaudited(),
+			row("phonon.restore|traffic", 2, "O(N)", "", TrafficSummary, c.Traffic).Unaudited(),
 			row("phonon.restore|check", 3, "O(N)", "prefix",
 				"Returns the error that OPEN would return, without changing anything.",
 				c.check).Unaudited(),

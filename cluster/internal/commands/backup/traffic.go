@@ -16,21 +16,19 @@ const TrafficSummary = "Returns how many commands on keys the clients of all nod
 // trafficTimeout is longer than a round trip between regions. A silent node delays the start of bulk work by this much.
 const trafficTimeout = 400 * time.Millisecond
 
-// traffic implements PHONON.RESTORE TRAFFIC.
-func (c *Commands) traffic([][]byte) resp.Value { return resp.Int64(c.ClientRate()) }
-
-// ClientRate returns the commands per second to which bulk work yields. It omits the clients of nodes that do not
-// answer or run an older release.
-func (c *Commands) ClientRate() (total int64) {
+// Traffic implements the subcommand TRAFFIC: the commands per second to which bulk work yields. It omits the clients of
+// nodes that do not answer or run an older release.
+func (c *Commands) Traffic([][]byte) resp.Value {
 	rates := rpc.CallAll(c.Peers, func(ctx context.Context, node string) (int64, error) {
 		ctx, cancel := context.WithTimeout(ctx, trafficTimeout)
 		defer cancel()
 		return rpc.CallJSON[int64](ctx, c.Peers, node, "traffic", nil)
 	})
+	var total int64
 	for _, rate := range rates {
 		total += rate
 	}
-	return total
+	return resp.Int64(total)
 }
 
 func (c *Commands) handleTraffic(struct{}) (int64, error) {
