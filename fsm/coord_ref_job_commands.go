@@ -19,9 +19,9 @@ const (
 // The REF.* commands of feature level 6, which treat completions as jobs.
 //
 // A completion is a finished generation of a resource, whose record waits for a worker to store it. The completions of
-// a resource R queue in the hash phonon_R.completions, and only the oldest can be claimed. The lock record of that hash
-// says who has it: its holder is either the worker, or a placeholder that expires when the backoff after a failed
-// attempt is over. Storing the hash with an empty lock record therefore lets the next worker claim.
+// a resource R queue in the hash phonon_R.completions, and only the oldest can be claimed. A worker claims it by locking
+// that hash. After a failed attempt, a holder that belongs to no worker keeps the lock until the backoff ends. Storing
+// the hash with an empty lock record therefore lets the next worker claim.
 var jobCommands = group("reference",
 	write("ref.claim", -5, 1, refClaimCmd, "resource process SESSION id [UNTIL generation] [TYPE name [TYPE name ...]]",
 		"Claims the oldest completion without waiting. Returns 'claimed' with the record, 'busy', 'dead' or 'none'.").

@@ -79,7 +79,7 @@ func (a *app) listRecords(c *cobra.Command) *cobra.Command {
 		most := min(cmp.Or(*limit, client.AllRecords), client.AllRecords-1)
 		filter.Count = most + 1 // one more shows whether the list is cut
 		// A node applies the count before it hides the records whose keys the user may not access, so a restricted user
-		// could get too few. A denial of Stats is taken as the sign of such a user, who asks for all.
+		// could get too few. If the user may not run Stats, assume that it is restricted, and fetch all records.
 		if _, err := a.client.Admin().Stats(ctx); redis.HasErrorPrefix(err, "NOPERM") {
 			filter.Count = client.AllRecords
 		}

@@ -109,7 +109,7 @@ func TestLocksOfExpiredSessionGoToNextWaiters(t *testing.T) {
 		last := n.WaitFor(3, "LOCK.ACQUIRE", "k", "last", "60000", "WAIT", "0")
 		both := n.WaitFor(4, "LOCK.MULTI", "2", "l", "m", "both", "60000", "WAIT", "0")
 		permit := n.WaitFor(5, "SEM.ACQUIRE", "s", "other", "60000", "LIMIT", "1", "WAIT", "0")
-		elected := n.WaitFor(6, "REF.WAITLAST", "R", "heir", "SESSION", going, "WAIT", "0")
+		elected := n.WaitFor(6, "REF.WAITLAST", "R", "successor", "SESSION", going, "WAIT", "0")
 		index, _ := n.Digest()
 		all := []*grouptest.BlockedCall{first, both, permit, elected}
 		for len(first.Got) == 0 {
