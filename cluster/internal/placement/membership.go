@@ -155,10 +155,11 @@ func (t *transition) promote() (Step, bool) {
 	// A fourth voter tolerates no more failed nodes than three, and in three regions it makes one of them
 	// indispensable. So a group that only grows waits until the fifth can follow at once.
 	grows := t.voting == 3 && t.kept == 3 && len(t.voters) == MaxVoters
-	// Normally, the current voters that are up must suffice for the larger quorum. A group that grows also counts the
-	// new voter, so that it can proceed while one of its three is down. Demoting that one first would be safer for
-	// availability, but would give one region a quorum, whose loss could then lose acknowledged writes.
-	upAfter := t.up + one(grows)
+	// Normally, the current voters that are up must suffice for the larger quorum. If the remaining steps can follow at
+	// once, the new voter counts too, so that a wanted voter that is down does not hold up the change. Demoting that one
+	// first would be safer for availability, but could give one region a quorum, whose loss could then lose
+	// acknowledged writes.
+	upAfter := t.up + one(t.canFinish())
 
 	for _, name := range t.voters {
 		switch m := t.member(name); {
@@ -173,6 +174,15 @@ func (t *transition) promote() (Step, bool) {
 		}
 	}
 	return Step{}, false
+}
+
+// canFinish reports whether all missing voters have caught up, and both the current and the wanted voters have a quorum.
+func (t *transition) canFinish() bool {
+	wantedUp := 0
+	for _, name := range t.voters {
+		wantedUp += one(t.member(name).Up)
+	}
+	return t.kept+t.ready == len(t.voters) && t.up >= quorum(t.voting) && wantedUp >= quorum(len(t.voters))
 }
 
 // retireVoter demotes or removes a voter that is not wanted as one.

@@ -412,3 +412,30 @@ func TestRepairOutlookSaysWhyNot(t *testing.T) {
 		}
 	}
 }
+
+func TestReturnWhileAnotherNodeIsDownReachesPlannedTolerance(t *testing.T) {
+	eachShape(t, func(name string, healthy *system.State) {
+		for _, id := range healthy.NodeIDs() {
+			repaired := clone(healthy)
+			mustMarkDead(t, repaired, id)
+			for _, other := range healthy.NodeIDs() {
+				if other == id {
+					continue
+				}
+				s, down := clone(repaired), []string{other}
+				if err := MarkAlive(s, []string{id}, down, noMirrors); err != nil {
+					t.Fatal(err)
+				}
+				for i := range s.Groups {
+					from, to := &repaired.Groups[i], &s.Groups[i]
+					reached := &system.Group{Voters: from.Voters}
+					blocker := converge(from, to, down, func(_, next []string) { reached.Voters = next })
+					if tolerance(s, reached, down).Below(tolerance(s, to, down)) {
+						t.Errorf("%s, %s back, %s down: group %s stops at %v on its way to %s: %s",
+							name, id, other, from.Name, reached.Voters, roles(to), blocker)
+					}
+				}
+			}
+		}
+	})
+}
