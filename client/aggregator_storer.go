@@ -9,6 +9,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/redis/go-redis/v9"
 )
 
 const (
@@ -19,6 +21,8 @@ const (
 	expiryMargin = 2 * time.Second
 	// maxOverdueAttempts is how many attempts may still run after their deadline. Each keeps a connection.
 	maxOverdueAttempts = 3
+	// maxLostClaims is how many claims a worker may lose while it leaves, so that Close ends even if it loses each one.
+	maxLostClaims = 3
 	// storerPrefix begins the name of a storer's session. The cluster opens such a session even when it is full.
 	storerPrefix = "aggregator/"
 )
@@ -133,6 +137,7 @@ func (s *storer[K, V]) storeRest(ctx context.Context) error {
 	// After this time, the workers that are still registered were alive when this one began to leave.
 	certain := time.Now().Add(s.o.TTL + expiryMargin)
 	last := int64(0) // the newest generation in the first reply; later ones are not waited for
+	lostClaims := 0
 	for {
 		claim, err := s.claim(ctx)
 		last = cmp.Or(last, claim.newest)
@@ -140,7 +145,11 @@ func (s *storer[K, V]) storeRest(ctx context.Context) error {
 		case err != nil:
 			return err
 		case claim.token != 0:
-			if err := s.store(ctx, claim); err != nil || claim.oldest >= last {
+			err := s.store(ctx, claim)
+			// An expired session or a migration voids a claim, and says nothing about the database.
+			if redis.HasErrorPrefix(err, "NOCLAIM") && lostClaims < maxLostClaims {
+				lostClaims++
+			} else if err != nil || claim.oldest >= last {
 				return err
 			}
 		case claim.oldest == 0 || claim.oldest > last || time.Now().After(certain):

@@ -90,6 +90,32 @@ func TestAggregatorMergesInWorkersAndInTheCluster(t *testing.T) {
 	}
 }
 
+func TestAggregatorClaimsAgainIfItLosesItsSessionInClose(t *testing.T) {
+	for losses, want := range map[int]error{2: nil, 100: client.ErrPending} {
+		ctx, c, name := t.Context(), clientWith(t, client.Config{}), rand.Text()
+		a := must(client.NewAggregator(ctx, c, name, client.AggregatorOptions[string, visit]{
+			Every:   time.Hour,
+			OnError: func(error) {},
+			StoreOnce: func(context.Context, string, []client.Row[string, visit]) error {
+				for _, s := range must(c.Admin().Sessions(ctx)) {
+					if s.Meta == name && losses > 0 {
+						losses--
+						check(c.Redis().Do(ctx, "SESSION.CLOSE", s.ID).Err())
+					}
+				}
+				return client.Permanent(errors.New("rejected")) // a rejection needs the claim
+			},
+		}))
+		check(a.Add(ctx, "home", visit{N: 1}))
+		if err := a.Close(ctx); !errors.Is(err, want) {
+			t.Errorf("Close = %v, want %v", err, want)
+		}
+		if info := must(c.Admin().Aggregator(ctx, name)); info.Rows+info.DeadLetters != 1 || (info.Rows == 0) != (want == nil) {
+			t.Errorf("%+v after Close = %v", info, want)
+		}
+	}
+}
+
 func TestAggregatorRejectsBadInputAndChangesNothing(t *testing.T) {
 	ctx, c, name, db := t.Context(), clientWith(t, client.Config{}), rand.Text(), &table[int]{}
 	a := must(client.NewAggregator(ctx, c, name, db.options()))

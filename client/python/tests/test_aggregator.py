@@ -220,6 +220,21 @@ class AggregatorTest(AggregatorCase):
         self.assertRaisesRegex(phonond.PendingError, "partly stored", self.storer().close)
         self.assertEqual(self.totals(), {"home": 1})
 
+    def test_close_claims_again_after_it_has_lost_its_session(self) -> None:
+        def close(losses: int) -> None:
+            def connect() -> sqlite3.Connection:
+                nonlocal losses
+                if views._storer._leaving and losses:
+                    losses -= 1
+                    self.client.execute("SESSION.CLOSE", views._storer._session.lease().id)
+                return self.connect()
+            views: Any = self.storer(connect=connect, ttl=30)
+            views.add("home", {"n": 1})
+            views.close()
+        close(losses=2)
+        self.assertEqual((self.totals(), self.writes), ({"home": 1}, {"home": 1}))
+        self.assertRaisesRegex(phonond.PendingError, "NOCLAIM", close, losses=100)
+
     def test_hung_store_is_replaced(self) -> None:
         release, calls = threading.Event(), []
         self.addCleanup(release.set)

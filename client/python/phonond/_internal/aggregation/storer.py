@@ -30,6 +30,10 @@ EXPIRY_MARGIN = 2.0
 # How many calls may still run after their deadline. Each keeps a thread and a connection.
 MAX_OVERDUE = 3
 
+# How many claims a worker may lose while it leaves. Without a limit, a store that always starves the keepalives would
+# never let it exit.
+MAX_LOST_CLAIMS = 3
+
 _Page = List[Tuple[bytes, Row]]
 
 
@@ -99,14 +103,21 @@ class Storer:
 
     def _store_rest(self, end: float, patient: bool) -> None:
         last = 0
+        lost_claims = 0
         certain = now() + self._destination.ttl + EXPIRY_MARGIN
         while True:
             claim = self._claim()
             last = last or claim.newest
             if claim.token:
-                self._store(claim, end)
-                if claim.oldest >= last:
-                    return
+                try:
+                    self._store(claim, end)
+                    if claim.oldest >= last:
+                        return
+                except PendingError as error:
+                    # An expired session or a migration voids a claim, and says nothing about the database.
+                    lost_claims += 1
+                    if not is_reply(error.__cause__, "NOCLAIM") or lost_claims > MAX_LOST_CLAIMS:
+                        raise
                 continue
 
             all_stored = not 0 < claim.oldest <= last
