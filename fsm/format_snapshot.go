@@ -15,7 +15,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// SnapshotVersion is the latest snapshot format: see docs/formats.md. Each version appends fields, and
+// SnapshotVersion is the latest snapshot format: see the package comment. Each version appends fields, and
 // [Snapshot.WriteTo] uses the lowest version that can represent the state, so that older releases can read it.
 const SnapshotVersion = 6
 

@@ -1,28 +1,3 @@
-// Package fsm is the replicated state machine: the keyspace and its Redis commands, locks, sessions and
-// references, and the formats of snapshots and backups. Package group runs one [Machine] per Raft group.
-// The data structures and codecs are in the packages below this one, which know nothing of the machine.
-//
-// Applying an entry is deterministic: the new state and the replies depend only on the old state and the entry.
-// The package never uses a clock, the network, files or Raft.
-//
-// No exported type reaches the storage, not even through an unexported field or method. Otherwise every importer
-// would compile all instantiations of the generic trees again. So [Machine], [Table], [Backup] and [Snapshot] are
-// interfaces.
-//
-// Files are grouped by prefix:
-//
-//	machine*      the Machine and its interfaces, and forks for speculative execution with their read sets
-//	apply*        executing an entry: deduplication, clocks, a command's view and transaction, the digest
-//	cmd_*         the command table and the Redis commands
-//	coord_*       locks, semaphores, sessions, references, aggregators and fencing tokens
-//	script_*      the script cache and the built-in lock scripts
-//	wait*         blocked calls
-//	watch*        the keys that transactions watch
-//	store_*       the keyspace, its indexes and its memory
-//	format_*      snapshots
-//	everywhere*   local reads and write intents
-//	mirror*       what the machine tells the change feed
-//	backup*, restore*, migration*
 package fsm
 
 import (

@@ -1,5 +1,3 @@
-// Package oplog defines the entries of a group's log, the requests in them, and their encoding. Nodes also forward
-// requests to a leader in this form. The package gives them no meaning: package fsm applies them.
 package oplog
 
 import (
@@ -10,7 +8,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// EntryVersion is the format version that [Entry.Append] writes: see docs/formats.md.
+// EntryVersion is the format version that [Entry.Append] writes: see the package comment.
 const EntryVersion = 1
 
 // ErrEntry is returned when a log entry is corrupt or was written by a newer release. The replica must stop:

@@ -1,9 +1,3 @@
-// Package system defines the cluster metadata that the system Raft group replicates: nodes, regions, key
-// placement, replica assignments, users and shared settings. The state is small and rarely written; every node
-// has a replica and acts on it.
-//
-// The package also defines the fsm commands that update the state. Only nodes send them, from the packages
-// under cluster. It validates changes, but never decides on them.
 package system
 
 import (

@@ -2,8 +2,28 @@
 // for commands and formats that older releases lack. The cluster's level is part of its metadata, and rises only when
 // all nodes support the new one.
 //
-// The server, the state machine and the control plane compare that level with these constants. docs/formats.md lists
-// everything that each level adds.
+// The server, the state machine and the control plane compare that level with these constants.
+//
+// # What each level adds
+//
+// The cluster rises to each level from 3 on once all nodes support it. While the setting "upgrade-held" is not empty,
+// it does not rise to level 4 or above. The table in docs/formats.md summarizes this list.
+//
+//   - Level 2: "spread", the slot owners for placement rules that spread keys; a cluster rises to this level only if it
+//     has such a rule
+//   - Level 3: replica "numbers" and "last_number"; "leaving" nodes; "gone" identities; "users" (as in ACL LIST, at
+//     most 256 KiB); "libraries" (sorted by "name", at most 1 MiB, each with base64 "code" and "functions" of "name",
+//     base64 or null "description", and "flags")
+//   - Level 4: "everywhere" prefixes; chunks
+//   - Level 5: REF.MERGE; "ref.defer"; "lock.revoke" for LOCK.FORCE; "lock.extend" for renewals without read
+//     permission; the user as a fourth field of a script's signature; write intents; "rollback"; snapshot version 4
+//   - Level 6: jobs and timers of resources; a token counter that wraps around; "level.set", absolute deadlines and
+//     snapshot 5; "dead" and "pinned" in the metadata; "move.part", and key versions in "move.open"; "eval.as",
+//     "evalsha.as", and the 16 MiB limit on a request's write replies; only an error's prefix in the digest
+//   - Level 7: aggregators; "ref.coalesce"; named attempts, "move.attempt", "move.confirm" and snapshot 6; the
+//     migration number in calls for all groups; "token" in a rollback; keys in transit keep their versions when timers
+//     fire; hash commands reject the fields of jobs; "watch.keys", "move.watches" and "session.bound"; SET renews a
+//     lock, and has IFNE; OBJECT IDLETIME fails; a transaction stops if its reads are too long before its first write
 package feature
 
 // The levels. Their numbers are stored in logs, snapshots and backups.

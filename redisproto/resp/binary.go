@@ -19,6 +19,14 @@ const maxPrealloc = 1024
 
 // AppendBinary appends v in the format used between nodes and in snapshots: a kind byte, then a varint, a
 // length and bytes, or a count and elements. Unlike RESP2 and RESP3, it preserves every kind.
+//
+// Values nest at most [MaxDepth] deep. In the notation of docs/formats.md, the payloads and their kinds are:
+//
+//   - none: 0 no reply, 5 nil, 6 nil array
+//   - str: 1 simple string, 2 error, 4 bulk string, 10 double (as Redis prints it), 12 big number, 13 verbatim string
+//   - v: 3 integer, 11 boolean
+//   - [value]: 7 array, 8 map (keys and values alternating), 9 set, 14 push, 15 pairs (flat in RESP2, nested in RESP3),
+//     16 entries (nested in RESP2, a map in RESP3)
 func (v Value) AppendBinary(b []byte) []byte { return v.AppendBinaryParts(b, nil) }
 
 // AppendBinaryParts is like AppendBinary, but passes the buffer to sink whenever it reaches [PartSize].

@@ -101,7 +101,7 @@ func (r *replica) install(from *replica) { r.installAs(0, from) }
 func (r *replica) installAs(epoch uint64, from *replica) {
 	var b bytes.Buffer
 	from.View(func(fsm.State) { _, _ = from.machine.Snapshot().WriteTo(&b) })
-	if epoch != 0 { // no command raises the epoch, so patch the snapshot: see docs/formats.md
+	if epoch != 0 { // no command raises the epoch, so patch the snapshot: see package fsm
 		text := b.Bytes()
 		at, end := len("PHSN\x01\x04east")+3*8, len(text)-8
 		binary.BigEndian.PutUint64(text[at:], epoch)

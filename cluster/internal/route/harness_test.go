@@ -201,7 +201,7 @@ func (r *harness) close() {
 	}
 }
 
-// The frame kinds that fake nodes need, from docs/formats.md.
+// The frame kinds that fake nodes need, from package rpc.
 const frameWrite, frameReply, framePing = 1, 3, 5
 
 func okReply(replies ...resp.Value) []byte {

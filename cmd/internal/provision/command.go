@@ -1,5 +1,3 @@
-// Package provision implements "phonond init", "phonond cert" and "phonond install", which generate and install
-// a cluster's configuration, certificates and secrets. Only cmd/phonond calls it. It never contacts a node.
 package provision
 
 import (

@@ -25,7 +25,7 @@ const (
 	sentinelListen = "sentinel.listen"
 )
 
-// plan is the accumulated input of all runs of init. docs/formats.md describes its file.
+// plan is the accumulated input of all runs of init. The package comment describes its file.
 type plan struct {
 	Version  int               `json:"version"`
 	Cluster  string            `json:"cluster"`

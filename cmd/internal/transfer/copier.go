@@ -3,6 +3,20 @@
 // builds a large value under a temporary key and renames it, so that clients never see a partial value. It encodes
 // RESTORE payloads itself, so the versions of source and target may differ. It deletes only its own temporary keys,
 // and overwrites keys only on request.
+//
+// # State file
+//
+// The progress of a copy is saved as JSON, in which 64-bit numbers are strings:
+//
+//   - version: 1
+//   - job: display names "from" and "to"; "from_id" and "to_id" ("run_id", cluster id, or a file's size and checksum),
+//     "databases", "match" and "exclude", any change of which restarts the import
+//   - phase: "copying" or "comparing"
+//   - done: finished ranges: "from" and "to", each a "db" and a "cursor" of SCAN or file offset, and a "tally"
+//   - tally: the previous phase's counts, as in "-o json"
+//   - took_ms: total over all runs
+//   - run: a random id of the process that writes the file; a process that finds another's id there exits
+//   - as_of_ms: for a file, the Unix time of the first run: hash fields that had expired by then are left out
 package transfer
 
 import (

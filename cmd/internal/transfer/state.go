@@ -49,7 +49,7 @@ func (j job) sameCopy(other job) bool {
 	return reflect.DeepEqual(j, other)
 }
 
-// state is the state file: see docs/formats.md.
+// state is the state file: see the package comment.
 type state struct {
 	Version int         `json:"version"`
 	Job     job         `json:"job"`

@@ -5,7 +5,7 @@ import (
 	"phonond/fsm/streamid"
 )
 
-// Encode writes the stream, except for the entry count, which the caller has written: see docs/formats.md.
+// Encode writes the stream, except for the entry count, which the caller has written: see the package comment.
 func (s *Stream) Encode(e *codec.Encoder) {
 	e.Uvarint(s.Added)
 	encodeID(e, s.Last)

@@ -1,5 +1,23 @@
 // Package stream implements the Redis stream type with its consumer groups, and its encodings. A stored stream is
 // immutable: the commands in package fsm change the result of [Stream.Edit], and store that.
+//
+// # Encoding
+//
+// The layouts use the notation of docs/formats.md. An "id" is two uv: wall time and sequence number.
+//
+//	length, added      uv   current entries (may be 0), and all ever added
+//	last, max deleted  id
+//	blocks  [first id, deleted uv, data str]   in id order; deleted entries count toward the limit of 100
+//	groups  [name str, last id, entries read v (-1 if unknown),           by name
+//	         consumers [name str, seen v (wall)],                         by name
+//	         pending [id, consumer index uv, delivered v (wall), deliveries v]]   by id
+//
+// A block's "data" is the first entry's field names ("[str]"), then for each entry:
+//
+//	time      uv    delta from the previous entry; 0 for the first
+//	sequence  uv    absolute; if time is 0, a delta from the previous entry or the block's first id
+//	fields    uv    0 for the block's field names, else the number of its own
+//	texts     str…  the values, or names and values alternating
 package stream
 
 import (

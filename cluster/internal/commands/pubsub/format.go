@@ -8,7 +8,7 @@ import (
 	"phonond/redisproto"
 )
 
-// appendMessages encodes messages as described in docs/formats.md.
+// appendMessages encodes messages for a broadcast frame: see package rpc.
 func appendMessages(b []byte, messages []redisproto.Message) []byte {
 	b = binary.AppendUvarint(b, uint64(len(messages)))
 	for i := range messages {

@@ -1,7 +1,3 @@
-// Package membership bootstraps a cluster and admits, replaces and removes its nodes. It also owns the member
-// identity in a node's data directory, detects stale copies of that directory, and coordinates recovery from a
-// loss of quorum. Packages node, admin and replicamanager call it. It never changes a group's Raft configuration:
-// it changes the cluster metadata, and package rebalance follows.
 package membership
 
 import (

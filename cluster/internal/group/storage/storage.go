@@ -1,7 +1,3 @@
-// Package storage manages a node's disk. It opens each replica's Raft log, votes and snapshots, in either
-// raft-boltdb or raft-wal, after repairing what those libraries cannot and rejecting corrupt files. It also
-// locks the data directory, monitors free space and measures write latency. Packages node and replicamanager open
-// the storage, and a group uses it. It never interprets the entries that it stores.
 package storage
 
 import (

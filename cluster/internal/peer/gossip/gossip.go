@@ -2,6 +2,11 @@
 // membership runs one [Gossip] per node. The results are only hints for finding nodes: they never remove a
 // voter, start an election, or release a lock, session or reference. Cluster membership is decided by the
 // system group.
+//
+// Gossip uses the messages of hashicorp/memberlist, encrypted with the first of the configured gossip keys. A member is
+// named "ID@INCARNATION", where the incarnation, the node's count of its starts, is in hex. Its metadata, at most 512
+// bytes, is "version u8" (1), "flags u8" (1: leaving for good), "incarnation u64", and five strings with u8 lengths:
+// id, region, cluster address, RESP address and program version.
 package gossip
 
 import (

@@ -8,7 +8,7 @@ import (
 	"io"
 )
 
-// A peer connection carries frames, described in docs/formats.md:
+// A peer connection carries frames, described in the package comment:
 //
 //	length   uint32, of the rest of the frame
 //	kind     byte

@@ -1,14 +1,3 @@
-// Package rpc carries all traffic between nodes except Raft's own and gossip, multiplexed over one connection
-// per peer and direction. It never chooses a leader and never retries; package route does both.
-//
-// There are two styles of RPC:
-//
-//   - [Peers.Call] blocks until the reply arrives. The handler runs on its own goroutine and may be slow.
-//   - [Peers.Notify] never blocks. The receiver handles notifications in order on the connection's reader, and
-//     the acknowledgement goes to a callback.
-//
-// Forwarded client requests ([Peer.Forward]) and the RPCs between replicas ([Peers.ForGroup]) are sent and
-// handled like notifications, in frames of their own. docs/formats.md describes the frames.
 package rpc
 
 import (

@@ -1,11 +1,3 @@
-// Package transport multiplexes all node-to-node connections onto one port: Raft traffic, forwarded commands,
-// and the bootstrap messages of nodes without a cluster. Each connection starts with mutual TLS and a preamble
-// that names both nodes, the cluster, the service and the group. On a mismatch, the acceptor rejects
-// the connection before reading any service data, and the dialler gets the reason as an error.
-//
-// Each node has one [Mux], from which its Raft groups and peer connections get their listeners and connections.
-// The Mux never reads or writes service data, and never redials after an error. It chooses the path of each
-// connection: while the direct link to a member fails, a third member relays (docs/adr/0044-relays.md).
 package transport
 
 import (
