@@ -1,5 +1,5 @@
 // Package sim injects faults into clusters in virtual time, and checks their logs and their clients' replies. Only
-// tests use it ("make sim"); it never opens a socket. docs/testing.md describes the method.
+// tests use it ("make sim"); it never opens a socket. docs/testing.md says how to run it.
 //
 // A seed determines a run: the cluster, its thresholds, the workload, the faults and, with the overlay of package
 // replay, the order of goroutines. A run is one testing/synctest bubble, and needs a process of its own.
@@ -9,6 +9,50 @@
 //
 // Three seeds in four generate commands from the syntax in the command table, and package witness checks their replies.
 // The others run the workloads of package history, whose models can also catch a bug in the state machine itself.
+//
+// The thresholds vary so that a small run reaches code that normally needs much data. Raft's invariants are checked at
+// every disk write and apply. After each episode of faults, a bare quorum must accept writes within a minute.
+// Migrations must finish, and no repair may reduce the number of failures that a group can survive.
+//
+// # Exemptions
+//
+// This is all that the simulation withholds or leaves unchecked.
+//
+//   - CLUSTERDOWN, TRYAGAIN, LOADING, EXECABORT and the refusals of scripts are accepted at any time, because they
+//     depend on a node's view. The liveness check bounds them.
+//   - EXEC may abort without a write after a recovery, as docs/guarantees.md allows. While an upgrade is held, it may
+//     also do so if a watched key is missing or has changed groups.
+//   - A flush may be applied repeatedly in a run with migrations, and DBSIZE is unchecked during one, as the guarantees
+//     allow.
+//   - After a recovery, sessions may end early, as the guarantees allow. After one during a migration, any key counts
+//     as recovered, because the checkers do not follow a key's groups over time.
+//   - A recovery, or the deletion of an aggregator, may lose or repeat its dead letters, and its events without a
+//     source: see docs/aggregators.md.
+//   - While an upgrade is held, no region is lost during a migration. In such a run, handoffs and commands for all
+//     groups are unchecked, and one panic is accepted. The older feature levels have these faults: see
+//     docs/upgrades.md.
+//   - A reply that depends on a random choice or the time, or comes from OBJECT ENCODING, is compared only by its
+//     shape, because the state does not determine it.
+//   - SCAN, RANDOMKEY, LOCK.LIST, SCRIPT EXISTS, SCRIPT KILL and what a node assembles, such as SESSION.* and EVENTS,
+//     are unchecked. After a migration, so are LOCK.AUDIT and the lists of REF.*. No single state of each group
+//     determines these replies.
+//   - A handoff is compared without locks and resources, and not if the opening entry has a client's write. Sessions
+//     may end meanwhile, and the checkers of locks and merges cover those keys.
+//   - Reads of uncommitted versions are not looked for in runs that chunk small requests, because a script that runs
+//     again for its size does that rightly.
+//   - A region is lost only while each region has a current replica of every group, and beside no fault but a migration
+//     and a survivor that is down for up to four seconds. It is never lost in a run with wrong clocks. Other faults
+//     could destroy the last replica, or falsify the reported loss window.
+//   - A checked repair, "maintenance", a rolling restart, "long-cut" and "snapshot-cut" run alone. Their time limits
+//     and verdicts assume that nothing else fails, and the last two outlast an episode.
+//   - Liveness is unchecked while a group would lack a quorum with all nodes up, or during a procedure that runs alone.
+//     If some groups are left without a quorum, the others need only a serving leader. Writes cannot be expected to
+//     succeed then.
+//   - One disk is lost at a time, and only while every group can spare it, because three voters survive one loss.
+//   - "clock set" is not checked while single nodes have wrong clocks, because the right time may be unknowable.
+//   - FLUSHALL is not generated beside recoveries, restores and "disk-stall-cut", which check keys of their own.
+//   - PFSELFTEST, PFDEBUG GETREG, invalid scripts and restricted users are not generated. The first two cost seconds,
+//     and a node answers the others itself.
 package sim
 
 import (
