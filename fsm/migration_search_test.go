@@ -17,7 +17,8 @@ import (
 
 // This file searches a small migration exhaustively. Two real machines hold a string, a resource and a lock. The search
 // interleaves the migration's steps in every order with clients' commands and with faults: a change of leader whose
-// last command arrives late, a cancellation, and a recovery of either group to any prefix of its log.
+// last command arrives late, a cancellation, and a recovery of either group to any prefix of its log. At most one
+// group may serve a key, no write outside a recovery's loss window may be undone, and no update may be stored twice.
 //
 // The steps are those of package cluster/internal/control/migration, which the simulation tests as it is.
 
