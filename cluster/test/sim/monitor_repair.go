@@ -30,12 +30,27 @@ type repairMonitor struct {
 	heard   map[string]time.Time // when that leader, or an earlier one, last heard from each node
 	overdue map[string]time.Time // when each node's silence last exceeded the delay
 	victim  string               // the only node that is down, while only repairs change the groups
+	several bool                 // whether several nodes have been dead together since all were last alive
 }
 
 func (w *repairMonitor) state() *system.State {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.latest
+}
+
+// mayConcentrate reports whether repair may have given one region a quorum in spite of the survival goal: only two
+// regions are left, and a further node has died.
+func (w *repairMonitor) mayConcentrate() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	left := map[string]bool{}
+	for _, n := range w.latest.Nodes {
+		if !n.Dead {
+			left[n.Region] = true
+		}
+	}
+	return w.several && len(left) < 3
 }
 
 // expect announces that a node goes down while nothing else happens. "" ends that.
@@ -82,10 +97,11 @@ func (w *repairMonitor) applied(m fsm.State) {
 		return
 	}
 	w.latest = s
+	dead := metadata.DeadNodes(s)
+	w.several = len(dead) > 1 || (w.several && len(dead) > 0)
 	if old == nil || s.RecoveryGen() != old.RecoveryGen() {
 		return
 	}
-	dead := metadata.DeadNodes(s)
 	marked := slices.DeleteFunc(slices.Clone(dead), func(id string) bool {
 		return slices.Contains(metadata.DeadNodes(old), id)
 	})
