@@ -18,7 +18,7 @@ var sortCommands = group("generic",
 	write("sort", -2, 1, sortCmd, sortSyntax+" [STORE destination]",
 		"Sorts the elements of a list, set or sorted set.").
 		flags(command.DenyOOM).moreKeys(sortDestination).since("1.0.0").readingForm("sort_ro").patterns(SortPatterns).
-		access("RO access", "OW update").unknownKeys("RO access", "OW update").
+		access("RO access", "OW update").unknownKeys("RO access", "OW update").rewrite(sortRewrite).
 		categories("set", "sortedset", "list", "dangerous").complexity("O(N*log(N))"),
 	read("sort_ro", -2, 1, sortROCmd, sortSyntax, "Sorts the elements of a list, set or sorted set.").
 		since("7.0.0").patterns(SortPatterns).unknownKeys("RO access").
@@ -71,7 +71,8 @@ func parseSortOptions(args [][]byte, readOnly bool) (o sortOptions, errReply res
 }
 
 // sortDestination returns the key of the last STORE among the arguments of SORT. It does not check
-// the other arguments.
+// the other arguments. Like Redis 7.0, it takes a key that is named like an option for that option. Replicas of all
+// releases must agree on a call's keys, so sortRewrite corrects the call instead.
 func sortDestination(args [][]byte) (keys [][]byte) {
 	for i := 2; i < len(args); i++ {
 		switch a := args[i]; {
@@ -84,6 +85,33 @@ func sortDestination(args [][]byte) (keys [][]byte) {
 		}
 	}
 	return keys
+}
+
+// sortRewrite returns an equivalent call with a single STORE at its end, if sortDestination would name the wrong key.
+func sortRewrite(args [][]byte) [][]byte {
+	keys := sortDestination(args)
+	if keys == nil {
+		return args
+	}
+	o, errReply := parseSortOptions(args[2:], false)
+	if errReply.IsError() || bytes.Equal(keys[0], o.store) {
+		return args
+	}
+	call := slices.Clone(args[:2])
+	for rest := args[2:]; len(rest) > 0; {
+		n := 1
+		switch a := rest[0]; {
+		case is(a, "LIMIT"):
+			n = 3
+		case is(a, "GET"), is(a, "BY"), is(a, "STORE"):
+			n = 2
+		}
+		if !is(rest[0], "STORE") {
+			call = append(call, rest[:n]...)
+		}
+		rest = rest[n:]
+	}
+	return append(call, []byte("STORE"), o.store)
 }
 
 // SortPatterns returns the key patterns through which a SORT or SORT_RO call reads additional keys: the BY and

@@ -128,8 +128,8 @@ type Spec struct {
 	Redact func(args [][]byte, i int) []byte
 	// CallLevel returns the feature level that a call needs, 0 for none. It may be nil: see [Spec.Level].
 	CallLevel func(args [][]byte) int
-	// Rewrite, if not nil, returns the call to execute and log in place of the client's. It must have the same
-	// keys.
+	// Rewrite, if not nil, returns the call to execute and log in place of the client's. It must access the
+	// same keys.
 	//
 	// Use it to map a new option of a released command to an internal command. Older nodes forward such an
 	// option without checking CallLevel, so the option itself must remain a syntax error in the log.

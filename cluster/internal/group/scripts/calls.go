@@ -69,6 +69,9 @@ func (s *scriptCalls) call(args [][]byte) resp.Value {
 	}
 
 	c := command.Call{Spec: cmd, DB: s.db, Args: args}
+	if cmd.Rewrite != nil {
+		c.Args = cmd.Rewrite(args)
+	}
 	if s.marked || cmd.Signed != nil && cmd.Signed(args) {
 		c.Client = s.client
 	}
