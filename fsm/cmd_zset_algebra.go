@@ -8,6 +8,7 @@ import (
 	"phonond/fsm/internal/dict"
 	"phonond/fsm/internal/numeric"
 	"phonond/fsm/internal/object"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -44,6 +45,8 @@ func smaller(a, b float64) float64 {
 	return a
 }
 
+func addScores(a, b float64) float64 { return numberOr0(a + b) }
+
 func numberOr0(f float64) float64 {
 	if math.IsNaN(f) {
 		return 0
@@ -73,7 +76,7 @@ func (v *view) zcombination(name string, args [][]byte, has zoptions) (c zcombin
 	case n > int64(len(args)-1):
 		return c, resp.ErrSyntax
 	}
-	c.aggregate = func(a, b float64) float64 { return numberOr0(a + b) }
+	c.aggregate = addScores
 	c.sources = make([]zsource, n)
 	for i := range c.sources {
 		src := &c.sources[i]
@@ -85,10 +88,11 @@ func (v *view) zcombination(name string, args [][]byte, has zoptions) (c zcombin
 			return c, resp.ErrWrongType
 		}
 	}
-	return c, c.parse(args[1+n:], has)
+	return c, c.parse(v, args[1+n:], has)
 }
 
-func (c *zcombination) parse(args [][]byte, has zoptions) resp.Value {
+func (c *zcombination) parse(v *view, args [][]byte, has zoptions) resp.Value {
+	repeated := false
 	for len(args) > 0 {
 		used := 2
 		switch a := args[0]; {
@@ -104,6 +108,10 @@ func (c *zcombination) parse(args [][]byte, has zoptions) resp.Value {
 		case has.weights && is(a, "AGGREGATE") && len(args) > 1:
 			switch how := args[1]; {
 			case is(how, "SUM"):
+				// Replicas below feature level 7 keep an earlier MIN or MAX.
+				if repeated && v.hasLevel(feature.Attempts) {
+					c.aggregate = addScores
+				}
 			case is(how, "MIN"):
 				c.aggregate = smaller
 			case is(how, "MAX"):
@@ -111,6 +119,7 @@ func (c *zcombination) parse(args [][]byte, has zoptions) resp.Value {
 			default:
 				return resp.ErrSyntax
 			}
+			repeated = true
 		case has.scores && is(a, "WITHSCORES"):
 			c.withScores = true
 			used = 1

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"phonond/fsm/internal/object"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -35,5 +36,21 @@ func TestLargeZUnionStoreIsSortedAndWritable(t *testing.T) {
 	}
 	if count != u.Len() || count != n+1+n/2 {
 		t.Errorf("wrong size: %d members in the score index, %d in the name index", count, u.Len())
+	}
+}
+
+func TestAggregateSumOverridesAnEarlierAggregateFromLevel7(t *testing.T) {
+	for level, want := range map[int]string{feature.Jobs: "2", feature.Attempts: "4"} {
+		r := harnessAtLevel(t, level)
+		r.must("ZADD z 2 m")
+		for _, line := range []string{
+			"ZUNIONSTORE d 2 z z AGGREGATE MIN AGGREGATE SUM",
+			"ZINTERSTORE d 2 z z AGGREGATE MAX AGGREGATE SUM",
+		} {
+			r.must(line)
+			if r.do("ZCOUNT", "d", want, want).Int != 1 {
+				t.Errorf("level %d: %s stored %v, want %s", level, line, r.do("ZSCORE", "d", "m"), want)
+			}
+		}
 	}
 }
