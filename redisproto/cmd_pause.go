@@ -3,6 +3,7 @@ package redisproto
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -79,7 +80,8 @@ func (c *Client) waitWhilePaused(spec *command.Spec) bool {
 		}
 		// In-process clients (the watchdog and the console) must be able to read during a pause.
 		mayRead := !p.all || c.account.inProcess != nil
-		if mayRead && !mayWrite(spec) {
+		writes := mayWrite(spec) || spec.Name == "exec" && c.tx.mayWrite()
+		if mayRead && !writes {
 			return true
 		}
 
@@ -103,4 +105,9 @@ func (c *Client) waitWhilePaused(spec *command.Spec) bool {
 // mayWrite reports whether CLIENT PAUSE WRITE applies to a command.
 func mayWrite(spec *command.Spec) bool {
 	return spec.Has(command.Write) || spec.Name == "publish" || spec.Name == "spublish"
+}
+
+// mayWrite reports whether CLIENT PAUSE WRITE applies to any queued command.
+func (t *transaction) mayWrite() bool {
+	return slices.ContainsFunc(t.queue, func(cmd queuedCommand) bool { return mayWrite(cmd.spec) })
 }

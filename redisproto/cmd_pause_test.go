@@ -50,3 +50,15 @@ func TestLongestPauseDoesNotOverflow(t *testing.T) {
 		t.Error("the server is not paused")
 	}
 }
+
+func TestClientPauseWriteDelaysOnlyTransactionsThatWrite(t *testing.T) {
+	srv, addr := start(t, DefaultConfig(), newMemBackend())
+	admin, reader, writer := dial(t, addr), dial(t, addr), dial(t, addr)
+	writer.exchange(cmd("MULTI")+cmd("SET", "k", "1"), "+OK\r\n+QUEUED\r\n")
+	admin.exchange(cmd("CLIENT", "PAUSE", "1000000", "WRITE"), "+OK\r\n")
+	writer.send(cmd("EXEC"))
+	eventually(t, "EXEC to wait", func() bool { return srv.clients.blocked.Load() == 1 })
+	reader.exchange(cmd("MULTI")+cmd("GET", "k")+cmd("EXEC"), "+OK\r\n+QUEUED\r\n*1\r\n$-1\r\n")
+	admin.exchange(cmd("CLIENT", "UNPAUSE"), "+OK\r\n")
+	writer.want("*1\r\n+OK\r\n")
+}
