@@ -35,11 +35,25 @@ func (c *Catalog) Parse(name, rules string) (*User, error) {
 		return nil, err
 	}
 	for _, word := range words {
-		if err := u.Apply(word); err != nil && !errors.Is(err, errUnknown) {
+		if err := u.Apply(c.withoutUnknown(word)); err != nil && !errors.Is(err, errUnknown) {
 			return nil, err
 		}
 	}
 	return u, nil
+}
+
+// withoutUnknown removes the unknown names from a parenthesized selector, so that its other rules apply. It keeps the
+// denial of an unknown category, which may cover known commands: such a selector must grant nothing.
+func (c *Catalog) withoutUnknown(rule string) string {
+	inner, ok := strings.CutPrefix(rule, "(")
+	if !ok {
+		return rule
+	}
+	scratch := selector{allowed: c.none()}
+	known := slices.DeleteFunc(strings.Fields(strings.TrimSuffix(inner, ")")), func(word string) bool {
+		return !strings.HasPrefix(word, "-@") && errors.Is(scratch.apply(c, word), errUnknown)
+	})
+	return "(" + strings.Join(known, " ") + ")"
 }
 
 // redisError is an error with Redis's exact text.
