@@ -260,3 +260,7 @@ return collectgarbage('nosuch')
 return collectgarbage('collect')
 local t = {} local r = t for i = 1, 7994 do r[1] = {} r = r[1] end return t
 local t = {} local r = t for i = 1, 7995 do r[1] = {} r = r[1] end return t
+local n = 0 for i = 1, 2, 0/0 do n = n + 1 end for i = 2, 1, 0/0 do n = n + 1 end return n
+local function f(...) local a = ... return function() return {a, type(arg)} end end return f(1)()
+local function f(...) local function g() arg = 5 end g() return {arg, ...} end return f(1)
+local function f(...) return function() return arg.n end end return f(1, 2)()

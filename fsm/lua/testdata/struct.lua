@@ -39,3 +39,4 @@ return {struct.unpack('B', 'abc', -1)}
 return {struct.unpack('!4i4', 'abcd', -1)}
 return {pcall(struct.unpack, '', 'a', 1e10)}
 local _, at = pcall(struct.unpack, '', 'a', -1/0) return tostring(at)
+return {struct.unpack('dc0', struct.pack('d', 0/0) .. 'abc')}

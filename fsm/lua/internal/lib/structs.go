@@ -244,7 +244,7 @@ func (l *layout) counted(vs *[]vm.Value, data string, pos int) int {
 		l.st.Errorf("format 'c0' needs a previous size")
 	}
 	*vs = (*vs)[:n-1]
-	if f < 0 || f > float64(len(data)-pos) {
+	if math.IsNaN(f) || f < 0 || f > float64(len(data)-pos) {
 		l.st.ArgError(2, "data string too short")
 	}
 	return int(f)

@@ -66,7 +66,7 @@ type function struct {
 	parent   *function
 	params   []*variable
 	vararg   bool
-	argTable *variable // the implicit local "arg" of a vararg function; nil if the body uses "..."
+	argTable *variable // the implicit local "arg" of a vararg function; it starts as nil if the body uses "..."
 	next     int       // first free register
 	slots    int       // total number of registers
 	upvalues []upvalue

@@ -84,9 +84,11 @@ func compile(source string, f *function) *Proto {
 		}
 	}
 	if f.argTable != nil {
-		p.argTable = f.argTable.slot
+		if !f.hasDots {
+			p.argTable = f.argTable.slot
+		}
 		if f.argTable.captured {
-			p.captured = append(p.captured, p.argTable)
+			p.captured = append(p.captured, f.argTable.slot)
 		}
 	}
 	b := c.block(f.body)

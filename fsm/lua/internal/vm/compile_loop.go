@@ -1,5 +1,7 @@
 package vm
 
+import "math"
+
 func (c *compiler) while(s *whileStmt) exec {
 	cond, cost := c.condition(s.cond)
 	body := c.block(s.body)
@@ -81,7 +83,7 @@ func (c *compiler) numericFor(s *numericFor) exec {
 		from := loopNumber(fr, at, start, "initial")
 		to := loopNumber(fr, at, limit, "limit")
 		by := loopNumber(fr, at, step, "step")
-		if pastLimit(from, to, by) {
+		if math.IsNaN(by) || pastLimit(from, to, by) {
 			return proceed
 		}
 		for i := from; ; {

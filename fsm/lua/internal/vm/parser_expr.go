@@ -241,9 +241,6 @@ func (p *parser) functionBody(method bool, line int) *functionExpr {
 	p.expect(")")
 	f.body = p.block()
 	p.match("end", "function", line)
-	if f.hasDots {
-		f.argTable = nil
-	}
 	p.fn = f.parent
 	return &functionExpr{f: f, line: p.lastLine}
 }
