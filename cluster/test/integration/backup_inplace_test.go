@@ -511,3 +511,20 @@ func TestRestoreInPlaceDryRunChangesNothing(t *testing.T) {
 		}
 	})
 }
+
+func TestRestoreEndDoesNotReportCompletionIfTheNodeStops(t *testing.T) {
+	t.Parallel()
+	withCluster(t, func(t *testing.T, c *Cluster) {
+		admin := c.Client("solo-1")
+		defer admin.Close()
+		c.waitLevel(admin)
+		id := admin.Do("PHONON.RESTORE", "HOLD", "id", "key-").Str
+		reply := make(chan resp.Value, 1)
+		go func() { reply <- admin.Do("PHONON.RESTORE", "END", id) }()
+		time.Sleep(50 * time.Millisecond) // in virtual time: END has committed, and waits for its first poll
+		c.Stop("solo-1")
+		if v := <-reply; !strings.HasPrefix(v.Str, "TIMEOUT the restore is committed") {
+			t.Errorf("END = %q, want TIMEOUT", v.Str)
+		}
+	}, Region{"solo", 1})
+}

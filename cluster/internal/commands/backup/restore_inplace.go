@@ -259,6 +259,9 @@ func (c *Commands) delete(args [][]byte) resp.Value {
 // isHoldID reports whether a command's id argument was returned by PHONON.RESTORE HOLD.
 func isHoldID(id []byte) bool { return strings.HasPrefix(string(id), string(stepFenced)+" ") }
 
+var errStoppedWaiting = resp.Err("TIMEOUT the restore is committed, but this node is stopping; " +
+	"run phononctl status to see when the cluster has completed it")
+
 // endInPlace commits a restore and waits for it to complete.
 func (c *Commands) endInPlace(id string) resp.Value {
 	reply := c.commitInPlace(id, nil, nil)
@@ -267,7 +270,7 @@ func (c *Commands) endInPlace(id string) resp.Value {
 	}
 	for inPlaceOf(c.State.Load().Settings).ID == id {
 		if !c.Tasks.Pause(restorePollInterval, true) {
-			break
+			return errStoppedWaiting
 		}
 	}
 	return reply
