@@ -70,7 +70,10 @@ func configSet(c *Client, args [][]byte) resp.Value {
 		applies = append(applies, apply)
 	}
 	for i, apply := range applies {
-		if err := apply(c.ctx); err != nil {
+		switch err := apply(c.ctx); {
+		case outcomeUnknown(err):
+			return resp.Err("TIMEOUT " + resp.OneLine(err.Error()))
+		case err != nil:
 			return failed(strings.ToLower(string(args[2+2*i])), err.Error())
 		}
 	}

@@ -38,6 +38,9 @@ func (e *Error) readTimedOut() bool {
 
 func (e *Error) Unwrap() error { return e.Cause }
 
+// OutcomeUnknown returns e.Maybe, for the Redis server, which cannot import this package.
+func (e *Error) OutcomeUnknown() bool { return e.Maybe }
+
 // rejectedForSpace reports whether the request was rejected for low disk space or memory, so that its calls
 // that need neither can be resent. It is false if an earlier attempt may have been applied, because resending
 // under a new id could then apply them twice.

@@ -75,10 +75,11 @@ const changeTimeout = 10 * time.Second
 func changeFailed(err error) resp.Value {
 	routed, ok := errors.AsType[*route.Error](err)
 	maybeApplied := ok && routed.Maybe
+	reason := resp.OneLine(metadata.Reason(err))
 	if maybeApplied || errors.Is(err, rebalance.ErrUnknownOutcome) {
-		return resp.Err("TIMEOUT " + metadata.Reason(err))
+		return resp.Err("TIMEOUT " + reason)
 	}
-	return resp.Err("ERR " + metadata.Reason(err))
+	return resp.Err("ERR " + reason)
 }
 
 // All returns the commands to register with the Redis server.

@@ -119,7 +119,7 @@ func (c *Commands) changeImports(change func(*system.State) error) resp.Value {
 	ctx, cancel := context.WithTimeout(c.Peers.Ctx, changeTimeout)
 	defer cancel()
 	if _, err := c.State.Change(ctx, change); err != nil {
-		return resp.Err("ERR " + resp.OneLine(err.Error()))
+		return changeFailed(err)
 	}
 	return resp.OK
 }

@@ -2,9 +2,10 @@ package admin
 
 import (
 	"context"
-	"errors"
+	"fmt"
 
 	"phonond/cluster/internal/control/metadata"
+	"phonond/cluster/internal/control/rebalance"
 	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
@@ -30,7 +31,7 @@ func (c *Commands) holdUpgrade([][]byte) resp.Value {
 	ctx, cancel := context.WithTimeout(c.Peers.Ctx, changeTimeout)
 	defer cancel()
 	if err := c.setHold(ctx); err != nil {
-		return resp.Err("ERR " + resp.OneLine(err.Error()))
+		return changeFailed(err)
 	}
 	return c.upgradeStatus(nil)
 }
@@ -54,7 +55,10 @@ func (c *Commands) setHold(ctx context.Context) error {
 	}
 	if err := check(); err != nil {
 		// The upgrade finished concurrently: clear the hold just set, or it would block the next upgrade.
-		return errors.Join(err, c.State.Share(ctx, metadata.UpgradeHeldSetting, ""))
+		if c.State.Share(ctx, metadata.UpgradeHeldSetting, "") != nil {
+			return fmt.Errorf("%w: the upgrade may be held: %w", rebalance.ErrUnknownOutcome, err)
+		}
+		return err
 	}
 	return nil
 }
@@ -68,7 +72,7 @@ func (c *Commands) finishUpgrade([][]byte) resp.Value {
 	defer cancel()
 	if c.State.Load().Settings[metadata.UpgradeHeldSetting] != "" {
 		if err := c.State.Share(ctx, metadata.UpgradeHeldSetting, ""); err != nil {
-			return resp.Err("ERR " + resp.OneLine(err.Error()))
+			return changeFailed(err)
 		}
 	}
 	if s := c.State.Load(); s.Features < feature.Highest {
