@@ -83,7 +83,7 @@ func (m *Mirror) settings() []Setting {
 			Key: "password_file",
 			Help: "A file containing the password, as an alternative to password. Only the region's nodes read it. " +
 				"It must not be world-readable.",
-			value: text(&m.PasswordFile),
+			value: path(&m.PasswordFile),
 		},
 		{
 			Key:     "tls.enabled",
@@ -94,17 +94,17 @@ func (m *Mirror) settings() []Setting {
 		{
 			Key:   "tls.ca",
 			Help:  "PEM file with the CAs for the Redis's certificate. Default: the system roots.",
-			value: text(&m.TLS.CA),
+			value: path(&m.TLS.CA),
 		},
 		{
 			Key:   "tls.cert",
 			Help:  "PEM file with a client certificate.",
-			value: text(&m.TLS.Cert),
+			value: path(&m.TLS.Cert),
 		},
 		{
 			Key:   "tls.key",
 			Help:  "PEM file with the client certificate's key. It must not be world-readable.",
-			value: text(&m.TLS.Key),
+			value: path(&m.TLS.Key),
 		},
 		{
 			Key:   "tls.server_name",

@@ -211,3 +211,25 @@ func TestMirrorSettingsLoadTLSFiles(t *testing.T) {
 		}
 	}
 }
+
+func TestMirrorFilesExpandTheHomeDirectory(t *testing.T) {
+	home := t.TempDir()
+	t.Setenv("HOME", home)
+	c, err := loadText(t, twoRegions+`
+mirror:
+  west:
+    addresses: [redis.west]
+    password_file: ~/password
+    tls: {enabled: true, ca: ~/ca, cert: ~/cert, key: ~/key}
+`)
+	if err != nil {
+		t.Fatal(err)
+	}
+	m := c.Mirror["west"]
+	files := map[string]string{"password": m.PasswordFile, "ca": m.TLS.CA, "cert": m.TLS.Cert, "key": m.TLS.Key}
+	for name, got := range files {
+		if want := filepath.Join(home, name); got != want {
+			t.Errorf("%s = %q, want %q", name, got, want)
+		}
+	}
+}
