@@ -77,14 +77,18 @@ func objectFreqCmd(v *view, args [][]byte) resp.Value {
 	return resp.Err("ERR An LFU maxmemory policy is not selected, access frequency not tracked. Please note that when switching between policies at runtime LRU and LFU data will take some time to adjust.")
 }
 
-func objectHelpCmd(*view, [][]byte) resp.Value {
+func objectHelpCmd(v *view, _ [][]byte) resp.Value {
+	idletime := "    Return 0: accesses are not recorded."
+	if v.hasLevel(feature.Attempts) {
+		idletime = "    Return an error: accesses are not recorded."
+	}
 	return helpReply("OBJECT",
 		"ENCODING <key>",
 		"    Return the encoding that Redis would use for the value.",
 		"FREQ <key>",
 		"    Return an error: accesses are not counted.",
 		"IDLETIME <key>",
-		"    Return 0: accesses are not recorded.",
+		idletime,
 		"REFCOUNT <key>",
 		"    Return 1.",
 	)

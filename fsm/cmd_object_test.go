@@ -1,0 +1,20 @@
+package fsm
+
+import (
+	"slices"
+	"testing"
+
+	"phonond/redisproto/feature"
+	"phonond/redisproto/resp"
+)
+
+func TestObjectHelpDescribesIdletimeOfItsFeatureLevel(t *testing.T) {
+	for level, want := range map[int]string{
+		feature.Jobs:     "    Return 0: accesses are not recorded.",
+		feature.Attempts: "    Return an error: accesses are not recorded.",
+	} {
+		help := harnessAtLevel(t, level).must("OBJECT HELP").Elems
+		i := slices.IndexFunc(help, func(line resp.Value) bool { return line.Str == "IDLETIME <key>" })
+		wantReply(t, help[i+1], resp.Status(want))
+	}
+}
