@@ -23,7 +23,8 @@
 //   - Level 7: aggregators; "ref.coalesce"; named attempts, "move.attempt", "move.confirm" and snapshot 6; the
 //     migration number in calls for all groups; "token" in a rollback; keys in transit keep their versions when timers
 //     fire; hash commands reject the fields of jobs; "watch.keys", "move.watches" and "session.bound"; SET renews a
-//     lock, and has IFNE; OBJECT IDLETIME fails; a transaction stops if its reads are too long before its first write
+//     lock, and has IFNE; OBJECT IDLETIME fails, as OBJECT HELP says; a transaction stops if its reads are too long
+//     before its first write; AGGREGATE SUM overrides an earlier AGGREGATE
 package feature
 
 // The levels. Their numbers are stored in logs, snapshots and backups.
@@ -42,12 +43,13 @@ const (
 
 // releases holds the first release that supports each level. Only the highest level may lack one.
 var releases = map[int]string{
-	Base:    "0.1.0",
-	Spread:  "0.2.0",
-	Members: "0.2.0",
-	Chunks:  "0.2.1",
-	Merge:   "0.3.0",
-	Jobs:    "0.4.0",
+	Base:     "0.1.0",
+	Spread:   "0.2.0",
+	Members:  "0.2.0",
+	Chunks:   "0.2.1",
+	Merge:    "0.3.0",
+	Jobs:     "0.4.0",
+	Attempts: "0.5.0",
 }
 
 // Repair enables dead nodes and pinned leaders, which share a level with jobs.
