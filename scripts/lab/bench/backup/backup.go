@@ -61,6 +61,7 @@ type run struct {
 	redis     *proctest.Redis
 	phononctl string
 	file      string
+	summary   []string // rows of the table that is printed at the end
 }
 
 func measure(ctx context.Context, o options, from, to *proctest.Cluster) (err error) {
@@ -82,6 +83,7 @@ func measure(ctx context.Context, o options, from, to *proctest.Cluster) (err er
 	}
 	fmt.Printf("%d keys with values of %d bytes\n\n", o.keys, o.value)
 	var saves, backups []time.Duration
+	var growth int64
 	for range o.rounds {
 		took, err := r.bgsave(ctx)
 		if err != nil {
@@ -93,6 +95,7 @@ func measure(ctx context.Context, o options, from, to *proctest.Cluster) (err er
 			return err
 		}
 		backups = append(backups, u.took)
+		growth = max(growth, u.nodes)
 		fmt.Printf("BGSAVE %v; backup %v, phononctl peaked at %d MiB, the nodes grew by at most %d MiB\n",
 			took.Round(time.Millisecond), u.took.Round(time.Millisecond), u.phononctl>>20, u.nodes>>20)
 	}
@@ -100,13 +103,26 @@ func measure(ctx context.Context, o options, from, to *proctest.Cluster) (err er
 	backup := proctest.Quantile(backups, 0.5)
 	fmt.Printf("median: BGSAVE %v, backup %v: %.2f times as long\n\n",
 		save.Round(time.Millisecond), backup.Round(time.Millisecond), backup.Seconds()/save.Seconds())
+	r.report("backup", "%.1f s", backup.Seconds())
+	r.report("`BGSAVE` in redis-server", "%.1f s", save.Seconds())
+	r.report("the nodes' memory grows by at most", "%d MiB", growth>>20)
 	if err := r.measureInterference(ctx); err != nil {
 		return err
 	}
 	if err := r.measureJoin(ctx); err != nil {
 		return err
 	}
-	return r.restore(ctx, to)
+	if err := r.restore(ctx, to); err != nil {
+		return err
+	}
+	fmt.Printf("\n| %d keys with values of %d bytes | measured |\n|---|--:|\n", o.keys, o.value)
+	fmt.Println(strings.Join(r.summary, "\n"))
+	return nil
+}
+
+// report adds a row to the summary.
+func (r *run) report(label, format string, value any) {
+	r.summary = append(r.summary, fmt.Sprintf("| %s | %s |", label, fmt.Sprintf(format, value)))
 }
 
 // load stores the keys, a thousand at a time.
@@ -207,8 +223,10 @@ func (r *run) measureInterference(ctx context.Context) error {
 		pause = max(pause, longest)
 		fmt.Printf("during backups %.0f writes/s, longest pause %v\n", rate, longest.Round(time.Millisecond))
 	}
+	share := proctest.Quantile(busy, 0.5) / proctest.Quantile(alone, 0.5)
+	r.report(fmt.Sprintf("share of their write rate that %d clients keep during backups", r.clients), "%.2f", share)
 	fmt.Printf("median: %.2f of the write rate without backups, longest pause %v\n\n",
-		proctest.Quantile(busy, 0.5)/proctest.Quantile(alone, 0.5), pause.Round(time.Millisecond))
+		share, pause.Round(time.Millisecond))
 	return nil
 }
 
@@ -249,6 +267,8 @@ func (r *run) measureJoin(ctx context.Context) error {
 	}
 	fmt.Printf("a node joins in %v: %.0f writes/s during the join, %.2f of the rate before, longest pause %v\n\n",
 		took.Round(time.Millisecond), busy, busy/alone, longest.Round(time.Millisecond))
+	r.report("a node joins in", "%.1f s", took.Seconds())
+	r.report("share of their write rate that the clients keep during the join", "%.2f", busy/alone)
 	return nil
 }
 
@@ -270,5 +290,6 @@ func (r *run) restore(ctx context.Context, to *proctest.Cluster) error {
 		return fmt.Errorf("%d keys were restored, want %d", size.Int, r.keys)
 	}
 	fmt.Printf("restored in %v: %.0f keys/s\n", took.Round(time.Millisecond), float64(r.keys)/took.Seconds())
+	r.report("restore", "%.1f s", took.Seconds())
 	return nil
 }

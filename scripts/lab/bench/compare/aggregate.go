@@ -35,6 +35,9 @@ type counting struct {
 
 // compareAggregators prints how many events a second reach the table through an aggregator and through two baselines,
 // and what storing many keys costs.
+//
+// The baseline "upserts" combines 1,000 events, and writes them in one statement. "Redis" sends pipelines of 1,000
+// HINCRBY, and moves the hash to the table once per interval of five seconds.
 func (s *servers) compareAggregators(ctx context.Context, o options) error {
 	cache, err := buildKeyWorkers(ctx, filepath.Join(s.dir, aggregating), "")
 	if err != nil {

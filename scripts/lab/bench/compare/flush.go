@@ -27,6 +27,10 @@ type flusher struct {
 }
 
 // compareFlushes prints the cost of flushing a client's cache, and with -release also that of the release.
+//
+// With payloads, the cluster already holds a record for each update. The first merge then only returns that record,
+// so the worker has to combine the two and merge again. Round trips are summed over the worker's connections, and
+// include handshakes, heartbeats and polls. A pipeline counts once.
 func (s *servers) compareFlushes(ctx context.Context, o options) error {
 	present, err := exactlyonce.OpenVersion(ctx, "", filepath.Join(s.dir, "present"))
 	if err != nil {

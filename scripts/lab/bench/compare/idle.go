@@ -30,7 +30,7 @@ const (
 var idleRegions = []proctest.Region{{Name: home, Nodes: 3}, {Name: away, Nodes: 3}, {Name: third, Nodes: 3}}
 
 // compareIdle prints the traffic of nine idle nodes, relative to the first build of -beside. All builds run at
-// the same time.
+// the same time. The nodes have no Sentinel port, which would add polls between them.
 func (s *servers) compareIdle(ctx context.Context, o options) error {
 	self, err := os.Executable()
 	if err != nil {

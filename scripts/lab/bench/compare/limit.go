@@ -48,7 +48,7 @@ func (s *servers) compareToLimit(ctx context.Context, o options) error {
 	}
 	latency := s.report.target("one client's `INCR` at the leader, p50, to hashicorp/raft alone", 1.25, 1.1)
 	cpu := s.report.target("the same, CPU per operation", 1.25, 1.1)
-	fmt.Print("| `INCR`, 1 client | ops/s | p50 µs | ratio | CPU µs | ratio |\n|---|--:|--:|--:|--:|--:|\n")
+	fmt.Print("| `INCR`, 1 client | ops/s | p50 µs | p50 ratio | CPU µs | CPU ratio |\n|---|--:|--:|--:|--:|--:|\n")
 	for i, r := range results {
 		name := all[i].name
 		latency[name] = float64(r.p50) / float64(results[0].p50)

@@ -29,6 +29,7 @@ type keyWorkers struct {
 type rates struct{ burst, sustained float64 }
 
 // compareNewKeys prints the rates of the clients, and with -release also of that release's, all on the same cluster.
+// The worker acquires references in the background, and executes records in batches of 100, which it only counts.
 func (s *servers) compareNewKeys(ctx context.Context, o options) error {
 	versions, err := buildKeyWorkers(ctx, filepath.Join(s.dir, newKeys), o.release)
 	if err != nil {

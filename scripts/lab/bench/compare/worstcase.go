@@ -94,6 +94,9 @@ func lockName(i int) string   { return fmt.Sprintf("lock:%011d", i) }
 func ownerName(i int) string  { return fmt.Sprintf("worker:%09d", i) }
 
 // compareMemory prints the memory per object on the leaders and on the redis-server.
+//
+// The locks have one holder each, and come from 50 clients, whose addresses are stored once. A holder with a session
+// or META would take 32 bytes more, plus those strings, and a session also has an index entry for each grant.
 func (s *servers) compareMemory(ctx context.Context, _ options) error {
 	fmt.Printf("| bytes per object | redis-server |")
 	clusters := s.clustersFor(memory)

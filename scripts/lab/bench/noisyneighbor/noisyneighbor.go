@@ -61,8 +61,8 @@ func (o options) compare(ctx context.Context, redis, phonond string) error {
 			return err
 		}
 	}
-	fmt.Printf("latency of %d clients while another runs the workload, %d keys\n\n%-44s %21s %21s\n%-44s %10s %10s %10s %10s %10s\n",
-		o.clients, o.keys, "", "redis-server", "phonond", "", "p99", "longest", "p99", "longest", "work")
+	fmt.Printf("latency of %d clients while another runs the workload, %d keys\n\n", o.clients, o.keys)
+	fmt.Println("| ms, beside | redis-server p99 | longest | phonond p99 | longest | work |\n|---|--:|--:|--:|--:|--:|")
 	for _, w := range workloads {
 		if !strings.Contains(w.name, o.only) {
 			continue
@@ -82,18 +82,18 @@ func (o options) compare(ctx context.Context, redis, phonond string) error {
 		if found[1].longest > found[0].longest && !w.phonondOnly {
 			mark = " *"
 		}
-		fmt.Printf("%-44s %10s %10s %10s %10s %10s%s\n",
-			w.name, text(found[0].p99), text(found[0].longest), text(found[1].p99), text(found[1].longest),
-			text(found[1].work), mark)
+		fmt.Printf("| %s | %s | %s | %s | %s%s | %s |\n",
+			w.name, millis(found[0].p99), millis(found[0].longest), millis(found[1].p99), millis(found[1].longest),
+			mark, millis(found[1].work))
 	}
 	return nil
 }
 
-func text(d time.Duration) string {
+func millis(d time.Duration) string {
 	if d == 0 {
 		return "-"
 	}
-	return d.Round(10 * time.Microsecond).String()
+	return fmt.Sprintf("%.1f", d.Seconds()*1000)
 }
 
 // load stores the keys that the workloads use.
