@@ -245,6 +245,11 @@ bench: tools build ## Compares throughput and latency with redis-server and etcd
 	cd $(COMPARE) && export GOWORK=off && $(GO) test . && $(GO) build -o ../../../../bin/bench .
 	exec bin/bench $(BENCHFLAGS)
 
+# Examples: PERFORMANCE="-only throughput,memory", PERFORMANCE="-skip snapshots", PERFORMANCE=-redraw
+.PHONY: performance
+performance: tools build lab ## Updates the tables and pictures of docs/performance.md. Needs an idle machine.
+	exec bin/lab performance $(PERFORMANCE)
+
 .PHONY: microbench
 microbench: ## Runs the Go benchmarks of all packages.
 	$(GO_ALL) test -run '^$$' -bench . -benchmem work

@@ -14,6 +14,7 @@ import (
 	"phonond/scripts/harness/proctest"
 	"phonond/scripts/lab/bench/backup"
 	"phonond/scripts/lab/bench/noisyneighbor"
+	"phonond/scripts/lab/bench/performance"
 	"phonond/scripts/lab/chaos"
 	"phonond/scripts/lab/compat/clients"
 	"phonond/scripts/lab/compat/commands"
@@ -55,6 +56,7 @@ var subcommands = []struct {
 	{"alerts", "injects faults, and checks that a real Prometheus fires the expected alerts", alerts.Run},
 	{"backups", "measures the cost of a backup, against that of BGSAVE in redis-server", backup.Run},
 	{"snapshots", "measures the cost of a snapshot, the memory per key, and the restart time", snapshotbench.Run},
+	{"performance", "runs the commands of docs/performance.md, and updates its tables and pictures", performance.Run},
 }
 
 func main() {
@@ -68,7 +70,7 @@ func main() {
 	}
 	fmt.Fprintln(os.Stderr, "usage: lab COMMAND [flags]; lab COMMAND -help lists the flags")
 	for _, p := range subcommands {
-		fmt.Fprintf(os.Stderr, "  %-10s %s\n", p.name, p.what)
+		fmt.Fprintf(os.Stderr, "  %-11s %s\n", p.name, p.what)
 	}
 	os.Exit(2)
 }

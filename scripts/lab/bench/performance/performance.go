@@ -1,0 +1,135 @@
+//go:build unix
+
+// Package performance generates the figures of docs/performance.md. "make performance" runs it.
+//
+// The page is also the input. Each section has at most one command, in a code block, and each of its tables is
+// replaced by the table with the same header in that command's output. So to add a table, write its header on the
+// page. A section that says "copied from" is left alone. The targets and the pictures are derived from the tables.
+package performance
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+)
+
+// Run runs the subcommand "performance" with the given command-line arguments, in the root of the repository.
+func Run(ctx context.Context, args []string) error {
+	fs := flag.NewFlagSet("performance", flag.ContinueOnError)
+	path := fs.String("page", "docs/performance.md", "the `file` to update; the pictures are written beside it")
+	only := fs.String("only", "", "comma-separated `anchors` of the sections to measure (default all)")
+	skip := fs.String("skip", "", "comma-separated `anchors` of sections not to measure")
+	redraw := fs.Bool("redraw", false, "measure nothing, and only derive the targets and the pictures from the tables")
+	if err := fs.Parse(args); err != nil {
+		return err
+	}
+	if fs.NArg() > 0 {
+		return fmt.Errorf("%q is not a flag; select sections with -only", fs.Arg(0))
+	}
+	p, err := readPage(*path)
+	if err != nil {
+		return err
+	}
+	if *redraw {
+		return p.write(*path)
+	}
+	anchors, err := p.selectSections(splitList(*only), splitList(*skip))
+	if err != nil {
+		return err
+	}
+	env, err := describeEnvironment(ctx)
+	if err != nil {
+		return err
+	}
+	return measureAll(ctx, *path, anchors, env)
+}
+
+func splitList(list string) []string { return strings.Fields(strings.ReplaceAll(list, ",", " ")) }
+
+// selectSections returns the anchors of the sections to measure.
+func (p page) selectSections(only, skip []string) ([]string, error) {
+	var all []string
+	for _, s := range p {
+		if s.command() != "" {
+			all = append(all, s.anchor)
+		}
+	}
+	for _, anchor := range slices.Concat(only, skip) {
+		if !slices.Contains(all, anchor) {
+			return nil, fmt.Errorf("%q is not a generated section; choose among %s", anchor, strings.Join(all, ", "))
+		}
+	}
+	if len(only) == 0 {
+		only = all
+	}
+	return slices.DeleteFunc(only, func(anchor string) bool { return slices.Contains(skip, anchor) }), nil
+}
+
+// measureAll continues after a failure, so that one broken benchmark does not waste a long run.
+func measureAll(ctx context.Context, path string, anchors []string, env environment) error {
+	var failed []string
+	var errs []error
+	for _, anchor := range anchors {
+		began := time.Now()
+		outcome := "updated"
+		if err := measure(ctx, path, anchor, env); err != nil {
+			outcome = "FAILED"
+			failed = append(failed, anchor)
+			errs = append(errs, fmt.Errorf("%s: %w", anchor, err))
+		}
+		fmt.Printf("== %s: %s after %v\n", anchor, outcome, time.Since(began).Round(time.Second))
+	}
+	if len(failed) > 0 {
+		return fmt.Errorf("these sections are unchanged:\n%w\nrepeat them with: make performance PERFORMANCE=\"-only %s\"",
+			errors.Join(errs...), strings.Join(failed, ","))
+	}
+	return nil
+}
+
+// measure runs the command of one section, and writes the page.
+func measure(ctx context.Context, path, anchor string, env environment) error {
+	p, err := readPage(path)
+	if err != nil {
+		return err
+	}
+	s := p.section(anchor)
+	var output strings.Builder
+	cmd := exec.CommandContext(ctx, "sh", "-c", "exec env "+s.command())
+	cmd.Stdout = io.MultiWriter(os.Stdout, &output)
+	cmd.Stderr = os.Stderr
+	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) } // lets the benchmark stop its servers
+	if err := cmd.Run(); err != nil {
+		return fmt.Errorf("%s: %w", s.command(), err)
+	}
+	if err := s.update(output.String(), env.version); err != nil {
+		return err
+	}
+	p.setMachine(env.machine)
+	return p.write(path)
+}
+
+// write writes the page and its pictures, or nothing if a figure that they need is missing.
+func (p page) write(path string) error {
+	if err := p.deriveTargets(); err != nil {
+		return err
+	}
+	pictures, err := p.pictures()
+	if err != nil {
+		return err
+	}
+	for name, svg := range pictures {
+		if err := os.WriteFile(filepath.Join(filepath.Dir(path), name), []byte(svg), 0o644); err != nil {
+			return err
+		}
+	}
+	return os.WriteFile(path, []byte(p.String()), 0o644)
+}

@@ -1,0 +1,104 @@
+//go:build unix
+
+package performance
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+)
+
+const (
+	docs     = "../../../../docs"
+	oldTable = "| at 70.1 ms | phonond | etcd |\n|---|--:|--:|\n| write | 1 | 2 |\n| queue | 3 | |\n"
+	newTable = "| at 72 ms | phonond | etcd |\n|---|--:|--:|\n| write | 4 | 5 |\n| queue | 6 | |\n"
+)
+
+func sectionText(title, command, table string) string {
+	return "## " + title + "\n\n```\n" + command + "\n```\n\n" + table + "\nProse.\n"
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func readFile(t *testing.T, path ...string) string {
+	t.Helper()
+	text, err := os.ReadFile(filepath.Join(path...))
+	must(t, err)
+	return string(text)
+}
+
+func tempFile(t *testing.T, text string) string {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), "performance.md")
+	must(t, os.WriteFile(path, []byte(text), 0o644))
+	return path
+}
+
+func TestCommittedTargetsAndPicturesMatchTables(t *testing.T) {
+	path := tempFile(t, readFile(t, docs, "performance.md"))
+	must(t, Run(t.Context(), []string{"-page", path, "-redraw"}))
+	for _, name := range []string{"performance.md", "throughput.svg", "round-trips.svg"} {
+		if readFile(t, filepath.Dir(path), name) != readFile(t, docs, name) {
+			t.Errorf("docs/%s is out of date: run make performance PERFORMANCE=-redraw", name)
+		}
+	}
+}
+
+func TestIncompleteOutputLeavesSectionUnchanged(t *testing.T) {
+	for want, output := range map[string]string{
+		"no table with the columns":     "| at 72 ms | phonond |\n|---|--:|\n| write | 4 |\n| queue | 6 |\n",
+		`no row "queue"`:                strings.Replace(newTable, "| queue | 6 | |\n", "", 1),
+		`row "write", column "etcd"`:    strings.Replace(newTable, "5", "", 1),
+		`row "write", column "phonond"`: strings.Replace(newTable, "4", "NaN", 1),
+	} {
+		before := sectionText("A", "make bench", oldTable)
+		s := section{text: before}
+		err := s.update(output, "1.0")
+		if err == nil || !strings.Contains(err.Error(), want) || s.text != before {
+			t.Errorf("got error %v, want %s; the section is:\n%s", err, want, s.text)
+		}
+	}
+}
+
+func TestRunContinuesAfterFailedCommand(t *testing.T) {
+	command := "cat " + tempFile(t, "load 0.1\n\n| other |\n|---|\n| 1 |\n\n"+newTable)
+	broken := sectionText("Broken", command+" missing-file", oldTable)
+	path := tempFile(t, readFile(t, docs, "performance.md")+broken+sectionText("Good", "# old\n"+command, oldTable))
+
+	err := measureAll(t.Context(), path, []string{"broken", "good"}, environment{version: "1.0", machine: "abacus"})
+	if err == nil || !strings.Contains(err.Error(), `"-only broken"`) {
+		t.Errorf("got error %v, want advice to repeat the broken section", err)
+	}
+	got := readFile(t, path)
+	good := sectionText("Good", "# measured with phonond 1.0\n"+command, newTable)
+	for _, want := range []string{broken, good, "\nTest machine: abacus\n"} {
+		if !strings.Contains(got, want) {
+			t.Errorf("the page lacks:\n%s", want)
+		}
+	}
+}
+
+func TestOnlyGeneratedSectionsCanBeSelected(t *testing.T) {
+	p, err := readPage(tempFile(t, sectionText("A, or B", "true", oldTable)+sectionText("C", "true", oldTable)+
+		sectionText("D", "true", oldTable)+"The figures are copied from the output.\n"))
+	must(t, err)
+	for _, c := range []struct{ only, skip, want string }{
+		{want: "a-or-b,c"},
+		{only: "c", want: "c"},
+		{skip: "c", want: "a-or-b"},
+		{only: "d"},
+		{skip: "unknown"},
+	} {
+		got, err := p.selectSections(splitList(c.only), splitList(c.skip))
+		if !slices.Equal(got, splitList(c.want)) || (err != nil) != (c.want == "") {
+			t.Errorf("%+v: got %q, %v", c, got, err)
+		}
+	}
+}
