@@ -156,7 +156,7 @@
 //	meta, session, client  str
 //	again     v    further calls by this owner that were answered with this grant
 //
-// A value is encoded as in a dump, which docs/formats.md describes.
+// A value is encoded as the table of kinds in docs/formats.md says, without a dump's version, kind and checksum.
 //
 // # Calls of a migration
 //

@@ -26,6 +26,9 @@
 //     allow.
 //   - After a recovery, sessions may end early, as the guarantees allow. After one during a migration, any key counts
 //     as recovered, because the checkers do not follow a key's groups over time.
+//   - On a recovered group's keys, a request has an unknown outcome if it falls in the loss window, or goes through a
+//     lost node that has not rejoined. Such a node may serve stale reads, and lost writes may be announced. Locks may
+//     be revoked in any group.
 //   - A recovery, or the deletion of an aggregator, may lose or repeat its dead letters, and its events without a
 //     source: see docs/aggregators.md.
 //   - While an upgrade is held, no region is lost during a migration. In such a run, handoffs and commands for all
