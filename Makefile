@@ -27,7 +27,8 @@ GO_ALL = GOWORK='$(CURDIR)/scripts/go.work' $(GO)
 
 # Packages whose tests run clusters of real processes and take minutes: "make test-processes".
 # "make test" and "make test-long" share all other packages except PLANTED and PUBLISHED, which have their own targets.
-PROCESSES = ./scripts/lab/e2e ./cmd/internal/transfer ./scripts/lab/compat/commands $(KUBERNETES) ./docs/examples
+PROCESSES = ./scripts/lab/e2e ./cmd/internal/transfer ./scripts/lab/compat/commands $(KUBERNETES) ./docs/examples \
+	./scripts/lab/e2e/snippets
 KUBERNETES = ./scripts/lab/e2e/kubernetes
 PLANTED = ./cluster/test/sim/mutationtest
 PUBLISHED = ./scripts/publishmodule/installtest
@@ -100,7 +101,7 @@ quick: ## Runs the short tests of the packages that you changed, or of PACKAGES,
 	$(GO_ALL) test $(TESTFLAGS) -run '$(SMOKE)' $(sort ./cluster/test/integration $(filter $(SLOW),$(PACKAGES)))
 
 .PHONY: test-processes
-test-processes: tools image-tools updates-tools linked ## Runs the end-to-end tests, which start real processes and take minutes. Installs their tools.
+test-processes: tools image-tools updates-tools snippets-tools linked ## Runs the end-to-end tests, which start real processes and take minutes. Installs their tools.
 	$(GO_ALL) test -tags libsqlite3 $(TESTFLAGS) $(PROCESSES)
 
 .PHONY: lint

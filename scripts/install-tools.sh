@@ -2,6 +2,7 @@
 # Installs the Debian packages that the tests and "make torture" need: redis-server as the reference,
 # its tools, and on Linux the tools for network and disk faults. An argument (alerts, clients, console,
 # deploy, image, lint-packages, packages, python, try-packages or updates) adds the packages for the make target of that name.
+# The argument snippets adds those that the code blocks of the manual use.
 # It does nothing if all tools are already installed. "make test" never calls it.
 set -eu
 
@@ -87,6 +88,11 @@ if [ "${1-}" = console ]; then
 	need chromium chromium
 	need nodejs node
 	need npm npm
+fi
+if [ "${1-}" = snippets ]; then
+	need curl curl
+	need gunicorn gunicorn
+	need prometheus prometheus
 fi
 if [ "${1-}" = alerts ]; then
 	need prometheus prometheus promtool

@@ -97,6 +97,10 @@ updates: updates-tools lab ## Injects faults into merges, PostgreSQL and the clu
 updates-tools:
 	@scripts/install-tools.sh updates
 
+.PHONY: snippets-tools
+snippets-tools:
+	@scripts/install-tools.sh snippets
+
 .PHONY: life
 life: lab ## Grows, shrinks, moves and recovers a cluster, and restores a backup after each step.
 	exec bin/lab life $(LIFE)
