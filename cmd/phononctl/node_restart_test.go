@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"phonond/cluster/config"
+	"phonond/redisproto/feature"
 )
 
 // fiveVoters is a cluster whose groups keep their quorums with two nodes down.
@@ -41,6 +42,30 @@ func TestManualsRestartLoopTakesDownOneNodeAtATime(t *testing.T) {
 				s.exclusively(func() { s.c.Start(node) })
 			})
 		}
+	})
+}
+
+func TestManualsCommandsHoldAndFinishAnUpgrade(t *testing.T) {
+	manual, err := os.ReadFile("../../docs/upgrades.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	commands := regexp.MustCompile(`(?m)^phononctl (upgrade[^#\n]*)`).FindAllStringSubmatch(string(manual), -1)
+	if len(commands) != 3 {
+		t.Fatalf("the manual has the commands %q, want three", commands)
+	}
+	upgrading := fiveVoters
+	upgrading.level = feature.Chunks
+	withMatrixHarness(t, upgrading, func(s *matrixHarness) {
+		hold := strings.Fields(commands[0][1])
+		show := strings.Fields(commands[1][1])
+		finish := strings.Fields(commands[2][1])
+		s.must(hold...)
+		time.Sleep(time.Minute)
+		s.expect(exitOK, "can still be rolled back", show...)
+		s.must(finish...)
+		time.Sleep(time.Minute)
+		s.expect(exitFailed, "too late", hold...)
 	})
 }
 

@@ -1,21 +1,33 @@
-"""Runs the code examples in the README, docs/aggregators.md and docs/python.md."""
+"""Runs the Python and SQL examples in the READMEs and the manual."""
 
 import ast
 import asyncio
 import inspect
+import itertools
 import os
 import re
+import socket
 import sqlite3
 import subprocess
 import sys
 import tempfile
 from contextlib import closing
 from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import redis
+from redis.backoff import NoBackoff
+from redis.retry import Retry
 
 import phonond
 from phonond import sqlguard
 
 from .harness import CHECKOUT, PACKAGE, TIMEOUT, Case, nodes
+
+
+def code_blocks(page: str, language: str = "python") -> list[str]:
+    return re.findall(f"```{language}\n(.*?)```", (CHECKOUT / page).read_text(), re.DOTALL)
 
 
 class DocsTest(Case):
@@ -34,7 +46,7 @@ class DocsTest(Case):
 
     def test_counter_in_the_readme_and_the_manual_counts_each_line_once(self):
         for page, log in ("README.md", "/a\n/b\n/a\n"), ("docs/aggregators.md", "/a\n/b\n/a\n/a\n"):
-            [block] = re.findall("```python\n(.*?)```", (CHECKOUT / page).read_text(), re.DOTALL)
+            [block] = code_blocks(page)
             self.assertLessEqual(block.count("\n"), 15)
             (self.directory / "access.log").write_text(log)
             block = block.replace("localhost:6379", nodes()[0]).replace('("views",', f'("{self.name}",')
@@ -43,8 +55,7 @@ class DocsTest(Case):
         self.assertEqual(self.query("SELECT * FROM views ORDER BY page"), [("/a", 3), ("/b", 1)])
 
     def test_examples_in_the_manual_run(self):
-        page = (CHECKOUT / "docs" / "python.md").read_text()
-        blocks = re.findall("```python\n(.*?)```", page, re.DOTALL)
+        blocks = code_blocks("docs/python.md")
         self.assertGreater(len(blocks), 4)
         self.query(sqlguard.SCHEMA)
         self.query("CREATE TABLE visits (name, seconds)")
@@ -63,3 +74,37 @@ class DocsTest(Case):
         names["process"].close()
         self.assertEqual([done.resource for done in finished], ["User.7"])
         self.assertEqual(self.query("SELECT seconds FROM visits"), [(12,), (45,), (90,)])
+
+    def test_example_in_the_readme_of_the_package_takes_a_lock(self) -> None:
+        [block] = code_blocks("client/python/README.md")
+        tokens = []
+        exec(block.replace("localhost:6379", nodes()[0]), {"print": lambda _, token: tokens.append(token)})
+        self.assertGreater(tokens[0], 0)
+
+    def test_fenced_update_ignores_an_older_token(self) -> None:
+        [statement] = code_blocks("docs/locks.md", "sql")
+        with closing(self.connect()) as db, db:
+            db.execute("CREATE TABLE account AS SELECT 7 AS id, 0 AS balance, 0 AS fence")
+            for balance, token in (10, 2), (20, 2), (30, 1):
+                db.execute(statement, {"balance": balance, "token": token})
+        self.assertEqual(self.query("SELECT balance, fence FROM account"), [(20, 2)])
+
+    def test_examples_with_plain_redis_py_take_the_lock(self) -> None:
+        down = socket.socket()  # refuses connections, because it does not listen
+        self.addCleanup(down.close)
+        down.bind(("127.0.0.1", 0))
+
+        def dial(host: str = "localhost", **options: Any) -> Any:
+            host, port = down.getsockname() if host == "use1-a.example.com" else nodes()[0].rsplit(":", 1)
+            connection = redis.Redis(host, int(port), db=1, **options)
+            self.addCleanup(connection.close)
+            return connection
+
+        with_session, with_failover = code_blocks("docs/locks.md")
+        for block in with_session, with_failover:
+            names: dict[str, Any] = {
+                "redis": SimpleNamespace(**{**vars(redis), "Redis": dial}),
+                "itertools": itertools, "Retry": Retry, "NoBackoff": NoBackoff,
+            }
+            exec(block.replace("import.lock", self.name), names)
+            self.assertEqual(dial().execute_command("LOCK.RELEASE", self.name, names["token"]), 0)
