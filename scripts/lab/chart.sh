@@ -6,7 +6,7 @@ set -euo pipefail
 if [ -z "${CHART_INSIDE-}" ]; then
 	CHART_INSIDE=1 exec unshare --map-root-user --net "$0" "$@"
 fi
-chart=$PWD/scripts/package/chart plain=$PWD/scripts/package/kubernetes release=ddc11231
+checkout=$PWD chart=$PWD/scripts/package/chart plain=$PWD/scripts/package/kubernetes release=ddc11231
 dir=$(mktemp -d)
 trap 'kill -9 $(jobs -p) 2>/dev/null; wait 2>/dev/null; rm -rf "$dir"' EXIT
 PATH=$PWD/bin:$plain:$PATH
@@ -73,6 +73,11 @@ for files in scripts/package/kubernetes "$plain"; do
 	kubectl apply --warnings-as-errors -k .
 done
 check_node phonond
+
+echo "--- the command of the manual"
+enter manual
+(cd "$checkout" && eval "$(grep '^helm install ' docs/deploy.md)") >/dev/null
+kubectl get statefulset phonond -o jsonpath='{..image}{"\n"}' | grep '^registry.example.com/'
 
 # install NAMESPACE NAME VALUE... installs a release, follows its notes, and checks the result.
 install() {

@@ -1,7 +1,8 @@
 #!/bin/sh
-# Installs the packages of client/python in clean environments, and runs the first example of docs/python.md in each: the wheel, the
-# last commit from a bare repository, and as root the Debian package. Run it from the repository's root after
-# scripts/package/python.sh: scripts/package/try-python.sh [ROOT], where ROOT is a directory with a clean Debian, which is copied.
+# Installs client/python in clean environments, and runs the first example of docs/python.md in each. It uses that
+# page's pip commands, on the last commit and the wheel, and as root the Debian package. Run it from the repository's
+# root after scripts/package/python.sh: scripts/package/try-python.sh [ROOT], where ROOT is a directory with a clean
+# Debian, which is copied.
 set -eu
 
 versions=$(GOOS='' GOARCH='' go run ./scripts/version -packages)
@@ -19,21 +20,20 @@ until grep -q '^ready' "$work/node"; do
 done
 awk '/^```$/ && code { exit } code; /^```python$/ { code = 1 }' docs/python.md | sed "s/:6379/:$port/" >"$work/example.py"
 
-# Redis-py comes from Debian, so that nothing has to be downloaded.
-environment() { /usr/bin/python3 -m venv --system-site-packages "$work/$1"; }
-install() { "$work/$1/bin/pip" install -q --no-index --no-deps --no-build-isolation "$2"; }
-run() { (cd "$work" && "$@"); }
-
-echo "== wheel"
-environment wheel
-install wheel "$wheel"
-run "$work/wheel/bin/python" example.py
-
-echo "== git"
 git clone -q --bare . "$work/source.git"
-environment git
-install git "git+file://$work/source.git#subdirectory=client/python"
-run "$work/git/bin/python" example.py
+git clone -q "$work/source.git" "$work/checkout"
+mkdir "$work/checkout/bin"
+cp "$wheel" "$work/checkout/bin"
+
+# Redis-py comes from Debian, so that nothing has to be downloaded.
+pip() { "$work/venv/bin/pip" "$@" -q --no-index --no-deps --no-build-isolation; }
+commands=$(grep '^pip install ' docs/python.md)
+echo "$commands" | sed "s,https://[^#]*,file://$work/source.git," | while read -r command; do
+	echo "== $command"
+	/usr/bin/python3 -m venv --clear --system-site-packages "$work/venv"
+	(cd "$work/checkout" && eval "$command")
+	(cd "$work" && venv/bin/python example.py)
+done
 
 if [ "$(id -u)" != 0 ]; then
 	echo "== Debian package: skipped, needs root"

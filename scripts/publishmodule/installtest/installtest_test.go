@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -131,6 +132,10 @@ func TestPublishedModuleCanBeInstalledAndImported(t *testing.T) {
 		t.Errorf("the latest version is %s", latest)
 	}
 
+	if name == "phonond" { // the manual of a published branch names a real host
+		m.checkRanDocumentedCommands()
+	}
+
 	// The published branch must pass the same checks as its source.
 	m.run(checkout, "git", "switch", "-q", branch)
 	if files := m.run(checkout, "gofmt", "-l", "."); files != "" {
@@ -146,6 +151,7 @@ type machine struct {
 	ctx context.Context
 	dir string
 	env []string
+	ran []string // the command lines so far
 }
 
 func newMachine(t *testing.T) *machine {
@@ -187,7 +193,25 @@ func (m *machine) run(dir string, command ...string) string {
 		m.t.Fatalf("%s: %v\n%s%s", strings.Join(command, " "), err, out, errs.String())
 	}
 	m.t.Logf("%.1f s: %s", time.Since(start).Seconds(), strings.Join(command, " "))
+	m.ran = append(m.ran, strings.Replace(strings.Join(command, " "), " "+unoptimized, "", 1))
 	return string(out)
+}
+
+// checkRanDocumentedCommands checks that the machine has run the manual's commands that publish or fetch the module.
+func (m *machine) checkRanDocumentedCommands() {
+	documented := regexp.MustCompile(`(?m)^(make module|go install|go get|go mod) .*`)
+	local := strings.NewReplacer("git.example.org/team/phonond", host+"/team/phonond.git", "git.example.org", host)
+	for _, page := range []string{"contributing.md", "deploy.md", "go-client.md"} {
+		text, err := os.ReadFile("../../../docs/" + page)
+		if err != nil {
+			m.t.Fatal(err)
+		}
+		for _, command := range documented.FindAllString(local.Replace(string(text)), -1) {
+			if !slices.Contains(m.ran, command) {
+				m.t.Errorf("%s has a command that this test has not run: %s", page, command)
+			}
+		}
+	}
 }
 
 func (m *machine) mkdir(name string) string {

@@ -41,7 +41,18 @@ type drill struct {
 // Drill runs the subcommand "drill" with the given command-line arguments. It needs rclone and weed in PATH.
 func Drill(ctx context.Context, args []string) error {
 	var d drill
-	page, err := os.ReadFile(drillPage)
+	if err := d.readPage(drillPage); err != nil {
+		return err
+	}
+	return runSteps(ctx, "drill", args, func(t *deployment) []step {
+		d.deployment = t
+		return []step{d.startServers, d.create, d.fill, d.night, d.destroy, d.checkService, d.checkMirrors}
+	})
+}
+
+// readPage extracts the commands from the page at path.
+func (d *drill) readPage(path string) error {
+	page, err := os.ReadFile(path)
 	if err != nil {
 		return err
 	}
@@ -49,13 +60,10 @@ func Drill(ctx context.Context, args []string) error {
 	for heading, commands := range sections {
 		*commands, err = commandsIn(page, heading)
 		if err != nil {
-			return fmt.Errorf("%s: %w", drillPage, err)
+			return fmt.Errorf("%s: %w", path, err)
 		}
 	}
-	return runSteps(ctx, "drill", args, func(t *deployment) []step {
-		d.deployment = t
-		return []step{d.startServers, d.create, d.fill, d.night, d.destroy, d.checkService, d.checkMirrors}
-	})
+	return nil
 }
 
 // startServers starts the bucket and the mirrors.
