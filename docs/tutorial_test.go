@@ -30,8 +30,7 @@ func TestMain(m *testing.M) {
 //
 // In a fenced block, "$ " starts a shell command, and "> " a line typed into "phonond dev". The lines that follow are
 // the expected output; if there are none, the command only has to succeed. Spacing and trailing " # comments" are
-// ignored, and a line "..." matches the rest of the output. Commands that start with "make" are not run, but their
-// target must exist.
+// ignored, and a line "..." matches the rest of the output.
 func TestDocumentedCommandsPrintShownOutput(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes several seconds")
@@ -88,8 +87,6 @@ func parseSteps(page string) (steps []step) {
 				steps, inOutput = append(steps, step{command: line[2:], typed: line[0] == '>'}), true
 			case inOutput && line != "":
 				steps[len(steps)-1].want = append(steps[len(steps)-1].want, line)
-			case strings.HasPrefix(line, "make "):
-				steps = append(steps, step{command: line})
 			}
 		}
 	}
@@ -109,12 +106,7 @@ type pageRunner struct {
 
 func (r *pageRunner) run(s step) {
 	var got []string
-	switch args := strings.Fields(s.command); {
-	case args[0] == "make":
-		if !strings.Contains(read(r.t, "../Makefile"), "\n"+args[1]+":") {
-			r.t.Errorf("%s: the Makefile has no such target", s.command)
-		}
-		return
+	switch {
 	case devCommand.MatchString(s.command):
 		got = r.startDev(s.command)
 	case r.devInput == nil:

@@ -1,0 +1,94 @@
+package docs_test
+
+import (
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+// What runs a snippet, or why nothing does.
+const (
+	byTutorial  = "tutorial_test.go"
+	byGoGuide   = "the tests that guide_test.go compares it with"
+	byPython    = "client/python/tests/test_docs.py"
+	bySnippets  = "scripts/lab/e2e/snippets"
+	byPhononctl = "the tests of cmd/phononctl"
+	byDeploy    = "make deploy"
+	byDrill     = "make drill"
+	byChart     = "make chart"
+	byPublished = "make published"
+	byPackages  = "make try-packages"
+
+	makeTargets = "nothing: it calls targets that build or test phonond"
+	fragment    = "nothing: it declares a command that does not exist"
+	needsPhonon = "nothing: it needs phonon 0.12 and Python 2"
+)
+
+// snippets counts each page's snippets by what runs them.
+var snippets = map[string]map[string]int{
+	"../README.md":               {byTutorial: 1, byPython: 1, makeTargets: 1},
+	"../client/python/README.md": {byPython: 1},
+	"aggregators.md":             {byPython: 1, byGoGuide: 1},
+	"backup.md":                  {bySnippets: 2},
+	"commands.md":                {bySnippets: 2},
+	"concepts.md":                {bySnippets: 1},
+	"configuration.md":           {bySnippets: 1},
+	"contributing.md":            {byPublished: 1, makeTargets: 2, fragment: 1},
+	"deploy.md":                  {byDeploy: 8, bySnippets: 3, byPublished: 1, byChart: 1},
+	"examples/README.md":         {bySnippets: 1},
+	"failover.md":                {bySnippets: 1},
+	"from-redis.md":              {bySnippets: 3},
+	"go-client.md":               {byGoGuide: 7, byPublished: 1}, // and one that the published manual omits
+	"locks.md":                   {byPython: 3, bySnippets: 2},
+	"mirror.md":                  {byPhononctl: 2},
+	"monitoring.md":              {bySnippets: 1},
+	"nightly-backups.md":         {byDrill: 3, bySnippets: 1},
+	"python.md":                  {byPython: 5, bySnippets: 1, byPackages: 1},
+	"reads.md":                   {bySnippets: 2},
+	"references.md":              {needsPhonon: 1},
+	"security.md":                {bySnippets: 1},
+	"testing.md":                 {makeTargets: 1},
+	"topology.md":                {bySnippets: 3},
+	"troubleshoot.md":            {bySnippets: 1},
+	"tutorial.md":                {byTutorial: 11},
+	"upgrades.md":                {bySnippets: 1, byPhononctl: 1},
+}
+
+var (
+	anyBlock    = regexp.MustCompile("(?ms)^ *```(\\w*)(.*?)^ *```")
+	unpublished = regexp.MustCompile(`(?s)<!-- make module leaves this out -->.*?<!-- to here -->`)
+	makeCommand = regexp.MustCompile(`(?m)^make ([a-z-]+)`)
+)
+
+// TestEverySnippetIsAccountedFor fails when a page gains or loses a snippet, or calls a target that does not exist.
+// A snippet is a fenced block in any language but text and mermaid.
+func TestEverySnippetIsAccountedFor(t *testing.T) {
+	pages, err := filepath.Glob("*.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	makefiles := read(t, "../Makefile") + read(t, "../scripts/lab/lab.mk")
+	for _, page := range append(pages, "../README.md", "../client/python/README.md", "examples/README.md") {
+		found, listed := 0, 0
+		for _, block := range anyBlock.FindAllStringSubmatch(unpublished.ReplaceAllString(read(t, page), ""), -1) {
+			if block[1] != "text" && block[1] != "mermaid" {
+				found++
+			}
+			for _, command := range makeCommand.FindAllStringSubmatch(block[2], -1) {
+				if !strings.Contains(makefiles, "\n"+command[1]+":") {
+					t.Errorf("%s: %s: there is no such target", page, command[0])
+				}
+			}
+		}
+		for _, n := range snippets[page] {
+			listed += n
+		}
+		// The blocks of these pages are byte layouts, and the commands that produced the page's figures.
+		exempt := page == "formats.md" || page == "performance.md"
+		if found != listed && !exempt {
+			t.Errorf("%s has %d snippets, but this test lists %d; run a new snippet in %s and list it here, "+
+				"or mark output with ```text", page, found, listed, bySnippets)
+		}
+	}
+}
