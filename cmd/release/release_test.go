@@ -14,6 +14,17 @@ import (
 )
 
 // The newest release in the changelog must be [Last].
+func TestChartAndManualNameTheLastRelease(t *testing.T) {
+	for file, want := range map[string]string{
+		"scripts/package/chart/Chart.yaml": "\nversion: " + Last + "\nappVersion: " + Last + "\n",
+		"docs/deploy.md":                   "/phonond:" + Last + "\n",
+	} {
+		if text, err := os.ReadFile("../../" + file); err != nil || !strings.Contains(string(text), want) {
+			t.Errorf("%s lacks %q (error: %v)", file, want, err)
+		}
+	}
+}
+
 func TestChangelogListsReleasesNewestFirst(t *testing.T) {
 	text, err := os.ReadFile("../../CHANGELOG.md")
 	if err != nil {
