@@ -18,6 +18,7 @@ const (
 	byDrill     = "make drill"
 	byChart     = "make chart"
 	byPublished = "make published"
+	byGenerator = "make performance"
 	byPackages  = "make try-packages"
 
 	makeTargets = "nothing: it calls targets that build or test phonond"
@@ -35,7 +36,7 @@ var snippets = map[string]map[string]int{
 	"concepts.md":                {bySnippets: 1},
 	"configuration.md":           {bySnippets: 1},
 	"contributing.md":            {byPublished: 1, makeTargets: 2, fragment: 1},
-	"deploy.md":                  {byDeploy: 8, bySnippets: 3, byPublished: 1, byChart: 1},
+	"deploy.md":                  {byDeploy: 8, bySnippets: 4, byPublished: 1, byChart: 1},
 	"examples/README.md":         {bySnippets: 1},
 	"failover.md":                {bySnippets: 1},
 	"from-redis.md":              {bySnippets: 3},
@@ -44,6 +45,7 @@ var snippets = map[string]map[string]int{
 	"mirror.md":                  {byPhononctl: 2},
 	"monitoring.md":              {bySnippets: 1},
 	"nightly-backups.md":         {byDrill: 3, bySnippets: 1},
+	"performance.md":             {byGenerator: 15, makeTargets: 4},
 	"python.md":                  {byPython: 5, bySnippets: 1, byPackages: 1},
 	"reads.md":                   {bySnippets: 2},
 	"references.md":              {needsPhonon: 1},
@@ -84,9 +86,7 @@ func TestEverySnippetIsAccountedFor(t *testing.T) {
 		for _, n := range snippets[page] {
 			listed += n
 		}
-		// The blocks of these pages are byte layouts, and the commands that produced the page's figures.
-		exempt := page == "formats.md" || page == "performance.md"
-		if found != listed && !exempt {
+		if found != listed {
 			t.Errorf("%s has %d snippets, but this test lists %d; run a new snippet in %s and list it here, "+
 				"or mark output with ```text", page, found, listed, bySnippets)
 		}

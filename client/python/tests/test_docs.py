@@ -16,6 +16,7 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
+import psycopg
 import redis
 from redis.backoff import NoBackoff
 from redis.retry import Retry
@@ -23,6 +24,7 @@ from redis.retry import Retry
 import phonond
 from phonond import sqlguard
 
+from .databases import start_postgres
 from .harness import CHECKOUT, PACKAGE, TIMEOUT, Case, nodes
 
 
@@ -44,15 +46,24 @@ class DocsTest(Case):
     def connect(self):
         return sqlite3.connect(self.directory / "views.db")
 
-    def test_counter_in_the_readme_and_the_manual_counts_each_line_once(self):
-        for page, log in ("README.md", "/a\n/b\n/a\n"), ("docs/aggregators.md", "/a\n/b\n/a\n/a\n"):
-            [block] = code_blocks(page)
-            self.assertLessEqual(block.count("\n"), 15)
+    def count_growing_log(self, page: str, **env: str) -> None:
+        [block] = code_blocks(page)
+        self.assertLessEqual(block.count("\n"), 15)
+        block = block.replace("localhost:6379", nodes()[0]).replace('("views",', f'("{self.name}",')
+        for log in "/a\n/b\n/a\n", "/a\n/b\n/a\n/a\n":
             (self.directory / "access.log").write_text(log)
-            block = block.replace("localhost:6379", nodes()[0]).replace('("views",', f'("{self.name}",')
             subprocess.run([sys.executable, "-c", block], cwd=self.directory, check=True, timeout=TIMEOUT,
-                           env={**os.environ, "PYTHONPATH": str(PACKAGE)})
+                           env={**os.environ, "PYTHONPATH": str(PACKAGE), **env})
+
+    def test_counter_in_the_readme_counts_each_line_once(self) -> None:
+        self.count_growing_log("README.md")
         self.assertEqual(self.query("SELECT * FROM views ORDER BY page"), [("/a", 3), ("/b", 1)])
+
+    def test_counter_in_the_manual_counts_each_line_once(self) -> None:
+        with psycopg.connect(**start_postgres(self), autocommit=True) as db:
+            db.execute((CHECKOUT / "docs/examples/schema.sql").read_text())
+            self.count_growing_log("docs/aggregators.md", DSN=db.info.dsn)
+            self.assertEqual(db.execute("SELECT * FROM views ORDER BY page").fetchall(), [("/a", 3), ("/b", 1)])
 
     def test_examples_in_the_manual_run(self):
         blocks = code_blocks("docs/python.md")

@@ -5,6 +5,7 @@ package snippets
 import (
 	"fmt"
 	"os"
+	"os/exec"
 	"regexp"
 	"strings"
 	"testing"
@@ -152,6 +153,11 @@ func runExamples(t *testing.T, addr string) {
 	}
 	bin := s.run("ls -d /usr/lib/postgresql/*/bin | tail -n 1")
 	t.Cleanup(func() { s.try("PATH=$PATH:" + bin + "; pg_ctl --pgdata " + data + " --mode immediate stop") })
+
+	// Fill the build cache first, because compiling beside other tests can take longer than a script may.
+	for _, example := range []string{"./consumer", "./counter"} {
+		check(t, exec.Command("go", "run", "-C", checkout+"/docs/examples", "-exec", "true", example).Run())
+	}
 
 	start, query := cutLastLine(snippet(t, "examples/README.md", "gunicorn",
 		"sudo apt install", "#", "/usr/lib/postgresql/15/bin", bin, "/tmp/views", data,
