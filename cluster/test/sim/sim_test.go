@@ -124,7 +124,7 @@ func TestSeeds(t *testing.T) {
 	}
 	if total.runs == 0 {
 		t.Error("no seed was run")
-	} else if total.runs >= manySeeds && *workload+*keep == "" {
+	} else if total.runs >= manySeeds && *workload+*keep+*kinds == "" {
 		checkExercised(t, total.sum)
 	}
 }
