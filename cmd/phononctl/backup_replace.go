@@ -185,12 +185,15 @@ func (a *app) replaced(r backup.Replacement, o replaceFlags) error {
 		a.notify("phononctl: restored %s and %s", plural(r.Applied.Users, "user"), plural(r.Applied.Settings, "setting"))
 		a.listSkipped(*r.Applied)
 		a.warnAbout(r.Summary.Header)
+	} else if n := r.Summary.Users; n > 0 && !o.users && o.prefix == "" {
+		a.notify("phononctl: the backup has %s, which only --with-users restores", plural(n, "user"))
 	}
 	if r.Kept > 0 {
 		a.notify("phononctl: locks and resources left unchanged because clients hold them: %d", r.Kept)
 	}
 	if n := len(r.Skipped); n > 0 {
-		a.notify("phononctl: resources not restored because they are in use: %d, such as %q (-o json lists all). To restore them, stop their workers and restore again",
+		a.notify("phononctl: resources not restored because they are in use: %d, such as %q (-o json lists all). "+
+			"To restore them, stop their workers and restore again. An aggregator that the cluster has is never replaced",
 			n, r.Skipped[:min(n, 5)])
 	}
 	return nil

@@ -414,6 +414,7 @@ func (r *backupHarness) users() {
 			r.Errorf("restore %s: exit code %d, users %q, want %d\n%s%s", flags, code, got, want, stdout, stderr)
 		}
 	}
+	r.ctl(exitOK, "which only --with-users restores", "restore", "--replace", "--save", "none", "users")
 	r.do("ACL", "SETUSER", "app", "on", "resetpass", ">rotated")
 	r.do("FLUSHALL")
 	r.ctl(exitOK, `skipped user "app": the backup is of this cluster`, "restore", "users")

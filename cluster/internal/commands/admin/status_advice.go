@@ -106,9 +106,9 @@ func (c *Commands) removeAdvice(state *system.State, groups []health.GroupView, 
 	})
 	switch {
 	case after == nil:
-		return "add a node, and then remove it"
+		return "start it on a new machine"
 	case !node.Leaving && len(metadata.AddedWarnings(state, after, c.HasMirror)) > 0:
-		return fmt.Sprintf(`add a node and then remove it, or accept less fault tolerance with "%s --force"`, command)
+		return fmt.Sprintf(`start it on a new machine, or accept less fault tolerance with "%s --force"`, command)
 	}
 	return `"` + command + `"`
 }
