@@ -35,23 +35,23 @@ func (c *Catalog) Parse(name, rules string) (*User, error) {
 		return nil, err
 	}
 	for _, word := range words {
-		if err := u.Apply(c.withoutUnknown(word)); err != nil && !errors.Is(err, errUnknown) {
+		if err := u.Apply(c.withoutUnknownGrants(word)); err != nil && !errors.Is(err, errUnknown) {
 			return nil, err
 		}
 	}
 	return u, nil
 }
 
-// withoutUnknown removes the unknown names from a parenthesized selector, so that its other rules apply. It keeps the
-// denial of an unknown category, which may cover known commands: such a selector must grant nothing.
-func (c *Catalog) withoutUnknown(rule string) string {
+// withoutUnknownGrants removes the grants of unknown names from a parenthesized selector, so that its other rules apply.
+// A selector with an unknown denial stays invalid, because storing it without that denial would widen it.
+func (c *Catalog) withoutUnknownGrants(rule string) string {
 	inner, ok := strings.CutPrefix(rule, "(")
 	if !ok {
 		return rule
 	}
 	scratch := selector{allowed: c.none()}
 	known := slices.DeleteFunc(strings.Fields(strings.TrimSuffix(inner, ")")), func(word string) bool {
-		return !strings.HasPrefix(word, "-@") && errors.Is(scratch.apply(c, word), errUnknown)
+		return strings.HasPrefix(word, "+") && errors.Is(scratch.apply(c, word), errUnknown)
 	})
 	return "(" + strings.Join(known, " ") + ")"
 }

@@ -7,7 +7,7 @@ func TestStoredSelectorSurvivesUnknownNamesUnlessThatCouldWidenIt(t *testing.T) 
 	for rules, want := range map[string]bool{
 		"(+newer +get ~a)":   true,
 		"(+@newer +get ~a)":  true,
-		"(+@all -newer ~a)":  true,
+		"(+@all -newer ~a)":  false,
 		"(+newer ~a)":        false,
 		"(+@all -@newer ~a)": false,
 	} {
