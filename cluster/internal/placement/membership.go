@@ -155,10 +155,10 @@ func (t *transition) promote() (Step, bool) {
 	// A fourth voter tolerates no more failed nodes than three, and in three regions it makes one of them
 	// indispensable. So a group that only grows waits until the fifth can follow at once.
 	grows := t.voting == 3 && t.kept == 3 && len(t.voters) == MaxVoters
-	// Normally, the current voters that are up must suffice for the larger quorum. If the remaining steps can follow at
-	// once, the new voter counts too, so that a wanted voter that is down does not hold up the change. Demoting that one
-	// first would be safer for availability, but could give one region a quorum, whose loss could then lose
-	// acknowledged writes.
+	// Normally, the current voters that are up must suffice for the larger quorum. If the change can finish without a
+	// wanted voter that is down, the new voter counts too. The group tolerates no failure before this step or after it.
+	// Demoting the one that is down first would be safer for availability, but could give one region a quorum, whose
+	// loss could then lose acknowledged writes.
 	upAfter := t.up + one(t.canFinish())
 
 	for _, name := range t.voters {
