@@ -13,7 +13,6 @@ import (
 	"phonond/scripts/harness/testtool"
 )
 
-// The newest release in the changelog must be [Last].
 func TestChartAndManualNameTheLastRelease(t *testing.T) {
 	for file, want := range map[string]string{
 		"scripts/package/chart/Chart.yaml": "\nversion: " + Last + "\nappVersion: " + Last + "\n",
@@ -25,6 +24,7 @@ func TestChartAndManualNameTheLastRelease(t *testing.T) {
 	}
 }
 
+// The newest release in the changelog must be [Last].
 func TestChangelogListsReleasesNewestFirst(t *testing.T) {
 	text, err := os.ReadFile("../../CHANGELOG.md")
 	if err != nil {

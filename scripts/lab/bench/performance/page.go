@@ -85,6 +85,9 @@ func (s *section) command() string {
 // update replaces all tables of the section with those in its command's output, or none. Each section records
 // phonond's version, because sections can be measured separately.
 func (s *section) update(output, version string) error {
+	if parseTables(s.text) == nil {
+		return errors.New("the section has no table to replace")
+	}
 	printed := parseTables(output)
 	text := s.text
 	for _, old := range parseTables(s.text) {

@@ -89,8 +89,8 @@ func measureAll(ctx context.Context, path string, anchors []string, env environm
 		fmt.Printf("== %s: %s after %v\n", anchor, outcome, time.Since(began).Round(time.Second))
 	}
 	if len(failed) > 0 {
-		return fmt.Errorf("these sections are unchanged:\n%w\nrepeat them with: make performance PERFORMANCE=\"-only %s\"",
-			errors.Join(errs...), strings.Join(failed, ","))
+		return fmt.Errorf("these sections are unchanged:\n%w\nrepeat them with: make performance VERSION=%s PERFORMANCE=\"-only %s\"",
+			errors.Join(errs...), env.version, strings.Join(failed, ","))
 	}
 	return nil
 }
@@ -110,7 +110,11 @@ func measure(ctx context.Context, path, anchor string, env environment) error {
 	if err := cmd.Run(); err != nil {
 		return fmt.Errorf("%s: %w", s.command(), err)
 	}
-	if err := s.update(output.String(), env.version); err != nil {
+	p, err = readPage(path) // it may have been edited meanwhile
+	if err != nil {
+		return err
+	}
+	if err := p.section(anchor).update(output.String(), env.version); err != nil {
 		return err
 	}
 	p.setMachine(env.machine)
