@@ -73,10 +73,16 @@ func newSessions(h dict.Hasher) *dict.Dict[sessionState] { return dict.New(h, se
 type Session struct {
 	ID  string
 	TTL int64 // keep-alive timeout in ms
+	// Incarnation distinguishes successive sessions with the same id: see [SessionRetire].
+	Incarnation int64
+}
+
+func (s *sessionState) summary() Session {
+	return Session{ID: s.id, TTL: s.ttl, Incarnation: s.incarnation}
 }
 
 func (m *machine) Sessions(f func(Session) bool) {
-	m.sessions.Each(func(id string, s sessionState) bool { return f(Session{ID: id, TTL: s.ttl}) })
+	m.sessions.Each(func(_ string, s sessionState) bool { return f(s.summary()) })
 }
 
 func (m *machine) SessionCount() int { return m.sessions.Len() }
@@ -168,7 +174,7 @@ func (t *txn) commitSessions() {
 			m.rankSession(&c.sessionState, true)
 		}
 		if m.cfg.SessionChanged != nil {
-			m.cfg.SessionChanged(Session{ID: c.id, TTL: c.ttl}, c.ended)
+			m.cfg.SessionChanged(c.summary(), c.ended)
 		}
 	}
 }

@@ -34,8 +34,11 @@ var sessionCommands = group("session",
 		"Ends a session, uncleanly if reason is not empty. With bound, only if it is still bound to that connection. Replies with the groups of its sub-sessions, or 0 if it did not end the session.").
 		flags(command.Internal).precheck(sessionEndNoOp).wakes(command.SessionWaiters),
 	write(SessionStop, -4, 0, sessionStopCmd, "id reason limit [bound]",
-		"Like SESSION.END, but releases at most limit grants per entry. Replies whether it ended the session, whether grants remain, and with the groups of its sub-sessions.").
+		"Like SESSION.END, but releases at most limit grants per entry. Replies whether it ended the session, whether grants remain, and with the groups of its sub-sessions. From level 7, its incarnation follows the groups, if there are any.").
 		flags(command.Internal).precheck(sessionStopNoOp).wakes(command.SessionWaiters),
+	write(SessionRetire, 5, 0, sessionStopCmd, "id reason limit born",
+		"Like SESSION.STOP, but leaves a session open whose incarnation is later than born.").
+		flags(command.Internal).level(atLevel(feature.Attempts)).precheck(sessionRetireNoOp).wakes(command.SessionWaiters),
 	write(SessionDrain, 3, 0, sessionDrainCmd, "id limit",
 		"Releases more grants of an ended session, at most limit per entry. Replies whether grants remain.").
 		flags(command.Internal).wakes(command.SessionWaiters),
@@ -247,12 +250,26 @@ func sessionEndNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	return resp.Int(0), s == nil || len(args) > 3 && s.bound != string(args[3])
 }
 
-// sessionStopCmd implements SESSION.STOP id reason limit [bound].
+// sessionStopCmd implements SESSION.STOP id reason limit [bound], and SESSION.RETIRE.
 func sessionStopCmd(t *txn, args [][]byte) resp.Value {
 	s := *t.session(string(args[1]))
 	limit, _ := parseCount(args[3])
 	left := t.stopSession(s, string(args[2]), limit)
-	return resp.List(s.appendSubSessionGroups([]resp.Value{resp.Int(1), resp.Flag(left)})...)
+	reply := s.appendSubSessionGroups([]resp.Value{resp.Int(1), resp.Flag(left)})
+	if len(s.subSessions) > 0 && t.hasLevel(feature.Attempts) {
+		reply = append(reply, resp.Int64(s.incarnation))
+	}
+	return resp.List(reply...)
+}
+
+// sessionRetireNoOp is the precheck of SESSION.RETIRE id reason limit born.
+func sessionRetireNoOp(v *view, args [][]byte) (resp.Value, bool) {
+	born, ok := numeric.ParseInt(args[4])
+	if !ok {
+		return resp.ErrSyntax, true
+	}
+	reply, answered := sessionStopNoOp(v, args[:4])
+	return reply, answered || v.session(string(args[1])).incarnation > born
 }
 
 // sessionStopNoOp is the precheck of SESSION.STOP id reason limit [bound].

@@ -19,6 +19,10 @@ const (
 	SessionDrain = "session.drain"
 )
 
+// SessionRetire is like [SessionStop], but names the incarnation, because a session can be replaced by another with the
+// same id before the call is applied. It requires feature level 7.
+const SessionRetire = "session.retire"
+
 // DrainLimit is the limit argument that nodes pass to SessionStop and SessionDrain: the number of grants that
 // one entry releases. It bounds the delay for other requests.
 const DrainLimit = 200

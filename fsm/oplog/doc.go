@@ -70,6 +70,7 @@
 //     "session.stop" does)
 //   - session.stop id reason limit [bound]: ends the session and releases grants, up to "limit" per entry; with grants
 //     left it is draining
+//   - session.retire id reason limit born: the same, unless the session's incarnation is later than "born" (level 7)
 //   - session.drain id limit: releases up to "limit" more grants of a draining session, ordered by database, key and
 //     token
 //

@@ -24,7 +24,8 @@
 //     migration number in calls for all groups; "token" in a rollback; keys in transit keep their versions when timers
 //     fire; hash commands reject the fields of jobs; "watch.keys", "move.watches" and "session.bound"; SET renews a
 //     lock, and has IFNE; OBJECT IDLETIME fails, as OBJECT HELP says; a transaction stops if its reads are too long
-//     before its first write; AGGREGATE SUM overrides an earlier AGGREGATE
+//     before its first write; AGGREGATE SUM overrides an earlier AGGREGATE; "session.retire", and the incarnation
+//     in the reply of "session.stop"
 package feature
 
 // The levels. Their numbers are stored in logs, snapshots and backups.

@@ -20,7 +20,8 @@ const (
 
 // isProcedureStep reports whether a logged command belongs to a migration, a restore, an upgrade or the end of a session.
 func isProcedureStep(name string) bool {
-	return strings.HasPrefix(name, "move.") || strings.HasPrefix(name, "restore.") || name == fsm.SetLevel || name == fsm.SessionStop
+	return strings.HasPrefix(name, "move.") || strings.HasPrefix(name, "restore.") ||
+		name == fsm.SetLevel || name == fsm.SessionStop || name == fsm.SessionRetire
 }
 
 // triggers passes events to the faults that wait for one.

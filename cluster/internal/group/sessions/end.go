@@ -10,6 +10,8 @@ import (
 	"phonond/cluster/internal/group/proposer"
 	"phonond/fsm"
 	"phonond/fsm/oplog"
+	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -49,9 +51,12 @@ func (e *Expirer) stopSessions(lead *leadership.Period, ids []string, buckets fs
 	for len(ids) > 0 {
 		var err error
 		n := len(ids)
-		if e.cfg.CanDrain() {
+		switch {
+		case e.loggedLevel() >= feature.Attempts:
+			err = e.proposeExpiry(lead, buckets, ids)
+		case e.cfg.CanDrain():
 			err = e.proposeForSessions(lead, buckets, fsm.SessionStop, ids, "expired", e.drainLimit())
-		} else {
+		default:
 			n = e.sessionsPerEntry(ids)
 			err = e.proposeForSessions(lead, buckets, "session.end", ids[:n], "expired")
 		}
@@ -60,6 +65,27 @@ func (e *Expirer) stopSessions(lead *leadership.Period, ids []string, buckets fs
 		}
 		ids = ids[n:]
 	}
+}
+
+func (e *Expirer) loggedLevel() int {
+	m := e.cfg.State.RLock()
+	defer e.cfg.State.RUnlock()
+	return m.Level()
+}
+
+// proposeExpiry ends the incarnations of the sessions that have expired, and no later ones.
+func (e *Expirer) proposeExpiry(lead *leadership.Period, buckets fsm.Buckets, ids []string) error {
+	var calls []command.Call
+	for _, id := range ids {
+		if born, ok := e.ending(id); ok {
+			call := e.cfg.Table.Call(fsm.SessionRetire, id, "expired", e.drainLimit(), strconv.FormatInt(born, 10))
+			calls = append(calls, call)
+		}
+	}
+	if len(calls) == 0 {
+		return nil
+	}
+	return e.propose(lead, buckets, calls)
 }
 
 // sessionsPerEntry returns how many of the sessions ids one entry can close: those that together hold at most
@@ -108,8 +134,7 @@ func (e *Expirer) drainEverywhere(lead *leadership.Period, ids []string, buckets
 	e.Wake()
 }
 
-// proposeForSessions proposes one request with a call for each session, and waits for the outcome. If
-// the given leadership has ended, it proposes nothing.
+// proposeForSessions proposes one request with a call for each session.
 func (e *Expirer) proposeForSessions(
 	lead *leadership.Period,
 	buckets fsm.Buckets,
@@ -117,11 +142,16 @@ func (e *Expirer) proposeForSessions(
 	ids []string,
 	args ...string,
 ) error {
-	req := oplog.Request{Kind: oplog.FromLeader}
+	var calls []command.Call
 	for _, id := range ids {
-		req.Calls = append(req.Calls, e.cfg.Table.Call(append([]string{name, id}, args...)...))
+		calls = append(calls, e.cfg.Table.Call(append([]string{name, id}, args...)...))
 	}
+	return e.propose(lead, buckets, calls)
+}
 
+// propose proposes one request, and waits for the outcome. If the given leadership has ended, it proposes nothing.
+func (e *Expirer) propose(lead *leadership.Period, buckets fsm.Buckets, calls []command.Call) error {
+	req := oplog.Request{Kind: oplog.FromLeader, Calls: calls}
 	done := make(chan error, 1)
 	call := &proposer.Proposal{
 		Request: req.Append(nil),

@@ -54,6 +54,7 @@ type Expirer struct {
 
 type trackedSession struct {
 	id            string
+	incarnation   int64
 	ttl           time.Duration
 	lastKeepAlive time.Time     // when the last keep-alive arrived
 	slack         time.Duration // the process's total suspended time (Expirer.slack) at the last keep-alive
@@ -131,7 +132,14 @@ func (e *Expirer) Changed(s fsm.Session, ended bool) {
 func (e *Expirer) add(s fsm.Session) {
 	now := time.Now()
 	ttl := time.Duration(s.TTL) * time.Millisecond
-	added := &trackedSession{id: s.ID, ttl: ttl, lastKeepAlive: now, slack: e.slack, at: now.Add(ttl)}
+	added := &trackedSession{
+		id:            s.ID,
+		incarnation:   s.Incarnation,
+		ttl:           ttl,
+		lastKeepAlive: now,
+		slack:         e.slack,
+		at:            now.Add(ttl),
+	}
 	e.byID[s.ID] = added
 	heap.Push(&e.due, added)
 }
@@ -151,6 +159,18 @@ func (e *Expirer) Touch(id string) bool {
 	s.lastKeepAlive = time.Now()
 	s.slack = e.slack
 	return true
+}
+
+// ending returns the incarnation of a session that is being expired. ok is false if the session has ended meanwhile,
+// even if another has taken its id.
+func (e *Expirer) ending(id string) (incarnation int64, ok bool) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	s := e.byID[id]
+	if s == nil || !s.ending {
+		return 0, false
+	}
+	return s.incarnation, true
 }
 
 // failed reschedules sessions whose expiry could not be committed.

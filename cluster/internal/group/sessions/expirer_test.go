@@ -84,6 +84,38 @@ func TestFailedExpiryIsProposedAgain(t *testing.T) {
 	})
 }
 
+func TestExpirySparesALaterSessionWithTheSameID(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var e *Expirer
+		l := leadertest.New(fsm.Config{SessionChanged: func(s fsm.Session, ended bool) { e.Changed(s, ended) }})
+		running := &tasks.Tasks{Ctx: t.Context()}
+		proposed := make(chan *proposer.Proposal)
+		e = NewExpirer(Config{
+			State: &l.State, Lead: l.Lead, Tasks: running, Table: leadertest.Table, CanDrain: func() bool { return true }, DrainGrants: 10,
+			Queue: queueFunc(func(p *proposer.Proposal) { proposed <- p }),
+		})
+		l.Do("LEVEL.SET 7")
+		l.Do("SESSION.PUT s@eu 5000 name meta client bound 0")
+		e.Begin(l.Lead.Current())
+		running.Go(e.Run)
+
+		expiry := <-proposed
+		l.Do("SESSION.STOP s@eu closed 10")
+		l.Do("SESSION.PUT s@eu 5000 name meta client bound 0")
+		l.Do("LOCK.ACQUIRE k me 60000 SESSION s@eu")
+		expiry.Done(answer.Logged(l.Apply(expiry.Request)[0]))
+		if l.Do("EXISTS k").Int != 1 {
+			t.Fatal("the expiry of the first session has released a lock of the second")
+		}
+
+		expiry = <-proposed
+		expiry.Done(answer.Logged(l.Apply(expiry.Request)[0]))
+		if l.Do("EXISTS k").Int != 0 {
+			t.Error("the second session has not expired")
+		}
+	})
+}
+
 // queueFunc is a [Queue] that hands each proposal to the test.
 type queueFunc func(*proposer.Proposal)
 

@@ -41,16 +41,17 @@ func (s *Sessions) closeEverywhere(
 	if !ok {
 		return resp.Int(0), nil
 	}
-	reply, subsessions, left := s.closeIn(ctx, home, id, reason, bound...)
-	if left {
+	session := s.closeIn(ctx, home, id, reason, bound...)
+	reply = session.reply
+	if session.draining {
 		draining = append(draining, home)
 	}
-	for _, sub := range subsessions {
-		switch v, _, left := s.closeIn(ctx, sub.Str, id, reason); {
-		case v.IsError(): // the session is already closed in its own group, so "not applied" would be wrong
-			reply = resp.Err("TIMEOUT the session is closed, but its locks and references in group " + sub.Str + " remain until its TTL expires")
-		case left:
-			draining = append(draining, sub.Str)
+	for _, group := range session.subsessions {
+		switch sub := s.closeIncarnation(ctx, group, id, reason, session.incarnation); {
+		case sub.reply.IsError(): // the session is already closed in its own group, so "not applied" would be wrong
+			reply = resp.Err("TIMEOUT the session is closed, but its locks and references in group " + group + " remain until its TTL expires")
+		case sub.draining:
+			draining = append(draining, group)
 		}
 	}
 	return reply, draining
@@ -59,31 +60,57 @@ func (s *Sessions) closeEverywhere(
 // CloseSubsession closes a session in one other group where it holds locks, as if its client had crashed. It
 // returns an error reply on failure.
 func (s *Sessions) CloseSubsession(ctx context.Context, id, group, reason string) resp.Value {
-	reply, _, _ := s.closeIn(ctx, group, id, reason)
-	return reply
+	return s.closeIn(ctx, group, id, reason).reply
 }
 
-// closeIn closes a session in one group. reply is 1 if it was closed, 0 if not, or an error. subsessions lists
-// the other groups in which it is open, and left reports whether locks remain to be released.
-func (s *Sessions) closeIn(
-	ctx context.Context, group, id, reason string, bound ...string,
-) (reply resp.Value, subsessions []resp.Value, left bool) {
+// closeResult is the outcome of closing a session in one group.
+type closeResult struct {
+	reply       resp.Value // 1 if it was closed, 0 if not, or an error
+	draining    bool       // locks remain to be released
+	subsessions []string   // the other groups in which it is open
+	incarnation int64      // 0 without subsessions, and below feature level 7
+}
+
+// closeIncarnation closes a sub-session, unless a client has opened a later session with the same id meanwhile.
+func (s *Sessions) closeIncarnation(ctx context.Context, group, id, reason string, incarnation int64) closeResult {
+	if incarnation == 0 {
+		return s.closeIn(ctx, group, id, reason)
+	}
+	return parseStop(s.do(ctx, group, fsm.SessionRetire, id, reason, drainLimit, strconv.FormatInt(incarnation, 10)))
+}
+
+// closeIn closes a session in one group.
+func (s *Sessions) closeIn(ctx context.Context, group, id, reason string, bound ...string) closeResult {
+	if s.canDrain() {
+		return parseStop(s.do(ctx, group, append([]string{fsm.SessionStop, id, reason, drainLimit}, bound...)...))
+	}
 	// Older releases know only SESSION.END, which releases everything in one log entry. It replies with the list of the
 	// other groups, or with 0 if it has closed nothing.
-	if !s.canDrain() {
-		reply = s.do(ctx, group, append([]string{"session.end", id, reason}, bound...)...)
-		if reply.Kind != resp.Array {
-			return reply, nil, false
-		}
-		return resp.Int(1), reply.Elems, false
+	reply := s.do(ctx, group, append([]string{"session.end", id, reason}, bound...)...)
+	if reply.Kind != resp.Array {
+		return closeResult{reply: reply}
 	}
-	// SESSION.STOP releases up to drainLimit grants, and leaves the rest to later entries. Its reply is a list: whether
-	// it closed the session, whether grants are left, and then the other groups.
-	reply = s.do(ctx, group, append([]string{fsm.SessionStop, id, reason, drainLimit}, bound...)...)
+	result := closeResult{reply: resp.Int(1)}
+	for _, v := range reply.Elems {
+		result.subsessions = append(result.subsessions, v.Str)
+	}
+	return result
+}
+
+// parseStop parses a reply of SESSION.STOP: closed draining [group ... [incarnation]].
+func parseStop(reply resp.Value) closeResult {
 	if len(reply.Elems) < 2 {
-		return reply, nil, false
+		return closeResult{reply: reply}
 	}
-	return reply.Elems[0], reply.Elems[2:], reply.Elems[1].Int == 1
+	result := closeResult{reply: reply.Elems[0], draining: reply.Elems[1].Int == 1}
+	for _, v := range reply.Elems[2:] {
+		if v.Kind == resp.Integer {
+			result.incarnation = v.Int
+		} else {
+			result.subsessions = append(result.subsessions, v.Str)
+		}
+	}
+	return result
 }
 
 // awaitDrained waits until a group has released all locks and other grants of a closed session. It returns

@@ -1,6 +1,7 @@
 package sessionlease
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"strings"
@@ -9,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"phonond/cluster/internal/group/leadertest"
 	"phonond/fsm"
 	"phonond/fsm/errtext"
 	"phonond/redisproto/command"
@@ -181,4 +183,34 @@ func TestSessionStaysAliveInOtherGroupWhileItsOwnGroupIsLeaderless(t *testing.T)
 			t.Error("sub-session was not opened after the client disconnected")
 		}
 	})
+}
+
+// upgraded is the metadata of a cluster at the highest feature level.
+type upgraded struct{ twoRegions }
+
+func (upgraded) Supports(int) bool { return true }
+
+// A client can reuse an id as soon as the session is closed in its own group.
+func TestCloseSparesTheSubsessionOfALaterSession(t *testing.T) {
+	for born, wantLocks := range map[string]int64{"2": 0, "9": 1} {
+		east, west := leadertest.New(fsm.Config{}), leadertest.New(fsm.Config{})
+		east.Do("LEVEL.SET 7")
+		east.Do("SESSION.PUT s@east 5000 - - - - 0 2")
+		east.Do("SESSION.PART s@east west")
+		west.Do("SESSION.PUT s@east 5000 - - - - 0 " + born)
+		west.Do("LOCK.ACQUIRE k me 60000 SESSION s@east")
+		s := newSessions(t, func(_ context.Context, group string, c command.Call) (resp.Value, error) {
+			line := string(bytes.Join(c.Args, []byte(" ")))
+			if group == "east" {
+				return east.Do(line), nil
+			}
+			return west.Do(line), nil
+		})
+		s.cfg.Metadata = upgraded{}
+
+		reply, _ := s.closeEverywhere(t.Context(), "s@east", "disconnected")
+		if locks := west.Do("EXISTS k").Int; reply.Int != 1 || locks != wantLocks {
+			t.Errorf("closing incarnation 2 = %v, and leaves %d locks of incarnation %s, want %d", reply, locks, born, wantLocks)
+		}
+	}
 }

@@ -348,7 +348,11 @@ func (r *Replica) apply(parent *state, e *oplog.Entry, at fsm.Position) {
 // checkExpiry checks that a leader expires no session within a TTL of an acknowledged keep-alive.
 func (r *Replica) checkExpiry(s *state, q oplog.Request) {
 	for _, c := range q.Calls {
-		if q.Kind == oplog.FromLeader && string(c.Args[0]) == fsm.SessionStop && r.shadow.generation == 0 {
+		name := string(c.Args[0])
+		// SESSION.RETIRE leaves a later incarnation open.
+		ends := name == fsm.SessionStop ||
+			name == fsm.SessionRetire && s.Read(table.Call("session.show", string(c.Args[1]))).Field("ttl-ms").Int == 0
+		if q.Kind == oplog.FromLeader && ends && r.shadow.generation == 0 {
 			info := s.parent.Read(table.Call("session.show", string(c.Args[1])))
 			kept := r.shadow.keptAlive[string(c.Args[1])]
 			if info.Field("conn").Int == 0 && (s.since-kept).Milliseconds() < info.Field("ttl-ms").Int {
