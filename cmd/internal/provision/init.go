@@ -115,7 +115,11 @@ func (o *initOptions) run(report, stderr io.Writer) (err error) {
 	}
 	known := slices.Clone(p.Nodes)
 	oldRegions := p.regions()
-	if err := o.apply(p, report); err != nil {
+	listed, err := o.listedNodes()
+	if err != nil {
+		return usageError{err}
+	}
+	if err := o.apply(p, listed, report); err != nil {
 		return usageError{err}
 	}
 
@@ -169,7 +173,7 @@ func (o *initOptions) run(report, stderr io.Writer) (err error) {
 	for _, w := range m.warnings {
 		warnings = append(warnings, strings.ReplaceAll(w, s.dir, o.dir))
 	}
-	warn(stderr, append(warnings, p.sharedAddresses()...))
+	warn(stderr, slices.Concat(warnings, p.sharedAddresses(), p.swappedHosts(known, listed)))
 	m.dir = o.dir
 	summarize(report, p, &m, known, oldRegions, end)
 	return nil
@@ -189,8 +193,20 @@ func (o *initOptions) checkEdits(p *plan, m *certGenerator) error {
 	return nil
 }
 
+// listedNodes returns the nodes on the command line.
+func (o *initOptions) listedNodes() (nodes []node, err error) {
+	for _, arg := range o.nodes {
+		more, err := parseNodes(arg)
+		if err != nil {
+			return nil, err
+		}
+		nodes = append(nodes, more...)
+	}
+	return nodes, nil
+}
+
 // apply applies the command line to a plan.
-func (o *initOptions) apply(p *plan, notes io.Writer) error {
+func (o *initOptions) apply(p *plan, listed []node, notes io.Writer) error {
 	// Release 0.3.0 allowed several nodes to be given the same address. Such a plan must still get its certificates
 	// renewed, so only the conflicts that this command line adds are errors.
 	tolerated := p.sharedAddresses()
@@ -207,15 +223,7 @@ func (o *initOptions) apply(p *plan, notes io.Writer) error {
 		}
 	}
 
-	var nodes []node
-	for _, arg := range o.nodes {
-		more, err := parseNodes(arg)
-		if err != nil {
-			return err
-		}
-		nodes = append(nodes, more...)
-	}
-	if err := p.add(nodes, notes); err != nil {
+	if err := p.add(listed, notes); err != nil {
 		return err
 	}
 	for _, id := range o.remove {

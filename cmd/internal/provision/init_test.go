@@ -266,3 +266,32 @@ func TestFirstInitReportsOrderOfRegions(t *testing.T) {
 		t.Errorf("exit code %d, %s", code, out)
 	}
 }
+
+func TestInitWarnsOfSwappedHost(t *testing.T) {
+	for _, tt := range []struct{ args, advice string }{
+		{"east=a,b,new west=d", "east/c=new --remove new"},
+		{"east=a,b,new:6400", "east/c=new:6400 --remove new"},
+		{"east=a,b,c west=new", "west/d=new --remove new"},
+		{args: "east=new"},
+		{args: "west=new"},
+		{args: "east=a,new"},
+		{args: "east=a,b,c,new"},
+		{args: "east=a,b east/c=new"},
+		{args: "east=a,b,new --remove c"},
+	} {
+		dir := t.TempDir()
+		mustInit(t, dir, "east=a,b,c west=d")
+		code, out := runInit(dir, tt.args)
+		warned := strings.Contains(out, "is not listed")
+		if code != 0 || warned != (tt.advice != "") || !strings.Contains(out, tt.advice) {
+			t.Errorf("init %s: exit code %d, %s; want the advice %q", tt.args, code, out, tt.advice)
+		}
+		if tt.advice == "" {
+			continue
+		}
+		code, out = runInit(dir, tt.advice)
+		if code != 0 || strings.Count(out, "(renewed)") != 4 || !strings.Contains(out, "for new in") {
+			t.Errorf("init %s: exit code %d, %s; want four nodes, one on the new host", tt.advice, code, out)
+		}
+	}
+}

@@ -155,6 +155,42 @@ func (p *plan) add(nodes []node, notes io.Writer) error {
 	return nil
 }
 
+// swappedHosts warns if the listed nodes look like the known ones with a host swapped. That adds a node and keeps the
+// omitted one, although the operator probably meant to replace its machine.
+func (p *plan) swappedHosts(known, listed []node) (warnings []string) {
+	isListed := func(n node) bool {
+		return slices.ContainsFunc(listed, func(o node) bool { return o.Hosts[0] == n.Hosts[0] })
+	}
+	if !slices.ContainsFunc(known, isListed) { // a list of only new hosts is the usual way to add nodes
+		return nil
+	}
+
+	added, omitted := map[string][]node{}, map[string][]node{} // by region
+	for _, n := range p.Nodes {
+		if !slices.ContainsFunc(known, func(o node) bool { return o.ID == n.ID }) {
+			added[n.Region] = append(added[n.Region], n)
+		} else if !isListed(n) {
+			omitted[n.Region] = append(omitted[n.Region], n)
+		}
+	}
+	for _, region := range p.regions() {
+		if len(omitted[region]) > len(added[region]) { // this is not the region's whole list
+			continue
+		}
+		for i, old := range omitted[region] {
+			n := added[region][i]
+			host := n.Hosts[0]
+			if n.Port != 0 {
+				host = n.internalAddr()
+			}
+			warnings = append(warnings, fmt.Sprintf("node %[1]s is kept although it is not listed, and node %[2]s is "+
+				"added. To give %[1]s a new machine instead, do not install %[2]s, and run init again with "+
+				`REGION/NODE=HOST: "%[3]s/%[1]s=%[4]s --remove %[2]s"`, old.ID, n.ID, region, host))
+		}
+	}
+	return warnings
+}
+
 // defaultID returns the first DNS label of host, or the whole name if another node has the same first label.
 func defaultID(host string, all []node) string {
 	if net.ParseIP(host) != nil {
