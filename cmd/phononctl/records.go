@@ -130,7 +130,7 @@ func (a *app) printRecords(list []client.RecordInfo) error {
 			r.Type,
 			ago(r.AgeMs),
 			strconv.FormatInt(r.Attempts, 10),
-			r.Error,
+			strings.Join(strings.Fields(r.Error), " "), // a database's error often has several lines
 			strconv.Itoa(r.DB),
 		})
 	}

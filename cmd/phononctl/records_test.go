@@ -254,3 +254,10 @@ func TestRecordsShowsAnAggregatorAndForgetsItsSource(t *testing.T) {
 	expect(t, "no\n", "records forget views log", 1, "count a second time", "!Forgot")
 	expect(t, "yes\n", "records forget views log", 0, "Forgot log in database 0, which was at 17-0")
 }
+
+func TestRecordsListsAnErrorOnOneLine(t *testing.T) {
+	dead := m{"resource", "views", "generation", 7, "state", "dead", "error", "too long\r\n\tDETAIL: page\n"}
+	fakeRecords(t, map[string]any{"REF.RECORDS": l{dead}})
+	expect(t, "", "records", exitOK, "too long DETAIL: page", "!?")
+	expect(t, "", "records -o json", exitOK, `too long\r\n\tDETAIL: page\n`)
+}
