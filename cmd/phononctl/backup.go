@@ -49,7 +49,11 @@ func (a *app) backup() *cobra.Command {
 			return fileError(in.Name(), err)
 		}
 		defer a.warnAbout(s.Header)
-		return a.out.summary(s)
+		if err := a.out.summary(s); err != nil || a.out.json {
+			return err
+		}
+		a.notify("phononctl: %s is intact", in.Name())
+		return nil
 	})
 	c.AddCommand(verify)
 	return c

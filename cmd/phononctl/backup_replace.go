@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"time"
 
@@ -189,12 +190,20 @@ func (a *app) replaced(r backup.Replacement, o replaceFlags) error {
 		a.notify("phononctl: the backup has %s, which only --with-users restores", plural(n, "user"))
 	}
 	if r.Kept > 0 {
-		a.notify("phononctl: locks and resources left unchanged because clients hold them: %d", r.Kept)
+		a.notify("phononctl: held locks, referenced resources and aggregators left unchanged: %d", r.Kept)
 	}
-	if n := len(r.Skipped); n > 0 {
+	inUse := slices.DeleteFunc(slices.Clone(r.Skipped), func(name string) bool {
+		return slices.Contains(r.Aggregators, name)
+	})
+	if n := len(inUse); n > 0 {
 		a.notify("phononctl: resources not restored because they are in use: %d, such as %q (-o json lists all). "+
-			"To restore them, stop their workers and restore again. An aggregator that the cluster has is never replaced",
-			n, r.Skipped[:min(n, 5)])
+			"To restore them, stop their workers and restore again", n, inUse[:min(n, 5)])
+	}
+	if n := len(r.Aggregators); n > 0 {
+		a.notify("phononctl: aggregators not restored because the cluster already has them: %d, such as %q. "+
+			"They keep their rows and positions, so you usually need to do nothing. To restore one anyway, "+
+			"let its workers store its records, stop them, delete it with AGG.FORGET, and restore again. "+
+			"Without a guard, its events can then count twice", n, r.Aggregators[:min(n, 5)])
 	}
 	return nil
 }

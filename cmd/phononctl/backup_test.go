@@ -62,6 +62,9 @@ func TestBackupAndRestoreFailuresLoseNoData(t *testing.T) {
 		"two restores in place": (*backupHarness).twoRestoresInPlace,
 		"prefixes":              (*backupHarness).prefixes,
 		"users":                 (*backupHarness).users,
+		"aggregators":           (*backupHarness).aggregators,
+		"not empty":             (*backupHarness).notEmpty,
+		"verdict":               (*backupHarness).verdict,
 		"golden files":          (*backupHarness).goldenFiles,
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -400,6 +403,36 @@ func (r *backupHarness) prefixes() {
 		r.Errorf("exit code %d\n%s", code, stdout)
 	}
 	r.ctl(exitOK, "", "restore", "good")
+}
+
+// aggregators checks that an idle aggregator gets its own advice, and that following it restores the aggregator.
+func (r *backupHarness) aggregators() {
+	r.do("AGG.DECLARE", "views", "n", "sum")
+	r.ctl(exitOK, "", "backup", "aggregator")
+	restore := "restore --replace --save none aggregator --addr " + r.addr
+	expect(r.T, "", restore, exitOK, `already has them: 1, such as ["views"]`, "AGG.FORGET", "!in use", "!clients hold")
+	expect(r.T, "", restore+" -o json", exitOK, `"skipped": [ "views" ]`, "!Aggregators")
+	r.do("AGG.FORGET", "views")
+	expect(r.T, "", restore, exitOK, "!not restored")
+	r.do("AGG.INFO", "views") // fails unless the aggregator is back
+	r.do("FLUSHALL")
+	r.ctl(exitOK, "", "restore", "good")
+}
+
+func (r *backupHarness) notEmpty() {
+	r.do("FLUSHALL")
+	for _, count := range []string{"1 key", "2 keys"} {
+		r.do("SET", count, "v")
+		expect(r.T, "", "restore good --addr "+r.addr, exitFailed, "has "+count+" in region", "--with-users")
+	}
+	r.ctl(exitOK, "", "restore", "--replace", "--save", "none", "--with-users", "good")
+}
+
+func (r *backupHarness) verdict() {
+	r.ctl(exitOK, "good is intact", "backup", "verify", "good")
+	expect(r.T, "", "backup verify good -o json", exitOK, "!intact")
+	r.write("half", r.good[:len(r.good)/2])
+	expect(r.T, "", "backup verify half", exitFailed, "!intact")
 }
 
 // users checks which kinds of restore bring back the cluster's own deleted users, and that no output has a password hash.

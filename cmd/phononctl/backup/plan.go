@@ -34,21 +34,24 @@ type plan struct {
 	inUse   map[fsm.KeyName]bool // phonon resources to which live sessions hold references
 	kept    int                  // number of held keys and in-use resources under the prefix
 	skipped map[string]bool      // resources left unrestored because they are in use: see [Replacement.Skipped]
+	// aggregators holds the names of the skipped resources that are aggregators.
+	aggregators map[string]bool
 	// sent holds the bytes to send, and growth the net growth in memory, both by region.
 	sent, growth map[string]int64
 }
 
 func (j *Job) newPlan(prefix string, inPlace bool) *plan {
 	return &plan{
-		Job:     j,
-		prefix:  prefix,
-		inPlace: inPlace,
-		places:  map[Place]*Place{},
-		held:    map[fsm.KeyName]bool{},
-		inUse:   map[fsm.KeyName]bool{},
-		skipped: map[string]bool{},
-		sent:    map[string]int64{},
-		growth:  map[string]int64{},
+		Job:         j,
+		prefix:      prefix,
+		inPlace:     inPlace,
+		places:      map[Place]*Place{},
+		held:        map[fsm.KeyName]bool{},
+		inUse:       map[fsm.KeyName]bool{},
+		skipped:     map[string]bool{},
+		aggregators: map[string]bool{},
+		sent:        map[string]int64{},
+		growth:      map[string]int64{},
 	}
 }
 
@@ -68,7 +71,8 @@ func (p *plan) stores(i fsm.BackupItem) bool {
 	// name becomes the resource R to which the key would belong. ofResource is true for its auxiliary keys, such as
 	// phonon_R.nodelist, and false for its data: the key R itself, or a part of the aggregator R.
 	name, ofResource := fsm.ResourceOf(key)
-	if aggregator, ok := fsm.AggregatorOf(key); ok {
+	aggregator, ofAggregator := fsm.AggregatorOf(key)
+	if ofAggregator {
 		name = aggregator
 	} else if !ofResource {
 		name = key
@@ -86,6 +90,9 @@ func (p *plan) stores(i fsm.BackupItem) bool {
 	lockInUse := (inUse || held) && i.Lock
 	if valueInUse || lockInUse {
 		p.skipped[name] = true
+		if ofAggregator {
+			p.aggregators[name] = true
+		}
 	}
 	return !held && !inUse
 }

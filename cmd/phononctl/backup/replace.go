@@ -28,6 +28,8 @@ type Replacement struct {
 	Skipped []string `json:"skipped,omitempty"`
 	Saved   string   `json:"saved,omitempty"` // the file with the previous keys
 	TookMs  int64    `json:"took_ms"`
+	// Aggregators lists the aggregators among Skipped. Each holds its own reference, so it is skipped even when idle.
+	Aggregators []string `json:"-"`
 	// Applied is set only with [Job.WithUsers].
 	Applied *Applied `json:"applied,omitempty"`
 }
@@ -94,6 +96,7 @@ func (j *Job) Replace(
 	}
 
 	r.Skipped = slices.Sorted(maps.Keys(r.skipped))
+	r.Aggregators = slices.Sorted(maps.Keys(r.aggregators))
 	r.Places = r.sortedPlaces()
 	r.Kept = r.kept
 	r.TookMs = time.Since(began).Milliseconds()

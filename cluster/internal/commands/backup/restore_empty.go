@@ -166,9 +166,14 @@ func (c *Commands) requireEmpty() resp.Value {
 			case size.IsError():
 				return size
 			case size.Int > 0:
-				return resp.Err(fmt.Sprintf(
-					"ERR the cluster is not empty: database %d has %d keys in region %s. To replace these keys with the backup, use \"phononctl restore --replace\": it first saves them to a file",
-					db, size.Int, group))
+				noun := "keys"
+				if size.Int == 1 {
+					noun = "key"
+				}
+				return resp.Err(fmt.Sprintf("ERR the cluster is not empty: database %d has %d %s in region %s. "+
+					`To replace the cluster's keys with the backup, use "phononctl restore --replace": `+
+					"it first saves them to a file. Add --with-users to restore the backup's users and settings too",
+					db, size.Int, noun, group))
 			}
 		}
 	}
