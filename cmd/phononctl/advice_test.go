@@ -122,6 +122,16 @@ func TestStatusSuggestsNothingThatIsRefusedDuringARegionsOutage(t *testing.T) {
 	})
 }
 
+func TestStatusSuggestsReplacingALostMachine(t *testing.T) {
+	t.Parallel()
+	withMatrixHarness(t, threeNodes, func(s *matrixHarness) {
+		down("east-2")(s)
+		if status := s.status(); !warns(status, `east-2 is down.*on a new machine .see "Replace a machine"`) {
+			s.t.Errorf("warnings: %q", status.Warnings)
+		}
+	})
+}
+
 // inspections are the suggested commands that change nothing. Operators run them when something is wrong.
 var inspections = []string{
 	"status", "members", "groups", "regions", "locks", "place --list", "clock", "clock set --dry-run", "references --pending",

@@ -228,6 +228,9 @@ func advice(err error) string {
 		return "Connect by a name in the node's certificate, or pass such a name with --sni."
 	case errors.As(err, &dial) && strings.Contains(err.Error(), ": DENIED "):
 		return "The node accepts only local clients until it has a password: run phononctl there, or set resp.password."
+	case errors.Is(err, client.ErrNotApplied) && strings.Contains(err.Error(), "has not found its cluster yet"):
+		return "Nothing was done: try again. A new cluster waits until all of its nodes are up; " +
+			"this node's log names those that are missing."
 	case errors.As(err, &dial) && defaultsUnreadable():
 		return dialAdvice +
 			"\nOn a node set up by \"phonond init\", phononctl needs no flags when run as root or in the group phonond."

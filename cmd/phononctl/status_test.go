@@ -3,9 +3,11 @@ package main
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"phonond/client"
 	"phonond/client/clienttest"
+	"phonond/scripts/harness/proctest"
 )
 
 func TestGroupThatDependsOnRelayClaimsNoSpareVoters(t *testing.T) {
@@ -51,4 +53,23 @@ warning        degraded: node a is down: restart it; only if it will never come 
 func TestStatusCountsWitnessRegions(t *testing.T) {
 	node := clienttest.Start(t, map[string]any{"PHONON.STATUS": m{"healthy", true, "nodes", 5, "regions", 2, "groups", 3, "witness_regions", "c"}})
 	expect(t, "", "status --addr "+node.Addr, exitOK, "5 nodes, 3 regions (1 witness), 3 groups")
+}
+
+func TestStatusSaysThatNewClusterWaitsForAllNodes(t *testing.T) {
+	c := startCluster(t, proctest.Options{Regions: []proctest.Region{{Name: "a", Nodes: 3}}})
+	for _, n := range c.Nodes() {
+		mustSucceed(t, n.Kill())
+	}
+	for _, n := range c.Nodes()[:2] {
+		mustSucceed(t, n.Start("--data-dir", n.ConfigFile()+".empty"))
+	}
+	for deadline := time.Now().Add(30 * time.Second); ; time.Sleep(50 * time.Millisecond) {
+		code, _, stderr := run("status", "--timeout", "1s", "--addr", c.Nodes()[0].RESP)
+		if code == exitFailed && strings.Contains(stderr, "waits until all of its nodes are up") {
+			return
+		}
+		if time.Now().After(deadline) {
+			t.Fatalf("exit code %d\n%s", code, stderr)
+		}
+	}
 }

@@ -104,11 +104,12 @@ func (c *Commands) removeAdvice(state *system.State, groups []health.GroupView, 
 	after := simulate(state, groups, func(s *system.State) error {
 		return metadata.RemoveNode(s, node.ID, c.HasMirror)
 	})
+	const replace = `start it on a new machine (see "Replace a machine" in docs/topology.md)`
 	switch {
 	case after == nil:
-		return "start it on a new machine"
+		return replace
 	case !node.Leaving && len(metadata.AddedWarnings(state, after, c.HasMirror)) > 0:
-		return fmt.Sprintf(`start it on a new machine, or accept less fault tolerance with "%s --force"`, command)
+		return fmt.Sprintf(`%s, or accept less fault tolerance with "%s --force"`, replace, command)
 	}
 	return `"` + command + `"`
 }
