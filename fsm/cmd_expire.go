@@ -35,10 +35,10 @@ var expireCommands = group("generic",
 		flags(command.Fast|command.Clock).since("2.6.0").complexity("O(1)"),
 	read("expiretime", 2, 1, expiretimeCmd, "key",
 		"Returns the Unix time in seconds at which a key expires: -1 if never, -2 if the key does not exist.").
-		flags(command.Fast).since("7.0.0").complexity("O(1)"),
+		flags(command.Fast|command.Clock).since("7.0.0").complexity("O(1)"),
 	read("pexpiretime", 2, 1, pexpiretimeCmd, "key",
 		"Returns the Unix time in milliseconds at which a key expires: -1 if never, -2 if the key does not exist.").
-		flags(command.Fast).since("7.0.0").complexity("O(1)"),
+		flags(command.Fast|command.Clock).since("7.0.0").complexity("O(1)"),
 	write("persist", 2, 1, persistCmd, "key", "Removes the time to live of a key.").
 		flags(command.Fast).since("2.2.0").access("RW update").complexity("O(1)"),
 )

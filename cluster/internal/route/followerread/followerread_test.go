@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"phonond/fsm"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -237,6 +238,15 @@ func TestNodeWithoutReplicaReadsFromAnotherNodeInItsRegion(t *testing.T) {
 	for _, b := range [][]byte{nil, {1}, {200, 1, 'g'}, readRequest{group: "g"}.append(nil), []byte("g\x00\x00\x00\x01\x00\x01\x03set")} {
 		if _, err := other.reads.serve(b); err == nil {
 			t.Errorf("serve(%q) succeeded, want an error", b)
+		}
+	}
+}
+
+// Any entry can move the group's clocks, so a follower that has the latest value of a key may still have old clocks.
+func TestCommandsThatReadTheGroupsClocksGoToTheLeader(t *testing.T) {
+	for _, args := range [][]string{{"TTL"}, {"PTTL"}, {"EXPIRETIME"}, {"PEXPIRETIME"}, {"XPENDING"}, {"XINFO", "CONSUMERS"}} {
+		if readableLocally(fsm.DataCommands().Call(args...).Spec) {
+			t.Errorf("a follower may serve %s", args)
 		}
 	}
 }

@@ -71,7 +71,7 @@ func (r *reference) run(c command.Call, got resp.Value, try func(fsm.Fork, comma
 	}
 	chosen := c.Spec.Has(command.Random) || c.Spec.Name == "time" || c.Spec.Name == "object|encoding" // which is not replicated
 	chosen = chosen || r.early && c.Spec.Name == "dump" && strings.HasPrefix(own.Str, "\x13")         // a stream has delivery times
-	timed := r.early && (c.Spec.Has(command.Clock|command.ReadOnly) || strings.HasSuffix(c.Spec.Name, "expiretime") || c.Spec.Name == "xinfo|stream")
+	timed := r.early && (c.Spec.Has(command.Clock|command.ReadOnly) || c.Spec.Name == "xinfo|stream")
 	timed = timed || r.early && r.countsFromRecovery(own) && r.countsFromRecovery(got)
 	if (chosen || timed) && similar(wire(own), wire(got), chosen) {
 		return got
