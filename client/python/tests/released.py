@@ -17,7 +17,7 @@ class Failure(NamedTuple):
 
 
 # The releases that have a Python package, and their commits.
-COMMITS = {"0.2.1": "b77a793", "0.3.0": "8da3d6e7", "0.4.0": "ddc11231"}
+COMMITS = {"0.2.1": "b77a793", "0.3.0": "8da3d6e7", "0.4.0": "ddc11231", "0.5.0": "45607898"}
 
 OVERSIZED = {
     "tests.test_cache.CacheTest.test_oversized_payload_raises_and_keeps_the_update_cached": Failure(
@@ -45,6 +45,7 @@ FAILURES: Dict[str, Dict[str, Failure]] = {
             "asserts that a killed worker's records are taken over one by one", r"timed out waiting for the takeover"),
         **OVERSIZED,
     },
+    "0.5.0": {},
 }
 
 # Imports of private names that are gone, and their replacements. A failed import would hide all tests of its module.
@@ -77,7 +78,7 @@ def extract(release: str, directory: Path, *paths: str) -> None:
 def export(release: str, directory: Path) -> Path:
     """Writes a release's tests and manual, with today's package, and returns its client/python directory."""
     try:
-        extract(release, directory, "client/python/tests", "docs", "README.md")
+        extract(release, directory, "client/python/tests", "docs", "*README.md")
     except MissingHistoryError as error:
         sys.exit(str(error))
     package = directory / "client" / "python"
