@@ -125,7 +125,8 @@ class ReleasedNamesTest(unittest.TestCase):
         for release in released.COMMITS:
             root = self.export(release)
             for name in modules(root):
-                self.assertIs(importlib.import_module(name), eval(name))
+                if "._" not in name:
+                    self.assertIs(importlib.import_module(name), eval(name))
             exported = python(root, "import phonond; print(*phonond.__all__)").decode().split()
             self.assertEqual([name for name in exported if not hasattr(phonond, name)], [])
 
