@@ -186,7 +186,7 @@ var typical = []Defect{
 		File: "cluster/internal/group/sessions/expirer.go",
 		Edits: []Edit{{
 			"	m.Sessions(func(s fsm.Session) bool {\n		e.add(s)\n",
-			"	m.Sessions(func(s fsm.Session) bool {\n		e.add(fsm.Session{ID: s.ID, TTL: 100})\n",
+			"	m.Sessions(func(s fsm.Session) bool {\n		s.TTL = 100\n		e.add(s)\n",
 		}},
 		Workload: "locks",
 	},

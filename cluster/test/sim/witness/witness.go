@@ -312,7 +312,7 @@ func (r *Replica) apply(parent *state, e *oplog.Entry, at fsm.Position) {
 	}
 	for i, out := range outcomes {
 		q := r.requests[requestID{group: r.shadow.name, proposer: e.Requests[i].ProposerID, seq: e.Requests[i].Seq}]
-		r.checkExpiry(s, e.Requests[i])
+		r.checkExpiry(s, e.Requests[i], out.Replies)
 		if q != nil {
 			q.logged = true
 		}
@@ -346,13 +346,16 @@ func (r *Replica) apply(parent *state, e *oplog.Entry, at fsm.Position) {
 }
 
 // checkExpiry checks that a leader expires no session within a TTL of an acknowledged keep-alive.
-func (r *Replica) checkExpiry(s *state, q oplog.Request) {
-	for _, c := range q.Calls {
+func (r *Replica) checkExpiry(s *state, q oplog.Request, replies []resp.Value) {
+	if q.Kind != oplog.FromLeader {
+		return
+	}
+	for i, c := range q.Calls {
 		name := string(c.Args[0])
-		// SESSION.RETIRE leaves a later incarnation open.
-		ends := name == fsm.SessionStop ||
-			name == fsm.SessionRetire && s.Read(table.Call("session.show", string(c.Args[1]))).Field("ttl-ms").Int == 0
-		if q.Kind == oplog.FromLeader && ends && r.shadow.generation == 0 {
+		// SESSION.RETIRE replies 0 if it leaves a later incarnation open.
+		retired := name == fsm.SessionRetire && i < len(replies) && !replies[i].IsError() && replies[i].Elems[0].Int == 1
+		ends := name == fsm.SessionStop || retired
+		if ends && r.shadow.generation == 0 {
 			info := s.parent.Read(table.Call("session.show", string(c.Args[1])))
 			kept := r.shadow.keptAlive[string(c.Args[1])]
 			if info.Field("conn").Int == 0 && (s.since-kept).Milliseconds() < info.Field("ttl-ms").Int {
