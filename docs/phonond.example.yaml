@@ -23,8 +23,8 @@ region: us-east-1
 # The directory for the Raft logs and snapshots. Each node needs its own.
 data_dir: /var/lib/phonond
 
-# The log store: bolt, or wal, which needs fewer fsyncs. auto selects wal for a new
-# directory. An existing directory keeps its store.
+# The log store: bolt, or wal, which needs fewer fsyncs. With auto, a new directory uses
+# bolt for the group system and wal for the data groups. An existing one keeps its stores.
 #log_store: auto
 
 # -------------------------------------------------------------- the cluster

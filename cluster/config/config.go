@@ -323,8 +323,8 @@ func anyHost(host string) bool {
 	return host == "" || ip != nil && ip.IsUnspecified()
 }
 
-// LogStoreAuto is the value of [Config.LogStore] that selects the data directory's existing store, or wal for a
-// new directory.
+// LogStoreAuto is the value of [Config.LogStore] that selects the data directory's existing stores. A new
+// directory gets bolt for the system group, and wal for the data groups.
 const LogStoreAuto = "auto"
 
 // The values of [Config.SurvivalGoal].

@@ -26,8 +26,8 @@ func (c *Config) generalSettings() []Setting {
 		{
 			Key:     "log_store",
 			Default: LogStoreAuto,
-			Help: "The Raft log store: bolt or wal, compared in docs/deploy.md. auto selects wal for a new data " +
-				"directory. An existing directory keeps the store it was created with.",
+			Help: "The Raft log store: bolt or wal, compared in docs/deploy.md. With auto, a new data directory " +
+				"uses bolt for the group system and wal for the data groups, and an existing one keeps its stores.",
 			value: choice(&c.LogStore, LogStoreAuto, "bolt", "wal"),
 		},
 		{

@@ -64,11 +64,14 @@ type plan struct {
 // shapes lists the topologies that seeds choose from, as the number of nodes per region.
 var shapes = []string{"2+2", "2+2", "2+2", "2+2+1", "2+2+1", "2+1+1", "1+1+1", "3+2", "3", "1+1"}
 
+// stores lists the values of log_store that seeds choose from.
+var stores = []simdisk.Kind{simdisk.Auto, simdisk.Bolt, simdisk.WAL}
+
 func makePlan(o Options) (plan, error) {
 	rng := suite.Rand(o.Seed, "plan")
 	p := plan{
 		goal:              placement.GoalNode,
-		store:             []simdisk.Kind{simdisk.Bolt, simdisk.WAL}[rng.IntN(2)],
+		store:             stores[rng.IntN(len(stores))],
 		interRegionRTT:    between(rng, time.Millisecond, 150*time.Millisecond),
 		intraRegionRTT:    between(rng, 0, 5*time.Millisecond),
 		clients:           3 + rng.IntN(4),
@@ -105,8 +108,8 @@ func makePlan(o Options) (plan, error) {
 		p.goal = placement.GoalRegion
 	}
 	p.store = cmp.Or(simdisk.Kind(o.Store), p.store)
-	if p.store != simdisk.Bolt && p.store != simdisk.WAL {
-		return p, fmt.Errorf("unknown store %q: want bolt or wal", o.Store)
+	if !slices.Contains(stores, p.store) {
+		return p, fmt.Errorf("unknown store %q: want one of %v", o.Store, stores)
 	}
 	// These choices use their own random sources, so that the seed's other choices stay unchanged.
 	p.keys = []config.Placement{config.PlacementPrimary, config.PlacementSpread, config.PlacementSpread}[suite.Rand(o.Seed, "keys").IntN(3)]

@@ -80,7 +80,7 @@ import (
 type Options struct {
 	Seed      uint64
 	Faults    []string // the fault kinds; if empty, the seed picks them
-	Store     string   // the Raft log store: "bolt" or "wal"
+	Store     string   // the Raft log store: "auto", "bolt" or "wal"
 	Shape     string   // the number of nodes per region, such as "2+2"
 	Workloads []string // "commands", or any of [modelWorkloads]; if empty, the seed picks them
 	Keep      []string // unless empty, the only [Result.Parts] that run

@@ -31,7 +31,7 @@ var (
 	again     = flag.Int("again", 1, "how often to run each seed; with exact replay, the traces must be equal")
 	keepGoing = flag.Bool("keep-going", false, "continue after a violation")
 	kinds     = flag.String("faults", "", "only these fault kinds, separated by commas")
-	store     = flag.String("store", "", "only this log store: bolt or wal")
+	store     = flag.String("store", "", "only this log store: auto, bolt or wal")
 	shape     = flag.String("shape", "", "only this topology, as nodes per region, such as 2+2")
 	workload  = flag.String("workload", "", "only this workload: commands, or any of "+strings.Join(modelWorkloads, ","))
 	keep      = flag.String("keep", "", "only these faults and clients, as the shrinker names them")

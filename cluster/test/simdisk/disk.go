@@ -29,6 +29,7 @@ type Kind string
 const (
 	Bolt Kind = "bolt" // raft-boltdb: one file, two syncs per write
 	WAL  Kind = "wal"  // raft-wal: segment files, one sync per write
+	Auto Kind = "auto" // the default of a node: Bolt for the system group, WAL for the others
 )
 
 // ErrGone is returned by every store, sink and reader that was opened before a power failure or before its

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"sync"
 
+	"phonond/cluster/internal/control/replicamanager"
 	"phonond/cluster/internal/group/storage"
 
 	"github.com/hashicorp/raft"
@@ -54,7 +55,11 @@ type volume struct {
 func newVolume(d *Disk, name string) (*volume, error) {
 	dir := filepath.Join(d.dir, name)
 	v := &volume{disk: d, group: name, snapshots: &snapshotFiles{dir: filepath.Join(dir, snapshotDir)}}
-	switch d.kind {
+	kind := d.kind
+	if kind == Auto {
+		kind = Kind(replicamanager.MixedLogStore(name))
+	}
+	switch kind {
 	case Bolt:
 		v.log = &boltFile{dir: dir}
 		v.growProb = 1

@@ -33,6 +33,8 @@ type Identity struct {
 	LeaseGrant int64 `json:"promise,omitempty"`
 	// Dropped lists the directories of removed replicas.
 	Dropped []string `json:"dropped,omitempty"`
+	// MixedLogStores is set if new replicas of the system group use raft-boltdb, and all others raft-wal.
+	MixedLogStores bool `json:"mixed_log_stores,omitempty"`
 }
 
 // Add records that the node has a replica in dir.

@@ -117,6 +117,9 @@ func (m *Manager) Open(g *membership.Genesis, table *atomic.Pointer[route.Table]
 		}
 	}
 
+	if err := m.chooseLogStores(g.State.Features); err != nil {
+		return err
+	}
 	m.Membership.ExchangeAllPositions(g)
 	dirs := slices.Clone(m.identity.Groups)
 	for _, spec := range g.State.Groups {

@@ -12,6 +12,7 @@ import (
 	"phonond/cluster/config"
 	"phonond/cluster/internal/control/membership"
 	"phonond/cluster/internal/group/storage"
+	"phonond/redisproto/feature"
 )
 
 // newManager returns the manager of a node that starts with the data directory dir.
@@ -84,16 +85,61 @@ func TestDataDirKeepsItsLogStoreKind(t *testing.T) {
 	}
 }
 
-func TestNewDataDirDefaultsToWAL(t *testing.T) {
-	m := newManager(t, t.TempDir(), zeroUptime)
-	for _, group := range []string{"east", "west"} {
-		s, err := m.claimStorage(group)
+// startWith starts a node's manager in a cluster at a feature level, opens the replicas in order, and returns their
+// log stores.
+func startWith(t *testing.T, dir, setting string, level int, replicas ...string) string {
+	t.Helper()
+	m := newManager(t, dir, zeroUptime)
+	m.Settings.LogStore = setting
+	if err := m.chooseLogStores(level); err != nil {
+		t.Fatal(err)
+	}
+	var kinds []string
+	for _, replica := range replicas {
+		s, err := m.claimStorage(replica)
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer s.Close()
-		if kind := storage.KindOf(s.Path); kind != storage.KindWAL {
-			t.Errorf("log store of %s = %q, want %q", group, kind, storage.KindWAL)
+		kinds = append(kinds, storage.KindOf(s.Path))
+		if err := s.Close(); err != nil {
+			t.Fatal(err)
 		}
+	}
+	return strings.Join(kinds, " ")
+}
+
+func TestLaterReplicasUseTheStoresOfTheFirstStart(t *testing.T) {
+	for name, tt := range map[string]struct {
+		setting string
+		level   int
+		want    string // for the system group, and for a data group
+	}{
+		"default":              {config.LogStoreAuto, feature.Highest, "bolt wal"},
+		"unfinished upgrade":   {config.LogStoreAuto, feature.Members, "bolt wal"},
+		"may go back to 0.1.0": {config.LogStoreAuto, feature.Spread, "wal wal"},
+		"bolt":                 {"bolt", feature.Highest, "bolt bolt"},
+		"wal":                  {"wal", feature.Highest, "wal wal"},
+	} {
+		for _, first := range []string{"system", "east"} {
+			dir := t.TempDir()
+			startWith(t, dir, tt.setting, tt.level, first)
+			got := startWith(t, dir, config.LogStoreAuto, feature.Highest, "system", "east", "system#4", "west#5")
+			if want := tt.want + " " + tt.want; got != want {
+				t.Errorf("%s, starting with %s: log stores = %s, want %s", name, first, got, want)
+			}
+		}
+	}
+}
+
+func TestMixedLogStoresOutlastARollback(t *testing.T) {
+	dir := t.TempDir()
+	startWith(t, dir, config.LogStoreAuto, feature.Highest, "system", "east")
+	old := newManager(t, dir, zeroUptime).identity
+	old.MixedLogStores = false // an older release rewrites the file without it
+	if err := old.Save(dir); err != nil {
+		t.Fatal(err)
+	}
+	if got, want := startWith(t, dir, config.LogStoreAuto, feature.Highest, "west#4", "system#5"), "wal bolt"; got != want {
+		t.Errorf("log stores = %s, want %s", got, want)
 	}
 }

@@ -3,11 +3,14 @@ package replicamanager
 import (
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
 
 	"phonond/cluster/config"
 	"phonond/cluster/internal/group/storage"
+	"phonond/cluster/internal/placement"
+	"phonond/redisproto/feature"
 )
 
 func (m *Manager) path(dir string) string { return filepath.Join(m.Settings.DataDir, "groups", dir) }
@@ -23,16 +26,49 @@ func (m *Manager) openStorage(dir string) (*storage.Storage, error) {
 	return storage.OpenWAL(m.path(dir), m.Log)
 }
 
-// logStoreKind returns the log store to use for a replica. All replicas in a data directory use the same kind.
+// chooseLogStores decides whether a new data directory keeps the system group in raft-boltdb. level is the cluster's
+// feature level. Below [feature.Members] the node may be rolled back to a release that opens all groups with one
+// store; later releases open each replica with the store that they find.
+func (m *Manager) chooseLogStores(level int) error {
+	replicas, _ := os.ReadDir(m.path("")) // a new data directory lacks this one
+	if m.Settings.LogStore != config.LogStoreAuto || level < feature.Members || len(replicas)+len(m.identity.Groups) > 0 {
+		return nil
+	}
+	m.identity.MixedLogStores = true
+	return m.identity.Save(m.Settings.DataDir)
+}
+
+// logStoreKind returns the log store to use for a replica.
 func (m *Manager) logStoreKind(dir string) string {
 	if m.Settings.LogStore != config.LogStoreAuto {
 		return m.Settings.LogStore
 	}
-	// Check dir too: after a crash it may exist without being listed in the identity file.
-	for _, dir := range append([]string{dir}, m.identity.Groups...) {
-		if kind := storage.KindOf(m.path(dir)); kind != "" {
-			return kind
+	// After a crash, dir may exist without being listed in the identity file.
+	if kind := storage.KindOf(m.path(dir)); kind != "" {
+		return kind
+	}
+	if m.identity.MixedLogStores {
+		return MixedLogStore(dir)
+	}
+
+	// An older release drops MixedLogStores from the identity file, so prefer a replica of the same sort as the model.
+	kind := storage.KindWAL
+	for _, other := range m.identity.Groups {
+		switch found := storage.KindOf(m.path(other)); {
+		case found != "" && MixedLogStore(other) == MixedLogStore(dir):
+			return found
+		case found != "":
+			kind = found
 		}
+	}
+	return kind
+}
+
+// MixedLogStore returns the default log store of a replica directory: raft-boltdb for the system group, for whose
+// second fsync no command on keys waits, and the faster raft-wal for the data groups.
+func MixedLogStore(dir string) string {
+	if group, _, _ := placement.ParseReplicaDir(dir); group == placement.System {
+		return storage.KindBolt
 	}
 	return storage.KindWAL
 }

@@ -89,8 +89,8 @@ type logStore interface {
 func CheckKind(kind, dir string) error {
 	for _, other := range []string{KindBolt, KindWAL} {
 		if other != kind && hasLog(other, dir) {
-			return fmt.Errorf("%s holds %w: log_store is %s, but the directory was created with %s and cannot be converted; set log_store: %s",
-				dir, ErrOtherStore, kind, other, other)
+			return fmt.Errorf("%s holds %w: log_store is %s, but the directory was created with %s and cannot be converted; set log_store: auto",
+				dir, ErrOtherStore, kind, other)
 		}
 	}
 	return nil
