@@ -25,7 +25,7 @@ const (
 var (
 	errMaxClients = resp.Err("ERR max number of clients reached")
 	errProtected  = resp.Err("DENIED This server runs in protected mode: it has no password, so it takes connections " +
-		"from its own machine only. Set a password, or turn protected mode off if the network is trusted, " +
+		"from its own machine only. Set a password, or require client certificates with resp.tls.client_ca, " +
 		"and restart the server.")
 )
 
