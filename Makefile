@@ -72,7 +72,7 @@ help:
 
 .PHONY: build
 build: ## Builds bin/phonond and bin/phononctl.
-	@test -e $(BIN)/phonond || echo "The first build compiles all dependencies, which takes about a minute and a half on two CPUs."
+	@test -e $(BIN)/phonond || echo "The first build compiles all dependencies, which takes about six minutes of CPU time: three minutes or more on two CPUs."
 	version=$$($(FIND_VERSION)) && $(GO) build -v -ldflags "$(if $(DEBUGGING),,-w) -X main.version=$$version" -o $(BIN)/ ./cmd/phonond ./cmd/phononctl
 
 .PHONY: install

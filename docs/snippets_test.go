@@ -23,12 +23,11 @@ const (
 
 	makeTargets = "nothing: it calls targets that build or test phonond"
 	fragment    = "nothing: it declares a command that does not exist"
-	needsPhonon = "nothing: it needs phonon 0.12 and Python 2"
 )
 
 // snippets counts each page's snippets by what runs them.
 var snippets = map[string]map[string]int{
-	"../README.md":               {byTutorial: 1, byPython: 1, makeTargets: 1},
+	"../README.md":               {byTutorial: 1, byPython: 2, makeTargets: 1},
 	"../client/python/README.md": {byPython: 1},
 	"aggregators.md":             {byPython: 1, byGoGuide: 1},
 	"backup.md":                  {bySnippets: 2},
@@ -46,9 +45,9 @@ var snippets = map[string]map[string]int{
 	"monitoring.md":              {bySnippets: 1},
 	"nightly-backups.md":         {byDrill: 3, bySnippets: 1},
 	"performance.md":             {byGenerator: 15, makeTargets: 4},
+	"phonon.md":                  {byPython: 1, bySnippets: 1},
 	"python.md":                  {byPython: 5, bySnippets: 1, byPackages: 1},
 	"reads.md":                   {bySnippets: 2},
-	"references.md":              {needsPhonon: 1},
 	"security.md":                {bySnippets: 1},
 	"testing.md":                 {makeTargets: 1},
 	"topology.md":                {bySnippets: 3},

@@ -98,7 +98,7 @@ func TestExamplesCountEachViewOnce(t *testing.T) {
 	for range 2 {
 		log += d.page() + "\n" + d.page() + "\n"
 		counter := d.command(filepath.Join(dir, "counter"))
-		counter.Stdin = strings.NewReader(log)
+		counter.Stdin = strings.NewReader(log + "/half-writ")
 		check(t, counter.Run())
 	}
 	for range 20 {

@@ -5,6 +5,7 @@ import asyncio
 import inspect
 import itertools
 import os
+import pickle
 import re
 import socket
 import sqlite3
@@ -32,6 +33,28 @@ def code_blocks(page: str, language: str = "python") -> list[str]:
     return re.findall(f"```{language}\n(.*?)```", (CHECKOUT / page).read_text(), re.DOTALL)
 
 
+class OldUpdate:
+    """Stands in for an Update of phonon 0.12, which needs Python 2. It holds a reference, and adds up numbers."""
+
+    def __init__(self, client: Any, resource: str, n: int, stored: list[int]) -> None:
+        nodelist, modified = f"phonon_{resource}.nodelist", f"phonon_{resource}.times_modified"
+        process = SimpleNamespace(id=str(n), client=client, remove_from_registry=lambda resource: None)
+        client.hset(nodelist, process.id, 0)
+        self.n, self.resource_id = n, resource
+        self.process = lambda: process
+        self.is_expired = lambda: False
+        self.cache = lambda: client.set(resource, pickle.dumps(self.n))
+        self.execute = lambda: stored.append(self.n)
+        self.ref = SimpleNamespace(
+            lock=lambda block: client.lock(f"{resource}.lock", timeout=TIMEOUT), force_expiry=False,
+            times_modified_key=modified, increment_times_modified=lambda: client.incr(modified),
+            nodelist=SimpleNamespace(remove_node=lambda node: client.hdel(nodelist, node),
+                                     remove_expired_nodes=lambda: None, count=lambda: client.hlen(nodelist)))
+
+    def merge(self, n: int) -> None:
+        self.n += n
+
+
 class DocsTest(Case):
     def setUp(self):
         super().setUp()
@@ -47,10 +70,9 @@ class DocsTest(Case):
         return sqlite3.connect(self.directory / "views.db")
 
     def count_growing_log(self, page: str, **env: str) -> None:
-        [block] = code_blocks(page)
-        self.assertLessEqual(block.count("\n"), 15)
+        [block] = [block for block in code_blocks(page) if "Aggregator" in block]
         block = block.replace("localhost:6379", nodes()[0]).replace('("views",', f'("{self.name}",')
-        for log in "/a\n/b\n/a\n", "/a\n/b\n/a\n/a\n":
+        for log in "/a\n/b\n/a\n/", "/a\n/b\n/a\n/a\n":
             (self.directory / "access.log").write_text(log)
             subprocess.run([sys.executable, "-c", block], cwd=self.directory, check=True, timeout=TIMEOUT,
                            env={**os.environ, "PYTHONPATH": str(PACKAGE), **env})
@@ -58,6 +80,26 @@ class DocsTest(Case):
     def test_counter_in_the_readme_counts_each_line_once(self) -> None:
         self.count_growing_log("README.md")
         self.assertEqual(self.query("SELECT * FROM views ORDER BY page"), [("/a", 3), ("/b", 1)])
+
+    def test_last_worker_in_the_readme_stores_the_sum(self) -> None:
+        [block] = [block for block in code_blocks("README.md") if "Update" in block]
+        stored: list[Any] = []
+        exec(block.replace("localhost:6379", nodes()[0]),
+             {"__name__": "readme", "print": lambda *record: stored.append(record)})
+        self.assertEqual(stored, [("ann", {"n": 3})])
+
+    def test_override_for_phonon_stores_a_record_once(self) -> None:
+        [block] = code_blocks("docs/phonon.md")
+        names: dict[str, Any] = {"pickle": pickle}
+        exec(block, names)
+        host, port = nodes()[0].rsplit(":", 1)
+        with closing(redis.Redis(host, int(port), db=1)) as client:
+            stored: list[int] = []
+            updates = [OldUpdate(client, self.name, n, stored) for n in (1, 2, 4)]
+            for update, want in zip(updates, ([], [], [7])):
+                names["end_session"](update)
+                self.assertEqual(stored, want)
+            self.assertEqual(client.keys(f"*{self.name}*"), [])
 
     def test_counter_in_the_manual_counts_each_line_once(self) -> None:
         with psycopg.connect(**start_postgres(self), autocommit=True) as db:

@@ -5,7 +5,9 @@ import (
 	"bufio"
 	"context"
 	"database/sql"
+	"io"
 	"os"
+	"strings"
 
 	_ "github.com/jackc/pgx/v5/stdlib"
 	"phonond/client"
@@ -23,14 +25,18 @@ func store(ctx context.Context, tx *sql.Tx, rows []client.Row[string, views]) (e
 }
 
 func main() {
-	ctx, in := context.Background(), bufio.NewScanner(os.Stdin)
+	ctx, in := context.Background(), bufio.NewReader(os.Stdin)
 	c := must(client.New(client.Config{Addrs: []string{os.Getenv("NODES")}}))
 	counter := must(client.NewAggregator(ctx, c, "views", client.AggregatorOptions[string, views]{DB: must(sql.Open("pgx", os.Getenv("DSN"))), Store: store}))
-	for line := int64(0); in.Scan(); line++ {
-		must(0, counter.AddFrom(ctx, "access.log", client.Offset(line), in.Text(), views{N: 1}))
+	for number := int64(0); ; number++ {
+		line, err := in.ReadString('\n')
+		if err == io.EOF {
+			break // a line without its end is still being written, so the next run counts it
+		}
+		page := strings.TrimSpace(must(line, err))
+		must(0, counter.AddFrom(ctx, "access.log", client.Offset(number), page, views{N: 1}))
 	}
 	must(0, counter.Close(ctx))
-	must(0, in.Err())
 }
 
 func must[T any](v T, err error) T {

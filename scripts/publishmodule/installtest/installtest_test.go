@@ -56,7 +56,7 @@ func main() {
 func TestPublishedModuleCanBeInstalledAndImported(t *testing.T) {
 	m := newMachine(t)
 	const branch = "published/" + host + "-team-phonond.git"
-	source, checkout := filepath.Join(m.dir, "host/team/source.git"), filepath.Join(m.dir, "checkout")
+	source, checkout := filepath.Join(m.dir, "host/team/source.git"), filepath.Join(m.dir, "phonond")
 	m.run(source, "git", "update-ref", "refs/heads/main", "HEAD")
 	m.run("", "git", "init", "-q", "--bare", "--initial-branch=main", filepath.Join(m.dir, "host/team/phonond.git"))
 	m.run("", "git", "clone", "-q", source, checkout)
@@ -118,7 +118,7 @@ func TestPublishedModuleCanBeInstalledAndImported(t *testing.T) {
 		t.Fatal(err)
 	}
 	name := modfile.ModulePath(gomod)
-	for from, at := range map[string]string{"repository": host + "/team/source.git@main", "checkout": checkout} {
+	for from, at := range map[string]string{"repository": host + "/team/source.git@main", "checkout": "../" + filepath.Base(checkout)} {
 		dir := m.mkdir("from-" + from)
 		uses(dir, name)
 		m.run(dir, "go", "mod", "init", "replaced.invalid")

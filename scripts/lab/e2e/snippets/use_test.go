@@ -50,6 +50,23 @@ func TestSnippetsThatUseACluster(t *testing.T) {
 	t.Run("examples", func(t *testing.T) { runExamples(t, addr) })
 }
 
+func TestDevMirrorsPhononsPayloadsButNotItsLocks(t *testing.T) {
+	t.Parallel()
+	mirror := proctest.RunRedis(t)
+	command := strings.Fields(snippet(t, "phonon.md", "phonond dev --mirror", "127.0.0.1:6400", mirror))
+	dev, err := proctest.StartDev(t.Context(), phonond, t.TempDir(), command[2:]...)
+	check(t, err)
+	t.Cleanup(func() { dev.Stop() })
+
+	const record = "phonon_Update.users.7"
+	cluster, copies := newShell(t, dev.Addr(0)), newShell(t, mirror)
+	cluster.run("redis-cli -n 1 SET " + record + ".lock me; redis-cli -n 1 INCR phonon_" + record + ".refcount")
+	cluster.run("redis-cli -n 1 SET " + record + " pickle")
+	copies.await("redis-cli -n 1 KEYS '*'", "^"+record+"$")
+	cluster.run("redis-cli -n 1 DEL " + record)
+	copies.await("redis-cli -n 1 DBSIZE", "^0$")
+}
+
 // fromCrontab turns a crontab into a script. user is the column after the schedule, which only system crontabs have.
 func fromCrontab(crontab, user string) string {
 	return "set -a\n" + regexp.MustCompile(`(?m)^([\d*]+ +){5}`+user).ReplaceAllString(crontab, "")
