@@ -26,6 +26,8 @@
 //     lock, and has IFNE; OBJECT IDLETIME fails, as OBJECT HELP says; a transaction stops if its reads are too long
 //     before its first write; AGGREGATE SUM overrides an earlier AGGREGATE; "session.retire", and the incarnation
 //     in the reply of "session.stop"
+//   - Level 8: "session.create", "session.head", "session.renew", "session.rebind" and snapshot 7; the owner in an
+//     acquisition's session argument
 package feature
 
 // The levels. Their numbers are stored in logs, snapshots and backups.
@@ -37,6 +39,7 @@ const (
 	Merge    = 5 // REF.MERGE, write intents, in-place restores
 	Jobs     = 6 // attempts, backoff, dead letters and maximum ages for records
 	Attempts = 7 // named attempts, which make a migration safe beside a recovery; aggregators
+	Owners   = 8 // sessions that record their user, and whose commands name their incarnation
 
 	// Highest is the highest level that this release supports. It counts the constants above.
 	Highest = iota
