@@ -36,6 +36,9 @@ func (m *machine) run(cmd *commandDef, c *command.Call) (reply resp.Value) {
 	if cmd.Write == nil {
 		return cmd.Read(&t.view, c.Args)
 	}
+	if cmd.Has(command.SessionAware) && t.inForeignSession(c) {
+		return errtext.ForeignSession
+	}
 	reply = cmd.Write(t, c.Args)
 	// A failed command is committed too, but with nothing left of its changes except the scripts that it has cached.
 	if reply.IsError() {

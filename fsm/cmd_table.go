@@ -166,7 +166,8 @@ var DataCommands = sync.OnceValue(func() Table {
 		hashCommands, listCommands, setCommands, zsetCommands, geoCommands, scriptCommands, versionCommands,
 		positionCommands, bitmapCommands, hyperloglogCommands, lcsCommands, sortCommands, swapdbCommands,
 		dumpCommands, blockingCommands, compareCommands,
-		lockCommands, semCommands, refCommands, jobCommands, aggregatorCommands, sessionCommands, journalCommands,
+		lockCommands, semCommands, refCommands, jobCommands, aggregatorCommands, sessionCommands, sessionOwnerCommands,
+		journalCommands,
 		tokenCommands, timeCommands, levelCommands, backupCommands, restoreCommands, migrationCommands,
 		everywhereCommands, streamCommands,
 	)

@@ -24,6 +24,7 @@ type sessionState struct {
 	name   string // NAME option of SESSION.OPEN; not part of the id
 	meta   string // free-form metadata from the client
 	client string // address and name of the client that opened the session
+	user   string // the ACL user that opened the session; "" if that was below feature level 8, or in a restore
 	opened int64  // cluster clock in ms when the session was opened
 	bound  string // id of the connection whose closing ends the session, or ""
 	grace  int64  // delay in ms between the bound connection closing and the session ending
@@ -188,14 +189,23 @@ const (
 func sessionWeight(n *dict.Item[sessionState]) int64 {
 	s := &n.Val
 	total := sessionBytes + 2*heapsize.Text(s.id) + heapsize.Text(s.name) + heapsize.Text(s.meta) +
-		heapsize.Text(s.client) + heapsize.Text(s.bound)
+		heapsize.Text(s.client) + heapsize.Text(s.user) + heapsize.Text(s.bound)
 	for _, p := range s.subSessions {
 		total += subSessionBytes + heapsize.Text(p.group)
 	}
 	return total
 }
 
-func encodeSession(e *codec.Encoder, s *sessionState) {
+// hasSessionUsers reports whether any session records its user.
+func (m *machine) hasSessionUsers() (found bool) {
+	m.sessions.Each(func(_ string, s sessionState) bool {
+		found = s.user != ""
+		return !found
+	})
+	return found
+}
+
+func encodeSession(e *codec.Encoder, s *sessionState, version byte) {
 	e.Text(s.id)
 	e.Varint(s.ttl)
 	for _, text := range []string{s.name, s.meta, s.client, s.bound} {
@@ -210,9 +220,12 @@ func encodeSession(e *codec.Encoder, s *sessionState) {
 		e.Varint(p.since)
 		e.Byte(byte(resp.Flag(p.opened).Int))
 	}
+	if version >= snapshotOwners {
+		e.Text(s.user)
+	}
 }
 
-func decodeSession(d *codec.Decoder) sessionState {
+func decodeSession(d *codec.Decoder, version byte) sessionState {
 	s := sessionState{
 		id:          d.Text(),
 		ttl:         d.Varint(),
@@ -227,6 +240,9 @@ func decodeSession(d *codec.Decoder) sessionState {
 	}
 	for range d.Repeat {
 		s.subSessions = append(s.subSessions, subSession{group: d.Text(), since: d.Varint(), opened: d.Byte() == 1})
+	}
+	if version >= snapshotOwners {
+		s.user = d.Text()
 	}
 	return s
 }
@@ -247,6 +263,9 @@ func (d *digest) session(s *sessionState, gone bool) {
 		d.string(p.group)
 		d.number(uint64(p.since))
 		d.buf = append(d.buf, byte(resp.Flag(p.opened).Int))
+	}
+	if s.user != "" { // older releases must compute the same digest for their sessions
+		d.string(s.user)
 	}
 	d.spill()
 }

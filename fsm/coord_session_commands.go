@@ -63,10 +63,14 @@ var sessionCommands = group("session",
 )
 
 // sessionPutCmd implements SESSION.PUT id milliseconds name meta client bound grace [born [limit]].
-func sessionPutCmd(t *txn, args [][]byte) resp.Value {
-	ttl, _ := numeric.ParseInt(args[2])
-	grace, ok := numeric.ParseInt(args[7])
-	id := string(args[1])
+func sessionPutCmd(t *txn, args [][]byte) resp.Value { return t.openSession(args[1:8], "", args[8:]) }
+
+// openSession opens a session for a user, and returns the reply of SESSION.PUT. args is "id milliseconds name meta
+// client bound grace". sub is "born [limit]" for a sub-session, and otherwise empty.
+func (t *txn) openSession(args [][]byte, user string, sub [][]byte) resp.Value {
+	ttl, _ := numeric.ParseInt(args[1])
+	grace, ok := numeric.ParseInt(args[6])
+	id := string(args[0])
 	if ttl < MinSessionTTL || ttl > MaxSessionTTL || !ok || SessionGroup(id) == "" {
 		return resp.ErrSyntax
 	}
@@ -75,17 +79,18 @@ func sessionPutCmd(t *txn, args [][]byte) resp.Value {
 	s := sessionState{
 		id:          id,
 		ttl:         ttl,
-		name:        string(args[3]),
-		meta:        string(args[4]),
-		client:      string(args[5]),
-		bound:       string(args[6]),
+		name:        string(args[2]),
+		meta:        string(args[3]),
+		client:      string(args[4]),
+		user:        user,
+		bound:       string(args[5]),
 		grace:       grace,
 		opened:      t.now(),
 		incarnation: int64(t.machine().epoch<<tokenBits | t.machine().index),
 	}
-	old, isSubSession := t.session(id), len(args) > 8
+	old, isSubSession := t.session(id), len(sub) > 0
 	if isSubSession {
-		s.incarnation, ok = numeric.ParseInt(args[8])
+		s.incarnation, ok = numeric.ParseInt(sub[0])
 		if !ok {
 			return resp.ErrSyntax
 		}
@@ -101,9 +106,9 @@ func sessionPutCmd(t *txn, args [][]byte) resp.Value {
 		// This group still has the sub-session of an earlier session with the same id, which must end first. With a
 		// limit, that may take several entries, and the reply is nil until all its grants are released.
 		const reason = "its id is used again"
-		if hasLimit := len(args) > 9; !hasLimit {
+		if hasLimit := len(sub) > 1; !hasLimit {
 			t.endSession(*old, reason)
-		} else if limit, ok := parseCount(args[9]); !ok {
+		} else if limit, ok := parseCount(sub[1]); !ok {
 			return resp.ErrSyntax
 		} else if left := t.stopSession(*old, reason, limit); left {
 			return resp.NullArray
@@ -168,13 +173,11 @@ func sessionPartCmd(t *txn, args [][]byte) resp.Value {
 	if s.subSessions[at].opened {
 		return resp.Int(1)
 	}
-	return resp.List(
-		resp.Int64(s.ttl),
-		resp.Str(s.name),
-		resp.Str(s.meta),
-		resp.Str(s.client),
-		resp.Int64(s.incarnation),
-	)
+	reply := resp.List(resp.Int64(s.ttl), resp.Str(s.name), resp.Str(s.meta), resp.Str(s.client), resp.Int64(s.incarnation))
+	if s.user != "" { // only from feature level 8, so the reply is the same in all releases
+		reply.Elems = append(reply.Elems, resp.Str(s.user))
+	}
+	return reply
 }
 
 // sessionPartNoOp is the precheck of SESSION.PART id group [born].

@@ -35,6 +35,7 @@
 //     4
 //   - 5: a feature level, which it gets from the logged call "level.set"
 //   - 6: a migration with a named attempt, or one during which the group was recovered; or watched keys
+//   - 7: a session that records its user
 //
 // The layouts use the notation of docs/formats.md. The files testdata/snapshot-v*.hex pin them.
 //
@@ -120,12 +121,13 @@
 //	id                  str
 //	ttl                 v
 //	name, meta, client  str
-//	bound               str  the connection that the session is bound to, or empty
+//	bound               str  the name of the session's binding to a connection, or empty
 //	opened              v    clock
 //	grace               v    time from that connection's close to expiry
 //	losses              v    grants lost while open
 //	born                v    higher for a later session with the same id
 //	sub-sessions        [group str, last open attempt v (clock), confirmed u8]
+//	user                str  from version 7; empty if unknown
 //
 // A key:
 //

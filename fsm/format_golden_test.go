@@ -58,6 +58,7 @@ func TestSnapshotsMatchGoldenFiles(t *testing.T) {
 		"snapshot-v4-jobs.hex":        machineWithJobs(t),
 		"snapshot-v5.hex":             machineWithAbsoluteDeadline(t),
 		"snapshot-v6.hex":             machineWithAttempts(t),
+		"snapshot-v7.hex":             machineWithSessionOwners(t),
 		"snapshot-level7-records.hex": machineWithAggregator(t),
 	} {
 		path, got := filepath.Join("testdata", name), hex.Dump(snapshotBytes(t, m))

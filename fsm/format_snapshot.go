@@ -17,7 +17,7 @@ import (
 
 // SnapshotVersion is the latest snapshot format: see the package comment. Each version appends fields, and
 // [Snapshot.WriteTo] uses the lowest version that can represent the state, so that older releases can read it.
-const SnapshotVersion = 6
+const SnapshotVersion = 7
 
 // The snapshot formats, and what each adds to the one before.
 const (
@@ -27,6 +27,7 @@ const (
 	snapshotReceipts  = 4 // receipts, draining sessions, the guard flag and the in-place restore
 	snapshotLevel     = 5 // the feature level
 	snapshotAttempts  = 6 // migration attempts and watched keys
+	snapshotOwners    = 7 // the users of sessions
 )
 
 const snapshotMagic = "PHSN"
@@ -65,7 +66,8 @@ func (s *snapshot) Index() uint64 { return s.m.index }
 
 func (s *snapshot) WriteTo(w io.Writer) (int64, error) {
 	e := codec.NewEncoder(w)
-	encodeHeader(e, s.m)
+	version := s.m.snapshotVersion()
+	encodeHeader(e, s.m, version)
 	encodeDeletions(e, s.m.deletions)
 	encodeProposers(e, s.m)
 
@@ -78,7 +80,7 @@ func (s *snapshot) WriteTo(w io.Writer) (int64, error) {
 
 	e.Uvarint(uint64(s.m.sessions.Len()))
 	s.m.sessions.Each(func(_ string, v sessionState) bool {
-		encodeSession(e, &v)
+		encodeSession(e, &v, version)
 		e.Spill()
 		return e.Err == nil
 	})
@@ -92,23 +94,23 @@ func (s *snapshot) WriteTo(w io.Writer) (int64, error) {
 		})
 	}
 
-	if s.m.snapshotVersion() >= snapshotMigration {
+	if version >= snapshotMigration {
 		encodeMigration(e, s.m.migration)
 	}
-	if s.m.snapshotVersion() >= snapshotChunks {
+	if version >= snapshotChunks {
 		encodePartialRequests(e, s.m.partialRequests)
 		encodeEverywhere(e, s.m.everywhere.prefixes)
 	}
-	if s.m.snapshotVersion() >= snapshotReceipts {
+	if version >= snapshotReceipts {
 		encodeReceipts(e, s.m)
 		encodeDraining(e, s.m)
 		encodeGuarded(e, s.m)
 		encodeRestoring(e, s.m.restoring)
 	}
-	if s.m.snapshotVersion() >= snapshotLevel {
+	if version >= snapshotLevel {
 		e.Uvarint(uint64(s.m.level))
 	}
-	if s.m.snapshotVersion() >= snapshotAttempts {
+	if version >= snapshotAttempts {
 		if s.m.migration != nil {
 			encodeAttempts(e, s.m.migration)
 		}
@@ -154,7 +156,7 @@ func restore(cfg Config, r io.Reader, earlier *machine) (*machine, error) {
 		}
 	}
 	for range d.Repeat {
-		v := decodeSession(d)
+		v := decodeSession(d, version)
 		d.Ordered(d.Err != nil || m.sessions.Load(v.id, v), "session")
 		m.rankSession(&v, true)
 	}
@@ -211,6 +213,9 @@ func restore(cfg Config, r io.Reader, earlier *machine) (*machine, error) {
 
 // snapshotVersion returns the lowest format version that can represent the state.
 func (m *machine) snapshotVersion() byte {
+	if m.hasSessionUsers() {
+		return snapshotOwners
+	}
 	s := m.migration
 	hasAttempts := s != nil && (s.recovered() || len(s.attempts) > 0)
 	if hasAttempts || !m.watches.empty() {
@@ -231,9 +236,9 @@ func (m *machine) snapshotVersion() byte {
 	return snapshotBase
 }
 
-func encodeHeader(e *codec.Encoder, m *machine) {
+func encodeHeader(e *codec.Encoder, m *machine, version byte) {
 	e.Raw(snapshotMagic)
-	e.Byte(m.snapshotVersion())
+	e.Byte(version)
 	e.Text(m.cfg.Group)
 	// The seed is secret, so write only its hash, which lets the reader verify that it has the same seed.
 	e.Uint64(seedHash(m))

@@ -63,7 +63,8 @@ var (
 var (
 	NoSession = reply("NOSESSION no such session, or it has expired or been closed; open a new one with SESSION.OPEN",
 		"NOSESSION the session is not known, or has ended")
-	OtherTTL = reply("ERR a session with this ID is already open with a different TTL; pass the same TTL, or use another ID",
+	ForeignSession = reply("NOPERM this session belongs to another user; open your own, with another ID", "NOPERM")
+	OtherTTL       = reply("ERR a session with this ID is already open with a different TTL; pass the same TTL, or use another ID",
 		"ERR the session is open, with another time to live")
 	Wait = reply("ERR WAIT must be a non-negative integer, in milliseconds",
 		"ERR WAIT takes a number of milliseconds")

@@ -318,7 +318,8 @@ func (c *Call) signed(i int) (field string) {
 // Sender returns the address and the name of the client, or "" if the call does not contain them.
 func (c *Call) Sender() string { return c.signed(0) }
 
-// User returns the user whose permissions restrict the call's script, or "" if it is unrestricted.
+// User returns the user whose permissions restrict the call's script, or the user to whom a [SessionAware] call's
+// session must belong. It is "" if the call is unrestricted.
 func (c *Call) User() string { return c.signed(1) }
 
 // TrackingID returns the cluster-wide id of a client that tracks keys with NOLOOP, or "". See [KeyChange].

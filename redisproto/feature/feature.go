@@ -26,8 +26,8 @@
 //     lock, and has IFNE; OBJECT IDLETIME fails, as OBJECT HELP says; a transaction stops if its reads are too long
 //     before its first write; AGGREGATE SUM overrides an earlier AGGREGATE; "session.retire", and the incarnation
 //     in the reply of "session.stop"
-//   - Level 8: "session.create", "session.head", "session.renew", "session.rebind" and snapshot 7; the owner in an
-//     acquisition's session argument
+//   - Level 8: "session.create", "session.head", "session.renew", "session.rebind" and snapshot 7; the user in an
+//     acquisition's signature
 package feature
 
 // The levels. Their numbers are stored in logs, snapshots and backups.
