@@ -21,21 +21,31 @@ func (c *Client) rejectIfDenied(e *entry, args [][]byte) bool {
 	if why == acl.Allowed {
 		return false
 	}
+	if errReply, decided := c.authorizeSessionChannels(u, e, args); decided {
+		if errReply.IsError() {
+			c.reject(e.spec, errReply)
+		}
+		return errReply.IsError()
+	}
+	c.noteDenial(why, objectOf(e, what))
+	c.auditDenied(e.spec, args)
+	c.reject(e.spec, deniedText(why, e))
+	return true
+}
+
+// noteDenial records a denial of the client's command in ACL LOG.
+func (c *Client) noteDenial(why acl.Reason, object string) {
 	context := "toplevel"
 	if c.tx.open {
 		context = "multi"
 	}
-	line := c.infoLine(time.Now())
 	c.srv.users.denials.note(denial{
-		client:  line,
+		client:  c.infoLine(time.Now()),
 		reason:  reasons[why],
 		context: context,
-		object:  objectOf(e, what),
-		user:    u.Name,
+		object:  object,
+		user:    c.User(),
 	})
-	c.auditDenied(e.spec, args)
-	c.reject(e.spec, deniedText(why, e))
-	return true
 }
 
 // reasons are the reason strings of ACL LOG.
@@ -284,6 +294,12 @@ func (c *Client) mayGet(key string) bool {
 func (c *Client) MayUseAll() bool {
 	u := c.account.perms.Load()
 	return u != nil && u.Unlimited()
+}
+
+// MayUseAllKeys reports whether the client may read and write every key.
+func (c *Client) MayUseAllKeys() bool {
+	u := c.account.perms.Load()
+	return u != nil && (u.Unlimited() || u.MayUse(acl.Key{Access: acl.Read | acl.Write, Prefix: true}))
 }
 
 // MayUse reports whether the client may read and write a key.

@@ -104,7 +104,7 @@ func subscribe(kind topic, verb string) runFunc {
 				c.box.subs.set(kind, name, true)
 				c.listen()
 				c.srv.hub.join(kind, name, c)
-				if !c.account.perms.Load().MaySubscribe(name, kind == patterns) {
+				if !c.maySubscribe(c.account.perms.Load(), kind, name) {
 					c.quit = true // the user's permissions changed after the ACL check of this command
 				}
 			}
@@ -140,6 +140,9 @@ func (c *Client) leave(kind topic, name string) {
 		return
 	}
 	c.srv.hub.leave(kind, name, c)
+	if kind == channels {
+		c.sessions.channels.Delete(name)
+	}
 	if c.box.held && !c.tx.executing {
 		for _, f := range c.box.takeHeld() {
 			c.out.buf = append(c.out.buffer(), f.in(c.wire.Proto())...)

@@ -98,9 +98,12 @@ type Config struct {
 	// CheckFeatureLevel returns an error reply if the cluster has not reached a feature level (see
 	// [command.Spec.Level]), and otherwise the zero value. Default: every level is reached.
 	CheckFeatureLevel func(level int) resp.Value
-	// AdoptSession, if not nil, is called for a session in which the client may have got a grant, until it reports the
-	// session as settled. It binds the session to the client if that is needed to keep it, or returns an error reply.
-	AdoptSession func(ctx context.Context, c *Client, id string) (settled bool, errReply resp.Value)
+	// AdoptSession, if not nil, is called for a session in which the client may get a grant, until it calls
+	// [Client.SettleSession]. It checks that the client may use the session, and binds the session to the client if that
+	// is needed to keep it. It returns the session's user, "" if it has none, or an error reply.
+	AdoptSession func(ctx context.Context, c *Client, id string) (owner string, errReply resp.Value)
+	// AuthorizeSession, if not nil, returns a session's user like AdoptSession, but only checks the client's permission.
+	AuthorizeSession func(c *Client, id string) (owner string, errReply resp.Value)
 	// SessionOf returns the session that a [command.SessionAware] call names, or "". AdoptSession requires it.
 	SessionOf func(command.Call) string
 	// ResetStats, if not nil, is called by CONFIG RESETSTAT after the server has reset its own counters.

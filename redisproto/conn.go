@@ -39,7 +39,7 @@ type Client struct {
 	outage     outageState
 	inLoop     loopMember
 	localReads localReads
-	settled    map[string]bool // see [Client.SettleSession]
+	sessions   sessionState
 
 	blocked    atomic.Pointer[blockedCall] // nil unless CLIENT UNBLOCK can end the current command
 	waited     time.Duration               // time the current command spent blocked, excluded from its latency
@@ -70,7 +70,7 @@ type batch struct {
 	messages []Message // the messages of pipelined PUBLISH commands
 	bytes    int       // total size of the batched arguments
 	locals   []localReply
-	spent    time.Duration // how long the first call has waited for [Client.prepareSessions]
+	spent    time.Duration // how long the first call has waited for [Client.prepareSession]
 }
 
 // len returns the number of calls, or of messages to publish.

@@ -112,8 +112,12 @@ func (c *Client) executeBlocking(call command.Call) bool {
 	c.lastCmd.Store(call.Spec)
 	overdue := overdueAfter(timeout)
 	// A blocking call keeps waiting during an outage, so a failure to check its session does not end it here.
-	// confirmGrant repeats the check before the reply is sent.
-	spent, _ := c.prepareSessions(call)
+	// The state machine then rejects it unless the session is the user's own, and confirmGrant repeats the check.
+	spent, errReply := c.prepareSession(&call)
+	if isDenial(errReply) {
+		c.reject(call.Spec, errReply)
+		return true
+	}
 	if timeout > 0 {
 		timeout = max(timeout-spent, time.Millisecond)
 	}

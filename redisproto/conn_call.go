@@ -29,11 +29,12 @@ func (c *Client) call(e *entry, db int, args [][]byte) command.Call {
 	return call
 }
 
-// signature returns the client's signature for a call. For scripts it includes the user, for permission checks
-// or the audit log.
+// signature returns the client's signature for a call. For scripts and acquisitions it includes the user, for
+// permission checks or the audit log.
 func (c *Client) signature(spec *command.Spec, trackingID string) string {
 	u := c.account.perms.Load()
-	if spec.RunsScript() && !u.Unlimited() {
+	ownSessionsOnly := spec.Has(command.SessionAware) && !c.MayUseAllKeys() && c.srv.supports(feature.Owners)
+	if ownSessionsOnly || spec.RunsScript() && !u.Unlimited() {
 		return command.Signature(c.addr, c.attrs.name, u.Name, trackingID)
 	}
 	signature := command.Signature(c.addr, c.attrs.name, "", trackingID)

@@ -41,7 +41,7 @@ func (c *Client) exec(calls []command.Call) resp.Value {
 		}
 	}
 	defer c.localReads.sawLatest()
-	spent, errReply := c.prepareSessions(calls...)
+	spent, errReply := c.prepareSessions(calls)
 	if errReply.IsError() {
 		return errReply
 	}

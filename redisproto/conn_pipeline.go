@@ -186,7 +186,7 @@ func (c *Client) submit(e *entry, args [][]byte) (batched bool) {
 	// the event loop leaves such calls to the client's goroutine. The time spent counts against the batch's timeout.
 	if !c.inLoop.executes && c.unsettledSession(call) != "" {
 		c.executePending()
-		spent, errReply := c.prepareSessions(call)
+		spent, errReply := c.prepareSession(&call)
 		if errReply.IsError() {
 			c.reject(e.spec, errReply)
 			return false

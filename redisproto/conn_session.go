@@ -1,9 +1,12 @@
 package redisproto
 
 import (
+	"context"
 	"strings"
+	"sync"
 	"time"
 
+	"phonond/redisproto/acl"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -12,18 +15,41 @@ import (
 // reconnects and resends a request could so get a lock in a session that is about to end. To prevent that, a connection
 // adopts the session that a call names: if the session's own connection has closed, it is bound to this one instead.
 //
-// A session is settled if it is bound to this connection or to none, and then needs no further check. One that is bound
-// to another open connection stays unsettled, and is checked before and after each call.
+// A session is settled if the client's user may always use it, and it is bound to this connection or to none. It then
+// needs no further check on this node: if another user reuses its id, the state machine rejects the call, whose
+// signature names the user. Any other session is checked before and after each call.
+
+// sessionState is what a connection knows of the sessions that it uses.
+type sessionState struct {
+	settled    map[string]context.Context // by id; see [Client.SettleSession]
+	settledFor *acl.User                  // the permissions under which they were settled
+	channels   sync.Map                   // a [channelGrant] by channel name; other goroutines read it
+}
 
 // maxSettled bounds the sessions that a connection remembers as settled.
 const maxSettled = 128
 
-// SettleSession records that a session does not depend on another connection: see [Config.AdoptSession].
-func (c *Client) SettleSession(id string) {
-	if c.settled == nil || len(c.settled) >= maxSettled {
-		c.settled = map[string]bool{}
+// SettleSession records that the client's calls in a session need no [Config.AdoptSession] until ctx is done, or the
+// client's permissions change.
+func (c *Client) SettleSession(ctx context.Context, id string) {
+	s := &c.sessions
+	if u := c.account.perms.Load(); s.settled == nil || len(s.settled) >= maxSettled || s.settledFor != u {
+		s.settled, s.settledFor = map[string]context.Context{}, u
 	}
-	c.settled[id] = true
+	s.settled[id] = ctx
+}
+
+// DenySession records in ACL LOG that the client may not use a session.
+func (c *Client) DenySession(id string) { c.noteDenial(acl.DeniedKey, id) }
+
+// WhileConnected runs f with a context that is cancelled if the client disconnects meanwhile. The client's own context
+// does not notice that until its command returns.
+func (c *Client) WhileConnected(f func(connected context.Context)) {
+	ctx, cancel := context.WithCancel(c.ctx)
+	defer cancel()
+	stop := c.wire.ReadAhead(cancel)
+	defer stop()
+	f(ctx)
 }
 
 // unsettledSession returns the session that a call names, or "" if it names none or a settled one.
@@ -31,55 +57,69 @@ func (c *Client) unsettledSession(call command.Call) string {
 	if !call.Spec.Has(command.SessionAware) || c.srv.cfg.AdoptSession == nil {
 		return ""
 	}
-	if id := c.srv.cfg.SessionOf(call); !c.settled[id] {
-		return id
+	id := c.srv.cfg.SessionOf(call)
+	if until := c.sessions.settled[id]; until != nil && until.Err() == nil && c.sessions.settledFor == c.account.perms.Load() {
+		return ""
 	}
-	return ""
+	return id
 }
 
-// adoptSession makes sure that the session of a call does not end with a connection that has closed, or returns an
-// error reply. spent is how much of its timeout the call has used.
-func (c *Client) adoptSession(call command.Call, spent time.Duration) (errReply resp.Value) {
-	id := c.unsettledSession(call)
+// adoptSession makes sure that the client may use the session of a call, and that it does not end with a connection
+// that has closed, or returns an error reply. spent is how much of its timeout the call has used.
+func (c *Client) adoptSession(call *command.Call, spent time.Duration) (errReply resp.Value) {
+	id := c.unsettledSession(*call)
 	if id == "" {
 		return errReply
 	}
 	c.inLoop.needsGoroutine = true
-	settled, errReply := c.srv.cfg.AdoptSession(command.WithSpent(c.ctx, spent), c, id)
-	if settled {
-		c.SettleSession(id)
+	owner, errReply := c.srv.cfg.AdoptSession(command.WithSpent(c.ctx, spent), c, id)
+	if call.User() != "" && owner != "" { // the client may use this user's session, even if that is not its own
+		call.Client = new(command.Signature(c.addr, c.attrs.name, owner, call.TrackingID()))
 	}
 	return errReply
 }
 
-// prepareSessions adopts the sessions of calls before they run, or returns an error reply. A session that has ended is
-// no error here: the call itself reports that. spent counts against the calls' timeout. It is the longest check
-// and not the sum, which would fail a long transaction from a distant region at every attempt.
-func (c *Client) prepareSessions(calls ...command.Call) (spent time.Duration, errReply resp.Value) {
-	for _, call := range calls {
-		if c.unsettledSession(call) == "" {
-			continue
-		}
-		began := time.Now()
-		v := c.adoptSession(call, 0)
-		spent = max(spent, time.Since(began))
-		if v.IsError() && !strings.HasPrefix(v.Str, "NOSESSION ") {
-			return spent, v
-		}
+// prepareSession adopts the session of a call before it runs, or returns an error reply. A session that has ended is
+// no error here: the call itself reports that. spent counts against the call's timeout.
+func (c *Client) prepareSession(call *command.Call) (spent time.Duration, errReply resp.Value) {
+	if c.unsettledSession(*call) == "" {
+		return 0, errReply
+	}
+	began := time.Now()
+	if v := c.adoptSession(call, 0); !strings.HasPrefix(v.Str, "NOSESSION ") {
+		errReply = v
+	}
+	return time.Since(began), errReply
+}
+
+// prepareSessions is [Client.prepareSession] for a transaction. spent is the longest check and not the sum, which would
+// fail a long transaction from a distant region at every attempt.
+func (c *Client) prepareSessions(calls []command.Call) (spent time.Duration, errReply resp.Value) {
+	for i := 0; i < len(calls) && !errReply.IsError(); i++ {
+		var took time.Duration
+		took, errReply = c.prepareSession(&calls[i])
+		spent = max(spent, took)
 	}
 	return spent, errReply
+}
+
+func isDenial(reply resp.Value) bool {
+	return reply.IsError() && strings.HasPrefix(reply.Str, "NOPERM ")
 }
 
 // confirmGrant returns the reply to a call, or an error if the call's session cannot be confirmed, since a grant in it
 // may be about to end. spent is how much of its timeout the call has used.
 //
-// It repeats the check of [Client.prepareSessions], to which the session's old connection may still have looked open: a
+// It repeats the check of [Client.prepareSession], to which the session's old connection may still have looked open: a
 // connection that waits for a reply does not notice that its client has left.
 func (c *Client) confirmGrant(call command.Call, reply resp.Value, spent time.Duration) resp.Value {
+	if isDenial(reply) { // another user has reused the id of a settled session
+		clear(c.sessions.settled)
+	}
 	if reply.IsError() {
 		return reply
 	}
-	if errReply := c.adoptSession(call, spent); errReply.IsError() {
+	if errReply := c.adoptSession(&call, spent); errReply.IsError() {
 		return resp.Outage("TIMEOUT the call may be applied, but its session could not be confirmed (" + errReply.Str + ")")
 	}
 	return reply

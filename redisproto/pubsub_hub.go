@@ -154,7 +154,7 @@ func (h *hub) unauthorizedSubscribers() (list []*Client) {
 	for kind, byName := range h.members {
 		for name, members := range byName {
 			for c := range members {
-				if u := c.account.perms.Load(); u != nil && !u.MaySubscribe(name, topic(kind) == patterns) {
+				if u := c.account.perms.Load(); u != nil && !c.maySubscribe(u, topic(kind), name) {
 					list = append(list, c)
 				}
 			}

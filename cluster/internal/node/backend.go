@@ -227,12 +227,20 @@ func (b *backend) QueryNodes(ctx context.Context, args [][]byte) ([]resp.Value, 
 
 func (b *backend) sessions() *sessionlease.Sessions { return b.router.Get().Sessions }
 
-func (b *backend) adoptSession(ctx context.Context, c *redisproto.Client, id string) (settled bool, errReply resp.Value) {
+func (b *backend) adoptSession(ctx context.Context, c *redisproto.Client, id string) (owner string, errReply resp.Value) {
 	r, errReply := b.serving()
 	if r == nil {
-		return false, errReply
+		return "", errReply
 	}
 	return r.Sessions.Adopt(ctx, c, id)
+}
+
+func (b *backend) authorizeSession(c *redisproto.Client, id string) (owner string, errReply resp.Value) {
+	r, errReply := b.serving()
+	if r == nil {
+		return "", errReply
+	}
+	return r.Sessions.Authorize(c, id)
 }
 
 // rejectsOOM reports whether this node is out of memory and leads the group that owns the call's keys. If

@@ -63,6 +63,7 @@ func (n *Node) respConfig() redisproto.Config {
 
 	rc.SessionOf = fsm.SessionOf
 	rc.AdoptSession = n.backend.adoptSession
+	rc.AuthorizeSession = n.backend.authorizeSession
 	rc.FilterLocks = fsm.FilterLocks
 	rc.MemoryFull = n.backend.rejectsOOM
 	rc.CheckFeatureLevel = n.backend.checkFeatureLevel

@@ -1,6 +1,7 @@
 package route
 
 import (
+	"slices"
 	"strings"
 
 	"phonond/fsm"
@@ -23,7 +24,7 @@ const (
 // share a request. A batch is answered as a whole, so only fast calls with short replies qualify; for others
 // BatchKey returns "" and [Unbatched].
 func (r *Router) BatchKey(calls []command.Call) (group string, kind Kind) {
-	if !r.Sessions.Ready(calls) {
+	if slices.ContainsFunc(calls, r.Sessions.NeedsSubsession) {
 		return "", Unbatched
 	}
 	if known := r.withBuiltins(calls); known != nil {

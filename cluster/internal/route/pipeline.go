@@ -93,6 +93,7 @@ type pipeline struct {
 	next     int   // index of the first call not yet dispatched
 	retry    []int // dispatched calls without a final reply, in order
 	reopened []int // indexes of the calls that were already retried once after a NOSESSION error
+	prepared sessionlease.Prepared
 
 	requests  []*request // the requests that are sent concurrently (a round): at most one per group
 	size      int        // number of calls in requests
@@ -188,7 +189,7 @@ func (p *pipeline) dispatch(table *Table, i int) bool {
 	switch {
 	case whole:
 		if c.Spec.Has(command.SessionAware) {
-			if errReply := p.router.Sessions.Prepare(p.ctx, p.calls[i:i+1]); errReply.IsError() {
+			if errReply := p.prepared.Prepare(p.ctx, p.router.Sessions, p.calls[i:i+1]); errReply.IsError() {
 				p.replies[i] = errReply
 				return true
 			}
@@ -349,7 +350,7 @@ func (p *pipeline) handleReply(i int, reply resp.Value, overtaken bool) (resent 
 	case !p.lostSubsession(i, p.calls[i], reply):
 	case overtaken:
 		p.replies[i] = errSessionReopened
-		if errReply := p.router.Sessions.Prepare(p.ctx, p.calls[i:i+1]); errReply.IsError() {
+		if errReply := p.prepared.Prepare(p.ctx, p.router.Sessions, p.calls[i:i+1]); errReply.IsError() {
 			p.replies[i] = errReply
 		}
 	default:
@@ -363,9 +364,9 @@ func (p *pipeline) handleReply(i int, reply resp.Value, overtaken bool) (resent 
 var errSessionReopened = resp.Err("TRYAGAIN the session was not open in this key's group; this command was not applied, but later ones of the pipeline were")
 
 // lostSubsession reports whether a call failed because its session is not open in the key's group, although
-// this node had cached it as open. If so, the cache entry is dropped, so that a retry opens it there again.
+// it was prepared. If so, a retry opens it there again.
 func (p *pipeline) lostSubsession(i int, c command.Call, reply resp.Value) bool {
-	return sessionlease.Lost(reply) && !slices.Contains(p.reopened, i) && p.router.Sessions.Forget(c)
+	return sessionlease.Lost(reply) && !slices.Contains(p.reopened, i) && p.prepared.Forget(p.router.Sessions, c)
 }
 
 // handleNoSpace handles a request that was rejected as a whole for low disk space or memory. It fails the calls

@@ -110,7 +110,7 @@ func (r *Router) Exec(ctx context.Context, watched []command.KeyVersion, calls [
 				// A watched key that the group cannot check counts as changed.
 				return nil, resp.NullArray
 			}
-			if errReply := r.openSubsessions(ctx, calls); errReply.IsError() {
+			if errReply := r.Sessions.Prepare(ctx, calls); errReply.IsError() {
 				return nil, errReply
 			}
 			q := &request{
@@ -149,15 +149,6 @@ func fenced(q *request) bool {
 		}
 	}
 	return rejected > 0 && (q.readOnly || rejected == len(q.replies))
-}
-
-// openSubsessions opens the transaction's sessions in the group of its keys, where needed. It bypasses the
-// cache of open ones, because a transaction cannot be retried after a NOSESSION error.
-func (r *Router) openSubsessions(ctx context.Context, calls []command.Call) (errReply resp.Value) {
-	for _, c := range calls {
-		r.Sessions.Forget(c)
-	}
-	return r.Sessions.Prepare(ctx, calls)
 }
 
 // Undo executes a call that puts back what an earlier blocking call took. It does nothing after a disaster

@@ -5,9 +5,9 @@ import (
 	"testing"
 )
 
-// The client's node believes that a session is open in the key's group, but the client has closed it, and may have
-// opened it again through another node.
-func TestCommandThatFindsItsSessionMissingIsNotResentBehindLaterOnes(t *testing.T) {
+// The client's node has used a session in the key's group, but the client has closed it, and may have opened it again
+// through another node.
+func TestPipelineUsesASessionThatWasReopenedElsewhere(t *testing.T) {
 	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		one, two := c.Client("west-1"), c.Client("west-2")
@@ -30,15 +30,14 @@ func TestCommandThatFindsItsSessionMissingIsNotResentBehindLaterOnes(t *testing.
 
 		useAndClose()
 		two.mustDo("SESSION.OPEN", "60000", "ID", "worker")
-		if got := one.Pipeline(acquire("{a}2"), []string{"GET", "{a}2"}); !strings.HasPrefix(got[0].Str, "TRYAGAIN ") || one.Do("EXISTS", "{a}2").Int != 0 {
-			t.Errorf("LOCK.ACQUIRE = %q, and the GET behind it = %q; want TRYAGAIN and no lock", flatten(got[0]), flatten(got[1]))
+		if got := one.Pipeline(acquire("{a}2"), []string{"GET", "{a}2"}); got[0].IsError() || got[1].Str != "me" {
+			t.Errorf("LOCK.ACQUIRE = %q, and the GET behind it = %q; want a grant and its owner", flatten(got[0]), flatten(got[1]))
 		}
-		one.mustDo(acquire("{a}2")...)
 
 		useAndClose()
 		two.mustDo("SESSION.OPEN", "60000", "ID", "worker")
 		if got := one.Pipeline(acquire("{a}3"), acquire("{a}4")); got[0].IsError() || got[1].IsError() || got[0].Elems[0].Int > got[1].Elems[0].Int {
-			t.Errorf("two commands that can both be resent got %q and %q", flatten(got[0]), flatten(got[1]))
+			t.Errorf("two acquisitions got %q and %q", flatten(got[0]), flatten(got[1]))
 		}
 	}, twoByTwo...)
 }

@@ -175,7 +175,7 @@ func TestSessionsPerConnectionAreLimited(t *testing.T) {
 }
 
 // TestReopenedSessionMovesToNewConnection repeats SESSION.OPEN on another connection: as after a lost reply,
-// and after the session has ended while nodes still cache the groups in which it held locks.
+// and after a session that held locks in another group has ended.
 func TestReopenedSessionMovesToNewConnection(t *testing.T) {
 	t.Parallel()
 	withSpreadKeys(t, func(t *testing.T, c *Cluster) {

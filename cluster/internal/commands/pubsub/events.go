@@ -81,14 +81,10 @@ func (q *Notifier) publishAll(events []fsm.Event) {
 	}
 }
 
-// sessionChannel, followed by a session id, is the channel that tells a client that it has lost locks. A client
-// that misses the message finds out from SESSION.KEEPALIVE.
-const sessionChannel = "__session__:"
-
 // appendEvent appends the messages for e. Keyspace events have the same format and order as in Redis.
 func appendEvent(messages []redisproto.Message, e fsm.Event, channels fsm.EventClass) []redisproto.Message {
 	if e.Class == fsm.EventSession {
-		return append(messages, redisproto.Message{Channel: sessionChannel + e.Key, Payload: e.Name})
+		return append(messages, redisproto.Message{Channel: redisproto.SessionChannel + e.Key, Payload: e.Name})
 	}
 	if channels&fsm.KeyspaceChannel != 0 {
 		messages = append(messages, redisproto.Message{

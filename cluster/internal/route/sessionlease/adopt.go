@@ -4,11 +4,9 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"strings"
 
 	"phonond/cluster/internal/peer/rpc"
 	"phonond/fsm"
-	"phonond/fsm/errtext"
 	"phonond/redisproto/command"
 	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
@@ -17,7 +15,10 @@ import (
 // methodConnState asks a node for the [connState] of the connection that keeps a session alive.
 const methodConnState = "session.conn"
 
-type connQuery struct{ Session, Conn string }
+type connQuery struct {
+	Session string
+	Conn    string // the name of a [binding]
+}
 
 // connState is what is known of a session's connection.
 type connState string
@@ -34,7 +35,7 @@ var errConnUnknown = resp.Err("TRYAGAIN the session's own connection is on a nod
 // Handlers returns the RPC handlers that [Sessions.Adopt] calls on other nodes.
 func (s *Sessions) Handlers() map[string]rpc.Handler {
 	return map[string]rpc.Handler{methodConnState: rpc.JSON(func(q connQuery) (connState, error) {
-		return s.localConnState(q), nil
+		return s.bindings.state(q), nil
 	})}
 }
 
@@ -46,51 +47,56 @@ func (s *Sessions) Handlers() map[string]rpc.Handler {
 // A connection that is still open keeps its session: the program may acquire locks through a pool, and rely on closing
 // that one connection to release them all.
 //
-// settled reports that the session does not depend on another connection, so that c need not call Adopt again.
-func (s *Sessions) Adopt(ctx context.Context, c Conn, id string) (settled bool, errReply resp.Value) {
+// Adopt first checks that c may use the session, and returns the session's user.
+func (s *Sessions) Adopt(ctx context.Context, c Conn, id string) (owner string, errReply resp.Value) {
 	ctx, cancel := context.WithTimeout(ctx, command.Remaining(ctx, s.cfg.Timeout))
 	defer cancel()
-	bound := s.boundTo(ctx, id)
-	switch {
-	case bound.IsError():
-		s.forgetSubsessions(id) // if the session has ended, its calls must not reach a sub-session that is still open
-		return false, bound
-	case bound.Str == "", bound.Str == s.connName(c):
-		return true, errReply
+	for {
+		h, errReply := s.authorizeUse(ctx, c, id)
+		if errReply.IsError() {
+			return "", errReply
+		}
+		if until := s.independentUntil(c, h); until != nil {
+			if h.user == "" || mayAlwaysUse(c, h) {
+				c.SettleSession(until, id)
+			}
+			return h.user, errReply
+		}
+		switch s.findConnState(ctx, h) {
+		case connOpen:
+			return h.user, errReply
+		case connUnknown: // if it is open, adopting would end its locks when c closes
+			return h.user, errConnUnknown
+		}
+
+		_, alive := s.keepAlive(ctx, h)
+		if alive.IsError() {
+			return h.user, alive
+		}
+		h.ttl = alive.Elems[0].Int
+		// Whether this or another connection gets the session, the next round finds out.
+		if _, errReply := s.rebind(ctx, c, h, adopted); errReply.IsError() {
+			return h.user, unprepared(errReply, fsm.SessionGroup(id))
+		}
 	}
-	switch s.findConnState(ctx, connQuery{Session: id, Conn: bound.Str}) {
-	case connOpen:
-		return false, errReply
-	case connUnknown: // if it is open, adopting would end its locks when c closes
-		return false, errConnUnknown
-	}
-	if reply := s.rebind(ctx, c, id); reply.IsError() {
-		return false, reply
-	}
-	return true, errReply
 }
 
-// boundTo returns the name of a session's connection, "" if it has none, or an error reply. Until all nodes can answer
-// [methodConnState], it knows only the connections of this node.
-func (s *Sessions) boundTo(ctx context.Context, id string) resp.Value {
-	home, ok := s.groupOf(id)
-	switch {
-	case !ok:
-		return errtext.NoSession
-	case s.canAdopt():
-		return s.do(ctx, home, fsm.SessionBound, id)
+// independentUntil returns nil if a session depends on another connection than c. Otherwise it returns a context that
+// is done when this node learns that it does.
+func (s *Sessions) independentUntil(c Conn, h head) context.Context {
+	if h.bound == "" {
+		return s.cfg.Detached
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if b := s.bindings[id]; b != nil {
-		return resp.Str(b.to)
+	if b := s.ownBinding(c, h); b != nil {
+		return b.ctx
 	}
-	return resp.Str("")
+	return nil
 }
 
-// findConnState asks all nodes about a connection. It has closed if each of them denies it, or is not running.
-func (s *Sessions) findConnState(ctx context.Context, q connQuery) connState {
-	if state := s.localConnState(q); state != connElsewhere {
+// findConnState asks all nodes about a session's connection. It has closed if each of them denies it, or is not running.
+func (s *Sessions) findConnState(ctx context.Context, h head) connState {
+	q := connQuery{Session: h.id, Conn: h.bound}
+	if state := s.bindings.state(q); state != connElsewhere {
 		return state
 	}
 	ctx, cancel := context.WithTimeout(ctx, rpc.Timeout)
@@ -122,19 +128,6 @@ func (s *Sessions) askConnState(ctx context.Context, node string, q connQuery) (
 		return connUnknown
 	}
 	return state
-}
-
-func (s *Sessions) localConnState(q connQuery) connState {
-	// A connection's name starts with the id of the process that accepted it: see [Sessions.connName].
-	if !strings.HasPrefix(q.Conn, s.run) {
-		return connElsewhere
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if b := s.bindings[q.Session]; b != nil && b.to == q.Conn && b.conn.Err() == nil {
-		return connOpen
-	}
-	return connClosed
 }
 
 // canAdopt reports whether all nodes can tell [Sessions.Adopt] about their connections.

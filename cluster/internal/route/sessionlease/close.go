@@ -21,8 +21,23 @@ func (s *Sessions) CloseSession(c Conn, args [][]byte) resp.Value {
 	ctx, cancel := s.withTimeout(c)
 	defer cancel()
 	id := string(args[1])
-	s.unbind(id)
-	reply, draining := s.closeEverywhere(ctx, id, "")
+	home, ok := s.groupOf(id)
+	if !ok {
+		return resp.Int(0)
+	}
+
+	reply, draining := resp.Int(0), []string(nil)
+	switch h, errReply := s.authorize(ctx, c, id); {
+	case !errReply.IsError():
+		reply, draining = s.closeEverywhere(ctx, h, "")
+		if !reply.IsError() || isUnknown(reply) { // the client has given the session up, so let it expire
+			s.bindings.drop(s.bindings.find(id, h.bound))
+		}
+	case !Lost(errReply):
+		return errReply
+	case s.canDrain() && s.do(ctx, home, "session.draining", id).Int == 1:
+		draining = []string{home}
+	}
 	for _, group := range draining {
 		if !reply.IsError() && !s.awaitDrained(ctx, group, id) {
 			return resp.Err("TIMEOUT the session is closed, but group " + group + " is still releasing its locks and references")
@@ -31,23 +46,25 @@ func (s *Sessions) CloseSession(c Conn, args [][]byte) resp.Value {
 	return reply
 }
 
-// closeEverywhere closes a session in all groups; if bound is given, only if it is bound to that connection.
+// closeEverywhere closes a session in all groups; if bound is given, only if that is still its binding.
 // The group in which it was opened goes first, so that it cannot spread to further groups. reply is the reply
 // to SESSION.CLOSE. draining lists the groups whose leaders still have locks to release.
 func (s *Sessions) closeEverywhere(
-	ctx context.Context, id, reason string, bound ...string,
+	ctx context.Context, h head, reason string, bound ...string,
 ) (reply resp.Value, draining []string) {
-	home, ok := s.groupOf(id)
-	if !ok {
-		return resp.Int(0), nil
+	home := fsm.SessionGroup(h.id)
+	var session closeResult
+	if len(bound) > 0 { // the name of a binding is unique, so it implies the incarnation
+		session = s.closeIn(ctx, home, h.id, reason, bound...)
+	} else {
+		session = s.closeIncarnation(ctx, home, h.id, reason, h.incarnation)
 	}
-	session := s.closeIn(ctx, home, id, reason, bound...)
 	reply = session.reply
 	if session.draining {
 		draining = append(draining, home)
 	}
 	for _, group := range session.subsessions {
-		switch sub := s.closeIncarnation(ctx, group, id, reason, session.incarnation); {
+		switch sub := s.closeIncarnation(ctx, group, h.id, reason, session.incarnation); {
 		case sub.reply.IsError(): // the session is already closed in its own group, so "not applied" would be wrong
 			reply = resp.Err("TIMEOUT the session is closed, but its locks and references in group " + group + " remain until its TTL expires")
 		case sub.draining:
@@ -57,10 +74,29 @@ func (s *Sessions) closeEverywhere(
 	return reply, draining
 }
 
-// CloseSubsession closes a session in one other group where it holds locks, as if its client had crashed. It
+// CloseSubsession closes the sub-session that an ended session has left in a group, as if its client had crashed. It
 // returns an error reply on failure.
-func (s *Sessions) CloseSubsession(ctx context.Context, id, group, reason string) resp.Value {
-	return s.closeIn(ctx, group, id, reason).reply
+func (s *Sessions) CloseSubsession(ctx context.Context, id, group, reason string) (errReply resp.Value) {
+	var sub head
+	if s.hasOwners() {
+		// A client may have reused the id. A sub-session exists only after its session, so read it first: if the home
+		// group then has another incarnation or none, its session has ended.
+		if sub, errReply = parseHead(id, s.do(ctx, group, fsm.SessionHead, id)); errReply.IsError() {
+			return unlessLost(errReply)
+		}
+		current, errReply := s.head(ctx, id)
+		if errReply = unlessLost(errReply); errReply.IsError() || current.incarnation == sub.incarnation {
+			return errReply
+		}
+	}
+	return s.closeIncarnation(ctx, group, id, reason, sub.incarnation).reply
+}
+
+func unlessLost(errReply resp.Value) resp.Value {
+	if Lost(errReply) {
+		return resp.Value{}
+	}
+	return errReply
 }
 
 // closeResult is the outcome of closing a session in one group.
@@ -71,7 +107,8 @@ type closeResult struct {
 	incarnation int64      // 0 without subsessions, and below feature level 7
 }
 
-// closeIncarnation closes a sub-session, unless a client has opened a later session with the same id meanwhile.
+// closeIncarnation closes a session in one group, unless a client has opened a later one with the same id meanwhile.
+// The incarnation 0 is unknown, and stands for any.
 func (s *Sessions) closeIncarnation(ctx context.Context, group, id, reason string, incarnation int64) closeResult {
 	if incarnation == 0 {
 		return s.closeIn(ctx, group, id, reason)
@@ -124,15 +161,15 @@ func (s *Sessions) awaitDrained(ctx context.Context, group, id string) bool {
 	return false
 }
 
-// put executes SESSION.PUT; args[0] is the session id. The group replies with a nil array while a closed session with
-// that id still has locks to release. put then waits for that, and tries again.
+// put executes SESSION.PUT or SESSION.CREATE, given as a command line. The group replies with a nil array while a closed
+// session with that id still has locks to release. put then waits for that, and tries again.
 func (s *Sessions) put(ctx context.Context, group string, args ...string) resp.Value {
 	for {
-		reply := s.do(ctx, group, append([]string{"session.put"}, args...)...)
+		reply := s.do(ctx, group, args...)
 		if reply.Kind != resp.NilArray {
 			return reply
 		}
-		if !s.awaitDrained(ctx, group, args[0]) {
+		if !s.awaitDrained(ctx, group, args[1]) {
 			return resp.Err("TRYAGAIN group " + group + " is still cleaning up a closed session with this ID; retry, or use another ID")
 		}
 	}

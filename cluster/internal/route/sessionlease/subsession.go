@@ -3,7 +3,6 @@ package sessionlease
 import (
 	"context"
 	"strconv"
-	"strings"
 	"time"
 
 	"phonond/cluster/internal/tasks"
@@ -18,42 +17,30 @@ import (
 // grant when the session expires.
 type subsessionKey struct{ session, group string }
 
-// maxSubsessions bounds the cache of sub-sessions, which represent a session in other groups.
-const maxSubsessions = 100_000
-
 // subsessionPoll is how often a node checks whether another node has finished opening a session in a group.
 const subsessionPoll = 20 * time.Millisecond
 
-// Ready reports whether the sessions that calls name are known to be open in the groups of their keys. If not,
-// the caller must call [Sessions.Prepare] before executing them.
-func (s *Sessions) Ready(calls []command.Call) bool {
-	for _, c := range calls {
-		if !c.Spec.Has(command.SessionAware) { // only session-aware commands name a session
-			continue
-		}
-		if id := fsm.SessionOf(c); id != "" {
-			if _, _, open := s.subsessionOf(id, c); !open {
-				return false
-			}
-		}
-	}
-	return true
+// NeedsSubsession reports whether c must not be executed without [Sessions.Prepare].
+func (s *Sessions) NeedsSubsession(c command.Call) bool {
+	_, needed := s.subsessionOf(c)
+	return needed
 }
 
-// subsessionOf returns the session's own group and the group that executes c. open is true if the session need
-// not be opened there: it is cached as open, the groups are the same, or c has no single group.
-func (s *Sessions) subsessionOf(id string, c command.Call) (home, group string, open bool) {
-	home, ok := s.groupOf(id)
+// subsessionOf returns the sub-session in which c runs. needed is false if c names no session, runs in the session's
+// home group, or has no single group. It is true if the session's id is invalid.
+func (s *Sessions) subsessionOf(c command.Call) (key subsessionKey, needed bool) {
+	if !c.Spec.Has(command.SessionAware) {
+		return key, false
+	}
+	if key.session = fsm.SessionOf(c); key.session == "" {
+		return key, false
+	}
+	home, ok := s.groupOf(key.session)
 	if !ok {
-		return "", "", false
+		return key, true
 	}
-	if group, ok = s.cfg.Router.Owner(c); !ok || group == home {
-		return home, group, true
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	_, open = s.subsessions[subsessionKey{session: id, group: group}]
-	return home, group, open
+	key.group, ok = s.cfg.Router.Owner(c)
+	return key, ok && key.group != home
 }
 
 // Prepare opens the sub-sessions that calls need in the groups of their keys, or returns an error reply.
@@ -62,19 +49,30 @@ func (s *Sessions) subsessionOf(id string, c command.Call) (home, group string, 
 // the home group records it twice: before it is opened, so that closing the session cannot miss it, and again
 // once it is open.
 func (s *Sessions) Prepare(ctx context.Context, calls []command.Call) (errReply resp.Value) {
+	return new(Prepared).Prepare(ctx, s, calls)
+}
+
+// Prepared holds the outcomes of [Sessions.Prepare] for calls that have arrived together. The zero value is empty.
+//
+// An outcome says nothing about a call that arrives later. By then a client may have reused the id, and the call's
+// grant would end with a sub-session that the earlier session has left behind.
+type Prepared struct{ errors map[subsessionKey]resp.Value }
+
+// Prepare is [Sessions.Prepare], but asks about each sub-session only once.
+func (p *Prepared) Prepare(ctx context.Context, s *Sessions, calls []command.Call) (errReply resp.Value) {
 	for _, c := range calls {
-		id := fsm.SessionOf(c)
-		if id == "" {
+		key, needed := s.subsessionOf(c)
+		if !needed {
 			continue
 		}
-		home, group, open := s.subsessionOf(id, c)
-		switch {
-		case home == "":
-			return errtext.NoSession
-		case open:
-			continue
+		var known bool
+		if errReply, known = p.errors[key]; !known {
+			errReply = s.Extend(ctx, key.session, key.group)
+			if p.errors == nil {
+				p.errors = map[subsessionKey]resp.Value{}
+			}
+			p.errors[key] = errReply
 		}
-		errReply = s.extend(ctx, id, home, group)
 		if errReply.IsError() {
 			break
 		}
@@ -82,8 +80,24 @@ func (s *Sessions) Prepare(ctx context.Context, calls []command.Call) (errReply 
 	return errReply
 }
 
-// Extend opens a sub-session in a group to which a key held by the session is migrating. It returns an error
-// reply if the session is closed.
+// Forget drops the outcome for c, so that the next Prepare asks again. It returns false if c needs no sub-session.
+//
+// The outcome is stale if the key has migrated, or the session was reopened, since Prepare. In both cases the call's
+// reply satisfies [Lost].
+func (p *Prepared) Forget(s *Sessions, c command.Call) bool {
+	key, needed := s.subsessionOf(c)
+	delete(p.errors, key)
+	return needed
+}
+
+// Extend makes sure that a session has a sub-session in group, unless that is its home. It returns an error reply if
+// the session is closed.
+//
+// Several nodes may try that at once, so the home group chooses one. Its reply to SESSION.PART is one of:
+//
+//	1                                             the sub-session is already open
+//	[ttl, name, meta, client, incarnation, user]  this node is to open it; user is absent if the session has none
+//	null                                          it is being opened, so ask again
 func (s *Sessions) Extend(ctx context.Context, id, group string) (errReply resp.Value) {
 	home, ok := s.groupOf(id)
 	switch {
@@ -92,25 +106,14 @@ func (s *Sessions) Extend(ctx context.Context, id, group string) (errReply resp.
 	case home == group:
 		return errReply
 	}
-	return s.extend(ctx, id, home, group)
-}
-
-// extend makes sure that a session has a sub-session in group. Several nodes may try that at once, so the home group
-// chooses one. Its reply to SESSION.PART is one of:
-//
-//	1                                       the sub-session is already open
-//	[ttl, name, meta, client, incarnation]  this node is to open it, with these properties of the session
-//	null                                    it is being opened, so ask again
-func (s *Sessions) extend(ctx context.Context, id, home, group string) (errReply resp.Value) {
 	for {
 		state := s.do(ctx, home, "session.part", id, group)
 		switch {
 		case state.IsError():
 			return unprepared(state, group)
 		case state.Kind == resp.Integer:
-			s.remember(subsessionKey{session: id, group: group})
 			return errReply
-		case len(state.Elems) == 5:
+		case len(state.Elems) >= 5:
 			return s.open(ctx, id, home, group, state.Elems)
 		}
 		if !tasks.Sleep(ctx, subsessionPoll) { // another node is opening the sub-session
@@ -135,15 +138,20 @@ func (s *Sessions) open(ctx context.Context, id, home, group string, info []resp
 // after which another node may try instead.
 const openTimeout = 25 * time.Second
 
-// openSubsession opens a session in another group, even if the client stops waiting. info is the list [ttl, name, meta,
-// client, incarnation] from the home group. The incarnation tells apart sessions that have used the same id.
+// openSubsession opens a session in another group, even if the client stops waiting. info is the home group's reply
+// to SESSION.PART.
 func (s *Sessions) openSubsession(id, home, group string, info []resp.Value) (errReply resp.Value) {
 	ctx, cancel := context.WithTimeout(s.cfg.Detached, openTimeout)
 	defer cancel()
 	ttl := time.Duration(info[0].Int) * time.Millisecond
 	created := strconv.FormatInt(info[4].Int, 10)
 	// The arguments "" and "0" say that the sub-session is bound to no connection, and has no grace period.
-	put := []string{id, strconv.FormatInt(info[0].Int, 10), info[1].Str, info[2].Str, info[3].Str, "", "0", created}
+	put := []string{"session.put", id, strconv.FormatInt(info[0].Int, 10), info[1].Str, info[2].Str, info[3].Str, "", "0"}
+	if hasUser := len(info) > 5; hasUser {
+		put[0] = fsm.SessionCreate
+		put = append(put, info[5].Str)
+	}
+	put = append(put, created)
 	if s.canDrain() {
 		put = append(put, drainLimit)
 	}
@@ -162,14 +170,13 @@ func (s *Sessions) openSubsession(id, home, group string, info []resp.Value) (er
 	// this function returns.
 	s.tasks.Go(func() {
 		for range tasks.Ticks(ctx, ttl/4) {
-			s.do(ctx, group, "session.alive", id)
+			s.renew(ctx, group, head{id: id, incarnation: info[4].Int})
 		}
 	})
 	for {
 		reply := s.do(ctx, home, "session.part", id, group, created)
 		switch {
 		case !reply.IsError():
-			s.remember(subsessionKey{session: id, group: group})
 			return errReply
 		case Lost(reply):
 			return reply
@@ -180,10 +187,10 @@ func (s *Sessions) openSubsession(id, home, group string, info []resp.Value) (er
 	}
 }
 
-// unprepared returns the reply to a call whose session could not be opened in the key's group. It turns TIMEOUT
-// into TRYAGAIN: the session may be open there, but the call itself was certainly not applied.
+// unprepared returns the reply to a call whose session could not be opened or bound in a group. It turns TIMEOUT into
+// TRYAGAIN: the session may have changed there, but the call itself was certainly not applied.
 func unprepared(errReply resp.Value, group string) resp.Value {
-	if strings.HasPrefix(errReply.Str, "TIMEOUT ") {
+	if isUnknown(errReply) {
 		return errUnprepared(group)
 	}
 	return errReply
@@ -191,44 +198,4 @@ func unprepared(errReply resp.Value, group string) resp.Value {
 
 func errUnprepared(group string) resp.Value {
 	return resp.Err("TRYAGAIN the session is still being opened in group " + group + "; retry shortly")
-}
-
-// Forget drops the sub-session that c needs from the cache, so that the next Prepare checks it again. It
-// returns false if c needs none.
-//
-// The cache is stale if a client has reused the id of a closed session, or if the key has migrated since
-// Prepare. In both cases the call's reply satisfies [Lost].
-func (s *Sessions) Forget(c command.Call) bool {
-	id := fsm.SessionOf(c)
-	if id == "" {
-		return false
-	}
-	home, _ := s.groupOf(id)
-	group, ok := s.cfg.Router.Owner(c)
-	if !ok || home == group {
-		return false
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	delete(s.subsessions, subsessionKey{session: id, group: group})
-	return true
-}
-
-// forgetSubsessions forgets in which other groups a session id is open, after the id was opened anew. Those
-// entries may belong to an earlier session with the same id, and expire without affecting the new one.
-func (s *Sessions) forgetSubsessions(id string) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, g := range s.cfg.Metadata.Regions() {
-		delete(s.subsessions, subsessionKey{session: id, group: g})
-	}
-}
-
-func (s *Sessions) remember(k subsessionKey) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if len(s.subsessions) >= maxSubsessions {
-		clear(s.subsessions) // the cache is full: empty it, and let later calls refill it
-	}
-	s.subsessions[k] = struct{}{}
 }

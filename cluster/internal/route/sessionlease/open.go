@@ -1,0 +1,152 @@
+package sessionlease
+
+import (
+	"context"
+	"strconv"
+	"strings"
+
+	"phonond/fsm"
+	"phonond/fsm/errtext"
+	"phonond/redisproto/resp"
+)
+
+// Limits on a session's name and metadata (bytes) and on its grace period (ms).
+const (
+	maxName  = 256
+	maxMeta  = 4096
+	maxGrace = fsm.MaxSessionTTL
+)
+
+// openArgs holds the parsed arguments of SESSION.OPEN.
+type openArgs struct {
+	ttl, grace     int64
+	id, name, meta string
+	conn           bool
+}
+
+var errTTL = resp.Err("ERR session TTL must be from " + strconv.Itoa(fsm.MinSessionTTL) +
+	" to " + strconv.Itoa(fsm.MaxSessionTTL) + " ms")
+
+func parseOpenArgs(args [][]byte) (o openArgs, errReply resp.Value) {
+	var err error
+	o.ttl, err = strconv.ParseInt(string(args[1]), 10, 64)
+	if err != nil || o.ttl < fsm.MinSessionTTL || o.ttl > fsm.MaxSessionTTL {
+		return o, errTTL
+	}
+
+	for i := 2; i < len(args); i++ {
+		name := strings.ToUpper(string(args[i]))
+		if name == "CONN" {
+			o.conn = true
+			continue
+		}
+		i++
+		if i == len(args) {
+			return o, resp.ErrSyntax
+		}
+		arg := string(args[i])
+		switch name {
+		case "ID":
+			o.id = arg
+			if !fsm.ValidSessionName(arg) {
+				return o, resp.Err("ERR invalid session ID: must be 1 to 64 letters, digits, hyphens or underscores")
+			}
+		case "NAME":
+			o.name = arg
+			if len(arg) > maxName {
+				return o, resp.Err("ERR NAME is too long (limit " + strconv.Itoa(maxName) + " bytes)")
+			}
+		case "META":
+			o.meta = arg
+			if len(arg) > maxMeta {
+				return o, resp.Err("ERR META is too long (limit " + strconv.Itoa(maxMeta) + " bytes)")
+			}
+		case "GRACE":
+			o.grace, err = strconv.ParseInt(arg, 10, 64)
+			if err != nil || o.grace < 0 || o.grace > maxGrace {
+				return o, resp.Err("ERR GRACE must be an integer from 0 to " + strconv.Itoa(maxGrace) + ", in milliseconds")
+			}
+		default:
+			return o, resp.ErrSyntax
+		}
+	}
+
+	if o.grace > 0 && !o.conn {
+		return o, resp.Err("ERR GRACE requires CONN: it is how long the session outlives its connection")
+	}
+	if o.id == "" {
+		o.id = randomName()
+	}
+	return o, errReply
+}
+
+// Open executes SESSION.OPEN.
+func (s *Sessions) Open(c Conn, args [][]byte) resp.Value {
+	o, errReply := parseOpenArgs(args)
+	if errReply.IsError() {
+		return errReply
+	}
+	ctx, cancel := s.withTimeout(c)
+	defer cancel()
+	id := o.id + "@" + s.cfg.Home
+	for {
+		reply := s.create(ctx, c, id, o)
+		if exists := reply.Kind == resp.Integer; exists {
+			if reply = s.reopen(ctx, c, id, o); Lost(reply) {
+				continue // it has just ended
+			}
+		}
+		if reply.IsError() {
+			return reply
+		}
+		return resp.Str(id)
+	}
+}
+
+// create opens a new session. The reply is an integer if the session is open already.
+func (s *Sessions) create(ctx context.Context, c Conn, id string, o openArgs) resp.Value {
+	h := head{id: id, ttl: o.ttl, grace: o.grace}
+	var b *binding
+	if o.conn {
+		if b = s.bindings.add(c, id, explicit); b == nil {
+			return errBound
+		}
+		h.bound = b.name
+	}
+	put := []string{"session.put", id, strconv.FormatInt(o.ttl, 10), o.name, o.meta, Describe(c), h.bound, strconv.FormatInt(o.grace, 10)}
+	if s.hasOwners() {
+		put[0] = fsm.SessionCreate
+		put = append(put, c.User())
+	}
+	reply := s.put(ctx, s.cfg.Home, put...)
+	if len(reply.Elems) > 0 {
+		h.incarnation = reply.Elems[0].Int
+	}
+
+	switch created := !reply.IsError() && reply.Kind != resp.Integer; {
+	case created && o.conn:
+		s.keep(c, b, h)
+		c.SettleSession(b.ctx, id)
+	case created:
+		c.SettleSession(s.cfg.Detached, id)
+	case o.conn:
+		s.bindings.drop(b)
+	}
+	return reply
+}
+
+// reopen executes SESSION.OPEN for a session that is open: it keeps the session alive, and may bind it to c.
+func (s *Sessions) reopen(ctx context.Context, c Conn, id string, o openArgs) resp.Value {
+	h, errReply := s.authorizeUse(ctx, c, id)
+	switch {
+	case errReply.IsError():
+		return errReply
+	case h.incarnation != 0 && h.ttl != o.ttl: // below feature level 8, SESSION.PUT has compared the TTLs
+		return errtext.OtherTTL
+	case o.conn:
+		h.grace = o.grace
+		return s.takeOver(ctx, c, h)
+	}
+	_, reply := s.keepAlive(ctx, h)
+	return reply
+}

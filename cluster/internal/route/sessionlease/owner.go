@@ -1,0 +1,110 @@
+package sessionlease
+
+import (
+	"context"
+	"slices"
+
+	"phonond/fsm"
+	"phonond/fsm/errtext"
+	"phonond/redisproto/feature"
+	"phonond/redisproto/resp"
+)
+
+// head identifies one incarnation of a session, and says who may use it. Below feature level 8, only id and bound are
+// known, and the other fields are zero.
+type head struct {
+	id          string
+	incarnation int64
+	user        string // "" if the session was opened below feature level 8
+	bound       string // the name of its [binding], or ""
+	ttl, grace  int64  // in ms
+}
+
+// hasOwners reports whether all nodes support sessions that record their user.
+func (s *Sessions) hasOwners() bool { return s.cfg.Metadata.Supports(feature.Owners) }
+
+// parseHead parses a reply of SESSION.HEAD.
+func parseHead(id string, reply resp.Value) (h head, errReply resp.Value) {
+	if reply.IsError() {
+		return head{id: id}, reply
+	}
+	e := reply.Elems
+	return head{id: id, incarnation: e[0].Int, user: e[1].Str, bound: e[2].Str, ttl: e[3].Int, grace: e[4].Int}, errReply
+}
+
+// head reads a session's head from its home group. Until all nodes can answer [methodConnState], it knows only the
+// bindings of this node.
+func (s *Sessions) head(ctx context.Context, id string) (h head, errReply resp.Value) {
+	h.id = id
+	switch home, ok := s.groupOf(id); {
+	case !ok:
+		return h, errtext.NoSession
+	case s.hasOwners():
+		return parseHead(id, s.do(ctx, home, fsm.SessionHead, id))
+	case s.canAdopt():
+		reply := s.do(ctx, home, fsm.SessionBound, id)
+		if reply.IsError() {
+			return h, reply
+		}
+		h.bound = reply.Str
+	default:
+		for _, b := range s.bindings.of(id) {
+			h.bound = b.name
+		}
+	}
+	return h, errReply
+}
+
+// Authorize checks that c may inspect a session, and returns the session's user.
+func (s *Sessions) Authorize(c Conn, id string) (owner string, errReply resp.Value) {
+	ctx, cancel := s.withTimeout(c)
+	defer cancel()
+	h, errReply := s.authorize(ctx, c, id)
+	return h.user, errReply
+}
+
+// authorize returns the head of a session that c may inspect or close. If it cannot tell, it returns the error of a
+// read, which says that nothing was applied.
+func (s *Sessions) authorize(ctx context.Context, c Conn, id string) (h head, errReply resp.Value) {
+	if h, errReply = s.head(ctx, id); errReply.IsError() || mayAlwaysUse(c, h) {
+		return h, errReply
+	}
+	return h, checkKeys(c, h, s.describe(ctx, h))
+}
+
+// authorizeUse is like authorize for a client that renews, binds or acquires. Anyone may do so in a session that has no
+// user, because a check of its keys could lock out the client that opened it.
+func (s *Sessions) authorizeUse(ctx context.Context, c Conn, id string) (h head, errReply resp.Value) {
+	if h, errReply = s.head(ctx, id); errReply.IsError() || h.user == "" || mayAlwaysUse(c, h) {
+		return h, errReply
+	}
+	return h, checkKeys(c, h, s.describe(ctx, h))
+}
+
+// mayAlwaysUse reports whether c may use a session, whatever it holds.
+func mayAlwaysUse(c Conn, h head) bool {
+	return h.user != "" && h.user == c.User() || c.MayUseAllKeys()
+}
+
+// checkKeys decides by the keys of a session whether another user may use it. info is the reply of [Sessions.describe].
+// Session ids are no secret: every lock shows the session that holds it.
+func checkKeys(c Conn, h head, info resp.Value) (errReply resp.Value) {
+	if info.IsError() {
+		return info
+	}
+	forbidden := func(grant resp.Value) bool {
+		key := grant.Field("key").Str
+		resource, derived := fsm.ResourceOf(key)
+		return !c.MayUse(key) && !(derived && c.MayUse(resource))
+	}
+	switch owns := info.Field("owns").Elems; {
+	case slices.ContainsFunc(owns, forbidden):
+		errReply = resp.Err("NOPERM this user has no permissions to access one of the keys that this session holds")
+	case len(owns) == 0 && h.user != "":
+		errReply = errtext.ForeignSession
+	default:
+		return errReply
+	}
+	c.DenySession(h.id)
+	return errReply
+}

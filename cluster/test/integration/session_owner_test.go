@@ -1,0 +1,152 @@
+package integration
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"phonond/redisproto/feature"
+	"phonond/redisproto/resp"
+)
+
+// application returns a connection of a user with the manual's rules for an application.
+func (c *Cluster) application(node, name string) *Client {
+	return c.login(node, name, "~"+name+":* &"+name+":* +@all -@admin -@dangerous")
+}
+
+// withSplitApplications runs a test in which the keys of the application "a" are in west, and all others in east.
+func withSplitApplications(t *testing.T, test func(t *testing.T, c *Cluster, admin *Client)) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
+		admin := c.Client("east-1")
+		defer admin.Close()
+		c.waitLevel(admin)
+		c.place(admin, "PREFIX", "a:", "west")
+		test(t, c, admin)
+	}, twoByTwo...)
+}
+
+func wantNoPermission(t *testing.T, what string, reply resp.Value) {
+	t.Helper()
+	if !reply.IsError() || !strings.HasPrefix(reply.Str, "NOPERM ") {
+		t.Errorf("%s = %s, want NOPERM", what, flatten(reply))
+	}
+}
+
+func TestUserCannotTouchAnotherUsersSession(t *testing.T) {
+	t.Parallel()
+	withSplitApplications(t, func(t *testing.T, c *Cluster, admin *Client) {
+		owner := c.application("east-1", "b")
+		defer owner.Close()
+		id := owner.Do("SESSION.OPEN", "60000", "ID", "worker", "CONN").Str
+		for _, state := range []string{"empty", "holding a lock"} {
+			other := c.application("east-1", "a")
+			for _, line := range []string{
+				"SESSION.KEEPALIVE id", "SESSION.KEEPALIVE id CONN", "SESSION.INFO id", "SESSION.CLOSE id",
+				"SESSION.OPEN 60000 ID worker CONN", "SESSION.OPEN 5000 ID worker", "SUBSCRIBE __session__:id",
+				"LOCK.ACQUIRE a:lock a 0 SESSION id", "LOCK.ACQUIRE a:lock a 0 SESSION id WAIT 0", "REF.ACQUIRE a:r a SESSION id",
+			} {
+				wantNoPermission(t, state+": "+line, other.Do(strings.Fields(strings.Replace(line, "id", id, 1))...))
+			}
+			replies := other.Pipeline([]string{"MULTI"}, []string{"SET", "a:lock", "a"},
+				[]string{"REF.ACQUIRE", "a:r", "a", "SESSION", id}, []string{"EXEC"})
+			wantNoPermission(t, state+": EXEC", replies[3])
+			other.Close()
+
+			time.Sleep(2 * time.Minute)
+			if n := admin.Do("DBSIZE").Int; n > 1 || admin.Do("EXISTS", "a:lock").Int != 0 {
+				t.Errorf("%s: the forbidden commands have left %d keys", state, n)
+			}
+			owner.mustDo("LOCK.ACQUIRE", "b:lock", "b", "0", "SESSION", id)
+		}
+		if log := flatten(admin.Do("ACL", "LOG")); !strings.Contains(log, "object "+id) {
+			t.Errorf("ACL LOG does not name the session: %s", log)
+		}
+	})
+}
+
+func TestUserMayUseASessionWhoseKeysItMayAllWrite(t *testing.T) {
+	t.Parallel()
+	withSplitApplications(t, func(t *testing.T, c *Cluster, admin *Client) {
+		helper := c.application("west-1", "a")
+		defer helper.Close()
+		id := admin.Do("SESSION.OPEN", "60000").Str
+		admin.mustDo("REF.ACQUIRE", "a:r", "admin", "SESSION", id)
+		helper.mustDo("SESSION.KEEPALIVE", id)
+		helper.mustDo("LOCK.ACQUIRE", "a:1", "a", "0", "SESSION", id)
+
+		admin.mustDo("LOCK.ACQUIRE", "b:lock", "admin", "0", "SESSION", id)
+		wantNoPermission(t, "LOCK.ACQUIRE beside a forbidden key", helper.Do("LOCK.ACQUIRE", "a:2", "a", "0", "SESSION", id))
+		admin.mustDo("DEL", "b:lock")
+		if closed := helper.Do("SESSION.CLOSE", id); closed.Int != 1 {
+			t.Errorf("SESSION.CLOSE = %s, want 1", flatten(closed))
+		}
+	})
+}
+
+func TestConnectionThatHasUsedAnIDCannotUseItsNextUsersSession(t *testing.T) {
+	t.Parallel()
+	withSplitApplications(t, func(t *testing.T, c *Cluster, _ *Client) {
+		first, next := c.application("east-1", "b"), c.application("east-2", "a")
+		defer first.Close()
+		defer next.Close()
+		id := first.Do("SESSION.OPEN", "60000", "ID", "worker").Str
+		first.mustDo("SESSION.CLOSE", id)
+		next.mustDo("SESSION.OPEN", "60000", "ID", "worker")
+		wantNoPermission(t, "LOCK.ACQUIRE", first.Do("LOCK.ACQUIRE", "b:lock", "b", "0", "SESSION", id))
+	})
+}
+
+// Sessions of a cluster whose upgrade is not finished have no user, so only their keys say who may close them.
+func TestUserMayInspectAndCloseItsSessionWithAReference(t *testing.T) {
+	t.Parallel()
+	for _, level := range []int{feature.Attempts, feature.Owners} {
+		withSetup(t, func(c *Cluster) { c.Level = level }, func(t *testing.T, c *Cluster) {
+			admin := c.Client("east-1")
+			defer admin.Close()
+			admin.Do("PHONON.UPGRADE", "HOLD")
+			owner, other := c.application("east-1", "a"), c.application("east-1", "b")
+			defer owner.Close()
+			defer other.Close()
+			if got := admin.Do("PHONON.STATUS").Field("features").Int; got != int64(level) {
+				t.Fatalf("feature level = %d, want %d", got, level)
+			}
+			id := owner.Do("SESSION.OPEN", "60000").Str
+			owner.mustDo("REF.ACQUIRE", "a:r", "a", "SESSION", id)
+			owner.mustDo("SESSION.INFO", id)
+			wantNoPermission(t, "SESSION.CLOSE", other.Do("SESSION.CLOSE", id))
+			if closed := owner.Do("SESSION.CLOSE", id); closed.Int != 1 {
+				t.Errorf("level %d: SESSION.CLOSE = %s, want 1", level, flatten(closed))
+			}
+		}, twoByTwo...)
+	}
+}
+
+func TestOwnerMaySubscribeToItsSessionWithoutChannelRules(t *testing.T) {
+	t.Parallel()
+	withSplitApplications(t, func(t *testing.T, c *Cluster, admin *Client) {
+		const lockClient = "~jobs:* +@lock +@session +@connection -@admin"
+		owner, listener := c.login("east-1", "jobs", lockClient), c.login("east-1", "jobs", lockClient)
+		defer owner.Close()
+		id := owner.Do("SESSION.OPEN", "60000").Str
+		channel := "__session__:" + id
+		owner.mustDo("SUBSCRIBE", channel)
+		owner.mustDo("UNSUBSCRIBE")
+		if v := owner.Do("SUBSCRIBE", "__session__:ended@east"); !strings.HasPrefix(v.Str, "NOSESSION ") {
+			t.Errorf("SUBSCRIBE for an unknown session = %s, want NOSESSION", flatten(v))
+		}
+
+		subscriber := listener.Subscribe("SUBSCRIBE", channel)
+		defer subscriber.Close()
+		admin.mustDo("ACL", "SETUSER", "jobs", "~more:*") // closes the connections whose subscriptions are forbidden
+		owner.mustDo("LOCK.ACQUIRE", "jobs:1", "me", "0", "SESSION", id)
+		admin.mustDo("DEL", "jobs:1")
+		c.Wait("the loss to be announced", func() bool { return slices.Contains(subscriber.Got(), channel+" lost") })
+		if log := admin.Do("ACL", "LOG"); len(log.Elems) > 0 {
+			t.Errorf("ACL LOG = %s", flatten(log))
+		}
+
+		wantNoPermission(t, "SUBSCRIBE with another channel", owner.Do("SUBSCRIBE", channel, "news"))
+		wantNoPermission(t, "PSUBSCRIBE", owner.Do("PSUBSCRIBE", channel))
+	})
+}
