@@ -45,7 +45,7 @@ var snippets = map[string]map[string]int{
 	"monitoring.md":              {bySnippets: 1},
 	"nightly-backups.md":         {byDrill: 3, bySnippets: 1},
 	"performance.md":             {byGenerator: 15, makeTargets: 4},
-	"phonon.md":                  {byPython: 1, bySnippets: 1},
+	"phonon.md":                  {byPython: 1, bySnippets: 2},
 	"python.md":                  {byPython: 5, bySnippets: 1, byPackages: 1},
 	"reads.md":                   {bySnippets: 2},
 	"security.md":                {bySnippets: 1},

@@ -92,6 +92,7 @@ fi
 if [ "${1-}" = snippets ]; then
 	need curl curl
 	need gunicorn gunicorn
+	need haproxy haproxy
 	need prometheus prometheus
 fi
 if [ "${1-}" = alerts ]; then

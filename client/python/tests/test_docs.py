@@ -72,14 +72,16 @@ class DocsTest(Case):
     def count_growing_log(self, page: str, **env: str) -> None:
         [block] = [block for block in code_blocks(page) if "Aggregator" in block]
         block = block.replace("localhost:6379", nodes()[0]).replace('("views",', f'("{self.name}",')
-        for log in "/a\n/b\n/a\n/", "/a\n/b\n/a\n/a\n":
-            (self.directory / "access.log").write_text(log)
+        log = "/a\n/b\n/a\n/é\n".encode()
+        for written in log[:-2], log:  # the first run ends within a character
+            (self.directory / "access.log").write_bytes(written)
             subprocess.run([sys.executable, "-c", block], cwd=self.directory, check=True, timeout=TIMEOUT,
-                           env={**os.environ, "PYTHONPATH": str(PACKAGE), **env})
+                           stdout=subprocess.DEVNULL,
+                           env={**os.environ, "PYTHONUTF8": "1", "PYTHONPATH": str(PACKAGE), **env})
 
     def test_counter_in_the_readme_counts_each_line_once(self) -> None:
         self.count_growing_log("README.md")
-        self.assertEqual(self.query("SELECT * FROM views ORDER BY page"), [("/a", 3), ("/b", 1)])
+        self.assertEqual(self.query("SELECT * FROM views ORDER BY page"), [("/a", 2), ("/b", 1), ("/é", 1)])
 
     def test_last_worker_in_the_readme_stores_the_sum(self) -> None:
         [block] = [block for block in code_blocks("README.md") if "Update" in block]
@@ -105,7 +107,7 @@ class DocsTest(Case):
         with psycopg.connect(**start_postgres(self), autocommit=True) as db:
             db.execute((CHECKOUT / "docs/examples/schema.sql").read_text())
             self.count_growing_log("docs/aggregators.md", DSN=db.info.dsn)
-            self.assertEqual(db.execute("SELECT * FROM views ORDER BY page").fetchall(), [("/a", 3), ("/b", 1)])
+            self.assertEqual(db.execute("SELECT * FROM views ORDER BY page").fetchall(), [("/a", 2), ("/b", 1), ("/é", 1)])
 
     def test_examples_in_the_manual_run(self):
         blocks = code_blocks("docs/python.md")

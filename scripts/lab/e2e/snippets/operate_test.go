@@ -168,6 +168,28 @@ func TestSnippetsThatDeployWithoutInit(t *testing.T) {
 	m.awaitHealthy(4)
 }
 
+func TestProxyConnectsAClientWithoutPasswordOrTLS(t *testing.T) {
+	t.Parallel()
+	testtool.Need(t, "/usr/sbin/haproxy")
+	m := newMachines(t, "phonond-certs")
+	m.run(m.local(snippet(t, "security.md", "phonond cert")))
+	for node, region := range regions {
+		m.copyFiles(node, node, snippet(t, "deploy.md", "data_dir:", "node: use1-a", "node: "+node,
+			"region: us-east-1", "region: "+region, "advertise: use1-a", "advertise: "+node,
+			"  password_file: /etc/phonond/password\n", "", "resp.key}", "resp.key, client_ca: /etc/phonond/clients-ca.crt}"))
+		check(t, m.restart(node))
+	}
+
+	proxy := freeAddr(t)
+	m.write("haproxy.cfg", m.local(snippet(t, "phonon.md", "listen phonond", "127.0.0.1:6379", proxy)))
+	m.run("cd phonond-certs/clients/client; /usr/sbin/haproxy -f ../../../haproxy.cfg &")
+	worker := newShell(t, proxy)
+	worker.await("redis-cli -n 1 SET User.7.lock me", "^OK$")
+
+	check(t, m.process("use1-a").Kill())
+	worker.await("redis-cli -n 1 GET User.7.lock; redis-cli -n 1 GET User.7.lock", "^me\nme$")
+}
+
 func TestSnippetsThatChangeTheTopology(t *testing.T) {
 	t.Parallel()
 	m := newMachines(t, "phonond-cluster")
