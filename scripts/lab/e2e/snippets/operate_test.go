@@ -181,7 +181,8 @@ func TestProxyConnectsAClientWithoutPasswordOrTLS(t *testing.T) {
 	}
 
 	proxy := freeAddr(t)
-	m.write("haproxy.cfg", m.local(snippet(t, "phonon.md", "listen phonond", "127.0.0.1:6379", proxy)))
+	m.write("haproxy.cfg", m.local(snippet(t, "phonon.md", "listen phonond", "127.0.0.1:6379", proxy,
+		"port 8379", "port "+port(m.ports[":8379"]))))
 	m.run("cd phonond-certs/clients/client; /usr/sbin/haproxy -f ../../../haproxy.cfg &")
 	worker := newShell(t, proxy)
 	worker.await("redis-cli -n 1 SET User.7.lock me", "^OK$")
