@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"sync/atomic"
 
 	"phonond/cluster/internal/group/admission"
 	"phonond/cluster/internal/group/applied"
@@ -52,6 +53,8 @@ type Group struct {
 	snapshots *snapshotter
 	members   *membership
 	logEnds   logEnds
+
+	closed atomic.Bool // set by Close and Recover
 }
 
 // Open starts the replica. If Open cannot read the storage, it returns an error and leaves the
@@ -121,8 +124,13 @@ func (g *Group) Drain() {
 //
 // On the leader, call [Group.TransferLeadership] first, or the group is leaderless until the next election.
 // Also close the peer connections first, because Close waits for raft's goroutines, which may be blocked on
-// them.
-func (g *Group) Close() error { return errors.Join(g.halt(), g.raft.Close()) }
+// them. It does nothing after Close or [Group.Recover].
+func (g *Group) Close() error {
+	if g.closed.Swap(true) {
+		return nil
+	}
+	return errors.Join(g.halt(), g.raft.Close())
+}
 
 // Isolate disconnects the replica from its group, so that it acknowledges no entries and grants no votes. Only
 // Close or Recover may be called afterwards.

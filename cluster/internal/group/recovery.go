@@ -7,6 +7,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"phonond/cluster/internal/group/applied"
+	"phonond/cluster/internal/group/groupapi"
 	"phonond/cluster/internal/group/storage"
 	"phonond/fsm"
 	"phonond/fsm/oplog"
@@ -27,8 +28,11 @@ type RecoveryTarget struct {
 // The state includes every entry in the local log, committed or not; clients never learned the outcome of the
 // uncommitted ones. choose receives that state and returns the new replica.
 //
-// This replica's storage is left unchanged, so Recover can be repeated after an error or a crash.
+// This replica's storage is left unchanged, so after an error or a crash it can be opened and recovered again.
 func (g *Group) Recover(choose func(fsm.State) (RecoveryTarget, error)) error {
+	if g.closed.Swap(true) {
+		return groupapi.ErrStopped
+	}
 	err := g.halt()
 	if err == nil {
 		err = g.writeRecovered(choose)

@@ -1,12 +1,16 @@
 package group_test
 
 import (
+	"errors"
 	"strings"
 	"testing"
 	"time"
 
+	"phonond/cluster/internal/group"
+	"phonond/cluster/internal/group/groupapi"
 	"phonond/cluster/internal/group/grouptest"
 	"phonond/cluster/internal/group/raftshim"
+	"phonond/fsm"
 )
 
 // A replica that has not applied its log still reports the time of its last entry, even one that raft reads as
@@ -29,4 +33,21 @@ func TestLogEndReportsTimeOfUnappliedLastEntry(t *testing.T) {
 			}
 		}, "a", "b", "c")
 	}
+}
+
+// A node whose recovery has failed still lists the replica, and closes it when it stops.
+func TestReplicaCanBeClosedAfterItsRecoveryHasFailed(t *testing.T) {
+	grouptest.Run(t, func(r *grouptest.Harness) {
+		r.OpenAll()
+		n, full := r.Leader(), errors.New("the disk is full")
+		fail := func(fsm.State) (group.RecoveryTarget, error) { return group.RecoveryTarget{}, full }
+		for _, want := range []error{full, groupapi.ErrStopped} {
+			if err := n.Recover(fail); !errors.Is(err, want) {
+				t.Errorf("Recover = %v, want %v", err, want)
+			}
+		}
+		if err := n.Close(); err != nil {
+			t.Errorf("Close = %v, want nil", err)
+		}
+	}, "a")
 }
