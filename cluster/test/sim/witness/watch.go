@@ -58,14 +58,21 @@ func (s *state) mayHaveWritten(db int, key []byte) bool {
 // statesSince returns the states of all groups that were current at or after a time.
 func (w *Witness) statesSince(from time.Duration) []*state { return w.readable(&op{lost: true}, from) }
 
-// watchBroken reports whether a watched key was written between the reply to WATCH and x.
+// superseded reports whether the group has been recovered since s, or without it.
+func (s *state) superseded() bool { return s.generation < s.shadow.generation }
+
+// watchBroken reports whether a watched key was written between the reply to WATCH and x. A write that a recovery may
+// have separated from x does not count.
 func (w *Witness) watchBroken(o *op, x execution) bool {
 	db, migrated := o.client.DB, false
 	for _, key := range o.watched {
 		migrated = migrated || w.changedGroups(key, o.watchSent)
 		for _, s := range w.statesSince(o.watchReply) {
-			between := o.watchReply < s.since && s.since < x.since && s.shadow.generation == 0
-			if between && !w.HoldsUpgrade && s.wrote(db, []byte(key)) {
+			between := o.watchReply < s.since && s.since < x.since
+			if !between || w.HoldsUpgrade || !s.wrote(db, []byte(key)) {
+				continue
+			}
+			if !s.superseded() && !x.superseded() || x.descendsFrom(s) {
 				return true
 			}
 		}
@@ -87,12 +94,14 @@ func (w *Witness) watchBroken(o *op, x execution) bool {
 func (w *Witness) mayAbort(o *op) bool {
 	db, recent := o.client.DB, w.statesSince(o.watchSent)
 	recovered := slices.ContainsFunc(recent, func(s *state) bool { return s.generation > 0 })
+	lost := o.lost || o.watchLost
 	for _, name := range o.watched {
 		key := []byte(name)
-		owners := w.readable(&op{calls: fsm.Call("GET", name), lost: true}, o.watchSent)
+		owners := w.readable(&op{calls: fsm.Call("GET", name), lost: lost}, o.watchSent)
 		for _, s := range owners {
 			missing := s.Version(db, key) == 0
-			if s.generation > 0 || missing && w.HoldsUpgrade || missing != (owners[0].Version(db, key) == 0) {
+			metRecovery := s.generation > 0 && (lost || s.shadow.recovered >= o.watchSent)
+			if metRecovery || missing && w.HoldsUpgrade || missing != (owners[0].Version(db, key) == 0) {
 				return true
 			}
 		}
