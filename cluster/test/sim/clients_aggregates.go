@@ -35,14 +35,34 @@ func (r *run) startAggregates(clients *sync.WaitGroup, firstID int) {
 	}
 	for i, step := range steps {
 		r.startClient(clients, firstID+i, 1, 40, r.plan.thinkTime, true, func(_ string, conn suite.Conn) error {
-			return step(func(args ...string) (resp.Value, error) {
-				replies, err := conn.Pipe([][]string{args})
-				if err != nil {
-					return resp.Value{}, err
-				}
-				return replies[0], nil
-			})
+			return step(oneByOne(conn))
 		})
+	}
+}
+
+// oneByOne sends single commands over conn.
+func oneByOne(conn suite.Conn) aggregation.Do {
+	return func(args ...string) (resp.Value, error) {
+		replies, err := conn.Pipe([][]string{args})
+		if err != nil {
+			return resp.Value{}, err
+		}
+		return replies[0], nil
+	}
+}
+
+// aggregateThrough runs a new reader and a new storer on one node for a few seconds. On the lost side of a partition,
+// they take the database ahead of the survivors. The other clients soon end up waiting on the side without a quorum.
+func (r *run) aggregateThrough(rng *rand.Rand, node string) {
+	conn, err := r.dial(node)
+	if err != nil {
+		return
+	}
+	defer conn.Close()
+	do := oneByOne(timedConn{Client: conn, run: r, limited: true})
+	read, store := r.aggregates.Reader(rng, "a"), r.aggregates.Storer(rng, fmt.Sprint("s", rng.Uint32()))
+	for end := time.Now().Add(5 * time.Second); time.Now().Before(end) && read(do) == nil && store(do) == nil; {
+		time.Sleep(between(rng, 10*time.Millisecond, 300*time.Millisecond))
 	}
 }
 

@@ -121,6 +121,12 @@ func (r *run) migrateUntilStep(rng *rand.Rand, through string, limit time.Durati
 	for len(owner.Elems) == 1 && owner.Elems[0].Str == to {
 		to = pick(rng, r.groups()[1:])
 	}
+	r.migrateToUntilStep(rng, through, prefix, to, end)
+}
+
+// migrateToUntilStep is like [run.migrateUntilStep] for a given prefix and target. It returns at end at the latest.
+func (r *run) migrateToUntilStep(rng *rand.Rand, through, prefix, to string, end time.Time) {
+	operator := r.operator(through)
 	_, _ = operator("PHONON.PLACE", "PREFIX", prefix, to) // a migration that is already running will do as well
 	await := func(steps ...string) {
 		step := pick(rng, steps)

@@ -19,13 +19,30 @@ import (
 // operator sends the next command only after all requests have failed, which alone takes half a minute.
 const recoveredWithin = 3 * time.Minute
 
-// recoverRegion crashes or partitions a region, recovers its groups in the other regions, and brings it back. A
-// partitioned region keeps serving its clients. No other faults run meanwhile: they could destroy the remaining
-// replicas, or change the clocks that date the announced loss window.
+// recoverRegion loses a random region, usually during a migration.
 func recoverRegion(r *run, rng *rand.Rand) bool {
 	if len(r.plan.regions) < 2 || r.has("wall") || r.has("clock-set") {
 		return false
 	}
+	loss := regionLoss{region: pick(rng, r.plan.regions).Name, partition: rng.IntN(2) == 0}
+	if rng.IntN(3) > 0 {
+		loss.migrate = func() { r.migrateUntilStep(rng, r.anyNode(rng), maxSurvivorLag) }
+	}
+	return r.recoverFrom(rng, loss)
+}
+
+// regionLoss says how a region is lost. The functions may be nil.
+type regionLoss struct {
+	region     string
+	partition  bool   // its nodes keep running
+	migrate    func() // starts a migration, and returns at the step at which the region is to be lost
+	recovering func() // called between the loss and the recovery
+}
+
+// recoverFrom crashes or partitions a region, recovers its groups in the other regions, and brings it back. A
+// partitioned region keeps serving its clients. No fault but a [disturbance] runs meanwhile: others could destroy the
+// remaining replicas, or change the clocks that date the announced loss window.
+func (r *run) recoverFrom(rng *rand.Rand, loss regionLoss) bool {
 	done, ok := r.nemesis.exclusive()
 	if !ok {
 		return false
@@ -36,43 +53,51 @@ func recoverRegion(r *run, rng *rand.Rand) bool {
 	}) {
 		return false
 	}
-	region := r.plan.regions[rng.IntN(len(r.plan.regions))].Name
-	in := r.inRegion(region)
+	in := r.inRegion(loss.region)
 	out := r.others(in...)
 	before := r.monitor.repairs.state()
 	complete := r.monitor.now()
-	laggards := r.beforeLoss(rng, out)
+	laggards := r.beforeLoss(rng, out, loss.migrate)
 	r.monitor.regionLost(in)
-	back := r.loseRegion(region, in, rng)
+	back := r.loseRegion(loss, in, rng)
 	split := history.Recovery{Partitioned: r.monitor.now(), Rejoined: map[string]time.Duration{}}
 	r.release(laggards)
 	migrates := before.Migration != nil || r.monitor.repairs.state().LastMigration != before.LastMigration
-	lost, marked := r.recoverGroups(out[0], complete)
+	time.Sleep(leaderLossNoticed)
+	if loss.recovering != nil {
+		loss.recovering()
+	}
+	other := newDisturbance(r, rng)
+	lost, marked := r.recoverGroups(out[0], complete, other)
+	other.reach(recovered)
 	if migrates {
 		r.nemesis.note(recoveredInMigration)
 		if rng.IntN(4) == 0 {
 			_, _ = r.operator(out[0])("PHONON.PLACE", "CANCEL") // the migration may have finished
 		}
 	}
-	r.nemesis.pause(between(rng, 0, 20*time.Second))
+	r.nemesis.pause(between(rng, 0, r.plan.regionOutage))
+	other.wait()
 	r.checkFencing(out[0], in[0])
 	split.LossFrom, split.Healed = min(lost, split.Partitioned), r.monitor.now()
 	split.LastElection = r.monitor.regionReturning()
 	back()
-	var returning sync.WaitGroup
+	other.reach(returning)
+	var rejoining sync.WaitGroup
 	for _, name := range in {
-		returning.Go(func() {
+		rejoining.Go(func() {
 			at := marked(name)
 			r.monitor.mu.Lock()
 			defer r.monitor.mu.Unlock()
 			split.Rejoined[name] = at
 		})
 	}
-	returning.Wait()
-	recovered := r.monitor.regionRejoined()
+	rejoining.Wait()
+	other.wait()
+	groups := r.monitor.regionRejoined()
 	if !migrates { // otherwise any key may have been in a recovered group
 		r.until(func() (err error) {
-			split.Spared, err = r.suite.SparedKeys(r.operator(out[0]), recovered)
+			split.Spared, err = r.suite.SparedKeys(r.operator(out[0]), groups)
 			return err
 		})
 	}
@@ -90,16 +115,15 @@ const recoveredInMigration = "recover-in-migration"
 // replica outside its target's region.
 const maxSurvivorLag = 4 * time.Second
 
-// beforeLoss leads up to the loss of a region. It may crash a survivor, which the caller must release, and often stops
-// at a step of a migration.
-func (r *run) beforeLoss(rng *rand.Rand, survivors []string) (laggards []string) {
+// beforeLoss leads up to the loss of a region. It may crash a survivor, which the caller must release.
+func (r *run) beforeLoss(rng *rand.Rand, survivors []string, migrate func()) (laggards []string) {
 	if rng.IntN(3) == 0 {
 		laggards = []string{pick(rng, survivors)}
 		r.hold(laggards)
 		r.endAll(laggards, r.crash)
 	}
-	if r.upgraded() && rng.IntN(3) > 0 {
-		r.migrateUntilStep(rng, r.anyNode(rng), maxSurvivorLag)
+	if r.upgraded() && migrate != nil {
+		migrate()
 	} else if laggards != nil {
 		r.nemesis.pause(between(rng, 0, maxSurvivorLag))
 	}
@@ -212,11 +236,11 @@ func (r *run) status(node, name string) (none status.Status) {
 }
 
 // loseRegion partitions or crashes a region, given its nodes. The returned function brings it back.
-func (r *run) loseRegion(region string, in []string, rng *rand.Rand) (back func()) {
-	if rng.IntN(2) == 0 {
+func (r *run) loseRegion(loss regionLoss, in []string, rng *rand.Rand) (back func()) {
+	if loss.partition {
 		for _, other := range r.plan.regions {
-			if other.Name != region {
-				r.cluster.Net.Cut(region, other.Name)
+			if other.Name != loss.region {
+				r.cluster.Net.Cut(loss.region, other.Name)
 			}
 		}
 		return r.cluster.Net.HealAll
@@ -238,14 +262,19 @@ func (r *run) loseRegion(region string, in []string, rng *rand.Rand) (back func(
 // recoverGroups force-recovers every group without a quorum, the system group first, until all groups accept
 // writes. It returns the earliest time from which the nodes say that writes may be lost, and a function that
 // waits until a node has the recovered state and returns that time. Until cut, the survivors received all entries.
-func (r *run) recoverGroups(through string, cut time.Duration) (lost time.Duration, marked func(node string) time.Duration) {
+func (r *run) recoverGroups(
+	through string, cut time.Duration, other *disturbance,
+) (lost time.Duration, marked func(node string) time.Duration) {
 	lost = history.Never
 	writes, _ := markers(r.monitor.now())
-	time.Sleep(leaderLossNoticed)
 	r.until(func() error {
 		var errs []error
 		for _, group := range r.allGroups() {
-			lossFrom, err := r.operator(through).Recover(group, func(string) { r.monitor.groupRecovered(group) })
+			lossFrom, err := r.operator(through).Recover(group, func(from string) {
+				r.monitor.groupRecovered(group)
+				other.interruptCommand(from)
+			})
+			other.wait()
 			errs = append(errs, err)
 			switch since := r.monitor.now() - time.Since(lossFrom); {
 			case group == placement.System || lossFrom.IsZero():

@@ -43,31 +43,46 @@ func newNemesis(r *run) *nemesis {
 	}
 }
 
-// run injects faults in episodes, for the planned duration. Each episode ends with a check of liveness.
+// run injects faults in episodes, for the planned duration. A routine has one episode, which it ends itself.
 func (s *nemesis) run() {
-	for n, end := 0, time.Now().Add(s.r.plan.faultPhase); time.Now().Before(end); n++ {
-		rng := suite.Rand(s.r.seed, fmt.Sprint("episode ", n))
-		s.end = time.Now().Add(logUniform(rng, s.r.plan.minEpisode, s.r.plan.faultPhase))
-		s.r.quiet.Store(false)
-		episode, cancel := context.WithDeadline(context.Background(), s.end)
-		s.cutShort = cancel
-		for number := 100*n + 1; episode.Err() == nil; number++ {
-			s.start(episode, number, s.r.plan.faults[rng.IntN(len(s.r.plan.faults))], rand.New(rand.NewPCG(rng.Uint64(), rng.Uint64())))
-			select {
-			case <-time.After(between(rng, 0, s.r.plan.gap)):
-			case <-episode.Done():
-			}
-		}
-		if s.r.includes("f", 100*n) && s.single.TryLock() {
-			s.r.checkLiveness(rng, func() { close(s.over) })
-			s.single.Unlock()
-		} else {
-			close(s.over)
-		}
-		s.r.quiet.Store(true)
-		s.all.Wait()
-		s.over = make(chan struct{})
+	p := s.r.plan
+	if p.routine != nil {
+		s.runEpisode(0, suite.Rand(s.r.seed, "routine episode"), maxRoutine)
+		return
 	}
+	for n, end := 0, time.Now().Add(p.faultPhase); time.Now().Before(end); n++ {
+		rng := suite.Rand(s.r.seed, fmt.Sprint("episode ", n))
+		s.runEpisode(n, rng, logUniform(rng, p.minEpisode, p.faultPhase))
+	}
+}
+
+// runEpisode injects faults for at most d, and ends with a check of liveness.
+func (s *nemesis) runEpisode(n int, rng *rand.Rand, d time.Duration) {
+	p := s.r.plan
+	s.end = time.Now().Add(d)
+	s.r.quiet.Store(false)
+	episode, cancel := context.WithDeadline(context.Background(), s.end)
+	s.cutShort = cancel
+	for number := 100*n + 1; episode.Err() == nil; number++ {
+		f := pick(rng, p.faults)
+		if p.routine != nil && number == 1 {
+			f = fault{name: p.routine.name, inject: repeat}
+		}
+		s.start(episode, number, f, rand.New(rand.NewPCG(rng.Uint64(), rng.Uint64())))
+		select {
+		case <-time.After(between(rng, 0, p.gap)):
+		case <-episode.Done():
+		}
+	}
+	if s.r.includes("f", 100*n) && s.single.TryLock() {
+		s.r.checkLiveness(rng, func() { close(s.over) })
+		s.single.Unlock()
+	} else {
+		close(s.over)
+	}
+	s.r.quiet.Store(true)
+	s.all.Wait()
+	s.over = make(chan struct{})
 }
 
 // start starts a fault as soon as a slot is free, unless the episode ends first.
@@ -105,6 +120,9 @@ func (r *run) event(what string, on any) { r.cluster.Log().Info(what, "node", ne
 
 // has reports whether this run includes the fault kind.
 func (r *run) has(kind string) bool {
+	if routine := r.plan.routine; routine != nil && (kind == "place" || kind == "recover" && routine.recovers) {
+		return true
+	}
 	return slices.ContainsFunc(r.plan.faults, func(f fault) bool { return f.name == kind })
 }
 

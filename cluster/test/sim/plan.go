@@ -43,6 +43,8 @@ type plan struct {
 	gap                    time.Duration // the longest time between the starts of two faults
 	faults                 []fault       // the fault kinds of this run
 	concurrent             int           // how many faults may overlap
+	routine                *routine      // nil in most runs
+	regionOutage           time.Duration // the longest that a lost region stays away after the recovery
 	heldLevel              int           // the feature level at which the fault "upgrade-hold" starts the cluster
 	limits                 group.Limits
 	migration              migration.Limits
@@ -87,8 +89,10 @@ func makePlan(o Options) (plan, error) {
 		yieldOdds:         perhaps[uint64](rng, 2, 100),
 		stallOdds:         perhaps[uint64](rng, 100, 10_000),
 		concurrent:        []int{1, 2, 3, 3}[rng.IntN(4)],
+		regionOutage:      20 * time.Second,
 	}
 	p.maxStall = time.Duration(p.stallOdds) * 4 * time.Microsecond // the rarer, the longer
+	o = p.pickRoutine(suite.Rand(o.Seed, "routine"), o)
 	err := p.pickWorkloads(suite.Rand(o.Seed, "workloads"), o.Workloads)
 	if err != nil {
 		return p, err
@@ -104,8 +108,14 @@ func makePlan(o Options) (plan, error) {
 		p.regions = append(p.regions, r)
 		spread = spread + min(r.Nodes, 2)
 	}
-	if spread >= placement.MaxVoters && rng.IntN(2) == 0 {
+	if spread >= placement.MaxVoters && rng.IntN(2) == 0 && (p.routine == nil || !p.routine.recovers) {
 		p.goal = placement.GoalRegion
+	}
+	if p.routine != nil {
+		if len(p.regions) < 2 {
+			return p, fmt.Errorf("shape %q: a routine needs at least two regions", shape)
+		}
+		p.thinkTime *= routineSlowdown
 	}
 	p.store = cmp.Or(simdisk.Kind(o.Store), p.store)
 	if !slices.Contains(stores, p.store) {
@@ -138,7 +148,38 @@ func makePlan(o Options) (plan, error) {
 	return p, err
 }
 
-// pickWorkloads selects the named workloads. If there are none, three seeds in four run the generated one.
+// anyRoutine, as the only fault kind in [Options], gives every seed a routine.
+const anyRoutine = "routine"
+
+// routineSlowdown stretches the clients' pauses during a routine, which would otherwise cost several runs' CPU time.
+const routineSlowdown = 2
+
+// routineShapes are the topologies in which keys can migrate, and the loss of a region costs its group the quorum.
+var routineShapes = []string{"2+2", "2+2", "2+2", "2+2+1", "3+2", "1+1"}
+
+// pickRoutine gives one seed in five a routine, unless the options select faults or a single region. It returns the
+// options with the choices that the routine needs.
+func (p *plan) pickRoutine(rng *rand.Rand, o Options) Options {
+	drawn := rng.IntN(5) == 0 && len(o.Faults) == 0 && (o.Shape == "" || strings.Contains(o.Shape, "+"))
+	if !drawn && !slices.Equal(o.Faults, []string{anyRoutine}) {
+		return o
+	}
+	p.routine = new(pick(rng, routines))
+	p.concurrent = 1 + rng.IntN(3)/2 // the routine takes one slot
+	p.gap, p.regionOutage = maxGap, 5*time.Second
+	o.Faults = []string{pick(rng, harmlessFaults).name}
+	o.Shape = cmp.Or(o.Shape, pick(rng, routineShapes))
+	workloads := []string{commandsWorkload, commandsWorkload, commandsWorkload, pick(rng, modelWorkloads)}
+	if p.routine.recovers { // of all data, an aggregator keeps the most from one recovery to the next
+		workloads = []string{commandsWorkload, aggregatesWorkload, aggregatesWorkload, pick(rng, modelWorkloads)}
+	}
+	if len(o.Workloads) == 0 {
+		o.Workloads = []string{pick(rng, workloads)}
+	}
+	return o
+}
+
+// pickWorkloads selects the named workloads. If there are none, it picks the generated one three times in four.
 func (p *plan) pickWorkloads(rng *rand.Rand, only []string) error {
 	p.workloads = only
 	if rng.IntN(4) > 0 && len(only) == 0 {
@@ -215,8 +256,12 @@ func (p plan) String() string {
 	for _, f := range p.faults {
 		kinds = append(kinds, f.name)
 	}
-	return fmt.Sprintf("%s nodes, goal %s, keys %s, everywhere %v, reads %s, repair after %v, %s, RTT %v, %d clients of %s, %s for %v",
+	faults := fmt.Sprintf("%s for %v", strings.Join(kinds, " and "), p.faultPhase.Round(time.Second))
+	if p.routine != nil {
+		faults = strings.Join(append([]string{p.routine.name}, kinds[:p.concurrent-1]...), " and ")
+	}
+	return fmt.Sprintf("%s nodes, goal %s, keys %s, everywhere %v, reads %s, repair after %v, %s, RTT %v, "+
+		"%d clients of %s, %s",
 		strings.Join(shape, "+"), p.goal, p.keys, p.everywhere, p.reads, p.repairAfter.Round(time.Second), p.store,
-		p.interRegionRTT.Round(time.Millisecond), p.clients, strings.Join(p.workloads, " and "),
-		strings.Join(kinds, " and "), p.faultPhase.Round(time.Second))
+		p.interRegionRTT.Round(time.Millisecond), p.clients, strings.Join(p.workloads, " and "), faults)
 }

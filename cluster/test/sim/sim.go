@@ -7,7 +7,11 @@
 // plan.go makes the seed's choices, clients*.go drive the workloads, and nemesis.go schedules the faults in faults*.go.
 // monitor.go checks Raft's invariants, and liveness.go that a quorum serves its clients while other faults persist.
 //
-// Three seeds in four generate commands from the syntax in the command table, and package witness checks their replies.
+// One seed in five spends its run on a routine (faults_routine.go), which repeats one or two procedures on the same
+// keys: a migration there and back, recoveries of the same region, or recoveries of each side. Meanwhile, transactions
+// keep watching keys. Half of the recoveries meet another fault (faults_disturb.go), unless their episode is over.
+//
+// Most seeds generate commands from the syntax in the command table, and package witness checks their replies.
 // The others run the workloads of package history, whose models can also catch a bug in the state machine itself.
 //
 // The thresholds vary so that a small run reaches code that normally needs much data. Raft's invariants are checked at
@@ -20,8 +24,15 @@
 //
 //   - CLUSTERDOWN, TRYAGAIN, LOADING, EXECABORT and the refusals of scripts are accepted at any time, because they
 //     depend on a node's view. The liveness check bounds them.
-//   - EXEC may abort without a write after a recovery, as docs/guarantees.md allows. While an upgrade is held, it may
-//     also do so if a watched key is missing or has changed groups.
+//   - EXEC may abort without a write if a recovery falls between WATCH and EXEC, or if a watched key has changed groups
+//     in a run with a recovery; docs/guarantees.md allows both. While an upgrade is held, it may also do so if a
+//     watched key is missing or has changed groups. It may always do so after a SWAPDB or a chunked request, whose keys
+//     are unknown.
+//   - EXEC may overlook a watched key that one entry creates and deletes, because versions do not show that. If the key
+//     has migrated or has its old version again, it may also overlook a write that a recovery may have lost, and in a
+//     run that holds an upgrade any write.
+//   - A write that a recovery may have lost may be applied again, or although it was rejected. A connection's commands
+//     are not ordered across a recovery, nor are those of a pipeline on different tags if one follows a migration.
 //   - A flush may be applied repeatedly in a run with migrations, and DBSIZE is unchecked during one, as the guarantees
 //     allow.
 //   - After a recovery, sessions may end early, as the guarantees allow. After one during a migration, any key counts
@@ -30,7 +41,7 @@
 //     lost node that has not rejoined. Such a node may serve stale reads, and lost writes may be announced. Locks may
 //     be revoked in any group.
 //   - A recovery, or the deletion of an aggregator, may lose or repeat its dead letters, and its events without a
-//     source: see docs/aggregators.md.
+//     source: see docs/aggregators.md. The rows that were dead letters before it are then unchecked.
 //   - While an upgrade is held, no region is lost during a migration. In such a run, handoffs and commands for all
 //     groups are unchecked, and one panic is accepted. The older feature levels have these faults: see
 //     docs/upgrades.md.
@@ -41,11 +52,22 @@
 //     determines these replies.
 //   - A handoff is compared without locks and resources, and not if the opening entry has a client's write. Sessions
 //     may end meanwhile, and the checkers of locks and merges cover those keys.
+//   - A lock's queue is checked for order only within a term, and for calls that are half a second apart. A lost wakeup
+//     is not looked for while a call has rivals in its queue, and in a run with migrations only after six seconds.
+//   - The fields of a reply that only the leader knows, such as a lock's queue and a record's age, are not compared.
+//   - In the workloads of package history, a search for a linearization that follows a recovery may stay undecided: see
+//     docs/testing.md.
 //   - Reads of uncommitted versions are not looked for in runs that chunk small requests, because a script that runs
 //     again for its size does that rightly.
-//   - A region is lost only while each region has a current replica of every group, and beside no fault but a migration
-//     and a survivor that is down for up to four seconds. It is never lost in a run with wrong clocks. Other faults
-//     could destroy the last replica, or falsify the reported loss window.
+//   - A region is lost only while each region has a current replica of every group, so a recovery never begins before
+//     the previous one's region is back. It meets no disk failure, further partition, change of members or
+//     restore, and is never in a run with wrong clocks. Those could destroy the last replica, or falsify the reported
+//     loss window. All survivors are up when the operator sends a command, as docs/lost-region.md advises.
+//   - A migration rarely outlasts the return of a region, so two recoveries within one are left to "make search".
+//   - In a recovered group, a leader need not have the entries that it applies on its disk, and needs no quorum's
+//     confirmation before its first change of members, because it starts from a snapshot. While a region is lost, an
+//     entry's term is not compared with that of the replica that stores it.
+//   - The first wall time that a group shows is not checked, because all clocks may have been wrong when it started.
 //   - A checked repair, "maintenance", a rolling restart, "long-cut" and "snapshot-cut" run alone. Their time limits
 //     and verdicts assume that nothing else fails, and the last two outlast an episode.
 //   - Liveness is unchecked while a group would lack a quorum with all nodes up, or during a procedure that runs alone.
@@ -79,7 +101,7 @@ import (
 // Options override choices of the seed.
 type Options struct {
 	Seed      uint64
-	Faults    []string // the fault kinds; if empty, the seed picks them
+	Faults    []string // the fault kinds, or only [anyRoutine]; if empty, the seed picks them
 	Store     string   // the Raft log store: "auto", "bolt" or "wal"
 	Shape     string   // the number of nodes per region, such as "2+2"
 	Workloads []string // "commands", or any of [modelWorkloads]; if empty, the seed picks them

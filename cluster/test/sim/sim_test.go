@@ -147,6 +147,9 @@ func checkExercised(t *testing.T, sum Result) {
 	if min(sum.Totals.Events, sum.Totals.Transactions, sum.Witnessed["logged"], sum.Witnessed["read"], sum.Witnessed["messages"], sum.Witnessed[aggregatedEvents], sum.Faults[persistent], sum.Faults[relayed], sum.Faults[triggeredFault]) == 0 {
 		t.Error("a workload or check has never run")
 	}
+	if sum.Faults[disturbedRecovery] == 0 {
+		t.Error("no recovery has met another fault")
+	}
 	if float64(sum.LocalReads) <= minLocalShare*float64(sum.Totals.EverywhereReads) {
 		t.Errorf("replicas served only %d of %d reads of everywhere keys", sum.LocalReads, sum.Totals.EverywhereReads)
 	}

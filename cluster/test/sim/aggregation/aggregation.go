@@ -42,6 +42,7 @@ type Workload struct {
 	rejected   map[string]time.Duration   // when a row with each key was first rejected
 	losses     []Loss
 	undeclared bool
+	unstored   bool // see [Workload.HoldStorers]
 }
 
 // Loss is a period in which the cluster may have discarded what it has acknowledged.
@@ -79,6 +80,13 @@ func (w *Workload) HoldDeclarations() (release func()) {
 	}
 	set(true)
 	return func() { set(false) }
+}
+
+// HoldStorers stops or resumes the storers, as if their processes were suspended.
+func (w *Workload) HoldStorers(held bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.unstored = held
 }
 
 // expectedErrors are the prefixes of the error replies that a correct client can get, besides those of an unavailable

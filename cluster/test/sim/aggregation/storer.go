@@ -64,7 +64,7 @@ func (w *Workload) Storer(rng *rand.Rand, name string) func(Do) error {
 	return func(do Do) error {
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		for range 1 + rng.IntN(4) {
+		for n := 1 + rng.IntN(4); n > 0 && !w.unstored; n-- {
 			if err := s.step(do); err != nil {
 				return err
 			}
