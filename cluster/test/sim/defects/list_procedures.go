@@ -1,9 +1,13 @@
 package defects
 
 var (
-	exhaustiveSearch = []string{"fsm", "-run", "InEveryInterleaving"}
-	mixedReleases    = []string{"cluster/test/sim/mixedreleases"}
+	exhaustiveSearch  = []string{"fsm", "-run", "InEveryInterleaving"}
+	searchOfTwoFaults = []string{"fsm", "-run", "InEveryInterleaving", "-timeout", "4h", "-search.faults", "2"}
+	mixedReleases     = []string{"cluster/test/sim/mixedreleases"}
 )
+
+// doubtMissed matches what the exhaustive search reports if a recovered target opens doubtful keys as they are.
+const doubtMissed = `the database has only|the lock confirms`
 
 // procedures lists bugs, most of them of release 0.4.0, which lie where two procedures meet or take minutes to show.
 var procedures = []Defect{
@@ -19,8 +23,18 @@ var procedures = []Defect{
 	},
 	{
 		Name: "doubtful-keys-opened", What: "a recovered target opens generations and grants that its lost replicas have ended",
-		File: "fsm/migration_commands.go", Sign: `the database has only|the lock confirms`, Test: exhaustiveSearch,
+		File: "fsm/migration_commands.go", Sign: doubtMissed, Test: exhaustiveSearch,
 		Edits: []Edit{{"start < doubtful {", "start < doubtful && false {"}},
+	},
+	{
+		Name: "too-few-slots-doubted", What: "a recovered target doubts only the slots that the source has released",
+		File: "fsm/migration_recovery.go", Sign: doubtMissed, Test: searchOfTwoFaults,
+		Edits: []Edit{{"max(next.doubtful, closed)", "max(next.doubtful, min(released, closed))"}},
+	},
+	{
+		Name: "watch-survives-migration", What: "a watched key's registration survives its migration away and back",
+		File: "fsm/migration_recovery.go", Sign: `not linearizable: .*WATCH \[\{`,
+		Edits: []Edit{{"\tt.unwatched = func(key []byte) bool { return !next.has(group, key) }\n", ""}},
 	},
 	{
 		Name: "candidate-keeps-leader", What: "a candidate that has installed a snapshot rejects all others for a lost leader's sake",
@@ -47,6 +61,11 @@ var procedures = []Defect{
 		Name: "positions-not-confirmed", What: "after a recovery or restore, an aggregator's sources resume at the cluster's older positions",
 		File: "fsm/coord_agg.go", Workload: "aggregates", Faults: "recover,restore", Sign: `is counted \d+ times`,
 		Edits: []Edit{{"\t\tt.openGeneration(a)\n\t}\n\tt.endRows(a, false)\n", "\t\tt.openGeneration(a)\n\t}\n"}},
+	},
+	{
+		Name: "second-recovery-confirms", What: "a second recovery confirms an aggregator's unconfirmed positions",
+		File: "fsm/coord_agg.go", Sign: `is counted \d+ times`,
+		Edits: []Edit{{"t.endRows(a, t.confirmed(r))", "t.endRows(a, true)"}},
 	},
 	{
 		Name: "stale-dead-row", What: "a retried dead letter overwrites a later value of a field with the operator last",
