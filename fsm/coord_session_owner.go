@@ -62,6 +62,14 @@ func sessionRenewCmd(v *view, args [][]byte) resp.Value {
 	return resp.List(sessionHeadCmd(v, args), sessionAliveCmd(v, args))
 }
 
+// KeptAlive returns the session of a [command.KeepAlive] call, and its incarnation, or 0 if the call names none.
+func KeptAlive(c command.Call) (id string, incarnation int64) {
+	if len(c.Args) > 2 {
+		incarnation, _ = numeric.ParseInt(c.Args[2])
+	}
+	return string(c.Args[1]), incarnation
+}
+
 // sessionRebindCmd implements SESSION.REBIND id born from to grace.
 func sessionRebindCmd(t *txn, args [][]byte) resp.Value {
 	s := *t.session(string(args[1]))
@@ -99,9 +107,14 @@ func (v *view) incarnation(id, born []byte) (s *sessionState, errReply resp.Valu
 // inForeignSession reports whether a restricted user's call would acquire something in another user's session. Nodes
 // check that once per connection, but another user may have reused the id since.
 func (v *view) inForeignSession(c *command.Call) bool {
-	if c.User() == "" {
+	return c.User() != "" && v.isForeign(SessionOf(*c), c.User())
+}
+
+// isForeign reports whether a session belongs to another user. The user "" is unrestricted.
+func (v *view) isForeign(id, user string) bool {
+	if user == "" {
 		return false
 	}
-	s := v.session(SessionOf(*c))
-	return s != nil && s.user != "" && s.user != c.User()
+	s := v.session(id)
+	return s != nil && s.user != "" && s.user != user
 }

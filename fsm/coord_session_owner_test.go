@@ -67,6 +67,9 @@ func TestAcquisitionInAnotherUsersSessionIsRejected(t *testing.T) {
 			r.must("LEVEL.SET 8", "AGG.DECLARE a n sum", "SESSION.CREATE s@eu 5000 - - - - 0 app")
 			c := callOf(0, strings.Fields(line)...)
 			c.Client = new(command.Signature("addr", "", user, ""))
+			if reply, _ := r.m.NoOp(c); equal(reply, errtext.ForeignSession) != rejected {
+				t.Errorf("%s as %q = %s without a log entry", line, user, show(reply))
+			}
 			if reply := r.run(c)[0]; reply.IsError() != rejected || rejected && !equal(reply, errtext.ForeignSession) {
 				t.Errorf("%s as %q = %s", line, user, show(reply))
 			}

@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"phonond/fsm/changefeed"
+	"phonond/fsm/errtext"
 	"phonond/fsm/internal/dict"
 	"phonond/fsm/internal/packed"
 	"phonond/fsm/oplog"
@@ -265,6 +266,8 @@ func (m *machine) NoOp(c command.Call) (reply resp.Value, ok bool) {
 	switch {
 	case m.fenced(cmd, &c):
 		return ErrRestoring, true
+	case cmd.Has(command.SessionAware) && v.inForeignSession(&c):
+		return errtext.ForeignSession, true
 	case cmd.Read != nil:
 		return cmd.Read(v, c.Args), true
 	case cmd.NoOp != nil:

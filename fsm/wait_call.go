@@ -168,7 +168,7 @@ func (m *machine) Holds(c *BlockingCall) bool {
 func (m *machine) ErrorReply(c *BlockingCall) (errReply resp.Value) {
 	var reply resp.Value
 	v := &view{untracked: m, db: c.DB}
-	if claim := v.validClaim(c); claim != nil && m.accepts(c.Call) {
+	if claim := v.validClaim(c); claim != nil && m.accepts(c.Call) && !v.isForeign(c.Session, c.User()) {
 		reply, _ = claim.rejected(v)
 	} else {
 		reply, _ = m.NoOp(c.Call)
@@ -228,7 +228,7 @@ func (m *machine) servable(c *BlockingCall, reserved reservedKeys) (execute comm
 // grantable reports whether a blocked lock, semaphore or REF.WAITLAST call can now succeed or fail.
 func (v *view) grantable(c *BlockingCall, reserved reservedKeys) bool {
 	claim := v.validClaim(c)
-	if claim == nil {
+	if claim == nil || v.isForeign(c.Session, c.User()) {
 		return true // an invalid call completes immediately, with an error
 	}
 	// A rejection that is not an error means that the grant is unavailable, so the call keeps waiting.

@@ -296,11 +296,23 @@ func (c *Client) MayUseAll() bool {
 	return u != nil && u.Unlimited()
 }
 
-// MayUseAllKeys reports whether the client may read and write every key.
+// MayUseAllKeys is [Client.MayUse] for every key.
 func (c *Client) MayUseAllKeys() bool {
-	u := c.account.perms.Load()
-	return u != nil && (u.Unlimited() || u.MayUse(acl.Key{Access: acl.Read | acl.Write, Prefix: true}))
+	return c.mayUse(acl.Key{Access: acl.Read | acl.Write, Prefix: true})
 }
 
-// MayUse reports whether the client may read and write a key.
-func (c *Client) MayUse(key string) bool { return c.account.may(acl.Read|acl.Write, key) }
+// MayUse reports whether the client may read and write a key, by a selector that allows a command on sessions.
+func (c *Client) MayUse(key string) bool {
+	return c.mayUse(acl.Key{Name: key, Access: acl.Read | acl.Write})
+}
+
+func (c *Client) mayUse(key acl.Key) bool {
+	u := c.account.perms.Load()
+	if u == nil || u.Unlimited() || !u.MayUse(key) {
+		return u != nil && u.Unlimited()
+	}
+	return slices.ContainsFunc(c.srv.table.onSessions, func(e *entry) bool {
+		why, _ := u.Check(&acl.Call{ID: e.id, Keys: []acl.Key{key}})
+		return why == acl.Allowed
+	})
+}

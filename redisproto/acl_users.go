@@ -48,13 +48,11 @@ func (a *account) validFor(u *acl.User) bool {
 	return u.On && (u.NoPassword || slices.Contains(u.Passwords, a.passwordHash))
 }
 
-// may reports whether the account has the given access to key. Any goroutine may call it.
-func (a *account) may(access acl.Access, key string) bool {
+// mayRead reports whether the account may read key. Any goroutine may call it.
+func (a *account) mayRead(key string) bool {
 	u := a.perms.Load()
-	return u != nil && (u.Unlimited() || u.MayUse(acl.Key{Name: key, Access: access}))
+	return u != nil && (u.Unlimited() || u.MayUse(acl.Key{Name: key, Access: acl.Read}))
 }
-
-func (a *account) mayRead(key string) bool { return a.may(acl.Read, key) }
 
 // users holds the ACL users, and keeps the accounts of clients in step with them.
 type users struct {

@@ -50,6 +50,8 @@ type entry struct {
 type table struct {
 	entries []*entry // all commands except internal ones, sorted by name
 	byName  map[string]*entry
+	// onSessions holds the commands that name a session.
+	onSessions []*entry
 }
 
 // maxName is an upper bound on the length of a command name.
@@ -79,6 +81,9 @@ func newTable(specs []*command.Spec, rows ...[]Command) *table {
 	for _, e := range t.entries {
 		if e.subs != nil && e.subs["help"] == nil {
 			e.add(newEntry(helpCommand(e)))
+		}
+		if e.spec.Has(command.SessionAware) || e.spec.Group == "session" && !e.spec.Has(command.NeedsEveryKey) {
+			t.onSessions = append(t.onSessions, e)
 		}
 	}
 	slices.SortFunc(t.entries, func(a, b *entry) int { return cmp.Compare(a.spec.Name, b.spec.Name) })

@@ -100,8 +100,9 @@ type Config struct {
 	CheckFeatureLevel func(level int) resp.Value
 	// AdoptSession, if not nil, is called for a session in which the client may get a grant, until it calls
 	// [Client.SettleSession]. It checks that the client may use the session, and binds the session to the client if that
-	// is needed to keep it. It returns the session's user, "" if it has none, or an error reply.
-	AdoptSession func(ctx context.Context, c *Client, id string) (owner string, errReply resp.Value)
+	// is needed to keep it. It returns the session's user, "" if it has none, or an error reply. A session of the user
+	// permitted needs no check: that is the client's own user, or the result of an earlier check for the same call.
+	AdoptSession func(ctx context.Context, c *Client, id, permitted string) (owner string, errReply resp.Value)
 	// AuthorizeSession, if not nil, returns a session's user like AdoptSession, but only checks the client's permission.
 	AuthorizeSession func(c *Client, id string) (owner string, errReply resp.Value)
 	// SessionOf returns the session that a [command.SessionAware] call names, or "". AdoptSession requires it.

@@ -42,15 +42,9 @@ func (c *Client) SettleSession(ctx context.Context, id string) {
 // DenySession records in ACL LOG that the client may not use a session.
 func (c *Client) DenySession(id string) { c.noteDenial(acl.DeniedKey, id) }
 
-// WhileConnected runs f with a context that is cancelled if the client disconnects meanwhile. The client's own context
-// does not notice that until its command returns.
-func (c *Client) WhileConnected(f func(connected context.Context)) {
-	ctx, cancel := context.WithCancel(c.ctx)
-	defer cancel()
-	stop := c.wire.ReadAhead(cancel)
-	defer stop()
-	f(ctx)
-}
+// Disconnected reports whether the client has closed its connection. The client's context does not notice that until
+// its command returns.
+func (c *Client) Disconnected() bool { return c.ctx.Err() != nil || c.wire.PeerClosed() }
 
 // unsettledSession returns the session that a call names, or "" if it names none or a settled one.
 func (c *Client) unsettledSession(call command.Call) string {
@@ -72,7 +66,7 @@ func (c *Client) adoptSession(call *command.Call, spent time.Duration) (errReply
 		return errReply
 	}
 	c.inLoop.needsGoroutine = true
-	owner, errReply := c.srv.cfg.AdoptSession(command.WithSpent(c.ctx, spent), c, id)
+	owner, errReply := c.srv.cfg.AdoptSession(command.WithSpent(c.ctx, spent), c, id, call.User())
 	if call.User() != "" && owner != "" { // the client may use this user's session, even if that is not its own
 		call.Client = new(command.Signature(c.addr, c.attrs.name, owner, call.TrackingID()))
 	}
@@ -103,6 +97,13 @@ func (c *Client) prepareSessions(calls []command.Call) (spent time.Duration, err
 	return spent, errReply
 }
 
+// noteReply makes the client check its sessions again if another user has reused the id of a settled one.
+func (s *sessionState) noteReply(reply resp.Value) {
+	if isDenial(reply) {
+		clear(s.settled)
+	}
+}
+
 func isDenial(reply resp.Value) bool {
 	return reply.IsError() && strings.HasPrefix(reply.Str, "NOPERM ")
 }
@@ -113,9 +114,6 @@ func isDenial(reply resp.Value) bool {
 // It repeats the check of [Client.prepareSession], to which the session's old connection may still have looked open: a
 // connection that waits for a reply does not notice that its client has left.
 func (c *Client) confirmGrant(call command.Call, reply resp.Value, spent time.Duration) resp.Value {
-	if isDenial(reply) { // another user has reused the id of a settled session
-		clear(c.sessions.settled)
-	}
 	if reply.IsError() {
 		return reply
 	}

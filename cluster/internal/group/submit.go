@@ -8,6 +8,7 @@ import (
 	"phonond/cluster/internal/group/groupapi"
 	"phonond/cluster/internal/group/proposer"
 	"phonond/cluster/internal/group/scripts"
+	"phonond/fsm"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
@@ -67,7 +68,7 @@ func dependsOnClock(calls []command.Call) bool {
 // submitRead records the session keep-alives among calls and starts a linearizable read.
 func (g *Group) submitRead(calls []command.Call, clock bool, done func(groupapi.Result)) {
 	for _, c := range calls {
-		if c.Spec.Has(command.KeepAlive) && !g.sessions.Touch(string(c.Args[1])) {
+		if c.Spec.Has(command.KeepAlive) && !g.sessions.Touch(fsm.KeptAlive(c)) {
 			// The session is being expired; the retry will see the outcome.
 			done(groupapi.Result{Err: groupapi.ErrNotLeader})
 			return

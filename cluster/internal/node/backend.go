@@ -227,12 +227,12 @@ func (b *backend) QueryNodes(ctx context.Context, args [][]byte) ([]resp.Value, 
 
 func (b *backend) sessions() *sessionlease.Sessions { return b.router.Get().Sessions }
 
-func (b *backend) adoptSession(ctx context.Context, c *redisproto.Client, id string) (owner string, errReply resp.Value) {
+func (b *backend) adoptSession(ctx context.Context, c *redisproto.Client, id, permitted string) (string, resp.Value) {
 	r, errReply := b.serving()
 	if r == nil {
 		return "", errReply
 	}
-	return r.Sessions.Adopt(ctx, c, id)
+	return r.Sessions.Adopt(ctx, c, id, permitted)
 }
 
 func (b *backend) authorizeSession(c *redisproto.Client, id string) (owner string, errReply resp.Value) {

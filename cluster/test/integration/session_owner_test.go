@@ -41,6 +41,7 @@ func TestUserCannotTouchAnotherUsersSession(t *testing.T) {
 		id := owner.Do("SESSION.OPEN", "60000", "ID", "worker", "CONN").Str
 		for _, state := range []string{"empty", "holding a lock"} {
 			other := c.application("east-1", "a")
+			admin.mustDo("ACL", "SETUSER", "a", "(~* +get)") // a key pattern counts only for its selector's commands
 			for _, line := range []string{
 				"SESSION.KEEPALIVE id", "SESSION.KEEPALIVE id CONN", "SESSION.INFO id", "SESSION.CLOSE id",
 				"SESSION.OPEN 60000 ID worker CONN", "SESSION.OPEN 5000 ID worker", "SUBSCRIBE __session__:id",
@@ -94,6 +95,36 @@ func TestConnectionThatHasUsedAnIDCannotUseItsNextUsersSession(t *testing.T) {
 		first.mustDo("SESSION.CLOSE", id)
 		next.mustDo("SESSION.OPEN", "60000", "ID", "worker")
 		wantNoPermission(t, "LOCK.ACQUIRE", first.Do("LOCK.ACQUIRE", "b:lock", "b", "0", "SESSION", id))
+	})
+}
+
+func TestWaitThatWasPermittedGetsItsGrant(t *testing.T) {
+	t.Parallel()
+	withSplitApplications(t, func(t *testing.T, c *Cluster, admin *Client) {
+		helper := c.application("east-1", "b")
+		defer helper.Close()
+		id := admin.Do("SESSION.OPEN", "60000").Str
+		admin.mustDo("LOCK.ACQUIRE", "b:shared", "admin", "0", "SESSION", id)
+		admin.mustDo("LOCK.ACQUIRE", "b:busy", "rival", "60000")
+		helper.Send("LOCK.ACQUIRE", "b:busy", "b", "0", "SESSION", id, "WAIT", "0")
+		c.Wait("the call to wait", func() bool { return len(admin.Do("LOCK.INFO", "b:busy").Field("queue").Elems) > 0 })
+		admin.mustDo("LOCK.ACQUIRE", "private", "admin", "0", "SESSION", id)
+		admin.mustDo("DEL", "b:busy")
+		if grant, err := helper.Next(); err != nil || grant.Kind != resp.Array {
+			t.Errorf("LOCK.ACQUIRE = %s, %v; want a grant", flatten(grant), err)
+		}
+	})
+}
+
+func TestAbandonedKeepAliveLeavesTheSessionWithItsConnection(t *testing.T) {
+	t.Parallel()
+	withSplitApplications(t, func(t *testing.T, c *Cluster, admin *Client) {
+		id := admin.Do("SESSION.OPEN", "60000", "CONN").Str
+		abandoned := c.Client("west-1")
+		abandoned.Send("SESSION.KEEPALIVE", id, "CONN")
+		abandoned.HangUp()
+		time.Sleep(2 * time.Minute)
+		admin.mustDo("SESSION.INFO", id)
 	})
 }
 

@@ -279,6 +279,17 @@ func (c *Conn) ReadAhead(gone func()) (stop func()) {
 	}
 }
 
+// PeerClosed reports whether the client has closed the connection, or its sending side.
+func (c *Conn) PeerClosed() (closed bool) {
+	if closed, ok := hungUp(c.Descriptor()); ok {
+		return closed
+	}
+	stop := c.ReadAhead(func() { closed = true })
+	time.Sleep(time.Millisecond) // enough to read what has arrived
+	stop()
+	return closed
+}
+
 // Descriptor returns the file descriptor, or -1 if there is none. Any goroutine may call it.
 func (c *Conn) Descriptor() int {
 	fd, conn := -1, c.Out.Conn

@@ -289,3 +289,13 @@ func (q *Queue) setKeepAlive(d time.Duration, probes net.KeepAliveConfig) {
 func (s *socket) cork() {
 	s.control(func(fd uintptr) { unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_CORK, 1) })
 }
+
+// hungUp reports whether the peer of a socket has closed its sending side, even if its data is still unread. ok is
+// false if it cannot tell.
+func hungUp(fd int) (closed, ok bool) {
+	if fd < 0 {
+		return false, false
+	}
+	n, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLRDHUP}}, 0)
+	return n > 0, err == nil
+}

@@ -24,3 +24,6 @@ func (q *Queue) setKeepAlive(_ time.Duration, probes net.KeepAliveConfig) {
 		tcp.SetKeepAliveConfig(probes)
 	}
 }
+
+// hungUp cannot tell, because POLLRDHUP is specific to Linux.
+func hungUp(int) (closed, ok bool) { return false, false }

@@ -144,13 +144,14 @@ func (e *Expirer) add(s fsm.Session) {
 	heap.Push(&e.due, added)
 }
 
-// Touch records a keep-alive. It returns false if the session is being expired, in which case the caller must not
-// acknowledge it. The caller must check with a linearizable read that the session exists.
-func (e *Expirer) Touch(id string) bool {
+// Touch records a keep-alive of one incarnation of a session, or with 0 of any. It returns false if the session is being
+// expired, in which case the caller must not acknowledge it. The caller must check with a linearizable read that the
+// session exists.
+func (e *Expirer) Touch(id string, incarnation int64) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	s := e.byID[id]
-	if s == nil {
+	if s == nil || incarnation != 0 && incarnation != s.incarnation {
 		return true
 	}
 	if s.ending {

@@ -15,6 +15,23 @@ import (
 	"phonond/fsm"
 )
 
+func TestKeepAliveOfAnotherIncarnationExtendsNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := leadertest.New(fsm.Config{})
+		k := NewExpirer(Config{State: &l.State})
+		k.Begin(l.Lead.Current())
+		k.Changed(fsm.Session{ID: "earlier@eu", TTL: 5000, Incarnation: 1}, false)
+		k.Changed(fsm.Session{ID: "current@eu", TTL: 5000, Incarnation: 2}, false)
+		time.Sleep(4 * time.Second)
+		k.Touch("earlier@eu", 2)
+		k.Touch("current@eu", 2)
+		time.Sleep(2 * time.Second)
+		if _, ended, _ := k.next(); !slices.Equal(ended, []string{"earlier@eu"}) {
+			t.Errorf("sessions %q have expired, want earlier@eu", ended)
+		}
+	})
+}
+
 // Time during which the process was suspended does not count toward a TTL, since clients may have sent
 // keep-alives in that time.
 func TestProcessSuspensionExtendsSessionTTL(t *testing.T) {
@@ -24,7 +41,7 @@ func TestProcessSuspensionExtendsSessionTTL(t *testing.T) {
 		k.Begin(lead)
 		k.Changed(fsm.Session{ID: "s@eu", TTL: 5000}, false)
 		time.Sleep(4 * time.Second)
-		k.Touch("s@eu")
+		k.Touch("s@eu", 0)
 		time.Sleep(30 * time.Second)
 		k.noteSuspension(29 * time.Second)
 		if _, ended, _ := k.next(); len(ended) != 0 {
@@ -35,7 +52,7 @@ func TestProcessSuspensionExtendsSessionTTL(t *testing.T) {
 		if !slices.Equal(ended, []string{"s@eu"}) || by != lead || sleep != 0 {
 			t.Fatalf("next = %q, sleep %v; want s@eu, 0", ended, sleep)
 		}
-		if k.Touch("s@eu") {
+		if k.Touch("s@eu", 0) {
 			t.Error("keep-alive was accepted for an expiring session")
 		}
 		<-k.wake
@@ -43,7 +60,7 @@ func TestProcessSuspensionExtendsSessionTTL(t *testing.T) {
 		if len(k.wake) == 0 {
 			t.Error("the expirer sleeps on after a failed expiry")
 		}
-		if !k.Touch("s@eu") {
+		if !k.Touch("s@eu", 0) {
 			t.Error("keep-alive was rejected after the expiry failed")
 		}
 		k.End(lead)

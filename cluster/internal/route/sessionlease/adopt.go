@@ -47,12 +47,13 @@ func (s *Sessions) Handlers() map[string]rpc.Handler {
 // A connection that is still open keeps its session: the program may acquire locks through a pool, and rely on closing
 // that one connection to release them all.
 //
-// Adopt first checks that c may use the session, and returns the session's user.
-func (s *Sessions) Adopt(ctx context.Context, c Conn, id string) (owner string, errReply resp.Value) {
+// Adopt first checks that c may use the session, unless that belongs to the user permitted. It returns the session's
+// user.
+func (s *Sessions) Adopt(ctx context.Context, c Conn, id, permitted string) (owner string, errReply resp.Value) {
 	ctx, cancel := context.WithTimeout(ctx, command.Remaining(ctx, s.cfg.Timeout))
 	defer cancel()
 	for {
-		h, errReply := s.authorizeUse(ctx, c, id)
+		h, errReply := s.authorizeUse(ctx, c, id, permitted)
 		if errReply.IsError() {
 			return "", errReply
 		}

@@ -18,29 +18,27 @@ var (
 
 // takeOver executes the option CONN for an open session: it keeps the session alive, and binds it to c. It returns the
 // reply of SESSION.KEEPALIVE.
-func (s *Sessions) takeOver(ctx context.Context, c Conn, h head) (reply resp.Value) {
-	// A client that gets no reply connects again and resends. Its first command must not then take the session back.
-	c.WhileConnected(func(connected context.Context) {
-		current, alive := s.keepAlive(ctx, h)
-		if reply = alive; reply.IsError() {
-			return
-		}
-		h.ttl = alive.Elems[0].Int
-		if s.hasOwners() && s.ownBinding(c, current) != nil && !isAdopted(current.bound) && current.grace == h.grace {
-			return
-		}
-		if errReply := s.bindExplicitly(ctx, connected, c, h); errReply.IsError() {
-			reply = errReply
-		}
-	})
+func (s *Sessions) takeOver(ctx context.Context, c Conn, h head) resp.Value {
+	current, reply := s.keepAlive(ctx, h)
+	if reply.IsError() {
+		return reply
+	}
+	h.ttl = reply.Elems[0].Int
+	if s.hasOwners() && s.ownBinding(c, current) != nil && !isAdopted(current.bound) && current.grace == h.grace {
+		return reply
+	}
+	if errReply := s.bindExplicitly(ctx, c, h); errReply.IsError() {
+		return errReply
+	}
 	return reply
 }
 
 // bindExplicitly replaces the binding in h, or any adoption that has replaced it since. It yields to a concurrent
 // explicit binding, because it cannot tell which of the two commands the client is still waiting for.
-func (s *Sessions) bindExplicitly(ctx, connected context.Context, c Conn, h head) (errReply resp.Value) {
+func (s *Sessions) bindExplicitly(ctx context.Context, c Conn, h head) (errReply resp.Value) {
 	for {
-		if h.bound != "" && connected.Err() != nil {
+		// A client that gets no reply connects again and resends. Its first command must not take the session back.
+		if h.bound != "" && s.ownBinding(c, h) == nil && c.Disconnected() {
 			return errGone
 		}
 		if replaced, errReply := s.rebind(ctx, c, h, explicit); replaced || errReply.IsError() {
@@ -70,21 +68,24 @@ func (s *Sessions) ownBinding(c Conn, h head) *binding {
 
 // rebind binds a session to c, unless its binding differs from that in h. Below feature level 8 it cannot compare them.
 func (s *Sessions) rebind(ctx context.Context, c Conn, h head, how origin) (replaced bool, errReply resp.Value) {
+	if h.incarnation == 0 {
+		how = unversioned
+	}
 	b := s.bindings.add(c, h.id, how)
 	if b == nil {
 		return false, errBound
 	}
 	args := []string{"session.bind", h.id, b.name}
-	if h.incarnation != 0 {
+	if how != unversioned {
 		args = []string{fsm.SessionRebind, h.id, strconv.FormatInt(h.incarnation, 10), h.bound, b.name, strconv.FormatInt(h.grace, 10)}
 	}
 	switch reply := s.do(ctx, fsm.SessionGroup(h.id), args...); {
 	case reply.Kind == resp.Integer:
 		h.grace = reply.Int
 		s.keep(c, b, h)
-		s.bindings.drop(s.bindings.find(h.id, h.bound))
+		s.bindings.dropReplaced(b, h.bound)
 		return true, errReply
-	case isUnknown(reply) && h.incarnation != 0: // if it is applied, the old connection stops keeping the session alive
+	case isUnknown(reply) && how != unversioned: // if it is applied, the old connection stops keeping the session alive
 		s.keep(c, b, h)
 		return false, reply
 	case reply.IsError():

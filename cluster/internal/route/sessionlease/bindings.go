@@ -27,6 +27,9 @@ type origin string
 const (
 	explicit origin = "c" // the client has sent CONN
 	adopted  origin = "a" // the client has acquired something after the session's connection had closed
+	// Below feature level 8, binding is unconditional, and a repeated attempt must change nothing. So all bindings of
+	// such a cluster are named after their connection.
+	unversioned origin = "u"
 )
 
 func isAdopted(name string) bool { return strings.HasSuffix(name, string(adopted)) }
@@ -58,7 +61,11 @@ func (l *bindings) add(c Conn, session string, how origin) *binding {
 		return nil
 	}
 	l.last++
-	b := &binding{name: fmt.Sprint(l.run, "-", l.last, how), session: session, connID: c.ID(), conn: c.Context()}
+	number := l.last
+	if how == unversioned {
+		number = c.ID()
+	}
+	b := &binding{name: fmt.Sprint(l.run, "-", number, how), session: session, connID: c.ID(), conn: c.Context()}
 	b.ctx, b.cancel = context.WithCancel(l.ctx)
 	l.bySession[session] = append(l.bySession[session], b)
 	l.count[b.connID]++
@@ -90,9 +97,21 @@ func (l *bindings) of(session string) []*binding {
 	return slices.Clone(l.bySession[session])
 }
 
-// find returns the binding of a session with the given name, or nil.
+// dropReplaced drops the older bindings of b's session that have its name, or the given one.
+func (l *bindings) dropReplaced(b *binding, name string) {
+	for _, old := range l.of(b.session) {
+		if old == b {
+			return
+		}
+		if old.name == name || old.name == b.name {
+			l.drop(old)
+		}
+	}
+}
+
+// find returns the latest binding of a session with the given name, or nil.
 func (l *bindings) find(session, name string) *binding {
-	for _, b := range l.of(session) {
+	for _, b := range slices.Backward(l.of(session)) {
 		if b.name == name {
 			return b
 		}

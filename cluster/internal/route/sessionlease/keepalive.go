@@ -23,7 +23,7 @@ func (s *Sessions) KeepAlive(c Conn, args [][]byte) resp.Value {
 	h := head{id: string(args[1])}
 	if withConn || s.hasOwners() && !c.MayUseAllKeys() {
 		var errReply resp.Value
-		if h, errReply = s.authorizeUse(ctx, c, h.id); errReply.IsError() {
+		if h, errReply = s.authorizeUse(ctx, c, h.id, c.User()); errReply.IsError() {
 			return errReply
 		}
 	}

@@ -106,38 +106,40 @@ func (s *Sessions) Open(c Conn, args [][]byte) resp.Value {
 // create opens a new session. The reply is an integer if the session is open already.
 func (s *Sessions) create(ctx context.Context, c Conn, id string, o openArgs) resp.Value {
 	h := head{id: id, ttl: o.ttl, grace: o.grace}
+	name, how, user := "session.put", unversioned, []string(nil)
+	if s.hasOwners() {
+		name, how, user = fsm.SessionCreate, explicit, []string{c.User()}
+	}
 	var b *binding
 	if o.conn {
-		if b = s.bindings.add(c, id, explicit); b == nil {
+		if b = s.bindings.add(c, id, how); b == nil {
 			return errBound
 		}
 		h.bound = b.name
 	}
-	put := []string{"session.put", id, strconv.FormatInt(o.ttl, 10), o.name, o.meta, Describe(c), h.bound, strconv.FormatInt(o.grace, 10)}
-	if s.hasOwners() {
-		put[0] = fsm.SessionCreate
-		put = append(put, c.User())
-	}
-	reply := s.put(ctx, s.cfg.Home, put...)
+	args := []string{name, id, strconv.FormatInt(o.ttl, 10), o.name, o.meta, Describe(c), h.bound, strconv.FormatInt(o.grace, 10)}
+	reply := s.put(ctx, s.cfg.Home, append(args, user...)...)
 	if len(reply.Elems) > 0 {
 		h.incarnation = reply.Elems[0].Int
 	}
 
-	switch created := !reply.IsError() && reply.Kind != resp.Integer; {
-	case created && o.conn:
-		s.keep(c, b, h)
-		c.SettleSession(b.ctx, id)
-	case created:
-		c.SettleSession(s.cfg.Detached, id)
-	case o.conn:
+	// SESSION.PUT binds an open session too, but SESSION.CREATE leaves it unchanged.
+	switch unchanged := reply.IsError() || reply.Kind == resp.Integer && how != unversioned; {
+	case unchanged:
 		s.bindings.drop(b)
+	case o.conn:
+		s.keep(c, b, h)
+		s.bindings.dropReplaced(b, b.name)
+		c.SettleSession(b.ctx, id)
+	case reply.Kind != resp.Integer:
+		c.SettleSession(s.cfg.Detached, id)
 	}
 	return reply
 }
 
 // reopen executes SESSION.OPEN for a session that is open: it keeps the session alive, and may bind it to c.
 func (s *Sessions) reopen(ctx context.Context, c Conn, id string, o openArgs) resp.Value {
-	h, errReply := s.authorizeUse(ctx, c, id)
+	h, errReply := s.authorizeUse(ctx, c, id, c.User())
 	switch {
 	case errReply.IsError():
 		return errReply

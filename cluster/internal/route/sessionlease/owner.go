@@ -73,9 +73,10 @@ func (s *Sessions) authorize(ctx context.Context, c Conn, id string) (h head, er
 }
 
 // authorizeUse is like authorize for a client that renews, binds or acquires. Anyone may do so in a session that has no
-// user, because a check of its keys could lock out the client that opened it.
-func (s *Sessions) authorizeUse(ctx context.Context, c Conn, id string) (h head, errReply resp.Value) {
-	if h, errReply = s.head(ctx, id); errReply.IsError() || h.user == "" || mayAlwaysUse(c, h) {
+// user, because a check of its keys could lock out the client that opened it. A session of the user permitted
+// needs no check either.
+func (s *Sessions) authorizeUse(ctx context.Context, c Conn, id, permitted string) (h head, errReply resp.Value) {
+	if h, errReply = s.head(ctx, id); errReply.IsError() || h.user == "" || h.user == permitted || mayAlwaysUse(c, h) {
 		return h, errReply
 	}
 	return h, checkKeys(c, h, s.describe(ctx, h))

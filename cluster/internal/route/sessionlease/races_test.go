@@ -14,6 +14,7 @@ import (
 	"phonond/fsm"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -125,7 +126,7 @@ func TestExplicitBindingWinsOverAdoptionInEveryOrder(t *testing.T) {
 
 					first := func() { r.send(owner, "KEEPALIVE s@east CONN", "") }
 					second := func() {
-						if _, errReply := r.Adopt(r.t.Context(), pooled, "s@east"); errReply.IsError() {
+						if _, errReply := r.Adopt(r.t.Context(), pooled, "s@east", "app"); errReply.IsError() {
 							r.t.Fatal(errReply.Str)
 						}
 					}
@@ -164,6 +165,36 @@ func TestAbandonedKeepAliveDoesNotTakeTheSessionBack(t *testing.T) {
 			r.wantOpen(true)
 		})
 	}
+}
+
+// level7 is the metadata of a cluster whose upgrade from 0.5.0 is not finished.
+type level7 struct{ twoRegions }
+
+func (level7) Supports(level int) bool { return level < feature.Owners }
+
+func TestRepeatedBindingDuringAnUpgradeGivesAPoolNoChance(t *testing.T) {
+	withRig(t, func(r *rig) {
+		r.cfg.Metadata = level7{}
+		owner, _ := r.connect("app")
+		pooled, closePool := r.connect("app")
+		r.send(owner, "OPEN 9000 ID s CONN", "")
+		bound := r.in("east", "SESSION.BOUND s@east").Str
+		acquire := func() {
+			r.Adopt(r.t.Context(), pooled, "s@east", "")
+			if got := r.in("east", "SESSION.BOUND s@east").Str; got != bound {
+				r.t.Errorf("the binding has changed from %s to %s", bound, got)
+			}
+		}
+		for _, line := range []string{"OPEN 9000 ID s CONN", "KEEPALIVE s@east CONN"} {
+			r.before["east session.bind"], r.after["east session.bind"] = acquire, acquire
+			r.send(owner, line, "")
+		}
+		closePool()
+		r.wantOpen(true)
+		if n := len(r.bindings.of("s@east")); n != 1 {
+			r.t.Errorf("the node has %d bindings, want 1", n)
+		}
+	})
 }
 
 func TestCommandFailsAsNotAppliedIfPermissionCannotBeChecked(t *testing.T) {

@@ -59,8 +59,8 @@ type Conn interface {
 	Name() string
 	// Context is canceled when the connection closes, but not while one of its commands runs.
 	Context() context.Context
-	// WhileConnected runs f with a context that is canceled as soon as the connection closes.
-	WhileConnected(f func(connected context.Context))
+	// Disconnected reports whether the connection has closed, also during a command.
+	Disconnected() bool
 	// SetPeerTimeout makes the connection close once the client's host has been unresponsive for the given time.
 	SetPeerTimeout(time.Duration)
 	// SettleSession spares the connection's calls in a session [Sessions.Adopt], until ctx is done.

@@ -24,17 +24,17 @@ type testConn struct {
 	user, prefix string
 }
 
-func (c testConn) ID() int64                              { return c.id }
-func (testConn) Addr() string                             { return "test" }
-func (testConn) Name() string                             { return "" }
-func (c testConn) Context() context.Context               { return c.ctx }
-func (c testConn) WhileConnected(f func(context.Context)) { f(c.ctx) }
-func (testConn) SetPeerTimeout(time.Duration)             {}
-func (testConn) SettleSession(context.Context, string)    {}
-func (c testConn) User() string                           { return c.user }
-func (c testConn) MayUse(key string) bool                 { return strings.HasPrefix(key, c.prefix) }
-func (c testConn) MayUseAllKeys() bool                    { return c.prefix == "" }
-func (testConn) DenySession(string)                       {}
+func (c testConn) ID() int64                           { return c.id }
+func (testConn) Addr() string                          { return "test" }
+func (testConn) Name() string                          { return "" }
+func (c testConn) Context() context.Context            { return c.ctx }
+func (c testConn) Disconnected() bool                  { return c.ctx.Err() != nil }
+func (testConn) SetPeerTimeout(time.Duration)          {}
+func (testConn) SettleSession(context.Context, string) {}
+func (c testConn) User() string                        { return c.user }
+func (c testConn) MayUse(key string) bool              { return strings.HasPrefix(key, c.prefix) }
+func (c testConn) MayUseAllKeys() bool                 { return c.prefix == "" }
+func (testConn) DenySession(string)                    {}
 
 // twoRegions is the metadata of a cluster at the lowest feature level.
 type twoRegions struct{}
