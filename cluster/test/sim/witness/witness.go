@@ -19,7 +19,7 @@
 //     state.
 //   - A connection's commands keep their order. EXEC succeeds only in an entry that finds the watched keys unchanged. A
 //     message that a script publishes arrives at most once.
-//   - A session lives for at least its TTL after its last keep-alive.
+//   - A session lives for at least its TTL after its last keep-alive, whether a client or a node has sent that.
 //   - The target of a migration opens exactly the keys that its source has closed. A flush or SWAPDB reaches every key,
 //     and KEYS lists each once.
 //   - A waiter that can be served is served. No lock command overtakes one that has waited for half a second.
@@ -358,7 +358,7 @@ func (r *Replica) checkExpiry(s *state, q oplog.Request, replies []resp.Value) {
 		if ends && r.shadow.generation == 0 {
 			info := s.parent.Read(table.Call("session.show", string(c.Args[1])))
 			kept := r.shadow.keptAlive[string(c.Args[1])]
-			if info.Field("conn").Int == 0 && (s.since-kept).Milliseconds() < info.Field("ttl-ms").Int {
+			if (s.since - kept).Milliseconds() < info.Field("ttl-ms").Int {
 				r.Report("session expired early: %s was kept alive at %v, and ends in %v", c.Args[1], kept, s)
 			}
 		}
