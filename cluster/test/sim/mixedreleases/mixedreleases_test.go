@@ -207,6 +207,9 @@ func (l *log) request() (r oplog.Request, sent [][]string) {
 		if c.Spec.Rewrite != nil {
 			c.Args = c.Spec.Rewrite(c.Args)
 		}
+		if c.Spec.Has(command.SessionAware) && l.rng.IntN(2) == 0 { // a session without a user admits restricted ones
+			c.Client = new(command.Signature("client", "", "app", ""))
+		}
 		r.Calls, sent = append(r.Calls, c), append(sent, args)
 	}
 	if len(r.Calls) == 1 && r.Calls[0].Spec.Has(command.Blocking|command.Write) {
