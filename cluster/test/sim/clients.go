@@ -105,6 +105,9 @@ func (r *run) startClients(clients *sync.WaitGroup) {
 	if r.runs(commandsWorkload) {
 		r.startCommands(clients)
 	}
+	if r.runsOwners() {
+		r.startOwners(clients)
+	}
 	if r.runs("order") && r.includes("c", len(r.suite.KVClients)+len(r.suite.Actors)) {
 		clients.Go(func() { r.suite.Appends.Run(r.clientsCtx) })
 	}

@@ -71,7 +71,8 @@ func (r *run) startCommands(clients *sync.WaitGroup) {
 		_, loadErr := operator("FUNCTION", "LOAD", "REPLACE", generator.Library)
 		return err == nil && loadErr == nil
 	})
-	g := generator.New(r.seed, r.has("recover") || r.has("restore") || r.has("disk-stall-cut")) // these faults check keys of their own
+	checksOtherKeys := r.has("recover") || r.has("restore") || r.has("disk-stall-cut") || r.runsOwners()
+	g := generator.New(r.seed, checksOtherKeys)
 	steps := logUniform(suite.Rand(r.seed, "steps"), 10, 300)
 	for id := range r.plan.clients {
 		var last suite.Conn

@@ -22,6 +22,7 @@ import (
 	"phonond/cluster/test/clustertest"
 	"phonond/cluster/test/sim/aggregation"
 	"phonond/cluster/test/sim/generator"
+	"phonond/cluster/test/sim/owners"
 	"phonond/cluster/test/sim/replay"
 	"phonond/cluster/test/sim/witness"
 	"phonond/cluster/test/simdisk"
@@ -95,7 +96,8 @@ type run struct {
 	localReads    int // lower bound on reads served by a local replica; see countLocalReads
 
 	aggregates *aggregation.Workload
-	aggregated int // see [aggregatedEvents]
+	aggregated int              // see [aggregatedEvents]
+	owners     *owners.Workload // nil unless [run.runsOwners]
 
 	witness *witness.Witness
 	keep    []string        // see [Options]
@@ -230,6 +232,7 @@ func (r *run) simulate() {
 	}
 	r.stopClients()
 	clients.Wait()
+	r.checkOwners()
 	r.finishMigration()
 	if !r.runs(commandsWorkload) {
 		time.Sleep(requeueWithin)

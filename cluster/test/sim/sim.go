@@ -13,6 +13,7 @@
 //
 // Most seeds generate commands from the syntax in the command table, and package witness checks their replies.
 // The others run the workloads of package history, whose models can also catch a bug in the state machine itself.
+// Every second seed adds the workload of package owners, with restricted users and pools of connections.
 //
 // The thresholds vary so that a small run reaches code that normally needs much data. Raft's invariants are checked at
 // every disk write and apply. After each episode of faults, a bare quorum must accept writes within a minute.
@@ -47,9 +48,19 @@
 //     docs/upgrades.md.
 //   - A reply that depends on a random choice or the time, or comes from OBJECT ENCODING, is compared only by its
 //     shape, because the state does not determine it.
-//   - SCAN, RANDOMKEY, LOCK.LIST, SCRIPT EXISTS, SCRIPT KILL and what a node assembles, such as SESSION.* and EVENTS,
-//     are unchecked. After a migration, so are LOCK.AUDIT and the lists of REF.*. No single state of each group
-//     determines these replies.
+//   - SCAN, RANDOMKEY, LOCK.LIST, SCRIPT EXISTS, SCRIPT KILL and what a node assembles, such as EVENTS, are unchecked.
+//     After a migration, so are LOCK.AUDIT and the lists of REF.*. No single state of each group determines these
+//     replies.
+//   - The replies of SESSION.* are checked only for the sessions of package owners, and not their fields open-ms,
+//     client and groups. During a migration, SESSION.INFO may omit a grant, because it asks one group after the other.
+//   - A session with CONN may expire once its node has gone two seconds without proof that it reaches the leaders. It
+//     may end with any connection whose request to bind it had an unknown outcome, and its id is then not reused. That
+//     it does end after its grace period is unchecked, because a failed node leaves that to the TTL.
+//   - A session whose connection has closed gets no acquisition through a connection that has opened or used its id
+//     before. That one may regard the session as settled, and then fails to adopt it. This is a fault of the server.
+//   - The rules of package owners are suspended for the ids that were in use during a recovery. For a session from
+//     before an upgrade, only SESSION.CLOSE and SESSION.INFO are tried without permission, any connection that has
+//     acquired something may take it, and its id is not reused. The older feature levels have these faults.
 //   - A handoff is compared without locks and resources, and not if the opening entry has a client's write. Sessions
 //     may end meanwhile, and the checkers of locks and merges cover those keys.
 //   - A lock's queue is checked for order only within a term, and for calls that are half a second apart. A lost wakeup
@@ -75,14 +86,16 @@
 //     succeed then.
 //   - One disk is lost at a time, and only while every group can spare it, because three voters survive one loss.
 //   - "clock set" is not checked while single nodes have wrong clocks, because the right time may be unknowable.
-//   - FLUSHALL is not generated beside recoveries, restores and "disk-stall-cut", which check keys of their own.
-//   - PFSELFTEST, PFDEBUG GETREG, invalid scripts and restricted users are not generated. The first two cost seconds,
-//     and a node answers the others itself.
+//   - FLUSHALL is not generated beside recoveries, restores, "disk-stall-cut" and package owners, which check keys of
+//     their own.
+//   - PFSELFTEST, PFDEBUG GETREG and invalid scripts are not generated. The first two cost seconds, and a node answers
+//     the last itself. Restricted users send only the commands of package owners, and their rules never change.
 package sim
 
 import (
 	"crypto/sha256"
 	"fmt"
+	"maps"
 	"math"
 	"math/rand/v2"
 	"os"
@@ -156,6 +169,9 @@ func Run(t *testing.T, o Options, abort func(Result)) Result {
 	res := r.result("")
 	res.Totals, res.Faults, res.Witnessed = report.Totals, r.nemesis.count, r.witness.Counts()
 	res.Witnessed[aggregatedEvents] = r.aggregated
+	if r.owners != nil {
+		maps.Copy(res.Witnessed, r.owners.Counts())
+	}
 	return res
 }
 

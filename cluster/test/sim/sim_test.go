@@ -19,6 +19,7 @@ import (
 	"testing"
 	"time"
 
+	"phonond/cluster/test/sim/owners"
 	"phonond/cluster/test/sim/replay"
 	"phonond/scripts/harness/proctest"
 	"phonond/scripts/lab/history/suite"
@@ -149,6 +150,11 @@ func checkExercised(t *testing.T, sum Result) {
 	}
 	if sum.Faults[disturbedRecovery] == 0 {
 		t.Error("no recovery has met another fault")
+	}
+	for _, what := range []string{owners.Sessions, owners.Reuses, owners.Adoptions, owners.Refusals} {
+		if sum.Witnessed[what] == 0 {
+			t.Errorf("the workload of package owners has had no %s", what)
+		}
 	}
 	if float64(sum.LocalReads) <= minLocalShare*float64(sum.Totals.EverywhereReads) {
 		t.Errorf("replicas served only %d of %d reads of everywhere keys", sum.LocalReads, sum.Totals.EverywhereReads)

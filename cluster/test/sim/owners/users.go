@@ -1,0 +1,68 @@
+package owners
+
+import (
+	"slices"
+	"strings"
+)
+
+// user is an ACL user.
+type user struct {
+	name   string
+	prefix string // of its keys
+	rules  string
+}
+
+// The rules of docs/security.md.
+const (
+	applicationRules = "~app:* &app:* +@all -@admin -@dangerous"
+	lockClientRules  = "~jobs:* +@lock +@session +@connection -@admin"
+	operatorRules    = "~* &* +@all"
+)
+
+var (
+	app      = user{name: "app", prefix: "app:", rules: applicationRules}
+	shop     = user{name: "shop", prefix: "shop:", rules: strings.ReplaceAll(applicationRules, "app:", "shop:")}
+	jobs     = user{name: "jobs", prefix: "jobs:", rules: lockClientRules}
+	operator = user{name: "operator", prefix: "operator:", rules: operatorRules}
+	// auditor may send the SESSION commands, and read all keys, but write none.
+	auditor = user{name: "auditor", rules: "%R~* +@read +@session +@connection"}
+
+	// tenants are the users that open sessions. Their keys are disjoint.
+	tenants = []user{app, shop, jobs}
+)
+
+// colleague returns another user with the same rules.
+func (u user) colleague() user {
+	u.name += "-colleague"
+	return u
+}
+
+// hasAllCommands reports whether the user may also use references and transactions.
+func (u user) hasAllCommands() bool { return strings.Contains(u.rules, "+@all") }
+
+// otherTenants returns the tenants that have no access to the keys of u.
+func (u user) otherTenants() []user {
+	return slices.DeleteFunc(slices.Clone(tenants), func(other user) bool { return other == u })
+}
+
+// password returns the users' password. They get a second one after the upgrade. Users and the feature level are part
+// of the same metadata, so a node that accepts that password knows of the upgrade.
+func password(upgraded bool) string {
+	if upgraded {
+		return "after-upgrade"
+	}
+	return "before-upgrade"
+}
+
+// definition returns the command that creates the user, or adds a password to it.
+func (u user) definition(upgraded bool) []string {
+	return append([]string{"ACL", "SETUSER", u.name, "on", ">" + password(upgraded)}, strings.Fields(u.rules)...)
+}
+
+// Users returns the commands that create all users. A client that finds its user missing creates it itself.
+func (w *Workload) Users() (commands [][]string) {
+	for _, u := range []user{app, shop, jobs, app.colleague(), shop.colleague(), jobs.colleague(), operator, auditor} {
+		commands = append(commands, u.definition(w.Upgraded()))
+	}
+	return commands
+}
