@@ -16,7 +16,7 @@ import (
 )
 
 // All lists the defects.
-var All = slices.Concat(typical, released, procedures, blind)
+var All = slices.Concat(typical, released, procedures, sessions, blind)
 
 // Defect is a mutation of the source code, applied through a build overlay.
 type Defect struct {
