@@ -80,10 +80,16 @@ type shadow struct {
 	name       string
 	states     []*state
 	byDigest   map[Digest]*state
-	keptAlive  map[string]time.Duration // when the last acknowledged keep-alive of each session arrived
-	generation int                      // the number of recoveries
-	recovered  time.Duration            // when the last one happened
-	steps      []step                   // the calls of the entry being applied
+	keptAlive  map[incarnation]time.Duration // when the last acknowledged keep-alive of each session arrived
+	generation int                           // the number of recoveries
+	recovered  time.Duration                 // when the last one happened
+	steps      []step                        // the calls of the entry being applied
+}
+
+// incarnation identifies one of the sessions with an id, or with the number 0 any of them.
+type incarnation struct {
+	id     string
+	number int64
 }
 
 // Digest identifies a state of a group.
@@ -156,7 +162,11 @@ func (w *Witness) Replica(c *group.Config, isQuorum func(agrees func(voter strin
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.groups[c.Name] == nil {
-		w.groups[c.Name] = &shadow{name: c.Name, byDigest: map[Digest]*state{}, keptAlive: map[string]time.Duration{}}
+		w.groups[c.Name] = &shadow{
+			name:      c.Name,
+			byDigest:  map[Digest]*state{},
+			keptAlive: map[incarnation]time.Duration{},
+		}
 	}
 	g, m := w.groups[c.Name], c.Machine
 	r := &Replica{
@@ -238,10 +248,11 @@ func (r *Replica) Submitted(q groupapi.Request) (answered func(error)) {
 	if q.Wait != nil {
 		a.call, a.since, r.attempts = fsm.ParseBlocking(a.Calls[0]), r.Now()-time.Since(q.Wait.Since), append(r.attempts, a)
 	}
-	var sessions []string
+	var sessions []incarnation
 	for _, c := range q.Calls {
 		if c.Spec.Has(command.KeepAlive) {
-			sessions = append(sessions, string(c.Args[1]))
+			id, number := fsm.KeptAlive(c)
+			sessions = append(sessions, incarnation{id: id, number: number})
 		}
 	}
 	// A read, a conflict and a timeout must come from a confirmed state, even if a stale one gives the same reply.
@@ -357,12 +368,22 @@ func (r *Replica) checkExpiry(s *state, q oplog.Request, replies []resp.Value) {
 		ends := name == fsm.SessionStop || retired
 		if ends && r.shadow.generation == 0 {
 			info := s.parent.Read(table.Call("session.show", string(c.Args[1])))
-			kept := r.shadow.keptAlive[string(c.Args[1])]
+			kept := s.parent.keptAlive(string(c.Args[1]))
 			if (s.since - kept).Milliseconds() < info.Field("ttl-ms").Int {
 				r.Report("session expired early: %s was kept alive at %v, and ends in %v", c.Args[1], kept, s)
 			}
 		}
 	}
+}
+
+// keptAlive returns when the last acknowledged keep-alive arrived for the session that has an id in s.
+func (s *state) keptAlive(id string) (at time.Duration) {
+	for session := range s.Sessions {
+		if session.ID == id {
+			at = s.shadow.keptAlive[incarnation{id: id, number: session.Incarnation}]
+		}
+	}
+	return max(at, s.shadow.keptAlive[incarnation{id: id}])
 }
 
 // Received checks that a subscriber has got a script's message no more often than the script was applied.
