@@ -18,6 +18,9 @@ import (
 // A session is settled if the client's user may always use it, and it is bound to this connection or to none. It then
 // needs no further check on this node: if another user reuses its id, the state machine rejects the call, whose
 // signature names the user. Any other session is checked before and after each call.
+//
+// This node may learn late, or never, that a settled session was bound elsewhere, and then does not adopt it. A resend
+// after a reconnect is safe even so, because a new connection has settled nothing.
 
 // sessionState is what a connection knows of the sessions that it uses.
 type sessionState struct {

@@ -69,7 +69,7 @@ func (s *Sessions) authorize(ctx context.Context, c Conn, id string) (h head, er
 	if h, errReply = s.head(ctx, id); errReply.IsError() || mayAlwaysUse(c, h) {
 		return h, errReply
 	}
-	return h, checkKeys(c, h, s.describe(ctx, h))
+	return h, s.authorizeByKeys(ctx, c, h)
 }
 
 // authorizeUse is like authorize for a client that renews, binds or acquires. Anyone may do so in a session that has no
@@ -79,12 +79,21 @@ func (s *Sessions) authorizeUse(ctx context.Context, c Conn, id, permitted strin
 	if h, errReply = s.head(ctx, id); errReply.IsError() || h.user == "" || h.user == permitted || mayAlwaysUse(c, h) {
 		return h, errReply
 	}
-	return h, checkKeys(c, h, s.describe(ctx, h))
+	return h, s.authorizeByKeys(ctx, c, h)
 }
 
 // mayAlwaysUse reports whether c may use a session, whatever it holds.
 func mayAlwaysUse(c Conn, h head) bool {
 	return h.user != "" && h.user == c.User() || c.MayUseAllKeys()
+}
+
+// authorizeByKeys reads the keys of a session twice, and checks them. The groups are asked in turn, so one pass can miss
+// a key that migrates meanwhile.
+func (s *Sessions) authorizeByKeys(ctx context.Context, c Conn, h head) (errReply resp.Value) {
+	for pass := 0; pass < 2 && !errReply.IsError(); pass++ {
+		errReply = checkKeys(c, h, s.describe(ctx, h))
+	}
+	return errReply
 }
 
 // checkKeys decides by the keys of a session whether another user may use it. info is the reply of [Sessions.describe].
