@@ -192,10 +192,10 @@ func (t *txn) storable(arg []byte) string {
 	return string(arg)
 }
 
-// setString stores a string with the given expiry. If the key is a lock and s is its owner, that is a renewal.
+// setString stores a string with the given expiry. If the key is a lock and s is a holder's name, that is a renewal.
 func (t *txn) setString(key []byte, s string, at expiry.Time) {
 	if l, held := t.lockHeldBy(key, s); held {
-		t.putLock(key, *l.endAt(t.instant().ClockOf(at)))
+		t.putLock(key, t.renewedBy(l, s, t.instant().ClockOf(at)))
 	} else {
 		e := record{Value: object.Text(s)}
 		e.setExpiry(at)
@@ -244,7 +244,7 @@ func (t *txn) setExpiry(key []byte, x expiry.Time) {
 	has := extras{expiry: x, lock: e.lock(), plain: e.plainLockAfter(e.Str(), x)}
 	// For a lock or semaphore, the new expiry applies to the grants. The key outlives them by the lock delay.
 	if has.lock != nil && e.IsString() {
-		has.lock = has.lock.endAt(at)
+		has.lock = t.expiringAt(has.lock, at)
 		has.expiry = expiry.At(has.lock.freeAt())
 	}
 	changed := *e

@@ -80,9 +80,9 @@ func (v *view) lockIn(e *record) (l lock, ok bool) {
 	return e.lock().withoutExpired(v), true
 }
 
-// lockHeldBy returns the lock record of a key, and whether owner is its oldest holder, which is the one that GET shows.
-// Some libraries renew a lock by storing its value again, and such a SET must keep the lock. Older releases remove it,
-// as for any other value, so held is always false below feature level 7.
+// lockHeldBy returns the lock record of a key, and whether owner is one of its holders. Some libraries renew a lock by
+// storing its value again, and such a SET must keep the lock. Older releases remove it, as for any other value: below
+// feature level 7 always, and at level 7 unless owner is the oldest holder, which is the one that GET shows.
 func (v *view) lockHeldBy(key []byte, owner string) (l lock, held bool) {
 	e := v.find(key)
 	if e == nil || e.lock() == nil {
@@ -92,7 +92,70 @@ func (v *view) lockHeldBy(key []byte, owner string) (l lock, held bool) {
 		return l, false
 	}
 	l = e.lock().withoutExpired(v)
-	return l, l.holders.Len() > 0 && l.holders.First().Owner == owner && v.hasLevel(feature.Attempts)
+	switch {
+	case l.holders.ByName(owner) == nil:
+		return l, false
+	case l.holders.First().Owner == owner:
+		return l, v.hasLevel(feature.Attempts)
+	}
+	return l, v.hasLevel(feature.Owners)
+}
+
+// separatesGrants reports whether l has several holders, and a command on its key must not shorten the grant of one
+// for the sake of another. Below feature level 8, such a command sets the expiry of all grants.
+func (v *view) separatesGrants(l *lock) bool {
+	return l.holders.Len() > 1 && v.hasLevel(feature.Owners)
+}
+
+// hasSeparateGrants is [view.separatesGrants] for a key.
+func (v *view) hasSeparateGrants(key []byte) bool {
+	e := v.find(key)
+	return e != nil && e.IsString() && e.lock() != nil && v.separatesGrants(e.lock())
+}
+
+// renewedBy returns the lock after a SET of the name of one of its holders. at is the new expiry on the cluster clock,
+// or 0 for none.
+func (v *view) renewedBy(l lock, owner string, at int64) lock {
+	if !v.separatesGrants(&l) {
+		return *l.endAt(at)
+	}
+	var named []*holder.Holder
+	for h := range l.holders.All {
+		if h.Owner == owner {
+			named = append(named, h)
+		}
+	}
+	for _, h := range named {
+		until := at
+		if len(named) > 1 { // the name has grants in several sessions, and any of them may be the caller's
+			until = laterExpiry(h.Until, at)
+		}
+		l.holders.Edit(h, func(h *holder.Holder) { h.Until = until })
+	}
+	return l
+}
+
+// expiringAt returns the lock or semaphore after EXPIRE or PERSIST. These name no holder. With several holders, any of
+// them may be the caller, so all grants must last until at, and none may end sooner than its holder was told.
+func (v *view) expiringAt(l *lock, at int64) *lock {
+	next := *l.endAt(at)
+	if v.separatesGrants(l) {
+		next.holders = l.holders
+		next.holders.EditAll(func(h *holder.Holder) {
+			if h.Until >= v.now() { // neither expired nor unlimited
+				h.Until = laterExpiry(h.Until, at)
+			}
+		})
+	}
+	return next.seal()
+}
+
+// laterExpiry returns the later of two cluster clock times, of which 0 is never.
+func laterExpiry(a, b int64) int64 {
+	if a == 0 || b == 0 {
+		return 0
+	}
+	return max(a, b)
 }
 
 // withoutExpired removes the holders whose grants have expired. A node list's timer stays until it has fired.
@@ -134,8 +197,8 @@ func (l *lock) freeAt() int64 {
 	return max(l.delayEnd, x.Last+min(l.delay, math.MaxInt64-x.Last))
 }
 
-// endAt returns the lock after EXPIRE or PERSIST. at is the new expiry of all grants on the cluster clock, or 0
-// for PERSIST.
+// endAt returns the lock with a new expiry for all grants. at is a time on the cluster clock for EXPIRE, or 0 for
+// PERSIST.
 //
 // EXPIRE makes a semaphore non-permanent, and keeps it until at even without holders. It keeps a lock without
 // holders until at, instead of until the end of its delay.

@@ -2,6 +2,8 @@ package fsm
 
 import (
 	"fmt"
+	"slices"
+	"strings"
 	"testing"
 
 	"phonond/redisproto/feature"
@@ -40,6 +42,95 @@ func TestSettingALockRevokesItForAnotherValueOrBelowLevel7(t *testing.T) {
 		token := r.must("LOCK.ACQUIRE k me 5000").Elems[0].Int
 		r.must("SET k " + value + " PX 9000")
 		wantReply(t, r.line(fmt.Sprint("LOCK.CHECK k ", token)), resp.Int(0))
+	}
+}
+
+// grantTTLs returns the remaining TTL of each grant on the key k, oldest first.
+func (r *harness) grantTTLs() (ttls []int64) {
+	if e := r.m.ks[0].keys.Get([]byte("k")); e != nil && e.Val.lock() != nil {
+		for h := range e.Val.lock().holders.All {
+			ttls = append(ttls, remaining(&view{untracked: r.m}, h.Until))
+		}
+	}
+	return ttls
+}
+
+// withReaders returns a harness in which a holds the shared lock k for 5 s, and b for 60 s.
+func withReaders(t *testing.T, level int) *harness {
+	r := harnessAtLevel(t, level)
+	r.must("LOCK.ACQUIRE k a 5000 SHARED")
+	r.must("LOCK.ACQUIRE k b 60000 SHARED")
+	return r
+}
+
+func TestSettingASharedLockRenewsOnlyTheNamedReader(t *testing.T) {
+	for renewal, want := range map[string][]int64{
+		"SET k a XX PX 1000": {1000, 60000}, "SET k a IFEQ a PX 90000": {90000, 60000}, "PSETEX k 1000 a": {1000, 60000},
+		"SET k b XX PX 1000": {5000, 1000}, "SET k b KEEPTTL": {5000, 60000}, "SET k a PXAT 1": {0, 60000},
+		"SET k a": {-1, 60000}, "GETSET k b": {5000, -1}, "MSET k a": {-1, 60000},
+		"SET k stranger PX 1000": nil, "SET k stranger PXAT 1": nil,
+	} {
+		r := withReaders(t, feature.Owners)
+		r.must(renewal)
+		if got := r.grantTTLs(); !slices.Equal(got, want) {
+			t.Errorf("after %s: TTLs = %v, want %v", renewal, got, want)
+		}
+	}
+}
+
+func TestSettingANameWithSeveralGrantsShortensNone(t *testing.T) {
+	r := withReaders(t, feature.Owners)
+	r.must("SESSION.PUT s@eu 60000 me - cli - 0")
+	r.must("LOCK.ACQUIRE k a 30000 SHARED SESSION s@eu")
+	r.must("SET k a XX PX 9000")
+	if got, want := r.grantTTLs(), []int64{9000, 60000, 30000}; !slices.Equal(got, want) {
+		t.Errorf("TTLs = %v, want %v", got, want)
+	}
+}
+
+func TestExpireShortensNoGrantOfSeveralHolders(t *testing.T) {
+	for _, acquire := range []string{"LOCK.ACQUIRE k %s SHARED", "SEM.ACQUIRE k %s LIMIT 3"} {
+		for line, want := range map[string][]int64{
+			"PEXPIRE k 1000": {5000, 60000, -1}, "EXPIRE k 9": {9000, 60000, -1}, "GETEX k PX 9000": {9000, 60000, -1},
+			"PEXPIRE k 0": nil,
+		} {
+			r := harnessAtLevel(t, feature.Owners)
+			r.must("SESSION.PUT s@eu 60000 me - cli - 0")
+			for _, grant := range []string{"a 5000", "b 60000", "c 0 SESSION s@eu"} {
+				r.must(fmt.Sprintf(acquire, grant))
+			}
+			r.must(line)
+			if got := r.grantTTLs(); !slices.Equal(got, want) {
+				t.Errorf("%s, then %s: TTLs = %v, want %v", acquire, line, got, want)
+			}
+		}
+	}
+}
+
+func TestExtendScriptsShortenNoOtherReadersGrant(t *testing.T) {
+	for _, text := range LockScripts() {
+		script := lockScripts[ScriptSHA([]byte(text))]
+		if !strings.Contains(script.calls, "get") || !strings.Contains(script.calls, "pexpire") {
+			continue
+		}
+		r := withReaders(t, feature.Owners)
+		wantReply(t, r.do("EVAL", text, "1", "k", "a", "9000", "1"), resp.Int(1))
+		if got := r.grantTTLs(); len(got) != 2 || got[0] < 9000 || got[1] < 60000 {
+			t.Errorf("%s: TTLs = %v, want at least 9000 and 60000", script.name, got)
+		}
+	}
+}
+
+func TestRenewalChangesEveryReaderAtLevel7(t *testing.T) {
+	for renewal, want := range map[string][]int64{
+		"SET k a XX PX 1000": {1000, 1000}, "PEXPIRE k 1000": {1000, 1000},
+		"SET k b XX PX 1000": nil, "SET k a PXAT 1": nil,
+	} {
+		r := withReaders(t, feature.Attempts)
+		r.must(renewal)
+		if got := r.grantTTLs(); !slices.Equal(got, want) {
+			t.Errorf("after %s: TTLs = %v, want %v", renewal, got, want)
+		}
 	}
 }
 

@@ -28,6 +28,8 @@
 //     in the reply of "session.stop"
 //   - Level 8: "session.create", "session.head", "session.renew", "session.rebind" and snapshot 7; the user in an
 //     acquisition's signature
+//   - Level 8, for locks: SET renews only the grant of the reader that it names; EXPIRE shortens no grant of a key with
+//     several holders
 package feature
 
 // The levels. Their numbers are stored in logs, snapshots and backups.
