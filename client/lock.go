@@ -143,12 +143,19 @@ type Semaphore struct {
 	p     *Process
 	key   string
 	limit int
+	meta  string
 }
 
 // Semaphore returns the semaphore at key with limit permits, at least 1. All users must pass the same limit:
 // the cluster rejects a different one while permits are held.
 func (p *Process) Semaphore(key string, limit int) Semaphore {
 	return Semaphore{p: p, key: key, limit: limit}
+}
+
+// WithMeta returns the same semaphore, but its permits carry a text for operators: see [LockOptions.Meta].
+func (s Semaphore) WithMeta(meta string) Semaphore {
+	s.meta = meta
+	return s
 }
 
 // Permits are permits of a semaphore that this process holds.
@@ -170,7 +177,7 @@ func (s Semaphore) acquire(ctx context.Context, n int, mode waitMode) (*Permits,
 		command: "SEM.ACQUIRE",
 		kind:    "SEM",
 		keys:    []string{s.key},
-		options: []any{"LIMIT", s.limit, "PERMITS", n},
+		options: withOptional([]any{"LIMIT", s.limit, "PERMITS", n}, "META", s.meta),
 	}, mode)
 	if err != nil {
 		return nil, err

@@ -167,7 +167,7 @@ type grant interface {
 // acquire acquires the lock or a permit, according to the flags.
 func (j *lockJob) acquire(ctx context.Context, p *client.Process) (grant, error) {
 	how := client.LockOptions{Shared: j.shared, Delay: j.delay, Meta: j.meta}
-	switch s := p.Semaphore(j.name, j.limit); {
+	switch s := p.Semaphore(j.name, j.limit).WithMeta(j.meta); {
 	case j.limit > 0 && j.try:
 		return s.TryAcquire(ctx, 1)
 	case j.limit > 0:

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"os/signal"
 	"runtime"
 	"strconv"
 	"syscall"
@@ -123,6 +124,34 @@ func (c *child) signal(s syscall.Signal, group int) bool {
 	return syscall.Kill(to, s) == nil
 }
 
+// hasSurvivors reports whether processes of the command, other than daemons, have outlived it.
+func (c *child) hasSurvivors() bool {
+	if tracksOrphans {
+		return signalSession(0)
+	}
+	return !c.shared && syscall.Kill(-c.group, 0) == nil
+}
+
+// terminateSurvivors sends SIGTERM to the processes that hasSurvivors finds.
+func (c *child) terminateSurvivors() {
+	if tracksOrphans {
+		signalSession(syscall.SIGTERM)
+	} else if !c.shared {
+		syscall.Kill(-c.group, syscall.SIGTERM)
+	}
+}
+
+// asksToStop reports whether a signal is a request to exit. SIGHUP may only ask to reload a configuration.
+func asksToStop(s syscall.Signal) bool {
+	return s == syscall.SIGTERM || s == syscall.SIGINT || s == syscall.SIGQUIT
+}
+
+// endedBySignal reports whether a signal has killed a command, or the command reports one as shells do.
+func endedBySignal(status syscall.WaitStatus) bool {
+	reported := syscall.Signal(status.ExitStatus() - 128)
+	return status.Signaled() || asksToStop(reported) || reported == syscall.SIGHUP
+}
+
 // runChild runs the command, and terminates it early if the lock is lost or its session is about to expire.
 func (j *lockJob) runChild(p *client.Process, l grant, signals <-chan os.Signal, d jeopardyChan) error {
 	if l.Context().Err() != nil {
@@ -162,14 +191,18 @@ func (j *lockJob) runChild(p *client.Process, l grant, signals <-chan os.Signal,
 // The command must not outlive the lock. It is terminated if the lock is lost, if phononctl is killed, or if the
 // session is about to expire. It then gets SIGTERM, and SIGKILL after --kill-after, which is repeated until no
 // descendant is left.
+//
+// A script that a signal ends does not wait for the program that it was running. So after a signal, watchChild also
+// waits for the surviving processes. It does not kill them, because they may need long to shut down.
 func (j *lockJob) watchChild(
 	c *child, l grant, signals <-chan os.Signal, d jeopardyChan,
 ) (status syscall.WaitStatus, why string) {
 	ended := make(chan syscall.WaitStatus, 1)
 	go c.wait(ended)
 
-	exited := false
+	exited, askedToStop := false, false
 	var term, kill <-chan time.Time // when to send SIGTERM and SIGKILL
+	var poll, warn <-chan time.Time // when to look for survivors, and to say that they keep the lock
 	end := func(reason string) {
 		if why != "" {
 			return
@@ -189,7 +222,13 @@ func (j *lockJob) watchChild(
 				end("phononctl was killed")
 				continue
 			}
-			c.forward(s.(syscall.Signal))
+			stops := asksToStop(s.(syscall.Signal))
+			if stops && exited && askedToStop { // a shell's background programs ignore SIGINT and SIGQUIT
+				c.terminateSurvivors()
+			} else {
+				c.forward(s.(syscall.Signal))
+			}
+			askedToStop = askedToStop || stops
 		case at := <-d:
 			// Keep-alives are failing, and the session expires at this time; zero means that they work again. SIGTERM
 			// must come early enough for SIGKILL to precede the expiry.
@@ -214,9 +253,27 @@ func (j *lockJob) watchChild(
 				status = s
 				exited = true
 			}
-			// If the command has exited by itself, its descendants may live on. If it was terminated, wait for them
-			// too, until ended is closed.
-			running = more && why != ""
+			switch {
+			case why != "": // wait for all descendants, until ended is closed
+				running = more
+			case !more:
+				ended = nil
+			case askedToStop || endedBySignal(s):
+				poll, warn = time.After(0), time.After(j.killAfter)
+			default: // the command has finished, so its descendants may live on without the lock
+				running = false
+			}
+		case <-poll:
+			if why == "" {
+				running = c.hasSurvivors()
+				poll = time.After(killPause)
+			}
+		case <-warn:
+			if why == "" {
+				signal.Ignore(syscall.SIGTTOU) // the supervisor is in the background
+				fmt.Fprintf(os.Stderr, "phononctl: the command has ended, but %s stays locked until its processes exit\n",
+					sanitize(j.name))
+			}
 		}
 	}
 	return status, why

@@ -28,31 +28,7 @@ func killOrphans() bool { return signalDescendants(syscall.SIGKILL, 0) }
 // signalDescendants signals this process's descendants in a process group, or all of them if group is 0. It
 // reports whether any was alive.
 func signalDescendants(s syscall.Signal, group int) (sent bool) {
-	type process struct {
-		pid, group int
-		zombie     bool
-	}
-	children := map[int][]process{}
-	entries, _ := os.ReadDir("/proc")
-	for _, e := range entries {
-		pid, err := strconv.Atoi(e.Name())
-		if err != nil {
-			continue
-		}
-		// The format of stat is PID (NAME) STATE PARENT GROUP ...; NAME may have spaces and parentheses.
-		stat, _ := os.ReadFile("/proc/" + e.Name() + "/stat")
-		fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:])
-		if len(fields) < 3 {
-			continue // the process has exited
-		}
-		parent, _ := strconv.Atoi(string(fields[1]))
-		in, _ := strconv.Atoi(string(fields[2]))
-		children[parent] = append(children[parent], process{pid: pid, group: in, zombie: fields[0][0] == 'Z'})
-	}
-
-	for next := children[os.Getpid()]; len(next) > 0; next = next[1:] {
-		p := next[0]
-		next = append(next, children[p.pid]...)
+	for _, p := range descendants() {
 		if group == 0 || group == p.group {
 			err := syscall.Kill(p.pid, s)
 			if err == nil && !p.zombie {
@@ -61,4 +37,52 @@ func signalDescendants(s syscall.Signal, group int) (sent bool) {
 		}
 	}
 	return sent
+}
+
+// signalSession signals the descendants that are not daemons, which have a session of their own. It reports whether
+// any is alive, even one of another user.
+func signalSession(s syscall.Signal) (alive bool) {
+	own, _ := unix.Getsid(0)
+	for _, p := range descendants() {
+		if p.session == own && !p.zombie {
+			syscall.Kill(p.pid, s)
+			alive = true
+		}
+	}
+	return alive
+}
+
+// descendant is a process that this one has started, directly or not.
+type descendant struct {
+	pid, group, session int
+	zombie              bool
+}
+
+// descendants returns the descendants of this process, parents first.
+func descendants() []descendant {
+	children := map[int][]descendant{}
+	entries, _ := os.ReadDir("/proc")
+	for _, e := range entries {
+		pid, err := strconv.Atoi(e.Name())
+		if err != nil {
+			continue
+		}
+		// The format of stat is PID (NAME) STATE PARENT GROUP SESSION ...; NAME may have spaces and parentheses.
+		stat, _ := os.ReadFile("/proc/" + e.Name() + "/stat")
+		fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:])
+		if len(fields) < 4 {
+			continue // the process has exited
+		}
+		p := descendant{pid: pid, zombie: fields[0][0] == 'Z'}
+		parent, _ := strconv.Atoi(string(fields[1]))
+		p.group, _ = strconv.Atoi(string(fields[2]))
+		p.session, _ = strconv.Atoi(string(fields[3]))
+		children[parent] = append(children[parent], p)
+	}
+
+	all := children[os.Getpid()]
+	for i := 0; i < len(all); i++ {
+		all = append(all, children[all[i].pid]...)
+	}
+	return all
 }

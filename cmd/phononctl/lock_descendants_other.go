@@ -12,4 +12,5 @@ func adoptOrphans()                              {}
 func dieWithParent(*syscall.SysProcAttr)         {}
 func rename(string)                              {}
 func killOrphans() bool                          { return false }
+func signalSession(syscall.Signal) bool          { return false }
 func signalDescendants(syscall.Signal, int) bool { return false }

@@ -113,6 +113,16 @@ func TestHoldAtLeastKeepsLockAfterCommandExits(t *testing.T) {
 }
 
 // The exit code must be distinct from the command's, and the message must give the reason.
+func TestPermitOfLockCommandHasItsMeta(t *testing.T) {
+	t.Parallel()
+	r := newLockHarness(t)
+	r.start("lock", "uploads", "--limit", "2", "--meta", "batch 7", "--", "sleep", "600")
+	r.until("the permit", func() bool { return len(r.info("uploads").Holders) == 1 })
+	if got := r.info("uploads").Holders[0].Meta; got != "batch 7" {
+		t.Errorf("meta = %q", got)
+	}
+}
+
 func TestLockErrorsExitWith125AndExplain(t *testing.T) {
 	t.Parallel()
 	leaderless := clienttest.Start(t, map[string]any{

@@ -115,6 +115,84 @@ func TestLockLossKillsAllDescendantProcesses(t *testing.T) {
 	}
 }
 
+// slowToStop is a script whose foreground program outlives it after SIGTERM, until the file "stop" exists. It also
+// starts a daemon. All three write their pids.
+const slowToStop = `
+cd "$(dirname "$0")"
+echo $$ > script
+setsid sh -c 'echo $$ > daemon; exec sleep 600' &
+sh -c 'trap "" TERM; echo $$ > program; until test -e stop; do sleep 0.05; done'
+echo finished
+`
+
+// pid waits until a process has written its pid to a file, and kills that process when the test ends.
+func (r *lockHarness) pid(file string) int {
+	r.t.Helper()
+	r.until("the file "+file, func() bool { return r.readWords(file) != "" })
+	pid, err := strconv.Atoi(r.readWords(file))
+	mustSucceed(r.t, err)
+	r.t.Cleanup(func() {
+		if alive(pid) {
+			syscall.Kill(pid, syscall.SIGKILL)
+		}
+	})
+	return pid
+}
+
+func TestLockIsHeldUntilASignalledJobHasShutDown(t *testing.T) {
+	t.Parallel()
+	shared := newLockHarness(t)
+	for _, target := range []string{"phononctl", "script"} {
+		t.Run(target, func(t *testing.T) {
+			r := *shared
+			r.t, r.dir = t, t.TempDir()
+			path := filepath.Join(r.dir, "job.sh")
+			mustSucceed(t, os.WriteFile(path, []byte(slowToStop), 0o600))
+			job := exec.Command(r.program, "--addr", r.addr, "lock", "job", "--kill-after", "100ms", "--", "sh", path)
+			var err error
+			job.Stderr, err = os.Create(filepath.Join(r.dir, "stderr"))
+			mustSucceed(t, err)
+			mustSucceed(t, job.Start())
+			t.Cleanup(func() { job.Process.Kill() })
+			pids := map[string]int{"phononctl": job.Process.Pid, "script": r.pid("script")}
+			daemon, program := r.pid("daemon"), r.pid("program")
+
+			mustSucceed(t, syscall.Kill(pids[target], syscall.SIGTERM))
+			r.until("the warning", func() bool { return strings.Contains(r.readWords("stderr"), "job stays locked") })
+			if got := code(r.start("lock", "job", "--try", "--", "true")); got != exitTimeout || !alive(program) {
+				t.Errorf("the next job: exit code %d, want %d; the program runs: %v", got, exitTimeout, alive(program))
+			}
+			mustSucceed(t, os.WriteFile(filepath.Join(r.dir, "stop"), nil, 0o600))
+			if got := code(job); got != 128+int(syscall.SIGTERM) || !alive(daemon) {
+				t.Errorf("exit code %d; the daemon runs: %v", got, alive(daemon))
+			}
+		})
+	}
+}
+
+func TestBackgroundProcessOfAFinishedJobDoesNotKeepTheLock(t *testing.T) {
+	t.Parallel()
+	r := newLockHarness(t)
+	got := code(r.start("lock", "job", "--", "sh", "-c", "sleep 600 & echo $! > "+r.dir+"/background; exit 3"))
+	background := r.pid("background")
+	r.until("the background process", func() bool { return alive(background) })
+	if next := code(r.start("lock", "job", "--try", "--", "true")); got != 3 || next != 0 {
+		t.Errorf("exit codes %d and %d, want 3 and 0", got, next)
+	}
+}
+
+func TestRepeatedInterruptTerminatesBackgroundProcessesOfAJob(t *testing.T) {
+	t.Parallel()
+	r := newLockHarness(t)
+	job := r.start("lock", "job", "--", "sh", "-c", "sleep 600 & echo $! > "+r.dir+"/background; wait")
+	background := r.pid("background")
+	r.until("the background process to end", func() bool {
+		job.Process.Signal(syscall.SIGINT)
+		return !alive(background)
+	})
+	job.Wait()
+}
+
 // The command can read from the terminal, and ctrl-C and ctrl-Z reach it.
 func TestLockedCommandGetsTerminalInputAndSignals(t *testing.T) {
 	if testing.Short() {
