@@ -176,19 +176,26 @@ func lockEventsCmd(v *view, args [][]byte) resp.Value {
 	return resp.List(reply...)
 }
 
-// About reports whether the event matches pattern, which is a key or a prefix followed by "*". Session-end
-// events have no key, and match only "*".
+// About reports whether the event matches pattern, which is a key or a prefix followed by "*". An event on a key that
+// belongs to a resource also matches the resource's name. Session-end events have no key, and match only "*".
 func (e *LockEvent) About(db int, pattern string) bool {
-	prefix, many := strings.CutSuffix(pattern, "*")
 	switch {
 	case e.Key == "":
 		return pattern == "*"
 	case e.DB != db:
 		return false
-	case many:
-		return strings.HasPrefix(e.Key, prefix)
+	case matchesKeyOrPrefix(pattern, e.Key):
+		return true
 	}
-	return e.Key == pattern
+	name, ok := ResourceOf(e.Key)
+	return ok && matchesKeyOrPrefix(pattern, name)
+}
+
+func matchesKeyOrPrefix(pattern, key string) bool {
+	if prefix, many := strings.CutSuffix(pattern, "*"); many {
+		return strings.HasPrefix(key, prefix)
+	}
+	return key == pattern
 }
 
 func (e *LockEvent) reply() resp.Value {

@@ -50,3 +50,16 @@ func TestLockJournalDropsOldestEvents(t *testing.T) {
 		})
 	}
 }
+
+func TestEventsOfReferencesMatchTheNameOfTheirResource(t *testing.T) {
+	r := newHarness(t)
+	r.must("SESSION.PUT s@eu 60000 me - cli - 0")
+	r.must("REF.ACQUIRE app:r me SESSION s@eu")
+	for pattern, want := range map[string]int{
+		"app:*": 1, "app:r": 1, "phonon_app:r.nodelist": 1, "*": 1, "app:": 0, "app:r.*": 0, "other:*": 0,
+	} {
+		if events := r.do("TOLD", pattern, "0", "10").Elems[1:]; len(events) != want {
+			t.Errorf("%s matches %d events, want %d", pattern, len(events), want)
+		}
+	}
+}
