@@ -104,8 +104,10 @@ type Client struct {
 
 	hasMerge atomic.Bool  // the cluster is known to support REF.MERGE
 	maxBulk  atomic.Int64 // the nodes' maximum argument size (resp.max_bulk); 0 if unknown
-	window   window
-	jobs     jobFeatures
+	// configForbidden is set once CONFIG GET was denied, because each further attempt would add to ACL LOG.
+	configForbidden atomic.Bool
+	window          window
+	jobs            jobFeatures
 }
 
 // New returns a client, which connects on first use. Errors wrap [ErrConfig].

@@ -31,6 +31,26 @@ func TestWithLockTakesOptions(t *testing.T) {
 	}
 }
 
+func TestForbiddenSubscriptionIsNotRepeated(t *testing.T) {
+	t.Parallel()
+	node := clienttest.Start(t, map[string]any{
+		"SESSION.OPEN": "session", "SESSION.CLOSE": 1, "SESSION.KEEPALIVE": []any{3000, 0}, "LOCK.ACQUIRE": []any{7, -1, 1},
+		"SUBSCRIBE": clienttest.Error("NOPERM this user has no permissions to access one of the channels"),
+	})
+	p := process(t, open(t, Config{Addrs: []string{node.Addr}}), ProcessOptions{TTL: 3 * time.Second})
+	if _, err := p.Lock(t.Context(), "k", LockOptions{}); err != nil {
+		t.Fatal(err)
+	}
+	count := func(command string) int { return strings.Count(strings.Join(node.Received(), " "), command) }
+	// Three heartbeats take longer than the pause between subscriptions.
+	for end := time.Now().Add(testTimeout); count("SESSION.KEEPALIVE") < 3 && time.Now().Before(end); {
+		time.Sleep(10 * time.Millisecond)
+	}
+	if n := count("SUBSCRIBE"); n != 1 {
+		t.Errorf("%d subscriptions, want 1", n)
+	}
+}
+
 // Client.wait must not resend a blocking command after a disconnect; retrying is up to its caller.
 func TestBlockingAcquireIsNotResentAfterDisconnect(t *testing.T) {
 	node := clienttest.Start(t, nil, clienttest.Drop("LOCK.ACQUIRE", 1))

@@ -9,6 +9,8 @@ import (
 	"reflect"
 	"strconv"
 	"time"
+
+	"github.com/redis/go-redis/v9"
 )
 
 // mergeDialect is the form of REF.MERGE that an attempt uses. It depends on the cluster's release and on the user's
@@ -245,13 +247,17 @@ func (c *Client) checkSize(ctx context.Context, size int) (risky bool, err error
 	}
 
 	limit := c.maxBulk.Load()
-	if int64(size) > limit { // the cached limit is unset, or the nodes may have raised it since
+	// The cached limit may be unset, or the nodes may have raised it since.
+	if int64(size) > limit && !c.configForbidden.Load() {
 		var settings struct {
 			MaxBulk string `json:"proto_max_bulk_len"`
 		}
 		reply, err := c.doCancelable(ctx, "CONFIG", "GET", "proto-max-bulk-len")
 		if isUnavailable(err) {
 			return false, withOutcome(ErrNotApplied, err)
+		}
+		if redis.HasErrorPrefix(err, "NOPERM") {
+			c.configForbidden.Store(true)
 		}
 		if err == nil && decode(reflect.ValueOf(&settings).Elem(), reply) == nil {
 			limit, _ = strconv.ParseInt(settings.MaxBulk, 10, 64)

@@ -25,20 +25,29 @@ import (
 
 // listen subscribes to the session's channel until the process ends. Each message triggers a SESSION.KEEPALIVE,
 // which detects losses. So does each resubscription, since messages may have been missed.
+//
+// Releases up to 0.5.0 reject the subscription unless the user's rules allow the channel. Each further attempt would
+// only add to ACL LOG, so the regular heartbeats must then do for that session.
 func (p *Process) listen() {
 	for wait := time.Duration(0); pause(p.ctx, wait); wait = jitter(time.Second) {
 		session := p.current()
 		sub := p.c.redis.Subscribe(p.ctx, "__session__:"+session.id)
 		stop := context.AfterFunc(session.ctx, func() { sub.Close() })
-		p.receiveLosses(sub)
+		err := p.receiveLosses(sub)
 		if stop() {
 			sub.Close()
+		}
+		switch {
+		case redis.HasErrorPrefix(err, "NOPERM"):
+			<-session.ctx.Done()
+		case redis.HasErrorPrefix(err, "NOSESSION"):
+			signal(p.renewNow)
 		}
 	}
 }
 
-// receiveLosses receives messages until the connection breaks, or does not answer a PING.
-func (p *Process) receiveLosses(sub *redis.PubSub) {
+// receiveLosses receives messages until the subscription fails, or its connection does not answer a PING.
+func (p *Process) receiveLosses(sub *redis.PubSub) error {
 	asked := false // a PING is unanswered
 	for {
 		message, err := sub.ReceiveTimeout(p.ctx, p.o.TTL/heartbeatsPerTTL)
@@ -52,7 +61,7 @@ func (p *Process) receiveLosses(sub *redis.PubSub) {
 		case errors.As(err, &late) && late.Timeout() && !asked && sub.Ping(p.ctx) == nil:
 			asked = true
 		default:
-			return
+			return err
 		}
 	}
 }

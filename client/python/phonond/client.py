@@ -112,6 +112,7 @@ class Client:
 
         self.has_merge = False  # whether REF.MERGE has succeeded; a cluster never drops support for it
         self._accepted_size = SMALLEST_ARGUMENT_LIMIT
+        self._config_forbidden = False
         self._commands: Optional[Commands] = None
         self._mu = threading.RLock()
         self._idle: List[Link] = []
@@ -235,9 +236,8 @@ class Client:
         """Raises TooLargeError if a value exceeds the nodes' limit. A node would disconnect, hiding the outcome."""
         if size <= self._accepted_size:
             return
-        try:
-            limit = int(self.persist("CONFIG", "GET", "proto-max-bulk-len")[1])
-        except redis.ResponseError:  # this user may not run CONFIG GET: probe the limit with PING
+        limit = self._configured_size()
+        if limit is None:  # probe the limit with PING
             try:
                 self.persist("PING", bytes(size), within=self.patience)
             except (redis.ResponseError, UnknownOutcomeError) as error:
@@ -248,6 +248,16 @@ class Client:
         if size > limit:
             raise TooLargeError(f"{key} has {size} bytes, and the nodes' resp.max_bulk is {limit}")
         self._accepted_size = limit
+
+    def _configured_size(self) -> Optional[int]:
+        """Returns the nodes' limit for a value, or None if this user may not read it."""
+        if self._config_forbidden:  # each further attempt would add to ACL LOG
+            return None
+        try:
+            return int(self.persist("CONFIG", "GET", "proto-max-bulk-len")[1])
+        except redis.ResponseError as error:
+            self._config_forbidden = isinstance(error, redis.exceptions.NoPermissionError)
+            return None
 
     @contextmanager
     def link(self, within: Optional[float] = None) -> Iterator[Link]:

@@ -20,6 +20,7 @@ from ..runtime.coroutines import Loop, resolve
 from ..transport import replies
 from ..transport.link import Command, Link
 from .lease import Held, Lease
+from .subscription import Subscription
 
 logger = logging.getLogger("phonond")
 
@@ -260,6 +261,7 @@ class Session:
         # Dedicated connections, so that nothing delays a renewal: one for keepalives, one for loss notifications.
         control: Optional[Link] = None
         subscriber: Optional[Link] = None
+        subscription = Subscription(lease.id)
         due = now()
         jeopardy = False
         pause = FIRST_PAUSE
@@ -274,7 +276,8 @@ class Session:
                         control = self._connect(lease)
                     if subscriber is None:
                         subscriber = self._connect(lease)
-                        subscriber.call("SUBSCRIBE", "__session__:" + lease.id, within=self._request_timeout(lease))
+                        subscription.reset()
+                    if subscription.attempt(subscriber, self._request_timeout(lease)):
                         due = now()  # notifications may have been missed while unsubscribed
 
                     if now() >= due or self._wake:
