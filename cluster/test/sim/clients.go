@@ -63,6 +63,7 @@ func (r *run) newSuite() *suite.Suite {
 		Producers:      1,
 		CacheReaders:   2,
 		AppendInterval: interval,
+		RenewWithSet:   !r.has("upgrade-hold"),
 	})
 }
 

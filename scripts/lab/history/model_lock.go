@@ -205,6 +205,13 @@ func (l *lockModel) applyAnswered(s lockState, c *lockCall, op *Op, reply resp.V
 			next = l.granted(next, c, op, op.Return)
 		}
 		return fits, next
+	case c.action == setOwner && isNil(reply): // an older reader may hold the lock too
+		return true, s
+	case c.action == setOwner:
+		if reply.Str != "OK" || own < 0 || !s.holds(own) {
+			return false, s
+		}
+		return true, l.extended(s, own, c, op, op.Return)
 	case c.action == getOwner:
 		return reply.Kind != resp.Error && s.held(c.key, reply.Str) > 0, s
 	case c.action == getTTL:

@@ -17,6 +17,7 @@ const (
 	release                        // redis-py's release script
 	extend                         // redis-py's extend script: adds to the remaining TTL
 	replace                        // redis-py's extend or reacquire script: replaces the TTL
+	setOwner                       // SET of a reader's own name, if GET shows it: replaces that reader's TTL
 	getOwner                       // reads the lock's owner with GET
 	getTTL                         // reads the lock's remaining TTL with PTTL
 	acquire                        // LOCK.ACQUIRE and SEM.ACQUIRE
@@ -69,6 +70,11 @@ func parseLock(args []string) (c lockCall, ok bool) {
 		c.owner = args[2]
 		c.ttl, ok = millis(args[5])
 		return c, ok && args[2] != "" // the model uses "" for no owner
+	case name == "set" && len(args) == 7 && args[3] == "IFEQ" && args[4] == args[2] && args[5] == "PX":
+		c.action = setOwner
+		c.owner = args[2]
+		c.ttl, ok = millis(args[6])
+		return c, ok
 	case (name == "evalsha" || name == "eval") && len(args) >= 5 && args[2] == "1" && args[4] != "":
 		c.key = args[3]
 		ok = c.script(shaIn(args), args[4:])

@@ -16,6 +16,15 @@ var lockCommandHistories = []example{
 	{"two exclusive holders", false, `
 		1 0-10 LOCK.ACQUIRE l a 500 = [5 500 1]
 		2 20-30 LOCK.ACQUIRE l b 500 = [6 500 1]`},
+	{"a reader shortens its own grant with SET", true, `
+		1 0-10 LOCK.ACQUIRE l a 500 SHARED = [5 500 1]
+		1 20-30 SET l a IFEQ a PX 50 = OK
+		2 100-110 LOCK.ACQUIRE l c 500 = [6 500 1]`},
+	{"a reader shortens another's grant with SET", false, `
+		1 0-10 LOCK.ACQUIRE l a 500 SHARED = [5 500 1]
+		3 10-15 LOCK.ACQUIRE l b 500 SHARED = [6 500 1]
+		1 20-30 SET l a IFEQ a PX 50 = OK
+		2 100-110 LOCK.ACQUIRE l c 500 = [7 500 1]`},
 	{"token reused", false, `
 		1 0-10 LOCK.ACQUIRE l a 500 = [5 500 1]
 		1 40-50 LOCK.RELEASE l 5 = 0

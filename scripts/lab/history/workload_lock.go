@@ -15,6 +15,9 @@ import (
 // LockWorkload generates clients that open sessions and acquire locks, permits and references on a few keys
 // with one hash tag. [lockModel], [refModel] and [sessionBounds] state the guarantees.
 type LockWorkload struct {
+	// RenewWithSet makes readers also renew their locks with SET, which needs feature level 8 throughout.
+	RenewWithSet bool
+
 	name string
 	seed uint64
 
@@ -68,6 +71,13 @@ type LockClient struct {
 type heldGrant struct {
 	claim []string // the command that acquired the grant
 	token string
+}
+
+// isPlainReader reports whether the grant is shared, and its owner's name is enough to follow it in the model: it has no
+// session, and no node undoes it for a waiter that has left.
+func (h heldGrant) isPlainReader() bool {
+	has := func(option string) bool { return slices.Contains(h.claim, option) }
+	return has("SHARED") && !has("SESSION") && !has("WAIT")
 }
 
 // Client returns a client. number must be unique in the history.
@@ -156,6 +166,10 @@ func (c *LockClient) millis(low, high time.Duration) string {
 func (c *LockClient) use(h heldGrant) []string {
 	dialect := h.claim[0][:len(h.claim[0])-len("ACQUIRE")]
 	key := h.claim[1]
+	if c.w.RenewWithSet && h.isPlainReader() && c.rng.IntN(2) == 0 {
+		owner := h.claim[2]
+		return cmd("SET", key, owner, "IFEQ", owner, "PX", c.millis(minLockTTL, maxLockTTL))
+	}
 	switch c.rng.IntN(8) {
 	case 0, 1:
 		return cmd(dialect+"RENEW", key, h.token, c.millis(minLockTTL, maxLockTTL))
