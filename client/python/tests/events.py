@@ -72,7 +72,7 @@ class EventsCase(Case):
         """Returns a proxy and a process that connects through it. released emulates a server without REF.MERGE."""
         proxy = CommandProxy(nodes()[0], released)
         self.addCleanup(proxy.close)
-        client = phonond.Client(proxy.address, db=1, timeout=timeout, decode_responses=decode_responses)
+        client = phonond.Client(proxy.address, db=1, timeout=timeout, decode_responses=decode_responses, **self.login)
         self.addCleanup(client.close)
         return proxy, self.process(client=client, **options)
 

@@ -82,16 +82,31 @@ def _free_ports():
 
 
 class Case(unittest.TestCase):
-    """A test case with a client and a unique key prefix."""
+    """A test case with clients and a unique key prefix.
+
+    The code under test uses app, or another client with the same login. The test itself uses client, which is never
+    restricted.
+    """
+
+    prefix = "test."
 
     def setUp(self):
-        phonond.configure(nodes())
         self.client = phonond.Client(nodes(), db=1)
         self.addCleanup(self.client.close)
-        self.name = "test." + uuid.uuid4().hex
+        self.name = self.prefix + uuid.uuid4().hex
+        self.login = self.create_user()
+        phonond.configure(nodes(), **self.login)
+        self.app = self.client
+        if self.login:
+            self.app = phonond.Client(nodes(), db=1, **self.login)
+            self.addCleanup(self.app.close)
+
+    def create_user(self) -> dict[str, str]:
+        """Returns the options with which the code under test logs in."""
+        return {}
 
     def process(self, **options):
-        process = phonond.Process(options.pop("client", self.client), **options)
+        process = phonond.Process(options.pop("client", self.app), **options)
         self.addCleanup(process.close)
         return process
 

@@ -52,7 +52,7 @@ class AggregatorCase(Case):
         self.writes.update(row["key"] for row in rows)
 
     def adder(self, fields: Any = None, **options: Any) -> phonond.Aggregator:
-        options = {"client": self.client, "on_error": self.errors.append, **options}
+        options = {"client": self.app, "on_error": self.errors.append, **options}
         aggregator = phonond.Aggregator(self.name, fields or {"n": "sum"}, **options)
         self.addCleanup(exits.forget_aggregator, aggregator)
         return aggregator
@@ -154,7 +154,7 @@ class AggregatorTest(AggregatorCase):
             self.assertIsNone(first.position("log"))
 
     def test_flush_outlasts_the_timeout_while_it_makes_progress(self) -> None:
-        client = phonond.Client(nodes(), db=self.client.db, timeout=2)
+        client = phonond.Client(nodes(), db=self.client.db, timeout=2, **self.login)
         self.addCleanup(client.close)
         with mock.patch.multiple(sender, BATCH_ROWS=1, PIPELINED_BATCHES=1):
             views = self.adder(client=client)
@@ -172,7 +172,7 @@ class AggregatorTest(AggregatorCase):
 
     def test_concurrent_tasks_add_from_a_source_in_call_order(self) -> None:
         async def add() -> None:
-            views = phonond.asyncio.Aggregator(self.name, {"n": "sum"}, client=self.client)
+            views = phonond.asyncio.Aggregator(self.name, {"n": "sum"}, client=self.app)
             await asyncio.gather(*[views.add("home", {"n": 1}, source="log", position=i) for i in range(200)])
             await views.close()
         asyncio.run(add())
@@ -275,7 +275,7 @@ class AggregatorTest(AggregatorCase):
     def test_unreachable_cluster_makes_add_raise_with_bounded_memory(self) -> None:
         proxy = Proxy(nodes()[0])
         self.addCleanup(proxy.close)
-        client = phonond.Client(proxy.address, db=1, reply_timeout=0.5, timeout=1)
+        client = phonond.Client(proxy.address, db=1, reply_timeout=0.5, timeout=1, **self.login)
         self.addCleanup(client.close)
         with mock.patch.multiple(sender, BATCH_ROWS=10, QUEUE_EVENTS=100):
             views, added = self.adder(client=client), 0
@@ -329,7 +329,7 @@ class AggregatorTest(AggregatorCase):
 
     def test_asyncio_with_coroutines_and_with_plain_functions(self) -> None:
         async def run(**options: Any) -> None:
-            async with phonond.asyncio.Aggregator(self.name, {"n": "sum"}, client=self.client, **options) as views:
+            async with phonond.asyncio.Aggregator(self.name, {"n": "sum"}, client=self.app, **options) as views:
                 after = await views.position("log") or 0
                 assert isinstance(after, int)
                 await views.add("home", {"n": 1}, source="log", position=after + 1)

@@ -149,7 +149,8 @@ class LockTest(Case):
 
     def test_late_acquire_on_a_hung_node_does_not_leak_the_lock(self):
         proxy = Proxy(nodes()[0])
-        client = phonond.Client({"a": [proxy.address], "b": [nodes()[1]]}, region="a", db=1, reply_timeout=0.5)
+        client = phonond.Client({"a": [proxy.address], "b": [nodes()[1]]}, region="a", db=1, reply_timeout=0.5,
+                                **self.login)
         self.addCleanup(client.close)
         process = self.process(client=client, ttl=3)
         with process.lock(self.name):

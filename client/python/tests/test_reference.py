@@ -29,7 +29,7 @@ class ReferenceTest(EventsCase):
             second.times_modified()
 
     def test_on_completion_takes_over_from_a_dead_process(self):
-        dies = phonond.Process(self.client)
+        dies = phonond.Process(self.app)
         dies.reference(self.name)
         done = []
         self.process(ttl=1).on_completion(self.name, done.append)

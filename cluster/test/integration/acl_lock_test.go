@@ -3,8 +3,6 @@ package integration
 import (
 	"fmt"
 	"net/url"
-	"os"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -119,11 +117,7 @@ func TestLockCommandsHideStringValuesDuringUpgrade(t *testing.T) {
 // TestViewerRoleIsReadOnly tests the ACL rules that the manual gives for a console viewer.
 func TestViewerRoleIsReadOnly(t *testing.T) {
 	t.Parallel()
-	manual, err := os.ReadFile("../../../docs/security.md")
-	row := regexp.MustCompile("a viewer of the console.*`on >PASSWORD (.*)`").FindSubmatch(manual)
-	if row == nil {
-		t.Fatalf("docs/security.md has no rules for a viewer: %v", err)
-	}
+	rules := manualRules(t, "a viewer of the console")
 	harmless := strings.Fields(`auth hello quit reset ping phonon.status phonon.members phonon.groups phonon.regions phonon.history phonon.place|list
 		phonon.mirror|status lock.top lock.list lock.info lock.audit lock.stats lock.deadlocks session.list ref.list ref.pending ref.info ref.held
 		ref.records ref.inspect agg.info select`)
@@ -131,7 +125,7 @@ func TestViewerRoleIsReadOnly(t *testing.T) {
 		admin := c.Client("us-1")
 		defer admin.Close()
 		c.waitLevel(admin)
-		viewer := c.login("us-1", "viewer", strings.ReplaceAll(string(row[1]), `\|`, "|"))
+		viewer := c.login("us-1", "viewer", rules)
 		defer viewer.Close()
 		tried := 0
 		for _, name := range admin.Do("COMMAND", "LIST").Elems {

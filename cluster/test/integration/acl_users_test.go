@@ -210,3 +210,29 @@ func TestEveryCommandChecksPermissions(t *testing.T) {
 		}
 	}, Region{Name: "eu", Nodes: 1})
 }
+
+func TestRestartedNodeServesNoPermissionThatWasRevokedWhileItWasDown(t *testing.T) {
+	t.Parallel()
+	withCluster(t, func(t *testing.T, c *Cluster) {
+		admin := c.Client("eu-1")
+		defer admin.Close()
+		c.waitLevel(admin)
+		admin.mustDo("ACL", "SETUSER", "bob", "on", ">pw", "~*", "+@all")
+		c.Crash("eu-3")
+		c.Wait("a write without eu-3", func() bool { return !admin.Do("SET", "up", "1").IsError() })
+		admin.mustDo("ACL", "SETUSER", "bob", "-set")
+		for _, peer := range []string{"eu-1", "eu-2"} { // so that its replica of the system group catches up late
+			c.Net.Latency("eu-3", peer, 200*time.Millisecond)
+		}
+		c.Start("eu-3")
+		bob := c.Client("eu-3")
+		defer bob.Close()
+		bob.mustDo("AUTH", "bob", "pw")
+		for v := bob.Do("SET", "k", "v"); !strings.HasPrefix(v.Str, "NOPERM "); v = bob.Do("SET", "k", "v") {
+			if !strings.HasPrefix(v.Str, "LOADING ") {
+				t.Fatalf("SET = %v, want LOADING or NOPERM", v)
+			}
+			time.Sleep(time.Millisecond)
+		}
+	}, Region{Name: "eu", Nodes: 3})
+}

@@ -86,7 +86,9 @@ func TestCacheEvictsByLRUAndExpiry(t *testing.T) {
 		if err := cache.Set(ctx, "d", record{"4"}); err != nil {
 			t.Fatal(err)
 		}
-		c.Wait("the evicted record to be stored", func() bool { return cl.Redis().Exists(ctx, "phonon_phonon_a.completions").Val() == 0 })
+		operator := c.Client("east-1")
+		defer operator.Close()
+		c.Wait("the evicted record to be stored", func() bool { return operator.Do("EXISTS", "phonon_phonon_a.completions").Int == 0 })
 		expect("above capacity", "a:0+2")
 		if _, ok := cache.Get("a"); ok || cache.Len() != 3 {
 			t.Errorf("after eviction: a cached = %t, Len = %d; want false, 3", ok, cache.Len())

@@ -85,7 +85,7 @@ func (c *Cluster) processOver(wrap func(net.Conn) (net.Conn, error), o client.Pr
 		regions[name[:4]] = append(regions[name[:4]], addr(name, respPort))
 	}
 	cl, err := client.New(client.Config{
-		Regions: regions, Region: "east", Password: password, DialTimeout: time.Second,
+		Regions: regions, Region: "east", Username: c.appUser, Password: password, DialTimeout: time.Second,
 		Dial: func(ctx context.Context, _, addr string) (net.Conn, error) {
 			conn, err := c.Net.Host("process", "").Dial(ctx, addr)
 			if err != nil {
@@ -201,6 +201,8 @@ func TestGoClientLockLifecycle(t *testing.T) {
 		ctx := context.Background()
 		cl, p := c.openProcess(client.ProcessOptions{TTL: 3 * time.Second})
 		defer cl.Close()
+		operator := c.Client("east-1")
+		defer operator.Close()
 		check := func(err error) {
 			t.Helper()
 			if err != nil {
@@ -238,8 +240,7 @@ func TestGoClientLockLifecycle(t *testing.T) {
 		// A forced release: the holder is notified immediately.
 		l, err = p.Lock(ctx, "{r}k", client.LockOptions{})
 		check(err)
-		_, err = cl.Do(ctx, "LOCK.FORCE", "{r}k", fmt.Sprint(l.Token()), "REASON", "test")
-		check(err)
+		operator.mustDo("LOCK.FORCE", "{r}k", fmt.Sprint(l.Token()), "REASON", "test")
 		forced := time.Now()
 		<-l.Context().Done()
 		if since := time.Since(forced); since > 100*time.Millisecond || !errors.Is(context.Cause(l.Context()), client.ErrLost) {
@@ -273,8 +274,7 @@ func TestGoClientLockLifecycle(t *testing.T) {
 		}
 		// If the callback only waits for its context, WithLock returns an error that names the lost lock.
 		err = p.WithLock(ctx, "{r}k", func(ctx context.Context, l *client.Lock) error {
-			_, err := cl.Do(ctx, "LOCK.FORCE", "{r}k", fmt.Sprint(l.Token()))
-			check(err)
+			operator.mustDo("LOCK.FORCE", "{r}k", fmt.Sprint(l.Token()))
 			<-ctx.Done()
 			return ctx.Err()
 		})
@@ -282,8 +282,8 @@ func TestGoClientLockLifecycle(t *testing.T) {
 			t.Errorf("WithLock after a forced release = %v, want ErrLost and Canceled", err)
 		}
 		check(p.Close(ctx))
-		if v, err := cl.Do(ctx, "DBSIZE"); err != nil || v != int64(0) {
-			t.Errorf("%v keys are left: %v", v, err)
+		if v := operator.Do("DBSIZE"); v.IsError() || v.Int != 0 {
+			t.Errorf("keys are left: %v", v)
 		}
 		if _, err := p.Lock(ctx, "k", client.LockOptions{}); !errors.Is(err, client.ErrClosed) {
 			t.Errorf("Lock on a closed process = %v, want ErrClosed", err)

@@ -42,7 +42,7 @@ func withSetup(t *testing.T, prepare func(*Cluster), test func(t *testing.T, c *
 			tooLate := c.Level != 0 && time.Since(began) >= 2*time.Second
 			if !tooLate {
 				defer c.Close() // also after t.Fatal, or the bubble would panic and hide the other tests' results
-				test(t, c)
+				c.asUserOf(t, test)
 				return
 			}
 			c.Close()

@@ -26,6 +26,7 @@ type Cluster struct {
 	*clustertest.Cluster
 	t       testing.TB
 	regions []Region // the initial ones
+	appUser string   // the user of the Go client's processes; "" for the default user
 }
 
 // Client is the same for the harness's client.
@@ -39,7 +40,7 @@ func New(t testing.TB, regions ...Region) *Cluster {
 	for _, r := range regions {
 		list = append(list, clustertest.Region(r))
 	}
-	return &Cluster{clustertest.New(t, list...), t, regions}
+	return &Cluster{Cluster: clustertest.New(t, list...), t: t, regions: regions}
 }
 
 func (c *Cluster) Client(node string) *Client {
