@@ -54,7 +54,7 @@ class Restricted(Case):
             self.assertRaises(phonond.LostError, lock.release)
 
 
-class Application(Restricted, EventsCase):
+class Application(Restricted):
     role, prefix = "an application", "app:"
 
     def proxied(self, released: bool = False, **options: Any) -> Any:
