@@ -17,13 +17,13 @@ const (
 	release                        // redis-py's release script
 	extend                         // redis-py's extend script: adds to the remaining TTL
 	replace                        // redis-py's extend or reacquire script: replaces the TTL
-	setOwner                       // SET of a reader's own name, if GET shows it: replaces that reader's TTL
 	getOwner                       // reads the lock's owner with GET
 	getTTL                         // reads the lock's remaining TTL with PTTL
 	acquire                        // LOCK.ACQUIRE and SEM.ACQUIRE
 	renew                          // LOCK.RENEW, which identifies the grant by its fencing token
 	releaseToken                   // LOCK.RELEASE, which identifies the grant by its fencing token
 	checkToken                     // LOCK.CHECK, which identifies the grant by its fencing token
+	setOwner                       // SET of a reader's own name, if GET shows it: replaces that reader's TTL
 )
 
 // lockCall is a parsed operation on a lock or a semaphore.

@@ -64,6 +64,7 @@ type LockClient struct {
 	lastKeepAlive time.Time     // when the client last sent SESSION.KEEPALIVE or SESSION.OPEN
 	held          []heldGrant   // the grants that the client believes it holds; some may have expired
 	retryAcquire  []string      // an acquire command with an unknown outcome, to be retried
+	planned       [][]string    // commands to send next
 	refers        referrer
 }
 
@@ -132,6 +133,11 @@ func (c *LockClient) next() []string {
 		c.lastKeepAlive = time.Now()
 		return cmd("SESSION.OPEN", strconv.FormatInt(c.ttl.Milliseconds(), 10), "ID", c.w.name+"-"+c.name())
 	}
+	if len(c.planned) > 0 {
+		args := c.planned[0]
+		c.planned = c.planned[1:]
+		return args
+	}
 	if again := c.retryAcquire; again != nil {
 		c.retryAcquire = nil
 		if n%4 != 0 {
@@ -167,8 +173,7 @@ func (c *LockClient) use(h heldGrant) []string {
 	dialect := h.claim[0][:len(h.claim[0])-len("ACQUIRE")]
 	key := h.claim[1]
 	if c.w.RenewWithSet && h.isPlainReader() && c.rng.IntN(2) == 0 {
-		owner := h.claim[2]
-		return cmd("SET", key, owner, "IFEQ", owner, "PX", c.millis(minLockTTL, maxLockTTL))
+		return c.renewWithSet(h)
 	}
 	switch c.rng.IntN(8) {
 	case 0, 1:
@@ -179,6 +184,21 @@ func (c *LockClient) use(h heldGrant) []string {
 		return h.claim
 	}
 	return cmd(dialect+"RELEASE", key, h.token)
+}
+
+// renewWithSet returns a SET that renews a reader's grant, if that reader is the oldest.
+func (c *LockClient) renewWithSet(h heldGrant) []string {
+	key, owner := h.claim[1], h.claim[2]
+	return cmd("SET", key, owner, "IFEQ", owner, "PX", c.millis(minLockTTL, maxLockTTL))
+}
+
+// planSecondReader may make the client join a new reader with a long TTL, and then renew the first. Chance alone rarely
+// brings a renewal and two readers together.
+func (c *LockClient) planSecondReader(first heldGrant) {
+	if c.w.RenewWithSet && first.isPlainReader() && len(c.planned) == 0 && c.rng.IntN(2) == 0 {
+		ttl := strconv.FormatInt(maxLockTTL.Milliseconds(), 10)
+		c.planned = [][]string{cmd("LOCK.ACQUIRE", first.claim[1], c.name(), ttl, "SHARED"), c.renewWithSet(first)}
+	}
 }
 
 // acquireCommand returns a command that acquires a lock or permits, or reads the key.
@@ -253,6 +273,7 @@ func (c *LockClient) observe(args []string, v resp.Value, outcome Outcome) {
 		switch {
 		case outcome == Answered && len(v.Elems) == 3:
 			c.held = append(c.held, heldGrant{claim: args, token: strconv.FormatInt(v.Elems[0].Int, 10)})
+			c.planSecondReader(c.held[len(c.held)-1])
 		case outcome == Unknown && !reentrant: // a retry of a reentrant acquire would leave the hold count unknown
 			c.retryAcquire = args
 		}
