@@ -168,6 +168,10 @@ func (m *machine) expireHolders(db int, key string) {
 	changed := *e
 	l := e.lock().withoutExpired(&t.view)
 	changed.setLock(l.seal())
+	// Below feature level 8, the value stays the name of an expired reader until the lock next changes.
+	if l.mode == shared && l.holders.Len() > 0 && m.level >= feature.Owners {
+		changed.Value = object.Text(l.holders.First().Owner)
+	}
 	t.stage(db, []byte(key), false, changed)
 	t.commit()
 }

@@ -135,7 +135,7 @@ func setCmd(t *txn, args [][]byte) resp.Value {
 	if o.compares() && old != nil && !old.IsString() {
 		return resp.ErrWrongType
 	}
-	if !o.allows(old) {
+	if !o.allows(old) || o.compares() && t.showsExpiredReader(old, args[2]) {
 		if o.get {
 			return reply
 		}

@@ -107,6 +107,15 @@ func (v *view) separatesGrants(l *lock) bool {
 	return l.holders.Len() > 1 && v.hasLevel(feature.Owners)
 }
 
+// showsExpiredReader reports whether e is a shared lock whose value is the name of a reader with an expired grant. That
+// stays the value until the grant is swept, so a comparison with it does not show that the reader holds the lock.
+func (v *view) showsExpiredReader(e *record, name []byte) bool {
+	if e == nil || e.lock() == nil || e.lock().mode != shared || e.Str() != string(name) {
+		return false
+	}
+	return e.lock().withoutExpired(v).holders.ByName(e.Str()) == nil && v.hasLevel(feature.Owners)
+}
+
 // hasSeparateGrants is [view.separatesGrants] for a key.
 func (v *view) hasSeparateGrants(key []byte) bool {
 	e := v.find(key)

@@ -78,6 +78,16 @@ func TestSettingASharedLockRenewsOnlyTheNamedReader(t *testing.T) {
 	}
 }
 
+func TestConditionalSetOfAnExpiredReaderKeepsTheOthers(t *testing.T) {
+	r := withReaders(t, feature.Owners)
+	r.clock += 5001
+	wantReply(t, r.line("SET k a IFEQ a PX 1000"), resp.Null)
+	if got := r.grantTTLs(); len(got) == 0 || got[len(got)-1] < 50000 {
+		t.Errorf("TTLs = %v, want the grant of b", got)
+	}
+	wantReply(t, r.line("GET k"), resp.Str("b"))
+}
+
 func TestSettingANameWithSeveralGrantsShortensNone(t *testing.T) {
 	r := withReaders(t, feature.Owners)
 	r.must("SESSION.PUT s@eu 60000 me - cli - 0")
