@@ -107,7 +107,8 @@ class DocsTest(Case):
         with psycopg.connect(**start_postgres(self), autocommit=True) as db:
             db.execute((CHECKOUT / "docs/examples/schema.sql").read_text())
             self.count_growing_log("docs/aggregators.md", DSN=db.info.dsn)
-            self.assertEqual(db.execute("SELECT * FROM views ORDER BY page").fetchall(), [("/a", 2), ("/b", 1), ("/é", 1)])
+            rows = db.execute("SELECT * FROM views ORDER BY page").fetchall()
+            self.assertEqual(rows, [("/a", 2), ("/b", 1), ("/é", 1)])
 
     def test_examples_in_the_manual_run(self):
         blocks = code_blocks("docs/python.md")
