@@ -107,7 +107,10 @@ func (c *openResources) begin(s *script) {
 func (c *openResources) checkRejected(s *script, level int64) {
 	merge := cmd("REF.MERGE", referenced, "first", oldDigest, "too early")
 	tracked := slices.Concat(merge, cmd("MAXAGE", "1"))
-	gated := [][]string{slices.Concat(tracked, cmd("COALESCE"))}
+	var gated [][]string
+	if level < feature.Attempts {
+		gated = append(gated, slices.Concat(tracked, cmd("COALESCE")))
+	}
 	if level < feature.Jobs {
 		gated = append(gated,
 			tracked,
