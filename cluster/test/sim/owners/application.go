@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 )
@@ -170,11 +171,13 @@ func (a *application) open(l *lineage, owner user) *session {
 			s.opened = r
 		}
 		l.spent = l.spent || r.unknown
-		switch {
+		switch migration, _ := a.Migration(); {
 		case r.ok() && (l.id == "" || l.id == r.Str):
 			l.id = r.Str
 			a.count(Sessions)
 			return s
+		case r.ok() && migration > 0 && strings.HasPrefix(r.Str, l.name+"@"):
+			// The nodes of the region have started under different placements, so they open sessions in different groups.
 		case !r.unknown && !r.unavailable():
 			a.report(s, wrongReply, r)
 		}
