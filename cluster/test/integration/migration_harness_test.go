@@ -29,12 +29,17 @@ const (
 
 var migrationPayload = strings.Repeat("x", 24<<10)
 
-func withMigrationCluster(t *testing.T, via string, test func(t *testing.T, r *migrationCluster)) {
+func withMigrationCluster(t *testing.T, via string, test func(t *testing.T, r *migrationCluster), more ...func(*config.Config)) {
 	t.Helper()
 	r := &migrationCluster{}
 	withSetup(t, func(c *Cluster) {
 		r.Cluster = c
-		c.Configure = func(conf *config.Config) { conf.MaxMemory, conf.Disk.Low = memoryLimit, 2*lowDisk }
+		c.Configure = func(conf *config.Config) {
+			conf.MaxMemory, conf.Disk.Low = memoryLimit, 2*lowDisk
+			for _, configure := range more {
+				configure(conf)
+			}
+		}
 		c.Net.Latency("east", "west", migrationRTT)
 		c.Space = func(node string) (free, total uint64, err error) {
 			if free, ok := r.free.Load(node); ok {

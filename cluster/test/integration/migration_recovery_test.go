@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"phonond/cluster/config"
 	"phonond/cluster/internal/control/migration"
 	"phonond/cluster/internal/group"
 	"phonond/cluster/internal/group/groupapi"
@@ -262,6 +263,8 @@ func keysInBackup(t *testing.T, file *bytes.Buffer) int {
 // A node is partitioned as a migration begins, and then sends its client's command by the old placement.
 func TestCommandForAllKeysFromNodeThatMissedAMigration(t *testing.T) {
 	t.Parallel()
+	// The migration takes about seven seconds to start, and a partitioned node gives up after half its timeout.
+	outlastPartition := func(c *config.Config) { c.RequestTimeout = 30 * time.Second }
 	for line, want := range map[string]struct {
 		reply string
 		keys  int64
@@ -290,7 +293,7 @@ func TestCommandForAllKeysFromNodeThatMissedAMigration(t *testing.T) {
 				if v := r.admin.Do("DBSIZE"); v.Int != want.keys {
 					t.Errorf("DBSIZE = %+v, want %d", v, want.keys)
 				}
-			})
+			}, outlastPartition)
 		})
 	}
 }
