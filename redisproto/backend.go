@@ -64,9 +64,9 @@ type Backend interface {
 	// AnnounceSubscribers tells the other nodes what SetSubscribers has recorded, and waits until their Publish
 	// takes it into account. Cancelling ctx ends only the wait.
 	AnnounceSubscribers(ctx context.Context)
-	// QueryNodes calls [Server.HandleQuery] on every node, including this one, and returns the replies. It also
-	// returns an error reply if a node that may have clients has not answered.
-	QueryNodes(ctx context.Context, query [][]byte) (answers []resp.Value, incomplete resp.Value)
+	// QueryNodes calls [Server.HandleQuery] on every node, including this one, and returns the replies. For a
+	// node that does not answer, it may use [AnswerPubSub] instead. silent lists those nodes.
+	QueryNodes(ctx context.Context, query [][]byte) (answers []resp.Value, silent []string, errReply resp.Value)
 }
 
 // BatchKey identifies calls that may be executed as one batch. See [Backend].

@@ -2,7 +2,9 @@ package redisproto
 
 import (
 	"bytes"
+	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -24,6 +26,7 @@ type clientFilter struct {
 	addr, laddr string // remote and local address
 	kind, user  string // client type and ACL user
 	skipMe      bool   // do not close the connection that sent CLIENT KILL
+	except      int64  // the id of a client that does not match
 	none        bool   // an address is empty, and so matches no client
 }
 
@@ -32,7 +35,7 @@ func (f *clientFilter) fits(c *Client) bool {
 	if c.box.subs.total() > 0 {
 		kind = "pubsub"
 	}
-	return !f.none &&
+	return !f.none && c.id != f.except &&
 		(f.ids == nil || f.ids[c.id]) &&
 		(f.kind == "" || f.kind == kind) &&
 		(f.user == "" || f.user == c.User()) &&
@@ -49,44 +52,33 @@ func clientList(c *Client, args [][]byte) resp.Value {
 	if errReply := f.parseList(args); errReply.IsError() {
 		return errReply
 	}
-	if f.named() {
-		return c.listByID(args, &f)
+	switch cluster := c.srv.cfg.Mode == "cluster"; {
+	case f.named() && len(c.srv.clients.matching(&f)) == len(f.ids):
+		return verbatim(c.srv.list(&f))
+	case f.named(), !cluster:
+	case f.kind != "pubsub": // as in Redis Cluster, a node lists its own clients
+		return verbatim(c.srv.list(&f))
+	case !c.reportedTopics()(Topic{}): // programs match this list with PUBSUB NUMSUB
+		return verbatim("")
 	}
+	return c.listEverywhere(args)
+}
 
-	answers, errReply := c.queryVisibleNodes(args...)
-	unfiltered := len(args) == 2
-	if unfiltered && !errReply.IsError() && slices.ContainsFunc(answers, resp.Value.IsError) {
-		answers, errReply = c.listEachType(args)
+// listEverywhere executes CLIENT LIST on all nodes that answer.
+func (c *Client) listEverywhere(args [][]byte) resp.Value {
+	answers, _, errReply := c.srv.backend.QueryNodes(c.ctx, args)
+	// Nodes of release 0.4.0 reject a query without a filter. Every client is of type normal or pubsub.
+	if unfiltered := len(args) == 2; unfiltered && slices.ContainsFunc(answers, resp.Value.IsError) {
+		answers = nil
+		for _, kind := range []string{"normal", "pubsub"} {
+			some, _, _ := c.srv.backend.QueryNodes(c.ctx, [][]byte{args[0], args[1], []byte("TYPE"), []byte(kind)})
+			answers = append(answers, some...)
+		}
 	}
 	if errReply.IsError() {
 		return errReply
 	}
 	return joinLists(answers)
-}
-
-// listEachType is the fallback for nodes of release 0.4.0, which reject a CLIENT LIST query without a filter. Every
-// client is of type normal or pubsub, so two filtered queries cover them all.
-func (c *Client) listEachType(args [][]byte) (answers []resp.Value, errReply resp.Value) {
-	normal, normalErr := c.queryVisibleNodes(args[0], args[1], []byte("TYPE"), []byte("normal"))
-	pubsub, pubsubErr := c.queryVisibleNodes(args[0], args[1], []byte("TYPE"), []byte("pubsub"))
-	if pubsubErr.IsError() {
-		return nil, pubsubErr
-	}
-	return append(normal, pubsub...), normalErr
-}
-
-// listByID executes CLIENT LIST ID. The clients may be on any node, also in cluster mode, so it asks all nodes
-// rather than the visible ones. A node that does not answer matters only if some client was not found.
-func (c *Client) listByID(args [][]byte, f *clientFilter) resp.Value {
-	if len(c.srv.clients.matching(f)) == len(f.ids) {
-		return verbatim(c.srv.list(f))
-	}
-	answers, incomplete := c.srv.backend.QueryNodes(c.ctx, args)
-	list := joinLists(answers)
-	if incomplete.IsError() && strings.Count(list.Str, "\n") < len(f.ids) {
-		return incomplete
-	}
-	return list
 }
 
 // joinLists joins the nodes' replies to CLIENT LIST.
@@ -145,7 +137,8 @@ func (f *clientFilter) parseType(name []byte) (errReply resp.Value) {
 // CLIENT KILL address, or CLIENT KILL filter value [filter value ...]
 //
 // The first form is the old syntax: it does not spare the caller, and replies with OK or an error instead of a count.
-// A client selected by id or address is sought on the other nodes if it is not on this one.
+// A client selected by id or address is sought on the other nodes if it is not on this one, and a user's clients are
+// closed on all nodes. The other filters alone apply to this node, because operators drain a node with them.
 func clientKill(c *Client, args [][]byte) resp.Value {
 	oldSyntax := len(args) == 3
 	f := clientFilter{skipMe: !oldSyntax}
@@ -158,6 +151,9 @@ func clientKill(c *Client, args [][]byte) resp.Value {
 	}
 
 	killed := c.srv.kill(&f, c)
+	if f.user != "" && !f.named() {
+		return c.killUserElsewhere(f.user, args[2:], killed)
+	}
 	if f.named() && len(c.srv.clients.matching(&clientFilter{ids: f.ids, addr: f.addr})) == 0 {
 		elsewhere := c.countElsewhere(query)
 		if elsewhere.IsError() {
@@ -175,21 +171,64 @@ func clientKill(c *Client, args [][]byte) resp.Value {
 	return resp.OK
 }
 
-// countElsewhere sends CLIENT KILL or UNBLOCK for one client to all nodes, and adds up their replies. It fails if the
-// client was not found, and may be on a node that has not answered.
+// countElsewhere sends CLIENT KILL or UNBLOCK for one client to all nodes that answer, and adds up their replies.
 func (c *Client) countElsewhere(query [][]byte) resp.Value {
-	answers, incomplete := c.srv.backend.QueryNodes(c.ctx, query)
-	n := int64(0)
-	for _, answer := range answers {
-		n += answer.Int // a node of release 0.2.0 replies with an error, which counts as 0
+	answers, _, errReply := c.srv.backend.QueryNodes(c.ctx, query)
+	if errReply.IsError() {
+		return errReply
 	}
-	if n == 0 && incomplete.IsError() {
-		return incomplete
-	}
-	return resp.Int64(n)
+	return resp.Int(sum(answers))
 }
 
-// handleClientQuery runs CLIENT LIST, KILL by id or address, or UNBLOCK, on behalf of any node.
+// sum adds up the nodes' replies. An error, as from an older release, counts as 0.
+func sum(answers []resp.Value) (n int) {
+	for _, answer := range answers {
+		n += int(answer.Int)
+	}
+	return n
+}
+
+// killUserElsewhere completes a CLIENT KILL whose filters name a user, after it has closed some clients of this node. It
+// fails unless every node answers, because the caller takes a reply to mean that the user has no connection left.
+func (c *Client) killUserElsewhere(user string, filters [][]byte, killed int) resp.Value {
+	query := func(words ...string) (args [][]byte) {
+		for _, word := range append([]string{"CLIENT"}, words...) {
+			args = append(args, []byte(word))
+		}
+		return args
+	}
+	answers, silent, errReply := c.srv.backend.QueryNodes(c.ctx, append(query(killExcept, strconv.FormatInt(c.id, 10)), filters...))
+	killed += sum(answers)
+
+	// Nodes of release 0.5.0 and older close only a client that is named.
+	if slices.ContainsFunc(answers, resp.Value.IsError) {
+		list := c.listEverywhere(query("LIST"))
+		if list.IsError() {
+			errReply = list
+		}
+		for line := range strings.Lines(list.Str) {
+			fields := strings.Fields(line)
+			if id := strings.TrimPrefix(fields[0], "id="); slices.Contains(fields, "user="+user) && id != strconv.FormatInt(c.id, 10) {
+				killed += int(c.countElsewhere(append(query("KILL", "ID", id), filters...)).Int)
+			}
+		}
+	}
+
+	switch {
+	case errReply.IsError():
+		return errReply
+	case len(silent) > 0:
+		return resp.Err(fmt.Sprintf("TIMEOUT partially applied: closed %d connections, but node %s does not answer and may have more; "+
+			"retry when it is back", killed, strings.Join(silent, ", ")))
+	}
+	return resp.Int(killed)
+}
+
+// killExcept is the subcommand of the query CLIENT KILL-EXCEPT id filter value [filter value ...]. It spares the client
+// that has sent CLIENT KILL, which closes itself after its reply if need be.
+const killExcept = "KILL-EXCEPT"
+
+// handleClientQuery runs CLIENT LIST, KILL by id or address, [killExcept] or UNBLOCK, on behalf of any node.
 func (s *Server) handleClientQuery(args [][]byte) resp.Value {
 	var f clientFilter
 	switch strings.ToUpper(string(args[1])) {
@@ -199,6 +238,11 @@ func (s *Server) handleClientQuery(args [][]byte) resp.Value {
 		}
 	case "KILL":
 		if !f.parseKill(args[2:], &s.users).IsError() && f.named() {
+			return resp.Int(s.kill(&f, nil))
+		}
+	case killExcept:
+		if len(args) > 3 && !f.parseKill(args[3:], nil).IsError() {
+			f.except, _ = respcodec.Integer(args[2])
 			return resp.Int(s.kill(&f, nil))
 		}
 	case "UNBLOCK":
@@ -227,7 +271,8 @@ func (s *Server) kill(f *clientFilter, by *Client) (killed int) {
 	return killed
 }
 
-// parseKill parses the arguments that follow CLIENT KILL: filter value [filter value ...].
+// parseKill parses the arguments that follow CLIENT KILL: filter value [filter value ...]. Unless users is nil, it
+// must have a user that they name.
 func (f *clientFilter) parseKill(args [][]byte, users *users) resp.Value {
 	for ; len(args) > 0; args = args[2:] {
 		if len(args) == 1 {
@@ -253,7 +298,7 @@ func (f *clientFilter) parseKill(args [][]byte, users *users) resp.Value {
 			}
 		case "user":
 			f.user = string(value)
-			if users.named(f.user) == nil {
+			if users != nil && users.named(f.user) == nil {
 				return resp.Err("ERR No such user " + quoted(value))
 			}
 		case "skipme":

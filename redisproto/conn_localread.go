@@ -29,6 +29,7 @@ type localReads struct {
 	reader     LocalReader // nil until the client sends READONLY
 	allowStale bool        // reads may be stale: set by READONLY, cleared by READWRITE
 	always     bool        // the client was accepted by a [ReadOnlyListener]
+	toReplica  bool        // the client has sent READONLY in cluster mode, while this node was no master
 }
 
 func localReadCommands() []Command {
@@ -47,12 +48,14 @@ func localReadCommands() []Command {
 // READONLY
 func readOnly(c *Client, _ [][]byte) resp.Value {
 	c.localReads.enable(c.srv.cfg.NewLocalReader)
+	c.localReads.toReplica = c.srv.cfg.Mode == "cluster" && !c.srv.cfg.IsMaster()
 	return resp.OK
 }
 
 // READWRITE
 func readWrite(c *Client, _ [][]byte) resp.Value {
 	c.localReads.allowStale = false
+	c.localReads.toReplica = false
 	return resp.OK
 }
 

@@ -151,11 +151,11 @@ func (m *memBackend) Publish(_ context.Context, messages []Message) []int {
 func (*memBackend) SetSubscribers(Topic, int)           {}
 func (*memBackend) AnnounceSubscribers(context.Context) {}
 
-func (m *memBackend) QueryNodes(_ context.Context, query [][]byte) (answers []resp.Value, incomplete resp.Value) {
+func (m *memBackend) QueryNodes(_ context.Context, query [][]byte) (answers []resp.Value, _ []string, errReply resp.Value) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, s := range m.servers {
 		answers = append(answers, s.HandleQuery(query))
 	}
-	return answers, incomplete
+	return answers, nil, errReply
 }

@@ -1,10 +1,7 @@
 package redisproto
 
 import (
-	"bytes"
-	"maps"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -71,6 +68,16 @@ type hub struct {
 
 func (k topic) named(name string) Topic {
 	return Topic{Shard: k == shards, Pattern: k == patterns, Name: name}
+}
+
+func (t Topic) kind() topic {
+	switch {
+	case t.Shard:
+		return shards
+	case t.Pattern:
+		return patterns
+	}
+	return channels
 }
 
 func (h *hub) join(kind topic, name string, c *Client) {
@@ -163,41 +170,19 @@ func (h *hub) unauthorizedSubscribers() (list []*Client) {
 	return list
 }
 
-// HandleQuery answers a [Backend.QueryNodes] query about this node's clients. A query is a PUBSUB subcommand
-// (CHANNELS, NUMSUB, SHARDCHANNELS, SHARDNUMSUB), PATTERNS to list the subscribed patterns, CLIENT LIST, or
-// a CLIENT command that selects a single client.
-func (s *Server) HandleQuery(query [][]byte) resp.Value {
-	switch {
-	case len(query) == 0:
-		return resp.ErrSyntax
-	case len(query) > 1 && bytes.EqualFold(query[0], []byte("CLIENT")):
-		return s.handleClientQuery(query)
-	}
-	h := &s.hub
-	h.mu.RLock()
-	defer h.mu.RUnlock()
-	kind := channels
-	what := query[0]
-	if len(what) > 5 && bytes.EqualFold(what[:5], []byte("SHARD")) {
-		kind, what = shards, what[5:]
-	}
-	switch strings.ToUpper(string(what)) {
-	case "PATTERNS":
-		return resp.Strs(slices.Collect(maps.Keys(h.members[patterns]))...)
-	case "CHANNELS":
-		var names []string
-		for name := range h.members[kind] {
-			if len(query) == 1 || glob.Match(string(query[1]), name) {
-				names = append(names, name)
+// Count implements [Subscribers]. h.mu must be held.
+func (h *hub) Count(t Topic) int { return len(h.members[t.kind()][t.Name]) }
+
+// Topics implements [Subscribers]. h.mu must be held.
+func (h *hub) Topics(yield func(Topic) bool) {
+	for kind, byName := range h.members {
+		for name := range byName {
+			if !yield(topic(kind).named(name)) {
+				return
 			}
 		}
-		return resp.Strs(names...)
-	case "NUMSUB":
-		var pairs []resp.Value
-		for _, name := range query[1:] {
-			pairs = append(pairs, resp.Str(string(name)), resp.Int(len(h.members[kind][string(name)])))
-		}
-		return resp.List(pairs...)
 	}
-	return resp.ErrSyntax
 }
+
+// CloseSubscribers closes the connections that have a subscription, and returns their number.
+func (s *Server) CloseSubscribers() int { return s.kill(&clientFilter{kind: "pubsub"}, nil) }

@@ -221,7 +221,7 @@ func (b *backend) SetSubscribers(t redisproto.Topic, count int) { b.broker.SetSu
 
 func (b *backend) AnnounceSubscribers(ctx context.Context) { b.broker.Announce(ctx) }
 
-func (b *backend) QueryNodes(ctx context.Context, args [][]byte) ([]resp.Value, resp.Value) {
+func (b *backend) QueryNodes(ctx context.Context, args [][]byte) ([]resp.Value, []string, resp.Value) {
 	return b.broker.Query(ctx, args)
 }
 
@@ -288,7 +288,7 @@ func (b *backend) ChangeUsers(ctx context.Context, change func(rules map[string]
 		return change(s.Users)
 	})
 	if err == nil {
-		b.state.AwaitAll(ctx, s.Epoch)
+		b.state.AwaitResponsive(ctx, s.Epoch)
 	}
 	return err
 }

@@ -64,6 +64,8 @@ func (n *Node) respConfig() redisproto.Config {
 	rc.SessionOf = fsm.SessionOf
 	rc.AdoptSession = n.backend.adoptSession
 	rc.AuthorizeSession = n.backend.authorizeSession
+	rc.IsMaster = n.commands.info.IsMaster
+	rc.ReportedTopics = n.commands.info.ReportedTopics
 	rc.FilterLocks = fsm.FilterLocks
 	rc.MemoryFull = n.backend.rejectsOOM
 	rc.CheckFeatureLevel = n.backend.checkFeatureLevel

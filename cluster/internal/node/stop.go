@@ -71,6 +71,7 @@ func (n *Node) stop(ctx context.Context) {
 
 	n.stopClients(ctx)
 	if r := n.late.router.Get(); r != nil {
+		n.broker.Withdraw(ctx)
 		n.membership.ReportFinalPosition(ctx)
 		r.AbortDetached()
 		n.peers.Close()

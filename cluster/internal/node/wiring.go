@@ -176,7 +176,6 @@ func (n *Node) newBroker() *pubsub.Broker {
 		Groups: n.groups,
 		State:  n.state,
 		Tasks:  &n.tasks,
-		Gossip: &n.late.gossip,
 		Uptime: n.cfg.Uptime,
 		Server: &n.late.server,
 	})

@@ -25,6 +25,9 @@ func (r *Router) killScripts(ctx context.Context) resp.Value {
 	}
 	slices.Sort(nodes)
 	killed := tasks.Map(slices.Compact(nodes), func(node string) bool {
+		if r.peers.Silent(node) {
+			return false
+		}
 		out, err := r.peers.CallOnce(ctx, node, methodKill, nil)
 		return err == nil && len(out) > 0
 	})

@@ -1,7 +1,6 @@
 package integration
 
 import (
-	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -107,39 +106,6 @@ func TestAcquiringThroughAPoolLeavesTheSessionWithItsConnection(t *testing.T) {
 	}, twoByTwo...)
 }
 
-func TestRepliesAboutClientsAreCompleteOrErrors(t *testing.T) {
-	t.Parallel()
-	withCluster(t, func(t *testing.T, c *Cluster) {
-		asker, worker := c.Client("east-1"), c.Client("west-2")
-		defer asker.Close()
-		defer worker.Close()
-		worker.mustDo("CLIENT", "SETNAME", "worker")
-		id := fmt.Sprint(worker.Do("CLIENT", "ID").Int)
-		for _, list := range []string{"CLIENT LIST", "CLIENT LIST TYPE normal", "CLIENT LIST ID " + id} {
-			if v := asker.Do(strings.Fields(list)...); strings.Count(v.Str, " name=worker ") != 1 {
-				t.Errorf("%s = %q, want the client of the other node once", list, v.Str)
-			}
-		}
-		aboutSubscribers := []string{"PUBSUB NUMSUB lock", "PUBSUB CHANNELS", "PUBSUB NUMPAT"}
-		aboutClients := []string{"CLIENT LIST", "CLIENT LIST ID " + id, "CLIENT KILL ID " + id, "CLIENT UNBLOCK " + id}
-		wantIncomplete := func(queries []string) {
-			for _, query := range queries {
-				if v := asker.Do(strings.Fields(query)...); !strings.HasPrefix(v.Str, "TRYAGAIN ") || !strings.Contains(v.Str, "west-2") {
-					t.Errorf("%s while a node is silent = %+v, want TRYAGAIN with its name", query, v)
-				}
-			}
-		}
-		c.partitionFromPeers("west-2")
-		wantIncomplete(aboutClients)
-		c.Wait("CLIENT LIST to leave out the node", func() bool { return !asker.Do("CLIENT", "LIST").IsError() })
-		wantIncomplete(aboutSubscribers)
-		c.Net.HealAll()
-		c.Crash("west-2")
-		c.Wait("the node to refuse connections", func() bool { return !asker.Do("PUBSUB", "NUMPAT").IsError() })
-		asker.run(aboutSubscribers...)
-	}, twoByTwo...)
-}
-
 func TestValkeyNames(t *testing.T) {
 	t.Parallel()
 	withConfig(t, sentinelOn, func(t *testing.T, c *Cluster) {
@@ -167,23 +133,6 @@ func TestUntrackedAccessesAreErrors(t *testing.T) {
 		c.Wait("OBJECT IDLETIME to fail", func() bool { return client.Do("OBJECT", "IDLETIME", "k").IsError() })
 		if v := client.Do("CONFIG", "SET", "notify-keyspace-events", "Em"); !strings.Contains(v.Str, "key miss") {
 			t.Errorf("CONFIG SET of key miss events = %+v, want an error", v)
-		}
-	}, twoByTwo...)
-}
-
-func TestClusterModeNodeReportsItsOwnClients(t *testing.T) {
-	t.Parallel()
-	withConfig(t, clusterEnabled, func(t *testing.T, c *Cluster) {
-		subscriber := c.Subscribe("west-1", "SUBSCRIBE", "requests")
-		defer subscriber.Close()
-		for _, node := range c.Names() {
-			client := c.Client(node)
-			counted := client.Do("PUBSUB", "NUMSUB", "requests").Elems[1].Int == 1
-			listed := client.Do("CLIENT", "LIST", "TYPE", "pubsub").Str != ""
-			if want := node == "west-1"; counted != want || listed != want {
-				t.Errorf("node %s counts the subscriber of west-1: %t, and lists it: %t", node, counted, listed)
-			}
-			client.Close()
 		}
 	}, twoByTwo...)
 }

@@ -296,7 +296,7 @@ func (c *Commands) infoKeyspace() []redisproto.Field {
 	ctx, cancel := context.WithTimeout(c.Peers.Ctx, infoTimeout)
 	defer cancel()
 
-	owners := c.Table.Load().Owners(c.State.Load().RegionNames())
+	owners := slices.DeleteFunc(c.Table.Load().Owners(c.State.Load().RegionNames()), router.LacksQuorum)
 	var sizes [command.Databases]struct{ keys, expires, ttls int64 }
 	replies := tasks.Map(owners, func(name string) resp.Value {
 		return router.RunOne(ctx, 0, name, "KEYSPACE")

@@ -48,6 +48,10 @@ func (c *Commands) shards() []*shard {
 	defer cancel()
 	nodes := tasks.Map(c.Membership.Nodes(), func(node system.Node) *clusterNode {
 		n := &clusterNode{Node: node}
+		if c.Peers.Silent(node.ID) && c.Peers.Peer(node.ID).SilentFor(failAfter) {
+			n.failed = true
+			return n
+		}
 		var err error
 		n.groups, err = c.Survey.Node(ctx, node.ID)
 		switch {

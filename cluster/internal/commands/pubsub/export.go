@@ -80,7 +80,11 @@ func (b *Broker) Announce(ctx context.Context) {
 		tasks.Sleep(ctx, b.priorLeaseEnd-now)
 	}
 	for _, p := range peers {
-		b.awaitPeer(ctx, p, version, now+replyTimeout)
+		deadline := now + replyTimeout
+		if b.cfg.Peers.Silent(p.id) {
+			deadline = now
+		}
+		b.awaitPeer(ctx, p, version, deadline)
 	}
 }
 

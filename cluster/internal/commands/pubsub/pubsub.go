@@ -16,7 +16,6 @@ import (
 	"phonond/cluster/internal/control/metadata"
 	"phonond/cluster/internal/group"
 	"phonond/cluster/internal/late"
-	"phonond/cluster/internal/peer/gossip"
 	"phonond/cluster/internal/peer/rpc"
 	"phonond/cluster/internal/tasks"
 	"phonond/redisproto"
@@ -28,7 +27,6 @@ type Config struct {
 	Groups group.Local
 	State  *metadata.State
 	Tasks  *tasks.Tasks
-	Gossip *late.Value[*gossip.Gossip]
 	Uptime func() time.Duration // a monotonic clock that keeps running during machine suspend
 	Server *late.Value[*redisproto.Server]
 }
@@ -73,7 +71,10 @@ func New(cfg Config) *Broker {
 }
 
 // Start starts the exchange of subscriber counts. The node must be serving RPCs.
-func (b *Broker) Start() { close(b.started) }
+func (b *Broker) Start() {
+	close(b.started)
+	b.cfg.Tasks.Go(b.watchOwnSilence)
+}
 
 // MessagesLost counts unacknowledged messages, once per destination node.
 func (b *Broker) MessagesLost() int64 { return b.lost.Load() }

@@ -1,54 +1,50 @@
 package pubsub
 
 import (
-	"bytes"
 	"context"
 	"errors"
-	"slices"
-	"strings"
+	"time"
 
-	"phonond/cluster/internal/peer/gossip"
 	"phonond/cluster/internal/peer/rpc"
 	"phonond/cluster/internal/tasks"
+	"phonond/redisproto"
 	"phonond/redisproto/resp"
 )
 
-// Query runs a query about clients, such as PUBSUB CHANNELS, on all nodes. It returns the replies that arrive
-// in time, the local one first, and an error reply unless they cover all clients.
-func (b *Broker) Query(ctx context.Context, query [][]byte) (answers []resp.Value, incomplete resp.Value) {
-	answers = []resp.Value{b.cfg.Server.Get().HandleQuery(query)}
+// omitAfter is how long the subscribers of a silent node still count. A program may use a subscription as a lock, so a
+// node that only pauses must keep them; but other programs wait for an answer from each subscriber.
+const omitAfter = 30 * time.Second
+
+// Query runs a query about clients, such as PUBSUB CHANNELS, on all nodes, and returns the replies, the local one
+// first. silent lists the nodes that may be running, but have not answered. Their tables answer for them if they can.
+func (b *Broker) Query(ctx context.Context, query [][]byte) (answers []resp.Value, silent []string, errReply resp.Value) {
 	if !b.cfg.Peers.Replicas.Running() {
-		return answers, resp.Err("TRYAGAIN this node is starting, so the clients of other nodes are unknown")
+		return nil, nil, resp.Err("TRYAGAIN this node is starting, so the clients of other nodes are unknown")
 	}
+	answers = []resp.Value{b.cfg.Server.Get().HandleQuery(query)}
 	ctx, cancel := context.WithTimeout(ctx, replyTimeout)
 	defer cancel()
 	others := b.members()
-	var silent []string
-	replies := tasks.Map(others, func(p *peer) answer { return b.ask(ctx, p.id, query) })
-	for i, a := range replies {
-		switch {
+	for i, a := range tasks.Map(others, func(p *peer) answer { return b.ask(ctx, p.id, query) }) {
+		switch p := others[i]; {
 		case a.err == nil:
 			answers = append(answers, a.value)
 		case !errors.Is(a.err, rpc.ErrStopped):
-			silent = append(silent, others[i].id)
+			silent = append(silent, p.id)
+			if v := p.imported.answer(query); !v.IsError() && !b.cfg.Peers.Peer(p.id).SilentFor(omitAfter) {
+				answers = append(answers, v)
+			}
 		}
 	}
-	if len(silent) > 0 && !b.mayOmit(query, silent) {
-		incomplete = resp.Err("TRYAGAIN the reply would be incomplete: no answer from node " +
-			strings.Join(silent, ", ") + ", which may have clients")
-	}
-	return answers, incomplete
+	return answers, silent, errReply
 }
 
-// mayOmit reports whether a reply counts as complete without the silent nodes.
-//
-// It does for CLIENT if they are a minority that no node hears from, because their clients cannot use the cluster.
-// Without this exception, the job queue RQ could start no worker while a machine is off, since its workers list the
-// clients when they start. There is no exception for PUBSUB: a program may use a subscription as a lock, and would take
-// a missing subscriber for a free lock.
-func (b *Broker) mayOmit(query [][]byte, silent []string) bool {
-	minority := 2*len(silent) < len(b.members())+1
-	return bytes.EqualFold(query[0], []byte("CLIENT")) && minority && !slices.ContainsFunc(silent, b.aliveInGossip)
+// answer answers a query from the peer's last complete table. It returns an error reply unless the query is about
+// subscribers.
+func (in *imported) answer(query [][]byte) resp.Value {
+	in.mu.RLock()
+	defer in.mu.RUnlock()
+	return redisproto.AnswerPubSub(query, in.table)
 }
 
 type answer struct {
@@ -75,11 +71,4 @@ func (b *Broker) serveQuery(in []byte) ([]byte, error) {
 		return nil, err
 	}
 	return b.cfg.Server.Get().HandleQuery(query).AppendBinary(nil), nil
-}
-
-// aliveInGossip reports whether any node hears from node, as far as gossip knows.
-func (b *Broker) aliveInGossip(node string) bool {
-	return slices.ContainsFunc(b.cfg.Gossip.Get().Members(), func(m gossip.Member) bool {
-		return m.ID == node && m.Alive
-	})
 }

@@ -26,6 +26,20 @@ func (t table) set(topic redisproto.Topic, count int) {
 	}
 }
 
+// Count implements [redisproto.Subscribers].
+func (t table) Count(topic redisproto.Topic) int { return t.channels[topic] + t.patterns[topic] }
+
+// Topics implements [redisproto.Subscribers].
+func (t table) Topics(yield func(redisproto.Topic) bool) {
+	for _, m := range [...]map[redisproto.Topic]int{t.channels, t.patterns} {
+		for topic := range m {
+			if !yield(topic) {
+				return
+			}
+		}
+	}
+}
+
 func (t table) empty() bool { return len(t.channels)+len(t.patterns) == 0 }
 
 // count returns the number of receivers of a message, as [redisproto.Server.Deliver] would.

@@ -147,7 +147,7 @@ func (c *Commands) change(
 	if err != nil {
 		return resp.Err("ERR " + resp.OneLine(err.Error()))
 	}
-	c.State.AwaitAll(ctx, s.Epoch)
+	c.State.AwaitResponsive(ctx, s.Epoch)
 	return errReply
 }
 
@@ -364,7 +364,12 @@ func (c *Commands) longest() (longest runningFunction) {
 
 // FUNCTION STATS
 func (c *Commands) stats(*redisproto.Client, [][]byte) resp.Value {
-	answers := rpc.CallAllJSON[runningFunction](c.Peers, "function", nil)
+	answers := rpc.CallAll(c.Peers, func(ctx context.Context, node string) (runningFunction, error) {
+		if c.Peers.Silent(node) {
+			return runningFunction{}, rpc.ErrUnreachable
+		}
+		return rpc.CallJSON[runningFunction](ctx, c.Peers, node, "function", nil)
+	})
 	var longest runningFunction
 	for _, f := range answers {
 		if f.Name != "" && (longest.Name == "" || f.Ms > longest.Ms) {

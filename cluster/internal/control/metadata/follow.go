@@ -67,11 +67,26 @@ func (s *State) AwaitAll(ctx context.Context, epoch uint64) (missing []string) {
 	return s.Propagate(ctx, epoch)
 }
 
+// AwaitResponsive is like [State.AwaitAll], but skips the nodes that are known to be silent. They apply the change when
+// they catch up.
+func (s *State) AwaitResponsive(ctx context.Context, epoch uint64) {
+	s.awaiting.Lock()
+	defer s.awaiting.Unlock()
+	s.propagate(ctx, epoch, slices.DeleteFunc(s.otherNodes(), s.Peers.Silent))
+}
+
 // Propagate is like [State.AwaitAll], but does not queue behind other calls.
 func (s *State) Propagate(ctx context.Context, epoch uint64) (missing []string) {
+	return s.propagate(ctx, epoch, s.otherNodes())
+}
+
+func (s *State) otherNodes() []string {
+	return slices.DeleteFunc(s.Load().NodeIDs(), func(node string) bool { return node == s.Peers.Self })
+}
+
+func (s *State) propagate(ctx context.Context, epoch uint64, others []string) (missing []string) {
 	ctx, cancel := context.WithTimeout(ctx, FollowTimeout)
 	defer cancel()
-	others := slices.DeleteFunc(s.Load().NodeIDs(), func(node string) bool { return node == s.Peers.Self })
 	missing = tasks.Map(append(others, s.Peers.Self), func(node string) string {
 		if node == s.Peers.Self {
 			if !s.Await(ctx, epoch) {

@@ -179,7 +179,7 @@ func (s *State) Share(ctx context.Context, name, value string) error {
 	}
 	epoch, err := s.Set(ctx, name, value)
 	if err == nil {
-		s.AwaitAll(ctx, epoch)
+		s.AwaitResponsive(ctx, epoch)
 	}
 	return err
 }

@@ -83,9 +83,13 @@ var ErrStopped = errors.New("node is not running")
 
 // Ask is like [Peers.Call], for a question about a node's own clients. It retries until ctx is done, or until it is
 // clear that the node is not running: its machine refuses connections, and it has none to this node. A node that is
-// only silent may be paused or partitioned.
+// only silent may be paused or partitioned. If that is known, Ask fails at once with [ErrUnreachable].
 func (p *Peers) Ask(ctx context.Context, node, method string, in []byte) ([]byte, error) {
 	for {
+		// A refused dial is repeated, because that is quick, and the node may have started since.
+		if p.Silent(node) && !p.Peer(node).lastRefused() {
+			return nil, ErrUnreachable
+		}
 		out, err := p.CallOnce(ctx, node, method, in)
 		switch {
 		case err == nil, node == p.Self:

@@ -101,6 +101,9 @@ func (p *Peer) sendFrom(origin Origin, kind frameKind, fill func([]byte) []byte,
 		p.conn.seen = time.Now() // no reply was expected until now, so the liveness timeout starts here
 	}
 	p.expectReply()
+	if p.asked.IsZero() {
+		p.asked = time.Now()
+	}
 	p.announce()
 	if kind == frameNotify {
 		p.setOrigin(origin)
@@ -361,6 +364,7 @@ func (c *clientConn) noteActivity() {
 	c.seen = time.Now()
 	c.peer.heard = c.seen
 	c.peer.silent = time.Time{}
+	c.peer.asked = time.Time{}
 }
 
 // Read reads from the connection. Any data proves the peer alive, even part of a frame.

@@ -16,6 +16,7 @@ func (p *Peer) startDial() bool {
 		return false
 	}
 	p.dialing = true
+	p.dialed = time.Now()
 	p.addGreeting()
 	p.peers.running.Go(p.connect)
 	return true
@@ -53,6 +54,13 @@ func (p *Peer) refuses() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.conn == nil && p.refused && time.Since(p.failed) < redialInterval
+}
+
+// lastRefused reports whether the latest dial was refused, and no other has been hanging since.
+func (p *Peer) lastRefused() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.conn == nil && p.refused && (!p.dialing || time.Since(p.dialed) < pingInterval)
 }
 
 // use makes conn the peer's connection. The caller holds p.mu.

@@ -7,6 +7,8 @@ type liveness struct {
 	heard   time.Time // when data last arrived
 	spoke   time.Time // when frames were last written
 	silent  time.Time // since when a frame has gone without any data arriving from the peer; zero if none
+	asked   time.Time // like silent, but not set by the loss of an idle connection
+	dialed  time.Time // when the last dial began
 	failed  time.Time // when the last dial failed
 	refused bool      // the peer's machine refused that dial
 	probing bool      // a Probe ping is in flight
@@ -51,6 +53,22 @@ func (p *Peer) SilentFor(d time.Duration) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return !p.silent.IsZero() && time.Since(p.silent) >= d
+}
+
+// Silent reports whether a call that need not reach every node should skip this one, because a frame to it has gone
+// unanswered for [Timeout]. It then pings the node, so that a later call finds out if it is back.
+func (p *Peers) Silent(node string) bool {
+	if node == p.Self {
+		return false
+	}
+	peer := p.Peer(node)
+	peer.mu.Lock()
+	silent := !peer.asked.IsZero() && time.Since(peer.asked) >= Timeout
+	peer.mu.Unlock()
+	if silent {
+		peer.Probe()
+	}
+	return silent
 }
 
 // LostFor reports whether dialing fails and the peer has left frames unanswered for at least d.

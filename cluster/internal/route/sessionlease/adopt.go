@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"slices"
 
 	"phonond/cluster/internal/peer/rpc"
 	"phonond/fsm"
@@ -94,7 +95,8 @@ func (s *Sessions) independentUntil(c Conn, h head) context.Context {
 	return nil
 }
 
-// findConnState asks all nodes about a session's connection. It has closed if each of them denies it, or is not running.
+// findConnState asks about a session's connection: its node, or all if that is unknown. It has closed if each of them
+// denies it, or is not running.
 func (s *Sessions) findConnState(ctx context.Context, h head) connState {
 	q := connQuery{Session: h.id, Conn: h.bound}
 	if state := s.bindings.state(q); state != connElsewhere {
@@ -103,6 +105,9 @@ func (s *Sessions) findConnState(ctx context.Context, h head) connState {
 	ctx, cancel := context.WithTimeout(ctx, rpc.Timeout)
 	defer cancel()
 	nodes := s.cfg.Peers.Nodes()
+	if own := nodeOf(h.bound); own != "" {
+		nodes = slices.DeleteFunc(slices.Clone(nodes), func(node string) bool { return node != own })
+	}
 	answers := make(chan connState, len(nodes))
 	for _, node := range nodes {
 		go func() { answers <- s.askConnState(ctx, node, q) }()

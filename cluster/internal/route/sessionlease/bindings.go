@@ -21,7 +21,7 @@ type binding struct {
 	cancel  context.CancelFunc
 }
 
-// origin says how a binding came about. It is the last character of the binding's name.
+// origin says how a binding came about. A binding's name is RUN-NUMBER, the origin, and @NODE.
 type origin string
 
 const (
@@ -32,15 +32,22 @@ const (
 	unversioned origin = "u"
 )
 
-func isAdopted(name string) bool { return strings.HasSuffix(name, string(adopted)) }
+func isAdopted(name string) bool { return strings.Contains(name, string(adopted)+"@") }
+
+// nodeOf returns the node of a binding, or "" if its name is from release 0.5.0 or older.
+func nodeOf(name string) string {
+	_, node, _ := strings.Cut(name, "@")
+	return node
+}
 
 // maxBound limits the sessions bound to one connection, since each costs a goroutine.
 const maxBound = 1000
 
 // bindings holds the bindings of one node.
 type bindings struct {
-	ctx context.Context
-	run string // a random id of this process, with which the names start
+	ctx  context.Context
+	node string
+	run  string // a random id of this process, with which the names start
 
 	mu        sync.Mutex
 	last      int64                 // the number of the latest binding
@@ -48,8 +55,8 @@ type bindings struct {
 	count     map[int64]int         // by connection id
 }
 
-func newBindings(ctx context.Context) *bindings {
-	return &bindings{ctx: ctx, run: randomName(), bySession: map[string][]*binding{}, count: map[int64]int{}}
+func newBindings(ctx context.Context, node string) *bindings {
+	return &bindings{ctx: ctx, node: node, run: randomName(), bySession: map[string][]*binding{}, count: map[int64]int{}}
 }
 
 // add returns a new binding of a session to c, or nil if c has too many other sessions.
@@ -65,7 +72,7 @@ func (l *bindings) add(c Conn, session string, how origin) *binding {
 	if how == unversioned {
 		number = c.ID()
 	}
-	b := &binding{name: fmt.Sprint(l.run, "-", number, how), session: session, connID: c.ID(), conn: c.Context()}
+	b := &binding{name: fmt.Sprint(l.run, "-", number, how, "@", l.node), session: session, connID: c.ID(), conn: c.Context()}
 	b.ctx, b.cancel = context.WithCancel(l.ctx)
 	l.bySession[session] = append(l.bySession[session], b)
 	l.count[b.connID]++

@@ -27,6 +27,9 @@ func (s *Sessions) List(c Conn, args [][]byte) resp.Value {
 	list := []resp.Value{}
 	subsessions := map[string][]resp.Value{}
 	for _, g := range s.cfg.Metadata.Regions() {
+		if s.cfg.Router.MayOmit(g) { // at most, it has sessions from a time when it owned keys
+			continue
+		}
 		var v resp.Value
 		if len(args) > 1 {
 			v = s.do(ctx, g, "session.oldest", strconv.Itoa(count), client.Text)

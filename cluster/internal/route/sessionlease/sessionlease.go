@@ -42,6 +42,8 @@ type Router interface {
 	Run(ctx context.Context, group string, calls []command.Call) ([]resp.Value, error)
 	// Owner returns the group that owns all keys of a call. ok is false if they span groups.
 	Owner(c command.Call) (group string, ok bool)
+	// MayOmit reports whether a group owns no keys, and lacks a quorum.
+	MayOmit(group string) bool
 }
 
 // Metadata is this node's copy of the cluster metadata.
@@ -85,7 +87,9 @@ type Sessions struct {
 }
 
 // New returns the session manager of a node. The caller must register its [Sessions.Handlers].
-func New(cfg Config) *Sessions { return &Sessions{cfg: cfg, bindings: newBindings(cfg.Detached)} }
+func New(cfg Config) *Sessions {
+	return &Sessions{cfg: cfg, bindings: newBindings(cfg.Detached, cfg.Peers.Self)}
+}
 
 // Close waits for the background goroutines. Config.Detached must have been canceled.
 func (s *Sessions) Close() { s.tasks.Wait() }

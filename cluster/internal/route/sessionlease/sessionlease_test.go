@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"phonond/cluster/internal/group/leadertest"
+	"phonond/cluster/internal/peer/rpc"
 	"phonond/fsm"
 	"phonond/fsm/errtext"
 	"phonond/redisproto/command"
@@ -47,6 +48,8 @@ type fakeRouter func(ctx context.Context, group string, c command.Call) (resp.Va
 
 func (fakeRouter) Owner(command.Call) (string, bool) { return "west", true }
 
+func (fakeRouter) MayOmit(string) bool { return false }
+
 func (f fakeRouter) Run(ctx context.Context, group string, calls []command.Call) ([]resp.Value, error) {
 	var replies []resp.Value
 	for _, c := range calls {
@@ -62,7 +65,7 @@ func (f fakeRouter) Run(ctx context.Context, group string, calls []command.Call)
 // newSessions returns Sessions whose home group is east and whose keys are all in west. run fakes the groups.
 func newSessions(t *testing.T, run func(ctx context.Context, group string, c command.Call) (resp.Value, error)) *Sessions {
 	s := New(Config{
-		Home: "east", Metadata: twoRegions{}, Commands: fsm.DataCommands(),
+		Peers: rpc.New(rpc.Config{Self: "east-1"}), Home: "east", Metadata: twoRegions{}, Commands: fsm.DataCommands(),
 		Timeout: 10 * time.Second, Detached: t.Context(), Router: fakeRouter(run),
 		ErrorReply: func(err error) resp.Value { return resp.Err("CLUSTERDOWN " + err.Error()) },
 	})
