@@ -158,7 +158,7 @@ func (b *backend) Track(ctx context.Context) resp.Value {
 	default:
 		return errTrackingUnsupported
 	}
-	b.broker.Track(ctx)
+	b.broker.Track(ctx, r.LacksQuorum)
 	return errReply
 }
 

@@ -175,17 +175,26 @@ func (r *Router) target(name string, g *group.Group) string {
 		r.mu.Lock()
 		leader = r.leaders[name]
 		r.mu.Unlock()
-	}
-	if leader == "" {
-		// Any replica will do: a follower replies with a leader hint.
-		if replicas := r.cfg.Metadata.LeaderCandidates(name); len(replicas) > 0 {
-			leader = replicas[r.nextReplica.Add(1)%uint64(len(replicas))]
+		if leader == "" || r.peers.Silent(leader) { // a hint can be old, and the group may have elected another
+			leader = r.anyReplica(name)
 		}
 	}
 	if leader == r.peers.Self {
 		return "" // this node is elected but not serving yet; LeaderChanged signals when it is
 	}
 	return leader
+}
+
+// anyReplica returns the node of a group's next replica, or "". A follower replies with a leader hint. It avoids the nodes
+// that are known to be silent, unless all are.
+func (r *Router) anyReplica(name string) (node string) {
+	replicas := r.cfg.Metadata.LeaderCandidates(name)
+	for range replicas {
+		if node = replicas[r.nextReplica.Add(1)%uint64(len(replicas))]; !r.peers.Silent(node) {
+			break
+		}
+	}
+	return node
 }
 
 // leaderUnknown reports whether there is no local replica or it knows no leader. A replica that has not been

@@ -1,7 +1,10 @@
 package e2e
 
 import (
+	"errors"
 	"fmt"
+	"io"
+	"syscall"
 	"testing"
 	"time"
 
@@ -58,4 +61,39 @@ func TestPubSubDeliversInOrderAcrossNodeCrash(t *testing.T) {
 	}
 	round("it is back")
 	awaitConvergence(t, c)
+}
+
+func TestFrozenNodeClosesTheSubscribersThatOthersHaveOmitted(t *testing.T) {
+	t.Parallel()
+	c := startRegions(t, []proctest.Region{{Name: "east", Nodes: 3}})
+	frozen := c.Nodes()[2]
+	asker, holder := dial(t, c.Nodes()[0].RESP), dial(t, frozen.RESP)
+	subscribers := func() int64 { return do(t, asker, "PUBSUB", "NUMSUB", "lock").Elems[1].Int }
+	do(t, holder, "SUBSCRIBE", "lock")
+	must(t, proctest.Until(within(t, timeout), func() error {
+		if do(t, asker, "PUBLISH", "lock", "ping").Int != 1 {
+			return errors.New("the subscription has not arrived")
+		}
+		return nil
+	}))
+
+	must(t, frozen.Signal(syscall.SIGSTOP))
+	if n := subscribers(); n != 1 {
+		t.Errorf("%d subscribers just after their node has frozen, want 1", n)
+	}
+	must(t, proctest.Until(within(t, timeout), func() error {
+		if subscribers() != 0 {
+			return errors.New("the subscriber is still counted")
+		}
+		return nil
+	}))
+
+	must(t, frozen.Signal(syscall.SIGCONT))
+	var err error
+	for err == nil {
+		_, err = holder.Next()
+	}
+	if !errors.Is(err, io.EOF) {
+		t.Errorf("the subscriber's connection ended with %v, want EOF", err)
+	}
 }

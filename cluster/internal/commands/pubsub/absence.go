@@ -61,11 +61,12 @@ func (b *Broker) inContact() bool {
 	b.mu.RLock()
 	idle := b.local.empty()
 	b.mu.RUnlock()
-	return idle || slices.ContainsFunc(b.members(), func(p *peer) bool {
+	answers := func(p *peer) bool {
 		peer := b.cfg.Peers.Peer(p.id)
 		peer.Probe()
 		return !peer.SilentFor(watchInterval)
-	}) || b.leadsAGroup()
+	}
+	return idle || b.leadsAGroup() || slices.ContainsFunc(b.members(), answers)
 }
 
 func (b *Broker) leadsAGroup() bool {

@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"phonond/cluster/internal/group"
 	"phonond/cluster/internal/group/scripts"
 	"phonond/cluster/internal/late"
 	"phonond/cluster/internal/peer/rpc"
@@ -54,6 +55,11 @@ func withPair(t *testing.T, test func(*pair)) {
 	})
 }
 
+type leadsNothing struct{}
+
+func (leadsNothing) Running() bool                { return true }
+func (leadsNothing) All() map[string]*group.Group { return nil }
+
 type countingConn struct {
 	net.Conn
 	written *atomic.Int64
@@ -86,6 +92,7 @@ func (p *pair) start(name string, old bool) *testNode {
 		server.Set(new(redisproto.Server))
 		n.Broker = New(Config{
 			Peers:  peers,
+			Groups: leadsNothing{},
 			Tasks:  running,
 			Uptime: func() time.Duration { return time.Since(began) },
 			Server: server,

@@ -38,8 +38,9 @@ const (
 )
 
 // Track starts delivering invalidations to this node's clients. It waits up to maxSilence until every group's
-// leader has replied, because the first reply from a leader invalidates all cached keys.
-func (b *Broker) Track(ctx context.Context) {
+// leader has replied, because the first reply from a leader invalidates all cached keys. It does not wait for a group that
+// is down; the cached keys are invalidated for as long as that is silent.
+func (b *Broker) Track(ctx context.Context, down func(group string) bool) {
 	h := &b.invalidator
 	h.mu.Lock()
 	h.lastTrack = time.Now()
@@ -50,18 +51,18 @@ func (b *Broker) Track(ctx context.Context) {
 		h.Tasks.Go(h.run)
 	}
 	h.mu.Unlock()
-	for end := time.Now().Add(maxSilence); time.Now().Before(end) && !h.allFresh(); {
+	for end := time.Now().Add(maxSilence); time.Now().Before(end) && !h.allFresh(down); {
 		if !tasks.Sleep(ctx, retryInterval/10) {
 			return
 		}
 	}
 }
 
-func (h *invalidator) allFresh() bool {
+func (h *invalidator) allFresh(down func(group string) bool) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, name := range h.State.Load().RegionNames() {
-		if time.Since(h.freshAt[name]) > maxSilence {
+		if time.Since(h.freshAt[name]) > maxSilence && !down(name) {
 			return false
 		}
 	}
