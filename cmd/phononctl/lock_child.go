@@ -25,6 +25,9 @@ const (
 	killMargin = 50 * time.Millisecond
 	// killPause is how long to wait after SIGKILL before looking for surviving processes.
 	killPause = 50 * time.Millisecond
+	// relayTime is how long a signal may take to reach the supervisor through phononctl. A terminal signals the
+	// command directly, so the command can exit first.
+	relayTime = 250 * time.Millisecond
 )
 
 // child is the command that runs under the lock, along with its descendants.
@@ -124,32 +127,9 @@ func (c *child) signal(s syscall.Signal, group int) bool {
 	return syscall.Kill(to, s) == nil
 }
 
-// hasSurvivors reports whether processes of the command, other than daemons, have outlived it.
-func (c *child) hasSurvivors() bool {
-	if tracksOrphans {
-		return signalSession(0)
-	}
-	return !c.shared && syscall.Kill(-c.group, 0) == nil
-}
-
-// terminateSurvivors sends SIGTERM to the processes that hasSurvivors finds.
-func (c *child) terminateSurvivors() {
-	if tracksOrphans {
-		signalSession(syscall.SIGTERM)
-	} else if !c.shared {
-		syscall.Kill(-c.group, syscall.SIGTERM)
-	}
-}
-
 // asksToStop reports whether a signal is a request to exit. SIGHUP may only ask to reload a configuration.
 func asksToStop(s syscall.Signal) bool {
 	return s == syscall.SIGTERM || s == syscall.SIGINT || s == syscall.SIGQUIT
-}
-
-// endedBySignal reports whether a signal has killed a command, or the command reports one as shells do.
-func endedBySignal(status syscall.WaitStatus) bool {
-	reported := syscall.Signal(status.ExitStatus() - 128)
-	return status.Signaled() || asksToStop(reported) || reported == syscall.SIGHUP
 }
 
 // runChild runs the command, and terminates it early if the lock is lost or its session is about to expire.
@@ -193,16 +173,22 @@ func (j *lockJob) runChild(p *client.Process, l grant, signals <-chan os.Signal,
 // descendant is left.
 //
 // A script that a signal ends does not wait for the program that it was running. So after a signal, watchChild also
-// waits for the surviving processes. It does not kill them, because they may need long to shut down.
+// waits for the [survivors]. It does not kill them, because they may need long to shut down.
 func (j *lockJob) watchChild(
 	c *child, l grant, signals <-chan os.Signal, d jeopardyChan,
 ) (status syscall.WaitStatus, why string) {
 	ended := make(chan syscall.WaitStatus, 1)
 	go c.wait(ended)
 
-	exited, askedToStop := false, false
+	direct := make(chan os.Signal, 8) // signals to the supervisor itself, as when systemd stops a service
+	signal.Notify(direct, forwarded()...)
+	defer signal.Stop(direct)
+
+	left := survivors{child: c}
+	exited, askedToStop, warned := false, false, false
+	var exitedAt time.Time
 	var term, kill <-chan time.Time // when to send SIGTERM and SIGKILL
-	var poll, warn <-chan time.Time // when to look for survivors, and to say that they keep the lock
+	var poll <-chan time.Time       // when to look for survivors
 	end := func(reason string) {
 		if why != "" {
 			return
@@ -223,12 +209,19 @@ func (j *lockJob) watchChild(
 				continue
 			}
 			stops := asksToStop(s.(syscall.Signal))
+			if stops {
+				left.awaitAll()
+			}
 			if stops && exited && askedToStop { // a shell's background programs ignore SIGINT and SIGQUIT
-				c.terminateSurvivors()
+				left.terminate()
 			} else {
 				c.forward(s.(syscall.Signal))
 			}
 			askedToStop = askedToStop || stops
+		case s := <-direct: // not forwarded, because its sender signals phononctl or the command too
+			if asksToStop(s.(syscall.Signal)) {
+				left.awaitAll()
+			}
 		case at := <-d:
 			// Keep-alives are failing, and the session expires at this time; zero means that they work again. SIGTERM
 			// must come early enough for SIGKILL to precede the expiry.
@@ -251,28 +244,29 @@ func (j *lockJob) watchChild(
 		case s, more := <-ended:
 			if more {
 				status = s
-				exited = true
+				exited, exitedAt = true, time.Now()
 			}
 			switch {
 			case why != "": // wait for all descendants, until ended is closed
 				running = more
 			case !more:
 				ended = nil
-			case askedToStop || endedBySignal(s):
-				poll, warn = time.After(0), time.After(j.killAfter)
-			default: // the command has finished, so its descendants may live on without the lock
-				running = false
+			default:
+				if s.Signaled() {
+					left.awaitAll()
+				}
+				poll = time.After(0)
 			}
 		case <-poll:
-			if why == "" {
-				running = c.hasSurvivors()
-				poll = time.After(killPause)
+			if why != "" {
+				continue
 			}
-		case <-warn:
-			if why == "" {
-				signal.Ignore(syscall.SIGTTOU) // the supervisor is in the background
-				fmt.Fprintf(os.Stderr, "phononctl: the command has ended, but %s stays locked until its processes exit\n",
-					sanitize(j.name))
+			awaited, others := left.find()
+			running = len(awaited) > 0 || others && time.Since(exitedAt) < relayTime
+			poll = time.After(killPause)
+			if len(awaited) > 0 && !warned && time.Since(exitedAt) >= j.killAfter {
+				warned = true
+				go warnOfSurvivors(j.name, awaited) // stderr may block
 			}
 		}
 	}

@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"os"
+	"slices"
 	"strconv"
 	"syscall"
 
@@ -39,23 +40,10 @@ func signalDescendants(s syscall.Signal, group int) (sent bool) {
 	return sent
 }
 
-// signalSession signals the descendants that are not daemons, which have a session of their own. It reports whether
-// any is alive, even one of another user.
-func signalSession(s syscall.Signal) (alive bool) {
+// sessionDescendants returns the live descendants, parents first, except daemons, which have a session of their own.
+func sessionDescendants() []descendant {
 	own, _ := unix.Getsid(0)
-	for _, p := range descendants() {
-		if p.session == own && !p.zombie {
-			syscall.Kill(p.pid, s)
-			alive = true
-		}
-	}
-	return alive
-}
-
-// descendant is a process that this one has started, directly or not.
-type descendant struct {
-	pid, group, session int
-	zombie              bool
+	return slices.DeleteFunc(descendants(), func(p descendant) bool { return p.session != own || p.zombie })
 }
 
 // descendants returns the descendants of this process, parents first.
@@ -74,10 +62,10 @@ func descendants() []descendant {
 			continue // the process has exited
 		}
 		p := descendant{pid: pid, zombie: fields[0][0] == 'Z'}
-		parent, _ := strconv.Atoi(string(fields[1]))
+		p.parent, _ = strconv.Atoi(string(fields[1]))
 		p.group, _ = strconv.Atoi(string(fields[2]))
 		p.session, _ = strconv.Atoi(string(fields[3]))
-		children[parent] = append(children[parent], p)
+		children[p.parent] = append(children[p.parent], p)
 	}
 
 	all := children[os.Getpid()]

@@ -12,5 +12,5 @@ func adoptOrphans()                              {}
 func dieWithParent(*syscall.SysProcAttr)         {}
 func rename(string)                              {}
 func killOrphans() bool                          { return false }
-func signalSession(syscall.Signal) bool          { return false }
+func sessionDescendants() []descendant           { return nil }
 func signalDescendants(syscall.Signal, int) bool { return false }

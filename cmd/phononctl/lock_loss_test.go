@@ -112,7 +112,6 @@ func TestHoldAtLeastKeepsLockAfterCommandExits(t *testing.T) {
 	}
 }
 
-// The exit code must be distinct from the command's, and the message must give the reason.
 func TestPermitOfLockCommandHasItsMeta(t *testing.T) {
 	t.Parallel()
 	r := newLockHarness(t)
@@ -123,6 +122,7 @@ func TestPermitOfLockCommandHasItsMeta(t *testing.T) {
 	}
 }
 
+// The exit code must be distinct from the command's, and the message must give the reason.
 func TestLockErrorsExitWith125AndExplain(t *testing.T) {
 	t.Parallel()
 	leaderless := clienttest.Start(t, map[string]any{

@@ -137,7 +137,7 @@ func receive(pipe *os.File) <-chan os.Signal {
 // supervise is the supervisor's main function: it waits for the lock and runs the command. A signal aborts the
 // wait.
 func (j *lockJob) supervise(ctx context.Context, signals <-chan os.Signal) error {
-	// Ignore direct delivery: signals arrive through the pipe, and a terminal would duplicate them.
+	// Survive direct delivery: the signals to act on arrive through the pipe, and a terminal would duplicate them.
 	signal.Notify(make(chan os.Signal, 1), forwarded()...)
 	rename(supervisorName)
 	// A panic then kills the supervisor with a signal, which makes the parent terminate the command.

@@ -6,12 +6,15 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 // processTree is a shell script that starts three children: one in its process group, one in a new session, and
@@ -118,7 +121,6 @@ func TestLockLossKillsAllDescendantProcesses(t *testing.T) {
 // slowToStop is a script whose foreground program outlives it after SIGTERM, until the file "stop" exists. It also
 // starts a daemon. All three write their pids.
 const slowToStop = `
-cd "$(dirname "$0")"
 echo $$ > script
 setsid sh -c 'echo $$ > daemon; exec sleep 600' &
 sh -c 'trap "" TERM; echo $$ > program; until test -e stop; do sleep 0.05; done'
@@ -139,6 +141,33 @@ func (r *lockHarness) pid(file string) int {
 	return pid
 }
 
+// startScript runs a shell script in the test's directory, under the lock "job".
+func (r *lockHarness) startScript(script string, stderr *os.File) *exec.Cmd {
+	r.t.Helper()
+	job := exec.Command(r.program, "--addr", r.addr, "lock", "job", "--kill-after", "100ms", "--", "sh", "-c", script)
+	job.Dir, job.Stderr = r.dir, stderr
+	job.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+	mustSucceed(r.t, job.Start())
+	r.t.Cleanup(func() { job.Process.Kill() })
+	return job
+}
+
+// stderrFile creates the file that untilWarnedOf reads.
+func (r *lockHarness) stderrFile() *os.File {
+	r.t.Helper()
+	file, err := os.Create(filepath.Join(r.dir, "stderr"))
+	mustSucceed(r.t, err)
+	r.t.Cleanup(func() { file.Close() })
+	return file
+}
+
+// untilWarnedOf waits for the warning that a process keeps the lock.
+func (r *lockHarness) untilWarnedOf(pid int) {
+	r.t.Helper()
+	warning := regexp.MustCompile(fmt.Sprintf(`job stays locked .* kill.* %d\b`, pid))
+	r.until("the warning", func() bool { return warning.MatchString(r.readWords("stderr")) })
+}
+
 func TestLockIsHeldUntilASignalledJobHasShutDown(t *testing.T) {
 	t.Parallel()
 	shared := newLockHarness(t)
@@ -146,19 +175,12 @@ func TestLockIsHeldUntilASignalledJobHasShutDown(t *testing.T) {
 		t.Run(target, func(t *testing.T) {
 			r := *shared
 			r.t, r.dir = t, t.TempDir()
-			path := filepath.Join(r.dir, "job.sh")
-			mustSucceed(t, os.WriteFile(path, []byte(slowToStop), 0o600))
-			job := exec.Command(r.program, "--addr", r.addr, "lock", "job", "--kill-after", "100ms", "--", "sh", path)
-			var err error
-			job.Stderr, err = os.Create(filepath.Join(r.dir, "stderr"))
-			mustSucceed(t, err)
-			mustSucceed(t, job.Start())
-			t.Cleanup(func() { job.Process.Kill() })
+			job := r.startScript(slowToStop, r.stderrFile())
 			pids := map[string]int{"phononctl": job.Process.Pid, "script": r.pid("script")}
 			daemon, program := r.pid("daemon"), r.pid("program")
 
 			mustSucceed(t, syscall.Kill(pids[target], syscall.SIGTERM))
-			r.until("the warning", func() bool { return strings.Contains(r.readWords("stderr"), "job stays locked") })
+			r.untilWarnedOf(program)
 			if got := code(r.start("lock", "job", "--try", "--", "true")); got != exitTimeout || !alive(program) {
 				t.Errorf("the next job: exit code %d, want %d; the program runs: %v", got, exitTimeout, alive(program))
 			}
@@ -170,14 +192,101 @@ func TestLockIsHeldUntilASignalledJobHasShutDown(t *testing.T) {
 	}
 }
 
+// exitsAtOnce is a script that handles SIGTERM by exiting, and leaves a program running.
+const exitsAtOnce = `trap 'exit 1' TERM; echo $PPID > keeper; echo $$ > script; sleep 600 & echo $! > program; wait`
+
+func TestLockIsHeldIfTheJobExitsBeforeItsSignalIsRelayed(t *testing.T) {
+	t.Parallel()
+	r := newLockHarness(t)
+	job := r.startScript(exitsAtOnce, r.stderrFile())
+	script, program := r.pid("script"), r.pid("program")
+	mustSucceed(t, syscall.Kill(script, syscall.SIGTERM))
+	r.until("the script to exit", func() bool { return !alive(script) })
+	mustSucceed(t, job.Process.Signal(syscall.SIGINT)) // which the program ignores
+	r.untilWarnedOf(program)
+}
+
+func TestLockIsHeldAfterASignalToTheSupervisorAndTheJob(t *testing.T) {
+	t.Parallel()
+	r := newLockHarness(t)
+	r.startScript(exitsAtOnce, r.stderrFile())
+	program := r.pid("program")
+	mustSucceed(t, syscall.Kill(r.pid("keeper"), syscall.SIGTERM))
+	mustSucceed(t, syscall.Kill(r.pid("script"), syscall.SIGTERM))
+	r.untilWarnedOf(program)
+}
+
+func TestProcessThatASurvivorLeavesBehindKeepsTheLock(t *testing.T) {
+	t.Parallel()
+	r := newLockHarness(t)
+	job := r.startScript(`sh -c 'trap "" TERM; echo $$ > program; until test -e stop; do sleep 0.05; done
+		sleep 600 & echo $! > cleanup'; echo finished`, r.stderrFile())
+	program := r.pid("program")
+	mustSucceed(t, job.Process.Signal(syscall.SIGTERM))
+	r.untilWarnedOf(program)
+	mustSucceed(t, os.WriteFile(filepath.Join(r.dir, "stop"), nil, 0o600))
+	r.pid("cleanup")
+	if got := code(r.start("lock", "job", "--wait", "500ms", "--", "true")); got != exitTimeout {
+		t.Errorf("the next job: exit code %d, want %d", got, exitTimeout)
+	}
+}
+
+func TestSurvivorsAreSupervisedIfStderrIsClosedOrFull(t *testing.T) {
+	t.Parallel()
+	for name, spoil := range map[string]func(reader, writer *os.File){
+		"closed": func(reader, _ *os.File) { reader.Close() },
+		"full": func(_, writer *os.File) {
+			size, _ := unix.FcntlInt(writer.Fd(), unix.F_GETPIPE_SZ, 0)
+			writer.Write(make([]byte, size))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newLockHarness(t)
+			reader, writer, err := os.Pipe()
+			mustSucceed(t, err)
+			defer reader.Close()
+			defer writer.Close()
+			spoil(reader, writer)
+			job := r.startScript(exitsAtOnce, writer)
+			program := r.pid("program")
+			mustSucceed(t, job.Process.Signal(syscall.SIGINT))
+			// The warning is due while the next job waits.
+			if got := code(r.start("lock", "job", "--wait", "1s", "--", "true")); got != exitTimeout || !alive(program) {
+				t.Fatalf("the next job: exit code %d, want %d; the program runs: %v", got, exitTimeout, alive(program))
+			}
+			r.force("job")
+			r.until("the program to be terminated", func() bool { return !alive(program) })
+		})
+	}
+}
+
 func TestBackgroundProcessOfAFinishedJobDoesNotKeepTheLock(t *testing.T) {
 	t.Parallel()
 	r := newLockHarness(t)
-	got := code(r.start("lock", "job", "--", "sh", "-c", "sleep 600 & echo $! > "+r.dir+"/background; exit 3"))
-	background := r.pid("background")
-	r.until("the background process", func() bool { return alive(background) })
-	if next := code(r.start("lock", "job", "--try", "--", "true")); got != 3 || next != 0 {
-		t.Errorf("exit codes %d and %d, want 3 and 0", got, next)
+	for _, want := range []int{3, 128 + int(syscall.SIGTERM)} {
+		r.dir = t.TempDir()
+		job := r.startScript(fmt.Sprint("sleep 600 & echo $! > background; exit ", want), r.stderrFile())
+		r.wantFinishedBeside(job, r.pid("background"), want)
+	}
+}
+
+func TestBackgroundProcessStartedAfterAHandledSignalDoesNotKeepTheLock(t *testing.T) {
+	t.Parallel()
+	r := newLockHarness(t)
+	job := r.startScript(`trap 'go=1' INT; echo $$ > script; until test "$go"; do sleep 0.05; done
+		sleep 600 & echo $! > background`, r.stderrFile())
+	r.pid("script")
+	mustSucceed(t, job.Process.Signal(syscall.SIGINT))
+	r.wantFinishedBeside(job, r.pid("background"), 0)
+}
+
+// wantFinishedBeside checks that a job releases its lock and exits with a code, while a background process lives on.
+func (r *lockHarness) wantFinishedBeside(job *exec.Cmd, background, want int) {
+	r.t.Helper()
+	r.until("phononctl to exit", func() bool { return !alive(job.Process.Pid) })
+	got, next := code(job), code(r.start("lock", "job", "--try", "--", "true"))
+	if got != want || next != 0 || !alive(background) {
+		r.t.Errorf("exit codes %d and %d, want %d and 0; the process runs: %v", got, next, want, alive(background))
 	}
 }
 
