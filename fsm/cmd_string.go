@@ -159,7 +159,7 @@ func setCmd(t *txn, args [][]byte) resp.Value {
 		t.notify(EventGeneric, "expire", args[1])
 	}
 	// In a lock with several holders, the SET has ended only its owner's grant.
-	if passed && !t.hasSeparateGrants(args[1]) && t.deleteIn(t.db, args[1]) {
+	if passed && !t.hasSeveralGrants(args[1]) && t.deleteIn(t.db, args[1]) {
 		t.notify(EventExpired, "expired", args[1])
 	}
 	return reply

@@ -101,10 +101,11 @@ func (v *view) lockHeldBy(key []byte, owner string) (l lock, held bool) {
 	return l, v.hasLevel(feature.Owners)
 }
 
-// separatesGrants reports whether l has several holders, and a command on its key must not shorten the grant of one
-// for the sake of another. Below feature level 8, such a command sets the expiry of all grants.
+// separatesGrants reports whether l can have several holders, so that a command on its key must not shorten the grant
+// of one for the sake of another. That holds for a single holder too, because the caller may be one that has expired.
+// Below feature level 8, such a command sets the expiry of all grants.
 func (v *view) separatesGrants(l *lock) bool {
-	return l.holders.Len() > 1 && v.hasLevel(feature.Owners)
+	return (l.mode == shared || l.mode == semaphore) && v.hasLevel(feature.Owners)
 }
 
 // showsExpiredReader reports whether e is a shared lock whose value is the name of a reader with an expired grant. That
@@ -116,10 +117,10 @@ func (v *view) showsExpiredReader(e *record, name []byte) bool {
 	return e.lock().withoutExpired(v).holders.ByName(e.Str()) == nil && v.hasLevel(feature.Owners)
 }
 
-// hasSeparateGrants is [view.separatesGrants] for a key.
-func (v *view) hasSeparateGrants(key []byte) bool {
+// hasSeveralGrants reports whether a key has several grants, and [view.separatesGrants] holds for them.
+func (v *view) hasSeveralGrants(key []byte) bool {
 	e := v.find(key)
-	return e != nil && e.IsString() && e.lock() != nil && v.separatesGrants(e.lock())
+	return e != nil && e.lock() != nil && e.lock().holders.Len() > 1 && v.separatesGrants(e.lock())
 }
 
 // renewedBy returns the lock after a SET of the name of one of its holders. at is the new expiry on the cluster clock,
@@ -127,6 +128,9 @@ func (v *view) hasSeparateGrants(key []byte) bool {
 func (v *view) renewedBy(l lock, owner string, at int64) lock {
 	if !v.separatesGrants(&l) {
 		return *l.endAt(at)
+	}
+	if at == 0 { // the reader keeps its TTL, because an EXPIRE that follows could not limit the grant again
+		return l
 	}
 	var named []*holder.Holder
 	for h := range l.holders.All {
@@ -144,8 +148,8 @@ func (v *view) renewedBy(l lock, owner string, at int64) lock {
 	return l
 }
 
-// expiringAt returns the lock or semaphore after EXPIRE or PERSIST. These name no holder. With several holders, any of
-// them may be the caller, so all grants must last until at, and none may end sooner than its holder was told.
+// expiringAt returns the lock or semaphore after EXPIRE or PERSIST. These name no holder. Any reader or holder of
+// permits may be the caller, so all grants must last until at, and none may end sooner than its holder was told.
 func (v *view) expiringAt(l *lock, at int64) *lock {
 	next := *l.endAt(at)
 	if v.separatesGrants(l) {

@@ -67,7 +67,7 @@ func TestSettingASharedLockRenewsOnlyTheNamedReader(t *testing.T) {
 	for renewal, want := range map[string][]int64{
 		"SET k a XX PX 1000": {1000, 60000}, "SET k a IFEQ a PX 90000": {90000, 60000}, "PSETEX k 1000 a": {1000, 60000},
 		"SET k b XX PX 1000": {5000, 1000}, "SET k b KEEPTTL": {5000, 60000}, "SET k a PXAT 1": {0, 60000},
-		"SET k a": {-1, 60000}, "GETSET k b": {5000, -1}, "MSET k a": {-1, 60000},
+		"SET k b IFEQ b PX 1000": {5000, 60000},
 		"SET k stranger PX 1000": nil, "SET k stranger PXAT 1": nil,
 	} {
 		r := withReaders(t, feature.Owners)
@@ -75,6 +75,45 @@ func TestSettingASharedLockRenewsOnlyTheNamedReader(t *testing.T) {
 		if got := r.grantTTLs(); !slices.Equal(got, want) {
 			t.Errorf("after %s: TTLs = %v, want %v", renewal, got, want)
 		}
+	}
+}
+
+func TestSettingAReaderWithoutAnExpiryKeepsItsTTL(t *testing.T) {
+	for _, line := range []string{"SET k a", "GETSET k a", "MSET k a"} {
+		r := harnessAtLevel(t, feature.Owners)
+		r.must("LOCK.ACQUIRE k a 5000 SHARED")
+		r.must(line)
+		r.must("LOCK.ACQUIRE k b 60000 SHARED")
+		r.must(line)
+		r.must("PEXPIRE k 9000")
+		if got, want := r.grantTTLs(), []int64{9000, 60000}; !slices.Equal(got, want) {
+			t.Errorf("after %s: TTLs = %v, want %v", line, got, want)
+		}
+	}
+}
+
+func TestExpireShortensTheOnlyGrantOfASharedLockOrSemaphoreOnlyAtLevel7(t *testing.T) {
+	for _, acquire := range []string{"LOCK.ACQUIRE k b 60000 SHARED", "SEM.ACQUIRE k b 60000 LIMIT 2"} {
+		for level, want := range map[int]int64{feature.Attempts: 300, feature.Owners: 60000} {
+			for _, line := range []string{"PEXPIRE k 300", "GETEX k PX 300"} {
+				r := harnessAtLevel(t, level)
+				r.must(acquire)
+				r.must(line)
+				if got := r.grantTTLs(); !slices.Equal(got, []int64{want}) {
+					t.Errorf("level %d: %s, then %s: TTLs = %v, want %d", level, acquire, line, got, want)
+				}
+			}
+		}
+	}
+}
+
+func TestUnconditionalSetOfAnExpiredReaderOverwritesTheLock(t *testing.T) {
+	r := withReaders(t, feature.Owners)
+	r.clock += 5001
+	wantReply(t, r.line("SET k a XX PX 300"), resp.OK)
+	wantReply(t, r.line("GET k"), resp.Str("a"))
+	if got := r.grantTTLs(); got != nil {
+		t.Errorf("TTLs = %v, want no grants", got)
 	}
 }
 

@@ -28,8 +28,9 @@
 //     in the reply of "session.stop"
 //   - Level 8: "session.create", "session.head", "session.renew", "session.rebind" and snapshot 7; the user in an
 //     acquisition's signature
-//   - Level 8, for locks: SET renews only the grant of the reader that it names; EXPIRE shortens no grant of a key with
-//     several holders; an expired reader's name neither stays a lock's value nor passes IFEQ
+//   - Level 8, for locks: SET renews only the grant of the reader that it names, and does not remove its TTL; EXPIRE
+//     shortens no grant of a shared lock or a semaphore; an expired reader's name neither stays a lock's value nor
+//     passes IFEQ
 package feature
 
 // The levels. Their numbers are stored in logs, snapshots and backups.
