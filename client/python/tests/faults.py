@@ -31,6 +31,7 @@ class CommandProxy:
         self.without_coalescing = False
         self.seen: List[Command] = []
         self.errors: Dict[Tuple[bytes, ...], str] = {}  # error replies, by command and optionally its first argument
+        self.unanswered: Set[bytes] = set()  # commands to discard
         self.down = False  # closes each connection at its next command
         self.denied: Set[bytes] = set()  # commands to reject as unknown
         self.replace: Dict[bytes, bytes] = {}  # substitutions applied to replies
@@ -60,6 +61,8 @@ class CommandProxy:
             threading.Thread(target=self._reply, args=(node, client, muted), daemon=True).start()
             while (command := _read(reader)) and not self.down:
                 self.seen.append(command)
+                if command[0] in self.unanswered:
+                    continue
                 if error := self.errors.get(tuple(command[:2])) or self.errors.get((command[0],)):
                     command = [b"EVAL", b"return {err = ARGV[1]}", b"0", error.encode()]
                 elif command[0] in self.denied or self.released and command[0] == b"REF.MERGE" or (

@@ -3,9 +3,11 @@
 import re
 import uuid
 from typing import Any, Dict, List
+from unittest import mock
 
 import phonond
 import redis
+from phonond._internal.sessions import subscription
 from phonond._internal.transport import replies
 
 from . import test_aggregator, test_cache, test_lock, test_reference, test_update
@@ -115,7 +117,7 @@ class SubscriptionTest(EventsCase):
         until(lambda: proxy.commands(b"SUBSCRIBE"), "the subscription")
         return proxy, lock
 
-    def test_forbidden_subscription_is_not_repeated(self) -> None:
+    def test_forbidden_subscription_is_not_repeated_soon(self) -> None:
         proxy, lock = self.subscriptions("NOPERM this user has no permissions to access one of the channels")
         until(lambda: proxy.commands(b"SESSION.KEEPALIVE"), "a keepalive")
         for link in lock._session.lease().links:
@@ -129,3 +131,19 @@ class SubscriptionTest(EventsCase):
         proxy, lock = self.subscriptions("ERR not now")
         until(lambda: len(proxy.commands(b"SUBSCRIBE")) > 1, "another attempt")
         self.assertFalse(lock.lost)
+
+    def test_forbidden_subscription_succeeds_once_it_is_allowed(self) -> None:
+        with mock.patch.object(subscription, "FORBIDDEN_INTERVAL", 0.1):
+            proxy, lock = self.subscriptions("NOPERM this user has no permissions to access one of the channels")
+            proxy.errors.clear()
+            channel = "__session__:" + lock._session.lease().id
+            until(lambda: self.client.execute("PUBSUB", "NUMSUB", channel)[1], "the subscription")
+
+    def test_subscriptions_that_time_out_leave_time_for_keepalives(self) -> None:
+        with mock.patch.object(subscription, "RETRY_INTERVAL", 0.01):  # shorter than an attempt
+            proxy, process = self.proxied(ttl=3)
+            proxy.unanswered.add(b"SUBSCRIBE")
+            lock = process.lock(self.name)
+            lock.acquire()
+            until(lambda: lock.lost or len(proxy.commands(b"SUBSCRIBE")) > 7, "attempts for longer than the TTL")
+            self.assertFalse(lock.lost)

@@ -262,7 +262,7 @@ class Session:
         control: Optional[Link] = None
         subscriber: Optional[Link] = None
         subscription = Subscription(lease.id)
-        due = now()
+        due = now() + self.ttl / KEEPALIVES_PER_TTL - (self.ttl - lease.left())
         jeopardy = False
         pause = FIRST_PAUSE
         try:
@@ -273,19 +273,20 @@ class Session:
 
                 try:
                     if control is None:
-                        control = self._connect(lease)
-                    if subscriber is None:
-                        subscriber = self._connect(lease)
-                        subscription.reset()
-                    if subscription.attempt(subscriber, self._request_timeout(lease)):
-                        due = now()  # notifications may have been missed while unsubscribed
+                        control = self._connect(lease, lease.left())
 
+                    # A due keepalive goes first. Each step of subscribing delays the next by one timeout at most.
                     if now() >= due or self._wake:
                         self._wake = False
                         self._keepalive(lease, control)
                         due = now() + jitter(self.ttl / KEEPALIVES_PER_TTL)
-                        # Detect a hung node on the subscriber connection.
-                        subscriber.call("PING", within=self._request_timeout(lease))
+                        if subscriber is not None:  # detect a hung node on that connection
+                            subscriber.call("PING", within=self._request_timeout(lease))
+                    elif subscriber is None:
+                        subscriber = self._connect(lease, self._request_timeout(lease))
+                        subscription.reset()
+                    elif subscription.attempt(subscriber, self._request_timeout(lease)):
+                        due = now()  # notifications may have been missed while unsubscribed
                     elif subscriber.poll(max(min(POLL_INTERVAL, due - now()), 0.001)):
                         self._wake = True
                 except (PhononError, redis.RedisError) as error:
@@ -293,10 +294,11 @@ class Session:
                     control = self._if_open(control)
                     subscriber = self._if_open(subscriber)
                     due = now()
-                    lease.over.wait(min(pause, max(lease.left(), 0)))
+                    lease.over.wait(min(pause, max(self._request_timeout(lease), 0)))
                     pause = min(2 * pause, LONGEST_PAUSE)
                 else:
-                    pause = FIRST_PAUSE
+                    if subscriber is not None:
+                        pause = FIRST_PAUSE
 
                 if jeopardy != (lease.left() < self.ttl / 2):
                     jeopardy = not jeopardy
@@ -309,8 +311,8 @@ class Session:
             lease.end(SessionLostError("the session's keepalive thread failed"))  # no-op if already ended
             self._handle_expiry(lease)
 
-    def _connect(self, lease: Lease) -> Link:
-        link = self.client.connect(lease.left(), self._request_timeout(lease))
+    def _connect(self, lease: Lease, within: float) -> Link:
+        link = self.client.connect(within, self._request_timeout(lease))
         lease.links = [link, *(each for each in lease.links if not each.closed)]
         return link
 

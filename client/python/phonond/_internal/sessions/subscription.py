@@ -13,6 +13,10 @@ logger = logging.getLogger("phonond")
 # How long to wait after a failed SUBSCRIBE, in seconds.
 RETRY_INTERVAL = 1.0
 
+# The same after a forbidden one. Releases up to 0.5.0 need a rule for the channel. Each attempt adds to ACL LOG, but an
+# upgrade or a new rule can lift the ban.
+FORBIDDEN_INTERVAL = 300.0
+
 
 class Subscription:
     """Decides when to subscribe to a session's channel. Without the subscription, the next keepalive finds a loss."""
@@ -20,7 +24,6 @@ class Subscription:
     def __init__(self, session: str) -> None:
         self._channel = "__session__:" + session
         self._due = 0.0
-        self._forbidden = False
 
     def reset(self) -> None:
         """Call this for a new connection."""
@@ -29,14 +32,14 @@ class Subscription:
 
     def attempt(self, link: Link, within: float) -> bool:
         """Sends SUBSCRIBE if that is due, and returns whether it did."""
-        if self._forbidden or now() < self._due:
+        if now() < self._due:
             return False
-        self._due = now() + jitter(RETRY_INTERVAL)  # attempts that keep failing must leave time for keepalives
+        self._due = now() + jitter(RETRY_INTERVAL)
         try:
             link.call("SUBSCRIBE", self._channel, within=within)
             self._due = math.inf
         except redis.ResponseError as error:
             logger.info("cannot subscribe to %s: %s", self._channel, error)
-            # Releases up to 0.5.0 need a rule for the channel. Each further attempt would only add to ACL LOG.
-            self._forbidden = isinstance(error, redis.exceptions.NoPermissionError)
+            if isinstance(error, redis.exceptions.NoPermissionError):
+                self._due = now() + jitter(FORBIDDEN_INTERVAL)
         return True
