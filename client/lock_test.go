@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -31,24 +32,55 @@ func TestWithLockTakesOptions(t *testing.T) {
 	}
 }
 
-func TestForbiddenSubscriptionIsNotRepeated(t *testing.T) {
-	t.Parallel()
-	node := clienttest.Start(t, map[string]any{
+// subscriptionsUntil holds a lock on a fake node until that has received a command n times, and returns how often it
+// has received SUBSCRIBE.
+func subscriptionsUntil(t *testing.T, command string, n int, forbiddenPause time.Duration, replies map[string]any) int {
+	t.Helper()
+	maps.Copy(replies, map[string]any{
 		"SESSION.OPEN": "session", "SESSION.CLOSE": 1, "SESSION.KEEPALIVE": []any{3000, 0}, "LOCK.ACQUIRE": []any{7, -1, 1},
-		"SUBSCRIBE": clienttest.Error("NOPERM this user has no permissions to access one of the channels"),
 	})
+	node := clienttest.Start(t, replies)
 	p := process(t, open(t, Config{Addrs: []string{node.Addr}}), ProcessOptions{TTL: 3 * time.Second})
+	p.forbiddenPause = forbiddenPause
 	if _, err := p.Lock(t.Context(), "k", LockOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	count := func(command string) int { return strings.Count(strings.Join(node.Received(), " "), command) }
-	// Three heartbeats take longer than the pause between subscriptions.
-	for end := time.Now().Add(testTimeout); count("SESSION.KEEPALIVE") < 3 && time.Now().Before(end); {
-		time.Sleep(10 * time.Millisecond)
+	for end := time.Now().Add(testTimeout); count(command) < n; time.Sleep(10 * time.Millisecond) {
+		if time.Now().After(end) {
+			t.Fatalf("%s was sent %d times, want %d", command, count(command), n)
+		}
 	}
-	if n := count("SUBSCRIBE"); n != 1 {
+	return count("SUBSCRIBE")
+}
+
+const forbidden = clienttest.Error("NOPERM this user has no permissions")
+
+func TestForbiddenSubscriptionIsNotRepeatedSoon(t *testing.T) {
+	t.Parallel()
+	// Three heartbeats take longer than the pause after other errors.
+	replies := map[string]any{"SUBSCRIBE": forbidden}
+	if n := subscriptionsUntil(t, "SESSION.KEEPALIVE", 3, forbiddenPause, replies); n != 1 {
 		t.Errorf("%d subscriptions, want 1", n)
 	}
+}
+
+func TestForbiddenSubscriptionIsRepeatedAfterAPause(t *testing.T) {
+	t.Parallel()
+	subscriptionsUntil(t, "SUBSCRIBE", 2, time.Millisecond, map[string]any{"SUBSCRIBE": forbidden})
+}
+
+func TestForbiddenPingKeepsTheSubscription(t *testing.T) {
+	t.Parallel()
+	replies := map[string]any{"SUBSCRIBE": []any{"subscribe", "__session__:session", 1}, "PING": forbidden}
+	if n := subscriptionsUntil(t, "PING", 3, forbiddenPause, replies); n != 1 {
+		t.Errorf("%d subscriptions, want 1", n)
+	}
+}
+
+func TestUnansweredSubscriptionDoesNotDelayHeartbeats(t *testing.T) {
+	t.Parallel()
+	subscriptionsUntil(t, "SESSION.KEEPALIVE", 4, forbiddenPause, map[string]any{"SUBSCRIBE": clienttest.Never{}})
 }
 
 // Client.wait must not resend a blocking command after a disconnect; retrying is up to its caller.

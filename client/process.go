@@ -69,7 +69,8 @@ type Process struct {
 	// renewNow requests an immediate heartbeat; confirmed signals a successful one.
 	renewNow, confirmed chan struct{}
 	listening           sync.Once
-	warned              sync.Once // limits [Process.warnRefused] to one warning
+	forbiddenPause      time.Duration // [forbiddenPause], except in tests
+	warned              sync.Once     // limits [Process.warnRefused] to one warning
 	delays              delayTable
 	callbacks           retryPolicy // for each [Complete]
 
@@ -108,6 +109,8 @@ func (c *Client) OpenProcess(ctx context.Context, o ProcessOptions) (*Process, e
 		held:      map[*grant]struct{}{},
 		busy:      map[string]bool{},
 		stopTimer: func() {},
+
+		forbiddenPause: forbiddenPause,
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, c.timeout)

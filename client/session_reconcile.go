@@ -23,11 +23,14 @@ import (
 //
 // In both cases, reconcile reads the session's grants from the cluster.
 
+// forbiddenPause is the time between attempts at a forbidden subscription.
+const forbiddenPause = 5 * time.Minute
+
 // listen subscribes to the session's channel until the process ends. Each message triggers a SESSION.KEEPALIVE,
 // which detects losses. So does each resubscription, since messages may have been missed.
 //
-// Releases up to 0.5.0 reject the subscription unless the user's rules allow the channel. Each further attempt would
-// only add to ACL LOG, so the regular heartbeats must then do for that session.
+// Releases up to 0.5.0 reject the subscription unless the user's rules allow the channel. Each attempt adds to
+// ACL LOG, but an upgrade or a new rule can lift the ban, so such attempts are rare. Meanwhile heartbeats find losses.
 func (p *Process) listen() {
 	for wait := time.Duration(0); pause(p.ctx, wait); wait = jitter(time.Second) {
 		session := p.current()
@@ -39,7 +42,7 @@ func (p *Process) listen() {
 		}
 		switch {
 		case redis.HasErrorPrefix(err, "NOPERM"):
-			<-session.ctx.Done()
+			pause(session.ctx, jitter(p.forbiddenPause))
 		case redis.HasErrorPrefix(err, "NOSESSION"):
 			signal(p.renewNow)
 		}
@@ -49,6 +52,7 @@ func (p *Process) listen() {
 // receiveLosses receives messages until the subscription fails, or its connection does not answer a PING.
 func (p *Process) receiveLosses(sub *redis.PubSub) error {
 	asked := false // a PING is unanswered
+	confirmed := false
 	for {
 		message, err := sub.ReceiveTimeout(p.ctx, p.o.TTL/heartbeatsPerTTL)
 		var late net.Error
@@ -57,6 +61,8 @@ func (p *Process) receiveLosses(sub *redis.PubSub) error {
 			if _, pong := message.(*redis.Pong); !pong {
 				signal(p.renewNow)
 			}
+			asked, confirmed = false, true
+		case confirmed && redis.HasErrorPrefix(err, "NOPERM"): // the user may not PING, but the node has answered
 			asked = false
 		case errors.As(err, &late) && late.Timeout() && !asked && sub.Ping(p.ctx) == nil:
 			asked = true

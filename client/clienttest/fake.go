@@ -113,8 +113,9 @@ func (n *Node) Hang() {
 
 // session is the state of a connection.
 type session struct {
-	proto int
-	known bool // the client has sent the password
+	subscribed bool // a scripted reply to PING applies only after SUBSCRIBE, because clients greet with PING
+	proto      int
+	known      bool // the client has sent the password
 }
 
 func (n *Node) handle(conn redcon.Conn, cmd redcon.Command) {
@@ -164,7 +165,11 @@ func (n *Node) reply(s *session, conn redcon.Conn, args []string) any {
 	}
 	switch args[0] {
 	case "PING":
-		return Status("PONG")
+		if _, scripted := n.replies["PING"]; !scripted || !s.subscribed {
+			return Status("PONG")
+		}
+	case "SUBSCRIBE":
+		s.subscribed = true
 	case "SELECT", "CLIENT":
 		return Status("OK")
 	}
