@@ -83,6 +83,9 @@ func (t *txn) commit() {
 	if len(t.watches) > 0 || t.unwatched != nil {
 		t.commitWatches()
 	}
+	if t.watchBudget != 0 {
+		m.trimWatches(t.watchBudget)
+	}
 	if t.migration != nil {
 		t.commitMigration()
 	}

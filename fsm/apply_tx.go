@@ -48,8 +48,9 @@ type unversionedChanges struct {
 	quiet      bool           // suppress change notifications for deleted keys
 	minToken   uint64         // fencing tokens issued after this command must exceed minToken
 
-	watches   []stagedWatch
-	unwatched func(key []byte) bool // selects the keys whose WATCH registrations are dropped; nil if none
+	watchBudget int64 // the argument of [TrimWatches], or 0
+	watches     []stagedWatch
+	unwatched   func(key []byte) bool // selects the keys whose WATCH registrations are dropped; nil if none
 
 	droppedReceipts []*receipt
 	keepVersions    bool // the stored keys keep their versions: see [machine.expireHolders]
@@ -350,6 +351,7 @@ func (t *txn) keepScripts() {
 	t.receipts = nil
 	t.droppedReceipts = nil
 	t.evicted = 0
+	t.watchBudget = 0
 	t.watches = nil
 	t.unwatched = nil
 }

@@ -19,6 +19,8 @@ var versionCommands = group("transactions",
 		lastKey(-1, 1).flags(command.Internal),
 	write(Watch, -2, 1, watchCmd, "key [key ...]", "Registers watched keys, and returns their stamps.").
 		lastKey(-1, 1).flags(command.Internal).precheck(watchNoOp).level(atLevel(feature.Attempts)),
+	write(TrimWatches, 2, 0, trimWatchesCmd, "budget", "Drops the oldest registrations of watched keys.").
+		flags(command.Internal).level(atLevel(feature.Owners)),
 )
 
 // keyversionCmd implements KEYVERSION key [key ...].

@@ -7,8 +7,10 @@ import (
 	"phonond/fsm/internal/codec"
 	"phonond/fsm/internal/dict"
 	"phonond/fsm/internal/heapsize"
+	"phonond/fsm/internal/numeric"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -25,10 +27,19 @@ import (
 const Watch = "watch.keys"
 
 // A generation of registrations ends at either limit. A registration lasts for its own generation and the next.
+// A leader with little free memory ends it earlier: see [TrimWatches].
 const (
 	watchTTL      = 60 * 60 * 1000 // ms
-	maxWatchBytes = 16 << 20
+	MaxWatchBytes = 16 << 20
 )
+
+// TrimWatches is the command that fits the registrations into a budget of bytes per generation. It requires feature
+// level 8. The budget depends on a node's memory, so the leader logs it, and replicas never use their own.
+const TrimWatches = "watch.trim"
+
+// watchGrace is how long a trim spares a previous generation that has outgrown the budget, in ms. Its last keys were
+// watched just before it ended, so their transactions may still be open.
+const watchGrace = 10_000
 
 // stampBits marks a stamp, which takes the place of a version in a request's reads. They are bits 62 and 61, which
 // leaves the lower 61 bits for a hash: see [machine.newStamp].
@@ -96,8 +107,44 @@ func (m *machine) editWatches(f func(db int, key []byte, r registration) (_ regi
 
 // expireWatches begins a new generation if the current one has reached a limit.
 func (m *machine) expireWatches() {
-	if w := &m.watches; !w.empty() && (m.clock > w.since+watchTTL || w.current.Bytes() > maxWatchBytes) {
-		*w = watches{current: newGeneration(m.hasher()), previous: w.current, since: m.clock}
+	if w := &m.watches; !w.empty() && (m.clock > w.since+watchTTL || w.current.Bytes() > MaxWatchBytes) {
+		m.beginWatchGeneration()
+	}
+}
+
+func (m *machine) beginWatchGeneration() {
+	m.watches = watches{current: newGeneration(m.hasher()), previous: m.watches.current, since: m.clock}
+}
+
+// previousOutgrown reports whether the previous generation is to be dropped before the current one ends. Every
+// generation ends somewhat above its budget, so only twice as much shows that the budget has shrunk.
+func (w *watches) previousOutgrown(budget, clock int64) bool {
+	return w.previous.Bytes()/2 > budget && clock > w.since+watchGrace
+}
+
+func (m *machine) WatchBytes() int64 { return m.watches.bytes() }
+
+func (m *machine) WatchesExceed(budget, clock int64) bool {
+	return m.level >= feature.Owners && (m.watches.current.Bytes() > budget || m.watches.previousOutgrown(budget, clock))
+}
+
+// trimWatchesCmd implements WATCH.TRIM budget. It does nothing if the registrations fit, so a leader may repeat it in
+// every entry until the first is applied.
+func trimWatchesCmd(t *txn, args [][]byte) resp.Value {
+	budget, ok := numeric.ParseInt(args[1])
+	if !ok || budget <= 0 {
+		return resp.ErrNotInteger
+	}
+	t.watchBudget = budget
+	return resp.OK
+}
+
+func (m *machine) trimWatches(budget int64) {
+	switch w := &m.watches; {
+	case w.current.Bytes() > budget:
+		m.beginWatchGeneration()
+	case w.previousOutgrown(budget, m.clock):
+		w.previous = newGeneration(m.hasher())
 	}
 }
 
@@ -128,6 +175,11 @@ func (m *machine) stamp(db int, key []byte) (stamp uint64, fresh bool) {
 	case registered && r.stamp != 0:
 		stamp = r.stamp
 	case version != 0:
+		if m.level >= feature.Owners {
+			// SWAPDB keeps the versions of the keys that it brings in. Without its own version, a second one would
+			// restore the stamp of a key whose registration was dropped.
+			version = max(version, m.deletions.byDatabase[db])
+		}
 		stamp = m.newStamp(ofVersion, version)
 	}
 	return stamp, registered && generation == m.watches.current

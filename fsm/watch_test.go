@@ -7,6 +7,7 @@ import (
 
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -100,8 +101,12 @@ func TestRegistrationLastsForOneToTwoGenerations(t *testing.T) {
 			}
 		},
 		"size": func(r *harness) {
-			r.do(Watch, fmt.Sprint(r.m.index, strings.Repeat("x", maxWatchBytes)))
+			r.do(Watch, fmt.Sprint(r.m.index, strings.Repeat("x", MaxWatchBytes)))
 			r.must("DEL other")
+		},
+		"budget": func(r *harness) {
+			r.do(Watch, fmt.Sprint(r.m.index, strings.Repeat("x", 1000)))
+			r.must(TrimWatches+" 1000", TrimWatches+" 1000")
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -117,6 +122,48 @@ func TestRegistrationLastsForOneToTwoGenerations(t *testing.T) {
 			r.wantUnchanged(existing, true)
 		})
 	}
+}
+
+func TestShrunkBudgetDropsRegistrationsAfterAGracePeriod(t *testing.T) {
+	const budget = 1000
+	r := newHarness(t)
+	r.do(Watch, strings.Repeat("x", 10*budget))
+	open := r.watch("open")
+	if r.m.WatchesExceed(budget, r.m.clock) {
+		t.Error("a trim is due below its feature level")
+	}
+	r.must(fmt.Sprint(SetLevel, " ", feature.Owners))
+	trim := func(due bool) {
+		t.Helper()
+		r.must("DEL other") // advances the cluster clock
+		if got := r.m.WatchesExceed(budget, r.m.clock); got != due {
+			t.Errorf("a trim is due: %t, want %t", got, due)
+		}
+		r.must(fmt.Sprint(TrimWatches, " ", budget))
+	}
+	trim(true)
+	trim(false)
+	r.wantUnchanged(open, true)
+
+	later := r.watch("later")
+	r.clock += watchGrace + 1
+	trim(true)
+	trim(false)
+	r.wantUnchanged(open, false)
+	r.wantUnchanged(later, true)
+	if got := r.m.WatchBytes(); got > budget {
+		t.Errorf("the registrations take %d bytes, want at most %d", got, budget)
+	}
+}
+
+func TestSwapsAbortAWatchWhoseRegistrationWasDropped(t *testing.T) {
+	r := newHarness(t)
+	r.must(fmt.Sprint(SetLevel, " ", feature.Owners), "SET k v")
+	watched := r.watch("k")
+	r.must(TrimWatches+" 1", Watch+" other", TrimWatches+" 1")
+	r.wantUnchanged(watched, true)
+	r.must("SWAPDB 0 1", "SWAPDB 0 1")
+	r.wantUnchanged(watched, false)
 }
 
 // migrateAll moves all outgoing keys, with the commands that a leader would propose.

@@ -31,6 +31,7 @@
 //   - Level 8, for locks: SET renews only the grant of the reader that it names, and does not remove its TTL; EXPIRE
 //     shortens no grant of a shared lock or a semaphore; an expired reader's name neither stays a lock's value nor
 //     passes IFEQ
+//   - Level 8, for WATCH: "watch.trim"; SWAPDB changes the stamp of a key that is not registered
 package feature
 
 // The levels. Their numbers are stored in logs, snapshots and backups.

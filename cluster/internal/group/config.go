@@ -71,6 +71,9 @@ type Config struct {
 	// that may grow the state with [groupapi.ErrNoMemory]. It is called before every request and must be fast. If it is
 	// nil, memory is unlimited.
 	MemoryFull func() bool
+	// WatchBudget returns the bytes that a generation of watched keys may take while this replica leads: see
+	// [fsm.TrimWatches]. It is called for every entry and must be fast. If it is nil, the budget is [fsm.MaxWatchBytes].
+	WatchBudget func() int64
 
 	Features Features
 	Clocks   leadership.Clocks
@@ -100,6 +103,7 @@ func (c Config) withDefaults() Config {
 	c.Limits = c.Limits.withDefaults()
 
 	setDefault(&c.MemoryFull, false)
+	setDefault(&c.WatchBudget, fsm.MaxWatchBytes)
 	setDefault(&c.Space, storage.UnlimitedSpace())
 	setDefault(&c.Features.CanChunk, true)
 	setDefault(&c.Features.CanDrain, true)

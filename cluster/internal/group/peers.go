@@ -15,8 +15,8 @@ import (
 const pollInterval = time.Second
 
 // poll sends heartbeats to the voters while this replica is the leader, to learn their free space and round-trip
-// times. On every replica, it also samples the end of the log, and preallocates the vote file while there is space, so
-// that the node can still vote on a full disk.
+// times, and trims the watched keys. On every replica, it also samples the end of the log, and preallocates the vote
+// file while there is space, so that the node can still vote on a full disk.
 func (g *Group) poll() {
 	t := time.NewTicker(pollInterval)
 	defer t.Stop()
@@ -33,6 +33,7 @@ func (g *Group) poll() {
 			g.pollVoters()
 		}
 		g.admission.Update()
+		g.proposer.TrimWatches()
 
 		if g.cfg.Space().Level == status.SpaceOK {
 			if err := g.raft.Preallocate(); err != nil && !preallocateFailed {

@@ -121,6 +121,9 @@ func (g *Group) Elections() (elected int64, term uint64) {
 // Entries returns how many entries the replica has applied since the start.
 func (g *Group) Entries() int64 { return g.applier.stats.entries.Load() }
 
+// WatchBytes returns the memory that the registrations of watched keys take. It takes no lock.
+func (g *Group) WatchBytes() int64 { return g.state.WatchBytes() }
+
 // Waiters returns the number of blocked calls.
 func (g *Group) Waiters() int { return g.waiters.Count() }
 

@@ -179,6 +179,7 @@ func (g *Group) wireLeadership() {
 		Log:          g.log,
 		Clocks:       cfg.Clocks,
 		FeatureLevel: cfg.Features.Level,
+		WatchBudget:  cfg.WatchBudget,
 		CommitTime:   cfg.Timers.Commit,
 		ManyWaiters:  cfg.Limits.EntryWaiters,
 	})

@@ -83,6 +83,7 @@ func (o *groupOpener) OpenGroup(conf *group.Config, g *membership.Genesis) (*gro
 	conf.Timers = o.telemetry.timers(conf.Name, &o.disk.Writes)
 	conf.Space = o.disk.Space
 	conf.MemoryFull = o.memory.Full
+	conf.WatchBudget = o.watchBudget
 	if conf.Name != placement.System {
 		conf.Feed = source
 	}
@@ -98,6 +99,16 @@ func (o *groupOpener) OpenGroup(conf *group.Config, g *membership.Genesis) (*gro
 		o.tasks.Go(func() { events.Run(o.tasks.Ctx) })
 	}
 	return opened, err
+}
+
+// watchBudget implements [group.Config.WatchBudget]. During a migration, a group may receive all registrations of
+// another at once. A small budget would then drop those of open transactions.
+func (o *groupOpener) watchBudget() int64 {
+	s := o.state.Load()
+	if s.Migration != nil {
+		return fsm.MaxWatchBytes
+	}
+	return o.memory.WatchBudget(len(s.Groups) - 1) // the system group has no watched keys
 }
 
 // setMachine configures the state machine of a group.

@@ -28,6 +28,14 @@ func (l *localReplicas) All() map[string]*group.Group {
 	return l.manager.Get().Groups()
 }
 
+// watchBytes returns the memory that watched keys take in all replicas.
+func (l *localReplicas) watchBytes() (n int64) {
+	for _, g := range l.All() {
+		n += g.WatchBytes()
+	}
+	return n
+}
+
 // Replica implements [rpc.Replicas].
 func (l *localReplicas) Replica(name string) (rpc.Replica, bool) {
 	g, ok := l.All()[name]

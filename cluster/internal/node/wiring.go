@@ -59,6 +59,7 @@ func newNode(cfg Config, started time.Time, dir *dataDir, creds *credentials, mi
 	n.memory = health.NewMemory(int64(cfg.Config.MaxMemory), cfg.Memory)
 	n.restoreGate = backup.NewGate()
 	n.groups = &localReplicas{router: &n.late.router, manager: &n.late.replicas}
+	n.memory.Watched = n.groups.watchBytes
 	n.clocks = clocksync.New(n.ID(), cfg.Uptime)
 	n.localClock = &clocksync.Reader{Wall: cfg.Wall, Groups: n.groups}
 

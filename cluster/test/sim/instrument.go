@@ -36,6 +36,9 @@ func (r *run) instrument(c *group.Config) {
 			return r.monitor.mayBeQuorum(t.group, t.replica, agrees)
 		})
 		c.Peers = t.witness.Observe(c.Peers)
+		if budget := r.plan.watchBudget; budget != 0 { // only the witness knows which aborts a trim explains
+			c.WatchBudget = func() int64 { return budget }
+		}
 	}
 	c.Tracer = t
 	c.Scripts.Engine = slowScripts{Engine: c.Scripts.Engine, most: r.plan.scriptTime}

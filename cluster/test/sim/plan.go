@@ -55,6 +55,7 @@ type plan struct {
 	expiries               int           // see [fsm.Config]
 	readReplyBytes         int64
 	packedElements         int
+	watchBudget            int64         // replaces [group.Config.WatchBudget], unless 0
 	proposerIdle           time.Duration // these three are 0 for the default, which outlasts a run
 	receiptTTL, minBackoff time.Duration
 
@@ -134,6 +135,7 @@ func makePlan(o Options) (plan, error) {
 	}
 	p.migration = randomMigrationLimits(suite.Rand(o.Seed, "migration"))
 	p.packedElements = perhaps(suite.Rand(o.Seed, "packed"), 2, 6)
+	p.watchBudget = perhaps[int64](suite.Rand(o.Seed, "watch budget"), 100, 1000)
 	times := suite.Rand(o.Seed, "time constants")
 	p.proposerIdle = perhaps(times, 10*time.Second, time.Minute)
 	p.receiptTTL = perhaps(times, 2*time.Second, time.Minute)

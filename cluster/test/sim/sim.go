@@ -28,7 +28,7 @@
 //   - EXEC may abort without a write if a recovery falls between WATCH and EXEC, or if a watched key has changed groups
 //     in a run with a recovery; docs/guarantees.md allows both. While an upgrade is held, it may also do so if a
 //     watched key is missing or has changed groups. It may always do so after a SWAPDB or a chunked request, whose keys
-//     are unknown.
+//     are unknown, and once a group has trimmed its watched keys twice since WATCH.
 //   - EXEC may overlook a watched key that one entry creates and deletes, because versions do not show that. If the key
 //     has migrated or has its old version again, it may also overlook a write that a recovery may have lost, and in a
 //     run that holds an upgrade any write.

@@ -2,9 +2,11 @@ package health
 
 import (
 	"runtime"
+	"sync"
 	"sync/atomic"
 	"time"
 
+	"phonond/fsm"
 	"phonond/redisproto"
 )
 
@@ -16,17 +18,44 @@ const (
 	garbageFraction  = 8
 )
 
+// minWatchBudget is the size of a generation of watched keys on a node without free memory. It holds about 10,000 short
+// keys, so open transactions do not abort.
+const minWatchBudget = 1 << 20
+
 // Memory checks the process's heap against max_memory. The zero value has no limit.
 type Memory struct {
 	Measure func() int64 // fakes the live heap size in tests; may be nil
+	// Watched returns the bytes that the registrations of watched keys take on this node. It must take no lock of a
+	// group, and may be nil.
+	Watched func() int64
 
 	Limit atomic.Int64 // in bytes; 0 means no limit
 	Peak  atomic.Int64 // the largest heap measured so far
 
 	measuredAt atomic.Int64 // time of the last measurement, in Unix ns
-	over       atomic.Bool
+	data       atomic.Int64 // the live heap without the watched keys, as of that measurement
+	watched    watchedHeap
 	collecting atomic.Bool
 	collected  atomic.Int64 // end of the last forced collection, in Unix ns
+}
+
+// watchedHeap bounds the part of the live heap that watched keys take. The live heap dates from the last collection,
+// so it includes the registrations that were dropped since that collection began, which was after the one before it.
+type watchedHeap struct {
+	mu             sync.Mutex
+	live           int64 // the live heap; a change indicates a collection
+	peak, previous int64 // the largest sizes since the last collection, and between the last two
+}
+
+// bound records the current size of the registrations, and returns how much of live they may take.
+func (w *watchedHeap) bound(live, size int64) int64 {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if live != w.live {
+		w.live, w.previous, w.peak = live, w.peak, 0
+	}
+	w.peak = max(w.peak, size)
+	return max(w.peak, w.previous)
 }
 
 // NewMemory returns a Memory with the given limit. measure may be nil.
@@ -38,15 +67,30 @@ func NewMemory(limit int64, measure func() int64) *Memory {
 
 // Full reports whether the live heap, as of the last garbage collection, exceeds the limit. Leaders call it for
 // every request, so it never waits for a collection, which can take seconds with many keys on busy CPUs.
+//
+// Watched keys do not count, because they give way to data: see [Memory.WatchBudget].
 func (m *Memory) Full() bool {
 	limit := m.Limit.Load()
+	return limit != 0 && m.measureData(limit) > limit
+}
+
+// WatchBudget returns the bytes that a generation of watched keys may take in each of this node's groups. Together,
+// the two generations of all groups get half of the memory that is free below the limit.
+func (m *Memory) WatchBudget(groups int) int64 {
+	limit := m.Limit.Load()
 	if limit == 0 {
-		return false
+		return fsm.MaxWatchBytes
 	}
+	share := (limit - m.measureData(limit)) / 2 / int64(2*max(groups, 1))
+	return min(max(share, minWatchBudget), fsm.MaxWatchBytes)
+}
+
+// measureData returns the live heap without the watched keys.
+func (m *Memory) measureData(limit int64) int64 {
 	now := time.Now().UnixNano()
 	seen := m.measuredAt.Load()
 	if now-seen < int64(memoryCacheTTL) || !m.measuredAt.CompareAndSwap(seen, now) {
-		return m.over.Load() // the cached result is fresh, or another goroutine is refreshing it
+		return m.data.Load() // the cached result is fresh, or another goroutine is refreshing it
 	}
 	used := m.Used()
 	// Force a collection when one is due, because the Go runtime does not know about max_memory.
@@ -54,8 +98,12 @@ func (m *Memory) Full() bool {
 	if used.Heap > limit && due && m.injected() == 0 && m.collecting.CompareAndSwap(false, true) {
 		go m.collect()
 	}
-	m.over.Store(used.Live > limit)
-	return used.Live > limit
+	data := used.Live
+	if m.Watched != nil {
+		data -= m.watched.bound(used.Live, m.Watched())
+	}
+	m.data.Store(data)
+	return data
 }
 
 // collect forces a garbage collection and invalidates the cached measurement.

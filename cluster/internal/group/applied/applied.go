@@ -21,6 +21,7 @@ type State struct {
 
 	// Copies of what requests need without the lock: see [State.Refresh].
 	nextDeadline atomic.Int64
+	watchBytes   atomic.Int64
 	everywhere   atomic.Pointer[fsm.EverywhereKeys]
 
 	failed   atomic.Bool
@@ -59,10 +60,11 @@ func (s *State) Replace(m fsm.Machine) {
 	s.clockRef = clockRef{arrived: time.Now(), index: m.Index()}
 }
 
-// Refresh updates [State.NextDeadline] and [State.Everywhere] after the machine has changed, and reports whether there
-// are new everywhere keys. The caller must hold Lock.
+// Refresh updates [State.NextDeadline], [State.WatchBytes] and [State.Everywhere] after the machine has changed, and
+// reports whether there are new everywhere keys. The caller must hold Lock.
 func (s *State) Refresh() (newEverywhereKeys bool) {
 	s.nextDeadline.Store(s.machine.NextDeadline())
+	s.watchBytes.Store(s.machine.WatchBytes())
 	switch keys, old := s.machine.EverywhereKeys(), s.everywhere.Load(); {
 	case keys.Empty():
 		if old != nil {
@@ -83,6 +85,9 @@ func (s *State) Failed() bool { return s.failed.Load() }
 
 // NextDeadline returns the earliest deadline of a key on the cluster clock, or 0. It takes no lock.
 func (s *State) NextDeadline() int64 { return s.nextDeadline.Load() }
+
+// WatchBytes returns the memory that the registrations of watched keys take. It takes no lock.
+func (s *State) WatchBytes() int64 { return s.watchBytes.Load() }
 
 // Everywhere returns the keys that replicas may read locally, or nil if there are none. It takes no lock.
 func (s *State) Everywhere() *fsm.EverywhereKeys { return s.everywhere.Load() }

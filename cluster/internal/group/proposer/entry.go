@@ -174,6 +174,9 @@ func (next *NextEntry) level(logged int) int {
 
 // addLeaderCommands puts the leader's own commands first in an entry. level is the result of [Proposer.levelToLog].
 func (p *Proposer) addLeaderCommands(e *proposed, level int) {
+	if budget, due := p.watchTrim(e.lead); due {
+		e.calls = slices.Insert(e.calls, 0, leaderProposal(fsm.Call(fsm.TrimWatches, strconv.FormatInt(budget, 10))))
+	}
 	if level != 0 {
 		e.calls = slices.Insert(e.calls, 0, leaderProposal(fsm.Call(fsm.SetLevel, strconv.Itoa(level))))
 	}
@@ -183,6 +186,31 @@ func (p *Proposer) addLeaderCommands(e *proposed, level int) {
 	if len(e.intents) > 0 {
 		declare := command.Call{Args: [][]byte{[]byte(fsm.DeclareIntents), e.intents.Append(nil)}}
 		e.calls = slices.Insert(e.calls, 0, leaderProposal([]command.Call{declare}))
+	}
+}
+
+// watchTrim returns the budget for watched keys, and whether the applied state exceeds it.
+func (p *Proposer) watchTrim(lead *leadership.Period) (budget int64, due bool) {
+	used := p.cfg.State.WatchBytes()
+	if used == 0 {
+		return 0, false
+	}
+	if budget = p.cfg.WatchBudget(); used <= budget {
+		return budget, false
+	}
+	now := lead.Now()
+	m := p.cfg.State.RLock()
+	defer p.cfg.State.RUnlock()
+	return budget, m.WatchesExceed(budget, now)
+}
+
+// TrimWatches requests an entry if the watched keys exceed their budget, which the data of other groups can lower while
+// this one is idle. Any goroutine may call it.
+func (p *Proposer) TrimWatches() {
+	if lead := p.cfg.Lead.Current(); lead != nil {
+		if _, due := p.watchTrim(lead); due {
+			p.cfg.Queue.AfterNextEntry(func(error) {})
+		}
 	}
 }
 

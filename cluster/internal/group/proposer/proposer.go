@@ -4,7 +4,8 @@
 //
 // An entry contains, in this order:
 //
-//  1. the leader's own commands: the declaration of its write intents, and a raise of the feature level;
+//  1. the leader's own commands: the declaration of its write intents, a raise of the feature level, and a trim of
+//     the watched keys;
 //  2. the writes of [Scripts], because they were computed on the state before this entry;
 //  3. blocked calls from [Waiters], because they are older than the new requests;
 //  4. the queued requests, and one chunk of a large one.
@@ -100,6 +101,8 @@ type Config struct {
 
 	// FeatureLevel returns the level to log with [fsm.SetLevel].
 	FeatureLevel func() int
+	// WatchBudget returns the argument of [fsm.TrimWatches].
+	WatchBudget func() int64
 	// CommitTime, if not nil, records how long each entry took from its proposal until it was applied.
 	CommitTime groupapi.Observer
 	// ManyWaiters is the number of blocked calls in an entry above which the next entry uses a [preview]. Without one,

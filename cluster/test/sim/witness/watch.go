@@ -16,6 +16,7 @@ import (
 type named struct {
 	keys  []string
 	swaps bool // the entry has a SWAPDB, or a chunked request, whose calls are unknown
+	trims bool // the entry has a [fsm.TrimWatches]
 }
 
 func namedBy(e *oplog.Entry) (n named) {
@@ -28,6 +29,7 @@ func namedBy(e *oplog.Entry) (n named) {
 					n.keys = append(n.keys, string(key))
 				}
 				n.swaps = n.swaps || strings.EqualFold(spec.Name, "swapdb")
+				n.trims = n.trims || spec.Name == fsm.TrimWatches
 			}
 		}
 	}
@@ -89,10 +91,27 @@ func (w *Witness) watchBroken(o *op, x execution) bool {
 	return true
 }
 
-// mayAbort reports whether a watched key may have been written or has expired, or a recovery concerns it. Below feature
-// level 7, it is enough that the key was missing or has migrated.
+// trimmedTwice reports whether any group may have dropped a registration that was made at or after a time. One trim
+// cannot do so, because a new registration is in the current generation.
+func trimmedTwice(states []*state, from time.Duration) bool {
+	trims := map[*shadow]int{}
+	for _, s := range states {
+		if s.named.trims && s.since >= from {
+			if trims[s.shadow]++; trims[s.shadow] == 2 {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// mayAbort reports whether a watched key may have been written, has expired or has lost its registration, or a recovery
+// concerns it. Below feature level 7, it is enough that the key was missing or has migrated.
 func (w *Witness) mayAbort(o *op) bool {
 	db, recent := o.client.DB, w.statesSince(o.watchSent)
+	if trimmedTwice(recent, o.watchSent) {
+		return true
+	}
 	recovered := slices.ContainsFunc(recent, func(s *state) bool { return s.generation > 0 })
 	lost := o.lost || o.watchLost
 	for _, name := range o.watched {
