@@ -11,8 +11,8 @@ import (
 // Backend executes the commands that a [Server] cannot answer alone: data commands, and those involving clients
 // of other nodes.
 //
-// Its methods are called concurrently and must return promptly once ctx is cancelled. All but Wait must return
-// in bounded time regardless.
+// Its methods are called concurrently and must return promptly once ctx is cancelled. All but Wait and
+// AwaitReplicas must return in bounded time regardless.
 //
 // Each call has its Spec (the subcommand's, if any) and a valid arity. The server reuses the slice of calls
 // after the method returns, but never modifies argument bytes. Copy an argument to retain it: the original pins
@@ -52,8 +52,13 @@ type Backend interface {
 	// Track makes the backend report every key change to [Server.Invalidate] for as long as [Server.Tracking]
 	// is nonzero, or returns an error reply.
 	Track(ctx context.Context) (errReply resp.Value)
-	// Replicas returns the minimum number of other nodes that have stored an acknowledged write.
-	Replicas() int
+	// NoteWrite adds the groups of a write to a client's list, after its reply. It must be fast.
+	NoteWrite(written *command.Written, spec *command.Spec, args [][]byte)
+	// AssuredReplicas returns a lower bound on the replicas that have a client's acknowledged writes. It does not block.
+	AssuredReplicas(written command.Written) int
+	// AwaitReplicas counts the replicas that have a client's acknowledged writes, until there are enough or ctx is
+	// cancelled. If once is set, it returns the first count.
+	AwaitReplicas(ctx context.Context, written command.Written, enough int, once bool) int
 	// Publish delivers messages in order by calling [Server.Deliver] on all nodes with subscribers, and returns
 	// the number of receivers of each. Local delivery gets the same Message values and completes before Publish
 	// returns.

@@ -40,6 +40,7 @@ type Client struct {
 	inLoop     loopMember
 	localReads localReads
 	sessions   sessionState
+	written    command.Written
 
 	blocked    atomic.Pointer[blockedCall] // nil unless CLIENT UNBLOCK can end the current command
 	waited     time.Duration               // time the current command spent blocked, excluded from its latency

@@ -213,11 +213,10 @@ func (s *Server) unblock(args [][]byte) (reply resp.Value, here bool) {
 
 // WAIT numreplicas timeout
 //
-// An acknowledged write is already on a quorum. Waiting for more replicas never succeeds, so such a call blocks
-// for its whole timeout. The reply is capped at numreplicas, so WAIT 0 returns 0, as on a Redis without
-// replicas.
+// An acknowledged write is already on a quorum, so only a call that asks for more has to count replicas. The reply is
+// capped at numreplicas, so WAIT 0 returns 0, as on a Redis without replicas.
 func waitReplicas(c *Client, args [][]byte) resp.Value {
-	enough, ok := respcodec.Integer(args[1])
+	wanted, ok := respcodec.Integer(args[1])
 	if !ok {
 		return resp.ErrNotInteger
 	}
@@ -225,12 +224,19 @@ func waitReplicas(c *Client, args [][]byte) resp.Value {
 	if errReply.IsError() {
 		return errReply
 	}
-	if int64(c.srv.backend.Replicas()) < enough {
-		if instead, ok := c.Block(timeout, func(ctx context.Context) { <-ctx.Done() }); !ok {
+	enough := int(min(max(wanted, 0), math.MaxInt32))
+	count := c.srv.backend.AssuredReplicas(c.written)
+	switch {
+	case count >= enough:
+	case c.tx.executing: // a transaction never blocks
+		count = c.srv.backend.AwaitReplicas(c.ctx, c.written, enough, true)
+	default:
+		await := func(ctx context.Context) { count = c.srv.backend.AwaitReplicas(ctx, c.written, enough, false) }
+		if instead, ok := c.Block(timeout, await); !ok {
 			return instead
 		}
 	}
-	return resp.Int64(min(int64(c.srv.backend.Replicas()), max(enough, 0)))
+	return resp.Int(min(count, enough))
 }
 
 // parseTimeout parses a number of milliseconds, which it caps at the longest Duration.

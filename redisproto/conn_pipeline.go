@@ -305,6 +305,9 @@ func (s *Server) do(ctx context.Context, calls []command.Call) []resp.Value {
 // record counts a call. For a batched one, took is an equal share of the batch's duration.
 func (c *Client) record(spec *command.Spec, args [][]byte, reply resp.Value, took time.Duration) {
 	c.sessions.noteReply(reply)
+	if spec.Has(command.Write) { // also after an error, because a script may have written before it failed
+		c.srv.backend.NoteWrite(&c.written, spec, args)
+	}
 	if c.isTraffic(spec, &reply) {
 		c.out.traffic++
 	}

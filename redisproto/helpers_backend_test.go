@@ -116,7 +116,16 @@ func (m *memBackend) Undo(call command.Call, reply resp.Value) {
 	m.lists[list] = append([]string{reply.Elems[1].Str}, m.lists[list]...)
 }
 
-func (m *memBackend) Replicas() int { return m.replicas }
+func (m *memBackend) NoteWrite(*command.Written, *command.Spec, [][]byte) {}
+
+func (m *memBackend) AssuredReplicas(command.Written) int { return m.replicas / 2 }
+
+func (m *memBackend) AwaitReplicas(ctx context.Context, _ command.Written, enough int, once bool) int {
+	if m.replicas < enough && !once {
+		<-ctx.Done()
+	}
+	return m.replicas
+}
 
 func (m *memBackend) Track(context.Context) resp.Value { return m.trackErr }
 

@@ -104,6 +104,41 @@ func (g *Group) Peers() []status.Peer {
 	return list
 }
 
+// maxReplicaSilence is how long after its last response a replica is counted by [Group.ReplicasWith]. A live one
+// responds several times per second.
+const maxReplicaSilence = 2 * time.Second
+
+// ReplicasWith returns how many other replicas, voters or learners, have stored the committed entry at index and still
+// respond. It returns 0 unless this replica is the leader.
+//
+// The leadership need not be confirmed. A deposed leader that has applied index has the committed log up to there, and
+// so has each replica that matched its log. Only a match in the leader's own term refers to that log.
+func (g *Group) ReplicasWith(index uint64) (count int) {
+	lead := g.lead.Current()
+	if lead == nil {
+		return 0
+	}
+	m := g.state.RLock()
+	applied := m.Index() >= index && m.Term() == lead.Term
+	g.state.RUnlock()
+	if !applied {
+		return 0
+	}
+
+	for _, s := range g.raft.Servers() {
+		p := g.raft.Progress(s.ID)
+		if p.MatchTerm == lead.Term && p.Match >= index && p.Contact >= 0 && p.Contact < maxReplicaSilence {
+			count++
+		}
+	}
+	return count
+}
+
+// QuorumFollowers returns how many replicas besides the leader store an entry that has just been committed, according
+// to the Raft configuration that this replica knows. A change adds one voter at a time and may not be committed yet, so
+// the result also holds with one voter less.
+func (g *Group) QuorumFollowers() int { return max(len(g.raft.Voters())-1, 0) / 2 }
+
 // recentEnds is how many seconds [status.Status.Recent] trails the last log index, which is sampled once per second.
 const recentEnds = 3
 

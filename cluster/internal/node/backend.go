@@ -15,10 +15,10 @@ import (
 	"phonond/cluster/internal/late"
 	"phonond/cluster/internal/observe/metrics"
 	"phonond/cluster/internal/peer/rpc"
-	"phonond/cluster/internal/placement"
 	"phonond/cluster/internal/route"
 	"phonond/cluster/internal/route/followerread"
 	"phonond/cluster/internal/route/sessionlease"
+	"phonond/cluster/internal/tasks"
 	"phonond/fsm"
 	"phonond/fsm/system"
 	"phonond/redisproto"
@@ -165,24 +165,30 @@ func (b *backend) Track(ctx context.Context) resp.Value {
 var errTrackingUnsupported = resp.Err("ERR CLIENT TRACKING needs the current release on all nodes. A new cluster takes a few seconds to learn its nodes' " +
 	"releases, so try again; phononctl status lists the nodes that run an older release or are unreachable")
 
-// Replicas returns the fewest followers that any data group needs for a quorum. Raft guarantees that at least
-// that many followers store each acknowledged write.
-func (b *backend) Replicas() int {
-	state := b.state.Load()
-	if state == nil {
-		return 0
+func (b *backend) NoteWrite(written *command.Written, spec *command.Spec, args [][]byte) {
+	if r := b.router.Get(); r != nil {
+		r.NoteWrite(written, spec, args)
 	}
-	fewest := math.MaxInt
-	for _, g := range state.Groups {
-		if g.Name != placement.System {
-			fewest = min(fewest, len(g.Voters)/2)
+}
+
+func (b *backend) AssuredReplicas(written command.Written) int {
+	if r := b.router.Get(); r != nil {
+		return r.AssuredReplicas(written)
+	}
+	return 0
+}
+
+func (b *backend) AwaitReplicas(ctx context.Context, written command.Written, enough int, once bool) int {
+	for b.router.Get() == nil {
+		if once || !tasks.Sleep(ctx, startingPoll) {
+			return 0
 		}
 	}
-	if fewest == math.MaxInt {
-		return 0
-	}
-	return fewest
+	return b.router.Get().AwaitReplicas(ctx, written, enough, once)
 }
+
+// startingPoll is how often a blocked WAIT checks whether the node has started.
+const startingPoll = 100 * time.Millisecond
 
 // Undo reverses a blocking command whose client has disconnected: it pushes back what was popped, or releases what was
 // granted. This goes through the Raft log, so without a leader the elements are lost and the grant stays until it expires.

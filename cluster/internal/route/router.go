@@ -107,7 +107,7 @@ func New(cfg Config) *Router {
 		command.RunText: cfg.Commands.Call(fsm.EvalAs),
 		command.RunSHA:  cfg.Commands.Call(fsm.EvalSHAAs),
 	}
-	r.peers.Register(map[string]rpc.Handler{methodKill: r.serveKill})
+	r.peers.Register(map[string]rpc.Handler{methodKill: r.serveKill, methodReplicas: rpc.JSON(r.serveReplicas)})
 	r.detached, r.AbortDetached = context.WithCancel(context.Background())
 	r.Sessions = sessionlease.New(sessionlease.Config{
 		Home:       cfg.Home,

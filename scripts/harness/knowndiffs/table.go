@@ -143,9 +143,12 @@ var Table = []Difference{
 	},
 	{
 		Commands: []string{"wait"},
-		What: "The reply is the number of followers in a quorum, or the requested number if that is lower. Every " +
-			"acknowledged write is on at least that many.",
-		Why: "Raft acknowledges a write once a quorum has it.",
+		What: "The reply is at most the requested number. It counts the followers, voters or not, that have the " +
+			"connection's acknowledged writes to keys, in the group that has the fewest. Without writes, it counts " +
+			"those of the group for commands without keys. After a disaster recovery of a group that the connection " +
+			"has written to, it is 0 until the next write.",
+		Why: "Each group has its own replicas. Raft acknowledges a write once a quorum has it, so only a call for " +
+			"more followers waits.",
 		Is:  func(c Case) bool { return c.Want.Kind == resp.Integer && c.Got.Kind == resp.Integer },
 	},
 	{

@@ -48,12 +48,13 @@ type followerState struct {
 	// that snapshot, its log ends at index match.
 	installing bool
 	match      uint64
+	matchTerm  uint64 // the term of the leader whose log the follower matched; 0 while it needs a snapshot
 }
 
-// noteMatch records that a follower has the log up to last. That entry and all later ones are retained for
-// [RetentionTime].
-func (r *retentionLog) noteMatch(follower raft.ServerID, last uint64) {
-	r.note(follower, followerState{last: last, until: time.Now().Add(RetentionTime), match: last})
+// noteMatch records that a follower has the log of the given term's leader up to last. That entry and all later ones
+// are retained for [RetentionTime].
+func (r *retentionLog) noteMatch(follower raft.ServerID, term, last uint64) {
+	r.note(follower, followerState{last: last, until: time.Now().Add(RetentionTime), match: last, matchTerm: term})
 }
 
 // noteSnapshotStart records that a snapshot ending at last is about to be sent. That entry and all later ones
@@ -168,6 +169,7 @@ func (r *retentionLog) compactionLimit(to uint64) uint64 {
 // Progress is the leader's view of another replica.
 type Progress struct {
 	Match      uint64        // index of the last entry that the replica acknowledged; 0 if unknown
+	MatchTerm  uint64        // the term in which it did so; a later leader may have overwritten that entry
 	Installing bool          // the replica is being sent a snapshot
 	Contact    time.Duration // time since its last response; -1 if there was none
 }
@@ -175,8 +177,8 @@ type Progress struct {
 func (r *retentionLog) progress(id raft.ServerID) Progress {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	followerState := r.followers[id]
-	p := Progress{Match: followerState.match, Installing: followerState.installing, Contact: -1}
+	state := r.followers[id]
+	p := Progress{Match: state.match, MatchTerm: state.matchTerm, Installing: state.installing, Contact: -1}
 	if at, ok := r.lastContact[id]; ok {
 		p.Contact = time.Since(at)
 	}

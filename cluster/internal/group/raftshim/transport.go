@@ -127,7 +127,7 @@ func (t transport) pause(d time.Duration) bool {
 func (t transport) noteResponse(id raft.ServerID, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) {
 	t.log.noteContact(id)
 	if last := lastIndexOf(args); resp.Success && last > 0 {
-		t.log.noteMatch(id, last)
+		t.log.noteMatch(id, args.Term, last)
 	}
 }
 
@@ -236,7 +236,7 @@ func (t transport) InstallSnapshot(
 	t.log.noteSnapshotStart(id, args.LastLogIndex)
 	err := t.network.sendSnapshot(id, args, data, resp)
 	if err == nil && resp.Success {
-		t.log.noteMatch(id, args.LastLogIndex)
+		t.log.noteMatch(id, args.Term, args.LastLogIndex)
 	} else {
 		t.log.noteSnapshotFailure(id, args.LastLogIndex)
 	}
