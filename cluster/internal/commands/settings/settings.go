@@ -34,7 +34,8 @@ func (s *Shared) Apply(ctx context.Context, settings map[string]string, log *slo
 	if !ok {
 		log.Error(unsupported, "name", notifySetting, "value", settings[notifySetting])
 	}
-	s.events.Store(uint32(classes))
+	// Releases up to 0.4.0 stored the class m, which CONFIG SET rejects. What CONFIG GET returns must be settable.
+	s.events.Store(uint32(classes &^ fsm.EventMiss))
 	for _, p := range s.encoding.params() {
 		value, ok := settings[p.Name]
 		if !ok {
@@ -298,6 +299,9 @@ func Stored(settings map[string]string) map[string]string {
 		if value, ok := settings[name]; ok {
 			values[name] = value
 		}
+	}
+	if classes, ok := values[notifySetting]; ok { // a restore must be able to set it: see [Shared.Apply]
+		values[notifySetting] = strings.ReplaceAll(classes, "m", "")
 	}
 	return values
 }

@@ -56,3 +56,16 @@ func TestNotifyKeyspaceEventsSettingRoundTrips(t *testing.T) {
 		}
 	}
 }
+
+func TestStoredKeyMissClassIsNeitherShownNorBackedUp(t *testing.T) {
+	stored := map[string]string{notifySetting: "Km"}
+	p := Params{Config: config.Default(), Shared: new(Shared)}
+	p.Shared.Apply(t.Context(), stored, slog.New(slog.DiscardHandler))
+	param := findParam(p, notifySetting)
+	if _, err := param.Set(param.Get() + "x"); err != nil || param.Get() != "K" {
+		t.Errorf("CONFIG GET returns %q, and adding a class to that fails with %v", param.Get(), err)
+	}
+	if got := Stored(stored)[notifySetting]; got != "K" {
+		t.Errorf("a backup has %q, want K", got)
+	}
+}
