@@ -114,18 +114,10 @@ func (s *Server) changeUsers(ctx context.Context, change func(users map[string]s
 		return resp.Err("ERR Error in ACL SETUSER modifier " + quoted([]byte(rule.Rule)) + ": " + rule.Err.Error())
 	case rule != nil:
 		return resp.Err("ERR Error in ACL SETUSER modifier " + resp.OneLine(rule.Error()))
-	case outcomeUnknown(err):
-		return resp.Err("TIMEOUT " + resp.OneLine(err.Error()))
 	case err != nil:
-		return resp.Err("ERR " + resp.OneLine(err.Error()))
+		return resp.Failure(err)
 	}
 	return resp.OK
-}
-
-// outcomeUnknown reports whether a change that failed with err may have been applied.
-func outcomeUnknown(err error) bool {
-	var e interface{ OutcomeUnknown() bool }
-	return errors.As(err, &e) && e.OutcomeUnknown()
 }
 
 var errNoAdmin = errors.New("this change would leave no user able to run ACL SETUSER: grant it to another enabled user first")

@@ -71,8 +71,8 @@ func configSet(c *Client, args [][]byte) resp.Value {
 	}
 	for i, apply := range applies {
 		switch err := apply(c.ctx); {
-		case outcomeUnknown(err):
-			return resp.Err("TIMEOUT " + resp.OneLine(err.Error()))
+		case resp.PrefixOf(err) != "ERR":
+			return resp.Failure(err)
 		case err != nil:
 			return failed(strings.ToLower(string(args[2+2*i])), err.Error())
 		}

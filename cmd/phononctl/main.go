@@ -20,6 +20,7 @@ import (
 
 	"phonond/client"
 	"phonond/cmd/release"
+	"phonond/redisproto/resp"
 )
 
 // Exit codes.
@@ -228,7 +229,7 @@ func advice(err error) string {
 		return "Connect by a name in the node's certificate, or pass such a name with --sni."
 	case errors.As(err, &dial) && strings.Contains(err.Error(), ": DENIED "):
 		return "The node accepts only local clients until it has a password: run phononctl there, or set resp.password."
-	case errors.Is(err, client.ErrNotApplied) && strings.Contains(err.Error(), "has not found its cluster yet"):
+	case errors.Is(err, client.ErrNotApplied) && strings.Contains(err.Error(), resp.NoClusterYet):
 		return "Nothing was done: try again. A new cluster waits until all of its nodes are up; " +
 			"this node's log names those that are missing."
 	case errors.As(err, &dial) && defaultsUnreadable():

@@ -54,8 +54,7 @@ func (s *startupStatus) loading() resp.Value {
 	if waits := s.membership.Waits.Load(); waits != nil && len(*waits) > 0 {
 		return resp.Outage("LOADING phonond is waiting to be admitted to its cluster: " + strings.Join(*waits, "; "))
 	}
-	// phononctl matches on this text to add its advice.
-	return resp.Outage("LOADING phonond is starting and has not found its cluster yet")
+	return resp.Outage("LOADING phonond is starting and " + resp.NoClusterYet)
 }
 
 func (s *startupStatus) waitsForSpace(space status.Space) bool {

@@ -38,8 +38,13 @@ func (e *Error) readTimedOut() bool {
 
 func (e *Error) Unwrap() error { return e.Cause }
 
-// OutcomeUnknown returns e.Maybe, for the Redis server, which cannot import this package.
-func (e *Error) OutcomeUnknown() bool { return e.Maybe }
+// Prefix implements [resp.Prefixed], for commands that change the metadata. Data commands use [Error.Reply].
+func (e *Error) Prefix() string {
+	if e.Maybe {
+		return "TIMEOUT"
+	}
+	return "ERR"
+}
 
 // rejectedForSpace reports whether the request was rejected for low disk space or memory, so that its calls
 // that need neither can be resent. It is false if an earlier attempt may have been applied, because resending

@@ -4,7 +4,6 @@
 package admin
 
 import (
-	"errors"
 	"log/slog"
 	"sync/atomic"
 	"time"
@@ -73,13 +72,7 @@ const changeTimeout = 10 * time.Second
 // changeFailed returns the reply to a change that failed. As for any other command, the prefix is TIMEOUT if the
 // change may have been applied.
 func changeFailed(err error) resp.Value {
-	routed, ok := errors.AsType[*route.Error](err)
-	maybeApplied := ok && routed.Maybe
-	reason := resp.OneLine(metadata.Reason(err))
-	if maybeApplied || errors.Is(err, rebalance.ErrUnknownOutcome) {
-		return resp.Err("TIMEOUT " + reason)
-	}
-	return resp.Err("ERR " + reason)
+	return resp.Err(resp.PrefixOf(err) + " " + resp.OneLine(metadata.Reason(err)))
 }
 
 // All returns the commands to register with the Redis server.

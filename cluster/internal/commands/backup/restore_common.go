@@ -26,7 +26,7 @@ func errReply(err error) resp.Value {
 	if _, unanswered := errors.AsType[*route.Error](err); unanswered {
 		return route.ErrorReply(err)
 	}
-	return resp.Err("ERR " + err.Error())
+	return resp.Failure(err)
 }
 
 func okUnless(err error) resp.Value {

@@ -141,11 +141,8 @@ func (c *Commands) change(
 	if refused, ok := errors.AsType[replyError](err); ok {
 		return refused.reply
 	}
-	if routed, ok := errors.AsType[*route.Error](err); ok && routed.Maybe {
-		return resp.Err("TIMEOUT " + resp.OneLine(err.Error()))
-	}
 	if err != nil {
-		return resp.Err("ERR " + resp.OneLine(err.Error()))
+		return resp.Failure(err)
 	}
 	c.State.AwaitResponsive(ctx, s.Epoch)
 	return errReply

@@ -174,7 +174,7 @@ func (s *Sentinel) failover(_ *view, m *master) resp.Value {
 	defer s.failovers.Delete(m.group)
 	switch err := s.Leadership.Failover(m.group); {
 	case errors.Is(err, rebalance.ErrUnknownOutcome):
-		return resp.Err("TIMEOUT " + err.Error())
+		return resp.Failure(err)
 	case err != nil:
 		s.Log.Warn("SENTINEL FAILOVER failed", "name", m.name, "group", m.group, "error", err)
 		return errNoReplica

@@ -13,6 +13,7 @@ import (
 	"strconv"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"phonond/cluster/internal/group"
 	"phonond/cluster/internal/late"
@@ -20,6 +21,7 @@ import (
 	"phonond/cluster/internal/placement"
 	"phonond/cluster/internal/route"
 	"phonond/cluster/internal/tasks"
+	"phonond/fsm/errtext"
 	"phonond/fsm/system"
 	"phonond/redisproto/command"
 	"phonond/redisproto/feature"
@@ -68,8 +70,16 @@ func (s *State) Supports(level int) bool {
 	return now != nil && now.Features >= level
 }
 
-// ErrStarting is returned until the node has opened its replicas.
-var ErrStarting = errors.New("the node is starting: it has not found its cluster yet")
+// ErrStarting is returned until the node has opened its replicas, and the system group has metadata. Its reply is
+// LOADING, which clients retry.
+var ErrStarting = resp.NewPrefixed("LOADING", "the node is starting: it "+resp.NoClusterYet)
+
+// A new cluster's data groups may serve before its system group has stored the first metadata. [State.Latest] waits
+// for that for up to initTimeout.
+const (
+	initTimeout = 5 * time.Second
+	initPoll    = 20 * time.Millisecond
+)
 
 // Call builds a request with one command for the system group.
 func Call(args ...string) []command.Call { return []command.Call{system.Commands().Call(args...)} }
@@ -86,7 +96,11 @@ func (s *State) Read(ctx context.Context) (resp.Value, error) {
 
 // Latest returns the metadata by a linearizable read.
 func (s *State) Latest(ctx context.Context) (*system.State, error) {
+	deadline := time.Now().Add(initTimeout)
 	text, err := s.Read(ctx)
+	for err == nil && text.Kind != resp.Bulk && time.Now().Before(deadline) && tasks.Sleep(ctx, initPoll) {
+		text, err = s.Read(ctx)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("cannot change cluster metadata while the system group has no leader: restart its nodes with their data directories; if most of them are lost, run phononctl recover system (%w)",
 			err)
@@ -162,7 +176,13 @@ func (s *State) ChangeOrPreview(
 // Set stores a cluster-wide setting, and returns the epoch of metadata that includes it. It does not wait for
 // nodes to apply it.
 func (s *State) Set(ctx context.Context, name, value string) (epoch uint64, err error) {
-	replies, err := s.Run(ctx, placement.System, Call("SYS.SETTING", name, value))
+	call := Call("SYS.SETTING", name, value)
+	replies, err := s.Run(ctx, placement.System, call)
+	if err == nil && replies[0].Str == errtext.State.Str { // there is no metadata yet
+		if _, err = s.Latest(ctx); err == nil {
+			replies, err = s.Run(ctx, placement.System, call)
+		}
+	}
 	if err != nil {
 		return 0, err
 	}

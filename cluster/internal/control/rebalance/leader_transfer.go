@@ -13,6 +13,7 @@ import (
 	"phonond/cluster/internal/tasks"
 	"phonond/cluster/status"
 	"phonond/fsm/system"
+	"phonond/redisproto/resp"
 )
 
 const (
@@ -29,7 +30,7 @@ type transferRequest struct {
 }
 
 // ErrUnknownOutcome is returned for a leadership transfer that may still succeed.
-var ErrUnknownOutcome = errors.New("unknown outcome")
+var ErrUnknownOutcome = resp.NewPrefixed("TIMEOUT", "unknown outcome")
 
 // TransferGroup transfers the leadership of a group, wherever it is led, to the given voter, or to the best one
 // if to is "". It returns nil once the new leader is serving. It pins a given voter outside the group's home
