@@ -4,9 +4,10 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
-	"strings"
 	"sync"
 	"time"
+
+	"phonond/fsm"
 )
 
 const (
@@ -159,7 +160,10 @@ func (a *application) open(l *lineage, owner user) *session {
 	args := []string{"SESSION.OPEN", milliseconds(s.ttl), "ID", l.name, "NAME", owner.name, "META", s.meta}
 	args = append(args, options...)
 	for range 3 {
-		s.main = a.connFor(s)
+		if s.main = a.connFor(s); !a.opensAtHome(s.main, l) {
+			s.main.close()
+			continue
+		}
 		finish := func(result) {}
 		if options != nil {
 			finish = s.request(s.main)
@@ -171,13 +175,11 @@ func (a *application) open(l *lineage, owner user) *session {
 			s.opened = r
 		}
 		l.spent = l.spent || r.unknown
-		switch migration, _ := a.Migration(); {
+		switch {
 		case r.ok() && (l.id == "" || l.id == r.Str):
 			l.id = r.Str
 			a.count(Sessions)
 			return s
-		case r.ok() && migration > 0 && strings.HasPrefix(r.Str, l.name+"@"):
-			// The nodes of the region have started under different placements, so they open sessions in different groups.
 		case !r.unknown && !r.unavailable():
 			a.report(s, wrongReply, r)
 		}
@@ -185,6 +187,16 @@ func (a *application) open(l *lineage, owner user) *session {
 		a.think()
 	}
 	return nil
+}
+
+// opensAtHome reports whether SESSION.OPEN on c yields the lineage's id. A node chooses the group for its sessions when
+// it starts, so after a migration the nodes of one region can differ.
+func (a *application) opensAtHome(c *conn, l *lineage) bool {
+	if migration, _ := a.Migration(); migration == 0 || l.id == "" {
+		return true
+	}
+	probe := a.do(c, "SESSION.OPEN", milliseconds(time.Second))
+	return probe.ok() && fsm.SessionGroup(probe.Str) == fsm.SessionGroup(l.id)
 }
 
 // connFor takes a connection from the pool, or makes one, on which SESSION.OPEN yields the session's id.

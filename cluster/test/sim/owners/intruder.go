@@ -88,6 +88,9 @@ func (a *application) checkForbidden(s *session, r result, always bool) {
 func (a *application) openAsStranger(s *session) {
 	c := a.dial(pick(a.rng, s.owner.otherTenants()...), pick(a.rng, s.region...))
 	defer c.close()
+	if !a.opensAtHome(c, s.lineage) {
+		return
+	}
 	args := []string{"SESSION.OPEN", milliseconds(s.ttl), "ID", s.name, "CONN"}
 	contested := s.contested
 	s.contested = true

@@ -50,10 +50,11 @@ func (a *application) reconnect(s *session) {
 
 // rebind binds a session to c explicitly.
 func (a *application) rebind(s *session, c *conn) {
+	reopens := !c.broken && slices.Contains(s.opened.args, "CONN") && slices.Contains(s.region, c.node) &&
+		a.rng.IntN(3) == 0 && a.opensAtHome(c, s.lineage)
 	if c.broken {
 		return
 	}
-	reopens := slices.Contains(s.opened.args, "CONN") && slices.Contains(s.region, c.node) && a.rng.IntN(3) == 0
 	args := []string{"SESSION.KEEPALIVE", s.id, "CONN"}
 	if reopens {
 		args = s.opened.args
