@@ -225,6 +225,7 @@ func reset(c *Client, _ [][]byte) resp.Value {
 	c.endTracking()
 	c.localReads.reader = nil
 	c.localReads.allowStale = false
+	c.localReads.toReplica = nil
 	if c.localReads.always {
 		c.localReads.enable(c.srv.cfg.NewLocalReader)
 	}

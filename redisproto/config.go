@@ -107,9 +107,10 @@ type Config struct {
 	AuthorizeSession func(c *Client, id string) (owner string, errReply resp.Value)
 	// SessionOf returns the session that a [command.SessionAware] call names, or "". AdoptSession requires it.
 	SessionOf func(command.Call) string
-	// IsMaster reports whether cluster clients regard this node as a master, without blocking. ReportedTopics selects
-	// the topics for which a connection that is no replica's gets the cluster's subscribers. Cluster mode requires both.
-	IsMaster       func() bool
+	// ReplicaRole is called for READONLY, and must not block. It returns nil on a master, and otherwise a function that
+	// reports whether the client still regards this node as a replica. ReportedTopics selects the topics for which any
+	// other client gets the cluster's subscribers. Cluster mode requires both.
+	ReplicaRole    func() (lasts func() bool)
 	ReportedTopics func() func(Topic) bool
 	// ResetStats, if not nil, is called by CONFIG RESETSTAT after the server has reset its own counters.
 	ResetStats func()

@@ -29,7 +29,7 @@ type localReads struct {
 	reader     LocalReader // nil until the client sends READONLY
 	allowStale bool        // reads may be stale: set by READONLY, cleared by READWRITE
 	always     bool        // the client was accepted by a [ReadOnlyListener]
-	toReplica  bool        // the client has sent READONLY in cluster mode, while this node was no master
+	toReplica  func() bool // the result of [Config.ReplicaRole]; nil unless the client has sent READONLY in cluster mode
 }
 
 func localReadCommands() []Command {
@@ -48,14 +48,16 @@ func localReadCommands() []Command {
 // READONLY
 func readOnly(c *Client, _ [][]byte) resp.Value {
 	c.localReads.enable(c.srv.cfg.NewLocalReader)
-	c.localReads.toReplica = c.srv.cfg.Mode == "cluster" && !c.srv.cfg.IsMaster()
+	if c.srv.cfg.Mode == "cluster" {
+		c.localReads.toReplica = c.srv.cfg.ReplicaRole()
+	}
 	return resp.OK
 }
 
 // READWRITE
 func readWrite(c *Client, _ [][]byte) resp.Value {
 	c.localReads.allowStale = false
-	c.localReads.toReplica = false
+	c.localReads.toReplica = nil
 	return resp.OK
 }
 

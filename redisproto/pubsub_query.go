@@ -69,12 +69,13 @@ func parseSubcommand(name []byte) (what string, kind topic) {
 // reportedTopics selects the topics for which the client gets the cluster's subscribers. For the others it gets none.
 //
 // Cluster clients add up the replies of all masters, or of all nodes, and mark their connections to replicas with
-// READONLY. That role lasts as long as the connection, because a client does not notice that leadership has moved.
+// READONLY.
 func (c *Client) reportedTopics() func(Topic) bool {
-	if c.srv.cfg.Mode == "cluster" && !c.localReads.toReplica {
+	toReplica := c.localReads.toReplica != nil && c.localReads.toReplica()
+	if c.srv.cfg.Mode == "cluster" && !toReplica {
 		return c.srv.cfg.ReportedTopics()
 	}
-	return func(Topic) bool { return !c.localReads.toReplica }
+	return func(Topic) bool { return !toReplica }
 }
 
 // listTopics returns the topics of a query that have subscribers on any node, sorted.

@@ -64,7 +64,7 @@ func (n *Node) respConfig() redisproto.Config {
 	rc.SessionOf = fsm.SessionOf
 	rc.AdoptSession = n.backend.adoptSession
 	rc.AuthorizeSession = n.backend.authorizeSession
-	rc.IsMaster = n.commands.info.IsMaster
+	rc.ReplicaRole = n.commands.info.ReplicaRole
 	rc.ReportedTopics = n.commands.info.ReportedTopics
 	rc.FilterLocks = fsm.FilterLocks
 	rc.MemoryFull = n.backend.rejectsOOM

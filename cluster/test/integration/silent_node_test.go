@@ -66,6 +66,22 @@ func TestSubscriberSurvivesAShortSilenceOfItsNode(t *testing.T) {
 	}, twoByTwo...)
 }
 
+func TestLastRunningNodeKeepsItsSubscribers(t *testing.T) {
+	t.Parallel()
+	withCluster(t, func(t *testing.T, c *Cluster) {
+		asker, subscriber := c.Client("west-2"), c.Subscribe("west-2", "SUBSCRIBE", "news")
+		defer asker.Close()
+		defer subscriber.Close()
+		for _, node := range []string{"east-1", "east-2", "west-1"} {
+			c.Crash(node)
+		}
+		time.Sleep(2 * time.Minute)
+		if n := asker.subscribersOf("NUMSUB", "news"); n != 1 {
+			t.Errorf("%d subscribers, want 1", n)
+		}
+	}, twoByTwo...)
+}
+
 func TestSubscribersOfAStoppedNodeAreOmittedAtOnce(t *testing.T) {
 	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
@@ -238,6 +254,17 @@ func TestClusterClientsAddUpToTheNumberOfSubscribers(t *testing.T) {
 			wantTotal("a plain client of the master", plain["east-1"])
 			c.Transfer("east", "east-2")
 			wantTotal("a client that has missed a change of leader", allNodes...)
+
+			c.Crash("east-1")
+			c.Start("east-1")
+			c.WaitReady("east-1")
+			c.Transfer("east", "east-2")
+			defer c.Subscribe("east-1", "SUBSCRIBE", channel).Close()
+			defer c.Subscribe("east-1", "SSUBSCRIBE", shard).Close()
+			wantTotal("a client whose master has failed", cluster["east-2"], cluster["west-1"], cluster["west-2"])
+			cluster["west-2"].mustDo("RESET")
+			cluster["west-2"].mustDo("AUTH", clustertest.Password)
+			wantTotal("a client after RESET", cluster["west-2"])
 		}, twoByTwo...)
 	}
 }

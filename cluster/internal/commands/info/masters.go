@@ -2,14 +2,36 @@ package info
 
 import (
 	"slices"
+	"time"
 
 	"phonond/cluster/internal/route"
 	"phonond/fsm/system"
 	"phonond/redisproto"
 )
 
-// IsMaster reports whether this node leads a group that has slots. It does not block.
-func (c *Commands) IsMaster() bool {
+// ReplicaRole returns nil if this node is a master. Otherwise the result reports whether a cluster client that regards
+// the node as a replica now still does so later. Neither blocks.
+//
+// A client does not notice that leadership has moved, because no node redirects it. It does look for a new master when
+// it loses its connection to the old one.
+func (c *Commands) ReplicaRole() (lasts func() bool) {
+	if c.isMaster() {
+		return nil
+	}
+	master, since := "", time.Now()
+	if state := c.State.Load(); state != nil && len(state.Slots) > 0 {
+		if g := c.Groups.All()[state.Slots[0].Region]; g != nil {
+			master = g.Leader()
+		}
+	}
+	return func() bool {
+		masterStays := master != "" && master != c.Peers.Self && !c.Peers.Peer(master).DisconnectedSince(since)
+		return masterStays || !c.isMaster()
+	}
+}
+
+// isMaster reports whether this node leads a group that has slots.
+func (c *Commands) isMaster() bool {
 	state, groups := c.State.Load(), c.Groups.All()
 	return state != nil && slices.ContainsFunc(state.Slots, func(r system.Slots) bool {
 		g := groups[r.Region]
@@ -22,7 +44,7 @@ func (c *Commands) IsMaster() bool {
 // channel. A node that is no master reports everything, because a client that asks it knows no topology.
 func (c *Commands) ReportedTopics() func(redisproto.Topic) bool {
 	all := func(redisproto.Topic) bool { return true }
-	if !c.IsMaster() {
+	if !c.isMaster() {
 		return all
 	}
 	slots := c.State.Load().Slots

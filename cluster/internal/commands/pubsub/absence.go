@@ -57,6 +57,7 @@ func (b *Broker) watchOwnSilence() {
 }
 
 // inContact reports whether this node has just heard from another, leads a group, or has no subscribers to lose.
+// It also does if no other node runs.
 func (b *Broker) inContact() bool {
 	b.mu.RLock()
 	idle := b.local.empty()
@@ -66,7 +67,8 @@ func (b *Broker) inContact() bool {
 		peer.Probe()
 		return !peer.SilentFor(watchInterval)
 	}
-	return idle || b.leadsAGroup() || slices.ContainsFunc(b.members(), answers)
+	mayRun := func(p *peer) bool { return !b.cfg.Peers.Peer(p.id).Refused() }
+	return idle || b.leadsAGroup() || slices.ContainsFunc(b.members(), answers) || !slices.ContainsFunc(b.members(), mayRun)
 }
 
 func (b *Broker) leadsAGroup() bool {

@@ -72,27 +72,31 @@ func (s *State) AwaitAll(ctx context.Context, epoch uint64) (missing []string) {
 func (s *State) AwaitResponsive(ctx context.Context, epoch uint64) {
 	s.awaiting.Lock()
 	defer s.awaiting.Unlock()
-	s.propagate(ctx, epoch, slices.DeleteFunc(s.otherNodes(), s.Peers.Silent))
+	s.propagate(ctx, epoch, s.Peers.Silent)
 }
 
 // Propagate is like [State.AwaitAll], but does not queue behind other calls.
 func (s *State) Propagate(ctx context.Context, epoch uint64) (missing []string) {
-	return s.propagate(ctx, epoch, s.otherNodes())
+	return s.propagate(ctx, epoch, func(string) bool { return false })
 }
 
-func (s *State) otherNodes() []string {
-	return slices.DeleteFunc(s.Load().NodeIDs(), func(node string) bool { return node == s.Peers.Self })
-}
-
-func (s *State) propagate(ctx context.Context, epoch uint64, others []string) (missing []string) {
+func (s *State) propagate(ctx context.Context, epoch uint64, skip func(node string) bool) (missing []string) {
 	ctx, cancel := context.WithTimeout(ctx, FollowTimeout)
 	defer cancel()
+	follow := func(node string) (err error) {
+		if skip(node) {
+			return rpc.ErrUnreachable
+		}
+		_, err = s.Peers.Call(ctx, node, "follow", strconv.AppendUint(nil, epoch, 10))
+		return err
+	}
+	others := slices.DeleteFunc(s.Load().NodeIDs(), func(node string) bool { return node == s.Peers.Self })
 	missing = tasks.Map(append(others, s.Peers.Self), func(node string) string {
 		if node == s.Peers.Self {
 			if !s.Await(ctx, epoch) {
 				return node
 			}
-		} else if _, err := s.Peers.Call(ctx, node, "follow", strconv.AppendUint(nil, epoch, 10)); err != nil {
+		} else if err := follow(node); err != nil {
 			s.Log.Warn("a node has not confirmed a metadata change; it will apply the change when it catches up",
 				"other", node, "error", err)
 			return node

@@ -87,7 +87,7 @@ var ErrStopped = errors.New("node is not running")
 func (p *Peers) Ask(ctx context.Context, node, method string, in []byte) ([]byte, error) {
 	for {
 		// A refused dial is repeated, because that is quick, and the node may have started since.
-		if p.Silent(node) && !p.Peer(node).lastRefused() {
+		if p.Silent(node) && !p.Peer(node).Refused() {
 			return nil, ErrUnreachable
 		}
 		out, err := p.CallOnce(ctx, node, method, in)

@@ -201,6 +201,7 @@ func (p *Peer) fail(c *clientConn, err error) (finish func()) {
 	if c != nil {
 		close(c.gone)
 		p.conn = nil
+		p.dropped = time.Now()
 		p.expectReply() // the peer still counts as silent, although its pending frames are dropped
 	}
 

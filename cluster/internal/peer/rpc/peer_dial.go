@@ -56,8 +56,8 @@ func (p *Peer) refuses() bool {
 	return p.conn == nil && p.refused && time.Since(p.failed) < redialInterval
 }
 
-// lastRefused reports whether the latest dial was refused, and no other has been hanging since.
-func (p *Peer) lastRefused() bool {
+// Refused reports whether the latest dial was refused, and no other has been hanging since.
+func (p *Peer) Refused() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.conn == nil && p.refused && (!p.dialing || time.Since(p.dialed) < pingInterval)

@@ -8,6 +8,7 @@ type liveness struct {
 	spoke   time.Time // when frames were last written
 	silent  time.Time // since when a frame has gone without any data arriving from the peer; zero if none
 	asked   time.Time // like silent, but not set by the loss of an idle connection
+	dropped time.Time // when a connection was last lost
 	dialed  time.Time // when the last dial began
 	failed  time.Time // when the last dial failed
 	refused bool      // the peer's machine refused that dial
@@ -76,6 +77,13 @@ func (p *Peer) LostFor(d time.Duration) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return !p.silent.IsZero() && time.Since(p.silent) >= d && time.Since(p.failed) < failedRecently
+}
+
+// DisconnectedSince reports whether a connection to the peer has been lost since t.
+func (p *Peer) DisconnectedSince(t time.Time) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return !p.dropped.Before(t)
 }
 
 // RedialDelay returns how much longer frames fail without a new dial, because the last one has just failed.
