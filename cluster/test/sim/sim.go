@@ -58,6 +58,8 @@
 //     it does end after its grace period is unchecked, because a failed node leaves that to the TTL.
 //   - A session whose connection has closed gets no acquisition through a connection that has opened or used its id
 //     before. That one may regard the session as settled, and need not adopt it: see docs/guarantees.md.
+//   - In a run with migrations, an id is reused only after SESSION.CLOSE has succeeded outside one. Otherwise the next
+//     session could inherit a grant, as docs/guarantees.md says.
 //   - The rules of package owners are suspended for the ids that were in use during a recovery. For a session from
 //     before an upgrade, only SESSION.CLOSE and SESSION.INFO are tried without permission, any connection that has
 //     acquired something may take it, and its id is not reused. The older feature levels have these faults.

@@ -121,6 +121,9 @@ func (a *application) useID() {
 		if !a.use(s) || l.spent || l.contested || a.stopped() || a.rng.IntN(6) == 0 {
 			break
 		}
+		if a.Migrates && !s.released { // the next session could inherit a migrating grant: see docs/guarantees.md
+			break
+		}
 		a.count(Reuses)
 		if a.rng.IntN(4) == 0 {
 			owner = pick(a.rng, owner.otherTenants()...)

@@ -36,7 +36,9 @@ func (a *application) close(s *session) (ended bool) {
 		a.leaveKeepAlives(s)
 	}
 	s.closing = true
+	migrated := a.watchMigrations()
 	r := a.do(c, "SESSION.CLOSE", s.id)
+	s.released = r.ok() && r.Int == 1 && !migrated()
 	if r.is("TIMEOUT") && strings.Contains(r.Str, "the session is closed") {
 		return true
 	}

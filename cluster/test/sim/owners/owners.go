@@ -39,6 +39,7 @@ type Config struct {
 	Upgraded func() bool
 	// Migration returns the number of the latest migration, and whether that is still running.
 	Migration func() (number uint64, running bool)
+	Migrates  bool // keys may migrate during the run
 }
 
 // Workload holds what the applications of one run share.

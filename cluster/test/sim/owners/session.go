@@ -44,6 +44,7 @@ type session struct {
 	acquiring  bool // an acquisition has been sent
 	shared     bool // an acquisition of a key that is not the owner's has been sent
 	closing    bool // SESSION.CLOSE has been sent by a user who may
+	released   bool // it has been closed in all groups, and none of its keys was in transit
 	over       bool // it has been seen to have ended, or to have lost a grant
 	// reached is the time until which the session's node is known to have reached its groups: see [application.rely].
 	reached time.Duration
