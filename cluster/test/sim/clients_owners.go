@@ -28,7 +28,7 @@ func (r *run) startOwners(clients *sync.WaitGroup) {
 		Think:    r.think,
 		Stop:     r.clientsCtx.Done(),
 		Upgraded: r.upgraded,
-		Migrates: r.has("place") || r.has("region"),
+		Migrates: r.has("place") || r.has("region") || r.has("recover"),
 		Dial: func(node string) (suite.Conn, error) {
 			conn, err := r.dial(node)
 			return timedConn{Client: conn, run: r, limited: true}, err
