@@ -1,9 +1,10 @@
 // Package clients runs real Redis clients against a cluster of two regions with two nodes each, through a
-// follower in the second region: go-redis, redsync, rueidis and valkey-go in this process; redis-py and
+// follower in the second region: go-redis, redsync, redis_rate, rueidis and valkey-go in this process; redis-py and
 // phonond's Python package; hiredis; Predis; node-redis, ioredis, bee-queue, node-redlock and redis-semaphore;
 // job queues in four languages; and Redis's own tools. The failover suites run libraries in their Sentinel and cluster
-// modes while nodes fail, and take arq, Socket.IO and the newest redis-py through the loss of a leader. The outage suite
-// runs workers while there is no quorum.
+// modes while nodes fail, and take arq, Socket.IO and the newest redis-py through the loss of a leader. Other suites
+// run workers while there is no quorum, workers and Socket.IO while machines are off, and portalocker and Socket.IO in
+// cluster mode.
 //
 // It prints a line for each check, and fails if any check fails. With -redis it runs against a redis-server
 // instead, which validates the checks themselves. "make clients" installs the requirements and runs it.
@@ -39,6 +40,7 @@ var suites = []suite{
 	{"go-redis", goRedis},
 	{replicasSuite, readFromReplicas},
 	{"redsync", redSync},
+	{"redis_rate", redisRate},
 	{"rueidis", useRueidis},
 	{"valkey-go", useValkey},
 	{"redis-py", program("/usr/bin/python3", "python/redispy.py")},
@@ -193,7 +195,7 @@ type report struct {
 	client   string
 	fleet    time.Duration // how long clients of different libraries contend for one lock
 	rounds   int           // how many rounds the test of shared references (lastSuite) runs
-	short    bool          // whether the Sentinel and outage suites run their short forms
+	short    bool          // whether suites run their short forms
 	programs string        // the directory of programs in other languages
 	nodes    []string      // node addresses: clients connect to the first, and cross-check through the last
 }
