@@ -104,6 +104,7 @@ if [ "${1-}" = clients ]; then
 	need npm npm
 	need bsdutils script
 	need ruby-sidekiq sidekiq
+	module portalocker
 	need php-cli php
 	need haproxy haproxy
 	need gcc cc

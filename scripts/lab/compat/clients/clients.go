@@ -39,6 +39,7 @@ var suites = []suite{
 	{phononPySuite, usePhononPython}, // this suite mostly sleeps, so it runs concurrently with the others, on its own cluster
 	{"go-redis", goRedis},
 	{replicasSuite, readFromReplicas},
+	{subscribersSuite, countSubscribers},
 	{"redsync", redSync},
 	{"redis_rate", redisRate},
 	{"rueidis", useRueidis},
@@ -59,6 +60,7 @@ var suites = []suite{
 	{lastSuite, lastReferenceSuite},
 	{hungSuite, hungNodeSuite},
 	{outageSuite, workersInOutage},
+	{offSuite, machinesOff},
 	{sentinelSuite, sentinelFailover},
 	{clusterSuite, clusterFailover},
 	{arqSuite, throughFailover(sentinelMode, arqPython, "python/arqfailover.py")},
@@ -76,7 +78,7 @@ const (
 // native lists the suites that cannot run against a redis-server.
 var native = []string{
 	replicasSuite, phononPySuite, fleetSuite, lastSuite, hungSuite, sentinelSuite, clusterSuite, arqSuite,
-	socketIOSuite, newestSuite,
+	socketIOSuite, newestSuite, subscribersSuite, offSuite,
 }
 
 // long lists the suites that -short leaves out.
@@ -172,7 +174,7 @@ func (s suite) against(ctx context.Context, r *report) error {
 	switch s.name {
 	case phononPySuite:
 		limit = pythonTimeout
-	case outageSuite, sentinelSuite, clusterSuite, arqSuite, socketIOSuite, newestSuite:
+	case subscribersSuite, offSuite, outageSuite, sentinelSuite, clusterSuite, arqSuite, socketIOSuite, newestSuite:
 		limit = failoverTimeout
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)

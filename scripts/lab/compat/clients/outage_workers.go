@@ -56,8 +56,10 @@ type broker struct {
 	env       []string // additional variables for the programs
 	password  string
 	addr      string
-	proxy     string
-	sentinels []string
+	proxy     string   // optional
+	sentinels []string // optional
+	libraries []workerLibrary
+	firstDB   int // the first of the workers' databases
 	outages   []brokerOutage
 }
 
@@ -81,6 +83,7 @@ func workersInOutage(ctx context.Context, r *report) error {
 		with = withRedisBroker
 	}
 	return with(ctx, r, func(b *broker) error {
+		b.libraries = workerLibraries
 		lasts := outageTime
 		if r.short {
 			lasts = shortOutageTime
@@ -130,25 +133,28 @@ type way struct {
 }
 
 func (b *broker) ways() []way {
-	return []way{
-		{"at a plain address", []string{"plain", b.addr}},
-		{"behind the proxy", []string{"plain", b.proxy}},
-		{"through Sentinel", append([]string{"sentinel"}, b.sentinels...)},
+	ways := []way{{"at a plain address", []string{"plain", b.addr}}}
+	if b.proxy != "" {
+		ways = append(ways, way{"behind the proxy", []string{"plain", b.proxy}})
 	}
+	if b.sentinels != nil {
+		ways = append(ways, way{"through Sentinel", append([]string{"sentinel"}, b.sentinels...)})
+	}
+	return ways
 }
 
 // databases returns a library's database for each way of connecting.
 func (b *broker) databases(library int) (dbs []string) {
 	ways := len(b.ways())
 	for i := range ways {
-		dbs = append(dbs, strconv.Itoa(library*ways+i))
+		dbs = append(dbs, strconv.Itoa(b.firstDB+library*ways+i))
 	}
 	return dbs
 }
 
 // startWorkers starts a worker for each library and way. It returns those that have started, even after an error.
 func (b *broker) startWorkers(ctx context.Context) (workers []queueWorker, err error) {
-	for i, l := range workerLibraries {
+	for i, l := range b.libraries {
 		for j, w := range b.ways() {
 			s, err := startSubprocess(b.command(ctx, l, append([]string{"work", b.databases(i)[j]}, w.args...)...))
 			if err != nil {
@@ -164,8 +170,9 @@ func (b *broker) startWorkers(ctx context.Context) (workers []queueWorker, err e
 func (b *broker) runJob(ctx context.Context, workers []queueWorker, name string) error {
 	ctx, cancel := context.WithTimeout(ctx, nextJobTimeout)
 	defer cancel()
-	err := proctest.Parallel(len(workerLibraries), func(i int) error {
-		return proctest.Run(b.command(ctx, workerLibraries[i], append([]string{"enqueue", name, b.addr}, b.databases(i)...)...))
+	err := proctest.Parallel(len(b.libraries), func(i int) error {
+		args := append([]string{"enqueue", name, b.addr}, b.databases(i)...)
+		return proctest.Run(b.command(ctx, b.libraries[i], args...))
 	})
 	if err != nil {
 		return err
@@ -173,8 +180,7 @@ func (b *broker) runJob(ctx context.Context, workers []queueWorker, name string)
 	var errs []error
 	for _, w := range workers {
 		if err := w.awaitJob(ctx, name); err != nil {
-			out := w.output()
-			errs = append(errs, fmt.Errorf("%s: %w; its output ends with:\n%s", w.name, err, out[max(len(out)-outputTail, 0):]))
+			errs = append(errs, err)
 		}
 	}
 	return errors.Join(errs...)
@@ -183,6 +189,11 @@ func (b *broker) runJob(ctx context.Context, workers []queueWorker, name string)
 // outputTail is how many bytes of a failed worker's output are shown: enough for several Python tracebacks.
 const outputTail = 12 << 10
 
+func (w queueWorker) failure(what string) error {
+	out := w.output()
+	return fmt.Errorf("%s %s; its output ends with:\n%s", w.name, what, out[max(len(out)-outputTail, 0):])
+}
+
 func (w queueWorker) awaitJob(ctx context.Context, name string) error {
 	for {
 		if _, rest, ran := strings.Cut(w.output(), "ran "+name+"\n"); ran && strings.Contains(rest, w.idle) {
@@ -190,9 +201,9 @@ func (w queueWorker) awaitJob(ctx context.Context, name string) error {
 		}
 		select {
 		case <-w.process.Done():
-			return fmt.Errorf("the worker has exited with code %d", w.process.Code())
+			return w.failure(fmt.Sprintf("has exited with code %d", w.process.Code()))
 		case <-ctx.Done():
-			return fmt.Errorf("the worker has not run the job %q", name)
+			return w.failure(fmt.Sprintf("has not run the job %q", name))
 		case <-time.After(50 * time.Millisecond):
 		}
 	}

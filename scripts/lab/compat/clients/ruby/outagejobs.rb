@@ -2,7 +2,8 @@
 require 'sidekiq'
 
 def server(db, way, *addrs)
-  login = { db: db.to_i, password: ENV.fetch('REDIS_PASSWORD') }
+  password = ENV.fetch('REDIS_PASSWORD')
+  login = { db: db.to_i, password: password.empty? ? nil : password }
   return login.merge(url: "redis://#{addrs.first}") unless way == 'sentinel'
 
   sentinels = addrs.map { |addr| addr.split(':') }.map { |host, port| { host: host, port: port.to_i } }
