@@ -22,7 +22,7 @@ type conn struct {
 	user   user
 	node   string
 	broken bool
-	used   bool // it has opened a session or acquired in one
+	used   bool // it has opened or bound a session, or acquired in one
 	// openAt is the latest time at which the node is known to have had the connection open: when a command was sent
 	// that has succeeded. closedAt is when the node was seen to have closed it, or [history.Never].
 	openAt, closedAt time.Duration

@@ -60,6 +60,7 @@ func (a *application) rebind(s *session, c *conn) {
 		args = s.opened.args
 	}
 	finish := s.request(c)
+	c.used = true
 	r := a.do(c, args...)
 	s.spent = s.spent || r.unknown
 	// If the session had ended, SESSION.OPEN opens another one, which lacks the grants.

@@ -14,8 +14,8 @@ type user struct {
 
 // The rules of docs/security.md.
 const (
-	applicationRules = "~app:* &app:* +@all -@admin -@dangerous"
-	lockClientRules  = "~jobs:* +@lock +@session +@connection -@admin"
+	applicationRules = "~app:* ~phonon_app:* ~phonon_Update.app:* &app:* +@all -@admin -@dangerous"
+	lockClientRules  = "~jobs:* +@lock +@session +@connection +exists -@admin"
 	operatorRules    = "~* &* +@all"
 )
 
