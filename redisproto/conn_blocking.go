@@ -211,6 +211,9 @@ func (s *Server) unblock(args [][]byte) (reply resp.Value, here bool) {
 	return resp.Flag(wait != nil), true
 }
 
+// transactionWait bounds WAIT in a transaction, which must not block, if a leader does not answer.
+const transactionWait = 100 * time.Millisecond
+
 // WAIT numreplicas timeout
 //
 // An acknowledged write is already on a quorum, so only a call that asks for more has to count replicas. The reply is
@@ -228,8 +231,10 @@ func waitReplicas(c *Client, args [][]byte) resp.Value {
 	count := c.srv.backend.AssuredReplicas(c.written)
 	switch {
 	case count >= enough:
-	case c.tx.executing: // a transaction never blocks
-		count = c.srv.backend.AwaitReplicas(c.ctx, c.written, enough, true)
+	case c.tx.executing:
+		ctx, cancel := context.WithTimeout(c.ctx, transactionWait)
+		defer cancel()
+		count = c.srv.backend.AwaitReplicas(ctx, c.written, enough, true)
 	default:
 		await := func(ctx context.Context) { count = c.srv.backend.AwaitReplicas(ctx, c.written, enough, false) }
 		if instead, ok := c.Block(timeout, await); !ok {

@@ -91,18 +91,20 @@ func (r *Router) AssuredReplicas(written command.Written) int {
 }
 
 func (r *Router) assuredReplicas(g command.WrittenGroup) int {
-	planned := len(r.cfg.Metadata.Voters(g.Name)) / 2
+	voters := len(r.cfg.Metadata.Voters(g.Name))
 	local := r.cfg.Groups.All()[g.Name]
 	switch {
 	case r.recoveredSince(g):
 		return 0
 	case !r.cfg.Metadata.Supports(feature.Owners):
-		return planned // the leader may lack methodReplicas, so the reply of its release is the lower bound
+		return voters / 2 // the leader may lack methodReplicas, so the reply of its release is the lower bound
 	case local == nil:
-		return 0
+		// Asking the leader would make WAIT depend on every region that a pooled connection has ever written to. The
+		// result allows for one voter that has yet to join.
+		return max(voters-1, 0) / 2
 	}
 	// The metadata names a new voter before it has joined, and a removed replica keeps an outdated configuration.
-	return min(planned, local.QuorumFollowers())
+	return min(voters/2, local.QuorumFollowers())
 }
 
 // recoveredSince reports whether a disaster recovery may have lost a client's writes to a group.

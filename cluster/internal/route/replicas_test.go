@@ -18,11 +18,12 @@ import (
 type heldMetadata struct {
 	Metadata
 	generations map[string]uint64
+	upgraded    bool
 }
 
 func (m heldMetadata) Generation(name string) uint64 { return m.generations[name] }
 func (heldMetadata) Voters(string) []string          { return []string{"a", "b", "c"} }
-func (heldMetadata) Supports(level int) bool         { return level <= feature.Attempts }
+func (m heldMetadata) Supports(level int) bool       { return m.upgraded || level <= feature.Attempts }
 
 type withoutReplicas struct{ group.Local }
 
@@ -86,6 +87,16 @@ func TestNoReplicaCountsForAWriteThatARecoveryMayHaveLost(t *testing.T) {
 	noteWrite(r, &west, "SET k v")
 	if got := r.AssuredReplicas(west); got != 1 {
 		t.Errorf("%d replicas count after the next write, want 1", got)
+	}
+}
+
+func TestQuorumCountsWithoutAReplicaOrAPeer(t *testing.T) {
+	r := writeNoter(t, nil)
+	r.cfg.Metadata = heldMetadata{upgraded: true}
+	var written command.Written
+	noteWrite(r, &written, "DEL k w:k")
+	if got := r.AssuredReplicas(written); got != 1 {
+		t.Errorf("%d replicas count, want 1", got)
 	}
 }
 

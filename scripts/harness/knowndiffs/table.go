@@ -146,7 +146,8 @@ var Table = []Difference{
 		What: "The reply is at most the requested number. It counts the followers, voters or not, that have the " +
 			"connection's acknowledged writes to keys, in the group that has the fewest. Without writes, it counts " +
 			"those of the group for commands without keys. After a disaster recovery of a group that the connection " +
-			"has written to, it is 0 until the next write.",
+			"has written to, it is 0 until the next write. While several voters join a group, a node outside it can " +
+			"count the followers in the future quorum.",
 		Why: "Each group has its own replicas. Raft acknowledges a write once a quorum has it, so only a call for " +
 			"more followers waits.",
 		Is:  func(c Case) bool { return c.Want.Kind == resp.Integer && c.Got.Kind == resp.Integer },
