@@ -13,7 +13,7 @@ import (
 
 // This file implements WAIT. A write only records its group. WAIT then reads each such group's position, which is at or
 // after all acknowledged writes, and asks the leader how many replicas have that entry. So replies to writes need not
-// carry an index, and the count can only be too low.
+// carry an index, and the leader's count can only be too low.
 
 // methodReplicas is the RPC that counts the replicas with an entry. Releases up to 0.5.0 lack it.
 const methodReplicas = "count-replicas"
