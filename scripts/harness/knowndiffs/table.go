@@ -150,7 +150,7 @@ var Table = []Difference{
 			"count the followers in the future quorum.",
 		Why: "Each group has its own replicas. Raft acknowledges a write once a quorum has it, so only a call for " +
 			"more followers waits.",
-		Is:  func(c Case) bool { return c.Want.Kind == resp.Integer && c.Got.Kind == resp.Integer },
+		Is: func(c Case) bool { return c.Want.Kind == resp.Integer && c.Got.Kind == resp.Integer },
 	},
 	{
 		Commands: []string{"latency|doctor"},
