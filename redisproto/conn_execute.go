@@ -11,12 +11,14 @@ import (
 func (c *Client) do(calls []command.Call) []resp.Value {
 	spent := c.batch.spent
 	c.batch.spent = 0
+	began := time.Now()
 	if replies, ok := c.tryLocalRead(calls, false); ok {
 		return replies
 	}
 	defer c.localReads.sawLatest()
-
-	began := time.Now()
+	if c.localReads.allowStale && len(calls) == 1 { // the attempt may have waited for the leader
+		spent, began = spent+time.Since(began), time.Now()
+	}
 	replies := c.srv.do(command.WithSpent(c.ctx, spent), calls)
 
 	// A call and the checks of its session share one request timeout, of which spent is the part already used. In a
