@@ -63,13 +63,18 @@ func TestResentAcquisitionKeepsItsSession(t *testing.T) {
 				defer observer.Close()
 				c.waitLevel(observer)
 				id := first.Do("SESSION.OPEN", "10000", "CONN", "GRACE", "2000").Str
-				if name == "waiting" {
-					observer.mustDo("LOCK.ACQUIRE", "k", "other", "5000") // for longer than the grace period
-				}
+				first.mustDo("CLIENT", "SETNAME", "first")
 				if tt.crash {
 					c.Crash("east-2")
 				}
 				first.Close()
+				if name == "waiting" {
+					observer.mustDo("LOCK.ACQUIRE", "k", "other", "5000") // for longer than the grace period
+					// A call adopts the session before and after it waits, and only from a connection known to be closed.
+					c.Wait("the node to notice the close", func() bool {
+						return !strings.Contains(observer.Do("CLIENT", "LIST").Str, " name=first ")
+					})
+				}
 				second := c.Client(tt.node)
 				for _, line := range tt.acquire {
 					second.run(strings.ReplaceAll(line, "%s", id))
