@@ -272,8 +272,9 @@ class Session:
                     break
 
                 try:
-                    if control is None:
-                        control = self._connect(lease, lease.left())
+                    if control is None:  # hung nodes must not keep the loop from reporting jeopardy
+                        until_jeopardy = max(lease.left() - self.ttl / 2, self._request_timeout(lease))
+                        control = self._connect(lease, lease.left() if jeopardy else until_jeopardy)
 
                     # A due keepalive goes first. Each step of subscribing delays the next by one timeout at most.
                     if now() >= due or self._wake:
