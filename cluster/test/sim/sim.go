@@ -34,8 +34,8 @@
 //     run that holds an upgrade any write.
 //   - A write that a recovery may have lost may be applied again, or although it was rejected. A connection's commands
 //     are not ordered across a recovery, nor are those of a pipeline on different tags if one follows a migration.
-//   - A flush may be applied repeatedly in a run with migrations, and DBSIZE is unchecked during one, as the guarantees
-//     allow.
+//   - A flush may be applied repeatedly in a run with migrations, and during one DBSIZE is unchecked and KEYS is not
+//     atomic, as the guarantees allow.
 //   - After a recovery, sessions may end early, as the guarantees allow. After one during a migration, any key counts
 //     as recovered, because the checkers do not follow a key's groups over time.
 //   - On a recovered group's keys, a request has an unknown outcome if it falls in the loss window, or goes through a

@@ -44,6 +44,7 @@ type op struct {
 
 	sent       time.Duration
 	routes     []string   // for each key, the group to which the node would have sent it then
+	migrating  bool       // the result of [Config.Migrating] then
 	reply      resp.Value // zero while the outcome is unknown
 	executions []execution
 	// staleTimeout says why the leader's last cancellation of a blocking call does not prove its timeout. The call may
@@ -109,7 +110,7 @@ func (c *Client) begin(exec bool, commands ...[]string) *op {
 		}
 		o.calls = append(o.calls, call)
 	}
-	o.routes = w.routesOf(o)
+	o.routes, o.migrating = w.routesOf(o), w.Migrates && w.Migrating()
 	ids := map[string]*op{"MULTI " + identity("", o.calls...): o}
 	if !exec {
 		o.parts = w.split(o)

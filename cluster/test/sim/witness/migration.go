@@ -148,6 +148,8 @@ func (w *Witness) checkAllGroups(o *op) (how string) {
 		return "unchecked"
 	case spec.Has(command.Write):
 		w.checkReachedAllKeys(o)
+	case spec.Name == "keys" && o.migrating: // it reads each group twice, even if no key is in transit
+		w.checkListing(o)
 	case w.atRest(o):
 		if !w.joins(o, nil) {
 			w.Report("not linearizable: %v got %s, which the groups' keys do not add up to", o, show(o.reply))

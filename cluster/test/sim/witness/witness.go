@@ -53,6 +53,7 @@ type Config struct {
 	Staleness time.Duration                    // the bound for READONLY connections
 	Owners    map[string]string                // the group of each hash tag that clients use, before any migration
 	Migrates  bool                             // keys may migrate, and their placement rules change
+	Migrating func() bool                      // reports whether the metadata has a migration, which groups may have yet to begin
 	Lost      func(node string) bool           // reports whether a node may not know of a recovery yet
 	// Which faults the run has. Only they excuse the refusals that they cause.
 	HoldsUpgrade, LacksMemory, LacksDisk bool
