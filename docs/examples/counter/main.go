@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	_ "github.com/jackc/pgx/v5/stdlib"
+
 	"phonond/client"
 )
 
