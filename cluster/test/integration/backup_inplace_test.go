@@ -137,6 +137,11 @@ func (c countdownConn) Write(b []byte) (int, error) {
 func (r *inPlaceRestore) interrupted(ctx context.Context, at int64, fault func(), nodes ...string) (reached, pending bool, err error) {
 	left := new(atomic.Int64)
 	left.Store(at)
+	injected := make(chan struct{})
+	cut := func() {
+		defer close(injected)
+		fault()
+	}
 	var addrs []string
 	for _, node := range nodes {
 		addrs = append(addrs, addr(node, respPort))
@@ -146,7 +151,7 @@ func (r *inPlaceRestore) interrupted(ctx context.Context, at int64, fault func()
 		Password: password,
 		Dial: func(ctx context.Context, _, addr string) (net.Conn, error) {
 			conn, err := r.Net.Host("operator", "").Dial(ctx, addr)
-			return countdownConn{conn, left, fault}, err
+			return countdownConn{conn, left, cut}, err
 		},
 	})
 	if err != nil {
@@ -154,7 +159,12 @@ func (r *inPlaceRestore) interrupted(ctx context.Context, at int64, fault func()
 	}
 	defer cl.Close()
 	_, pending, err = (&backup.Job{Client: cl}).Replace(ctx, bytes.NewReader(r.file), r.prefix, false, r.save)
-	return left.Load() <= 0, pending, err
+	// The request can be a PING of the client's background probe. The fault may then start after the restore, which
+	// the swap prevents, or outlast it.
+	if reached = left.Swap(-1) <= 0; reached {
+		<-injected
+	}
+	return reached, pending, err
 }
 
 // TestInterruptedRestoreInPlaceIsAtomic injects a fault at each request. Without intervention, the cluster must
