@@ -12,6 +12,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"phonond/fsm/errtext"
+	"phonond/fsm/internal/aggregate"
 	"phonond/fsm/internal/codec"
 	"phonond/fsm/internal/dict"
 	"phonond/fsm/internal/expiry"
@@ -73,9 +74,12 @@ func (i *BackupItem) Nodelist() bool {
 
 // Level returns the feature level that a cluster needs to load the item, or 0 if any will do.
 //
-// Only the hashes of a [resource] need a level: an aggregator's node list needs level 7, and any other timer or a
-// completion with a [job] needs level 6.
+// Only the keys of a [resource] need a level: an aggregator's head may need level 8, its node list needs level 7, and
+// any other timer or a completion with a [job] needs level 6.
 func (i *BackupItem) Level() int {
+	if name, ok := AggregatorOf(string(i.Key)); ok && string(resource(name).part(headPart)) == string(i.Key) {
+		return i.headLevel()
+	}
 	if _, ok := ResourceOf(string(i.Key)); !ok {
 		return 0
 	}
@@ -87,6 +91,18 @@ func (i *BackupItem) Level() int {
 			return feature.Attempts
 		case timer != nil || !i.Nodelist() && hasJobs(h):
 			return feature.Jobs
+		}
+	}
+	return 0
+}
+
+func (i *BackupItem) headLevel() int {
+	for item, err := range backupItems(i.Raw, dict.Hasher{}) {
+		if err != nil || !item.record.IsString() {
+			break
+		}
+		if _, long := decodeHead(aggregate.List(item.record.Str()), true); long {
+			return feature.Owners
 		}
 	}
 	return 0

@@ -3,9 +3,7 @@ package fsm
 import (
 	"cmp"
 	"net/url"
-	"regexp"
 	"strconv"
-	"strings"
 
 	"phonond/fsm/errtext"
 	"phonond/fsm/internal/aggregate"
@@ -35,6 +33,11 @@ type aggregator struct {
 	used       fieldSet // the fields that have values in the open generation
 	begun      bool     // the open generation has something to store: rows, or a changed position
 	checked    bool     // [txn.checkPositions] has run, which happens for the first worker
+
+	// These are zero below feature level 8.
+	incarnation uint64         // changes whenever the sources' positions may have gone back
+	parts       aggregate.List // the names of the parts that must exist: see [txn.listParts]
+	guardRecord
 }
 
 const (
@@ -47,53 +50,6 @@ const (
 	// unconfirmedNote explains such a completion to operators, in place of an error.
 	unconfirmedNote = "the sources wait until a worker has read their positions from the database"
 )
-
-// The parts of an aggregator, besides the hash of each generation's rows.
-const (
-	headPart    = "head"    // a string: see [aggregator.encode]
-	sourcesPart = "sources" // a hash from each source to its position
-	writersPart = "writers" // a hash from each writer to its position and its expiry
-	deadPart    = "dead"    // a hash from a row's key to the generation of its newest dead letter
-)
-
-const partInfix = ".aggregator."
-
-// part returns the name of one of an aggregator's keys. It begins with R, so that a restore of a prefix covers it, and
-// has R as its hash tag unless R has one.
-func (r resource) part(name string) []byte {
-	if r.hasTag() {
-		return []byte(string(r) + partInfix + name)
-	}
-	return []byte(string(r) + partInfix + name + "{" + string(r) + "}")
-}
-
-func (r resource) rows(generation uint64) []byte {
-	return r.part("rows." + strconv.FormatUint(generation, 10))
-}
-
-func (r resource) hasTag() bool {
-	_, rest, found := strings.Cut(string(r), "{")
-	return found && strings.IndexByte(rest, '}') > 0
-}
-
-var partName = regexp.MustCompile(`^(head|sources|writers|dead|rows\.\d+)`)
-
-// AggregatorOf returns the aggregator that a key is a part of. ok is false for any other key, and for the keys that
-// [ResourceOf] knows.
-func AggregatorOf(key string) (name string, ok bool) {
-	// The aggregator's name may itself contain partInfix, so try each occurrence.
-	for from := 0; ; from++ {
-		i := strings.Index(key[from:], partInfix)
-		if i < 0 {
-			return "", false
-		}
-		from += i
-		r := resource(key[:from])
-		if part := partName.FindString(key[from+len(partInfix):]); part != "" && string(r.part(part)) == key {
-			return string(r), true
-		}
-	}
-}
 
 // fieldSet has one byte for each field: 1 if it is in the set, and otherwise 0.
 type fieldSet string
@@ -108,7 +64,9 @@ func (s fieldSet) with(i int) fieldSet {
 
 // encode returns the aggregator's head, the string that holds the fields of this struct as an [aggregate.List]:
 //
-//	generation used begun checked [field operator ...]
+//	generation used begun checked [field operator ...] ["" incarnation stored offered waived parts]
+//
+// The last items are absent while they are all zero. No field has an empty name.
 func (a *aggregator) encode() string {
 	items := []string{
 		strconv.FormatUint(a.generation, 10),
@@ -119,31 +77,55 @@ func (a *aggregator) encode() string {
 	for _, f := range a.fields {
 		items = append(items, f.Name, string(f.Operator))
 	}
+	if a.incarnation != 0 || a.parts != "" || a.guardRecord != (guardRecord{}) {
+		items = append(items, "",
+			strconv.FormatUint(a.incarnation, 10),
+			strconv.FormatUint(a.stored, 10),
+			strconv.FormatUint(a.offered, 10),
+			strconv.FormatBool(a.waived),
+			string(a.parts),
+		)
+	}
 	return string(aggregate.Join(items...))
 }
 
 // head reads an aggregator's head. The result has no fields if that key is missing.
 func (v *view) head(r resource) *aggregator {
-	a := &aggregator{resource: r}
 	e := v.plainString(r.part(headPart))
 	if e == nil {
-		return a
+		return &aggregator{resource: r}
 	}
-	generation, list := aggregate.List(e.Str()).Next()
-	used, list := list.Next()
-	begun, list := list.Next()
-	checked, list := list.Next()
-	a.generation, _ = strconv.ParseUint(generation, 10, 64)
-	a.used = fieldSet(used)
-	a.begun = begun == "true"
-	a.checked = checked == "true"
-	for list != "" && len(a.fields) < maxFields {
-		var name, operator string
-		name, list = list.Next()
-		operator, list = list.Next()
-		a.fields = append(a.fields, aggregate.Field{Name: name, Operator: aggregate.Operator(operator)})
-	}
+	a, _ := decodeHead(aggregate.List(e.Str()), v.hasLevel(feature.Owners))
+	a.resource = r
 	return a
+}
+
+// decodeHead is the inverse of [aggregator.encode]. It looks for the items of feature level 8 only if mayBeLong is set,
+// and reports whether it has found them.
+func decodeHead(list aggregate.List, mayBeLong bool) (a *aggregator, long bool) {
+	next := func() (item string) {
+		item, list = list.Next()
+		return item
+	}
+	number := func() uint64 {
+		n, _ := strconv.ParseUint(next(), 10, 64)
+		return n
+	}
+	a = &aggregator{generation: number(), used: fieldSet(next()), begun: next() == "true", checked: next() == "true"}
+	for list != "" {
+		name := next()
+		if name == "" && mayBeLong {
+			a.incarnation = number()
+			a.guardRecord = guardRecord{stored: number(), offered: number(), waived: next() == "true"}
+			a.parts = aggregate.List(next())
+			return a, true
+		}
+		if len(a.fields) == maxFields {
+			break
+		}
+		a.fields = append(a.fields, aggregate.Field{Name: name, Operator: aggregate.Operator(next())})
+	}
+	return a, false
 }
 
 func (t *txn) putHead(a *aggregator) { t.setString(a.part(headPart), a.encode(), 0) }
@@ -173,23 +155,10 @@ func (v *view) aggregator(name []byte) (*aggregator, resp.Value) {
 	if _, ok := get[object.Hash](v, r.completions()); !ok {
 		return nil, resp.ErrWrongType
 	}
-	if a := v.head(r); len(a.fields) > 0 && v.hasOwnReference(r) {
+	if a := v.head(r); len(a.fields) > 0 && v.hasOwnReference(r) && !v.lacksPart(a) {
 		return a, resp.Value{}
 	}
 	return nil, errtext.NoAggregator
-}
-
-// hash returns one of an aggregator's hashes. A key of another type counts as empty.
-func (v *view) hash(key []byte) object.Hash {
-	h, _ := get[object.Hash](v, key)
-	return h
-}
-
-// editHash changes one of an aggregator's hashes.
-func (t *txn) editHash(key []byte, change func(object.Hash)) {
-	h := edit(t, t.hash(key))
-	change(h)
-	t.setObject(key, h, "hset")
 }
 
 // putOwnReference gives an aggregator a node list without workers.
@@ -279,13 +248,31 @@ func (v *view) confirmed(r resource) bool {
 // an empty, unconfirmed generation follows. No source advances until its worker has reported the database's positions.
 // Its id is new, so once it is stored, the guard also stops workers that still hold a lost generation.
 func (t *txn) recoverAggregator(r resource) {
+	defer t.listParts(r)
 	a := t.head(r)
-	if a.begun {
+	_, newest := t.unstored(a)
+	switch {
+	// A generation's positions cover the events of the earlier ones, so none can be kept if any rows are lost. They are
+	// if the queue is newer than the head, as after a restore that has kept it for its dead letters.
+	case t.lacksPart(a), newest > a.generation && t.hasLevel(feature.Owners):
+		t.dropUnstored(a)
+		t.restartSources(a)
+		return
+	case a.begun:
 		t.endRows(a, t.confirmed(r))
-	} else {
+	default:
 		t.openGeneration(a)
 	}
+	t.reincarnate(a)
 	t.endRows(a, false)
+}
+
+// reincarnate tells the readers of an aggregator that their sources may have gone back. Its generation must be new.
+func (t *txn) reincarnate(a *aggregator) {
+	if t.hasLevel(feature.Owners) {
+		a.incarnation = a.generation
+		t.putHead(a)
+	}
 }
 
 // checkPositions is called for each worker that stores an aggregator. A new aggregator may replace one that the cluster
@@ -314,7 +301,12 @@ func (v *view) openRows(r resource) (row recordRow, ok bool) {
 // Dropping an unconfirmed generation must not make the positions count as confirmed. So one with rows is replaced by an
 // empty one, and an empty one cannot be dropped.
 func (t *txn) dropRows(row *recordRow) (errReply resp.Value) {
-	switch r, hadRows := row.resource, t.delete(row.resource.rows(row.generation)); {
+	r := row.resource
+	if a := t.head(r); a.offered != 0 && (row.state == stateReady || row.state == stateBackoff) {
+		a.offered = 0 // it was that of this generation
+		t.putHead(a)
+	}
+	switch hadRows := t.delete(r.rows(row.generation)); {
 	case row.state == stateOpen:
 		t.openGeneration(t.head(r))
 	case row.state == stateDead:

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"iter"
 	"slices"
 	"strconv"
 	"strings"
@@ -8,6 +9,7 @@ import (
 	"phonond/fsm/errtext"
 	"phonond/fsm/internal/aggregate"
 	"phonond/fsm/internal/object"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -39,7 +41,7 @@ type declaration struct {
 }
 
 // aggDeclareCmd implements AGG.DECLARE, which aggDeclareNoOp has validated. An aggregator's state is in ordinary keys
-// that a client can delete, so the command also repairs one that has lost its head or its node list.
+// that a client can delete, so the command also repairs one that has lost some.
 func aggDeclareCmd(t *txn, args [][]byte) resp.Value {
 	q, _ := parseDeclaration(args)
 	r := q.resource
@@ -49,13 +51,20 @@ func aggDeclareCmd(t *txn, args [][]byte) resp.Value {
 	t.putHead(a)
 	switch {
 	case isNew: // if a client has deleted the head, what is left cannot be decoded
+		if t.hasLevel(feature.Owners) {
+			wasKnown = wasKnown || t.isRemnant(r)
+			t.dropUnstored(a)
+		}
 		t.deleteParts(r)
 		t.delete(r.completions())
 		t.putOwnReference(r)
 		t.openGeneration(a)
+		t.reincarnate(a)
 		q.confirm = q.confirm || wasKnown // if it existed before, its database may have positions
 	case !wasKnown: // its node list was deleted, or imported without the timer
 		t.putOwnReference(r)
+		t.recoverAggregator(r)
+	case t.lacksPart(a):
 		t.recoverAggregator(r)
 	}
 	if q.confirm {
@@ -117,13 +126,13 @@ func aggDeclareNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	known := len(a.fields)
 	_, isHash := get[object.Hash](v, r.completions())
 	inUse := v.find(r.nodelist()) != nil || v.find(r.completions()) != nil
-	if !isHash || inUse && known == 0 && !v.hasOwnReference(r) {
+	if !isHash || inUse && known == 0 && !v.hasOwnReference(r) && !v.isRemnant(r) {
 		return errtext.NotAggregator, true
 	}
 	if errReply := q.extend(a); errReply.IsError() {
 		return errReply, true
 	}
-	unchanged := len(a.fields) == known && v.hasOwnReference(r) && (a.checked || !q.confirm)
+	unchanged := len(a.fields) == known && v.hasOwnReference(r) && !v.lacksPart(a) && (a.checked || !q.confirm)
 	return resp.OK, unchanged
 }
 
@@ -133,12 +142,6 @@ func aggDeclareGrows(v *view, args [][]byte) bool {
 	q, _ := parseDeclaration(args)
 	a := v.head(q.resource)
 	return slices.ContainsFunc(q.fields, func(f aggregate.Field) bool { return a.fields.Index(f.Name) < 0 })
-}
-
-func (t *txn) deleteParts(r resource) {
-	for _, part := range [...]string{headPart, sourcesPart, writersPart, deadPart} {
-		t.delete(r.part(part))
-	}
 }
 
 // addition holds the arguments of AGG.ADD.
@@ -237,6 +240,15 @@ func (a *aggregator) parseColumns(args [][]byte) (columns []int, rest [][]byte, 
 	return columns, args[2+n:], errReply
 }
 
+// parseOnlyColumns is [aggregator.parseColumns] for the end of a call.
+func (a *aggregator) parseOnlyColumns(args [][]byte) (columns []int, errReply resp.Value) {
+	columns, rest, errReply := a.parseColumns(args)
+	if len(rest) > 0 {
+		return nil, resp.ErrSyntax
+	}
+	return columns, errReply
+}
+
 // currentPosition returns the position of the call's source or writer, or "" if it has none.
 func (q *addition) currentPosition(v *view) string {
 	position, _ := v.hash(q.aggregator.part(q.part)).Get([]byte(q.source))
@@ -288,7 +300,7 @@ func (q *addition) checkCells() (errReply resp.Value) {
 	return errReply
 }
 
-// eachRow yields the key of each row, and a value for each of the aggregator's fields. It reuses the slice.
+// eachRow is a [rowSeq]. It reuses the slice.
 func (q *addition) eachRow(yield func(key []byte, values []string) bool) {
 	values := slices.Repeat([]string{aggregate.Absent}, len(q.fields))
 	for row := range slices.Chunk(q.cells, 1+len(q.columns)) {
@@ -301,30 +313,46 @@ func (q *addition) eachRow(yield func(key []byte, values []string) bool) {
 	}
 }
 
+// rowSeq yields the key of each row, and a value for each of the aggregator's fields.
+type rowSeq = iter.Seq2[[]byte, []string]
+
+// longRow is the length in bytes above which a row is not copied for each merge of a call. Numbers alone stay below it.
+const longRow = 8 << 10
+
 // addRows merges rows into the open generation. If a sum would overflow, the row so far becomes a dead letter.
-func (t *txn) addRows(a *aggregator, rows func(yield func(key []byte, values []string) bool)) {
+func (t *txn) addRows(a *aggregator, rows rowSeq) {
 	var overflowed []deadRow
 	var merged []byte
 	used := a.used
 	t.editHash(a.rows(a.generation), func(h object.Hash) {
+		long := aggregate.LastValues{}
 		for key, values := range rows {
-			old, _ := h.Get(key)
-			var overflow *aggregate.Field
-			merged, overflow = a.fields.Merge(merged[:0], aggregate.List(old), values)
-			if overflow != nil {
-				overflowed = append(overflowed, deadRow{
-					key: string(key),
-					row: aggregate.List(old),
-					err: "the sum of " + overflow.Name + " overflows",
-				})
-				merged, _ = a.fields.Merge(merged[:0], "", values)
-			}
-			h.Set(string(key), string(merged))
 			for i, value := range values {
 				if value != aggregate.Absent && !used.has(i) {
 					used = used.with(i)
 				}
 			}
+			stored, _ := h.Get(key)
+			old := aggregate.List(stored)
+			if len(old) > longRow {
+				old = long.Strip(a.fields, string(key), old)
+			}
+
+			var overflow *aggregate.Field
+			merged, overflow = a.fields.Merge(merged[:0], old, values)
+			if overflow != nil {
+				overflowed = append(overflowed, deadRow{
+					key: string(key),
+					row: long.Restore(a.fields, string(key), old),
+					err: "the sum of " + overflow.Name + " overflows",
+				})
+				merged, _ = a.fields.Merge(merged[:0], "", values)
+			}
+			h.Set(string(key), string(merged))
+		}
+		for key := range long { // the order does not matter, because the hash has these keys
+			row, _ := h.Get([]byte(key))
+			h.Set(key, string(long.Restore(a.fields, key, aggregate.List(row))))
 		}
 	})
 
@@ -336,18 +364,11 @@ func (t *txn) addRows(a *aggregator, rows func(yield func(key []byte, values []s
 		t.putHead(a)
 	}
 
-	// Even without an overflow, existing dead letters may need the new values: see [deadRows.refresh].
+	// Even without an overflow, existing dead letters may need the new values: see [deadRows.update].
 	if len(overflowed) == 0 && (t.hash(a.part(deadPart)).Len() == 0 || !a.fields.HasLast()) {
 		return
 	}
-	t.editDeadRows(a, func(dead *deadRows) {
-		for _, row := range overflowed {
-			dead.add(row)
-		}
-		for key, values := range rows {
-			dead.refresh(key, values)
-		}
-	})
+	t.editDeadRows(a, func(dead *deadRows) { dead.update(overflowed, rows) })
 }
 
 // advanceWriter stores a writer's position in h, which is being edited. A new writer also deletes some expired ones.

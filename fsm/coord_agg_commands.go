@@ -10,17 +10,20 @@ import (
 
 // The AGG.* commands. The first argument is the name of an [aggregator].
 var aggregatorCommands = aggregatorGroup(
-	write("agg.declare", -4, 1, aggDeclareCmd, "aggregator field operator [field operator ...] [CONFIRM]",
+	write("agg.declare", -4, 1, listingParts(aggDeclareCmd), "aggregator field operator [field operator ...] [CONFIRM]",
 		"Creates an aggregator, or adds fields to it. Fails if a field has another operator.").
 		grows(aggDeclareGrows).precheck(aggDeclareNoOp).complexity("O(F^2)"),
-	write("agg.add", -5, 1, aggAddCmd,
+	write("agg.add", -5, 1, listingParts(aggAddCmd),
 		"aggregator [SOURCE source previous position|WRITER writer previous position] FIELDS numfields field [field ...] [row value [value ...] ...]",
 		"Merges rows into the open generation, unless the source or writer is not at the previous position. Returns whether it did, and the position.").
 		flags(command.DenyOOM).complexity("O(R*log(N))"),
 	read("agg.position", 3, 1, aggPositionCmd, "aggregator source",
 		"Returns the position of a source, or nil if it is new.").
 		complexity("O(1)"),
-	write("agg.claim", -10, 1, aggClaimCmd,
+	read("agg.incarnation", 2, 1, aggIncarnationCmd, "aggregator",
+		"Returns a number that changes whenever the positions of the sources may have gone back.").
+		level(atLevel(feature.Owners)).complexity("O(1)"),
+	write("agg.claim", -10, 1, listingParts(aggClaimCmd),
 		"aggregator process SESSION id EVERY milliseconds [LEAVE] FIELDS numfields field [field ...]",
 		"Registers a worker that stores the aggregator, and claims a generation that is due. Returns 'claimed' or 'wait'.").
 		flags(command.SessionAware).session(aggClaimSession).precheck(aggClaimNoOp).signed(alwaysLogsClient).
@@ -28,23 +31,35 @@ var aggregatorCommands = aggregatorGroup(
 	read("agg.read", -7, 1, aggReadCmd, "aggregator token cursor FIELDS numfields field [field ...]",
 		"Returns the next cursor, and a page of the claimed generation's rows.").
 		flags(command.NoMulti).complexity("O(R)"),
-	write("agg.reject", 5, 1, aggRejectCmd, "aggregator token row error",
+	write("agg.check", -3, 1, listingParts(aggCheckCmd), "aggregator guard [token [positions]]",
+		"Compares the guard in the database with the cluster's record. Returns 'store', 'stored', 'missing' or 'suspect'.").
+		level(atLevel(feature.Owners)).precheck(aggCheckNoOp).complexity("O(1)"),
+	read("agg.peek", -5, 1, aggPeekCmd, "aggregator FIELDS numfields field [field ...]",
+		"Returns about 100 rows of the open generation.").
+		level(atLevel(feature.Owners)).flags(command.NoMulti).complexity("O(1)"),
+	write("agg.reject", 5, 1, listingParts(aggRejectCmd), "aggregator token row error",
 		"Makes a row of the claimed generation a dead letter. Returns 1, or 0 if there is no such row.").
 		complexity("O(log(N))"),
-	write("agg.done", -3, 1, aggDoneCmd, "aggregator token [positions]",
+	write("agg.done", -3, 1, listingParts(aggDoneCmd), "aggregator token [positions]",
 		"Deletes the claimed generation, which is stored.").
 		complexity("O(S)"),
 	read("agg.info", 2, 1, aggInfoCmd, "aggregator",
 		"Returns an aggregator's fields, unstored rows, dead letters, workers and sources.").
 		flags(command.NoMulti).complexity("O(S*log(S))"),
-	write("agg.forget", -2, 1, aggForgetCmd, "aggregator [source]",
+	write("agg.forget", -2, 1, listingParts(aggForgetCmd), "aggregator [source]",
 		"Deletes the position of a source, or else an aggregator that has no records and no workers. Returns 1, or 0 if there is none.").
 		audit(command.AuditAlways).showArgs().complexity("O(1)"),
+	write("agg.resolve", 3, 1, listingParts(aggResolveCmd), "aggregator REPLAY|ACCEPT",
+		"Goes on from a database whose guard does not match. REPLAY drops the unstored rows, and takes the guard's positions.").
+		level(atLevel(feature.Owners)).audit(command.AuditAlways).showArgs().complexity("O(1)"),
 )
 
 func aggregatorGroup(cmds ...commandDef) []commandDef {
 	for i := range cmds {
-		cmds[i] = cmds[i].flags(command.NoScript).moreKeys(refKeys).level(atLevel(feature.Attempts))
+		cmds[i] = cmds[i].flags(command.NoScript).moreKeys(refKeys)
+		if cmds[i].CallLevel == nil {
+			cmds[i] = cmds[i].level(atLevel(feature.Attempts))
+		}
 	}
 	return group("aggregator", cmds...)
 }
@@ -76,6 +91,15 @@ func aggInfoCmd(v *view, args [][]byte) resp.Value {
 		"confirmed", v.confirmed(a.resource),
 		"sources", resp.Pairs(sources...),
 	)
+}
+
+// aggIncarnationCmd implements AGG.INCARNATION aggregator.
+func aggIncarnationCmd(v *view, args [][]byte) resp.Value {
+	a, errReply := v.aggregator(args[1])
+	if errReply.IsError() {
+		return errReply
+	}
+	return resp.Int64(int64(a.incarnation))
 }
 
 // aggForgetCmd implements AGG.FORGET aggregator [source].

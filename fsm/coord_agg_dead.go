@@ -58,18 +58,42 @@ func (d *deadRows) put(prefix, key string, row aggregate.List) {
 	d.letters.Set(prefix+".payload", string(aggregate.Join(key)+row))
 }
 
-// add merges a row into the newest dead letter of its key, or creates the first one.
+// update adds rows that cannot be stored, and then gives the letters the newer values of the fields with the operator
+// last. Otherwise a retry of a letter would overwrite those in the database.
 //
-// If a sum would overflow, the row starts a further letter. The values of fields with the operator "last" then move
-// from the old letter to the new one. Only the newest letter is kept up to date by [deadRows.refresh], so retrying the
-// old one would otherwise store stale values.
+// Only a key's newest letter has such values, because no older one is kept up to date.
+func (d *deadRows) update(dead []deadRow, newer rowSeq) {
+	last := aggregate.LastValues{}
+	strip := func(key string) {
+		if prefix, old, ok := d.find([]byte(key)); ok && last[key] == nil {
+			d.put(prefix, key, last.Strip(d.fields, key, old))
+		}
+	}
+	for _, row := range dead {
+		strip(row.key)
+		row.row = last.Strip(d.fields, row.key, row.row)
+		d.add(row)
+	}
+	for key, values := range newer {
+		if _, _, ok := d.find(key); ok && d.fields.HasLastAmong(values) {
+			strip(string(key))
+			last.Note(d.fields, string(key), values)
+		}
+	}
+	for key := range last { // the order does not matter, because the hash has these fields
+		prefix, row, _ := d.find([]byte(key))
+		d.put(prefix, key, last.Restore(d.fields, key, row))
+	}
+}
+
+// add merges a row into the newest dead letter of its key. It starts a letter if there is none, or if a sum would
+// overflow.
 func (d *deadRows) add(dead deadRow) {
 	values := d.fields.Values(dead.row)
 	prefix, old, joins := d.find([]byte(dead.key))
 	merged, overflow := d.fields.Merge(nil, old, values)
 	if overflow != nil {
-		d.put(prefix, dead.key, d.fields.WithoutLast(old))
-		merged, _ = d.fields.Merge(nil, aggregate.Join(d.fields.OnlyLast(d.fields.Values(old))...), values)
+		merged, _ = d.fields.Merge(nil, "", values)
 	}
 	if !joins || overflow != nil {
 		prefix = strconv.FormatUint(d.t.newToken(), 10)
@@ -83,19 +107,6 @@ func (d *deadRows) add(dead deadRow) {
 	j.err = truncate(dead.err, maxJobError)
 	d.letters.Set(prefix+jobSuffix, j.encode())
 	d.put(prefix, dead.key, aggregate.List(merged))
-}
-
-// refresh gives a key's dead letter the newer values of the fields with the operator last. Otherwise a retry of the
-// letter would overwrite them in the database.
-func (d *deadRows) refresh(key []byte, values []string) {
-	prefix, old, ok := d.find(key)
-	if !ok {
-		return
-	}
-	if last := d.fields.OnlyLast(values); last != nil {
-		merged, _ := d.fields.Merge(nil, old, last)
-		d.put(prefix, string(key), aggregate.List(merged))
-	}
 }
 
 func (t *txn) unindexDeadRow(r resource, letter completion) {

@@ -11,6 +11,7 @@ import (
 	"phonond/fsm/errtext"
 	"phonond/fsm/internal/aggregate"
 	"phonond/fsm/internal/object"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -62,6 +63,11 @@ func aggClaimCmd(t *txn, args [][]byte) resp.Value {
 	}
 	// A repeated call gets a new token too, so that a delayed AGG.REJECT of one attempt cannot reach the next.
 	c, token := t.elect(r, q.process, q.session)
+	fence := t.fence(q.aggregator)
+	if q.offered == 0 && t.hasLevel(feature.Owners) {
+		q.offered = fence
+		t.putHead(q.aggregator)
+	}
 	positions := resp.Str(noteOf(c).positions)
 	if c.last == unconfirmedMark {
 		positions = resp.Null
@@ -73,7 +79,7 @@ func aggClaimCmd(t *txn, args [][]byte) resp.Value {
 		resp.Int64(int64(newest)),
 		resp.Int64(int64(token)),
 		positions,
-		resp.Int64(int64(t.fence(q.aggregator))),
+		resp.Int64(int64(fence)),
 	)
 }
 
@@ -119,10 +125,7 @@ func parseRowsClaim(v *view, args [][]byte) (q rowsClaim, errReply resp.Value) {
 	if q.leaves {
 		rest = rest[1:]
 	}
-	q.columns, rest, errReply = q.parseColumns(rest)
-	if len(rest) > 0 {
-		return q, resp.ErrSyntax
-	}
+	q.columns, errReply = q.parseOnlyColumns(rest)
 	return q, errReply
 }
 
@@ -243,12 +246,9 @@ func aggReadCmd(v *view, args [][]byte) resp.Value {
 	if !ok {
 		return reply
 	}
-	columns, rest, errReply := a.parseColumns(args[4:])
-	switch {
-	case errReply.IsError():
+	columns, errReply := a.parseOnlyColumns(args[4:])
+	if errReply.IsError() {
 		return errReply
-	case len(rest) > 0:
-		return resp.ErrSyntax
 	}
 
 	// Each group orders a hash by its own seed, so a cursor that outlived a migration would skip rows. To detect that,
@@ -260,10 +260,22 @@ func aggReadCmd(v *view, args [][]byte) resp.Value {
 		return errtext.RowCursor
 	}
 
-	h := v.hash(a.rows(c.generation))
+	cursor, cells := v.page(a, c.generation, columns, cursor, pageRows)
+	if cursor == 0 {
+		return resp.List(resp.Str("0"), cells)
+	}
+	return resp.List(resp.Str(strconv.FormatUint(cursor, 10)+order), cells)
+}
+
+// page returns the next cursor, and the cells of about limit rows of a generation: each row's key, then its values.
+func (v *view) page(a *aggregator, generation uint64, columns []int, cursor uint64, limit int) (uint64, resp.Value) {
+	h := v.hash(a.rows(generation))
+	if h.Len() == 0 {
+		return 0, resp.List([]resp.Value{}...)
+	}
 	values := make([]string, len(a.fields))
-	cells := make([]resp.Value, 0, min(h.Len(), pageRows)*(1+len(columns)))
-	for rows, size := 0, 0; h.Len() > 0; {
+	cells := make([]resp.Value, 0, min(h.Len(), limit)*(1+len(columns)))
+	for rows, size := 0, 0; ; {
 		cursor = h.Scan(v.hasher(), cursor, pageStep, func(key, row string) {
 			rest := aggregate.List(row)
 			for i := range values {
@@ -276,14 +288,29 @@ func aggReadCmd(v *view, args [][]byte) resp.Value {
 			rows++
 			size += len(key) + len(row)
 		})
-		if cursor == 0 {
-			break
-		}
-		if rows >= pageRows || size >= pageBytes {
-			return resp.List(resp.Str(strconv.FormatUint(cursor, 10)+order), resp.List(cells...))
+		if cursor == 0 || rows >= limit || size >= pageBytes {
+			return cursor, resp.List(cells...)
 		}
 	}
-	return resp.List(resp.Str("0"), resp.List(cells...))
+}
+
+// peekRows is about how many rows AGG.PEEK returns.
+const peekRows = 100
+
+// aggPeekCmd implements AGG.PEEK aggregator FIELDS numfields field [field ...].
+//
+// A worker whose database rejects all rows of a generation tries these, to tell whether the rows are at fault.
+func aggPeekCmd(v *view, args [][]byte) resp.Value {
+	a, errReply := v.aggregator(args[1])
+	if errReply.IsError() {
+		return errReply
+	}
+	columns, errReply := a.parseOnlyColumns(args[2:])
+	if errReply.IsError() {
+		return errReply
+	}
+	_, cells := v.page(a, a.generation, columns, 0, peekRows)
+	return cells
 }
 
 // aggRejectCmd implements AGG.REJECT aggregator token row error.
@@ -302,13 +329,15 @@ func aggRejectCmd(t *txn, args [][]byte) resp.Value {
 	// Later generations, including the open one, may have newer values for the row's fields with the operator "last".
 	// The dead letter takes those, so that retrying it cannot bring back older ones.
 	later := append(t.completions(a.resource)[1:], completion{generation: a.generation})
-	t.editDeadRows(a, func(dead *deadRows) {
-		dead.add(d)
+	newer := func(yield func([]byte, []string) bool) {
 		for _, c := range later {
-			newer, _ := t.hash(a.rows(c.generation)).Get(key)
-			dead.refresh(key, a.fields.Values(aggregate.List(newer)))
+			row, _ := t.hash(a.rows(c.generation)).Get(key)
+			if !yield(key, a.fields.Values(aggregate.List(row))) {
+				return
+			}
 		}
-	})
+	}
+	t.editDeadRows(a, func(dead *deadRows) { dead.update([]deadRow{d}, newer) })
 	return resp.Int(1)
 }
 
@@ -336,6 +365,12 @@ func aggDoneCmd(t *txn, args [][]byte) resp.Value {
 				h.Set(source, stored.Get(source))
 			}
 		})
+		if t.hasLevel(feature.Owners) && t.hash(a.part(sourcesPart)).Len() > len(stored) {
+			t.begin(a) // the guard is new, and has to learn the positions
+		}
+	}
+	if t.hasLevel(feature.Owners) {
+		t.noteStored(a, c.generation)
 	}
 	t.delete(a.rows(c.generation))
 	refDoneCmd(t, args)

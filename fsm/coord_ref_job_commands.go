@@ -30,11 +30,11 @@ var jobCommands = group("reference",
 	write("ref.fail", -4, 1, refFailCmd, "resource token error [MAXATTEMPTS count]",
 		"Gives up a completion after a failed attempt. Returns 'backoff' or 'dead', the attempts and the delay, or nil if the token does not hold it.").
 		flags(command.NoScript).moreKeys(refKeys).precheck(refFailNoOp).level(jobsLevel).complexity("O(C)"),
-	write("ref.retry", 3, 1, refRetryCmd, "resource generation",
+	write("ref.retry", 3, 1, listingParts(refRetryCmd), "resource generation",
 		"Requeues a dead letter, ends a backoff, or ends the open generation. Returns the record's generation, or nil if there is no such record.").
 		flags(command.NoScript).moreKeys(refKeys).level(jobsLevel).audit(command.AuditAlways).showArgs().
 		complexity("O(C)"),
-	write("ref.drop", 3, 1, refDropCmd, "resource generation",
+	write("ref.drop", 3, 1, listingParts(refDropCmd), "resource generation",
 		"Deletes a record without storing it. Returns 1, or 0 if there is no such record.").
 		flags(command.NoScript).moreKeys(refKeys).level(jobsLevel).audit(command.AuditAlways).showArgs().
 		complexity("O(C)"),
@@ -218,6 +218,9 @@ func (v *view) recordArg(args [][]byte) (row recordRow, errReply resp.Value) {
 	}
 	if _, ok := get[object.Hash](v, resource(args[1]).completions()); !ok {
 		return row, resp.ErrWrongType
+	}
+	if r := resource(args[1]); v.isAggregator(r) && v.lacksPart(v.head(r)) {
+		return row, errtext.NoAggregator
 	}
 	row = v.findRecord(resource(args[1]), generation)
 	if row.state == stateOpen && v.lockedByPhonon(row.resource) {

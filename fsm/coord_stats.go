@@ -23,6 +23,8 @@ type Stats struct {
 	// letter. OldestCompletion is the time since the oldest completion was queued. Both cover only tracked records: see
 	// [job].
 	OldestRecord, OldestCompletion int64
+	// OldestUnattended is like OldestRecord, for the open generations of aggregators that no worker stores.
+	OldestUnattended int64
 }
 
 func (m *machine) Stats() (sum Stats) {
@@ -39,6 +41,7 @@ func (m *machine) Stats() (sum Stats) {
 			Failing:          sum.Failing + s.Failing,
 			OldestRecord:     max(sum.OldestRecord, s.OldestRecord),
 			OldestCompletion: max(sum.OldestCompletion, s.OldestCompletion),
+			OldestUnattended: max(sum.OldestUnattended, s.OldestUnattended),
 		}
 	}
 	return sum

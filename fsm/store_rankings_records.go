@@ -16,6 +16,8 @@ import (
 type recordRankings struct {
 	backlogs *dict.Dict[backlog]
 	timers   *cowtree.Sorted[ranked] // resources with a timer, by the cluster clock time of the first merge
+	// unattended is like timers, for the aggregators whose open generation has begun, and that no worker stores.
+	unattended *cowtree.Sorted[ranked]
 	// The others rank a resource by a wall time in its oldest pending job.
 	pending *cowtree.Sorted[ranked] // by job.merged
 	queued  *cowtree.Sorted[ranked] // by job.ended
@@ -42,6 +44,7 @@ func newRecordRankings(h dict.Hasher) recordRankings {
 	return recordRankings{
 		backlogs:   dict.New(h, func(*dict.Item[backlog]) int64 { return 0 }),
 		timers:     newRanking(),
+		unattended: newRanking(),
 		pending:    newRanking(),
 		queued:     newRanking(),
 		ready:      newRanking(),
@@ -54,6 +57,7 @@ func (r recordRankings) clone() recordRankings {
 	r.backlogs = r.backlogs.Clone()
 	r.readyIndex = readyIndex{r.readyIndex.Copy()}
 	r.timers = r.timers.Copy()
+	r.unattended = r.unattended.Copy()
 	r.pending = r.pending.Copy()
 	r.queued = r.queued.Copy()
 	r.ready = r.ready.Copy()
@@ -74,6 +78,13 @@ func (r *recordRankings) replaceTimer(name string, old, e *record) {
 	}
 	was, is := rank(old), rank(e)
 	rerank(r.timers, name, was, was != 0, is, is != 0)
+	rerank(r.unattended, name, was, was != 0 && isUnattended(old), is, is != 0 && isUnattended(e))
+}
+
+// isUnattended reports whether a node list with a timer is that of an aggregator with rows, and without workers.
+func isUnattended(nodelist *record) bool {
+	l := nodelist.lock()
+	return l.timer().Owner == aggregatorOwner && l.timer().Since != 0 && l.holders.Len() == 1
 }
 
 // rerank moves, adds or removes an entry. had and has tell whether it exists before and after.
@@ -184,5 +195,6 @@ func (r *recordRankings) count(s *Stats, now, offset int64) {
 	s.DeadLetters = r.deadLetters
 	s.Failing = r.failing
 	s.OldestRecord = max(age(r.timers, now), age(r.pending, now+offset))
+	s.OldestUnattended = age(r.unattended, now)
 	s.OldestCompletion = age(r.queued, now+offset)
 }

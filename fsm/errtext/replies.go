@@ -113,12 +113,18 @@ var (
 		"ERR node ${1} has been started again since")
 )
 
+// resolveAdvice takes an aggregator's name.
+const resolveAdvice = `The rows wait in the cluster. Run "phononctl records resolve %v --replay" to count the sources again from the database's positions, or with --accept to go on from the database as it is`
+
 // Aggregators. Only the prefix of these replies is ever hashed.
 var (
 	NoAggregator    = reply("NOAGGREGATOR no such aggregator; create it with AGG.DECLARE", "NOAGGREGATOR")
 	Unconfirmed     = reply("UNCONFIRMED the sources' positions may be older than the database's; retry when a worker that stores this aggregator has compared them", "UNCONFIRMED")
 	NoClaim         = reply("NOCLAIM this token does not hold a generation of the aggregator; claim one again", "NOCLAIM")
 	RowCursor       = reply("NOCLAIM the cursor is invalid, or the aggregator has migrated; claim the generation again", "NOCLAIM")
+	GuardBehind     = format("MISMATCH the database is behind: its guard is at generation %v, but %v was stored; it was restored, or a replica that lagged was promoted. "+resolveAdvice, "MISMATCH")
+	GuardForeign    = format("MISMATCH the database was written by another cluster: its guard is at generation %v, which this cluster has not stored. "+resolveAdvice, "MISMATCH")
+	GuardHasSource  = format("MISMATCH the database was written by another cluster, or before the aggregator was deleted: it has events of the source %v, which was then read from its start. "+resolveAdvice, "MISMATCH")
 	NotAggregator   = reply("WRONGTYPE a resource with this name has references or records; give the aggregator another name", "WRONGTYPE")
 	IsAggregator    = reply("WRONGTYPE the resource is an aggregator; use the AGG commands", "WRONGTYPE")
 	AggregatorInUse = reply("BUSY the aggregator has records or workers; stop the workers, and store or drop the records", "BUSY")

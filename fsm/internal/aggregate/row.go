@@ -89,9 +89,36 @@ func (fs Fields) HasLast() bool {
 	return slices.ContainsFunc(fs, func(f Field) bool { return f.Operator == Last })
 }
 
-// WithoutLast returns a row without the values whose operator is [Last].
-func (fs Fields) WithoutLast(row List) List {
+// HasLastAmong reports whether a field with the operator [Last] has one of the values.
+func (fs Fields) HasLastAmong(values []string) bool {
+	for i, value := range values {
+		if fs[i].Operator == Last && value != Absent {
+			return true
+		}
+	}
+	return false
+}
+
+// LastValues holds, by key, the newest values of the fields whose operator is [Last]. Such values can make a row
+// megabytes long, so a caller that merges into one row many times keeps them here meanwhile.
+type LastValues map[string][]string
+
+// Note records those of the values, one for each field, whose operator is [Last].
+func (l LastValues) Note(fs Fields, key string, values []string) {
+	if l[key] == nil {
+		l[key] = slices.Repeat([]string{Absent}, len(fs))
+	}
+	for i, value := range values {
+		if fs[i].Operator == Last && value != Absent {
+			l[key][i] = value
+		}
+	}
+}
+
+// Strip records the values of a row, and returns the row without them.
+func (l LastValues) Strip(fs Fields, key string, row List) List {
 	values := fs.Values(row)
+	l.Note(fs, key, values)
 	for i, f := range fs {
 		if f.Operator == Last {
 			values[i] = Absent
@@ -100,17 +127,19 @@ func (fs Fields) WithoutLast(row List) List {
 	return Join(values...)
 }
 
-// OnlyLast returns those of the values whose operator is [Last], or nil if they are all absent.
-func (fs Fields) OnlyLast(values []string) (last []string) {
-	for i, value := range values {
-		if fs[i].Operator == Last && value != Absent {
-			if last == nil {
-				last = slices.Repeat([]string{Absent}, len(values))
-			}
-			last[i] = value
+// Restore returns a row with the key's values in place of those that it lacks, and forgets them.
+func (l LastValues) Restore(fs Fields, key string, row List) List {
+	if l[key] == nil {
+		return row
+	}
+	values := fs.Values(row)
+	for i, last := range l[key] {
+		if values[i] == Absent {
+			values[i] = last
 		}
 	}
-	return last
+	delete(l, key)
+	return Join(values...)
 }
 
 // Accepts reports whether a value is valid for the operator.

@@ -45,6 +45,7 @@ var values = map[string]string{
 	"aggregator/previous":                  `"" "" 1 2`,
 	"aggregator/position":                  "1 2 3",
 	"aggregator/positions":                 "a=1",
+	"aggregator/guard":                     "0 1 9223372036854775807",
 	"aggregator/error":                     "rejected",
 	"number":                               "1 -3 0.5 9223372036854775807",
 	"payload":                              "a b",

@@ -1,0 +1,215 @@
+package fsm
+
+import (
+	"cmp"
+	"maps"
+	"net/url"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"phonond/fsm/errtext"
+	"phonond/fsm/internal/object"
+	"phonond/redisproto/resp"
+)
+
+// The database may not be the one that an aggregator has last written: it may have been restored, replaced, or written
+// by another cluster. So workers have the cluster compare the guard with its own record: see ADR 57.
+
+// guardRecord is what the cluster knows about an aggregator's guard. It is zero below feature level 8.
+type guardRecord struct {
+	// stored is the lowest value that the guard can have, or 0 if that is unknown. The guard is at exactly this value,
+	// unless generations were dropped or the cluster has gone back.
+	stored uint64
+	// offered is the fence in the first claim of the oldest generation, or 0. Those in later claims are not lower.
+	offered uint64
+	// waived lets the next generation be stored although the guard does not match: see [aggResolveCmd].
+	waived bool
+}
+
+// The verdicts of AGG.CHECK, besides the error MISMATCH.
+const (
+	verdictStore   = "store"
+	verdictStored  = "stored"  // the database has the claimed generation
+	verdictMissing = "missing" // there is no guard, although generations were stored
+	verdictSuspect = "suspect" // without a claim: the guard does not seem to match, so a generation is queued
+)
+
+// guardCheck holds the arguments of AGG.CHECK.
+type guardCheck struct {
+	*aggregator
+	guard     uint64
+	claimed   *completion // nil without a token
+	positions url.Values  // those in the guard
+}
+
+// parseGuardCheck parses AGG.CHECK aggregator guard [token [positions]].
+func parseGuardCheck(v *view, args [][]byte) (q guardCheck, errReply resp.Value) {
+	guard, ok := parseCount(args[2])
+	switch {
+	case len(args) > 5:
+		return q, resp.ErrSyntax
+	case !ok:
+		return q, resp.ErrNotInteger
+	}
+	q.guard = uint64(guard)
+	if len(args) == 3 {
+		q.aggregator, errReply = v.aggregator(args[1])
+		return q, errReply
+	}
+
+	a, c, errReply, ok := v.claimedRows([][]byte{args[0], args[1], args[3]})
+	if !ok {
+		return q, errReply
+	}
+	q.aggregator = a
+	q.claimed = &c
+	// The positions matter only to an aggregator that has replaced another without reading them.
+	if len(args) == 5 && q.stored == 0 && q.guard < q.incarnation && v.confirmed(q.resource) {
+		var err error
+		if q.positions, err = url.ParseQuery(string(args[4])); err != nil {
+			return q, errtext.Positions
+		}
+	}
+	return q, errReply
+}
+
+// verdict judges the guard.
+func (q *guardCheck) verdict(v *view) resp.Value {
+	// The guard matches if it is before the next generation to store, and shows that as stored from first to last.
+	next, first, last := q.generation, q.generation, uint64(0)
+	switch {
+	case q.claimed == nil:
+	case v.confirmed(q.resource):
+		next = q.claimed.generation
+		first, last = cmp.Or(q.offered, next), v.fence(q.aggregator)
+	default: // the database may have generations that the cluster has lost, which have lower ids than the open one
+		next = q.claimed.generation
+		first, last = next, q.generation-1
+	}
+
+	source, recounted := q.recountedSource(v)
+	switch {
+	case first <= q.guard && q.guard <= last:
+		return resp.Str(verdictStored)
+	case q.waived, q.stored <= q.guard && q.guard < next && !recounted:
+		return resp.Str(verdictStore)
+	case q.guard == 0:
+		return resp.Str(verdictMissing)
+	case q.claimed == nil:
+		return resp.Str(verdictSuspect)
+	case recounted:
+		return errtext.GuardHasSource(strconv.Quote(source), q.shellWord())
+	case q.guard < q.stored:
+		return errtext.GuardBehind(q.guard, q.stored, q.shellWord())
+	}
+	return errtext.GuardForeign(q.guard, q.shellWord())
+}
+
+var plainWord = regexp.MustCompile(`^[\w.:/@%+=,-]+$`)
+
+// shellWord returns a resource's name as an operator would type it.
+func (r resource) shellWord() string {
+	if plainWord.MatchString(string(r)) {
+		return string(r)
+	}
+	return "'" + strings.ReplaceAll(string(r), "'", `'\''`) + "'"
+}
+
+// recountedSource returns a source that the aggregator has counted from its start, although the database has it.
+func (q *guardCheck) recountedSource(v *view) (source string, found bool) {
+	known := v.hash(q.part(sourcesPart))
+	for _, source := range slices.Sorted(maps.Keys(q.positions)) {
+		if known.Has([]byte(source)) {
+			return source, true
+		}
+	}
+	return "", false
+}
+
+// replacesPositions reports whether the cluster's positions must give way to the guard's, including those that the
+// guard lacks. A guard that an attempt at this generation has written proves nothing: that may have created it.
+func (q *guardCheck) replacesPositions(v *view, verdict string) bool {
+	return verdict == verdictStore && q.guard != 0 && q.claimed != nil && q.claimed.last == unconfirmedMark &&
+		v.hash(q.part(sourcesPart)).Len() > 0
+}
+
+func aggCheckNoOp(v *view, args [][]byte) (resp.Value, bool) {
+	q, errReply := parseGuardCheck(v, args)
+	if errReply.IsError() {
+		return errReply, true
+	}
+	verdict := q.verdict(v)
+	queues := verdict.Str == verdictSuspect && !v.hasCompletion(q.resource)
+	learns := verdict.Str == verdictStore && len(q.positions) > 0
+	return verdict, !queues && !learns && !q.replacesPositions(v, verdict.Str)
+}
+
+// aggCheckCmd implements AGG.CHECK aggregator guard [token [positions]].
+func aggCheckCmd(t *txn, args [][]byte) resp.Value {
+	q, _ := parseGuardCheck(&t.view, args)
+	verdict := q.verdict(&t.view)
+	switch {
+	case verdict.Str == verdictSuspect: // the attempt to store it fails, which status and the alerts report
+		t.endRows(q.aggregator, true)
+	case q.replacesPositions(&t.view, verdict.Str):
+		t.delete(q.part(sourcesPart))
+	default:
+		t.learnPositions(&q)
+	}
+	return verdict
+}
+
+// learnPositions takes the positions of the sources that only the guard knows. The claimed generation overwrites them
+// there, so the next one has to put them back.
+func (t *txn) learnPositions(q *guardCheck) {
+	t.editHash(q.part(sourcesPart), func(h object.Hash) {
+		for _, source := range slices.Sorted(maps.Keys(q.positions)) {
+			if !h.Has([]byte(source)) {
+				h.Set(source, q.positions.Get(source))
+			}
+		}
+	})
+	q.stored = q.guard // a repeated call must not take these sources for recounted ones
+	t.putHead(q.aggregator)
+	t.begin(q.aggregator)
+}
+
+// noteStored records that the database has the oldest generation, which is still queued.
+func (t *txn) noteStored(a *aggregator, generation uint64) {
+	stored := generation
+	if t.confirmed(a.resource) { // otherwise lost replicas may have stored it, with another fence
+		stored = max(stored, a.offered)
+	}
+	a.guardRecord = guardRecord{stored: stored}
+	t.putHead(a)
+}
+
+// aggResolveCmd implements AGG.RESOLVE aggregator REPLAY|ACCEPT.
+func aggResolveCmd(t *txn, args [][]byte) resp.Value {
+	a, errReply := t.aggregator(args[1])
+	replay := is(args[2], "REPLAY")
+	switch {
+	case !replay && !is(args[2], "ACCEPT"):
+		return resp.ErrSyntax
+	case errReply.IsError():
+		return errReply
+	}
+
+	a.waived = true
+	t.putHead(a)
+	r := a.resource
+	switch executing := t.lockOfMode(r.completions(), completions); {
+	case replay: // a dead letter's events may be read again, and would then count twice
+		t.dropUnstored(a)
+		t.delete(r.completions())
+		t.delete(r.part(deadPart))
+		t.restartSources(a)
+	case !t.hasCompletion(r): // the waiver must not wait for a later mismatch
+		t.endRows(a, true)
+	case executing.executor() == nil:
+		t.putCompletions(r, t.hash(r.completions()), lock{mode: completions}, "hset") // ends a backoff
+	}
+	return resp.OK
+}
