@@ -37,3 +37,18 @@ func (a Admin) ForgetSource(ctx context.Context, aggregator, source string) (boo
 	n, err := number(a.c.Do(ctx, "AGG.FORGET", aggregator, source))
 	return n == 1, err
 }
+
+// ReplayAggregator makes an aggregator's sources count again from the positions in its database, or from their start if
+// that has none. It drops the unstored rows and the dead letters. It is one of two remedies for a database that does not
+// match the cluster.
+func (a Admin) ReplayAggregator(ctx context.Context, name string) error {
+	_, err := a.c.Do(ctx, "AGG.RESOLVE", name, "REPLAY")
+	return err
+}
+
+// AcceptAggregator lets the workers store an aggregator's waiting rows in its database as that is. Events that the
+// database has lost stay lost.
+func (a Admin) AcceptAggregator(ctx context.Context, name string) error {
+	_, err := a.c.Do(ctx, "AGG.RESOLVE", name, "ACCEPT")
+	return err
+}

@@ -50,6 +50,7 @@ func (a *app) registerCompletions(root *cobra.Command) {
 		"records retry":      {recordNames, generations},
 		"records drop":       {recordNames, generations},
 		"records aggregator": {recordNames},
+		"records resolve":    {recordNames},
 		"records forget":     {recordNames},
 	}
 	for path, sources := range sourcesByCommand {

@@ -184,6 +184,17 @@ var topics = map[string]topic{
 			"Forget a log file that was rotated", "phononctl records forget views access.log",
 		},
 	},
+	"records resolve": {
+		summary: "Resume storing an aggregator whose database does not match",
+		about: "Workers stop storing an aggregator if its database was restored, replaced by a replica that lagged, " +
+			"or written by another cluster. Choose how to go on. Without a flag, this shows what each way costs.\n" +
+			"To rebuild a table from its sources, stop the storing workers, empty the table, delete the " +
+			"aggregator's row in phonond_aggregators, and use --replay.",
+		examples: []string{
+			"Count the sources again from where the database is", "phononctl records resolve views --replay",
+			"Store the waiting rows, and do without what the database has lost", "phononctl records resolve views --accept",
+		},
+	},
 	"tokens": {
 		summary: "Show the highest fencing token, or raise it",
 		about: "Show the highest fencing token or generation that any reachable node knows.\n" +

@@ -31,7 +31,8 @@ var recordStates = []string{
 func (a *app) records() *cobra.Command {
 	c := a.listRecords(&cobra.Command{Use: recordsName, Args: argCount(0, 0)})
 	list := a.listRecords(&cobra.Command{Use: "list [RESOURCE]", Args: argCount(0, 1)})
-	c.AddCommand(list, a.showRecord(), a.retryRecords(), a.dropRecords(), a.showAggregator(), a.forgetSource())
+	c.AddCommand(list, a.showRecord(), a.retryRecords(), a.dropRecords(), a.showAggregator(), a.forgetSource(),
+		a.resolveAggregator())
 	return c
 }
 

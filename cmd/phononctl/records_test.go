@@ -255,6 +255,22 @@ func TestRecordsShowsAnAggregatorAndForgetsItsSource(t *testing.T) {
 	expect(t, "yes\n", "records forget views log", 0, "Forgot log in database 0, which was at 17-0")
 }
 
+func TestRecordsResolveSaysWhatEachWayCostsFirst(t *testing.T) {
+	fakeRecords(t, map[string]any{
+		"AGG.INFO views":           m{"rows", 1200, "dead-letters", 1},
+		"AGG.INFO":                 clienttest.Error("NOAGGREGATOR no such aggregator"),
+		"AGG.RESOLVE views REPLAY": "OK",
+		"AGG.RESOLVE views ACCEPT": "OK",
+	})
+	const replay, accept = "--replay drops 1200 waiting rows and 1 dead letter", "--accept stores 1200 waiting rows"
+	expect(t, "", "records resolve views", exitUsage, replay, accept, "choose --replay or --accept", "!Resolved")
+	expect(t, "", "records resolve views --replay --accept", exitUsage, "exclude each other")
+	expect(t, "", "records resolve other --accept --yes", exitFailed, "no aggregator other")
+	expect(t, "no\n", "records resolve views --replay", exitFailed, replay, "!Resolved")
+	expect(t, "yes\n", "records resolve views --replay", exitOK, replay, "Resolved views in database 0", "run finished ones again")
+	expect(t, "", "records resolve views --accept --yes", exitOK, accept, "stores the waiting rows")
+}
+
 func TestRecordsListsAnErrorOnOneLine(t *testing.T) {
 	dead := m{"resource", "views", "generation", 7, "state", "dead", "error", "too long\r\n\tDETAIL: page\n"}
 	fakeRecords(t, map[string]any{"REF.RECORDS": l{dead}})

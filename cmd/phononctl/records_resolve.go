@@ -1,0 +1,92 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"phonond/client"
+	"phonond/cluster/shared/cli"
+)
+
+// resolution is a way to go on with an aggregator whose database does not match the cluster.
+type resolution struct {
+	flag  string
+	apply func(client.Admin, context.Context, string) error
+	cost  func(client.AggregatorInfo) string
+	next  string // what happens afterwards
+}
+
+var (
+	replayResolution = resolution{
+		flag:  "replay",
+		apply: client.Admin.ReplayAggregator,
+		cost: func(info client.AggregatorInfo) string {
+			return fmt.Sprintf("--replay drops %s and %s. Sources count again from the database's positions, or from "+
+				"their start if it has none, so they must still have those events. Events without a source that the "+
+				"database lacks are lost, and so are the dead letters of events that are not read again.",
+				plural(info.Rows, "waiting row"), plural(info.DeadLetters, "dead letter"))
+		},
+		next: "A storing worker reads the positions from the database. Running readers are then told to resume from " +
+			"there; run finished ones again.",
+	}
+	acceptResolution = resolution{
+		flag:  "accept",
+		apply: client.Admin.AcceptAggregator,
+		cost: func(info client.AggregatorInfo) string {
+			return fmt.Sprintf("--accept stores %s in the database as it is. Events that the database has lost stay "+
+				"lost, and those that another cluster has stored there stay counted.",
+				plural(info.Rows, "waiting row"))
+		},
+		next: "A storing worker stores the waiting rows.",
+	}
+)
+
+func (a *app) resolveAggregator() *cobra.Command {
+	c := &cobra.Command{Use: "resolve AGGREGATOR", Args: argCount(1, 1)}
+	c.Annotations = map[string]string{mutatesAnnotation: "yes", checkAnnotation: recordsName}
+	replay := c.Flags().Bool("replay", false, "drop the waiting rows, and count the sources again from the database's positions")
+	accept := c.Flags().Bool("accept", false, "store the waiting rows in the database as it is")
+	yes := c.Flags().Bool("yes", false, "skip the confirmation prompt")
+	a.db.flag(c.Flags(), findsDatabase)
+	c.RunE = a.untimed(func(ctx context.Context, args []string) error {
+		if *replay && *accept {
+			return usageError{errors.New("--replay and --accept exclude each other")}
+		}
+		var info client.AggregatorInfo
+		err := a.withTimeout(ctx, func(ctx context.Context) (err error) {
+			info, err = a.findAggregator(ctx, args[0])
+			return err
+		})
+		switch {
+		case err != nil:
+			return err
+		case *replay:
+			return a.runResolve(ctx, info, replayResolution, *yes)
+		case *accept:
+			return a.runResolve(ctx, info, acceptResolution, *yes)
+		}
+		a.notify("%s\n%s", replayResolution.cost(info), acceptResolution.cost(info))
+		return usageError{errors.New("choose --replay or --accept")}
+	})
+	return c
+}
+
+// runResolve says what a resolution costs, and applies it, after a prompt unless confirmed is true.
+func (a *app) runResolve(ctx context.Context, info client.AggregatorInfo, r resolution, confirmed bool) error {
+	a.notify("%s", r.cost(info))
+	if !confirmed {
+		if err := a.confirm("Type yes to " + r.flag + ": "); err != nil {
+			return err
+		}
+	}
+	return a.withTimeout(ctx, func(ctx context.Context) error {
+		if err := r.apply(a.client.Admin().In(info.DB), ctx, info.Name); err != nil {
+			return err
+		}
+		result := map[string]any{"aggregator": info.Name, "db": info.DB, "resolution": r.flag}
+		return a.out.message(result, fmt.Sprintf("Resolved %s in database %d. %s", cli.Escape(info.Name), info.DB, r.next))
+	})
+}
