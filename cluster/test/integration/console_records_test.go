@@ -53,6 +53,30 @@ func TestStatusMetricsAndConsoleShowUnstoredRecords(t *testing.T) {
 	}, Region{"east", 1}, Region{"west", 1})
 }
 
+func TestStatusWarnsOfRowsThatNoWorkerStores(t *testing.T) {
+	t.Parallel()
+	withCluster(t, func(t *testing.T, c *Cluster) {
+		admin := c.Client("solo-1")
+		defer admin.Close()
+		c.waitLevel(admin)
+		warnings := func() string { return flatten(admin.Do("PHONON.STATUS").Field("warnings")) }
+		admin.mustDo("AGG.DECLARE", "views", "n", "sum")
+		time.Sleep(2 * time.Minute)
+		admin.mustDo("AGG.ADD", "views", "SOURCE", "log", "", "1", "FIELDS", "1", "n", "/home", "1")
+		time.Sleep(50 * time.Second)
+		expectText(t, "the warnings", warnings(), "!no worker")
+		time.Sleep(20 * time.Second)
+		expectText(t, "the warnings", warnings(), "no worker stores an aggregator whose rows have waited 1m1")
+
+		session := admin.Do("SESSION.OPEN", "60000").Str
+		admin.mustDo("AGG.CLAIM", "views", "hourly", "SESSION", session, "EVERY", "3600000", "FIELDS", "1", "n")
+		time.Sleep(5 * time.Second)
+		expectText(t, "the warnings with a worker", warnings(), "!no worker")
+		time.Sleep(2 * time.Minute)
+		expectText(t, "the warnings after its death", warnings(), "no worker stores")
+	}, Region{"solo", 1})
+}
+
 func TestRecordFiguresAreAbsentUntilTheUpgradeIsFinished(t *testing.T) {
 	t.Parallel()
 	withSetup(t, func(c *Cluster) {

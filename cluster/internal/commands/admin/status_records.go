@@ -13,10 +13,15 @@ import (
 // same threshold.
 const lateCompletion = 5 * time.Minute
 
+// lateWorker is how long an aggregator's rows may wait without a storing worker before status warns. A deployment
+// restarts its workers sooner.
+const lateWorker = time.Minute
+
 // recordCounts is what a leader reports about the records of its group.
 type recordCounts struct {
 	DeadLetters, Failing int
 	OldestCompletion     time.Duration
+	OldestUnattended     time.Duration
 }
 
 // localRecords returns the counts of the groups that this node leads.
@@ -29,6 +34,7 @@ func (c *Commands) localRecords() map[string]recordCounts {
 				DeadLetters:      s.DeadLetters,
 				Failing:          s.Failing,
 				OldestCompletion: time.Duration(s.OldestCompletion) * time.Millisecond,
+				OldestUnattended: time.Duration(s.OldestUnattended) * time.Millisecond,
 			}
 		}
 	}
@@ -53,6 +59,7 @@ func recordWarnings(groups []health.GroupView, replies map[string]map[string]rec
 		all.DeadLetters += n.DeadLetters
 		all.Failing += n.Failing
 		all.OldestCompletion = max(all.OldestCompletion, n.OldestCompletion)
+		all.OldestUnattended = max(all.OldestUnattended, n.OldestUnattended)
 	}
 
 	count := func(n int, noun string) string {
@@ -75,6 +82,11 @@ func recordWarnings(groups []health.GroupView, replies map[string]map[string]rec
 	if all.OldestCompletion > lateCompletion {
 		list = append(list, fmt.Sprintf(`a completion has waited %v to be stored: "phononctl records" lists the oldest records first; `+
 			`one that stays ready needs a running worker of its type`, all.OldestCompletion.Round(time.Second)))
+	}
+	if all.OldestUnattended > lateWorker {
+		list = append(list, fmt.Sprintf(`no worker stores an aggregator whose rows have waited %v: start one; `+
+			`"phononctl records --state open --type aggregator" lists the oldest rows first`,
+			all.OldestUnattended.Round(time.Second)))
 	}
 	return list
 }
