@@ -19,10 +19,15 @@ import (
 // aggregatesWorkload is the workload of package aggregation.
 const aggregatesWorkload = "aggregates"
 
-// aggregatedEvents names, in [Result.Witnessed], the events that were found counted exactly once.
-const aggregatedEvents = "aggregated"
+// These name, in [Result.Witnessed], the events that were found counted exactly once, and the changes of the database
+// behind the cluster's back.
+const (
+	aggregatedEvents = "aggregated"
+	databaseFaults   = "database faults"
+)
 
-// startAggregates starts two readers of one source, one of another, two writers and three storers.
+// startAggregates starts two readers of one source, one of another, two writers and three storers. In half of the
+// runs, the database is rolled back or replaced now and then.
 func (r *run) startAggregates(clients *sync.WaitGroup, firstID int) {
 	rng := func(name string) *rand.Rand { return suite.Rand(r.seed, "aggregates "+name) }
 	w := r.aggregates
@@ -30,8 +35,12 @@ func (r *run) startAggregates(clients *sync.WaitGroup, firstID int) {
 	for _, name := range []string{"x", "y"} {
 		steps = append(steps, w.Writer(rng(name), name))
 	}
+	sabotaged := rng("database").IntN(2) == 0
 	for _, name := range []string{"s1", "s2", "s3"} {
-		steps = append(steps, w.Storer(rng(name), name))
+		steps = append(steps, w.Storer(rng(name), name, name == "s3" && !sabotaged))
+	}
+	if sabotaged {
+		steps = append(steps, w.Saboteur(rng("saboteur")))
 	}
 	for i, step := range steps {
 		r.startClient(clients, firstID+i, 1, 40, r.plan.thinkTime, true, func(_ string, conn suite.Conn) error {
@@ -60,7 +69,7 @@ func (r *run) aggregateThrough(rng *rand.Rand, node string) {
 	}
 	defer conn.Close()
 	do := oneByOne(timedConn{Client: conn, run: r, limited: true})
-	read, store := r.aggregates.Reader(rng, "a"), r.aggregates.Storer(rng, fmt.Sprint("s", rng.Uint32()))
+	read, store := r.aggregates.Reader(rng, "a"), r.aggregates.Storer(rng, fmt.Sprint("s", rng.Uint32()), false)
 	for end := time.Now().Add(5 * time.Second); time.Now().Before(end) && read(do) == nil && store(do) == nil; {
 		time.Sleep(between(rng, 10*time.Millisecond, 300*time.Millisecond))
 	}
@@ -91,7 +100,7 @@ func (m *restoreScenario) restoreAggregator() bool {
 		defer r.aggregates.HoldDeclarations()()
 	}
 	if rng.IntN(4) > 0 {
-		m.deleteAggregator()
+		m.deleteAggregator(rng.IntN(2) == 0)
 	}
 	m.restore()
 	r.nemesis.note("restore-aggregator")
@@ -110,8 +119,9 @@ func (m *restoreScenario) hasAggregator() (found bool) {
 	return found && err == nil
 }
 
-// deleteAggregator stands for FLUSHALL, which would also delete the keys of other workloads.
-func (m *restoreScenario) deleteAggregator() {
+// deleteAggregator stands for FLUSHALL, which would also delete the keys of other workloads. With partly, it keeps
+// some keys.
+func (m *restoreScenario) deleteAggregator(partly bool) {
 	del := []string{"DEL"}
 	for _, suffix := range []string{"nodelist", "completions", "refcount"} {
 		del = append(del, fmt.Sprint("phonon_", aggregation.Name, ".", suffix))
@@ -122,6 +132,11 @@ func (m *restoreScenario) deleteAggregator() {
 	}
 	for _, key := range parts[0].Elems {
 		del = append(del, key.Str)
+	}
+	if partly {
+		keys := del[1:]
+		m.rng.Shuffle(len(keys), func(i, j int) { keys[i], keys[j] = keys[j], keys[i] })
+		del = del[:2+m.rng.IntN(len(keys))]
 	}
 	loss := aggregation.Loss{}
 	if _, err := m.send([][]string{del}); err != nil {

@@ -41,8 +41,9 @@
 //   - On a recovered group's keys, a request has an unknown outcome if it falls in the loss window, or goes through a
 //     lost node that has not rejoined. Such a node may serve stale reads, and lost writes may be announced. Locks may
 //     be revoked in any group.
-//   - A recovery, or the deletion of an aggregator, may lose or repeat its dead letters, and its events without a
-//     source: see docs/aggregators.md. The rows that were dead letters before it are then unchecked.
+//   - A recovery, the deletion of an aggregator's keys, a rollback of its database or a replay may lose or repeat its
+//     dead letters, and its events without a source: see docs/aggregators.md. The rows that were dead letters before
+//     it are then unchecked.
 //   - While an upgrade is held, no region is lost during a migration. In such a run, handoffs and commands for all
 //     groups are unchecked, and one panic is accepted. The older feature levels have these faults: see
 //     docs/upgrades.md.
@@ -171,6 +172,7 @@ func Run(t *testing.T, o Options, abort func(Result)) Result {
 	res := r.result("")
 	res.Totals, res.Faults, res.Witnessed = report.Totals, r.nemesis.count, r.witness.Counts()
 	res.Witnessed[aggregatedEvents] = r.aggregated
+	res.Witnessed[databaseFaults] = r.aggregates.Sabotages()
 	if r.owners != nil {
 		maps.Copy(res.Witnessed, r.owners.Counts())
 	}

@@ -43,6 +43,13 @@ type Workload struct {
 	losses     []Loss
 	undeclared bool
 	unstored   bool // see [Workload.HoldStorers]
+
+	// checksGuard and olderLevel tell that AGG.CHECK has succeeded, and that it was refused during an upgrade. The
+	// cluster cannot notice that a database has lost what was stored at an older level.
+	checksGuard, olderLevel bool
+	sabotages               int             // see [Workload.Saboteur]
+	losesData               bool            // they may lose stored rows
+	mismatches              []time.Duration // those before the first sabotage
 }
 
 // Loss is a period in which the cluster may have discarded what it has acknowledged.
@@ -58,7 +65,7 @@ func New(now func() time.Duration, violation func(format string, args ...any)) *
 	return &Workload{
 		now:       now,
 		violation: violation,
-		db:        database{rows: map[string]row{}},
+		db:        database{tables: emptyTables(), backup: emptyTables()},
 		sources:   map[string]acknowledgement{},
 		rejected:  map[string]time.Duration{},
 	}
@@ -69,6 +76,13 @@ func (w *Workload) Lose(l Loss) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.losses = append(w.losses, l)
+}
+
+// Sabotages returns how often the database was changed behind the cluster's back.
+func (w *Workload) Sabotages() int {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.sabotages
 }
 
 // HoldDeclarations keeps the clients from creating the aggregator until release is called.
@@ -91,7 +105,9 @@ func (w *Workload) HoldStorers(held bool) {
 
 // expectedErrors are the prefixes of the error replies that a correct client can get, besides those of an unavailable
 // cluster.
-var expectedErrors = []string{"NOAGGREGATOR ", "UNCONFIRMED ", "NOCLAIM ", "NOSESSION ", "ERR this command can be used when "}
+var expectedErrors = []string{"NOAGGREGATOR ", "UNCONFIRMED ", "NOCLAIM ", "NOSESSION ", "MISMATCH ", needsUpgrade}
+
+const needsUpgrade = "ERR this command can be used when "
 
 // send sends a command without holding w.mu, and declares the aggregator if it is missing. ok is true for a reply other
 // than an error.

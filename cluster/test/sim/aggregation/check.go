@@ -24,6 +24,9 @@ func (w *Workload) Drainer() (step func(Do) error, positions map[string]int) {
 			return errors.Join(unfinished, err)
 		}
 		s.idle = false
+		if matches, err := s.checkIdle(do); !matches {
+			return errors.Join(unfinished, err)
+		}
 		info, _, ok, err := w.send(do, "AGG.INFO", Name)
 		if ok && info.Field("dead-letters").Int > 0 {
 			return errors.Join(unfinished, s.retryDeadLetters(do))
@@ -42,7 +45,7 @@ func (w *Workload) Drainer() (step func(Do) error, positions map[string]int) {
 // found counted exactly once, as they must be.
 //
 // Each event of a source is counted once if it is at or below the source's position, and otherwise not at all. That
-// holds through recoveries and restores too. Those may lose a writer's events and dead letters, and repeat a writer's
+// holds through recoveries, restores and replays too. Those may lose a writer's events and dead letters, and repeat a writer's
 // resent events and retried dead letters.
 func (w *Workload) Check(positions map[string]int) (exact int) {
 	w.mu.Lock()
@@ -79,6 +82,11 @@ func (w *Workload) Check(positions map[string]int) (exact int) {
 	for _, source := range slices.Sorted(maps.Keys(w.sources)) {
 		if acked := w.sources[source]; positions[source] < acked.position && !w.mayBeLost(0, acked.at) {
 			w.violation("the source %s is at %d, but position %d was acknowledged", source, positions[source], acked.position)
+		}
+	}
+	for _, at := range w.mismatches {
+		if !slices.ContainsFunc(w.losses, func(l Loss) bool { return 0 < l.From && l.From <= at && at <= l.Until }) {
+			w.violation("at %v, the guard of an untouched database was a mismatch", at)
 		}
 	}
 	for _, b := range w.batches {

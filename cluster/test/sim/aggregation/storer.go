@@ -11,27 +11,6 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// database is the table of totals, and the guard.
-type database struct {
-	rows       map[string]row
-	generation int64
-	positions  string
-	// lockedBy is the attempt whose transaction has locked the guard. The database ends it at lockedUntil.
-	lockedBy    *attempt
-	lockedUntil time.Duration
-}
-
-const transactionTimeout = 4 * time.Second
-
-type row struct{ n, low, high, latest int64 }
-
-func (db *database) upsert(key string, r row) {
-	if old, ok := db.rows[key]; ok {
-		r = row{n: old.n + r.n, low: min(old.low, r.low), high: max(old.high, r.high), latest: r.latest}
-	}
-	db.rows[key] = r
-}
-
 // attempt is the state of a client that is storing a generation.
 type attempt struct {
 	claim    []resp.Value // the reply to AGG.CLAIM
@@ -40,6 +19,7 @@ type attempt struct {
 	rows     map[string]row
 	rejected []string // the keys that the cluster has not been told of yet
 	locked   bool
+	checked  bool     // the guard is compared, and lacks the generation
 	done     []string // the command that ends the attempt, once that is due
 }
 
@@ -53,14 +33,16 @@ type storer struct {
 	renewAt  time.Duration
 	attempt  *attempt
 	flawless bool // it neither dies nor fails, and its database rejects no row
+	released bool // it compares the guard itself, as the clients of 0.5.0 do
 	idle     bool // the cluster has reported that nothing waits to be stored
 }
 
 const sessionTTL = 3 * time.Second
 
 // Storer returns the step function of a client that stores generations, and retries dead letters as an operator would.
-func (w *Workload) Storer(rng *rand.Rand, name string) func(Do) error {
-	s := &storer{Workload: w, rng: rng, name: name}
+// With released, it does not use AGG.CHECK, and so must not run beside a [Workload.Saboteur].
+func (w *Workload) Storer(rng *rand.Rand, name string, released bool) func(Do) error {
+	s := &storer{Workload: w, rng: rng, name: name, released: released}
 	return func(do Do) error {
 		w.mu.Lock()
 		defer w.mu.Unlock()
@@ -96,6 +78,9 @@ func (s *storer) step(do Do) error {
 		return s.store(do)
 	case s.unlucky(6):
 		return s.retryDeadLetters(do)
+	case s.idle && s.unlucky(10):
+		_, err := s.checkIdle(do)
+		return err
 	}
 	return s.claim(do)
 }
@@ -139,20 +124,54 @@ func (s *storer) store(do Do) error {
 	case s.unlucky(40):
 		a.done = []string{"REF.FAIL", Name, a.token, "the database is down", "MAXATTEMPTS", "1"}
 	case !a.locked && db.lockedBy != nil:
-	case !a.locked && db.generation >= a.claim[1].Int:
-		a.done = []string{"AGG.DONE", Name, a.token, db.positions}
 	case !a.locked:
 		a.locked, db.lockedBy, db.lockedUntil = true, a, s.now()+transactionTimeout
 	case len(a.rejected) > 0:
 		return s.reject(do)
 	case db.lockedBy != a: // the client notices the timeout only at its next statement
 		a.done = []string{"REF.FAIL", Name, a.token, "the transaction has timed out"}
+	case !a.checked:
+		return s.check(do)
 	case a.cursor != "":
 		return s.read(do)
 	default:
 		s.commit()
 	}
 	return nil
+}
+
+// check compares the guard, which is locked.
+func (s *storer) check(do Do) (err error) {
+	a := s.attempt
+	guard, positions := s.db.generation, s.db.positions
+	verdict := resp.Err(needsUpgrade)
+	if !s.released {
+		verdict, _, _, err = s.send(do, "AGG.CHECK", Name, fmt.Sprint(guard), a.token, positions)
+		s.checksGuard = s.checksGuard || verdict.Str == "store"
+		s.olderLevel = s.olderLevel || strings.HasPrefix(verdict.Str, needsUpgrade)
+	}
+	unchecked := strings.HasPrefix(verdict.Str, needsUpgrade)
+	switch {
+	case verdict.Str == "stored", unchecked && guard >= a.claim[1].Int:
+		a.done = []string{"AGG.DONE", Name, a.token, positions}
+	case verdict.Str == "store", unchecked:
+		a.checked = true
+	case verdict.Str == "missing", strings.HasPrefix(verdict.Str, "MISMATCH "):
+		s.endAttempt()
+		return s.resolve(do, guard)
+	default:
+		s.endAttempt()
+	}
+	return err
+}
+
+// checkIdle makes the check of a worker that starts while nothing waits. It reports whether the guard matches.
+func (s *storer) checkIdle(do Do) (matches bool, err error) {
+	verdict, _, _, err := s.send(do, "AGG.CHECK", Name, fmt.Sprint(s.db.generation))
+	if verdict.Str == "missing" && s.sabotages > 0 {
+		return false, s.resolve(do, 0)
+	}
+	return verdict.Str == "store" || strings.HasPrefix(verdict.Str, needsUpgrade), err
 }
 
 func (s *storer) read(do Do) error {

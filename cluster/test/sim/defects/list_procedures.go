@@ -60,7 +60,7 @@ var procedures = []Defect{
 	{
 		Name: "positions-not-confirmed", What: "after a recovery or restore, an aggregator's sources resume at the cluster's older positions",
 		File: "fsm/coord_agg.go", Workload: "aggregates", Faults: "recover,restore", Sign: `is counted \d+ times`,
-		Edits: []Edit{{"\t\tt.openGeneration(a)\n\t}\n\tt.endRows(a, false)\n", "\t\tt.openGeneration(a)\n\t}\n"}},
+		Edits: []Edit{{"\t}\n\tt.reincarnate(a)\n\tt.endRows(a, false)\n", "\t}\n\tt.reincarnate(a)\n"}},
 	},
 	{
 		Name: "second-recovery-confirms", What: "a second recovery confirms an aggregator's unconfirmed positions",
@@ -68,9 +68,19 @@ var procedures = []Defect{
 		Edits: []Edit{{"t.endRows(a, t.confirmed(r))", "t.endRows(a, true)"}},
 	},
 	{
+		Name: "guard-may-be-behind", What: "a generation is stored in a database that has lost earlier ones",
+		File: "fsm/coord_agg_guard.go", Workload: "aggregates", Sign: `is counted \d+ times`,
+		Edits: []Edit{{"q.stored <= q.guard && q.guard < next", "q.guard < next"}},
+	},
+	{
+		Name: "lost-part-unnoticed", What: "an aggregator goes on without one of its keys",
+		File: "fsm/coord_agg_parts.go", Workload: "aggregates", Faults: "restore", Sign: `is counted \d+ times`,
+		Edits: []Edit{{"parts := a.parts; parts != \"\";", "parts := a.parts; parts != parts;"}},
+	},
+	{
 		Name: "stale-dead-row", What: "a retried dead letter overwrites a later value of a field with the operator last",
 		File: "fsm/coord_agg_dead.go", Workload: "aggregates", Sign: `the row .* is`,
-		Edits: []Edit{{"last != nil {", "last != nil && false {"}},
+		Edits: []Edit{{"ok && d.fields.HasLastAmong(values) {", "ok && false {"}},
 	},
 	{
 		Name: "resent-behind-pipeline", What: "a command whose session must be reopened runs after the rest of its pipeline",
