@@ -33,7 +33,7 @@ fi
 module() {
 	for module; do
 		if ! /usr/bin/python3 -c "import $module" 2>/dev/null; then
-			packages="$packages python3-$module"
+			packages="$packages python3-$(echo "$module" | tr _ -)"
 		fi
 	done
 }
@@ -74,7 +74,7 @@ esac
 case "${1-}" in python | clients)
 	need uwsgi-core uwsgi
 	[ -e /usr/lib/uwsgi/plugins/python3_plugin.so ] || packages="$packages uwsgi-plugin-python3"
-	module celery rq django sqlalchemy psycopg2
+	module celery rq django sqlalchemy psycopg2 confluent_kafka
 	;;
 esac
 if [ "${1-}" = updates ]; then

@@ -82,17 +82,15 @@ func TestExamplesCountEachViewOnce(t *testing.T) {
 	addr, err := proctest.FreeAddr()
 	check(t, err)
 	web := d.start("/usr/bin/python3", "-m", "gunicorn", "--chdir", "python", "--workers", "2", "--bind", addr, "web")
-	inGo, inPython := []string{filepath.Join(dir, "consumer")}, []string{"/usr/bin/python3", "python/consumer.py"}
-	for _, survivor := range [][]string{inGo, inPython} {
-		killed := []*proctest.Process{d.start(inGo...), d.start(inPython...)}
-		d.click(300)
-		for _, p := range killed {
-			check(t, p.Kill())
-		}
-		p := d.start(survivor...)
-		d.click(100)
+	consumer := filepath.Join(dir, "consumer")
+	killed := []*proctest.Process{d.start(consumer), d.start(consumer)}
+	d.click(300)
+	for _, p := range killed {
 		check(t, p.Kill())
 	}
+	survivor := d.start(consumer)
+	d.click(100)
+	check(t, survivor.Kill())
 
 	log := ""
 	for range 2 {
@@ -125,7 +123,7 @@ func TestPythonExamplesPassLinters(t *testing.T) {
 	t.Parallel()
 	const examples = "../../docs/examples/python"
 	for _, args := range [][]string{
-		{"/usr/bin/mypy", examples + "/web.py", examples + "/consumer.py"},
+		{"/usr/bin/mypy", examples},
 		{"/usr/bin/python3", "-m", "flake8", examples},
 	} {
 		cmd := exec.CommandContext(t.Context(), args[0], args[1:]...)

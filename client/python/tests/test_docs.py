@@ -7,16 +7,20 @@ import itertools
 import os
 import pickle
 import re
+import runpy
+import shutil
 import socket
 import sqlite3
 import subprocess
 import sys
 import tempfile
+from collections import Counter
 from contextlib import closing
 from pathlib import Path
 from types import SimpleNamespace
-from typing import Any
+from typing import Any, Callable
 
+import confluent_kafka
 import psycopg
 import redis
 from redis.backoff import NoBackoff
@@ -26,7 +30,9 @@ import phonond
 from phonond import sqlguard
 
 from .databases import start_postgres
-from .harness import CHECKOUT, PACKAGE, TIMEOUT, Case, nodes
+from .harness import CHECKOUT, PACKAGE, TIMEOUT, Case, nodes, until
+
+EXAMPLES = CHECKOUT / "docs/examples"
 
 
 def code_blocks(page: str, language: str = "python") -> list[str]:
@@ -105,10 +111,47 @@ class DocsTest(Case):
 
     def test_counter_in_the_manual_counts_each_line_once(self) -> None:
         with psycopg.connect(**start_postgres(self), autocommit=True) as db:
-            db.execute((CHECKOUT / "docs/examples/schema.sql").read_text())
+            db.execute((EXAMPLES / "schema.sql").read_text())
             self.count_growing_log("docs/aggregators.md", DSN=db.info.dsn)
             rows = db.execute("SELECT * FROM views ORDER BY page").fetchall()
             self.assertEqual(rows, [("/a", 2), ("/b", 1), ("/é", 1)])
+
+    def test_example_counts_each_line_of_a_rotated_log_once(self) -> None:
+        count = runpy.run_path(str(EXAMPLES / "python/rotating_log.py"))["count"]
+        log, rotated = self.directory / "access.log", self.directory / "access.log.1"
+        totals: Counter[str] = Counter()
+
+        def append(text: str) -> None:
+            with log.open("a") as file:
+                file.write(text)
+
+        def copy_and_truncate(text: str) -> None:
+            shutil.copy(log, rotated)
+            log.write_text(text)
+
+        def run(after_add: Callable[[str], object] = lambda page: None) -> None:
+            def add(page: str, *args: Any, **options: Any) -> None:
+                views.add(page, *args, **options)
+                after_add(page)
+            with phonond.Aggregator(self.name, {"n": "sum"}, client=self.app,
+                                    store=lambda _, rows: totals.update({r["key"]: r["n"] for r in rows})) as views:
+                for path in rotated, log:
+                    count(SimpleNamespace(position=views.position, add=add), path)
+
+        rotated.touch()
+        for part in "10:00 /fi", "rst\n10:01 /sec", "ond\n":
+            append(part)
+            run()
+        append("10:02 /before-rename\n")
+        log.rename(rotated)
+        append("10:03 /renamed\n")
+        run()
+        append("10:04 /before-copy\n")
+        copy_and_truncate("10:05 /truncated\n")
+        run(lambda page: page == "/truncated" and copy_and_truncate("10:06 /while-reading\n10:07 /longer\n"))
+        run()
+        pages = "/first /second /before-rename /renamed /before-copy /truncated /while-reading /longer"
+        self.assertEqual(totals, Counter(pages.split()))
 
     def test_examples_in_the_manual_run(self):
         blocks = code_blocks("docs/python.md")
@@ -164,3 +207,102 @@ class DocsTest(Case):
             }
             exec(block.replace("import.lock", self.name), names)
             self.assertEqual(dial().execute_command("LOCK.RELEASE", self.name, names["token"]), 0)
+
+
+class Consumer:
+    """A process of kafka_consumer.py, which also prints the number of partitions in each assignment."""
+
+    def __init__(self, aggregator: str, broker: str, dsn: str) -> None:
+        program = (EXAMPLES / "python/kafka_consumer.py").read_text().replace('("views",', f'("{aggregator}",')
+        program = program.replace(".assign(partitions)", ".assign(partitions); print(len(partitions), flush=True)")
+        self._output = tempfile.NamedTemporaryFile()
+        # The mock cluster takes 3 s to form a group, which the session has to outlast.
+        self.process = subprocess.Popen(
+            [sys.executable, "-c", program, f"bootstrap.servers={broker}", "session.timeout.ms=3500",
+             "heartbeat.interval.ms=100", "auto.commit.interval.ms=10", "fetch.wait.max.ms=10"], stdout=self._output,
+            env={**os.environ, "PYTHONPATH": str(PACKAGE), "NODES": ",".join(nodes()), "DSN": dsn})
+
+    def partitions(self) -> int:
+        return int(["0", *Path(self._output.name).read_text().split()][-1])
+
+    def end(self) -> None:
+        self.process.kill()
+        self.process.wait()
+        self._output.close()
+
+
+class KafkaExampleTest(Case):
+    """Runs kafka_consumer.py against the mock cluster of librdkafka, whose topics have four partitions."""
+
+    def setUp(self) -> None:
+        super().setUp()
+        self.producer = confluent_kafka.Producer({"test.mock.num.brokers": 1, "log_level": 0})
+        [broker] = self.producer.list_topics("clicks", timeout=TIMEOUT).brokers.values()
+        self.broker = f"{broker.host}:{broker.port}"
+        self.db = psycopg.connect(**start_postgres(self), autocommit=True)
+        self.addCleanup(self.db.close)
+        self.db.execute((EXAMPLES / "schema.sql").read_text())
+        self.cluster = phonond.Client(nodes(), db=0)
+        self.addCleanup(self.cluster.close)
+        self.clicks: Counter[str] = Counter()
+
+    def start_consumer(self) -> Consumer:
+        consumer = Consumer(self.name, self.broker, self.db.info.dsn)
+        self.addCleanup(consumer.end)
+        return consumer
+
+    def click(self) -> None:
+        for partition in range(4):
+            self.producer.produce("clicks", f"/{partition}", partition=partition)
+            self.clicks[f"/{partition}"] += 1
+        self.assertEqual(self.producer.flush(TIMEOUT), 0)
+
+    def positions(self) -> list[int]:
+        try:
+            return [int(self.cluster.execute("AGG.POSITION", self.name, f"clicks/{i}") or -1) for i in range(4)]
+        except redis.ResponseError:  # no consumer has declared the aggregator, or confirmed its positions
+            return [-1]
+
+    def click_until(self, condition: Callable[[], object], what: str) -> None:
+        def check() -> object:
+            self.click()
+            return condition()
+        until(check, what)
+
+    def click_until_counted(self) -> None:
+        newest = self.clicks["/0"]
+        self.click_until(lambda: min(self.positions()) >= newest, "clicks in all partitions to count")
+
+    def click_until_assigned(self, partitions: int, *consumers: Consumer) -> None:
+        self.click_until(lambda: all(each.partitions() == partitions for each in consumers), "a rebalance")
+        self.click_until_counted()
+
+    def committed_ahead(self) -> Callable[[], bool]:
+        """Returns a check that Kafka has committed the offsets of clicks that are not counted, in all partitions."""
+        observer = confluent_kafka.Consumer({"bootstrap.servers": self.broker, "group.id": "views"})
+        self.addCleanup(observer.close)
+        partitions = [confluent_kafka.TopicPartition("clicks", i) for i in range(4)]
+        return lambda: all(each.offset > counted + 1
+                           for each, counted in zip(observer.committed(partitions, TIMEOUT), self.positions()))
+
+    def test_clicks_count_once_through_rebalances_a_kill_and_a_lost_source(self) -> None:
+        first = self.start_consumer()
+        self.click_until_assigned(4, first)
+        second = self.start_consumer()
+        self.click_until_assigned(2, first, second)
+
+        self.click_until(self.committed_ahead(), "Kafka's offsets to be ahead of the positions")
+        first.process.kill()
+        self.click_until_assigned(4, second)
+
+        # A former owner of a partition is the first to count its next click.
+        last = self.clicks["/0"] - 1
+        until(lambda: self.positions() == [last] * 4, "all clicks to count")
+        self.cluster.execute("AGG.ADD", self.name, "SOURCE", "clicks/0", last, last + 1, "FIELDS", 1, "n", "/0", 1)
+        self.click()
+        self.click()
+        until(lambda: self.positions() == [last + 2] * 4, "the consumer to resume")
+
+        second.process.terminate()
+        self.assertEqual(second.process.wait(TIMEOUT), 0)
+        self.assertEqual(dict(self.db.execute("SELECT * FROM views")), self.clicks)

@@ -43,6 +43,10 @@ func consume(ctx context.Context, c *client.Client, counter *client.Aggregator[s
 	for {
 		found, err := c.Redis().XRead(ctx, &redis.XReadArgs{Streams: []string{stream, after.String()}, Count: 1000, Block: time.Second}).Result()
 		if errors.Is(err, redis.Nil) {
+			// Flush tells an idle consumer that the source has gone back, as after a replay.
+			if err := counter.Flush(ctx); err != nil {
+				return err
+			}
 			continue
 		} else if err != nil {
 			return err
