@@ -11,8 +11,6 @@ import (
 	"slices"
 	"sync/atomic"
 	"time"
-
-	"github.com/redis/go-redis/v9"
 )
 
 // An aggregator has two halves, which meet only in the cluster. The sender combines events into batches, which the
@@ -25,6 +23,14 @@ import (
 // ErrSourceLost is returned when an aggregator's source is not where this process left it, usually because another
 // process reads it too. Its unsent events were discarded. Call [Aggregator.Position], and read on from there.
 var ErrSourceLost = errors.New("client: source lost")
+
+// ErrMismatch means that an aggregator's database is behind the cluster, or was written by another cluster. Nothing is
+// stored, and the rows wait in the cluster, until the database matches or an operator runs the command that the error
+// names.
+var ErrMismatch = errors.New("client: the database does not match the cluster")
+
+// declareTime is how long NewAggregator waits for the cluster, so that a program starts while that is down.
+const declareTime = time.Second
 
 // Defaults of AggregatorOptions.
 const (
@@ -39,8 +45,9 @@ type AggregatorOptions[K Key, V any] struct {
 	// database rejects a row, or the error is [Permanent], the rows are halved until those at fault are found. They
 	// become dead letters.
 	//
-	// Store gets up to about 10,000 rows at a time, and all rows of an interval are committed together. It must return
-	// the database's errors.
+	// Store gets up to about 10,000 rows at a time, sorted by key, and all rows of an interval are committed together.
+	// It must return the database's errors. It must write through tx, never through DB: it may be called several times
+	// with the same rows, in transactions that are rolled back.
 	DB    *sql.DB
 	Store func(ctx context.Context, tx *sql.Tx, rows []Row[K, V]) error
 	// StoreOnce replaces DB and Store for other databases. It may be called again with the same key and rows, and must
@@ -69,10 +76,17 @@ type AggregatorOptions[K Key, V any] struct {
 //		Count   int64    `aggregate:"n,sum"`
 //		Slowest *float64 `aggregate:"slowest,max"` // nil if an event has no value
 //	}
+//
+// A row can lack a field, as when an older program has added it. A sum is then 0, and a pointer nil. Any other field
+// would get a value that no event had, so the row becomes a dead letter. Store must leave a column alone if its field
+// is nil: in MySQL, GREATEST and LEAST return NULL if any argument is NULL.
 type Aggregator[K Key, V any] struct {
 	cluster *aggregatorCluster
 	sender  *sender[K]
 	storer  *storer[K, V] // nil if the process only adds
+	// incarnation is the aggregator's when the sources were last known to be intact, or nil.
+	incarnation atomic.Pointer[int64]
+	settled     atomic.Bool // Close has checked the sources for the last time
 
 	// These are guarded by the sender's mutex.
 	sources map[string]*source[K]
@@ -81,27 +95,9 @@ type Aggregator[K Key, V any] struct {
 	fields  reflect.Value // refers to current
 }
 
-// source is what this process knows about one source. After a restart, the application may replay events that are
-// counted already. These are ignored, so last can be behind counted.
-type source[K Key] struct {
-	chain   *chain[K] // the batches that the cluster has not acknowledged
-	counted Position  // events up to this position are counted, or in a batch
-	last    Position  // the position of the previous event, even if that was ignored
-	event   rowsEvent[K]
-	told    bool // ErrSourceLost has been returned to the application
-}
-
-// coveredBy reports whether the cluster, being at the given position, has all events that this process has counted.
-func (s *source[K]) coveredBy(at Position) bool {
-	if s.counted.IsZero() || at == s.counted {
-		return true
-	}
-	return !at.IsZero() && at.after(s.counted)
-}
-
 // NewAggregator declares an aggregator, and starts to store it if o says how. It returns an error that wraps [ErrConfig]
 // if another process has declared a field with another operator, or if the cluster's release is too old. If the cluster
-// is unavailable, the declaration is repeated in the background.
+// does not reply within a second, the declaration is repeated in the background.
 func NewAggregator[K Key, V any](
 	ctx context.Context, c *Client, name string, o AggregatorOptions[K, V],
 ) (*Aggregator[K, V], error) {
@@ -117,7 +113,9 @@ func NewAggregator[K Key, V any](
 	a.fields = reflect.ValueOf(&a.current).Elem()
 	stores := o.Store != nil || o.StoreOnce != nil
 	a.cluster.confirm.Store(stores)
-	if err := a.cluster.declare(ctx); err != nil && (!isUnavailable(err) || ctx.Err() != nil) {
+	limited, cancel := context.WithTimeout(ctx, declareTime)
+	defer cancel()
+	if err := a.cluster.declare(limited); err != nil && (!isUnavailable(err) || ctx.Err() != nil) {
 		return nil, err
 	}
 
@@ -166,6 +164,8 @@ func (a *Aggregator[K, V]) Add(ctx context.Context, key K, values V) error {
 
 // AddFrom is like [Aggregator.Add] for an event that can be read again from a source, such as a file or a partition. The
 // event is ignored if it is counted already. The positions of a source must increase.
+//
+// Start reading after [Aggregator.Position], or from the beginning. Events that the reader skips are never counted.
 func (a *Aggregator[K, V]) AddFrom(ctx context.Context, source string, at Position, key K, values V) error {
 	return a.AddManyFrom(ctx, source, at, Row[K, V]{Key: key, Values: values})
 }
@@ -177,43 +177,18 @@ func (a *Aggregator[K, V]) AddManyFrom(ctx context.Context, source string, at Po
 			return err
 		}
 		if s := a.sources[source]; s != nil {
-			defer a.sender.mu.Unlock()
-			return a.addFrom(s, at, rows)
+			doubt, err := a.addFrom(s, at, rows)
+			a.sender.mu.Unlock()
+			if doubt != "" { // logged without the mutex, because a log handler may add events
+				slog.Warn("phonond: "+doubt, "name", a.cluster.schema.name, "source", source)
+			}
+			return err
 		}
 		a.sender.mu.Unlock()
-		if _, err := a.resume(ctx, source); err != nil {
+		if _, err := a.resume(ctx, source, false); err != nil {
 			return err
 		}
 	}
-}
-
-// addFrom adds an event of a source, unless it is counted already. The sender's mutex must be held.
-func (a *Aggregator[K, V]) addFrom(s *source[K], at Position, rows []Row[K, V]) error {
-	if err := a.setEvent(rows...); err != nil {
-		return err
-	}
-	switch {
-	case s.chain.lost != nil:
-		s.told = true
-		return s.chain.lost
-	case at.IsZero():
-		return fmt.Errorf("%w: an event of %s has no position", ErrRecord, s.chain.name)
-	case !s.counted.IsZero() && at.kind != s.counted.kind:
-		return fmt.Errorf("%w: %s is at %v, and %v is of another kind", ErrRecord, s.chain.name, s.counted, at)
-	case at == s.last && slices.Equal(a.event.keys, s.event.keys) && slices.Equal(a.event.values, s.event.values):
-		return nil // the same event again
-	case !at.after(s.last):
-		return fmt.Errorf(
-			"%w: the positions of %s must increase, but %v follows %v; for an event with several keys, use AddManyFrom",
-			ErrRecord, s.chain.name, at, s.last)
-	case at.after(s.counted):
-		a.sender.add(s.chain, &a.event, at)
-		s.counted = at
-	}
-	s.last = at
-	// The source keeps this event to recognize a repetition. Swapping the buffers avoids a copy.
-	s.event, a.event = a.event, s.event
-	return nil
 }
 
 // setEvent checks rows, and copies them to a.event.
@@ -253,63 +228,23 @@ func (a *Aggregator[K, V]) Position(ctx context.Context, source string) (Positio
 	if err := a.sender.flush(ctx); err != nil {
 		return Position{}, err
 	}
-	return a.resume(ctx, source)
-}
-
-// resume asks the cluster for a source's position, and returns where the application must read on. If the process's own
-// state of the source disagrees with the cluster, it starts afresh from the cluster's position.
-//
-// Starting afresh may drop events that the application has added. A caller that asks only to report its progress would
-// not read them again, and they would be skipped silently. So resume first returns [ErrSourceLost], once.
-func (a *Aggregator[K, V]) resume(ctx context.Context, name string) (at Position, _ error) {
-	if name == "" || len(name) > maxLabel {
-		return at, fmt.Errorf("%w: the name of a source must have 1 to %d bytes", ErrConfig, maxLabel)
-	}
-	cell, err := text(a.cluster.call(ctx, "AGG.POSITION", name))
-	if err == nil {
-		at, err = ParsePosition(cell)
-	}
-	if err != nil && !errors.Is(err, redis.Nil) {
-		return at, err
-	}
-
-	a.sender.mu.Lock()
-	defer a.sender.mu.Unlock()
-	switch s := a.sources[name]; {
-	case s == nil, s.told: // the source is new, or the application knows of the loss
-	case s.chain.lost == nil && s.chain.acknowledged == cell:
-		// The cluster is where this process left it. The application may rewind, so any position may come next.
-		s.last = Position{}
-		return s.counted, nil
-	case s.chain.lost == nil && s.coveredBy(at): // another reader is ahead
-	default: // events were lost, and the application does not know yet
-		s.told = true
-		if s.chain.lost == nil {
-			s.chain.lose(a.cluster.schema.name, cell)
-		}
-		return Position{}, s.chain.lost
-	}
-	a.sources[name] = &source[K]{chain: &chain[K]{name: name, acknowledged: cell}, counted: at}
-	return at, nil
+	return a.resume(ctx, source, true)
 }
 
 // Flush returns when everything that was added is durable in the cluster. If it makes no progress for
 // [Config.Timeout], it returns [ErrUnknownOutcome]. The events are still being sent: flush again, and do not add them
 // again.
+//
+// It returns [ErrSourceLost], once, for each source whose events the cluster has dropped, even if they were flushed
+// before. Likewise it returns [ErrConfig] for a source that the cluster refuses. All other events are then durable.
 func (a *Aggregator[K, V]) Flush(ctx context.Context) error {
 	if err := a.sender.flush(ctx); err != nil {
 		return err
 	}
-	a.sender.mu.Lock()
-	defer a.sender.mu.Unlock()
-	var lost []error
-	for _, s := range a.sources {
-		if s.chain.lost != nil && !s.told {
-			s.told = true
-			lost = append(lost, s.chain.lost)
-		}
+	if err := a.checkSources(ctx); err != nil {
+		return withOutcome(ErrUnknownOutcome, err)
 	}
-	return errors.Join(lost...)
+	return a.untoldLosses()
 }
 
 // Close flushes, and waits until the rows are stored, or left to another process that stores them. [ErrPending] means
@@ -321,81 +256,28 @@ func (a *Aggregator[K, V]) Close(ctx context.Context) error {
 	ctx, cancel := withGracePeriod(ctx)
 	defer cancel()
 	a.sender.refuseEvents()
-	err := a.Flush(ctx)
-	if err != nil && !errors.Is(err, ErrSourceLost) {
+	if err := a.sender.flush(ctx); err != nil {
 		return err
 	}
 	a.sender.stop()
+	var pending error
 	if a.storer != nil {
-		err = errors.Join(err, a.storer.leave(ctx))
-	}
-	return err
-}
-
-// aggregatorCluster sends the commands of one aggregator.
-type aggregatorCluster struct {
-	c      *Client
-	schema *schema
-	report func(error)
-
-	declared atomic.Bool
-	// confirm adds CONFIRM to the declaration. A cluster that does not know the aggregator may have lost it, so that
-	// the database has later positions than the cluster. With CONFIRM, sources wait until a storing process has
-	// reported those positions. It is set if this process stores, or has declared the aggregator before.
-	confirm atomic.Bool
-}
-
-// declare makes one attempt to declare the aggregator, unless that is done.
-func (a *aggregatorCluster) declare(ctx context.Context) error {
-	if a.declared.Load() {
-		return nil
-	}
-	args := []any{"AGG.DECLARE", a.schema.name}
-	for _, c := range a.schema.columns {
-		args = append(args, c.name, c.operator)
-	}
-	if a.confirm.Load() {
-		args = append(args, "CONFIRM")
+		pending = a.storer.leave(ctx)
 	}
 
-	_, err := a.c.doCancelable(ctx, args...)
+	// Events can be lost until they are stored, so the sources are checked last.
+	if pending != nil { // the positions may stay unconfirmed, so waiting for long is pointless
+		ctx, cancel = context.WithTimeout(ctx, pendingCheckTime)
+		defer cancel()
+	}
+	err := a.checkSources(ctx)
 	switch {
-	case needsUpgrade(err):
-		return fmt.Errorf("%w: aggregators need phonond 0.5.0 or later on all nodes: %w", ErrConfig, err)
-	case isUnavailable(err), redis.HasErrorPrefix(err, "OOM"):
-		return withOutcome(ErrNotApplied, err)
-	case err != nil:
-		return fmt.Errorf("%w: cannot declare the aggregator %s: %w", ErrConfig, a.schema.name, err)
+	case err == nil:
+		a.settled.Store(true)
+	case pending == nil:
+		err = withOutcome(ErrUnknownOutcome, err)
+	default:
+		err = causeError{err}
 	}
-	a.confirm.Store(true)
-	a.declared.Store(true)
-	return nil
-}
-
-// pipeline sends commands once, after declaring the aggregator if necessary. It wraps temporary refusals in
-// [ErrNotApplied], so that callers retry them.
-func (a *aggregatorCluster) pipeline(ctx context.Context, commands [][]any) []result {
-	if err := a.declare(ctx); err != nil {
-		return slices.Repeat([]result{{err: err}}, len(commands))
-	}
-	results := a.c.pipeline(ctx, commands)
-	for i, r := range results {
-		missing := redis.HasErrorPrefix(r.err, "NOAGGREGATOR")
-		if missing { // the cluster has lost it
-			a.declared.Store(false)
-		}
-		if missing || redis.HasErrorPrefix(r.err, "UNCONFIRMED") || redis.HasErrorPrefix(r.err, "OOM") {
-			results[i].err = fmt.Errorf("%w: %w", ErrNotApplied, r.err)
-		}
-	}
-	return results
-}
-
-// call sends an idempotent command about the aggregator until the cluster replies, for up to [Config.Timeout].
-func (a *aggregatorCluster) call(ctx context.Context, name string, args ...any) (any, error) {
-	command := append([]any{name, a.schema.name}, args...)
-	return a.c.retryWithTimeout(ctx, func(ctx context.Context) (any, error) {
-		r := a.pipeline(ctx, [][]any{command})[0]
-		return r.value, r.err
-	})
+	return errors.Join(a.untoldLosses(), pending, err)
 }

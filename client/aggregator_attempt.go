@@ -17,6 +17,8 @@ type rowsAttempt[K Key, V any] struct {
 	rowsClaim
 	deadline *time.Timer // cancels the attempt after StoreTimeout; restarted for each page and each write
 	rejected []rejection // not reported to the cluster yet
+	// culprits are the rows that probes have found at fault, by their key's cell.
+	culprits map[string]error
 }
 
 // rejection is a row that cannot be stored. AGG.REJECT makes it a dead letter.
@@ -29,6 +31,18 @@ type rejection struct {
 type readRow[K Key, V any] struct {
 	cell string
 	row  Row[K, V]
+	err  error // why the row is not to be stored, or nil
+}
+
+// storable returns the rows that have no error, in a new slice, because Store may change them.
+func storable[K Key, V any](page []readRow[K, V]) []Row[K, V] {
+	rows := make([]Row[K, V], 0, len(page))
+	for _, r := range page {
+		if r.err == nil {
+			rows = append(rows, r.row)
+		}
+	}
+	return rows
 }
 
 // writeRows stores either all rows or none. It returns a rejection if some row is at fault, and err for any other
@@ -42,7 +56,7 @@ func (a *rowsAttempt[K, V]) run(ctx context.Context) error {
 	if a.guard == nil {
 		return a.storeUnguarded(ctx)
 	}
-	positions, err := a.storeGuarded(ctx)
+	positions, err := a.storeOrIsolate(ctx)
 	if err != nil {
 		return err
 	}
@@ -67,7 +81,8 @@ func (a *rowsAttempt[K, V]) done(ctx context.Context, positions string) error {
 // locks the guard before it reads any rows. Otherwise it could store a row that another attempt is about to make a dead
 // letter.
 func (a *rowsAttempt[K, V]) storeGuarded(ctx context.Context) (positions string, _ error) {
-	tx, stored, err := a.guard.begin(ctx, a.oldest)
+	a.rejected = nil
+	tx, stored, err := a.begin(ctx)
 	if err != nil {
 		return "", err
 	}
@@ -77,9 +92,11 @@ func (a *rowsAttempt[K, V]) storeGuarded(ctx context.Context) (positions string,
 	}
 
 	write := func(rows []Row[K, V], _ string) (rejection, err error) {
-		return tx.write(ctx, func() error { return a.o.Store(ctx, tx.Tx, rows) })
+		_, rejection, err = a.write(ctx, tx, rows, false)
+		return rejection, err
 	}
-	err = a.eachPage(ctx, func(page []readRow[K, V]) error {
+	err = a.eachSortedPage(ctx, func(page []readRow[K, V]) error {
+		a.rejectUnfit(page)
 		if err := a.bisect(page, "", write); err != nil || len(a.rejected) == 0 {
 			return err
 		}
@@ -109,6 +126,7 @@ func (a *rowsAttempt[K, V]) storeGuarded(ctx context.Context) (positions string,
 func (a *rowsAttempt[K, V]) storeUnguarded(ctx context.Context) error {
 	var all []readRow[K, V]
 	err := a.eachPage(ctx, func(page []readRow[K, V]) error {
+		a.rejectUnfit(page)
 		all = append(all, page...)
 		return nil
 	})
@@ -116,6 +134,8 @@ func (a *rowsAttempt[K, V]) storeUnguarded(ctx context.Context) error {
 		return err
 	}
 
+	// A row with an absent field keeps its place, so that the halves are those of a worker that can store it.
+	all = slices.DeleteFunc(all, func(r readRow[K, V]) bool { return r.err != nil && !errors.Is(r.err, errAbsent) })
 	slices.SortFunc(all, func(x, y readRow[K, V]) int { return cmp.Compare(x.cell, y.cell) })
 	err = a.bisect(all, "", func(rows []Row[K, V], path string) (rejection, err error) {
 		key := fmt.Sprintf("%d:%s:%d", a.cluster.c.options.DB, a.cluster.schema.name, a.oldest)
@@ -147,7 +167,7 @@ func (a *rowsAttempt[K, V]) storeUnguarded(ctx context.Context) error {
 	return Classify(err)
 }
 
-// eachPage reads the generation. It rejects the rows that the types K and V cannot hold.
+// eachPage reads the generation. The rows that the types K and V cannot hold have an error.
 func (a *rowsAttempt[K, V]) eachPage(ctx context.Context, f func(page []readRow[K, V]) error) error {
 	schema := a.cluster.schema
 	cursor := any("0")
@@ -160,32 +180,49 @@ func (a *rowsAttempt[K, V]) eachPage(ctx context.Context, f func(page []readRow[
 
 		// The reply has the next cursor, which is "0" at the end, and a flat list: each row's key, then its fields.
 		cells, _ := reply[1].([]any)
-		page := make([]readRow[K, V], 0, len(cells)/(1+len(schema.columns)))
-		for cells := range slices.Chunk(cells, 1+len(schema.columns)) {
-			key, _ := cells[0].(string)
-			page = append(page, readRow[K, V]{cell: key})
-			if err := decodeRow(schema, cells, &page[len(page)-1].row); err != nil {
-				page = page[:len(page)-1]
-				a.rejected = append(a.rejected, rejection{key: key, err: err})
-			}
-		}
-
 		a.deadline.Reset(a.o.StoreTimeout)
-		if err := f(page); err != nil || reply[0] == "0" {
+		if err := f(a.decode(cells)); err != nil || reply[0] == "0" {
 			return err
 		}
 		cursor = reply[0]
 	}
 }
 
+// eachSortedPage is like eachPage, with each page sorted by key. Store then locks rows in the order that other
+// transactions commonly use, which avoids deadlocks.
+func (a *rowsAttempt[K, V]) eachSortedPage(ctx context.Context, f func(page []readRow[K, V]) error) error {
+	return a.eachPage(ctx, func(page []readRow[K, V]) error {
+		slices.SortFunc(page, func(x, y readRow[K, V]) int { return cmp.Compare(x.row.Key, y.row.Key) })
+		return f(page)
+	})
+}
+
+// decode decodes a flat list of rows.
+func (a *rowsAttempt[K, V]) decode(cells []any) []readRow[K, V] {
+	schema := a.cluster.schema
+	page := make([]readRow[K, V], len(cells)/(1+len(schema.columns)))
+	for i := range page {
+		r, cells := &page[i], cells[i*(1+len(schema.columns)):]
+		r.cell, _ = cells[0].(string)
+		r.err = cmp.Or(decodeRow(schema, cells, &r.row), a.culprits[r.cell])
+	}
+	return page
+}
+
+// rejectUnfit rejects the rows that have an error.
+func (a *rowsAttempt[K, V]) rejectUnfit(page []readRow[K, V]) {
+	for _, r := range page {
+		if r.err != nil {
+			a.rejected = append(a.rejected, rejection{key: r.cell, err: r.err})
+		}
+	}
+}
+
 // bisect writes rows. After a rejection, it halves them until it has found the rows at fault.
 func (a *rowsAttempt[K, V]) bisect(page []readRow[K, V], path string, write writeRows[K, V]) error {
-	if len(page) == 0 {
+	rows := storable(page)
+	if len(rows) == 0 {
 		return nil
-	}
-	rows := make([]Row[K, V], len(page)) // Store may change them
-	for i := range page {
-		rows[i] = page[i].row
 	}
 	a.deadline.Reset(a.o.StoreTimeout)
 	rejected, err := write(rows, path)

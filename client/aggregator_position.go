@@ -64,3 +64,6 @@ func (p Position) after(q Position) bool {
 	laterInStream := p.millis > q.millis || p.millis == q.millis && p.sequence > q.sequence
 	return q.IsZero() || p.offset > q.offset || laterInStream
 }
+
+// before reports whether p is earlier than a position of the same kind. The zero value is before all others.
+func (p Position) before(q Position) bool { return p != q && !q.IsZero() && q.after(p) }

@@ -252,8 +252,11 @@ func decodeCell(cell string, to reflect.Value) (err error) {
 	return nil
 }
 
-// decodeRow sets a row from the cells of its key and its fields.
-func decodeRow[K Key, V any](s *schema, cells []any, row *Row[K, V]) error {
+// errAbsent marks a row that lacks a field for which the struct has no way to say so.
+var errAbsent = errors.New("absent")
+
+// decodeRow sets a row from the cells of its key and its fields. It returns errAbsent only if there is no other error.
+func decodeRow[K Key, V any](s *schema, cells []any, row *Row[K, V]) (absent error) {
 	key, _ := cells[0].(string)
 	if err := decodeCell(key, reflect.ValueOf(&row.Key).Elem()); err != nil {
 		return err
@@ -261,6 +264,12 @@ func decodeRow[K Key, V any](s *schema, cells []any, row *Row[K, V]) error {
 	for i, c := range s.columns {
 		cell, _ := cells[1+i].(string)
 		if cell == absentCell {
+			if !c.pointer && c.operator != "sum" && absent == nil {
+				absent = markedError{mark: errAbsent, error: fmt.Errorf(
+					"%w: the row has no value for %s: make the field %s of %T a pointer, "+
+						"then run \"phononctl records retry\"",
+					ErrRecord, c.name, reflect.TypeFor[V]().Field(c.index).Name, row.Values)}
+			}
 			continue
 		}
 		f := reflect.ValueOf(&row.Values).Elem().Field(c.index)
@@ -272,5 +281,5 @@ func decodeRow[K Key, V any](s *schema, cells []any, row *Row[K, V]) error {
 			return fmt.Errorf("field %s: %w", c.name, err)
 		}
 	}
-	return nil
+	return absent
 }

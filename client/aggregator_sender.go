@@ -49,7 +49,7 @@ type chain[K Key] struct {
 	acknowledgedAt time.Time
 	open           *batch[K]   // the batch that takes new events, or nil
 	sealed         []*batch[K] // the batches that are ready to be sent, oldest first
-	lost           error       // set once the cluster has reported an unexpected position for a source
+	lost           error       // set once the cluster has refused a source, or reported an unexpected position
 }
 
 func (c *chain[K]) lose(aggregator, position string) {
@@ -111,9 +111,9 @@ func (s *sender[K]) full() bool {
 func (s *sender[K]) lockWithRoom(ctx context.Context) error {
 	s.mu.Lock()
 	if s.full() && !s.await(ctx, func() bool { return s.closed || !s.full() }) {
-		defer s.mu.Unlock()
 		err := fmt.Errorf("%w: %s holds too many unsent events: %w", ErrBackpressure, s.cluster.schema.name, s.reason())
-		return endedBy(ctx, withOutcome(ErrNotApplied, err))
+		s.mu.Unlock()
+		return endedBy(ctx, withOutcome(ErrNotApplied, s.cluster.explain(ctx, err)))
 	}
 	if s.closed {
 		s.mu.Unlock()
@@ -206,7 +206,8 @@ func (s *sender[K]) seal(c *chain[K]) {
 
 // flush waits until all current batches are acknowledged or discarded. It gives up after [Config.Timeout] without
 // progress.
-func (s *sender[K]) flush(ctx context.Context) error {
+func (s *sender[K]) flush(ctx context.Context) (err error) {
+	defer func() { err = s.cluster.explain(ctx, err) }() // after the mutex is released
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var awaited []*batch[K]
@@ -234,7 +235,7 @@ func (s *sender[K]) flush(ctx context.Context) error {
 		}
 	}
 
-	err := s.dropped
+	err = s.dropped
 	s.dropped = nil
 	return err
 }
@@ -354,6 +355,8 @@ func (s *sender[K]) send(ctx context.Context, due []sending[K]) (failure error) 
 			position, _ := reply[1].(string)
 			s.observe(d, position)
 		case r.err == nil: // an earlier reply has ended the batch
+		case redis.HasErrorPrefix(r.err, "too many sources"):
+			s.refuse(d.chain, r.err)
 		case isUnavailable(r.err) && !errors.Is(r.err, redis.ErrClosed), errors.Is(r.err, ErrConfig):
 			failure = r.err
 		default:
@@ -404,11 +407,28 @@ func (s *sender[K]) observe(d sending[K], position string) {
 		s.replaceWriter()
 	default:
 		c.lose(s.cluster.schema.name, position)
-		if c.open != nil {
-			s.seal(c)
-		}
-		s.end(c, c.sealed)
+		s.discard(c)
 	}
+}
+
+// refuse ends a source that the cluster has no room for. Its batches are discarded, or they would hold up every flush,
+// and fill the buffer that all sources share. s.mu must be held.
+func (s *sender[K]) refuse(c *chain[K], refusal error) {
+	if c.lost == nil {
+		c.lost = fmt.Errorf("%w: the events of the source %s are not counted: %w; run \"phononctl records forget\" for "+
+			"finished sources of %s, then call Position, and read on from there",
+			ErrConfig, c.name, refusal, s.cluster.schema.name)
+		go s.cluster.report(c.lost) // the callback may add events
+	}
+	s.discard(c)
+}
+
+// discard drops all batches of a chain. s.mu must be held.
+func (s *sender[K]) discard(c *chain[K]) {
+	if c.open != nil {
+		s.seal(c)
+	}
+	s.end(c, c.sealed)
 }
 
 // end removes sealed batches from their chain.

@@ -3,11 +3,9 @@ package client
 import (
 	"context"
 	"database/sql"
-	"errors"
+	"database/sql/driver"
 	"fmt"
 	"math"
-	"reflect"
-	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -46,58 +44,44 @@ const (
 // guardedTx is the transaction that stores one generation.
 type guardedTx struct {
 	*sql.Tx
-	guard     *guard
-	conn      *sql.Conn
-	dialect   int32
-	positions string
+	guard   *guard
+	conn    *sql.Conn
+	dialect int32
+	// The guard's row, as it was when it was locked. The generation of a new row is 0.
+	generation int64
+	positions  string
 }
 
-// begin locks the guard, and reports whether the generation is stored already.
-//
-// The application's Store must not commit, but it can, for example by DDL in MySQL. To detect that, begin writes the
-// negated generation to the guard, and [guardedTx.commit] overwrites it. So another transaction sees a negative number
-// only after a premature commit.
-func (g *guard) begin(ctx context.Context, generation int64) (_ *guardedTx, stored bool, err error) {
+// begin locks and reads the guard.
+func (g *guard) begin(ctx context.Context) (_ *guardedTx, err error) {
 	tx := &guardedTx{guard: g}
 	tx.conn, err = g.db.Conn(ctx)
 	if err != nil {
-		return nil, false, err
+		return nil, err
 	}
 	defer func() {
 		if err != nil {
 			tx.close(ctx)
+			err = advisePooler(err)
 		}
 	}()
 
 	tx.dialect, err = g.findDialect(ctx, tx.conn)
 	if err != nil {
-		return nil, false, err
+		return nil, err
 	}
-	// The table is created only after a failure, so that a user who may not create tables can use an existing one.
-	if tx.lock(ctx) != nil {
-		if err := tx.createAndLock(ctx); err != nil {
-			return nil, false, err
-		}
+	if err := tx.lockOrCreate(ctx); err != nil {
+		return nil, err
 	}
 
-	var last int64
 	read := tx.sql(readGuard)
 	if tx.dialect == mysql {
 		read += " FOR UPDATE"
 	}
-	if err := tx.QueryRowContext(ctx, read, g.number, g.name).Scan(&last, &tx.positions); err != nil {
-		return nil, false, err
+	if err := tx.QueryRowContext(ctx, read, g.number, g.name).Scan(&tx.generation, &tx.positions); err != nil {
+		return nil, fmt.Errorf("read the table phonond_aggregators: %w", err)
 	}
-	switch {
-	case last == -generation:
-		return nil, false, fmt.Errorf(
-			"%w: Store has committed the transaction, so generation %d may be partly stored; remove the commit or DDL "+
-				"from Store; then drop that generation with \"phononctl records drop\", or, to store all of it, set the generation in "+
-				"phonond_aggregators to %d", ErrConfig, generation, generation-1)
-	case max(last, -last) >= generation:
-		return tx, true, nil
-	}
-	return tx, false, tx.record(ctx, -generation) // marks the generation as incomplete
+	return tx, nil
 }
 
 func (g *guard) findDialect(ctx context.Context, conn *sql.Conn) (int32, error) {
@@ -123,6 +107,7 @@ func (g *guard) findDialect(ctx context.Context, conn *sql.Conn) (int32, error) 
 //
 // It locks the guard with an upsert that changes nothing, which also works if the row does not exist yet.
 func (tx *guardedTx) lock(ctx context.Context) (err error) {
+	tx.rollback()
 	tx.Tx, err = tx.conn.BeginTx(ctx, nil)
 	if err != nil {
 		return err
@@ -152,18 +137,37 @@ func (tx *guardedTx) lock(ctx context.Context) (err error) {
 	return err
 }
 
-func (tx *guardedTx) createAndLock(ctx context.Context) error {
-	if tx.Tx != nil {
-		tx.Rollback()
+// lockTries is how often a worker tries to lock the guard if it conflicts with others that do the same.
+const lockTries = 3
+
+// lockOrCreate locks the guard. It creates the table only after a failure, so that a user who may not create tables can
+// use an existing one.
+func (tx *guardedTx) lockOrCreate(ctx context.Context) error {
+	err := tx.lock(ctx)
+	if err != nil && mayLackTable(err) {
+		tx.rollback()
+		create := fmt.Sprintf(createGuard, "TEXT", "TEXT")
+		if tx.dialect == mysql {
+			create = fmt.Sprintf(createGuard, "VARBINARY(255)", "LONGTEXT")
+		}
+		// In PostgreSQL, this fails if another worker creates the table at the same time. The lock then succeeds.
+		_, refusal := tx.conn.ExecContext(ctx, create)
+		switch again := tx.lock(ctx); {
+		case again == nil, refusal == nil:
+			err = again
+		case lacksTable(again):
+			return fmt.Errorf("create the table phonond_aggregators: %w", refusal)
+		case lacksTable(err):
+			err = again
+		}
 	}
-	create := fmt.Sprintf(createGuard, "TEXT", "TEXT")
-	if tx.dialect == mysql {
-		create = fmt.Sprintf(createGuard, "VARBINARY(255)", "LONGTEXT")
+	for try := 1; try < lockTries && isConflict(err); try++ {
+		err = tx.lock(ctx)
 	}
-	if _, err := tx.conn.ExecContext(ctx, create); err != nil {
-		return fmt.Errorf("create the table phonond_aggregators: %w", err)
+	if err != nil {
+		return fmt.Errorf("lock the row in phonond_aggregators: %w", err)
 	}
-	return tx.lock(ctx)
+	return nil
 }
 
 // sql adapts a statement's placeholders.
@@ -179,87 +183,31 @@ func (tx *guardedTx) record(ctx context.Context, generation int64) error {
 	return err
 }
 
-// write calls store. If the database rejects a row, write undoes the call, and returns the rejection.
-func (tx *guardedTx) write(ctx context.Context, store func() error) (rejection, err error) {
-	if _, err := tx.ExecContext(ctx, "SAVEPOINT phonond_rows"); err != nil {
-		return nil, err
-	}
-	rejection = store()
-	if rejection != nil {
-		if !concernsRow(rejection) {
-			return nil, rejection
-		}
-		_, err = tx.ExecContext(ctx, "ROLLBACK TO SAVEPOINT phonond_rows")
-	}
-	if err == nil {
-		_, err = tx.ExecContext(ctx, "RELEASE SAVEPOINT phonond_rows")
-	}
-	if err != nil {
-		return nil, fmt.Errorf(
-			"the transaction has ended or failed in Store, which must neither commit, roll back nor ignore errors: %w",
-			errors.Join(rejection, err))
-	}
-	return rejection, nil
-}
-
 // commit advances the guard to fence, and commits. All generations up to that number then count as stored.
 func (tx *guardedTx) commit(ctx context.Context, fence int64) error {
 	if err := tx.record(ctx, fence); err != nil {
 		return err
 	}
-	return tx.Commit()
+	if err := tx.Commit(); err != nil {
+		return markedError{error: fmt.Errorf("commit: %w", err), mark: errCommit}
+	}
+	return nil
+}
+
+func (tx *guardedTx) rollback() {
+	if tx.Tx != nil {
+		tx.Rollback()
+	}
 }
 
 // close rolls back unless the transaction has committed. If that fails, the connection is broken, and the database
 // rolls back.
 func (tx *guardedTx) close(ctx context.Context) {
-	if tx.Tx != nil {
-		tx.Rollback()
-	}
+	tx.rollback()
 	if tx.dialect == mysql {
-		tx.conn.ExecContext(ctx, "SET SESSION wait_timeout = DEFAULT")
-	}
-	tx.conn.Close()
-}
-
-// The errors that concern a row rather than the database or the program: invalid data, violated constraints and check
-// options, exceeded limits, and errors that a trigger raises. 21000 means that two keys are one to the database.
-// Halving separates them.
-var (
-	postgresRowStates = []string{"21000", "22", "23", "44", "54", "P0001"}
-	mysqlRowNumbers   = []uint64{1048, 1062, 1264, 1265, 1292, 1366, 1369, 1406, 1451, 1452, 1644, 1690, 3819, 4025}
-	sqliteRowCodes    = []int64{18, 19, 20}
-)
-
-// concernsRow reports whether an error of Store is the fault of some row. It knows the drivers' errors by their shape,
-// so that this package imports none of them.
-func concernsRow(err error) bool {
-	if errors.Is(err, errPermanent) {
-		return true
-	}
-	var stated interface{ SQLState() string }
-	if errors.As(err, &stated) {
-		return slices.ContainsFunc(postgresRowStates, func(class string) bool {
-			return strings.HasPrefix(stated.SQLState(), class)
-		})
-	}
-	var coded interface{ Code() int }
-	if errors.As(err, &coded) && strings.Contains(reflect.TypeOf(coded).String(), "sqlite") {
-		// The low byte of an extended result code is the primary code.
-		return slices.Contains(sqliteRowCodes, int64(coded.Code()&0xff))
-	}
-	for e := err; e != nil; e = errors.Unwrap(e) {
-		switch v := reflect.Indirect(reflect.ValueOf(e)); v.Type().String() {
-		case "mysql.MySQLError":
-			number := v.FieldByName("Number")
-			return number.CanUint() && slices.Contains(mysqlRowNumbers, number.Uint())
-		case "sqlite3.Error":
-			code := v.FieldByName("Code")
-			return code.CanInt() && slices.Contains(sqliteRowCodes, code.Int())
+		if _, err := tx.conn.ExecContext(ctx, "SET SESSION wait_timeout = DEFAULT"); err != nil {
+			tx.conn.Raw(func(any) error { return driver.ErrBadConn }) // keeps the short timeout out of the pool
 		}
 	}
-
-	// pgx and database/sql check the range of an integer before they send it.
-	rangeErrors := []string{"than maximum value for int", "than minimum value for int", "values with high bit set"}
-	return slices.ContainsFunc(rangeErrors, func(text string) bool { return strings.Contains(err.Error(), text) })
+	tx.conn.Close()
 }

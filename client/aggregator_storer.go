@@ -42,6 +42,12 @@ type storer[K Key, V any] struct {
 	pending error // why leave has failed
 	cancel  context.CancelFunc
 	running atomic.Int32 // the attempts that have not returned
+
+	start   startCheck // guarded by turn
+	probing probeBackoff
+	// These keep a lasting condition from being logged at each attempt.
+	warnedMissing, warnedAhead atomic.Bool
+	use                        storeUse
 }
 
 // rowsClaim is a reply to AGG.CLAIM.
@@ -83,9 +89,16 @@ func (s *storer[K, V]) run(ctx context.Context) {
 	for !s.left.Load() && ctx.Err() == nil {
 		claim, err := s.claim(ctx)
 		wait := min(cmp.Or(claim.delay, s.o.Every), jitter(claimInterval))
-		if claim.token != 0 {
-			err = s.store(ctx, claim)
-			if err == nil {
+		switch {
+		case err != nil:
+			s.cluster.failure.Store(new(err))
+		case claim.token != 0:
+			if err = s.store(ctx, claim); err == nil {
+				wait = 0
+			}
+		case claim.oldest == 0:
+			s.cluster.failure.Store(nil)
+			if s.suspectsGuard(ctx) {
 				wait = 0
 			}
 		}
@@ -119,12 +132,29 @@ func (s *storer[K, V]) leaveOnce(ctx context.Context) (err error) {
 	stop := context.AfterFunc(ctx, s.cancel)
 	s.turn <- struct{}{}
 	stop()
-	if err = s.storeRest(ctx); err != nil {
+	if err = s.storeUntilConfirmed(ctx); err != nil {
 		err = fmt.Errorf("%w: the rows of %s are safe in the cluster, but not stored yet: %w",
 			ErrPending, s.cluster.schema.name, causeError{err})
 	}
 	if s.process != nil {
 		s.process.Close(ctx) // if that fails, the session expires
+	}
+	return err
+}
+
+// storeUntilConfirmed repeats storeRest if the aggregator was lost or replayed meanwhile. The sources then wait for a
+// worker to confirm their positions, and this may be the last one.
+func (s *storer[K, V]) storeUntilConfirmed(ctx context.Context) error {
+	before, err := s.cluster.incarnation(ctx)
+	for round := 0; err == nil && round <= maxLostClaims; round++ {
+		if err = s.storeRest(ctx); err != nil || before == nil {
+			break
+		}
+		after, _ := s.cluster.incarnation(ctx) // the rows are stored, so a failure is no reason for ErrPending
+		if after == nil || *after == *before {
+			break
+		}
+		before = after
 	}
 	return err
 }
@@ -152,6 +182,7 @@ func (s *storer[K, V]) storeRest(ctx context.Context) error {
 			} else if err != nil || claim.oldest >= last {
 				return err
 			}
+		case claim.oldest == 0 && s.suspectsGuard(ctx):
 		case claim.oldest == 0 || claim.oldest > last || time.Now().After(certain):
 			return nil
 		case !pause(ctx, leaveInterval):
@@ -221,42 +252,68 @@ func parseRowsClaim(reply []any) (claim rowsClaim, _ error) {
 	return claim, nil
 }
 
-// store stores a claimed generation, in a goroutine of its own, because Store may ignore its context.
+// store stores a claimed generation.
 func (s *storer[K, V]) store(ctx context.Context, claim rowsClaim) error {
 	limited, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	a := &rowsAttempt[K, V]{storer: s, rowsClaim: claim}
-	a.deadline = time.AfterFunc(s.o.StoreTimeout, func() {
-		cancel(fmt.Errorf("the database has not answered within %v", s.o.StoreTimeout))
-	})
+	a.deadline = time.AfterFunc(s.o.StoreTimeout, func() { cancel(s.timeoutError()) })
 	defer a.deadline.Stop()
 
-	ended := make(chan error, 1)
-	s.running.Add(1)
-	go func() {
-		err := errors.New("the goroutine of Store has exited")
-		defer func() {
-			if p := recover(); p != nil {
-				err = fmt.Errorf("panic: %v", p)
-			}
-			s.running.Add(-1)
-			ended <- err
-		}()
-		err = a.run(limited)
-	}()
-
-	var err error
-	select {
-	case err = <-ended:
-	case <-limited.Done():
-		err = context.Cause(limited)
-	}
+	err := detach(limited, &s.running, a.run)
 	if err == nil {
+		s.start.done = true
+		s.warnedMissing.Store(false)
+		s.probing.reset()
+		s.cluster.failure.Store(nil)
 		return nil
 	}
+	s.cluster.failure.Store(&err)
 	// An error of REF.FAIL is ignored, because this worker's next AGG.CLAIM replaces the claim anyway.
 	s.cluster.c.doCancelable(ctx, "REF.FAIL", s.cluster.schema.name, claim.token, errorCell(err))
 	return fmt.Errorf("store generation %d: %w", claim.oldest, err)
+}
+
+func (s *storer[K, V]) timeoutError() error {
+	err := fmt.Errorf("the database has not answered within %v", s.o.StoreTimeout)
+	if s.o.DB != nil {
+		if pool := s.o.DB.Stats(); pool.MaxOpenConnections > 0 && pool.InUse >= pool.MaxOpenConnections {
+			return fmt.Errorf("%w, and all connections of DB are in use; Store must use tx, not DB", err)
+		}
+	}
+	return err
+}
+
+// detach calls f in a goroutine of its own, and returns as soon as ctx is done, because Store or a driver may ignore
+// its context. running counts the calls that have not returned.
+func detach(ctx context.Context, running *atomic.Int32, f func(context.Context) error) error {
+	ended := make(chan error, 1)
+	running.Add(1)
+	go func() {
+		err := errors.New("the goroutine of Store has exited")
+		defer func() {
+			running.Add(-1)
+			ended <- err
+		}()
+		err = catchPanic(func() error { return f(ctx) })
+	}()
+
+	select {
+	case err := <-ended:
+		return err
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+// catchPanic is like [recovering] without the stack, so that a lasting failure has one text, and is reported once.
+func catchPanic(f func() error) (err error) {
+	defer func() {
+		if p := recover(); p != nil {
+			err = fmt.Errorf("panic: %v", p)
+		}
+	}()
+	return f()
 }
 
 func errorCell(err error) string {

@@ -6,20 +6,17 @@ import (
 	"context"
 	"database/sql"
 	"errors"
+	"fmt"
 	"maps"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"regexp"
 	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
-	_ "github.com/go-sql-driver/mysql"
-
 	"phonond/client"
-	"phonond/scripts/harness/proctest"
-	"phonond/scripts/harness/testtool"
 )
 
 // The tests of an aggregator's transactions are in this module, which has the drivers.
@@ -28,85 +25,188 @@ type count struct {
 	N int64 `aggregate:"n,sum"`
 }
 
-const upsert = "INSERT INTO views VALUES ($1, $2) ON CONFLICT (page) DO UPDATE SET n = views.n + excluded.n"
-
-func openSQLite(t *testing.T) *sql.DB {
-	if !slices.Contains(sql.Drivers(), "sqlite3") {
-		testtool.Missing(t, "the build tag libsqlite3")
-	}
-	return open(t, "sqlite3", filepath.Join(t.TempDir(), "views.db")+"?_busy_timeout=60000", schema(t))
-}
-
-func openMariaDB(t *testing.T) *sql.DB {
-	dir := t.TempDir()
-	check(t, os.MkdirAll(filepath.Join(dir, "data/test"), 0o700))
-	cmd := exec.Command("/usr/sbin/mariadbd", "--no-defaults", "--datadir="+dir+"/data", "--socket="+dir+"/s",
-		"--skip-networking", "--skip-grant-tables", "--innodb-log-file-size=4M", "--character-set-server=utf8mb4")
-	if os.Geteuid() == 0 {
-		cmd.Args = append(cmd.Args, "--user=root")
-	}
-	server, err := proctest.StartProcess(cmd)
-	check(t, err)
-	t.Cleanup(func() { server.Kill() })
-	until(t, func() error {
-		_, err := os.Stat(dir + "/s")
-		return err
-	})
-	return open(t, "mysql", "unix("+dir+"/s)/test", "CREATE TABLE views (page VARCHAR(64) PRIMARY KEY, n BIGINT)")
-}
-
 func TestAggregatorStoresOnceInEachDatabase(t *testing.T) {
-	for name, database := range map[string]func(*testing.T) (db *sql.DB, upsert string){
-		"postgres": func(t *testing.T) (*sql.DB, string) { _, db := newDatabase(t); return db, upsert },
-		"sqlite":   func(t *testing.T) (*sql.DB, string) { return openSQLite(t), upsert },
-		"mariadb": func(t *testing.T) (*sql.DB, string) {
-			return openMariaDB(t), "INSERT INTO views VALUES (?, ?) ON DUPLICATE KEY UPDATE n = n + VALUES(n)"
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			db, statement := database(t)
-			ctx, c := t.Context(), connect(t, 0)
-			// read adds the source's events up to last, and closes. after is called when the rows are written.
-			read := func(last int64, after func(*sql.Tx) error) error {
-				a, err := client.NewAggregator(ctx, c, name, client.AggregatorOptions[string, count]{
-					DB: db, Every: time.Hour, TTL: time.Second, OnError: func(error) {},
-					Store: func(ctx context.Context, tx *sql.Tx, rows []client.Row[string, count]) error {
-						for _, r := range rows {
-							if _, err := tx.ExecContext(ctx, statement, r.Key, r.Values.N); err != nil {
-								return err
-							}
+	inEachDatabase(t, func(t *testing.T, d *database) {
+		db, statement, name := d.DB, d.upsert, d.name
+		ctx, c := t.Context(), connect(t, 0)
+		// read adds the source's events up to last, and closes. after is called when the rows are written.
+		read := func(last int64, after func(*sql.Tx) error) error {
+			a, err := client.NewAggregator(ctx, c, name, client.AggregatorOptions[string, count]{
+				DB: db, Every: time.Hour, TTL: time.Second, OnError: func(error) {},
+				Store: func(ctx context.Context, tx *sql.Tx, rows []client.Row[string, count]) error {
+					for _, r := range rows {
+						if _, err := tx.ExecContext(ctx, statement, r.Key, r.Values.N); err != nil {
+							return err
 						}
-						return after(tx)
-					},
-				})
-				check(t, err)
-				for i := range last + 1 {
-					check(t, a.AddManyFrom(ctx, "log", client.Offset(i), client.Row[string, count]{Key: "/", Values: count{1}}, client.Row[string, count]{Key: longPage, Values: count{1}}))
-				}
-				return a.Close(ctx)
+					}
+					return after(tx)
+				},
+			})
+			check(t, err)
+			for i := range last + 1 {
+				check(t, a.AddManyFrom(ctx, "log", client.Offset(i), client.Row[string, count]{Key: "/", Values: count{1}}, client.Row[string, count]{Key: longPage, Values: count{1}}))
 			}
-			want := func(err error, pending string, views int64) {
-				t.Helper()
-				if got := totals(t, db); (err == nil) != (pending == "") || err != nil && !(errors.Is(err, client.ErrPending) && regexp.MustCompile(pending).MatchString(err.Error())) || got["/"] != views {
-					t.Fatalf("Close = %v with the totals %v, want the error %q and %d views", err, got, pending, views)
-				}
+			return a.Close(ctx)
+		}
+		want := func(err error, pending string, views int64) {
+			t.Helper()
+			if got := totals(t, db); (err == nil) != (pending == "") || err != nil && !(errors.Is(err, client.ErrPending) && regexp.MustCompile(pending).MatchString(err.Error())) || got["/"] != views {
+				t.Fatalf("Close = %v with the totals %v, want the error %q and %d views", err, got, pending, views)
 			}
-			succeed := func(*sql.Tx) error { return nil }
-			want(read(1, func(*sql.Tx) error { panic("down") }), "panic: down", 0)
-			want(read(2, succeed), "", 3)
+		}
+		succeed := func(*sql.Tx) error { return nil }
+		want(read(1, func(*sql.Tx) error { panic("down") }), "panic: down", 0)
+		want(read(2, succeed), "", 3)
 
-			info, err := c.Admin().Aggregator(ctx, name)
-			if err != nil || info.DeadLetters != 1 || info.Rows != 0 || !maps.Equal(info.Sources, map[string]string{"log": "2"}) {
-				t.Fatalf("%+v, %v; want only a dead letter, and the source at 2", info, err)
-			}
-			keys, err := c.Redis().Keys(ctx, "*"+name+"*").Result()
-			check(t, errors.Join(err, c.Redis().Del(ctx, keys...).Err()))
-			want(read(3, succeed), "", 4) // only the database knows the position
+		info, err := c.Admin().Aggregator(ctx, name)
+		if err != nil || info.DeadLetters != 1 || info.Rows != 0 || !maps.Equal(info.Sources, map[string]string{"log": "2"}) {
+			t.Fatalf("%+v, %v; want only a dead letter, and the source at 2", info, err)
+		}
+		keys, err := c.Redis().Keys(ctx, "*"+name+"*").Result()
+		check(t, errors.Join(err, c.Redis().Del(ctx, keys...).Err()))
+		want(read(3, succeed), "", 4) // only the database knows the position
 
-			const firstOrSecondAttempt = "must neither commit|Store has committed"
-			want(read(4, func(tx *sql.Tx) error { return tx.Commit() }), firstOrSecondAttempt, 5)
-			want(read(4, succeed), "partly stored", 5)
-		})
+		const firstOrSecondAttempt = "must neither commit|Store has committed"
+		want(read(4, func(tx *sql.Tx) error { return tx.Commit() }), firstOrSecondAttempt, 5)
+		want(read(4, succeed), "partly stored", 5)
+	})
+}
+
+func TestRowsAreSortedByKeyInEachCallOfStore(t *testing.T) {
+	d := newPostgres(t)
+	var keys []int
+	a, err := client.NewAggregator(t.Context(), connect(t, 0), d.name, client.AggregatorOptions[int, count]{
+		DB: d.DB,
+		Store: func(ctx context.Context, tx *sql.Tx, rows []client.Row[int, count]) error {
+			for _, r := range rows {
+				keys = append(keys, r.Key)
+			}
+			_, err := tx.ExecContext(ctx, d.upsert, "/", len(rows))
+			return err
+		},
+	})
+	check(t, err)
+	for i := range 200 {
+		check(t, a.Add(t.Context(), i-50, count{1}))
 	}
+	check(t, a.Close(t.Context()))
+	if len(keys) != 200 || !slices.IsSorted(keys) {
+		t.Errorf("Store got %v", keys)
+	}
+}
+
+func TestStoreThatUsesThePoolIsReportedOnce(t *testing.T) {
+	inEachDatabase(t, func(t *testing.T, d *database) {
+		pool := d.DB
+		if d.kind == "sqlite" { // its own pool would wait for the transaction
+			pool = newSQLite(t).DB
+		}
+		w := d.start(t, time.Millisecond, func(ctx context.Context, _ *sql.Tx, rows []row) error {
+			return d.write(ctx, pool, rows)
+		})
+		for n := range int64(3) {
+			w.add("/")
+			until(t, func() error { return equal(totals(t, pool)["/"], n+1) })
+		}
+		check(t, w.Close(t.Context()))
+		if got := w.reported(client.ErrConfig); len(got) != 1 || !strings.Contains(got[0], "through tx") {
+			t.Errorf("reported %q", got)
+		}
+	})
+}
+
+func TestStoreThatUsesThePoolIsNotBisected(t *testing.T) {
+	inEachDatabase(t, func(t *testing.T, d *database) {
+		pool := d.DB
+		if d.kind == "sqlite" {
+			pool = open(t, "sqlite3", d.source+"&_timeout=1", "SELECT 1")
+		}
+		var smallest atomic.Int64
+		w := d.start(t, time.Hour, func(ctx context.Context, _ *sql.Tx, rows []row) error {
+			smallest.Store(int64(len(rows)))
+			return d.write(ctx, pool, rows)
+		})
+		w.add("/a", "/b", longPage)
+		wantError(t, w.Close(t.Context()), client.ErrPending, "through tx")
+		check(t, equal(smallest.Load(), 3))
+		d.wantWaiting(t, 3, 0)
+	})
+}
+
+func TestStoreThatChangesNoRowOrRejectsRowsFirstIsNotReported(t *testing.T) {
+	inEachDatabase(t, func(t *testing.T, d *database) {
+		w := d.start(t, time.Hour, func(ctx context.Context, tx *sql.Tx, rows []row) error {
+			if slices.ContainsFunc(rows, func(r row) bool { return r.Key == "bad" }) {
+				return client.Permanent(errors.New("bad"))
+			}
+			_, err := tx.ExecContext(ctx, "UPDATE views SET n = n + 1 WHERE page = 'none'")
+			return err
+		})
+		w.add("bad", "good")
+		check(t, w.Close(t.Context()))
+		d.wantWaiting(t, 0, 1)
+		if got := w.reported(client.ErrConfig); len(got) > 0 {
+			t.Errorf("reported %q", got)
+		}
+	})
+}
+
+func TestTimeoutOfAStoreThatWaitsForThePoolNamesTheCause(t *testing.T) {
+	d := newPostgres(t)
+	d.SetMaxOpenConns(1)
+	d.storeTimeout = time.Second
+	w := d.start(t, time.Hour, func(ctx context.Context, _ *sql.Tx, rows []row) error { return d.write(ctx, d.DB, rows) })
+	w.add("/")
+	wantError(t, w.Close(t.Context()), client.ErrPending, "Store must use tx")
+}
+
+func TestWorkersThatStartTogetherCreateTheGuardWithoutAnError(t *testing.T) {
+	inEachDatabase(t, func(t *testing.T, d *database) {
+		var workers sync.WaitGroup
+		for i := range 8 {
+			own := *d
+			own.name += fmt.Sprint(i)
+			workers.Go(func() {
+				w := own.start(t, time.Hour, d.store)
+				w.add("/")
+				if err := w.Close(t.Context()); err != nil || len(w.reported(nil)) > 0 {
+					t.Errorf("Close = %v, and reported %q", err, w.reported(nil))
+				}
+			})
+		}
+		workers.Wait()
+		check(t, equal(totals(t, d.DB)["/"], 8))
+	})
+}
+
+func TestFailureToLockTheGuardNamesItsCause(t *testing.T) {
+	owner := newPostgres(t)
+	role := "r" + strings.ToLower(owner.name)
+	owner.exec(t, "CREATE ROLE "+role, "REVOKE CREATE ON SCHEMA public FROM PUBLIC", "GRANT ALL ON views TO "+role)
+	d := *owner
+	d.DB = open(t, "pgx", owner.source+"&role="+role, "SELECT 1")
+	c, err := client.New(client.Config{Addrs: []string{node.Addr()}, Timeout: 500 * time.Millisecond})
+	check(t, err)
+	defer c.Close()
+
+	attempt := func() error { return d.start(t, time.Hour, d.store).Close(t.Context()) } // it ignores the backoff
+	wantError(t, attempt(), client.ErrPending, "create the table.*permission denied for schema")
+	owner.exec(t, "CREATE TABLE phonond_aggregators "+
+		"(db INTEGER, name TEXT, generation BIGINT, positions TEXT, PRIMARY KEY (db, name))")
+	const cause = "lock the row in phonond_aggregators.*permission denied for table"
+	wantError(t, attempt(), client.ErrPending, cause)
+
+	// Sources wait for the guard, both in a worker that only adds and in one that stores.
+	for _, o := range []client.AggregatorOptions[string, count]{{}, {DB: d.DB, Store: d.store, OnError: func(error) {}}} {
+		a, err := client.NewAggregator(t.Context(), c, d.name, o)
+		check(t, err)
+		wantError(t, a.AddFrom(t.Context(), "log", client.Offset(0), "/", count{1}), client.ErrNotApplied, "UNCONFIRMED.*"+cause)
+		a.Close(t.Context())
+	}
+
+	// These privileges suffice, even without the view that tells whether Store uses its transaction.
+	owner.exec(t, "GRANT SELECT, INSERT, UPDATE ON phonond_aggregators TO "+role, "REVOKE SELECT ON pg_locks FROM PUBLIC")
+	check(t, attempt())
+	check(t, d.read(t, 3))
+	check(t, equal(totals(t, d.DB)["/"], 3))
 }

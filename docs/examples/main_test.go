@@ -32,6 +32,7 @@ func TestMain(m *testing.M) {
 			return err
 		}
 		defer postgres.Close()
+		defer mariaDB.close()
 		node = c.Nodes()[0]
 		if err := node.AwaitLatestFeatures(ctx); err != nil {
 			return err

@@ -1,0 +1,167 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// aggregatorCluster sends the commands of one aggregator.
+type aggregatorCluster struct {
+	c      *Client
+	schema *schema
+	report func(error)
+
+	declared atomic.Bool
+	// confirm adds CONFIRM to the declaration. A cluster that does not know the aggregator may have lost it, so that
+	// the database has later positions than the cluster. With CONFIRM, sources wait until a storing process has
+	// reported those positions. It is set if this process stores, or has declared the aggregator before.
+	confirm atomic.Bool
+
+	forbidden sync.Map              // the names of the optional commands that the user may not run
+	failure   atomic.Pointer[error] // why this process's last attempt to store has failed, or nil
+}
+
+// declare makes one attempt to declare the aggregator, unless that is done.
+func (a *aggregatorCluster) declare(ctx context.Context) error {
+	if a.declared.Load() {
+		return nil
+	}
+	args := []any{"AGG.DECLARE", a.schema.name}
+	for _, c := range a.schema.columns {
+		args = append(args, c.name, c.operator)
+	}
+	if a.confirm.Load() {
+		args = append(args, "CONFIRM")
+	}
+
+	_, err := a.c.doCancelable(ctx, args...)
+	switch {
+	case needsUpgrade(err):
+		return fmt.Errorf("%w: aggregators need phonond 0.5.0 or later on all nodes: %w", ErrConfig, err)
+	case isUnavailable(err), redis.HasErrorPrefix(err, "OOM"):
+		return withOutcome(ErrNotApplied, err)
+	case err != nil:
+		return fmt.Errorf("%w: cannot declare the aggregator %s: %w", ErrConfig, a.schema.name, err)
+	}
+	a.confirm.Store(true)
+	a.declared.Store(true)
+	return nil
+}
+
+// pipeline sends commands once, after declaring the aggregator if necessary. It wraps temporary refusals in
+// [ErrNotApplied], so that callers retry them.
+func (a *aggregatorCluster) pipeline(ctx context.Context, commands [][]any) []result {
+	if err := a.declare(ctx); err != nil {
+		return slices.Repeat([]result{{err: err}}, len(commands))
+	}
+	results := a.c.pipeline(ctx, commands)
+	for i, r := range results {
+		missing := redis.HasErrorPrefix(r.err, "NOAGGREGATOR")
+		if missing { // the cluster has lost it
+			a.declared.Store(false)
+		}
+		if missing || redis.HasErrorPrefix(r.err, "UNCONFIRMED") || redis.HasErrorPrefix(r.err, "OOM") {
+			results[i].err = fmt.Errorf("%w: %w", ErrNotApplied, r.err)
+		}
+	}
+	return results
+}
+
+// call sends an idempotent command about the aggregator until the cluster replies, for up to [Config.Timeout].
+func (a *aggregatorCluster) call(ctx context.Context, name string, args ...any) (any, error) {
+	command := append([]any{name, a.schema.name}, args...)
+	var unconfirmed error
+	reply, err := a.c.retryWithTimeout(ctx, func(ctx context.Context) (any, error) {
+		r := a.pipeline(ctx, [][]any{command})[0]
+		if redis.HasErrorPrefix(r.err, "UNCONFIRMED") {
+			unconfirmed = r.err
+		} else if unconfirmed != nil && isUnavailable(r.err) && ctx.Err() != nil {
+			return nil, unconfirmed // it says more than the deadline, which has cut off the last try
+		}
+		return r.value, r.err
+	})
+	return reply, a.explain(ctx, err)
+}
+
+// callOptional is like call for a command that older clusters lack, and that users created for them may not run. It
+// then returns neither a reply nor an error. A cluster may be upgraded at any time, so it is asked again. A forbidden
+// command is not, because each refusal is an entry of ACL LOG.
+func (a *aggregatorCluster) callOptional(ctx context.Context, name string, args ...any) (any, error) {
+	if _, forbidden := a.forbidden.Load(name); forbidden {
+		return nil, nil
+	}
+	reply, err := a.call(ctx, name, args...)
+	switch {
+	case errors.Is(err, ErrConfig): // the declaration has failed, not the command
+	case redis.HasErrorPrefix(err, "NOPERM"):
+		a.forbidden.Store(name, true)
+		return nil, nil
+	case needsUpgrade(err):
+		return nil, nil
+	}
+	return reply, err
+}
+
+// position returns a source's position, and its cell.
+func (a *aggregatorCluster) position(ctx context.Context, source string) (at Position, cell string, err error) {
+	cell, err = text(a.call(ctx, "AGG.POSITION", source))
+	if errors.Is(err, redis.Nil) {
+		return at, "", nil
+	}
+	if err == nil {
+		at, err = ParsePosition(cell)
+	}
+	return at, cell, err
+}
+
+// incarnation returns a number that changes whenever the sources' positions may have gone back, or nil if the cluster
+// does not tell.
+func (a *aggregatorCluster) incarnation(ctx context.Context) (*int64, error) {
+	reply, err := a.callOptional(ctx, "AGG.INCARNATION")
+	if n, ok := reply.(int64); ok {
+		return &n, nil
+	}
+	return nil, err
+}
+
+// inspectTime is how long explain waits for the cluster.
+const inspectTime = time.Second
+
+// explain adds the cause to the error of a call that has waited in vain for the sources' positions to be confirmed: why
+// this process, or else another one, fails to store.
+func (a *aggregatorCluster) explain(ctx context.Context, err error) error {
+	if !redis.HasErrorPrefix(err, "UNCONFIRMED") {
+		return err
+	}
+	const format = "%w; the last attempt to store has failed: %v"
+	if own := a.failure.Load(); own != nil {
+		err = fmt.Errorf(format, err, *own)
+		if errors.Is(*own, ErrMismatch) {
+			return markedError{error: err, mark: ErrMismatch}
+		}
+		return err
+	}
+
+	if _, forbidden := a.forbidden.Load("REF.INSPECT"); forbidden || errors.Is(ctx.Err(), context.Canceled) {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), inspectTime)
+	defer cancel()
+	records, refusal := a.c.Admin().ResourceRecords(ctx, a.schema.name, 0)
+	if redis.HasErrorPrefix(refusal, "NOPERM") {
+		a.forbidden.Store("REF.INSPECT", true)
+	}
+	for _, r := range records {
+		if r.State != RecordDead && r.Error != "" {
+			return fmt.Errorf(format, err, r.Error)
+		}
+	}
+	return err
+}

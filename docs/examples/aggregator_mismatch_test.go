@@ -1,0 +1,219 @@
+//go:build unix
+
+package examples
+
+import (
+	"bytes"
+	"context"
+	"database/sql"
+	"log"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"phonond/client"
+)
+
+// logged collects what the default logger writes.
+type logged struct {
+	mu   sync.Mutex
+	text bytes.Buffer
+}
+
+// captureLog must not be used in a parallel test.
+func captureLog(t *testing.T) *logged {
+	l, before := &logged{}, log.Writer()
+	log.SetOutput(l)
+	t.Cleanup(func() { log.SetOutput(before) })
+	return l
+}
+
+func (l *logged) Write(p []byte) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.text.Write(p)
+}
+
+func (l *logged) count(text string) int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return strings.Count(l.text.String(), text)
+}
+
+// backUp copies the tables, and returns the function that restores them.
+func (d *database) backUp(t *testing.T) (restore func()) {
+	d.exec(t, "CREATE TABLE old_views AS SELECT * FROM views", "CREATE TABLE old_guard AS SELECT * FROM phonond_aggregators")
+	return func() {
+		d.exec(t, "DELETE FROM views", "INSERT INTO views SELECT * FROM old_views",
+			"DELETE FROM phonond_aggregators", "INSERT INTO phonond_aggregators SELECT * FROM old_guard")
+	}
+}
+
+func (d *database) resolve(t *testing.T, how string) {
+	t.Helper()
+	check(t, connect(t, 0).Redis().Do(t.Context(), "AGG.RESOLVE", d.name, how).Err())
+}
+
+func (d *database) wantViews(t *testing.T, want int64) {
+	t.Helper()
+	check(t, equal(totals(t, d.DB)["/"], want))
+}
+
+func wantMismatch(t *testing.T, err error, pattern string) {
+	t.Helper()
+	wantError(t, err, client.ErrMismatch, pattern)
+	wantError(t, err, client.ErrPending, "phononctl records resolve")
+}
+
+func TestDatabaseThatIsBehindStopsTheStoringUntilAReplay(t *testing.T) {
+	// With 20 events the worker adds nothing, so only its start check looks at the guard.
+	for name, events := range map[string]int64{"with new events": 30, "without": 20} {
+		t.Run(name, func(t *testing.T) {
+			inEachDatabase(t, func(t *testing.T, d *database) {
+				check(t, d.read(t, 10))
+				restore := d.backUp(t)
+				check(t, d.read(t, 20))
+				restore()
+				wantMismatch(t, d.read(t, events), "is behind")
+				d.wantViews(t, 10)
+				d.resolve(t, "REPLAY")
+				check(t, d.read(t, 30))
+				d.wantViews(t, 30)
+			})
+		})
+	}
+}
+
+func TestDatabaseOfAnotherClusterStopsTheStoringUntilItIsAccepted(t *testing.T) {
+	inEachDatabase(t, func(t *testing.T, d *database) {
+		check(t, d.read(t, 10))
+		d.exec(t, "UPDATE phonond_aggregators SET generation = generation + 1000000000")
+		wantMismatch(t, d.read(t, 20), "another cluster")
+		d.wantViews(t, 10)
+		d.wantWaiting(t, 1, 0)
+		d.resolve(t, "ACCEPT")
+		check(t, d.read(t, 20))
+		check(t, d.read(t, 30))
+		d.wantViews(t, 30)
+	})
+}
+
+func TestWorkerReportsAMismatchAndGoesOnOnceTheDatabaseMatches(t *testing.T) {
+	d := newPostgres(t)
+	check(t, d.read(t, 1))
+	d.exec(t, "UPDATE phonond_aggregators SET generation = generation + 1000000000")
+	w := d.start(t, time.Millisecond, d.store)
+	w.add("/")
+	until(t, func() error { return equal(len(w.reported(client.ErrMismatch)), 1) })
+	d.exec(t, "UPDATE phonond_aggregators SET generation = generation - 1000000000")
+	check(t, w.Close(t.Context()))
+	d.wantViews(t, 2)
+}
+
+func TestEmptiedDatabaseIsAWarningAndCanBeRebuilt(t *testing.T) {
+	d, l := newPostgres(t), captureLog(t)
+	warning := "records resolve " + d.name + " --replay"
+	check(t, d.read(t, 10))
+	check(t, equal(l.count(warning), 0))
+	for i, events := range []int64{10, 15} { // found by the start check, and by an attempt
+		d.exec(t, "DELETE FROM views", "DROP TABLE phonond_aggregators")
+		check(t, d.read(t, events))
+		d.wantViews(t, events-10)
+		check(t, equal(l.count(warning), i+1))
+	}
+	d.exec(t, "DELETE FROM views", "DELETE FROM phonond_aggregators")
+	d.resolve(t, "REPLAY")
+	check(t, d.read(t, 15))
+	d.wantViews(t, 15)
+}
+
+func TestStartCheckOfAHungDatabaseIsNoErrorOfClose(t *testing.T) {
+	d := newPostgres(t)
+	check(t, d.read(t, 1))
+	tx, err := d.Begin()
+	check(t, err)
+	defer tx.Rollback()
+	_, err = tx.Exec("LOCK TABLE phonond_aggregators")
+	check(t, err)
+	began := time.Now()
+	check(t, d.read(t, 1))
+	if took := time.Since(began); took > client.DefaultStoreTimeout/2 {
+		t.Errorf("Close took %v", took)
+	}
+}
+
+func (d *database) deleteKeys(t *testing.T) {
+	r := connect(t, 0).Redis()
+	keys, err := r.Keys(t.Context(), "*"+d.name+"*").Result()
+	check(t, err)
+	check(t, r.Del(t.Context(), keys...).Err())
+}
+
+func TestIdleReaderIsToldThatItsFlushedEventsAreGone(t *testing.T) {
+	for name, lose := range map[string]func(*database, *testing.T){
+		"deleted":  (*database).deleteKeys,
+		"replayed": func(d *database, t *testing.T) { d.resolve(t, "REPLAY") },
+	} {
+		for call, finish := range map[string]func(*worker, context.Context) error{"Flush": (*worker).Flush, "Close": (*worker).Close} {
+			t.Run(name+" before "+call, func(t *testing.T) {
+				t.Parallel()
+				d := newPostgres(t)
+				check(t, d.read(t, 5))
+				w := d.start(t, time.Hour, d.store)
+				check(t, w.AddFrom(t.Context(), "log", client.Offset(5), "/", count{1}))
+				check(t, w.Flush(t.Context()))
+				lose(d, t)
+				wantError(t, finish(w, t.Context()), client.ErrSourceLost, `log .* is at "4"`)
+				check(t, w.Close(t.Context()))
+				check(t, d.read(t, 6))
+				d.wantViews(t, 6)
+			})
+		}
+	}
+}
+
+func TestLossOfTheAggregatorDuringTheLastCommitLosesNoSource(t *testing.T) {
+	d := newPostgres(t)
+	w := d.start(t, time.Hour, func(ctx context.Context, tx *sql.Tx, rows []row) error {
+		d.deleteKeys(t)
+		return d.store(ctx, tx, rows)
+	})
+	check(t, w.AddFrom(t.Context(), "log", client.Offset(0), "/", count{1}))
+	check(t, w.Close(t.Context()))
+	check(t, d.read(t, 2))
+	d.wantViews(t, 2)
+}
+
+func TestUserWithoutTheCheckStoresAndIsWarnedOfAGuardThatIsAhead(t *testing.T) {
+	d, l, ctx, admin := newPostgres(t), captureLog(t), t.Context(), connect(t, 0).Redis()
+	check(t, admin.Do(ctx, "ACL", "SETUSER", d.name, "on", ">secret", "~*", "&*", "+@all", "-agg.check", "-agg.incarnation").Err())
+	c, err := client.New(client.Config{Addrs: []string{node.Addr()}, Username: d.name, Password: "secret"})
+	check(t, err)
+	defer c.Close()
+	a, err := client.NewAggregator(ctx, c, d.name, client.AggregatorOptions[string, count]{DB: d.DB, Store: d.store, Every: time.Millisecond})
+	check(t, err)
+	for i := range int64(3) {
+		check(t, a.AddFrom(ctx, "log", client.Offset(i), "/", count{1}))
+		check(t, a.Flush(ctx))
+		if i == 0 {
+			until(t, func() error { return equal(totals(t, d.DB)["/"], 1) })
+		}
+	}
+	until(t, func() error { return equal(totals(t, d.DB)["/"], 3) })
+	check(t, equal(l.count("ahead of the cluster"), 0))
+	d.exec(t, "UPDATE phonond_aggregators SET generation = generation + 1000000000")
+	check(t, a.AddFrom(ctx, "log", client.Offset(3), "/", count{1}))
+	check(t, a.Close(ctx))
+	check(t, equal(l.count("ahead of the cluster"), 1))
+
+	entries, err := admin.ACLLog(ctx, 100).Result()
+	check(t, err)
+	refusals := int64(0)
+	for _, e := range entries {
+		if e.Username == d.name {
+			refusals += e.Count
+		}
+	}
+	check(t, equal(refusals, 2)) // one for each command
+}
