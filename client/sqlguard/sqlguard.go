@@ -13,6 +13,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strings"
 	"unicode/utf8"
@@ -34,8 +35,12 @@ const advance = `INSERT INTO phonond_generations (db, resource, generation) VALU
 ON CONFLICT (db, resource) DO UPDATE SET generation = excluded.generation
 WHERE phonond_generations.generation < excluded.generation`
 
+const find = "SELECT generation FROM phonond_generations WHERE db = $1 AND resource = $2"
+
 // Store calls write for each record that is not stored yet, all in one new transaction, and commits. After an
 // error it rolls back. c is the client of the cache's process. Call it from [client.Update.ExecuteBatch].
+//
+// It logs a warning if it skips a record because a later generation is stored, which may be another cluster's.
 func Store[T any](ctx context.Context, c *client.Client, db *sql.DB, records []client.Record[T],
 	write func(context.Context, *sql.Tx, client.Record[T]) error,
 ) error {
@@ -53,6 +58,7 @@ func Store[T any](ctx context.Context, c *client.Client, db *sql.DB, records []c
 	}
 	defer tx.Rollback()
 
+	warned := false
 	// Concurrent batches lock rows in the same order, and so do not deadlock.
 	byResource := func(a, b client.Record[T]) int { return cmp.Compare(a.Resource, b.Resource) }
 	for _, r := range slices.SortedFunc(slices.Values(records), byResource) {
@@ -68,16 +74,33 @@ func Store[T any](ctx context.Context, c *client.Client, db *sql.DB, records []c
 			return fmt.Errorf("record the generation of %s: %w", r.Resource, err)
 		}
 		changed, err := result.RowsAffected()
-		if err == nil && changed < 0 {
+		switch {
+		case err != nil:
+		case changed < 0:
 			err = errors.New("the driver does not count changed rows, so the guard cannot tell what is stored")
-		} else if err == nil && changed > 0 {
+		case changed > 0:
 			err = write(ctx, tx, r)
+		case !warned:
+			warned, err = warnIfAhead(ctx, tx, number, name, r.Completion)
 		}
 		if err != nil {
 			return err
 		}
 	}
 	return tx.Commit()
+}
+
+// warnIfAhead logs a warning if the guard's row is past a skipped record. A plain repeat finds its own generation. A
+// later one is no error, because it also follows a takeover, a recovery or a restore.
+func warnIfAhead(ctx context.Context, tx *sql.Tx, db int, row string, c client.Completion) (warned bool, _ error) {
+	var stored int64
+	if err := tx.QueryRowContext(ctx, find, db, row).Scan(&stored); err != nil || stored <= int64(c.Generation) {
+		return false, err
+	}
+	slog.Warn("phonond: a record is skipped, because phonond_generations has a later generation; unless this follows a "+
+		"takeover, recovery or restore, another cluster has written that table, and records are being lost",
+		"resource", c.Resource, "generation", c.Generation, "guard", stored)
+	return true, nil
 }
 
 // longestResource is the length in bytes above which PostgreSQL's index may refuse a resource.
@@ -104,9 +127,7 @@ func isPostgres(ctx context.Context, db *sql.DB) (bool, error) {
 // row under its own name keeps that.
 func rowName(ctx context.Context, tx *sql.Tx, db int, resource string) (string, error) {
 	if isText(resource) {
-		var one int
-		const query = "SELECT 1 FROM phonond_generations WHERE db = $1 AND resource = $2"
-		err := tx.QueryRowContext(ctx, query, db, resource).Scan(&one)
+		err := tx.QueryRowContext(ctx, find, db, resource).Scan(new(int64))
 		if !errors.Is(err, sql.ErrNoRows) {
 			return resource, err
 		}

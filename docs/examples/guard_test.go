@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"phonond/client"
 	"phonond/client/sqlguard"
@@ -89,6 +90,51 @@ func TestSecondExecutorFollowsTheOutcomeOfAHungOne(t *testing.T) {
 		check(t, <-second)
 		wantTotal(t, db, fmt.Sprint("after the outcome ", outcome), 1)
 	}
+}
+
+func TestGuardAgainstADatabaseThatHasChanged(t *testing.T) {
+	// Two generations are stored before the change. Then the second is executed again, and a third follows.
+	for name, tc := range map[string]struct {
+		change   string
+		total    int64
+		warnings int
+	}{
+		"unchanged":          {change: "SELECT 1", total: 3},
+		"empty or replaced":  {change: "TRUNCATE views, phonond_generations", total: 2},
+		"rolled back":        {change: "UPDATE views SET n = 1; UPDATE phonond_generations SET generation = generation - 1", total: 3},
+		"rolled back by two": {change: "UPDATE views SET n = 0; UPDATE phonond_generations SET generation = generation - 2", total: 2},
+		"without its guard":  {change: "TRUNCATE phonond_generations", total: 4},
+		"ahead or shared":    {change: "UPDATE phonond_generations SET generation = generation + 1000000", total: 2, warnings: 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			d, c, l := newPostgres(t), connect(t, 0), captureLog(t)
+			store := func(n uint64) { check(t, sqlguard.Store(t.Context(), c, d.DB, views("web.ann", generation+n), add)) }
+			store(1)
+			store(2)
+			d.exec(t, tc.change)
+			store(2)
+			store(3)
+			wantTotal(t, d.DB, "at the end", tc.total)
+			check(t, equal(l.count("another cluster"), tc.warnings))
+		})
+	}
+}
+
+func TestGuardThatHangsOrIsMissingIsAnErrorAndStoresNothing(t *testing.T) {
+	d, c, record := newPostgres(t), connect(t, 0), views("web.ann", generation)
+	tx, err := d.Begin()
+	check(t, err)
+	defer tx.Rollback()
+	_, err = tx.Exec("DROP TABLE phonond_generations") // locks it until the commit
+	check(t, err)
+	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+	defer cancel()
+	wantError(t, sqlguard.Store(ctx, c, d.DB, record, add), context.DeadlineExceeded, "")
+	check(t, tx.Commit())
+	if err := sqlguard.Store(t.Context(), c, d.DB, record, add); !strings.Contains(fmt.Sprint(err), "does not exist") {
+		t.Errorf("without the table, Store = %v", err)
+	}
+	wantTotal(t, d.DB, "after both errors", 0)
 }
 
 // The cache below is quoted in docs/go-client.md.

@@ -8,6 +8,7 @@ The Go client uses the same table.
 import asyncio
 import hashlib
 import inspect
+import logging
 import sys
 from contextlib import closing, contextmanager, suppress
 from typing import Any, Awaitable, Callable, Generator, Iterable, Iterator, List, NamedTuple, Tuple, TypeVar
@@ -16,6 +17,8 @@ from .exceptions import ConfigError
 from .update import Update
 
 __all__ = ["SCHEMA", "store", "store_async"]
+
+logger = logging.getLogger("phonond")
 
 # Creates the guard's table. Clusters that use the same keys must not share it.
 SCHEMA = """CREATE TABLE IF NOT EXISTS phonond_generations (
@@ -32,6 +35,7 @@ ON CONFLICT (db, resource) DO UPDATE SET generation = excluded.generation
 WHERE phonond_generations.generation < excluded.generation"""
 
 _FIND = "SELECT 1 FROM phonond_generations WHERE db = ? AND resource = ?"
+_FIND_LATER = _FIND + " AND generation > ?"
 
 # PostgreSQL's index may refuse a longer resource, in bytes. The guard then uses a digest, as the Go client does.
 _LONGEST_RESOURCE = 2680
@@ -61,12 +65,14 @@ def store(connection: Any, updates: Iterable[U], write: Callable[[Any, U], objec
 
     Call it from execute_batch, or from execute with [self].
 
-    It refuses a connection in autocommit mode, or inside Django's atomic().
+    It refuses a connection in autocommit mode, or inside Django's atomic(). It logs a warning if it skips a record
+    because a later generation is stored, which may be another cluster's.
 
     :param connection: a connection of DB-API (as of psycopg or sqlite3), Django or SQLAlchemy, that nothing else uses
         meanwhile. The cursor is always DB-API's.
     """
     with _transaction(connection) as (dialect, raw), closing(raw.cursor()) as guard, closing(raw.cursor()) as cursor:
+        warned = False
         for row, update in _rows(updates):
             if not dialect.sqlite and (digest := _digest(row)) != row:
                 if _is_text(row[1]):
@@ -77,6 +83,9 @@ def store(connection: Any, updates: Iterable[U], write: Callable[[Any, U], objec
             if changed and inspect.iscoroutine(result := write(cursor, update)):
                 result.close()
                 raise ConfigError("write is a coroutine function: use store_async")
+            if not changed and not warned:
+                guard.execute(dialect.sql(_FIND_LATER), row)
+                warned = _warn_if_later(guard.fetchone(), update)
         guard.execute(_CHECK)
         guard.fetchone()
 
@@ -86,6 +95,7 @@ async def store_async(connection: Any, updates: Iterable[U], write: Callable[[An
     dialect = _dialect(connection)
     try:
         async with connection.cursor() as guard, connection.cursor() as cursor:
+            warned = False
             for row, update in _rows(updates):
                 if not dialect.sqlite and (digest := _digest(row)) != row:
                     if _is_text(row[1]):
@@ -95,6 +105,9 @@ async def store_async(connection: Any, updates: Iterable[U], write: Callable[[An
                 changed = _changed(guard) if dialect.sqlite else await guard.fetchone() is not None
                 if changed:
                     await write(cursor, update)
+                elif not warned:
+                    await guard.execute(dialect.sql(_FIND_LATER), row)
+                    warned = _warn_if_later(await guard.fetchone(), update)
             await guard.execute(_CHECK)
             await guard.fetchone()
         await connection.commit()
@@ -169,6 +182,18 @@ def _changed(cursor: Any) -> bool:
     if cursor.rowcount < 0:
         raise ConfigError("the driver does not count changed rows, so the guard cannot tell what is stored")
     return bool(cursor.rowcount)
+
+
+def _warn_if_later(later: object, update: Update) -> bool:
+    """Logs a warning if _FIND_LATER has found a row for a skipped record, and returns whether it has.
+
+    A plain repeat finds its own generation. A later one is no error: it also follows a takeover, recovery or restore.
+    """
+    if later is not None:
+        logger.warning("generation %d of %s is skipped, because phonond_generations has a later generation; unless "
+                       "this follows a takeover, recovery or restore, another cluster has written that table, and "
+                       "records are being lost", update.generation, update.resource_id)
+    return later is not None
 
 
 def _is_text(resource: str) -> bool:

@@ -66,6 +66,26 @@ class GuardTest(Case):
             sqlguard.store(db, [self.record("bob", 2)], add)
         self.assertEqual(self.views(), {"bob": 2})
 
+    def test_guard_that_is_ahead_is_a_warning_for_each_batch_but_a_repeat_is_none(self):
+        async def store_async(batch):
+            async with aiosqlite.connect(self.path) as db:
+                await sqlguard.store_async(db, batch, add)
+
+        with self.connect() as db, self.assertLogs("phonond", "WARNING") as logs:
+            for store in lambda batch: sqlguard.store(db, batch, add), lambda batch: asyncio.run(store_async(batch)):
+                for generation in 9, 9, 8:
+                    store([self.record("ann", 1, generation), self.record("bob", 1, generation)])
+        self.assertEqual(["generation 8 " in line and "another cluster" in line for line in logs.output], [True, True])
+        self.assertEqual(self.views(), {"ann": 1, "bob": 1})
+
+    def test_guard_that_was_rolled_back_or_deleted_stores_a_repeat_again(self):
+        with self.connect() as db:
+            sqlguard.store(db, [self.record("ann", 1)], add)
+            for loss in "UPDATE phonond_generations SET generation = 1", "DELETE FROM phonond_generations":
+                db.execute(loss)
+                sqlguard.store(db, [self.record("ann", 1)], add)
+        self.assertEqual(self.views(), {"ann": 3})
+
     def test_exit_in_write_leaves_no_generation_for_the_next_commit(self):
         with self.connect() as db:
             with self.assertRaises(SystemExit):
