@@ -28,6 +28,10 @@ FIRST_PAUSE, LONGEST_PAUSE = 0.05, 1.0
 # Maximum number of idle connections in the pool.
 MAX_IDLE_CONNECTIONS = 10
 
+# For how long connecting postpones a fork, in seconds. A child that is forked during getaddrinfo inherits the C
+# library's locks in a held state, and hangs in its own first connection.
+RESOLVE_TIME = 0.5
+
 # Every node accepts arguments of this size, in bytes.
 SMALLEST_ARGUMENT_LIMIT = 64 << 10
 
@@ -43,11 +47,16 @@ def _accepts_option(kind: Any, option: str) -> bool:
     return any(option in inspect.signature(each.__init__).parameters for each in kind.__mro__)
 
 
+def _connect(connection: Connection) -> None:
+    with forks.postponed(RESOLVE_TIME):
+        connection.connect()
+
+
 def _dial(kind: Any, options: Dict[str, Any], timeout: float, address: Address) -> Link:
     """Connects to one node. timeout applies to each step."""
     options = {**options, "socket_connect_timeout": timeout, "socket_timeout": timeout}
     connection = kind(host=address.host, port=address.port, **options)
-    connection.connect()
+    _connect(connection)
     return Link(address, connection, timeout)
 
 
@@ -311,7 +320,7 @@ class Client:
             connection = self._class(host=address.host, port=address.port, **options)
             link = Link(address, connection, options["socket_connect_timeout"])
             try:
-                connection.connect()
+                _connect(connection)
                 link.greet()
             except (redis.RedisError, NotAppliedError, UnknownOutcomeError, OSError) as error:
                 link.close()

@@ -8,9 +8,10 @@ import mmap
 import os
 import sys
 import threading
+import time
 import weakref
-from contextlib import suppress
-from typing import Optional, Protocol
+from contextlib import contextmanager, suppress
+from typing import Dict, Iterator, Optional, Protocol, Tuple
 
 
 class Forkable(Protocol):
@@ -19,6 +20,9 @@ class Forkable(Protocol):
 
 
 MADV_WIPEONFORK = 18
+
+# How often a fork and the calls that postpone it check for each other, and for how long at most, in seconds.
+POLL_INTERVAL, LONGEST_WAIT = 0.001, 3.0
 
 
 def _wiped_page() -> Optional[mmap.mmap]:
@@ -40,6 +44,10 @@ _watched: "weakref.WeakSet[Forkable]" = weakref.WeakSet()
 _mu = threading.RLock()
 _used_pid = os.getpid()  # the process in which the objects are ready for use
 _reset_for = _used_pid, threading.Lock  # the process and the kind of locks that they were last reset for
+
+# These take no lock, and their entries expire, because an interrupt can skip a removal.
+_postponing: Dict[object, Tuple[int, float]] = {}  # the thread and the deadline of each call that postpones forks
+_forking: Dict[int, float] = {}  # the deadline of each thread that is about to fork
 
 
 def watch(what: Forkable) -> None:
@@ -64,6 +72,37 @@ def check() -> None:
         _checked[0] = 1
 
 
+@contextmanager
+def postponed(seconds: float) -> Iterator[None]:
+    """Makes other threads' forks wait for the block, during its first seconds.
+
+    It is for code that takes locks which a child cannot reset, such as those of getaddrinfo or of a module's import.
+    """
+    key = object()
+    thread = threading.get_ident()
+    try:
+        while True:
+            _postponing[key] = thread, time.monotonic() + seconds
+            if not any(other != thread and time.monotonic() < end for other, end in _forking.copy().items()):
+                break
+            _postponing.pop(key, None)
+            time.sleep(POLL_INTERVAL)
+        yield
+    finally:
+        _postponing.pop(key, None)
+
+
+def _before_fork() -> None:
+    thread = threading.get_ident()
+    _forking[thread] = time.monotonic() + LONGEST_WAIT
+    while any(other != thread and time.monotonic() < end for other, end in _postponing.copy().values()):
+        time.sleep(POLL_INTERVAL)
+
+
+def _in_parent() -> None:
+    _forking.pop(threading.get_ident(), None)
+
+
 def uwsgi_worker_id() -> Optional[int]:
     """Returns None outside uWSGI, and 0 in its master, which loads the application before it forks the workers."""
     worker_id = getattr(sys.modules.get("uwsgi"), "worker_id", None)
@@ -72,6 +111,8 @@ def uwsgi_worker_id() -> Optional[int]:
 
 def _reset() -> None:
     global _reset_for
+    _postponing.clear()
+    _forking.clear()
     for what in list(_watched):
         what._forked()
     _reset_for = os.getpid(), threading.Lock
@@ -84,4 +125,4 @@ def _in_child() -> None:
 
 
 if hasattr(os, "register_at_fork"):  # Windows has no fork
-    os.register_at_fork(after_in_child=_in_child)
+    os.register_at_fork(before=_before_fork, after_in_parent=_in_parent, after_in_child=_in_child)
