@@ -274,6 +274,8 @@ class LruCache:
             if ours is not theirs and (ours.named or theirs.named) and not ours.accepts(theirs.type):
                 raise EncodingError(f"{entry.key!r} holds an update of type {ours.type!r}, not {theirs.type!r}: use "
                                     "another key, or the same phonond_type")
+            if ours is not theirs:
+                ours.note_merge(theirs.type, val.resource_id)
 
             entry.raised = False
             self._touch(entry)

@@ -1,10 +1,12 @@
 """Tests that updates are merged exactly once despite lost replies, expired sessions and interrupts."""
 
 import itertools
+import logging
 import signal
 import uuid
 from contextlib import suppress
 from typing import Any
+from unittest import mock
 
 import phonond
 
@@ -23,6 +25,29 @@ class MergeTest(EventsCase):
 
     def await_merge(self) -> None:
         until(lambda: self.client.execute("GET", self.resource()) or self.info(self.resource())[b"completions"])
+
+    def test_sibling_classes_that_merge_are_warned_of_once(self) -> None:
+        def merge(first: Any, second: Any, cached: bool) -> Any:
+            self.rename()
+            updates = [self.event(self.process(), kind=kind) for kind in (first, second, second)]
+            with mock.patch.object(logging.getLogger("phonond"), "warning") as warning:
+                cache = phonond.LruCache()
+                for update in updates:
+                    if cached:
+                        cache.set("x", update)
+                    else:
+                        update.ref
+                cache.expire_all()
+                for update in [] if cached else updates:
+                    update.end_session()
+            self.assertEqual(self.stored(), {"n": 3})
+            return [call.args[0] for call in warning.call_args_list if self.resource() in call.args]
+
+        for cached in False, True:
+            views, payments = (type(name + uuid.uuid4().hex, (Events,), {}) for name in ("Views", "Payments"))
+            [text] = merge(views, payments, cached)
+            self.assertRegex(text, "collection.*phonond_type")
+            self.assertEqual(merge(Events, views, cached), [])
 
     def test_lost_request_or_reply_is_merged_once(self) -> None:
         other = self.process()

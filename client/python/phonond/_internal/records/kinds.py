@@ -2,14 +2,17 @@
 
 import hashlib
 import inspect
+import logging
 from numbers import Real
-from typing import Any, Dict, FrozenSet, Iterator, List, Optional, Protocol, Sequence, Tuple, Type
+from typing import Any, Dict, FrozenSet, Iterator, List, Optional, Protocol, Sequence, Set, Tuple, Type
 
 from ...completion import EXECUTE_TIMEOUT
 from ...completion import Completion
 from ...exceptions import ConfigError
 from ...fields import Field
 from ..jobs.job import Policy
+
+logger = logging.getLogger("phonond")
 
 # Maximum length of REF.MERGE's TYPE argument, in bytes.
 LONGEST_TYPE = 256
@@ -58,6 +61,8 @@ class Kind:
         self.has_codec = any(inspect.getattr_static(cls, name) is not vars(base)[name] for name in ("encode", "decode"))
         self.merges_in_loop = inspect.iscoroutinefunction(cls.merge) or inspect.iscoroutinefunction(cls.refresh)
 
+        self._siblings: Set[str] = set()  # the types that note_merge has seen
+
         self.policy = Policy(_execute_one)
         # The nearest definition wins, so that a subclass that overrides only execute is not stored by its base class.
         for each in cls.__mro__[:cls.__mro__.index(base)]:
@@ -87,6 +92,18 @@ class Kind:
         """Whether the program has named a type with phonond_type, or None if it has no class of that type."""
         found = [_is_named(each) for each in _subclasses(self._base) if _type_of(each) == theirs]
         return any(found) if found else None
+
+    def note_merge(self, theirs: str, resource: str) -> None:
+        """Warns once if an update merges with one of another class. A subclass and its base are meant to merge."""
+        if theirs in self._siblings or self.accepts(theirs):
+            return
+        self._siblings.add(theirs)
+        others = [each for each in _subclasses(self._base) if _type_of(each) == theirs]
+        if not any(issubclass(each, self.cls) or issubclass(self.cls, each) for each in others):
+            logger.warning(
+                "%s merges updates of the types %r and %r, and only one of the classes executes the result. To keep "
+                "them apart, give each its own collection. If they are meant to merge, give both the same phonond_type",
+                resource, self.type, theirs)
 
     def merges_untyped(self, name: str) -> bool:
         """Whether an update may merge into an untyped record with a class name. Only named types are kept apart."""

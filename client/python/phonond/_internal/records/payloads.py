@@ -110,6 +110,7 @@ def _check_type(update: Record, stored_type: str) -> bool:
         raise UnmergeableError(f"{update.resource_id} holds a record of the unknown type {stored_type!r}")
     if named:
         raise _mismatch(update, stored_type)
+    kind.note_merge(stored_type, update.resource_id)
     return False
 
 
