@@ -68,7 +68,8 @@ case "${1-}" in python | clients | updates)
 	fi
 	need mariadb-server mariadbd mariadb-install-db
 	need mypy mypy
-	module flake8 redis gevent gunicorn psycopg pymysql aiosqlite
+	need pgbouncer pgbouncer
+	module flake8 redis gevent gunicorn psycopg psycopg_pool psycopg2 pymysql aiosqlite django sqlalchemy
 	;;
 esac
 case "${1-}" in python | clients)

@@ -16,8 +16,8 @@ from .connections import configure
 from .election import Election
 from .exceptions import (
     AlreadyLocked, BackPressureError, ClosedError, ConfigError, DeadLetterError, DisRefError, EncodingError, LostError,
-    NotAcquiredError, NotAppliedError, PendingError, PermanentError, PhononError, ReentrantCallError, SessionLostError,
-    SourceLostError, TooLargeError, UnknownOutcomeError)
+    MismatchError, NotAcquiredError, NotAppliedError, PendingError, PermanentError, PhononError, ReentrantCallError,
+    SessionLostError, SourceLostError, TooLargeError, UnknownOutcomeError)
 from .lock import Lock
 from .model import Model
 from .process import Process
@@ -30,9 +30,9 @@ PHONON_NAMESPACE = "phonon"
 __all__ = [
     "Aggregator", "AlreadyLocked", "BackPressureError", "Client", "ClosedError", "Completion", "ConfigError",
     "ConflictFreeUpdate", "DeadLetterError", "DisRefError", "Election", "EncodingError", "Lock", "LostError",
-    "LruCache", "Model", "NotAcquiredError", "NotAppliedError", "PHONON_NAMESPACE", "PendingError", "PermanentError",
-    "PhononError", "Process", "ReentrantCallError", "Reference", "Semaphore", "SessionLostError", "SourceLostError",
-    "TTL", "TooLargeError", "UnknownOutcomeError", "Update", "configure", "fields", "registry",
+    "LruCache", "MismatchError", "Model", "NotAcquiredError", "NotAppliedError", "PHONON_NAMESPACE", "PendingError",
+    "PermanentError", "PhononError", "Process", "ReentrantCallError", "Reference", "Semaphore", "SessionLostError",
+    "SourceLostError", "TTL", "TooLargeError", "UnknownOutcomeError", "Update", "configure", "fields", "registry",
 ]
 
 _compat.install()

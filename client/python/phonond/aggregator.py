@@ -3,24 +3,24 @@
 import logging
 import math
 import time
-from typing import Any, Callable, Dict, Iterable, List, Mapping, Optional, Tuple
+from contextlib import suppress
+from typing import Any, Callable, Iterable, List, Mapping, Optional, Tuple
 
 import redis
 
 from . import connections
-from ._internal.aggregation.cluster import Cluster, is_reply
+from ._internal.aggregation.cluster import Cluster
 from ._internal.aggregation.rows import (
-    MAX_INTEGER, SHORT, Key, Position, Row, Schema, Value, Values, check_key, label, order_of, parse_position,
-    position_of)
-from ._internal.aggregation.sender import BATCH_BYTES, Chain, Sender
+    MAX_INTEGER, SHORT, Key, Position, Row, Schema, Value, check_key, order_of, position_of)
+from ._internal.aggregation.sender import BATCH_BYTES, Sender
+from ._internal.aggregation.sources import Rows, Sources
 from ._internal.aggregation.storer import Destination, Storer
 from ._internal.runtime import forks
-from ._internal.runtime.clock import Backoff, now
+from ._internal.runtime.clock import now
 from ._internal.runtime.coroutines import Loop
 from ._internal.sessions import exits
 from .client import Client
-from .exceptions import (
-    ClosedError, ConfigError, NotAppliedError, PhononError, SourceLostError, TooLargeError, UnknownOutcomeError)
+from .exceptions import ClosedError, ConfigError, NotAppliedError, PhononError, TooLargeError, UnknownOutcomeError
 
 logger = logging.getLogger("phonond")
 
@@ -29,17 +29,6 @@ ROOM_INTERVAL = 0.005
 
 # The sender is woken for the first event in its queue, and when this many have accumulated.
 WAKE_EVENTS = 20_000
-
-_Rows = Tuple[Tuple[Key, Values], ...]
-
-
-class _Source:
-    """The application's side of a source."""
-
-    def __init__(self, chain: Chain) -> None:
-        self.chain = chain
-        self.counted = chain.order  # events up to this position are counted, or in the queue
-        self.last: Optional[Tuple[int, _Rows]] = None  # the previous event
 
 
 class Aggregator:
@@ -50,17 +39,20 @@ class Aggregator:
     sum, min and max take 64-bit integers or finite floats, and last also takes text or bytes. Sums of integers are
     exact. If no event had a value for a field, its sum is 0, and any other result is None.
 
-    An interval begins with its first event. With connect, store gets up to about 10,000 rows at a time, and all rows of
-    an interval are committed together. If it raises PermanentError, the rows at fault become dead letters. Further
-    rejected rows of a key join its dead letter. After another error, store is retried at least once per interval, and
-    meanwhile the cluster holds each key at most twice.
+    An interval begins with its first event. With connect, store gets up to about 10,000 rows at a time, sorted by key,
+    and all rows of an interval are committed together. If it raises PermanentError, the rows at fault become dead
+    letters, as does a row that fails alone while another succeeds. To find them, store is also called in transactions
+    that are rolled back. Further rejected rows of a key join its dead letter. After another error, store is retried at
+    least once per interval, and meanwhile the cluster holds each key at most twice.
 
     Without connect, store gets all rows of an interval. It must store all or none of them, and nothing if it has stored
     that idempotency key. After a PermanentError, it gets each half under a new key. So it must reject a key again that
     it has rejected once, or those halves count twice.
 
     :param fields: the operator of each field: "sum", "min", "max" or "last"
-    :param connect: opens a connection to PostgreSQL, SQLite or MySQL, which is closed after each transaction
+    :param connect: opens a connection to PostgreSQL, SQLite or MySQL, which is closed after each use. It may also be a
+        pool's getconn or connection, or SQLAlchemy's engine.connect. If it returns Django's connection, store may use
+        the ORM on that database
     :param store: store(cursor, rows) adds rows to a table, without committing. Each row is a dict with "key" and the
         fields. Without connect, it is called as store(idempotency_key, rows). Without store, this process only adds
     :param every: the interval, in seconds
@@ -102,14 +94,14 @@ class Aggregator:
         self._cluster = Cluster(self.client, self._schema, store is not None, on_error)
         self._destination = None if store is None else Destination(connect, store, every, store_timeout, ttl)
         self._loop: Loop = None
-        self._sources: Dict[str, _Source] = {}
+        self._sources = Sources(self._cluster, lambda: self._storer.failure if self._storer else "")
         self._closed = False
         self._forked()
         forks.watch(self)
 
     def _open(self) -> None:
         try:
-            self._cluster.declare(within=self.client.patience)
+            self._cluster.declare_promptly()
         except (NotAppliedError, UnknownOutcomeError) as error:  # a web server must be able to start
             logger.warning("the aggregator %s will be declared when the cluster is available: %s", self.name, error)
         if forks.uwsgi_worker_id() != 0:  # a master would register as a storing worker, and exit without storing
@@ -118,11 +110,10 @@ class Aggregator:
     def _forked(self) -> None:
         """The parent sends its own events. A child continues a source only from where the parent's events end."""
         self._sender = Sender(self._cluster)
-        self._storer = self._destination and Storer(self._cluster, self._destination, lambda: self._loop)
+        destination = self._destination
+        self._storer: Optional[Storer] = destination and Storer(self._cluster, destination, lambda: self._loop)
         self._started = False
-        for name, source in list(self._sources.items()):
-            position = b"" if source.counted is None else str(position_of(source.counted)).encode()
-            self._sources[name] = _Source(Chain("SOURCE", source.chain.name, position, source.counted))
+        self._sources.inherit()
 
     def _start(self) -> None:
         """Starts the threads at the first use in a process."""
@@ -173,7 +164,7 @@ class Aggregator:
         """Like add, for an event that changes several keys, or none. Each row is a key and its values."""
         self._append(*self._check_many(rows), source, position)
 
-    def _check_many(self, rows: Iterable[Tuple[Key, Mapping[str, Value]]]) -> Tuple[_Rows, int]:
+    def _check_many(self, rows: Iterable[Tuple[Key, Mapping[str, Value]]]) -> Tuple[Rows, int]:
         checked = []
         size = 0
         for key, values in rows.items() if isinstance(rows, Mapping) else rows:
@@ -185,7 +176,7 @@ class Aggregator:
                 raise TooLargeError(f"one event may have at most {self._sender.batch_rows} rows and 4 MiB")
         return tuple(checked), size
 
-    def _append(self, rows: _Rows, size: int, name: Optional[str], position: Any) -> None:
+    def _append(self, rows: Rows, size: int, name: Optional[str], position: Any) -> None:
         forks.check()
         sender = self._sender
         waiting = len(sender.queue)
@@ -206,23 +197,10 @@ class Aggregator:
         if not waiting % WAKE_EVENTS or self._closed:
             sender.background.wake()
 
-    def _append_from(self, name: str, position: Any, rows: _Rows, size: int) -> None:
+    def _append_from(self, name: str, position: Any, rows: Rows, size: int) -> None:
         order = position if type(position) is int and 0 <= position <= MAX_INTEGER else order_of(position)
-        source = self._sources.get(name) or self._resume(name)
-        if source.chain.lost is not None:
-            source.chain.told = True
-            raise source.chain.lost.with_traceback(None)
-
-        if source.last is not None and order <= source.last[0]:
-            if (order, rows) == source.last:  # the same event again
-                return
-            raise ValueError(
-                f"the positions of {name} must increase, but {position_of(order)} follows "
-                f"{position_of(source.last[0])}. For an event with several keys, use add_many")
-
-        if source.counted is not None and (order > MAX_INTEGER) != (source.counted > MAX_INTEGER):
-            raise ValueError(f"{name} is at {position_of(source.counted)!r}, and {position!r} is of another kind")
-        if source.counted is None or order > source.counted:
+        source = self._sources.get(name) or self._sources.resume(name)
+        if source.is_new(order, rows):
             self._sender.queue.append((source.chain, order, size, rows))
             source.counted = order
         source.last = order, rows
@@ -241,56 +219,30 @@ class Aggregator:
         self._start()
         if source in self._sources:
             self._sender.flush(None)
-        counted = self._resume(source).counted
-        return None if counted is None else position_of(counted)
-
-    def _read_position(self, name: str, encoded: bytes) -> bytes:
-        """Returns a source's position in the cluster, which is empty for a new source."""
-        backoff = Backoff(self.client.timeout, first=0.01, longest=0.2)
-        while True:
-            try:
-                return self._cluster.call("AGG.POSITION", encoded) or b""
-            except redis.ResponseError as error:
-                if not is_reply(error, "UNCONFIRMED"):
-                    raise
-                if not backoff.sleep():
-                    raise NotAppliedError(
-                        f"the position of {name} is unknown until a worker that stores {self.name} has reached the "
-                        "database") from error
-
-    def _resume(self, name: str) -> _Source:
-        encoded = label("a source", name)
-        cell = self._read_position(name, encoded)
-        known = self._sources.get(name)
-        order = parse_position(cell) if cell else None
-        if known is not None:
-            if known.chain.lost is None and known.chain.acknowledged == cell:
-                known.last = None
-                return known
-            rewound = known.counted is not None and (order is None or order < known.counted)
-            if known.chain.lost is None and rewound:
-                known.chain.lose(self.name, cell)
-            known.chain.tell()  # a caller that only reports its progress would skip the lost events
-        self._sources[name] = source = _Source(Chain("SOURCE", encoded, cell, order))
-        return source
+        resumed = self._sources.resume(source)
+        resumed.located = True
+        resumed.inherited = False
+        return None if resumed.counted is None else position_of(resumed.counted)
 
     def flush(self, timeout: Optional[float] = None) -> None:
         """Returns when everything that was added is durable in the cluster.
 
-        After an UnknownOutcomeError the events are still being sent: flush again, and do not add them again.
+        After an UnknownOutcomeError the events are still being sent: flush again, and do not add them again. A
+        SourceLostError may also concern events that were flushed before, if the aggregator was deleted or replayed.
 
         :param timeout: in seconds. By default, it gives up when it has made no progress for the client's timeout
         """
         forks.check()
         if self._started:
+            end = now() + (math.inf if timeout is None else timeout)
             self._sender.flush(timeout)
-        for source in list(self._sources.values()):
-            source.chain.tell()
+            self._sources.verify(end)
 
     def close(self, timeout: Optional[float] = None) -> None:
         """Flushes, and waits until the rows are stored, or left to another worker that stores them.
 
-        A PendingError means that the rows are safe in the cluster, but not stored yet.
+        A PendingError means that the rows are safe in the cluster, but not stored yet. It is a MismatchError if the
+        database is behind the cluster, or was written by another one.
 
         It may wait up to ttl for the other workers. on_error must not wait for it.
         """
@@ -303,27 +255,30 @@ class Aggregator:
             return
 
         end = now() + (math.inf if timeout is None else timeout)
-        lost = None
-        try:
-            self.flush(timeout)
-        except SourceLostError as error:
-            lost = error
-
+        self._sender.flush(timeout)
         self._sender.stop()
         if not self._sender.unsent():
             exits.forget_aggregator(self)
         if self._storer is not None:
             self._storer.leave(end, patient)
-        if lost is not None:
-            raise lost
+
+        # Events can be lost until they are stored, and after a loss only a storing worker can confirm the positions.
+        self._sources.verify(end)
+        self._sources.clear()
 
     def _exit(self, close: bool) -> None:
         if not self._started:  # this process is a child that has not used it
             return
-        if close:
-            self._close(None, patient=False)
-        else:
-            self.flush()
+        if not close:
+            return self._sender.flush(None)
+
+        # A process that has never reached the cluster has left no rows there, so it does not wait for an outage to end.
+        if self._storer is not None and not self._cluster.reached:
+            with suppress(PhononError, redis.RedisError):
+                self._cluster.declare_promptly()
+            if not self._cluster.reached:
+                self._storer.abandon()
+        self._close(None, patient=False)
 
     def _unsent(self) -> bool:
         return self._sender.unsent()

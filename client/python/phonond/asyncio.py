@@ -221,7 +221,7 @@ class Aggregator:
         if not sync._started:
             await call(sync._open)
         if source is not None and source not in sync._sources:
-            await call(sync._resume, source)
+            await call(sync._sources.resume, source)
         if now() - self._yielded > YIELD_INTERVAL:
             await asyncio.sleep(0)
             self._yielded = now()

@@ -61,6 +61,13 @@ class PendingError(PhononError):
     """The updates are merged and safe in the cluster, but a record is not stored yet. It is retried."""
 
 
+class MismatchError(PendingError):
+    """An aggregator's database is behind the cluster, or was written by another cluster, so nothing is stored in it.
+
+    The rows are safe in the cluster. Storing goes on once the database matches, or after 'phononctl records resolve'.
+    """
+
+
 class DeadLetterError(PhononError):
     """The updates are merged, but a record is a dead letter. It stays in the cluster until an operator retries it."""
 

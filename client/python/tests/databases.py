@@ -30,6 +30,20 @@ def start_postgres(case: unittest.TestCase) -> Dict[str, Any]:
     return {"host": directory, "user": "postgres", "dbname": "postgres"}
 
 
+def start_pgbouncer(case: unittest.TestCase, postgres: Dict[str, Any]) -> Dict[str, Any]:
+    """Returns the arguments of psycopg.connect. All clients share one server connection, in transaction mode."""
+    directory = _directory(case)
+    with open(directory + "/pgbouncer.ini", "w") as file:
+        file.write(f"[databases]\npostgres = host={postgres['host']} user=postgres\n"
+                   f"[pgbouncer]\nunix_socket_dir = {directory}\nlisten_port = 5432\nauth_type = any\n"
+                   "pool_mode = transaction\ndefault_pool_size = 1\n")
+    server = subprocess.Popen(["/usr/sbin/pgbouncer", "-q", file.name], user="postgres" if os.geteuid() == 0 else None)
+    case.addCleanup(server.wait)
+    case.addCleanup(server.kill)
+    until(lambda: os.path.exists(directory + "/.s.PGSQL.5432"), "PgBouncer")
+    return {**postgres, "host": directory}
+
+
 def start_mariadb(case: unittest.TestCase) -> Dict[str, Any]:
     """Returns the arguments of pymysql.connect."""
     directory = _directory(case)

@@ -2,6 +2,7 @@
 
 import asyncio
 import sqlite3
+import threading
 import uuid
 from contextlib import closing
 from typing import Any, Callable, Dict, List
@@ -12,11 +13,18 @@ import phonond.asyncio
 import psycopg
 import psycopg.rows
 import psycopg2
+import psycopg2.extras
+import psycopg2.pool
+import psycopg2.sql
+import psycopg_pool
 import pymysql
 import sqlalchemy
 
-from .databases import start_mariadb, start_postgres
+from .databases import start_mariadb, start_pgbouncer, start_postgres
+from .harness import until
 from .test_aggregator import UPSERT, AggregatorCase
+
+POSTGRES_UPSERT = "INSERT INTO views VALUES (%(key)s, %(n)s) ON CONFLICT (page) DO UPDATE SET n = views.n + excluded.n"
 
 
 class DatabasesTest(AggregatorCase):
@@ -33,6 +41,7 @@ class DatabasesTest(AggregatorCase):
                 asyncio.run(self.store_rest(options))
                 self.assertEqual(self.totals(), {"ann": 2, "bób": 2})
                 self.assertEqual(len(self.records("dead")), len(rejected))
+                self.assertNotIn(phonond.ConfigError, map(type, self.errors))
 
     def store_without_reporting(self, options: Dict[str, Any]) -> None:
         def crash(*_: Any) -> None:
@@ -71,8 +80,7 @@ class DatabasesTest(AggregatorCase):
             "psycopg2": lambda: psycopg2.connect(**address),
             "SQLAlchemy": engine.connect,
             "its pool": engine.raw_connection,
-        }, "INSERT INTO views VALUES (%(key)s, %(n)s) ON CONFLICT (page) DO UPDATE SET n = views.n + excluded.n",
-            ["unknown", "nul\0", "\ud800"])
+        }, POSTGRES_UPSERT, ["unknown", "nul\0", "\ud800"])
 
     def test_mariadb(self) -> None:
         address = start_mariadb(self)
@@ -83,3 +91,114 @@ class DatabasesTest(AggregatorCase):
             "autocommit": lambda: pymysql.connect(**address, autocommit=True),
         }, "INSERT INTO views VALUES (%(key)s, %(n)s) ON DUPLICATE KEY UPDATE n = n + VALUES(n)",
             ["bad", "far too long"])
+
+        self.sql("DROP TABLE views")
+        self.sql("""CREATE TABLE views (page VARCHAR(8) PRIMARY KEY, n BIGINT) CHARSET utf8mb3
+            PARTITION BY LIST COLUMNS (page) (PARTITION known VALUES IN ('ann', 'bób'))""")
+
+        def update_or_insert(cursor: Any, rows: List[Any]) -> None:
+            with cursor.connection.cursor() as other:
+                for row in rows:
+                    if not other.execute("UPDATE views SET n = n + %(n)s WHERE page = %(key)s", row):
+                        other.execute("INSERT INTO views VALUES (%(key)s, %(n)s)", row)
+        self.count(["ann", "\U0001F600", "unknown"], lambda: pymysql.connect(**address), update_or_insert)
+        self.assertEqual((self.totals(), len(self.records("dead"))), ({"ann": 1}, 2))
+        self.assert_outside_is_reported(lambda: pymysql.connect(**address))
+
+    def count(self, keys: List[str], connect: Callable[[], Any], store: Any = None) -> None:
+        """Stores each key once, in a new aggregator, and checks that store is not reported."""
+        self.name = "test." + uuid.uuid4().hex
+        store = store or (lambda cursor, rows: cursor.executemany(POSTGRES_UPSERT, rows))
+        with self.storer(connect=connect, store=store) as views:
+            views.add_many((key, {"n": 1}) for key in keys)
+        self.assertNotIn(phonond.ConfigError, map(type, self.errors))
+
+    def assert_outside_is_reported(self, connect: Callable[[], Any]) -> None:
+        with self.storer(connect=connect, store=lambda *_: self.sql("DELETE FROM views")) as views:
+            views.add("ann", {"n": 1})
+        self.assertIn("has not used its cursor", str(self.errors.pop()))
+
+    def postgres(self) -> Dict[str, Any]:
+        address = start_postgres(self)
+        self.use(lambda: psycopg.connect(**address))
+        self.sql("CREATE TABLE views (page varchar(8) PRIMARY KEY, n bigint)")
+        return address
+
+    def test_pools_get_their_places_back_and_keep_no_used_connection(self) -> None:
+        address = self.postgres()
+        old = psycopg2.pool.ThreadedConnectionPool(1, 2, **address)
+        self.addCleanup(old.closeall)
+        new = psycopg_pool.ConnectionPool(kwargs=address, min_size=1, timeout=20)
+        self.addCleanup(new.close)
+        engine = sqlalchemy.create_engine(
+            "postgresql://", creator=lambda: psycopg2.connect(**address), pool_size=1, max_overflow=0)
+        self.addCleanup(engine.dispose)
+        backends: List[int] = []
+
+        def store(cursor: Any, rows: List[Any]) -> None:
+            cursor.executemany(POSTGRES_UPSERT, rows)
+            backends.append(cursor.connection.info.backend_pid)
+        ways = [old.getconn, new.getconn, lambda: new.getconn(), new.connection, engine.connect, engine.raw_connection,
+                engine.begin]
+        for connect in ways * 3:
+            self.count(["ann"], connect, store)
+        self.assertEqual(self.totals(), {"ann": 3 * len(ways)})
+        until(lambda: not {pid for pid, in self.sql("SELECT pid FROM pg_stat_activity")} & set(backends))
+
+        with self.assertRaisesRegex(phonond.PendingError, r"exhausted.* connect=pool\.getconn"):
+            for _ in range(3):
+                self.count(["ann"], lambda: old.getconn())
+
+        for kind in "sqlalchemy", "psycopg2", "psycopg":
+            with self.subTest("a fork in the middle of a transaction", kind=kind):
+                self.assertEqual(self.program("forks_in_store", self.name + kind, address["host"], kind).wait(), 0)
+                self.assertEqual(self.totals()[kind[:8]], 1)
+
+    def test_psycopg_works_behind_pgbouncer(self) -> None:
+        address = start_pgbouncer(self, self.postgres())
+        for keys in ["ann"], ["ann"], ["ann", *"abcdefg", "far too long"]:
+            self.count(keys, lambda: psycopg.connect(**address))
+        self.assertEqual(self.totals(), {"ann": 3, **dict.fromkeys("abcdefg", 1)})
+
+    def test_postgres_names_why_the_guard_cannot_be_locked(self) -> None:
+        address = self.postgres()
+        self.sql("CREATE ROLE app LOGIN; GRANT ALL ON views TO app; REVOKE CREATE ON SCHEMA public FROM PUBLIC")
+
+        def as_app() -> Any:
+            return psycopg.connect(**{**address, "user": "app"})
+        self.assertRaisesRegex(phonond.PendingError, "missing, and cannot be created", self.count, ["ann"], as_app)
+        self.errors.clear()
+
+        # The rival's table is invisible until its commit, for which the worker's CREATE TABLE waits.
+        with psycopg.connect(**address) as rival:
+            rival.execute("""CREATE TABLE phonond_aggregators (
+                db integer, name text, generation bigint, positions text, PRIMARY KEY (db, name))""")
+
+            def commit() -> None:
+                until(lambda: self.sql("SELECT 1 FROM pg_locks WHERE NOT granted"))
+                rival.commit()
+            thread = threading.Thread(target=commit)
+            thread.start()
+            self.count(["ann"], lambda: psycopg.connect(**address))
+            thread.join()
+        self.assertEqual((self.totals(), self.errors), ({"ann": 1}, []))
+        self.assertRaisesRegex(phonond.PendingError, "denied for table phonond_agg", self.count, ["ann"], as_app)
+
+    def test_postgres_tells_whether_store_uses_the_transaction_and_which_row_fails(self) -> None:
+        address = self.postgres()
+        insert = psycopg2.sql.SQL("INSERT INTO {} VALUES %s").format(psycopg2.sql.Identifier("views"))
+        self.count(["a"], lambda: psycopg2.connect(**address),
+                   lambda cursor, rows: psycopg2.extras.execute_values(cursor, insert, rows, "(%(key)s, %(n)s)"))
+        self.sql("""CREATE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql AS
+                'BEGIN ASSERT new.page <> ''bad''; RETURN new; END';
+            CREATE TRIGGER refuse BEFORE INSERT ON views FOR EACH ROW EXECUTE FUNCTION refuse()""")
+        self.count(["b", "bad", "c"], lambda: psycopg.connect(**address),
+                   lambda cursor, rows: cursor.connection.cursor().executemany(POSTGRES_UPSERT, rows))
+        self.assertEqual((self.totals(), len(self.records("dead"))), (dict.fromkeys("abc", 1), 1))
+        self.assert_outside_is_reported(lambda: psycopg.connect(**address))
+
+    def test_django_orm_runs_in_the_guards_transaction(self) -> None:
+        address = self.postgres()
+        for engine, where in ("postgresql", address["host"]), ("sqlite3", self.path):
+            with self.subTest(engine):
+                self.assertEqual(self.program("django_orm", self.name + engine, engine, where).wait(), 0)

@@ -1,17 +1,22 @@
 """Sends an aggregator's commands."""
 
 import logging
-from typing import Any, Callable, List, Optional, Sequence
+from typing import Any, Callable, List, Optional, Sequence, Set
 
 import redis
 
 from ...client import Client
 from ...exceptions import ConfigError, NotAppliedError, UnknownOutcomeError
+from ..runtime.background import start_thread
+from ..runtime.claims import Latch
 from ..runtime.clock import Backoff
-from ..transport.link import Command, checked
+from ..transport.link import Command, checked, unsupported
 from .rows import Schema
 
 logger = logging.getLogger("phonond")
+
+# How long a process that starts or exits waits for a node to answer at all, in seconds.
+CONTACT_TIME = 1.0
 
 
 def is_reply(error: object, prefix: str) -> bool:
@@ -30,10 +35,36 @@ class Cluster:
         self.client = client
         self.schema = schema
         self._on_error = on_error
+        self.reached = False  # whether a declaration has ever succeeded
         self._declared = False
+        self._forbidden: Set[str] = set()  # each further attempt would add to ACL LOG
         # Whether the database may be ahead of a cluster that does not know the aggregator, so that it has to confirm
         # the sources' positions.
         self._confirm = stores
+
+    def declare_promptly(self) -> None:
+        """Like declare, but does not wait for a cluster that is down. It uses a thread: DNS has no timeout."""
+        answered, ended = Latch(), Latch()
+        errors: List[Exception] = []
+
+        def run() -> None:
+            try:
+                with self.client.link(CONTACT_TIME) as link:
+                    link.greet()
+                answered.set()
+                self.declare(self.client.patience)
+            except Exception as error:
+                errors.append(error)
+            finally:
+                ended.set()
+                answered.set()
+
+        if not start_thread("aggregator declaration", run):
+            run()
+        if not answered.wait(CONTACT_TIME) or not ended.wait(self.client.patience):
+            raise UnknownOutcomeError("no node has answered in time")
+        if errors:
+            raise errors[0]
 
     def declare(self, within: Optional[float] = None) -> None:
         """Declares the aggregator, unless that is done. It makes one attempt."""
@@ -49,7 +80,7 @@ class Cluster:
             if is_full(error):
                 raise NotAppliedError(str(error)) from error
             raise ConfigError(f"cannot declare the aggregator {self.schema.name}: {error}") from error
-        self._declared = self._confirm = True
+        self.reached = self._declared = self._confirm = True
 
     def pipeline(self, commands: Sequence[Command]) -> List[Any]:
         """Sends commands once, and returns a reply or an exception for each. If it raises, nothing was sent."""
@@ -60,9 +91,9 @@ class Cluster:
             self._declared = False
         return replies
 
-    def call(self, name: str, *args: Any) -> Any:
+    def call(self, name: str, *args: Any, within: Optional[float] = None) -> Any:
         """Sends a command about the aggregator until the cluster replies. It must be idempotent."""
-        backoff = Backoff(self.client.timeout)
+        backoff = Backoff(self.client.timeout if within is None else within)
         while True:
             try:
                 return checked(self.pipeline([(name, self.schema.resource, *args)]))[0]
@@ -70,6 +101,19 @@ class Cluster:
                 final = isinstance(error, redis.ResponseError) and not is_reply(error, "NOAGGREGATOR")
                 if final or not backoff.sleep():
                     raise
+
+    def call_if_supported(self, name: str, *args: Any, within: Optional[float] = None) -> Any:
+        """Like call, but returns None if the cluster is too old for the command, or the user may not send it."""
+        if name in self._forbidden:
+            return None
+        try:
+            return self.call(name, *args, within=within)
+        except redis.ResponseError as error:
+            if not unsupported(error):
+                raise
+            if isinstance(error, redis.exceptions.NoPermissionError):
+                self._forbidden.add(name)
+            return None
 
     def report(self, error: Exception) -> None:
         """Reports an error that has occurred in the background."""

@@ -11,6 +11,7 @@ Key = Union[str, bytes, int]
 Value = Union[str, bytes, int, float, None]
 Position = Union[int, str]
 Row = Dict[str, Any]
+Page = List[Tuple[bytes, Row]]  # each row with the cell of its key
 # One value for each field, or None if a row lacks it. Unlike lists, such tuples cost the garbage collector nothing.
 Values = Tuple[Any, ...]
 
@@ -135,6 +136,18 @@ def parse_position(cell: bytes) -> int:
     return order_of(int(cell) if cell.lstrip(b"-").isdigit() else cell)
 
 
+def in_key_order(page: Page) -> Page:
+    """Sorts integers numerically, and then text and bytes bytewise, so that transactions lock rows in one order."""
+    def order(entry: Tuple[bytes, Row]) -> Tuple[bool, Any, bytes]:
+        cell, row = entry
+        key = row["key"]
+        if isinstance(key, int):
+            return False, key, cell
+        tagged = cell[:2] in (b"\0s", b"\0b")
+        return True, cell[2:] if tagged else cell, cell
+    return sorted(page, key=order)
+
+
 class Schema:
     """An aggregator's name and fields."""
 
@@ -234,8 +247,8 @@ class Schema:
                 cells[1 + i::width] = [ABSENT if row[i] is None else b"%r" % row[i] for row in rows]
         return cells
 
-    def from_cells(self, cells: List[bytes]) -> List[Tuple[bytes, Row]]:
-        """Returns the rows in a reply to AGG.READ, each with the cell of its key."""
+    def from_cells(self, cells: List[bytes]) -> Page:
+        """Returns the rows in a reply to AGG.READ or AGG.PEEK."""
         width = 1 + len(self.operators)
         keys = cells[::width]
         rows: List[Row] = [{"key": decode(key)} for key in keys]

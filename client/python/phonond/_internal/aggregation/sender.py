@@ -39,6 +39,8 @@ PIPELINED_BATCHES = 2
 # The cluster forgets a writer after an hour. A writer's id is relied on for this many seconds.
 WRITER_TIME = 55 * 60
 
+GROUP_ADVICE = "The consumers of one group get different entries, so each needs a source of its own"
+
 
 class Chain:
     """A source or a writer. Each of its batches is applied only if the cluster is at the end of the previous one."""
@@ -51,14 +53,15 @@ class Chain:
         self.order = order  # that of the last event that the sender has taken
         self.open: Optional[Batch] = None
         self.sealed: Deque[Batch] = deque()
-        self.lost: Optional[SourceLostError] = None
+        self.lost: Optional[PhononError] = None  # why the source's events are discarded
         self.told = False  # whether the application has seen lost
 
     def lose(self, aggregator: str, position: bytes) -> None:
+        is_stream = b"-" in position[1:]
         self.lost = SourceLostError(
             f"the source {self.name.decode()} of {aggregator} is at {position.decode('latin-1') or 'its start'}, not "
             f"at {self.acknowledged.decode() or 'its start'}: another process reads it, or it was reset. Call "
-            "position, and read on from there")
+            "position, and read on from there" + (f". {GROUP_ADVICE}" if is_stream else ""))
 
     def tell(self) -> None:
         """Raises lost, unless the application has seen it."""
@@ -299,7 +302,9 @@ class Sender:
         for (chain, batch, first), reply in zip(sent, replies):
             if isinstance(reply, UnknownOutcomeError) and batch.doubtful_since is None:
                 batch.doubtful_since = began
-            if isinstance(reply, Exception):
+            if is_reply(reply, "too many sources"):
+                self._refuse(chain, reply)
+            elif isinstance(reply, Exception):
                 failure = _classified(reply)
             elif not batch.ended:
                 self._observe(chain, reply[1] or b"", first)
@@ -345,6 +350,19 @@ class Sender:
     def _lose(self, chain: Chain, position: bytes) -> None:
         """Discards the events of a source that is at an unexpected position. They can be read again."""
         chain.lose(self._cluster.schema.name, position)
+        self._discard(chain)
+
+    def _refuse(self, chain: Chain, reply: Exception) -> None:
+        """Discards the events of a source that the cluster has no room for, so that they hold up no others."""
+        name = self._cluster.schema.name
+        chain.lost = ConfigError(
+            f"the cluster refuses the source {chain.name.decode()} of {name}, whose events are not counted: {reply}. "
+            "Delete finished sources with 'phononctl records forget', then call position, and read on from there")
+        chain.lost.__cause__ = reply
+        self._discard(chain)
+        self._cluster.report(chain.lost)
+
+    def _discard(self, chain: Chain) -> None:
         if chain.open is not None:
             self._seal(chain)
         while chain.sealed:

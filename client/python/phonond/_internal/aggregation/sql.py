@@ -6,20 +6,19 @@ client uses the same table.
 
 import inspect
 import os
-import sys
 import threading
-from contextlib import suppress
-from typing import Any, Callable, List, Mapping, Optional, Sequence
+from collections import Counter
+from contextlib import nullcontext, suppress
+from typing import Any, Callable, List, Mapping, Optional, Sequence, Tuple
 
 from ...exceptions import ConfigError, PermanentError
 from ..runtime.clock import milliseconds
+from .connection import Connection
+from .drivers import MYSQL, POSTGRES, SQLITE, Scope, dialect_of, is_conflict, is_named, lacks_table, scope_of
 from .rows import Row
+from .waiter import Waiter
 
-POSTGRES, SQLITE, MYSQL = "PostgreSQL", "SQLite", "MySQL"
-_DRIVERS = {
-    "psycopg": POSTGRES, "psycopg2": POSTGRES, "pg8000": POSTGRES, "sqlite3": SQLITE, "aiosqlite": SQLITE,
-    "pymysql": MYSQL, "MySQLdb": MYSQL, "mysql": MYSQL, "aiomysql": MYSQL,
-}
+Store = Callable[[Any, List[Row]], object]
 
 _CREATE = """CREATE TABLE IF NOT EXISTS phonond_aggregators (
     db INTEGER NOT NULL, name {} NOT NULL, generation BIGINT NOT NULL, positions {} NOT NULL, PRIMARY KEY (db, name))"""
@@ -29,11 +28,11 @@ _LOCK_MYSQL = _INSERT + "ON DUPLICATE KEY UPDATE generation = generation"
 _READ = "SELECT generation, positions FROM phonond_aggregators WHERE db = ? AND name = ?"
 _WRITE = "UPDATE phonond_aggregators SET generation = ?, positions = ? WHERE db = ? AND name = ?"
 
-# The errors that concern a row rather than the database or the program: the classes of SQLSTATE for invalid data,
-# violated constraints and check options, exceeded limits and a trigger's errors, and MySQL's numbers for them.
-# 21000 means that two keys, such as 1 and "1", are one to the database. Halving separates them.
-_ROW_STATES = "21000", "22", "23", "44", "54", "P0001"
-_ROW_NUMBERS = {1048, 1062, 1264, 1265, 1292, 1366, 1369, 1406, 1451, 1452, 1644, 1690, 3819, 4025}
+# A subtransaction gets an id of its own, and locks it, when it first writes.
+_TRANSACTION_IDS = "SELECT count(*) FROM pg_locks WHERE locktype = 'transactionid' AND pid = pg_backend_pid()"
+
+# How often locking the guard is tried. Workers that wait for a new row deadlock in MySQL when its insertion is undone.
+_LOCK_ATTEMPTS = 4
 
 # SQLite keeps its file locks in memory too, so a child that is forked during a transaction could never write.
 _no_fork = threading.RLock()
@@ -58,117 +57,204 @@ if hasattr(os, "register_at_fork"):
     os.register_at_fork(before=_before_fork, after_in_parent=_after_fork_in_parent, after_in_child=_after_fork_in_child)
 
 
-class Transaction:
-    """A new connection's transaction.
+class UnexplainedError(Exception):
+    """The transaction has failed, and a row may be the cause."""
 
-    :param wait: returns its argument, or the result of an awaitable one
-    :param timeout: how long the database waits for a statement or for this process, in seconds
+    def __init__(self, error: Exception) -> None:
+        super().__init__(error)
+        self.error = error
+
+
+class Transaction:
+    """A new connection's transaction. After a rollback, it can begin again.
+
+    :param wait: its timeout is also how long the database waits for a statement or for this process
     """
 
-    def __init__(self, connection: Any, db: int, name: str, wait: Callable[[Any], Any], timeout: float) -> None:
-        if hasattr(connection, "get_new_connection"):  # Django's, which belongs to a thread and its transactions
-            connection = connection.get_new_connection(connection.get_connection_params())
-        self._owner = connection  # closing SQLAlchemy's returns the driver's to its pool
-        if hasattr(connection, "exec_driver_sql"):
-            connection = connection.connection
-
-        self._connection = getattr(connection, "dbapi_connection", connection)
+    def __init__(self, connect: Callable[[], Any], db: int, name: str, wait: Waiter) -> None:
+        self.positions = b""  # those of the sources, in the guard
+        self.used = False  # whether the last call of store has used the transaction
+        self._owner = Connection(connect, wait)
+        self._connection = self._owner.driver
+        self._django = self._owner.django
         self._row = (db, name)
         self._wait = wait
-        self._timeout = timeout
         self._dialect = ""
         self._cursor: Any = None
-        self._positions = b""
         self._held: Optional[Any] = None
+        self._commit_failed = False
 
-    def begin(self, generation: int) -> Optional[bytes]:
-        """Locks the guard. If the generation is stored already, it returns the sources' positions in the database."""
-        self._dialect = _dialect(self._connection)
-        if self._dialect == SQLITE:
+    def begin(self) -> int:
+        """Locks the guard, and returns its generation, which is 0 in a new row."""
+        self._dialect = dialect_of(self._connection)
+        if self._dialect == SQLITE and self._held is None:
             self._held = _no_fork
             self._held.acquire()
 
-        self._cursor = self._wait(self._connection.cursor())
-        try:
-            self._lock()
-        except Exception:  # a user without the privilege to create tables can still use an existing one
+        self._cursor = self._cursor or self._wait(self._connection.cursor())
+        self._lock_or_create()
+        [(generation, positions)] = self._query(_READ + (" FOR UPDATE" if self._dialect == MYSQL else ""), self._row)
+        self.positions = positions.encode() if isinstance(positions, str) else bytes(positions)
+        return int(generation)
+
+    def _lock_or_create(self) -> None:
+        """Creates the table only if it is missing, because a user may lack the privilege."""
+        refusal = None
+        for left in reversed(range(_LOCK_ATTEMPTS)):
+            try:
+                return self._lock()
+            except Exception as error:
+                missing = lacks_table(error, self._dialect)
+                if missing and refusal is not None:
+                    raise ConfigError(
+                        f"the table phonond_aggregators is missing, and cannot be created: {refusal}") from refusal
+                if not left or not (missing or is_conflict(error, self._dialect)):
+                    raise
             self._end("ROLLBACK")
-            types = ("VARBINARY(255)", "LONGTEXT") if self._dialect == MYSQL else ("TEXT", "TEXT")
+            if missing:
+                refusal = self._create()
+
+    def _create(self) -> Optional[Exception]:
+        """Returns the error, if any. In PostgreSQL, IF NOT EXISTS fails when another worker creates the table too."""
+        types = ("VARBINARY(255)", "LONGTEXT") if self._dialect == MYSQL else ("TEXT", "TEXT")
+        try:
             self._execute(_CREATE.format(*types))
             self._wait(self._connection.commit())
-            self._lock()
-
-        self._execute(_READ + (" FOR UPDATE" if self._dialect == MYSQL else ""), self._row)
-        found = self._wait(self._cursor.fetchone())
-        stored, positions = found.values() if isinstance(found, Mapping) else found
-        self._positions = positions.encode() if isinstance(positions, str) else bytes(positions)
-        if stored == -generation:
-            raise ConfigError(
-                f"store has committed the transaction, so generation {generation} may be partly stored. Remove the "
-                "commit or DDL from store. Then drop that generation with 'phononctl records drop', or, to store all "
-                f"of it, set the generation in phonond_aggregators to {generation - 1}")
-
-        if abs(stored) >= generation:
-            return self._positions
-        self._execute(_WRITE, (-generation, self._positions.decode(), *self._row))  # until commit has seen all rows
+        except Exception as error:
+            with suppress(Exception):  # the next statement fails too, if it matters
+                self._end("ROLLBACK")
+            return error
         return None
 
     def _lock(self) -> None:
         if self._dialect == MYSQL or self._autocommits():
             self._execute("BEGIN")
         # A worker that hangs must not keep the guard locked.
+        timeout = self._wait.timeout
         if self._dialect == POSTGRES:
             for setting in "statement_timeout", "idle_in_transaction_session_timeout":
-                self._execute(f"SET LOCAL {setting} = {min(milliseconds(self._timeout), 2 ** 31 - 1)}")
+                self._execute(f"SET LOCAL {setting} = {min(milliseconds(timeout), 2 ** 31 - 1)}")
             self._execute("SET CONSTRAINTS ALL IMMEDIATE")  # at the commit, a violation would not name its row
         elif self._dialect == MYSQL:
-            self._execute(f"SET SESSION wait_timeout = {int(self._timeout) + 1}")
+            self._execute(f"SET SESSION wait_timeout = {int(timeout) + 1}")
         self._execute(_LOCK_MYSQL if self._dialect == MYSQL else _LOCK, self._row)
 
-    def write(self, store: Callable[[Any, List[Row]], object], rows: List[Row]) -> Optional[Exception]:
+    def set_guard(self, generation: int) -> None:
+        self._execute(_WRITE, (generation, self.positions.decode(), *self._row))
+
+    def write(self, store: Store, rows: List[Row]) -> Optional[Exception]:
         """Calls store. If the database rejects a row, it undoes the call, and returns the error."""
         self._execute("SAVEPOINT phonond_rows")
-        rejection = None
-        cursor = self._wait(self._connection.cursor())
-        try:
-            result = store(cursor, rows)
-            if inspect.iscoroutinefunction(cursor.execute) and not inspect.isawaitable(result):
-                raise ConfigError("the connection is asynchronous, so store must be a coroutine function")
-            self._wait(result)
-        except Exception as error:
-            if not self._concerns_row(error):
-                raise
-            rejection = error
-        finally:
-            with suppress(Exception):  # the next statement fails too, if it matters
-                self._wait(cursor.close())
+        rejection = self._call(store, rows)
+        if rejection is not None and scope_of(rejection, self._dialect) is Scope.UNKNOWN:
+            raise UnexplainedError(rejection)
 
         try:
             if rejection is not None:
                 self._execute("ROLLBACK TO SAVEPOINT phonond_rows")
             self._execute("RELEASE SAVEPOINT phonond_rows")
         except Exception as error:
-            raise ConfigError(f"the transaction has ended or failed in store, which must neither commit, roll back nor "
-                              f"catch the database's errors: {rejection or error}") from error
+            if scope_of(error, self._dialect) is Scope.GENERAL:
+                raise
+            ended = ConfigError("the transaction has ended or failed in store, which must neither commit, roll back "
+                                f"nor catch the database's errors: {error}")
+            ended.__cause__ = error
+            raise UnexplainedError(rejection or ended) from error
         return rejection
 
-    def commit(self, fence: int, positions: Optional[bytes]) -> bytes:
-        """Commits, and returns the positions in the database. If positions is None, they stay as they are."""
+    def _call(self, store: Store, rows: List[Row]) -> Optional[Exception]:
+        """Returns an error that a row may have caused, and sets used.
+
+        store gets the driver's own cursor, because the drivers' helper functions refuse a proxy.
+        """
+        failure = None
+        cursor = self._wait(self._connection.cursor())
+        traces = self._traces(cursor)
+        statements = self._statements()
+        try:
+            with self._django.atomic() if self._django else nullcontext():
+                result = store(cursor, rows)
+                if inspect.iscoroutinefunction(cursor.execute) and not inspect.isawaitable(result):
+                    raise ConfigError("the connection is asynchronous, so store must be a coroutine function")
+                if self._django:
+                    self._django.finish(result)
+                else:
+                    self._wait(result)
+        except Exception as error:
+            if scope_of(error, self._dialect) is Scope.GENERAL:
+                raise
+            failure = error
+        finally:
+            self.used = True
+            with suppress(Exception):  # only store can have closed the cursor
+                self.used = self._traces(cursor) != traces
+            with suppress(Exception):  # the next statement fails too, if it matters
+                self._wait(cursor.close())
+        self.used = self.used or self._used_otherwise(statements, failure)
+        return failure
+
+    def _traces(self, cursor: Any) -> Tuple[Any, ...]:
+        """Returns what shows without a query that the transaction is used."""
+        changes = self._connection.total_changes if self._dialect == SQLITE else 0
+        return cursor.rowcount, cursor.description, changes, self._django and self._django.queries
+
+    def _statements(self) -> int:
+        """Returns the number of statements that MySQL has received in this session, including this one."""
+        return int(self._query("SHOW SESSION STATUS LIKE 'Questions'")[0][1]) if self._dialect == MYSQL else 0
+
+    def _used_otherwise(self, statements: int, failure: Optional[Exception]) -> bool:
+        """Asks the database, because store may have used another cursor of the connection."""
+        if self._dialect == SQLITE:  # a failed statement leaves no trace, but no other connection can write meanwhile
+            return is_named(failure, "DatabaseError")
+        try:
+            if self._dialect == POSTGRES:
+                return bool(self._query(_TRANSACTION_IDS)[0][0] > 1)
+            return self._statements() > statements + 1
+        except Exception:  # a statement of store has aborted the transaction
+            return True
+
+    def rehearse(self, write: Callable[[], Optional[Exception]]) -> Optional[Exception]:
+        """Returns the error of write, or that which the commit would have. Only SQLite has to defer constraints."""
+        if self._dialect != SQLITE or not self._commit_failed:  # the check reads the whole database
+            return write()
+        before = self._violations()
+        error = write()
+        if error is None and (added := self._violations() - before):
+            table, _, parent, _ = next(iter(added))
+            return PermanentError(f"FOREIGN KEY constraint failed: a row of {table} has no parent in {parent}")
+        return error
+
+    def _violations(self) -> "Counter[Tuple[Any, ...]]":
+        return Counter(self._query("PRAGMA foreign_key_check"))
+
+    def commit(self, fence: int, positions: Optional[bytes]) -> None:
+        """If positions is None, they stay as they are."""
         if positions is not None:
-            self._positions = positions
-        self._execute(_WRITE, (fence, self._positions.decode(), *self._row))
-        self._end("COMMIT")
-        return self._positions
+            self.positions = positions
+        self.set_guard(fence)
+        try:
+            self._end("COMMIT")
+        except Exception as error:
+            if scope_of(error, self._dialect) is Scope.GENERAL:
+                raise
+            self._commit_failed = True
+            raise UnexplainedError(error) from error
+        if self._django:
+            self._django.committed()
+
+    def rollback(self) -> None:
+        self._end("ROLLBACK")
+        if self._django:
+            self._django.rolled_back()
 
     def close(self) -> None:
         """Rolls back unless the transaction has committed, and closes the connection."""
         try:
             with suppress(Exception):  # the connection is broken, so the database rolls back
-                self._end("ROLLBACK")
+                self.rollback()
                 if self._dialect == MYSQL:  # the connection may belong to a pool
                     self._execute("SET SESSION wait_timeout = DEFAULT")
-            with suppress(Exception):
-                self._wait(self._owner.close())
+            self._owner.close()
         finally:
             if self._held is not None:
                 self._held.release()
@@ -190,27 +276,6 @@ class Transaction:
             statement = statement.replace("?", "%s")
         self._wait(self._cursor.execute(statement, parameters) if parameters else self._cursor.execute(statement))
 
-    def _concerns_row(self, error: Exception) -> bool:
-        if isinstance(error, (PermanentError, ArithmeticError, UnicodeError)):
-            return True
-        details = error.args[0] if error.args else None
-        if self._dialect == MYSQL and isinstance(details, int):
-            return details in _ROW_NUMBERS
-
-        state = getattr(error, "sqlstate", None) or getattr(error, "pgcode", None)
-        if state is None and isinstance(details, dict):  # pg8000
-            state = details.get("C")
-        if isinstance(state, str):
-            return state.startswith(_ROW_STATES)
-        if isinstance(error, ValueError) and "NUL" in str(error):  # psycopg2 cannot send such text
-            return True
-        return any(kind.__name__ in ("IntegrityError", "DataError") for kind in type(error).__mro__)
-
-
-def _dialect(connection: Any) -> str:
-    for kind in type(connection).__mro__:
-        driver = kind.__module__.partition(".")[0]
-        if driver in _DRIVERS and driver in sys.modules:
-            return _DRIVERS[driver]
-    raise ConfigError(f"connect must return a connection of one of {', '.join(_DRIVERS)}, not "
-                      f"{type(connection).__name__}. For another driver, pass store without connect")
+    def _query(self, statement: str, parameters: Sequence[Any] = ()) -> List[Tuple[Any, ...]]:
+        self._execute(statement, parameters)
+        return [tuple(row.values() if isinstance(row, Mapping) else row) for row in self._wait(self._cursor.fetchall())]

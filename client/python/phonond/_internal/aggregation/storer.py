@@ -1,16 +1,15 @@
 """Claims the generations of an aggregator when they are due, and stores them."""
 
-import asyncio
-import inspect
+import logging
 import threading
 import time
 import uuid
-from contextlib import suppress
-from typing import Any, Awaitable, Callable, Iterator, List, NamedTuple, Optional, Tuple
+from contextlib import closing, suppress
+from typing import Any, Callable, Iterator, List, NamedTuple, Optional, Tuple
 
 import redis
 
-from ...exceptions import DeadLetterError, PendingError, PermanentError, PhononError, SessionLostError
+from ...exceptions import DeadLetterError, MismatchError, PendingError, PermanentError, PhononError, SessionLostError
 from ..runtime.background import Background, start_thread
 from ..runtime.claims import Latch
 from ..runtime.clock import jitter, milliseconds, now
@@ -18,8 +17,13 @@ from ..runtime.coroutines import Loop
 from ..sessions.session import Session
 from ..transport.link import checked
 from .cluster import Cluster, is_reply
-from .rows import Row
-from .sql import Transaction
+from .guard import Claim, Guard
+from .rows import Page
+from .sql import Store, Transaction
+from .waiter import Waiter
+from .writer import History, Rejections, Writer, bisect
+
+logger = logging.getLogger("phonond")
 
 # How often a worker asks for a generation, in seconds: usually, and while it leaves.
 POLL_INTERVAL, LEAVE_INTERVAL = 1.0, 0.1
@@ -34,28 +38,22 @@ MAX_OVERDUE = 3
 # never let it exit.
 MAX_LOST_CLAIMS = 3
 
-_Page = List[Tuple[bytes, Row]]
+# How long a worker waits for its start check, and how long until it repeats one that has failed, in seconds.
+CHECK_TIME, CHECK_INTERVAL = 3.0, 30.0
 
 
 class Destination(NamedTuple):
     """Where and how often an aggregator is stored: see the options of phonond.Aggregator."""
 
     connect: Optional[Callable[[], Any]]
-    store: Callable[[Any, List[Row]], object]
+    store: Store
     every: float
     timeout: float
     ttl: float
 
-
-class _Claim(NamedTuple):
-    """A reply to AGG.CLAIM."""
-
-    oldest: int  # the oldest and the newest unstored generation, or 0
-    newest: int
-    token: int = 0  # if it is not 0, this worker must store the oldest generation
-    positions: Optional[bytes] = None  # None if the cluster needs those in the database
-    fence: int = 0  # what the guard records for the generation
-    delay: float = 0.0  # until the oldest generation is due, or 0 if that is unknown
+    def transaction(self, cluster: Cluster, wait: Waiter) -> "closing[Transaction]":
+        assert self.connect is not None
+        return closing(Transaction(self.connect, cluster.client.db, cluster.schema.name, wait))
 
 
 class Storer:
@@ -63,9 +61,13 @@ class Storer:
 
     def __init__(self, cluster: Cluster, destination: Destination, loop: Callable[[], Loop]) -> None:
         self.background = Background("aggregator storer", self._step)
+        self.failure = ""  # why storing fails, as last reported
         self._cluster = cluster
         self._destination = destination
         self._loop = loop
+        self._guard = Guard(cluster)
+        self._history = History(cluster)
+        self._check_at = 0.0  # when the start check is due. It is 0 before the first, and infinite during one
         self._process = "aggregator/" + uuid.uuid4().hex  # a full cluster still opens a session with such a name
         self._session = Session(cluster.client, self._process, destination.ttl, cluster.schema.name, None, None)
         self._session.remember(self._process)
@@ -73,7 +75,11 @@ class Storer:
         self._overdue: List[_Attempt] = []
         self._leaving = False
         self._pending: Optional[PendingError] = None  # why leave has failed
-        self._reported = ""
+
+    def abandon(self) -> None:
+        """Stops storing, without asking the cluster what is waiting."""
+        self._leaving = True
+        self.background.nudge()
 
     def leave(self, end: float, patient: bool) -> None:
         """Stops storing. First it stores what is waiting, unless other workers remain to do so.
@@ -85,8 +91,7 @@ class Storer:
         if self._leaving:
             return
 
-        self._leaving = True
-        self.background.nudge()
+        self.abandon()
         pending = f"the rows of {self._cluster.schema.name} are safe in the cluster, but not stored yet"
         if not self._storing.acquire(timeout=min(max(end - now(), 0), threading.TIMEOUT_MAX)):
             self._pending = PendingError(pending)
@@ -95,7 +100,8 @@ class Storer:
         try:
             self._store_rest(end, patient)
         except (PhononError, redis.RedisError) as error:
-            self._pending = PendingError(f"{pending}: {error}")
+            kind = MismatchError if isinstance(error, MismatchError) else PendingError
+            self._pending = kind(f"{pending}: {error}")
             raise self._pending from error.__cause__ or error
         finally:
             self._storing.release()
@@ -120,6 +126,9 @@ class Storer:
                         raise
                 continue
 
+            if not claim.oldest and not self._check_at and self._check_guard(end):
+                continue
+
             all_stored = not 0 < claim.oldest <= last
             left_to_others = now() >= certain or claim.delay and not patient
             if all_stored or left_to_others:
@@ -139,17 +148,19 @@ class Storer:
                 claim = self._claim()
                 if claim.token:
                     self._store(claim, float("inf"))
+                elif not claim.oldest and now() >= self._check_at and self._check_guard(float("inf")):
+                    return 0.0
         except (PhononError, redis.RedisError) as error:
-            if str(error) != self._reported:
+            if str(error) != self.failure:
                 self._cluster.report(error)
-            self._reported = str(error)
+            self.failure = str(error)
             return min(self._destination.every, POLL_INTERVAL)
 
         if claim.token or not claim.oldest:
-            self._reported = ""
+            self.failure = ""
         return 0.0 if claim.token else min(claim.delay or self._destination.every, jitter(POLL_INTERVAL))
 
-    def _claim(self) -> _Claim:
+    def _claim(self) -> Claim:
         options = ["EVERY", milliseconds(self._destination.every), *(["LEAVE"] if self._leaving else [])]
         while True:
             lease = self._session.lease()
@@ -163,12 +174,38 @@ class Storer:
                 continue
 
             if reply[0] == b"claimed":
-                return _Claim(*reply[1:6])
-            return _Claim(oldest=reply[1], newest=reply[2], delay=reply[3] / 1000)
+                return Claim(*reply[1:6])
+            return Claim(oldest=reply[1], newest=reply[2], delay=reply[3] / 1000)
 
-    def _store(self, claim: _Claim, end: float) -> None:
+    def _check_guard(self, end: float) -> bool:
+        """Makes the start check, so that a worker without rows notices another database too.
+
+        Returns whether it has, in which case the cluster may have queued a generation.
+        """
+        if self._destination.connect is None or self._guard.checked:
+            return False
+        ended = Latch()
+
+        def run() -> None:
+            try:
+                with closing(Waiter(self._loop(), self._destination.timeout)) as wait:
+                    with self._destination.transaction(self._cluster, wait) as transaction:
+                        self._guard.check_at_start(abs(transaction.begin()))
+            except BaseException as error:  # no rows depend on it, and their attempts report the cause
+                logger.info("cannot check the guard of the aggregator %s: %r", self._cluster.schema.name, error)
+            finally:
+                self._check_at = now() + CHECK_INTERVAL
+                ended.set()
+
+        self._check_at = float("inf")
+        if not start_thread("aggregator check", run):  # in this thread, nothing would limit its time
+            return False
+        return ended.wait(max(min(CHECK_TIME, end - now()), 0)) and self._guard.checked
+
+    def _store(self, claim: Claim, end: float) -> None:
         """Stores a claimed generation, in a thread of its own, because a call of a driver cannot be cancelled."""
-        attempt = _Attempt(self._cluster, self._destination, claim, self._loop())
+        attempt = _Attempt(self._cluster, self._destination, self._guard, self._history, claim, self._loop())
+        attempt.is_last = self._leaving
         if not start_thread("aggregator store", attempt.run):
             attempt.run()
 
@@ -180,25 +217,30 @@ class Storer:
         if attempt.error is None:
             return
 
-        text = f"{type(attempt.error).__name__}: {attempt.error}"
+        mismatch = isinstance(attempt.error, MismatchError)
+        text = str(attempt.error) if mismatch else f"{type(attempt.error).__name__}: {attempt.error}"
         with suppress(PhononError, redis.RedisError):  # the next claim replaces this one anyway
             self._cluster.client.execute("REF.FAIL", self._cluster.schema.resource, claim.token, _sendable(text))
-        raise PendingError(f"failed to store generation {claim.oldest}: {text}") from attempt.error
+        kind = MismatchError if mismatch else PendingError
+        raise kind(f"failed to store generation {claim.oldest}: {text}") from attempt.error
 
 
 class _Attempt:
     """One attempt to store a generation. Once the claim is lost, the cluster refuses its commands."""
 
-    def __init__(self, cluster: Cluster, destination: Destination, claim: _Claim, loop: Loop) -> None:
+    def __init__(
+        self, cluster: Cluster, destination: Destination, guard: Guard, history: History, claim: Claim, loop: Loop,
+    ) -> None:
+        self.claim = claim
+        self.is_last = False
         self.ended = Latch()
         self.error: Optional[BaseException] = None
         self.deadline = now() + destination.timeout
         self._cluster = cluster
         self._destination = destination
-        self._claim = claim
-        self._loop = loop
-        self._own_loop: Loop = None
-        self._rejected: List[Tuple[bytes, Exception]] = []
+        self._guard = guard
+        self._history = history
+        self._wait = Waiter(loop, destination.timeout)
 
     def run(self) -> None:
         try:
@@ -209,110 +251,77 @@ class _Attempt:
         except BaseException as error:  # also SystemExit, which would end this thread silently
             self.error = self.error or error
         finally:
-            if self._own_loop is not None:
-                self._own_loop.close()
+            self._wait.close()
             self.ended.set()
 
     def _store_guarded(self) -> None:
-        """Reads the rows only while the guard is locked, so that no other attempt is about to reject one of them."""
-        connect, store, _, timeout, _ = self._destination
-        assert connect is not None
-        generation = self._claim.oldest
-        cluster = self._cluster
-        transaction = Transaction(self._wait(connect()), cluster.client.db, cluster.schema.name, self._wait, timeout)
-        try:
-            positions = transaction.begin(generation)
-            if positions is None:
-                for page in self._pages():
-                    self._bisect(page, "", lambda rows, _: transaction.write(store, rows))
-                    self._send_rejections()  # after the commit, a retry would skip them
-                positions = transaction.commit(self._claim.fence, self._claim.positions)
-        finally:
-            transaction.close()
-        self._done(positions if self._claim.positions is None else b"")
+        with self._destination.transaction(self._cluster, self._wait) as transaction:
+            writer = Writer(self._cluster, self._guard, self._history, self, transaction, self._destination.store)
+            positions = writer.run()
+        self._done(positions if self.claim.positions is None else b"")
 
     def _done(self, positions: bytes = b"") -> None:
         try:
-            self._cluster.call("AGG.DONE", self._claim.token, positions)
+            self._cluster.call("AGG.DONE", self.claim.token, positions)
         except redis.ResponseError as error:
             if not is_reply(error, "NOCLAIM"):  # either an earlier attempt has succeeded, or the next claim repeats it
                 raise
 
     def _store_unguarded(self) -> None:
-        """Passes the same rows with an idempotency key in every attempt, so rejections wait for the end."""
-        cluster = self._cluster
-        token = self._claim.token
-        prefix = f"{cluster.client.db}:{cluster.schema.name}:{self._claim.oldest}"
+        """Passes the same rows with an idempotency key in every attempt, so rejections wait for the end.
 
-        def write(rows: List[Row], path: str) -> Optional[Exception]:
+        The order is that of the keys' cells, because an idempotency key must stand for the same rows in every release.
+        """
+        cluster = self._cluster
+        prefix = f"{cluster.client.db}:{cluster.schema.name}:{self.claim.oldest}"
+
+        def write(page: Page, path: str) -> Optional[Exception]:
+            self.renew()
+            rows = [dict(row) for _, row in page]  # store may change them
             try:
                 self._wait(self._destination.store(f"{prefix}:{path}" if path else prefix, rows))
             except PermanentError as error:
                 return error
             return None
 
-        by_key = sorted((row for page in self._pages() for row in page), key=lambda row: row[0])
-        self._bisect(by_key, "", write)
-        if not self._rejected:
+        rejections = bisect(sorted((row for page in self.pages() for row in page), key=lambda row: row[0]), write)
+        if not rejections:
             return self._done()
 
-        commands = [("MULTI",), *self._rejections(), ("AGG.DONE", cluster.schema.resource, token, ""), ("EXEC",)]
-        checked(checked(cluster.pipeline(commands))[-1])
-        self._report_rejections()
+        done = "AGG.DONE", cluster.schema.resource, self.claim.token, ""
+        checked(checked(cluster.pipeline([("MULTI",), *self._commands(rejections), done, ("EXEC",)]))[-1])
+        self._report(rejections)
 
-    def _pages(self) -> Iterator[_Page]:
+    def pages(self) -> Iterator[Page]:
         cursor = b"0"
         while True:
-            cursor, cells = self._cluster.call("AGG.READ", self._claim.token, cursor, *self._cluster.schema.columns)
+            cursor, cells = self._cluster.call("AGG.READ", self.claim.token, cursor, *self._cluster.schema.columns)
+            self.renew()
             yield self._cluster.schema.from_cells(cells)
             if cursor == b"0":
                 return
 
-    def _bisect(self, page: _Page, path: str, write: Callable[[List[Row], str], Optional[Exception]]) -> None:
-        """Writes rows. If write returns a rejection, it halves them until it has found the rows at fault."""
+    def renew(self) -> None:
         if self.error is not None:
             raise self.error
         self.deadline = now() + self._destination.timeout
-        rejection = write([dict(row) for _, row in page], path) if page else None  # store may change its rows
-        if rejection is not None and len(page) == 1:
-            self._rejected.append((page[0][0], rejection))
-        elif rejection is not None:
-            self._bisect(page[:len(page) // 2], path + "0", write)
-            self._bisect(page[len(page) // 2:], path + "1", write)
 
-    def _rejections(self) -> List[Tuple[Any, ...]]:
+    def reject(self, rejections: Rejections) -> None:
+        if rejections:
+            checked(self._cluster.client.persist_all(self._commands(rejections)))
+            self._report(rejections)
+
+    def _commands(self, rejections: Rejections) -> List[Tuple[Any, ...]]:
         resource = self._cluster.schema.resource
-        token = self._claim.token
-        return [("AGG.REJECT", resource, token, key, _sendable(f"{type(error).__name__}: {error}"))
-                for key, error in self._rejected]
+        return [("AGG.REJECT", resource, self.claim.token, key, _sendable(f"{type(error).__name__}: {error}"))
+                for key, error in rejections]
 
-    def _send_rejections(self) -> None:
-        if self._rejected:
-            checked(self._cluster.client.persist_all(self._rejections()))
-            self._report_rejections()
-
-    def _report_rejections(self) -> None:
+    def _report(self, rejections: Rejections) -> None:
         report = DeadLetterError(
-            f"{len(self._rejected)} rejected rows of {self._cluster.schema.name} are dead letters, which "
-            f"'phononctl records' lists. The first error: {self._rejected[0][1]}")
-        report.__cause__ = self._rejected[0][1]
-        self._rejected = []
+            f"{len(rejections)} rejected rows of {self._cluster.schema.name} are dead letters, which "
+            f"'phononctl records' lists. The first error: {rejections[0][1]}")
+        report.__cause__ = rejections[0][1]
         self._cluster.report(report)
-
-    def _wait(self, result: Any) -> Any:
-        """Returns the result of an awaitable, which runs in the application's event loop if there is one."""
-        if not inspect.isawaitable(result):
-            return result
-        limited = _within(result, self._destination.timeout)
-        if self._own_loop is None and self._loop is not None and self._loop.is_running():
-            future = asyncio.run_coroutine_threadsafe(limited, self._loop)
-            return future.result(2 * self._destination.timeout)  # the loop may have stopped
-        self._own_loop = self._own_loop or asyncio.new_event_loop()
-        return self._own_loop.run_until_complete(limited)
-
-
-async def _within(result: Awaitable[Any], seconds: float) -> Any:
-    return await asyncio.wait_for(result, seconds)
 
 
 def _sendable(text: str) -> bytes:

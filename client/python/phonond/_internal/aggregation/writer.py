@@ -1,0 +1,223 @@
+"""Writes a generation under the guard, and finds the rows that the database rejects.
+
+A row whose error is known to concern it is found by bisection with savepoints, inside the one transaction. After any
+other error that may be a row's, probes find it: transactions that call store on some rows, and always roll back.
+"""
+
+import random
+from typing import Callable, Dict, Iterator, List, Optional, Protocol, Tuple
+
+from ...exceptions import ConfigError
+from ..runtime.clock import now
+from .cluster import Cluster
+from .drivers import unwrapped
+from .guard import Claim, Guard
+from .rows import Page, Row, in_key_order
+from .sql import Store, Transaction, UnexplainedError
+
+# How many rows are tried as the control: in all, and of the claimed generation.
+CONTROLS, OWN_CONTROLS = 8, 5
+
+# How long there are no probes after some that explained nothing, in seconds. The pause doubles.
+FIRST_PAUSE, LONGEST_PAUSE = 1.0, 30.0
+
+Rejections = List[Tuple[bytes, Exception]]
+
+
+class Attempt(Protocol):
+    claim: Claim
+    is_last: bool  # whether the process is about to end
+
+    def pages(self) -> Iterator[Page]: ...
+    def reject(self, rejections: Rejections) -> None: ...
+
+    def renew(self) -> None:
+        """Gives the next call of store its time, or raises if the attempt has been abandoned."""
+
+
+class History:
+    """What one process has seen of store."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        self.probe_at = 0.0
+        self._pause = FIRST_PAUSE
+        self._cluster = cluster
+        self._inside = self._outside = False
+
+    def writes_outside(self) -> bool:
+        """Whether a rollback cannot undo store. One that has ever used the transaction may just be skipping rows."""
+        return self._outside and not self._inside
+
+    def note_call(self, used: bool, error: Optional[Exception]) -> None:
+        """A call that fails may not have reached its first statement, unless an ORM has passed on a driver's error."""
+        self._inside |= used
+        if self._inside or self._outside or error is not None and unwrapped(error) is error:
+            return
+        self._outside = True
+        self._cluster.report(ConfigError(
+            "store has not used its cursor. Whatever it writes in another way is outside the transaction of "
+            f"{self._cluster.schema.name}, and counts again in each retry. Write through the cursor, or, for Django's "
+            "ORM, let connect return Django's connection"))
+
+    def note_futile_probes(self) -> None:
+        self.probe_at = now() + self._pause
+        self._pause = min(2 * self._pause, LONGEST_PAUSE)
+
+    def note_stored(self) -> None:
+        self.probe_at = 0.0
+        self._pause = FIRST_PAUSE
+
+
+class _AlreadyStored(Exception):
+    """The guard covers the claimed generation."""
+
+
+class Writer:
+    """The work of one attempt in the database."""
+
+    def __init__(
+        self, cluster: Cluster, guard: Guard, history: History, attempt: Attempt, transaction: Transaction,
+        store: Store,
+    ) -> None:
+        self._cluster = cluster
+        self._guard = guard
+        self._history = history
+        self._attempt = attempt
+        self._transaction = transaction
+        self._store = store
+        self._culprits: Dict[bytes, Exception] = {}  # the rows that probes have found at fault
+
+    def run(self) -> bytes:
+        """Returns the sources' positions in the database, once that holds the generation."""
+        try:
+            self._store_all()
+        except _AlreadyStored:
+            pass
+        self._guard.note_stored()
+        self._history.note_stored()
+        return self._transaction.positions
+
+    def _store_all(self) -> None:
+        """Repeats a failed transaction once. Then it goes on for as long as probes find further rows at fault."""
+        repeated = False
+        while (error := self._commit()) is not None:
+            paused = now() < self._history.probe_at and not self._attempt.is_last
+            if paused or self._history.writes_outside():
+                raise error
+            if repeated and not self._find_culprits():
+                self._history.note_futile_probes()
+                raise error
+            repeated = True
+
+    def _begin(self) -> None:
+        self._attempt.renew()
+        claim = self._attempt.claim
+        generation = self._transaction.begin()
+        if generation == -claim.oldest:
+            raise ConfigError(
+                f"store has committed the transaction, so generation {claim.oldest} may be partly stored. Remove the "
+                "commit or DDL from store. Then drop that generation with 'phononctl records drop', or, to store all "
+                f"of it, set the generation in phonond_aggregators to {claim.oldest - 1}")
+        if self._guard.covers(claim, abs(generation), self._transaction.positions):
+            raise _AlreadyStored
+        self._transaction.set_guard(-claim.oldest)  # until the commit has seen all rows
+
+    def _commit(self) -> Optional[Exception]:
+        """Stores the generation in one transaction, or returns an error that a row may have caused.
+
+        It reads the rows only while the guard is locked, so that no other attempt is about to reject one of them.
+        """
+        self._begin()
+        try:
+            for page in self._attempt.pages():
+                rejections = [(key, self._culprits[key]) for key, _ in page if key in self._culprits]
+                rejections += bisect(self._without_culprits(page), lambda rows, _: self._write_or_reject(rows))
+                self._attempt.reject(rejections)  # after the commit, a retry would skip them
+            self._transaction.commit(self._attempt.claim.fence, self._attempt.claim.positions)
+        except UnexplainedError as failure:
+            self._transaction.rollback()
+            return failure.error
+        return None
+
+    def _without_culprits(self, page: Page) -> Page:
+        return in_key_order([row for row in page if row[0] not in self._culprits])
+
+    def _write_or_reject(self, rows: Page) -> Optional[Exception]:
+        rejection = self._write(rows)
+        if rejection is not None and len(rows) > 1 and self._history.writes_outside():
+            raise rejection
+        return rejection
+
+    def _write(self, rows: Page) -> Optional[Exception]:
+        self._attempt.renew()
+        try:
+            rejection = self._transaction.write(self._store, [dict(row) for _, row in rows])  # store may change them
+        except UnexplainedError as failure:
+            self._history.note_call(self._transaction.used, failure.error)
+            raise
+        self._history.note_call(self._transaction.used, rejection)
+        return rejection
+
+    def _find_culprits(self) -> bool:
+        """Looks for rows that fail alone while a control succeeds, and returns whether it has found any."""
+        control = self._find_control()
+        if not control:
+            return False
+
+        def probe(rows: Page, _: str) -> Optional[Exception]:
+            error = self._probe(rows)
+            if error is not None and len(rows) == 1 and (general := self._probe(control)) is not None:
+                self._history.note_futile_probes()
+                raise general
+            return error
+
+        known = len(self._culprits)
+        for page in self._attempt.pages():
+            self._culprits.update(bisect(self._without_culprits(page), probe))
+        return len(self._culprits) > known
+
+    def _find_control(self) -> Page:
+        """Returns one row that store writes without an error, or none."""
+        for row in self._candidates():
+            if self._history.writes_outside():
+                break
+            if self._probe([row]) is None and self._transaction.used:
+                return [row]
+        return []
+
+    def _candidates(self) -> Iterator[Tuple[bytes, Row]]:
+        """The sample is random, so that a later attempt tries other rows."""
+        page = self._without_culprits(next((page for page in self._attempt.pages() if page), []))
+        own = random.sample(page, min(len(page), OWN_CONTROLS))
+        yield from own
+
+        schema = self._cluster.schema
+        failed = {key for key, _ in own}
+        later = schema.from_cells(self._cluster.call_if_supported("AGG.PEEK", *schema.columns) or [])
+        random.shuffle(later)
+        yield from sorted(later, key=lambda row: row[0] in failed)[:CONTROLS - len(own)]
+
+    def _probe(self, rows: Page) -> Optional[Exception]:
+        """Returns the error that a transaction with these rows would have."""
+        self._begin()
+        error: Optional[Exception]
+        try:
+            error = self._transaction.rehearse(lambda: self._write(rows))
+        except UnexplainedError as failure:
+            error = failure.error
+        self._transaction.rollback()
+        return error
+
+
+def bisect(rows: Page, write: Callable[[Page, str], Optional[Exception]], path: str = "") -> Rejections:
+    """Writes rows. If write returns a rejection, it halves them until it has found the rows at fault.
+
+    :param write: also gets the path of halves that leads to its rows, such as "01"
+    """
+    rejection = write(rows, path) if rows else None
+    if rejection is None:
+        return []
+    if len(rows) == 1:
+        return [(rows[0][0], rejection)]
+    half = len(rows) // 2
+    return bisect(rows[:half], write, path + "0") + bisect(rows[half:], write, path + "1")
