@@ -2,6 +2,7 @@
 
 import glob
 import os
+import socket
 import subprocess
 import tempfile
 import unittest
@@ -15,6 +16,12 @@ def _directory(case: unittest.TestCase) -> str:
     case.addCleanup(directory.cleanup)
     os.chmod(directory.name, 0o777)
     return directory.name
+
+
+def _listens(path: str) -> bool:
+    """A socket's file exists before the server listens on it."""
+    with socket.socket(socket.AF_UNIX) as probe:
+        return probe.connect_ex(path) == 0
 
 
 def start_postgres(case: unittest.TestCase) -> Dict[str, Any]:
@@ -40,7 +47,7 @@ def start_pgbouncer(case: unittest.TestCase, postgres: Dict[str, Any]) -> Dict[s
     server = subprocess.Popen(["/usr/sbin/pgbouncer", "-q", file.name], user="postgres" if os.geteuid() == 0 else None)
     case.addCleanup(server.wait)
     case.addCleanup(server.kill)
-    until(lambda: os.path.exists(directory + "/.s.PGSQL.5432"), "PgBouncer")
+    until(lambda: _listens(directory + "/.s.PGSQL.5432"), "PgBouncer")
     return {**postgres, "host": directory}
 
 
@@ -54,5 +61,5 @@ def start_mariadb(case: unittest.TestCase) -> Dict[str, Any]:
          *(["--user=root"] if os.geteuid() == 0 else [])], stderr=subprocess.DEVNULL)
     case.addCleanup(server.wait)
     case.addCleanup(server.kill)
-    until(lambda: os.path.exists(directory + "/socket"), "MariaDB")
+    until(lambda: _listens(directory + "/socket"), "MariaDB")
     return {"unix_socket": directory + "/socket", "database": "test"}
