@@ -179,6 +179,28 @@ func TestWorkersThatStartTogetherCreateTheGuardWithoutAnError(t *testing.T) {
 	})
 }
 
+const createGuard = `CREATE TABLE phonond_aggregators (
+    db INTEGER, name TEXT, generation BIGINT, positions TEXT, PRIMARY KEY (db, name))`
+
+func TestWorkerThatLosesTheRaceToCreateTheGuardReportsNoError(t *testing.T) {
+	d := newPostgres(t)
+	winner, err := d.Begin()
+	check(t, err)
+	defer winner.Rollback()
+	_, err = winner.Exec(createGuard)
+	check(t, err)
+	w := d.start(t, time.Millisecond, d.store)
+	until(t, func() error {
+		const waiting = "SELECT pid FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND datname = current_database()"
+		return d.QueryRow(waiting).Scan(new(int))
+	})
+	check(t, winner.Commit())
+	w.add("/")
+	until(t, func() error { return equal(totals(t, d.DB)["/"], 1) })
+	check(t, w.Close(t.Context()))
+	check(t, equal(fmt.Sprint(w.reported(nil)), "[]"))
+}
+
 func TestFailureToLockTheGuardNamesItsCause(t *testing.T) {
 	owner := newPostgres(t)
 	role := "r" + strings.ToLower(owner.name)
@@ -191,8 +213,7 @@ func TestFailureToLockTheGuardNamesItsCause(t *testing.T) {
 
 	attempt := func() error { return d.start(t, time.Hour, d.store).Close(t.Context()) } // it ignores the backoff
 	wantError(t, attempt(), client.ErrPending, "create the table.*permission denied for schema")
-	owner.exec(t, "CREATE TABLE phonond_aggregators "+
-		"(db INTEGER, name TEXT, generation BIGINT, positions TEXT, PRIMARY KEY (db, name))")
+	owner.exec(t, createGuard)
 	const cause = "lock the row in phonond_aggregators.*permission denied for table"
 	wantError(t, attempt(), client.ErrPending, cause)
 
