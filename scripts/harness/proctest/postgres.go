@@ -33,6 +33,12 @@ func StartPostgres(ctx context.Context, flags ...string) (*Postgres, error) {
 		return nil, fmt.Errorf("PostgreSQL is needed: %w", err)
 	}
 	p := &Postgres{bin: filepath.Dir(initdb), flags: flags}
+	return p.create(ctx, "initdb", "--pgdata=data", "--username=postgres", "--auth=trust", "--encoding=UTF8",
+		"--no-locale", "--no-sync")
+}
+
+// create runs a program that fills the directory "data", and starts the server on it.
+func (p *Postgres) create(ctx context.Context, program string, args ...string) (_ *Postgres, err error) {
 	p.Addr, err = FreeAddr()
 	if err != nil {
 		return nil, err
@@ -45,8 +51,7 @@ func StartPostgres(ctx context.Context, flags ...string) (*Postgres, error) {
 		err = Run(exec.CommandContext(ctx, "chown", "postgres", p.dir))
 	}
 	if err == nil {
-		err = Run(p.command("initdb", "--pgdata=data", "--username=postgres", "--auth=trust", "--encoding=UTF8",
-			"--no-locale", "--no-sync"))
+		err = Run(p.command(program, args...))
 	}
 	if err == nil {
 		err = p.Start(ctx)
@@ -85,6 +90,22 @@ func (p *Postgres) Query(ctx context.Context, statements string) (string, error)
 	return strings.TrimSpace(string(out)), nil
 }
 
+// Copy dumps a database, and restores it into another one.
+func (p *Postgres) Copy(ctx context.Context, from, to string) error {
+	if err := Run(p.command("pg_dump", "--format=custom", "--no-sync", "--file="+to+".dump", p.URL(from))); err != nil {
+		return err
+	}
+	return Run(p.command("pg_restore", "--dbname="+p.URL(to), to+".dump"))
+}
+
+// ReplaceWith stops both servers, and restarts this one with the data of the other, which gets this one's in exchange.
+func (p *Postgres) ReplaceWith(ctx context.Context, other *Postgres) error {
+	p.Crash()
+	other.Crash()
+	p.dir, other.dir = other.dir, p.dir
+	return p.Start(ctx)
+}
+
 // Start restarts a stopped server, and waits until it accepts connections.
 func (p *Postgres) Start(ctx context.Context) error {
 	host, port, err := net.SplitHostPort(p.Addr)
@@ -112,7 +133,7 @@ func (p *Postgres) Start(ctx context.Context) error {
 			return nil
 		default:
 		}
-		if err == nil && !strings.Contains(string(text), "ready to accept connections") {
+		if err == nil && !strings.Contains(string(text), "ready to accept") {
 			err = fmt.Errorf("PostgreSQL is not ready:\n%s", text)
 		}
 		return err

@@ -9,6 +9,7 @@
 //   - the totals differ from those of the source's events up to its final position;
 //   - a worker's own events are not stored once, in full up to its last flush, unless the cluster has lost state;
 //   - a key is written more often than once per interval;
+//   - a database that is behind, or another cluster's, is written before an operator has run the command in the error;
 //   - a worker crashes, or a limit that the trial states is exceeded.
 package aggregating
 
@@ -25,6 +26,7 @@ import (
 // lab is what all trials share.
 type lab struct {
 	trialenv.Options
+	ctl      string // the path of phononctl
 	cluster  *proctest.Cluster
 	postgres *proctest.Postgres
 }
@@ -45,6 +47,10 @@ func Run(ctx context.Context, o trialenv.Options) (selected int, err error) {
 		return 0, nil
 	}
 	if err := l.BuildWorker(ctx, "aggregating"); err != nil {
+		return len(plan), err
+	}
+	l.ctl, err = proctest.BuildPhononctl(ctx, l.Dir)
+	if err != nil {
 		return len(plan), err
 	}
 	l.cluster, err = l.StartCluster(ctx)

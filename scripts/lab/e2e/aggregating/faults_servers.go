@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"syscall"
 	"time"
 
@@ -31,7 +32,7 @@ func (t *trial) outage(ctx context.Context) error {
 	if t.Short {
 		d = shortOutageTime
 	}
-	t.postgres.Crash()
+	t.db.server.Crash()
 	proctest.Sleep(ctx, d/3)
 	var pids []int
 	early := map[*worker]int64{}
@@ -51,7 +52,7 @@ func (t *trial) outage(ctx context.Context) error {
 		}
 	}
 	position, positionErr := t.position(ctx)
-	if err := errors.Join(err, positionErr, t.postgres.Start(ctx)); err != nil {
+	if err := errors.Join(err, positionErr, t.db.server.Start(ctx)); err != nil {
 		return err
 	}
 	began := time.Now()
@@ -78,23 +79,23 @@ func (w *worker) residentBytes() int64 {
 
 // slow makes each generation take several intervals.
 func (t *trial) slow(ctx context.Context) error {
-	if err := t.exec(ctx, `CREATE FUNCTION delay() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(0.01); RETURN NEW; END';
+	if err := t.db.exec(ctx, `CREATE FUNCTION delay() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(0.01); RETURN NEW; END';
 		CREATE TRIGGER delay BEFORE INSERT ON totals FOR EACH ROW EXECUTE FUNCTION delay()`); err != nil {
 		return err
 	}
-	return errors.Join(t.awaitProgress(ctx), t.awaitProgress(ctx), t.exec(ctx, "DROP TRIGGER delay ON totals"))
+	return errors.Join(t.awaitProgress(ctx), t.awaitProgress(ctx), t.db.exec(ctx, "DROP TRIGGER delay ON totals"))
 }
 
 // hung locks the table, and suspends the process that accepts connections. Only the deadline ends an attempt.
 func (t *trial) hung(ctx context.Context) error {
-	return t.connect(ctx, t.database(), func(conn *pgx.Conn) error {
+	return t.db.connect(ctx, func(conn *pgx.Conn) error {
 		if _, err := conn.Exec(ctx, "BEGIN; LOCK TABLE totals"); err != nil {
 			return err
 		}
-		if err := t.postgres.Signal(syscall.SIGSTOP); err != nil {
+		if err := t.db.server.Signal(syscall.SIGSTOP); err != nil {
 			return err
 		}
-		defer t.postgres.Signal(syscall.SIGCONT)
+		defer t.db.server.Signal(syscall.SIGCONT)
 		return t.awaitFailures(ctx, 4)
 	})
 }
@@ -116,7 +117,7 @@ func (t *trial) awaitFailures(ctx context.Context, attempts int64) error {
 
 // lateCommit blocks a COMMIT, which no cancellation interrupts, until the generation has been tried again.
 func (t *trial) lateCommit(ctx context.Context) error {
-	return t.connect(ctx, t.database(), func(conn *pgx.Conn) error {
+	return t.db.connect(ctx, func(conn *pgx.Conn) error {
 		// The guard makes constraints immediate, so its last update defers this one again.
 		if _, err := conn.Exec(ctx, `SELECT pg_advisory_lock(1);
 			CREATE TABLE commits (n int);
@@ -140,7 +141,7 @@ func (t *trial) full(ctx context.Context) error {
 			return err
 		})
 	}
-	t.postgres.Crash()
+	t.db.server.Crash()
 	if err := errors.Join(t.awaitFailures(ctx, 2), limit("1")); err != nil {
 		return err
 	}
@@ -158,7 +159,7 @@ func (t *trial) full(ctx context.Context) error {
 		}
 	}
 	position, err := t.position(ctx)
-	return errors.Join(err, t.postgres.Start(ctx), t.awaitStored(ctx, position), limit("0"))
+	return errors.Join(err, t.db.server.Start(ctx), t.awaitStored(ctx, position), limit("0"))
 }
 
 // recovery recovers the cluster from a node that has missed generations which the database has stored.
@@ -192,4 +193,20 @@ func (t *trial) rebuilt(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, proctest.Timeout)
 	defer cancel()
 	return t.cluster.Start(ctx)
+}
+
+// restored restores a new cluster from a backup that lacks generations which the database has stored.
+func (t *trial) restored(ctx context.Context) error {
+	backup := filepath.Join(t.cluster.Dir(), "backup")
+	if _, err := t.phononctl(ctx, "backup", backup); err != nil {
+		return err
+	}
+	err := errors.Join(t.awaitProgress(ctx), t.awaitProgress(ctx), t.eachWorker((*worker).kill), t.rebuilt(ctx))
+	if err != nil {
+		return err
+	}
+	if _, err := t.phononctl(ctx, "restore", backup); err != nil {
+		return err
+	}
+	return errors.Join(t.eachWorker((*worker).start), t.awaitProgress(ctx), t.undisturbed(ctx))
 }

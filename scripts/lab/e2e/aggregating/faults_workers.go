@@ -15,41 +15,6 @@ import (
 	"phonond/scripts/lab/e2e/trialenv"
 )
 
-// kind describes a trial. When its scenario returns, the fault is over.
-type kind struct {
-	name     string
-	scenario func(*trial, context.Context) error
-	every    time.Duration // the interval; 0 for [defaultInterval]
-
-	short                   bool // it is part of a short run
-	ownPostgres, ownCluster bool // the scenario stops the servers
-	losesState              bool // the cluster loses events without a source, and dead letters
-}
-
-var trials = []kind{
-	{name: "outage", scenario: (*trial).outage, every: 2 * time.Second, ownPostgres: true, short: true},
-	{name: "kill", scenario: atEachPoint(kill), short: true},
-	{name: "stop", scenario: atEachPoint(suspend)},
-	{name: "interrupt", scenario: atEachPoint(interrupt(os.Interrupt))},
-	{name: "cut+interrupt", scenario: atEachPoint(cut, interrupt(os.Interrupt))},
-	{name: "exit", scenario: atEachPoint(interrupt(syscall.SIGTERM))},
-	{name: "handler", scenario: atEachPoint(flushInHandler)},
-	{name: "cut", scenario: atEachPoint(cut)},
-	{name: "late", scenario: atEachPoint(delayRequest)},
-	{name: "session", scenario: atEachPoint(closeSession)},
-	{name: "cut+session", scenario: atEachPoint(closeSession, cut), short: true},
-	{name: "partition", scenario: atEachPoint(partition)},
-	{name: "nodelist", scenario: atEachPoint(deleteNodelist)},
-	{name: "cut+nodelist", scenario: atEachPoint(deleteNodelist, cut)},
-	{name: "leader", scenario: atEachPoint(killLeader), ownCluster: true},
-	{name: "slow", scenario: (*trial).slow},
-	{name: "hung", scenario: (*trial).hung, ownPostgres: true},
-	{name: "commit", scenario: (*trial).lateCommit},
-	{name: "full", scenario: (*trial).full, ownCluster: true, ownPostgres: true},
-	{name: "recovery", scenario: (*trial).recovery, ownCluster: true, losesState: true, short: true},
-	{name: "rebuilt", scenario: (*trial).rebuilt, ownCluster: true, losesState: true},
-}
-
 // injection is a fault of a worker whose message is paused.
 type injection struct {
 	*worker
@@ -63,7 +28,7 @@ type injection struct {
 type action func(context.Context, *injection) error
 
 // The commit lies between AGG.REJECT and AGG.DONE.
-var commands = []string{"AGG.ADD", "AGG.CLAIM", "AGG.READ", "AGG.REJECT", "AGG.DONE"}
+var commands = []string{"AGG.ADD", "AGG.CLAIM", "AGG.CHECK", "AGG.READ", "AGG.REJECT", "AGG.DONE"}
 
 // atEachPoint returns a scenario that injects a fault before and after each command of each worker.
 func atEachPoint(actions ...action) func(*trial, context.Context) error {

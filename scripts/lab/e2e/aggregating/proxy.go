@@ -11,7 +11,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"phonond/scripts/harness/proctest"
 	"phonond/scripts/harness/respclient"
 )
 
@@ -62,6 +61,14 @@ func (t *trap) awaitsOther(w *worker) bool {
 	return t.worker != nil && t.worker != w
 }
 
+// yields reports whether the worker's claims must wait, because another worker is to get a generation.
+func (w *worker) yields() bool {
+	if sole := w.trial.sole.Load(); sole != nil {
+		return sole != w
+	}
+	return w.trial.trap.awaitsOther(w)
+}
+
 // proxy relays a worker's connections to random nodes.
 type proxy struct {
 	worker      *worker
@@ -76,14 +83,14 @@ func startProxy(w *worker) (*proxy, error) {
 	if err != nil {
 		return nil, err
 	}
-	p, nodes := &proxy{worker: w, listener: listener}, proctest.Addrs(w.trial.cluster.Nodes())
+	p := &proxy{worker: w, listener: listener}
 	go func() {
 		for {
 			conn, err := listener.Accept()
 			if err != nil {
 				return
 			}
-			go p.relay(conn, nodes[rand.IntN(len(nodes))])
+			go p.relay(conn, w.nodes[rand.IntN(len(w.nodes))])
 		}
 	}()
 	return p, nil
@@ -135,7 +142,7 @@ func (p *proxy) relay(worker net.Conn, addr string) {
 		name := strings.ToUpper(args[0])
 		if name == "AGG.CLAIM" {
 			p.session.Store(args[4])
-			for trap.awaitsOther(p.worker) { // that worker must get a generation
+			for p.worker.yields() {
 				time.Sleep(10 * time.Millisecond)
 			}
 		}

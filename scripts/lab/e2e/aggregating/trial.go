@@ -10,9 +10,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
-
-	"github.com/jackc/pgx/v5"
 
 	"phonond/redisproto/resp"
 	"phonond/scripts/harness/proctest"
@@ -26,8 +25,6 @@ const (
 	rejectedKey = "0"
 )
 
-const schema = `CREATE TABLE totals (key text PRIMARY KEY, n bigint, total bigint, writes bigint, CONSTRAINT poison CHECK (key <> '` + rejectedKey + `'))`
-
 // defaultInterval is several times as long as a worker's pause between flushes, so that the bound on writes means something.
 const defaultInterval = 400 * time.Millisecond
 
@@ -36,11 +33,13 @@ type trial struct {
 	*lab
 	kind
 
-	cluster  *proctest.Cluster  // the lab's, unless ownCluster is set
-	postgres *proctest.Postgres // the lab's, unless ownPostgres is set
-	workers  []*worker
-	trap     trap
-	began    time.Time
+	cluster *proctest.Cluster // the lab's, unless ownCluster is set
+	db      database          // on the lab's server, unless ownPostgres is set
+	workers []*worker
+	started []*worker              // also those of another cluster or release
+	sole    atomic.Pointer[worker] // if it is set, the claims of all other workers wait
+	trap    trap
+	began   time.Time
 	// earlyEnds counts what may end a generation before its interval is over: a worker that leaves, and lost state.
 	earlyEnds int
 	notes     []string
@@ -55,28 +54,28 @@ func (t *trial) run(ctx context.Context) (err error) {
 		}
 		defer t.cluster.Close()
 	}
-	t.postgres = t.lab.postgres
+	t.db = database{t.lab.postgres, strings.ReplaceAll(t.name, "+", "_")}
 	if t.ownPostgres {
-		t.postgres, err = proctest.StartPostgres(ctx)
+		t.db.server, err = proctest.StartPostgres(ctx)
 		if err != nil {
 			return err
 		}
-		defer t.postgres.Close()
+		defer t.db.server.Close()
 	}
-	if err := cmp.Or(t.execIn(ctx, "postgres", `CREATE DATABASE "`+t.database()+`"`), t.exec(ctx, schema)); err != nil {
+	if err := t.db.create(ctx); err != nil {
 		return err
 	}
 	t.began, t.every = time.Now(), cmp.Or(t.every, defaultInterval)
-	for _, client := range []string{"go", "python", "asyncio"} {
-		w, err := t.newWorker(client)
-		if err != nil {
-			return err
+	defer func() {
+		for _, w := range t.started {
+			w.close()
 		}
-		defer w.close()
-		t.workers = append(t.workers, w)
+	}()
+	if t.begin == nil {
+		t.begin = (*trial).startOwnWorkers
 	}
 	steps := []func(*trial, context.Context) error{
-		(*trial).awaitProgress, t.scenario, (*trial).awaitProgress, (*trial).finish, (*trial).check,
+		t.begin, (*trial).awaitProgress, t.scenario, (*trial).awaitProgress, (*trial).finish, (*trial).check,
 	}
 	for _, step := range steps {
 		if err := step(t, ctx); err != nil {
@@ -86,42 +85,24 @@ func (t *trial) run(ctx context.Context) (err error) {
 	return nil
 }
 
-func (t *trial) database() string { return strings.ReplaceAll(t.name, "+", "_") }
-
-func (t *trial) connect(ctx context.Context, database string, use func(*pgx.Conn) error) error {
-	conn, err := pgx.Connect(ctx, t.postgres.URL(database))
-	if err != nil {
-		return err
-	}
-	defer conn.Close(ctx)
-	return use(conn)
+// setup returns that of the trial's own workers.
+func (t *trial) setup() setup {
+	return setup{env: t.Options, nodes: proctest.Addrs(t.cluster.Nodes()), db: t.db}
 }
 
-func (t *trial) execIn(ctx context.Context, database, statements string) error {
-	return t.connect(ctx, database, func(conn *pgx.Conn) error {
-		_, err := conn.Exec(ctx, statements)
-		return err
-	})
+func (t *trial) startOwnWorkers(context.Context) (err error) {
+	t.workers, err = t.startWorkers(t.setup())
+	return err
 }
 
-func (t *trial) exec(ctx context.Context, statements string) error {
-	return t.execIn(ctx, t.database(), statements)
+func (t *trial) eachWorker(do func(*worker) error) error {
+	return proctest.Parallel(len(t.workers), func(i int) error { return do(t.workers[i]) })
 }
 
-type total struct{ N, Total, Writes int64 }
-
-func (t *trial) totals(ctx context.Context) (map[string]total, error) {
-	totals := map[string]total{}
-	return totals, t.connect(ctx, t.database(), func(conn *pgx.Conn) error {
-		var key string
-		var row total
-		rows, _ := conn.Query(ctx, "SELECT key, n, total, writes FROM totals") // ForEachRow returns the error
-		_, err := pgx.ForEachRow(rows, []any{&key, &row.N, &row.Total, &row.Writes}, func() error {
-			totals[key] = row
-			return nil
-		})
-		return err
-	})
+// quitWorkers has the workers close, the last of which must store all that is left.
+func (t *trial) quitWorkers(ctx context.Context) error {
+	t.earlyEnds += len(t.workers)
+	return t.eachWorker(func(w *worker) error { return w.quit(ctx) })
 }
 
 // call sends a command to a running node.
@@ -138,12 +119,17 @@ func (t *trial) await(ctx context.Context, cond func() error) error {
 	}
 }
 
+func (t *trial) readPosition() (int64, error) {
+	v, err := t.call("AGG.POSITION", t.name, source)
+	if err != nil {
+		return 0, err
+	}
+	return strconv.ParseInt(v.Str, 10, 64)
+}
+
 func (t *trial) position(ctx context.Context) (position int64, _ error) {
-	err := t.await(ctx, func() error {
-		v, err := t.call("AGG.POSITION", t.name, source)
-		if err == nil {
-			position, err = strconv.ParseInt(v.Str, 10, 64)
-		}
+	err := t.await(ctx, func() (err error) {
+		position, err = t.readPosition()
 		return err
 	})
 	return position, err
@@ -163,21 +149,14 @@ func (t *trial) awaitProgress(ctx context.Context) error {
 	return t.awaitStored(ctx, position+sourceKeys)
 }
 
-// awaitStored waits until the database has the source's events up to a position, judging by one key.
+// awaitStored waits until the database has the source's events up to a position.
 func (t *trial) awaitStored(ctx context.Context, position int64) error {
-	return t.await(ctx, func() error {
-		totals, err := t.totals(ctx)
-		if want := expected(1, position); err == nil && totals["1"].N < want.N {
-			err = fmt.Errorf("the database has %d events of the key 1, want %d", totals["1"].N, want.N)
-		}
-		return err
-	})
+	return t.await(ctx, func() error { return t.db.has(ctx, position) })
 }
 
-// finish repairs the database and retries the dead letters. Then it has the workers close, the last of which must store
-// all that is left.
+// finish repairs the database and retries the dead letters. Then it has the workers close.
 func (t *trial) finish(ctx context.Context) error {
-	if err := t.exec(ctx, "ALTER TABLE totals DROP CONSTRAINT poison"); err != nil {
+	if err := t.db.exec(ctx, "ALTER TABLE totals DROP CONSTRAINT poison"); err != nil {
 		return err
 	}
 	if err := t.awaitProgress(ctx); err != nil { // any attempt that has seen the constraint is over
@@ -187,14 +166,18 @@ func (t *trial) finish(ctx context.Context) error {
 	letters.Elems = slices.DeleteFunc(letters.Elems, func(v resp.Value) bool {
 		return v.Field("resource").Str != t.name
 	})
-	if err != nil || len(letters.Elems) != 1 || letters.Elems[0].Field("key").Str != rejectedKey {
+	isOther := func(v resp.Value) bool { return v.Field("key").Str != rejectedKey }
+	// A cluster that has lost its index of dead letters begins another one for the same key.
+	wrongNumber := len(letters.Elems) == 0 || len(letters.Elems) > 1 && !t.losesState
+	if err != nil || wrongNumber || slices.ContainsFunc(letters.Elems, isOther) {
 		return errors.Join(err, fmt.Errorf("want one dead letter for the key %s, got %v", rejectedKey, letters))
 	}
-	if _, err := t.call("REF.RETRY", t.name, fmt.Sprint(letters.Elems[0].Field("generation").Int)); err != nil {
-		return err
+	for _, letter := range letters.Elems {
+		if _, err := t.call("REF.RETRY", t.name, fmt.Sprint(letter.Field("generation").Int)); err != nil {
+			return err
+		}
 	}
-	t.earlyEnds += len(t.workers)
-	return proctest.Parallel(len(t.workers), func(i int) error { return t.workers[i].quit(ctx) })
+	return t.quitWorkers(ctx)
 }
 
 // expected returns the totals of a key of the source.
@@ -208,7 +191,7 @@ func expected(key, position int64) (want total) {
 
 func (t *trial) check(ctx context.Context) error {
 	position, err1 := t.position(ctx)
-	totals, err2 := t.totals(ctx)
+	totals, err2 := t.db.totals(ctx)
 	if err := cmp.Or(err1, err2); err != nil {
 		return err
 	}
@@ -217,12 +200,12 @@ func (t *trial) check(ctx context.Context) error {
 		name := fmt.Sprint(key)
 		got, want := totals[name], expected(key, position)
 		differs := got.N != want.N || got.Total != want.Total
-		mayBeLost := t.losesState && name == rejectedKey
+		mayBeLost := t.losesState && name == rejectedKey && got.N < want.N
 		if differs && !mayBeLost {
 			wrong = append(wrong, fmt.Errorf("the key %s is %+v at position %d, want %+v", name, got, position, want))
 		}
 	}
-	for _, w := range t.workers {
+	for _, w := range t.started {
 		for _, run := range w.runs {
 			if got := totals[run.key]; (got.N < run.flushed.Load() || got.Total != got.N*(got.N+1)/2) && !t.losesState {
 				wrong = append(wrong, fmt.Errorf("the key %s is %+v, want the first %d events or more", run.key, got, run.flushed.Load()))
@@ -250,8 +233,8 @@ func (t *trial) summary() string { return strings.Join(t.notes, "; ") }
 
 func (t *trial) logs() string {
 	var b strings.Builder
-	for _, w := range t.workers {
-		fmt.Fprintf(&b, "--- log of %s\n%s\n", w.client, w.logTail())
+	for _, w := range t.started {
+		fmt.Fprintf(&b, "--- log of %s\n%s\n", w, w.logTail())
 	}
 	return b.String()
 }

@@ -9,20 +9,35 @@ import (
 	"io"
 	"os"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"syscall"
 
 	"phonond/scripts/harness/proctest"
+	"phonond/scripts/lab/e2e/trialenv"
 )
+
+var clients = []string{"go", "python", "asyncio"}
+
+// setup is what a set of workers runs, and on which servers.
+type setup struct {
+	env   trialenv.Options // has the clients' release
+	label string           // tells the workers of another cluster or release from the trial's own
+	nodes []string
+	db    database
+	flags []string
+}
 
 // worker is a process from the directory worker, which is restarted whenever a fault ends it. It adds events until it
 // gets SIGINT or SIGTERM, and then closes its aggregator. After each flush, it prints how many events of its own it has
 // added.
 type worker struct {
+	setup
 	trial   *trial
 	client  string
 	proxy   *proxy
 	log     *os.File
+	read    int // how many bytes of the log are dealt with
 	process *proctest.Process
 	runs    []*run
 }
@@ -34,24 +49,35 @@ type run struct {
 	read    chan struct{} // closed at the end of its output
 }
 
-func (t *trial) newWorker(client string) (w *worker, err error) {
-	w = &worker{trial: t, client: client}
-	w.log, err = os.CreateTemp(t.Dir, "worker-")
-	if err != nil {
-		return nil, err
+// startWorkers starts a worker of each client. They are killed at the end of the trial.
+func (t *trial) startWorkers(s setup) (workers []*worker, err error) {
+	for _, client := range clients {
+		w := &worker{setup: s, trial: t, client: client}
+		w.log, err = os.CreateTemp(t.Dir, "worker-")
+		if err != nil {
+			return nil, err
+		}
+		w.proxy, err = startProxy(w)
+		if err != nil {
+			return nil, err
+		}
+		t.started = append(t.started, w)
+		workers = append(workers, w)
+		if err := w.start(); err != nil {
+			return nil, err
+		}
 	}
-	w.proxy, err = startProxy(w)
-	if err != nil {
-		return nil, err
-	}
-	return w, w.start()
+	return workers, nil
 }
 
+func (w *worker) String() string { return w.label + w.client }
+
 func (w *worker) start() (err error) {
-	t, r := w.trial, &run{key: fmt.Sprint(w.client, "-", len(w.runs)), read: make(chan struct{})}
-	cmd := t.WorkerCommand("aggregating", w.client)
+	t, r := w.trial, &run{key: fmt.Sprint(w, "-", len(w.runs)), read: make(chan struct{})}
+	cmd := w.env.WorkerCommand("aggregating", w.client)
 	cmd.Args = append(cmd.Args, "-addr", w.proxy.listener.Addr().String(), "-name", t.name, "-key", r.key,
-		"-database", t.postgres.URL(t.database()), "-every", fmt.Sprint(t.every.Seconds()))
+		"-database", w.db.url(), "-every", fmt.Sprint(t.every.Seconds()))
+	cmd.Args = append(cmd.Args, w.flags...)
 	stdout, out, err := os.Pipe()
 	if err != nil {
 		return err
@@ -82,7 +108,7 @@ func (w *worker) awaitFlush(ctx context.Context) error {
 	before := w.current().flushed.Load()
 	return w.trial.await(ctx, func() error {
 		if w.current().flushed.Load() == before {
-			return fmt.Errorf("the %s worker does not flush", w.client)
+			return fmt.Errorf("the %s worker does not flush", w)
 		}
 		return nil
 	})
@@ -96,28 +122,51 @@ func (w *worker) quit(ctx context.Context) error {
 }
 
 // awaitExit fails unless the worker closes its aggregator without an error.
-func (w *worker) awaitExit(ctx context.Context) error {
+func (w *worker) awaitExit(ctx context.Context) error { return w.awaitCode(ctx, 0) }
+
+func (w *worker) awaitCode(ctx context.Context, want int) error {
 	ctx, cancel := context.WithTimeout(ctx, w.trial.Timeout)
 	defer cancel()
 	select {
 	case <-w.process.Done():
 	case <-ctx.Done():
-		return fmt.Errorf("the %s worker does not exit", w.client)
+		return fmt.Errorf("the %s worker does not exit", w)
 	}
 	<-w.current().read
-	if w.process.Code() != 0 {
-		return fmt.Errorf("the %s worker has exited with code %d", w.client, w.process.Code())
+	if w.process.Code() != want {
+		return fmt.Errorf("the %s worker has exited with code %d, want %d", w, w.process.Code(), want)
 	}
 	return nil
 }
 
+func (w *worker) kill() error {
+	if w.process == nil {
+		return nil
+	}
+	return w.process.Kill()
+}
+
 func (w *worker) close() {
-	w.process.Kill()
+	w.kill()
 	w.proxy.close()
 	w.log.Close()
 }
 
-func (w *worker) logTail() []byte {
-	text, _ := os.ReadFile(w.log.Name()) // it only explains another error
+// logText returns nothing if the log cannot be read, so a trial that waits for a line in it fails.
+func (w *worker) logText() string {
+	text, _ := os.ReadFile(w.log.Name())
+	return string(text)
+}
+
+// unread returns what the worker has logged since [trial.markLogsRead].
+func (w *worker) unread() string { return w.logText()[w.read:] }
+
+func (w *worker) lastLine() string {
+	text := strings.TrimSpace(w.logText())
+	return text[strings.LastIndex(text, "\n")+1:]
+}
+
+func (w *worker) logTail() string {
+	text := w.logText()
 	return text[max(0, len(text)-1500):]
 }

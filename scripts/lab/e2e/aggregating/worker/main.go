@@ -26,11 +26,11 @@ var (
 	key      = flag.String("key", "", "the key of this process's own events")
 	database = flag.String("database", "", "the URL of PostgreSQL")
 	every    = flag.Float64("every", 1, "the interval, in seconds")
+	events   = flag.Int("events", 30, "how many events of the source to add before each flush")
 )
 
 const (
 	source, sourceKeys = "log", 50
-	roundEvents        = 30
 	pause              = 100 * time.Millisecond
 )
 
@@ -119,7 +119,7 @@ func (w *worker) read(ctx context.Context) error {
 		}
 		w.position = at.Offset()
 	}
-	for range roundEvents {
+	for range *events {
 		event := w.position + 1
 		key := strconv.FormatInt(event%sourceKeys, 10)
 		if err := w.totals.AddFrom(ctx, source, client.Offset(event), key, sums{N: 1, Total: event}); err != nil {

@@ -23,10 +23,10 @@ parser.add_argument("-name", help="the aggregator")
 parser.add_argument("-key", help="the key of this process's own events")
 parser.add_argument("-database", help="the URL of PostgreSQL")
 parser.add_argument("-every", type=float, default=1, help="the interval, in seconds")
+parser.add_argument("-events", type=int, default=30, help="how many events of the source to add before each flush")
 options = parser.parse_args()
 
 SOURCE, SOURCE_KEYS = "log", 50
-ROUND_EVENTS = 30
 PAUSE = 0.1
 UPSERT = """INSERT INTO totals SELECT *, 1 FROM unnest(%s::text[], %s::bigint[], %s::bigint[]) ON CONFLICT (key)
 DO UPDATE SET n = totals.n + excluded.n, total = totals.total + excluded.total, writes = totals.writes + 1"""
@@ -72,7 +72,7 @@ class Worker:
     def read(self) -> None:
         if self.position is None:
             self.position = self.run(self.totals.position(SOURCE)) or 0
-        for event in range(self.position + 1, self.position + 1 + ROUND_EVENTS):
+        for event in range(self.position + 1, self.position + 1 + options.events):
             self.run(self.totals.add(str(event % SOURCE_KEYS), {"n": 1, "total": event}, source=SOURCE, position=event))
             self.position = event
 
