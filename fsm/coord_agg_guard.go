@@ -11,6 +11,7 @@ import (
 
 	"phonond/fsm/errtext"
 	"phonond/fsm/internal/object"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -195,6 +196,8 @@ func aggResolveCmd(t *txn, args [][]byte) resp.Value {
 		return resp.ErrSyntax
 	case errReply.IsError():
 		return errReply
+	case !t.hasLevel(feature.Owners): // the sender has learned of the level before this group's leader
+		return errtext.LevelPending
 	}
 
 	a.waived = true

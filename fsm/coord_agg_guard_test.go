@@ -263,6 +263,7 @@ func TestAggregatorOfTheOlderLevelGetsAGuardRecord(t *testing.T) {
 	if !strings.HasSuffix(head, "last") {
 		t.Fatalf("below feature level 8, the head is %q, want it to end with the fields", head)
 	}
+	wantReply(t, r.line("AGG.RESOLVE views ACCEPT"), errtext.LevelPending)
 	r.m.level = feature.Owners
 	r.db = guardedTable{guard: r.must("REF.INSPECT views").Elems[0].Field("generation").Int - 1}
 	backup := r.db

@@ -122,6 +122,7 @@ var (
 	Unconfirmed     = reply("UNCONFIRMED the sources' positions may be older than the database's; retry when a worker that stores this aggregator has compared them", "UNCONFIRMED")
 	NoClaim         = reply("NOCLAIM this token does not hold a generation of the aggregator; claim one again", "NOCLAIM")
 	RowCursor       = reply("NOCLAIM the cursor is invalid, or the aggregator has migrated; claim the generation again", "NOCLAIM")
+	LevelPending    = reply("TRYAGAIN the command was not applied: the upgrade is just finishing; retry", "TRYAGAIN")
 	GuardBehind     = format("MISMATCH the database is behind: its guard is at generation %v, but %v was stored; it was restored, or a replica that lagged was promoted. "+resolveAdvice, "MISMATCH")
 	GuardForeign    = format("MISMATCH the database was written by another cluster: its guard is at generation %v, which this cluster has not stored. "+resolveAdvice, "MISMATCH")
 	GuardHasSource  = format("MISMATCH the database was written by another cluster, or before the aggregator was deleted: it has events of the source %v, which was then read from its start. "+resolveAdvice, "MISMATCH")
