@@ -37,7 +37,8 @@ var (
 		apply: client.Admin.AcceptAggregator,
 		cost: func(info client.AggregatorInfo) string {
 			return fmt.Sprintf("--accept stores %s in the database as it is. Events that the database has lost stay "+
-				"lost, and those that another cluster has stored there stay counted.",
+				"lost, and those that another cluster has stored there stay counted. If the guard was overwritten "+
+				"in the moment after a commit, that commit's rows count twice.",
 				plural(info.Rows, "waiting row"))
 		},
 		next: "A storing worker stores the waiting rows.",

@@ -44,6 +44,7 @@
 //   - A recovery, the deletion of an aggregator's keys, a rollback of its database or a replay may lose or repeat its
 //     dead letters, and its events without a source: see docs/aggregators.md. The rows that were dead letters before
 //     it are then unchecked.
+//   - An aggregator's guard is not overwritten between a commit and its AGG.DONE if the database is then accepted.
 //   - While an upgrade is held, no region is lost during a migration. In such a run, handoffs and commands for all
 //     groups are unchecked, and one panic is accepted. The older feature levels have these faults: see
 //     docs/upgrades.md.

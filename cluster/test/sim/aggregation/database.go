@@ -10,6 +10,8 @@ import (
 type database struct {
 	tables
 	backup tables // an earlier state
+	// unreported is set from a commit until the cluster is known to have heard of it.
+	unreported bool
 	// lockedBy is the attempt whose transaction has locked the guard. The database ends it at lockedUntil.
 	lockedBy    *attempt
 	lockedUntil time.Duration
@@ -58,6 +60,8 @@ func (w *Workload) Saboteur(rng *rand.Rand) func(Do) error {
 		switch n := rng.IntN(8); {
 		case n < 3:
 			db.backup = db.clone()
+			return nil
+		case !w.losesData && db.unreported: // accepting the database would repeat that generation, as documented
 			return nil
 		case n == 3 || !w.losesData:
 			db.generation = foreignGeneration + rng.Int64N(1000)

@@ -119,7 +119,11 @@ func (s *storer) store(do Do) error {
 	switch {
 	case a.done != nil:
 		s.endAttempt()
-		_, _, _, err := s.send(do, a.done...)
+		guard := db.generation
+		_, _, ok, err := s.send(do, a.done...)
+		if ok && a.done[0] == "AGG.DONE" && db.generation == guard {
+			db.unreported = false
+		}
 		return err
 	case s.unlucky(40):
 		a.done = []string{"REF.FAIL", Name, a.token, "the database is down", "MAXATTEMPTS", "1"}
@@ -223,6 +227,7 @@ func (s *storer) commit() {
 	}
 	db.generation = a.claim[5].Int
 	db.lockedBy = nil
+	db.unreported = true
 	a.done = []string{"AGG.DONE", Name, a.token, db.positions}
 }
 
