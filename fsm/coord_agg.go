@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"bytes"
 	"cmp"
 	"net/url"
 	"strconv"
@@ -54,6 +55,9 @@ const (
 // fieldSet has one byte for each field: 1 if it is in the set, and otherwise 0.
 type fieldSet string
 
+// typedField is no field. It is in a generation's set if a key or value has one of the types of [aggregate.Tag].
+const typedField = maxFields
+
 func (s fieldSet) has(i int) bool { return i < len(s) && s[i] == 1 }
 
 func (s fieldSet) with(i int) fieldSet {
@@ -64,7 +68,7 @@ func (s fieldSet) with(i int) fieldSet {
 
 // encode returns the aggregator's head, the string that holds the fields of this struct as an [aggregate.List]:
 //
-//	generation used begun checked [field operator ...] ["" incarnation stored offered waived parts]
+//	generation used begun checked [field operator ...] ["" incarnation stored offered waived parts tags]
 //
 // The last items are absent while they are all zero. No field has an empty name.
 func (a *aggregator) encode() string {
@@ -74,16 +78,20 @@ func (a *aggregator) encode() string {
 		strconv.FormatBool(a.begun),
 		strconv.FormatBool(a.checked),
 	}
+	var tags []byte
 	for _, f := range a.fields {
 		items = append(items, f.Name, string(f.Operator))
+		tags = append(tags, f.Tag)
 	}
-	if a.incarnation != 0 || a.parts != "" || a.guardRecord != (guardRecord{}) {
+	tags = bytes.TrimRight(tags, "\x00")
+	if a.incarnation != 0 || a.parts != "" || a.guardRecord != (guardRecord{}) || len(tags) > 0 {
 		items = append(items, "",
 			strconv.FormatUint(a.incarnation, 10),
 			strconv.FormatUint(a.stored, 10),
 			strconv.FormatUint(a.offered, 10),
 			strconv.FormatBool(a.waived),
 			string(a.parts),
+			string(tags),
 		)
 	}
 	return string(aggregate.Join(items...))
@@ -118,6 +126,10 @@ func decodeHead(list aggregate.List, mayBeLong bool) (a *aggregator, long bool) 
 			a.incarnation = number()
 			a.guardRecord = guardRecord{stored: number(), offered: number(), waived: next() == "true"}
 			a.parts = aggregate.List(next())
+			tags := next()
+			for i := range min(len(tags), len(a.fields)) {
+				a.fields[i].Tag = tags[i]
+			}
 			return a, true
 		}
 		if len(a.fields) == maxFields {

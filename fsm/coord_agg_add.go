@@ -104,7 +104,7 @@ func isLabel(arg []byte) bool { return len(arg) > 0 && len(arg) <= maxLabel }
 func (q *declaration) extend(a *aggregator) (errReply resp.Value) {
 	for _, f := range q.fields {
 		switch i := a.fields.Index(f.Name); {
-		case i >= 0 && a.fields[i] != f:
+		case i >= 0 && a.fields[i].Operator != f.Operator:
 			return errtext.OtherOperator(f.Name, a.fields[i].Operator, f.Operator)
 		case i >= 0:
 		case len(a.fields) == maxFields:
@@ -154,6 +154,7 @@ type addition struct {
 	// part is the hash that holds the position: sourcesPart, writersPart, or "" for an unconditional call.
 	part                       string
 	source, previous, position string
+	typed                      bool     // TYPES: cells may have the types of [aggregate.Tag]
 	columns                    []int    // the index of the field of each value in a row
 	cells                      [][]byte // the key and the values of each row
 }
@@ -169,6 +170,9 @@ func aggAddCmd(t *txn, args [][]byte) resp.Value {
 	if errReply := q.checkCells(); errReply.IsError() {
 		return errReply
 	}
+	if q.typed {
+		t.noteTypes(q.aggregator, q.eachRow)
+	}
 	t.addRows(q.aggregator, q.eachRow)
 	switch q.part {
 	case sourcesPart:
@@ -182,7 +186,7 @@ func aggAddCmd(t *txn, args [][]byte) resp.Value {
 
 // parseAddition parses:
 //
-//	AGG.ADD aggregator [SOURCE|WRITER name previous position] FIELDS numfields field ... [row value ... ...]
+//	AGG.ADD aggregator [SOURCE|WRITER name previous position] [TYPES] FIELDS numfields field ... [row value ... ...]
 func parseAddition(v *view, args [][]byte) (q addition, errReply resp.Value) {
 	q.aggregator, errReply = v.aggregator(args[1])
 	if errReply.IsError() {
@@ -205,6 +209,7 @@ func parseAddition(v *view, args [][]byte) (q addition, errReply resp.Value) {
 			return q, errtext.SamePosition
 		}
 	}
+	q.typed, rest = cutTypes(v, rest)
 	q.columns, q.cells, errReply = q.parseColumns(rest)
 	if errReply.IsError() {
 		return q, errReply
@@ -216,6 +221,31 @@ func parseAddition(v *view, args [][]byte) (q addition, errReply resp.Value) {
 		return q, errtext.TooManyRows(maxAddedRows)
 	}
 	return q, errReply
+}
+
+// cutTypes removes the option TYPES from the start of args. Below its level, it leaves a syntax error, as older
+// replicas find one.
+func cutTypes(v *view, args [][]byte) (found bool, rest [][]byte) {
+	if len(args) > 0 && is(args[0], "TYPES") && v.hasLevel(feature.Owners) {
+		return true, args[1:]
+	}
+	return false, args
+}
+
+// typesLevel returns the feature level that a call of AGG.ADD or AGG.CLAIM needs, whose option TYPES would be at one of
+// the indexes, before FIELDS.
+func typesLevel(indexes ...int) func([][]byte) int {
+	return func(args [][]byte) int {
+		for _, i := range indexes {
+			switch {
+			case i >= len(args) || is(args[i], "FIELDS"):
+				return feature.Attempts
+			case is(args[i], "TYPES"):
+				return feature.Owners
+			}
+		}
+		return feature.Attempts
+	}
 }
 
 // parseColumns parses "FIELDS numfields field ...". It returns the fields' indexes, and the arguments after them.
@@ -292,8 +322,14 @@ func (q *addition) checkCells() (errReply resp.Value) {
 			if len(cell) > maxCell {
 				return errtext.CellSize(maxCell)
 			}
-			if i > 0 && !q.fields[q.columns[i-1]].Operator.Accepts(unsafeString(cell)) {
-				return errtext.NotNumber(q.fields[q.columns[i-1]].Name)
+			if i == 0 {
+				continue
+			}
+			switch f, value := &q.fields[q.columns[i-1]], unsafeString(cell); {
+			case q.typed && !f.Operator.AcceptsTyped(value):
+				return errtext.NotTyped(f.Name)
+			case !q.typed && !f.Operator.Accepts(value):
+				return errtext.NotNumber(f.Name)
 			}
 		}
 	}
@@ -316,12 +352,31 @@ func (q *addition) eachRow(yield func(key []byte, values []string) bool) {
 // rowSeq yields the key of each row, and a value for each of the aggregator's fields.
 type rowSeq = iter.Seq2[[]byte, []string]
 
-// longRow is the length in bytes above which a row is not copied for each merge of a call. Numbers alone stay below it.
+// noteTypes records the types of rows that are about to be added.
+func (t *txn) noteTypes(a *aggregator, rows rowSeq) {
+	typed := false
+	for key, values := range rows {
+		typed = typed || aggregate.Tag(unsafeString(key)) != 0
+		for i, value := range values {
+			if tag := aggregate.Tag(value); tag != 0 {
+				typed = true
+				a.fields[i].Tag = tag
+			}
+		}
+	}
+	if typed {
+		a.used = a.used.with(typedField)
+		t.putHead(a)
+	}
+}
+
+// longRow is the length in bytes above which a row is not copied for each merge of a call.
 const longRow = 8 << 10
 
-// addRows merges rows into the open generation. If a sum would overflow, the row so far becomes a dead letter.
+// addRows merges rows into the open generation. If a sum would overflow, or types do not match, the row so far becomes
+// a dead letter.
 func (t *txn) addRows(a *aggregator, rows rowSeq) {
-	var overflowed []deadRow
+	var unmerged []deadRow
 	var merged []byte
 	used := a.used
 	t.editHash(a.rows(a.generation), func(h object.Hash) {
@@ -338,13 +393,13 @@ func (t *txn) addRows(a *aggregator, rows rowSeq) {
 				old = long.Strip(a.fields, string(key), old)
 			}
 
-			var overflow *aggregate.Field
-			merged, overflow = a.fields.Merge(merged[:0], old, values)
-			if overflow != nil {
-				overflowed = append(overflowed, deadRow{
+			var conflict string
+			merged, conflict = a.fields.Merge(merged[:0], old, values)
+			if conflict != "" {
+				unmerged = append(unmerged, deadRow{
 					key: string(key),
 					row: long.Restore(a.fields, string(key), old),
-					err: "the sum of " + overflow.Name + " overflows",
+					err: conflict,
 				})
 				merged, _ = a.fields.Merge(merged[:0], "", values)
 			}
@@ -364,11 +419,11 @@ func (t *txn) addRows(a *aggregator, rows rowSeq) {
 		t.putHead(a)
 	}
 
-	// Even without an overflow, existing dead letters may need the new values: see [deadRows.update].
-	if len(overflowed) == 0 && (t.hash(a.part(deadPart)).Len() == 0 || !a.fields.HasLast()) {
+	// Even without a conflict, existing dead letters may need the new values: see [deadRows.update].
+	if len(unmerged) == 0 && (t.hash(a.part(deadPart)).Len() == 0 || !a.fields.HasLast()) {
 		return
 	}
-	t.editDeadRows(a, func(dead *deadRows) { dead.update(overflowed, rows) })
+	t.editDeadRows(a, func(dead *deadRows) { dead.update(unmerged, rows) })
 }
 
 // advanceWriter stores a writer's position in h, which is being edited. A new writer also deletes some expired ones.

@@ -14,9 +14,12 @@ var aggregatorCommands = aggregatorGroup(
 		"Creates an aggregator, or adds fields to it. Fails if a field has another operator.").
 		grows(aggDeclareGrows).precheck(aggDeclareNoOp).complexity("O(F^2)"),
 	write("agg.add", -5, 1, listingParts(aggAddCmd),
-		"aggregator [SOURCE source previous position|WRITER writer previous position] FIELDS numfields field [field ...] [row value [value ...] ...]",
+		"aggregator [SOURCE source previous position|WRITER writer previous position] [TYPES] FIELDS numfields field [field ...] [row value [value ...] ...]",
 		"Merges rows into the open generation, unless the source or writer is not at the previous position. Returns whether it did, and the position.").
-		flags(command.DenyOOM).complexity("O(R*log(N))"),
+		level(typesLevel(2, 6)).flags(command.DenyOOM).complexity("O(R*log(N))"),
+	read("agg.get", -6, 1, aggGetCmd, "aggregator row FIELDS numfields field [field ...]",
+		"Returns the bounds of the guard, the fields' type tags, and the unstored rows with a key, by generation.").
+		level(atLevel(feature.Owners)).complexity("O(log(N))"),
 	read("agg.position", 3, 1, aggPositionCmd, "aggregator source",
 		"Returns the position of a source, or nil if it is new.").
 		complexity("O(1)"),
@@ -24,14 +27,14 @@ var aggregatorCommands = aggregatorGroup(
 		"Returns a number that changes whenever the positions of the sources may have gone back.").
 		level(atLevel(feature.Owners)).complexity("O(1)"),
 	write("agg.claim", -10, 1, listingParts(aggClaimCmd),
-		"aggregator process SESSION id EVERY milliseconds [LEAVE] FIELDS numfields field [field ...]",
+		"aggregator process SESSION id EVERY milliseconds [LEAVE] [TYPES] FIELDS numfields field [field ...]",
 		"Registers a worker that stores the aggregator, and claims a generation that is due. Returns 'claimed' or 'wait'.").
 		flags(command.SessionAware).session(aggClaimSession).precheck(aggClaimNoOp).signed(alwaysLogsClient).
-		tooLong(processTooLong).complexity("O(S)"),
+		level(typesLevel(7, 8)).tooLong(processTooLong).complexity("O(S)"),
 	read("agg.read", -7, 1, aggReadCmd, "aggregator token cursor FIELDS numfields field [field ...]",
 		"Returns the next cursor, and a page of the claimed generation's rows.").
 		flags(command.NoMulti).complexity("O(R)"),
-	write("agg.check", -3, 1, listingParts(aggCheckCmd), "aggregator guard [token [positions]]",
+	write("agg.check", -3, 1, listingParts(aggCheckCmd), "aggregator guard|NONE [token [positions]]",
 		"Compares the guard in the database with the cluster's record. Returns 'store', 'stored', 'missing' or 'suspect'.").
 		level(atLevel(feature.Owners)).precheck(aggCheckNoOp).complexity("O(1)"),
 	read("agg.peek", -5, 1, aggPeekCmd, "aggregator FIELDS numfields field [field ...]",

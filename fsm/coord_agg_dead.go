@@ -3,10 +3,10 @@ package fsm
 import (
 	"encoding/json"
 	"strconv"
-	"unicode/utf8"
 
 	"phonond/fsm/internal/aggregate"
 	"phonond/fsm/internal/object"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -86,16 +86,16 @@ func (d *deadRows) update(dead []deadRow, newer rowSeq) {
 	}
 }
 
-// add merges a row into the newest dead letter of its key. It starts a letter if there is none, or if a sum would
-// overflow.
+// add merges a row into the newest dead letter of its key. It starts a letter if there is none, or if the two cannot
+// be merged.
 func (d *deadRows) add(dead deadRow) {
 	values := d.fields.Values(dead.row)
 	prefix, old, joins := d.find([]byte(dead.key))
-	merged, overflow := d.fields.Merge(nil, old, values)
-	if overflow != nil {
+	merged, conflict := d.fields.Merge(nil, old, values)
+	if conflict != "" {
 		merged, _ = d.fields.Merge(nil, "", values)
 	}
-	if !joins || overflow != nil {
+	if !joins || conflict != "" {
 		prefix = strconv.FormatUint(d.t.newToken(), 10)
 		d.index.Set(dead.key, prefix)
 		countDeadLetters(d.letters, 1)
@@ -121,14 +121,18 @@ func (t *txn) retryRow(r resource, letter completion) uint64 {
 	a, d := t.head(r), deadRowOf(letter)
 	t.unindexDeadRow(r, letter)
 	t.editCompletions(r, "hdel", func(h object.Hash) { t.removeDeadLetter(h, letter.prefix) })
-	t.addRows(a, func(yield func([]byte, []string) bool) { yield([]byte(d.key), a.fields.Values(d.row)) })
+	row := func(yield func([]byte, []string) bool) { yield([]byte(d.key), a.fields.Values(d.row)) }
+	if t.hasLevel(feature.Owners) {
+		t.noteTypes(a, row)
+	}
+	t.addRows(a, row)
 	return a.generation
 }
 
 // describeRows adds an aggregator's details to a row of REF.RECORDS: the number of rows, and a dead letter's key.
 func (v *view) describeRows(row *recordRow) (bytes int64, details resp.Value) {
 	if row.state == stateDead {
-		return int64(len(row.payload.Str)), resp.Fields("rows", 1, "key", cellText(deadRowOf(row.completion).key))
+		return int64(len(row.payload.Str)), resp.Fields("rows", 1, "key", v.cellText(deadRowOf(row.completion).key))
 	}
 	h := v.hash(row.resource.rows(row.generation))
 	if h.Len() > 0 {
@@ -151,21 +155,17 @@ func (v *view) showRows(row *recordRow) resp.Value {
 		case f.Operator != aggregate.Last && json.Valid([]byte(value)):
 			object[f.Name] = json.RawMessage(value)
 		default:
-			object[f.Name] = cellText(value)
+			object[f.Name] = v.cellText(value)
 		}
 	}
-	text, _ := json.Marshal(map[string]any{"key": cellText(d.key), "values": object}) // these types always encode
+	text, _ := json.Marshal(map[string]any{"key": v.cellText(d.key), "values": object}) // these types always encode
 	return resp.Str(string(text))
 }
 
-// cellText returns a key or value for operators to read: without the client libraries' type tag, and quoted if it is
-// not UTF-8.
-func cellText(cell string) string {
-	if len(cell) >= 2 && cell[0] == 0 { // a type tag is a zero byte and a letter
-		cell = cell[2:]
+// cellText returns a key or value for operators to read.
+func (v *view) cellText(cell string) string {
+	if v.hasLevel(feature.Owners) {
+		return aggregate.TypedText(cell)
 	}
-	if !utf8.ValidString(cell) {
-		return strconv.QuoteToASCII(cell)
-	}
-	return cell
+	return aggregate.Text(cell)
 }

@@ -41,13 +41,17 @@ const (
 type guardCheck struct {
 	*aggregator
 	guard     uint64
+	required  bool        // NONE in place of the guard 0: a missing guard is a mismatch
 	claimed   *completion // nil without a token
 	positions url.Values  // those in the guard
 }
 
-// parseGuardCheck parses AGG.CHECK aggregator guard [token [positions]].
+// parseGuardCheck parses AGG.CHECK aggregator guard|NONE [token [positions]].
 func parseGuardCheck(v *view, args [][]byte) (q guardCheck, errReply resp.Value) {
 	guard, ok := parseCount(args[2])
+	if q.required = is(args[2], "NONE"); q.required {
+		guard, ok = 0, true
+	}
 	switch {
 	case len(args) > 5:
 		return q, resp.ErrSyntax
@@ -96,10 +100,12 @@ func (q *guardCheck) verdict(v *view) resp.Value {
 		return resp.Str(verdictStored)
 	case q.waived, q.stored <= q.guard && q.guard < next && !recounted:
 		return resp.Str(verdictStore)
-	case q.guard == 0:
+	case q.guard == 0 && !q.required:
 		return resp.Str(verdictMissing)
 	case q.claimed == nil:
 		return resp.Str(verdictSuspect)
+	case q.guard == 0:
+		return errtext.GuardMissing(q.stored, q.shellWord())
 	case recounted:
 		return errtext.GuardHasSource(strconv.Quote(source), q.shellWord())
 	case q.guard < q.stored:
@@ -147,7 +153,7 @@ func aggCheckNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	return verdict, !queues && !learns && !q.replacesPositions(v, verdict.Str)
 }
 
-// aggCheckCmd implements AGG.CHECK aggregator guard [token [positions]].
+// aggCheckCmd implements AGG.CHECK aggregator guard|NONE [token [positions]].
 func aggCheckCmd(t *txn, args [][]byte) resp.Value {
 	q, _ := parseGuardCheck(&t.view, args)
 	verdict := q.verdict(&t.view)

@@ -21,6 +21,7 @@ type rowsClaim struct {
 	process, session string
 	every            int64 // EVERY: how long a generation stays open, in ms
 	leaves           bool  // LEAVE: the worker gives up its reference
+	typed            bool  // TYPES: the worker knows the types of [aggregate.Tag]
 	columns          []int // the fields that the worker stores
 }
 
@@ -102,7 +103,7 @@ func aggClaimSession(args [][]byte) string {
 
 // parseRowsClaim parses:
 //
-//	AGG.CLAIM aggregator process SESSION id EVERY milliseconds [LEAVE] FIELDS numfields field [field ...]
+//	AGG.CLAIM aggregator process SESSION id EVERY milliseconds [LEAVE] [TYPES] FIELDS numfields field [field ...]
 func parseRowsClaim(v *view, args [][]byte) (q rowsClaim, errReply resp.Value) {
 	q.process = string(args[2])
 	q.session = aggClaimSession(args)
@@ -125,6 +126,7 @@ func parseRowsClaim(v *view, args [][]byte) (q rowsClaim, errReply resp.Value) {
 	if q.leaves {
 		rest = rest[1:]
 	}
+	q.typed, rest = cutTypes(v, rest)
 	q.columns, errReply = q.parseOnlyColumns(rest)
 	return q, errReply
 }
@@ -201,11 +203,14 @@ func (q *rowsClaim) delay(v *view) int64 {
 	return 0
 }
 
-// checkFields rejects a worker that would drop a field of the oldest unstored generation.
+// checkFields rejects a worker that would drop a field of the oldest unstored generation, or misread its types.
 func (q *rowsClaim) checkFields(v *view) (errReply resp.Value) {
 	used := q.used
 	if c, ok := v.oldestCompletion(q.resource); ok {
 		used = noteOf(c).used
+	}
+	if used.has(typedField) && !q.typed && v.hasLevel(feature.Owners) {
+		return errtext.UnknownTypes
 	}
 	for i, f := range q.fields {
 		if used.has(i) && !slices.Contains(q.columns, i) {

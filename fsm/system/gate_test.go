@@ -74,7 +74,7 @@ func shortestCall(s *command.Spec, more ...string) [][]byte {
 
 // rejectedByState lists the options that the state machine rejects as older releases do, until the log has reached their
 // level. That also covers scripts, whose calls are not rewritten. Package fsm tests each.
-var rejectedByState = map[string]bool{"set IFNE": true}
+var rejectedByState = map[string]bool{"set IFNE": true, "agg.add TYPES": true, "agg.claim TYPES": true}
 
 // checkGate returns an error if a call of s could reach the log of a node that does not know its command or options.
 func (r released) checkGate(s *command.Spec) error {

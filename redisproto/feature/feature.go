@@ -32,8 +32,8 @@
 //     shortens no grant of a shared lock or a semaphore; an expired reader's name neither stays a lock's value nor
 //     passes IFEQ
 //   - Level 8, for WATCH: "watch.trim"; SWAPDB changes the stamp of a key that is not registered
-//   - Level 8, for aggregators: AGG.CHECK, AGG.RESOLVE, AGG.PEEK and AGG.INCARNATION; the last items of the head; the
-//     repair of an aggregator that lacks a part
+//   - Level 8, for aggregators: AGG.CHECK, AGG.RESOLVE, AGG.PEEK, AGG.GET and AGG.INCARNATION; the option TYPES; the
+//     last items of the head; the repair of an aggregator that lacks a part
 package feature
 
 // The levels. Their numbers are stored in logs, snapshots and backups.

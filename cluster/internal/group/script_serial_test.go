@@ -185,6 +185,7 @@ var handWritten = map[string]string{
 	"agg.declare": "agg m max", "agg.add": "agg SOURCE log 1 2 FIELDS 1 n row 1", "agg.position": "agg log", "agg.info": "agg",
 	"agg.claim": "agg PROCESS OPTION SESSION EVERY 1 FIELDS 1 n", "agg.read": "agg TOKEN 0 FIELDS 1 n",
 	"agg.reject": "agg TOKEN row error", "agg.done": "agg TOKEN", "agg.forget": "agg log",
+	"agg.get":   "agg row FIELDS 1 n",
 	"agg.check": "agg 0 TOKEN", "agg.peek": "agg FIELDS 1 n", "agg.incarnation": "agg", "agg.resolve": "agg REPLAY",
 }
 

@@ -19,15 +19,16 @@ import (
 // aggregatesWorkload is the workload of package aggregation.
 const aggregatesWorkload = "aggregates"
 
-// These name, in [Result.Witnessed], the events that were found counted exactly once, and the changes of the database
-// behind the cluster's back.
+// These name, in [Result.Witnessed], the events that were found counted exactly once, the live totals that were
+// checked in full, and the changes of the database behind the cluster's back.
 const (
 	aggregatedEvents = "aggregated"
+	liveTotals       = "live totals"
 	databaseFaults   = "database faults"
 )
 
-// startAggregates starts two readers of one source, one of another, two writers and three storers. In half of the
-// runs, the database is rolled back or replaced now and then.
+// startAggregates starts two readers of one source, one of another, two writers, three storers and a reader of
+// live totals. In half of the runs, the database is rolled back or replaced now and then.
 func (r *run) startAggregates(clients *sync.WaitGroup, firstID int) {
 	rng := func(name string) *rand.Rand { return suite.Rand(r.seed, "aggregates "+name) }
 	w := r.aggregates
@@ -39,6 +40,7 @@ func (r *run) startAggregates(clients *sync.WaitGroup, firstID int) {
 	for _, name := range []string{"s1", "s2", "s3"} {
 		steps = append(steps, w.Storer(rng(name), name, name == "s3" && !sabotaged))
 	}
+	steps = append(steps, w.Getter(rng("getter"), "a", "b", "x", "y"))
 	if sabotaged {
 		steps = append(steps, w.Saboteur(rng("saboteur")))
 	}
@@ -86,6 +88,7 @@ func (r *run) checkAggregates() {
 		return drain(func(args ...string) (resp.Value, error) { return r.reply(r.cluster.Names()[0], args...) })
 	})
 	r.aggregated = r.aggregates.Check(positions)
+	r.liveTotals = r.aggregates.CheckReadings()
 }
 
 // restoreAggregator restores a backup in place while the aggregator is in use. Usually it has been deleted first.

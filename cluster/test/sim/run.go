@@ -97,6 +97,7 @@ type run struct {
 
 	aggregates *aggregation.Workload
 	aggregated int              // see [aggregatedEvents]
+	liveTotals int              // see [liveTotals]
 	owners     *owners.Workload // nil unless [run.runsOwners]
 
 	witness *witness.Witness

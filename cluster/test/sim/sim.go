@@ -43,7 +43,7 @@
 //     be revoked in any group.
 //   - A recovery, the deletion of an aggregator's keys, a rollback of its database or a replay may lose or repeat its
 //     dead letters, and its events without a source: see docs/aggregators.md. The rows that were dead letters before
-//     it are then unchecked.
+//     it are then unchecked, and later live totals may miss events.
 //   - An aggregator's guard is not overwritten between a commit and its AGG.DONE if the database is then accepted.
 //   - While an upgrade is held, no region is lost during a migration. In such a run, handoffs and commands for all
 //     groups are unchecked, and one panic is accepted. The older feature levels have these faults: see
@@ -173,6 +173,7 @@ func Run(t *testing.T, o Options, abort func(Result)) Result {
 	res := r.result("")
 	res.Totals, res.Faults, res.Witnessed = report.Totals, r.nemesis.count, r.witness.Counts()
 	res.Witnessed[aggregatedEvents] = r.aggregated
+	res.Witnessed[liveTotals] = r.liveTotals
 	res.Witnessed[databaseFaults] = r.aggregates.Sabotages()
 	if r.owners != nil {
 		maps.Copy(res.Witnessed, r.owners.Counts())

@@ -1,11 +1,13 @@
 // Package aggregate merges the rows of aggregators.
 //
 // A row is a [List] with one value for each of its aggregator's fields, in the order of their declaration. A row that
-// is older than a field ends before it. Numbers are stored as decimal text.
+// is older than a field ends before it. Integers and floats are stored as decimal text; for other types, see
+// [Tag].
 package aggregate
 
 import (
 	"encoding/binary"
+	"fmt"
 	"math"
 	"slices"
 	"strconv"
@@ -39,7 +41,18 @@ func ParseOperator(name string) (op Operator, ok bool) {
 type Field struct {
 	Name     string
 	Operator Operator
+	// Tag is that of the latest value that had one of the types of [Tag], or 0. A column of a database may not tell
+	// which type that is.
+	Tag byte
 }
+
+// Conflict says why two values cannot be merged. It is a format, whose argument is the field's name.
+type Conflict string
+
+const (
+	Overflow Conflict = "the sum of %s overflows"
+	Mixed    Conflict = "%s has values of types that cannot be merged, such as a decimal and a float, or a time with and without a zone"
+)
 
 // Fields are the columns of an aggregator, in the order of their declaration.
 type Fields []Field
@@ -50,29 +63,35 @@ func (fs Fields) Index(name string) int {
 }
 
 // Merge appends to dst the row that results if values are added to row. values holds a valid or [Absent] value for
-// each field. If a sum overflows, Merge returns its field instead.
-func (fs Fields) Merge(dst []byte, row List, values []string) (merged []byte, overflow *Field) {
+// each field. If one of them cannot be merged, Merge returns the reason instead.
+func (fs Fields) Merge(dst []byte, row List, values []string) (merged []byte, conflict string) {
 	var buf [32]byte
 	for i, value := range values {
 		var old string
 		old, row = row.Next()
-		switch op := fs[i].Operator; {
+		switch f := &fs[i]; {
 		case value == Absent:
 			dst = appendItem(dst, old)
-		case op == Last:
+		case f.Operator == Last:
 			dst = appendItem(dst, value)
+		case f.Tag != 0 && (Tag(old) != 0 || Tag(value) != 0):
+			result, conflict := f.Operator.applyTyped(old, value)
+			if conflict != "" {
+				return dst, fmt.Sprintf(string(conflict), f.Name)
+			}
+			dst = appendItem(dst, result)
 		default:
 			n, _ := parseNumber(value)
 			if before, ok := parseNumber(old); ok {
-				n, ok = op.apply(before, n)
+				n, ok = f.Operator.apply(before, n)
 				if !ok {
-					return dst, &fs[i]
+					return dst, fmt.Sprintf(string(Overflow), f.Name)
 				}
 			}
 			dst = appendItem(dst, n.append(buf[:0]))
 		}
 	}
-	return dst, nil
+	return dst, ""
 }
 
 // Values returns the value of each field in a row.

@@ -29,10 +29,10 @@ func TestMergeAppliesEachOperator(t *testing.T) {
 		{Last, "old", "", ""},
 		{Last, "old", Absent, "old"},
 	} {
-		fields := Fields{{"untouched", Sum}, {"f", c.op}}
-		merged, overflowed := fields.Merge(nil, Join("1", c.old), []string{Absent, c.next})
+		fields := Fields{{Name: "untouched", Operator: Sum}, {Name: "f", Operator: c.op}}
+		merged, conflict := fields.Merge(nil, Join("1", c.old), []string{Absent, c.next})
 		got := fields.Values(List(merged))
-		if overflowed != nil {
+		if conflict != "" {
 			got = []string{"1", overflow}
 		}
 		if want := []string{"1", c.want}; !slices.Equal(got, want) {
@@ -50,7 +50,7 @@ func TestOnlyExactFiniteNumbersAreAccepted(t *testing.T) {
 }
 
 func TestRowLacksFieldsThatWereDeclaredLater(t *testing.T) {
-	fields := Fields{{"old", Sum}, {"new", Max}}
+	fields := Fields{{Name: "old", Operator: Sum}, {Name: "new", Operator: Max}}
 	for _, row := range []List{Join("1"), Join("1") + "\xff", Join("1") + "\x05ab"} {
 		if got := fields.Values(row); !slices.Equal(got, []string{"1", Absent}) {
 			t.Errorf("%q has the values %q", row, got)

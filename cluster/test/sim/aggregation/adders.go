@@ -23,7 +23,7 @@ func (w *Workload) Reader(rng *rand.Rand, source string) func(Do) error {
 			}
 			return err
 		}
-		v, _, ok, err := w.send(do, addCall("SOURCE", source, source, formatPosition(position), position, position+1+rng.IntN(20))...)
+		v, _, ok, err := w.send(do, w.addCall("SOURCE", source, source, formatPosition(position), position, position+1+rng.IntN(20))...)
 		if !ok {
 			return err // the next step sends events from the same position again
 		}
@@ -69,7 +69,7 @@ func (w *Workload) Writer(rng *rand.Rand, origin string) func(Do) error {
 			w.batches = append(w.batches, current)
 		}
 		b := current
-		v, outcome, ok, err := w.send(do, addCall("WRITER", fmt.Sprint(origin, "-", ids), origin, previous, b.from, b.to)...)
+		v, outcome, ok, err := w.send(do, w.addCall("WRITER", fmt.Sprint(origin, "-", ids), origin, previous, b.from, b.to)...)
 		switch {
 		case outcome == history.Unknown, ok && rng.IntN(6) == 0: // the client acts as if the reply was lost
 			b.doubtful++

@@ -40,6 +40,8 @@ type Workload struct {
 	sources    map[string]acknowledgement // the highest position of each source that the cluster has reported
 	batches    []*batch                   // those of the writers
 	rejected   map[string]time.Duration   // when a row with each key was first rejected
+	sent       map[string]int             // the highest event of each source and writer that has been sent
+	readings   []reading
 	losses     []Loss
 	undeclared bool
 	unstored   bool // see [Workload.HoldStorers]
@@ -67,6 +69,7 @@ func New(now func() time.Duration, violation func(format string, args ...any)) *
 		violation: violation,
 		db:        database{tables: emptyTables(), backup: emptyTables()},
 		sources:   map[string]acknowledgement{},
+		sent:      map[string]int{},
 		rejected:  map[string]time.Duration{},
 	}
 }
@@ -135,7 +138,8 @@ func keyOf(origin string, event int) string {
 func digitOf(event int) int { return 4 * ((event - 1) % eventsPerKey) }
 
 // addCall returns the AGG.ADD of the events after from, up to and including to.
-func addCall(kind, name, origin, previous string, from, to int) []string {
+func (w *Workload) addCall(kind, name, origin, previous string, from, to int) []string {
+	w.sent[origin] = max(w.sent[origin], to)
 	args := slices.Concat([]string{"AGG.ADD", Name, kind, name, previous, strconv.Itoa(to)}, columns)
 	for event := from + 1; event <= to; event++ {
 		number := strconv.Itoa(event)

@@ -78,6 +78,11 @@ var procedures = []Defect{
 		Edits: []Edit{{"parts := a.parts; parts != \"\";", "parts := a.parts; parts != parts;"}},
 	},
 	{
+		Name: "get-misses-queued", What: "a live total lacks the generations that wait to be stored",
+		File: "fsm/coord_agg_get.go", Workload: "aggregates", Sign: `the live total of`,
+		Edits: []Edit{{"append(v.completions(a.resource), ", "append(v.completions(a.resource)[:0], "}},
+	},
+	{
 		Name: "stale-dead-row", What: "a retried dead letter overwrites a later value of a field with the operator last",
 		File: "fsm/coord_agg_dead.go", Workload: "aggregates", Sign: `the row .* is`,
 		Edits: []Edit{{"ok && d.fields.HasLastAmong(values) {", "ok && false {"}},

@@ -47,7 +47,7 @@ var values = map[string]string{
 	"aggregator/positions":                 "a=1",
 	"aggregator/guard":                     "0 1 9223372036854775807",
 	"aggregator/error":                     "rejected",
-	"number":                               "1 -3 0.5 9223372036854775807",
+	"number":                               "1 -3 0.5 9223372036854775807 \x00d1.25 \x00D2026-12-31",
 	"payload":                              "a b",
 	"digest":                               fmt.Sprintf(`"" "" * %x %x`, sha256.Sum256([]byte("a")), sha256.Sum256([]byte("b"))),
 	"threshold entries-read entries-added": "0 2 5",

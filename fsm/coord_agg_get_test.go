@@ -1,0 +1,102 @@
+package fsm
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"phonond/fsm/errtext"
+	"phonond/redisproto/feature"
+	"phonond/redisproto/resp"
+)
+
+func TestGetListsTheUnstoredRowsOfAKeyOldestFirst(t *testing.T) {
+	r := newGuardedViews(t)
+	stored := r.must("AGG.GET views home FIELDS 1 n").Elems[0]
+	if stored.Int == 0 || stored.Int > r.db.guard {
+		t.Fatalf("the guard is at %d, and its lower bound at %d", r.db.guard, stored.Int)
+	}
+	r.add("", "home 1 ann news 5 eve bad 1 bob")
+	token := r.claimRows()
+	r.must("AGG.REJECT views " + token + " bad refused")
+	r.add("", "home 2 bob")
+	records := r.must("REF.INSPECT views").Elems
+	claimed, open := records[0].Field("generation"), records[1].Field("generation")
+
+	rows := resp.List(
+		resp.List(claimed, resp.Str("ann"), resp.Str("1")),
+		resp.List(open, resp.Str("bob"), resp.Str("2")),
+	)
+	wantReply(t, r.must("AGG.GET views home FIELDS 2 who n"), resp.List(stored, open, resp.Str("  "), rows))
+	wantReply(t, r.must("AGG.GET views bad FIELDS 1 n").Elems[3], resp.Strs())
+	r.must("AGG.DONE views " + token)
+	reply := r.must("AGG.GET views news FIELDS 1 n").Elems
+	wantReply(t, reply[0], resp.Int64(open.Int-1))
+	wantReply(t, reply[3], resp.Strs())
+}
+
+func TestOnlyWorkersThatKnowTheTypesStoreThem(t *testing.T) {
+	const tuple = "\x00(4:acme3:\x00i7"
+	r := newGuardedViews(t)
+	wantReply(t, r.add("", "home \x00d0.1 ann"), errtext.NotNumber("n"))
+	wantReply(t, r.add("TYPES", "home \x00D2026-12-31 ann"), errtext.NotTyped("n"))
+	r.add("TYPES", "home 1 ann")
+	r.wantSettled("store", 1)
+
+	for _, rows := range []string{tuple + " 1 ann", "home \x00d0.1 ann", "home 1 \x00t2026-12-31T03:00:00.000000"} {
+		r.add("TYPES", rows)
+		r.idle(1000)
+		wantReply(t, r.ask("old"), errtext.UnknownTypes)
+		token := fmt.Sprint(r.ask("x", "TYPES").Elems[3].Int)
+		key := r.must("AGG.READ views " + token + " 0 FIELDS 1 n").Elems[1].Elems[0].Str
+		r.must("AGG.REJECT views "+token+" "+key+" refused", "AGG.DONE views "+token)
+
+		letters, _ := r.deadLetters()
+		r.must("REF.RETRY views " + letters[0])
+		r.idle(1000)
+		wantReply(t, r.ask("old"), errtext.UnknownTypes)
+		r.must(fmt.Sprint("AGG.DONE views ", r.ask("x", "TYPES").Elems[3].Int))
+	}
+	wantReply(t, r.must("AGG.GET views home FIELDS 2 n who").Elems[2], resp.Str("dt"))
+	r.add("", "home 2 bob")
+	r.wantStored("home 2 bob")
+}
+
+func TestRowWithMixedTypesBecomesAReadableDeadLetter(t *testing.T) {
+	const key = "\x00(4:acme28:\x00t2026-12-31T03:00:00.000000"
+	r := newGuardedViews(t)
+	r.add("TYPES", key+" \x00d0.10 \x00D2026-12-31 "+key+" 2 \x00D2027-01-01")
+	r.add("TYPES", key+" 0.5 bob")
+	const want = `{"key":"(acme, 2026-12-31T03:00:00Z)","values":{"n":"2.10","who":"bob"}}`
+	if _, payloads := r.deadLetters(); len(payloads) != 1 || payloads[0] != want {
+		t.Errorf("the dead letters are %q, want %s", payloads, want)
+	}
+}
+
+func TestTypesNeedTheNewFeatureLevel(t *testing.T) {
+	old := newViews(t)
+	wantReply(t, old.add("TYPES", "home 1 ann"), resp.ErrSyntax)
+	wantReply(t, old.ask("x", "TYPES"), resp.ErrSyntax)
+	for line, want := range map[string]int{
+		"AGG.ADD views TYPES FIELDS 1 n":                           feature.Owners,
+		"AGG.ADD views SOURCE log 1 2 types FIELDS 1 n":            feature.Owners,
+		"AGG.ADD views FIELDS 1 n home TYPES":                      feature.Attempts,
+		"AGG.CLAIM views x SESSION s EVERY 1 LEAVE TYPES FIELDS 1": feature.Owners,
+		"AGG.CLAIM views x SESSION s EVERY 1 FIELDS 1 TYPES":       feature.Attempts,
+	} {
+		args := callOf(0, strings.Fields(line)...).Args
+		if got := newHarness(t).m.table.lookup(args).CallLevel(args); got != want {
+			t.Errorf("%s needs level %d, want %d", line, got, want)
+		}
+	}
+}
+
+func TestMissingGuardIsAMismatchIfItIsRequired(t *testing.T) {
+	r := newGuardedViews(t)
+	wantReply(t, r.must("AGG.CHECK views NONE"), resp.Str(verdictSuspect))
+	stored := r.must("AGG.GET views home FIELDS 1 n").Elems[0].Int
+	token := r.claimRows()
+	wantReply(t, r.line("AGG.CHECK views NONE "+token), errtext.GuardMissing(stored, "views"))
+	r.must("AGG.RESOLVE views ACCEPT")
+	wantReply(t, r.line("AGG.CHECK views NONE "+token), resp.Str(verdictStore))
+}
