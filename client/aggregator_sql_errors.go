@@ -39,10 +39,12 @@ var (
 	}
 	// globalErrors never make a dead letter, even if they hit a single row: a broken connection, a conflict, a timeout,
 	// a lack of disk or memory, a read-only database, a missing table or privilege, a shutdown, and corruption.
+	// PostgreSQL's 42501 is not listed, because row-level security raises it too. If a privilege is missing, the probes
+	// find no control.
 	globalErrors = errorList{
 		states: []string{
-			"08", "25006", "25P03", "25P04", "26000", "28", "3D", "3F", "40", "42501", "42P01", "42P05", "53", "55006",
-			"55P03", "57", "58", "XX001", "XX002",
+			"08", "25006", "25P03", "25P04", "26000", "28", "3D", "3F", "40", "42P01", "42P05", "53", "55006", "55P03",
+			"57", "58", "XX001", "XX002",
 		},
 		mysql: []int64{
 			1020, 1021, 1030, 1037, 1038, 1040, 1041, 1044, 1045, 1047, 1049, 1053, 1114, 1142, 1143, 1146, 1180, 1205,

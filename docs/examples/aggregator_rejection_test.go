@@ -110,7 +110,7 @@ func TestGenerationWhoseOnlyRowIsBadDoesNotBlockLaterOnes(t *testing.T) {
 }
 
 func TestErrorOfTheDatabaseMakesNoDeadLetterEvenIfItHitsOneRow(t *testing.T) {
-	for _, state := range []string{"40P01", "53100", "57014", "42501"} {
+	for _, state := range []string{"40P01", "53100", "57014"} {
 		d := newPostgres(t)
 		d.exec(t, raise(state)...)
 		w := d.start(t, time.Hour, d.store)
@@ -118,6 +118,32 @@ func TestErrorOfTheDatabaseMakesNoDeadLetterEvenIfItHitsOneRow(t *testing.T) {
 		wantError(t, w.Close(t.Context()), client.ErrPending, state)
 		d.wantWaiting(t, 2, 0)
 	}
+}
+
+func TestRowSecurityMakesADeadLetterButAMissingPrivilegeDoesNot(t *testing.T) {
+	d := newPostgres(t)
+	role := `"` + d.name + `"`
+	d.exec(t, "CREATE ROLE "+role, "ALTER TABLE views ENABLE ROW LEVEL SECURITY",
+		"CREATE POLICY good ON views USING (page <> 'bad')")
+	store := func(ctx context.Context, tx *sql.Tx, rows []row) error {
+		if _, err := tx.ExecContext(ctx, "SET LOCAL ROLE "+role); err != nil {
+			return err
+		}
+		if err := d.store(ctx, tx, rows); err != nil {
+			return err
+		}
+		_, err := tx.ExecContext(ctx, "RESET ROLE")
+		return err
+	}
+	w := d.start(t, time.Hour, store)
+	w.add("bad", "good")
+	wantError(t, w.Close(t.Context()), client.ErrPending, "permission denied")
+	d.wantWaiting(t, 2, 0)
+
+	d.exec(t, "GRANT ALL ON views TO "+role)
+	check(t, d.start(t, time.Hour, store).Close(t.Context()))
+	d.wantWaiting(t, 0, 1)
+	check(t, equal(fmt.Sprint(totals(t, d.DB)), "map[good:1]"))
 }
 
 func TestBrokenStoreMakesNoDeadLetterAndIsCalledOnlyAFewTimes(t *testing.T) {
