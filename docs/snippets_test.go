@@ -12,6 +12,7 @@ const (
 	byTutorial  = "tutorial_test.go"
 	byGoGuide   = "the tests that guide_test.go compares it with"
 	byPython    = "client/python/tests/test_docs.py"
+	byExamples  = "the tests of docs/examples"
 	bySnippets  = "scripts/lab/e2e/snippets"
 	byPhononctl = "the tests of cmd/phononctl"
 	byDeploy    = "make deploy"
@@ -29,7 +30,7 @@ const (
 var snippets = map[string]map[string]int{
 	"../README.md":               {byTutorial: 1, byPython: 2, makeTargets: 1},
 	"../client/python/README.md": {byPython: 1},
-	"aggregators.md":             {byPython: 1, byGoGuide: 1},
+	"aggregators.md":             {byPython: 1, byGoGuide: 1, byExamples: 1},
 	"backup.md":                  {bySnippets: 2},
 	"commands.md":                {bySnippets: 2},
 	"concepts.md":                {bySnippets: 1},

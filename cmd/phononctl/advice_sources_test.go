@@ -16,8 +16,8 @@ import (
 )
 
 // followedElsewhere names the test that runs a suggested command, for those that advice_test.go does not run.
-// Those of "place --default", "records aggregator", "mirror resync" and "backup --nightly" cover only the state or the
-// command, and not one in the other.
+// Those of "place --default", "records aggregator", "records forget", "records resolve", "mirror resync" and
+// "backup --nightly" cover only the state or the command, and not one in the other.
 var followedElsewhere = map[string]string{
 	"backup": "TestBackupAndRestoreFailuresLoseNoData", "backup verify": "TestBackupAndRestoreFailuresLoseNoData",
 	"backup --nightly": "TestOneMachineDoesTheWorkWhileANodeIsDown",
@@ -31,6 +31,8 @@ var followedElsewhere = map[string]string{
 	"upgrade hold": "TestLongOperationsSurviveFaults", "upgrade finish": "TestLongOperationsSurviveFaults",
 	"records drop": "TestOperatorListsRetriesAndDropsRecords", "records retry": "TestOperatorListsRetriesAndDropsRecords",
 	"records aggregator": "TestRecordsShowsAnAggregatorAndForgetsItsSource",
+	"records forget":     "TestRecordsShowsAnAggregatorAndForgetsItsSource",
+	"records resolve":    "TestRecordsResolveSaysWhatEachWayCostsFirst",
 	"mirror status":      "TestMirrorFollowsRestoreIntoNewCluster", "mirror resync": "TestMirrorFollowsRestoreIntoNewCluster",
 	"lock": "TestCommandsSeeAllDatabasesAndDeadlocks", "lock force": "TestCommandsSeeAllDatabasesAndDeadlocks",
 	"region": "TestAdviceSucceedsInTheStateThatSuggestsIt",

@@ -61,12 +61,30 @@ func failRecord(s *matrixHarness) {
 	c.Do("REF.FAIL", "views", strconv.FormatInt(token, 10), "timeout", "MAXATTEMPTS", "1")
 }
 
+// refuseGuard makes a worker fail to store an aggregator, whose database another cluster has written.
+func refuseGuard(s *matrixHarness) {
+	c := s.c.Client("east-1")
+	defer c.Close()
+	session := c.Do("SESSION.OPEN", "3600000").Str
+	c.Do("AGG.DECLARE", "views", "n", "sum", "CONFIRM")
+	claim := c.Do("AGG.CLAIM", "views", "worker", "SESSION", session, "EVERY", "1", "FIELDS", "1", "n")
+	token := strconv.FormatInt(claim.Elems[3].Int, 10)
+	c.Do("REF.FAIL", "views", token, c.Do("AGG.CHECK", "views", strconv.Itoa(1<<62), token).Str)
+}
+
 var withWitness = operation{regions: topology(2, 2, 1), goal: config.GoalNode, first: "east-1"}
 
 var adviceCases = []adviceCase{
 	{cluster: threeNodes, prepare: ran("node pause"), asks: "status", advice: "node resume"},
 	{cluster: threeNodes, prepare: ran("transfer-leader east west-1"), asks: "status", advice: "transfer-leader east"},
 	{cluster: threeNodes, prepare: failRecord, asks: "status", advice: "records retry --all"},
+	{
+		cluster: threeNodes,
+		prepare: refuseGuard,
+		asks:    "records show views",
+		advice:  "records resolve views --replay",
+		run:     "records resolve views --replay --yes",
+	},
 	{
 		cluster: threeNodes,
 		prepare: ran("place --rate 1kb"),
@@ -136,7 +154,7 @@ func TestStatusSuggestsReplacingALostMachine(t *testing.T) {
 var inspections = []string{
 	"status", "members", "groups", "regions", "locks", "place --list", "clock", "clock set --dry-run", "references --pending",
 	"records", "records --failing", "records --state dead", "records list views", "records show views",
-	"records show views --payload",
+	"records show views --payload", "records --state open --type aggregator",
 	"node may-restart west-2", "help lock", "lock info key",
 }
 

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"os"
 	"regexp"
 	"slices"
 	"strings"
@@ -179,15 +180,13 @@ func TestWorkersThatStartTogetherCreateTheGuardWithoutAnError(t *testing.T) {
 	})
 }
 
-const createGuard = `CREATE TABLE phonond_aggregators (
-    db INTEGER, name TEXT, generation BIGINT, positions TEXT, PRIMARY KEY (db, name))`
-
 func TestWorkerThatLosesTheRaceToCreateTheGuardReportsNoError(t *testing.T) {
 	d := newPostgres(t)
 	winner, err := d.Begin()
 	check(t, err)
 	defer winner.Rollback()
-	_, err = winner.Exec(createGuard)
+	create, _ := manualsGuard(t)
+	_, err = winner.Exec(create)
 	check(t, err)
 	w := d.start(t, time.Millisecond, d.store)
 	until(t, func() error {
@@ -199,6 +198,17 @@ func TestWorkerThatLosesTheRaceToCreateTheGuardReportsNoError(t *testing.T) {
 	until(t, func() error { return equal(totals(t, d.DB)["/"], 1) })
 	check(t, w.Close(t.Context()))
 	check(t, equal(fmt.Sprint(w.reported(nil)), "[]"))
+}
+
+// manualsGuard returns the statements with which the manual creates the guard's table, and grants access to it.
+func manualsGuard(t *testing.T) (create, grant string) {
+	page, err := os.ReadFile("../aggregators.md")
+	check(t, err)
+	match := regexp.MustCompile(`(?s)(CREATE TABLE phonond_aggregators.*?);\n(GRANT .*?);`).FindSubmatch(page)
+	if match == nil {
+		t.Fatal("the manual lacks the guard's table and grants")
+	}
+	return string(match[1]), string(match[2])
 }
 
 func TestFailureToLockTheGuardNamesItsCause(t *testing.T) {
@@ -213,7 +223,8 @@ func TestFailureToLockTheGuardNamesItsCause(t *testing.T) {
 
 	attempt := func() error { return d.start(t, time.Hour, d.store).Close(t.Context()) } // it ignores the backoff
 	wantError(t, attempt(), client.ErrPending, "create the table.*permission denied for schema")
-	owner.exec(t, createGuard)
+	create, grant := manualsGuard(t)
+	owner.exec(t, create)
 	const cause = "lock the row in phonond_aggregators.*permission denied for table"
 	wantError(t, attempt(), client.ErrPending, cause)
 
@@ -226,7 +237,7 @@ func TestFailureToLockTheGuardNamesItsCause(t *testing.T) {
 	}
 
 	// These privileges suffice, even without the view that tells whether Store uses its transaction.
-	owner.exec(t, "GRANT SELECT, INSERT, UPDATE ON phonond_aggregators TO "+role, "REVOKE SELECT ON pg_locks FROM PUBLIC")
+	owner.exec(t, strings.Replace(grant, "worker", role, 1), "REVOKE SELECT ON pg_locks FROM PUBLIC")
 	check(t, attempt())
 	check(t, d.read(t, 3))
 	check(t, equal(totals(t, d.DB)["/"], 3))

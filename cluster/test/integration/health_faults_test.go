@@ -60,7 +60,7 @@ var faultCases = []faultCase{
 
 // requestErrors are the documented errors that depend on the command or its timing, not on a lasting state of a
 // node or group.
-var requestErrors = []string{"TRYAGAIN", "TIMEOUT", "CROSSSLOT", "NOSESSION", "UNCONFIRMED"}
+var requestErrors = []string{"TRYAGAIN", "TIMEOUT", "CROSSSLOT", "NOSESSION", "UNCONFIRMED", "MISMATCH"}
 
 // TestEveryDocumentedErrorIsProvokedByAFaultTest fails if the manual lists an error that
 // [TestHealthReportsAgreeWithWriteOutcomes] does not provoke.
