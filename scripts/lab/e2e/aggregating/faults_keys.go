@@ -4,6 +4,7 @@ package aggregating
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -41,6 +42,28 @@ func (t *trial) flushDB(ctx context.Context) error {
 		return err
 	}
 	return t.loseKeys(ctx, slices.Repeat([]action{flush}, len(clients)*len(storingPoints)))
+}
+
+// recounted empties the cluster's database while no worker stores. A process that only adds then reads the source from
+// its start, because it cannot know the guard's positions.
+func (t *trial) recounted(ctx context.Context) error {
+	if err := t.quitWorkers(ctx); err != nil {
+		return err
+	}
+	for _, command := range [][]string{
+		{"FLUSHDB"},
+		{"AGG.DECLARE", t.name, "n", "sum", "total", "sum"},
+		{"AGG.ADD", t.name, "SOURCE", source, "", "1", "FIELDS", "2", "n", "total", "1", "1", "1"},
+	} {
+		if _, err := t.call(command...); err != nil {
+			return err
+		}
+	}
+	contents, err := t.db.contents(ctx)
+	if err := errors.Join(err, t.eachWorker((*worker).start)); err != nil {
+		return err
+	}
+	return t.refuseAndResolve(ctx, foreign, contents, "--replay")
 }
 
 // storingPoints are before a worker has read its rows, before its commit, and after it. Their number has no common

@@ -46,6 +46,7 @@ var trials = []kind{
 	{name: "restored", scenario: (*trial).restored, ownCluster: true, losesState: true},
 	{name: "parts", scenario: (*trial).deleteParts, ownCluster: true, losesState: true},
 	{name: "flushdb", scenario: (*trial).flushDB, ownCluster: true, losesState: true},
+	{name: "recounted", scenario: (*trial).recounted, ownCluster: true, losesState: true},
 	{name: "promotion", scenario: (*trial).promotion, ownPostgres: true, losesState: true, short: true},
 	{name: "dump", scenario: (*trial).dump, losesState: true},
 	{name: "dump+close", scenario: (*trial).dumpAndClose, losesState: true},
