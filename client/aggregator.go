@@ -41,14 +41,23 @@ const (
 
 // AggregatorOptions say where and how often an [Aggregator] is stored. With the zero value, a process only adds.
 type AggregatorOptions[K Key, V any] struct {
-	// DB is a PostgreSQL, SQLite or MySQL database. Store adds rows to a table in it, without committing. If the
-	// database rejects a row, or the error is [Permanent], the rows are halved until those at fault are found. They
-	// become dead letters.
+	// DB is a PostgreSQL, SQLite or MySQL database. It needs either Table or Store.
+	DB *sql.DB
+	// Table names a table of DB, or "schema.table", into which the aggregator merges its rows. It has a column for each
+	// field, and a unique key on exactly the columns of Key. While it does not fit, the rows wait in the cluster, and an
+	// error that wraps [ErrConfig] shows a statement that would. A row that lacks a field leaves that column alone.
+	Table string
+	// Key names the column of each part of the key. For a struct, the default is the tags of its fields, such as
+	// `aggregate:"customer"`.
+	Key []string
+	// NoStore leaves storing to other processes. This one uses Table only for [Aggregator.Get], and never writes to DB.
+	NoStore bool
+	// Store replaces Table for other writes. It adds rows to DB, without committing. If the database rejects a row, or
+	// the error is [Permanent], the rows are halved until those at fault are found. They become dead letters.
 	//
 	// Store gets up to about 10,000 rows at a time, sorted by key, and all rows of an interval are committed together.
 	// It must return the database's errors. It must write through tx, never through DB: it may be called several times
 	// with the same rows, in transactions that are rolled back.
-	DB    *sql.DB
 	Store func(ctx context.Context, tx *sql.Tx, rows []Row[K, V]) error
 	// StoreOnce replaces DB and Store for other databases. It may be called again with the same key and rows, and must
 	// then change nothing. It must store either all rows or none.
@@ -77,13 +86,18 @@ type AggregatorOptions[K Key, V any] struct {
 //		Slowest *float64 `aggregate:"slowest,max"` // nil if an event has no value
 //	}
 //
-// A row can lack a field, as when an older program has added it. A sum is then 0, and a pointer nil. Any other field
-// would get a value that no event had, so the row becomes a dead letter. Store must leave a column alone if its field
-// is nil: in MySQL, GREATEST and LEAST return NULL if any argument is NULL.
+// Any operator takes an int, int64, float64 or [Decimal]. All but sum take a [time.Time] or a [Date], and last also takes
+// a string, [Bytes] or a UUID. See [Key] for times and UUIDs.
+//
+// A row can lack a field, as when an older program has added it. Store then gets 0 for a sum, and nil for a pointer. Any
+// other field would get a value that no event had, so the row becomes a dead letter. Store must leave a column alone if
+// its field is nil: in MySQL, GREATEST and LEAST return NULL if any argument is NULL.
 type Aggregator[K Key, V any] struct {
 	cluster *aggregatorCluster
 	sender  *sender[K]
 	storer  *storer[K, V] // nil if the process only adds
+	guard   *guard        // nil without a DB
+	table   *table        // nil without a Table
 	// incarnation is the aggregator's when the sources were last known to be intact, or nil.
 	incarnation atomic.Pointer[int64]
 	settled     atomic.Bool // Close has checked the sources for the last time
@@ -101,7 +115,7 @@ type Aggregator[K Key, V any] struct {
 func NewAggregator[K Key, V any](
 	ctx context.Context, c *Client, name string, o AggregatorOptions[K, V],
 ) (*Aggregator[K, V], error) {
-	s, err := newSchema(name, reflect.TypeFor[V]())
+	s, err := newSchema(name, reflect.TypeFor[K](), reflect.TypeFor[V]())
 	if err = cmp.Or(err, o.complete(name)); err != nil {
 		return nil, err
 	}
@@ -111,7 +125,15 @@ func NewAggregator[K Key, V any](
 		sources: map[string]*source[K]{},
 	}
 	a.fields = reflect.ValueOf(&a.current).Elem()
-	stores := o.Store != nil || o.StoreOnce != nil
+	if o.DB != nil {
+		a.guard = &guard{db: o.DB, number: c.options.DB, name: name, timeout: o.StoreTimeout}
+	}
+	if o.Table != "" {
+		if a.table, err = newTable(s, o.Table, o.Key); err != nil {
+			return nil, err
+		}
+	}
+	stores := o.DB != nil && !o.NoStore || o.StoreOnce != nil
 	a.cluster.confirm.Store(stores)
 	limited, cancel := context.WithTimeout(ctx, declareTime)
 	defer cancel()
@@ -121,7 +143,7 @@ func NewAggregator[K Key, V any](
 
 	a.sender = newSender[K](a.cluster)
 	if stores {
-		a.storer = newStorer(context.WithoutCancel(ctx), a.cluster, o)
+		a.storer = newStorer(context.WithoutCancel(ctx), a, o)
 	}
 	return a, nil
 }
@@ -135,8 +157,11 @@ func (o *AggregatorOptions[K, V]) complete(name string) error {
 		o.OnError = func(err error) { slog.Error("phonond: aggregator failed", "name", name, "error", err) }
 	}
 	switch {
-	case (o.DB == nil) != (o.Store == nil), o.Store != nil && o.StoreOnce != nil:
-		return fmt.Errorf("%w: set either DB and Store, or StoreOnce, or none of them", ErrConfig)
+	case o.Table != "" && o.Store != nil, (o.DB != nil) != (o.Table != "" || o.Store != nil),
+		o.DB != nil && o.StoreOnce != nil:
+		return fmt.Errorf("%w: set either DB and Table, DB and Store, or StoreOnce, or none of them", ErrConfig)
+	case o.Table == "" && (len(o.Key) > 0 || o.NoStore):
+		return fmt.Errorf("%w: Key and NoStore need Table", ErrConfig)
 	case o.Every < time.Millisecond || o.StoreTimeout < time.Millisecond:
 		return fmt.Errorf("%w: Every and StoreTimeout must be at least a millisecond", ErrConfig)
 	case o.TTL < MinSessionTTL || o.TTL > MaxSessionTTL:
@@ -207,13 +232,11 @@ func (a *Aggregator[K, V]) setEvent(rows ...Row[K, V]) error {
 		if err != nil {
 			return err
 		}
-		if key := reflect.ValueOf(&e.keys[i]).Elem(); key.Kind() == reflect.String {
-			if key.Len() > maxCell-2 { // a type tag may take two bytes
-				return fmt.Errorf("%w: the key has %d bytes, and the limit is %d", ErrRecord, key.Len(), maxCell-2)
-			}
-			size += key.Len()
+		keySize, err := a.cluster.schema.key.normalize(reflect.ValueOf(&e.keys[i]).Elem())
+		if err != nil {
+			return err
 		}
-		e.size += size
+		e.size += size + keySize
 	}
 
 	if len(rows) > a.sender.batchRows || e.size > 4*batchBytes {

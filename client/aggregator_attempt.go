@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"phonond/client/internal/sqltable"
 )
 
 // rowsAttempt is one attempt to store a generation. Once the claim is lost, the cluster refuses its commands.
@@ -19,6 +21,7 @@ type rowsAttempt[K Key, V any] struct {
 	rejected []rejection // not reported to the cluster yet
 	// culprits are the rows that probes have found at fault, by their key's cell.
 	culprits map[string]error
+	layout   *sqltable.Layout // of the table, once the attempt has read it
 }
 
 // rejection is a row that cannot be stored. AGG.REJECT makes it a dead letter.
@@ -27,28 +30,10 @@ type rejection struct {
 	err error
 }
 
-// readRow is a decoded row. cell is its key as the cluster encodes it, which AGG.REJECT needs.
-type readRow[K Key, V any] struct {
-	cell string
-	row  Row[K, V]
-	err  error // why the row is not to be stored, or nil
-}
-
-// storable returns the rows that have no error, in a new slice, because Store may change them.
-func storable[K Key, V any](page []readRow[K, V]) []Row[K, V] {
-	rows := make([]Row[K, V], 0, len(page))
-	for _, r := range page {
-		if r.err == nil {
-			rows = append(rows, r.row)
-		}
-	}
-	return rows
-}
-
 // writeRows stores either all rows or none. It returns a rejection if some row is at fault, and err for any other
 // failure. path says which part of a bisection the rows are: "" is the whole, "0" its first half, "01" the second half
 // of that, and so on.
-type writeRows[K Key, V any] func(rows []Row[K, V], path string) (rejection, err error)
+type writeRows[K Key, V any] func(rows []readRow[K, V], path string) (rejection, err error)
 
 // run stores the generation, and tells the cluster. An earlier attempt may have stored it already. In an SQL database,
 // the [guard] row detects that. Without one, it is up to StoreOnce and its idempotency key.
@@ -91,11 +76,11 @@ func (a *rowsAttempt[K, V]) storeGuarded(ctx context.Context) (positions string,
 		return tx.positions, nil
 	}
 
-	write := func(rows []Row[K, V], _ string) (rejection, err error) {
+	write := func(rows []readRow[K, V], _ string) (rejection, err error) {
 		_, rejection, err = a.write(ctx, tx, rows, false)
 		return rejection, err
 	}
-	err = a.eachSortedPage(ctx, func(page []readRow[K, V]) error {
+	err = a.eachPage(ctx, func(page []readRow[K, V]) error {
 		a.rejectUnfit(page)
 		if err := a.bisect(page, "", write); err != nil || len(a.rejected) == 0 {
 			return err
@@ -136,13 +121,13 @@ func (a *rowsAttempt[K, V]) storeUnguarded(ctx context.Context) error {
 
 	// A row with an absent field keeps its place, so that the halves are those of a worker that can store it.
 	all = slices.DeleteFunc(all, func(r readRow[K, V]) bool { return r.err != nil && !errors.Is(r.err, errAbsent) })
-	slices.SortFunc(all, func(x, y readRow[K, V]) int { return cmp.Compare(x.cell, y.cell) })
-	err = a.bisect(all, "", func(rows []Row[K, V], path string) (rejection, err error) {
+	slices.SortFunc(all, func(x, y readRow[K, V]) int { return cmp.Compare(x.key(), y.key()) })
+	err = a.bisect(all, "", func(rows []readRow[K, V], path string) (rejection, err error) {
 		key := fmt.Sprintf("%d:%s:%d", a.cluster.c.options.DB, a.cluster.schema.name, a.oldest)
 		if path != "" {
 			key += ":" + path
 		}
-		err = a.o.StoreOnce(ctx, key, rows)
+		err = a.o.StoreOnce(ctx, key, decoded(rows))
 		if errors.Is(err, errPermanent) {
 			return err, nil
 		}
@@ -167,53 +152,11 @@ func (a *rowsAttempt[K, V]) storeUnguarded(ctx context.Context) error {
 	return Classify(err)
 }
 
-// eachPage reads the generation. The rows that the types K and V cannot hold have an error.
-func (a *rowsAttempt[K, V]) eachPage(ctx context.Context, f func(page []readRow[K, V]) error) error {
-	schema := a.cluster.schema
-	cursor := any("0")
-	for {
-		args := append([]any{a.token, cursor}, schema.fields...)
-		reply, err := replyAs[[]any](a.cluster.call(ctx, "AGG.READ", args...))
-		if err != nil || len(reply) != 2 {
-			return cmp.Or(err, errBadReply)
-		}
-
-		// The reply has the next cursor, which is "0" at the end, and a flat list: each row's key, then its fields.
-		cells, _ := reply[1].([]any)
-		a.deadline.Reset(a.o.StoreTimeout)
-		if err := f(a.decode(cells)); err != nil || reply[0] == "0" {
-			return err
-		}
-		cursor = reply[0]
-	}
-}
-
-// eachSortedPage is like eachPage, with each page sorted by key. Store then locks rows in the order that other
-// transactions commonly use, which avoids deadlocks.
-func (a *rowsAttempt[K, V]) eachSortedPage(ctx context.Context, f func(page []readRow[K, V]) error) error {
-	return a.eachPage(ctx, func(page []readRow[K, V]) error {
-		slices.SortFunc(page, func(x, y readRow[K, V]) int { return cmp.Compare(x.row.Key, y.row.Key) })
-		return f(page)
-	})
-}
-
-// decode decodes a flat list of rows.
-func (a *rowsAttempt[K, V]) decode(cells []any) []readRow[K, V] {
-	schema := a.cluster.schema
-	page := make([]readRow[K, V], len(cells)/(1+len(schema.columns)))
-	for i := range page {
-		r, cells := &page[i], cells[i*(1+len(schema.columns)):]
-		r.cell, _ = cells[0].(string)
-		r.err = cmp.Or(decodeRow(schema, cells, &r.row), a.culprits[r.cell])
-	}
-	return page
-}
-
 // rejectUnfit rejects the rows that have an error.
 func (a *rowsAttempt[K, V]) rejectUnfit(page []readRow[K, V]) {
 	for _, r := range page {
 		if r.err != nil {
-			a.rejected = append(a.rejected, rejection{key: r.cell, err: r.err})
+			a.rejected = append(a.rejected, rejection{key: r.key(), err: r.err})
 		}
 	}
 }
@@ -230,7 +173,7 @@ func (a *rowsAttempt[K, V]) bisect(page []readRow[K, V], path string, write writ
 	case err != nil || rejected == nil:
 		return err
 	case len(page) == 1:
-		a.rejected = append(a.rejected, rejection{key: page[0].cell, err: rejected})
+		a.rejected = append(a.rejected, rejection{key: page[0].key(), err: rejected})
 		return nil
 	}
 

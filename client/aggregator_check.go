@@ -31,9 +31,10 @@ const (
 // startCheck is the state of the one check that a worker makes if it finds nothing to store. Without it, a program that
 // reads its source again into an emptied database would add no event, and so never look at the guard.
 type startCheck struct {
-	done    bool
-	next    time.Time
-	running atomic.Int32
+	done     bool
+	reported bool // that the table does not fit
+	next     time.Time
+	running  atomic.Int32
 }
 
 // suspectsGuard makes the start check if it is due, and reports whether the worker must claim again at once.
@@ -50,10 +51,19 @@ func (s *storer[K, V]) suspectsGuard(ctx context.Context) bool {
 			return err
 		}
 		defer tx.close(ctx)
+		if s.table != nil {
+			if _, err := s.table.inspect(ctx, tx, tx.dialect); err != nil {
+				return err
+			}
+		}
 		verdict, err = s.check(ctx, tx)
 		return err
 	})
-	// A failure is not reported: no row is waiting, and the attempt to store one checks the guard too.
+	// Any other failure is not reported: no row is waiting, and the attempt to store one checks the guard too.
+	if isUnfit(err) && !s.start.reported {
+		s.start.reported = true
+		go s.cluster.report(err) // the callback may close the aggregator
+	}
 	s.start.done = err == nil
 	s.start.next = time.Now().Add(startCheckInterval)
 	return err == nil && verdict == verdictSuspect
@@ -62,6 +72,9 @@ func (s *storer[K, V]) suspectsGuard(ctx context.Context) bool {
 // check has the cluster judge a locked guard, with or without a claim's token. The verdict is "" if the cluster cannot.
 func (s *storer[K, V]) check(ctx context.Context, tx *guardedTx, token ...any) (verdict string, _ error) {
 	args := append([]any{max(tx.generation, -tx.generation)}, token...)
+	if s.table != nil && tx.generation == 0 { // Get would find the database behind, so a missing guard is a mismatch
+		args[0] = "NONE"
+	}
 	reply, err := s.cluster.callOptional(ctx, "AGG.CHECK", args...)
 	if redis.HasErrorPrefix(err, "MISMATCH") {
 		return "", markedError{error: err, mark: ErrMismatch}
@@ -89,6 +102,9 @@ func (a *rowsAttempt[K, V]) begin(ctx context.Context) (_ *guardedTx, stored boo
 	stored, err = a.isStored(ctx, tx)
 	if err == nil && !stored {
 		err = tx.record(ctx, -a.oldest)
+	}
+	if err == nil && !stored && a.table != nil {
+		err = a.prepareTable(ctx, tx)
 	}
 	if err != nil {
 		tx.close(ctx)

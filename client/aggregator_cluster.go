@@ -35,7 +35,7 @@ func (a *aggregatorCluster) declare(ctx context.Context) error {
 	}
 	args := []any{"AGG.DECLARE", a.schema.name}
 	for _, c := range a.schema.columns {
-		args = append(args, c.name, c.operator)
+		args = append(args, c.name, c.operator.String())
 	}
 	if a.confirm.Load() {
 		args = append(args, "CONFIRM")

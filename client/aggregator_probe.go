@@ -95,8 +95,8 @@ type prober[K Key, V any] struct {
 }
 
 func (p *prober[K, V]) isolate(ctx context.Context) error {
-	return p.eachSortedPage(ctx, func(page []readRow[K, V]) error {
-		page = slices.DeleteFunc(page, func(r readRow[K, V]) bool { return r.err != nil })
+	return p.eachPage(ctx, func(page []readRow[K, V]) error {
+		page = storable(page)
 		if len(page) == 0 {
 			return nil
 		}
@@ -117,7 +117,7 @@ func (p *prober[K, V]) findControl(ctx context.Context, page []readRow[K, V]) er
 		return err
 	}
 	cells, _ := reply.([]any)
-	later := slices.DeleteFunc(p.decode(cells), func(r readRow[K, V]) bool { return r.err != nil })
+	later := storable(p.blame(p.decode(cells)))
 	candidates := sample(page, max(controlProbes/2, controlProbes-len(later)))
 	candidates = append(candidates, sample(later, controlProbes-len(candidates))...)
 
@@ -165,7 +165,7 @@ func (p *prober[K, V]) search(ctx context.Context, rows []readRow[K, V]) error {
 		return errInconclusive
 	}
 	if _, failure, err = p.probe(ctx, rows); failure != nil {
-		p.culprits[rows[0].cell] = failure
+		p.culprits[rows[0].key()] = failure
 	}
 	return err
 }
@@ -186,7 +186,7 @@ func (p *prober[K, V]) probe(ctx context.Context, rows []readRow[K, V]) (idle bo
 	if err != nil {
 		return false, nil, err
 	}
-	idle, failure, err = p.write(ctx, tx, storable(rows), true)
+	idle, failure, err = p.write(ctx, tx, rows, p.table == nil)
 	if mayConcernRow(err) {
 		return idle, err, nil
 	}

@@ -7,17 +7,12 @@ import (
 	"math"
 	"reflect"
 	"slices"
-	"strconv"
 	"strings"
+
+	"phonond/client/internal/cell"
 )
 
-// This file converts an aggregator's keys and values to and from the cells of the AGG commands: docs/commands.md
-// describes them.
-
-// Key is the type of an aggregator's keys. Python's workers get a string as text, and [Bytes] as bytes.
-type Key interface {
-	~string | ~int | ~int32 | ~int64 | ~uint | ~uint32 | ~uint64
-}
+// This file merges an aggregator's rows, and converts them to and from the cells of the AGG commands.
 
 // Bytes is a key or a last value that is not text.
 type Bytes string
@@ -32,46 +27,51 @@ type Row[K Key, V any] struct {
 const (
 	maxLabel = 255
 	maxCell  = 64 << 10
+	maxText  = maxCell - 2 // a type tag may take two bytes
 )
 
-// A cell is the string that encodes one key or value. absentCell, a single NUL byte, stands for a value that a row does
-// not have.
-//
-// Keys and values of the operator last are text, unless they start with a NUL byte and a type tag: i for an integer, f
-// for a float, b for bytes, or s for text that itself starts with NUL. So text may have only maxCell-2 bytes. The
-// values of the other operators are always numbers, and have no tag.
-const absentCell = "\x00"
+type operator byte
 
-// value is one field of a row. Which of its members is used depends on the field's type.
-type value struct {
-	present bool
-	integer int64
-	float   float64
-	text    string
-}
+const (
+	sumOperator operator = iota
+	minOperator
+	maxOperator
+	lastOperator
+)
+
+var operatorNames = []string{"sum", "min", "max", "last"}
+
+func (op operator) String() string { return operatorNames[op] }
 
 // column is a field of the struct that holds a row's values.
 type column struct {
-	name, operator string
-	index          int
-	pointer        bool
-	kind           reflect.Kind // Int64, Float64 or String
-	bytes          bool
+	scalar
+	name     string
+	operator operator
+	index    int
+	pointer  bool
 }
+
+// numeric reports whether the column's cells are numbers unless they have a tag.
+func (c *column) numeric() bool { return c.operator != lastOperator }
 
 // schema describes an aggregator whose values are a struct.
 type schema struct {
 	name    string
+	key     keyParts
 	columns []column
 	hasText bool  // merging can make a row longer
 	fields  []any // the arguments "FIELDS numfields field ..."
 }
 
-func newSchema(name string, values reflect.Type) (*schema, error) {
+func newSchema(name string, key, values reflect.Type) (_ *schema, err error) {
 	if values.Kind() != reflect.Struct {
 		return nil, fmt.Errorf("%w: an aggregator's values must be a struct, not %v", ErrConfig, values)
 	}
 	s := &schema{name: name}
+	if s.key, err = newKeyParts(key); err != nil {
+		return nil, err
+	}
 	for i := range values.NumField() {
 		c, err := newColumn(values.Field(i))
 		if err != nil {
@@ -82,7 +82,7 @@ func newSchema(name string, values reflect.Type) (*schema, error) {
 		}
 		s.columns = append(s.columns, c)
 		s.fields = append(s.fields, c.name)
-		s.hasText = s.hasText || c.kind == reflect.String
+		s.hasText = s.hasText || c.tag == cell.Text || c.tag == cell.Bytes
 	}
 	if len(s.columns) == 0 {
 		return nil, fmt.Errorf("%w: %v has no fields", ErrConfig, values)
@@ -92,33 +92,40 @@ func newSchema(name string, values reflect.Type) (*schema, error) {
 }
 
 func newColumn(f reflect.StructField) (c column, _ error) {
-	name, operator, named := strings.Cut(f.Tag.Get("aggregate"), ",")
+	name, operatorName, named := strings.Cut(f.Tag.Get("aggregate"), ",")
 	if !named {
-		name, operator = "", name
+		name, operatorName = "", name
 	}
-	c = column{name: cmp.Or(name, f.Name), operator: strings.ToLower(strings.TrimSpace(operator)), index: f.Index[0]}
-	if !f.IsExported() || !slices.Contains([]string{"sum", "min", "max", "last"}, c.operator) {
+	op := slices.Index(operatorNames, strings.ToLower(strings.TrimSpace(operatorName)))
+	if !f.IsExported() || op < 0 {
 		return c, errors.New("must be exported, with a tag such as `aggregate:\"n,sum\"` whose operator is sum, min, max or last")
 	}
 
 	t := f.Type
-	c.pointer = t.Kind() == reflect.Pointer
+	c = column{name: cmp.Or(name, f.Name), operator: operator(op), index: f.Index[0], pointer: t.Kind() == reflect.Pointer}
 	if c.pointer {
 		t = t.Elem()
 	}
-	c.kind = t.Kind()
-	c.bytes = t == reflect.TypeFor[Bytes]()
-	switch {
-	case c.kind == reflect.Int:
-		c.kind = reflect.Int64
-	case c.kind == reflect.Int64, c.kind == reflect.Float64, c.kind == reflect.String && c.operator == "last":
-	default:
-		return c, errors.New("must be an int, int64 or float64, a string with the operator last, or a pointer to one")
+	c.scalar = scalarOf(t)
+	var valid bool
+	switch c.tag {
+	case cell.Integer:
+		valid = t.Kind() == reflect.Int || t.Kind() == reflect.Int64
+	case cell.Float, cell.Decimal:
+		valid = true
+	case cell.Instant, cell.Date:
+		valid = c.operator != sumOperator
+	case cell.Text, cell.Bytes, cell.UUID:
+		valid = c.operator == lastOperator
+	}
+	if !valid {
+		return c, errors.New("must be an int, int64, float64 or Decimal, a time.Time or Date with the operator min, max " +
+			"or last, a string or UUID with the operator last, or a pointer to one")
 	}
 	return c, nil
 }
 
-// extract copies a struct's fields to values, and returns the length of its strings.
+// extract copies an addressable struct's fields to values, and returns the length of its strings.
 func (s *schema) extract(from reflect.Value, values []value) (size int, _ error) {
 	for i := range s.columns {
 		c, v := &s.columns[i], &values[i]
@@ -126,145 +133,90 @@ func (s *schema) extract(from reflect.Value, values []value) (size int, _ error)
 		if c.pointer {
 			f = f.Elem()
 		}
-		*v = value{present: f.IsValid()}
-		switch {
-		case !v.present:
-		case c.kind == reflect.Int64:
-			v.integer = f.Int()
-		case c.kind == reflect.String:
-			v.text = f.String()
-			if len(v.text) > maxCell-2 {
-				return 0, fmt.Errorf("%w: the value of %s has %d bytes, and the limit is %d",
-					ErrRecord, c.name, len(v.text), maxCell-2)
-			}
-			size += len(v.text)
-		default:
-			v.float = f.Float()
-			if math.IsNaN(v.float) || math.IsInf(v.float, 0) {
-				return 0, fmt.Errorf("%w: the value of %s must be finite, not %v", ErrRecord, c.name, v.float)
-			}
+		if !f.IsValid() {
+			*v = value{}
+		} else if err := c.load(f, v); err != nil {
+			return 0, fmt.Errorf("%w: the value of %s %w", ErrRecord, c.name, err)
 		}
+		size += len(v.text)
 	}
 	return size, nil
 }
 
 // merge adds next to row. It returns false, and changes nothing, if a sum would overflow.
-//
-// A number uses either integer or float, and the other stays 0. So each operator can be applied to both.
 func (s *schema) merge(row, next []value) bool {
 	for i := range s.columns {
-		if s.columns[i].operator == "sum" && sumOverflows(&row[i], &next[i]) {
+		if c := &s.columns[i]; c.operator == sumOperator && c.overflows(&row[i], &next[i]) {
 			return false
 		}
 	}
-
 	for i := range s.columns {
-		a, b, op := &row[i], &next[i], s.columns[i].operator
-		switch {
-		case !b.present:
-		case op == "sum":
-			a.present = true
-			a.integer += b.integer
-			a.float += b.float
-		case !a.present, op == "last":
-			*a = *b
-		case op == "min":
-			a.integer = min(a.integer, b.integer)
-			a.float = min(a.float, b.float)
-		default:
-			a.integer = max(a.integer, b.integer)
-			a.float = max(a.float, b.float)
-		}
+		s.columns[i].merge(&row[i], &next[i])
 	}
 	return true
 }
 
-func sumOverflows(a, b *value) bool {
+func (c *column) overflows(a, b *value) bool {
+	if c.tag == cell.Decimal { // a sum is at most two characters longer than its terms together
+		return a.present && b.present && len(a.text)+len(b.text)+2 > cell.MaxDecimal &&
+			len(cell.AddDecimals(a.text, b.text)) > cell.MaxDecimal
+	}
 	// Unless the addition wraps around, the sum exceeds a exactly if b is positive.
 	wraps := (a.integer+b.integer > a.integer) != (b.integer > 0)
 	return wraps || math.IsInf(a.float+b.float, 0)
 }
 
-// encode returns the cell of a value. A sum of 0 is left out, so that a worker that lacks the field can store the row.
-func (c *column) encode(v value) string {
-	tag := ""
+// merge adds b to a. Except for a decimal, a value uses either integer or float, and the other stays 0. So each operator
+// can be applied to both.
+func (c *column) merge(a, b *value) {
 	switch {
-	case !v.present, c.operator == "sum" && v == value{present: true}:
-		return absentCell
-	case c.kind == reflect.String:
-		return encodeText(v.text, c.bytes)
-	case c.operator == "last" && c.kind == reflect.Int64:
-		tag = "\x00i"
-	case c.operator == "last":
-		tag = "\x00f"
-	}
-	if c.kind == reflect.Int64 {
-		return tag + strconv.FormatInt(v.integer, 10)
-	}
-	return tag + strconv.FormatFloat(v.float, 'e', -1, 64)
-}
-
-func encodeText(text string, isBytes bool) string {
-	switch {
-	case isBytes:
-		return "\x00b" + text
-	case strings.HasPrefix(text, absentCell):
-		return "\x00s" + text
-	}
-	return text
-}
-
-func encodeKey[K Key](key K) string {
-	switch v := reflect.ValueOf(key); {
-	case v.Kind() == reflect.String:
-		return encodeText(v.String(), v.Type() == reflect.TypeFor[Bytes]())
-	case v.CanInt():
-		return "\x00i" + strconv.FormatInt(v.Int(), 10)
+	case !b.present:
+	case !a.present, c.operator == lastOperator:
+		*a = *b
+	case c.tag == cell.Decimal && c.operator == sumOperator:
+		a.text = cell.AddDecimals(a.text, b.text)
+	case c.tag == cell.Decimal:
+		if order := cell.CompareDecimals(b.text, a.text); order != 0 && order < 0 == (c.operator == minOperator) {
+			*a = *b
+		}
+	case c.operator == sumOperator:
+		a.integer += b.integer
+		a.float += b.float
+	case c.operator == minOperator:
+		a.integer = min(a.integer, b.integer)
+		a.float = min(a.float, b.float)
 	default:
-		return "\x00i" + strconv.FormatUint(v.Uint(), 10)
+		a.integer = max(a.integer, b.integer)
+		a.float = max(a.float, b.float)
 	}
 }
 
-// decodeCell sets a key or a field from a cell. It fails if the type cannot hold what another program has added.
-func decodeCell(cell string, to reflect.Value) (err error) {
-	if len(cell) >= 2 && cell[:1] == absentCell {
-		cell = cell[2:]
+// omits reports whether a value is sent as absent. A sum of 0 is, so that a worker that lacks the field can store the row.
+func (c *column) omits(v *value) bool {
+	return !v.present || c.operator == sumOperator && v.integer == 0 && v.float == 0 && strings.Trim(v.text, "0.") == ""
+}
+
+// field returns the Go value of a column in a struct. It allocates it if the field is a pointer.
+func (c *column) field(values reflect.Value) reflect.Value {
+	f := values.Field(c.index)
+	if c.pointer {
+		f.Set(reflect.New(f.Type().Elem()))
+		return f.Elem()
 	}
-	switch {
-	case to.Kind() == reflect.String:
-		to.SetString(cell)
-	case to.CanInt():
-		var n int64
-		n, err = strconv.ParseInt(strings.TrimSuffix(cell, ".0"), 10, to.Type().Bits())
-		to.SetInt(n)
-	case to.CanUint():
-		var n uint64
-		n, err = strconv.ParseUint(cell, 10, to.Type().Bits())
-		to.SetUint(n)
-	default:
-		var f float64
-		f, err = strconv.ParseFloat(cell, 64)
-		to.SetFloat(f)
-	}
-	if err != nil {
-		return fmt.Errorf("%w: %.100q does not fit into %v", ErrRecord, cell, to.Type())
-	}
-	return nil
+	return f
 }
 
 // errAbsent marks a row that lacks a field for which the struct has no way to say so.
 var errAbsent = errors.New("absent")
 
 // decodeRow sets a row from the cells of its key and its fields. It returns errAbsent only if there is no other error.
-func decodeRow[K Key, V any](s *schema, cells []any, row *Row[K, V]) (absent error) {
-	key, _ := cells[0].(string)
-	if err := decodeCell(key, reflect.ValueOf(&row.Key).Elem()); err != nil {
+func decodeRow[K Key, V any](s *schema, cells []string, row *Row[K, V]) (absent error) {
+	if err := s.key.decode(cells[0], reflect.ValueOf(&row.Key).Elem()); err != nil {
 		return err
 	}
 	for i, c := range s.columns {
-		cell, _ := cells[1+i].(string)
-		if cell == absentCell {
-			if !c.pointer && c.operator != "sum" && absent == nil {
+		if cells[1+i] == cell.Absent {
+			if !c.pointer && c.operator != sumOperator && absent == nil {
 				absent = markedError{mark: errAbsent, error: fmt.Errorf(
 					"%w: the row has no value for %s: make the field %s of %T a pointer, "+
 						"then run \"phononctl records retry\"",
@@ -272,12 +224,7 @@ func decodeRow[K Key, V any](s *schema, cells []any, row *Row[K, V]) (absent err
 			}
 			continue
 		}
-		f := reflect.ValueOf(&row.Values).Elem().Field(c.index)
-		if c.pointer {
-			f.Set(reflect.New(f.Type().Elem()))
-			f = f.Elem()
-		}
-		if err := decodeCell(cell, f); err != nil {
+		if err := c.decodeInto(c.field(reflect.ValueOf(&row.Values).Elem()), cells[1+i], c.numeric()); err != nil {
 			return fmt.Errorf("field %s: %w", c.name, err)
 		}
 	}

@@ -35,13 +35,6 @@ const (
 	writerTime = 55 * time.Minute
 )
 
-// rowsEvent is the rows of one event.
-type rowsEvent[K Key] struct {
-	keys   []K
-	values []value // one per column for the first key, then for the second, and so on
-	size   int     // bytes of text in the keys and values
-}
-
 // chain is the queue of unacknowledged batches of one source, or of the writer.
 type chain[K Key] struct {
 	name           string
@@ -204,9 +197,21 @@ func (s *sender[K]) seal(c *chain[K]) {
 	c.sealed = append(c.sealed, b)
 }
 
-// flush waits until all current batches are acknowledged or discarded. It gives up after [Config.Timeout] without
+// flush is like drain, but also reports the writer's discarded batches, once.
+func (s *sender[K]) flush(ctx context.Context) error {
+	if err := s.drain(ctx); err != nil {
+		return err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	err := s.dropped
+	s.dropped = nil
+	return err
+}
+
+// drain waits until all current batches are acknowledged or discarded. It gives up after [Config.Timeout] without
 // progress.
-func (s *sender[K]) flush(ctx context.Context) (err error) {
+func (s *sender[K]) drain(ctx context.Context) (err error) {
 	defer func() { err = s.cluster.explain(ctx, err) }() // after the mutex is released
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -234,10 +239,7 @@ func (s *sender[K]) flush(ctx context.Context) (err error) {
 				ErrUnknownOutcome, s.cluster.schema.name, s.reason()))
 		}
 	}
-
-	err = s.dropped
-	s.dropped = nil
-	return err
+	return nil
 }
 
 func (s *sender[K]) refuseEvents() {
@@ -357,7 +359,12 @@ func (s *sender[K]) send(ctx context.Context, due []sending[K]) (failure error) 
 		case r.err == nil: // an earlier reply has ended the batch
 		case redis.HasErrorPrefix(r.err, "too many sources"):
 			s.refuse(d.chain, r.err)
-		case isUnavailable(r.err) && !errors.Is(r.err, redis.ErrClosed), errors.Is(r.err, ErrConfig):
+		case errors.Is(r.err, ErrConfig):
+			failure = r.err
+		case needsUpgrade(r.err), redis.HasErrorPrefix(r.err, "syntax error"): // the option TYPES
+			failure = fmt.Errorf("%w: structs as keys, UUIDs, times, dates and decimals need phonond 0.6.0 or later "+
+				"on all nodes: %w", ErrConfig, r.err)
+		case isUnavailable(r.err) && !errors.Is(r.err, redis.ErrClosed):
 			failure = r.err
 		default:
 			failure = fmt.Errorf("%w: the cluster refuses the events: %w", ErrConfig, r.err)
@@ -376,16 +383,12 @@ func (s *sender[K]) command(d sending[K]) []any {
 	if d.chain == s.writer {
 		kind = "WRITER"
 	}
-	args := make([]any, 0, 6+len(schema.fields)+len(b.keys)+len(b.values))
+	args := make([]any, 0, 7+len(schema.fields)+len(b.keys)+len(b.values))
 	args = append(args, "AGG.ADD", schema.name, kind, d.name, d.previous, b.position.cell())
-	args = append(args, schema.fields...)
-	for n, key := range b.keys {
-		args = append(args, encodeKey(key))
-		for i := range schema.columns {
-			args = append(args, schema.columns[i].encode(b.values[n*len(schema.columns)+i]))
-		}
+	if b.needsTypes(schema) {
+		args = append(args, "TYPES")
 	}
-	return args
+	return b.appendCells(append(args, schema.fields...), schema)
 }
 
 // observe handles the cluster's position in the reply to a batch. s.mu must be held.

@@ -3,13 +3,14 @@ package client
 import (
 	"context"
 	"database/sql"
-	"database/sql/driver"
 	"fmt"
 	"math"
 	"strconv"
 	"strings"
 	"sync/atomic"
 	"time"
+
+	"phonond/client/internal/sqltable"
 )
 
 // guard is an aggregator's row in the table phonond_aggregators: the last stored generation, and the positions of the
@@ -26,9 +27,9 @@ type guard struct {
 }
 
 const (
-	postgres = 1 + iota
-	sqlite
-	mysql
+	postgres = sqltable.Postgres
+	sqlite   = sqltable.SQLite
+	mysql    = sqltable.MySQL
 )
 
 const (
@@ -46,7 +47,8 @@ type guardedTx struct {
 	*sql.Tx
 	guard   *guard
 	conn    *sql.Conn
-	dialect int32
+	dialect sqltable.Dialect
+	restore string // in MySQL, the assignments that undo the settings of the session
 	// The guard's row, as it was when it was locked. The generation of a new row is 0.
 	generation int64
 	positions  string
@@ -54,7 +56,7 @@ type guardedTx struct {
 
 // begin locks and reads the guard.
 func (g *guard) begin(ctx context.Context) (_ *guardedTx, err error) {
-	tx := &guardedTx{guard: g}
+	tx := &guardedTx{guard: g, restore: "SESSION wait_timeout = DEFAULT"}
 	tx.conn, err = g.db.Conn(ctx)
 	if err != nil {
 		return nil, err
@@ -84,9 +86,9 @@ func (g *guard) begin(ctx context.Context) (_ *guardedTx, err error) {
 	return tx, nil
 }
 
-func (g *guard) findDialect(ctx context.Context, conn *sql.Conn) (int32, error) {
+func (g *guard) findDialect(ctx context.Context, conn sqltable.Database) (sqltable.Dialect, error) {
 	if known := g.dialect.Load(); known != 0 {
-		return known, nil
+		return sqltable.Dialect(known), nil
 	}
 	var version string
 	err := conn.QueryRowContext(ctx, "SELECT version()").Scan(&version)
@@ -94,13 +96,13 @@ func (g *guard) findDialect(ctx context.Context, conn *sql.Conn) (int32, error) 
 	case err != nil && conn.QueryRowContext(ctx, "SELECT sqlite_version()").Scan(&version) != nil:
 		return 0, err
 	case err != nil:
-		g.dialect.Store(sqlite)
+		g.dialect.Store(int32(sqlite))
 	case strings.Contains(version, "PostgreSQL"):
-		g.dialect.Store(postgres)
+		g.dialect.Store(int32(postgres))
 	default:
-		g.dialect.Store(mysql)
+		g.dialect.Store(int32(mysql))
 	}
-	return g.dialect.Load(), nil
+	return sqltable.Dialect(g.dialect.Load()), nil
 }
 
 // lock begins the transaction. A worker that hangs must not keep the guard locked, so the database gets a timeout too.
@@ -205,9 +207,7 @@ func (tx *guardedTx) rollback() {
 func (tx *guardedTx) close(ctx context.Context) {
 	tx.rollback()
 	if tx.dialect == mysql {
-		if _, err := tx.conn.ExecContext(ctx, "SET SESSION wait_timeout = DEFAULT"); err != nil {
-			tx.conn.Raw(func(any) error { return driver.ErrBadConn }) // keeps the short timeout out of the pool
-		}
+		sqltable.Restore(ctx, tx.conn, "SET "+tx.restore)
 	}
 	tx.conn.Close()
 }

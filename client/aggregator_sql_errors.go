@@ -114,7 +114,7 @@ func concernsRow(err error) bool {
 	if errors.Is(err, errPermanent) {
 		return true
 	}
-	if e, ok := findDatabaseError(err); ok {
+	if e, ok := findDatabaseError(err); ok || isUnfit(err) {
 		return e.is(rowErrors)
 	}
 	// pgx and database/sql check the range of an integer before they send it.
@@ -123,6 +123,9 @@ func concernsRow(err error) bool {
 
 // isGlobal reports whether an error is known not to be the fault of a row.
 func isGlobal(err error) bool {
+	if isUnfit(err) { // its text may quote a row
+		return false
+	}
 	if _, ok := errors.AsType[net.Error](err); ok || isListed(err, globalErrors) || lacksTable(err) {
 		return true
 	}
@@ -136,7 +139,7 @@ func isConflict(err error) bool { return isListed(err, conflictErrors) }
 
 // lacksTable reports whether a statement has failed because a table does not exist. SQLite has no code for that.
 func lacksTable(err error) bool {
-	return isListed(err, missingTableErrors) || mentions(err, "no such table")
+	return isListed(err, missingTableErrors) || !isUnfit(err) && mentions(err, "no such table")
 }
 
 // mayLackTable is like lacksTable, but also true for the errors of an unknown driver.

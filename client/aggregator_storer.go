@@ -32,6 +32,7 @@ type storer[K Key, V any] struct {
 	cluster *aggregatorCluster
 	o       AggregatorOptions[K, V]
 	guard   *guard // nil without o.DB
+	table   *table // nil without o.Table
 	owner   string
 	// turn is held while the storer claims or stores, because a second claim would void the first. It guards process.
 	turn    chan struct{}
@@ -44,6 +45,7 @@ type storer[K Key, V any] struct {
 	running atomic.Int32 // the attempts that have not returned
 
 	start   startCheck // guarded by turn
+	typed   bool       // claims have the option TYPES; guarded by turn
 	probing probeBackoff
 	// These keep a lasting condition from being logged at each attempt.
 	warnedMissing, warnedAhead atomic.Bool
@@ -62,23 +64,23 @@ type rowsClaim struct {
 	fence int64
 }
 
-func newStorer[K Key, V any](ctx context.Context, cluster *aggregatorCluster, o AggregatorOptions[K, V]) *storer[K, V] {
+func newStorer[K Key, V any](ctx context.Context, a *Aggregator[K, V], o AggregatorOptions[K, V]) *storer[K, V] {
 	s := &storer[K, V]{
-		cluster: cluster,
+		cluster: a.cluster,
+		guard:   a.guard,
+		table:   a.table,
 		o:       o,
 		owner:   storerPrefix + randomID(),
 		turn:    make(chan struct{}, 1),
 		leaving: make(chan struct{}),
 	}
-	if o.DB != nil {
-		s.guard = &guard{db: o.DB, number: cluster.c.options.DB, name: cluster.schema.name, timeout: o.StoreTimeout}
-	}
+	s.use.inside.Store(s.table != nil)
 
 	ctx, s.cancel = context.WithCancel(ctx)
 	s.turn <- struct{}{}
 	go func() {
 		defer func() { <-s.turn }()
-		defer context.AfterFunc(cluster.c.open, s.cancel)()
+		defer context.AfterFunc(s.cluster.c.open, s.cancel)()
 		s.run(ctx)
 	}()
 	return s
@@ -213,6 +215,9 @@ func (s *storer[K, V]) claim(ctx context.Context) (claim rowsClaim, err error) {
 	if s.left.Load() {
 		options = append(options, "LEAVE")
 	}
+	if s.typed {
+		options = append(options, "TYPES")
+	}
 	reply, err := replyAs[[]any](s.cluster.c.retryWithTimeout(ctx, func(ctx context.Context) (any, error) {
 		session := s.process.ID()
 		args := []any{"AGG.CLAIM", s.cluster.schema.name, s.owner, "SESSION", session}
@@ -224,6 +229,10 @@ func (s *storer[K, V]) claim(ctx context.Context) (claim rowsClaim, err error) {
 		}
 		return r.value, r.err
 	}))
+	if redis.HasErrorPrefix(err, "NOTYPES") && !s.typed { // only a cluster that says this knows the option
+		s.typed = true
+		return s.claim(ctx)
+	}
 	if err != nil {
 		return claim, err
 	}
@@ -276,7 +285,7 @@ func (s *storer[K, V]) store(ctx context.Context, claim rowsClaim) error {
 
 func (s *storer[K, V]) timeoutError() error {
 	err := fmt.Errorf("the database has not answered within %v", s.o.StoreTimeout)
-	if s.o.DB != nil {
+	if s.o.Store != nil {
 		if pool := s.o.DB.Stats(); pool.MaxOpenConnections > 0 && pool.InUse >= pool.MaxOpenConnections {
 			return fmt.Errorf("%w, and all connections of DB are in use; Store must use tx, not DB", err)
 		}

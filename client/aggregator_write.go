@@ -22,13 +22,13 @@ func (u *storeUse) outside() bool { return u.reported.Load() && !u.inside.Load()
 var errOutside = fmt.Errorf("%w: Store has not used its transaction; it must write through tx, not through DB, "+
 	"or rows count again whenever it is repeated", ErrConfig)
 
-// write calls Store. If the database rejects a row, write undoes the call, and returns the rejection. An error has the
-// mark errStore if the rows may have caused it.
+// write calls Store, or writes the table. If the database rejects a row, write undoes the call, and returns the
+// rejection. An error has the mark errStore if the rows may have caused it.
 //
 // idle means that the call is known not to have used the transaction. Unless watch is set, that is examined only until
 // the first call that has.
 func (a *rowsAttempt[K, V]) write(
-	ctx context.Context, tx *guardedTx, rows []Row[K, V], watch bool,
+	ctx context.Context, tx *guardedTx, rows []readRow[K, V], watch bool,
 ) (idle bool, rejection, err error) {
 	if _, err := tx.ExecContext(ctx, "SAVEPOINT phonond_rows"); err != nil {
 		return false, nil, err
@@ -44,7 +44,12 @@ func (a *rowsAttempt[K, V]) write(
 		}
 	}
 
-	failure := catchPanic(func() error { return a.o.Store(ctx, tx.Tx, rows) })
+	failure := catchPanic(func() error {
+		if a.table != nil {
+			return a.upsert(ctx, tx, rows)
+		}
+		return a.o.Store(ctx, tx.Tx, decoded(rows))
+	})
 	if watch {
 		after, err := tx.activity(ctx)
 		idle = err == nil && after == before+tx.activityOfAsking()

@@ -1,0 +1,91 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+
+	"phonond/client/internal/sqltable"
+)
+
+// table is the table that an aggregator writes and reads itself.
+type table struct {
+	sqltable.Table
+	// known is what the catalog said when it was last read, or nil after a failure. It spares Get that query.
+	known atomic.Pointer[sqltable.Layout]
+}
+
+// newTable takes the columns of the key from the tags of its fields if key is empty.
+func newTable(s *schema, name string, key []string) (*table, error) {
+	if len(key) == 0 {
+		for _, p := range s.key {
+			if p.column == "" {
+				return nil, fmt.Errorf("%w: Table needs Key, or a struct key whose fields all have a tag such as "+
+					"`aggregate:\"customer\"`", ErrConfig)
+			}
+			key = append(key, p.column)
+		}
+	}
+	if len(key) != len(s.key) {
+		return nil, fmt.Errorf("%w: Key names %d columns, but a key has %d parts", ErrConfig, len(key), len(s.key))
+	}
+
+	t := &table{Table: sqltable.Table{Name: name}}
+	for i, p := range s.key {
+		t.Key = append(t.Key, sqltable.Column{Name: key[i], Tag: p.tag})
+	}
+	for _, c := range s.columns {
+		t.Fields = append(t.Fields, sqltable.Column{Name: c.name, Operator: c.operator.String(), Tag: c.tag})
+	}
+	if err := t.Validate(); err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrConfig, err)
+	}
+	return t, nil
+}
+
+// inspect reads the catalog.
+func (t *table) inspect(ctx context.Context, db sqltable.Database, d sqltable.Dialect) (*sqltable.Layout, error) {
+	layout, err := t.Inspect(ctx, db, d)
+	t.known.Store(layout)
+	return layout, markUnfit(advisePooler(err))
+}
+
+func isUnfit(err error) bool {
+	_, ok := errors.AsType[sqltable.UnfitError](err)
+	return ok
+}
+
+// markUnfit wraps the error of a table that does not fit in [ErrConfig].
+func markUnfit(err error) error {
+	if isUnfit(err) {
+		return fmt.Errorf("%w: %w", ErrConfig, err)
+	}
+	return err
+}
+
+// prepareTable readies a transaction for writing the table. Each attempt reads the catalog once, because a column that
+// was altered meanwhile might round its values without an error.
+func (a *rowsAttempt[K, V]) prepareTable(ctx context.Context, tx *guardedTx) (err error) {
+	if a.layout == nil {
+		if a.layout, err = a.table.inspect(ctx, tx, tx.dialect); err != nil {
+			return err
+		}
+	}
+	enter, leave := a.layout.Session()
+	if enter != "" {
+		if _, err = tx.ExecContext(ctx, "SET "+enter); err == nil {
+			tx.restore += ", " + leave
+		}
+	}
+	return err
+}
+
+// upsert is the Store of an aggregator with a table.
+func (a *rowsAttempt[K, V]) upsert(ctx context.Context, tx *guardedTx, rows []readRow[K, V]) error {
+	cells := make([][]string, len(rows))
+	for i := range rows {
+		cells[i] = rows[i].cells
+	}
+	return markUnfit(a.layout.Upsert(ctx, tx, cells))
+}

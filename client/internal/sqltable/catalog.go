@@ -1,0 +1,208 @@
+package sqltable
+
+import (
+	"context"
+	"database/sql"
+	"slices"
+	"strings"
+)
+
+// class is what a column's type can hold.
+type class byte
+
+const (
+	otherClass class = iota // such as an enumeration, which the database converts from text
+	integerClass
+	decimalClass
+	floatClass
+	singleClass // a float with few digits
+	textClass
+	bytesClass
+	uuidClass
+	dateClass
+	localClass   // a time without a zone
+	instantClass // a time that the database converts to and from the session's zone
+	// SQLite keeps any value in a column without a type. One of numeric affinity converts text that is like a number.
+	anyClass
+	affinityClass
+)
+
+// classes has the types of PostgreSQL and MySQL. They disagree only about timestamp.
+var classes = map[string]class{
+	"int2": integerClass, "int4": integerClass, "int8": integerClass, "tinyint": integerClass, "smallint": integerClass,
+	"mediumint": integerClass, "int": integerClass, "bigint": integerClass,
+	"numeric": decimalClass, "decimal": decimalClass,
+	"float8": floatClass, "double": floatClass, "float4": singleClass, "float": singleClass,
+	"text": textClass, "varchar": textClass, "bpchar": textClass, "citext": textClass, "char": textClass,
+	"tinytext": textClass, "mediumtext": textClass, "longtext": textClass,
+	"bytea": bytesClass, "binary": bytesClass, "varbinary": bytesClass, "tinyblob": bytesClass, "blob": bytesClass,
+	"mediumblob": bytesClass, "longblob": bytesClass,
+	"uuid": uuidClass, "date": dateClass,
+	"datetime": localClass, "timestamp": localClass, "timestamptz": instantClass,
+}
+
+// definition is a column as the catalog describes it.
+type definition struct {
+	name     string
+	typeName string // as a statement spells it
+	baseType string // without a length or a domain
+	class    class
+	length   int // the most characters or bytes, or -1
+	scale    int // the digits after the point of a decimal or a time, or -1 for any number
+	notNull  bool
+	// optional means that an INSERT may leave it out, and counter that it then gets a new number.
+	optional, counter bool
+}
+
+// index is a unique index.
+type index struct {
+	name       string
+	columns    []string
+	collations []string // of each column, in SQLite
+	whole      bool     // it covers all rows and the whole of its columns, and is checked at once
+}
+
+// The queries for the columns return the members of [definition], except class. Those for the indexes return a row for
+// each of their columns: the index, the column, its collation, and whether the index is whole as far as that row tells.
+const (
+	postgresColumns = `WITH RECURSIVE typed(attnum, type, modifier, required, defaulted) AS (
+    SELECT attnum, atttypid, atttypmod, attnotnull, atthasdef OR attidentity <> '' FROM pg_attribute
+    WHERE attrelid = to_regclass($1) AND attnum > 0 AND NOT attisdropped
+  UNION ALL
+    SELECT attnum, typbasetype, greatest(modifier, typtypmod), required OR typnotnull, defaulted OR typdefault IS NOT NULL
+    FROM typed JOIN pg_type ON pg_type.oid = type WHERE typtype = 'd')
+SELECT attname::text, format_type(type, modifier), typname::text,
+    CASE WHEN typname IN ('varchar', 'bpchar') AND modifier >= 4 THEN modifier - 4 ELSE -1 END,
+    CASE WHEN typname = 'numeric' AND modifier >= 4 THEN (modifier - 4) & 2047 ELSE modifier END,
+    required, defaulted OR NOT required, false
+FROM typed JOIN pg_type ON pg_type.oid = type AND typtype <> 'd'
+JOIN pg_attribute a ON attrelid = to_regclass($1) AND a.attnum = typed.attnum ORDER BY a.attnum`
+	postgresIndexes = `SELECT indexrelid::regclass::text, coalesce(attname::text, ''), '',
+    indimmediate AND indisvalid AND indpred IS NULL AND indexprs IS NULL
+FROM pg_index CROSS JOIN generate_series(0, indnkeyatts - 1) i
+LEFT JOIN pg_attribute ON attrelid = indrelid AND attnum = indkey[i]
+WHERE indrelid = to_regclass($1) AND indisunique`
+
+	mysqlTable   = ` WHERE table_schema = COALESCE(?, DATABASE()) AND table_name = ?`
+	mysqlColumns = `SELECT column_name, column_type, data_type, COALESCE(character_maximum_length, -1),
+    COALESCE(CAST(COALESCE(numeric_scale, datetime_precision) AS SIGNED), -1), is_nullable = 'NO',
+    is_nullable = 'YES' OR column_default IS NOT NULL OR extra LIKE '%auto_increment%' OR extra LIKE '%GENERATED%',
+    extra LIKE '%auto_increment%'
+FROM information_schema.columns` + mysqlTable + ` ORDER BY ordinal_position`
+	mysqlIndexes = `SELECT index_name, COALESCE(column_name, ''), '', sub_part IS NULL
+FROM information_schema.statistics` + mysqlTable + ` AND non_unique = 0`
+	mysqlEngine = `SELECT COALESCE(t.engine, ''), COALESCE(e.transactions, '') = 'YES'
+FROM information_schema.tables t LEFT JOIN information_schema.engines e ON e.engine = t.engine` + mysqlTable
+
+	// An INTEGER PRIMARY KEY is the row's id, and has no index.
+	sqliteRowID = `pk > 0 AND NOT EXISTS (SELECT 1 FROM pragma_index_list(?2, ?1) WHERE origin = 'pk')`
+
+	sqliteColumns = `SELECT name, type, type, -1, -1, "notnull",
+    NOT "notnull" OR dflt_value IS NOT NULL OR ` + sqliteRowID + `, 0 FROM pragma_table_info(?2, ?1)`
+	sqliteIndexes = `SELECT i.name, coalesce(c.name, ''), c.coll, NOT i.partial
+FROM pragma_index_list(?2, ?1) i, pragma_index_xinfo(i.name, ?1) c WHERE i."unique" AND c."key"
+UNION ALL SELECT '', name, '', 1 FROM pragma_table_info(?2, ?1) WHERE ` + sqliteRowID
+)
+
+// catalog reads the description of a table.
+type catalog struct {
+	db      Database
+	dialect Dialect
+	table   *Table
+}
+
+// arguments returns the parameters that name the table.
+func (c catalog) arguments() []any {
+	if c.dialect == Postgres {
+		return []any{c.table.quoted(Postgres)}
+	}
+	schema, name := c.table.split()
+	return []any{sql.NullString{String: schema, Valid: schema != ""}, name}
+}
+
+// each runs the dialect's query, and calls f after scanning each row.
+func (c catalog) each(ctx context.Context, queries [3]string, into []any, f func()) error {
+	rows, err := c.db.QueryContext(ctx, queries[c.dialect-Postgres], c.arguments()...)
+	if err != nil {
+		return err
+	}
+	defer rows.Close()
+	for rows.Next() {
+		if err := rows.Scan(into...); err != nil {
+			return err
+		}
+		f()
+	}
+	return rows.Err()
+}
+
+// columns returns none if the table does not exist.
+func (c catalog) columns(ctx context.Context) (all []definition, _ error) {
+	var d definition
+	into := []any{&d.name, &d.typeName, &d.baseType, &d.length, &d.scale, &d.notNull, &d.optional, &d.counter}
+	err := c.each(ctx, [3]string{postgresColumns, sqliteColumns, mysqlColumns}, into, func() {
+		d.classify(c.dialect)
+		all = append(all, d)
+	})
+	return all, err
+}
+
+func (c catalog) indexes(ctx context.Context) (all []index, _ error) {
+	var name, column, collation string
+	var whole bool
+	into := []any{&name, &column, &collation, &whole}
+	err := c.each(ctx, [3]string{postgresIndexes, sqliteIndexes, mysqlIndexes}, into, func() {
+		i := slices.IndexFunc(all, func(x index) bool { return x.name == name })
+		if i < 0 {
+			i = len(all)
+			all = append(all, index{name: name, whole: true})
+		}
+		all[i].columns = append(all[i].columns, column)
+		all[i].collations = append(all[i].collations, collation)
+		all[i].whole = all[i].whole && whole
+	})
+	return all, err
+}
+
+// engine returns the storage engine of a table of MySQL.
+func (c catalog) engine(ctx context.Context) (name string, transactional bool, _ error) {
+	err := c.db.QueryRowContext(ctx, mysqlEngine, c.arguments()...).Scan(&name, &transactional)
+	return name, transactional, err
+}
+
+func (d *definition) classify(dialect Dialect) {
+	d.baseType = strings.ToLower(d.baseType)
+	d.class = classes[d.baseType]
+	switch {
+	case dialect == SQLite:
+		d.class = sqliteClass(d.baseType)
+	case dialect == MySQL && d.baseType == "timestamp":
+		d.class = instantClass
+	case dialect == MySQL && d.class == floatClass && d.scale >= 0: // DOUBLE(10, 2)
+		d.class = singleClass
+	case dialect == Postgres && d.baseType == "char": // an internal type of one byte
+		d.length = 1
+	case d.class == decimalClass && d.scale >= 1024: // a negative scale, which rounds to tens or more
+		d.class = otherClass
+	}
+}
+
+// sqliteClass follows SQLite's rules for a column's affinity.
+func sqliteClass(declared string) class {
+	has := func(words ...string) bool {
+		return slices.ContainsFunc(words, func(word string) bool { return strings.Contains(declared, word) })
+	}
+	switch {
+	case has("int"):
+		return integerClass
+	case has("char", "clob", "text"):
+		return textClass
+	case has("blob"), declared == "":
+		return anyClass
+	case has("real", "floa", "doub"):
+		return floatClass
+	case declared == "date":
+		return dateClass
+	}
+	return affinityClass
+}

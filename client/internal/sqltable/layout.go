@@ -1,0 +1,162 @@
+package sqltable
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"phonond/client/internal/cell"
+)
+
+// Layout is a table that was found to fit. It is safe for concurrent use.
+type Layout struct {
+	table   *Table
+	dialect Dialect
+	columns []*column // the parts of the key, then the fields
+	queries queries
+}
+
+// column is a part of the key or a field, with its column in the table.
+type column struct {
+	Column
+	definition
+	dialect   Dialect
+	quoted    string
+	collation string // of the unique index, in SQLite
+}
+
+func (l *Layout) key() []*column    { return l.columns[:len(l.table.Key)] }
+func (l *Layout) fields() []*column { return l.columns[len(l.table.Key):] }
+
+// Inspect reads the catalog. It returns an [UnfitError] if the table does not fit.
+func (t *Table) Inspect(ctx context.Context, db Database, d Dialect) (*Layout, error) {
+	c := catalog{db: db, dialect: d, table: t}
+	definitions, err := c.columns(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("read the columns of the table %s: %w", t.Name, err)
+	}
+	l := &Layout{table: t, dialect: d}
+	if err := l.matchColumns(definitions); err != nil {
+		return nil, err
+	}
+
+	indexes, err := c.indexes(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("read the indexes of the table %s: %w", t.Name, err)
+	}
+	if d == MySQL {
+		engine, transactional, err := c.engine(ctx)
+		if err != nil {
+			return nil, fmt.Errorf("read the engine of the table %s: %w", t.Name, err)
+		}
+		if !transactional {
+			return nil, l.unfit("has the engine %q, which cannot roll back; run: ALTER TABLE %s ENGINE = InnoDB",
+				engine, t.quoted(d))
+		}
+	}
+	if err := l.matchIndexes(indexes, definitions); err != nil {
+		return nil, err
+	}
+	l.queries = l.newQueries()
+	return l, nil
+}
+
+func (l *Layout) unfit(format string, args ...any) error {
+	return UnfitError("the table " + l.table.Name + " " + fmt.Sprintf(format, args...))
+}
+
+// samples are values that a column must hold if a program adds their type. Whether text or bytes fit depends on each
+// value.
+var samples = map[cell.Tag]string{
+	cell.Integer: "0",
+	cell.Float:   "1e-100",
+	cell.Decimal: "0",
+	cell.Instant: "2000-01-01T00:00:00.000000",
+	cell.Date:    "2000-01-01",
+	cell.UUID:    "00000000-0000-0000-0000-000000000000",
+}
+
+func (l *Layout) matchColumns(definitions []definition) error {
+	t, d := l.table, l.dialect
+	if len(definitions) == 0 {
+		return l.unfit("does not exist; run: %s", t.createStatement(d))
+	}
+	for _, want := range slices.Concat(t.Key, t.Fields) {
+		i := slices.IndexFunc(definitions, func(have definition) bool { return d.sameName(have.name, want.Name) })
+		if i < 0 {
+			return l.unfit("has no column %s; run: ALTER TABLE %s ADD COLUMN %s", want.Name, t.quoted(d), want.declaration(d))
+		}
+		c := &column{Column: want, definition: definitions[i], dialect: d, quoted: d.quote(want.Name)}
+		if sample, ok := samples[c.Tag]; ok && c.parameter(c.Tag, sample) == nil {
+			if d == SQLite && c.Tag == cell.Decimal {
+				return l.cannotHold(c, c.Tag, "")
+			}
+			return l.unfit("has the column %s of type %s, which cannot hold %v exactly; this would fit: %s",
+				c.Name, c.typeName, c.Tag, t.createStatement(d))
+		}
+		l.columns = append(l.columns, c)
+	}
+
+	for _, other := range definitions {
+		if !other.optional && !named(l.columns, other.name) {
+			return l.unfit("has the column %s, which is NOT NULL, has no default, and is no field; give it a default, "+
+				"or use: %s", other.name, t.createStatement(d))
+		}
+	}
+	return nil
+}
+
+func named(columns []*column, name string) bool {
+	return slices.ContainsFunc(columns, func(c *column) bool { return c.name == name })
+}
+
+func (l *Layout) matchIndexes(indexes []index, definitions []definition) error {
+	t, d := l.table, l.dialect
+	// An index that has the whole key among its columns is violated only by a row with the same key.
+	coversKey := func(x index) bool {
+		return x.whole && !slices.ContainsFunc(l.key(), func(c *column) bool { return !slices.Contains(x.columns, c.name) })
+	}
+	i := slices.IndexFunc(indexes, func(x index) bool { return coversKey(x) && len(x.columns) == len(t.Key) })
+	if i < 0 {
+		_, name := t.split()
+		return l.unfit("has no unique key on exactly (%s) that is neither partial, a prefix nor deferrable; run: "+
+			"CREATE UNIQUE INDEX %s ON %s (%[1]s)", t.quotedKey(d), d.quote(name+"_key"), t.quoted(d))
+	}
+	for _, c := range l.key() {
+		c.collation = indexes[i].collations[slices.Index(indexes[i].columns, c.name)]
+	}
+
+	for _, x := range indexes {
+		alwaysNew := slices.ContainsFunc(definitions, func(c definition) bool {
+			return c.counter && slices.Contains(x.columns, c.name) && !named(l.columns, c.name)
+		})
+		if d == MySQL && !coversKey(x) && !alwaysNew {
+			return l.unfit("has another unique key, %s, by which MySQL would merge the rows of different keys; run: "+
+				"ALTER TABLE %s DROP INDEX %s", x.name, t.quoted(d), d.quote(x.name))
+		}
+	}
+	return nil
+}
+
+// Session returns the assignments of a SET statement that prepare a connection for [Layout.Upsert], and those that undo
+// this. Only MySQL needs them.
+//
+// Outside its strict mode, MySQL clips values that are out of range. It also takes the key 0 for a request for a new
+// number, and converts a TIMESTAMP by the session's zone.
+func (l *Layout) Session() (enter, leave string) {
+	if l.dialect != MySQL {
+		return "", ""
+	}
+	enter = "@phonond_mode = @@sql_mode, " +
+		"sql_mode = CONCAT_WS(',', NULLIF(@@sql_mode, ''), 'STRICT_ALL_TABLES', 'NO_AUTO_VALUE_ON_ZERO')"
+	leave = "sql_mode = @phonond_mode"
+	if l.dependsOnZone() { // otherwise the zone is left alone, for the sake of the table's defaults and triggers
+		enter += ", @phonond_zone = @@time_zone, time_zone = '+00:00'"
+		leave += ", time_zone = @phonond_zone"
+	}
+	return enter, leave
+}
+
+func (l *Layout) dependsOnZone() bool {
+	return l.dialect == MySQL && slices.ContainsFunc(l.columns, func(c *column) bool { return c.class == instantClass })
+}

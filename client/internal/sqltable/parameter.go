@@ -1,0 +1,235 @@
+package sqltable
+
+import (
+	"encoding/hex"
+	"fmt"
+	"math"
+	"strconv"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"phonond/client/internal/cell"
+)
+
+// appendKey appends the parameters for the parts of a key.
+func (l *Layout) appendKey(parameters []any, key string) ([]any, error) {
+	parts := cell.Parts(make([]string, 0, 4), key)
+	if len(parts) != len(l.table.Key) {
+		return nil, l.unfit("has the key (%s), but a row's key has %d parts", l.table.quotedKey(l.dialect), len(parts))
+	}
+	return l.appendCells(parameters, l.key(), parts)
+}
+
+// appendCells appends a parameter for each column. An absent sum is 0, and any other absent field nil.
+func (l *Layout) appendCells(parameters []any, columns []*column, cells []string) ([]any, error) {
+	for i, c := range columns {
+		var p any
+		switch {
+		case cells[i] != cell.Absent || c.isKey():
+			tag, body := cell.Split(cells[i], c.isNumeric())
+			if p = c.parameter(tag, body); p == nil {
+				return nil, l.cannotHold(c, tag, body)
+			}
+		case c.Operator == "sum":
+			p = int64(0)
+		}
+		parameters = append(parameters, p)
+	}
+	return parameters, nil
+}
+
+func (l *Layout) cannotHold(c *column, tag cell.Tag, body string) error {
+	remedy := "use a type such as " + l.dialect.typeFor(tag)
+	switch {
+	case tag == cell.Decimal && l.dialect == SQLite:
+		return l.unfit("cannot hold decimals in the column %s, because SQLite has no exact type for them; "+
+			"add integers in a smaller unit", c.Name)
+	case c.length >= 0 && len(body) > c.length:
+		remedy = "use a longer type"
+	}
+	return l.unfit("has the column %s of type %s, which cannot hold %v, %.100q, exactly; %s",
+		c.Name, c.typeName, tag, body, remedy)
+}
+
+// parameter returns a value in the form that the column takes, or nil if the column would change it. The form is a
+// string, []byte, int64, uint64 or float64.
+func (c *column) parameter(tag cell.Tag, body string) any {
+	switch tag {
+	case cell.Text:
+		return c.textParameter(body)
+	case cell.Bytes:
+		if c.class == bytesClass || c.class == anyClass || c.class == affinityClass {
+			return c.bytesParameter(body)
+		}
+	case cell.Integer:
+		return c.integerParameter(body)
+	case cell.Float:
+		return c.floatParameter(body)
+	case cell.Decimal:
+		if _, ok := cell.ParseDecimal(body); ok && c.class == decimalClass && c.holdsFraction(body) {
+			return body
+		}
+	case cell.Instant, cell.Local:
+		return c.timeParameter(body, tag == cell.Instant)
+	case cell.Date:
+		if c.class == dateClass || c.takesText() {
+			return c.stringParameter(body)
+		}
+	case cell.UUID:
+		return c.uuidParameter(body)
+	}
+	return nil
+}
+
+// takesText reports whether the column keeps text that is unlike a number.
+func (c *column) takesText() bool {
+	return c.class == textClass || c.class == anyClass || c.class == affinityClass
+}
+
+func (c *column) holdsFraction(decimal string) bool {
+	_, fraction, _ := strings.Cut(cell.TrimZeros(decimal), ".")
+	return c.scale < 0 || len(fraction) <= c.scale
+}
+
+func (c *column) stringParameter(text string) any {
+	if c.length >= 0 && len(text) > c.length && utf8.RuneCountInString(text) > c.length {
+		return nil
+	}
+	return text
+}
+
+func (c *column) bytesParameter(bytes string) any {
+	padded := c.baseType == "binary" && len(bytes) < c.length
+	if padded || c.length >= 0 && len(bytes) > c.length {
+		return nil
+	}
+	return []byte(bytes)
+}
+
+func (c *column) textParameter(text string) any {
+	switch c.class {
+	case textClass, anyClass, uuidClass, otherClass:
+		return c.stringParameter(text)
+	case bytesClass:
+		return c.bytesParameter(text)
+	case dateClass:
+		if _, err := time.Parse(time.DateOnly, text); err == nil {
+			return text
+		}
+	case integerClass, decimalClass, affinityClass:
+		if n, err := strconv.ParseInt(text, 10, 64); err == nil && strconv.FormatInt(n, 10) == text {
+			return n
+		}
+		if c.class == affinityClass && !isLikeNumber(text) {
+			return text
+		}
+	}
+	return nil
+}
+
+func isLikeNumber(text string) bool {
+	text = strings.TrimSpace(text)
+	f, err := strconv.ParseFloat(text, 64)
+	return strings.Trim(text, "0123456789+-.eE") == "" && (err == nil || math.IsInf(f, 0))
+}
+
+func (c *column) integerParameter(digits string) any {
+	const exactInFloat = 1 << 53
+	n, err := strconv.ParseInt(digits, 10, 64)
+	switch c.class {
+	case textClass:
+		if !c.isNumeric() {
+			return c.stringParameter(digits)
+		}
+	case floatClass:
+		if err == nil && -exactInFloat <= n && n <= exactInFloat {
+			return n
+		}
+	case integerClass, decimalClass, anyClass, affinityClass:
+		if err == nil {
+			return n
+		}
+		if n, err := strconv.ParseUint(digits, 10, 64); err == nil && c.dialect == MySQL {
+			return n
+		}
+		if c.class == decimalClass {
+			return digits
+		}
+	}
+	return nil
+}
+
+func (c *column) floatParameter(text string) any {
+	f, err := strconv.ParseFloat(text, 64)
+	switch {
+	case err != nil:
+	case c.class == floatClass, c.class == anyClass, c.class == affinityClass:
+		return f
+	case c.class == textClass && !c.isNumeric():
+		return c.stringParameter(strconv.FormatFloat(f, 'g', -1, 64))
+	case c.class == decimalClass:
+		if plain := strconv.FormatFloat(f, 'f', -1, 64); c.holdsFraction(plain) {
+			return plain
+		}
+	}
+	return nil
+}
+
+// timeParameter cuts off the digits of a value that the column lacks, because a database that rounds would store a time
+// that has not come yet. A key must keep all its digits.
+func (c *column) timeParameter(body string, aware bool) any {
+	if len(body) != len(cell.TimeLayout) {
+		return nil
+	}
+	seconds, fraction, _ := strings.Cut(strings.Replace(body, "T", " ", 1), ".")
+	if c.scale >= 0 && c.scale < len(fraction) {
+		if c.isKey() && strings.Trim(fraction[c.scale:], "0") != "" {
+			return nil
+		}
+		fraction = fraction[:c.scale]
+	}
+	text := seconds
+	if strings.Trim(fraction, "0") != "" {
+		text += "." + fraction
+	}
+
+	inSQLite := c.dialect == SQLite && c.takesText()
+	switch {
+	case aware && (inSQLite || c.class == instantClass && c.dialect == Postgres):
+		return text + "+00:00"
+	case inSQLite, c.class == localClass, aware && c.class == instantClass:
+		return text
+	}
+	return nil
+}
+
+func (c *column) uuidParameter(text string) any {
+	const hexDigits = 32
+	switch {
+	case c.class == textClass && c.length == hexDigits:
+		return strings.ReplaceAll(text, "-", "")
+	case c.class == uuidClass, c.takesText():
+		return c.stringParameter(text)
+	case c.class == bytesClass:
+		if bytes, err := hex.DecodeString(strings.ReplaceAll(text, "-", "")); err == nil {
+			return c.bytesParameter(string(bytes))
+		}
+	}
+	return nil
+}
+
+// plainText returns a parameter or a column's value as text.
+func plainText(value any) string {
+	switch v := value.(type) {
+	case string:
+		return v
+	case []byte:
+		return string(v)
+	case int64:
+		return strconv.FormatInt(v, 10)
+	case float64:
+		return strconv.FormatFloat(v, 'f', -1, 64)
+	}
+	return fmt.Sprint(value)
+}
