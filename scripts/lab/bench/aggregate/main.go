@@ -1,5 +1,7 @@
 // Command aggregate is the Go worker of the workload "aggregate" of "make bench". It prints "ready", waits for a line,
 // and counts events in the table totals in one of three ways. When they are stored, it prints their number.
+//
+// With the mode get, it instead prints the p50 of Get, and that of one SELECT and one GET, in microseconds.
 package main
 
 import (
@@ -22,7 +24,7 @@ import (
 )
 
 var (
-	mode     = flag.String("mode", "", "aggregator, upserts or redis; add and store do one half of aggregator")
+	mode     = flag.String("mode", "", "aggregator, upserts, redis or get; add does one half of aggregator, store and rowwise the other")
 	addr     = flag.String("addr", "", "the host:port of a node, or of Redis")
 	database = flag.String("database", "", "the URL of PostgreSQL")
 	name     = flag.String("name", "", "the name of the aggregator, or of Redis's hash")
@@ -37,7 +39,9 @@ const (
 	batch = 1000
 	// inputEvents is the length after which the input repeats.
 	inputEvents = 1 << 20
-	upsert      = "INSERT INTO totals SELECT * FROM unnest($1::text[], $2::bigint[]) ON CONFLICT (key) DO UPDATE SET n = totals.n + excluded.n"
+	onConflict  = " ON CONFLICT (key) DO UPDATE SET n = totals.n + excluded.n"
+	upsert      = "INSERT INTO totals SELECT * FROM unnest($1::text[], $2::bigint[])" + onConflict
+	upsertRow   = "INSERT INTO totals VALUES ($1, $2)" + onConflict
 )
 
 var id = rand.Text()[:6]
@@ -57,12 +61,17 @@ func main() {
 		"aggregator": viaAggregator,
 		"add":        viaAggregator,
 		"store":      viaAggregator,
+		"rowwise":    viaAggregator,
 		"upserts":    viaUpserts,
 		"redis":      viaRedis,
 	}[*mode]
 	input := zipfInput()
 	fmt.Println("ready")
 	fmt.Scanln()
+	if *mode == "get" {
+		compareGet(ctx, db)
+		return
+	}
 	began, n := time.Now(), 0
 	count, finish := counter(ctx, db)
 	for fresh := make([]string, batch); time.Since(began).Seconds() < *seconds || n < *events; n += batch {
@@ -101,23 +110,75 @@ type views struct {
 	N int64 `aggregate:"n,sum"`
 }
 
-func viaAggregator(ctx context.Context, db *sql.DB) (func(int, []string), func()) {
+func newAggregator(ctx context.Context, db *sql.DB) (*client.Client, *client.Aggregator[string, views]) {
 	c, err := client.New(client.Config{Addrs: []string{*addr}})
 	check(err)
 	o := client.AggregatorOptions[string, views]{Every: interval(), OnError: check}
-	if *mode != "add" {
-		o.DB, o.Store = db, func(ctx context.Context, tx *sql.Tx, rows []client.Row[string, views]) error {
-			keys := make([]string, len(rows))
-			counts := make([]int64, len(rows))
-			for i, r := range rows {
-				keys[i], counts[i] = r.Key, r.Values.N
-			}
-			_, err := tx.ExecContext(ctx, upsert, keys, counts)
-			return err
-		}
+	switch *mode {
+	case "add":
+	case "rowwise":
+		o.DB, o.Store = db, storeRowwise
+	default:
+		o.DB, o.Table, o.Key = db, "totals", []string{"key"}
 	}
 	a, err := client.NewAggregator(ctx, c, *name, o)
 	check(err)
+	return c, a
+}
+
+// storeRowwise is the Store that release 0.5.0 gave as its example.
+func storeRowwise(ctx context.Context, tx *sql.Tx, rows []client.Row[string, views]) error {
+	for _, r := range rows {
+		if _, err := tx.ExecContext(ctx, upsertRow, r.Key, r.Values.N); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// compareGet reads a key that has both a row in the table and an unstored one, in the two ways by turns.
+func compareGet(ctx context.Context, db *sql.DB) {
+	_, first := newAggregator(ctx, db)
+	check(first.Add(ctx, id, views{1}))
+	check(first.Close(ctx))
+	c, a := newAggregator(ctx, db)
+	check(a.Add(ctx, id, views{1}))
+	check(c.Redis().Set(ctx, id, 1, time.Hour).Err())
+
+	ways := [2]func() int64{
+		func() int64 {
+			total, _, err := a.Get(ctx, id)
+			check(err)
+			return total.N
+		},
+		func() (stored int64) {
+			unstored, err := c.Redis().Get(ctx, id).Int64()
+			check(err)
+			check(db.QueryRowContext(ctx, "SELECT n FROM totals WHERE key = $1", id).Scan(&stored))
+			return stored + unstored
+		},
+	}
+	var took [2][]time.Duration
+	for began := time.Now(); time.Since(began).Seconds() < *seconds || len(took[0]) < max(*events, 1); {
+		for i, way := range ways {
+			start := time.Now()
+			if total := way(); total != 2 {
+				log.Fatalf("the total is %d, not 2", total)
+			}
+			took[i] = append(took[i], time.Since(start))
+		}
+	}
+	check(a.Close(ctx))
+	fmt.Println(median(took[0]).Microseconds(), median(took[1]).Microseconds())
+}
+
+func median(all []time.Duration) time.Duration {
+	slices.Sort(all)
+	return all[len(all)/2]
+}
+
+func viaAggregator(ctx context.Context, db *sql.DB) (func(int, []string), func()) {
+	_, a := newAggregator(ctx, db)
 	return func(first int, keys []string) {
 		for i, key := range keys {
 			check(a.AddFrom(ctx, id, client.Offset(int64(first+i)), key, views{1}))
