@@ -3,7 +3,6 @@ package fsm
 import (
 	"bytes"
 	"cmp"
-	"net/url"
 	"strconv"
 
 	"phonond/fsm/errtext"
@@ -226,15 +225,13 @@ func (t *txn) endRows(a *aggregator, confirmed bool) {
 	}
 	c.job = job{merged: cmp.Or(t.firstMerge(t.timerOf(a.resource)), t.wallNow()), ended: t.wallNow()}
 	c.job.err = unconfirmedNote
-	positions := url.Values{}
+	positions := ""
 	if confirmed {
 		c.last = ""
 		c.job.err = ""
-		for source, position := range t.hash(a.part(sourcesPart)).Each {
-			positions.Set(source, position)
-		}
+		positions = t.positions(a.resource)
 	}
-	c.payload = resp.Str(string(aggregate.Join(string(a.used), positions.Encode())))
+	c.payload = resp.Str(string(aggregate.Join(string(a.used), positions)))
 	t.editCompletions(a.resource, "hset", func(h object.Hash) { t.addCompletion(h, c) })
 	t.openGeneration(a)
 }
@@ -268,7 +265,7 @@ func (t *txn) recoverAggregator(r resource) {
 	// if the queue is newer than the head, as after a restore that has kept it for its dead letters.
 	case t.lacksPart(a), newest > a.generation && t.hasLevel(feature.Owners):
 		t.dropUnstored(a)
-		t.restartSources(a)
+		t.restartSources(a, t.storedPositions(r))
 		return
 	case a.begun:
 		t.endRows(a, t.confirmed(r))

@@ -50,16 +50,13 @@ func aggDeclareCmd(t *txn, args [][]byte) resp.Value {
 	q.extend(a)
 	t.putHead(a)
 	switch {
-	case isNew: // if a client has deleted the head, what is left cannot be decoded
-		if t.hasLevel(feature.Owners) {
-			wasKnown = wasKnown || t.isRemnant(r)
-			t.dropUnstored(a)
-		}
-		t.deleteParts(r)
-		t.delete(r.completions())
-		t.putOwnReference(r)
-		t.openGeneration(a)
-		t.reincarnate(a)
+	case isNew && t.hasLevel(feature.Owners) && (wasKnown || t.isRemnant(r)):
+		stored := t.storedPositions(r)
+		t.dropUnstored(a)
+		t.create(a)
+		t.restartSources(a, stored)
+	case isNew:
+		t.create(a)
 		q.confirm = q.confirm || wasKnown // if it existed before, its database may have positions
 	case !wasKnown: // its node list was deleted, or imported without the timer
 		t.putOwnReference(r)
@@ -71,6 +68,15 @@ func aggDeclareCmd(t *txn, args [][]byte) resp.Value {
 		t.checkPositions(t.head(r))
 	}
 	return resp.OK
+}
+
+// create makes an empty aggregator. If a client has deleted the head, what is left cannot be decoded.
+func (t *txn) create(a *aggregator) {
+	t.deleteParts(a.resource)
+	t.delete(a.completions())
+	t.putOwnReference(a.resource)
+	t.openGeneration(a)
+	t.reincarnate(a)
 }
 
 // parseDeclaration parses AGG.DECLARE aggregator field operator [field operator ...] [CONFIRM].

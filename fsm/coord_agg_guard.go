@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"cmp"
 	"maps"
 	"net/url"
 	"regexp"
@@ -23,7 +22,7 @@ type guardRecord struct {
 	// stored is the lowest value that the guard can have, or 0 if that is unknown. The guard is at exactly this value,
 	// unless generations were dropped or the cluster has gone back.
 	stored uint64
-	// offered is the fence in the first claim of the oldest generation, or 0. Those in later claims are not lower.
+	// offered is the fence in the first claim of the oldest generation, or 0. It rises if the next one is dropped.
 	offered uint64
 	// waived lets the next generation be stored although the guard does not match: see [aggResolveCmd].
 	waived bool
@@ -82,21 +81,13 @@ func parseGuardCheck(v *view, args [][]byte) (q guardCheck, errReply resp.Value)
 
 // verdict judges the guard.
 func (q *guardCheck) verdict(v *view) resp.Value {
-	// The guard matches if it is before the next generation to store, and shows that as stored from first to last.
-	next, first, last := q.generation, q.generation, uint64(0)
-	switch {
-	case q.claimed == nil:
-	case v.confirmed(q.resource):
+	next := q.generation // the next generation to store
+	if q.claimed != nil {
 		next = q.claimed.generation
-		first, last = cmp.Or(q.offered, next), v.fence(q.aggregator)
-	default: // the database may have generations that the cluster has lost, which have lower ids than the open one
-		next = q.claimed.generation
-		first, last = next, q.generation-1
 	}
-
 	source, recounted := q.recountedSource(v)
 	switch {
-	case first <= q.guard && q.guard <= last:
+	case q.claimed != nil && q.hasClaimed(v):
 		return resp.Str(verdictStored)
 	case q.waived, q.stored <= q.guard && q.guard < next && !recounted:
 		return resp.Str(verdictStore)
@@ -112,6 +103,16 @@ func (q *guardCheck) verdict(v *view) resp.Value {
 		return errtext.GuardBehind(q.guard, q.stored, q.shellWord())
 	}
 	return errtext.GuardForeign(q.guard, q.shellWord())
+}
+
+// hasClaimed reports whether the guard shows that the claimed generation is stored.
+func (q *guardCheck) hasClaimed(v *view) bool {
+	// After a recovery or restore, the database may have generations that the cluster has lost. Their ids are below the
+	// open one. So are those of another cluster, so a guard that was refused before is not taken for ours.
+	if !v.confirmed(q.resource) && !strings.Contains(q.claimed.job.err, "MISMATCH ") {
+		return q.claimed.generation <= q.guard && q.guard < q.generation
+	}
+	return q.guard != 0 && (q.guard == q.offered || q.guard == v.fence(q.aggregator))
 }
 
 var plainWord = regexp.MustCompile(`^[\w.:/@%+=,-]+$`)
@@ -184,8 +185,18 @@ func (t *txn) learnPositions(q *guardCheck) {
 }
 
 // noteStored records that the database has the oldest generation, which is still queued.
-func (t *txn) noteStored(a *aggregator, generation uint64) {
-	stored := generation
+func (t *txn) noteStored(a *aggregator, c completion) {
+	positions := noteOf(c).positions
+	if c.last == unconfirmedMark {
+		positions = t.positions(a.resource)
+	}
+	if positions == "" {
+		t.delete(a.part(storedPart))
+	} else {
+		t.setString(a.part(storedPart), positions, 0)
+	}
+
+	stored := c.generation
 	if t.confirmed(a.resource) { // otherwise lost replicas may have stored it, with another fence
 		stored = max(stored, a.offered)
 	}
@@ -214,7 +225,8 @@ func aggResolveCmd(t *txn, args [][]byte) resp.Value {
 		t.dropUnstored(a)
 		t.delete(r.completions())
 		t.delete(r.part(deadPart))
-		t.restartSources(a)
+		t.delete(r.part(storedPart))
+		t.restartSources(a, nil)
 	case !t.hasCompletion(r): // the waiver must not wait for a later mismatch
 		t.endRows(a, true)
 	case executing.executor() == nil:

@@ -70,7 +70,7 @@ func (r *guardedViews) settle() string {
 		}
 		verdicts = append(verdicts, verdict.Str)
 		if verdict.IsError() {
-			r.must("REF.FAIL views " + token + " mismatch")
+			r.do("REF.FAIL", "views", token, verdict.Str)
 			return strings.Join(verdicts, ", ")
 		}
 		wantReply(r.t, r.do("AGG.DONE", "views", token, r.db.positions), resp.OK)
@@ -184,6 +184,32 @@ func TestMatchingGuardIsNeverAMismatch(t *testing.T) {
 	}
 }
 
+func TestMismatchOutlastsARecovery(t *testing.T) {
+	r := newGuardedViews(t)
+	r.db.guard += 1 << 20
+	r.add("", "home 5 ann")
+	r.wantSettled("another cluster", 0)
+	r.m.BeginEpoch(Recovery{Wall: r.m.wall + 1})
+	if r.m.LastToken() < uint64(r.db.guard) {
+		t.Fatal("the recovery has not raised the tokens above the guard")
+	}
+	r.wantSettled("another cluster", 0)
+	r.must("AGG.RESOLVE views ACCEPT")
+	r.wantSettled("store", 5)
+}
+
+func TestAggregatorWithoutAGuardResumesAfterItsLastStoredGeneration(t *testing.T) {
+	for _, part := range []string{"head", "sources", "rows.*"} {
+		r := newGuardedViews(t)
+		r.readUpTo(1000)
+		r.wantStored("home 1000 ann")
+		r.readUpTo(1010)
+		r.must("DEL "+r.must("KEYS views.aggregator." + part + "{views}").Elems[0].Str, "AGG.DECLARE views n sum who last")
+		wantReply(t, r.do("AGG.DONE", "views", r.claimRows(), ""), resp.OK)
+		wantReply(t, r.must("AGG.POSITION views log"), resp.Str("1000"))
+	}
+}
+
 func TestNewAggregatorDoesNotTrustTheGuardOfAYoungerCluster(t *testing.T) {
 	r := newGuardedViews(t)
 	r.must("FLUSHALL")
@@ -290,8 +316,8 @@ func TestDeletingAnyKeysOfAnAggregatorKeepsItsSourcesExact(t *testing.T) {
 		return r, keys
 	}
 	_, keys := setup()
-	if len(keys) != 7 {
-		t.Fatalf("the aggregator has the keys %q, want seven", keys)
+	if len(keys) != 8 {
+		t.Fatalf("the aggregator has the keys %q, want eight", keys)
 	}
 	for subset := 1; subset < 1<<len(keys); subset++ {
 		r, keys := setup()

@@ -1,7 +1,10 @@
 package fsm
 
 import (
+	"maps"
+	"net/url"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -21,6 +24,9 @@ const (
 	sourcesPart = "sources" // a hash from each source to its position
 	writersPart = "writers" // a hash from each writer to its position and its expiry
 	deadPart    = "dead"    // a hash from a row's key to the generation of its newest dead letter
+	// storedPart is a string with the positions at the end of the last stored generation, as a URL query. It stands in
+	// for the guard of an aggregator that has none. It requires feature level 8.
+	storedPart = "stored"
 )
 
 const partInfix = ".aggregator."
@@ -43,7 +49,7 @@ func (r resource) hasTag() bool {
 	return found && strings.IndexByte(rest, '}') > 0
 }
 
-var partName = regexp.MustCompile(`^(head|sources|writers|dead|rows\.\d+)`)
+var partName = regexp.MustCompile(`^(head|sources|writers|dead|stored|rows\.\d+)`)
 
 // AggregatorOf returns the aggregator that a key is a part of. ok is false for any other key, and for the keys that
 // [ResourceOf] knows.
@@ -79,6 +85,9 @@ func (t *txn) deleteParts(r resource) {
 	for _, part := range [...]string{headPart, sourcesPart, writersPart, deadPart} {
 		t.delete(r.part(part))
 	}
+	if t.hasLevel(feature.Owners) {
+		t.delete(r.part(storedPart))
+	}
 }
 
 // queuePart stands for the key phonon_R.completions in the head's list of parts.
@@ -108,7 +117,8 @@ func (v *view) isRemnant(r resource) bool {
 		return false
 	}
 	c, queued := v.oldestCompletion(r)
-	return v.hasPart(r, sourcesPart) || v.hasPart(r, deadPart) || queued && c.recordType == aggregatorType
+	return v.hasPart(r, sourcesPart) || v.hasPart(r, deadPart) || v.storedPositions(r) != nil ||
+		queued && c.recordType == aggregatorType
 }
 
 // listParts records in the head which of the parts that the sources' totals depend on exist. It must follow each change
@@ -157,12 +167,39 @@ func (t *txn) dropUnstored(a *aggregator) {
 	t.openGeneration(a)
 }
 
-// restartSources makes the sources go on from the database's positions. No generation may be queued.
+// restartSources makes the sources go on from the guard's positions or, if there is no guard, from the given ones. No
+// generation may be queued.
 //
 // A worker may be about to commit a dropped generation. It then holds the guard's lock, so the next one finds its
 // positions.
-func (t *txn) restartSources(a *aggregator) {
+func (t *txn) restartSources(a *aggregator, positions url.Values) {
 	t.delete(a.part(sourcesPart))
+	t.setPositions(a, positions)
 	t.reincarnate(a)
 	t.endRows(a, false)
+}
+
+func (t *txn) setPositions(a *aggregator, positions url.Values) {
+	t.editHash(a.part(sourcesPart), func(h object.Hash) {
+		for _, source := range slices.Sorted(maps.Keys(positions)) {
+			h.Set(source, positions.Get(source))
+		}
+	})
+}
+
+// positions returns those of all sources, as a URL query.
+func (v *view) positions(r resource) string {
+	positions := url.Values{}
+	for source, position := range v.hash(r.part(sourcesPart)).Each {
+		positions.Set(source, position)
+	}
+	return positions.Encode()
+}
+
+// storedPositions returns the content of the [storedPart], or nil.
+func (v *view) storedPositions(r resource) (positions url.Values) {
+	if e := v.plainString(r.part(storedPart)); e != nil {
+		positions, _ = url.ParseQuery(e.Str())
+	}
+	return positions
 }

@@ -2,7 +2,6 @@ package fsm
 
 import (
 	"fmt"
-	"maps"
 	"net/url"
 	"slices"
 	"strconv"
@@ -365,17 +364,13 @@ func aggDoneCmd(t *txn, args [][]byte) resp.Value {
 		if err != nil {
 			return errtext.Positions
 		}
-		t.editHash(a.part(sourcesPart), func(h object.Hash) {
-			for _, source := range slices.Sorted(maps.Keys(stored)) {
-				h.Set(source, stored.Get(source))
-			}
-		})
+		t.setPositions(a, stored)
 		if t.hasLevel(feature.Owners) && t.hash(a.part(sourcesPart)).Len() > len(stored) {
 			t.begin(a) // the guard is new, and has to learn the positions
 		}
 	}
 	if t.hasLevel(feature.Owners) {
-		t.noteStored(a, c.generation)
+		t.noteStored(a, c)
 	}
 	t.delete(a.rows(c.generation))
 	refDoneCmd(t, args)

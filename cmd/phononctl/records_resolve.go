@@ -24,9 +24,10 @@ var (
 		flag:  "replay",
 		apply: client.Admin.ReplayAggregator,
 		cost: func(info client.AggregatorInfo) string {
-			return fmt.Sprintf("--replay drops %s and %s. Sources count again from the database's positions, or from "+
-				"their start if it has none, so they must still have those events. Events without a source that the "+
-				"database lacks are lost, and so are the dead letters of events that are not read again.",
+			return fmt.Sprintf("--replay drops %s and %s. Sources count again from the guard's positions, so they must "+
+				"still have those events. Without a guard they count from their start, which is twice unless the table "+
+				"is empty. Events without a source that the database lacks are lost, and so are the dead letters of "+
+				"events that are not read again.",
 				plural(info.Rows, "waiting row"), plural(info.DeadLetters, "dead letter"))
 		},
 		next: "A storing worker reads the positions from the database. Running readers are then told to resume from " +
@@ -36,10 +37,15 @@ var (
 		flag:  "accept",
 		apply: client.Admin.AcceptAggregator,
 		cost: func(info client.AggregatorInfo) string {
-			return fmt.Sprintf("--accept stores %s in the database as it is. Events that the database has lost stay "+
+			cost := fmt.Sprintf("--accept stores %s in the database as it is. Events that the database has lost stay "+
 				"lost, and those that another cluster has stored there stay counted. If the guard was overwritten "+
 				"in the moment after a commit, that commit's rows count twice.",
 				plural(info.Rows, "waiting row"))
+			if !info.Confirmed {
+				cost += " If the cluster was recovered or restored, the database may have these rows and later " +
+					"events, which then count twice."
+			}
+			return cost
 		},
 		next: "A storing worker stores the waiting rows.",
 	}

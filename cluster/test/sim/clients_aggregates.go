@@ -42,7 +42,10 @@ func (r *run) startAggregates(clients *sync.WaitGroup, firstID int) {
 	}
 	steps = append(steps, w.Getter(rng("getter"), "a", "b", "x", "y"))
 	if sabotaged {
-		steps = append(steps, w.Saboteur(rng("saboteur")))
+		goesBack := r.plan.routine != nil && r.plan.routine.recovers || slices.ContainsFunc(r.plan.faults, func(f fault) bool {
+			return f.name == "recover" || f.name == "restore"
+		})
+		steps = append(steps, w.Saboteur(rng("saboteur"), goesBack))
 	}
 	for i, step := range steps {
 		r.startClient(clients, firstID+i, 1, 40, r.plan.thinkTime, true, func(_ string, conn suite.Conn) error {

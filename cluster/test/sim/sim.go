@@ -44,7 +44,8 @@
 //   - A recovery, the deletion of an aggregator's keys, a rollback of its database or a replay may lose or repeat its
 //     dead letters, and its events without a source: see docs/aggregators.md. The rows that were dead letters before
 //     it are then unchecked, and later live totals may miss events.
-//   - An aggregator's guard is not overwritten between a commit and its AGG.DONE if the database is then accepted.
+//   - An aggregator's database is accepted only if the cluster never goes back, and if its guard was not overwritten
+//     between a commit and its AGG.DONE.
 //   - While an upgrade is held, no region is lost during a migration. In such a run, handoffs and commands for all
 //     groups are unchecked, and one panic is accepted. The older feature levels have these faults: see
 //     docs/upgrades.md.

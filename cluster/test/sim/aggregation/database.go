@@ -45,10 +45,11 @@ func (db *database) upsert(key string, r row) {
 const foreignGeneration = 1 << 62
 
 // Saboteur returns the step function of a client that changes the database behind the cluster's back: it rolls it back,
-// replaces it by an empty one, or writes the guard as another cluster would.
-func (w *Workload) Saboteur(rng *rand.Rand) func(Do) error {
+// replaces it by an empty one, or writes the guard as another cluster would. goesBack says whether the cluster may
+// be recovered or restored, after which only a replay is exact.
+func (w *Workload) Saboteur(rng *rand.Rand, goesBack bool) func(Do) error {
 	var next time.Duration
-	w.losesData = rng.IntN(4) > 0 // otherwise the events without a source stay checked
+	w.losesData = rng.IntN(2) > 0 || goesBack // otherwise the events without a source stay checked
 	return func(Do) error {
 		w.mu.Lock()
 		defer w.mu.Unlock()

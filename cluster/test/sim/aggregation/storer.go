@@ -162,6 +162,7 @@ func (s *storer) check(do Do) (err error) {
 		a.checked = true
 	case verdict.Str == "missing", strings.HasPrefix(verdict.Str, "MISMATCH "):
 		s.endAttempt()
+		s.send(do, "REF.FAIL", Name, a.token, verdict.Str) // a broken connection fails the next command too
 		return s.resolve(do, guard)
 	default:
 		s.endAttempt()
