@@ -197,6 +197,20 @@ class DatabasesTest(AggregatorCase):
         self.assertEqual((self.totals(), len(self.records("dead"))), (dict.fromkeys("abc", 1), 1))
         self.assert_outside_is_reported(lambda: psycopg.connect(**address))
 
+    def test_row_level_security_rejects_one_row_but_a_missing_privilege_none(self) -> None:
+        address = self.postgres()
+        self.count(["ann"], lambda: psycopg.connect(**address))
+        self.sql("""CREATE ROLE app LOGIN; GRANT ALL ON phonond_aggregators TO app;
+            ALTER TABLE views ENABLE ROW LEVEL SECURITY; CREATE POLICY own ON views USING (page <> 'secret')""")
+
+        def as_app() -> Any:
+            return psycopg.connect(**{**address, "user": "app"})
+        self.assertRaisesRegex(phonond.PendingError, "permission denied", self.count, ["bob", "secret"], as_app)
+        self.assertEqual(self.records("dead"), [])
+        self.sql("GRANT ALL ON views TO app")
+        self.storer(connect=as_app, store=lambda cursor, rows: cursor.executemany(POSTGRES_UPSERT, rows)).close()
+        self.assertEqual((self.totals(), len(self.records("dead"))), ({"ann": 1, "bob": 1}, 1))
+
     def test_django_orm_runs_in_the_guards_transaction(self) -> None:
         address = self.postgres()
         for engine, where in ("postgresql", address["host"]), ("sqlite3", self.path):

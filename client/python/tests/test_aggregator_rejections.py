@@ -78,13 +78,13 @@ class RejectionsTest(AggregatorCase):
             self.assertRaisesRegex(phonond.PendingError, str(error), self.count, "home", "odd", store=store)
         self.assertEqual((self.writes, self.dead()), ({}, []))
 
-    def test_store_that_ignores_its_cursor_is_reported_once_and_never_bisected(self) -> None:
+    def test_store_that_ignores_its_cursor_is_reported_once_and_never_probed(self) -> None:
         calls: List[List[str]] = []
 
         def store(_: Any, rows: List[Any]) -> None:
             calls.append([row["key"] for row in rows])
             if "bad" in calls[-1]:
-                raise phonond.PermanentError("no")
+                raise KeyError("bad")
         views = self.storer(store=store, every=0.01)
         for count in 1, 2:
             views.add("home", {"n": 1})
@@ -102,6 +102,15 @@ class RejectionsTest(AggregatorCase):
                     self.store(cursor, [row])
         self.count("a", "bad", "c", store=store)
         self.assertEqual((self.totals(), list(map(type, self.errors))), ({"c": 1}, [phonond.DeadLetterError]))
+
+    def test_store_that_validates_before_its_first_statement_is_bisected(self) -> None:
+        def store(cursor: Any, rows: List[Any]) -> None:
+            if any(row["key"] == "odd" for row in rows):
+                raise phonond.PermanentError("odd")
+            if wanted := [row for row in rows if not row["key"].startswith("bot")]:
+                self.store(cursor, wanted)
+        self.count("bot1", "bot2", "odd", "z", store=store)
+        self.assertEqual((self.totals(), self.dead()), ({"z": 1}, [b"odd"]))
 
     def test_rows_are_sorted_by_key(self) -> None:
         keys = [-10, -9, 2, 10, "", "\0", "B", b"a", "b", "é", b"\xff"]

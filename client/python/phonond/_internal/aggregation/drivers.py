@@ -31,7 +31,8 @@ _GENERAL_STATES = (
     "08", "25P03", "25P04", "26", "42P05", "57",  # the connection, a pooler, a timeout or a shutdown
     "40", "55006", "55P03", "72",  # other transactions
     "25006", "53", "58", "F0", "XX001", "XX002",  # a server that is read-only, full or damaged
-    "28", "3D", "3F", "42501", "42703", "42P01",  # a missing privilege, schema, table or column
+    # A failed login, or a missing schema, table or column. A missing privilege has the state of row-level security.
+    "28", "3D", "3F", "42703", "42P01",
 )
 _GENERAL_NUMBERS = {
     1040, 1047, 1053, 1152, 1158, 1159, 1160, 1161, 1203, 1226, 1317, 1927, 1969, 3024, 4031, *range(2000, 3000),

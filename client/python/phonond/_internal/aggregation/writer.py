@@ -10,7 +10,7 @@ from typing import Callable, Dict, Iterator, List, Optional, Protocol, Tuple
 from ...exceptions import ConfigError
 from ..runtime.clock import now
 from .cluster import Cluster
-from .drivers import unwrapped
+from .drivers import is_named, unwrapped
 from .guard import Claim, Guard
 from .rows import Page, Row, in_key_order
 from .sql import Store, Transaction, UnexplainedError
@@ -143,8 +143,10 @@ class Writer:
         return in_key_order([row for row in page if row[0] not in self._culprits])
 
     def _write_or_reject(self, rows: Page) -> Optional[Exception]:
+        """Only a driver's error shows that another connection has written. store may check its rows beforehand."""
         rejection = self._write(rows)
-        if rejection is not None and len(rows) > 1 and self._history.writes_outside():
+        from_driver = rejection is not None and is_named(unwrapped(rejection), "Error")
+        if rejection is not None and from_driver and len(rows) > 1 and self._history.writes_outside():
             raise rejection
         return rejection
 
