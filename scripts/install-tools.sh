@@ -69,7 +69,7 @@ case "${1-}" in python | clients | updates)
 	need mariadb-server mariadbd mariadb-install-db
 	need mypy mypy
 	need pgbouncer pgbouncer
-	module flake8 redis gevent gunicorn psycopg psycopg_pool psycopg2 pymysql aiosqlite django sqlalchemy
+	module flake8 redis gevent gunicorn psycopg psycopg_pool psycopg2 pymysql aiosqlite asyncpg django sqlalchemy
 	;;
 esac
 case "${1-}" in python | clients)

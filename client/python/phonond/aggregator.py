@@ -4,17 +4,21 @@ import logging
 import math
 import time
 from contextlib import suppress
-from typing import Any, Callable, Iterable, List, Mapping, Optional, Tuple
+from typing import Any, Callable, Iterable, List, Literal, Mapping, Optional, Sequence, Tuple, Union
 
 import redis
 
 from . import connections
+from ._internal.aggregation.cells import Key, Value
 from ._internal.aggregation.cluster import Cluster
-from ._internal.aggregation.rows import (
-    MAX_INTEGER, SHORT, Key, Position, Row, Schema, Value, check_key, order_of, position_of)
+from ._internal.aggregation.kinds import Seen
+from ._internal.aggregation.positions import Position, order_of, position_of
+from ._internal.aggregation.rows import MAX_INTEGER, SHORT, Row, Schema
 from ._internal.aggregation.sender import BATCH_BYTES, Sender
 from ._internal.aggregation.sources import Rows, Sources
 from ._internal.aggregation.storer import Destination, Storer
+from ._internal.aggregation.table.layout import parse_options
+from ._internal.aggregation.table.totals import Totals
 from ._internal.runtime import forks
 from ._internal.runtime.clock import now
 from ._internal.runtime.coroutines import Loop
@@ -36,8 +40,14 @@ class Aggregator:
 
     It is thread-safe, and may be created before a fork. It flushes when the process exits.
 
-    sum, min and max take 64-bit integers or finite floats, and last also takes text or bytes. Sums of integers are
-    exact. If no event had a value for a field, its sum is 0, and any other result is None.
+    A key is text, bytes, an integer, a UUID, a date, a time, or a tuple of those. sum takes 64-bit integers, finite
+    floats or Decimals. min and max also take dates or times, and last also text, bytes or UUIDs. Aware times become
+    UTC. A field cannot mix floats and Decimals, numbers and times, or naive and aware times. Sums of integers and
+    Decimals are exact. If no event had a value for a field, its sum is 0, and any other result is None.
+
+    With table, the rows are merged into that table. It needs a column for each field, and a unique key on the columns
+    in key. If it does not suit, the rows wait, and the error shows a statement that would fit. A value that its column
+    would round is refused.
 
     An interval begins with its first event. With connect, store gets up to about 10,000 rows at a time, sorted by key,
     and all rows of an interval are committed together. If it raises PermanentError, the rows at fault become dead
@@ -52,9 +62,12 @@ class Aggregator:
     :param fields: the operator of each field: "sum", "min", "max" or "last"
     :param connect: opens a connection to PostgreSQL, SQLite or MySQL, which is closed after each use. It may also be a
         pool's getconn or connection, or SQLAlchemy's engine.connect. If it returns Django's connection, store may use
-        the ORM on that database
-    :param store: store(cursor, rows) adds rows to a table, without committing. Each row is a dict with "key" and the
-        fields. Without connect, it is called as store(idempotency_key, rows). Without store, this process only adds
+        the ORM on that database. With table, it may also be asyncpg's connect or a pool's acquire
+    :param table: the name of a table, or "schema.table", as the database spells it
+    :param key: the column that holds the key, or a tuple of those that hold its parts
+    :param store: in place of table, store(cursor, rows) writes rows, without committing. Each row is a dict with "key"
+        and the fields. Without connect, it is called as store(idempotency_key, rows). Without store and table, this
+        process only adds. With table and store=False, it only adds and gets, and needs no privilege but SELECT
     :param every: the interval, in seconds
     :param client: by default, that of phonond.configure
     :param store_timeout: how long connect and each call of store may take, in seconds
@@ -64,25 +77,33 @@ class Aggregator:
 
     def __init__(
         self, name: str, fields: Mapping[str, str], *, connect: Optional[Callable[[], Any]] = None,
-        store: Optional[Callable[[Any, List[Row]], object]] = None, every: float = 10.0,
+        table: Optional[str] = None, key: Union[str, Sequence[str], None] = None,
+        store: Union[Callable[[Any, List[Row]], object], Literal[False], None] = None, every: float = 10.0,
         client: Optional[Client] = None, store_timeout: float = 60.0, ttl: float = 10.0,
         on_error: Optional[Callable[[Exception], object]] = None,
     ) -> None:
-        self._configure(name, fields, connect, store, every, client, store_timeout, ttl, on_error)
+        self._configure(name, fields, connect, table, key, store, every, client, store_timeout, ttl, on_error)
         self._open()
 
     def _configure(
         self, name: str, fields: Mapping[str, str], connect: Optional[Callable[[], Any]] = None,
-        store: Optional[Callable[[Any, List[Row]], object]] = None, every: float = 10.0,
+        table: Optional[str] = None, key: Union[str, Sequence[str], None] = None,
+        store: Union[Callable[[Any, List[Row]], object], Literal[False], None] = None, every: float = 10.0,
         client: Optional[Client] = None, store_timeout: float = 60.0, ttl: float = 10.0,
         on_error: Optional[Callable[[Exception], object]] = None,
     ) -> None:
         """The part of the constructor that does not block."""
-        if connect is not None and store is None:
-            raise ConfigError("connect needs store")
-        for option, function in ("connect", connect), ("store", store):
+        self._table, columns = parse_options(table, key)
+        own_store = None if store is False else store
+        for option, function in ("connect", connect), ("store", own_store):
             if function is not None and (not callable(function) or hasattr(function, "cursor")):
                 raise ConfigError(f"{option} must be a function, not {type(function).__name__}")
+        if self._table and own_store is not None:
+            raise ConfigError("pass either table or a function as store, not both")
+        if self._table and connect is None:
+            raise ConfigError("table needs connect")
+        if connect is not None and own_store is None and not self._table:
+            raise ConfigError("connect needs store, or table and key")
 
         for option, seconds in ("every", every), ("store_timeout", store_timeout):
             if not isinstance(seconds, (int, float)) or not 0 < seconds < 10 ** 9:
@@ -90,9 +111,14 @@ class Aggregator:
 
         self.name = name
         self.client = client or connections.client()
-        self._schema = Schema(name, fields)
-        self._cluster = Cluster(self.client, self._schema, store is not None, on_error)
-        self._destination = None if store is None else Destination(connect, store, every, store_timeout, ttl)
+        self._schema = Schema(name, fields, columns)
+        for column in columns:
+            if column in fields:
+                raise ConfigError(f"{column!r} cannot be both a field and a column of the key")
+        target = self._table if self._table and store is None else own_store
+        self._cluster = Cluster(self.client, self._schema, target is not None, on_error)
+        self._connect = connect
+        self._destination = None if target is None else Destination(connect, target, every, store_timeout, ttl)
         self._loop: Loop = None
         self._sources = Sources(self._cluster, lambda: self._storer.failure if self._storer else "")
         self._closed = False
@@ -112,6 +138,7 @@ class Aggregator:
         self._sender = Sender(self._cluster)
         destination = self._destination
         self._storer: Optional[Storer] = destination and Storer(self._cluster, destination, lambda: self._loop)
+        self._totals = Totals(self._cluster, self._connect, self._table) if self._connect and self._table else None
         self._started = False
         self._sources.inherit()
 
@@ -152,24 +179,30 @@ class Aggregator:
         :param position: the event's place in the source: an integer or a stream id, which must increase. The event is
             ignored if it is counted already
         """
-        row, size = self._schema.check(values)
-        if type(key) is not str or len(key) > SHORT:
-            key, key_size = check_key(key)
+        schema = self._schema
+        fresh: Seen = set()
+        row, size = schema.check(values, fresh)
+        if type(key) is not str or len(key) > SHORT or not schema.takes_text:
+            key, key_size = schema.check_key(key, fresh)
             size += key_size if key_size > SHORT else 0
         self._append(((key, row),), size, source, position)
+        if fresh:
+            schema.learn(fresh)
 
     def add_many(
         self, rows: Iterable[Tuple[Key, Mapping[str, Value]]], *, source: Optional[str] = None, position: Any = None,
     ) -> None:
         """Like add, for an event that changes several keys, or none. Each row is a key and its values."""
-        self._append(*self._check_many(rows), source, position)
+        fresh: Seen = set()
+        self._append(*self._check_many(rows, fresh), source, position)
+        self._schema.learn(fresh)
 
-    def _check_many(self, rows: Iterable[Tuple[Key, Mapping[str, Value]]]) -> Tuple[Rows, int]:
+    def _check_many(self, rows: Iterable[Tuple[Key, Mapping[str, Value]]], fresh: Seen) -> Tuple[Rows, int]:
         checked = []
         size = 0
         for key, values in rows.items() if isinstance(rows, Mapping) else rows:
-            key, key_size = check_key(key)
-            row, row_size = self._schema.check(values)
+            key, key_size = self._schema.check_key(key, fresh)
+            row, row_size = self._schema.check(values, fresh)
             checked.append((key, row))
             size += key_size + row_size + len(row)
             if len(checked) > self._sender.batch_rows or size > 4 * BATCH_BYTES:
@@ -210,6 +243,24 @@ class Aggregator:
         while not self._sender.has_room(end):
             time.sleep(ROOM_INTERVAL)
             self._sender.background.help()
+
+    def get(self, key: Key) -> Optional[Row]:
+        """Returns a key's current total, as a dict of the fields, or None if the key is unknown. It needs table.
+
+        The total is the table's row merged with the rows that are not stored yet. It includes this process's events,
+        which it flushes first, and all that others have flushed. Dead letters do not count.
+
+        It raises MismatchError if the database is behind the cluster or was written by another one, and NotAppliedError
+        if the database fails, or does not answer within the client's timeout. Up to 8 connections stay open between
+        calls, unless connect takes them from a pool.
+        """
+        self._start()
+        if self._totals is None:
+            raise ConfigError("get needs the options connect, table and key")
+        key, _ = self._schema.check_key(key, set())
+        if self._sender.unsent():
+            self._sender.flush(None)
+        return self._totals.get(key, self._loop)
 
     def position(self, source: str) -> Optional[Position]:
         """Flushes, and returns the position of a source's last counted event, or None if the source is new.
@@ -255,6 +306,8 @@ class Aggregator:
             return
 
         end = now() + (math.inf if timeout is None else timeout)
+        if self._totals is not None:
+            self._totals.close()
         self._sender.flush(timeout)
         self._sender.stop()
         if not self._sender.unsent():

@@ -11,7 +11,9 @@ import weakref
 from typing import Any, Callable, Iterable, List, Mapping, Optional, Sequence, Tuple
 
 from . import aggregator, cache, election, process, reference
-from ._internal.aggregation.rows import Key, Position, Value
+from ._internal.aggregation.cells import Key, Value
+from ._internal.aggregation.positions import Position
+from ._internal.aggregation.rows import Row
 from ._internal.runtime.clock import now
 from ._internal.runtime.coroutines import running_loop
 from ._internal.runtime.threads import after_detached, call
@@ -239,6 +241,12 @@ class Aggregator:
     ) -> None:
         await self._prepare(source)
         self._sync.add_many(rows, source=source, position=position)
+
+    async def get(self, key: Key) -> Optional[Row]:
+        self._sync._loop = asyncio.get_running_loop()
+        if not self._sync._started:
+            await call(self._sync._open)
+        return await call(self._sync.get, key, bounded=True)
 
     async def position(self, source: str) -> Optional[Position]:
         await self._prepare(None)

@@ -23,6 +23,11 @@ def is_reply(error: object, prefix: str) -> bool:
     return isinstance(error, redis.ResponseError) and str(error).startswith(prefix)
 
 
+def is_too_old(error: object) -> bool:
+    """Whether a node, or the cluster's feature level, lacks a command."""
+    return is_reply(error, "unknown command") or is_reply(error, "this command can be used when")
+
+
 class Cluster:
     """The cluster, as one aggregator uses it.
 
@@ -75,7 +80,7 @@ class Cluster:
             with self.client.link(within) as link:
                 link.call("AGG.DECLARE", self.schema.resource, *self.schema.declaration, *options)
         except redis.ResponseError as error:
-            if str(error).startswith(("unknown command", "this command can be used when")):
+            if is_too_old(error):
                 raise ConfigError(f"aggregators need phonond 0.5.0 or later on all nodes: {error}") from error
             if is_full(error):
                 raise NotAppliedError(str(error)) from error

@@ -1,7 +1,8 @@
 """Gets a database connection from the application's connect, and disposes of it.
 
 A connection of a pool is closed too, and the pool gets its place back. An idle one would be inherited by every child
-that the process forks, although the application itself may never have connected.
+that the process forks, although the application itself may never have connected. Only get, which the application calls
+itself and often, gives a connection back open.
 """
 
 import functools
@@ -22,12 +23,17 @@ _open: Set["Connection"] = set()
 
 
 class Connection:
-    """What connect has returned: a connection of a driver, SQLAlchemy or Django, or a context manager for one."""
+    """What connect has returned: a connection of a driver, SQLAlchemy or Django, or a context manager for one.
 
-    def __init__(self, connect: Callable[[], Any], wait: Waiter) -> None:
-        self.driver: Any = None  # the DB-API connection
+    :param reads: whether it is for get
+    """
+
+    def __init__(self, connect: Callable[[], Any], wait: Waiter, reads: bool) -> None:
+        self.driver: Any = None  # the driver's connection
+        self.borrowed = False  # whether close gives it back open
         self.django: Optional[Django] = None
         self._wait = wait
+        self._reads = reads
         self._cleanup = ExitStack()
         _open.add(self)
         forks.watch(self)
@@ -54,9 +60,13 @@ class Connection:
 
         if hasattr(given, "get_new_connection"):
             self.django = Django(given, self._wait)
-            self._defer(self.django.close)
+            self.defer(self.django.close)
             self.driver = self.django.open()
-            self._defer(self.driver.close)
+            self.defer(self.driver.close)
+        elif is_named(given, "PoolConnectionProxy") and not managed:  # asyncpg's
+            self.driver = given
+            self.borrowed = True
+            self.defer(given._holder._pool.release, given)
         elif hasattr(given, "exec_driver_sql") or hasattr(given, "dbapi_connection"):
             self._take_from_sqlalchemy(given)
         else:
@@ -64,36 +74,43 @@ class Connection:
             self._take_from_pool(pool, managed)
 
         # Behind PgBouncer, a prepared statement would stay on a server connection that other clients get.
-        if hasattr(self.driver, "prepare_threshold"):
+        if hasattr(self.driver, "prepare_threshold") and not self.borrowed:
             self.driver.prepare_threshold = None
 
     def _enter(self, manager: Any) -> Any:
         for enter, leave in ("__enter__", "__exit__"), ("__aenter__", "__aexit__"):
             if hasattr(manager, enter):
                 entered = self._wait(getattr(manager, enter)())
-                self._defer(getattr(manager, leave), None, None, None)
+                self.defer(getattr(manager, leave), None, None, None)
                 return entered
         return manager
 
     def _take_from_sqlalchemy(self, given: Any) -> None:
-        self._defer(given.close)
+        self.defer(given.close)
         pooled = given.connection if hasattr(given, "exec_driver_sql") else given
         self.driver = getattr(pooled, "dbapi_connection", pooled)
+        self.borrowed = self._reads
         # The only connection of a StaticPool may hold a database in memory.
-        if not is_named(getattr(pooled, "_pool", None), "StaticPool"):
-            self._defer(given.detach)
+        if not self.borrowed and not is_named(getattr(pooled, "_pool", None), "StaticPool"):
+            self.defer(given.detach)
 
     def _take_from_pool(self, pool: Any, managed: bool) -> None:
         own_pool = getattr(self.driver, "_pool", None)  # psycopg_pool marks its connections
         pool = own_pool if hasattr(own_pool, "putconn") else pool
         if pool is not None and not managed:
-            self._defer(pool.putconn, self.driver)
-        if pool is not None and hasattr(self.driver, "_expire_at"):
+            self.defer(pool.putconn, self.driver)
+        if self._reads and (pool is not None or managed):
+            self.borrowed = True
+        elif pool is not None and hasattr(self.driver, "_expire_at"):
             self.driver._expire_at = float("-inf")  # psycopg_pool closes it then, and would warn of a closed one
+        elif hasattr(self.driver, "terminate"):  # asyncpg's close needs its event loop, which may have ended
+            self.defer(self.driver.terminate)
+            self.defer(self.driver.close)
         elif hasattr(self.driver, "close"):
-            self._defer(self.driver.close)
+            self.defer(self.driver.close)
 
-    def _defer(self, function: Callable[..., Any], *args: Any) -> None:
+    def defer(self, function: Callable[..., Any], *args: Any) -> None:
+        """Has close call a function, before those that were passed earlier."""
         def call() -> None:
             with suppress(Exception):  # the connection is broken, and the remaining steps must still run
                 self._wait(function(*args))

@@ -12,8 +12,8 @@ from ...exceptions import ConfigError, PermanentError, PhononError
 
 POSTGRES, SQLITE, MYSQL = "PostgreSQL", "SQLite", "MySQL"
 _DRIVERS = {
-    "psycopg": POSTGRES, "psycopg2": POSTGRES, "pg8000": POSTGRES, "sqlite3": SQLITE, "aiosqlite": SQLITE,
-    "pymysql": MYSQL, "MySQLdb": MYSQL, "mysql": MYSQL, "aiomysql": MYSQL,
+    "psycopg": POSTGRES, "psycopg2": POSTGRES, "pg8000": POSTGRES, "asyncpg": POSTGRES, "sqlite3": SQLITE,
+    "aiosqlite": SQLITE, "pymysql": MYSQL, "MySQLdb": MYSQL, "mysql": MYSQL, "aiomysql": MYSQL,
 }
 
 # The classes of SQLSTATE for invalid data, violated constraints and check options, exceeded limits and a trigger's
@@ -57,19 +57,29 @@ class Scope(enum.Enum):
     UNKNOWN = enum.auto()
 
 
-def dialect_of(connection: Any) -> str:
+class UnfitError(ConfigError):
+    """A column cannot hold a value. That is the row's fault only if other rows fit."""
+
+
+def driver_of(connection: Any) -> str:
     for kind in type(connection).__mro__:
         driver = kind.__module__.partition(".")[0]
         if driver in _DRIVERS and driver in sys.modules:
-            return _DRIVERS[driver]
+            return driver
     raise ConfigError(f"connect must return a connection of one of {', '.join(_DRIVERS)}, not "
                       f"{type(connection).__name__}. For another driver, pass store without connect")
+
+
+def dialect_of(driver: str) -> str:
+    return _DRIVERS[driver]
 
 
 def scope_of(error: BaseException, dialect: str) -> Scope:
     error = unwrapped(error)
     if isinstance(error, (PermanentError, ArithmeticError, UnicodeError)):
         return Scope.ROW
+    if isinstance(error, UnfitError):
+        return Scope.UNKNOWN
     if isinstance(error, _GENERAL_TYPES):
         return Scope.GENERAL
 

@@ -23,11 +23,15 @@ class Claim(NamedTuple):
 
 
 class Guard:
-    """One process's view of the guard. Its methods take the guard's generation, and need the guard to be locked."""
+    """One process's view of the guard. Its methods take the guard's generation, and need the guard to be locked.
 
-    def __init__(self, cluster: Cluster) -> None:
+    :param required: whether a missing guard is a mismatch, as it is for get
+    """
+
+    def __init__(self, cluster: Cluster, required: bool) -> None:
         self.checked = False  # whether the cluster has seen the guard since this process started
         self._cluster = cluster
+        self._required = required
         self._warned_missing = self._warned_ahead = False
 
     def covers(self, claim: Claim, generation: int, positions: bytes) -> bool:
@@ -56,8 +60,9 @@ class Guard:
 
     def _check(self, generation: int, *claimed: object) -> Optional[bytes]:
         """Returns None if the cluster cannot judge the guard."""
+        guard = "NONE" if self._required and not generation else generation
         try:
-            verdict: Optional[bytes] = self._cluster.call_if_supported("AGG.CHECK", generation, *claimed)
+            verdict: Optional[bytes] = self._cluster.call_if_supported("AGG.CHECK", guard, *claimed)
         except redis.ResponseError as error:
             if is_reply(error, "MISMATCH"):
                 raise MismatchError(str(error)) from error

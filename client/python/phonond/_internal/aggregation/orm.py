@@ -19,6 +19,7 @@ class Django:
         self.queries = 0
         self._wait = wait
         self._own = theirs.copy()
+        self.zone = self._own.timezone  # that of the times in the database, or None without USE_TZ
         self._own.execute_wrappers.append(self._count)
         self._connections = importlib.import_module("django.db").connections
         self._replaced = self._connections[theirs.alias] if theirs.alias in self._connections else theirs

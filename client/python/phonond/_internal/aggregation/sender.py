@@ -16,8 +16,10 @@ from ...exceptions import (
 from ..runtime.background import Background
 from ..runtime.claims import Latch
 from ..runtime.clock import now
-from .cluster import Cluster, is_full, is_reply
-from .rows import Key, Values, position_of
+from .cells import Key
+from .cluster import Cluster, is_full, is_reply, is_too_old
+from .positions import position_of
+from .rows import Values
 
 # Events are combined for this many seconds before they are sent. A process that dies loses a writer's unsent events,
 # whereas those of a source are read again.
@@ -79,6 +81,7 @@ class Batch:
         # These are set when the batch is sealed.
         self.count = 0
         self.cells: List[bytes] = []
+        self.typed = False  # whether the cells need the option TYPES
         self.position = b""
         self.doubtful_since: Optional[float] = None  # when it was first sent without a definite reply
         self.ended = 0  # its number among the batches that have ended
@@ -135,7 +138,8 @@ class Sender:
         return False
 
     def unsent(self) -> bool:
-        return bool(self._chains) or any(not isinstance(each, Flush) for each in self.queue.copy())
+        """Looks in the order in which events move, so that it misses none."""
+        return any(not isinstance(each, Flush) for each in self.queue.copy()) or bool(self._chains)
 
     def flush(self, timeout: Optional[float]) -> None:
         """Waits until all events that are in the queue are durable. By default, it waits while they make progress."""
@@ -245,7 +249,7 @@ class Sender:
         keys = [key for key, _ in batch.overflowed] + list(batch.rows)
         rows = [row for _, row in batch.overflowed] + list(batch.rows.values())
         batch.count = len(keys)
-        batch.cells = self._cluster.schema.to_cells(keys, rows)
+        batch.cells, batch.typed = self._cluster.schema.to_cells(keys, rows)
         batch.rows = {}
         batch.overflowed = []
         if chain.kind == "WRITER":
@@ -286,7 +290,7 @@ class Sender:
                 if room < 0 and batch is not chain.sealed[0]:
                     break
                 commands.append(("AGG.ADD", schema.resource, chain.kind, chain.name, previous, batch.position,
-                                 *schema.columns, *batch.cells))
+                                 *(["TYPES"] if batch.typed else []), *schema.columns, *batch.cells))
                 sent.append((chain, batch, batch is chain.sealed[0]))
                 previous = batch.position
 
@@ -305,7 +309,7 @@ class Sender:
             if is_reply(reply, "too many sources"):
                 self._refuse(chain, reply)
             elif isinstance(reply, Exception):
-                failure = _classified(reply)
+                failure = _classified(reply, batch.typed)
             elif not batch.ended:
                 self._observe(chain, reply[1] or b"", first)
         self._note_attempt(failure)
@@ -399,11 +403,15 @@ class Sender:
         self._writer.acknowledged_at = now()
 
 
-def _classified(error: Exception) -> Exception:
+def _classified(error: Exception, typed: bool) -> Exception:
     """Returns a ConfigError for a refusal that will not end by itself."""
     passes = is_full(error) or is_reply(error, "UNCONFIRMED") or is_reply(error, "NOAGGREGATOR")
     if isinstance(error, PhononError) or passes:
         return error
-    refusal = ConfigError(f"the cluster refuses the events: {error}")
+    if typed and (is_too_old(error) or is_reply(error, "syntax error")):
+        refusal = ConfigError(
+            f"tuples, UUIDs, dates, times and Decimals need phonond 0.6.0 or later on all nodes: {error}")
+    else:
+        refusal = ConfigError(f"the cluster refuses the events: {error}")
     refusal.__cause__ = error
     return refusal

@@ -9,8 +9,10 @@ import redis
 from ...exceptions import NotAppliedError, PhononError, SourceLostError, UnknownOutcomeError
 from ..runtime.clock import Backoff, now
 from ..transport import replies
+from .cells import Key
 from .cluster import Cluster, is_reply
-from .rows import MAX_INTEGER, Key, Values, label, parse_position, position_of
+from .positions import parse_position, position_of
+from .rows import MAX_INTEGER, Values, label
 from .sender import GROUP_ADVICE, Chain
 
 logger = logging.getLogger("phonond")

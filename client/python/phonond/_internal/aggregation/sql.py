@@ -9,16 +9,20 @@ import os
 import threading
 from collections import Counter
 from contextlib import nullcontext, suppress
-from typing import Any, Callable, List, Mapping, Optional, Sequence, Tuple
+from typing import Any, Callable, List, Optional, Tuple, Union
 
 from ...exceptions import ConfigError, PermanentError
 from ..runtime.clock import milliseconds
-from .connection import Connection
-from .drivers import MYSQL, POSTGRES, SQLITE, Scope, dialect_of, is_conflict, is_named, lacks_table, scope_of
-from .rows import Row
+from .drivers import MYSQL, POSTGRES, SQLITE, Scope, is_conflict, is_named, lacks_table, scope_of
+from .rows import Page, Row, Schema
+from .session import Session
+from .table.catalog import Name
+from .table.layout import read_layout
+from .table.statements import Table
 from .waiter import Waiter
 
 Store = Callable[[Any, List[Row]], object]
+Target = Union[Store, Name]  # the application's function, or the table that this package writes
 
 _CREATE = """CREATE TABLE IF NOT EXISTS phonond_aggregators (
     db INTEGER NOT NULL, name {} NOT NULL, generation BIGINT NOT NULL, positions {} NOT NULL, PRIMARY KEY (db, name))"""
@@ -71,30 +75,35 @@ class Transaction:
     :param wait: its timeout is also how long the database waits for a statement or for this process
     """
 
-    def __init__(self, connect: Callable[[], Any], db: int, name: str, wait: Waiter) -> None:
+    def __init__(self, connect: Callable[[], Any], db: int, schema: Schema, target: Target, wait: Waiter) -> None:
         self.positions = b""  # those of the sources, in the guard
-        self.used = False  # whether the last call of store has used the transaction
-        self._owner = Connection(connect, wait)
-        self._connection = self._owner.driver
-        self._django = self._owner.django
-        self._row = (db, name)
+        self.used = not callable(target)  # whether the last call of store has used the transaction
+        self._session = Session(connect, wait)
+        self._connection = self._session.connection
+        self._dialect = self._session.dialect
+        self._django = self._session.owner.django
+        self._row = (db, schema.name)
+        self._schema = schema
+        self._target = target
+        self._table: Optional[Table] = None
         self._wait = wait
-        self._dialect = ""
-        self._cursor: Any = None
         self._held: Optional[Any] = None
         self._commit_failed = False
 
     def begin(self) -> int:
-        """Locks the guard, and returns its generation, which is 0 in a new row."""
-        self._dialect = dialect_of(self._connection)
+        """Locks the guard, checks the table, and returns the guard's generation, which is 0 in a new row."""
+        if self._session.driver == "asyncpg" and callable(self._target):
+            raise ConfigError("asyncpg has no cursor for store: pass table and key instead")
         if self._dialect == SQLITE and self._held is None:
             self._held = _no_fork
             self._held.acquire()
 
-        self._cursor = self._cursor or self._wait(self._connection.cursor())
         self._lock_or_create()
-        [(generation, positions)] = self._query(_READ + (" FOR UPDATE" if self._dialect == MYSQL else ""), self._row)
+        lock = " FOR UPDATE" if self._dialect == MYSQL else ""
+        [(generation, positions)] = self._session.query(_READ + lock, self._row)
         self.positions = positions.encode() if isinstance(positions, str) else bytes(positions)
+        if self._table is None and not callable(self._target):
+            self._table = Table(read_layout(self._session, self._target, self._schema))
         return int(generation)
 
     def _lock_or_create(self) -> None:
@@ -110,7 +119,7 @@ class Transaction:
                         f"the table phonond_aggregators is missing, and cannot be created: {refusal}") from refusal
                 if not left or not (missing or is_conflict(error, self._dialect)):
                     raise
-            self._end("ROLLBACK")
+            self._session.end("ROLLBACK")
             if missing:
                 refusal = self._create()
 
@@ -118,41 +127,45 @@ class Transaction:
         """Returns the error, if any. In PostgreSQL, IF NOT EXISTS fails when another worker creates the table too."""
         types = ("VARBINARY(255)", "LONGTEXT") if self._dialect == MYSQL else ("TEXT", "TEXT")
         try:
-            self._execute(_CREATE.format(*types))
-            self._wait(self._connection.commit())
+            self._session.execute(_CREATE.format(*types))
+            if not self._session.autocommits():
+                self._session.end("COMMIT")
         except Exception as error:
             with suppress(Exception):  # the next statement fails too, if it matters
-                self._end("ROLLBACK")
+                self._session.end("ROLLBACK")
             return error
         return None
 
     def _lock(self) -> None:
-        if self._dialect == MYSQL or self._autocommits():
-            self._execute("BEGIN")
+        if self._dialect == MYSQL or self._session.autocommits():
+            self._session.execute("BEGIN")
         # A worker that hangs must not keep the guard locked.
         timeout = self._wait.timeout
         if self._dialect == POSTGRES:
             for setting in "statement_timeout", "idle_in_transaction_session_timeout":
-                self._execute(f"SET LOCAL {setting} = {min(milliseconds(timeout), 2 ** 31 - 1)}")
-            self._execute("SET CONSTRAINTS ALL IMMEDIATE")  # at the commit, a violation would not name its row
+                self._session.execute(f"SET LOCAL {setting} = {min(milliseconds(timeout), 2 ** 31 - 1)}")
+            self._session.execute("SET CONSTRAINTS ALL IMMEDIATE")  # at the commit, a violation would name no row
         elif self._dialect == MYSQL:
-            self._execute(f"SET SESSION wait_timeout = {int(timeout) + 1}")
-        self._execute(_LOCK_MYSQL if self._dialect == MYSQL else _LOCK, self._row)
+            self._session.execute(f"SET SESSION wait_timeout = {int(timeout) + 1}")
+        self._session.execute(_LOCK_MYSQL if self._dialect == MYSQL else _LOCK, self._row)
 
     def set_guard(self, generation: int) -> None:
-        self._execute(_WRITE, (generation, self.positions.decode(), *self._row))
+        self._session.execute(_WRITE, (generation, self.positions.decode(), *self._row))
 
-    def write(self, store: Store, rows: List[Row]) -> Optional[Exception]:
-        """Calls store. If the database rejects a row, it undoes the call, and returns the error."""
-        self._execute("SAVEPOINT phonond_rows")
-        rejection = self._call(store, rows)
+    def write(self, rows: Page) -> Optional[Exception]:
+        """Writes rows. If the database rejects one, it undoes them all, and returns the error."""
+        self._session.execute("SAVEPOINT phonond_rows")
+        if callable(self._target):
+            rejection = self._call(self._target, self._schema.to_dicts(rows))
+        else:
+            rejection = self._upsert(rows)
         if rejection is not None and scope_of(rejection, self._dialect) is Scope.UNKNOWN:
             raise UnexplainedError(rejection)
 
         try:
             if rejection is not None:
-                self._execute("ROLLBACK TO SAVEPOINT phonond_rows")
-            self._execute("RELEASE SAVEPOINT phonond_rows")
+                self._session.execute("ROLLBACK TO SAVEPOINT phonond_rows")
+            self._session.execute("RELEASE SAVEPOINT phonond_rows")
         except Exception as error:
             if scope_of(error, self._dialect) is Scope.GENERAL:
                 raise
@@ -161,6 +174,17 @@ class Transaction:
             ended.__cause__ = error
             raise UnexplainedError(rejection or ended) from error
         return rejection
+
+    def _upsert(self, rows: Page) -> Optional[Exception]:
+        """Returns an error that a row may have caused."""
+        assert self._table is not None
+        try:
+            self._table.write(self._session, rows)
+        except Exception as error:
+            if scope_of(error, self._dialect) is Scope.GENERAL:
+                raise
+            return error
+        return None
 
     def _call(self, store: Store, rows: List[Row]) -> Optional[Exception]:
         """Returns an error that a row may have caused, and sets used.
@@ -200,7 +224,9 @@ class Transaction:
 
     def _statements(self) -> int:
         """Returns the number of statements that MySQL has received in this session, including this one."""
-        return int(self._query("SHOW SESSION STATUS LIKE 'Questions'")[0][1]) if self._dialect == MYSQL else 0
+        if self._dialect != MYSQL:
+            return 0
+        return int(self._session.query("SHOW SESSION STATUS LIKE 'Questions'")[0][1])
 
     def _used_otherwise(self, statements: int, failure: Optional[Exception]) -> bool:
         """Asks the database, because store may have used another cursor of the connection."""
@@ -208,7 +234,7 @@ class Transaction:
             return is_named(failure, "DatabaseError")
         try:
             if self._dialect == POSTGRES:
-                return bool(self._query(_TRANSACTION_IDS)[0][0] > 1)
+                return bool(self._session.query(_TRANSACTION_IDS)[0][0] > 1)
             return self._statements() > statements + 1
         except Exception:  # a statement of store has aborted the transaction
             return True
@@ -225,7 +251,7 @@ class Transaction:
         return error
 
     def _violations(self) -> "Counter[Tuple[Any, ...]]":
-        return Counter(self._query("PRAGMA foreign_key_check"))
+        return Counter(self._session.query("PRAGMA foreign_key_check"))
 
     def commit(self, fence: int, positions: Optional[bytes]) -> None:
         """If positions is None, they stay as they are."""
@@ -233,7 +259,7 @@ class Transaction:
             self.positions = positions
         self.set_guard(fence)
         try:
-            self._end("COMMIT")
+            self._session.end("COMMIT")
         except Exception as error:
             if scope_of(error, self._dialect) is Scope.GENERAL:
                 raise
@@ -243,7 +269,7 @@ class Transaction:
             self._django.committed()
 
     def rollback(self) -> None:
-        self._end("ROLLBACK")
+        self._session.end("ROLLBACK")
         if self._django:
             self._django.rolled_back()
 
@@ -253,29 +279,8 @@ class Transaction:
             with suppress(Exception):  # the connection is broken, so the database rolls back
                 self.rollback()
                 if self._dialect == MYSQL:  # the connection may belong to a pool
-                    self._execute("SET SESSION wait_timeout = DEFAULT")
-            self._owner.close()
+                    self._session.execute("SET SESSION wait_timeout = DEFAULT")
+            self._session.close()
         finally:
             if self._held is not None:
                 self._held.release()
-
-    def _autocommits(self) -> bool:
-        autocommit = getattr(self._connection, "autocommit", None)
-        if isinstance(autocommit, bool):  # sqlite3 has it from Python 3.12 on, and ignores it by default
-            return autocommit
-        return self._dialect == SQLITE and self._connection.isolation_level is None
-
-    def _end(self, statement: str) -> None:
-        if not self._autocommits():
-            self._wait(self._connection.commit() if statement == "COMMIT" else self._connection.rollback())
-        elif statement == "COMMIT" or getattr(self._connection, "in_transaction", True):
-            self._execute(statement)
-
-    def _execute(self, statement: str, parameters: Sequence[Any] = ()) -> None:
-        if self._dialect != SQLITE:
-            statement = statement.replace("?", "%s")
-        self._wait(self._cursor.execute(statement, parameters) if parameters else self._cursor.execute(statement))
-
-    def _query(self, statement: str, parameters: Sequence[Any] = ()) -> List[Tuple[Any, ...]]:
-        self._execute(statement, parameters)
-        return [tuple(row.values() if isinstance(row, Mapping) else row) for row in self._wait(self._cursor.fetchall())]

@@ -5,11 +5,13 @@ import threading
 import time
 import uuid
 from contextlib import closing, suppress
+from operator import itemgetter
 from typing import Any, Callable, Iterator, List, NamedTuple, Optional, Tuple
 
 import redis
 
-from ...exceptions import DeadLetterError, MismatchError, PendingError, PermanentError, PhononError, SessionLostError
+from ...exceptions import (
+    ConfigError, DeadLetterError, MismatchError, PendingError, PermanentError, PhononError, SessionLostError)
 from ..runtime.background import Background, start_thread
 from ..runtime.claims import Latch
 from ..runtime.clock import jitter, milliseconds, now
@@ -19,7 +21,7 @@ from ..transport.link import checked
 from .cluster import Cluster, is_reply
 from .guard import Claim, Guard
 from .rows import Page
-from .sql import Store, Transaction
+from .sql import Target, Transaction
 from .waiter import Waiter
 from .writer import History, Rejections, Writer, bisect
 
@@ -46,14 +48,14 @@ class Destination(NamedTuple):
     """Where and how often an aggregator is stored: see the options of phonond.Aggregator."""
 
     connect: Optional[Callable[[], Any]]
-    store: Store
+    target: Target
     every: float
     timeout: float
     ttl: float
 
     def transaction(self, cluster: Cluster, wait: Waiter) -> "closing[Transaction]":
         assert self.connect is not None
-        return closing(Transaction(self.connect, cluster.client.db, cluster.schema.name, wait))
+        return closing(Transaction(self.connect, cluster.client.db, cluster.schema, self.target, wait))
 
 
 class Storer:
@@ -65,15 +67,17 @@ class Storer:
         self._cluster = cluster
         self._destination = destination
         self._loop = loop
-        self._guard = Guard(cluster)
+        self._guard = Guard(cluster, required=not callable(destination.target))
         self._history = History(cluster)
         self._check_at = 0.0  # when the start check is due. It is 0 before the first, and infinite during one
+        self._unsuitable = ""  # what the start check has reported about the table
         self._process = "aggregator/" + uuid.uuid4().hex  # a full cluster still opens a session with such a name
         self._session = Session(cluster.client, self._process, destination.ttl, cluster.schema.name, None, None)
         self._session.remember(self._process)
         self._storing = threading.Lock()  # a second claim of this process would void the first
         self._overdue: List[_Attempt] = []
         self._leaving = False
+        self._types: List[str] = []  # the option TYPES, once the cluster has asked for it: an older one refuses it
         self._pending: Optional[PendingError] = None  # why leave has failed
 
     def abandon(self) -> None:
@@ -166,8 +170,12 @@ class Storer:
             lease = self._session.lease()
             try:
                 reply = self._cluster.call(
-                    "AGG.CLAIM", self._process, "SESSION", lease.id, *options, *self._cluster.schema.columns)
+                    "AGG.CLAIM", self._process, "SESSION", lease.id, *options, *self._types,
+                    *self._cluster.schema.columns)
             except redis.ResponseError as error:
+                if is_reply(error, "NOTYPES") and not self._types:
+                    self._types = ["TYPES"]
+                    continue
                 if not is_reply(error, "NOSESSION"):
                     raise
                 lease.end(SessionLostError(f"session expired or closed: {error}"))
@@ -193,6 +201,8 @@ class Storer:
                         self._guard.check_at_start(abs(transaction.begin()))
             except BaseException as error:  # no rows depend on it, and their attempts report the cause
                 logger.info("cannot check the guard of the aggregator %s: %r", self._cluster.schema.name, error)
+                if isinstance(error, ConfigError) and not callable(self._destination.target):
+                    self._report_unsuitable(error)
             finally:
                 self._check_at = now() + CHECK_INTERVAL
                 ended.set()
@@ -201,6 +211,12 @@ class Storer:
         if not start_thread("aggregator check", run):  # in this thread, nothing would limit its time
             return False
         return ended.wait(max(min(CHECK_TIME, end - now()), 0)) and self._guard.checked
+
+    def _report_unsuitable(self, error: ConfigError) -> None:
+        """Reports at the start that the table does not suit, rather than after the first interval."""
+        if str(error) != self._unsuitable:
+            self._unsuitable = str(error)
+            self._cluster.report(error)
 
     def _store(self, claim: Claim, end: float) -> None:
         """Stores a claimed generation, in a thread of its own, because a call of a driver cannot be cancelled."""
@@ -256,8 +272,7 @@ class _Attempt:
 
     def _store_guarded(self) -> None:
         with self._destination.transaction(self._cluster, self._wait) as transaction:
-            writer = Writer(self._cluster, self._guard, self._history, self, transaction, self._destination.store)
-            positions = writer.run()
+            positions = Writer(self._cluster, self._guard, self._history, self, transaction).run()
         self._done(positions if self.claim.positions is None else b"")
 
     def _done(self, positions: bytes = b"") -> None:
@@ -273,18 +288,19 @@ class _Attempt:
         The order is that of the keys' cells, because an idempotency key must stand for the same rows in every release.
         """
         cluster = self._cluster
+        store = self._destination.target
         prefix = f"{cluster.client.db}:{cluster.schema.name}:{self.claim.oldest}"
 
         def write(page: Page, path: str) -> Optional[Exception]:
             self.renew()
-            rows = [dict(row) for _, row in page]  # store may change them
+            assert callable(store)
             try:
-                self._wait(self._destination.store(f"{prefix}:{path}" if path else prefix, rows))
+                self._wait(store(f"{prefix}:{path}" if path else prefix, cluster.schema.to_dicts(page)))
             except PermanentError as error:
                 return error
             return None
 
-        rejections = bisect(sorted((row for page in self.pages() for row in page), key=lambda row: row[0]), write)
+        rejections = bisect(sorted((row for page in self.pages() for row in page), key=itemgetter(0)), write)
         if not rejections:
             return self._done()
 

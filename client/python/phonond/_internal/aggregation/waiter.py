@@ -34,3 +34,4 @@ class Waiter:
     def close(self) -> None:
         if self._own_loop is not None:
             self._own_loop.close()
+            self._own_loop = None

@@ -5,15 +5,15 @@ other error that may be a row's, probes find it: transactions that call store on
 """
 
 import random
-from typing import Callable, Dict, Iterator, List, Optional, Protocol, Tuple
+from typing import Any, Callable, Dict, Iterator, List, Optional, Protocol, Tuple
 
 from ...exceptions import ConfigError
 from ..runtime.clock import now
 from .cluster import Cluster
 from .drivers import is_named, unwrapped
 from .guard import Claim, Guard
-from .rows import Page, Row, in_key_order
-from .sql import Store, Transaction, UnexplainedError
+from .rows import Page, in_key_order
+from .sql import Transaction, UnexplainedError
 
 # How many rows are tried as the control: in all, and of the claimed generation.
 CONTROLS, OWN_CONTROLS = 8, 5
@@ -77,14 +77,12 @@ class Writer:
 
     def __init__(
         self, cluster: Cluster, guard: Guard, history: History, attempt: Attempt, transaction: Transaction,
-        store: Store,
     ) -> None:
         self._cluster = cluster
         self._guard = guard
         self._history = history
         self._attempt = attempt
         self._transaction = transaction
-        self._store = store
         self._culprits: Dict[bytes, Exception] = {}  # the rows that probes have found at fault
 
     def run(self) -> bytes:
@@ -130,7 +128,7 @@ class Writer:
         self._begin()
         try:
             for page in self._attempt.pages():
-                rejections = [(key, self._culprits[key]) for key, _ in page if key in self._culprits]
+                rejections = [(row[0], self._culprits[row[0]]) for row in page if row[0] in self._culprits]
                 rejections += bisect(self._without_culprits(page), lambda rows, _: self._write_or_reject(rows))
                 self._attempt.reject(rejections)  # after the commit, a retry would skip them
             self._transaction.commit(self._attempt.claim.fence, self._attempt.claim.positions)
@@ -140,7 +138,7 @@ class Writer:
         return None
 
     def _without_culprits(self, page: Page) -> Page:
-        return in_key_order([row for row in page if row[0] not in self._culprits])
+        return in_key_order([row for row in page if row[0] not in self._culprits] if self._culprits else page)
 
     def _write_or_reject(self, rows: Page) -> Optional[Exception]:
         """Only a driver's error shows that another connection has written. store may check its rows beforehand."""
@@ -153,7 +151,7 @@ class Writer:
     def _write(self, rows: Page) -> Optional[Exception]:
         self._attempt.renew()
         try:
-            rejection = self._transaction.write(self._store, [dict(row) for _, row in rows])  # store may change them
+            rejection = self._transaction.write(rows)
         except UnexplainedError as failure:
             self._history.note_call(self._transaction.used, failure.error)
             raise
@@ -187,14 +185,14 @@ class Writer:
                 return [row]
         return []
 
-    def _candidates(self) -> Iterator[Tuple[bytes, Row]]:
+    def _candidates(self) -> Iterator[Tuple[Any, ...]]:
         """The sample is random, so that a later attempt tries other rows."""
         page = self._without_culprits(next((page for page in self._attempt.pages() if page), []))
         own = random.sample(page, min(len(page), OWN_CONTROLS))
         yield from own
 
         schema = self._cluster.schema
-        failed = {key for key, _ in own}
+        failed = {row[0] for row in own}
         later = schema.from_cells(self._cluster.call_if_supported("AGG.PEEK", *schema.columns) or [])
         random.shuffle(later)
         yield from sorted(later, key=lambda row: row[0] in failed)[:CONTROLS - len(own)]

@@ -1,0 +1,136 @@
+"""Reads a table's columns and unique keys from the database's catalog."""
+
+from typing import Any, Dict, List, NamedTuple, Sequence, Tuple
+
+from ..drivers import MYSQL, POSTGRES, SQLITE
+from ..session import Session
+from .columns import Column, Type, quote
+
+Name = Tuple[str, ...]  # that of the schema, if it is given, and that of the table
+
+
+class Catalog(NamedTuple):
+    columns: List[Column]  # none if the table is missing
+    keys: List[Dict[str, str]]  # the columns of each unique key that an upsert can name, with SQLite's collations
+    rivals: Dict[str, Dict[str, bool]] = {}  # MySQL's keys that a new row may violate, and their columns that are whole
+    engine: str = ""  # MySQL's, if it has no transactions
+
+
+def qualified(name: Name, dialect: str) -> str:
+    return ".".join(quote(part, dialect) for part in name)
+
+
+def read_catalog(session: Session, name: Name) -> Catalog:
+    return {POSTGRES: _read_postgres, MYSQL: _read_mysql, SQLITE: _read_sqlite}[session.dialect](session, name)
+
+
+def _grouped(rows: Sequence[Tuple[Any, ...]]) -> Dict[Any, Dict[str, Any]]:
+    """Groups rows of an index, a column and a detail."""
+    indexes: Dict[Any, Dict[str, Any]] = {}
+    for index, column, detail in rows:
+        indexes.setdefault(index, {})[column] = detail
+    return indexes
+
+
+_POSTGRES_COLUMNS = """
+    SELECT a.attname::text AS name, format_type(a.atttypid, a.atttypmod) AS declared, base.typname::text AS base,
+        format_type(base.oid, -1) AS unlimited, greatest(a.atttypmod, t.typtypmod) AS modifier,
+        a.attnotnull OR t.typnotnull AS required,
+        a.atthasdef OR a.attidentity <> '' OR t.typdefault IS NOT NULL AS has_default
+    FROM pg_attribute a JOIN pg_type t ON t.oid = a.atttypid
+        JOIN pg_type base ON base.oid = CASE t.typtype WHEN 'd' THEN t.typbasetype ELSE t.oid END
+    WHERE a.attrelid = to_regclass(?::text) AND a.attnum > 0 AND NOT a.attisdropped ORDER BY a.attnum"""
+_POSTGRES_KEYS = """
+    SELECT i.indexrelid::bigint AS id, a.attname::text AS name, ''::text AS detail
+    FROM pg_index i JOIN pg_attribute a
+        ON a.attrelid = i.indrelid AND a.attnum = ANY ((i.indkey::int2[])[0:i.indnkeyatts - 1])
+    WHERE i.indrelid = to_regclass(?::text) AND i.indisunique AND i.indimmediate AND i.indisvalid
+        AND i.indpred IS NULL AND i.indexprs IS NULL"""
+_POSTGRES_TYPES = {
+    **dict.fromkeys(("int2", "int4", "int8"), Type.INTEGER), **dict.fromkeys(("float4", "float8"), Type.FLOAT),
+    **dict.fromkeys(("text", "varchar", "bpchar", "citext"), Type.TEXT), "numeric": Type.DECIMAL, "bytea": Type.BYTES,
+    "uuid": Type.UUID, "date": Type.DATE, "timestamp": Type.TIME, "timestamptz": Type.INSTANT,
+}
+
+
+def _read_postgres(session: Session, name: Name) -> Catalog:
+    table = [qualified(name, POSTGRES)]
+    columns = []
+    for each, declared, base, cast, modifier, required, has_default in session.query(_POSTGRES_COLUMNS, table):
+        column = Column(POSTGRES, each, declared, _POSTGRES_TYPES.get(base, Type.OTHER), not required, has_default)
+        column.cast = cast
+        if modifier >= 0 and column.type is Type.TEXT:
+            column.length = modifier - 4
+        elif modifier >= 0 and column.type is Type.DECIMAL:
+            column.scale = ((modifier - 4) & 0x7ff ^ 0x400) - 0x400  # the low 11 bits, with a sign
+        elif modifier >= 0 and column.type in (Type.TIME, Type.INSTANT):
+            column.scale = modifier
+        columns.append(column)
+    return Catalog(columns, list(_grouped(session.query(_POSTGRES_KEYS, table)).values()))
+
+
+_MYSQL_TYPES = {
+    **dict.fromkeys(("tinyint", "smallint", "mediumint", "int", "bigint"), Type.INTEGER),
+    **dict.fromkeys(("char", "varchar", "tinytext", "text", "mediumtext", "longtext"), Type.TEXT),
+    **dict.fromkeys(("binary", "varbinary", "tinyblob", "blob", "mediumblob", "longblob"), Type.BYTES),
+    "float": Type.FLOAT, "double": Type.FLOAT, "decimal": Type.DECIMAL, "uuid": Type.UUID, "date": Type.DATE,
+    "datetime": Type.TIME, "timestamp": Type.INSTANT,
+}
+
+
+def _read_mysql(session: Session, name: Name) -> Catalog:
+    def query(what: str, source: str, rest: str = "") -> List[Tuple[Any, ...]]:
+        schema = "?" if len(name) > 1 else "DATABASE()"
+        rows = session.query(
+            f"SELECT {what} FROM information_schema.{source} WHERE table_schema = {schema} AND table_name = ? {rest}",
+            name)
+        return [tuple(cell.decode() if isinstance(cell, (bytes, bytearray)) else cell for cell in row) for row in rows]
+
+    columns = []
+    serial = None
+    for each, declared, base, nullable, default, extra, length, scale in query(
+        "column_name, column_type, data_type, is_nullable, column_default, extra, character_maximum_length, "
+        "COALESCE(numeric_scale, datetime_precision)", "columns", "ORDER BY ordinal_position",
+    ):
+        serial = each if "auto_increment" in extra else serial
+        has_default = default is not None or each == serial or "GENERATED" in extra or base == "enum"
+        column = Column(MYSQL, each, declared, _MYSQL_TYPES.get(base, Type.OTHER), nullable == "YES", has_default)
+        column.length = length if column.type in (Type.TEXT, Type.BYTES) else None
+        column.padded = base == "binary"
+        column.scale = scale
+        columns.append(column)
+
+    indexes = _grouped(query("index_name, column_name, sub_part IS NULL", "statistics", "AND non_unique = 0"))
+    engines = query("engine", "tables", "AND engine IN (SELECT engine FROM information_schema.engines "
+                    "WHERE transactions <> 'YES')")
+    return Catalog(
+        columns, [dict.fromkeys(parts, "") for parts in indexes.values() if all(parts.values())],
+        {index: parts for index, parts in indexes.items() if serial is None or serial not in parts},
+        engines[0][0] if engines else "")
+
+
+# The first word that a declared type contains decides. The first rules are those of SQLite's affinities.
+_SQLITE_TYPES = {
+    "INT": Type.INTEGER, "CHAR": Type.TEXT, "CLOB": Type.TEXT, "TEXT": Type.TEXT, "BLOB": Type.ANY, "REAL": Type.FLOAT,
+    "FLOA": Type.FLOAT, "DOUB": Type.FLOAT, "DATETIME": Type.TIME, "TIMESTAMP": Type.TIME, "DATE": Type.DATE,
+}
+_SQLITE_KEYS = """
+    SELECT i.name AS id, c.name AS name, c.coll AS detail
+    FROM pragma_index_list(?, ?) i, pragma_index_xinfo(i.name, ?) c
+    WHERE i."unique" AND c."key" AND NOT i.partial"""
+
+
+def _read_sqlite(session: Session, name: Name) -> Catalog:
+    table, schema = name[-1], name[0] if len(name) > 1 else None
+    rows = session.query('SELECT name, type, "notnull", dflt_value, pk FROM pragma_table_info(?, ?)', (table, schema))
+    keys = list(_grouped(session.query(_SQLITE_KEYS, (table, schema, schema))).values())
+    primary = [(each, declared.upper()) for each, declared, _, _, position in rows if position]
+    rowid = primary[0][0] if len(primary) == 1 and primary[0][1] == "INTEGER" else None  # it has no index
+
+    columns = []
+    for each, declared, required, default, _ in rows:
+        kind = next((kind for word, kind in _SQLITE_TYPES.items() if word in declared.upper()), Type.NUMERIC)
+        kind = Type.ANY if not declared else kind
+        has_default = default is not None or each == rowid
+        columns.append(Column(SQLITE, each, declared or "any", kind, not required, has_default))
+    return Catalog(columns, keys if rowid is None else [*keys, {rowid: ""}])

@@ -1,0 +1,221 @@
+"""Converts values to and from a column, and refuses those that the database would change."""
+
+import enum
+import re
+from dataclasses import dataclass
+from datetime import date, datetime, timezone
+from decimal import Decimal
+from typing import Any, Optional, Sequence
+from uuid import UUID
+
+from ..cells import EXACT
+from ..drivers import MYSQL, POSTGRES, SQLITE, UnfitError
+from ..kinds import AWARE, BYTES, DATE, DECIMAL, FLOAT, IDENTIFIER, INTEGER, NAIVE, TEXT, TIMES, classify
+
+# The types that hold each kind, in PostgreSQL, MySQL and SQLite.
+_FITTING = {
+    TEXT: ("text", "VARCHAR(255) COLLATE utf8mb4_bin", "TEXT"),
+    BYTES: ("bytea", "VARBINARY(255)", "BLOB"),
+    INTEGER: ("bigint", "BIGINT", "INTEGER"),
+    FLOAT: ("double precision", "DOUBLE", "REAL"),
+    DECIMAL: ("numeric", "DECIMAL(65, 30)", "INTEGER"),
+    IDENTIFIER: ("uuid", "CHAR(36)", "TEXT"),
+    DATE: ("date", "DATE", "TEXT"),
+    AWARE: ("timestamptz", "DATETIME(6)", "TEXT"),
+    NAIVE: ("timestamp", "DATETIME(6)", "TEXT"),
+}
+
+_INTEGER = re.compile(r"0|-?[1-9][0-9]{0,18}")
+_NUMBER = re.compile(r"\s*[-+]?(\d+\.?\d*|\.\d+)(e[-+]?\d+)?\s*", re.ASCII | re.IGNORECASE)
+_UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
+
+
+def fitting_type(kind: str, dialect: str) -> str:
+    return _FITTING[kind][(POSTGRES, MYSQL, SQLITE).index(dialect)]
+
+
+def quote(name: str, dialect: str) -> str:
+    mark = "`" if dialect == MYSQL else '"'
+    return mark + name.replace(mark, 2 * mark) + mark
+
+
+class Type(enum.Enum):
+    INTEGER = enum.auto()
+    FLOAT = enum.auto()
+    DECIMAL = enum.auto()
+    TEXT = enum.auto()
+    BYTES = enum.auto()
+    UUID = enum.auto()
+    DATE = enum.auto()
+    TIME = enum.auto()  # without a zone
+    INSTANT = enum.auto()
+    ANY = enum.auto()  # SQLite keeps each value as it is
+    NUMERIC = enum.auto()  # the same, but text that looks like a number becomes one
+    OTHER = enum.auto()  # the database parses it from text, as for an enum
+
+
+@dataclass
+class Column:
+    dialect: str
+    name: str
+    declared: str  # its type, for messages
+    type: Type
+    nullable: bool
+    has_default: bool
+    length: Optional[int] = None  # the most characters or bytes
+    padded: bool = False  # whether the database fills shorter bytes up to the length
+    scale: Optional[int] = None  # the fractional digits of a decimal or a time, if they are limited
+    cast: str = ""  # PostgreSQL's type without its limits, to which a cast would round or truncate
+    collation: str = ""  # that of SQLite's unique key
+    is_key: bool = False
+    django: bool = False
+    zone: Any = None  # that of Django's times in the database, or None if they are naive
+
+    @property
+    def quoted(self) -> str:
+        return quote(self.name, self.dialect)
+
+    def write_all(self, values: Sequence[Any]) -> Sequence[Any]:
+        """Like write, with shortcuts."""
+        types = set(map(type, values))
+        if types == {int} and self.type in (Type.INTEGER, Type.ANY, Type.NUMERIC):
+            return values
+        if types == {str} and self.type in (Type.TEXT, Type.ANY):
+            if self.length is None or max(map(len, values)) <= self.length:
+                return values
+        return list(map(self.write, values))
+
+    def write(self, value: Any) -> Any:
+        """Returns None, text, bytes, an integer or a float, which every driver can send."""
+        if value is None:
+            return None
+        value, kind = classify(value)
+        if kind in TIMES:
+            written = self._write_date(value) if kind is DATE else self._write_time(value)
+        elif kind is TEXT:
+            written = self._write_text(value)
+        elif kind is BYTES:
+            holds = self.type in (Type.BYTES, Type.ANY, Type.NUMERIC) or self._is_sqlite_text()
+            written = value if holds else None
+        elif kind is IDENTIFIER:
+            written = self._write_uuid(value)
+        else:
+            written = self._write_number(value) if kind else None
+
+        if written is not None and self.length is not None:
+            if len(written) > self.length or self.padded and len(written) < self.length:
+                raise self._unfit(f"{kind} of length {len(written)}", "change its length")
+        if written is not None:
+            return written
+        if kind is DECIMAL and self.dialect == SQLITE:
+            raise self._unfit(kind, "SQLite has no exact decimals, so count in integers of the smallest unit")
+        raise self._unfit(kind or "a tuple", f"use a column of type {fitting_type(kind or TEXT, self.dialect)}")
+
+    def _unfit(self, what: str, remedy: str) -> UnfitError:
+        return UnfitError(f"the column {self.quoted} of type {self.declared} cannot hold {what}: {remedy}")
+
+    def _is_sqlite_text(self) -> bool:
+        return self.dialect == SQLITE and self.type in (Type.TEXT, Type.ANY, Type.NUMERIC)
+
+    def _write_number(self, value: Any) -> Any:
+        if self.type is Type.DECIMAL:
+            exact = Decimal(repr(value) if type(value) is float else value)
+            if self.scale is not None:
+                shifted = exact.scaleb(self.scale, EXACT)
+                if shifted != shifted.to_integral_value(context=EXACT):
+                    raise self._unfit(f"{value} without rounding", "give it more fractional digits, or round the value")
+            return value if type(value) is int else format(exact, "f")
+        if type(value) is Decimal:
+            return None
+        if self.type is Type.FLOAT:
+            return float(value) if float(value) == value else None
+        if self.type in (Type.ANY, Type.NUMERIC) or self.type is Type.INTEGER and type(value) is int:
+            return value
+        return str(value) if self.type is Type.TEXT and self.is_key and type(value) is int else None
+
+    def _write_text(self, text: str) -> Any:
+        if self.is_key and self.type in (Type.INTEGER, Type.NUMERIC) and _INTEGER.fullmatch(text):
+            return int(text)
+        if self.type is Type.NUMERIC:
+            return None if _NUMBER.fullmatch(text) else text
+        if self.type is Type.UUID:
+            return text if _UUID.fullmatch(text) else None
+        if self.type is Type.BYTES:
+            return text.encode() if self.is_key else None
+        return text if self.type in (Type.TEXT, Type.ANY, Type.OTHER) else None
+
+    def _write_uuid(self, value: UUID) -> Any:
+        if self.type is Type.BYTES and self.length == 16:
+            return value.bytes
+        if self.type is Type.TEXT and (self.length == 32 or self.django and self.declared.lower() == "char(32)"):
+            return value.hex
+        return str(value) if self.type in (Type.UUID, Type.TEXT, Type.ANY, Type.NUMERIC) else None
+
+    def _write_date(self, value: date) -> Optional[str]:
+        return value.isoformat() if self.type is Type.DATE or self._is_sqlite_text() else None
+
+    def _write_time(self, time: datetime) -> Optional[str]:
+        aware = time.tzinfo is not None
+        if not (self.type is Type.TIME or self.type is Type.INSTANT and aware or self._is_sqlite_text()):
+            return None
+        if self.django and aware != (self.zone is not None):
+            raise self._unfit(AWARE if aware else NAIVE, "follow Django's setting USE_TZ")
+
+        excess = 0 if self.scale is None else time.microsecond % 10 ** (6 - self.scale)
+        if excess and self.is_key:
+            raise self._unfit(f"{time} without rounding", "give it six fractional digits, or round the key")
+        if excess:  # some databases would round up, and others down
+            time = time.replace(microsecond=time.microsecond - excess)
+        if aware and self.django and self.type is not Type.INSTANT:
+            time = time.astimezone(self.zone).replace(tzinfo=None)
+        elif self.dialect == MYSQL:
+            time = time.replace(tzinfo=None)
+        return time.isoformat(" ")
+
+    def selected(self) -> str:
+        """Returns an expression for the column of t, whose result depends on no driver, converter or date style."""
+        column = "t." + self.quoted
+        if self.dialect == SQLITE:
+            return "+" + column
+        if self.type in (Type.INTEGER, Type.FLOAT, Type.BYTES):
+            return column
+        if self.dialect == MYSQL:
+            is_time = self.type in (Type.TIME, Type.INSTANT)
+            return f"CAST(CAST({column} AS DATETIME(6)) AS CHAR)" if is_time else f"CAST({column} AS CHAR)"
+        if self.type is Type.DATE:
+            return f"to_char({column}::timestamp, 'YYYY-MM-DD')"
+        if self.type in (Type.TIME, Type.INSTANT):
+            utc = " AT TIME ZONE 'UTC'" if self.type is Type.INSTANT else ""
+            return f"to_char({column}{utc}, 'YYYY-MM-DD HH24:MI:SS.US')"
+        return column + "::text"
+
+    def read(self, raw: Any, tag: str) -> Any:
+        """Returns the value for a result of write or of selected.
+
+        :param tag: the cluster's latest for the field. It tells what the column's type does not
+        """
+        if raw is None or self.type in (Type.INTEGER, Type.FLOAT):
+            return raw
+        if self.type is Type.DECIMAL:
+            return Decimal(raw)
+        if isinstance(raw, (bytes, bytearray, memoryview)):
+            return UUID(bytes=bytes(raw)) if tag == "u" and len(raw) == 16 else bytes(raw)
+        if not isinstance(raw, str):
+            return raw
+        try:
+            if self.type is Type.UUID or tag == "u":
+                return UUID(raw)
+            if self.type is Type.DATE or tag == "D" and self._is_sqlite_text():
+                return date.fromisoformat(raw)
+            if self.type in (Type.TIME, Type.INSTANT) or tag in ("t", "l") and self._is_sqlite_text():
+                return self._read_time(datetime.fromisoformat(raw), tag)
+        except ValueError:  # the text is from before the field had that type
+            pass
+        return raw
+
+    def _read_time(self, time: datetime, tag: str) -> datetime:
+        if time.tzinfo is None and self.zone is not None and self.type is not Type.INSTANT:
+            time = self.zone.localize(time) if hasattr(self.zone, "localize") else time.replace(tzinfo=self.zone)
+        if time.tzinfo is not None:
+            return time.astimezone(timezone.utc)
+        return time.replace(tzinfo=timezone.utc) if self.type is Type.INSTANT or tag == "t" else time

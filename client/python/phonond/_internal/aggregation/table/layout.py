@@ -1,0 +1,142 @@
+"""Checks that the application's table suits an aggregator. Each error shows a statement that would fit."""
+
+from typing import List, NamedTuple, Optional, Tuple
+
+from ....exceptions import ConfigError
+from ..drivers import MYSQL, POSTGRES, SQLITE
+from ..kinds import INTEGER, TEXT, Place
+from ..rows import Schema, label
+from ..session import Session
+from .catalog import Catalog, Name, qualified, read_catalog
+from .columns import Column, Type, fitting_type, quote
+
+_NUMBERS = {Type.INTEGER, Type.FLOAT, Type.DECIMAL, Type.ANY, Type.NUMERIC}
+_ORDERED = _NUMBERS | {Type.DATE, Type.TIME, Type.INSTANT}
+
+
+class Layout(NamedTuple):
+    """The columns that an aggregator uses."""
+
+    table: str  # its quoted name
+    keys: List[Column]
+    fields: List[Column]
+    operators: List[str]
+
+
+def parse_options(table: object, key: object) -> Tuple[Name, Tuple[str, ...]]:
+    """Returns the parts of the table's name, and the key's columns. Both are empty if there is no table."""
+    if table is None and key is None:
+        return (), ()
+    if table is None or key is None:
+        raise ConfigError("table and key need each other: key names the columns of the table's unique key")
+    name = tuple(label("table", table).decode().split("."))
+    if len(name) > 2 or not all(name):
+        raise ConfigError(f"table must be a name such as 'usage' or 'billing.usage', not {table!r}")
+    parts = key if isinstance(key, (tuple, list)) else [key]
+    columns = tuple(label("each column of key", part).decode() for part in parts)
+    if not columns or len(set(columns)) < len(columns):
+        raise ConfigError(f"key must name one or more different columns, not {key!r}")
+    return name, columns
+
+
+def read_layout(session: Session, name: Name, schema: Schema) -> Layout:
+    layout = _Check(session.dialect, name, schema, read_catalog(session, name)).run()
+    django = session.owner.django
+    for column in layout.keys + layout.fields if django else []:
+        column.django = True
+        column.zone = django and django.zone
+        if column.zone is None and column.type is Type.INSTANT and session.dialect == POSTGRES:
+            column.type = Type.TIME  # Django's naive times are in the session's zone
+    return layout
+
+
+class _Check:
+    def __init__(self, dialect: str, name: Name, schema: Schema, catalog: Catalog) -> None:
+        self._dialect = dialect
+        self._name = name
+        self._table = qualified(name, dialect)
+        self._schema = schema
+        self._catalog = catalog
+        self._key = ", ".join(quote(column, dialect) for column in schema.key)
+
+    def run(self) -> Layout:
+        if not self._catalog.columns:
+            raise self._error("is missing, or hidden from this user", self._create())
+        if self._catalog.engine:
+            raise self._error(f"has the engine {self._catalog.engine}, which cannot roll back",
+                              f"ALTER TABLE {self._table} ENGINE = InnoDB")
+        keys = [self._column(name, None) for name in self._schema.key]
+        fields = [self._column(name, operator) for name, operator in self._schema.fields.items()]
+        self._check_unique(keys)
+        for column in self._catalog.columns:
+            if not column.nullable and not column.has_default and column not in keys + fields:
+                raise self._error(f"has the column {column.quoted}, which is NOT NULL, but has no default and is no "
+                                  "field", self._make_nullable(column))
+        return Layout(self._table, keys, fields, self._schema.operators)
+
+    def _error(self, problem: str, statement: str) -> ConfigError:
+        return ConfigError(f"the table {self._table} of {self._schema.name} {problem}. This would fit: {statement}")
+
+    def _column(self, name: str, operator: Optional[str]) -> Column:
+        """:param operator: None for a part of the key"""
+        caseless = self._dialect != POSTGRES
+        column = next((each for each in self._catalog.columns
+                       if each.name == name or caseless and each.name.lower() == name.lower()), None)
+        if column is None:
+            raise self._error(f"has no column {quote(name, self._dialect)}",
+                              f"ALTER TABLE {self._table} ADD COLUMN {self._definition(name)}")
+
+        if operator is None:
+            suits = column.type is not Type.FLOAT
+        elif operator == "sum":
+            suits = column.type in _NUMBERS
+        else:  # in SQLite, times are text
+            suits = operator == "last" or column.type in _ORDERED or self._dialect == SQLITE
+        if not suits or column.cast.endswith("[]"):
+            raise self._error(f"has the column {column.quoted} of type {column.declared}, which does not suit "
+                              f"{operator or 'a key'}", self._change_type(name))
+        column.is_key = operator is None
+        return column
+
+    def _check_unique(self, keys: List[Column]) -> None:
+        names = {column.name for column in keys}
+        collations = next((key for key in self._catalog.keys if key.keys() == names), None)
+        if collations is None:
+            index = quote("_".join((self._name[-1], *self._schema.key))[:60], self._dialect)
+            raise self._error(f"has no unique key on exactly ({self._key}) that is neither partial nor deferrable",
+                              f"CREATE UNIQUE INDEX {index} ON {self._table} ({self._key})")
+        for column in keys:
+            column.collation = collations[column.name]
+
+        for index, parts in self._catalog.rivals.items():
+            if not all(parts.get(name) for name in names):
+                quoted = quote(index, MYSQL)
+                raise self._error(f"has another unique key, {quoted}, by which MySQL would merge different keys",
+                                  f"ALTER TABLE {self._table} DROP INDEX {quoted}")
+
+    def _type(self, name: str) -> str:
+        """Returns a type for what this process has added, or else for text in the key, and for integers in a field."""
+        key = self._schema.key
+        place: Place = (len(key), key.index(name)) if name in key else name
+        kinds = [kind for kind in self._schema.kinds.of(place) if kind != INTEGER or name in key]
+        return fitting_type(kinds[0] if kinds else TEXT if name in key else INTEGER, self._dialect)
+
+    def _definition(self, name: str) -> str:
+        return f"{quote(name, self._dialect)} {self._type(name)}"
+
+    def _create(self) -> str:
+        columns = ", ".join(map(self._definition, (*self._schema.key, *self._schema.fields)))
+        return f"CREATE TABLE {self._table} ({columns}, PRIMARY KEY ({self._key}))"
+
+    def _change_type(self, name: str) -> str:
+        column, wanted = quote(name, self._dialect), self._type(name)
+        if self._dialect == POSTGRES:
+            return f"ALTER TABLE {self._table} ALTER COLUMN {column} TYPE {wanted} USING {column}::{wanted}"
+        return f"ALTER TABLE {self._table} MODIFY {column} {wanted}" if self._dialect == MYSQL else self._create()
+
+    def _make_nullable(self, column: Column) -> str:
+        if self._dialect == POSTGRES:
+            return f"ALTER TABLE {self._table} ALTER COLUMN {column.quoted} DROP NOT NULL"
+        if self._dialect == MYSQL:
+            return f"ALTER TABLE {self._table} MODIFY {column.quoted} {column.declared} NULL"
+        return self._create()

@@ -1,0 +1,394 @@
+"""Tests Aggregator's table and get, with each database."""
+
+import os
+import sqlite3
+import threading
+import uuid
+from contextlib import closing
+from datetime import date, datetime, timedelta, timezone
+from decimal import Decimal
+from typing import Any, Dict, List
+from unittest import mock
+
+import phonond
+import psycopg
+import pymysql
+from phonond._internal.aggregation.table.totals import Totals
+
+from .databases import start_mariadb, start_postgres
+from .harness import until
+from .test_aggregator import AggregatorCase
+
+HOUR = datetime(2026, 3, 29, 1, tzinfo=timezone.utc)
+EAST = timezone(timedelta(hours=5, minutes=30))
+USAGE = {"calls": "sum", "cost": "sum", "seen": "max"}
+
+
+class TableCase(AggregatorCase):
+    """Has the table counts (page, n)."""
+
+    TEXT, BYTES, UUID, AWARE, NAIVE = "TEXT", "BLOB", "TEXT", "TEXT", "TEXT"
+
+    def setUp(self) -> None:
+        self.address: Dict[str, Any] = {}
+        super().setUp()
+        self.start()
+        self.sql(f"CREATE TABLE counts (page {self.TEXT} PRIMARY KEY, n BIGINT)")
+
+    def start(self) -> None:
+        """Starts the database's server."""
+
+    def sql(self, statement: str) -> List[Any]:
+        with closing(self.connect() if self.address else sqlite3.connect(self.path, timeout=60)) as db:
+            cursor = db.cursor()
+            cursor.execute(statement)
+            rows = list(cursor.fetchall()) if cursor.description else []
+            db.commit()
+            return rows
+
+    def totals(self) -> Dict[Any, int]:
+        return dict(self.sql("SELECT page, n FROM counts"))
+
+    def table(self, fields: Any = None, **options: Any) -> phonond.Aggregator:
+        aggregator = self.storer(fields, **{"store": None, "table": "counts", "key": "page", **options})
+        if aggregator._totals:
+            self.addCleanup(aggregator._totals.close)
+        return aggregator
+
+    def anew(self, columns: str = "") -> None:
+        """Goes on with another aggregator, and with the table t."""
+        self.name = "test." + uuid.uuid4().hex
+        self.errors.clear()
+        self.sql("DROP TABLE IF EXISTS t")
+        if columns:
+            self.sql(f"CREATE TABLE t ({columns})")
+
+    def assert_round_trip(self, key: Any, /, events: List[Dict[str, Any]], want: Any, **options: Any) -> None:
+        """Stores each event on its own. The total must be the same before and after the last is stored."""
+        for event in events:
+            with self.table(**options) as writer:
+                writer.add(key, event)
+                before = writer.get(key)
+        with self.table(**options, store=False) as reader:
+            for got in before, reader.get(key):
+                self.assertEqual(got, want)
+                self.assertEqual(list(map(type, got.values())), list(map(type, want.values())))
+        self.assertEqual(self.errors, [])
+
+    def assert_refused(self, columns: str, key: Any, value: Any, error: str, operator: str = "last") -> None:
+        with self.subTest(columns, key=key, value=value):
+            self.anew(columns)
+            views = self.table({"v": operator}, table="t", key="k")
+            views.add(key, {"v": value})
+            self.assertRaisesRegex(phonond.ConfigError, error, views.get, key)
+            self.assertRaisesRegex(phonond.PendingError, error, views.close)
+            self.assertEqual(self.records("dead"), [])
+            self.assertEqual(self.sql("SELECT * FROM t"), [])
+
+
+class EachDatabase:
+    """The tests for every database. Each check is a subtest, because a server takes a while to start."""
+
+    def test_table(self: Any) -> None:
+        for name in dir(self):
+            if name.startswith("check_"):
+                with self.subTest(name):
+                    self.anew()
+                    self.sql("DELETE FROM counts")
+                    getattr(self, name)()
+
+    def check_each_type_is_the_same_before_and_after_it_is_stored(self: Any) -> None:
+        key = "it's \"a\" \\ {b}, 100%s?", b"\0\xff", -7, uuid.uuid4(), date(1999, 12, 31), HOUR.astimezone(EAST)
+        self.anew(f"a {self.TEXT}, b {self.BYTES}, c BIGINT, d {self.UUID}, e DATE, f {self.AWARE}, n BIGINT, "
+                  f"x DOUBLE PRECISION, low {self.NAIVE}, high {self.AWARE}, day DATE, who {self.UUID}, "
+                  f"what {self.TEXT}, raw {self.BYTES}, never BIGINT, UNIQUE (f, e, d, c, b, a)")
+        fields = {"n": "sum", "x": "sum", "low": "min", "high": "max", "day": "max", "who": "last", "what": "last",
+                  "raw": "last", "never": "min"}
+        first = {"n": 2 ** 62, "x": 0.5, "low": datetime(2026, 1, 1), "high": HOUR, "day": date(2026, 1, 2),
+                 "who": uuid.uuid4(), "what": "old", "raw": b"\\\0"}
+        later = HOUR + timedelta(microseconds=1)
+        second = {"n": 1, "x": 2, "low": datetime(2026, 1, 1, 0, 0, 0, 1), "high": later.astimezone(EAST),
+                  "day": date(2026, 1, 1), "what": "NULL"}
+        want = {**first, "n": 2 ** 62 + 1, "x": 2.5, "high": later, "what": "NULL", "never": None}
+        self.assert_round_trip(key, [first, second], want, fields=fields, table="t", key=tuple("abcdef"))
+
+    def check_absent_field_leaves_its_column_alone(self: Any) -> None:
+        self.anew("k BIGINT PRIMARY KEY, n BIGINT, m BIGINT, high BIGINT NOT NULL, low BIGINT NOT NULL DEFAULT 9")
+        self.sql("INSERT INTO t VALUES (1, NULL, NULL, 5, 5), (3, 1, 1, 1, 1)")
+        with self.table({"n": "sum", "m": "sum", "high": "max", "low": "min"}, table="t", key="k") as views:
+            views.add_many([(1, {"n": 2}), (2, {"high": 3}), (3, {"high": 2, "low": 0})])
+            self.assertEqual(views.get(1), {"n": 2, "m": 0, "high": 5, "low": 5})
+        self.assertEqual(self.sql("SELECT * FROM t ORDER BY k"), [(1, 2, None, 5, 5), (2, 0, 0, 3, 9), (3, 1, 1, 2, 0)])
+
+    def check_names_with_quotes_stay_text(self: Any) -> None:
+        name = "a\"b`c'%s ? %(x)s"
+        quoted = "`" + name.replace("`", "``") + "`" if self.SCHEMA == "test" else '"' + name.replace('"', '""') + '"'
+        self.sql(f"CREATE TABLE {quoted} (k BIGINT PRIMARY KEY, {quoted} BIGINT, high BIGINT NOT NULL)")
+        self.assert_round_trip(1, [{name: 1, "high": 1}, {name: 2}], {name: 3, "high": 1},
+                               fields={name: "sum", "high": "max"}, table=f"{self.SCHEMA}.{name}", key="k")
+
+    def check_unsuitable_table_is_named_and_the_rows_wait_for_the_statement_shown(self: Any) -> None:
+        for columns, error in [
+            ("", "table .t. .* is missing"), ("k BIGINT PRIMARY KEY", "no column .n."),
+            ("k BIGINT, n BIGINT", r"no unique key on exactly \(.k.\)"),
+            ("k BIGINT, n BIGINT, PRIMARY KEY (k, n)", "no unique key|another unique key"),
+            (f"k BIGINT PRIMARY KEY, n {self.TEXT}", "column .n. of type .* does not suit sum"),
+            ("k BIGINT PRIMARY KEY, n BIGINT, other BIGINT NOT NULL", "column .other., which is NOT NULL"),
+            *self.UNSUITABLE,
+        ]:
+            with self.subTest(columns):
+                self.anew(columns)
+                views = self.table(table="t", key="k")
+                views.add(1, {"n": 1})
+                with self.assertRaisesRegex(phonond.ConfigError, error) as raised:
+                    views.get(1)
+                self.assertRaisesRegex(phonond.PendingError, error, views.close)
+                statement = str(raised.exception).partition("This would fit: ")[2]
+                if statement.startswith("CREATE TABLE"):
+                    self.sql("DROP TABLE IF EXISTS t")
+                self.sql(statement)
+                self.table(table="t", key="k").close()
+                self.assertEqual(self.sql("SELECT k, n FROM t"), [(1, 1)])
+
+    def check_value_that_would_be_rounded_is_refused(self: Any) -> None:
+        self.assert_refused("k BIGINT PRIMARY KEY, v BIGINT", 1, 0.5, "column .v. .* cannot hold a float", "sum")
+        self.assert_refused("k BIGINT PRIMARY KEY, v DOUBLE PRECISION", 1, Decimal(1), "cannot hold a Decimal", "sum")
+        self.assert_refused("k DATE PRIMARY KEY, v BIGINT", HOUR, 1, "column .k. .* cannot hold an aware time")
+        for refused in self.REFUSED:
+            self.assert_refused(*refused)
+
+    def check_row_that_does_not_fit_among_others_is_a_dead_letter(self: Any) -> None:
+        self.sql(f"INSERT INTO counts VALUES ('full', {2 ** 63 - 1})")
+        with self.adder() as other:
+            other.add_many([(("two", "parts"), {"n": 1}), (1, {"n": 1})])
+        with self.table() as views:
+            views.add_many([("a", {"n": 1}), ("half", {"n": 0.5}), ("full", {"n": 1}), ("1", {"n": 1})])
+        self.assertEqual((self.totals(), len(self.records("dead"))), ({"a": 1, "1": 2, "full": 2 ** 63 - 1}, 3))
+        self.assertIsNone(self.table(store=False).get("half"))
+
+    def check_keys_that_the_database_takes_as_equal_are_merged_and_get_says_so(self: Any) -> None:
+        self.anew(self.CASELESS + ", n BIGINT")
+        with self.table(table="t", key="k") as views:
+            views.add_many([("Ann", {"n": 1}), ("ann", {"n": 2})])
+        reader = self.table(table="t", key="k", store=False)
+        self.assertEqual(reader.get("Ann"), {"n": 3})
+        self.assertRaisesRegex(phonond.ConfigError, "collation", reader.get, "ann")
+
+    def check_total_lies_between_the_events_flushed_before_and_those_added_by_its_end(self: Any) -> None:
+        added, flushed = [0, 0], [0, 0]
+        failures: List[BaseException] = []
+        guards = set()
+        stop = threading.Event()
+        writers = [self.table(every=0.01) for _ in added]
+        reader = self.table(store=False)
+
+        def add(i: int) -> None:
+            added[i] += 1
+            writers[i].add("home", {"n": 1})
+            writers[i].flush()
+            flushed[i] += 1
+
+        def get(views: phonond.Aggregator) -> None:
+            low = sum(flushed)
+            total = (views.get("home") or {"n": 0})["n"]
+            self.assertTrue(low <= total <= sum(added), (low, total, added))
+
+        def repeat(step: Any, argument: Any) -> None:
+            try:
+                while not stop.is_set():
+                    step(argument)
+            except BaseException as error:
+                failures.append(error)
+
+        steps = (add, 0), (add, 1), (get, reader), (get, reader), (get, writers[0])
+        threads = [threading.Thread(target=repeat, args=step) for step in steps]
+        for thread in threads:
+            thread.start()
+        try:
+            until(lambda: guards.add(self.totals().get("home")) or len(guards) > 15 or failures)
+        finally:
+            stop.set()
+            for thread in threads:
+                thread.join()
+        self.assertEqual(failures, [])
+        for writer in writers:
+            writer.close()
+        self.assertEqual((self.totals(), reader.get("home")), ({"home": sum(added)}, {"n": sum(added)}))
+
+    def check_generation_that_is_stored_between_the_two_reads_counts_once(self: Any) -> None:
+        writer, reader = self.table(), self.table(store=False)
+        writer.add("home", {"n": 1})
+        writer.flush()
+        ask = Totals._ask
+
+        def ask_and_store(totals: Totals, cell: bytes) -> Any:
+            reply = ask(totals, cell)
+            writer.close()
+            return reply
+        with mock.patch.object(Totals, "_ask", ask_and_store):
+            self.assertEqual(reader.get("home"), {"n": 1})
+
+    def check_get_raises_if_the_guard_does_not_match(self: Any) -> None:
+        with self.table() as views:
+            views.add("home", {"n": 1})
+        reader = self.table(store=False)
+        self.assertEqual((reader.get("home"), reader.get("news")), ({"n": 1}, None))
+        for change, error in [
+            ("UPDATE phonond_aggregators SET generation = generation - 1", "is behind.*records resolve"),
+            ("UPDATE phonond_aggregators SET generation = generation + 1000000000", "another cluster"),
+            ("UPDATE phonond_aggregators SET generation = -generation", "too early"),
+            ("DELETE FROM phonond_aggregators", "is behind"), ("DROP TABLE phonond_aggregators", "is behind"),
+        ]:
+            self.sql(change)
+            self.assertRaisesRegex(phonond.MismatchError, error, reader.get, "home")
+        views = self.table()
+        views.add("home", {"n": 1})
+        self.assertRaises(phonond.MismatchError, views.close)
+        self.assertEqual(self.totals(), {"home": 1})
+
+
+class Servers(EachDatabase):
+    def check_metering_program_is_exact(self: Any) -> None:
+        self.anew(f"customer {self.TEXT}, hour {self.AWARE}, calls BIGINT, cost DECIMAL(60, 4), seen {self.AWARE}, "
+                  "PRIMARY KEY (customer, hour)")
+        small = {"calls": 1, "cost": Decimal("0.0004"), "seen": HOUR}
+        want = {"calls": 2, "cost": Decimal("1" + "0" * 40 + ".0008"), "seen": HOUR}
+        self.assert_round_trip(("ann", HOUR), [small, {"cost": Decimal("1E+40")}, small], want, fields=USAGE, table="t",
+                               key=("customer", "hour"))
+
+    def check_get_keeps_its_connection_reconnects_and_is_not_inherited(self: Any) -> None:
+        opened: List[Any] = []
+        reader = self.table(store=False, connect=lambda: opened.append(self.connect()) or opened[-1])
+        for n in 1, 2:
+            self.sql("DELETE FROM counts")
+            self.sql(f"INSERT INTO counts VALUES ('home', {n})")
+            self.assertEqual(reader.get("home"), {"n": n})
+        if not (child := os.fork()):
+            try:
+                os._exit(0 if reader.get("home") == {"n": 2} and len(opened) == 2 and not reader.close() else 1)
+            finally:
+                os._exit(2)
+        self.assertEqual((os.waitpid(child, 0)[1], reader.get("home"), len(opened)), (0, {"n": 2}, 1))
+        self.kill(opened[0])
+        self.assertEqual((reader.get("home"), len(opened)), ({"n": 2}, 2))
+        reader.close()
+        self.assertRaises(self.CLOSED, lambda: opened[1].cursor().execute("SELECT 1"))
+
+
+class SqliteTest(EachDatabase, TableCase):
+    SCHEMA, CASELESS = "main", "k TEXT COLLATE NOCASE PRIMARY KEY"
+    UNSUITABLE = [("k REAL PRIMARY KEY, n BIGINT", "does not suit a key")]
+    REFUSED = [
+        ("k BIGINT PRIMARY KEY, v DECIMAL(10, 2)", 1, Decimal("0.5"), "SQLite has no exact decimals", "sum"),
+        ("k STRING PRIMARY KEY, v BIGINT", "007", 1, "cannot hold text"),
+    ]
+
+    def check_times_and_uuids_are_text(self) -> None:
+        self.anew("a, b, c, d, n, PRIMARY KEY (a, b, c, d)")
+        with self.table(table="t", key=tuple("abcd")) as views:
+            views.add((HOUR.astimezone(EAST), datetime(1, 2, 3, 0, 0, 0, 40), HOUR.date(), uuid.UUID(int=10)), {"n": 1})
+        self.assertEqual(self.sql("SELECT * FROM t"), [(
+            "2026-03-29 01:00:00+00:00", "0001-02-03 00:00:00.000040", "2026-03-29",
+            "00000000-0000-0000-0000-00000000000a", 1)])
+
+    def check_start_reports_an_unsuitable_table(self) -> None:
+        self.table().close()
+        self.table(table="t").close()
+        [error] = self.errors
+        self.assertIsInstance(error, phonond.ConfigError)
+        self.assertIn('CREATE TABLE "t" ("page" TEXT, "n" INTEGER, PRIMARY KEY ("page"))', str(error))
+
+
+class PostgresCase(TableCase):
+    TEXT, BYTES, UUID, AWARE, NAIVE = "text", "bytea", "uuid", "timestamptz", "timestamp"
+
+    def start(self) -> None:
+        self.address = {**start_postgres(self), "options": "-c timezone=America/New_York"}
+
+    def connect(self) -> Any:
+        return psycopg.connect(**self.address)
+
+
+class PostgresTest(Servers, PostgresCase):
+    SCHEMA, CASELESS, CLOSED = "public", "k citext PRIMARY KEY", psycopg.OperationalError
+    UNSUITABLE = [("k bigint, n bigint, EXCLUDE (k WITH =)", "no unique key")]
+    REFUSED = [
+        ("k bigint PRIMARY KEY, v numeric(10, 2)", 1, Decimal("0.004"), "0.004 without rounding", "sum"),
+        ("k bigint PRIMARY KEY, v timestamptz", 1, datetime(2026, 1, 1), "cannot hold a naive time", "max"),
+        ("k timestamptz(0) PRIMARY KEY, v bigint", HOUR.replace(microsecond=1), 1, "without rounding"),
+        ("k varchar(2) PRIMARY KEY, v bigint", "ab ", 1, "text of length 3"),
+        ("k bigint PRIMARY KEY DEFERRABLE, v bigint", 1, 1, "no unique key"),
+    ]
+
+    def start(self) -> None:
+        super().start()
+        self.sql("CREATE EXTENSION citext")
+
+    def kill(self, connection: Any) -> None:
+        self.sql(f"SELECT pg_terminate_backend({connection.info.backend_pid}, 60000)")
+
+    def check_enums_domains_and_aware_times_without_a_zone(self) -> None:
+        self.sql("CREATE TYPE plan AS ENUM ('free', 'paid'); CREATE DOMAIN cents AS numeric(10, 2)")
+        self.anew("id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY, k plan UNIQUE, cost cents, seen timestamp(0)")
+        event = {"cost": Decimal("0.250"), "seen": HOUR.replace(microsecond=900_000).astimezone(EAST)}
+        self.assert_round_trip("paid", [event, event], {"cost": Decimal("0.5"), "seen": HOUR},
+                               fields={"cost": "sum", "seen": "max"}, table="t", key="k")
+        self.assertEqual(self.sql("SELECT seen FROM t"), [(HOUR.replace(tzinfo=None),)])
+
+    def check_process_that_does_not_store_needs_only_select(self) -> None:
+        with self.table() as views:
+            views.add("home", {"n": 1})
+        self.sql("CREATE ROLE viewer LOGIN; GRANT SELECT ON counts, phonond_aggregators TO viewer")
+        with self.table(store=False, connect=lambda: psycopg.connect(**{**self.address, "user": "viewer"})) as views:
+            views.add("home", {"n": 1})
+            self.assertEqual(views.get("home"), {"n": 2})
+        self.assertEqual((self.totals(), self.errors), ({"home": 1}, []))
+
+    def check_get_gives_up_on_a_database_that_does_not_answer(self) -> None:
+        reader = self.table(store=False)
+        with self.connect() as rival, mock.patch.object(reader._totals._readers, "_timeout", 0.2):
+            rival.execute("LOCK TABLE counts")
+            self.assertRaisesRegex(phonond.NotAppliedError, "has not answered", reader.get, "home")
+        until(lambda: reader._totals._readers._idle)
+        self.assertIsNone(reader.get("home"))
+
+
+class MariadbTest(Servers, TableCase):
+    TEXT, BYTES, UUID, AWARE, NAIVE = "VARCHAR(40)", "VARBINARY(9)", "CHAR(36)", "TIMESTAMP(6) NULL", "DATETIME(6)"
+    SCHEMA, CASELESS, CLOSED = "test", "k VARCHAR(9) PRIMARY KEY", pymysql.InterfaceError
+    UNSUITABLE = [("k BIGINT PRIMARY KEY, n BIGINT UNIQUE", "another unique key, `n`")]
+    REFUSED = [
+        ("k BIGINT PRIMARY KEY, v DECIMAL(10, 2)", 1, Decimal("0.004"), "0.004 without rounding", "sum"),
+        ("k DATETIME PRIMARY KEY, v BIGINT", HOUR.replace(microsecond=1), 1, "without rounding"),
+        ("k VARCHAR(2) PRIMARY KEY, v BIGINT", "abc", 1, "text of length 3"),
+        ("k BINARY(2) PRIMARY KEY, v BIGINT", b"a", 1, "bytes of length 1"),
+        ("k VARCHAR(9), v BIGINT, UNIQUE (k(2))", "abc", 1, "no unique key"),
+    ]
+
+    def start(self) -> None:
+        self.address = {**start_mariadb(self), "init_command": "SET time_zone = '-04:00', sql_mode = ''"}
+
+    def connect(self) -> Any:
+        return pymysql.connect(**self.address)
+
+    def kill(self, connection: Any) -> None:
+        self.sql(f"KILL {connection.thread_id()}")
+
+    def check_engine_without_transactions_is_refused(self) -> None:
+        self.sql("CREATE TABLE t (page BIGINT PRIMARY KEY, n BIGINT) ENGINE = MyISAM")
+        self.assertRaisesRegex(phonond.ConfigError, "MyISAM", self.table(table="t", store=False).get, 1)
+
+    def check_uuids_follow_their_column_and_times_are_utc(self) -> None:
+        self.anew("id SERIAL, a CHAR(32), b BINARY(16), c UUID, d DATETIME, e TIMESTAMP NULL, v BINARY(16), "
+                  "UNIQUE (a, b, c, d, e)")
+        one = uuid.uuid4()
+        self.assert_round_trip((one, one, one, HOUR.astimezone(EAST), HOUR), [{"v": one}], {"v": one},
+                               fields={"v": "last"}, table="t", key=tuple("abcde"))
+        self.assertEqual(self.sql("SELECT a, b, d, UNIX_TIMESTAMP(e) FROM t"),
+                         [(one.hex, one.bytes, HOUR.replace(tzinfo=None), HOUR.timestamp())])
+
+    def check_sum_is_not_clipped_without_strict_mode(self) -> None:
+        self.anew("k BIGINT PRIMARY KEY, n TINYINT")
+        with self.table(table="t", key="k") as views:
+            views.add_many([(1, {"n": 1}), (2, {"n": 1000})])
+        self.assertEqual((self.sql("SELECT * FROM t"), len(self.records("dead"))), ([(1, 1)], 1))
