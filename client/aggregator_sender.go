@@ -27,6 +27,10 @@ const (
 	batchRows  = 16384
 	batchCells = 100_000
 	batchBytes = 1 << 20
+	// A batch that has combined denseRatio events into each row may grow to denseRows, the most that the cluster takes.
+	// Its keys are likely to recur, so the cluster then has fewer rows to merge in all.
+	denseRatio = 2
+	denseRows  = 32768
 	// maxBatches is how many full batches a sender holds. Then adding waits.
 	maxBatches = 8
 	// One attempt sends about pipelinedBatches full batches, so that even a busy cluster answers it within the timeout.
@@ -54,6 +58,7 @@ func (c *chain[K]) lose(aggregator, position string) {
 type batch[K Key] struct {
 	rowsEvent[K]
 	index    map[K]int // the latest row of each key; nil once the batch is sealed
+	merged   int       // the rows of events that were merged into an earlier one
 	began    time.Time
 	position Position // where the chain is after this batch
 	// doubtfulSince is when it was first sent without a definite reply, in the time of [Client.now].
@@ -65,6 +70,7 @@ type batch[K Key] struct {
 type sender[K Key] struct {
 	cluster   *aggregatorCluster
 	batchRows int
+	denseRows int
 	wake      chan struct{}
 	stop      context.CancelFunc
 
@@ -75,6 +81,7 @@ type sender[K Key] struct {
 	chains      []*chain[K] // those that have batches
 	rows, bytes int         // in all batches
 	spareIndex  map[K]int   // the emptied index of a full batch, which the next batch reuses
+	spareRows   int         // of that batch
 	failure     error       // why the last attempt failed
 	dropped     error       // reports discarded batches of the writer; the next flush returns it
 	closed      bool
@@ -85,6 +92,7 @@ func newSender[K Key](cluster *aggregatorCluster) *sender[K] {
 	s := &sender[K]{
 		cluster:   cluster,
 		batchRows: min(batchRows, batchCells/(1+len(cluster.schema.columns))),
+		denseRows: min(denseRows, batchCells/(1+len(cluster.schema.columns))),
 		wake:      make(chan struct{}, 1),
 		stop:      stop,
 		changed:   make(chan struct{}),
@@ -142,20 +150,14 @@ func (s *sender[K]) await(ctx context.Context, holds func() bool) bool {
 
 // add merges an event into a chain's open batch. s.mu must be held.
 func (s *sender[K]) add(c *chain[K], e *rowsEvent[K], at Position) {
-	b, schema := c.open, s.cluster.schema
-	if b == nil {
-		if len(c.sealed) == 0 {
-			s.chains = append(s.chains, c)
-		}
-		b = &batch[K]{index: s.spareIndex, began: time.Now()}
-		s.spareIndex = nil
-		if b.index == nil {
-			b.index = map[K]int{}
-		}
-		c.open = b
-		signal(s.wake)
+	if c.open != nil && len(c.open.keys)+len(e.keys) > denseRows {
+		s.seal(c)
+	}
+	if c.open == nil {
+		s.open(c)
 	}
 
+	b, schema := c.open, s.cluster.schema
 	width := len(schema.columns)
 	// The size is an upper bound. The whole event counts if it adds a row, or may put longer text into one.
 	grown := schema.hasText
@@ -167,6 +169,8 @@ func (s *sender[K]) add(c *chain[K], e *rowsEvent[K], at Position) {
 			b.values = append(b.values, values...)
 			s.rows++
 			grown = true
+		} else {
+			b.merged++
 		}
 	}
 	if grown {
@@ -175,10 +179,31 @@ func (s *sender[K]) add(c *chain[K], e *rowsEvent[K], at Position) {
 	}
 
 	b.position = at
-	if len(b.keys) >= s.batchRows || b.size >= batchBytes {
+	limit := s.batchRows
+	if b.merged >= (denseRatio-1)*len(b.keys) {
+		limit = s.denseRows
+	}
+	if len(b.keys) >= limit || b.size >= batchBytes {
 		s.seal(c)
 		signal(s.wake)
 	}
+}
+
+// open starts a chain's next batch. After a full one, it expects as many rows again. s.mu must be held.
+func (s *sender[K]) open(c *chain[K]) {
+	if len(c.sealed) == 0 {
+		s.chains = append(s.chains, c)
+	}
+	b := &batch[K]{index: s.spareIndex, began: time.Now()}
+	if b.index == nil {
+		b.index = map[K]int{}
+	} else {
+		b.keys = make([]K, 0, s.spareRows)
+		b.values = make([]value, 0, s.spareRows*len(s.cluster.schema.columns))
+	}
+	s.spareIndex = nil
+	c.open = b
+	signal(s.wake)
 }
 
 // seal closes a chain's open batch to further events, so that every attempt sends the same rows. s.mu must be held.
@@ -190,7 +215,7 @@ func (s *sender[K]) seal(c *chain[K]) {
 	}
 	if len(b.keys) >= s.batchRows {
 		clear(b.index)
-		s.spareIndex = b.index
+		s.spareIndex, s.spareRows = b.index, len(b.keys)
 	}
 	b.index = nil
 	c.open = nil

@@ -197,7 +197,7 @@ func TestAbsentFieldLeavesItsColumnAlone(t *testing.T) {
 		Level *int64     `aggregate:"level,max"`
 	}
 	inEachTableDatabase(t, func(t *testing.T, d *database) {
-		d.exec(t, "CREATE TABLE totals (k int PRIMARY KEY, n bigint, low bigint, who text, seen "+
+		d.exec(t, "CREATE TABLE totals (k integer PRIMARY KEY, n bigint, low bigint, who text, seen "+
 			d.pick("timestamptz", "TEXT", "DATETIME")+" NOT NULL, level int NOT NULL DEFAULT 5)",
 			"INSERT INTO totals (k, seen) VALUES (3, '2000-01-01 00:00:00')")
 		full := sparse{new(int64(1)), new(int64(2)), new("x"), &noon, new(int64(3))}
