@@ -69,9 +69,10 @@ func (s *storer[K, V]) suspectsGuard(ctx context.Context) bool {
 	return err == nil && verdict == verdictSuspect
 }
 
-// check has the cluster judge a locked guard, with or without a claim's token. The verdict is "" if the cluster cannot.
-func (s *storer[K, V]) check(ctx context.Context, tx *guardedTx, token ...any) (verdict string, _ error) {
-	args := append([]any{max(tx.generation, -tx.generation)}, token...)
+// check has the cluster judge a locked guard, with or without a claim's token and the guard's positions. The verdict is
+// "" if the cluster cannot.
+func (s *storer[K, V]) check(ctx context.Context, tx *guardedTx, claimed ...any) (verdict string, _ error) {
+	args := append([]any{max(tx.generation, -tx.generation)}, claimed...)
 	if s.table != nil && tx.generation == 0 { // Get would find the database behind, so a missing guard is a mismatch
 		args[0] = "NONE"
 	}
@@ -120,7 +121,7 @@ func (a *rowsAttempt[K, V]) isStored(ctx context.Context, tx *guardedTx) (bool, 
 				"from Store; then drop that generation with \"phononctl records drop\", or, to store all of it, "+
 				"set the generation in phonond_aggregators to %d", ErrConfig, a.oldest, a.oldest-1)
 	}
-	verdict, err := a.check(ctx, tx, a.token)
+	verdict, err := a.check(ctx, tx, a.token, tx.positions)
 	switch {
 	case err != nil:
 		return false, err

@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"context"
 	"database/sql"
+	"errors"
 	"log"
 	"strings"
 	"sync"
@@ -216,4 +217,18 @@ func TestUserWithoutTheCheckStoresAndIsWarnedOfAGuardThatIsAhead(t *testing.T) {
 		}
 	}
 	check(t, equal(refusals, 2)) // one for each command
+}
+
+func TestSourceThatANewAggregatorHasCountedAgainIsAMismatch(t *testing.T) {
+	d, ctx, c := newPostgres(t), t.Context(), connect(t, 0)
+	check(t, d.read(t, 3))
+	keys, err := c.Redis().Keys(ctx, "*"+d.name+"*").Result()
+	check(t, errors.Join(err, c.Redis().Del(ctx, keys...).Err()))
+
+	// A process that only adds cannot know that the database has the source.
+	a, err := client.NewAggregator(ctx, c, d.name, client.AggregatorOptions[string, count]{})
+	check(t, err)
+	check(t, errors.Join(a.AddFrom(ctx, "log", client.Offset(0), "/", count{1}), a.Close(ctx)))
+	wantError(t, d.start(t, time.Hour, d.store).Close(ctx), client.ErrMismatch, `"log"`)
+	check(t, equal(totals(t, d.DB)["/"], 3))
 }
