@@ -98,7 +98,8 @@ func newColumn(f reflect.StructField) (c column, _ error) {
 	}
 	op := slices.Index(operatorNames, strings.ToLower(strings.TrimSpace(operatorName)))
 	if !f.IsExported() || op < 0 {
-		return c, errors.New("must be exported, with a tag such as `aggregate:\"n,sum\"` whose operator is sum, min, max or last")
+		return c, errors.New("must be exported, with a tag such as `aggregate:\"n,sum\"` " +
+			"whose operator is sum, min, max or last")
 	}
 
 	t := f.Type

@@ -84,7 +84,8 @@ func (l *Layout) matchColumns(definitions []definition) error {
 	for _, want := range slices.Concat(t.Key, t.Fields) {
 		i := slices.IndexFunc(definitions, func(have definition) bool { return d.sameName(have.name, want.Name) })
 		if i < 0 {
-			return l.unfit("has no column %s; run: ALTER TABLE %s ADD COLUMN %s", want.Name, t.quoted(d), want.declaration(d))
+			return l.unfit("has no column %s; run: ALTER TABLE %s ADD COLUMN %s",
+				want.Name, t.quoted(d), want.declaration(d))
 		}
 		c := &column{Column: want, definition: definitions[i], dialect: d, quoted: d.quote(want.Name)}
 		if sample, ok := samples[c.Tag]; ok && c.parameter(c.Tag, sample) == nil {

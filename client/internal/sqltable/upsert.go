@@ -228,7 +228,8 @@ func (l *Layout) upsertStatement(columns []*column, source string) string {
 	if len(updated) == 0 {
 		action = "NOTHING"
 	}
-	return fmt.Sprintf("INSERT INTO %s AS t (%s) %s ON CONFLICT (%s) DO %s", table, names, source, quotedNames(l.key()), action)
+	return fmt.Sprintf("INSERT INTO %s AS t (%s) %s ON CONFLICT (%s) DO %s",
+		table, names, source, quotedNames(l.key()), action)
 }
 
 // merged returns the expression that merges a new value into the column. Either may be NULL, except a new sum.
