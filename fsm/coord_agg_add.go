@@ -8,6 +8,7 @@ import (
 
 	"phonond/fsm/errtext"
 	"phonond/fsm/internal/aggregate"
+	"phonond/fsm/internal/dict"
 	"phonond/fsm/internal/object"
 	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
@@ -163,6 +164,7 @@ type addition struct {
 	typed                      bool     // TYPES: cells may have the types of [aggregate.Tag]
 	columns                    []int    // the index of the field of each value in a row
 	cells                      [][]byte // the key and the values of each row
+	order                      []uint64 // nil, or the result of [addition.sortByHash]
 }
 
 func aggAddCmd(t *txn, args [][]byte) resp.Value {
@@ -178,6 +180,9 @@ func aggAddCmd(t *txn, args [][]byte) resp.Value {
 	}
 	if q.typed {
 		t.noteTypes(q.aggregator, q.eachRow)
+	}
+	if t.hasLevel(feature.Owners) { // older replicas would number the dead letters in the order of the call
+		q.sortByHash(t.hasher())
 	}
 	t.addRows(q.aggregator, q.eachRow)
 	switch q.part {
@@ -342,10 +347,29 @@ func (q *addition) checkCells() (errReply resp.Value) {
 	return errReply
 }
 
+// rowIndexBits is the room that a hash leaves in 64 bits, which suffices for the index of a row in a call.
+const rowIndexBits = 64 - dict.HashBits
+
+// sortByHash orders the rows as a generation's hash does, so that merging them visits each of its tree's nodes once.
+// Rows with the same key keep their order.
+func (q *addition) sortByHash(hasher dict.Hasher) {
+	width := 1 + len(q.columns)
+	q.order = make([]uint64, len(q.cells)/width)
+	for i := range q.order {
+		q.order[i] = hasher.Sum(q.cells[i*width])<<rowIndexBits | uint64(i)
+	}
+	slices.Sort(q.order)
+}
+
 // eachRow is a [rowSeq]. It reuses the slice.
 func (q *addition) eachRow(yield func(key []byte, values []string) bool) {
 	values := slices.Repeat([]string{aggregate.Absent}, len(q.fields))
-	for row := range slices.Chunk(q.cells, 1+len(q.columns)) {
+	width := 1 + len(q.columns)
+	for n := range len(q.cells) / width {
+		if q.order != nil {
+			n = int(q.order[n] % (1 << rowIndexBits))
+		}
+		row := q.cells[n*width:]
 		for i, column := range q.columns {
 			values[column] = unsafeString(row[1+i])
 		}
@@ -393,27 +417,25 @@ func (t *txn) addRows(a *aggregator, rows rowSeq) {
 					used = used.with(i)
 				}
 			}
-			stored, _ := h.Get(key)
-			old := aggregate.List(stored)
-			if len(old) > longRow {
-				old = long.Strip(a.fields, string(key), old)
-			}
-
-			var conflict string
-			merged, conflict = a.fields.Merge(merged[:0], old, values)
-			if conflict != "" {
-				unmerged = append(unmerged, deadRow{
-					key: string(key),
-					row: long.Restore(a.fields, string(key), old),
-					err: conflict,
-				})
-				merged, _ = a.fields.Merge(merged[:0], "", values)
-			}
-			h.Set(string(key), string(merged))
+			h.Update(key, func(stored string, _ bool) string {
+				old := aggregate.List(stored)
+				if len(old) > longRow {
+					old = long.Strip(a.fields, string(key), old)
+				}
+				var conflict string
+				merged, conflict = a.fields.Merge(merged[:0], old, values)
+				if conflict != "" {
+					old = long.Restore(a.fields, string(key), old)
+					unmerged = append(unmerged, deadRow{key: string(key), row: old, err: conflict})
+					merged, _ = a.fields.Merge(merged[:0], "", values)
+				}
+				return string(merged)
+			})
 		}
 		for key := range long { // the order does not matter, because the hash has these keys
-			row, _ := h.Get([]byte(key))
-			h.Set(key, string(long.Restore(a.fields, key, aggregate.List(row))))
+			h.Update([]byte(key), func(row string, _ bool) string {
+				return string(long.Restore(a.fields, key, aggregate.List(row)))
+			})
 		}
 	})
 

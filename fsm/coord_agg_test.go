@@ -470,6 +470,7 @@ func machineWithAggregator(t *testing.T) *machine {
 func BenchmarkAggAdd(b *testing.B) {
 	const rows = 16384
 	r, zipf := newViews(b), rand.NewZipf(rand.New(rand.NewPCG(1, 1)), 1.01, 1000, 100_000)
+	r.m.level = feature.Owners
 	args := []string{"AGG.ADD", "views", "FIELDS", "1", "n"}
 	for range rows {
 		args = append(args, fmt.Sprint("/page/", zipf.Uint64()), "1")

@@ -33,7 +33,7 @@
 //     passes IFEQ
 //   - Level 8, for WATCH: "watch.trim"; SWAPDB changes the stamp of a key that is not registered
 //   - Level 8, for aggregators: AGG.CHECK, AGG.RESOLVE, AGG.PEEK, AGG.GET and AGG.INCARNATION; the option TYPES; the
-//     last items of the head; the repair of an aggregator that lacks a part
+//     last items of the head; the order of the dead letters of one call; the repair of an aggregator that lacks a part
 package feature
 
 // The levels. Their numbers are stored in logs, snapshots and backups.

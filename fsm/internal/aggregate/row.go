@@ -201,6 +201,9 @@ func parseNumber(text string) (n number, ok bool) {
 	if text == Absent || len(text) > maxNumber {
 		return n, false
 	}
+	if count, ok := parseCount(text); ok {
+		return number{integer: count}, true
+	}
 	var err error
 	n.isFloat = strings.ContainsAny(text, ".eE")
 	if !n.isFloat {
@@ -209,6 +212,18 @@ func parseNumber(text string) (n number, ok bool) {
 	}
 	n.float, err = strconv.ParseFloat(text, 64)
 	return n, err == nil && !strings.ContainsAny(text, "xX_") // ParseFloat also accepts Go's hexadecimal syntax
+}
+
+// parseCount is a shortcut for the most common numbers: up to 18 digits, which cannot overflow.
+func parseCount(text string) (n int64, ok bool) {
+	for i := range len(text) {
+		digit := text[i] - '0'
+		if digit > 9 {
+			return 0, false
+		}
+		n = 10*n + int64(digit)
+	}
+	return n, 0 < len(text) && len(text) <= 18
 }
 
 func (n number) asFloat() float64 {

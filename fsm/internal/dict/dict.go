@@ -148,6 +148,27 @@ func (d *Dict[V]) Set(key string, val V) bool {
 	return false
 }
 
+// Update stores under key what change returns for its value. It takes one descent of the tree, where Get and Set take
+// two. change must not use the dict.
+func (d *Dict[V]) Update(key []byte, change func(old V, found bool) V) {
+	// The item is filled in after it is stored. No reader can see it, because the nodes on its path belong to d alone.
+	h, n := d.Hasher.Sum(key), new(Item[V])
+	prev, _ := d.tree.Set(h, n)
+	old := prev.find(unsafe.String(unsafe.SliceData(key), len(key)))
+	if old == nil {
+		var none V
+		n.Key, n.Val = string(key), change(none, false)
+		d.n++
+	} else {
+		n.Key, n.Val = old.Key, change(old.Val, true)
+		d.bytes -= d.weight(old)
+	}
+	d.bytes += d.weight(n)
+	if prev != nil && (old == nil || prev.next != nil) { // other keys have the same hash
+		d.tree.Set(h, insert(prev, n.Key, n.Val))
+	}
+}
+
 func insert[V any](n *Item[V], key string, val V) *Item[V] {
 	if n == nil || key < n.Key {
 		return &Item[V]{Key: key, Val: val, next: n}

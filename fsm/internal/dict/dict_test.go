@@ -25,6 +25,10 @@ func TestCollidingKeysStayApart(t *testing.T) {
 	if !d.Set("a", 9) || d.Set("a", 10) || d.Get([]byte("a")).Val != 10 || d.Len() != 3 {
 		t.Fatal("colliding key a was not reinserted")
 	}
+	d.Delete([]byte("a"))
+	for range 2 {
+		d.Update([]byte("a"), func(old int, _ bool) int { return old + 5 })
+	}
 	if d.bytes != 3+10+2+3 {
 		t.Fatalf("dict size = %d bytes, want 18", d.bytes)
 	}
@@ -71,10 +75,14 @@ func TestVersionsAreIndependentAndDiffFindsTheirChanges(t *testing.T) {
 		now, next := was.Edit(false), maps.Clone(model)
 		for range rnd.IntN(40) {
 			key := fmt.Sprint(rnd.IntN(1000))
-			delete(next, key)
-			if rnd.IntN(4) == 0 {
+			switch rnd.IntN(4) {
+			case 0:
+				delete(next, key)
 				now.Delete([]byte(key))
-			} else {
+			case 1:
+				next[key] += 1000
+				now.Update([]byte(key), func(old int, _ bool) int { return old + 1000 })
+			default:
 				next[key] = step
 				now.Set(key, step)
 			}

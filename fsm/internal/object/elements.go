@@ -139,6 +139,15 @@ func (e Elements[V]) Set(name string, val V) bool {
 	return d.dict.Set(name, val)
 }
 
+// Update stores what change returns for an element's value: see [dict.Dict.Update].
+func (e Elements[V]) Update(name []byte, change func(old V, found bool) V) {
+	if e.Large() {
+		e.data().dict.Update(name, change)
+		return
+	}
+	e.Set(string(name), change(e.Get(name)))
+}
+
 // setInDraft is set for a draft. ok is false, and nothing has changed, if the element needs a B-tree.
 func (d *elementsData[V]) setInDraft(name string, val V) (added, ok bool) {
 	p := d.draft.Peek()
