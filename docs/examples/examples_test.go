@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
-	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -74,14 +73,9 @@ func TestExamplesCountEachViewOnce(t *testing.T) {
 	t.Cleanup(func() { c.Close() })
 	check(t, c.Nodes()[0].AwaitLatestFeatures(t.Context()))
 	url, db := newDatabase(t)
-	library, err := filepath.Abs("../../client/python")
-	check(t, err)
-	d := &deployment{t, c.Nodes()[0], []string{"NODES=" + c.Nodes()[0].Addr(), "DSN=" + url, "PYTHONPATH=" + library, "PYTHONDONTWRITEBYTECODE=1"}, map[string]int64{}}
+	d := &deployment{t, c.Nodes()[0], []string{"NODES=" + c.Nodes()[0].Addr(), "DSN=" + url}, map[string]int64{}}
 	check(t, proctest.Run(exec.CommandContext(t.Context(), "go", "build", "-buildvcs=false", "-o", dir, "./consumer", "./counter")))
 
-	addr, err := proctest.FreeAddr()
-	check(t, err)
-	web := d.start("/usr/bin/python3", "-m", "gunicorn", "--chdir", "python", "--workers", "2", "--bind", addr, "web")
 	consumer := filepath.Join(dir, "consumer")
 	killed := []*proctest.Process{d.start(consumer), d.start(consumer)}
 	d.click(300)
@@ -91,6 +85,7 @@ func TestExamplesCountEachViewOnce(t *testing.T) {
 	survivor := d.start(consumer)
 	d.click(100)
 	check(t, survivor.Kill())
+	d.start(consumer) // it stores what a counter leaves, while the dead consumers count as workers
 
 	log := ""
 	for range 2 {
@@ -99,19 +94,12 @@ func TestExamplesCountEachViewOnce(t *testing.T) {
 		counter.Stdin = strings.NewReader(log + "/half-writ")
 		check(t, counter.Run())
 	}
-	for range 20 {
-		reply, err := http.Get("http://" + addr + d.page())
-		check(t, err)
-		reply.Body.Close()
-	}
 	until(t, func() error {
 		if got := totals(t, db); !maps.Equal(got, d.want) {
 			return fmt.Errorf("totals = %v\nwant %v", got, d.want)
 		}
 		return nil
 	})
-	check(t, web.Terminate())
-	<-web.Done()
 
 	dead, err := d.node.Call("REF.RECORDS")
 	if err != nil || len(dead.Elems) != 1 || dead.Elems[0].Field("key").Str != longPage {
@@ -119,12 +107,22 @@ func TestExamplesCountEachViewOnce(t *testing.T) {
 	}
 }
 
+func TestMeteringExamplePassesItsOwnTests(t *testing.T) {
+	t.Parallel()
+	library, err := filepath.Abs("../../client/python")
+	check(t, err)
+	cmd := exec.CommandContext(t.Context(), "/usr/bin/python3", "-B", "-m", "unittest", "test_app")
+	cmd.Dir = "metering"
+	cmd.Env = append(os.Environ(), "PYTHONPATH="+library, "PATH="+filepath.Dir(node.Program)+":"+os.Getenv("PATH"))
+	check(t, proctest.Run(cmd))
+}
+
 func TestPythonExamplesPassLinters(t *testing.T) {
 	t.Parallel()
-	const examples = "../../docs/examples/python"
+	const examples, metering = "../../docs/examples/python", "../../docs/examples/metering"
 	for _, args := range [][]string{
-		{"/usr/bin/mypy", examples},
-		{"/usr/bin/python3", "-m", "flake8", examples},
+		{"/usr/bin/mypy", examples, metering},
+		{"/usr/bin/python3", "-m", "flake8", examples, metering},
 	} {
 		cmd := exec.CommandContext(t.Context(), args[0], args[1:]...)
 		cmd.Dir = "../../client/python"

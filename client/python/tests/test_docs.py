@@ -75,18 +75,19 @@ class DocsTest(Case):
     def connect(self):
         return sqlite3.connect(self.directory / "views.db")
 
-    def count_growing_log(self, page: str, **env: str) -> None:
+    def count_growing_log(self, page: str, **env: str) -> str:
+        """Returns what the last run prints."""
         [block] = [block for block in code_blocks(page) if "Aggregator" in block]
         block = block.replace("localhost:6379", nodes()[0]).replace('("views",', f'("{self.name}",')
         log = "/a\n/b\n/a\n/é\n".encode()
         for written in log[:-2], log:  # the first run ends within a character
             (self.directory / "access.log").write_bytes(written)
-            subprocess.run([sys.executable, "-c", block], cwd=self.directory, check=True, timeout=TIMEOUT,
-                           stdout=subprocess.DEVNULL,
-                           env={**os.environ, "PYTHONUTF8": "1", "PYTHONPATH": str(PACKAGE), **env})
+            output = subprocess.check_output([sys.executable, "-c", block], cwd=self.directory, timeout=TIMEOUT,
+                                             env={**os.environ, "PYTHONUTF8": "1", "PYTHONPATH": str(PACKAGE), **env})
+        return output.decode()
 
     def test_counter_in_the_readme_counts_each_line_once(self) -> None:
-        self.count_growing_log("README.md")
+        self.assertIn("{'n': 2}", self.count_growing_log("README.md"))
         self.assertEqual(self.query("SELECT * FROM views ORDER BY page"), [("/a", 2), ("/b", 1), ("/é", 1)])
 
     def test_last_worker_in_the_readme_stores_the_sum(self) -> None:
@@ -112,7 +113,7 @@ class DocsTest(Case):
     def test_counter_in_the_manual_counts_each_line_once(self) -> None:
         with psycopg.connect(**start_postgres(self), autocommit=True) as db:
             db.execute((EXAMPLES / "schema.sql").read_text())
-            self.count_growing_log("docs/aggregators.md", DSN=db.info.dsn)
+            self.assertEqual(self.count_growing_log("docs/aggregators.md", DSN=db.info.dsn), "{'n': 2}\n")
             rows = db.execute("SELECT * FROM views ORDER BY page").fetchall()
             self.assertEqual(rows, [("/a", 2), ("/b", 1), ("/é", 1)])
 

@@ -24,16 +24,6 @@ type views struct {
 	N int64 `aggregate:"n,sum"`
 }
 
-func store(ctx context.Context, tx *sql.Tx, rows []client.Row[string, views]) error {
-	pages, counts := make([]string, len(rows)), make([]int64, len(rows))
-	for i, r := range rows {
-		pages[i], counts[i] = r.Key, r.Values.N
-	}
-	_, err := tx.ExecContext(ctx, `INSERT INTO views SELECT * FROM unnest($1::text[], $2::bigint[])
-		ON CONFLICT (page) DO UPDATE SET n = views.n + excluded.n`, pages, counts)
-	return err
-}
-
 // consume reads the stream on from the last counted click, until something fails.
 func consume(ctx context.Context, c *client.Client, counter *client.Aggregator[string, views]) error {
 	after, err := counter.Position(ctx, stream)
@@ -75,7 +65,9 @@ func run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	counter, err := client.NewAggregator(ctx, c, "views", client.AggregatorOptions[string, views]{DB: db, Store: store, Every: 2 * time.Second})
+	counter, err := client.NewAggregator(ctx, c, "views", client.AggregatorOptions[string, views]{
+		DB: db, Table: "views", Key: []string{"page"}, Every: 2 * time.Second,
+	})
 	if err != nil {
 		return err
 	}

@@ -18,17 +18,12 @@ type views struct {
 	N int64 `aggregate:"n,sum"`
 }
 
-func store(ctx context.Context, tx *sql.Tx, rows []client.Row[string, views]) (err error) {
-	for i := 0; i < len(rows) && err == nil; i++ {
-		_, err = tx.ExecContext(ctx, "INSERT INTO views VALUES ($1, $2) ON CONFLICT (page) DO UPDATE SET n = views.n + $2", rows[i].Key, rows[i].Values.N)
-	}
-	return err
-}
-
 func main() {
 	ctx, in := context.Background(), bufio.NewReader(os.Stdin)
 	c := must(client.New(client.Config{Addrs: []string{os.Getenv("NODES")}}))
-	counter := must(client.NewAggregator(ctx, c, "views", client.AggregatorOptions[string, views]{DB: must(sql.Open("pgx", os.Getenv("DSN"))), Store: store}))
+	db := must(sql.Open("pgx", os.Getenv("DSN")))
+	options := client.AggregatorOptions[string, views]{DB: db, Table: "views", Key: []string{"page"}}
+	counter := must(client.NewAggregator(ctx, c, "views", options))
 	for number := int64(0); ; number++ {
 		line, err := in.ReadString('\n')
 		if err == io.EOF {

@@ -9,16 +9,10 @@ import signal
 import sys
 import time
 from contextlib import closing
-from typing import Any
 
 import phonond
 import psycopg
 from confluent_kafka import OFFSET_BEGINNING, Consumer, TopicPartition  # type: ignore[import]
-
-
-def store(cursor: Any, rows: list[dict[str, Any]]) -> None:
-    cursor.executemany("INSERT INTO views VALUES (%(key)s, %(n)s) "
-                       "ON CONFLICT (page) DO UPDATE SET n = views.n + excluded.n", rows)
 
 
 def next_offset(source: str) -> int:
@@ -64,8 +58,8 @@ def consume(consumer: Consumer) -> None:
 properties = {"group.id": "views", "auto.offset.reset": "earliest", **dict(arg.split("=", 1) for arg in sys.argv[1:])}
 signal.signal(signal.SIGTERM, lambda *_: sys.exit())
 phonond.configure(os.environ["NODES"].split(","), db=0)
-with phonond.Aggregator("views", {"n": "sum"}, connect=lambda: psycopg.connect(os.environ["DSN"]), store=store,
-                        every=2) as views:
+with phonond.Aggregator("views", {"n": "sum"}, connect=lambda: psycopg.connect(os.environ["DSN"]),
+                        table="views", key="page", every=2) as views:
     while True:
         try:
             with closing(Consumer(properties)) as consumer:

@@ -179,8 +179,8 @@ func runExamples(t *testing.T, addr string) {
 	start, query := cutLastLine(snippet(t, "examples/README.md", "gunicorn",
 		"sudo apt install", "#", "/usr/lib/postgresql/15/bin", bin, "/tmp/views", data,
 		"localhost:6379", addr, "5433", port(freeAddr(t)), "8000", port(freeAddr(t))))
-	s.run(fmt.Sprintf("cd %q/docs/examples\n%sdeclare -p DSN >%q/variables", checkout, start, s.dir))
-	s.await(". ./variables\n"+query, `/home +\| +3\n`)
+	s.expect(fmt.Sprintf("cd %q/docs/examples\n%sdeclare -p DSN >%q/variables", checkout, start, s.dir), `"remaining": 999`)
+	s.await(". ./variables\n"+query, `/home +\| +2\n`)
 }
 
 func TestSnippetOfLocalReads(t *testing.T) {
