@@ -25,7 +25,13 @@ const aggregating = "aggregate"
 const (
 	aggregateWorkers = 4
 	zipfKeys         = "100000"
+	// repeatedWays is how many ways to count run in each round: the aggregator and its baselines. The others run once.
+	repeatedWays = 3
+	// getTime limits a round of get, which has thousands of calls by then.
+	getTime = 3 * time.Second
 )
+
+var countingClients = []string{exactlyonce.Go, exactlyonce.Python}
 
 // counting runs the workers in ../aggregate.
 type counting struct {
@@ -34,7 +40,7 @@ type counting struct {
 }
 
 // compareAggregators prints how many events a second reach the table through an aggregator and through two baselines,
-// and what storing many keys costs.
+// what storing many keys costs, and how long a live total takes.
 //
 // The baseline "upserts" combines 1,000 events, and writes them in one statement. "Redis" sends pipelines of 1,000
 // HINCRBY, and moves the hash to the table once per interval of five seconds.
@@ -63,19 +69,25 @@ func (s *servers) compareAggregators(ctx context.Context, o options) error {
 
 	fmt.Printf("| events/s until stored | aggregator | at %v | upserts | Redis | aggregator, new keys | `%s` |\n|---%s|\n",
 		roundTrip, newKeys, strings.Repeat("|--:", 6))
-	for _, client := range []string{exactlyonce.Go, exactlyonce.Python} {
+	for _, client := range countingClients {
 		var rounds [6][]float64
-		for range o.rounds {
+		for round := range o.rounds {
 			for i, way := range [][3]string{
-				{"aggregator", leader.Addr(), zipfKeys}, {"aggregator", far.Addr().String(), zipfKeys},
-				{"upserts", "", zipfKeys}, {"redis", s.redis.Addr, zipfKeys}, {"aggregator", leader.Addr(), "0"},
+				{"aggregator", leader.Addr(), zipfKeys}, {"upserts", "", zipfKeys}, {"redis", s.redis.Addr, zipfKeys},
+				{"aggregator", far.Addr().String(), zipfKeys}, {"aggregator", leader.Addr(), "0"},
 			} {
+				if round > 0 && i >= repeatedWays {
+					break
+				}
 				rate, err := c.measure(ctx, client, "-mode", way[0], "-addr", way[1], "-keys", way[2],
 					"-seconds", fmt.Sprint(o.each.Seconds()))
 				if err != nil {
 					return fmt.Errorf("%s, %s: %w", client, way[0], err)
 				}
 				rounds[i] = append(rounds[i], rate)
+			}
+			if round > 0 {
+				continue
 			}
 			cached, err := cache[0].measure(ctx, client, leader.Addr(), o.each)
 			if err != nil {
@@ -85,86 +97,64 @@ func (s *servers) compareAggregators(ctx context.Context, o options) error {
 		}
 		s.reportCounting(o, client, rounds)
 	}
-	return s.compareLargeGenerations(ctx, o, c, leader)
+	if err := s.compareLargeGenerations(ctx, o, c, leader); err != nil {
+		return err
+	}
+	return s.compareGets(ctx, o, c, leader)
 }
 
 func (s *servers) reportCounting(o options, client string, rounds [6][]float64) {
 	near := middle(rounds[0])
-	far := middle(rounds[1])
-	upserts := middle(rounds[2])
-	redis := middle(rounds[3])
+	upserts := middle(rounds[1])
+	redis := middle(rounds[2])
+	far := middle(rounds[3])
 	fresh := middle(rounds[4])
 	cached := middle(rounds[5])
 	fmt.Printf("| %s | %.0f | %.0f | %.0f | %.0f | %.0f | %.0f |\n", client, near, far, upserts, redis, fresh, cached)
-	must, goal, build := 2.0, 5.0, o.builds()[0].name
+	must, goal, build := 2.5, 5.0, o.builds()[0].name
 	if client == exactlyonce.Python {
-		must, goal = 1, 2
+		must, goal = 1.3, 2
 	}
 	s.report.target(client+": aggregator to the faster baseline", must, goal)[build] = near / max(upserts, redis)
 	s.report.target(client+": aggregator on new keys to `"+newKeys+"`", 4, 10)[build] = fresh / cached
-	s.report.target(fmt.Sprintf("%s: aggregator at %v to nearby", client, roundTrip), 0.8, 0.95)[build] = far / near
+	s.report.target(fmt.Sprintf("%s: aggregator at %v to nearby", client, roundTrip), 0.8, 0.95)[build] = far / rounds[0][0] // of the same round
 }
 
-// compareLargeGenerations has one Go worker add a generation, and another store it beside a client that sends SET.
-func (s *servers) compareLargeGenerations(ctx context.Context, o options, c *counting, leader *proctest.Node) error {
-	fmt.Println("\n| keys in a generation | s to add | s to store | p99 of `SET` before, ms | while storing |\n|--:|--:|--:|--:|--:|")
-	ratio := 0.0
-	for _, keys := range []int{million / 10, million} {
-		var added, stored, before, during []float64
+// compareGets prints the p50 of get, and that of one SELECT of the row plus one GET. A worker takes turns at the two.
+func (s *servers) compareGets(ctx context.Context, o options, c *counting, leader *proctest.Node) error {
+	fmt.Println("| p50, µs | `get` | `SELECT` and `GET` |\n|---|--:|--:|")
+	for _, client := range countingClients {
+		var gets, baselines, ratios []float64
 		for range o.rounds {
-			flags := []string{"-addr", leader.Addr(), "-name", fmt.Sprint(time.Now().UnixNano())}
-			_, adding, err1 := c.run(ctx, exactlyonce.Go, 1, append(flags, "-mode", "add", "-events", strconv.Itoa(keys))...)
-			quiet, err2 := setLatencyDuring(leader, func() error { proctest.Sleep(ctx, 2*time.Second); return c.reset(ctx) })
-			var storing time.Duration
-			busy, err3 := setLatencyDuring(leader, func() (err error) {
-				_, storing, err = c.run(ctx, exactlyonce.Go, 1, append(flags, "-mode", "store")...)
-				return err
-			})
-			if err := errors.Join(err1, err2, err3, c.expect(ctx, keys)); err != nil {
+			if err := c.reset(ctx); err != nil {
 				return err
 			}
-			added = append(added, adding.Seconds())
-			stored = append(stored, storing.Seconds())
-			before = append(before, quiet)
-			during = append(during, busy)
+			results, _, err := c.runWorkers(ctx, client, 1, "-mode", "get", "-addr", leader.Addr(), "-name", newAggregatorName(),
+				"-seconds", fmt.Sprint(min(o.each, getTime).Seconds()), "-every", "3600")
+			var get, both float64
+			if err == nil {
+				_, err = fmt.Sscan(results[0], &get, &both)
+			}
+			if err != nil {
+				return fmt.Errorf("%s, get: %w", client, err)
+			}
+			gets, baselines, ratios = append(gets, get), append(baselines, both), append(ratios, get/both)
 		}
-		fmt.Printf("| %d | %.2f | %.2f | %.2f | %.2f |\n", keys, middle(added), middle(stored), middle(before), middle(during))
-		ratio = middle(during) / middle(before)
+		fmt.Printf("| %s | %.0f | %.0f |\n", client, middle(gets), middle(baselines))
+		s.report.target(client+": p50 of `get`, to `SELECT` and `GET`", 2, 1.2)[o.builds()[0].name] = middle(ratios)
 	}
-	s.report.target("p99 of `SET` while a million keys are stored, to before", 3, 1.5)[o.builds()[0].name] = ratio
 	fmt.Println()
 	return nil
 }
 
-// setLatencyDuring returns the p99, in ms, of one client's SET while f runs.
-func setLatencyDuring(node *proctest.Node, f func() error) (float64, error) {
-	conn, err := node.Dial()
-	if err != nil {
-		return 0, err
-	}
-	defer conn.Close()
-	done := make(chan error, 1)
-	go func() { done <- f() }()
-	for latencies := []float64{}; ; {
-		began := time.Now()
-		if _, err := conn.Must("SET", "neighbour", "1"); err != nil {
-			return 0, errors.Join(err, <-done)
-		}
-		latencies = append(latencies, time.Since(began).Seconds()*1000)
-		select {
-		case err := <-done:
-			return proctest.Quantile(latencies, 0.99), err
-		default:
-		}
-	}
-}
+func newAggregatorName() string { return fmt.Sprint(time.Now().UnixNano()) }
 
 // measure returns the events a second that all workers together get into an empty table.
 func (c *counting) measure(ctx context.Context, client string, flags ...string) (float64, error) {
 	if err := c.reset(ctx); err != nil {
 		return 0, err
 	}
-	events, took, err := c.run(ctx, client, aggregateWorkers, append(flags, "-name", fmt.Sprint(time.Now().UnixNano()))...)
+	events, took, err := c.run(ctx, client, aggregateWorkers, append(flags, "-name", newAggregatorName())...)
 	if err != nil {
 		return 0, err
 	}
@@ -173,10 +163,20 @@ func (c *counting) measure(ctx context.Context, client string, flags ...string) 
 
 // run starts workers together, and returns their events, and the time until the last has stored them.
 func (c *counting) run(ctx context.Context, client string, workers int, flags ...string) (events int, took time.Duration, _ error) {
+	results, took, err := c.runWorkers(ctx, client, workers, flags...)
+	for _, result := range results {
+		n, parseErr := strconv.Atoi(result)
+		events, err = events+n, errors.Join(err, parseErr)
+	}
+	return events, took, err
+}
+
+// runWorkers starts workers together, and returns the line that each prints, and the time until the last has done so.
+func (c *counting) runWorkers(ctx context.Context, client string, workers int, flags ...string) (results []string, _ time.Duration, _ error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var starts []io.Writer
-	var outputs []io.Reader
+	var outputs []*bufio.Reader
 	for range workers {
 		cmd := exec.CommandContext(ctx, c.program)
 		if client == exactlyonce.Python {
@@ -187,12 +187,12 @@ func (c *counting) run(ctx context.Context, client string, workers int, flags ..
 		in, err1 := cmd.StdinPipe()
 		out, err2 := cmd.StdoutPipe()
 		if err := errors.Join(err1, err2, cmd.Start()); err != nil {
-			return 0, 0, err
+			return nil, 0, err
 		}
 		defer func() { cancel(); cmd.Wait() }()
 		lines := bufio.NewReader(out)
 		if _, err := lines.ReadString('\n'); err != nil {
-			return 0, 0, fmt.Errorf("the worker has not started: %w", err)
+			return nil, 0, fmt.Errorf("the worker has not started: %w", err)
 		}
 		starts, outputs = append(starts, in), append(outputs, lines)
 	}
@@ -201,13 +201,13 @@ func (c *counting) run(ctx context.Context, client string, workers int, flags ..
 		fmt.Fprintln(in) // if that fails, the worker has no result
 	}
 	for _, out := range outputs {
-		var n int
-		if _, err := fmt.Fscan(out, &n); err != nil {
-			return 0, 0, fmt.Errorf("a worker has no result: %w", err)
+		line, err := out.ReadString('\n')
+		if err != nil {
+			return nil, 0, fmt.Errorf("a worker has no result: %w", err)
 		}
-		events += n
+		results = append(results, strings.TrimSpace(line))
 	}
-	return events, time.Since(began), nil
+	return results, time.Since(began), nil
 }
 
 func (c *counting) reset(ctx context.Context) error {
