@@ -80,6 +80,7 @@ case "${1-}" in python | clients)
 esac
 if [ "${1-}" = updates ]; then
 	need util-linux setpriv
+	need sqlite3 sqlite3
 	need gcc cc
 	if ! echo '#include <sqlite3.h>' | cc -xc -E - >/dev/null 2>&1; then
 		packages="$packages libsqlite3-dev libc6-dev"

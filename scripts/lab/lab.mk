@@ -84,12 +84,12 @@ fuzz: ## Runs each fuzz target for FUZZTIME.
 upgrade: lab ## Runs a rolling upgrade from each release to this version, under load.
 	exec bin/lab upgrade $(UPGRADE)
 
-UPDATES_WORKERS = $(addprefix $(CURDIR)/scripts/lab/,e2e/exactlyonce/worker/worker.py e2e/storing/worker/worker.py e2e/aggregating/worker/worker.py \
-	bench/newkeys/worker.py bench/aggregate/worker.py)
+UPDATES_WORKERS = $(addprefix $(CURDIR)/scripts/lab/,e2e/exactlyonce/worker/worker.py e2e/storing/worker/worker.py \
+	e2e/aggregating/worker bench/newkeys/worker.py bench/aggregate/worker.py)
 
 # Examples: UPDATES="-servers 0.2.1", UPDATES="-only aggregating", UPDATES="-only go/storing/outage"
 .PHONY: updates
-updates: updates-tools lab ## Injects faults into merges, PostgreSQL and the cluster, and checks that each update is stored once.
+updates: updates-tools lab ## Injects faults into merges, databases and the cluster, and checks that each update is stored once.
 	cd client/python && for worker in $(UPDATES_WORKERS); do /usr/bin/mypy $$worker || exit; done && /usr/bin/python3 -m flake8 $(UPDATES_WORKERS)
 	exec bin/lab updates $(UPDATES)
 

@@ -29,7 +29,7 @@ func updates(ctx context.Context, args []string) (err error) {
 		"the `release, commit or directory` of the clients; default: this checkout, the only one for which storing and aggregating run")
 	servers := fs.String("servers", "", "the `release, commit or directory` of the servers; default: this checkout")
 	only := fs.String("only", "",
-		"run what matches this `regexp`; names are like go/kill/after-merge-alone, python/random, asyncio/storing/outage and aggregating/kill")
+		"run what matches this `regexp`; names are like go/kill/after-merge-alone, python/random, asyncio/storing/outage and aggregating/kill/sqlite")
 	fs.BoolVar(&o.Short, "short", false, "run a sample of the experiments, and each trial briefly with one client")
 	fs.DurationVar(&o.Timeout, "timeout", time.Minute, "after this time a call counts as hung, and a key as stranded")
 	o.Register(fs)

@@ -48,9 +48,10 @@ func Export(ctx context.Context, version, dir string) error {
 }
 
 // BuildFrom builds target, a package or Go file, in the module at source. program is the absolute path of the
-// output.
-func BuildFrom(ctx context.Context, source, target, program string) error {
-	return runIn(ctx, source, "go", "build", "-buildvcs=false", "-o", program, target)
+// output, and the flags are build flags.
+func BuildFrom(ctx context.Context, source, target, program string, flags ...string) error {
+	args := slices.Concat([]string{"go", "build", "-buildvcs=false", "-o", program}, flags, []string{target})
+	return runIn(ctx, source, args...)
 }
 
 // Package returns the import path of the package in a directory of the repository. It works even if the module

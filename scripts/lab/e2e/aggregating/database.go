@@ -6,94 +6,85 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-
-	"github.com/jackc/pgx/v5"
-
-	"phonond/scripts/harness/proctest"
+	"strings"
 )
 
-const schema = `CREATE TABLE totals (key text PRIMARY KEY, n bigint, total bigint, writes bigint,
-	CONSTRAINT poison CHECK (key <> '` + rejectedKey + `'))`
+// server holds databases of one engine. Each has the table totals, in which a trigger counts the writes of each row, and
+// which rejects [rejectedKey].
+type server interface {
+	// url returns what a worker takes as -database.
+	url(name string) string
+	create(ctx context.Context, name string) error
+	// admit makes the table accept [rejectedKey].
+	admit(ctx context.Context, name string) error
+	exec(ctx context.Context, name, statements string) error
+	// query returns a line for each row, with spaces between its columns.
+	query(ctx context.Context, name, statement string) ([]string, error)
+	// copy creates a database from a snapshot of another.
+	copy(ctx context.Context, from, to string) error
+	// restore replaces a database with such a copy, under its clients.
+	restore(ctx context.Context, name, from string) error
+	// stop makes writes fail until start.
+	stop(ctx context.Context) error
+	start(ctx context.Context) error
+	Close()
+}
 
-// database has the table totals, and the guard. Scenarios that use only its methods do not depend on PostgreSQL.
+// database has the table totals, and the guard.
 type database struct {
-	server *proctest.Postgres
+	server server
 	name   string
 }
 
-func (d database) url() string { return d.server.URL(d.name) }
+func (d database) url() string { return d.server.url(d.name) }
 
-func (d database) connect(ctx context.Context, use func(*pgx.Conn) error) error {
-	conn, err := pgx.Connect(ctx, d.url())
-	if err != nil {
-		return err
-	}
-	defer conn.Close(ctx)
-	return use(conn)
-}
+func (d database) create(ctx context.Context) error { return d.server.create(ctx, d.name) }
 
 func (d database) exec(ctx context.Context, statements string) error {
-	return d.connect(ctx, func(conn *pgx.Conn) error {
-		_, err := conn.Exec(ctx, statements)
-		return err
-	})
+	return d.server.exec(ctx, d.name, statements)
 }
 
-// administer runs a statement outside the database. Its argument is the database's name.
-func (d database) administer(ctx context.Context, format string) error {
-	_, err := d.server.Query(ctx, fmt.Sprintf(format, d.name))
-	return err
-}
-
-func (d database) create(ctx context.Context) error {
-	return cmp.Or(d.administer(ctx, "CREATE DATABASE %q"), d.exec(ctx, schema))
+func (d database) query(ctx context.Context, statement string) ([]string, error) {
+	return d.server.query(ctx, d.name, statement)
 }
 
 // copy restores a dump of the database under another name.
 func (d database) copy(ctx context.Context) (database, error) {
 	restored := database{d.server, d.name + "_restored"}
-	if err := restored.administer(ctx, "CREATE DATABASE %q"); err != nil {
-		return restored, err
-	}
-	return restored, d.server.Copy(ctx, d.name, restored.name)
+	return restored, d.server.copy(ctx, d.name, restored.name)
 }
 
-// replaceWith drops the database. Its clients reach the other one when they connect again.
+// replaceWith discards the database, and gives its clients the other one. Only in PostgreSQL may that be another server's.
 func (d database) replaceWith(ctx context.Context, other database) error {
 	if other.server != d.server {
-		return d.server.ReplaceWith(ctx, other.server)
+		return d.postgres().ReplaceWith(ctx, other.postgres().Postgres)
 	}
-	if err := d.administer(ctx, "DROP DATABASE %q WITH (FORCE)"); err != nil {
-		return err
-	}
-	return other.administer(ctx, `ALTER DATABASE %q RENAME TO "`+d.name+`"`)
+	return d.server.restore(ctx, d.name, other.name)
 }
+
+// postgres is for the scenarios that run only on PostgreSQL.
+func (d database) postgres() postgres { return d.server.(postgres) }
 
 type total struct{ N, Total, Writes int64 }
 
 func (d database) totals(ctx context.Context) (map[string]total, error) {
+	lines, err := d.query(ctx, "SELECT n, total, writes, totals.key FROM totals")
 	totals := map[string]total{}
-	return totals, d.connect(ctx, func(conn *pgx.Conn) error {
-		var key string
+	for _, line := range lines {
 		var row total
-		rows, _ := conn.Query(ctx, "SELECT key, n, total, writes FROM totals") // ForEachRow returns the error
-		_, err := pgx.ForEachRow(rows, []any{&key, &row.N, &row.Total, &row.Writes}, func() error {
-			totals[key] = row
-			return nil
-		})
-		return err
-	})
+		if _, err := fmt.Sscan(line, &row.N, &row.Total, &row.Writes); err != nil {
+			return nil, fmt.Errorf("the row %q: %w", line, err)
+		}
+		totals[strings.SplitN(line, " ", 4)[3]] = row
+	}
+	return totals, err
 }
 
-// contents returns the guard and the totals as text.
+// contents returns the guard and the totals as text. A guard without a generation is as good as none.
 func (d database) contents(ctx context.Context) (string, error) {
-	var generation int64
-	var positions string
-	err := d.connect(ctx, func(conn *pgx.Conn) error {
-		return conn.QueryRow(ctx, "SELECT generation, positions FROM phonond_aggregators").Scan(&generation, &positions)
-	})
+	guard, err := d.query(ctx, "SELECT generation, positions FROM phonond_aggregators WHERE generation <> 0")
 	totals, totalsErr := d.totals(ctx)
-	return fmt.Sprintln(generation, positions, totals), cmp.Or(err, totalsErr)
+	return fmt.Sprintln(guard, totals), cmp.Or(err, totalsErr)
 }
 
 // has fails unless the database has the source's events up to a position, judging by one key.

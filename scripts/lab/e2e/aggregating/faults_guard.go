@@ -7,8 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-
-	"phonond/scripts/harness/proctest"
 )
 
 // The scenarios in this file leave the workers with a database that is not as they have left it.
@@ -72,12 +70,12 @@ func (t *trial) dumpAndClose(ctx context.Context) error {
 
 // promotion fails over to a streaming replica that lacks the last generations.
 func (t *trial) promotion(ctx context.Context) error {
-	replica, err := t.db.server.StartReplica(ctx)
+	replica, err := t.db.postgres().StartReplica(ctx)
 	if err != nil {
 		return err
 	}
 	defer replica.Close()
-	standby := database{replica, t.db.name}
+	standby := database{postgres{replica}, t.db.name}
 	position, err := t.position(ctx)
 	if err != nil {
 		return err
@@ -88,7 +86,7 @@ func (t *trial) promotion(ctx context.Context) error {
 	if err := errors.Join(replica.StopStreaming(ctx), t.awaitProgress(ctx), t.awaitProgress(ctx)); err != nil {
 		return err
 	}
-	t.db.server.Crash()
+	t.db.postgres().Crash()
 	if err := replica.Promote(ctx); err != nil {
 		return err
 	}
@@ -101,7 +99,7 @@ func (t *trial) promotion(ctx context.Context) error {
 
 // newServer starts a server with an empty database of the same name as the trial's.
 func (t *trial) newServer(ctx context.Context) (database, error) {
-	server, err := proctest.StartPostgres(ctx)
+	server, err := startPostgres(ctx)
 	if err != nil {
 		return database{}, err
 	}
@@ -113,7 +111,20 @@ func (t *trial) newServer(ctx context.Context) (database, error) {
 	return db, nil
 }
 
-// emptied restarts the server without its data. The workers warn and go on, and the table is rebuilt as they advise.
+// refuseUnguarded expects the workers to leave a database without a guard as it is, until the operator resolves that.
+func (t *trial) refuseUnguarded(ctx context.Context, option string) error {
+	var contents string
+	if err := t.await(ctx, func() (err error) { // until a worker has created the guard's table
+		contents, err = t.db.contents(ctx)
+		return err
+	}); err != nil {
+		return err
+	}
+	return t.refuseAndResolve(ctx, unguarded, contents, option)
+}
+
+// emptied restarts the server without its data. Workers with a table refuse to store. Those with a store function warn
+// and go on. Either way, the table is rebuilt as they advise.
 func (t *trial) emptied(ctx context.Context) error {
 	empty, err := t.newServer(ctx)
 	if err != nil {
@@ -122,6 +133,9 @@ func (t *trial) emptied(ctx context.Context) error {
 	defer empty.server.Close()
 	if err := t.db.replaceWith(ctx, empty); err != nil {
 		return err
+	}
+	if t.variant != withStore {
+		return t.refuseUnguarded(ctx, "--replay")
 	}
 	report, err := t.awaitReport(ctx, missing, t.workers...)
 	if err != nil {
@@ -147,7 +161,7 @@ func (t *trial) replaced(ctx context.Context) error {
 		return err
 	}
 	defer other.server.Close()
-	t.db.server.Crash()
+	t.db.postgres().Crash()
 	if err := errors.Join(t.awaitFailures(ctx, 1), t.tryDev(ctx, other)); err != nil {
 		return err
 	}
@@ -158,13 +172,20 @@ func (t *trial) replaced(ctx context.Context) error {
 	return t.refuseAndResolve(ctx, foreign, contents, "--replay")
 }
 
-// loseGuard returns a scenario that deletes the guard, but not the totals. Each worker must warn, and go on.
+// loseGuard returns a scenario that deletes the guard, but not the totals. With a table, each worker must refuse
+// to store. With a store function, each must warn, and go on.
 func loseGuard(statement string) func(*trial, context.Context) error {
 	return func(t *trial, ctx context.Context) error {
 		defer t.sole.Store(nil)
 		lose := func(ctx context.Context, _ *injection) error {
 			t.markLogsRead()
 			return t.db.exec(ctx, statement)
+		}
+		if t.variant != withStore {
+			if err := t.inject(ctx, t.workers[0], point{command: "AGG.DONE", after: true}, []action{lose}); err != nil {
+				return err
+			}
+			return t.refuseUnguarded(ctx, "--accept")
 		}
 		for _, w := range t.workers {
 			t.sole.Store(w)

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 
 	"phonond/scripts/harness/proctest"
+	"phonond/scripts/lab/e2e/trialenv"
 )
 
 // In these scenarios, the workers of a second cluster or of another release write the database too.
@@ -99,16 +100,23 @@ func (t *trial) devBeside(ctx context.Context) error {
 // oldRelease is the last release whose workers do not have the cluster check the guard.
 const oldRelease = "0.5.0"
 
-// oldWorkersFirst has the workers of an old release create the guard, and store in it.
-func (t *trial) oldWorkersFirst(ctx context.Context) error {
-	s := t.setup()
-	s.label = "old-"
-	s.env.Dir = filepath.Join(t.Dir, oldRelease)
-	s.env.Source = filepath.Join(s.env.Dir, "source")
-	if err := proctest.Export(ctx, oldRelease, s.env.Source); err != nil {
-		return err
+const oldLabel = "old-"
+
+func buildOldWorkers(ctx context.Context, env trialenv.Options) (trialenv.Options, error) {
+	env.Dir = filepath.Join(env.Dir, oldRelease)
+	env.Source = filepath.Join(env.Dir, "source")
+	if err := proctest.Export(ctx, oldRelease, env.Source); err != nil {
+		return env, err
 	}
-	if err := s.env.BuildWorker(ctx, "aggregating"); err != nil {
+	return env, env.BuildWorker(ctx, "aggregating")
+}
+
+// oldWorkersFirst has the workers of an old release create the guard, and store in it.
+func (t *trial) oldWorkersFirst(ctx context.Context) (err error) {
+	s := t.setup()
+	s.label = oldLabel
+	s.env, err = t.buildOld()
+	if err != nil {
 		return err
 	}
 	workers, err := t.startWorkers(s)
@@ -122,16 +130,21 @@ func (t *trial) oldWorkersFirst(ctx context.Context) error {
 	return t.startOwnWorkers(ctx)
 }
 
+// restartOldWorkers starts the workers of [trial.oldWorkersFirst] beside the current ones.
+func (t *trial) restartOldWorkers() ([]*worker, error) {
+	old := t.started[:len(clients)]
+	t.workers = t.started
+	return old, proctest.Parallel(len(old), func(i int) error { return old[i].start() })
+}
+
 // mixedReleases starts the old workers again beside the current ones. Each is killed between its commit and AGG.DONE,
 // and a worker of the other release finds that generation stored.
 func (t *trial) mixedReleases(ctx context.Context) error {
 	defer t.sole.Store(nil)
-	current, old := t.workers, t.started[:len(clients)]
-	t.workers = t.started
-	for _, w := range old {
-		if err := w.start(); err != nil {
-			return err
-		}
+	current := t.workers
+	old, err := t.restartOldWorkers()
+	if err != nil {
+		return err
 	}
 	for i := range clients {
 		for _, pair := range [][2]*worker{{old[i], current[i]}, {current[i], old[i]}} {

@@ -19,6 +19,8 @@ import (
 
 const (
 	outageTime, shortOutageTime = 10 * time.Minute, 5 * time.Second
+	// otherOutageTime is for the other variants, so that one trial alone takes long.
+	otherOutageTime = 30 * time.Second
 	// writeTime is what storing two generations may take on an idle machine.
 	writeTime = 2 * time.Second
 	// memorySlack is how much a worker's heap may vary, in bytes.
@@ -31,8 +33,12 @@ func (t *trial) outage(ctx context.Context) error {
 	d := outageTime
 	if t.Short {
 		d = shortOutageTime
+	} else if t.variant != onPostgres {
+		d = otherOutageTime
 	}
-	t.db.server.Crash()
+	if err := t.db.server.stop(ctx); err != nil {
+		return err
+	}
 	proctest.Sleep(ctx, d/3)
 	var pids []int
 	early := map[*worker]int64{}
@@ -52,7 +58,7 @@ func (t *trial) outage(ctx context.Context) error {
 		}
 	}
 	position, positionErr := t.position(ctx)
-	if err := errors.Join(err, positionErr, t.db.server.Start(ctx)); err != nil {
+	if err := errors.Join(err, positionErr, t.db.server.start(ctx)); err != nil {
 		return err
 	}
 	began := time.Now()
@@ -88,14 +94,14 @@ func (t *trial) slow(ctx context.Context) error {
 
 // hung locks the table, and suspends the process that accepts connections. Only the deadline ends an attempt.
 func (t *trial) hung(ctx context.Context) error {
-	return t.db.connect(ctx, func(conn *pgx.Conn) error {
+	return t.db.postgres().connect(ctx, t.db.name, func(conn *pgx.Conn) error {
 		if _, err := conn.Exec(ctx, "BEGIN; LOCK TABLE totals"); err != nil {
 			return err
 		}
-		if err := t.db.server.Signal(syscall.SIGSTOP); err != nil {
+		if err := t.db.postgres().Signal(syscall.SIGSTOP); err != nil {
 			return err
 		}
-		defer t.db.server.Signal(syscall.SIGCONT)
+		defer t.db.postgres().Signal(syscall.SIGCONT)
 		return t.awaitFailures(ctx, 4)
 	})
 }
@@ -117,7 +123,7 @@ func (t *trial) awaitFailures(ctx context.Context, attempts int64) error {
 
 // lateCommit blocks a COMMIT, which no cancellation interrupts, until the generation has been tried again.
 func (t *trial) lateCommit(ctx context.Context) error {
-	return t.db.connect(ctx, func(conn *pgx.Conn) error {
+	return t.db.postgres().connect(ctx, t.db.name, func(conn *pgx.Conn) error {
 		// The guard makes constraints immediate, so its last update defers this one again.
 		if _, err := conn.Exec(ctx, `SELECT pg_advisory_lock(1);
 			CREATE TABLE commits (n int);
@@ -141,8 +147,7 @@ func (t *trial) full(ctx context.Context) error {
 			return err
 		})
 	}
-	t.db.server.Crash()
-	if err := errors.Join(t.awaitFailures(ctx, 2), limit("1")); err != nil {
+	if err := errors.Join(t.db.server.stop(ctx), t.awaitFailures(ctx, 2), limit("1")); err != nil {
 		return err
 	}
 	if err := t.await(ctx, func() error {
@@ -159,7 +164,7 @@ func (t *trial) full(ctx context.Context) error {
 		}
 	}
 	position, err := t.position(ctx)
-	return errors.Join(err, t.db.server.Start(ctx), t.awaitStored(ctx, position), limit("0"))
+	return errors.Join(err, t.db.server.start(ctx), t.awaitStored(ctx, position), limit("0"))
 }
 
 // recovery recovers the cluster from a node that has missed generations which the database has stored.

@@ -14,9 +14,10 @@ import (
 
 // What the workers' errors say about a database that is not as the cluster has left it.
 const (
-	behind  = "is behind"
-	foreign = "was written by another cluster"
-	missing = "is new or was emptied"
+	behind    = "is behind"
+	foreign   = "was written by another cluster"
+	missing   = "is new or was emptied" // a warning
+	unguarded = "it has no guard"
 )
 
 // advice matches the command that such an error names.

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -32,17 +33,24 @@ const defaultInterval = 400 * time.Millisecond
 type trial struct {
 	*lab
 	kind
+	variant string
+	number  int // its place in the run
 
-	cluster *proctest.Cluster // the lab's, unless ownCluster is set
-	db      database          // on the lab's server, unless ownPostgres is set
-	workers []*worker
-	started []*worker              // also those of another cluster or release
-	sole    atomic.Pointer[worker] // if it is set, the claims of all other workers wait
-	trap    trap
-	began   time.Time
+	cluster    *proctest.Cluster // the lab's, unless ownCluster is set
+	db         database          // on the lab's server, unless ownServer is set
+	workers    []*worker
+	started    []*worker // also those of another cluster or release
+	responders []*responder
+	readers    *readers
+	sole       atomic.Pointer[worker] // if it is set, the claims of all other workers wait
+	trap       trap
+	began      time.Time
 	// earlyEnds counts what may end a generation before its interval is over: a worker that leaves, and lost state.
 	earlyEnds int
 	notes     []string
+
+	mu   sync.Mutex
+	runs []*run // the processes of its own workers, oldest first
 }
 
 func (t *trial) run(ctx context.Context) (err error) {
@@ -54,9 +62,9 @@ func (t *trial) run(ctx context.Context) (err error) {
 		}
 		defer t.cluster.Close()
 	}
-	t.db = database{t.lab.postgres, strings.ReplaceAll(t.name, "+", "_")}
-	if t.ownPostgres {
-		t.db.server, err = proctest.StartPostgres(ctx)
+	t.db = database{t.servers[t.engine()], strings.NewReplacer("+", "_", "-", "_", "/", "_").Replace(t.name)}
+	if t.ownServer {
+		t.db.server, err = startServer[t.engine()](ctx)
 		if err != nil {
 			return err
 		}
@@ -70,13 +78,26 @@ func (t *trial) run(ctx context.Context) (err error) {
 		for _, w := range t.started {
 			w.close()
 		}
+		for _, r := range t.responders {
+			r.close()
+		}
 	}()
-	if t.begin == nil {
-		t.begin = (*trial).startOwnWorkers
+	if t.standalone {
+		return t.scenario(t, ctx)
 	}
-	steps := []func(*trial, context.Context) error{
-		t.begin, (*trial).awaitProgress, t.scenario, (*trial).awaitProgress, (*trial).finish, (*trial).check,
+	begin := t.begin
+	if begin == nil {
+		begin = (*trial).startOwnWorkers
 	}
+	if err := t.do(ctx, begin, (*trial).awaitProgress, (*trial).startReaders); err != nil {
+		return err
+	}
+	err = t.do(ctx, (*trial).injectFaults, (*trial).finish, (*trial).check)
+	return errors.Join(t.readers.finish(), err)
+}
+
+// do takes steps until one fails.
+func (t *trial) do(ctx context.Context, steps ...func(*trial, context.Context) error) error {
 	for _, step := range steps {
 		if err := step(t, ctx); err != nil {
 			return err
@@ -85,9 +106,33 @@ func (t *trial) run(ctx context.Context) (err error) {
 	return nil
 }
 
+// injectFaults runs the scenario. The readers must get values before and after it, and during it unless it disturbs them.
+func (t *trial) injectFaults(ctx context.Context) error {
+	r := t.readers
+	if err := r.awaitValues(ctx); err != nil {
+		return err
+	}
+	r.phase.Store(duringFaults)
+	if err := t.do(ctx, t.scenario, (*trial).awaitProgress); err != nil {
+		return err
+	}
+	if r.values[duringFaults].Load() == 0 && !t.disturbsReaders() {
+		return errors.New("the readers have got no value during the faults")
+	}
+	r.phase.Store(afterFaults)
+	return r.awaitValues(ctx)
+}
+
 // setup returns that of the trial's own workers.
 func (t *trial) setup() setup {
 	return setup{env: t.Options, nodes: proctest.Addrs(t.cluster.Nodes()), db: t.db}
+}
+
+func (t *trial) engine() string {
+	if t.variant == withStore {
+		return onPostgres
+	}
+	return t.variant
 }
 
 func (t *trial) startOwnWorkers(context.Context) (err error) {
@@ -156,7 +201,7 @@ func (t *trial) awaitStored(ctx context.Context, position int64) error {
 
 // finish repairs the database and retries the dead letters. Then it has the workers close.
 func (t *trial) finish(ctx context.Context) error {
-	if err := t.db.exec(ctx, "ALTER TABLE totals DROP CONSTRAINT poison"); err != nil {
+	if err := t.db.server.admit(ctx, t.db.name); err != nil {
 		return err
 	}
 	if err := t.awaitProgress(ctx); err != nil { // any attempt that has seen the constraint is over
@@ -235,6 +280,9 @@ func (t *trial) logs() string {
 	var b strings.Builder
 	for _, w := range t.started {
 		fmt.Fprintf(&b, "--- log of %s\n%s\n", w, w.logTail())
+	}
+	for _, r := range t.responders {
+		fmt.Fprintf(&b, "--- log of %s\n%s\n", r, r.logTail())
 	}
 	return b.String()
 }

@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"os/exec"
+	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -45,6 +47,7 @@ type worker struct {
 // run is one process of a worker.
 type run struct {
 	key     string
+	tally   string // a file, whose size the process sets to the number of each event of its own before it adds it
 	flushed atomic.Int64
 	read    chan struct{} // closed at the end of its output
 }
@@ -72,23 +75,51 @@ func (t *trial) startWorkers(s setup) (workers []*worker, err error) {
 
 func (w *worker) String() string { return w.label + w.client }
 
+func (w *worker) command(addrs string, flags ...string) *exec.Cmd {
+	cmd := w.env.WorkerCommand("aggregating", w.client)
+	cmd.Args = slices.Concat(cmd.Args, flags, w.flags,
+		[]string{"-addr", addrs, "-name", w.trial.name, "-database", w.db.url(), "-every", fmt.Sprint(w.trial.every.Seconds())})
+	cmd.Stderr = w.log
+	return cmd
+}
+
 func (w *worker) start() (err error) {
 	t, r := w.trial, &run{key: fmt.Sprint(w, "-", len(w.runs)), read: make(chan struct{})}
-	cmd := w.env.WorkerCommand("aggregating", w.client)
-	cmd.Args = append(cmd.Args, "-addr", w.proxy.listener.Addr().String(), "-name", t.name, "-key", r.key,
-		"-database", w.db.url(), "-every", fmt.Sprint(t.every.Seconds()))
-	cmd.Args = append(cmd.Args, w.flags...)
+	cmd := w.command(w.proxy.listener.Addr().String(), "-key", r.key)
+	if w.label != oldLabel {
+		r.tally = fmt.Sprint(w.log.Name(), ".", len(w.runs))
+		if err := os.WriteFile(r.tally, nil, 0o600); err != nil {
+			return err
+		}
+		cmd.Args = append(cmd.Args, "-tally", r.tally)
+		if t.variant == withStore {
+			cmd.Args = append(cmd.Args, "-callback")
+		}
+	}
+	if w.label == "" {
+		t.mu.Lock()
+		t.runs = append(t.runs, r)
+		t.mu.Unlock()
+	}
 	stdout, out, err := os.Pipe()
 	if err != nil {
 		return err
 	}
 	defer out.Close()
 	cmd.Stdout = out
-	cmd.Stderr = w.log
 	go r.follow(stdout)
 	w.runs = append(w.runs, r)
 	w.process, err = proctest.StartProcess(cmd)
 	return err
+}
+
+// added returns how many events of its own the process has begun to add.
+func (r *run) added() (int64, error) {
+	info, err := os.Stat(r.tally)
+	if err != nil {
+		return 0, err
+	}
+	return info.Size(), nil
 }
 
 func (r *run) follow(stdout io.ReadCloser) {
@@ -125,6 +156,14 @@ func (w *worker) quit(ctx context.Context) error {
 func (w *worker) awaitExit(ctx context.Context) error { return w.awaitCode(ctx, 0) }
 
 func (w *worker) awaitCode(ctx context.Context, want int) error {
+	err := w.awaitProcess(ctx, want)
+	if err == nil {
+		<-w.current().read
+	}
+	return err
+}
+
+func (w *worker) awaitProcess(ctx context.Context, want int) error {
 	ctx, cancel := context.WithTimeout(ctx, w.trial.Timeout)
 	defer cancel()
 	select {
@@ -132,7 +171,6 @@ func (w *worker) awaitCode(ctx context.Context, want int) error {
 	case <-ctx.Done():
 		return fmt.Errorf("the %s worker does not exit", w)
 	}
-	<-w.current().read
 	if w.process.Code() != want {
 		return fmt.Errorf("the %s worker has exited with code %d, want %d", w, w.process.Code(), want)
 	}

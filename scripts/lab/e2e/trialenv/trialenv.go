@@ -24,7 +24,7 @@ type Options struct {
 	Source  string         // root directory of the checkout
 	Server  string         // path of phonond
 	Dir     string         // an existing directory for binaries and data
-	Only    *regexp.Regexp // matches names such as go/storing/outage and aggregating/kill
+	Only    *regexp.Regexp // matches names such as go/storing/outage and aggregating/kill/sqlite
 	Short   bool           // fewer trials or clients, and short faults
 	Timeout time.Duration  // after this time a call or a worker counts as hung, and an event as lost
 }
@@ -51,10 +51,10 @@ func (o Options) StartCluster(ctx context.Context) (*proctest.Cluster, error) {
 	return c, nil
 }
 
-// BuildWorker builds the Go worker of a scenario.
-func (o Options) BuildWorker(ctx context.Context, scenario string) error {
+// BuildWorker builds the Go worker of a scenario, with build flags.
+func (o Options) BuildWorker(ctx context.Context, scenario string, flags ...string) error {
 	module := filepath.Join(o.Source, "scripts/lab")
-	return proctest.BuildFrom(ctx, module, "./e2e/"+scenario+"/worker", o.goWorker(scenario))
+	return proctest.BuildFrom(ctx, module, "./e2e/"+scenario+"/worker", o.goWorker(scenario), flags...)
 }
 
 // WorkerCommand returns the command for a scenario's worker. client is go, python or asyncio.

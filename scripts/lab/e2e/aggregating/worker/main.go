@@ -1,5 +1,5 @@
-// Command worker adds numbered events to an aggregator of the Go client, and stores it in PostgreSQL. Package
-// aggregating starts it and documents what it does.
+// Command worker adds numbered events to an aggregator of the Go client, and stores it, or answers requests.
+// Package aggregating starts it and documents what it does.
 package main
 
 import (
@@ -11,20 +11,27 @@ import (
 	"log"
 	"os"
 	"os/signal"
+	"path"
 	"strconv"
+	"strings"
 	"syscall"
 	"time"
 
+	_ "github.com/go-sql-driver/mysql"
 	_ "github.com/jackc/pgx/v5/stdlib"
 
 	"phonond/client"
 )
 
 var (
-	addr     = flag.String("addr", "", "a node")
+	addr     = flag.String("addr", "", "nodes, separated by commas")
+	role     = flag.String("role", "work", "work, or read or meter, which answer requests")
+	stores   = flag.Bool("stores", false, "a meter stores")
+	callback = flag.Bool("callback", false, "use Store instead of Table")
+	tally    = flag.String("tally", "", "a file whose size counts this process's own events")
 	name     = flag.String("name", "", "the aggregator")
 	key      = flag.String("key", "", "the key of this process's own events")
-	database = flag.String("database", "", "the URL of PostgreSQL")
+	database = flag.String("database", "", "the URL of PostgreSQL, mysql:SOCKET/NAME or sqlite:PATH")
 	every    = flag.Float64("every", 1, "the interval, in seconds")
 	events   = flag.Int("events", 30, "how many events of the source to add before each flush")
 )
@@ -58,23 +65,44 @@ func check(err error) {
 	}
 }
 
+func openDatabase() (*sql.DB, error) {
+	switch scheme, rest, _ := strings.Cut(*database, ":"); scheme {
+	case "mysql":
+		return sql.Open("mysql", "unix("+path.Dir(rest)+")/"+path.Base(rest))
+	case "sqlite":
+		return sql.Open("sqlite3", rest)
+	}
+	return sql.Open("pgx", *database)
+}
+
+// open completes the options with what all roles share.
+func open[K client.Key, V any](ctx context.Context, o client.AggregatorOptions[K, V]) *client.Aggregator[K, V] {
+	c, err := client.New(client.Config{Addrs: strings.Split(*addr, ",")})
+	check(err)
+	o.DB, err = openDatabase()
+	check(err)
+	o.Every = time.Duration(*every * float64(time.Second))
+	o.StoreTimeout = 2 * time.Second
+	o.TTL = time.Second
+	a, err := client.NewAggregator(ctx, c, *name, o)
+	check(err)
+	return a
+}
+
 func main() {
 	flag.Parse()
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	map[string]func(context.Context){"work": work, "read": read, "meter": meter}[*role](context.Background())
+}
+
+func work(ctx context.Context) {
+	ctx, stop := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	signal.Ignore(syscall.SIGUSR1)
-	c, err := client.New(client.Config{Addrs: []string{*addr}})
-	check(err)
-	db, err := sql.Open("pgx", *database)
-	check(err)
-	totals, err := client.NewAggregator(ctx, c, *name, client.AggregatorOptions[string, sums]{
-		DB:           db,
-		Store:        store,
-		Every:        time.Duration(*every * float64(time.Second)),
-		StoreTimeout: 2 * time.Second,
-		TTL:          time.Second,
-	})
-	check(err)
+	o := client.AggregatorOptions[string, sums]{Table: "totals", Key: []string{"key"}}
+	if *callback {
+		o = client.AggregatorOptions[string, sums]{Store: store}
+	}
+	totals := open(ctx, o)
 	w := &worker{totals: totals, position: -1}
 	for ctx.Err() == nil {
 		if err := w.round(ctx); err != nil {
@@ -94,6 +122,7 @@ type worker struct {
 }
 
 func (w *worker) round(ctx context.Context) error {
+	check(os.Truncate(*tally, w.own+1))
 	if err := w.totals.Add(ctx, *key, sums{N: 1, Total: w.own + 1}); err != nil {
 		return err
 	}

@@ -1,11 +1,11 @@
-"""Adds numbered events to an aggregator of the Python package, and stores it in PostgreSQL.
+"""Adds numbered events to an aggregator of the Python package, and stores it, or answers requests.
 
 The Go package aggregating starts it and documents what it does.
 """
 
-import argparse
 import asyncio
 import logging
+import os
 import signal
 import sys
 import time
@@ -13,18 +13,9 @@ from contextlib import suppress
 from typing import Any, Callable, Dict, List, Optional
 
 import phonond
-import phonond.asyncio
-import psycopg
 
-parser = argparse.ArgumentParser(description=__doc__)
-parser.add_argument("-client", choices=["python", "asyncio"])
-parser.add_argument("-addr", help="a node")
-parser.add_argument("-name", help="the aggregator")
-parser.add_argument("-key", help="the key of this process's own events")
-parser.add_argument("-database", help="the URL of PostgreSQL")
-parser.add_argument("-every", type=float, default=1, help="the interval, in seconds")
-parser.add_argument("-events", type=int, default=30, help="how many events of the source to add before each flush")
-options = parser.parse_args()
+import respond
+from configuration import create, options
 
 SOURCE, SOURCE_KEYS = "log", 50
 PAUSE = 0.1
@@ -36,9 +27,9 @@ def store(cursor: Any, rows: List[Dict[str, Any]]) -> Any:
     return cursor.execute(UPSERT, [[row[field] for row in rows] for field in ("key", "n", "total")])
 
 
-def create(kind: Any, connect: Callable[[str], Any]) -> Any:
-    return kind(options.name, {"n": "sum", "total": "sum"}, connect=lambda: connect(options.database), store=store,
-                every=options.every, store_timeout=2, ttl=1, client=phonond.Client(options.addr))
+def create_totals() -> Any:
+    fields = {"n": "sum", "total": "sum"}
+    return create(fields, store=store) if options.callback else create(fields, table="totals", key="key")
 
 
 class Worker:
@@ -59,6 +50,7 @@ class Worker:
             time.sleep(PAUSE)
 
     def round(self) -> None:
+        os.truncate(options.tally, self.own + 1)
         self.run(self.totals.add(options.key, {"n": 1, "total": self.own + 1}))
         self.own += 1
         try:
@@ -79,7 +71,7 @@ class Worker:
 
 def run_blocking() -> None:
     """SIGINT raises KeyboardInterrupt anywhere, and SIGTERM SystemExit, which leaves the rest to the exit hook."""
-    totals = create(phonond.Aggregator, psycopg.connect)
+    totals = create_totals()
     worker = Worker(totals, lambda result: result)
 
     def flush(*_: object) -> None:
@@ -97,7 +89,7 @@ def run_blocking() -> None:
 
 
 async def run_async() -> None:
-    totals, loop = create(phonond.asyncio.Aggregator, psycopg.AsyncConnection.connect), asyncio.get_running_loop()
+    totals, loop = create_totals(), asyncio.get_running_loop()
     worker = Worker(totals, lambda call: asyncio.run_coroutine_threadsafe(call, loop).result())
     loop.add_signal_handler(signal.SIGUSR1, lambda: None)
     for number in signal.SIGINT, signal.SIGTERM:
@@ -108,4 +100,9 @@ async def run_async() -> None:
     print(worker.own)
 
 
-asyncio.run(run_async()) if options.client == "asyncio" else run_blocking()
+if options.role != "work":
+    respond.main()
+elif options.client == "asyncio":
+    asyncio.run(run_async())
+else:
+    run_blocking()
