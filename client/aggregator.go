@@ -40,7 +40,7 @@ const (
 )
 
 // AggregatorOptions say where and how often an [Aggregator] is stored. With the zero value, a process only adds.
-type AggregatorOptions[K Key, V any] struct {
+type AggregatorOptions[K comparable, V any] struct {
 	// DB is a PostgreSQL, SQLite or MySQL database. It needs either Table or Store.
 	DB *sql.DB
 	// Table names a table of DB, or "schema.table", into which the aggregator merges its rows. It has a column for each
@@ -79,6 +79,10 @@ type AggregatorOptions[K Key, V any] struct {
 // Aggregator merges the values that all processes add to each key, and stores each key at most once per interval. It is
 // safe for concurrent use.
 //
+// K is a string, [Bytes], an integer, a [time.Time], a [Date], a UUID, or a struct whose exported fields have these
+// types. A UUID is any array of 16 bytes. [NewAggregator] refuses other types. Python's workers get a string as text,
+// [Bytes] as bytes, and a struct as a tuple.
+//
 // V is a struct. Each of its fields has a tag with a name and an operator: sum, min, max or last.
 //
 //	type visits struct {
@@ -87,12 +91,12 @@ type AggregatorOptions[K Key, V any] struct {
 //	}
 //
 // Any operator takes an int, int64, float64 or [Decimal]. All but sum take a [time.Time] or a [Date], and last also takes
-// a string, [Bytes] or a UUID. See [Key] for times and UUIDs.
+// a string, [Bytes] or a UUID. In keys and values, a time is converted to UTC, and truncated to microseconds.
 //
 // A row can lack a field, as when an older program has added it. Store then gets 0 for a sum, and nil for a pointer. Any
 // other field would get a value that no event had, so the row becomes a dead letter. Store must leave a column alone if
 // its field is nil: in MySQL, GREATEST and LEAST return NULL if any argument is NULL.
-type Aggregator[K Key, V any] struct {
+type Aggregator[K comparable, V any] struct {
 	cluster *aggregatorCluster
 	sender  *sender[K]
 	storer  *storer[K, V] // nil if the process only adds
@@ -100,6 +104,8 @@ type Aggregator[K Key, V any] struct {
 	table   *table        // nil without a Table
 	// incarnation is the aggregator's when the sources were last known to be intact, or nil.
 	incarnation atomic.Pointer[int64]
+	changed     atomic.Bool // the incarnation has changed, and the sources have not been compared since
+	unchecked   atomic.Bool // the cluster has not answered the last check of the sources
 	settled     atomic.Bool // Close has checked the sources for the last time
 
 	// These are guarded by the sender's mutex.
@@ -112,7 +118,7 @@ type Aggregator[K Key, V any] struct {
 // NewAggregator declares an aggregator, and starts to store it if o says how. It returns an error that wraps [ErrConfig]
 // if another process has declared a field with another operator, or if the cluster's release is too old. If the cluster
 // does not reply within a second, the declaration is repeated in the background.
-func NewAggregator[K Key, V any](
+func NewAggregator[K comparable, V any](
 	ctx context.Context, c *Client, name string, o AggregatorOptions[K, V],
 ) (*Aggregator[K, V], error) {
 	s, err := newSchema(name, reflect.TypeFor[K](), reflect.TypeFor[V]())
@@ -260,6 +266,7 @@ func (a *Aggregator[K, V]) Position(ctx context.Context, source string) (Positio
 //
 // It returns [ErrSourceLost], once, for each source whose events the cluster has dropped, even if they were flushed
 // before. Likewise it returns [ErrConfig] for a source that the cluster refuses. All other events are then durable.
+// If they are durable already, and the cluster does not answer within a second, it logs a warning and succeeds.
 func (a *Aggregator[K, V]) Flush(ctx context.Context) error {
 	if err := a.sender.flush(ctx); err != nil {
 		return err

@@ -14,7 +14,7 @@ import (
 )
 
 // rowsAttempt is one attempt to store a generation. Once the claim is lost, the cluster refuses its commands.
-type rowsAttempt[K Key, V any] struct {
+type rowsAttempt[K comparable, V any] struct {
 	*storer[K, V]
 	rowsClaim
 	deadline *time.Timer // cancels the attempt after StoreTimeout; restarted for each page and each write
@@ -33,7 +33,7 @@ type rejection struct {
 // writeRows stores either all rows or none. It returns a rejection if some row is at fault, and err for any other
 // failure. path says which part of a bisection the rows are: "" is the whole, "0" its first half, "01" the second half
 // of that, and so on.
-type writeRows[K Key, V any] func(rows []readRow[K, V], path string) (rejection, err error)
+type writeRows[K comparable, V any] func(rows []readRow[K, V], path string) (rejection, err error)
 
 // run stores the generation, and tells the cluster. An earlier attempt may have stored it already. In an SQL database,
 // the [guard] row detects that. Without one, it is up to StoreOnce and its idempotency key.

@@ -32,7 +32,8 @@ const (
 // reads its source again into an emptied database would add no event, and so never look at the guard.
 type startCheck struct {
 	done     bool
-	reported bool // that the table does not fit
+	failure  error // of the last check
+	reported bool  // that the table does not fit
 	next     time.Time
 	running  atomic.Int32
 }
@@ -59,12 +60,14 @@ func (s *storer[K, V]) suspectsGuard(ctx context.Context) bool {
 		verdict, err = s.check(ctx, tx)
 		return err
 	})
-	// Any other failure is not reported: no row is waiting, and the attempt to store one checks the guard too.
+	// Any other failure is only a warning of Close: no row is waiting, and the attempt to store one checks the
+	// guard too.
 	if isUnfit(err) && !s.start.reported {
 		s.start.reported = true
 		go s.cluster.report(err) // the callback may close the aggregator
 	}
 	s.start.done = err == nil
+	s.start.failure = err
 	s.start.next = time.Now().Add(startCheckInterval)
 	return err == nil && verdict == verdictSuspect
 }

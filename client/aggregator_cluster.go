@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -101,7 +102,10 @@ func (a *aggregatorCluster) callOptional(ctx context.Context, name string, args 
 	switch {
 	case errors.Is(err, ErrConfig): // the declaration has failed, not the command
 	case redis.HasErrorPrefix(err, "NOPERM"):
-		a.forbidden.Store(name, true)
+		if _, known := a.forbidden.Swap(name, true); !known && name == "AGG.CHECK" {
+			slog.Warn("phonond: this user may not run AGG.CHECK, so a database that is behind the cluster would go "+
+				"unnoticed; grant +agg.check, and restart the process", "name", a.schema.name)
+		}
 		return nil, nil
 	case needsUpgrade(err):
 		return nil, nil

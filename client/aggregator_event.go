@@ -7,7 +7,7 @@ import (
 )
 
 // rowsEvent is the rows of one event, or of a batch.
-type rowsEvent[K Key] struct {
+type rowsEvent[K comparable] struct {
 	keys   []K
 	values []value // one per column for the first key, then for the second, and so on
 	size   int     // bytes of text in the keys and values

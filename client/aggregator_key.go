@@ -7,13 +7,10 @@ import (
 	"phonond/client/internal/cell"
 )
 
-// Key is the type of an aggregator's keys: a string, [Bytes], an integer, a [time.Time], a [Date], a UUID, or a struct
-// whose exported fields have these types. A UUID is any array of 16 bytes. [NewAggregator] refuses other types.
-//
-// A time is converted to UTC, and truncated to microseconds. Python's workers get a string as text, [Bytes] as bytes,
-// and a struct as a tuple.
+// Key is the set of key types that can be ordered, for generic code that needs that. An [Aggregator] takes other types
+// of keys too.
 type Key interface {
-	comparable
+	~string | ~int | ~int32 | ~int64 | ~uint | ~uint32 | ~uint64
 }
 
 // keyPart is a field of a struct that is a key, or the whole of any other key.

@@ -11,7 +11,7 @@ import (
 )
 
 // readRow is a row of a generation.
-type readRow[K Key, V any] struct {
+type readRow[K comparable, V any] struct {
 	cells []string  // the key, then each field, as the cluster encodes them
 	row   Row[K, V] // not set for a table, which is written from the cells
 	err   error     // why the row is not to be stored, or nil
@@ -20,7 +20,7 @@ type readRow[K Key, V any] struct {
 func (r *readRow[K, V]) key() string { return r.cells[0] }
 
 // storable returns the rows that have no error.
-func storable[K Key, V any](page []readRow[K, V]) []readRow[K, V] {
+func storable[K comparable, V any](page []readRow[K, V]) []readRow[K, V] {
 	unfit := func(r readRow[K, V]) bool { return r.err != nil }
 	if slices.ContainsFunc(page, unfit) {
 		return slices.DeleteFunc(slices.Clone(page), unfit)
@@ -29,7 +29,7 @@ func storable[K Key, V any](page []readRow[K, V]) []readRow[K, V] {
 }
 
 // decoded returns the rows in a new slice, because Store may change them.
-func decoded[K Key, V any](page []readRow[K, V]) []Row[K, V] {
+func decoded[K comparable, V any](page []readRow[K, V]) []Row[K, V] {
 	rows := make([]Row[K, V], len(page))
 	for i := range page {
 		rows[i] = page[i].row
@@ -38,7 +38,7 @@ func decoded[K Key, V any](page []readRow[K, V]) []Row[K, V] {
 }
 
 // readPage is a reply to AGG.READ.
-type readPage[K Key, V any] struct {
+type readPage[K comparable, V any] struct {
 	rows []readRow[K, V]
 	next any // the cursor, which is "0" at the end
 	err  error

@@ -29,43 +29,80 @@ const (
 	// The pause in probing after it has found nothing doubles between these limits.
 	minProbePause = time.Second
 	maxProbePause = time.Minute
+	// retryPause is the pause between the transactions of a worker that leaves, until it may probe.
+	retryPause = 500 * time.Millisecond
+	// A row is at fault if it fails alone this many times, each followed by a success of the control. Once an attempt
+	// has found manyCulprits, chance is an unlikely cause, and fewer times suffice.
+	confirmations, briefConfirmations = 4, 2
+	manyCulprits                      = 8
 )
 
-// probeBackoff keeps a broken Store from being probed at every attempt.
-type probeBackoff struct {
-	mu    sync.Mutex
-	pause time.Duration
-	until time.Time
+// probeDelay is how long a generation must have kept failing before it is probed, because a row may fail only for a
+// moment, as when Store looks up something that is about to be created. Tests shorten it, also in docs/examples.
+var probeDelay = 3 * time.Second
+
+// probeSchedule keeps a passing failure from being probed at all, and a broken Store at every attempt.
+type probeSchedule struct {
+	delay time.Duration
+
+	mu         sync.Mutex
+	generation int64 // the one that fails, or 0
+	since      time.Time
+	pause      time.Duration
+	until      time.Time
 }
 
-func (b *probeBackoff) due() bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return time.Now().After(b.until)
+// noteFailure returns how much longer the generation must fail before it is probed.
+func (s *probeSchedule) noteFailure(generation int64) time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.generation != generation {
+		s.generation = generation
+		s.since = time.Now()
+	}
+	return s.delay - time.Since(s.since)
 }
 
-func (b *probeBackoff) extend() {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.pause = min(max(2*b.pause, minProbePause), maxProbePause)
-	b.until = time.Now().Add(b.pause)
+func (s *probeSchedule) due() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return time.Now().After(s.until)
 }
 
-func (b *probeBackoff) reset() {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.pause = 0
-	b.until = time.Time{}
+func (s *probeSchedule) extend() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.pause = min(max(2*s.pause, minProbePause), maxProbePause)
+	s.until = time.Now().Add(s.pause)
+}
+
+func (s *probeSchedule) reset() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.generation = 0
+	s.pause = 0
+	s.until = time.Time{}
 }
 
 func mayConcernRow(err error) bool {
 	return (errors.Is(err, errStore) || errors.Is(err, errCommit)) && !isGlobal(err)
 }
 
-// storeOrIsolate is like storeGuarded. If that fails twice with an error that a row may have caused, it finds such
+// storeOrIsolate is like storeGuarded. If that keeps failing with an error that a row may have caused, it finds such
 // rows, and stores the others.
 func (a *rowsAttempt[K, V]) storeOrIsolate(ctx context.Context) (positions string, err error) {
 	positions, err = a.storeGuarded(ctx)
+	for mayConcernRow(err) && !a.use.outside() {
+		wait := min(a.probing.noteFailure(a.oldest), retryPause)
+		if wait <= 0 {
+			break
+		}
+		a.deadline.Reset(wait + a.o.StoreTimeout)
+		if !a.left.Load() || !pause(ctx, wait) { // a worker that stays makes further attempts
+			return "", err
+		}
+		positions, err = a.storeGuarded(ctx)
+	}
 	if !mayConcernRow(err) || a.use.outside() || !a.probing.due() && !a.left.Load() {
 		return positions, err
 	}
@@ -88,7 +125,7 @@ func (a *rowsAttempt[K, V]) storeOrIsolate(ctx context.Context) (positions strin
 }
 
 // prober finds the rows of a generation that are at fault, and adds them to the attempt's culprits.
-type prober[K Key, V any] struct {
+type prober[K comparable, V any] struct {
 	*rowsAttempt[K, V]
 	atCommit bool            // the transaction has failed only at its commit
 	control  []readRow[K, V] // one row, once it is found
@@ -157,17 +194,32 @@ func (p *prober[K, V]) search(ctx context.Context, rows []readRow[K, V]) error {
 		}
 		return p.search(ctx, rows[len(rows)/2:])
 	}
+	return p.confirm(ctx, rows)
+}
 
-	// The row must fail before and after a success of the control. An outage that begins or ends meanwhile does not.
-	if _, failure, err = p.probe(ctx, p.control); err != nil {
-		return err
-	} else if failure != nil {
-		return errInconclusive
+// confirm makes a culprit of a row that has just failed alone, if it goes on failing while the control succeeds.
+// Neither an outage nor a Store that fails at random is likely to do that.
+func (p *prober[K, V]) confirm(ctx context.Context, row []readRow[K, V]) error {
+	times := confirmations
+	if len(p.culprits) >= manyCulprits {
+		times = briefConfirmations
 	}
-	if _, failure, err = p.probe(ctx, rows); failure != nil {
-		p.culprits[rows[0].key()] = failure
+	var fault error
+	for failures := 1; ; failures++ {
+		_, failure, err := p.probe(ctx, p.control)
+		switch {
+		case err != nil:
+			return err
+		case failure != nil:
+			return errInconclusive
+		case failures == times:
+			p.culprits[row[0].key()] = fault
+			return nil
+		}
+		if _, fault, err = p.probe(ctx, row); fault == nil {
+			return err
+		}
 	}
-	return err
 }
 
 // probe stores rows in a new transaction, and rolls back. It returns a failure if the rows may have caused it, and err

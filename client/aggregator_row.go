@@ -18,7 +18,7 @@ import (
 type Bytes string
 
 // Row is a key with its values.
-type Row[K Key, V any] struct {
+type Row[K comparable, V any] struct {
 	Key    K
 	Values V
 }
@@ -211,7 +211,7 @@ func (c *column) field(values reflect.Value) reflect.Value {
 var errAbsent = errors.New("absent")
 
 // decodeRow sets a row from the cells of its key and its fields. It returns errAbsent only if there is no other error.
-func decodeRow[K Key, V any](s *schema, cells []string, row *Row[K, V]) (absent error) {
+func decodeRow[K comparable, V any](s *schema, cells []string, row *Row[K, V]) (absent error) {
 	if err := s.key.decode(cells[0], reflect.ValueOf(&row.Key).Elem()); err != nil {
 		return err
 	}

@@ -40,7 +40,7 @@ const (
 )
 
 // chain is the queue of unacknowledged batches of one source, or of the writer.
-type chain[K Key] struct {
+type chain[K comparable] struct {
 	name           string
 	acknowledged   string // the position in the cluster, as far as is known
 	acknowledgedAt time.Time
@@ -55,7 +55,7 @@ func (c *chain[K]) lose(aggregator, position string) {
 }
 
 // batch holds combined events. A key occurs again if its sum would overflow. A sealed batch's rows never change.
-type batch[K Key] struct {
+type batch[K comparable] struct {
 	rowsEvent[K]
 	index    map[K]int // the latest row of each key; nil once the batch is sealed
 	merged   int       // the rows of events that were merged into an earlier one
@@ -67,7 +67,7 @@ type batch[K Key] struct {
 }
 
 // sender combines the events that are added to an aggregator, and sends them to the cluster exactly once.
-type sender[K Key] struct {
+type sender[K comparable] struct {
 	cluster   *aggregatorCluster
 	batchRows int
 	denseRows int
@@ -87,7 +87,7 @@ type sender[K Key] struct {
 	closed      bool
 }
 
-func newSender[K Key](cluster *aggregatorCluster) *sender[K] {
+func newSender[K comparable](cluster *aggregatorCluster) *sender[K] {
 	ctx, stop := context.WithCancel(cluster.c.open)
 	s := &sender[K]{
 		cluster:   cluster,
@@ -286,7 +286,7 @@ func (s *sender[K]) abandon() {
 }
 
 // sending is a batch in an attempt.
-type sending[K Key] struct {
+type sending[K comparable] struct {
 	chain          *chain[K]
 	batch          *batch[K]
 	name, previous string

@@ -4,16 +4,21 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"time"
 )
 
-// pendingCheckTime is how long Close checks the sources after it has failed to store the rows.
-const pendingCheckTime = time.Second
+const (
+	// pendingCheckTime is how long Close checks the sources after it has failed to store the rows.
+	pendingCheckTime = time.Second
+	// incarnationTime is how long Flush and Close wait to learn whether the aggregator has changed.
+	incarnationTime = time.Second
+)
 
 // source is what this process knows about one source. After a restart, the application may replay events that are
 // counted already. These are ignored, so last can be behind counted.
-type source[K Key] struct {
+type source[K comparable] struct {
 	chain   *chain[K] // the batches that the cluster has not acknowledged
 	counted Position  // events up to this position are counted, or in a batch
 	last    Position  // the position of the previous event, even if that was ignored
@@ -144,16 +149,41 @@ func (a *Aggregator[K, V]) checkSources(ctx context.Context) error {
 		return nil
 	}
 
-	current, err := a.cluster.incarnation(ctx)
-	if noted := a.incarnation.Load(); err == nil && current != nil && (noted == nil || *noted != *current) {
+	current, err := a.currentIncarnation(ctx)
+	a.incarnation.CompareAndSwap(nil, current) // the first one after an upgrade of the cluster is no change
+	if current != nil && *current != *a.incarnation.Load() {
+		a.changed.Store(true)
 		if err = a.compareSources(ctx); err == nil {
 			a.incarnation.Store(current)
+			a.changed.Store(false)
 		}
 	}
 	if err != nil {
 		return fmt.Errorf("cannot tell whether %s still has the events of its sources: %w", a.cluster.schema.name, err)
 	}
 	return nil
+}
+
+// currentIncarnation returns nil if the cluster does not tell it. The events are durable, so an outage is no error,
+// unless the aggregator is known to have changed.
+func (a *Aggregator[K, V]) currentIncarnation(ctx context.Context) (*int64, error) {
+	if a.changed.Load() {
+		return a.cluster.incarnation(ctx)
+	}
+	limited, cancel := context.WithTimeout(ctx, incarnationTime)
+	defer cancel()
+	current, err := a.cluster.incarnation(limited)
+	switch {
+	case !isUnavailable(err):
+		a.unchecked.Store(false)
+		return current, err
+	case !a.cluster.declared.Load(): // the cluster has said that it has lost the aggregator
+		return a.cluster.incarnation(ctx)
+	case !a.unchecked.Swap(true):
+		slog.Warn("phonond: the events are flushed, but the cluster does not answer whether the aggregator was deleted "+
+			"or replayed since", "name", a.cluster.schema.name, "error", err)
+	}
+	return nil, nil
 }
 
 // compareSources marks the sources whose position in the cluster is before the acknowledged one.

@@ -8,6 +8,7 @@ import (
 	"log"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -147,5 +148,44 @@ func TestSourcesWorkWithAClusterThatHasNoIncarnations(t *testing.T) {
 	a := newReader(t, clientWith(t, client.Config{Addrs: []string{node.Addr}}), "views")
 	if err := errors.Join(readAt(t, a, "7"), a.Close(t.Context())); err != nil {
 		t.Error(err)
+	}
+}
+
+// startReader returns a reader that has flushed position 7 to a node which does not know that source afterwards. The
+// node answers AGG.INCARNATION with the value last passed to reply.
+func startReader(t *testing.T, first any) (_ *client.Aggregator[string, visit], reply func(any)) {
+	var incarnation atomic.Pointer[any]
+	incarnation.Store(&first)
+	node := clienttest.Start(t, map[string]any{
+		"AGG.DECLARE":     clienttest.Status("OK"),
+		"AGG.INCARNATION": func([]string) any { return *incarnation.Load() },
+		"AGG.POSITION":    nil,
+		"AGG.ADD":         []any{1, "7"},
+	})
+	a := newReader(t, clientWith(t, client.Config{Addrs: []string{node.Addr}, Timeout: time.Minute}), "views")
+	check(readAt(t, a, "7"))
+	return a, func(next any) { incarnation.Store(&next) }
+}
+
+func TestFlushedReaderDoesNotWaitForAClusterThatHangs(t *testing.T) {
+	l := captureLog(t)
+	a, reply := startReader(t, 1)
+	reply(clienttest.Never{})
+	began := time.Now()
+	if err := errors.Join(a.Flush(t.Context()), a.Close(t.Context())); err != nil || time.Since(began) > 5*time.Second {
+		t.Errorf("got %v after %v", err, time.Since(began))
+	}
+	l.want(t, "deleted or replayed", 1)
+}
+
+func TestFirstIncarnationAfterAnUpgradeIsNoChange(t *testing.T) {
+	a, reply := startReader(t, clienttest.Error("ERR unknown command 'AGG.INCARNATION'"))
+	reply(1)
+	if err := a.Flush(t.Context()); err != nil {
+		t.Errorf("after the upgrade: %v", err)
+	}
+	reply(2)
+	if err := a.Flush(t.Context()); !errors.Is(err, client.ErrSourceLost) {
+		t.Errorf("after a change: %v", err)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -28,7 +29,7 @@ const (
 )
 
 // storer claims the generations of an aggregator when they are due, and stores them.
-type storer[K Key, V any] struct {
+type storer[K comparable, V any] struct {
 	cluster *aggregatorCluster
 	o       AggregatorOptions[K, V]
 	guard   *guard // nil without o.DB
@@ -46,7 +47,7 @@ type storer[K Key, V any] struct {
 
 	start   startCheck // guarded by turn
 	typed   bool       // claims have the option TYPES; guarded by turn
-	probing probeBackoff
+	probing probeSchedule
 	// These keep a lasting condition from being logged at each attempt.
 	warnedMissing, warnedAhead atomic.Bool
 	use                        storeUse
@@ -64,7 +65,9 @@ type rowsClaim struct {
 	fence int64
 }
 
-func newStorer[K Key, V any](ctx context.Context, a *Aggregator[K, V], o AggregatorOptions[K, V]) *storer[K, V] {
+func newStorer[K comparable, V any](
+	ctx context.Context, a *Aggregator[K, V], o AggregatorOptions[K, V],
+) *storer[K, V] {
 	s := &storer[K, V]{
 		cluster: a.cluster,
 		guard:   a.guard,
@@ -73,6 +76,7 @@ func newStorer[K Key, V any](ctx context.Context, a *Aggregator[K, V], o Aggrega
 		owner:   storerPrefix + randomID(),
 		turn:    make(chan struct{}, 1),
 		leaving: make(chan struct{}),
+		probing: probeSchedule{delay: probeDelay},
 	}
 	s.use.inside.Store(s.table != nil)
 
@@ -137,6 +141,9 @@ func (s *storer[K, V]) leaveOnce(ctx context.Context) (err error) {
 	if err = s.storeUntilConfirmed(ctx); err != nil {
 		err = fmt.Errorf("%w: the rows of %s are safe in the cluster, but not stored yet: %w",
 			ErrPending, s.cluster.schema.name, causeError{err})
+	} else if !s.start.done && s.start.failure != nil {
+		slog.Warn("phonond: the guard in phonond_aggregators could not be compared with the cluster, so a database "+
+			"that is behind would go unnoticed", "name", s.cluster.schema.name, "error", s.start.failure)
 	}
 	if s.process != nil {
 		s.process.Close(ctx) // if that fails, the session expires

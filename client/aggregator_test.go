@@ -26,7 +26,7 @@ type visit struct {
 }
 
 // table collects what aggregators store.
-type table[K client.Key] struct {
+type table[K comparable] struct {
 	mu   sync.Mutex
 	rows map[K]visit
 }

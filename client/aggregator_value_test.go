@@ -39,7 +39,7 @@ type (
 func dec(text string) client.Decimal { return must(client.ParseDecimal(text)) }
 
 // storeTyped stores what waits, and returns the rows.
-func storeTyped[K client.Key, V any](t *testing.T, c *client.Client, name string) (stored []client.Row[K, V]) {
+func storeTyped[K comparable, V any](t *testing.T, c *client.Client, name string) (stored []client.Row[K, V]) {
 	check(must(client.NewAggregator(t.Context(), c, name, client.AggregatorOptions[K, V]{
 		OnError: func(error) {},
 		StoreOnce: func(_ context.Context, _ string, rows []client.Row[K, V]) error {
@@ -51,7 +51,7 @@ func storeTyped[K client.Key, V any](t *testing.T, c *client.Client, name string
 }
 
 // wantCells checks the cells of a row in the cluster, and that a worker gets the same row back.
-func wantCells[K client.Key, V comparable](t *testing.T, key K, values V, keyCell, valueCell string) {
+func wantCells[K comparable, V comparable](t *testing.T, key K, values V, keyCell, valueCell string) {
 	t.Helper()
 	ctx, c, name := t.Context(), clientWith(t, client.Config{}), rand.Text()
 	a := must(client.NewAggregator(ctx, c, name, client.AggregatorOptions[K, V]{}))
@@ -122,7 +122,7 @@ func TestRowOfATypeThatTheWorkerLacksIsADeadLetter(t *testing.T) {
 }
 
 // addOnce returns the error of one event, and checks that nothing was added.
-func addOnce[K client.Key, V any](t *testing.T, key K, values V) error {
+func addOnce[K comparable, V any](t *testing.T, key K, values V) error {
 	ctx, c, name := t.Context(), clientWith(t, client.Config{}), rand.Text()
 	a := must(client.NewAggregator(ctx, c, name, client.AggregatorOptions[K, V]{}))
 	err := a.Add(ctx, key, values)
@@ -154,7 +154,7 @@ func TestAddRefusesWhatNoCellCanHold(t *testing.T) {
 	})
 }
 
-func create[K client.Key, V any](t *testing.T, o client.AggregatorOptions[K, V]) error {
+func create[K comparable, V any](t *testing.T, o client.AggregatorOptions[K, V]) error {
 	_, err := client.NewAggregator(t.Context(), clientWith(t, client.Config{}), rand.Text(), o)
 	return err
 }

@@ -61,7 +61,8 @@ func (a *rowsAttempt[K, V]) write(
 		if !a.use.reported.Swap(true) {
 			a.cluster.report(fmt.Errorf("the aggregator %s: %w", a.cluster.schema.name, errOutside))
 		}
-		if failure != nil { // each further call would count the other rows again
+		// Halving counts some rows again, but retrying the whole generation would do so without end.
+		if failure != nil && !concernsRow(failure) {
 			return true, nil, fmt.Errorf("%w; %w", failure, errOutside)
 		}
 	}

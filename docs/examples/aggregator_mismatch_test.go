@@ -129,8 +129,8 @@ func TestEmptiedDatabaseIsAWarningAndCanBeRebuilt(t *testing.T) {
 	d.wantViews(t, 15)
 }
 
-func TestStartCheckOfAHungDatabaseIsNoErrorOfClose(t *testing.T) {
-	d := newPostgres(t)
+func TestStartCheckOfAHungDatabaseIsOnlyAWarningOfClose(t *testing.T) {
+	d, l := newPostgres(t), captureLog(t)
 	check(t, d.read(t, 1))
 	tx, err := d.Begin()
 	check(t, err)
@@ -142,6 +142,7 @@ func TestStartCheckOfAHungDatabaseIsNoErrorOfClose(t *testing.T) {
 	if took := time.Since(began); took > client.DefaultStoreTimeout/2 {
 		t.Errorf("Close took %v", took)
 	}
+	check(t, equal(l.count("could not be compared"), 1))
 }
 
 func (d *database) deleteKeys(t *testing.T) {
@@ -207,6 +208,7 @@ func TestUserWithoutTheCheckStoresAndIsWarnedOfAGuardThatIsAhead(t *testing.T) {
 	check(t, a.AddFrom(ctx, "log", client.Offset(3), "/", count{1}))
 	check(t, a.Close(ctx))
 	check(t, equal(l.count("ahead of the cluster"), 1))
+	check(t, equal(l.count("grant +agg.check"), 1))
 
 	entries, err := admin.ACLLog(ctx, 100).Result()
 	check(t, err)

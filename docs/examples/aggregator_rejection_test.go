@@ -10,6 +10,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -207,5 +208,50 @@ func TestOutageDuringTheProbesMakesNoDeadLetter(t *testing.T) {
 		}
 		d.wantWaiting(t, 0, 0)
 		check(t, equal(fmt.Sprint(totals(t, d.DB)), "map[a:1 b:1]"))
+	}
+}
+
+func TestRowThatFailsOnlyForAMomentIsNoDeadLetter(t *testing.T) {
+	probeDelay = usualProbeDelay
+	defer func() { probeDelay = 0 }()
+	for _, every := range []time.Duration{time.Millisecond, time.Hour} { // in the background, and in Close
+		d := newPostgres(t)
+		known := sync.OnceValue(func() time.Time { return time.Now().Add(300 * time.Millisecond) })
+		w := d.start(t, every, func(ctx context.Context, tx *sql.Tx, rows []row) error {
+			if hasPage(rows, "new") && time.Now().Before(known()) {
+				return errors.New("no such page yet")
+			}
+			return d.store(ctx, tx, rows)
+		})
+		w.add("new", "old")
+		if every < time.Hour {
+			until(t, func() error { return equal(totals(t, d.DB)["old"], 1) })
+		}
+		check(t, w.Close(t.Context()))
+		check(t, equal(fmt.Sprint(totals(t, d.DB)), "map[new:1 old:1]"))
+	}
+}
+
+func TestRowMustFailAloneFourTimesToBeADeadLetter(t *testing.T) {
+	for failures, deadLetters := range map[int]int64{3: 0, 4: 1} {
+		d := newPostgres(t)
+		controlled, alone := false, 0
+		w := d.start(t, time.Hour, func(ctx context.Context, tx *sql.Tx, rows []row) error {
+			if !hasPage(rows, "odd") {
+				controlled = true
+			} else if controlled && len(rows) == 1 {
+				alone++
+			}
+			if hasPage(rows, "odd") && alone <= failures {
+				return errors.New("busy")
+			}
+			return d.store(ctx, tx, rows)
+		})
+		w.add("good", "odd")
+		if err := w.Close(t.Context()); err != nil {
+			wantError(t, err, client.ErrPending, "busy")
+			check(t, d.start(t, time.Hour, d.store).Close(t.Context()))
+		}
+		d.wantWaiting(t, 0, deadLetters)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -16,6 +17,7 @@ import (
 	"sync"
 	"testing"
 	"time"
+	_ "unsafe" // for go:linkname
 
 	_ "github.com/go-sql-driver/mysql"
 
@@ -28,6 +30,16 @@ type (
 	row       = client.Row[string, count]
 	storeFunc = func(context.Context, *sql.Tx, []row) error
 )
+
+// probeDelay is how long the client lets a generation fail before it probes. A new aggregator takes the current value.
+//
+//go:linkname probeDelay phonond/client.probeDelay
+var probeDelay time.Duration
+
+// usualProbeDelay is the client's own value. Only a test of the delay waits that long.
+var usualProbeDelay time.Duration
+
+func init() { usualProbeDelay, probeDelay = probeDelay, 0 }
 
 // database has the table views, and is written by an aggregator of its own.
 type database struct {
@@ -77,8 +89,11 @@ func (m *mariaDBServer) start() (err error) {
 	}
 	m.kill = func() { server.Kill() }
 	return proctest.Within(context.Background(), proctest.Timeout, func() error {
-		_, err := os.Stat(m.dir + "/s")
-		return err
+		conn, err := net.Dial("unix", m.dir+"/s") // the socket exists before the server listens
+		if err != nil {
+			return err
+		}
+		return conn.Close()
 	})
 }
 

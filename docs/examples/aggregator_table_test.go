@@ -41,12 +41,14 @@ func (d *database) text(t *testing.T, query string) (text string) {
 }
 
 // tabled is an aggregator with a table. By default that is totals, and rows are stored only by Close.
-type tabled[K client.Key, V any] struct {
+type tabled[K comparable, V any] struct {
 	*client.Aggregator[K, V]
 	t *testing.T
 }
 
-func startTable[K client.Key, V any](t *testing.T, d *database, change ...func(*client.AggregatorOptions[K, V])) tabled[K, V] {
+func startTable[K comparable, V any](
+	t *testing.T, d *database, change ...func(*client.AggregatorOptions[K, V]),
+) tabled[K, V] {
 	t.Helper()
 	o := client.AggregatorOptions[K, V]{
 		DB: d.DB, Table: "totals", Key: []string{"k"}, Every: time.Hour, TTL: time.Second, OnError: func(error) {},

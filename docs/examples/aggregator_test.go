@@ -116,7 +116,7 @@ func TestStoreThatUsesThePoolIsReportedOnce(t *testing.T) {
 	})
 }
 
-func TestStoreThatUsesThePoolIsNotBisected(t *testing.T) {
+func TestStoreThatUsesThePoolIsBisectedButNotProbed(t *testing.T) {
 	inEachDatabase(t, func(t *testing.T, d *database) {
 		pool := d.DB
 		if d.kind == "sqlite" {
@@ -128,9 +128,14 @@ func TestStoreThatUsesThePoolIsNotBisected(t *testing.T) {
 			return d.write(ctx, pool, rows)
 		})
 		w.add("/a", "/b", longPage)
-		wantError(t, w.Close(t.Context()), client.ErrPending, "through tx")
-		check(t, equal(smallest.Load(), 3))
-		d.wantWaiting(t, 3, 0)
+		if err := w.Close(t.Context()); d.kind == "sqlite" { // the pool finds the database locked
+			wantError(t, err, client.ErrPending, "through tx")
+			check(t, equal(smallest.Load(), 3))
+			d.wantWaiting(t, 3, 0)
+		} else {
+			check(t, errors.Join(err, equal(len(w.reported(client.ErrConfig)), 1)))
+			d.wantWaiting(t, 0, 1)
+		}
 	})
 }
 
