@@ -3,6 +3,7 @@
 import argparse
 import itertools
 import random
+import statistics
 import time
 import uuid
 from collections import Counter
@@ -13,28 +14,42 @@ import psycopg
 import redis
 
 parser = argparse.ArgumentParser(description=__doc__)
-parser.add_argument("-mode", choices=["aggregator", "upserts", "redis"])
+parser.add_argument("-mode", choices=["aggregator", "upserts", "redis", "get", "add", "store", "rowwise"],
+                    help="add does one half of aggregator, and store and rowwise the other")
 parser.add_argument("-addr", help="the host:port of a node, or of Redis")
 parser.add_argument("-database", help="the URL of PostgreSQL")
 parser.add_argument("-name", help="the name of the aggregator, or of Redis's hash")
 parser.add_argument("-keys", type=int, default=0, help="the number of keys; 0 gives each event a new one")
 parser.add_argument("-seconds", type=float, default=0, help="how long to count events")
+parser.add_argument("-events", type=int, default=0, help="how many events to count at least")
 parser.add_argument("-every", type=float, default=5, help="the interval, in seconds")
 options = parser.parse_args()
 
 BATCH, INPUT_EVENTS = 1000, 1 << 19
-UPSERT = """INSERT INTO totals SELECT * FROM unnest(%b::text[], %b::bigint[])
-ON CONFLICT (key) DO UPDATE SET n = totals.n + excluded.n"""
+ON_CONFLICT = " ON CONFLICT (key) DO UPDATE SET n = totals.n + excluded.n"
+UPSERT = "INSERT INTO totals SELECT unnest(%s::text::text[]), unnest(%s::text::bigint[])" + ON_CONFLICT
+UPSERT_ROW = "INSERT INTO totals VALUES (%(key)s, %(n)s)" + ON_CONFLICT
 ID = uuid.uuid4().hex[:6]
 
 Way = Tuple[Callable[[int, List[str]], None], Callable[[], None]]  # counts a batch of events, and finishes
 
 
+def store_rowwise(cursor: Any, rows: List[Dict[str, Any]]) -> None:
+    """The store that release 0.5.0 gave as its example."""
+    cursor.executemany(UPSERT_ROW, rows)
+
+
+def new_aggregator() -> phonond.Aggregator:
+    storing: Dict[str, Any] = {}
+    if options.mode != "add":
+        storing = {"store": store_rowwise} if options.mode == "rowwise" else {"table": "totals", "key": "key"}
+        storing["connect"] = lambda: psycopg.connect(options.database)
+    return phonond.Aggregator(
+        options.name, {"n": "sum"}, every=options.every, client=phonond.Client(options.addr), **storing)
+
+
 def via_aggregator() -> Way:
-    def store(cursor: Any, rows: List[Dict[str, Any]]) -> None:
-        cursor.execute(UPSERT, ([row["key"] for row in rows], [row["n"] for row in rows]))
-    views = phonond.Aggregator(options.name, {"n": "sum"}, connect=lambda: psycopg.connect(options.database),
-                               store=store, every=options.every, client=phonond.Client(options.addr))
+    views = new_aggregator()
 
     def count(first: int, keys: List[str]) -> None:
         for position, key in enumerate(keys, first):
@@ -43,8 +58,9 @@ def via_aggregator() -> Way:
 
 
 def write(db: Any, totals: Mapping[str, int]) -> None:
+    """Sends the arrays as text, as table does: psycopg takes longer to adapt lists. No key needs escapes."""
     keys = sorted(totals)
-    db.execute(UPSERT, (keys, [totals[key] for key in keys]))
+    db.execute(UPSERT, ('{"' + '","'.join(keys) + '"}', "{" + repr([totals[key] for key in keys])[1:-1] + "}"))
 
 
 def via_upserts() -> Way:
@@ -74,6 +90,29 @@ def via_redis() -> Way:
     return count, flush
 
 
+def compare_get() -> None:
+    """Reads a key that has both a row in the table and an unstored one, in the two ways by turns."""
+    options.every = 3600  # so that the second row stays unstored
+    with new_aggregator() as first:
+        first.add(ID, {"n": 1})
+    db, r = psycopg.connect(options.database, autocommit=True), redis.from_url("redis://" + options.addr)
+    r.set(ID, 1, ex=3600)
+    with new_aggregator() as views:
+        views.add(ID, {"n": 1})
+        ways: List[Callable[[], Any]] = [
+            lambda: views.get(ID)["n"],
+            lambda: int(r.get(ID)) + db.execute("SELECT n FROM totals WHERE key = %s", (ID,)).fetchone()[0]]
+        took: List[List[float]] = [[], []]
+        began = time.monotonic()
+        while time.monotonic() - began < options.seconds or len(took[0]) < max(options.events, 1):
+            for way, times in zip(ways, took):
+                start = time.perf_counter()
+                total = way()
+                times.append(time.perf_counter() - start)
+                assert total == 2, total
+    print(*(round(statistics.median(times) * 1e6) for times in took), flush=True)
+
+
 def main() -> None:
     events: List[str] = []
     if options.keys:
@@ -81,9 +120,11 @@ def main() -> None:
         events = random.choices([f"/page/{i}" for i in range(options.keys)], cum_weights=weights, k=INPUT_EVENTS)
     print("ready", flush=True)
     input()
+    if options.mode == "get":
+        return compare_get()
     began, n = time.monotonic(), 0
-    count, finish = {"aggregator": via_aggregator, "upserts": via_upserts, "redis": via_redis}[options.mode]()
-    while time.monotonic() - began < options.seconds:
+    count, finish = {"upserts": via_upserts, "redis": via_redis}.get(options.mode, via_aggregator)()
+    while time.monotonic() - began < options.seconds or n < options.events:
         at = n % (INPUT_EVENTS - BATCH)
         count(n, events[at:at + BATCH] or [f"{ID}{i}" for i in range(n, n + BATCH)])
         n += BATCH
