@@ -14,8 +14,8 @@ from ._internal.aggregation.cluster import Cluster
 from ._internal.aggregation.kinds import Seen
 from ._internal.aggregation.positions import Position, order_of, position_of
 from ._internal.aggregation.rows import MAX_INTEGER, SHORT, Row, Schema
-from ._internal.aggregation.sender import BATCH_BYTES, Sender
-from ._internal.aggregation.sources import Rows, Sources
+from ._internal.aggregation.sender import BATCH_BYTES, MAX_COUNT, Rows, Sender
+from ._internal.aggregation.sources import Sources
 from ._internal.aggregation.storer import Destination, Storer
 from ._internal.aggregation.table.layout import parse_options
 from ._internal.aggregation.table.totals import Totals
@@ -180,6 +180,26 @@ class Aggregator:
             ignored if it is counted already
         """
         schema = self._schema
+        # The usual event is a count that needs no conversion, no warning and no waiting. Calls would triple its cost.
+        if type(key) is str and type(values) is dict and len(values) == 1 and len(key) <= SHORT and schema.takes_text:
+            count = values.get(schema.counter)
+            forks.check()
+            sender = self._sender
+            waiting = len(sender.queue)
+            usual = waiting % WAKE_EVENTS and waiting < sender.capacity and not self._closed
+            if usual and type(count) is int and -MAX_COUNT < count < MAX_COUNT:
+                if source is None:
+                    if position is None:
+                        sender.queue.append((None, None, key, count))
+                        return sender.background.wake() if self._closed else None
+                elif (known := self._sources.get(source)) and known.last and type(position) is int:
+                    if known.counted < position <= MAX_INTEGER and known.chain.lost is None:  # type: ignore[operator]
+                        event = known.chain, position, key, count
+                        sender.queue.append(event)
+                        known.counted = position
+                        known.last = event
+                        return sender.background.wake() if self._closed else None
+
         fresh: Seen = set()
         row, size = schema.check(values, fresh)
         if type(key) is not str or len(key) > SHORT or not schema.takes_text:
@@ -233,10 +253,11 @@ class Aggregator:
     def _append_from(self, name: str, position: Any, rows: Rows, size: int) -> None:
         order = position if type(position) is int and 0 <= position <= MAX_INTEGER else order_of(position)
         source = self._sources.get(name) or self._sources.resume(name)
+        event = source.chain, order, size, rows
         if source.is_new(order, rows):
-            self._sender.queue.append((source.chain, order, size, rows))
+            self._sender.queue.append(event)
             source.counted = order
-        source.last = order, rows
+        source.last = event
 
     def _wait_for_room(self) -> None:
         end = now() + self.client.timeout

@@ -10,6 +10,7 @@ from zoneinfo import ZoneInfo
 
 import phonond
 import redis
+from phonond._internal.aggregation import sender
 from phonond._internal.transport.link import Link
 
 from .test_aggregator import AggregatorCase
@@ -40,6 +41,25 @@ class TypesTest(AggregatorCase):
         want = [("a", 9), ("a", 10), *keys[2:4], "one",
                 AWARE - timedelta(hours=2), AWARE - timedelta(hours=1), keys[-1]]
         self.assertEqual(repr(rows), repr([{"key": key, "n": 2} for key in want]))
+
+    def test_counts_and_other_events_of_several_sources_add_up(self) -> None:
+        """A count takes a shortcut whenever the queue is not empty, so the sender starts only at the end."""
+        values = [1, -3, 2 ** 40, 0.5, 7]
+        with mock.patch.object(sender, "BATCH_ROWS", 4), mock.patch.object(sender.Background, "start"):
+            views = self.adder()
+            for position in range(60):
+                for source in "a", "a", "b":  # the second is the same event again
+                    views.add(f"k{position % 6}", {"n": values[position % 5]}, source=source, position=position)
+                views.add(f"k{position % 6}", {"n": 1})
+            for position in range(60, 90):
+                views.add(f"k{position % 6}", {"n": 1}, source="a", position=position)
+            self.assertRaisesRegex(ValueError, "add_many", views.add, "k5", {"n": 2}, source="a", position=89)
+            self.assertRaisesRegex(ValueError, "needs a source", views.add, "k5", {"n": 1}, position=90)
+            self.assertRaisesRegex(TypeError, "not bool", views.add, "k5", {"n": True})
+        self.assertEqual((views.position("a"), views.position("b")), (89, 59))
+        views.close()
+        self.storer().close()
+        self.assertEqual(self.totals(), {f"k{i}": 4 * sum(values) + 15 for i in range(6)})
 
     def test_decimals_are_exact_in_any_context(self) -> None:
         fields = {"sum": "sum", "min": "min", "max": "max", "last": "last"}

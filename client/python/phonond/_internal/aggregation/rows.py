@@ -33,6 +33,8 @@ MAX_FIELDS = 255
 # Only longer keys and values are measured. The memory of shorter ones is bounded by their number.
 SHORT = 100
 
+_NO_FIELD: Any = object()
+
 # A key's part of a fixed size counts as this many bytes.
 _PART_SIZE = 16
 
@@ -106,8 +108,8 @@ class Schema:
         self._index = {field: i for i, field in enumerate(self.fields)}
         # The fields whose integers need no check of their kind.
         self._integers = {field: i for field, i in self._index.items() if self.operators[i] == "sum"}
-        # The most common aggregator is a single sum of integers, for which there are shortcuts.
-        self.counter = next(iter(self.fields)) if self.operators == ["sum"] else None
+        # The most common aggregator is a single sum of integers, for which add has a shortcut.
+        self.counter = next(iter(self.fields)) if self.operators == ["sum"] else _NO_FIELD
 
     def learn(self, fresh: Seen) -> None:
         self.kinds.learn(fresh)
@@ -183,10 +185,6 @@ class Schema:
 
     def merge(self, old: Values, new: Values) -> Optional[Values]:
         """Returns the merged values, or None if a sum overflows, or if racing threads have mixed kinds."""
-        if self.counter and type(old[0]) is int and type(new[0]) is int:
-            total = old[0] + new[0]
-            return (total,) if MIN_INTEGER <= total <= MAX_INTEGER else None
-
         merged = list(old)
         try:
             for i, value in enumerate(new):

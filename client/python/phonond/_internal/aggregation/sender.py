@@ -6,7 +6,7 @@ handler may add or flush at any time. All other state belongs to the sender's th
 
 import uuid
 from collections import deque
-from typing import Deque, Dict, List, Optional, Tuple, Union
+from typing import Any, Deque, Dict, List, Optional, Tuple, Union
 
 import redis
 
@@ -34,6 +34,9 @@ BATCH_ROWS, BATCH_CELLS, BATCH_BYTES = 16384, 100_000, 1 << 20
 # The sender holds about this many full batches, and the queue this many events or bytes. Then add waits.
 MAX_BATCHES = 8
 QUEUE_EVENTS, QUEUE_BYTES = 100_000, 8 << 20
+
+# Counts are smaller than this, so that their sum in one batch cannot overflow.
+MAX_COUNT = 1 << 20
 
 # One attempt sends about this many full batches, so that even a busy cluster answers it within the timeout.
 PIPELINED_BATCHES = 2
@@ -76,6 +79,7 @@ class Batch:
     def __init__(self, linger: float) -> None:
         self.rows: Dict[Key, Values] = {}
         self.overflowed: List[Tuple[Key, Values]] = []  # earlier rows, into which the next event did not fit
+        self.counts: Dict[str, int] = {}  # further rows, from the events that are counts
         self.size = 0
         self.due = now() + linger
         # These are set when the batch is sealed.
@@ -85,6 +89,9 @@ class Batch:
         self.position = b""
         self.doubtful_since: Optional[float] = None  # when it was first sent without a definite reply
         self.ended = 0  # its number among the batches that have ended
+
+    def open_rows(self) -> int:
+        return len(self.rows) + len(self.overflowed) + len(self.counts)
 
 
 class Flush:
@@ -96,8 +103,16 @@ class Flush:
         self.error: Optional[PhononError] = None
 
 
-# The chain (None for this process's writer), the position's order, the size of long cells, and the rows.
-Event = Tuple[Optional[Chain], Optional[int], int, Tuple[Tuple[Key, Values], ...]]
+Rows = Tuple[Tuple[Key, Values], ...]
+
+# The chain and the position's order, or twice None for this process's writer. Then the size of long cells and the rows,
+# or, in a count, a short key and an integer for the only field.
+Event = Tuple[Optional[Chain], Any, Any, Any]
+
+
+def rows_of(event: Event) -> Rows:
+    rows: Rows = ((event[2], (event[3],)),) if type(event[3]) is int else event[3]
+    return rows
 
 
 def _new_writer() -> Chain:
@@ -109,6 +124,7 @@ class Sender:
 
     def __init__(self, cluster: Cluster) -> None:
         self.queue: Deque[Union[Event, Flush]] = deque()
+        self.capacity = QUEUE_EVENTS
         self.queued_bytes = 0  # approximate, because threads race
         self.batch_rows = min(BATCH_ROWS, BATCH_CELLS // (1 + len(cluster.schema.fields)))
         self.failure: Optional[Exception] = None  # why the last attempt failed
@@ -125,7 +141,7 @@ class Sender:
         self._stopped = False
 
     def full(self) -> bool:
-        return len(self.queue) >= QUEUE_EVENTS or self.queued_bytes >= QUEUE_BYTES and bool(self.queue)
+        return len(self.queue) >= self.capacity or self.queued_bytes >= QUEUE_BYTES and bool(self.queue)
 
     def has_room(self, deadline: float) -> bool:
         """One check of a caller that waits for room. From the deadline on, it raises instead of returning False."""
@@ -198,8 +214,16 @@ class Sender:
         if self._full():
             return
 
-        for _ in range(len(queue)):
-            event = queue[0]  # it stays until it is in a batch, so that unsent never misses it
+        left = len(queue)
+        while left:
+            event = queue[0]  # it stays until its chain has a batch, so that unsent never misses it
+            if not isinstance(event, Flush) and type(event[3]) is int:
+                left -= self._take_counts(event[0], left)
+                if self._full():
+                    return
+                continue
+
+            left -= 1
             if isinstance(event, Flush):
                 self._begin_flush(event)
                 queue.popleft()
@@ -227,7 +251,7 @@ class Sender:
                     self._bytes += size
                 if order is not None:
                     chain.order = order
-                if grown and (len(combined) + len(batch.overflowed) >= self.batch_rows or batch.size >= BATCH_BYTES):
+                if grown and (batch.open_rows() >= self.batch_rows or batch.size >= BATCH_BYTES):
                     self._seal(chain)
 
             if size:
@@ -237,6 +261,42 @@ class Sender:
                 return
         if not queue:
             self.queued_bytes = 0
+
+    def _take_counts(self, source: Optional[Chain], most: int) -> int:
+        """Moves one chain's counts from the head of the queue into its batch, and returns how many: at least one."""
+        chain = source or self._writer
+        queue: Deque[Any] = self.queue
+        last: Any = chain.order
+        if chain.lost is not None or source and last is not None and queue[0][1] <= last:
+            queue.popleft()
+            return 1
+
+        batch = chain.open or self._open(chain)
+        counts = batch.counts
+        before = len(counts)
+        last = queue[0][1] - 1 if source else last
+        most = min(most, self.batch_rows - batch.open_rows())
+        for taken in range(most):
+            event = queue[0]
+            if type(event) is not tuple:
+                break
+            owner, order, key, count = event
+            if owner is not source or type(count) is not int:
+                break
+            if source:
+                if order <= last:
+                    break
+                last = order
+            counts[key] = counts.get(key, 0) + count
+            queue.popleft()
+        else:
+            taken = most
+
+        chain.order = last
+        self._rows += len(counts) - before
+        if batch.open_rows() >= self.batch_rows:
+            self._seal(chain)
+        return taken
 
     def _open(self, chain: Chain) -> Batch:
         self._chains[chain] = None
@@ -248,10 +308,13 @@ class Sender:
         assert batch is not None and chain.order is not None
         keys = [key for key, _ in batch.overflowed] + list(batch.rows)
         rows = [row for _, row in batch.overflowed] + list(batch.rows.values())
+        keys += batch.counts
+        rows += zip(batch.counts.values())
         batch.count = len(keys)
         batch.cells, batch.typed = self._cluster.schema.to_cells(keys, rows)
         batch.rows = {}
         batch.overflowed = []
+        batch.counts = {}
         if chain.kind == "WRITER":
             chain.order += 1
         batch.position = str(position_of(chain.order)).encode()

@@ -2,29 +2,26 @@
 
 import logging
 from contextlib import suppress
-from typing import Callable, Dict, List, Optional, Tuple
+from typing import Callable, Dict, List, Optional
 
 import redis
 
 from ...exceptions import NotAppliedError, PhononError, SourceLostError, UnknownOutcomeError
 from ..runtime.clock import Backoff, now
 from ..transport import replies
-from .cells import Key
 from .cluster import Cluster, is_reply
 from .positions import parse_position, position_of
-from .rows import MAX_INTEGER, Values, label
-from .sender import GROUP_ADVICE, Chain
+from .rows import MAX_INTEGER, label
+from .sender import GROUP_ADVICE, Chain, Event, Rows, rows_of
 
 logger = logging.getLogger("phonond")
-
-Rows = Tuple[Tuple[Key, Values], ...]
 
 
 class Source:
     def __init__(self, aggregator: str, chain: Chain) -> None:
         self.chain = chain
         self.counted = chain.order  # events up to this position are counted, or in the queue
-        self.last: Optional[Tuple[int, Rows]] = None  # the previous event
+        self.last: Optional[Event] = None  # the previous event
         self.located = False  # whether the application has asked for the position, or added an event
         self.contested = False  # whether the application has just resumed after a SourceLostError
         self.inherited = False  # whether only the parent process has used it
@@ -36,14 +33,14 @@ class Source:
             self.chain.told = True
             raise self.chain.lost.with_traceback(None)
 
-        if self.last is not None and order <= self.last[0]:
-            if (order, rows) == self.last:  # the same event again
+        if self.last is not None and order <= self.last[1]:
+            if order == self.last[1] and rows == rows_of(self.last):  # the same event again
                 return False
             advice = "To read the source again, as after a rebalance, call position first"
-            if order == self.last[0]:
+            if order == self.last[1]:
                 advice = "For an event with several keys, use add_many"
             raise ValueError(f"the positions of {self.chain.name.decode()} must increase, but {position_of(order)} "
-                             f"follows {position_of(self.last[0])}. {advice}")
+                             f"follows {position_of(self.last[1])}. {advice}")
 
         if self.counted is not None and (order > MAX_INTEGER) != (self.counted > MAX_INTEGER):
             raise ValueError(f"{self.chain.name.decode()} is at {position_of(self.counted)!r}, and "
