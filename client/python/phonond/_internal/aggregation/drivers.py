@@ -126,4 +126,6 @@ def _code(error: BaseException, dialect: str) -> Union[int, str, None]:
     state = getattr(error, "sqlstate", None) or getattr(error, "pgcode", None)
     if state is None and isinstance(details, dict):  # pg8000
         state = details.get("C")
+    elif state is None and len(error.args) > 2 and error.args[1] in ("ERROR", "FATAL"):  # pg8000 1.10, as in Debian 12
+        state = error.args[2]
     return state if isinstance(state, str) else None
