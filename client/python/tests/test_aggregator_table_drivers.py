@@ -121,6 +121,8 @@ class PostgresTest(Drivers, PostgresCase):
         }.items():
             with self.subTest(what):
                 self.meter(connect)
+        with psycopg.connect(**bouncer) as shared:
+            self.assertEqual(shared.execute("SELECT name FROM pg_prepared_statements").fetchall(), [])
         asyncio.run(self.meter_in_loop(lambda: psycopg.AsyncConnection.connect(**address)))
         asyncio.run(self.meter_with_asyncpg())
         for use_tz in "1", "":

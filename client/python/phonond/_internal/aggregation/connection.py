@@ -73,10 +73,6 @@ class Connection:
             self.driver = given
             self._take_from_pool(pool, managed)
 
-        # Behind PgBouncer, a prepared statement would stay on a server connection that other clients get.
-        if hasattr(self.driver, "prepare_threshold") and not self.borrowed:
-            self.driver.prepare_threshold = None
-
     def _enter(self, manager: Any) -> Any:
         for enter, leave in ("__enter__", "__exit__"), ("__aenter__", "__aexit__"):
             if hasattr(manager, enter):

@@ -41,9 +41,17 @@ class Session:
             self.dialect = dialect_of(self.driver)
             if reads:
                 self._leave_transactions()
+            # Behind PgBouncer, a prepared statement would stay on a server connection that other clients get.
+            if hasattr(self.connection, "prepare_threshold") and not self.owner.borrowed:
+                if not reads or not self._is_direct():
+                    self.connection.prepare_threshold = None
         except BaseException:
             self.close()
             raise
+
+    def _is_direct(self) -> bool:
+        """Whether psycopg is connected to PostgreSQL itself. A pooler reports a process id of its own making."""
+        return self.query("SELECT pg_backend_pid()") == [(self.connection.info.backend_pid,)]
 
     def _leave_transactions(self) -> None:
         """It commits, because connect may have changed settings. A pool gets its connection back as it was."""

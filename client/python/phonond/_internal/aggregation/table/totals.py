@@ -44,19 +44,22 @@ class Totals:
             try:
                 table = self._table = self._table or Table(read_layout(session, self._name, self._schema))
                 guard, stored = table.read(session, (self._cluster.client.db, self._schema.name), key)
+                self._check_behind(guard, lowest)  # in here, so that a connection to a former primary is replaced
                 return guard, self._merge(table, stored, [row[1:] for row in unstored if row[0] > guard], tags.decode())
             except BaseException:
                 self._table = None
                 raise
 
         guard, total = self._readers.run(read, loop)
+        if guard >= open_generation and guard >= self._ask(cell)[1]:
+            raise self._mismatch(f"was written by another cluster: this one has not stored its guard's {guard}")
+        return total
+
+    def _check_behind(self, guard: int, lowest: int) -> None:
         if guard < 0:
             raise self._mismatch(f"holds a part of generation {-guard}, because a store has committed too early")
         if guard < lowest:
             raise self._mismatch(f"is behind the cluster: its guard is at {guard}, but {lowest} was stored")
-        if guard >= open_generation and guard >= self._ask(cell)[1]:
-            raise self._mismatch(f"was written by another cluster: this one has not stored its guard's {guard}")
-        return total
 
     def _ask(self, cell: bytes) -> List[Any]:
         try:
