@@ -112,6 +112,11 @@ class EachDatabase:
         want = {**first, "n": 2 ** 62 + 1, "x": 2.5, "high": later, "what": "NULL", "never": None}
         self.assert_round_trip(key, [first, second], want, fields=fields, table="t", key=tuple("abcdef"))
 
+    def check_text_goes_into_columns_that_parse_it(self: Any) -> None:
+        self.anew(f"a {self.UUID}, b DATE, c BIGINT, d {self.TEXT}, v {self.TEXT}, UNIQUE (a, b, c, d)")
+        self.assert_round_trip((str(uuid.uuid4()), "2026-01-31", "-5", HOUR.date()), [{"v": 404}], {"v": "404"},
+                               fields={"v": "last"}, table="t", key=tuple("abcd"))
+
     def check_absent_field_leaves_its_column_alone(self: Any) -> None:
         self.anew("k BIGINT PRIMARY KEY, n BIGINT, m BIGINT, high BIGINT NOT NULL, low BIGINT NOT NULL DEFAULT 9")
         self.sql("INSERT INTO t VALUES (1, NULL, NULL, 5, 5), (3, 1, 1, 1, 1)")
@@ -343,6 +348,16 @@ class PostgresTest(Servers, PostgresCase):
             views.add("home", {"n": 1})
             self.assertEqual(views.get("home"), {"n": 2})
         self.assertEqual((self.totals(), self.errors), ({"home": 1}, []))
+
+    def check_get_leaves_a_connection_to_a_database_that_has_fallen_behind(self) -> None:
+        self.sql("CREATE SCHEMA former; CREATE TABLE former.counts (LIKE counts INCLUDING ALL)")
+        paths = ["public", "former"]
+        reader = self.table(store=False, connect=lambda: psycopg.connect(
+            **{**self.address, "options": "-c search_path=" + paths.pop()}))
+        self.assertIsNone(reader.get("home"))
+        with self.table() as views:
+            views.add("home", {"n": 1})
+        self.assertEqual(reader.get("home"), {"n": 1})
 
     def check_get_gives_up_on_a_database_that_does_not_answer(self) -> None:
         reader = self.table(store=False)

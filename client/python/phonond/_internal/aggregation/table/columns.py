@@ -27,7 +27,7 @@ _FITTING = {
 
 _INTEGER = re.compile(r"0|-?[1-9][0-9]{0,18}")
 _NUMBER = re.compile(r"\s*[-+]?(\d+\.?\d*|\.\d+)(e[-+]?\d+)?\s*", re.ASCII | re.IGNORECASE)
-_UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
+_DATE = re.compile(r"\d{4}-\d\d-\d\d", re.ASCII)
 
 
 def fitting_type(kind: str, dialect: str) -> str:
@@ -67,13 +67,17 @@ class Column:
     scale: Optional[int] = None  # the fractional digits of a decimal or a time, if they are limited
     cast: str = ""  # PostgreSQL's type without its limits, to which a cast would round or truncate
     collation: str = ""  # that of SQLite's unique key
-    is_key: bool = False
+    operator: Optional[str] = None  # None in the key
     django: bool = False
     zone: Any = None  # that of Django's times in the database, or None if they are naive
 
     @property
     def quoted(self) -> str:
         return quote(self.name, self.dialect)
+
+    @property
+    def is_key(self) -> bool:
+        return self.operator is None
 
     def write_all(self, values: Sequence[Any]) -> Sequence[Any]:
         """Like write, with shortcuts."""
@@ -95,8 +99,7 @@ class Column:
         elif kind is TEXT:
             written = self._write_text(value)
         elif kind is BYTES:
-            holds = self.type in (Type.BYTES, Type.ANY, Type.NUMERIC) or self._is_sqlite_text()
-            written = value if holds else None
+            written = value if self.type in (Type.BYTES, Type.ANY, Type.NUMERIC) else None
         elif kind is IDENTIFIER:
             written = self._write_uuid(value)
         else:
@@ -131,18 +134,18 @@ class Column:
             return float(value) if float(value) == value else None
         if self.type in (Type.ANY, Type.NUMERIC) or self.type is Type.INTEGER and type(value) is int:
             return value
-        return str(value) if self.type is Type.TEXT and self.is_key and type(value) is int else None
+        return str(value) if self.type is Type.TEXT and self.operator in (None, "last") else None
 
     def _write_text(self, text: str) -> Any:
-        if self.is_key and self.type in (Type.INTEGER, Type.NUMERIC) and _INTEGER.fullmatch(text):
+        if self.type in (Type.INTEGER, Type.DECIMAL, Type.NUMERIC) and _INTEGER.fullmatch(text):
             return int(text)
         if self.type is Type.NUMERIC:
             return None if _NUMBER.fullmatch(text) else text
-        if self.type is Type.UUID:
-            return text if _UUID.fullmatch(text) else None
+        if self.type is Type.DATE:
+            return text if _DATE.fullmatch(text) else None
         if self.type is Type.BYTES:
-            return text.encode() if self.is_key else None
-        return text if self.type in (Type.TEXT, Type.ANY, Type.OTHER) else None
+            return text.encode()
+        return text if self.type in (Type.TEXT, Type.ANY, Type.UUID, Type.OTHER) else None
 
     def _write_uuid(self, value: UUID) -> Any:
         if self.type is Type.BYTES and self.length == 16:
@@ -152,7 +155,7 @@ class Column:
         return str(value) if self.type in (Type.UUID, Type.TEXT, Type.ANY, Type.NUMERIC) else None
 
     def _write_date(self, value: date) -> Optional[str]:
-        return value.isoformat() if self.type is Type.DATE or self._is_sqlite_text() else None
+        return value.isoformat() if self.type in (Type.DATE, Type.TEXT, Type.ANY, Type.NUMERIC) else None
 
     def _write_time(self, time: datetime) -> Optional[str]:
         aware = time.tzinfo is not None
@@ -205,7 +208,7 @@ class Column:
         try:
             if self.type is Type.UUID or tag == "u":
                 return UUID(raw)
-            if self.type is Type.DATE or tag == "D" and self._is_sqlite_text():
+            if self.type is Type.DATE or tag == "D":
                 return date.fromisoformat(raw)
             if self.type in (Type.TIME, Type.INSTANT) or tag in ("t", "l") and self._is_sqlite_text():
                 return self._read_time(datetime.fromisoformat(raw), tag)

@@ -20,7 +20,6 @@ class Layout(NamedTuple):
     table: str  # its quoted name
     keys: List[Column]
     fields: List[Column]
-    operators: List[str]
 
 
 def parse_options(table: object, key: object) -> Tuple[Name, Tuple[str, ...]]:
@@ -72,7 +71,7 @@ class _Check:
             if not column.nullable and not column.has_default and column not in keys + fields:
                 raise self._error(f"has the column {column.quoted}, which is NOT NULL, but has no default and is no "
                                   "field", self._make_nullable(column))
-        return Layout(self._table, keys, fields, self._schema.operators)
+        return Layout(self._table, keys, fields)
 
     def _error(self, problem: str, statement: str) -> ConfigError:
         return ConfigError(f"the table {self._table} of {self._schema.name} {problem}. This would fit: {statement}")
@@ -95,7 +94,7 @@ class _Check:
         if not suits or column.cast.endswith("[]"):
             raise self._error(f"has the column {column.quoted} of type {column.declared}, which does not suit "
                               f"{operator or 'a key'}", self._change_type(name))
-        column.is_key = operator is None
+        column.operator = operator
         return column
 
     def _check_unique(self, keys: List[Column]) -> None:

@@ -46,7 +46,6 @@ class Table:
         self.keys = layout.keys
         self.fields = layout.fields
         self._name = layout.table
-        self._operators = layout.operators
         self._columns = self.keys + self.fields
         self._dialect = self.keys[0].dialect
         self._has_instants = any(column.type is Type.INSTANT for column in self._columns)
@@ -100,7 +99,7 @@ class Table:
                         self._upsert(session, list(zip(*rows)))
         except Exception as error:
             if self._dialect == SQLITE and str(error) == "integer overflow":
-                sums = [column.quoted for column, operator in zip(self.fields, self._operators) if operator == "sum"]
+                sums = [column.quoted for column in self.fields if column.operator == "sum"]
                 raise PermanentError(f"the sum in {' or '.join(sums)} exceeds 64 bits: use a larger unit") from error
             raise
 
@@ -116,8 +115,9 @@ class Table:
                 raise UnfitError(f"the key {key!r:.100} does not have the parts ({names}): give all workers one key")
         return list(zip(*keys))
 
-    def _merged(self, operator: str, old: str, new: str) -> str:
+    def _merged(self, column: Column, old: str, new: str) -> str:
         """Returns the column's new value. An absent value is NULL, or 0 for a sum, and changes nothing."""
+        operator = column.operator
         if operator == "last":
             return f"COALESCE({new}, {old})"
         if operator != "sum":
@@ -134,8 +134,8 @@ class Table:
         names = ", ".join(column.quoted for column in self._columns)
         old, new = ("{}", "VALUES({})") if self._dialect == MYSQL else ("t.{}", "excluded.{}")
         updates = ", ".join(
-            f"{column.quoted} = {self._merged(operator, old.format(column.quoted), new.format(column.quoted))}"
-            for column, operator in zip(self.fields, self._operators))
+            f"{column.quoted} = {self._merged(column, old.format(column.quoted), new.format(column.quoted))}"
+            for column in self.fields)
         conflict = f"ON CONFLICT ({', '.join(column.quoted for column in self.keys)}) DO UPDATE SET {updates}"
         row = f"({', '.join('?' * len(columns))})"
 
@@ -169,11 +169,11 @@ class Table:
 
         updates = []
         parameters: List[Any] = []
-        for column, operator, value in zip(self.fields, self._operators, row[len(self.keys):]):
+        for column, value in zip(self.fields, row[len(self.keys):]):
             new = self._parameter(column)
             if self._dialect == MYSQL and column.type is Type.DECIMAL:  # it would compute with text as a float
                 new = f"CAST(? AS DECIMAL(65, {column.scale}))"
-            merged = self._merged(operator, "t." + column.quoted, new)
+            merged = self._merged(column, "t." + column.quoted, new)
             updates.append(f"{column.quoted} = {merged}")
             parameters += [value] * (merged.count("?") - merged.count(column.quoted) * column.quoted.count("?"))
         session.execute(
@@ -191,7 +191,7 @@ class Table:
             return generation or 0, None
 
         for column, wanted, found in zip(self.keys, parts, row):
-            if column.type in (Type.TEXT, Type.ANY, Type.NUMERIC) and found != wanted:
+            if column.type in (Type.TEXT, Type.UUID, Type.ANY, Type.NUMERIC) and found != wanted:
                 raise ConfigError(
                     f"the table {self._name} has {found!r:.100} in place of the key {wanted!r:.100}, because the "
                     f"collation of {column.quoted} takes them as equal. A total would miss the unstored events of the "
