@@ -76,7 +76,7 @@ func openDatabase() (*sql.DB, error) {
 }
 
 // open completes the options with what all roles share.
-func open[K client.Key, V any](ctx context.Context, o client.AggregatorOptions[K, V]) *client.Aggregator[K, V] {
+func open[K comparable, V any](ctx context.Context, o client.AggregatorOptions[K, V]) *client.Aggregator[K, V] {
 	c, err := client.New(client.Config{Addrs: strings.Split(*addr, ",")})
 	check(err)
 	o.DB, err = openDatabase()
