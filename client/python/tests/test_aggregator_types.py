@@ -48,15 +48,15 @@ class TypesTest(AggregatorCase):
         with mock.patch.object(sender, "BATCH_ROWS", 4), mock.patch.object(sender.Background, "start"):
             views = self.adder()
             for position in range(60):
-                for source in "a", "a", "b":  # the second is the same event again
-                    views.add(f"k{position % 6}", {"n": values[position % 5]}, source=source, position=position)
+                for source, at in ("a", position), ("a", position), ("b", 100 + position):  # the second is a repetition
+                    views.add(f"k{position % 6}", {"n": values[position % 5]}, source=source, position=at)
                 views.add(f"k{position % 6}", {"n": 1})
             for position in range(60, 90):
                 views.add(f"k{position % 6}", {"n": 1}, source="a", position=position)
             self.assertRaisesRegex(ValueError, "add_many", views.add, "k5", {"n": 2}, source="a", position=89)
             self.assertRaisesRegex(ValueError, "needs a source", views.add, "k5", {"n": 1}, position=90)
             self.assertRaisesRegex(TypeError, "not bool", views.add, "k5", {"n": True})
-        self.assertEqual((views.position("a"), views.position("b")), (89, 59))
+        self.assertEqual((views.position("a"), views.position("b")), (89, 159))
         views.close()
         self.storer().close()
         self.assertEqual(self.totals(), {f"k{i}": 4 * sum(values) + 15 for i in range(6)})
