@@ -77,7 +77,7 @@ class DocsTest(Case):
 
     def count_growing_log(self, page: str, **env: str) -> str:
         """Returns what the last run prints."""
-        [block] = [block for block in code_blocks(page) if "Aggregator" in block]
+        [block] = [block for block in code_blocks(page) if 'Aggregator("views"' in block]
         block = block.replace("localhost:6379", nodes()[0]).replace('("views",', f'("{self.name}",')
         log = "/a\n/b\n/a\n/é\n".encode()
         for written in log[:-2], log:  # the first run ends within a character
@@ -116,6 +116,16 @@ class DocsTest(Case):
             self.assertEqual(self.count_growing_log("docs/aggregators.md", DSN=db.info.dsn), "{'n': 2}\n")
             rows = db.execute("SELECT * FROM views ORDER BY page").fetchall()
             self.assertEqual(rows, [("/a", 2), ("/b", 1), ("/é", 1)])
+
+    def test_meter_in_the_manual_stops_at_its_quota(self) -> None:
+        [block] = [block for block in code_blocks("docs/aggregators.md") if 'Aggregator("usage"' in block]
+        block = block.replace("localhost:6379", nodes()[0]).replace('("usage",', f'("{self.name}",')
+        with psycopg.connect(**start_postgres(self), autocommit=True) as db:
+            db.execute((EXAMPLES / "metering/schema.sql").read_text())
+            output = subprocess.check_output([sys.executable, "-c", block], timeout=TIMEOUT, text=True,
+                                             env={**os.environ, "PYTHONPATH": str(PACKAGE), "DSN": db.info.dsn})
+            self.assertEqual(output, block.rpartition("# ")[2])
+            self.assertEqual(db.execute("SELECT calls, cost::text FROM usage").fetchall(), [(3, "0.001200")])
 
     def test_example_counts_each_line_of_a_rotated_log_once(self) -> None:
         count = runpy.run_path(str(EXAMPLES / "python/rotating_log.py"))["count"]
