@@ -102,15 +102,25 @@ func (a *aggregatorCluster) callOptional(ctx context.Context, name string, args 
 	switch {
 	case errors.Is(err, ErrConfig): // the declaration has failed, not the command
 	case redis.HasErrorPrefix(err, "NOPERM"):
-		if _, known := a.forbidden.Swap(name, true); !known && name == "AGG.CHECK" {
-			slog.Warn("phonond: this user may not run AGG.CHECK, so a database that is behind the cluster would go "+
-				"unnoticed; grant +agg.check, and restart the process", "name", a.schema.name)
+		a.forbidden.Store(name, true)
+		if name == "AGG.CHECK" {
+			a.warnUnchecked()
 		}
 		return nil, nil
 	case needsUpgrade(err):
 		return nil, nil
 	}
 	return reply, err
+}
+
+// warnedUnchecked has the names of the aggregators for which this process has logged that AGG.CHECK is forbidden.
+var warnedUnchecked sync.Map
+
+func (a *aggregatorCluster) warnUnchecked() {
+	if _, warned := warnedUnchecked.Swap(a.schema.name, true); !warned {
+		slog.Warn("phonond: this user may not run AGG.CHECK, so a database that is behind the cluster would go "+
+			"unnoticed; grant +agg.check, and restart the process", "name", a.schema.name)
+	}
 }
 
 // position returns a source's position, and its cell.
