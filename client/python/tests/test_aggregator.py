@@ -17,7 +17,7 @@ import aiosqlite
 import phonond
 import phonond.asyncio
 import redis
-from phonond._internal.aggregation import sender
+from phonond._internal.aggregation import sender, writer
 from phonond._internal.sessions import exits
 from phonond._internal.transport import replies
 from phonond._internal.transport.link import Link
@@ -36,6 +36,9 @@ class AggregatorCase(Case):
         self.sql("CREATE TABLE views (page PRIMARY KEY CHECK (page <> 'bad'), n INTEGER)")
         self.errors: List[Exception] = []
         self.writes: Counter[Any] = Counter()
+        self.no_probe_delay = mock.patch.object(writer, "PROBE_DELAY", 0.0)
+        self.no_probe_delay.start()
+        self.addCleanup(self.no_probe_delay.stop)
 
     def connect(self) -> sqlite3.Connection:
         return sqlite3.connect(self.path, timeout=60)

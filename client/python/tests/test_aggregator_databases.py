@@ -211,6 +211,26 @@ class DatabasesTest(AggregatorCase):
         self.storer(connect=as_app, store=lambda cursor, rows: cursor.executemany(POSTGRES_UPSERT, rows)).close()
         self.assertEqual((self.totals(), len(self.records("dead"))), ({"ann": 1, "bob": 1}, 1))
 
+    def test_rejected_row_of_a_store_that_writes_outside_ends_its_generation(self) -> None:
+        address = self.postgres()
+
+        def store(_: Any, rows: List[Any]) -> None:
+            with psycopg.connect(**address, autocommit=True) as other:
+                for row in rows:
+                    other.execute(POSTGRES_UPSERT, row)
+        with self.storer(connect=lambda: psycopg.connect(**address), store=store) as views:
+            views.add_many((key, {"n": 1}) for key in ("a", "b", "far too long", "z"))
+        self.assertEqual((self.totals().keys(), len(self.records("dead"))), ({"a", "b", "z"}, 1))
+        self.assertEqual(list(map(type, self.errors)), [phonond.ConfigError, phonond.DeadLetterError])
+
+    def test_store_is_trusted_if_the_user_may_not_read_pg_locks(self) -> None:
+        address = self.postgres()
+        self.sql("""CREATE ROLE app LOGIN; GRANT ALL ON views TO app; GRANT ALL ON SCHEMA public TO app;
+            REVOKE SELECT ON pg_locks FROM PUBLIC""")
+        self.count(["ann"], lambda: psycopg.connect(**{**address, "user": "app"}),
+                   lambda cursor, rows: cursor.connection.cursor().executemany(POSTGRES_UPSERT, rows))
+        self.assertEqual(self.totals(), {"ann": 1})
+
     def test_django_orm_runs_in_the_guards_transaction(self) -> None:
         address = self.postgres()
         for engine, where in ("postgresql", address["host"]), ("sqlite3", self.path):

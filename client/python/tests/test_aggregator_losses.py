@@ -14,7 +14,7 @@ from unittest import mock
 import phonond
 import phonond.asyncio
 import redis
-from phonond._internal.aggregation import storer
+from phonond._internal.aggregation import sources, storer
 from phonond._internal.aggregation.cluster import Cluster
 
 from .harness import TIMEOUT, Proxy, nodes, until
@@ -101,7 +101,7 @@ class GuardTest(LossCase):
         self.assertIn(f"phononctl records resolve {self.name} --replay", warning)
         self.assertEqual(self.totals(), {"home": 20})
 
-    def test_start_check_that_fails_or_hangs_is_no_error(self) -> None:
+    def test_start_check_that_fails_or_hangs_is_only_a_warning(self) -> None:
         self.count(1)
         release = threading.Event()
         self.addCleanup(release.set)
@@ -109,6 +109,9 @@ class GuardTest(LossCase):
         with mock.patch.object(storer, "CHECK_TIME", 0.1):
             self.storer(connect=release.wait, store_timeout=10 * TIMEOUT).close(TIMEOUT)
         self.assertEqual(self.errors, [])
+        failed, hung = self.warnings
+        self.assertRegex(failed, "could not be compared.*unable to open")
+        self.assertRegex(hung, "could not be compared.*in time")
 
     def test_cluster_that_cannot_check_the_guard_stores_as_before(self) -> None:
         send = Cluster.pipeline
@@ -125,6 +128,9 @@ class GuardTest(LossCase):
         with mock.patch.object(Cluster, "pipeline", refusing(redis.exceptions.NoPermissionError("no permissions"))):
             self.count(10)
         self.assertEqual(sorted(refused), ["AGG.CHECK", "AGG.INCARNATION"])
+        with mock.patch.object(Cluster, "pipeline", refusing(redis.exceptions.NoPermissionError("no permissions"))):
+            self.count(11)
+        self.assertIn("Grant +agg.check", self.warnings.pop())
         with mock.patch.object(Cluster, "pipeline", refusing(redis.ResponseError("unknown command"))):
             self.count(20)
             self.assertEqual((self.totals(), self.warnings), ({"home": 20}, []))
@@ -155,6 +161,35 @@ class SourcesTest(LossCase):
         views.flush()
         self.delete_aggregator()
         self.assertRaisesRegex(phonond.SourceLostError, "at 9, not at 19", views.close)
+
+    def test_flushed_reader_does_not_wait_for_a_cluster_that_hangs(self) -> None:
+        self.count(1)
+        proxy = Proxy(nodes()[0])
+        self.addCleanup(proxy.close)
+        client = phonond.Client(proxy.address, db=1, connect_timeout=TIMEOUT, reply_timeout=TIMEOUT, timeout=TIMEOUT)
+        self.addCleanup(client.close)
+        self.addCleanup(proxy.resume)
+        began = time.monotonic()
+        with mock.patch.object(sources, "CONTACT_TIME", 0.1), self.adder(client=client) as views:
+            self.read(views, 2)
+            views.position("log")
+            proxy.hang()
+            views.flush()
+        self.assertLess(time.monotonic() - began, TIMEOUT / 2)
+        [warning] = self.warnings
+        self.assertIn("deleted or replayed", warning)
+
+    def test_first_incarnation_after_an_upgrade_is_no_change(self) -> None:
+        self.count(1)
+        with self.adder() as views:
+            with mock.patch.object(Cluster, "call_if_supported", return_value=None):
+                self.read(views, 2)
+                views.flush()
+            self.client.execute("AGG.FORGET", self.name, "log")
+            views.flush()
+            self.client.execute("AGG.RESOLVE", self.name, "REPLAY")
+            self.storer().close()
+            self.assertRaises(phonond.SourceLostError, views.flush)
 
     def test_loss_of_stored_events_is_no_error(self) -> None:
         self.count(10)

@@ -1,6 +1,8 @@
 """Tests that a row which the database rejects stops no other, whatever the error."""
 
 import sqlite3
+import time
+from contextlib import suppress
 from typing import Any, List
 
 import phonond
@@ -68,6 +70,41 @@ class RejectionsTest(AggregatorCase):
             self.store(cursor, rows)
         self.assertRaisesRegex(phonond.PendingError, "broken", self.count, "a", "b", store=store)
         self.assertEqual((self.totals(), self.dead()), ({}, []))
+
+    def test_row_that_fails_only_for_a_moment_is_no_dead_letter(self) -> None:
+        self.no_probe_delay.stop()
+        calls: List[float] = []
+
+        def store(cursor: Any, rows: List[Any]) -> None:
+            calls.append(time.monotonic())
+            (self.refuse_odd if calls[-1] < calls[0] + 0.3 else self.store)(cursor, rows)
+        with self.storer(store=store, every=0.01) as views:
+            views.add_many((key, {"n": 1}) for key in ("home", "odd"))
+            until(self.totals)
+        calls.clear()
+        self.count("home", "odd", store=store)  # in close
+        self.assertEqual((self.totals(), self.dead()), ({"home": 2, "odd": 2}, []))
+
+    def test_close_retries_only_within_its_timeout(self) -> None:
+        self.no_probe_delay.stop()
+        views = self.storer(store=self.refuse_odd)
+        views.add_many((key, {"n": 1}) for key in ("home", "odd"))
+        views.flush()
+        self.assertRaises(phonond.PendingError, views.close, 1)
+        self.assertEqual((self.totals(), self.dead()), ({}, []))
+
+    def test_row_must_fail_alone_four_times_to_be_a_dead_letter(self) -> None:
+        def store(cursor: Any, rows: List[Any]) -> None:
+            keys = [row["key"] for row in rows]
+            if keys == ["home"] or probes:  # from the control on
+                probes.append(keys)
+            (self.refuse_odd if probes.count(["odd"]) <= failures else self.store)(cursor, rows)
+        for failures, dead in (3, []), (4, [b"odd"]):
+            probes: List[List[str]] = []
+            with suppress(phonond.PendingError):
+                self.count("home", "odd", store=store)
+            self.count()
+            self.assertEqual(self.dead(), dead)
 
     def test_transient_error_makes_no_dead_letter(self) -> None:
         for error in TimeoutError("slow"), sqlite3.OperationalError("database or disk is full"):

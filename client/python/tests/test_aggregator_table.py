@@ -316,7 +316,8 @@ class PostgresCase(TableCase):
 
 class PostgresTest(Servers, PostgresCase):
     SCHEMA, CASELESS, CLOSED = "public", "k citext PRIMARY KEY", psycopg.OperationalError
-    UNSUITABLE = [("k bigint, n bigint, EXCLUDE (k WITH =)", "no unique key")]
+    UNSUITABLE = [("k bigint, n bigint, EXCLUDE (k WITH =)", "no unique key"),
+                  ("k bigint PRIMARY KEY, n real", "too few digits.* TYPE double precision")]
     REFUSED = [
         ("k bigint PRIMARY KEY, v numeric(10, 2)", 1, Decimal("0.004"), "0.004 without rounding", "sum"),
         ("k bigint PRIMARY KEY, v timestamptz", 1, datetime(2026, 1, 1), "cannot hold a naive time", "max"),
@@ -371,7 +372,9 @@ class PostgresTest(Servers, PostgresCase):
 class MariadbTest(Servers, TableCase):
     TEXT, BYTES, UUID, AWARE, NAIVE = "VARCHAR(40)", "VARBINARY(9)", "CHAR(36)", "TIMESTAMP(6) NULL", "DATETIME(6)"
     SCHEMA, CASELESS, CLOSED = "test", "k VARCHAR(9) PRIMARY KEY", pymysql.InterfaceError
-    UNSUITABLE = [("k BIGINT PRIMARY KEY, n BIGINT UNIQUE", "another unique key, `n`")]
+    UNSUITABLE = [("k BIGINT PRIMARY KEY, n BIGINT UNIQUE", "another unique key, `n`"),
+                  ("k BIGINT PRIMARY KEY, n FLOAT", "too few digits"),
+                  ("k BIGINT PRIMARY KEY, n DOUBLE(10, 2)", "too few digits")]
     REFUSED = [
         ("k BIGINT PRIMARY KEY, v DECIMAL(10, 2)", 1, Decimal("0.004"), "0.004 without rounding", "sum"),
         ("k DATETIME PRIMARY KEY, v BIGINT", HOUR.replace(microsecond=1), 1, "without rounding"),

@@ -18,6 +18,9 @@ logger = logging.getLogger("phonond")
 # How long a process that starts or exits waits for a node to answer at all, in seconds.
 CONTACT_TIME = 1.0
 
+# The names of the aggregators for which this process has logged that AGG.CHECK is forbidden.
+_warned_unchecked: Set[str] = set()
+
 
 def is_reply(error: object, prefix: str) -> bool:
     return isinstance(error, redis.ResponseError) and str(error).startswith(prefix)
@@ -46,6 +49,11 @@ class Cluster:
         # Whether the database may be ahead of a cluster that does not know the aggregator, so that it has to confirm
         # the sources' positions.
         self._confirm = stores
+
+    @property
+    def forgotten(self) -> bool:
+        """Whether the cluster has said that it has lost the aggregator, which is not declared again yet."""
+        return self.reached and not self._declared
 
     def declare_promptly(self) -> None:
         """Like declare, but does not wait for a cluster that is down. It uses a thread: DNS has no timeout."""
@@ -118,6 +126,11 @@ class Cluster:
                 raise
             if isinstance(error, redis.exceptions.NoPermissionError):
                 self._forbidden.add(name)
+                if name == "AGG.CHECK" and self.schema.name not in _warned_unchecked:
+                    _warned_unchecked.add(self.schema.name)
+                    logger.warning(
+                        "this user may not run AGG.CHECK, so it would go unnoticed if the database of the aggregator "
+                        "%s is behind the cluster. Grant +agg.check, and restart the process", self.schema.name)
             return None
 
     def report(self, error: Exception) -> None:

@@ -2,14 +2,16 @@
 
 import logging
 from contextlib import suppress
-from typing import Callable, Dict, List, Optional
+from typing import Callable, Dict, List, Optional, Union
 
 import redis
 
 from ...exceptions import NotAppliedError, PhononError, SourceLostError, UnknownOutcomeError
+from ..runtime.background import start_thread
+from ..runtime.claims import Latch
 from ..runtime.clock import Backoff, now
 from ..transport import replies
-from .cluster import Cluster, is_reply
+from .cluster import CONTACT_TIME, Cluster, is_reply
 from .positions import parse_position, position_of
 from .rows import MAX_INTEGER, label
 from .sender import GROUP_ADVICE, Chain, Event, Rows, rows_of
@@ -77,6 +79,8 @@ class Sources(Dict[str, Source]):
         self._cluster = cluster
         self._failure = failure
         self._incarnation: Optional[int] = None  # one from before the positions were read, if the cluster tells it
+        self._changed = False  # whether the incarnation has changed, and the sources have not been compared since
+        self._unchecked = False  # whether the cluster has not answered the last check
 
     def inherit(self) -> None:
         """After a fork: a child continues a source only from where the parent's events end."""
@@ -127,15 +131,63 @@ class Sources(Dict[str, Source]):
 
         if not chains:
             return
-        incarnation = self._cluster.call_if_supported("AGG.INCARNATION", within=left())
+        incarnation = self._current_incarnation(left)
+        if self._incarnation is None:  # the first one after an upgrade of the cluster is no change
+            self._incarnation = incarnation
         if incarnation is None or incarnation == self._incarnation:
             return
+        self._changed = True
         for chain in chains:
             acknowledged = parse_position(chain.acknowledged)  # read first, because the sender may advance both
             cell = self._read_position(chain.name, left())
             if chain.lost is None and (not cell or parse_position(cell) < acknowledged):
                 chain.lose(self._cluster.schema.name, cell)
         self._incarnation = incarnation
+        self._changed = False
+
+    def _current_incarnation(self, left: Callable[[], float]) -> Optional[int]:
+        """The events are durable, so an outage is no error, unless the aggregator is known to have changed."""
+        if not self._changed:
+            try:
+                return self._ask_promptly(min(left(), CONTACT_TIME))
+            except (NotAppliedError, UnknownOutcomeError, redis.ResponseError) as error:
+                if self._cluster.forgotten:
+                    return self._ask(left())
+                if isinstance(error, redis.ResponseError):
+                    raise
+                if not self._unchecked:
+                    logger.warning(
+                        "the events of the aggregator %s are flushed, but the cluster does not answer whether it was "
+                        "deleted or replayed since: %s", self._cluster.schema.name, error)
+                self._unchecked = True
+                return None
+        return self._ask(left())
+
+    def _ask(self, within: float) -> Optional[int]:
+        incarnation: Optional[int] = self._cluster.call_if_supported("AGG.INCARNATION", within=within)
+        self._unchecked = False
+        return incarnation
+
+    def _ask_promptly(self, within: float) -> Optional[int]:
+        """Uses a thread, because within limits only the retries, and not the wait for a node that hangs."""
+        ended = Latch()
+        outcome: List[Union[int, None, Exception]] = []
+
+        def run() -> None:
+            try:
+                outcome.append(self._ask(within))
+            except Exception as error:
+                outcome.append(error)
+            finally:
+                ended.set()
+
+        if not start_thread("aggregator incarnation", run):
+            run()
+        if not ended.wait(CONTACT_TIME):
+            raise UnknownOutcomeError("no node has answered in time")
+        if isinstance(outcome[0], Exception):
+            raise outcome[0]
+        return outcome[0]
 
     def _read_position(self, name: bytes, within: float) -> bytes:
         """Returns a source's position in the cluster, which is empty for a new source."""

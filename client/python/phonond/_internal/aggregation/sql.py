@@ -234,9 +234,18 @@ class Transaction:
             return is_named(failure, "DatabaseError")
         try:
             if self._dialect == POSTGRES:
-                return bool(self._session.query(_TRANSACTION_IDS)[0][0] > 1)
+                return self._has_written()
             return self._statements() > statements + 1
         except Exception:  # a statement of store has aborted the transaction
+            return True
+
+    def _has_written(self) -> bool:
+        """If the user may not ask PostgreSQL, store is trusted. The savepoint ends with the one around store."""
+        self._session.execute("SAVEPOINT phonond_locks")
+        try:
+            return bool(self._session.query(_TRANSACTION_IDS)[0][0] > 1)
+        except Exception:
+            self._session.execute("ROLLBACK TO SAVEPOINT phonond_locks")
             return True
 
     def rehearse(self, write: Callable[[], Optional[Exception]]) -> Optional[Exception]:

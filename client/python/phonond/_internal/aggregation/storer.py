@@ -70,6 +70,7 @@ class Storer:
         self._guard = Guard(cluster, required=not callable(destination.target))
         self._history = History(cluster)
         self._check_at = 0.0  # when the start check is due. It is 0 before the first, and infinite during one
+        self._check_failure = "the database has not answered in time"  # why the start check has not succeeded
         self._unsuitable = ""  # what the start check has reported about the table
         self._process = "aggregator/" + uuid.uuid4().hex  # a full cluster still opens a session with such a name
         self._session = Session(cluster.client, self._process, destination.ttl, cluster.schema.name, None, None)
@@ -110,6 +111,10 @@ class Storer:
         finally:
             self._storing.release()
             self._session.close()
+        if self._check_at and not self._guard.checked:
+            logger.warning(
+                "the guard of the aggregator %s could not be compared with the cluster, so a database that is behind "
+                "would go unnoticed: %s", self._cluster.schema.name, self._check_failure)
 
     def _store_rest(self, end: float, patient: bool) -> None:
         last = 0
@@ -200,6 +205,7 @@ class Storer:
                     with self._destination.transaction(self._cluster, wait) as transaction:
                         self._guard.check_at_start(abs(transaction.begin()))
             except BaseException as error:  # no rows depend on it, and their attempts report the cause
+                self._check_failure = f"{type(error).__name__}: {error}"
                 logger.info("cannot check the guard of the aggregator %s: %r", self._cluster.schema.name, error)
                 if isinstance(error, ConfigError) and not callable(self._destination.target):
                     self._report_unsuitable(error)
@@ -222,6 +228,7 @@ class Storer:
         """Stores a claimed generation, in a thread of its own, because a call of a driver cannot be cancelled."""
         attempt = _Attempt(self._cluster, self._destination, self._guard, self._history, claim, self._loop())
         attempt.is_last = self._leaving
+        attempt.end = end
         if not start_thread("aggregator store", attempt.run):
             attempt.run()
 
@@ -249,6 +256,7 @@ class _Attempt:
     ) -> None:
         self.claim = claim
         self.is_last = False
+        self.end = float("inf")
         self.ended = Latch()
         self.error: Optional[BaseException] = None
         self.deadline = now() + destination.timeout
@@ -321,6 +329,13 @@ class _Attempt:
         if self.error is not None:
             raise self.error
         self.deadline = now() + self._destination.timeout
+
+    def pause(self, seconds: float) -> bool:
+        if not self.is_last or now() + seconds + LEAVE_INTERVAL >= self.end:
+            return False
+        self.deadline = now() + seconds + self._destination.timeout
+        time.sleep(seconds)
+        return True
 
     def reject(self, rejections: Rejections) -> None:
         if rejections:

@@ -10,7 +10,7 @@ from typing import Any, Callable, Dict, Iterator, List, Optional, Protocol, Tupl
 from ...exceptions import ConfigError
 from ..runtime.clock import now
 from .cluster import Cluster
-from .drivers import is_named, unwrapped
+from .drivers import unwrapped
 from .guard import Claim, Guard
 from .rows import Page, in_key_order
 from .sql import Transaction, UnexplainedError
@@ -20,6 +20,15 @@ CONTROLS, OWN_CONTROLS = 8, 5
 
 # How long there are no probes after some that explained nothing, in seconds. The pause doubles.
 FIRST_PAUSE, LONGEST_PAUSE = 1.0, 30.0
+
+# How long a generation must have kept failing before it is probed, in seconds, because a row may fail only for a
+# moment, as when store looks up something that is about to be created. Meanwhile, close retries after each pause.
+PROBE_DELAY, RETRY_PAUSE = 3.0, 0.5
+
+# A row is at fault if it fails alone this many times, each followed by a success of the control. Once an attempt has
+# found MANY_CULPRITS, chance is an unlikely cause, and fewer times suffice.
+CONFIRMATIONS, BRIEF_CONFIRMATIONS = 4, 2
+MANY_CULPRITS = 8
 
 Rejections = List[Tuple[bytes, Exception]]
 
@@ -34,6 +43,9 @@ class Attempt(Protocol):
     def renew(self) -> None:
         """Gives the next call of store its time, or raises if the attempt has been abandoned."""
 
+    def pause(self, seconds: float) -> bool:
+        """Sleeps before a retry. It returns False instead if a later attempt will retry, or if close has no time."""
+
 
 class History:
     """What one process has seen of store."""
@@ -43,6 +55,8 @@ class History:
         self._pause = FIRST_PAUSE
         self._cluster = cluster
         self._inside = self._outside = False
+        self._failing = 0  # the generation that fails
+        self._failing_since = 0.0
 
     def writes_outside(self) -> bool:
         """Whether a rollback cannot undo store. One that has ever used the transaction may just be skipping rows."""
@@ -59,11 +73,19 @@ class History:
             f"{self._cluster.schema.name}, and counts again in each retry. Write through the cursor, or, for Django's "
             "ORM, let connect return Django's connection"))
 
+    def note_failure(self, generation: int) -> float:
+        """Returns how much longer the generation must fail before it is probed."""
+        if generation != self._failing:
+            self._failing = generation
+            self._failing_since = now()
+        return self._failing_since + PROBE_DELAY - now()
+
     def note_futile_probes(self) -> None:
         self.probe_at = now() + self._pause
         self._pause = min(2 * self._pause, LONGEST_PAUSE)
 
     def note_stored(self) -> None:
+        self._failing = 0
         self.probe_at = 0.0
         self._pause = FIRST_PAUSE
 
@@ -96,13 +118,16 @@ class Writer:
         return self._transaction.positions
 
     def _store_all(self) -> None:
-        """Repeats a failed transaction once. Then it goes on for as long as probes find further rows at fault."""
+        """Once the generation has kept failing, it goes on for as long as probes find further rows at fault."""
         repeated = False
         while (error := self._commit()) is not None:
             paused = now() < self._history.probe_at and not self._attempt.is_last
             if paused or self._history.writes_outside():
                 raise error
-            if repeated and not self._find_culprits():
+            if (wait := self._history.note_failure(self._attempt.claim.oldest)) > 0:
+                if not self._attempt.pause(min(wait, RETRY_PAUSE)):
+                    raise error
+            elif repeated and not self._find_culprits():
                 self._history.note_futile_probes()
                 raise error
             repeated = True
@@ -129,7 +154,7 @@ class Writer:
         try:
             for page in self._attempt.pages():
                 rejections = [(row[0], self._culprits[row[0]]) for row in page if row[0] in self._culprits]
-                rejections += bisect(self._without_culprits(page), lambda rows, _: self._write_or_reject(rows))
+                rejections += bisect(self._without_culprits(page), lambda rows, _: self._write(rows))
                 self._attempt.reject(rejections)  # after the commit, a retry would skip them
             self._transaction.commit(self._attempt.claim.fence, self._attempt.claim.positions)
         except UnexplainedError as failure:
@@ -139,14 +164,6 @@ class Writer:
 
     def _without_culprits(self, page: Page) -> Page:
         return in_key_order([row for row in page if row[0] not in self._culprits] if self._culprits else page)
-
-    def _write_or_reject(self, rows: Page) -> Optional[Exception]:
-        """Only a driver's error shows that another connection has written. store may check its rows beforehand."""
-        rejection = self._write(rows)
-        from_driver = rejection is not None and is_named(unwrapped(rejection), "Error")
-        if rejection is not None and from_driver and len(rows) > 1 and self._history.writes_outside():
-            raise rejection
-        return rejection
 
     def _write(self, rows: Page) -> Optional[Exception]:
         self._attempt.renew()
@@ -166,15 +183,27 @@ class Writer:
 
         def probe(rows: Page, _: str) -> Optional[Exception]:
             error = self._probe(rows)
-            if error is not None and len(rows) == 1 and (general := self._probe(control)) is not None:
-                self._history.note_futile_probes()
-                raise general
+            if error is not None and len(rows) == 1 and self._confirm(rows, control):
+                self._culprits[rows[0][0]] = error
             return error
 
         known = len(self._culprits)
         for page in self._attempt.pages():
-            self._culprits.update(bisect(self._without_culprits(page), probe))
+            bisect(self._without_culprits(page), probe)
         return len(self._culprits) > known
+
+    def _confirm(self, row: Page, control: Page) -> bool:
+        """Whether a row that has just failed alone goes on failing while the control succeeds.
+
+        Neither an outage nor a store that fails at random is likely to do that.
+        """
+        for failures in range(CONFIRMATIONS if len(self._culprits) < MANY_CULPRITS else BRIEF_CONFIRMATIONS):
+            if failures and self._probe(row) is None:
+                return False
+            if (general := self._probe(control)) is not None:
+                self._history.note_futile_probes()
+                raise general
+        return True
 
     def _find_control(self) -> Page:
         """Returns one row that store writes without an error, or none."""

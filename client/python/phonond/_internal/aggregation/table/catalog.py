@@ -47,7 +47,7 @@ _POSTGRES_KEYS = """
     WHERE i.indrelid = to_regclass(?::text) AND i.indisunique AND i.indimmediate AND i.indisvalid
         AND i.indpred IS NULL AND i.indexprs IS NULL"""
 _POSTGRES_TYPES = {
-    **dict.fromkeys(("int2", "int4", "int8"), Type.INTEGER), **dict.fromkeys(("float4", "float8"), Type.FLOAT),
+    **dict.fromkeys(("int2", "int4", "int8"), Type.INTEGER), "float4": Type.SINGLE, "float8": Type.FLOAT,
     **dict.fromkeys(("text", "varchar", "bpchar", "citext"), Type.TEXT), "numeric": Type.DECIMAL, "bytea": Type.BYTES,
     "uuid": Type.UUID, "date": Type.DATE, "timestamp": Type.TIME, "timestamptz": Type.INSTANT,
 }
@@ -73,7 +73,7 @@ _MYSQL_TYPES = {
     **dict.fromkeys(("tinyint", "smallint", "mediumint", "int", "bigint"), Type.INTEGER),
     **dict.fromkeys(("char", "varchar", "tinytext", "text", "mediumtext", "longtext"), Type.TEXT),
     **dict.fromkeys(("binary", "varbinary", "tinyblob", "blob", "mediumblob", "longblob"), Type.BYTES),
-    "float": Type.FLOAT, "double": Type.FLOAT, "decimal": Type.DECIMAL, "uuid": Type.UUID, "date": Type.DATE,
+    "float": Type.SINGLE, "double": Type.FLOAT, "decimal": Type.DECIMAL, "uuid": Type.UUID, "date": Type.DATE,
     "datetime": Type.TIME, "timestamp": Type.INSTANT,
 }
 
@@ -98,6 +98,8 @@ def _read_mysql(session: Session, name: Name) -> Catalog:
         column.length = length if column.type in (Type.TEXT, Type.BYTES) else None
         column.padded = base == "binary"
         column.scale = scale
+        if column.type is Type.FLOAT and scale is not None:  # DOUBLE(10, 2)
+            column.type = Type.SINGLE
         columns.append(column)
 
     indexes = _grouped(query("index_name, column_name, sub_part IS NULL", "statistics", "AND non_unique = 0"))

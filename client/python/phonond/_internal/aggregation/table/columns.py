@@ -42,6 +42,7 @@ def quote(name: str, dialect: str) -> str:
 class Type(enum.Enum):
     INTEGER = enum.auto()
     FLOAT = enum.auto()
+    SINGLE = enum.auto()  # a float with few digits, whose sums would stall or be rounded
     DECIMAL = enum.auto()
     TEXT = enum.auto()
     BYTES = enum.auto()

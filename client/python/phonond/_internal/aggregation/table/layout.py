@@ -4,7 +4,7 @@ from typing import List, NamedTuple, Optional, Tuple
 
 from ....exceptions import ConfigError
 from ..drivers import MYSQL, POSTGRES, SQLITE
-from ..kinds import INTEGER, TEXT, Place
+from ..kinds import FLOAT, INTEGER, TEXT, Place
 from ..rows import Schema, label
 from ..session import Session
 from .catalog import Catalog, Name, qualified, read_catalog
@@ -85,6 +85,10 @@ class _Check:
             raise self._error(f"has no column {quote(name, self._dialect)}",
                               f"ALTER TABLE {self._table} ADD COLUMN {self._definition(name)}")
 
+        if column.type is Type.SINGLE:
+            wanted = fitting_type(FLOAT, self._dialect) if operator else self._type(name)
+            raise self._error(f"has the column {column.quoted} of type {column.declared}, which has too few digits",
+                              self._change_type(name, wanted))
         if operator is None:
             suits = column.type is not Type.FLOAT
         elif operator == "sum":
@@ -93,7 +97,7 @@ class _Check:
             suits = operator == "last" or column.type in _ORDERED or self._dialect == SQLITE
         if not suits or column.cast.endswith("[]"):
             raise self._error(f"has the column {column.quoted} of type {column.declared}, which does not suit "
-                              f"{operator or 'a key'}", self._change_type(name))
+                              f"{operator or 'a key'}", self._change_type(name, self._type(name)))
         column.operator = operator
         return column
 
@@ -127,8 +131,8 @@ class _Check:
         columns = ", ".join(map(self._definition, (*self._schema.key, *self._schema.fields)))
         return f"CREATE TABLE {self._table} ({columns}, PRIMARY KEY ({self._key}))"
 
-    def _change_type(self, name: str) -> str:
-        column, wanted = quote(name, self._dialect), self._type(name)
+    def _change_type(self, name: str, wanted: str) -> str:
+        column = quote(name, self._dialect)
         if self._dialect == POSTGRES:
             return f"ALTER TABLE {self._table} ALTER COLUMN {column} TYPE {wanted} USING {column}::{wanted}"
         return f"ALTER TABLE {self._table} MODIFY {column} {wanted}" if self._dialect == MYSQL else self._create()
