@@ -30,7 +30,7 @@ const (
 var snippets = map[string]map[string]int{
 	"../README.md":               {byTutorial: 1, byPython: 2, makeTargets: 1},
 	"../client/python/README.md": {byPython: 1},
-	"aggregators.md":             {byPython: 2, byGoGuide: 1, byExamples: 1},
+	"aggregators.md":             {byPython: 3, byGoGuide: 1, byExamples: 1},
 	"backup.md":                  {bySnippets: 2},
 	"commands.md":                {bySnippets: 2},
 	"concepts.md":                {bySnippets: 1},

@@ -38,6 +38,7 @@ type aggregator struct {
 	incarnation uint64         // changes whenever the sources' positions may have gone back
 	parts       aggregate.List // the names of the parts that must exist: see [txn.listParts]
 	guardRecord
+	keyShapes
 }
 
 const (
@@ -67,7 +68,8 @@ func (s fieldSet) with(i int) fieldSet {
 
 // encode returns the aggregator's head, the string that holds the fields of this struct as an [aggregate.List]:
 //
-//	generation used begun checked [field operator ...] ["" incarnation stored offered waived parts tags]
+//	generation used begun checked [field operator ...] ["" incarnation stored offered waived parts tags
+//	latest-shape other-shape other-until]
 //
 // The last items are absent while they are all zero. No field has an empty name.
 func (a *aggregator) encode() string {
@@ -83,7 +85,7 @@ func (a *aggregator) encode() string {
 		tags = append(tags, f.Tag)
 	}
 	tags = bytes.TrimRight(tags, "\x00")
-	if a.incarnation != 0 || a.parts != "" || a.guardRecord != (guardRecord{}) || len(tags) > 0 {
+	if a.incarnation != 0 || a.parts != "" || a.guardRecord != (guardRecord{}) || len(tags) > 0 || a.latest != "" {
 		items = append(items, "",
 			strconv.FormatUint(a.incarnation, 10),
 			strconv.FormatUint(a.stored, 10),
@@ -91,6 +93,9 @@ func (a *aggregator) encode() string {
 			strconv.FormatBool(a.waived),
 			string(a.parts),
 			string(tags),
+			a.latest,
+			a.other,
+			strconv.FormatUint(a.otherUntil, 10),
 		)
 	}
 	return string(aggregate.Join(items...))
@@ -129,6 +134,7 @@ func decodeHead(list aggregate.List, mayBeLong bool) (a *aggregator, long bool) 
 			for i := range min(len(tags), len(a.fields)) {
 				a.fields[i].Tag = tags[i]
 			}
+			a.keyShapes = keyShapes{latest: next(), other: next(), otherUntil: number()}
 			return a, true
 		}
 		if len(a.fields) == maxFields {

@@ -181,8 +181,9 @@ func aggAddCmd(t *txn, args [][]byte) resp.Value {
 	if q.typed {
 		t.noteTypes(q.aggregator, q.eachRow)
 	}
-	if t.hasLevel(feature.Owners) { // older replicas would number the dead letters in the order of the call
-		q.sortByHash(t.hasher())
+	if t.hasLevel(feature.Owners) {
+		t.noteShapes(q.aggregator, q.eachRow)
+		q.sortByHash(t.hasher()) // older replicas number the dead letters in the order of the call
 	}
 	t.addRows(q.aggregator, q.eachRow)
 	switch q.part {

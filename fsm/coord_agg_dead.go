@@ -124,6 +124,7 @@ func (t *txn) retryRow(r resource, letter completion) uint64 {
 	row := func(yield func([]byte, []string) bool) { yield([]byte(d.key), a.fields.Values(d.row)) }
 	if t.hasLevel(feature.Owners) {
 		t.noteTypes(a, row)
+		t.noteShapes(a, row)
 	}
 	t.addRows(a, row)
 	return a.generation

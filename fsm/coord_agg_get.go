@@ -1,9 +1,51 @@
 package fsm
 
 import (
+	"phonond/fsm/errtext"
 	"phonond/fsm/internal/aggregate"
 	"phonond/redisproto/resp"
 )
+
+// keyShapes describes the types of an aggregator's keys: see [aggregate.AppendShape].
+//
+// A table may have one row for keys that differ only in their type, such as 42 and "42". The live total of one would
+// then silently lack the unstored events of the other.
+type keyShapes struct {
+	latest     string // that of the last key added
+	other      string // the last one that differs from it
+	otherUntil uint64 // no later generation has a key with another shape than latest
+}
+
+// noteShapes records the shapes of the keys of rows that are about to be added.
+func (t *txn) noteShapes(a *aggregator, rows rowSeq) {
+	before := a.keyShapes
+	var shape []byte
+	for key := range rows {
+		switch shape = aggregate.AppendShape(shape[:0], unsafeString(key)); {
+		case string(shape) == a.latest:
+		case a.latest == "":
+			a.latest = string(shape)
+		default:
+			a.keyShapes = keyShapes{latest: string(shape), other: a.latest, otherUntil: a.generation}
+		}
+	}
+	if a.keyShapes != before {
+		t.putHead(a)
+	}
+}
+
+// checkShape returns an error if unstored rows may have keys of other types than key.
+func (v *view) checkShape(a *aggregator, key []byte) (errReply resp.Value) {
+	shape := string(aggregate.AppendShape(nil, unsafeString(key)))
+	switch oldest, _ := v.unstored(a); {
+	case oldest == 0 || a.latest == "":
+	case shape != a.latest:
+		return errtext.KeyType(aggregate.ShapeText(shape), aggregate.ShapeText(a.latest))
+	case a.otherUntil >= oldest:
+		return errtext.KeyType(aggregate.ShapeText(shape), aggregate.ShapeText(a.other))
+	}
+	return errReply
+}
 
 // aggGetCmd implements AGG.GET aggregator row FIELDS numfields field [field ...]. The reply is:
 //
@@ -22,6 +64,9 @@ func aggGetCmd(v *view, args [][]byte) resp.Value {
 	}
 	columns, errReply := a.parseOnlyColumns(args[3:])
 	if errReply.IsError() {
+		return errReply
+	}
+	if errReply := v.checkShape(a, args[2]); errReply.IsError() {
 		return errReply
 	}
 

@@ -35,6 +35,27 @@ func TestGetListsTheUnstoredRowsOfAKeyOldestFirst(t *testing.T) {
 	wantReply(t, reply[3], resp.Strs())
 }
 
+func TestGetFailsWhileUnstoredKeysHaveOtherTypes(t *testing.T) {
+	const naive, aware = "\x00(4:acme28:\x00l2026-12-31T03:00:00.000000", "\x00(4:acme28:\x00t2026-12-31T03:00:00.000000"
+	for _, c := range []struct{ key, other, keyTypes, otherTypes string }{
+		{key: "\x00i42", other: "42", keyTypes: "(integer)", otherTypes: "(text)"},
+		{key: aware, other: naive, keyTypes: "(text, time with a zone)", otherTypes: "(text, time without a zone)"},
+	} {
+		r := newGuardedViews(t)
+		get := func(key string) resp.Value { return r.line("AGG.GET views " + key + " FIELDS 1 n") }
+		r.add("", c.key+" 1 ann")
+		wantReply(t, get(c.other), errtext.KeyType(c.otherTypes, c.keyTypes))
+		r.add("", c.other+" 1 ann "+c.key+" 1 ann")
+		token := r.claimRows()
+		r.add("", c.key+" 1 ann")
+		wantReply(t, get(c.key), errtext.KeyType(c.keyTypes, c.otherTypes))
+		r.must("AGG.DONE views " + token)
+		if reply := get(c.key); reply.IsError() || len(reply.Elems[3].Elems) != 1 {
+			t.Errorf("once the other keys are stored, the reply is %s, want one row", show(reply))
+		}
+	}
+}
+
 func TestOnlyWorkersThatKnowTheTypesStoreThem(t *testing.T) {
 	const tuple = "\x00(4:acme3:\x00i7"
 	r := newGuardedViews(t)

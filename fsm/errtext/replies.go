@@ -145,6 +145,7 @@ var (
 	NotNumber       = format("ERR a value of the field '%v' is neither a 64-bit integer nor a finite float", "ERR")
 	NotTyped        = format("ERR a value of the field '%v' is not valid for its operator", "ERR")
 	UnknownTypes    = reply("NOTYPES rows have tuples, UUIDs, dates, times or decimals, which this worker does not know; they wait for one of release 0.6.0 or later", "NOTYPES")
+	KeyType         = format("KEYTYPE the key has the types %v, but unstored rows have keys with %v, which the table may take for the same; use the same types in all processes", "KEYTYPE")
 	SamePosition    = reply("ERR the position must differ from the previous one", "ERR")
 	Positions       = reply("ERR this generation needs the positions that were stored with an earlier one, or an empty string if there are none", "ERR")
 	Every           = format("ERR EVERY must be an integer from 1 to %v, in milliseconds", "ERR")

@@ -121,7 +121,7 @@ class DocsTest(Case):
         [block] = [block for block in code_blocks("docs/aggregators.md") if 'Aggregator("usage"' in block]
         block = block.replace("localhost:6379", nodes()[0]).replace('("usage",', f'("{self.name}",')
         with psycopg.connect(**start_postgres(self), autocommit=True) as db:
-            db.execute((EXAMPLES / "metering/schema.sql").read_text())
+            db.execute(code_blocks("docs/aggregators.md", "sql")[0])
             output = subprocess.check_output([sys.executable, "-c", block], timeout=TIMEOUT, text=True,
                                              env={**os.environ, "PYTHONPATH": str(PACKAGE), "DSN": db.info.dsn})
             self.assertEqual(output, block.rpartition("# ")[2])

@@ -1,6 +1,7 @@
 package aggregate
 
 import (
+	"cmp"
 	"math/big"
 	"regexp"
 	"strconv"
@@ -154,17 +155,71 @@ func TypedText(cell string) string {
 func tupleText(cell string) string {
 	var parts []string
 	for rest := cell[2:]; rest != ""; {
-		digits, after, _ := strings.Cut(rest, ":")
-		length, err := strconv.Atoi(digits)
-		if err != nil || length < 0 || length > len(after) || Tag(after[:length]) == tagTuple {
+		part, after, ok := cutPart(rest)
+		if !ok {
 			return Text(cell)
 		}
-		part := TypedText(after[:length])
+		part = TypedText(part)
 		if part == "" || strings.ContainsAny(part, `,()"`) { // it would not be clear where the part ends
 			part = strconv.Quote(part)
 		}
 		parts = append(parts, part)
-		rest = after[length:]
+		rest = after
 	}
 	return "(" + strings.Join(parts, ", ") + ")"
+}
+
+// cutPart splits off the first of a tuple's parts.
+func cutPart(parts string) (part, rest string, ok bool) {
+	digits, after, _ := strings.Cut(parts, ":")
+	length, ok := parseCount(digits)
+	if !ok || length > int64(len(after)) || Tag(after[:length]) == tagTuple {
+		return "", "", false
+	}
+	return after[:length], after[length:], true
+}
+
+// maxShape is how many of a tuple's parts a shape covers. No database has an index on more columns.
+const maxShape = 64
+
+// AppendShape appends a key's shape, which has the type tag of each of its parts.
+func AppendShape(shape []byte, key string) []byte {
+	if Tag(key) != tagTuple {
+		return append(shape, typeOf(key))
+	}
+	for n, rest := 0, key[2:]; n < maxShape; n++ {
+		part, after, ok := cutPart(rest)
+		if !ok {
+			break
+		}
+		shape = append(shape, typeOf(part))
+		rest = after
+	}
+	return shape
+}
+
+func typeOf(cell string) byte {
+	if len(cell) < 2 || cell[0] != 0 {
+		return 's'
+	}
+	return cell[1]
+}
+
+var typeNames = map[byte]string{
+	's':        "text",
+	'b':        "bytes",
+	'i':        "integer",
+	tagInstant: "time with a zone",
+	tagLocal:   "time without a zone",
+	tagDate:    "date",
+	tagUUID:    "UUID",
+}
+
+// ShapeText names the types in a shape.
+func ShapeText(shape string) string {
+	names := make([]string, len(shape))
+	for i := range names {
+		names[i] = cmp.Or(typeNames[shape[i]], "unknown")
+	}
+	return "(" + strings.Join(names, ", ") + ")"
 }
