@@ -300,6 +300,39 @@ func TestAggregatorOfTheOlderLevelGetsAGuardRecord(t *testing.T) {
 	r.wantSettled("is behind", 0)
 }
 
+// machineWithGuardedAggregator returns a machine with each kind of state that feature level 8 adds to an aggregator.
+func machineWithGuardedAggregator(t *testing.T) *machine {
+	r := newGuardedViews(t)
+	r.readUpTo(10)
+	r.wantSettled("store", 10)
+	r.add("TYPES", "home 1 ann \x00(4:acme12:\x00D2026-12-31 \x00d0.25 \x00t2026-12-31T03:00:00.000000")
+	r.idle(1000)
+	wantOutcome(t, r.ask("x", "TYPES"), "claimed")
+	r.must("AGG.RESOLVE views ACCEPT")
+	return r.m
+}
+
+func TestBackupOfAnAggregatorNeedsTheLevelOfItsHead(t *testing.T) {
+	for m, want := range map[*machine]int{
+		machineWithAggregator(t):        feature.Attempts,
+		machineWithGuardedAggregator(t): feature.Owners,
+	} {
+		level := 0
+		for _, block := range blocksOf(t, m, 1<<20) {
+			items, err := splitItems([]byte(block))
+			if err != nil {
+				t.Fatal(err)
+			}
+			for _, item := range items {
+				level = max(level, item.Level())
+			}
+		}
+		if level != want {
+			t.Errorf("the backup needs level %d, want %d", level, want)
+		}
+	}
+}
+
 func TestDeletingAnyKeysOfAnAggregatorKeepsItsSourcesExact(t *testing.T) {
 	setup := func() (*guardedViews, []string) {
 		r := newGuardedViews(t)

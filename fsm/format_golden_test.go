@@ -60,6 +60,7 @@ func TestSnapshotsMatchGoldenFiles(t *testing.T) {
 		"snapshot-v6.hex":             machineWithAttempts(t),
 		"snapshot-v7.hex":             machineWithSessionOwners(t),
 		"snapshot-level7-records.hex": machineWithAggregator(t),
+		"snapshot-level8-records.hex": machineWithGuardedAggregator(t),
 	} {
 		path, got := filepath.Join("testdata", name), hex.Dump(snapshotBytes(t, m))
 		if *update {
