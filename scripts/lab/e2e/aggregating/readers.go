@@ -24,7 +24,7 @@ const (
 const (
 	readPause = 20 * time.Millisecond
 	// calmValues is how many values must be read before the faults, and again after them.
-	calmValues = 15
+	calmValues = 10
 	// recentRuns is among how many of the latest processes a reader picks one's key.
 	recentRuns = 5
 )
@@ -65,19 +65,32 @@ func (t *trial) startReaders(ctx context.Context) error {
 	return nil
 }
 
-// awaitValues waits until enough values are read in this phase.
-func (r *readers) awaitValues(ctx context.Context) error {
+// awaitValues waits until further values are read in this phase.
+func (r *readers) awaitValues(ctx context.Context, further int64) error {
+	values := &r.values[r.phase.Load()]
+	want := values.Load() + further
 	return r.trial.await(ctx, func() error {
 		select {
 		case <-r.done: // finish reports why
 			return nil
 		default:
 		}
-		if n := r.values[r.phase.Load()].Load(); n < calmValues {
-			return fmt.Errorf("the readers have got %d values, want %d", n, calmValues)
+		if n := values.Load(); n < want {
+			return fmt.Errorf("the readers have got %d values, want %d", n, want)
 		}
 		return nil
 	})
+}
+
+// readAfterCommit has the readers get values while a generation is both in the table and in the cluster. That is
+// otherwise too brief to be met.
+func (r *readers) readAfterCommit(ctx context.Context) error {
+	if err := r.awaitValues(ctx, int64(len(r.processes))); err != nil { // all have started
+		return err
+	}
+	hold := func(ctx context.Context, _ *injection) error { return r.awaitValues(ctx, calmValues) }
+	workers := r.trial.workers
+	return r.trial.inject(ctx, workers[rand.IntN(len(workers))], point{command: "AGG.DONE"}, []action{hold})
 }
 
 // finish stops the readers, and returns the first wrong result.

@@ -109,7 +109,7 @@ func (t *trial) do(ctx context.Context, steps ...func(*trial, context.Context) e
 // injectFaults runs the scenario. The readers must get values before and after it, and during it unless it disturbs them.
 func (t *trial) injectFaults(ctx context.Context) error {
 	r := t.readers
-	if err := r.awaitValues(ctx); err != nil {
+	if err := r.readAfterCommit(ctx); err != nil {
 		return err
 	}
 	r.phase.Store(duringFaults)
@@ -120,7 +120,7 @@ func (t *trial) injectFaults(ctx context.Context) error {
 		return errors.New("the readers have got no value during the faults")
 	}
 	r.phase.Store(afterFaults)
-	return r.awaitValues(ctx)
+	return r.awaitValues(ctx, calmValues)
 }
 
 // setup returns that of the trial's own workers.

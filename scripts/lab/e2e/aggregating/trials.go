@@ -53,7 +53,7 @@ func (k *kind) disturbsReaders() bool {
 
 var trials = []kind{
 	{name: "outage", on: all, short: postgresOnly, scenario: (*trial).outage, every: 2 * time.Second, ownServer: true},
-	{name: "kill", on: all, short: tables, scenario: atEachPoint(kill)},
+	{name: "kill", on: all, short: []string{onMariaDB}, scenario: atEachPoint(kill)},
 	{name: "stop", on: servers, scenario: atEachPoint(suspend)}, // in SQLite, a stopped process keeps its lock
 	{name: "interrupt", on: tables, scenario: atEachPoint(interrupt(os.Interrupt))},
 	{name: "cut+interrupt", on: all, scenario: atEachPoint(cut, interrupt(os.Interrupt))},
@@ -62,7 +62,7 @@ var trials = []kind{
 	{name: "cut", on: tables, scenario: atEachPoint(cut)},
 	{name: "late", on: tables, scenario: atEachPoint(delayRequest)},
 	{name: "session", on: tables, scenario: atEachPoint(closeSession)},
-	{name: "cut+session", on: all, short: []string{withStore}, scenario: atEachPoint(closeSession, cut)},
+	{name: "cut+session", on: all, short: []string{onSQLite}, scenario: atEachPoint(closeSession, cut)},
 	{name: "partition", on: tables, scenario: atEachPoint(partition)},
 	{name: "nodelist", on: tables, scenario: atEachPoint(deleteNodelist)},
 	{name: "cut+nodelist", on: tables, scenario: atEachPoint(deleteNodelist, cut)},
@@ -71,7 +71,7 @@ var trials = []kind{
 	{name: "hung", on: postgresOnly, scenario: (*trial).hung, ownServer: true},
 	{name: "commit", on: postgresBoth, scenario: (*trial).lateCommit},
 	{name: "full", on: tables, scenario: (*trial).full, ownCluster: true, ownServer: true},
-	{name: "recovery", on: all, short: postgresOnly, scenario: (*trial).recovery, ownCluster: true, losesState: true},
+	{name: "recovery", on: all, short: []string{withStore}, scenario: (*trial).recovery, ownCluster: true, losesState: true},
 	{name: "rebuilt", on: tables, scenario: (*trial).rebuilt, ownCluster: true, losesState: true},
 	{name: "restored", on: tables, scenario: (*trial).restored, ownCluster: true, losesState: true},
 	{name: "parts", on: tables, scenario: (*trial).deleteParts, ownCluster: true, losesState: true},
@@ -85,7 +85,7 @@ var trials = []kind{
 	{name: "guard-row", on: all, scenario: loseGuard("DELETE FROM phonond_aggregators"), mismatches: true},
 	{name: "guard-table", on: all, scenario: loseGuard("DROP TABLE phonond_aggregators"), mismatches: true},
 	{name: "dev-before", on: tables, begin: (*trial).devFirst, scenario: (*trial).undisturbed, losesState: true},
-	{name: "dev-after", on: all, short: []string{onMariaDB}, scenario: devBetween("--replay"), losesState: true},
+	{name: "dev-after", on: all, short: postgresOnly, scenario: devBetween("--replay"), losesState: true},
 	{name: "dev-accept", on: tables, scenario: devBetween("--accept", "-events", "0"), mismatches: true},
 	{name: "dev-beside", on: tables, scenario: (*trial).devBeside, losesState: true},
 	{name: "release", on: postgresBoth, begin: (*trial).oldWorkersFirst, scenario: (*trial).mixedReleases},
