@@ -17,6 +17,7 @@ import (
 // unstored is a reply to AGG.GET.
 type unstored struct {
 	stored, open int64   // the guard must be at least stored, and less than open
+	uncompared   int64   // a guard between 0 and this is that of an earlier aggregator
 	rows         [][]any // oldest first: a generation, then the cell of each field
 }
 
@@ -68,11 +69,12 @@ func (a *aggregatorCluster) unstored(ctx context.Context, key string) (u unstore
 	if needsUpgrade(err) {
 		return u, fmt.Errorf("%w: Get needs phonond 0.6.0 or later on all nodes: %w", ErrConfig, err)
 	}
-	if err != nil || len(reply) < 4 {
+	if err != nil || len(reply) < 5 {
 		return u, cmp.Or(err, errBadReply)
 	}
 	u.stored, _ = reply[0].(int64)
 	u.open, _ = reply[1].(int64)
+	u.uncompared, _ = reply[4].(int64)
 	rows, _ := reply[3].([]any)
 	for _, row := range rows {
 		cells, _ := row.([]any)
@@ -138,6 +140,9 @@ func (a *Aggregator[K, V]) checkGuard(ctx context.Context, guard int64, u unstor
 	case guard < u.stored:
 		return fmt.Errorf("%w: the database is behind: its guard of %s is at %d, but generation %d was stored; "+
 			"use the right database, or run \"phononctl records resolve %[2]s\"", ErrMismatch, name, guard, u.stored)
+	case 0 < guard && guard < u.uncompared:
+		return fmt.Errorf("%w: the database was written before %s was created, so its sources may count twice; start a "+
+			"worker that stores it, which compares their positions", ErrMismatch, name)
 	case guard < u.open:
 		return nil
 	}

@@ -49,14 +49,15 @@ func (v *view) checkShape(a *aggregator, key []byte) (errReply resp.Value) {
 
 // aggGetCmd implements AGG.GET aggregator row FIELDS numfields field [field ...]. The reply is:
 //
-//	stored open-generation tags [[generation value ...] ...]
+//	stored open-generation tags [[generation value ...] ...] uncompared
 //
-// The last list has the unstored rows with the key, oldest first. The client then reads the table's row and the guard in
+// The list has the unstored rows with the key, oldest first. The client then reads the table's row and the guard in
 // one snapshot, and adds the rows of the generations above the guard. Generations may be stored between the two reads,
 // which only moves rows into the table, so none is missed or counted twice. In the other order, a generation could leave
 // the cluster unseen.
 //
-// The guard matches if it is at least stored, and below the open generation of this reply or of a later one.
+// The guard matches if it is at least stored, and below the open generation of this reply or of a later one. It
+// must not be between 0 and uncompared either: see [view.uncompared].
 func aggGetCmd(v *view, args [][]byte) resp.Value {
 	a, errReply := v.aggregator(args[1])
 	if errReply.IsError() {
@@ -88,5 +89,11 @@ func aggGetCmd(v *view, args [][]byte) resp.Value {
 	for n, i := range columns {
 		tags[n] = max(a.fields[i].Tag, ' ')
 	}
-	return resp.List(resp.Int64(int64(a.stored)), resp.Int64(int64(a.generation)), resp.Str(string(tags)), resp.List(rows...))
+	return resp.List(
+		resp.Int64(int64(a.stored)),
+		resp.Int64(int64(a.generation)),
+		resp.Str(string(tags)),
+		resp.List(rows...),
+		resp.Int64(int64(v.uncompared(a))),
+	)
 }

@@ -69,14 +69,23 @@ func parseGuardCheck(v *view, args [][]byte) (q guardCheck, errReply resp.Value)
 	}
 	q.aggregator = a
 	q.claimed = &c
-	// The positions matter only to an aggregator that has replaced another without reading them.
-	if len(args) == 5 && q.stored == 0 && q.guard < q.incarnation && v.confirmed(q.resource) {
+	if len(args) == 5 && q.guard < v.uncompared(a) {
 		var err error
 		if q.positions, err = url.ParseQuery(string(args[4])); err != nil {
 			return q, errtext.Positions
 		}
 	}
 	return q, errReply
+}
+
+// uncompared returns 0, unless an aggregator's sources have advanced before any worker has seen the guard. It then
+// returns the aggregator's first generation. A guard below that is an earlier aggregator's, whose events may have been
+// counted again.
+func (v *view) uncompared(a *aggregator) uint64 {
+	if a.stored == 0 && v.hasPart(a.resource, sourcesPart) && v.confirmed(a.resource) {
+		return a.incarnation
+	}
+	return 0
 }
 
 // verdict judges the guard.

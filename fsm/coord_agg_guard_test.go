@@ -224,6 +224,9 @@ func TestSourceThatIsReadAgainBeforeAnyWorkerHasSeenTheGuardIsAMismatch(t *testi
 	r.wantSettled("store", 10)
 	r.must("FLUSHALL", "AGG.DECLARE views n sum who last")
 	r.readUpTo(12)
+	if uncompared := r.must("AGG.GET views home FIELDS 1 n").Elems[4].Int; uncompared <= r.db.guard {
+		t.Errorf("AGG.GET distrusts the guards below %d, want that to include %d", uncompared, r.db.guard)
+	}
 	r.wantSettled(`events of the source "log"`, 10)
 	r.must("AGG.RESOLVE views REPLAY")
 	r.settle()

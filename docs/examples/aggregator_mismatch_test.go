@@ -228,9 +228,12 @@ func TestSourceThatANewAggregatorHasCountedAgainIsAMismatch(t *testing.T) {
 	check(t, errors.Join(err, c.Redis().Del(ctx, keys...).Err()))
 
 	// A process that only adds cannot know that the database has the source.
-	a, err := client.NewAggregator(ctx, c, d.name, client.AggregatorOptions[string, count]{})
+	o := client.AggregatorOptions[string, count]{DB: d.DB, Table: "views", Key: []string{"page"}, NoStore: true}
+	a, err := client.NewAggregator(ctx, c, d.name, o)
 	check(t, err)
 	check(t, errors.Join(a.AddFrom(ctx, "log", client.Offset(0), "/", count{1}), a.Close(ctx)))
+	_, _, err = a.Get(ctx, "/")
+	wantError(t, err, client.ErrMismatch, "may count twice")
 	wantError(t, d.start(t, time.Hour, d.store).Close(ctx), client.ErrMismatch, `"log"`)
 	check(t, equal(totals(t, d.DB)["/"], 3))
 }

@@ -89,6 +89,15 @@ class TableCase(AggregatorCase):
 class EachDatabase:
     """The tests for every database. Each check is a subtest, because a server takes a while to start."""
 
+    def test_get_refuses_a_table_that_a_deleted_aggregator_has_written(self) -> None:
+        with self.table() as writer:
+            writer.add("/", {"n": 1}, source="log", position=1)
+        self.client.execute("DEL", *self.client.execute("KEYS", f"*{self.name}*"))
+        with self.table(store=False) as reader:
+            reader.add("/", {"n": 1}, source="log", position=1)
+            with self.assertRaisesRegex(phonond.MismatchError, "may count twice"):
+                reader.get("/")
+
     def test_table(self: Any) -> None:
         for name in dir(self):
             if name.startswith("check_"):

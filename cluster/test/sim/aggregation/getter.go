@@ -69,7 +69,7 @@ func (w *Workload) finishReading(do Do, r reading, reply []resp.Value) error {
 		open = later.Elems[1].Int
 	}
 	switch {
-	case guard >= reply[0].Int && guard < open:
+	case guard >= reply[0].Int && guard < open && (guard == 0 || guard >= reply[4].Int):
 		r.ended, r.sent = w.now(), w.sent[r.origin]
 		w.readings = append(w.readings, r)
 	case w.sabotages == 0:

@@ -99,9 +99,16 @@ def compare_get() -> None:
     r.set(ID, 1, ex=3600)
     with new_aggregator() as views:
         views.add(ID, {"n": 1})
-        ways: List[Callable[[], Any]] = [
-            lambda: views.get(ID)["n"],
-            lambda: int(r.get(ID)) + db.execute("SELECT n FROM totals WHERE key = %s", (ID,)).fetchone()[0]]
+
+        def via_get() -> Any:
+            row = views.get(ID)
+            return row and row["n"]
+
+        def via_both() -> Any:
+            row = db.execute("SELECT n FROM totals WHERE key = %s", (ID,)).fetchone()
+            return row and row[0] + int(r.get(ID))
+
+        ways = via_get, via_both
         took: List[List[float]] = [[], []]
         began = time.monotonic()
         while time.monotonic() - began < options.seconds or len(took[0]) < max(options.events, 1):

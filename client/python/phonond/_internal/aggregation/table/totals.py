@@ -38,7 +38,7 @@ class Totals:
 
     def get(self, key: Key, loop: Loop) -> Optional[Row]:
         cell = encode(key)
-        lowest, open_generation, tags, unstored = self._ask(cell)
+        lowest, open_generation, tags, unstored, uncompared = self._ask(cell)[:5]
 
         def read(session: Session) -> Tuple[int, Optional[Row]]:
             try:
@@ -51,6 +51,9 @@ class Totals:
                 raise
 
         guard, total = self._readers.run(read, loop)
+        if 0 < guard < uncompared:
+            raise MismatchError(f"the database was written before {self._schema.name} was created, so its sources may "
+                                "count twice. Start a worker that stores it, which compares their positions")
         if guard >= open_generation and guard >= self._ask(cell)[1]:
             raise self._mismatch(f"was written by another cluster: this one has not stored its guard's {guard}")
         return total
