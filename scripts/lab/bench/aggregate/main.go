@@ -138,6 +138,7 @@ func storeRowwise(ctx context.Context, tx *sql.Tx, rows []client.Row[string, vie
 
 // compareGet reads a key that has both a row in the table and an unstored one, in the two ways by turns.
 func compareGet(ctx context.Context, db *sql.DB) {
+	*every = time.Hour.Seconds() // so that the second row stays unstored
 	_, first := newAggregator(ctx, db)
 	check(first.Add(ctx, id, views{1}))
 	check(first.Close(ctx))
