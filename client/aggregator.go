@@ -46,6 +46,9 @@ type AggregatorOptions[K comparable, V any] struct {
 	// Table names a table of DB, or "schema.table", into which the aggregator merges its rows. It has a column for each
 	// field, and a unique key on exactly the columns of Key. While it does not fit, the rows wait in the cluster, and an
 	// error that wraps [ErrConfig] shows a statement that would. A row that lacks a field leaves that column alone.
+	//
+	// If this process has stored or called Get within the last minute, adding a [Decimal] with more digits than its
+	// column holds returns [ErrRecord].
 	Table string
 	// Key names the column of each part of the key. For a struct, the default is the tags of its fields, such as
 	// `aggregate:"customer"`.
@@ -235,6 +238,9 @@ func (a *Aggregator[K, V]) setEvent(rows ...Row[K, V]) error {
 		a.current = rows[i].Values
 		e.keys = append(e.keys, rows[i].Key)
 		size, err := a.cluster.schema.extract(a.fields, e.values[i*width:])
+		if err == nil && a.table != nil && len(a.table.decimals) > 0 {
+			err = a.table.checkDigits(e.values[i*width:])
+		}
 		if err != nil {
 			return err
 		}

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"reflect"
 
+	"github.com/redis/go-redis/v9"
+
 	"phonond/client/internal/cell"
 	"phonond/client/internal/sqltable"
 )
@@ -27,7 +29,8 @@ type unstored struct {
 //
 // A field for which no event had a value is nil if it is a pointer, and otherwise its zero value; a sum is always set.
 // Times are in UTC. Get waits up to [Config.Timeout] each for this process's unsent events, the cluster and the
-// database. It returns [ErrMismatch] if these two do not match, and [ErrConfig] if the table does not fit.
+// database. It returns [ErrMismatch] if these two do not match, and [ErrConfig] if the table does not fit, or while
+// unstored rows have keys of other types, such as 42 and "42", which may name one row.
 func (a *Aggregator[K, V]) Get(ctx context.Context, key K) (total V, found bool, _ error) {
 	if a.table == nil {
 		return total, false, fmt.Errorf("%w: Get needs the option Table", ErrConfig)
@@ -69,6 +72,9 @@ func (a *aggregatorCluster) unstored(ctx context.Context, key string) (u unstore
 	if needsUpgrade(err) {
 		return u, fmt.Errorf("%w: Get needs phonond 0.6.0 or later on all nodes: %w", ErrConfig, err)
 	}
+	if redis.HasErrorPrefix(err, "KEYTYPE") {
+		return u, fmt.Errorf("%w: %w", ErrConfig, err)
+	}
 	if err != nil || len(reply) < 5 {
 		return u, cmp.Or(err, errBadReply)
 	}
@@ -91,7 +97,7 @@ func (a *aggregatorCluster) unstored(ctx context.Context, key string) (u unstore
 func (a *Aggregator[K, V]) readTable(ctx context.Context, key string) (s sqltable.Snapshot, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, a.cluster.c.timeout)
 	defer cancel()
-	if layout := a.table.known.Load(); layout != nil {
+	if layout := a.table.known.Load(); a.table.isFresh(layout) {
 		if s, err := a.guard.snapshot(ctx, layout, key); err == nil {
 			return s, nil
 		}
@@ -104,6 +110,9 @@ func (a *Aggregator[K, V]) readTable(ctx context.Context, key string) (s sqltabl
 	}
 	if err == nil {
 		s, err = a.guard.snapshot(ctx, layout, key)
+		if isListed(err, badDataErrors) {
+			err = fmt.Errorf("%w: the table %s cannot hold the key: %w", ErrRecord, a.table.Name, err)
+		}
 		err = markUnfit(advisePooler(err))
 	}
 	if err != nil {

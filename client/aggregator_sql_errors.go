@@ -55,6 +55,8 @@ var (
 	conflictErrors     = errorList{states: []string{"40001", "40P01"}, mysql: []int64{1213}}
 	lockedErrors       = errorList{sqlite: []int64{5, 6}}
 	missingTableErrors = errorList{states: []string{"42P01"}, mysql: []int64{1146}}
+	// badDataErrors say that a parameter is no value of its type, such as text with a NUL byte.
+	badDataErrors = errorList{states: []string{"22"}}
 	// abortedErrors say that an earlier statement of the transaction has failed.
 	abortedErrors = errorList{states: []string{"25P02"}}
 	// poolerErrors say that a prepared statement is missing, or exists already.

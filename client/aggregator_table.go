@@ -5,15 +5,26 @@ import (
 	"errors"
 	"fmt"
 	"sync/atomic"
+	"time"
 
+	"phonond/client/internal/cell"
 	"phonond/client/internal/sqltable"
 )
+
+// layoutTime is the age at which a layout is read again, because a column that was altered may give wrong results
+// without an error. It is a variable for tests.
+var layoutTime = 5 * time.Second
+
+// digitsTime is how long Add relies on a column's digits. It cannot read the catalog, and the column may be widened.
+const digitsTime = time.Minute
 
 // table is the table that an aggregator writes and reads itself.
 type table struct {
 	sqltable.Table
 	// known is what the catalog said when it was last read, or nil after a failure. It spares Get that query.
-	known atomic.Pointer[sqltable.Layout]
+	known      atomic.Pointer[sqltable.Layout]
+	layoutTime time.Duration
+	decimals   []int // the indexes of the fields that are decimals
 }
 
 // newTable takes the columns of the key from the tags of its fields if key is empty.
@@ -31,11 +42,14 @@ func newTable(s *schema, name string, key []string) (*table, error) {
 		return nil, fmt.Errorf("%w: Key names %d columns, but a key has %d parts", ErrConfig, len(key), len(s.key))
 	}
 
-	t := &table{Table: sqltable.Table{Name: name}}
+	t := &table{Table: sqltable.Table{Name: name}, layoutTime: layoutTime}
 	for i, p := range s.key {
 		t.Key = append(t.Key, sqltable.Column{Name: key[i], Tag: p.tag})
 	}
-	for _, c := range s.columns {
+	for i, c := range s.columns {
+		if c.tag == cell.Decimal {
+			t.decimals = append(t.decimals, i)
+		}
 		t.Fields = append(t.Fields, sqltable.Column{Name: c.name, Operator: c.operator.String(), Tag: c.tag})
 	}
 	if err := t.Validate(); err != nil {
@@ -51,6 +65,25 @@ func (t *table) inspect(ctx context.Context, db sqltable.Database, d sqltable.Di
 	return layout, markUnfit(advisePooler(err))
 }
 
+func (t *table) isFresh(layout *sqltable.Layout) bool {
+	return layout != nil && layout.Age() < t.layoutTime
+}
+
+// checkDigits refuses a row with a decimal that its column is known not to hold. Once merged, that would take the key's
+// other events into a dead letter.
+func (t *table) checkDigits(row []value) error {
+	layout := t.known.Load()
+	if layout == nil {
+		return nil
+	}
+	for _, i := range t.decimals {
+		if err := layout.CheckDigits(i, row[i].text); err != nil && layout.Age() < digitsTime {
+			return fmt.Errorf("%w: %w", ErrRecord, err)
+		}
+	}
+	return nil
+}
+
 func isUnfit(err error) bool {
 	_, ok := errors.AsType[sqltable.UnfitError](err)
 	return ok
@@ -64,10 +97,10 @@ func markUnfit(err error) error {
 	return err
 }
 
-// prepareTable readies a transaction for writing the table. Each attempt reads the catalog once, because a column that
+// prepareTable readies a transaction for writing the table. Each attempt reads the catalog anew, because a column that
 // was altered meanwhile might round its values without an error.
 func (a *rowsAttempt[K, V]) prepareTable(ctx context.Context, tx *guardedTx) (err error) {
-	if a.layout == nil {
+	if !a.table.isFresh(a.layout) {
 		if a.layout, err = a.table.inspect(ctx, tx, tx.dialect); err != nil {
 			return err
 		}

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+	_ "unsafe" // for go:linkname
 
 	"phonond/client"
 )
@@ -113,4 +114,43 @@ func TestGetRefusesAGuardThatDoesNotMatch(t *testing.T) {
 		wantError(t, startTable(t, d, inViews).add("/", count{1}).Close(t.Context()), client.ErrMismatch, "resolve")
 		d.wantWaiting(t, 1, 0)
 	})
+}
+
+// layoutTime is the age at which the client reads the catalog again. A new aggregator takes the current value.
+//
+//go:linkname layoutTime phonond/client.layoutTime
+var layoutTime time.Duration
+
+func TestGetNoticesAnAlteredKeyColumn(t *testing.T) {
+	defer func(usual time.Duration) { layoutTime = usual }(layoutTime)
+	layoutTime = 50 * time.Millisecond
+	d := newPostgres(t)
+	d.SetMaxOpenConns(1)
+	d.exec(t, "SET timezone = 'America/New_York'", "CREATE TABLE totals (k timestamp PRIMARY KEY, n bigint)",
+		"INSERT INTO totals VALUES ('2026-12-31 12:00', 1)")
+	a := startTable(t, d, noStore[time.Time, count]).close().want(noon, count{1})
+	d.exec(t, "ALTER TABLE totals ALTER k TYPE timestamptz USING k AT TIME ZONE 'UTC'")
+	until(t, func() error {
+		total, _, err := a.Get(t.Context(), noon)
+		check(t, err)
+		return equal(total.N, 1)
+	})
+}
+
+func TestGetRefusesAKeyThatPostgresCannotHold(t *testing.T) {
+	a := startTable(t, newPostgres(t), inViews, noStore[string, count]).close()
+	for _, key := range []string{"a\x00", "\xff"} {
+		_, _, err := a.Get(t.Context(), key)
+		wantError(t, err, client.ErrRecord, "cannot hold the key")
+	}
+}
+
+func TestGetRefusesWhileUnstoredKeysHaveAnotherType(t *testing.T) {
+	d := newSQLite(t)
+	d.exec(t, "CREATE TABLE totals (k INTEGER PRIMARY KEY, n INTEGER)")
+	startTable(t, d, noStore[int, count]).add(42, count{1}).close()
+	a := startTable[string, count](t, d)
+	_, _, err := a.Get(t.Context(), "42")
+	wantError(t, err, client.ErrConfig, "KEYTYPE")
+	a.close().want("42", count{1})
 }

@@ -63,6 +63,8 @@ func startTable[K comparable, V any](
 
 func inViews(o *client.AggregatorOptions[string, count]) { o.Table, o.Key = "views", []string{"page"} }
 
+func noStore[K comparable, V any](o *client.AggregatorOptions[K, V]) { o.NoStore = true }
+
 func (a tabled[K, V]) add(key K, values V) tabled[K, V] {
 	a.t.Helper()
 	check(a.t, a.Add(a.t.Context(), key, values))
@@ -151,7 +153,7 @@ func TestTableMergesEachTypeAndOperator(t *testing.T) {
 			"SELECT concat_ws('|', id, day, unix_timestamp(hour), seen) FROM totals"))
 		check(t, equal(row, "ab000000-0000-0000-0000-000000000001|2026-12-31|"+d.pick(
 			"2026-12-31 12:00:00|2026-12-31 12:00:00.0015",
-			"2026-12-31 12:00:00+00:00|2026-12-31 12:00:00.001500+00:00",
+			"2026-12-31 12:00:00|2026-12-31 12:00:00.001500",
 			fmt.Sprint(noon.Unix(), "|2026-12-31 12:00:00.001500"))))
 	})
 }
@@ -182,12 +184,45 @@ func TestDecimalsAreExactOrRefused(t *testing.T) {
 		startTable[int, costs](t, d).add(1, cost("0.1000")).want(1, want).close().want(1, want)
 
 		// A row with too many digits waits as long as no other shows that the table works.
-		err := startTable[int, costs](t, d).add(2, cost("0.00001")).Close(t.Context())
+		startTable(t, d, noStore[int, costs]).add(2, cost("0.00001")).close()
+		err := startTable[int, costs](t, d).Close(t.Context())
 		wantError(t, err, client.ErrConfig, `column total of type (numeric|decimal)\(40,4\), which cannot hold a decimal`)
 		d.wantWaiting(t, 1, 0)
 		startTable[int, costs](t, d).add(3, cost("1.000000")).close().want(3, cost("1.0000"))
 		d.wantWaiting(t, 0, 1)
 	})
+}
+
+func TestAddRefusesADecimalThatItsColumnIsKnownNotToHold(t *testing.T) {
+	for _, d := range []*database{newPostgres(t), newMariaDB(t)} {
+		const create = "CREATE TABLE totals (k int PRIMARY KEY, total X, low X, high X, latest X)"
+		d.exec(t, strings.ReplaceAll(create, "X", "DECIMAL(4, 2)"))
+		a := startTable[int, costs](t, d).add(1, cost("-99.25")).want(1, cost("-99.25"))
+		for _, text := range []string{"0.333", "100"} {
+			wantError(t, a.Add(t.Context(), 1, cost(text)), client.ErrRecord, "total, "+text+", has more digits")
+		}
+		a.add(2, cost("0.500")).close().want(1, cost("-99.25")).want(2, cost("0.50"))
+	}
+}
+
+func TestSQLiteComparesTimesHoweverTheyAreSpelled(t *testing.T) {
+	type span struct {
+		Low  time.Time `aggregate:"low,min"`
+		High time.Time `aggregate:"high,max"`
+	}
+	d := newSQLite(t)
+	d.exec(t, "CREATE TABLE totals (k int PRIMARY KEY, low TEXT, high TEXT)")
+	later := noon.Add(time.Microsecond)
+	for k, old := range []string{
+		"2026-12-31T12:00:00", "2026-12-31T12:00:00Z", "2026-12-31 12:00:00+00:00", "2026-12-31T17:30:00+05:30",
+	} {
+		d.exec(t, fmt.Sprintf("INSERT INTO totals VALUES (%d, '%s', '%[2]s')", k, old))
+		added := span{later, later}
+		if strings.HasSuffix(old, "05:30") { // offsets are compared to the millisecond
+			added = span{noon.Add(time.Second), noon.Add(time.Second)}
+		}
+		startTable[int, span](t, d).add(k, added).close().want(k, span{noon, added.High})
+	}
 }
 
 func TestAbsentFieldLeavesItsColumnAlone(t *testing.T) {
@@ -265,9 +300,15 @@ func TestTableStoresTheTypesThatAnotherProgramHasAdded(t *testing.T) {
 		d.exec(t, "CREATE TABLE totals (k varchar(36) PRIMARY KEY, at "+d.pick("timestamp", "TEXT", "DATETIME(6)")+")")
 		a := startTable[string, seen](t, d)
 		const id, naive = "ab000000-0000-0000-0000-000000000001", "\x00l2026-12-31T12:00:00.000000"
-		check(t, connect(t, 0).Redis().Do(t.Context(), "AGG.ADD", d.name, "TYPES", "FIELDS", 1, "at",
-			"\x00u"+id, naive, "\x00i12", naive, "text", naive, "\x00(1:a1:b", naive).Err())
+		add := func(keys ...string) {
+			r := connect(t, 0).Redis()
+			for _, key := range keys {
+				check(t, r.Do(t.Context(), "AGG.ADD", d.name, "TYPES", "FIELDS", 1, "at", key, naive).Err())
+			}
+		}
+		add("text")
 		check(t, equal(*a.get("text").At, noon))
+		add("\x00u"+id, "\x00i12", "\x00(1:a1:b")
 		a.close()
 		d.wantWaiting(t, 0, 1) // the tuple
 		check(t, equal(*a.get("12").At, noon))

@@ -27,6 +27,10 @@ func TestRowsWaitUntilTheTableFits(t *testing.T) {
 		{all, "(k varchar(9) PRIMARY KEY, n text)", "column n of type (?i:text), which cannot hold an integer.*CREATE TABLE"},
 		{"postgres mariadb", "(k varchar(9) PRIMARY KEY, n float4)", "column n of type (real|float)"},
 		{all, "(k varchar(9) PRIMARY KEY, n bigint, owner int NOT NULL)", "column owner, which is NOT NULL"},
+		{"mariadb", "", "COLLATE utf8mb4_nopad_bin"},
+		{"postgres", "(k text PRIMARY KEY, n bigint); ALTER TABLE totals SET UNLOGGED", "UNLOGGED.*totals SET LOGGED"},
+		{"postgres", "(k text PRIMARY KEY, n bigint) PARTITION BY LIST (k); " +
+			"CREATE UNLOGGED TABLE part PARTITION OF totals DEFAULT", "UNLOGGED.*part SET LOGGED"},
 		{"mariadb", "(k varchar(9) PRIMARY KEY, n bigint) ENGINE = MyISAM", "MyISAM.*ENGINE = InnoDB"},
 		{"mariadb", "(k varchar(9) PRIMARY KEY, n bigint, slug int DEFAULT 0 UNIQUE)", "another unique key, slug"},
 	}
@@ -54,6 +58,14 @@ func TestRowsWaitUntilTheTableFits(t *testing.T) {
 		startTable[string, count](t, d).close().want("/", count{added})
 		d.wantWaiting(t, 0, 0)
 	})
+}
+
+func TestTemporaryTableIsRefused(t *testing.T) {
+	d := newPostgres(t)
+	d.SetMaxOpenConns(1)
+	d.exec(t, "CREATE TEMPORARY TABLE totals (k text PRIMARY KEY, n bigint)")
+	_, _, err := startTable(t, d, noStore[string, count]).close().Get(t.Context(), "/")
+	wantError(t, err, client.ErrConfig, "is temporary")
 }
 
 func TestIdleWorkerReportsTheStatementThatFits(t *testing.T) {
@@ -110,7 +122,7 @@ func TestValueThatItsColumnWouldRoundWaits(t *testing.T) {
 		wantUnfit(t, d, "date", instant{noon})
 		wantUnfit(t, d, "double precision", integer{1<<53 + 1})
 		if d.kind != "sqlite" {
-			wantUnfit(t, d, "decimal(10, 2)", float{0.125})
+			wantUnfit(t, d, "decimal(10, 2)", float{0.5})
 		}
 	})
 }

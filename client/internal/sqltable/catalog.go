@@ -3,6 +3,8 @@ package sqltable
 import (
 	"context"
 	"database/sql"
+	"errors"
+	"fmt"
 	"slices"
 	"strings"
 )
@@ -49,6 +51,7 @@ type definition struct {
 	class    class
 	length   int // the most characters or bytes, or -1
 	scale    int // the digits after the point of a decimal or a time, or -1 for any number
+	digits   int // all digits of a decimal, or 0 for any number
 	notNull  bool
 	// optional means that an INSERT may leave it out, and counter that it then gets a new number.
 	optional, counter bool
@@ -62,8 +65,9 @@ type index struct {
 	whole      bool     // it covers all rows and the whole of its columns, and is checked at once
 }
 
-// The queries for the columns return the members of [definition], except class. Those for the indexes return a row for
-// each of their columns: the index, the column, its collation, and whether the index is whole as far as that row tells.
+// The queries for the columns return the members of [definition], except class and digits. Those for the indexes
+// return a row for each of their columns: the index, the column, its collation, and whether the index is whole as far
+// as that row tells.
 const (
 	postgresColumns = `WITH RECURSIVE typed(attnum, type, modifier, required, defaulted) AS (
     SELECT attnum, atttypid, atttypmod, attnotnull, atthasdef OR attidentity <> '' FROM pg_attribute
@@ -82,6 +86,12 @@ JOIN pg_attribute a ON attrelid = to_regclass($1) AND a.attnum = typed.attnum OR
 FROM pg_index CROSS JOIN generate_series(0, indnkeyatts - 1) i
 LEFT JOIN pg_attribute ON attrelid = indrelid AND attnum = indkey[i]
 WHERE indrelid = to_regclass($1) AND indisunique`
+	postgresVolatile = `WITH RECURSIVE tree(id) AS (
+    SELECT to_regclass($1)::oid
+  UNION
+    SELECT c.oid FROM tree JOIN pg_inherits ON inhparent = id JOIN pg_class c ON c.oid = inhrelid WHERE relispartition)
+SELECT c.oid::regclass::text, relpersistence = 't'
+FROM tree JOIN pg_class c ON c.oid = id WHERE relpersistence <> 'p' AND relkind <> 'p' LIMIT 1`
 
 	mysqlTable   = ` WHERE table_schema = COALESCE(?, DATABASE()) AND table_name = ?`
 	mysqlColumns = `SELECT column_name, column_type, data_type, COALESCE(character_maximum_length, -1),
@@ -170,6 +180,25 @@ func (c catalog) engine(ctx context.Context) (name string, transactional bool, _
 	return name, transactional, err
 }
 
+// volatile returns the name of a table of PostgreSQL, or of one of its partitions, if that is unlogged or temporary.
+func (c catalog) volatile(ctx context.Context) (name string, temporary bool, _ error) {
+	err := c.db.QueryRowContext(ctx, postgresVolatile, c.arguments()...).Scan(&name, &temporary)
+	if errors.Is(err, sql.ErrNoRows) {
+		return "", false, nil
+	}
+	return name, temporary, err
+}
+
+// exactCollation returns the collation of MySQL that tells all texts apart. utf8mb4_bin ignores trailing spaces.
+func (c catalog) exactCollation(ctx context.Context) (string, error) {
+	var version string
+	err := c.db.QueryRowContext(ctx, "SELECT VERSION()").Scan(&version)
+	if strings.Contains(version, "MariaDB") {
+		return "utf8mb4_nopad_bin", err
+	}
+	return "utf8mb4_0900_bin", err
+}
+
 func (d *definition) classify(dialect Dialect) {
 	d.baseType = strings.ToLower(d.baseType)
 	d.class = classes[d.baseType]
@@ -184,6 +213,10 @@ func (d *definition) classify(dialect Dialect) {
 		d.length = 1
 	case d.class == decimalClass && d.scale >= 1024: // a negative scale, which rounds to tens or more
 		d.class = otherClass
+	}
+	d.digits = 0
+	if d.class == decimalClass && d.scale >= 0 {
+		fmt.Sscanf(d.typeName, d.baseType+"(%d", &d.digits)
 	}
 }
 

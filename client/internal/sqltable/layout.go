@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"phonond/client/internal/cell"
 )
@@ -14,7 +15,13 @@ type Layout struct {
 	dialect Dialect
 	columns []*column // the parts of the key, then the fields
 	queries queries
+	readAt  time.Time
+
+	exactCollation string // the one to suggest, in MySQL
 }
+
+// Age returns how long ago the catalog was read.
+func (l *Layout) Age() time.Duration { return time.Since(l.readAt) }
 
 // column is a part of the key or a field, with its column in the table.
 type column struct {
@@ -35,7 +42,12 @@ func (t *Table) Inspect(ctx context.Context, db Database, d Dialect) (*Layout, e
 	if err != nil {
 		return nil, fmt.Errorf("read the columns of the table %s: %w", t.Name, err)
 	}
-	l := &Layout{table: t, dialect: d}
+	l := &Layout{table: t, dialect: d, readAt: time.Now()}
+	if d == MySQL {
+		if l.exactCollation, err = c.exactCollation(ctx); err != nil {
+			return nil, fmt.Errorf("read the database's version: %w", err)
+		}
+	}
 	if err := l.matchColumns(definitions); err != nil {
 		return nil, err
 	}
@@ -44,21 +56,42 @@ func (t *Table) Inspect(ctx context.Context, db Database, d Dialect) (*Layout, e
 	if err != nil {
 		return nil, fmt.Errorf("read the indexes of the table %s: %w", t.Name, err)
 	}
-	if d == MySQL {
-		engine, transactional, err := c.engine(ctx)
-		if err != nil {
-			return nil, fmt.Errorf("read the engine of the table %s: %w", t.Name, err)
-		}
-		if !transactional {
-			return nil, l.unfit("has the engine %q, which cannot roll back; run: ALTER TABLE %s ENGINE = InnoDB",
-				engine, t.quoted(d))
-		}
+	if err := l.checkStorage(ctx, c); err != nil {
+		return nil, err
 	}
 	if err := l.matchIndexes(indexes, definitions); err != nil {
 		return nil, err
 	}
 	l.queries = l.newQueries()
 	return l, nil
+}
+
+// checkStorage refuses a table whose rows could part from the guard.
+func (l *Layout) checkStorage(ctx context.Context, c catalog) error {
+	switch l.dialect {
+	case MySQL:
+		engine, transactional, err := c.engine(ctx)
+		if err != nil {
+			return fmt.Errorf("read the engine of the table %s: %w", l.table.Name, err)
+		}
+		if !transactional {
+			return l.unfit("has the engine %q, which cannot roll back; run: ALTER TABLE %s ENGINE = InnoDB",
+				engine, l.table.quoted(MySQL))
+		}
+	case Postgres:
+		name, temporary, err := c.volatile(ctx)
+		switch {
+		case err != nil:
+			return fmt.Errorf("read the persistence of the table %s: %w", l.table.Name, err)
+		case temporary:
+			return l.unfit("is temporary, so it loses rows that the guard records as stored; this would fit: %s",
+				l.createStatement())
+		case name != "":
+			return l.unfit("is UNLOGGED, so a crash would lose rows that the guard records as stored; run: "+
+				"ALTER TABLE %s SET LOGGED", name)
+		}
+	}
+	return nil
 }
 
 func (l *Layout) unfit(format string, args ...any) error {
@@ -69,7 +102,7 @@ func (l *Layout) unfit(format string, args ...any) error {
 // value.
 var samples = map[cell.Tag]string{
 	cell.Integer: "0",
-	cell.Float:   "1e-100",
+	cell.Float:   "0",
 	cell.Decimal: "0",
 	cell.Instant: "2000-01-01T00:00:00.000000",
 	cell.Date:    "2000-01-01",
@@ -79,21 +112,21 @@ var samples = map[cell.Tag]string{
 func (l *Layout) matchColumns(definitions []definition) error {
 	t, d := l.table, l.dialect
 	if len(definitions) == 0 {
-		return l.unfit("does not exist; run: %s", t.createStatement(d))
+		return l.unfit("does not exist; run: %s", l.createStatement())
 	}
 	for _, want := range slices.Concat(t.Key, t.Fields) {
 		i := slices.IndexFunc(definitions, func(have definition) bool { return d.sameName(have.name, want.Name) })
 		if i < 0 {
 			return l.unfit("has no column %s; run: ALTER TABLE %s ADD COLUMN %s",
-				want.Name, t.quoted(d), want.declaration(d))
+				want.Name, t.quoted(d), l.declaration(want))
 		}
 		c := &column{Column: want, definition: definitions[i], dialect: d, quoted: d.quote(want.Name)}
 		if sample, ok := samples[c.Tag]; ok && c.parameter(c.Tag, sample) == nil {
-			if d == SQLite && c.Tag == cell.Decimal {
+			if d == SQLite && c.Tag == cell.Decimal || c.class == decimalClass && c.Tag == cell.Float {
 				return l.cannotHold(c, c.Tag, "")
 			}
 			return l.unfit("has the column %s of type %s, which cannot hold %v exactly; this would fit: %s",
-				c.Name, c.typeName, c.Tag, t.createStatement(d))
+				c.Name, c.typeName, c.Tag, l.createStatement())
 		}
 		l.columns = append(l.columns, c)
 	}
@@ -101,7 +134,7 @@ func (l *Layout) matchColumns(definitions []definition) error {
 	for _, other := range definitions {
 		if !other.optional && !named(l.columns, other.name) {
 			return l.unfit("has the column %s, which is NOT NULL, has no default, and is no field; give it a default, "+
-				"or use: %s", other.name, t.createStatement(d))
+				"or use: %s", other.name, l.createStatement())
 		}
 	}
 	return nil

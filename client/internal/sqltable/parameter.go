@@ -40,11 +40,14 @@ func (l *Layout) appendCells(parameters []any, columns []*column, cells []string
 }
 
 func (l *Layout) cannotHold(c *column, tag cell.Tag, body string) error {
-	remedy := "use a type such as " + l.dialect.typeFor(tag)
+	remedy := "use a type such as " + l.typeFor(tag)
 	switch {
 	case tag == cell.Decimal && l.dialect == SQLite:
 		return l.unfit("cannot hold decimals in the column %s, because SQLite has no exact type for them; "+
 			"add integers in a smaller unit", c.Name)
+	case tag == cell.Float && c.class == decimalClass:
+		return l.unfit("has the column %s of type %s, which cannot hold floats exactly; add a Decimal, or %s",
+			c.Name, c.typeName, remedy)
 	case c.length >= 0 && len(body) > c.length:
 		remedy = "use a longer type"
 	}
@@ -90,6 +93,20 @@ func (c *column) takesText() bool {
 func (c *column) holdsFraction(decimal string) bool {
 	_, fraction, _ := strings.Cut(cell.TrimZeros(decimal), ".")
 	return c.scale < 0 || len(fraction) <= c.scale
+}
+
+// CheckDigits returns an error if the column of a field is of a decimal type with fewer digits than a decimal has.
+func (l *Layout) CheckDigits(field int, decimal string) error {
+	c := l.fields()[field]
+	if c.digits == 0 {
+		return nil
+	}
+	whole, _, _ := strings.Cut(strings.TrimLeft(decimal, "-0"), ".")
+	if c.holdsFraction(decimal) && len(whole) <= max(c.digits-c.scale, 0) {
+		return nil
+	}
+	return fmt.Errorf("the value of %s, %s, has more digits than its column of type %s; round it, or widen the column",
+		c.Name, decimal, c.typeName)
 }
 
 func (c *column) stringParameter(text string) any {
@@ -168,10 +185,8 @@ func (c *column) floatParameter(text string) any {
 		return f
 	case c.class == textClass && !c.isNumeric():
 		return c.stringParameter(strconv.FormatFloat(f, 'g', -1, 64))
-	case c.class == decimalClass:
-		if plain := strconv.FormatFloat(f, 'f', -1, 64); c.holdsFraction(plain) {
-			return plain
-		}
+	case c.class == decimalClass && c.scale < 0: // even if a float fits a scale, a sum such as 0.1 + 0.2 does not
+		return strconv.FormatFloat(f, 'f', -1, 64)
 	}
 	return nil
 }
@@ -194,9 +209,9 @@ func (c *column) timeParameter(body string, aware bool) any {
 		text += "." + fraction
 	}
 
-	inSQLite := c.dialect == SQLite && c.takesText()
+	inSQLite := c.dialect == SQLite && c.takesText() // there a suffix would make it another key than Django's
 	switch {
-	case aware && (inSQLite || c.class == instantClass && c.dialect == Postgres):
+	case aware && c.class == instantClass && c.dialect == Postgres:
 		return text + "+00:00"
 	case inSQLite, c.class == localClass, aware && c.class == instantClass:
 		return text

@@ -131,9 +131,13 @@ func (l *Layout) Read(ctx context.Context, db *sql.DB, key string, guard *Guard)
 	for i, c := range l.key() {
 		isSpelled := c.takesText() || c.class == bytesClass || c.class == uuidClass || c.class == otherClass
 		if have, want := plainText(values[i]), plainText(parts[i]); isSpelled && have != want {
+			remedy := "a binary collation"
+			if l.dialect == MySQL {
+				remedy += ", such as " + l.exactCollation
+			}
 			return s, l.unfit("has %.100q in the column %s, which its collation or type takes for %.100q, so the total "+
-				"would lack the unstored rows of one of them; spell each key in one way, or use a binary collation",
-				have, c.Name, want)
+				"would lack the unstored rows of one of them; spell each key in one way, or use %s",
+				have, c.Name, want, remedy)
 		}
 	}
 	s.Fields = make([]sql.NullString, len(l.table.Fields))

@@ -93,16 +93,19 @@ func (t *Table) quotedKey(d Dialect) string {
 }
 
 // createStatement returns the definition of a table that fits.
-func (t *Table) createStatement(d Dialect) string {
-	columns := list(slices.Concat(t.Key, t.Fields), func(_ int, c Column) string { return c.declaration(d) })
+func (l *Layout) createStatement() string {
+	t, d := l.table, l.dialect
+	columns := list(slices.Concat(t.Key, t.Fields), func(_ int, c Column) string { return l.declaration(c) })
 	return fmt.Sprintf("CREATE TABLE %s (%s, PRIMARY KEY (%s))", t.quoted(d), columns, t.quotedKey(d))
 }
 
-func (c *Column) declaration(d Dialect) string { return d.quote(c.Name) + " " + d.typeFor(c.Tag) }
+func (l *Layout) declaration(c Column) string {
+	return l.dialect.quote(c.Name) + " " + l.typeFor(c.Tag)
+}
 
 // fittingTypes has a type of each dialect that holds all values of a tag. SQLite has none for decimals.
 var fittingTypes = map[cell.Tag][3]string{
-	cell.Text:    {"text", "TEXT", "VARCHAR(255) COLLATE utf8mb4_bin"},
+	cell.Text:    {"text", "TEXT", "VARCHAR(255)"},
 	cell.Bytes:   {"bytea", "BLOB", "VARBINARY(255)"},
 	cell.Integer: {"bigint", "INTEGER", "BIGINT"},
 	cell.Float:   {"double precision", "REAL", "DOUBLE"},
@@ -113,7 +116,13 @@ var fittingTypes = map[cell.Tag][3]string{
 	cell.UUID:    {"uuid", "TEXT", "CHAR(36)"},
 }
 
-func (d Dialect) typeFor(tag cell.Tag) string { return fittingTypes[tag][d-Postgres] }
+func (l *Layout) typeFor(tag cell.Tag) string {
+	name := fittingTypes[tag][l.dialect-Postgres]
+	if tag == cell.Text && l.dialect == MySQL {
+		name += " COLLATE " + l.exactCollation
+	}
+	return name
+}
 
 func (d Dialect) quote(name string) string {
 	mark := `"`

@@ -249,7 +249,12 @@ func (c *column) merged() string {
 	case c.Operator == "sum":
 		return fmt.Sprintf("COALESCE(%s, 0) + %s", old, added)
 	case c.dialect == SQLite:
-		function = c.Operator
+		// Another program may have spelled a time with a T or an offset. julianday has only milliseconds.
+		return fmt.Sprintf("CASE WHEN typeof(%[2]s) <> 'text' OR typeof(%[3]s) <> 'text' "+
+			"THEN COALESCE(%[1]s(%[2]s, %[3]s), %[2]s, %[3]s) "+
+			"WHEN (ifnull(julianday(%[3]s) - julianday(%[2]s), 0), %[3]s) %[4]s "+
+			"(0, replace(replace(%[2]s, 'T', ' '), 'Z', '')) THEN %[3]s ELSE %[2]s END",
+			c.Operator, old, added, map[string]string{"min": "<", "max": ">"}[c.Operator])
 	}
 	return fmt.Sprintf("COALESCE(%s(%s, %s), %[2]s, %[3]s)", function, old, added)
 }

@@ -47,7 +47,8 @@ class Aggregator:
 
     With table, the rows are merged into that table. It needs a column for each field, and a unique key on the columns
     in key. If it does not suit, the rows wait, and the error shows a statement that would fit. A value that its column
-    would round is refused.
+    would round is refused, as is any float for a decimal column with a scale. If this process has stored or called get
+    within the last minute, add itself raises ValueError for a Decimal with more digits than its column holds.
 
     An interval begins with its first event. With connect, store gets up to about 10,000 rows at a time, sorted by key,
     and all rows of an interval are committed together. If it raises PermanentError, the rows at fault become dead
@@ -67,7 +68,8 @@ class Aggregator:
     :param key: the column that holds the key, or a tuple of those that hold its parts
     :param store: in place of table, store(cursor, rows) writes rows, without committing. Each row is a dict with "key"
         and the fields. Without connect, it is called as store(idempotency_key, rows). Without store and table, this
-        process only adds. With table and store=False, it only adds and gets, and needs no privilege but SELECT
+        process only adds. With table and store=False, it only adds and gets, and in the database needs no privilege but
+        SELECT
     :param every: the interval, in seconds
     :param client: by default, that of phonond.configure
     :param store_timeout: how long connect and each call of store may take, in seconds
@@ -274,6 +276,8 @@ class Aggregator:
         It raises MismatchError if the database is behind the cluster or was written by another one, and NotAppliedError
         if the database fails, or does not answer within the client's timeout. Up to 8 connections stay open between
         calls, unless connect takes them from a pool.
+
+        It raises ConfigError while unstored rows have keys of other types, such as 42 and "42", which may name one row.
         """
         self._start()
         if self._totals is None:

@@ -78,8 +78,9 @@ class TableCase(AggregatorCase):
     def assert_refused(self, columns: str, key: Any, value: Any, error: str, operator: str = "last") -> None:
         with self.subTest(columns, key=key, value=value):
             self.anew(columns)
+            with self.adder({"v": operator}) as other:  # it does not know the table, so add refuses nothing
+                other.add(key, {"v": value})
             views = self.table({"v": operator}, table="t", key="k")
-            views.add(key, {"v": value})
             self.assertRaisesRegex(phonond.ConfigError, error, views.get, key)
             self.assertRaisesRegex(phonond.PendingError, error, views.close)
             self.assertEqual(self.records("dead"), [])
@@ -242,6 +243,11 @@ class EachDatabase:
         with mock.patch.object(Totals, "_ask", ask_and_store):
             self.assertEqual(reader.get("home"), {"n": 1})
 
+    def check_get_takes_a_key_that_the_database_cannot_hold_as_bad_input(self: Any) -> None:
+        reader = self.table(store=False)
+        for key in ["\ud800", "a\0"] if self.SCHEMA == "public" else ["\ud800"]:
+            self.assertRaisesRegex(phonond.EncodingError, "cannot hold the key", reader.get, key)
+
     def check_get_raises_if_the_guard_does_not_match(self: Any) -> None:
         with self.table() as views:
             views.add("home", {"n": 1})
@@ -262,6 +268,20 @@ class EachDatabase:
 
 
 class Servers(EachDatabase):
+    def check_float_is_refused_by_a_decimal_column_with_a_scale(self: Any) -> None:
+        self.assert_refused("k BIGINT PRIMARY KEY, v DECIMAL(10, 2)", 1, 0.5, "a float: add a Decimal, or", "sum")
+
+    def check_add_refuses_a_decimal_that_its_column_is_known_not_to_hold(self: Any) -> None:
+        self.anew("k BIGINT PRIMARY KEY, calls BIGINT, cost DECIMAL(4, 2)")
+        with self.table({"calls": "sum", "cost": "sum"}, table="t", key="k") as views:
+            self.assertIsNone(views.get(1))
+            views.add(1, {"calls": 1, "cost": Decimal("-99.250")})
+            for cost in Decimal(1) / 3, Decimal(100):
+                self.assertRaisesRegex(ValueError, "more digits", views.add, 1, {"calls": 1, "cost": cost})
+            with mock.patch("phonond._internal.aggregation.rows.DIGITS_TIME", 0):
+                views.add(1, {"cost": Decimal(100)})
+        self.assertEqual(self.sql("SELECT * FROM t"), [(1, 1, Decimal("0.75"))])
+
     def check_metering_program_is_exact(self: Any) -> None:
         self.anew(f"customer {self.TEXT}, hour {self.AWARE}, calls BIGINT, cost DECIMAL(60, 4), seen {self.AWARE}, "
                   "PRIMARY KEY (customer, hour)")
@@ -302,8 +322,26 @@ class SqliteTest(EachDatabase, TableCase):
         with self.table(table="t", key=tuple("abcd")) as views:
             views.add((HOUR.astimezone(EAST), datetime(1, 2, 3, 0, 0, 0, 40), HOUR.date(), uuid.UUID(int=10)), {"n": 1})
         self.assertEqual(self.sql("SELECT * FROM t"), [(
-            "2026-03-29 01:00:00+00:00", "0001-02-03 00:00:00.000040", "2026-03-29",
+            "2026-03-29 01:00:00", "0001-02-03 00:00:00.000040", "2026-03-29",
             "00000000-0000-0000-0000-00000000000a", 1)])
+
+    def check_times_are_compared_however_they_are_spelled(self) -> None:
+        self.anew("k INTEGER PRIMARY KEY, low TEXT, high TEXT")
+        for key, (old, step) in enumerate([
+            ("2026-03-29T01:00:00", 1), ("2026-03-29 01:00:00+00:00", 1), ("2026-03-29T06:30:00+05:30", 1000),
+        ]):
+            self.sql(f"INSERT INTO t VALUES ({key}, '{old}', '{old}')")
+            later = HOUR + timedelta(microseconds=step)
+            self.assert_round_trip(key, [{"low": later, "high": later}], {"low": HOUR, "high": later},
+                                   fields={"low": "min", "high": "max"}, table="t", key="k")
+
+    def check_get_refuses_while_unstored_keys_have_another_type(self) -> None:
+        with self.adder() as other:
+            other.add(42, {"n": 1})
+        reader = self.table(store=False)
+        self.assertRaisesRegex(phonond.ConfigError, "^KEYTYPE", reader.get, "42")
+        self.table().close()
+        self.assertEqual(reader.get("42"), {"n": 1})
 
     def check_start_reports_an_unsuitable_table(self) -> None:
         self.table().close()
@@ -349,6 +387,29 @@ class PostgresTest(Servers, PostgresCase):
         self.assert_round_trip("paid", [event, event], {"cost": Decimal("0.5"), "seen": HOUR},
                                fields={"cost": "sum", "seen": "max"}, table="t", key="k")
         self.assertEqual(self.sql("SELECT seen FROM t"), [(HOUR.replace(tzinfo=None),)])
+
+    def check_table_that_a_crash_would_empty_is_refused(self) -> None:
+        self.sql("CREATE UNLOGGED TABLE t (page text PRIMARY KEY, n bigint)")
+        reader = self.table(table="t", store=False)
+        self.assertRaisesRegex(phonond.ConfigError, "UNLOGGED.*ALTER TABLE t SET LOGGED", reader.get, "a")
+        self.sql("DROP TABLE t; CREATE TABLE t (page text PRIMARY KEY, n bigint) PARTITION BY LIST (page); "
+                 "CREATE UNLOGGED TABLE part PARTITION OF t DEFAULT")
+        self.assertRaisesRegex(phonond.ConfigError, "UNLOGGED.*ALTER TABLE part SET LOGGED", reader.get, "a")
+
+        def connect() -> Any:
+            connection = psycopg.connect(**self.address, autocommit=True)
+            connection.execute("CREATE TEMPORARY TABLE counts (page text PRIMARY KEY, n bigint)")
+            return connection
+        self.assertRaisesRegex(phonond.ConfigError, "is temporary", self.table(store=False, connect=connect).get, "a")
+
+    def check_get_notices_an_altered_key_column(self) -> None:
+        self.anew("k timestamp PRIMARY KEY, n bigint")
+        self.sql("INSERT INTO t VALUES ('2026-03-29 01:00', 1)")
+        reader = self.table(table="t", key="k", store=False)
+        self.assertEqual(reader.get(HOUR), {"n": 1})
+        self.sql("ALTER TABLE t ALTER k TYPE timestamptz USING k AT TIME ZONE 'UTC'")
+        with mock.patch("phonond._internal.aggregation.table.statements.LAYOUT_TIME", 0):
+            self.assertEqual(reader.get(HOUR), {"n": 1})
 
     def check_process_that_does_not_store_needs_only_select(self) -> None:
         with self.table() as views:
@@ -404,6 +465,14 @@ class MariadbTest(Servers, TableCase):
     def check_engine_without_transactions_is_refused(self) -> None:
         self.sql("CREATE TABLE t (page BIGINT PRIMARY KEY, n BIGINT) ENGINE = MyISAM")
         self.assertRaisesRegex(phonond.ConfigError, "MyISAM", self.table(table="t", store=False).get, 1)
+
+    def check_suggested_collation_tells_trailing_spaces_apart(self) -> None:
+        with self.assertRaises(phonond.ConfigError) as raised:
+            self.table(table="t", store=False).get("a")
+        self.sql(str(raised.exception).partition("This would fit: ")[2])
+        with self.table(table="t") as views:
+            views.add_many([("a", {"n": 1}), ("a ", {"n": 2})])
+        self.assertEqual(self.sql("SELECT * FROM t ORDER BY n"), [("a", 1), ("a ", 2)])
 
     def check_uuids_follow_their_column_and_times_are_utc(self) -> None:
         self.anew("id SERIAL, a CHAR(32), b BINARY(16), c UUID, d DATETIME, e TIMESTAMP NULL, v BINARY(16), "

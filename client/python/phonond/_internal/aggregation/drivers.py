@@ -102,6 +102,19 @@ def lacks_table(error: BaseException, dialect: str) -> bool:
     return "no such table" in str(error) if dialect == SQLITE else _code(error, dialect) in ("42P01", 1146)
 
 
+def is_bad_data(error: BaseException, dialect: str) -> bool:
+    """Whether the driver cannot send a parameter, or PostgreSQL cannot convert it to its type."""
+    error = unwrapped(error)
+    if isinstance(error, UnicodeEncodeError):
+        return True
+    if dialect != POSTGRES:
+        return False
+    code = _code(error, dialect)
+    if code is not None:
+        return str(code).startswith("22")
+    return is_named(error, "DataError", "ValueError") and "NUL" in str(error)
+
+
 def is_conflict(error: BaseException, dialect: str) -> bool:
     """Whether the database has rolled back a transaction in favor of another."""
     return _code(error, dialect) in ("40001", "40P01", 1213)

@@ -4,9 +4,10 @@ import math
 from datetime import datetime
 from decimal import Decimal
 from operator import itemgetter
-from typing import Any, Dict, List, Mapping, Optional, Sequence, Tuple
+from typing import Any, Dict, List, Mapping, NamedTuple, Optional, Sequence, Tuple
 
 from ...exceptions import ConfigError, EncodingError, TooLargeError
+from ..runtime.clock import now
 from . import cells
 from .cells import ABSENT, EXACT, MAX_DECIMAL, TAGGED, Key, Value
 from .kinds import BYTES, DECIMAL, FLOAT, INTEGER, NUMBERS, PARTS, TEXT, TIMES, Kinds, Seen, classify
@@ -37,6 +38,25 @@ _NO_FIELD: Any = object()
 
 # A key's part of a fixed size counts as this many bytes.
 _PART_SIZE = 16
+
+# For how long add relies on a column's digits, in seconds. It cannot read the catalog, and the column may be widened.
+DIGITS_TIME = 60.0
+
+
+class Digits(NamedTuple):
+    """The decimals that a field's column holds."""
+
+    step: Decimal
+    bound: Decimal
+    read_at: float
+
+    @classmethod
+    def of(cls, precision: int, scale: int) -> "Digits":
+        return cls(Decimal(f"1E{-scale}"), Decimal(f"1E{precision - scale}"), now())
+
+    def refuses(self, number: Decimal) -> bool:
+        unfit = EXACT.quantize(number, self.step) != number or number.copy_abs() >= self.bound
+        return unfit and now() - self.read_at < DIGITS_TIME
 
 
 def label(what: str, text: object) -> bytes:
@@ -104,6 +124,7 @@ class Schema:
         self.operators = list(self.fields.values())
         self.key = key
         self.kinds = Kinds(key)
+        self.digits: Dict[str, Digits] = {}  # of the fields whose columns are known to limit them
         self.takes_text = not key  # whether a key of short text needs no check
         self._index = {field: i for i, field in enumerate(self.fields)}
         # The fields whose integers need no check of their kind.
@@ -172,8 +193,13 @@ class Schema:
         plain, kind = classify(value)
         if kind is FLOAT and not math.isfinite(plain) or kind is DECIMAL and not plain.is_finite():
             raise ValueError(f"the value of {field!r} must be finite, not {plain}")
-        if kind is DECIMAL and not cells.fits(plain):
-            raise ValueError(f"the value of {field!r} has more than {MAX_DECIMAL} characters in plain notation")
+        if kind is DECIMAL:
+            if not cells.fits(plain):
+                raise ValueError(f"the value of {field!r} has more than {MAX_DECIMAL} characters in plain notation")
+            # Once merged, it would take the key's other events into a dead letter.
+            if (digits := self.digits.get(field)) and digits.refuses(plain):
+                raise ValueError(f"the value of {field!r}, {plain}, has more digits than its column, which holds "
+                                 f"multiples of {digits.step:f} below {digits.bound}: round it, or widen the column")
         if kind is INTEGER and not MIN_INTEGER <= plain <= MAX_INTEGER:
             raise ValueError(f"the value of {field!r} does not fit in 64 bits")
         if (field, kind) not in self.kinds.known:

@@ -102,7 +102,7 @@ class Transaction:
         lock = " FOR UPDATE" if self._dialect == MYSQL else ""
         [(generation, positions)] = self._session.query(_READ + lock, self._row)
         self.positions = positions.encode() if isinstance(positions, str) else bytes(positions)
-        if self._table is None and not callable(self._target):
+        if not callable(self._target) and (self._table is None or self._table.is_stale()):
             self._table = Table(read_layout(self._session, self._target, self._schema))
         return int(generation)
 

@@ -1,6 +1,6 @@
 """Reads a table's columns and unique keys from the database's catalog."""
 
-from typing import Any, Dict, List, NamedTuple, Sequence, Tuple
+from typing import Any, Dict, List, NamedTuple, Optional, Sequence, Tuple
 
 from ..drivers import MYSQL, POSTGRES, SQLITE
 from ..session import Session
@@ -14,6 +14,8 @@ class Catalog(NamedTuple):
     keys: List[Dict[str, str]]  # the columns of each unique key that an upsert can name, with SQLite's collations
     rivals: Dict[str, Dict[str, bool]] = {}  # MySQL's keys that a new row may violate, and their columns that are whole
     engine: str = ""  # MySQL's, if it has no transactions
+    volatile: Optional[Tuple[Any, ...]] = None  # PostgreSQL's unlogged table or partition, and whether it is temporary
+    mariadb: bool = False
 
 
 def qualified(name: Name, dialect: str) -> str:
@@ -46,6 +48,13 @@ _POSTGRES_KEYS = """
         ON a.attrelid = i.indrelid AND a.attnum = ANY ((i.indkey::int2[])[0:i.indnkeyatts - 1])
     WHERE i.indrelid = to_regclass(?::text) AND i.indisunique AND i.indimmediate AND i.indisvalid
         AND i.indpred IS NULL AND i.indexprs IS NULL"""
+_POSTGRES_VOLATILE = """
+    WITH RECURSIVE tree(id) AS (
+        SELECT to_regclass(?::text)::oid
+        UNION SELECT c.oid FROM tree JOIN pg_inherits ON inhparent = id JOIN pg_class c ON c.oid = inhrelid
+        WHERE c.relispartition)
+    SELECT c.oid::regclass::text AS name, c.relpersistence = 't' AS is_temporary
+    FROM tree JOIN pg_class c ON c.oid = id WHERE c.relpersistence <> 'p' AND c.relkind <> 'p' LIMIT 1"""
 _POSTGRES_TYPES = {
     **dict.fromkeys(("int2", "int4", "int8"), Type.INTEGER), "float4": Type.SINGLE, "float8": Type.FLOAT,
     **dict.fromkeys(("text", "varchar", "bpchar", "citext"), Type.TEXT), "numeric": Type.DECIMAL, "bytea": Type.BYTES,
@@ -63,10 +72,12 @@ def _read_postgres(session: Session, name: Name) -> Catalog:
             column.length = modifier - 4
         elif modifier >= 0 and column.type is Type.DECIMAL:
             column.scale = ((modifier - 4) & 0x7ff ^ 0x400) - 0x400  # the low 11 bits, with a sign
+            column.precision = (modifier - 4) >> 16
         elif modifier >= 0 and column.type in (Type.TIME, Type.INSTANT):
             column.scale = modifier
         columns.append(column)
-    return Catalog(columns, list(_grouped(session.query(_POSTGRES_KEYS, table)).values()))
+    keys = list(_grouped(session.query(_POSTGRES_KEYS, table)).values())
+    return Catalog(columns, keys, volatile=next(iter(session.query(_POSTGRES_VOLATILE, table)), None))
 
 
 _MYSQL_TYPES = {
@@ -86,11 +97,12 @@ def _read_mysql(session: Session, name: Name) -> Catalog:
             name)
         return [tuple(cell.decode() if isinstance(cell, (bytes, bytearray)) else cell for cell in row) for row in rows]
 
+    [(mariadb,)] = session.query("SELECT LOCATE(?, VERSION()) > 0", ["MariaDB"])
     columns = []
     serial = None
-    for each, declared, base, nullable, default, extra, length, scale in query(
+    for each, declared, base, nullable, default, extra, length, scale, precision in query(
         "column_name, column_type, data_type, is_nullable, column_default, extra, character_maximum_length, "
-        "COALESCE(numeric_scale, datetime_precision)", "columns", "ORDER BY ordinal_position",
+        "COALESCE(numeric_scale, datetime_precision), numeric_precision", "columns", "ORDER BY ordinal_position",
     ):
         serial = each if "auto_increment" in extra else serial
         has_default = default is not None or each == serial or "GENERATED" in extra or base == "enum"
@@ -98,6 +110,8 @@ def _read_mysql(session: Session, name: Name) -> Catalog:
         column.length = length if column.type in (Type.TEXT, Type.BYTES) else None
         column.padded = base == "binary"
         column.scale = scale
+        column.precision = precision if column.type is Type.DECIMAL else None
+        column.mariadb = bool(mariadb)
         if column.type is Type.FLOAT and scale is not None:  # DOUBLE(10, 2)
             column.type = Type.SINGLE
         columns.append(column)
@@ -108,7 +122,7 @@ def _read_mysql(session: Session, name: Name) -> Catalog:
     return Catalog(
         columns, [dict.fromkeys(parts, "") for parts in indexes.values() if all(parts.values())],
         {index: parts for index, parts in indexes.items() if serial is None or serial not in parts},
-        engines[0][0] if engines else "")
+        engines[0][0] if engines else "", mariadb=bool(mariadb))
 
 
 # The first word that a declared type contains decides. The first rules are those of SQLite's affinities.

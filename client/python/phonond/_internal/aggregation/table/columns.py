@@ -14,7 +14,7 @@ from ..kinds import AWARE, BYTES, DATE, DECIMAL, FLOAT, IDENTIFIER, INTEGER, NAI
 
 # The types that hold each kind, in PostgreSQL, MySQL and SQLite.
 _FITTING = {
-    TEXT: ("text", "VARCHAR(255) COLLATE utf8mb4_bin", "TEXT"),
+    TEXT: ("text", "VARCHAR(255) COLLATE {}", "TEXT"),
     BYTES: ("bytea", "VARBINARY(255)", "BLOB"),
     INTEGER: ("bigint", "BIGINT", "INTEGER"),
     FLOAT: ("double precision", "DOUBLE", "REAL"),
@@ -30,8 +30,13 @@ _NUMBER = re.compile(r"\s*[-+]?(\d+\.?\d*|\.\d+)(e[-+]?\d+)?\s*", re.ASCII | re.
 _DATE = re.compile(r"\d{4}-\d\d-\d\d", re.ASCII)
 
 
-def fitting_type(kind: str, dialect: str) -> str:
-    return _FITTING[kind][(POSTGRES, MYSQL, SQLITE).index(dialect)]
+def exact_collation(mariadb: bool) -> str:
+    """Returns the collation that tells all texts apart. utf8mb4_bin ignores trailing spaces."""
+    return "utf8mb4_nopad_bin" if mariadb else "utf8mb4_0900_bin"
+
+
+def fitting_type(kind: str, dialect: str, mariadb: bool) -> str:
+    return _FITTING[kind][(POSTGRES, MYSQL, SQLITE).index(dialect)].format(exact_collation(mariadb))
 
 
 def quote(name: str, dialect: str) -> str:
@@ -66,6 +71,8 @@ class Column:
     length: Optional[int] = None  # the most characters or bytes
     padded: bool = False  # whether the database fills shorter bytes up to the length
     scale: Optional[int] = None  # the fractional digits of a decimal or a time, if they are limited
+    precision: Optional[int] = None  # all digits of a decimal, if they are limited
+    mariadb: bool = False
     cast: str = ""  # PostgreSQL's type without its limits, to which a cast would round or truncate
     collation: str = ""  # that of SQLite's unique key
     operator: Optional[str] = None  # None in the key
@@ -113,7 +120,10 @@ class Column:
             return written
         if kind is DECIMAL and self.dialect == SQLITE:
             raise self._unfit(kind, "SQLite has no exact decimals, so count in integers of the smallest unit")
-        raise self._unfit(kind or "a tuple", f"use a column of type {fitting_type(kind or TEXT, self.dialect)}")
+        fitting = fitting_type(kind or TEXT, self.dialect, self.mariadb)
+        if kind is FLOAT and self.type is Type.DECIMAL:
+            raise self._unfit(kind, f"add a Decimal, or use a column of type {fitting}")
+        raise self._unfit(kind or "a tuple", f"use a column of type {fitting}")
 
     def _unfit(self, what: str, remedy: str) -> UnfitError:
         return UnfitError(f"the column {self.quoted} of type {self.declared} cannot hold {what}: {remedy}")
@@ -123,6 +133,8 @@ class Column:
 
     def _write_number(self, value: Any) -> Any:
         if self.type is Type.DECIMAL:
+            if type(value) is float and self.scale is not None:  # even if it fits, a sum such as 0.1 + 0.2 does not
+                return None
             exact = Decimal(repr(value) if type(value) is float else value)
             if self.scale is not None:
                 shifted = exact.scaleb(self.scale, EXACT)
@@ -172,7 +184,7 @@ class Column:
             time = time.replace(microsecond=time.microsecond - excess)
         if aware and self.django and self.type is not Type.INSTANT:
             time = time.astimezone(self.zone).replace(tzinfo=None)
-        elif self.dialect == MYSQL:
+        elif self.dialect != POSTGRES:  # in SQLite, a suffix would make it another key than Django's
             time = time.replace(tzinfo=None)
         return time.isoformat(" ")
 

@@ -5,7 +5,7 @@ from typing import List, NamedTuple, Optional, Tuple
 from ....exceptions import ConfigError
 from ..drivers import MYSQL, POSTGRES, SQLITE
 from ..kinds import FLOAT, INTEGER, TEXT, Place
-from ..rows import Schema, label
+from ..rows import Digits, Schema, label
 from ..session import Session
 from .catalog import Catalog, Name, qualified, read_catalog
 from .columns import Column, Type, fitting_type, quote
@@ -39,7 +39,15 @@ def parse_options(table: object, key: object) -> Tuple[Name, Tuple[str, ...]]:
 
 
 def read_layout(session: Session, name: Name, schema: Schema) -> Layout:
-    layout = _Check(session.dialect, name, schema, read_catalog(session, name)).run()
+    """It also tells the schema which decimals the columns hold."""
+    try:
+        layout = _Check(session.dialect, name, schema, read_catalog(session, name)).run()
+    except ConfigError:
+        schema.digits = {}
+        raise
+    schema.digits = {
+        field: Digits.of(column.precision, column.scale) for field, column in zip(schema.fields, layout.fields)
+        if column.precision is not None and column.scale is not None}
     django = session.owner.django
     for column in layout.keys + layout.fields if django else []:
         column.django = True
@@ -64,6 +72,12 @@ class _Check:
         if self._catalog.engine:
             raise self._error(f"has the engine {self._catalog.engine}, which cannot roll back",
                               f"ALTER TABLE {self._table} ENGINE = InnoDB")
+        if self._catalog.volatile:
+            relation, temporary = self._catalog.volatile
+            if temporary:
+                raise self._error("is temporary, so it loses rows that the guard records as stored", self._create())
+            raise self._error("is UNLOGGED, so a crash would lose rows that the guard records as stored",
+                              f"ALTER TABLE {relation} SET LOGGED")
         keys = [self._column(name, None) for name in self._schema.key]
         fields = [self._column(name, operator) for name, operator in self._schema.fields.items()]
         self._check_unique(keys)
@@ -86,7 +100,7 @@ class _Check:
                               f"ALTER TABLE {self._table} ADD COLUMN {self._definition(name)}")
 
         if column.type is Type.SINGLE:
-            wanted = fitting_type(FLOAT, self._dialect) if operator else self._type(name)
+            wanted = self._fitting(FLOAT) if operator else self._type(name)
             raise self._error(f"has the column {column.quoted} of type {column.declared}, which has too few digits",
                               self._change_type(name, wanted))
         if operator is None:
@@ -122,7 +136,10 @@ class _Check:
         key = self._schema.key
         place: Place = (len(key), key.index(name)) if name in key else name
         kinds = [kind for kind in self._schema.kinds.of(place) if kind != INTEGER or name in key]
-        return fitting_type(kinds[0] if kinds else TEXT if name in key else INTEGER, self._dialect)
+        return self._fitting(kinds[0] if kinds else TEXT if name in key else INTEGER)
+
+    def _fitting(self, kind: str) -> str:
+        return fitting_type(kind, self._dialect, self._catalog.mariadb)
 
     def _definition(self, name: str) -> str:
         return f"{quote(name, self._dialect)} {self._type(name)}"

@@ -4,16 +4,20 @@ import itertools
 from contextlib import contextmanager, suppress
 from typing import Any, Iterator, List, Optional, Sequence, Tuple
 
-from ....exceptions import ConfigError, PermanentError
+from ....exceptions import ConfigError, EncodingError, PermanentError
+from ...runtime.clock import now
 from ..cells import Key
-from ..drivers import MYSQL, POSTGRES, SQLITE, UnfitError, lacks_table
+from ..drivers import MYSQL, POSTGRES, SQLITE, UnfitError, is_bad_data, lacks_table
 from ..rows import Page
 from ..session import Session
-from .columns import Column, Type, quote
+from .columns import Column, Type, exact_collation, quote
 from .layout import Layout
 
 # The most parameters in one statement of MySQL, and about the most characters. Its packets may be limited to 4 MB.
 MYSQL_PARAMETERS, MYSQL_CHARACTERS = 10_000, 500_000
+
+# After how many seconds the catalog is read again. A column that was altered may give wrong results without an error.
+LAYOUT_TIME = 5.0
 
 _GUARD = "(SELECT generation FROM phonond_aggregators WHERE db = ? AND name = ?)"
 
@@ -45,6 +49,7 @@ class Table:
     def __init__(self, layout: Layout) -> None:
         self.keys = layout.keys
         self.fields = layout.fields
+        self._read_at = now()
         self._name = layout.table
         self._columns = self.keys + self.fields
         self._dialect = self.keys[0].dialect
@@ -56,6 +61,9 @@ class Table:
         selected = ", ".join(f"{column.selected()} AS c{i}" for i, column in enumerate(self._columns))
         row = f"{selected} FROM (SELECT 1 AS one) AS one LEFT JOIN {self._name} AS t ON {self._match}"
         self._select, self._select_unguarded = f"SELECT {_GUARD} AS guard, {row}", f"SELECT 0 AS guard, {row}"
+
+    def is_stale(self) -> bool:
+        return now() - self._read_at >= LAYOUT_TIME
 
     def _parameter(self, column: Column) -> str:
         return f"?::text::{column.cast}" if self._dialect == POSTGRES else "?"
@@ -122,7 +130,13 @@ class Table:
             return f"COALESCE({new}, {old})"
         if operator != "sum":
             function = operator if self._dialect == SQLITE else "LEAST" if operator == "min" else "GREATEST"
-            return f"COALESCE({function}({old}, {new}), {old}, {new})"
+            merged = f"COALESCE({function}({old}, {new}), {old}, {new})"
+            if self._dialect != SQLITE:
+                return merged
+            # Another program may have spelled the time with a T or an offset. julianday has only milliseconds.
+            return (f"CASE WHEN typeof({old}) <> 'text' OR typeof({new}) <> 'text' THEN {merged} "
+                    f"WHEN (ifnull(julianday({new}) - julianday({old}), 0), {new}) {'<' if operator == 'min' else '>'} "
+                    f"(0, replace(replace({old}, 'T', ' '), 'Z', '')) THEN {new} ELSE {old} END")
 
         overflow = ""
         if self._dialect == SQLITE:  # it would go on with a float. abs fails for the lowest integer
@@ -181,21 +195,27 @@ class Table:
 
     def read(self, session: Session, guard: Tuple[int, str], key: Key) -> Tuple[int, Optional[Sequence[Any]]]:
         """Returns the guard's generation, and the fields of a key's row or None, from one snapshot."""
-        parts = [column.write(part) for column, part in zip(self.keys, key if isinstance(key, tuple) else (key,))]
-        if self._dialect == MYSQL and self._has_instants:
-            with self._mysql_settings(session, writes=False):
-                generation, *row = self._select_row(session, guard, parts)
-        else:
-            generation, *row = self._select_row(session, guard, self._bound(parts))
+        try:
+            parts = [column.write(part) for column, part in zip(self.keys, key if isinstance(key, tuple) else (key,))]
+            if self._dialect == MYSQL and self._has_instants:
+                with self._mysql_settings(session, writes=False):
+                    generation, *row = self._select_row(session, guard, parts)
+            else:
+                generation, *row = self._select_row(session, guard, self._bound(parts))
+        except Exception as error:
+            if is_bad_data(error, self._dialect):
+                raise EncodingError(f"the table {self._name} cannot hold the key {key!r:.100}: {error}") from error
+            raise
         if row[0] is None:
             return generation or 0, None
 
         for column, wanted, found in zip(self.keys, parts, row):
             if column.type in (Type.TEXT, Type.UUID, Type.ANY, Type.NUMERIC) and found != wanted:
+                example = f", such as {exact_collation(column.mariadb)}" if self._dialect == MYSQL else ""
                 raise ConfigError(
                     f"the table {self._name} has {found!r:.100} in place of the key {wanted!r:.100}, because the "
                     f"collation of {column.quoted} takes them as equal. A total would miss the unstored events of the "
-                    "other spelling: normalize the keys, or use a binary collation")
+                    f"other spelling: normalize the keys, or use a binary collation{example}")
         return generation or 0, row[len(self.keys):]
 
     def _select_row(self, session: Session, guard: Tuple[int, str], key: Sequence[Any]) -> Tuple[Any, ...]:

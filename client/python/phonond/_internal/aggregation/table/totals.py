@@ -13,7 +13,7 @@ import redis
 from ....exceptions import ConfigError, MismatchError
 from ...runtime.coroutines import Loop
 from ..cells import EXACT, Key, encode
-from ..cluster import Cluster, is_too_old
+from ..cluster import Cluster, is_reply, is_too_old
 from ..rows import Row
 from ..session import Session
 from .catalog import Name
@@ -42,7 +42,9 @@ class Totals:
 
         def read(session: Session) -> Tuple[int, Optional[Row]]:
             try:
-                table = self._table = self._table or Table(read_layout(session, self._name, self._schema))
+                table = self._table
+                if table is None or table.is_stale():
+                    table = self._table = Table(read_layout(session, self._name, self._schema))
                 guard, stored = table.read(session, (self._cluster.client.db, self._schema.name), key)
                 self._check_behind(guard, lowest)  # in here, so that a connection to a former primary is replaced
                 return guard, self._merge(table, stored, [row[1:] for row in unstored if row[0] > guard], tags.decode())
@@ -70,6 +72,8 @@ class Totals:
         except redis.ResponseError as error:
             if is_too_old(error):
                 raise ConfigError(f"get needs phonond 0.6.0 or later on all nodes: {error}") from error
+            if is_reply(error, "KEYTYPE"):
+                raise ConfigError(str(error)) from error
             raise
         return reply
 
