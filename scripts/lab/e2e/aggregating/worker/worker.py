@@ -59,7 +59,11 @@ class Worker:
         except phonond.SourceLostError:
             self.position = None
             self.run(self.totals.flush())
-        print(self.own, flush=True)
+        self.report()
+
+    def report(self) -> None:
+        """Prints the number of flushed events in one write, which a KeyboardInterrupt cannot part from its newline."""
+        os.write(1, b"%d\n" % self.own)
 
     def read(self) -> None:
         if self.position is None:
@@ -85,7 +89,7 @@ def run_blocking() -> None:
         worker.work()
     with suppress(phonond.SourceLostError):
         totals.close()
-    print(worker.own)
+    worker.report()
 
 
 async def run_async() -> None:
@@ -97,7 +101,7 @@ async def run_async() -> None:
     with suppress(phonond.SourceLostError):
         async with totals:
             await asyncio.to_thread(worker.work)
-    print(worker.own)
+    worker.report()
 
 
 if options.role != "work":
