@@ -22,7 +22,8 @@ type guardRecord struct {
 	// stored is the lowest value that the guard can have, or 0 if that is unknown. The guard is at exactly this value,
 	// unless generations were dropped or the cluster has gone back.
 	stored uint64
-	// offered is the fence in the first claim of the oldest generation, or 0. It rises if the next one is dropped.
+	// offered is the fence in the first claim of the oldest generation, or 0. A later claim has a higher one if
+	// the next generation is dropped meanwhile.
 	offered uint64
 	// waived lets the next generation be stored although the guard does not match: see [aggResolveCmd].
 	waived bool

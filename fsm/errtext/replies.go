@@ -116,6 +116,9 @@ var (
 // resolveAdvice takes an aggregator's name.
 const resolveAdvice = `The rows wait in the cluster. Run "phononctl records resolve %v --replay" to count the sources again from the database's positions, or with --accept to go on from the database as it is`
 
+// missingAdvice differs, because a replay without a guard counts all events again.
+const missingAdvice = `The rows wait in the cluster. If the table is empty, run "phononctl records resolve %v --replay" to count the sources from their start; if only the guard is gone, use --accept`
+
 // Aggregators. Only the prefix of these replies is ever hashed.
 var (
 	NoAggregator    = reply("NOAGGREGATOR no such aggregator; create it with AGG.DECLARE", "NOAGGREGATOR")
@@ -124,7 +127,7 @@ var (
 	RowCursor       = reply("NOCLAIM the cursor is invalid, or the aggregator has migrated; claim the generation again", "NOCLAIM")
 	LevelPending    = reply("TRYAGAIN the command was not applied: the upgrade is just finishing; retry", "TRYAGAIN")
 	GuardBehind     = format("MISMATCH the database is behind: its guard is at generation %v, but %v was stored; it was restored, or a replica that lagged was promoted. "+resolveAdvice, "MISMATCH")
-	GuardMissing    = format("MISMATCH the database is behind: it has no guard, but generation %v was stored; it is new, or was emptied. "+resolveAdvice, "MISMATCH")
+	GuardMissing    = format("MISMATCH the database is behind: it has no guard, but generation %v was stored; it is new, or was emptied. "+missingAdvice, "MISMATCH")
 	GuardForeign    = format("MISMATCH the database was written by another cluster: its guard is at generation %v, which this cluster has not stored. "+resolveAdvice, "MISMATCH")
 	GuardHasSource  = format("MISMATCH the database was written by another cluster, or before the aggregator was deleted: it has events of the source %v, which was then read from its start. "+resolveAdvice, "MISMATCH")
 	NotAggregator   = reply("WRONGTYPE a resource with this name has references or records; give the aggregator another name", "WRONGTYPE")
