@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -151,7 +152,7 @@ func (r *readers) read(process *responder) error {
 	faulty := began <= duringFaults && ended >= duringFaults
 	unknown := errors.Join(err1, err2)
 	switch {
-	case errors.Is(err, errCall) && faulty && t.disturbsReaders():
+	case errors.Is(err, errCall) && faulty && (t.disturbsReaders() || t.mixesKeys && strings.Contains(err.Error(), "KEYTYPE")):
 		r.failures++
 		return nil
 	case err != nil:
