@@ -12,7 +12,8 @@ import (
 	"phonond/client"
 )
 
-// storeAll stores what waits, and returns the rows by idempotency key. A call with the key "rejected" is rejected.
+// storeAll runs a worker until the aggregator's rows are stored, and returns them by the bisection path in their
+// idempotency key. The worker rejects a call whose last row has the key "rejected".
 func storeAll[V any](t *testing.T, c *client.Client, name string) map[string][]client.Row[string, V] {
 	stored := map[string][]client.Row[string, V]{}
 	check(must(client.NewAggregator(t.Context(), c, name, client.AggregatorOptions[string, V]{

@@ -38,7 +38,7 @@ type (
 
 func dec(text string) client.Decimal { return must(client.ParseDecimal(text)) }
 
-// storeTyped stores what waits, and returns the rows.
+// storeTyped runs a worker until the aggregator's rows are stored, and returns them.
 func storeTyped[K comparable, V any](t *testing.T, c *client.Client, name string) (stored []client.Row[K, V]) {
 	check(must(client.NewAggregator(t.Context(), c, name, client.AggregatorOptions[K, V]{
 		OnError: func(error) {},

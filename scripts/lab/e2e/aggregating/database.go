@@ -54,7 +54,8 @@ func (d database) copy(ctx context.Context) (database, error) {
 	return restored, d.server.copy(ctx, d.name, restored.name)
 }
 
-// replaceWith discards the database, and gives its clients the other one. Only in PostgreSQL may that be another server's.
+// replaceWith discards d, so that its clients find other at the same address. The two must be on one server, except in
+// PostgreSQL.
 func (d database) replaceWith(ctx context.Context, other database) error {
 	if other.server != d.server {
 		return d.postgres().ReplaceWith(ctx, other.postgres().Postgres)
