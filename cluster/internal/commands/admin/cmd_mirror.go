@@ -231,9 +231,8 @@ func (c *Commands) startOnMirrors(do string, args [][]byte) resp.Value {
 	for _, region := range regions {
 		for _, group := range c.State.Load().RegionNames() {
 			if !done[region+" "+group] {
-				return resp.Err(fmt.Sprintf(
-					"TRYAGAIN no reachable node is mirroring group %s in region %s: another node will take over within seconds",
-					group, region))
+				return resp.Err(fmt.Sprintf("TRYAGAIN no reachable node is mirroring group %s in region %s: %s",
+					group, region, takeoverOutlook(c.State.Load(), region, group, replies)))
 			}
 		}
 	}
