@@ -14,6 +14,7 @@ type controllers struct {
 	clock    *clocksync.Monitor
 	leader   *rebalance.Leader
 	repairer *rebalance.Repairer
+	standbys *rebalance.Standbys
 	migrator *migration.Migrator
 }
 
@@ -22,6 +23,7 @@ func (n *Node) newControllers() *controllers {
 		clock:    n.newClockMonitor(),
 		leader:   n.newLeader(),
 		repairer: n.newRepairer(),
+		standbys: n.newStandbys(),
 		migrator: n.newMigrator(),
 	}
 }
@@ -30,6 +32,7 @@ func (c *controllers) start(tasks *tasks.Tasks) {
 	tasks.Go(c.clock.Run)
 	tasks.Go(c.migrator.Run)
 	tasks.Go(c.repairer.Run)
+	tasks.Go(c.standbys.Run)
 	tasks.Go(c.leader.ReturnToPreferred)
 	tasks.Go(c.leader.TransferIfUnfit)
 	tasks.Go(c.leader.TransferIfDiskSlow)
@@ -78,6 +81,19 @@ func (n *Node) newRepairer() *rebalance.Repairer {
 		Survey:    n.survey,
 		HasMirror: n.cfg.Config.Mirror.Has,
 		Witnesses: n.membership,
+		History:   &n.telemetry.sampler.Recorder,
+	}
+}
+
+func (n *Node) newStandbys() *rebalance.Standbys {
+	return &rebalance.Standbys{
+		Log:       n.log,
+		Tasks:     &n.tasks,
+		State:     n.state,
+		Peers:     n.peers,
+		Survey:    n.survey,
+		HasMirror: n.cfg.Config.Mirror.Has,
+		Members:   n.membership,
 		History:   &n.telemetry.sampler.Recorder,
 	}
 }

@@ -309,6 +309,20 @@ func (d *assignment) fromAway(limit, want int) {
 // [MaxVoters] replicas, voters included. Every other region gets at least one replica, or two if it has a mirror.
 // Replicas on dead nodes do not count.
 func (d *assignment) learners(keep []string) []string {
+	return d.fill(keep, func(region string) int {
+		switch {
+		case region == d.home:
+			return MaxVoters
+		case d.mirror[region]:
+			return mirrorReplicas
+		}
+		return 1
+	})
+}
+
+// fill returns the nodes in keep that do not vote, and as many further learners as give each region the wanted
+// number of replicas, if it has the nodes.
+func (d *assignment) fill(keep []string, wanted func(region string) int) []string {
 	chosen := slices.Clone(d.voters)
 	for _, id := range keep {
 		if !slices.Contains(chosen, id) {
@@ -321,24 +335,16 @@ func (d *assignment) learners(keep []string) []string {
 	}
 
 	unfit := func(id string) bool { return slices.Contains(chosen, id) || !d.canTake(id) }
-	fill := func(region string, want int) {
-		for d.taken[region] < want {
+	for _, region := range slices.Concat([]string{d.home}, d.regions) {
+		for d.taken[region] < wanted(region) {
 			id, ok := d.pick(region, unfit)
 			if !ok {
-				return
+				break
 			}
 			chosen = append(chosen, id)
 			d.taken[region]++
 			d.give(id)
 		}
-	}
-	fill(d.home, MaxVoters)
-	for _, r := range d.regions {
-		least := 1
-		if d.mirror[r] {
-			least = 2
-		}
-		fill(r, least)
 	}
 
 	learners := chosen[len(d.voters):]

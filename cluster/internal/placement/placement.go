@@ -1,7 +1,8 @@
 // Package placement decides where replicas and keys belong: which node holds which replica ([Plan]), which
 // region owns which slots ([Slots]), how replicas are named ([ReplicaName]), and which membership change safely
-// brings a group closer to its plan ([NextStep]). [Repair] moves the votes of dead nodes. Packages metadata and
-// rebalance act on the results. All functions are pure: the package does no I/O and keeps no state.
+// brings a group closer to its plan ([NextStep]). [Repair] moves the votes of dead nodes, and [AddStandbys] adds the
+// replicas that mirrors lack. Packages metadata and rebalance act on the results. All functions are pure: the package
+// does no I/O and keeps no state.
 package placement
 
 import (

@@ -359,7 +359,7 @@ func TestPlacementWarnsAboutFailuresItCannotSurvive(t *testing.T) {
 	}
 }
 
-// Adding a mirror later does not add replicas, so a region with only one replica of a group causes a warning.
+// Until AddStandbys has acted, a region with only one replica of a group causes a warning.
 func TestAddingMirrorToRegionWithOneReplicaWarns(t *testing.T) {
 	nodes, regions := parseTopology(t, "a3 b3")
 	p, err := Plan(nodes, regions, GoalNode)

@@ -41,11 +41,7 @@ func Repair(current []Group, nodes []Node, regions []string, goal Goal, h Health
 	}
 	t.current = current
 	t.health = h
-	for _, g := range current {
-		for _, id := range slices.Concat(g.Voters, g.Learners) {
-			t.replicas[id]++
-		}
-	}
+	t.countReplicas()
 
 	repaired := slices.Clone(current)
 	for i, g := range current {
@@ -237,6 +233,15 @@ func (d *assignment) give(id string) {
 	d.replicas[id]++
 	if d.currentRole(id) == 0 {
 		d.copies[id] = append(d.copies[id], d.name)
+	}
+}
+
+// countReplicas counts the replicas of the current groups, for a change that keeps them all.
+func (t *topology) countReplicas() {
+	for _, g := range t.current {
+		for _, id := range slices.Concat(g.Voters, g.Learners) {
+			t.replicas[id]++
+		}
 	}
 }
 

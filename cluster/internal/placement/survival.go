@@ -80,11 +80,8 @@ func (p Placement) Warnings() []string {
 		}
 	}
 
-	for _, n := range p.nodes {
-		if groups := p.mirroredBy(n); len(groups) > 0 {
-			warn("one replica for the mirror of %s: while %s is down, the mirror stalls for these groups: %s",
-				n.Region, n.ID, strings.Join(groups, ", "))
-		}
+	for _, sole := range p.SoleCopiers() {
+		warn("%v", sole)
 	}
 	return warnings
 }
@@ -101,23 +98,4 @@ func (p Placement) dependsOnAwayRegion(g Group, region string) bool {
 		votes += one(slices.Contains(nodes, id))
 	}
 	return len(nodes) > 1 && votes > (len(g.Voters)-1)/2
-}
-
-// mirroredBy returns the groups that survive the loss of n, but that n's region could not copy to its mirror
-// Redis any more, because it has no other replica of them.
-func (p Placement) mirroredBy(n Node) (groups []string) {
-	if !n.Mirror {
-		return nil
-	}
-	stopped := p.StopsWithout(n.ID)
-	region := p.nodesIn(n.Region)
-	for _, g := range p.Groups {
-		here := slices.DeleteFunc(slices.Concat(g.Voters, g.Learners), func(id string) bool {
-			return !slices.Contains(region, id)
-		})
-		if g.Name != System && slices.Equal(here, []string{n.ID}) && !slices.Contains(stopped, g.Name) {
-			groups = append(groups, g.Name)
-		}
-	}
-	return groups
 }

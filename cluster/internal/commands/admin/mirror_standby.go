@@ -1,14 +1,77 @@
 package admin
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
 
+	"phonond/cluster/internal/control/health"
+	"phonond/cluster/internal/control/metadata"
 	"phonond/cluster/internal/mirrortoredis"
+	"phonond/cluster/internal/placement"
 	"phonond/fsm/system"
 	"phonond/redisproto/resp"
 )
+
+// standbyWarnings reports the nodes that a mirror depends on or cannot use, each with its remedy. regions lists those
+// that have a mirror.
+func standbyWarnings(
+	state *system.State, groups []health.GroupView, reports health.NodeReports, regions []string,
+	replies map[string]mirrorReply,
+) (list []string) {
+	mirrors := func(region string) bool {
+		return slices.Contains(regions, region) && withoutReplicas(state, region) == ""
+	}
+	for _, node := range state.Nodes {
+		if reply, answered := replies[node.ID]; answered && !reply.Mirror && !node.Leaving && mirrors(node.Region) {
+			list = append(list, fmt.Sprintf("region %s has a mirror, but %s", node.Region, unconfigured(node.ID)))
+		}
+	}
+	for _, sole := range metadata.SoleCopiers(state, mirrors) {
+		list = append(list, fmt.Sprintf("%v; %s", sole, standbyOutlook(state, groups, reports, mirrors, sole.Node)))
+	}
+	return list
+}
+
+// standbyOutlook says whether repair will give a node the standbys that it lacks, or else what to do.
+func standbyOutlook(
+	state *system.State, groups []health.GroupView, reports health.NodeReports, mirrors metadata.HasMirror,
+	sole placement.Node,
+) string {
+	others := slices.DeleteFunc(slices.Clone(state.Nodes), func(n system.Node) bool {
+		return n.Region != sole.Region || n.ID == sole.ID || n.Leaving
+	})
+	if len(others) == 0 {
+		return "add a node in " + sole.Region
+	}
+	if why := metadata.RepairSuspended(state); why != "" {
+		return "a standby is due, but " + why
+	}
+	i := slices.IndexFunc(groups, func(g health.GroupView) bool { return g.Name == placement.System })
+	decider := groups[i].Leader
+	if report, ok := reports[decider]; ok && report.Starting == "" && report.Mirror == nil {
+		return fmt.Sprintf("a standby is due, but the release of node %s, which leads group system, adds none: upgrade it",
+			decider)
+	}
+
+	after := *state
+	unfit, err := health.AddStandbys(&after, groups, mirrors)
+	if err != nil {
+		return "a standby is due, but " + metadata.Reason(err)
+	}
+	stays := func(c placement.SoleCopier) bool { return c.ID == sole.ID }
+	if decider != "" && !slices.ContainsFunc(metadata.SoleCopiers(&after, mirrors), stays) {
+		return "repair is about to add a standby"
+	}
+	var reasons []string
+	for _, n := range others {
+		if why := unfit[n.ID]; why != "" {
+			reasons = append(reasons, why)
+		}
+	}
+	return "a standby is due, but " + cmp.Or(strings.Join(reasons, "; "), "repair waits until all groups have a leader")
+}
 
 // takeoverOutlook says whether a standby will replace the writer of a group in a region, or else what keeps each of
 // the region's replicas from copying.

@@ -56,7 +56,7 @@ func (c *Commands) warnings(
 		health.NodeWarnings(groups),
 		fullDisks(groups),
 		slowDisks(groups),
-		metadata.ResilienceWarnings(state, c.HasMirror),
+		metadata.ResilienceWarnings(state, func(string) bool { return false }), // standbyWarnings covers the mirrors
 	)
 }
 

@@ -57,7 +57,7 @@ func TestBootstrapCreatesValidMetadata(t *testing.T) {
 }
 
 // A region whose mirror is configured at bootstrap gets a second replica. A mirror that is configured later
-// only causes a warning.
+// causes a warning until it has one.
 func TestRegionWithRedisMirrorGetsTwoReplicasAtBootstrap(t *testing.T) {
 	nodes := slices.Concat(three, []system.Node{testNode("e3", "east"), testNode("w2", "west")})
 	for _, early := range []bool{true, false} {

@@ -19,17 +19,26 @@ func AddedWarnings(before, after *system.State, mirrors HasMirror) (list []strin
 
 // ResilienceWarnings describes the failures that the cluster would not survive.
 func ResilienceWarnings(s *system.State, mirrors HasMirror) []string {
-	recovered, _ := recovering(s)
-	list := slices.DeleteFunc(groups(s), func(g placement.Group) bool {
-		return RegionVacant(s, g.Name) || slices.Contains(recovered, g.Name)
-	})
-	nodes := PlacementNodes(s.Nodes, s.Witnesses, mirrors)
-	warnings := placement.Existing(nodes, s.Homes(), placement.Goal(s.Goal), list).Warnings()
-	if len(recovered) > 0 {
+	warnings := existing(s, mirrors).Warnings()
+	if recovered, _ := recovering(s); len(recovered) > 0 {
 		warnings = append(warnings, "these groups were recovered and have reduced fault tolerance until all nodes are up: "+
 			strings.Join(recovered, ", "))
 	}
 	return warnings
+}
+
+// SoleCopiers returns the nodes whose failure would stall a mirror. [ResilienceWarnings] includes them.
+func SoleCopiers(s *system.State, mirrors HasMirror) []placement.SoleCopier {
+	return existing(s, mirrors).SoleCopiers()
+}
+
+// existing returns the placement of the groups that can own keys, and are not being recovered.
+func existing(s *system.State, mirrors HasMirror) placement.Placement {
+	recovered, _ := recovering(s)
+	list := slices.DeleteFunc(groups(s), func(g placement.Group) bool {
+		return RegionVacant(s, g.Name) || slices.Contains(recovered, g.Name)
+	})
+	return placement.Existing(PlacementNodes(s.Nodes, s.Witnesses, mirrors), s.Homes(), placement.Goal(s.Goal), list)
 }
 
 // DescribeChanges describes the differences in regions and replicas between two states, one line per region or

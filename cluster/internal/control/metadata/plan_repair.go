@@ -14,7 +14,7 @@ import (
 // if it does not answer at present, which the caller observes. It is dead if the metadata marks it so, which operators
 // see as "demoted". A dead node stays a member, and may be running again before its mark is cleared.
 
-// RepairSuspended returns why no node may be marked dead or alive at present, or "".
+// RepairSuspended returns why no node may be marked dead or alive at present, and no standby added, or "".
 func RepairSuspended(s *system.State) string {
 	recovered, _ := recovering(s)
 	switch {
@@ -69,7 +69,12 @@ func Substitute(s *system.State, h placement.Health, mirrors HasMirror) error {
 	return edit(s, h, mirrors, placement.Substitute)
 }
 
-// An editor changes the votes of groups without planning anew.
+// AddStandbys adds the learners that regions with a mirror lack: see [placement.AddStandbys].
+func AddStandbys(s *system.State, h placement.Health, mirrors HasMirror) error {
+	return edit(s, h, mirrors, placement.AddStandbys)
+}
+
+// An editor changes the replicas of groups without planning anew.
 type editor func(
 	current []placement.Group, nodes []placement.Node, regions []string, goal placement.Goal, h placement.Health,
 ) ([]placement.Group, error)

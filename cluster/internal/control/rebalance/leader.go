@@ -1,6 +1,7 @@
 // Package rebalance moves a group's leadership and replicas. [Leader] transfers leadership to better nodes, and changes
-// Raft membership one safe step at a time toward the cluster metadata. [Repairer] replaces the replicas of dead nodes.
-// Package node starts both. It never moves keys: package migration does.
+// Raft membership one safe step at a time toward the cluster metadata. [Repairer] replaces the replicas of dead nodes,
+// and [Standbys] adds those that mirrors lack. Package node starts all three. It never moves keys: package migration
+// does.
 package rebalance
 
 import (
