@@ -255,6 +255,24 @@ func TestAbsentFieldLeavesItsColumnAlone(t *testing.T) {
 	})
 }
 
+func TestRowWithoutASumLeavesItsColumnNull(t *testing.T) {
+	type sums struct {
+		N       *int64  `aggregate:"n,sum"`
+		Seconds float64 `aggregate:"seconds,sum"`
+		Calls   int64   `aggregate:"calls,sum"`
+	}
+	inEachTableDatabase(t, func(t *testing.T, d *database) {
+		d.exec(t, "CREATE TABLE totals (k integer PRIMARY KEY, n bigint, seconds double precision, calls bigint)",
+			"INSERT INTO totals (k) VALUES (1)")
+		a := startTable[int, sums](t, d).add(1, sums{Calls: 2})
+		unstored := a.get(1)
+		for _, got := range []sums{unstored, a.close().get(1)} {
+			check(t, equal(fmt.Sprint(*got.N, got.Seconds, got.Calls), "0 0 2"))
+		}
+		check(t, equal(d.text(t, "SELECT count(*) FROM totals WHERE n IS NULL AND seconds IS NULL AND calls = 2"), "1"))
+	})
+}
+
 func TestNamesAndKeysWithQuotesStayText(t *testing.T) {
 	type odd struct {
 		N int64 "aggregate:\"n\\\"`'?%s$1,sum\""

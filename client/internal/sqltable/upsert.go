@@ -232,7 +232,8 @@ func (l *Layout) upsertStatement(columns []*column, source string) string {
 		table, names, source, quotedNames(l.key()), action)
 }
 
-// merged returns the expression that merges a new value into the column. Either may be NULL, except a new sum.
+// merged returns the expression that merges a new value into the column. Either may be NULL, except a new sum, which is 0
+// if the row lacks it.
 func (c *column) merged() string {
 	old, added := "t."+c.quoted, "excluded."+c.quoted
 	if c.dialect == MySQL {
@@ -244,10 +245,11 @@ func (c *column) merged() string {
 		return fmt.Sprintf("COALESCE(%s, %s)", added, old)
 	case c.Operator == "sum" && c.dialect == SQLite:
 		// A sum of integers that overflows becomes a float. The absolute value of the least integer raises an error.
-		return fmt.Sprintf("CASE typeof(%[1]s) || typeof(%[2]s) || typeof(%[1]s + %[2]s) WHEN 'integerintegerreal' "+
+		return fmt.Sprintf("CASE WHEN %[2]s = 0 THEN %[1]s "+
+			"WHEN typeof(%[1]s) || typeof(%[2]s) || typeof(%[1]s + %[2]s) = 'integerintegerreal' "+
 			"THEN abs(-9223372036854775807 - (%[1]s IS NOT NULL)) ELSE COALESCE(%[1]s, 0) + %[2]s END", old, added)
 	case c.Operator == "sum":
-		return fmt.Sprintf("COALESCE(%s, 0) + %s", old, added)
+		return fmt.Sprintf("CASE WHEN %[2]s = 0 THEN %[1]s ELSE COALESCE(%[1]s, 0) + %[2]s END", old, added)
 	case c.dialect == SQLite:
 		// Another program may have spelled a time with a T or an offset. julianday has only milliseconds.
 		return fmt.Sprintf("CASE WHEN typeof(%[2]s) <> 'text' OR typeof(%[3]s) <> 'text' "+
