@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -87,9 +88,21 @@ func (s *storer[K, V]) check(ctx context.Context, tx *guardedTx, claimed ...any)
 	if name := s.cluster.schema.name; verdict == verdictMissing && !s.warnedMissing.Swap(true) {
 		slog.Warn("phonond: the database is new or was emptied, and earlier events are not counted again; to rebuild "+
 			"the table, stop the workers, empty the table, delete the aggregator's row in phonond_aggregators, and run "+
-			"\"phononctl records resolve "+name+" --replay\"", "name", name)
+			"\""+resolveCommand(name)+" --replay\"", "name", name)
 	}
 	return verdict, err
+}
+
+// resolveCommand returns the command that resolves an aggregator's mismatch, quoted for a POSIX shell.
+func resolveCommand(name string) string {
+	special := func(r rune) bool {
+		alphanumeric := 'a' <= r && r <= 'z' || 'A' <= r && r <= 'Z' || '0' <= r && r <= '9'
+		return !alphanumeric && !strings.ContainsRune("_-.:/@%+=,", r)
+	}
+	if strings.ContainsFunc(name, special) {
+		name = "'" + strings.ReplaceAll(name, "'", `'\''`) + "'"
+	}
+	return "phononctl records resolve " + name
 }
 
 // begin locks the guard, and reports whether the generation is stored already.

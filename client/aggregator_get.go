@@ -148,7 +148,7 @@ func (a *Aggregator[K, V]) checkGuard(ctx context.Context, guard int64, u unstor
 			ErrMismatch, -guard, name)
 	case guard < u.stored:
 		return fmt.Errorf("%w: the database is behind: its guard of %s is at %d, but generation %d was stored; "+
-			"use the right database, or run \"phononctl records resolve %[2]s\"", ErrMismatch, name, guard, u.stored)
+			"use the right database, or run \"%s\"", ErrMismatch, name, guard, u.stored, resolveCommand(name))
 	case 0 < guard && guard < u.uncompared:
 		return fmt.Errorf("%w: the database was written before %s was created, so its sources may count twice; start a "+
 			"worker that stores it, which compares their positions", ErrMismatch, name)
@@ -160,7 +160,7 @@ func (a *Aggregator[K, V]) checkGuard(ctx context.Context, guard int64, u unstor
 		return err
 	}
 	return fmt.Errorf("%w: the database was written by another cluster: its guard of %s is at %d, but generation %d is "+
-		"open; use the right database, or run \"phononctl records resolve %[2]s\"", ErrMismatch, name, guard, u.open)
+		"open; use the right database, or run \"%s\"", ErrMismatch, name, guard, u.open, resolveCommand(name))
 }
 
 // total merges a table's row with the rows of later generations. It returns nil if there are none.

@@ -8,6 +8,7 @@ import (
 	"database/sql"
 	"errors"
 	"log"
+	"regexp"
 	"strings"
 	"sync"
 	"testing"
@@ -127,6 +128,24 @@ func TestEmptiedDatabaseIsAWarningAndCanBeRebuilt(t *testing.T) {
 	d.resolve(t, "REPLAY")
 	check(t, d.read(t, 15))
 	d.wantViews(t, 15)
+}
+
+func TestSuggestedCommandsQuoteTheName(t *testing.T) {
+	d, l := newPostgres(t), captureLog(t)
+	command := "phononctl records resolve '" + d.name + " page $views'"
+	d.name += " page $views"
+	check(t, d.read(t, 1))
+	d.exec(t, "DROP TABLE phonond_aggregators")
+	check(t, d.read(t, 2))
+	check(t, equal(l.count(command+" --replay"), 1))
+
+	a := startTable(t, d, inViews, noStore)
+	for _, generation := range []string{"1", "9000000000000000000"} {
+		d.exec(t, "UPDATE phonond_aggregators SET generation = "+generation)
+		_, _, err := a.Get(t.Context(), "/")
+		wantError(t, err, client.ErrMismatch, regexp.QuoteMeta(command))
+	}
+	a.close()
 }
 
 func TestStartCheckOfAHungDatabaseIsOnlyAWarningOfClose(t *testing.T) {

@@ -101,6 +101,14 @@ class GuardTest(LossCase):
         self.assertIn(f"phononctl records resolve {self.name} --replay", warning)
         self.assertEqual(self.totals(), {"home": 20})
 
+    def test_command_in_the_warning_of_a_missing_guard_quotes_the_name(self) -> None:
+        self.name += " page $views"
+        self.count(1)
+        self.sql("DROP TABLE phonond_aggregators")
+        self.count(2)
+        [warning] = self.warnings
+        self.assertIn(f"run \"phononctl records resolve '{self.name}' --replay\"", warning)
+
     def test_start_check_that_fails_or_hangs_is_only_a_warning(self) -> None:
         self.count(1)
         release = threading.Event()

@@ -1,6 +1,7 @@
 """Asks the cluster whether the database's guard is where the cluster has left it."""
 
 import logging
+import shlex
 from typing import NamedTuple, Optional
 
 import redis
@@ -74,5 +75,6 @@ class Guard:
             logger.warning(
                 "the guard of the aggregator %s is missing, so the database is new or was emptied. Earlier events are "
                 "not counted again. To rebuild the table, stop the workers, empty the table, delete the aggregator's "
-                "row in phonond_aggregators, and run 'phononctl records resolve %s --replay'", name, name)
+                "row in phonond_aggregators, and run \"phononctl records resolve %s --replay\"",
+                name, shlex.quote(name))
         return verdict

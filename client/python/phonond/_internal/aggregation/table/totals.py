@@ -80,7 +80,7 @@ class Totals:
     def _mismatch(self, problem: str) -> MismatchError:
         name = self._schema.name
         return MismatchError(f"the database of {name} {problem}. Connect to the right one, not to a replica that "
-                             f"lags, or see 'phononctl records resolve {shlex.quote(name)}'")
+                             f'lags, or see "phononctl records resolve {shlex.quote(name)}"')
 
     def _merge(
         self, table: Table, stored: Optional[Sequence[Any]], unstored: List[List[bytes]], tags: str,
