@@ -1,6 +1,8 @@
 #!/bin/bash
 # Checks the Helm chart and the manifest against a real kube-apiserver, under the Pod Security Standard "restricted".
-# With -update, it first generates the manifest from the chart. It runs in a network namespace of its own.
+# It runs in a network namespace of its own. The tests are the functions test_* in e2e/kubernetes/chart.
+#
+# With -update, it first generates the manifest and the chart's copy of the alerts. Further arguments select tests.
 set -euo pipefail
 
 if [ -z "${CHART_INSIDE-}" ]; then
@@ -12,22 +14,30 @@ trap 'kill -9 $(jobs -p) 2>/dev/null; wait 2>/dev/null; rm -rf "$dir"' EXIT
 PATH=$PWD/bin:$plain:$PATH
 unset PHONOND_VECTORS
 export KUBECONFIG=$dir/kubeconfig HOME=$dir
+for file in scripts/lab/e2e/kubernetes/chart/*.sh; do
+	. "$file"
+done
 
 manifest() {
 	echo '# Generated from the Helm chart with its default values: make chart CHART=-update'
 	helm template phonond "$chart" | grep -v '^# Source: ' | sed 1d
 }
-[ "${1-}" != -update ] || manifest >"$plain/phonond.yaml"
-manifest | diff -u "$plain/phonond.yaml" - || { echo 'the manifest differs from the chart: run make chart CHART=-update' >&2; exit 1; }
+# A chart can read only its own files, and a symbolic link would break in a copy of its directory.
+alerts() {
+	echo '# Generated from docs/monitoring/alerts.yaml: make chart CHART=-update'
+	cat docs/monitoring/alerts.yaml
+}
+if [ "${1-}" = -update ]; then
+	shift
+	manifest >"$plain/phonond.yaml"
+	alerts >"$chart/files/alerts.yaml"
+fi
+manifest | diff -u "$plain/phonond.yaml" - || fail 'the manifest differs from the chart: run make chart CHART=-update'
+alerts | diff -u "$chart/files/alerts.yaml" - || fail "the chart's alerts are outdated: run make chart CHART=-update"
 helm lint --quiet --strict "$chart"
-for wrong in replicas=5 region=nowhere tls.clients=yes 'backup.upload=cp "$1" /mnt'; do
-	if helm template phonond "$chart" --set-string "$wrong" >/dev/null 2>&1; then
-		echo "the chart accepts $wrong" >&2
-		exit 1
-	fi
-done
 
-git archive "$release" scripts/package/kubernetes | tar -x -C "$dir"
+git archive "$release" scripts/package | tar -x -C "$dir"
+released=$dir/scripts/package
 cd "$dir"
 ip link set lo up
 openssl genrsa -out accounts.key 2048 2>/dev/null
@@ -48,64 +58,11 @@ until kubectl get --raw /readyz >/dev/null 2>&1; do
 	sleep 1
 done
 
-# enter NAME creates a namespace, and makes it the current one.
-enter() {
-	kubectl create namespace "$1"
-	kubectl label namespace "$1" pod-security.kubernetes.io/{enforce,warn}=restricted
-	kubectl config set-context --current --namespace "$1"
-} >/dev/null
-
-# check_node NAME has phonond validate the flags of a StatefulSet's first pod, with the files of its Secret.
-check_node() {
-	rm -rf secrets && mkdir -m 700 secrets
-	kubectl get secret phonond -o go-template='{{range $name, $data := .data}}{{$name}} {{$data}}{{"\n"}}{{end}}' |
-		while read -r name data; do (umask 077 && base64 -d <<<"$data" >"secrets/$name"); done
-	kubectl get statefulset "$1" -o jsonpath='{range .spec.template.spec.containers[0].args[1:]}{@}{"\n"}{end}' |
-		sed "s/\$(POD)/$1-0/g; s/\$(NAMESPACE)/test/g; s,=/secrets/,=$dir/secrets/,; s,=/data/,=$dir/data/," |
-		xargs -d '\n' phonond config check
-}
-
-echo "--- the manifest of $release, then this one"
-enter plain
-NS=plain eval "$(sed -n 's/^# *\(HOSTS=.*\|phonond cert .*\)/\1/p' "$plain/kustomization.yaml")" >/dev/null
-for files in scripts/package/kubernetes "$plain"; do
-	cp "$files"/*.yaml .
-	kubectl apply --warnings-as-errors -k .
+[ $# != 0 ] || set -- $(compgen -A function test_)
+tests=0
+for test in "$@"; do
+	echo "--- $test"
+	enter "test-$((++tests))"
+	"$test"
 done
-check_node phonond
-
-echo "--- the command of the manual"
-enter manual
-(cd "$checkout" && eval "$(grep '^helm install ' docs/deploy.md)") >/dev/null
-kubectl get statefulset phonond -o jsonpath='{..image}{"\n"}' | grep '^registry.example.com/'
-
-# install NAMESPACE NAME VALUE... installs a release, follows its notes, and checks the result.
-install() {
-	local namespace=$1 name=$2
-	shift 2
-	echo "--- $name $*"
-	kubectl get namespace "$namespace" >/dev/null 2>&1 || { enter "$namespace" && rm -rf phonond-certs; }
-	helm upgrade --install "$name" "$chart" "$@" >notes.txt 2>warnings.txt || { cat warnings.txt >&2; exit 1; }
-	if grep -i 'warning' warnings.txt | grep -v 'readable'; then
-		exit 1
-	fi
-	eval "$(grep '^  \(HOSTS=\|phonond cert \|secret.sh \)' notes.txt)" >/dev/null
-	kubectl create job "$name-$SECONDS-$RANDOM" --from "cronjob/$name-backup" --warnings-as-errors >/dev/null
-	check_node "$name"
-}
-install defaults phonond
-install defaults phonond --set 'regions[0].name=main,regions[0].size=5'
-install plaintext phonond --set tls.clients=none,storage.class=fast,storage.size=50Gi
-cat >regions.yaml <<'END'
-regions:
-  - {name: east, size: 2, nodeSelector: {topology.kubernetes.io/region: us-east-1}, domain: locks.svc.east.example}
-  - {name: west, size: 2, domain: locks.svc.west.example}
-  - {name: north, size: 1, domain: locks.svc.north.example}
-flags: [--survival-goal=region, --witness-regions=north]
-tls: {clients: mutual}
-backup: {upload: 'rclone copy "$1" offsite:backups', image: phonond-rclone, envSecret: bucket}
-END
-install regions phonond -f regions.yaml
-install regions phonond-west -f regions.yaml --set region=west
-install regions phonond-north -f regions.yaml --set region=north
 echo "--- the chart and the manifest are valid"

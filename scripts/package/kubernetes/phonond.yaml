@@ -21,7 +21,8 @@ apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
   name: phonond-backup
-  annotations: {helm.sh/resource-policy: keep}
+  annotations:
+    helm.sh/resource-policy: keep
 spec:
   accessModes: [ReadWriteOnce]
   resources:
@@ -32,7 +33,8 @@ apiVersion: v1
 kind: Service
 metadata:
   name: phonond
-  labels: {app: phonond}
+  labels:
+    app: phonond
 spec:
   selector: {app: phonond}
   ports:
@@ -44,7 +46,8 @@ apiVersion: v1
 kind: Service
 metadata:
   name: phonond-nodes
-  labels: {app: phonond}
+  labels:
+    app: phonond
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -59,7 +62,8 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: phonond
-  labels: {app: phonond}
+  labels:
+    app: phonond
 spec:
   serviceName: phonond-nodes
   replicas: 3
@@ -72,16 +76,18 @@ spec:
     matchLabels: {app: phonond}
   template:
     metadata:
-      labels: {app: phonond}
+      labels:
+        app: phonond
     spec:
       terminationGracePeriodSeconds: 20 # preStop, plus up to 9 s for the node to stop
       securityContext: {runAsNonRoot: true, runAsUser: 10001, fsGroup: 10001, seccompProfile: {type: RuntimeDefault}}
-      affinity:
-        podAntiAffinity: # two pods on one worker could be the quorum of a group
+      affinity: # two pods on one worker could be the quorum of a group
+        podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
-            - topologyKey: kubernetes.io/hostname
-              labelSelector:
-                matchLabels: {app: phonond}
+          - labelSelector:
+              matchLabels:
+                app: phonond
+            topologyKey: kubernetes.io/hostname
       containers:
         - name: phonond
           image: phonond
@@ -167,7 +173,8 @@ spec:
       activeDeadlineSeconds: 43200 # a pod that cannot start must not hold up the next night's
       template:
         metadata:
-          labels: {app: phonond-backup}
+          labels:
+            app: phonond-backup
         spec:
           restartPolicy: Never
           securityContext: {runAsNonRoot: true, runAsUser: 10001, fsGroup: 10001, seccompProfile: {type: RuntimeDefault}}

@@ -1,7 +1,11 @@
 {{- /* The regions, each with the name of its resources, and the DNS name below which its pods are found. */}}
 {{- define "phonond.regions" }}
+{{- $names := list }}
 {{- range $i, $region := .Values.regions }}
 {{- $name := eq $i 0 | ternary $.Values.name (printf "%s-%s" $.Values.name $region.name) }}
+{{- $name = $region.fullnameOverride | default $name }}
+{{- if has $name $names }}{{ fail (printf "two regions would have the StatefulSet %s" $name) }}{{ end }}
+{{- $names = append $names $name }}
 {{- $pods := list (printf "%s-nodes" $name) $region.domain | compact | join "." }}
 - {{ merge (dict "resource" $name "pods" $pods) $region | toJson }}
 {{- end }}
@@ -17,12 +21,33 @@
 {{- first $found | toJson }}
 {{- end }}
 
+{{- /* The names of the StatefulSets in this namespace, which the regions with the same domain share. */}}
+{{- define "phonond.together" }}
+{{- $domain := (include "phonond.region" . | fromJson).domain | default "" }}
+{{- range include "phonond.regions" . | fromYamlArray }}
+{{- if eq (.domain | default "") $domain }}
+- {{ quote .resource }}
+{{- end }}
+{{- end }}
+{{- end }}
+
 {{- /* The value of --regions. */}}
 {{- define "phonond.hosts" }}
 {{- range $i, $region := include "phonond.regions" . | fromYamlArray }}
 {{- if $i }};{{ end }}{{ $region.name }}=
 {{- range $n := until (int $region.size) }}{{ if $n }},{{ end }}{{ $region.resource }}-{{ $n }}.{{ $region.pods }}{{ end }}
 {{- end }}
+{{- end }}
+
+{{- /* The metadata of an object. Takes root and name, and optionally app, labels and annotations. */}}
+{{- define "phonond.metadata" }}
+{{- $labels := merge (pick . "app") (.labels | default dict) (.root.Values.commonLabels | default dict) }}
+{{- $annotations := merge dict (.annotations | default dict) (.root.Values.commonAnnotations | default dict) }}
+{{- $fields := list }}
+{{- with .name }}{{ $fields = append $fields (dict "name" . | toYaml) }}{{ end }}
+{{- with $labels }}{{ $fields = append $fields (dict "labels" . | toYaml) }}{{ end }}
+{{- with $annotations }}{{ $fields = append $fields (dict "annotations" . | toYaml) }}{{ end }}
+{{- join "\n" $fields }}
 {{- end }}
 
 {{- /* The credentials of phononctl, as environment variables. */}}
@@ -35,4 +60,24 @@
 - {name: PHONONCTL_CERT, value: /secrets/client.crt}
 - {name: PHONONCTL_KEY, value: /secrets/client.key}
 {{- end }}
+{{- end }}
+
+{{- /*
+The nodes' container before an upgrade. It is empty for an installation and for "helm template". The release of a parent
+chart can have several StatefulSets of nodes, so a subchart also goes by the cluster and the region.
+*/}}
+{{- define "phonond.installed" }}
+{{- $found := dict }}
+{{- if .Release.IsUpgrade }}
+{{- $cluster := print "--cluster-name=" .Values.cluster }}
+{{- $region := print "--region=" (include "phonond.region" . | fromJson).name }}
+{{- range (lookup "apps/v1" "StatefulSet" .Release.Namespace "").items }}
+{{- if eq (dig "metadata" "annotations" "meta.helm.sh/release-name" "" .) $.Release.Name }}
+{{- range .spec.template.spec.containers }}
+{{- if and (eq .name "phonond") (or $.Chart.IsRoot (and (has $cluster .args) (has $region .args))) }}{{ $found = . }}{{ end }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- toJson $found }}
 {{- end }}

@@ -7,7 +7,7 @@
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: {{ $name }}-backup
+  {{- include "phonond.metadata" (dict "root" . "name" (print $name "-backup")) | nindent 2 }}
 data:
   backup.conf: |
     keep={{ .Values.backup.keep }}
@@ -18,8 +18,7 @@ data:
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
-  name: {{ $name }}-backup
-  annotations: {helm.sh/resource-policy: keep}
+  {{- include "phonond.metadata" (dict "root" . "name" (print $name "-backup") "annotations" (dict "helm.sh/resource-policy" "keep")) | nindent 2 }}
 spec:
   accessModes: [ReadWriteOnce]
   {{- with .Values.storage.class }}
@@ -32,7 +31,7 @@ spec:
 apiVersion: batch/v1
 kind: CronJob
 metadata:
-  name: {{ $name }}-backup
+  {{- include "phonond.metadata" (dict "root" . "name" (print $name "-backup")) | nindent 2 }}
 spec:
   schedule: {{ quote .Values.backup.schedule }}
   timeZone: Etc/UTC
@@ -43,12 +42,13 @@ spec:
       activeDeadlineSeconds: 43200 # a pod that cannot start must not hold up the next night's
       template:
         metadata:
-          labels: {app: {{ $name }}-backup}
+          {{- include "phonond.podMetadata" (dict "root" . "app" (print $name "-backup")) | nindent 10 }}
         spec:
           restartPolicy: Never
           securityContext: {runAsNonRoot: true, runAsUser: 10001, fsGroup: 10001, seccompProfile: {type: RuntimeDefault}}
-          {{- with $region.nodeSelector }}
-          nodeSelector: {{ toJson . }}
+          {{- with include "phonond.podSettings" . }}{{ trim . | nindent 10 }}{{ end }}
+          {{- with (.Values.affinity).nodeAffinity }}
+          affinity: {nodeAffinity: {{ toJson . }}}
           {{- end }}
           containers:
             - name: backup

@@ -1,20 +1,19 @@
 {{- $region := include "phonond.region" . | fromJson }}
 {{- $name := $region.resource }}
-{{- /* Regions with the same domain share a namespace, and so one disruption budget and the workers. */}}
-{{- $together := list }}
-{{- range include "phonond.regions" . | fromYamlArray }}
-{{- if eq (.domain | default "") ($region.domain | default "") }}{{ $together = append $together .resource }}{{ end }}
-{{- end }}
-{{- $nodes := printf "matchExpressions: [{key: app, operator: In, values: %s}]" (toJson $together) }}
-{{- if eq (len $together) 1 }}{{ $nodes = printf "matchLabels: {app: %s}" $name }}{{ end }}
+{{- $service := .Values.service | default dict }}
 {{- $scheme := eq .Values.tls.clients "none" | ternary "HTTP" "HTTPS" }}
 # Clients connect to this Service, which routes to the nodes that are ready.
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ $name }}
-  labels: {app: {{ $name }}}
+  {{- include "phonond.metadata" (dict "root" . "name" $name "app" $name "annotations" $service.annotations) | nindent 2 }}
 spec:
+  {{- with $service.type }}
+  type: {{ . }}
+  {{- end }}
+  {{- with $service.loadBalancerSourceRanges }}
+  loadBalancerSourceRanges: {{ toJson . }}
+  {{- end }}
   selector: {app: {{ $name }}}
   ports:
     - {name: redis, port: 6379}
@@ -24,8 +23,7 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ $name }}-nodes
-  labels: {app: {{ $name }}}
+  {{- include "phonond.metadata" (dict "root" . "name" (print $name "-nodes") "app" $name) | nindent 2 }}
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -35,24 +33,23 @@ spec:
     - {name: gossip, port: 7946}
     - {name: gossip-udp, port: 7946, protocol: UDP}
     - {name: http, port: 8379}
-{{- if eq $name (first $together) }}
+{{- if eq $name (include "phonond.together" . | fromYamlArray | first) }}
 ---
 # A group needs a quorum of its voters, so only one node at a time may be evicted.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
-  name: {{ $name }}
+  {{- include "phonond.metadata" (dict "root" . "name" $name) | nindent 2 }}
 spec:
   maxUnavailable: 1
   selector:
-    {{ $nodes }}
+    {{- include "phonond.nodes" . | nindent 4 }}
 {{- end }}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: {{ $name }}
-  labels: {app: {{ $name }}}
+  {{- include "phonond.metadata" (dict "root" . "name" $name "app" $name) | nindent 2 }}
 spec:
   serviceName: {{ $name }}-nodes
   replicas: {{ $region.size }}
@@ -65,19 +62,21 @@ spec:
     matchLabels: {app: {{ $name }}}
   template:
     metadata:
-      labels: {app: {{ $name }}}
+      {{- include "phonond.podMetadata" (dict "root" . "app" $name) | nindent 6 }}
     spec:
       terminationGracePeriodSeconds: 20 # preStop, plus up to 9 s for the node to stop
       securityContext: {runAsNonRoot: true, runAsUser: 10001, fsGroup: 10001, seccompProfile: {type: RuntimeDefault}}
-      {{- with $region.nodeSelector }}
-      nodeSelector: {{ toJson . }}
+      {{- with include "phonond.podSettings" . }}{{ trim . | nindent 6 }}{{ end }}
+      affinity: # two pods on one worker could be the quorum of a group
+        {{- include "phonond.affinity" . | nindent 8 }}
+      {{- with .Values.topologySpreadConstraints }}
+      topologySpreadConstraints:
+        {{- range . }}
+        {{- $defaults := dict "maxSkew" 1 "whenUnsatisfiable" "DoNotSchedule" }}
+        {{- if not .labelSelector }}{{ $_ := set $defaults "labelSelector" (dict "matchLabels" (dict "app" $name)) }}{{ end }}
+        - {{ merge dict . $defaults | toJson }}
+        {{- end }}
       {{- end }}
-      affinity:
-        podAntiAffinity: # two pods on one worker could be the quorum of a group
-          requiredDuringSchedulingIgnoredDuringExecution:
-            - topologyKey: kubernetes.io/hostname
-              labelSelector:
-                {{ $nodes }}
       containers:
         - name: phonond
           image: {{ .Values.image }}
@@ -87,6 +86,12 @@ spec:
             - {name: NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
             - {name: PHONONCTL_ADDR, value: "127.0.0.1:6379"}
             {{- include "phonond.credentials" . | nindent 12 }}
+            {{- range .Values.extraEnv }}
+            - {{ toJson . }}
+            {{- end }}
+          {{- with .Values.extraEnvFrom }}
+          envFrom: {{ toJson . }}
+          {{- end }}
           args:
             - server
             - --node=$(POD)
@@ -114,7 +119,7 @@ spec:
             - --resp-close-on-outage=true
             - --sentinel-listen=0.0.0.0:26379
             - --http-listen=0.0.0.0:8379
-            - --max-memory={{ .Values.maxMemory }} # at most two fifths of the container's memory limit
+            - --max-memory={{ include "phonond.maxMemory" . }} # at most two fifths of the container's memory limit
             {{- range .Values.flags }}
             - {{ quote . }}
             {{- end }}
@@ -143,11 +148,21 @@ spec:
             - {name: data, mountPath: /data}
             - {name: secrets, mountPath: /secrets, readOnly: true}
             - {name: tmp, mountPath: /tmp}
+            {{- range .Values.extraVolumeMounts }}
+            - {{ toJson . }}
+            {{- end }}
       volumes:
         - {name: tmp, emptyDir: {}}
         - name: secrets
-          secret: {secretName: {{ .Values.tls.secret }}, defaultMode: 0440}
+          {{- include "phonond.secretVolume" . | trim | nindent 10 }}
+        {{- range .Values.extraVolumes }}
+        {{- $volume := deepCopy . }}
+        {{- /* Kubernetes makes files world-readable by default, and a node refuses such a password or key. */}}
+        {{- with $volume.secret | default $volume.projected }}{{ $_ := merge . (dict "defaultMode" 0440) }}{{ end }}
+        - {{ toJson $volume }}
+        {{- end }}
   volumeClaimTemplates:
+    {{- /* The template is immutable, so commonLabels and commonAnnotations must not reach it. */}}
     - metadata: {name: data}
       spec:
         accessModes: [ReadWriteOnce]
