@@ -61,7 +61,7 @@ func TestDocumentedACLUserHasSufficientPermissions(t *testing.T) {
 
 	ctx, end := context.WithTimeout(t.Context(), testTimeout)
 	defer end()
-	conn, err := dial(ctx, &target, "live:other")
+	conn, err := dialTo(ctx, &target, target.Addresses[0], "live:other")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -127,6 +127,11 @@ func (c *copier) nextCursor() cursor {
 		basis:      c.progress.ownership.basis,
 		origin:     c.mirror.cfg.Layout.Restored().Origin,
 		time:       timestamp(),
+		scope:      c.conn.scope,
+		server:     c.progress.server.String(),
+	}
+	if state := c.writerState(); state != OK {
+		next.state = next.writer + " " + string(state)
 	}
 	// The writers of the other groups watch the field changed, and resync after a recovery or migration of this group:
 	// see ownership.go. A cursor of release 0.2.1 or older has no generation, which counts as the first.

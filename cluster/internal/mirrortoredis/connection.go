@@ -11,7 +11,6 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"phonond/redisproto/externalredis"
-	"phonond/redisproto/glob"
 )
 
 // Timeouts for the target. The copier reconnects after a timeout.
@@ -53,6 +52,9 @@ type connection struct {
 	cursor     cursor      // the cursor as last read from the target
 	missingDBs []int       // configured databases that the target does not have
 	selection  string      // checksum of the settings that choose which keys to copy: see [Target.selection]
+	scope      string      // the [scope] that the settings ask for in this server
+	server     server      // as last read
+	opened     time.Time   // when the dial began
 	stop       func() bool // keeps the end of the dial's context from closing the connection
 }
 
@@ -61,6 +63,9 @@ func (conn *connection) close() {
 	_ = conn.redis.Close()
 	_ = conn.client.Close()
 }
+
+// identity tells the server from others, also at the same address, as far as it permits INFO.
+func (conn *connection) identity() string { return conn.addr + " " + conn.server.runID }
 
 // watch WATCHes and reads the cursor, so that the next transaction fails if the cursor changes.
 func (conn *connection) watch(ctx context.Context) error {
@@ -198,10 +203,61 @@ func (conn *connection) length(ctx context.Context, db int, key, kind string) (i
 	return n.Int()
 }
 
-// scan returns one page of a database's keys with the prefix. from and next are SCAN cursors; next is "0" at
-// the end.
-func (conn *connection) scan(ctx context.Context, db int, from, prefix string) (keys []string, next string, err error) {
-	found, err := conn.do(ctx, db, "SCAN", from, "MATCH", glob.Quote(prefix)+"*", "COUNT", scanCount)
+// cursors reads the cursors under the given keys. One that is missing or invalid is zero: its own group reports that.
+func (conn *connection) cursors(ctx context.Context, db int, keys []string) ([]cursor, error) {
+	p := conn.redis.Pipeline()
+	p.Do(ctx, "SELECT", db)
+	replies := make([]*redis.Cmd, len(keys))
+	for i, key := range keys {
+		replies[i] = p.Do(ctx, readCursor(key)...)
+	}
+	p.Do(ctx, "SELECT", conn.cursorDB)
+	if _, err := p.Exec(ctx); err != nil && !externalredis.IsReply(err) {
+		return nil, err
+	}
+
+	cursors := make([]cursor, len(keys))
+	for i, reply := range replies {
+		if err := reply.Err(); err != nil && !redis.HasErrorPrefix(err, "WRONGTYPE") {
+			return nil, classify(err)
+		}
+		cursors[i], _ = parseCursor(reply.Val())
+	}
+	return cursors, nil
+}
+
+// missing reports for each key whether a database lacks it under the prefix.
+func (conn *connection) missing(ctx context.Context, db int, prefix string, keys []string) ([]bool, error) {
+	missing := make([]bool, len(keys))
+	args := []any{"EXISTS"}
+	for _, key := range keys {
+		args = append(args, prefix+key)
+	}
+	count, err := conn.do(ctx, db, args...)
+	if err != nil || count.Val() == int64(len(keys)) {
+		return missing, err
+	}
+
+	p := conn.redis.Pipeline()
+	p.Do(ctx, "SELECT", db)
+	replies := make([]*redis.IntCmd, len(keys))
+	for i, key := range keys {
+		replies[i] = p.Exists(ctx, prefix+key)
+	}
+	p.Do(ctx, "SELECT", conn.cursorDB)
+	if _, err := p.Exec(ctx); err != nil {
+		return nil, classify(err)
+	}
+	for i, reply := range replies {
+		missing[i] = reply.Val() == 0
+	}
+	return missing, nil
+}
+
+// scan returns one page of a database's keys that match a pattern. from and next are SCAN cursors; next is "0" at the
+// end.
+func (conn *connection) scan(ctx context.Context, db int, from, match string) (keys []string, next string, err error) {
+	found, err := conn.do(ctx, db, "SCAN", from, "MATCH", match, "COUNT", scanCount)
 	if err != nil {
 		return nil, "", err
 	}

@@ -3,7 +3,6 @@ package mirrortoredis
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"slices"
 	"sync/atomic"
@@ -25,8 +24,6 @@ const (
 	maxTakeoverTimeout = time.Minute
 	// maxRetryDelay is the maximum backoff after an error.
 	maxRetryDelay = 2 * time.Second
-	// findGroupsInterval is how often a refused node searches the target for cursors, which scans all of its keys.
-	findGroupsInterval = time.Minute
 )
 
 // copier copies the keys of one group while this node is the writer, and stands by otherwise.
@@ -45,6 +42,8 @@ type copier struct {
 	resync atomic.Bool   // a full resync was requested and has not started
 	force  atomic.Bool   // a resync was requested while the target refused a restored cluster: see inherit
 	woken  chan struct{} // signalled when a resync is requested
+	// confirmed is the identity of the server whose keys an operator has given up, or "".
+	confirmed guarded[string]
 
 	// The fields from here to incomplete are owned by the run goroutine.
 
@@ -53,11 +52,12 @@ type copier struct {
 	known           cursor // the newest cursor seen in the target, remembered even if the target loses writes
 	byteLimit       int    // the current transaction size limit; see startByteLimit
 	takeoverTimeout time.Duration
-	mayReplace      bool // a resync was requested, so pre-existing keys in the target may be overwritten
 	outage          outage
 	succession      succession
-	foundGroups     []string // the result of findGroups at foundAt
-	foundAt         time.Time
+	audit           audit
+	searched        cachedSearch
+	refusedAt       *cursor // the cursor as it was when the last claim failed; nil if it succeeded
+	diverged        bool    // the target holds changes that the group has lost: see [hasDiverged]
 
 	lastHeartbeat time.Time // when copyAll last sent a transaction; it sends an empty one after heartbeatInterval
 	incomplete    bool      // some keys are skipped because their database is missing from the target
@@ -77,6 +77,7 @@ func newCopier(m *mirror, s Source, changes *changefeed.Feed) *copier {
 		stopped:         make(chan struct{}),
 		byteLimit:       startByteLimit,
 		takeoverTimeout: takeoverTimeout,
+		audit:           audit{evictionPause: minEvictionPause},
 		published:       guarded[storedStatus]{value: storedStatus{role: Standby, state: OK}},
 	}
 }
@@ -91,6 +92,10 @@ func (c *copier) run(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
+		if errors.Is(err, errOtherMaster) {
+			c.log.Info("moving to another master", "target", c.mirror.survey.load().chosen)
+			continue
+		}
 
 		c.noteError(err)
 		if time.Since(began) > maxRetryDelay {
@@ -103,12 +108,11 @@ func (c *copier) run(ctx context.Context) {
 
 // serve connects to the target, then copies or stands by until an error.
 func (c *copier) serve(ctx context.Context) error {
-	conn, err := dial(ctx, c.mirror.target(), c.cursorKey())
+	conn, err := c.mirror.dial(ctx, c.cursorKey())
 	if err != nil {
 		return err
 	}
-	c.conn = conn
-	c.incomplete = false
+	c.use(conn)
 	defer func() {
 		c.resign(ctx)
 		c.conn.close()
@@ -121,7 +125,7 @@ func (c *copier) serve(ctx context.Context) error {
 		if err := c.checkCluster(); err != nil {
 			return err
 		}
-		if behind, _ := c.compareReplica(c.conn.cursor); !behind && c.conn.cursor.writer == c.mirror.cfg.Node {
+		if behind, _ := c.compareReplica(c.conn.cursor); !behind && c.isNamedWriter() {
 			err = c.copy(ctx)
 		} else {
 			err = c.standBy(ctx)
@@ -130,6 +134,13 @@ func (c *copier) serve(ctx context.Context) error {
 			return err
 		}
 	}
+}
+
+// use makes a new connection the copier's.
+func (c *copier) use(conn *connection) {
+	c.conn = conn
+	c.rememberProof()
+	c.published.update(func(n *storedStatus) { n.identity = conn.identity() })
 }
 
 // database maps a cluster database to the target's. It returns false if the database is not copied or is
@@ -143,24 +154,18 @@ func (c *copier) cursorKey() string { return c.mirror.cursorKey(c.group) }
 
 // checkCluster returns an error if the cursor belongs to another cluster.
 func (c *copier) checkCluster() error {
-	at := c.conn.cursor
-	if at.cluster == c.mirror.cfg.Cluster {
-		c.mirror.ours.Store(true)
-	}
-	if at.exists() && at.cluster != c.mirror.cfg.Cluster {
-		return c.errForeign(c.group, at)
+	if at := c.conn.cursor; at.exists() && at.cluster != c.mirror.cfg.Cluster {
+		return errForeign(dbKey{db: c.conn.cursorDB, key: c.cursorKey()}, at)
 	}
 	return nil
-}
-
-func (c *copier) errForeign(group string, at cursor) error {
-	return fmt.Errorf("%w: cluster %s already mirrors to it (key %s in database %d): restore its backup, choose another prefix, or delete that key",
-		errRefused, at.cluster, c.mirror.cursorKey(group), c.conn.cursorDB)
 }
 
 // copy copies changes until an error, which is errCursorChanged if another node has become the writer. It
 // returns nil when a disaster recovery of the group has replaced the local replica.
 func (c *copier) copy(ctx context.Context) error {
+	if err := c.claim(ctx); err != nil {
+		return err
+	}
 	c.resume()
 	// Do not set n.state here: noteSuccess does so when a step has succeeded.
 	c.published.update(func(n *storedStatus) {
@@ -172,14 +177,20 @@ func (c *copier) copy(ctx context.Context) error {
 	began := time.Now()
 	first := c.conn.cursor.version
 	for c.progress.generation == c.replicaGeneration() {
+		if err := c.checkMaster(); err != nil {
+			return err
+		}
+		if err := c.checkTarget(ctx); err != nil {
+			return err
+		}
 		if err := c.followOwnership(ctx); err != nil {
 			return err
 		}
 		if c.resync.Swap(false) {
-			c.mayReplace = true
 			c.startResync()
 		}
 
+		sweeping := len(c.progress.sweeps) > 0
 		more, err := c.step(ctx)
 		if err != nil {
 			at := c.conn.cursor
@@ -191,6 +202,11 @@ func (c *copier) copy(ctx context.Context) error {
 			return err
 		}
 
+		if sweeping && len(c.progress.sweeps) == 0 {
+			c.audit.due = time.Time{} // the sweep may have caused evictions, so check before reporting ok
+			c.lastHeartbeat = time.Time{}
+			continue
+		}
 		c.noteSuccess(Writer)
 		if time.Since(began) > maxTakeoverTimeout {
 			c.takeoverTimeout = takeoverTimeout

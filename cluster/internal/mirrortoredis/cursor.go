@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"strings"
 	"time"
 )
 
@@ -32,6 +33,12 @@ type cursor struct {
 
 	origin string // [Restore.Origin] of the cluster, "" if it was not restored
 	time   string // the writer's Unix time in ms, in decimal
+
+	// Releases up to 0.5.0 neither write nor clear the fields below.
+
+	scope  string // the [scope] that the cluster owns: see claim.go
+	server string // the [server] as the writer last read it: see audit.go
+	state  string // "" if the copy is complete, otherwise the writer's node id, a space and its [State]
 }
 
 // firstGeneration is the value of cursor.generation for a group that never had a disaster recovery.
@@ -46,6 +53,7 @@ var cursorFields = []string{
 	"cluster", "epoch", "version", "index", "seen", "offset", "writer", "beat", "choice",
 	"life", "ownership", "changed", "basis",
 	"origin", "time",
+	"scope", "server", "state",
 }
 
 // errCursor is returned for a hash that is not a valid cursor.
@@ -57,16 +65,32 @@ func (c cursor) exists() bool { return c.cluster != "" }
 // timestamp returns the current value for cursor.time.
 func timestamp() string { return strconv.FormatInt(time.Now().UnixMilli(), 10) }
 
-// writtenAfter reports whether the cursor is known to have been written after a Unix time in ms.
-func (c cursor) writtenAfter(ms int64) bool {
-	written, err := strconv.ParseInt(c.time, 10, 64)
-	return err == nil && written > ms
+// writtenAt returns the Unix time in ms at which the cursor was written, or 0 if that is unknown.
+func (c cursor) writtenAt() int64 {
+	ms, _ := strconv.ParseInt(c.time, 10, 64)
+	return ms
 }
 
-// compare orders the cursors found at two addresses, like [cmp.Compare]. It returns 1 if c's server was written
-// to more recently.
+// writerState returns the state of the copy according to its writer.
+func (c cursor) writerState() State {
+	if !c.exists() {
+		return Resync
+	}
+	if state, ok := strings.CutPrefix(c.state, c.writer+" "); ok {
+		return State(state)
+	}
+	return OK
+}
+
+// compare orders a group's cursors in two servers, like [cmp.Compare]. It returns 1 if c's server was written to more
+// recently.
 func (c cursor) compare(o cursor) int {
-	return cmp.Or(cmp.Compare(c.epoch, o.epoch), cmp.Compare(c.seen, o.seen), cmp.Compare(c.heartbeat, o.heartbeat))
+	return cmp.Or(
+		cmp.Compare(c.epoch, o.epoch),
+		cmp.Compare(c.seen, o.seen),
+		cmp.Compare(c.writtenAt(), o.writtenAt()),
+		cmp.Compare(c.heartbeat, o.heartbeat),
+	)
 }
 
 // values returns the values in the order of cursorFields.
@@ -75,6 +99,7 @@ func (c cursor) values() []any {
 		c.cluster, c.epoch, c.version, c.index, c.seen, c.offset, c.writer, c.heartbeat, c.selection,
 		c.generation, c.ownership, c.changed, c.basis,
 		c.origin, c.time,
+		c.scope, c.server, c.state,
 	}
 }
 
@@ -128,6 +153,9 @@ func parseCursor(reply any) (c cursor, err error) {
 	c.basis = text[12]
 	c.origin = text[13]
 	c.time = text[14]
+	c.scope = text[15]
+	c.server = text[16]
+	c.state = text[17]
 
 	for i, p := range map[int]*uint64{1: &c.epoch, 2: &c.version, 3: &c.index, 4: &c.seen, 7: &c.heartbeat} {
 		*p, err = strconv.ParseUint(text[i], 10, 64)

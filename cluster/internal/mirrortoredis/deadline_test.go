@@ -15,7 +15,7 @@ func TestMirrorTransactionExecutedTooLateForcesFullResync(t *testing.T) {
 	target := Target{Addresses: []string{proctest.RunRedis(t)}}
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
-	conn, err := dial(ctx, &target, cursorKey+"east")
+	conn, err := dialTo(ctx, &target, target.Addresses[0], cursorKey+"east")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -17,11 +17,11 @@ import (
 	"phonond/redisproto/externalredis"
 )
 
-// dial connects to the address that responds as a master. If several do, it picks the one with the newest
-// cursor, or the first on a tie: after a failover, the old master may come back as a master with stale data.
+// dialAll connects to the addresses that respond as masters. It returns at least one connection, in the order of the
+// addresses, or an error.
 //
 // It is not a method of Target, because importers would reach the Redis client through its result.
-func dial(ctx context.Context, t *Target, key string) (*connection, error) {
+func dialAll(ctx context.Context, t *Target, key string) ([]*connection, error) {
 	answers := make(chan dialResult, len(t.Addresses))
 	for i, addr := range t.Addresses {
 		go func() {
@@ -30,37 +30,25 @@ func dial(ctx context.Context, t *Target, key string) (*connection, error) {
 		}()
 	}
 
-	var best dialResult
 	var late <-chan time.Time
+	conns := make([]*connection, len(t.Addresses))
 	errs := make([]error, len(t.Addresses))
 	for left := len(t.Addresses); left > 0; left-- {
 		select {
 		case a := <-answers:
-			switch {
-			case a.err != nil:
+			conns[a.at] = a.conn
+			if a.err != nil {
 				errs[a.at] = fmt.Errorf("%s: %w", t.Addresses[a.at], a.err)
-			case best.conn == nil:
+			} else if late == nil {
 				late = time.After(othersTimeout)
-				best = a
-			case a.betterThan(best):
-				best.conn.close()
-				best = a
-			default:
-				a.conn.close()
 			}
 		case <-late:
-			go func() {
-				for range left {
-					if a := <-answers; a.err == nil {
-						a.conn.close()
-					}
-				}
-			}()
-			return best.conn, nil
+			go discard(answers, left)
+			left = 0
 		}
 	}
-	if best.conn != nil {
-		return best.conn, nil
+	if conns = slices.DeleteFunc(conns, func(conn *connection) bool { return conn == nil }); len(conns) > 0 {
+		return conns, nil
 	}
 	return nil, errors.Join(errs...)
 }
@@ -72,16 +60,17 @@ type dialResult struct {
 	err  error
 }
 
-// betterThan reports whether r has the newer cursor, or an equal one at an earlier address.
-func (r dialResult) betterThan(other dialResult) bool {
-	if order := r.conn.cursor.compare(other.conn.cursor); order != 0 {
-		return order > 0
+// discard closes the connections of the next n results.
+func discard(answers <-chan dialResult, n int) {
+	for range n {
+		if a := <-answers; a.err == nil {
+			a.conn.close()
+		}
 	}
-	return r.at < other.at
 }
 
 func dialTo(ctx context.Context, t *Target, addr, key string) (*connection, error) {
-	conn := &connection{addr: addr, key: key, cursorDB: t.cursorDB()}
+	conn := &connection{addr: addr, key: key, cursorDB: t.cursorDB(), opened: time.Now()}
 	o := &redis.Options{
 		Addr:                     addr,
 		Username:                 t.Username,
@@ -116,17 +105,20 @@ func dialTo(ctx context.Context, t *Target, addr, key string) (*connection, erro
 		err = conn.findDatabases(ctx, t)
 	}
 	if err == nil {
+		err = conn.readServer(ctx)
+	}
+	if err == nil {
 		err = conn.watch(ctx)
 	}
 	if err != nil {
 		conn.close()
-		return nil, t.explain(err)
+		return nil, t.explain(ctx, addr, err)
 	}
 	return conn, nil
 }
 
 // explain adds a hint to a connection error that may be caused by wrong TLS settings.
-func (t *Target) explain(err error) error {
+func (t *Target) explain(ctx context.Context, addr string, err error) error {
 	var op *net.OpError
 	var why *externalredis.Error
 	closed := errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
@@ -135,12 +127,27 @@ func (t *Target) explain(err error) error {
 	case errors.As(err, &op) && op.Op == "dial": // no connection was made, so TLS is not the cause
 	case t.TLS == nil && closed:
 		return fmt.Errorf("%w: if this port accepts only TLS, set tls.enabled of the mirror", err)
-	case t.TLS != nil && errors.Is(err, context.DeadlineExceeded):
-		return fmt.Errorf("%w: if this port does not use TLS, unset tls.enabled of the mirror", err)
+	case t.TLS != nil && errors.Is(err, context.DeadlineExceeded) && speaksPlaintext(ctx, addr):
+		return fmt.Errorf("%w: this port does not use TLS: correct the address, or unset tls.enabled of the mirror", err)
 	case t.TLS != nil && closed && t.TLS.Certificates == nil:
 		return fmt.Errorf("%w: if this port requires a client certificate, set tls.cert and tls.key of the mirror", err)
 	}
 	return err
+}
+
+// speaksPlaintext reports whether a server replies to a PING without TLS. A TLS handshake times out both with such a
+// server and with one that hangs.
+func speaksPlaintext(ctx context.Context, addr string) bool {
+	conn, err := (&net.Dialer{Timeout: othersTimeout}).DialContext(ctx, "tcp", addr)
+	if err != nil {
+		return false
+	}
+	defer conn.Close()
+	_ = conn.SetDeadline(time.Now().Add(othersTimeout))
+	_, _ = conn.Write([]byte("PING\r\n"))
+	var first [1]byte
+	_, err = conn.Read(first[:])
+	return err == nil && (first[0] == '+' || first[0] == '-')
 }
 
 // checkServer returns an error if the server cannot be a target.
@@ -154,6 +161,7 @@ func (conn *connection) checkServer(ctx context.Context) error {
 	}
 
 	info := externalredis.Info(text)
+	conn.server.runID = info["run_id"]
 	switch {
 	case info["phonond_version"] != "":
 		return fmt.Errorf("%w: it is a phonond node", errRefused)
@@ -197,5 +205,6 @@ func (conn *connection) findDatabases(ctx context.Context, t *Target) error {
 	}
 	slices.Sort(conn.missingDBs)
 	conn.selection = t.selection(conn.missingDBs)
+	conn.scope = t.scope(conn.missingDBs).String()
 	return nil
 }

@@ -23,6 +23,11 @@
 // or stale. Until the sweep finishes, the cursor keeps the version from before the gap, so the next writer
 // sweeps again if this one fails. A full resync sweeps every database and sends all keys.
 //
+// Scope: the mirror deletes keys only in databases and under patterns that a cursor shows to be its own (claim.go), and
+// leaves those of other clusters alone (neighbors.go).
+//
+// Audit: the writer looks for copies that the target has lost, and sends them again (audit.go).
+//
 // Migrations and recoveries change which group owns which keys. Every writer then does a full resync: see
 // ownership.go. For restores, see restore.go (in place) and succession.go (into another cluster).
 //
@@ -32,8 +37,9 @@
 //
 // Each group has a copier (copier.go), which stands by until it is the writer (takeover.go). The writer takes changes
 // from the list (step.go), turns them into commands (batch.go), and commits those with the cursor (commit.go)
-// over its connection (connection.go). sweep.go implements sweeps, verify.go is the operator's read-only
-// comparison of target and cluster, and coverage.go finds payloads that the settings omit.
+// over its connection (connection.go) to the master that all groups choose (masters.go). sweep.go implements sweeps,
+// and extras.go their deletions. verify.go is the operator's read-only comparison of target and cluster, and
+// coverage.go finds payloads that the settings omit.
 //
 // # Fields of the cursor
 //
@@ -55,6 +61,12 @@
 //     were when the last resync began; a change in any of them triggers another resync
 //   - origin: the id of the first cluster in the chain of restores (ADR 48); empty without a restore
 //   - time: the writer's Unix time in ms
+//   - scope: what the cluster owns under the prefix, as a JSON object with the lists "databases" (of the target),
+//     "include" and "exclude"
+//   - server: the target's run id, its calls of FLUSHALL, FLUSHDB and SWAPDB, and its evictions, separated by spaces, as
+//     the writer last read them; a change triggers a sweep for missing keys
+//   - state: empty if the copy is complete; otherwise the writer's id, a space, and "resync" or "incomplete"
 //
-// Releases up to 0.2.1 ignore the fields from "choice" to "time", and 0.3.0 ignores "origin" and "time".
+// Releases up to 0.2.1 ignore the fields from "choice" on, 0.3.0 those from "origin" on, and 0.4.0 and 0.5.0 those from
+// "scope" on.
 package mirrortoredis

@@ -19,7 +19,7 @@ func TestMirrorConnectsToRedisMasterWithNewestData(t *testing.T) {
 	defer silent.Close()
 	before, now, other := proctest.RunRedis(t), proctest.RunRedis(t), proctest.RunRedis(t)
 	for addr, at := range map[string]cursor{before: {cluster: "c1", epoch: 1, seen: 7, heartbeat: 9}, now: {cluster: "c1", epoch: 1, seen: 8, heartbeat: 5}} {
-		if err := connect(t, addr).Do(t.Context(), at.write("k")...).Err(); err != nil {
+		if err := connect(t, addr).Do(t.Context(), at.write(cursorKey+"west")...).Err(); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -31,8 +31,9 @@ func TestMirrorConnectsToRedisMasterWithNewestData(t *testing.T) {
 		{[]string{now, before}, now},
 		{[]string{silent.Addr().String(), before}, before},
 	} {
-		target, pace, began := Target{Addresses: tt.addresses}, proctest.NewSlowdown(), time.Now()
-		conn, err := dial(t.Context(), &target, "k")
+		m, _ := newCluster(t).prepare("a", Target{Addresses: tt.addresses})
+		pace, began := proctest.NewSlowdown(), time.Now()
+		conn, err := m.dial(t.Context(), cursorKey+"east")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -78,4 +79,34 @@ func TestStandbyTakesOverOnNewMasterAfterFailover(t *testing.T) {
 	c.do(0, "SET", "k.3", "new")
 	standby.follow(0)
 	await(t, "b to copy", func() bool { return connect(t, now).Get(t.Context(), "k.3").Val() == "new" })
+}
+
+// Each group's writer starts on a master of its own, as after a partition.
+func TestGroupsOnDifferentMastersMoveToOne(t *testing.T) {
+	t.Parallel()
+	first, second := newSharedRedis(t), newSharedRedis(t)
+	gateToFirst, gateToSecond := newGate(t, first.Addr), newGate(t, second.Addr)
+	gateToFirst.set(true)
+	gateToSecond.set(true)
+	east := startMirrored(filledCluster(t), "a", second, Target{Addresses: []string{gateToFirst.addr(), second.Addr}})
+	westCluster := newCluster(t)
+	westCluster.name = "west"
+	westCluster.do(0, "SET", "moves.1", "1")
+	east.cfg.Layout.(*layout).moved.Store(true)
+	west := startMirrored(westCluster, "b", first, Target{Addresses: []string{first.Addr, gateToSecond.addr()}})
+	east.awaitResyncs(0)
+	west.awaitResyncs(0)
+	if east.Status()[0].Server == west.Status()[0].Server {
+		t.Fatal("the groups have started on the same master")
+	}
+
+	gateToFirst.set(false)
+	gateToSecond.set(false)
+	await(t, "west to follow east", func() bool {
+		e, w := east.Status()[0], west.Status()[0]
+		return w.State == OK && w.Server == e.Server && len(w.OtherMasters) == 1
+	})
+	if second.do(0, "EXISTS", "k.0", "moves.1") != int64(2) {
+		t.Error("the second master lacks a key")
+	}
 }

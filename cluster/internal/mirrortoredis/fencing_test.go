@@ -18,7 +18,7 @@ func TestMirrorWriterNoticesBeingReplacedBetweenExecAndWatch(t *testing.T) {
 	t.Parallel()
 	addr := proctest.RunRedis(t)
 	target, gate := connect(t, addr), newGate(t, addr)
-	conn, err := dial(t.Context(), &Target{Addresses: []string{gate.addr()}}, "cursor")
+	conn, err := dialTo(t.Context(), &Target{}, gate.addr(), "cursor")
 	if err != nil {
 		t.Fatal(err)
 	}

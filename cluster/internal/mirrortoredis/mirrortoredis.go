@@ -50,12 +50,19 @@ func (t *Target) database(db int) (int, bool) {
 // cursor holds a different checksum, keys may be missing from a seemingly complete copy, so a full resync is
 // needed.
 func (t *Target) selection(missingDBs []int) string {
-	h := fnv.New64a()
-	fmt.Fprintf(h, "%q %q %v %v", t.Include, t.Exclude, t.Databases, missingDBs) // fmt prints maps in key order
 	if slices.ContainsFunc(t.Include, mayMatchProcessKey) {
 		// Releases up to 0.2.1 skip string keys named phonon_<UUID>, so their copies are incomplete.
-		fmt.Fprint(h, " uuid")
+		return t.checksum(missingDBs, " uuid")
 	}
+	return t.firstSelection(missingDBs)
+}
+
+// firstSelection is [Target.selection] as releases up to 0.2.1 compute it.
+func (t *Target) firstSelection(missingDBs []int) string { return t.checksum(missingDBs, "") }
+
+func (t *Target) checksum(missingDBs []int, suffix string) string {
+	h := fnv.New64a()
+	fmt.Fprintf(h, "%q %q %v %v%s", t.Include, t.Exclude, t.Databases, missingDBs, suffix) // fmt sorts maps by key
 	return strconv.FormatUint(h.Sum64(), 36)
 }
 
@@ -129,8 +136,9 @@ type Mirror interface {
 	Status() (list []Status)
 	// Resync requests a full resync of each group for which this node is the writer, or sees no writer.
 	//
-	// It also permits the mirror to replace and delete keys that were in the target before the first copy, and a
-	// restored cluster to take over a target that it would not take over unasked.
+	// It also permits the mirror to replace and delete keys that it cannot show to be its own, but only in the server
+	// that it has last connected to. And it permits a restored cluster to take over a target that it would not take over
+	// unasked.
 	Resync()
 	// Verify starts a read-only, key-by-key comparison of the target with the cluster, for each group that this
 	// node writes or that has no writer. A comparison that is already running continues. [Mirror.Verified] returns
@@ -152,8 +160,9 @@ type mirror struct {
 	cancel      context.CancelFunc
 	tasks       sync.WaitGroup
 	mu          sync.Mutex
-	copiers     []*copier   // one copier per group, sorted by group name
-	ours        atomic.Bool // set once the target was found to hold a progress hash (cursor) of this cluster
+	copiers     []*copier       // one copier per group, sorted by group name
+	proven      guarded[server] // the last server in which a cursor has proven ownership: see claim.go
+	survey      guarded[survey] // the last choice of a master
 	credentials atomic.Pointer[credentials]
 
 	predecessorTimeout time.Duration
@@ -196,6 +205,9 @@ func New(cfg Config) (Mirror, error) {
 		predecessorTimeout: predecessorTimeout,
 	}
 	m.ctx, m.cancel = context.WithCancel(context.Background())
+	if len(cfg.Target.Addresses) > 1 {
+		m.tasks.Go(func() { m.surveyMasters(m.ctx) })
+	}
 	return m, nil
 }
 
@@ -252,6 +264,7 @@ func (m *mirror) Resync() {
 		if c.isWriterOrVacant() {
 			restored := m.cfg.Layout.Restored() != Restore{}
 			c.force.Store(restored && c.status().State == Refused)
+			c.confirmed.store(c.published.load().identity)
 			c.resync.Store(true)
 			tasks.Wake(c.woken)
 		}

@@ -9,11 +9,8 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/redis/go-redis/v9"
-
 	"phonond/fsm"
 	"phonond/fsm/changefeed"
-	"phonond/redisproto/externalredis"
 )
 
 // The copiers of all groups write to one target, each based on its own replica. A replica that lags, or that
@@ -93,26 +90,16 @@ func (c *copier) readCursors(ctx context.Context, conn *connection) (map[string]
 
 // cursorsOf returns the cursors of the given groups, whichever cluster wrote them. A missing cursor is zero.
 func (c *copier) cursorsOf(ctx context.Context, conn *connection, groups []string) (map[string]cursor, error) {
-	p := conn.redis.Pipeline()
+	var keys []string
 	for _, group := range groups {
-		p.Do(ctx, readCursor(c.mirror.cursorKey(group))...)
+		keys = append(keys, c.mirror.cursorKey(group))
 	}
-	replies, err := p.Exec(ctx)
-	if err != nil && !externalredis.IsReply(err) {
-		return nil, err
-	}
-
+	list, err := conn.cursors(ctx, conn.cursorDB, keys)
 	cursors := map[string]cursor{}
-	for i, reply := range replies {
-		if err := reply.Err(); err != nil && !redis.HasErrorPrefix(err, "WRONGTYPE") {
-			return nil, classify(err)
-		}
-		// Skip an invalid cursor: its own group stops copying and reports it.
-		if at, err := parseCursor(reply.(*redis.Cmd).Val()); err == nil {
-			cursors[groups[i]] = at
-		}
+	for i, at := range list {
+		cursors[groups[i]] = at
 	}
-	return cursors, nil
+	return cursors, err
 }
 
 // basisOf returns a checksum of the key ownership that this group and the others publish, "" if both are empty.

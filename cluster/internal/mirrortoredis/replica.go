@@ -17,6 +17,13 @@ func (c *copier) compareReplica(at cursor) (behind, ahead bool) {
 	if at.exists() {
 		last := c.known
 		c.known = at
+		if at.heartbeat > last.heartbeat && c.diverged {
+			c.diverged = false
+			if c.later(last, at) { // a writer has started over, so the versions that counted as copied mean nothing
+				last = cursor{}
+				c.source.View(func(m fsm.State) { c.changes.Restart(m) })
+			}
+		}
 		if c.later(last, at) { // the target lost its last writes, for example in a failover
 			c.known.generation = last.generation
 			c.known.epoch = last.epoch
@@ -33,6 +40,7 @@ func (c *copier) compareReplica(at cursor) (behind, ahead bool) {
 			mine.seen = m.StateVersion()
 			behind = c.later(c.known, mine)
 			ahead = c.later(mine, at)
+			c.diverged = c.diverged || c.hasDiverged(at, mine, m.Clock()+m.Offset())
 			if !sameGeneration(c.known.generation, mine.generation) {
 				// A recovery generation that this node has not heard of is newer than its own. After a
 				// recovery, a replica is empty until its first snapshot.
@@ -47,6 +55,17 @@ func (c *copier) compareReplica(at cursor) (behind, ahead bool) {
 		})
 	}
 	return behind, ahead
+}
+
+// maxClockSkew is the difference between the nodes' clocks that hasDiverged tolerates, in ms.
+const maxClockSkew = 1000
+
+// hasDiverged reports whether the target holds changes that the group has lost, as when the data directories of all its
+// nodes were rolled back. The replica is then behind the cursor, although its last entry, of Unix time wall, is younger.
+// A wrong clock can cost a needless resync, but lets no node write older values.
+func (c *copier) hasDiverged(at, mine cursor, wall int64) bool {
+	younger := at.writtenAt() != 0 && wall > at.writtenAt()+maxClockSkew
+	return younger && sameGeneration(at.generation, mine.generation) && c.later(at, mine)
 }
 
 // later reports whether cursor a is known to reflect a later group state than b. Epochs and versions cannot

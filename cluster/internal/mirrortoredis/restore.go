@@ -23,7 +23,7 @@ func (c *copier) postpone(m fsm.State, ch *changefeed.Change) bool {
 		return false
 	}
 	from := positionBefore(ch)
-	c.addSweep(sweep{db: ch.DB, from: from, newerThan: from.version, findExtra: true})
+	c.addSweep(sweep{db: ch.DB, from: from, newerThan: from.version, extras: findExtras()})
 	return true
 }
 

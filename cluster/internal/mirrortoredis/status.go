@@ -19,6 +19,9 @@ type Status struct {
 	Role   Role   `json:"role"`   // the reporting node's role
 	State  State  `json:"state"`
 	Writer string `json:"writer"` // the writer according to the cursor, "" if there is none
+	// Server is the target's run id, "" if it is unknown. OtherMasters lists the other addresses that are masters.
+	Server       string   `json:"server,omitempty"`
+	OtherMasters []string `json:"other_masters,omitempty"`
 
 	LagEntries uint64 `json:"lag_entries"` // log entries since the oldest change not yet copied
 	// LagMs is the largest of: the age of the oldest uncopied change, of a pending scan, and of the replica's state.
@@ -57,7 +60,7 @@ const (
 	// The local replica is stale, so the target may be missing changes that this node has not seen.
 	Stale       State = "stale"
 	Unreachable State = "unreachable" // the target does not respond
-	Incomplete  State = "incomplete"  // a database is missing from the target; its keys are not copied
+	Incomplete  State = "incomplete"  // the target lacks a database, or evicts keys
 	Full        State = "full"        // the target is out of memory; deletions still go through
 	Refused     State = "refused"     // the target rejects writes or is unsafe to write to
 	Failed      State = "error"       // any other error
@@ -85,6 +88,9 @@ type storedStatus struct {
 	// unattended is when a writer last updated the target. It is set only while the local replica is too far
 	// behind for this node to become the writer.
 	unattended time.Time
+	diverged   bool // the replica is behind because the group has lost changes that the target holds
+
+	identity string // of the server that the copier has last connected to: see [connection.identity]
 }
 
 // Comparison is the result of comparing the target with a group's keys, or the progress so far.
@@ -133,6 +139,10 @@ func (c *copier) status() Status {
 		Error:    strings.ReplaceAll(n.err, "\n", "; "),
 		ErrorMs:  -1,
 	}
+	_, s.Server, _ = strings.Cut(n.identity, " ")
+	if found := c.mirror.survey.load(); found.chosen == n.target {
+		s.OtherMasters = found.rejects
+	}
 	if !n.errAt.IsZero() {
 		s.ErrorMs = time.Since(n.errAt).Milliseconds()
 	}
@@ -164,6 +174,12 @@ func (c *copier) status() Status {
 	if working && age >= staleAfter {
 		s.State = Stale
 		s.Error = reason
+		s.ErrorMs = 0
+	}
+	if working && n.diverged {
+		s.State = Refused
+		s.Error = fmt.Sprintf("%s has newer values than the cluster, whose data may have been rolled back: "+
+			"save those that you need, and then run \"phononctl mirror resync\", which replaces them", n.target)
 		s.ErrorMs = 0
 	}
 	return s
@@ -262,27 +278,47 @@ func (c *copier) noteMissingDatabase(db int) {
 	}
 	c.incomplete = true
 	to, _ := c.mirror.cfg.Target.database(db)
-	text := fmt.Sprintf("%s has no database %d, so the keys of the cluster's database %d are not copied: raise \"databases\" in the settings of that Redis, or choose another database under \"databases\" of the mirror",
-		c.conn.addr, to, db)
-	c.published.update(func(n *storedStatus) {
-		n.err = text
-		n.errAt = time.Now()
-	})
-	c.log.Warn("the mirror is incomplete", "error", text)
+	c.noteIncomplete(fmt.Sprintf("%s has no database %d, so the keys of the cluster's database %d are not copied: "+
+		"raise \"databases\" in the settings of that Redis, or choose another database under \"databases\" of the mirror",
+		c.conn.addr, to, db))
 }
 
-// noteSuccess records that the target is responding, and logs the end of an outage.
-func (c *copier) noteSuccess(role Role) {
-	state := OK
-	var sweeps []sweep
+// noteIncomplete stores why the copy is incomplete, and logs it unless it is the last error already.
+func (c *copier) noteIncomplete(reason string) {
+	isNew := false
+	c.published.update(func(n *storedStatus) {
+		isNew = n.err != reason || n.state == OK
+		n.err = reason
+		n.errAt = time.Now()
+	})
+	if isNew {
+		c.log.Warn("the mirror is incomplete", "error", reason)
+	}
+}
+
+// writerState returns the state of the copy while this node writes it without errors.
+func (c *copier) writerState() State {
 	switch {
-	case role == Writer && len(c.progress.sweeps) > 0:
-		state = Resync
+	case c.audit.evicting():
+		return Incomplete
+	case len(c.progress.sweeps) > 0:
+		return Resync
+	case c.incomplete:
+		return Incomplete
+	}
+	return OK
+}
+
+// noteSuccess records that the target is responding, and logs the end of an outage. A standby reports its writer's
+// state, so that no node calls an incomplete copy ok.
+func (c *copier) noteSuccess(role Role) {
+	state := c.conn.cursor.writerState()
+	var sweeps []sweep
+	if role == Writer {
+		state = c.writerState()
 		for _, s := range c.progress.sweeps {
 			sweeps = append(sweeps, *s)
 		}
-	case c.incomplete:
-		state = Incomplete
 	}
 	c.published.update(func(n *storedStatus) {
 		n.sweeps = sweeps
@@ -290,6 +326,10 @@ func (c *copier) noteSuccess(role Role) {
 		n.state = state
 		n.target = c.conn.addr
 		n.writer = c.conn.cursor.writer
+		if role == Standby && state == Incomplete {
+			n.err = "see the status of the writer, " + n.writer
+			n.errAt = time.Now()
+		}
 	})
 	if c.outage.ended() {
 		c.log.Info("the mirror's target is available again",
@@ -309,6 +349,8 @@ func (g *guarded[T]) load() T {
 	return g.value
 }
 
+func (g *guarded[T]) store(value T) { g.update(func(v *T) { *v = value }) }
+
 func (g *guarded[T]) update(f func(*T)) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -318,5 +360,5 @@ func (g *guarded[T]) update(f func(*T)) {
 // isWriterOrVacant reports whether this node is the writer, or sees no writer.
 func (c *copier) isWriterOrVacant() bool {
 	n := c.published.load()
-	return n.role == Writer || n.writer == ""
+	return n.role == Writer || n.writer == "" || n.diverged
 }

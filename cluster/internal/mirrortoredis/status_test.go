@@ -9,6 +9,7 @@ import (
 	"net"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 
 	"phonond/scripts/harness/proctest"
@@ -86,6 +87,10 @@ func TestDialErrorHintsAtTLSMisconfiguration(t *testing.T) {
 	// A Redis that expects TLS closes the connection on plaintext.
 	closing := closingServer(t, func(conn net.Conn) { _, _ = conn.Read(make([]byte, 1)) })
 	plain := proctest.RunRedis(t)
+	hung := proctest.RedisFor(t)
+	if err := hung.Signal(syscall.SIGSTOP); err != nil {
+		t.Fatal(err)
+	}
 	for _, tt := range []struct {
 		addr string
 		tls  *tls.Config
@@ -93,10 +98,11 @@ func TestDialErrorHintsAtTLSMisconfiguration(t *testing.T) {
 	}{
 		{closing, nil, "if this port accepts only TLS, set tls.enabled of the mirror"},
 		{closing, &tls.Config{InsecureSkipVerify: true}, "if this port requires a client certificate, set tls.cert and tls.key of the mirror"},
-		{plain, &tls.Config{InsecureSkipVerify: true}, "if this port does not use TLS, unset tls.enabled of the mirror"},
+		{plain, &tls.Config{InsecureSkipVerify: true}, "this port does not use TLS: correct the address, or unset tls.enabled of the mirror"},
+		{hung.Addr, &tls.Config{InsecureSkipVerify: true}, "deadline exceeded"},
 	} {
 		target := Target{Addresses: []string{tt.addr}, TLS: tt.tls}
-		if _, err := dial(context.Background(), &target, "k"); err == nil || !strings.HasSuffix(err.Error(), tt.want) {
+		if _, err := dialTo(context.Background(), &target, target.Addresses[0], "k"); err == nil || !strings.HasSuffix(err.Error(), tt.want) {
 			t.Errorf("dial error = %v, want suffix %q", err, tt.want)
 		}
 	}
@@ -110,7 +116,7 @@ func TestDialErrorIncludesServerCloseReason(t *testing.T) {
 	closing := closingServer(t, func(conn net.Conn) { _, _ = conn.Write([]byte("-" + says + "\r\n")) })
 	target := Target{Addresses: []string{closing}}
 	for range 50 { // repeat, because the dial races with the server's close
-		if _, err := dial(context.Background(), &target, "k"); err == nil || !strings.HasSuffix(err.Error(), says) {
+		if _, err := dialTo(context.Background(), &target, target.Addresses[0], "k"); err == nil || !strings.HasSuffix(err.Error(), says) {
 			t.Fatalf("dial error = %v, want suffix %q", err, says)
 		}
 	}

@@ -121,7 +121,7 @@ func (c *copier) copyAll(ctx context.Context, list []pendingChange, end position
 		s := &list[n]
 		switch ch := &s.change; {
 		case ch.All: // the whole database was flushed or swapped
-			c.addSweep(sweep{db: ch.DB, from: positionBefore(ch), findExtra: true})
+			c.addSweep(sweep{db: ch.DB, from: positionBefore(ch), extras: findExtras()})
 		case !s.toCopy:
 			if to, ok := c.database(ch.DB); ok {
 				d.remove(to, c.mirror.cfg.Target.Prefix+ch.Key)
@@ -202,7 +202,7 @@ func (c *copier) freeMemory(ctx context.Context) error {
 	}
 
 	for _, s := range c.progress.sweeps { // the target may be full of deleted keys that only a scan finds
-		for s.findExtra && err == nil {
+		for s.extras.pending() && err == nil {
 			err = c.deleteExtra(ctx, s)
 		}
 	}

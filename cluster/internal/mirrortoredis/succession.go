@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"phonond/redisproto/glob"
 )
 
 // A cluster that was restored from another cluster's backup inherits the target from its predecessor, provided that
@@ -45,7 +47,7 @@ func (c *copier) inherit(ctx context.Context) error {
 	// operator forces it, an attempt for the same restore is not repeated if it was refused, or if it found no
 	// predecessor and the group still has no cursor.
 	switch {
-	case r == Restore{}, at.exists() && !c.isPredecessor(at, r):
+	case r == Restore{}, at.exists() && !c.mirror.isPredecessor(at, r):
 		c.succession = succession{}
 		return nil
 	case last.restore == r && !forced && (last.refusal != nil || !at.exists()):
@@ -99,8 +101,8 @@ func (c *copier) inherit(ctx context.Context) error {
 }
 
 // isPredecessor reports whether a cursor belongs to the backup's cluster, or to another one of the same origin.
-func (c *copier) isPredecessor(at cursor, r Restore) bool {
-	if !at.exists() || at.cluster == c.mirror.cfg.Cluster {
+func (m *mirror) isPredecessor(at cursor, r Restore) bool {
+	if r == (Restore{}) || !at.exists() || at.cluster == m.cfg.Cluster {
 		return false
 	}
 	return at.cluster == r.Cluster || at.cluster == r.Origin || at.origin == r.Origin
@@ -110,11 +112,11 @@ func (c *copier) isPredecessor(at cursor, r Restore) bool {
 // and an error if the target must be left to it.
 func (c *copier) checkPredecessor(r Restore, first, now map[string]cursor, forced bool) (id string, refusal error) {
 	for group, at := range now {
-		if !c.isPredecessor(at, r) {
+		if !c.mirror.isPredecessor(at, r) {
 			continue
 		}
 		id = at.cluster
-		if at != first[group] || at.writtenAfter(r.TimeMs) && !forced {
+		if at != first[group] || at.writtenAt() > r.TimeMs && !forced {
 			return id, fmt.Errorf("%w: cluster %s has written to it since the restore: to take it over, stop that cluster and run \"phononctl mirror resync\"",
 				errRefused, id)
 		}
@@ -132,7 +134,7 @@ func (c *copier) findGroups(ctx context.Context) ([]string, error) {
 	prefix := c.mirror.cursorKey("")
 	// SCAN both starts and ends at "0". The loop starts with "" to tell the two apart, and max turns that into "0".
 	for from := ""; from != "0"; {
-		keys, next, err := c.conn.scan(ctx, c.conn.cursorDB, max(from, "0"), prefix)
+		keys, next, err := c.conn.scan(ctx, c.conn.cursorDB, max(from, "0"), glob.Quote(prefix)+"*")
 		if err != nil {
 			return nil, err
 		}
@@ -147,14 +149,16 @@ func (c *copier) findGroups(ctx context.Context) ([]string, error) {
 // replaceCursors atomically gives this cluster the predecessor's cursors and the missing ones, unless one has
 // changed. The cursors of groups that only the predecessor had stay in the target, to fence off their writers.
 func (c *copier) replaceCursors(ctx context.Context, r Restore, cursors map[string]cursor) error {
+	inherited := c.predecessorScope(r, cursors)
 	var keys, args []any
 	for _, group := range slices.Sorted(maps.Keys(cursors)) {
 		at := cursors[group]
-		if at.exists() && !c.isPredecessor(at, r) {
+		if at.exists() && !c.mirror.isPredecessor(at, r) {
 			continue
 		}
 		next := cursor{cluster: c.mirror.cfg.Cluster, origin: r.Origin, heartbeat: at.heartbeat + 1, time: timestamp()}
 		next.epoch, next.index = c.mirror.cfg.Layout.RestoredAt(group)
+		next.scope = inherited
 		keys = append(keys, c.mirror.cursorKey(group))
 		args = append(args, at.cluster, at.heartbeat)
 		args = append(args, next.pairs()...)
@@ -165,6 +169,23 @@ func (c *copier) replaceCursors(ctx context.Context, r Restore, cursors map[stri
 		return errCursorChanged
 	}
 	return classify(err)
+}
+
+// predecessorScope returns what the predecessor owned. The restored cluster inherits that, and no more.
+func (c *copier) predecessorScope(r Restore, cursors map[string]cursor) string {
+	var owned scope
+	for _, at := range cursors {
+		if !c.mirror.isPredecessor(at, r) {
+			continue
+		}
+		if c.hasOurScope(at) {
+			return c.conn.scope
+		}
+		if at.scope != "" {
+			owned = parseScope(at.scope)
+		}
+	}
+	return owned.String()
 }
 
 // replaceScript replaces the cursors in KEYS. For each, ARGV has the expected cluster and heartbeat, and then the new

@@ -3,7 +3,6 @@ package mirrortoredis
 import (
 	"context"
 	"slices"
-	"strings"
 	"time"
 
 	"phonond/fsm"
@@ -21,6 +20,7 @@ type progress struct {
 	sweeps     []*sweep // pending scans of whole databases, for changes that the change list lacks
 	offset     int64    // Unix time minus cluster clock, in ms, as used for the expiry times in the target
 	ownership  ownership
+	server     server // the sweeps that the server's counters call for are added up to this reading
 }
 
 // sweep reconciles one target database with the cluster when the change list is insufficient. The writer runs
@@ -30,13 +30,11 @@ type sweep struct {
 	from         position // the progress recorded in the target stays at this position until the sweep is done
 	newerThan    uint64   // only keys with a newer version are sent; 0 for all
 	onlyExpiring bool     // send only keys with a TTL, which the target may have expired early because of a clock shift
+	missing      bool     // also send any other key that the target lacks
 	readFrom     uint64   // the scan position in the cluster's keys
 	read         int      // keys scanned so far, whether sent or not
 	began        time.Time
-	// findExtra is true while the target may hold keys that it should not. scanFrom is the SCAN cursor of the
-	// search for them.
-	findExtra bool
-	scanFrom  string
+	extras       extras
 }
 
 // sends reports whether the sweep is looking for a key with this version and expiry.
@@ -49,10 +47,11 @@ func (s *sweep) sends(i changefeed.Image) bool {
 func (c *copier) resume() {
 	at := c.conn.cursor
 	generation := c.replicaGeneration()
+	c.audit.due = time.Time{}
 	if at == c.progress.written && at.selection == c.conn.selection && generation == c.progress.generation {
 		// No other node has written, and the settings are unchanged.
 		for _, s := range c.progress.sweeps {
-			s.scanFrom = "0" // the server may have restarted, invalidating its SCAN cursors
+			s.extras.restart()
 		}
 		c.changes.KeepOldValues(len(c.progress.sweeps) == 0)
 		return
@@ -65,6 +64,8 @@ func (c *copier) resume() {
 	c.progress.sweeps = nil
 	c.progress.generation = generation
 	c.progress.ownership = ownership{published: at.ownership, latest: at.ownership, since: time.Now(), basis: at.basis}
+	c.progress.server = parseServer(at.server)
+	c.incomplete = false
 	c.changes.KeepOldValues(true)
 	c.source.View(func(m fsm.State) {
 		c.progress.epoch = m.Epoch()
@@ -77,6 +78,9 @@ func (c *copier) resume() {
 		}
 		c.progress.reached = position{version: at.version, index: at.index}
 		c.findGaps(m)
+		if at.state != "" { // the last writer may have known of missing keys
+			c.findMissing()
+		}
 	})
 }
 
@@ -90,13 +94,13 @@ func (c *copier) findGaps(m fsm.State) {
 		since := c.progress.reached.version
 		for db := range command.Databases {
 			if m.ReplacedSince(db, since) {
-				c.addSweep(sweep{db: db, from: c.progress.reached, findExtra: true})
+				c.addSweep(sweep{db: db, from: c.progress.reached, extras: findExtras()})
 			} else {
 				c.addSweep(sweep{
 					db:        db,
 					from:      c.progress.reached,
 					newerThan: since,
-					findExtra: m.DeletedSince(db, since),
+					extras:    extras{scanning: m.DeletedSince(db, since)},
 				})
 			}
 		}
@@ -118,9 +122,10 @@ const maxDrift = 300
 // starts over if this one does not finish.
 func (c *copier) startResync() {
 	c.progress.sweeps = nil
+	c.audit.evictedAt = time.Time{}
 	c.progress.reached = position{version: c.changes.Since()}
 	for db := range command.Databases {
-		c.addSweep(sweep{db: db, findExtra: true})
+		c.addSweep(sweep{db: db, extras: findExtras()})
 	}
 }
 
@@ -132,14 +137,15 @@ func (c *copier) addSweep(s sweep) {
 	}
 	c.changes.KeepOldValues(false)
 	for _, o := range c.progress.sweeps {
-		if o.db == s.db && o.readFrom == 0 && o.scanFrom == "0" {
+		if o.db == s.db && o.readFrom == 0 && o.extras.from == "0" {
 			o.newerThan = min(o.newerThan, s.newerThan)
 			o.onlyExpiring = o.onlyExpiring && s.onlyExpiring
-			o.findExtra = o.findExtra || s.findExtra
+			o.missing = o.missing || s.missing
+			o.extras.scanning = o.extras.scanning || s.extras.scanning
 			return
 		}
 	}
-	s.scanFrom = "0"
+	s.extras.from = "0"
 	s.began = time.Now()
 	c.progress.sweeps = append(c.progress.sweeps, &s)
 }
@@ -147,7 +153,7 @@ func (c *copier) addSweep(s sweep) {
 // sweep runs one page of the pending sweeps. Deletions come first, because they may free memory for other keys.
 func (c *copier) sweep(ctx context.Context) error {
 	for _, s := range c.progress.sweeps {
-		if s.findExtra {
+		if s.extras.pending() {
 			return c.deleteExtra(ctx, s)
 		}
 	}
@@ -172,21 +178,27 @@ func (c *copier) sweep(ctx context.Context) error {
 
 // sendPage sends a page of the cluster's keys and returns the next scan position, or 0 at the end.
 func (c *copier) sendPage(ctx context.Context, s *sweep) (next uint64, err error) {
-	var list []item
+	var list, others []item
 	err = c.viewComplete(func(m fsm.State) {
 		next = m.Images(s.db, s.readFrom, pageSize, func(key string, i changefeed.Image) {
 			s.read++
-			if s.sends(i) && c.isCopied(m, s.db, key, i) {
+			switch {
+			case s.sends(i) && c.isCopied(m, s.db, key, i):
 				list = append(list, item{key: key, image: i})
+			case s.missing && c.isCopied(m, s.db, key, i):
+				others = append(others, item{key: key, image: i})
 			}
 		})
 	})
+	if err == nil {
+		others, err = c.selectMissing(ctx, s.db, others)
+	}
 	if err != nil {
 		return 0, err
 	}
 
 	d := newBatch()
-	for _, f := range list {
+	for _, f := range slices.Concat(list, others) {
 		if err := c.put(ctx, d, s.db, f.key, f.image, nil); err != nil {
 			return 0, err
 		}
@@ -202,59 +214,21 @@ func (c *copier) sendPage(ctx context.Context, s *sweep) (next uint64, err error
 	return next, err
 }
 
-// deleteExtra scans one page of the target's keys, and deletes those that the cluster does not have or that
-// must not be copied.
-func (c *copier) deleteExtra(ctx context.Context, s *sweep) error {
-	to, _ := c.database(s.db)
-	keys, next, err := c.scan(ctx, c.conn, to, s.scanFrom)
-	if err != nil {
-		return err
+// selectMissing returns those of a database's keys that the target lacks.
+func (c *copier) selectMissing(ctx context.Context, db int, list []item) (lacking []item, err error) {
+	to, ok := c.database(db)
+	if !ok || len(list) == 0 {
+		return list, nil
 	}
-
-	d := newBatch()
-	for len(keys) > 0 {
-		n := min(pageSize, len(keys))
-		err := c.viewComplete(func(m fsm.State) {
-			for _, key := range keys[:n] {
-				if c.isExtra(m, s.db, key) {
-					d.remove(to, c.mirror.cfg.Target.Prefix+key)
-				}
-			}
-		})
-		if err != nil {
-			return err
-		}
-		keys = keys[n:]
+	keys := make([]string, len(list))
+	for i, it := range list {
+		keys[i] = it.key
 	}
-	if !d.empty() {
-		if err := c.commit(ctx, d); err != nil {
-			return err
+	missing, err := c.conn.missing(ctx, to, c.mirror.cfg.Target.Prefix, keys)
+	for i := range missing {
+		if missing[i] {
+			lacking = append(lacking, list[i])
 		}
 	}
-
-	s.scanFrom = next
-	s.findExtra = next != "0"
-	return nil
-}
-
-// scan returns one page of the target's keys that match the filter, without the prefix. from and next are SCAN
-// cursors; next is "0" at the end.
-func (c *copier) scan(
-	ctx context.Context,
-	conn *connection,
-	db int,
-	from string,
-) (keys []string, next string, err error) {
-	if slices.Contains(conn.missingDBs, db) {
-		return nil, "0", nil
-	}
-	prefix := c.mirror.cfg.Target.Prefix
-	found, next, err := conn.scan(ctx, db, from, prefix)
-	for _, key := range found {
-		key = strings.TrimPrefix(key, prefix)
-		if c.mirror.filter.copies(key) {
-			keys = append(keys, key)
-		}
-	}
-	return keys, next, err
+	return lacking, err
 }

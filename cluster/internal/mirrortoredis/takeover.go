@@ -3,10 +3,7 @@ package mirrortoredis
 import (
 	"context"
 	"errors"
-	"fmt"
 	"time"
-
-	"phonond/redisproto/command"
 )
 
 // Several nodes of a region may have a replica of a group, but only one of them, the writer, copies it to the target
@@ -21,10 +18,16 @@ func (c *copier) standBy(ctx context.Context) error {
 	first := conn.cursor.version
 	last := conn.cursor
 	since := time.Now() // when the writer was last seen to do its job
-	defer c.published.update(func(n *storedStatus) { n.unattended = time.Time{} })
+	defer c.published.update(func(n *storedStatus) {
+		n.unattended = time.Time{}
+		n.diverged = false
+	})
 
 	for {
 		behind, ahead := c.compareReplica(conn.cursor)
+		if !behind && c.refusedAt != nil && *c.refusedAt == conn.cursor {
+			return c.takeOver(ctx) // this node has waited already, and stays refused until it succeeds
+		}
 		c.noteSuccess(Standby)
 
 		// A writer that updates the cursor is alive, but its replica may be partitioned from the group. So if
@@ -35,16 +38,20 @@ func (c *copier) standBy(ctx context.Context) error {
 			last = conn.cursor
 			since = time.Now()
 		}
+		stuck := behind && c.diverged && time.Since(since) >= takeoverTimeout
 		c.published.update(func(n *storedStatus) {
 			n.unattended = time.Time{}
 			if behind {
 				n.unattended = since
 			}
+			n.diverged = stuck
 		})
 
 		switch {
+		case stuck && c.resync.Load():
+			return c.takeOver(ctx)
 		case behind: // writing would replace the target's values with older ones
-		case conn.cursor.writer == c.mirror.cfg.Node:
+		case c.isNamedWriter():
 			return nil
 		case c.isVacant(conn.cursor), time.Since(since) >= c.takeoverTimeout:
 			return c.takeOver(ctx)
@@ -55,13 +62,21 @@ func (c *copier) standBy(ctx context.Context) error {
 		if err := c.wait(ctx, heartbeatInterval, nil); err != nil {
 			return err
 		}
-		if err := conn.watch(ctx); err != nil {
+		if err := c.checkMaster(); err != nil {
+			return err
+		}
+		if err := c.observe(ctx); err != nil {
 			return err
 		}
 		if err := c.checkCluster(); err != nil {
 			return err
 		}
 	}
+}
+
+// isNamedWriter reports whether this node may go on copying from the cursor without a takeover.
+func (c *copier) isNamedWriter() bool {
+	return c.conn.cursor.writer == c.mirror.cfg.Node && !c.diverged
 }
 
 // isVacant reports whether this node may take over immediately, because the cursor names no writer. If the cursor was
@@ -79,27 +94,30 @@ func (c *copier) takeOver(ctx context.Context) error {
 	conn, last := c.conn, c.conn.cursor
 	// The writer may only seem dead: after a Redis failover, it may be writing to the new master.
 	if last.writer != "" && len(c.mirror.cfg.Target.Addresses) > 1 {
-		now, err := dial(ctx, c.mirror.target(), c.cursorKey())
+		now, err := c.mirror.dial(ctx, c.cursorKey())
 		if err != nil {
 			return err
 		}
 		if now.addr != conn.addr {
-			c.conn = now
-			c.incomplete = false
+			c.use(now)
 			conn.close()
 			return nil
 		}
 		now.close()
 	}
 
+	if err := c.claim(ctx); err != nil {
+		return err
+	}
 	next := last
 	next.cluster = c.mirror.cfg.Cluster
 	next.writer = c.mirror.cfg.Node
 	next.heartbeat++
 	if !last.exists() {
-		if err := c.checkKeys(ctx); err != nil {
-			return err
-		}
+		next.scope = conn.scope
+	}
+	if c.diverged { // start over, with a full resync
+		next.epoch, next.version, next.index, next.seen = 0, 0, 0, 0
 	}
 
 	err := conn.commit(ctx, nil, next, 0)
@@ -129,55 +147,3 @@ func (c *copier) resign(ctx context.Context) {
 
 // resignTimeout is how long shutdown waits for the target.
 const resignTimeout = 300 * time.Millisecond
-
-// checkKeys returns an error if the target holds keys that the mirror does not seem to have written. It is
-// called before this group's first copy, and inspects the keys of all groups. If another group of this cluster
-// has a cursor (progress hash) in the target, the keys are the mirror's.
-func (c *copier) checkKeys(ctx context.Context) error {
-	if c.mayReplace || c.mirror.ours.Load() {
-		return nil
-	}
-	// A resync does not override this check: a new cluster that awaits its restore would empty the target.
-	if err := c.checkOtherGroups(ctx); err != nil || c.resync.Load() {
-		return err
-	}
-
-	for db := range command.Databases {
-		to, ok := c.database(db)
-		// A SCAN both starts and ends with the cursor "0", so "" stands for a scan that has not started.
-		for from := ""; ok && from != "0"; {
-			keys, next, err := c.scan(ctx, c.conn, to, max(from, "0"))
-			if err != nil {
-				return err
-			}
-			if len(keys) > 0 {
-				if ours, err := c.readCursors(ctx, c.conn); len(ours) > 0 || err != nil {
-					return err
-				}
-				return fmt.Errorf("%w: database %d has keys that this mirror has not written, such as %q: give the mirror its own prefix, empty the Redis, "+
-					"or run \"phononctl mirror resync\", which deletes or replaces them", errRefused, to, keys[0])
-			}
-			from = next
-		}
-	}
-	return nil
-}
-
-// checkOtherGroups returns an error if another cluster copies the same keys, under whichever group names.
-func (c *copier) checkOtherGroups(ctx context.Context) error {
-	if time.Since(c.foundAt) >= findGroupsInterval {
-		groups, err := c.findGroups(ctx)
-		if err != nil {
-			return err
-		}
-		c.foundGroups = groups
-		c.foundAt = time.Now()
-	}
-	cursors, err := c.cursorsOf(ctx, c.conn, c.foundGroups)
-	for _, group := range c.foundGroups {
-		if at := cursors[group]; at.cluster != c.mirror.cfg.Cluster && at.selection == c.conn.selection {
-			return c.errForeign(group, at)
-		}
-	}
-	return err
-}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"phonond/cluster/internal/tasks"
@@ -73,7 +74,7 @@ func (c *copier) verifyAll(ctx context.Context) error {
 	if age, reason := c.replicaAge(); age >= staleAfter { // matching a stale replica would prove nothing
 		return errors.New(reason)
 	}
-	conn, err := dial(ctx, c.mirror.target(), c.cursorKey())
+	conn, err := c.mirror.dial(ctx, c.cursorKey())
 	if err != nil {
 		return err
 	}
@@ -95,6 +96,9 @@ func (c *copier) verifyAll(ctx context.Context) error {
 		}
 	}
 
+	if suspects, err = v.withoutNeighbors(ctx, suspects); err != nil {
+		return err
+	}
 	for round := 1; len(suspects) > 0; round++ {
 		if err := v.catchUp(ctx); err != nil {
 			return err
@@ -104,6 +108,26 @@ func (c *copier) verifyAll(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// withoutNeighbors removes the suspects that belong to another mirror.
+func (v *verifier) withoutNeighbors(ctx context.Context, suspects []dbKey) ([]dbKey, error) {
+	if len(suspects) == 0 {
+		return nil, nil
+	}
+	found, err := v.searchCursors(ctx, v.conn)
+	if err != nil {
+		return nil, err
+	}
+	others, err := v.readNeighbors(ctx, v.conn, found)
+	return slices.DeleteFunc(suspects, func(k dbKey) bool {
+		if !others.own(k.key) {
+			return false
+		}
+		var ours bool
+		v.source.View(func(m fsm.State) { _, ours = payload(m, k.db, k.key) })
+		return !ours
+	}), err
 }
 
 // keys returns how many keys the group has, whether they are copied or not.

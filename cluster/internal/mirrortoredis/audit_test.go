@@ -1,0 +1,187 @@
+package mirrortoredis
+
+import (
+	"fmt"
+	"maps"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+)
+
+func TestMirrorRepairsWhatTargetLoses(t *testing.T) {
+	t.Parallel()
+	flush := func(db int, command string) func(*mirrored) {
+		return func(n *mirrored) {
+			n.redis.do(db, command)
+			n.redis.addBystanders()
+		}
+	}
+	for name, fault := range map[string]func(*mirrored){
+		"all databases flushed":         flush(0, "FLUSHALL"),
+		"the cursor's database flushed": flush(0, "FLUSHDB"),
+		"another database flushed":      flush(1, "FLUSHDB"),
+		"one key deleted":               func(n *mirrored) { n.redis.do(1, "DEL", "k.101") },
+		"the cursor deleted":            func(n *mirrored) { n.redis.do(0, "DEL", n.cursorKey("east"), "k.0") },
+		"restarted empty": func(n *mirrored) {
+			n.redis.restart()
+			n.redis.addBystanders()
+		},
+		"rolled back": func(n *mirrored) {
+			n.redis.do(0, "SAVE")
+			write(n.replica, "DEL", "k.0")
+			write(n.replica, "SET", "k.2", "2")
+			n.expectComplete()
+			n.redis.restart()
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			n := newMirrored(t)
+			fault(n)
+			n.expectComplete()
+		})
+	}
+}
+
+// A lookup of keys would take several heartbeats to reach the flushed database.
+func TestFlushIsNoticedAtOnceAmongManyKeys(t *testing.T) {
+	t.Parallel()
+	c := filledCluster(t)
+	for i := range 16 {
+		args := []string{"MSET"}
+		for j := range auditKeys {
+			args = append(args, fmt.Sprint("uncopied", i*auditKeys+j), "1")
+		}
+		c.do(0, args...)
+	}
+	n := startMirrored(c, "a", newSharedRedis(t), Target{})
+	n.expectComplete()
+	for _, restart := range []bool{false, true} {
+		if restart {
+			n.Close()
+		}
+		n.redis.do(1, "FLUSHDB")
+		n.redis.addBystanders()
+		if restart {
+			n = n.restartWith(Target{})
+		}
+		n.expectComplete()
+	}
+}
+
+func TestLossIsNoticedWithoutPermissionForInfo(t *testing.T) {
+	t.Parallel()
+	s := newSharedRedis(t)
+	s.do(0, "ACL", "SETUSER", "mirror", "on", ">p", "~*", "+@all", "-info")
+	n := startMirrored(filledCluster(t), "a", s, Target{Username: "mirror", Password: "p"})
+	n.expectComplete()
+	s.do(1, "FLUSHDB")
+	s.addBystanders()
+	n.expectComplete()
+}
+
+func TestEvictionsMakeWriterAndStandbyIncompleteUntilRepaired(t *testing.T) {
+	t.Parallel()
+	n := newMirrored(t)
+	standby := startMirrored(n.c, "b", n.redis, Target{})
+	for i := range 20 {
+		write(n.replica, "SET", fmt.Sprint("large.", i), strings.Repeat("x", 100_000))
+		write(n.replica, "EXPIRE", fmt.Sprint("large.", i), "100000")
+	}
+	n.c.do(0, "HSET", "h.1", "a", "1")
+	n.c.do(0, "EXPIRE", "h.1", "100000")
+	n.follow(0)
+	await(t, "the copy", func() bool { return n.redis.do(0, "EXISTS", "h.1") == int64(1) })
+
+	n.redis.do(0, "CONFIG", "SET", "maxmemory-policy", "volatile-random", "maxmemory", "1")
+	await(t, "the eviction", func() bool { return n.redis.do(0, "EXISTS", "h.1") == int64(0) })
+	n.redis.do(0, "CONFIG", "SET", "maxmemory", "0")
+	await(t, "both nodes to report it", func() bool {
+		s := n.Status()[0]
+		return s.State == Incomplete && strings.Contains(s.Error, "evicts") && standby.Status()[0].State == Incomplete
+	})
+	await(t, "the state ok", func() bool { return n.Status()[0].State == OK })
+	if !maps.EqualFunc(n.wanted(), n.redis.copies(), content.equal) {
+		t.Error("the state is ok, but the copy is incomplete")
+	}
+}
+
+func TestAuditOfBusyMirrorStartsNoSweep(t *testing.T) {
+	t.Parallel()
+	n := newMirrored(t)
+	before := n.Status()[0].Resyncs
+	n.redis.do(0, "CONFIG", "RESETSTAT")
+	i := 0
+	await(t, "three lookups", func() bool {
+		for range 20 {
+			i++
+			n.c.do(0, "SET", fmt.Sprint("new.", i), "1")
+			n.c.do(0, "HSET", fmt.Sprint("brief.", i), "a", "1")
+			n.c.do(0, "PEXPIRE", fmt.Sprint("brief.", i), "5")
+			n.c.do(0, "DEL", fmt.Sprint("new.", i-10))
+		}
+		n.follow(0)
+		return callsOf(n.redis.do(0, "INFO", "commandstats").(string), "exists") >= 3*2
+	})
+	if s := n.Status()[0]; s.Resyncs != before || s.State != OK {
+		t.Errorf("status = %+v, want the state ok and %d resyncs", s, before)
+	}
+}
+
+//test:long
+func TestMirrorLeavesStateOKWhileTargetHangs(t *testing.T) {
+	t.Parallel()
+	n := newMirrored(t)
+	if err := n.redis.Signal(syscall.SIGSTOP); err != nil {
+		t.Fatal(err)
+	}
+	write(n.replica, "DEL", "k.0")
+	await(t, "the state unreachable", func() bool { return n.Status()[0].State == Unreachable })
+	if err := n.redis.Signal(syscall.SIGCONT); err != nil {
+		t.Fatal(err)
+	}
+	n.expectComplete()
+}
+
+// The cluster's data directories were rolled back, so the target holds changes that the cluster never made.
+func TestTargetAheadOfClusterIsResynced(t *testing.T) {
+	t.Parallel()
+	rollBack := func(t *testing.T) *mirrored {
+		n := newMirrored(t)
+		kept := len(n.c.entries)
+		for i := range 10 {
+			write(n.replica, "SET", fmt.Sprint("lost.", i), "1")
+		}
+		n.expectComplete()
+		awaitCursor(t, connect(t, n.redis.Addr), n.replica)
+		n.Close()
+		n.c.entries = n.c.entries[:kept]
+		n.c.term++
+		n.c.ahead = time.Hour.Milliseconds()
+		n.c.do(0, "SET", "k.0", "2")
+		n = n.restartWith(Target{})
+		await(t, "the state refused", func() bool {
+			s := n.Status()[0]
+			return s.State == Refused && strings.Contains(s.Error, "newer values")
+		})
+		if n.redis.do(0, "EXISTS", "lost.0") != int64(1) {
+			t.Fatal("the mirror has deleted a key without a confirmation")
+		}
+		return n
+	}
+	t.Run("on request", func(t *testing.T) {
+		t.Parallel()
+		n := rollBack(t)
+		n.Resync()
+		n.expectComplete()
+	})
+	t.Run("once the cluster has passed it", func(t *testing.T) {
+		t.Parallel()
+		n := rollBack(t)
+		for i := range 20 {
+			write(n.replica, "SET", fmt.Sprint("new.", i), "1")
+		}
+		n.expectComplete()
+	})
+}

@@ -1,0 +1,195 @@
+package mirrortoredis
+
+import (
+	"net"
+	"strings"
+	"testing"
+)
+
+func TestFailoverToUnrelatedMasterNeedsConfirmation(t *testing.T) {
+	t.Parallel()
+	first, other := newSharedRedis(t), newSharedRedis(t)
+	other.addForeign(0, "cart.1")
+	n := startMirrored(filledCluster(t), "a", first, Target{Addresses: []string{first.Addr, other.Addr}})
+	n.expectComplete()
+	n.Resync() // a confirmation for the first server must not apply to the other
+	_ = first.Kill()
+	n.redis = other
+	n.expectRefusalOf(0, "cart.1")
+}
+
+func TestConfirmationDoesNotOutliveServerAtSameAddress(t *testing.T) {
+	t.Parallel()
+	s := newSharedRedis(t)
+	s.addForeign(0, "cart.1")
+	s.do(0, "SAVE")
+	s.do(0, "DEL", "cart.1")
+	delete(s.foreign, dbKey{key: "cart.1"})
+	n := startMirrored(filledCluster(t), "a", s, Target{})
+	n.expectComplete()
+
+	_ = s.Kill()
+	n.expectState(Unreachable, "")
+	n.Resync()
+	if err := s.Start(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	s.foreign[dbKey{key: "cart.1"}] = true
+	n.expectRefusalOf(0, "cart.1")
+}
+
+// The node that is refused has stood by for a writer that is gone.
+func TestStandbyStaysRefusedByUnrelatedMaster(t *testing.T) {
+	t.Parallel()
+	first, other := newSharedRedis(t), newSharedRedis(t)
+	other.addForeign(1, "cart.1")
+	writer := startMirrored(filledCluster(t), "a", first, Target{})
+	writer.expectComplete()
+	n := startMirrored(writer.c, "b", other, Target{Addresses: []string{first.Addr, other.Addr}})
+	await(t, "the node to stand by", func() bool { return n.Status()[0].Writer == "a" })
+
+	_ = first.Kill()
+	n.expectState(Refused, "cart.1")
+	attempts, last := 0, int64(0)
+	await(t, "two more attempts", func() bool {
+		s := n.Status()[0]
+		if s.State != Refused {
+			t.Fatalf("status = %+v, want the state refused", s)
+		}
+		if s.ErrorMs < last {
+			attempts++
+		}
+		last = s.ErrorMs
+		return attempts == 2
+	})
+	n.expectRefusalOf(1, "cart.1")
+}
+
+func TestMirrorFollowsPromotedReplica(t *testing.T) {
+	t.Parallel()
+	first, second := newSharedRedis(t), newSharedRedis(t)
+	first.do(0, "CONFIG", "SET", "repl-diskless-sync-delay", "0")
+	host, port, _ := net.SplitHostPort(first.Addr)
+	second.do(0, "REPLICAOF", host, port)
+	n := startMirrored(filledCluster(t), "a", first, Target{Addresses: []string{first.Addr, second.Addr}})
+	n.expectComplete()
+	await(t, "the replica", func() bool {
+		return strings.Contains(second.do(0, "INFO", "replication").(string), "master_link_status:up")
+	})
+
+	second.do(0, "REPLICAOF", "NO", "ONE")
+	write(n.replica, "DEL", "k.0")
+	_ = first.Kill()
+	n.redis = second
+	await(t, "the new master", func() bool { return n.Status()[0].Target == second.Addr })
+	n.expectComplete()
+}
+
+func TestWiderScopeNeedsConfirmationOnlyIfItHasKeys(t *testing.T) {
+	t.Parallel()
+	wide := Target{}
+	for name, narrow := range map[string]Target{
+		"databases": {Databases: map[int]int{0: 0}},
+		"include":   {Include: []string{"k.*0"}},
+		"exclude":   {Exclude: []string{"*1"}},
+	} {
+		t.Run(name+" with a foreign key", func(t *testing.T) {
+			t.Parallel()
+			s := newSharedRedis(t)
+			s.addForeign(1, "cart.1")
+			n := startMirrored(filledCluster(t), "a", s, narrow)
+			n.expectComplete()
+			n.restartWith(wide).expectRefusalOf(1, "cart.1")
+		})
+		t.Run(name+" without one", func(t *testing.T) {
+			t.Parallel()
+			n := startMirrored(filledCluster(t), "a", newSharedRedis(t), narrow)
+			n.expectComplete()
+			n.restartWith(wide).expectComplete()
+		})
+	}
+}
+
+func TestKeysThatSettingsHaveGivenUpAreNotOwned(t *testing.T) {
+	t.Parallel()
+	n := newMirrored(t).restartWith(Target{Databases: map[int]int{0: 0}})
+	await(t, "the resync", func() bool { return n.Status()[0].Resyncs > 0 })
+	n.redis.do(1, "FLUSHDB")
+	n.redis.addBystanders()
+	n.redis.addForeign(1, "cart.1")
+	n.restartWith(Target{}).expectRefusalOf(1, "cart.1")
+}
+
+func TestRestoredClusterInheritsOnlyItsPredecessorsScope(t *testing.T) {
+	t.Parallel()
+	redis := newSharedRedis(t)
+	redis.addForeign(1, "cart.1")
+	n := startMirrored(filledCluster(t), "a", redis, Target{Databases: map[int]int{0: 0}})
+	n.expectComplete()
+	n.Close()
+
+	s := startSuccessor(t, redis.Addr, "c2", "east")
+	s.follow(0)
+	s.completeRestore(fromC1)
+	(&mirrored{mirror: s.mirror, replica: s.replica, t: t, redis: redis}).expectRefusalOf(1, "cart.1")
+}
+
+func TestTargetOfRelease050IsOursAndLosesNoCopy(t *testing.T) {
+	t.Parallel()
+	n := newMirrored(t)
+	n.Close()
+	n.downgradeCursor()
+	n.redis.do(1, "DEL", "k.1") // that release notices no loss
+	n = n.restartWith(Target{})
+	n.expectComplete()
+	if s := n.Status()[0]; s.Copied != 1 || s.Deleted != 0 || s.Error != "" {
+		t.Errorf("status = %+v, want one copied key, no deleted one, and no error", s)
+	}
+}
+
+func TestTargetOfRelease050NeedsConfirmationForOtherSettings(t *testing.T) {
+	t.Parallel()
+	s := newSharedRedis(t)
+	s.addForeign(1, "cart.1")
+	n := startMirrored(filledCluster(t), "a", s, Target{Databases: map[int]int{0: 0}})
+	n.expectComplete()
+	n.Close()
+	n.downgradeCursor()
+	n = n.restartWith(Target{})
+	n.expectState(Refused, "has not written")
+	s.copies()
+}
+
+func TestFlushedServerThatAnotherProgramFillsNeedsConfirmation(t *testing.T) {
+	t.Parallel()
+	for flush, db := range map[string]int{"FLUSHALL": 1, "FLUSHDB": 0} {
+		t.Run(flush, func(t *testing.T) {
+			t.Parallel()
+			n := newMirrored(t)
+			n.redis.do(0, "EVAL", "redis.call(ARGV[1]); redis.call('SELECT', ARGV[2]); redis.call('SET', 'cart.1', 'foreign')",
+				0, flush, db)
+			n.redis.addBystanders()
+			n.redis.foreign[dbKey{db: db, key: "cart.1"}] = true
+			n.expectRefusalOf(db, "cart.1")
+		})
+	}
+}
+
+func TestDatabaseSwappedIntoScopeNeedsConfirmation(t *testing.T) {
+	t.Parallel()
+	s := newSharedRedis(t)
+	target := Target{Databases: map[int]int{0: 0, 1: 1}}
+	n := startMirrored(filledCluster(t), "a", s, target)
+	n.expectComplete()
+	s.do(5, "MSET", "queue", "foreign", "cart.1", "foreign")
+	s.do(0, "EVAL", "redis.call('SWAPDB', 1, 5); redis.call('SELECT', 5); redis.call('FLUSHDB')", 0)
+	s.foreign[dbKey{db: 1, key: "cart.1"}] = true
+	n.expectState(Refused, "has not written")
+	n = n.restartWith(target)
+	n.expectState(Refused, "has not written")
+	s.copies()
+
+	n.Resync()
+	delete(s.foreign, dbKey{db: 1, key: "cart.1"})
+	n.expectComplete()
+}

@@ -1,0 +1,130 @@
+package mirrortoredis
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"phonond/redisproto/glob"
+)
+
+// Several clusters may mirror to one Redis. They find each other by their cursors, each of which is written before the
+// first key. A key belongs to the mirror with the longest prefix, so a mirror leaves the keys of such a neighbor alone.
+// Another cluster with the same prefix and an overlapping scope is a rival: no rule could tell its keys from ours.
+
+// neighbors lists what follows this mirror's prefix in the longer prefixes of other mirrors.
+type neighbors []string
+
+// own reports whether a key, given without this mirror's prefix, belongs to a neighbor.
+func (n neighbors) own(key string) bool {
+	return slices.ContainsFunc(n, func(rest string) bool { return strings.HasPrefix(key, rest) })
+}
+
+// cursorSearch scans the target for the cursors under a prefix. A mirror keeps its cursors in the lowest of its
+// databases, so the search goes from database 0 to the highest one of interest.
+type cursorSearch struct {
+	prefix     string
+	db, lastDB int
+	from       string // the SCAN cursor
+	pages      int    // how many pages were read
+	found      []dbKey
+}
+
+func (c *copier) newCursorSearch(lastDB int) *cursorSearch {
+	return &cursorSearch{prefix: c.mirror.cfg.Target.Prefix, lastDB: lastDB, from: "0"}
+}
+
+func (s *cursorSearch) done() bool { return s.db > s.lastDB }
+
+// next reads one page.
+func (s *cursorSearch) next(ctx context.Context, conn *connection) error {
+	keys, next, err := conn.scan(ctx, s.db, s.from, glob.Quote(s.prefix)+"*"+cursorKey+"*")
+	if err != nil {
+		return err
+	}
+	for _, key := range keys {
+		s.found = append(s.found, dbKey{db: s.db, key: key})
+	}
+	s.pages++
+	s.from = next
+	if next == "0" {
+		s.db++
+	}
+	return nil
+}
+
+// searchCursors searches all databases that matter to the mirror's scope.
+func (c *copier) searchCursors(ctx context.Context, conn *connection) ([]dbKey, error) {
+	s := c.newCursorSearch(slices.Max(parseScope(conn.scope).Databases))
+	for !s.done() {
+		if err := s.next(ctx, conn); err != nil {
+			return nil, err
+		}
+	}
+	return s.found, nil
+}
+
+// searchPause is the ratio of the pause after a refused node's search to its duration. A search reads all keys of the
+// target, and a refused node tries again every few seconds.
+const searchPause = 30
+
+// cachedSearch is the result of a search in one server.
+type cachedSearch struct {
+	identity string
+	found    []dbKey
+	until    time.Time
+}
+
+// findNeighbors returns the neighbors in the connected server, or an error if it has a rival.
+func (c *copier) findNeighbors(ctx context.Context) (neighbors, error) {
+	if c.searched.identity != c.conn.identity() || time.Now().After(c.searched.until) {
+		began := time.Now()
+		found, err := c.searchCursors(ctx, c.conn)
+		if err != nil {
+			return nil, err
+		}
+		c.searched = cachedSearch{
+			identity: c.conn.identity(),
+			found:    found,
+			until:    time.Now().Add(searchPause * time.Since(began)),
+		}
+	}
+	return c.readNeighbors(ctx, c.conn, c.searched.found)
+}
+
+// readNeighbors reads the cursors that a search has found. It returns an error if one belongs to a rival.
+func (c *copier) readNeighbors(ctx context.Context, conn *connection, found []dbKey) (list neighbors, err error) {
+	for _, k := range found {
+		cursors, err := conn.cursors(ctx, k.db, []string{k.key})
+		if err != nil {
+			return nil, err
+		}
+		rest, _, _ := strings.Cut(strings.TrimPrefix(k.key, c.mirror.cfg.Target.Prefix), cursorKey)
+		switch at := cursors[0]; {
+		case !at.exists():
+		case rest != "":
+			list = append(list, rest)
+		case c.isRival(conn, at):
+			return nil, errForeign(k, at)
+		}
+	}
+	return list, nil
+}
+
+// isRival reports whether a cursor with this mirror's prefix shows that another cluster may copy the same keys.
+func (c *copier) isRival(conn *connection, at cursor) bool {
+	switch {
+	case at.cluster == c.mirror.cfg.Cluster:
+		return false
+	case at.scope == "":
+		return at.selection == conn.selection // all that releases up to 0.5.0 record
+	}
+	return parseScope(at.scope).mayOverlap(parseScope(conn.scope))
+}
+
+func errForeign(k dbKey, at cursor) error {
+	return fmt.Errorf("%w: cluster %s already mirrors to it (key %s in database %d): "+
+		"restore its backup, choose another prefix, or delete that key", errRefused, at.cluster, k.key, k.db)
+}

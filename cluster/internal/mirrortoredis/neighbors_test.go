@@ -1,0 +1,124 @@
+package mirrortoredis
+
+import (
+	"fmt"
+	"maps"
+	"strings"
+	"testing"
+)
+
+// startOtherCluster starts a node of a cluster c2, whose one group has the given name.
+func startOtherCluster(s *sharedRedis, group string, target Target) *mirrored {
+	c := filledCluster(s.t)
+	c.name = group
+	c.do(0, "SET", "only.c2", "1")
+	target.Addresses = []string{s.Addr}
+	m, r := c.prepare("a", target)
+	m.cfg.Cluster, m.cfg.Layout = "c2", &layout{only: group}
+	r.follow(0)
+	m.Add(r, r.changes)
+	return &mirrored{mirror: m, replica: r, t: s.t, redis: s}
+}
+
+// awaitResyncs waits until a node has finished more than the given number of resyncs.
+func (n *mirrored) awaitResyncs(before uint64) {
+	n.t.Helper()
+	await(n.t, "a resync", func() bool { s := n.Status()[0]; return s.Resyncs > before && s.State == OK })
+}
+
+func TestMirrorLeavesKeysUnderLongerPrefixAlone(t *testing.T) {
+	t.Parallel()
+	for _, first := range []string{"outer", "inner"} {
+		t.Run(first+" first", func(t *testing.T) {
+			t.Parallel()
+			s := newSharedRedis(t)
+			var outer *mirrored
+			if first == "outer" {
+				outer = startMirrored(filledCluster(t), "a", s, Target{})
+				outer.awaitResyncs(0)
+			}
+			inner := startOtherCluster(s, "east", Target{Prefix: "c2:"})
+			inner.awaitResyncs(0)
+			inner.Close() // it must not be able to repair anything
+			if first == "inner" {
+				inner.downgradeCursor()
+				outer = startMirrored(filledCluster(t), "a", s, Target{})
+				outer.awaitResyncs(0)
+			}
+
+			s.do(1, "SET", "stale.1", "1")
+			before := outer.Status()[0].Resyncs
+			outer.Resync()
+			outer.awaitResyncs(before)
+			want := outer.wanted()
+			maps.Copy(want, inner.wanted())
+			if got := s.copies(); !maps.Equal(got, want) {
+				t.Errorf("the target has %d copies, want the %d of both clusters", len(got), len(want))
+			}
+			verified(t, outer.mirror)
+		})
+	}
+}
+
+func TestSecondClusterWithSamePrefixIsRefusedIfScopesOverlap(t *testing.T) {
+	t.Parallel()
+	for name, target := range map[string]Target{
+		"other cursor database": {Databases: map[int]int{1: 5}},
+		"other patterns":        {Include: []string{"only.*"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			n := newMirrored(t)
+			rival := startOtherCluster(n.redis, "north", target)
+			rival.expectState(Refused, "cluster c1 already mirrors")
+			rival.Resync()
+			rival.expectState(Refused, "cluster c1 already mirrors")
+			n.expectComplete()
+		})
+	}
+}
+
+func TestClustersWithSamePrefixShareRedisIfScopesAreDisjoint(t *testing.T) {
+	t.Parallel()
+	s := newSharedRedis(t)
+	startMirrored(filledCluster(t), "a", s, Target{Include: []string{"k.*"}}).expectComplete()
+	startOtherCluster(s, "north", Target{Include: []string{"only.*"}}).awaitResyncs(0)
+	if s.do(0, "EXISTS", "k.0", "only.c2") != int64(2) {
+		t.Error("a key of one cluster is missing")
+	}
+}
+
+func TestScopesMayOverlap(t *testing.T) {
+	t.Parallel()
+	for _, tt := range []struct {
+		a, exclude, b string
+		want          bool
+	}{
+		{a: "*.*", b: "User.*", want: true},
+		{a: "User.*", b: "*.imps", want: true},
+		{a: "User.1", b: "User.1", want: true},
+		{a: "[ab].*", b: "a.*", want: true},
+		{a: "User.*", b: "Session.*"},
+		{a: "*.clicks", b: "*.imps"},
+		{a: "*.*", exclude: "User.*", b: "User.*"},
+	} {
+		a := scope{Databases: []int{0, 1}, Include: []string{tt.a}, Exclude: strings.Fields(tt.exclude)}
+		b := scope{Databases: []int{1}, Include: []string{tt.b}}
+		if a.mayOverlap(b) != tt.want || b.mayOverlap(a) != tt.want {
+			t.Errorf("%v and %v: want mayOverlap = %v", a, b, tt.want)
+		}
+		if b.Databases = []int{2}; a.mayOverlap(b) {
+			t.Errorf("%v and %v overlap, although they share no database", a, b)
+		}
+	}
+}
+
+func TestResyncDeletesMoreKeysThanItCollectsAtOnce(t *testing.T) {
+	t.Parallel()
+	n := newMirrored(t)
+	n.redis.do(1, "EVAL", fmt.Sprintf("for i = 1, %d do redis.call('SET', 'stale.' .. i, 1) end", 2*maxExtras+1), 0)
+	before := n.Status()[0].Resyncs
+	n.Resync()
+	n.awaitResyncs(before)
+	n.expectComplete()
+}
