@@ -19,7 +19,7 @@ import (
 
 // Mirror configures one region's mirror: an external Redis that receives copies of cached values.
 type Mirror struct {
-	// Addresses are host or host:port. The node uses the first one that is a reachable master. No default.
+	// Addresses are host or host:port. The mirror writes to the one that is a master. No default.
 	Addresses []string
 	// Username is the Redis user. If it is empty, the default user is used. Default none.
 	Username string
@@ -65,8 +65,8 @@ func (m *Mirror) settings() []Setting {
 	return []Setting{
 		{
 			Key: "addresses",
-			Help: "Addresses of the Redis and its replicas. The node uses the first one that is a reachable " +
-				"master. The default port is 6379.",
+			Help: "Addresses of the Redis and its replicas. The mirror writes to the one that is a master. The " +
+				"default port is 6379.",
 			value: items{p: &m.Addresses, valid: checkRedis, what: "list of host or host:port"},
 		},
 		{

@@ -229,6 +229,10 @@ func (c *Commands) startOnMirrors(do string, args [][]byte) resp.Value {
 		}
 	}
 	for _, region := range regions {
+		// Each group would be compared with its own master, and found equal.
+		if split := splitBetweenMasters(region, writersIn(c.State.Load(), region, replies)); split != "" && do == "verify" {
+			return resp.Err("ERR " + split)
+		}
 		for _, group := range c.State.Load().RegionNames() {
 			if !done[region+" "+group] {
 				return resp.Err(fmt.Sprintf("TRYAGAIN no reachable node is mirroring group %s in region %s: %s",

@@ -52,6 +52,7 @@ func (c *Commands) status([][]byte) resp.Value {
 		backup.FailureWarnings(state),
 		c.clockWarnings(),
 		mirrorWarnings(mirrors),
+		masterWarnings(state, mirrors),
 		standbyWarnings(state, groups, reports, c.mirrored(mirrors), mirrors),
 		files,
 		c.upgradeWarnings(state, groups),
