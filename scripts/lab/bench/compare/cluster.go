@@ -137,13 +137,28 @@ func (t *testCluster) everyNode() endpoint {
 	return t.at(append(t.cluster.Others(t.leader), t.leader)...)
 }
 
+// drive is like the function [drive], and also measures the cost of an operation, without that of connecting.
+func (t *testCluster) drive(ctx context.Context, to endpoint, w work, clients int, d time.Duration) (r result, _ error) {
+	c, err := newClientPool(to, w, clients)
+	if err != nil {
+		return r, err
+	}
+	defer c.close()
+	each, err := t.costOf(ctx, func() (_ int, err error) {
+		r, err = c.measure(ctx, t.pids(), d)
+		return len(c.done), err
+	})
+	r.cost = each
+	return r, err
+}
+
 // measurement binds one of the [workloads] to an endpoint of the cluster. If profiles is not empty, each
 // measurement leaves the nodes' CPU profiles in that directory, with row in their names.
 func (t *testCluster) measurement(to endpoint, work, row, profiles string) measurement {
 	rounds := map[int]int{} // by number of clients
 	return func(ctx context.Context, clients int, d time.Duration) (r result, err error) {
 		measure := func() (err error) {
-			r, err = drive(ctx, to, t.pids(), workloads[work], clients, d)
+			r, err = t.drive(ctx, to, workloads[work], clients, d)
 			return err
 		}
 		if profiles == "" {

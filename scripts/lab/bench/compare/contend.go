@@ -32,6 +32,7 @@ type result struct {
 	cpu       time.Duration // CPU time of all servers per operation
 	link      time.Duration // median round trip between regions during the run
 	fairness  float64       // most acquisitions by any client, divided by the fewest
+	cost                    // per operation; only for phonond, and the [workloads]
 }
 
 // cpus returns how many CPUs the servers kept busy.
@@ -159,5 +160,10 @@ func median(rs []result) result {
 		cpu:       time.Duration(of(func(r result) float64 { return float64(r.cpu) })),
 		link:      time.Duration(of(func(r result) float64 { return float64(r.link) })),
 		fairness:  of(func(r result) float64 { return r.fairness }),
+		cost: cost{
+			allocations:  of(func(r result) float64 { return r.allocations }),
+			bytes:        of(func(r result) float64 { return r.bytes }),
+			instructions: of(func(r result) float64 { return r.instructions }),
+		},
 	}
 }

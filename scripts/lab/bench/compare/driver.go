@@ -32,6 +32,11 @@ func drive(ctx context.Context, to endpoint, pids []int, w work, clients int, d 
 		return result{}, err
 	}
 	defer c.close()
+	return c.measure(ctx, pids, d)
+}
+
+// measure runs the clients for d.
+func (c *clientPool) measure(ctx context.Context, pids []int, d time.Duration) (result, error) {
 	m, err := startMeter(pids)
 	if err != nil {
 		return result{}, err

@@ -9,6 +9,10 @@
 // redis-server has TLS too. A single client connects to a follower. Without the prefix there is no TLS, and
 // phonond's clients connect to the leader.
 //
+// Below each table of throughput is the cost of an operation, summed over the three nodes: allocations, allocated
+// bytes, and instructions if the machine can count them. These vary much less than time does. To compare two builds
+// quickly: -alone -work pair,cycle -clients 64 -beside /path/to/another/phonond.
+//
 // -work targets prints the project's performance targets in one table, with a column for each build of -beside.
 // -work ceiling splits the leader's CPU time into its serial part and the rest.
 //
@@ -50,6 +54,7 @@ type options struct {
 	program, config, profile string
 	release, rowProfiles     string
 	beside                   []string
+	alone                    bool
 	rounds                   int
 	each                     time.Duration
 	clients                  []int
@@ -76,6 +81,8 @@ func parse(args []string) (o options, err error) {
 		o.beside = append(o.beside, program)
 		return nil
 	})
+	fs.BoolVar(&o.alone, "alone", false,
+		"measure throughput without redis-server and etcd; the ratios are then to the first -beside")
 	fs.StringVar(&o.release, "release", "", "the `release, commit or directory` whose clients the workloads flush and keys also measure")
 	fs.StringVar(&o.config, "config", "", "`settings` for the phonond clusters, such as \"log_store: bolt\"")
 	fs.StringVar(&o.profile, "profile", "",
@@ -136,6 +143,9 @@ one client beside the bare Raft library (limit)`)
 		if workloads[strings.TrimPrefix(name, tlsPrefix)] == nil && customWorkloads[name] == nil {
 			return o, fmt.Errorf("-work: unknown workload %q", name)
 		}
+		if o.alone && customWorkloads[name] != nil {
+			return o, fmt.Errorf("-alone does not apply to the workload %q; select others with -work", name)
+		}
 	}
 	if len(o.workloads) > 1 && slices.Contains(o.workloads, wan) {
 		return o, fmt.Errorf("-work: %s must run alone, because the servers of other workloads would disturb it", wan)
@@ -172,7 +182,7 @@ func run(ctx context.Context, args []string) error {
 		}
 		rest = rest[n:]
 	}
-	if len(o.workloads) > 1 && slices.Contains(o.workloads, baseline) {
+	if len(o.workloads) > 1 && slices.Contains(o.workloads, baseline) && !o.alone {
 		fmt.Print(ratioTable(o.clients, r.lines))
 	}
 	fmt.Print(targetTable(o.builds(), r.targets))
@@ -209,7 +219,7 @@ func (r *report) measure(ctx context.Context, o options, dir string, names []str
 	return nil
 }
 
-// compareWork prints the table for one workload, with a row for each number of clients.
+// compareWork prints the tables for one workload, with a row for each number of clients.
 func (s *servers) compareWork(ctx context.Context, o options, name string) error {
 	all := s.workers(o, strings.TrimPrefix(name, tlsPrefix))
 	lines := make([]line, len(all))
@@ -221,11 +231,13 @@ func (s *servers) compareWork(ctx context.Context, o options, name string) error
 		}
 	}
 	fmt.Printf("\n|---%s\n", strings.Repeat("|--:", 4*len(all)-1)+"|")
+	var costs []costRow
 	for _, clients := range o.clients {
 		results, err := interleave(ctx, o, all, clients)
 		if err != nil {
 			return err
 		}
+		costs = append(costs, costRows(all, results, clients)...)
 		fmt.Printf("| %d |", clients)
 		for i, r := range results {
 			if fmt.Printf(" %.0f | %s/%s | %d |", r.perSecond, millis(r.p50), millis(r.p99), r.cpu.Microseconds()); i > 0 {
@@ -236,7 +248,7 @@ func (s *servers) compareWork(ctx context.Context, o options, name string) error
 		}
 		fmt.Println()
 	}
-	fmt.Println()
+	fmt.Printf("\n%s\n", costTable(name, costs, instructionsUncounted()))
 	if s.setup == plain {
 		s.report.lines = append(s.report.lines, lines[1:]...) // omit redis-server, the reference for the ratios
 	}

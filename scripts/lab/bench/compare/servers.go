@@ -72,24 +72,26 @@ func startServers(ctx context.Context, o options, parent string, how setup) (_ *
 		}
 	}()
 	builds := o.builds()
-	if how == plain && slices.Contains(o.workloads, "get") {
+	if how == plain && slices.Contains(o.workloads, "get") && !o.alone {
 		builds = slices.Insert(builds, 1, build{byLease, o.program, o.config + "\nreads: lease"})
 	}
 	if s.clusters, err = startClusters(ctx, o, builds, how, s.dir); err != nil {
 		return nil, err
 	}
+	for _, t := range s.clusters {
+		if err := prepare(ctx, o, t.at(t.leader)); err != nil {
+			return nil, fmt.Errorf("%s: %w", t.name, err)
+		}
+	}
+	if o.alone {
+		return s, nil
+	}
 	secrets := s.clusters[0].secrets
 	if s.redis, s.redisAt, err = startRedis(ctx, s.dir, secrets); err != nil {
 		return nil, err
 	}
-	all := []endpoint{s.redisAt}
-	for _, t := range s.clusters {
-		all = append(all, t.at(t.leader))
-	}
-	for _, to := range all {
-		if err := prepare(ctx, o, to); err != nil {
-			return nil, fmt.Errorf("%s: %w", to.addrs[0], err)
-		}
+	if err := prepare(ctx, o, s.redisAt); err != nil {
+		return nil, fmt.Errorf("redis-server: %w", err)
 	}
 	s.etcd, err = startEtcd(ctx, s.dir, secrets)
 	return s, err
@@ -172,11 +174,9 @@ type worker struct {
 	work measurement
 }
 
-// workers binds a workload to every server under test, redis-server first.
-func (s *servers) workers(o options, name string) []worker {
-	list := []worker{{"redis-server", func(ctx context.Context, clients int, d time.Duration) (result, error) {
-		return drive(ctx, s.redisAt, []int{s.redis.Pid()}, workloads[name], clients, d)
-	}}}
+// workers binds a workload to every server under test. The first is the reference for ratios: redis-server, or with
+// -alone the first build of -beside.
+func (s *servers) workers(o options, name string) (list []worker) {
 	for _, t := range s.clustersFor(name) {
 		to := t.at(t.leader)
 		if s.setup == secured {
@@ -184,6 +184,12 @@ func (s *servers) workers(o options, name string) []worker {
 		}
 		list = append(list, worker{t.name, t.measurement(to, name, name, o.rowProfiles)})
 	}
+	if o.alone {
+		return append(list[1:], list[0])
+	}
+	list = slices.Insert(list, 0, worker{"redis-server", func(ctx context.Context, clients int, d time.Duration) (result, error) {
+		return drive(ctx, s.redisAt, []int{s.redis.Pid()}, workloads[name], clients, d)
+	}})
 	if does := etcdWorkloads[name]; does != nil {
 		list = append(list, worker{"etcd", func(ctx context.Context, clients int, d time.Duration) (result, error) {
 			return uncontended(ctx, s.etcd.opener(does), s.etcd.pids(), clients, d)

@@ -69,7 +69,7 @@ func (s *servers) compareHighConcurrency(ctx context.Context, o options) error {
 		fmt.Printf("| %s | %.0f | %s | %s | %.1f | %d |\n",
 			all[i].name, r.perSecond, millis(r.p50), millis(r.p99), float64(r.p99)/float64(r.p50), r.cpu.Microseconds())
 	}
-	fmt.Println()
+	fmt.Printf("\n%s\n", costTable("`SET`", costRows(all, results, manyClients), instructionsUncounted()))
 	return nil
 }
 
