@@ -14,7 +14,7 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// testCluster is a phonond cluster of three nodes in one region.
+// testCluster is a phonond cluster in one region. It has three nodes, except in the setup [singleNode].
 type testCluster struct {
 	name    string
 	cluster *proctest.Cluster
@@ -32,6 +32,9 @@ func startCluster(ctx context.Context, b build, how setup, dir, profiles string)
 		return nil, err
 	}
 	o := proctest.Options{Program: b.program, Dir: dir, Regions: []proctest.Region{{Name: region, Nodes: 3}}, Config: b.config + "\n"}
+	if how == singleNode {
+		o.Regions[0].Nodes = 1
+	}
 	if profiles != "" {
 		o.Host = func(node, _ string) (proctest.Host, error) {
 			return proctest.Host{Flags: []string{"--cpuprofile", filepath.Join(profiles, filepath.Base(dir)+"-"+node+".pprof")}}, nil

@@ -153,6 +153,10 @@ func median(rs []result) result {
 		}
 		return proctest.Quantile(list, 0.5)
 	}
+	var costs []cost
+	for _, r := range rs {
+		costs = append(costs, r.cost)
+	}
 	return result{
 		perSecond: of(func(r result) float64 { return r.perSecond }),
 		p50:       time.Duration(of(func(r result) float64 { return float64(r.p50) })),
@@ -160,10 +164,6 @@ func median(rs []result) result {
 		cpu:       time.Duration(of(func(r result) float64 { return float64(r.cpu) })),
 		link:      time.Duration(of(func(r result) float64 { return float64(r.link) })),
 		fairness:  of(func(r result) float64 { return r.fairness }),
-		cost: cost{
-			allocations:  of(func(r result) float64 { return r.allocations }),
-			bytes:        of(func(r result) float64 { return r.bytes }),
-			instructions: of(func(r result) float64 { return r.instructions }),
-		},
+		cost:      medianOfCosts(costs),
 	}
 }

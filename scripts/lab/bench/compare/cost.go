@@ -9,12 +9,25 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"phonond/scripts/harness/proctest"
 )
 
 // cost is work done by all nodes of a cluster. Unlike time, it hardly depends on what else the machine does.
 type cost struct {
 	allocations, bytes float64
 	instructions       float64 // in user space; 0 if the machine cannot count them
+}
+
+// medianOfCosts returns the median of each figure.
+func medianOfCosts(costs []cost) cost {
+	var allocations, bytes, instructions []float64
+	for _, c := range costs {
+		allocations = append(allocations, c.allocations)
+		bytes = append(bytes, c.bytes)
+		instructions = append(instructions, c.instructions)
+	}
+	return cost{proctest.Quantile(allocations, 0.5), proctest.Quantile(bytes, 0.5), proctest.Quantile(instructions, 0.5)}
 }
 
 // instructionsUncounted returns why this machine cannot count instructions, or nil if it can.
@@ -81,6 +94,9 @@ func metricValue(page, name string) (float64, error) {
 	return 0, fmt.Errorf("the node has no metric %s", name)
 }
 
+// perOperation follows the name of a workload in the title of a [costTable] of [costRows].
+const perOperation = " per operation on all nodes, clients"
+
 // costRow is a row of a [costTable].
 type costRow struct {
 	label string
@@ -98,9 +114,9 @@ func costRows(all []worker, results []result, clients int) (rows []costRow) {
 }
 
 // costTable formats the costs of a workload. If uncounted is not nil, a remark replaces the column of instructions.
-func costTable(work string, rows []costRow, uncounted error) string {
+func costTable(title string, rows []costRow, uncounted error) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "| %s per operation on all nodes, clients | allocations | allocated bytes |", work)
+	fmt.Fprintf(&b, "| %s | allocations | allocated bytes |", title)
 	if uncounted == nil {
 		b.WriteString(" instructions |\n|---|--:|--:|--:|\n")
 	} else {

@@ -14,7 +14,7 @@ func TestCostTableHasMediansOfEachBuildAndInstructionsOnlyIfCounted(t *testing.T
 |---|--:|--:|--:|
 | phonond, 64 | 41.5 | 2000 | 70000 |
 `
-	if got := costTable("pair", rows, nil); got != counted {
+	if got := costTable("pair"+perOperation, rows, nil); got != counted {
 		t.Errorf("%s", got)
 	}
 	const uncounted = `| pair per operation on all nodes, clients | allocations | allocated bytes |
@@ -23,7 +23,7 @@ func TestCostTableHasMediansOfEachBuildAndInstructionsOnlyIfCounted(t *testing.T
 
 This machine cannot count instructions: no counter
 `
-	if got := costTable("pair", rows, errors.New("no counter")); got != uncounted {
+	if got := costTable("pair"+perOperation, rows, errors.New("no counter")); got != uncounted {
 		t.Errorf("%s", got)
 	}
 }

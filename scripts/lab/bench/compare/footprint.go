@@ -110,33 +110,61 @@ func (s *servers) compareShapes(ctx context.Context, o options) error {
 const peakKeys = 2 * million
 
 // comparePeaks prints the largest resident memory of any node, while keys are stored and overwritten. The child
-// process in which Redis rewrites its log is not counted. Each server is measured once.
+// process in which Redis rewrites its log is not counted. Each round starts new servers.
 func (s *servers) comparePeaks(ctx context.Context, o options) error {
-	redis, _, err := startRedis(ctx, s.dir, nil)
-	if err != nil {
-		return err
+	builds := o.builds()
+	resident, live := make([][]float64, 1+len(builds)), make([][]float64, 1+len(builds)) // redis-server's are first
+	for range o.peakRounds {
+		for i := range resident {
+			var r, l float64
+			var err error
+			if i == 0 {
+				r, l, err = s.peakOfRedis(ctx)
+			} else {
+				r, l, err = s.peakOfBuild(ctx, o, builds[i-1])
+			}
+			if err != nil {
+				return err
+			}
+			resident[i], live[i] = append(resident[i], r), append(live[i], l)
+		}
 	}
+	mib := func(rounds []float64) float64 { return proctest.Quantile(rounds, 0.5) / (1 << 20) }
 	fmt.Printf("| under writes, %d keys | peak resident MiB | live heap MiB | peak to redis-server |\n|---|--:|--:|--:|\n", peakKeys)
-	reference, live, err := peakUnderWrites(ctx, redis.Addr, []int{redis.Pid()})
-	if redis.Kill(); err != nil {
-		return err
-	}
-	fmt.Printf("| redis-server | %.0f | %.0f | |\n", reference/(1<<20), live/(1<<20))
-	ratios := s.report.target("peak resident memory under writes, 2 million keys, to Redis", 2.5, 1.8)
-	for _, b := range o.builds() {
-		one, err := startClusters(ctx, o, []build{b}, plain, s.dir)
-		if err != nil {
-			return err
-		}
-		resident, live, err := peakUnderWrites(ctx, one[0].leader.RESP, one[0].pids())
-		if stopClusters(one); err != nil {
-			return fmt.Errorf("%s: %w", b.name, err)
-		}
-		ratios[b.name] = resident / reference
-		fmt.Printf("| %s | %.0f | %.0f | %.2f |\n", b.name, resident/(1<<20), live/(1<<20), ratios[b.name])
+	fmt.Printf("| redis-server | %.0f | %.0f | |\n", mib(resident[0]), mib(live[0]))
+	ratios := s.report.target("peak resident memory under writes, 2 million keys, to Redis", 1.9, 1.5)
+	for i, b := range builds {
+		ratios[b.name] = mib(resident[i+1]) / mib(resident[0])
+		fmt.Printf("| %s | %.0f | %.0f | %.2f |\n", b.name, mib(resident[i+1]), mib(live[i+1]), ratios[b.name])
 	}
 	fmt.Println()
 	return nil
+}
+
+func (s *servers) peakOfRedis(ctx context.Context) (resident, live float64, err error) {
+	dir, err := os.MkdirTemp(s.dir, "redis-") // a new one, or the server would load the log of the last round
+	if err != nil {
+		return 0, 0, err
+	}
+	defer os.RemoveAll(dir)
+	redis, _, err := startRedis(ctx, dir, nil)
+	if err != nil {
+		return 0, 0, err
+	}
+	defer redis.Kill()
+	return peakUnderWrites(ctx, redis.Addr, []int{redis.Pid()})
+}
+
+func (s *servers) peakOfBuild(ctx context.Context, o options, b build) (resident, live float64, err error) {
+	one, err := startClusters(ctx, o, []build{b}, plain, s.dir)
+	if err != nil {
+		return 0, 0, err
+	}
+	defer stopClusters(one)
+	if resident, live, err = peakUnderWrites(ctx, one[0].leader.RESP, one[0].pids()); err != nil {
+		return 0, 0, fmt.Errorf("%s: %w", b.name, err)
+	}
+	return resident, live, nil
 }
 
 // peakUnderWrites returns the highest resident memory among the processes, and the server's live heap, in bytes.

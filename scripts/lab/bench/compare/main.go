@@ -55,7 +55,7 @@ type options struct {
 	release, rowProfiles     string
 	beside                   []string
 	alone                    bool
-	rounds                   int
+	rounds, peakRounds       int
 	each                     time.Duration
 	clients                  []int
 	workloads                []string
@@ -89,7 +89,7 @@ func parse(args []string) (o options, err error) {
 		"`directory` for CPU profiles of the nodes; they cover the whole run, so select workloads with -work")
 	fs.StringVar(&o.rowProfiles, "profile-rows", "",
 		"`directory` for a CPU profile of each node in each round of a throughput row, named CLUSTER-WORKLOAD-CLIENTS-ROLE-ROUND.pprof")
-	fs.IntVar(&o.rounds, "rounds", 5, "number of measurements for each table row; wan takes one unless this is set")
+	fs.IntVar(&o.rounds, "rounds", 5, "number of measurements for each table row; wan and peak take one unless this is set")
 	fs.DurationVar(&o.each, "time", 2*time.Second, "how long one measurement takes; with targets, 1s unless this is set")
 	clients := fs.String("clients", "1,64,256",
 		"how many clients work at the same time; the rows of wan have their own numbers unless this is set")
@@ -100,6 +100,7 @@ flush a cache of updates (flush), add updates under new keys (keys), store a mil
 SET during snapshots (snapshots); also count events in PostgreSQL (aggregate),
 SET (set), a small script (script), streams (xadd, xreadgroup),
 HyperLogLogs (pfadd), replication across regions (wan), and the leader's serial CPU time (ceiling).
+large-hset, large-agg, large-sadd and large-zadd compare the CPU time per new field at 2 million fields and at 100,000.
 "tls-" before pair, incr, get, cycle, set, script, xadd, xreadgroup or pfadd measures with TLS and through all nodes.
 "targets" stands for: commits of a pipeline (pipeline), CPU time through a follower (follower), lock pairs beside
 etcd (etcd), memory of small collections (shapes), peak memory (peak), a move between regions (move), idle packets (idle),
@@ -119,6 +120,7 @@ one client beside the bare Raft library (limit)`)
 		o.clients = append(o.clients, n)
 	}
 	timed := false
+	o.peakRounds = 1
 	fs.Visit(func(f *flag.Flag) {
 		switch f.Name {
 		case "time":
@@ -126,7 +128,7 @@ one client beside the bare Raft library (limit)`)
 		case "clients":
 			o.wan.clients = o.clients
 		case "rounds":
-			o.wan.rounds = o.rounds
+			o.wan.rounds, o.peakRounds = o.rounds, o.rounds
 		}
 	})
 	if o.wan.maxPause < 0 {
@@ -143,7 +145,7 @@ one client beside the bare Raft library (limit)`)
 		if workloads[strings.TrimPrefix(name, tlsPrefix)] == nil && customWorkloads[name] == nil {
 			return o, fmt.Errorf("-work: unknown workload %q", name)
 		}
-		if o.alone && customWorkloads[name] != nil {
+		if o.alone && customWorkloads[name] != nil && !slices.Contains(largeWorkloads, name) {
 			return o, fmt.Errorf("-alone does not apply to the workload %q; select others with -work", name)
 		}
 	}
@@ -248,7 +250,7 @@ func (s *servers) compareWork(ctx context.Context, o options, name string) error
 		}
 		fmt.Println()
 	}
-	fmt.Printf("\n%s\n", costTable(name, costs, instructionsUncounted()))
+	fmt.Printf("\n%s\n", costTable(name+perOperation, costs, instructionsUncounted()))
 	if s.setup == plain {
 		s.report.lines = append(s.report.lines, lines[1:]...) // omit redis-server, the reference for the ratios
 	}

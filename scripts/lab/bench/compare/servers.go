@@ -24,6 +24,8 @@ const (
 	// secured has TLS for clients and peers, and clients spread over all nodes. phonond is configured by its
 	// init command.
 	secured setup = "TLS"
+	// singleNode is like plain, with clusters of one node.
+	singleNode setup = "single node"
 	// standalone has no servers: the workload starts its own.
 	standalone setup = "standalone"
 )
@@ -35,7 +37,8 @@ func setupOf(work string) setup {
 	switch {
 	case strings.HasPrefix(work, tlsPrefix), work == toEtcd, work == ceiling:
 		return secured
-	case slices.Contains([]string{regions, everywhere, wan, pipelined, forwarded, shapes, peak, moving, idling, raftLimit}, work):
+	case slices.Contains([]string{regions, everywhere, wan, pipelined, forwarded, shapes, peak, moving, idling, raftLimit}, work),
+		slices.Contains(largeWorkloads, work):
 		return standalone
 	}
 	return plain

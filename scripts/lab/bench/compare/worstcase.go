@@ -45,6 +45,10 @@ var customWorkloads = map[string]func(s *servers, ctx context.Context, o options
 	moving:          (*servers).compareMoves,
 	idling:          (*servers).compareIdle,
 	raftLimit:       (*servers).compareToLimit,
+	largeHash:       hashes.compare,
+	largeAggregator: aggregators.compare,
+	largeSet:        sets.compare,
+	largeSortedSet:  sortedSets.compare,
 }
 
 const (
@@ -69,7 +73,7 @@ func (s *servers) compareHighConcurrency(ctx context.Context, o options) error {
 		fmt.Printf("| %s | %.0f | %s | %s | %.1f | %d |\n",
 			all[i].name, r.perSecond, millis(r.p50), millis(r.p99), float64(r.p99)/float64(r.p50), r.cpu.Microseconds())
 	}
-	fmt.Printf("\n%s\n", costTable("`SET`", costRows(all, results, manyClients), instructionsUncounted()))
+	fmt.Printf("\n%s\n", costTable("`SET`"+perOperation, costRows(all, results, manyClients), instructionsUncounted()))
 	return nil
 }
 
