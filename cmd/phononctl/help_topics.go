@@ -348,8 +348,10 @@ var topics = map[string]topic{
 		},
 	},
 	"upgrade": {
-		summary:  "Show, hold or finalize an upgrade",
-		usage:    []string{"upgrade", "upgrade COMMAND"},
+		summary: "Show, hold or finalize an upgrade",
+		usage:   []string{"upgrade", "upgrade COMMAND"},
+		about: "Show, hold or finalize an upgrade. Only an upgraded node knows its state, so phononctl looks for " +
+			"one at the addresses of --addr and at those that the nodes announce. It fails if none answers.",
 		examples: []string{"See whether nodes can still be rolled back", "phononctl upgrade"},
 	},
 	"upgrade hold": {

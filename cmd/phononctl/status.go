@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -22,10 +23,11 @@ func (a *app) status() *cobra.Command {
 		Use:  "status",
 		Args: argCount(0, 0),
 		RunE: a.timed(func(ctx context.Context, _ []string) error {
-			s, err := a.client.Admin().Status(ctx)
+			v, err := a.viewCluster(ctx)
 			if err != nil {
 				return err
 			}
+			s := a.withUpgrade(ctx, v)
 			err = a.out.view(s, nil, func() [][]string { return a.statusRows(s) })
 			if err == nil && !s.Healthy {
 				err = errUnhealthy
@@ -33,6 +35,34 @@ func (a *app) status() *cobra.Command {
 			return err
 		}),
 	}
+}
+
+// upgradeWarning starts a node's warning that other nodes have not been upgraded.
+const upgradeWarning = "these nodes run an older release"
+
+// withUpgrade returns the status, with the state of an upgrade as a node of the newest release sees it. If there is
+// such a node that cannot be asked, a warning says so.
+func (a *app) withUpgrade(ctx context.Context, v clusterView) client.Status {
+	s := v.status
+	mayBeNewer := func(m client.Member) bool {
+		return m.Version != s.Version && versionNumbers(m.Version) != nil && compareVersions(m.Version, s.Version) >= 0
+	}
+	if !slices.ContainsFunc(v.members, mayBeNewer) {
+		return s
+	}
+	newest, err := a.surveyUpgrade(ctx, v)
+	if err != nil {
+		s.Warnings = append(s.Warnings, err.Error())
+		return s
+	}
+	defer newest.client.Close()
+
+	isAboutUpgrade := func(text string) bool { return strings.HasPrefix(text, upgradeWarning) }
+	s.BackTo = newest.backTo
+	if i := slices.IndexFunc(newest.status.Warnings, isAboutUpgrade); i >= 0 {
+		s.Warnings = append(slices.DeleteFunc(s.Warnings, isAboutUpgrade), newest.status.Warnings[i])
+	}
+	return s
 }
 
 // statusRows returns the rows of status: a name and its value.

@@ -2,43 +2,87 @@ package main
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"strings"
 
-	"github.com/redis/go-redis/v9"
 	"github.com/spf13/cobra"
 
 	"phonond/client"
+	"phonond/redisproto/feature"
+)
+
+// The subcommands of PHONON.UPGRADE.
+const (
+	upgradeStatus = "STATUS"
+	upgradeHold   = "HOLD"
+	upgradeFinish = "FINISH"
 )
 
 func (a *app) upgrade() *cobra.Command {
 	do := func(verb string) func(*cobra.Command, []string) error {
-		return a.timed(func(ctx context.Context, _ []string) error {
-			u, err := a.client.Admin().Upgrade(ctx, verb)
-			if redis.HasErrorPrefix(err, "unknown command") {
-				return exitCode{
-					code: exitFailed,
-					text: "this node runs an older release: use --addr to select one that runs the new release",
-				}
-			}
-			if err != nil {
-				return err
-			}
-			return a.out.message(u, progressOf(u)...)
-		})
+		return a.timed(func(ctx context.Context, _ []string) error { return a.runUpgrade(ctx, verb) })
 	}
-	c := &cobra.Command{Use: "upgrade [hold|finish]", Args: argCount(0, 0), RunE: do("STATUS")}
+	c := &cobra.Command{Use: "upgrade [hold|finish]", Args: argCount(0, 0), RunE: do(upgradeStatus)}
+	changes := map[string]string{mutatesAnnotation: "yes", checkAnnotation: "upgrade"}
 	c.AddCommand(
-		&cobra.Command{Use: "hold", Args: argCount(0, 0), Annotations: mutating, RunE: do("HOLD")},
-		&cobra.Command{Use: "finish", Args: argCount(0, 0), Annotations: mutating, RunE: do("FINISH")},
+		&cobra.Command{Use: "hold", Args: argCount(0, 0), Annotations: changes, RunE: do(upgradeHold)},
+		&cobra.Command{Use: "finish", Args: argCount(0, 0), Annotations: changes, RunE: do(upgradeFinish)},
 	)
 	return c
 }
 
-// progressOf describes the state of an upgrade and the next step.
-func progressOf(u client.Upgrade) (texts []string) {
-	if u.BackTo == "" {
-		return []string{"All features of the cluster's release are enabled. Rollback is no longer possible."}
+// runUpgrade sends a subcommand of PHONON.UPGRADE to a node of the cluster's newest release.
+func (a *app) runUpgrade(ctx context.Context, verb string) error {
+	node, err := a.findNewest(ctx)
+	if err != nil {
+		if verb != upgradeStatus && errors.Is(err, errUpgradeUnknown) {
+			err = fmt.Errorf("nothing was done, because %w", err)
+		}
+		return err
 	}
+	defer node.client.Close()
+
+	switch {
+	case node.supports == 0:
+		return errors.New("no node runs a release with this command yet: upgrade one node first")
+	case verb == upgradeHold && node.awaitsUpgrade():
+		return errors.New("no upgrade is in progress: hold it as soon as the first node runs the new release")
+	}
+	u, err := node.client.Admin().Upgrade(ctx, verb)
+	if err != nil {
+		return err
+	}
+	if u.BackTo == "" {
+		return a.out.message(u, completionOf(node))
+	}
+	texts := progressOf(u)
+	if verb == upgradeFinish {
+		texts = append([]string{"The upgrade has not finished yet."}, texts...)
+	}
+	return a.out.message(u, texts...)
+}
+
+// awaitsUpgrade reports whether the cluster has all features of its newest node, and phononctl's release has more.
+func (n *upgradeReport) awaitsUpgrade() bool {
+	return n.level >= n.supports && n.supports < feature.Highest
+}
+
+// completionOf describes a cluster that has all features of its newest node.
+func completionOf(node *upgradeReport) string {
+	switch {
+	case node.awaitsUpgrade():
+		return "No upgrade is in progress: the nodes have all features of release " + feature.Release(node.supports) +
+			", and no newer ones. Rollback to an earlier release is no longer possible."
+	case node.mixed:
+		return "The nodes run different versions with the same features, so each node can run any of them. " +
+			"Rollback to a release with fewer features is no longer possible."
+	}
+	return "All features of the cluster's release are enabled. Rollback is no longer possible."
+}
+
+// progressOf describes the state of an unfinished upgrade and the next step.
+func progressOf(u client.Upgrade) (texts []string) {
 	texts = []string{"Nodes can still be rolled back to release " + u.BackTo + "."}
 	if len(u.Behind) > 0 {
 		texts = append(texts, "These nodes run an older release or are unreachable: "+strings.Join(u.Behind, ", ")+".")

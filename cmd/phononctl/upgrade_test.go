@@ -1,14 +1,19 @@
 package main
 
 import (
+	"cmp"
+	"slices"
+	"strings"
+	"sync/atomic"
 	"testing"
 
 	"phonond/client/clienttest"
+	"phonond/redisproto/feature"
 )
 
 func TestUpgradePrintsRollbackStatus(t *testing.T) {
 	progress := func(back string, held bool, behind ...any) m {
-		return m{"features", 3, "newest", 4, "back_to", back, "held", held, "behind", l(behind)}
+		return m{"features", 3, "newest", feature.Highest, "back_to", back, "held", held, "behind", l(behind)}
 	}
 	for _, tt := range []struct {
 		args  string
@@ -28,13 +33,197 @@ The upgrade is on hold. When all nodes are upgraded, finalize it with "phononctl
 		{"upgrade finish", progress("", false), exitOK, "All features of the cluster's release are enabled. Rollback is no longer possible.\n"},
 		{"upgrade -o json", progress("0.2.0", true), exitOK, "{\n  \"back_to\": \"0.2.0\",\n  \"held\": true,\n  \"behind\": []\n}\n"},
 		{"upgrade hold", clienttest.Error("ERR it is too late to go back to release 0.2.0"), exitFailed, "too late to go back to release 0.2.0"},
-		{"upgrade hold", clienttest.Error("ERR unknown command 'PHONON.UPGRADE', with args beginning with: 'HOLD'"), exitFailed, "use --addr to select one that runs the new release"},
+		{"upgrade hold", clienttest.Error("ERR unknown command 'PHONON.UPGRADE', with args beginning with: 'HOLD'"), exitFailed, "upgrade one node first"},
 		{"upgrade stop", nil, exitUsage, "usage: phononctl upgrade"},
 	} {
-		replies := map[string]any{}
-		for _, verb := range []string{"STATUS", "HOLD", "FINISH"} {
-			replies["PHONON.UPGRADE "+verb] = tt.reply
-		}
+		replies := map[string]any{"PHONON.STATUS": m{}, "PHONON.MEMBERS": l{}, "PHONON.UPGRADE": tt.reply}
 		expectRun(t, clienttest.Start(t, replies).Addr, tt.args, tt.code, tt.want)
+		expectRun(t, clienttest.Start(t, replies, clienttest.RESP2()).Addr, tt.args, tt.code, tt.want)
+	}
+}
+
+// fakeMember is a node of a cluster that has the features of release 0.5.0, unless level says otherwise.
+type fakeMember struct {
+	id, version string
+	supports    int    // the highest feature level of its release; 0 if that lacks PHONON.UPGRADE
+	level       int    // the cluster's feature level, as it believes
+	announces   string // its announced address, if that is not its own
+	cluster     string
+	denies      string // a command that the user may not run
+
+	*clienttest.Node
+}
+
+func oldMember(id string) *fakeMember {
+	return &fakeMember{id: id, version: "0.5.0", supports: feature.Attempts}
+}
+
+func newMember(id string) *fakeMember {
+	return &fakeMember{id: id, version: "0.6.0", supports: feature.Highest}
+}
+
+// nowhere is an announced address that cannot be dialed.
+const nowhere = "127.0.0.1:0"
+
+// startMembers starts nodes that judge an upgrade by their own release, as real ones do.
+func startMembers(t *testing.T, nodes ...*fakeMember) {
+	var held atomic.Bool
+	var members atomic.Value
+	for _, n := range nodes {
+		level := cmp.Or(n.level, feature.Attempts)
+		backTo, behind, warnings := "", l{}, l{}
+		if level < n.supports {
+			backTo = feature.Release(level)
+			warnings = l{"these nodes run an older release or are unreachable: a"}
+			behind = l{"a"}
+		}
+		replies := map[string]any{
+			"PHONON.MEMBERS": func([]string) any { return members.Load() },
+			"PHONON.STATUS": m{
+				"node", n.id, "cluster_id", n.cluster, "version", n.version, "healthy", true, "back_to", backTo,
+				"warnings", warnings,
+			},
+			"PHONON.UPGRADE": func(args []string) any {
+				if args[1] == upgradeHold && backTo == "" {
+					return clienttest.Error("ERR it is too late to roll back")
+				}
+				if args[1] != upgradeStatus {
+					held.Store(args[1] == upgradeHold)
+				}
+				return m{
+					"features", level, "newest", n.supports, "back_to", backTo, "held", held.Load() && backTo != "",
+					"behind", behind,
+				}
+			},
+			n.denies: clienttest.Error("NOPERM this user may not run that"),
+		}
+		if n.supports == 0 {
+			delete(replies, "PHONON.UPGRADE")
+		}
+		n.Node = clienttest.Start(t, replies)
+	}
+	members.Store(mapSlice(nodes, func(n *fakeMember) any {
+		return m{"id", n.id, "version", n.version, "resp_addr", cmp.Or(n.announces, n.Addr)}
+	}))
+}
+
+// changes returns the commands other than queries that the node has received.
+func (n *fakeMember) changes() []string {
+	return slices.DeleteFunc(n.Received(), func(c string) bool {
+		return !strings.HasSuffix(c, upgradeHold) && !strings.HasSuffix(c, upgradeFinish)
+	})
+}
+
+func TestUpgradeGivesTheSameAnswerThroughEveryNode(t *testing.T) {
+	a, ancient, c := oldMember("a"), &fakeMember{id: "b", version: "1ff3b98"}, newMember("c")
+	startMembers(t, a, ancient, c)
+	for _, tt := range []struct{ args, want string }{
+		{"upgrade", "Nodes can still be rolled back to release 0.5.0."},
+		{"upgrade hold", "The upgrade is on hold."},
+		{"upgrade -o json", `"held": true`},
+		{"upgrade finish", "The upgrade has not finished yet."},
+	} {
+		want := expect(t, "", tt.args+" --addr "+c.Addr, exitOK, tt.want)
+		expectRun(t, a.Addr, tt.args, exitOK, want)
+		expectRun(t, ancient.Addr, tt.args, exitOK, want)
+	}
+	if got := slices.Concat(a.changes(), ancient.changes()); len(got) > 0 {
+		t.Errorf("old nodes received %q", got)
+	}
+}
+
+func TestUpgradeFindsAReleaseThatIsNewerThanPhononctl(t *testing.T) {
+	a, b := newMember("a"), &fakeMember{id: "b", version: "0.10.0", supports: feature.Highest + 1}
+	startMembers(t, a, b)
+	expect(t, "", "upgrade hold --addr "+a.Addr, exitOK, "on hold")
+	if len(a.changes()) != 0 || len(b.changes()) != 1 {
+		t.Errorf("the nodes received %q and %q", a.changes(), b.changes())
+	}
+}
+
+func TestUpgradeIgnoresANodeThatHasMissedItsEnd(t *testing.T) {
+	a, b := newMember("a"), newMember("b")
+	b.level = feature.Highest
+	startMembers(t, a, b)
+	expect(t, "", "upgrade --addr "+a.Addr, exitOK, "Rollback is no longer possible")
+}
+
+func TestUpgradeDoesNotGuessWithoutAnUpgradedNode(t *testing.T) {
+	stranger := newMember("b")
+	stranger.cluster = "another"
+	startMembers(t, stranger)
+	for address, cause := range map[string]string{nowhere: nowhere, stranger.Addr: "belongs to another cluster"} {
+		a, b := oldMember("a"), newMember("b")
+		b.announces = address
+		startMembers(t, a, b)
+		for _, args := range []string{"upgrade", "upgrade hold", "upgrade finish"} {
+			stdout := expect(t, "", args+" --addr "+a.Addr, exitFailed, "is unknown", "node b, which runs 0.6.0", cause)
+			if stdout != "" {
+				t.Errorf("%s prints %q", args, stdout)
+			}
+		}
+		if got := slices.Concat(a.changes(), stranger.changes()); len(got) > 0 {
+			t.Errorf("the wrong nodes received %q", got)
+		}
+		expect(t, "", "status -o wide --addr "+a.Addr, exitOK, "the state of the upgrade is unknown")
+		expect(t, "", "upgrade hold --addr "+a.Addr+","+b.Addr, exitOK, "on hold")
+	}
+}
+
+func TestUpgradeNeedsNoAnswerFromOldNodes(t *testing.T) {
+	a, b, c := oldMember("a"), oldMember("b"), newMember("c")
+	b.announces = nowhere
+	startMembers(t, a, b, c)
+	expect(t, "", "upgrade hold --addr "+a.Addr, exitOK, "on hold")
+}
+
+func TestUpgradeSaysThatNoneHasBegun(t *testing.T) {
+	a, b := oldMember("a"), oldMember("b")
+	b.announces = nowhere
+	startMembers(t, a, b)
+	expect(t, "", "upgrade --addr "+a.Addr, exitOK, "No upgrade is in progress", "release 0.5.0")
+	expect(t, "", "upgrade hold --addr "+a.Addr, exitFailed, "no upgrade is in progress")
+}
+
+func TestUpgradeSaysThatVersionsWithTheSameFeaturesAreInterchangeable(t *testing.T) {
+	a, b := newMember("a"), newMember("b")
+	a.level, b.level, b.version = feature.Highest, feature.Highest, "0.6.1"
+	startMembers(t, a, b)
+	expect(t, "", "upgrade --addr "+a.Addr, exitOK, "each node can run any of them")
+}
+
+func TestUpgradeOfAUserWhoMayNotListNodesTrustsOnlyAnUpgradedOne(t *testing.T) {
+	a, b := oldMember("a"), newMember("b")
+	a.denies, b.denies = "PHONON.MEMBERS", "PHONON.MEMBERS"
+	startMembers(t, a, b)
+	expect(t, "", "upgrade hold --addr "+a.Addr, exitFailed, "nothing was done", "is unknown")
+	expect(t, "", "upgrade hold --addr "+a.Addr+","+b.Addr, exitOK, "on hold")
+	expect(t, "", "status --addr "+a.Addr, exitOK, "healthy")
+}
+
+func TestStatusShowsTheUpgradeThroughEveryNode(t *testing.T) {
+	a, b := oldMember("a"), newMember("b")
+	startMembers(t, a, b)
+	for _, n := range []*fakeMember{a, b} {
+		stdout := expect(t, "", "status --addr "+n.Addr, exitOK, n.version, "can still be rolled back to release 0.5.0")
+		if strings.Count(stdout, "run an older release") != 1 {
+			t.Errorf("through node %s, want one warning about the upgrade:\n%s", n.id, stdout)
+		}
+	}
+}
+
+func TestVersionsAreOrderedOnlyIfTheyShowWhichIsNewer(t *testing.T) {
+	ascending := []string{"0.5.0", "0.5.1-dev.20261230.999+f", "0.5.1-dev.20261230.1000+a", "0.5.1", "v0.6.0", "0.10.0"}
+	for i, x := range ascending {
+		for j, y := range ascending {
+			if got := compareVersions(x, y); got != cmp.Compare(i, j) {
+				t.Errorf("compareVersions(%s, %s) = %d", x, y, got)
+			}
+		}
+	}
+	for _, x := range []string{"", "1ff3b98", "0.5.1-dev", "0.5.1-dev.20261230+b"} {
+		if got := compareVersions(x, ascending[1]); got != 0 {
+			t.Errorf("compareVersions(%q, %s) = %d, want 0", x, ascending[1], got)
+		}
 	}
 }

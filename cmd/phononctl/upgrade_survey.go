@@ -1,0 +1,252 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"phonond/client"
+	"phonond/redisproto/feature"
+)
+
+// A node judges an upgrade by the highest feature level of its own release. To an old node, an upgrade that has only
+// begun therefore looks finished. This file finds a node that knows better.
+
+// errUpgradeUnknown is returned if a node that may run the newest release cannot be asked.
+var errUpgradeUnknown = errors.New("the state of the upgrade is unknown")
+
+// upgradeReport is what one node says about an upgrade.
+type upgradeReport struct {
+	client *client.Client // connects to this node only
+	status client.Status
+
+	level    int // the cluster's feature level
+	supports int // the node's highest feature level, or 0 if its release lacks PHONON.UPGRADE
+	backTo   string
+	behind   int  // how many nodes have not confirmed that level to it
+	mixed    bool // a node that answered runs another version
+}
+
+// compareKnowledge orders reports by how much their nodes know. Among those of one release, a node that is cut off may
+// have missed a change.
+func compareKnowledge(x, y *upgradeReport) int {
+	return cmp.Or(cmp.Compare(x.supports, y.supports), cmp.Compare(x.level, y.level), cmp.Compare(y.behind, x.behind))
+}
+
+// clusterView is the status and the members, as the first node that answers sees them.
+type clusterView struct {
+	status     client.Status
+	members    []client.Member
+	membersErr error
+}
+
+// viewCluster sends both queries at once, because each waits for the nodes that hang.
+func (a *app) viewCluster(ctx context.Context) (v clusterView, err error) {
+	var wg sync.WaitGroup
+	wg.Go(func() { v.members, v.membersErr = a.client.Admin().Members(ctx) })
+	v.status, err = a.client.Admin().Status(ctx)
+	wg.Wait()
+	return v, err
+}
+
+// findNewest returns the report of a node that runs the cluster's newest release. The caller must close its client.
+func (a *app) findNewest(ctx context.Context) (*upgradeReport, error) {
+	v, err := a.viewCluster(ctx)
+	switch err = cmp.Or(err, v.membersErr); {
+	case redis.HasErrorPrefix(err, "NOPERM"):
+		return a.findCurrent(ctx, err)
+	case err != nil:
+		return nil, err
+	}
+	return a.surveyUpgrade(ctx, v)
+}
+
+// findCurrent is findNewest for a user who may not look at the other nodes. It accepts only a node of --addr that has
+// all features of phononctl's release.
+func (a *app) findCurrent(ctx context.Context, denied error) (*upgradeReport, error) {
+	reports, failures, err := a.askNodes(ctx, nil, (*upgradeReport).readLevels)
+	if err != nil {
+		return nil, err
+	}
+	best := keepBest(reports)
+	if best == nil {
+		return nil, errors.Join(failures.sorted()...)
+	}
+	if best.supports < feature.Highest {
+		best.client.Close()
+		return nil, fmt.Errorf("%w: only an upgraded node knows it, and this user may not search for one: %w",
+			errUpgradeUnknown, denied)
+	}
+	return best, nil
+}
+
+// surveyUpgrade asks all nodes, and returns the report of the one that knows most. The caller must close its client.
+func (a *app) surveyUpgrade(ctx context.Context, v clusterView) (*upgradeReport, error) {
+	announced := mapSlice(v.members, func(m client.Member) string { return m.RespAddr })
+	reports, failures, err := a.askNodes(ctx, announced, func(r *upgradeReport, ctx context.Context) (err error) {
+		r.status, err = r.client.Admin().Status(ctx)
+		switch {
+		case err != nil:
+			return err
+		case r.status.ClusterID != v.status.ClusterID: // from here, an announced address may lead elsewhere
+			return errors.New("the node at that address belongs to another cluster")
+		}
+		return r.readLevels(ctx)
+	})
+	if err != nil {
+		return nil, err
+	}
+	best := keepBest(reports)
+	if best == nil {
+		return nil, errors.Join(failures.sorted()...)
+	}
+	differs := func(r *upgradeReport) bool { return r.status.Version != best.status.Version }
+	best.mixed = slices.ContainsFunc(reports, differs)
+
+	for _, m := range v.members {
+		answered := slices.ContainsFunc(reports, func(r *upgradeReport) bool { return r.status.Node == m.ID })
+		if !answered && best.mayKnowLessThan(m.Version) {
+			best.client.Close()
+			// The cause is not wrapped, because the advice for it would be about the addresses of --addr.
+			cause := cmp.Or(failures[m.RespAddr], errors.New("another node answers at "+m.RespAddr))
+			return nil, fmt.Errorf("%w: only an upgraded node knows it, and node %s, which runs %s, cannot be asked "+
+				"(%v). Start that node, or add an address that reaches it to --addr",
+				errUpgradeUnknown, m.ID, m.Version, cause)
+		}
+	}
+	return best, nil
+}
+
+// addressErrors holds an error for each address that gave no report.
+type addressErrors map[string]error
+
+// sorted returns the errors in the order of their addresses.
+func (e addressErrors) sorted() []error {
+	return mapSlice(slices.Sorted(maps.Keys(e)), func(addr string) error { return e[addr] })
+}
+
+// askNodes calls read concurrently for each address of --addr and of others, and returns the reports in that order. It
+// uses at most half of the remaining time, so that the caller can still act on them.
+func (a *app) askNodes(
+	ctx context.Context, others []string, read func(*upgradeReport, context.Context) error,
+) ([]*upgradeReport, addressErrors, error) {
+	cfg, err := a.config()
+	if err != nil {
+		return nil, nil, err
+	}
+	addrs := cfg.Addrs
+	for _, addr := range others {
+		if !slices.Contains(addrs, addr) {
+			addrs = append(addrs, addr)
+		}
+	}
+	deadline, _ := ctx.Deadline()
+	ctx, cancel := context.WithTimeout(ctx, time.Until(deadline)/2)
+	defer cancel()
+
+	reports := make([]*upgradeReport, len(addrs))
+	errs := make([]error, len(addrs))
+	var wg sync.WaitGroup
+	for i, addr := range addrs {
+		wg.Go(func() {
+			one := cfg
+			one.Addrs = []string{addr}
+			r := &upgradeReport{}
+			if r.client, errs[i] = client.New(one); errs[i] != nil {
+				return
+			}
+			if errs[i] = read(r, ctx); errs[i] != nil {
+				r.client.Close()
+				return
+			}
+			reports[i] = r
+		})
+	}
+	wg.Wait()
+
+	failures := addressErrors{}
+	for i, err := range errs {
+		if dial, ok := errors.AsType[*client.DialError](err); ok {
+			err = fmt.Errorf("%s: %w", addrs[i], dial.Attempts[0].Err)
+		}
+		if err != nil {
+			failures[addrs[i]] = err
+		}
+	}
+	return slices.DeleteFunc(reports, func(r *upgradeReport) bool { return r == nil }), failures, nil
+}
+
+// readLevels fills in the reply of PHONON.UPGRADE STATUS, whose feature levels [client.Upgrade] omits.
+func (r *upgradeReport) readLevels(ctx context.Context) error {
+	cmd := redis.NewMapStringInterfaceCmd(ctx, "PHONON.UPGRADE", upgradeStatus)
+	if err := r.client.Redis().Process(ctx, cmd); err != nil && !redis.HasErrorPrefix(err, "unknown command") {
+		return err
+	}
+	reply := cmd.Val()
+	level, _ := reply["features"].(int64)
+	supports, _ := reply["newest"].(int64)
+	behind, _ := reply["behind"].([]any)
+	r.level, r.supports, r.behind = int(level), int(supports), len(behind)
+	r.backTo, _ = reply["back_to"].(string)
+	return nil
+}
+
+// keepBest returns the first of the reports that know most, or nil, and closes the clients of the others.
+func keepBest(reports []*upgradeReport) *upgradeReport {
+	if len(reports) == 0 {
+		return nil
+	}
+	best := slices.MaxFunc(reports, compareKnowledge)
+	for _, r := range reports {
+		if r != best {
+			r.client.Close()
+		}
+	}
+	return best
+}
+
+// mayKnowLessThan reports whether a node of a version may support a higher feature level than r's node. If the
+// versions have no order, that is ruled out only if r's node has all features of phononctl's release.
+func (r *upgradeReport) mayKnowLessThan(version string) bool {
+	if order := compareVersions(version, r.status.Version); order != 0 {
+		return order > 0
+	}
+	return version != r.status.Version && r.supports < feature.Highest
+}
+
+// versionPattern matches a release, and a build such as 0.5.1-dev.DATE.COMMITS+HASH.
+var versionPattern = regexp.MustCompile(`^v?(\d+\.\d+\.\d+)(-dev((?:\.\d+)*))?`)
+
+// compareVersions orders two versions. It returns 0 if they do not show which is newer.
+func compareVersions(x, y string) int {
+	a, b := versionNumbers(x), versionNumbers(y)
+	common := min(len(a), len(b))
+	return slices.Compare(a[:common], b[:common])
+}
+
+// versionNumbers returns the numbers of a version, the most significant first. A build precedes the release that it
+// names. Releases before 0.2.1 have only a commit hash, which yields no numbers.
+func versionNumbers(version string) []int {
+	m := versionPattern.FindStringSubmatch(version)
+	if m == nil {
+		return nil
+	}
+	text := m[1] + ".1"
+	if m[2] != "" {
+		text = m[1] + ".0" + m[3]
+	}
+	return mapSlice(strings.Split(text, "."), func(digits string) int {
+		n, _ := strconv.Atoi(digits)
+		return n
+	})
+}
