@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"phonond/client"
+	"phonond/cluster/shared/cli"
 )
 
 // database is the value of --db for commands on locks and references.
@@ -78,9 +79,9 @@ func find[T any](
 	case err != nil || len(dbs) == 0:
 		return first, false, cmp.Or(err, firstErr)
 	case len(dbs) > 1:
-		return first, false, fmt.Errorf("%s is in the databases %v: choose one with --db", name, dbs)
+		return first, false, fmt.Errorf("%s is in the databases %v: choose one with --db", cli.Escape(name), dbs)
 	}
-	a.notify("phononctl: %s is in database %d", name, dbs[0])
+	a.notify("phononctl: %s is in database %d", cli.Escape(name), dbs[0])
 	return values[dbs[0]], true, nil
 }
 

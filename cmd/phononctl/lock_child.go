@@ -315,7 +315,7 @@ func (j *lockJob) extendHold(p *client.Process, l grant, left time.Duration) err
 		switch {
 		case tries == 1 && errors.Is(released.Err(), redis.Nil):
 			// The token did not hold the lock. On a retry that proves nothing: an earlier try may have released it.
-			return fmt.Errorf("%w: %s", client.ErrLost, j.name)
+			return fmt.Errorf("%w: %s", client.ErrLost, sanitize(j.name))
 		case !isUnavailable(err), ctx.Err() != nil:
 			return nil
 		}

@@ -247,7 +247,7 @@ func (j *lockJob) waitForLock(ctx context.Context, p *client.Process) (grant, er
 	case errors.Is(err, context.DeadlineExceeded) && !j.try:
 		return nil, exitCode{
 			code: exitTimeout,
-			text: fmt.Sprintf("%s was not free within %v%s", j.name, j.wait, j.describeHolder()),
+			text: fmt.Sprintf("%s was not free within %v%s", sanitize(j.name), j.wait, j.describeHolder()),
 		}
 	case err != nil:
 		return nil, j.requestError(err, limit)

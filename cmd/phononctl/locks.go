@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"phonond/client"
+	"phonond/cluster/shared/cli"
 )
 
 func (a *app) locks() *cobra.Command {
@@ -173,9 +174,9 @@ func lockInfo(ctx context.Context, a *app, key string) error {
 	case err != nil:
 		return err
 	case !found && a.db.given:
-		return fmt.Errorf("%s is not held in database %d", key, a.db.number)
+		return fmt.Errorf("%s is not held in database %d", cli.Escape(key), a.db.number)
 	case !found:
-		return fmt.Errorf("%s is not held", key)
+		return fmt.Errorf("%s is not held", cli.Escape(key))
 	}
 	return a.out.view(l, lockInfoTable, func() (rows [][]string) {
 		for _, h := range l.Holders {
@@ -205,7 +206,7 @@ func lockInfo(ctx context.Context, a *app, key string) error {
 func lockForce(ctx context.Context, a *app, key, token, reason string) error {
 	n, err := strconv.ParseUint(token, 10, 64)
 	if err != nil {
-		return fmt.Errorf("invalid token %q: \"phononctl lock info %s\" shows the token", token, key)
+		return fmt.Errorf("invalid token %q: \"phononctl lock info %s\" shows the token", token, shellQuote(key))
 	}
 	done, err := a.client.Admin().ForceLock(ctx, key, n, reason)
 	if err != nil {
@@ -215,7 +216,7 @@ func lockForce(ctx context.Context, a *app, key, token, reason string) error {
 		if l, found, _ := findLock(ctx, a, key); found && l.DB != a.db.number {
 			return fmt.Errorf("nothing was changed in database 0: add --db %d", l.DB)
 		}
-		return fmt.Errorf("%s is not held with that token", key)
+		return fmt.Errorf("%s is not held with that token", cli.Escape(key))
 	}
 	return a.out.message(map[string]any{"key": key, "token": n, "result": "taken"}, key+" was released by force.")
 }
@@ -253,7 +254,7 @@ func (a *app) sessions() *cobra.Command {
 		RunE: a.timed(func(ctx context.Context, args []string) error {
 			done, err := a.client.Admin().CloseSession(ctx, args[0])
 			if err == nil && !done {
-				err = fmt.Errorf("there is no session %s", args[0])
+				err = fmt.Errorf("there is no session %s", cli.Escape(args[0]))
 			}
 			return err
 		}),

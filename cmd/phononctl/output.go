@@ -94,7 +94,7 @@ func (p printer) table(t table, rows [][]string) error {
 	}
 	clean := sanitize
 	if p.terminal {
-		clean = cli.Escape
+		clean = func(s string) string { return sanitize(cli.Escape(s)) }
 	}
 	for _, row := range rows {
 		cells := mapSlice(row, func(cell string) string { return clean(cmp.Or(cell, "-")) })
@@ -151,10 +151,11 @@ func (p printer) align(row []string, widths []int) string {
 	return b.String()
 }
 
-// sanitize replaces control characters in text that must remain one line or field, also in a pipe.
+// sanitize replaces control characters in text that must remain one line or field, also in a pipe. That includes the
+// format characters, which are invisible or reorder the text around them.
 func sanitize(s string) string {
 	return strings.Map(func(r rune) rune {
-		if r < ' ' || r >= 0x7f && r < 0xa0 {
+		if unicode.IsControl(r) || r > unicode.MaxASCII && unicode.In(r, unicode.Cf, unicode.Zl, unicode.Zp) {
 			return '?'
 		}
 		return r

@@ -73,7 +73,7 @@ func longReplies() map[string]any {
 		"PHONON.GROUPS":  l{m{"group", region, "leader", node, "home_region", region, "term", 1234, "replicas", l{replica}}},
 		"PHONON.REGIONS": l{m{"name", region, "goal", "region", "slots", "0-5460,10923-16383", "leader", node, "nodes", 3, "home", region, "from_afar", "38%",
 			"round_trips", "us-west-1=70.7ms,eu-west-1=80.7ms", "near_reads", 91234, "near_age", "350ms", "wanted", "tenants/australia:"}},
-		"PHONON.STATUS": m{"node", node, "region", region, "cluster", "production", "cluster_id", "5f1d7c2e-93ab-4c61-8d0e-7b2a9c4e6f10", "healthy", true, "placement_rules", "eu:=eu-west-1;x=y:=spread",
+		"PHONON.STATUS": m{"node", node, "region", region, "version", "0.3.0-dev+22489801.dirty", "cluster", "production", "cluster_id", "5f1d7c2e-93ab-4c61-8d0e-7b2a9c4e6f10", "healthy", true, "placement_rules", "eu:=eu-west-1;x=y:=spread",
 			"warnings", l{"node " + node + ` is leaving: keep it running; to keep it, run "phononctl node leave ` + node + ` --cancel"`}, "health", l{m{"group", region, "why", failure}}},
 		"PHONON.DIGEST":          l{m{"group", region, "node", node, "index", 1234567890, "digest", "00000000000000ff"}},
 		"PHONON.CLOCK":           m{"nodes", l{m{"node", node, "known", true, "ahead_ms", -3600123, "error_ms", 1, "wrong", true}}},
@@ -279,8 +279,8 @@ func TestNamesCannotReorderOrEraseTerminalText(t *testing.T) {
 			t.Errorf("%q printed %q", args, got)
 		}
 	}
-	if _, stdout, _ := run("sessions", "--addr", node.Addr); !strings.Contains(stdout, "a\u202eb?[2J") {
-		t.Errorf("a pipe got %q, want the released form", stdout)
+	if _, stdout, _ := run("sessions", "--addr", node.Addr); !strings.Contains(stdout, "a?b?[2J") {
+		t.Errorf("a pipe got %q, want question marks", stdout)
 	}
 }
 
@@ -292,6 +292,17 @@ func TestRecordsCannotControlTheTerminal(t *testing.T) {
 		got := runOnTerminal(t, 200, strings.Fields(args)...)
 		if strings.ContainsAny(got, "\x1b\u009b\u202e\r") || !utf8.ValidString(got) || !strings.Contains(got, `\u202e`) {
 			t.Errorf("%s prints %q", args, got)
+		}
+	}
+}
+
+func TestTablesPassNoFormatCharacters(t *testing.T) {
+	const hidden = "\u00ad\u061c\u200b\u200e\u2028\u2029\u202a\u202e\u2060\u2066\u2069\ufeff\U000e0041"
+	node := clienttest.Start(t, map[string]any{"SESSION.LIST": l{m{"id", "1f", "name", "é夜" + hidden}}})
+	_, piped, _ := run("sessions", "--addr", node.Addr)
+	for _, got := range []string{piped, runOnTerminal(t, 200, "sessions", "--addr", node.Addr)} {
+		if strings.ContainsAny(got, hidden) || !strings.Contains(got, "é夜") {
+			t.Errorf("the table is %q", got)
 		}
 	}
 }

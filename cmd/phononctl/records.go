@@ -190,7 +190,7 @@ func (a *app) findRecord(ctx context.Context, args []string) (r client.RecordInf
 	case a.db.given:
 		missing += " in database " + a.db.String()
 	}
-	return r, fmt.Errorf("%s has %s", resource, missing)
+	return r, fmt.Errorf("%s has %s", cli.Escape(resource), missing)
 }
 
 // shownPayloadBytes is how much of a payload a table shows.

@@ -1,15 +1,28 @@
 package main
 
 import (
+	"fmt"
 	"strings"
 )
 
-// shellQuote quotes word for a POSIX shell, if necessary.
+// shellQuote quotes word for a POSIX shell, if necessary. What a message would not show as it is, such as a newline,
+// is escaped in the form $'\x0a'.
 func shellQuote(word string) string {
-	if word != "" && isShellSafe(word) {
+	switch {
+	case word != "" && isShellSafe(word):
 		return word
+	case sanitize(word) == word: // this also replaces invalid UTF-8
+		return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
 	}
-	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+	var b strings.Builder
+	for _, c := range []byte(word) {
+		if c >= ' ' && c < 0x7f && c != '\'' && c != '\\' {
+			b.WriteByte(c)
+		} else {
+			fmt.Fprintf(&b, `\x%02x`, c)
+		}
+	}
+	return "$'" + b.String() + "'"
 }
 
 // isShellSafe reports whether word contains no shell metacharacters.
