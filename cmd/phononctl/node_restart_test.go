@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/spf13/pflag"
+
 	"phonond/cluster/config"
 	"phonond/redisproto/feature"
 )
@@ -66,6 +68,16 @@ func TestManualsCommandsHoldAndFinishAnUpgrade(t *testing.T) {
 		s.must(finish...)
 		time.Sleep(time.Minute)
 		s.expect(exitFailed, "too late", hold...)
+	})
+}
+
+func TestManualNamesEveryFlagOfMayRestart(t *testing.T) {
+	manual, err := os.ReadFile("../../docs/upgrades.md")
+	mustSucceed(t, err)
+	new(app).mayRestart().Flags().VisitAll(func(f *pflag.Flag) {
+		if !strings.Contains(string(manual), "--"+f.Name) {
+			t.Errorf("the manual does not mention --%s", f.Name)
+		}
 	})
 }
 
