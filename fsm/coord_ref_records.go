@@ -119,13 +119,7 @@ func (v *view) eachRecord(r resource, wanted func(state string) bool, f func(rec
 	if !wanted(stateDead) || deadLetters(h) == 0 {
 		return true
 	}
-	var generations []uint64
-	eachWithSuffix(h, deadSuffix, func(n uint64, _ string) bool {
-		generations = append(generations, n)
-		return true
-	})
-	slices.Sort(generations)
-	for _, n := range generations {
+	for n := range v.letters(r, h).Scan {
 		if c, ok := v.deadLetter(h, n); ok && !f(recordRow{completion: c, resource: r, state: stateDead}) {
 			return false
 		}

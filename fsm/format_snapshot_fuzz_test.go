@@ -112,7 +112,14 @@ func checkInvariants(t *testing.T, m *machine) {
 		})
 		describe := func(r rankings) string {
 			x := r.records
-			return fmt.Sprint(r.locks.Items(), r.resources.Items(), r.heldLocks, r.references, x.backlogs.Len(), x.timers.Items(),
+			letters := map[string][]uint64{}
+			for name, b := range x.backlogs.Each {
+				if b.letters != nil {
+					letters[name] = b.letters.Items()
+				}
+			}
+			return fmt.Sprint(letters, r.locks.Items(), r.resources.Items(), r.heldLocks, r.references,
+				x.backlogs.Len(), x.timers.Items(),
 				x.pending.Items(), x.queued.Items(), x.ready.Items(), x.readyIndex.Items(), x.dead.Items(), x.completions, x.deadLetters, x.failing)
 		}
 		if got, want := describe(d.rankings), describe(ranks); got != want {

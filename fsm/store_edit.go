@@ -32,10 +32,13 @@ func edit[T editable[T]](t *txn, c T) T {
 func (m *machine) owns(e *record) bool { return e.revision.version() > m.sharedVersion }
 
 // canEditInPlace reports whether edit may reuse the nodes of c. It can tell only for the most recently
-// looked-up key, and returns false for all others.
+// looked-up key, and returns false for all others. See [hasLetterIndex] for the exception.
 func (t *txn) canEditInPlace(c object.Collection) bool {
 	n := t.seen.item
-	return t.seen.valid && n != nil && n.Val.Object() == c && t.untracked.owns(&n.Val)
+	if !t.seen.valid || n == nil || n.Val.Object() != c || !t.untracked.owns(&n.Val) {
+		return false
+	}
+	return !isCompletionsKey(n.Key) || !hasLetterIndex(&n.Val)
 }
 
 // finishEdit commits or rolls back all of the command's edits.

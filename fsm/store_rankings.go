@@ -56,7 +56,8 @@ func (r rankings) clone() rankings {
 }
 
 // replace updates the rankings after a key's record has changed from old to e. A nil record means that there is no
-// such key. The elements of old may have been edited in place, so only its length is read.
+// such key. The elements of old may have been edited in place, so only its length is read, unless it has a
+// [letterIndex].
 func (r *rankings) replace(key string, old, e *record) {
 	if was, is := lockRank(key, old), lockRank(key, e); was != 0 || is != 0 {
 		if was != 0 && was != is {
@@ -71,7 +72,7 @@ func (r *rankings) replace(key string, old, e *record) {
 		r.replaceResource(string(name), objectLen(old), e)
 		r.records.replaceTimer(string(name), old, e)
 	} else if strings.HasSuffix(key, completionsSuffix) && strings.HasPrefix(key, phononPrefix) {
-		r.records.replaceBacklog(string(resourceOf(key, completionsSuffix)), e)
+		r.records.replaceBacklog(string(resourceOf(key, completionsSuffix)), old, e)
 	}
 }
 

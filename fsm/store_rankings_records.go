@@ -34,10 +34,11 @@ const rankUntracked = math.MaxInt64
 
 // backlog summarizes a phonon_R.completions hash. The rankings keep it, because the hash is edited in place.
 type backlog struct {
-	pending, dead  int        // numbers of completions and of dead letters
-	merged, ended  int64      // times of the oldest pending [job], or rankUntracked
-	ready, failing bool       // the oldest completion can be claimed; the oldest job has failed before
-	class          readyClass // of the oldest completion, if that is ready
+	pending, dead  int          // numbers of completions and of dead letters
+	merged, ended  int64        // times of the oldest pending [job], or rankUntracked
+	ready, failing bool         // the oldest completion can be claimed; the oldest job has failed before
+	class          readyClass   // of the oldest completion, if that is ready
+	letters        *letterIndex // nil unless [hasLetterIndex]
 }
 
 func newRecordRankings(h dict.Hasher) recordRankings {
@@ -148,13 +149,14 @@ func oldestJob(h object.Hash) (j job, ok bool) {
 	return jobOf(h, prefix)
 }
 
-// replaceBacklog updates the rankings after the key phonon_R.completions has changed to e, which is nil if it was
-// deleted.
-func (r *recordRankings) replaceBacklog(name string, e *record) {
+// replaceBacklog updates the rankings after the key phonon_R.completions has changed from old to e, which is nil if it
+// was deleted.
+func (r *recordRankings) replaceBacklog(name string, old, e *record) {
 	was, is := backlog{}, backlogOf(e)
-	if old := r.backlogs.Get([]byte(name)); old != nil {
-		was = old.Val
+	if known := r.backlogs.Get([]byte(name)); known != nil {
+		was = known.Val
 	}
+	is.letters = updateLetters(was.letters, old, e)
 	switch {
 	case is == was:
 		return
