@@ -36,6 +36,8 @@ var formats = template.FuncMap{
 	"recordLink":   recordLink,
 	"recordsLink":  recordsLink,
 	"recordBadge":  recordBadge,
+	"recordArgs":   recordArguments,
+	"shellWord":    shellWord,
 	"chartMinutes": func() []int64 { return []int64{5, 15, 60} },
 	"seconds":      func(n int64) string { return millis(1000 * n) },
 	"ago": func(unix int64) string {
