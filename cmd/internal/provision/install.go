@@ -105,6 +105,7 @@ func (in installer) copy(from string, stdout, stderr io.Writer) (err error) {
 
 	old, err := os.ReadFile(filepath.Join(in.to, configFile))
 	changed := err == nil && !bytes.Equal(old, text)
+	previous := in.installedConfig()
 	if !in.force {
 		if err := in.checkRenewal(from); err != nil {
 			return fmt.Errorf("%w. Nothing was changed; --force installs %s anyway", err, from)
@@ -155,9 +156,26 @@ func (in installer) copy(from string, stdout, stderr io.Writer) (err error) {
 	warn(stderr, warnings)
 	fmt.Fprintf(stdout, "Installed %s in %s.\n", from, in.to)
 	if changed {
-		fmt.Fprintln(stdout, "The configuration has changed. Restart a running node to apply it.")
+		fmt.Fprintln(stdout, describeChange(previous, in.installedConfig()))
 	}
 	return nil
+}
+
+// installedConfig returns the settings of the installed configuration file, or nil if it cannot be parsed.
+func (in installer) installedConfig() *config.Config {
+	c, _ := config.Load([]string{"--config", filepath.Join(in.to, configFile)}, nil) // invalid settings compare too
+	return c
+}
+
+// describeChange says what a node that runs with the previous configuration needs in order to apply the next.
+func describeChange(previous, next *config.Config) string {
+	if previous == nil || next == nil {
+		return "The configuration has changed. Restart a running node to apply it."
+	}
+	if keys := previous.AwaitingRestart(next); len(keys) > 0 {
+		return "The configuration has changed. Restart a running node to apply " + strings.Join(keys, ", ") + "."
+	}
+	return "The configuration has changed. For a running node, a reload is enough."
 }
 
 // checkEdits returns an error if the files in the directory from would overwrite manual edits.

@@ -64,3 +64,25 @@ func TestInstallRejectsForeignOrOlderCertificates(t *testing.T) {
 	in.force = true
 	install()
 }
+
+func TestInstallAsksForARestartOnlyIfASettingNeedsOne(t *testing.T) {
+	dir := t.TempDir()
+	in := installer{to: filepath.Join(t.TempDir(), "phonond"), group: os.Getgid()}
+	for _, tt := range []struct{ init, want string }{
+		{fourNodes, ""},
+		{"east=e.example.com", "a reload is enough"},
+		{"--set log.level=debug", "a reload is enough"},
+		{"--set max_memory=1gb", "Restart a running node to apply max_memory."},
+		{"--set max_memory=1gb", ""},
+	} {
+		mustInit(t, dir, tt.init)
+		var out strings.Builder
+		if err := in.copy(filepath.Join(dir, "nodes/a"), &out, io.Discard); err != nil {
+			t.Fatal(err)
+		}
+		_, got, _ := strings.Cut(out.String(), "\n")
+		if !strings.Contains(got, tt.want) || tt.want == "" && got != "" {
+			t.Errorf("after init %s, install prints %q, want %q", tt.init, got, tt.want)
+		}
+	}
+}
