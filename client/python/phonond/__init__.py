@@ -24,6 +24,7 @@ from .process import Process
 from .reference import Reference
 from .semaphore import Semaphore
 from .update import TTL, ConflictFreeUpdate, Update
+from .version import __version__ as __version__  # noqa: F401
 
 PHONON_NAMESPACE = "phonon"
 

@@ -5,6 +5,7 @@ import unittest
 
 import redis
 
+import phonond
 from phonond.version import __version__
 
 from .harness import CHECKOUT, PACKAGE
@@ -26,6 +27,9 @@ class PackageTest(unittest.TestCase):
         if not find(r"## Unreleased\n(.*?)(?<=\n)## ", "CHANGELOG.md").strip():  # this may be the release itself
             allowed.append(last)
         self.assertIn(__version__, allowed, "set __version__ as docs/contributing.md describes")
+
+    def test_package_has_its_version(self) -> None:
+        self.assertEqual(phonond.__version__, __version__)
 
     def test_declared_minimum_of_redis_py_is_the_oldest_tested(self) -> None:
         declared = {
