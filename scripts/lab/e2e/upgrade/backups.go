@@ -110,7 +110,7 @@ func (r *rolling) phononctl(ctx context.Context, n *proctest.Node, args ...strin
 	c.Stderr = &stderr
 	out, err := c.Output()
 	if err != nil {
-		return nil, fmt.Errorf("phononctl %s: %w\n%s", args[0], err, &stderr)
+		return out, fmt.Errorf("phononctl %s: %w\n%s", args[0], err, &stderr)
 	}
 	return out, nil
 }

@@ -14,16 +14,23 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
+// binaries are the programs of an upgrade.
+type binaries struct {
+	from, to string // the old and the new phonond
+	ctl      string // the new phononctl
+}
+
 // rolling is the rolling upgrade of one cluster.
 type rolling struct {
-	from, to      string // the old and the new binary
-	ctl           string // the new phononctl
+	binaries
 	topology      topology
 	hold          bool // the topology asks for a hold, and there is a new feature level to delay
+	held          bool // the hold is in effect
 	commands      []string
 	rounds        int // how many rounds of commands were sent
 	collections   *collections.Workload
 	cluster       *proctest.Cluster
+	mirror        *mirror // nil if the cluster has none
 	loads         []*proctest.Load
 	events        *events
 	serial        *serializable
@@ -74,6 +81,9 @@ func (r *rolling) upgrade(ctx context.Context) error {
 	if err := r.rotateLeaders(ctx, "before the upgrade"); err != nil {
 		return fmt.Errorf("before upgrading the first node: %w", err)
 	}
+	if err := r.checkMirror(ctx); err != nil {
+		return fmt.Errorf("before upgrading the first node: %w", err)
+	}
 	nodes := r.cluster.Nodes()
 	// The first node is downgraded once, as after an upgrade that an operator reverts.
 	type step struct {
@@ -108,7 +118,7 @@ func (r *rolling) upgrade(ctx context.Context) error {
 			}
 		}
 		if i == 0 && r.hold {
-			if err := r.sendUpgrade(s.node, "HOLD"); err != nil {
+			if err := r.holdThroughOldNode(ctx); err != nil {
 				return err
 			}
 		}
@@ -152,15 +162,19 @@ func (r *rolling) finish(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, stepTime)
 	defer cancel()
 	nodes := r.cluster.Nodes()
+	r.ended = true
 	err := r.underLoad(ctx, func(func()) error {
 		if r.hold {
-			if err := r.sendUpgrade(nodes[0], "FINISH"); err != nil {
+			if err := r.changeHold(ctx, nodes[0], "finish"); err != nil {
 				return err
 			}
 		}
 		return r.awaitEnd(ctx)
 	})
 	if err != nil {
+		return err
+	}
+	if err := errors.Join(r.checkAnswers(ctx), r.checkMirror(ctx)); err != nil {
 		return err
 	}
 	if err := errors.Join(runScript(nodes[len(nodes)-1], r.openResources.finish), r.events.check(ctx)); err != nil {
@@ -199,17 +213,6 @@ func checkFeatureGated(n *proctest.Node) error {
 	case !strings.Contains(err.Error(), "release"): // the error must give the reason
 		return err
 	}
-	return nil
-}
-
-// sendUpgrade sends PHONON.UPGRADE with the subcommand HOLD or FINISH.
-func (r *rolling) sendUpgrade(n *proctest.Node, verb string) error {
-	v, err := proctest.Call(n.RESP, "PHONON.UPGRADE", verb)
-	if err != nil {
-		return err
-	}
-	fmt.Printf("%d nodes: %s: nodes can be downgraded to release %q\n",
-		len(r.cluster.Nodes()), strings.ToLower(verb), v.Field("back_to").Str)
 	return nil
 }
 
@@ -252,6 +255,9 @@ func (r *rolling) step(ctx context.Context, n *proctest.Node, program, backup st
 		return r.awaitEnd(ctx) // wait here, so that the feature level rises under load
 	})
 	if err != nil {
+		return err
+	}
+	if err := errors.Join(r.checkAnswers(ctx), r.checkMirror(ctx)); err != nil {
 		return err
 	}
 	return r.rotateLeaders(ctx, backup)

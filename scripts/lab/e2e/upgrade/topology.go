@@ -14,12 +14,14 @@ type topology struct {
 	regions []proctest.Region
 	witness string // the witness region, if any; the survival goal is then "region"
 	hold    bool   // delay the new feature level (PHONON.UPGRADE HOLD), and downgrade a node after all are upgraded
+
+	mirrorPrefix string // the prefix of the copies, if the cluster has a mirror
 }
 
 var topologies = []topology{
 	// With a single region all keys are in one group, so that commands on several keys can be executed.
 	{name: "3", regions: []proctest.Region{{Name: "east", Nodes: 3}}, hold: true},
-	{name: "2+2", regions: []proctest.Region{{Name: "east", Nodes: 2}, {Name: "west", Nodes: 2}}},
+	{name: "2+2", regions: []proctest.Region{{Name: "east", Nodes: 2}, {Name: "west", Nodes: 2}}, mirrorPrefix: "live:"},
 	{
 		name:    "2+2+1",
 		regions: []proctest.Region{{Name: "east", Nodes: 2}, {Name: "west", Nodes: 2}, {Name: "witness", Nodes: 1}},

@@ -7,6 +7,10 @@
 // unless they go through a node of 0.2.1. The current phononctl takes backups before, during and after the
 // upgrade, and each is restored into a new cluster and checked there.
 //
+// After each restart, the current phononctl must tell the truth about the upgrade through every node. From 0.5.0 on,
+// the cluster has a mirror in a Redis that also holds another program's keys. It must need no confirmation, never lack
+// a copy, and leave those keys alone.
+//
 // The releases are built from git history. "make upgrade" runs it.
 package upgrade
 
@@ -75,7 +79,8 @@ func Run(ctx context.Context, args []string) error {
 			return err
 		}
 		began := time.Now()
-		if err := upgradeFrom(ctx, old, current, ctl, selected, *timeout); err != nil {
+		b := binaries{from: old, to: current, ctl: ctl}
+		if err := upgradeFrom(ctx, b, selected, hasMirror(commit), *timeout); err != nil {
 			return fmt.Errorf("from %s: %w", commit, err)
 		}
 		fmt.Printf("from %s: passed in %v\n", commit, time.Since(began).Round(time.Second))
@@ -84,7 +89,7 @@ func Run(ctx context.Context, args []string) error {
 }
 
 // upgradeFrom upgrades one cluster of each topology.
-func upgradeFrom(ctx context.Context, old, current, ctl string, topologies []topology, timeout time.Duration) error {
+func upgradeFrom(ctx context.Context, b binaries, topologies []topology, mirrored bool, timeout time.Duration) error {
 	commands, err := transcripts()
 	if err != nil {
 		return err
@@ -93,22 +98,34 @@ func upgradeFrom(ctx context.Context, old, current, ctl string, topologies []top
 	defer cancel()
 	for i, t := range topologies {
 		r := &rolling{
-			from:        old,
-			to:          current,
-			ctl:         ctl,
+			binaries:    b,
 			topology:    t,
 			commands:    commands,
 			collections: collections.New("{resized}:", uint64(i)),
 		}
-		o := proctest.Options{Program: old, Regions: t.regions, Config: t.config()}
-		if err := proctest.With(ctx, o, func(c *proctest.Cluster) error {
-			r.cluster = c
-			return r.upgrade(ctx)
-		}); err != nil {
+		if err := r.run(ctx, mirrored); err != nil {
 			return fmt.Errorf("%s nodes: %w", t.name, err)
 		}
 	}
 	return nil
+}
+
+// run starts a cluster of the old release, with a mirror if mirrored is true, and upgrades it.
+func (r *rolling) run(ctx context.Context, mirrored bool) (err error) {
+	o := proctest.Options{Program: r.from, Regions: r.topology.regions, Config: r.topology.config()}
+	upgrade := r.upgrade
+	if mirrored {
+		if r.mirror, err = startMirror(ctx, r.topology); err != nil {
+			return err
+		}
+		defer r.mirror.close()
+		o.Config += r.mirror.config()
+		upgrade = r.upgradeWithMirror
+	}
+	return proctest.With(ctx, o, func(c *proctest.Cluster) error {
+		r.cluster = c
+		return upgrade(ctx)
+	})
 }
 
 // buildCommit builds phonond from a release or a commit.
