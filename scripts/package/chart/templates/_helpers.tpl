@@ -39,6 +39,26 @@
 {{- end }}
 {{- end }}
 
+{{- /*
+The flags in a list of arguments, by name, as the server parses them: a flag has one or two dashes, its value follows "="
+or is the next argument, and the last occurrence counts. The schema admits only --name=value, but Helm can skip it.
+*/}}
+{{- define "phonond.flags" }}
+{{- $flags := dict }}
+{{- $pending := "" }}
+{{- range . | default list | toStrings }}
+{{- $flag := print $pending . }}
+{{- $pending = "" }}
+{{- if regexMatch `^-.*=` $flag }}
+{{- $parts := regexReplaceAll `^--?` $flag "" | splitn "=" 2 }}
+{{- $_ := set $flags $parts._0 $parts._1 }}
+{{- else if hasPrefix "-" $flag }}
+{{- $pending = print $flag "=" }}
+{{- end }}
+{{- end }}
+{{- toJson $flags }}
+{{- end }}
+
 {{- /* The metadata of an object. Takes root and name, and optionally app, labels and annotations. */}}
 {{- define "phonond.metadata" }}
 {{- $labels := merge (pick . "app") (.labels | default dict) (.root.Values.commonLabels | default dict) }}

@@ -26,8 +26,7 @@
 
 {{- /* The max_memory and the container's limit, as written and in bytes. Takes the flags and the limit. */}}
 {{- define "phonond.memory" }}
-{{- $max := "" }}
-{{- range .flags }}{{ if hasPrefix "--max-memory=" . }}{{ $max = trimPrefix "--max-memory=" . }}{{ end }}{{ end }}
+{{- $max := get (include "phonond.flags" .flags | fromJson) "max-memory" }}
 {{- $limit := .limit | default "0" }}
 {{- $bytes := dict "maxBytes" (include "phonond.sizeBytes" $max) "limitBytes" (include "phonond.quantityBytes" $limit) }}
 {{- merge (dict "max" $max "limit" $limit) $bytes | toJson }}

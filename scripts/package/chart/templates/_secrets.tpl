@@ -1,10 +1,17 @@
-{{- /* The source of the nodes' volume /secrets. The Secret has the keys of all regions, and a pod gets only its own. */}}
+{{- /*
+The source of the nodes' volume /secrets. The Secret has the keys of all regions, and a pod gets only its own. A sole
+region gets the whole Secret, unless that has the keys of another, such as a removed one.
+*/}}
 {{- define "phonond.secretVolume" }}
-{{- if eq (len .Values.regions) 1 }}
+{{- $stored := include "phonond.storedFiles" . | fromJson }}
+{{- $sole := eq (len .Values.regions) 1 }}
+{{- if and $sole (not $stored.foreign) }}
 secret: {secretName: {{ .Values.tls.secret }}, defaultMode: 0440}
 {{- else }}
 {{- $required := include "phonond.requiredFiles" . | fromJsonArray }}
-{{- $further := include "phonond.furtherFiles" . | fromJsonArray }}
+{{- $named := include "phonond.namedFiles" . | fromJson }}
+{{- $further := $named.files }}
+{{- if or $sole $named.incomplete }}{{ $further = concat $further $stored.shared | uniq }}{{ end }}
 {{- range $required }}{{ $further = without $further . }}{{ end }}
 projected:
   defaultMode: 0440
@@ -44,24 +51,42 @@ projected:
 {{- end }}
 
 {{- /*
-The files that an operator has added to the Secret: those that flags and extraEnv name. A configuration file can name
-any, so with one, they are all that the Secret has besides the nodes' own.
+The files of the Secret that flags and extraEnv name. The list is incomplete if a path can come from a source that the
+chart does not read: a configuration file, a ConfigMap, a Secret, or a variable other than POD.
 */}}
-{{- define "phonond.furtherFiles" }}
+{{- define "phonond.namedFiles" }}
 {{- $region := include "phonond.region" . | fromJson }}
-{{- $settings := .Values.flags | default list }}
-{{- range .Values.extraEnv }}{{ $settings = append $settings (print .name "=" .value) }}{{ end }}
-{{- $settings = join "\n" $settings }}
+{{- $settings := include "phonond.flags" .Values.flags | fromJson }}
+{{- $incomplete := .Values.extraEnvFrom }}
+{{- range .Values.extraEnv }}
+{{- $_ := set $settings .name .value }}
+{{- with .valueFrom }}{{ $incomplete = or $incomplete .configMapKeyRef .secretKeyRef }}{{ end }}
+{{- end }}
+{{- $incomplete = or $incomplete (hasKey $settings "config") (hasKey $settings "PHONOND_CONFIG") }}
+{{- $text := values $settings | sortAlpha | join "\n" }}
 {{- $files := list }}
-{{- range $path := regexFindAll `[^\w./-]/secrets/([\w.-]|\$\(POD\))+` $settings -1 }}
 {{- range $n := until (int $region.size) }}
-{{- $files = append $files (base $path | replace "$(POD)" (printf "%s-%d" $region.resource $n)) }}
+{{- $expanded := replace "$(POD)" (printf "%s-%d" $region.resource $n) $text }}
+{{- range regexFindAll `(^|[^\w./-])/secrets/[\w.-]+` $expanded -1 }}{{ $files = append $files (base .) }}{{ end }}
+{{- $incomplete = or $incomplete (regexMatch `/secrets/[\w.-]*\$\(` $expanded) }}
 {{- end }}
+{{- dict "files" (uniq $files) "incomplete" (not (empty $incomplete)) | toJson }}
 {{- end }}
-{{- if regexMatch `(?m)^(--config|PHONOND_CONFIG)=` $settings }}
+
+{{- /*
+The files that the Secret has at present: "shared" belong to no node, and "foreign" to the nodes of other regions. Both
+are empty for "helm template".
+*/}}
+{{- define "phonond.storedFiles" }}
+{{- $own := printf `^%s-\d+\.` (include "phonond.region" . | fromJson).resource }}
+{{- $shared := list }}
+{{- $foreign := list }}
 {{- range $file, $_ := (lookup "v1" "Secret" .Release.Namespace .Values.tls.secret).data }}
-{{- if not (regexMatch `\.(node|resp)\.(crt|key)$` $file) }}{{ $files = append $files $file }}{{ end }}
+{{- if not (regexMatch `-\d+\.(node|resp)\.(crt|key)$` $file) }}
+{{- $shared = append $shared $file }}
+{{- else if not (regexMatch $own $file) }}
+{{- $foreign = append $foreign $file }}
 {{- end }}
 {{- end }}
-{{- uniq $files | toJson }}
+{{- dict "shared" $shared "foreign" $foreign | toJson }}
 {{- end }}

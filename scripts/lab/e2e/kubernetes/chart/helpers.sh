@@ -90,7 +90,7 @@ mount_secrets() {
 # first pod.
 node_command() {
 	local container='.spec.template.spec.containers[0]' variables flags
-	local expand="s/\$(POD)/$1-0/g; s/\$(NAMESPACE)/$namespace/g; s,\([= ]\)/\(secrets\|mirror\|data\)/,\1$PWD/pod/\2/,g"
+	local expand="s/\$(POD)/$1-0/g; s/\$(NAMESPACE)/$namespace/g; s,\(^\|[= ]\)/\(secrets\|mirror\|data\)/,\1$PWD/pod/\2/,g"
 	mount_secrets "$1"
 	mapfile -t variables < <(field "statefulset/$1" "{range $container.env[?(@.value)]}{.name}={.value}{'\n'}{end}" | sed "$expand")
 	mapfile -t flags < <(field "statefulset/$1" "{range $container.args[1:]}{@}{'\n'}{end}" | sed "$expand")

@@ -42,3 +42,15 @@ test_a_release_with_too_little_memory_upgrades_unless_it_gets_worse() {
 	refuses 'more than two fifths' upgrade phonond "$chart" --set maxMemory=513mb
 	refuses 'more than two fifths' upgrade phonond "$chart" --set maxMemory=512mb,resources.memory=1000Mi
 }
+
+# The schema admits only --name=value, but Helm can be told to skip it.
+test_max_memory_is_checked_in_every_form_of_its_flag() {
+	local flags
+	for flags in --max-memory,4gb -max-memory,4gb -max-memory=4gb --max-memory=1mb,--log-level,warn,--max-memory,4gb; do
+		refuses "does not match pattern '^--'" template "$chart" --set "flags={$flags}"
+		refuses 'maxMemory 4gb is more than two fifths' template "$chart" --set "flags={$flags}" --skip-schema-validation
+	done
+
+	apply "$released/chart" phonond --set 'flags={--max-memory,512mb}' --skip-schema-validation
+	apply "$chart" phonond --set maxMemory=512mb
+}

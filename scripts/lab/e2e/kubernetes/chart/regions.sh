@@ -44,6 +44,25 @@ test_removing_the_first_region_renames_no_other() {
 	[[ ${node[*]} == *' --regions=west=phonond-west-0.phonond-west-nodes,'* ]] || fail "north does not find west: ${node[*]}"
 }
 
+test_the_last_region_does_not_get_the_keys_of_a_removed_one() {
+	echo 'regions: [{name: east, size: 1}, {name: west, size: 1}]' >regions.yaml
+	install phonond -f regions.yaml
+	install phonond-west -f regions.yaml --set region=west
+	kubectl patch secret phonond -p '{"stringData": {"added.resp.key": "secret"}}' >/dev/null
+
+	echo 'regions: [{name: east, size: 1}]' >regions.yaml
+	helm uninstall phonond-west >/dev/null
+	apply "$chart" phonond -f regions.yaml
+	expect_files phonond phonond-0.{node,resp}.{crt,key} client.{crt,key} added.resp.key
+	check_node phonond
+
+	# The spare keys of its own region are no reason to change the volume.
+	mv phonond-certs/nodes/phonond-{west-0,1}
+	secret.sh phonond phonond-certs | kubectl apply -f - >/dev/null
+	apply "$chart" phonond -f regions.yaml
+	expect statefulset/phonond '{..volumes[?(@.name=="secrets")].secret}' '{"defaultMode":288,"secretName":"phonond"}'
+}
+
 test_the_network_policy_admits_nodes_backups_and_the_listed_peers() {
 	local rules='{range .spec.ingress[*]}{.from} {.ports[*].port};{end}'
 	three_regions

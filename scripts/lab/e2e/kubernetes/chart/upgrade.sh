@@ -63,3 +63,22 @@ test_an_upgrade_keeps_the_files_that_an_operator_has_added_to_the_secret() {
 	check_node phonond
 	expect_files phonond phonond-{0,1}.{node,resp}.{crt,key} client.{crt,key} east more.yaml
 }
+
+test_an_upgrade_keeps_the_files_that_the_values_name_indirectly() {
+	local mirror="{east: {addresses: [a], password_file: $PWD/pod/secrets/east}}" values
+	three_regions
+	apply "$released/chart" phonond -f regions.yaml --set 'flags={--config,/secrets/more.yaml}' --skip-schema-validation
+	follow_notes
+	kubectl patch secret phonond -p '{"stringData": {"east": "secret", "more.yaml": "mirror: '"$mirror"'"}}' >/dev/null
+	while read -r values; do
+		apply "$chart" phonond -f regions.yaml -f <(echo "$values") --skip-schema-validation
+		expect_files phonond phonond-{0,1}.{node,resp}.{crt,key} client.{crt,key} east more.yaml
+		check_node phonond
+	done <<-'END'
+		flags: [--config, /secrets/more.yaml]
+		flags: [-config=/secrets/more.yaml]
+		flags: ['--mirror={west: {addresses: [a], password_file: /secrets/$(NAMESPACE)}}']
+		extraEnvFrom: [{configMapRef: {name: settings}}]
+		extraEnv: [{name: PHONOND_MIRROR, valueFrom: {secretKeyRef: {name: settings, key: mirror}}}]
+	END
+}
