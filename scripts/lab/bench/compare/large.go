@@ -156,7 +156,12 @@ func (c collection) compare(s *servers, ctx context.Context, o options) error {
 		all = append(all, smallAndLarge{&growing{collection: c, on: two[0]}, &growing{collection: c, on: two[1]}})
 	}
 	rounds := min(o.rounds, largeRounds)
-	fill := func(i int) error { return all[i].large.reset(ctx, largeFields-rounds*roundFields/2) }
+	fill := func(i int) error {
+		if err := all[i].large.reset(ctx, largeFields-rounds*roundFields/2); err != nil {
+			return fmt.Errorf("%s: %w", all[i].large.on.name, err)
+		}
+		return nil
+	}
 	if err := proctest.Parallel(len(all), fill); err != nil {
 		return err
 	}
