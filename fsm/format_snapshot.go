@@ -131,7 +131,7 @@ func (s *snapshot) Sum() uint64 {
 //go:noinline
 func Restore(cfg Config, r io.Reader) (Machine, error) { return orError(restore(cfg, r, nil)) }
 
-func (m *machine) CatchUp(r io.Reader) (Machine, error) { return orError(restore(m.cfg, r, m)) }
+func (m *machine) CatchUp(r io.Reader) (Machine, error) { return orError(restore(m.cfg, r, m.clone())) }
 
 // orError converts the results of restore, so that an error comes with a nil interface.
 func orError(m *machine, err error) (Machine, error) {

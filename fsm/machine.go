@@ -188,7 +188,6 @@ func (m *machine) Apply(index, term uint64, e *oplog.Entry) ([]Outcome, error) {
 	m.beginEvents()
 	m.reserved = nil
 	m.applyingIndex = index
-	m.sharedVersion = m.version
 	m.released = 0
 	m.intents = nil
 

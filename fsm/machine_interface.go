@@ -118,6 +118,8 @@ type Keys interface {
 	// Images calls f for a page of about count keys of a database, starting at cursor. It returns the next cursor,
 	// or 0 at the end.
 	Images(db int, cursor uint64, count int, f func(key string, i changefeed.Image)) (next uint64)
+	// Summaries is like Images without the contents. Unlike an image, a summary does not make later writes copy them.
+	Summaries(db int, cursor uint64, count int, f func(key string, s changefeed.Summary)) (next uint64)
 	// DeletedSince reports whether any key of a database may have been deleted after state version since.
 	// Databases share the deletion table, so a deletion in another database can cause a false positive.
 	DeletedSince(db int, since uint64) bool

@@ -22,8 +22,8 @@ func (m *machine) feedChange(c *changefeed.Feed, db int, key string, old *dict.I
 	// The feed may ask for the previous value, so that the mirror can send only the difference for a large key. If the
 	// result is nil, the new value is sent whole.
 	c.Add(m.change(db, key), func() changefeed.Image {
-		// An old value stored by the current entry is not kept: its collection may have been edited in place.
-		if old == nil || m.owns(&old.Val) {
+		// The collection may have been edited in place, if the feed began to want old values during the command.
+		if old == nil || len(m.tx.edits) > 0 && m.owns(&old.Val) {
 			return nil
 		}
 		if old.Val.Bytes() < c.MinKept || m.expired(&old.Val) || old.Val.held() {
@@ -42,14 +42,25 @@ func (m *machine) Image(db int, key string) (i changefeed.Image, ok bool) {
 }
 
 func (m *machine) imageOf(e *record) changefeed.Image {
-	key := changefeed.Key{Expiry: e.expiry(), Version: e.revision.version(), Held: e.held()}
-	return changefeed.NewImage(e.Value, key, m.instant())
+	return changefeed.NewImage(e.Value, e.feedKey(), m.instant())
+}
+
+func (e *record) feedKey() changefeed.Key {
+	return changefeed.Key{Expiry: e.expiry(), Version: e.revision.version(), Held: e.held()}
 }
 
 func (m *machine) Images(db int, cursor uint64, count int, f func(key string, i changefeed.Image)) (next uint64) {
 	return m.ks[db].keys.Scan(cursor, count, func(key string, e record) {
 		if !m.expired(&e) {
 			f(key, m.imageOf(&e))
+		}
+	})
+}
+
+func (m *machine) Summaries(db int, cursor uint64, count int, f func(key string, s changefeed.Summary)) (next uint64) {
+	return m.ks[db].keys.Scan(cursor, count, func(key string, e record) {
+		if !m.expired(&e) {
+			f(key, changefeed.NewSummary(e.Value, e.feedKey(), m.instant()))
 		}
 	})
 }

@@ -16,29 +16,41 @@ type editable[T any] interface {
 // edit returns a writable copy of c. The command must not use c afterwards. It must store the result under the same
 // key, store nothing, or fail.
 //
-// A large collection is a copy-on-write tree. Copying its nodes for every call would dominate a long transaction, so
-// edit works in place when nothing but the key can reach them.
+// A large collection is a copy-on-write tree. Copying a path of nodes costs several times as much as changing an
+// element, so edit works in place when nothing but the key can reach them. Reads hold the lock that excludes Apply, and
+// their replies hold only strings, which are immutable. A collection outlives that lock in these ways:
 //
-// machine.sharedVersion tells when that is. Anything that may share nodes raises it to the current version: the start
-// of an entry (readers may hold the previous state), cloning the machine, [Machine.CatchUp], and storing a collection
-// that did not come from edit, as COPY does. A key with a higher version was stored after all of these.
+//   - In a clone of the machine (a fork, preview, snapshot, backup or long read), or the result of [Machine.CatchUp].
+//     Both raise machine.sharedVersion to the current version. A key with a higher version was stored afterwards.
+//   - Under another key. Storing a collection that did not come from edit, as COPY does, raises sharedVersion too.
+//   - In a [changefeed.Image], whose constructor marks that one collection: see [object.Value.Share].
 func edit[T editable[T]](t *txn, c T) T {
-	c = c.Edit(t.hasher(), t.canEditInPlace(c))
+	inPlace := t.canEditInPlace(c)
+	if !inPlace {
+		original := object.ValueOf(c)
+		original.Share() // tells [machine.feedChange] that it is intact
+	}
+	c = c.Edit(t.hasher(), inPlace)
 	t.edits = append(t.edits, c)
 	return c
 }
 
-// owns reports whether no clone or other key shares the tree nodes of e's collection.
-func (m *machine) owns(e *record) bool { return e.revision.version() > m.sharedVersion }
+// owns reports whether e has a large collection whose tree nodes no clone, image or other key shares.
+func (m *machine) owns(e *record) bool { return m.storedSinceSharing(e) && e.Unshared() }
+
+func (m *machine) storedSinceSharing(e *record) bool { return e.revision.version() > m.sharedVersion }
 
 // canEditInPlace reports whether edit may reuse the nodes of c. It can tell only for the most recently
-// looked-up key, and returns false for all others. See [hasLetterIndex] for the exception.
+// looked-up key, and returns false for all others. The index of dead letters and the mirror may need the old value.
 func (t *txn) canEditInPlace(c object.Collection) bool {
-	n := t.seen.item
-	if !t.seen.valid || n == nil || n.Val.Object() != c || !t.untracked.owns(&n.Val) {
+	m, n := t.untracked, t.seen.item
+	switch {
+	case !t.seen.valid || n == nil || n.Val.Object() != c || !m.owns(&n.Val):
+		return false
+	case isCompletionsKey(n.Key) && hasLetterIndex(&n.Val):
 		return false
 	}
-	return !isCompletionsKey(n.Key) || !hasLetterIndex(&n.Val)
+	return m.cfg.Changes == nil || !m.cfg.Changes.WantsOld(t.seen.db, n.Key)
 }
 
 // finishEdit commits or rolls back all of the command's edits.
@@ -69,7 +81,7 @@ func (t *txn) shares(k *stagedKey) bool {
 	if !ok || k.record.Packed() {
 		return false
 	}
-	// A command such as EXPIRE stores the same collection again.
-	kept := k.old != nil && k.old.Val.Object() == c && t.untracked.owns(&k.old.Val)
+	// A command such as EXPIRE stores the same collection again, with the mark of any image.
+	kept := k.old != nil && k.old.Val.Object() == c && t.untracked.storedSinceSharing(&k.old.Val)
 	return !kept && !t.edited(c)
 }

@@ -1,13 +1,16 @@
 package fsm
 
 import (
+	"bytes"
 	"fmt"
 	"math"
 	"math/rand/v2"
 	"strings"
+	"sync"
 	"testing"
 
 	"phonond/fsm/changefeed"
+	"phonond/fsm/internal/codec"
 	"phonond/fsm/internal/object"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
@@ -105,24 +108,23 @@ func changeOf(rnd *rand.Rand) command.Call {
 	}[kind]...)...)
 }
 
-// contents formats all keys with their versions, elements and sizes, without cloning the machine.
-func contents(m *machine) string { return imagesOf(m)() }
-
-// imagesOf captures an image of every key, and returns a function that formats these images.
-func imagesOf(m *machine) func() string {
-	var lines []func() string
+// contents formats all keys with their versions, elements and sizes, without making any collection shared.
+func contents(m *machine) string {
+	var b strings.Builder
 	for db := range 2 {
-		m.Images(db, 0, math.MaxInt, func(key string, i changefeed.Image) {
-			lines = append(lines, func() string { return fmt.Sprintln(db, key, i.Version(), i.Bytes(), formatValue(i)) })
-		})
-	}
-	return func() string {
-		var b strings.Builder
-		for _, line := range lines {
-			b.WriteString(line())
+		for key, e := range m.ks[db].keys.Each {
+			fmt.Fprintln(&b, db, key, e.revision.version(), e.Bytes())
+			encoder := codec.NewEncoder(&b)
+			e.Value.Encode(encoder)
+			if z, ok := e.Object().(object.ZSet); ok {
+				for member := range z.Each {
+					encoder.Text(member.Name)
+				}
+			}
+			encoder.Close()
 		}
-		return b.String()
 	}
+	return b.String()
 }
 
 // kept is a retained copy of the state that must not change, and its original contents.
@@ -147,11 +149,12 @@ func newEditHarness(t *testing.T, seed uint64) *editHarness {
 	r := &editHarness{harness: newHarness(t), rnd: rand.New(rand.NewPCG(seed, 3)), copies: newMachine(cfg)}
 	cfg.PackedElements = []int{-1, 4, 0}[seed%3]
 	r.m = newMachine(cfg)
-	for _, m := range []*machine{r.m, r.copies} {
+	for _, current := range []**machine{&r.m, &r.copies} { // [editHarness.share] may replace a machine
 		changes, n := changefeed.New(func(int, string) bool { return true }, 1000), 0
 		changes.MinKept = 0
-		m.cfg.Changes = changes
-		m.cfg.Changed = func(int, string, string) {
+		(*current).cfg.Changes = changes
+		(*current).cfg.Changed = func(int, string, string) {
+			m := *current
 			n++
 			if n%5 == 0 { // simulate that another node has copied these changes to the mirror's Redis
 				changes.Done(m.version - 1)
@@ -168,9 +171,9 @@ func newEditHarness(t *testing.T, seed uint64) *editHarness {
 // applyBoth applies an entry to both machines and compares them.
 func (r *editHarness) applyBoth(reqs ...oplog.Request) {
 	r.t.Helper()
-	e := r.entry(reqs...)
+	e, keepsOld := r.entry(reqs...), r.rnd.IntN(3) == 0
 	for _, m := range []*machine{r.copies, r.m} {
-		m.cfg.Changes.KeepOldValues(true)
+		m.cfg.Changes.KeepOldValues(keepsOld)
 		if _, err := m.Apply(m.Index()+1, 1, e); err != nil {
 			r.t.Fatal(err)
 		}
@@ -180,8 +183,12 @@ func (r *editHarness) applyBoth(reqs ...oplog.Request) {
 	}
 	old := r.copies.cfg.Changes.Take(math.MaxInt)
 	for i, c := range r.m.cfg.Changes.Take(math.MaxInt) {
-		if c.Old != nil && formatValue(c.Old) != formatValue(old[i].Old) {
-			r.t.Fatalf("after\n%sthe retained old value of %q was modified to %q", describe(reqs), c.Key, formatValue(c.Old))
+		// In a longer entry, the feed may begin to want a value only after it was edited in place.
+		if len(reqs[0].Calls) == 1 && (c.Old == nil) != (old[i].Old == nil) {
+			r.t.Fatalf("after\n%sonly one machine retained the old value of %q", describe(reqs), c.Key)
+		}
+		if c.Old != nil {
+			r.kept = append(r.kept, kept{func() string { return formatValue(c.Old) }, formatValue(old[i].Old)})
 		}
 	}
 }
@@ -197,7 +204,7 @@ func describe(reqs []oplog.Request) string {
 func (r *editHarness) keep(read func() string) { r.kept = append(r.kept, kept{read, read()}) }
 
 func (r *editHarness) calls() []command.Call {
-	calls := make([]command.Call, 1+r.rnd.IntN(40))
+	calls := make([]command.Call, 1+r.rnd.IntN(pick(r.rnd, 3, 40)))
 	for i := range calls {
 		calls[i] = changeOf(r.rnd)
 	}
@@ -217,19 +224,65 @@ func (r *editHarness) script() {
 	r.keep(func() string { return contents(fork.(*machine)) })
 }
 
+// share retains one random kind of reader of the state.
+func (r *editHarness) share() {
+	keepState := func(s any) { r.keep(func() string { return contents(s.(*machine)) }) }
+	keepImage := func(_ string, i changefeed.Image) { r.keep(func() string { return formatValue(i) }) }
+	switch r.rnd.IntN(10) {
+	case 0:
+		r.script()
+	case 1:
+		keepState(r.m.Snapshot().(*snapshot).m)
+	case 2:
+		keepState(r.m.Backup().(*backup).m)
+	case 3:
+		keepState(r.m.Preview())
+	case 4:
+		from, _ := r.m.Reader([]command.Call{{Args: make([][]byte, longReadElements+1)}})
+		keepState(from)
+	case 5: // either of the two machines may go on
+		var b bytes.Buffer
+		r.copies.Snapshot().WriteTo(&b)
+		caughtUp, err := r.m.CatchUp(&b)
+		if err != nil {
+			r.t.Fatal(err)
+		}
+		if r.rnd.IntN(2) == 0 {
+			r.m, caughtUp = caughtUp.(*machine), r.m
+		}
+		keepState(caughtUp)
+	case 6:
+		r.m.Images(r.rnd.IntN(2), 0, math.MaxInt, keepImage)
+	case 7:
+		r.m.Summaries(0, 0, math.MaxInt, func(_ string, s changefeed.Summary) {
+			r.keep(func() string { return fmt.Sprint(s.Len(), s.Bytes()) })
+		})
+	default:
+		key := string(changeOf(r.rnd).Args[1])
+		if i, ok := r.m.Image(0, key); ok {
+			keepImage(key, i)
+		}
+	}
+}
+
 // In-place edits must be indistinguishable from copy-on-write: for other keys, for copies of the state, and
 // after a failed command.
 func TestInPlaceEditsAreInvisibleToCopies(t *testing.T) {
 	for seed := range uint64(10) {
 		r := newEditHarness(t, seed)
-		for range 40 {
+		var readers sync.WaitGroup
+		for range 100 {
 			r.seq++
 			r.applyBoth(oplog.Request{Kind: oplog.Run, ProposerID: testProposer, Seq: r.seq, Acked: r.seq, Calls: r.calls()})
-			r.keep(imagesOf(r.m))
+			known := len(r.kept)
 			if r.rnd.IntN(2) == 0 {
-				r.script()
+				r.share()
+			}
+			for _, k := range r.kept[known:] {
+				readers.Go(func() { k.read() }) // for the race detector
 			}
 		}
+		readers.Wait()
 		for _, k := range r.kept {
 			if now := k.read(); now != k.held {
 				t.Fatalf("seed %d: a copy of the state changed from\n%sto\n%s", seed, k.held, now)
@@ -253,6 +306,35 @@ func TestRepeatedEditsCopyTreeNodesOnce(t *testing.T) {
 		r.run(calls...)
 		if used := (allocated() - before) / n; used > 1500 {
 			t.Errorf("%s: allocated %d bytes per call, want at most 1500", args[0], used)
+		}
+	}
+}
+
+// Neither the end of an entry, nor a summary, nor an image of another key makes the next write copy tree nodes.
+func TestEditsCopyNothingWithoutAReader(t *testing.T) {
+	const n = 2000
+	for _, args := range [][]string{{"ZADD", "k", "1"}, {"HSETNX", "k"}, {"SADD", "k"}, {"RPUSH", "k"}} {
+		bytesPerEntry := func(read func(m *machine)) uint64 {
+			r := newHarness(t)
+			r.do(append([]string{"SADD", "other"}, strings.Fields(fmt.Sprint(rand.Perm(testElements)))...)...)
+			before := allocated()
+			for i := range n {
+				c := callOf(0, append(args, benchKey(i))...)
+				if args[0] == "HSETNX" {
+					c.Args = append(c.Args, []byte("v"))
+				}
+				r.run(c)
+				read(r.m)
+			}
+			return uint64(allocated()-before) / n
+		}
+		unread := bytesPerEntry(func(m *machine) {
+			m.Image(0, "other")
+			m.Summaries(0, 0, 10, func(string, changefeed.Summary) {})
+		})
+		read := bytesPerEntry(func(m *machine) { m.Image(0, "k") })
+		if unread+400 > read {
+			t.Errorf("%s: allocated %d bytes per entry, and %d with a reader; want a node less", args[0], unread, read)
 		}
 	}
 }

@@ -179,6 +179,15 @@ func (c *Feed) Restart(m interface{ StateVersion() uint64 }) {
 // Covers reports whether the feed tracks a key.
 func (c *Feed) Covers(db int, key string) bool { return c.covers(db, key) }
 
+// WantsOld reports whether [Feed.Add] would ask for the previous value of a key.
+func (c *Feed) WantsOld(db int, key string) bool {
+	c.mu.Lock()
+	d := &c.dbs[db]
+	wanted := c.keeping && !d.all() && d.byName[key] == 0
+	c.mu.Unlock()
+	return wanted && c.covers(db, key)
+}
+
 // Add records a change of a key that the feed covers. If the feed has a use for the key's previous value, it calls
 // old, which returns nil if that value is unknown or has less than MinKept bytes.
 func (c *Feed) Add(ch Change, old func() Image) {

@@ -11,9 +11,8 @@ import (
 	"phonond/fsm/streamid"
 )
 
-// Image is the value of a key at one moment. It is immutable, and can be read while the machine
-// applies further entries.
-type Image interface {
+// Summary describes a key at one moment. It is immutable, and can be read while the machine applies further entries.
+type Summary interface {
 	// Type returns the type of the value as TYPE prints it.
 	Type() string
 	// Len returns the number of elements, or the length of a string in bytes.
@@ -27,6 +26,11 @@ type Image interface {
 	// Held reports whether the key has holders (of a lock, permits or references), or is probably a lock: a string
 	// with a TTL that was stored by SET NX or a similar command.
 	Held() bool
+}
+
+// Image is a [Summary] with the key's value, which is immutable too.
+type Image interface {
+	Summary
 	// Elements yields the value's contents for comparison: field and value for a hash, member and formatted score
 	// for a sorted set, each element of a list or set, or the string itself. For a stream it yields the id, field
 	// names and values of each entry.
@@ -55,7 +59,10 @@ type Key struct {
 	Held    bool
 }
 
-type image struct {
+type image struct{ summary }
+
+// summary must not read the elements of its value, which may be edited in place. An edit leaves the totals as they are.
+type summary struct {
 	value object.Value
 	key   Key
 	taken expiry.Instant
@@ -65,30 +72,38 @@ type image struct {
 //
 //go:noinline
 func NewImage(v object.Value, k Key, now expiry.Instant) Image {
-	return &image{value: v, key: k, taken: now}
+	v.Share()
+	return &image{summary{value: v, key: k, taken: now}}
 }
 
-func (i *image) Type() string { return i.value.Kind().String() }
+// NewSummary returns the summary of a key at the time now.
+//
+//go:noinline
+func NewSummary(v object.Value, k Key, now expiry.Instant) Summary {
+	return &summary{value: v, key: k, taken: now}
+}
 
-func (i *image) Len() int {
-	if i.value.IsString() {
-		return len(i.value.Str())
+func (s *summary) Type() string { return s.value.Kind().String() }
+
+func (s *summary) Len() int {
+	if s.value.IsString() {
+		return len(s.value.Str())
 	}
-	return i.value.Object().Len()
+	return s.value.Object().Len()
 }
 
-func (i *image) Bytes() int64 { return i.value.Bytes() }
+func (s *summary) Bytes() int64 { return s.value.Bytes() }
 
-func (i *image) Version() uint64 { return i.key.Version }
+func (s *summary) Version() uint64 { return s.key.Version }
 
-func (i *image) ExpireAt() int64 {
-	if i.key.Expiry == 0 {
+func (s *summary) ExpireAt() int64 {
+	if s.key.Expiry == 0 {
 		return 0
 	}
-	return i.taken.UnixOf(i.key.Expiry)
+	return s.taken.UnixOf(s.key.Expiry)
 }
 
-func (i *image) Held() bool { return i.key.Held }
+func (s *summary) Held() bool { return s.key.Held }
 
 func (i *image) Elements() iter.Seq2[string, string] {
 	return func(yield func(string, string) bool) {

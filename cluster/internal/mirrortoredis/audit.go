@@ -104,7 +104,7 @@ func (c *copier) lookUpKeys(ctx context.Context) error {
 		more := true
 		for _, mirrored := c.mirror.cfg.Target.database(db); mirrored && more && visited < auditKeys; {
 			c.source.View(func(m fsm.State) {
-				a.from = m.Images(db, a.from, pageSize, func(key string, i changefeed.Image) {
+				a.from = m.Summaries(db, a.from, pageSize, func(key string, i changefeed.Summary) {
 					visited++
 					if c.mustBeInTarget(m, db, key, i) {
 						keys = append(keys, key)
@@ -140,7 +140,7 @@ func (c *copier) lookUpKeys(ctx context.Context) error {
 }
 
 // mustBeInTarget reports whether a key has been copied and is not about to expire.
-func (c *copier) mustBeInTarget(m fsm.State, db int, key string, i changefeed.Image) bool {
+func (c *copier) mustBeInTarget(m fsm.State, db int, key string, i changefeed.Summary) bool {
 	expiring := i.ExpireAt() != 0 && i.ExpireAt() < time.Now().Add(auditTTL).UnixMilli()
 	copied := m.Epoch() == c.progress.epoch && i.Version() <= c.progress.reached.version
 	return copied && !expiring && !replacing(m) && c.isCopied(m, db, key, i)

@@ -31,7 +31,7 @@ func matchesAny(patterns []string, key string) bool {
 // Locks and other held keys are skipped, and so are strings stored by SET NX with a TTL. The latter include the
 // markers (receipts) with which clients deduplicate merges when REF.MERGE is unavailable. Their names do not
 // identify them: phonon_Update.receipt.1 may be the data of a collection called "receipt".
-func copiesValue(key string, i changefeed.Image) bool {
+func copiesValue(key string, i changefeed.Summary) bool {
 	return !i.Held() && (i.Type() == "string" || !processKey.MatchString(key))
 }
 

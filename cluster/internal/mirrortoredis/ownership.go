@@ -145,6 +145,6 @@ func (c *copier) isExtra(m fsm.State, db int, key string) bool {
 }
 
 // isCopied reports whether a key stored by this group belongs in the target.
-func (c *copier) isCopied(m fsm.State, db int, key string, i changefeed.Image) bool {
+func (c *copier) isCopied(m fsm.State, db int, key string, i changefeed.Summary) bool {
 	return c.mirror.Wanted(db, key) && copiesValue(key, i) && m.Serves([]byte(key))
 }

@@ -18,9 +18,10 @@ type handle struct{ p unsafe.Pointer }
 
 // form tells whether a collection that is not a sealed pack is in its B-tree or in draft.
 type form struct {
-	_     byte // 0, which the first byte of a pack never is
-	large bool
-	draft packed.Builder
+	_      byte // 0, which the first byte of a pack never is
+	large  bool
+	shared uint32 // 1 after [Value.Share]; accessed atomically, because concurrent readers set it
+	draft  packed.Builder
 }
 
 func sealedHandle(p packed.Pack) handle { return handle{p.Pointer()} }

@@ -50,8 +50,8 @@ func NewList() List { return new(listData).list() }
 func (l List) Edit(_ dict.Hasher, take bool) List {
 	var d listData
 	if l.Large() {
-		d = *l.data()
-		d.tree = l.data().tree.Edit(take)
+		old := l.data()
+		d = listData{form: form{large: true}, head: old.head, bytes: old.bytes, tree: old.tree.Edit(take)}
 	} else {
 		d.draft = packed.Edit(l.pack())
 	}

@@ -3,6 +3,7 @@
 package object
 
 import (
+	"sync/atomic"
 	"unsafe"
 
 	"phonond/fsm/internal/stream"
@@ -114,6 +115,28 @@ func (v *Value) Compact(limit int) Value {
 // Packed reports whether v is a collection in a sealed pack.
 func (v *Value) Packed() bool {
 	return !v.IsString() && v.Kind() != KindStream && handle{v.data}.sealed()
+}
+
+// largeForm returns the form of a collection in a B-tree, and nil for any other value.
+func (v *Value) largeForm() *form {
+	if v.IsString() || v.Kind() == KindStream || !(handle{v.data}).Large() {
+		return nil
+	}
+	return (*form)(v.data)
+}
+
+// Share records that a reader keeps the value, which must therefore never be edited in place. The result of an edit
+// starts without that mark. Share is safe for concurrent use.
+func (v *Value) Share() {
+	if f := v.largeForm(); f != nil {
+		atomic.StoreUint32(&f.shared, 1)
+	}
+}
+
+// Unshared reports whether v is a collection in a B-tree on which Share has not been called.
+func (v *Value) Unshared() bool {
+	f := v.largeForm()
+	return f != nil && atomic.LoadUint32(&f.shared) == 0
 }
 
 // Collection is a hash, list, set or sorted set. It is changed only through the result of its Edit method, which shares
