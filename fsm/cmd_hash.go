@@ -76,7 +76,8 @@ func (t *txn) setFields(name string, args [][]byte) (added int, errReply resp.Va
 	}
 	h = edit(t, h)
 	for i := 2; i < len(args); i += 2 {
-		if h.Set(string(args[i]), string(args[i+1])) {
+		h.PrefetchNames(args[2:], 2, i/2-1)
+		if h.Set(unsafeString(args[i]), unsafeString(args[i+1])) {
 			added++
 		}
 	}
@@ -89,14 +90,14 @@ func hsetnxCmd(t *txn, h object.Hash, args [][]byte) resp.Value {
 	if _, ok := h.Get(args[2]); ok {
 		return resp.Int(0)
 	}
-	t.setField(args[1], h, args[2], string(args[3]), "hset")
+	t.setField(args[1], h, args[2], unsafeString(args[3]), "hset")
 	return resp.Int(1)
 }
 
 // setField stores a field of the hash under key, and emits a keyspace event.
 func (t *txn) setField(key []byte, h object.Hash, name []byte, value, event string) {
 	h = edit(t, h)
-	h.Set(string(name), value)
+	h.Set(unsafeString(name), value)
 	t.setObject(key, h, event)
 }
 

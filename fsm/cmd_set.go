@@ -66,9 +66,10 @@ var setCommands = group("set",
 func saddCmd(t *txn, s object.Set, args [][]byte) resp.Value {
 	s = edit(t, s)
 	n := 0
-	for _, member := range args[2:] {
+	for i, member := range args[2:] {
+		s.PrefetchNames(args[2:], 1, i)
 		if !s.Has(member) {
-			s.Add(string(member))
+			s.Add(unsafeString(member))
 			n++
 		}
 	}
@@ -202,7 +203,7 @@ func smoveCmd(t *txn, args [][]byte) resp.Value {
 		t.setObject(args[1], from, "srem")
 		if !to.Has(member) {
 			to = edit(t, to)
-			to.Add(string(member))
+			to.Add(unsafeString(member))
 			t.setObject(args[2], to, "sadd")
 		}
 		return resp.Int(1)

@@ -85,6 +85,7 @@ func (t *txn) addScores(key []byte, o zaddOptions, scores []float64, elems [][]b
 	z = edit(t, z)
 	added, updated := 0, 0
 	for i, by := range scores {
+		z.Scores.PrefetchNames(elems[each-1:], each, i)
 		name := elems[each*i+each-1]
 		old, found := z.Score(name)
 		to := by
@@ -105,7 +106,7 @@ func (t *txn) addScores(key []byte, o zaddOptions, scores []float64, elems [][]b
 			updated++
 		}
 		if !found || to != old {
-			z.Replace(string(name), old, found, to)
+			z.Replace(unsafeString(name), old, found, to)
 		}
 		if o.incr {
 			t.storeScores(key, z, added+updated, "zincr")

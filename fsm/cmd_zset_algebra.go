@@ -3,7 +3,6 @@ package fsm
 import (
 	"math"
 	"slices"
-	"strings"
 
 	"phonond/fsm/internal/dict"
 	"phonond/fsm/internal/numeric"
@@ -150,17 +149,12 @@ type zop func(c *zcombination, h dict.Hasher) object.ZSet
 func zunite(c *zcombination, h dict.Hasher) object.ZSet {
 	sums := object.NewScores(h)
 	for _, src := range c.bySize() {
-		small := !src.z.Scores.Large() && !src.s.Large()
 		for m := range src.each {
-			if small {
-				// The name is a substring of a small collection's buffer, and would keep all of it in memory.
-				m.Name = strings.Clone(m.Name)
-			}
 			f := src.weigh(m.Score)
 			if old := sums.Get([]byte(m.Name)); old != nil {
 				f = c.aggregate(old.Val, f)
 			}
-			sums.Set(m.Name, f+0) // f+0 turns a score of -0 into 0
+			sums.SetCopy(m.Name, f+0) // f+0 turns a score of -0 into 0
 		}
 	}
 	return object.ZSetOf(sums)

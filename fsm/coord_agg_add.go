@@ -164,7 +164,7 @@ type addition struct {
 	typed                      bool     // TYPES: cells may have the types of [aggregate.Tag]
 	columns                    []int    // the index of the field of each value in a row
 	cells                      [][]byte // the key and the values of each row
-	order                      []uint64 // nil, or the result of [addition.sortByHash]
+	order                      rowOrder // nil, or the result of [addition.sortByHash]
 }
 
 func aggAddCmd(t *txn, args [][]byte) resp.Value {
@@ -185,7 +185,7 @@ func aggAddCmd(t *txn, args [][]byte) resp.Value {
 		t.noteShapes(q.aggregator, q.eachRow)
 		q.sortByHash(t.hasher()) // older replicas number the dead letters in the order of the call
 	}
-	t.addRows(q.aggregator, q.eachRow)
+	t.addRows(q.aggregator, q.eachRow, q.order)
 	switch q.part {
 	case sourcesPart:
 		t.begin(q.aggregator)
@@ -351,11 +351,26 @@ func (q *addition) checkCells() (errReply resp.Value) {
 // rowIndexBits is the room that a hash leaves in 64 bits, which suffices for the index of a row in a call.
 const rowIndexBits = 64 - dict.HashBits
 
+// rowOrder has the hash of each row's key, followed by the row's index in the call.
+type rowOrder []uint64
+
+// prefetch is called before row n is merged into h. It prefetches a batch of rows at a time.
+func (o rowOrder) prefetch(h object.Hash, n int) {
+	if n%dict.Batch != 0 {
+		return
+	}
+	hashes := make([]uint64, 0, dict.Batch)
+	for _, row := range o[n:min(n+dict.Batch, len(o))] {
+		hashes = append(hashes, row>>rowIndexBits)
+	}
+	h.Prefetch(hashes)
+}
+
 // sortByHash orders the rows as a generation's hash does, so that merging them visits each of its tree's nodes once.
 // Rows with the same key keep their order.
 func (q *addition) sortByHash(hasher dict.Hasher) {
 	width := 1 + len(q.columns)
-	q.order = make([]uint64, len(q.cells)/width)
+	q.order = make(rowOrder, len(q.cells)/width)
 	for i := range q.order {
 		q.order[i] = hasher.Sum(q.cells[i*width])<<rowIndexBits | uint64(i)
 	}
@@ -405,20 +420,28 @@ func (t *txn) noteTypes(a *aggregator, rows rowSeq) {
 const longRow = 8 << 10
 
 // addRows merges rows into the open generation. If a sum would overflow, or types do not match, the row so far becomes
-// a dead letter.
-func (t *txn) addRows(a *aggregator, rows rowSeq) {
+// a dead letter. order, unless it is nil, describes the rows as they are yielded.
+func (t *txn) addRows(a *aggregator, rows rowSeq, order rowOrder) {
 	var unmerged []deadRow
 	var merged []byte
 	used := a.used
 	t.editHash(a.rows(a.generation), func(h object.Hash) {
-		long := aggregate.LastValues{}
+		long, n := aggregate.LastValues{}, 0
 		for key, values := range rows {
 			for i, value := range values {
 				if value != aggregate.Absent && !used.has(i) {
 					used = used.with(i)
 				}
 			}
-			h.Update(key, func(stored string, _ bool) string {
+			var hash uint64
+			if order != nil {
+				order.prefetch(h, n)
+				hash = order[n] >> rowIndexBits
+			} else {
+				hash = t.hasher().Sum(key)
+			}
+			n++
+			h.Update(hash, key, func(stored string, _ bool) string {
 				old := aggregate.List(stored)
 				if len(old) > longRow {
 					old = long.Strip(a.fields, string(key), old)
@@ -430,11 +453,11 @@ func (t *txn) addRows(a *aggregator, rows rowSeq) {
 					unmerged = append(unmerged, deadRow{key: string(key), row: old, err: conflict})
 					merged, _ = a.fields.Merge(merged[:0], "", values)
 				}
-				return string(merged)
+				return unsafeString(merged)
 			})
 		}
 		for key := range long { // the order does not matter, because the hash has these keys
-			h.Update([]byte(key), func(row string, _ bool) string {
+			h.Update(t.hasher().SumString(key), []byte(key), func(row string, _ bool) string {
 				return string(long.Restore(a.fields, key, aggregate.List(row)))
 			})
 		}

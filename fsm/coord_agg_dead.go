@@ -126,7 +126,7 @@ func (t *txn) retryRow(r resource, letter completion) uint64 {
 		t.noteTypes(a, row)
 		t.noteShapes(a, row)
 	}
-	t.addRows(a, row)
+	t.addRows(a, row, nil)
 	return a.generation
 }
 

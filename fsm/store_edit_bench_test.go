@@ -32,7 +32,7 @@ func BenchmarkLargeCollection(b *testing.B) {
 	for _, w := range largeWrites {
 		for _, size := range []int{100_000, 2_000_000} {
 			b.Run(fmt.Sprint(w.start[0], "/", size), func(b *testing.B) {
-				defer debug.SetGCPercent(debug.SetGCPercent(100))
+				defer debug.SetGCPercent(debug.SetGCPercent(200)) // as on a node with memory to spare
 				r := newHarness(b)
 				r.m.level = feature.Owners
 				r.do("AGG.DECLARE", "a", "n", "sum")

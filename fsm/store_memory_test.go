@@ -149,7 +149,11 @@ func TestMemoryEstimateMatchesHeapGrowth(t *testing.T) {
 			}
 			r.do("PERSIST", "nosuch") // acknowledges earlier requests, which frees their cached replies
 			heap := int64(heapBytes() - before)
-			if n := bytesUnpacked(r.m); n < heap*3/4 || n > heap*5/4 {
+			most := heap * 5 / 4
+			if name == "RPUSH" { // the estimate, which all releases must agree on, assumes half-empty nodes
+				most = heap * 2
+			}
+			if n := bytesUnpacked(r.m); n < heap*3/4 || n > most {
 				t.Errorf("%v with %d elements: estimated %d bytes, but the heap grew by %d", args, elements, n, heap)
 			}
 			runtime.KeepAlive(r)

@@ -9,36 +9,26 @@ type Parts struct{ First, Both, Second bool }
 // Combine returns the union, intersection or difference of two dicts, as selected by keep. It merges them in
 // hash order, which is much faster than a lookup per key. Items in both take their value from d.
 func (d *Dict[V]) Combine(o *Dict[V], keep Parts) *Dict[V] {
-	result := NewSmall(d.Hasher, d.weight)
+	result := New(d.Hasher, d.weight)
 	common, bytes := 0, int64(0) // the number and the memory of the items that are in both dicts
-	load := func(hash uint64, chain *Item[V]) {
-		if chain != nil {
-			result.tree.Load(hash, chain)
-		}
-	}
-
-	a, b := d.tree.Iter(), o.tree.Iter()
-	inA, inB := a.First(), b.First()
-	for inA || inB {
+	cowtree.Merge(&d.tree, &o.tree, func(p cowtree.Pair[uint64, *Item[V]]) bool {
+		var chain *Item[V]
 		switch {
-		case !inB || inA && a.Key() < b.Key():
-			if keep.First {
-				load(a.Key(), a.Value())
-			}
-			inA = a.Next()
-		case !inA || b.Key() < a.Key():
-			if keep.Second {
-				load(b.Key(), b.Value())
-			}
-			inB = b.Next()
-		default:
-			load(a.Key(), combineChains(a.Value(), b.Value(), keep, func(n *Item[V]) {
+		case p.InA && p.InB:
+			chain = combineChains(p.A, p.B, keep, func(n *Item[V]) {
 				common++
 				bytes += d.weight(n)
-			}))
-			inA, inB = a.Next(), b.Next()
+			})
+		case p.InA && keep.First:
+			chain = p.A
+		case p.InB && keep.Second:
+			chain = p.B
 		}
-	}
+		if chain != nil {
+			result.tree.Set(p.Key, chain)
+		}
+		return true
+	})
 
 	if keep.First {
 		result.n = result.n + d.n - common
@@ -104,29 +94,10 @@ func Diff[V comparable](was, now *Dict[V], f func(n *Item[V], exists bool) bool)
 			}
 		}
 	}
-	a, b := was.tree.Iter(), now.tree.Iter()
-	// Within each range of hashes that may differ, walk both trees in step. old and more say whether a and b,
-	// respectively, are still in the range.
-	for _, in := range cowtree.Diff(&was.tree.Map, &now.tree.Map) {
-		old := a.Seek(in.From) && a.Key() <= in.To
-		more := b.Seek(in.From) && b.Key() <= in.To
-		for (old || more) && wanted {
-			at := !more || old && a.Key() <= b.Key()   // the lowest remaining hash occurs in the old dict
-			with := !old || more && b.Key() <= a.Key() // it occurs in the new dict
-			switch {
-			case !with:
-				compare(a.Value(), nil)
-			case !at:
-				compare(nil, b.Value())
-			case a.Value() != b.Value():
-				compare(a.Value(), b.Value())
-			}
-			if at {
-				old = a.Next() && a.Key() <= in.To
-			}
-			if with {
-				more = b.Next() && b.Key() <= in.To
-			}
+	cowtree.Diff(&was.tree, &now.tree, func(p cowtree.Pair[uint64, *Item[V]]) bool {
+		if p.A != p.B {
+			compare(p.A, p.B)
 		}
-	}
+		return wanted
+	})
 }

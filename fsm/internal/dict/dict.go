@@ -5,6 +5,7 @@ package dict
 import (
 	"cmp"
 	"iter"
+	"runtime"
 	"unsafe"
 
 	"github.com/dchest/siphash"
@@ -47,22 +48,9 @@ type Dict[V any] struct {
 	tree   cowtree.Map[uint64, *Item[V]]
 }
 
-// Item is a key with its value. Items with the same hash form a chain, which is sorted by key.
-// Items are immutable, and clones share them.
-type Item[V any] struct {
-	Key  string
-	Val  V
-	next *Item[V]
-}
-
 // New returns an empty dict. weight estimates the memory of an item in bytes.
 func New[V any](h Hasher, weight func(*Item[V]) int64) *Dict[V] {
 	return &Dict[V]{Hasher: h, weight: weight}
-}
-
-// NewSmall is like [New], but with small tree nodes, for a dict that is copied often.
-func NewSmall[V any](h Hasher, weight func(*Item[V]) int64) *Dict[V] {
-	return &Dict[V]{Hasher: h, weight: weight, tree: cowtree.NewMap[uint64, *Item[V]]()}
 }
 
 func (d *Dict[V]) Len() int {
@@ -81,7 +69,7 @@ func (d *Dict[V]) Collides() bool { return d.tree.Len() != d.n }
 // Clone returns a copy that shares all tree nodes with d until one of the two is changed.
 func (d *Dict[V]) Clone() *Dict[V] {
 	c := *d
-	c.tree.Map = *d.tree.Copy()
+	c.tree = d.tree.Copy()
 	return &c
 }
 
@@ -106,6 +94,9 @@ func (d *Dict[V]) FinishEdit(keep bool, undone func(n *Item[V], restored bool)) 
 	})
 }
 
+// Trim saves memory in a dict with few keys, and makes it read-only: see [cowtree.Map.Trim].
+func (d *Dict[V]) Trim() { d.tree.Trim() }
+
 // Get returns the item of a key, or nil.
 func (d *Dict[V]) Get(key []byte) *Item[V] {
 	if d == nil {
@@ -118,27 +109,54 @@ func (d *Dict[V]) Get(key []byte) *Item[V] {
 	return n
 }
 
-// find returns the item of a key in a chain, or nil.
-func (n *Item[V]) find(key string) *Item[V] {
-	for n != nil && n.Key != key {
-		n = n.next
-	}
-	return n
-}
-
 func (d *Dict[V]) Has(key []byte) bool { return d.Get(key) != nil }
+
+// Batch is the most hashes that [Dict.Prefetch] takes.
+const Batch = cowtree.Batch
+
+// Prefetch loads the nodes and items of some hashes into the processor's cache. Their cache misses overlap, whereas
+// those of single accesses follow one another. The dict must not be empty.
+func (d *Dict[V]) Prefetch(hashes []uint64) {
+	var items [Batch]*Item[V]
+	d.tree.GetBatch(hashes, items[:])
+	sum := 0
+	for _, n := range items[:len(hashes)] {
+		if n != nil && n.Key != "" {
+			sum += int(n.Key[len(n.Key)-1])
+		}
+	}
+	runtime.KeepAlive(sum)
+}
 
 // Set stores val under key and reports whether the key is new.
 func (d *Dict[V]) Set(key string, val V) bool {
-	h := d.Hasher.SumString(key)
-	n := &Item[V]{Key: key, Val: val}
-	// Collisions are rare, so store the item as if it were alone, which takes one descent of the tree. If that has
-	// displaced other keys with the same hash, store the whole chain instead.
-	prev, _ := d.tree.Set(h, n)
-	old := prev.find(key)
-	if prev != nil && (old == nil || prev.next != nil) {
-		d.tree.Set(h, insert(prev, key, val))
+	chain, _ := d.tree.Slot(d.Hasher.SumString(key))
+	return d.link(chain, &Item[V]{Key: key, Val: val})
+}
+
+// SetCopy is like Set, but stores a copy of key, and of val if that is a string. It also returns the new item.
+func (d *Dict[V]) SetCopy(key string, val V) (n *Item[V], added bool) {
+	chain, _ := d.tree.Slot(d.Hasher.SumString(key))
+	n = copiedItem(key, val)
+	return n, d.link(chain, n)
+}
+
+// Update is like SetCopy with what change returns for the key's value. hash must be that of key. It takes one descent
+// of the tree, where Get and Set take two. change must not use the dict.
+func (d *Dict[V]) Update(hash uint64, key string, change func(old V, found bool) V) {
+	chain, _ := d.tree.Slot(hash)
+	var val V
+	old := (*chain).find(key)
+	if old != nil {
+		val = old.Val
 	}
+	d.link(chain, copiedItem(key, change(val, old != nil)))
+}
+
+// link puts a new item into the chain of its hash, and reports whether its key is new.
+func (d *Dict[V]) link(chain **Item[V], n *Item[V]) bool {
+	old := (*chain).find(n.Key)
+	*chain = insert(*chain, n)
 	d.bytes += d.weight(n)
 	if old == nil {
 		d.n++
@@ -146,37 +164,6 @@ func (d *Dict[V]) Set(key string, val V) bool {
 	}
 	d.bytes -= d.weight(old)
 	return false
-}
-
-// Update stores under key what change returns for its value. It takes one descent of the tree, where Get and Set take
-// two. change must not use the dict.
-func (d *Dict[V]) Update(key []byte, change func(old V, found bool) V) {
-	// The item is filled in after it is stored. No reader can see it, because the nodes on its path belong to d alone.
-	h, n := d.Hasher.Sum(key), new(Item[V])
-	prev, _ := d.tree.Set(h, n)
-	old := prev.find(unsafe.String(unsafe.SliceData(key), len(key)))
-	if old == nil {
-		var none V
-		n.Key, n.Val = string(key), change(none, false)
-		d.n++
-	} else {
-		n.Key, n.Val = old.Key, change(old.Val, true)
-		d.bytes -= d.weight(old)
-	}
-	d.bytes += d.weight(n)
-	if prev != nil && (old == nil || prev.next != nil) { // other keys have the same hash
-		d.tree.Set(h, insert(prev, n.Key, n.Val))
-	}
-}
-
-func insert[V any](n *Item[V], key string, val V) *Item[V] {
-	if n == nil || key < n.Key {
-		return &Item[V]{Key: key, Val: val, next: n}
-	}
-	if n.Key == key {
-		return &Item[V]{Key: key, Val: val, next: n.next}
-	}
-	return &Item[V]{Key: n.Key, Val: n.Val, next: insert(n.next, key, val)}
 }
 
 // Drop removes a key that must exist. It saves the lookup that Delete needs.
@@ -195,7 +182,7 @@ func (d *Dict[V]) Drop(key string) {
 func (d *Dict[V]) Delete(key []byte) bool {
 	h := d.Hasher.Sum(key)
 	head, _ := d.tree.Get(h)
-	old := head.find(string(key))
+	old := head.find(unsafe.String(unsafe.SliceData(key), len(key)))
 	if old == nil {
 		return false
 	}
@@ -209,18 +196,10 @@ func (d *Dict[V]) Delete(key []byte) bool {
 	return true
 }
 
-// remove returns the chain without old, which is one of its items.
-func remove[V any](n, old *Item[V]) *Item[V] {
-	if n == old {
-		return n.next
-	}
-	return &Item[V]{Key: n.Key, Val: n.Val, next: remove(n.next, old)}
-}
-
 // Each calls f for every item in order until f returns false.
 func (d *Dict[V]) Each(f func(key string, val V) bool) {
 	if d != nil {
-		d.tree.Scan(func(_ uint64, n *Item[V]) bool { return visit(n, f) })
+		d.tree.Ascend(0, func(_ uint64, n *Item[V]) bool { return visit(n, f) })
 	}
 }
 
@@ -230,15 +209,6 @@ func (d *Dict[V]) WithHash(hash uint64) iter.Seq2[string, V] {
 		n, _ := d.tree.Get(hash)
 		visit(n, yield)
 	}
-}
-
-func visit[V any](n *Item[V], f func(string, V) bool) bool {
-	for ; n != nil; n = n.next {
-		if !f(n.Key, n.Val) {
-			return false
-		}
-	}
-	return true
 }
 
 // Scan calls f for at least count items, or all that remain, starting at cursor. It returns the next cursor, or
@@ -263,13 +233,21 @@ func (d *Dict[V]) Scan(cursor uint64, count int, f func(key string, val V)) uint
 // At returns an item chosen by the random number r. Every hash is equally likely. The dict must not
 // be empty.
 func (d *Dict[V]) At(r uint64) *Item[V] {
-	_, n, _ := d.tree.GetAt(int(r % uint64(d.tree.Len())))
+	_, n := d.tree.At(int(r % uint64(d.tree.Len())))
 	return n
 }
 
 // Load appends an item from a snapshot. It returns false, and changes nothing, if the item does not sort after
 // all others.
 func (d *Dict[V]) Load(key string, val V) bool { return d.LoadItem(&Item[V]{Key: key, Val: val}) }
+
+// LoadCopy is like Load, but copies short texts as [Dict.SetCopy] does.
+func (d *Dict[V]) LoadCopy(key string, val V) bool {
+	if len(key)+len(textOf(&val)) > maxInlineText {
+		return d.Load(key, val)
+	}
+	return d.LoadItem(copiedItem(key, val))
+}
 
 // LoadItem is like Load, but the item may be shared with another dict.
 func (d *Dict[V]) LoadItem(n *Item[V]) bool {
@@ -280,21 +258,13 @@ func (d *Dict[V]) LoadItem(n *Item[V]) bool {
 		if n.next != nil { // the rest of the chain belongs to the other dict
 			n = &Item[V]{Key: n.Key, Val: n.Val}
 		}
-		d.tree.Load(h, n)
+		d.tree.Set(h, n)
 	case h == last && head.end().Key < n.Key:
-		d.tree.Set(h, insert(head, n.Key, n.Val))
+		d.tree.Set(h, insert(head, &Item[V]{Key: n.Key, Val: n.Val}))
 	default:
 		return false
 	}
 	d.n++
 	d.bytes += d.weight(n)
 	return true
-}
-
-// end returns the last item of a chain.
-func (n *Item[V]) end() *Item[V] {
-	for n.next != nil {
-		n = n.next
-	}
-	return n
 }

@@ -7,15 +7,16 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"unsafe"
 )
 
 func TestCollidingKeysStayApart(t *testing.T) {
 	d := New(Hasher{K0: 1, K1: 2}, func(n *Item[int]) int64 { return int64(len(n.Key) + n.Val) })
 	h := d.Hasher.Sum([]byte("a"))
 	// 48-bit collisions are impractical to find, so build a collision chain by hand.
-	chain := insert(nil, "a", 1)
+	chain := &Item[int]{Key: "a", Val: 1}
 	for i, key := range []string{"c", "b"} {
-		chain = insert(chain, key, i+2)
+		chain = insert(chain, &Item[int]{Key: key, Val: i + 2})
 	}
 	d.tree.Set(h, chain)
 	d.n, d.bytes = 3, 3+1+2+3
@@ -27,7 +28,7 @@ func TestCollidingKeysStayApart(t *testing.T) {
 	}
 	d.Delete([]byte("a"))
 	for range 2 {
-		d.Update([]byte("a"), func(old int, _ bool) int { return old + 5 })
+		d.Update(h, "a", func(old int, _ bool) int { return old + 5 })
 	}
 	if d.bytes != 3+10+2+3 {
 		t.Fatalf("dict size = %d bytes, want 18", d.bytes)
@@ -70,7 +71,7 @@ func TestCombineChainsMergesCollidingKeys(t *testing.T) {
 // Each version is an edit of the one before, and the test keeps a map beside it.
 func TestVersionsAreIndependentAndDiffFindsTheirChanges(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(1, 1))
-	was, model := NewSmall(Hasher{1, 2}, func(*Item[int]) int64 { return 1 }), map[string]int{}
+	was, model := New(Hasher{1, 2}, func(*Item[int]) int64 { return 1 }), map[string]int{}
 	for step := range 100 {
 		now, next := was.Edit(false), maps.Clone(model)
 		for range rnd.IntN(40) {
@@ -81,7 +82,7 @@ func TestVersionsAreIndependentAndDiffFindsTheirChanges(t *testing.T) {
 				now.Delete([]byte(key))
 			case 1:
 				next[key] += 1000
-				now.Update([]byte(key), func(old int, _ bool) int { return old + 1000 })
+				now.Update(now.Hasher.SumString(key), key, func(old int, _ bool) int { return old + 1000 })
 			default:
 				next[key] = step
 				now.Set(key, step)
@@ -101,5 +102,21 @@ func TestVersionsAreIndependentAndDiffFindsTheirChanges(t *testing.T) {
 			t.Fatalf("step %d: Diff has missed a change", step)
 		}
 		was = now
+	}
+}
+
+func TestSetCopyKeepsNoByteOfItsArguments(t *testing.T) {
+	d := New(Hasher{1, 2}, func(*Item[string]) int64 { return 0 })
+	for size := range maxInlineText + 10 {
+		for split := range size + 1 {
+			want := strings.Repeat("k", split) + strings.Repeat("v", size-split)
+			buf := []byte(want)
+			text := unsafe.String(unsafe.SliceData(buf), size)
+			d.SetCopy(text[:split], text[split:])
+			clear(buf)
+			if n := d.Get([]byte(want[:split])); n == nil || n.Val != want[split:] {
+				t.Fatalf("a key of %d bytes and a value of %d were stored as %v", split, size-split, n)
+			}
+		}
 	}
 }

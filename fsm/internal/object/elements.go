@@ -127,25 +127,54 @@ func (e Elements[V]) Has(name []byte) bool {
 	return ok
 }
 
-// Set stores an element and reports whether it is new.
+// Set stores an element and reports whether it is new. It copies name and val, so the caller may reuse their bytes.
 func (e Elements[V]) Set(name string, val V) bool {
+	_, added := e.set(name, val)
+	return added
+}
+
+// set implements Set. It also returns the element's item, or nil if it is in a draft.
+func (e Elements[V]) set(name string, val V) (n *dict.Item[V], added bool) {
 	d := e.data()
 	if !d.large {
 		if added, ok := d.setInDraft(name, val); ok {
-			return added
+			return nil, added
 		}
 		e.unpack()
 	}
-	return d.dict.Set(name, val)
+	return d.dict.SetCopy(name, val)
 }
 
-// Update stores what change returns for an element's value: see [dict.Dict.Update].
-func (e Elements[V]) Update(name []byte, change func(old V, found bool) V) {
+// Update stores a copy of what change returns for an element's value: see [dict.Dict.Update].
+func (e Elements[V]) Update(hash uint64, name []byte, change func(old V, found bool) V) {
 	if e.Large() {
-		e.data().dict.Update(name, change)
+		e.data().dict.Update(hash, unsafeString(name), change)
 		return
 	}
-	e.Set(string(name), change(e.Get(name)))
+	e.Set(unsafeString(name), change(e.Get(name)))
+}
+
+// minPrefetched is the number of elements from which a collection is unlikely to be in the processor's cache.
+const minPrefetched = 1 << 14
+
+// Prefetch speeds up accesses to the elements with these hashes: see [dict.Dict.Prefetch].
+func (e Elements[V]) Prefetch(hashes []uint64) {
+	if len(hashes) > 1 && e.Len() >= minPrefetched {
+		e.data().dict.Prefetch(hashes)
+	}
+}
+
+// PrefetchNames is called before each access to element i of a call, whose names are args[0], args[step] and so on. It
+// prefetches a batch of them at a time.
+func (e Elements[V]) PrefetchNames(args [][]byte, step, i int) {
+	if i%dict.Batch != 0 || (i+1)*step >= len(args) || e.Len() < minPrefetched {
+		return
+	}
+	hashes := make([]uint64, 0, dict.Batch)
+	for at := i * step; at < len(args) && len(hashes) < dict.Batch; at += step {
+		hashes = append(hashes, e.data().dict.Hasher.Sum(args[at]))
+	}
+	e.Prefetch(hashes)
 }
 
 // setInDraft is set for a draft. ok is false, and nothing has changed, if the element needs a B-tree.
@@ -193,7 +222,7 @@ func (e Elements[V]) load(name string, val V) bool {
 		}
 		e.unpack()
 	}
-	return d.dict.Load(name, val)
+	return d.dict.LoadCopy(name, val)
 }
 
 // Delete removes an element and reports whether it existed.
@@ -229,7 +258,7 @@ func (e Elements[V]) tree(h dict.Hasher) *dict.Dict[V] {
 	}
 	d := newElementsDict[V](h)
 	for n := range e.peek().All {
-		d.Load(strings.Clone(n.Name), unpackValue[V](strings.Clone(n.Value)))
+		d.SetCopy(n.Name, unpackValue[V](n.Value))
 	}
 	return d
 }
@@ -262,6 +291,7 @@ func (e Elements[V]) compact(limit int) handle {
 	default:
 		return sealedHandle(e.data().draft.Seal())
 	}
+	e.data().dict.Trim()
 	return e.handle
 }
 
@@ -341,7 +371,7 @@ func Diff[V comparable](was, now Elements[V], f func(n *dict.Item[V], exists boo
 }
 
 // newElementsDict returns an empty dict for the elements of a large collection.
-func newElementsDict[V any](h dict.Hasher) *dict.Dict[V] { return dict.NewSmall(h, itemWeight[V]) }
+func newElementsDict[V any](h dict.Hasher) *dict.Dict[V] { return dict.New(h, itemWeight[V]) }
 
 func itemWeight[V any](n *dict.Item[V]) int64 { return weighElement(n.Key, n.Val) }
 

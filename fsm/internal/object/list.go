@@ -63,7 +63,7 @@ func (l List) FinishEdit(keep bool) { l.data().tree.FinishEdit(keep, nil) }
 // unpack moves a draft into a B-tree.
 func (l List) unpack() {
 	p := l.pack()
-	*l.data() = listData{form: form{large: true}, tree: cowtree.NewMap[int64, string]()}
+	*l.data() = listData{form: form{large: true}}
 	for e := range p.All {
 		l.append(strings.Clone(e.Name))
 	}
@@ -80,6 +80,7 @@ func (l List) compact(limit int) handle {
 	default:
 		return sealedHandle(l.data().draft.Seal())
 	}
+	l.data().tree.Trim()
 	return l.handle
 }
 
@@ -97,7 +98,7 @@ func (l List) Push(at End, element string) {
 		l.unpack()
 	}
 	if at == Right {
-		d.tree.Load(d.head+int64(d.tree.Len()), element)
+		d.tree.Set(d.head+int64(d.tree.Len()), element)
 	} else {
 		d.head--
 		d.tree.Set(d.head, element)
@@ -135,10 +136,10 @@ func (l List) Pop(at End) (element string) {
 		return element
 	}
 	if at == Left {
-		_, element, _ = d.tree.PopMin()
+		element, _ = d.tree.Delete(d.head)
 		d.head++
 	} else {
-		_, element, _ = d.tree.PopMax()
+		element, _ = d.tree.Delete(d.head + int64(d.tree.Len()) - 1)
 	}
 	d.bytes -= elementWeight(element)
 	return element
@@ -203,16 +204,9 @@ func Overlap(was, now List) (inWas, inNow, n int) {
 func DiffLists(was, now List, f func(i int, element string) bool) {
 	before, after := was.data(), now.data()
 	from := max(before.head, after.head)
-	a, b := before.tree.Iter(), after.tree.Iter()
-	for _, in := range cowtree.Diff(&before.tree.Map, &after.tree.Map) {
-		at := max(in.From, from)
-		for more := a.Seek(at) && b.Seek(at); more && at <= in.To; at++ {
-			if a.Value() != b.Value() && !f(int(at-from), b.Value()) {
-				return
-			}
-			more = a.Next() && b.Next()
-		}
-	}
+	cowtree.Diff(&before.tree, &after.tree, func(p cowtree.Pair[int64, string]) bool {
+		return !p.InA || !p.InB || p.A == p.B || f(int(p.Key-from), p.B)
+	})
 }
 
 // End selects the left or right end of a list.

@@ -2,7 +2,6 @@ package object
 
 import (
 	"slices"
-	"strings"
 
 	"phonond/fsm/internal/dict"
 	"phonond/fsm/internal/heapsize"
@@ -18,7 +17,7 @@ func (s Set) Edit(h dict.Hasher, take bool) Set { return Set{s.Elements.edit(h, 
 
 func (s Set) Bytes() int64 { return heapsize.Set + s.weight() }
 
-// Add stores a member in a writable set, and reports whether it is new.
+// Add stores a copy of a member in a writable set, and reports whether it is new.
 func (s Set) Add(member string) bool { return s.Set(member, struct{}{}) }
 
 // Each calls f for every member in order until f returns false.
@@ -37,7 +36,7 @@ func Union(sets []Set, h dict.Hasher) Set {
 		case s.Len() == 0:
 		case result.muchLarger(s):
 			for member := range s.Each {
-				result.Add(strings.Clone(member)) // member may point into a pack, and would keep all of it in memory
+				result.Add(member)
 			}
 		default:
 			result = result.combine(s, dict.Parts{First: true, Both: true, Second: true}, h)

@@ -161,7 +161,7 @@ func (z ZSet) compact(limit int) handle {
 
 func (z ZSet) Score(name []byte) (float64, bool) { return z.Scores.Get(name) }
 
-// Set stores a member with its score.
+// Set stores a copy of a member with its score.
 func (z ZSet) Set(name string, score float64) {
 	old, found := z.Score([]byte(name))
 	z.Replace(name, old, found, score)
@@ -173,7 +173,7 @@ func (z ZSet) Replace(name string, old float64, found bool, score float64) {
 		score = 0 // normalize -0, which equals 0 but is printed differently
 	}
 	d := z.data()
-	z.Scores.Set(name, score)
+	n, _ := z.Scores.set(name, score)
 	switch {
 	case !d.large:
 		z.rerank(name, old, found, score, true)
@@ -183,7 +183,7 @@ func (z ZSet) Replace(name string, old float64, found bool, score float64) {
 		if found {
 			d.order.Delete(Member{Score: old, Name: name})
 		}
-		d.order.Set(Member{Score: score, Name: name})
+		d.order.Set(Member{Score: score, Name: n.Key})
 	}
 }
 
@@ -195,7 +195,7 @@ func (z ZSet) Delete(name []byte) bool {
 	}
 	z.Scores.Delete(name)
 	if d := z.data(); d.large {
-		d.order.Delete(Member{Score: old, Name: string(name)})
+		d.order.Delete(Member{Score: old, Name: unsafeString(name)})
 	} else {
 		z.rerank(unsafeString(name), old, true, 0, false)
 	}
