@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -30,6 +31,7 @@ func (a *app) mirror() *cobra.Command {
 	resync.RunE = a.untimed(func(ctx context.Context, words []string) error {
 		if !*yes {
 			caveat := "A resync deletes or replaces the mirrored keys in the Redis that differ from the cluster's."
+			caveat += refusals(ctx, a, strings.Join(words, ""))
 			if err := a.caution(caveat, "Type yes to resync: "); err != nil {
 				return err
 			}
@@ -42,6 +44,24 @@ func (a *app) mirror() *cobra.Command {
 		&cobra.Command{Use: "verify [REGION]", Args: argCount(0, 1), RunE: a.untimed(region(mirrorVerify))},
 	)
 	return c
+}
+
+// refusals lists the mirrors that refuse their Redis, whose keys a resync would give up. It is empty if the status is
+// not available, which the resync itself then reports.
+func refusals(ctx context.Context, a *app, region string) (text string) {
+	var list []client.MirrorStatus
+	_ = a.withTimeout(ctx, func(ctx context.Context) (err error) {
+		list, err = a.client.Admin().Mirror(ctx, region)
+		return err
+	})
+	listed := map[string]bool{}
+	for _, s := range list {
+		if s.State == "refused" && !listed[s.Region] {
+			listed[s.Region] = true
+			text += fmt.Sprintf("\nIt also applies to the mirror of region %s, which is refused%s", s.Region, reason(s))
+		}
+	}
+	return text
 }
 
 func mirrorStatus(ctx context.Context, a *app, region string) error {
@@ -254,17 +274,20 @@ func comparisonError(list []client.MirrorComparison) error {
 	if len(list) == 0 {
 		return errors.New("nothing was compared")
 	}
-	var differ uint64
+	differ := map[string]uint64{} // by region
 	var found []error
 	for _, c := range list {
-		differ += c.Missing + c.Extra + c.Different + c.TTL
+		differ[c.Region] += c.Missing + c.Extra + c.Different + c.TTL
 		if c.Error != "" {
 			found = append(found, fmt.Errorf("%s, group %s: comparison incomplete: %s",
 				c.Region, c.Group, sanitize(c.Error)))
 		}
 	}
-	if differ > 0 {
-		found = append(found, fmt.Errorf("%w: %d keys; \"phononctl mirror resync\" resends them", errDiffers, differ))
+	for _, region := range slices.Sorted(maps.Keys(differ)) {
+		if differ[region] > 0 {
+			found = append(found, fmt.Errorf("%w: %d keys; \"phononctl mirror resync %s\" resends them",
+				errDiffers, differ[region], region))
+		}
 	}
 	return errors.Join(found...)
 }

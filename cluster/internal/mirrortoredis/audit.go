@@ -52,9 +52,7 @@ func (c *copier) checkTarget(ctx context.Context) error {
 	if c.conn.cursor != written {
 		return errCursorChanged
 	}
-	if err := c.followServer(ctx); err != nil {
-		return err
-	}
+	c.followServer()
 	c.audit.due = time.Now().Add(heartbeatInterval)
 
 	if len(c.progress.sweeps) > 0 || c.audit.evicting() || c.mirror.cfg.Layout.Moving() {
@@ -65,13 +63,11 @@ func (c *copier) checkTarget(ctx context.Context) error {
 }
 
 // followServer reacts to the changes of the server's counters.
-func (c *copier) followServer(ctx context.Context) error {
+func (c *copier) followServer() {
 	a, now, last := &c.audit, c.conn.server, c.progress.server
 	switch {
 	case now.swappedSince(last):
-		if err := c.claim(ctx); err != nil {
-			return err
-		}
+		c.progress.swapped = true
 		c.startResync()
 	case now.onlyEvictedSince(last):
 		a.evictedAt = time.Now()
@@ -85,7 +81,6 @@ func (c *copier) followServer(ctx context.Context) error {
 		c.findMissing()
 	}
 	c.progress.server = now
-	return nil
 }
 
 // findMissing adds a sweep of every database for the keys that the target lacks.

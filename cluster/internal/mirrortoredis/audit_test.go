@@ -185,3 +185,32 @@ func TestTargetAheadOfClusterIsResynced(t *testing.T) {
 		n.expectComplete()
 	})
 }
+
+func TestStandbyReportsThatTargetRejectsWriter(t *testing.T) {
+	t.Parallel()
+	for state, fault := range map[State][]any{
+		Full:    {"CONFIG", "SET", "maxmemory", "1"},
+		Refused: {"ACL", "SETUSER", "default", "-set"},
+	} {
+		t.Run(string(state), func(t *testing.T) {
+			t.Parallel()
+			n := newMirrored(t)
+			standby := startMirrored(n.c, "b", n.redis, Target{})
+			await(t, "the standby", func() bool { return standby.Status()[0].State == OK })
+			n.redis.do(0, fault...)
+			write(n.replica, "SET", "k.0", "2")
+			await(t, "the writer's state", func() bool { return standby.Status()[0].State == state })
+		})
+	}
+}
+
+func TestMirrorIsNotOKBeforeItsFirstContact(t *testing.T) {
+	t.Parallel()
+	s := newSharedRedis(t)
+	if err := s.Signal(syscall.SIGSTOP); err != nil {
+		t.Fatal(err)
+	}
+	if status := startMirrored(filledCluster(t), "a", s, Target{}).Status()[0]; status.State == OK {
+		t.Errorf("status = %+v, want another state", status)
+	}
+}

@@ -1,6 +1,7 @@
 package mirrortoredis
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +11,15 @@ import (
 // The mirror replaces and deletes every key in its [scope], so it has to own that scope before it writes. The cursors
 // are the proof: they lie in the same server as the keys, reach its replicas and dumps with them, and name the scope.
 // Whatever no cursor covers is new, and must be empty unless an operator has confirmed (ADR 58).
+
+// proof is the last reading of a server in which a cursor has proven ownership.
+type proof struct {
+	server
+	history
+}
+
+// voided is the selection of a cursor that has given up its scope: see [copier.checkSwapped].
+const voided = "void"
 
 // claim returns an error unless this cluster owns its scope in the connected server, or may take it. The next
 // transaction then records the scope in the cursor.
@@ -49,11 +59,8 @@ func (c *copier) checkClaim(ctx context.Context) error {
 }
 
 // proves reports whether a cursor shows that this cluster owns its whole scope.
-func (c *copier) proves(at cursor) bool { return c.isValid(at) && c.hasOurScope(at) }
-
-// isValid reports whether a cursor belongs to this cluster, and to the databases that are in place.
-func (c *copier) isValid(at cursor) bool {
-	return at.cluster == c.mirror.cfg.Cluster && !c.conn.server.swappedSince(parseServer(at.server))
+func (c *copier) proves(at cursor) bool {
+	return at.cluster == c.mirror.cfg.Cluster && c.hasOurScope(at)
 }
 
 // hasOurScope reports whether a cursor was written with this node's settings. Releases up to 0.5.0 record no scope, but
@@ -70,20 +77,21 @@ func (c *copier) hasOurScope(at cursor) bool {
 
 // ownedScopes returns what this cluster owns in the connected server, or all = true if that is its whole scope.
 func (c *copier) ownedScopes(ctx context.Context) (owned []scope, all bool, err error) {
+	if c.conn.cursor.selection == voided {
+		return nil, false, nil
+	}
 	cursors, err := c.readCursors(ctx, c.conn)
 	for _, at := range cursors {
 		if c.proves(at) {
 			return nil, true, nil
 		}
-		if c.isValid(at) {
-			owned = append(owned, parseScope(at.scope))
-		}
+		owned = append(owned, parseScope(at.scope))
 	}
 
 	// The cursors may be gone from a server in which this node has seen them. The scope is still ours if the server has
 	// not been flushed since. A single FLUSHDB has hit the cursors' database, and left the others alone.
 	then, now := c.mirror.proven.load(), c.conn.server
-	if now.sameRun(then) && now.flushAll == then.flushAll && now.swapDB == then.swapDB {
+	if now.sameRun(then.server) && c.conn.history.continues(then.history) && now.flushAll == then.flushAll && now.swapDB == then.swapDB {
 		switch now.flushDB {
 		case then.flushDB:
 			return nil, true, err
@@ -112,7 +120,7 @@ func (c *copier) observe(ctx context.Context) error {
 // must have been read after the counters, or a flush in between would count as harmless.
 func (c *copier) rememberProof() {
 	if c.proves(c.conn.cursor) {
-		c.mirror.proven.store(c.conn.server)
+		c.mirror.proven.store(proof{server: c.conn.server, history: c.conn.history})
 		c.confirmed.store("") // it has served its purpose, and must not apply to whatever the server holds one day
 	}
 }
@@ -122,7 +130,7 @@ func (c *copier) rememberProof() {
 func (c *copier) checkKeys(ctx context.Context, owned []scope, others neighbors) error {
 	for _, db := range parseScope(c.conn.scope).Databases {
 		isForeign := func(key string) bool {
-			return !others.own(key) && !slices.ContainsFunc(owned, func(s scope) bool { return s.covers(db, key) })
+			return !others.own(db, key) && !slices.ContainsFunc(owned, func(s scope) bool { return s.covers(db, key) })
 		}
 		// A SCAN both starts and ends with the cursor "0", so "" stands for a scan that has not started.
 		for from := ""; from != "0"; {
@@ -144,8 +152,32 @@ func (c *copier) refuseKey(ctx context.Context, db int, key string) error {
 	if _, all, err := c.ownedScopes(ctx); all || err != nil {
 		return err
 	}
-	return fmt.Errorf("%w: database %d of %s has keys that this mirror has not written, such as %.200q: "+
+	target := &c.mirror.cfg.Target
+	return fmt.Errorf("%w: database %d of %s has keys that this mirror cannot show to be its own, such as %.200q: "+
 		"check the mirror's addresses, databases and patterns, give it its own prefix, "+
-		"or run \"phononctl mirror resync\", which deletes or replaces them",
-		errRefused, db, c.conn.addr, c.mirror.cfg.Target.Prefix+key)
+		"or run %q, which deletes or replaces them",
+		errRefused, db, c.conn.addr, target.Prefix+key, target.resyncCommand())
+}
+
+// checkSwapped is called before a sweep deletes keys. After a SWAPDB in the target, they may belong to a database that
+// is not ours, unless they are gone already. The cursor then gives up its scope, so that the next claim is refused.
+func (c *copier) checkSwapped(ctx context.Context, db int, keys []string) error {
+	if err := c.conn.readServer(ctx); err != nil {
+		return err
+	}
+	if !c.progress.swapped && !c.conn.server.swappedSince(c.progress.server) {
+		return nil
+	}
+	missing, err := c.conn.missing(ctx, db, c.mirror.cfg.Target.Prefix, keys)
+	if err != nil || !slices.Contains(missing, false) {
+		return err
+	}
+
+	c.log.Warn("the mirror's target has swapped databases, and holds keys that the cluster lacks",
+		"target", c.conn.addr, "database", db)
+	next := c.conn.cursor
+	next.heartbeat++
+	next.selection, next.scope = voided, scope{}.String()
+	next.server, next.swapped = c.conn.server.String(), ""
+	return cmp.Or(c.conn.commitCursor(ctx, next), errCursorChanged)
 }

@@ -4,6 +4,8 @@ import (
 	"net"
 	"strings"
 	"testing"
+
+	"phonond/scripts/harness/proctest"
 )
 
 func TestFailoverToUnrelatedMasterNeedsConfirmation(t *testing.T) {
@@ -20,18 +22,21 @@ func TestFailoverToUnrelatedMasterNeedsConfirmation(t *testing.T) {
 
 func TestConfirmationDoesNotOutliveServerAtSameAddress(t *testing.T) {
 	t.Parallel()
-	s := newSharedRedis(t)
+	// Without INFO, the two servers look the same.
+	flags := strings.Fields("--user mirror on >p ~* +@all -info")
+	s := &sharedRedis{Redis: proctest.RedisFor(t, flags...), t: t}
+	s.addBystanders()
 	s.addForeign(0, "cart.1")
 	s.do(0, "SAVE")
 	s.do(0, "DEL", "cart.1")
 	delete(s.foreign, dbKey{key: "cart.1"})
-	n := startMirrored(filledCluster(t), "a", s, Target{})
+	n := startMirrored(filledCluster(t), "a", s, Target{Username: "mirror", Password: "p"})
 	n.expectComplete()
 
 	_ = s.Kill()
 	n.expectState(Unreachable, "")
 	n.Resync()
-	if err := s.Start(t.Context()); err != nil {
+	if err := s.Start(t.Context(), flags...); err != nil {
 		t.Fatal(err)
 	}
 	s.foreign[dbKey{key: "cart.1"}] = true
@@ -156,7 +161,7 @@ func TestTargetOfRelease050NeedsConfirmationForOtherSettings(t *testing.T) {
 	n.Close()
 	n.downgradeCursor()
 	n = n.restartWith(Target{})
-	n.expectState(Refused, "has not written")
+	n.expectState(Refused, "to be its own")
 	s.copies()
 }
 
@@ -184,12 +189,39 @@ func TestDatabaseSwappedIntoScopeNeedsConfirmation(t *testing.T) {
 	s.do(5, "MSET", "queue", "foreign", "cart.1", "foreign")
 	s.do(0, "EVAL", "redis.call('SWAPDB', 1, 5); redis.call('SELECT', 5); redis.call('FLUSHDB')", 0)
 	s.foreign[dbKey{db: 1, key: "cart.1"}] = true
-	n.expectState(Refused, "has not written")
+	n.expectState(Refused, "to be its own")
+	s.do(0, "SAVE")
+	s.restart()
 	n = n.restartWith(target)
-	n.expectState(Refused, "has not written")
+	n.expectState(Refused, "to be its own")
 	s.copies()
 
 	n.Resync()
 	delete(s.foreign, dbKey{db: 1, key: "cart.1"})
 	n.expectComplete()
+}
+
+func TestSwapOfOtherDatabasesNeedsNoConfirmation(t *testing.T) {
+	t.Parallel()
+	n := startMirrored(filledCluster(t), "a", newSharedRedis(t), Target{Databases: map[int]int{0: 0, 1: 1}})
+	n.expectComplete()
+	before := n.Status()[0].Resyncs
+	n.redis.do(0, "SWAPDB", 8, 9)
+	n.awaitResyncs(before)
+	n.expectComplete()
+}
+
+func TestServerThatHasReplicatedAnotherNeedsConfirmation(t *testing.T) {
+	t.Parallel()
+	n, other := newMirrored(t), newSharedRedis(t)
+	other.addForeign(1, "cart.1")
+	other.do(0, "CONFIG", "SET", "repl-diskless-sync-delay", "0")
+	host, port, _ := net.SplitHostPort(other.Addr)
+	n.redis.do(0, "REPLICAOF", host, port)
+	await(t, "the replication", func() bool {
+		return strings.Contains(n.redis.do(0, "INFO", "replication").(string), "master_link_status:up")
+	})
+	n.redis.do(0, "REPLICAOF", "NO", "ONE")
+	n.redis.foreign = other.foreign
+	n.expectRefusalOf(1, "cart.1")
 }

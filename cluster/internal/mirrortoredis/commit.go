@@ -130,8 +130,9 @@ func (c *copier) nextCursor() cursor {
 		scope:      c.conn.scope,
 		server:     c.progress.server.String(),
 	}
-	if state := c.writerState(); state != OK {
-		next.state = next.writer + " " + string(state)
+	next.setWriterState(cmp.Or(c.failure, c.writerState()))
+	if c.progress.swapped {
+		next.swapped = "1"
 	}
 	// The writers of the other groups watch the field changed, and resync after a recovery or migration of this group:
 	// see ownership.go. A cursor of release 0.2.1 or older has no generation, which counts as the first.

@@ -54,6 +54,7 @@ type connection struct {
 	selection  string      // checksum of the settings that choose which keys to copy: see [Target.selection]
 	scope      string      // the [scope] that the settings ask for in this server
 	server     server      // as last read
+	history    history     // as last read
 	opened     time.Time   // when the dial began
 	stop       func() bool // keeps the end of the dial's context from closing the connection
 }
@@ -114,6 +115,15 @@ func (conn *connection) commit(ctx context.Context, commands [][]any, next curso
 		p.Do(ctx, "PERSIST", conn.key)
 	}
 	return conn.exec(ctx, p, next)
+}
+
+// commitCursor updates only the cursor, even in a target that is out of memory.
+func (conn *connection) commitCursor(ctx context.Context, next cursor) error {
+	err := conn.commit(ctx, nil, next, 0)
+	if errors.Is(err, errFull) {
+		err = conn.deleteByScript(ctx, conn.cursorDB, nil, next)
+	}
+	return err
 }
 
 // deleteByScript deletes keys from one database and updates the cursor. It replaces commit when the target is

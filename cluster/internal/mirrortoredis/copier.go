@@ -55,6 +55,7 @@ type copier struct {
 	outage          outage
 	succession      succession
 	audit           audit
+	failure         State // [Full] or [Refused] from such an error until a step succeeds, otherwise ""
 	searched        cachedSearch
 	refusedAt       *cursor // the cursor as it was when the last claim failed; nil if it succeeded
 	diverged        bool    // the target holds changes that the group has lost: see [hasDiverged]
@@ -78,7 +79,7 @@ func newCopier(m *mirror, s Source, changes *changefeed.Feed) *copier {
 		byteLimit:       startByteLimit,
 		takeoverTimeout: takeoverTimeout,
 		audit:           audit{evictionPause: minEvictionPause},
-		published:       guarded[storedStatus]{value: storedStatus{role: Standby, state: OK}},
+		published:       guarded[storedStatus]{value: storedStatus{role: Standby, state: Resync}},
 	}
 }
 
@@ -129,6 +130,9 @@ func (c *copier) serve(ctx context.Context) error {
 			err = c.copy(ctx)
 		} else {
 			err = c.standBy(ctx)
+		}
+		if errors.Is(err, errRefused) {
+			c.announceRefusal(ctx)
 		}
 		if err != nil && !errors.Is(err, errCursorChanged) {
 			return err

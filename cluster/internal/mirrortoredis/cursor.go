@@ -36,9 +36,10 @@ type cursor struct {
 
 	// Releases up to 0.5.0 neither write nor clear the fields below.
 
-	scope  string // the [scope] that the cluster owns: see claim.go
-	server string // the [server] as the writer last read it: see audit.go
-	state  string // "" if the copy is complete, otherwise the writer's node id, a space and its [State]
+	scope   string // the [scope] that the cluster owns: see claim.go
+	server  string // the [server] as the writer last read it: see audit.go
+	state   string // "" if the copy is complete, otherwise the writer's node id, a space and its [State]
+	swapped string // "1" if [progress.swapped]
 }
 
 // firstGeneration is the value of cursor.generation for a group that never had a disaster recovery.
@@ -53,7 +54,7 @@ var cursorFields = []string{
 	"cluster", "epoch", "version", "index", "seen", "offset", "writer", "beat", "choice",
 	"life", "ownership", "changed", "basis",
 	"origin", "time",
-	"scope", "server", "state",
+	"scope", "server", "state", "swapped",
 }
 
 // errCursor is returned for a hash that is not a valid cursor.
@@ -82,6 +83,14 @@ func (c cursor) writerState() State {
 	return OK
 }
 
+// setWriterState records the state of the copy. The writer must be set.
+func (c *cursor) setWriterState(state State) {
+	c.state = ""
+	if state != OK {
+		c.state = c.writer + " " + string(state)
+	}
+}
+
 // compare orders a group's cursors in two servers, like [cmp.Compare]. It returns 1 if c's server was written to more
 // recently.
 func (c cursor) compare(o cursor) int {
@@ -99,7 +108,7 @@ func (c cursor) values() []any {
 		c.cluster, c.epoch, c.version, c.index, c.seen, c.offset, c.writer, c.heartbeat, c.selection,
 		c.generation, c.ownership, c.changed, c.basis,
 		c.origin, c.time,
-		c.scope, c.server, c.state,
+		c.scope, c.server, c.state, c.swapped,
 	}
 }
 
@@ -156,6 +165,7 @@ func parseCursor(reply any) (c cursor, err error) {
 	c.scope = text[15]
 	c.server = text[16]
 	c.state = text[17]
+	c.swapped = text[18]
 
 	for i, p := range map[int]*uint64{1: &c.epoch, 2: &c.version, 3: &c.index, 4: &c.seen, 7: &c.heartbeat} {
 		*p, err = strconv.ParseUint(text[i], 10, 64)

@@ -65,7 +65,9 @@
 //     "include" and "exclude"
 //   - server: the target's run id, its calls of FLUSHALL, FLUSHDB and SWAPDB, and its evictions, separated by spaces, as
 //     the writer last read them; a change triggers a sweep for missing keys
-//   - state: empty if the copy is complete; otherwise the writer's id, a space, and "resync" or "incomplete"
+//   - state: empty if the copy is complete; otherwise the writer's id, a space, and its state
+//   - swapped: "1" from a SWAPDB in the target until the end of the next resync, which deletes nothing; if it finds a
+//     key to delete, it sets "choice" to "void" and empties "scope"
 //
 // Releases up to 0.2.1 ignore the fields from "choice" on, 0.3.0 those from "origin" on, and 0.4.0 and 0.5.0 those from
 // "scope" on.

@@ -90,11 +90,8 @@ func (c *copier) deleteCollected(ctx context.Context, s *sweep, to int) error {
 		return err
 	}
 	if len(keys) > 0 {
-		if err := c.conn.readServer(ctx); err != nil {
+		if err := c.checkSwapped(ctx, to, keys); err != nil {
 			return err
-		}
-		if c.conn.server.swappedSince(c.progress.server) {
-			return errCursorChanged // the keys may be from a database that is not ours
 		}
 		d := newBatch()
 		for _, key := range keys {
@@ -113,10 +110,11 @@ func (c *copier) deleteCollected(ctx context.Context, s *sweep, to int) error {
 
 // selectExtra returns those of the target's keys that this group must delete.
 func (c *copier) selectExtra(s *sweep, keys []string) (extra []string, err error) {
+	to, _ := c.database(s.db)
 	for page := range slices.Chunk(keys, pageSize) {
 		err := c.viewComplete(func(m fsm.State) {
 			for _, key := range page {
-				if !s.extras.neighbors.own(key) && c.isExtra(m, s.db, key) {
+				if !s.extras.neighbors.own(to, key) && c.isExtra(m, s.db, key) {
 					extra = append(extra, key)
 				}
 			}

@@ -24,6 +24,7 @@ import (
 
 // Target specifies the Redis to write to and the keys to copy.
 type Target struct {
+	Region             string   // the region whose mirror this is
 	Addresses          []string // host:port; only an address that responds as a master is used
 	Username, Password string
 	TLS                *tls.Config // TLS settings for the target; nil for plaintext
@@ -64,6 +65,11 @@ func (t *Target) checksum(missingDBs []int, suffix string) string {
 	h := fnv.New64a()
 	fmt.Fprintf(h, "%q %q %v %v%s", t.Include, t.Exclude, t.Databases, missingDBs, suffix) // fmt sorts maps by key
 	return strconv.FormatUint(h.Sum64(), 36)
+}
+
+// resyncCommand returns the command that confirms a resync of this target, and of no other region's.
+func (t *Target) resyncCommand() string {
+	return strings.TrimSpace("phononctl mirror resync " + t.Region)
 }
 
 // cursorDB returns the target database that holds the mirror's progress hashes (cursors).
@@ -161,7 +167,7 @@ type mirror struct {
 	tasks       sync.WaitGroup
 	mu          sync.Mutex
 	copiers     []*copier       // one copier per group, sorted by group name
-	proven      guarded[server] // the last server in which a cursor has proven ownership: see claim.go
+	proven      guarded[proof]  // see claim.go
 	survey      guarded[survey] // the last choice of a master
 	credentials atomic.Pointer[credentials]
 

@@ -2,6 +2,7 @@ package mirrortoredis
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -14,12 +15,25 @@ import (
 // first key. A key belongs to the mirror with the longest prefix, so a mirror leaves the keys of such a neighbor alone.
 // Another cluster with the same prefix and an overlapping scope is a rival: no rule could tell its keys from ours.
 
-// neighbors lists what follows this mirror's prefix in the longer prefixes of other mirrors.
-type neighbors []string
+// neighbor is another mirror whose prefix starts with this mirror's.
+type neighbor struct {
+	rest  string // what follows this mirror's prefix
+	scope scope
+}
 
-// own reports whether a key, given without this mirror's prefix, belongs to a neighbor.
-func (n neighbors) own(key string) bool {
-	return slices.ContainsFunc(n, func(rest string) bool { return strings.HasPrefix(key, rest) })
+// anyScope returns what a neighbor may own of a mirror's databases, if its cursor in database db does not tell.
+func anyScope(db int, databases []int) scope {
+	return scope{Databases: slices.DeleteFunc(databases, func(n int) bool { return n < db }), Include: []string{"*"}}
+}
+
+type neighbors []neighbor
+
+// own reports whether a key of the target, given without this mirror's prefix, belongs to a neighbor.
+func (list neighbors) own(db int, key string) bool {
+	return slices.ContainsFunc(list, func(n neighbor) bool {
+		key, ok := strings.CutPrefix(key, n.rest)
+		return ok && (n.scope.covers(db, key) || strings.HasPrefix(key, cursorKey))
+	})
 }
 
 // cursorSearch scans the target for the cursors under a prefix. A mirror keeps its cursors in the lowest of its
@@ -97,15 +111,22 @@ func (c *copier) findNeighbors(ctx context.Context) (neighbors, error) {
 // readNeighbors reads the cursors that a search has found. It returns an error if one belongs to a rival.
 func (c *copier) readNeighbors(ctx context.Context, conn *connection, found []dbKey) (list neighbors, err error) {
 	for _, k := range found {
+		rest, _, _ := strings.Cut(strings.TrimPrefix(k.key, c.mirror.cfg.Target.Prefix), cursorKey)
+		unknown := neighbor{rest: rest, scope: anyScope(k.db, parseScope(conn.scope).Databases)}
 		cursors, err := conn.cursors(ctx, k.db, []string{k.key})
+		if errors.Is(err, errRefused) && rest != "" { // the mirror's user may not read it
+			list = append(list, unknown)
+			continue
+		}
 		if err != nil {
 			return nil, err
 		}
-		rest, _, _ := strings.Cut(strings.TrimPrefix(k.key, c.mirror.cfg.Target.Prefix), cursorKey)
 		switch at := cursors[0]; {
 		case !at.exists():
+		case rest != "" && at.scope == "":
+			list = append(list, unknown)
 		case rest != "":
-			list = append(list, rest)
+			list = append(list, neighbor{rest: rest, scope: parseScope(at.scope)})
 		case c.isRival(conn, at):
 			return nil, errForeign(k, at)
 		}
@@ -115,9 +136,11 @@ func (c *copier) readNeighbors(ctx context.Context, conn *connection, found []db
 
 // isRival reports whether a cursor with this mirror's prefix shows that another cluster may copy the same keys.
 func (c *copier) isRival(conn *connection, at cursor) bool {
-	switch {
+	switch restored := c.mirror.cfg.Layout.Restored(); {
 	case at.cluster == c.mirror.cfg.Cluster:
 		return false
+	case c.mirror.isPredecessor(at, restored) && at.writtenAt() <= restored.TimeMs:
+		return false // left behind in another database, by earlier settings
 	case at.scope == "":
 		return at.selection == conn.selection // all that releases up to 0.5.0 record
 	}

@@ -122,3 +122,32 @@ func TestResyncDeletesMoreKeysThanItCollectsAtOnce(t *testing.T) {
 	n.awaitResyncs(before)
 	n.expectComplete()
 }
+
+func TestNeighborExcusesOnlyKeysOfItsScope(t *testing.T) {
+	t.Parallel()
+	s := newSharedRedis(t)
+	s.addForeign(0, "cache:page.1")
+	startOtherCluster(s, "east", Target{Prefix: "cache:", Databases: map[int]int{1: 1}}).awaitResyncs(0)
+	startMirrored(filledCluster(t), "a", s, Target{}).expectState(Refused, "cache:page.1")
+	s.copies()
+}
+
+func TestMirrorNeedNotReadItsNeighborsCursor(t *testing.T) {
+	t.Parallel()
+	s := newSharedRedis(t)
+	s.do(0, "ACL", "SETUSER", "mirror", "on", ">p", "~k.*", "~"+cursorKey+"*", "+@all")
+	startOtherCluster(s, "east", Target{Prefix: "c2:"}).awaitResyncs(0)
+	startMirrored(filledCluster(t), "a", s, Target{Username: "mirror", Password: "p"}).awaitResyncs(0)
+}
+
+func TestCursorThatPredecessorLeftInAnotherDatabaseIsNoRival(t *testing.T) {
+	t.Parallel()
+	n := newMirrored(t)
+	n.Close()
+	n.redis.do(0, "COPY", n.cursorKey("east"), n.cursorKey("east"), "DB", 1)
+	s := startSuccessor(t, n.redis.Addr, "c2", "east")
+	s.follow(0)
+	s.completeRestore(fromC1)
+	restored := &mirrored{mirror: s.mirror, replica: s.replica, t: t, redis: n.redis}
+	restored.expectComplete()
+}

@@ -34,6 +34,17 @@ func parseServer(text string) (s server) {
 	return s
 }
 
+// history tells whether a server's data has been replaced between two readings of one run.
+type history struct {
+	replicationID string // changes when the server becomes a replica or a master
+	commands      uint64 // falls when CONFIG RESETSTAT clears the counters
+}
+
+// continues reports whether h follows an earlier reading without such a break.
+func (h history) continues(earlier history) bool {
+	return h.replicationID == earlier.replicationID && h.commands >= earlier.commands
+}
+
 // sameRun reports whether s and o are known to describe one run of one process.
 func (s server) sameRun(o server) bool { return s.runID != "" && s.runID == o.runID }
 
@@ -49,18 +60,21 @@ func (s server) onlyEvictedSince(earlier server) bool {
 	return evicted && s == earlier
 }
 
-// readServer updates the counters of conn.server.
+// readServer updates the counters of conn.server, and conn.history.
 func (conn *connection) readServer(ctx context.Context) error {
 	if conn.server.runID == "" {
 		return nil
 	}
 	p := conn.redis.Pipeline()
-	stats, calls := p.Info(ctx, "stats"), p.Info(ctx, "commandstats")
+	stats, calls, replication := p.Info(ctx, "stats"), p.Info(ctx, "commandstats"), p.Info(ctx, "replication")
 	// A server that lacks a section counts nothing.
 	if _, err := p.Exec(ctx); err != nil && !externalredis.IsReply(err) {
 		return err
 	}
-	conn.server.evictions, _ = strconv.ParseUint(externalredis.Info(stats.Val())["evicted_keys"], 10, 64)
+	counts := externalredis.Info(stats.Val())
+	conn.history.replicationID = externalredis.Info(replication.Val())["master_replid"]
+	conn.history.commands, _ = strconv.ParseUint(counts["total_commands_processed"], 10, 64)
+	conn.server.evictions, _ = strconv.ParseUint(counts["evicted_keys"], 10, 64)
 	conn.server.flushAll = callsOf(calls.Val(), "flushall")
 	conn.server.flushDB = callsOf(calls.Val(), "flushdb")
 	conn.server.swapDB = callsOf(calls.Val(), "swapdb")

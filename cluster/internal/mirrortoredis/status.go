@@ -179,7 +179,7 @@ func (c *copier) status() Status {
 	if working && n.diverged {
 		s.State = Refused
 		s.Error = fmt.Sprintf("%s has newer values than the cluster, whose data may have been rolled back: "+
-			"save those that you need, and then run \"phononctl mirror resync\", which replaces them", n.target)
+			"save those that you need, and then run %q, which replaces them", n.target, c.mirror.cfg.Target.resyncCommand())
 		s.ErrorMs = 0
 	}
 	return s
@@ -259,6 +259,13 @@ func (c *copier) noteError(err error) {
 	case !externalredis.IsReply(err):
 		state = Unreachable
 	}
+	if state == Full || state == Refused {
+		c.failure = state
+	}
+	if state == Unreachable { // another server may answer next, and without INFO it would have the same identity
+		c.confirmed.store("")
+		c.published.update(func(n *storedStatus) { n.identity = "" })
+	}
 	c.published.update(func(n *storedStatus) {
 		n.state = state
 		n.err = err.Error()
@@ -312,6 +319,7 @@ func (c *copier) writerState() State {
 // noteSuccess records that the target is responding, and logs the end of an outage. A standby reports its writer's
 // state, so that no node calls an incomplete copy ok.
 func (c *copier) noteSuccess(role Role) {
+	c.failure = ""
 	state := c.conn.cursor.writerState()
 	var sweeps []sweep
 	if role == Writer {
@@ -326,7 +334,7 @@ func (c *copier) noteSuccess(role Role) {
 		n.state = state
 		n.target = c.conn.addr
 		n.writer = c.conn.cursor.writer
-		if role == Standby && state == Incomplete {
+		if role == Standby && state != OK && state != Resync {
 			n.err = "see the status of the writer, " + n.writer
 			n.errAt = time.Now()
 		}

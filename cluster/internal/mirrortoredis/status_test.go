@@ -48,10 +48,7 @@ func TestTargetOutageIsLoggedOnce(t *testing.T) {
 	m.cfg.Log = slog.New(slog.NewTextHandler(&log, nil))
 	m.Add(r, r.changes)
 	await(t, "more attempts", func() bool {
-		n := 0
-		_, scans, _ := strings.Cut(target.Info(t.Context(), "commandstats").Val(), "cmdstat_scan:calls=")
-		_, _ = fmt.Sscanf(scans, "%d", &n)
-		return n >= 4
+		return callsOf(target.Info(t.Context(), "commandstats").Val(), "multi") >= 4 // one per dial
 	})
 	if told, over := log.count("cannot write to the mirror's target"), log.count("the mirror's target is available again"); told != 1 || over != 0 {
 		t.Errorf("the outage was logged %d times, and its end %d times, want 1 and 0:\n%s", told, over, log.text.String())

@@ -117,13 +117,13 @@ func (c *copier) checkPredecessor(r Restore, first, now map[string]cursor, force
 		}
 		id = at.cluster
 		if at != first[group] || at.writtenAt() > r.TimeMs && !forced {
-			return id, fmt.Errorf("%w: cluster %s has written to it since the restore: to take it over, stop that cluster and run \"phononctl mirror resync\"",
-				errRefused, id)
+			return id, fmt.Errorf("%w: cluster %s has written to it since the restore: to take it over, stop that cluster and run %q",
+				errRefused, id, c.mirror.cfg.Target.resyncCommand())
 		}
 	}
 	if id != "" && r.Partial && !forced {
 		return id, fmt.Errorf("%w: the restored backup is partial, so it may hold the only copy of some keys: save them, "+
-			"and then run \"phononctl mirror resync\", which deletes those that the cluster lacks", errRefused)
+			"and then run %q, which deletes those that the cluster lacks", errRefused, c.mirror.cfg.Target.resyncCommand())
 	}
 	return id, nil
 }

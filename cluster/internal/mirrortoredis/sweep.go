@@ -20,6 +20,7 @@ type progress struct {
 	sweeps     []*sweep // pending scans of whole databases, for changes that the change list lacks
 	offset     int64    // Unix time minus cluster clock, in ms, as used for the expiry times in the target
 	ownership  ownership
+	swapped    bool   // the target has swapped databases, and the resync has not finished: see [copier.checkSwapped]
 	server     server // the sweeps that the server's counters call for are added up to this reading
 }
 
@@ -65,6 +66,7 @@ func (c *copier) resume() {
 	c.progress.generation = generation
 	c.progress.ownership = ownership{published: at.ownership, latest: at.ownership, since: time.Now(), basis: at.basis}
 	c.progress.server = parseServer(at.server)
+	c.progress.swapped = at.swapped != ""
 	c.incomplete = false
 	c.changes.KeepOldValues(true)
 	c.source.View(func(m fsm.State) {
@@ -170,6 +172,7 @@ func (c *copier) sweep(ctx context.Context) error {
 
 	c.progress.sweeps = c.progress.sweeps[1:]
 	if len(c.progress.sweeps) == 0 {
+		c.progress.swapped = false
 		c.changes.KeepOldValues(true)
 		c.published.update(func(n *storedStatus) { n.resyncs++ })
 	}

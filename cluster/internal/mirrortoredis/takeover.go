@@ -2,7 +2,6 @@ package mirrortoredis
 
 import (
 	"context"
-	"errors"
 	"time"
 )
 
@@ -113,6 +112,7 @@ func (c *copier) takeOver(ctx context.Context) error {
 	next.cluster = c.mirror.cfg.Cluster
 	next.writer = c.mirror.cfg.Node
 	next.heartbeat++
+	next.setWriterState(last.writerState())
 	if !last.exists() {
 		next.scope = conn.scope
 	}
@@ -120,12 +120,7 @@ func (c *copier) takeOver(ctx context.Context) error {
 		next.epoch, next.version, next.index, next.seen = 0, 0, 0, 0
 	}
 
-	err := conn.commit(ctx, nil, next, 0)
-	if errors.Is(err, errFull) {
-		// A Redis that is out of memory rejects the transaction, but still runs this script. Without keys to delete,
-		// the script only updates the cursor.
-		err = conn.deleteByScript(ctx, conn.cursorDB, nil, next)
-	}
+	err := conn.commitCursor(ctx, next)
 	if err == nil {
 		c.log.Info("became the mirror's writer", "target", conn.addr, "previous_writer", last.writer)
 	}
@@ -142,6 +137,17 @@ func (c *copier) resign(ctx context.Context) {
 		next.writer = ""
 		next.heartbeat++
 		_ = conn.commit(ctx, nil, next, 0)
+	}
+}
+
+// announceRefusal tells the standby nodes that the target refuses the writer's changes. It is no heartbeat, so one of
+// them still tries to take over.
+func (c *copier) announceRefusal(ctx context.Context) {
+	conn, at := c.conn, c.conn.cursor
+	ours := at.cluster == c.mirror.cfg.Cluster && at.writer == c.mirror.cfg.Node
+	if ours && at.writerState() != Refused && conn.watch(ctx) == nil && conn.cursor == at {
+		at.setWriterState(Refused)
+		_ = conn.commitCursor(ctx, at) // the target may refuse this too
 	}
 }
 

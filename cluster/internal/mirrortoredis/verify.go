@@ -121,7 +121,7 @@ func (v *verifier) withoutNeighbors(ctx context.Context, suspects []dbKey) ([]db
 	}
 	others, err := v.readNeighbors(ctx, v.conn, found)
 	return slices.DeleteFunc(suspects, func(k dbKey) bool {
-		if !others.own(k.key) {
+		if to, _ := v.mirror.cfg.Target.database(k.db); !others.own(to, k.key) {
 			return false
 		}
 		var ours bool

@@ -78,11 +78,12 @@ func (n *Node) newReplicaManager(mirror *mirrortoredis.Target) *replicamanager.M
 }
 
 // mirrorTarget returns the Redis that m describes, or nil if m is nil.
-func mirrorTarget(m *config.Mirror, tls *tls.Config) *mirrortoredis.Target {
+func mirrorTarget(region string, m *config.Mirror, tls *tls.Config) *mirrortoredis.Target {
 	if m == nil {
 		return nil
 	}
 	return &mirrortoredis.Target{
+		Region:    region,
 		Addresses: m.Addresses,
 		Username:  m.Username,
 		Password:  string(m.Password),

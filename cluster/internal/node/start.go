@@ -67,7 +67,7 @@ func load(cfg Config) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	return newNode(cfg, started, dir, creds, mirrorTarget(mirror, mirrorTLS)), nil
+	return newNode(cfg, started, dir, creds, mirrorTarget(conf.Region, mirror, mirrorTLS)), nil
 }
 
 // openPeerPorts records this start in the identity file, and opens the ports for other nodes. It must follow
