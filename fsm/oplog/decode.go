@@ -10,8 +10,9 @@ import (
 
 // DecodeEntry decodes the bytes of [Entry.Append]. The arguments share b's memory. The error wraps
 // [ErrEntry].
-func DecodeEntry(b []byte) (*Entry, error) {
-	d := decoder{b: b}
+func DecodeEntry(b []byte) (*Entry, error) { return (&decoder{b: b}).entry() }
+
+func (d *decoder) entry() (*Entry, error) {
 	if v := d.byte(); d.err == nil && v != EntryVersion {
 		return nil, fmt.Errorf("%w: unsupported format version %d, want %d", ErrEntry, v, EntryVersion)
 	}
@@ -23,7 +24,7 @@ func DecodeEntry(b []byte) (*Entry, error) {
 		CheckIndex:  d.uvarint(),
 		CheckDigest: d.uint64(),
 	}
-	e.Requests = decodeSlice(&d, minRequest, (*decoder).request)
+	e.Requests = decodeSlice(d, minRequest, (*decoder).request)
 	if d.err == nil && len(d.b) > 0 {
 		d.fail("%d trailing bytes", len(d.b))
 	}
@@ -55,6 +56,8 @@ type decoder struct {
 	b    []byte
 	err  error
 	args [][]byte // preallocated buffer from which argument slices are cut
+	// reused supplies the calls, arguments and signatures, as far as they fit. It may be nil.
+	reused *Decoder
 }
 
 func (d *decoder) fail(format string, args ...any) {
@@ -131,7 +134,10 @@ func (d *decoder) count(least int) int {
 
 // decodeSlice reads a count and that many elements. It returns nil if the count is 0.
 func decodeSlice[T any](d *decoder, least int, read func(*decoder, *T)) []T {
-	n := d.count(least)
+	return decodeElements(d, d.count(least), read)
+}
+
+func decodeElements[T any](d *decoder, n int, read func(*decoder, *T)) []T {
 	if n == 0 {
 		return nil
 	}
@@ -206,12 +212,22 @@ func (d *decoder) readVersion(r *command.KeyVersion) {
 	*r = command.KeyVersion{DB: d.db(), Key: d.bytes(), Version: d.uvarint()}
 }
 
-func (d *decoder) calls() []command.Call { return decodeSlice(d, minCall, (*decoder).call) }
+func (d *decoder) calls() []command.Call {
+	n := d.count(minCall)
+	calls := d.reused.takeCalls(n)
+	if calls == nil {
+		return decodeElements(d, n, (*decoder).call)
+	}
+	for i := range calls {
+		d.call(&calls[i])
+	}
+	return calls
+}
 
 func (d *decoder) call(c *command.Call) {
 	db := d.uvarint()
 	if db&clientBit != 0 {
-		c.Client = new(string(d.bytes()))
+		c.Client = d.reused.signature(d.bytes())
 	}
 	c.DB = d.database(db &^ clientBit)
 	c.Args = d.strings()
@@ -227,11 +243,13 @@ func (d *decoder) strings() [][]byte {
 		}
 		return args
 	}
-	if len(d.args) < n {
-		d.args = make([][]byte, max(n, min(64, len(d.b)/minString)))
+	args := d.reused.takeArgs(n)
+	if args == nil {
+		if len(d.args) < n {
+			d.args = make([][]byte, max(n, min(64, len(d.b)/minString)))
+		}
+		args, d.args = d.args[:n:n], d.args[n:]
 	}
-	args := d.args[:n:n]
-	d.args = d.args[n:]
 	for i := range args {
 		args[i] = d.bytes()
 	}

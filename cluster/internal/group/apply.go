@@ -39,9 +39,10 @@ type applier struct {
 	everywhere *reads.Everywhere
 	abort      func(error) // see [Group.abort]
 
-	feed  changeBatch             // guarded by the state's lock
-	watch atomic.Pointer[watcher] // the callbacks registered by [Group.Watch]
-	stats counters
+	feed    changeBatch             // guarded by the state's lock
+	watch   atomic.Pointer[watcher] // the callbacks registered by [Group.Watch]
+	stats   counters
+	decoder oplog.Decoder // used only by Apply
 }
 
 var _ raft.ConfigurationStore = (*applier)(nil)
@@ -65,7 +66,8 @@ func (a *applier) Apply(l *raft.Log) any {
 
 // apply does the part of Apply that needs the state's lock.
 func (a *applier) apply(l *raft.Log) (result applied.Result, err error) {
-	e, size, err := applied.Decode(a.raft, l)
+	e, size, err := applied.DecodeWith(a.raft, l, a.decoder.Decode)
+	defer a.decoder.Release()
 
 	m := a.state.Lock()
 	defer a.state.Unlock()

@@ -142,6 +142,7 @@ type Tracer interface {
 	Submitted(r groupapi.Request) (answered func(error))
 	// Applying is called before m applies an entry, and applied afterwards. state and term are the replica's; in the
 	// state [raft.Shutdown], the entry may be uncommitted: see [Group.Recover].
+	// The calls of e are valid only until applied returns.
 	Applying(m fsm.Position, e *oplog.Entry, state raft.RaftState, term uint64) (applied func())
 	// Recovered is called with the state from which the group restarts after a recovery.
 	Recovered(s fsm.Snapshot)

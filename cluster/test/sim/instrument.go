@@ -78,7 +78,8 @@ func (t tracer) Applying(m fsm.Position, e *oplog.Entry, state raft.RaftState, t
 			t.run.monitor.repairs.applied(m.(fsm.State))
 		}
 		if t.witness != nil {
-			t.witness.Applied(before, e, m, leads)
+			kept, _ := oplog.DecodeEntry(e.Append(nil)) // the replica reuses the memory of e
+			t.witness.Applied(before, kept, m, leads)
 		}
 		if leads {
 			t.run.monitor.triggers.applied(e, placement.ReplicaNode(t.replica))

@@ -31,7 +31,9 @@ func AppendChecksum(entry []byte) []byte {
 }
 
 // DecodeChecked verifies the checksum of an entry and decodes it.
-func DecodeChecked(data []byte) (*oplog.Entry, error) {
+func DecodeChecked(data []byte) (*oplog.Entry, error) { return decodeChecked(data, oplog.DecodeEntry) }
+
+func decodeChecked(data []byte, decode func([]byte) (*oplog.Entry, error)) (*oplog.Entry, error) {
 	if len(data) < 4 {
 		return nil, ErrChecksum
 	}
@@ -40,15 +42,22 @@ func DecodeChecked(data []byte) (*oplog.Entry, error) {
 	if crc32.Checksum(entry, castagnoli) != sum {
 		return nil, ErrChecksum
 	}
-	return oplog.DecodeEntry(entry)
+	return decode(entry)
 }
 
 // Decode decodes a command of r's log, and also returns its size in the log.
 func Decode(r *raftshim.Raft, l *raft.Log) (e *oplog.Entry, size int, err error) {
+	return DecodeWith(r, l, oplog.DecodeEntry)
+}
+
+// DecodeWith is like [Decode], with another function than [oplog.DecodeEntry].
+func DecodeWith(
+	r *raftshim.Raft, l *raft.Log, decode func([]byte) (*oplog.Entry, error),
+) (e *oplog.Entry, size int, err error) {
 	complete, err := r.Expand(l)
 	if err != nil {
 		return nil, 0, err
 	}
-	e, err = DecodeChecked(complete.Data)
+	e, err = decodeChecked(complete.Data, decode)
 	return e, len(complete.Data), err
 }

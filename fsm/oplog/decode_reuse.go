@@ -1,0 +1,81 @@
+package oplog
+
+import (
+	"github.com/cespare/xxhash/v2"
+
+	"phonond/redisproto/command"
+)
+
+// What a [Decoder] keeps between entries. A larger entry allocates the rest.
+const (
+	reusedCalls      = 512
+	reusedArgs       = 4 * reusedCalls
+	reusedSignatures = 1024
+)
+
+// Decoder decodes one entry after another, and reuses the memory of their calls and lists of arguments. The zero
+// value is ready for use. It is not safe for concurrent use.
+type Decoder struct {
+	calls []command.Call // those of the current entry; the capacity is the rest
+	args  [][]byte
+	// signatures holds recent values of [command.Call.Client] by hash. They are immutable, so calls may share them.
+	signatures []*string
+}
+
+// Decode is like [DecodeEntry], but the calls of the result are valid only until [Decoder.Release]. The bytes of an
+// argument stay valid.
+func (r *Decoder) Decode(b []byte) (*Entry, error) {
+	if r.calls == nil {
+		r.calls = make([]command.Call, 0, reusedCalls)
+		r.args = make([][]byte, 0, reusedArgs)
+	}
+	return (&decoder{b: b, reused: r}).entry()
+}
+
+// Release ends the use of the decoded entries. It erases their calls, so that their bytes can be freed, and whoever
+// keeps a call by mistake fails at once.
+func (r *Decoder) Release() {
+	clear(r.calls)
+	clear(r.args)
+	r.calls, r.args = r.calls[:0], r.args[:0]
+}
+
+// takeCalls returns n zero calls, or nil if r is nil, n is 0, or they do not fit.
+func (r *Decoder) takeCalls(n int) []command.Call {
+	if r == nil {
+		return nil
+	}
+	return take(&r.calls, n)
+}
+
+// takeArgs is like takeCalls.
+func (r *Decoder) takeArgs(n int) [][]byte {
+	if r == nil {
+		return nil
+	}
+	return take(&r.args, n)
+}
+
+func take[T any](used *[]T, n int) []T {
+	start, end := len(*used), len(*used)+n
+	if n == 0 || end > cap(*used) {
+		return nil
+	}
+	*used = (*used)[:end]
+	return (*used)[start:end:end]
+}
+
+// signature returns a string with the given bytes. r may be nil.
+func (r *Decoder) signature(b []byte) *string {
+	if r == nil {
+		return new(string(b))
+	}
+	if r.signatures == nil {
+		r.signatures = make([]*string, reusedSignatures)
+	}
+	slot := &r.signatures[xxhash.Sum64(b)%reusedSignatures]
+	if *slot == nil || **slot != string(b) {
+		*slot = new(string(b))
+	}
+	return *slot
+}
