@@ -28,6 +28,7 @@ type txn struct {
 		key   []byte
 		item  *dict.Item[record]
 	}
+	lockScript scriptRun // the memory for [lockScript.run]
 
 	unversionedChanges
 }

@@ -94,7 +94,8 @@ func scriptsBySHA(list ...lockScript) map[string]*lockScript {
 }
 
 func (s *lockScript) run(t *txn, keys, argv [][]byte) resp.Value {
-	return s.f(&scriptRun{view: &t.view, tx: t, script: s, keys: keys, argv: argv})
+	t.lockScript = scriptRun{view: &t.view, tx: t, script: s, keys: keys, argv: argv}
+	return s.f(&t.lockScript)
 }
 
 // noOp dry-runs the script, and returns its reply. ok is true if it would change nothing, so that the call

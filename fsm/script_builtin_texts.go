@@ -16,16 +16,16 @@ func LockScripts() []string { return slices.Clone(lockTexts) }
 // maxLockScriptTTL is a TTL in ms that is valid whatever the time: 34 years.
 const maxLockScriptTTL = 1 << 40
 
-// LockScriptAccepts reports whether a call that runs one of [LockScripts] has valid arguments. If the script then
+// LockScriptAccepts reports whether a call has valid arguments for the lock script with this SHA1. If the script then
 // fails, it has written nothing.
-func LockScriptAccepts(args [][]byte) bool {
+func LockScriptAccepts(sha []byte, args [][]byte) bool {
 	keys, argv, _ := ScriptArgs(args)
 	if len(keys) == 0 || len(argv) == 0 {
 		return false
 	}
 	ttl, ok := numeric.ParseInt(arg(argv, 2))
 	validTTL := ok && 0 < ttl && ttl < maxLockScriptTTL
-	return validTTL || !strings.Contains(lockScriptOf(args).calls, "pexpire")
+	return validTTL || !strings.Contains(lockScripts[string(sha)].calls, "pexpire")
 }
 
 func (m *machine) TryLockScript(c command.Call) (reply resp.Value, changes bool) {

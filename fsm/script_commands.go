@@ -4,6 +4,7 @@ import (
 	"crypto/sha1"
 	"encoding/hex"
 	"strings"
+	"unsafe"
 
 	"phonond/fsm/internal/numeric"
 	"phonond/redisproto/command"
@@ -149,7 +150,7 @@ func (v *view) hasScript(sha string) bool {
 			return false
 		}
 	}
-	return v.cachedScripts().bySHA.Has([]byte(sha))
+	return v.cachedScripts().bySHA.Has(unsafe.Slice(unsafe.StringData(sha), len(sha)))
 }
 
 // evalCmd implements:

@@ -27,9 +27,6 @@ func (r *Router) BatchKey(calls []command.Call) (group string, kind Kind) {
 	if slices.ContainsFunc(calls, r.Sessions.NeedsSubsession) {
 		return "", Unbatched
 	}
-	if known := r.withBuiltins(calls); known != nil {
-		calls = known
-	}
 	table := r.cfg.Table.Load()
 	for i := range calls {
 		c := &calls[i]
@@ -55,9 +52,10 @@ func (r *Router) mayShareRequest(c *command.Call) bool {
 	return c.Spec.Scripting == command.NoScripting || r.runsBuiltin(c)
 }
 
-// runsBuiltin reports whether c runs a built-in lock script that need not be loaded into other groups first.
+// runsBuiltin reports whether c runs a built-in lock script, or will be replaced by one, that need not be loaded into
+// other groups first.
 func (r *Router) runsBuiltin(c *command.Call) bool {
-	if !c.Spec.RunsScript() || fsm.IsSpeculative(*c) {
+	if !c.Spec.RunsScript() || r.builtinFor(c) == nil && fsm.IsSpeculative(*c) {
 		return false
 	}
 	return c.Spec.Scripting == command.RunSHA || r.scriptLoaded(c.Args[1])

@@ -1,6 +1,7 @@
 package route
 
 import (
+	"bytes"
 	"maps"
 	"slices"
 	"strings"
@@ -45,6 +46,9 @@ func (l *lockScripts) find(c *command.Call) *lockScript {
 	case known == nil:
 		return nil
 	case c.Spec.Scripting == command.RunSHA:
+		if s := known.bySHA[string(c.Args[1])]; s != nil || !bytes.ContainsAny(c.Args[1], "ABCDEF") {
+			return s
+		}
 		return known.bySHA[strings.ToLower(string(c.Args[1]))]
 	default:
 		return known.byText[string(scriptText(c))] // a function has no text, and no lock script is empty
@@ -99,30 +103,42 @@ func (r *Router) sourceOf(c *command.Call) (sha, text string) {
 // withBuiltins returns a copy of calls with known lock scripts replaced by built-in ones, or nil if none can be
 // replaced.
 func (r *Router) withBuiltins(calls []command.Call) (known []command.Call) {
+	var args [][]byte // one allocation for the arguments of many calls
 	for i := range calls {
-		if like, ok := r.builtinCall(&calls[i]); ok {
-			if known == nil {
-				known = slices.Clone(calls)
-			}
-			known[i] = like
+		c := &calls[i]
+		s := r.builtinFor(c)
+		if s == nil {
+			continue
 		}
+		if known == nil {
+			known = slices.Clone(calls)
+		}
+		as := r.runAs[c.Spec.Scripting]
+		if n := len(c.Args) + 1; cap(args) < n {
+			args = make([][]byte, 0, max(n, min(n*(len(calls)-i), maxSharedArgs)))
+		}
+		args = append(append(append(args, as.Args[0]), c.Args[1:]...), s.builtin)
+		known[i] = command.Call{Spec: as.Spec, DB: c.DB, Args: slices.Clip(args), Client: c.Client}
+		args = args[len(args):]
 	}
 	return known
 }
 
-// builtinCall returns an equivalent call to a built-in lock script, if there is one.
-func (r *Router) builtinCall(c *command.Call) (like command.Call, ok bool) {
+// maxSharedArgs bounds what withBuiltins allocates ahead.
+const maxSharedArgs = 256
+
+// builtinFor returns the lock script that c runs, if the call can be replaced by one of the built-in script.
+func (r *Router) builtinFor(c *command.Call) *lockScript {
 	// Only the client's own script enforces read-only mode and ACLs.
 	if !c.Spec.RunsScript() || c.Spec.Has(command.ReadOnlyScript) || c.User() != "" {
-		return like, false
+		return nil
 	}
 	s := r.lockScripts.find(c)
 	as := r.runAs[c.Spec.Scripting]
-	if s == nil || !r.cfg.Metadata.Supports(as.Spec.Level(as.Args)) {
-		return like, false
+	if s == nil || !r.cfg.Metadata.Supports(as.Spec.Level(as.Args)) || !fsm.LockScriptAccepts(s.builtin, c.Args) {
+		return nil
 	}
-	args := slices.Concat(as.Args, c.Args[1:], [][]byte{s.builtin})
-	return command.Call{Spec: as.Spec, DB: c.DB, Args: args, Client: c.Client}, fsm.LockScriptAccepts(args)
+	return s
 }
 
 // replaced reports whether call i was replaced by a built-in script. A replaced call has its own slice of arguments,
