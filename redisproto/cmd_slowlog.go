@@ -24,14 +24,17 @@ type slowlog struct {
 
 	mu      sync.Mutex
 	nextID  int64
-	entries []slowEntry // the slow log entries, oldest first
+	entries []*slowEntry // oldest first
 }
 
+// slowEntry is a slow command. Under overload every command is slow, so a new entry reuses the memory of the one that
+// it displaces.
 type slowEntry struct {
 	id         int64
 	at         time.Time
 	took       time.Duration
-	args       []string
+	text       []byte // the abridged arguments, one after the other
+	ends       []int  // where each of them ends in text
 	addr, name string
 }
 
@@ -40,38 +43,57 @@ func (l *slowlog) note(spec *command.Spec, args [][]byte, took time.Duration, ad
 	if slow := l.threshold.Load(); slow < 0 || took.Microseconds() < slow || spec.Has(command.NoSlowlog) {
 		return
 	}
-	e := slowEntry{at: time.Now(), took: took, args: abridged(spec, args), addr: addr, name: name}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	e.id = l.nextID
+	length := int(min(l.length.Load(), 1<<30))
+	var e *slowEntry
+	if len(l.entries) > 0 && len(l.entries) >= length {
+		e = l.entries[0]
+	} else {
+		e = new(slowEntry)
+	}
+	e.id, e.at, e.took = l.nextID, time.Now(), took
+	e.addr, e.name = addr, name
+	e.setArgs(spec, args)
 	l.nextID++
+
 	l.entries = append(l.entries, e)
-	if extra := len(l.entries) - int(min(l.length.Load(), 1<<30)); extra > 0 {
+	if extra := len(l.entries) - length; extra > 0 {
 		clear(l.entries[:extra])
 		l.entries = l.entries[extra:]
 	}
 }
 
-// abridged returns args redacted, and shortened to slowlogArgs arguments of slowlogBytes each, with notes of
-// what was left out.
-func abridged(spec *command.Spec, args [][]byte) []string {
+// setArgs stores args redacted, and shortened to slowlogArgs arguments of slowlogBytes each, with notes of what was
+// left out.
+func (e *slowEntry) setArgs(spec *command.Spec, args [][]byte) {
 	n := len(args)
 	if n > slowlogArgs {
 		n = slowlogArgs - 1 // leave room for the note
 	}
-	short := make([]string, 0, n+1)
+	e.text, e.ends = e.text[:0], e.ends[:0]
 	for i := range n {
 		a := shownArg(spec, args, i)
+		e.text = append(e.text, a[:min(len(a), slowlogBytes)]...)
 		if more := len(a) - slowlogBytes; more > 0 {
-			short = append(short, fmt.Sprintf("%s... (%d more bytes)", a[:slowlogBytes], more))
-		} else {
-			short = append(short, string(a))
+			e.text = fmt.Appendf(e.text, "... (%d more bytes)", more)
 		}
+		e.ends = append(e.ends, len(e.text))
 	}
 	if more := len(args) - n; more > 0 {
-		short = append(short, fmt.Sprintf("... (%d more arguments)", more))
+		e.text = fmt.Appendf(e.text, "... (%d more arguments)", more)
+		e.ends = append(e.ends, len(e.text))
 	}
-	return short
+}
+
+// args returns copies of the abridged arguments.
+func (e *slowEntry) args() (list []string) {
+	start := 0
+	for _, end := range e.ends {
+		list = append(list, string(e.text[start:end]))
+		start = end
+	}
+	return list
 }
 
 // SLOWLOG GET [count]
@@ -97,7 +119,7 @@ func slowlogGet(c *Client, args [][]byte) resp.Value {
 	for i := range int(count) {
 		e := l.entries[len(l.entries)-1-i]
 		list = append(list, resp.List(resp.Int64(e.id), resp.Int64(e.at.Unix()), resp.Int64(e.took.Microseconds()),
-			resp.Strs(e.args...), resp.Str(e.addr), resp.Str(e.name)))
+			resp.Strs(e.args()...), resp.Str(e.addr), resp.Str(e.name)))
 	}
 	return resp.List(list...)
 }

@@ -41,6 +41,7 @@ type Client struct {
 	localReads localReads
 	sessions   sessionState
 	written    command.Written
+	signed     *string // the signature of the last signed call, which later ones share
 
 	blocked    atomic.Pointer[blockedCall] // nil unless CLIENT UNBLOCK can end the current command
 	waited     time.Duration               // time the current command spent blocked, excluded from its latency

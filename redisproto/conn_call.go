@@ -24,7 +24,10 @@ func (c *Client) call(e *entry, db int, args [][]byte) command.Call {
 		trackingID = c.tracked.options.Load().trackingID
 	}
 	if trackingID != "" || e.spec.Signed != nil && e.spec.Signed(args) {
-		call.Client = new(c.signature(e.spec, trackingID))
+		if signature := c.signature(e.spec, trackingID); c.signed == nil || *c.signed != signature {
+			c.signed = new(signature)
+		}
+		call.Client = c.signed
 	}
 	return call
 }

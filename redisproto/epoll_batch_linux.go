@@ -15,7 +15,13 @@ type loopBatch struct {
 	clients  []*Client
 	calls    []command.Call
 	bytes    int
-	took     *atomic.Int64 // the entry of eventLoop.batchTimes for this batch's key
+	history  *batchHistory
+}
+
+// batchHistory describes the latest batch with a key, which the next one probably resembles.
+type batchHistory struct {
+	took    atomic.Int64 // in nanoseconds
+	clients atomic.Int64
 }
 
 // addToBatch adds a client's pending calls to a batch that has their key and is not full, or else to a new one.
@@ -25,7 +31,10 @@ func (l *eventLoop) addToBatch(batches []*loopBatch, batchKey BatchKey, c *Clien
 	})
 	if i < 0 {
 		i = len(batches)
-		batches = append(batches, &loopBatch{batchKey: batchKey, took: l.batchTime(batchKey)})
+		batches = append(batches, &loopBatch{batchKey: batchKey, history: l.historyOf(batchKey)})
+		size := max(int(batches[i].history.clients.Load()), 1)
+		batches[i].clients = make([]*Client, 0, size)
+		batches[i].calls = make([]command.Call, 0, size)
 	}
 	b := batches[i]
 	b.clients = append(b.clients, c)
@@ -34,13 +43,13 @@ func (l *eventLoop) addToBatch(batches []*loopBatch, batchKey BatchKey, c *Clien
 	return batches
 }
 
-func (l *eventLoop) batchTime(batchKey BatchKey) *atomic.Int64 {
-	took := l.batchTimes[batchKey]
-	if took == nil {
-		took = new(atomic.Int64)
-		l.batchTimes[batchKey] = took
+func (l *eventLoop) historyOf(batchKey BatchKey) *batchHistory {
+	h := l.histories[batchKey]
+	if h == nil {
+		h = new(batchHistory)
+		l.histories[batchKey] = h
 	}
-	return took
+	return h
 }
 
 // do executes the batch, using local reads where possible.
@@ -91,7 +100,8 @@ func (l *eventLoop) execute(b *loopBatch) {
 	began := time.Now()
 	replies := b.do(l.srv)
 	now := time.Now()
-	b.took.Store(int64(now.Sub(began)))
+	b.history.took.Store(int64(now.Sub(began)))
+	b.history.clients.Store(int64(len(b.clients)))
 
 	// A client leaves the batch before it changes owner, so that a panic affects only those that remain.
 	for len(b.clients) > 0 {

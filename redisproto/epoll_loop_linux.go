@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"phonond/redisproto/respcodec"
 )
 
 // eventLoop serves request-response clients that send only simple commands. In each iteration, one goroutine
@@ -28,12 +30,14 @@ type eventLoop struct {
 
 	// Only the runner, the goroutine currently running the event loop, uses these fields.
 	events        []unix.EpollEvent
-	input         []byte                     // unused part of the read buffer; bytes are never overwritten
-	iteration     int64                      // number of the latest iteration
-	served        int                        // clients served in the latest iteration
-	again         int                        // clients served in both of the last two iterations
-	activeClients int                        // distinct clients served in the last two iterations
-	batchTimes    map[BatchKey]*atomic.Int64 // duration of the latest batch per key, in nanoseconds
+	ready         []*Client      // the clients of events
+	args          respcodec.Slab // memory for the arguments of commands
+	input         []byte         // unused part of the read buffer; bytes are never overwritten
+	iteration     int64          // number of the latest iteration
+	served        int            // clients served in the latest iteration
+	again         int            // clients served in both of the last two iterations
+	activeClients int            // distinct clients served in the last two iterations
+	histories     map[BatchKey]*batchHistory
 
 	// busyIteration is the iteration in which the loop's goroutine is waiting for the backend, or 0. If that
 	// takes too long, the watchdog resets it and starts another goroutine to run the loop.
@@ -80,7 +84,8 @@ func (l *eventLoop) start() {
 		return
 	}
 	l.events = make([]unix.EpollEvent, maxEvents)
-	l.batchTimes = map[BatchKey]*atomic.Int64{}
+	l.histories = map[BatchKey]*batchHistory{}
+	l.ready = make([]*Client, maxEvents)
 	l.watchdogWake = make(chan struct{}, 1)
 	l.closed = make(chan struct{})
 	l.ends.Go(l.run)
@@ -128,7 +133,7 @@ func (l *eventLoop) run() {
 // be fast and has more than half of the active clients. It starts a goroutine for every other batch.
 func (l *eventLoop) pickInline(batches []*loopBatch) (inline *loopBatch) {
 	for _, b := range batches {
-		if time.Duration(b.took.Load()) < slowBatch && 2*len(b.clients) > l.activeClients {
+		if time.Duration(b.history.took.Load()) < slowBatch && 2*len(b.clients) > l.activeClients {
 			inline = b
 		}
 	}

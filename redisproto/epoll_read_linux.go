@@ -45,7 +45,8 @@ func (l *eventLoop) gather() (batches []*loopBatch, ok bool) {
 
 // take reads from the ready clients, answers the commands that need no backend, and adds the others to batches.
 func (l *eventLoop) take(batches []*loopBatch, ready []unix.EpollEvent) []*loopBatch {
-	clients := make([]*Client, len(ready))
+	clients := l.ready[:len(ready)]
+	defer clear(clients)
 	l.srv.clients.getReady(clients, ready)
 	for i, c := range clients {
 		if c == nil || !c.inLoop.acquire() {
@@ -150,7 +151,7 @@ func (l *eventLoop) parseSimple(c *Client, commands [][][]byte) ([][][]byte, boo
 		return nil, false
 	}
 	for {
-		args, err := in.Next()
+		args, err := in.NextIn(&l.args)
 		if err != nil || args == nil {
 			return commands, err == nil && in.Empty()
 		}

@@ -90,7 +90,28 @@ func (r *Reader) Empty() bool { return r.start == len(r.buf) }
 func (r *Reader) Discard() { *r = Reader{Limits: r.Limits, Authenticated: r.Authenticated} }
 
 // Next returns the next command, or nil if it is incomplete.
-func (r *Reader) Next() (args [][]byte, err error) {
+func (r *Reader) Next() (args [][]byte, err error) { return r.NextIn(nil) }
+
+// Slab allocates the lists of arguments for many commands at once. It never reuses one. The zero value is ready for use.
+type Slab struct{ free [][]byte }
+
+// slabArgs is the number of arguments per allocation of a [Slab]. With the allocator's header, they fill a size class.
+const slabArgs = 170
+
+// take returns an empty list with the capacity n. s may be nil.
+func (s *Slab) take(n int) (args [][]byte) {
+	if s == nil || n > slabArgs/8 {
+		return make([][]byte, 0, n)
+	}
+	if len(s.free) < n {
+		s.free = make([][]byte, slabArgs)
+	}
+	args, s.free = s.free[:0:n], s.free[n:]
+	return args
+}
+
+// NextIn is like [Reader.Next], but takes the list of arguments from a slab, unless that is nil.
+func (r *Reader) NextIn(slab *Slab) (args [][]byte, err error) {
 	for len(args) == 0 && r.pos < len(r.buf) {
 		whole, err := r.validate()
 		if !whole || err != nil {
@@ -101,7 +122,7 @@ func (r *Reader) Next() (args [][]byte, err error) {
 		if command[0] != '*' {
 			args, err = parseInline(command)
 		} else if r.count > 0 { // an empty command has no reply, as in Redis
-			args, err = arguments(command, r.count)
+			args, err = arguments(command, slab.take(r.count))
 		}
 		if err != nil {
 			return nil, err
@@ -110,9 +131,9 @@ func (r *Reader) Next() (args [][]byte, err error) {
 	return args, nil
 }
 
-// arguments splits a complete, validated command.
-func arguments(command []byte, count int) ([][]byte, error) {
-	whole, args, _, _, err := redcon.ReadNextCommand(command, make([][]byte, 0, count))
+// arguments splits a complete, validated command, and appends its arguments to an empty list.
+func arguments(command []byte, list [][]byte) ([][]byte, error) {
+	whole, args, _, _, err := redcon.ReadNextCommand(command, list)
 	if err != nil || !whole {
 		return nil, ProtocolError("invalid command")
 	}
@@ -138,5 +159,5 @@ func parseInline(command []byte) ([][]byte, error) {
 	for _, word := range split {
 		b = redcon.AppendBulk(b, word)
 	}
-	return arguments(b, len(split))
+	return arguments(b, make([][]byte, 0, len(split)))
 }
