@@ -61,6 +61,7 @@ func TestOnlyReviewedFilesBypassTheReadSet(t *testing.T) {
 		"apply_view.go", "apply_tx.go", "apply_commit.go", "machine_readset.go", // record the keys, and commit
 		"store_edit.go", "notify.go", "everywhere_intent.go", // affect no reply on a fork
 		"cmd_random.go", "cmd_object.go", // a fork has its own seed and encoding limits
+		"store_rankings_letters.go", // reads an index of a key that is recorded
 	}
 	files, _ := filepath.Glob("*.go")
 	var found []string
