@@ -3,10 +3,12 @@ package main
 import (
 	"context"
 	"log/slog"
+	"math"
 	"os"
 	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
+	"slices"
 	"time"
 
 	"github.com/KimMachineGun/automemlimit/memlimit"
@@ -19,21 +21,27 @@ import (
 const (
 	// maxGCPercent bounds GOGC. It is twice Go's default, because a small heap is collected often.
 	maxGCPercent = 200
-	// minGCPercent is GOGC for a large heap.
-	minGCPercent = 40
+	// largeHeapPercent is GOGC for a large heap of constant size.
+	largeHeapPercent = 40
 	// freeGarbage is how many bytes of garbage [gcPercent] aims for even if max_memory leaves less room.
-	freeGarbage = 128 << 20
+	freeGarbage = 96 << 20
+	// recentCollections is how many collections it takes until a larger live heap counts as lasting.
+	recentCollections = 3
 )
 
 // memoryLimitRatio is the default GOMEMLIMIT, as a fraction of the machine's or cgroup's memory. The limit
 // keeps uncollected garbage from getting the process OOM-killed.
 const memoryLimitRatio = 0.75
 
-// gcPercent returns GOGC for a live heap and max_memory, both in bytes. The memory up to max_memory is reserved for
-// the node, so garbage may fill it.
-func gcPercent(live, maxMemory int64) int {
-	garbage := float64(max(freeGarbage, maxMemory-live))
-	return int(min(max(100*garbage/float64(max(live, 1)), minGCPercent), maxGCPercent))
+// gcPercent returns GOGC for a live heap, the lowest recent one, and max_memory, all in bytes. The memory up to
+// max_memory is reserved for the node, so garbage may fill it.
+//
+// A snapshot keeps old values alive for some seconds. They take the place of garbage, up to two thirds of it, or they
+// would raise the peak by more than their own size.
+func gcPercent(live, lowest, maxMemory int64) int {
+	usual := max(freeGarbage, lowest/100*largeHeapPercent)
+	garbage := float64(max(usual-(live-lowest), usual/3, maxMemory-live))
+	return int(min(max(math.Round(100*garbage/float64(max(live, 1))), largeHeapPercent/3), maxGCPercent))
 }
 
 // limitHeap sets the default for GOMEMLIMIT.
@@ -53,13 +61,15 @@ func tuneGC(ctx context.Context, maxMemory func() int64, set func(percent int) (
 	// Go has no hook for the end of a collection. So tune registers itself as the cleanup of an unreachable object, and
 	// runs again when the next collection frees that.
 	var tune func(current int)
+	var recent []int64 // the live heap after the last collections
 	tune = func(current int) {
 		if ctx.Err() != nil {
 			return
 		}
 		live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
 		metrics.Read(live)
-		percent := gcPercent(int64(live[0].Value.Uint64()), maxMemory())
+		recent = append(recent[max(len(recent)-recentCollections+1, 0):], int64(live[0].Value.Uint64()))
+		percent := gcPercent(recent[len(recent)-1], slices.Min(recent), maxMemory())
 		if percent != current { // setting it stops the world
 			set(percent)
 		}

@@ -11,15 +11,25 @@ import (
 func TestGarbageAllowanceFollowsLiveHeapAndMaxMemory(t *testing.T) {
 	const mib = 1 << 20
 	for _, c := range []struct {
-		live, maxMemory int64
-		want            int
+		live, growth, maxMemory int64
+		want                    int
 	}{
-		{0, 0, 200}, {64 * mib, 0, 200}, {64 * mib, 64 * mib, 200}, {128 * mib, 0, 100}, {256 * mib, 0, 50}, {1 << 40, 0, 40},
-		{256 * mib, 4096 * mib, 200}, {2048 * mib, 4096 * mib, 100}, {5000 * mib, 4096 * mib, 40}, {1024 * mib, 1 << 44, 200},
-		{1024 * mib, math.MaxInt64, 200},
+		{want: 200},
+		{live: 48 * mib, want: 200},
+		{live: 48 * mib, maxMemory: 48 * mib, want: 200},
+		{live: 96 * mib, want: 100},
+		{live: 192 * mib, want: 50},
+		{live: 1 << 40, want: 40},
+		{live: 256 * mib, maxMemory: 4096 * mib, want: 200},
+		{live: 2048 * mib, maxMemory: 4096 * mib, want: 100},
+		{live: 5000 * mib, maxMemory: 4096 * mib, want: 40},
+		{live: 1024 * mib, maxMemory: math.MaxInt64, want: 200},
+		{live: 1120 * mib, growth: 120 * mib, want: 25},
+		{live: 1 << 40, growth: 1<<40 - mib, want: 13},
+		{live: 1120 * mib, growth: 120 * mib, maxMemory: 4096 * mib, want: 200},
 	} {
-		if got := gcPercent(c.live, c.maxMemory); got != c.want {
-			t.Errorf("GOGC for %d MiB of %d MiB = %d, want %d", c.live/mib, c.maxMemory/mib, got, c.want)
+		if got := gcPercent(c.live, c.live-c.growth, c.maxMemory); got != c.want {
+			t.Errorf("%+v: GOGC = %d", c, got)
 		}
 	}
 }
@@ -29,7 +39,7 @@ func TestCollectorIsTunedAfterEveryCollection(t *testing.T) {
 	var percent, maxMemory atomic.Int64
 	tuneGC(t.Context(), maxMemory.Load, func(p int) int { return int(percent.Swap(int64(p))) })
 	data := make([]byte, 4*freeGarbage) // never touched, so not resident
-	for percent.Load() != minGCPercent {
+	for percent.Load() != largeHeapPercent {
 		runtime.GC()
 	}
 	maxMemory.Store(1 << 40)
