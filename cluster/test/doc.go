@@ -5,6 +5,7 @@
 //	simdisk        disks that fail and lose unsynced writes
 //	integration    scripted scenarios on such clusters
 //	sim            the simulator: seeded random faults, and checks of logs and replies
+//	allocations    holds the allocations of common operations to a budget
 //	reference      generates the reference pages of commands and metrics
 //	snapshotbench  measures the snapshots of one replica
 //

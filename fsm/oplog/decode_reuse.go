@@ -6,9 +6,10 @@ import (
 	"phonond/redisproto/command"
 )
 
-// What a [Decoder] keeps between entries. A larger entry allocates the rest.
+// The most that a [Decoder] keeps between entries: enough for a long pipeline of short commands, in 0.6 MiB. A larger
+// entry allocates the rest.
 const (
-	reusedCalls      = 512
+	reusedCalls      = 4096
 	reusedArgs       = 4 * reusedCalls
 	reusedSignatures = 1024
 )
@@ -25,14 +26,10 @@ type Decoder struct {
 // Decode is like [DecodeEntry], but the calls of the result are valid only until [Decoder.Release]. The bytes of an
 // argument stay valid.
 func (r *Decoder) Decode(b []byte) (*Entry, error) {
-	if r.calls == nil {
-		r.calls = make([]command.Call, 0, reusedCalls)
-		r.args = make([][]byte, 0, reusedArgs)
-	}
 	return (&decoder{b: b, reused: r}).entry()
 }
 
-// Release ends the use of the decoded entries. It erases their calls, so that their bytes can be freed, and whoever
+// Release ends the use of the decoded entries. It erases the reused memory, so that their bytes can be freed, and whoever
 // keeps a call by mistake fails at once.
 func (r *Decoder) Release() {
 	clear(r.calls)
@@ -45,7 +42,7 @@ func (r *Decoder) takeCalls(n int) []command.Call {
 	if r == nil {
 		return nil
 	}
-	return take(&r.calls, n)
+	return take(&r.calls, n, reusedCalls)
 }
 
 // takeArgs is like takeCalls.
@@ -53,13 +50,17 @@ func (r *Decoder) takeArgs(n int) [][]byte {
 	if r == nil {
 		return nil
 	}
-	return take(&r.args, n)
+	return take(&r.args, n, reusedArgs)
 }
 
-func take[T any](used *[]T, n int) []T {
+// take appends n zero elements to used, and returns them, unless it would exceed limit.
+func take[T any](used *[]T, n, limit int) []T {
 	start, end := len(*used), len(*used)+n
-	if n == 0 || end > cap(*used) {
+	if n == 0 || end > limit {
 		return nil
+	}
+	if end > cap(*used) { // the elements in use stay where they are
+		*used = make([]T, start, min(2*end, limit))
 	}
 	*used = (*used)[:end]
 	return (*used)[start:end:end]

@@ -42,6 +42,8 @@ func TestDecoderAgreesWithDecodeEntry(t *testing.T) {
 
 func TestDecoderErasesReleasedCalls(t *testing.T) {
 	var d Decoder
+	_, _ = d.Decode(entryOfCalls(20)) // the decoder grows
+	d.Release()
 	e, err := d.Decode(entryOfCalls(2))
 	if err != nil {
 		t.Fatal(err)
@@ -51,5 +53,19 @@ func TestDecoderErasesReleasedCalls(t *testing.T) {
 	d.Release()
 	if e.Requests[0].Calls[1].Args != nil || args[1] != nil || string(key) != "key1 0" {
 		t.Errorf("after Release: call %v, arguments %q, key %q; want only the key", e.Requests[0].Calls[1], args, key)
+	}
+}
+
+func TestCallsSizeIsCloseAboveTheEncoding(t *testing.T) {
+	e, err := DecodeEntry(entryOfCalls(300))
+	if err != nil {
+		t.Fatal(err)
+	}
+	calls := e.Requests[0].Calls
+	for _, size := range []int{0, 127, 128, 1 << 14, 1 << 21} {
+		calls[0].Args[0] = make([]byte, size)
+		if got, want := CallsSize(calls), len(AppendCalls(nil, calls)); got < want || got > want+8 {
+			t.Errorf("with an argument of %d bytes, CallsSize = %d, want %d", size, got, want)
+		}
 	}
 }

@@ -164,6 +164,23 @@ func AppendCalls(b []byte, calls []command.Call) []byte {
 	return b
 }
 
+// CallsSize estimates the bytes that [AppendCalls] appends. It is exact for few and short arguments, and otherwise
+// slightly too high.
+func CallsSize(calls []command.Call) (n int) {
+	sizeOf := func(length int) int { return 1 + length/128 }
+	for i := range calls {
+		c := &calls[i]
+		n += 1 + sizeOf(len(c.Args))
+		if c.Client != nil {
+			n += sizeOf(len(*c.Client)) + len(*c.Client)
+		}
+		for _, a := range c.Args {
+			n += min(sizeOf(len(a)), binary.MaxVarintLen32) + len(a)
+		}
+	}
+	return sizeOf(len(calls)) + n
+}
+
 func appendString[T string | []byte](b []byte, s T) []byte {
 	b = binary.AppendUvarint(b, uint64(len(s)))
 	return append(b, s...)

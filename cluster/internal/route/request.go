@@ -188,7 +188,8 @@ func (r *Router) assignID(ctx context.Context, q *request) error {
 		Reads:      q.watched,
 		Calls:      q.calls,
 	}
-	q.body = q.decoded.Append(make([]byte, 0, 64*len(q.calls)+32))
+	const header = 32 // bytes
+	q.body = q.decoded.Append(make([]byte, 0, header+oplog.CallsSize(q.calls)))
 	return nil
 }
 
