@@ -193,6 +193,21 @@ func (r *editHarness) applyBoth(reqs ...oplog.Request) {
 	}
 }
 
+func (r *editHarness) runBoth(calls []command.Call) {
+	r.t.Helper()
+	r.seq++
+	r.applyBoth(oplog.Request{Kind: oplog.Run, ProposerID: testProposer, Seq: r.seq, Acked: r.seq, Calls: calls})
+}
+
+func (r *editHarness) writeEachKind() {
+	r.t.Helper()
+	element := testElement(r.rnd.IntN(testElements))
+	r.runBoth([]command.Call{
+		callOf(0, "HSET", "hash0", element, "1"), callOf(0, "RPUSH", "list0", element),
+		callOf(0, "SADD", "set0", element), callOf(0, "ZINCRBY", "zset0", "1", element),
+	})
+}
+
 func describe(reqs []oplog.Request) string {
 	var b strings.Builder
 	for _, c := range reqs[0].Calls {
@@ -271,15 +286,16 @@ func TestInPlaceEditsAreInvisibleToCopies(t *testing.T) {
 	for seed := range uint64(10) {
 		r := newEditHarness(t, seed)
 		var readers sync.WaitGroup
-		for range 100 {
-			r.seq++
-			r.applyBoth(oplog.Request{Kind: oplog.Run, ProposerID: testProposer, Seq: r.seq, Acked: r.seq, Calls: r.calls()})
+		for range 60 {
+			r.runBoth(r.calls())
+			r.writeEachKind() // so that the reader finds collections that nothing shares yet
 			known := len(r.kept)
-			if r.rnd.IntN(2) == 0 {
-				r.share()
-			}
+			r.share()
 			for _, k := range r.kept[known:] {
 				readers.Go(func() { k.read() }) // for the race detector
+			}
+			if r.rnd.IntN(2) == 0 {
+				r.writeEachKind()
 			}
 		}
 		readers.Wait()

@@ -30,6 +30,13 @@ var typical = []Defect{
 		},
 	},
 	{
+		Name: "edit-under-clone", What: "a collection is edited in place although a copy of the state shares it",
+		Sign:     Anomaly + `|` + diverged,
+		File:     "fsm/machine_fork.go",
+		Edits:    []Edit{{"m.sharedVersion = m.version", "_ = m.version"}},
+		Workload: "commands",
+	},
+	{
 		Name: "new-id", What: "a forwarding node retries with a new request id",
 		File: "cluster/internal/route/request.go",
 		Edits: []Edit{{
