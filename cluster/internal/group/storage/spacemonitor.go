@@ -16,6 +16,9 @@ import (
 const (
 	spacePollInterval = time.Second
 	spaceCacheTTL     = time.Millisecond
+	// No disk can write ampleHeadroom bytes within ampleCacheTTL.
+	ampleHeadroom = 4 << 30
+	ampleCacheTTL = 20 * time.Millisecond
 )
 
 // SpaceMonitor tracks the free space of the data directory's file system.
@@ -123,7 +126,8 @@ func (d *SpaceMonitor) Space() status.Space {
 
 // stale reports whether the last check is too old for a write to rely on.
 func (d *SpaceMonitor) stale() bool {
-	return time.Since(d.start)-time.Duration(d.checkedAt.Load()) > spaceCacheTTL
+	age := time.Since(d.start) - time.Duration(d.checkedAt.Load())
+	return age > ampleCacheTTL || age > spaceCacheTTL && d.now.Load().Headroom < ampleHeadroom
 }
 
 func (d *SpaceMonitor) refresh() {
