@@ -31,10 +31,10 @@ func (l *eventLoop) addToBatch(batches []*loopBatch, batchKey BatchKey, c *Clien
 	})
 	if i < 0 {
 		i = len(batches)
-		batches = append(batches, &loopBatch{batchKey: batchKey, history: l.historyOf(batchKey)})
-		size := max(int(batches[i].history.clients.Load()), 1)
-		batches[i].clients = make([]*Client, 0, size)
-		batches[i].calls = make([]command.Call, 0, size)
+		batches = append(batches, l.newBatch(batchKey))
+		if c.batch.calls[0].Spec.Has(command.Write) {
+			l.lastWrite = l.iteration
+		}
 	}
 	b := batches[i]
 	b.clients = append(b.clients, c)
@@ -43,13 +43,19 @@ func (l *eventLoop) addToBatch(batches []*loopBatch, batchKey BatchKey, c *Clien
 	return batches
 }
 
-func (l *eventLoop) historyOf(batchKey BatchKey) *batchHistory {
+func (l *eventLoop) newBatch(batchKey BatchKey) *loopBatch {
 	h := l.histories[batchKey]
 	if h == nil {
 		h = new(batchHistory)
 		l.histories[batchKey] = h
 	}
-	return h
+	size := max(h.clients.Load(), 1)
+	return &loopBatch{
+		batchKey: batchKey,
+		clients:  make([]*Client, 0, size),
+		calls:    make([]command.Call, 0, size),
+		history:  h,
+	}
 }
 
 // do executes the batch, using local reads where possible.

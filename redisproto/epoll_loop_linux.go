@@ -37,6 +37,7 @@ type eventLoop struct {
 	served        int            // clients served in the latest iteration
 	again         int            // clients served in both of the last two iterations
 	activeClients int            // distinct clients served in the last two iterations
+	lastWrite     int64          // the latest iteration with a batch of writes
 	histories     map[BatchKey]*batchHistory
 
 	// busyIteration is the iteration in which the loop's goroutine is waiting for the backend, or 0. If that
@@ -54,10 +55,13 @@ const (
 	inputSize   = 64 << 10
 	// maxBatchBytes is the approximate size limit of a batch. It is below that of a log entry.
 	maxBatchBytes = 128 << 10
-	// Clients answered together tend to send again together. If fewer than three quarters of the active clients
-	// are ready, gather briefly waits for the rest.
+	// Clients answered together tend to send again together. So gather briefly waits for those that are not
+	// ready: see [eventLoop.awaitedClients].
 	gatherPause  = 60 * time.Microsecond
 	gatherPauses = 3
+	// It waits for all of manyClients or more, if one of the last recentIterations had writes.
+	manyClients      = 16
+	recentIterations = 3
 	// gatherPolls bounds an iteration even if clients keep sending commands that need no backend.
 	gatherPolls = 20
 	// watchdogInterval is how often the watchdog checks whether the event loop is stuck in one batch.

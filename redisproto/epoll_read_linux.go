@@ -24,14 +24,14 @@ func (l *eventLoop) gather() (batches []*loopBatch, ok bool) {
 	l.again = 0
 	batches = l.take(batches, l.events[:n])
 	// Clients that were answered together tend to send again together, and one large batch is cheaper than several
-	// small ones. So keep polling for the recently active clients, with short pauses while over a quarter are missing.
+	// small ones. So keep polling for the recently active clients, with short pauses while many are missing.
 	for polls, pauses := 1, 0; l.served < l.activeClients && polls < gatherPolls; polls++ {
 		n = l.poll()
 		if n > 0 {
 			batches = l.take(batches, l.events[:n])
 			continue
 		}
-		if l.served >= l.activeClients*3/4 || pauses == gatherPauses {
+		if l.served >= l.awaitedClients() || pauses == gatherPauses {
 			break
 		}
 		pauses++
@@ -41,6 +41,16 @@ func (l *eventLoop) gather() (batches []*loopBatch, ok bool) {
 	// The active clients are those of this iteration and the previous one. l.again of them were in both.
 	l.activeClients = l.served + before - l.again
 	return batches, true
+}
+
+// awaitedClients returns for how many clients an iteration pauses: usually three quarters of the active ones. But a
+// client that is left behind stays out of step. If many clients alternate between reads and writes, every iteration
+// then pays for both a log entry and a ReadIndex round, which costs more than waiting for all.
+func (l *eventLoop) awaitedClients() int {
+	if l.activeClients >= manyClients && l.iteration-l.lastWrite <= recentIterations {
+		return l.activeClients
+	}
+	return l.activeClients * 3 / 4
 }
 
 // take reads from the ready clients, answers the commands that need no backend, and adds the others to batches.
