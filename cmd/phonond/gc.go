@@ -53,8 +53,8 @@ func limitHeap(log *slog.Logger) {
 }
 
 // tuneGC calls set with [gcPercent] now and after every collection, until ctx is done. It does nothing if the
-// environment has GOGC.
-func tuneGC(ctx context.Context, maxMemory func() int64, set func(percent int) (previous int)) {
+// environment has GOGC. state returns max_memory, and whether the node is loading its snapshots.
+func tuneGC(ctx context.Context, state func() (maxMemory int64, loading bool), set func(percent int) (previous int)) {
 	if os.Getenv("GOGC") != "" {
 		return
 	}
@@ -68,8 +68,12 @@ func tuneGC(ctx context.Context, maxMemory func() int64, set func(percent int) (
 		}
 		live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
 		metrics.Read(live)
+		maxMemory, loading := state()
+		if loading { // all growth is lasting
+			recent = nil
+		}
 		recent = append(recent[max(len(recent)-recentCollections+1, 0):], int64(live[0].Value.Uint64()))
-		percent := gcPercent(recent[len(recent)-1], slices.Min(recent), maxMemory())
+		percent := gcPercent(recent[len(recent)-1], slices.Min(recent), maxMemory)
 		if percent != current { // setting it stops the world
 			set(percent)
 		}

@@ -37,7 +37,8 @@ func TestGarbageAllowanceFollowsLiveHeapAndMaxMemory(t *testing.T) {
 func TestCollectorIsTunedAfterEveryCollection(t *testing.T) {
 	t.Setenv("GOGC", "")
 	var percent, maxMemory atomic.Int64
-	tuneGC(t.Context(), maxMemory.Load, func(p int) int { return int(percent.Swap(int64(p))) })
+	state := func() (int64, bool) { return maxMemory.Load(), false }
+	tuneGC(t.Context(), state, func(p int) int { return int(percent.Swap(int64(p))) })
 	data := make([]byte, 4*freeGarbage) // never touched, so not resident
 	for percent.Load() != largeHeapPercent {
 		runtime.GC()
@@ -51,7 +52,7 @@ func TestCollectorIsTunedAfterEveryCollection(t *testing.T) {
 
 func TestExplicitGOGCIsKept(t *testing.T) {
 	t.Setenv("GOGC", "300")
-	tuneGC(t.Context(), func() int64 { return 0 }, func(p int) int {
+	tuneGC(t.Context(), func() (int64, bool) { return 0, false }, func(p int) int {
 		t.Errorf("GOGC was set to %d", p)
 		return 0
 	})

@@ -65,11 +65,11 @@ func runServer(ctx context.Context, args, environ []string, stdout, stderr io.Wr
 	log := logger(conf.Log, stderr)
 	limitHeap(log)
 	var started atomic.Pointer[cluster.Node]
-	tuneGC(ctx, func() int64 {
+	tuneGC(ctx, func() (maxMemory int64, loading bool) {
 		if node := started.Load(); node != nil {
-			return node.MaxMemory()
+			return node.MaxMemory(), false
 		}
-		return int64(conf.MaxMemory) // the node is loading its snapshots
+		return int64(conf.MaxMemory), true
 	}, debug.SetGCPercent)
 	for _, w := range conf.Warnings() {
 		log.Warn(w)
