@@ -154,7 +154,7 @@ func zunite(c *zcombination, h dict.Hasher) object.ZSet {
 			if old := sums.Get([]byte(m.Name)); old != nil {
 				f = c.aggregate(old.Val, f)
 			}
-			sums.SetCopy(m.Name, f+0) // f+0 turns a score of -0 into 0
+			sums.SetShared(m.Name, f+0) // f+0 turns a score of -0 into 0
 		}
 	}
 	return object.ZSetOf(sums)

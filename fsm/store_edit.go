@@ -75,13 +75,19 @@ func (t *txn) edited(c object.Collection) bool {
 	return t.editSet[c]
 }
 
-// shares reports whether another key or a clone may share tree nodes with the collection staged in k.
+// shares reports whether the collection staged in k may share tree nodes with another key, without being marked.
 func (t *txn) shares(k *stagedKey) bool {
 	c, ok := k.record.Object().(object.Collection)
 	if !ok || k.record.Packed() {
 		return false
 	}
-	// A command such as EXPIRE stores the same collection again, with the mark of any image.
-	kept := k.old != nil && k.old.Val.Object() == c && t.untracked.storedSinceSharing(&k.old.Val)
-	return !kept && !t.edited(c)
+	if k.old != nil && k.old.Val.Object() == c {
+		// A command such as EXPIRE stores the same collection again. The key's new version would hide an earlier clone,
+		// so the collection itself gets the mark.
+		if !t.untracked.storedSinceSharing(&k.old.Val) {
+			k.record.Share()
+		}
+		return false
+	}
+	return !t.edited(c)
 }

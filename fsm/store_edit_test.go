@@ -333,8 +333,10 @@ func TestEditsCopyNothingWithoutAReader(t *testing.T) {
 		bytesPerEntry := func(read func(m *machine)) uint64 {
 			r := newHarness(t)
 			r.do(append([]string{"SADD", "other"}, strings.Fields(fmt.Sprint(rand.Perm(testElements)))...)...)
+			r.m.Snapshot()
 			before := allocated()
 			for i := range n {
+				r.do("EXPIRE", "other", "1000")
 				c := callOf(0, append(args, benchKey(i))...)
 				if args[0] == "HSETNX" {
 					c.Args = append(c.Args, []byte("v"))

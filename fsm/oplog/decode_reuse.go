@@ -6,12 +6,13 @@ import (
 	"phonond/redisproto/command"
 )
 
-// The most that a [Decoder] keeps between entries: enough for a long pipeline of short commands, in 0.6 MiB. A larger
+// The most that a [Decoder] keeps between entries: enough for a long pipeline of short commands, in 0.8 MiB. A larger
 // entry allocates the rest.
 const (
-	reusedCalls      = 4096
-	reusedArgs       = 4 * reusedCalls
-	reusedSignatures = 1024
+	reusedCalls        = 4096
+	reusedArgs         = 4 * reusedCalls
+	reusedSignatures   = 1024
+	maxReusedSignature = 128 // bytes
 )
 
 // Decoder decodes one entry after another, and reuses the memory of their calls and lists of arguments. The zero
@@ -68,7 +69,7 @@ func take[T any](used *[]T, n, limit int) []T {
 
 // signature returns a string with the given bytes. r may be nil.
 func (r *Decoder) signature(b []byte) *string {
-	if r == nil {
+	if r == nil || len(b) > maxReusedSignature {
 		return new(string(b))
 	}
 	if r.signatures == nil {

@@ -23,7 +23,7 @@ func (v *verifier) findUncovered(ctx context.Context, db int) error {
 		}
 		var payloads []string
 		v.source.View(func(m fsm.State) {
-			cursor = m.Images(db, cursor, pageSize, func(key string, _ changefeed.Image) {
+			cursor = m.Summaries(db, cursor, pageSize, func(key string, _ changefeed.Summary) {
 				if name, ok := fsm.ResourceOf(key); ok && strings.HasSuffix(key, ".nodelist") {
 					if i, ok := payload(m, db, name); ok && i.Type() == "string" {
 						payloads = append(payloads, name)

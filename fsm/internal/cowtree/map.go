@@ -2,6 +2,7 @@ package cowtree
 
 import (
 	"runtime"
+	"slices"
 	"sync/atomic"
 )
 
@@ -104,7 +105,11 @@ func (m *Map[K, V]) Max() (key K, val V, ok bool) {
 	if m.count == 0 {
 		return key, val, false
 	}
-	h := m.tree()
+	h := m.root
+	if h == nil {
+		key, val = m.At(m.count - 1)
+		return key, val, true
+	}
 	for !h.leaf {
 		h = h.children()[h.n-1]
 	}
@@ -113,8 +118,13 @@ func (m *Map[K, V]) Max() (key K, val V, ok bool) {
 
 // Ascend calls f for the entries from a key upward, until it returns false. The map must not change meanwhile.
 func (m *Map[K, V]) Ascend(from K, f func(K, V) bool) {
-	if m.count > 0 {
-		ascend(m.tree(), from, f)
+	for _, e := range m.trimmed {
+		if e.key >= from && !f(e.key, e.val) {
+			return
+		}
+	}
+	if m.root != nil {
+		ascend(m.root, from, f)
 	}
 }
 
@@ -137,8 +147,13 @@ func ascend[K Key, V any](h *head[K], from K, f func(K, V) bool) bool {
 
 // Descend is like Ascend, but downward.
 func (m *Map[K, V]) Descend(from K, f func(K, V) bool) {
-	if m.count > 0 {
-		descend(m.tree(), from, f)
+	for _, e := range slices.Backward(m.trimmed) {
+		if e.key <= from && !f(e.key, e.val) {
+			return
+		}
+	}
+	if m.root != nil {
+		descend(m.root, from, f)
 	}
 }
 

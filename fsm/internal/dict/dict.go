@@ -141,6 +141,15 @@ func (d *Dict[V]) SetCopy(key string, val V) (n *Item[V], added bool) {
 	return n, d.link(chain, n)
 }
 
+// SetShared is like SetCopy for a key from another collection. A long text is shared with that, instead of copied.
+func (d *Dict[V]) SetShared(key string, val V) {
+	if len(key)+len(textOf(&val)) > maxInlineText {
+		d.Set(key, val)
+	} else {
+		d.SetCopy(key, val)
+	}
+}
+
 // Update is like SetCopy with what change returns for the key's value. hash must be that of key. It takes one descent
 // of the tree, where Get and Set take two. change must not use the dict.
 func (d *Dict[V]) Update(hash uint64, key string, change func(old V, found bool) V) {
