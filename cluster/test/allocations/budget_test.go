@@ -20,16 +20,16 @@ var budgets = []struct {
 	clients   int
 	limit     cost // allocations and bytes
 }{
-	{"SET", set, 1, cost{232, 40_000}},
-	{"SET", set, 64, cost{14.5, 2_300}},
-	{"INCR", incr, 1, cost{226, 38_500}},
-	{"INCR", incr, 64, cost{8, 1_850}},
-	{"GET", get, 1, cost{52, 3_200}},
-	{"GET", get, 64, cost{3.5, 500}},
-	{"pair", pair, 1, cost{495, 86_500}},
-	{"pair", pair, 64, cost{52, 7_300}},
-	{"cycle", cycle, 1, cost{570, 87_000}},
-	{"cycle", cycle, 64, cost{39.2, 6_250}},
+	{"SET", set, 1, cost{226, 38_000}},
+	{"SET", set, 64, cost{13.8, 1_700}},
+	{"INCR", incr, 1, cost{220, 38_000}},
+	{"INCR", incr, 64, cost{6.7, 1_400}},
+	{"GET", get, 1, cost{51, 3_200}},
+	{"GET", get, 64, cost{2.2, 450}},
+	{"pair", pair, 1, cost{455, 77_500}},
+	{"pair", pair, 64, cost{24, 4_500}},
+	{"cycle", cycle, 1, cost{552, 82_500}},
+	{"cycle", cycle, 64, cost{31.2, 4_800}},
 }
 
 func TestOperationsStayWithinTheirAllocationBudgets(t *testing.T) {
