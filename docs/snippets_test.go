@@ -70,7 +70,7 @@ func TestEverySnippetIsAccountedFor(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	makefiles := read(t, "../Makefile") + read(t, "../scripts/lab/lab.mk")
+	makefiles := read(t, "../Makefile") + read(t, "../scripts/checks.mk") + read(t, "../scripts/lab/lab.mk")
 	for _, page := range append(pages, "../README.md", "../client/python/README.md", "examples/README.md") {
 		found, listed := 0, 0
 		for _, block := range anyBlock.FindAllStringSubmatch(unpublished.ReplaceAllString(read(t, page), ""), -1) {

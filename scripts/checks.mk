@@ -1,0 +1,63 @@
+# The targets to run before submitting or releasing, included by the Makefile and listed by "make help-lab".
+
+## Longer tests and packages:
+
+.PHONY: test-long
+test-long: linked ## Runs what "make test" leaves out: the long scenarios, and the tests of the lab's tools.
+	@$(GO_ALL) run ./scripts/runtests -long $(TESTED) -- $(TESTFLAGS)
+	@$(GO_ALL) test $(TESTFLAGS) $(LAB_TESTED)
+
+.PHONY: test-processes
+test-processes: tools image-tools updates-tools snippets-tools linked ## Runs the end-to-end tests, which start real processes and take minutes. Installs their tools.
+	$(GO_ALL) test -tags libsqlite3 $(TESTFLAGS) $(PROCESSES)
+
+# Packages that start goroutines, and so run under the race detector: "make race" (and CI) runs the
+# SHORT lists, "make check" the full ones. Tests in testing/synctest bubbles get one CPU, because
+# with more the detector itself crashes occasionally (golang/go#78156).
+RACE_SHORT = ./cluster/internal/mirrortoredis ./client/... ./redisproto/... ./cluster/internal/control/membership
+RACE_SHORT_IN_BUBBLES = ./cluster/internal/group/... ./cluster/internal/route ./cluster/internal/route/sessionlease ./cluster/internal/peer/... \
+	./cluster ./cluster/internal/node ./cluster/internal/commands/pubsub ./cluster/internal/control/replicamanager ./cluster/shared/bulk
+RACE = $(RACE_SHORT) ./fsm/...
+RACE_IN_BUBBLES = ./cluster/test/integration ./cluster/test/simnet/... ./cluster/test/simdisk $(RACE_SHORT_IN_BUBBLES)
+# These tests take half of the time of the group and its components, so only "make check" runs them under the race detector.
+RACE_SKIPPED_TESTS = \
+	BlockedPopsWriteNoLogEntries \
+	ClusterClockNeverOutrunsRealTime \
+	ReplicasStaggerTheirSnapshots \
+	ChunkSizeGrowsWithQuorumRoundTrip \
+	SessionKeepAlivesWriteNoLogEntries \
+	OneXAddServesAllBlockedXReads \
+	RenamedListServesOneWaiterPerElement \
+	LargeScriptWritesAreSplitOverSeveralLogEntries \
+	EveryCommandBehindSlowScriptIsSerializable
+RACE_SKIPPED = ^Test($(subst $() ,|,$(RACE_SKIPPED_TESTS)))$$
+
+.PHONY: race
+race: ## Runs the shorter concurrent tests under the race detector.
+	$(GO) test -race $(TESTFLAGS) $(RACE_SHORT)
+	$(GO) test -race $(TESTFLAGS) -cpu 1 -skip '$(RACE_SKIPPED)' $(RACE_SHORT_IN_BUBBLES)
+
+.PHONY: check
+check: lint ## Runs lint, then all concurrent tests under the race detector.
+	$(GO) test -race -timeout 7m $(RACE)
+	GOGC=100 $(GO) test -race -timeout 15m -cpu 1 -parallel 1 $(RACE_IN_BUBBLES) # the detector multiplies the heap
+
+.PHONY: packages
+packages: ## Builds the Debian package, the static archive, the image's CA bundle and the Python packages in bin.
+	@scripts/install-tools.sh packages
+	scripts/package/build.sh
+	scripts/package/ca-bundle.sh
+	scripts/package/python.sh
+
+.PHONY: tools
+tools: ## Installs redis-server and the other tools that tests need, with apt-get and, unless you are root, sudo.
+	@scripts/install-tools.sh
+
+# Links the binaries that tests start into the build cache, so that packages that start together do not each do it.
+.PHONY: linked
+linked:
+	@echo "Compiling. The first time, this takes several minutes."
+	@$(GO_ALL) run -exec true ./cmd/phonond && $(GO_ALL) run -exec true ./cmd/phononctl
+
+# These targets install their tools first, so a tool that is still missing is an error.
+test-processes compat import import-versions: export REQUIRE_TOOLS = 1
