@@ -236,14 +236,14 @@ func (d *decoder) call(c *command.Call) {
 // strings reads the arguments of a call. Short argument lists are carved from a shared slab.
 func (d *decoder) strings() [][]byte {
 	n := d.count(minString)
-	if n > maxPrealloc {
-		args := make([][]byte, 0, maxPrealloc)
+	args := d.reused.takeArgs(n)
+	if args == nil && n > maxPrealloc {
+		args = make([][]byte, 0, maxPrealloc)
 		for len(args) < n && d.err == nil {
 			args = append(args, d.bytes())
 		}
 		return args
 	}
-	args := d.reused.takeArgs(n)
 	if args == nil {
 		if len(d.args) < n {
 			d.args = make([][]byte, max(n, min(64, len(d.b)/minString)))
