@@ -136,6 +136,9 @@ func (n *Node) Clients() int { return n.node.Clients() }
 // MaxMemory returns the current value of max_memory in bytes, or 0 if there is no limit.
 func (n *Node) MaxMemory() int64 { return n.node.MaxMemory() }
 
+// WritingSnapshot reports whether a replica on this node is writing a snapshot, which keeps old values in memory.
+func (n *Node) WritingSnapshot() bool { return n.node.WritingSnapshot() }
+
 // Owner returns the group to which this node would send a command on key, or "" while the node is starting.
 func (n *Node) Owner(key []byte) string { return n.node.Owner(key) }
 

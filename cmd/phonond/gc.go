@@ -8,7 +8,6 @@ import (
 	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
-	"slices"
 	"time"
 
 	"github.com/KimMachineGun/automemlimit/memlimit"
@@ -21,26 +20,24 @@ import (
 const (
 	// maxGCPercent bounds GOGC. It is twice Go's default, because a small heap is collected often.
 	maxGCPercent = 200
-	// largeHeapPercent is GOGC for a large heap of constant size.
+	// largeHeapPercent is GOGC for a large heap.
 	largeHeapPercent = 40
 	// freeGarbage is how many bytes of garbage [gcPercent] aims for even if max_memory leaves less room.
-	freeGarbage = 96 << 20
-	// recentCollections is how many collections it takes until a larger live heap counts as lasting.
-	recentCollections = 3
+	freeGarbage = 112 << 20
 )
 
 // memoryLimitRatio is the default GOMEMLIMIT, as a fraction of the machine's or cgroup's memory. The limit
 // keeps uncollected garbage from getting the process OOM-killed.
 const memoryLimitRatio = 0.75
 
-// gcPercent returns GOGC for a live heap, the lowest recent one, and max_memory, all in bytes. The memory up to
-// max_memory is reserved for the node, so garbage may fill it.
+// gcPercent returns GOGC for a live heap, its size before the current snapshot, and max_memory, all in bytes. The memory
+// up to max_memory is reserved for the node, so garbage may fill it.
 //
 // A snapshot keeps old values alive for some seconds. They take the place of garbage, up to two thirds of it, or they
 // would raise the peak by more than their own size.
-func gcPercent(live, lowest, maxMemory int64) int {
-	usual := max(freeGarbage, lowest/100*largeHeapPercent)
-	garbage := float64(max(usual-(live-lowest), usual/3, maxMemory-live))
+func gcPercent(live, before, maxMemory int64) int {
+	usual := max(freeGarbage, before/100*largeHeapPercent)
+	garbage := float64(max(usual-(live-before), usual/3, maxMemory-live))
 	return int(min(max(math.Round(100*garbage/float64(max(live, 1))), largeHeapPercent/3), maxGCPercent))
 }
 
@@ -53,27 +50,29 @@ func limitHeap(log *slog.Logger) {
 }
 
 // tuneGC calls set with [gcPercent] now and after every collection, until ctx is done. It does nothing if the
-// environment has GOGC. state returns max_memory, and whether the node is loading its snapshots.
-func tuneGC(ctx context.Context, state func() (maxMemory int64, loading bool), set func(percent int) (previous int)) {
+// environment has GOGC. state returns max_memory, and whether a snapshot is being written.
+func tuneGC(ctx context.Context, state func() (maxMemory int64, snapshot bool), set func(percent int) (previous int)) {
 	if os.Getenv("GOGC") != "" {
 		return
 	}
 	// Go has no hook for the end of a collection. So tune registers itself as the cleanup of an unreachable object, and
 	// runs again when the next collection frees that.
 	var tune func(current int)
-	var recent []int64 // the live heap after the last collections
+	var before int64 // the live heap after the last collection that no snapshot has overlapped
+	wasWriting := false
 	tune = func(current int) {
 		if ctx.Err() != nil {
 			return
 		}
-		live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
-		metrics.Read(live)
-		maxMemory, loading := state()
-		if loading { // all growth is lasting
-			recent = nil
+		sample := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
+		metrics.Read(sample)
+		live := int64(sample[0].Value.Uint64())
+		maxMemory, writing := state()
+		if !writing && !wasWriting || live < before {
+			before = live
 		}
-		recent = append(recent[max(len(recent)-recentCollections+1, 0):], int64(live[0].Value.Uint64()))
-		percent := gcPercent(recent[len(recent)-1], slices.Min(recent), maxMemory)
+		wasWriting = writing
+		percent := gcPercent(live, before, maxMemory)
 		if percent != current { // setting it stops the world
 			set(percent)
 		}

@@ -17,8 +17,8 @@ func TestGarbageAllowanceFollowsLiveHeapAndMaxMemory(t *testing.T) {
 		{want: 200},
 		{live: 48 * mib, want: 200},
 		{live: 48 * mib, maxMemory: 48 * mib, want: 200},
-		{live: 96 * mib, want: 100},
-		{live: 192 * mib, want: 50},
+		{live: 112 * mib, want: 100},
+		{live: 224 * mib, want: 50},
 		{live: 1 << 40, want: 40},
 		{live: 256 * mib, maxMemory: 4096 * mib, want: 200},
 		{live: 2048 * mib, maxMemory: 4096 * mib, want: 100},
@@ -96,4 +96,23 @@ func TestMemoryIsReturnedToOSAfterMassDisconnect(t *testing.T) {
 	if most := int(time.Hour / scavengeCooldown); n < most/2 || n > most {
 		t.Errorf("scavenged %d times in an hour, want about one per cooldown", n)
 	}
+}
+
+func TestHeapThatGrowsDuringSnapshotIsCollectedEarlier(t *testing.T) {
+	t.Setenv("GOGC", "")
+	var percent atomic.Int64
+	var writing atomic.Bool
+	state := func() (int64, bool) { return 0, writing.Load() }
+	runtime.GC() // frees the data of earlier tests
+	tuneGC(t.Context(), state, func(p int) int { return int(percent.Swap(int64(p))) })
+	writing.Store(true)
+	data := make([]byte, 4*freeGarbage) // never touched, so not resident
+	for percent.Load() != largeHeapPercent/3 {
+		runtime.GC()
+	}
+	writing.Store(false)
+	for percent.Load() != largeHeapPercent {
+		runtime.GC()
+	}
+	runtime.KeepAlive(data)
 }

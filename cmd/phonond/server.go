@@ -65,11 +65,11 @@ func runServer(ctx context.Context, args, environ []string, stdout, stderr io.Wr
 	log := logger(conf.Log, stderr)
 	limitHeap(log)
 	var started atomic.Pointer[cluster.Node]
-	tuneGC(ctx, func() (maxMemory int64, loading bool) {
+	tuneGC(ctx, func() (maxMemory int64, snapshot bool) {
 		if node := started.Load(); node != nil {
-			return node.MaxMemory(), false
+			return node.MaxMemory(), node.WritingSnapshot()
 		}
-		return int64(conf.MaxMemory), true
+		return int64(conf.MaxMemory), false // the node is loading its snapshots
 	}, debug.SetGCPercent)
 	for _, w := range conf.Warnings() {
 		log.Warn(w)

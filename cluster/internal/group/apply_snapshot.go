@@ -66,6 +66,9 @@ type snapshot struct {
 // returns an error.
 func (s *snapshot) Persist(sink raft.SnapshotSink) error {
 	start := time.Now()
+	st := &s.applier.stats
+	st.writingSnapshot.Store(true)
+	defer st.writingSnapshot.Store(false)
 	n, err := s.s.WriteTo(untilStopped{Writer: sink, stopped: s.applier.stopped})
 	if err != nil {
 		return errors.Join(err, sink.Cancel())
@@ -74,7 +77,6 @@ func (s *snapshot) Persist(sink raft.SnapshotSink) error {
 		return err
 	}
 
-	st := &s.applier.stats
 	st.snapshotBytes.Store(n)
 	st.snapshotStall.Store(s.stall.Microseconds())
 	st.snapshotTook.Store(time.Since(start).Microseconds())
@@ -83,6 +85,9 @@ func (s *snapshot) Persist(sink raft.SnapshotSink) error {
 		"index", s.s.Index(), "bytes", n, "stall", s.stall, "took", time.Since(start))
 	return nil
 }
+
+// WritingSnapshot reports whether the replica is writing a snapshot, which keeps old values in memory.
+func (g *Group) WritingSnapshot() bool { return g.applier.stats.writingSnapshot.Load() }
 
 // untilStopped wraps a snapshot's reader or writer. It fails once the group stops, so that shutdown does not
 // wait for the rest of the snapshot.

@@ -26,6 +26,8 @@ type counters struct {
 	snapshotStall atomic.Int64 // how long the last snapshot blocked Apply, in µs
 	snapshotTook  atomic.Int64 // duration of the last snapshot write in µs
 	restored      atomic.Int64 // duration of the last snapshot restore in µs; 0 if there was none
+
+	writingSnapshot atomic.Bool
 }
 
 // Status returns the current status of the replica.

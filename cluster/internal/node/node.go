@@ -156,6 +156,16 @@ func (n *Node) Clients() int { return n.late.server.Get().ClientCount() }
 // MaxMemory returns the current value of max_memory in bytes, or 0 if there is no limit.
 func (n *Node) MaxMemory() int64 { return n.memory.Limit.Load() }
 
+// WritingSnapshot reports whether a replica on this node is writing a snapshot.
+func (n *Node) WritingSnapshot() bool {
+	for _, g := range n.groups.All() {
+		if g.WritingSnapshot() {
+			return true
+		}
+	}
+	return false
+}
+
 // Owner returns the group to which this node would send a command on key, or "" while the node is starting.
 func (n *Node) Owner(key []byte) string {
 	if table := n.table.Load(); table != nil {
