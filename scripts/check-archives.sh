@@ -8,7 +8,7 @@ set -euo pipefail
 limit() {
 	case $1 in
 	*/fsm | */fsm/changefeed | */fsm/internal/object) echo 40 ;; # the B-trees
-	*/client | */observe/console | */internal/mirrortoredis | */cmd/phononctl | */cmd/phononctl/backup | */cmd/internal/nightly | */cmd/internal/transfer)
+	*/client | */observe/console | */internal/mirrortoredis | */cmd/phononctl | */cmd/internal/transfer)
 		echo 22 # go-redis
 		;;
 	*/cluster/test/* | */docs/examples/* | */scripts/harness/* | */scripts/lab/*) echo 25 ;; # many of these are clients

@@ -69,7 +69,7 @@ func interruptible(ctx context.Context) (context.Context, context.CancelFunc) {
 
 // job returns a job whose progress is shown until done is called.
 func (a *app) job() (j *backup.Job, done func()) {
-	j = &backup.Job{Client: a.client}
+	j = &backup.Job{Client: backup.ClientOf(a.client)}
 	return j, newProgress(a.stderr).follow(func() transfer.Progress { return transfer.Progress(j.Progress()) })
 }
 
@@ -204,7 +204,7 @@ func (a *app) nightlyBackup(ctx context.Context, settingsFile, dir string, parti
 	settings.Partial = settings.Partial || partial
 	j := nightly.Job{
 		Settings: settings,
-		Client:   a.client,
+		Client:   nightly.ClientOf(a.client),
 		Dir:      dir,
 		Output:   a.stderr,
 		Logf: func(format string, args ...any) {

@@ -138,7 +138,7 @@ func (a *app) checkSaveIsNew(ctx context.Context, o replaceFlags) error {
 	if err == nil {
 		return nil
 	}
-	s, failed := (&backup.Job{Client: a.client}).State(ctx)
+	s, failed := (&backup.Job{Client: backup.ClientOf(a.client)}).State(ctx)
 	switch {
 	case failed != nil:
 		return failed

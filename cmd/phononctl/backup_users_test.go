@@ -23,7 +23,7 @@ func startWithOperator(t *testing.T, password string) (j *backup.Job, addr strin
 		c, err := client.New(client.Config{Addrs: []string{addr}, Username: user, Password: password})
 		mustSucceed(t, err)
 		t.Cleanup(func() { c.Close() })
-		return &backup.Job{Client: c}
+		return &backup.Job{Client: backup.ClientOf(c)}
 	}
 	setUser(t, login("", password), "root on >pw ~* &* +@all")
 	return login("root", "pw"), addr

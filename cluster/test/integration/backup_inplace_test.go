@@ -158,7 +158,8 @@ func (r *inPlaceRestore) interrupted(ctx context.Context, at int64, fault func()
 		r.t.Fatal(err)
 	}
 	defer cl.Close()
-	_, pending, err = (&backup.Job{Client: cl}).Replace(ctx, bytes.NewReader(r.file), r.prefix, false, r.save)
+	j := &backup.Job{Client: backup.ClientOf(cl)}
+	_, pending, err = j.Replace(ctx, bytes.NewReader(r.file), r.prefix, false, r.save)
 	// The request can be a PING of the client's background probe. The fault may then start after the restore, which
 	// the swap prevents, or outlast it.
 	if reached = left.Swap(-1) <= 0; reached {
@@ -399,7 +400,8 @@ func TestRecoveryDuringRestoreFailsRestore(t *testing.T) {
 					t.Fatal(err)
 				}
 				defer cl.Close()
-				_, _, err = (&backup.Job{Client: cl}).Replace(context.Background(), bytes.NewReader(file), "w:", false, backup.Unsaved)
+				j := &backup.Job{Client: backup.ClientOf(cl)}
+				_, _, err = j.Replace(context.Background(), bytes.NewReader(file), "w:", false, backup.Unsaved)
 				c.Wait("the restore gate to open", func() bool { return !admin.Do("GET", "w:1").IsError() })
 				got := admin.Do("GET", "w:1").Str + " " + admin.Do("GET", "w:2").Str
 				outcomes[fmt.Sprint(err)]++

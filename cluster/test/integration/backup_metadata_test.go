@@ -66,7 +66,7 @@ func (c *Cluster) jobAs(node, user, rules string) *backup.Job {
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	return &backup.Job{Client: cl}
+	return &backup.Job{Client: backup.ClientOf(cl)}
 }
 
 func checkSkipped(t *testing.T, a backup.Applied, want ...string) {
@@ -170,7 +170,8 @@ func TestRestoreOfMetadataSurvivesInterruption(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			_, begun, err := (&backup.Job{Client: cl, WithUsers: true}).Restore(ctx, bytes.NewReader(file))
+			j := &backup.Job{Client: backup.ClientOf(cl), WithUsers: true}
+			_, begun, err := j.Restore(ctx, bytes.NewReader(file))
 			cl.Close()
 			if !begun || err == nil {
 				t.Fatalf("%+v: Restore = %v, want an interruption", tt, err)

@@ -52,7 +52,7 @@ func TestBackupAndRestoreVisitEachGroupOnce(t *testing.T) {
 		check := func(when string, groups ...string) { // each of the groups has one key
 			t.Helper()
 			var file bytes.Buffer
-			s, err := (&backup.Job{Client: saver}).Create(t.Context(), &file)
+			s, err := (&backup.Job{Client: backup.ClientOf(saver)}).Create(t.Context(), &file)
 			var saved []string
 			for _, g := range s.Groups {
 				saved = append(saved, g.Group.Group)

@@ -24,7 +24,7 @@ func (c *Cluster) backupJob(to string) (j *backup.Job, done func()) {
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	return &backup.Job{Client: cl}, func() { cl.Close() }
+	return &backup.Job{Client: backup.ClientOf(cl)}, func() { cl.Close() }
 }
 
 // save writes a backup to w through a node.

@@ -242,7 +242,7 @@ func TestBackupAfterRecoveryOfTargetHasMigratedKeys(t *testing.T) {
 		var file bytes.Buffer
 		r.Wait("a backup", func() bool {
 			file.Reset()
-			_, err := (&backup.Job{Client: operator}).Create(t.Context(), &file)
+			_, err := (&backup.Job{Client: backup.ClientOf(operator)}).Create(t.Context(), &file)
 			return err == nil
 		})
 		if saved := keysInBackup(t, &file); saved != keys {

@@ -134,7 +134,7 @@ func (m *restoreScenario) job() (j *backup.Job, done func()) {
 	if err != nil {
 		m.r.t.Fatal(err)
 	}
-	return &backup.Job{Client: c}, func() { c.Close() }
+	return &backup.Job{Client: backup.ClientOf(c)}, func() { c.Close() }
 }
 
 func (m *restoreScenario) save() error {

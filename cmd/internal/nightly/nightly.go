@@ -35,7 +35,7 @@ const (
 // Job is one machine's run of the nightly backup.
 type Job struct {
 	backupconf.Settings
-	Client *client.Client
+	Client Client
 	Dir    string    // where the files are kept
 	Output io.Writer // receives the output of the upload command
 	Logf   func(format string, args ...any)
@@ -85,7 +85,7 @@ func (j *Job) Run(ctx context.Context) (Result, error) {
 // does not delay the others.
 func (j *Job) attempt(ctx context.Context, partial bool) (r Result, err error) {
 	if holder, err := j.lock(ctx); err == nil {
-		defer holder.Close(context.WithoutCancel(ctx)) // if this fails, the session expires
+		defer holder.close(context.WithoutCancel(ctx)) // if this fails, the session expires
 	} else if ctx.Err() == nil {
 		j.Logf("continuing without the lock %s: %v", lockKey, err)
 	}
@@ -118,29 +118,29 @@ func (j *Job) attempt(ctx context.Context, partial bool) (r Result, err error) {
 }
 
 // lock waits for the lock for as long as another job may hold it.
-func (j *Job) lock(ctx context.Context) (*client.Process, error) {
+func (j *Job) lock(ctx context.Context) (session, error) {
 	ctx, cancel := context.WithTimeout(ctx, j.Timeout)
 	defer cancel()
 	host, _ := os.Hostname()
-	p, err := j.Client.OpenProcess(ctx, client.ProcessOptions{
+	s, err := j.Client.openSession(ctx, client.ProcessOptions{
 		Name: fmt.Sprintf("%.200s:%d", host, os.Getpid()),
 		Meta: "phononctl backup --nightly",
 	})
 	if err != nil {
-		return nil, err
+		return session{}, err
 	}
 
 	for tries := 0; ; tries++ {
-		if _, err = p.TryLock(ctx, lockKey, client.LockOptions{}); err == nil {
-			return p, nil
+		if err = s.tryLock(ctx, lockKey); err == nil {
+			return s, nil
 		}
 		held := errors.Is(err, client.ErrNotAcquired)
 		if held && tries == 0 {
 			j.Logf("waiting for another machine, which holds the lock %s", lockKey)
 		}
 		if !held || !poll.Sleep(ctx, pollInterval) {
-			_ = p.Close(ctx) // if this fails, the session expires
-			return nil, err
+			_ = s.close(ctx) // if this fails, the session expires
+			return session{}, err
 		}
 	}
 }
@@ -171,7 +171,7 @@ func (j *Job) record(ctx context.Context) error {
 const failureTimeout = 5 * time.Second
 
 // RecordFailure has "phononctl status" show that a nightly backup has failed, if the cluster can be told.
-func RecordFailure(ctx context.Context, c *client.Client, failure error) {
+func RecordFailure(ctx context.Context, c backup.Conn, failure error) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), failureTimeout)
 	defer cancel()
 	host, _ := os.Hostname()

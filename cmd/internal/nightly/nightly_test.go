@@ -49,8 +49,8 @@ func withSite(t *testing.T, rules config.Rules, test func(*site)) {
 	})
 }
 
-// job returns the job of a machine. The caller closes its client.
-func (s *site) job(machine string) *Job {
+// connect returns a client on a machine. The caller closes it.
+func (s *site) connect(machine string) *client.Client {
 	host := s.Net.Host(machine, "")
 	c, err := client.New(client.Config{
 		Addrs: []string{s.Addr("east-1"), s.Addr("east-2"), s.Addr("east-3")}, Password: clustertest.Password, Timeout: 20 * time.Second,
@@ -59,7 +59,18 @@ func (s *site) job(machine string) *Job {
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	j := &Job{Settings: backupconf.Default(), Client: c, Dir: s.t.TempDir(), Output: io.Discard, Logf: s.t.Logf}
+	return c
+}
+
+// job returns the job of a machine. The caller closes its client.
+func (s *site) job(machine string) *Job {
+	j := &Job{
+		Settings: backupconf.Default(),
+		Client:   ClientOf(s.connect(machine)),
+		Dir:      s.t.TempDir(),
+		Output:   io.Discard,
+		Logf:     s.t.Logf,
+	}
 	j.Upload, j.Attempts = `cp "$1" `+s.bucket, 2
 	return j
 }
@@ -307,7 +318,7 @@ func TestStatusSaysWhenAndWhyTheLastBackupFailed(t *testing.T) {
 	withSite(t, nil, func(s *site) {
 		failing := s.job("a")
 		failing.Upload, failing.Attempts = `test -z "$1" # hunter2`, 1
-		operator := s.job("operator").Client
+		operator := s.connect("operator")
 		defer operator.Close()
 		warnings := func() string {
 			status, err := operator.Admin().Status(s.t.Context())
@@ -343,10 +354,11 @@ func (w *stallingWriter) Write(b []byte) (int, error) {
 
 func TestBackupOutlastsAStalledConsumer(t *testing.T) {
 	withSite(t, nil, func(s *site) {
-		j := &backup.Job{Client: s.job("a").Client}
-		defer j.Client.Close()
+		c := s.connect("a")
+		defer c.Close()
+		j := &backup.Job{Client: backup.ClientOf(c)}
 		for i := range 8 { // several blocks, so that one is left to read after the stall
-			s.must(j.Client.Redis().Set(s.t.Context(), strings.Repeat("k", i+1), strings.Repeat("v", 512<<10), 0).Err())
+			s.must(c.Redis().Set(s.t.Context(), strings.Repeat("k", i+1), strings.Repeat("v", 512<<10), 0).Err())
 		}
 		w := &stallingWriter{writes: 2}
 		if _, err := j.Create(s.t.Context(), w); err != nil || w.writes > 0 {

@@ -26,7 +26,7 @@ type Progress struct {
 
 // Job runs one backup, verification or restore. Its Progress method may be called concurrently.
 type Job struct {
-	Client *client.Client
+	Client Client
 	// Partial lets Create omit unavailable groups that own keys: see [Header.Missing].
 	Partial bool
 	// KeysOnly makes Restore ignore the backup's users, settings and placement rules.
@@ -122,7 +122,7 @@ func (j *Job) keepAlive(ctx context.Context, readers ...groupReader) (stop func(
 // Create writes a backup of the cluster to w. It writes nothing until it knows which groups the backup will have.
 func (j *Job) Create(ctx context.Context, w io.Writer) (s Summary, err error) {
 	began := time.Now()
-	status, err := j.Client.Admin().Status(ctx)
+	status, err := j.Client.Status(ctx)
 	if err != nil {
 		return s, err
 	}

@@ -13,8 +13,7 @@ var errMoving = errors.New(
 // createV1 backs up a cluster without PHONON.BACKUP BEGIN, in the format that its release reads. It opens one group after
 // the other, so it needs all of them, and no key may move meanwhile. why tells why BEGIN is unavailable.
 func (j *Job) createV1(ctx context.Context, w io.Writer, s *Summary, why string) error {
-	admin := j.Client.Admin()
-	places, err := admin.Places(ctx)
+	places, err := j.Client.Places(ctx)
 	switch {
 	case err != nil:
 		return err
@@ -48,7 +47,7 @@ func (j *Job) createV1(ctx context.Context, w io.Writer, s *Summary, why string)
 		}
 
 		// A key that has migrated between two of the snapshots may be in neither, so check that none has moved.
-		after, err := admin.Places(ctx)
+		after, err := j.Client.Places(ctx)
 		if err == nil && (!after.Still || after.Move != places.Move || after.Slots != places.Slots) {
 			return errMoving
 		}

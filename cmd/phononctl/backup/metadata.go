@@ -90,7 +90,7 @@ func (j *Job) metadataToRestore(ctx context.Context, s Summary, a *Applied) (met
 	case j.WithUsers || s.MetadataCounts == MetadataCounts{}:
 		return s.metadata, nil
 	}
-	status, err := j.Client.Admin().Status(ctx)
+	status, err := j.Client.Status(ctx)
 	switch {
 	case err != nil && !denied(err):
 		return metadata{}, err
@@ -113,7 +113,7 @@ func (j *Job) metadataToRestore(ctx context.Context, s Summary, a *Applied) (met
 
 // rules returns the cluster's placement rules, as they will be after the current migration.
 func (j *Job) rules(ctx context.Context) ([]client.Place, error) {
-	places, err := j.Client.Admin().Places(ctx)
+	places, err := j.Client.Places(ctx)
 	return slices.DeleteFunc(places.Rules, func(r client.Place) bool {
 		return r.Prefix == "" && r.Region != spread
 	}), err

@@ -20,7 +20,7 @@ func TestEarlyCapacityCheckSharesKeysAmongGroupsOnly(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	p := (&Job{Client: c}).newPlan("", false)
+	p := (&Job{Client: ClientOf(c)}).newPlan("", false)
 	if err := p.checkAnyPlacement(t.Context(), 1000); !redis.HasErrorPrefix(err, errPrefixNoCapacity) {
 		t.Errorf("got %v after %q, want too little capacity in the only group", err, node.Received())
 	}

@@ -58,7 +58,7 @@ func unknownCommand(err error) bool { return redis.HasErrorPrefix(err, "unknown 
 //
 // PHONON.GROUPS would need a permission that the manual does not grant to the user who makes backups.
 func (j *Job) groups(ctx context.Context) (names []string, err error) {
-	regions, err := j.Client.Admin().Regions(ctx)
+	regions, err := j.Client.Regions(ctx)
 	for _, r := range regions {
 		if !r.Witness {
 			names = append(names, r.Name)

@@ -119,7 +119,7 @@ func (s *injection) deleteAndRestore(ctx context.Context) error {
 		}
 	}
 	if s.ask(store...) != nil || s.admin(s.anyNode(), func(c *client.Client) error {
-		_, err := (&backup.Job{Client: c}).Create(ctx, &file)
+		_, err := (&backup.Job{Client: backup.ClientOf(c)}).Create(ctx, &file)
 		return err
 	}) != nil {
 		return errNoEffect // other faults kept the writes or the backup from succeeding
@@ -132,7 +132,8 @@ func (s *injection) deleteAndRestore(ctx context.Context) error {
 	defer cancel()
 	return proctest.Until(restoring, func() error {
 		if err := s.admin(s.anyNode(), func(c *client.Client) error {
-			_, _, err := (&backup.Job{Client: c}).Replace(restoring, bytes.NewReader(file.Bytes()), prefix, false, backup.Unsaved)
+			j := &backup.Job{Client: backup.ClientOf(c)}
+			_, _, err := j.Replace(restoring, bytes.NewReader(file.Bytes()), prefix, false, backup.Unsaved)
 			return err
 		}); err != nil || !certain {
 			return err

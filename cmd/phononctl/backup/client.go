@@ -1,0 +1,41 @@
+package backup
+
+import (
+	"context"
+
+	"phonond/client"
+)
+
+// Client is a job's view of a [client.Client]. Naming that type here would compile go-redis's methods again: see
+// "Build time" in docs/contributing.md.
+type Client interface {
+	Conn
+	Admin
+}
+
+// Conn is the part of [client.Client] that sends commands. A job leaves closing it to its caller.
+type Conn interface {
+	Do(ctx context.Context, args ...any) (any, error)
+	Close() error
+}
+
+// Admin is the part of [client.Admin] that jobs use.
+type Admin interface {
+	Status(context.Context) (client.Status, error)
+	Regions(context.Context) ([]client.Region, error)
+	Places(context.Context) (client.Places, error)
+}
+
+// WithAdmin is met by *[client.Client], whose A is [client.Admin].
+type WithAdmin[A Admin] interface {
+	Conn
+	Admin() A
+}
+
+// ClientOf adapts a *[client.Client].
+func ClientOf[A Admin](c WithAdmin[A]) Client {
+	return struct {
+		Conn
+		Admin
+	}{c, c.Admin()}
+}
