@@ -3,7 +3,7 @@
 import logging
 from typing import Any, Callable, List, Mapping, Optional, Sequence, Union
 
-from ._internal.jobs.job import Handler, Job, Select, callback_handler
+from ._internal.jobs.job import Handler, Job, Purpose, Select, callback_handler
 from ._internal.records import records
 from ._internal.sessions.grant import name_of
 from ._internal.sessions.lease import Held
@@ -166,7 +166,7 @@ class Reference:
 
             lease = self.held.lease if self.held else None
             select_older = select or (lambda kind: _DISCARD_IF_EMPTY)
-            job = Job.after_release(self.resource, self.owner, reply, lease, select_older, own)
+            job = Job.after_release(Purpose.REFERENCE, self.resource, self.owner, reply, lease, select_older, own)
             if job is not None and (select is not None or job.task is not None or self._backlogged()):
                 self._finish(job, wait)
             clean = True
@@ -198,9 +198,8 @@ class Reference:
 
     def _finish(self, job: Job, wait: bool) -> None:
         """Runs the handlers in this thread, which may hold the resource's lock."""
-        job.private = True
         error = self._process._scheduler.finish([job], self.session.wait_limit if wait else 0, inline=True).get(job)
-        if job.task is not None or job.claiming:
+        if job.may_hold_claim():
             self.session.forget(self.owner)
             self.session.check_orphans()
         if error is None:

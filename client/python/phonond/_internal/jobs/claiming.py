@@ -13,7 +13,7 @@ from ..sessions.lease import Lease
 from ..sessions.session import Session
 from ..transport import replies
 from ..transport.link import Command
-from .job import SUSPECT_CRASHES, Job, Task, Verdict
+from .job import SUSPECT_CRASHES, Job, Purpose, Task, Verdict
 from .retries import Retries, UnknownFieldError
 from .support import JobSupport
 
@@ -75,12 +75,12 @@ class Claimer:
             for job, reply in zip(wanting, found[len(reports):]):
                 self._claimed(job, lease, reply)
         elif wanting:
-            self._elect([job for job in wanting if job.task is None and not job.finished])
+            self._elect([job for job in wanting if job.needs_task()])
 
     def _announce(self, jobs: List[Job]) -> None:
         for job in jobs:
             self._session.remember(job.owner)
-            job.claiming = True
+            job.begin_claim()
 
     def _reported(self, job: Job, task: Task, counted: bool, reply: Any) -> None:
         verdict, error, _ = task.results[0]
@@ -93,7 +93,8 @@ class Claimer:
         if verdict is Verdict.STORED:
             self._delays.pop(job.resource, None)
             # After a reply of 0, the next claim finds out whether the completion is still pending.
-            job.finished = job.finished or reply == 1 and task.done.generation == job.generation
+            if reply == 1 and task.done.generation == job.generation:
+                job.finish()
             job.steps += 1
             job.pause = job.retry_at = 0.0
         elif verdict is Verdict.DECLINED:
@@ -103,11 +104,14 @@ class Claimer:
         job.task = None
 
     def _declined(self, job: Job, task: Task) -> None:
-        if job.generation is None or job.insists and task.handler is not None:
+        if job.purpose is Purpose.TAKEOVER or job.purpose is Purpose.MERGE and task.handler is not None:
             self._delay(job.resource)  # each claim costs two log entries
         job.types = job.types or ("",)
         job.obstacle = "an older record has another type"
-        job.finished = not job.insists
+        if job.purpose is Purpose.MERGE:
+            job.keep_going()
+        else:
+            job.finish()
 
     def _failed(self, job: Job, task: Task, error: BaseException, reply: Any) -> None:
         if reply is not None and replies.text(reply[0]) == "dead":
@@ -118,7 +122,10 @@ class Claimer:
                 job.dead = dead
             job.fail(dead)
             job.steps += 1
-            job.finished = task.done.generation == job.generation
+            if task.done.generation == job.generation:
+                job.finish()
+            else:
+                job.keep_going()
             return
 
         if reply is None:
@@ -131,7 +138,10 @@ class Claimer:
         job.due = job.retry_at = until
         job.fail(error)
         job.obstacle = f"the last attempt failed with {describe(error)}"
-        job.finished = job.generation is None
+        if job.purpose is Purpose.TAKEOVER:
+            job.finish()
+        else:
+            job.keep_going()
 
     def _claimed(self, job: Job, lease: Lease, reply: Any) -> None:
         if isinstance(reply, Exception):
@@ -149,15 +159,15 @@ class Claimer:
             if status == "dead":
                 job.dead = _dead_letter(job, reply[1], replies.text(reply[2]))
                 job.fail(job.dead)
-            job.finished = True
-        job.claiming = False
+            job.finish()
+        job.end_claim()
 
     def _refused(self, job: Job, reply: Exception) -> None:
         job.fail(reply)
         job.due = now() + LONGEST_POLL
-        if job.generation is None:
+        if job.purpose is Purpose.TAKEOVER:
             self._delay(job.resource)  # the takeover finds it again at each poll
-            job.finished = True
+            job.finish()
 
     def _elect(self, jobs: List[Job]) -> None:
         """Claims completions with the commands of earlier releases."""
@@ -169,7 +179,7 @@ class Claimer:
             elif known := _electable(job, _completions(info)):
                 kinds[job] = known
                 continue
-            job.claiming = False
+            job.end_claim()
         if not kinds:
             return
 
@@ -188,7 +198,7 @@ class Claimer:
                 if generation not in known:  # its type is unknown
                     task.finish(Verdict.RETURNED)
                 _begin(job, task)
-            job.claiming = False
+            job.end_claim()
 
 
 def _completions(info: Any) -> List[Dict[str, Any]]:
@@ -201,7 +211,7 @@ def _electable(job: Job, waiting: List[Dict[str, Any]]) -> Optional[Dict[int, st
     known = {each["generation"]: replies.text(each.get("type") or "") for each in waiting}
     oldest = next(iter(known), 0)
     if not waiting or job.generation is not None and oldest > job.generation:
-        job.finished = True
+        job.finish()
     elif (executor := replies.text(waiting[0]["executor"])) not in ("", job.owner):
         _wait(job, oldest, "executing")
     elif not executor and job.choose(oldest, known[oldest]) is None:
@@ -251,9 +261,9 @@ def _wait(job: Job, generation: int, state: str, kind: str = "", retry: float = 
         job.types += (kind,)
         return
 
-    left_to_others = foreign or job.private and generation == job.generation
-    if job.generation is None or left_to_others and not job.insists:
-        job.finished = True
+    left_to_others = foreign or job.purpose is Purpose.REFERENCE and generation == job.generation
+    if job.purpose is Purpose.TAKEOVER or left_to_others and job.purpose is not Purpose.MERGE:
+        job.finish()
         return
 
     longest = LONGEST_FLUSH_POLL if job.watched(now()) else LONGEST_POLL

@@ -2,6 +2,18 @@
 
 A Job executes the completions of one resource, oldest first, and a Task is its claim on one of them. Each step is
 idempotent and recorded by a single assignment, so any thread can resume an interrupted job.
+
+A job's state tells whether it claims, and its task what it holds. They are separate because one pipeline reports a task
+and claims the next. Claimer makes all transitions, under the job's mutex:
+
+    from      to        when
+    ACTIVE    CLAIMING  before a claim is sent
+    CLAIMING  ACTIVE    the reply has been recorded: as a task, as a time to ask again, or as an error
+    either    FINISHED  the last generation is stored or a dead letter, or what remains is left to other processes
+    FINISHED  ACTIVE    a task is still reported, as after an interrupt, and the reply calls for another attempt
+
+A task is queued, runs, gets a result, and leaves its job when the cluster has answered the report of that result. The
+scheduler forgets a job that is FINISHED and has no task.
 """
 
 import enum
@@ -123,26 +135,42 @@ class Origin(Protocol):
         """Whether the job must not be left to the takeover."""
 
 
+class Purpose(enum.Enum):
+    """Why a job exists. That decides who advances it, and what it leaves to other processes."""
+
+    # An update was merged. The job waits even for older completions that only other processes can execute.
+    MERGE = enum.auto()
+    # An empty or withdrawn update has released its reference. The job ends at a completion that it cannot execute.
+    RELEASE = enum.auto()
+    # Like RELEASE, for Reference.release. Only that call advances the job, and the scheduler does not keep it.
+    REFERENCE = enum.auto()
+    # A record was orphaned. The job has no last generation, and ends as soon as it would have to wait.
+    TAKEOVER = enum.auto()
+
+
+class State(enum.Enum):
+    ACTIVE = enum.auto()  # it has no claim besides its task, if any
+    CLAIMING = enum.auto()  # the cluster may have granted a claim that task does not show; claiming again reveals it
+    FINISHED = enum.auto()  # nothing remains, except to report its task, if any
+
+
 class Job:
     """Executes the completions of a resource, oldest first, up to a generation."""
 
     # Defaults, which most jobs never change.
-    generation: Optional[int] = None  # the last one to execute; None for all that are ready
+    generation: Optional[int] = None  # the last one to execute; None in a takeover
     own: Optional[Handler] = None  # the handler for that generation; overrides select
     origin: Optional[Origin] = None  # the delivery that ended that generation
-    insists = False  # whether to wait for completions of other types, rather than finish
     split = False  # whether the origin also ended the generation before
-    private = False  # whether only its creator advances it
+    alone = False  # whether the record may crash its executors, so that it must not be part of a batch
     types: Tuple[str, ...] = ()  # the record types to claim; empty for all
 
     # Progress
+    state = State.ACTIVE
     task: Optional[Task] = None
-    claiming = False  # whether the cluster may have granted a claim that task does not show
-    alone = False  # whether the record may crash its executors, so that it must not be part of a batch
     executed = 0  # the last generation that was stored
     head = 0  # the oldest pending generation, as last seen
     steps = 0  # counts signs of progress
-    finished = False
 
     # Waiting
     watch: Optional[Watch] = None
@@ -156,7 +184,8 @@ class Job:
     failures = 0  # counts errors, because a handler may raise the same object again
     dead: Optional[BaseException] = None  # set if a generation that the origin ended is a dead letter
 
-    def __init__(self, resource: str, owner: str, select: Select) -> None:
+    def __init__(self, purpose: Purpose, resource: str, owner: str, select: Select) -> None:
+        self.purpose = purpose
         self.resource = resource
         self.owner = owner
         self.select = select
@@ -166,13 +195,14 @@ class Job:
 
     @classmethod
     def after_release(
-        cls, resource: str, owner: str, reply: Any, lease: Optional[Lease], select: Select, own: Optional[Handler],
+        cls, purpose: Purpose, resource: str, owner: str, reply: Any, lease: Optional[Lease], select: Select,
+        own: Optional[Handler],
     ) -> Optional["Job"]:
         """Returns the job that follows from a REF.RELEASE reply, or None if the generation still has references."""
         if reply is None or reply[1] != 1:
             return None
         _, _, modified, generation, token, payload = reply
-        job = cls(resource, owner, select)
+        job = cls(purpose, resource, owner, select)
         job.generation = generation
         job.own = own
         if token is None:
@@ -180,8 +210,30 @@ class Job:
         elif own is not None and lease is not None:
             job.task = Task(Completion(resource, generation, modified, payload, token), lease, own)
         else:
-            job.claiming = True  # claiming it again reveals its type
+            job.state = State.CLAIMING  # claiming it again reveals its type
         return job
+
+    def begin_claim(self) -> None:
+        if self.state is State.ACTIVE:
+            self.state = State.CLAIMING
+
+    def end_claim(self) -> None:
+        if self.state is State.CLAIMING:
+            self.state = State.ACTIVE
+
+    def finish(self) -> None:
+        self.state = State.FINISHED
+
+    def keep_going(self) -> None:
+        """Records that the report of its task has left work to do."""
+        if self.state is State.FINISHED:
+            self.state = State.ACTIVE
+
+    def may_hold_claim(self) -> bool:
+        return self.task is not None or self.state is State.CLAIMING
+
+    def needs_task(self) -> bool:
+        return self.task is None and self.state is not State.FINISHED
 
     def fail(self, error: BaseException) -> None:
         self.error = error

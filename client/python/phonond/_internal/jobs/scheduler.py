@@ -3,6 +3,7 @@
 A step never waits for a handler. Flushes take steps for the jobs that they wait for, and a thread for all others.
 """
 
+import enum
 import logging
 import os
 import time
@@ -22,7 +23,7 @@ from ..transport.link import TRANSIENT
 from . import runs
 from .claiming import LONGEST_POLL, Claimer
 from .executor import CAPACITY, Executor
-from .job import Job, Task, Verdict, Watch
+from .job import Job, Purpose, State, Task, Verdict, Watch
 from .retries import MAX_OVERDUE, Retries
 from .support import JobSupport
 
@@ -48,6 +49,15 @@ PAUSE_PER_JOB = 5e-6
 LONGEST_BACKOFF = 40.0
 
 JobFailures = Dict[Job, BaseException]
+
+
+class _Mode(enum.Enum):
+    """Who takes a step, and where its handlers run. Jobs that a caller waits for must not starve behind others."""
+
+    BACKGROUND = enum.auto()  # no caller waits; the executor's threads run the handlers
+    WAIT = enum.auto()  # a caller waits; the executor's threads run the handlers
+    ASSIST = enum.auto()  # like WAIT, but the caller runs the handlers whose policy has in_caller
+    INLINE = enum.auto()  # the caller runs all handlers
 
 
 class _UnconfirmedError(PendingError, UnknownOutcomeError):
@@ -88,8 +98,7 @@ class Scheduler:
     def twin(self, job: Job) -> Job:
         """Returns the earlier job that does the work of a new one, or else that one. Coalesced merges end the same
         generation."""
-        claimed = job.task is not None or job.claiming
-        if claimed or job.split or job.own is None or job.origin is None:
+        if job.may_hold_claim() or job.split or job.own is None or job.origin is None:
             return job
 
         other = self._queued.get(job.resource)
@@ -100,7 +109,7 @@ class Scheduler:
 
     def _covers(self, job: Job, generation: Optional[int], cache: object) -> bool:
         """Whether a job will still execute a generation, and report its errors to a cache."""
-        if job.generation != generation or job not in self._jobs or job.finished:
+        if job.generation != generation or job not in self._jobs or job.state is State.FINISHED:
             return False
         return job.origin is not None and job.origin.cache is cache
 
@@ -135,30 +144,45 @@ class Scheduler:
 
     # Steps
 
-    def _step(self, jobs: Sequence[Job], urgent: bool, inline: bool, in_caller: bool = False) -> bool:
-        """Advances the jobs that no other call is working on. Returns whether it sent commands.
-
-        :param urgent: whether a caller waits for them, so that they must not starve behind other jobs
-        :param inline: whether to run all handlers in this thread
-        :param in_caller: whether to run those in this thread whose policy asks for it
-        """
-        self._dispatch(jobs, inline, in_caller)
+    def _step(self, jobs: Sequence[Job], mode: _Mode) -> bool:
+        """Advances the jobs that no other call is working on. Returns whether it sent commands."""
+        self._dispatch(jobs, mode)
         claim = Claim()
         with claim.running:
-            ended = [job for job in self._reportable(jobs) if job.mutex.take(claim)]
-            ended = [job for job in ended if job.task is not None and job.task.results]
-            wanting = [job for job in self._claimable(jobs, set(ended), urgent or inline)
-                       if job in ended or job.mutex.take(claim) and job.task is None and not job.finished]
+            ended = self._lock_reportable(jobs, claim)
+            wanting = self._lock_claimable(jobs, set(ended), mode, claim)
             if not ended and not wanting:
                 return False
-            self._jobs.update({job: None for job in wanting if not job.private})
+            self._jobs.update({job: None for job in wanting if job.purpose is not Purpose.REFERENCE})
             self.claimer.exchange(ended, wanting)
 
         self._retire(ended + wanting)
-        self._dispatch(wanting, inline, in_caller)
+        self._dispatch(wanting, mode)
         return True
 
-    def _dispatch(self, jobs: Sequence[Job], inline: bool, in_caller: bool) -> None:
+    def _lock_reportable(self, jobs: Sequence[Job], claim: Claim) -> List[Job]:
+        """Takes the mutexes of the jobs that should report now, and returns those that it got."""
+        locked = []
+        for job in self._reportable(jobs):
+            if not job.mutex.take(claim):
+                continue
+            if job.task is not None and job.task.results:  # another thread may have reported it meanwhile
+                locked.append(job)
+        return locked
+
+    def _lock_claimable(self, jobs: Sequence[Job], ended: Set[Job], mode: _Mode, claim: Claim) -> List[Job]:
+        """Likewise for the jobs that should claim now. The ended ones are locked already."""
+        locked = []
+        for job in self._claimable(jobs, ended, mode):
+            if job in ended:
+                locked.append(job)
+            elif not job.mutex.take(claim):
+                continue
+            elif job.needs_task():  # another thread may have advanced it meanwhile
+                locked.append(job)
+        return locked
+
+    def _dispatch(self, jobs: Sequence[Job], mode: _Mode) -> None:
         """Starts the jobs' tasks, and fails those that have passed their deadlines."""
         at = now()
         waiting = []
@@ -176,11 +200,13 @@ class Scheduler:
                 task.finish(Verdict.FAILED, PendingError(f"execute has not returned within {run.policy.timeout:g} s"))
 
         new = self._admit([task for task in waiting if task.queued_at is None])
-        own = [task for task in waiting if in_caller and task.handler is not None and task.handler.policy.in_caller]
-        if not inline:
+        own = []
+        if mode is _Mode.ASSIST:
+            own = [task for task in waiting if task.handler is not None and task.handler.policy.in_caller]
+        if mode is not _Mode.INLINE:
             kept = set(own)
             self.executor.submit([task for task in new if task not in kept])
-        if inline or not self.executor.staff():
+        if mode is _Mode.INLINE or not self.executor.staff():
             self.executor.run_inline([task for task in waiting if not task.results])
         elif own:
             self.executor.run_inline([task for task in own if not task.results], until=now() + REPORT_INTERVAL)
@@ -213,7 +239,7 @@ class Scheduler:
         wait_for_more = running and len(ended) < PIPELINE and at - oldest < REPORT_INTERVAL
         return [] if wait_for_more else ended[:PIPELINE]
 
-    def _claimable(self, jobs: Sequence[Job], ended: Set[Job], urgent: bool) -> List[Job]:
+    def _claimable(self, jobs: Sequence[Job], ended: Set[Job], mode: _Mode) -> List[Job]:
         """Returns the jobs that should claim now: the oldest of each resource, so that the cost stays linear."""
         oldest: Dict[str, Job] = {}
         at = now()
@@ -227,9 +253,9 @@ class Scheduler:
                     continue
                 if task.done.generation == job.generation:
                     continue
-            elif job.finished:
+            elif job.state is State.FINISHED:
                 continue
-            elif job.claiming:
+            elif job.state is State.CLAIMING:
                 occupied.add(job.resource)
                 unsure.append(job)
                 continue
@@ -247,24 +273,24 @@ class Scheduler:
                 else:
                     due.append(job)
 
-        room = self._room(due, len(occupied), urgent)
+        room = self._room(due, len(occupied), mode)
         if room < min(len(due), PIPELINE // 2):  # wait until a pipeline is worth its round trip
             due = []
         return ([job for job in unsure if job.due <= at] + due[:room])[:PIPELINE]
 
-    def _room(self, due: List[Job], occupied: int, urgent: bool) -> int:
+    def _room(self, due: List[Job], occupied: int, mode: _Mode) -> int:
         """Returns how many of the due jobs may claim. occupied is the number of resources that have a claim."""
         if self._closing or not due:
             return 0
-        if not urgent:
+        if mode is _Mode.BACKGROUND:
             return self.executor.room()
-        if self.executor.exhausted() and not due[0].private:
+        if self.executor.exhausted() and due[0].purpose is not Purpose.REFERENCE:
             return 0
         return CAPACITY - occupied
 
     def _retire(self, jobs: Sequence[Job]) -> None:
         for job in jobs:
-            if job.finished and job.task is None and not job.private:
+            if job.state is State.FINISHED and job.task is None and job.purpose is not Purpose.REFERENCE:
                 self._session.forget(job.owner)
                 self._jobs.pop(job, None)
 
@@ -285,10 +311,14 @@ class Scheduler:
         :param holds_lock: whether the caller has interrupted a call that holds a lock that other threads need
         """
         watch = watch or Watch(exclusive=True)
+        if inline:
+            mode = _Mode.INLINE
+        else:
+            mode = _Mode.WAIT if watch.claim is None else _Mode.ASSIST
         signal = Signal()
         failures: JobFailures = {}
         left = [job for job in jobs if job.pid == os.getpid()]
-        if watch.claim is not None and not inline and len(left) > PIPELINE:
+        if mode is _Mode.ASSIST and len(left) > PIPELINE:
             self._run_claimed(left)
 
         for job in left:
@@ -306,9 +336,10 @@ class Scheduler:
             while left := _unsettled(left, failures, known or {}, min(end, now() + longest_backoff)):
                 watch.renew()
                 try:
-                    sent = self._step(left, urgent=True, inline=inline, in_caller=watch.claim is not None)
+                    sent = self._step(left, mode)
                 except (PhononError, redis.RedisError) as error:
-                    return {**{job: unconfirmed(job.resource, error) for job in left if not job.finished}, **failures}
+                    unfinished = [job for job in left if job.state is not State.FINISHED]
+                    return {**{job: unconfirmed(job.resource, error) for job in unfinished}, **failures}
                 busy = [job for job in left if job.task is not None or job.mutex.taken()]
                 _check_reentrance(busy, holds_lock)
 
@@ -348,7 +379,7 @@ class Scheduler:
         for i in range(0, len(jobs), PIPELINE):
             batch = jobs[i:i + PIPELINE]
             began = now()
-            self._dispatch(batch, inline=False, in_caller=True)
+            self._dispatch(batch, _Mode.ASSIST)
             shared = Watch(exclusive=False)
             for job in batch:
                 if job.awaits_last_ack():
@@ -373,7 +404,7 @@ class Scheduler:
                     task.finish(Verdict.RETURNED)
 
             try:
-                if not self._step(held, urgent=True, inline=False):
+                if not self._step(held, _Mode.WAIT):
                     if late:
                         return
                     time.sleep(FIRST_PAUSE)
@@ -393,7 +424,7 @@ class Scheduler:
         jobs = [job for job in everything if not job.reserved(at)]
         known = [job.error for job in jobs]
         try:
-            sent = self._step(jobs, urgent=False, inline=False)
+            sent = self._step(jobs, _Mode.BACKGROUND)
         except (PhononError, redis.RedisError) as error:
             logger.info("failed to claim or acknowledge records: %s", error)
             return LONGEST_POLL / 5
@@ -424,7 +455,9 @@ class Scheduler:
                     return
                 if job.task is not None or job.watched(at) or job.pinned():
                     continue
-                if job.mutex.take(claim) and job.task is None and not job.claiming and job in self._jobs:
+                if not job.mutex.take(claim):
+                    continue
+                if not job.may_hold_claim() and job in self._jobs:
                     self.spilled += 1
                     self._session.forget(job.owner)
                     self._jobs.pop(job, None)
@@ -446,7 +479,7 @@ def _check_reentrance(busy: List[Job], holds_lock: bool) -> None:
 
 
 def _may_continue(jobs: List[Job]) -> bool:
-    return any(not job.finished and job.due <= now() for job in jobs)
+    return any(job.state is not State.FINISHED and job.due <= now() for job in jobs)
 
 
 def _unsettled(jobs: List[Job], failures: JobFailures, known: Dict[Job, int], latest_retry: float) -> List[Job]:
@@ -455,8 +488,8 @@ def _unsettled(jobs: List[Job], failures: JobFailures, known: Dict[Job, int], la
     left = []
     for job in jobs:
         error = job.error
-        if job.finished:
-            if error is not None and (job.dead is not None or job.generation is None):
+        if job.state is State.FINISHED:
+            if error is not None and (job.dead is not None or job.purpose is Purpose.TAKEOVER):
                 failures[job] = job.dead or error
             continue
         left.append(job)

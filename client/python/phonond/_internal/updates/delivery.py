@@ -13,7 +13,7 @@ from typing import Any, Dict, List, Optional, Protocol, Sequence
 
 from ...exceptions import LostError
 from ...reference import Reference
-from ..jobs.job import Handler, Job
+from ..jobs.job import Handler, Job, Purpose
 from ..jobs.scheduler import Scheduler
 from ..records.payloads import Record
 from ..records.records import AUXILIARY_SUFFIXES, ESCAPE, Classes
@@ -191,16 +191,17 @@ class Delivery:
         merged = self.outcome is not Outcome.WITHDRAWN and not self.empty
         lease = reference.held.lease if reference.held else None
         handler = update._handler() if merged else None
+        purpose = Purpose.MERGE if merged else Purpose.RELEASE
+        select = update._select_older
 
-        job = Job.after_release(reference.resource, reference.owner, reply, lease, update._select_older, handler)
+        job = Job.after_release(purpose, reference.resource, reference.owner, reply, lease, select, handler)
         if job is None and self.split and reply is not None:  # it has still ended the generation before its own
-            job = Job(reference.resource, reference.owner, update._select_older)
+            job = Job(purpose, reference.resource, reference.owner, select)
             job.generation = reply[3] - 1
             job.types = ("",)
 
         if job is not None:
             job.origin = self
-            job.insists = merged
             job.split = self.split
             if job.types:
                 job.types += (update._kind().type,)

@@ -128,7 +128,7 @@ class Outbox:
 
     def _older(self, jobs: Dict[Job, Delivery]) -> List[Job]:
         """Returns this process's jobs for older generations of the same records."""
-        waiting = {job.resource: job.generation or 0 for job in jobs if job.task is None and not job.finished}
+        waiting = {job.resource: job.generation or 0 for job in jobs if job.needs_task()}
         if not waiting:
             return []
         self._background([each for each in self.active() if each.resource in waiting and each.outcome is not None])

@@ -9,7 +9,7 @@ import redis
 
 from ...completion import Complete
 from ...exceptions import PendingError, PhononError
-from ..jobs.job import SUSPECT_CRASHES, Handler, Job, Watch, callback_handler
+from ..jobs.job import SUSPECT_CRASHES, Handler, Job, Purpose, Watch, callback_handler
 from ..jobs.scheduler import Scheduler
 from ..records.records import Classes, Query
 from ..runtime.claims import Claim
@@ -152,7 +152,7 @@ class Takeover:
         return any(self._list("backoff", exact, 1) or ())
 
     def _adopted(self) -> List[Job]:
-        return [job for job in self._scheduler.jobs() if job.generation is None]
+        return [job for job in self._scheduler.jobs() if job.purpose is Purpose.TAKEOVER]
 
     def _round(self, until: float, flushing: bool = False) -> int:
         """Executes orphaned completions, and returns how many. After until, their jobs continue in the background.
@@ -209,7 +209,7 @@ class Takeover:
                 select = partial(self._select, resource, updates.get(resource))
                 wanted = self._may_want(resource) if kind is None else select(kind) is not None
                 if wanted:
-                    job = Job(resource, new_owner(self._session.name), select)
+                    job = Job(Purpose.TAKEOVER, resource, new_owner(self._session.name), select)
                     job.types = (kind or "",)
                     job.alone = crashes >= SUSPECT_CRASHES
                     jobs.append(job)
