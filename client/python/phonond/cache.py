@@ -157,7 +157,7 @@ class LruCache:
         if entry is not None:
             fits = entry.size + size <= val._process.client._accepted_size and _same_collection(entry.update, val)
             return False if fits and self._combine(entry, val, size) else None
-        if self._obstacle(val) is not None:
+        if self._reason_to_wait(val) is not None:
             return None
         return self._add(key, val, size) or None
 
@@ -167,14 +167,14 @@ class LruCache:
             val._process._scheduler.executor.note_caller()
             self._evict()
         end = None
-        while (obstacle := self._obstacle(val)) is not None:
+        while (reason := self._reason_to_wait(val)) is not None:
             end = end or now() + val._process._session.wait_limit
             if now() >= end:
-                raise BackPressureError(f"update rejected: {obstacle}")
+                raise BackPressureError(f"update rejected: {reason}")
             val._checked_size()  # the process may have been closed
             self._upkeep.await_eviction()
 
-    def _obstacle(self, val: Update) -> Optional[str]:
+    def _reason_to_wait(self, val: Update) -> Optional[str]:
         """Returns why the cache cannot take a new key, if so."""
         if len(self._entries) >= max(2 * self.max_entries, SMALLEST_LIMIT):
             return "the cache is full, and its updates cannot be merged"

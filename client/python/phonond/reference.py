@@ -209,7 +209,7 @@ class Reference:
         if error is job.error or not only_delayed:
             raise error
         if wait:
-            logger.warning("leaving the completion of %s to others: %s", self.resource, job.obstacle)
+            logger.warning("leaving the completion of %s to others: %s", self.resource, job.wait_reason)
 
     # Compatibility with phonon
 

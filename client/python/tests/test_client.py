@@ -21,7 +21,7 @@ from phonond._internal.transport import blocking
 from .harness import TIMEOUT, Case, nodes, until
 
 # The clients' reply and connect timeout, in seconds, and a silence that exceeds it.
-PATIENCE, SILENCE = 1.0, 1.3
+REPLY_TIMEOUT, SILENCE = 1.0, 1.3
 
 
 class Node:
@@ -103,7 +103,7 @@ class FailoverCase(Case):
         node = Node(nodes()[0])
         self.addCleanup(node.close)
         client = phonond.Client({"near": [node.address], "far": [] if alone else nodes()[1:2]}, region="near", db=1,
-                                **{"reply_timeout": PATIENCE, "connect_timeout": PATIENCE, **options})
+                                **{"reply_timeout": REPLY_TIMEOUT, "connect_timeout": REPLY_TIMEOUT, **options})
         self.addCleanup(client.close)
         return node, client
 

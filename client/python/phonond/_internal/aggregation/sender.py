@@ -180,7 +180,7 @@ class Sender:
 
     def stop(self) -> None:
         self._stopped = True
-        self.background.nudge()
+        self.background.end_pause()
 
     # The sender's thread
 

@@ -84,7 +84,7 @@ class Storer:
     def abandon(self) -> None:
         """Stops storing, without asking the cluster what is waiting."""
         self._leaving = True
-        self.background.nudge()
+        self.background.end_pause()
 
     def leave(self, end: float, patient: bool) -> None:
         """Stops storing. First it stores what is waiting, unless other workers remain to do so.

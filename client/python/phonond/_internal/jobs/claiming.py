@@ -60,9 +60,9 @@ class Claimer:
         """Reports the results of the ended jobs' tasks, and then claims a completion for each wanting job."""
         tasks = [(job, job.task) for job in ended if job.task is not None]
         needs_jobs = wanting or [job for job, task in tasks if task.results[0].verdict is Verdict.FAILED]
-        modern = bool(needs_jobs) and self._support.available(needs_jobs[0].resource)
-        reports = [_report(job, task, self._retries if modern else None) for job, task in tasks]
-        if modern and wanting:
+        has_jobs = bool(needs_jobs) and self._support.available(needs_jobs[0].resource)
+        reports = [_report(job, task, self._retries if has_jobs else None) for job, task in tasks]
+        if has_jobs and wanting:
             self._announce(wanting)
             found, lease = self._session.acquire_all(lambda lease: reports + [_claim(job, lease) for job in wanting])
         else:
@@ -107,7 +107,7 @@ class Claimer:
         if job.purpose is Purpose.TAKEOVER or job.purpose is Purpose.MERGE and task.handler is not None:
             self._delay(job.resource)  # each claim costs two log entries
         job.types = job.types or ("",)
-        job.obstacle = "an older record has another type"
+        job.wait_reason = "an older record has another type"
         if job.purpose is Purpose.MERGE:
             job.keep_going()
         else:
@@ -137,7 +137,7 @@ class Claimer:
 
         job.due = job.retry_at = until
         job.fail(error)
-        job.obstacle = f"the last attempt failed with {describe(error)}"
+        job.wait_reason = f"the last attempt failed with {describe(error)}"
         if job.purpose is Purpose.TAKEOVER:
             job.finish()
         else:
@@ -271,11 +271,11 @@ def _wait(job: Job, generation: int, state: str, kind: str = "", retry: float = 
     job.retry_at = now() + retry if state == "backoff" else 0.0
     job.due = job.retry_at or now() + job.pause
     if foreign:
-        job.obstacle = f"an older record has the type {kind!r}"
+        job.wait_reason = f"an older record has the type {kind!r}"
     elif state == "backoff":
-        job.obstacle = f"the last attempt failed with {error}"
+        job.wait_reason = f"the last attempt failed with {error}"
     else:
-        job.obstacle = "another executor holds it"
+        job.wait_reason = "another executor holds it"
 
 
 def _dead_letter(job: Job, generation: int, error: str) -> DeadLetterError:

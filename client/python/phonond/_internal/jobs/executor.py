@@ -96,7 +96,7 @@ class Executor:
         for each in tasks:
             each.queued_at = at
 
-    def staff(self) -> bool:
+    def ensure_thread(self) -> bool:
         """Starts a thread if the queue needs one. Returns False if Python refuses, as it does at exit."""
         if not self._queue:
             return True

@@ -83,7 +83,7 @@ class Execution(Protocol):
 class Task:
     """The exclusive right to execute a completion. It expires with the lease."""
 
-    blameless = False  # whether its failure proves nothing: other records may be the cause, or the call still runs
+    inconclusive = False  # whether its failure proves nothing: other records may be the cause, or the call still runs
 
     def __init__(
         self, done: Completion, lease: Lease, handler: Optional[Handler], alone: bool = False, attempts: int = 0,
@@ -174,7 +174,7 @@ class Job:
 
     # Waiting
     watch: Optional[Watch] = None
-    obstacle = "no executor is free"  # why it is waiting
+    wait_reason = "no executor is free"  # for PendingError
     due = 0.0  # no claim before this time
     pause = 0.0  # the last polling interval
     retry_at = 0.0  # when the backoff of the oldest completion ends

@@ -40,7 +40,7 @@ class Retries:
     def note_overdue(self, task: Task, run: Execution) -> None:
         """Records that a task's call has passed its deadline."""
         _remember(self._timed_out, task, None)
-        task.blameless = len(run.tasks) > 1 or not run.cancellable
+        task.inconclusive = len(run.tasks) > 1 or not run.cancellable
         if not run.cancellable and run not in self._overdue:
             self._overdue[run] = frozenset(each.done.resource for each in run.tasks)
 
@@ -64,7 +64,7 @@ class Retries:
         policy = task.handler.policy
         _, error, at = task.results[0]
         # An overdue call may yet store the record, and the retry of a dead letter would store it again.
-        if task.blameless or isinstance(error, UnknownFieldError) or self.overdue(task.done.resource):
+        if task.inconclusive or isinstance(error, UnknownFieldError) or self.overdue(task.done.resource):
             return max(policy.max_attempts or 0, ATTEMPTS_IN_OUTAGE)
         if isinstance(error, PermanentError):
             return 1

@@ -145,7 +145,7 @@ class Run:
             if may_be_last(item[0], self.policy):
                 last.append(item)
             else:
-                item[0].blameless = True
+                item[0].inconclusive = True
                 self._fail([item], error)
         for item in last:
             self._probe(item)

@@ -78,7 +78,7 @@ class Scheduler:
 
     def _reset(self) -> None:
         self._jobs: Dict[Job, None] = {}  # oldest first
-        self._queued: "weakref.WeakValueDictionary[str, Job]" = weakref.WeakValueDictionary()  # see twin
+        self._queued: "weakref.WeakValueDictionary[str, Job]" = weakref.WeakValueDictionary()  # see deduplicate
         self._waiters: Dict[Signal, None] = {}
         self._thread = Background("jobs", self._work)
         self._closing = False
@@ -95,7 +95,7 @@ class Scheduler:
     def overloaded(self) -> bool:
         return len(self._jobs) >= MAX_JOBS
 
-    def twin(self, job: Job) -> Job:
+    def deduplicate(self, job: Job) -> Job:
         """Returns the earlier job that does the work of a new one, or else that one. Coalesced merges end the same
         generation."""
         if job.may_hold_claim() or job.split or job.own is None or job.origin is None:
@@ -132,7 +132,7 @@ class Scheduler:
     def _on_idle(self) -> None:
         for each in list(self._waiters):
             each.set()
-        self._thread.nudge()
+        self._thread.end_pause()
 
     def must_run_inline(self) -> bool:
         """Whether the caller could deadlock by waiting for the executor's threads."""
@@ -206,7 +206,7 @@ class Scheduler:
         if mode is not _Mode.INLINE:
             kept = set(own)
             self.executor.submit([task for task in new if task not in kept])
-        if mode is _Mode.INLINE or not self.executor.staff():
+        if mode is _Mode.INLINE or not self.executor.ensure_thread():
             self.executor.run_inline([task for task in waiting if not task.results])
         elif own:
             self.executor.run_inline([task for task in own if not task.results], until=now() + REPORT_INTERVAL)
@@ -216,7 +216,7 @@ class Scheduler:
         for task in tasks:
             task.alone = task.alone or self._retries.timed_out(task)
             if self._retries.overdue(task.done.resource) >= MAX_OVERDUE:
-                task.blameless = True
+                task.inconclusive = True
                 task.finish(Verdict.FAILED, PendingError(f"{MAX_OVERDUE} calls of execute have not returned"))
         return [task for task in tasks if not task.results]
 
@@ -244,7 +244,7 @@ class Scheduler:
         oldest: Dict[str, Job] = {}
         at = now()
         occupied = set()  # the resources that have a claim, or may have one
-        unsure = []  # the jobs whose last claim has an unknown outcome
+        in_doubt = []  # the jobs whose last claim has an unknown outcome
         for job in jobs:
             task = job.task
             if task is not None:
@@ -257,7 +257,7 @@ class Scheduler:
                 continue
             elif job.state is State.CLAIMING:
                 occupied.add(job.resource)
-                unsure.append(job)
+                in_doubt.append(job)
                 continue
 
             other = oldest.get(job.resource)
@@ -276,7 +276,7 @@ class Scheduler:
         room = self._room(due, len(occupied), mode)
         if room < min(len(due), PIPELINE // 2):  # wait until a pipeline is worth its round trip
             due = []
-        return ([job for job in unsure if job.due <= at] + due[:room])[:PIPELINE]
+        return ([job for job in in_doubt if job.due <= at] + due[:room])[:PIPELINE]
 
     def _room(self, due: List[Job], occupied: int, mode: _Mode) -> int:
         """Returns how many of the due jobs may claim. occupied is the number of resources that have a claim."""
@@ -297,15 +297,15 @@ class Scheduler:
     # Waiting for jobs
 
     def finish(
-        self, jobs: Sequence[Job], patience: float, *, watch: Optional[Watch] = None, inline: bool = False,
+        self, jobs: Sequence[Job], wait_limit: float, *, watch: Optional[Watch] = None, inline: bool = False,
         longest_backoff: float = LONGEST_BACKOFF, until: float = float("inf"),
         known: Optional[Dict[Job, int]] = None, holds_lock: bool = False,
     ) -> JobFailures:
         """Advances jobs until each has finished or failed an attempt, and returns the errors.
 
-        :param patience: how many seconds without progress to wait for other processes. This process's own handlers
+        :param wait_limit: how many seconds without progress to wait for other processes. This process's own handlers
             have until their deadlines.
-        :param longest_backoff: a backoff that is under way at the start may take this long, unless patience is 0
+        :param longest_backoff: a backoff that is under way at the start may take this long, unless wait_limit is 0
         :param until: the time at which to stop waiting in any case
         :param known: how many earlier failures each job has had, which do not count
         :param holds_lock: whether the caller has interrupted a call that holds a lock that other threads need
@@ -328,12 +328,12 @@ class Scheduler:
             job.pause = 0.0
 
         steps = 0
-        end = now() + patience
+        end = now() + wait_limit
         pause = FIRST_PAUSE
-        unasked = len(left) if patience else 0
+        before_first_claim = len(left) if wait_limit else 0  # a number of jobs
         try:
             self._waiters[signal] = None
-            while left := _unsettled(left, failures, known or {}, min(end, now() + longest_backoff)):
+            while left := _awaited(left, failures, known or {}, min(end, now() + longest_backoff)):
                 watch.renew()
                 try:
                     sent = self._step(left, mode)
@@ -348,15 +348,15 @@ class Scheduler:
                 steps = sum(job.steps for job in jobs)
                 working = bool(busy) and not self._blocks_loop()
                 if working or steps != before:
-                    end = max(end, now() + patience)
-                if unasked > 0:
-                    unasked -= PIPELINE
+                    end = max(end, now() + wait_limit)
+                if before_first_claim > 0:
+                    before_first_claim -= PIPELINE
                     latest = now() + longest_backoff
                     end = max([end, *(job.retry_at + 1 for job in left if job.retry_at < latest)])
 
                 stalled = not working and now() >= end and not (sent and _may_continue(left))
                 if stalled or now() >= min(until, self.deadline):
-                    for job in _unsettled(left, failures, known or {}, float("inf")):
+                    for job in _awaited(left, failures, known or {}, float("inf")):
                         failures[job] = _pending(job)
                     break
 
@@ -482,7 +482,7 @@ def _may_continue(jobs: List[Job]) -> bool:
     return any(job.state is not State.FINISHED and job.due <= now() for job in jobs)
 
 
-def _unsettled(jobs: List[Job], failures: JobFailures, known: Dict[Job, int], latest_retry: float) -> List[Job]:
+def _awaited(jobs: List[Job], failures: JobFailures, known: Dict[Job, int], latest_retry: float) -> List[Job]:
     """Returns the jobs that are worth waiting for, and adds the errors of the others to failures."""
     stopped: Dict[str, BaseException] = {}  # later generations wait behind a failed one
     left = []
@@ -504,7 +504,7 @@ def _unsettled(jobs: List[Job], failures: JobFailures, known: Dict[Job, int], la
 
 
 def _pending(job: Job) -> PendingError:
-    return PendingError(f"{job.resource} is merged and safe in the cluster, but not stored yet: {job.obstacle}")
+    return PendingError(f"{job.resource} is merged and safe in the cluster, but not stored yet: {job.wait_reason}")
 
 
 def unconfirmed(resource: str, error: Exception) -> Exception:

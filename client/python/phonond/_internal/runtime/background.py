@@ -64,7 +64,7 @@ class Background:
         self._signal.set()
         self.start()
 
-    def nudge(self) -> None:
+    def end_pause(self) -> None:
         """Ends the current pause, if the thread is running."""
         self._signal.set()
 

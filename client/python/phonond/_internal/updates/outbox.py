@@ -115,7 +115,7 @@ class Outbox:
 
         unstored = self.scheduler.finish(
             [*jobs, *older],
-            patience=0 if goal is Goal.ATTEMPT else self.session.wait_limit,
+            wait_limit=0 if goal is Goal.ATTEMPT else self.session.wait_limit,
             watch=watch,
             inline=inline,
             longest_backoff=CLOSING_BACKOFF if goal is Goal.CLOSE else LONGEST_BACKOFF,
@@ -216,9 +216,9 @@ class Outbox:
             self._end_references(mine)
 
             for each in mine:
-                if each.job is not None and (twin := self.scheduler.twin(each.job)) is not each.job:
-                    each.known_failures = twin.failures
-                    each.job = twin
+                if each.job is not None and (earlier := self.scheduler.deduplicate(each.job)) is not each.job:
+                    each.known_failures = earlier.failures
+                    each.job = earlier
 
             self.scheduler.add([each.job for each in mine if each.job is not None], watch)
             for each in mine:

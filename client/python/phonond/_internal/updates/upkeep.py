@@ -58,7 +58,7 @@ class Upkeep:
         interval = max(min(update.soft_session, update.hard_session) / 4, SHORTEST_INTERVAL)
         if interval < self._interval:
             self._interval = interval
-            self._flusher.nudge()
+            self._flusher.end_pause()
         self._flusher.start()
 
     def acquire(self, delivery: Delivery) -> None:
