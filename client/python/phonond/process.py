@@ -3,7 +3,7 @@
 import threading
 import uuid
 import weakref
-from typing import TYPE_CHECKING, Any, Callable, List, Optional, Protocol, Sequence, Union, cast
+from typing import Any, Callable, List, Optional, Protocol, Sequence, Union
 
 from . import connections
 from ._internal.jobs.scheduler import Scheduler
@@ -20,9 +20,6 @@ from .exceptions import NotAcquiredError, PhononError
 from .lock import Lock
 from .reference import Reference, _set_default_process
 from .semaphore import Semaphore
-
-if TYPE_CHECKING:
-    from .update import Update
 
 # phonon considers a process dead after this many missed heartbeats.
 MISSED_HEARTBEATS = 5
@@ -145,12 +142,12 @@ class Process:
 
     stop = close  # phonon's name
 
-    def unknown(self, clear: bool = False) -> List["Update"]:
-        """Like LruCache.unknown, for updates that belong to no cache."""
+    def unknown(self, clear: bool = False) -> List[Any]:
+        """Like LruCache.unknown, for updates that belong to no cache. Returns the Update objects."""
         found = self._outbox.unknown()
         if clear:
             self._outbox.given_up = [each for each in self._outbox.given_up if each not in found]
-        return [cast("Update", each.update) for each in found]
+        return [each.update for each in found]
 
     def __enter__(self) -> "Process":
         return self

@@ -87,7 +87,6 @@ class LayoutTest(unittest.TestCase):
         graph = import_graph()
         self.assertIn("phonond._internal.updates.outbox", graph["phonond.cache"])
         self.assertEqual(set().union(*graph.values()) - graph.keys(), set(), "an alias would hide a cycle")
-        graph["phonond.process"].remove("phonond.update")  # only type checkers follow it, for Process.unknown
         graphlib.TopologicalSorter(graph).prepare()  # raises CycleError
 
     def test_machinery_imports_only_lower_layers(self):
