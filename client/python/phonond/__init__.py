@@ -5,6 +5,30 @@
     phonond.configure({"us-east-1": ["localhost:6379"]})
     with phonond.Process() as process, process.lock("report") as lock:
         print(lock.token)
+
+The public modules hold the API: arguments, defaults and their checks. The work behind it is in _internal, whose
+docstring leads on.
+
+    client       Client: its options, its pool of connections, retries and failover
+    connections  configure, and the default Client
+    process      Process, which creates locks, semaphores, elections and references, and closes them
+    lock         Lock
+    semaphore    Semaphore
+    election     Election
+    reference    Reference: acquiring and releasing a counted reference
+    completion   Completion, which a handler receives, and the default execute_timeout
+    update       Update: its class options, and the methods that an application overrides
+    cache        LruCache: set, eviction, back pressure and expire
+    model        Model, an Update with declared fields
+    fields       the field types of Model, such as Sum, and how each merges
+    registry     the process-wide cache of models
+    sqlguard     stores the record of an Update once in PostgreSQL or SQLite
+    aggregator   Aggregator: its options, add, get, flush and close
+    asyncio      the asyncio versions of Process, Reference, LruCache, Aggregator and Election
+    asynclock    the asyncio versions of Lock and Semaphore
+    exceptions   the exception classes
+    version      the package's version
+    _compat      the names that older releases have for what is in _internal
 """
 
 from . import _compat, fields, registry

@@ -6,6 +6,8 @@ import importlib
 import importlib.util
 import inspect
 import pickle
+import pkgutil
+import re
 import subprocess
 import sys
 import tempfile
@@ -94,6 +96,13 @@ class LayoutTest(unittest.TestCase):
             if name.startswith("phonond._internal."):
                 allowed = LAYERS[:LAYERS.index(layer(name)) + 1]
                 self.assertEqual([each for each in imported if layer(each) not in allowed], [], name)
+
+    def test_docstring_of_each_package_lists_its_modules(self) -> None:
+        for name, path in modules(PACKAGE).items():
+            if path.name == "__init__.py":
+                listed = re.findall(r"^ *(\w+)  +\S", importlib.import_module(name).__doc__, re.MULTILINE)
+                present = [each.name for each in pkgutil.iter_modules([str(path.parent)]) if each.name != "_internal"]
+                self.assertCountEqual(listed, present, name)
 
     def test_lock_counts_as_held_by_an_interrupted_call_in_any_subpackage(self):
         for package, held in ("phonond", True), ("phonond._internal.updates", True), ("phonond_app", False):

@@ -1,11 +1,11 @@
 """The machinery behind the public modules. It is not API, and may change in any release.
 
-Each package imports only those listed below it:
+Each package lists its modules in its docstring, and imports only the packages below it:
 
     aggregation  sends and stores an Aggregator's events
     updates      merges updates exactly once, using Reference
     records      encodes records, and maps them to Update classes
-    jobs         executes completions
+    jobs         claims completions, calls execute, and retries it
     sessions     keeps locks and references alive, using Client
     transport    talks to one node
     runtime      clocks, threads and forks

@@ -1,1 +1,28 @@
-"""The two halves of Aggregator: Sender adds events to the cluster, and Storer writes its rows to a database."""
+"""The two halves of Aggregator: Sender adds events to the cluster, and Storer writes its rows to a database.
+
+Both halves:
+
+    rows        the schema: checks events, and merges rows by sum, min, max and last
+    kinds       the types of keys and values, and which may be mixed
+    cells       their encoding in the AGG commands
+    cluster     declares the aggregator, and sends its commands
+
+Adding:
+
+    sender      combines events into batches, and sends each once; batch limits and back pressure
+    sources     each source's position, repeated events, and lost sources
+    positions   parses and orders positions
+
+Storing:
+
+    storer      claims a generation when it is due; timeouts, and leaving at close
+    writer      writes a generation, retries, and finds the rows that the database rejects
+    sql         the transaction, and the guard's table, which makes a generation count once
+    guard       asks the cluster whether the guard is where it should be
+    table       the SQL for the application's table, if there is no store function
+    connection  gets and closes database connections
+    session     runs a statement on any driver
+    drivers     recognizes a driver, and classifies its errors
+    waiter      lets one thread use blocking and asynchronous drivers
+    orm         makes Django's ORM use the transaction
+"""
