@@ -109,11 +109,9 @@ type Aggregator[K comparable, V any] struct {
 	incarnation atomic.Pointer[int64]
 	changed     atomic.Bool // the incarnation has changed, and the sources have not been compared since
 	unchecked   atomic.Bool // the cluster has not answered the last check of the sources
-	settled     atomic.Bool // Close has checked the sources for the last time
+	closed      atomic.Bool // Close has checked the sources for the last time
 
-	// These are guarded by the sender's mutex.
-	sources map[string]*source[K]
-	event   rowsEvent[K]
+	// Only setEvent uses these.
 	current V             // the values being added; reflection on an argument would move it to the heap
 	fields  reflect.Value // refers to current
 }
@@ -129,10 +127,7 @@ func NewAggregator[K comparable, V any](
 		return nil, err
 	}
 
-	a := &Aggregator[K, V]{
-		cluster: &aggregatorCluster{c: c, schema: s, report: o.OnError},
-		sources: map[string]*source[K]{},
-	}
+	a := &Aggregator[K, V]{cluster: &aggregatorCluster{c: c, schema: s, report: o.OnError}}
 	a.fields = reflect.ValueOf(&a.current).Elem()
 	if o.DB != nil {
 		a.guard = &guard{db: o.DB, number: c.options.DB, name: name, timeout: o.StoreTimeout}
@@ -185,15 +180,9 @@ func (o *AggregatorOptions[K, V]) complete(name string) error {
 // If Add returns an error, the event is not added. While too many events are unsent, it waits for up to
 // [Config.Timeout], and then returns [ErrBackpressure].
 func (a *Aggregator[K, V]) Add(ctx context.Context, key K, values V) error {
-	if err := a.sender.lockWithRoom(ctx); err != nil {
-		return err
-	}
-	defer a.sender.mu.Unlock()
-	if err := a.setEvent(Row[K, V]{Key: key, Values: values}); err != nil {
-		return err
-	}
-	a.sender.add(a.sender.writer, &a.event, Position{})
-	return nil
+	return a.sender.addUnsourced(ctx, func(e *rowsEvent[K]) error {
+		return a.setEvent(e, Row[K, V]{Key: key, Values: values})
+	})
 }
 
 // AddFrom is like [Aggregator.Add] for an event that can be read again from a source, such as a file or a partition. The
@@ -206,28 +195,23 @@ func (a *Aggregator[K, V]) AddFrom(ctx context.Context, source string, at Positi
 
 // AddManyFrom is like [Aggregator.AddFrom] for an event that changes several keys, or none.
 func (a *Aggregator[K, V]) AddManyFrom(ctx context.Context, source string, at Position, rows ...Row[K, V]) error {
+	fill := func(e *rowsEvent[K]) error { return a.setEvent(e, rows...) }
 	for {
-		if err := a.sender.lockWithRoom(ctx); err != nil {
+		doubt, err := a.sender.addFrom(ctx, source, at, fill)
+		if doubt != "" {
+			slog.Warn("phonond: "+doubt, "name", a.cluster.schema.name, "source", source)
+		}
+		if !errors.Is(err, errNewSource) {
 			return err
 		}
-		if s := a.sources[source]; s != nil {
-			doubt, err := a.addFrom(s, at, rows)
-			a.sender.mu.Unlock()
-			if doubt != "" { // logged without the mutex, because a log handler may add events
-				slog.Warn("phonond: "+doubt, "name", a.cluster.schema.name, "source", source)
-			}
-			return err
-		}
-		a.sender.mu.Unlock()
 		if _, err := a.resume(ctx, source, false); err != nil {
 			return err
 		}
 	}
 }
 
-// setEvent checks rows, and copies them to a.event.
-func (a *Aggregator[K, V]) setEvent(rows ...Row[K, V]) error {
-	e := &a.event
+// setEvent checks rows, and copies them to e. It runs only inside a [fillEvent], so never concurrently.
+func (a *Aggregator[K, V]) setEvent(e *rowsEvent[K], rows ...Row[K, V]) error {
 	width := len(a.cluster.schema.columns)
 	cells := width * len(rows)
 	e.keys = e.keys[:0]
@@ -280,7 +264,7 @@ func (a *Aggregator[K, V]) Flush(ctx context.Context) error {
 	if err := a.checkSources(ctx); err != nil {
 		return withOutcome(ErrUnknownOutcome, err)
 	}
-	return a.untoldLosses()
+	return a.sender.untoldLosses()
 }
 
 // Close flushes, and waits until the rows are stored, or left to another process that stores them. [ErrPending] means
@@ -309,11 +293,11 @@ func (a *Aggregator[K, V]) Close(ctx context.Context) error {
 	err := a.checkSources(ctx)
 	switch {
 	case err == nil:
-		a.settled.Store(true)
+		a.closed.Store(true)
 	case pending == nil:
 		err = withOutcome(ErrUnknownOutcome, err)
 	default:
 		err = causeError{err}
 	}
-	return errors.Join(a.untoldLosses(), pending, err)
+	return errors.Join(a.sender.untoldLosses(), pending, err)
 }

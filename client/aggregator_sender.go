@@ -85,6 +85,8 @@ type sender[K comparable] struct {
 	failure     error       // why the last attempt failed
 	dropped     error       // reports discarded batches of the writer; the next flush returns it
 	closed      bool
+	sources     map[string]*source[K] // see aggregator_source.go
+	event       rowsEvent[K]          // the one being added; its buffers are reused
 }
 
 func newSender[K comparable](cluster *aggregatorCluster) *sender[K] {
@@ -97,6 +99,7 @@ func newSender[K comparable](cluster *aggregatorCluster) *sender[K] {
 		stop:      stop,
 		changed:   make(chan struct{}),
 		writer:    &chain[K]{},
+		sources:   map[string]*source[K]{},
 	}
 	s.renameWriter()
 	context.AfterFunc(ctx, s.abandon)
@@ -106,6 +109,22 @@ func newSender[K comparable](cluster *aggregatorCluster) *sender[K] {
 
 func (s *sender[K]) full() bool {
 	return s.rows >= maxBatches*s.batchRows || s.bytes >= maxBatches*batchBytes
+}
+
+// fillEvent checks an event, and copies it to the sender's buffer. It is called with the sender's mutex held.
+type fillEvent[K comparable] func(*rowsEvent[K]) error
+
+// addUnsourced adds an event to the writer's chain.
+func (s *sender[K]) addUnsourced(ctx context.Context, fill fillEvent[K]) error {
+	if err := s.lockWithRoom(ctx); err != nil {
+		return err
+	}
+	defer s.mu.Unlock()
+	if err := fill(&s.event); err != nil {
+		return err
+	}
+	s.add(s.writer, &s.event, Position{})
+	return nil
 }
 
 // lockWithRoom locks s.mu once an event may be added.
@@ -499,7 +518,8 @@ func (s *sender[K]) replaceWriter() {
 	if doubtful := s.doubtfulBatches(); len(doubtful) > 0 {
 		rows := s.rows
 		s.end(s.writer, doubtful)
-		s.dropped = fmt.Errorf("%w: %d rows of %s may or may not have been added, and are not sent again: the cluster has forgotten this process's position",
+		s.dropped = fmt.Errorf("%w: %d rows of %s may or may not have been added, and are not sent again: "+
+			"the cluster has forgotten this process's position",
 			ErrUnknownOutcome, rows-s.rows, s.cluster.schema.name)
 		go s.cluster.report(s.dropped) // the callback may add events
 	}

@@ -16,6 +16,9 @@ const (
 	incarnationTime = time.Second
 )
 
+// errNewSource is returned by [sender.addFrom] until the source's position has been read from the cluster.
+var errNewSource = errors.New("client: the source has not been resumed")
+
 // source is what this process knows about one source. After a restart, the application may replay events that are
 // counted already. These are ignored, so last can be behind counted.
 type source[K comparable] struct {
@@ -51,43 +54,53 @@ func (s *source[K]) doubt(first Position) string {
 	return ""
 }
 
-// addFrom adds an event of a source, unless it is counted already. It may return a warning to log. The sender's mutex
-// must be held.
-func (a *Aggregator[K, V]) addFrom(s *source[K], at Position, rows []Row[K, V]) (doubt string, _ error) {
-	if err := a.setEvent(rows...); err != nil {
+// addFrom adds an event of a source, unless it is counted already. It may return a warning. The caller logs that,
+// without the mutex, because a log handler may add events.
+func (s *sender[K]) addFrom(ctx context.Context, name string, at Position, fill fillEvent[K]) (doubt string, _ error) {
+	if err := s.lockWithRoom(ctx); err != nil {
+		return "", err
+	}
+	defer s.mu.Unlock()
+	src := s.sources[name]
+	if src == nil {
+		return "", errNewSource
+	}
+	if err := fill(&s.event); err != nil {
 		return "", err
 	}
 	switch {
-	case s.chain.lost != nil:
-		s.told = true
-		return "", s.chain.lost
+	case src.chain.lost != nil:
+		src.told = true
+		return "", src.chain.lost
 	case at.IsZero():
-		return "", fmt.Errorf("%w: an event of %s has no position", ErrRecord, s.chain.name)
-	case !s.counted.IsZero() && at.kind != s.counted.kind:
-		return "", fmt.Errorf("%w: %s is at %v, and %v is of another kind", ErrRecord, s.chain.name, s.counted, at)
-	case at == s.last && slices.Equal(a.event.keys, s.event.keys) && slices.Equal(a.event.values, s.event.values):
+		return "", fmt.Errorf("%w: an event of %s has no position", ErrRecord, src.chain.name)
+	case !src.counted.IsZero() && at.kind != src.counted.kind:
+		return "", fmt.Errorf("%w: %s is at %v, and %v is of another kind",
+			ErrRecord, src.chain.name, src.counted, at)
+	case at == src.last && slices.Equal(s.event.keys, src.event.keys) && slices.Equal(s.event.values, src.event.values):
 		return "", nil // the same event again
-	case at == s.last:
+	case at == src.last:
 		return "", fmt.Errorf(
 			"%w: the positions of %s must increase, but %v is repeated; for an event with several keys, use AddManyFrom",
-			ErrRecord, s.chain.name, at)
-	case !at.after(s.last):
+			ErrRecord, src.chain.name, at)
+	case !at.after(src.last):
 		return "", fmt.Errorf("%w: the positions of %s must increase, but %v follows %v; to read a source again, "+
-			"as after a rebalance, first call Position, and read on from there", ErrRecord, s.chain.name, at, s.last)
+			"as after a rebalance, first call Position, and read on from there",
+			ErrRecord, src.chain.name, at, src.last)
 	}
 
-	if !s.begun && !s.warned {
-		doubt = s.doubt(at)
-		s.warned = doubt != ""
+	if !src.begun && !src.warned {
+		doubt = src.doubt(at)
+		src.warned = doubt != ""
 	}
-	s.begun = true
-	if at.after(s.counted) {
-		a.sender.add(s.chain, &a.event, at)
-		s.counted = at
+	src.begun = true
+	if at.after(src.counted) {
+		s.add(src.chain, &s.event, at)
+		src.counted = at
 	}
-	s.last = at
+	src.last = at
 	// The source keeps this event to recognize a repetition. Swapping the buffers avoids a copy.
-	s.event, a.event = a.event, s.event
+	src.event, s.event = s.event, src.event
 	return doubt, nil
 }
 
@@ -112,40 +125,41 @@ func (a *Aggregator[K, V]) resume(ctx context.Context, name string, asked bool) 
 	if err != nil {
 		return at, err
 	}
+	return a.sender.resume(name, at, cell, asked)
+}
 
-	a.sender.mu.Lock()
-	defer a.sender.mu.Unlock()
+// resume reconciles a source with its position in the cluster, whose encoding is cell. See [Aggregator.resume].
+func (s *sender[K]) resume(name string, at Position, cell string, asked bool) (Position, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	fresh := &source[K]{chain: &chain[K]{name: name, acknowledged: cell}, counted: at, asked: asked}
-	switch s := a.sources[name]; {
-	case s == nil:
-	case s.told: // the application knows of the loss
-		fresh.reached = s.last
-		fresh.warned = s.warned
-	case s.chain.lost == nil && s.chain.acknowledged == cell:
+	switch src := s.sources[name]; {
+	case src == nil:
+	case src.told: // the application knows of the loss
+		fresh.reached = src.last
+		fresh.warned = src.warned
+	case src.chain.lost == nil && src.chain.acknowledged == cell:
 		// The cluster is where this process left it. The application may rewind, so any position may come next.
-		s.last = Position{}
-		s.asked = s.asked || asked
-		return s.counted, nil
-	case s.chain.lost == nil && s.coveredBy(at): // another reader is ahead
-		fresh.warned = s.warned
+		src.last = Position{}
+		src.asked = src.asked || asked
+		return src.counted, nil
+	case src.chain.lost == nil && src.coveredBy(at): // another reader is ahead
+		fresh.warned = src.warned
 	default: // events were lost, and the application does not know yet
-		s.told = true
-		if s.chain.lost == nil {
-			s.chain.lose(a.cluster.schema.name, cell)
+		src.told = true
+		if src.chain.lost == nil {
+			src.chain.lose(s.cluster.schema.name, cell)
 		}
-		return Position{}, s.chain.lost
+		return Position{}, src.chain.lost
 	}
-	a.sources[name] = fresh
+	s.sources[name] = fresh
 	return at, nil
 }
 
 // checkSources marks the sources whose acknowledged events the cluster has dropped, as in a replay. A busy reader
 // learns that from its next batch, but an idle one only here.
 func (a *Aggregator[K, V]) checkSources(ctx context.Context) error {
-	a.sender.mu.Lock()
-	none := len(a.sources) == 0
-	a.sender.mu.Unlock()
-	if none || a.settled.Load() || a.cluster.c.open.Err() != nil {
+	if !a.sender.hasSources() || a.closed.Load() || a.cluster.c.open.Err() != nil {
 		return nil
 	}
 
@@ -188,39 +202,56 @@ func (a *Aggregator[K, V]) currentIncarnation(ctx context.Context) (*int64, erro
 
 // compareSources marks the sources whose position in the cluster is before the acknowledged one.
 func (a *Aggregator[K, V]) compareSources(ctx context.Context) error {
-	acknowledged := map[*chain[K]]Position{}
-	a.sender.mu.Lock()
-	for _, s := range a.sources {
-		if at, err := ParsePosition(s.chain.acknowledged); err == nil && s.chain.lost == nil {
-			acknowledged[s.chain] = at
-		}
-	}
-	a.sender.mu.Unlock()
-
-	for c, want := range acknowledged {
+	for c, want := range a.sender.acknowledgedPositions() {
 		at, cell, err := a.cluster.position(ctx, c.name)
 		if err != nil {
 			return err
 		}
-		a.sender.mu.Lock()
-		if at.before(want) && c.lost == nil {
-			c.lose(a.cluster.schema.name, cell)
-			a.sender.discard(c)
+		if at.before(want) {
+			a.sender.loseSource(c, cell)
 		}
-		a.sender.mu.Unlock()
 	}
 	return nil
 }
 
+func (s *sender[K]) hasSources() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.sources) > 0
+}
+
+// acknowledgedPositions returns the position that the cluster has acknowledged for each source that is not lost.
+func (s *sender[K]) acknowledgedPositions() map[*chain[K]]Position {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	positions := map[*chain[K]]Position{}
+	for _, src := range s.sources {
+		if at, err := ParsePosition(src.chain.acknowledged); err == nil && src.chain.lost == nil {
+			positions[src.chain] = at
+		}
+	}
+	return positions
+}
+
+// loseSource marks a source as lost, because the cluster is at another position, and discards its batches.
+func (s *sender[K]) loseSource(c *chain[K], position string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if c.lost == nil {
+		c.lose(s.cluster.schema.name, position)
+		s.discard(c)
+	}
+}
+
 // untoldLosses returns the errors of the lost sources that the application does not know of yet.
-func (a *Aggregator[K, V]) untoldLosses() error {
-	a.sender.mu.Lock()
-	defer a.sender.mu.Unlock()
+func (s *sender[K]) untoldLosses() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	var lost []error
-	for _, s := range a.sources {
-		if s.chain.lost != nil && !s.told {
-			s.told = true
-			lost = append(lost, s.chain.lost)
+	for _, src := range s.sources {
+		if src.chain.lost != nil && !src.told {
+			src.told = true
+			lost = append(lost, src.chain.lost)
 		}
 	}
 	return errors.Join(lost...)

@@ -181,18 +181,18 @@ func (c *Cache[T]) Set(ctx context.Context, name string, update T) error {
 		switch {
 		case next.done || err != nil:
 			return err
-		case next.obstacle != nil:
-			// The obstacle is either this name's own entry, which takes no more updates, or one that must be evicted to
+		case next.blocker != nil:
+			// The blocker is either this name's own entry, which takes no more updates, or one that must be evicted to
 			// make room. If an eviction fails for a reason specific to that entry, the next round picks another.
-			_, failed := c.flush(ctx, []*cached[T]{next.obstacle})
+			_, failed := c.flush(ctx, []*cached[T]{next.blocker})
 			if len(failed) == 0 || next.hasAlternative && failed[0].isStuck() {
 				continue
 			}
 			err = failed[0].err
-			if next.obstacle.name != name {
+			if next.blocker.name != name {
 				err = markedError{error: otherUpdateError{err}, mark: ErrBackpressure}
 			}
-			return withOutcome(ErrNotApplied, fmt.Errorf("expire cached update %s first: %w", next.obstacle.name, err))
+			return withOutcome(ErrNotApplied, fmt.Errorf("expire cached update %s first: %w", next.blocker.name, err))
 		case c.o.BackgroundReferences:
 			if err := c.awaitRoom(ctx); err != nil {
 				return err
@@ -218,8 +218,8 @@ func (e otherUpdateError) Is(target error) bool {
 // with BackgroundReferences to wait for room.
 type setStep[T any] struct {
 	done           bool
-	obstacle       *cached[T] // an entry that must expire first
-	hasAlternative bool       // if obstacle turns out to be stuck, another entry may expire instead
+	blocker        *cached[T] // an entry that must expire first
+	hasAlternative bool       // if blocker turns out to be stuck, another entry may expire instead
 }
 
 // tryMerge caches update if that needs no I/O.
@@ -237,14 +237,14 @@ func (c *Cache[T]) tryMerge(name string, update T) (next setStep[T], err error) 
 			c.acquireLater(c.insert(name, c.p.newReference(c.o.Prefix+name), update))
 		}
 	case e == nil:
-		next.obstacle = c.evictionCandidate()
-		if next.obstacle == nil {
+		next.blocker = c.evictionCandidate()
+		if next.blocker == nil {
 			c.adding++
 		} else {
-			next.hasAlternative = !next.obstacle.stuck()
+			next.hasAlternative = !next.blocker.stuck()
 		}
 	case e.frozen() || e.stuck() && time.Since(e.began) >= c.o.Hard:
-		next.obstacle = e
+		next.blocker = e
 	default:
 		e.record = c.u.Merge(e.record, update)
 		next.done = true

@@ -229,11 +229,11 @@ func (x *executor) retire() {
 // replaceRetired stops the executors of the closed caches of one type, oldest first, as long as another executor of
 // that type remains. Their callbacks may use a connection that is closed too. p.mu must be held.
 func (p *Process) replaceRetired(types []string) {
-	twins := slices.DeleteFunc(slices.Clone(p.executors), func(x *executor) bool {
+	sameType := slices.DeleteFunc(slices.Clone(p.executors), func(x *executor) bool {
 		return !slices.Equal(x.types, types)
 	})
-	left := len(twins)
-	for _, x := range twins {
+	left := len(sameType)
+	for _, x := range sameType {
 		if x.retired && left > 1 {
 			left--
 			x.stopPolling()
