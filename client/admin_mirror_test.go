@@ -11,12 +11,50 @@ import (
 func TestAdminDecodesAndSendsMirrorCommands(t *testing.T) {
 	replies := map[string]any{
 		"PHONON.MIRROR STATUS": l{
-			m{"region", "a", "node", "a1", "group", "b", "target", "h:6379", "role", "writer", "state", "full", "writer", "a1", "lag_entries", 7, "lag_ms", 900,
-				"waiting", 5, "copied", 90, "deleted", 4, "commands", 100, "resyncs", 1, "error", "no memory", "error_ms", 12},
-			m{"region", "a", "node", "a2", "group", "", "state", "unknown", "error", "the node is unreachable", "error_ms", 0},
+			m{
+				"region", "a",
+				"node", "a1",
+				"group", "b",
+				"target", "h:6379",
+				"role", "writer",
+				"state", "full",
+				"writer", "a1",
+				"lag_entries", 7,
+				"lag_ms", 900,
+				"waiting", 5,
+				"copied", 90,
+				"deleted", 4,
+				"commands", 100,
+				"resyncs", 1,
+				"error", "no memory",
+				"error_ms", 12,
+			},
+			m{
+				"region", "a",
+				"node", "a2",
+				"group", "",
+				"state", "unknown",
+				"error", "the node is unreachable",
+				"error_ms", 0,
+			},
 		},
-		"PHONON.MIRROR VERIFIED a": l{m{"region", "a", "node", "a1", "group", "b", "running", true, "compared", 10, "keys", 20, "missing", 1, "extra", 2, "different", 3,
-			"ttl", 4, "examples", l{"db 0 User.1: the value differs"}, "error", "", "took_ms", 31, "uncovered", 5, "uncovered_examples", l{"views_alice"}}},
+		"PHONON.MIRROR VERIFIED a": l{m{
+			"region", "a",
+			"node", "a1",
+			"group", "b",
+			"running", true,
+			"compared", 10,
+			"keys", 20,
+			"missing", 1,
+			"extra", 2,
+			"different", 3,
+			"ttl", 4,
+			"examples", l{"db 0 User.1: the value differs"},
+			"error", "",
+			"took_ms", 31,
+			"uncovered", 5,
+			"uncovered_examples", l{"views_alice"},
+		}},
 		"PHONON.MIRROR VERIFY":   clienttest.Status("OK"),
 		"PHONON.MIRROR VERIFY a": clienttest.Status("OK"),
 		"PHONON.MIRROR RESYNC":   clienttest.Status("OK"),
@@ -28,11 +66,43 @@ func TestAdminDecodesAndSendsMirrorCommands(t *testing.T) {
 			ctx := t.Context()
 			status, err := admin.Mirror(ctx, "")
 			check(t, err, status, []MirrorStatus{
-				{"a", "a1", "b", "h:6379", "writer", "full", "a1", 7, 900, 5, 90, 4, 100, 1, "no memory", 12},
+				{
+					Region:     "a",
+					Node:       "a1",
+					Group:      "b",
+					Target:     "h:6379",
+					Role:       "writer",
+					State:      "full",
+					Writer:     "a1",
+					LagEntries: 7,
+					LagMs:      900,
+					Waiting:    5,
+					Copied:     90,
+					Deleted:    4,
+					Commands:   100,
+					Resyncs:    1,
+					Error:      "no memory",
+					ErrorMs:    12,
+				},
 				{Region: "a", Node: "a2", State: "unknown", Error: "the node is unreachable"},
 			})
 			verified, err := admin.MirrorVerified(ctx, "a")
-			check(t, err, verified, []MirrorComparison{{"a", "a1", "b", true, 10, 20, 1, 2, 3, 4, []string{"db 0 User.1: the value differs"}, "", 31, 5, []string{"views_alice"}}})
+			check(t, err, verified, []MirrorComparison{{
+				Region:            "a",
+				Node:              "a1",
+				Group:             "b",
+				Running:           true,
+				Compared:          10,
+				Keys:              20,
+				Missing:           1,
+				Extra:             2,
+				Different:         3,
+				TTL:               4,
+				Examples:          []string{"db 0 User.1: the value differs"},
+				TookMs:            31,
+				Uncovered:         5,
+				UncoveredExamples: []string{"views_alice"},
+			}})
 			for _, region := range []string{"", "a"} {
 				if err := admin.VerifyMirror(ctx, region); err != nil {
 					t.Errorf("verify %q: %v", region, err)

@@ -12,14 +12,34 @@ import (
 )
 
 func TestAdminDecodesRecords(t *testing.T) {
-	row := m{"resource", "views", "generation", 7, "state", "backoff", "type", "Views", "age-ms", 900, "attempts", 2, "crashes", 1, "error", "down",
-		"retry-ms", 3000, "executor", "", "bytes", 2, "times-modified", 5, "payload", "\xff\x00"}
+	row := m{
+		"resource", "views",
+		"generation", 7,
+		"state", "backoff",
+		"type", "Views",
+		"age-ms", 900,
+		"attempts", 2,
+		"crashes", 1,
+		"error", "down",
+		"retry-ms", 3000,
+		"executor", "",
+		"bytes", 2,
+		"times-modified", 5,
+		"payload", "\xff\x00",
+	}
 	young := m{"resource", "young", "generation", 8, "age-ms", 1}
+	ageless := m{"resource", "unknown", "age-ms", -1}
 	for _, options := range [][]clienttest.Option{nil, {clienttest.RESP2()}} {
 		node := clienttest.Start(t, map[string]any{
-			"REF.RECORDS COUNT 2 STATE backoff TYPE Views PREFIX v": l{m{"resource", "unknown", "age-ms", -1}, young, row, row}, // of several groups
-			"REF.INSPECT views GENERATION 7":                        l{row}, "REF.INSPECT": l{},
-			"REF.RETRY views 7": 9, "REF.RETRY": nil, "REF.DROP views 7": 1, "REF.DROP": 0,
+			// The reply has the records of several groups.
+			"REF.RECORDS COUNT 2 STATE backoff TYPE Views PREFIX v": l{ageless, young, row, row},
+
+			"REF.INSPECT views GENERATION 7": l{row},
+			"REF.INSPECT":                    l{},
+			"REF.RETRY views 7":              9,
+			"REF.RETRY":                      nil,
+			"REF.DROP views 7":               1,
+			"REF.DROP":                       0,
 		}, options...)
 		admin, ctx := open(t, Config{Addrs: []string{node.Addr}}).Admin().In(2), t.Context()
 		want := RecordInfo{
@@ -36,7 +56,7 @@ func TestAdminDecodesRecords(t *testing.T) {
 			Bytes:         2,
 			TimesModified: 5,
 		}
-		list, err := admin.Records(ctx, RecordFilter{RecordBackoff, "Views", "v", 2})
+		list, err := admin.Records(ctx, RecordFilter{State: RecordBackoff, Type: "Views", Prefix: "v", Count: 2})
 		check(t, err, list, []RecordInfo{want, {Resource: "young", DB: 2, Generation: 8, AgeMs: 1}})
 		one, err := admin.Record(ctx, "views", 7)
 		want.Payload = []byte("\xff\x00")
@@ -59,14 +79,18 @@ func TestFailingRecordsAreFoundInABacklog(t *testing.T) {
 		ready[i] = m{"resource", "r", "generation", i}
 	}
 	ready[9] = m{"resource", "r", "generation", 9, "attempts", 1}
-	for wholeList, stats := range map[bool]any{true: clienttest.Error("NOPERM"), false: m{"databases", l{m{"dead-letters", 0, "failing", 1}}}} {
+	for wholeList, stats := range map[bool]any{
+		true:  clienttest.Error("NOPERM"),
+		false: m{"databases", l{m{"dead-letters", 0, "failing", 1}}},
+	} {
 		node := clienttest.Start(t, map[string]any{"LOCK.STATS": stats, "REF.RECORDS": func(args []string) any {
 			if count, _ := strconv.Atoi(args[2]); args[4] == RecordReady {
 				return ready[:min(count, len(ready))]
 			}
 			return l{}
 		}})
-		list, err := open(t, Config{Addrs: []string{node.Addr}}).Admin().FailingRecords(t.Context(), RecordFilter{Count: 2})
+		admin := open(t, Config{Addrs: []string{node.Addr}}).Admin()
+		list, err := admin.FailingRecords(t.Context(), RecordFilter{Count: 2})
 		check(t, err, list, []RecordInfo{{Resource: "r", Generation: 9, Attempts: 1}})
 		if got := node.Received(); slices.Contains(got, "REF.RECORDS COUNT 128 STATE ready") != wholeList {
 			t.Errorf("with LOCK.STATS %v, the node received %q", stats, got)
@@ -76,12 +100,14 @@ func TestFailingRecordsAreFoundInABacklog(t *testing.T) {
 
 func TestOlderClusterHasUnknownRecordsRatherThanNone(t *testing.T) {
 	node := clienttest.Start(t, map[string]any{"LOCK.STATS": m{"databases", l{
-		m{"db", 0, "completions", 3}, m{"db", 1, "dead-letters", 0, "failing", 1, "oldest-record-ms", 2, "oldest-completion-ms", 3},
+		m{"db", 0, "completions", 3},
+		m{"db", 1, "dead-letters", 0, "failing", 1, "oldest-record-ms", 2, "oldest-completion-ms", 3},
 	}}})
 	admin := open(t, Config{Addrs: []string{node.Addr}}).Admin()
 	stats, err := admin.Stats(t.Context())
 	check(t, err, stats.Databases, []DatabaseStats{
-		{Completions: 3, DeadLetters: -1, Failing: -1, OldestRecordMs: -1, OldestCompletionMs: -1}, {
+		{Completions: 3, DeadLetters: -1, Failing: -1, OldestRecordMs: -1, OldestCompletionMs: -1},
+		{
 			DB:                 1,
 			Failing:            1,
 			OldestRecordMs:     2,

@@ -17,14 +17,50 @@ func TestRestartObstaclesCountOtherUnreadyNodes(t *testing.T) {
 		maxDown int
 		want    string
 	}{
-		"all are up":             {unready(), "a", 1, ""},
-		"another is down":        {unready(down), "a", 1, "2 nodes would be down at once: b does not answer"},
-		"two may be down":        {unready(down), "a", 2, ""},
-		"a third would be down":  {unready(down, lags), "a", 2, "3 nodes would be down at once: b does not answer, c lags"},
-		"it is down itself":      {unready(down, lags), "b", 1, ""},
-		"it only lags":           {unready(down, lags), "c", 1, "2 nodes would be down at once: b does not answer"},
-		"0.3.0, another is down": {older(down.Why), "a", 1, "2 nodes would be down at once: b does not answer"},
-		"0.3.0, a disk is low":   {older("has a low disk"), "a", 1, ""},
+		"all are up": {
+			status:  unready(),
+			node:    "a",
+			maxDown: 1,
+		},
+		"another is down": {
+			status:  unready(down),
+			node:    "a",
+			maxDown: 1,
+			want:    "2 nodes would be down at once: b does not answer",
+		},
+		"two may be down": {
+			status:  unready(down),
+			node:    "a",
+			maxDown: 2,
+		},
+		"a third would be down": {
+			status:  unready(down, lags),
+			node:    "a",
+			maxDown: 2,
+			want:    "3 nodes would be down at once: b does not answer, c lags",
+		},
+		"it is down itself": {
+			status:  unready(down, lags),
+			node:    "b",
+			maxDown: 1,
+		},
+		"it only lags": {
+			status:  unready(down, lags),
+			node:    "c",
+			maxDown: 1,
+			want:    "2 nodes would be down at once: b does not answer",
+		},
+		"0.3.0, another is down": {
+			status:  older(down.Why),
+			node:    "a",
+			maxDown: 1,
+			want:    "2 nodes would be down at once: b does not answer",
+		},
+		"0.3.0, a disk is low": {
+			status:  older("has a low disk"),
+			node:    "a",
+			maxDown: 1,
+		},
 	} {
 		if got := strings.Join(tt.status.RestartObstacles(tt.node, tt.maxDown), "; "); got != tt.want {
 			t.Errorf("%s: got %q, want %q", name, got, tt.want)

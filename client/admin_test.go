@@ -16,20 +16,79 @@ type l = []any
 // views holds the fake node's replies by command. The client must ignore unknown fields such as shoe_size.
 var views = map[string]any{
 	"PHONON.MEMBERS": l{
-		m{"id", "a1", "region", "a", "status", "alive", "cluster_addr", "h1:7379", "resp_addr", "h1:6379", "gossip_addr", "h1:7946",
-			"version", "1.0", "incarnation", 3, "self", true, "shoe_size", 43},
+		m{
+			"id", "a1",
+			"region", "a",
+			"status", "alive",
+			"cluster_addr", "h1:7379",
+			"resp_addr", "h1:6379",
+			"gossip_addr", "h1:7946",
+			"version", "1.0",
+			"incarnation", 3,
+			"self", true,
+			"shoe_size", 43,
+		},
 		m{"id", "b1", "region", "b", "status", "dead", "self", false},
 	},
 	"PHONON.REGIONS": l{m{"name", "a", "goal", "node", "epoch", 2, "slots", "0-8191", "leader", "a1", "nodes", "2"}},
-	"PHONON.GROUPS": l{m{"group", "a", "epoch", 1, "leader", "a1", "leader_region", "a", "home_region", "a", "term", 7, "replicas", l{
-		m{"node", "a1", "region", "a", "suffrage", "voter", "state", "leader", "last_log", 90, "applied", 90, "lag", 0, "last_contact_ms", 0},
-		m{"node", "b1", "region", "b", "suffrage", "learner", "state", "unreachable", "lag", -1, "last_contact_ms", -1},
-	}}},
-	"PHONON.STATUS": m{"node", "a1", "region", "a", "cluster", "prod", "cluster_id", "c-1", "version", "1.0", "goal", "node",
-		"uptime_seconds", 61, "regions", 2, "nodes", 4, "groups", 3, "healthy", true, "warnings", l{"one", "two"},
-		"health", l{m{"group", "a", "readable", true, "writable", false, "why", "a2 does not answer", "spare", -1, "needed", l{m{"node", "a1", "why", "it leads"}},
-			"replicas", l{m{"node", "a1", "voter", true, "lacks", 0, "trouble", ""}, m{"node", "a2", "voter", true, "lacks", 7, "trouble", "does not answer"}}}}},
-	"PHONON.DIGEST":                  l{m{"group", "a", "node", "a1", "index", 90, "digest", "00000000000000ff"}, m{"group", "b"}},
+	"PHONON.GROUPS": l{m{
+		"group", "a",
+		"epoch", 1,
+		"leader", "a1",
+		"leader_region", "a",
+		"home_region", "a",
+		"term", 7,
+		"replicas", l{
+			m{
+				"node", "a1",
+				"region", "a",
+				"suffrage", "voter",
+				"state", "leader",
+				"last_log", 90,
+				"applied", 90,
+				"lag", 0,
+				"last_contact_ms", 0,
+			},
+			m{
+				"node", "b1",
+				"region", "b",
+				"suffrage", "learner",
+				"state", "unreachable",
+				"lag", -1,
+				"last_contact_ms", -1,
+			},
+		},
+	}},
+	"PHONON.STATUS": m{
+		"node", "a1",
+		"region", "a",
+		"cluster", "prod",
+		"cluster_id", "c-1",
+		"version", "1.0",
+		"goal", "node",
+		"uptime_seconds", 61,
+		"regions", 2,
+		"nodes", 4,
+		"groups", 3,
+		"healthy", true,
+		"warnings", l{"one", "two"},
+		"health", l{m{
+			"group", "a",
+			"readable", true,
+			"writable", false,
+			"why", "a2 does not answer",
+			"spare", -1,
+			"needed", l{m{"node", "a1", "why", "it leads"}},
+			"replicas", l{
+				m{"node", "a1", "voter", true, "lacks", 0, "trouble", ""},
+				m{"node", "a2", "voter", true, "lacks", 7, "trouble", "does not answer"},
+			},
+		}},
+	},
+	"PHONON.DIGEST": l{
+		m{"group", "a", "node", "a1", "index", 90, "digest", "00000000000000ff"},
+		m{"group", "b"},
+	},
 	"PHONON.DIGEST a":                l{m{"group", "a", "node", "a1", "index", 90, "digest", "00000000000000ff"}},
 	"PHONON.TRANSFER-LEADER a":       clienttest.Status("OK"),
 	"PHONON.TRANSFER-LEADER a b1":    clienttest.Status("OK"),
@@ -47,16 +106,36 @@ func TestAdminDecodesRESP2AndRESP3(t *testing.T) {
 
 			members, err := admin.Members(ctx)
 			check(t, err, members, []Member{
-				{"a1", "a", "alive", "h1:7379", "h1:6379", "h1:7946", "1.0", 3, true, false},
+				{
+					ID:          "a1",
+					Region:      "a",
+					Status:      "alive",
+					ClusterAddr: "h1:7379",
+					RespAddr:    "h1:6379",
+					GossipAddr:  "h1:7946",
+					Version:     "1.0",
+					Incarnation: 3,
+					Self:        true,
+				},
 				{ID: "b1", Region: "b", Status: "dead"},
 			})
 			regions, err := admin.Regions(ctx)
-			check(t, err, regions, []Region{{Name: "a", Goal: "node", Epoch: 2, Slots: "0-8191", Leader: "a1", Nodes: 2}})
+			check(t, err, regions, []Region{
+				{Name: "a", Goal: "node", Epoch: 2, Slots: "0-8191", Leader: "a1", Nodes: 2},
+			})
 			groups, err := admin.Groups(ctx)
-			check(t, err, groups, []Group{{"a", 1, "a1", "a", "a", 7, []Replica{
-				{"a1", "a", "voter", "leader", 90, 90, 0, 0},
-				{Node: "b1", Region: "b", Suffrage: "learner", State: "unreachable", Lag: -1, LastContact: -1},
-			}, ""}})
+			check(t, err, groups, []Group{{
+				Group:        "a",
+				Epoch:        1,
+				Leader:       "a1",
+				LeaderRegion: "a",
+				HomeRegion:   "a",
+				Term:         7,
+				Replicas: []Replica{
+					{Node: "a1", Region: "a", Suffrage: "voter", State: "leader", LastLog: 90, Applied: 90},
+					{Node: "b1", Region: "b", Suffrage: "learner", State: "unreachable", Lag: -1, LastContact: -1},
+				},
+			}})
 			status, err := admin.Status(ctx)
 			check(t, err, status, Status{
 				Node:          "a1",
@@ -75,12 +154,15 @@ func TestAdminDecodesRESP2AndRESP3(t *testing.T) {
 				UnreadyNodes:  []UnreadyNode{},
 				NodeStates:    []NodeState{},
 				Health: []GroupHealth{{
-					Group:        "a",
-					Readable:     true,
-					Why:          "a2 does not answer",
-					Spare:        -1,
-					Needed:       []NeededNode{{"a1", "it leads"}},
-					Replicas:     []ReplicaHealth{{Node: "a1", Voter: true}, {"a2", true, 7, "does not answer"}},
+					Group:    "a",
+					Readable: true,
+					Why:      "a2 does not answer",
+					Spare:    -1,
+					Needed:   []NeededNode{{Node: "a1", Why: "it leads"}},
+					Replicas: []ReplicaHealth{
+						{Node: "a1", Voter: true},
+						{Node: "a2", Voter: true, Lacks: 7, Trouble: "does not answer"},
+					},
 					FatalNodes:   []string{},
 					FatalRegions: []string{},
 				}},
@@ -89,12 +171,14 @@ func TestAdminDecodesRESP2AndRESP3(t *testing.T) {
 				t.Errorf("Needs(a1) = %q, want [\"it leads\"] and no reasons for a2", why)
 			}
 			digests, err := admin.Digest(ctx, "a")
-			check(t, err, digests, []Digest{{"a", "a1", 90, "00000000000000ff"}})
+			check(t, err, digests, []Digest{{Group: "a", Node: "a1", Index: 90, Digest: "00000000000000ff"}})
 			if digests, err = admin.Digest(ctx, ""); err != nil || len(digests) != 2 {
 				t.Errorf("Digest of all groups = %v, %v; want 2 digests", digests, err)
 			}
-			if err := errors.Join(admin.TransferLeader(ctx, "a", ""), admin.TransferLeader(ctx, "a", "b1")); err != nil {
-				t.Error(err)
+			for _, to := range []string{"", "b1"} {
+				if err := admin.TransferLeader(ctx, "a", to); err != nil {
+					t.Errorf("TransferLeader to %q: %v", to, err)
+				}
 			}
 			if err := admin.TransferLeader(ctx, "nosuch", ""); err == nil || err.Error() != "ERR no such group" {
 				t.Errorf("TransferLeader of an unknown group = %v, want the error reply", err)
@@ -145,7 +229,8 @@ func TestAdminReportsMalformedReplies(t *testing.T) {
 
 // A read whose reply was lost is retried; a command with side effects is not.
 func TestAdminRetriesOnlyReadsAfterLostReply(t *testing.T) {
-	node := clienttest.Start(t, views, clienttest.Drop("PHONON.REGIONS", 1), clienttest.Drop("PHONON.TRANSFER-LEADER", 1))
+	node := clienttest.Start(t, views,
+		clienttest.Drop("PHONON.REGIONS", 1), clienttest.Drop("PHONON.TRANSFER-LEADER", 1))
 	admin := open(t, Config{Addrs: []string{node.Addr}}).Admin()
 	if regions, err := admin.Regions(t.Context()); err != nil || len(regions) != 1 {
 		t.Errorf("Regions after a lost reply = %v, %v; want one region", regions, err)

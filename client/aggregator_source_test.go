@@ -48,7 +48,8 @@ func (l *logged) want(t *testing.T, text string, times int) {
 }
 
 func newReader(t *testing.T, c *client.Client, name string) *client.Aggregator[string, visit] {
-	return must(client.NewAggregator(t.Context(), c, name, client.AggregatorOptions[string, visit]{OnError: func(error) {}}))
+	options := client.AggregatorOptions[string, visit]{OnError: func(error) {}}
+	return must(client.NewAggregator(t.Context(), c, name, options))
 }
 
 // readAt adds an event of the source "log" at each position, and flushes.

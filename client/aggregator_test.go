@@ -76,7 +76,9 @@ func TestAggregatorMergesInWorkersAndInTheCluster(t *testing.T) {
 		}
 		want[key] = visit{N: 1<<54 + 2, Fastest: new(0.5), Slowest: 3, Who: &key}
 	}
-	check(errors.Join(a.Add(ctx, "rejected", visit{Slowest: -1}), a.Add(ctx, "huge", visit{N: math.MaxInt64}), a.Add(ctx, "huge", visit{N: 1})))
+	check(a.Add(ctx, "rejected", visit{Slowest: -1}))
+	check(a.Add(ctx, "huge", visit{N: math.MaxInt64}))
+	check(a.Add(ctx, "huge", visit{N: 1}))
 	check(a.Close(ctx))
 	want["huge"] = (visit{N: 1})
 	if !reflect.DeepEqual(db.rows, want) {
@@ -110,7 +112,8 @@ func TestAggregatorClaimsAgainIfItLosesItsSessionInClose(t *testing.T) {
 		if err := a.Close(ctx); !errors.Is(err, want) {
 			t.Errorf("Close = %v, want %v", err, want)
 		}
-		if info := must(c.Admin().Aggregator(ctx, name)); info.Rows+info.DeadLetters != 1 || (info.Rows == 0) != (want == nil) {
+		info := must(c.Admin().Aggregator(ctx, name))
+		if info.Rows+info.DeadLetters != 1 || (info.Rows == 0) != (want == nil) {
 			t.Errorf("%+v after Close = %v", info, want)
 		}
 	}
@@ -157,7 +160,8 @@ func TestNewAggregatorExplainsWhatItRefuses(t *testing.T) {
 		N string `aggregate:"sum"`
 	}
 	c, name := clientWith(t, client.Config{}), rand.Text()
-	old := clientWith(t, client.Config{Addrs: []string{clienttest.Start(t, map[string]any{"AGG.DECLARE": clienttest.Error("ERR unknown command 'AGG.DECLARE'")}).Addr}})
+	oldNode := clienttest.Start(t, map[string]any{"AGG.DECLARE": clienttest.Error("ERR unknown command 'AGG.DECLARE'")})
+	old := clientWith(t, client.Config{Addrs: []string{oldNode.Addr}})
 	check(declare[visit](t, c, name))
 	for want, err := range map[string]error{
 		"operator sum, not max": declare[peak](t, c, name),
@@ -217,12 +221,13 @@ func TestUnreachableClusterMakesAddFailWithBoundedMemory(t *testing.T) {
 	var down atomic.Bool
 	down.Store(true)
 	ctx, name, db := t.Context(), rand.Text(), &table[int]{}
-	c := clientWith(t, client.Config{Timeout: time.Second, Dial: func(ctx context.Context, network, addr string) (net.Conn, error) {
+	dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
 		if down.Load() {
 			return nil, errors.New("partitioned")
 		}
 		return new(net.Dialer).DialContext(ctx, network, addr)
-	}})
+	}
+	c := clientWith(t, client.Config{Timeout: time.Second, Dial: dial})
 	a := must(client.NewAggregator(ctx, c, name, client.AggregatorOptions[int, visit]{OnError: func(error) {}}))
 	added := 0
 	long := strings.Repeat("x", 60_000)
@@ -230,11 +235,14 @@ func TestUnreachableClusterMakesAddFailWithBoundedMemory(t *testing.T) {
 	for ; err == nil && added < 1000; err = a.Add(ctx, added, visit{N: 1, Who: &long}) {
 		added++
 	}
-	if closeErr := a.Close(ctx); !errors.Is(err, client.ErrBackpressure) || !errors.Is(closeErr, client.ErrUnknownOutcome) {
+	closeErr := a.Close(ctx)
+	if !errors.Is(err, client.ErrBackpressure) || !errors.Is(closeErr, client.ErrUnknownOutcome) {
 		t.Fatalf("after %d events, Add = %v, and Close = %v", added, err, closeErr)
 	}
 	down.Store(false)
-	for end := time.Now().Add(time.Minute); errors.Is(a.Close(ctx), client.ErrUnknownOutcome) && time.Now().Before(end); {
+	end := time.Now().Add(time.Minute)
+	for errors.Is(a.Close(ctx), client.ErrUnknownOutcome) && time.Now().Before(end) {
+		// Each call waits for the sender.
 	}
 	check(must(client.NewAggregator(ctx, clientWith(t, client.Config{}), name, db.options())).Close(ctx))
 	if len(db.rows) != added || db.rows[0].N != 1 {
@@ -248,7 +256,8 @@ func TestClosingTheClientReportsUnsentEvents(t *testing.T) {
 		Dial:    func(context.Context, string, string) (net.Conn, error) { return nil, errors.New("partitioned") },
 	})
 	reports := make(chan error, 10)
-	a := must(client.NewAggregator(t.Context(), c, rand.Text(), client.AggregatorOptions[int, visit]{OnError: func(err error) { reports <- err }}))
+	options := client.AggregatorOptions[int, visit]{OnError: func(err error) { reports <- err }}
+	a := must(client.NewAggregator(t.Context(), c, rand.Text(), options))
 	check(a.Add(t.Context(), 1, visit{N: 1}))
 	check(c.Close())
 	for timeout := time.After(time.Minute); ; {

@@ -231,7 +231,8 @@ func TestDecimalAndDateConvertToAndFromSQL(t *testing.T) {
 	}
 
 	var day client.Date
-	for _, src := range []any{"2026-12-31", []byte("2026-12-31"), time.Date(2026, 12, 31, 0, 0, 0, 0, time.FixedZone("", 3600))} {
+	midnight := time.Date(2026, 12, 31, 0, 0, 0, 0, time.FixedZone("", 3600))
+	for _, src := range []any{"2026-12-31", []byte("2026-12-31"), midnight} {
 		if err := day.Scan(src); err != nil || must(day.Value()) != "2026-12-31" {
 			t.Errorf("Scan(%#v) gives %v, %v", src, day, err)
 		}

@@ -71,8 +71,8 @@ func staticServer(t *testing.T, text string) string {
 // testTimeout is long enough for any operation that should succeed, even on a busy machine.
 const testTimeout = time.Minute
 
-// timeLimit starts a clock, and returns a function that fails the test if more than limit has passed. The limit is for an
-// idle machine: see [proctest.Slowdown.Stretch].
+// timeLimit starts a clock, and returns a function that fails the test if more than limit has passed. The limit is for
+// an idle machine: see [proctest.Slowdown.Stretch].
 func timeLimit(t *testing.T, limit time.Duration) (check func()) {
 	pace, began := proctest.NewSlowdown(), time.Now()
 	return func() {
@@ -149,7 +149,8 @@ func TestDialErrorListsEveryNodeTried(t *testing.T) {
 	if len(dial.Attempts) != 2 || dial.Attempts[0].Addr != here || dial.Attempts[1].Addr != there {
 		t.Errorf("dial attempts = %v, want the local node and then the remote one", dial.Attempts)
 	}
-	if s := err.Error(); !strings.Contains(s, here+": dial tcp") || !strings.Contains(s, there+": LOADING the node is starting") {
+	s := err.Error()
+	if !strings.Contains(s, here+": dial tcp") || !strings.Contains(s, there+": LOADING the node is starting") {
 		t.Errorf("error %q does not give each node's reason", s)
 	}
 }
@@ -266,7 +267,8 @@ func TestTimeOutIsAnUnknownOutcome(t *testing.T) {
 	stalled := staticServer(t, "+PONG\r\n") // the server answers only the initial PING
 	c := open(t, Config{Addrs: []string{stalled}})
 	err := ErrNotApplied
-	for limit := 50 * time.Millisecond; errors.Is(err, ErrNotApplied) && limit < testTimeout; limit *= 2 { // double the timeout until it is long enough to connect
+	// Double the timeout until it is long enough to connect.
+	for limit := 50 * time.Millisecond; errors.Is(err, ErrNotApplied) && limit < testTimeout; limit *= 2 {
 		ctx, cancel := context.WithTimeout(t.Context(), limit)
 		_, err = c.Do(ctx, "INCR", "k")
 		cancel()
@@ -278,7 +280,8 @@ func TestTimeOutIsAnUnknownOutcome(t *testing.T) {
 
 // A call returns as soon as its context is cancelled, even without a deadline.
 func TestCallsEndWithTheirContext(t *testing.T) {
-	c := open(t, Config{Addrs: []string{staticServer(t, "+PONG\r\n")}, Timeout: 2 * testTimeout}) // the server answers only the initial PING
+	silent := staticServer(t, "+PONG\r\n") // it answers only the initial PING
+	c := open(t, Config{Addrs: []string{silent}, Timeout: 2 * testTimeout})
 	ctx, cancel := context.WithCancel(t.Context())
 	time.AfterFunc(20*time.Millisecond, cancel)
 	defer timeLimit(t, 2*time.Second)()
@@ -341,8 +344,14 @@ func TestClientVerifiesServerCertificate(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	tmpl := &x509.Certificate{SerialNumber: big.NewInt(1), NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour),
-		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}, IsCA: true, BasicConstraintsValid: true}
+	tmpl := &x509.Certificate{
+		SerialNumber:          big.NewInt(1),
+		NotBefore:             time.Now().Add(-time.Hour),
+		NotAfter:              time.Now().Add(time.Hour),
+		IPAddresses:           []net.IP{net.IPv4(127, 0, 0, 1)},
+		IsCA:                  true,
+		BasicConstraintsValid: true,
+	}
 	der, err := x509.CreateCertificate(rand.Reader, tmpl, tmpl, &key.PublicKey, key)
 	if err != nil {
 		t.Fatal(err)
@@ -351,7 +360,8 @@ func TestClientVerifiesServerCertificate(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ln, err := tls.Listen("tcp", "127.0.0.1:0", &tls.Config{Certificates: []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: key}}})
+	pair := tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}
+	ln, err := tls.Listen("tcp", "127.0.0.1:0", &tls.Config{Certificates: []tls.Certificate{pair}})
 	if err != nil {
 		t.Fatal(err)
 	}

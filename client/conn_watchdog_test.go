@@ -32,7 +32,11 @@ func lockNode(t *testing.T, acquire any) *clienttest.Node {
 
 // twoNodes returns a client that uses the second node only if the first one does not answer.
 func twoNodes(t *testing.T, first, second *clienttest.Node) *Client {
-	return open(t, Config{Regions: map[string][]string{"a": {first.Addr}, "b": {second.Addr}}, Region: "a", DialTimeout: time.Second})
+	return open(t, Config{
+		Regions:     map[string][]string{"a": {first.Addr}, "b": {second.Addr}},
+		Region:      "a",
+		DialTimeout: time.Second,
+	})
 }
 
 // received waits until a node has received a command that contains text.

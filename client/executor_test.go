@@ -70,8 +70,9 @@ func TestFullDelayTableDelaysAllOtherResources(t *testing.T) {
 	for i := range maxDelays + 10 {
 		table.backOff(fmt.Sprint(i), errors.New("down"))
 	}
-	if len(table.delays) != maxDelays || table.get(fmt.Sprint(maxDelays+5)).left() <= 0 {
-		t.Errorf("%d entries; the delay of an omitted resource is %v", len(table.delays), table.get(fmt.Sprint(maxDelays+5)).left())
+	omitted := table.get(fmt.Sprint(maxDelays + 5)).left()
+	if len(table.delays) != maxDelays || omitted <= 0 {
+		t.Errorf("%d entries; the delay of an omitted resource is %v", len(table.delays), omitted)
 	}
 }
 

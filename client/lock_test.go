@@ -16,7 +16,11 @@ import (
 // WithLock sends a single LockOptions to the node, and rejects two.
 func TestWithLockTakesOptions(t *testing.T) {
 	node := clienttest.Start(t, map[string]any{
-		"SESSION.OPEN": "session", "SESSION.CLOSE": 1, "LOCK.ACQUIRE": []any{7, -1, 1}, "LOCK.RELEASE": 0, "LOCK.RENEW": 1,
+		"SESSION.OPEN":  "session",
+		"SESSION.CLOSE": 1,
+		"LOCK.ACQUIRE":  []any{7, -1, 1},
+		"LOCK.RELEASE":  0,
+		"LOCK.RENEW":    1,
 	})
 	p := process(t, open(t, Config{Addrs: []string{node.Addr}}), ProcessOptions{})
 	ran := false
@@ -24,7 +28,8 @@ func TestWithLockTakesOptions(t *testing.T) {
 	if err := p.WithLock(t.Context(), "k", f, LockOptions{Shared: true, Meta: "report"}); err != nil || !ran {
 		t.Errorf("WithLock: ran = %v, error %v; want true, nil", ran, err)
 	}
-	if !slices.ContainsFunc(node.Received(), func(s string) bool { return strings.HasSuffix(s, "SHARED META report") }) {
+	hasOptions := func(command string) bool { return strings.HasSuffix(command, "SHARED META report") }
+	if !slices.ContainsFunc(node.Received(), hasOptions) {
 		t.Errorf("node received %q, want the options SHARED META report", node.Received())
 	}
 	if err := p.WithLock(t.Context(), "k", f, LockOptions{}, LockOptions{}); !errors.Is(err, ErrConfig) {
@@ -37,7 +42,10 @@ func TestWithLockTakesOptions(t *testing.T) {
 func subscriptionsUntil(t *testing.T, command string, n int, forbiddenPause time.Duration, replies map[string]any) int {
 	t.Helper()
 	maps.Copy(replies, map[string]any{
-		"SESSION.OPEN": "session", "SESSION.CLOSE": 1, "SESSION.KEEPALIVE": []any{3000, 0}, "LOCK.ACQUIRE": []any{7, -1, 1},
+		"SESSION.OPEN":      "session",
+		"SESSION.CLOSE":     1,
+		"SESSION.KEEPALIVE": []any{3000, 0},
+		"LOCK.ACQUIRE":      []any{7, -1, 1},
 	})
 	node := clienttest.Start(t, replies)
 	p := process(t, open(t, Config{Addrs: []string{node.Addr}}), ProcessOptions{TTL: 3 * time.Second})
@@ -87,7 +95,8 @@ func TestUnansweredSubscriptionDoesNotDelayHeartbeats(t *testing.T) {
 func TestBlockingAcquireIsNotResentAfterDisconnect(t *testing.T) {
 	node := clienttest.Start(t, nil, clienttest.Drop("LOCK.ACQUIRE", 1))
 	c := open(t, Config{Addrs: []string{node.Addr}})
-	if _, err := c.wait(t.Context(), "LOCK.ACQUIRE", "k", "owner", 1000, "WAIT", 0); !errors.Is(err, ErrUnknownOutcome) || len(node.Received()) != 1 {
+	_, err := c.wait(t.Context(), "LOCK.ACQUIRE", "k", "owner", 1000, "WAIT", 0)
+	if !errors.Is(err, ErrUnknownOutcome) || len(node.Received()) != 1 {
 		t.Errorf("wait = %v after sending %q, want ErrUnknownOutcome and no retry", err, node.Received())
 	}
 }
@@ -110,7 +119,8 @@ func TestLockIsLostIfTTLPassesDuringSuspend(t *testing.T) {
 				t.Fatal(err)
 			}
 			slept.Store(int64(time.Hour))
-			defer timeLimit(t, 3*time.Second)() // shorter than the heartbeat interval, so no heartbeat can be what detects the loss
+			// The limit is shorter than the heartbeat interval, so no heartbeat can be what detects the loss.
+			defer timeLimit(t, 3*time.Second)()
 			select {
 			case <-l.Context().Done():
 			case <-time.After(testTimeout):

@@ -45,7 +45,8 @@ func TestRetryReportsUnknownOutcomeIfAnyAttemptHadOne(t *testing.T) {
 			defer func() { next = ErrNotApplied }()
 			return nil, fmt.Errorf("%w: %w", next, redis.ErrPoolTimeout)
 		})
-		if !errors.Is(err, ErrUnknownOutcome) || errors.Is(err, ErrNotApplied) || !errors.Is(err, redis.ErrPoolTimeout) {
+		if !errors.Is(err, ErrUnknownOutcome) || errors.Is(err, ErrNotApplied) ||
+			!errors.Is(err, redis.ErrPoolTimeout) {
 			t.Errorf("got %v, want an unknown outcome with its cause", err)
 		}
 	})
@@ -71,7 +72,8 @@ func TestOpenProcessFailsFastWithoutANode(t *testing.T) {
 		began := time.Now()
 		_, err := refusing(t).OpenProcess(t.Context(), ProcessOptions{})
 		var dial *DialError
-		if took := time.Since(began); !errors.Is(err, ErrNotApplied) || !errors.As(err, &dial) || took > DefaultDialTimeout+retryMax {
+		took := time.Since(began)
+		if !errors.Is(err, ErrNotApplied) || !errors.As(err, &dial) || took > DefaultDialTimeout+retryMax {
 			t.Errorf("OpenProcess returned after %v with %v, want a DialError soon after the dial timeout", took, err)
 		}
 		if n := logged.lines.Load(); n > 0 {

@@ -9,7 +9,8 @@ import (
 )
 
 func TestRetriedPipelineKeepsUnknownOutcomeOfEarlierAttempt(t *testing.T) {
-	node := clienttest.Start(t, map[string]any{"DOWN": clienttest.Error("CLUSTERDOWN no leader for region a")}, clienttest.Drop("DOWN", 1))
+	replies := map[string]any{"DOWN": clienttest.Error("CLUSTERDOWN no leader for region a")}
+	node := clienttest.Start(t, replies, clienttest.Drop("DOWN", 1))
 	c := open(t, Config{Addrs: []string{node.Addr}, Timeout: 500 * time.Millisecond})
 	for _, r := range c.pipelineRetrying(t.Context(), [][]any{{"DOWN"}, {"DOWN"}}) {
 		if !errors.Is(r.err, ErrUnknownOutcome) || errors.Is(r.err, ErrNotApplied) {

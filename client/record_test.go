@@ -41,7 +41,8 @@ func TestCheckJSONRejectsLossyRecords(t *testing.T) {
 		{record{Any: func() {}}, "cannot encode a func"},
 		{*cyclic, "contains itself"},
 	} {
-		if err := checkJSON(tt.record); (err == nil) != (tt.want == "") || err != nil && !strings.Contains(err.Error(), tt.want) {
+		err := checkJSON(tt.record)
+		if (err == nil) != (tt.want == "") || err != nil && !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("got %v, want %q", err, tt.want)
 		}
 	}
@@ -59,7 +60,11 @@ func TestCheckJSONFollowsTheRulesOfEncodingJSON(t *testing.T) {
 		N int
 	}
 	for want, errs := range map[string][]error{
-		"":                 {checkJSON(shadow{N: 1}), checkJSON(shadow{a: &a{}, N: 1}), checkJSON(struct{ Sum big.Int }{*big.NewInt(1)})},
+		"": {
+			checkJSON(shadow{N: 1}),
+			checkJSON(shadow{a: &a{}, N: 1}),
+			checkJSON(struct{ Sum big.Int }{*big.NewInt(1)}),
+		},
 		"shadowed field N": {checkJSON(clash{a: a{1}}), checkJSON(shadow{a: &a{1}})},
 		"unexported field": {checkJSON(map[string]big.Int{"not addressable": *big.NewInt(1)})},
 	} {
@@ -77,7 +82,13 @@ func TestPipelineWindowAdaptsToFailuresAndPayloadSize(t *testing.T) {
 	for i, step := range []struct {
 		result
 		want int
-	}{{small, 1024}, {result{err: ErrUnknownOutcome}, 128}, {large, 32}, {large, 32}, {small, 64}} {
+	}{
+		{small, 1024},
+		{result{err: ErrUnknownOutcome}, 128},
+		{large, 32},
+		{large, 32},
+		{small, 64},
+	} {
 		w.observe([]result{step.result})
 		if w.size() != step.want {
 			t.Errorf("step %d: the window is %d, want %d", i, w.size(), step.want)
@@ -103,7 +114,13 @@ func TestCacheTypeNameIncludesGoTypeAndKeyPrefix(t *testing.T) {
 }
 
 func TestMergeDeduplicationKeyHasHashTagOfMergedKey(t *testing.T) {
-	for resource, want := range map[string]string{"a.b": "phonon_{a.b}.receipt.o", "a{b}c": "phonon_a{b}c.receipt.o", "a{b": "phonon_{a{b}.receipt.o", "a}b": "", "a{}b": ""} {
+	for resource, want := range map[string]string{
+		"a.b":   "phonon_{a.b}.receipt.o",
+		"a{b}c": "phonon_a{b}c.receipt.o",
+		"a{b":   "phonon_{a{b}.receipt.o",
+		"a}b":   "",
+		"a{}b":  "",
+	} {
 		if got := (&Reference{resource: resource, owner: "o"}).receiptKey(); got != want {
 			t.Errorf("got %s, want %s", got, want)
 		}
@@ -124,7 +141,15 @@ func TestCopyOfRecordSharesNoMemory(t *testing.T) {
 		Logger  *strings.Builder `json:"-"`
 	}
 	build := func() record {
-		return record{part{[]int{1}}, map[string][]int{"a": {1}}, &part{[]int{1}}, new(1), map[string]any{"n": 1, "list": []int{1}}, [1]part{{[]int{1}}}, time.Unix(1, 0), nil}
+		return record{
+			part:    part{[]int{1}},
+			Map:     map[string][]int{"a": {1}},
+			Pointer: &part{[]int{1}},
+			Named:   new(1),
+			Any:     map[string]any{"n": 1, "list": []int{1}},
+			Array:   [1]part{{[]int{1}}},
+			At:      time.Unix(1, 0),
+		}
 	}
 	codec, original := newCodec(Update[record]{}, CacheOptions{}), build()
 	original.Logger = &strings.Builder{}
@@ -132,7 +157,11 @@ func TestCopyOfRecordSharesNoMemory(t *testing.T) {
 	if err != nil || own.Logger != original.Logger {
 		t.Fatalf("error %v; the omitted field is shared: %t", err, own.Logger == original.Logger)
 	}
-	original.List[0], original.Map["a"][0], original.Pointer.List[0], *original.Named, original.Array[0].List[0] = 2, 2, 2, 2, 2
+	original.List[0] = 2
+	original.Map["a"][0] = 2
+	original.Pointer.List[0] = 2
+	*original.Named = 2
+	original.Array[0].List[0] = 2
 	original.Any.(map[string]any)["list"].([]int)[0] = 2
 	own.Logger = nil
 	if !reflect.DeepEqual(own, build()) {
@@ -181,7 +210,8 @@ func TestDecodingNoticesUnknownFields(t *testing.T) {
 		`{"Custom": {"A": 1, "B": 2}}`:  "Custom.B",
 	} {
 		_, err := codec.unmarshal([]byte(payload))
-		if want == "" && err != nil || want != "" && (!errors.Is(err, ErrUnknownField) || !strings.Contains(err.Error(), strconv.Quote(want))) {
+		named := errors.Is(err, ErrUnknownField) && strings.Contains(err.Error(), strconv.Quote(want))
+		if want == "" && err != nil || want != "" && !named {
 			t.Errorf("%s: got %v, want the unknown field %q", payload, err, want)
 		}
 	}

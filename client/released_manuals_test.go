@@ -118,7 +118,13 @@ func TestManualOfRelease040(t *testing.T) {
 				}
 				return nil
 			},
-		}, client.CacheOptions{Prefix: prefix, Size: 8, BackgroundReferences: true, BatchSize: 3, ExecuteTimeout: 30 * time.Second}))
+		}, client.CacheOptions{
+			Prefix:               prefix,
+			Size:                 8,
+			BackgroundReferences: true,
+			BatchSize:            3,
+			ExecuteTimeout:       30 * time.Second,
+		}))
 		caches, shutdown = append(caches, cache), append(shutdown, cache.Close, p.Close)
 	}
 	update := manualViews{}

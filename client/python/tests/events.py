@@ -37,7 +37,8 @@ class EventsCase(Case):
 
     def orphan(self, kind: Any, _id: Any) -> None:
         """Leaves a record that is ready and has no executor."""
-        update, session = self.event(self.process(), kind=kind, _id=_id), self.client.execute("SESSION.OPEN", 60000)
+        update = self.event(self.process(), kind=kind, _id=_id)
+        session = self.client.execute("SESSION.OPEN", 60000)
         self.client.execute("REF.ACQUIRE", update.resource_id, session, "SESSION", session)
         self.client.execute("REF.MERGE", update.resource_id, session, "", update.encode(),
                             "TYPE", "py:" + kind.phonond_type, "NOCLAIM")

@@ -103,11 +103,17 @@ class AggregatorTest(AggregatorCase):
             views.add("home", {"n": 1}, source="log", position=5)
             views.add("home", {"n": 1}, source="log", position=5)  # delivered again
             for key, values, position, error in [
-                ("home", {"n": 1, "m": 1}, 6, "no field 'm'"), ("home", {"n": "1"}, 6, "not str"),
-                ("home", {"n": True}, 6, "not bool"), ("home", {"n": float("nan")}, 6, "finite"),
-                ("home", {"n": 2 ** 63}, 6, "64 bits"), ("home", 1, 6, "mapping"), (1.5, {"n": 1}, 6, "not float"),
-                ("x" * 70_000, {"n": 1}, 6, "at most"), ("home", {"n": 1}, 4, "must increase"),
-                ("news", {"n": 1}, 5, "add_many"), ("home", {"n": 1}, None, "not None"),
+                ("home", {"n": 1, "m": 1}, 6, "no field 'm'"),
+                ("home", {"n": "1"}, 6, "not str"),
+                ("home", {"n": True}, 6, "not bool"),
+                ("home", {"n": float("nan")}, 6, "finite"),
+                ("home", {"n": 2 ** 63}, 6, "64 bits"),
+                ("home", 1, 6, "mapping"),
+                (1.5, {"n": 1}, 6, "not float"),
+                ("x" * 70_000, {"n": 1}, 6, "at most"),
+                ("home", {"n": 1}, 4, "must increase"),
+                ("news", {"n": 1}, 5, "add_many"),
+                ("home", {"n": 1}, None, "not None"),
                 ("home", {"n": 1}, "7-0", "another kind"),
             ]:
                 with self.assertRaisesRegex((TypeError, ValueError), error):

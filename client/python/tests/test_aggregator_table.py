@@ -27,7 +27,11 @@ USAGE = {"calls": "sum", "cost": "sum", "seen": "max"}
 class TableCase(AggregatorCase):
     """Has the table counts (page, n)."""
 
-    TEXT, BYTES, UUID, AWARE, NAIVE = "TEXT", "BLOB", "TEXT", "TEXT", "TEXT"
+    TEXT = "TEXT"
+    BYTES = "BLOB"
+    UUID = "TEXT"
+    AWARE = "TEXT"
+    NAIVE = "TEXT"
 
     def setUp(self) -> None:
         self.address: Dict[str, Any] = {}
@@ -144,7 +148,8 @@ class EachDatabase:
 
     def check_unsuitable_table_is_named_and_the_rows_wait_for_the_statement_shown(self: Any) -> None:
         for columns, error in [
-            ("", "table .t. .* is missing"), ("k BIGINT PRIMARY KEY", "no column .n."),
+            ("", "table .t. .* is missing"),
+            ("k BIGINT PRIMARY KEY", "no column .n."),
             ("k BIGINT, n BIGINT", r"no unique key on exactly \(.k.\)"),
             ("k BIGINT, n BIGINT, PRIMARY KEY (k, n)", "no unique key|another unique key"),
             (f"k BIGINT PRIMARY KEY, n {self.TEXT}", "column .n. of type .* does not suit sum"),
@@ -170,7 +175,7 @@ class EachDatabase:
         self.assert_refused("k BIGINT PRIMARY KEY, v DOUBLE PRECISION", 1, Decimal(1), "cannot hold a Decimal", "sum")
         self.assert_refused("k DATE PRIMARY KEY, v BIGINT", HOUR, 1, "column .k. .* cannot hold an aware time")
         for refused in self.REFUSED:
-            self.assert_refused(*refused)
+            self.assert_refused(**refused)
 
     def check_row_that_does_not_fit_among_others_is_a_dead_letter(self: Any) -> None:
         self.sql(f"INSERT INTO counts VALUES ('full', {2 ** 63 - 1})")
@@ -257,7 +262,8 @@ class EachDatabase:
             ("UPDATE phonond_aggregators SET generation = generation - 1", "is behind.*records resolve"),
             ("UPDATE phonond_aggregators SET generation = generation + 1000000000", "another cluster"),
             ("UPDATE phonond_aggregators SET generation = -generation", "too early"),
-            ("DELETE FROM phonond_aggregators", "is behind"), ("DROP TABLE phonond_aggregators", "is behind"),
+            ("DELETE FROM phonond_aggregators", "is behind"),
+            ("DROP TABLE phonond_aggregators", "is behind"),
         ]:
             self.sql(change)
             self.assertRaisesRegex(phonond.MismatchError, error, reader.get, "home")
@@ -313,8 +319,10 @@ class SqliteTest(EachDatabase, TableCase):
     SCHEMA, CASELESS = "main", "k TEXT COLLATE NOCASE PRIMARY KEY"
     UNSUITABLE = [("k REAL PRIMARY KEY, n BIGINT", "does not suit a key")]
     REFUSED = [
-        ("k BIGINT PRIMARY KEY, v DECIMAL(10, 2)", 1, Decimal("0.5"), "SQLite has no exact decimals", "sum"),
-        ("k STRING PRIMARY KEY, v BIGINT", "007", 1, "cannot hold text"),
+        dict(columns="k BIGINT PRIMARY KEY, v DECIMAL(10, 2)",
+             key=1, value=Decimal("0.5"), error="SQLite has no exact decimals", operator="sum"),
+        dict(columns="k STRING PRIMARY KEY, v BIGINT",
+             key="007", value=1, error="cannot hold text"),
     ]
 
     def check_times_and_uuids_are_text(self) -> None:
@@ -352,7 +360,11 @@ class SqliteTest(EachDatabase, TableCase):
 
 
 class PostgresCase(TableCase):
-    TEXT, BYTES, UUID, AWARE, NAIVE = "text", "bytea", "uuid", "timestamptz", "timestamp"
+    TEXT = "text"
+    BYTES = "bytea"
+    UUID = "uuid"
+    AWARE = "timestamptz"
+    NAIVE = "timestamp"
 
     def start(self) -> None:
         self.address = {**start_postgres(self), "options": "-c timezone=America/New_York"}
@@ -362,15 +374,22 @@ class PostgresCase(TableCase):
 
 
 class PostgresTest(Servers, PostgresCase):
-    SCHEMA, CASELESS, CLOSED = "public", "k citext PRIMARY KEY", psycopg.OperationalError
+    SCHEMA = "public"
+    CASELESS = "k citext PRIMARY KEY"
+    CLOSED = psycopg.OperationalError
     UNSUITABLE = [("k bigint, n bigint, EXCLUDE (k WITH =)", "no unique key"),
                   ("k bigint PRIMARY KEY, n real", "too few digits.* TYPE double precision")]
     REFUSED = [
-        ("k bigint PRIMARY KEY, v numeric(10, 2)", 1, Decimal("0.004"), "0.004 without rounding", "sum"),
-        ("k bigint PRIMARY KEY, v timestamptz", 1, datetime(2026, 1, 1), "cannot hold a naive time", "max"),
-        ("k timestamptz(0) PRIMARY KEY, v bigint", HOUR.replace(microsecond=1), 1, "without rounding"),
-        ("k varchar(2) PRIMARY KEY, v bigint", "ab ", 1, "text of length 3"),
-        ("k bigint PRIMARY KEY DEFERRABLE, v bigint", 1, 1, "no unique key"),
+        dict(columns="k bigint PRIMARY KEY, v numeric(10, 2)",
+             key=1, value=Decimal("0.004"), error="0.004 without rounding", operator="sum"),
+        dict(columns="k bigint PRIMARY KEY, v timestamptz",
+             key=1, value=datetime(2026, 1, 1), error="cannot hold a naive time", operator="max"),
+        dict(columns="k timestamptz(0) PRIMARY KEY, v bigint",
+             key=HOUR.replace(microsecond=1), value=1, error="without rounding"),
+        dict(columns="k varchar(2) PRIMARY KEY, v bigint",
+             key="ab ", value=1, error="text of length 3"),
+        dict(columns="k bigint PRIMARY KEY DEFERRABLE, v bigint",
+             key=1, value=1, error="no unique key"),
     ]
 
     def start(self) -> None:
@@ -440,17 +459,28 @@ class PostgresTest(Servers, PostgresCase):
 
 
 class MariadbTest(Servers, TableCase):
-    TEXT, BYTES, UUID, AWARE, NAIVE = "VARCHAR(40)", "VARBINARY(9)", "CHAR(36)", "TIMESTAMP(6) NULL", "DATETIME(6)"
-    SCHEMA, CASELESS, CLOSED = "test", "k VARCHAR(9) PRIMARY KEY", pymysql.InterfaceError
+    TEXT = "VARCHAR(40)"
+    BYTES = "VARBINARY(9)"
+    UUID = "CHAR(36)"
+    AWARE = "TIMESTAMP(6) NULL"
+    NAIVE = "DATETIME(6)"
+    SCHEMA = "test"
+    CASELESS = "k VARCHAR(9) PRIMARY KEY"
+    CLOSED = pymysql.InterfaceError
     UNSUITABLE = [("k BIGINT PRIMARY KEY, n BIGINT UNIQUE", "another unique key, `n`"),
                   ("k BIGINT PRIMARY KEY, n FLOAT", "too few digits"),
                   ("k BIGINT PRIMARY KEY, n DOUBLE(10, 2)", "too few digits")]
     REFUSED = [
-        ("k BIGINT PRIMARY KEY, v DECIMAL(10, 2)", 1, Decimal("0.004"), "0.004 without rounding", "sum"),
-        ("k DATETIME PRIMARY KEY, v BIGINT", HOUR.replace(microsecond=1), 1, "without rounding"),
-        ("k VARCHAR(2) PRIMARY KEY, v BIGINT", "abc", 1, "text of length 3"),
-        ("k BINARY(2) PRIMARY KEY, v BIGINT", b"a", 1, "bytes of length 1"),
-        ("k VARCHAR(9), v BIGINT, UNIQUE (k(2))", "abc", 1, "no unique key"),
+        dict(columns="k BIGINT PRIMARY KEY, v DECIMAL(10, 2)",
+             key=1, value=Decimal("0.004"), error="0.004 without rounding", operator="sum"),
+        dict(columns="k DATETIME PRIMARY KEY, v BIGINT",
+             key=HOUR.replace(microsecond=1), value=1, error="without rounding"),
+        dict(columns="k VARCHAR(2) PRIMARY KEY, v BIGINT",
+             key="abc", value=1, error="text of length 3"),
+        dict(columns="k BINARY(2) PRIMARY KEY, v BIGINT",
+             key=b"a", value=1, error="bytes of length 1"),
+        dict(columns="k VARCHAR(9), v BIGINT, UNIQUE (k(2))",
+             key="abc", value=1, error="no unique key"),
     ]
 
     def start(self) -> None:

@@ -84,17 +84,27 @@ class TypesTest(AggregatorCase):
             self.assertRaisesRegex(TypeError, "naive", views.add_many, [((1, NAIVE), {}), ((1, AWARE), {})])
             views.add(good, {"n": 0.5, "seen": AWARE, "top": 1})
             for key, values, error in [
-                ("ann", {}, r"parts \(who, hour\)"), ((*good, 1), {}, "must have the parts"), ((), {}, "the parts"),
+                ("ann", {}, r"parts \(who, hour\)"),
+                ((*good, 1), {}, "must have the parts"),
+                ((), {}, "the parts"),
                 (("ann", NAIVE), {}, "'hour' is a naive time, but has been an aware time"),
-                (("ann", 1), {}, "'hour' is an integer"), ((1, AWARE), {}, "'who' is an integer, but has been text"),
-                ((None, AWARE), {}, "not NoneType"), ((("a", "b"), AWARE), {}, "not tuple"),
-                ((Decimal(1), AWARE), {}, "not Decimal"), (("x" * 70_000, AWARE), {}, "at most"),
+                (("ann", 1), {}, "'hour' is an integer"),
+                ((1, AWARE), {}, "'who' is an integer, but has been text"),
+                ((None, AWARE), {}, "not NoneType"),
+                ((("a", "b"), AWARE), {}, "not tuple"),
+                ((Decimal(1), AWARE), {}, "not Decimal"),
+                (("x" * 70_000, AWARE), {}, "at most"),
                 (("ann", datetime.min.replace(tzinfo=timezone(timedelta(hours=1)))), {}, "years 1 to 9999"),
-                (good, {"seen": NAIVE}, "'seen' is a naive time"), (good, {"seen": 1}, "'seen' is an integer"),
-                (good, {"seen": AWARE.date()}, "is a date"), (good, {"top": AWARE}, "has been an integer"),
-                (good, {"n": Decimal(1)}, "has been a float"), (good, {"n": AWARE}, "not datetime"),
-                (good, {"top": Decimal("NaN")}, "finite"), (good, {"top": Decimal("-Infinity")}, "finite"),
-                (good, {"top": Decimal("1E+999999999")}, "100 characters"), (good, {"top": uuid.uuid4()}, "not UUID"),
+                (good, {"seen": NAIVE}, "'seen' is a naive time"),
+                (good, {"seen": 1}, "'seen' is an integer"),
+                (good, {"seen": AWARE.date()}, "is a date"),
+                (good, {"top": AWARE}, "has been an integer"),
+                (good, {"n": Decimal(1)}, "has been a float"),
+                (good, {"n": AWARE}, "not datetime"),
+                (good, {"top": Decimal("NaN")}, "finite"),
+                (good, {"top": Decimal("-Infinity")}, "finite"),
+                (good, {"top": Decimal("1E+999999999")}, "100 characters"),
+                (good, {"top": uuid.uuid4()}, "not UUID"),
             ]:
                 with self.assertRaisesRegex((TypeError, ValueError), error):
                     views.add(key, {"n": 1, **values})
@@ -105,9 +115,15 @@ class TypesTest(AggregatorCase):
     def test_options_that_do_not_go_together_are_refused(self) -> None:
         table = {"connect": self.connect, "table": "views", "key": "page"}
         for options, error in [
-            ({"store": self.store}, "not both"), ({"connect": None}, "needs connect"), ({"key": None}, "each other"),
-            ({"table": None}, "each other"), ({"table": "a.b.c"}, "such as"), ({"key": ()}, "one or more"),
-            ({"key": ("a", "a")}, "different"), ({"key": "n"}, "both a field"), ({"store": True}, "a function"),
+            ({"store": self.store}, "not both"),
+            ({"connect": None}, "needs connect"),
+            ({"key": None}, "each other"),
+            ({"table": None}, "each other"),
+            ({"table": "a.b.c"}, "such as"),
+            ({"key": ()}, "one or more"),
+            ({"key": ("a", "a")}, "different"),
+            ({"key": "n"}, "both a field"),
+            ({"store": True}, "a function"),
         ]:
             self.assertRaisesRegex(phonond.ConfigError, error, self.adder, **{**table, **options})
         with self.storer() as views:

@@ -46,7 +46,8 @@ class CacheTest(EventsCase):
                 for name, n in other.doc.items():
                     self.doc[name] += n
         errors: List[Any] = []
-        process, cache = self.process(), phonond.LruCache(1, on_error=lambda key, error: errors.append(key))
+        process = self.process()
+        cache = phonond.LruCache(1, on_error=lambda key, error: errors.append(key))
         update = self.event(process, "cart", Strict)
         cache.set("x", update)
         self.event(self.process(), "home", Strict).end_session()
@@ -122,7 +123,9 @@ class CacheTest(EventsCase):
         until(lambda: self.stored() == {"n": 1}, "the record")
 
     def test_background_work_survives_a_lost_session(self) -> None:
-        process, cache, done = self.process(ttl=1), phonond.LruCache(), []
+        process = self.process(ttl=1)
+        cache = phonond.LruCache()
+        done = []
         process.on_completion(self.name, done.append)
         self.end_session_of(process)
         with self.process() as other:

@@ -111,11 +111,20 @@ class FailoverCase(Case):
 class DurationTest(unittest.TestCase):
     def test_duration_is_read_from_the_arguments(self) -> None:
         for command, want in (
-            (("GET", "WAIT", 5), 0), (("BLPOP", "a", "b", 1.5), 1.5), ((b"brpop", b"a", b"0"), math.inf),
-            (("BLPOP a 5",), 5), (("BLMPOP", 7, 1, "a", "LEFT", "COUNT", 2), 7), (("WAIT", 1, 250), 0.25),
-            (("XREAD", "STREAMS", "a", 0), 0), (("XREAD", b"block", "9000", "STREAMS", "BLOCK", 1), 9),
-            (("LOCK.ACQUIRE", "WAIT", "me", 0, "WAIT", 0), math.inf), (("EVENTS", "a", "FROM", 0, "BLOCK", 500), 0.5),
-            (("BLPOP", "a", "soon"), 0), (("BLPOP", "a", -1), 0), (("BLPOP", "a", "nan"), 0), (("BLMPOP",), 0),
+            (("GET", "WAIT", 5), 0),
+            (("BLPOP", "a", "b", 1.5), 1.5),
+            ((b"brpop", b"a", b"0"), math.inf),
+            (("BLPOP a 5",), 5),
+            (("BLMPOP", 7, 1, "a", "LEFT", "COUNT", 2), 7),
+            (("WAIT", 1, 250), 0.25),
+            (("XREAD", "STREAMS", "a", 0), 0),
+            (("XREAD", b"block", "9000", "STREAMS", "BLOCK", 1), 9),
+            (("LOCK.ACQUIRE", "WAIT", "me", 0, "WAIT", 0), math.inf),
+            (("EVENTS", "a", "FROM", 0, "BLOCK", 500), 0.5),
+            (("BLPOP", "a", "soon"), 0),
+            (("BLPOP", "a", -1), 0),
+            (("BLPOP", "a", "nan"), 0),
+            (("BLMPOP",), 0),
         ):
             self.assertEqual(blocking.duration(command), want, command)
 

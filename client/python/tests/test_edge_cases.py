@@ -71,7 +71,9 @@ class EdgesTest(EventsCase):
         self.assertRaises(KeyError, cache.expire, "y")
 
     def test_close_flushes_updates_added_by_execute(self) -> None:
-        process, cache, totals = self.process(), phonond.LruCache(), phonond.LruCache()
+        process = self.process()
+        cache = phonond.LruCache()
+        totals = phonond.LruCache()
         total = self.event(process, _id="total")
 
         class RollsUp(Events):

@@ -37,7 +37,9 @@ class JobsTest(EventsCase):
             if "bad" in update.doc and rejects:
                 raise phonond.PermanentError("a string cannot contain \0 or \ud83d")
             Events.execute(update)
-        kind, process, cache = self.kind(execute=execute), self.process(), phonond.LruCache()
+        kind = self.kind(execute=execute)
+        process = self.process()
+        cache = phonond.LruCache()
         cache.set("x", self.event(process, "bad", kind))
         self.assertRaisesRegex(phonond.DeadLetterError, "cannot contain", cache.expire_all)
         cache.set("x", self.event(process, "good", kind))
@@ -119,7 +121,9 @@ class JobsTest(EventsCase):
                 self.assertEqual(self.stored(), {"n": 1})
 
     def test_flush_cost_is_linear_in_the_waiting_generations(self) -> None:
-        kind, cache, count = self.hanging(), phonond.LruCache(), 60
+        kind = self.hanging()
+        cache = phonond.LruCache()
+        count = 60
         proxy, process = self.proxied()
         for _ in range(count):
             cache.set("hung", self.event(process, kind=kind, _id="hung"))
@@ -133,7 +137,9 @@ class JobsTest(EventsCase):
         self.assertLess(len(proxy.commands(b"REF.CLAIM")), 2 * count)
 
     def test_hung_execute_stops_neither_merges_nor_other_keys(self) -> None:
-        kind, process, cache = self.hanging(), self.process(), phonond.LruCache()
+        kind = self.hanging()
+        process = self.process()
+        cache = phonond.LruCache()
         cache.set("hung", self.event(process, "late", kind, "hung", soft_session=0.01))
         until(lambda: not cache, "the merge")
         for i in range(100):
@@ -165,7 +171,9 @@ class JobsTest(EventsCase):
         self.assertEqual(self.stored(), {"n": 10})
 
     def test_close_waits_for_a_slow_execute_beyond_its_wait_limit(self) -> None:
-        kind, process, cache = self.hanging(), self.proxied(timeout=0.3, ttl=1)[1], phonond.LruCache()
+        kind = self.hanging()
+        process = self.proxied(timeout=0.3, ttl=1)[1]
+        cache = phonond.LruCache()
         cache.set("hung", self.event(process, kind=kind, _id="hung", soft_session=0.01))
         until(lambda: not cache, "the merge")
         threading.Timer(1.8, self.release.set).start()
@@ -207,7 +215,9 @@ class JobsTest(EventsCase):
                     cache.set(_id, self.event(process, "second", kind, _id))
                 cache.expire_all()
             Events.execute(update)
-        kind, process, cache = self.kind(execute=execute), self.process(), phonond.LruCache()
+        kind = self.kind(execute=execute)
+        process = self.process()
+        cache = phonond.LruCache()
         for i in range(40):
             cache.set(i, self.event(process, "first", kind, i))
         process.close()
@@ -221,7 +231,8 @@ class JobsTest(EventsCase):
         holder.release()
 
     def test_record_that_the_timer_ends_is_executed_with_a_cached_updates_attributes(self) -> None:
-        kind, process = self.kind(execute=lambda update: update.db.append(update.doc)), self.process(ttl=1)
+        kind = self.kind(execute=lambda update: update.db.append(update.doc))
+        process = self.process(ttl=1)
         cached, cache = self.event(process, "cached", kind), phonond.LruCache()
         cached.db = []
         cache.set("x", cached)
@@ -273,7 +284,8 @@ class JobsTest(EventsCase):
                 raise error
             for each in updates:
                 Events.execute(each)
-        kind, cache = self.kind(execute_batch=classmethod(execute_batch), batch_size=32), phonond.LruCache()
+        kind = self.kind(execute_batch=classmethod(execute_batch), batch_size=32)
+        cache = phonond.LruCache()
         process = self.process()
         for i in range(count):
             cache.set(i, self.event(process, kind=kind, _id=i))
@@ -299,7 +311,9 @@ class JobsTest(EventsCase):
     @mock.patch.object(scheduler, "MAX_JOBS", 10)
     @mock.patch.multiple(executor, CAPACITY=5, STALL=TIMEOUT)
     def test_backlog_stays_in_the_cluster_and_a_flush_collects_it(self) -> None:
-        kind, process, cache = self.hanging(), self.process(), phonond.LruCache(max_entries=1)
+        kind = self.hanging()
+        process = self.process()
+        cache = phonond.LruCache(max_entries=1)
         for i in range(60):
             cache.set(i, self.event(process, kind=kind, _id=f"hung{i}"))
         until(lambda: len(process._scheduler.jobs()) <= 10, "the worker to forget records")
@@ -335,7 +349,9 @@ class JobsTest(EventsCase):
 
     def test_background_references_need_no_io_in_set(self) -> None:
         kind, cache = self.kind(background_references=True), phonond.LruCache(max_entries=1200)
-        process, link, threads = self.process(), self.client.borrow, set()
+        process = self.process()
+        link = self.client.borrow
+        threads = set()
         with mock.patch.object(self.client, "borrow", lambda *a: threads.add(threading.get_ident()) or link(*a)):
             for i in range(3000):
                 cache.set(i % 2500, self.event(process, kind=kind, _id=i % 2500))

@@ -165,7 +165,8 @@ class LockTest(Case):
 
     def test_next_candidate_is_elected_when_the_leader_returns(self):
         order = []
-        first, second = self.process().election(self.name, "one"), self.process().election(self.name, "two")
+        first = self.process().election(self.name, "one")
+        second = self.process().election(self.name, "two")
         self.assertIsNone(first.leader())
         leads, over = threading.Event(), threading.Event()
 

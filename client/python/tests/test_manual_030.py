@@ -93,7 +93,9 @@ class Manual030(Case):
             cache.set("ann", Views(process, _id="ann", collection=self.name, doc={"home": 1}))
 
     def test_flush_again_after_a_database_error(self):
-        stored, errors, down = {}, [], {"bob"}
+        stored = {}
+        errors = []
+        down = {"bob"}
 
         class Views(Counts):
             def execute(self):

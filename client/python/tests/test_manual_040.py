@@ -118,7 +118,9 @@ class Manual040(Case):
         self.assertEqual(stored, [("ann", {"home": 3}, "web")])
 
     def test_failed_batch_is_split_and_retried(self):
-        stored, errors, locked = {}, [], {"user3"}
+        stored = {}
+        errors = []
+        locked = {"user3"}
 
         class Views(Counts):
             @classmethod
@@ -127,7 +129,8 @@ class Manual040(Case):
                     raise sqlite3.OperationalError("row is locked")
                 stored.update({update._id: update.doc for update in updates})
 
-        process, cache = self.process(), phonond.LruCache(on_error=lambda key, error: errors.append(key))
+        process = self.process()
+        cache = phonond.LruCache(on_error=lambda key, error: errors.append(key))
         users = [f"user{i}" for i in range(6)]
         for user in users:
             cache.set(user, Views(process, _id=user, collection=self.name, doc={"home": 1}))
@@ -141,7 +144,9 @@ class Manual040(Case):
 
     def test_execute_feeds_a_second_cache(self):
         totals = Counter()
-        process, users, sites = self.process(), phonond.LruCache(), phonond.LruCache()
+        process = self.process()
+        users = phonond.LruCache()
+        sites = phonond.LruCache()
         name = self.name
 
         class SiteViews(Counts):

@@ -121,7 +121,9 @@ class PhononTest(EventsCase):
 
             def on_complete(self, *args: Any) -> None:
                 complete.append((self.id, self.path, self.credit, args))
-        first, second, process = phonond.registry.Registry(), phonond.registry.Registry(), self.process()
+        first = phonond.registry.Registry()
+        second = phonond.registry.Registry()
+        process = self.process()
         for registry, page, credit in (first, "a", 100), (first, "b", 1), (second, "c", 2), (second, "d", 3):
             registry.register(Visit(process, id=self.name.encode(), path=[page], credit=credit), "argument")
         first.expire(first.models["Visit." + self.name])

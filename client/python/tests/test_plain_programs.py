@@ -38,7 +38,9 @@ class PlainProgramsTest(EventsCase):
         def execute(update: Any) -> None:
             time.sleep(0.06)  # the flush outlasts several reports
             db.execute("INSERT INTO views VALUES (1)")
-        kind, process, cache = self.plain(execute=execute), self.process(), phonond.LruCache()
+        kind = self.plain(execute=execute)
+        process = self.process()
+        cache = phonond.LruCache()
         with closing(sqlite3.connect(":memory:")) as db:
             db.execute("CREATE TABLE views (n)")
             for i in range(20):
@@ -72,7 +74,9 @@ class PlainProgramsTest(EventsCase):
             self.assertTrue(threads and threading.current_thread() not in threads, options)
 
     def test_subclass_merges_into_its_base_in_the_cache_and_in_the_cluster(self) -> None:
-        base, process, cache = self.plain(), self.process(), phonond.LruCache()
+        base = self.plain()
+        process = self.process()
+        cache = phonond.LruCache()
         subclass = self.plain(base)
         cache.set("x", self.event(process, kind=base))
         cache.set("x", self.event(process, kind=subclass))
@@ -98,7 +102,9 @@ class PlainProgramsTest(EventsCase):
         self.assert_nothing_left()
 
     def test_one_cache_key_with_two_collections_keeps_them_apart(self) -> None:
-        process, cache, stored = self.process(), phonond.LruCache(), []
+        process = self.process()
+        cache = phonond.LruCache()
+        stored = []
         kind = self.plain(execute=lambda update: stored.append((update.collection[len(self.name):], update.doc)))
         for collection in "web", "app":
             cache.set("x", kind(process, collection=self.name + collection, doc={collection: 1}))
@@ -118,7 +124,9 @@ class PlainProgramsTest(EventsCase):
     @mock.patch.object(records, "MAX_PREFIXES", 2)
     @mock.patch.object(takeover, "PAGE", 1)
     def test_other_collections_do_not_starve_a_worker_with_many(self) -> None:
-        kind, process, own = self.kind(), self.process(), self.name
+        kind = self.kind()
+        process = self.process()
+        own = self.name
         for self.name in own + "-blog", own:
             self.orphan(kind, "x")
         for collection in own + "-a", own + "-b", own:

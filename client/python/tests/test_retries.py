@@ -25,7 +25,8 @@ class RetriesTest(EventsCase):
         return self.records(_id)[0]["state"]
 
     def test_end_of_an_outage_makes_no_dead_letter_but_repeated_rejection_does(self) -> None:
-        kind, process = self.kind(execute=lambda update: update._id == "good" or _fail()), self.process()
+        kind = self.kind(execute=lambda update: update._id == "good" or _fail())
+        process = self.process()
         update = self.event(process, kind=kind)
         for _ in range(12):
             self.retry(update)
@@ -74,7 +75,8 @@ class RetriesTest(EventsCase):
                 release.wait(TIMEOUT)
             for each in updates:
                 Events.execute(each)
-        kind, process = self.kind(execute_batch=classmethod(execute_batch), execute_timeout=0.3), self.process()
+        kind = self.kind(execute_batch=classmethod(execute_batch), execute_timeout=0.3)
+        process = self.process()
         self.addCleanup(release.set)
         for i in range(20):
             self.orphan(kind, i)
@@ -99,7 +101,8 @@ class RetriesTest(EventsCase):
             if [each._id for each in updates] != [7]:
                 _fail()
             Events.execute(updates[0])
-        kind, cache = self.kind(execute_batch=classmethod(execute_batch), max_attempts=1), phonond.LruCache()
+        kind = self.kind(execute_batch=classmethod(execute_batch), max_attempts=1)
+        cache = phonond.LruCache()
         process = self.process()
         for i in range(100):
             cache.set(i, self.event(process, kind=kind, _id=i))
@@ -131,7 +134,8 @@ class RetriesTest(EventsCase):
         until(lambda: self.stored() == {"n": 1}, "the takeover")
 
     def test_record_that_a_user_may_only_read_does_not_disable_jobs(self) -> None:
-        kind, user = self.kind(execute=mock.Mock(side_effect=phonond.PermanentError)), uuid.uuid4().hex
+        kind = self.kind(execute=mock.Mock(side_effect=phonond.PermanentError))
+        user = uuid.uuid4().hex
         self.client.execute("ACL", "SETUSER", user, "on", ">secret", "+@all", "-@admin", "&*", "%R~*",
                             f"~*{self.name}.own*")
         self.addCleanup(self.client.execute, "ACL", "DELUSER", user)

@@ -136,7 +136,9 @@ class VersionsTest(EventsCase):
     def test_init_cache_never_gives_merge_or_execute_a_cleared_update(self) -> None:
         def merge(update: Any, other: Any) -> None:
             update.doc["n"] += other.doc["n"]
-        kind, process, cache = self.kind(merge=merge), self.process(), phonond.LruCache()
+        kind = self.kind(merge=merge)
+        process = self.process()
+        cache = phonond.LruCache()
         for early in (True, True, True), (True, False, True), (False, True):
             for each in early:
                 cache.set("x", self.event(process, kind=kind, init_cache=each))
