@@ -45,7 +45,10 @@ FAILURES: Dict[str, Dict[str, Failure]] = {
             "asserts that a killed worker's records are taken over one by one", r"timed out waiting for the takeover"),
         **OVERSIZED,
     },
-    "0.5.0": {},
+    "0.5.0": {
+        "tests.test_imports.LayoutTest.test_imports_have_no_cycle": Failure(
+            "asserts that process imports update, which was an import cycle", r"KeyError: 'phonond.update'"),
+    },
 }
 
 # Imports of private names that are gone, and their replacements. A failed import would hide all tests of its module.
