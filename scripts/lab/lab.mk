@@ -84,8 +84,9 @@ fuzz: ## Runs each fuzz target for FUZZTIME.
 upgrade: lab ## Runs a rolling upgrade from each release to this version, under load.
 	exec bin/lab upgrade $(UPGRADE)
 
-UPDATES_WORKERS = $(addprefix $(CURDIR)/scripts/lab/,e2e/exactlyonce/worker/worker.py e2e/storing/worker/worker.py \
-	e2e/aggregating/worker bench/newkeys/worker.py bench/aggregate/worker.py)
+UPDATES_WORKERS = $(addprefix $(CURDIR)/scripts/lab/,e2e/exactlyonce/merging/worker/worker.py \
+	e2e/exactlyonce/storing/worker/worker.py e2e/exactlyonce/aggregating/worker \
+	bench/newkeys/worker.py bench/aggregate/worker.py)
 
 # Examples: UPDATES="-servers 0.2.1", UPDATES="-only aggregating", UPDATES="-only go/storing/outage"
 .PHONY: updates

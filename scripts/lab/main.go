@@ -22,6 +22,7 @@ import (
 	"phonond/scripts/lab/e2e/compose"
 	"phonond/scripts/lab/e2e/console"
 	"phonond/scripts/lab/e2e/deployguide"
+	"phonond/scripts/lab/e2e/exactlyonce"
 	"phonond/scripts/lab/e2e/keymigration"
 	"phonond/scripts/lab/e2e/kubernetes"
 	"phonond/scripts/lab/e2e/lifecycle"
@@ -40,7 +41,7 @@ var subcommands = []struct {
 	{"life", "replaces every node of a cluster, then its region, while clients hold locks", lifecycle.Run},
 	{"moves", "migrates a million keys to another region while clients use them", keymigration.Run},
 	{"upgrade", "upgrades clusters of each release to this version, node by node", upgrade.Run},
-	{"updates", "injects faults into merges, the database and the cluster, and checks that each update is stored once", updates},
+	{"updates", "injects faults into workers, databases and nodes; checks that each update is stored once", exactlyonce.Run},
 	{"deploy", "runs the commands of the deployment guide in network namespaces", deployguide.Run},
 	{"drill", "destroys a cluster, and restores its nightly backup from a bucket", deployguide.Drill},
 	{"compose", "runs the services of compose.yaml in the image", compose.Run},

@@ -7,28 +7,47 @@ import (
 	"time"
 )
 
-// pollEvery is the interval of [Until].
+// pollEvery is the interval of [Until] and [Within].
 const pollEvery = 20 * time.Millisecond
 
-// Until polls cond until it returns nil. If ctx is done first, it returns cond's last error.
-func Until(ctx context.Context, cond func() error) error {
+// Until polls cond until it returns nil or a [Final] error. If ctx is done first, it returns cond's last error.
+func Until(ctx context.Context, cond func() error) error { return poll(ctx, pollEvery, cond) }
+
+// Within is [Until] with a timeout.
+func Within(ctx context.Context, timeout time.Duration, cond func() error) error {
+	return Poll(ctx, timeout, pollEvery, cond)
+}
+
+// Poll is [Within] with another interval, for a condition that is expensive or that many wait for at once.
+func Poll(ctx context.Context, timeout, interval time.Duration, cond func() error) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	return poll(ctx, interval, cond)
+}
+
+func poll(ctx context.Context, interval time.Duration, cond func() error) error {
 	for {
 		err := cond()
-		if err == nil {
-			return nil
+		if _, final := errors.AsType[finalError](err); err == nil || final {
+			return err
 		}
-		if !Sleep(ctx, pollEvery) {
+		if !Sleep(ctx, interval) {
 			return errors.Join(ctx.Err(), err)
 		}
 	}
 }
 
-// Within is [Until] with a timeout.
-func Within(ctx context.Context, timeout time.Duration, cond func() error) error {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	return Until(ctx, cond)
+// Final marks an error that waiting cannot cure, so that it ends a wait at once. Final(nil) is nil.
+func Final(err error) error {
+	if err == nil {
+		return nil
+	}
+	return finalError{err}
 }
+
+type finalError struct{ error }
+
+func (e finalError) Unwrap() error { return e.error }
 
 // Sleep waits for d, and reports whether d elapsed before ctx was done.
 func Sleep(ctx context.Context, d time.Duration) bool {

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"phonond/scripts/harness/proctest"
-	"phonond/scripts/lab/e2e/exactlyonce"
+	"phonond/scripts/lab/e2e/exactlyonce/rig"
 )
 
 // aggregating names the workload in which workers count events in a table of PostgreSQL.
@@ -31,7 +31,7 @@ const (
 	getTime = 3 * time.Second
 )
 
-var countingClients = []string{exactlyonce.Go, exactlyonce.Python}
+var countingClients = []string{rig.Go, rig.Python}
 
 // counting runs the workers in ../aggregate.
 type counting struct {
@@ -112,7 +112,7 @@ func (s *servers) reportCounting(o options, client string, rounds [6][]float64) 
 	cached := middle(rounds[5])
 	fmt.Printf("| %s | %.0f | %.0f | %.0f | %.0f | %.0f | %.0f |\n", client, near, far, upserts, redis, fresh, cached)
 	must, goal, build := 2.5, 5.0, o.builds()[0].name
-	if client == exactlyonce.Python {
+	if client == rig.Python {
 		must, goal = 1.3, 2
 	}
 	s.report.target(client+": aggregator to the faster baseline", must, goal)[build] = near / max(upserts, redis)
@@ -179,7 +179,7 @@ func (c *counting) runWorkers(ctx context.Context, client string, workers int, f
 	var outputs []*bufio.Reader
 	for range workers {
 		cmd := exec.CommandContext(ctx, c.program)
-		if client == exactlyonce.Python {
+		if client == rig.Python {
 			cmd = exec.CommandContext(ctx, "/usr/bin/python3", filepath.Join(c.source, "scripts/lab/bench/aggregate/worker.py"))
 			cmd.Env = append(os.Environ(), "PYTHONPATH="+filepath.Join(c.source, "client/python"))
 		}

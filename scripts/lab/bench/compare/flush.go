@@ -11,7 +11,8 @@ import (
 	"strings"
 	"time"
 
-	"phonond/scripts/lab/e2e/exactlyonce"
+	"phonond/scripts/lab/e2e/exactlyonce/merging"
+	"phonond/scripts/lab/e2e/exactlyonce/rig"
 )
 
 // flushing names the workload in which the Go or Python client's write-back cache flushes all its entries.
@@ -22,7 +23,8 @@ const flushedEntries = 10_000
 // flusher is one version of the clients, with a cluster of the same version.
 type flusher struct {
 	release string // "" for this checkout
-	version *exactlyonce.Version
+	version *rig.Version
+	program *rig.Program
 	cluster *testCluster
 }
 
@@ -32,11 +34,11 @@ type flusher struct {
 // so the worker has to combine the two and merge again. Round trips are summed over the worker's connections, and
 // include handshakes, heartbeats and polls. A pipeline counts once.
 func (s *servers) compareFlushes(ctx context.Context, o options) error {
-	present, err := exactlyonce.OpenVersion(ctx, "", filepath.Join(s.dir, "present"))
+	present, err := rig.OpenVersion(ctx, "", filepath.Join(s.dir, "present"))
 	if err != nil {
 		return err
 	}
-	flushers := []flusher{{"", present, s.clusters[0]}}
+	flushers := []flusher{{version: present, cluster: s.clusters[0]}}
 	if o.release != "" {
 		old, err := s.startRelease(ctx, o.release)
 		if err != nil {
@@ -45,20 +47,20 @@ func (s *servers) compareFlushes(ctx context.Context, o options) error {
 		defer old.cluster.cluster.Close()
 		flushers = append(flushers, old)
 	}
-	for _, f := range flushers {
-		if err := f.version.BuildWorkers(ctx); err != nil {
+	for i, f := range flushers {
+		if flushers[i].program, err = merging.BuildWorker(ctx, f.version); err != nil {
 			return err
 		}
 	}
-	if err := exactlyonce.AwaitFeatures(ctx, s.clusters[0].leader.Addr()); err != nil {
+	if err := merging.AwaitFeatures(ctx, s.clusters[0].leader.Addr()); err != nil {
 		return err
 	}
 	fmt.Printf("| flush of %d entries | payloads | round trips | s | at %s: round trips | s |\n", flushedEntries, roundTrip)
 	fmt.Println("|---|---|--:|--:|--:|--:|")
 	defer fmt.Println()
-	for _, client := range []string{exactlyonce.Go, exactlyonce.Python} {
+	for _, client := range []string{rig.Go, rig.Python} {
 		for _, payloads := range []bool{false, true} {
-			flush := exactlyonce.Flush{Client: client, Entries: flushedEntries, Payloads: payloads}
+			flush := merging.Flush{Client: client, Entries: flushedEntries, Payloads: payloads}
 			if err := printFlushes(ctx, flushers, flush, o.rounds); err != nil {
 				return err
 			}
@@ -69,7 +71,7 @@ func (s *servers) compareFlushes(ctx context.Context, o options) error {
 
 func (s *servers) startRelease(ctx context.Context, release string) (f flusher, err error) {
 	f.release = release
-	if f.version, err = exactlyonce.OpenVersion(ctx, release, filepath.Join(s.dir, "released")); err != nil {
+	if f.version, err = rig.OpenVersion(ctx, release, filepath.Join(s.dir, "released")); err != nil {
 		return f, err
 	}
 	program, err := f.version.BuildServer(ctx)
@@ -83,8 +85,8 @@ func (s *servers) startRelease(ctx context.Context, release string) (f flusher, 
 }
 
 // printFlushes prints a row for each flusher, with the medians of interleaved rounds.
-func printFlushes(ctx context.Context, flushers []flusher, flush exactlyonce.Flush, rounds int) error {
-	near, far := make([][]exactlyonce.Cost, len(flushers)), make([][]exactlyonce.Cost, len(flushers))
+func printFlushes(ctx context.Context, flushers []flusher, flush merging.Flush, rounds int) error {
+	near, far := make([][]merging.Cost, len(flushers)), make([][]merging.Cost, len(flushers))
 	for range rounds {
 		for i, f := range flushers {
 			cost, err := f.measure(ctx, flush, 0)
@@ -104,8 +106,9 @@ func printFlushes(ctx context.Context, flushers []flusher, flush exactlyonce.Flu
 	return nil
 }
 
-func (f flusher) measure(ctx context.Context, flush exactlyonce.Flush, latency time.Duration) (cost exactlyonce.Cost, err error) {
-	flush.Version, flush.Latency = f.version, latency
+func (f flusher) measure(ctx context.Context, flush merging.Flush, latency time.Duration) (cost merging.Cost, err error) {
+	flush.Program = f.program
+	flush.Latency = latency
 	if flush.Node, err = f.cluster.currentLeader(ctx); err != nil {
 		return cost, err
 	}
@@ -113,11 +116,11 @@ func (f flusher) measure(ctx context.Context, flush exactlyonce.Flush, latency t
 }
 
 // medianCost returns the two cells of the measurement with the median time.
-func medianCost(costs []exactlyonce.Cost) string {
+func medianCost(costs []merging.Cost) string {
 	if len(costs) == 0 {
 		return "|"
 	}
-	slices.SortFunc(costs, func(a, b exactlyonce.Cost) int { return cmp.Compare(a.Time, b.Time) })
+	slices.SortFunc(costs, func(a, b merging.Cost) int { return cmp.Compare(a.Time, b.Time) })
 	median := costs[len(costs)/2]
 	return fmt.Sprintf("%d | %.2f", median.RoundTrips, median.Time.Seconds())
 }

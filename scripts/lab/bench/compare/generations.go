@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"phonond/scripts/harness/proctest"
-	"phonond/scripts/lab/e2e/exactlyonce"
+	"phonond/scripts/lab/e2e/exactlyonce/rig"
 )
 
 // generationCost is what one large generation takes: seconds, and the p99 of a neighbour's SET in ms.
@@ -43,7 +43,7 @@ func (s *servers) compareLargeGenerations(ctx context.Context, o options, c *cou
 				continue
 			}
 			s.report.target(client+": time to store a million keys, to row by row", 0.4, 0.2)[build] = middle(stored) / middle(rowwise)
-			if client == exactlyonce.Go {
+			if client == rig.Go {
 				s.report.target("p99 of `SET` while a million keys are stored, to before", 3, 1.5)[build] = middle(during) / middle(before)
 			}
 		}
@@ -55,7 +55,7 @@ func (s *servers) compareLargeGenerations(ctx context.Context, o options, c *cou
 // storeGeneration has a Go worker add a generation, and a client's worker store it beside a client that sends SET.
 func (c *counting) storeGeneration(ctx context.Context, leader *proctest.Node, client, mode string, keys int) (generationCost, error) {
 	flags := []string{"-addr", leader.Addr(), "-name", newAggregatorName()}
-	_, adding, err1 := c.run(ctx, exactlyonce.Go, 1, append(flags, "-mode", "add", "-events", strconv.Itoa(keys))...)
+	_, adding, err1 := c.run(ctx, rig.Go, 1, append(flags, "-mode", "add", "-events", strconv.Itoa(keys))...)
 	before, err2 := setLatencyDuring(leader, func() error {
 		proctest.Sleep(ctx, time.Second)
 		return c.reset(ctx)

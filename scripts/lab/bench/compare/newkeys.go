@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"phonond/scripts/harness/proctest"
-	"phonond/scripts/lab/e2e/exactlyonce"
+	"phonond/scripts/lab/e2e/exactlyonce/rig"
 )
 
 // newKeys names the workload in which one worker adds every event to its cache under a new key.
@@ -51,7 +51,7 @@ func (s *servers) compareNewKeys(ctx context.Context, o options) error {
 	defer far.Close()
 
 	fmt.Println("| events/s on new keys | round trip | into the cache | until stored |\n|---|--:|--:|--:|")
-	for _, client := range []string{exactlyonce.Go, exactlyonce.Python} {
+	for _, client := range []string{rig.Go, rig.Python} {
 		for _, link := range []struct {
 			addr string
 			rtt  time.Duration
@@ -82,7 +82,7 @@ func buildKeyWorkers(ctx context.Context, dir, release string) (all []keyWorkers
 	var workers string // their source, always from this checkout
 	for i, version := range slices.Compact([]string{"", release}) {
 		dir := filepath.Join(dir, fmt.Sprint(i))
-		v, err := exactlyonce.OpenVersion(ctx, version, dir)
+		v, err := rig.OpenVersion(ctx, version, dir)
 		if err != nil {
 			return all, err
 		}
@@ -105,7 +105,7 @@ func buildKeyWorkers(ctx context.Context, dir, release string) (all []keyWorkers
 
 func (k keyWorkers) measure(ctx context.Context, client, addr string, d time.Duration) (r rates, _ error) {
 	cmd := exec.CommandContext(ctx, k.program)
-	if client == exactlyonce.Python {
+	if client == rig.Python {
 		cmd = exec.CommandContext(ctx, "/usr/bin/python3", k.script)
 		cmd.Env = append(os.Environ(), "PYTHONPATH="+filepath.Join(k.source, "client/python"))
 	}

@@ -1,38 +1,50 @@
 //go:build unix
 
-package main
+// Package exactlyonce checks that each event is stored once, whatever fails. "make updates" runs it.
+//
+// One rig runs three workloads. Each workload has its faults, its checks, and in the directory worker an application
+// in Go and in Python:
+//
+//	rig          the runner, the clusters, the workers' processes, and the proxy that pauses them
+//	ledger       numbers the events, and finds those that are lost or stored twice
+//	merging      caches, with a fault of a worker at each step of the merge protocol; also for released clients
+//	storing      caches that write to PostgreSQL, with faults of the database and the cluster
+//	aggregating  aggregators that write to PostgreSQL, MariaDB and SQLite, with faults of all three kinds
+//
+// A new fault goes into a workload's table: merging/faults.go, storing/trials.go or aggregating/trials.go. The flags
+// are in updates.go.
+package exactlyonce
 
 import (
 	"context"
-	"errors"
 	"flag"
 	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
-	"strings"
 	"time"
 
 	"phonond/scripts/harness/proctest"
-	"phonond/scripts/lab/e2e/aggregating"
-	"phonond/scripts/lab/e2e/exactlyonce"
-	"phonond/scripts/lab/e2e/storing"
-	"phonond/scripts/lab/e2e/trialenv"
+	"phonond/scripts/lab/e2e/exactlyonce/aggregating"
+	"phonond/scripts/lab/e2e/exactlyonce/merging"
+	"phonond/scripts/lab/e2e/exactlyonce/rig"
+	"phonond/scripts/lab/e2e/exactlyonce/storing"
 )
 
-// updates runs the experiments of package exactlyonce, and then the trials of the packages storing and
-// aggregating. The experiments would take the CPUs from the trials, which measure time.
-func updates(ctx context.Context, args []string) (err error) {
-	var o exactlyonce.Options
+// Run runs the subcommand "updates". The workloads run one after another, because the experiments of merging would
+// take the CPUs from the trials of the others, which measure time.
+func Run(ctx context.Context, args []string) (err error) {
+	var o rig.Options
+	var m merging.Options
 	fs := flag.NewFlagSet("updates", flag.ContinueOnError)
-	clients := fs.String("clients", "",
-		"the `release, commit or directory` of the clients; default: this checkout, the only one for which storing and aggregating run")
+	clients := fs.String("clients", "", "the `release, commit or directory` of the clients; "+
+		"default: this checkout, the only one for which storing and aggregating run")
 	servers := fs.String("servers", "", "the `release, commit or directory` of the servers; default: this checkout")
-	only := fs.String("only", "",
-		"run what matches this `regexp`; names are like go/kill/after-merge-alone, python/random, asyncio/storing/outage and aggregating/kill/sqlite")
+	only := fs.String("only", "", "run what matches this `regexp`; "+
+		"names are like go/kill/after-merge-alone, python/random, asyncio/storing/outage and aggregating/kill/sqlite")
 	fs.BoolVar(&o.Short, "short", false, "run a sample of the experiments, and each trial briefly with one client")
 	fs.DurationVar(&o.Timeout, "timeout", time.Minute, "after this time a call counts as hung, and a key as stranded")
-	o.Register(fs)
+	m.Register(fs)
 	if err := fs.Parse(args); err != nil {
 		return err
 	}
@@ -40,19 +52,20 @@ func updates(ctx context.Context, args []string) (err error) {
 	if err != nil {
 		return fmt.Errorf("%w: -only: %w", proctest.ErrUsage, err)
 	}
-	if fs.NArg() > 0 || !o.Valid() {
+	if fs.NArg() > 0 || !m.Valid(o.Timeout) {
 		return proctest.ErrUsage
 	}
-	dir, err := os.MkdirTemp("", "phonond-updates-")
+
+	o.Dir, err = os.MkdirTemp("", "phonond-updates-")
 	if err != nil {
 		return err
 	}
-	defer os.RemoveAll(dir)
-	o.Clients, err = exactlyonce.OpenVersion(ctx, *clients, filepath.Join(dir, "clients"))
+	defer os.RemoveAll(o.Dir)
+	o.Clients, err = rig.OpenVersion(ctx, *clients, filepath.Join(o.Dir, "clients"))
 	if err != nil {
 		return err
 	}
-	version, err := exactlyonce.OpenVersion(ctx, *servers, filepath.Join(dir, "servers"))
+	version, err := rig.OpenVersion(ctx, *servers, filepath.Join(o.Dir, "servers"))
 	if err != nil {
 		return err
 	}
@@ -61,34 +74,15 @@ func updates(ctx context.Context, args []string) (err error) {
 		return err
 	}
 
+	workloads := []rig.Workload{m.Workload()}
+	if *clients == "" {
+		workloads = append(workloads, storing.Workload)
+	}
+	if *clients == "" && *servers == "" {
+		workloads = append(workloads, aggregating.Workload)
+	}
 	began := time.Now()
-	experiments := 0
-	trials := 0
-	var failed error
-	// The names of experiments are known only after a run without faults, which a choice of trials need not wait for.
-	namesTrials := strings.Contains(*only, "storing") || strings.Contains(*only, "aggregating")
-	if !namesTrials || strings.Contains(*only, "|") {
-		experiments, failed = exactlyonce.Run(ctx, o)
-	}
-	env := trialenv.Options{
-		Source:  o.Clients.Source(),
-		Server:  o.Server,
-		Dir:     dir,
-		Only:    o.Only,
-		Short:   o.Short,
-		Timeout: o.Timeout,
-	}
-	if *clients == "" && ctx.Err() == nil {
-		trials, err = storing.Run(ctx, env)
-	}
-	if *clients == "" && *servers == "" && ctx.Err() == nil {
-		n, aggregatingErr := aggregating.Run(ctx, env)
-		trials += n
-		err = errors.Join(err, aggregatingErr)
-	}
-	if err = errors.Join(failed, err, ctx.Err()); err == nil && experiments+trials == 0 {
-		err = fmt.Errorf("%w: -only matches nothing", proctest.ErrUsage)
-	}
+	err = rig.Run(ctx, o, workloads...)
 	fmt.Printf("%.0f s\n", time.Since(began).Seconds())
 	return err
 }

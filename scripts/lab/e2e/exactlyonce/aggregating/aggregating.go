@@ -1,6 +1,6 @@
 //go:build unix
 
-// Package aggregating follows numbered events through an aggregator into a real database. "make updates" runs it.
+// Package aggregating is the workload that follows numbered events through an aggregator into a real database.
 //
 // A trial is one kind of fault in one variant: see [trials]. A Go, a Python and an asyncio worker all read the same
 // source, add events of their own without a source, and store the aggregator. The database rejects one key until the
@@ -16,86 +16,68 @@ package aggregating
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"slices"
 	"sync"
 	"time"
 
 	"phonond/scripts/harness/proctest"
-	"phonond/scripts/lab/e2e/trialenv"
+	"phonond/scripts/lab/e2e/exactlyonce/rig"
 )
+
+// Workload runs the selected trials, a few at a time.
+var Workload = rig.Workload{
+	Selected:  func(o rig.Options) bool { return len(plan(o)) > 0 },
+	Run:       runTrials,
+	PollEvery: 100 * time.Millisecond,
+}
 
 // lab is what all trials share.
 type lab struct {
-	trialenv.Options
-	ctl      string // the path of phononctl
-	cluster  *proctest.Cluster
-	servers  map[string]server                // by engine
-	buildOld func() (trialenv.Options, error) // builds the workers of [oldRelease], once
+	program  *rig.Program
+	ctl      string                       // the path of phononctl
+	servers  map[string]server            // by engine
+	buildOld func() (*rig.Program, error) // builds the workers of [oldRelease], once
 }
 
 // parallel is how many trials run at a time.
 const parallel = 5
 
-// Run runs the selected trials, and returns their number.
-func Run(ctx context.Context, o trialenv.Options) (selected int, err error) {
-	l := &lab{Options: o, servers: map[string]server{}}
-	l.buildOld = sync.OnceValues(func() (trialenv.Options, error) { return buildOldWorkers(ctx, o) })
-	var plan []*trial
+func plan(o rig.Options) (selected []*trial) {
+	sampled := o.Short && o.Only.String() == ""
 	for _, k := range trials {
 		for _, variant := range k.on {
-			t := &trial{lab: l, kind: k, variant: variant, number: len(plan)}
+			t := &trial{kind: k, variant: variant, number: len(selected)}
 			t.name += "/" + variant
-			if o.Only.MatchString("aggregating/"+t.name) && (slices.Contains(k.short, variant) || !o.Short || o.Only.String() != "") {
-				plan = append(plan, t)
+			if o.Only.MatchString("aggregating/"+t.name) && (!sampled || slices.Contains(k.short, variant)) {
+				selected = append(selected, t)
 			}
 		}
 	}
-	if len(plan) == 0 {
-		return 0, nil
-	}
-	if err := l.BuildWorker(ctx, "aggregating", "-tags=libsqlite3"); err != nil {
-		return len(plan), err
-	}
-	l.ctl, err = proctest.BuildPhononctl(ctx, l.Dir)
+	return selected
+}
+
+func runTrials(ctx context.Context, r *rig.Rig) (err error) {
+	l := &lab{servers: map[string]server{}}
+	l.buildOld = sync.OnceValues(func() (*rig.Program, error) { return buildOldWorkers(ctx, r.Dir) })
+	l.program, err = r.Clients.BuildWorker(ctx, "e2e/exactlyonce/aggregating/worker", "-tags=libsqlite3")
 	if err != nil {
-		return len(plan), err
+		return err
 	}
-	l.cluster, err = l.StartCluster(ctx)
+	l.ctl, err = proctest.BuildPhononctl(ctx, r.Dir)
 	if err != nil {
-		return len(plan), err
+		return err
 	}
-	defer l.cluster.Close()
-	for _, t := range plan {
+	var scenarios []rig.Scenario
+	for _, t := range plan(r.Options) {
 		if engine := t.engine(); !t.ownServer && l.servers[engine] == nil {
 			l.servers[engine], err = startServer[engine](ctx)
 			if err != nil {
-				return len(plan), err
+				return err
 			}
 			defer l.servers[engine].Close()
 		}
+		t.lab = l
+		scenarios = append(scenarios, rig.Scenario{Name: "aggregating/" + t.name, OwnCluster: t.ownCluster, Run: t.run})
 	}
-	next := make(chan *trial, len(plan))
-	for _, t := range plan {
-		next <- t
-	}
-	close(next)
-	return len(plan), proctest.Parallel(parallel, func(int) (failed error) {
-		for t := range next {
-			failed = errors.Join(failed, t.runAndReport(ctx))
-		}
-		return failed
-	})
-}
-
-func (t *trial) runAndReport(ctx context.Context) error {
-	result := "ok  "
-	began := time.Now()
-	err := t.run(ctx)
-	if err != nil {
-		result, err = "FAIL", fmt.Errorf("aggregating/%s: %w\n%s", t.name, err, t.logs())
-	}
-	fmt.Printf("%s aggregating/%s, %.0f s: %s\n", result, t.name, time.Since(began).Seconds(), t.summary())
-	return err
+	return r.RunTrials(ctx, parallel, scenarios)
 }

@@ -54,7 +54,7 @@ func (t *trial) dumpAndClose(ctx context.Context) error {
 		if err := errors.Join(w.awaitFlush(ctx), w.process.Signal(os.Interrupt)); err != nil {
 			return err
 		}
-		if err := w.awaitCode(ctx, 1); err != nil {
+		if err := w.process.AwaitExit(ctx, 1); err != nil {
 			return err
 		}
 		if last := w.lastLine(); findIn(last, behind) == "" {
@@ -80,7 +80,7 @@ func (t *trial) promotion(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := t.await(ctx, func() error { return standby.has(ctx, position+sourceKeys) }); err != nil {
+	if err := t.Await(ctx, func() error { return standby.has(ctx, position+sourceKeys) }); err != nil {
 		return fmt.Errorf("the replica does not stream: %w", err)
 	}
 	if err := errors.Join(replica.StopStreaming(ctx), t.awaitProgress(ctx), t.awaitProgress(ctx)); err != nil {
@@ -114,7 +114,7 @@ func (t *trial) newServer(ctx context.Context) (database, error) {
 // refuseUnguarded expects the workers to leave a database without a guard as it is, until the operator resolves that.
 func (t *trial) refuseUnguarded(ctx context.Context, option string) error {
 	var contents string
-	if err := t.await(ctx, func() (err error) { // until a worker has created the guard's table
+	if err := t.Await(ctx, func() (err error) { // until a worker has created the guard's table
 		contents, err = t.db.contents(ctx)
 		return err
 	}); err != nil {

@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"phonond/scripts/lab/e2e/exactlyonce/rig"
 )
 
 // The keys of an aggregator, by a part of their names. The sources' totals depend on the first group, so a trial
@@ -38,10 +40,10 @@ func (t *trial) deleteParts(ctx context.Context) error {
 // flushDB empties the cluster's database at each of those points of each worker.
 func (t *trial) flushDB(ctx context.Context) error {
 	flush := func(context.Context, *injection) error {
-		_, err := t.call("FLUSHDB")
+		_, err := t.Call("FLUSHDB")
 		return err
 	}
-	return t.loseKeys(ctx, slices.Repeat([]action{flush}, len(clients)*len(storingPoints)))
+	return t.loseKeys(ctx, slices.Repeat([]action{flush}, len(rig.Clients)*len(storingPoints)))
 }
 
 // recounted empties the cluster's database while no worker stores. A process that only adds then reads the source from
@@ -55,7 +57,7 @@ func (t *trial) recounted(ctx context.Context) error {
 		{"AGG.DECLARE", t.name, "n", "sum", "total", "sum"},
 		{"AGG.ADD", t.name, "SOURCE", source, "", "1", "FIELDS", "2", "n", "total", "1", "1", "1"},
 	} {
-		if _, err := t.call(command...); err != nil {
+		if _, err := t.Call(command...); err != nil {
 			return err
 		}
 	}
@@ -92,7 +94,7 @@ func (t *trial) loseKeys(ctx context.Context, faults []action) error {
 		}
 		replays += n
 	}
-	t.notef("%d faults, %d replays", len(faults), replays)
+	t.Notef("%d faults, %d replays", len(faults), replays)
 	return nil
 }
 
@@ -108,7 +110,7 @@ func (t *trial) checkNoneWrong(ctx context.Context) error {
 
 func deleteKeys(parts ...string) action {
 	return func(_ context.Context, in *injection) error {
-		keys, err := in.trial.call("KEYS", "*")
+		keys, err := in.trial.Call("KEYS", "*")
 		if err != nil {
 			return err
 		}
@@ -121,7 +123,7 @@ func deleteKeys(parts ...string) action {
 		if len(command) == 1 {
 			return fmt.Errorf("no key has any of %q in its name: %v", parts, keys)
 		}
-		_, err = in.trial.call(command...)
+		_, err = in.trial.Call(command...)
 		return err
 	}
 }

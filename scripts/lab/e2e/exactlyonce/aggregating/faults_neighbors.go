@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 
 	"phonond/scripts/harness/proctest"
-	"phonond/scripts/lab/e2e/trialenv"
+	"phonond/scripts/lab/e2e/exactlyonce/rig"
 )
 
 // In these scenarios, the workers of a second cluster or of another release write the database too.
@@ -21,7 +21,7 @@ func (t *trial) withDev(ctx context.Context, db database, flags []string, use fu
 		return err
 	}
 	defer dev.Stop()
-	s := setup{env: t.Options, label: "dev-", nodes: []string{dev.Addr(0)}, db: db, flags: flags}
+	s := setup{program: t.program, label: "dev-", nodes: []string{dev.Addr(0)}, db: db, flags: flags}
 	workers, err := t.startWorkers(s)
 	for _, w := range workers {
 		defer w.kill()
@@ -93,7 +93,7 @@ func (t *trial) devBeside(ctx context.Context) error {
 		return err
 	}
 	replays, err := t.settle(ctx)
-	t.notef("%d replays", replays)
+	t.Notef("%d replays", replays)
 	return err
 }
 
@@ -102,20 +102,19 @@ const oldRelease = "0.5.0"
 
 const oldLabel = "old-"
 
-func buildOldWorkers(ctx context.Context, env trialenv.Options) (trialenv.Options, error) {
-	env.Dir = filepath.Join(env.Dir, oldRelease)
-	env.Source = filepath.Join(env.Dir, "source")
-	if err := proctest.Export(ctx, oldRelease, env.Source); err != nil {
-		return env, err
+func buildOldWorkers(ctx context.Context, dir string) (*rig.Program, error) {
+	old, err := rig.OpenVersion(ctx, oldRelease, filepath.Join(dir, oldRelease))
+	if err != nil {
+		return nil, err
 	}
-	return env, env.BuildWorker(ctx, "aggregating")
+	return old.BuildWorker(ctx, "e2e/aggregating/worker") // where that release has it
 }
 
 // oldWorkersFirst has the workers of an old release create the guard, and store in it.
 func (t *trial) oldWorkersFirst(ctx context.Context) (err error) {
 	s := t.setup()
 	s.label = oldLabel
-	s.env, err = t.buildOld()
+	s.program, err = t.buildOld()
 	if err != nil {
 		return err
 	}
@@ -132,7 +131,7 @@ func (t *trial) oldWorkersFirst(ctx context.Context) (err error) {
 
 // restartOldWorkers starts the workers of [trial.oldWorkersFirst] beside the current ones.
 func (t *trial) restartOldWorkers() ([]*worker, error) {
-	old := t.started[:len(clients)]
+	old := t.started[:len(rig.Clients)]
 	t.workers = t.started
 	return old, proctest.Parallel(len(old), func(i int) error { return old[i].start() })
 }
@@ -146,7 +145,7 @@ func (t *trial) mixedReleases(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for i := range clients {
+	for i := range rig.Clients {
 		for _, pair := range [][2]*worker{{old[i], current[i]}, {current[i], old[i]}} {
 			t.sole.Store(pair[0])
 			handOver := func(ctx context.Context, in *injection) error {

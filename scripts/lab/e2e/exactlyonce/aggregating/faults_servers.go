@@ -14,7 +14,6 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"phonond/scripts/harness/proctest"
-	"phonond/scripts/lab/e2e/trialenv"
 )
 
 const (
@@ -46,7 +45,7 @@ func (t *trial) outage(ctx context.Context) error {
 		pids, early[w] = append(pids, w.process.Pid()), w.residentBytes()
 	}
 	proctest.Sleep(ctx, 2*d/3)
-	info, err := t.call("AGG.INFO", t.name)
+	info, err := t.Call("AGG.INFO", t.name)
 	rows := info.Field("rows").Int
 	keys := int64(sourceKeys + len(t.workers))
 	if rows > 2*keys {
@@ -67,7 +66,7 @@ func (t *trial) outage(ctx context.Context) error {
 		return err
 	}
 	took := time.Since(began)
-	t.notef("%d rows for %d keys after %v, stored %.1f s later", rows, keys, d, took.Seconds())
+	t.Notef("%d rows for %d keys after %v, stored %.1f s later", rows, keys, d, took.Seconds())
 	if took > t.every+slowdown.Stretch(writeTime) {
 		return fmt.Errorf("the rows were stored after %v, with an interval of %v", took, t.every)
 	}
@@ -108,8 +107,8 @@ func (t *trial) hung(ctx context.Context) error {
 
 // awaitFailures waits until the oldest generation has failed several times. The workers must keep flushing.
 func (t *trial) awaitFailures(ctx context.Context, attempts int64) error {
-	err := t.await(ctx, func() error {
-		records, err := t.call("REF.INSPECT", t.name, "COUNT", "1")
+	err := t.Await(ctx, func() error {
+		records, err := t.Call("REF.INSPECT", t.name, "COUNT", "1")
 		if err == nil && (len(records.Elems) == 0 || records.Elems[0].Field("attempts").Int < attempts) {
 			err = fmt.Errorf("want a generation with %d failed attempts, got %v", attempts, records)
 		}
@@ -143,15 +142,15 @@ func (t *trial) lateCommit(ctx context.Context) error {
 func (t *trial) full(ctx context.Context) error {
 	limit := func(bytes string) error {
 		return proctest.Parallel(3, func(i int) error {
-			_, err := t.cluster.Nodes()[i].Call("CONFIG", "SET", "maxmemory", bytes)
+			_, err := t.Cluster.Nodes()[i].Call("CONFIG", "SET", "maxmemory", bytes)
 			return err
 		})
 	}
 	if err := errors.Join(t.db.server.stop(ctx), t.awaitFailures(ctx, 2), limit("1")); err != nil {
 		return err
 	}
-	if err := t.await(ctx, func() error {
-		if _, err := t.call("SET", "probe", "1"); err == nil {
+	if err := t.Await(ctx, func() error {
+		if _, err := t.Call("SET", "probe", "1"); err == nil {
 			return errors.New("the cluster is not full")
 		}
 		return nil
@@ -169,40 +168,24 @@ func (t *trial) full(ctx context.Context) error {
 
 // recovery recovers the cluster from a node that has missed generations which the database has stored.
 func (t *trial) recovery(ctx context.Context) error {
-	survivor := t.cluster.Nodes()[0]
-	if err := errors.Join(survivor.Kill(), t.awaitProgress(ctx), t.awaitProgress(ctx), t.cluster.Close(), survivor.Start()); err != nil {
+	survivor := t.Cluster.Nodes()[0]
+	if err := errors.Join(survivor.Kill(), t.awaitProgress(ctx), t.awaitProgress(ctx), t.Cluster.Close(), survivor.Start()); err != nil {
 		return err
 	}
 	t.earlyEnds += 2
-	for _, group := range []string{"system", trialenv.Region} {
-		if err := t.await(ctx, func() error {
-			_, err := survivor.Recover(group)
-			return err
-		}); err != nil {
-			return err
-		}
-	}
-	return nil
+	_, err := t.RecoverCluster(ctx, survivor)
+	return err
 }
 
 // rebuilt replaces the cluster with an empty one at the same addresses. Only the database knows the source's position.
 func (t *trial) rebuilt(ctx context.Context) error {
-	err := t.cluster.Close()
-	for _, n := range t.cluster.Nodes() {
-		err = errors.Join(err, os.RemoveAll(n.DataDir))
-	}
-	if err != nil {
-		return err
-	}
 	t.earlyEnds += 2
-	ctx, cancel := context.WithTimeout(ctx, proctest.Timeout)
-	defer cancel()
-	return t.cluster.Start(ctx)
+	return t.RebuildCluster(ctx)
 }
 
 // restored restores a new cluster from a backup that lacks generations which the database has stored.
 func (t *trial) restored(ctx context.Context) error {
-	backup := filepath.Join(t.cluster.Dir(), "backup")
+	backup := filepath.Join(t.Cluster.Dir(), "backup")
 	if _, err := t.phononctl(ctx, "backup", backup); err != nil {
 		return err
 	}

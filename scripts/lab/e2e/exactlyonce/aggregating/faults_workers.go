@@ -12,14 +12,13 @@ import (
 	"time"
 
 	"phonond/scripts/harness/proctest"
-	"phonond/scripts/lab/e2e/trialenv"
+	"phonond/scripts/lab/e2e/exactlyonce/rig"
 )
 
 // injection is a fault of a worker whose message is paused.
 type injection struct {
 	*worker
 	paused
-	drop   bool // the message, if it is a request
 	exited bool // the worker has been killed
 	closes bool // the worker has been told to exit
 }
@@ -45,7 +44,7 @@ func atEachPoint(actions ...action) func(*trial, context.Context) error {
 				}
 			}
 		}
-		t.notef("%d faults", injected)
+		t.Notef("%d faults", injected)
 		return nil
 	}
 }
@@ -63,7 +62,7 @@ func (t *trial) inject(ctx context.Context, w *worker, p point, actions []action
 	for _, act := range actions {
 		err = errors.Join(err, act(ctx, in))
 	}
-	in.resume <- !in.drop
+	close(in.resume)
 	if in.closes {
 		t.earlyEnds++
 		err = errors.Join(err, w.awaitExit(ctx))
@@ -82,9 +81,9 @@ func kill(_ context.Context, in *injection) error {
 	return in.process.Kill()
 }
 
+// cut closes the worker's connections, which drops the paused message.
 func cut(_ context.Context, in *injection) error {
-	in.drop = true
-	in.proxy.cut()
+	in.proxy.Cut("")
 	return nil
 }
 
@@ -98,9 +97,9 @@ func suspend(ctx context.Context, in *injection) error {
 }
 
 func partition(ctx context.Context, in *injection) error {
-	in.proxy.partitioned.Store(true)
-	defer in.proxy.partitioned.Store(false)
-	return errors.Join(cut(ctx, in), awaitTakeover(ctx, in))
+	in.proxy.Partition(true)
+	defer in.proxy.Partition(false)
+	return awaitTakeover(ctx, in)
 }
 
 func awaitTakeover(ctx context.Context, in *injection) error {
@@ -123,34 +122,31 @@ func flushInHandler(_ context.Context, in *injection) error {
 	return in.process.Signal(syscall.SIGUSR1)
 }
 
-// lateDelay is how long a node's side of a connection outlives the worker's.
-const lateDelay = time.Second
-
 // delayRequest breaks the connection on the worker's side only, and delivers the message after the worker's next flush.
 func delayRequest(ctx context.Context, in *injection) error {
-	in.conn.Close()
+	in.link.Disconnect()
 	return in.awaitFlush(ctx)
 }
 
 // closeSession closes the worker's session without the worker noticing.
 func closeSession(_ context.Context, in *injection) error {
-	session, _ := in.proxy.session.Load().(string)
-	_, err := in.trial.call("SESSION.CLOSE", session)
+	session, _ := in.session.Load().(string)
+	_, err := in.trial.Call("SESSION.CLOSE", session)
 	return err
 }
 
 func deleteNodelist(_ context.Context, in *injection) error {
 	in.trial.earlyEnds += 2
-	_, err := in.trial.call("DEL", "phonon_"+in.trial.name+".nodelist")
+	_, err := in.trial.Call("DEL", "phonon_"+in.trial.name+".nodelist")
 	return err
 }
 
 func killLeader(ctx context.Context, in *injection) error {
 	t := in.trial
 	var leader *proctest.Node
-	if err := t.await(ctx, func() error {
-		g, err := t.cluster.Nodes()[0].Group(trialenv.Region)
-		leader = t.cluster.Node(g.Leader)
+	if err := t.Await(ctx, func() error {
+		g, err := t.Cluster.Nodes()[0].Group(rig.Region)
+		leader = t.Cluster.Node(g.Leader)
 		if err == nil && leader == nil {
 			err = errors.New("the group has no leader")
 		}

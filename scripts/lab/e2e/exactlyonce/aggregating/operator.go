@@ -24,7 +24,7 @@ const (
 var advice = regexp.MustCompile(`phononctl (records resolve \S+ --replay)`)
 
 func (t *trial) phononctl(ctx context.Context, args ...string) (string, error) {
-	common := []string{"--config", "none", "--addr", t.cluster.Nodes()[0].Addr()}
+	common := []string{"--config", "none", "--addr", t.Cluster.Nodes()[0].Addr()}
 	out, err := exec.CommandContext(ctx, t.ctl, append(common, args...)...).CombinedOutput()
 	if err != nil {
 		err = fmt.Errorf("phononctl %s: %w\n%s", strings.Join(args, " "), err, out)
@@ -34,7 +34,7 @@ func (t *trial) phononctl(ctx context.Context, args ...string) (string, error) {
 
 // awaitReport waits until one of the workers logs a line that contains text and names a command.
 func (t *trial) awaitReport(ctx context.Context, text string, workers ...*worker) (line string, _ error) {
-	err := t.await(ctx, func() error {
+	err := t.Await(ctx, func() error {
 		if line = findReport(text, workers); line == "" {
 			return fmt.Errorf("no report says %q and names a command", text)
 		}
@@ -72,7 +72,7 @@ func (t *trial) awaitRefusal(ctx context.Context, cause, contents string) (repor
 		}
 	}
 	t.sole.Store(nil)
-	if err := t.await(ctx, func() error { return t.checkStatus(ctx, cause) }); err != nil {
+	if err := t.Await(ctx, func() error { return t.checkStatus(ctx, cause) }); err != nil {
 		return "", err
 	}
 	now, err := t.db.contents(ctx)
@@ -130,7 +130,7 @@ func (t *trial) refuseAndResolve(ctx context.Context, cause, contents, option st
 func (t *trial) settle(ctx context.Context) (replays int, _ error) {
 	var failed error
 	target := int64(0)
-	err := t.await(ctx, func() error {
+	err := t.Await(ctx, func() error {
 		if report := findReport("MISMATCH", t.workers); report != "" {
 			replays++
 			target = 0

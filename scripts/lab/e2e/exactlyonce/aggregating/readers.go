@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"phonond/scripts/harness/proctest"
+	"phonond/scripts/lab/e2e/exactlyonce/rig"
 )
 
 // The phases of a trial.
@@ -45,8 +46,8 @@ type readers struct {
 // startReaders starts a reader of each client, or in a short run of one.
 func (t *trial) startReaders(ctx context.Context) error {
 	r := &readers{trial: t, done: make(chan struct{})}
-	for i, client := range clients {
-		if t.Short && i != t.number%len(clients) {
+	for i, client := range rig.Clients {
+		if t.Short && i != t.number%len(rig.Clients) {
 			continue
 		}
 		process, err := t.startResponder(client, "read")
@@ -70,7 +71,7 @@ func (t *trial) startReaders(ctx context.Context) error {
 func (r *readers) awaitValues(ctx context.Context, further int64) error {
 	values := &r.values[r.phase.Load()]
 	want := values.Load() + further
-	return r.trial.await(ctx, func() error {
+	return r.trial.Await(ctx, func() error {
 		select {
 		case <-r.done: // finish reports why
 			return nil
@@ -98,7 +99,7 @@ func (r *readers) readAfterCommit(ctx context.Context) error {
 func (r *readers) finish() error {
 	r.stop()
 	<-r.done
-	r.trial.notef("get: %d values, %d of them and %d errors during faults",
+	r.trial.Notef("get: %d values, %d of them and %d errors during faults",
 		r.values[beforeFaults].Load()+r.values[duringFaults].Load()+r.values[afterFaults].Load(),
 		r.values[duringFaults].Load(), r.failures)
 	return r.err
@@ -130,7 +131,7 @@ func (r *readers) pick(ofSource bool) counter {
 
 // position asks the first node that answers, because the scenario starts and stops them meanwhile.
 func (r *readers) position() (_ int64, failed error) {
-	for _, node := range r.trial.cluster.Nodes() {
+	for _, node := range r.trial.Cluster.Nodes() {
 		v, err := node.Call("AGG.POSITION", r.trial.name, source)
 		if err == nil {
 			return strconv.ParseInt(v.Str, 10, 64)

@@ -3,59 +3,40 @@
 package aggregating
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"strings"
-	"time"
 
-	"phonond/scripts/harness/proctest"
+	"phonond/scripts/lab/e2e/exactlyonce/rig"
 )
 
 // errCall marks an error that a client has returned to a responder.
 var errCall = errors.New("the call has failed")
 
 // responder is a worker that answers each line of its input with a line, and closes its aggregator at the end.
-type responder struct {
-	*worker
-	requests, replies *os.File
-	lines             *bufio.Reader
-}
+type responder struct{ *worker }
 
 // startResponder starts a worker with the role read or meter. It is killed at the end of the trial.
 func (t *trial) startResponder(client, role string, flags ...string) (_ *responder, err error) {
 	s := t.setup()
 	s.label = role + "-"
 	r := &responder{worker: &worker{setup: s, trial: t, client: client}}
-	r.log, err = os.CreateTemp(t.Dir, "worker-")
+	r.log, err = t.NewLog(r.String())
 	if err != nil {
 		return nil, err
 	}
 	t.responders = append(t.responders, r)
-	stdin, requests, err1 := os.Pipe()
-	replies, stdout, err2 := os.Pipe()
-	defer stdin.Close()
-	defer stdout.Close()
-	r.requests, r.replies, r.lines = requests, replies, bufio.NewReader(replies)
-	if err := errors.Join(err1, err2); err != nil {
-		return nil, err
-	}
 	cmd := r.command(strings.Join(s.nodes, ","), append(flags, "-role", role)...)
-	cmd.Stdin, cmd.Stdout = stdin, stdout
-	r.process, err = proctest.StartProcess(cmd)
+	r.process, err = rig.StartWorker(cmd, rig.WorkerOptions{Name: r.String(), Timeout: t.Timeout})
 	return r, err
 }
 
+// ask has no context, so that stopping the readers does not abandon a call.
 func (r *responder) ask(words ...string) (string, error) {
-	_, err := fmt.Fprintln(r.requests, strings.Join(words, " "))
-	if err := errors.Join(err, r.replies.SetReadDeadline(time.Now().Add(r.trial.Timeout))); err != nil {
-		return "", err
-	}
-	reply, err := r.lines.ReadString('\n')
+	reply, err := r.process.Ask(context.Background(), words...)
 	if err != nil {
-		return "", fmt.Errorf("%s does not answer %q: %w", r, words, err)
+		return "", err
 	}
 	if text, failed := strings.CutPrefix(reply, "error "); failed {
 		return "", fmt.Errorf("%s, %q: %w: %s", r, words, errCall, text)
@@ -65,12 +46,5 @@ func (r *responder) ask(words ...string) (string, error) {
 
 // finish fails unless the responder closes its aggregator without an error.
 func (r *responder) finish(ctx context.Context) error {
-	return errors.Join(r.requests.Close(), r.awaitProcess(ctx, 0))
-}
-
-func (r *responder) close() {
-	r.kill()
-	r.requests.Close()
-	r.replies.Close()
-	r.log.Close()
+	return errors.Join(r.process.CloseInput(), r.awaitExit(ctx))
 }

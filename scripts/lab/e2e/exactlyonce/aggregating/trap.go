@@ -3,15 +3,14 @@
 package aggregating
 
 import (
-	"bufio"
-	"math/rand/v2"
-	"net"
-	"strings"
+	"context"
+	"errors"
+	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
-	"phonond/scripts/harness/respclient"
+	"phonond/scripts/harness/proctest"
+	"phonond/scripts/lab/e2e/exactlyonce/rig"
 )
 
 // point is a place in the protocol: before a command reaches the cluster, or before its reply reaches the worker.
@@ -22,8 +21,8 @@ type point struct {
 
 // paused is a message that waits at a point.
 type paused struct {
-	conn   net.Conn  // the worker's side
-	resume chan bool // gets whether to deliver a request
+	link   *rig.Link
+	resume chan struct{} // closed when the message may go on
 }
 
 // trap pauses the next message of one worker at one point.
@@ -31,6 +30,7 @@ type trap struct {
 	mu     sync.Mutex
 	worker *worker // nil unless the trap is set
 	point  point
+	since  time.Time
 	sprung chan paused
 }
 
@@ -39,15 +39,18 @@ func (t *trap) set(w *worker, p point) <-chan paused {
 	defer t.mu.Unlock()
 	t.worker = w
 	t.point = p
+	t.since = time.Now()
 	t.sprung = make(chan paused, 1)
 	return t.sprung
 }
 
-// take returns the channel that waits for this message, or nil.
-func (t *trap) take(w *worker, p point) chan<- paused {
+// take returns the channel that waits for this message, or nil. It lets the replies to earlier requests pass, whose
+// connection or process an earlier fault may have ended.
+func (t *trap) take(w *worker, m rig.Message) chan<- paused {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.worker != w || t.point != p {
+	p := point{command: m.Args[0], after: m.Reply != nil}
+	if t.worker != w || t.point != p || p.after && m.Relayed.Before(t.since) {
 		return nil
 	}
 	t.worker = nil
@@ -69,98 +72,47 @@ func (w *worker) yields() bool {
 	return w.trial.trap.awaitsOther(w)
 }
 
-// proxy relays a worker's connections to random nodes.
-type proxy struct {
-	worker      *worker
-	listener    net.Listener
-	partitioned atomic.Bool
-	session     atomic.Value // the id in the worker's latest AGG.CLAIM
-	conns       sync.Map     // the worker's side of each connection
+// startProxy starts the proxy through which all processes of the worker reach the nodes.
+func (w *worker) startProxy() (err error) {
+	ctx, cancel := context.WithCancel(context.Background())
+	w.endPauses = cancel
+	w.proxy, err = rig.StartProxy(w.nodes, rig.Hooks{
+		Inspect: func(m rig.Message) func() { return w.inspect(ctx, m) },
+		Drain:   isStep,
+	})
+	return err
 }
 
-func startProxy(w *worker) (*proxy, error) {
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		return nil, err
+// isStep reports whether a message belongs to one of the [commands].
+func isStep(m rig.Message) bool { return slices.Contains(commands, m.Args[0]) }
+
+// inspect is the proxy's hook. Its pauses end with ctx.
+func (w *worker) inspect(ctx context.Context, m rig.Message) (pause func()) {
+	if !isStep(m) {
+		return nil
 	}
-	p := &proxy{worker: w, listener: listener}
-	go func() {
-		for {
-			conn, err := listener.Accept()
-			if err != nil {
-				return
+	return func() {
+		if m.Args[0] == "AGG.CLAIM" && m.Reply == nil {
+			w.session.Store(m.Args[4])
+			w.awaitTurn(ctx)
+		}
+		if sprung := w.trial.trap.take(w, m); sprung != nil {
+			p := paused{link: m.Link, resume: make(chan struct{})}
+			sprung <- p
+			select {
+			case <-p.resume:
+			case <-ctx.Done():
 			}
-			go p.relay(conn, w.nodes[rand.IntN(len(w.nodes))])
-		}
-	}()
-	return p, nil
-}
-
-// cut closes the worker's connections.
-func (p *proxy) cut() {
-	for conn := range p.conns.Range {
-		conn.(net.Conn).Close()
-	}
-}
-
-func (p *proxy) close() {
-	p.listener.Close()
-	p.cut()
-}
-
-func (p *proxy) relay(worker net.Conn, addr string) {
-	defer worker.Close()
-	node, err := net.Dial("tcp", addr)
-	if err != nil {
-		return
-	}
-	p.conns.Store(worker, nil)
-	defer p.conns.Delete(worker)
-	var awaited atomic.Pointer[chan<- paused] // waits for the next reply
-	go func() {
-		defer worker.Close()
-		for buf := make([]byte, 64<<10); ; {
-			n, err := node.Read(buf)
-			if sprung := awaited.Swap(nil); sprung != nil {
-				pause(*sprung, worker)
-			}
-			if _, writeErr := worker.Write(buf[:n]); err != nil || writeErr != nil {
-				return
-			}
-		}
-	}()
-	defer func() { time.AfterFunc(lateDelay, func() { node.Close() }) }() // a node drops the requests of a closed connection
-	for in, trap := bufio.NewReader(worker), &p.worker.trial.trap; ; {
-		command, err := respclient.Read(in)
-		if err != nil || len(command.Elems) == 0 || p.partitioned.Load() {
-			return
-		}
-		args := make([]string, len(command.Elems))
-		for i, arg := range command.Elems {
-			args[i] = arg.Str
-		}
-		name := strings.ToUpper(args[0])
-		if name == "AGG.CLAIM" {
-			p.session.Store(args[4])
-			for p.worker.yields() {
-				time.Sleep(10 * time.Millisecond)
-			}
-		}
-		if sprung := trap.take(p.worker, point{command: name, after: false}); sprung != nil && !pause(sprung, worker) {
-			return
-		}
-		if sprung := trap.take(p.worker, point{command: name, after: true}); sprung != nil {
-			awaited.Store(&sprung)
-		}
-		if _, err := node.Write(respclient.AppendCommand(nil, args...)); err != nil {
-			return
 		}
 	}
 }
 
-// pause hands a message to the trial, and reports whether it is to be delivered.
-func pause(sprung chan<- paused, worker net.Conn) bool {
-	m := paused{conn: worker, resume: make(chan bool)}
-	sprung <- m
-	return <-m.resume
+// awaitTurn waits until the worker may claim a generation, or ctx is done.
+func (w *worker) awaitTurn(ctx context.Context) {
+	proctest.Until(ctx, func() error {
+		if w.yields() {
+			return errors.New("it is another worker's turn")
+		}
+		return nil
+	})
 }

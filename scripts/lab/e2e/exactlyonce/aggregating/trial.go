@@ -16,6 +16,7 @@ import (
 
 	"phonond/redisproto/resp"
 	"phonond/scripts/harness/proctest"
+	"phonond/scripts/lab/e2e/exactlyonce/rig"
 )
 
 // The source's event i adds 1 to the field n of the key i modulo sourceKeys, and i to its field total. A worker's own
@@ -31,13 +32,13 @@ const defaultInterval = 400 * time.Millisecond
 
 // trial is a run of one scenario, with its own aggregator and database.
 type trial struct {
+	*rig.Trial
 	*lab
 	kind
 	variant string
 	number  int // its place in the run
 
-	cluster    *proctest.Cluster // the lab's, unless ownCluster is set
-	db         database          // on the lab's server, unless ownServer is set
+	db         database // on the lab's server, unless ownServer is set
 	workers    []*worker
 	started    []*worker // also those of another cluster or release
 	responders []*responder
@@ -47,21 +48,13 @@ type trial struct {
 	began      time.Time
 	// earlyEnds counts what may end a generation before its interval is over: a worker that leaves, and lost state.
 	earlyEnds int
-	notes     []string
 
 	mu   sync.Mutex
 	runs []*run // the processes of its own workers, oldest first
 }
 
-func (t *trial) run(ctx context.Context) (err error) {
-	t.cluster = t.lab.cluster
-	if t.ownCluster {
-		t.cluster, err = t.StartCluster(ctx)
-		if err != nil {
-			return err
-		}
-		defer t.cluster.Close()
-	}
+func (t *trial) run(ctx context.Context, base *rig.Trial) (err error) {
+	t.Trial = base
 	t.db = database{t.servers[t.engine()], strings.NewReplacer("+", "_", "-", "_", "/", "_").Replace(t.name)}
 	if t.ownServer {
 		t.db.server, err = startServer[t.engine()](ctx)
@@ -79,7 +72,7 @@ func (t *trial) run(ctx context.Context) (err error) {
 			w.close()
 		}
 		for _, r := range t.responders {
-			r.close()
+			r.kill()
 		}
 	}()
 	if t.standalone {
@@ -125,7 +118,7 @@ func (t *trial) injectFaults(ctx context.Context) error {
 
 // setup returns that of the trial's own workers.
 func (t *trial) setup() setup {
-	return setup{env: t.Options, nodes: proctest.Addrs(t.cluster.Nodes()), db: t.db}
+	return setup{program: t.program, nodes: proctest.Addrs(t.Cluster.Nodes()), db: t.db}
 }
 
 func (t *trial) engine() string {
@@ -150,22 +143,8 @@ func (t *trial) quitWorkers(ctx context.Context) error {
 	return t.eachWorker(func(w *worker) error { return w.quit(ctx) })
 }
 
-// call sends a command to a running node.
-func (t *trial) call(args ...string) (resp.Value, error) {
-	nodes := t.cluster.Nodes()
-	return nodes[max(0, slices.IndexFunc(nodes, (*proctest.Node).Running))].Call(args...)
-}
-
-func (t *trial) await(ctx context.Context, cond func() error) error {
-	for end := time.Now().Add(t.Timeout); ; {
-		if err := cond(); err == nil || time.Now().After(end) || !proctest.Sleep(ctx, 100*time.Millisecond) {
-			return err
-		}
-	}
-}
-
 func (t *trial) readPosition() (int64, error) {
-	v, err := t.call("AGG.POSITION", t.name, source)
+	v, err := t.Call("AGG.POSITION", t.name, source)
 	if err != nil {
 		return 0, err
 	}
@@ -173,7 +152,7 @@ func (t *trial) readPosition() (int64, error) {
 }
 
 func (t *trial) position(ctx context.Context) (position int64, _ error) {
-	err := t.await(ctx, func() (err error) {
+	err := t.Await(ctx, func() (err error) {
 		position, err = t.readPosition()
 		return err
 	})
@@ -196,7 +175,7 @@ func (t *trial) awaitProgress(ctx context.Context) error {
 
 // awaitStored waits until the database has the source's events up to a position.
 func (t *trial) awaitStored(ctx context.Context, position int64) error {
-	return t.await(ctx, func() error { return t.db.has(ctx, position) })
+	return t.Await(ctx, func() error { return t.db.has(ctx, position) })
 }
 
 // finish repairs the database and retries the dead letters. Then it has the workers close.
@@ -207,7 +186,7 @@ func (t *trial) finish(ctx context.Context) error {
 	if err := t.awaitProgress(ctx); err != nil { // any attempt that has seen the constraint is over
 		return err
 	}
-	letters, err := t.call("REF.RECORDS", "STATE", "dead", "PREFIX", t.name)
+	letters, err := t.Call("REF.RECORDS", "STATE", "dead", "PREFIX", t.name)
 	letters.Elems = slices.DeleteFunc(letters.Elems, func(v resp.Value) bool {
 		return v.Field("resource").Str != t.name
 	})
@@ -218,7 +197,7 @@ func (t *trial) finish(ctx context.Context) error {
 		return errors.Join(err, fmt.Errorf("want one dead letter for the key %s, got %v", rejectedKey, letters))
 	}
 	for _, letter := range letters.Elems {
-		if _, err := t.call("REF.RETRY", t.name, fmt.Sprint(letter.Field("generation").Int)); err != nil {
+		if _, err := t.Call("REF.RETRY", t.name, fmt.Sprint(letter.Field("generation").Int)); err != nil {
 			return err
 		}
 	}
@@ -262,27 +241,9 @@ func (t *trial) check(ctx context.Context) error {
 	for _, row := range totals {
 		writes = max(writes, row.Writes)
 	}
-	t.notef("%d events, at most %d writes per key of %d allowed", position, writes, bound)
+	t.Notef("%d events, at most %d writes per key of %d allowed", position, writes, bound)
 	if writes > bound {
 		wrong = append(wrong, errors.New("a key was written too often"))
 	}
 	return errors.Join(wrong[:min(len(wrong), 5)]...)
-}
-
-// notef adds a measurement to the trial's line of output.
-func (t *trial) notef(format string, args ...any) {
-	t.notes = append(t.notes, fmt.Sprintf(format, args...))
-}
-
-func (t *trial) summary() string { return strings.Join(t.notes, "; ") }
-
-func (t *trial) logs() string {
-	var b strings.Builder
-	for _, w := range t.started {
-		fmt.Fprintf(&b, "--- log of %s\n%s\n", w, w.logTail())
-	}
-	for _, r := range t.responders {
-		fmt.Fprintf(&b, "--- log of %s\n%s\n", r, r.logTail())
-	}
-	return b.String()
 }

@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"phonond/scripts/lab/e2e/exactlyonce/rig"
 )
 
 // The table of the workers with the role meter, and a query that spells its rows as [usage.String] does.
@@ -63,7 +65,7 @@ func (t *trial) shareTypes(ctx context.Context) error {
 		return err
 	}
 	var meters []*responder
-	for _, client := range clients {
+	for _, client := range rig.Clients {
 		m, err := t.startResponder(client, "meter")
 		if err != nil {
 			return err
@@ -76,7 +78,7 @@ func (t *trial) shareTypes(ctx context.Context) error {
 		{customer: "0a1b2c3d-0000-4000-8000-00000000000e", hour: hour.Add(time.Hour)},
 		{customer: "fa1b2c3d-0000-4000-8000-00000000000e", hour: hour},
 	}
-	for round, client := range clients {
+	for round, client := range rig.Clients {
 		for i, m := range meters {
 			for k, u := range want {
 				// The latest time comes from each client in turn, and for some keys it is the stored one.
@@ -94,7 +96,7 @@ func (t *trial) shareTypes(ctx context.Context) error {
 			return fmt.Errorf("in the round that %s stores: %w", client, err)
 		}
 	}
-	t.notef("%d events for each of %d keys", want[0].calls, len(want))
+	t.Notef("%d events for each of %d keys", want[0].calls, len(want))
 	return nil
 }
 
@@ -171,7 +173,7 @@ func (t *trial) withhold(ctx context.Context, old *worker, before int, key, tota
 	if before > 0 {
 		previous = fmt.Sprint(before)
 	}
-	if _, err := t.call("AGG.ADD", t.name, "WRITER", "types", previous, fmt.Sprint(before+1), "TYPES",
+	if _, err := t.Call("AGG.ADD", t.name, "WRITER", "types", previous, fmt.Sprint(before+1), "TYPES",
 		"FIELDS", "2", "n", "total", key, "1", total); err != nil {
 		return err
 	}
@@ -179,7 +181,7 @@ func (t *trial) withhold(ctx context.Context, old *worker, before int, key, tota
 	if err != nil {
 		return err
 	}
-	if err := t.await(ctx, func() error {
+	if err := t.Await(ctx, func() error {
 		if !strings.Contains(old.unread(), "NOTYPES") {
 			return errors.New("it does not report NOTYPES")
 		}

@@ -1,5 +1,5 @@
 // Package ledger numbers the updates (events) that a scenario gives to its workers, and checks that each is stored
-// exactly once. The packages exactlyonce and storing use it. It never reads a database: the caller says what is stored.
+// exactly once. The workloads merging and storing use it. It never reads a database: the caller says what is stored.
 package ledger
 
 import (

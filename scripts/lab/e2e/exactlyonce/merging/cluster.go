@@ -1,18 +1,15 @@
 //go:build unix
 
-package exactlyonce
+package merging
 
 import (
 	"context"
 	"errors"
-	"strings"
 	"sync"
 
 	"phonond/scripts/harness/proctest"
+	"phonond/scripts/lab/e2e/exactlyonce/rig"
 )
-
-// region is the only region, and the name of the group that has the records.
-const region = "lab"
 
 // cluster is the cluster that all experiments share.
 type cluster struct {
@@ -24,18 +21,6 @@ type cluster struct {
 	restoring sync.WaitGroup
 }
 
-// AwaitFeatures waits until a new cluster has enabled all its features, so that clients do not switch protocols
-// during a test.
-func AwaitFeatures(ctx context.Context, node string) error {
-	return proctest.Within(ctx, proctest.Timeout, func() error {
-		reply, err := proctest.Call(node, "REF.MERGE", "probe", "probe", "", "")
-		if strings.HasPrefix(reply.Str, "ERR unknown command") {
-			return nil
-		}
-		return err
-	})
-}
-
 // killLeader kills the leader, unless a node is still down, and returns the address of the node that is down.
 // The node restarts in the background once a new leader is elected.
 func (c *cluster) killLeader(ctx context.Context) (string, error) {
@@ -45,7 +30,7 @@ func (c *cluster) killLeader(ctx context.Context) (string, error) {
 		return c.down, nil
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), proctest.Timeout)
-	leader, err := c.Nodes()[0].Leader(ctx, region, nil)
+	leader, err := c.Nodes()[0].Leader(ctx, rig.Region, nil)
 	if err == nil {
 		err = leader.Kill()
 	}
@@ -56,7 +41,7 @@ func (c *cluster) killLeader(ctx context.Context) (string, error) {
 	c.down = leader.Addr()
 	c.restoring.Go(func() {
 		defer cancel()
-		_, err := c.Others(leader)[0].Leader(ctx, region, leader)
+		_, err := c.Others(leader)[0].Leader(ctx, rig.Region, leader)
 		if err == nil {
 			err = c.Start(ctx)
 		}

@@ -1,6 +1,6 @@
 //go:build unix
 
-package exactlyonce
+package merging
 
 import (
 	"context"
@@ -14,13 +14,14 @@ import (
 
 	"phonond/redisproto/resp"
 	"phonond/scripts/harness/proctest"
-	"phonond/scripts/lab/e2e/ledger"
+	"phonond/scripts/lab/e2e/exactlyonce/ledger"
+	"phonond/scripts/lab/e2e/exactlyonce/rig"
 )
 
 // settings configure an experiment and its workers.
 type settings struct {
 	nodes   []string
-	version *Version // version of the client libraries under test
+	program *rig.Program
 	client  string
 	timeout time.Duration // bounds each worker command, and the wait for all keys to be cleaned up
 
@@ -41,7 +42,7 @@ type experiment struct {
 	began    time.Time
 	// reach is called when a worker arrives at a fault injection point. If it returns a function, the worker is
 	// paused until that function returns. The connection is nil for database writes.
-	reach func(*worker, point, *connPair) (pause func())
+	reach func(*worker, point, *rig.Link) (pause func())
 	// killLeader kills the leader of the records' group, and returns its address.
 	killLeader func(context.Context) (string, error)
 	writes     sync.WaitGroup
@@ -66,7 +67,7 @@ func newExperiment(s settings) *experiment {
 
 // prefix returns the string prepended to this experiment's record names to form their keys in the cluster.
 func (c *experiment) prefix() string {
-	if c.client == Go {
+	if c.client == rig.Go {
 		return c.id + "."
 	}
 	return "phonon_Update." + c.id + "."
@@ -136,22 +137,22 @@ func (c *experiment) call(ctx context.Context, args ...string) (reply resp.Value
 // pollEvery is the interval at which an experiment polls the cluster. Dozens of them poll concurrently.
 const pollEvery = 100 * time.Millisecond
 
-// poll calls done until it returns true or an error, or until the timeout is over.
-func poll(ctx context.Context, timeout time.Duration, done func() (bool, error)) (bool, error) {
-	for end := time.Now().Add(timeout); ctx.Err() == nil; time.Sleep(pollEvery) {
-		if ok, err := done(); ok || err != nil || time.Now().After(end) {
-			return ok, err
-		}
-	}
-	return false, ctx.Err()
-}
+// errKeysRemain is the state in which [experiment.awaitAbsent] keeps waiting.
+var errKeysRemain = errors.New("keys remain")
 
 // awaitAbsent waits until none of the keys exists, and reports whether that happened in time.
 func (c *experiment) awaitAbsent(ctx context.Context, timeout time.Duration, keys []string) (bool, error) {
-	return poll(ctx, timeout, func() (bool, error) {
+	err := proctest.Poll(ctx, timeout, pollEvery, func() error {
 		n, err := c.call(ctx, append([]string{"EXISTS"}, keys...)...)
-		return n.Int == 0, err
+		if err == nil && n.Int > 0 {
+			return errKeysRemain
+		}
+		return proctest.Final(err)
 	})
+	if errors.Is(err, errKeysRemain) {
+		return false, ctx.Err()
+	}
+	return err == nil, err
 }
 
 // strandedError lists keys that were never cleaned up.
@@ -207,8 +208,7 @@ func (c *experiment) run(ctx context.Context, scenario func(context.Context) err
 	c.fail(err)
 	c.each(ctx, func(w *worker, _ context.Context) error {
 		c.fail(w.destroy())
-		w.proxy.close()
-		w.stdin.Close()
+		w.proxy.Close()
 		return nil
 	})
 	c.writes.Wait()
@@ -218,7 +218,7 @@ func (c *experiment) run(ctx context.Context, scenario func(context.Context) err
 		switch {
 		case errors.As(err, &stranded):
 			v.stranded = append(v.stranded, stranded...)
-		case errors.Is(err, errHung):
+		case errors.Is(err, rig.ErrHung):
 			v.hung = append(v.hung, err.Error())
 		default:
 			v.errors = append(v.errors, err.Error())

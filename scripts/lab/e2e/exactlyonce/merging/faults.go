@@ -1,9 +1,10 @@
 //go:build unix
 
-package exactlyonce
+package merging
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"slices"
@@ -11,6 +12,8 @@ import (
 	"time"
 
 	"phonond/redisproto/resp"
+	"phonond/scripts/harness/proctest"
+	"phonond/scripts/lab/e2e/exactlyonce/rig"
 )
 
 // fault is a failure injected while a worker is paused before or after a step of the merge protocol.
@@ -22,7 +25,7 @@ type fault struct {
 }
 
 // action is one part of a fault. It gets the connection of the paused message, or nil for a database write.
-type action func(context.Context, *worker, *connPair) error
+type action func(context.Context, *worker, *rig.Link) error
 
 // Faults that need special handling: killing the leader, and deleting the hash of reference holders.
 const (
@@ -32,9 +35,9 @@ const (
 
 var (
 	// The clients to which a fault applies. asyncio differs from threaded Python only in cancellation.
-	both     = []string{Go, Python}
-	all      = []string{Go, Python, asyncio}
-	threaded = []string{Python}
+	both     = []string{rig.Go, rig.Python}
+	all      = []string{rig.Go, rig.Python, rig.Asyncio}
+	threaded = []string{rig.Python}
 )
 
 var faults = []fault{
@@ -60,7 +63,7 @@ func (f fault) applies(client string, p point) bool {
 }
 
 // inject injects the fault, and returns when the worker may continue.
-func (f fault) inject(ctx context.Context, w *worker, p point, l *connPair) {
+func (f fault) inject(ctx context.Context, w *worker, p point, l *rig.Link) {
 	w.logf("FAULT %s %s", f.name, p)
 	for _, act := range f.actions {
 		if err := act(ctx, w, l); err != nil && ctx.Err() == nil {
@@ -70,58 +73,57 @@ func (f fault) inject(ctx context.Context, w *worker, p point, l *connPair) {
 	w.logf("resumes")
 }
 
-func kill(_ context.Context, w *worker, _ *connPair) error { return w.kill() }
+func kill(_ context.Context, w *worker, _ *rig.Link) error { return w.kill() }
 
 // cut closes the worker's connections, which drops the paused message.
-func cut(_ context.Context, w *worker, _ *connPair) error {
-	w.proxy.cut("")
+func cut(_ context.Context, w *worker, _ *rig.Link) error {
+	w.proxy.Cut("")
 	return nil
 }
 
 // suspend stops the worker until its session has expired and other workers have stored its pending records.
-func suspend(ctx context.Context, w *worker, l *connPair) error {
-	if err := w.process.Signal(syscall.SIGSTOP); err != nil {
+func suspend(ctx context.Context, w *worker, l *rig.Link) error {
+	if err := w.Signal(syscall.SIGSTOP); err != nil {
 		return unlessExited(err)
 	}
-	defer w.process.Signal(syscall.SIGCONT)
+	defer w.Signal(syscall.SIGCONT)
 	return awaitExpiry(ctx, w, l)
 }
 
 // partition drops the paused message, and isolates the running worker until its session has expired and other
 // workers have taken over its pending database writes.
-func partition(ctx context.Context, w *worker, l *connPair) error {
-	w.proxy.partition(true)
-	defer w.proxy.partition(false)
+func partition(ctx context.Context, w *worker, l *rig.Link) error {
+	w.proxy.Partition(true)
+	defer w.proxy.Partition(false)
 	return awaitExpiry(ctx, w, l)
 }
 
-func awaitExpiry(ctx context.Context, w *worker, l *connPair) error {
-	expired, err := poll(ctx, w.experiment.timeout, func() (bool, error) {
+func awaitExpiry(ctx context.Context, w *worker, l *rig.Link) error {
+	if err := proctest.Poll(ctx, w.experiment.timeout, pollEvery, func() error {
 		info, err := w.experiment.call(ctx, "SESSION.INFO", w.lastSession())
-		return info.Kind != resp.Array || len(info.Elems) == 0, err
-	})
-	if err != nil {
+		if err == nil && info.Kind == resp.Array && len(info.Elems) > 0 {
+			return fmt.Errorf("session %s has not expired", w.lastSession())
+		}
+		return proctest.Final(err)
+	}); err != nil {
 		return err
-	}
-	if !expired {
-		return fmt.Errorf("session %s has not expired", w.lastSession())
 	}
 	return awaitTakeover(ctx, w, l)
 }
 
 // awaitTakeover gives other workers time to store what w left unstored. They poll twice per session TTL.
-func awaitTakeover(ctx context.Context, w *worker, _ *connPair) error {
+func awaitTakeover(ctx context.Context, w *worker, _ *rig.Link) error {
 	_, err := w.experiment.awaitAbsent(ctx, w.experiment.ttl, w.experiment.keys(completionsKey))
 	return err
 }
 
 // interrupt sends a signal, unless the worker is quitting already.
 func interrupt(signal os.Signal) action {
-	return func(_ context.Context, w *worker, _ *connPair) error {
+	return func(_ context.Context, w *worker, _ *rig.Link) error {
 		if w.quitting.Swap(true) {
 			return nil
 		}
-		if err := w.process.Signal(signal); err != nil {
+		if err := w.Signal(signal); err != nil {
 			return unlessExited(err)
 		}
 		select {
@@ -140,31 +142,35 @@ func unlessExited(err error) error {
 }
 
 // delayRequest breaks the connection on the worker's side only, and delivers the request after the worker's next flush.
-func delayRequest(ctx context.Context, w *worker, l *connPair) error {
+func delayRequest(ctx context.Context, w *worker, l *rig.Link) error {
 	before := w.flushes.Load()
-	l.worker.Close()
-	_, err := poll(ctx, w.experiment.timeout, func() (bool, error) {
-		return w.flushes.Load() > before || w.exited(), nil
+	l.Disconnect()
+	// A worker that does not flush in time gets the request delivered anyway, and its call counts as hung.
+	proctest.Poll(ctx, w.experiment.timeout, pollEvery, func() error {
+		if w.flushes.Load() == before && !w.Exited() {
+			return errors.New("no flush")
+		}
+		return nil
 	})
-	return err
+	return ctx.Err()
 }
 
 // closeSession closes the worker's session without the worker noticing.
-func closeSession(ctx context.Context, w *worker, _ *connPair) error {
+func closeSession(ctx context.Context, w *worker, _ *rig.Link) error {
 	_, err := w.experiment.call(ctx, "SESSION.CLOSE", w.lastSession())
 	return err
 }
 
-func deleteNodelists(ctx context.Context, w *worker, _ *connPair) error {
+func deleteNodelists(ctx context.Context, w *worker, _ *rig.Link) error {
 	_, err := w.experiment.call(ctx, append([]string{"DEL"}, w.experiment.keys(nodelistKey)...)...)
 	return err
 }
 
 // killLeader kills the leader. The paused message is lost if it was on a connection to that node.
-func killLeader(ctx context.Context, w *worker, _ *connPair) error {
+func killLeader(ctx context.Context, w *worker, _ *rig.Link) error {
 	node, err := w.experiment.killLeader(ctx)
 	if err == nil {
-		w.proxy.cut(node)
+		w.proxy.Cut(node)
 	}
 	return err
 }

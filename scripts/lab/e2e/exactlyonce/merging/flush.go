@@ -1,23 +1,25 @@
 //go:build unix
 
-package exactlyonce
+package merging
 
 import (
 	"context"
 	"encoding/json"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"phonond/scripts/harness/proctest"
+	"phonond/scripts/lab/e2e/exactlyonce/rig"
 )
 
 // Flush describes a benchmark in which one worker flushes a full cache, and holds the last reference to each
 // record.
 type Flush struct {
 	Node     *proctest.Node // the leader of the records' group
-	Version  *Version       // the client's version; call BuildWorkers first
-	Client   string         // [Go] or [Python]
+	Program  *rig.Program   // from [BuildWorker]
+	Client   string         // [rig.Go] or [rig.Python]
 	Entries  int
 	Payloads bool          // whether the cluster already holds an earlier update of every record before the flush
 	Latency  time.Duration // added to each round trip of the flush
@@ -31,6 +33,18 @@ type Cost struct {
 	RoundTrips int64
 }
 
+// AwaitFeatures waits until a new cluster has enabled all its features, so that clients do not switch protocols
+// during a measurement.
+func AwaitFeatures(ctx context.Context, node string) error {
+	return proctest.Within(ctx, proctest.Timeout, func() error {
+		reply, err := proctest.Call(node, "REF.MERGE", "probe", "probe", "", "")
+		if strings.HasPrefix(reply.Str, "ERR unknown command") {
+			return nil
+		}
+		return err
+	})
+}
+
 // flushTimeout is long enough for a client that needs several round trips per entry.
 const flushTimeout = 10 * time.Minute
 
@@ -38,7 +52,7 @@ const flushTimeout = 10 * time.Minute
 func (f Flush) Measure(ctx context.Context) (cost Cost, _ error) {
 	c := newExperiment(settings{
 		nodes:   []string{f.Node.Addr()},
-		version: f.Version,
+		program: f.Program,
 		client:  f.Client,
 		timeout: flushTimeout,
 		ttl:     30 * time.Second,
@@ -64,13 +78,13 @@ func (f Flush) Measure(ctx context.Context) (cost Cost, _ error) {
 				return err
 			}
 		}
-		w.proxy.latency.Store(int64(f.Latency))
+		w.proxy.Latency.Store(int64(f.Latency))
 		began := time.Now()
-		before := w.proxy.roundTrips.Load()
+		before := w.proxy.RoundTrips.Load()
 		if err := w.flush(ctx); err != nil {
 			return err
 		}
-		cost = Cost{Time: time.Since(began), RoundTrips: w.proxy.roundTrips.Load() - before}
+		cost = Cost{Time: time.Since(began), RoundTrips: w.proxy.RoundTrips.Load() - before}
 		return c.awaitClean(ctx, 0) // no waiting: cleanup left to the background would be missing from the cost
 	}, func() {})
 	return cost, v.err()
@@ -81,7 +95,7 @@ func (c *experiment) seed(node *proctest.Node, records []string) error {
 	var payloads [][]byte
 	for pair := range slices.Chunk(c.issue(records), 2) {
 		var record any = pair[1:]
-		if c.client != Go {
+		if c.client != rig.Go {
 			record = map[string]any{"class": c.id, "resource_id": c.prefix() + pair[0], "_id": pair[0], "spec": nil,
 				"doc": map[string]any{"events": pair[1:]}, "collection": c.id, "database": "test"}
 		}

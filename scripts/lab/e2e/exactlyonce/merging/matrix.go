@@ -1,12 +1,14 @@
 //go:build unix
 
-package exactlyonce
+package merging
 
 import (
 	"context"
 	"fmt"
 	"slices"
 	"sync"
+
+	"phonond/scripts/lab/e2e/exactlyonce/rig"
 )
 
 // job is a scripted experiment that has yet to run.
@@ -26,16 +28,16 @@ const attempts = 4
 // after steps.
 const shortStride = 5
 
-// runner runs experiments and reports their results.
-type runner struct {
+// lab is what all experiments share.
+type lab struct {
+	*rig.Rig
 	Options
 	settings settings
 	cluster  *cluster
 	report   report
-	selected int // number of experiments with faults
 }
 
-func (l *runner) settingsFor(client string) settings {
+func (l *lab) settingsFor(client string) settings {
 	s := l.settings
 	s.client = client
 	return s
@@ -43,7 +45,7 @@ func (l *runner) settingsFor(client string) settings {
 
 // plan runs an experiment without faults, and returns a job for each fault at each point that the victim
 // reached.
-func (l *runner) plan(ctx context.Context, client string) (jobs []job, err error) {
+func (l *lab) plan(ctx context.Context, client string) (jobs []job, err error) {
 	var points []point
 	for range attempts {
 		s := newScript(l.settingsFor(client), nil, point{})
@@ -69,14 +71,13 @@ func (l *runner) plan(ctx context.Context, client string) (jobs []job, err error
 }
 
 // runMatrix runs every fault at every point for every client.
-func (l *runner) runMatrix(ctx context.Context) error {
+func (l *lab) runMatrix(ctx context.Context) error {
 	var jobs, leaderJobs []job
-	for _, client := range all {
+	for _, client := range rig.Clients {
 		planned, err := l.plan(ctx, client)
 		if err != nil {
 			return err
 		}
-		l.selected += len(planned)
 		for _, j := range planned {
 			if j.fault.name == faultLeader {
 				leaderJobs = append(leaderJobs, j)
@@ -103,42 +104,44 @@ func (l *runner) runMatrix(ctx context.Context) error {
 }
 
 // runJobs runs experiments concurrently, and returns those whose fault never fired. b coordinates leader kills.
-func (l *runner) runJobs(ctx context.Context, jobs []job, b *barrier) (missed []job) {
+func (l *lab) runJobs(ctx context.Context, jobs []job, b *barrier) (missed []job) {
 	var mu sync.Mutex
-	var running sync.WaitGroup
-	slots := make(chan struct{}, l.parallel)
-	for _, j := range jobs {
-		slots <- struct{}{}
-		running.Go(func() {
-			defer func() { <-slots }()
-			s := newScript(l.settingsFor(j.client), j.fault, j.point)
-			if b != nil {
-				arrive := sync.OnceFunc(b.arrived.Done)
-				defer arrive()
-				s.killLeader = func(ctx context.Context) (string, error) {
-					arrive()
-					return b.killLeader(ctx)
-				}
-			}
-			if ctx.Err() != nil {
-				return
-			}
-			v := s.run(ctx)
-			switch {
-			case ctx.Err() != nil:
-			case s.fired:
-				l.report.add(j.client, j.fault.name, j.point.String(), s.experiment, v, 1)
-			case v.err() != nil:
-				l.report.add(j.client, j.fault.name, j.point.String(), s.experiment, v, 0)
-			default:
-				mu.Lock()
-				defer mu.Unlock()
-				missed = append(missed, j)
-			}
-		})
-	}
-	running.Wait()
+	l.Each(len(jobs), l.parallel, func(i int) error {
+		if !l.runJob(ctx, jobs[i], b) {
+			mu.Lock()
+			defer mu.Unlock()
+			missed = append(missed, jobs[i])
+		}
+		return nil // the report has the failures
+	})
 	return missed
+}
+
+// runJob runs an experiment, and reports whether it is done. It is not if it has passed without its fault.
+func (l *lab) runJob(ctx context.Context, j job, b *barrier) (done bool) {
+	s := newScript(l.settingsFor(j.client), j.fault, j.point)
+	if b != nil {
+		arrive := sync.OnceFunc(b.arrived.Done)
+		defer arrive()
+		s.killLeader = func(ctx context.Context) (string, error) {
+			arrive()
+			return b.killLeader(ctx)
+		}
+	}
+	if ctx.Err() != nil {
+		return true
+	}
+	v := s.run(ctx)
+	switch {
+	case ctx.Err() != nil:
+	case s.fired:
+		l.report.add(j.client, j.fault.name, j.point.String(), s.experiment, v, 1)
+	case v.err() != nil:
+		l.report.add(j.client, j.fault.name, j.point.String(), s.experiment, v, 0)
+	default:
+		return false
+	}
+	return true
 }
 
 // barrier kills the leader once for several experiments, when each has paused at its point or finished.
@@ -163,24 +166,24 @@ func (b *barrier) killLeader(ctx context.Context) (string, error) {
 }
 
 // runRandom runs two random experiments for each client, concurrently.
-func (l *runner) runRandom(ctx context.Context) error {
-	var running sync.WaitGroup
-	for _, client := range all {
-		for name, nodelists := range map[string]bool{"random": false, "random+" + faultNodelist: true} {
-			if l.random == 0 || !l.Only.MatchString(client+"/"+name) {
-				continue
+func (l *lab) runRandom(ctx context.Context) error {
+	var selected []*random
+	for _, client := range rig.Clients {
+		for _, nodelists := range []bool{false, true} {
+			r := newRandom(l.settingsFor(client), l.random, nodelists)
+			r.killLeader = l.cluster.killLeader
+			if l.random > 0 && l.Only.MatchString(client+"/"+r.name()) {
+				selected = append(selected, r)
 			}
-			l.selected++
-			running.Go(func() {
-				r := newRandom(l.settingsFor(client), l.random, nodelists)
-				r.killLeader = l.cluster.killLeader
-				if v := r.run(ctx); ctx.Err() == nil {
-					l.report.add(client, name, "", r.experiment, v, r.faults)
-				}
-			})
 		}
 	}
-	running.Wait()
+	l.Each(len(selected), len(selected), func(i int) error {
+		r := selected[i]
+		if v := r.run(ctx); ctx.Err() == nil {
+			l.report.add(r.client, r.name(), "", r.experiment, v, r.faults)
+		}
+		return nil // the report has the failures
+	})
 	if err := l.cluster.awaitRestored(); err != nil {
 		return err
 	}

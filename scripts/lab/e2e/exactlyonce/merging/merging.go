@@ -1,7 +1,7 @@
 //go:build unix
 
-// Package exactlyonce checks that the update caches of the Go client and the Python package store every update
-// exactly once. "make updates" runs it.
+// Package merging is the workload that checks the merge protocol of the update caches in the Go client and the Python
+// package. The faults are in faults.go, the steps in steps.go, and the scenarios in scripted.go and random.go.
 //
 // Worker processes add numbered events to records on a three-node cluster. They write completed records to a
 // store in this process, which skips generations that it has already stored. A proxy between each worker and
@@ -17,26 +17,22 @@
 //
 // Clients and servers may come from another commit or checkout. [Flush] benchmarks a flush with the same
 // workers and proxy.
-package exactlyonce
+package merging
 
 import (
 	"context"
 	"errors"
 	"flag"
-	"regexp"
+	"fmt"
+	"strings"
 	"time"
 
 	"phonond/scripts/harness/proctest"
+	"phonond/scripts/lab/e2e/exactlyonce/rig"
 )
 
-// Options select the experiments, and what they run on.
+// Options are the settings that only this workload has.
 type Options struct {
-	Clients *Version
-	Server  string         // path of phonond
-	Only    *regexp.Regexp // matches names such as go/kill/after-merge-alone
-	Short   bool           // a sample of the matrix, and short random experiments
-	Timeout time.Duration  // after this time a call counts as hung, and a key as stranded
-
 	parallel    int
 	random, ttl time.Duration
 }
@@ -50,31 +46,47 @@ func (o *Options) Register(fs *flag.FlagSet) {
 	fs.DurationVar(&o.ttl, "ttl", 3*time.Second, "the TTL of the workers' sessions in experiments")
 }
 
-// Valid reports whether the flags are in range.
-func (o *Options) Valid() bool {
-	return o.parallel >= 1 && o.random >= 0 && o.ttl >= time.Second && o.Timeout > o.ttl
+// Valid reports whether the flags are in range, given the rig's timeout.
+func (o Options) Valid(timeout time.Duration) bool {
+	return o.parallel >= 1 && o.random >= 0 && o.ttl >= time.Second && timeout > o.ttl
 }
 
-// Run runs the selected experiments, and returns the number of those with faults.
-func Run(ctx context.Context, o Options) (selected int, err error) {
-	if o.Short {
+// Workload returns the workload with these settings.
+func (o Options) Workload() rig.Workload { return rig.Workload{Selected: selected, Run: o.run} }
+
+// selected is false only if the pattern names another workload. The names of experiments are known only after a run
+// without faults, which such a choice need not wait for.
+func selected(o rig.Options) bool {
+	only := o.Only.String()
+	namesOther := strings.Contains(only, "storing") || strings.Contains(only, "aggregating")
+	return !namesOther || strings.Contains(only, "|")
+}
+
+// BuildWorker builds the workers that use a version's clients.
+func BuildWorker(ctx context.Context, clients *rig.Version) (*rig.Program, error) {
+	return clients.BuildPortableWorker(ctx, "e2e/exactlyonce/merging/worker")
+}
+
+func (o Options) run(ctx context.Context, r *rig.Rig) error {
+	if r.Short {
 		o.random = min(o.random, shortRandom)
 	}
-	if err := o.Clients.BuildWorkers(ctx); err != nil {
-		return 0, err
+	program, err := BuildWorker(ctx, r.Clients)
+	if err != nil {
+		return err
 	}
-	l := &runner{Options: o}
-	threeNodes := proctest.Options{Program: o.Server, Regions: []proctest.Region{{Name: region, Nodes: 3}}}
-	err = proctest.With(ctx, threeNodes, func(c *proctest.Cluster) error {
-		l.cluster = &cluster{Cluster: c}
-		l.settings = settings{nodes: proctest.Addrs(c.Nodes()), version: o.Clients, ttl: o.ttl, timeout: o.Timeout}
-		if err := AwaitFeatures(ctx, l.settings.nodes[0]); err != nil {
-			return err
-		}
-		if err := l.runMatrix(ctx); err != nil {
-			return err
-		}
-		return l.runRandom(ctx)
-	})
-	return l.selected, errors.Join(err, l.report.print())
+	l := &lab{
+		Rig:      r,
+		Options:  o,
+		cluster:  &cluster{Cluster: r.Shared},
+		settings: settings{nodes: proctest.Addrs(r.Shared.Nodes()), program: program, ttl: o.ttl, timeout: r.Timeout},
+	}
+	err = l.runMatrix(ctx)
+	if err == nil {
+		err = l.runRandom(ctx)
+	}
+	if err != nil {
+		err = fmt.Errorf("%w\n%s", err, r.Shared.Logs())
+	}
+	return errors.Join(err, l.report.print())
 }

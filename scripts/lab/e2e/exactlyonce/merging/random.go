@@ -1,6 +1,6 @@
 //go:build unix
 
-package exactlyonce
+package merging
 
 import (
 	"context"
@@ -9,6 +9,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"phonond/scripts/lab/e2e/exactlyonce/rig"
 )
 
 const (
@@ -43,9 +45,16 @@ func newRandom(s settings, duration time.Duration, nodelists bool) *random {
 	return &random{experiment: newExperiment(s), duration: duration, nodelists: nodelists, armed: true}
 }
 
+func (r *random) name() string {
+	if r.nodelists {
+		return "random+" + faultNodelist
+	}
+	return "random"
+}
+
 func (r *random) run(ctx context.Context) verdict {
 	injecting, cancel := context.WithCancel(ctx)
-	r.reach = func(w *worker, p point, l *connPair) func() { return r.pauseAt(injecting, w, p, l) }
+	r.reach = func(w *worker, p point, l *rig.Link) func() { return r.pauseAt(injecting, w, p, l) }
 	stop := func() {
 		r.state.Lock()
 		r.armed = false
@@ -56,18 +65,18 @@ func (r *random) run(ctx context.Context) verdict {
 	return r.experiment.run(ctx, func(ctx context.Context) error { return r.scenario(ctx, stop) }, stop)
 }
 
-func (r *random) pauseAt(ctx context.Context, w *worker, p point, l *connPair) (pause func()) {
+func (r *random) pauseAt(ctx context.Context, w *worker, p point, l *rig.Link) (pause func()) {
 	f := faults[rand.N(len(faults))]
 	client := r.client
-	if client == asyncio && f.applies(Go, p) { // asyncio gets every fault except those for signal handlers
-		client = Go
+	if client == rig.Asyncio && f.applies(rig.Go, p) { // asyncio gets every fault except those for signal handlers
+		client = rig.Go
 	}
 	if rand.N(faultOdds) > 0 || !f.applies(client, p) || strings.HasSuffix(f.name, faultNodelist) && !r.nodelists {
 		return nil
 	}
 	r.state.Lock()
 	defer r.state.Unlock()
-	if !r.armed || w.exited() || w.faulty.Swap(true) {
+	if !r.armed || w.Exited() || w.faulty.Swap(true) {
 		return nil
 	}
 	r.faults++
@@ -127,7 +136,7 @@ func (r *random) drive(ctx context.Context, slot int, end time.Time) (err error)
 	var w *worker
 	for started := 0; err == nil && !r.over(end); {
 		switch {
-		case w == nil || w.exited():
+		case w == nil || w.Exited():
 			started++
 			w, err = r.startWorker(ctx, fmt.Sprintf("worker%d.%d", slot, started))
 		case rand.N(8) == 0:

@@ -1,6 +1,6 @@
 //go:build unix
 
-package exactlyonce
+package merging
 
 import (
 	"fmt"

@@ -1,12 +1,14 @@
 //go:build unix
 
-package exactlyonce
+package merging
 
 import (
 	"context"
 	"fmt"
 	"slices"
 	"sync"
+
+	"phonond/scripts/lab/e2e/exactlyonce/rig"
 )
 
 // The records that the scripted scenario updates, named for their state when the victim worker flushes them.
@@ -87,14 +89,14 @@ func newScript(s settings, f *fault, p point) *script {
 
 func (s *script) run(ctx context.Context) verdict {
 	injecting, cancel := context.WithCancel(ctx)
-	s.reach = func(w *worker, p point, l *connPair) func() { return s.pauseAt(injecting, w, p, l) }
+	s.reach = func(w *worker, p point, l *rig.Link) func() { return s.pauseAt(injecting, w, p, l) }
 	return s.experiment.run(ctx, s.scenario, func() {
 		cancel()
 		s.disarm()
 	})
 }
 
-func (s *script) pauseAt(ctx context.Context, w *worker, p point, l *connPair) (pause func()) {
+func (s *script) pauseAt(ctx context.Context, w *worker, p point, l *rig.Link) (pause func()) {
 	s.state.Lock()
 	defer s.state.Unlock()
 	if w.name != victimName || s.disarmed {

@@ -1,6 +1,6 @@
 //go:build unix
 
-package exactlyonce
+package merging
 
 import (
 	"fmt"
@@ -8,7 +8,8 @@ import (
 	"strings"
 
 	"phonond/redisproto/resp"
-	"phonond/scripts/lab/e2e/ledger"
+	"phonond/scripts/lab/e2e/exactlyonce/ledger"
+	"phonond/scripts/lab/e2e/exactlyonce/rig"
 )
 
 // The steps by which a client's cache merges an update into the cluster, and stores the result.
@@ -47,15 +48,18 @@ func (p point) String() string {
 	return strings.TrimSuffix(side+"-"+p.name+"-"+p.record, "-")
 }
 
+// message is a message of the merge protocol.
+type message rig.Message
+
 // point maps a message to its protocol point. prefix precedes the record names in keys. ok is false if the
 // message is not a step for such a record.
 func (m message) point(prefix string) (p point, ok bool) {
-	p.after = m.reply != nil
+	p.after = m.Reply != nil
 	key, payload := m.write()
-	if key == "" && len(m.args) > 1 {
-		key = m.args[1]
+	if key == "" && len(m.Args) > 1 {
+		key = m.Args[1]
 	}
-	switch m.args[0] {
+	switch m.Args[0] {
 	case "REF.ACQUIRE":
 		p.name = stepAcquire
 	case "REF.MERGE":
@@ -64,7 +68,7 @@ func (m message) point(prefix string) (p point, ok bool) {
 			return p, true
 		}
 		p.name = stepMerge
-		if m.args[3] != "" {
+		if m.Args[3] != "" {
 			p.name = stepRemerge
 		}
 	case "WATCH":
@@ -90,13 +94,13 @@ func (m message) point(prefix string) (p point, ok bool) {
 // String returns a request with its reply, for traces.
 func (m message) String() string {
 	var commands []string
-	for _, args := range slices.Concat(m.multi, [][]string{m.args}) {
+	for _, args := range slices.Concat(m.Multi, [][]string{m.Args}) {
 		commands = append(commands, strings.Join(args, " "))
 	}
-	if m.reply == nil {
+	if m.Reply == nil {
 		return strings.Join(commands, "; ")
 	}
-	return strings.Join(commands, "; ") + " -> " + format(*m.reply)
+	return strings.Join(commands, "; ") + " -> " + format(*m.Reply)
 }
 
 func format(v resp.Value) string {
@@ -117,10 +121,10 @@ func format(v resp.Value) string {
 
 // write returns the key and the serialized value if the request writes a cache's update, else empty strings.
 func (m message) write() (resource, payload string) {
-	if m.args[0] == "REF.MERGE" && len(m.args) > 4 {
-		return m.args[1], m.args[4]
+	if m.Args[0] == "REF.MERGE" && len(m.Args) > 4 {
+		return m.Args[1], m.Args[4]
 	}
-	for _, args := range m.multi {
+	for _, args := range m.Multi {
 		if args[0] == "SET" && len(args) > 2 && ledger.IDPattern.MatchString(args[2]) {
 			return args[1], args[2]
 		}
@@ -136,10 +140,10 @@ func (m message) merges() bool {
 
 // merged returns the IDs of the test updates (events) whose write the reply acknowledges.
 func (m message) merged() []string {
-	if m.reply == nil || m.reply.Kind != resp.Array || len(m.reply.Elems) == 0 {
+	if m.Reply == nil || m.Reply.Kind != resp.Array || len(m.Reply.Elems) == 0 {
 		return nil
 	}
-	if m.args[0] == "REF.MERGE" && m.reply.Elems[0].Str != "merged" {
+	if m.Args[0] == "REF.MERGE" && m.Reply.Elems[0].Str != "merged" {
 		return nil
 	}
 	_, payload := m.write()

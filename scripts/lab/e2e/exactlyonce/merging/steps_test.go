@@ -1,6 +1,6 @@
 //go:build unix
 
-package exactlyonce
+package merging
 
 import (
 	"slices"
@@ -21,16 +21,16 @@ func TestProxiedCommandsMapToFaultInjectionPoints(t *testing.T) {
 		m             message
 		point, merged string
 	}{
-		{message{args: merge}, "before-merge-a", ""},
-		{message{args: merge, reply: &merged}, "after-merge-a", "#1"},
-		{message{args: merge, reply: &changed}, "after-merge-a", ""},
-		{message{args: remerge, reply: &merged}, "after-remerge-a", "#7 #1"},
-		{message{args: []string{"REF.MERGE", "any", "owner", "", ""}}, "before-probe", ""},
-		{message{args: exec, multi: multi, reply: &committed}, "after-exec-a", "#1"},
-		{message{args: exec, multi: multi, reply: &aborted}, "after-exec-a", ""},
-		{message{args: []string{"DEL", "phonon_{c.a}.receipt.owner"}}, "before-receipt-a", ""},
-		{message{args: []string{"REF.DONE", "other.a", "1"}}, "", ""},
-		{message{args: []string{"PING"}}, "", ""},
+		{message{Args: merge}, "before-merge-a", ""},
+		{message{Args: merge, Reply: &merged}, "after-merge-a", "#1"},
+		{message{Args: merge, Reply: &changed}, "after-merge-a", ""},
+		{message{Args: remerge, Reply: &merged}, "after-remerge-a", "#7 #1"},
+		{message{Args: []string{"REF.MERGE", "any", "owner", "", ""}}, "before-probe", ""},
+		{message{Args: exec, Multi: multi, Reply: &committed}, "after-exec-a", "#1"},
+		{message{Args: exec, Multi: multi, Reply: &aborted}, "after-exec-a", ""},
+		{message{Args: []string{"DEL", "phonon_{c.a}.receipt.owner"}}, "before-receipt-a", ""},
+		{message{Args: []string{"REF.DONE", "other.a", "1"}}, "", ""},
+		{message{Args: []string{"PING"}}, "", ""},
 	} {
 		got := ""
 		if p, ok := tt.m.point("c."); ok {

@@ -1,13 +1,13 @@
 //go:build unix
 
-package exactlyonce
+package merging
 
 import (
 	"fmt"
 	"strings"
 	"sync"
 
-	"phonond/scripts/lab/e2e/ledger"
+	"phonond/scripts/lab/e2e/exactlyonce/ledger"
 )
 
 // database stands in for the workers' database. The zero value is empty.

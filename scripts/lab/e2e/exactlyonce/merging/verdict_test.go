@@ -1,12 +1,13 @@
 //go:build unix
 
-package exactlyonce
+package merging
 
 import (
 	"reflect"
 	"testing"
 
-	"phonond/scripts/lab/e2e/ledger"
+	"phonond/scripts/lab/e2e/exactlyonce/ledger"
+	"phonond/scripts/lab/e2e/exactlyonce/rig"
 )
 
 type fixture struct {
@@ -66,7 +67,7 @@ func TestReportFailsOnLeftoverKeysHangsAndCrashes(t *testing.T) {
 	for _, v := range []verdict{{stranded: []string{"key"}}, {hung: []string{"flush"}}, {errors: []string{"exit 1"}}} {
 		var r report
 		r.traces = t.TempDir()
-		r.add(Go, "kill", "", newExperiment(settings{}), v, 1)
+		r.add(rig.Go, "kill", "", newExperiment(settings{}), v, 1)
 		if r.print() == nil {
 			t.Errorf("the report passes with verdict %+v, want a failure", v)
 		}

@@ -1,21 +1,18 @@
 //go:build unix
 
-package exactlyonce
+package merging
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"os"
+	"os/exec"
 	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
-	"time"
 
-	"phonond/scripts/harness/proctest"
+	"phonond/scripts/lab/e2e/exactlyonce/rig"
 )
 
 // worker is a process from the directory worker, behind its own proxy. It reads these commands, one per line:
@@ -29,15 +26,12 @@ import (
 // "store ID RECORD GENERATION EVENT ...", and waits for "stored ID". On a signal it prints "interrupted",
 // abandons its command, and quits.
 type worker struct {
+	*rig.Worker
 	experiment *experiment
 	name       string
-	proxy      *proxy
-	process    *proctest.Process
-	stdin      *os.File
+	proxy      *rig.Proxy
 
-	ok          chan struct{}
 	interrupted chan struct{} // closed when the worker has reported a signal
-	gone        chan struct{} // closed when the process has exited and its output has been read
 	flushes     atomic.Int64  // number of flushes that have returned
 	killed      atomic.Bool
 	quitting    atomic.Bool // the worker was sent a signal or the command "quit"
@@ -48,66 +42,52 @@ type worker struct {
 	cached  []string // IDs of the events added to the worker's cache since the last flush
 }
 
-// errHung is wrapped by the error for a call that has not returned in time.
-var errHung = errors.New("no reply")
-
 // startWorker starts a worker, and waits until it accepts commands.
 func (c *experiment) startWorker(ctx context.Context, name string) (_ *worker, err error) {
-	w := &worker{
-		experiment:  c,
-		name:        name,
-		ok:          make(chan struct{}, 1),
-		interrupted: make(chan struct{}),
-		gone:        make(chan struct{}),
-	}
+	w := &worker{experiment: c, name: name, interrupted: make(chan struct{})}
 	// The proxy may call inspect immediately, and a fault needs the worker fully initialized.
 	started := make(chan struct{})
-	w.proxy, err = startProxy(c.nodes, func(m message) func() {
-		<-started
-		return w.inspect(m)
+	w.proxy, err = rig.StartProxy(c.nodes, rig.Hooks{
+		Inspect: func(m rig.Message) func() {
+			<-started
+			return w.inspect(message(m))
+		},
+		Drain: func(m rig.Message) bool { return message(m).merges() },
 	})
 	if err != nil {
 		return nil, err
 	}
-	stdout, err := w.start()
+	w.Worker, err = rig.StartWorker(w.command(), rig.WorkerOptions{
+		Name:    name,
+		Timeout: c.timeout,
+		Notice:  w.notice,
+		OnExit:  w.checkExit,
+	})
 	close(started)
 	if err != nil {
-		w.proxy.close()
+		w.proxy.Close()
 		return nil, err
 	}
 	c.mu.Lock()
 	c.workers = append(c.workers, w)
 	c.mu.Unlock()
-	go w.read(stdout)
 	return w, w.await(ctx, "start")
 }
 
-func (w *worker) start() (stdout *os.File, err error) {
+func (w *worker) command() *exec.Cmd {
 	c := w.experiment
-	args := []string{"-addr", w.proxy.addr(), "-cell", c.id, "-size", strconv.Itoa(c.size),
-		"-ttl", fmt.Sprint(c.ttl.Seconds()), "-soft", fmt.Sprint(c.soft.Seconds()), "-hard", fmt.Sprint(c.hard.Seconds())}
+	cmd := c.program.Command(c.client,
+		"-addr", w.proxy.Addr(),
+		"-cell", c.id,
+		"-size", strconv.Itoa(c.size),
+		"-ttl", fmt.Sprint(c.ttl.Seconds()),
+		"-soft", fmt.Sprint(c.soft.Seconds()),
+		"-hard", fmt.Sprint(c.hard.Seconds()))
 	if c.noWait {
-		args = append(args, "-nowait")
+		cmd.Args = append(cmd.Args, "-nowait")
 	}
-	cmd := c.version.worker(c.client, args...)
-	var in, out *os.File
-	in, w.stdin, err = os.Pipe()
-	if err != nil {
-		return nil, err
-	}
-	defer in.Close()
-	if stdout, out, err = os.Pipe(); err == nil {
-		defer out.Close()
-		cmd.Stdin = in
-		cmd.Stdout = out
-		cmd.Stderr = stderr{w}
-		w.process, err = proctest.StartProcess(cmd)
-	}
-	if err != nil {
-		w.stdin.Close()
-		stdout.Close()
-	}
-	return stdout, err
+	cmd.Stderr = stderr{w}
+	return cmd
 }
 
 // stderr adds what a worker logs to the trace of its experiment.
@@ -120,40 +100,35 @@ func (s stderr) Write(b []byte) (int, error) {
 
 func (w *worker) logf(format string, args ...any) { w.experiment.logf(w.name+": "+format, args...) }
 
-// read handles the output of the worker until it exits.
-func (w *worker) read(stdout io.ReadCloser) {
-	defer close(w.gone)
-	defer stdout.Close()
-	for in := bufio.NewReader(stdout); ; {
-		line, err := in.ReadString('\n')
-		if err != nil {
-			break
+// notice handles every line of the worker's output except the reply "ok".
+func (w *worker) notice(line string) bool {
+	switch words := strings.Fields(line); {
+	case line == "ok":
+		return false
+	case line == "interrupted":
+		close(w.interrupted)
+	case len(words) == 2 && words[0] == "accepted":
+		w.experiment.ledger.Accept(words[1])
+		w.mu.Lock()
+		w.cached = append(w.cached, words[1])
+		w.mu.Unlock()
+	case len(words) >= 4 && words[0] == "store":
+		// A malformed number becomes 0, so the write is ignored and its events are reported as lost.
+		generation, _ := strconv.ParseUint(words[3], 10, 64)
+		if w.experiment.noWait {
+			w.experiment.database.store(words[2], generation, words[4:]...)
+		} else {
+			w.experiment.writes.Go(func() { w.store(words[1], words[2], generation, words[4:]) })
 		}
-		switch words := strings.Fields(line); {
-		case line == "ok\n":
-			w.ok <- struct{}{}
-		case line == "interrupted\n":
-			close(w.interrupted)
-		case len(words) == 2 && words[0] == "accepted":
-			w.experiment.ledger.Accept(words[1])
-			w.mu.Lock()
-			w.cached = append(w.cached, words[1])
-			w.mu.Unlock()
-		case len(words) >= 4 && words[0] == "store":
-			// A malformed number becomes 0, so the write is ignored and its events are reported as lost.
-			generation, _ := strconv.ParseUint(words[3], 10, 64)
-			if w.experiment.noWait {
-				w.experiment.database.store(words[2], generation, words[4:]...)
-			} else {
-				w.experiment.writes.Go(func() { w.store(words[1], words[2], generation, words[4:]) })
-			}
-		default:
-			w.experiment.fail(fmt.Errorf("%s printed unexpected line %q", w.name, line))
-		}
+	default:
+		w.experiment.fail(fmt.Errorf("%s printed unexpected line %q", w.name, line))
 	}
-	switch code := w.process.Code(); {
-	case w.killed.Load():
-	case code != 0 || !w.quitting.Load():
+	return true
+}
+
+// checkExit fails the experiment unless the worker was killed, or has quit on request.
+func (w *worker) checkExit(code int) {
+	if !w.killed.Load() && (code != 0 || !w.quitting.Load()) {
 		w.experiment.fail(fmt.Errorf("%s exited with code %d", w.name, code))
 	}
 }
@@ -173,14 +148,14 @@ func (w *worker) store(id, record string, generation uint64, events []string) {
 	w.logf("stores generation %d of %s: %v", generation, record, events)
 	w.experiment.database.store(record, generation, events...)
 	reach(true)
-	fmt.Fprintln(w.stdin, "stored", id) // the worker may have exited
+	w.Send("stored", id)
 }
 
 // inspect is the proxy's hook: it records sessions and confirmed merges, and pauses the worker at points.
 func (w *worker) inspect(m message) (pause func()) {
-	if m.args[0] == "SESSION.OPEN" && m.reply != nil && !m.reply.IsError() {
+	if m.Args[0] == "SESSION.OPEN" && m.Reply != nil && !m.Reply.IsError() {
 		w.mu.Lock()
-		w.session = m.reply.Str
+		w.session = m.Reply.Str
 		w.mu.Unlock()
 	}
 	if w.experiment.noWait {
@@ -191,10 +166,10 @@ func (w *worker) inspect(m message) (pause func()) {
 	if !ok {
 		return nil
 	}
-	if m.reply != nil {
+	if m.Reply != nil {
 		w.logf("%s", m)
 	}
-	return w.experiment.reach(w, p, m.connPair)
+	return w.experiment.reach(w, p, m.Link)
 }
 
 func (w *worker) lastSession() string {
@@ -203,25 +178,10 @@ func (w *worker) lastSession() string {
 	return w.session
 }
 
-// exited reports whether the worker's process has exited.
-func (w *worker) exited() bool {
-	select {
-	case <-w.gone:
-		return true
-	default:
-		return false
-	}
-}
-
 // await waits until the worker has finished a command, or has exited.
 func (w *worker) await(ctx context.Context, command string) error {
-	select {
-	case <-w.ok:
-	case <-w.gone:
-	case <-time.After(w.experiment.timeout):
-		return fmt.Errorf("%w from %s in %s", errHung, command, w.name)
-	case <-ctx.Done():
-		return ctx.Err()
+	if _, err := w.Reply(ctx, command); !errors.Is(err, rig.ErrExited) {
+		return err
 	}
 	return nil
 }
@@ -229,20 +189,20 @@ func (w *worker) await(ctx context.Context, command string) error {
 // do executes a command. A worker that has exited ignores it.
 func (w *worker) do(ctx context.Context, command string, args ...string) error {
 	w.logf("%s %.200s", command, strings.Join(args, " "))
-	fmt.Fprintln(w.stdin, command, strings.Join(args, " "))
+	w.Send(command, strings.Join(args, " "))
 	return w.await(ctx, command)
 }
 
 // set makes the worker add one new test update (an event) to its cache for each record.
 func (w *worker) set(ctx context.Context, records ...string) error {
-	if w.exited() {
+	if w.Exited() {
 		return nil
 	}
 	return w.do(ctx, "set", w.experiment.issue(records)...)
 }
 
 func (w *worker) flush(ctx context.Context) error {
-	if err := w.do(ctx, "flush"); err != nil || w.exited() {
+	if err := w.do(ctx, "flush"); err != nil || w.Exited() {
 		return err
 	}
 	w.flushes.Add(1)
@@ -264,9 +224,5 @@ func (w *worker) kill() error {
 // destroy kills the worker without allowing any loss of events.
 func (w *worker) destroy() error {
 	w.killed.Store(true)
-	if err := w.process.Kill(); err != nil {
-		return err
-	}
-	<-w.gone
-	return nil
+	return w.Kill()
 }

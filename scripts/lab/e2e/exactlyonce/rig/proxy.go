@@ -1,6 +1,6 @@
 //go:build unix
 
-package exactlyonce
+package rig
 
 import (
 	"bufio"
@@ -16,55 +16,70 @@ import (
 	"phonond/scripts/harness/respclient"
 )
 
-// message is a request on its way to a node, or the reply to it on its way back.
-type message struct {
-	args     []string    // the request's arguments, with the command name in upper case
-	multi    [][]string  // for EXEC, the commands of the transaction
-	reply    *resp.Value // the node's reply; nil if the message is a request
-	connPair *connPair
+// Message is a request on its way to a node, or the reply to it on its way back.
+type Message struct {
+	Args    []string    // the request's arguments, with the command name in upper case
+	Multi   [][]string  // for EXEC, the commands of the transaction
+	Reply   *resp.Value // the node's reply; nil if the message is a request
+	Relayed time.Time   // for a reply, when its request went to the node
+	Link    *Link
 }
 
-// proxy relays the connections of one worker to the nodes, one message at a time.
-type proxy struct {
+// Hooks let a workload watch and pause a worker's messages.
+type Hooks struct {
+	// Inspect sees each message before it is relayed. If it returns a function, the message and those behind it wait
+	// until that has returned.
+	Inspect func(Message) (pause func())
+	// Drain, if set, selects the requests that run to their end although the worker has disconnected, and whose replies
+	// Inspect still sees. A node may drop the other requests of such a connection.
+	Drain func(Message) bool
+}
+
+// Proxy relays the connections of one worker to the nodes, one message at a time.
+type Proxy struct {
 	listener net.Listener
 	nodes    []string
-	// inspect sees each message before it is relayed. If it returns a function, the message and those behind it wait until
-	// that has returned.
-	inspect func(message) (pause func())
+	hooks    Hooks
 
-	latency atomic.Int64 // the time.Duration by which replies are delayed
-	// roundTrips counts the requests that arrive on a connection on which all earlier ones are answered. So a pipeline
+	Latency atomic.Int64 // the time.Duration by which replies are delayed
+	// RoundTrips counts the requests that arrive on a connection on which all earlier ones are answered. So a pipeline
 	// counts once, or more often if its replies overtake the rest of it.
-	roundTrips atomic.Int64
+	RoundTrips atomic.Int64
+	ReplyBytes atomic.Int64 // counts all that the nodes send
 
 	mu          sync.Mutex
-	links       map[*connPair]struct{}
+	links       map[*Link]struct{}
 	partitioned bool
 	running     sync.WaitGroup
 }
 
-// connPair is a worker's connection, and the connection to a node to which it is relayed.
-type connPair struct {
+// Link is a worker's connection, and the connection to a node to which it is relayed.
+type Link struct {
 	worker, node net.Conn
-	severed      atomic.Bool  // no further request is relayed
-	unanswered   atomic.Int64 // requests whose reply the worker has not been sent
+	drain        func(Message) bool // see [Hooks]
+	severed      atomic.Bool        // no further request is relayed
+	unanswered   atomic.Int64       // requests whose reply the worker has not been sent
 
 	mu         sync.Mutex
-	pending    []message // requests that the node has not answered
+	pending    []Message // requests that the node has not answered
 	subscribed bool      // the connection is in Pub/Sub mode, so replies no longer match requests
 	drained    bool      // the last request has been relayed
 }
+
+// Disconnect closes the connection on the worker's side only, so a paused request is still delivered.
+func (l *Link) Disconnect() { l.worker.Close() }
 
 // drainTimeout bounds the wait for replies to the writes of a worker that has disconnected. It exceeds a node's
 // request timeout.
 const drainTimeout = 20 * time.Second
 
-func startProxy(nodes []string, inspect func(message) func()) (*proxy, error) {
+// StartProxy starts a proxy on loopback.
+func StartProxy(nodes []string, hooks Hooks) (*Proxy, error) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return nil, err
 	}
-	p := &proxy{listener: listener, nodes: nodes, inspect: inspect, links: map[*connPair]struct{}{}}
+	p := &Proxy{listener: listener, nodes: nodes, hooks: hooks, links: map[*Link]struct{}{}}
 	p.running.Go(func() {
 		for {
 			conn, err := listener.Accept()
@@ -77,17 +92,18 @@ func startProxy(nodes []string, inspect func(message) func()) (*proxy, error) {
 	return p, nil
 }
 
-func (p *proxy) addr() string { return p.listener.Addr().String() }
+// Addr returns the address for the worker.
+func (p *Proxy) Addr() string { return p.listener.Addr().String() }
 
-// close stops the proxy. It returns once the inspect hook has seen the outcome of every relayed update.
-func (p *proxy) close() {
+// Close stops the proxy. It returns once all pauses are over, and the requests to drain are answered.
+func (p *Proxy) Close() {
 	p.listener.Close()
-	p.partition(true)
+	p.Partition(true)
 	p.running.Wait()
 }
 
-// cut severs the connections to a node, or to all nodes if it is "". Messages that are paused on them are lost.
-func (p *proxy) cut(node string) {
+// Cut severs the connections to a node, or to all nodes if it is "". Messages that are paused on them are lost.
+func (p *Proxy) Cut(node string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for l := range p.links {
@@ -98,20 +114,20 @@ func (p *proxy) cut(node string) {
 	}
 }
 
-// partition starts or heals a partition, during which all connections are closed and new ones rejected.
-func (p *proxy) partition(on bool) {
+// Partition starts or heals a partition, during which all connections are closed and new ones rejected.
+func (p *Proxy) Partition(on bool) {
 	p.mu.Lock()
 	p.partitioned = on
 	p.mu.Unlock()
 	if on {
-		p.cut("")
+		p.Cut("")
 	}
 }
 
 // serve relays a connection to a random node that is up.
-func (p *proxy) serve(conn net.Conn) {
+func (p *Proxy) serve(conn net.Conn) {
 	defer conn.Close()
-	l := &connPair{worker: conn}
+	l := &Link{worker: conn, drain: p.hooks.Drain}
 	for _, i := range rand.Perm(len(p.nodes)) {
 		if node, err := net.DialTimeout("tcp", p.nodes[i], 5*time.Second); err == nil {
 			l.node = node
@@ -135,7 +151,7 @@ func (p *proxy) serve(conn net.Conn) {
 	p.mu.Unlock()
 }
 
-func (p *proxy) relayRequests(l *connPair) {
+func (p *Proxy) relayRequests(l *Link) {
 	out := bufio.NewWriterSize(l.node, bufferSize)
 	flush := func() { out.Flush() } // ignore the error: relayReplies detects a broken connection
 	var multi [][]string
@@ -144,18 +160,18 @@ func (p *proxy) relayRequests(l *connPair) {
 		if err != nil || len(v.Elems) == 0 {
 			break
 		}
-		m := message{connPair: l}
+		m := Message{Link: l}
 		for _, arg := range v.Elems {
-			m.args = append(m.args, arg.Str)
+			m.Args = append(m.Args, arg.Str)
 		}
-		m.args[0] = strings.ToUpper(m.args[0])
+		m.Args[0] = strings.ToUpper(m.Args[0])
 		switch {
-		case m.args[0] == "EXEC":
-			m.multi, multi = multi, nil
-		case m.args[0] == "MULTI" || multi != nil:
-			multi = append(multi, m.args)
+		case m.Args[0] == "EXEC":
+			m.Multi, multi = multi, nil
+		case m.Args[0] == "MULTI" || multi != nil:
+			multi = append(multi, m.Args)
 		}
-		if pause := p.inspect(m); pause != nil {
+		if pause := p.hooks.Inspect(m); pause != nil {
 			flush()
 			pause()
 		}
@@ -163,8 +179,9 @@ func (p *proxy) relayRequests(l *connPair) {
 			break
 		}
 		if l.unanswered.Add(1) == 1 {
-			p.roundTrips.Add(1)
+			p.RoundTrips.Add(1)
 		}
+		m.Relayed = time.Now()
 		l.mu.Lock()
 		l.pending = append(l.pending, m)
 		l.mu.Unlock()
@@ -178,19 +195,19 @@ func (p *proxy) relayRequests(l *connPair) {
 	l.closeIfDrained()
 }
 
-// closeIfDrained closes the connection to the node once the worker has disconnected and no merge is in flight.
-// l.mu must be held.
-func (l *connPair) closeIfDrained() {
-	if l.drained && !slices.ContainsFunc(l.pending, message.merges) {
+// closeIfDrained closes the connection to the node once the worker has disconnected and no request to drain is
+// in flight. l.mu must be held.
+func (l *Link) closeIfDrained() {
+	if l.drained && (l.drain == nil || !slices.ContainsFunc(l.pending, l.drain)) {
 		l.node.Close()
 	}
 }
 
 // answered returns the request that a reply belongs to.
-func (l *connPair) answered(reply resp.Value) (m message, ok bool) {
+func (l *Link) answered(reply resp.Value) (m Message, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if len(l.pending) > 0 && l.pending[0].args[0] == "SUBSCRIBE" {
+	if len(l.pending) > 0 && l.pending[0].Args[0] == "SUBSCRIBE" {
 		l.subscribed = true
 	}
 	if l.subscribed || len(l.pending) == 0 || reply.Kind == resp.Push {
@@ -198,7 +215,7 @@ func (l *connPair) answered(reply resp.Value) (m message, ok bool) {
 	}
 	m = l.pending[0]
 	l.pending = l.pending[1:]
-	m.reply = &reply
+	m.Reply = &reply
 	l.closeIfDrained()
 	return m, true
 }
@@ -210,7 +227,7 @@ type batch struct {
 	due     time.Time
 }
 
-func (p *proxy) relayReplies(l *connPair) {
+func (p *Proxy) relayReplies(l *Link) {
 	batches := make(chan batch, 4096)
 	delivered := make(chan struct{})
 	go func() {
@@ -224,7 +241,7 @@ func (p *proxy) relayReplies(l *connPair) {
 	var b batch
 	flush := func() {
 		if len(b.raw) > 0 {
-			b.due = time.Now().Add(time.Duration(p.latency.Load()))
+			b.due = time.Now().Add(time.Duration(p.Latency.Load()))
 			batches <- b
 			b = batch{}
 		}
@@ -234,8 +251,9 @@ func (p *proxy) relayReplies(l *connPair) {
 		if err != nil {
 			break
 		}
+		p.ReplyBytes.Add(int64(len(raw)))
 		if m, ok := l.answered(v); ok {
-			if pause := p.inspect(m); pause != nil {
+			if pause := p.hooks.Inspect(m); pause != nil {
 				flush()
 				pause()
 			}

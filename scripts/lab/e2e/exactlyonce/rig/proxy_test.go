@@ -1,6 +1,6 @@
 //go:build unix
 
-package exactlyonce
+package rig
 
 import (
 	"bufio"
@@ -15,7 +15,9 @@ import (
 
 // proxied connects through a proxy to a fake server, which echoes each command's name once release is closed.
 // The returned channel receives the names, and is closed with the server's connection.
-func proxied(t *testing.T, release <-chan struct{}, inspect func(message) func()) (*proxy, *proctest.Conn, <-chan string) {
+func proxied(
+	t *testing.T, release <-chan struct{}, inspect func(Message) func(),
+) (*Proxy, *proctest.Conn, <-chan string) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -39,12 +41,13 @@ func proxied(t *testing.T, release <-chan struct{}, inspect func(message) func()
 			fmt.Fprintf(conn, "+%s\r\n", request.Elems[0].Str)
 		}
 	}()
-	p, err := startProxy([]string{listener.Addr().String()}, inspect)
+	merges := func(m Message) bool { return m.Args[0] == "REF.MERGE" }
+	p, err := StartProxy([]string{listener.Addr().String()}, Hooks{Inspect: inspect, Drain: merges})
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(p.close)
-	conn, err := proctest.Dial(p.addr())
+	t.Cleanup(p.Close)
+	conn, err := proctest.Dial(p.Addr())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -60,8 +63,8 @@ func closed() <-chan struct{} {
 
 func TestProxyCountsPipelineAsOneRoundTrip(t *testing.T) {
 	release := make(chan struct{})
-	p, conn, _ := proxied(t, release, func(m message) func() {
-		if m.reply == nil && m.args[0] == "C" {
+	p, conn, _ := proxied(t, release, func(m Message) func() {
+		if m.Reply == nil && m.Args[0] == "C" {
 			close(release)
 		}
 		return nil
@@ -71,22 +74,25 @@ func TestProxyCountsPipelineAsOneRoundTrip(t *testing.T) {
 		if err != nil || replies[0].Str != pipeline[0][0] {
 			t.Fatalf("replies = %v, %v", replies, err)
 		}
-		if got := p.roundTrips.Load(); got != int64(i+1) {
+		if got := p.RoundTrips.Load(); got != int64(i+1) {
 			t.Fatalf("%d round trips after %d pipelines", got, i+1)
 		}
+	}
+	if got, want := p.ReplyBytes.Load(), int64(5*len("+A\r\n")); got != want {
+		t.Errorf("%d bytes of replies, want %d", got, want)
 	}
 }
 
 func TestProxyCanDropConnectionBeforeRequestOrReply(t *testing.T) {
 	for after, want := range map[bool][]string{false: {"A"}, true: {"A", "B"}} {
 		paused, resume := make(chan struct{}), make(chan struct{})
-		p, conn, received := proxied(t, closed(), func(m message) func() {
-			if m.args[0] != "B" || (m.reply != nil) != after {
+		p, conn, received := proxied(t, closed(), func(m Message) func() {
+			if m.Args[0] != "B" || (m.Reply != nil) != after {
 				return nil
 			}
 			return func() { close(paused); <-resume }
 		})
-		go func() { <-paused; p.cut(""); close(resume) }()
+		go func() { <-paused; p.Cut(""); close(resume) }()
 		if replies, err := conn.Pipe([][]string{{"A"}, {"B"}}); err == nil {
 			t.Errorf("after %v: the client got %v", after, replies)
 		}
@@ -103,8 +109,8 @@ func TestProxyCanDropConnectionBeforeRequestOrReply(t *testing.T) {
 // The proxy must see the reply, or an update that the cluster has applied would count as never sent.
 func TestProxyStillSeesReplyAfterClientDisconnects(t *testing.T) {
 	release, seen := make(chan struct{}), false
-	p, conn, received := proxied(t, release, func(m message) func() {
-		if m.reply != nil {
+	p, conn, received := proxied(t, release, func(m Message) func() {
+		if m.Reply != nil {
 			seen = true
 		}
 		return nil
@@ -113,9 +119,9 @@ func TestProxyStillSeesReplyAfterClientDisconnects(t *testing.T) {
 		t.Fatal(err)
 	}
 	<-received
-	p.cut("")
+	p.Cut("")
 	close(release)
-	p.close()
+	p.Close()
 	if !seen {
 		t.Error("the reply was not inspected")
 	}

@@ -1,71 +1,100 @@
 //go:build unix
 
-// Package trialenv starts the clusters and the workers for the trials of the packages storing and aggregating. Each of
-// these scenarios has a directory named worker, with a Go program and a worker.py.
-package trialenv
+// Package rig runs the workloads of package exactlyonce. It knows nothing of caches, aggregators or databases.
+//
+//	rig.go      the options, what a workload is, and the order in which trials run
+//	trial.go    one trial: its line of output, its logs, and waiting for a condition
+//	cluster.go  starts, rebuilds and recovers clusters
+//	version.go  builds servers and workers from this checkout or from a release
+//	worker.go   a worker's process, and the lines that it reads and prints
+//	proxy.go    pauses, drops, delays and counts the messages between a worker and the nodes
+package rig
 
 import (
 	"context"
 	"errors"
-	"os"
-	"os/exec"
-	"path/filepath"
+	"fmt"
 	"regexp"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"phonond/scripts/harness/proctest"
 )
 
-// Region is the only region, and the name of the group that has the data.
-const Region = "lab"
-
 // Options select the trials, and what they run on.
 type Options struct {
-	Source  string         // root directory of the checkout
+	Clients *Version
 	Server  string         // path of phonond
 	Dir     string         // an existing directory for binaries and data
-	Only    *regexp.Regexp // matches names such as go/storing/outage and aggregating/kill/sqlite
+	Only    *regexp.Regexp // matches names such as go/kill/after-merge-alone and aggregating/kill/sqlite
 	Short   bool           // fewer trials or clients, and short faults
 	Timeout time.Duration  // after this time a call or a worker counts as hung, and an event as lost
 }
 
-// StartCluster starts three nodes, and waits until they use their latest features.
-func (o Options) StartCluster(ctx context.Context) (*proctest.Cluster, error) {
-	ctx, cancel := context.WithTimeout(ctx, proctest.Timeout)
-	defer cancel()
-	dir, err := os.MkdirTemp(o.Dir, "cluster-")
+// Workload is a way to get events into a database, with the faults that it must survive.
+type Workload struct {
+	// Selected reports whether the options may select any of its trials.
+	Selected func(Options) bool
+	// Run runs the selected trials with [Rig.RunTrials] or [Rig.Each].
+	Run func(context.Context, *Rig) error
+	// PollEvery is the interval of [Trial.Await].
+	PollEvery time.Duration
+}
+
+// Rig is what the trials of a workload share.
+type Rig struct {
+	Options
+	Shared *proctest.Cluster // for the trials that need no cluster of their own
+
+	pollEvery time.Duration
+	selected  atomic.Int64 // number of trials
+}
+
+// Run runs workloads one after another, each on a new cluster. It fails if the options select no trial.
+func Run(ctx context.Context, o Options, workloads ...Workload) (err error) {
+	trials := int64(0)
+	for _, w := range workloads {
+		if ctx.Err() == nil && w.Selected(o) {
+			r := &Rig{Options: o, pollEvery: w.PollEvery}
+			err = errors.Join(err, r.run(ctx, w))
+			trials += r.selected.Load()
+		}
+	}
+	if err = errors.Join(err, ctx.Err()); err == nil && trials == 0 {
+		err = fmt.Errorf("%w: -only matches nothing", proctest.ErrUsage)
+	}
+	return err
+}
+
+func (r *Rig) run(ctx context.Context, w Workload) (err error) {
+	r.Shared, err = r.startCluster(ctx)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	c, err := proctest.Start(ctx, proctest.Options{
-		Program: o.Server,
-		Dir:     dir,
-		Regions: []proctest.Region{{Name: Region, Nodes: 3}},
-	})
-	if err != nil {
-		return nil, err
-	}
-	if err := proctest.Parallel(3, func(i int) error { return c.Nodes()[i].AwaitLatestFeatures(ctx) }); err != nil {
-		return nil, errors.Join(err, c.Close())
-	}
-	return c, nil
+	defer r.Shared.Close()
+	return w.Run(ctx, r)
 }
 
-// BuildWorker builds the Go worker of a scenario, with build flags.
-func (o Options) BuildWorker(ctx context.Context, scenario string, flags ...string) error {
-	module := filepath.Join(o.Source, "scripts/lab")
-	return proctest.BuildFrom(ctx, module, "./e2e/"+scenario+"/worker", o.goWorker(scenario), flags...)
+// Skip reports a selected trial that cannot run.
+func (r *Rig) Skip(name, reason string) {
+	r.selected.Add(1)
+	fmt.Printf("skip %s: %s\n", name, reason)
 }
 
-// WorkerCommand returns the command for a scenario's worker. client is go, python or asyncio.
-func (o Options) WorkerCommand(scenario, client string) *exec.Cmd {
-	if client == "go" {
-		return exec.Command(o.goWorker(scenario))
+// Each calls trial(0) to trial(n-1), starting them in order and at most parallel at a time. It returns their errors.
+func (r *Rig) Each(n, parallel int, trial func(i int) error) error {
+	r.selected.Add(int64(n))
+	errs := make([]error, n)
+	slots := make(chan struct{}, parallel)
+	var running sync.WaitGroup
+	for i := range n {
+		slots <- struct{}{}
+		running.Go(func() {
+			defer func() { <-slots }()
+			errs[i] = trial(i)
+		})
 	}
-	script := filepath.Join(o.Source, "scripts/lab/e2e", scenario, "worker/worker.py")
-	cmd := exec.Command("/usr/bin/python3", script, "-client", client)
-	cmd.Env = append(os.Environ(), "PYTHONPATH="+filepath.Join(o.Source, "client/python"), "PYTHONDONTWRITEBYTECODE=")
-	return cmd
+	running.Wait()
+	return errors.Join(errs...)
 }
-
-func (o Options) goWorker(scenario string) string { return filepath.Join(o.Dir, scenario+"-worker") }

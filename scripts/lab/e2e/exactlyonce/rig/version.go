@@ -1,6 +1,6 @@
 //go:build unix
 
-package exactlyonce
+package rig
 
 import (
 	"context"
@@ -17,14 +17,17 @@ import (
 const (
 	Go      = "go"
 	Python  = "python"
-	asyncio = "asyncio"
+	Asyncio = "asyncio"
 )
+
+// Clients lists them.
+var Clients = []string{Go, Python, Asyncio}
 
 // Version is a source tree of phonond, and the binaries built from it.
 type Version struct {
-	source  string // root directory of the source tree
-	workers string // the workers' source, always from this checkout
-	dir     string // directory for the built binaries
+	source   string // root directory of the source tree
+	checkout string // root directory of this checkout
+	dir      string // directory for the built binaries
 }
 
 // OpenVersion locates a source tree: name is "" for this checkout, the directory of another checkout, a
@@ -35,7 +38,7 @@ func OpenVersion(ctx context.Context, name, dir string) (*Version, error) {
 		return nil, fmt.Errorf("find the module of the working directory: %w", err)
 	}
 	root := strings.TrimSpace(string(out))
-	v := &Version{source: root, workers: filepath.Join(root, "scripts/lab/e2e/exactlyonce/worker"), dir: dir}
+	v := &Version{source: root, checkout: root, dir: dir}
 	if err := os.MkdirAll(dir, 0o700); err != nil || name == "" {
 		return v, err
 	}
@@ -56,22 +59,43 @@ func (v *Version) BuildServer(ctx context.Context) (string, error) {
 	return program, proctest.BuildFrom(ctx, v.source, "./cmd/phonond", program)
 }
 
-// BuildWorkers prepares the workers that use this version's clients.
-func (v *Version) BuildWorkers(ctx context.Context) error {
-	return proctest.BuildFrom(ctx, v.source, filepath.Join(v.workers, "main.go"), filepath.Join(v.dir, "worker"))
+// lab is the directory of the lab's module in a source tree.
+const lab = "scripts/lab"
+
+// Program is a workload's worker: a Go program, and a worker.py that takes the flag -client.
+type Program struct {
+	binary, script string
+	pythonPath     string
 }
 
-// worker returns the command that starts a worker.
-func (v *Version) worker(client string, args ...string) *exec.Cmd {
+// BuildWorker builds the version's own worker in dir, a directory of the lab. flags are build flags.
+func (v *Version) BuildWorker(ctx context.Context, dir string, flags ...string) (*Program, error) {
+	p := v.program(v.source, dir)
+	return p, proctest.BuildFrom(ctx, filepath.Join(v.source, lab), "./"+dir, p.binary, flags...)
+}
+
+// BuildPortableWorker builds this checkout's worker in dir with the version's clients. The worker must be a single
+// main.go that needs only the product's module.
+func (v *Version) BuildPortableWorker(ctx context.Context, dir string) (*Program, error) {
+	p := v.program(v.checkout, dir)
+	return p, proctest.BuildFrom(ctx, v.source, filepath.Join(v.checkout, lab, dir, "main.go"), p.binary)
+}
+
+func (v *Version) program(root, dir string) *Program {
+	return &Program{
+		binary:     filepath.Join(v.dir, strings.ReplaceAll(dir, "/", "-")),
+		script:     filepath.Join(root, lab, dir, "worker.py"),
+		pythonPath: filepath.Join(v.source, "client/python"),
+	}
+}
+
+// Command returns the command that starts the worker of a client.
+func (p *Program) Command(client string, args ...string) *exec.Cmd {
 	if client == Go {
-		return exec.Command(filepath.Join(v.dir, "worker"), args...)
+		return exec.Command(p.binary, args...)
 	}
-	if client == asyncio {
-		args = append(args, "-asyncio")
-	}
-	cmd := exec.Command("/usr/bin/python3", append([]string{filepath.Join(v.workers, "worker.py")}, args...)...)
-	// Hundreds of workers start, so cache the bytecode, outside the source tree.
-	cmd.Env = append(os.Environ(), "PYTHONPATH="+filepath.Join(v.source, "client/python"),
-		"PYTHONDONTWRITEBYTECODE=", "PYTHONPYCACHEPREFIX="+filepath.Join(v.dir, "pycache"))
+	cmd := exec.Command("/usr/bin/python3", append([]string{p.script, "-client", client}, args...)...)
+	// Hundreds of workers start, so let Python cache the bytecode.
+	cmd.Env = append(os.Environ(), "PYTHONPATH="+p.pythonPath, "PYTHONDONTWRITEBYTECODE=")
 	return cmd
 }

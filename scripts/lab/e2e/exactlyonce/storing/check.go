@@ -8,7 +8,8 @@ import (
 	"sync"
 	"time"
 
-	"phonond/scripts/lab/e2e/ledger"
+	"phonond/scripts/harness/proctest"
+	"phonond/scripts/lab/e2e/exactlyonce/ledger"
 )
 
 // row is a row of the table events.
@@ -17,10 +18,7 @@ type row struct {
 	Stored          time.Time
 }
 
-// violation is an error that waiting cannot cure.
-type violation struct{ error }
-
-// checkRows compares the database, and the events in dead letters, with the ledger. wrong is a [violation].
+// checkRows compares the database, and the events in dead letters, with the ledger. wrong is [proctest.Final].
 func checkRows(l *ledger.Ledger, rows, dead []row) (missing, wrong error) {
 	var stored []ledger.Entry
 	for _, r := range slices.Concat(rows, dead) {
@@ -41,7 +39,7 @@ func checkRows(l *ledger.Ledger, rows, dead []row) (missing, wrong error) {
 		missing = fmt.Errorf("%d acknowledged events are missing: %q", len(lost), lost[:min(len(lost), shown)])
 	}
 	if len(bad) > 0 {
-		wrong = violation{fmt.Errorf("%d rows are wrong: %q", len(bad), bad[:min(len(bad), shown)])}
+		wrong = proctest.Final(fmt.Errorf("%d rows are wrong: %q", len(bad), bad[:min(len(bad), shown)]))
 	}
 	return missing, wrong
 }

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"phonond/scripts/lab/e2e/ledger"
+	"phonond/scripts/lab/e2e/exactlyonce/ledger"
 )
 
 func TestLedgerFindsMissingAndWrongRows(t *testing.T) {

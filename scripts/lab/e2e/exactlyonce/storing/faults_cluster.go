@@ -4,12 +4,9 @@ package storing
 
 import (
 	"context"
-	"errors"
-	"os"
 	"time"
 
 	"phonond/scripts/harness/proctest"
-	"phonond/scripts/lab/e2e/trialenv"
 )
 
 // share leaves a generation of the key open: it has an acknowledged event of one worker, and the other worker has
@@ -26,7 +23,7 @@ func (t *trial) share(ctx context.Context, key string) error {
 // recovery recovers the cluster from a node that has missed generations which the database has stored. The
 // workers keep running. Later events must not be taken for those generations.
 func (t *trial) recovery(ctx context.Context) error {
-	survivor := t.cluster.Nodes()[0]
+	survivor := t.Cluster.Nodes()[0]
 	if err := t.warmUp(ctx); err != nil {
 		return err
 	}
@@ -35,10 +32,10 @@ func (t *trial) recovery(ctx context.Context) error {
 	}
 	limited, cancel := context.WithTimeout(ctx, proctest.Timeout)
 	defer cancel()
-	if _, err := t.call("SET", "mark", "the loss window begins after the events so far"); err != nil {
+	if _, err := t.Call("SET", "mark", "the loss window begins after the events so far"); err != nil {
 		return err
 	}
-	if _, err := t.cluster.AwaitConvergence(limited); err != nil {
+	if _, err := t.Cluster.AwaitConvergence(limited); err != nil {
 		return err
 	}
 	if err := survivor.Kill(); err != nil {
@@ -54,7 +51,7 @@ func (t *trial) recovery(ctx context.Context) error {
 	if err := t.share(ctx, "lost"); err != nil {
 		return err
 	}
-	if err := t.cluster.Close(); err != nil {
+	if err := t.Cluster.Close(); err != nil {
 		return err
 	}
 	failed := time.Now()
@@ -62,7 +59,7 @@ func (t *trial) recovery(ctx context.Context) error {
 	if err := survivor.Start(); err != nil {
 		return err
 	}
-	since, err := t.recoverGroups(ctx, survivor)
+	since, err := t.RecoverCluster(ctx, survivor)
 	if err != nil {
 		return err
 	}
@@ -74,24 +71,8 @@ func (t *trial) recovery(ctx context.Context) error {
 		return err
 	}
 	rows, err := t.rows(ctx)
-	t.notef("%d lost in a window of %.1f s", t.ledger.Len()-len(rows), failed.Sub(since).Seconds())
+	t.Notef("%d lost in a window of %.1f s", t.ledger.Len()-len(rows), failed.Sub(since).Seconds())
 	return err
-}
-
-// recoverGroups returns the time after which the records' group may have lost writes.
-func (t *trial) recoverGroups(ctx context.Context, survivor *proctest.Node) (since time.Time, _ error) {
-	for _, group := range []string{"system", trialenv.Region} {
-		if err := t.await(ctx, func() error {
-			at, err := survivor.Recover(group)
-			if !at.IsZero() {
-				since = at
-			}
-			return err
-		}); err != nil {
-			return since, err
-		}
-	}
-	return since, nil
 }
 
 // rebuilt replaces the cluster with an empty one at the same addresses. The workers keep running, with events in
@@ -106,16 +87,7 @@ func (t *trial) rebuilt(ctx context.Context) error {
 	if err := t.eachFleet(func(f *fleet) error { return f.workers[0].hold(ctx, "cached") }); err != nil {
 		return err
 	}
-	err := t.cluster.Close()
-	for _, n := range t.cluster.Nodes() {
-		err = errors.Join(err, os.RemoveAll(n.DataDir))
-	}
-	if err != nil {
-		return err
-	}
-	limited, cancel := context.WithTimeout(ctx, proctest.Timeout)
-	defer cancel()
-	if err := t.cluster.Start(limited); err != nil {
+	if err := t.RebuildCluster(ctx); err != nil {
 		return err
 	}
 	return t.feed(ctx, t.duration(5*time.Second), "cached")

@@ -12,7 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"phonond/scripts/harness/proctest"
-	"phonond/scripts/lab/e2e/ledger"
+	"phonond/scripts/lab/e2e/exactlyonce/ledger"
 )
 
 const (
@@ -95,7 +95,7 @@ func (t *trial) outage(ctx context.Context) error {
 		}
 	}
 	if grown != nil {
-		t.notef("memory grew by at most %d KB with %d KB of records", most>>10, keys*padding>>10)
+		t.Notef("memory grew by at most %d KB with %d KB of records", most>>10, keys*padding>>10)
 	}
 	if err := errors.Join(err, t.postgres.Start(ctx)); err != nil {
 		return err
@@ -104,7 +104,7 @@ func (t *trial) outage(ctx context.Context) error {
 		return err
 	}
 	worst, attempts := t.attempts.mostAttempts()
-	t.notef("at most %d attempts a minute", attempts)
+	t.Notef("at most %d attempts a minute", attempts)
 	// Without the servers' help, each worker backs off on its own.
 	if limit := attemptsPerMinute; attempts < 2 || attempts > limit && (t.jobs || attempts > limit*len(t.flags)) {
 		return fmt.Errorf("generation %s of %s was tried %d times in a minute, want 2 to %d",
@@ -129,7 +129,7 @@ func (t *trial) slow(ctx context.Context) error {
 		return err
 	}
 	waiting := t.ledger.Len() - len(rows)
-	t.notef("%d were waiting", waiting)
+	t.Notef("%d were waiting", waiting)
 	if waiting <= len(rows) {
 		return fmt.Errorf("merging has waited for the database: it has %d of %d events", len(rows), t.ledger.Len())
 	}
@@ -155,7 +155,7 @@ func (t *trial) hung(ctx context.Context) error {
 			}
 		}
 		if grown != nil {
-			t.notef("threads grew by at most %d", most)
+			t.Notef("threads grew by at most %d", most)
 		}
 		return t.eachFleet(func(f *fleet) error { return t.awaitFailedAttempt(ctx, f) })
 	})
@@ -170,8 +170,8 @@ func (t *trial) awaitFailedAttempt(ctx context.Context, f *fleet) error {
 	if !t.jobs {
 		return nil
 	}
-	return t.await(ctx, func() error {
-		records, err := t.call("REF.RECORDS", "PREFIX", f.resource(""))
+	return t.Await(ctx, func() error {
+		records, err := t.Call("REF.RECORDS", "PREFIX", f.resource(""))
 		for _, r := range records.Elems {
 			if r.Field("attempts").Int > 0 && r.Field("error").Str != "" {
 				return nil
@@ -195,7 +195,7 @@ func (t *trial) lateCommit(ctx context.Context) error {
 			return err
 		}
 		for _, f := range t.fleets {
-			if err := t.await(ctx, func() error {
+			if err := t.Await(ctx, func() error {
 				var committing, repeating bool
 				err := conn.QueryRow(ctx, `SELECT count(*) FILTER (WHERE wait_event = 'advisory') > 0, count(*) FILTER (WHERE wait_event = 'transactionid') > 0
 					FROM pg_stat_activity WHERE application_name = $1`, f.collection).Scan(&committing, &repeating)
@@ -226,8 +226,8 @@ func (t *trial) backlog(ctx context.Context) error {
 				return err
 			}
 		}
-		w.meter.commands.Store(0)
-		w.meter.bytes.Store(0)
+		w.commands.Store(0)
+		w.proxy.ReplyBytes.Store(0)
 		if t.Short { // the flush may wait for the backoff
 			return nil
 		}
@@ -241,10 +241,10 @@ func (t *trial) backlog(ctx context.Context) error {
 	return t.eachWorker(func(w *worker) error {
 		began := time.Now()
 		// End the backoff as an operator would, so that polling does not add to the cost.
-		if err := t.await(ctx, func() error {
-			oldest, err := t.call("REF.INSPECT", w.fleet.resource("key"), "COUNT", "1")
+		if err := t.Await(ctx, func() error {
+			oldest, err := t.Call("REF.INSPECT", w.fleet.resource("key"), "COUNT", "1")
 			if err == nil && len(oldest.Elems) > 0 {
-				_, err = t.call("REF.RETRY", w.fleet.resource("key"), fmt.Sprint(oldest.Elems[0].Field("generation").Int))
+				_, err = t.Call("REF.RETRY", w.fleet.resource("key"), fmt.Sprint(oldest.Elems[0].Field("generation").Int))
 			}
 			if err != nil {
 				return err
@@ -253,14 +253,14 @@ func (t *trial) backlog(ctx context.Context) error {
 		}); err != nil {
 			return err
 		}
-		commands := w.meter.commands.Load()
-		bytes := w.meter.bytes.Load()
-		t.notef("%s: %d commands and %d KB for %d generations in %.0f s",
+		commands := w.commands.Load()
+		bytes := w.proxy.ReplyBytes.Load()
+		t.Notef("%s: %d commands and %d KB for %d generations in %.0f s",
 			w.fleet.client, commands, bytes>>10, generations, time.Since(began).Seconds())
 		if commands > commandsEach*generations || bytes > bytesEach*generations {
 			return fmt.Errorf("%s exceeds %d commands or %d bytes per generation", w.name, commandsEach, bytesEach)
 		}
-		left, err := t.call("REF.INSPECT", w.fleet.resource("key"))
+		left, err := t.Call("REF.INSPECT", w.fleet.resource("key"))
 		if err == nil && len(left.Elems) > 0 {
 			err = fmt.Errorf("the flush of %s has succeeded, but left %s", w.name, describe(left.Elems[0]))
 		}
@@ -298,16 +298,16 @@ func (t *trial) rejected(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	t.notef("%d dead letters", len(letters))
+	t.Notef("%d dead letters", len(letters))
 	return proctest.Parallel(len(letters), func(i int) error {
-		_, err := t.call("REF.RETRY", letters[i].resource, letters[i].generation)
+		_, err := t.Call("REF.RETRY", letters[i].resource, letters[i].generation)
 		return err
 	})
 }
 
 // awaitDeadLetters waits until every acknowledged event is in the database or in a dead letter of the key poison.
 func (t *trial) awaitDeadLetters(ctx context.Context) (letters []attempt, _ error) {
-	err := t.await(ctx, func() error {
+	err := t.Await(ctx, func() error {
 		records, err := t.records()
 		if err != nil {
 			return err
@@ -320,9 +320,9 @@ func (t *trial) awaitDeadLetters(ctx context.Context) (letters []attempt, _ erro
 				return fmt.Errorf("a record remains: %s", describe(r))
 			}
 			if !strings.HasSuffix(a.resource, ".poison") || !strings.Contains(r.Field("error").Str, "no_poison") {
-				return violation{fmt.Errorf("unexpected dead letter: %s", describe(r))}
+				return proctest.Final(fmt.Errorf("unexpected dead letter: %s", describe(r)))
 			}
-			full, err := t.call("REF.INSPECT", a.resource, "GENERATION", a.generation)
+			full, err := t.Call("REF.INSPECT", a.resource, "GENERATION", a.generation)
 			if err != nil || len(full.Elems) != 1 {
 				return errors.Join(err, fmt.Errorf("cannot inspect %s", describe(r)))
 			}

@@ -21,7 +21,7 @@ const (
 func (t *trial) hot(ctx context.Context) error {
 	var pids []int
 	for _, w := range t.workers() {
-		pids = append(pids, w.process.Pid())
+		pids = append(pids, w.Pid())
 	}
 	slowdown := proctest.SlowdownOf(pids...)
 	end := time.Now().Add(t.duration(20*time.Second) + hardTimeout + hotSlack)
@@ -36,7 +36,7 @@ func (t *trial) hot(ctx context.Context) error {
 			}
 			proctest.Sleep(ctx, hardTimeout/20)
 		}
-		if _, err := t.call("REF.ACQUIRE", f.resource("hot"), "bystander"); err != nil {
+		if _, err := t.Call("REF.ACQUIRE", f.resource("hot"), "bystander"); err != nil {
 			return err
 		}
 		return proctest.Parallel(len(f.workers), func(i int) error { return f.workers[i].merge(ctx) })
@@ -57,7 +57,7 @@ func (t *trial) hot(ctx context.Context) error {
 			longest, oldest = d, r
 		}
 	}
-	t.notef("stored within %.1f s with a hard timeout of %v", longest.Seconds(), hardTimeout)
+	t.Notef("stored within %.1f s with a hard timeout of %v", longest.Seconds(), hardTimeout)
 	if limit := hardTimeout + slowdown.Stretch(hotSlack); longest > limit {
 		return fmt.Errorf("%s of %s was stored after %v, want at most %v", oldest.Event, oldest.Resource, longest, limit)
 	}
@@ -92,6 +92,6 @@ func (t *trial) fields(ctx context.Context) error {
 	// An old worker leaves a record with an unknown field to the others for a while, and learns only afterwards that
 	// they have stored it. A flush waits for that, but closing would report the record as pending.
 	return t.eachFleet(func(f *fleet) error {
-		return t.await(ctx, func() error { return f.workers[0].must(ctx, "flush") })
+		return t.Await(ctx, func() error { return f.workers[0].must(ctx, "flush") })
 	})
 }

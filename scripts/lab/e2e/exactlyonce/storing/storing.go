@@ -1,6 +1,6 @@
 //go:build unix
 
-// Package storing follows numbered events from the workers' caches into a real PostgreSQL. "make updates" runs it.
+// Package storing is the workload that follows numbered events from the workers' caches into a real PostgreSQL.
 //
 // A trial is one fault of the database, the workers or the cluster: see [trials]. Workers in Go, Python and
 // asyncio insert one row per event, behind the guard of package sqlguard. An event is acknowledged once a
@@ -15,96 +15,79 @@ package storing
 
 import (
 	"context"
-	"fmt"
 	"strings"
 	"time"
 
 	"phonond/scripts/harness/proctest"
-	"phonond/scripts/lab/e2e/trialenv"
+	"phonond/scripts/lab/e2e/exactlyonce/rig"
 )
 
-var clients = []string{"go", "python", "asyncio"}
+// Workload runs the selected trials side by side.
+var Workload = rig.Workload{
+	Selected:  func(o rig.Options) bool { return len(plan(o)) > 0 },
+	Run:       run,
+	PollEvery: 250 * time.Millisecond,
+}
 
 // lab is what all trials share.
 type lab struct {
-	trialenv.Options
-	cluster  *proctest.Cluster
+	program  *rig.Program
 	postgres *proctest.Postgres
 	jobs     bool // whether the servers keep attempts, backoff and dead letters, as the released ones do not
 }
 
-// Run runs the selected trials side by side, and returns their number.
-func Run(ctx context.Context, o trialenv.Options) (selected int, err error) {
-	l := &lab{Options: o}
-	plan := l.plan()
-	if len(plan) == 0 {
-		return 0, nil
-	}
-	if err := l.start(ctx); err != nil {
-		return len(plan), err
-	}
-	defer l.cluster.Close()
-	defer l.postgres.Close()
-	return len(plan), proctest.Parallel(len(plan), func(i int) error {
-		t, began := plan[i], time.Now()
-		if t.needsJobs && !l.jobs {
-			fmt.Printf("skip storing/%s: the servers are too old\n", t.name)
-			return nil
-		}
-		result, err := "ok  ", t.run(ctx)
-		if err != nil {
-			result = "FAIL"
-			err = fmt.Errorf("storing/%s: %w\n%s", t.name, err, t.logs())
-		}
-		fmt.Printf("%s storing/%s, %s, %.0f s: %s\n",
-			result, t.name, strings.Join(t.clients, " "), time.Since(began).Seconds(), t.summary())
-		return err
-	})
-}
-
-func (l *lab) plan() (plan []*trial) {
+func plan(o rig.Options) (selected []*trial) {
 	for i, k := range trials {
-		t := &trial{lab: l, kind: k}
-		for _, client := range clients {
-			if l.Only.MatchString(client + "/storing/" + k.name) {
+		t := &trial{kind: k}
+		for _, client := range rig.Clients {
+			if o.Only.MatchString(client + "/storing/" + k.name) {
 				t.clients = append(t.clients, client)
 			}
 		}
 		if n := len(t.clients); n > 0 {
-			if l.Short {
+			if o.Short {
 				t.clients = t.clients[i%n:][:1]
 			}
-			plan = append(plan, t)
+			selected = append(selected, t)
 		}
 	}
-	return plan
+	return selected
 }
 
-func (l *lab) start(ctx context.Context) (err error) {
-	if err := l.BuildWorker(ctx, "storing"); err != nil {
+func run(ctx context.Context, r *rig.Rig) error {
+	l, err := startLab(ctx, r)
+	if err != nil {
 		return err
 	}
+	defer l.postgres.Close()
+	var scenarios []rig.Scenario
+	for _, t := range plan(r.Options) {
+		if t.needsJobs && !l.jobs {
+			r.Skip("storing/"+t.name, "the servers are too old")
+			continue
+		}
+		t.lab = l
+		scenarios = append(scenarios, rig.Scenario{
+			Name:       "storing/" + t.name + ", " + strings.Join(t.clients, " "),
+			OwnCluster: t.ownCluster,
+			Run:        t.run,
+		})
+	}
+	return r.RunTrials(ctx, len(scenarios), scenarios)
+}
+
+func startLab(ctx context.Context, r *rig.Rig) (*lab, error) {
+	program, err := r.Clients.BuildWorker(ctx, "e2e/exactlyonce/storing/worker")
+	if err != nil {
+		return nil, err
+	}
+	reply, err := r.Shared.Nodes()[0].Call("REF.INSPECT", "probe", "COUNT", "0")
+	if err != nil && !strings.HasPrefix(reply.Str, "ERR unknown command") {
+		return nil, err
+	}
+	l := &lab{program: program, jobs: err == nil}
 	ctx, cancel := context.WithTimeout(ctx, proctest.Timeout)
 	defer cancel()
-	l.cluster, err = l.StartCluster(ctx)
-	if err != nil {
-		return err
-	}
-	reply, err := l.cluster.Nodes()[0].Call("REF.INSPECT", "probe", "COUNT", "0")
-	l.jobs = err == nil
-	if l.jobs || strings.HasPrefix(reply.Str, "ERR unknown command") {
-		l.postgres, err = proctest.StartPostgres(ctx)
-	}
-	if err != nil {
-		l.cluster.Close()
-	}
-	return err
-}
-
-// duration returns how long a fault lasts.
-func (l *lab) duration(full time.Duration) time.Duration {
-	if l.Short {
-		return min(full, 3*time.Second)
-	}
-	return full
+	l.postgres, err = proctest.StartPostgres(ctx)
+	return l, err
 }

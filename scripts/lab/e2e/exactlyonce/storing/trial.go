@@ -8,31 +8,27 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
-	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"phonond/redisproto/resp"
 	"phonond/scripts/harness/proctest"
-	"phonond/scripts/lab/e2e/ledger"
+	"phonond/scripts/lab/e2e/exactlyonce/ledger"
+	"phonond/scripts/lab/e2e/exactlyonce/rig"
 )
 
 // trial is a run of one scenario, with its own database.
 type trial struct {
+	*rig.Trial
 	*lab
 	kind
 	clients []string
 
-	cluster  *proctest.Cluster  // the lab's, unless ownCluster is set
 	postgres *proctest.Postgres // the lab's, unless ownPostgres is set
 	fleets   []*fleet
 	ledger   ledger.Ledger
 	attempts attemptLog
 	newKeys  atomic.Int64
-
-	mu    sync.Mutex
-	notes []string
 }
 
 // fleet is the workers of one client. They share keys with each other, and with no other fleet.
@@ -43,23 +39,17 @@ type fleet struct {
 
 // resource returns the cluster's name for a key.
 func (f *fleet) resource(key string) string {
-	if f.client == "go" {
+	if f.client == rig.Go {
 		return f.collection + "." + key
 	}
 	return "phonon_Update." + f.collection + "." + key
 }
 
-func (t *trial) run(ctx context.Context) (err error) {
+func (t *trial) run(ctx context.Context, base *rig.Trial) (err error) {
+	t.Trial = base
+	defer func() { t.Notef("%d events", t.ledger.Len()) }()
 	starting, cancel := context.WithTimeout(ctx, proctest.Timeout)
 	defer cancel()
-	t.cluster = t.lab.cluster
-	if t.ownCluster {
-		t.cluster, err = t.StartCluster(starting)
-		if err != nil {
-			return err
-		}
-		defer t.cluster.Close()
-	}
 	t.postgres = t.lab.postgres
 	if t.ownPostgres {
 		t.postgres, err = proctest.StartPostgres(starting)
@@ -73,7 +63,7 @@ func (t *trial) run(ctx context.Context) (err error) {
 	}
 	defer func() {
 		for _, w := range t.workers() {
-			w.kill()
+			w.close()
 		}
 	}()
 	for _, client := range t.clients {
@@ -85,7 +75,7 @@ func (t *trial) run(ctx context.Context) (err error) {
 			}
 		}
 	}
-	if err := t.eachWorker(func(w *worker) error { return w.must(ctx, "") }); err != nil {
+	if err := t.eachWorker(func(w *worker) error { return w.awaitStart(ctx) }); err != nil {
 		return err
 	}
 	if err := t.scenario(t, ctx); err != nil {
@@ -120,25 +110,12 @@ func (t *trial) eachFleet(do func(*fleet) error) error {
 	return proctest.Parallel(len(t.fleets), func(i int) error { return do(t.fleets[i]) })
 }
 
-// notef adds a measurement to the trial's line of output.
-func (t *trial) notef(format string, args ...any) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.notes = append(t.notes, fmt.Sprintf(format, args...))
-}
-
-func (t *trial) summary() string {
-	return strings.Join(append([]string{fmt.Sprint(t.ledger.Len(), " events")}, t.notes...), "; ")
-}
-
-func (t *trial) logs() string {
-	var b strings.Builder
-	for _, w := range t.workers() {
-		if text := w.log.String(); text != "" {
-			fmt.Fprintf(&b, "--- log of %s\n%s\n", w.name, text)
-		}
+// duration returns how long a fault lasts.
+func (t *trial) duration(full time.Duration) time.Duration {
+	if t.Short {
+		return min(full, 3*time.Second)
 	}
-	return b.String()
+	return full
 }
 
 // feedEvery is the pause between two rounds of a worker.
@@ -162,22 +139,9 @@ func (t *trial) feed(ctx context.Context, d time.Duration, keys ...string) error
 	})
 }
 
-// pollEvery is the interval at which a trial reads the database and the cluster.
-const pollEvery = 250 * time.Millisecond
-
-// await polls cond until it returns nil or a [violation], or the trial's timeout is over.
-func (t *trial) await(ctx context.Context, cond func() error) error {
-	for end := time.Now().Add(t.Timeout); ; {
-		err := cond()
-		if _, final := errors.AsType[violation](err); err == nil || final || time.Now().After(end) || !proctest.Sleep(ctx, pollEvery) {
-			return err
-		}
-	}
-}
-
 // awaitStored waits until the database has every acknowledged event, and the cluster no record.
 func (t *trial) awaitStored(ctx context.Context) error {
-	return t.await(ctx, func() error {
+	return t.Await(ctx, func() error {
 		records, err := t.records()
 		if err != nil {
 			return err
@@ -198,7 +162,7 @@ func (t *trial) awaitStored(ctx context.Context) error {
 func (t *trial) records(options ...string) (records []resp.Value, err error) {
 	for _, f := range t.fleets {
 		if t.jobs {
-			reply, err := t.call(append([]string{"REF.RECORDS", "PREFIX", f.resource("")}, options...)...)
+			reply, err := t.Call(append([]string{"REF.RECORDS", "PREFIX", f.resource("")}, options...)...)
 			if err != nil {
 				return nil, err
 			}
@@ -211,10 +175,4 @@ func (t *trial) records(options ...string) (records []resp.Value, err error) {
 func describe(record resp.Value) string {
 	return fmt.Sprintf("%s, generation %d, %s after %d attempts (%q)", record.Field("resource").Str, record.Field("generation").Int,
 		record.Field("state").Str, record.Field("attempts").Int, record.Field("error").Str)
-}
-
-// call sends a command to a running node.
-func (t *trial) call(args ...string) (resp.Value, error) {
-	nodes := t.cluster.Nodes()
-	return nodes[max(0, slices.IndexFunc(nodes, (*proctest.Node).Running))].Call(args...)
 }

@@ -3,16 +3,15 @@
 package storing
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"strings"
-	"sync"
+	"sync/atomic"
 	"time"
 
 	"phonond/scripts/harness/proctest"
+	"phonond/scripts/lab/e2e/exactlyonce/rig"
 )
 
 // worker is a process from the directory worker. It reads these commands, one per line:
@@ -26,90 +25,74 @@ import (
 // At startup and after each command it prints "ok", or "error" with "pending", "dead" or "other" and a text.
 // Whenever it is asked to store records, it prints "try RESOURCE GENERATION ...".
 type worker struct {
-	trial   *trial
-	fleet   *fleet
-	name    string
-	process *proctest.Process
-	stdin   *os.File
-	meter   *meter // counts the worker's traffic, if the trial is metered
-	replies chan string
-	log     tail
-	cached  []string // events added since the last flush
+	*rig.Worker
+	trial  *trial
+	fleet  *fleet
+	name   string
+	cached []string // events added since the last flush
+
+	// If the trial is metered:
+	proxy    *rig.Proxy
+	commands atomic.Int64 // REF.* commands
 }
 
-func (t *trial) startWorker(f *fleet, flags string) (err error) {
-	w := &worker{trial: t, fleet: f, name: fmt.Sprint(f.client, "-", len(f.workers)), replies: make(chan string, 1)}
-	addrs := proctest.Addrs(t.cluster.Nodes())
+func (t *trial) startWorker(f *fleet, flags string) error {
+	w := &worker{trial: t, fleet: f, name: fmt.Sprint(f.client, "-", len(f.workers))}
+	log, err := t.NewLog(w.name)
+	if err != nil {
+		return err
+	}
+	addrs := proctest.Addrs(t.Cluster.Nodes())
 	first := len(f.workers) % len(addrs)
 	addrs = append(addrs[first:], addrs[:first]...)
 	if t.metered {
-		w.meter, err = startMeter(addrs[0])
+		w.proxy, err = rig.StartProxy(addrs[:1], rig.Hooks{Inspect: w.count})
 		if err != nil {
 			return err
 		}
-		addrs = []string{w.meter.listener.Addr().String()}
+		addrs = []string{w.proxy.Addr()}
 	}
-	cmd := t.WorkerCommand("storing", f.client)
-	cmd.Args = append(cmd.Args, "-addrs", strings.Join(addrs, ","), "-collection", f.collection, "-database", t.postgres.URL(t.name))
+	cmd := t.program.Command(f.client,
+		"-addrs", strings.Join(addrs, ","),
+		"-collection", f.collection,
+		"-database", t.postgres.URL(t.name))
 	cmd.Args = append(cmd.Args, strings.Fields(flags)...)
-	in, stdin, err := os.Pipe()
-	if err != nil {
-		return err
+	cmd.Stderr = log.File
+	f.workers = append(f.workers, w)
+	w.Worker, err = rig.StartWorker(cmd, rig.WorkerOptions{Name: w.name, Timeout: t.Timeout, Notice: w.noticeAttempts})
+	return err
+}
+
+// count is the proxy's hook.
+func (w *worker) count(m rig.Message) (pause func()) {
+	if m.Reply == nil && strings.HasPrefix(m.Args[0], "REF.") {
+		w.commands.Add(1)
 	}
-	defer in.Close()
-	stdout, out, err := os.Pipe()
-	if err != nil {
-		return err
+	return nil
+}
+
+func (w *worker) noticeAttempts(line string) bool {
+	tried, ok := strings.CutPrefix(line, "try ")
+	if !ok {
+		return false
 	}
-	defer out.Close()
-	w.stdin = stdin
-	cmd.Stdin = in
-	cmd.Stdout = out
-	cmd.Stderr = &w.log
-	go w.read(stdout)
-	w.process, err = proctest.StartProcess(cmd)
-	if err == nil {
-		f.workers = append(f.workers, w)
+	for words := strings.Fields(tried); len(words) >= 2; words = words[2:] {
+		w.trial.attempts.try(attempt{resource: words[0], generation: words[1]}, time.Now())
+	}
+	return true
+}
+
+func (w *worker) awaitStart(ctx context.Context) error {
+	reply, err := w.Reply(ctx, "start")
+	if err == nil && reply != "ok" {
+		err = fmt.Errorf("%s started with %.300q", w.name, reply)
 	}
 	return err
 }
 
-func (w *worker) read(stdout *os.File) {
-	defer close(w.replies)
-	defer stdout.Close()
-	for in := bufio.NewScanner(stdout); in.Scan(); {
-		tried, ok := strings.CutPrefix(in.Text(), "try ")
-		if !ok {
-			w.replies <- in.Text()
-			continue
-		}
-		for words := strings.Fields(tried); len(words) >= 2; words = words[2:] {
-			w.trial.attempts.try(attempt{resource: words[0], generation: words[1]}, time.Now())
-		}
-	}
-}
-
-// do returns the reply to a command. Without a command it waits for the start.
-func (w *worker) do(ctx context.Context, command string) (reply string, err error) {
-	if command != "" {
-		fmt.Fprintln(w.stdin, command) // if the worker has exited, replies is closed
-	}
-	select {
-	case reply, ok := <-w.replies:
-		if !ok {
-			err = violation{fmt.Errorf("%s exited with code %d", w.name, w.process.Code())}
-		}
-		return reply, err
-	case <-time.After(w.trial.Timeout):
-		return "", violation{fmt.Errorf("%s does not reply to %.40q", w.name, command)}
-	case <-ctx.Done():
-		return "", ctx.Err()
-	}
-}
-
 // expect fails unless the reply to a command starts with want.
 func (w *worker) expect(ctx context.Context, command, want string) error {
-	reply, err := w.do(ctx, command)
+	reply, err := w.Ask(ctx, command)
 	if err == nil && !strings.HasPrefix(reply, want) {
 		err = fmt.Errorf("%s replied to %.40q with %.300q, want %q", w.name, command, reply, want)
 	}
@@ -132,7 +115,7 @@ func (w *worker) set(ctx context.Context, keys ...string) error {
 // merge acknowledges the cached events. Only a fault of the cluster excuses an error.
 func (w *worker) merge(ctx context.Context) (err error) {
 	if w.trial.ownCluster {
-		err = w.trial.await(ctx, func() error { return w.must(ctx, "merge") })
+		err = w.trial.Await(ctx, func() error { return w.must(ctx, "merge") })
 	} else {
 		err = w.must(ctx, "merge")
 	}
@@ -155,8 +138,8 @@ func (w *worker) hold(ctx context.Context, key string) error {
 	if err := w.set(ctx, key); err != nil {
 		return err
 	}
-	return w.trial.await(ctx, func() error {
-		n, err := w.trial.call("REF.COUNT", w.fleet.resource(key))
+	return w.trial.Await(ctx, func() error {
+		n, err := w.trial.Call("REF.COUNT", w.fleet.resource(key))
 		if err == nil && n.Int == 0 {
 			err = fmt.Errorf("%s has no reference to %s", w.name, key)
 		}
@@ -167,7 +150,7 @@ func (w *worker) hold(ctx context.Context, key string) error {
 type usage struct{ bytes, threads int }
 
 func (w *worker) usage(ctx context.Context) (u usage, _ error) {
-	reply, err := w.do(ctx, "usage")
+	reply, err := w.Ask(ctx, "usage")
 	if err == nil {
 		_, err = fmt.Sscanf(reply, "ok %d %d", &u.bytes, &u.threads)
 	}
@@ -181,30 +164,11 @@ func (w *worker) quit(ctx context.Context) error {
 	return w.must(ctx, "quit")
 }
 
-func (w *worker) kill() {
-	w.process.Kill()
-	w.stdin.Close()
-	if w.meter != nil {
-		w.meter.close()
+func (w *worker) close() {
+	if w.Worker != nil {
+		w.Kill()
 	}
-}
-
-// tail keeps the end of a log.
-type tail struct {
-	mu   sync.Mutex
-	text []byte
-}
-
-func (t *tail) Write(b []byte) (int, error) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.text = append(t.text, b...)
-	t.text = t.text[max(0, len(t.text)-2000):]
-	return len(b), nil
-}
-
-func (t *tail) String() string {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return string(t.text)
+	if w.proxy != nil {
+		w.proxy.Close()
+	}
 }

@@ -1,4 +1,4 @@
-// Command worker collects events in a cache of the Go client, as the manual describes. Package exactlyonce
+// Command worker collects events in a cache of the Go client, as the manual describes. Package merging
 // starts it and documents its protocol. It is a single file that uses only the API of release 0.2.1, so that
 // it builds with any later client.
 package main

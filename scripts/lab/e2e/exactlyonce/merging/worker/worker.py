@@ -1,6 +1,6 @@
 """Collects events in a cache of the Python package, as the manual describes.
 
-The Go package exactlyonce starts it and documents its protocol. It uses only the API of release 0.2.1.
+The Go package merging starts it and documents its protocol. It uses only the API of release 0.2.1.
 """
 
 import argparse
@@ -30,7 +30,7 @@ parser.add_argument("-size", type=int, help="the capacity of the cache")
 parser.add_argument("-soft", type=float, help="the soft expiry, in seconds")
 parser.add_argument("-hard", type=float, help="the hard expiry, in seconds")
 parser.add_argument("-nowait", action="store_true", help="do not wait for the store's acknowledgements")
-parser.add_argument("-asyncio", action="store_true", help="use the asyncio API")
+parser.add_argument("-client", choices=["python", "asyncio"])
 options = parser.parse_args()
 
 writes = itertools.count()
@@ -186,7 +186,7 @@ async def serve_async(client: phonond.Client) -> None:
 
 # Use the Go client's reply timeout, which outlasts the proxy's pauses.
 with phonond.Client(options.addr, reply_timeout=15) as connections:
-    if options.asyncio:
+    if options.client == "asyncio":
         asyncio.run(serve_async(connections))
     else:
         serve(connections)
