@@ -3,6 +3,7 @@
 package noisyneighbor
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"time"
@@ -79,10 +80,11 @@ func sessionEnd(how endKind, sessions, n int) work {
 }
 
 func awaitUnreferenced(c *proctest.Conn, resource string) error {
-	for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
-		if count, err := c.Must("REF.COUNT", resource); err != nil || count.Int == 0 {
-			return err
+	return proctest.Poll(context.Background(), time.Minute, 10*time.Millisecond, func() error {
+		count, err := c.Must("REF.COUNT", resource)
+		if err == nil && count.Int > 0 {
+			return fmt.Errorf("%q is still referenced after a minute", resource)
 		}
-	}
-	return fmt.Errorf("%q is still referenced after a minute", resource)
+		return proctest.Final(err)
+	})
 }

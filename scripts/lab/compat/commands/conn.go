@@ -2,12 +2,14 @@ package commands
 
 import (
 	"bufio"
+	"context"
 	"fmt"
 	"net"
 	"strconv"
 	"time"
 
 	"phonond/redisproto/resp"
+	"phonond/scripts/harness/proctest"
 	"phonond/scripts/harness/respclient"
 )
 
@@ -149,17 +151,13 @@ func (c *conn) stream(n int, nonce int) (list []resp.Value, err error) {
 	}
 }
 
-// waitUntil calls cond until it returns true.
+// waitUntil calls cond until it returns true or an error. A run waits thousands of times, so the interval is short.
 func waitUntil(what string, cond func() (bool, error)) error {
-	deadline := time.Now().Add(replyTimeout)
-	for {
+	return proctest.Poll(context.Background(), replyTimeout, time.Millisecond, func() error {
 		ok, err := cond()
-		if err != nil || ok {
-			return err
-		}
-		if time.Now().After(deadline) {
+		if err == nil && !ok {
 			return fmt.Errorf("%s: timed out after %v", what, replyTimeout)
 		}
-		time.Sleep(time.Millisecond)
-	}
+		return proctest.Final(err)
+	})
 }

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"regexp"
 	"strconv"
-	"time"
 
 	"phonond/scripts/harness/proctest"
 )
@@ -41,14 +40,13 @@ func newServer(name, addr string) (*server, error) {
 
 // awaitStreams waits until the cluster's feature level enables streams.
 func (s *server) awaitStreams(ctx context.Context) error {
-	for {
-		if v, err := s.ctl.do("XLEN", "x"); err != nil || !v.IsError() {
-			return err
+	return proctest.Until(ctx, func() error {
+		v, err := s.ctl.do("XLEN", "x")
+		if err == nil && v.IsError() {
+			return fmt.Errorf("%s does not support streams", s.name)
 		}
-		if !proctest.Sleep(ctx, 100*time.Millisecond) {
-			return fmt.Errorf("%s does not support streams: %w", s.name, ctx.Err())
-		}
-	}
+		return proctest.Final(err)
+	})
 }
 
 var (

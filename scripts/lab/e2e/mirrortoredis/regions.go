@@ -104,21 +104,20 @@ func (s *scenario) converge(ctx context.Context) error {
 	return s.compare() // compare again, since nodes may have gained replicas while converging
 }
 
-// until polls cond for at most d, at an interval long enough for cond to run external commands.
-func until(ctx context.Context, d time.Duration, cond func(context.Context) error) (last error) {
+// until polls cond for at most d, at an interval long enough for cond to run external commands. The deadline also
+// ends those, and a success after it does not count.
+func until(ctx context.Context, d time.Duration, cond func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, d)
 	defer cancel()
-	for {
+	var last error // of the last call that the deadline has not cut short
+	return proctest.Poll(ctx, d, 500*time.Millisecond, func() error {
 		err := cond(ctx)
 		if ctx.Err() != nil {
-			return errors.Join(ctx.Err(), last, err)
+			return proctest.Final(errors.Join(ctx.Err(), last, err))
 		}
 		last = err
-		if err == nil {
-			return nil
-		}
-		proctest.Sleep(ctx, 500*time.Millisecond)
-	}
+		return err
+	})
 }
 
 // alert returns an error unless the mirror's alert is in the wanted state.
