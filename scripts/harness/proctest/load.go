@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -21,14 +20,13 @@ type LoadOptions struct {
 	Shared  int // number of counters that all clients increment, in addition to their private ones
 }
 
-// Load is a counter workload. Each client alternates INCR on a private and a shared counter, one command at a
-// time, and never reconnects. After each private increment it reads the counter through another node, which
-// checks that reads are linearizable.
+// Load is a counter workload for [Traffic]. Each client alternates INCR on a private and a shared counter, one
+// command at a time, and never reconnects. After each private increment it reads the counter through another node,
+// which checks that reads are linearizable.
 type Load struct {
 	opts    LoadOptions
 	clients []*loadClient
-	stop    atomic.Bool
-	running sync.WaitGroup
+	stop    func() error
 }
 
 // ack is a reply to an increment of a shared counter.
@@ -50,9 +48,8 @@ type loadClient struct {
 	shared  []ack
 	times   []time.Time // the time of every reply
 	pending string      // the counter with an unanswered INCR
-	err     error       // why the client stopped; nil after a regular Stop
 
-	failed atomic.Bool // true once err is set
+	failed atomic.Bool // the client has stopped with an error
 }
 
 var (
@@ -80,44 +77,38 @@ func StartLoad(o LoadOptions) (*Load, error) {
 			return nil, err
 		}
 	}
-	for i, c := range l.clients {
-		l.running.Go(func() {
-			defer c.close()
-			c.err = l.count(c, i)
-			c.failed.Store(c.err != nil)
-		})
-	}
+	l.stop = Traffic{Clients: o.Clients, Send: func(op Op) error {
+		c := l.clients[op.Client]
+		err := l.count(c, op.Client+op.N)
+		c.failed.Store(err != nil)
+		return err
+	}}.Start(context.Background())
 	return l, nil
 }
 
 func (l *Load) sharedKey(i int) string { return fmt.Sprintf("%s:shared:%d", l.opts.Name, i) }
 
-// count runs one client's loop of increments.
-func (l *Load) count(c *loadClient, number int) error {
-	for n := number; !l.stop.Load(); n++ {
-		c.pending = c.own
-		v, err := c.incr(c.own)
-		if err != nil {
-			return err
-		}
-		if v != c.acked+1 {
-			return fmt.Errorf("%w: %s went from %d to %d", ErrMiscount, c.own, c.acked, v)
-		}
-		c.acked = v
-		c.pending = ""
-		if err := c.read(); err != nil {
-			return err
-		}
-		if l.opts.Shared == 0 {
-			continue
-		}
-		i := n % l.opts.Shared
-		c.pending = l.sharedKey(i)
-		if v, err = c.incr(c.pending); err != nil {
-			return err
-		}
-		c.shared = append(c.shared, ack{counter: i, value: v})
+// count increments a client's private counter, reads it back, and increments the shared counter whose turn it is.
+func (l *Load) count(c *loadClient, turn int) error {
+	c.pending = c.own
+	v, err := c.incr(c.own)
+	if err != nil {
+		return err
 	}
+	if v != c.acked+1 {
+		return fmt.Errorf("%w: %s went from %d to %d", ErrMiscount, c.own, c.acked, v)
+	}
+	c.acked = v
+	c.pending = ""
+	if err := c.read(); err != nil || l.opts.Shared == 0 {
+		return err
+	}
+	i := turn % l.opts.Shared
+	c.pending = l.sharedKey(i)
+	if v, err = c.incr(c.pending); err != nil {
+		return err
+	}
+	c.shared = append(c.shared, ack{counter: i, value: v})
 	c.pending = ""
 	return nil
 }
@@ -179,13 +170,11 @@ func (l *Load) Progress(ctx context.Context, n int64) error {
 
 // Stop lets each client finish its current command, and returns the clients' errors.
 func (l *Load) Stop() error {
-	l.stop.Store(true)
-	l.running.Wait()
-	var errs []error
+	err := l.stop()
 	for _, c := range l.clients {
-		errs = append(errs, c.err)
+		c.close()
 	}
-	return errors.Join(errs...)
+	return err
 }
 
 // Acked returns how many increments were acknowledged. Call it after Stop.

@@ -3,11 +3,11 @@
 package keymigration
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"strconv"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -28,15 +28,11 @@ const (
 type workers struct {
 	moving, staying stats
 	counters        []*counterClient
-	stop            atomic.Bool
-	running         sync.WaitGroup
+	stop            func() error
 
 	mutex    proctest.MutexChecker
 	grants   atomic.Int64
 	rejected atomic.Int64 // increments that got an error reply
-
-	mu    sync.Mutex
-	found []error
 }
 
 // stats counts the completed commands of one kind of client, and tracks their worst latency.
@@ -63,34 +59,31 @@ func (c *counterClient) key(i int) string { return c.name + strconv.Itoa(i) }
 // start connects the clients to the nodes round-robin, and starts them.
 func start(c *proctest.Cluster, clients int) (*workers, error) {
 	w := &workers{}
-	begin := func(i int, work func(c *proctest.Conn) error) error {
-		conn, err := c.Nodes()[i%len(c.Nodes())].Dial()
-		if err != nil {
-			return err
-		}
-		w.running.Go(func() {
-			defer conn.Close()
-			for !w.stop.Load() {
-				if err := work(conn); err != nil {
-					w.mu.Lock()
-					w.found = append(w.found, err)
-					w.mu.Unlock()
-					return
-				}
-			}
-		})
-		return nil
-	}
+	var conns []*proctest.Conn
+	var works []func(*proctest.Conn) error
 	var err error
+	add := func(i int, work func(*proctest.Conn) error) {
+		conn, failed := c.Nodes()[i%len(c.Nodes())].Dial()
+		err = errors.Join(err, failed)
+		if failed == nil {
+			conns = append(conns, conn)
+			works = append(works, work)
+		}
+	}
 	for i := range clients {
-		err = errors.Join(err, begin(i, w.count(fmt.Sprint(staying, i, ":"), &w.staying, 0)))
+		add(i, w.count(fmt.Sprint(staying, i, ":"), &w.staying, 0))
 	}
 	for i := range movingCounters {
-		err = errors.Join(err, begin(i, w.count(fmt.Sprint(moving, "counter:", i, ":"), &w.moving, thinkTime)))
+		add(i, w.count(fmt.Sprint(moving, "counter:", i, ":"), &w.moving, thinkTime))
 	}
 	for i := range lockers {
-		err = errors.Join(err, begin(i, func(c *proctest.Conn) error { return w.lock(c, i) }))
+		add(i, func(c *proctest.Conn) error { return w.lock(c, i) })
 	}
+	w.stop = proctest.Traffic{
+		Clients: len(conns),
+		Dial:    func(client int) (*proctest.Conn, error) { return conns[client], nil },
+		Send:    func(op proctest.Op) error { return works[op.Client](op.Conn) },
+	}.Start(context.Background())
 	if err != nil {
 		return nil, errors.Join(err, w.end())
 	}
@@ -156,9 +149,7 @@ func (w *workers) lock(c *proctest.Conn, i int) error {
 
 // end stops the clients, and returns their violations.
 func (w *workers) end() error {
-	w.stop.Store(true)
-	w.running.Wait()
-	return errors.Join(w.found...)
+	return w.stop()
 }
 
 // check verifies all counters against the replies, and returns how many exist.

@@ -5,11 +5,12 @@ package kubernetes
 import (
 	"context"
 	"fmt"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"phonond/scripts/harness/proctest"
 )
 
 const (
@@ -24,8 +25,7 @@ const (
 // and losses are detected. The counters of proctest.Load would not do: they allow neither a retry nor a reconnect.
 type load struct {
 	clients []*writer
-	stop    context.CancelFunc
-	running sync.WaitGroup
+	stop    func() error
 }
 
 type writer struct {
@@ -38,34 +38,31 @@ type writer struct {
 
 // startLoad starts the clients. Each calls fail on its first failed write.
 func startLoad(o *redis.Options, fail func(error)) *load {
-	ctx, cancel := context.WithCancel(context.Background())
-	l := &load{stop: cancel}
+	l := &load{}
 	for i := range writers {
-		w := &writer{Client: redis.NewClient(o), key: fmt.Sprint("writer-", i)}
-		l.clients = append(l.clients, w)
-		l.running.Go(func() {
-			if err := w.write(ctx); err != nil {
-				fail(err)
-			}
-		})
+		l.clients = append(l.clients, &writer{Client: redis.NewClient(o), key: fmt.Sprint("writer-", i)})
 	}
+	l.stop = proctest.Traffic{Clients: writers, Pause: writePause, Send: func(op proctest.Op) error {
+		err := l.clients[op.Client].write()
+		if err != nil {
+			fail(err)
+		}
+		return err
+	}}.Start(context.Background())
 	return l
 }
 
-// write writes until ctx is done. It always completes the current write.
-func (w *writer) write(ctx context.Context) error {
-	for ctx.Err() == nil {
-		began := time.Now()
-		added, err := w.SAdd(context.Background(), w.key, w.written+1).Result()
-		took := time.Since(began)
-		if err != nil {
-			return fmt.Errorf("write %d of %s failed after %v: %w", w.written+1, w.key, took.Round(time.Millisecond), err)
-		}
-		w.written++
-		w.retried.Add(1 - added)
-		w.longest.Store(max(w.longest.Load(), int64(took)))
-		time.Sleep(writePause)
+// write adds the next number to the client's set.
+func (w *writer) write() error {
+	began := time.Now()
+	added, err := w.SAdd(context.Background(), w.key, w.written+1).Result()
+	took := time.Since(began)
+	if err != nil {
+		return fmt.Errorf("write %d of %s failed after %v: %w", w.written+1, w.key, took.Round(time.Millisecond), err)
 	}
+	w.written++
+	w.retried.Add(1 - added)
+	w.longest.Store(max(w.longest.Load(), int64(took)))
 	return nil
 }
 
@@ -80,8 +77,7 @@ func (l *load) report() (longest time.Duration, again int64) {
 
 // end stops the clients, and checks that no acknowledged write is lost.
 func (l *load) end() (written int64, err error) {
-	l.stop()
-	l.running.Wait()
+	l.stop() // the errors went to fail
 	for _, w := range l.clients {
 		n, err := w.SCard(context.Background(), w.key).Result()
 		if err != nil {

@@ -49,8 +49,9 @@ func (o load) run(ctx context.Context, c *proctest.Cluster, d time.Duration) (me
 		Clients: o.clients,
 		Rate:    o.rate,
 		Dial:    func(client int) (*proctest.Conn, error) { return nodes[client%len(nodes)].Dial() },
-		Command: func(_, _ int, due time.Time) []string {
-			return []string{"SET", fmt.Sprintf("Load.%d", rand.IntN(o.keys)), timestamped(due)}
+		Send: func(op proctest.Op) error {
+			_, err := op.Conn.Must("SET", fmt.Sprintf("Load.%d", rand.IntN(o.keys)), timestamped(op.Due))
+			return err
 		},
 	}
 	began := time.Now()

@@ -46,17 +46,13 @@ func (o paused) run(ctx context.Context, l *harness) error {
 	if err != nil {
 		return err
 	}
-	counting, stop := context.WithCancel(ctx)
-	defer stop()
-	var running sync.WaitGroup
-	running.Go(func() { o.count(counting, l) })
+	stop := o.counting(l).Start(ctx)
 	err = o.restartNode(ctx, l, t)
 	var old *proctest.Node
 	if err == nil {
 		old, err = o.pauseNode(ctx, l, t)
 	}
-	stop()
-	running.Wait()
+	stop() // client errors do not matter: only the target's contents are checked
 	if err == nil {
 		err = within(ctx, catchUpTimeout, l.caughtUp)
 	}
@@ -137,23 +133,16 @@ func (o paused) pauseNode(ctx context.Context, l *harness, t *target) (*proctest
 	return old, err
 }
 
-// count increments counters until ctx is done, through the nodes of the region without faults.
-func (o paused) count(ctx context.Context, l *harness) {
-	var counting sync.WaitGroup
-	for i := range clients {
-		counting.Go(func() {
-			nodes := l.Nodes()
-			conn, err := nodes[len(nodes)-1-i%2].Dial()
-			if err != nil {
-				return // client errors do not matter: only the target's contents are checked
-			}
-			defer conn.Close()
-			for proctest.Sleep(ctx, clients*time.Second/time.Duration(o.rate)) {
-				if _, err := conn.Do("INCR", counter(rand.IntN(counters))); err != nil {
-					return
-				}
-			}
-		})
+// counting returns clients that increment counters through the nodes of the region without faults.
+func (o paused) counting(l *harness) proctest.Traffic {
+	nodes := l.Nodes()
+	return proctest.Traffic{
+		Clients: clients,
+		Pause:   clients * time.Second / time.Duration(o.rate),
+		Dial:    func(client int) (*proctest.Conn, error) { return nodes[len(nodes)-1-client%2].Dial() },
+		Send: func(op proctest.Op) error {
+			_, err := op.Conn.Do("INCR", counter(rand.IntN(counters)))
+			return err
+		},
 	}
-	counting.Wait()
 }

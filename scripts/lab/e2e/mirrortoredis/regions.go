@@ -4,11 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"os"
 	"os/exec"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -30,7 +30,7 @@ type scenario struct {
 	phononctl  string
 	prometheus *proctest.Prometheus
 
-	stopClients func()
+	stopClients func() error
 	written     atomic.Int64 // acknowledged writes
 }
 
@@ -140,27 +140,23 @@ func (s *scenario) ctl(ctx context.Context, node string, args ...string) error {
 // startClients starts a writer for each prefix and node, until stopClients is called. About half of the keys
 // exist at any time, so a write that the mirror should have dropped shows up as an extra, missing or wrong key.
 func (s *scenario) startClients(ctx context.Context) {
-	ctx, cancel := context.WithCancel(ctx)
-	var clients sync.WaitGroup
-	s.stopClients = func() {
-		cancel()
-		clients.Wait()
-	}
-	for _, n := range s.Nodes() {
-		for prefix := range homes {
-			clients.Go(func() {
-				for proctest.Sleep(ctx, 100*time.Millisecond) {
-					command := []string{"SET", key(prefix, rand.IntN(2*keysPerPrefix)), randomValue()}
-					if rand.IntN(2) == 0 {
-						command = []string{"DEL", command[1]}
-					}
-					if _, err := n.Call(command...); err == nil { // errors are expected during faults
-						s.written.Add(1)
-					}
-				}
-			})
-		}
-	}
+	nodes := s.Nodes()
+	prefixes := slices.Collect(maps.Keys(homes))
+	s.stopClients = proctest.Traffic{
+		Clients: len(nodes) * len(prefixes),
+		Pause:   100 * time.Millisecond,
+		Send: func(op proctest.Op) error {
+			name := key(prefixes[op.Client/len(nodes)], rand.IntN(2*keysPerPrefix))
+			command := []string{"SET", name, randomValue()}
+			if rand.IntN(2) == 0 {
+				command = []string{"DEL", name}
+			}
+			if _, err := nodes[op.Client%len(nodes)].Call(command...); err == nil {
+				s.written.Add(1)
+			}
+			return nil // errors are expected during faults
+		},
+	}.Start(ctx)
 }
 
 func key(prefix string, n int) string { return fmt.Sprint(prefix, "cart.", n) }

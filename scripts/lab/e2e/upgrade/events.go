@@ -93,18 +93,11 @@ func (e *events) store(_ context.Context, name string, done client.Completion, r
 
 // during adds events to the caches while f runs. It does not flush the caches afterwards.
 func (e *events) during(ctx context.Context, f func() error) error {
-	var stop atomic.Bool
-	var running sync.WaitGroup
-	for _, cache := range e.caches {
-		running.Go(func() {
-			for !stop.Load() && ctx.Err() == nil {
-				e.work(ctx, cache)
-				time.Sleep(5 * time.Millisecond)
-			}
-		})
-	}
-	defer running.Wait()
-	defer stop.Store(true)
+	stop := proctest.Traffic{Clients: len(e.caches), Pause: 5 * time.Millisecond, Send: func(op proctest.Op) error {
+		e.work(ctx, e.caches[op.Client])
+		return nil
+	}}.Start(ctx)
+	defer stop()
 	if err := e.progress(ctx); err != nil {
 		return err
 	}
