@@ -267,6 +267,12 @@ neighbours: tools lab ## Measures latency while another client runs large comman
 backups: tools lab ## Measures the cost of a backup, against that of BGSAVE in redis-server.
 	exec bin/lab backups $(BACKUPS)
 
+# Example: SNAPSHOTS="-keys 5000000 -cpuprofile cpu.out". For the latency that a cluster's clients see during
+# snapshots, use BENCHFLAGS="-work snapshots".
+.PHONY: snapshots
+snapshots: lab ## Times a snapshot and a restart of one replica, phase by phase and without a network.
+	exec bin/lab snapshots $(SNAPSHOTS)
+
 ## Releases:
 
 # DEBIAN is a directory with a clean Debian root file system. By default, debootstrap creates one.

@@ -1,6 +1,7 @@
 // Package snapshotbench measures the cost of a snapshot under write load, the memory per key, and the restart time.
 // It runs one single-replica group in this process, on a bbolt file and without a network, and prints a table.
-// "bin/lab snapshots" runs it.
+// "make snapshots" runs it. Unlike "bench -work snapshots", which measures what a cluster's clients see, it times
+// the phases of the snapshot and of the restart, and can profile them.
 package snapshotbench
 
 import (
