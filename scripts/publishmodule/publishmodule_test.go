@@ -64,7 +64,8 @@ func TestModuleNameIsNormalizedAndValidated(t *testing.T) {
 func TestModuleNameMustNotMatchDependency(t *testing.T) {
 	u := newUser(t)
 	for _, name := range []string{"github.com/a/b", "github.com/A/b", "github.com/c/d"} {
-		if err := run(u.ctx, u.dir, name, io.Discard); err == nil || !strings.Contains(err.Error(), "collides with the required module github.com/") {
+		err := run(u.ctx, u.dir, name, io.Discard)
+		if err == nil || !strings.Contains(err.Error(), "collides with the required module github.com/") {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -94,7 +95,14 @@ func TestMainModuleHasNoReplaceOrExclude(t *testing.T) {
 
 func TestPublishBranchNameIsValidGitRef(t *testing.T) {
 	testtool.Need(t, "git")
-	for _, name := range []string{"git.example.org/x.lock", "git.example.org/x.lock/y", "git.example.org/a..b", "git.example.org/a.~.b", "git.example.org/-x~", "git.example.org/~me/_"} {
+	for _, name := range []string{
+		"git.example.org/x.lock",
+		"git.example.org/x.lock/y",
+		"git.example.org/a..b",
+		"git.example.org/a.~.b",
+		"git.example.org/-x~",
+		"git.example.org/~me/_",
+	} {
 		if _, err := check(name); err != nil {
 			t.Error(err)
 		}
@@ -106,8 +114,19 @@ func TestPublishBranchNameIsValidGitRef(t *testing.T) {
 
 // The files of a test module before and after it is renamed from phonond to git.example.net/~me/hub.
 var before, after = map[string]string{
-	"go.mod":     "module phonond\n\ngo 1.26.0\n",
-	"lab/go.mod": "module phonond/lab\n\ngo 1.26.0\n\nreplace phonond => ../\n\nrequire (\n\tgithub.com/a/b v1.0.0\n\tgithub.com/c/d/v2 v2.0.0\n\tphonond v0.0.0\n)\n",
+	"go.mod": "module phonond\n\ngo 1.26.0\n",
+	"lab/go.mod": `module phonond/lab
+
+go 1.26.0
+
+replace phonond => ../
+
+require (
+	github.com/a/b v1.0.0
+	github.com/c/d/v2 v2.0.0
+	phonond v0.0.0
+)
+`,
 	"client/client.go": `// Package client is phonond/client, not /etc/phonond/client.
 package client
 `,
@@ -133,8 +152,19 @@ make module MODULE=git.example.org/team/phonond
 `,
 	"data": "\x00phonond/client",
 }, map[string]string{
-	"go.mod":     "module git.example.net/~me/hub\n\ngo 1.26.0\n",
-	"lab/go.mod": "module git.example.net/~me/hub/lab\n\ngo 1.26.0\n\nreplace git.example.net/~me/hub => ../\n\nrequire (\n\tgit.example.net/~me/hub v0.0.0\n\tgithub.com/a/b v1.0.0\n\tgithub.com/c/d/v2 v2.0.0\n)\n",
+	"go.mod": "module git.example.net/~me/hub\n\ngo 1.26.0\n",
+	"lab/go.mod": `module git.example.net/~me/hub/lab
+
+go 1.26.0
+
+replace git.example.net/~me/hub => ../
+
+require (
+	git.example.net/~me/hub v0.0.0
+	github.com/a/b v1.0.0
+	github.com/c/d/v2 v2.0.0
+)
+`,
 	"client/client.go": `// Package client is git.example.net/~me/hub/client, not /etc/phonond/client.
 package client
 `,
@@ -337,7 +367,10 @@ func newUser(t *testing.T) user {
 	testtool.Need(t, "git")
 	config := filepath.Join(t.TempDir(), "gitconfig")
 	// Settings that would change merges and hooks if the command did not override them.
-	err := os.WriteFile(config, []byte("[user]\nname = User\nemail = user@example.org\n[merge]\nff = false\n[core]\nhooksPath = /nowhere\n"), 0o600)
+	const settings = "[user]\nname = User\nemail = user@example.org\n" +
+		"[merge]\nff = false\n" +
+		"[core]\nhooksPath = /nowhere\n"
+	err := os.WriteFile(config, []byte(settings), 0o600)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -63,7 +63,8 @@ func TestMissingToolIsSkippedUnlessToolsAreRequired(t *testing.T) {
 		func TestWhole(t *testing.T) { testtool.Need(t, "go", "no-such-tool"); panic("not skipped") }
 		func TestPart(t *testing.T)  { t.Run("part", func(t *testing.T) { testtool.Missing(t, "another 7.0") }) }
 		func TestOther(t *testing.T) { t.Skip("for another reason") }`})
-	expect(t, false, "", nil, `\n1 passed, 0 failed, 2 skipped\nSkipped 2 .*\(another 7.0, no-such-tool\): "make tools" installs them.*\n$`)
+	expect(t, false, "", nil,
+		`\n1 passed, 0 failed, 2 skipped\nSkipped 2 .*\(another 7.0, no-such-tool\): "make tools" installs them.*\n$`)
 	t.Setenv("REQUIRE_TOOLS", "1")
 	expect(t, false, "", errFailed, "missing tool: no-such-tool", `\n0 passed, 2 failed, 1 skipped\n$`)
 }

@@ -22,28 +22,66 @@ func TestAvailabilityIsRequiredOnlyOnQuorumSide(t *testing.T) {
 		harm func(h *health)
 		want string // the node and group pairs that must be available
 	}{
-		{"no faults", func(h *health) {}, "e1east e1west e2east e2west w1east w1west w2east w2west "},
-		{"a voter of both groups is down", func(h *health) { h.setReady("e1", false) }, "e2east e2west w1east w1west w2east w2west "},
-		{"two voters of one group are down", func(h *health) { h.setReady("e1", false); h.impair("e2", stopped) }, "w1west w2west "},
-		{"a disk is slow", func(h *health) { h.impair("e1", slow) }, "e1east e1west e2east e2west w1east w1west w2east w2west "},
-		{"an interface is down", func(h *health) { h.impair("w2", disconnected) }, "e1east e1west e2east e2west w1east w1west "},
-		{"the regions are partitioned", func(h *health) {
-			h.drop([]direction{{"e1", "w1"}, {"e1", "w2"}, {"e2", "w1"}, {"e2", "w2"}}, 1)
-		}, "e1east e2east w1west w2west "},
-		{"one node receives nothing", func(h *health) {
-			h.drop([]direction{{"e1", "e2"}, {"w1", "e2"}, {"w2", "e2"}}, 1)
-		}, "e1east e1west w1east w1west w2east w2west "},
-		{"one node cannot send to a possible leader", func(h *health) { h.drop([]direction{{"w2", "e1"}}, 1) },
-			"e1east e1west e2east e2west w1east w1west w2east w2west "},
-		{"a possible leader is two relays away", func(h *health) { h.drop([]direction{{"w2", "e1"}, {"w2", "e2"}, {"w1", "e1"}}, 1) },
-			"e1east e2east e2west w1east w1west "},
-		{"availability is not measured", func(h *health) { h.setQuiet(true) }, ""},
-		{"a fault is over", func(h *health) {
-			h.impair("e1", full)
-			h.drop([]direction{{"e1", "e2"}}, 1)
-			h.drop([]direction{{"e1", "e2"}}, -1)
-			h.recover("e1", full)
-		}, "e1east e1west e2east e2west w1east w1west w2east w2west "},
+		{
+			name: "no faults",
+			harm: func(h *health) {},
+			want: "e1east e1west e2east e2west w1east w1west w2east w2west ",
+		},
+		{
+			name: "a voter of both groups is down",
+			harm: func(h *health) { h.setReady("e1", false) },
+			want: "e2east e2west w1east w1west w2east w2west ",
+		},
+		{
+			name: "two voters of one group are down",
+			harm: func(h *health) { h.setReady("e1", false); h.impair("e2", stopped) },
+			want: "w1west w2west ",
+		},
+		{
+			name: "a disk is slow",
+			harm: func(h *health) { h.impair("e1", slow) },
+			want: "e1east e1west e2east e2west w1east w1west w2east w2west ",
+		},
+		{
+			name: "an interface is down",
+			harm: func(h *health) { h.impair("w2", disconnected) },
+			want: "e1east e1west e2east e2west w1east w1west ",
+		},
+		{
+			name: "the regions are partitioned",
+			harm: func(h *health) {
+				h.drop([]direction{{"e1", "w1"}, {"e1", "w2"}, {"e2", "w1"}, {"e2", "w2"}}, 1)
+			},
+			want: "e1east e2east w1west w2west ",
+		},
+		{
+			name: "one node receives nothing",
+			harm: func(h *health) {
+				h.drop([]direction{{"e1", "e2"}, {"w1", "e2"}, {"w2", "e2"}}, 1)
+			},
+			want: "e1east e1west w1east w1west w2east w2west ",
+		},
+		{
+			name: "one node cannot send to a possible leader",
+			harm: func(h *health) { h.drop([]direction{{"w2", "e1"}}, 1) },
+			want: "e1east e1west e2east e2west w1east w1west w2east w2west ",
+		},
+		{
+			name: "a possible leader is two relays away",
+			harm: func(h *health) { h.drop([]direction{{"w2", "e1"}, {"w2", "e2"}, {"w1", "e1"}}, 1) },
+			want: "e1east e2east e2west w1east w1west ",
+		},
+		{name: "availability is not measured", harm: func(h *health) { h.setQuiet(true) }, want: ""},
+		{
+			name: "a fault is over",
+			harm: func(h *health) {
+				h.impair("e1", full)
+				h.drop([]direction{{"e1", "e2"}}, 1)
+				h.drop([]direction{{"e1", "e2"}}, -1)
+				h.recover("e1", full)
+			},
+			want: "e1east e1west e2east e2west w1east w1west w2east w2west ",
+		},
 	} {
 		h := fourNodes()
 		c.harm(h)

@@ -72,7 +72,8 @@ func TestLogMessagesThatCheckersExpectExistInSource(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for _, text := range slices.Concat(productBugMarkers, exitMessages, []string{strconv.Quote(elected), fatalReasons[hung], fatalReasons[leaving]}) {
+	others := []string{strconv.Quote(elected), fatalReasons[hung], fatalReasons[leaving]}
+	for _, text := range slices.Concat(productBugMarkers, exitMessages, others) {
 		if !strings.Contains(source.String(), text) {
 			t.Errorf("the product's source does not contain %q", text)
 		}

@@ -53,7 +53,8 @@ func TestFaultScheduleUsesEveryKindEvenly(t *testing.T) {
 	}
 	for _, n := range list {
 		if alone[n.name] != 2 || n.single != (mixed[n.name] == 0) {
-			t.Errorf("%s was scheduled %d times alone and %d times combined; want 2 alone, and combined unless it is single", n.name, alone[n.name], mixed[n.name])
+			t.Errorf("%s was scheduled %d times alone and %d times combined; want 2 alone, and combined unless it is single",
+				n.name, alone[n.name], mixed[n.name])
 		}
 	}
 	one := newSchedule(1, list[:1])

@@ -14,12 +14,25 @@ import (
 func TestExitReasonComesFromLatestProcessLog(t *testing.T) {
 	before := `{"level":"ERROR","msg":"fatal error; exiting","error":"input/output error"}` + "\n"
 	for _, c := range []struct{ name, log, want string }{
-		{"nothing", "", "nothing was logged"},
-		{"no error", `{"level":"INFO","msg":"leading"}` + "\n", "nothing was logged"},
-		{"an error", `{"level":"ERROR","msg":"a","error":"b"}` + "\n" + `{"level":"ERROR","msg":"c","error":"d"}` + "\nno JSON\n", "c: d"},
-		{"an error after the fatal one", `{"level":"ERROR","msg":"fatal error; exiting","error":"it has hung"}` + "\n" + `{"level":"ERROR","msg":"a","error":"b"}`,
-			"fatal error; exiting: it has hung"},
-		{"a node that has left", `{"level":"INFO","msg":"exiting after leaving the cluster","reason":"this node has left the cluster"}`, "exiting after leaving the cluster: this node has left the cluster"},
+		{name: "nothing", want: "nothing was logged"},
+		{name: "no error", log: `{"level":"INFO","msg":"leading"}` + "\n", want: "nothing was logged"},
+		{
+			name: "an error",
+			log: `{"level":"ERROR","msg":"a","error":"b"}` + "\n" +
+				`{"level":"ERROR","msg":"c","error":"d"}` + "\nno JSON\n",
+			want: "c: d",
+		},
+		{
+			name: "an error after the fatal one",
+			log: `{"level":"ERROR","msg":"fatal error; exiting","error":"it has hung"}` + "\n" +
+				`{"level":"ERROR","msg":"a","error":"b"}`,
+			want: "fatal error; exiting: it has hung",
+		},
+		{
+			name: "a node that has left",
+			log:  `{"level":"INFO","msg":"exiting after leaving the cluster","reason":"this node has left the cluster"}`,
+			want: "exiting after leaving the cluster: this node has left the cluster",
+		},
 	} {
 		file := filepath.Join(t.TempDir(), "log")
 		if err := os.WriteFile(file, []byte(before+c.log), 0o600); err != nil {

@@ -40,7 +40,10 @@ type tlsCluster struct {
 // certify issues a node's certificates, replacing any old ones.
 func (r *tlsCluster) certify(id, region string, v pki.Validity) error {
 	path := filepath.Join(r.dir, id)
-	return errors.Join(r.ca.Node(path+"-node", identity.Node{ClusterName: "proctest", Region: region, Node: id}, v), r.ca.Server(path+"-resp", []string{"127.0.0.1"}, v))
+	return errors.Join(
+		r.ca.Node(path+"-node", identity.Node{ClusterName: "proctest", Region: region, Node: id}, v),
+		r.ca.Server(path+"-resp", []string{"127.0.0.1"}, v),
+	)
 }
 
 // work increments a counter through each node in turn, until ctx is done.
@@ -97,7 +100,8 @@ func TestExpiringCertificatesAndPasswordsRotateUnderLoad(t *testing.T) {
 		Host: func(id, region string) (h proctest.Host, err error) {
 			path := filepath.Join(r.dir, id)
 			h.Flags = []string{
-				"--cluster-tls-cert=" + path + "-node.crt", "--cluster-tls-key=" + path + "-node.key", "--cluster-tls-ca=" + filepath.Join(r.dir, "ca.crt"),
+				"--cluster-tls-cert=" + path + "-node.crt", "--cluster-tls-key=" + path + "-node.key",
+				"--cluster-tls-ca=" + filepath.Join(r.dir, "ca.crt"),
 				"--resp-tls-cert=" + path + "-resp.crt", "--resp-tls-key=" + path + "-resp.key",
 			}
 			return h, r.certify(id, region, short)
@@ -133,7 +137,8 @@ func TestExpiringCertificatesAndPasswordsRotateUnderLoad(t *testing.T) {
 					return fmt.Errorf("%s does not warn that the certificates expire", place)
 				}
 			}
-			if want := fmt.Sprintf("phonond_certificate_end_timestamp_seconds{use=\"nodes\"} %v\n", float64(end.Unix())); !strings.Contains(metrics, want) {
+			want := fmt.Sprintf("phonond_certificate_end_timestamp_seconds{use=\"nodes\"} %v\n", float64(end.Unix()))
+			if !strings.Contains(metrics, want) {
 				return fmt.Errorf("the metrics do not have %q", want)
 			}
 			return nil
@@ -210,7 +215,11 @@ func TestCARotationWithoutRestart(t *testing.T) {
 		Program: program, Dir: dir, Regions: []proctest.Region{{Name: "east", Nodes: 3}},
 		Host: func(id, region string) (proctest.Host, error) {
 			certify(old, id, region)
-			return proctest.Host{Flags: []string{"--cluster-tls-cert=" + file(id+".crt"), "--cluster-tls-key=" + file(id+".key"), "--cluster-tls-ca=" + file("ca.crt")}}, nil
+			return proctest.Host{Flags: []string{
+				"--cluster-tls-cert=" + file(id+".crt"),
+				"--cluster-tls-key=" + file(id+".key"),
+				"--cluster-tls-ca=" + file("ca.crt"),
+			}}, nil
 		},
 	})
 	nodes := c.Nodes()

@@ -97,7 +97,8 @@ func TestNodeRefusesChangedIDOrRegion(t *testing.T) {
 	c := start(t)
 	node := c.Node("us-west-1-2")
 	others := c.Others(node)
-	moved := fmt.Sprintf("  us-east-1: [%q, %q, %q]\n  us-west-1: [%q]\n", others[0].Cluster, others[1].Cluster, node.Cluster, others[2].Cluster)
+	moved := fmt.Sprintf("  us-east-1: [%q, %q, %q]\n  us-west-1: [%q]\n",
+		others[0].Cluster, others[1].Cluster, node.Cluster, others[2].Cluster)
 	for _, test := range []struct {
 		name   string
 		spoil  func()

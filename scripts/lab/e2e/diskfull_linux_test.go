@@ -199,7 +199,12 @@ func fullDisks(t *testing.T, c *proctest.Cluster) {
 		if v := do(t, conn, "EVAL", pyRelease, "1", lock, "me"); v.Int != 1 {
 			t.Errorf("release script = %+v, want 1", v)
 		}
-		replies, err := conn.Pipe([][]string{{"SET", "refused", "v"}, {"GET", "key-8"}, {"DEL", fmt.Sprintf("one-%d-1", i)}, {"INCR", "refused"}})
+		replies, err := conn.Pipe([][]string{
+			{"SET", "refused", "v"},
+			{"GET", "key-8"},
+			{"DEL", fmt.Sprintf("one-%d-1", i)},
+			{"INCR", "refused"},
+		})
 		must(t, err)
 		if !replies[0].IsError() || replies[1].Str != "8" || replies[2].Int != 1 || !strings.HasPrefix(replies[3].Str, "MISCONF") {
 			t.Errorf("unexpected replies to a pipeline of reads, writes and DEL: %+v", replies)
@@ -293,7 +298,8 @@ func TestStatusProbesAndConsoleAgreeOnUnwritableGroup(t *testing.T) {
 	fillDisk(t, full)
 	promptly("the status to say that two nodes must not stop", func() error {
 		healthy, group, err := groupHealth(leader, region)
-		if err == nil && (!healthy || !strings.Contains(group, "needed "+leader.ID) || !strings.Contains(group, "needed "+stops.ID) || strings.Contains(group, "needed "+full.ID)) {
+		if err == nil && (!healthy || !strings.Contains(group, "needed "+leader.ID) ||
+			!strings.Contains(group, "needed "+stops.ID) || strings.Contains(group, "needed "+full.ID)) {
 			err = fmt.Errorf("healthy %v, %s", healthy, group)
 		}
 		return err

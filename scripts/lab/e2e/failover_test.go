@@ -127,7 +127,8 @@ func TestSIGTERMTransfersLeadership(t *testing.T) {
 		must(t, load.Check(c.Others(victim)[0].RESP))
 		pause := load.Pause(asked, end)
 		pauses, stops = append(pauses, pause), append(stops, took)
-		t.Logf("round %d: stopped %s, leader of %v: exit code %d after %v, pause %v", round, victim.ID, led, code, took.Round(time.Millisecond), pause.Round(time.Millisecond))
+		t.Logf("round %d: stopped %s, leader of %v: exit code %d after %v, pause %v",
+			round, victim.ID, led, code, took.Round(time.Millisecond), pause.Round(time.Millisecond))
 		if code != 0 || took > mostStop {
 			t.Errorf("round %d: exit code %d after %v", round, code, took)
 		}

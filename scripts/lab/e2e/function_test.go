@@ -17,8 +17,13 @@ func TestFunctionKillWorksFromAnotherNode(t *testing.T) {
 	leader, other := c.Nodes()[0], c.Nodes()[1]
 	must(t, leader.TakeLeadership(within(t, timeout), "east"))
 	caller, admin := dial(t, leader.RESP), dial(t, other.RESP)
-	must(t, proctest.Until(within(t, timeout), func() error { // retry: functions are rejected until all nodes have reported that they support them
-		v, err := admin.Do("FUNCTION", "LOAD", "REPLACE", "#!lua name=l\nredis.register_function('endless', function(keys) redis.call('set', keys[1], 'x') while true do redis.sha1hex('') end end)")
+	// The function is on one line, because the error names the line at which it was killed.
+	const library = "#!lua name=l\n" +
+		"redis.register_function('endless', function(keys) " +
+		"redis.call('set', keys[1], 'x') while true do redis.sha1hex('') end end)"
+	// Functions are rejected until all nodes have reported that they support them.
+	must(t, proctest.Until(within(t, timeout), func() error {
+		v, err := admin.Do("FUNCTION", "LOAD", "REPLACE", library)
 		if err == nil && v.IsError() {
 			err = errors.New(v.Str)
 		}

@@ -33,8 +33,9 @@ func TestLeavingNodeAnswersInFlightCommands(t *testing.T) {
 			}
 		})
 	}
+	// LEAVE is rejected until all nodes have reported their version.
 	must(t, proctest.Until(within(t, timeout), func() error {
-		_, err := proctest.Call(stays.RESP, "PHONON.NODE", "LEAVE", leaves.ID, "FORCE") // retry: LEAVE is rejected until all nodes have reported their version
+		_, err := proctest.Call(stays.RESP, "PHONON.NODE", "LEAVE", leaves.ID, "FORCE")
 		return err
 	}))
 	code, err := leaves.Exit(within(t, timeout))

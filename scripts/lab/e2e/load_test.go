@@ -31,7 +31,12 @@ func TestLoadGeneratorDetectsLostAndDuplicateIncrements(t *testing.T) {
 	load = run("sound")
 	must(t, load.Stop())
 	must(t, load.Check(node.RESP))
-	for _, change := range [][2]string{{"DECR", "sound:own:0"}, {"INCR", "sound:own:0"}, {"DECR", "sound:shared:0"}, {"INCR", "sound:shared:0"}} {
+	for _, change := range [][2]string{
+		{"DECR", "sound:own:0"},
+		{"INCR", "sound:own:0"},
+		{"DECR", "sound:shared:0"},
+		{"INCR", "sound:shared:0"},
+	} {
 		do(t, conn, change[0], change[1])
 		if err := load.Check(node.RESP); !errors.Is(err, proctest.ErrMiscount) {
 			t.Errorf("%v: %v", change, err)

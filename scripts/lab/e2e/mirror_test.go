@@ -106,7 +106,8 @@ func TestMirrorCanBeVerifiedAndResyncedAndSurvivesNodeCrash(t *testing.T) {
 		return v, v.Elems[0].Str == "a" && v.Elems[1].Str == "a"
 	})
 	for _, args := range [][]string{{"RESYNC", "us-west-1"}, {"VERIFY", "nowhere"}} {
-		if v, err := r.node.Do(append([]string{"PHONON.MIRROR"}, args...)...); err != nil || !strings.HasSuffix(v.Str, `the regions with one are us-east-1`) {
+		v, err := r.node.Do(append([]string{"PHONON.MIRROR"}, args...)...)
+		if err != nil || !strings.HasSuffix(v.Str, `the regions with one are us-east-1`) {
 			t.Errorf("%v: %+v, %v", args, v, err)
 		}
 	}
@@ -122,7 +123,14 @@ func TestMirrorCanBeVerifiedAndResyncedAndSurvivesNodeCrash(t *testing.T) {
 			s.Field("role").Str == "writer" && s.Field("target").Str == r.target.Addr && s.Field("copied").Int > 0
 	})
 	info := do(t, dial(t, r.cluster.Node(writer).RESP), "INFO", "mirror").Str
-	for _, want := range []string{"mirror_state:ok\r\n", "mirror_lag_ms:", "mirror_waiting:", "mirror_last_error:", "mirror_group_us-west-1:role=writer,state=ok,", "mirror_group_us-east-1:"} {
+	for _, want := range []string{
+		"mirror_state:ok\r\n",
+		"mirror_lag_ms:",
+		"mirror_waiting:",
+		"mirror_last_error:",
+		"mirror_group_us-west-1:role=writer,state=ok,",
+		"mirror_group_us-east-1:",
+	} {
 		if !strings.Contains(info, want) {
 			t.Errorf("INFO lacks %q: %s", want, info)
 		}
@@ -141,7 +149,8 @@ func TestMirrorCanBeVerifiedAndResyncedAndSurvivesNodeCrash(t *testing.T) {
 // regions must skip it, and commands that name it must explain the error.
 func TestMirrorCommandsRejectRemovedRegion(t *testing.T) {
 	addr := proctest.RunRedis(t)
-	c := start(t, spreadKeys, "--mirror", fmt.Sprintf("{us-east-1: {addresses: [%q]}, us-west-1: {addresses: [%q]}}", addr, proctest.RunRedis(t)))
+	mirrors := fmt.Sprintf("{us-east-1: {addresses: [%q]}, us-west-1: {addresses: [%q]}}", addr, proctest.RunRedis(t))
+	c := start(t, spreadKeys, "--mirror", mirrors)
 	r := &mirrorHarness{T: t, node: dial(t, c.Node("us-east-1-1").RESP), copy: dial(t, addr)}
 	must(t, c.Node("us-east-1-1").AwaitLatestFeatures(within(t, timeout)))
 	do(t, r.node, "PHONON.REGION", "REMOVE", "us-west-1", "FORCE")

@@ -82,7 +82,10 @@ func TestRedisCLIWorksAgainstCluster(t *testing.T) {
 		t.Errorf("--bigkeys: %s", out)
 	}
 	info := tool(t, node, "", "redis-cli", "INFO")
-	for _, want := range []string{"redis_version:7.", "redis_mode:standalone", "role:master", "cluster_enabled:0", "db1:keys=300,", "connected_clients:", "used_memory:"} {
+	for _, want := range []string{
+		"redis_version:7.", "redis_mode:standalone", "role:master", "cluster_enabled:0", "db1:keys=300,",
+		"connected_clients:", "used_memory:",
+	} {
 		if !strings.Contains(info, want) {
 			t.Errorf("INFO has no %s:\n%s", want, info)
 		}
@@ -167,7 +170,8 @@ func TestGoRedisWorksInRESP2AndRESP3(t *testing.T) {
 			all, list := pipe.HGetAll(ctx, "h"), pipe.LRange(ctx, "l", 0, -1)
 			_, err := pipe.Exec(ctx)
 			must(t, err)
-			if incr.Val() != 1 || length.Val() != 3 || hash.Val() != 2 || len(all.Val()) != 2 || all.Val()["g"] != "2" || !slices.Equal(list.Val(), []string{"a", "b", "c"}) {
+			if incr.Val() != 1 || length.Val() != 3 || hash.Val() != 2 || len(all.Val()) != 2 ||
+				all.Val()["g"] != "2" || !slices.Equal(list.Val(), []string{"a", "b", "c"}) {
 				t.Errorf("pipeline: %v %v %v %v %v", incr, length, hash, all, list)
 			}
 			must(t, rdb.ZAdd(ctx, "z", redis.Z{Score: 1.5, Member: "a"}, redis.Z{Score: 2, Member: "b"}).Err())

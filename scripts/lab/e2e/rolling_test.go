@@ -56,7 +56,8 @@ func TestNoWriteFailsInRollingReplacementThatWaitsForReadyz(t *testing.T) {
 			}
 			return probe(n, "/readyz")
 		})
-		t.Logf("%s serves clients after %v, and is ready after %v", n.ID, served.Round(time.Millisecond), time.Since(began).Round(time.Millisecond))
+		t.Logf("%s serves clients after %v, and is ready after %v",
+			n.ID, served.Round(time.Millisecond), time.Since(began).Round(time.Millisecond))
 		if err := load.Stop(); err != nil {
 			t.Fatalf("while %s was replaced: %v", n.ID, err)
 		}

@@ -6,6 +6,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -14,15 +15,17 @@ import (
 
 // pages are the HTTP routes that require permissions.
 var pages = []string{
-	"GET /", "GET /locks", "GET /lock?key=x", "GET /sessions", "GET /group?name=east", "POST /lock", "POST /group", "GET /metrics", "GET /debug/pprof/",
-	"GET /debug/pprof/profile?seconds=1", "GET /debug/pprof/symbol", "GET /debug/pprof/trace?seconds=1", "GET /debug/pprof/heap",
+	"GET /", "GET /locks", "GET /lock?key=x", "GET /sessions", "GET /group?name=east", "POST /lock",
+	"POST /group", "GET /metrics", "GET /debug/pprof/", "GET /debug/pprof/profile?seconds=1",
+	"GET /debug/pprof/symbol", "GET /debug/pprof/trace?seconds=1", "GET /debug/pprof/heap",
 }
 
 // visit sends a request such as "GET /locks", with basic authentication unless user is empty.
 func visit(t *testing.T, n *proctest.Node, page, user string) (code int, body string) {
 	t.Helper()
 	method, path, _ := strings.Cut(page, " ")
-	r, err := http.NewRequestWithContext(t.Context(), method, "http://"+n.HTTP+path, strings.NewReader("key=x&token=1&reason=x&name=east&node=x"))
+	form := strings.NewReader("key=x&token=1&reason=x&name=east&node=x")
+	r, err := http.NewRequestWithContext(t.Context(), method, "http://"+n.HTTP+path, form)
 	must(t, err)
 	r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 	if user != "" {
@@ -42,11 +45,25 @@ func TestClientNamesAreEscapedInPagesMetricsAndLogs(t *testing.T) {
 	c := startRegions(t, []proctest.Region{{Name: "east", Nodes: 1}})
 	node := c.Nodes()[0]
 	conn := dial(t, node.RESP)
-	names := []string{"<script>alert(1)</script>", `"><img src=x onerror=alert(1)>`, "a\nlevel=ERROR msg=forged", "\x1b[2J\x00\r\n", "{{.}}", `\"} 1` + "\nforged 1", "\xff\xfe"}
+	names := []string{
+		"<script>alert(1)</script>",
+		`"><img src=x onerror=alert(1)>`,
+		"a\nlevel=ERROR msg=forged",
+		"\x1b[2J\x00\r\n",
+		"{{.}}",
+		`\"} 1` + "\nforged 1",
+		"\xff\xfe",
+	}
 	for _, name := range names {
 		session := do(t, conn, "SESSION.OPEN", "600000", "NAME", name, "META", name).Str
 		do(t, conn, "LOCK.ACQUIRE", name, name, "0", "SESSION", session, "META", name)
-		for _, args := range [][]string{{name}, {"AUTH", name, name}, {"ACL", "SETUSER", name, name}, {"GET", name, name}, {"EVAL", "redis.log(redis.LOG_WARNING, ARGV[1])", "0", name}} {
+		for _, args := range [][]string{
+			{name},
+			{"AUTH", name, name},
+			{"ACL", "SETUSER", name, name},
+			{"GET", name, name},
+			{"EVAL", "redis.log(redis.LOG_WARNING, ARGV[1])", "0", name},
+		} {
 			if _, err := conn.Do(args...); err != nil { // error replies are expected; only a failed connection matters
 				t.Fatalf("%q: %v", args, err)
 			}
@@ -62,7 +79,8 @@ func TestClientNamesAreEscapedInPagesMetricsAndLogs(t *testing.T) {
 	}
 	_, metrics := get(t, node, "/metrics")
 	for _, line := range strings.Split(strings.TrimSpace(metrics), "\n") {
-		if !strings.HasPrefix(line, "# ") && !strings.HasPrefix(line, "phonond_") && !strings.HasPrefix(line, "go_") && !strings.HasPrefix(line, "process_") && !strings.HasPrefix(line, "promhttp_") {
+		begins := func(prefix string) bool { return strings.HasPrefix(line, prefix) }
+		if !slices.ContainsFunc([]string{"# ", "phonond_", "go_", "process_", "promhttp_"}, begins) {
 			t.Errorf("injected line in the metrics: %q", line)
 		}
 	}
@@ -82,7 +100,8 @@ func TestHTTPPagesRequireACLPermissions(t *testing.T) {
 	until(t, "the users", func() error { _, err := conn.Must("ACL", "SETUSER", "nobody", "on", "nopass"); return err })
 	do(t, conn, "LOCK.ACQUIRE", "x", "me", "600000")
 	for _, page := range pages {
-		if code, body := visit(t, node, page, "nobody"); code != http.StatusForbidden && (!strings.Contains(body, "NOPERM") || strings.Contains(body, "me</td>")) {
+		code, body := visit(t, node, page, "nobody")
+		if code != http.StatusForbidden && (!strings.Contains(body, "NOPERM") || strings.Contains(body, "me</td>")) {
 			t.Errorf("user without permissions: %s = %d, want NOPERM\n%s", page, code, body)
 		}
 		if code, body := visit(t, node, page, ""); code != http.StatusOK || strings.Contains(body, "NOPERM this") {
@@ -95,7 +114,10 @@ func TestHTTPPagesRequireACLPermissions(t *testing.T) {
 // stores none of their passwords in plain text.
 func TestUsersFileSeedsACLWithoutPlaintextPasswords(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "users.acl")
-	must(t, os.WriteFile(file, []byte("\ufeff# the first users\r\nuser default on nopass ~* &* +@all\r\nuser app on >open-sesame ~app:* +@all -@admin\r\n"), 0o600))
+	const users = "\ufeff# the first users\r\n" +
+		"user default on nopass ~* &* +@all\r\n" +
+		"user app on >open-sesame ~app:* +@all -@admin\r\n"
+	must(t, os.WriteFile(file, []byte(users), 0o600))
 	c := startRegions(t, []proctest.Region{{Name: "east", Nodes: 2}}, "--resp-users-file", file)
 	for _, node := range c.Nodes() {
 		conn := dial(t, node.RESP)

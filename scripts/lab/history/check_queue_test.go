@@ -169,7 +169,11 @@ func TestQueueCheckerParsesEveryBlockingPopReply(t *testing.T) {
 
 // A node whose link to clients was down may deliver an element to a client that disconnected long before.
 func TestQueueCheckerAllowsLateDisconnectAfterLinkDown(t *testing.T) {
-	ops := []Op{parseWait(t, "2 2000-2400 BLPOP {q}l 0 = gone"), parseWait(t, "1 9000-9010 RPUSH {q}l a = 1"), parseWait(t, "3 9900-9901 LRANGE {q}l 0 -1 =")}
+	ops := []Op{
+		parseWait(t, "2 2000-2400 BLPOP {q}l 0 = gone"),
+		parseWait(t, "1 9000-9010 RPUSH {q}l a = 1"),
+		parseWait(t, "3 9900-9901 LRANGE {q}l 0 -1 ="),
+	}
 	for _, linkDown := range [][]string{nil, {"n"}} {
 		report := Check(ops, CheckOptions{Stable: time.Second, LinkDown: linkDown})
 		if good := len(report.Violations) == 0; good != (linkDown != nil) {

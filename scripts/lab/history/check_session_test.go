@@ -27,7 +27,8 @@ func TestCheckerSeesCloseOfSessionPossiblyLostInRecovery(t *testing.T) {
 			Reply:   resp.Int(1),
 		},
 	})
-	if l := new(checker).checkSessions(ops)["s@east"]; l.closedBy(12*time.Second) || !l.closedBy(13*time.Second) || l.from != 0 || l.until != Never {
+	l := new(checker).checkSessions(ops)["s@east"]
+	if l.closedBy(12*time.Second) || !l.closedBy(13*time.Second) || l.from != 0 || l.until != Never {
 		t.Errorf("bounds = %+v, want an unbounded session that is closed at 13 s", l)
 	}
 }

@@ -78,7 +78,8 @@ func replyOf(s string) resp.Value {
 			v.Elems = append(v.Elems, replyOf(e))
 		}
 		return v
-	case strings.HasPrefix(s, "ERR "), strings.HasPrefix(s, "WRONGTYPE "), strings.HasPrefix(s, "NOSESSION "), strings.HasPrefix(s, "UPGRADE "):
+	case strings.HasPrefix(s, "ERR "), strings.HasPrefix(s, "WRONGTYPE "), strings.HasPrefix(s, "NOSESSION "),
+		strings.HasPrefix(s, "UPGRADE "):
 		return resp.Err(s)
 	}
 	return resp.Str(strings.Trim(s, `"`))
@@ -133,7 +134,8 @@ func TestCheckReportsLateMalformedAndUnsupportedOperations(t *testing.T) {
 	ops[3].Return = Never
 	o := CheckOptions{MaxDuration: 11 * time.Second}
 	report := Check(ops, o)
-	if len(report.Violations) != 1 || report.Violations[0].Why != "not answered within 11s" || !strings.Contains(report.Violations[0].Text, "SET j a") {
+	if len(report.Violations) != 1 || report.Violations[0].Why != "not answered within 11s" ||
+		!strings.Contains(report.Violations[0].Text, "SET j a") {
 		t.Errorf("got %v, want one violation for the late SET", report.Err())
 	}
 	if report.Ops != 4 || report.Keys != 2 || report.Unknowns != 2 || report.Kinds["set"] != (Count{1, 2, 0}) {
@@ -152,7 +154,8 @@ func TestCheckReportsLateMalformedAndUnsupportedOperations(t *testing.T) {
 		t.Error("Check accepted a malformed reply")
 	}
 	for _, args := range []string{"SPOP s", "SET k v EX 1", "FLUSHALL", "EXPIRE k 1", "SCAN 0", "NOSUCH k", "GET"} {
-		if report := Check(parse(t, "1 0-10 "+args+" = 1"), CheckOptions{}); len(report.Violations) != 1 || !strings.Contains(report.Violations[0].Why, "cannot be checked") {
+		report := Check(parse(t, "1 0-10 "+args+" = 1"), CheckOptions{})
+		if len(report.Violations) != 1 || !strings.Contains(report.Violations[0].Why, "cannot be checked") {
 			t.Errorf("%s: %v", args, report.Err())
 		}
 	}

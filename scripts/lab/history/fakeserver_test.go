@@ -57,7 +57,13 @@ type server struct {
 var errReset = errors.New("connection reset by peer")
 
 func newServer(seed uint64, d defect) *server {
-	s := &server{defect: d, rng: rand.New(rand.NewPCG(seed, 99)), start: time.Now(), table: fsm.DataCommands(), lua: lua.New(lua.Limits{})}
+	s := &server{
+		defect: d,
+		rng:    rand.New(rand.NewPCG(seed, 99)),
+		start:  time.Now(),
+		table:  fsm.DataCommands(),
+		lua:    lua.New(lua.Limits{}),
+	}
 	s.rebuild(nil)
 	s.apply(oplog.Request{Kind: oplog.RegisterProposer, ProposerID: 1, Node: "n"})
 	for _, args := range Setup() {
@@ -348,9 +354,12 @@ func TestLinearizabilityCheckerAcceptsCorrectServer(t *testing.T) {
 			n.Unknown += c.Unknown
 			kinds[kind] = n
 		}
-		t.Logf("seed %d: %d operations, %d keys, %d unknown, %d steps, most %d", seed, report.Ops, report.Keys, report.Unknowns, report.Steps, report.MostSteps)
+		t.Logf("seed %d: %d operations, %d keys, %d unknown, %d steps, most %d",
+			seed, report.Ops, report.Keys, report.Unknowns, report.Steps, report.MostSteps)
 	}
-	for kind := range strings.FieldsSeq("set get getset getdel append incr decrby hset hincrby hgetall sadd smembers rpush lpop lrange zadd zincrby zrange mset mget del evalsha eval exec pttl") {
+	const wantKinds = `set get getset getdel append incr decrby hset hincrby hgetall sadd smembers rpush lpop lrange
+		zadd zincrby zrange mset mget del evalsha eval exec pttl`
+	for kind := range strings.FieldsSeq(wantKinds) {
 		if kinds[kind].Answered < 10 {
 			t.Errorf("the workload has too few answered %s commands: %d", kind, kinds[kind].Answered)
 		}
@@ -384,7 +393,8 @@ func TestLinearizabilitySearchTakesFewStepsPerOperation(t *testing.T) {
 	ops := record(t, 1, 6, 2600, none, Options{})
 	began := time.Now()
 	report := Check(ops, CheckOptions{Workers: 1})
-	t.Logf("%d operations, %d of unknown outcome, %d keys: %d steps, most %d, %v", report.Ops, report.Unknowns, report.Keys, report.Steps, report.MostSteps, time.Since(began))
+	t.Logf("%d operations, %d of unknown outcome, %d keys: %d steps, most %d, %v",
+		report.Ops, report.Unknowns, report.Keys, report.Steps, report.MostSteps, time.Since(began))
 	if err := report.Err(); err != nil || report.Ops < 15_000 {
 		t.Fatalf("%d operations, %v", report.Ops, err)
 	}

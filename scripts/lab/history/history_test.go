@@ -69,18 +69,30 @@ func TestConvertedGoRedisRepliesMatchRawReplies(t *testing.T) {
 		err     error
 		same    []resp.Value
 	}{
-		{"SET", "OK", nil, []resp.Value{resp.OK}},
-		{"GET", nil, redisError("redis: nil"), []resp.Value{resp.Null, resp.NullArray}},
-		{"GET", nil, redisError("WRONGTYPE x"), []resp.Value{resp.Err("WRONGTYPE x")}},
-		{"INCR", int64(5), nil, []resp.Value{resp.Int(5)}},
-		{"SISMEMBER", true, nil, []resp.Value{resp.Int(1)}},
-		{"ZINCRBY", 3.0, nil, []resp.Value{score, resp.Str("3")}},
-		{"MGET", []any{"a", nil}, nil, []resp.Value{resp.List(resp.Str("a"), resp.Null)}},
-		{"HGETALL", map[any]any{"f": "v", "g": "w"}, nil, []resp.Value{
-			resp.Pairs(resp.Str("g"), resp.Str("w"), resp.Str("f"), resp.Str("v")), resp.Strs("f", "v", "g", "w"),
-		}},
-		{"ZRANGE", []any{[]any{"m", 3.0}}, nil, []resp.Value{resp.TupleList(resp.Str("m"), score), resp.Strs("m", "3")}},
-		{"SMEMBERS", []any{"b", "a"}, nil, []resp.Value{{Kind: resp.Set, Elems: []resp.Value{resp.Str("a"), resp.Str("b")}}}},
+		{command: "SET", result: "OK", same: []resp.Value{resp.OK}},
+		{command: "GET", err: redisError("redis: nil"), same: []resp.Value{resp.Null, resp.NullArray}},
+		{command: "GET", err: redisError("WRONGTYPE x"), same: []resp.Value{resp.Err("WRONGTYPE x")}},
+		{command: "INCR", result: int64(5), same: []resp.Value{resp.Int(5)}},
+		{command: "SISMEMBER", result: true, same: []resp.Value{resp.Int(1)}},
+		{command: "ZINCRBY", result: 3.0, same: []resp.Value{score, resp.Str("3")}},
+		{command: "MGET", result: []any{"a", nil}, same: []resp.Value{resp.List(resp.Str("a"), resp.Null)}},
+		{
+			command: "HGETALL",
+			result:  map[any]any{"f": "v", "g": "w"},
+			same: []resp.Value{
+				resp.Pairs(resp.Str("g"), resp.Str("w"), resp.Str("f"), resp.Str("v")), resp.Strs("f", "v", "g", "w"),
+			},
+		},
+		{
+			command: "ZRANGE",
+			result:  []any{[]any{"m", 3.0}},
+			same:    []resp.Value{resp.TupleList(resp.Str("m"), score), resp.Strs("m", "3")},
+		},
+		{
+			command: "SMEMBERS",
+			result:  []any{"b", "a"},
+			same:    []resp.Value{{Kind: resp.Set, Elems: []resp.Value{resp.Str("a"), resp.Str("b")}}},
+		},
 	} {
 		v, err := FromRedis(tt.result, tt.err)
 		if err != nil {
@@ -131,7 +143,8 @@ func TestRecorderTracksOutcomeOfEachPipelinedCommand(t *testing.T) {
 	}
 	commands[0][1] = "changed"
 	ops := r.Ops()
-	if ops[0].Outcome != Answered || ops[0].Args[1] != "a" || ops[1].Outcome != Rejected || ops[2].Outcome != Unknown || !ops[2].Malformed || ops[0].Malformed {
+	if ops[0].Outcome != Answered || ops[0].Args[1] != "a" || ops[1].Outcome != Rejected ||
+		ops[2].Outcome != Unknown || !ops[2].Malformed || ops[0].Malformed {
 		t.Errorf("recorded operations are wrong: %v", ops)
 	}
 	if ops[0].Batch == 0 || ops[0].Batch != ops[2].Batch || ops[0].Return != ops[2].Return {

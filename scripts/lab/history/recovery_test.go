@@ -25,17 +25,23 @@ func TestRecoveryMarksWritesInLossWindowUnknown(t *testing.T) {
 		want         Outcome
 		gone         bool
 	}{
-		{"acknowledged before the loss", "a", 10, 89, Answered, false},
-		{"acknowledged before the loss by another node", "b", 10, 89, Answered, false},
-		{"maybe lost", "a", 80, 95, Unknown, false},
-		{"maybe lost, through another node", "b", 80, 95, Unknown, false},
-		{"in the old state", "a", 160, 165, 0, true},
-		{"in the old state, and maybe on its way to the old leader", "a", 110, 115, Unknown, false},
-		{"in the old state, after several attempts", "a", 160, 190, Unknown, false},
-		{"in the recovered state", "b", 110, 190, Answered, false},
-		{"in either state", "a", 190, 210, Unknown, false},
-		{"in either state, later", "a", 210, 270, Unknown, false},
-		{"in the recovered state, by the rejoined node", "a", 260, 270, Answered, false},
+		{what: "acknowledged before the loss", node: "a", call: 10, answer: 89, want: Answered},
+		{what: "acknowledged before the loss by another node", node: "b", call: 10, answer: 89, want: Answered},
+		{what: "maybe lost", node: "a", call: 80, answer: 95, want: Unknown},
+		{what: "maybe lost, through another node", node: "b", call: 80, answer: 95, want: Unknown},
+		{what: "in the old state", node: "a", call: 160, answer: 165, gone: true},
+		{
+			what:   "in the old state, and maybe on its way to the old leader",
+			node:   "a",
+			call:   110,
+			answer: 115,
+			want:   Unknown,
+		},
+		{what: "in the old state, after several attempts", node: "a", call: 160, answer: 190, want: Unknown},
+		{what: "in the recovered state", node: "b", call: 110, answer: 190, want: Answered},
+		{what: "in either state", node: "a", call: 190, answer: 210, want: Unknown},
+		{what: "in either state, later", node: "a", call: 210, answer: 270, want: Unknown},
+		{what: "in the recovered state, by the rejoined node", node: "a", call: 260, answer: 270, want: Answered},
 	} {
 		ops := r.Adjust([]Op{{
 			Node:   c.node,
@@ -65,13 +71,25 @@ func TestCheckerAllowsRecoveryToEndRecentlyUsedSessions(t *testing.T) {
 		outcome Outcome
 		mayEnd  bool
 	}{
-		{"answered before the loss", "b", 39, Answered, false},
-		{"rejected before the loss, while the sub-session is still being opened", "b", 39, Rejected, true},
-		{"rejected long before the loss", "b", 10, Rejected, false},
-		{"answered after the loss", "b", 40, Answered, true},
-		{"answered by the recovered group", "b", 50, Answered, false},
-		{"answered by the rejoined node, in the old state", "a", 60, Answered, true},
-		{"answered by the rejoined node, in the recovered state", "a", 62, Answered, false},
+		{what: "answered before the loss", node: "b", call: 39, outcome: Answered},
+		{
+			what:    "rejected before the loss, while the sub-session is still being opened",
+			node:    "b",
+			call:    39,
+			outcome: Rejected,
+			mayEnd:  true,
+		},
+		{what: "rejected long before the loss", node: "b", call: 10, outcome: Rejected},
+		{what: "answered after the loss", node: "b", call: 40, outcome: Answered, mayEnd: true},
+		{what: "answered by the recovered group", node: "b", call: 50, outcome: Answered},
+		{
+			what:    "answered by the rejoined node, in the old state",
+			node:    "a",
+			call:    60,
+			outcome: Answered,
+			mayEnd:  true,
+		},
+		{what: "answered by the rejoined node, in the recovered state", node: "a", call: 62, outcome: Answered},
 	} {
 		at := c.call * time.Second
 		ops := []Op{

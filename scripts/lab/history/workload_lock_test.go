@@ -144,11 +144,16 @@ func TestLockCheckerAcceptsCorrectServer(t *testing.T) {
 			kinds[kind] = n
 		}
 		if report.Steps > 20*report.Ops || report.MostSteps > defaultSteps/10 {
-			t.Errorf("checking is too expensive: %d steps for %d operations, %d in the longest search", report.Steps, report.Ops, report.MostSteps)
+			t.Errorf("checking is too expensive: %d steps for %d operations, %d in the longest search",
+				report.Steps, report.Ops, report.MostSteps)
 		}
-		t.Logf("seed %d: %d operations, %d keys, %d unknown, %d steps, most %d", seed, report.Ops, report.Keys, report.Unknowns, report.Steps, report.MostSteps)
+		t.Logf("seed %d: %d operations, %d keys, %d unknown, %d steps, most %d",
+			seed, report.Ops, report.Keys, report.Unknowns, report.Steps, report.MostSteps)
 	}
-	for kind := range strings.FieldsSeq("lock.acquire lock.multi lock.renew lock.release lock.check sem.acquire sem.renew sem.release sem.check session.open session.keepalive session.close set get pttl exec ref.acquire ref.release ref.touch ref.waitlast ref.done ref.info") {
+	const wantKinds = `lock.acquire lock.multi lock.renew lock.release lock.check sem.acquire sem.renew sem.release
+		sem.check session.open session.keepalive session.close set get pttl exec ref.acquire ref.release
+		ref.touch ref.waitlast ref.done ref.info`
+	for kind := range strings.FieldsSeq(wantKinds) {
 		if kinds[kind].Answered < 20 {
 			t.Errorf("the workload has too few answered %s commands: %d", kind, kinds[kind].Answered)
 		}

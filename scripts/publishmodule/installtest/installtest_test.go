@@ -88,7 +88,8 @@ func TestPublishedModuleCanBeInstalledAndImported(t *testing.T) {
 		t.Errorf("the version of commit %s is %s", commit, version)
 	}
 	m.run(home, "go", "install", unoptimized, host+"/team/phonond.git/cmd/phononctl@latest")
-	if version := m.run(home, m.installed("phononctl"), "version", "-o", "json"); !strings.Contains(version, `"commit": "`+commit[:12]+`"`) {
+	version := m.run(home, m.installed("phononctl"), "version", "-o", "json")
+	if !strings.Contains(version, `"commit": "`+commit[:12]+`"`) {
 		t.Errorf("commit %s has another hash in\n%s", commit, version)
 	}
 	dev, err := proctest.StartDev(m.ctx, m.installed("phonond"), m.dir, "--topology", "a=1")
@@ -174,9 +175,11 @@ func newMachine(t *testing.T) *machine {
 	m.env = append(m.env, "HOME="+m.dir,
 		// Restrict git to local files. The go command then considers the host insecure.
 		"GIT_ALLOW_PROTOCOL=file", "GOINSECURE="+host, "GIT_CONFIG_GLOBAL="+config, "GIT_CONFIG_NOSYSTEM=1", "GIT_CONFIG_COUNT=0",
-		"GOENV=off", "GOWORK=off", "GOBIN=", "GOPATH="+filepath.Join(m.dir, "go"), "GOMODCACHE=", "GOPRIVATE="+host, "GONOPROXY=", "GONOSUMDB=",
+		"GOENV=off", "GOWORK=off", "GOBIN=", "GOPATH="+filepath.Join(m.dir, "go"), "GOMODCACHE=",
+		"GOPRIVATE="+host, "GONOPROXY=", "GONOSUMDB=",
 		// Reuse the checkout's verified downloads and, thanks to -trimpath, its build cache.
-		"GOPROXY=file://"+filepath.ToSlash(have[1])+"/cache/download,"+have[2], "GOSUMDB=off", "GOCACHE="+have[0], "GOFLAGS=-trimpath -modcacherw")
+		"GOPROXY=file://"+filepath.ToSlash(have[1])+"/cache/download,"+have[2], "GOSUMDB=off",
+		"GOCACHE="+have[0], "GOFLAGS=-trimpath -modcacherw")
 	return m
 }
 

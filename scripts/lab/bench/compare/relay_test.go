@@ -29,9 +29,18 @@ func TestRelayDelaysByTheRegionOfTheDialingProcess(t *testing.T) {
 		want    string
 		atLeast time.Duration
 	}{
-		{"same region", &relay{rtt: time.Hour, regions: map[string]string{self: home, other: away}}, "hello", 0},
-		{"other region", &relay{rtt: 20 * time.Millisecond, regions: map[string]string{self: away, other: home}}, "hello", 30 * time.Millisecond},
-		{"unknown process", &relay{regions: map[string]string{other: home}}, "", 0},
+		{
+			name:  "same region",
+			relay: &relay{rtt: time.Hour, regions: map[string]string{self: home, other: away}},
+			want:  "hello",
+		},
+		{
+			name:    "other region",
+			relay:   &relay{rtt: 20 * time.Millisecond, regions: map[string]string{self: away, other: home}},
+			want:    "hello",
+			atLeast: 30 * time.Millisecond,
+		},
+		{name: "unknown process", relay: &relay{regions: map[string]string{other: home}}},
 	} {
 		began := time.Now()
 		conn, err := net.Dial("tcp", listen(func(conn net.Conn) { tt.relay.forward(conn, target, home) }))

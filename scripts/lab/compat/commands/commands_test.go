@@ -28,29 +28,72 @@ func TestReplyComparisonRules(t *testing.T) {
 		want, got resp.Value
 		equal     bool
 	}{
-		{"equal", nil, resp.Strs("a", "b"), resp.Strs("a", "b"), true},
-		{"order", nil, resp.Strs("a", "b"), resp.Strs("b", "a"), false},
-		{"any order", &rule{unordered: 1}, resp.Strs("a", "b"), resp.Strs("b", "a"), true},
-		{"twice", &rule{unordered: 1}, resp.Strs("a", "b"), resp.Strs("b", "b"), false},
-		{"pairs", &rule{unordered: 2}, resp.Strs("a", "1", "b", "2"), resp.Strs("b", "2", "a", "1"), true},
-		{"mixed pairs", &rule{unordered: 2}, resp.Strs("a", "1", "b", "2"), resp.Strs("b", "1", "a", "2"), false},
-		{"set versus array", &rule{unordered: 1}, resp.Strs("a"), set("a"), false},
-		{"nil arrays", nil, resp.Null, resp.NullArray, false},
-		{"status", nil, resp.Status("OK"), resp.Str("OK"), false},
-		{"number", nil, resp.Int(1), resp.Str("1"), false},
-		{"error text", nil, resp.Err("ERR a b"), resp.Err("ERR a c"), false},
-		{"error in any order", &rule{unordered: 1}, resp.Err("ERR a"), resp.Err("ERR b"), false},
-		{"near", &rule{within: 3}, resp.Int(100), resp.Int(98), true},
-		{"not near", &rule{within: 3}, resp.Int(100), resp.Int(96), false},
-		{"none is not near", &rule{within: 3}, resp.Int(-2), resp.Int(-1), false},
-		{"as many", &rule{counted: true}, resp.Strs("a", "b"), resp.Strs("c", "d"), true},
-		{"not as many", &rule{counted: true}, resp.Strs("a", "b"), resp.Strs("c"), false},
-		{"cursor", &rule{scan: 1}, resp.List(resp.Str("0"), resp.Strs("a", "b")), resp.List(resp.Str("5"), resp.Strs("a", "b")), false},
-		{"scan", &rule{scan: 1}, resp.List(resp.Str("0"), resp.Strs("a", "b")), resp.List(resp.Str("0"), resp.Strs("b", "a")), true},
-		{"patterns", &rule{messages: true}, resp.List(resp.Strs("pmessage", "a*", "ab", "m"), resp.Strs("pmessage", "*", "ab", "m")),
-			resp.List(resp.Strs("pmessage", "*", "ab", "m"), resp.Strs("pmessage", "a*", "ab", "m")), true},
-		{"messages", &rule{messages: true}, resp.List(resp.Strs("message", "a", "1"), resp.Strs("message", "a", "2")),
-			resp.List(resp.Strs("message", "a", "2"), resp.Strs("message", "a", "1")), false},
+		{name: "equal", want: resp.Strs("a", "b"), got: resp.Strs("a", "b"), equal: true},
+		{name: "order", want: resp.Strs("a", "b"), got: resp.Strs("b", "a")},
+		{
+			name:  "any order",
+			rule:  &rule{unordered: 1},
+			want:  resp.Strs("a", "b"),
+			got:   resp.Strs("b", "a"),
+			equal: true,
+		},
+		{name: "twice", rule: &rule{unordered: 1}, want: resp.Strs("a", "b"), got: resp.Strs("b", "b")},
+		{
+			name:  "pairs",
+			rule:  &rule{unordered: 2},
+			want:  resp.Strs("a", "1", "b", "2"),
+			got:   resp.Strs("b", "2", "a", "1"),
+			equal: true,
+		},
+		{
+			name: "mixed pairs",
+			rule: &rule{unordered: 2},
+			want: resp.Strs("a", "1", "b", "2"),
+			got:  resp.Strs("b", "1", "a", "2"),
+		},
+		{name: "set versus array", rule: &rule{unordered: 1}, want: resp.Strs("a"), got: set("a")},
+		{name: "nil arrays", want: resp.Null, got: resp.NullArray},
+		{name: "status", want: resp.Status("OK"), got: resp.Str("OK")},
+		{name: "number", want: resp.Int(1), got: resp.Str("1")},
+		{name: "error text", want: resp.Err("ERR a b"), got: resp.Err("ERR a c")},
+		{name: "error in any order", rule: &rule{unordered: 1}, want: resp.Err("ERR a"), got: resp.Err("ERR b")},
+		{name: "near", rule: &rule{within: 3}, want: resp.Int(100), got: resp.Int(98), equal: true},
+		{name: "not near", rule: &rule{within: 3}, want: resp.Int(100), got: resp.Int(96)},
+		{name: "none is not near", rule: &rule{within: 3}, want: resp.Int(-2), got: resp.Int(-1)},
+		{
+			name:  "as many",
+			rule:  &rule{counted: true},
+			want:  resp.Strs("a", "b"),
+			got:   resp.Strs("c", "d"),
+			equal: true,
+		},
+		{name: "not as many", rule: &rule{counted: true}, want: resp.Strs("a", "b"), got: resp.Strs("c")},
+		{
+			name: "cursor",
+			rule: &rule{scan: 1},
+			want: resp.List(resp.Str("0"), resp.Strs("a", "b")),
+			got:  resp.List(resp.Str("5"), resp.Strs("a", "b")),
+		},
+		{
+			name:  "scan",
+			rule:  &rule{scan: 1},
+			want:  resp.List(resp.Str("0"), resp.Strs("a", "b")),
+			got:   resp.List(resp.Str("0"), resp.Strs("b", "a")),
+			equal: true,
+		},
+		{
+			name:  "patterns",
+			rule:  &rule{messages: true},
+			want:  resp.List(resp.Strs("pmessage", "a*", "ab", "m"), resp.Strs("pmessage", "*", "ab", "m")),
+			got:   resp.List(resp.Strs("pmessage", "*", "ab", "m"), resp.Strs("pmessage", "a*", "ab", "m")),
+			equal: true,
+		},
+		{
+			name: "messages",
+			rule: &rule{messages: true},
+			want: resp.List(resp.Strs("message", "a", "1"), resp.Strs("message", "a", "2")),
+			got:  resp.List(resp.Strs("message", "a", "2"), resp.Strs("message", "a", "1")),
+		},
 	} {
 		if equal(c.rule, c.want, c.got) != c.equal {
 			t.Errorf("%s: want equal to return %v", c.name, c.equal)
@@ -60,12 +103,19 @@ func TestReplyComparisonRules(t *testing.T) {
 
 // Each element of an EXEC reply is compared in the same way as the reply to its command outside a transaction.
 func TestExecRepliesAreComparedPerQueuedCommand(t *testing.T) {
-	steps := []step{{args: []string{"MULTI"}}, {args: []string{"KEYS", "*"}}, {args: []string{"LRANGE", "l", "0", "-1"}}, {args: []string{"EXEC"}}}
+	steps := []step{
+		{args: []string{"MULTI"}},
+		{args: []string{"KEYS", "*"}},
+		{args: []string{"LRANGE", "l", "0", "-1"}},
+		{args: []string{"EXEC"}},
+	}
 	outs := func(exec ...resp.Value) []outcome {
 		return []outcome{{v: resp.OK}, {v: resp.Status("QUEUED")}, {v: resp.Status("QUEUED")}, {v: resp.List(exec...)}}
 	}
 	var names []string
-	compareOutcomes(steps, outs(resp.Strs("a", "b"), resp.Strs("a", "b")), outs(resp.Strs("b", "a"), resp.Strs("b", "a")), func(d difference) bool {
+	ordered := outs(resp.Strs("a", "b"), resp.Strs("a", "b"))
+	reversed := outs(resp.Strs("b", "a"), resp.Strs("b", "a"))
+	compareOutcomes(steps, ordered, reversed, func(d difference) bool {
 		names = append(names, d.name)
 		return true
 	})

@@ -31,24 +31,74 @@ trap 'echo "exit $? after $clock s"' EXIT
 func TestUpdateScriptFailsInsteadOfWaitingForEver(t *testing.T) {
 	const atOnce, atTimeout = "exit 1 after 0 s", "exit 1 after 900 s"
 	for _, test := range []struct{ name, fails, code, output, env, want string }{
-		{"no program, containerd", "exec", "1", `OCI runtime exec failed: exec: "/phononctl": stat /phononctl: no such file or directory`, "", atOnce},
-		{"no program, by exit code", "exec", "127", "command terminated with exit code 127", "", atOnce},
-		{"old phononctl", "exec", "2", "unknown command", "", atOnce},
-		{"exec is forbidden", "exec", "1", "Error from server (Forbidden): pods/exec", "", atOnce},
-		{"eviction is forbidden", "create", "1", "Error from server (Forbidden): pods/eviction", "", atOnce},
-		{"two budgets", "create", "1", "This pod has more than one PodDisruptionBudget", "", atOnce},
-		{"unsafe restart", "exec", "1", "no: phonond-1 is down", "", atTimeout},
-		{"stopping container, Docker", "exec", "126", "OCI runtime exec failed: cannot exec in a stopped container", "", atTimeout},
-		{"dead worker", "exec", "1", "error dialing backend", "", atTimeout},
-		{"password not reloaded yet", "exec", "3", "WRONGPASS", "", atTimeout},
-		{"exhausted budget", "create", "1", "Error from server (TooManyRequests)", "UPDATE_TIMEOUT=120", "exit 1 after 120 s"},
-		{"a new pod stays unready", "", "", "waiting for all pods", "REVISION=new", atTimeout},
-		{"invalid timeout", "", "", "number of seconds", "UPDATE_TIMEOUT=soon", atOnce},
+		{
+			name:   "no program, containerd",
+			fails:  "exec",
+			code:   "1",
+			output: `OCI runtime exec failed: exec: "/phononctl": stat /phononctl: no such file or directory`,
+			want:   atOnce,
+		},
+		{
+			name:   "no program, by exit code",
+			fails:  "exec",
+			code:   "127",
+			output: "command terminated with exit code 127",
+			want:   atOnce,
+		},
+		{name: "old phononctl", fails: "exec", code: "2", output: "unknown command", want: atOnce},
+		{
+			name:   "exec is forbidden",
+			fails:  "exec",
+			code:   "1",
+			output: "Error from server (Forbidden): pods/exec",
+			want:   atOnce,
+		},
+		{
+			name:   "eviction is forbidden",
+			fails:  "create",
+			code:   "1",
+			output: "Error from server (Forbidden): pods/eviction",
+			want:   atOnce,
+		},
+		{
+			name:   "two budgets",
+			fails:  "create",
+			code:   "1",
+			output: "This pod has more than one PodDisruptionBudget",
+			want:   atOnce,
+		},
+		{name: "unsafe restart", fails: "exec", code: "1", output: "no: phonond-1 is down", want: atTimeout},
+		{
+			name:   "stopping container, Docker",
+			fails:  "exec",
+			code:   "126",
+			output: "OCI runtime exec failed: cannot exec in a stopped container",
+			want:   atTimeout,
+		},
+		{name: "dead worker", fails: "exec", code: "1", output: "error dialing backend", want: atTimeout},
+		{name: "password not reloaded yet", fails: "exec", code: "3", output: "WRONGPASS", want: atTimeout},
+		{
+			name:   "exhausted budget",
+			fails:  "create",
+			code:   "1",
+			output: "Error from server (TooManyRequests)",
+			env:    "UPDATE_TIMEOUT=120",
+			want:   "exit 1 after 120 s",
+		},
+		{name: "a new pod stays unready", output: "waiting for all pods", env: "REVISION=new", want: atTimeout},
+		{name: "invalid timeout", output: "number of seconds", env: "UPDATE_TIMEOUT=soon", want: atOnce},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			cmd := exec.CommandContext(t.Context(), "sh", "-c", stuckUpdate)
 			cmd.Dir = "../../../../" + kubemanifest.Dir
-			cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "REVISION=old", "FAILS=" + test.fails, "CODE=" + test.code, "OUTPUT=" + test.output, test.env}
+			cmd.Env = []string{
+				"PATH=" + os.Getenv("PATH"),
+				"REVISION=old",
+				"FAILS=" + test.fails,
+				"CODE=" + test.code,
+				"OUTPUT=" + test.output,
+				test.env,
+			}
 			if out, _ := cmd.CombinedOutput(); !strings.Contains(string(out), test.output) || !strings.Contains(string(out), test.want) {
 				t.Errorf("want the reason and %q, got:\n%s", test.want, out)
 			}

@@ -11,7 +11,8 @@ import (
 // copied returns the MONITOR lines of a transaction that copies a key to the mirror and records the progress.
 func copied(second float64, client, node, key string) (lines []string) {
 	for _, text := range []string{
-		`"MULTI"`, fmt.Sprintf(`"SET" "%s" "\x00\"1"`, key), `"SELECT" "0"`, fmt.Sprintf(`"HMSET" "phonond:mirror:east" "version" "7" "writer" "%s"`, node), `"EXEC"`,
+		`"MULTI"`, fmt.Sprintf(`"SET" "%s" "\x00\"1"`, key), `"SELECT" "0"`,
+		fmt.Sprintf(`"HMSET" "phonond:mirror:east" "version" "7" "writer" "%s"`, node), `"EXEC"`,
 	} {
 		lines = append(lines, fmt.Sprintf("%.6f [0 127.0.0.1:%s] %s", 1000+second, client, text))
 	}
@@ -29,14 +30,50 @@ func TestMirrorCheckerDetectsWriteFromReplacedNode(t *testing.T) {
 		takeovers int
 		wrong     string // expected part of the violation; "" if none is expected
 	}{
-		{"a legitimate takeover", slices.Concat(before, after), 2, ""},
-		{"and back again", slices.Concat(before, after, copied(8, "1", "east-1", "User.1")), 3, ""},
-		{"too early", slices.Concat(before, copied(1, "2", "east-2", "User.1")), 2, "east-2 took over east"},
-		{"a transaction of the old writer", slices.Concat(before, after, copied(4.2, "1", "east-1", "User.1")), 3, "east-1 took over east"},
-		{"a single write of the old writer", slices.Concat(before, after, []string{`1004.200000 [0 127.0.0.1:1] "DEL" "User.1"`}), 2, "although east-2 is the writer"},
-		{"a script of the old writer", slices.Concat(before, after, []string{`1004.200000 [0 127.0.0.1:1] "EVAL" "x" "0"`, `1004.200000 [0 lua] "DEL" "User.1"`}), 2, "although east-2 is the writer"},
-		{"another connection", slices.Concat(before, after, []string{`1004.200000 [0 127.0.0.1:3] "DEL" "User.1"`}), 2, "which never updated a cursor"},
-		{"a reader", slices.Concat(before, after, []string{`1004.200000 [0 127.0.0.1:3] "GET" "User.1"`}), 2, ""},
+		{name: "a legitimate takeover", lines: slices.Concat(before, after), takeovers: 2},
+		{
+			name:      "and back again",
+			lines:     slices.Concat(before, after, copied(8, "1", "east-1", "User.1")),
+			takeovers: 3,
+		},
+		{
+			name:      "too early",
+			lines:     slices.Concat(before, copied(1, "2", "east-2", "User.1")),
+			takeovers: 2,
+			wrong:     "east-2 took over east",
+		},
+		{
+			name:      "a transaction of the old writer",
+			lines:     slices.Concat(before, after, copied(4.2, "1", "east-1", "User.1")),
+			takeovers: 3,
+			wrong:     "east-1 took over east",
+		},
+		{
+			name:      "a single write of the old writer",
+			lines:     slices.Concat(before, after, []string{`1004.200000 [0 127.0.0.1:1] "DEL" "User.1"`}),
+			takeovers: 2,
+			wrong:     "although east-2 is the writer",
+		},
+		{
+			name: "a script of the old writer",
+			lines: slices.Concat(before, after, []string{
+				`1004.200000 [0 127.0.0.1:1] "EVAL" "x" "0"`,
+				`1004.200000 [0 lua] "DEL" "User.1"`,
+			}),
+			takeovers: 2,
+			wrong:     "although east-2 is the writer",
+		},
+		{
+			name:      "another connection",
+			lines:     slices.Concat(before, after, []string{`1004.200000 [0 127.0.0.1:3] "DEL" "User.1"`}),
+			takeovers: 2,
+			wrong:     "which never updated a cursor",
+		},
+		{
+			name:      "a reader",
+			lines:     slices.Concat(before, after, []string{`1004.200000 [0 127.0.0.1:3] "GET" "User.1"`}),
+			takeovers: 2,
+		},
 	} {
 		var calls []call
 		for _, line := range c.lines {
@@ -55,7 +92,8 @@ func TestMirrorCheckerDetectsWriteFromReplacedNode(t *testing.T) {
 
 func TestParseMonitorLine(t *testing.T) {
 	c, err := parseCall(`1797542877.132023 [5 127.0.0.1:53968] "SET" "a\n\"" "\x00\xff\\x" ""`)
-	if err != nil || c.db != 5 || c.client != "127.0.0.1:53968" || !slices.Equal(c.args, []string{"SET", "a\n\"", "\x00\xff\\x", ""}) || c.at.UnixMicro() != 1797542877132023 {
+	if err != nil || c.db != 5 || c.client != "127.0.0.1:53968" ||
+		!slices.Equal(c.args, []string{"SET", "a\n\"", "\x00\xff\\x", ""}) || c.at.UnixMicro() != 1797542877132023 {
 		t.Errorf("%+v, %v", c, err)
 	}
 	for _, line := range []string{"", "OK", `1.2 [0 x] SET`, `1.2 [x y] "SET"`} {
@@ -71,9 +109,15 @@ func TestMirrorCheckerDetectsDecreasingCounter(t *testing.T) {
 		calls [][]string
 		wrong int
 	}{
-		{[][]string{{"SET", "Counter.1", "1"}, {"SET", "Counter.2", "7"}, {"SET", "Counter.1", "3"}, {"SET", "Counter.1", "3"}, {"GET", "Counter.1"}}, 0},
-		{[][]string{{"SET", "Counter.1", "2"}, {"SET", "Counter.1", "1"}, {"SET", "Counter.1", "2"}}, 1},
-		{[][]string{{"SET", "Counter.1", "2"}, {"DEL", "Counter.1"}, {"SET", "Counter.1", "2"}}, 1},
+		{calls: [][]string{
+			{"SET", "Counter.1", "1"},
+			{"SET", "Counter.2", "7"},
+			{"SET", "Counter.1", "3"},
+			{"SET", "Counter.1", "3"},
+			{"GET", "Counter.1"},
+		}},
+		{calls: [][]string{{"SET", "Counter.1", "2"}, {"SET", "Counter.1", "1"}, {"SET", "Counter.1", "2"}}, wrong: 1},
+		{calls: [][]string{{"SET", "Counter.1", "2"}, {"DEL", "Counter.1"}, {"SET", "Counter.1", "2"}}, wrong: 1},
 	} {
 		var calls []call
 		for _, args := range c.calls {
@@ -87,7 +131,8 @@ func TestMirrorCheckerDetectsDecreasingCounter(t *testing.T) {
 
 func TestMirrorLagIsMeasuredFromValueTimestamp(t *testing.T) {
 	written := time.Unix(1000, 0)
-	if lag, ok := lagOf(call{at: written.Add(time.Second), args: []string{"SET", "Load.1", timestamped(written)}}); !ok || lag != time.Second {
+	copied := call{at: written.Add(time.Second), args: []string{"SET", "Load.1", timestamped(written)}}
+	if lag, ok := lagOf(copied); !ok || lag != time.Second {
 		t.Errorf("%v, %v", lag, ok)
 	}
 	if _, ok := lagOf(call{args: []string{"SET", "Load.1", "1"}}); ok {

@@ -65,18 +65,66 @@ func TestMirrorComparisonDetectsPlantedDifferences(t *testing.T) {
 		plant, repair []string
 		want          string
 	}{
-		{[]string{"SET", "copies:Planted.string", "abd"}, []string{"SET", "copies:Planted.string", "abc"}, `element 0 is "abd"`},
-		{[]string{"PEXPIRE", "copies:Planted.string", "5000000"}, []string{"PERSIST", "copies:Planted.string"}, "want never"},
-		{[]string{"RENAME", "copies:Planted.string", "copies:elsewhere"}, []string{"RENAME", "copies:elsewhere", "copies:Planted.string"}, "is missing"},
-		{[]string{"COPY", "copies:Planted.string", "copies:Planted.other"}, []string{"DEL", "copies:Planted.other"}, "unexpected key"},
-		{[]string{"COPY", "copies:Planted.string", "Planted.other"}, []string{"DEL", "Planted.other"}, "unexpected key"},
-		{[]string{"SET", "copies:User.7.lock", "x"}, []string{"DEL", "copies:User.7.lock"}, "unexpected key"},
-		{[]string{"LSET", "copies:Planted.list", "1", "c"}, []string{"LSET", "copies:Planted.list", "1", "b"}, "element 1"},
-		{[]string{"HSET", "copies:Planted.hash", "b", "1"}, []string{"HSET", "copies:Planted.hash", "b", "2"}, "element 3"},
-		{[]string{"HSET", "copies:Planted.hash", "c", "1"}, []string{"HDEL", "copies:Planted.hash", "c"}, "6 elements, want 4"},
-		{[]string{"ZADD", "copies:Planted.zset", "1.5", "a"}, []string{"ZADD", "copies:Planted.zset", "1", "a"}, `"1.5"`},
-		{[]string{"PEXPIRE", "copies:Planted.fleeting", "103000"}, []string{"PEXPIRE", "copies:Planted.fleeting", "100000"}, "too late"},
-		{[]string{"PERSIST", "copies:Planted.fleeting"}, []string{"PEXPIRE", "copies:Planted.fleeting", "100000"}, "expires never"},
+		{
+			plant:  []string{"SET", "copies:Planted.string", "abd"},
+			repair: []string{"SET", "copies:Planted.string", "abc"},
+			want:   `element 0 is "abd"`,
+		},
+		{
+			plant:  []string{"PEXPIRE", "copies:Planted.string", "5000000"},
+			repair: []string{"PERSIST", "copies:Planted.string"},
+			want:   "want never",
+		},
+		{
+			plant:  []string{"RENAME", "copies:Planted.string", "copies:elsewhere"},
+			repair: []string{"RENAME", "copies:elsewhere", "copies:Planted.string"},
+			want:   "is missing",
+		},
+		{
+			plant:  []string{"COPY", "copies:Planted.string", "copies:Planted.other"},
+			repair: []string{"DEL", "copies:Planted.other"},
+			want:   "unexpected key",
+		},
+		{
+			plant:  []string{"COPY", "copies:Planted.string", "Planted.other"},
+			repair: []string{"DEL", "Planted.other"},
+			want:   "unexpected key",
+		},
+		{
+			plant:  []string{"SET", "copies:User.7.lock", "x"},
+			repair: []string{"DEL", "copies:User.7.lock"},
+			want:   "unexpected key",
+		},
+		{
+			plant:  []string{"LSET", "copies:Planted.list", "1", "c"},
+			repair: []string{"LSET", "copies:Planted.list", "1", "b"},
+			want:   "element 1",
+		},
+		{
+			plant:  []string{"HSET", "copies:Planted.hash", "b", "1"},
+			repair: []string{"HSET", "copies:Planted.hash", "b", "2"},
+			want:   "element 3",
+		},
+		{
+			plant:  []string{"HSET", "copies:Planted.hash", "c", "1"},
+			repair: []string{"HDEL", "copies:Planted.hash", "c"},
+			want:   "6 elements, want 4",
+		},
+		{
+			plant:  []string{"ZADD", "copies:Planted.zset", "1.5", "a"},
+			repair: []string{"ZADD", "copies:Planted.zset", "1", "a"},
+			want:   `"1.5"`,
+		},
+		{
+			plant:  []string{"PEXPIRE", "copies:Planted.fleeting", "103000"},
+			repair: []string{"PEXPIRE", "copies:Planted.fleeting", "100000"},
+			want:   "too late",
+		},
+		{
+			plant:  []string{"PERSIST", "copies:Planted.fleeting"},
+			repair: []string{"PEXPIRE", "copies:Planted.fleeting", "100000"},
+			want:   "expires never",
+		},
 	} {
 		// Refresh the TTL, in case the test runs slowly.
 		must(t, from, "SELECT", "0")

@@ -38,32 +38,118 @@ func TestCheckerAllowsLostWritesOnlyInRecoveryLossWindow(t *testing.T) {
 		txns  []*txn
 		valid bool
 	}{
-		"delayed request, notice on the lost side":   {noticed(timedOut(13, "x"), message, 31, "lost"), true},
-		"delayed request, notice at a survivor":      {noticed(timedOut(13, "x"), message, 31, "kept"), false},
-		"delayed request, notice before healing":     {noticed(timedOut(13, "x"), message, 20, "lost"), false},
-		"delayed request, notice at a rejoined node": {noticed(timedOut(13, "x"), message, 36, "lost"), false},
-		"delayed request to another group":           {noticed(timedOut(13, "spared"), message, 31, "lost"), false},
-		"request sent after healing":                 {noticed(timedOut(31, "x"), message, 32, "lost"), false},
-		"survivor is notified before the failure":    {noticed(write(11, "kept"), message, 12, "kept"), true},
-		"survivor is notified before the window":     {noticed(timedOut(8, "x"), message, 9, "kept"), false},
-		"survivor is notified after healing":         {noticed(write(11, "kept"), message, 31, "kept"), false},
-		"lost side reports its own write":            {noticed(write(31, "lost"), message, 32, "slow"), true},
-		"survivor reports a write of the lost side":  {noticed(write(31, "lost"), message, 32, "kept"), false},
-		"rejoined node reports a lost write":         {noticed(write(40, "slow"), message, 41, "lost"), false},
-		"both sides grant a lock":                    {noticed(write(31, "lost"), handOff, 32, "kept"), true},
-		"hand-off in the recovered group":            {noticed(timedOut(20, "x"), handOff, 32, "lost"), false},
-		"write of a rejoined node is lost":           {[]*txn{write(36, "lost"), at(60, "kept", read("x"))}, false},
-		"write to another group is lost":             {[]*txn{at(11, "kept", add("spared", 1)), at(40, "kept", read("spared"))}, false},
-		"stale read of another group":                {[]*txn{at(20, "kept", add("spared", 1)), at(31, "lost", read("spared"))}, false},
-		"write in the window is lost":                {[]*txn{write(11, "kept"), at(11, "kept", read("x", 1)), at(40, "kept", read("x"))}, true},
-		"write in the window survives":               {[]*txn{at(11, "kept", add("x", 1)), at(40, "kept", read("x", 1))}, true},
-		"lost region has its own order":              {[]*txn{at(20, "lost", add("x", 1), read("x", 1)), at(20, "kept", add("x", 2)), at(40, "lost", read("x", 2))}, true},
-		"earlier write is lost":                      {[]*txn{at(9, "kept", add("x", 1)), at(40, "kept", read("x"))}, false},
-		"later write is lost":                        {[]*txn{at(20, "kept", add("x", 1)), at(40, "kept", read("x"))}, false},
-		"half a transaction survives":                {[]*txn{at(11, "kept", add("x", 1), add("y", 2)), at(40, "kept", read("x", 1)), at(41, "kept", read("y"))}, false},
-		"lost write comes back":                      {[]*txn{at(11, "kept", add("x", 1)), at(40, "kept", read("x")), at(41, "kept", read("x", 1))}, false},
-		"write in the lost region is visible":        {[]*txn{at(20, "lost", add("x", 1)), at(40, "kept", read("x", 1))}, false},
-		"old state after the return":                 {[]*txn{at(20, "kept", add("x", 1)), at(40, "lost", read("x"))}, false},
+		"delayed request, notice on the lost side": {
+			txns:  noticed(timedOut(13, "x"), message, 31, "lost"),
+			valid: true,
+		},
+		"delayed request, notice at a survivor": {
+			txns:  noticed(timedOut(13, "x"), message, 31, "kept"),
+			valid: false,
+		},
+		"delayed request, notice before healing": {
+			txns:  noticed(timedOut(13, "x"), message, 20, "lost"),
+			valid: false,
+		},
+		"delayed request, notice at a rejoined node": {
+			txns:  noticed(timedOut(13, "x"), message, 36, "lost"),
+			valid: false,
+		},
+		"delayed request to another group": {
+			txns:  noticed(timedOut(13, "spared"), message, 31, "lost"),
+			valid: false,
+		},
+		"request sent after healing": {
+			txns:  noticed(timedOut(31, "x"), message, 32, "lost"),
+			valid: false,
+		},
+		"survivor is notified before the failure": {
+			txns:  noticed(write(11, "kept"), message, 12, "kept"),
+			valid: true,
+		},
+		"survivor is notified before the window": {
+			txns:  noticed(timedOut(8, "x"), message, 9, "kept"),
+			valid: false,
+		},
+		"survivor is notified after healing": {
+			txns:  noticed(write(11, "kept"), message, 31, "kept"),
+			valid: false,
+		},
+		"lost side reports its own write": {
+			txns:  noticed(write(31, "lost"), message, 32, "slow"),
+			valid: true,
+		},
+		"survivor reports a write of the lost side": {
+			txns:  noticed(write(31, "lost"), message, 32, "kept"),
+			valid: false,
+		},
+		"rejoined node reports a lost write": {
+			txns:  noticed(write(40, "slow"), message, 41, "lost"),
+			valid: false,
+		},
+		"both sides grant a lock": {
+			txns:  noticed(write(31, "lost"), handOff, 32, "kept"),
+			valid: true,
+		},
+		"hand-off in the recovered group": {
+			txns:  noticed(timedOut(20, "x"), handOff, 32, "lost"),
+			valid: false,
+		},
+		"write of a rejoined node is lost": {
+			txns:  []*txn{write(36, "lost"), at(60, "kept", read("x"))},
+			valid: false,
+		},
+		"write to another group is lost": {
+			txns:  []*txn{at(11, "kept", add("spared", 1)), at(40, "kept", read("spared"))},
+			valid: false,
+		},
+		"stale read of another group": {
+			txns:  []*txn{at(20, "kept", add("spared", 1)), at(31, "lost", read("spared"))},
+			valid: false,
+		},
+		"write in the window is lost": {
+			txns:  []*txn{write(11, "kept"), at(11, "kept", read("x", 1)), at(40, "kept", read("x"))},
+			valid: true,
+		},
+		"write in the window survives": {
+			txns:  []*txn{at(11, "kept", add("x", 1)), at(40, "kept", read("x", 1))},
+			valid: true,
+		},
+		"lost region has its own order": {
+			txns: []*txn{
+				at(20, "lost", add("x", 1), read("x", 1)),
+				at(20, "kept", add("x", 2)),
+				at(40, "lost", read("x", 2)),
+			},
+			valid: true,
+		},
+		"earlier write is lost": {
+			txns:  []*txn{at(9, "kept", add("x", 1)), at(40, "kept", read("x"))},
+			valid: false,
+		},
+		"later write is lost": {
+			txns:  []*txn{at(20, "kept", add("x", 1)), at(40, "kept", read("x"))},
+			valid: false,
+		},
+		"half a transaction survives": {
+			txns: []*txn{
+				at(11, "kept", add("x", 1), add("y", 2)),
+				at(40, "kept", read("x", 1)),
+				at(41, "kept", read("y")),
+			},
+			valid: false,
+		},
+		"lost write comes back": {
+			txns:  []*txn{at(11, "kept", add("x", 1)), at(40, "kept", read("x")), at(41, "kept", read("x", 1))},
+			valid: false,
+		},
+		"write in the lost region is visible": {
+			txns:  []*txn{at(20, "lost", add("x", 1)), at(40, "kept", read("x", 1))},
+			valid: false,
+		},
+		"old state after the return": {
+			txns:  []*txn{at(20, "kept", add("x", 1)), at(40, "lost", read("x"))},
+			valid: false,
+		},
 	} {
 		w := &Workload{txns: c.txns}
 		if got := w.Check(CheckOptions{Recoveries: []history.Recovery{recovery}}).Violations; c.valid != (len(got) == 0) {

@@ -54,41 +54,152 @@ func TestCheckClassifiesSerializabilityAnomalies(t *testing.T) {
 		txns h
 		want Kind // the expected anomaly; "" if the history is valid
 	}{
-		"empty":                        {},
-		"sequential":                   {txns: h{answered(1, 2, add("x", 1)), answered(3, 4, read("x", 1), add("x", 2), read("x", 1, 2))}},
-		"concurrent read misses write": {txns: h{answered(1, 4, add("x", 1)), answered(2, 3, read("x"))}},
-		"equal times are concurrent":   {txns: h{answered(1, 2, add("x", 1)), answered(2, 3, read("x"))}},
-		"unknown write never happens":  {txns: h{unknown(1, add("x", 1)), answered(2, 3, read("x"))}},
-		"unknown write happens late":   {txns: h{unknown(1, add("x", 1)), answered(2, 3, read("x")), answered(4, 5, read("x", 1))}},
-		"unread append after own read": {txns: h{answered(1, 2, read("x"), add("x", 1)), answered(1, 2, read("x")), answered(1, 2, add("x", 2))}},
-		"stale within the bound":       {txns: h{answered(1, 2, add("x", 1)), stale(answered(3, 4, read("x")), 2)}},
-		"read before the notice":       {txns: h{notified(answered(1, 9, add("x", 1)), 3), answered(2, 4, read("x"))}},
+		"empty": {},
+		"sequential": {
+			txns: h{answered(1, 2, add("x", 1)), answered(3, 4, read("x", 1), add("x", 2), read("x", 1, 2))},
+		},
+		"concurrent read misses write": {
+			txns: h{answered(1, 4, add("x", 1)), answered(2, 3, read("x"))},
+		},
+		"equal times are concurrent": {
+			txns: h{answered(1, 2, add("x", 1)), answered(2, 3, read("x"))},
+		},
+		"unknown write never happens": {
+			txns: h{unknown(1, add("x", 1)), answered(2, 3, read("x"))},
+		},
+		"unknown write happens late": {
+			txns: h{unknown(1, add("x", 1)), answered(2, 3, read("x")), answered(4, 5, read("x", 1))},
+		},
+		"unread append after own read": {
+			txns: h{answered(1, 2, read("x"), add("x", 1)), answered(1, 2, read("x")), answered(1, 2, add("x", 2))},
+		},
+		"stale within the bound": {
+			txns: h{answered(1, 2, add("x", 1)), stale(answered(3, 4, read("x")), 2)},
+		},
+		"read before the notice": {
+			txns: h{notified(answered(1, 9, add("x", 1)), 3), answered(2, 4, read("x"))},
+		},
 
-		"stale read":                 {h{answered(1, 2, add("x", 1)), answered(3, 4, read("x")), answered(5, 6, read("x", 1))}, Cycle},
-		"lost write":                 {h{answered(1, 2, add("x", 1)), answered(3, 4, read("x"))}, Cycle},
-		"overwritten write":          {h{answered(1, 2, add("x", 1)), answered(3, 4, add("x", 2)), answered(1, 6, read("x", 2))}, Cycle},
-		"read from the future":       {h{answered(1, 2, read("x", 1)), answered(3, 4, add("x", 1))}, Cycle},
-		"lost update":                {h{answered(1, 2, read("x"), add("x", 1)), answered(1, 2, read("x"), add("x", 2))}, Cycle},
-		"write skew":                 {h{answered(1, 2, read("x"), add("y", 1)), answered(1, 2, read("y"), add("x", 2))}, Cycle},
-		"write cycle":                {h{answered(1, 2, add("x", 1), add("y", 2)), answered(1, 2, add("x", 3), add("y", 4)), answered(3, 4, read("x", 1, 3), read("y", 4, 2))}, Cycle},
-		"fractured read":             {h{answered(1, 9, add("x", 1), add("y", 2)), answered(2, 3, read("x", 1), read("y"))}, Cycle},
-		"half visible over time":     {h{answered(1, 9, add("x", 1), add("y", 2)), answered(2, 3, read("x", 1)), answered(4, 5, read("y"))}, Cycle},
-		"half of unknown write":      {h{unknown(1, add("x", 1), add("y", 2)), answered(2, 3, read("x", 1)), answered(4, 5, read("y"))}, Cycle},
-		"notified, then stale read":  {h{notified(unknown(1, add("x", 1)), 2), answered(3, 4, read("x"))}, Cycle},
-		"stale beyond the bound":     {h{answered(1, 2, add("x", 1)), stale(answered(5, 6, read("x")), 2)}, Cycle},
-		"own write missed":           {inSession(answered(1, 2, add("x", 1)), stale(answered(3, 4, read("x")), 9)), Cycle},
-		"non-monotonic session":      {append(inSession(stale(answered(2, 3, read("x", 1)), 9), stale(answered(4, 5, read("x")), 9)), unknown(1, add("x", 1))), Cycle},
-		"aborted read":               {h{rejected(1, add("x", 1)), answered(2, 3, read("x", 1))}, AbortedRead},
-		"notified of rejected write": {h{notified(rejected(1, add("x", 1)), 2)}, AbortedRead},
-		"first append only":          {h{answered(1, 4, add("x", 1), add("x", 2)), answered(2, 3, read("x", 1))}, IntermediateRead},
-		"second append only":         {h{answered(1, 4, add("x", 1), add("x", 2)), answered(2, 3, read("x", 2))}, IntermediateRead},
-		"interleaved appends":        {h{answered(1, 4, add("x", 1), add("x", 2)), answered(1, 4, add("x", 3)), answered(2, 3, read("x", 1, 3))}, IntermediateRead},
-		"own append missed":          {h{answered(1, 2, add("x", 1), read("x"))}, InternalRead},
-		"own later append read":      {h{answered(1, 2, read("x", 1), add("x", 1))}, InternalRead},
-		"garbage":                    {h{answered(1, 2, read("x", 7))}, GarbageRead},
-		"value of another key":       {h{answered(1, 2, add("y", 1)), answered(1, 2, read("x", 1))}, GarbageRead},
-		"duplicate":                  {h{answered(1, 2, add("x", 1)), answered(3, 4, read("x", 1, 1))}, Duplicate},
-		"incompatible orders":        {h{unknown(1, add("x", 1)), unknown(1, add("x", 2)), answered(2, 3, read("x", 1)), answered(2, 3, read("x", 2, 1))}, IncompatibleOrder},
+		"stale read": {
+			txns: h{answered(1, 2, add("x", 1)), answered(3, 4, read("x")), answered(5, 6, read("x", 1))},
+			want: Cycle,
+		},
+		"lost write": {
+			txns: h{answered(1, 2, add("x", 1)), answered(3, 4, read("x"))},
+			want: Cycle,
+		},
+		"overwritten write": {
+			txns: h{answered(1, 2, add("x", 1)), answered(3, 4, add("x", 2)), answered(1, 6, read("x", 2))},
+			want: Cycle,
+		},
+		"read from the future": {
+			txns: h{answered(1, 2, read("x", 1)), answered(3, 4, add("x", 1))},
+			want: Cycle,
+		},
+		"lost update": {
+			txns: h{answered(1, 2, read("x"), add("x", 1)), answered(1, 2, read("x"), add("x", 2))},
+			want: Cycle,
+		},
+		"write skew": {
+			txns: h{answered(1, 2, read("x"), add("y", 1)), answered(1, 2, read("y"), add("x", 2))},
+			want: Cycle,
+		},
+		"write cycle": {
+			txns: h{
+				answered(1, 2, add("x", 1), add("y", 2)),
+				answered(1, 2, add("x", 3), add("y", 4)),
+				answered(3, 4, read("x", 1, 3), read("y", 4, 2)),
+			},
+			want: Cycle,
+		},
+		"fractured read": {
+			txns: h{answered(1, 9, add("x", 1), add("y", 2)), answered(2, 3, read("x", 1), read("y"))},
+			want: Cycle,
+		},
+		"half visible over time": {
+			txns: h{
+				answered(1, 9, add("x", 1), add("y", 2)),
+				answered(2, 3, read("x", 1)),
+				answered(4, 5, read("y")),
+			},
+			want: Cycle,
+		},
+		"half of unknown write": {
+			txns: h{unknown(1, add("x", 1), add("y", 2)), answered(2, 3, read("x", 1)), answered(4, 5, read("y"))},
+			want: Cycle,
+		},
+		"notified, then stale read": {
+			txns: h{notified(unknown(1, add("x", 1)), 2), answered(3, 4, read("x"))},
+			want: Cycle,
+		},
+		"stale beyond the bound": {
+			txns: h{answered(1, 2, add("x", 1)), stale(answered(5, 6, read("x")), 2)},
+			want: Cycle,
+		},
+		"own write missed": {
+			txns: inSession(answered(1, 2, add("x", 1)), stale(answered(3, 4, read("x")), 9)),
+			want: Cycle,
+		},
+		"non-monotonic session": {
+			txns: append(
+				inSession(stale(answered(2, 3, read("x", 1)), 9), stale(answered(4, 5, read("x")), 9)),
+				unknown(1, add("x", 1)),
+			),
+			want: Cycle,
+		},
+		"aborted read": {
+			txns: h{rejected(1, add("x", 1)), answered(2, 3, read("x", 1))},
+			want: AbortedRead,
+		},
+		"notified of rejected write": {
+			txns: h{notified(rejected(1, add("x", 1)), 2)},
+			want: AbortedRead,
+		},
+		"first append only": {
+			txns: h{answered(1, 4, add("x", 1), add("x", 2)), answered(2, 3, read("x", 1))},
+			want: IntermediateRead,
+		},
+		"second append only": {
+			txns: h{answered(1, 4, add("x", 1), add("x", 2)), answered(2, 3, read("x", 2))},
+			want: IntermediateRead,
+		},
+		"interleaved appends": {
+			txns: h{
+				answered(1, 4, add("x", 1), add("x", 2)),
+				answered(1, 4, add("x", 3)),
+				answered(2, 3, read("x", 1, 3)),
+			},
+			want: IntermediateRead,
+		},
+		"own append missed": {
+			txns: h{answered(1, 2, add("x", 1), read("x"))},
+			want: InternalRead,
+		},
+		"own later append read": {
+			txns: h{answered(1, 2, read("x", 1), add("x", 1))},
+			want: InternalRead,
+		},
+		"garbage": {
+			txns: h{answered(1, 2, read("x", 7))},
+			want: GarbageRead,
+		},
+		"value of another key": {
+			txns: h{answered(1, 2, add("y", 1)), answered(1, 2, read("x", 1))},
+			want: GarbageRead,
+		},
+		"duplicate": {
+			txns: h{answered(1, 2, add("x", 1)), answered(3, 4, read("x", 1, 1))},
+			want: Duplicate,
+		},
+		"incompatible orders": {
+			txns: h{
+				unknown(1, add("x", 1)),
+				unknown(1, add("x", 2)),
+				answered(2, 3, read("x", 1)),
+				answered(2, 3, read("x", 2, 1)),
+			},
+			want: IncompatibleOrder,
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			got := Check(c.txns)
@@ -114,7 +225,8 @@ func TestCycleReportOmitsUninvolvedTransactions(t *testing.T) {
 	}
 }
 
-// TestDependencyGraphHasLinearSize uses the worst case for explicit edges: many readers, and then as many writers whose values nobody reads.
+// TestDependencyGraphHasLinearSize uses the worst case for explicit edges: many readers, and then as many writers
+// whose values nobody reads.
 func TestDependencyGraphHasLinearSize(t *testing.T) {
 	const n = 5000
 	var txns []*Txn

@@ -43,7 +43,10 @@ func TestClientIsSteadyAfterItsLastErrorOrSlowStep(t *testing.T) {
 		}
 		return h
 	}
-	h := slices.Concat(run(0, steadySteps), run(100, steadySteps-1), History{failed(150)}, run(200, steadySteps-1), run(1000, steadySteps))
+	h := slices.Concat(
+		run(0, steadySteps), run(100, steadySteps-1), History{failed(150)}, run(200, steadySteps-1),
+		run(1000, steadySteps),
+	)
 	if from, ok := h.SteadyFrom(at(99)); !ok || !from.Equal(at(1000)) {
 		t.Errorf("got %d, %t, want 1000", from.UnixMilli(), ok)
 	}

@@ -21,16 +21,16 @@ func TestProxiedCommandsMapToFaultInjectionPoints(t *testing.T) {
 		m             message
 		point, merged string
 	}{
-		{message{Args: merge}, "before-merge-a", ""},
-		{message{Args: merge, Reply: &merged}, "after-merge-a", "#1"},
-		{message{Args: merge, Reply: &changed}, "after-merge-a", ""},
-		{message{Args: remerge, Reply: &merged}, "after-remerge-a", "#7 #1"},
-		{message{Args: []string{"REF.MERGE", "any", "owner", "", ""}}, "before-probe", ""},
-		{message{Args: exec, Multi: multi, Reply: &committed}, "after-exec-a", "#1"},
-		{message{Args: exec, Multi: multi, Reply: &aborted}, "after-exec-a", ""},
-		{message{Args: []string{"DEL", "phonon_{c.a}.receipt.owner"}}, "before-receipt-a", ""},
-		{message{Args: []string{"REF.DONE", "other.a", "1"}}, "", ""},
-		{message{Args: []string{"PING"}}, "", ""},
+		{m: message{Args: merge}, point: "before-merge-a"},
+		{m: message{Args: merge, Reply: &merged}, point: "after-merge-a", merged: "#1"},
+		{m: message{Args: merge, Reply: &changed}, point: "after-merge-a"},
+		{m: message{Args: remerge, Reply: &merged}, point: "after-remerge-a", merged: "#7 #1"},
+		{m: message{Args: []string{"REF.MERGE", "any", "owner", "", ""}}, point: "before-probe"},
+		{m: message{Args: exec, Multi: multi, Reply: &committed}, point: "after-exec-a", merged: "#1"},
+		{m: message{Args: exec, Multi: multi, Reply: &aborted}, point: "after-exec-a"},
+		{m: message{Args: []string{"DEL", "phonon_{c.a}.receipt.owner"}}, point: "before-receipt-a"},
+		{m: message{Args: []string{"REF.DONE", "other.a", "1"}}},
+		{m: message{Args: []string{"PING"}}},
 	} {
 		got := ""
 		if p, ok := tt.m.point("c."); ok {
