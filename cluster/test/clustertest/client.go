@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"strings"
 	"testing"
 	"time"
 
@@ -89,6 +90,22 @@ func (c *Client) Do(args ...string) resp.Value {
 		c.t.Fatalf("%v: %v", args, err)
 	}
 	return v
+}
+
+// MustDo sends a command, and stops the test on an error reply.
+func (c *Client) MustDo(args ...string) {
+	c.t.Helper()
+	if v := c.Do(args...); v.IsError() {
+		c.t.Fatalf("%.60q: %s", args, v.Str)
+	}
+}
+
+// MustRun runs commands whose arguments are separated by spaces.
+func (c *Client) MustRun(lines ...string) {
+	c.t.Helper()
+	for _, line := range lines {
+		c.MustDo(strings.Fields(line)...)
+	}
 }
 
 // Try is like Do, but returns an error instead of failing the test.

@@ -84,7 +84,7 @@ func TestAuditLogRecordsAdminCommands(t *testing.T) {
 	withConfig(t, withConsole, func(t *testing.T, c *Cluster) {
 		admin := c.Client("us-1")
 		defer admin.Close()
-		c.waitLevel(admin)
+		c.WaitLevel(admin)
 		node := c.Names()[0]
 		if node == c.Leader("us") {
 			node = c.Names()[1] // use a follower, so that scripts are forwarded to the leader
@@ -191,7 +191,7 @@ func TestEveryAdminCommandIsAudited(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		admin := c.Client("us-1")
 		defer admin.Close()
-		c.waitLevel(admin)
+		c.WaitLevel(admin)
 		guest := c.login("us-1", "guest", "")
 		defer guest.Close()
 		names := slices.Concat(admin.Do("ACL", "CAT", "admin").Elems, resp.Strs("flushall", "flushdb", "swapdb", "function|load", "function|restore", "function|delete").Elems)

@@ -15,7 +15,7 @@ func TestLockCommandsRevealNoValues(t *testing.T) {
 	withConfig(t, withConsole, func(t *testing.T, c *Cluster) {
 		admin := c.Client("us-1")
 		defer admin.Close()
-		c.waitLevel(admin)
+		c.WaitLevel(admin)
 		locker := c.login("us-1", "locker", "~* +@lock +@connection +@transaction +phonon.history")
 		defer locker.Close()
 		const secret = "s3cret"
@@ -124,7 +124,7 @@ func TestViewerRoleIsReadOnly(t *testing.T) {
 	withConfig(t, withConsole, func(t *testing.T, c *Cluster) {
 		admin := c.Client("us-1")
 		defer admin.Close()
-		c.waitLevel(admin)
+		c.WaitLevel(admin)
 		viewer := c.login("us-1", "viewer", rules)
 		defer viewer.Close()
 		tried := 0

@@ -21,8 +21,8 @@ func TestACLUserAppliesOnAllNodes(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		admin := c.Client("us-1")
 		defer admin.Close()
-		c.waitLevel(admin)
-		admin.mustDo("ACL", "SETUSER", "bob", "on", ">pw", "~a*", "&news", "+@all", "-del", "-@admin")
+		c.WaitLevel(admin)
+		admin.MustDo("ACL", "SETUSER", "bob", "on", ">pw", "~a*", "&news", "+@all", "-del", "-@admin")
 		admin.Do("SET", "b", "secret")
 		session := admin.Do("SESSION.OPEN", "600000", "ID", "of-root").Str
 		admin.Do("LOCK.ACQUIRE", "private", "root", "0", "SESSION", session)
@@ -84,7 +84,7 @@ func TestACLUserAppliesOnAllNodes(t *testing.T) {
 		if v := bob.Do("EVAL", known, "1", "a", "me"); !strings.HasPrefix(v.Str, "NOPERM ") {
 			t.Errorf("release script without permission for DEL = %v, want NOPERM", v)
 		}
-		admin.mustDo("ACL", "SETUSER", "bob", "+del")
+		admin.MustDo("ACL", "SETUSER", "bob", "+del")
 		if v := bob.Do("EVAL", known, "1", "a", "me"); v.Int != 1 {
 			t.Errorf("release script with permission for DEL = %v, want 1", v)
 		}
@@ -176,7 +176,7 @@ func TestEveryCommandChecksPermissions(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		admin := c.Client("eu-1")
 		defer admin.Close()
-		c.waitLevel(admin)
+		c.WaitLevel(admin)
 		admin.Do("ACL", "SETUSER", "nobody", "on", "nopass")
 		admin.Do("ACL", "SETUSER", "tenant", "on", "nopass", "~mine:*", "&mine:*", "+@all", "-@admin", "-@dangerous")
 		var open []string
@@ -216,18 +216,18 @@ func TestRestartedNodeServesNoPermissionThatWasRevokedWhileItWasDown(t *testing.
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		admin := c.Client("eu-1")
 		defer admin.Close()
-		c.waitLevel(admin)
-		admin.mustDo("ACL", "SETUSER", "bob", "on", ">pw", "~*", "+@all")
+		c.WaitLevel(admin)
+		admin.MustDo("ACL", "SETUSER", "bob", "on", ">pw", "~*", "+@all")
 		c.Crash("eu-3")
 		c.Wait("a write without eu-3", func() bool { return !admin.Do("SET", "up", "1").IsError() })
-		admin.mustDo("ACL", "SETUSER", "bob", "-set")
+		admin.MustDo("ACL", "SETUSER", "bob", "-set")
 		for _, peer := range []string{"eu-1", "eu-2"} { // so that its replica of the system group catches up late
 			c.Net.Latency("eu-3", peer, 200*time.Millisecond)
 		}
 		c.Start("eu-3")
 		bob := c.Client("eu-3")
 		defer bob.Close()
-		bob.mustDo("AUTH", "bob", "pw")
+		bob.MustDo("AUTH", "bob", "pw")
 		for v := bob.Do("SET", "k", "v"); !strings.HasPrefix(v.Str, "NOPERM "); v = bob.Do("SET", "k", "v") {
 			if !strings.HasPrefix(v.Str, "LOADING ") {
 				t.Fatalf("SET = %v, want LOADING or NOPERM", v)

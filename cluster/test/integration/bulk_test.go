@@ -1,13 +1,11 @@
 package integration
 
 import (
-	"bytes"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"phonond/cmd/phononctl/backup"
 	"phonond/redisproto/command"
 )
 
@@ -47,38 +45,5 @@ func TestTrafficCountsOnlyClientsOfAllNodes(t *testing.T) {
 		c.Stop("us-3")
 		time.Sleep(time.Second)
 		expect("a quiet second without one node", 0)
-	})
-}
-
-func TestRestoreInPlaceTakesSmallStepsOnlyBesideClients(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := New(t, Region{Name: "us", Nodes: 3})
-		defer c.Close()
-		c.StartAll()
-		operator := c.Client("us-1")
-		defer operator.Close()
-		other := c.Client("us-2")
-		defer other.Close()
-		keys := c.fill(other, 10_000)
-		var file bytes.Buffer
-		if _, err := c.save("us-1", &file); err != nil {
-			t.Fatal(err)
-		}
-		for reads, want := range map[int]string{0: "stage:calls=1,", 10: "stage:calls=5,"} {
-			operator.Do("FLUSHALL")
-			operator.Do("CONFIG", "RESETSTAT")
-			time.Sleep(time.Second)
-			for range reads {
-				other.Do("GET", "other")
-			}
-			j, done := c.backupJob("us-1")
-			_, _, err := j.Replace(t.Context(), bytes.NewReader(file.Bytes()), "", false, backup.Unsaved)
-			done()
-			if stats := operator.Do("INFO", "commandstats").Str; err != nil || !strings.Contains(stats, want) {
-				t.Errorf("after %d reads: error %v, want %q in\n%s", reads, err, want, stats)
-			}
-			c.checkFilled(other, keys)
-		}
 	})
 }

@@ -240,7 +240,7 @@ func TestGoClientLockLifecycle(t *testing.T) {
 		// A forced release: the holder is notified immediately.
 		l, err = p.Lock(ctx, "{r}k", client.LockOptions{})
 		check(err)
-		operator.mustDo("LOCK.FORCE", "{r}k", fmt.Sprint(l.Token()), "REASON", "test")
+		operator.MustDo("LOCK.FORCE", "{r}k", fmt.Sprint(l.Token()), "REASON", "test")
 		forced := time.Now()
 		<-l.Context().Done()
 		if since := time.Since(forced); since > 100*time.Millisecond || !errors.Is(context.Cause(l.Context()), client.ErrLost) {
@@ -274,7 +274,7 @@ func TestGoClientLockLifecycle(t *testing.T) {
 		}
 		// If the callback only waits for its context, WithLock returns an error that names the lost lock.
 		err = p.WithLock(ctx, "{r}k", func(ctx context.Context, l *client.Lock) error {
-			operator.mustDo("LOCK.FORCE", "{r}k", fmt.Sprint(l.Token()))
+			operator.MustDo("LOCK.FORCE", "{r}k", fmt.Sprint(l.Token()))
 			<-ctx.Done()
 			return ctx.Err()
 		})

@@ -46,9 +46,9 @@ func (c *Cluster) asUserOf(t *testing.T, test func(t *testing.T, c *Cluster)) {
 		return
 	}
 	operator := c.Client(c.Names()[0])
-	c.waitLevel(operator)
+	c.WaitLevel(operator)
 	c.appUser = "app"
-	operator.mustDo(append([]string{"ACL", "SETUSER", c.appUser, "on", ">" + password}, strings.Fields(rules.(string))...)...)
+	operator.MustDo(append([]string{"ACL", "SETUSER", c.appUser, "on", ">" + password}, strings.Fields(rules.(string))...)...)
 	operator.Close()
 	test(t, c)
 	for _, node := range c.Names() {
@@ -111,7 +111,7 @@ func TestForcedReleaseIsNoticedBeforeTheNextHeartbeat(t *testing.T) {
 		for range 2 { // the heartbeat that follows the subscription could notice the first
 			l, err := p.Lock(t.Context(), "job", client.LockOptions{})
 			mustSucceed(t, err)
-			operator.mustDo("LOCK.FORCE", "job", strconv.FormatUint(l.Token(), 10))
+			operator.MustDo("LOCK.FORCE", "job", strconv.FormatUint(l.Token(), 10))
 			forced := time.Now()
 			<-l.Context().Done()
 			if took := time.Since(forced); took > time.Second {

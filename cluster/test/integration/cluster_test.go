@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"phonond/cluster/config"
@@ -32,46 +31,19 @@ func withConfig(t *testing.T, configure func(*config.Config), test func(t *testi
 // withSetup is like withCluster, but calls prepare before the nodes start.
 func withSetup(t *testing.T, prepare func(*Cluster), test func(t *testing.T, c *Cluster), regions ...Region) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
-		for range 20 {
-			c, began := New(t, regions...), time.Now()
-			prepare(c)
-			c.StartAll()
-			// The system leader first tries to raise the feature level two seconds after bootstrap. If the random
-			// elections took that long, a test that needs a lower level would be too late to hold the upgrade.
-			tooLate := c.Level != 0 && time.Since(began) >= 2*time.Second
-			if !tooLate {
-				defer c.Close() // also after t.Fatal, or the bubble would panic and hide the other tests' results
-				c.asUserOf(t, test)
-				return
-			}
-			c.Close()
-		}
-		t.Fatal("no cluster became ready before its feature level could be raised")
-	})
+	var c *Cluster
+	wrap := func(base *clustertest.Cluster) {
+		c = &Cluster{Cluster: base, t: base.T(), regions: regions}
+		prepare(c)
+	}
+	run := func(t *testing.T, _ *clustertest.Cluster) { c.asUserOf(t, test) }
+	clustertest.RunWithSetup(t, wrap, run, harnessRegions(regions)...)
 }
 
 // crashAll crashes every node.
 func (c *Cluster) crashAll() {
 	for _, name := range c.Names() {
 		c.Crash(name)
-	}
-}
-
-// partitionFromPeers partitions a node from all other nodes, but not from its clients.
-func (c *Cluster) partitionFromPeers(node string) {
-	for _, peer := range c.Names() {
-		if peer != node {
-			c.Net.Cut(node, peer)
-		}
-	}
-}
-
-// mustDo sends a command, and stops the test on an error reply.
-func (c *Client) mustDo(args ...string) {
-	c.t.Helper()
-	if v := c.Do(args...); v.IsError() {
-		c.t.Fatalf("%.60q: %s", args, v.Str)
 	}
 }
 

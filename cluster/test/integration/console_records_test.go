@@ -17,7 +17,7 @@ func TestStatusMetricsAndConsoleShowUnstoredRecords(t *testing.T) {
 		session := " SESSION " + root.must(t, "SESSION.OPEN 3600000").Str
 		merge := func(resource string) {
 			root.must(t, "REF.ACQUIRE "+resource+" worker"+session)
-			root.mustDo("REF.MERGE", resource, "worker", "", "payload-of-"+resource, "MAXAGE", "3600000", "NOCLAIM")
+			root.MustDo("REF.MERGE", resource, "worker", "", "payload-of-"+resource, "MAXAGE", "3600000", "NOCLAIM")
 		}
 		fail := func(resource, maxAttempts string) (page string) {
 			merge(resource)
@@ -58,18 +58,18 @@ func TestStatusWarnsOfRowsThatNoWorkerStores(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		admin := c.Client("solo-1")
 		defer admin.Close()
-		c.waitLevel(admin)
+		c.WaitLevel(admin)
 		warnings := func() string { return flatten(admin.Do("PHONON.STATUS").Field("warnings")) }
-		admin.mustDo("AGG.DECLARE", "views", "n", "sum")
+		admin.MustDo("AGG.DECLARE", "views", "n", "sum")
 		time.Sleep(2 * time.Minute)
-		admin.mustDo("AGG.ADD", "views", "SOURCE", "log", "", "1", "FIELDS", "1", "n", "/home", "1")
+		admin.MustDo("AGG.ADD", "views", "SOURCE", "log", "", "1", "FIELDS", "1", "n", "/home", "1")
 		time.Sleep(50 * time.Second)
 		expectText(t, "the warnings", warnings(), "!no worker")
 		time.Sleep(20 * time.Second)
 		expectText(t, "the warnings", warnings(), "no worker stores an aggregator whose rows have waited 1m1")
 
 		session := admin.Do("SESSION.OPEN", "60000").Str
-		admin.mustDo("AGG.CLAIM", "views", "hourly", "SESSION", session, "EVERY", "3600000", "FIELDS", "1", "n")
+		admin.MustDo("AGG.CLAIM", "views", "hourly", "SESSION", session, "EVERY", "3600000", "FIELDS", "1", "n")
 		time.Sleep(5 * time.Second)
 		expectText(t, "the warnings with a worker", warnings(), "!no worker")
 		time.Sleep(2 * time.Minute)

@@ -51,7 +51,7 @@ func withBrowser(t *testing.T, test func(t *testing.T, c *Cluster, root *Client)
 		node := c.Names()[0]
 		admin := c.Client(node)
 		defer admin.Close()
-		c.waitLevel(admin)
+		c.WaitLevel(admin)
 		root := c.login(node, "root", "~* &* +@all")
 		defer root.Close()
 		test(t, c, root)

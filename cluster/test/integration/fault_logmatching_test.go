@@ -83,8 +83,8 @@ func healLinkByLink(c *Cluster, offset time.Duration) {
 	time.Sleep(time.Second + offset)
 	c.Net.Cut(old, "east-2") // so that the next leader lacks some of the old one's entries
 	time.Sleep(100 * time.Millisecond)
-	c.partitionFromPeers(old)
-	c.partitionFromPeers(far)
+	c.PartitionFromPeers(old)
+	c.PartitionFromPeers(far)
 	c.Wait("a new leader", func() bool { leader := c.Leader("east"); return leader != "" && leader != old })
 	for _, node := range []string{"east-2", "west-1", "west-2"} {
 		c.Net.Heal(old, node)

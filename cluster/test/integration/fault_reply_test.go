@@ -31,7 +31,7 @@ func TestBlockedEventsFailsWithoutQuorum(t *testing.T) {
 		for _, block := range []string{"3000", "0"} {
 			reply := client.start("EVENTS", "k", "FROM", "$", "BLOCK", block)
 			time.Sleep(500 * time.Millisecond)
-			c.partitionFromPeers("east-1")
+			c.PartitionFromPeers("east-1")
 			if v := <-reply; !strings.HasPrefix(v.Str, "CLUSTERDOWN") {
 				t.Errorf("EVENTS with BLOCK %s = %+v, want CLUSTERDOWN", block, v)
 			}
@@ -50,7 +50,7 @@ func TestBlockedEventsReportsCompaction(t *testing.T) {
 		reader, writer := c.Client("east-1"), c.Client("east-1")
 		defer reader.Close()
 		defer writer.Close()
-		writer.mustDo("LOCK.ACQUIRE", "first", "owner", "60000")
+		writer.MustDo("LOCK.ACQUIRE", "first", "owner", "60000")
 		reply := reader.start("EVENTS", "k", "FROM", "$", "BLOCK", "5000")
 		time.Sleep(100 * time.Millisecond)
 		transaction := [][]string{{"MULTI"}}
@@ -73,10 +73,10 @@ func TestRetriedTransactionIsNotReportedAsAborted(t *testing.T) {
 		client, subscriber := c.connect(node), c.Subscribe(leader, "SUBSCRIBE", "news")
 		defer subscriber.Close()
 		script := []string{"EVAL", "redis.call('PUBLISH', 'news', 'x') return redis.call('INCR', KEYS[1])", "1", "config:n"}
-		client.mustDo(script...)
+		client.MustDo(script...)
 		c.waitLocal("config:n")
 		client.run("WATCH config:n", "MULTI")
-		client.mustDo(script...)
+		client.MustDo(script...)
 		time.AfterFunc(10*time.Millisecond, func() { c.Net.Reset(leader, node) })
 		reply := client.Do("EXEC")
 		time.Sleep(time.Second)
@@ -115,8 +115,8 @@ func TestDelayedBlockingCallDoesNotRunAfterItsReply(t *testing.T) {
 		c.Transfer("east", "east-1")
 		client := c.Client("east-3")
 		defer client.Close()
-		client.mustDo("RPUSH", "jobs", "first")
-		client.mustDo("BLPOP", "jobs", "1") // registers the node's proposer id
+		client.MustDo("RPUSH", "jobs", "first")
+		client.MustDo("BLPOP", "jobs", "1") // registers the node's proposer id
 		resume := stall.hold("delayed-jobs")
 		reply := client.start("BLPOP", "delayed-jobs", "0.5")
 		c.Wait("the stalled frame", stall.holding.Load)
@@ -127,7 +127,7 @@ func TestDelayedBlockingCallDoesNotRunAfterItsReply(t *testing.T) {
 		c.Transfer("east", "east-1")
 		home := c.Client("east-1")
 		defer home.Close()
-		home.mustDo("RPUSH", "delayed-jobs", "second")
+		home.MustDo("RPUSH", "delayed-jobs", "second")
 		resume()
 		time.Sleep(time.Second)
 		if v := home.Do("LLEN", "delayed-jobs"); v.Int != 1 {

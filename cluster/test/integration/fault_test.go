@@ -54,7 +54,7 @@ func TestDeposedLeaderServesNoStaleReads(t *testing.T) {
 		before := c.Client(old)
 		defer before.Close()
 		before.Do("SET", key, "old")
-		c.partitionFromPeers(old)
+		c.PartitionFromPeers(old)
 		c.Wait("a new leader", func() bool { l := c.Leader("east"); return l != "" && l != old })
 		after := c.Client(c.Leader("east"))
 		defer after.Close()
@@ -298,7 +298,7 @@ func TestShutdownDoesNotHangWhenLeaderIsUnreachable(t *testing.T) {
 		var waiting sync.WaitGroup
 		waiting.Go(func() { client.Try("BLPOP", key, "0") })
 		time.Sleep(time.Second) // wait for BLPOP to reach the leader
-		c.partitionFromPeers(name)
+		c.PartitionFromPeers(name)
 		began := time.Now()
 		c.Stop(name)
 		if took := time.Since(began); took > 9500*time.Millisecond {

@@ -1,4 +1,6 @@
 // Package integration tests whole clusters through their ports, in virtual time. Package clustertest runs them.
+// A file's name starts with its subject, such as lock, members or sentinel. Tests that concern only the admin commands,
+// backups or the migration of keys are beside that code, in cluster/internal.
 package integration
 
 import (
@@ -13,7 +15,6 @@ const (
 	password    = clustertest.Password
 	respPort    = clustertest.RESPPort
 	clusterPort = clustertest.ClusterPort
-	gossipPort  = clustertest.GossipPort
 )
 
 type (
@@ -36,11 +37,14 @@ type Client struct {
 }
 
 func New(t testing.TB, regions ...Region) *Cluster {
-	var list []clustertest.Region
+	return &Cluster{Cluster: clustertest.New(t, harnessRegions(regions)...), t: t, regions: regions}
+}
+
+func harnessRegions(regions []Region) (list []clustertest.Region) {
 	for _, r := range regions {
 		list = append(list, clustertest.Region(r))
 	}
-	return &Cluster{Cluster: clustertest.New(t, list...), t: t, regions: regions}
+	return list
 }
 
 func (c *Cluster) Client(node string) *Client {

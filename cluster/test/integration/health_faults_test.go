@@ -148,7 +148,7 @@ func withFaultCluster(t *testing.T, test func(faultCluster)) {
 		}
 	}, func(_ *testing.T, c *Cluster) {
 		operator := c.Client("east-1")
-		c.waitLevel(operator)
+		c.WaitLevel(operator)
 		operator.Close()
 		c.Transfer("east", "east-1")
 		test(faultCluster{c, &free})

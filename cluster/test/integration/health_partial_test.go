@@ -31,7 +31,7 @@ func withRegionGoal(t *testing.T, a, b, c int, configure func(*config.Config), t
 		}
 	}, func(_ *testing.T, c *Cluster) {
 		operator := c.Client("a-1")
-		c.waitLevel(operator)
+		c.WaitLevel(operator)
 		operator.Close()
 		c.Transfer("system", "a-1")
 		c.Transfer("a", "a-1")
@@ -72,7 +72,7 @@ func TestDeadVoterIsReportedAsUnmetGoalUntilRepaired(t *testing.T) {
 		r.waitStatus("c-1", "the goal is met", func(s client.Status) bool { return !s.GoalUnmet && !warns(s, "goal|repair") })
 		r.expectPage("a-1", "/metrics?", `\nphonond_group_goal_met{group="a"} 1\n`, `!\nphonond_group_fatal_failure`)
 
-		voters := r.voters("a")
+		voters := r.Voters("a")
 		dead := voters[slices.IndexFunc(voters, func(id string) bool { return id != "a-1" && id[0] == 'a' })]
 		r.Crash(dead)
 		time.Sleep(2 * reportDelay)
@@ -85,7 +85,7 @@ func TestDeadVoterIsReportedAsUnmetGoalUntilRepaired(t *testing.T) {
 		r.expectPage("a-1", "/metrics?", `\nphonond_group_goal_met{group="a"} 0\n`, `\nphonond_group_fatal_failure{failure="region b",group="a"} 1\n`)
 		r.expectPage("c-1", "/?", dead+" is down. The survival goal is not met.", "losing region b would stop", "Repair will replace", "No node is safe to restart")
 
-		r.Wait("the repair", func() bool { return r.Leader("a") != "" && !slices.Contains(r.voters("a"), dead) })
+		r.Wait("the repair", func() bool { return r.Leader("a") != "" && !slices.Contains(r.Voters("a"), dead) })
 		time.Sleep(reportDelay)
 		r.waitStatus("c-1", "the goal is met again", func(s client.Status) bool {
 			return !s.GoalUnmet && warns(s, "^node "+dead+" is demoted") && !warns(s, "goal|repair will")
@@ -129,7 +129,7 @@ func TestStatusSaysWhyRepairWillNotHelp(t *testing.T) {
 		withConfig(t, func(conf *config.Config) { conf.RepairAfter = after }, func(t *testing.T, c *Cluster) {
 			operator := c.Client("east-1")
 			defer operator.Close()
-			c.waitLevel(operator)
+			c.WaitLevel(operator)
 			c.Crash("east-3")
 			c.waitStatus("east-1", "no repair will come", func(s client.Status) bool {
 				return s.GoalUnmet && warns(s, "losing node east-1 or east-2 would stop groups system, east$") &&
@@ -166,7 +166,7 @@ func TestFailedLinkIsNamedWithItsRelay(t *testing.T) {
 func TestRestartIsNotReportedAsFailedLink(t *testing.T) {
 	t.Parallel()
 	withRegionGoal(t, 2, 2, 1, asConfigured, func(r faultCluster) {
-		admin, done := r.admin("c-1", 3)
+		admin, done := r.Admin("c-1", 3)
 		defer done()
 		for _, step := range []func(string){r.Crash, r.Start} {
 			step("b-2")
@@ -267,7 +267,7 @@ func TestNodeThatStartsOnFullDiskSaysSo(t *testing.T) {
 func TestPinnedLeaderIsShown(t *testing.T) {
 	t.Parallel()
 	withRegionGoal(t, 2, 2, 1, asConfigured, func(r faultCluster) {
-		admin, done := r.admin("b-1", 3)
+		admin, done := r.Admin("b-1", 3)
 		defer done()
 		if err := admin.TransferLeader(r.t.Context(), "a", "c-1"); err != nil {
 			r.t.Fatal(err)

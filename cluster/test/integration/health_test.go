@@ -18,7 +18,7 @@ const reportDelay = 10 * time.Second
 // waitStatus waits until a node's status satisfies ok, and fails the test after reportDelay.
 func (c *Cluster) waitStatus(node, what string, ok func(s client.Status) bool) {
 	c.t.Helper()
-	admin, done := c.admin(node, 3)
+	admin, done := c.Admin(node, 3)
 	defer done()
 	var last client.Status
 	for began := time.Now(); time.Since(began) < reportDelay; time.Sleep(100 * time.Millisecond) {
@@ -204,7 +204,7 @@ func TestSafeToRestartAccountsForWipedNode(t *testing.T) {
 			c.Stop("east-2")
 			c.Wipe("east-2")
 			c.Start("east-2")
-			admin, done := c.admin(asked, 3)
+			admin, done := c.Admin(asked, 3)
 			defer done()
 			c.Wait("east-1 to be safe to restart", func() bool {
 				s, err := admin.Status(context.Background())
@@ -226,14 +226,14 @@ func TestStatusAfterRecoveryAsksForRestarts(t *testing.T) {
 		withCluster(t, func(t *testing.T, c *Cluster) {
 			operator := c.Client("east-1")
 			defer operator.Close()
-			c.waitLevel(operator)
+			c.WaitLevel(operator)
 			c.CheckDigests()
 			others := []string{"east-2", "east-3"}
 			for _, name := range others {
 				c.Crash(name)
 			}
-			c.recover(operator, "system")
-			c.recover(operator, "east")
+			c.Recover(operator, "system")
+			c.Recover(operator, "east")
 			c.waitStatus("east-1", "the other nodes need a restart", func(s client.Status) bool {
 				all := strings.Join(s.Warnings, "\n")
 				return strings.Contains(all, "node east-2 is unreachable") && strings.Contains(all, "node east-3 is unreachable") &&
@@ -253,7 +253,7 @@ func TestStatusAfterRecoveryAsksForRestarts(t *testing.T) {
 					}
 					ready++
 					for _, group := range []string{"system", "east"} {
-						if voters := c.voters(group); !slices.Contains(voters, name) {
+						if voters := c.Voters(group); !slices.Contains(voters, name) {
 							t.Fatalf("wiped = %v: %s is ready but not a voter of group %s: %v", wiped, name, group, voters)
 						}
 					}
@@ -271,8 +271,8 @@ func TestStatusShowsGroupsUnavailableDuringRestore(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		operator := c.Client("east-1")
 		defer operator.Close()
-		c.waitLevel(operator)
-		operator.mustDo("PHONON.RESTORE", "BEGIN", "id", "1")
+		c.WaitLevel(operator)
+		operator.MustDo("PHONON.RESTORE", "BEGIN", "id", "1")
 		c.waitStatus("east-2", "no group serves clients", func(s client.Status) bool {
 			for _, g := range s.Health {
 				if g.Readable || g.Writable || g.Why != "a backup is being restored" {

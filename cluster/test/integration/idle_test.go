@@ -63,7 +63,7 @@ func TestIdleSentinelsNameANewLeaderImmediately(t *testing.T) {
 		}{
 			{"transfer", func(leader string) { c.Transfer("solo", c.namesExcept(leader)[0]) }, func(string) {}},
 			{"crash", c.Crash, c.Start},
-			{"partition", c.partitionFromPeers, func(string) { c.Net.HealAll() }},
+			{"partition", c.PartitionFromPeers, func(string) { c.Net.HealAll() }},
 		} {
 			time.Sleep(20 * time.Second)
 			old := c.awaitMaster("mymaster", "solo", c.Names()...)

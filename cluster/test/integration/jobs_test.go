@@ -14,7 +14,7 @@ import (
 func (c *Client) mergeFirst(resource string, options ...string) resp.Value {
 	c.t.Helper()
 	session := c.Do("SESSION.OPEN", "600000").Str
-	c.mustDo("REF.ACQUIRE", resource, session, "SESSION", session)
+	c.MustDo("REF.ACQUIRE", resource, session, "SESSION", session)
 	return c.Do(append([]string{"REF.MERGE", resource, session, "", "1"}, options...)...)
 }
 
@@ -37,11 +37,11 @@ func TestRebuiltClusterContinuesAboveOldGenerations(t *testing.T) {
 		}
 		check("new")
 		client := c.Client("west-1")
-		c.waitLevel(client)
+		c.WaitLevel(client)
 		c.Crash("east-1")
 		c.Crash("east-2")
-		c.recover(client, "system")
-		c.recover(client, "east")
+		c.Recover(client, "system")
+		c.Recover(client, "east")
 		client.Close()
 		check("recovered")
 
@@ -84,9 +84,9 @@ func TestMaxAgeAndBackoffWakeWaitersAcrossFailover(t *testing.T) {
 		leader := c.Leader("solo")
 		client := c.Client(map[bool]string{true: "solo-2", false: "solo-1"}[leader == "solo-1"])
 		defer client.Close()
-		c.waitLevel(client)
+		c.WaitLevel(client)
 		session := client.Do("SESSION.OPEN", "600000").Str
-		client.mustDo("REF.ACQUIRE", "doc", "stays", "SESSION", session)
+		client.MustDo("REF.ACQUIRE", "doc", "stays", "SESSION", session)
 		wait := func(least time.Duration) (token string) {
 			began := time.Now()
 			v := client.Do("REF.WAITLAST", "doc", "old", "SESSION", session, "WAIT", "20000")
@@ -97,7 +97,7 @@ func TestMaxAgeAndBackoffWakeWaitersAcrossFailover(t *testing.T) {
 		}
 		client.mergeFirst("doc", "MAXAGE", "8000")
 		c.Crash(leader)
-		client.mustDo("REF.FAIL", "doc", wait(8*time.Second), "rejected")
+		client.MustDo("REF.FAIL", "doc", wait(8*time.Second), "rejected")
 		wait(time.Second)
 	}, Region{"solo", 3})
 }
@@ -108,9 +108,9 @@ func TestRestrictedUserListsOnlyItsOwnRecords(t *testing.T) {
 		admin, worker := c.Client("solo-1"), c.Client("solo-1")
 		defer admin.Close()
 		defer worker.Close()
-		c.waitLevel(admin)
-		admin.mustDo("ACL", "SETUSER", "worker", "on", ">pw", "~views:*", "+ref.records")
-		worker.mustDo("AUTH", "worker", "pw")
+		c.WaitLevel(admin)
+		admin.MustDo("ACL", "SETUSER", "worker", "on", ">pw", "~views:*", "+ref.records")
+		worker.MustDo("AUTH", "worker", "pw")
 		admin.mergeFirst("payments:1", "NOCLAIM")
 		admin.mergeFirst("views:1", "NOCLAIM")
 		if v := worker.Do("REF.RECORDS"); len(v.Elems) != 1 || v.Elems[0].Field("resource").Str != "views:1" || len(admin.Do("REF.RECORDS").Elems) != 2 {
@@ -124,7 +124,7 @@ func TestJobsAreRejectedDuringUpgrade(t *testing.T) {
 	withSetup(t, func(c *Cluster) { c.Level = feature.Merge }, func(t *testing.T, c *Cluster) {
 		client := c.Client("solo-1")
 		defer client.Close()
-		client.mustDo("PHONON.UPGRADE", "HOLD")
+		client.MustDo("PHONON.UPGRADE", "HOLD")
 		replies := []resp.Value{client.mergeFirst("doc", "MAXAGE", "1"), client.mergeFirst("doc", "NOCLAIM"), client.mergeFirst("doc", "SPLIT")}
 		for _, line := range []string{"REF.CLAIM doc me SESSION s", "REF.FAIL doc 1 e", "REF.RETRY doc 1", "REF.DROP doc 1", "REF.INSPECT doc", "REF.RECORDS"} {
 			replies = append(replies, client.Do(strings.Fields(line)...))

@@ -36,7 +36,7 @@ func TestOperatorsTransferHolds(t *testing.T) {
 		staysAt("after the transfer", 'c')
 
 		hook := c.connect("c-1", sentinelPort)
-		hook.mustDo("SENTINEL", "FAILOVER", "a")
+		hook.MustDo("SENTINEL", "FAILOVER", "a")
 		hook.Close()
 		c.Stop("c-1")
 		c.Start("c-1")

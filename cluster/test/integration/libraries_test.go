@@ -16,19 +16,19 @@ func TestWatchFollowsAKeyThatMigratesAndReturns(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		admin := c.Client("east-1")
 		defer admin.Close()
-		c.waitLevel(admin)
+		c.WaitLevel(admin)
 		for _, regions := range [][]string{{"west"}, {"east", "west"}} {
 			watchers := map[string]*Client{}
 			for _, key := range strings.Fields("eu:kept eu:written eu:missing eu:missing-written") {
-				admin.mustDo("SET", key, "v")
+				admin.MustDo("SET", key, "v")
 				if strings.HasPrefix(key, "eu:missing") {
-					admin.mustDo("DEL", key)
+					admin.MustDo("DEL", key)
 				}
 				watchers[key] = c.Client("west-1")
-				watchers[key].mustDo("WATCH", key)
+				watchers[key].MustDo("WATCH", key)
 			}
 			for i, region := range regions {
-				c.place(admin, "PREFIX", "eu:", region)
+				c.Place(admin, "PREFIX", "eu:", region)
 				if i == 0 {
 					admin.run("SET eu:written v", "SET eu:missing-written v", "DEL eu:missing-written")
 				}
@@ -61,15 +61,15 @@ func TestResentAcquisitionKeepsItsSession(t *testing.T) {
 			withCluster(t, func(t *testing.T, c *Cluster) {
 				observer, first := c.Client("east-1"), c.Client("east-2")
 				defer observer.Close()
-				c.waitLevel(observer)
+				c.WaitLevel(observer)
 				id := first.Do("SESSION.OPEN", "10000", "CONN", "GRACE", "2000").Str
-				first.mustDo("CLIENT", "SETNAME", "first")
+				first.MustDo("CLIENT", "SETNAME", "first")
 				if tt.crash {
 					c.Crash("east-2")
 				}
 				first.Close()
 				if name == "waiting" {
-					observer.mustDo("LOCK.ACQUIRE", "k", "other", "5000") // for longer than the grace period
+					observer.MustDo("LOCK.ACQUIRE", "k", "other", "5000") // for longer than the grace period
 					// A call adopts the session before and after it waits, and only from a connection known to be closed.
 					c.Wait("the node to notice the close", func() bool {
 						return !strings.Contains(observer.Do("CLIENT", "LIST").Str, " name=first ")
@@ -96,12 +96,12 @@ func TestAcquiringThroughAPoolLeavesTheSessionWithItsConnection(t *testing.T) {
 		own, near, far := c.Client("east-2"), c.Client("east-2"), c.Client("west-1")
 		defer near.Close()
 		defer far.Close()
-		c.waitLevel(own)
+		c.WaitLevel(own)
 		c.Transfer("east", "east-1")
 		id := own.Do("SESSION.OPEN", "600000", "CONN").Str
-		near.mustDo("LOCK.ACQUIRE", "a", "me", "0", "SESSION", id)
-		far.mustDo("LOCK.ACQUIRE", "b", "me", "0", "SESSION", id)
-		c.partitionFromPeers("east-2")
+		near.MustDo("LOCK.ACQUIRE", "a", "me", "0", "SESSION", id)
+		far.MustDo("LOCK.ACQUIRE", "b", "me", "0", "SESSION", id)
+		c.PartitionFromPeers("east-2")
 		if v := far.Do("LOCK.ACQUIRE", "c", "me", "0", "SESSION", id); !strings.HasPrefix(v.Str, "TRYAGAIN ") {
 			t.Errorf("LOCK.ACQUIRE while the session's node is silent = %+v, want TRYAGAIN", v)
 		}
@@ -116,14 +116,14 @@ func TestValkeyNames(t *testing.T) {
 	withConfig(t, sentinelOn, func(t *testing.T, c *Cluster) {
 		client := c.Client("east-1")
 		defer client.Close()
-		c.waitLevel(client)
+		c.WaitLevel(client)
 		leader := c.awaitMaster("mymaster", "east", "east-1")
 		for _, query := range []string{"GET-PRIMARY-ADDR-BY-NAME mymaster", "PRIMARY mymaster", "PRIMARIES"} {
 			if reply := c.askSentinel("east-1", strings.Fields("SENTINEL "+query)...); !strings.Contains(reply, leader) {
 				t.Errorf("SENTINEL %s = %q, want the address of %s", query, reply, leader)
 			}
 		}
-		client.mustDo("FUNCTION", "LOAD", "#!lua name=lib\nserver.register_function('add', function(keys) return server.call('INCR', keys[1]) end)")
+		client.MustDo("FUNCTION", "LOAD", "#!lua name=lib\nserver.register_function('add', function(keys) return server.call('INCR', keys[1]) end)")
 		expect(t, []resp.Value{client.Do("EVAL", "return server.call('INCR', KEYS[1])", "1", "n"), client.Do("FCALL", "add", "1", "n")}, "1 2")
 	}, twoByTwo...)
 }
@@ -133,8 +133,8 @@ func TestUntrackedAccessesAreErrors(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("east-1")
 		defer client.Close()
-		c.waitLevel(client)
-		client.mustDo("SET", "k", "v")
+		c.WaitLevel(client)
+		client.MustDo("SET", "k", "v")
 		c.Wait("OBJECT IDLETIME to fail", func() bool { return client.Do("OBJECT", "IDLETIME", "k").IsError() })
 		if v := client.Do("CONFIG", "SET", "notify-keyspace-events", "Em"); !strings.Contains(v.Str, "key miss") {
 			t.Errorf("CONFIG SET of key miss events = %+v, want an error", v)

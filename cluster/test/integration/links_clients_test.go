@@ -43,8 +43,8 @@ func withThreeRegions(t *testing.T, sizes [3]int, goal placement.Goal, test func
 		c.Net.Latency("west", "north", 130*time.Millisecond)
 	}, func(t *testing.T, c *Cluster) {
 		admin := c.Client("east-1")
-		c.waitLevel(admin)
-		c.waitBalanced(admin)
+		c.WaitLevel(admin)
+		c.WaitBalanced(admin)
 		admin.Close()
 		test(t, c)
 	}, Region{"east", sizes[0]}, Region{"west", sizes[1]}, Region{"north", sizes[2]})
@@ -211,7 +211,7 @@ func (l *linkClients) startWaiters() {
 	for _, node := range l.nodes {
 		for _, group := range linkRegions {
 			key := group + ":list:" + node
-			l.waiters[key] = l.async(node, "BLPOP", key, "0")
+			l.waiters[key] = l.Async(node, "BLPOP", key, "0")
 		}
 	}
 }

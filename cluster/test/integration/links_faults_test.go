@@ -113,7 +113,7 @@ func TestLeadersLeaveARegionThatDropsLargePackets(t *testing.T) {
 		client := c.Client("west-1")
 		defer client.Close()
 		for range 40 {
-			client.mustDo("SET", "east:key", strings.Repeat("x", 4000))
+			client.MustDo("SET", "east:key", strings.Repeat("x", 4000))
 			time.Sleep(time.Second)
 			if !leadersLeft() {
 				t.Fatal("a leader has returned")

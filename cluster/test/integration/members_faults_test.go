@@ -39,9 +39,9 @@ func TestNodeRemovalCanBeCancelled(t *testing.T) {
 		withCluster(t, func(t *testing.T, c *Cluster) {
 			client := c.Client("solo-2")
 			defer client.Close()
-			c.waitLevel(client)
+			c.WaitLevel(client)
 			c.Transfer("solo", "solo-1")
-			client.mustDo("PHONON.NODE", "LEAVE", "solo-1", "FORCE")
+			client.MustDo("PHONON.NODE", "LEAVE", "solo-1", "FORCE")
 			ended := c.expectExit("solo-1")
 			time.Sleep(after)
 			v := client.Do("PHONON.NODE", "STAY", "solo-1")
@@ -54,8 +54,8 @@ func TestNodeRemovalCanBeCancelled(t *testing.T) {
 				t.Fatal(v.Str)
 			}
 			c.WaitReady("solo-1") // solo-1 must not become ready until it is a voter again
-			if names := c.members("solo"); after == 0 && names[0] != "solo-1" || !slices.Contains(c.voters("solo"), "solo-1") {
-				t.Errorf("after %v, solo-1 is ready, and the group has %v, with the voters %v", after, names, c.voters("solo"))
+			if names := c.members("solo"); after == 0 && names[0] != "solo-1" || !slices.Contains(c.Voters("solo"), "solo-1") {
+				t.Errorf("after %v, solo-1 is ready, and the group has %v, with the voters %v", after, names, c.Voters("solo"))
 			}
 			c.Crash("solo-3")
 			c.Wait("writes to succeed with solo-1's replica", func() bool { return client.Do("INCR", "after").Kind == resp.Integer })
@@ -67,18 +67,6 @@ func TestNodeRemovalCanBeCancelled(t *testing.T) {
 			}
 		}, Region{"solo", 3})
 	}
-}
-
-// voters returns the nodes of a group's voters according to its leader.
-func (c *Cluster) voters(name string) []string {
-	if leader := c.Leader(name); leader != "" {
-		for _, s := range c.Node(leader).Statuses() {
-			if s.Group == name {
-				return s.Voters
-			}
-		}
-	}
-	return nil
 }
 
 // TestRestartDoesNotReopenDeletedReplica restarts a node, which at first has only the metadata that it joined
@@ -99,7 +87,7 @@ func TestRestartDoesNotReopenDeletedReplica(t *testing.T) {
 	}, func(t *testing.T, c *Cluster) {
 		client := c.Client("east-1")
 		defer client.Close()
-		c.waitLevel(client)
+		c.WaitLevel(client)
 		for _, name := range []string{"east-2", "east-3"} { // wipe these nodes, so that they rejoin with recent metadata
 			c.Crash(name)
 			c.Wipe(name)
@@ -143,7 +131,7 @@ func TestWipedNodeDoesNotBlockUpgrade(t *testing.T) {
 				t.Fatalf("feature level = %d, want 1", v.Int)
 			}
 			if remove {
-				client.mustDo("PHONON.NODE", "REMOVE", "solo-3", "FORCE")
+				client.MustDo("PHONON.NODE", "REMOVE", "solo-3", "FORCE")
 			}
 			c.Start("solo-3")
 			c.WaitReady("solo-3")
@@ -160,7 +148,7 @@ func TestWipedNodeWaitsWhileGroupLacksQuorum(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("west-1")
 		defer client.Close()
-		c.waitLevel(client)
+		c.WaitLevel(client)
 		if v := client.Do("SET", "k", "v"); v.Str != "OK" {
 			t.Fatalf("SET = %+v, want OK", v)
 		}
@@ -191,7 +179,7 @@ func TestEmptyReplicaDoesNotVote(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("solo-1")
 		defer client.Close()
-		c.waitLevel(client)
+		c.WaitLevel(client)
 		c.Transfer("solo", "solo-1")
 		c.Transfer("system", "solo-1")
 		c.Net.Isolate("solo-2") // solo-2 receives no more log entries
@@ -224,7 +212,7 @@ func TestJoinWhileVoterIsDownAddsNoVoter(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("solo-1")
 		defer client.Close()
-		c.waitLevel(client)
+		c.WaitLevel(client)
 		c.Crash("solo-3")
 		c.Add("solo-4", "solo")
 		c.Start("solo-4")
@@ -249,10 +237,10 @@ func TestRejoinedNodeCanChangeAddress(t *testing.T) {
 	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("solo-1")
-		c.waitLevel(client)
+		c.WaitLevel(client)
 		var ends atomic.Int32 // fatal errors of solo-3's current process
 		c.Fatal = func(string, error) { ends.Add(1) }
-		client.mustDo("PHONON.NODE", "LEAVE", "solo-3")
+		client.MustDo("PHONON.NODE", "LEAVE", "solo-3")
 		client.Close()
 		for range 5 {
 			c.Wait("solo-3 to exit", func() bool { return ends.Load() > 0 })

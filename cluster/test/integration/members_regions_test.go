@@ -11,40 +11,6 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// region runs PHONON.REGION, and returns the lines that describe the changes.
-func (c *Cluster) region(client *Client, args ...string) (lines []string) {
-	c.t.Helper()
-	v := client.Do(append([]string{"PHONON.REGION"}, args...)...)
-	if v.IsError() {
-		c.t.Fatalf("%v: %s", args, v.Str)
-	}
-	for _, line := range v.Elems {
-		lines = append(lines, line.Str)
-	}
-	return lines
-}
-
-// waitBalanced waits until each group has its intended members and home region.
-func (c *Cluster) waitBalanced(client *Client) {
-	c.t.Helper()
-	var warnings []string
-	defer func() {
-		if c.t.Failed() {
-			c.t.Logf("the last warnings: %q", warnings)
-		}
-	}()
-	c.Wait("rebalancing to finish", func() bool {
-		time.Sleep(200 * time.Millisecond) // each status request queries all nodes
-		warnings = nil
-		for _, w := range client.Do("PHONON.STATUS").Field("warnings").Elems {
-			warnings = append(warnings, w.Str)
-		}
-		return !slices.ContainsFunc(warnings, func(w string) bool {
-			return strings.HasPrefix(w, "group ") || strings.Contains(w, "is leaving")
-		})
-	})
-}
-
 // TestReplacingPrimaryRegionLosesNothing adds a region, makes it primary and removes the original region, while
 // a client writes. No key changes its group, and no lock is lost.
 //
@@ -54,8 +20,8 @@ func TestReplacingPrimaryRegionLosesNothing(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("west-1")
 		defer client.Close()
-		c.waitLevel(client)
-		keys := c.fill(client, 500)
+		c.WaitLevel(client)
+		keys := c.Fill(client, 500)
 		token := client.Do("LOCK.ACQUIRE", "held", "me", "60000000").Elems[0].Int
 		counted := 0
 		count := func() {
@@ -72,10 +38,10 @@ func TestReplacingPrimaryRegionLosesNothing(t *testing.T) {
 			c.Wait(what, func() bool { count(); return ok() })
 		}
 
-		if lines := c.region(client, "ADD", "north", "DRYRUN"); len(lines) != 1 || !strings.HasPrefix(lines[0], "group north starts on the nodes ") {
+		if lines := c.ChangeRegions(client, "ADD", "north", "DRYRUN"); len(lines) != 1 || !strings.HasPrefix(lines[0], "group north starts on the nodes ") {
 			t.Errorf("PHONON.REGION ADD DRYRUN = %q, want one line about the new group", lines)
 		}
-		c.region(client, "ADD", "north")
+		c.ChangeRegions(client, "ADD", "north")
 		counting("a leader of the new group", func() bool { return c.Leader("north") != "" })
 		for i := range 3 {
 			name := fmt.Sprint("north-", i+1)
@@ -84,16 +50,16 @@ func TestReplacingPrimaryRegionLosesNothing(t *testing.T) {
 			c.WaitReady(name)
 			count()
 		}
-		c.waitBalanced(client)
+		c.WaitBalanced(client)
 		if at := c.Leader("north"); !strings.HasPrefix(at, "north") {
 			t.Errorf("the new region's group is led by %s, want a node in the north", at)
 		}
 
-		c.region(client, "PRIMARY", "north")
+		c.ChangeRegions(client, "PRIMARY", "north")
 		counting("leadership to move to the new primary region", func() bool {
 			return strings.HasPrefix(c.Leader("east"), "north") && strings.HasPrefix(c.Leader("system"), "north")
 		})
-		c.waitBalanced(client)
+		c.WaitBalanced(client)
 		c.crashAll() // after a restart, all nodes must remember the new region, even without the system group
 		for _, name := range c.Names() {
 			c.Start(name)
@@ -115,14 +81,14 @@ func TestReplacingPrimaryRegionLosesNothing(t *testing.T) {
 			defer mu.Unlock()
 			ended[node] = true
 		}
-		c.region(client, "REMOVE", "EAST")
+		c.ChangeRegions(client, "REMOVE", "EAST")
 		counting("the old region's nodes to exit", func() bool { mu.Lock(); defer mu.Unlock(); return len(ended) == 3 })
 		for name := range ended {
 			c.Crash(name)
 			c.Forget(name)
 		}
-		c.waitBalanced(client)
-		c.checkFilled(client, keys)
+		c.WaitBalanced(client)
+		c.CheckFilled(client, keys)
 		if v := client.Do("LOCK.CHECK", "held", fmt.Sprint(token)); v.Int == 0 {
 			t.Error("LOCK.CHECK = 0, want the lock still held")
 		}
@@ -142,21 +108,21 @@ func TestSurvivalGoalChangesOnline(t *testing.T) {
 		}
 		client := c.Client("west-1")
 		defer client.Close()
-		c.waitLevel(client)
+		c.WaitLevel(client)
 		if v := client.Do("PHONON.REGION", "SURVIVE", "region"); !v.IsError() || !strings.Contains(v.Str, "nodes in three regions") {
 			t.Errorf("PHONON.REGION SURVIVE = %+v, want \"nodes in three regions\"", v)
 		}
-		c.region(client, "WITNESS", "south")
+		c.ChangeRegions(client, "WITNESS", "south")
 		c.Add("south-1", "south")
 		c.Start("south-1")
 		c.WaitReady("south-1")
-		lines := c.region(client, "SURVIVE", "Region")
+		lines := c.ChangeRegions(client, "SURVIVE", "Region")
 		if !slices.ContainsFunc(lines, func(s string) bool {
 			return s == "group east: a write will wait 30ms for other regions, instead of 0s"
 		}) {
 			t.Errorf("the reply lacks the latency estimate: %q", lines)
 		}
-		c.waitBalanced(client)
+		c.WaitBalanced(client)
 		for _, region := range []string{"east", "south"} {
 			var down []string
 			for _, name := range c.Names() {
@@ -170,10 +136,10 @@ func TestSurvivalGoalChangesOnline(t *testing.T) {
 				c.Start(name)
 			}
 			c.WaitReady(down...)
-			c.waitBalanced(client)
+			c.WaitBalanced(client)
 		}
-		c.region(client, "SURVIVE", "node", "FORCE")
-		c.waitBalanced(client)
+		c.ChangeRegions(client, "SURVIVE", "node", "FORCE")
+		c.WaitBalanced(client)
 		c.CheckDigests()
 	}, Region{"east", 2}, Region{"west", 2})
 }
@@ -187,12 +153,12 @@ func TestWitnessTransfersLeadershipAway(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("east-1")
 		defer client.Close()
-		c.waitLevel(client)
-		c.region(client, "WITNESS", "far")
+		c.WaitLevel(client)
+		c.ChangeRegions(client, "WITNESS", "far")
 		c.Add("far-1", "far")
 		c.Start("far-1")
 		c.Wait("the witness node to join", func() bool { return !client.Do("PHONON.REGION", "SURVIVE", "region").IsError() })
-		c.waitBalanced(client)
+		c.WaitBalanced(client)
 		if v := client.Do("PHONON.TRANSFER-LEADER", "west", "far-1"); !strings.Contains(v.Str, "is in a witness region and cannot lead") {
 			t.Errorf("PHONON.TRANSFER-LEADER = %+v, want \"is in a witness region and cannot lead\"", v)
 		}
@@ -209,7 +175,7 @@ func TestWitnessTransfersLeadershipAway(t *testing.T) {
 				t.Errorf("leadership reached the east after %v, want at most 15s", took)
 			}
 			c.Net.HealAll()
-			c.waitBalanced(client)
+			c.WaitBalanced(client)
 		}
 	}, twoByTwo...)
 }
@@ -221,7 +187,7 @@ func TestReservedRegionNamesAreRejected(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("solo-1")
 		defer client.Close()
-		c.waitLevel(client)
+		c.WaitLevel(client)
 		for _, args := range [][]string{
 			{"PHONON.REGION", "ADD", "default"}, {"PHONON.REGION", "ADD", "Spread"}, {"PHONON.REGION", "ADD", "system"},
 			{"PHONON.PLACE", "PREFIX", strings.Repeat("x", 65<<10), "solo"},

@@ -9,14 +9,8 @@ import (
 	"time"
 
 	"phonond/cluster/config"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
-
-// waitLevel waits until the cluster reaches the highest feature level, which allows membership changes.
-func (c *Cluster) waitLevel(client *Client) {
-	c.Wait("the highest feature level", func() bool { return client.Do("PHONON.STATUS").Field("features").Int == feature.Highest })
-}
 
 // TestWipedNodeRegainsReplicas checks that a node that restarts with an empty disk automatically gets new
 // replicas and counts toward the quorum again.
@@ -27,8 +21,8 @@ func TestWipedNodeRegainsReplicas(t *testing.T) {
 			names := c.Names()
 			client := c.Client(names[0])
 			defer client.Close()
-			c.waitLevel(client)
-			keys := c.fill(client, 1000)
+			c.WaitLevel(client)
+			keys := c.Fill(client, 1000)
 			token := client.Do("LOCK.ACQUIRE", "held", "me", "600000").Elems[0].Int
 			for round, lost := range []string{names[2], names[1], names[2]} {
 				c.Crash(lost)
@@ -49,7 +43,7 @@ func TestWipedNodeRegainsReplicas(t *testing.T) {
 				c.Start(other)
 				c.WaitReady(other)
 			}
-			c.checkFilled(client, keys)
+			c.CheckFilled(client, keys)
 			if v := client.Do("LOCK.CHECK", "held", fmt.Sprint(token)); v.Int == 0 {
 				t.Error("LOCK.CHECK = 0, want the lock still held")
 			}
@@ -64,7 +58,7 @@ func TestReplacedDataDirIsRejected(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("solo-1")
 		defer client.Close()
-		c.waitLevel(client)
+		c.WaitLevel(client)
 		c.Crash("solo-3")
 		old := c.Wipe("solo-3")
 		c.Start("solo-3")
@@ -95,7 +89,7 @@ func TestJoinWithIDOfRunningNodeIsRejected(t *testing.T) {
 		}, func(t *testing.T, c *Cluster) {
 			client := c.Client("solo-1")
 			defer client.Close()
-			c.waitLevel(client)
+			c.WaitLevel(client)
 			if nodes == 3 {
 				c.Crash("solo-3")
 			}
@@ -148,8 +142,8 @@ func TestReplacingAllNodesLosesNoWrites(t *testing.T) {
 	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("solo-1")
-		c.waitLevel(client)
-		keys := c.fill(client, 1000)
+		c.WaitLevel(client)
+		keys := c.Fill(client, 1000)
 		token := client.Do("LOCK.ACQUIRE", "held", "me", "6000000").Elems[0].Int
 		counted := 0
 		for i, old := range []string{"solo-1", "solo-2", "solo-3"} {
@@ -159,7 +153,7 @@ func TestReplacingAllNodesLosesNoWrites(t *testing.T) {
 			c.WaitReady(name)
 			client.Close()
 			client = c.Client(name)
-			client.mustDo("PHONON.NODE", "LEAVE", old)
+			client.MustDo("PHONON.NODE", "LEAVE", old)
 			ended := c.expectExit(old)
 			c.Wait("node "+old+" to leave", func() bool {
 				if v := client.Do("INCR", "counter"); v.Kind == resp.Integer {
@@ -175,7 +169,7 @@ func TestReplacingAllNodesLosesNoWrites(t *testing.T) {
 			c.Forget(old)
 			c.Wait("the cluster to shrink to three nodes", func() bool { return client.Do("PHONON.STATUS").Field("nodes").Int == 3 })
 		}
-		c.checkFilled(client, keys)
+		c.CheckFilled(client, keys)
 		if v := client.Do("LOCK.CHECK", "held", fmt.Sprint(token)); v.Int == 0 {
 			t.Error("LOCK.CHECK = 0, want the lock still held")
 		}
@@ -204,7 +198,7 @@ func TestRemovedNodeCannotRejoin(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("solo-1")
 		defer client.Close()
-		c.waitLevel(client)
+		c.WaitLevel(client)
 		for _, tt := range []struct{ args, says string }{
 			{"REMOVE solo-3", "node solo-3 is up; let it leave"},
 			{"REMOVE nobody", `there is no node "nobody"; the nodes are solo-1, solo-2, solo-3, solo-4`},
@@ -225,7 +219,7 @@ func TestRemovedNodeCannotRejoin(t *testing.T) {
 		if v := client.Do("PHONON.STATUS").Field("nodes"); v.Int != 4 {
 			t.Errorf("a dry run has removed a node: %d are left", v.Int)
 		}
-		client.mustDo("PHONON.NODE", "REMOVE", "solo-3")
+		client.MustDo("PHONON.NODE", "REMOVE", "solo-3")
 		c.Wait("solo-4 to become a voter", func() bool {
 			for _, g := range client.Do("PHONON.GROUPS").Elems {
 				for _, r := range g.Field("replicas").Elems {
@@ -254,7 +248,7 @@ func TestLeaderKeepsServingWhileItsRemovalIsPaused(t *testing.T) {
 	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("solo-1")
-		c.waitLevel(client)
+		c.WaitLevel(client)
 		client.Do("SET", "k", "v")
 		leader := ""
 		for _, g := range client.Do("PHONON.GROUPS").Elems {
@@ -265,7 +259,7 @@ func TestLeaderKeepsServingWhileItsRemovalIsPaused(t *testing.T) {
 		client.Close()
 		client = c.Client(leader)
 		client.Do("PHONON.NODE", "PAUSE")
-		client.mustDo("PHONON.NODE", "LEAVE", leader, "FORCE")
+		client.MustDo("PHONON.NODE", "LEAVE", leader, "FORCE")
 		if s := client.Do("PHONON.STATUS"); s.Field("healthy").Int != 1 || !strings.Contains(fmt.Sprint(s.Field("warnings")), "node "+leader+" is leaving") {
 			t.Errorf("PHONON.STATUS = %+v, want healthy with a warning about the leaving node", s)
 		}

@@ -26,7 +26,7 @@ func TestMetadataChangeAtPartitionedLeaderHasUnknownOutcome(t *testing.T) {
 				leader := c.Leader("system")
 				client := c.Client(leader)
 				defer client.Close()
-				client.mustDo("PHONON.UPGRADE", "HOLD")
+				client.MustDo("PHONON.UPGRADE", "HOLD")
 				c.Net.Latency("solo", "solo", rtt)
 				reply := make(chan string, 1)
 				go func() { reply <- client.Do(call...).Str }()

@@ -44,7 +44,7 @@ func TestExpiryEventsAreDeliveredAtMostOnce(t *testing.T) {
 				time.Sleep(300 * time.Millisecond)
 			}
 		}},
-		{"migration", 100, func(c *Cluster, admin *Client, _ string) { c.place(admin, "PREFIX", "ttl:", "west") }},
+		{"migration", 100, func(c *Cluster, admin *Client, _ string) { c.Place(admin, "PREFIX", "ttl:", "west") }},
 	}
 	withSetup(t, func(c *Cluster) {
 		c.Net.Latency("east", "west", 20*time.Millisecond)
@@ -53,7 +53,7 @@ func TestExpiryEventsAreDeliveredAtMostOnce(t *testing.T) {
 	}, func(t *testing.T, c *Cluster) {
 		admin := c.Client("west-1")
 		defer admin.Close()
-		c.waitLevel(admin)
+		c.WaitLevel(admin)
 		admin.run("CONFIG SET notify-keyspace-events Ex")
 		for round, fault := range faults {
 			subscriber := c.Subscribe("west-1", "SUBSCRIBE", "__keyevent@0__:expired")

@@ -159,7 +159,7 @@ func TestScriptTouchingMigratingKeyIsRolledBack(t *testing.T) {
 		admin, client := c.Client("east-1"), c.Client("east-1")
 		defer admin.Close()
 		defer client.Close()
-		c.waitLevel(admin)
+		c.WaitLevel(admin)
 		admin.run("SET eu:x 1")
 		rejected := 0
 		stop := repeat(2*time.Millisecond, func() {
@@ -172,8 +172,8 @@ func TestScriptTouchingMigratingKeyIsRolledBack(t *testing.T) {
 				}
 			}
 		})
-		c.place(admin, "PREFIX", "eu:", "west")
-		c.place(admin, "PREFIX", "eu:", "default")
+		c.Place(admin, "PREFIX", "eu:", "west")
+		c.Place(admin, "PREFIX", "eu:", "default")
 		stop()
 		if rejected == 0 {
 			t.Error("no script overlapped the migration")

@@ -63,7 +63,7 @@ func TestPartitionedLeaseholderServesNoStaleReads(t *testing.T) {
 			}
 			value := fmt.Sprint("old ", round)
 			reader.Do("SET", "a", value)
-			c.partitionFromPeers(old)
+			c.PartitionFromPeers(old)
 			writer := c.Client(other)
 			if v := writer.Do("SET", "a", "new"); v.Str != "OK" {
 				t.Fatalf("SET = %+v, want OK", v)

@@ -195,7 +195,7 @@ func TestReadEverywherePrefixIsReadLocallyInAllRegions(t *testing.T) {
 		c.Net.HealAll()
 		c.Wait("the west to read the new value", func() bool { return away.Do("GET", "config:k").Str == "cut" })
 
-		away.mustDo("PHONON.PLACE", "PREFIX", "config:", "home")
+		away.MustDo("PHONON.PLACE", "PREFIX", "config:", "home")
 		c.Wait("writes to need no cross-region round trip", func() bool {
 			took, _ := timed(home, "SET", "config:k", "home")
 			return took < trip/2
@@ -203,7 +203,7 @@ func TestReadEverywherePrefixIsReadLocallyInAllRegions(t *testing.T) {
 		if quick("west-1") {
 			t.Error("the west still serves local reads")
 		}
-		away.mustDo("PHONON.PLACE", "PREFIX", "other", "everywhere")
+		away.MustDo("PHONON.PLACE", "PREFIX", "other", "everywhere")
 		c.Wait("local reads of the new everywhere prefix", func() bool {
 			took, v := timed(away, "GET", "other")
 			return took < trip/10 && v.Str == "x"

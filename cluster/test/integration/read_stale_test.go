@@ -1,7 +1,9 @@
 package integration
 
 import (
+	"bytes"
 	"fmt"
+	"io"
 	"strings"
 	"sync"
 	"testing"
@@ -9,6 +11,7 @@ import (
 
 	"phonond/cluster/config"
 	"phonond/cluster/status"
+	"phonond/cluster/test/backuptest"
 )
 
 // staleReads is a cluster with a READONLY connection to south-1, a distant node with a replica of every group.
@@ -30,7 +33,7 @@ func withStaleReads(t *testing.T, rules config.Rules, test func(t *testing.T, c 
 		c := &staleReads{cluster, cluster.Client("east-1"), cluster.Client("south-1")}
 		defer c.admin.Close()
 		defer c.reader.Close()
-		c.waitLevel(c.admin)
+		c.WaitLevel(c.admin)
 		c.Transfer("system", "east-1")
 		c.Transfer("east", "east-2")
 		c.Transfer("west", "west-1")
@@ -151,7 +154,7 @@ func TestReadOnlyNeverSeesPartialRestore(t *testing.T) {
 	t.Parallel()
 	withStaleReads(t, nil, func(t *testing.T, c *staleReads) {
 		c.admin.run("MSET a 1 b 2 c 3")
-		file, _ := c.takeBackup("east-1")
+		file, _ := backuptest.Take(c.Cluster.Cluster, "east-1")
 		readers := c.readers("EXISTS a b c", "KEYS *", "DBSIZE")
 		whole := c.replica().Bytes
 		c.admin.run("DEL b")
@@ -159,7 +162,10 @@ func TestReadOnlyNeverSeesPartialRestore(t *testing.T) {
 		damaged := c.replica().Bytes
 		var restore sync.WaitGroup
 		restore.Go(func() {
-			if _, _, err := (&inPlaceRestore{Cluster: c.Cluster, file: file}).run("west-1"); err != nil {
+			j, done := backuptest.Job(c.Cluster.Cluster, "west-1")
+			defer done()
+			save := func(write func(io.Writer) error) error { return write(io.Discard) }
+			if _, _, err := j.Replace(t.Context(), bytes.NewReader(file), "", false, save); err != nil {
 				t.Error(err)
 			}
 		})
@@ -182,7 +188,7 @@ func TestReadOnlySeesAllKeysAfterMigration(t *testing.T) {
 		if c.replica().Bytes != before.Bytes {
 			t.Error("the keys arrived before the replica was stalled")
 		}
-		c.waitMigrated(c.admin)
+		c.WaitMigrated(c.admin)
 		time.Sleep(3 * time.Second) // wait for all nodes to catch up with the system group
 		c.expectKeys(readers, 4)
 	})

@@ -20,13 +20,13 @@ func withSplitBrain(t *testing.T, test func(t *testing.T, c *Cluster, west *Clie
 		c.Net.Latency("east", "west", splitRTT)
 		west := c.Client("west-1")
 		defer west.Close()
-		c.waitLevel(west)
+		c.WaitLevel(west)
 		c.Transfer("east", "east-1")
 		test(t, c, west, func() {
 			c.CheckDigests()
 			c.Net.Cut("east", "west")
-			c.recover(west, "system")
-			c.recover(west, "east")
+			c.Recover(west, "system")
+			c.Recover(west, "east")
 			c.Wait("the recovered group to accept writes", func() bool { return west.Do("SET", "recovered", "1").Str == "OK" })
 		})
 	}, twoByTwo...)
@@ -37,7 +37,7 @@ func withSplitBrain(t *testing.T, test func(t *testing.T, c *Cluster, west *Clie
 func TestRecoveredNodesIgnoreNotificationsOfReplacedLeader(t *testing.T) {
 	t.Parallel()
 	withSplitBrain(t, func(t *testing.T, c *Cluster, west *Client, split func()) {
-		west.mustDo("CONFIG", "SET", "notify-keyspace-events", "E$")
+		west.MustDo("CONFIG", "SET", "notify-keyspace-events", "E$")
 		messages := c.Subscribe("west-1", "SUBSCRIBE", "written")
 		events := c.Subscribe("west-2", "SUBSCRIBE", "__keyevent@0__:set")
 		defer messages.Close()
@@ -45,8 +45,8 @@ func TestRecoveredNodesIgnoreNotificationsOfReplacedLeader(t *testing.T) {
 		tracking, east := c.Client("west-1"), c.Client("east-1")
 		defer tracking.Close()
 		defer east.Close()
-		tracking.mustDo("HELLO", "3")
-		tracking.mustDo("CLIENT", "TRACKING", "ON", "BCAST", "PREFIX", "key:")
+		tracking.MustDo("HELLO", "3")
+		tracking.MustDo("CLIENT", "TRACKING", "ON", "BCAST", "PREFIX", "key:")
 		var invalidated []string
 		invalidations := func() []string {
 			for v := tracking.Do("PING"); v.Kind == resp.Push; v, _ = tracking.Next() {
@@ -97,7 +97,7 @@ func TestReplacedLeaderStopsAtFirstContactWithRecoveredNode(t *testing.T) {
 		defer listener.Close()
 		defer east.Close()
 		defer publisher.Close()
-		listener.mustDo("SUBSCRIBE", "contact")
+		listener.MustDo("SUBSCRIBE", "contact")
 		split()
 		if v := east.Do("SET", "recovered", "100"); v.Str != "OK" {
 			t.Fatalf("SET on the replaced leader = %+v, want OK", v)

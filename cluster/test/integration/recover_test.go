@@ -13,17 +13,6 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// recover forces a group to continue without its quorum, as an operator does with PHONON.RECOVER.
-func (c *Cluster) recover(client *Client, group string) {
-	c.t.Helper()
-	c.Wait("group "+group+" to be recoverable", func() bool { return client.Do("PHONON.RECOVER", group).Kind != resp.Error })
-	left := client.Do("PHONON.RECOVER", group)
-	if v := client.Do("PHONON.RECOVER", group, "FROM", left.Field("from").Str); v.Str != "OK" {
-		c.t.Fatalf("recovering %s: %+v", group, v)
-	}
-	c.Wait("a leader of group "+group, func() bool { return c.Leader(group) != "" })
-}
-
 // TestRecoverAfterLossOfPrimaryRegion loses the first region, and with it the quorums of its own group and the
 // system group. Both are recovered in the other region. The lost nodes then rejoin one at a time, with or
 // without their disks.
@@ -35,7 +24,7 @@ func TestRecoverAfterLossOfPrimaryRegion(t *testing.T) {
 		withSpreadKeys(t, func(t *testing.T, c *Cluster) {
 			client := c.Client("west-1")
 			defer client.Close()
-			c.waitLevel(client)
+			c.WaitLevel(client)
 			key := c.keyIn("east")
 			token := client.Do("LOCK.ACQUIRE", key, "me", "600000").Elems[0].Int
 			client.Do("SET", "{"+key+"}v", "before")
@@ -46,8 +35,8 @@ func TestRecoverAfterLossOfPrimaryRegion(t *testing.T) {
 			if v := client.Do("PHONON.RECOVER", "west"); !v.IsError() {
 				t.Errorf("PHONON.RECOVER = %+v, want an error", v)
 			}
-			c.recover(client, "system")
-			c.recover(client, "east")
+			c.Recover(client, "system")
+			c.Recover(client, "east")
 			c.Wait("writes to succeed", func() bool { return client.Do("INCR", "{"+key+"}n").Int == 1 })
 			if v := client.Do("GET", "{"+key+"}v"); v.Str != "before" {
 				t.Errorf("GET = %+v, want before", v)
@@ -61,7 +50,7 @@ func TestRecoverAfterLossOfPrimaryRegion(t *testing.T) {
 			c.Start("east-2")
 			c.Wait("east-2 to be one of three voters", func() bool {
 				return !slices.ContainsFunc([]string{"system", "east"}, func(group string) bool {
-					voters := c.voters(group)
+					voters := c.Voters(group)
 					return len(voters) < 3 || !slices.Contains(voters, "east-2")
 				})
 			})
@@ -87,7 +76,7 @@ func TestRecoverFromRestartedSurvivors(t *testing.T) {
 	t.Parallel()
 	withSpreadKeys(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("west-1")
-		c.waitLevel(client)
+		c.WaitLevel(client)
 		key := c.keyIn("east")
 		client.Do("SET", "{"+key+"}v", "before")
 		written := time.Now()
@@ -98,7 +87,7 @@ func TestRecoverFromRestartedSurvivors(t *testing.T) {
 		c.Start("west-2")
 		client = c.Client("west-1")
 		defer client.Close()
-		c.recover(client, "system")
+		c.Recover(client, "system")
 		c.Wait("PHONON.RECOVER to report the time of the last entry", func() bool {
 			left := client.Do("PHONON.RECOVER", "east")
 			replicas := left.Field("replicas").Elems
@@ -108,7 +97,7 @@ func TestRecoverFromRestartedSurvivors(t *testing.T) {
 			last := replicas[0].Field("wall").Int
 			return last >= written.UnixMilli() && last <= time.Now().UnixMilli() && left.Field("wall").Int == last-500
 		})
-		c.recover(client, "east")
+		c.Recover(client, "east")
 		c.Wait("the recovered group to serve reads", func() bool { return client.Do("GET", "{"+key+"}v").Str == "before" })
 	}, twoByTwo...)
 }
@@ -122,14 +111,14 @@ func TestRecoverWhilePartitionedRegionStillServes(t *testing.T) {
 		west, east := c.Client("west-1"), c.Client("east-1")
 		defer west.Close()
 		defer east.Close()
-		c.waitLevel(west)
+		c.WaitLevel(west)
 		key := c.keyIn("east")
 		session := east.Do("SESSION.OPEN", "3600000").Str
 		token := fmt.Sprint(east.Do("LOCK.ACQUIRE", key, "me", "0", "SESSION", session).Elems[0].Int)
 		c.CheckDigests() // wait until the replica in region west has the lock and the value
 		c.Net.Cut("east", "west")
-		c.recover(west, "system")
-		c.recover(west, "east")
+		c.Recover(west, "system")
+		c.Recover(west, "east")
 		if v := east.Do("SET", "{"+key+"}n", "lost"); v.Str != "OK" {
 			t.Errorf("SET in the partitioned region = %+v, want OK", v)
 		}
@@ -176,7 +165,7 @@ func TestRecoveryAbortsWatchedTransaction(t *testing.T) {
 			admin, client := c.Client("west-1"), c.Client("west-2")
 			defer admin.Close()
 			defer client.Close()
-			c.waitLevel(admin)
+			c.WaitLevel(admin)
 			key := c.keyIn("east")
 			client.Do("SET", key, "1")
 			client.Do("WATCH", key)
@@ -190,8 +179,8 @@ func TestRecoveryAbortsWatchedTransaction(t *testing.T) {
 				go func() { outcome <- client.Do("EXEC") }()
 				time.Sleep(time.Second)
 			}
-			c.recover(admin, "system")
-			c.recover(admin, "east")
+			c.Recover(admin, "system")
+			c.Recover(admin, "east")
 			if !early {
 				outcome <- client.Do("EXEC")
 			}
@@ -214,13 +203,13 @@ func TestRecoveryResumesAfterCrash(t *testing.T) {
 	for after := time.Duration(0); after < 4*time.Second; after += time.Second {
 		withSpreadKeys(t, func(t *testing.T, c *Cluster) {
 			client := c.Client("west-1")
-			c.waitLevel(client)
+			c.WaitLevel(client)
 			key := "{" + c.keyIn("east") + "}v"
 			client.Do("SET", key, "before")
 			c.CheckDigests()
 			c.Crash("east-1")
 			c.Crash("east-2")
-			c.recover(client, "system")
+			c.Recover(client, "system")
 			left := client.Do("PHONON.RECOVER", "east")
 			client.Do("PHONON.RECOVER", "east", "FROM", left.Field("from").Str)
 			time.Sleep(after)
@@ -256,14 +245,14 @@ func TestConcurrentRecoveriesOfSeveralGroups(t *testing.T) {
 			client, other := c.Client("east-1"), c.Client("east-1")
 			defer client.Close()
 			defer other.Close()
-			c.waitLevel(client)
+			c.WaitLevel(client)
 			keys := []string{c.keyIn("east"), c.keyIn("west")}
 			for _, key := range keys {
 				client.Do("SET", key, "before")
 			}
 			c.CheckDigests()
 			c.Net.Cut("east", "west")
-			c.recover(client, "system")
+			c.Recover(client, "system")
 			groups, from := []string{"east", "west"}, []string{}
 			for _, group := range groups {
 				from = append(from, client.Do("PHONON.RECOVER", group).Field("from").Str)
@@ -295,15 +284,15 @@ func TestRecoveryOnBothSidesOfPartition(t *testing.T) {
 		west, east := c.Client("west-1"), c.Client("east-1")
 		defer west.Close()
 		defer east.Close()
-		c.waitLevel(west)
+		c.WaitLevel(west)
 		key := c.keyIn("west")
 		west.Do("SET", key, "before")
 		c.CheckDigests()
 		c.Net.Cut("east", "west")
 		west.Do("SET", key, "west")
-		c.recover(west, "system")
-		c.recover(west, "east")
-		c.recover(east, "west")
+		c.Recover(west, "system")
+		c.Recover(west, "east")
+		c.Recover(east, "west")
 		c.Wait("both sides to accept writes", func() bool {
 			return west.Do("INCR", "{"+key+"}n").Int > 1 && east.Do("INCR", "{"+key+"}n").Int > 4
 		})
@@ -325,15 +314,15 @@ func TestRecoveredGroupRefillsVotersFromLiveNodes(t *testing.T) {
 	withSpreadKeys(t, func(t *testing.T, c *Cluster) {
 		client := c.Client("east-1")
 		defer client.Close()
-		c.waitLevel(client)
+		c.WaitLevel(client)
 		key := c.keyIn("west")
 		client.Do("SET", key, "v")
 		c.CheckDigests()
 		c.Crash("west-1")
 		c.Crash("west-2")
-		c.recover(client, "west")
+		c.Recover(client, "west")
 		c.Wait("three live voters", func() bool {
-			voters := c.voters("west")
+			voters := c.Voters("west")
 			return len(voters) == 3 && !slices.ContainsFunc(voters, func(v string) bool { return strings.HasPrefix(v, "west-") })
 		})
 		lost := c.Leader("west")

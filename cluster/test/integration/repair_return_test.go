@@ -13,7 +13,7 @@ import (
 func (c *Cluster) reduceToThree() (voter string) {
 	c.Crash("a-2")
 	c.waitVoters("three voters", func(voters []string) bool { return len(voters) == 3 })
-	if slices.Contains(c.voters(placement.System), "b-1") {
+	if slices.Contains(c.Voters(placement.System), "b-1") {
 		return "b-1"
 	}
 	return "b-2"
@@ -24,7 +24,7 @@ func TestMayRestartWaitsUntilReturnedNodeVotes(t *testing.T) {
 	withRepair(t, placement.GoalRegion, nil, func(t *testing.T, c *Cluster) {
 		voter := c.reduceToThree()
 		c.Start("a-2")
-		admin, done := c.admin("a-1", 3)
+		admin, done := c.Admin("a-1", 3)
 		defer done()
 		c.Wait("may-restart to agree", func() bool {
 			status, err := admin.Status(t.Context())

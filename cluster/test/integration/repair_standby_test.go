@@ -72,7 +72,7 @@ func TestMirrorAddedByARollingRestartGetsAStandbyAndMovesNoVote(t *testing.T) {
 		c.restartInTurn(c.Names()...)
 		c.waitStandby()
 		for name, voters := range before {
-			if after := slices.Sorted(slices.Values(c.voters(name))); !slices.Equal(after, voters) {
+			if after := slices.Sorted(slices.Values(c.Voters(name))); !slices.Equal(after, voters) {
 				t.Errorf("the voters of %s have changed from %v to %v", name, voters, after)
 			}
 		}
@@ -86,7 +86,7 @@ func TestMirrorThatOnlyItsRegionKnowsOfKeepsAStandbyAsNodesChange(t *testing.T) 
 	withRepair(t, placement.GoalNode, nil, func(t *testing.T, c *Cluster) {
 		operator := c.Client("a-1")
 		defer operator.Close()
-		c.waitLevel(operator)
+		c.WaitLevel(operator)
 		time.Sleep(5 * time.Second) // the leader learns that no node has a mirror
 		c.mirrorOn("b-1", "b-2", "b-3")
 		c.restartInTurn("b-1")
@@ -115,7 +115,7 @@ func TestStatusSaysWhyAMirrorLacksAStandby(t *testing.T) {
 	withRepair(t, placement.GoalNode, func(c *Cluster) { c.mirrorOn() }, func(t *testing.T, c *Cluster) {
 		operator := c.Client("a-1")
 		defer operator.Close()
-		c.waitLevel(operator)
+		c.WaitLevel(operator)
 		sole := c.replicasInB()[0]
 		other := map[string]string{"b-1": "b-2", "b-2": "b-1"}[sole]
 		stillAlone := func(remedy ...string) {
@@ -127,14 +127,14 @@ func TestStatusSaysWhyAMirrorLacksAStandby(t *testing.T) {
 			}
 		}
 
-		operator.mustDo("PHONON.NODE", "PAUSE")
+		operator.MustDo("PHONON.NODE", "PAUSE")
 		c.mirrorOn(sole, other)
 		c.restartInTurn(sole)
 		c.waitWarningWith("region b has a mirror, but node "+other, "add the mirror setting and restart it")
 		stillAlone("phononctl node resume")
 
 		c.Stop(other)
-		operator.mustDo("PHONON.NODE", "RESUME")
+		operator.MustDo("PHONON.NODE", "RESUME")
 		stillAlone("node " + other + " is down")
 
 		c.SetMemory(other, memoryLimit)

@@ -48,7 +48,7 @@ func (c *Cluster) groupNames() []string {
 func (c *Cluster) allVoters() (voters map[string][]string, ok bool) {
 	voters, ok = map[string][]string{}, true
 	for _, name := range c.groupNames() {
-		voters[name] = slices.Sorted(slices.Values(c.voters(name)))
+		voters[name] = slices.Sorted(slices.Values(c.Voters(name)))
 		ok = ok && len(voters[name])%2 == 1
 	}
 	return voters, ok
@@ -113,7 +113,7 @@ func (c *Cluster) checkServes(nodes []string) {
 
 // goalUnmet reports whether a node's status says that the survival goal is not met.
 func (c *Cluster) goalUnmet(node string) bool {
-	admin, done := c.admin(node, 3)
+	admin, done := c.Admin(node, 3)
 	defer done()
 	status, err := admin.Status(c.t.Context())
 	if err != nil {
@@ -250,7 +250,7 @@ func TestNewLeaderDoesNotShortenTheDelay(t *testing.T) {
 			c.Transfer("system", first)
 		}
 		time.Sleep(2 * time.Second) // the first leader sees every node
-		c.Transfer("system", slices.DeleteFunc(slices.Clone(c.voters("system")), func(name string) bool {
+		c.Transfer("system", slices.DeleteFunc(slices.Clone(c.Voters("system")), func(name string) bool {
 			return name == first || name == dead
 		})[0])
 		time.Sleep(repairAfter) // the first leader's own contacts grow old
@@ -312,7 +312,7 @@ func TestRepairWaitsWhilePausedAndCanBeTurnedOff(t *testing.T) {
 func (c *Cluster) voterAndLearner(group string) (voter, learner string) {
 	c.Wait("a leader of "+group, func() bool { return c.Leader(group) != "" })
 	for _, name := range c.Names() {
-		if !slices.Contains(c.voters(group), name) {
+		if !slices.Contains(c.Voters(group), name) {
 			learner = name
 		} else if name != c.Leader(group) {
 			voter = name
@@ -349,8 +349,8 @@ func TestRepairWaitsForDiskSpace(t *testing.T) {
 		c.Crash(dead)
 		waiting()
 		time.Sleep(3 * time.Second)
-		if !slices.Contains(c.voters("a"), dead) || !strings.Contains(c.Logs(), spare+" has a low disk") {
-			t.Fatalf("the voters are %v; want no vote for %s, and its disk named as the reason", c.voters("a"), spare)
+		if !slices.Contains(c.Voters("a"), dead) || !strings.Contains(c.Logs(), spare+" has a low disk") {
+			t.Fatalf("the voters are %v; want no vote for %s, and its disk named as the reason", c.Voters("a"), spare)
 		}
 		low.Store("")
 		c.waitNoVote(dead)
@@ -362,7 +362,7 @@ func TestDemotedNodeCanBeReplacedOrRemoved(t *testing.T) {
 	withRepair(t, placement.GoalRegion, nil, func(t *testing.T, c *Cluster) {
 		client := c.Client("c-1")
 		defer client.Close()
-		keys := c.fill(client, 100)
+		keys := c.Fill(client, 100)
 		voters := func(n int) { c.waitVoters(fmt.Sprint(n, " voters"), func(v []string) bool { return len(v) == n }) }
 		c.Crash("b-2")
 		voters(3)
@@ -378,8 +378,8 @@ func TestDemotedNodeCanBeReplacedOrRemoved(t *testing.T) {
 		if v := client.Do("PHONON.NODE", "REMOVE", "b-2"); v.IsError() {
 			t.Fatalf("removing the demoted node: %s", v.Str)
 		}
-		c.waitBalanced(client)
-		c.checkFilled(client, keys)
+		c.WaitBalanced(client)
+		c.CheckFilled(client, keys)
 		c.CheckDigests()
 	}, 2, 2, 1)
 }
@@ -395,8 +395,8 @@ func TestRepairResumesWhenLostNodesAreRemovedAfterRecovery(t *testing.T) {
 		for _, name := range []string{"a-1", "a-2", "a-3"} {
 			c.Crash(name)
 		}
-		c.recover(client, "system")
-		c.recover(client, "a")
+		c.Recover(client, "system")
+		c.Recover(client, "a")
 		planned()
 		for _, name := range []string{"a-1", "a-2", "a-3"} {
 			if v := client.Do("PHONON.NODE", "REMOVE", name, "FORCE"); v.IsError() {
@@ -404,7 +404,7 @@ func TestRepairResumesWhenLostNodesAreRemovedAfterRecovery(t *testing.T) {
 			}
 			c.Forget(name)
 		}
-		c.waitBalanced(client)
+		c.WaitBalanced(client)
 		dead, _ := c.voterAndLearner("b")
 		c.Crash(dead)
 		c.waitNoVote(dead)

@@ -1,8 +1,6 @@
 package integration
 
 import (
-	"bytes"
-	"context"
 	"fmt"
 	"strings"
 	"testing"
@@ -114,7 +112,7 @@ func TestLeaderFindsFunctionLoadedDuringPartition(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		first := c.Client("solo-1")
 		defer first.Close()
-		c.waitLevel(first)
+		c.WaitLevel(first)
 		for round := range 5 {
 			leader, other := c.Leader("solo"), ""
 			for _, node := range c.Names() {
@@ -249,10 +247,10 @@ func TestFunctionRunsWithCallersPermissions(t *testing.T) {
 		admin, bob := c.Client("us-1"), c.Client("us-1")
 		defer admin.Close()
 		defer bob.Close()
-		c.waitLevel(admin)
+		c.WaitLevel(admin)
 		admin.load(t, "read", "return redis.call('get', args[1])")
 		admin.load(t, "drop", "return redis.call('del', keys[1])")
-		admin.mustDo("ACL", "SETUSER", "bob", "on", ">pw", "~a*", "+@all", "-del")
+		admin.MustDo("ACL", "SETUSER", "bob", "on", ">pw", "~a*", "+@all", "-del")
 		admin.Do("MSET", "a", "mine", "b", "secret")
 		bob.Do("AUTH", "bob", "pw")
 		for _, step := range []struct{ call, want string }{
@@ -268,32 +266,4 @@ func TestFunctionRunsWithCallersPermissions(t *testing.T) {
 			}
 		}
 	}, Region{"eu", 3}, Region{"us", 1})
-}
-
-// TestRestoreReplacesFunctions checks that a restored cluster has the backup's functions instead of its own.
-func TestRestoreReplacesFunctions(t *testing.T) {
-	t.Parallel()
-	withTwoClusters(t, func(t *testing.T, from, to *Cluster) {
-		old, fresh := from.Client("west-1"), to.Client("solo-2")
-		defer old.Close()
-		defer fresh.Close()
-		old.load(t, "kept", "return 'kept'")
-		fresh.load(t, "gone", "return 'gone'")
-		from.fill(old, 10)
-		var file bytes.Buffer
-		if s, err := from.save("west-2", &file); err != nil || s.Libraries != 1 {
-			t.Fatalf("backup = %+v, %v; want 1 library", s, err)
-		}
-		j, done := to.backupJob("solo-1")
-		defer done()
-		if r, _, err := j.Restore(context.Background(), bytes.NewReader(file.Bytes())); err != nil || r.Libraries != 1 {
-			t.Fatalf("Restore = %+v, %v; want 1 library", r, err)
-		}
-		if v := fresh.Do("FCALL", "kept", "0"); v.Str != "kept" {
-			t.Errorf("FCALL = %v, want kept", v)
-		}
-		if v := fresh.Do("FCALL", "gone", "0"); v.Str != "ERR Function not found" {
-			t.Errorf("FCALL = %v, want ERR Function not found", v)
-		}
-	})
 }

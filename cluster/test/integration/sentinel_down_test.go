@@ -90,7 +90,7 @@ func TestSentinelPublishesLastMasterAsDownBeforeClosing(t *testing.T) {
 		node := c.namesExcept(leader)[0]
 		events := c.connect(node, sentinelPort).Subscribe("SUBSCRIBE", "+sdown")
 		defer events.Close()
-		c.partitionFromPeers(node)
+		c.PartitionFromPeers(node)
 		c.awaitEvents(events, "+sdown master mymaster "+leader+" 6379")
 	}, Region{"solo", 3})
 }

@@ -29,8 +29,8 @@ func TestClientsLeaveFormerMasterInAnotherRegion(t *testing.T) {
 		for _, client := range []*Client{sent, worker, session, subscriber} {
 			defer client.Close()
 		}
-		session.mustDo("SESSION.OPEN", "10000", "CONN")
-		subscriber.mustDo("SUBSCRIBE", "news")
+		session.MustDo("SESSION.OPEN", "10000", "CONN")
+		subscriber.MustDo("SUBSCRIBE", "news")
 		own, err := c.Operator("west-1", 3)
 		if err != nil {
 			t.Fatal(err)
@@ -58,7 +58,7 @@ func TestClientsLeaveFormerMasterInAnotherRegion(t *testing.T) {
 		if stored := back.Do("INCRBY", "n", "0").Int; stored != acknowledged {
 			t.Errorf("%d increments were acknowledged, but %d applied", acknowledged, stored)
 		}
-		back.mustDo("LPUSH", "jobs", "first")
+		back.MustDo("LPUSH", "jobs", "first")
 		if got := <-job; got != "jobs first" || !worker.closedWithin(time.Second) {
 			t.Errorf("BRPOP = %q; want the job, and then a closed connection", got)
 		}
@@ -87,7 +87,7 @@ func TestFormerMasterKeepsClientsIfNobodyAskedSentinel(t *testing.T) {
 		defer client.Close()
 		c.Transfer("east", "west-1")
 		time.Sleep(10 * time.Second)
-		client.mustDo("PING")
+		client.MustDo("PING")
 		if client.closedWithin(time.Second) {
 			t.Error("the client was disconnected")
 		}
@@ -109,7 +109,7 @@ func TestFormerMasterKeepsClientsWhileItsLinkToTheMasterFails(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		c.Transfer("east", "west-1")
 		time.Sleep(15 * time.Second)
-		client.mustDo("INCR", "n")
+		client.MustDo("INCR", "n")
 		if client.closedWithin(time.Second) {
 			t.Fatal("the client was sent to a master that its region cannot reach")
 		}
@@ -124,15 +124,15 @@ func TestSentinelFailoverTransfersLeadership(t *testing.T) {
 		old := c.awaitMaster("mymaster", "solo", c.Names()...)
 		admin := c.Client(old)
 		defer admin.Close()
-		admin.mustDo("ACL", "SETUSER", "app", "on", ">pw", "~*", "+@all", "-@admin")
-		admin.mustDo("ACL", "SETUSER", "hook", "on", ">pw", "+phonon.transfer-leader")
+		admin.MustDo("ACL", "SETUSER", "app", "on", ">pw", "~*", "+@all", "-@admin")
+		admin.MustDo("ACL", "SETUSER", "hook", "on", ">pw", "+phonon.transfer-leader")
 		login := func(user string) *Client {
 			conn, err := c.Net.Host("client", "").Dial(t.Context(), addr(old, sentinelPort))
 			if err != nil {
 				t.Fatal(err)
 			}
 			client := &Client{clustertest.NewClient(t, conn), t}
-			client.mustDo("AUTH", user, "pw")
+			client.MustDo("AUTH", user, "pw")
 			return client
 		}
 		app, hook, second := login("app"), login("hook"), login("hook")

@@ -192,7 +192,7 @@ func TestStoppingMasterAnnouncesSuccessorBeforeClosing(t *testing.T) {
 		if client.closedWithin(1300 * time.Millisecond) {
 			t.Fatal("the old master closed its connections right after the announcement")
 		}
-		client.mustDo("INCR", "n")
+		client.MustDo("INCR", "n")
 		if !client.closedWithin(time.Second) {
 			t.Error("the old master is still running")
 		}
@@ -215,7 +215,7 @@ func TestPartitionedMasterDisconnectsItsClients(t *testing.T) {
 						t.Fatal("a healthy former master closed its connections")
 					}
 				}
-				c.partitionFromPeers(node)
+				c.PartitionFromPeers(node)
 				if client.closedWithin(2*time.Second) || !client.closedWithin(2500*time.Millisecond) || !sentinel.closedWithin(time.Millisecond) {
 					t.Fatal("the connections were not closed 2 to 4.5 s after the partition")
 				}
@@ -234,7 +234,7 @@ func TestPartitionedMasterDisconnectsItsClients(t *testing.T) {
 				c.awaitMaster("mymaster", "solo", c.Names()...)
 				healed := c.Client(node)
 				defer healed.Close()
-				healed.mustDo("INCR", "n")
+				healed.MustDo("INCR", "n")
 			}, Region{"solo", 3})
 		})
 	}

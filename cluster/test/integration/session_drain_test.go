@@ -75,17 +75,6 @@ func (s largeSession) finish() {
 	s.CheckDigests()
 }
 
-// async sends a command on a new connection. The channel gets the reply, or the zero value if the connection breaks.
-func (c *Cluster) async(node string, args ...string) <-chan resp.Value {
-	client, reply := c.Client(node), make(chan resp.Value, 1)
-	go func() {
-		defer client.Close()
-		v, _ := client.Try(args...)
-		reply <- v
-	}()
-	return reply
-}
-
 // TestSessionWithManyLocksIsReleasedOverSeveralLogEntries ends a session with many locks in each possible way, in its own
 // group and in another. Other clients must be served between the log entries that release the locks, the
 // session must stay closed, and a waiter must get its last lock.
@@ -103,17 +92,17 @@ func TestSessionWithManyLocksIsReleasedOverSeveralLogEntries(t *testing.T) {
 			withSpreadKeys(t, func(t *testing.T, c *Cluster) {
 				admin := c.Client(tt.node)
 				defer admin.Close()
-				c.waitLevel(admin)
-				c.place(admin, "PREFIX", "big:", "east")
+				c.WaitLevel(admin)
+				c.Place(admin, "PREFIX", "big:", "east")
 				c.Wait("the node to route by the rule", func() bool {
 					return !admin.Do("SUNION", largeLock(0), largeLock(1), largeLock(2)).IsError()
 				})
 				s := c.openLarge(tt.node, strings.Fields(strings.TrimPrefix(tt.end, "close"))...)
-				waiter := c.async("east-1", "LOCK.ACQUIRE", largeLock(largeLocks-1), "next", "60000", "WAIT", "0")
+				waiter := c.Async("east-1", "LOCK.ACQUIRE", largeLock(largeLocks-1), "next", "60000", "WAIT", "0")
 				var closed <-chan resp.Value
 				s.owner.Close()
 				if tt.end == "close" {
-					closed = c.async(tt.node, "SESSION.CLOSE", s.id)
+					closed = c.Async(tt.node, "SESSION.CLOSE", s.id)
 				}
 				s.awaitDraining()
 				if v := s.other.Do("SET", "big:other", "x"); v.Str != "OK" || s.released() || len(closed) > 0 {
@@ -151,7 +140,7 @@ func TestSessionWithManyLocksIsFullyReleasedUnderFaults(t *testing.T) {
 			s.crashAll()
 			s.StartAll()
 		},
-		"migration of its keys": func(s largeSession) { s.place(s.other, "PREFIX", "big:", "west") },
+		"migration of its keys": func(s largeSession) { s.Place(s.other, "PREFIX", "big:", "west") },
 		"reopening with the same ID": func(s largeSession) {
 			if v := s.other.Do("SESSION.OPEN", "20000", "ID", "large"); v.Str != s.id || !s.released() {
 				s.t.Errorf("SESSION.OPEN has replied before all was released: %+v", v)
@@ -187,7 +176,7 @@ func TestSessionWithManyLocksClosesInOneLogEntryDuringUpgrade(t *testing.T) {
 	withSetup(t, func(c *Cluster) { c.Level = feature.Chunks }, func(t *testing.T, c *Cluster) {
 		admin := c.Client("east-1")
 		defer admin.Close()
-		admin.mustDo("PHONON.UPGRADE", "HOLD")
+		admin.MustDo("PHONON.UPGRADE", "HOLD")
 		s := c.openLarge("east-1", "CONN")
 		s.owner.Close()
 		c.Wait("the first lock to be released", func() bool { return lockOwner(s.other, largeLock(0)) == "" })

@@ -20,8 +20,8 @@ func withSplitApplications(t *testing.T, test func(t *testing.T, c *Cluster, adm
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		admin := c.Client("east-1")
 		defer admin.Close()
-		c.waitLevel(admin)
-		c.place(admin, "PREFIX", "a:", "west")
+		c.WaitLevel(admin)
+		c.Place(admin, "PREFIX", "a:", "west")
 		test(t, c, admin)
 	}, twoByTwo...)
 }
@@ -41,7 +41,7 @@ func TestUserCannotTouchAnotherUsersSession(t *testing.T) {
 		id := owner.Do("SESSION.OPEN", "60000", "ID", "worker", "CONN").Str
 		for _, state := range []string{"empty", "holding a lock"} {
 			other := c.application("east-1", "a")
-			admin.mustDo("ACL", "SETUSER", "a", "(~* +get)") // a key pattern counts only for its selector's commands
+			admin.MustDo("ACL", "SETUSER", "a", "(~* +get)") // a key pattern counts only for its selector's commands
 			for _, line := range []string{
 				"SESSION.KEEPALIVE id", "SESSION.KEEPALIVE id CONN", "SESSION.INFO id", "SESSION.CLOSE id",
 				"SESSION.OPEN 60000 ID worker CONN", "SESSION.OPEN 5000 ID worker", "SUBSCRIBE __session__:id",
@@ -58,7 +58,7 @@ func TestUserCannotTouchAnotherUsersSession(t *testing.T) {
 			if n := admin.Do("DBSIZE").Int; n > 1 || admin.Do("EXISTS", "a:lock").Int != 0 {
 				t.Errorf("%s: the forbidden commands have left %d keys", state, n)
 			}
-			owner.mustDo("LOCK.ACQUIRE", "b:lock", "b", "0", "SESSION", id)
+			owner.MustDo("LOCK.ACQUIRE", "b:lock", "b", "0", "SESSION", id)
 		}
 		if log := flatten(admin.Do("ACL", "LOG")); !strings.Contains(log, "object "+id) {
 			t.Errorf("ACL LOG does not name the session: %s", log)
@@ -72,13 +72,13 @@ func TestUserMayUseASessionWhoseKeysItMayAllWrite(t *testing.T) {
 		helper := c.application("west-1", "a")
 		defer helper.Close()
 		id := admin.Do("SESSION.OPEN", "60000").Str
-		admin.mustDo("REF.ACQUIRE", "a:r", "admin", "SESSION", id)
-		helper.mustDo("SESSION.KEEPALIVE", id)
-		helper.mustDo("LOCK.ACQUIRE", "a:1", "a", "0", "SESSION", id)
+		admin.MustDo("REF.ACQUIRE", "a:r", "admin", "SESSION", id)
+		helper.MustDo("SESSION.KEEPALIVE", id)
+		helper.MustDo("LOCK.ACQUIRE", "a:1", "a", "0", "SESSION", id)
 
-		admin.mustDo("LOCK.ACQUIRE", "b:lock", "admin", "0", "SESSION", id)
+		admin.MustDo("LOCK.ACQUIRE", "b:lock", "admin", "0", "SESSION", id)
 		wantNoPermission(t, "LOCK.ACQUIRE beside a forbidden key", helper.Do("LOCK.ACQUIRE", "a:2", "a", "0", "SESSION", id))
-		admin.mustDo("DEL", "b:lock")
+		admin.MustDo("DEL", "b:lock")
 		if closed := helper.Do("SESSION.CLOSE", id); closed.Int != 1 {
 			t.Errorf("SESSION.CLOSE = %s, want 1", flatten(closed))
 		}
@@ -92,8 +92,8 @@ func TestConnectionThatHasUsedAnIDCannotUseItsNextUsersSession(t *testing.T) {
 		defer first.Close()
 		defer next.Close()
 		id := first.Do("SESSION.OPEN", "60000", "ID", "worker").Str
-		first.mustDo("SESSION.CLOSE", id)
-		next.mustDo("SESSION.OPEN", "60000", "ID", "worker")
+		first.MustDo("SESSION.CLOSE", id)
+		next.MustDo("SESSION.OPEN", "60000", "ID", "worker")
 		wantNoPermission(t, "LOCK.ACQUIRE", first.Do("LOCK.ACQUIRE", "b:lock", "b", "0", "SESSION", id))
 	})
 }
@@ -104,12 +104,12 @@ func TestWaitThatWasPermittedGetsItsGrant(t *testing.T) {
 		helper := c.application("east-1", "b")
 		defer helper.Close()
 		id := admin.Do("SESSION.OPEN", "60000").Str
-		admin.mustDo("LOCK.ACQUIRE", "b:shared", "admin", "0", "SESSION", id)
-		admin.mustDo("LOCK.ACQUIRE", "b:busy", "rival", "60000")
+		admin.MustDo("LOCK.ACQUIRE", "b:shared", "admin", "0", "SESSION", id)
+		admin.MustDo("LOCK.ACQUIRE", "b:busy", "rival", "60000")
 		helper.Send("LOCK.ACQUIRE", "b:busy", "b", "0", "SESSION", id, "WAIT", "0")
 		c.Wait("the call to wait", func() bool { return len(admin.Do("LOCK.INFO", "b:busy").Field("queue").Elems) > 0 })
-		admin.mustDo("LOCK.ACQUIRE", "private", "admin", "0", "SESSION", id)
-		admin.mustDo("DEL", "b:busy")
+		admin.MustDo("LOCK.ACQUIRE", "private", "admin", "0", "SESSION", id)
+		admin.MustDo("DEL", "b:busy")
 		if grant, err := helper.Next(); err != nil || grant.Kind != resp.Array {
 			t.Errorf("LOCK.ACQUIRE = %s, %v; want a grant", flatten(grant), err)
 		}
@@ -124,7 +124,7 @@ func TestAbandonedKeepAliveLeavesTheSessionWithItsConnection(t *testing.T) {
 		abandoned.Send("SESSION.KEEPALIVE", id, "CONN")
 		abandoned.HangUp()
 		time.Sleep(2 * time.Minute)
-		admin.mustDo("SESSION.INFO", id)
+		admin.MustDo("SESSION.INFO", id)
 	})
 }
 
@@ -143,8 +143,8 @@ func TestUserMayInspectAndCloseItsSessionWithAReference(t *testing.T) {
 				t.Fatalf("feature level = %d, want %d", got, level)
 			}
 			id := owner.Do("SESSION.OPEN", "60000").Str
-			owner.mustDo("REF.ACQUIRE", "a:r", "a", "SESSION", id)
-			owner.mustDo("SESSION.INFO", id)
+			owner.MustDo("REF.ACQUIRE", "a:r", "a", "SESSION", id)
+			owner.MustDo("SESSION.INFO", id)
 			wantNoPermission(t, "SESSION.CLOSE", other.Do("SESSION.CLOSE", id))
 			if closed := owner.Do("SESSION.CLOSE", id); closed.Int != 1 {
 				t.Errorf("level %d: SESSION.CLOSE = %s, want 1", level, flatten(closed))
@@ -161,17 +161,17 @@ func TestOwnerMaySubscribeToItsSessionWithoutChannelRules(t *testing.T) {
 		defer owner.Close()
 		id := owner.Do("SESSION.OPEN", "60000").Str
 		channel := "__session__:" + id
-		owner.mustDo("SUBSCRIBE", channel)
-		owner.mustDo("UNSUBSCRIBE")
+		owner.MustDo("SUBSCRIBE", channel)
+		owner.MustDo("UNSUBSCRIBE")
 		if v := owner.Do("SUBSCRIBE", "__session__:ended@east"); !strings.HasPrefix(v.Str, "NOSESSION ") {
 			t.Errorf("SUBSCRIBE for an unknown session = %s, want NOSESSION", flatten(v))
 		}
 
 		subscriber := listener.Subscribe("SUBSCRIBE", channel)
 		defer subscriber.Close()
-		admin.mustDo("ACL", "SETUSER", "jobs", "~more:*") // closes the connections whose subscriptions are forbidden
-		owner.mustDo("LOCK.ACQUIRE", "jobs:1", "me", "0", "SESSION", id)
-		admin.mustDo("DEL", "jobs:1")
+		admin.MustDo("ACL", "SETUSER", "jobs", "~more:*") // closes the connections whose subscriptions are forbidden
+		owner.MustDo("LOCK.ACQUIRE", "jobs:1", "me", "0", "SESSION", id)
+		admin.MustDo("DEL", "jobs:1")
 		c.Wait("the loss to be announced", func() bool { return slices.Contains(subscriber.Got(), channel+" lost") })
 		if log := admin.Do("ACL", "LOG"); len(log.Elems) > 0 {
 			t.Errorf("ACL LOG = %s", flatten(log))

@@ -13,14 +13,14 @@ func TestPipelineUsesASessionThatWasReopenedElsewhere(t *testing.T) {
 		one, two := c.Client("west-1"), c.Client("west-2")
 		defer one.Close()
 		defer two.Close()
-		c.waitLevel(one)
-		c.place(one, "PREFIX", "a", "west")
+		c.WaitLevel(one)
+		c.Place(one, "PREFIX", "a", "west")
 		var id string
 		acquire := func(key string) []string { return []string{"LOCK.ACQUIRE", key, "me", "0", "SESSION", id} }
 		useAndClose := func() {
 			id = one.Do("SESSION.OPEN", "60000", "ID", "worker").Str
-			one.mustDo(acquire("{a}first")...)
-			two.mustDo("SESSION.CLOSE", id)
+			one.MustDo(acquire("{a}first")...)
+			two.MustDo("SESSION.CLOSE", id)
 		}
 
 		useAndClose()
@@ -29,13 +29,13 @@ func TestPipelineUsesASessionThatWasReopenedElsewhere(t *testing.T) {
 		}
 
 		useAndClose()
-		two.mustDo("SESSION.OPEN", "60000", "ID", "worker")
+		two.MustDo("SESSION.OPEN", "60000", "ID", "worker")
 		if got := one.Pipeline(acquire("{a}2"), []string{"GET", "{a}2"}); got[0].IsError() || got[1].Str != "me" {
 			t.Errorf("LOCK.ACQUIRE = %q, and the GET behind it = %q; want a grant and its owner", flatten(got[0]), flatten(got[1]))
 		}
 
 		useAndClose()
-		two.mustDo("SESSION.OPEN", "60000", "ID", "worker")
+		two.MustDo("SESSION.OPEN", "60000", "ID", "worker")
 		if got := one.Pipeline(acquire("{a}3"), acquire("{a}4")); got[0].IsError() || got[1].IsError() || got[0].Elems[0].Int > got[1].Elems[0].Int {
 			t.Errorf("two acquisitions got %q and %q", flatten(got[0]), flatten(got[1]))
 		}

@@ -36,7 +36,7 @@ func TestSubscriberOfASilentNodeCountsUntilItIsClosed(t *testing.T) {
 			closed <- time.Now()
 		}()
 
-		c.partitionFromPeers("west-2")
+		c.PartitionFromPeers("west-2")
 		began := time.Now()
 		expect(t, []resp.Value{asker.Do("PUBSUB", "CHANNELS", "l*"), asker.Do("PUBSUB", "NUMPAT")}, "[lock] 1")
 		c.Wait("the subscriber to be omitted", func() bool { return asker.subscribersOf("NUMSUB", "lock") == 0 })
@@ -54,7 +54,7 @@ func TestSubscriberSurvivesAShortSilenceOfItsNode(t *testing.T) {
 		defer asker.Close()
 		defer holder.Close()
 		for range 3 {
-			c.partitionFromPeers("west-2")
+			c.PartitionFromPeers("west-2")
 			time.Sleep(15 * time.Second)
 			during := asker.subscribersOf("NUMSUB", "lock")
 			c.Net.HealAll()
@@ -114,7 +114,7 @@ func TestCommandsDoNotWaitForNodesThatTheyDoNotNeed(t *testing.T) {
 		withCluster(t, func(t *testing.T, c *Cluster) {
 			client := c.Client("east-2")
 			defer client.Close()
-			c.waitLevel(client)
+			c.WaitLevel(client)
 			var bare []string
 			for _, info := range client.Do("COMMAND").Elems {
 				name, arity := info.Elems[0].Str, info.Elems[1].Int
@@ -146,7 +146,7 @@ func TestClientListCoversAllNodesThatAnswer(t *testing.T) {
 		asker, worker := c.Client("east-1"), c.Client("west-2")
 		defer asker.Close()
 		defer worker.Close()
-		worker.mustDo("CLIENT", "SETNAME", "worker")
+		worker.MustDo("CLIENT", "SETNAME", "worker")
 		id := fmt.Sprint(worker.Do("CLIENT", "ID").Int)
 		for _, want := range []int{1, 0} {
 			for _, list := range []string{"CLIENT LIST", "CLIENT LIST TYPE normal", "CLIENT LIST ID " + id} {
@@ -154,7 +154,7 @@ func TestClientListCoversAllNodesThatAnswer(t *testing.T) {
 					t.Errorf("%s = %q, want the client of the other node %d times", list, v.Str, want)
 				}
 			}
-			c.partitionFromPeers("west-2")
+			c.PartitionFromPeers("west-2")
 		}
 	}, twoByTwo...)
 }
@@ -180,11 +180,11 @@ func TestKillingAUserReachesAllNodesOrFails(t *testing.T) {
 
 		other := c.Client("east-2")
 		defer other.Close()
-		other.mustDo("PING")
-		admin.mustDo("CLIENT", "KILL", "TYPE", "normal")
-		other.mustDo("PING")
+		other.MustDo("PING")
+		admin.MustDo("CLIENT", "KILL", "TYPE", "normal")
+		other.MustDo("PING")
 
-		c.partitionFromPeers("west-2")
+		c.PartitionFromPeers("west-2")
 		for range 4 { // before and after the node is known to be silent
 			if v := admin.Do("CLIENT", "KILL", "USER", "job"); !strings.HasPrefix(v.Str, "TIMEOUT ") || !strings.Contains(v.Str, "west-2") {
 				t.Errorf("CLIENT KILL USER while a node is silent = %s, want TIMEOUT with its name", flatten(v))
@@ -206,7 +206,7 @@ func TestSessionOfARestartedNodeIsAdoptedWhileAnotherIsSilent(t *testing.T) {
 		c.Start("east-2")
 		c.WaitReady("east-2")
 		c.Net.Isolate("west-2")
-		next.mustDo("LOCK.ACQUIRE", "k", "me", "0", "SESSION", id)
+		next.MustDo("LOCK.ACQUIRE", "k", "me", "0", "SESSION", id)
 	}, twoByTwo...)
 }
 
@@ -229,7 +229,7 @@ func TestClusterClientsAddUpToTheNumberOfSubscribers(t *testing.T) {
 				defer plain[node].Close()
 				defer cluster[node].Close()
 				if !isMaster[node] {
-					cluster[node].mustDo("READONLY")
+					cluster[node].MustDo("READONLY")
 				}
 			}
 			wantTotal := func(who string, clients ...*Client) {
@@ -262,8 +262,8 @@ func TestClusterClientsAddUpToTheNumberOfSubscribers(t *testing.T) {
 			defer c.Subscribe("east-1", "SUBSCRIBE", channel).Close()
 			defer c.Subscribe("east-1", "SSUBSCRIBE", shard).Close()
 			wantTotal("a client whose master has failed", cluster["east-2"], cluster["west-1"], cluster["west-2"])
-			cluster["west-2"].mustDo("RESET")
-			cluster["west-2"].mustDo("AUTH", clustertest.Password)
+			cluster["west-2"].MustDo("RESET")
+			cluster["west-2"].MustDo("AUTH", clustertest.Password)
 			wantTotal("a client after RESET", cluster["west-2"])
 		}, twoByTwo...)
 	}

@@ -4,15 +4,18 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"phonond/cluster/config"
 )
 
 func TestSortIsRoutedByItsLastStoreIfAKeyIsNamedLikeAnOption(t *testing.T) {
 	t.Parallel()
+	westPrefix := func(c *config.Config) { c.PlacementRules = config.Rules{{Prefix: "w:", Region: "west"}} }
 	withConfig(t, westPrefix, func(t *testing.T, c *Cluster) {
 		client := c.Client("east-1")
 		defer client.Close()
-		client.mustDo("RPUSH", "list", "1", "2", "3")
-		client.mustDo("RPUSH", "w:list", "1", "2", "3")
+		client.MustDo("RPUSH", "list", "1", "2", "3")
+		client.MustDo("RPUSH", "w:list", "1", "2", "3")
 		for _, script := range []bool{false, true} {
 			sort := func(key, options string) []string {
 				call := append([]string{"SORT", key}, strings.Fields(options)...)
@@ -26,7 +29,7 @@ func TestSortIsRoutedByItsLastStoreIfAKeyIsNamedLikeAnOption(t *testing.T) {
 				if v := client.Do(call...); !strings.Contains(v.Str, `"w:sorted"`) {
 					t.Errorf("%q = %v, want an error that names the key of the other region", call, v)
 				}
-				client.mustDo("DEL", "w:sorted")
+				client.MustDo("DEL", "w:sorted")
 				call = sort("w:list", "GET # STORE "+name+" STORE w:sorted LIMIT 0 2 DESC")
 				v := client.Do(call...)
 				if got := flatten(client.Do("LRANGE", "w:sorted", "0", "-1")); got != "3 2" {

@@ -191,7 +191,7 @@ func TestClusterCommandsFlagUnreachableNode(t *testing.T) {
 					case "hang":
 						c.Net.Isolate(victim)
 					case "partition":
-						c.partitionFromPeers(victim)
+						c.PartitionFromPeers(victim)
 					}
 					time.Sleep(9 * time.Second)
 					c.checkTopology(t, c.oneShard(t, victim), c.namesExcept(victim)...)
@@ -226,7 +226,7 @@ func TestClusterSlotsNamesServingMasterDuringElection(t *testing.T) {
 		}
 		cl := c.Client("east-2")
 		defer cl.Close()
-		cl.mustDo("SET", "k", "v")
+		cl.MustDo("SET", "k", "v")
 	}, Region{"east", 3})
 }
 
@@ -271,7 +271,7 @@ func TestClusterCommandsPutEachNodeInOneShard(t *testing.T) {
 		time.Sleep(redialInterval)
 
 		// One node leads both groups.
-		both := c.voters("west")[slices.IndexFunc(c.voters("west"), func(name string) bool { return strings.HasPrefix(name, "east") })]
+		both := c.Voters("west")[slices.IndexFunc(c.Voters("west"), func(name string) bool { return strings.HasPrefix(name, "east") })]
 		c.Transfer("east", both)
 		c.Transfer("west", both)
 		c.CheckDigests()

@@ -22,7 +22,7 @@ func TestHyperLogLogCommandsAreVersionGated(t *testing.T) {
 					t.Errorf("feature level %d: %q = %+v", level, args, v)
 				}
 			}
-			c.waitLevel(client)
+			c.WaitLevel(client)
 			c.Wait("PFADD to be enabled", func() bool { return !client.Do("PFADD", "k", "b").IsError() })
 			if v := client.Do("PFCOUNT", "k"); v.Int != int64(2-level) {
 				t.Errorf("PFCOUNT = %+v", v)

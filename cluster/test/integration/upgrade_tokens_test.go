@@ -34,7 +34,7 @@ func TestRaisingFencingTokensIsRejectedDuringUpgrade(t *testing.T) {
 		c.Start("west-2")
 		c.WaitReady("west-2")
 		client.Do("PHONON.UPGRADE", "FINISH")
-		c.waitLevel(client)
+		c.WaitLevel(client)
 		c.Crash("west-2")
 		if v := client.Do("PHONON.RAISE-TOKENS", fmt.Sprint(above)); v.Str != "OK" {
 			t.Errorf("PHONON.RAISE-TOKENS with a node down, after the upgrade = %+v, want OK", v)

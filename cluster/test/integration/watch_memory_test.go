@@ -12,8 +12,8 @@ import (
 // watchAndUnwatch registers missing keys that take a little more than the given number of MiB.
 func watchAndUnwatch(cl *Client, mib int) {
 	for i := range 32 * mib {
-		cl.mustDo("WATCH", fmt.Sprint(i, strings.Repeat("k", 32<<10)))
-		cl.mustDo("UNWATCH")
+		cl.MustDo("WATCH", fmt.Sprint(i, strings.Repeat("k", 32<<10)))
+		cl.MustDo("UNWATCH")
 	}
 }
 
@@ -67,11 +67,11 @@ func TestWatchedKeysGiveWayToData(t *testing.T) {
 		if got := stateBytes(c, leader); got > 3<<20 {
 			t.Errorf("without free memory, the watched keys take %d bytes", got)
 		}
-		job.mustDo("WATCH", "job")
-		job.mustDo("MULTI")
-		job.mustDo("SET", "job", "1")
+		job.MustDo("WATCH", "job")
+		job.MustDo("MULTI")
+		job.MustDo("SET", "job", "1")
 		for i := range 28 {
-			cl.mustDo("WATCH", fmt.Sprint(i, strings.Repeat("x", 32<<10)))
+			cl.MustDo("WATCH", fmt.Sprint(i, strings.Repeat("x", 32<<10)))
 		}
 		if v := job.Do("EXEC"); v.Kind != resp.Array {
 			t.Errorf("EXEC within the smallest budget = %+v", v)

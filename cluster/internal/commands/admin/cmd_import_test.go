@@ -1,15 +1,17 @@
-package integration
+package admin_test
 
 import (
 	"fmt"
 	"strings"
 	"testing"
 	"testing/synctest"
+
+	"phonond/cluster/test/clustertest"
 )
 
 func TestImportRecordOmitsPasswordsInURLs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := New(t, Region{"us", 1})
+		c := clustertest.New(t, clustertest.Region{Name: "us", Nodes: 1})
 		defer c.Close()
 		c.StartAll()
 		root := c.Client("us-1")

@@ -1,4 +1,4 @@
-package integration
+package admin_test
 
 import (
 	"fmt"
@@ -7,18 +7,19 @@ import (
 	"testing/synctest"
 
 	"phonond/cluster/config"
+	"phonond/cluster/test/clustertest"
 )
 
 func TestStatusShowsNodesThatDisagreeOnPassword(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := New(t, Region{Name: "us", Nodes: 3})
+		c := clustertest.New(t, clustertest.Region{Name: "us", Nodes: 3})
 		defer c.Close()
 		configs := map[string]config.Config{}
 		c.Configure = func(conf *config.Config) { configs[conf.Node] = *conf }
 		c.StartAll()
 		client := c.Client("us-1")
 		for _, step := range []struct{ node, passwords, want string }{
-			{"us-1", password + "\nnew", "a password is accepted by us-1, but not by us-2, us-3"},
+			{"us-1", clustertest.Password + "\nnew", "a password is accepted by us-1, but not by us-2, us-3"},
 			{"us-2", "new", "no password is accepted by all nodes"},
 			{"us-3", "new", "a password is accepted by us-1, but not by us-2, us-3"},
 			{"us-1", "new\nnew ", ""},

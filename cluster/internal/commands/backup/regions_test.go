@@ -1,4 +1,4 @@
-package integration
+package backup_test
 
 import (
 	"bytes"
@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"phonond/client"
+	"phonond/cluster/test/backuptest"
+	"phonond/cluster/test/clustertest"
 	"phonond/cmd/phononctl/backup"
 )
 
@@ -31,12 +33,12 @@ func (c hookedConn) Write(p []byte) (int, error) {
 // release, and a restore in place.
 func TestBackupAndRestoreVisitEachGroupOnce(t *testing.T) {
 	t.Parallel()
-	withCluster(t, func(t *testing.T, c *Cluster) {
+	clustertest.Run(t, func(t *testing.T, c *clustertest.Cluster) {
 		admin := c.Client("east-1")
 		defer admin.Close()
-		c.waitLevel(admin)
-		c.place(admin, "PREFIX", "west:", "west")
-		admin.mustRun("SET east:1 x", "SET west:1 x", "ACL SETUSER saver on >pw ~* +@all -phonon.backup|begin")
+		c.WaitLevel(admin)
+		c.Place(admin, "PREFIX", "west:", "west")
+		admin.MustRun("SET east:1 x", "SET west:1 x", "ACL SETUSER saver on >pw ~* +@all -phonon.backup|begin")
 		meanwhile := func() {} // runs when the backup asks whether keys are moving
 		saver, err := client.New(client.Config{
 			Addrs: []string{c.Addr("east-1")}, Username: "saver", Password: "pw",
@@ -61,8 +63,8 @@ func TestBackupAndRestoreVisitEachGroupOnce(t *testing.T) {
 				t.Errorf("%s: the backup has %d keys of the groups %q (%v), want one each of %q", when, s.Keys(), saved, err, groups)
 			}
 
-			whole, _ := c.takeBackup("east-1")
-			j, done := c.backupJob("east-1")
+			whole, _ := backuptest.Take(c, "east-1")
+			j, done := backuptest.Job(c, "east-1")
 			defer done()
 			r, _, err := j.Replace(t.Context(), bytes.NewReader(whole), "", false, backup.Unsaved)
 			if err != nil || len(r.Places) != len(groups) || slices.ContainsFunc(r.Places, func(p backup.Place) bool {
@@ -72,22 +74,22 @@ func TestBackupAndRestoreVisitEachGroupOnce(t *testing.T) {
 			}
 		}
 
-		c.region(admin, "WITNESS", "far")
+		c.ChangeRegions(admin, "WITNESS", "far")
 		check("with a witness that never had a group", "east", "west")
-		c.region(admin, "REMOVE", "far")
+		c.ChangeRegions(admin, "REMOVE", "far")
 
 		meanwhile = sync.OnceFunc(func() {
-			c.region(admin, "ADD", "north")
+			c.ChangeRegions(admin, "ADD", "north")
 			c.Wait("a leader of the new group", func() bool { return c.Leader("north") != "" })
-			admin.mustRun("SET north:1 x")
-			c.place(admin, "PREFIX", "north:", "north")
+			admin.MustRun("SET north:1 x")
+			c.Place(admin, "PREFIX", "north:", "north")
 		})
 		check("with a region that gets keys as the backup begins", "east", "west", "north")
 
-		c.region(admin, "REMOVE", "north")
+		c.ChangeRegions(admin, "REMOVE", "north")
 		check("with a removed region whose group has keys", "east", "west", "north")
 
-		c.region(admin, "WITNESS", "west", "FORCE")
+		c.ChangeRegions(admin, "WITNESS", "west", "FORCE")
 		check("with a witness whose group has keys", "east", "west", "north")
-	}, Region{"east", 3}, Region{"west", 1})
+	}, clustertest.Region{Name: "east", Nodes: 3}, clustertest.Region{Name: "west", Nodes: 1})
 }

@@ -1,4 +1,4 @@
-package integration
+package backup_test
 
 import (
 	"bytes"
@@ -12,57 +12,17 @@ import (
 	"testing/synctest"
 	"time"
 
+	"phonond/cluster/test/backuptest"
 	"phonond/cluster/test/clustertest"
-	"phonond/cmd/phononctl/backup"
 	"phonond/redisproto/resp"
 )
 
-// backupJob returns a backup job that is connected to a node, as phononctl creates it.
-func (c *Cluster) backupJob(to string) (j *backup.Job, done func()) {
-	c.t.Helper()
-	cl, err := c.Operator(to, 0)
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	return &backup.Job{Client: backup.ClientOf(cl)}, func() { cl.Close() }
-}
-
-// save writes a backup to w through a node.
-func (c *Cluster) save(via string, w io.Writer) (backup.Summary, error) {
-	j, done := c.backupJob(via)
-	defer done()
-	s, err := j.Create(context.Background(), w)
-	if err == nil {
-		err = j.Done(context.Background(), s)
-	}
-	return s, err
-}
-
-// fill stores keys with values of the given size.
-func (c *Cluster) fill(client *Client, size int) (keys int) {
-	long := strings.Repeat("x", size)
-	for i := range 60 {
-		client.Do("SET", fmt.Sprint("key-", i), fmt.Sprint(i, long))
-	}
-	return 60
-}
-
-// checkFilled checks that the keys written by fill still exist.
-func (c *Cluster) checkFilled(client *Client, keys int) {
-	c.t.Helper()
-	for i := range keys {
-		if v := client.Do("GET", fmt.Sprint("key-", i)); !strings.HasPrefix(v.Str, fmt.Sprint(i, "xxx")) {
-			c.t.Errorf("GET key-%d = %.20q, want the value that fill wrote", i, v.Str)
-		}
-	}
-}
-
 // withTwoClusters runs a test with two clusters in virtual time: one that spreads its keys over two regions,
 // and an empty one with a single region.
-func withTwoClusters(t *testing.T, test func(t *testing.T, from, to *Cluster)) {
+func withTwoClusters(t *testing.T, test func(t *testing.T, from, to *clustertest.Cluster)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		from, to := New(t, twoByTwo...), New(t, Region{"solo", 3})
+		from, to := clustertest.New(t, twoByTwo...), clustertest.New(t, clustertest.Region{Name: "solo", Nodes: 3})
 		from.Configure = clustertest.Spread
 		from.StartAll()
 		to.StartAll()
@@ -76,16 +36,16 @@ func withTwoClusters(t *testing.T, test func(t *testing.T, from, to *Cluster)) {
 // tokens are higher.
 func TestRestoreIntoDifferentTopology(t *testing.T) {
 	t.Parallel()
-	withTwoClusters(t, func(t *testing.T, from, to *Cluster) {
+	withTwoClusters(t, func(t *testing.T, from, to *clustertest.Cluster) {
 		old, fresh := from.Client("west-1"), to.Client("solo-2")
 		defer old.Close()
 		defer fresh.Close()
-		keys := from.fill(old, 100_000)
+		keys := from.Fill(old, 100_000)
 		session := old.Do("SESSION.OPEN", "5000").Str
 		held := old.Do("LOCK.ACQUIRE", "timed", "me", "10000").Elems[0].Int
 		old.Do("LOCK.ACQUIRE", "leased", "me", "0", "SESSION", session)
 		var file bytes.Buffer
-		s, err := from.save("west-2", &file)
+		s, err := backuptest.Save(from, "west-2", &file)
 		if err != nil || s.Keys() != int64(keys+2) {
 			t.Fatalf("backup = %+v, %v; want all keys and both locks", s, err)
 		}
@@ -95,13 +55,13 @@ func TestRestoreIntoDifferentTopology(t *testing.T) {
 		lost := old.Do("LOCK.ACQUIRE", "after", "me", "60000").Elems[0].Int // a token granted after the backup
 
 		time.Sleep(11 * time.Second) // longer than the lock's TTL, which restarts at the restore
-		j, done := to.backupJob("solo-1")
+		j, done := backuptest.Job(to, "solo-1")
 		defer done()
 		r, begun, err := j.Restore(context.Background(), bytes.NewReader(file.Bytes()))
 		if err != nil || !begun || r.Restored != s.Keys() {
 			t.Fatalf("Restore = %+v, %v; want all keys restored", r, err)
 		}
-		to.checkFilled(fresh, keys)
+		to.CheckFilled(fresh, keys)
 		for _, lock := range []string{"timed", "leased"} {
 			if v := fresh.Do("LOCK.ACQUIRE", lock, "other", "1000"); v.Kind == resp.Array {
 				t.Errorf("restored lock %s was granted to another owner: %+v", lock, v)
@@ -144,18 +104,18 @@ func (b *failingReader) Read(p []byte) (int, error) {
 // restore starts over.
 func TestInterruptedRestoreStaysInvisible(t *testing.T) {
 	t.Parallel()
-	withTwoClusters(t, func(t *testing.T, from, to *Cluster) {
+	withTwoClusters(t, func(t *testing.T, from, to *clustertest.Cluster) {
 		old, fresh := from.Client("east-1"), to.Client("solo-3")
 		defer old.Close()
 		defer fresh.Close()
-		from.fill(old, 100_000)
+		from.Fill(old, 100_000)
 		old.Do("RPUSH", "list", "a", "b")
 		var file bytes.Buffer
-		s, err := from.save("east-1", &file)
+		s, err := backuptest.Save(from, "east-1", &file)
 		if err != nil {
 			t.Fatal(err)
 		}
-		j, done := to.backupJob("solo-1")
+		j, done := backuptest.Job(to, "solo-1")
 		defer done()
 		half := func() {
 			t.Helper()
@@ -221,22 +181,22 @@ func (h *hookedReader) Read(p []byte) (int, error) {
 // wins and all do. A backup during the restore must fail, because it could replace a good one.
 func TestCancelDuringRestoreIsAtomic(t *testing.T) {
 	t.Parallel()
-	withTwoClusters(t, func(t *testing.T, from, to *Cluster) {
+	withTwoClusters(t, func(t *testing.T, from, to *clustertest.Cluster) {
 		old, fresh := from.Client("east-1"), to.Client("solo-3")
 		defer old.Close()
 		defer fresh.Close()
-		keys := from.fill(old, 100_000)
+		keys := from.Fill(old, 100_000)
 		var file bytes.Buffer
-		if _, err := from.save("east-1", &file); err != nil {
+		if _, err := backuptest.Save(from, "east-1", &file); err != nil {
 			t.Fatal(err)
 		}
-		j, done := to.backupJob("solo-1")
+		j, done := backuptest.Job(to, "solo-1")
 		defer done()
 		wins := map[bool]int{}
 		for part := 2; part < 10; part++ { // the later the cancellation, the more likely the restore wins
 			cancelled := make(chan string, 1)
 			in := &hookedReader{bytes.NewReader(file.Bytes()), file.Len() * (10 + part) / 10, func() { // Restore reads the file twice; cancel during the second pass
-				if _, err := to.save("solo-2", io.Discard); err == nil || !strings.Contains(err.Error(), "data is incomplete") {
+				if _, err := backuptest.Save(to, "solo-2", io.Discard); err == nil || !strings.Contains(err.Error(), "data is incomplete") {
 					t.Errorf("backup during a restore = %v, want an incomplete-data error", err)
 				}
 				go func() { cancelled <- fresh.Do("PHONON.RESTORE", "CANCEL").Str }()
@@ -263,14 +223,14 @@ func TestCancelDuringRestoreIsAtomic(t *testing.T) {
 //test:long
 func TestOnlyOneConcurrentRestoreSucceeds(t *testing.T) {
 	t.Parallel()
-	withTwoClusters(t, func(t *testing.T, from, to *Cluster) {
+	withTwoClusters(t, func(t *testing.T, from, to *clustertest.Cluster) {
 		old, fresh := from.Client("east-1"), to.Client("solo-3")
 		defer old.Close()
 		defer fresh.Close()
-		from.fill(old, 100_000)
+		from.Fill(old, 100_000)
 		old.Do("RPUSH", "list", "a", "b")
 		var file bytes.Buffer
-		s, err := from.save("east-1", &file)
+		s, err := backuptest.Save(from, "east-1", &file)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -280,7 +240,7 @@ func TestOnlyOneConcurrentRestoreSucceeds(t *testing.T) {
 			for i := range errs {
 				wg.Go(func() {
 					time.Sleep(time.Duration(i*late) * 5 * time.Millisecond)
-					j, done := to.backupJob(fmt.Sprint("solo-", i+1))
+					j, done := backuptest.Job(to, fmt.Sprint("solo-", i+1))
 					defer done()
 					_, _, errs[i] = j.Restore(context.Background(), bytes.NewReader(file.Bytes()))
 				})
@@ -315,24 +275,24 @@ func (b *hookedBuffer) Write(p []byte) (int, error) {
 // it started, and fails if that node crashes.
 func TestBackupSurvivesLeadershipTransfer(t *testing.T) {
 	t.Parallel()
-	withSpreadKeys(t, func(t *testing.T, c *Cluster) {
+	clustertest.RunWithConfig(t, clustertest.Spread, func(t *testing.T, c *clustertest.Cluster) {
 		client := c.Client("east-2")
 		defer client.Close()
-		keys := c.fill(client, 100_000)
+		keys := c.Fill(client, 100_000)
 		c.Transfer("east", "east-1")
 		file := hookedBuffer{f: func() {
 			client.Do("FLUSHALL")
 			c.Transfer("east", "east-2")
 		}}
-		if s, err := c.save("east-2", &file); err != nil || s.Keys() != int64(keys) {
+		if s, err := backuptest.Save(c, "east-2", &file); err != nil || s.Keys() != int64(keys) {
 			t.Errorf("%+v, %v: want the keys of all regions as they were at the start", s, err)
 		}
-		if keys != c.fill(client, 100_000) {
+		if keys != c.Fill(client, 100_000) {
 			t.Fatal("fill wrote a different number of keys")
 		}
 		c.Transfer("east", "east-1")
 		file = hookedBuffer{f: func() { c.Crash("east-1") }}
-		if s, err := c.save("east-2", &file); err == nil || !strings.Contains(err.Error(), `is gone from node "east-1"`) {
+		if s, err := backuptest.Save(c, "east-2", &file); err == nil || !strings.Contains(err.Error(), `is gone from node "east-1"`) {
 			t.Errorf("backup during a crash of its source = %+v, %v; want an error that names east-1", s, err)
 		}
 		c.Start("east-1")

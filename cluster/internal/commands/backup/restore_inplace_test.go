@@ -1,4 +1,4 @@
-package integration
+package backup_test
 
 import (
 	"bytes"
@@ -17,6 +17,8 @@ import (
 	"phonond/client"
 	"phonond/cluster/config"
 	restore "phonond/cluster/internal/commands/backup"
+	"phonond/cluster/test/backuptest"
+	"phonond/cluster/test/clustertest"
 	"phonond/cmd/phononctl/backup"
 	"phonond/fsm"
 	"phonond/redisproto/feature"
@@ -25,7 +27,7 @@ import (
 
 // inPlaceRestore is an in-place restore through a node.
 type inPlaceRestore struct {
-	*Cluster
+	*clustertest.Cluster
 	file   []byte
 	prefix string
 	saved  bytes.Buffer // the backup of the keys that were replaced
@@ -37,37 +39,37 @@ func (r *inPlaceRestore) save(write func(io.Writer) error) error {
 }
 
 func (r *inPlaceRestore) run(to string) (backup.Replacement, bool, error) {
-	j, done := r.backupJob(to)
+	j, done := backuptest.Job(r.Cluster, to)
 	defer done()
 	return j.Replace(context.Background(), bytes.NewReader(r.file), r.prefix, false, r.save)
 }
 
 // withBackup runs a test with a three-node cluster that has keys with values of the given size, and a backup of
 // them.
-func withBackup(t *testing.T, size int, test func(t *testing.T, c *Cluster, admin *Client, file []byte)) {
-	withCluster(t, func(t *testing.T, c *Cluster) {
+func withBackup(t *testing.T, size int, test func(t *testing.T, c *clustertest.Cluster, admin *clustertest.Client, file []byte)) {
+	clustertest.Run(t, func(t *testing.T, c *clustertest.Cluster) {
 		admin := c.Client("solo-1")
 		defer admin.Close()
-		c.waitLevel(admin)
-		c.fill(admin, size)
-		file, _ := c.takeBackup("solo-1")
+		c.WaitLevel(admin)
+		c.Fill(admin, size)
+		file, _ := backuptest.Take(c, "solo-1")
 		test(t, c, admin, file)
-	}, Region{"solo", 3})
+	}, clustertest.Region{Name: "solo", Nodes: 3})
 }
 
 // TestRestoreInPlaceKeepsLocks restores deleted keys while clients keep working. No client may lose a lock or
 // block forever.
 func TestRestoreInPlaceKeepsLocks(t *testing.T) {
 	t.Parallel()
-	withSpreadKeys(t, func(t *testing.T, c *Cluster) {
+	clustertest.RunWithConfig(t, clustertest.Spread, func(t *testing.T, c *clustertest.Cluster) {
 		admin, blocked := c.Client("east-1"), c.Client("west-2")
 		defer admin.Close()
 		defer blocked.Close()
-		c.waitLevel(admin)
-		keys := c.fill(admin, 500)
+		c.WaitLevel(admin)
+		keys := c.Fill(admin, 500)
 		admin.Do("SET", "key-more", "text")
 		admin.Do("LOCK.ACQUIRE", "released since", "me", "0")
-		file, _ := c.takeBackup("east-2")
+		file, _ := backuptest.Take(c, "east-2")
 		r := &inPlaceRestore{Cluster: c, file: file}
 
 		admin.Do("FLUSHALL")
@@ -144,18 +146,18 @@ func (r *inPlaceRestore) interrupted(ctx context.Context, at int64, fault func()
 	}
 	var addrs []string
 	for _, node := range nodes {
-		addrs = append(addrs, addr(node, respPort))
+		addrs = append(addrs, r.Addr(node))
 	}
 	cl, err := client.New(client.Config{
 		Addrs:    addrs,
-		Password: password,
+		Password: clustertest.Password,
 		Dial: func(ctx context.Context, _, addr string) (net.Conn, error) {
 			conn, err := r.Net.Host("operator", "").Dial(ctx, addr)
 			return countdownConn{conn, left, cut}, err
 		},
 	})
 	if err != nil {
-		r.t.Fatal(err)
+		r.T().Fatal(err)
 	}
 	defer cl.Close()
 	j := &backup.Job{Client: backup.ClientOf(cl)}
@@ -175,7 +177,7 @@ func (r *inPlaceRestore) interrupted(ctx context.Context, at int64, fault func()
 func TestInterruptedRestoreInPlaceIsAtomic(t *testing.T) {
 	t.Parallel()
 	for _, fault := range []string{"ctrl-C", "the client dies", "the leader dies"} {
-		withBackup(t, 100, func(t *testing.T, c *Cluster, admin *Client, file []byte) {
+		withBackup(t, 100, func(t *testing.T, c *clustertest.Cluster, admin *clustertest.Client, file []byte) {
 			r, outcomes := &inPlaceRestore{Cluster: c, file: file}, map[int64]int{}
 			for at, reached := int64(1), true; reached; at++ {
 				c.Transfer("solo", "solo-2")
@@ -218,12 +220,12 @@ func TestInterruptedRestoreInPlaceIsAtomic(t *testing.T) {
 // keys that it will replace, a step that here outlasts the restore's lease.
 func TestRestoreInPlaceBlocksOnlyItsPrefix(t *testing.T) {
 	t.Parallel()
-	withBackup(t, 10, func(t *testing.T, c *Cluster, admin *Client, file []byte) {
+	withBackup(t, 10, func(t *testing.T, c *clustertest.Cluster, admin *clustertest.Client, file []byte) {
 		admin.Do("SET", "key-lock", "me", "NX", "EX", "1000")
 		waiter, waits := c.Client("solo-3"), make(chan resp.Value, 1)
 		defer waiter.Close()
 		go func() { waits <- waiter.Do("BLPOP", "queue", "0") }()
-		j, done := c.backupJob("solo-2")
+		j, done := backuptest.Job(c, "solo-2")
 		defer done()
 		_, _, err := j.Replace(context.Background(), bytes.NewReader(file), "key-", false, func(func(io.Writer) error) error {
 			time.Sleep(2 * restore.Lease)
@@ -274,10 +276,10 @@ func TestRestoreInPlaceIsRejectedWithoutCapacity(t *testing.T) {
 	const limit = 100 << 20
 	for _, short := range []string{"memory", "disk space"} {
 		var used atomic.Int64
-		withSetup(t, func(c *Cluster) {
+		clustertest.RunWithSetup(t, func(c *clustertest.Cluster) {
 			c.Configure = func(c *config.Config) { c.MaxMemory, c.Disk.Low = limit, limit }
 			c.Space = func(string) (free, total uint64, err error) { return uint64(2*limit - used.Load()), 100 * limit, nil }
-		}, func(t *testing.T, c *Cluster) {
+		}, func(t *testing.T, c *clustertest.Cluster) {
 			for _, node := range c.Names() {
 				c.SetMemory(node, 1) // a fixed small heap size, so that the test process's real heap does not count
 			}
@@ -292,9 +294,9 @@ func TestRestoreInPlaceIsRejectedWithoutCapacity(t *testing.T) {
 			}
 			admin := c.Client("solo-1")
 			defer admin.Close()
-			c.waitLevel(admin)
-			c.fill(admin, 1000)
-			file, _ := c.takeBackup("solo-1")
+			c.WaitLevel(admin)
+			c.Fill(admin, 1000)
+			file, _ := backuptest.Take(c, "solo-1")
 			r := &inPlaceRestore{Cluster: c, file: file, prefix: "key-"}
 			damage := func() {
 				use(1)
@@ -305,7 +307,7 @@ func TestRestoreInPlaceIsRejectedWithoutCapacity(t *testing.T) {
 				use(n)
 				time.Sleep(time.Second) // wait for the nodes' cached measurements to expire
 				for _, dry := range []bool{true, false} {
-					j, done := c.backupJob("solo-1")
+					j, done := backuptest.Job(c, "solo-1")
 					_, _, err := j.Replace(context.Background(), bytes.NewReader(file), "key-", dry, r.save)
 					done()
 					if err == nil || !strings.Contains(err.Error(), "solo-1 needs") || !strings.Contains(err.Error(), short) || admin.Do("GET", "key-1").Str != "damaged" {
@@ -332,7 +334,7 @@ func TestRestoreInPlaceIsRejectedWithoutCapacity(t *testing.T) {
 			if restored == 0 {
 				t.Errorf("no restore was completed without %s", short)
 			}
-		}, Region{"solo", 3})
+		}, clustertest.Region{Name: "solo", Nodes: 3})
 	}
 }
 
@@ -340,10 +342,10 @@ func TestRestoreInPlaceIsRejectedWithoutCapacity(t *testing.T) {
 // which would mean that nothing was applied.
 func TestPartlyAppliedWriteDuringRestoreReturnsTimeout(t *testing.T) {
 	t.Parallel()
-	withConfig(t, westPrefix, func(t *testing.T, c *Cluster) {
+	clustertest.RunWithConfig(t, westPrefix, func(t *testing.T, c *clustertest.Cluster) {
 		admin := c.Client("east-1")
 		defer admin.Close()
-		c.waitLevel(admin)
+		c.WaitLevel(admin)
 		admin.Do("PHONON.RESTORE", "HOLD", "id", "key-")
 		if v := admin.Do("MSET", "key-1", "x", "w:1", "x"); !strings.HasPrefix(v.Str, "TIMEOUT ") || admin.Do("GET", "w:1").Str != "x" {
 			t.Errorf("MSET: %+v", v)
@@ -365,22 +367,22 @@ func TestRecoveryDuringRestoreFailsRestore(t *testing.T) {
 	outcomes := map[string]int{}
 	for _, lagsFrom := range []string{"OPEN", "STAGE"} {
 		for _, lostAt := range []string{"FENCE", "COMMIT", "STATE"} {
-			withConfig(t, westPrefix, func(t *testing.T, c *Cluster) {
-				far, near := slices.Min(c.voters("west")), "east-1"
+			clustertest.RunWithConfig(t, westPrefix, func(t *testing.T, c *clustertest.Cluster) {
+				far, near := slices.Min(c.Voters("west")), "east-1"
 				if far == near {
 					near = "east-2"
 				}
 				admin := c.Client(near)
 				defer admin.Close()
-				c.waitLevel(admin)
+				c.WaitLevel(admin)
 				admin.Do("MSET", "w:1", "backup", "w:2", "backup")
-				file, _ := c.takeBackup(near)
+				file, _ := backuptest.Take(c, near)
 				admin.Do("MSET", "w:1", "damaged", "w:2", "damaged")
 				time.Sleep(time.Second) // wait for the remote replica to catch up
 				var lags, lost atomic.Bool
 				cl, err := client.New(client.Config{
-					Addrs:    []string{addr(near, respPort)},
-					Password: password,
+					Addrs:    []string{c.Addr(near)},
+					Password: clustertest.Password,
 					Dial: func(ctx context.Context, _, addr string) (net.Conn, error) {
 						conn, err := c.Net.Host("operator", "").Dial(ctx, addr)
 						return watchedConn{conn, func(request string) {
@@ -391,7 +393,7 @@ func TestRecoveryDuringRestoreFailsRestore(t *testing.T) {
 								c.Crash("west-1")
 								c.Crash("west-2")
 								c.Start(far)
-								c.recover(admin, "west")
+								c.Recover(admin, "west")
 							}
 						}}, err
 					},
@@ -408,7 +410,7 @@ func TestRecoveryDuringRestoreFailsRestore(t *testing.T) {
 				if !lost.Load() || got != "damaged damaged" || err == nil {
 					t.Errorf("replica lags from %s, region lost at %s: values %s, error %v; want the old values and an error", lagsFrom, lostAt, got, err)
 				}
-			}, Region{"east", 3}, Region{"west", 2})
+			}, clustertest.Region{Name: "east", Nodes: 3}, clustertest.Region{Name: "west", Nodes: 2})
 		}
 	}
 	if outcomes[backup.ErrRecovered.Error()] == 0 || outcomes[backup.ErrRolledBack.Error()] == 0 {
@@ -430,7 +432,7 @@ func (c watchedConn) Write(b []byte) (int, error) {
 // TestRestoreInPlaceSupportsOlderPhononctl sends the commands that phononctl of release 0.2.1 sends.
 func TestRestoreInPlaceSupportsOlderPhononctl(t *testing.T) {
 	t.Parallel()
-	withBackup(t, 10, func(t *testing.T, c *Cluster, admin *Client, file []byte) {
+	withBackup(t, 10, func(t *testing.T, c *clustertest.Cluster, admin *clustertest.Client, file []byte) {
 		admin.Do("FLUSHALL")
 		admin.Do("SET", "key-new", "1")
 		step := func(args ...string) resp.Value {
@@ -461,16 +463,16 @@ func TestRestoreInPlaceSupportsOlderPhononctl(t *testing.T) {
 func TestRestoreInPlaceIsRejectedDuringUpgrade(t *testing.T) {
 	t.Parallel()
 	for _, level := range []int{feature.Members, feature.Chunks} {
-		withSetup(t, func(c *Cluster) { c.Level = level }, func(t *testing.T, c *Cluster) {
+		clustertest.RunWithSetup(t, func(c *clustertest.Cluster) { c.Level = level }, func(t *testing.T, c *clustertest.Cluster) {
 			admin := c.Client("solo-1")
 			defer admin.Close()
-			admin.mustDo("PHONON.UPGRADE", "HOLD")
-			file, _ := c.takeBackup("solo-1")
+			admin.MustDo("PHONON.UPGRADE", "HOLD")
+			file, _ := backuptest.Take(c, "solo-1")
 			_, _, err := (&inPlaceRestore{Cluster: c, file: file}).run("solo-1")
 			if err == nil || !strings.HasPrefix(err.Error(), "ERR a backup cannot be restored in place during an upgrade: ") || !strings.Contains(err.Error(), "phononctl upgrade finish") {
 				t.Errorf("Replace at feature level %d = %v, want a version-gate error", level, err)
 			}
-		}, Region{"solo", 3})
+		}, clustertest.Region{Name: "solo", Nodes: 3})
 	}
 }
 
@@ -479,7 +481,7 @@ func TestRestoreInPlaceIsRejectedDuringUpgrade(t *testing.T) {
 //test:long
 func TestConcurrentRestoresInPlace(t *testing.T) {
 	t.Parallel()
-	withBackup(t, 50_000, func(t *testing.T, c *Cluster, admin *Client, file []byte) {
+	withBackup(t, 50_000, func(t *testing.T, c *clustertest.Cluster, admin *clustertest.Client, file []byte) {
 		for late := range 20 {
 			admin.Do("FLUSHALL")
 			admin.Do("MSET", "a", "1", "b", "2", "c", "3")
@@ -506,14 +508,14 @@ func TestConcurrentRestoresInPlace(t *testing.T) {
 // work with a node down.
 func TestRestoreInPlaceDryRunChangesNothing(t *testing.T) {
 	t.Parallel()
-	withBackup(t, 500, func(t *testing.T, c *Cluster, admin *Client, file []byte) {
+	withBackup(t, 500, func(t *testing.T, c *clustertest.Cluster, admin *clustertest.Client, file []byte) {
 		admin.Do("FLUSHALL")
 		admin.Do("MSET", "key-1", "1", "key-new", "2", "other", "3")
 		c.Crash("solo-2")
 		c.Wait("a leader", func() bool {
 			return !admin.Do("SET", "other", "3").IsError() && !admin.Do("PHONON.RESTORE", "STATE").IsError()
 		})
-		j, done := c.backupJob("solo-1")
+		j, done := backuptest.Job(c, "solo-1")
 		defer done()
 		for _, dry := range []bool{true, false} {
 			got, _, err := j.Replace(context.Background(), bytes.NewReader(file), "key-", dry, backup.Unsaved)
@@ -526,10 +528,10 @@ func TestRestoreInPlaceDryRunChangesNothing(t *testing.T) {
 
 func TestRestoreEndDoesNotReportCompletionIfTheNodeStops(t *testing.T) {
 	t.Parallel()
-	withCluster(t, func(t *testing.T, c *Cluster) {
+	clustertest.Run(t, func(t *testing.T, c *clustertest.Cluster) {
 		admin := c.Client("solo-1")
 		defer admin.Close()
-		c.waitLevel(admin)
+		c.WaitLevel(admin)
 		id := admin.Do("PHONON.RESTORE", "HOLD", "id", "key-").Str
 		reply := make(chan resp.Value, 1)
 		go func() { reply <- admin.Do("PHONON.RESTORE", "END", id) }()
@@ -538,5 +540,38 @@ func TestRestoreEndDoesNotReportCompletionIfTheNodeStops(t *testing.T) {
 		if v := <-reply; !strings.HasPrefix(v.Str, "TIMEOUT the restore is committed") {
 			t.Errorf("END = %q, want TIMEOUT", v.Str)
 		}
-	}, Region{"solo", 1})
+	}, clustertest.Region{Name: "solo", Nodes: 1})
+}
+
+func TestRestoreInPlaceTakesSmallStepsOnlyBesideClients(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := clustertest.New(t, clustertest.Region{Name: "us", Nodes: 3})
+		defer c.Close()
+		c.StartAll()
+		operator := c.Client("us-1")
+		defer operator.Close()
+		other := c.Client("us-2")
+		defer other.Close()
+		keys := c.Fill(other, 10_000)
+		var file bytes.Buffer
+		if _, err := backuptest.Save(c, "us-1", &file); err != nil {
+			t.Fatal(err)
+		}
+		for reads, want := range map[int]string{0: "stage:calls=1,", 10: "stage:calls=5,"} {
+			operator.Do("FLUSHALL")
+			operator.Do("CONFIG", "RESETSTAT")
+			time.Sleep(time.Second)
+			for range reads {
+				other.Do("GET", "other")
+			}
+			j, done := backuptest.Job(c, "us-1")
+			_, _, err := j.Replace(t.Context(), bytes.NewReader(file.Bytes()), "", false, backup.Unsaved)
+			done()
+			if stats := operator.Do("INFO", "commandstats").Str; err != nil || !strings.Contains(stats, want) {
+				t.Errorf("after %d reads: error %v, want %q in\n%s", reads, err, want, stats)
+			}
+			c.CheckFilled(other, keys)
+		}
+	})
 }

@@ -1,4 +1,4 @@
-package integration
+package backup_test
 
 import (
 	"bytes"
@@ -8,30 +8,33 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"phonond/client"
+	"phonond/cluster/test/backuptest"
+	"phonond/cluster/test/clustertest"
 	"phonond/cmd/phononctl/backup"
 	"phonond/redisproto/acl"
 )
 
 func TestRestoreBringsBackUsersSettingsAndRules(t *testing.T) {
 	t.Parallel()
-	withCluster(t, func(t *testing.T, from *Cluster) {
+	clustertest.Run(t, func(t *testing.T, from *clustertest.Cluster) {
 		old := from.Client("east-1")
 		defer old.Close()
-		from.waitLevel(old)
-		from.place(old, "PREFIX", "eu:", "west")
-		old.mustRun("SET eu:1 x", "SET other x", "PHONON.PLACE PREFIX flags: everywhere", "ACL SETUSER app on >old ~eu:* +get (+set ~tmp:*)",
+		from.WaitLevel(old)
+		from.Place(old, "PREFIX", "eu:", "west")
+		old.MustRun("SET eu:1 x", "SET other x", "PHONON.PLACE PREFIX flags: everywhere", "ACL SETUSER app on >old ~eu:* +get (+set ~tmp:*)",
 			"CONFIG SET notify-keyspace-events Ex hash-max-listpack-entries 7")
-		file, _ := from.takeBackup("west-1")
+		file, _ := backuptest.Take(from, "west-1")
 
-		to := New(t, twoByTwo...)
+		to := clustertest.New(t, twoByTwo...)
 		defer to.Close()
 		to.StartAll()
 		fresh := to.Client("west-2")
 		defer fresh.Close()
-		fresh.mustRun("ACL SETUSER app on >retired +@all")
-		to.mustRestore("east-1", file)
+		fresh.MustRun("ACL SETUSER app on >retired +@all")
+		mustRestore(to, "east-1", file)
 		for _, args := range [][]string{{"ACL", "LIST"}, {"CONFIG", "GET", "notify-keyspace-events"}, {"CONFIG", "GET", "hash-max-listpack-entries"}} {
 			if got, want := fmt.Sprint(fresh.Do(args...)), fmt.Sprint(old.Do(args...)); got != want {
 				t.Errorf("%s = %s, want %s", args, got, want)
@@ -40,13 +43,14 @@ func TestRestoreBringsBackUsersSettingsAndRules(t *testing.T) {
 		if got := fresh.Do("PHONON.STATUS").Field("placement_rules").Str; got != "eu:=west;flags:=everywhere" {
 			t.Errorf("placement rules = %q", got)
 		}
-		if east, west := to.keysIn(fresh, "east"), to.keysIn(fresh, "west"); east != 1 || west != 1 {
+		if east, west := to.KeysIn(fresh, "east"), to.KeysIn(fresh, "west"); east != 1 || west != 1 {
 			t.Errorf("%d keys are in the east and %d in the west, want one each", east, west)
 		}
-		if hash := acl.HashPassword("old")[:16]; strings.Contains(from.Logs()+to.Logs(), hash) || replyContains(fresh.Do("PHONON.HISTORY"), hash) {
+		hash, history := acl.HashPassword("old")[:16], fmt.Sprint(fresh.Do("PHONON.HISTORY"))
+		if strings.Contains(from.Logs()+to.Logs(), hash) || strings.Contains(history, hash) {
 			t.Error("a password hash was logged")
 		}
-		fresh.mustRun("AUTH app old")
+		fresh.MustRun("AUTH app old")
 		if fresh.Do("GET", "eu:1").Str != "x" {
 			t.Error("the application does not find its key")
 		}
@@ -54,9 +58,11 @@ func TestRestoreBringsBackUsersSettingsAndRules(t *testing.T) {
 }
 
 // jobAs returns a backup job of a new user with the given rules and the password "pw".
-func (c *Cluster) jobAs(node, user, rules string) *backup.Job {
-	c.t.Helper()
-	c.login(node, user, rules).Close()
+func jobAs(c *clustertest.Cluster, node, user, rules string) *backup.Job {
+	c.T().Helper()
+	operator := c.Client(node)
+	defer operator.Close()
+	operator.MustRun("ACL SETUSER " + user + " on >pw " + rules)
 	cl, err := client.New(client.Config{
 		Addrs: []string{c.Addr(node)}, Username: user, Password: "pw",
 		Dial: func(ctx context.Context, _, addr string) (net.Conn, error) {
@@ -64,7 +70,7 @@ func (c *Cluster) jobAs(node, user, rules string) *backup.Job {
 		},
 	})
 	if err != nil {
-		c.t.Fatal(err)
+		c.T().Fatal(err)
 	}
 	return &backup.Job{Client: backup.ClientOf(cl)}
 }
@@ -80,32 +86,32 @@ func checkSkipped(t *testing.T, a backup.Applied, want ...string) {
 
 func TestRestoreSkipsWhatItMayNotOrCannotApply(t *testing.T) {
 	t.Parallel()
-	withTwoClusters(t, func(t *testing.T, from, to *Cluster) {
+	withTwoClusters(t, func(t *testing.T, from, to *clustertest.Cluster) {
 		old, fresh := from.Client("east-1"), to.Client("solo-1")
 		defer old.Close()
 		defer fresh.Close()
-		from.waitLevel(old)
-		from.place(old, "PREFIX", "eu:", "west")
-		old.mustRun("CONFIG SET notify-keyspace-events Ex")
-		root := from.jobAs("east-1", "root", "~* &* +@all")
+		from.WaitLevel(old)
+		from.Place(old, "PREFIX", "eu:", "west")
+		old.MustRun("CONFIG SET notify-keyspace-events Ex")
+		root := jobAs(from, "east-1", "root", "~* &* +@all")
 		defer root.Client.Close()
 		const saver = "%R~* +@connection +phonon.backup +phonon.status +phonon.regions +phonon.place|list +function|dump +acl|list" // as in the manual
 		for _, denied := range []string{"-acl", "-phonon.backup|begin"} {
-			j := from.jobAs("east-1", "saver", saver+" "+denied)
+			j := jobAs(from, "east-1", "saver", saver+" "+denied)
 			var file bytes.Buffer
 			if s, err := j.Create(t.Context(), &file); err != nil || len(s.Warnings) != 1 || strings.Contains(file.String(), "#"+acl.HashPassword("pw")) ||
-				strings.Contains(file.String(), acl.HashPassword(password)) {
+				strings.Contains(file.String(), acl.HashPassword(clustertest.Password)) {
 				t.Errorf("backup with %s = %+v, %v; want a warning and no hashes", denied, s, err)
 			}
 			j.Client.Close()
 		}
-		old.mustRun("ACL DELUSER saver", "ACL SETUSER default off >weak -@all")
+		old.MustRun("ACL DELUSER saver", "ACL SETUSER default off >weak -@all")
 		var file bytes.Buffer
 		if _, err := root.Create(t.Context(), &file); err != nil {
 			t.Fatal(err)
 		}
 
-		loader := to.jobAs("solo-1", "loader", "+@connection +phonon.restore +phonon.place|list +acl|list +acl|whoami")
+		loader := jobAs(to, "solo-1", "loader", "+@connection +phonon.restore +phonon.place|list +acl|list +acl|whoami")
 		defer loader.Client.Close()
 		r, _, err := loader.Restore(t.Context(), bytes.NewReader(file.Bytes()))
 		if err != nil {
@@ -114,9 +120,9 @@ func TestRestoreSkipsWhatItMayNotOrCannotApply(t *testing.T) {
 		checkSkipped(t, r.Applied, "rule eu:=west: NOPERM", "rule default_placement=spread: NOPERM", "setting notify-keyspace-events: NOPERM",
 			"user default: NOPERM", "user root: NOPERM")
 
-		checkSkipped(t, to.mustRestore("solo-1", file.Bytes()).Applied, `rule eu:=west: there is no region "west"`,
+		checkSkipped(t, mustRestore(to, "solo-1", file.Bytes()).Applied, `rule eu:=west: there is no region "west"`,
 			"rule default_placement=spread: the cluster has only one region", "user default: it runs this restore")
-		fresh.mustRun("AUTH root pw", "AUTH loader pw", "AUTH default "+password, "ACL SETUSER another")
+		fresh.MustRun("AUTH root pw", "AUTH loader pw", "AUTH default "+clustertest.Password, "ACL SETUSER another")
 		if v := fresh.Do("AUTH", "default", "weak"); !v.IsError() {
 			t.Error("the password of a disabled user opens the operator's account")
 		}
@@ -141,29 +147,34 @@ func (c interruptedConn) Write(p []byte) (int, error) {
 // TestRestoreOfMetadataSurvivesInterruption interrupts a restore at each step, and reruns it through another node.
 func TestRestoreOfMetadataSurvivesInterruption(t *testing.T) {
 	t.Parallel()
-	withMigrationCluster(t, "east-1", func(t *testing.T, r *migrationCluster) {
-		r.admin.mustRun("FLUSHALL", "SET eu:1 x", "ACL SETUSER app on >pw")
-		r.place(r.admin, "PREFIX", "eu:", "west")
-		file, _ := r.takeBackup("east-1")
+	slowLink := func(c *clustertest.Cluster) { c.Net.Latency("east", "west", 40*time.Millisecond) }
+	clustertest.RunWithSetup(t, slowLink, func(t *testing.T, c *clustertest.Cluster) {
+		admin := c.Client("east-1")
+		defer admin.Close()
+		c.WaitLevel(admin)
+		admin.MustRun("PHONON.PLACE RATE 160kb")
+		admin.MustRun("SET eu:1 x", "ACL SETUSER app on >pw")
+		c.Place(admin, "PREFIX", "eu:", "west")
+		file, _ := backuptest.Take(c, "east-1")
 		for _, tt := range []struct {
 			word   string
 			cancel bool
 		}{{"RULES", false}, {"RULES", true}, {"LOAD", false}, {"SETUSER", false}, {"END", true}} {
-			r.admin.mustRun("FLUSHALL", "ACL DELUSER app")
-			r.place(r.admin, "PREFIX", "eu:", "default")
+			admin.MustRun("FLUSHALL", "ACL DELUSER app")
+			c.Place(admin, "PREFIX", "eu:", "default")
 			ctx, stop := context.WithCancel(t.Context())
 			interrupt := func(send func()) {
 				stop()
 				if tt.word == "RULES" {
 					send()
-					r.Wait("the migration to start", func() bool { return r.list().Field("moved_percent").Int < 100 })
+					c.Wait("the migration to start", func() bool { return admin.Do("PHONON.PLACE", "LIST").Field("moved_percent").Int < 100 })
 				}
 			}
 			cl, err := client.New(client.Config{
-				Addrs:    []string{r.Addr("east-2")},
-				Password: password,
+				Addrs:    []string{c.Addr("east-2")},
+				Password: clustertest.Password,
 				Dial: func(ctx context.Context, _, addr string) (net.Conn, error) {
-					conn, err := r.Net.Host("client", "").Dial(ctx, addr)
+					conn, err := c.Net.Host("client", "").Dial(ctx, addr)
 					return interruptedConn{conn, tt.word, interrupt}, err
 				},
 			})
@@ -177,18 +188,47 @@ func TestRestoreOfMetadataSurvivesInterruption(t *testing.T) {
 				t.Fatalf("%+v: Restore = %v, want an interruption", tt, err)
 			}
 			if tt.cancel {
-				r.admin.mustRun("PHONON.RESTORE CANCEL")
+				admin.MustRun("PHONON.RESTORE CANCEL")
 			}
-			j, done := r.backupJob("west-1")
+			j, done := backuptest.Job(c, "west-1")
 			j.WithUsers = true
 			_, _, err = j.Restore(t.Context(), bytes.NewReader(file))
 			done()
 			if err != nil {
 				t.Fatalf("%+v: %v", tt, err)
 			}
-			if r.must("GET", "eu:1").Str != "x" || r.keysIn(r.admin, "west") != 1 || len(r.must("ACL", "USERS").Elems) != 2 {
+			if admin.Do("GET", "eu:1").Str != "x" || c.KeysIn(admin, "west") != 1 || len(admin.Do("ACL", "USERS").Elems) != 2 {
 				t.Errorf("%+v: the key, its rule or the user is missing", tt)
 			}
+		}
+	}, twoByTwo...)
+}
+
+// TestRestoreReplacesFunctions checks that a restored cluster has the backup's functions instead of its own.
+func TestRestoreReplacesFunctions(t *testing.T) {
+	t.Parallel()
+	withTwoClusters(t, func(t *testing.T, from, to *clustertest.Cluster) {
+		old, fresh := from.Client("west-1"), to.Client("solo-2")
+		defer old.Close()
+		defer fresh.Close()
+		const library = "#!lua name=%[1]s\nredis.register_function('%[1]s', function() return '%[1]s' end)"
+		old.MustDo("FUNCTION", "LOAD", fmt.Sprintf(library, "kept"))
+		fresh.MustDo("FUNCTION", "LOAD", fmt.Sprintf(library, "gone"))
+		from.Fill(old, 10)
+		var file bytes.Buffer
+		if s, err := backuptest.Save(from, "west-2", &file); err != nil || s.Libraries != 1 {
+			t.Fatalf("backup = %+v, %v; want 1 library", s, err)
+		}
+		j, done := backuptest.Job(to, "solo-1")
+		defer done()
+		if r, _, err := j.Restore(context.Background(), bytes.NewReader(file.Bytes())); err != nil || r.Libraries != 1 {
+			t.Fatalf("Restore = %+v, %v; want 1 library", r, err)
+		}
+		if v := fresh.Do("FCALL", "kept", "0"); v.Str != "kept" {
+			t.Errorf("FCALL = %v, want kept", v)
+		}
+		if v := fresh.Do("FCALL", "gone", "0"); v.Str != "ERR Function not found" {
+			t.Errorf("FCALL = %v, want ERR Function not found", v)
 		}
 	})
 }

@@ -1,17 +1,19 @@
-package integration
+package backup_test
 
 import (
 	"bytes"
 	"io"
 	"testing"
 
+	"phonond/cluster/test/backuptest"
+	"phonond/cluster/test/clustertest"
 	"phonond/cmd/phononctl/backup"
 )
 
 // A cluster's backups name an origin once it may take over that cluster's mirrors.
 func TestOnlyCompletedRestoreOfWholeBackupSetsOrigin(t *testing.T) {
 	t.Parallel()
-	withTwoClusters(t, func(t *testing.T, from, to *Cluster) {
+	withTwoClusters(t, func(t *testing.T, from, to *clustertest.Cluster) {
 		old, fresh := from.Client("west-1"), to.Client("solo-2")
 		defer old.Close()
 		defer fresh.Close()
@@ -23,7 +25,7 @@ func TestOnlyCompletedRestoreOfWholeBackupSetsOrigin(t *testing.T) {
 		}
 		wantOrigin := func(after, want string) {
 			t.Helper()
-			if s, err := to.save("solo-1", io.Discard); err != nil || s.OriginID != want {
+			if s, err := backuptest.Save(to, "solo-1", io.Discard); err != nil || s.OriginID != want {
 				t.Errorf("origin after %s = %q, %v; want %q", after, s.OriginID, err, want)
 			}
 		}
@@ -51,13 +53,13 @@ func TestOnlyCompletedRestoreOfWholeBackupSetsOrigin(t *testing.T) {
 		restore("END", "e")
 		wantOrigin("a partial restore", "")
 
-		from.fill(old, 3)
+		from.Fill(old, 3)
 		var file bytes.Buffer
-		s, err := from.save("west-1", &file)
+		s, err := backuptest.Save(from, "west-1", &file)
 		if err != nil {
 			t.Fatal(err)
 		}
-		j, done := to.backupJob("solo-1")
+		j, done := backuptest.Job(to, "solo-1")
 		defer done()
 		for _, step := range []struct{ prefix, origin string }{{"key-", ""}, {"", s.ClusterID}} {
 			if _, _, err := j.Replace(t.Context(), bytes.NewReader(file.Bytes()), step.prefix, false, backup.Unsaved); err != nil {

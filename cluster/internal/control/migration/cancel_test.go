@@ -1,4 +1,4 @@
-package integration
+package migration_test
 
 import (
 	"flag"
@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"phonond/cluster/test/clustertest"
 	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
@@ -32,7 +33,7 @@ func TestCancelMigrationAtEachStep(t *testing.T) {
 			r.must("PHONON.PLACE", "CANCEL")
 			r.must("PHONON.PLACE", "PAUSE")
 			r.Wait("the keys are about to return", func() bool { return r.list().Field("still").Int == 1 })
-			if n := r.keysIn(r.admin, "east") + r.keysIn(r.admin, "west"); n != int(keys) {
+			if n := r.KeysIn(r.admin, "east") + r.KeysIn(r.admin, "west"); n != int(keys) {
 				t.Errorf("step %d: %d keys are stored, want %d", step, n, keys)
 			}
 			r.must("SESSION.CLOSE", h.closing)
@@ -161,7 +162,7 @@ func TestMigratedKeysAreServedWhileSourceIsUnreachable(t *testing.T) {
 		r.begin()
 		r.must("PHONON.PLACE", "PAUSE")
 		r.Wait("keys in transit to arrive", func() bool { return r.list().Field("still").Int == 1 })
-		moved := r.keysIn(r.admin, "west")
+		moved := r.KeysIn(r.admin, "west")
 		if moved == 0 || moved == migrationKeys {
 			t.Fatalf("%d keys have migrated, want some but not all", moved)
 		}
@@ -170,7 +171,7 @@ func TestMigratedKeysAreServedWhileSourceIsUnreachable(t *testing.T) {
 		served := func(node string) (n int) {
 			replies := make([]<-chan resp.Value, migrationKeys)
 			for i := range replies {
-				replies[i] = r.startWaiter(node, "STRLEN", fmt.Sprint("eu:", i, ":payload"))
+				replies[i] = r.StartWaiter(node, "STRLEN", fmt.Sprint("eu:", i, ":payload"))
 			}
 			for _, reply := range replies {
 				if v := <-reply; v.Int == int64(len(migrationPayload)) {
@@ -210,7 +211,7 @@ func TestPausedMigrationWritesNoLogEntries(t *testing.T) {
 			t.Errorf("the groups have logged %d entries in a pause of ten seconds", n)
 		}
 		r.must("PHONON.PLACE", "RESUME")
-		r.waitMigrated(r.admin)
+		r.WaitMigrated(r.admin)
 	})
 }
 
@@ -233,7 +234,7 @@ func TestCancelMigrationFinishesOnceLostTargetIsRecovered(t *testing.T) {
 			}
 		}
 		r.awaitWarning("the rollback of the cancelled key migration is waiting")
-		r.recover(r.admin, "west")
+		r.Recover(r.admin, "west")
 		r.awaitRollback()
 	})
 }
@@ -242,7 +243,7 @@ func TestCancelMigrationFinishesOnceLostTargetIsRecovered(t *testing.T) {
 // release does not support rollbacks.
 func TestCancelMigrationIsRejectedDuringUpgrade(t *testing.T) {
 	t.Parallel()
-	withSetup(t, func(c *Cluster) { c.Level = feature.Chunks }, func(t *testing.T, c *Cluster) {
+	clustertest.RunWithSetup(t, func(c *clustertest.Cluster) { c.Level = feature.Chunks }, func(t *testing.T, c *clustertest.Cluster) {
 		r := &migrationCluster{Cluster: c, admin: c.Client("east-1")}
 		defer r.admin.Close()
 		r.must("PHONON.UPGRADE", "HOLD")
@@ -256,7 +257,7 @@ func TestCancelMigrationIsRejectedDuringUpgrade(t *testing.T) {
 		}
 		r.must("PHONON.UPGRADE", "FINISH")
 		r.must("PHONON.PLACE", "CANCEL")
-		c.waitMigrated(r.admin)
+		c.WaitMigrated(r.admin)
 	}, twoByTwo...)
 }
 
@@ -288,10 +289,10 @@ func TestMigrationStallsOnFullDisks(t *testing.T) {
 
 func TestMigrationIsRejectedDuringRestoreOrOutage(t *testing.T) {
 	t.Parallel()
-	withCluster(t, func(t *testing.T, c *Cluster) {
+	clustertest.Run(t, func(t *testing.T, c *clustertest.Cluster) {
 		r := &migrationCluster{Cluster: c, admin: c.Client("east-1")}
 		defer r.admin.Close()
-		c.waitLevel(r.admin)
+		c.WaitLevel(r.admin)
 		rejected := func(why string) {
 			t.Helper()
 			for _, args := range []string{"PHONON.PLACE PREFIX eu: west DRYRUN", "PHONON.PLACE PREFIX eu: west"} {

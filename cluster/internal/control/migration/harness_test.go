@@ -1,4 +1,4 @@
-package integration
+package migration_test
 
 import (
 	"fmt"
@@ -10,19 +10,21 @@ import (
 	"time"
 
 	"phonond/cluster/config"
+	"phonond/cluster/test/clustertest"
 	"phonond/redisproto/resp"
 )
 
 // migrationCluster is a cluster of 2+2 nodes whose keys with the prefix "eu:" take several chunks to migrate
 // from east to west.
 type migrationCluster struct {
-	*Cluster
-	admin *Client
+	*clustertest.Cluster
+	admin *clustertest.Client
 	free  sync.Map // free disk bytes by node; absent means plenty
 }
 
 const (
 	migrationKeys = 24 // number of test keys of each kind
+	memoryLimit   = 64 << 30
 	lowDisk       = 512 << 20
 	migrationRTT  = 40 * time.Millisecond
 )
@@ -32,7 +34,7 @@ var migrationPayload = strings.Repeat("x", 24<<10)
 func withMigrationCluster(t *testing.T, via string, test func(t *testing.T, r *migrationCluster), more ...func(*config.Config)) {
 	t.Helper()
 	r := &migrationCluster{}
-	withSetup(t, func(c *Cluster) {
+	clustertest.RunWithSetup(t, func(c *clustertest.Cluster) {
 		r.Cluster = c
 		c.Configure = func(conf *config.Config) {
 			conf.MaxMemory, conf.Disk.Low = memoryLimit, 2*lowDisk
@@ -47,10 +49,10 @@ func withMigrationCluster(t *testing.T, via string, test func(t *testing.T, r *m
 			}
 			return 50 << 30, 100 << 30, nil
 		}
-	}, func(t *testing.T, c *Cluster) {
+	}, func(t *testing.T, c *clustertest.Cluster) {
 		r.admin = c.Client(via)
 		defer r.admin.Close()
-		c.waitLevel(r.admin)
+		c.WaitLevel(r.admin)
 		r.must("PHONON.PLACE", "RATE", "160kb") // so that tests can interrupt the migration
 		r.each(func(key string) []string { return []string{"SET", key + ":payload", migrationPayload} })
 		test(t, r)
@@ -59,20 +61,20 @@ func withMigrationCluster(t *testing.T, via string, test func(t *testing.T, r *m
 
 // must retries a command until it succeeds, for up to a minute.
 func (r *migrationCluster) must(args ...string) (v resp.Value) {
-	r.t.Helper()
+	r.T().Helper()
 	for deadline := time.Now().Add(time.Minute); ; time.Sleep(100 * time.Millisecond) {
 		v = r.admin.Do(args...)
 		if !v.IsError() {
 			return v
 		} else if time.Now().After(deadline) {
-			r.t.Fatalf("%.60q: %s", args, v.Str)
+			r.T().Fatalf("%.60q: %s", args, v.Str)
 		}
 	}
 }
 
 // each sends one command per test key. The keys are in different slots.
 func (r *migrationCluster) each(command func(key string) []string) []resp.Value {
-	r.t.Helper()
+	r.T().Helper()
 	var commands [][]string
 	for i := range migrationKeys {
 		commands = append(commands, command(fmt.Sprint("eu:", i)))
@@ -80,7 +82,7 @@ func (r *migrationCluster) each(command func(key string) []string) []resp.Value 
 	replies := r.admin.Pipeline(commands...)
 	for i, v := range replies {
 		if v.IsError() {
-			r.t.Fatalf("%.60q: %s", commands[i], v.Str)
+			r.T().Fatalf("%.60q: %s", commands[i], v.Str)
 		}
 	}
 	return replies
@@ -123,7 +125,7 @@ func (r *migrationCluster) limit(resource string, nodes ...string) (undo func())
 
 // awaitWarning waits for a PHONON.STATUS warning that contains text, and returns it.
 func (r *migrationCluster) awaitWarning(text string) string {
-	r.t.Helper()
+	r.T().Helper()
 	for deadline := time.Now().Add(time.Minute); ; time.Sleep(time.Second) {
 		warnings := r.admin.Do("PHONON.STATUS").Field("warnings").Elems
 		for _, w := range warnings {
@@ -132,24 +134,24 @@ func (r *migrationCluster) awaitWarning(text string) string {
 			}
 		}
 		if time.Now().After(deadline) {
-			r.t.Fatalf("no warning contains %q: %+v", text, warnings)
+			r.T().Fatalf("no warning contains %q: %+v", text, warnings)
 		}
 	}
 }
 
 // awaitRollback waits for a rollback to finish, and checks that all keys are intact and only in the east.
 func (r *migrationCluster) awaitRollback() {
-	r.t.Helper()
-	r.waitMigrated(r.admin)
+	r.T().Helper()
+	r.WaitMigrated(r.admin)
 	if rules := r.list().Field("rules").Elems; len(rules) != 1 || rules[0].Field("region").Str != "east" {
-		r.t.Fatalf("placement rules = %+v, want one for the east", rules)
+		r.T().Fatalf("placement rules = %+v, want one for the east", rules)
 	}
-	if n := r.keysIn(r.admin, "west"); n != 0 {
-		r.t.Errorf("%d keys are left in the west", n)
+	if n := r.KeysIn(r.admin, "west"); n != 0 {
+		r.T().Errorf("%d keys are left in the west", n)
 	}
 	for i, v := range r.each(func(key string) []string { return []string{"GET", key + ":payload"} }) {
 		if v.Str != migrationPayload {
-			r.t.Errorf("payload %d changed in the rollback: it has %d bytes", i, len(v.Str))
+			r.T().Errorf("payload %d changed in the rollback: it has %d bytes", i, len(v.Str))
 		}
 	}
 }
@@ -173,9 +175,9 @@ func (r *migrationCluster) hold(via string) *holdings {
 		return []string{"LOCK.ACQUIRE", key + ":freed", "me", "0", "SESSION", h.closing}
 	})
 	r.each(func(key string) []string { return []string{"SET", key + ":deleted", "x"} })
-	h.first = r.startWaiter(via, "LOCK.ACQUIRE", "eu:0:held", "first", "60000", "WAIT", "0")
-	h.second = r.startWaiter(via, "LOCK.ACQUIRE", "eu:0:held", "second", "60000", "WAIT", "0")
-	h.pop = r.startWaiter(via, "BLPOP", "eu:queue", "0")
+	h.first = r.StartWaiter(via, "LOCK.ACQUIRE", "eu:0:held", "first", "60000", "WAIT", "0")
+	h.second = r.StartWaiter(via, "LOCK.ACQUIRE", "eu:0:held", "second", "60000", "WAIT", "0")
+	h.pop = r.StartWaiter(via, "BLPOP", "eu:queue", "0")
 	return h
 }
 
@@ -191,13 +193,13 @@ func (h *holdings) check(t *testing.T) {
 		}
 	}
 	h.must("RPUSH", "eu:queue", "job")
-	if v := awaitReply(t, "BLPOP", h.pop); len(v.Elems) != 2 {
+	if v := clustertest.AwaitReply(t, "BLPOP", h.pop); len(v.Elems) != 2 {
 		t.Errorf("BLPOP: %+v", v)
 	}
 	token := h.locks[0].Elems[0].Int
 	for _, waiter := range []<-chan resp.Value{h.first, h.second} {
 		h.must("LOCK.RELEASE", "eu:0:held", fmt.Sprint(token))
-		v := awaitReply(t, "the next waiter", waiter)
+		v := clustertest.AwaitReply(t, "the next waiter", waiter)
 		if len(v.Elems) != 3 || v.Elems[0].Int <= token {
 			t.Fatalf("a waiter got %+v, want a token above %d", v, token)
 		}
@@ -230,7 +232,7 @@ func (r *migrationCluster) count(via string) (check func()) {
 		working.Wait()
 		for i, v := range r.each(func(key string) []string { return []string{"GET", key + ":count"} }) {
 			if n, _ := strconv.Atoi(v.Str); n < acked[i] || n > acked[i]+unknown[i] {
-				r.t.Errorf("counter %d is %q after %d increments, and %d with unknown outcome", i, v.Str, acked[i], unknown[i])
+				r.T().Errorf("counter %d is %q after %d increments, and %d with unknown outcome", i, v.Str, acked[i], unknown[i])
 			}
 		}
 	}

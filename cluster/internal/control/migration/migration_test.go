@@ -1,4 +1,4 @@
-package integration
+package migration_test
 
 import (
 	"fmt"
@@ -9,38 +9,18 @@ import (
 	"testing"
 	"time"
 
+	"phonond/cluster/test/clustertest"
 	"phonond/redisproto/resp"
 )
-
-// waitMigrated waits until all keys have migrated.
-func (c *Cluster) waitMigrated(client *Client) {
-	c.Wait("all keys to migrate", func() bool { return client.Do("PHONON.PLACE", "LIST").Field("moved_percent").Int == 100 })
-}
-
-// place runs PHONON.PLACE, and waits until the keys have migrated.
-func (c *Cluster) place(client *Client, args ...string) {
-	c.t.Helper()
-	if v := client.Do(append([]string{"PHONON.PLACE"}, args...)...); v.IsError() {
-		c.t.Fatalf("%v: %s", args, v.Str)
-	}
-	c.waitMigrated(client)
-}
-
-// keysIn returns how many keys a group has.
-func (c *Cluster) keysIn(client *Client, group string) int {
-	v := client.Do("PHONON.BACKUP", "OPEN", group)
-	client.Do("PHONON.BACKUP", "CLOSE", v.Field("reader").Str)
-	return int(v.Field("keys").Int)
-}
 
 // TestMigrationLosesNoWrites migrates counters between regions and back while clients of all nodes increment
 // them.
 func TestMigrationLosesNoWrites(t *testing.T) {
 	t.Parallel()
-	withCluster(t, func(t *testing.T, c *Cluster) {
+	clustertest.Run(t, func(t *testing.T, c *clustertest.Cluster) {
 		admin := c.Client("east-1")
 		defer admin.Close()
-		c.waitLevel(admin)
+		c.WaitLevel(admin)
 		const keys = 50
 		for i := range keys {
 			admin.Do("SET", fmt.Sprint("eu:", i), "0")
@@ -87,15 +67,15 @@ func TestMigrationLosesNoWrites(t *testing.T) {
 			}
 		})
 		time.Sleep(200 * time.Millisecond)
-		c.place(admin, "PREFIX", "eu:", "west")
-		if here := c.keysIn(admin, "west"); here != keys {
+		c.Place(admin, "PREFIX", "eu:", "west")
+		if here := c.KeysIn(admin, "west"); here != keys {
 			t.Errorf("%d keys are in the west, want %d", here, keys)
 		}
 		time.Sleep(200 * time.Millisecond)
-		c.place(admin, "DEFAULT", "spread")
+		c.Place(admin, "DEFAULT", "spread")
 		time.Sleep(200 * time.Millisecond)
-		c.place(admin, "PREFIX", "eu:", "default")
-		c.place(admin, "DEFAULT", "primary")
+		c.Place(admin, "PREFIX", "eu:", "default")
+		c.Place(admin, "DEFAULT", "primary")
 		stop.Store(true)
 		working.Wait()
 		for of, prefix := range []string{"eu:", "other:"} {
@@ -116,11 +96,11 @@ func TestMigrationLosesNoWrites(t *testing.T) {
 // waits for it.
 func TestMigrationPreservesLockAndWaiters(t *testing.T) {
 	t.Parallel()
-	withCluster(t, func(t *testing.T, c *Cluster) {
+	clustertest.Run(t, func(t *testing.T, c *clustertest.Cluster) {
 		holder, admin := c.Client("east-1"), c.Client("west-1")
 		defer admin.Close()
 		defer holder.Close()
-		c.waitLevel(admin)
+		c.WaitLevel(admin)
 		session := holder.Do("SESSION.OPEN", "5000").Str
 		token := fmt.Sprint(holder.Do("LOCK.ACQUIRE", "eu:lock", "me", "0", "SESSION", session).Elems[0].Int)
 		alive := make(chan struct{})
@@ -135,13 +115,13 @@ func TestMigrationPreservesLockAndWaiters(t *testing.T) {
 				time.Sleep(time.Second)
 			}
 		}()
-		first := c.startWaiter("east-2", "LOCK.ACQUIRE", "eu:lock", "first", "60000", "WAIT", "0")
+		first := c.StartWaiter("east-2", "LOCK.ACQUIRE", "eu:lock", "first", "60000", "WAIT", "0")
 		time.Sleep(100 * time.Millisecond)
-		second := c.startWaiter("west-2", "LOCK.ACQUIRE", "eu:lock", "second", "60000", "WAIT", "0")
+		second := c.StartWaiter("west-2", "LOCK.ACQUIRE", "eu:lock", "second", "60000", "WAIT", "0")
 		time.Sleep(100 * time.Millisecond)
 
-		c.place(admin, "PREFIX", "eu:", "west")
-		if c.keysIn(admin, "west") != 1 {
+		c.Place(admin, "PREFIX", "eu:", "west")
+		if c.KeysIn(admin, "west") != 1 {
 			t.Error("the lock has not migrated")
 		}
 		if v := holder.Do("LOCK.CHECK", "eu:lock", token); v.Int != 1 {
@@ -169,15 +149,15 @@ func TestMigrationPreservesLockAndWaiters(t *testing.T) {
 // rejected or wait.
 func TestWholeKeyspaceCommandsWaitOrFailDuringMigration(t *testing.T) {
 	t.Parallel()
-	withCluster(t, func(t *testing.T, c *Cluster) {
+	clustertest.Run(t, func(t *testing.T, c *clustertest.Cluster) {
 		admin := c.Client("east-1")
 		defer admin.Close()
-		c.waitLevel(admin)
+		c.WaitLevel(admin)
 		for i := range 50 {
 			admin.Do("SET", fmt.Sprint("eu:", i), "x")
 		}
 		admin.Do("PHONON.PLACE", "PAUSE")
-		admin.mustDo("PHONON.PLACE", "PREFIX", "eu:", "west")
+		admin.MustDo("PHONON.PLACE", "PREFIX", "eu:", "west")
 		for args, says := range map[string]string{
 			"SWAPDB 0 1":                      "TRYAGAIN SWAPDB is unavailable",
 			"PHONON.PLACE PREFIX us: west":    "keys are already being moved",
@@ -193,7 +173,7 @@ func TestWholeKeyspaceCommandsWaitOrFailDuringMigration(t *testing.T) {
 		if v := admin.Do("FLUSHALL"); v.Str != "OK" {
 			t.Errorf("FLUSHALL = %+v, want OK", v)
 		}
-		c.waitMigrated(admin)
+		c.WaitMigrated(admin)
 		if v := admin.Do("DBSIZE"); v.Int != 0 {
 			t.Errorf("DBSIZE after FLUSHALL = %d, want 0", v.Int)
 		}
@@ -206,28 +186,28 @@ func TestWholeKeyspaceCommandsWaitOrFailDuringMigration(t *testing.T) {
 //test:long
 func TestMigratedKeysSurviveRegionLoss(t *testing.T) {
 	t.Parallel()
-	withCluster(t, func(t *testing.T, c *Cluster) {
+	clustertest.Run(t, func(t *testing.T, c *clustertest.Cluster) {
 		client := c.Client("east-2")
 		defer client.Close()
-		c.waitLevel(client)
+		c.WaitLevel(client)
 		const keys = 50
 		for i := range keys {
 			client.Do("SET", fmt.Sprint("job:", i), "old")
 		}
-		if !slices.Contains(c.voters("west"), "east-1") {
-			c.t.Fatalf("the group west has the voters %v", c.voters("west"))
+		if !slices.Contains(c.Voters("west"), "east-1") {
+			c.T().Fatalf("the group west has the voters %v", c.Voters("west"))
 		}
 		c.Crash("east-1") // east-1 has group west's only replica outside region west
-		client.mustDo("PHONON.PLACE", "PREFIX", "job:", "west")
+		client.MustDo("PHONON.PLACE", "PREFIX", "job:", "west")
 		time.Sleep(time.Minute)
-		if here := c.keysIn(client, "west"); here != 0 {
+		if here := c.KeysIn(client, "west"); here != 0 {
 			t.Errorf("%d keys migrated without a replica outside the region", here)
 		}
 		c.Start("east-1")
-		c.waitMigrated(client)
+		c.WaitMigrated(client)
 		c.Crash("west-1")
 		c.Crash("west-2")
-		c.recover(client, "west")
+		c.Recover(client, "west")
 		c.Wait("all keys to be served", func() bool { return client.Do("DBSIZE").Int == keys })
 		for i := range keys {
 			if v := client.Do("GETSET", fmt.Sprint("job:", i), "new"); v.Str != "old" {
@@ -241,32 +221,32 @@ func TestMigratedKeysSurviveRegionLoss(t *testing.T) {
 // Only their new group may serve them.
 func TestRecoveredGroupDropsKeysThatMigratedAway(t *testing.T) {
 	t.Parallel()
-	withCluster(t, func(t *testing.T, c *Cluster) {
+	clustertest.Run(t, func(t *testing.T, c *clustertest.Cluster) {
 		client := c.Client("west-1")
 		defer client.Close()
-		c.waitLevel(client)
+		c.WaitLevel(client)
 		const keys = 50
 		for i := range keys {
 			client.Do("SET", fmt.Sprint("job:", i), "old")
 			client.Do("SET", fmt.Sprint("other:", i), "old")
 		}
 		c.CheckDigests()
-		if !slices.Contains(c.voters("east"), "west-2") {
-			c.t.Fatalf("the group east has the voters %v", c.voters("east"))
+		if !slices.Contains(c.Voters("east"), "west-2") {
+			c.T().Fatalf("the group east has the voters %v", c.Voters("east"))
 		}
 		c.Crash("west-2")
-		c.place(client, "PREFIX", "job:", "west")
+		c.Place(client, "PREFIX", "job:", "west")
 		client.Do("SET", "job:0", "new")
 		c.Crash("east-1")
 		c.Crash("east-2")
 		c.Start("west-2")
-		c.recover(client, "system")
-		c.recover(client, "east")
+		c.Recover(client, "system")
+		c.Recover(client, "east")
 		c.Wait("each key to be counted once", func() bool { return client.Do("DBSIZE").Int == 2*keys })
 		c.Wait("the new group to serve the migrated keys", func() bool { return client.Do("GET", "job:0").Str == "new" })
 		if v := client.Do("SET", "job:1", "new"); v.Str != "OK" {
 			t.Errorf("SET = %+v, want OK", v)
 		}
-		c.Wait("the old copies to be deleted", func() bool { return c.keysIn(client, "east") == keys })
+		c.Wait("the old copies to be deleted", func() bool { return c.KeysIn(client, "east") == keys })
 	}, twoByTwo...)
 }

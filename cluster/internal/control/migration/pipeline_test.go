@@ -1,4 +1,4 @@
-package integration
+package migration_test
 
 import (
 	"fmt"
@@ -10,6 +10,7 @@ import (
 	"phonond/cluster/internal/control/migration"
 	"phonond/cluster/internal/group"
 	"phonond/cluster/internal/placement"
+	"phonond/cluster/test/clustertest"
 	"phonond/fsm"
 	"phonond/redisproto/feature"
 )
@@ -30,10 +31,10 @@ type bulkCluster struct {
 }
 
 // withBulkCluster runs a test on a cluster with about the given bytes of keys. If yield is false, migrations ignore clients.
-func withBulkCluster(t *testing.T, bytes int, yield bool, prepare func(*Cluster), test func(t *testing.T, r *bulkCluster)) {
+func withBulkCluster(t *testing.T, bytes int, yield bool, prepare func(*clustertest.Cluster), test func(t *testing.T, r *bulkCluster)) {
 	t.Helper()
 	chunks := &chunkTracer{}
-	withSetup(t, func(c *Cluster) {
+	clustertest.RunWithSetup(t, func(c *clustertest.Cluster) {
 		c.Instrument = func(conf *group.Config) { conf.Tracer = replicaTracer{chunks, conf.Name} }
 		c.Goal = placement.GoalRegion
 		c.Migration = func(l *migration.Limits) {
@@ -48,11 +49,11 @@ func withBulkCluster(t *testing.T, bytes int, yield bool, prepare func(*Cluster)
 		if prepare != nil {
 			prepare(c)
 		}
-	}, func(t *testing.T, c *Cluster) {
+	}, func(t *testing.T, c *clustertest.Cluster) {
 		r := &bulkCluster{&migrationCluster{Cluster: c, admin: c.Client("east-2")}, map[string]string{}, chunks}
 		defer r.admin.Close()
 		if c.Level == 0 {
-			c.waitLevel(r.admin)
+			c.WaitLevel(r.admin)
 		} else {
 			r.must("PHONON.UPGRADE", "HOLD")
 		}
@@ -60,7 +61,7 @@ func withBulkCluster(t *testing.T, bytes int, yield bool, prepare func(*Cluster)
 		r.Transfer("west", "west-1")
 		r.store("bulk", bytes/bulkKeyBytes, bulkKeyBytes-100)
 		test(t, r)
-	}, Region{"east", 2}, Region{"west", 2}, Region{"north", 1})
+	}, clustertest.Region{Name: "east", Nodes: 2}, clustertest.Region{Name: "west", Nodes: 2}, clustertest.Region{Name: "north", Nodes: 1})
 }
 
 // store adds n keys whose values have about size bytes, and no repeating parts.
@@ -79,28 +80,28 @@ func (r *bulkCluster) store(name string, n, size int) {
 
 // checkValues checks that all stored keys are intact.
 func (r *bulkCluster) checkValues() {
-	r.t.Helper()
+	r.T().Helper()
 	command := []string{"MGET"}
 	for key := range r.values {
 		command = append(command, key)
 	}
 	for i, v := range r.must(command...).Elems {
 		if key := command[i+1]; v.Str != r.values[key] {
-			r.t.Fatalf("%s has %d bytes, and differs from the %d that were stored", key, len(v.Str), len(r.values[key]))
+			r.T().Fatalf("%s has %d bytes, and differs from the %d that were stored", key, len(v.Str), len(r.values[key]))
 		}
 	}
 }
 
 func (r *bulkCluster) expectSingleChunks() {
-	r.t.Helper()
+	r.T().Helper()
 	if s := r.chunks.stats(); s.most != 1 || s.total < 3 {
-		r.t.Errorf("up to %d of %d chunks were in flight, want one of many", s.most, s.total)
+		r.T().Errorf("up to %d of %d chunks were in flight, want one of many", s.most, s.total)
 	}
 }
 
 // awaitWideWindow waits until several chunks are in flight.
 func (r *bulkCluster) awaitWideWindow() {
-	r.t.Helper()
+	r.T().Helper()
 	r.Wait("several chunks to be in flight", func() bool { return r.chunks.stats().inFlight >= 4 })
 }
 
@@ -110,7 +111,7 @@ func TestIdleMigrationFillsItsWindow(t *testing.T) {
 	t.Parallel()
 	withBulkCluster(t, 4*smallWindow, true, nil, func(t *testing.T, r *bulkCluster) {
 		began := time.Now()
-		r.place(r.admin, "PREFIX", "eu:", "west")
+		r.Place(r.admin, "PREFIX", "eu:", "west")
 		// One chunk at a time would take ten round trips for each of 512 chunks.
 		if took := time.Since(began); took > 200*bulkRTT {
 			t.Errorf("four windows took %v", took)
@@ -119,7 +120,7 @@ func TestIdleMigrationFillsItsWindow(t *testing.T) {
 			t.Errorf("a slot was in transit for %v, want at most six round trips", longest)
 		}
 		r.checkValues()
-		if n := r.keysIn(r.admin, "east"); n != 0 {
+		if n := r.KeysIn(r.admin, "east"); n != 0 {
 			t.Errorf("%d keys are left in the source", n)
 		}
 	})
@@ -129,7 +130,7 @@ func TestMigrationSendsOneChunkAtATimeWhileClientsAreBusy(t *testing.T) {
 	t.Parallel()
 	withBulkCluster(t, smallWindow, true, nil, func(t *testing.T, r *bulkCluster) {
 		defer r.count("north-1")()
-		r.place(r.admin, "PREFIX", "eu:", "west")
+		r.Place(r.admin, "PREFIX", "eu:", "west")
 		r.expectSingleChunks()
 	})
 }
@@ -188,12 +189,12 @@ func TestPipelinedMigrationSurvivesFaults(t *testing.T) {
 						from, to = to, from
 					}
 					r.must("SESSION.CLOSE", h.closing)
-					r.waitMigrated(r.admin)
+					r.WaitMigrated(r.admin)
 					r.each(func(key string) []string { return []string{"DEL", key + ":deleted"} })
 					checkCounters()
 					h.check(t)
 					r.checkValues()
-					if n := r.keysIn(r.admin, to); n != 0 {
+					if n := r.KeysIn(r.admin, to); n != 0 {
 						t.Errorf("after %d round trips: %d keys are left in %s", delay, n, to)
 					}
 				}
@@ -201,32 +202,6 @@ func TestPipelinedMigrationSurvivesFaults(t *testing.T) {
 			})
 		})
 	}
-}
-
-// TestBackupAndFlushInterruptPipelinedMigration checks the two operations that need an instant with no key in transit.
-//
-//test:long
-func TestBackupAndFlushInterruptPipelinedMigration(t *testing.T) {
-	t.Parallel()
-	narrow := func(c *Cluster) { // so that the migration outlasts the operations' timeouts
-		c.Migration = func(l *migration.Limits) { l.Chunk, l.Window, l.Share = smallChunk, 12*smallChunk, 1 }
-	}
-	withBulkCluster(t, 4*smallWindow, false, narrow, func(t *testing.T, r *bulkCluster) {
-		r.begin()
-		r.awaitWideWindow()
-		began := time.Now()
-		if file, _ := r.takeBackup("north-1"); len(keysOf(t, file)) != len(r.values) || time.Since(began) > 5*time.Second {
-			t.Errorf("the backup took %v, and has %d of %d keys", time.Since(began), len(keysOf(t, file)), len(r.values))
-		}
-		r.awaitWideWindow()
-		if v := r.admin.Do("FLUSHALL"); v.IsError() || r.list().Field("moved_percent").Int > 50 {
-			t.Errorf("FLUSHALL = %+v at %d %%, want OK in the first half", v, r.list().Field("moved_percent").Int)
-		}
-		r.waitMigrated(r.admin)
-		if n := r.must("DBSIZE").Int; n != 0 {
-			t.Errorf("%d keys are left", n)
-		}
-	})
 }
 
 //test:long
@@ -263,7 +238,7 @@ func TestMigrationKeepsItsRateLimit(t *testing.T) {
 		expect(4000)
 		r.must("PHONON.PLACE", "RATE", "Unlimited")
 		began := time.Now()
-		r.waitMigrated(r.admin)
+		r.WaitMigrated(r.admin)
 		if time.Since(began) > 10*time.Second {
 			t.Errorf("without a limit, the rest took %v", time.Since(began))
 		}
@@ -280,7 +255,7 @@ func TestRateLimitCountsKeysWrittenDuringTheMigration(t *testing.T) {
 		r.begin()
 		began := time.Now()
 		r.store("late", added/bulkKeyBytes, bulkKeyBytes-100)
-		r.waitMigrated(r.admin)
+		r.WaitMigrated(r.admin)
 		if took := time.Since(began); took < added/2/rate*time.Second {
 			t.Errorf("most of %d bytes were migrated in %v, at a limit of %d per second", added, took, rate)
 		}
@@ -293,16 +268,16 @@ func TestRateLimitCountsKeysWrittenDuringTheMigration(t *testing.T) {
 func TestNodeResumesOneSourceWhileItMigratesAnother(t *testing.T) {
 	t.Parallel()
 	withBulkCluster(t, smallWindow, false, nil, func(t *testing.T, r *bulkCluster) {
-		r.place(r.admin, "PREFIX", "eu:", "spread")
+		r.Place(r.admin, "PREFIX", "eu:", "spread")
 		r.must("PHONON.PLACE", "RATE", "2kb")
 		r.must("PHONON.PLACE", "PREFIX", "eu:", "north")
 		r.Wait("some keys to migrate", func() bool { return r.list().Field("moved_percent").Int > 0 })
 		r.Crash("west-1")
 		r.Crash("west-2")
 		r.Transfer("west", "east-1")
-		before := r.keysIn(r.admin, "west")
+		before := r.KeysIn(r.admin, "west")
 		time.Sleep(10 * time.Second)
-		if after := r.keysIn(r.admin, "west"); after > before-5 {
+		if after := r.KeysIn(r.admin, "west"); after > before-5 {
 			t.Errorf("the west had %d keys, and %d ten seconds later", before, after)
 		}
 	})
@@ -311,7 +286,7 @@ func TestNodeResumesOneSourceWhileItMigratesAnother(t *testing.T) {
 // TestMigrationDuringUpgradeNeedsNothingNew checks that it sends only what the previous release could apply and resume.
 func TestMigrationDuringUpgradeNeedsNothingNew(t *testing.T) {
 	t.Parallel()
-	older := func(c *Cluster) {
+	older := func(c *clustertest.Cluster) {
 		c.Level = feature.Merge
 		c.Net.Latency("east", "west", 0) // so that it starts in time to hold the upgrade
 		c.Net.Latency("east", "north", 0)
@@ -322,7 +297,7 @@ func TestMigrationDuringUpgradeNeedsNothingNew(t *testing.T) {
 		if v := r.admin.Do("PHONON.PLACE", "RATE", "1mb"); !strings.Contains(v.Str, "phononctl upgrade finish") {
 			t.Errorf("PHONON.PLACE RATE = %+v, want a rejection", v)
 		}
-		r.place(r.admin, "PREFIX", "eu:", "west")
+		r.Place(r.admin, "PREFIX", "eu:", "west")
 		r.expectSingleChunks()
 		if r.chunks.stats().parts > 0 {
 			t.Errorf("%s was logged", fsm.MovePart)
@@ -336,16 +311,16 @@ func TestMigrationDuringUpgradeNeedsNothingNew(t *testing.T) {
 func TestLosingTheTargetRegionLosesNoKeyInTransit(t *testing.T) {
 	t.Parallel()
 	chunks := &chunkTracer{}
-	withSetup(t, func(c *Cluster) {
+	clustertest.RunWithSetup(t, func(c *clustertest.Cluster) {
 		c.Instrument = func(conf *group.Config) { conf.Tracer = replicaTracer{chunks, conf.Name} }
 		c.Migration = func(l *migration.Limits) { l.Chunk, l.Window, l.Share = smallChunk, smallWindow, 1 }
 		c.Net.Latency("east", "west", bulkRTT)
-	}, func(t *testing.T, c *Cluster) {
+	}, func(t *testing.T, c *clustertest.Cluster) {
 		r := &bulkCluster{&migrationCluster{Cluster: c, admin: c.Client("east-2")}, map[string]string{}, chunks}
 		defer r.admin.Close()
-		c.waitLevel(r.admin)
-		if !slices.Contains(c.voters("west"), "east-1") {
-			t.Fatalf("the group west has the voters %v", c.voters("west"))
+		c.WaitLevel(r.admin)
+		if !slices.Contains(c.Voters("west"), "east-1") {
+			t.Fatalf("the group west has the voters %v", c.Voters("west"))
 		}
 		r.Transfer("east", "east-2")
 		r.store("bulk", smallWindow/bulkKeyBytes, bulkKeyBytes-100)
@@ -357,9 +332,9 @@ func TestLosingTheTargetRegionLosesNoKeyInTransit(t *testing.T) {
 		c.Crash("west-2")
 		c.Start("east-1")
 		time.Sleep(10 * time.Second) // the source gives up waiting for the copy outside the region
-		c.recover(r.admin, "west")
+		c.Recover(r.admin, "west")
 		c.Wait("all keys to be served", func() bool { return !r.admin.Do("DBSIZE").IsError() })
-		r.waitMigrated(r.admin)
+		r.WaitMigrated(r.admin)
 		r.checkValues()
 	}, twoByTwo...)
 }

@@ -1,4 +1,4 @@
-package integration
+package migration_test
 
 import (
 	"bytes"
@@ -16,6 +16,7 @@ import (
 	"phonond/cluster/internal/control/migration"
 	"phonond/cluster/internal/group"
 	"phonond/cluster/internal/group/groupapi"
+	"phonond/cluster/test/clustertest"
 	"phonond/cmd/phononctl/backup"
 	"phonond/fsm"
 	"phonond/fsm/oplog"
@@ -53,10 +54,10 @@ func (s *stepTracer) Applying(_ fsm.Position, e *oplog.Entry, state raft.RaftSta
 // interruptedMigration is a cluster of 2+2 nodes in which one group loses its home region while the resource eu:r and
 // the string eu:s migrate from east to west. The resource has the update A, and a reference of the process "holder".
 type interruptedMigration struct {
-	*Cluster
+	*clustertest.Cluster
 	lost     string // the group
 	survivor string // the node with its only replica elsewhere
-	admin    *Client
+	admin    *clustertest.Client
 	session  string
 	step     *stepTracer
 }
@@ -66,7 +67,7 @@ var untilLoad, untilOpen = []string{fsm.MoveLoad}, []string{fsm.MoveLoad, "move.
 func withInterruptedMigration(t *testing.T, lost string, steps []string, test func(t *testing.T, r *interruptedMigration)) {
 	t.Helper()
 	step := &stepTracer{commands: steps}
-	withSetup(t, func(c *Cluster) {
+	clustertest.RunWithSetup(t, func(c *clustertest.Cluster) {
 		step.applied = make(chan struct{}) // in the bubble, so that time passes while the test waits
 		c.Net.Latency("east", "west", migrationRTT)
 		c.Instrument = func(conf *group.Config) {
@@ -74,19 +75,19 @@ func withInterruptedMigration(t *testing.T, lost string, steps []string, test fu
 				conf.Tracer = step
 			}
 		}
-	}, func(t *testing.T, c *Cluster) {
+	}, func(t *testing.T, c *clustertest.Cluster) {
 		spared := map[string]string{"east": "west", "west": "east"}[lost]
 		survivor, other := spared+"-1", spared+"-2"
-		if !slices.Contains(c.voters(lost), survivor) {
+		if !slices.Contains(c.Voters(lost), survivor) {
 			survivor, other = other, survivor
 		}
 		c.Transfer(spared, other)
 		r := &interruptedMigration{Cluster: c, lost: lost, survivor: survivor, admin: c.Client(other), step: step}
 		defer r.admin.Close()
-		c.waitLevel(r.admin)
+		c.WaitLevel(r.admin)
 		r.session = r.admin.Do("SESSION.OPEN", "3600000").Str
-		r.admin.mustDo("SET", "eu:s", "old")
-		r.admin.mustDo("REF.ACQUIRE", "eu:r", "holder", "SESSION", r.session)
+		r.admin.MustDo("SET", "eu:s", "old")
+		r.admin.MustDo("REF.ACQUIRE", "eu:r", "holder", "SESSION", r.session)
 		r.merge("A")
 		c.CheckDigests()
 		test(t, r)
@@ -95,11 +96,11 @@ func withInterruptedMigration(t *testing.T, lost string, steps []string, test fu
 
 // migrateUntilStep starts the migration, and returns when the traced step has been applied.
 func (r *interruptedMigration) migrateUntilStep() {
-	r.admin.mustDo("PHONON.PLACE", "PREFIX", "eu:", "west")
+	r.admin.MustDo("PHONON.PLACE", "PREFIX", "eu:", "west")
 	select {
 	case <-r.step.applied:
 	case <-time.After(time.Minute):
-		r.t.Fatal("the migration has not reached the step")
+		r.T().Fatal("the migration has not reached the step")
 	}
 }
 
@@ -110,9 +111,9 @@ func (r *interruptedMigration) loseAndRecover() {
 	r.Crash(r.lost + "-2")
 	r.Start(r.survivor)
 	if r.lost == "east" {
-		r.recover(r.admin, "system")
+		r.Recover(r.admin, "system")
 	}
-	r.recover(r.admin, r.lost)
+	r.Recover(r.admin, r.lost)
 }
 
 // bringBack restarts the lost region, without which keys have no replica outside their new one.
@@ -124,15 +125,15 @@ func (r *interruptedMigration) bringBack() {
 
 // merge adds an update to the resource.
 func (r *interruptedMigration) merge(update string, options ...string) {
-	r.t.Helper()
-	r.admin.mustDo("REF.ACQUIRE", "eu:r", update, "SESSION", r.session)
+	r.T().Helper()
+	r.admin.MustDo("REF.ACQUIRE", "eu:r", update, "SESSION", r.session)
 	payload, digest := r.admin.Do("GET", "eu:r").Str, ""
 	if payload != "" {
 		digest = fmt.Sprintf("%x", sha256.Sum256([]byte(payload)))
 	}
 	v := r.admin.Do(append([]string{"REF.MERGE", "eu:r", update, digest, payload + update, "NOCLAIM"}, options...)...)
 	if len(v.Elems) == 0 || v.Elems[0].Str != "merged" {
-		r.t.Fatalf("merge %s: %+v", update, v)
+		r.T().Fatalf("merge %s: %+v", update, v)
 	}
 }
 
@@ -144,7 +145,7 @@ type guardedTable struct {
 
 // storeWith merges a last update, and stores all of the resource's records.
 func (r *interruptedMigration) storeWith(update string, table *guardedTable) {
-	r.t.Helper()
+	r.T().Helper()
 	r.merge(update, "COMPLETE")
 	for {
 		claim := r.admin.Do("REF.CLAIM", "eu:r", "worker", "SESSION", r.session).Elems
@@ -154,7 +155,7 @@ func (r *interruptedMigration) storeWith(update string, table *guardedTable) {
 		if claim[1].Int > table.generation {
 			table.generation, table.updates = claim[1].Int, table.updates+claim[4].Str
 		}
-		r.admin.mustDo("REF.DONE", "eu:r", fmt.Sprint(claim[2].Int))
+		r.admin.MustDo("REF.DONE", "eu:r", fmt.Sprint(claim[2].Int))
 	}
 }
 
@@ -176,7 +177,7 @@ func TestRecoveredSourceOverridesWhatItsLostReplicasHaveSent(t *testing.T) {
 		r.loseAndRecover()
 		r.Wait("the source to serve its keys", func() bool { return r.admin.Do("DEL", "eu:s").Int == 1 })
 		r.bringBack()
-		r.waitMigrated(r.admin)
+		r.WaitMigrated(r.admin)
 		if v := r.admin.Do("EXISTS", "eu:s"); v.Int != 0 {
 			t.Error("a key that was deleted after the recovery is back")
 		}
@@ -205,11 +206,11 @@ func TestRecoveredTargetIssuesNoStoredGenerationAgain(t *testing.T) {
 					r.Crash("west-2")
 					r.Start(r.survivor)
 					r.Wait("the cancellation", func() bool { return !r.admin.Do("PHONON.PLACE", "CANCEL").IsError() })
-					r.recover(r.admin, "west")
+					r.Recover(r.admin, "west")
 				} else {
 					r.loseAndRecover()
 				}
-				r.waitMigrated(r.admin)
+				r.WaitMigrated(r.admin)
 				r.renewSession()
 				r.storeWith("C", &table)
 				if table.updates != "ABC" {
@@ -225,14 +226,14 @@ func TestBackupAfterRecoveryOfTargetHasMigratedKeys(t *testing.T) {
 	t.Parallel()
 	withInterruptedMigration(t, "west", untilOpen, func(t *testing.T, r *interruptedMigration) {
 		for i := range migrationKeys {
-			r.admin.mustDo("SET", fmt.Sprint("eu:", i), migrationPayload)
+			r.admin.MustDo("SET", fmt.Sprint("eu:", i), migrationPayload)
 		}
-		r.admin.mustDo("PHONON.PLACE", "RATE", "1kb") // so that no second chunk follows
-		keys := r.keysIn(r.admin, "east")
+		r.admin.MustDo("PHONON.PLACE", "RATE", "1kb") // so that no second chunk follows
+		keys := r.KeysIn(r.admin, "east")
 		r.migrateUntilStep()
 		r.Crash(r.survivor)
-		r.admin.mustDo("PHONON.PLACE", "PAUSE")
-		r.Wait("the source to delete its copies", func() bool { return r.keysIn(r.admin, "east") < keys })
+		r.admin.MustDo("PHONON.PLACE", "PAUSE")
+		r.Wait("the source to delete its copies", func() bool { return r.KeysIn(r.admin, "east") < keys })
 		r.loseAndRecover()
 		operator, err := r.Operator(r.survivor, 0)
 		if err != nil {
@@ -273,23 +274,23 @@ func TestCommandForAllKeysFromNodeThatMissedAMigration(t *testing.T) {
 			t.Parallel()
 			withMigrationCluster(t, "east-1", func(t *testing.T, r *migrationCluster) {
 				stale, leader := "west-1", "west-2"
-				if slices.Contains(r.voters("east"), stale) {
+				if slices.Contains(r.Voters("east"), stale) {
 					stale, leader = leader, stale
 				}
 				r.Transfer("west", leader)
 				r.must("PHONON.PLACE", "RATE", "32kb")
 				client := r.Client(stale)
 				defer client.Close()
-				client.mustDo("SET", "expires", "1", "PX", "1") // the node learns the leader, and registers its proposer id
-				r.partitionFromPeers(stale)
-				pending := r.async(stale, strings.Fields(line)...)
+				client.MustDo("SET", "expires", "1", "PX", "1") // the node learns the leader, and registers its proposer id
+				r.PartitionFromPeers(stale)
+				pending := r.Async(stale, strings.Fields(line)...)
 				r.begin()
 				r.Net.HealAll()
 				reply := <-pending
 				if !strings.HasPrefix(reply.Str, want.reply) || want.reply == "" && len(reply.Elems) != migrationKeys {
 					t.Errorf("got %q and %d keys, want %q", reply.Str, len(reply.Elems), want.reply)
 				}
-				r.waitMigrated(r.admin)
+				r.WaitMigrated(r.admin)
 				if v := r.admin.Do("DBSIZE"); v.Int != want.keys {
 					t.Errorf("DBSIZE = %+v, want %d", v, want.keys)
 				}
@@ -301,21 +302,21 @@ func TestCommandForAllKeysFromNodeThatMissedAMigration(t *testing.T) {
 // A node list is sent in parts, and its timer is due in both groups for as long as it is in transit.
 func TestTimerDoesNotStallMigrationOfLargeNodeList(t *testing.T) {
 	t.Parallel()
-	withSetup(t, func(c *Cluster) {
+	clustertest.RunWithSetup(t, func(c *clustertest.Cluster) {
 		c.Net.Latency("east", "west", 300*time.Millisecond)
 		c.Migration = func(l *migration.Limits) { l.Chunk = 64 }
-	}, func(t *testing.T, c *Cluster) {
+	}, func(t *testing.T, c *clustertest.Cluster) {
 		admin := c.Client("east-1")
 		defer admin.Close()
-		c.waitLevel(admin)
+		c.WaitLevel(admin)
 		session := admin.Do("SESSION.OPEN", "3600000").Str
 		for i := range 20 {
-			admin.mustDo("REF.ACQUIRE", "eu:r", fmt.Sprint("process ", i), "SESSION", session)
+			admin.MustDo("REF.ACQUIRE", "eu:r", fmt.Sprint("process ", i), "SESSION", session)
 		}
-		admin.mustDo("SET", "eu:r.lock", "phonon") // postpones the timer until the slot is closed
-		admin.mustDo("REF.MERGE", "eu:r", "process 0", "", "A", "MAXAGE", "1")
-		c.place(admin, "PREFIX", "eu:", "west")
-		admin.mustDo("DEL", "eu:r.lock")
+		admin.MustDo("SET", "eu:r.lock", "phonon") // postpones the timer until the slot is closed
+		admin.MustDo("REF.MERGE", "eu:r", "process 0", "", "A", "MAXAGE", "1")
+		c.Place(admin, "PREFIX", "eu:", "west")
+		admin.MustDo("DEL", "eu:r.lock")
 		c.Wait("the generation to end", func() bool { return len(admin.Do("REF.PENDING").Elems) == 1 })
 	}, twoByTwo...)
 }

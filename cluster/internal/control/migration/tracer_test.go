@@ -1,4 +1,4 @@
-package integration
+package migration_test
 
 import (
 	"slices"
