@@ -47,7 +47,7 @@ func (s *Service) InQueue(db int, key string) (list []fsm.QueuedCall) {
 		list = append(list, fsm.QueuedCall{
 			Call:   *w.call,
 			Age:    time.Since(w.wait.Since).Milliseconds(),
-			Ending: w.wait.Ended || w.failing,
+			Ending: w.wait.Ended || w.outOfTurn.failing,
 		})
 	}
 	return list
@@ -84,7 +84,7 @@ func (s *Service) Awaited(calls []command.Call) bool {
 	s.table.mu.Lock()
 	defer s.table.mu.Unlock()
 	anyNeedsEntry := func(queue []*waiter) bool {
-		return slices.ContainsFunc(queue, func(w *waiter) bool { return !w.served && !w.call.Reads })
+		return slices.ContainsFunc(queue, func(w *waiter) bool { return !w.inFlight.serves && !w.call.Reads })
 	}
 	return slices.ContainsFunc(calls, func(c command.Call) bool {
 		keys, _ := c.Spec.Keys(nil, c.Args)
@@ -101,7 +101,7 @@ func (s *Service) Awaited(calls []command.Call) bool {
 func (s *Service) NoteServed(proposerID, seq uint64) {
 	s.table.mu.Lock()
 	defer s.table.mu.Unlock()
-	if w := s.table.byID[requestID{proposerID: proposerID, seq: seq}]; w != nil && w.entries > 0 {
-		w.served = true
+	if w := s.table.byID[requestID{proposerID: proposerID, seq: seq}]; w != nil && w.inFlight.entries > 0 {
+		w.inFlight.serves = true
 	}
 }

@@ -47,12 +47,12 @@ func (t *table) dequeue(w *waiter) {
 	}
 	removeFrom(t.bySession, w.call.Session, w)
 	t.count.Add(-1)
-	if w.urgent {
-		w.urgent = false
+	if w.outOfTurn.urgent {
+		w.outOfTurn.urgent = false
 		t.urgent--
 	}
-	if w.deferred {
-		w.deferred = false
+	if w.outOfTurn.deferred {
+		w.outOfTurn.deferred = false
 		t.deferred = slices.DeleteFunc(t.deferred, func(o *waiter) bool { return o == w })
 	}
 }
@@ -120,7 +120,7 @@ func (t *table) next(k applied.Key, holds func(*waiter) bool) *waiter {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, w := range t.queued[k] {
-		if !w.wait.Ended && !w.failing && !holds(w) {
+		if !w.wait.Ended && !w.outOfTurn.failing && !holds(w) {
 			return w
 		}
 	}
@@ -130,7 +130,7 @@ func (t *table) next(k applied.Key, holds func(*waiter) bool) *waiter {
 // markFailing records that a waiter's session has ended, so that its call can only get an error. Such a waiter is
 // called failing, and [Service.replyToFailing] answers it. t.mu must be held.
 func (t *table) markFailing(w *waiter) {
-	w.failing = true
+	w.outOfTurn.failing = true
 	t.failing = append(t.failing, w)
 	t.mark(w.keys[0])
 }
@@ -153,7 +153,7 @@ func (t *table) removeFailing(w *waiter, fails bool) *attempt {
 	case !t.isIdle(w):
 		return nil
 	case !fails:
-		w.failing = false
+		w.outOfTurn.failing = false
 		t.mark(w.keys[0])
 		return nil
 	}
@@ -164,8 +164,8 @@ func (t *table) removeFailing(w *waiter, fails bool) *attempt {
 // markUrgent makes the next entry serve a waiter regardless of its queue position. That is needed when its
 // client got the grant through another call, for example via a second node. t.mu must be held.
 func (t *table) markUrgent(w *waiter) {
-	if !w.urgent {
-		w.urgent = true
+	if !w.outOfTurn.urgent {
+		w.outOfTurn.urgent = true
 		t.urgent++
 		t.mark(w.keys[0])
 	}
@@ -175,5 +175,5 @@ func (t *table) markUrgent(w *waiter) {
 func (t *table) anyUrgent(k applied.Key) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.urgent > 0 && slices.ContainsFunc(t.queued[k], func(w *waiter) bool { return w.urgent })
+	return t.urgent > 0 && slices.ContainsFunc(t.queued[k], func(w *waiter) bool { return w.outOfTurn.urgent })
 }

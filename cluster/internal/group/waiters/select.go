@@ -197,7 +197,7 @@ func (c *selection) add(queue []*waiter, n int) {
 		switch {
 		case n == 0, c.full():
 			return
-		case c.has(w), w.wait.Ended, w.served, w.failing:
+		case c.has(w), w.wait.Ended, w.inFlight.serves, w.outOfTurn.failing:
 			continue
 		case w.call.Queued && w.arrived > c.timestamp:
 			c.late = true
@@ -273,7 +273,7 @@ func (c *selection) addQueued(queue []*waiter) {
 		return
 	}
 	for _, w := range queue {
-		if w.urgent {
+		if w.outOfTurn.urgent {
 			c.add([]*waiter{w}, 1)
 		}
 	}

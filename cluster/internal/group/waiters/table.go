@@ -25,22 +25,34 @@ type waiter struct {
 	keys    []applied.Key // the distinct keys that the call waits on; the waiter is in the queue of each
 	targets []applied.Key // the other keys of a pop call, such as the list to which BLMOVE moves an element
 
-	arrived    int64 // when the first attempt reached this leader, on the cluster clock
+	arrived        int64 // when the first attempt reached this leader, on the cluster clock
+	readyOnArrival bool  // an XREAD that could be served then, possibly with an error
+
 	state      state
 	wait       *attempt // the latest attempt, which receives the reply
-	entries    int      // how many entries in flight contain the call
-	selectedIn uint64   // number of the last [selection] of waiters for an entry that included this one
-
-	ready    bool // an XREAD that could be served on arrival, possibly with an error
-	served   bool // an entry in flight serves the call, as a preview has shown
-	urgent   bool // serve regardless of queue position: see [table.markUrgent]
-	failing  bool // its session has ended, so it blocks no one: see [Service.replyToFailing]
-	deferred bool // listed in table.deferred
+	inFlight   inFlight
+	selectedIn uint64 // number of the last [selection] of waiters for an entry that included this one
+	outOfTurn  outOfTurn
 
 	queuePosition *queuePosition     // the client's place in a lock's queue; nil for other calls, such as BLPOP
 	intent        *everywhere.Intent // stops local reads of the call's keys until the reply: see [table.keepIntent]
 }
 
+// inFlight describes the entries in flight that contain a waiter's call.
+type inFlight struct {
+	entries int
+	serves  bool // a preview has shown that one of them serves the call
+}
+
+// outOfTurn holds the reasons why a waiter does not simply wait for its turn. They are independent of each other and
+// of the waiter's [state]. The table's fields of the same names count or list the waiters for which they hold.
+type outOfTurn struct {
+	urgent   bool // its client has the grant already, so the next entry serves it: see [table.markUrgent]
+	failing  bool // its session has ended, so it blocks no one: see [Service.replyToFailing]
+	deferred bool // its client has stopped waiting, but the reply depends on a pending grant: see [table.end]
+}
+
+// state says where a waiter is: in its queues, in an entry in flight, or in both.
 type state uint8
 
 const (
@@ -197,8 +209,8 @@ func (t *table) end(w *waiter, is readiness, next *followUp) {
 	case is == behindGrant:
 		// The lock is free, so the call may time out only once an older waiter has really been granted it.
 		// [Service.decideDeferred] checks again.
-		if !w.deferred {
-			w.deferred = true
+		if !w.outOfTurn.deferred {
+			w.outOfTurn.deferred = true
 			t.deferred = append(t.deferred, w)
 			t.mark(w.keys[0]) // the older waiter may have left since the caller looked
 			next.known = true
@@ -234,7 +246,7 @@ func (t *table) listDeferred() []*waiter {
 func (t *table) endAgain(w *waiter, is readiness) (next followUp) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.byID[w.id] == w && w.deferred && w.wait.Ended {
+	if t.byID[w.id] == w && w.outOfTurn.deferred && w.wait.Ended {
 		t.end(w, is, &next)
 	}
 	return next
@@ -264,7 +276,7 @@ func (t *table) isIdle(w *waiter) bool { return t.byID[w.id] == w && w.state == 
 
 // joinEntry records that one more entry in flight contains the waiter's call. The table's lock must be held.
 func (w *waiter) joinEntry() {
-	w.entries++
+	w.inFlight.entries++
 	w.state = stateInFlight
 }
 
@@ -274,26 +286,26 @@ func (w *waiter) joinEntry() {
 func (t *table) entryDone(w *waiter, unserved bool) (receiver *attempt, recheck bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	w.entries--
+	w.inFlight.entries--
 	if t.byID[w.id] != w { // the leadership was lost, and all waiters were failed
 		return nil, false
 	}
 
 	// Several entries in flight may contain the call, and any of them may serve it. So a client that has stopped
 	// waiting times out only with the last one.
-	timedOut := w.wait.Ended && w.entries == 0
+	timedOut := w.wait.Ended && w.inFlight.entries == 0
 	keepsWaiting := unserved && w.state == stateInFlight && !timedOut
 	if keepsWaiting {
-		if w.entries == 0 {
+		if w.inFlight.entries == 0 {
 			w.state = stateWaiting
 		}
 		if w.call.Grouped { // the XREADGROUP call's consumer group may have been deleted
 			t.mark(w.keys[0])
 		}
-		if w.failing {
+		if w.outOfTurn.failing {
 			t.markFailing(w)
 		}
-		return nil, w.call.Grouped || w.failing
+		return nil, w.call.Grouped || w.outOfTurn.failing
 	}
 
 	t.leavePosition(w, unserved)
@@ -319,7 +331,7 @@ func (t *table) remove(w *waiter) (receiver *attempt) {
 		receiver = w.wait
 		w.state = stateAnswered
 	}
-	if w.entries == 0 {
+	if w.inFlight.entries == 0 {
 		delete(t.byID, w.id)
 	}
 	return receiver

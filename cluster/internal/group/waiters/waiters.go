@@ -235,7 +235,7 @@ func (s *Service) Count() int { return int(s.table.count.Load()) }
 func (s *Service) End(wait *groupapi.Wait) {
 	if wait.Call.Reads {
 		if w := s.table.endReader(wait); w != nil {
-			s.replyToReaders(w.ready, w)
+			s.replyToReaders(w.readyOnArrival, w)
 		}
 		return
 	}

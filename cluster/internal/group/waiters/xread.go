@@ -21,13 +21,13 @@ func (s *Service) waitToRead(wait *attempt) {
 
 	added := newWaiter(wait)
 	m := s.cfg.State.RLock()
-	_, added.ready = m.ReadNow(wait.Call, true)
+	_, added.readyOnArrival = m.ReadNow(wait.Call, true)
 	// As in [Service.waitToWrite], the waiter must be in the table before another entry is applied.
 	next := s.table.add(added, blocked, false)
 	s.cfg.State.RUnlock()
 
 	s.followUp(next)
-	if w := s.table.find(wait.Wait); added.ready && w != nil {
+	if w := s.table.find(wait.Wait); added.readyOnArrival && w != nil {
 		s.replyToReaders(true, w)
 	}
 	if s.cfg.Lead.Current() == nil {
