@@ -150,5 +150,5 @@ func (c *Commands) All() []redisproto.Command {
 
 // Handlers returns the RPC handlers of this package by method name.
 func (c *Commands) Handlers() map[string]rpc.Handler {
-	return map[string]rpc.Handler{"backup": c.handleRead, "traffic": rpc.JSON(c.handleTraffic)}
+	return map[string]rpc.Handler{"backup": c.handleReader, "traffic": rpc.JSON(c.handleTraffic)}
 }

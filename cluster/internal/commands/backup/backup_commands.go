@@ -53,30 +53,63 @@ func (c *Commands) checkNotRestoring(optional [][]byte) resp.Value {
 	return resp.OK
 }
 
-// readRequest is the request of the "backup" RPC. With neither Number nor Cut, it closes the reader.
-type readRequest struct {
+// readerOperation is what a request asks of a reader.
+type readerOperation int
+
+const (
+	readBlock readerOperation = iota
+	restrictReader
+	closeReader
+)
+
+// readerRequest is the request of the "backup" RPC. Nodes of earlier releases send and expect no field for the
+// operation, so only the three constructors below and [readerRequest.operation] know how the fields imply it.
+type readerRequest struct {
 	Reader string          `json:"reader"`
-	Number int             `json:"number"`        // the block to read
+	Number int             `json:"number"`        // the block to read, from 1
 	Cut    []fsm.Ownership `json:"cut,omitempty"` // see [Readers.Restrict]
 }
 
-// handleRead returns a block, or an empty reply after the last block.
-func (c *Commands) handleRead(in []byte) ([]byte, error) {
-	var q readRequest
-	switch err := json.Unmarshal(in, &q); {
-	case err != nil:
-		return nil, err
+func readRequest(reader string, number int) readerRequest {
+	return readerRequest{Reader: reader, Number: number}
+}
+
+// restrictRequest needs a cut that is not empty.
+func restrictRequest(reader string, cut []fsm.Ownership) readerRequest {
+	return readerRequest{Reader: reader, Cut: cut}
+}
+
+func closeRequest(reader string) readerRequest { return readerRequest{Reader: reader} }
+
+func (q readerRequest) operation() readerOperation {
+	switch {
 	case q.Cut != nil:
+		return restrictReader
+	case q.Number != 0:
+		return readBlock
+	}
+	return closeReader
+}
+
+// handleReader serves a [readerRequest]. Only a read has a reply: a block, or nothing after the last block.
+func (c *Commands) handleReader(in []byte) ([]byte, error) {
+	var q readerRequest
+	if err := json.Unmarshal(in, &q); err != nil {
+		return nil, err
+	}
+	switch q.operation() {
+	case restrictReader:
 		return nil, c.Readers.Restrict(q.Reader, q.Cut)
-	case q.Number == 0:
+	case closeReader:
 		c.Readers.Close(q.Reader)
 		return nil, nil
+	default:
+		return c.Readers.Read(c.Peers.Ctx, q.Reader, q.Number)
 	}
-	return c.Readers.Read(c.Peers.Ctx, q.Reader, q.Number)
 }
 
 // callReader sends a request to the node that holds the reader, whose name has the form node/id.
-func (c *Commands) callReader(q readRequest) resp.Value {
+func (c *Commands) callReader(q readerRequest) resp.Value {
 	var node string
 	node, q.Reader, _ = strings.Cut(q.Reader, "/")
 	in, err := json.Marshal(q)
@@ -101,12 +134,12 @@ func (c *Commands) read(args [][]byte) resp.Value {
 	if err != nil || number < 1 {
 		return resp.ErrNotInteger
 	}
-	return c.callReader(readRequest{Reader: string(args[2]), Number: number})
+	return c.callReader(readRequest(string(args[2]), number))
 }
 
 // close implements PHONON.BACKUP CLOSE reader.
 func (c *Commands) close(args [][]byte) resp.Value {
-	if reply := c.callReader(readRequest{Reader: string(args[2])}); reply.IsError() {
+	if reply := c.callReader(closeRequest(string(args[2]))); reply.IsError() {
 		return reply
 	}
 	return resp.OK

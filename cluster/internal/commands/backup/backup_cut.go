@@ -128,7 +128,7 @@ func (c *cut) accept(snapshots []snapshot) resp.Value {
 		}
 	}
 	replies := tasks.Map(snapshots, func(s snapshot) resp.Value {
-		return c.callReader(readRequest{Reader: s.reader(), Cut: ownerships(snapshots)})
+		return c.callReader(restrictRequest(s.reader(), ownerships(snapshots)))
 	})
 	for _, reply := range replies {
 		if reply.IsError() {
@@ -141,7 +141,7 @@ func (c *cut) accept(snapshots []snapshot) resp.Value {
 // release closes readers in the background, so that the next round follows at once.
 func (c *cut) release(snapshots []snapshot) {
 	for _, s := range snapshots {
-		c.Tasks.Go(func() { c.callReader(readRequest{Reader: s.reader()}) })
+		c.Tasks.Go(func() { c.callReader(closeRequest(s.reader())) })
 	}
 }
 
