@@ -134,10 +134,10 @@ func TestProtectedModeRejectsRemoteClients(t *testing.T) {
 		remoteListener bool
 		want           string
 	}{
-		{"without a password", true, "", true, "-DENIED "},
-		{"from this machine", true, "", false, "+PONG\r\n"},
-		{"with a password", true, "sesame", true, "-NOAUTH "},
-		{"turned off", false, "", true, "+PONG\r\n"},
+		{name: "without a password", protected: true, remoteListener: true, want: "-DENIED "},
+		{name: "from this machine", protected: true, want: "+PONG\r\n"},
+		{name: "with a password", protected: true, password: "sesame", remoteListener: true, want: "-NOAUTH "},
+		{name: "turned off", remoteListener: true, want: "+PONG\r\n"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			cfg := DefaultConfig()

@@ -45,15 +45,41 @@ func TestCheckNamesTheCAThatExpires(t *testing.T) {
 		chain, roots cas
 		want         []string // the start of each line about expiry
 	}{
-		"valid":        {cas{middle}, cas{root}, nil},
-		"renewed CA":   {cas{middle}, cas{ended, root, ending}, nil},
-		"unrelated CA": {cas{middle}, cas{other, root}, []string{`resp.tls.client_ca: the CA certificate "other" expired on`}},
-		"expiring CA": {cas{middle}, cas{ending}, []string{
-			`cluster.tls.ca: the CA certificate "root" expires in 4 days`, `resp.tls.client_ca: the CA certificate "root" expires in 4 days`}},
-		"expiring intermediate": {cas{middle.certify(t, "middle", soon, root)}, cas{root}, []string{
-			`cluster.tls.cert: the intermediate certificate "middle" expires in 4 days`, `resp.tls.cert: the intermediate certificate "middle" expires in 4 days`}},
-		"expired CA":           {cas{middle}, cas{ended}, []string{`cluster.tls.ca: ca.crt: the CA certificate "root" expired on`}},
-		"expired intermediate": {cas{middle.certify(t, "middle", past, root)}, cas{root}, []string{`cluster.tls.cert: node.crt: the intermediate certificate "middle" expired on`}},
+		"valid": {
+			chain: cas{middle},
+			roots: cas{root},
+		},
+		"renewed CA": {
+			chain: cas{middle},
+			roots: cas{ended, root, ending},
+		},
+		"unrelated CA": {
+			chain: cas{middle},
+			roots: cas{other, root},
+			want:  []string{`resp.tls.client_ca: the CA certificate "other" expired on`},
+		},
+		"expiring CA": {
+			chain: cas{middle},
+			roots: cas{ending},
+			want: []string{
+				`cluster.tls.ca: the CA certificate "root" expires in 4 days`, `resp.tls.client_ca: the CA certificate "root" expires in 4 days`},
+		},
+		"expiring intermediate": {
+			chain: cas{middle.certify(t, "middle", soon, root)},
+			roots: cas{root},
+			want: []string{
+				`cluster.tls.cert: the intermediate certificate "middle" expires in 4 days`, `resp.tls.cert: the intermediate certificate "middle" expires in 4 days`},
+		},
+		"expired CA": {
+			chain: cas{middle},
+			roots: cas{ended},
+			want:  []string{`cluster.tls.ca: ca.crt: the CA certificate "root" expired on`},
+		},
+		"expired intermediate": {
+			chain: cas{middle.certify(t, "middle", past, root)},
+			roots: cas{root},
+			want:  []string{`cluster.tls.cert: node.crt: the intermediate certificate "middle" expired on`},
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Chdir(t.TempDir())

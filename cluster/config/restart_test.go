@@ -7,16 +7,16 @@ import (
 
 func TestAwaitingRestartOmitsWhatIsReloaded(t *testing.T) {
 	for _, tt := range []struct{ key, was, is, want string }{
-		{"max_memory", "1gb", "2gb", "max_memory"},
-		{"max_memory", "1gb", "1024 MB", ""},
-		{"regions", "east=a", "east=a,b", ""},
-		{"resp.password", "a", "b", ""},
-		{"resp.password", "a", "", "resp.password"},
-		{"gossip.keys", "a", "a,b", ""},
-		{"resp.tls.client_ca", "a", "b", ""},
-		{"resp.tls.client_ca", "", "b", "resp.tls.client_ca"},
-		{"mirror", "{east: {addresses: [a]}}", "{east: {addresses: [a], username: u, password: p}}", ""},
-		{"mirror", "{east: {addresses: [a]}}", "{east: {addresses: [b]}}", "mirror"},
+		{key: "max_memory", was: "1gb", is: "2gb", want: "max_memory"},
+		{key: "max_memory", was: "1gb", is: "1024 MB"},
+		{key: "regions", was: "east=a", is: "east=a,b"},
+		{key: "resp.password", was: "a", is: "b"},
+		{key: "resp.password", was: "a", want: "resp.password"},
+		{key: "gossip.keys", was: "a", is: "a,b"},
+		{key: "resp.tls.client_ca", was: "a", is: "b"},
+		{key: "resp.tls.client_ca", is: "b", want: "resp.tls.client_ca"},
+		{key: "mirror", was: "{east: {addresses: [a]}}", is: "{east: {addresses: [a], username: u, password: p}}"},
+		{key: "mirror", was: "{east: {addresses: [a]}}", is: "{east: {addresses: [b]}}", want: "mirror"},
 	} {
 		with := func(text string) *Config {
 			c := Default()

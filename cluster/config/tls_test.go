@@ -163,26 +163,49 @@ func TestClusterTLSRejectsInvalidCertificates(t *testing.T) {
 		config   func(*Config)
 		wantText string
 	}{
-		"another node's":    {"phonond://phonond/east/n2", nil, nil, "it names phonond://phonond/east/n2, this node is phonond://phonond/east/n1"},
-		"another region's":  {"phonond://phonond/west/n1", nil, nil, "it names phonond://phonond/west/n1"},
-		"without a name":    {"", nil, nil, "the certificate names no node"},
-		"with another name": {"spiffe://phonond/east/n1", nil, nil, "the certificate names no node"},
-		"with two names": {uri, func(c *x509.Certificate) {
-			c.URIs = append(c.URIs, c.URIs[0])
-		}, nil, "the certificate names two nodes"},
-		"with a long path":        {uri + "/x", nil, nil, "is not phonond://cluster/region/node"},
-		"with a short path":       {"phonond://phonond/east", nil, nil, "is not phonond://cluster/region/node"},
-		"with a query":            {uri + "?x", nil, nil, "is not phonond://cluster/region/node"},
-		"with an escape":          {"phonond://phonond/east/n%2f1", nil, nil, "is not phonond://cluster/region/node"},
-		"for servers only":        {uri, func(c *x509.Certificate) { c.ExtKeyUsage = c.ExtKeyUsage[:1] }, nil, "incompatible key usage"},
-		"expired":                 {uri, func(c *x509.Certificate) { c.NotAfter = time.Now().Add(-time.Minute) }, nil, "expired"},
-		"of another CA":           {uri, nil, func(c *Config) { c.Cluster.TLS.CA = newAuthority(t).write(t) }, "cluster.tls.cert"},
-		"with an invalid CA file": {uri, nil, func(c *Config) { c.Cluster.TLS.CA = c.Cluster.TLS.Key }, "holds no certificate"},
-		"with another key": {uri, nil, func(c *Config) {
-			_, c.Cluster.TLS.Key = ca.sign(t, uri, nil)
-		}, "private key does not match"},
-		"with a world-readable key": {uri, nil, func(c *Config) { os.Chmod(c.Cluster.TLS.Key, 0o644) }, "is world-accessible"},
-		"with no file":              {uri, nil, func(c *Config) { c.Cluster.TLS.Cert += "x" }, "no such file"},
+		"another node's": {
+			uri:      "phonond://phonond/east/n2",
+			wantText: "it names phonond://phonond/east/n2, this node is phonond://phonond/east/n1",
+		},
+		"another region's":  {uri: "phonond://phonond/west/n1", wantText: "it names phonond://phonond/west/n1"},
+		"without a name":    {wantText: "the certificate names no node"},
+		"with another name": {uri: "spiffe://phonond/east/n1", wantText: "the certificate names no node"},
+		"with two names": {
+			uri: uri,
+			change: func(c *x509.Certificate) {
+				c.URIs = append(c.URIs, c.URIs[0])
+			},
+			wantText: "the certificate names two nodes",
+		},
+		"with a long path":  {uri: uri + "/x", wantText: "is not phonond://cluster/region/node"},
+		"with a short path": {uri: "phonond://phonond/east", wantText: "is not phonond://cluster/region/node"},
+		"with a query":      {uri: uri + "?x", wantText: "is not phonond://cluster/region/node"},
+		"with an escape":    {uri: "phonond://phonond/east/n%2f1", wantText: "is not phonond://cluster/region/node"},
+		"for servers only": {
+			uri:      uri,
+			change:   func(c *x509.Certificate) { c.ExtKeyUsage = c.ExtKeyUsage[:1] },
+			wantText: "incompatible key usage",
+		},
+		"expired": {
+			uri:      uri,
+			change:   func(c *x509.Certificate) { c.NotAfter = time.Now().Add(-time.Minute) },
+			wantText: "expired",
+		},
+		"of another CA": {
+			uri:      uri,
+			config:   func(c *Config) { c.Cluster.TLS.CA = newAuthority(t).write(t) },
+			wantText: "cluster.tls.cert",
+		},
+		"with an invalid CA file": {uri: uri, config: func(c *Config) { c.Cluster.TLS.CA = c.Cluster.TLS.Key }, wantText: "holds no certificate"},
+		"with another key": {
+			uri: uri,
+			config: func(c *Config) {
+				_, c.Cluster.TLS.Key = ca.sign(t, uri, nil)
+			},
+			wantText: "private key does not match",
+		},
+		"with a world-readable key": {uri: uri, config: func(c *Config) { os.Chmod(c.Cluster.TLS.Key, 0o644) }, wantText: "is world-accessible"},
+		"with no file":              {uri: uri, config: func(c *Config) { c.Cluster.TLS.Cert += "x" }, wantText: "no such file"},
 	} {
 		c := ca.node(t, "n1", tt.uri, tt.change)
 		if tt.config != nil {
@@ -280,14 +303,46 @@ cluster:
 		code           int
 		stdout, stderr string
 	}{
-		{"check --config " + file, 0, "OK\n", "warning: assuming that regions lists every node: "},
-		{"check --config " + file + " --node n2 --resp-tls-cert /nowhere --resp-tls-key /nowhere", 1, "", "this node is phonond://phonond/east/n2\nresp.tls: "},
-		{"check --config " + file + " --resp-password-file /nowhere --resp-tls-cert /nowhere --resp-tls-key /nowhere", 1, "", "resp.password_file: stat /nowhere: no such file or directory\nresp.tls: open /nowhere"},
-		{"check --config " + file + " --region west --log-level loud", 1, "", `log.level: "loud" is not debug or info or warn or error` + "\nregion: west is not in regions"},
-		{"check --help", 0, "Usage: phonond config check", ""},
-		{"--help", 0, "Usage: phonond config check", ""},
-		{"", 2, "", "Usage: phonond config check"},
-		{"chek", 2, "", "Usage: phonond config check"},
+		{
+			args:   "check --config " + file,
+			code:   0,
+			stdout: "OK\n",
+			stderr: "warning: assuming that regions lists every node: ",
+		},
+		{
+			args:   "check --config " + file + " --node n2 --resp-tls-cert /nowhere --resp-tls-key /nowhere",
+			code:   1,
+			stderr: "this node is phonond://phonond/east/n2\nresp.tls: ",
+		},
+		{
+			args:   "check --config " + file + " --resp-password-file /nowhere --resp-tls-cert /nowhere --resp-tls-key /nowhere",
+			code:   1,
+			stderr: "resp.password_file: stat /nowhere: no such file or directory\nresp.tls: open /nowhere",
+		},
+		{
+			args:   "check --config " + file + " --region west --log-level loud",
+			code:   1,
+			stderr: `log.level: "loud" is not debug or info or warn or error` + "\nregion: west is not in regions",
+		},
+		{
+			args:   "check --help",
+			code:   0,
+			stdout: "Usage: phonond config check",
+		},
+		{
+			args:   "--help",
+			code:   0,
+			stdout: "Usage: phonond config check",
+		},
+		{
+			code:   2,
+			stderr: "Usage: phonond config check",
+		},
+		{
+			args:   "chek",
+			code:   2,
+			stderr: "Usage: phonond config check",
+		},
 	} {
 		var stdout, stderr bytes.Buffer
 		if code := Command(strings.Fields(tt.args), nil, &stdout, &stderr, func(*Config) ([]string, error) { return nil, nil }); code != tt.code {

@@ -136,10 +136,36 @@ func TestAdvertisedAddressesDefaultToListenAddresses(t *testing.T) {
 		cluster, clusterAd, resp, respAd, gossip, gossipAd string
 		want                                               [3]string
 	}{
-		{"127.0.0.1:7379", "", "127.0.0.1:6379", "", "127.0.0.1:7946", "", [3]string{"127.0.0.1:7379", "127.0.0.1:6379", "127.0.0.1:7946"}},
-		{":7379", "h1", ":6379", "", "0.0.0.0:7946", "", [3]string{"h1:7379", "h1:6379", "h1:7946"}},
-		{":7379", "h1:1", "[::]:6379", "", ":7946", "g", [3]string{"h1:1", "h1:6379", "g:7946"}},
-		{":7379", "::1", "127.0.0.1:6379", "r:5", ":7946", "g:6", [3]string{"[::1]:7379", "r:5", "g:6"}},
+		{
+			cluster: "127.0.0.1:7379",
+			resp:    "127.0.0.1:6379",
+			gossip:  "127.0.0.1:7946",
+			want:    [3]string{"127.0.0.1:7379", "127.0.0.1:6379", "127.0.0.1:7946"},
+		},
+		{
+			cluster:   ":7379",
+			clusterAd: "h1",
+			resp:      ":6379",
+			gossip:    "0.0.0.0:7946",
+			want:      [3]string{"h1:7379", "h1:6379", "h1:7946"},
+		},
+		{
+			cluster:   ":7379",
+			clusterAd: "h1:1",
+			resp:      "[::]:6379",
+			gossip:    ":7946",
+			gossipAd:  "g",
+			want:      [3]string{"h1:1", "h1:6379", "g:7946"},
+		},
+		{
+			cluster:   ":7379",
+			clusterAd: "::1",
+			resp:      "127.0.0.1:6379",
+			respAd:    "r:5",
+			gossip:    ":7946",
+			gossipAd:  "g:6",
+			want:      [3]string{"[::1]:7379", "r:5", "g:6"},
+		},
 	} {
 		c := Default()
 		c.Cluster.Listen, c.Cluster.Advertise = tt.cluster, tt.clusterAd

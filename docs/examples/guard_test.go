@@ -54,17 +54,22 @@ func TestGuardSkipsOnlyStoredGenerationsOfTheSameResource(t *testing.T) {
 		generation uint64
 		want       int64
 	}{
-		{"a missing row", 0, "web.ann", generation, 1},
-		{"a repeat", 0, "web.ann", generation, 1},
-		{"the next generation", 0, "web.ann", generation + 1, 2},
-		{"a repeat of an older generation", 0, "web.ann", generation, 2},
-		{"another collection", 0, "app.ann", generation - 1, 3},
-		{"another Redis database", 1, "web.ann", generation - 2, 4},
-		{"a resource that is too long for an index", 0, long, generation, 5},
-		{"its repeat", 0, long, generation, 5},
-		{"a resource that is not text", 0, "\x00\xff", generation, 6},
-		{"its repeat", 0, "\x00\xff", generation, 6},
-		{"a long resource that an earlier release has stored", 0, compressible, generation, 6},
+		{what: "a missing row", resource: "web.ann", generation: generation, want: 1},
+		{what: "a repeat", resource: "web.ann", generation: generation, want: 1},
+		{what: "the next generation", resource: "web.ann", generation: generation + 1, want: 2},
+		{what: "a repeat of an older generation", resource: "web.ann", generation: generation, want: 2},
+		{what: "another collection", resource: "app.ann", generation: generation - 1, want: 3},
+		{what: "another Redis database", redisDB: 1, resource: "web.ann", generation: generation - 2, want: 4},
+		{what: "a resource that is too long for an index", resource: long, generation: generation, want: 5},
+		{what: "its repeat", resource: long, generation: generation, want: 5},
+		{what: "a resource that is not text", resource: "\x00\xff", generation: generation, want: 6},
+		{what: "its repeat", resource: "\x00\xff", generation: generation, want: 6},
+		{
+			what:       "a long resource that an earlier release has stored",
+			resource:   compressible,
+			generation: generation,
+			want:       6,
+		},
 	} {
 		check(t, sqlguard.Store(t.Context(), connect(t, step.redisDB), db, views(step.resource, step.generation), add))
 		wantTotal(t, db, step.what, step.want)

@@ -20,16 +20,21 @@ func TestSpecExtractsKeysFromArguments(t *testing.T) {
 		keys string
 		ok   bool
 	}{
-		{Spec{}, "ping", "", true},
-		{Spec{FirstKey: 1, LastKey: 1, KeyStep: 1}, "get a b", "a", true},
-		{Spec{FirstKey: 1, LastKey: -1, KeyStep: 1}, "del a b c", "a b c", true},
-		{Spec{FirstKey: 1, LastKey: -1, KeyStep: 2}, "mset a 1 b 2", "a b", true},
-		{Spec{NumKeys: 2}, "eval text 2 a b x", "a b", true},
-		{Spec{NumKeys: 2}, "eval text 0 x", "", true},
-		{Spec{NumKeys: 2}, "eval text 3 a b", "", false},
-		{Spec{NumKeys: 2}, "eval text -1 a", "", false},
-		{Spec{NumKeys: 2}, "eval text", "", false},
-		{Spec{FirstKey: 1, LastKey: 1, KeyStep: 1, NumKeys: 2}, "zunionstore to 2 a b weights 1 2", "to a b", true},
+		{spec: Spec{}, args: "ping", ok: true},
+		{spec: Spec{FirstKey: 1, LastKey: 1, KeyStep: 1}, args: "get a b", keys: "a", ok: true},
+		{spec: Spec{FirstKey: 1, LastKey: -1, KeyStep: 1}, args: "del a b c", keys: "a b c", ok: true},
+		{spec: Spec{FirstKey: 1, LastKey: -1, KeyStep: 2}, args: "mset a 1 b 2", keys: "a b", ok: true},
+		{spec: Spec{NumKeys: 2}, args: "eval text 2 a b x", keys: "a b", ok: true},
+		{spec: Spec{NumKeys: 2}, args: "eval text 0 x", ok: true},
+		{spec: Spec{NumKeys: 2}, args: "eval text 3 a b"},
+		{spec: Spec{NumKeys: 2}, args: "eval text -1 a"},
+		{spec: Spec{NumKeys: 2}, args: "eval text"},
+		{
+			spec: Spec{FirstKey: 1, LastKey: 1, KeyStep: 1, NumKeys: 2},
+			args: "zunionstore to 2 a b weights 1 2",
+			keys: "to a b",
+			ok:   true,
+		},
 	} {
 		keys, ok := tt.spec.Keys(nil, words(tt.args))
 		var got []string
@@ -45,11 +50,11 @@ func TestSpecExtractsKeysFromArguments(t *testing.T) {
 // Each field of a signature is recovered, whichever others are present.
 func TestClientInfoAttachedToCallRoundTrips(t *testing.T) {
 	for _, tt := range []struct{ name, user, mark, sender string }{
-		{"", "", "", "1.2.3.4:5"},
-		{"joe", "", "", "1.2.3.4:5 joe"},
-		{"", "ann", "", "1.2.3.4:5"},
-		{"joe", "", "m1", "1.2.3.4:5 joe"},
-		{"joe", "ann", "m1", "1.2.3.4:5 joe"},
+		{sender: "1.2.3.4:5"},
+		{name: "joe", sender: "1.2.3.4:5 joe"},
+		{user: "ann", sender: "1.2.3.4:5"},
+		{name: "joe", mark: "m1", sender: "1.2.3.4:5 joe"},
+		{name: "joe", user: "ann", mark: "m1", sender: "1.2.3.4:5 joe"},
 	} {
 		c := Call{Client: new(Signature("1.2.3.4:5", tt.name, tt.user, tt.mark))}
 		if c.Sender() != tt.sender || c.User() != tt.user || c.TrackingID() != tt.mark {

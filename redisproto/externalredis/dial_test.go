@@ -38,12 +38,22 @@ func TestConnErrorIncludesServerCloseReason(t *testing.T) {
 		commands   int
 		want       string
 	}{
-		{"before a command", "-ERR max number of clients reached\r\n", 0, "ERR max number of clients reached"},
-		{"after a command", "-DENIED Redis is running in protected mode\r\n", len(ping), "DENIED Redis is running in protected mode"},
-		{"nothing", "", 0, ""},
-		{"a reply", "+PONG\r\n", len(ping), ""},
-		{"two errors", "-ERR one\r\n-ERR two\r\n", len(ping), ""},
-		{"no end", "-" + strings.Repeat("x", 1<<20), 0, ""},
+		{
+			name:     "before a command",
+			text:     "-ERR max number of clients reached\r\n",
+			commands: 0,
+			want:     "ERR max number of clients reached",
+		},
+		{
+			name:     "after a command",
+			text:     "-DENIED Redis is running in protected mode\r\n",
+			commands: len(ping),
+			want:     "DENIED Redis is running in protected mode",
+		},
+		{name: "nothing", commands: 0},
+		{name: "a reply", text: "+PONG\r\n", commands: len(ping)},
+		{name: "two errors", text: "-ERR one\r\n-ERR two\r\n", commands: len(ping)},
+		{name: "no end", text: "-" + strings.Repeat("x", 1<<20), commands: 0},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			var d net.Dialer

@@ -98,16 +98,36 @@ func TestSnapshotIsTriggeredByEntriesBytesOrTime(t *testing.T) {
 		write func(n *grouptest.Replica)
 		due   time.Duration // expected time from the write to the snapshot
 	}{
-		{"entries", func(l *group.Limits) { l.SnapshotEntries = 20 }, func(n *grouptest.Replica) {
-			for range 25 {
-				n.Must("INCR", "k")
-			}
-		}, grouptest.SnapshotPoll},
-		{"bytes", func(l *group.Limits) { l.SnapshotBytes = 100_000 }, func(n *grouptest.Replica) {
-			n.Must("SET", "k", strings.Repeat("x", 100_000))
-		}, grouptest.SnapshotPoll},
-		{"time", func(l *group.Limits) { l.SnapshotInterval = time.Minute }, func(n *grouptest.Replica) { n.Must("SET", "k", "v") }, time.Minute},
-		{"none", func(*group.Limits) {}, func(n *grouptest.Replica) { n.Must("SET", "k", "v") }, 1000 * time.Hour},
+		{
+			name:  "entries",
+			limit: func(l *group.Limits) { l.SnapshotEntries = 20 },
+			write: func(n *grouptest.Replica) {
+				for range 25 {
+					n.Must("INCR", "k")
+				}
+			},
+			due: grouptest.SnapshotPoll,
+		},
+		{
+			name:  "bytes",
+			limit: func(l *group.Limits) { l.SnapshotBytes = 100_000 },
+			write: func(n *grouptest.Replica) {
+				n.Must("SET", "k", strings.Repeat("x", 100_000))
+			},
+			due: grouptest.SnapshotPoll,
+		},
+		{
+			name:  "time",
+			limit: func(l *group.Limits) { l.SnapshotInterval = time.Minute },
+			write: func(n *grouptest.Replica) { n.Must("SET", "k", "v") },
+			due:   time.Minute,
+		},
+		{
+			name:  "none",
+			limit: func(*group.Limits) {},
+			write: func(n *grouptest.Replica) { n.Must("SET", "k", "v") },
+			due:   1000 * time.Hour,
+		},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			grouptest.Run(t, func(r *grouptest.Harness) {

@@ -81,12 +81,36 @@ func TestCrossSlotErrorNamesKeysRegionsAndRemedy(t *testing.T) {
 		calls [][]string
 		want  []string
 	}{
-		{"spread", [][]string{{"BRPOP", "queue:critical", "queue:low", "1"}}, []string{`"queue:critical" lives in west, "queue:low" lives in eu. `, "{tag}", "phononctl place"}},
-		{"spread", [][]string{{"INCR", "{foo}a"}, {"INCR", "{foo}b"}, {"INCR", "celery"}}, []string{`"{foo}a" lives in eu, "celery" lives in east`}},
-		{"spread", [][]string{{"INCR", long}, {"INCR", "{user1000}\r\n\x00\xff"}}, []string{`xxx"... lives in eu, "{user1000}\r\n\x00\xff" lives in east`}},
-		{"spread", [][]string{{"DBSIZE"}}, []string{": DBSIZE spans several regions. Send DBSIZE by itself"}},
-		{"spread", [][]string{{"GET", "foo"}, {"SCRIPT", "FLUSH"}}, []string{`"foo" lives in eu, SCRIPT FLUSH spans several regions`}},
-		{"primary, eu in eu", [][]string{{"SORT", "list", "BY", "eu:*"}}, []string{`"list" lives in east, "eu:*" lives in eu`}},
+		{
+			table: "spread",
+			calls: [][]string{{"BRPOP", "queue:critical", "queue:low", "1"}},
+			want:  []string{`"queue:critical" lives in west, "queue:low" lives in eu. `, "{tag}", "phononctl place"},
+		},
+		{
+			table: "spread",
+			calls: [][]string{{"INCR", "{foo}a"}, {"INCR", "{foo}b"}, {"INCR", "celery"}},
+			want:  []string{`"{foo}a" lives in eu, "celery" lives in east`},
+		},
+		{
+			table: "spread",
+			calls: [][]string{{"INCR", long}, {"INCR", "{user1000}\r\n\x00\xff"}},
+			want:  []string{`xxx"... lives in eu, "{user1000}\r\n\x00\xff" lives in east`},
+		},
+		{
+			table: "spread",
+			calls: [][]string{{"DBSIZE"}},
+			want:  []string{": DBSIZE spans several regions. Send DBSIZE by itself"},
+		},
+		{
+			table: "spread",
+			calls: [][]string{{"GET", "foo"}, {"SCRIPT", "FLUSH"}},
+			want:  []string{`"foo" lives in eu, SCRIPT FLUSH spans several regions`},
+		},
+		{
+			table: "primary, eu in eu",
+			calls: [][]string{{"SORT", "list", "BY", "eu:*"}},
+			want:  []string{`"list" lives in east, "eu:*" lives in eu`},
+		},
 	} {
 		got := tables[tt.table].crossSlot(nil, calls(tt.calls...)).Str
 		if !strings.HasPrefix(got, resp.ErrCrossSlot.Str+": ") || strings.ContainsAny(got, "\r\n") || len(got) > 500 {

@@ -25,9 +25,9 @@ func TestOnlyUnsentWritesAreReportedAsNotApplied(t *testing.T) {
 		want    string
 		applied bool // the write is applied after the partition heals
 	}{
-		{"no connection", 10, time.Minute, "CLUSTERDOWN", false},
-		{"a silently dead connection", 10, 0, "TIMEOUT", true},
-		{"while a long frame is written", 4 << 20, 0, "CLUSTERDOWN", false},
+		{name: "no connection", bytes: 10, before: time.Minute, want: "CLUSTERDOWN"},
+		{name: "a silently dead connection", bytes: 10, want: "TIMEOUT", applied: true},
+		{name: "while a long frame is written", bytes: 4 << 20, want: "CLUSTERDOWN"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			bubble(t, func(r *harness) {

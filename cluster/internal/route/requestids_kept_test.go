@@ -14,13 +14,29 @@ func TestRetryIsDeduplicatedOnlyIfTheProposerIDWasKeptThroughout(t *testing.T) {
 		sent, retried int
 		want          bool
 	}{
-		{"a young request", nil, 0, 7, true},
-		{"an old request", nil, 0, 8, false},
-		{"regular registrations", [][2]int{{0, 0}, {6, 6}, {12, 12}, {18, 18}}, 0, 25, true},
-		{"they have stopped", [][2]int{{0, 0}, {6, 6}}, 0, 14, false},
-		{"another request has registered the expired id", [][2]int{{0, 0}, {12, 12}}, 0, 12, false},
-		{"a registration was delayed", [][2]int{{0, 0}, {7, 12}}, 0, 12, false},
-		{"the gap was before the request", [][2]int{{0, 0}, {20, 20}, {26, 26}}, 15, 30, true},
+		{what: "a young request", retried: 7, want: true},
+		{what: "an old request", retried: 8, want: false},
+		{
+			what:          "regular registrations",
+			registrations: [][2]int{{0, 0}, {6, 6}, {12, 12}, {18, 18}},
+			retried:       25,
+			want:          true,
+		},
+		{what: "they have stopped", registrations: [][2]int{{0, 0}, {6, 6}}, retried: 14, want: false},
+		{
+			what:          "another request has registered the expired id",
+			registrations: [][2]int{{0, 0}, {12, 12}},
+			retried:       12,
+			want:          false,
+		},
+		{what: "a registration was delayed", registrations: [][2]int{{0, 0}, {7, 12}}, retried: 12, want: false},
+		{
+			what:          "the gap was before the request",
+			registrations: [][2]int{{0, 0}, {20, 20}, {26, 26}},
+			sent:          15,
+			retried:       30,
+			want:          true,
+		},
 	} {
 		ids := newRequestIDs(1, 10*time.Minute)
 		for _, r := range tt.registrations {

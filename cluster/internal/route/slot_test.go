@@ -152,17 +152,64 @@ func TestNewTableRejectsInvalidRangesAndRules(t *testing.T) {
 		rules  []placement.Rule
 		says   string
 	}{
-		{"no slots", nil, nil, "end with slot -1"},
-		{"a gap", []placement.Range{{First: 0, Last: 9, Region: "a"}, {First: 11, Last: 16383, Region: "b"}}, nil, "slot 9 is followed by"},
-		{"an overlap", []placement.Range{{First: 0, Last: 9, Region: "a"}, {First: 9, Last: 16383, Region: "b"}}, nil, "slot 9 is followed by"},
-		{"an end too early", []placement.Range{{First: 0, Last: 16382, Region: "a"}}, nil, "end with slot 16382"},
-		{"an end too late", []placement.Range{{First: 0, Last: 16384, Region: "a"}}, nil, "end with slot 16384"},
-		{"a range backwards", []placement.Range{{First: 0, Last: 9, Region: "a"}, {First: 10, Last: 3, Region: "b"}}, nil, "10-3"},
-		{"slots without a region", []placement.Range{{First: 0, Last: 16383}}, nil, "no region"},
-		{"an empty prefix", whole, []placement.Rule{{Region: "a"}}, "lacks a prefix"},
-		{"a rule without a region", whole, []placement.Rule{{Prefix: "x"}}, "lacks a prefix or a region"},
-		{"two rules for a prefix", whole, []placement.Rule{{Prefix: "x", Region: "a"}, {Prefix: "x", Region: "b"}}, `two rules for "x"`},
-		{"too many rules", whole, make([]placement.Rule, placement.MaxRules+1), "at most 256"},
+		{
+			name: "no slots",
+			says: "end with slot -1",
+		},
+		{
+			name:   "a gap",
+			ranges: []placement.Range{{First: 0, Last: 9, Region: "a"}, {First: 11, Last: 16383, Region: "b"}},
+			says:   "slot 9 is followed by",
+		},
+		{
+			name:   "an overlap",
+			ranges: []placement.Range{{First: 0, Last: 9, Region: "a"}, {First: 9, Last: 16383, Region: "b"}},
+			says:   "slot 9 is followed by",
+		},
+		{
+			name:   "an end too early",
+			ranges: []placement.Range{{First: 0, Last: 16382, Region: "a"}},
+			says:   "end with slot 16382",
+		},
+		{
+			name:   "an end too late",
+			ranges: []placement.Range{{First: 0, Last: 16384, Region: "a"}},
+			says:   "end with slot 16384",
+		},
+		{
+			name:   "a range backwards",
+			ranges: []placement.Range{{First: 0, Last: 9, Region: "a"}, {First: 10, Last: 3, Region: "b"}},
+			says:   "10-3",
+		},
+		{
+			name:   "slots without a region",
+			ranges: []placement.Range{{First: 0, Last: 16383}},
+			says:   "no region",
+		},
+		{
+			name:   "an empty prefix",
+			ranges: whole,
+			rules:  []placement.Rule{{Region: "a"}},
+			says:   "lacks a prefix",
+		},
+		{
+			name:   "a rule without a region",
+			ranges: whole,
+			rules:  []placement.Rule{{Prefix: "x"}},
+			says:   "lacks a prefix or a region",
+		},
+		{
+			name:   "two rules for a prefix",
+			ranges: whole,
+			rules:  []placement.Rule{{Prefix: "x", Region: "a"}, {Prefix: "x", Region: "b"}},
+			says:   `two rules for "x"`,
+		},
+		{
+			name:   "too many rules",
+			ranges: whole,
+			rules:  make([]placement.Rule, placement.MaxRules+1),
+			says:   "at most 256",
+		},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {

@@ -20,16 +20,16 @@ var budgets = []struct {
 	clients   int
 	limit     cost // allocations and bytes
 }{
-	{"SET", set, 1, cost{226, 38_000}},
-	{"SET", set, 64, cost{13.8, 1_700}},
-	{"INCR", incr, 1, cost{220, 38_000}},
-	{"INCR", incr, 64, cost{6.7, 1_400}},
-	{"GET", get, 1, cost{51, 3_200}},
-	{"GET", get, 64, cost{2.2, 450}},
-	{"pair", pair, 1, cost{455, 77_500}},
-	{"pair", pair, 64, cost{24, 4_500}},
-	{"cycle", cycle, 1, cost{552, 82_500}},
-	{"cycle", cycle, 64, cost{31.2, 4_800}},
+	{name: "SET", operation: set, clients: 1, limit: cost{226, 38_000}},
+	{name: "SET", operation: set, clients: 64, limit: cost{13.8, 1_700}},
+	{name: "INCR", operation: incr, clients: 1, limit: cost{220, 38_000}},
+	{name: "INCR", operation: incr, clients: 64, limit: cost{6.7, 1_400}},
+	{name: "GET", operation: get, clients: 1, limit: cost{51, 3_200}},
+	{name: "GET", operation: get, clients: 64, limit: cost{2.2, 450}},
+	{name: "pair", operation: pair, clients: 1, limit: cost{455, 77_500}},
+	{name: "pair", operation: pair, clients: 64, limit: cost{24, 4_500}},
+	{name: "cycle", operation: cycle, clients: 1, limit: cost{552, 82_500}},
+	{name: "cycle", operation: cycle, clients: 64, limit: cost{31.2, 4_800}},
 }
 
 func TestOperationsStayWithinTheirAllocationBudgets(t *testing.T) {

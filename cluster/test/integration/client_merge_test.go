@@ -220,7 +220,11 @@ func TestCacheReportsFlushOutcomeAfterLostReplyAndOutage(t *testing.T) {
 			outage       time.Duration
 			delivered    bool
 			all, unknown int
-		}{{time.Minute, true, 0, 0}, {time.Minute, false, 1, 0}, {11 * time.Minute, true, 0, 1}} {
+		}{
+			{outage: time.Minute, delivered: true, all: 0, unknown: 0},
+			{outage: time.Minute, all: 1, unknown: 0},
+			{outage: 11 * time.Minute, delivered: true, all: 0, unknown: 1},
+		} {
 			_, u := newStore()
 			w := c.worker(t, &commitTap{}, u, client.CacheOptions{OnError: func(string, error) {}})
 			w.set("a", "event")

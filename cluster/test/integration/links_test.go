@@ -32,9 +32,9 @@ func (k linkCase) String() string {
 }
 
 var sampledLinks = []linkCase{
-	{[3]int{2, 2, 1}, placement.GoalRegion, "east", "west", "both"},
-	{[3]int{2, 2, 1}, placement.GoalNode, "east-2", "east-1", "reset"},
-	{[3]int{2, 2, 1}, placement.GoalRegion, "west", "north", "oneway"},
+	{sizes: [3]int{2, 2, 1}, goal: placement.GoalRegion, from: "east", to: "west", how: "both"},
+	{sizes: [3]int{2, 2, 1}, goal: placement.GoalNode, from: "east-2", to: "east-1", how: "reset"},
+	{sizes: [3]int{2, 2, 1}, goal: placement.GoalRegion, from: "west", to: "north", how: "oneway"},
 }
 
 // everyLink returns every link between nodes or regions, failing in either direction and in both.

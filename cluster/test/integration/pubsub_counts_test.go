@@ -38,7 +38,9 @@ func TestPublishCountsWithoutRoundTrip(t *testing.T) {
 			}
 		}
 		for _, tc := range []struct{ subscribe, topic, publish, channel string }{
-			{"SUBSCRIBE", "a", "PUBLISH", "a"}, {"SSUBSCRIBE", "a", "SPUBLISH", "a"}, {"PSUBSCRIBE", "b*", "PUBLISH", "bc"},
+			{subscribe: "SUBSCRIBE", topic: "a", publish: "PUBLISH", channel: "a"},
+			{subscribe: "SSUBSCRIBE", topic: "a", publish: "SPUBLISH", channel: "a"},
+			{subscribe: "PSUBSCRIBE", topic: "b*", publish: "PUBLISH", channel: "bc"},
 		} {
 			expect(tc.publish, tc.channel, 0)
 			near, far := c.Subscribe("east-1", tc.subscribe, tc.topic), c.Subscribe("west-2", tc.subscribe, tc.topic)

@@ -48,8 +48,8 @@ func TestBackupDoesWithoutGroupsThatOwnNoKeys(t *testing.T) {
 func TestPartialBackupSaysWhatItLacks(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct{ down, via, has, lacks string }{
-		{"west", "east-1", "other", `group west (keys with the prefix "eu:")`},
-		{"east", "west-1", "eu:1", "group east (keys that match no placement rule)"}, // the system group is down too
+		{down: "west", via: "east-1", has: "other", lacks: `group west (keys with the prefix "eu:")`},
+		{down: "east", via: "west-1", has: "eu:1", lacks: "group east (keys that match no placement rule)"}, // the system group is down too
 	} {
 		clustertest.Run(t, func(t *testing.T, c *clustertest.Cluster) {
 			admin := c.Client(tt.via)

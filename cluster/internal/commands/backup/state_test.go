@@ -34,8 +34,14 @@ func TestRestoreResumesOneInterruptedUnderOlderRelease(t *testing.T) {
 		begins         bool
 		rolledBack     string
 	}{
-		{"", "user:", true, ""}, {`held old ""`, "user:", true, ""}, {"old", "", false, ""}, {"", strings.Repeat("x", maxPrefix+1), false, ""},
-		{partial, "user:", true, partial}, {partial, "", true, partial}, {partial, "user:1", false, ""}, {partial, "other:", false, ""},
+		{prefix: "user:", begins: true},
+		{before: `held old ""`, prefix: "user:", begins: true},
+		{before: "old"},
+		{prefix: strings.Repeat("x", maxPrefix+1)},
+		{before: partial, prefix: "user:", begins: true, rolledBack: partial},
+		{before: partial, begins: true, rolledBack: partial},
+		{before: partial, prefix: "user:1"},
+		{before: partial, prefix: "other:"},
 	} {
 		for _, commit := range []bool{false, true} {
 			settings := map[string]string{metadata.RestoreSetting: tt.before}

@@ -17,14 +17,14 @@ func TestOnlyClientsOfPastMastershipsLeaveForStableRemoteMaster(t *testing.T) {
 		lasts                time.Duration
 		leaves               []int // which of the connections opened after 5, 15, 25, ... seconds
 	}{
-		{"never the master", "w1", "west", false, 10 * time.Second, nil},
-		{"the master", "e1", "east", false, 10 * time.Second, nil},
-		{"a successor in the same region", "e2", "east", false, 10 * time.Second, nil},
-		{"a remote master that is down", "w1", "west", true, 10 * time.Second, nil},
-		{"it has just come up", "w1", "west", false, 4 * time.Second, nil},
-		{"it stays up", "w1", "west", false, 6 * time.Second, []int{15}},
-		{"the master again", "e1", "east", false, 10 * time.Second, nil},
-		{"a remote master again", "w1", "west", false, 10 * time.Second, []int{15, 55}},
+		{what: "never the master", master: "w1", region: "west", lasts: 10 * time.Second},
+		{what: "the master", master: "e1", region: "east", lasts: 10 * time.Second},
+		{what: "a successor in the same region", master: "e2", region: "east", lasts: 10 * time.Second},
+		{what: "a remote master that is down", master: "w1", region: "west", down: true, lasts: 10 * time.Second},
+		{what: "it has just come up", master: "w1", region: "west", lasts: 4 * time.Second},
+		{what: "it stays up", master: "w1", region: "west", lasts: 6 * time.Second, leaves: []int{15}},
+		{what: "the master again", master: "e1", region: "east", lasts: 10 * time.Second},
+		{what: "a remote master again", master: "w1", region: "west", lasts: 10 * time.Second, leaves: []int{15, 55}},
 	} {
 		v := &view{masters: []master{{
 			instance: instance{node: step.master, down: step.down},

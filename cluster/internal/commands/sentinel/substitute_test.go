@@ -62,13 +62,13 @@ func TestSubstituteChangesRarely(t *testing.T) {
 		self, e2, e3 bool
 		want         string
 	}{
-		{"a short fault", 2 * time.Second, false, true, true, ""},
-		{"it ends", time.Second, true, true, true, ""},
-		{"a long fault", 4 * time.Second, false, false, true, "e3"},
-		{"an equal node appears", time.Minute, false, true, true, "e3"},
-		{"the port works briefly", 9 * time.Second, true, true, true, "e3"},
-		{"it fails again, and so does the substitute's", time.Second, false, true, false, "e2"},
-		{"it works", 11 * time.Second, true, true, true, ""},
+		{what: "a short fault", lasts: 2 * time.Second, e2: true, e3: true},
+		{what: "it ends", lasts: time.Second, self: true, e2: true, e3: true},
+		{what: "a long fault", lasts: 4 * time.Second, e3: true, want: "e3"},
+		{what: "an equal node appears", lasts: time.Minute, e2: true, e3: true, want: "e3"},
+		{what: "the port works briefly", lasts: 9 * time.Second, self: true, e2: true, e3: true, want: "e3"},
+		{what: "it fails again, and so does the substitute's", lasts: time.Second, e2: true, want: "e2"},
+		{what: "it works", lasts: 11 * time.Second, self: true, e2: true, e3: true},
 	} {
 		if got := s.run(step.lasts, reach{"w1": {"e1": step.self, "e2": step.e2, "e3": step.e3}}); got != step.want {
 			t.Errorf("%s: substitute = %q, want %q", step.what, got, step.want)
@@ -81,11 +81,11 @@ func TestOnlyMeaningfulAddressesAreProbed(t *testing.T) {
 		resp, cluster   string
 		protected, want bool
 	}{
-		{"a:6379", "a:7379", false, true},
-		{"a:6379", "a:7379", true, false},
-		{"127.0.0.1:6379", "127.0.0.1:7379", true, true},
-		{"localhost:6380", "a:7379", false, false},
-		{"[::1]:6379", "a:7379", false, false},
+		{resp: "a:6379", cluster: "a:7379", want: true},
+		{resp: "a:6379", cluster: "a:7379", protected: true, want: false},
+		{resp: "127.0.0.1:6379", cluster: "127.0.0.1:7379", protected: true, want: true},
+		{resp: "localhost:6380", cluster: "a:7379", want: false},
+		{resp: "[::1]:6379", cluster: "a:7379", want: false},
 	} {
 		if got := worthProbing(system.Node{RESPAddr: c.resp, ClusterAddr: c.cluster}, c.protected); got != c.want {
 			t.Errorf("%+v: got %v", c, got)

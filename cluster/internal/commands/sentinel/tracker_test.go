@@ -50,12 +50,12 @@ func TestTrackerNeverReturnsToEarlierLeader(t *testing.T) {
 		want     string
 		down     bool
 	}{
-		{"first leader", "a", epoch{0, 5}, "a:1", false},
-		{"higher term", "b", epoch{0, 6}, "b:1", false},
-		{"deposed leader", "a", epoch{0, 5}, "b:1", false},
-		{"deposed leader after the timeout", "a", epoch{0, 5}, "b:1", true},
-		{"recovered group", "c", epoch{1, 2}, "c:1", false},
-		{"leader from before the recovery", "b", epoch{0, 6}, "c:1", false},
+		{what: "first leader", claimant: "a", epoch: epoch{0, 5}, want: "a:1"},
+		{what: "higher term", claimant: "b", epoch: epoch{0, 6}, want: "b:1"},
+		{what: "deposed leader", claimant: "a", epoch: epoch{0, 5}, want: "b:1"},
+		{what: "deposed leader after the timeout", claimant: "a", epoch: epoch{0, 5}, want: "b:1", down: true},
+		{what: "recovered group", claimant: "c", epoch: epoch{1, 2}, want: "c:1"},
+		{what: "leader from before the recovery", claimant: "b", epoch: epoch{0, 6}, want: "c:1"},
 	} {
 		if m := f.run(2*time.Second, leads(step.claimant, "east", step.epoch)).master("mymaster"); m == nil || m.addr != step.want || m.down != step.down {
 			t.Errorf("%s: master = %+v, want %s with down=%v", step.what, m, step.want, step.down)

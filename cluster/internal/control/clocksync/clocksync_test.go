@@ -73,16 +73,21 @@ func TestMajorityOfClocksDeterminesWallTime(t *testing.T) {
 		agreed bool
 		wrong  string
 	}{
-		{"one node", []time.Duration{0}, true, ""},
-		{"two that agree", []time.Duration{0, s / 10}, true, ""},
-		{"two that differ", []time.Duration{0, h}, false, "a-1 a-2"},
-		{"the asking node is ahead", []time.Duration{h, 0, 0}, true, "a-1"},
-		{"another one is behind", []time.Duration{0, -h, 0}, true, "a-2"},
-		{"two of five are wrong in the same way", []time.Duration{h, h, 0, 0, s / 10}, true, "a-1 a-2"},
-		{"two against two", []time.Duration{h, h, 0, 0}, false, "a-1 a-2 a-3 a-4"},
-		{"one of four", []time.Duration{0, 0, 0, -h}, true, "a-4"},
-		{"all differ", []time.Duration{0, h, 2 * h}, false, "a-1 a-3"},
-		{"all differ a little", []time.Duration{0, s / 10, s / 5, 3 * s / 10}, true, ""},
+		{what: "one node", fast: []time.Duration{0}, agreed: true},
+		{what: "two that agree", fast: []time.Duration{0, s / 10}, agreed: true},
+		{what: "two that differ", fast: []time.Duration{0, h}, wrong: "a-1 a-2"},
+		{what: "the asking node is ahead", fast: []time.Duration{h, 0, 0}, agreed: true, wrong: "a-1"},
+		{what: "another one is behind", fast: []time.Duration{0, -h, 0}, agreed: true, wrong: "a-2"},
+		{
+			what:   "two of five are wrong in the same way",
+			fast:   []time.Duration{h, h, 0, 0, s / 10},
+			agreed: true,
+			wrong:  "a-1 a-2",
+		},
+		{what: "two against two", fast: []time.Duration{h, h, 0, 0}, wrong: "a-1 a-2 a-3 a-4"},
+		{what: "one of four", fast: []time.Duration{0, 0, 0, -h}, agreed: true, wrong: "a-4"},
+		{what: "all differ", fast: []time.Duration{0, h, 2 * h}, wrong: "a-1 a-3"},
+		{what: "all differ a little", fast: []time.Duration{0, s / 10, s / 5, 3 * s / 10}, agreed: true},
 	} {
 		w := newHarness(tt.fast...)
 		ms, agreed := w.Now()
@@ -103,11 +108,11 @@ func TestLoggedWallTimeJumpsOnlyIfMostClocksAgree(t *testing.T) {
 		fast       []time.Duration
 		last, want int64 // the group's previous and expected wall time, relative to the true time
 	}{
-		{"a majority sets it ahead", []time.Duration{time.Hour, 0, 0}, -24 * hour, 0},
-		{"a majority brings it back", []time.Duration{time.Hour, 0, 0}, hour, 0},
-		{"a wrong clock without a majority", []time.Duration{time.Hour, 0}, 100, 100},
-		{"a right clock without a majority", []time.Duration{0, time.Hour}, 100, 0},
-		{"neither is near", []time.Duration{0, time.Hour}, -24 * hour, -24 * hour},
+		{what: "a majority sets it ahead", fast: []time.Duration{time.Hour, 0, 0}, last: -24 * hour, want: 0},
+		{what: "a majority brings it back", fast: []time.Duration{time.Hour, 0, 0}, last: hour, want: 0},
+		{what: "a wrong clock without a majority", fast: []time.Duration{time.Hour, 0}, last: 100, want: 100},
+		{what: "a right clock without a majority", fast: []time.Duration{0, time.Hour}, last: 100, want: 0},
+		{what: "neither is near", fast: []time.Duration{0, time.Hour}, last: -24 * hour, want: -24 * hour},
 	} {
 		w := newHarness(tt.fast...)
 		if got := w.Time(w.right()+tt.last) - w.right(); got != tt.want {

@@ -11,15 +11,15 @@ func TestSurvivalNamesTheFailuresThatStopAGroup(t *testing.T) {
 		goal, voters, down, nodes, regions string
 		met                                bool
 	}{
-		{"node", "a1 a2 a3", "", "", "", true},
-		{"node", "a1 a2 a3", "a3", "a1 a2", "", false},
-		{"node", "a1 a2 a3", "a2 a3", "", "", false},
-		{"node", "a1", "", "a1", "", false},
-		{"region", "a1 a2 b1 b2 c1", "", "", "", true},
-		{"region", "a1 a2 b1 b2 c1", "a2", "", "b", false},
-		{"region", "a1 a2 b1 b2 c1", "c1", "", "a b", false},
-		{"region", "a1 a2 b1 b2 c1", "a1 a2", "b1 b2 c1", "b c", false},
-		{"region", "a1 a2 a3 b1 b2 c1", "", "", "a", false},
+		{goal: "node", voters: "a1 a2 a3", met: true},
+		{goal: "node", voters: "a1 a2 a3", down: "a3", nodes: "a1 a2"},
+		{goal: "node", voters: "a1 a2 a3", down: "a2 a3"},
+		{goal: "node", voters: "a1", nodes: "a1"},
+		{goal: "region", voters: "a1 a2 b1 b2 c1", met: true},
+		{goal: "region", voters: "a1 a2 b1 b2 c1", down: "a2", regions: "b"},
+		{goal: "region", voters: "a1 a2 b1 b2 c1", down: "c1", regions: "a b"},
+		{goal: "region", voters: "a1 a2 b1 b2 c1", down: "a1 a2", nodes: "b1 b2 c1", regions: "b c"},
+		{goal: "region", voters: "a1 a2 a3 b1 b2 c1", regions: "a"},
 	} {
 		var g Group
 		for id := range strings.FieldsSeq(tt.voters) {

@@ -99,43 +99,180 @@ func TestEvaluateGroupHealthUnderFailures(t *testing.T) {
 		needed string // the nodes that must not stop
 		says   string // substring of the reason why the group is unwritable or a node is needed
 	}{
-		{"all healthy", func(*scenario) {}, "read write", 1, "", ""},
-		{"a follower is down", func(s *scenario) { s.dies("b") }, "read write", 0, "a c", "b is down"},
-		{"the learner is down", func(s *scenario) { s.dies("learner") }, "read write", 1, "", ""},
-		{"the learner is far behind", func(s *scenario) { s.lags("learner", 4000) }, "read write", 1, "", ""},
-		{"a disk is full", func(s *scenario) { s.fills("b", status.SpaceFull) }, "read write", 0, "a c", "b has a full disk"},
-		{"a full disk keeps a follower behind", func(s *scenario) {
-			s.fills("b", status.SpaceFull)
-			s.lags("b", 2300)
-		}, "read write", 0, "a c", "b has a full disk"},
-		{"a disk is low", func(s *scenario) { s.fills("b", status.SpaceLow) }, "read write", 0, "a c", "b has a low disk"},
-		{"a disk is full, and another node is down", func(s *scenario) { s.fills("b", status.SpaceFull); s.dies("c") }, "read", -1, "a b",
-			"2 of its 3 voters must store entries, but b has a full disk, c is down"},
-		{"two disks are full", func(s *scenario) {
-			s.fills("b", status.SpaceFull)
-			s.fills("c", status.SpaceFull)
-		}, "read", -1, "a", "c has a full disk"},
-		{"the leader's disk is full", func(s *scenario) {
-			s.fills("a", status.SpaceFull)
-		}, "read", 0, "b c", "the disk of its leader a is full"},
-		{"a follower lags far behind", func(s *scenario) { s.lags("b", 2300) }, "read write", 0, "a c", "b lags by 2300 entries"},
-		{"a follower lags slightly", func(s *scenario) { s.lags("b", 60) }, "read write", 1, "", ""},
-		{"a follower lags, and another node is down", func(s *scenario) {
-			s.lags("b", 2300)
-			s.dies("c")
-		}, "read", -1, "a b", "b lags by 2300 entries"},
-		{"a disk is slow", func(s *scenario) { s.slows("b") }, "read write", 0, "a c", "group g would stall on writes: b has a very slow disk"},
-		{"the leader's disk is slow", func(s *scenario) { s.slows("a") }, "read write", 0, "b c", "a has a very slow disk"},
-		{"a disk is slow, and another node is down", func(s *scenario) { s.slows("b"); s.dies("c") }, "read write", 0, "a b", "group g would lose quorum: c is down"},
-		{"two disks are slow, and a stop makes no difference", func(s *scenario) { s.slows("b", "c") }, "read write", 0, "", ""},
-		{"all disks are slow", func(s *scenario) { s.slows("a", "b", "c") }, "read write", 0, "", ""},
-		{"a disk is slow, and another one full", func(s *scenario) {
-			s.slows("b")
-			s.fills("c", status.SpaceFull)
-		}, "read write", 0, "a b", "group g would lose quorum: c has a full disk"},
-		{"the learner's disk is slow", func(s *scenario) { s.slows("learner") }, "read write", 1, "", ""},
-		{"two of three are down", func(s *scenario) { s.dies("b"); s.dies("c") }, "", -1, "a", "b is down, c is down"},
-		{"the leader is down", func(s *scenario) { s.dies("a") }, "", 0, "b c", "it has no leader"},
+		{
+			name:  "all healthy",
+			setup: func(*scenario) {},
+			can:   "read write",
+			spare: 1,
+		},
+		{
+			name:   "a follower is down",
+			setup:  func(s *scenario) { s.dies("b") },
+			can:    "read write",
+			spare:  0,
+			needed: "a c",
+			says:   "b is down",
+		},
+		{
+			name:  "the learner is down",
+			setup: func(s *scenario) { s.dies("learner") },
+			can:   "read write",
+			spare: 1,
+		},
+		{
+			name:  "the learner is far behind",
+			setup: func(s *scenario) { s.lags("learner", 4000) },
+			can:   "read write",
+			spare: 1,
+		},
+		{
+			name:   "a disk is full",
+			setup:  func(s *scenario) { s.fills("b", status.SpaceFull) },
+			can:    "read write",
+			spare:  0,
+			needed: "a c",
+			says:   "b has a full disk",
+		},
+		{
+			name: "a full disk keeps a follower behind",
+			setup: func(s *scenario) {
+				s.fills("b", status.SpaceFull)
+				s.lags("b", 2300)
+			},
+			can:    "read write",
+			spare:  0,
+			needed: "a c",
+			says:   "b has a full disk",
+		},
+		{
+			name:   "a disk is low",
+			setup:  func(s *scenario) { s.fills("b", status.SpaceLow) },
+			can:    "read write",
+			spare:  0,
+			needed: "a c",
+			says:   "b has a low disk",
+		},
+		{
+			name:   "a disk is full, and another node is down",
+			setup:  func(s *scenario) { s.fills("b", status.SpaceFull); s.dies("c") },
+			can:    "read",
+			spare:  -1,
+			needed: "a b",
+			says:   "2 of its 3 voters must store entries, but b has a full disk, c is down",
+		},
+		{
+			name: "two disks are full",
+			setup: func(s *scenario) {
+				s.fills("b", status.SpaceFull)
+				s.fills("c", status.SpaceFull)
+			},
+			can:    "read",
+			spare:  -1,
+			needed: "a",
+			says:   "c has a full disk",
+		},
+		{
+			name: "the leader's disk is full",
+			setup: func(s *scenario) {
+				s.fills("a", status.SpaceFull)
+			},
+			can:    "read",
+			spare:  0,
+			needed: "b c",
+			says:   "the disk of its leader a is full",
+		},
+		{
+			name:   "a follower lags far behind",
+			setup:  func(s *scenario) { s.lags("b", 2300) },
+			can:    "read write",
+			spare:  0,
+			needed: "a c",
+			says:   "b lags by 2300 entries",
+		},
+		{
+			name:  "a follower lags slightly",
+			setup: func(s *scenario) { s.lags("b", 60) },
+			can:   "read write",
+			spare: 1,
+		},
+		{
+			name: "a follower lags, and another node is down",
+			setup: func(s *scenario) {
+				s.lags("b", 2300)
+				s.dies("c")
+			},
+			can:    "read",
+			spare:  -1,
+			needed: "a b",
+			says:   "b lags by 2300 entries",
+		},
+		{
+			name:   "a disk is slow",
+			setup:  func(s *scenario) { s.slows("b") },
+			can:    "read write",
+			spare:  0,
+			needed: "a c",
+			says:   "group g would stall on writes: b has a very slow disk",
+		},
+		{
+			name:   "the leader's disk is slow",
+			setup:  func(s *scenario) { s.slows("a") },
+			can:    "read write",
+			spare:  0,
+			needed: "b c",
+			says:   "a has a very slow disk",
+		},
+		{
+			name:   "a disk is slow, and another node is down",
+			setup:  func(s *scenario) { s.slows("b"); s.dies("c") },
+			can:    "read write",
+			spare:  0,
+			needed: "a b",
+			says:   "group g would lose quorum: c is down",
+		},
+		{
+			name:  "two disks are slow, and a stop makes no difference",
+			setup: func(s *scenario) { s.slows("b", "c") },
+			can:   "read write",
+			spare: 0,
+		},
+		{
+			name:  "all disks are slow",
+			setup: func(s *scenario) { s.slows("a", "b", "c") },
+			can:   "read write",
+			spare: 0,
+		},
+		{
+			name: "a disk is slow, and another one full",
+			setup: func(s *scenario) {
+				s.slows("b")
+				s.fills("c", status.SpaceFull)
+			},
+			can:    "read write",
+			spare:  0,
+			needed: "a b",
+			says:   "group g would lose quorum: c has a full disk",
+		},
+		{
+			name:  "the learner's disk is slow",
+			setup: func(s *scenario) { s.slows("learner") },
+			can:   "read write",
+			spare: 1,
+		},
+		{
+			name:   "two of three are down",
+			setup:  func(s *scenario) { s.dies("b"); s.dies("c") },
+			spare:  -1,
+			needed: "a",
+			says:   "b is down, c is down",
+		},
+		{
+			name:   "the leader is down",
+			setup:  func(s *scenario) { s.dies("a") },
+			spare:  0,
+			needed: "b c",
+			says:   "it has no leader",
+		},
 	} {
 		for _, older := range []bool{false, true} {
 			s := healthyGroup(older)
@@ -167,37 +304,97 @@ func TestGroupHealthTrustsLeaderOverReplicaReports(t *testing.T) {
 		needed []string
 		says   string
 	}{
-		{"a snapshot is on its way", func(s *scenario) {
-			s.on("b", func(*Report) {}, func(p *status.Peer) { p.Filling = true })
-		}, true, []string{"a", "c"}, "b is receiving a snapshot"},
-		{"only the evaluating node cannot reach b", func(s *scenario) {
-			s.on("b", func(r *Report) { *r = absent("b", true, status.NodeUnreachable) }, func(*status.Peer) {})
-		}, true, []string{"a", "c"}, "b is unreachable"},
-		{"nobody has reached b for two seconds", func(s *scenario) {
-			s.on("b", func(r *Report) { *r = absent("b", true, status.NodeDown) }, func(p *status.Peer) { p.Contact = 2 * time.Second })
-		}, true, []string{"a", "c"}, "b is down"},
-		{"only the leader cannot reach b", func(s *scenario) {
-			s.on("b", func(*Report) {}, func(p *status.Peer) { p.Contact = time.Minute })
-		}, true, []string{"a", "c"}, "b has no contact with a leader"},
-		{"a node that has just started executes its log", func(s *scenario) {
-			s.on("b", func(r *Report) { r.Done = 100 }, func(*status.Peer) {})
-		}, true, []string{"a", "c"}, "b has yet to apply 4800 entries"},
-		{"the node has just started with an empty disk, and its old replica has answered a moment ago", func(s *scenario) {
-			s.on("b", func(r *Report) { r.Replica = "b#7" }, func(*status.Peer) {})
-		}, true, []string{"a", "c"}, "b is new, and does not vote yet"},
-		{"the node has just started, and its former process has answered a moment ago", func(s *scenario) {
-			s.on("b", func(r *Report) { r.LastContact = -1 }, func(*status.Peer) {})
-		}, true, []string{"a", "c"}, "b has just started, and has not heard from the leader"},
-		{"the node has just started, and has no replica yet", func(s *scenario) {
-			s.on("b", func(r *Report) { *r = Report{Node: "b", Voter: true, Opening: true} }, func(*status.Peer) {})
-		}, true, []string{"a", "c"}, "b has just started, and has not opened its replica"},
-		{"the node has just started, and has executed nothing", func(s *scenario) {
-			s.on("b", func(r *Report) { r.Done, r.Recent = 0, recentLog }, func(*status.Peer) {})
-		}, true, []string{"a", "c"}, "b has yet to apply 4900 entries"},
-		{"the node was replaced, and its old replica still votes", func(s *scenario) {
-			s.on("b", func(r *Report) { r.LastLog = leaderLog }, func(p *status.Peer) { p.Contact = time.Minute })
-			s.reports[0].Peers = append(s.reports[0].Peers, status.Peer{Node: "b", Replica: "b#7", Last: leaderLog, Contact: 1})
-		}, true, []string{"a", "c"}, "b has no contact with a leader"},
+		{
+			name: "a snapshot is on its way",
+			setup: func(s *scenario) {
+				s.on("b", func(*Report) {}, func(p *status.Peer) { p.Filling = true })
+			},
+			write:  true,
+			needed: []string{"a", "c"},
+			says:   "b is receiving a snapshot",
+		},
+		{
+			name: "only the evaluating node cannot reach b",
+			setup: func(s *scenario) {
+				s.on("b", func(r *Report) { *r = absent("b", true, status.NodeUnreachable) }, func(*status.Peer) {})
+			},
+			write:  true,
+			needed: []string{"a", "c"},
+			says:   "b is unreachable",
+		},
+		{
+			name: "nobody has reached b for two seconds",
+			setup: func(s *scenario) {
+				s.on("b", func(r *Report) { *r = absent("b", true, status.NodeDown) }, func(p *status.Peer) { p.Contact = 2 * time.Second })
+			},
+			write:  true,
+			needed: []string{"a", "c"},
+			says:   "b is down",
+		},
+		{
+			name: "only the leader cannot reach b",
+			setup: func(s *scenario) {
+				s.on("b", func(*Report) {}, func(p *status.Peer) { p.Contact = time.Minute })
+			},
+			write:  true,
+			needed: []string{"a", "c"},
+			says:   "b has no contact with a leader",
+		},
+		{
+			name: "a node that has just started executes its log",
+			setup: func(s *scenario) {
+				s.on("b", func(r *Report) { r.Done = 100 }, func(*status.Peer) {})
+			},
+			write:  true,
+			needed: []string{"a", "c"},
+			says:   "b has yet to apply 4800 entries",
+		},
+		{
+			name: "the node has just started with an empty disk, and its old replica has answered a moment ago",
+			setup: func(s *scenario) {
+				s.on("b", func(r *Report) { r.Replica = "b#7" }, func(*status.Peer) {})
+			},
+			write:  true,
+			needed: []string{"a", "c"},
+			says:   "b is new, and does not vote yet",
+		},
+		{
+			name: "the node has just started, and its former process has answered a moment ago",
+			setup: func(s *scenario) {
+				s.on("b", func(r *Report) { r.LastContact = -1 }, func(*status.Peer) {})
+			},
+			write:  true,
+			needed: []string{"a", "c"},
+			says:   "b has just started, and has not heard from the leader",
+		},
+		{
+			name: "the node has just started, and has no replica yet",
+			setup: func(s *scenario) {
+				s.on("b", func(r *Report) { *r = Report{Node: "b", Voter: true, Opening: true} }, func(*status.Peer) {})
+			},
+			write:  true,
+			needed: []string{"a", "c"},
+			says:   "b has just started, and has not opened its replica",
+		},
+		{
+			name: "the node has just started, and has executed nothing",
+			setup: func(s *scenario) {
+				s.on("b", func(r *Report) { r.Done, r.Recent = 0, recentLog }, func(*status.Peer) {})
+			},
+			write:  true,
+			needed: []string{"a", "c"},
+			says:   "b has yet to apply 4900 entries",
+		},
+		{
+			name: "the node was replaced, and its old replica still votes",
+			setup: func(s *scenario) {
+				s.on("b", func(r *Report) { r.LastLog = leaderLog }, func(p *status.Peer) { p.Contact = time.Minute })
+				s.reports[0].Peers = append(s.reports[0].Peers, status.Peer{Node: "b", Replica: "b#7", Last: leaderLog, Contact: 1})
+			},
+			write:  true,
+			needed: []string{"a", "c"},
+			says:   "b has no contact with a leader",
+		},
 	} {
 		s := healthyGroup(false)
 		tt.setup(s)

@@ -22,17 +22,25 @@ func stateOf(goal, nodes string) *system.State {
 func TestFailedLinksAreSummarizedAndOmitNodesThatAreDown(t *testing.T) {
 	// A report is FROM>PEER, then /RELAY if there is one, then ! if only large packets are lost.
 	for _, tt := range []struct{ name, reports, down, started, want string }{
-		{"one direction", "a1>b1/c1", "", "", "node a1, node b1 [c1]"},
-		{"both directions", "a1>b1/c1 b1>a1/a2", "", "", "node a1, node b1 [a2 c1]"},
-		{"two regions", "a1>b1/c1 a1>b2/c1 b1>a2/c1 a2>b2/c1", "", "", "region a, region b [c1]"},
-		{"a node and a region", "c1>b1 c1>b2", "", "", "node c1, region b []"},
-		{"three of four pairs", "a1>b1/c1 a1>b2/c1 a2>b2/c1", "", "", "node a1, region b [c1]; node a2, node b2 [c1]"},
-		{"different faults", "a1>b1/c1 a1>b2/c1!", "", "", "node a1, node b1 [c1]; node a1, node b2 [c1] large"},
-		{"within a region", "a1>a2/c1", "", "", "node a1, node a2 [c1]"},
-		{"a node is down", "a1>b1 a2>b1/c1 c1>b1", "b1", "", ""},
-		{"a node has just started", "a1>b1", "", "b1", ""},
-		{"a removed node", "a1>x1", "", "", ""},
-		{"small packets arrive", "a1>b1! a1>b2!", "b1 b2", "", "node a1, region b [] large"},
+		{name: "one direction", reports: "a1>b1/c1", want: "node a1, node b1 [c1]"},
+		{name: "both directions", reports: "a1>b1/c1 b1>a1/a2", want: "node a1, node b1 [a2 c1]"},
+		{name: "two regions", reports: "a1>b1/c1 a1>b2/c1 b1>a2/c1 a2>b2/c1", want: "region a, region b [c1]"},
+		{name: "a node and a region", reports: "c1>b1 c1>b2", want: "node c1, region b []"},
+		{
+			name:    "three of four pairs",
+			reports: "a1>b1/c1 a1>b2/c1 a2>b2/c1",
+			want:    "node a1, region b [c1]; node a2, node b2 [c1]",
+		},
+		{
+			name:    "different faults",
+			reports: "a1>b1/c1 a1>b2/c1!",
+			want:    "node a1, node b1 [c1]; node a1, node b2 [c1] large",
+		},
+		{name: "within a region", reports: "a1>a2/c1", want: "node a1, node a2 [c1]"},
+		{name: "a node is down", reports: "a1>b1 a2>b1/c1 c1>b1", down: "b1"},
+		{name: "a node has just started", reports: "a1>b1", started: "b1"},
+		{name: "a removed node", reports: "a1>x1"},
+		{name: "small packets arrive", reports: "a1>b1! a1>b2!", down: "b1 b2", want: "node a1, region b [] large"},
 	} {
 		state, reports := stateOf("region", "a1 a2 b1 b2 c1"), NodeReports{}
 		for text := range strings.FieldsSeq(tt.reports) {

@@ -12,12 +12,12 @@ func TestWatchBudgetFollowsTheFreeMemory(t *testing.T) {
 		groups               int
 		want                 int64
 	}{
-		{0, 100 << 20, 0, 1, fsm.MaxWatchBytes},
-		{4 << 30, 100 << 20, 0, 2, fsm.MaxWatchBytes},
-		{24 << 20, 8 << 20, 0, 1, 4 << 20},
-		{24 << 20, 14 << 20, 6 << 20, 1, 4 << 20},
-		{24 << 20, 8 << 20, 0, 2, 2 << 20},
-		{24 << 20, 30 << 20, 0, 1, minWatchBudget},
+		{live: 100 << 20, groups: 1, want: fsm.MaxWatchBytes},
+		{limit: 4 << 30, live: 100 << 20, groups: 2, want: fsm.MaxWatchBytes},
+		{limit: 24 << 20, live: 8 << 20, groups: 1, want: 4 << 20},
+		{limit: 24 << 20, live: 14 << 20, watched: 6 << 20, groups: 1, want: 4 << 20},
+		{limit: 24 << 20, live: 8 << 20, groups: 2, want: 2 << 20},
+		{limit: 24 << 20, live: 30 << 20, groups: 1, want: minWatchBudget},
 	} {
 		m := NewMemory(tt.limit, func() int64 { return tt.live })
 		m.Watched = func() int64 { return tt.watched }
@@ -36,10 +36,10 @@ func TestDroppedWatchesAreNoDataUntilTheyAreCollected(t *testing.T) {
 		live, watched int64
 		full          bool
 	}{
-		{"before the drop", 120, 30, false},
-		{"after the drop", 120, 0, false},
-		{"after a collection that began before the drop", 121, 0, false},
-		{"after the next collection", 101, 0, true},
+		{what: "before the drop", live: 120, watched: 30},
+		{what: "after the drop", live: 120, watched: 0},
+		{what: "after a collection that began before the drop", live: 121, watched: 0},
+		{what: "after the next collection", live: 101, watched: 0, full: true},
 	} {
 		live, watched = step.live, step.watched
 		m.measuredAt.Store(0)

@@ -10,11 +10,11 @@ import (
 func TestNodeIsDownOnlyIfAMajorityHearsNothingFromIt(t *testing.T) {
 	all := strings.Fields("a b c d")
 	for _, tt := range []struct{ unreachable, running, starting, want string }{
-		{"b", "", "", status.NodeUp},
-		{"a", "", "", status.NodeDown},
-		{"a", "a", "", status.NodeUnreachable},
-		{"a b", "", "", status.NodeUnreachable},
-		{"a b", "", "a", status.NodeStarting},
+		{unreachable: "b", want: status.NodeUp},
+		{unreachable: "a", want: status.NodeDown},
+		{unreachable: "a", running: "a", want: status.NodeUnreachable},
+		{unreachable: "a b", want: status.NodeUnreachable},
+		{unreachable: "a b", starting: "a", want: status.NodeStarting},
 	} {
 		reports := NodeReports{tt.starting: {Starting: "its disk is full"}}
 		if got := nodeStates(all, strings.Fields(tt.unreachable), strings.Fields(tt.running), reports)["a"]; got != tt.want {

@@ -14,29 +14,119 @@ func TestReadinessRanksLocalReplicaProblemsBySeverity(t *testing.T) {
 		want       Severity
 		older      Severity // the expected severity under a leader of release 0.2.0, which reports less
 	}{
-		{"all healthy", "b", func(*scenario) {}, Healthy, Healthy},
-		{"the leader itself", "a", func(*scenario) {}, Healthy, Healthy},
-		{"a voter lags", "b", func(s *scenario) { s.lags("b", 2300) }, Lagging, Lagging},
-		{"a learner lags", "learner", func(s *scenario) { s.lags("learner", 2300) }, Syncing, Syncing},
-		{"another node lags", "b", func(s *scenario) { s.lags("c", 2300) }, Healthy, Healthy},
-		{"the log is not executed yet", "b", func(s *scenario) {
-			s.on("b", func(r *Report) { r.Done = 7 }, func(*status.Peer) {})
-		}, Lagging, Lagging},
-		{"its disk is full", "b", func(s *scenario) { s.fills("b", status.SpaceFull) }, DiskImpaired, DiskImpaired},
-		{"the leader's own disk is full", "a", func(s *scenario) { s.fills("a", status.SpaceFull) }, DiskImpaired, DiskImpaired},
-		{"another node's disk is full", "c", func(s *scenario) { s.fills("b", status.SpaceFull) }, Healthy, Healthy},
-		{"its disk is full, and another node is down", "b", func(s *scenario) {
-			s.fills("b", status.SpaceFull)
-			s.dies("c")
-		}, DiskImpaired, DiskImpaired},
-		{"most disks are full", "b", func(s *scenario) {
-			s.fills("b", status.SpaceFull)
-			s.fills("c", status.SpaceFull)
-		}, Healthy, DiskImpaired},
-		{"its disk is slow", "b", func(s *scenario) { s.slows("b") }, DiskImpaired, DiskImpaired},
-		{"another node's disk is slow", "c", func(s *scenario) { s.slows("b") }, Healthy, Healthy},
-		{"most disks are slow", "b", func(s *scenario) { s.slows("b", "c") }, Healthy, DiskImpaired},
-		{"there is no leader", "b", func(s *scenario) { s.dies("a") }, Unknown, Unknown},
+		{
+			name:  "all healthy",
+			node:  "b",
+			setup: func(*scenario) {},
+			want:  Healthy,
+			older: Healthy,
+		},
+		{
+			name:  "the leader itself",
+			node:  "a",
+			setup: func(*scenario) {},
+			want:  Healthy,
+			older: Healthy,
+		},
+		{
+			name:  "a voter lags",
+			node:  "b",
+			setup: func(s *scenario) { s.lags("b", 2300) },
+			want:  Lagging,
+			older: Lagging,
+		},
+		{
+			name:  "a learner lags",
+			node:  "learner",
+			setup: func(s *scenario) { s.lags("learner", 2300) },
+			want:  Syncing,
+			older: Syncing,
+		},
+		{
+			name:  "another node lags",
+			node:  "b",
+			setup: func(s *scenario) { s.lags("c", 2300) },
+			want:  Healthy,
+			older: Healthy,
+		},
+		{
+			name: "the log is not executed yet",
+			node: "b",
+			setup: func(s *scenario) {
+				s.on("b", func(r *Report) { r.Done = 7 }, func(*status.Peer) {})
+			},
+			want:  Lagging,
+			older: Lagging,
+		},
+		{
+			name:  "its disk is full",
+			node:  "b",
+			setup: func(s *scenario) { s.fills("b", status.SpaceFull) },
+			want:  DiskImpaired,
+			older: DiskImpaired,
+		},
+		{
+			name:  "the leader's own disk is full",
+			node:  "a",
+			setup: func(s *scenario) { s.fills("a", status.SpaceFull) },
+			want:  DiskImpaired,
+			older: DiskImpaired,
+		},
+		{
+			name:  "another node's disk is full",
+			node:  "c",
+			setup: func(s *scenario) { s.fills("b", status.SpaceFull) },
+			want:  Healthy,
+			older: Healthy,
+		},
+		{
+			name: "its disk is full, and another node is down",
+			node: "b",
+			setup: func(s *scenario) {
+				s.fills("b", status.SpaceFull)
+				s.dies("c")
+			},
+			want:  DiskImpaired,
+			older: DiskImpaired,
+		},
+		{
+			name: "most disks are full",
+			node: "b",
+			setup: func(s *scenario) {
+				s.fills("b", status.SpaceFull)
+				s.fills("c", status.SpaceFull)
+			},
+			want:  Healthy,
+			older: DiskImpaired,
+		},
+		{
+			name:  "its disk is slow",
+			node:  "b",
+			setup: func(s *scenario) { s.slows("b") },
+			want:  DiskImpaired,
+			older: DiskImpaired,
+		},
+		{
+			name:  "another node's disk is slow",
+			node:  "c",
+			setup: func(s *scenario) { s.slows("b") },
+			want:  Healthy,
+			older: Healthy,
+		},
+		{
+			name:  "most disks are slow",
+			node:  "b",
+			setup: func(s *scenario) { s.slows("b", "c") },
+			want:  Healthy,
+			older: DiskImpaired,
+		},
+		{
+			name:  "there is no leader",
+			node:  "b",
+			setup: func(s *scenario) { s.dies("a") },
+			want:  Unknown,
+			older: Unknown,
+		},
 	} {
 		for older, want := range map[bool]Severity{false: tt.want, true: tt.older} {
 			s := healthyGroup(older)

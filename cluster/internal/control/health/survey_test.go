@@ -21,10 +21,27 @@ func TestQuorumUsesCurrentVotersDuringMembershipChange(t *testing.T) {
 		spare    int
 		says     string
 	}{
-		"all are up":               {map[string][]status.Status{"a1": report(2, "a1", "a2", "a3"), "a2": report(2, "a1", "a2", "a3"), "a3": report(2, "a1", "a2", "a3")}, "", 1, "election is in progress"},
-		"two are left":             {map[string][]status.Status{"a2": report(3, "a2", "a3"), "a3": report(2, "a1", "a2", "a3")}, "", 0, "election is in progress"},
-		"one of two is down":       {map[string][]status.Status{"a3": report(3, "a2", "a3"), "a4": report(0)}, "a2", -1, "voters a2, a3 must be up; restart a2 with"},
-		"none is known to be left": {nil, "a3 a4 a5", -2, "restart a3, a4, a5 with"},
+		"all are up": {
+			statuses: map[string][]status.Status{"a1": report(2, "a1", "a2", "a3"), "a2": report(2, "a1", "a2", "a3"), "a3": report(2, "a1", "a2", "a3")},
+			spare:    1,
+			says:     "election is in progress",
+		},
+		"two are left": {
+			statuses: map[string][]status.Status{"a2": report(3, "a2", "a3"), "a3": report(2, "a1", "a2", "a3")},
+			spare:    0,
+			says:     "election is in progress",
+		},
+		"one of two is down": {
+			statuses: map[string][]status.Status{"a3": report(3, "a2", "a3"), "a4": report(0)},
+			away:     "a2",
+			spare:    -1,
+			says:     "voters a2, a3 must be up; restart a2 with",
+		},
+		"none is known to be left": {
+			away:  "a3 a4 a5",
+			spare: -2,
+			says:  "restart a3, a4, a5 with",
+		},
 	} {
 		g := &GroupView{Name: "a"}
 		g.findVoters(spec, tt.statuses)

@@ -85,14 +85,32 @@ func TestBootstrapAppliesConfiguredKeyPlacement(t *testing.T) {
 		features int
 		where    map[string]string
 	}{
-		"nothing set": {"", nil, feature.Base, map[string]string{"foo": "east", "bar": "east"}},
-		"a region":    {"", config.Rules{{Prefix: "eu:", Region: "west"}}, feature.Base, map[string]string{"foo": "east", "eu:1": "west"}},
-		"spread":      {config.PlacementSpread, nil, feature.Base, map[string]string{"foo": "west", "bar": "east"}},
-		"some spread": {"", config.Rules{{Prefix: "b"}, {Prefix: "f"}}, feature.Spread, map[string]string{
-			"foo":            "west",
-			"bar":            "east",
-			"queue:critical": "east",
-		}},
+		"nothing set": {
+			by:       "",
+			features: feature.Base,
+			where:    map[string]string{"foo": "east", "bar": "east"},
+		},
+		"a region": {
+			by:       "",
+			rules:    config.Rules{{Prefix: "eu:", Region: "west"}},
+			features: feature.Base,
+			where:    map[string]string{"foo": "east", "eu:1": "west"},
+		},
+		"spread": {
+			by:       config.PlacementSpread,
+			features: feature.Base,
+			where:    map[string]string{"foo": "west", "bar": "east"},
+		},
+		"some spread": {
+			by:       "",
+			rules:    config.Rules{{Prefix: "b"}, {Prefix: "f"}},
+			features: feature.Spread,
+			where: map[string]string{
+				"foo":            "west",
+				"bar":            "east",
+				"queue:critical": "east",
+			},
+		},
 	} {
 		n := newMembership(t, three[0])
 		n.Config.DefaultPlacement, n.Config.PlacementRules = tt.by, tt.rules

@@ -80,16 +80,71 @@ func TestStartingNodeBootstrapsJoinsOrRetriesByPeerReplies(t *testing.T) {
 		wantGenesis bool   // whether decide returns a genesis
 		refused     string // substring of the error; "" for no error
 	}{
-		{"all there, and the first", three[0], all, nil, true, ""},
-		{"all there, but not the first", three[2], all, nil, false, ""},
-		{"one is missing", three[0], all[:2], []string{"w1:7379"}, false, ""},
-		{"nobody answers", three[0], nil, []string{"e1:7379", "e2:7379", "w1:7379"}, false, ""},
-		{"another has the cluster, others are missing", three[2], []hello{{Node: three[0], Genesis: cluster}}, []string{"e2:7379"}, true, ""},
-		{"another has the cluster", three[0], []hello{all[0], {Node: three[1], Genesis: cluster}, all[2]}, nil, true, ""},
-		{"refused", three[0], []hello{all[0], {Node: three[1], Rejected: "not a member"}, all[2]}, nil, false, "not a member"},
-		{"two with one id", three[0], []hello{all[0], {Node: testNode("e2", "east")}, {Node: system.Node{ID: "e2", Region: "west", Identity: "another"}}}, nil, false, "two nodes have the id e2"},
-		{"two addresses of one node", three[0], append([]hello{all[1]}, all...), nil, true, ""},
-		{"not listed", testNode("x9", "west"), all, nil, false, "none of the configured regions lists this node"},
+		{
+			name:        "all there, and the first",
+			self:        three[0],
+			replies:     all,
+			wantGenesis: true,
+		},
+		{
+			name:        "all there, but not the first",
+			self:        three[2],
+			replies:     all,
+			wantGenesis: false,
+		},
+		{
+			name:        "one is missing",
+			self:        three[0],
+			replies:     all[:2],
+			missing:     []string{"w1:7379"},
+			wantGenesis: false,
+		},
+		{
+			name:        "nobody answers",
+			self:        three[0],
+			missing:     []string{"e1:7379", "e2:7379", "w1:7379"},
+			wantGenesis: false,
+		},
+		{
+			name:        "another has the cluster, others are missing",
+			self:        three[2],
+			replies:     []hello{{Node: three[0], Genesis: cluster}},
+			missing:     []string{"e2:7379"},
+			wantGenesis: true,
+		},
+		{
+			name:        "another has the cluster",
+			self:        three[0],
+			replies:     []hello{all[0], {Node: three[1], Genesis: cluster}, all[2]},
+			wantGenesis: true,
+		},
+		{
+			name:        "refused",
+			self:        three[0],
+			replies:     []hello{all[0], {Node: three[1], Rejected: "not a member"}, all[2]},
+			wantGenesis: false,
+			refused:     "not a member",
+		},
+		{
+			name:        "two with one id",
+			self:        three[0],
+			replies:     []hello{all[0], {Node: testNode("e2", "east")}, {Node: system.Node{ID: "e2", Region: "west", Identity: "another"}}},
+			wantGenesis: false,
+			refused:     "two nodes have the id e2",
+		},
+		{
+			name:        "two addresses of one node",
+			self:        three[0],
+			replies:     append([]hello{all[1]}, all...),
+			wantGenesis: true,
+		},
+		{
+			name:        "not listed",
+			self:        testNode("x9", "west"),
+			replies:     all,
+			wantGenesis: false,
+			refused:     "none of the configured regions lists this node",
+		},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			n := newMembership(t, tc.self)
@@ -137,18 +192,64 @@ func TestPeerHandshakeAcceptsOnlyClusterMembers(t *testing.T) {
 		refused string
 		genesis bool
 	}{
-		{"before the cluster", false, hello{Node: three[1], Plan: mark}, "", false},
-		{"other settings", false, hello{Node: three[1], Plan: "x", Settings: spreading},
-			"node e1 has different settings: default_placement (spread on e2, primary on e1) must be equal on all nodes", false},
-		{"the same in another order", false, hello{Node: three[1], Plan: "x", Settings: first.bootstrapSettings()}, "", false},
-		{"other settings, 0.1.0", false, hello{Node: three[1], Plan: "x"}, "has different settings: cluster.name, default_placement, mirror, placement_rules, regions,", false},
-		{"a member", true, hello{Node: three[1], Plan: mark}, "", true},
-		{"settings changed since", true, hello{Node: three[1], Plan: "x"}, "", true},
-		{"back with its cluster", true, hello{Node: three[1], Cluster: cluster.State.ID}, "", true},
-		{"of another cluster", true, hello{Node: three[1], Cluster: "ffff"}, "data directory of another cluster", false},
-		{"unknown to this starting node", true, hello{Node: testNode("x9", "west"), Cluster: cluster.State.ID}, "", false},
-		{"for a cluster with another name", true, hello{Node: testNode("x9", "west"), Settings: map[string]string{"cluster.name": "other"}}, "cluster.name of node x9 says other", false},
-		{"identity differs from this starting node's record", true, hello{Node: system.Node{ID: "e2", Region: "east", Identity: "new"}, Cluster: cluster.State.ID}, "", false},
+		{
+			name: "before the cluster",
+			ask:  hello{Node: three[1], Plan: mark},
+		},
+		{
+			name:    "other settings",
+			ask:     hello{Node: three[1], Plan: "x", Settings: spreading},
+			refused: "node e1 has different settings: default_placement (spread on e2, primary on e1) must be equal on all nodes",
+		},
+		{
+			name: "the same in another order",
+			ask:  hello{Node: three[1], Plan: "x", Settings: first.bootstrapSettings()},
+		},
+		{
+			name:    "other settings, 0.1.0",
+			ask:     hello{Node: three[1], Plan: "x"},
+			refused: "has different settings: cluster.name, default_placement, mirror, placement_rules, regions,",
+		},
+		{
+			name:    "a member",
+			cluster: true,
+			ask:     hello{Node: three[1], Plan: mark},
+			genesis: true,
+		},
+		{
+			name:    "settings changed since",
+			cluster: true,
+			ask:     hello{Node: three[1], Plan: "x"},
+			genesis: true,
+		},
+		{
+			name:    "back with its cluster",
+			cluster: true,
+			ask:     hello{Node: three[1], Cluster: cluster.State.ID},
+			genesis: true,
+		},
+		{
+			name:    "of another cluster",
+			cluster: true,
+			ask:     hello{Node: three[1], Cluster: "ffff"},
+			refused: "data directory of another cluster",
+		},
+		{
+			name:    "unknown to this starting node",
+			cluster: true,
+			ask:     hello{Node: testNode("x9", "west"), Cluster: cluster.State.ID},
+		},
+		{
+			name:    "for a cluster with another name",
+			cluster: true,
+			ask:     hello{Node: testNode("x9", "west"), Settings: map[string]string{"cluster.name": "other"}},
+			refused: "cluster.name of node x9 says other",
+		},
+		{
+			name:    "identity differs from this starting node's record",
+			cluster: true,
+			ask:     hello{Node: system.Node{ID: "e2", Region: "east", Identity: "new"}, Cluster: cluster.State.ID},
+		},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			n := newMembership(t, testNode("e1", "east"))
@@ -258,9 +359,9 @@ func TestRemovedRunningNodeDoesNotExitImmediately(t *testing.T) {
 		replaced  bool // whether a process with a different data directory has taken over the node's id
 		immediate bool
 	}{
-		{"removed while it runs", true, false, false},
-		{"removed before it started", false, false, true},
-		{"replaced while it runs", true, true, true},
+		{name: "removed while it runs", running: true},
+		{name: "removed before it started", immediate: true},
+		{name: "replaced while it runs", running: true, replaced: true, immediate: true},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			n, peer := newMembership(t, testNode("e1", "east")), newMembership(t, testNode("e2", "east"))

@@ -35,9 +35,14 @@ func TestSystemGroupRecoveryUsesNewestKnownMetadata(t *testing.T) {
 		replica, node *system.State
 		voters        int
 	}{
-		{"the replica is behind", at(5, 0, "a1"), at(7, 0, "a1", "a2", "a3"), 3},
-		{"the replica is behind by a recovery generation", at(9, 0, "a1"), at(7, 4, "a1", "a2", "a3"), 3},
-		{"the node is behind", at(7, 0, "a1", "a2", "a3"), at(5, 0, "a1"), 3},
+		{what: "the replica is behind", replica: at(5, 0, "a1"), node: at(7, 0, "a1", "a2", "a3"), voters: 3},
+		{
+			what:    "the replica is behind by a recovery generation",
+			replica: at(9, 0, "a1"),
+			node:    at(7, 4, "a1", "a2", "a3"),
+			voters:  3,
+		},
+		{what: "the node is behind", replica: at(7, 0, "a1", "a2", "a3"), node: at(5, 0, "a1"), voters: 3},
 	} {
 		next, epoch, err := latestOf(c.replica.Encode(), c.node)
 		if err != nil {

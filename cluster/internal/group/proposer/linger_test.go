@@ -16,12 +16,12 @@ func TestNextEntryWaitsForReturningClientsOnlyOnBusyReplicas(t *testing.T) {
 		answered, returned int
 		want               time.Duration
 	}{
-		"no queueing delay":       {time.Millisecond, 30, 0, 0},
-		"some queueing delay":     {1500 * time.Microsecond, 30, 0, 500 * time.Microsecond},
-		"a stall":                 {time.Second, 30, 0, minEntrySpacing},
-		"few clients":             {5 * time.Millisecond, minLingerCalls - 1, 0, 0},
-		"some clients are back":   {5 * time.Millisecond, 30, 19, minEntrySpacing},
-		"enough clients are back": {5 * time.Millisecond, 30, 20, 0},
+		"no queueing delay":       {latency: time.Millisecond, answered: 30, returned: 0, want: 0},
+		"some queueing delay":     {latency: 1500 * time.Microsecond, answered: 30, returned: 0, want: 500 * time.Microsecond},
+		"a stall":                 {latency: time.Second, answered: 30, returned: 0, want: minEntrySpacing},
+		"few clients":             {latency: 5 * time.Millisecond, answered: minLingerCalls - 1, returned: 0, want: 0},
+		"some clients are back":   {latency: 5 * time.Millisecond, answered: 30, returned: 19, want: minEntrySpacing},
+		"enough clients are back": {latency: 5 * time.Millisecond, answered: 30, returned: 20, want: 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

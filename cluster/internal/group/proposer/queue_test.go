@@ -67,10 +67,10 @@ func TestEntrySizeAndRequestCountAreBounded(t *testing.T) {
 		size     int
 		requests int // expected number of requests in the first entry
 	}{
-		{"small", 100, 100, 100},
-		{"many", 2*entryRequests + 5, 1, entryRequests},
-		{"large", 100, MaxEntryBytes / 10, 10},
-		{"huge", 3, 2 * MaxEntryBytes, 1},
+		{name: "small", calls: 100, size: 100, requests: 100},
+		{name: "many", calls: 2*entryRequests + 5, size: 1, requests: entryRequests},
+		{name: "large", calls: 100, size: MaxEntryBytes / 10, requests: 10},
+		{name: "huge", calls: 3, size: 2 * MaxEntryBytes, requests: 1},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			q, lead := newQueue()

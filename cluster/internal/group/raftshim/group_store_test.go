@@ -187,20 +187,45 @@ func TestCorruptLogEntryStopsReplica(t *testing.T) {
 		cause error
 		text  string
 	}{
-		{"flipped byte", func(l *raft.Log) error { l.Data[len(l.Data)/2] ^= 1; return nil }, applied.ErrChecksum, storage.DamageAdvice},
-		{"cut short", func(l *raft.Log) error { l.Data = l.Data[:3]; return nil }, applied.ErrChecksum, storage.DamageAdvice},
-		{"newer version", func(l *raft.Log) error {
-			sealedBy(l, func(*oplog.Entry) {})
-			entry := l.Data[:len(l.Data)-4]
-			entry[0] = oplog.EntryVersion + 1
-			l.Data = applied.AppendChecksum(entry)
-			return nil
-		}, oplog.ErrEntry, "format version 2"},
-		{"unreadable", func(*raft.Log) error { return grouptest.ErrDisk }, grouptest.ErrDisk, "reading entry"},
-		{"unknown command", func(l *raft.Log) error {
-			sealedBy(l, func(e *oplog.Entry) { e.Requests[0].Calls[0].Args[0] = []byte("NOSUCH") })
-			return nil
-		}, oplog.ErrEntry, `"NOSUCH`},
+		{
+			name:  "flipped byte",
+			spoil: func(l *raft.Log) error { l.Data[len(l.Data)/2] ^= 1; return nil },
+			cause: applied.ErrChecksum,
+			text:  storage.DamageAdvice,
+		},
+		{
+			name:  "cut short",
+			spoil: func(l *raft.Log) error { l.Data = l.Data[:3]; return nil },
+			cause: applied.ErrChecksum,
+			text:  storage.DamageAdvice,
+		},
+		{
+			name: "newer version",
+			spoil: func(l *raft.Log) error {
+				sealedBy(l, func(*oplog.Entry) {})
+				entry := l.Data[:len(l.Data)-4]
+				entry[0] = oplog.EntryVersion + 1
+				l.Data = applied.AppendChecksum(entry)
+				return nil
+			},
+			cause: oplog.ErrEntry,
+			text:  "format version 2",
+		},
+		{
+			name:  "unreadable",
+			spoil: func(*raft.Log) error { return grouptest.ErrDisk },
+			cause: grouptest.ErrDisk,
+			text:  "reading entry",
+		},
+		{
+			name: "unknown command",
+			spoil: func(l *raft.Log) error {
+				sealedBy(l, func(e *oplog.Entry) { e.Requests[0].Calls[0].Args[0] = []byte("NOSUCH") })
+				return nil
+			},
+			cause: oplog.ErrEntry,
+			text:  `"NOSUCH`,
+		},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			grouptest.Run(t, func(r *grouptest.Harness) {

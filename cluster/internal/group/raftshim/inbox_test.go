@@ -76,9 +76,13 @@ func TestEntriesAreTrimmedOnlyIfTheyMatchTheAppliedOnes(t *testing.T) {
 		prev, last, localTerm uint64 // the request's entries are of term 3
 		accepted              bool
 	}{
-		{11, 12, 3, true}, {11, 12, 2, false}, {9, 12, 2, false}, {9, 10, 2, false}, {11, 11, 4, false},
-		{9, 10, 0, true}, // compacted, and nothing is appended
-		{9, 12, 0, false},
+		{prev: 11, last: 12, localTerm: 3, accepted: true},
+		{prev: 11, last: 12, localTerm: 2},
+		{prev: 9, last: 12, localTerm: 2},
+		{prev: 9, last: 10, localTerm: 2},
+		{prev: 11, last: 11, localTerm: 4},
+		{prev: 9, last: 10, localTerm: 0, accepted: true}, // compacted, and nothing is appended
+		{prev: 9, last: 12, localTerm: 0},
 	} {
 		req := &raft.AppendEntriesRequest{Term: 4, PrevLogEntry: tc.prev, PrevLogTerm: 3}
 		for i := tc.prev + 1; i <= tc.last; i++ {

@@ -241,21 +241,93 @@ func TestCorruptStorageFailsToOpen(t *testing.T) {
 		kind, name, file string
 		damage           func(b []byte) []byte // corrupts the file's contents; nil deletes the file instead
 	}{
-		{"bolt", "truncated", "raft.db", func(b []byte) []byte { return b[:len(b)/2] }},
-		{"bolt", "zeros", "raft.db", func(b []byte) []byte { return make([]byte, len(b)) }},
-		{"wal", "list truncated", "wal/wal-meta.db", func(b []byte) []byte { return b[:len(b)/2] }},
-		{"wal", "list of zeros", "wal/wal-meta.db", func(b []byte) []byte { return make([]byte, len(b)) }},
-		{"wal", "empty list", "wal/wal-meta.db", func(b []byte) []byte { return nil }},
-		{"wal", "list gone", "wal/wal-meta.db", nil},
-		{"wal", "first segment truncated", "wal/*-0000000000000000.wal", func(b []byte) []byte { return b[:len(b)/2] }},
-		{"wal", "first segment gone", "wal/*-0000000000000000.wal", nil},
-		{"wal", "first segment of zeros", "wal/*-0000000000000000.wal", func(b []byte) []byte { return make([]byte, len(b)) }},
-		{"wal", "last segment truncated", "wal/*-0000000000000001.wal", func(b []byte) []byte { return b[:len(b)-1] }},
-		{"wal", "last segment emptied", "wal/*-0000000000000001.wal", func(b []byte) []byte { return []byte{} }},
-		{"wal", "last segment gone", "wal/*-0000000000000001.wal", nil},
-		{"wal", "flipped byte in a batch", "wal/*-0000000000000001.wal", func(b []byte) []byte { b[100] ^= 1; return b }},
-		{"wal", "flipped byte in a frame", "wal/*-0000000000000001.wal", func(b []byte) []byte { b[segmentHead] ^= 4; return b }},
-		{"wal", "flipped byte in a length", "wal/*-0000000000000001.wal", func(b []byte) []byte { b[segmentHead+6] ^= 4; return b }},
+		{
+			kind:   "bolt",
+			name:   "truncated",
+			file:   "raft.db",
+			damage: func(b []byte) []byte { return b[:len(b)/2] },
+		},
+		{
+			kind:   "bolt",
+			name:   "zeros",
+			file:   "raft.db",
+			damage: func(b []byte) []byte { return make([]byte, len(b)) },
+		},
+		{
+			kind:   "wal",
+			name:   "list truncated",
+			file:   "wal/wal-meta.db",
+			damage: func(b []byte) []byte { return b[:len(b)/2] },
+		},
+		{
+			kind:   "wal",
+			name:   "list of zeros",
+			file:   "wal/wal-meta.db",
+			damage: func(b []byte) []byte { return make([]byte, len(b)) },
+		},
+		{
+			kind:   "wal",
+			name:   "empty list",
+			file:   "wal/wal-meta.db",
+			damage: func(b []byte) []byte { return nil },
+		},
+		{
+			kind: "wal",
+			name: "list gone",
+			file: "wal/wal-meta.db",
+		},
+		{
+			kind:   "wal",
+			name:   "first segment truncated",
+			file:   "wal/*-0000000000000000.wal",
+			damage: func(b []byte) []byte { return b[:len(b)/2] },
+		},
+		{
+			kind: "wal",
+			name: "first segment gone",
+			file: "wal/*-0000000000000000.wal",
+		},
+		{
+			kind:   "wal",
+			name:   "first segment of zeros",
+			file:   "wal/*-0000000000000000.wal",
+			damage: func(b []byte) []byte { return make([]byte, len(b)) },
+		},
+		{
+			kind:   "wal",
+			name:   "last segment truncated",
+			file:   "wal/*-0000000000000001.wal",
+			damage: func(b []byte) []byte { return b[:len(b)-1] },
+		},
+		{
+			kind:   "wal",
+			name:   "last segment emptied",
+			file:   "wal/*-0000000000000001.wal",
+			damage: func(b []byte) []byte { return []byte{} },
+		},
+		{
+			kind: "wal",
+			name: "last segment gone",
+			file: "wal/*-0000000000000001.wal",
+		},
+		{
+			kind:   "wal",
+			name:   "flipped byte in a batch",
+			file:   "wal/*-0000000000000001.wal",
+			damage: func(b []byte) []byte { b[100] ^= 1; return b },
+		},
+		{
+			kind:   "wal",
+			name:   "flipped byte in a frame",
+			file:   "wal/*-0000000000000001.wal",
+			damage: func(b []byte) []byte { b[segmentHead] ^= 4; return b },
+		},
+		{
+			kind:   "wal",
+			name:   "flipped byte in a length",
+			file:   "wal/*-0000000000000001.wal",
+			damage: func(b []byte) []byte { b[segmentHead+6] ^= 4; return b },
+		},
 	} {
 		t.Run(tc.kind+" "+tc.name, func(t *testing.T) {
 			dir := t.TempDir()

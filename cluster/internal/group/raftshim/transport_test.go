@@ -70,8 +70,13 @@ func TestDemotionIsWithheldFromVoterUntilCommitted(t *testing.T) {
 		term      uint64 // the leader's; the entries are of term 0
 		sent      int
 	}{
-		{"b", raft.Nonvoter, 6, 0, 1}, {"c", raft.Voter, 6, 0, 1}, {"b", raft.Nonvoter, 7, 0, 3}, {"b", raft.Voter, 6, 0, 3}, {"a", raft.Nonvoter, 6, 0, 3},
-		{"b", raft.Nonvoter, 0, 1, 3}, {"c", raft.Voter, 0, 1, 1},
+		{to: "b", suffrage: raft.Nonvoter, committed: 6, sent: 1},
+		{to: "c", suffrage: raft.Voter, committed: 6, sent: 1},
+		{to: "b", suffrage: raft.Nonvoter, committed: 7, sent: 3},
+		{to: "b", suffrage: raft.Voter, committed: 6, sent: 3},
+		{to: "a", suffrage: raft.Nonvoter, committed: 6, sent: 3},
+		{to: "b", suffrage: raft.Nonvoter, term: 1, sent: 3},
+		{to: "c", suffrage: raft.Voter, term: 1, sent: 1},
 	} {
 		args := &raft.AppendEntriesRequest{Term: c.term, LeaderCommitIndex: c.committed, Entries: []*raft.Log{
 			{Index: 6, Type: raft.LogCommand}, {Index: 7, Type: raft.LogConfiguration, Data: members(c.suffrage)}, {Index: 8, Type: raft.LogCommand},

@@ -21,7 +21,11 @@ func TestWellKnownLockScriptRunsWithoutInterpreter(t *testing.T) {
 			key, owner string
 			want       int64
 			entries    uint64
-		}{{"k", "you", 0, 0}, {"k", "me", 1, 1}, {"k", "me", 0, 0}} {
+		}{
+			{key: "k", owner: "you", want: 0, entries: 0},
+			{key: "k", owner: "me", want: 1, entries: 1},
+			{key: "k", owner: "me", want: 0, entries: 0},
+		} {
 			evaluated, index := n.Status().Scripts, n.Machine().Index()
 			out := <-n.Evaluate(n.Request(grouptest.Call("EVAL", grouptest.ReleaseScript, "1", step.key, step.owner)))
 			if out.Err != nil || out.Replies[0].Int != step.want {

@@ -17,15 +17,52 @@ func TestVotersCountAsFasterLeadersOnlyIfAQuorumHasFastDisks(t *testing.T) {
 		others map[string]time.Duration
 		want   []string
 	}{
-		{"one slow disk", 600 * ms, map[string]time.Duration{"b": 5 * ms, "c": 200 * ms}, []string{"b", "c"}},
-		{"nobody is clearly faster", 600 * ms, map[string]time.Duration{"b": 400 * ms, "c": 500 * ms}, nil},
-		{"a new leader would wait for a slow disk, too", 600 * ms, map[string]time.Duration{"b": 5 * ms, "c": 500 * ms}, nil},
-		{"a voter's latency is unknown", 600 * ms, map[string]time.Duration{"b": 5 * ms, "c": 0}, nil},
-		{"three of five", 600 * ms, map[string]time.Duration{"b": 5 * ms, "c": 5 * ms, "d": 5 * ms, "e": 500 * ms}, []string{"b", "c", "d"}},
-		{"two of five", 600 * ms, map[string]time.Duration{"b": 5 * ms, "c": 5 * ms, "d": 500 * ms, "e": 500 * ms}, nil},
-		{"no disk is slow", 20 * ms, map[string]time.Duration{"b": 1 * ms, "c": 1 * ms}, nil},
-		{"two voters, which always wait for each other", 600 * ms, map[string]time.Duration{"b": 5 * ms}, nil},
-		{"a single voter", 600 * ms, nil, nil},
+		{
+			name:   "one slow disk",
+			mine:   600 * ms,
+			others: map[string]time.Duration{"b": 5 * ms, "c": 200 * ms},
+			want:   []string{"b", "c"},
+		},
+		{
+			name:   "nobody is clearly faster",
+			mine:   600 * ms,
+			others: map[string]time.Duration{"b": 400 * ms, "c": 500 * ms},
+		},
+		{
+			name:   "a new leader would wait for a slow disk, too",
+			mine:   600 * ms,
+			others: map[string]time.Duration{"b": 5 * ms, "c": 500 * ms},
+		},
+		{
+			name:   "a voter's latency is unknown",
+			mine:   600 * ms,
+			others: map[string]time.Duration{"b": 5 * ms, "c": 0},
+		},
+		{
+			name:   "three of five",
+			mine:   600 * ms,
+			others: map[string]time.Duration{"b": 5 * ms, "c": 5 * ms, "d": 5 * ms, "e": 500 * ms},
+			want:   []string{"b", "c", "d"},
+		},
+		{
+			name:   "two of five",
+			mine:   600 * ms,
+			others: map[string]time.Duration{"b": 5 * ms, "c": 5 * ms, "d": 500 * ms, "e": 500 * ms},
+		},
+		{
+			name:   "no disk is slow",
+			mine:   20 * ms,
+			others: map[string]time.Duration{"b": 1 * ms, "c": 1 * ms},
+		},
+		{
+			name:   "two voters, which always wait for each other",
+			mine:   600 * ms,
+			others: map[string]time.Duration{"b": 5 * ms},
+		},
+		{
+			name: "a single voter",
+			mine: 600 * ms,
+		},
 	} {
 		if got := slices.Sorted(maps.Keys(FasterVoters(tc.mine, tc.others))); !slices.Equal(got, tc.want) {
 			t.Errorf("%s: FasterVoters = %v, want %v", tc.name, got, tc.want)

@@ -88,20 +88,94 @@ func TestBlockedPopIsServedByEveryCommandThatAddsElements(t *testing.T) {
 		wait []string
 		want string
 	}{
-		{"push", nil, []string{"LPUSH", "k", "a", "b"}, []string{"BLPOP", "k", "0"}, "b"},
-		{"several keys", nil, []string{"RPUSH", "l", "a"}, []string{"BLPOP", "k", "l", "0"}, "a"},
-		{"swapdb", []string{"RPUSH", "k", "a"}, []string{"SWAPDB", "0", "1"}, []string{"BLPOP", "k", "0"}, "a"},
-		{"rename", []string{"RPUSH", "from", "a"}, []string{"RENAME", "from", "k"}, []string{"BLPOP", "k", "0"}, "a"},
-		{"move", []string{"RPUSH", "k", "a"}, []string{"MOVE", "k", "1"}, []string{"BLPOP", "k", "0"}, "a"},
-		{"copy", []string{"RPUSH", "from", "a"}, []string{"COPY", "from", "k"}, []string{"BLPOP", "k", "0"}, "a"},
-		{"sort", []string{"RPUSH", "from", "2", "1"}, []string{"SORT", "from", "STORE", "k"}, []string{"BLPOP", "k", "0"}, "1"},
-		{"lmove", []string{"RPUSH", "from", "a"}, []string{"LMOVE", "from", "k", "LEFT", "LEFT"}, []string{"BLPOP", "k", "0"}, "a"},
-		{"zadd", nil, []string{"ZADD", "k", "1", "a"}, []string{"BZPOPMIN", "k", "0"}, "a"},
-		{"zunionstore", []string{"ZADD", "from", "1", "a"}, []string{"ZUNIONSTORE", "k", "1", "from"}, []string{"BZPOPMAX", "k", "0"}, "a"},
-		{"blmove", nil, []string{"RPUSH", "k", "a"}, []string{"BLMOVE", "k", "to", "LEFT", "RIGHT", "0"}, "a"},
-		{"blmpop", nil, []string{"RPUSH", "k", "a"}, []string{"BLMPOP", "0", "2", "j", "k", "LEFT"}, ""},
-		{"another type", nil, []string{"ZADD", "k", "1", "a"}, []string{"BLPOP", "k", "0"}, ""},
-		{"a string", nil, []string{"SET", "k", "a"}, []string{"BLPOP", "k", "0"}, ""},
+		{
+			name: "push",
+			do:   []string{"LPUSH", "k", "a", "b"},
+			wait: []string{"BLPOP", "k", "0"},
+			want: "b",
+		},
+		{
+			name: "several keys",
+			do:   []string{"RPUSH", "l", "a"},
+			wait: []string{"BLPOP", "k", "l", "0"},
+			want: "a",
+		},
+		{
+			name: "swapdb",
+			make: []string{"RPUSH", "k", "a"},
+			do:   []string{"SWAPDB", "0", "1"},
+			wait: []string{"BLPOP", "k", "0"},
+			want: "a",
+		},
+		{
+			name: "rename",
+			make: []string{"RPUSH", "from", "a"},
+			do:   []string{"RENAME", "from", "k"},
+			wait: []string{"BLPOP", "k", "0"},
+			want: "a",
+		},
+		{
+			name: "move",
+			make: []string{"RPUSH", "k", "a"},
+			do:   []string{"MOVE", "k", "1"},
+			wait: []string{"BLPOP", "k", "0"},
+			want: "a",
+		},
+		{
+			name: "copy",
+			make: []string{"RPUSH", "from", "a"},
+			do:   []string{"COPY", "from", "k"},
+			wait: []string{"BLPOP", "k", "0"},
+			want: "a",
+		},
+		{
+			name: "sort",
+			make: []string{"RPUSH", "from", "2", "1"},
+			do:   []string{"SORT", "from", "STORE", "k"},
+			wait: []string{"BLPOP", "k", "0"},
+			want: "1",
+		},
+		{
+			name: "lmove",
+			make: []string{"RPUSH", "from", "a"},
+			do:   []string{"LMOVE", "from", "k", "LEFT", "LEFT"},
+			wait: []string{"BLPOP", "k", "0"},
+			want: "a",
+		},
+		{
+			name: "zadd",
+			do:   []string{"ZADD", "k", "1", "a"},
+			wait: []string{"BZPOPMIN", "k", "0"},
+			want: "a",
+		},
+		{
+			name: "zunionstore",
+			make: []string{"ZADD", "from", "1", "a"},
+			do:   []string{"ZUNIONSTORE", "k", "1", "from"},
+			wait: []string{"BZPOPMAX", "k", "0"},
+			want: "a",
+		},
+		{
+			name: "blmove",
+			do:   []string{"RPUSH", "k", "a"},
+			wait: []string{"BLMOVE", "k", "to", "LEFT", "RIGHT", "0"},
+			want: "a",
+		},
+		{
+			name: "blmpop",
+			do:   []string{"RPUSH", "k", "a"},
+			wait: []string{"BLMPOP", "0", "2", "j", "k", "LEFT"},
+		},
+		{
+			name: "another type",
+			do:   []string{"ZADD", "k", "1", "a"},
+			wait: []string{"BLPOP", "k", "0"},
+		},
+		{
+			name: "a string",
+			do:   []string{"SET", "k", "a"},
+			wait: []string{"BLPOP", "k", "0"},
+		},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			grouptest.RunWaitTest(t, func(r *grouptest.Harness, n *grouptest.Replica) {

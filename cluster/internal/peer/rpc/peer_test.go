@@ -53,23 +53,46 @@ func TestConnectionFailuresMapToErrors(t *testing.T) {
 		// bounds on the time until the call fails
 		least, most time.Duration
 	}{
-		{"refused", func(r *harness) {}, ErrUnreachable, 0, 0},
-		{"dial hangs", func(r *harness) {
-			r.fake("p", func(frame) ([]byte, bool) { return nil, true })
-			r.net.Cut("x", "p")
-		}, ErrUnreachable, DialTimeout, DialTimeout},
-		{"silence", func(r *harness) { r.fake("p", func(frame) ([]byte, bool) { return nil, true }) },
-			groupapi.ErrUncertain, deadTimeout, deadTimeout + 2*pingInterval},
-		{"connection lost", func(r *harness) { r.fake("p", func(frame) ([]byte, bool) { return nil, false }) },
-			groupapi.ErrUncertain, 0, 0},
-		{"slow but alive", func(r *harness) {
-			r.fake("p", func(f frame) ([]byte, bool) {
-				if f.kind == framePing {
-					return echo(f), true
-				}
-				return nil, true
-			})
-		}, nil, 30 * time.Second, 30 * time.Second},
+		{
+			name: "refused",
+			peer: func(r *harness) {},
+			want: ErrUnreachable,
+		},
+		{
+			name: "dial hangs",
+			peer: func(r *harness) {
+				r.fake("p", func(frame) ([]byte, bool) { return nil, true })
+				r.net.Cut("x", "p")
+			},
+			want:  ErrUnreachable,
+			least: DialTimeout,
+			most:  DialTimeout,
+		},
+		{
+			name:  "silence",
+			peer:  func(r *harness) { r.fake("p", func(frame) ([]byte, bool) { return nil, true }) },
+			want:  groupapi.ErrUncertain,
+			least: deadTimeout,
+			most:  deadTimeout + 2*pingInterval,
+		},
+		{
+			name: "connection lost",
+			peer: func(r *harness) { r.fake("p", func(frame) ([]byte, bool) { return nil, false }) },
+			want: groupapi.ErrUncertain,
+		},
+		{
+			name: "slow but alive",
+			peer: func(r *harness) {
+				r.fake("p", func(f frame) ([]byte, bool) {
+					if f.kind == framePing {
+						return echo(f), true
+					}
+					return nil, true
+				})
+			},
+			least: 30 * time.Second,
+			most:  30 * time.Second,
+		},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			bubble(t, func(r *harness) {

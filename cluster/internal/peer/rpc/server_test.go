@@ -46,28 +46,137 @@ func TestMalformedForwardedRequestsAreRejected(t *testing.T) {
 			payload []byte
 			want    error
 		}{
-			{"empty", frameWrite, nil, ErrRejected},
-			{"a name that is truncated", frameWrite, []byte{9, 'e'}, ErrRejected},
-			{"no such group", frameWrite, named("north", good), ErrNoReplica},
-			{"no request", frameWrite, named("east", nil), ErrRejected},
-			{"a request that is truncated", frameWrite, named("east", good[:len(good)-1]), ErrRejected},
-			{"a request and more", frameWrite, named("east", append(append([]byte{}, good...), 0)), ErrRejected},
-			{"two requests", frameRetry, named("east", append(append([]byte{}, good...), good...)), ErrRejected},
-			{"an unknown kind", frameWrite, named("east", append([]byte{9}, good[1:]...)), ErrRejected},
-			{"an unknown command", frameWrite, named("east", request("NOSUCH")), ErrRejected},
-			{"no command", frameWrite, named("east", request()), ErrRejected},
-			{"an unknown subcommand", frameRetry, named("east", request("SCRIPT", "NOSUCH")), ErrRejected},
-			{"a container alone", frameWrite, named("east", request("SCRIPT")), ErrRejected},
-			{"too few arguments", frameWrite, named("east", request("SET", "k")), ErrRejected},
-			{"a command of the system group", frameWrite, named("east", request("SYS.SET")), ErrRejected},
-			{"a read of a command that is unknown", frameRead, named("east", oplog.AppendCalls(nil, rawCalls("NOSUCH"))), ErrRejected},
-			{"a read that is truncated", frameRead, named("east", []byte{1, 0, 2, 3}), ErrRejected},
-			{"a heartbeat for an unknown group", frameHeartbeat, named("north", nil), ErrNoReplica},
-			{"a truncated heartbeat", frameHeartbeat, []byte{4}, ErrRejected},
-			{"a truncated call", frameCall, []byte{4}, ErrRejected},
-			{"a wait for a non-blocking command", frameWait, waitPayload(1, "SET", "k", "v"), ErrRejected},
-			{"a wait for an unknown command", frameWait, waitPayload(1, "NOSUCH"), ErrRejected},
-			{"a wait with too few arguments", frameWait, waitPayload(1, "BLPOP", "k"), ErrRejected},
+			{
+				name: "empty",
+				kind: frameWrite,
+				want: ErrRejected,
+			},
+			{
+				name:    "a name that is truncated",
+				kind:    frameWrite,
+				payload: []byte{9, 'e'},
+				want:    ErrRejected,
+			},
+			{
+				name:    "no such group",
+				kind:    frameWrite,
+				payload: named("north", good),
+				want:    ErrNoReplica,
+			},
+			{
+				name:    "no request",
+				kind:    frameWrite,
+				payload: named("east", nil),
+				want:    ErrRejected,
+			},
+			{
+				name:    "a request that is truncated",
+				kind:    frameWrite,
+				payload: named("east", good[:len(good)-1]),
+				want:    ErrRejected,
+			},
+			{
+				name:    "a request and more",
+				kind:    frameWrite,
+				payload: named("east", append(append([]byte{}, good...), 0)),
+				want:    ErrRejected,
+			},
+			{
+				name:    "two requests",
+				kind:    frameRetry,
+				payload: named("east", append(append([]byte{}, good...), good...)),
+				want:    ErrRejected,
+			},
+			{
+				name:    "an unknown kind",
+				kind:    frameWrite,
+				payload: named("east", append([]byte{9}, good[1:]...)),
+				want:    ErrRejected,
+			},
+			{
+				name:    "an unknown command",
+				kind:    frameWrite,
+				payload: named("east", request("NOSUCH")),
+				want:    ErrRejected,
+			},
+			{
+				name:    "no command",
+				kind:    frameWrite,
+				payload: named("east", request()),
+				want:    ErrRejected,
+			},
+			{
+				name:    "an unknown subcommand",
+				kind:    frameRetry,
+				payload: named("east", request("SCRIPT", "NOSUCH")),
+				want:    ErrRejected,
+			},
+			{
+				name:    "a container alone",
+				kind:    frameWrite,
+				payload: named("east", request("SCRIPT")),
+				want:    ErrRejected,
+			},
+			{
+				name:    "too few arguments",
+				kind:    frameWrite,
+				payload: named("east", request("SET", "k")),
+				want:    ErrRejected,
+			},
+			{
+				name:    "a command of the system group",
+				kind:    frameWrite,
+				payload: named("east", request("SYS.SET")),
+				want:    ErrRejected,
+			},
+			{
+				name:    "a read of a command that is unknown",
+				kind:    frameRead,
+				payload: named("east", oplog.AppendCalls(nil, rawCalls("NOSUCH"))),
+				want:    ErrRejected,
+			},
+			{
+				name:    "a read that is truncated",
+				kind:    frameRead,
+				payload: named("east", []byte{1, 0, 2, 3}),
+				want:    ErrRejected,
+			},
+			{
+				name:    "a heartbeat for an unknown group",
+				kind:    frameHeartbeat,
+				payload: named("north", nil),
+				want:    ErrNoReplica,
+			},
+			{
+				name:    "a truncated heartbeat",
+				kind:    frameHeartbeat,
+				payload: []byte{4},
+				want:    ErrRejected,
+			},
+			{
+				name:    "a truncated call",
+				kind:    frameCall,
+				payload: []byte{4},
+				want:    ErrRejected,
+			},
+			{
+				name:    "a wait for a non-blocking command",
+				kind:    frameWait,
+				payload: waitPayload(1, "SET", "k", "v"),
+				want:    ErrRejected,
+			},
+			{
+				name:    "a wait for an unknown command",
+				kind:    frameWait,
+				payload: waitPayload(1, "NOSUCH"),
+				want:    ErrRejected,
+			},
+			{
+				name:    "a wait with too few arguments",
+				kind:    frameWait,
+				payload: waitPayload(1, "BLPOP", "k"),
+				want:    ErrRejected,
+			},
 		} {
 			if a := w.roundTrip(tc.kind, tc.payload); !errors.Is(a.Err, tc.want) {
 				t.Errorf("%s: unexpected reply %+v", tc.name, a)
@@ -176,13 +285,13 @@ func TestForwardedBlockingCallsQueueInOrderOfSending(t *testing.T) {
 		proposerID, seq uint64
 		since, want     time.Duration
 	}{
-		{"the first", 1, 1, 5, 5},
-		{"seems older but has a higher sequence number", 1, 2, 3, 5},
-		{"one of another node", 2, 1, 3, 3},
-		{"one that is younger", 1, 4, 8, 8},
-		{"an old call resent after a leader change", 1, 3, 4, 4},
-		{"the same again", 1, 4, 6, 6},
-		{"the one after them", 1, 5, 7, 8},
+		{what: "the first", proposerID: 1, seq: 1, since: 5, want: 5},
+		{what: "seems older but has a higher sequence number", proposerID: 1, seq: 2, since: 3, want: 5},
+		{what: "one of another node", proposerID: 2, seq: 1, since: 3, want: 3},
+		{what: "one that is younger", proposerID: 1, seq: 4, since: 8, want: 8},
+		{what: "an old call resent after a leader change", proposerID: 1, seq: 3, since: 4, want: 4},
+		{what: "the same again", proposerID: 1, seq: 4, since: 6, want: 6},
+		{what: "the one after them", proposerID: 1, seq: 5, since: 7, want: 8},
 	} {
 		if got := begun(c.proposerID, c.seq, c.since); got != c.want {
 			t.Errorf("%s: wait start = %d, want %d", c.what, got, c.want)
