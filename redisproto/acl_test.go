@@ -24,14 +24,18 @@ func TestACLRepliesMatchRedis(t *testing.T) {
 			"ACL SETUSER carol (+get", "ACL SETUSER carol +get)", "ACL SETUSER carol clearselectors", "ACL LIST", `ACL SETUSER carol "(~y +get)"`, "ACL LIST",
 			"ACL DELUSER carol"),
 		lines("ACL SETUSER bad +nosuch", "ACL SETUSER bad -get|x", "ACL SETUSER bad +client|nosuch", "ACL SETUSER bad +@nosuch", "ACL SETUSER bad %X~a",
-			"ACL SETUSER bad ~* ~a", "ACL SETUSER bad allkeys ~b", "ACL SETUSER bad &* &b", "ACL SETUSER bad #abc", "ACL SETUSER bad !"+strings.Repeat("0", 64),
+			"ACL SETUSER bad ~* ~a", "ACL SETUSER bad allkeys ~b", "ACL SETUSER bad &* &b", "ACL SETUSER bad #abc",
+			"ACL SETUSER bad !"+strings.Repeat("0", 64),
 			`ACL SETUSER bad "~a b"`, `ACL SETUSER bad ""`, "ACL SETUSER bad foo", `ACL SETUSER "b d" on`, "ACL SETUSER", "ACL", "ACL NOSUCH", "ACL LIST"),
 		lines("ACL GENPASS 0", "ACL GENPASS 4097", "ACL GENPASS x", "ACL GENPASS 1 2", "ACL LOG x", "ACL LOG RESET", "ACL LOG", "ACL CAT nosuch",
-			"ACL WHOAMI x", "ACL DRYRUN nobody get x", "ACL DRYRUN default nosuch", "ACL DRYRUN default get", "ACL DRYRUN default get x", "ACL DRYRUN default"),
-		lines("ACL SETUSER dora on >pw ~x:* &ch* +@all -echo -acl|list", "AUTH dora bad", "AUTH dora pw", "GET y", "GET x:1", "ECHO a", "ACL LIST", "ACL WHOAMI",
+			"ACL WHOAMI x", "ACL DRYRUN nobody get x", "ACL DRYRUN default nosuch", "ACL DRYRUN default get",
+			"ACL DRYRUN default get x", "ACL DRYRUN default"),
+		lines("ACL SETUSER dora on >pw ~x:* &ch* +@all -echo -acl|list", "AUTH dora bad", "AUTH dora pw", "GET y",
+			"GET x:1", "ECHO a", "ACL LIST", "ACL WHOAMI",
 			"PUBLISH d m", "PUBLISH ch m", "MULTI", "GET y", "GET x:2", "EXEC", "MULTI", "GET x:2", "EXEC", "EVAL x 1 y", "OBJECT ENCODING y",
 			"HELLO 2 AUTH default x", "ACL WHOAMI", "RESET", "ACL WHOAMI", "ACL DELUSER dora"),
-		lines("ACL SETUSER erin on >pw &a* +psubscribe +subscribe +ssubscribe", "AUTH erin pw", "PSUBSCRIBE ab", "PSUBSCRIBE a*", "SUBSCRIBE b", "SUBSCRIBE ab", "SSUBSCRIBE c", "RESET",
+		lines("ACL SETUSER erin on >pw &a* +psubscribe +subscribe +ssubscribe", "AUTH erin pw", "PSUBSCRIBE ab",
+			"PSUBSCRIBE a*", "SUBSCRIBE b", "SUBSCRIBE ab", "SSUBSCRIBE c", "RESET",
 			"ACL DELUSER erin"),
 		lines("ACL SETUSER default -@all +acl +ping", "GET a", "PING", "ACL SETUSER default +@all", "GET a"),
 	})
@@ -47,10 +51,13 @@ func TestRandomACLRulesMatchRedis(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	pick := func(list ...string) string { return list[random.IntN(len(list))] }
 	rule := func() string {
-		return pick("+", "-") + pick("@all", "@string", "@connection", "@pubsub", "@transaction", "get", "set", "mset", "echo", "client", "client|id", "client|getname", "config|get", "publish")
+		return pick("+", "-") +
+			pick("@all", "@string", "@connection", "@pubsub", "@transaction", "get", "set", "mset", "echo", "client",
+				"client|id", "client|getname", "config|get", "publish")
 	}
 	perms := func() string {
-		return pick("~", "~", "%R~", "%W~", "%RW~") + pick("a*", "b", "[a-c]x", "*z", "?") + " " + pick("&", "&") + pick("a", "b*") + " " + rule() + " " + rule()
+		return pick("~", "~", "%R~", "%W~", "%RW~") + pick("a*", "b", "[a-c]x", "*z", "?") + " " + pick("&", "&") +
+			pick("a", "b*") + " " + rule() + " " + rule()
 	}
 	for range 60 {
 		script := "ACL SETUSER u reset " + perms() + " " + perms() + " " + rule() + " (" + perms() + ")\r\n"

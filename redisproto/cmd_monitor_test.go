@@ -30,7 +30,8 @@ func TestMonitorOutputMatchesRedis(t *testing.T) {
 	_, mine := start(t, DefaultConfig(), newMemBackend())
 	theirs := realRedis(t)
 	for _, script := range []string{
-		lines("PING", "set a 1", `SET b "x\x01\r\n\t\a\b\"y\\\xff"`, "GET a", "nosuch", "get", "SELECT 2", "GET a", "CONFIG GET x", "CLIENT ID", "CLIENT LIST"),
+		lines("PING", "set a 1", `SET b "x\x01\r\n\t\a\b\"y\\\xff"`, "GET a", "nosuch", "get", "SELECT 2", "GET a",
+			"CONFIG GET x", "CLIENT ID", "CLIENT LIST"),
 		lines("AUTH a", "AUTH a b", "HELLO 2 AUTH default x SETNAME joe", "HELLO 2 SETNAME AUTH"),
 		lines("MULTI", "SET a 1", "PING", "SELECT 3", "GET a", "EXEC", "MULTI", "PING", "DISCARD", "WATCH a", "UNWATCH", "EXEC"),
 		lines("MULTI", "EXEC x", "EXEC x", "EXEC"),

@@ -13,7 +13,8 @@ func TestPersistenceCommandRepliesMatchRedis(t *testing.T) {
 		lines("REPLICAOF NO ONE", "SLAVEOF no one", "REPLICAOF x", "SHUTDOWN ABORT", "SHUTDOWN x", "WAIT 0 0"),
 		lines("MULTI", "SAVE", "PING", "EXEC", "MULTI", "SHUTDOWN NOSAVE", "DISCARD"),
 		lines("MULTI", "BGSAVE", "REPLICAOF NO ONE", "LASTSAVE", "EXEC"),
-		lines("CONFIG GET requirepass", "CONFIG SET requirepass ''", "CONFIG GET lua-time-limit", "CONFIG SET busy-reply-threshold 70", "CONFIG GET lua-time-limit",
+		lines("CONFIG GET requirepass", "CONFIG SET requirepass ''", "CONFIG GET lua-time-limit",
+			"CONFIG SET busy-reply-threshold 70", "CONFIG GET lua-time-limit",
 			"CONFIG SET lua-time-limit -1", "CONFIG SET lua-time-limit 5000"),
 	})
 	p := dial(t, mine)

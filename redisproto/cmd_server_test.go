@@ -14,7 +14,8 @@ func TestServerCommandRepliesMatchRedis(t *testing.T) {
 	_, mine := start(t, DefaultConfig(), newMemBackend())
 	compare(t, mine, realRedis(t), []string{
 		lines("ROLE", "ROLE x", "LOLWUT", "LOLWUT 5", "HELLO 3", "ROLE", "LOLWUT"),
-		lines("SLOWLOG", "SLOWLOG FOO", "SLOWLOG GET x", "SLOWLOG GET -2", "SLOWLOG GET 1 2", "SLOWLOG LEN x", "SLOWLOG RESET", "SLOWLOG LEN", "SLOWLOG GET",
+		lines("SLOWLOG", "SLOWLOG FOO", "SLOWLOG GET x", "SLOWLOG GET -2", "SLOWLOG GET 1 2", "SLOWLOG LEN x",
+			"SLOWLOG RESET", "SLOWLOG LEN", "SLOWLOG GET",
 			"SLOWLOG GET -1", "SLOWLOG RESET x"),
 		lines("CONFIG SET slowlog-max-len -1", "CONFIG SET slowlog-log-slower-than -2", "CONFIG SET latency-monitor-threshold x",
 			"CONFIG GET slowlog-max-len", "CONFIG GET slowlog-log-slower-than", "CONFIG GET latency-monitor-threshold", "CONFIG GET enable-debug-command",
@@ -30,7 +31,8 @@ func TestDebugIsAllowedForLocalClientsIfConfigured(t *testing.T) {
 	cfg.Debug = "local"
 	_, mine := start(t, cfg, newMemBackend())
 	compare(t, mine, realRedis(t, "--enable-debug-command", "local"), []string{
-		lines("DEBUG SLEEP 0", "DEBUG SLEEP 0.001", "DEBUG SLEEP x", "DEBUG SLEEP -1", "DEBUG SLEEP", "DEBUG FOO", "DEBUG SLEEP 1 2", "CONFIG GET enable-debug-command"),
+		lines("DEBUG SLEEP 0", "DEBUG SLEEP 0.001", "DEBUG SLEEP x", "DEBUG SLEEP -1", "DEBUG SLEEP", "DEBUG FOO",
+			"DEBUG SLEEP 1 2", "CONFIG GET enable-debug-command"),
 	})
 	cfg.Debug = "maybe"
 	if _, err := New(cfg, newMemBackend()); err == nil {
@@ -47,9 +49,12 @@ func TestSlowLogMatchesRedis(t *testing.T) {
 	theirs := realRedis(t)
 	x := strings.Repeat("x", 129)
 	for _, script := range []string{
-		lines("CLIENT SETNAME joe", "CONFIG SET slowlog-log-slower-than 0", "PING", "SET k v", "GET k", "CONFIG SET slowlog-log-slower-than -1", "PING", "SLOWLOG GET", "SLOWLOG LEN"),
-		lines("SLOWLOG RESET", "CONFIG SET slowlog-log-slower-than 0 slowlog-max-len 2", "PING", "ECHO a", "echo b", "CONFIG SET slowlog-log-slower-than -1", "SLOWLOG GET -1", "SLOWLOG GET 1"),
-		lines("SLOWLOG RESET", "CONFIG SET slowlog-log-slower-than 0 slowlog-max-len 20", "ECHO "+x, "ECHO "+x[1:], "MSET"+strings.Repeat(" a b", 15)+" c d",
+		lines("CLIENT SETNAME joe", "CONFIG SET slowlog-log-slower-than 0", "PING", "SET k v", "GET k",
+			"CONFIG SET slowlog-log-slower-than -1", "PING", "SLOWLOG GET", "SLOWLOG LEN"),
+		lines("SLOWLOG RESET", "CONFIG SET slowlog-log-slower-than 0 slowlog-max-len 2", "PING", "ECHO a", "echo b",
+			"CONFIG SET slowlog-log-slower-than -1", "SLOWLOG GET -1", "SLOWLOG GET 1"),
+		lines("SLOWLOG RESET", "CONFIG SET slowlog-log-slower-than 0 slowlog-max-len 20", "ECHO "+x, "ECHO "+x[1:],
+			"MSET"+strings.Repeat(" a b", 15)+" c d",
 			"MSET"+strings.Repeat(" a b", 16)+" c d", "ROLE", "AUTH default sesame", "HELLO 2 AUTH default sesame SETNAME me", "nosuch", "GET",
 			"CONFIG SET slowlog-log-slower-than -1", "SLOWLOG GET 20"),
 	} {
@@ -66,8 +71,10 @@ func TestInfoAndLatencyReportCommandStats(t *testing.T) {
 	cfg.Debug = "yes"
 	srv, addr := start(t, cfg, newMemBackend())
 	p := dial(t, addr)
-	p.exchange(cmd("SET", "k", "v")+cmd("GET", "k")+cmd("GET", "nosuch")+cmd("SET", "k", "v", "x")+cmd("GET")+cmd("nosuch")+cmd("OBJECT", "ENCODING", "k"),
-		"+OK\r\n$1\r\nv\r\n$-1\r\n-ERR syntax error\r\n-ERR wrong number of arguments for 'get' command\r\n-ERR unknown command 'nosuch', with args beginning with: \r\n+object|encoding\r\n")
+	p.exchange(cmd("SET", "k", "v")+cmd("GET", "k")+cmd("GET", "nosuch")+cmd("SET", "k", "v", "x")+cmd("GET")+
+		cmd("nosuch")+cmd("OBJECT", "ENCODING", "k"),
+		"+OK\r\n$1\r\nv\r\n$-1\r\n-ERR syntax error\r\n-ERR wrong number of arguments for 'get' command\r\n"+
+			"-ERR unknown command 'nosuch', with args beginning with: \r\n+object|encoding\r\n")
 	p.exchange(cmd("CONFIG", "SET", "latency-monitor-threshold", "1"), "+OK\r\n")
 	p.exchange(cmd("DEBUG", "SLEEP", "0.002"), "+OK\r\n")
 	all := fmt.Sprint(srv.InfoCommandStats(), srv.InfoErrorStats(), srv.InfoLatencyStats(), srv.InfoStats())
@@ -80,11 +87,15 @@ func TestInfoAndLatencyReportCommandStats(t *testing.T) {
 			t.Errorf("INFO does not match %s: %s", want, all)
 		}
 	}
-	got := converse(t, addr, lines("LATENCY LATEST", "LATENCY HISTORY command", "LATENCY GRAPH command", "LATENCY HISTOGRAM object get", "LATENCY DOCTOR",
-		"LATENCY RESET", "LATENCY LATEST"))
+	got := converse(t, addr, lines(
+		"LATENCY LATEST", "LATENCY HISTORY command", "LATENCY GRAPH command", "LATENCY HISTOGRAM object get",
+		"LATENCY DOCTOR", "LATENCY RESET", "LATENCY LATEST",
+	))
 	for _, want := range []string{
-		`^\*1\r\n\*4\r\n\$7\r\ncommand\r\n:\d+\r\n:(\d+)\r\n:\d+\r\n\*1\r\n\*2\r\n:\d+\r\n:\d+\r\n`, `command - high \d+ ms, low \d+ ms \(all time high \d+ ms\)\n-{80}\n`,
-		`\*4\r\n\$3\r\nget\r\n\*4\r\n\$5\r\ncalls\r\n:2\r\n\$14\r\nhistogram_usec\r\n\*2\r\n:\d+\r\n:2\r\n\$15\r\nobject\|encoding\r\n`, `command: 1 latency spikes`, `:1\r\n\*0\r\n$`,
+		`^\*1\r\n\*4\r\n\$7\r\ncommand\r\n:\d+\r\n:(\d+)\r\n:\d+\r\n\*1\r\n\*2\r\n:\d+\r\n:\d+\r\n`,
+		`command - high \d+ ms, low \d+ ms \(all time high \d+ ms\)\n-{80}\n`,
+		`\*4\r\n\$3\r\nget\r\n\*4\r\n\$5\r\ncalls\r\n:2\r\n\$14\r\nhistogram_usec\r\n\*2\r\n:\d+\r\n:2\r\n\$15\r\nobject\|encoding\r\n`,
+		`command: 1 latency spikes`, `:1\r\n\*0\r\n$`,
 	} {
 		if !regexp.MustCompile(want).MatchString(got) {
 			t.Errorf("no %s in %q", want, got)

@@ -16,9 +16,11 @@ func TestTransactionRepliesMatchRedis(t *testing.T) {
 	_, mine := start(t, DefaultConfig(), newMemBackend())
 	compare(t, mine, realRedis(t), []string{
 		lines("MULTI", "MULTI", "WATCH a", "PING", "EXEC"),
-		lines("EXEC", "DISCARD", "EXEC foo", "DISCARD foo", "MULTI foo", "MULTI", "MULTI foo", "EXEC", "MULTI", "EXEC foo", "EXEC", "MULTI", "DISCARD foo", "EXEC"),
+		lines("EXEC", "DISCARD", "EXEC foo", "DISCARD foo", "MULTI foo", "MULTI", "MULTI foo", "EXEC", "MULTI",
+			"EXEC foo", "EXEC", "MULTI", "DISCARD foo", "EXEC"),
 		lines("MULTI", "EXEC", "MULTI", "DISCARD", "EXEC"),
-		lines("MULTI", "nosuch", "SET a 1", "EXEC", "GET a", "MULTI", "get", "PING", "EXEC", "MULTI", "CLIENT FOO", "EXEC", "MULTI", "nosuch", "DISCARD", "MULTI", "EXEC"),
+		lines("MULTI", "nosuch", "SET a 1", "EXEC", "GET a", "MULTI", "get", "PING", "EXEC", "MULTI", "CLIENT FOO",
+			"EXEC", "MULTI", "nosuch", "DISCARD", "MULTI", "EXEC"),
 		lines("SET a 0", "MULTI", "SET a 1", "PING", "GET a", "ECHO x", "SELECT 0", "EXEC", "GET a"),
 		lines("MULTI", "PING a b", "SET a 1 2", "GET a", "CLIENT REPLY x", "SELECT x", "EXEC"),
 		lines("MULTI", "QUIT", "EXEC"), lines("MULTI", "RESET", "EXEC", "GET a"), lines("WATCH a", "SET a 1", "RESET", "MULTI", "EXEC"),
@@ -83,10 +85,13 @@ func TestTransactionIsOneBackendCallWithinLimits(t *testing.T) {
 	p.exchange(lines("MULTI", "SET elsewhere 1", "PING", "EXEC", "EXEC"), "+OK\r\n+QUEUED\r\n+QUEUED\r\n"+crossed+"-ERR EXEC without MULTI\r\n")
 
 	aborted := "-EXECABORT Transaction discarded because of previous errors.\r\n"
-	p.exchange(lines("WATCH a b c", "WATCH a b", "WATCH d", "UNWATCH", "WATCH d"), "+OK\r\n+OK\r\n-ERR too many watched keys on this connection; run EXEC, DISCARD or UNWATCH first\r\n+OK\r\n+OK\r\n")
+	p.exchange(lines("WATCH a b c", "WATCH a b", "WATCH d", "UNWATCH", "WATCH d"),
+		"+OK\r\n+OK\r\n-ERR too many watched keys on this connection; run EXEC, DISCARD or UNWATCH first\r\n+OK\r\n+OK\r\n")
 	p.exchange(lines("MULTI", "SET b "+strings.Repeat("x", 1000), "PING", "EXEC", "GET b"),
-		"+OK\r\n-ERR the transaction is too big; split it into smaller ones\r\n-ERR the transaction is too big; split it into smaller ones\r\n"+aborted+"$-1\r\n")
-	p.exchange(cmd("MULTI")+strings.Repeat(cmd("GET", "a"), 15)+cmd("EXEC"), "+OK\r\n"+strings.Repeat("+QUEUED\r\n", 15)+"*15\r\n"+strings.Repeat("$1\r\n2\r\n", 15))
+		"+OK\r\n-ERR the transaction is too big; split it into smaller ones\r\n"+
+			"-ERR the transaction is too big; split it into smaller ones\r\n"+aborted+"$-1\r\n")
+	p.exchange(cmd("MULTI")+strings.Repeat(cmd("GET", "a"), 15)+cmd("EXEC"),
+		"+OK\r\n"+strings.Repeat("+QUEUED\r\n", 15)+"*15\r\n"+strings.Repeat("$1\r\n2\r\n", 15))
 	p.exchange(cmd("WATCH", strings.Repeat("k", 1025)), "-ERR too many watched keys on this connection; run EXEC, DISCARD or UNWATCH first\r\n")
 	cfg.MaxMulti = 1 << 20
 	_, addr = start(t, cfg, m)

@@ -16,13 +16,16 @@ func TestConfigSetValidationMatchesRedis(t *testing.T) {
 	_, mine := start(t, cfg, newMemBackend())
 	compare(t, mine, realRedis(t), []string{
 		lines("CONFIG SET maxclients 0", "CONFIG SET maxclients x", "CONFIG SET maxclients 4294967296", "CONFIG SET timeout -1", "CONFIG SET timeout 5x",
-			"CONFIG SET timeout ''", "CONFIG SET timeout 0x10", "CONFIG SET tcp-keepalive -1", "CONFIG SET proto-max-bulk-len 10zz", "CONFIG SET client-query-buffer-limit -1"),
+			"CONFIG SET timeout ''", "CONFIG SET timeout 0x10", "CONFIG SET tcp-keepalive -1",
+			"CONFIG SET proto-max-bulk-len 10zz", "CONFIG SET client-query-buffer-limit -1"),
 		lines("CONFIG SET databases 3", "CONFIG SET databases 16", "CONFIG SET maxclients 10 maxclients 20", "CONFIG SET maxclients 10 nosuch 2",
 			"CONFIG SET maxclients 10 timeout -1", "CONFIG SET MaxClients x", "CONFIG SET databases 3 nosuch 2", "CONFIG SET maxclients x maxclients 3"),
 		lines("CONFIG GET MAXCLIENTS", `CONFIG GET \\maxclients`, "CONFIG GET MAXCLIENT? maxclients", "CONFIG GET Maxclients nosuch"),
-		lines("CONFIG SET client-output-buffer-limit foo", "CONFIG SET client-output-buffer-limit 'foo 1 2 3'", "CONFIG SET client-output-buffer-limit 'normal 1 2'",
+		lines("CONFIG SET client-output-buffer-limit foo", "CONFIG SET client-output-buffer-limit 'foo 1 2 3'",
+			"CONFIG SET client-output-buffer-limit 'normal 1 2'",
 			"CONFIG SET client-output-buffer-limit 'normal 1 2 x'", "CONFIG SET client-output-buffer-limit ''"),
-		lines("CONFIG SET timeout 77 maxclients 1000", "CONFIG GET maxclients", "CONFIG GET timeout", "CONFIG SET timeout 5 maxclients 0", "CONFIG GET timeout",
+		lines("CONFIG SET timeout 77 maxclients 1000", "CONFIG GET maxclients", "CONFIG GET timeout",
+			"CONFIG SET timeout 5 maxclients 0", "CONFIG GET timeout",
 			"CONFIG SET client-query-buffer-limit 2mb", "CONFIG GET client-query-*", "CONFIG SET proto-max-bulk-len 2M", "CONFIG GET proto-max*",
 			"CONFIG SET timeout 0", "CONFIG SET tcp-keepalive 100", "CONFIG GET tcp-keepalive"),
 		lines("CONFIG SET save ''", "CONFIG GET save", "CONFIG SET maxmemory-policy noeviction", "CONFIG SET maxmemory-policy NOEVICTION"),
@@ -88,7 +91,8 @@ func TestConfigSetValidatesAllValuesBeforeApplying(t *testing.T) {
 	_, addr := start(t, cfg, newMemBackend())
 	p := dial(t, addr)
 	const failed = "-ERR CONFIG SET failed (possibly related to argument 'letter') - "
-	p.exchange(cmd("CONFIG", "SET", "letter", "b", "timeout", "x"), "-ERR CONFIG SET failed (possibly related to argument 'timeout') - argument couldn't be parsed into an integer\r\n")
+	p.exchange(cmd("CONFIG", "SET", "letter", "b", "timeout", "x"),
+		"-ERR CONFIG SET failed (possibly related to argument 'timeout') - argument couldn't be parsed into an integer\r\n")
 	p.exchange(cmd("CONFIG", "SET", "timeout", "60", "letter", "bb"), failed+"not a letter\r\n")
 	p.exchange(cmd("CONFIG", "GET", "letter", "timeout"), "*4\r\n$6\r\nletter\r\n$1\r\na\r\n$7\r\ntimeout\r\n$1\r\n0\r\n")
 	p.exchange(cmd("CONFIG", "SET", "LETTER", "c"), "+OK\r\n")

@@ -153,7 +153,8 @@ func TestWAITCountsReplicas(t *testing.T) {
 	m.replicas = 2
 	_, addr := start(t, DefaultConfig(), m)
 	p := dial(t, addr)
-	p.exchange(lines("WAIT 2 0", "WAIT 1 0", "WAIT 0 0", "WAIT 3 1", "MULTI", "WAIT 3 0", "EXEC"), ":2\r\n:1\r\n:0\r\n:2\r\n+OK\r\n+QUEUED\r\n*1\r\n:2\r\n")
+	p.exchange(lines("WAIT 2 0", "WAIT 1 0", "WAIT 0 0", "WAIT 3 1", "MULTI", "WAIT 3 0", "EXEC"),
+		":2\r\n:1\r\n:0\r\n:2\r\n+OK\r\n+QUEUED\r\n*1\r\n:2\r\n")
 }
 
 func TestShutdownClosesBlockedClients(t *testing.T) {

@@ -122,7 +122,8 @@ func TestEventLoopServesBlockingCommandsThatDoNotWait(t *testing.T) {
 	inLoop := func(p peer) func() bool { return func() bool { return clientOf(srv, p).inLoop.idle.Load() } }
 	p := looped(t, srv, addr)
 	p.exchange(cmd("RPUSH", "k", "v")+cmd("BLPOP", "k", "now"), ":1\r\n*2\r\n$1\r\nk\r\n$1\r\nv\r\n")
-	eventually(t, "the client to be idle in the event loop", inLoop(p)) // the client never left the loop: it sent too few commands to have been adopted again
+	// The client never left the loop: it sent too few commands to have been adopted again.
+	eventually(t, "the client to be idle in the event loop", inLoop(p))
 	p.exchange(cmd("BLPOP", "k", "now"), "*-1\r\n")
 	eventually(t, "the client to be idle in the event loop", inLoop(p))
 
@@ -147,16 +148,19 @@ func TestClientsMoveFromEventLoopToGoroutineAndBack(t *testing.T) {
 func testMovesToGoroutineAndBack(t *testing.T, srv *Server, dial func(testing.TB) peer) {
 	big := strings.Repeat("x", 200_000)
 	for what, ask := range map[string][2]string{
-		"a transaction":       {cmd("MULTI") + cmd("SET", "k", "v") + cmd("EXEC"), "+OK\r\n+QUEUED\r\n*1\r\n+OK\r\n"},
-		"part of one":         {cmd("MULTI"), "+OK\r\n"},
-		"a large value":       {cmd("SET", "k", big), "+OK\r\n"},
-		"a long pipeline":     {strings.Repeat(cmd("COUNT", "a"), 5000), strings.Repeat(":2\r\n", 5000)},
-		"a large reply":       {cmd("FILL", "1000000"), "$1000000\r\n" + strings.Repeat("x", 1000000) + "\r\n"},
-		"a waiting command":   {cmd("BLPOP", "none", "0.01"), "*-1\r\n"},
-		"an unknown command":  {cmd("NONE"), "-ERR unknown command 'NONE', with args beginning with: \r\n"},
-		"a line":              {"count a b\r\n", ":3\r\n"},
-		"another protocol":    {cmd("HELLO", "3")[:0] + cmd("CLIENT", "SETNAME", "x"), "+OK\r\n"},
-		"a subscription":      {cmd("SUBSCRIBE", "c") + cmd("UNSUBSCRIBE", "c"), "*3\r\n$9\r\nsubscribe\r\n$1\r\nc\r\n:1\r\n*3\r\n$11\r\nunsubscribe\r\n$1\r\nc\r\n:0\r\n"},
+		"a transaction":      {cmd("MULTI") + cmd("SET", "k", "v") + cmd("EXEC"), "+OK\r\n+QUEUED\r\n*1\r\n+OK\r\n"},
+		"part of one":        {cmd("MULTI"), "+OK\r\n"},
+		"a large value":      {cmd("SET", "k", big), "+OK\r\n"},
+		"a long pipeline":    {strings.Repeat(cmd("COUNT", "a"), 5000), strings.Repeat(":2\r\n", 5000)},
+		"a large reply":      {cmd("FILL", "1000000"), "$1000000\r\n" + strings.Repeat("x", 1000000) + "\r\n"},
+		"a waiting command":  {cmd("BLPOP", "none", "0.01"), "*-1\r\n"},
+		"an unknown command": {cmd("NONE"), "-ERR unknown command 'NONE', with args beginning with: \r\n"},
+		"a line":             {"count a b\r\n", ":3\r\n"},
+		"another protocol":   {cmd("HELLO", "3")[:0] + cmd("CLIENT", "SETNAME", "x"), "+OK\r\n"},
+		"a subscription": {
+			cmd("SUBSCRIBE", "c") + cmd("UNSUBSCRIBE", "c"),
+			"*3\r\n$9\r\nsubscribe\r\n$1\r\nc\r\n:1\r\n*3\r\n$11\r\nunsubscribe\r\n$1\r\nc\r\n:0\r\n",
+		},
 		"replies turned off":  {cmd("CLIENT", "REPLY", "OFF") + cmd("PING") + cmd("CLIENT", "REPLY", "ON"), "+OK\r\n"},
 		"a skipped reply":     {cmd("CLIENT", "REPLY", "SKIP") + cmd("PING") + cmd("ECHO", "a"), "$1\r\na\r\n"},
 		"a command in pieces": {cmd("COUNT", "a", "b"), ":3\r\n"},

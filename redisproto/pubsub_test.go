@@ -20,7 +20,8 @@ func TestPubSubRepliesMatchRedis(t *testing.T) {
 	// the test's input.
 	end := func(commands ...string) string { return lines(append(commands, "RESET")...) }
 	compare(t, mine, realRedis(t), []string{
-		end("SUBSCRIBE", "SUBSCRIBE a", "GET a", "CLIENT ID", "MULTI", "EXEC", "nosuch", "get", "PING", "PING hi", "PING a b", "SUBSCRIBE a b b", "UNSUBSCRIBE b",
+		end("SUBSCRIBE", "SUBSCRIBE a", "GET a", "CLIENT ID", "MULTI", "EXEC", "nosuch", "get", "PING", "PING hi",
+			"PING a b", "SUBSCRIBE a b b", "UNSUBSCRIBE b",
 			"UNSUBSCRIBE", "UNSUBSCRIBE", "UNSUBSCRIBE zz yy", "GET a"),
 		end("PSUBSCRIBE a* b", "PSUBSCRIBE a*", "SUBSCRIBE x", "PUNSUBSCRIBE b nosuch a*", "PUNSUBSCRIBE", "UNSUBSCRIBE x", "PUNSUBSCRIBE"),
 		end("SSUBSCRIBE a b", "SSUBSCRIBE a", "GET a", "SUNSUBSCRIBE b a", "SUNSUBSCRIBE", "SUBSCRIBE x", "SSUBSCRIBE y", "SUNSUBSCRIBE y", "UNSUBSCRIBE"),
@@ -37,7 +38,8 @@ func TestPubSubRepliesMatchRedis(t *testing.T) {
 			"PUBSUB SHARDCHANNELS", "PUBSUB SHARDCHANNELS a b", "PUBSUB SHARDNUMSUB", "PUBSUB SHARDNUMSUB a", "PUBSUB HELP x"),
 		end("HELLO 3", "SUBSCRIBE a b", "PSUBSCRIBE a* z", "PSUBSCRIBE a*", "SSUBSCRIBE s", "PUBSUB CHANNELS b*", "PUBSUB NUMSUB a a x", "PUBSUB NUMPAT",
 			"PUBSUB SHARDCHANNELS", "PUBSUB SHARDNUMSUB s a", "PUBSUB CHANNELS s"),
-		end("PUBLISH", "PUBLISH a", "PUBLISH a b c", "SPUBLISH a b", "PUBLISH a b", "SET a 1", "PUBLISH a b", "GET a", "CLIENT REPLY SKIP", "PUBLISH a b", "PING"),
+		end("PUBLISH", "PUBLISH a", "PUBLISH a b c", "SPUBLISH a b", "PUBLISH a b", "SET a 1", "PUBLISH a b", "GET a",
+			"CLIENT REPLY SKIP", "PUBLISH a b", "PING"),
 	})
 }
 
@@ -127,7 +129,8 @@ func TestMessagesAreOrderedAndNotInterleavedWithReplies(t *testing.T) {
 			wg.Go(func() {
 				for range n {
 					ahead <- struct{}{}
-					p.send(cmd("SUBSCRIBE", "c") + cmd("MULTI") + cmd("FILL", "1000") + cmd("FILL", "70000") + cmd("EXEC") + cmd("FILL", "100000") + cmd("UNSUBSCRIBE", "c"))
+					p.send(cmd("SUBSCRIBE", "c") + cmd("MULTI") + cmd("FILL", "1000") + cmd("FILL", "70000") +
+						cmd("EXEC") + cmd("FILL", "100000") + cmd("UNSUBSCRIBE", "c"))
 				}
 			})
 			next := map[string]int{}

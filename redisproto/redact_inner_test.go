@@ -8,7 +8,8 @@ import (
 )
 
 func TestPasswordsInURLsAndInnerCommandsAreRedacted(t *testing.T) {
-	if got := command.RedactURLs([]byte("redis://hunter2@a redis://alice:hunter2@b redis://bob:@c")); string(got) != "redis://a redis://alice:@b redis://bob:@c" {
+	got := command.RedactURLs([]byte("redis://hunter2@a redis://alice:hunter2@b redis://bob:@c"))
+	if string(got) != "redis://a redis://alice:@b redis://bob:@c" {
 		t.Errorf("RedactURLs = %s", got)
 	}
 	args := bytes.Fields([]byte("COMMAND GETKEYS MIGRATE host 1 key 0 1 AUTH hunter2"))

@@ -25,11 +25,15 @@ func TestNoSecretReachesSlowLogMonitorOrAudit(t *testing.T) {
 	_, addr := start(t, cfg, newMemBackend())
 	converse(t, addr, lines("CONFIG SET slowlog-log-slower-than 0"))
 	for _, call := range []string{
-		"AUTH hunter2", "AUTH joe hunter2", "HELLO 2 AUTH joe hunter2", "HELLO 2 SETNAME auth AUTH joe hunter2", "HELLO AUTH joe hunter2", "HELLO 2 joe hunter2",
-		"CONFIG SET requirepass hunter2", "config set maxclients 100 MasterAuth hunter2", "CONFIG SET tls-key-file-pass hunter2", "CONFIG SET maxclients requirepass hunter2 x",
-		"ACL SETUSER >hunter2", "ACL SETUSER joe on hunter2", "ACL SETUSER joe>hunter2", "ACL SETUSER joe <hunter2", "ACL DELUSER >hunter2", "ACL GETUSER >hunter2",
+		"AUTH hunter2", "AUTH joe hunter2", "HELLO 2 AUTH joe hunter2", "HELLO 2 SETNAME auth AUTH joe hunter2",
+		"HELLO AUTH joe hunter2", "HELLO 2 joe hunter2",
+		"CONFIG SET requirepass hunter2", "config set maxclients 100 MasterAuth hunter2",
+		"CONFIG SET tls-key-file-pass hunter2", "CONFIG SET maxclients requirepass hunter2 x",
+		"ACL SETUSER >hunter2", "ACL SETUSER joe on hunter2", "ACL SETUSER joe>hunter2", "ACL SETUSER joe <hunter2",
+		"ACL DELUSER >hunter2", "ACL GETUSER >hunter2",
 		"ACL DRYRUN default AUTH hunter2", "UNDECLARED hunter2", "DECLARED redis://joe:hunter2@host",
-		"DECLARED redis://:a@b/hunter2@host", "DECLARED redis://host?db=1&password=hunter2", "DECLARED redis://:hunter2" + strings.Repeat("x", 200) + "@host",
+		"DECLARED redis://:a@b/hunter2@host", "DECLARED redis://host?db=1&password=hunter2",
+		"DECLARED redis://:hunter2" + strings.Repeat("x", 200) + "@host",
 	} {
 		converse(t, addr, lines("SLOWLOG RESET"))
 		monitor := monitored(t, addr, lines(call))

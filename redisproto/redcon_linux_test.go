@@ -81,7 +81,8 @@ func TestAllConnectionTypesUseRedcon(t *testing.T) {
 	}
 	broken := string(source)
 	for after, added := range map[string]string{
-		"\targs = argsbuf[:0]\n":                                  `if strings.Contains(string(packet), "unreadable") { return false, nil, Redis, packet, errInvalidMessage }`,
+		"\targs = argsbuf[:0]\n": `if strings.Contains(string(packet), "unreadable") ` +
+			`{ return false, nil, Redis, packet, errInvalidMessage }`,
 		"func AppendBulkString(b []byte, bulk string) []byte {\n": `if bulk == "unwritable" { return b }`,
 	} {
 		if strings.Count(broken, after) != 1 {

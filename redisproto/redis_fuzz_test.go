@@ -101,7 +101,8 @@ SET ?
 `), "\n")
 
 var clientArgs = []string{
-	"", "0", "1", "3", "15", "16", "-1", "2147483648", "99999999999999999999", "01", " 1", "a", "k", "joe", "a b", "a\nb", "a\r\nb", "\x00", "x\x00y", "\xff\xfe",
+	"", "0", "1", "3", "15", "16", "-1", "2147483648", "99999999999999999999", "01", " 1", "a", "k", "joe", "a b",
+	"a\nb", "a\r\nb", "\x00", "x\x00y", "\xff\xfe",
 	"ON", "off", "skip", "yes", "no", "normal", "replica", "pubsub", "default", "SETNAME", "AUTH", "TYPE", "ID", "databases", "nosuch", "qui?",
 	"'", `"`, `a"b`, `\x41`, strings.Repeat("x", 70), strings.Repeat("y", 200), "*1", "$3",
 }

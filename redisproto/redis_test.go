@@ -134,7 +134,8 @@ func TestConnectionCommandRepliesMatchRedis(t *testing.T) {
 			"COMMAND INFO command|count config|get config|resetstat|x"),
 		lines("HELLO 3", "COMMAND INFO get client|setname", "COMMAND INFO nosuch", "COMMAND DOCS nosuch"),
 		lines("COMMAND DOCS nosuch", "COMMAND LIST FILTERBY foo x", "COMMAND LIST FOO", "COMMAND LIST FILTERBY PATTERN qui*",
-			"COMMAND LIST FILTERBY PATTERN QU[H-J]T", "COMMAND LIST FILTERBY MODULE x", "COMMAND LIST FILTERBY ACLCAT nosuch", "COMMAND LIST FILTERBY PATTERN"),
+			"COMMAND LIST FILTERBY PATTERN QU[H-J]T", "COMMAND LIST FILTERBY MODULE x",
+			"COMMAND LIST FILTERBY ACLCAT nosuch", "COMMAND LIST FILTERBY PATTERN"),
 		lines("CONFIG", "CONFIG FOO", "CONFIG GET", "CONFIG GET databases", "CONFIG GET DATA*", "CONFIG GET nosuch", "CONFIG GET databases data*",
 			"CONFIG SET a", "CONFIG SET a b c", "CONFIG SET nosuch x", "CONFIG RESETSTAT", "CONFIG RESETSTAT 1", "CONFIG REWRITE", "HELLO 3",
 			"CONFIG GET databases", "CONFIG GET nosuch"),
@@ -204,7 +205,8 @@ func TestClientListFieldsMatchRedis(t *testing.T) {
 		}
 	}
 	p := dial(t, mine)
-	p.exchange(lines("CLIENT SETINFO LIB-NAME go-redis", "CLIENT SETINFO lib-ver 9.0", "CLIENT SETINFO x y", "CLIENT SETINFO LIB-NAME 'a b'", "CLIENT NO-TOUCH on"),
+	p.exchange(lines("CLIENT SETINFO LIB-NAME go-redis", "CLIENT SETINFO lib-ver 9.0", "CLIENT SETINFO x y",
+		"CLIENT SETINFO LIB-NAME 'a b'", "CLIENT NO-TOUCH on"),
 		"+OK\r\n+OK\r\n-ERR Unrecognized option 'x'\r\n-ERR lib-name cannot contain spaces, newlines or special characters.\r\n+OK\r\n")
 	p.send(lines("SELECT 3", "CLIENT SETNAME joe", "HELLO 3", "CLIENT INFO", "QUIT"))
 	all, err := io.ReadAll(p)

@@ -72,6 +72,7 @@ func TestSentinelChannelsAreSeparateFromApplicationChannels(t *testing.T) {
 func TestSentinelPortLimitsMemoryOfAnonymousClients(t *testing.T) {
 	_, _, _, addr := startSentinel(t, false)
 	p := dial(t, addr)
-	p.exchange(cmd(append([]string{"SUBSCRIBE"}, slices.Repeat([]string{"c"}, sentinelMaxSubscriptions+1)...)...), "-ERR too many subscriptions on this connection; unsubscribe, or use another connection\r\n")
+	p.exchange(cmd(append([]string{"SUBSCRIBE"}, slices.Repeat([]string{"c"}, sentinelMaxSubscriptions+1)...)...),
+		"-ERR too many subscriptions on this connection; unsubscribe, or use another connection\r\n")
 	p.exchange(fmt.Sprintf("*2\r\n$4\r\nECHO\r\n$%d\r\n", sentinelMaxBulk+1), "-ERR Protocol error: invalid bulk length")
 }

@@ -21,7 +21,8 @@ func TestClientCommandsReachClientsOnOtherNodes(t *testing.T) {
 	p.exchange(cmd("CLIENT", "UNBLOCK", id, "ERROR"), ":1\r\n")
 	q.want("-UNBLOCKED client unblocked via CLIENT UNBLOCK\r\n")
 	p.exchange(cmd("CLIENT", "UNBLOCK", id), ":0\r\n")
-	if text := converse(t, here, lines("CLIENT LIST ID "+own+" "+id+" 7")); strings.Count(text, " addr=") != 2 || !strings.Contains(text, "id="+id+" addr="+q.LocalAddr().String()) {
+	text := converse(t, here, lines("CLIENT LIST ID "+own+" "+id+" 7"))
+	if strings.Count(text, " addr=") != 2 || !strings.Contains(text, "id="+id+" addr="+q.LocalAddr().String()) {
 		t.Errorf("CLIENT LIST ID = %s, want the local and the remote client", text)
 	}
 	p.exchange(cmd("CLIENT", "KILL", "ID", id, "TYPE", "pubsub"), ":0\r\n")

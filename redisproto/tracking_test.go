@@ -109,32 +109,65 @@ func newClientSet(t *testing.T, addr string) *clientSet {
 func TestClientTrackingMatchesRedis(t *testing.T) {
 	theirs := realRedis(t)
 	for name, scene := range map[string][]string{
-		"keys that were read": {"a: HELLO 3", "a: CLIENT TRACKING on", "b: SET k 1", "a: GET k", "b: SET k 2", "b: SET k 3", "a: GET k", "a: SET k 4", "b: SET k 5",
-			"a: CLIENT TRACKINGINFO", "a: CLIENT TRACKING off", "a: GET k", "b: SET k 6"},
-		"one of several":      {"a: HELLO 3", "a: CLIENT TRACKING on", "c: HELLO 3", "c: CLIENT TRACKING on", "a: GET k", "c: GET k", "c: GET l", "b: MSET k 1 l 2 m 3"},
-		"everything":          {"a: HELLO 3", "a: CLIENT TRACKING on", "c: HELLO 3", "c: CLIENT TRACKING on bcast prefix x", "b: SET k 1", "a: GET k", "b: FLUSHALL", "b: SET k 2"},
+		"keys that were read": {
+			"a: HELLO 3", "a: CLIENT TRACKING on", "b: SET k 1", "a: GET k", "b: SET k 2", "b: SET k 3", "a: GET k",
+			"a: SET k 4", "b: SET k 5", "a: CLIENT TRACKINGINFO", "a: CLIENT TRACKING off", "a: GET k", "b: SET k 6",
+		},
+		"one of several": {
+			"a: HELLO 3", "a: CLIENT TRACKING on", "c: HELLO 3", "c: CLIENT TRACKING on", "a: GET k", "c: GET k",
+			"c: GET l", "b: MSET k 1 l 2 m 3",
+		},
+		"everything": {
+			"a: HELLO 3", "a: CLIENT TRACKING on", "c: HELLO 3", "c: CLIENT TRACKING on bcast prefix x", "b: SET k 1",
+			"a: GET k", "b: FLUSHALL", "b: SET k 2",
+		},
 		"RESP2 hears nothing": {"a: CLIENT TRACKING on", "a: GET k", "b: SET k 1", "a: CLIENT TRACKINGINFO"},
-		"OPTIN": {"a: HELLO 3", "a: CLIENT CACHING yes", "a: CLIENT TRACKING on optin", "a: GET k", "b: SET k 1", "a: CLIENT CACHING yes", "a: CLIENT TRACKINGINFO",
-			"a: CLIENT CACHING no", "a: GET k", "a: CLIENT TRACKINGINFO", "a: GET l", "b: MSET k 1 l 1", "a: CLIENT CACHING maybe", "a: CLIENT TRACKING on optout",
-			"a: CLIENT CACHING yes", "a: nosuch", "a: GET k", "b: SET k 2"},
-		"OPTOUT":        {"a: HELLO 3", "a: CLIENT TRACKING on optout", "a: GET k", "a: CLIENT CACHING no", "a: GET l", "b: MSET k 1 l 1", "a: CLIENT CACHING yes"},
-		"a transaction": {"a: HELLO 3", "a: CLIENT TRACKING on optin", "a: CLIENT CACHING yes", "a: MULTI; GET k; GET l; EXEC", "a: GET m", "b: MSET k 1 l 1 m 1"},
-		"CACHING in a transaction": {"a: HELLO 3", "a: CLIENT TRACKING on optin", "a: MULTI; CLIENT CACHING yes; GET k; GET l; EXEC", "a: GET m", "b: MSET k 1 l 1 m 1",
-			"a: CLIENT TRACKING off", "a: CLIENT TRACKING on optout", "a: MULTI; GET k; CLIENT CACHING no; EXEC", "b: SET k 2"},
+		"OPTIN": {
+			"a: HELLO 3", "a: CLIENT CACHING yes", "a: CLIENT TRACKING on optin", "a: GET k", "b: SET k 1",
+			"a: CLIENT CACHING yes", "a: CLIENT TRACKINGINFO", "a: CLIENT CACHING no", "a: GET k",
+			"a: CLIENT TRACKINGINFO", "a: GET l", "b: MSET k 1 l 1", "a: CLIENT CACHING maybe",
+			"a: CLIENT TRACKING on optout", "a: CLIENT CACHING yes", "a: nosuch", "a: GET k", "b: SET k 2",
+		},
+		"OPTOUT": {
+			"a: HELLO 3", "a: CLIENT TRACKING on optout", "a: GET k", "a: CLIENT CACHING no", "a: GET l",
+			"b: MSET k 1 l 1", "a: CLIENT CACHING yes",
+		},
+		"a transaction": {
+			"a: HELLO 3", "a: CLIENT TRACKING on optin", "a: CLIENT CACHING yes", "a: MULTI; GET k; GET l; EXEC",
+			"a: GET m", "b: MSET k 1 l 1 m 1",
+		},
+		"CACHING in a transaction": {
+			"a: HELLO 3", "a: CLIENT TRACKING on optin", "a: MULTI; CLIENT CACHING yes; GET k; GET l; EXEC",
+			"a: GET m", "b: MSET k 1 l 1 m 1", "a: CLIENT TRACKING off", "a: CLIENT TRACKING on optout",
+			"a: MULTI; GET k; CLIENT CACHING no; EXEC", "b: SET k 2",
+		},
 		"BCAST": {"a: HELLO 3", "a: CLIENT TRACKING on bcast prefix ab prefix x", "b: SET abc 1", "b: SET a 1", "b: MSET ab 1 x 1 y 1", "a: SET abc 1",
-			"a: CLIENT TRACKING on bcast prefix abc", "a: CLIENT TRACKING on bcast prefix q prefix qq", "a: CLIENT TRACKING on bcast prefix y", "b: SET y 1", "a: CLIENT TRACKINGINFO",
-			"a: CLIENT TRACKING on", "a: CLIENT TRACKING on bcast", "b: SET other 1", "a: CLIENT TRACKING on bcast prefix z", "a: CLIENT TRACKINGINFO", "a: CLIENT TRACKING off",
+			"a: CLIENT TRACKING on bcast prefix abc", "a: CLIENT TRACKING on bcast prefix q prefix qq",
+			"a: CLIENT TRACKING on bcast prefix y", "b: SET y 1", "a: CLIENT TRACKINGINFO",
+			"a: CLIENT TRACKING on", "a: CLIENT TRACKING on bcast", "b: SET other 1",
+			"a: CLIENT TRACKING on bcast prefix z", "a: CLIENT TRACKINGINFO", "a: CLIENT TRACKING off",
 			"b: SET abc 1", "a: CLIENT TRACKING on", "b: SET abc 1"},
-		"NOLOOP":         {"a: HELLO 3", "a: CLIENT TRACKING on noloop", "a: GET k", "a: SET k 1", "a: GET k", "b: SET k 2", "a: CLIENT TRACKINGINFO"},
-		"NOLOOP, BCAST":  {"a: HELLO 3", "a: CLIENT TRACKING on noloop bcast", "a: SET k 1", "b: SET k 2"},
-		"REDIRECT":       {"s: SUBSCRIBE __redis__:invalidate", "a: CLIENT TRACKING on redirect {s}", "a: CLIENT GETREDIR", "a: GET k", "b: SET k 1", "a: GET k", "b: FLUSHALL"},
-		"any channel":    {"s: SUBSCRIBE foo", "a: CLIENT TRACKING on redirect {s}", "a: GET k", "b: SET k 1", "a: GET k", "s: UNSUBSCRIBE foo", "b: SET k 1"},
+		"NOLOOP":        {"a: HELLO 3", "a: CLIENT TRACKING on noloop", "a: GET k", "a: SET k 1", "a: GET k", "b: SET k 2", "a: CLIENT TRACKINGINFO"},
+		"NOLOOP, BCAST": {"a: HELLO 3", "a: CLIENT TRACKING on noloop bcast", "a: SET k 1", "b: SET k 2"},
+		"REDIRECT": {
+			"s: SUBSCRIBE __redis__:invalidate", "a: CLIENT TRACKING on redirect {s}", "a: CLIENT GETREDIR",
+			"a: GET k", "b: SET k 1", "a: GET k", "b: FLUSHALL",
+		},
+		"any channel": {
+			"s: SUBSCRIBE foo", "a: CLIENT TRACKING on redirect {s}", "a: GET k", "b: SET k 1", "a: GET k",
+			"s: UNSUBSCRIBE foo", "b: SET k 1",
+		},
 		"RESP3 redirect": {"s: HELLO 3", "a: CLIENT TRACKING on redirect {s}", "a: GET k", "b: SET k 1"},
 		"RESET":          {"a: HELLO 3", "a: CLIENT TRACKING on", "a: GET k", "a: RESET", "a: CLIENT GETREDIR", "a: HELLO 3", "b: SET k 1"},
-		"errors": {"a: CLIENT TRACKING on prefix a", "a: CLIENT TRACKING on optin optout", "a: CLIENT TRACKING on bcast optin", "a: CLIENT TRACKING on redirect 99999999",
-			"a: CLIENT TRACKING on redirect 0", "a: CLIENT TRACKING on redirect x", "a: CLIENT TRACKING on redirect {a} redirect {a}", "a: CLIENT TRACKING on redirect",
-			"a: CLIENT TRACKING maybe", "a: CLIENT TRACKING maybe foo", "a: CLIENT TRACKING off prefix a", "a: CLIENT TRACKING on bcast prefix a prefix a", "a: CLIENT GETREDIR",
-			"a: CLIENT TRACKING on", "a: CLIENT CACHING yes", "a: CLIENT CACHING no"},
+		"errors": {
+			"a: CLIENT TRACKING on prefix a", "a: CLIENT TRACKING on optin optout",
+			"a: CLIENT TRACKING on bcast optin", "a: CLIENT TRACKING on redirect 99999999",
+			"a: CLIENT TRACKING on redirect 0", "a: CLIENT TRACKING on redirect x",
+			"a: CLIENT TRACKING on redirect {a} redirect {a}", "a: CLIENT TRACKING on redirect",
+			"a: CLIENT TRACKING maybe", "a: CLIENT TRACKING maybe foo", "a: CLIENT TRACKING off prefix a",
+			"a: CLIENT TRACKING on bcast prefix a prefix a", "a: CLIENT GETREDIR", "a: CLIENT TRACKING on",
+			"a: CLIENT CACHING yes", "a: CLIENT CACHING no",
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			_, mine := start(t, DefaultConfig(), newMemBackend())

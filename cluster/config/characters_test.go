@@ -28,7 +28,11 @@ func TestLoadReportsConfusableCharacters(t *testing.T) {
 		"full-width letters":    {"node: a", "node: ａ", ":1: character 7 of the line is ａ, which is full-width: type a"},
 		"a full-width colon":    {"node: a", "node： a", ":1: character 5 of the line is ：, which is full-width: type :"},
 		"curly quotes":          {"node: a", "node: “a”", ":1: character 7 of the line is “: type \""},
-		"a full stop":           {"resp:", "request_timeout: 10s.\nresp:", "request_timeout: \"10s.\" is not a duration such as 500ms, 10s or 2m. Remove the trailing period"},
+		"a full stop": {
+			"resp:",
+			"request_timeout: 10s.\nresp:",
+			"request_timeout: \"10s.\" is not a duration such as 500ms, 10s or 2m. Remove the trailing period",
+		},
 		"a full stop in a port": {"6379", "6379.", "the port must be from 1 to 65535. Remove the trailing period"},
 		"in a comment":          {"node: a", "node: a # “a”", ""},
 		"in a good value":       {"/tmp/a", "/tmp/ａ", ""},
@@ -42,7 +46,8 @@ func TestLoadReportsConfusableCharacters(t *testing.T) {
 		if (err == nil) != (tt.want == "") || err != nil && !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%s: Load returned %v", name, err)
 		}
-		if err != nil && (strings.Contains(err.Error(), "token") || strings.Contains(err.Error(), "mapping values") || name == "in a password" && strings.Contains(err.Error(), "ａ")) {
+		if err != nil && (strings.Contains(err.Error(), "token") || strings.Contains(err.Error(), "mapping values") ||
+			name == "in a password" && strings.Contains(err.Error(), "ａ")) {
 			t.Errorf("%s: Load returned %v", name, err)
 		}
 	}

@@ -68,7 +68,9 @@ func TestCheckNamesTheCAThatExpires(t *testing.T) {
 			chain: cas{middle.certify(t, "middle", soon, root)},
 			roots: cas{root},
 			want: []string{
-				`cluster.tls.cert: the intermediate certificate "middle" expires in 4 days`, `resp.tls.cert: the intermediate certificate "middle" expires in 4 days`},
+				`cluster.tls.cert: the intermediate certificate "middle" expires in 4 days`,
+				`resp.tls.cert: the intermediate certificate "middle" expires in 4 days`,
+			},
 		},
 		"expired CA": {
 			chain: cas{middle},

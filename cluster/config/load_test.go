@@ -235,7 +235,8 @@ func TestLoadRejectsInvalidFlags(t *testing.T) {
 	if _, err := Load([]string{"--help"}, nil); !errors.Is(err, flag.ErrHelp) {
 		t.Errorf("--help: %v", err)
 	}
-	if _, err := Load(nil, []string{"PHONOND_REQUEST_TIMEOUT=soon"}); err == nil || !strings.Contains(err.Error(), "PHONOND_REQUEST_TIMEOUT: request_timeout") {
+	_, err := Load(nil, []string{"PHONOND_REQUEST_TIMEOUT=soon"})
+	if err == nil || !strings.Contains(err.Error(), "PHONOND_REQUEST_TIMEOUT: request_timeout") {
 		t.Errorf("variable: %v", err)
 	}
 }
@@ -304,7 +305,18 @@ func TestSecretsAreNotPrinted(t *testing.T) {
 }
 
 func TestSizeParsingAndFormatting(t *testing.T) {
-	for text, want := range map[string]Size{"0": 0, "512": 512, "512b": 512, "64kb": 65536, "32MB": 32 << 20, "1 mb": 1 << 20, "2 GiB": 2 << 30, "1gb": 1 << 30, "2G": 2e9, "0.25Gi": 1 << 28} {
+	for text, want := range map[string]Size{
+		"0":      0,
+		"512":    512,
+		"512b":   512,
+		"64kb":   65536,
+		"32MB":   32 << 20,
+		"1 mb":   1 << 20,
+		"2 GiB":  2 << 30,
+		"1gb":    1 << 30,
+		"2G":     2e9,
+		"0.25Gi": 1 << 28,
+	} {
 		if got, err := parseSize(text); err != nil || got != want {
 			t.Errorf("parseSize(%s) = %d, %v", text, got, err)
 		}
@@ -343,11 +355,15 @@ func TestLoadAcceptsCommonEncodingsAndSpellings(t *testing.T) {
 		if err := os.WriteFile(secret, content, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		c, err := Load([]string{"--region=a", "--regions=a=127.0.0.1", "--data-dir=~/data", "--resp-password-file=~/password", "--request-timeout=5 S", "--resp-max-bulk=10 MiB", "--log-level=INFO", "--http-listen=OFF"}, nil)
+		c, err := Load([]string{
+			"--region=a", "--regions=a=127.0.0.1", "--data-dir=~/data", "--resp-password-file=~/password",
+			"--request-timeout=5 S", "--resp-max-bulk=10 MiB", "--log-level=INFO", "--http-listen=OFF",
+		}, nil)
 		if err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
-		if c.DataDir != filepath.Join(home, "data") || c.RESP.Password != "söcret" || c.RequestTimeout != 5*time.Second || c.RESP.MaxBulk != 10<<20 || c.Log.Level != "info" || c.HTTP.Listen != Off {
+		if c.DataDir != filepath.Join(home, "data") || c.RESP.Password != "söcret" ||
+			c.RequestTimeout != 5*time.Second || c.RESP.MaxBulk != 10<<20 || c.Log.Level != "info" || c.HTTP.Listen != Off {
 			t.Errorf("%s: %+v, password %q", name, c, c.RESP.Password.Reveal())
 		}
 	}

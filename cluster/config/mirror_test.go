@@ -90,7 +90,10 @@ func TestLoadRejectsInvalidMirrorSettings(t *testing.T) {
 		{"{east: {addresses: [h], tls: {ca: f}}}", "mirror.east.tls.enabled: is not true, but"},
 		{"{east: {addresses: [h], tls: {enabled: true, cert: f}}}", "mirror.east.tls: is incomplete"},
 		{"{east: {addresses: [h], password_file: " + open + "}}", "mirror.east.password_file: " + open + " is world-accessible"},
-		{"{west: {addresses: [h], password: hunter2, password_file: " + closed + "}}", "mirror.west.password_file: conflicts with mirror.west.password: set only one"},
+		{
+			"{west: {addresses: [h], password: hunter2, password_file: " + closed + "}}",
+			"mirror.west.password_file: conflicts with mirror.west.password: set only one",
+		},
 		{"{east: {addresses: [h], password:hunter2}}", "mirror.east.password: write a space between the colon and the value"},
 		{"{east: {addresses: [h], password: *hunter2}}", "anchors are not supported: quote a value that starts with * or &"},
 		{"{east: {addresses: [h], password: [hunter2]}}", "mirror.east.password: YAML does not parse this as a string"},
@@ -168,11 +171,12 @@ func TestMirrorSettingsRoundTripAsText(t *testing.T) {
 
 func TestMirrorPasswordWithoutTLSWarns(t *testing.T) {
 	for mirror, wantText := range map[string]string{
-		"{west: {addresses: ['127.0.0.1:1', h1], password: hunter2}}":                       "mirror.west has a password, which crosses the network to h1:6379 in the clear",
+		"{west: {addresses: ['127.0.0.1:1', h1], password: hunter2}}": "mirror.west has a password, " +
+			"which crosses the network to h1:6379 in the clear",
 		"{west: {addresses: [h1], password_file: /only/in/west}}":                           "in the clear",
 		"{west: {addresses: [h1], password: hunter2, tls: {enabled: true}}}":                "",
 		"{west: {addresses: ['127.0.0.1:1', 'localhost:2', '[::1]:3'], password: hunter2}}": "",
-		"{west: {addresses: [h1]}}":                                                         "",
+		"{west: {addresses: [h1]}}": "",
 	} {
 		c, err := loadText(t, twoRegions, "--mirror", mirror)
 		if err != nil {

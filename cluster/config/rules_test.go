@@ -69,10 +69,12 @@ func TestPlacementErrorsSuggestAFix(t *testing.T) {
 		all = append(all, fmt.Sprintf("%d=us-east-1", i))
 	}
 	for text, want := range map[string]string{
-		"default_placement: all":                         `default_placement: "all" is not primary or spread`,
-		"default_placement: eu-west-1":                   `default_placement: "eu-west-1" is not primary or spread`,
-		`placement_rules: {"eu:": mars}`:                 `"eu:" goes to "mars", which is not in regions: name one of us-east-1, eu-west-1, or write spread`,
-		`placement_rules: {"eu:": witness}`:              `"eu:" goes to witness, a witness region, which owns no keys: name one of us-east-1, eu-west-1, or write spread`,
+		"default_placement: all":       `default_placement: "all" is not primary or spread`,
+		"default_placement: eu-west-1": `default_placement: "eu-west-1" is not primary or spread`,
+		`placement_rules: {"eu:": mars}`: `"eu:" goes to "mars", which is not in regions: ` +
+			`name one of us-east-1, eu-west-1, or write spread`,
+		`placement_rules: {"eu:": witness}`: `"eu:" goes to witness, a witness region, which owns no keys: ` +
+			`name one of us-east-1, eu-west-1, or write spread`,
 		`placement_rules: {"eu:": ""}`:                   `the rule for "eu:" names no region: name one, or write spread`,
 		`placement_rules: {"": eu-west-1}`:               "use default_placement",
 		`placement_rules: "eu:=eu-west-1;eu:=us-east-1"`: `there are two rules for "eu:": keep one`,

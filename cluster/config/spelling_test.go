@@ -70,7 +70,8 @@ func TestMirrorAndGossipSecretFilesAllowComments(t *testing.T) {
 // A password that YAML parses as syntax is rejected with its line number, and never echoed.
 func TestPasswordWithYAMLSyntaxIsRejectedWithoutLeaking(t *testing.T) {
 	for _, value := range []string{
-		"!hunter2", "!!hunter2", "!hunter 2", "!!hunter 2", "!<hunter2>", "!", "!!str", "&hunter2", "&hunter 2", "*hunter2", "#hunter2", "|", ">", ">-", "|2", ">hunter2",
+		"!hunter2", "!!hunter2", "!hunter 2", "!!hunter 2", "!<hunter2>", "!", "!!str", "&hunter2", "&hunter 2",
+		"*hunter2", "#hunter2", "|", ">", ">-", "|2", ">hunter2",
 		"~", "null", "@hunter2", "%hunter2", "`hunter2", "[hunter2]", "{hunter2}", "hunter: 2", `"\n"`, `" "`,
 	} {
 		for _, before := range []string{"resp:\n  password: ", "resp:\n  password_file: ", "mirror: {east: {addresses: [h],\n  password: "} {
@@ -147,7 +148,8 @@ func TestEmptyEnvVariableClearsOnlyOptionalSettings(t *testing.T) {
 		t.Errorf("region %q, level %q, %d clients", c.Region, c.Log.Level, c.RESP.MaxClients)
 	}
 	// For compatibility with earlier releases, an empty variable clears an optional setting.
-	if want := "PHONOND_RESP_PASSWORD is empty, which clears resp.password"; c.RESP.Password != "" || len(c.Warnings()) != 1 || !strings.Contains(warnings(c), want) {
+	want := "PHONOND_RESP_PASSWORD is empty, which clears resp.password"
+	if c.RESP.Password != "" || len(c.Warnings()) != 1 || !strings.Contains(warnings(c), want) {
 		t.Errorf("warnings %q, want %q", warnings(c), want)
 	}
 }

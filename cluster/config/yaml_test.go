@@ -24,7 +24,9 @@ func TestCommentAfterUnquotedPasswordCausesWarning(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%q: %v", text, err)
 		}
-		if got := strings.Join(c.Warnings(), "\n"); strings.Contains(got, "single quotes") != want || strings.Contains(got, "hunter") || strings.Contains(got, "two") {
+		got := strings.Join(c.Warnings(), "\n")
+		if strings.Contains(got, "single quotes") != want || strings.Contains(got, "hunter") ||
+			strings.Contains(got, "two") {
 			t.Errorf("%q: the warnings are %q", text, got)
 		}
 	}

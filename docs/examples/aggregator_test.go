@@ -45,13 +45,20 @@ func TestAggregatorStoresOnceInEachDatabase(t *testing.T) {
 			})
 			check(t, err)
 			for i := range last + 1 {
-				check(t, a.AddManyFrom(ctx, "log", client.Offset(i), client.Row[string, count]{Key: "/", Values: count{1}}, client.Row[string, count]{Key: longPage, Values: count{1}}))
+				home := client.Row[string, count]{Key: "/", Values: count{1}}
+				long := client.Row[string, count]{Key: longPage, Values: count{1}}
+				check(t, a.AddManyFrom(ctx, "log", client.Offset(i), home, long))
 			}
 			return a.Close(ctx)
 		}
 		want := func(err error, pending string, views int64) {
 			t.Helper()
-			if got := totals(t, db); (err == nil) != (pending == "") || err != nil && !(errors.Is(err, client.ErrPending) && regexp.MustCompile(pending).MatchString(err.Error())) || got["/"] != views {
+			got := totals(t, db)
+			expected := err == nil
+			if pending != "" {
+				expected = errors.Is(err, client.ErrPending) && regexp.MustCompile(pending).MatchString(err.Error())
+			}
+			if !expected || got["/"] != views {
 				t.Fatalf("Close = %v with the totals %v, want the error %q and %d views", err, got, pending, views)
 			}
 		}

@@ -147,7 +147,9 @@ func TestGuardThatHangsOrIsMissingIsAnErrorAndStoresNothing(t *testing.T) {
 // visits is a user's record: the seconds of the three longest visits.
 type visits []int
 
-func newCache(c *client.Client, p *client.Process, db *sql.DB, write func(context.Context, *sql.Tx, client.Record[visits]) error) (*client.Cache[visits], error) {
+func newCache(
+	c *client.Client, p *client.Process, db *sql.DB, write func(context.Context, *sql.Tx, client.Record[visits]) error,
+) (*client.Cache[visits], error) {
 	return client.NewCache(p, client.Update[visits]{
 		Merge: func(before, from visits) visits { // must not modify its arguments
 			all := slices.Sorted(slices.Values(slices.Concat(before, from)))

@@ -21,7 +21,8 @@ func TestAuditTextIsOneBoundedLine(t *testing.T) {
 		args = append(args, bytes.Repeat([]byte("\n\x1b\xff"), 1000))
 	}
 	text := s.AuditText(args)
-	if !strings.HasPrefix(text, `X "(denied)" "" "\n\x1b\xff`) || len(text) > 2*maxAuditText || strings.ContainsFunc(text, func(r rune) bool { return r < ' ' || r > '~' }) {
+	if !strings.HasPrefix(text, `X "(denied)" "" "\n\x1b\xff`) || len(text) > 2*maxAuditText ||
+		strings.ContainsFunc(text, func(r rune) bool { return r < ' ' || r > '~' }) {
 		t.Errorf("audit text has %d bytes, want one bounded printable line: %q", len(text), text)
 	}
 }

@@ -121,7 +121,8 @@ type serialTest struct {
 // reset prepares the state for a new case.
 func (s *serialTest) reset() {
 	s.cases++
-	s.names = strings.NewReplacer("SESSION", fmt.Sprint("s", s.cases, "@eu"), "INNER", innerScript, "OPTION", "SESSION", "EMPTY", "", "PROCESS", fmt.Sprint("p", s.cases))
+	s.names = strings.NewReplacer("SESSION", fmt.Sprint("s", s.cases, "@eu"), "INNER", innerScript, "OPTION", "SESSION",
+		"EMPTY", "", "PROCESS", fmt.Sprint("p", s.cases))
 	for _, c := range s.calls(serialSetup) {
 		if out := <-s.Send(s.Request(c), false); out.Err != nil || out.Replies[0].IsError() {
 			s.Harness.T.Fatalf("%q = %+v", c.Args, out)
@@ -299,7 +300,8 @@ func (s *serialTest) check(line string, kind oplog.RequestKind, inScript bool) {
 		serial = append(serial, outcome(m, replies[1], others))
 	}
 	if !slices.Contains(serial, got) {
-		t.Errorf("%s (request kind %d, in the script: %v) matches no serial order:\n%s\nif the other client is first:\n%s", line, kind, inScript, got, serial[0])
+		t.Errorf("%s (request kind %d, in the script: %v) matches no serial order:\n%s\nif the other client is first:\n%s",
+			line, kind, inScript, got, serial[0])
 	}
 }
 

@@ -28,7 +28,9 @@ type slowSnapshots struct {
 	begun atomic.Int32 // number of snapshots created
 }
 
-func (s *slowSnapshots) Create(v raft.SnapshotVersion, index, term uint64, c raft.Configuration, ci uint64, t raft.Transport) (raft.SnapshotSink, error) {
+func (s *slowSnapshots) Create(
+	v raft.SnapshotVersion, index, term uint64, c raft.Configuration, ci uint64, t raft.Transport,
+) (raft.SnapshotSink, error) {
 	s.begun.Add(1)
 	sink, err := s.SnapshotStore.Create(v, index, term, c, ci, t)
 	return slowSink{sink, s.part}, err

@@ -42,7 +42,8 @@ func TestLaggingReplicaCatchesUpFromSnapshot(t *testing.T) {
 		r.AwaitConvergence()
 		n.Must("INCR", "before")
 		r.AwaitConvergence()
-		if v := back.Read([]command.Call{grouptest.Call("GET", "before"), grouptest.Call("DBSIZE")}); v[0].Str != "2" || v[1].Int != 2*int64(group.DefaultLimits().TrailingEntries)+1 {
+		v := back.Read([]command.Call{grouptest.Call("GET", "before"), grouptest.Call("DBSIZE")})
+		if v[0].Str != "2" || v[1].Int != 2*int64(group.DefaultLimits().TrailingEntries)+1 {
 			t.Errorf("GET before and DBSIZE on the follower = %+v, want the leader's state", v)
 		}
 		// The replica can also restart from the snapshot that it received.

@@ -78,7 +78,8 @@ func TestRetriedScriptIsAppliedAndPublishedOnce(t *testing.T) {
 					retry = n.Send(req, true)
 				}
 				a, b := <-first, <-retry
-				if a.Err != nil || b.Err != nil || published != 1 || n.Must("GET", "k").Str != map[bool]string{true: "1", false: "0"}[strings.Contains(script, "INCR")] {
+				if a.Err != nil || b.Err != nil || published != 1 ||
+					n.Must("GET", "k").Str != map[bool]string{true: "1", false: "0"}[strings.Contains(script, "INCR")] {
 					t.Errorf("%q, attempts together: %v: %+v and %+v, with %d messages; want two replies and one message", script, together, a, b, published)
 				}
 			}, "v")

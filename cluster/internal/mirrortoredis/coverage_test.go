@@ -55,7 +55,8 @@ func TestVerifyReportsDataKeysThatSettingsDoNotCopy(t *testing.T) {
 		`database 3, "a[1]_b": add database 3 to databases, and a pattern such as "a*" to include`,
 		`database 4, "legacy": add a pattern such as "legacy*" to include`,
 	}
-	if got.Uncovered != uint64(len(want)+3*pageSize) || len(got.UncoveredExamples) != len(want)+maxUncovered || !slices.Equal(got.UncoveredExamples[:len(want)], want) {
+	if got.Uncovered != uint64(len(want)+3*pageSize) || len(got.UncoveredExamples) != len(want)+maxUncovered ||
+		!slices.Equal(got.UncoveredExamples[:len(want)], want) {
 		t.Errorf("Uncovered = %d with examples %q, want %d starting with %q", got.Uncovered, got.UncoveredExamples, len(want)+3*pageSize, want)
 	}
 }

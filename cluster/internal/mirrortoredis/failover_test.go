@@ -18,7 +18,10 @@ func TestMirrorConnectsToRedisMasterWithNewestData(t *testing.T) {
 	}
 	defer silent.Close()
 	before, now, other := proctest.RunRedis(t), proctest.RunRedis(t), proctest.RunRedis(t)
-	for addr, at := range map[string]cursor{before: {cluster: "c1", epoch: 1, seen: 7, heartbeat: 9}, now: {cluster: "c1", epoch: 1, seen: 8, heartbeat: 5}} {
+	for addr, at := range map[string]cursor{
+		before: {cluster: "c1", epoch: 1, seen: 7, heartbeat: 9},
+		now:    {cluster: "c1", epoch: 1, seen: 8, heartbeat: 5},
+	} {
 		if err := connect(t, addr).Do(t.Context(), at.write(cursorKey+"west")...).Err(); err != nil {
 			t.Fatal(err)
 		}

@@ -34,7 +34,9 @@ func TestStandbyDoesNotReplaceMirrorWriterDuringSlowLargeCopy(t *testing.T) {
 		if s := b.Status()[0]; s.Role == Writer {
 			t.Fatalf("b has taken over after %v", time.Since(began))
 		}
-		if s := a.Status()[0]; time.Since(began) > takeoverTimeout && target.Exists(t.Context(), "large.1").Val() == 0 && s.LagMs < takeoverTimeout.Milliseconds()/2 {
+		s := a.Status()[0]
+		if time.Since(began) > takeoverTimeout && target.Exists(t.Context(), "large.1").Val() == 0 &&
+			s.LagMs < takeoverTimeout.Milliseconds()/2 {
 			t.Fatalf("status of a during the copy = %+v, want it to show lag", s)
 		}
 		return target.Exists(t.Context(), "large.1").Val() == 1

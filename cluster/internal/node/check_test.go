@@ -40,7 +40,12 @@ func TestUpgradeKeepsKeysSpreadAcrossRegions(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for key, want := range map[string]string{"celery": "us-east-1", "unacked": "us-west-1", "queue:critical": "us-west-1", "queue:default": "us-east-1"} {
+	for key, want := range map[string]string{
+		"celery":         "us-east-1",
+		"unacked":        "us-west-1",
+		"queue:critical": "us-west-1",
+		"queue:default":  "us-east-1",
+	} {
 		if got := table.Region([]byte(key)); got != want {
 			t.Errorf("region of %s = %s, want %s", key, got, want)
 		}

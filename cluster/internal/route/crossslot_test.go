@@ -47,7 +47,12 @@ func TestRegionFollowsPlacementRules(t *testing.T) {
 		}
 	}
 	all := []string{"east", "west", "eu"}
-	for name, want := range map[string]string{"primary": "east", "primary, eu in eu": "east eu", "primary, jobs spread": "east west eu", "spread": "east west eu"} {
+	for name, want := range map[string]string{
+		"primary":              "east",
+		"primary, eu in eu":    "east eu",
+		"primary, jobs spread": "east west eu",
+		"spread":               "east west eu",
+	} {
 		if got := strings.Join(tables[name].Owners(all), " "); got != want {
 			t.Errorf("table %s: Owners = %s, want %s", name, got, want)
 		}
@@ -123,7 +128,8 @@ func TestCrossSlotErrorNamesKeysRegionsAndRemedy(t *testing.T) {
 		}
 	}
 	watched := []command.KeyVersion{{Key: []byte("foo")}}
-	if got := tables["spread"].crossSlot(watched, calls([]string{"GET", "{user1000}"})).Str; !strings.Contains(got, `"foo" lives in eu, "{user1000}" lives in east`) {
+	got := tables["spread"].crossSlot(watched, calls([]string{"GET", "{user1000}"})).Str
+	if !strings.Contains(got, `"foo" lives in eu, "{user1000}" lives in east`) {
 		t.Error(got)
 	}
 }

@@ -132,7 +132,13 @@ func TestPipelineKeepsOrderDuringMigration(t *testing.T) {
 			r.table.Store(table)
 		})
 		began := time.Now()
-		replies := x.Do(ctx, calls([]string{"INCR", moves}, []string{"INCR", stays}, []string{"EVAL", "INCR KEYS[1]", "1", moves}, []string{"DBSIZE"}, []string{"INCR", moves}))
+		replies := x.Do(ctx, calls(
+			[]string{"INCR", moves},
+			[]string{"INCR", stays},
+			[]string{"EVAL", "INCR KEYS[1]", "1", moves},
+			[]string{"DBSIZE"},
+			[]string{"INCR", moves},
+		))
 		for i, want := range []int64{1, 1, 2, 2, 3} {
 			if replies[i].Int != want {
 				t.Errorf("reply %d = %+v, want %d", i, replies[i], want)

@@ -40,7 +40,9 @@ func TestPipelineOnLowDiskSpaceRejectsOnlyCommandsThatAddData(t *testing.T) {
 						t.Errorf("reply %d = %+v, want %s", i, v, want)
 					}
 				}
-				if text := replies[1].Str; !strings.Contains(text, "group east") || !strings.Contains(text, "e (7 MiB free)") || !strings.Contains(text, "not applied") {
+				text := replies[1].Str
+				if !strings.Contains(text, "group east") || !strings.Contains(text, "e (7 MiB free)") ||
+					!strings.Contains(text, "not applied") {
 					t.Errorf("error = %q, want it to name the group and node and say \"not applied\"", text)
 				}
 				r.level.Store(uint32(status.SpaceOK))

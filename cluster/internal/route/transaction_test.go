@@ -58,7 +58,9 @@ func (oneLine) run(ctx context.Context, _ string, call func([][]byte) resp.Value
 	}
 }
 
-func (o oneLine) Run(ctx context.Context, user string, call func([][]byte) resp.Value, sha, text string, keys, argv [][]byte) (reply resp.Value, whole bool) {
+func (o oneLine) Run(
+	ctx context.Context, user string, call func([][]byte) resp.Value, sha, text string, keys, argv [][]byte,
+) (reply resp.Value, whole bool) {
 	reply = o.run(ctx, user, call, sha, text, keys, argv)
 	return reply, ctx.Err() == nil
 }

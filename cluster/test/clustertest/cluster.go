@@ -225,7 +225,9 @@ func (c *Cluster) TryStart(name string) error {
 	conf.HTTP.Listen = config.Off
 	conf.Disk.Reserve = 0         // there is no real disk to reserve space on
 	conf.RESP.Password = Password // clients on other hosts need a password
-	conf.RESP.Listen, conf.Cluster.Listen, conf.Gossip.Listen = addr(name, c.Port(RESPPort)), addr(name, c.Port(ClusterPort)), addr(name, c.Port(GossipPort))
+	conf.RESP.Listen = addr(name, c.Port(RESPPort))
+	conf.Cluster.Listen = addr(name, c.Port(ClusterPort))
+	conf.Gossip.Listen = addr(name, c.Port(GossipPort))
 	if c.Configure != nil {
 		c.Configure(conf)
 	}

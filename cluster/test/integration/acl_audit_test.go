@@ -147,7 +147,9 @@ func TestAuditLogRecordsAdminCommands(t *testing.T) {
 			if !slices.Equal(got, want) {
 				t.Errorf("%q: the history has %q, want %q", step.commands, got, want)
 			}
-			if log := c.Logs()[said:]; strings.Count(log, " msg=audit ") != len(want) || strings.Count(log, " user="+step.user+" client="+from+" ") != len(want) {
+			log := c.Logs()[said:]
+			if strings.Count(log, " msg=audit ") != len(want) ||
+				strings.Count(log, " user="+step.user+" client="+from+" ") != len(want) {
 				t.Errorf("%q: the log has %q, want %q", step.commands, log, want)
 			}
 		}
@@ -160,7 +162,9 @@ func TestAuditLogRecordsAdminCommands(t *testing.T) {
 		if want := fmt.Sprintf("root %s LOCK.FORCE job %d REASON stuck", browser, token); !slices.Contains(auditEvents(admin), want) {
 			t.Errorf("the history lacks %q", want)
 		}
-		if v := admin.Do("LOCK.AUDIT"); len(v.Elems) != 1 || v.Elems[0].Field("client").Str != browser+" console:root" || v.Elems[0].Field("owner").Str != "worker" {
+		v := admin.Do("LOCK.AUDIT")
+		if len(v.Elems) != 1 || v.Elems[0].Field("client").Str != browser+" console:root" ||
+			v.Elems[0].Field("owner").Str != "worker" {
 			t.Errorf("LOCK.AUDIT after a forced release from the console by %s = %v", browser, v)
 		}
 		page, _ := c.browse(node, "root", "/hour", nil)
@@ -186,15 +190,19 @@ func TestEveryAdminCommandIsAudited(t *testing.T) {
 		`latency\|(doctor|graph|histogram|history|latest)|save|bgsave|bgrewriteaof|lastsave|role|pfselftest|lock\.audit|` +
 		`phonon\.(members|regions|groups|status|history|digest|\w+\|(list|status|state|verified|check|regions|capacity|compare|` +
 		`traffic)))$`)
-	withoutSecrets := regexp.MustCompile(`^(flushall|flushdb|swapdb|acl\|(setuser|deluser)|client\|(kill|pause|unblock)|function\|(delete|flush)|lock\.force|` +
-		`phonon\.(recover|clock|transfer-leader|raise-tokens|tokens|(node|region|place|mirror|import)\|\w+|backup\|(open|done|failed|nightly)|restore\|(begin|source|open|fence|hold|replace|end|cancel)))$`)
+	withoutSecrets := regexp.MustCompile(`^(flushall|flushdb|swapdb|acl\|(setuser|deluser)|client\|(kill|pause|unblock)|` +
+		`function\|(delete|flush)|lock\.force|` +
+		`phonon\.(recover|clock|transfer-leader|raise-tokens|tokens|(node|region|place|mirror|import)\|\w+|` +
+		`backup\|(open|done|failed|nightly)|` +
+		`restore\|(begin|source|open|fence|hold|replace|end|cancel)))$`)
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		admin := c.Client("us-1")
 		defer admin.Close()
 		c.WaitLevel(admin)
 		guest := c.login("us-1", "guest", "")
 		defer guest.Close()
-		names := slices.Concat(admin.Do("ACL", "CAT", "admin").Elems, resp.Strs("flushall", "flushdb", "swapdb", "function|load", "function|restore", "function|delete").Elems)
+		names := slices.Concat(admin.Do("ACL", "CAT", "admin").Elems,
+			resp.Strs("flushall", "flushdb", "swapdb", "function|load", "function|restore", "function|delete").Elems)
 		for _, name := range names {
 			args := strings.Split(name.Str, "|")
 			n := admin.Do("COMMAND", "INFO", name.Str).Elems[0].Elems[1].Int
@@ -206,7 +214,8 @@ func TestEveryAdminCommandIsAudited(t *testing.T) {
 			said := len(c.Logs())
 			guest.Do(args...)
 			log := c.Logs()[said:]
-			if strings.Contains(log, "outcome=denied") == queries.MatchString(name.Str) || strings.Contains(log, "s3cret") && !withoutSecrets.MatchString(name.Str) {
+			if strings.Contains(log, "outcome=denied") == queries.MatchString(name.Str) ||
+				strings.Contains(log, "s3cret") && !withoutSecrets.MatchString(name.Str) {
 				t.Errorf("%q is logged as %q", args, log)
 			}
 		}

@@ -54,7 +54,8 @@ func TestLockCommandsRevealNoValues(t *testing.T) {
 			t.Errorf("LOCK.TOP does not find phonon's lock by its owner: %v", v)
 		}
 		for key, offered := range map[string]bool{"data": false, "for-ever": false, "of-redis-py": true, "of-phonon.lock": true, "native": true} {
-			if page, _ := c.browse("us-1", "locker", "/lock?key="+key, nil); strings.Contains(page, secret) || strings.Contains(page, "Force release") != offered {
+			page, _ := c.browse("us-1", "locker", "/lock?key="+key, nil)
+			if strings.Contains(page, secret) || strings.Contains(page, "Force release") != offered {
 				t.Errorf("console page of %s reveals the value, or is wrong about offering a forced release:\n%s", key, page)
 			}
 		}

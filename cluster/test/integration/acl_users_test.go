@@ -77,7 +77,10 @@ func TestACLUserAppliesOnAllNodes(t *testing.T) {
 		log.Close()
 
 		// A lock script that the server runs natively still needs permission for the commands in its source.
-		const known = "\n        local token = redis.call('get', KEYS[1])\n        if not token or token ~= ARGV[1] then\n            return 0\n        end\n        redis.call('del', KEYS[1])\n        return 1\n    "
+		const known = "\n        local token = redis.call('get', KEYS[1])\n" +
+			"        if not token or token ~= ARGV[1] then\n" +
+			"            return 0\n        end\n" +
+			"        redis.call('del', KEYS[1])\n        return 1\n    "
 		bob := c.Client("us-1")
 		defer bob.Close()
 		bob.Do("AUTH", "bob", "pw")
@@ -166,7 +169,8 @@ var harmless = strings.Fields(`
 	function|kill hello latency|help lolwut memory|doctor memory|help memory|malloc-stats memory|purge memory|stats module|help
 	multi object|help phonon.backup|help phonon.import|help phonon.mirror|help phonon.node|help phonon.place|help phonon.region|help
 	phonon.restore|help phonon.upgrade|help ping pubsub|channels pubsub|help pubsub|numpat pubsub|numsub pubsub|shardchannels pubsub|shardnumsub
-	punsubscribe quit readonly readwrite ref.records reset scan script|debug script|exists script|flush script|help script|kill script|load select session.close
+	punsubscribe quit readonly readwrite ref.records reset scan script|debug script|exists script|flush
+	script|help script|kill script|load select session.close
 	session.info session.keepalive session.open slowlog|help sunsubscribe time unsubscribe unwatch wait xgroup|help xinfo|help`)
 
 // TestEveryCommandChecksPermissions dry-runs each command as a user without permissions, and as a tenant with
@@ -192,7 +196,8 @@ func TestEveryCommandChecksPermissions(t *testing.T) {
 					visit(info.Elems[9].Elems)
 					continue
 				}
-				if v := admin.Do(append([]string{"ACL", "DRYRUN", "nobody"}, call...)...); v.Str == "OK" != slices.Contains([]string{"auth", "hello", "quit", "reset"}, name) {
+				v := admin.Do(append([]string{"ACL", "DRYRUN", "nobody"}, call...)...)
+				if v.Str == "OK" != slices.Contains([]string{"auth", "hello", "quit", "reset"}, name) {
 					t.Errorf("ACL DRYRUN without permissions: %q = %v", call, v)
 				}
 				if v := admin.Do(append([]string{"ACL", "DRYRUN", "tenant"}, call...)...); v.Str == "OK" {

@@ -164,7 +164,8 @@ func TestCacheReportsStoreAndDecodeErrors(t *testing.T) {
 			t.Fatal(err)
 		}
 		began := time.Now()
-		if err := cache.Expire(ctx, "b"); !errors.Is(err, client.ErrDeadLetter) || !strings.Contains(err.Error(), "the record of phonon_b") || time.Since(began) > time.Second {
+		if err := cache.Expire(ctx, "b"); !errors.Is(err, client.ErrDeadLetter) ||
+			!strings.Contains(err.Error(), "the record of phonon_b") || time.Since(began) > time.Second {
 			t.Errorf("Expire of an undecodable record returned after %v with %v, want an immediate error", time.Since(began), err)
 		}
 		if err := cache.Close(ctx); err != nil {

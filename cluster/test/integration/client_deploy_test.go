@@ -90,7 +90,8 @@ func TestOldWorkerNeverDropsNewField(t *testing.T) {
 				}
 				c.Wait("the records to be stored", func() bool { return olderClient.Redis().DBSize(ctx).Val() == 0 })
 				if d.views.Load() != want || d.clicks.Load() != 5 {
-					t.Errorf("level %d, custom codec %t: %d views and %d clicks are stored, want %d and 5", level, customCodec, d.views.Load(), d.clicks.Load(), want)
+					t.Errorf("level %d, custom codec %t: %d views and %d clicks are stored, want %d and 5",
+						level, customCodec, d.views.Load(), d.clicks.Load(), want)
 				}
 				olderClient.Close()
 				newerClient.Close()

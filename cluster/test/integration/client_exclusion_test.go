@@ -76,7 +76,9 @@ func (r *exclusionChecker) enter(kind, key string, n int, token uint64) (leave f
 
 // hold keeps a grant for a random time. The client must notice a loss no later than the cluster releases the
 // grant.
-func (r *exclusionChecker) hold(ctx context.Context, rnd *rand.Rand, kind, key string, n int, token uint64, valid context.Context, release func(context.Context) error) {
+func (r *exclusionChecker) hold(
+	ctx context.Context, rnd *rand.Rand, kind, key string, n int, token uint64, valid context.Context, release func(context.Context) error,
+) {
 	leave := r.enter(kind, key, n, token)
 	t := time.NewTimer(time.Duration(rnd.Int64N(int64(1500 * time.Millisecond))))
 	defer t.Stop()

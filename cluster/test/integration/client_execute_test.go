@@ -230,7 +230,8 @@ func TestOutageBacksOffAndLosesNothing(t *testing.T) {
 			w.fill("k", n)
 			for began := time.Now(); time.Since(began) < 35*time.Second; { // flushes must not cause extra tries
 				err := w.ExpireAll(context.Background())
-				if !errors.Is(err, client.ErrPending) || !errors.Is(err, errDatabase) || errors.Is(err, client.ErrUnknownOutcome) || errors.Is(err, client.ErrNotApplied) {
+				if !errors.Is(err, client.ErrPending) || !errors.Is(err, errDatabase) ||
+					errors.Is(err, client.ErrUnknownOutcome) || errors.Is(err, client.ErrNotApplied) {
 					t.Fatalf("level %d: flush = %v, want ErrPending with the database's error", level, err)
 				}
 			}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -192,7 +191,11 @@ func TestCacheStoresEachUpdateOnceOverFlakyConnections(t *testing.T) {
 				t.Errorf("update %s was stored although Set rejected it", id)
 			}
 		}
-		t.Logf("%d updates in %d generations, %d executed again", len(taken), len(slices.Concat(s.stored["user.0"], s.stored["user.1"], s.stored["user.2"], s.stored["user.3"], s.stored["user.4"])), s.again)
+		generations := 0
+		for i := range 5 {
+			generations += len(s.stored[fmt.Sprint("user.", i)])
+		}
+		t.Logf("%d updates in %d generations, %d executed again", len(taken), generations, s.again)
 	}, twoByTwo...)
 }
 

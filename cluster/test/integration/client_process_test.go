@@ -171,7 +171,8 @@ func TestHolderNoticesLossBeforeLockIsRegranted(t *testing.T) {
 			t.Errorf("the old holder noticed the loss only %v before the next grant", time.Since(knew))
 		}
 		if second.Token() <= first.Token() || jeopardy.Load() == 0 || lost.Load() < jeopardy.Load() {
-			t.Errorf("tokens %d then %d, jeopardy at %d, lost at %d; want increasing tokens, and jeopardy before the loss", first.Token(), second.Token(), jeopardy.Load(), lost.Load())
+			t.Errorf("tokens %d then %d, jeopardy at %d, lost at %d; want increasing tokens, and jeopardy before the loss",
+				first.Token(), second.Token(), jeopardy.Load(), lost.Load())
 		}
 		if err := second.Unlock(ctx); err != nil {
 			t.Error(err)
@@ -409,7 +410,8 @@ func TestCacheStoresEachUpdateOnceDespiteCrashes(t *testing.T) {
 				t.Errorf("%s: generations were executed out of order: %v", name, list)
 			}
 		}
-		t.Logf("%d processes died; %d updates confirmed, %d stored, in %d generations, %d executed again", died.Load(), len(confirmed), len(s.ids), generations, s.again)
+		t.Logf("%d processes died; %d updates confirmed, %d stored, in %d generations, %d executed again",
+			died.Load(), len(confirmed), len(s.ids), generations, s.again)
 		if len(confirmed) == 0 || generations == 0 {
 			t.Error("no operation succeeded, so nothing was checked")
 		}

@@ -18,7 +18,8 @@ func TestConnectionStateWorksAcrossNodes(t *testing.T) {
 		defer b.Close()
 		for i, key := range []string{c.keyIn("east"), c.keyIn("west")} {
 			// Transactions are atomic, and fail if a watched key has changed.
-			expect(t, a.Pipeline([]string{"WATCH", key}, []string{"MULTI"}, []string{"SET", key, "1"}, []string{"INCR", key}, []string{"PING"}, []string{"EXEC"}),
+			expect(t, a.Pipeline([]string{"WATCH", key}, []string{"MULTI"}, []string{"SET", key, "1"},
+				[]string{"INCR", key}, []string{"PING"}, []string{"EXEC"}),
 				"OK OK QUEUED QUEUED QUEUED [OK 2 PONG]")
 			expect(t, a.Pipeline([]string{"WATCH", key}, []string{"MULTI"}, []string{"INCR", key}), "OK OK QUEUED")
 			expect(t, []resp.Value{b.Do("INCR", key)}, "3")

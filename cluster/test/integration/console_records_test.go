@@ -47,7 +47,8 @@ func TestStatusMetricsAndConsoleShowUnstoredRecords(t *testing.T) {
 		expectText(t, "the failing records", c.read("east-1", "/records?state=failing"), "error-of-west:failing", "!west:dead", "!waits")
 
 		c.login("east-1", "viewer", "%R~west:* %R~phonon_west:* +@all").Close()
-		expectText(t, "a viewer's records", c.readAs("east-1", "viewer", "/records"), "error-of-west:dead", "!secret", "!waits", "Only resources that you may read")
+		expectText(t, "a viewer's records", c.readAs("east-1", "viewer", "/records"), "error-of-west:dead", "!secret",
+			"!waits", "Only resources that you may read")
 		expectText(t, "a viewer's record", c.readAs("east-1", "viewer", own), "payload-of-west:dead")
 		expectText(t, "another's record", c.readAs("east-1", "viewer", secret), "Permission denied", "!-of-secret")
 	}, Region{"east", 1}, Region{"west", 1})
@@ -85,7 +86,8 @@ func TestRecordFiguresAreAbsentUntilTheUpgradeIsFinished(t *testing.T) {
 	}, func(t *testing.T, c *Cluster) {
 		admin := c.Client("us-1")
 		defer admin.Close()
-		admin.must(t, "PHONON.UPGRADE HOLD", "SET views 1", "REF.ACQUIRE views worker SESSION "+admin.must(t, "SESSION.OPEN 3600000").Str, "REF.RELEASE views worker DEFER")
+		admin.must(t, "PHONON.UPGRADE HOLD", "SET views 1",
+			"REF.ACQUIRE views worker SESSION "+admin.must(t, "SESSION.OPEN 3600000").Str, "REF.RELEASE views worker DEFER")
 		c.login("us-1", "root", "~* &* +@all").Close()
 		metrics, _ := c.browse("us-1", "root", "/metrics", nil)
 		expectText(t, "the metrics", metrics, `phonond_completions{group="us"} 1`, "!phonond_dead_letters", "!phonond_failing", "!phonond_oldest")

@@ -82,7 +82,10 @@ func (c *Cluster) block(t *testing.T, node string, commands ...string) {
 	time.Sleep(100 * time.Millisecond)
 }
 
-var emptyAnswers = []string{"!Not held", "!No lock", "!No session", "!No resource", "!No process", "!No unclaimed", "!It holds no", "!None", "!not held"}
+var emptyAnswers = []string{
+	"!Not held", "!No lock", "!No session", "!No resource", "!No process", "!No unclaimed", "!It holds no", "!None",
+	"!not held",
+}
 
 func TestConsoleShowsAnErrorAndNoDataWithoutQuorumOrPermission(t *testing.T) {
 	t.Parallel()
@@ -92,7 +95,8 @@ func TestConsoleShowsAnErrorAndNoDataWithoutQuorumOrPermission(t *testing.T) {
 		c.login("us-1", "guest", "+ping").Close()
 		paths := []string{"/lock?key=job", "/locks", "/locks?match=job", "/holder?name=worker", "/sessions", "/references", "/resource?name=totals"}
 		for _, path := range append(paths, "/", "/hour", "/node?name=us-1", "/group?name=us", "/leave?name=us-3", "/moves") {
-			expectText(t, path+" without permission", c.readAs("us-1", "guest", path), append(emptyAnswers, "Permission denied", "!No replica", "!Remove us-3")...)
+			expectText(t, path+" without permission", c.readAs("us-1", "guest", path),
+				append(emptyAnswers, "Permission denied", "!No replica", "!Remove us-3")...)
 		}
 		c.Crash("us-2")
 		c.Crash("us-3")
@@ -100,7 +104,9 @@ func TestConsoleShowsAnErrorAndNoDataWithoutQuorumOrPermission(t *testing.T) {
 		for _, path := range paths {
 			expectText(t, path+" without quorum", c.read("us-1", path), append(emptyAnswers, "could not be loaded")...)
 		}
-		expectText(t, "the overview", c.read("us-1", "/"), append(emptyAnswers, "Unavailable: us-2 and us-3 are unreachable.", "Locks held Unknown", "Deadlocks are unknown", "!safe to restart")...)
+		expectText(t, "the overview", c.read("us-1", "/"),
+			append(emptyAnswers, "Unavailable: us-2 and us-3 are unreachable.", "Locks held Unknown",
+				"Deadlocks are unknown", "!safe to restart")...)
 	}, Region{"us", 3})
 }
 
@@ -123,7 +129,8 @@ func TestConsoleShowsAllDatabases(t *testing.T) {
 		root.must(t, "LOCK.ACQUIRE first zero 3600000", "SELECT 1", "REF.ACQUIRE views counter SESSION "+session)
 		root.must(t, "SELECT 15", "SET payload text", "REF.ACQUIRE payload writer SESSION "+session, "REF.RELEASE payload writer DEFER", "SELECT 1")
 		token := root.must(t, "SET User.7.lock phonon NX PX 3600000", "LOCK.INFO User.7.lock").Field("holders").Elems[0].Field("token").Int
-		expectText(t, "the overview", c.read("us-1", "/"), "Locks held 2", "Sessions 1", "References 1", "Pending completions 1", "views db 1", "payload db 15")
+		expectText(t, "the overview", c.read("us-1", "/"), "Locks held 2", "Sessions 1", "References 1",
+			"Pending completions 1", "views db 1", "payload db 15")
 		time.Sleep(10 * time.Minute) // ages grow although the group writes nothing
 		expectText(t, "the locks", c.read("us-1", "/locks"), "first zero", " 10 min ", "User.7.lock db 1 phonon")
 		expectText(t, "the search", c.read("us-1", "/locks?match=User"), "User.7.lock db 1 phonon")

@@ -221,7 +221,8 @@ func TestLeadershipTransferReportsOutcome(t *testing.T) {
 		c.Net.Isolate(away)
 		client := c.Client(old)
 		defer client.Close()
-		if said := client.Do("PHONON.TRANSFER-LEADER", "solo", away).Str; !strings.Contains(said, "not transferred: node "+away+" is unreachable") || c.Leader("solo") != old {
+		said := client.Do("PHONON.TRANSFER-LEADER", "solo", away).Str
+		if !strings.Contains(said, "not transferred: node "+away+" is unreachable") || c.Leader("solo") != old {
 			t.Errorf("transfer to a partitioned node = %q, leader %s; want an error and no change", said, c.Leader("solo"))
 		}
 		c.Net.HealAll()

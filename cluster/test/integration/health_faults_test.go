@@ -278,7 +278,9 @@ func (r faultCluster) checkReports(test faultCase) {
 	}
 	expect("the reason in status", strings.Contains(text, test.why), true, text)
 	_, page := r.get(test.via, fmt.Sprint("/?uncached=", time.Now().Unix()))
-	expect("the console's verdict", strings.Contains(page, `class="verdict`) && !regexp.MustCompile(`rites fail in [^<]*east`).MatchString(page), works, page)
+	expect("the console's verdict",
+		strings.Contains(page, `class="verdict`) && !regexp.MustCompile(`rites fail in [^<]*east`).MatchString(page),
+		works, page)
 
 	for path, want := range map[string]bool{"/livez": true, "/servez": test.serves, "/readyz?group=east": works} {
 		ok, text := r.get(test.via, path)

@@ -83,7 +83,8 @@ func TestDeadVoterIsReportedAsUnmetGoalUntilRepaired(t *testing.T) {
 				warns(s, `^repair will replace the votes of `+dead+` in [34]\ds at the earliest \(repair_after is 1m0s\)`)
 		})
 		r.expectPage("a-1", "/metrics?", `\nphonond_group_goal_met{group="a"} 0\n`, `\nphonond_group_fatal_failure{failure="region b",group="a"} 1\n`)
-		r.expectPage("c-1", "/?", dead+" is down. The survival goal is not met.", "losing region b would stop", "Repair will replace", "No node is safe to restart")
+		r.expectPage("c-1", "/?", dead+" is down. The survival goal is not met.", "losing region b would stop",
+			"Repair will replace", "No node is safe to restart")
 
 		r.Wait("the repair", func() bool { return r.Leader("a") != "" && !slices.Contains(r.Voters("a"), dead) })
 		time.Sleep(reportDelay)
@@ -148,7 +149,8 @@ func TestFailedLinkIsNamedWithItsRelay(t *testing.T) {
 		for _, node := range []string{"a-1", "b-2", "c-1"} {
 			r.waitStatus(node, "one link has failed", func(s client.Status) bool {
 				return s.Healthy && len(s.FailedLinks) == 1 && slices.Equal(s.FailedLinks[0].Via, []string{"c-1"}) && !warns(s, "election|restart|recover") &&
-					s.Needs("c-1") != nil && s.Needs("a-1") == nil && warns(s, "because a link has failed: losing region c, or node c-1 would stop groups system, a") &&
+					s.Needs("c-1") != nil && s.Needs("a-1") == nil &&
+					warns(s, "because a link has failed: losing region c, or node c-1 would stop groups system, a") &&
 					warns(s, `^the link between region a and region b has been down for \d+s, and its traffic is relayed by c-1`)
 			})
 		}
@@ -255,7 +257,8 @@ func TestNodeThatStartsOnFullDiskSaysSo(t *testing.T) {
 	withFaultCluster(t, func(r faultCluster) {
 		free := startsWithFullDisk("east-2")(r)
 		r.waitStatus("west-1", "east-2 waits for space", func(s client.Status) bool {
-			return warns(s, `^node east-2 is starting, but its disk is full, 0 MiB free: free some space`) && !warns(s, "restart it") && len(s.FailedLinks) == 0
+			return warns(s, `^node east-2 is starting, but its disk is full, 0 MiB free: free some space`) &&
+				!warns(s, "restart it") && len(s.FailedLinks) == 0
 		})
 		r.expectPage("west-1", "/node?name=east-2&", ">Starting<", "its disk is full", "!Start it")
 		free()
@@ -273,7 +276,9 @@ func TestPinnedLeaderIsShown(t *testing.T) {
 			r.t.Fatal(err)
 		}
 		r.waitStatus("b-1", "group a is pinned", func(s client.Status) bool {
-			return healthOf(s, "a").Pinned == "c-1" && warns(s, `^group a is pinned to node c-1.*"phononctl transfer-leader a"`) && !warns(s, "instead of its home")
+			return healthOf(s, "a").Pinned == "c-1" &&
+				warns(s, `^group a is pinned to node c-1.*"phononctl transfer-leader a"`) &&
+				!warns(s, "instead of its home")
 		})
 		if groups, err := admin.Groups(r.t.Context()); err != nil || !slices.ContainsFunc(groups, func(g client.Group) bool {
 			return g.Group == "a" && g.Pinned == "c-1"

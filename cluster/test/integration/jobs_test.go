@@ -126,7 +126,10 @@ func TestJobsAreRejectedDuringUpgrade(t *testing.T) {
 		defer client.Close()
 		client.MustDo("PHONON.UPGRADE", "HOLD")
 		replies := []resp.Value{client.mergeFirst("doc", "MAXAGE", "1"), client.mergeFirst("doc", "NOCLAIM"), client.mergeFirst("doc", "SPLIT")}
-		for _, line := range []string{"REF.CLAIM doc me SESSION s", "REF.FAIL doc 1 e", "REF.RETRY doc 1", "REF.DROP doc 1", "REF.INSPECT doc", "REF.RECORDS"} {
+		for _, line := range []string{
+			"REF.CLAIM doc me SESSION s", "REF.FAIL doc 1 e", "REF.RETRY doc 1", "REF.DROP doc 1", "REF.INSPECT doc",
+			"REF.RECORDS",
+		} {
 			replies = append(replies, client.Do(strings.Fields(line)...))
 		}
 		for i, v := range replies {

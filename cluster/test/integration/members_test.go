@@ -260,7 +260,8 @@ func TestLeaderKeepsServingWhileItsRemovalIsPaused(t *testing.T) {
 		client = c.Client(leader)
 		client.Do("PHONON.NODE", "PAUSE")
 		client.MustDo("PHONON.NODE", "LEAVE", leader, "FORCE")
-		if s := client.Do("PHONON.STATUS"); s.Field("healthy").Int != 1 || !strings.Contains(fmt.Sprint(s.Field("warnings")), "node "+leader+" is leaving") {
+		s := client.Do("PHONON.STATUS")
+		if s.Field("healthy").Int != 1 || !strings.Contains(fmt.Sprint(s.Field("warnings")), "node "+leader+" is leaving") {
 			t.Errorf("PHONON.STATUS = %+v, want healthy with a warning about the leaving node", s)
 		}
 		client.Close()

@@ -168,7 +168,8 @@ func TestReadEverywherePrefixIsReadLocallyInAllRegions(t *testing.T) {
 		slow := 0
 		for i := range 20 {
 			value := fmt.Sprint(i)
-			if took, _ := timed(clients[names[i%len(names)]], "SET", "config:k", value); took > 5*trip/2 { // expect one round trip to the leader, and one from it to all regions
+			took, _ := timed(clients[names[i%len(names)]], "SET", "config:k", value)
+			if took > 5*trip/2 { // expect one round trip to the leader, and one from it to all regions
 				slow++ // the write queued behind other replication to the remote region
 			}
 			for _, name := range names {

@@ -21,7 +21,8 @@ func TestScanCursorSurvivesNodeAndLeaderChanges(t *testing.T) {
 		filler := clients["east-1"]
 		for i := range lasting {
 			name := fmt.Sprint("lasting-", i)
-			filler.Pipeline([]string{"SET", name, "v"}, []string{"HSET", "hash", name, "v"}, []string{"SADD", "set", name}, []string{"ZADD", "zset", "1", name})
+			filler.Pipeline([]string{"SET", name, "v"}, []string{"HSET", "hash", name, "v"},
+				[]string{"SADD", "set", name}, []string{"ZADD", "zset", "1", name})
 		}
 		filler.Do("SET", "tag", "other database")
 		for _, scan := range [][]string{{"SCAN"}, {"HSCAN", "hash"}, {"SSCAN", "set"}, {"ZSCAN", "zset"}} {
@@ -37,7 +38,8 @@ func TestScanCursorSurvivesNodeAndLeaderChanges(t *testing.T) {
 					found[e.Str] = true
 				}
 				passing := fmt.Sprint("passing-", pages)
-				filler.Pipeline([]string{"SET", passing, "v"}, []string{"HSET", "hash", passing, "v"}, []string{"SADD", "set", passing}, []string{"ZADD", "zset", "1", passing})
+				filler.Pipeline([]string{"SET", passing, "v"}, []string{"HSET", "hash", passing, "v"},
+					[]string{"SADD", "set", passing}, []string{"ZADD", "zset", "1", passing})
 				gone := fmt.Sprint("passing-", pages-5)
 				filler.Pipeline([]string{"DEL", gone}, []string{"HDEL", "hash", gone}, []string{"SREM", "set", gone}, []string{"ZREM", "zset", gone})
 				if pages%8 == 3 {

@@ -89,7 +89,8 @@ func testLockScriptsAreBatched(t *testing.T, atLeader bool) {
 		if v := client.Do("EVAL", release, "1", "a", "you"); v.IsError() || v.Int != 0 {
 			t.Errorf("EVAL for another owner = %+v, want 0", v)
 		}
-		if info := client.Do("INFO", "memory").Str; atLeader && !strings.Contains(info, "\r\nnumber_of_cached_scripts:1\r\n") { // a follower's count may lag
+		info := client.Do("INFO", "memory").Str
+		if atLeader && !strings.Contains(info, "\r\nnumber_of_cached_scripts:1\r\n") { // a follower's count may lag
 			t.Error(info)
 		}
 		if v := other.Do("EVALSHA", strings.ToUpper(sha), "1", "a", "me"); v.Int != 1 {

@@ -101,9 +101,12 @@ func TestSentinelHasFieldsForMonitoringTools(t *testing.T) {
 	withConfig(t, sentinelOn, func(t *testing.T, c *Cluster) {
 		c.awaitMaster("mymaster", "solo", c.Names()...)
 		for command, fields := range map[string]string{
-			"INFO all": "uptime_in_seconds connected_clients blocked_clients total_connections_received total_commands_processed rejected_connections " +
-				"used_cpu_sys used_cpu_user sentinel_masters sentinel_tilt sentinel_running_scripts sentinel_scripts_queue_length sentinel_simulate_failure_flags",
-			"SENTINEL MASTERS":            "quorum config-epoch down-after-milliseconds failover-timeout parallel-syncs last-ok-ping-reply num-slaves num-other-sentinels",
+			"INFO all": "uptime_in_seconds connected_clients blocked_clients total_connections_received " +
+				"total_commands_processed rejected_connections " +
+				"used_cpu_sys used_cpu_user sentinel_masters sentinel_tilt sentinel_running_scripts " +
+				"sentinel_scripts_queue_length sentinel_simulate_failure_flags",
+			"SENTINEL MASTERS": "quorum config-epoch down-after-milliseconds failover-timeout " +
+				"parallel-syncs last-ok-ping-reply num-slaves num-other-sentinels",
 			"SENTINEL SENTINELS mymaster": "port down-after-milliseconds last-ok-ping-reply",
 		} {
 			got := c.askSentinel("solo-1", strings.Fields(command)...)

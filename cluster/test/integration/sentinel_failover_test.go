@@ -164,7 +164,10 @@ func TestSentinelFailoverTransfersLeadership(t *testing.T) {
 		if next, named := c.Leader("solo"), c.masterAt(old, "mymaster"); next == old || named != next+" 6379" {
 			t.Errorf("after the failover from %s, %s leads and the sentinel names %s", old, next, named)
 		}
-		for _, want := range []string{`user=hook client=\S+ command="SENTINEL FAILOVER mymaster" db=0 outcome=ok`, `user=app .*SENTINEL FAILOVER.*outcome=denied`} {
+		for _, want := range []string{
+			`user=hook client=\S+ command="SENTINEL FAILOVER mymaster" db=0 outcome=ok`,
+			`user=app .*SENTINEL FAILOVER.*outcome=denied`,
+		} {
 			if !regexp.MustCompile(want).MatchString(c.Logs()) {
 				t.Errorf("the audit log lacks %s", want)
 			}

@@ -150,7 +150,8 @@ func TestSentinelReplies(t *testing.T) {
 		})
 		for command, want := range map[string]string{
 			"SENTINEL MASTERS": "name mymaster " + master + " name solo " + master,
-			"SENTINEL SENTINELS solo": fmt.Sprintf("name %[1]s ip solo-2 port 26379 runid %[1]s flags sentinel%[3]s name %[2]s ip solo-3 port 26379 runid %[2]s flags sentinel%[3]s",
+			"SENTINEL SENTINELS solo": fmt.Sprintf("name %[1]s ip solo-2 port 26379 runid %[1]s flags sentinel%[3]s "+
+				"name %[2]s ip solo-3 port 26379 runid %[2]s flags sentinel%[3]s",
 				ids["solo-2"], ids["solo-3"], timing),
 			"SENTINEL MYID":                          ids["solo-1"],
 			"SENTINEL REPLICAS mymaster":             "",
@@ -158,8 +159,10 @@ func TestSentinelReplies(t *testing.T) {
 			"SENTINEL SLAVES other":                  "ERR No such master with that name",
 			"SENTINEL RESET mymaster":                "ERR unknown subcommand 'RESET'. Try SENTINEL HELP.",
 			"ROLE":                                   "sentinel mymaster solo",
-			"INFO Sentinel": fmt.Sprintf("# Sentinel\r\nsentinel_masters:2\r\nsentinel_tilt:0\r\nsentinel_tilt_since_seconds:-1\r\nsentinel_running_scripts:0\r\n"+
-				"sentinel_scripts_queue_length:0\r\nsentinel_simulate_failure_flags:0\r\nmaster0:name=mymaster,status=ok,address=%[1]s:6379,slaves=0,sentinels=3\r\n"+
+			"INFO Sentinel": fmt.Sprintf("# Sentinel\r\nsentinel_masters:2\r\nsentinel_tilt:0\r\n"+
+				"sentinel_tilt_since_seconds:-1\r\nsentinel_running_scripts:0\r\n"+
+				"sentinel_scripts_queue_length:0\r\nsentinel_simulate_failure_flags:0\r\n"+
+				"master0:name=mymaster,status=ok,address=%[1]s:6379,slaves=0,sentinels=3\r\n"+
 				"master1:name=solo,status=ok,address=%[1]s:6379,slaves=0,sentinels=3", leader),
 		} {
 			if got := c.askSentinel("solo-1", strings.Fields(command)...); got != want {

@@ -91,7 +91,12 @@ func TestClusterTimeCatchesUpAfterDowntime(t *testing.T) {
 		what  string
 		wrong string
 		late  bool // if true, the third node starts later than the other two
-	}{{"all clocks correct", "", false}, {"one clock wrong", "east-1", false}, {"two nodes up", "", true}, {"two nodes up, one clock wrong", "east-1", true}} {
+	}{
+		{"all clocks correct", "", false},
+		{"one clock wrong", "east-1", false},
+		{"two nodes up", "", true},
+		{"two nodes up, one clock wrong", "east-1", true},
+	} {
 		t.Run(tt.what, func(t *testing.T) {
 			withCluster(t, func(t *testing.T, c *Cluster) {
 				client := c.Client("east-1")

@@ -73,7 +73,8 @@ func parseClusterShards(t *testing.T, reply resp.Value, names map[string]string)
 		}
 		for i, n := range nodes {
 			name, health := names[n.Field("id").Str], n.Field("health").Str
-			if n.Field("endpoint").Str != name || n.Field("port").Int != respPort || (n.Field("role").Str == "master") != (i == 0) || health != "online" && health != "fail" {
+			if n.Field("endpoint").Str != name || n.Field("port").Int != respPort ||
+				(n.Field("role").Str == "master") != (i == 0) || health != "online" && health != "fail" {
 				t.Fatalf("CLUSTER SHARDS: malformed node %+v", n)
 			}
 			top.add(t, name, nodes[0].Field("endpoint").Str, slots, health == "fail")

@@ -40,8 +40,9 @@ func TestUpgradeKeepsOldFormatsUntilOperatorFinishesIt(t *testing.T) {
 			}
 			if old < feature.Members {
 				for _, command := range []string{
-					"PFADD k a", "EVAL return{redis.call('PFADD',KEYS[1],'a')} 1 k", "CLIENT TRACKING ON", "PHONON.NODE LEAVE solo-3 FORCE", "PHONON.RAISE-TOKENS 1000000",
-					"PHONON.RESTORE BEGIN id 1", "ACL SETUSER app on >x",
+					"PFADD k a", "EVAL return{redis.call('PFADD',KEYS[1],'a')} 1 k", "CLIENT TRACKING ON",
+					"PHONON.NODE LEAVE solo-3 FORCE", "PHONON.RAISE-TOKENS 1000000", "PHONON.RESTORE BEGIN id 1",
+					"ACL SETUSER app on >x",
 				} {
 					if v := client.Do(strings.Fields(command)...); !v.IsError() || !strings.Contains(v.Str, "phononctl upgrade finish") {
 						t.Errorf("%s: %+v", command, v)

@@ -85,7 +85,8 @@ const (
 var (
 	selector = regexp.MustCompile(`\b(up|(phonond|process|go)_\w+)\b(\{.*?\})?(\[.*?\]\))?`)
 	// combining matches whatever can combine the series of several nodes, up to its operand or label list.
-	combining = regexp.MustCompile(`\b(?:(sum|min|max|avg|group|count|count_values|stddev|stdvar|topk|bottomk|quantile|scalar|absent\w*)\s*(?:(by|without)\s*\(([^)]*)\))?|(on|ignoring))\s*\(`)
+	combining = regexp.MustCompile(`\b(?:(sum|min|max|avg|group|count|count_values|stddev|stdvar|topk|bottomk|quantile|scalar|absent\w*)` +
+		`\s*(?:(by|without)\s*\(([^)]*)\))?|(on|ignoring))\s*\(`)
 )
 
 // parenthesized returns the text before the first unmatched closing parenthesis.

@@ -145,7 +145,12 @@ const minLocalShare = 0.1
 
 // checkExercised fails if passing runs have not exercised what they check.
 func checkExercised(t *testing.T, sum Result) {
-	if min(sum.Totals.Events, sum.Totals.Transactions, sum.Witnessed["logged"], sum.Witnessed["read"], sum.Witnessed["messages"], sum.Witnessed[aggregatedEvents], sum.Faults[persistent], sum.Faults[relayed], sum.Faults[triggeredFault]) == 0 {
+	fewest := min(
+		sum.Totals.Events, sum.Totals.Transactions,
+		sum.Witnessed["logged"], sum.Witnessed["read"], sum.Witnessed["messages"], sum.Witnessed[aggregatedEvents],
+		sum.Faults[persistent], sum.Faults[relayed], sum.Faults[triggeredFault],
+	)
+	if fewest == 0 {
 		t.Error("a workload or check has never run")
 	}
 	if sum.Faults[disturbedRecovery] == 0 {
@@ -218,7 +223,8 @@ func explain(res Result, keep string) string {
 	if err := os.WriteFile(log, []byte(res.Log), 0o600); err != nil {
 		log = err.Error()
 	}
-	return fmt.Sprintf("seed %d: %s\ntrace %s\nVIOLATION %s\nlast events:\n%sall logs: %s\nrepeat with: %s\n", res.Seed, res.Plan, res.Trace, res.Violation, res.Events, log, command(res.Seed, keep))
+	return fmt.Sprintf("seed %d: %s\ntrace %s\nVIOLATION %s\nlast events:\n%sall logs: %s\nrepeat with: %s\n",
+		res.Seed, res.Plan, res.Trace, res.Violation, res.Events, log, command(res.Seed, keep))
 }
 
 // await runs a process. On timeout it makes the process print its stacks.

@@ -53,11 +53,13 @@ func (c content) clone() content {
 }
 
 func (c content) equal(o content) bool {
-	return c.first == o.first && c.last == o.last && maps.Equal(c.logs, o.logs) && c.term == o.term && c.vote == o.vote && maps.Equal(c.snapshots, o.snapshots)
+	return c.first == o.first && c.last == o.last && maps.Equal(c.logs, o.logs) && c.term == o.term &&
+		c.vote == o.vote && maps.Equal(c.snapshots, o.snapshots)
 }
 
 func (c content) String() string {
-	return fmt.Sprintf("entries %d-%d (%d), term %d, vote %q, snapshots %q", c.first, c.last, len(c.logs), c.term, c.vote, slices.Sorted(maps.Keys(c.snapshots)))
+	return fmt.Sprintf("entries %d-%d (%d), term %d, vote %q, snapshots %q",
+		c.first, c.last, len(c.logs), c.term, c.vote, slices.Sorted(maps.Keys(c.snapshots)))
 }
 
 // readContent reads the whole content of a storage.

@@ -38,7 +38,9 @@ func (s snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	return meta, source{ReadCloser: r, h: s.h}, nil
 }
 
-func (s snapshots) Create(version raft.SnapshotVersion, index, term uint64, c raft.Configuration, ci uint64, t raft.Transport) (raft.SnapshotSink, error) {
+func (s snapshots) Create(
+	version raft.SnapshotVersion, index, term uint64, c raft.Configuration, ci uint64, t raft.Transport,
+) (raft.SnapshotSink, error) {
 	created := &sink{h: s.h, index: index, term: term}
 	err := s.h.volume.disk.write(s.h, change{
 		on:       s.h.volume.snapshots,

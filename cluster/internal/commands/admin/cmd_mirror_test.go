@@ -12,17 +12,21 @@ func TestMirrorWarningsReportWorstProblemPerNode(t *testing.T) {
 	got := mirrorWarnings(map[string]mirrorReply{
 		"none": {},
 		"well": says(mirrortoredis.Status{State: mirrortoredis.OK, LagMs: 59_000, Error: "an old one"}),
-		"gone": says(mirrortoredis.Status{State: mirrortoredis.OK}, mirrortoredis.Status{State: mirrortoredis.Unreachable, Error: "EOF"}), // an unreachable Redis is reported even if no keys are queued
-		"late": says(mirrortoredis.Status{State: mirrortoredis.Unreachable, LagMs: 61_000, Error: "EOF"}, mirrortoredis.Status{
-			State: mirrortoredis.OK,
-			LagMs: 3000,
-		}),
+		"gone": says( // an unreachable Redis is reported even if no keys are queued
+			mirrortoredis.Status{State: mirrortoredis.OK},
+			mirrortoredis.Status{State: mirrortoredis.Unreachable, Error: "EOF"},
+		),
+		"late": says(
+			mirrortoredis.Status{State: mirrortoredis.Unreachable, LagMs: 61_000, Error: "EOF"},
+			mirrortoredis.Status{State: mirrortoredis.OK, LagMs: 3000},
+		),
 		"slow": says(mirrortoredis.Status{State: mirrortoredis.OK, LagMs: 90_000, Error: "an old one"}),
 		"sent": says(mirrortoredis.Status{State: mirrortoredis.Resync, LagMs: 70_000, Error: "an old one"}),
-		"shut": says(mirrortoredis.Status{State: mirrortoredis.Unreachable, LagMs: 90_000}, mirrortoredis.Status{State: mirrortoredis.Refused, Error: "it is a replica"}, mirrortoredis.Status{
-			State: mirrortoredis.Full,
-			LagMs: 70_000,
-		}),
+		"shut": says(
+			mirrortoredis.Status{State: mirrortoredis.Unreachable, LagMs: 90_000},
+			mirrortoredis.Status{State: mirrortoredis.Refused, Error: "it is a replica"},
+			mirrortoredis.Status{State: mirrortoredis.Full, LagMs: 70_000},
+		),
 	})
 	want := []string{
 		"node gone: the mirror is in state unreachable: EOF",

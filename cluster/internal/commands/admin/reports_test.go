@@ -27,7 +27,8 @@ func TestAdminClientParsesAllReports(t *testing.T) {
 			for j, m := range members {
 				name := c.Names()[j]
 				if m.ID != name || m.Region != name[:4] || m.Self != (name == to) || m.Status != "alive" || m.Incarnation != 1 ||
-					m.ClusterAddr != fmt.Sprint(name, ":", clustertest.ClusterPort) || m.RespAddr != c.Addr(name) || !strings.HasSuffix(m.GossipAddr, fmt.Sprint(":", clustertest.GossipPort)) || m.Version != "test" {
+					m.ClusterAddr != fmt.Sprint(name, ":", clustertest.ClusterPort) || m.RespAddr != c.Addr(name) ||
+					!strings.HasSuffix(m.GossipAddr, fmt.Sprint(":", clustertest.GossipPort)) || m.Version != "test" {
 					t.Errorf("at %s: member %+v", to, m)
 				}
 			}
@@ -36,7 +37,9 @@ func TestAdminClientParsesAllReports(t *testing.T) {
 				t.Fatalf("regions: %+v, %v", regions, err)
 			}
 			for j, want := range []struct{ name, slots string }{{"east", "0-8191"}, {"west", "8192-16383"}} {
-				if r := regions[j]; r.Name != want.name || r.Slots != want.slots || r.Goal != "node" || r.Epoch == 0 || r.Nodes != 2 || r.Leader != c.Leader(want.name) {
+				r := regions[j]
+				if r.Name != want.name || r.Slots != want.slots || r.Goal != "node" || r.Epoch == 0 || r.Nodes != 2 ||
+					r.Leader != c.Leader(want.name) {
 					t.Errorf("at %s: region %+v", to, r)
 				}
 			}

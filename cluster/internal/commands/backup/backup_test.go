@@ -85,7 +85,8 @@ func TestPartialBackupSaysWhatItLacks(t *testing.T) {
 			c.Start(tt.down + "-1")
 			c.Start(tt.down + "-2")
 			c.WaitReady(c.Names()...)
-			if _, pending, err := j.Replace(t.Context(), bytes.NewReader(file.Bytes()), "", false, backup.Unsaved); pending || err == nil || !strings.Contains(err.Error(), tt.lacks) {
+			_, pending, err := j.Replace(t.Context(), bytes.NewReader(file.Bytes()), "", false, backup.Unsaved)
+			if pending || err == nil || !strings.Contains(err.Error(), tt.lacks) {
 				t.Errorf("Replace = %v, want a rejection", err)
 			}
 			if v := admin.Do("DBSIZE"); v.Int != 2 {

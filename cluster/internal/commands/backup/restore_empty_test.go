@@ -76,7 +76,8 @@ func TestRestoreIntoDifferentTopology(t *testing.T) {
 		to.Wait("the restored session's lock to expire", func() bool {
 			return fresh.Do("LOCK.ACQUIRE", "leased", "other", "1000").Kind == resp.Array
 		})
-		if _, begun, err := j.Restore(context.Background(), bytes.NewReader(file.Bytes())); begun || err == nil || !strings.Contains(err.Error(), "the cluster is not empty") {
+		if _, begun, err := j.Restore(context.Background(), bytes.NewReader(file.Bytes())); begun || err == nil ||
+			!strings.Contains(err.Error(), "the cluster is not empty") {
 			t.Errorf("second Restore = %v, want an error that the cluster is not empty", err)
 		}
 		to.CheckDigests()
@@ -141,7 +142,8 @@ func TestInterruptedRestoreStaysInvisible(t *testing.T) {
 		}
 		half()
 		to.Crash("solo-2") // the restore's ID is replicated, so it survives a restart
-		if _, _, err := j.Restore(context.Background(), bytes.NewReader(file.Bytes())); err == nil || !strings.Contains(err.Error(), "have not confirmed that they will reject clients during the restore: solo-2") {
+		if _, _, err := j.Restore(context.Background(), bytes.NewReader(file.Bytes())); err == nil ||
+			!strings.Contains(err.Error(), "have not confirmed that they will reject clients during the restore: solo-2") {
 			t.Errorf("Restore with a node down = %v, want an error that names solo-2", err)
 		}
 		to.Start("solo-2")
@@ -195,12 +197,16 @@ func TestCancelDuringRestoreIsAtomic(t *testing.T) {
 		wins := map[bool]int{}
 		for part := 2; part < 10; part++ { // the later the cancellation, the more likely the restore wins
 			cancelled := make(chan string, 1)
-			in := &hookedReader{bytes.NewReader(file.Bytes()), file.Len() * (10 + part) / 10, func() { // Restore reads the file twice; cancel during the second pass
-				if _, err := backuptest.Save(to, "solo-2", io.Discard); err == nil || !strings.Contains(err.Error(), "data is incomplete") {
-					t.Errorf("backup during a restore = %v, want an incomplete-data error", err)
-				}
-				go func() { cancelled <- fresh.Do("PHONON.RESTORE", "CANCEL").Str }()
-			}}
+			in := &hookedReader{
+				Reader: bytes.NewReader(file.Bytes()),
+				left:   file.Len() * (10 + part) / 10, // Restore reads the file twice; cancel during the second pass
+				f: func() {
+					if _, err := backuptest.Save(to, "solo-2", io.Discard); err == nil || !strings.Contains(err.Error(), "data is incomplete") {
+						t.Errorf("backup during a restore = %v, want an incomplete-data error", err)
+					}
+					go func() { cancelled <- fresh.Do("PHONON.RESTORE", "CANCEL").Str }()
+				},
+			}
 			_, begun, err := j.Restore(context.Background(), in)
 			reply, want := <-cancelled, 0
 			if err == nil {

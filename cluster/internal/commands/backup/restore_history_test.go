@@ -76,7 +76,12 @@ func TestRestoreAfterRecoveryAndMigration(t *testing.T) {
 			c.WaitReady(c.Names()...)
 			c.WaitBalanced(client)
 		}
-		second := restoreInto(c, "with all nodes again", "east-1", true, clustertest.Region{Name: "north", Nodes: 1}, clustertest.Region{Name: "south", Nodes: 1}, clustertest.Region{Name: "west", Nodes: 1})
+		threeRegions := []clustertest.Region{
+			{Name: "north", Nodes: 1},
+			{Name: "south", Nodes: 1},
+			{Name: "west", Nodes: 1},
+		}
+		second := restoreInto(c, "with all nodes again", "east-1", true, threeRegions...)
 		third := restoreInto(second, "restored from a restored one", "south-1", false, clustertest.Region{Name: "solo", Nodes: 1})
 		third.Close()
 		second.Close()

@@ -113,7 +113,9 @@ func TestRestoreInPlaceKeepsLocks(t *testing.T) {
 		if _, _, err := r.run("east-2"); err != nil {
 			t.Fatal(err)
 		}
-		if v := admin.Do("MGET", "key-1", "key-5", "other"); !strings.HasPrefix(v.Elems[0].Str, "1xxx") || !strings.HasPrefix(v.Elems[1].Str, "5xxx") || v.Elems[2].Str != "b" {
+		v := admin.Do("MGET", "key-1", "key-5", "other")
+		if !strings.HasPrefix(v.Elems[0].Str, "1xxx") || !strings.HasPrefix(v.Elems[1].Str, "5xxx") ||
+			v.Elems[2].Str != "b" {
 			t.Errorf("after a restore of the keys with a prefix: %.20q, %.20q, %.20q", v.Elems[0].Str, v.Elems[1].Str, v.Elems[2].Str)
 		}
 		c.CheckDigests()
@@ -256,7 +258,9 @@ func TestRestoreInPlaceBlocksOnlyItsPrefix(t *testing.T) {
 			if err := c.Node("solo-1").ReadyNow(context.Background(), ""); err != nil {
 				t.Errorf("a node is not ready: %v", err)
 			}
-			if v := admin.Do("PHONON.STATUS"); v.Field("healthy").Int != 0 || !strings.Contains(fmt.Sprint(v.Field("warnings")), `"phononctl restore --cancel"`) {
+			v := admin.Do("PHONON.STATUS")
+			if v.Field("healthy").Int != 0 ||
+				!strings.Contains(fmt.Sprint(v.Field("warnings")), `"phononctl restore --cancel"`) {
 				t.Errorf("status: %+v", v)
 			}
 			return nil
@@ -310,7 +314,8 @@ func TestRestoreInPlaceIsRejectedWithoutCapacity(t *testing.T) {
 					j, done := backuptest.Job(c, "solo-1")
 					_, _, err := j.Replace(context.Background(), bytes.NewReader(file), "key-", dry, r.save)
 					done()
-					if err == nil || !strings.Contains(err.Error(), "solo-1 needs") || !strings.Contains(err.Error(), short) || admin.Do("GET", "key-1").Str != "damaged" {
+					if err == nil || !strings.Contains(err.Error(), "solo-1 needs") ||
+						!strings.Contains(err.Error(), short) || admin.Do("GET", "key-1").Str != "damaged" {
 						t.Fatalf("out of %s, dry run %v: Replace = %v, want a rejection without effect", short, dry, err)
 					}
 				}
@@ -469,7 +474,9 @@ func TestRestoreInPlaceIsRejectedDuringUpgrade(t *testing.T) {
 			admin.MustDo("PHONON.UPGRADE", "HOLD")
 			file, _ := backuptest.Take(c, "solo-1")
 			_, _, err := (&inPlaceRestore{Cluster: c, file: file}).run("solo-1")
-			if err == nil || !strings.HasPrefix(err.Error(), "ERR a backup cannot be restored in place during an upgrade: ") || !strings.Contains(err.Error(), "phononctl upgrade finish") {
+			if err == nil ||
+				!strings.HasPrefix(err.Error(), "ERR a backup cannot be restored in place during an upgrade: ") ||
+				!strings.Contains(err.Error(), "phononctl upgrade finish") {
 				t.Errorf("Replace at feature level %d = %v, want a version-gate error", level, err)
 			}
 		}, clustertest.Region{Name: "solo", Nodes: 3})

@@ -76,7 +76,8 @@ func TestCommittedRestoreCannotBeUndoneOrSuperseded(t *testing.T) {
 	if err := markCommitted(settings, "a", 0); !errors.Is(err, errEnded) {
 		t.Errorf("commit of a superseded restore = %v, want errEnded", err)
 	}
-	if err := errors.Join(markCommitted(settings, "b", 0), markFenced(settings, "b"), renewLease(settings, "b")); err != nil || inPlaceOf(settings).Step != stepCommitted {
+	err := errors.Join(markCommitted(settings, "b", 0), markFenced(settings, "b"), renewLease(settings, "b"))
+	if err != nil || inPlaceOf(settings).Step != stepCommitted {
 		t.Errorf("steps after the commit = %v with settings %v, want nil and still committed", err, settings)
 	}
 	if startInPlace(settings, inPlaceRestore{ID: "c"}) == nil || checkNoInPlace(settings) == nil {

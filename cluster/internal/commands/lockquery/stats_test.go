@@ -19,7 +19,11 @@ func TestLockStatsSumsCountsAndOmitsWhatIsUnknown(t *testing.T) {
 		tracks  bool
 		want    resp.Value
 	}{
-		"upgraded":           {[]resp.Value{east, west}, true, reply(2, "keys", 3, "dead-letters", 5, "failing", 2, "oldest-record-ms", 900, "oldest-completion-ms", 70)},
+		"upgraded": {
+			[]resp.Value{east, west},
+			true,
+			reply(2, "keys", 3, "dead-letters", 5, "failing", 2, "oldest-record-ms", 900, "oldest-completion-ms", 70),
+		},
 		"upgrade held":       {[]resp.Value{east, west}, false, reply(2, "keys", 3)},
 		"older leader first": {[]resp.Value{older, east}, true, reply(2, "keys", 3)},
 		"older leader last":  {[]resp.Value{east, older}, true, reply(2, "keys", 3)},

@@ -24,7 +24,8 @@ func TestKeyspaceEventsMapToRedisChannels(t *testing.T) {
 			t.Errorf("channels %q: messages = %v, want %v", channels, got, want)
 		}
 		lost := redisproto.Message{Channel: "__session__:s@eu", Payload: "lost"} // session events ignore notify-keyspace-events
-		if got := appendEvent(nil, fsm.Event{Class: fsm.EventSession, Name: "lost", Key: "s@eu"}, channels); !slices.Equal(got, []redisproto.Message{lost}) {
+		got := appendEvent(nil, fsm.Event{Class: fsm.EventSession, Name: "lost", Key: "s@eu"}, channels)
+		if !slices.Equal(got, []redisproto.Message{lost}) {
 			t.Errorf("channels %q: session event = %v, want one message on the session channel", channels, got)
 		}
 	}
@@ -61,7 +62,8 @@ func TestEventsArePublishedInOrder(t *testing.T) {
 			}
 		}
 		if len(got) < n/2 || len(got) > n/2+n/20 || int(dropped.Load()) != n-len(got) || batches < 8<<20/eventBatch {
-			t.Errorf("published %d of %d events in %d batches and dropped %d; want about half of each, in bounded batches", len(got), n, batches, dropped.Load())
+			t.Errorf("published %d of %d events in %d batches and dropped %d; want about half of each, in bounded batches",
+				len(got), n, batches, dropped.Load())
 		}
 		q.Add([]fsm.Event{{Name: "set", Key: "and after"}})
 		synctest.Wait()

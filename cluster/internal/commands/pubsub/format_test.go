@@ -9,7 +9,11 @@ import (
 )
 
 func FuzzDecodeMessages(f *testing.F) {
-	f.Add(appendMessages(nil, []redisproto.Message{{Channel: "news", Payload: "a\r\nb"}, {Shard: true}, {Channel: string(bytes.Repeat([]byte("x"), 300))}}))
+	f.Add(appendMessages(nil, []redisproto.Message{
+		{Channel: "news", Payload: "a\r\nb"},
+		{Shard: true},
+		{Channel: string(bytes.Repeat([]byte("x"), 300))},
+	}))
 	f.Add([]byte{0xff, 0xff, 0xff, 0xff, 0x0f, 0, 0, 0}) // claims more messages than it holds
 	f.Add([]byte{1, 2, 0, 0})
 	f.Fuzz(func(t *testing.T, b []byte) {

@@ -20,7 +20,12 @@ type substitutionAt struct {
 
 func (s *substitutionAt) run(d time.Duration, all reach) string {
 	state := &system.State{Witnesses: []string{"north"}, Nodes: []system.Node{
-		{ID: "n1", Region: "north"}, {ID: "w1", Region: "west"}, {ID: "w2", Region: "west"}, {ID: "e1", Region: "east"}, {ID: "e2", Region: "east"}, {ID: "e3", Region: "east"},
+		{ID: "n1", Region: "north"},
+		{ID: "w1", Region: "west"},
+		{ID: "w2", Region: "west"},
+		{ID: "e1", Region: "east"},
+		{ID: "e2", Region: "east"},
+		{ID: "e3", Region: "east"},
 	}}
 	for end := s.now.Add(d); s.now.Before(end); s.now = s.now.Add(pollHold) {
 		for _, from := range slices.Sorted(maps.Keys(all)) {

@@ -52,7 +52,9 @@ func TestRelayThatHoldsAQuorumTogetherIsFatalAndNeeded(t *testing.T) {
 		for _, n := range network.SoleRelays(state) {
 			needed += n.Node
 		}
-		if s := g.Survival(state, network); s.Met || strings.Join(s.FatalNodes, " ") != tt.nodes || !slices.Equal(s.FatalRegions, []string{"c"}) || needed != tt.needed {
+		s := g.Survival(state, network)
+		if s.Met || strings.Join(s.FatalNodes, " ") != tt.nodes || !slices.Equal(s.FatalRegions, []string{"c"}) ||
+			needed != tt.needed {
 			t.Errorf("%+v: got %+v, needed %q", tt, s, needed)
 		}
 	}

@@ -288,8 +288,10 @@ func TestEvaluateGroupHealthUnderFailures(t *testing.T) {
 			for _, n := range g.Needed {
 				needed, texts = append(needed, n.Node), texts+"; "+n.Why
 			}
-			if can != tt.can || g.Spare != tt.spare || strings.Join(needed, " ") != tt.needed || !strings.Contains(texts, tt.says) || g.Writable != (g.Why == "") {
-				t.Errorf("%s (older leader %v): got %q, spare %d, needed %v, reasons %q; want %q, %d, [%s], %q", tt.name, older, can, g.Spare, needed, texts, tt.can, tt.spare, tt.needed, tt.says)
+			if can != tt.can || g.Spare != tt.spare || strings.Join(needed, " ") != tt.needed ||
+				!strings.Contains(texts, tt.says) || g.Writable != (g.Why == "") {
+				t.Errorf("%s (older leader %v): got %q, spare %d, needed %v, reasons %q; want %q, %d, [%s], %q",
+					tt.name, older, can, g.Spare, needed, texts, tt.can, tt.spare, tt.needed, tt.says)
 			}
 		}
 	}
@@ -404,7 +406,8 @@ func TestGroupHealthTrustsLeaderOverReplicaReports(t *testing.T) {
 			needed = append(needed, n.Node)
 		}
 		if g.Writable != tt.write || !slices.Equal(needed, tt.needed) || !strings.HasSuffix(whyNeeds(&g, "a"), tt.says) {
-			t.Errorf("%s: got writable %v, needed %v, reason %q; want %v, %v, %q", tt.name, g.Writable, needed, whyNeeds(&g, "a"), tt.write, tt.needed, tt.says)
+			t.Errorf("%s: got writable %v, needed %v, reason %q; want %v, %v, %q",
+				tt.name, g.Writable, needed, whyNeeds(&g, "a"), tt.write, tt.needed, tt.says)
 		}
 	}
 }

@@ -12,7 +12,9 @@ func TestPasswordWarningsIgnoreNodesThatDoNotReport(t *testing.T) {
 		{"x y", "y x"}: "",
 		{"x", ""}:      "resp.password is set on a, but not on b",
 		{"x", "x y"}:   "a password is accepted by b, but not by a: finish the rotation of resp.password",
-		{"x", "y"}:     "no password is accepted by all nodes (a password is accepted by a, but not by b; a password is accepted by b, but not by a): give them the same resp.password",
+		{"x", "y"}: "no password is accepted by all nodes " +
+			"(a password is accepted by a, but not by b; a password is accepted by b, but not by a): " +
+			"give them the same resp.password",
 	} {
 		wire, err := json.Marshal(NodeReports{
 			"a":        {Passwords: PasswordDigests("id", strings.Fields(passwords[0]))},

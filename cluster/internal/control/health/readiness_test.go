@@ -157,13 +157,19 @@ func TestReadinessDoesNotFlap(t *testing.T) {
 		"a start":                              {{0, Unknown, false}, {1, Lagging, false}, {40, Lagging, false}, {41, Healthy, true}},
 		"an empty disk":                        {{0, Syncing, false}, {100, Syncing, false}, {101, Healthy, true}},
 		"the first of all nodes, after a stop": {{0, Unknown, false}, {29, Unknown, false}, {30, Unknown, true}, {31, Lagging, true}, {42, Lagging, false}},
-		"transient problems":                   {{0, Unknown, false}, {20, Syncing, false}, {40, Unknown, false}, {60, Unknown, false}, {70, Unknown, true}},
-		"a ready node loses the leader":        {{0, Healthy, true}, {1, Unknown, true}, {1000, Unknown, true}},
-		"a ready node gets a further replica":  {{0, Healthy, true}, {1, Syncing, true}, {1000, Syncing, true}},
-		"a ready node lags for a moment":       {{0, Healthy, true}, {5, Lagging, true}, {14, Lagging, true}, {15, Healthy, true}, {20, Lagging, true}},
-		"a ready node keeps lagging":           {{0, Healthy, true}, {5, Lagging, true}, {15, Lagging, false}, {16, Unknown, false}, {17, Healthy, true}},
-		"the disk of a ready node is full":     {{0, Healthy, true}, {5, DiskImpaired, false}, {6, DiskImpaired, false}, {7, Healthy, true}},
-		"a full disk at startup":               {{0, DiskImpaired, false}, {1000, DiskImpaired, false}},
+		"transient problems": {
+			{0, Unknown, false},
+			{20, Syncing, false},
+			{40, Unknown, false},
+			{60, Unknown, false},
+			{70, Unknown, true},
+		},
+		"a ready node loses the leader":       {{0, Healthy, true}, {1, Unknown, true}, {1000, Unknown, true}},
+		"a ready node gets a further replica": {{0, Healthy, true}, {1, Syncing, true}, {1000, Syncing, true}},
+		"a ready node lags for a moment":      {{0, Healthy, true}, {5, Lagging, true}, {14, Lagging, true}, {15, Healthy, true}, {20, Lagging, true}},
+		"a ready node keeps lagging":          {{0, Healthy, true}, {5, Lagging, true}, {15, Lagging, false}, {16, Unknown, false}, {17, Healthy, true}},
+		"the disk of a ready node is full":    {{0, Healthy, true}, {5, DiskImpaired, false}, {6, DiskImpaired, false}, {7, Healthy, true}},
+		"a full disk at startup":              {{0, DiskImpaired, false}, {1000, DiskImpaired, false}},
 	} {
 		var r Readiness
 		began := time.Now()

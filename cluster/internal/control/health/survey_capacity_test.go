@@ -14,12 +14,24 @@ func TestCheckCapacityReportsMemoryAndDiskShortfalls(t *testing.T) {
 		node status.Status
 		want string
 	}{
-		"enough":                         {status.Status{Space: roomy, MemoryLimit: 100 * mib, MemoryUsed: 70 * mib}, ""},
-		"no memory limit":                {status.Status{Space: roomy, MemoryUsed: 70 * mib}, ""},
-		"groups add up":                  {status.Status{Space: roomy, MemoryLimit: 100 * mib, MemoryUsed: 75 * mib}, "n1 needs 30.0 MiB of memory and has 25.0 MiB below max_memory"},
-		"above the limit":                {status.Status{Space: roomy, MemoryLimit: 100 * mib, MemoryUsed: 101 * mib}, "n1 needs 30.0 MiB of memory and has 0 KiB below max_memory"},
-		"disk becomes low":               {status.Status{Space: status.Space{Room: 500 * mib, Headroom: 80 * mib}}, "n1 needs 90.0 MiB of disk space and has 80.0 MiB above disk.low"},
-		"disk is low":                    {status.Status{Space: status.Space{Level: status.SpaceLow, Room: 500 * mib}}, "n1 needs 90.0 MiB of disk space and has 0 KiB above disk.low"},
+		"enough":          {status.Status{Space: roomy, MemoryLimit: 100 * mib, MemoryUsed: 70 * mib}, ""},
+		"no memory limit": {status.Status{Space: roomy, MemoryUsed: 70 * mib}, ""},
+		"groups add up": {
+			status.Status{Space: roomy, MemoryLimit: 100 * mib, MemoryUsed: 75 * mib},
+			"n1 needs 30.0 MiB of memory and has 25.0 MiB below max_memory",
+		},
+		"above the limit": {
+			status.Status{Space: roomy, MemoryLimit: 100 * mib, MemoryUsed: 101 * mib},
+			"n1 needs 30.0 MiB of memory and has 0 KiB below max_memory",
+		},
+		"disk becomes low": {
+			status.Status{Space: status.Space{Room: 500 * mib, Headroom: 80 * mib}},
+			"n1 needs 90.0 MiB of disk space and has 80.0 MiB above disk.low",
+		},
+		"disk is low": {
+			status.Status{Space: status.Space{Level: status.SpaceLow, Room: 500 * mib}},
+			"n1 needs 90.0 MiB of disk space and has 0 KiB above disk.low",
+		},
 		"older release without Headroom": {status.Status{Space: status.Space{Room: 500 * mib}}, ""},
 	} {
 		a, b, other := c.node, c.node, status.Status{Group: "c", Space: status.Space{Level: status.SpaceFull}}

@@ -45,7 +45,8 @@ func TestQuorumUsesCurrentVotersDuringMembershipChange(t *testing.T) {
 	} {
 		g := &GroupView{Name: "a"}
 		g.findVoters(spec, tt.statuses)
-		if !slices.Equal(g.DownVoters, strings.Fields(tt.away)) || g.Spare() != tt.spare || !strings.Contains(g.WhyNoLeader("phononctl recover a"), tt.says) {
+		if !slices.Equal(g.DownVoters, strings.Fields(tt.away)) || g.Spare() != tt.spare ||
+			!strings.Contains(g.WhyNoLeader("phononctl recover a"), tt.says) {
 			t.Errorf("%s: unexpected down voters %v, spare %d or advice %q", name, g.DownVoters, g.Spare(), g.WhyNoLeader("phononctl recover a"))
 		}
 	}

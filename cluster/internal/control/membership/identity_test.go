@@ -33,7 +33,8 @@ func TestDataDirIsBoundToNodeAndRegion(t *testing.T) {
 		{"e2", "east", "a node's id cannot change"},
 		{"e1", "west", "a node cannot move between regions"},
 	} {
-		if _, err := startAs(dir, tc.node, tc.region); err == nil || !strings.Contains(err.Error(), tc.want) || !strings.Contains(err.Error(), IdentityFile) {
+		_, err := startAs(dir, tc.node, tc.region)
+		if err == nil || !strings.Contains(err.Error(), tc.want) || !strings.Contains(err.Error(), IdentityFile) {
 			t.Errorf("LoadIdentity(%s, %s) = %v, want %q", tc.node, tc.region, err, tc.want)
 		}
 		if err := CheckIdentity(dir, tc.node, tc.region); err == nil || !strings.Contains(err.Error(), tc.want) {

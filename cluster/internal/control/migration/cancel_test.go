@@ -130,7 +130,8 @@ func TestMigrationIsRejectedWithoutTargetCapacity(t *testing.T) {
 			time.Sleep(2 * time.Second) // wait until the nodes have measured their disks and memory
 			number := r.list().Field("move").Int
 			for _, args := range []string{"PREFIX eu: west DRYRUN", "PREFIX eu: west", "DEFAULT spread"} {
-				if v := r.admin.Do(strings.Fields("PHONON.PLACE " + args)...); !v.IsError() || !strings.Contains(v.Str, resource) || r.list().Field("move").Int != number {
+				v := r.admin.Do(strings.Fields("PHONON.PLACE " + args)...)
+				if !v.IsError() || !strings.Contains(v.Str, resource) || r.list().Field("move").Int != number {
 					t.Fatalf("%s without free %s = %+v, want a rejection", args, resource, v)
 				}
 			}
@@ -138,7 +139,9 @@ func TestMigrationIsRejectedWithoutTargetCapacity(t *testing.T) {
 			h := r.hold("east-2")
 			r.begin()
 			undo = r.limit(resource, "west-1", "west-2")
-			if w := r.awaitWarning("stalled"); !strings.Contains(w, "group west") || !strings.Contains(w, resource) || !strings.Contains(w, `"phononctl place --cancel"`) {
+			w := r.awaitWarning("stalled")
+			if !strings.Contains(w, "group west") || !strings.Contains(w, resource) ||
+				!strings.Contains(w, `"phononctl place --cancel"`) {
 				t.Errorf("without free %s: warning %s, want the group, the resource and how to cancel", resource, w)
 			}
 			r.must("SESSION.CLOSE", h.closing)
@@ -229,7 +232,9 @@ func TestCancelMigrationFinishesOnceLostTargetIsRecovered(t *testing.T) {
 			if r.list().Field("move").Int != number {
 				t.Error("the dry run cancelled the migration")
 			}
-			if v := r.must(strings.Fields(args)...); !strings.Contains(fmt.Sprint(v), "only once all groups are writable or recovered: group west has no leader") {
+			v := r.must(strings.Fields(args)...)
+			const want = "only once all groups are writable or recovered: group west has no leader"
+			if !strings.Contains(fmt.Sprint(v), want) {
 				t.Errorf("%s: %+v", args, v)
 			}
 		}

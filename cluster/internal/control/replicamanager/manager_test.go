@@ -36,7 +36,12 @@ func TestGrantedLeaderLeaseIsHonoredAcrossQuickRestarts(t *testing.T) {
 	if err := (membership.Identity{Node: "e1", Region: "east", LeaseGrant: 10_000}).Save(dir); err != nil {
 		t.Fatal(err)
 	}
-	for i, tt := range []struct{ want, runFor time.Duration }{{10 * time.Second, time.Second}, {10 * time.Second, 11 * time.Second}, {0, time.Second}, {0, 0}} {
+	for i, tt := range []struct{ want, runFor time.Duration }{
+		{10 * time.Second, time.Second},
+		{10 * time.Second, 11 * time.Second},
+		{0, time.Second},
+		{0, 0},
+	} {
 		m := newManager(t, dir, func() time.Duration { return now })
 		if err := m.RecordStart(1); err != nil {
 			t.Fatal(err)

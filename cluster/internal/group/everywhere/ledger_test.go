@@ -73,7 +73,8 @@ func TestWriteBlocksLocalReadsOnlyForKeysInSameHashBucket(t *testing.T) {
 		t.Errorf("write waited %v, want 0", waited)
 	}
 	if r.allows(19, 1) || !r.allows(20, 1) || !r.allows(10, 2) || r.allows(9, 2) {
-		t.Errorf("reads allowed before the write: %t, after it: %t, of another bucket: %t, before the leadership: %t; want false, true, true, false", r.allows(19, 1), r.allows(20, 1), r.allows(10, 2), r.allows(9, 2))
+		t.Errorf("reads allowed before the write: %t, after it: %t, of another bucket: %t, before the leadership: %t; want false, true, true, false",
+			r.allows(19, 1), r.allows(20, 1), r.allows(10, 2), r.allows(9, 2))
 	}
 }
 

@@ -30,7 +30,9 @@ func TestOnlyConsecutiveEntriesOfOneTermAreMerged(t *testing.T) {
 		"large":       {[]raft.RPC{entry(1, 5, 1), entry(1, 6, MaxMessageBytes), entry(1, 7, 1)}, 2},
 	} {
 		merged, n := mergeAppends(tc.rpcs)
-		if last := uint64(4 + n); n != tc.want || len(merged.Entries) != n || merged.PrevLogEntry != 4 || lastIndexOf(merged) != last || merged.LeaderCommitIndex != last-2 {
+		last := uint64(4 + n)
+		if n != tc.want || len(merged.Entries) != n || merged.PrevLogEntry != 4 || lastIndexOf(merged) != last ||
+			merged.LeaderCommitIndex != last-2 {
 			t.Errorf("%s: merged %d requests into %+v, want %d", name, n, merged, tc.want)
 		}
 	}
@@ -63,7 +65,8 @@ func TestAppliedEntriesAreTrimmedFromAppendEntries(t *testing.T) {
 		if n := len(req.Entries); n > 0 {
 			first, top = req.Entries[0].Index, req.Entries[n-1].Index
 		}
-		if req.PrevLogEntry != tc.wantPrev || req.PrevLogTerm != min(tc.wantPrev, 3) || first != tc.wantFirst || top != tc.wantTop || req.LeaderCommitIndex != tc.wantCommit {
+		if req.PrevLogEntry != tc.wantPrev || req.PrevLogTerm != min(tc.wantPrev, 3) || first != tc.wantFirst ||
+			top != tc.wantTop || req.LeaderCommitIndex != tc.wantCommit {
 			t.Errorf("trimApplied(%+v): got prev index %d, prev term %d, entries %d to %d, commit %d",
 				tc, req.PrevLogEntry, req.PrevLogTerm, first, top, req.LeaderCommitIndex)
 		}

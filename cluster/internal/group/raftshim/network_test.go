@@ -69,7 +69,9 @@ func TestWireFormatMatchesTheLibrary(t *testing.T) {
 				}
 			}
 			rpc.Respond(response, failure)
-			if err := <-sent; failure != nil && (err == nil || err.Error() != failure.Error()) || failure == nil && (err != nil || !reflect.DeepEqual(got, response)) {
+			err := <-sent
+			if failure != nil && (err == nil || err.Error() != failure.Error()) ||
+				failure == nil && (err != nil || !reflect.DeepEqual(got, response)) {
 				t.Errorf("%T got %+v, %v; want %+v, %v", c.from, got, err, response, failure)
 			}
 		}

@@ -166,7 +166,8 @@ func TestStorageRejectsOtherLogStoreKind(t *testing.T) {
 		must(t, w.close())
 		_, err := other.open(dir, log)
 		if !errors.Is(err, storage.ErrOtherStore) || !strings.Contains(err.Error(), dir) ||
-			!strings.Contains(err.Error(), "log_store is "+other.kind) || !strings.Contains(err.Error(), "created with "+s.kind+" and cannot be converted; set log_store: auto") {
+			!strings.Contains(err.Error(), "log_store is "+other.kind) ||
+			!strings.Contains(err.Error(), "created with "+s.kind+" and cannot be converted; set log_store: auto") {
 			t.Errorf("opening %s storage as %s = %v, want ErrOtherStore with advice", s.kind, other.kind, err)
 		}
 		w = guarded(t)(s.open(dir, log))

@@ -38,7 +38,8 @@ func TestWellKnownLockScriptRunsWithoutInterpreter(t *testing.T) {
 				t.Errorf("%+v: unexpectedly wrote %d entries", step, entries)
 			}
 		}
-		if out := <-n.Evaluate(n.Request(grouptest.Call("EVAL", grouptest.ReleaseScript, "1", "list", "me"))); out.Err != nil || !strings.HasPrefix(out.Replies[0].Str, "WRONGTYPE") {
+		out := <-n.Evaluate(n.Request(grouptest.Call("EVAL", grouptest.ReleaseScript, "1", "list", "me")))
+		if out.Err != nil || !strings.HasPrefix(out.Replies[0].Str, "WRONGTYPE") {
 			t.Errorf("lock script on a list = %+v, want WRONGTYPE", out)
 		}
 		r.AwaitConvergence()

@@ -299,7 +299,8 @@ func TestKilledScriptHasNoEffect(t *testing.T) {
 			t.Errorf("Kill = %d with no script running, want 0", killed)
 		}
 		for _, kind := range []oplog.RequestKind{oplog.Run, oplog.Exec} {
-			req := n.Request(grouptest.Call("INCR", "k"), grouptest.Call("EVAL", "SET KEYS[1] x\nsleep 1h\nSET KEYS[1] 3", "1", "k"), grouptest.Call("INCR", "k"))
+			req := n.Request(grouptest.Call("INCR", "k"),
+				grouptest.Call("EVAL", "SET KEYS[1] x\nsleep 1h\nSET KEYS[1] 3", "1", "k"), grouptest.Call("INCR", "k"))
 			req.Kind = kind
 			slow := n.Evaluate(req)
 			r.Wait("the script to become killable", func() bool { return n.Scripts().Kill() > 0 })
@@ -495,7 +496,8 @@ func TestScriptSucceedsAfterSwapDBInSameRequest(t *testing.T) {
 		n.Must("SET", "k", "0")
 		there := grouptest.Call("SET", "k", "there")
 		there.DB = 1
-		out := <-n.Evaluate(n.Request(there, grouptest.Call("SWAPDB", "0", "1"), grouptest.Call("GET", "k"), grouptest.Call("EVAL", "SET copy KEYS[1]", "1", "k")))
+		out := <-n.Evaluate(n.Request(there, grouptest.Call("SWAPDB", "0", "1"), grouptest.Call("GET", "k"),
+			grouptest.Call("EVAL", "SET copy KEYS[1]", "1", "k")))
 		if out.Err != nil || out.Replies[2].Str != "there" {
 			t.Fatalf("request = %+v, want GET to see the swapped database", out)
 		}

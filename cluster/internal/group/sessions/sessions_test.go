@@ -88,7 +88,8 @@ func TestExpiredSessionsReleaseManyLocksOverSeveralEntries(t *testing.T) {
 			index, _ := n.Digest()
 			time.Sleep(6 * time.Second)
 			if now, _ := n.Digest(); now-index != entries || openSessions(n) != 0 || n.Must("DBSIZE").Int != 0 {
-				t.Errorf("CanDrain = %v: wrote %d entries and left %d sessions; want 3 entries (4 without draining) and nothing left", drains, now-index, openSessions(n))
+				t.Errorf("CanDrain = %v: wrote %d entries and left %d sessions; want 3 entries (4 without draining) and nothing left",
+					drains, now-index, openSessions(n))
 			}
 		}, "a", "b", "c")
 	}

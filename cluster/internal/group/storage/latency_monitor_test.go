@@ -13,13 +13,38 @@ func TestSlowDiskDetectorIgnoresBriefLatencyChanges(t *testing.T) {
 		slow               bool          // expected verdict at the end of the phase
 	}
 	for name, phases := range map[string][]phase{
-		"a good disk":                    {{time.Minute, 5 * ms, 100 * ms, false}},
-		"becomes slow and recovers":      {{time.Minute, 5 * ms, 0, false}, {9 * time.Second, 600 * ms, 0, false}, {12 * time.Second, 600 * ms, 0, true}, {50 * time.Second, 5 * ms, 0, true}, {15 * time.Second, 5 * ms, 0, false}},
-		"one write hangs":                {{time.Minute, 5 * ms, 100 * ms, false}, {8 * time.Second, 8 * time.Second, 0, false}, {time.Minute, 5 * ms, 100 * ms, false}},
-		"one write of few hangs":         {{time.Minute, 5 * ms, 10 * time.Second, false}, {8 * time.Second, 8 * time.Second, 0, false}, {time.Minute, 5 * ms, 10 * time.Second, false}},
-		"few writes, all of them slow":   {{time.Minute, 600 * ms, 10 * time.Second, true}},
-		"quick for a moment":             {{30 * time.Second, 600 * ms, 0, true}, {30 * time.Second, 5 * ms, 0, true}, {11 * time.Second, 600 * ms, 0, true}, {40 * time.Second, 5 * ms, 0, true}},
-		"verdict expires without writes": {{30 * time.Second, 600 * ms, 0, true}, {time.Second, 5 * ms, 11 * time.Minute, false}, {time.Second, 600 * ms, 0, false}},
+		"a good disk": {{lasts: time.Minute, took: 5 * ms, pause: 100 * ms}},
+		"becomes slow and recovers": {
+			{lasts: time.Minute, took: 5 * ms},
+			{lasts: 9 * time.Second, took: 600 * ms},
+			{lasts: 12 * time.Second, took: 600 * ms, slow: true},
+			{lasts: 50 * time.Second, took: 5 * ms, slow: true},
+			{lasts: 15 * time.Second, took: 5 * ms},
+		},
+		"one write hangs": {
+			{lasts: time.Minute, took: 5 * ms, pause: 100 * ms},
+			{lasts: 8 * time.Second, took: 8 * time.Second},
+			{lasts: time.Minute, took: 5 * ms, pause: 100 * ms},
+		},
+		"one write of few hangs": {
+			{lasts: time.Minute, took: 5 * ms, pause: 10 * time.Second},
+			{lasts: 8 * time.Second, took: 8 * time.Second},
+			{lasts: time.Minute, took: 5 * ms, pause: 10 * time.Second},
+		},
+		"few writes, all of them slow": {
+			{lasts: time.Minute, took: 600 * ms, pause: 10 * time.Second, slow: true},
+		},
+		"quick for a moment": {
+			{lasts: 30 * time.Second, took: 600 * ms, slow: true},
+			{lasts: 30 * time.Second, took: 5 * ms, slow: true},
+			{lasts: 11 * time.Second, took: 600 * ms, slow: true},
+			{lasts: 40 * time.Second, took: 5 * ms, slow: true},
+		},
+		"verdict expires without writes": {
+			{lasts: 30 * time.Second, took: 600 * ms, slow: true},
+			{lasts: time.Second, took: 5 * ms, pause: 11 * time.Minute},
+			{lasts: time.Second, took: 600 * ms},
+		},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var d SlowDiskDetector

@@ -162,7 +162,8 @@ func TestLogSizeLimitScalesWithDiskSize(t *testing.T) {
 // A disk that is not monitored always reports SpaceOK.
 func TestDisabledSpaceMonitorReportsOK(t *testing.T) {
 	for name, d := range map[string]*SpaceMonitor{
-		"turned off":       NewSpaceMonitor(t.TempDir(), 0, 16*mib, func() (uint64, uint64, error) { return 0, 1024 * mib, nil }, slog.New(slog.DiscardHandler)),
+		"turned off": NewSpaceMonitor(t.TempDir(), 0, 16*mib,
+			func() (uint64, uint64, error) { return 0, 1024 * mib, nil }, slog.New(slog.DiscardHandler)),
 		"no stat function": NewSpaceMonitor(t.TempDir(), 64*mib, 16*mib, nil, slog.New(slog.DiscardHandler)),
 	} {
 		if got := d.Space(); got.Level != status.SpaceOK || d.Enabled() {

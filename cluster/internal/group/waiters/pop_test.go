@@ -241,7 +241,8 @@ func TestWaitersAreServedOldestFirst(t *testing.T) {
 			n.SubmitWait(w)
 		}
 		// The request first deletes key a, on which only the newest of the blocked calls waits.
-		out := <-n.Propose(n.Request(grouptest.Call("DEL", "a"), grouptest.Call("RPUSH", "b", "1"), grouptest.Call("RPUSH", "b", "2"), grouptest.Call("RPUSH", "b", "3")))
+		out := <-n.Propose(n.Request(grouptest.Call("DEL", "a"), grouptest.Call("RPUSH", "b", "1"),
+			grouptest.Call("RPUSH", "b", "2"), grouptest.Call("RPUSH", "b", "3")))
 		if out.Err != nil {
 			t.Fatal(out.Err)
 		}
@@ -255,7 +256,8 @@ func TestWaitersAreServedOnlyAfterWholeTransaction(t *testing.T) {
 	grouptest.RunWaitTest(t, func(r *grouptest.Harness, n *grouptest.Replica) {
 		w := n.WaitFor(1, "BLPOP", "k", "0")
 		v := n.WaitFor(2, "BLPOP", "k", "0")
-		req := n.Request(grouptest.Call("RPUSH", "k", "a"), grouptest.Call("RPUSH", "k", "b"), grouptest.Call("LPUSH", "k", "c"), grouptest.Call("RPOP", "k"))
+		req := n.Request(grouptest.Call("RPUSH", "k", "a"), grouptest.Call("RPUSH", "k", "b"),
+			grouptest.Call("LPUSH", "k", "c"), grouptest.Call("RPOP", "k"))
 		req.Kind = oplog.Exec
 		if out := <-n.Propose(req); out.Err != nil || out.Replies[3].Str != "b" {
 			t.Fatalf("EXEC = %+v, want RPOP to return b", out)

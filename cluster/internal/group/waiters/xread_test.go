@@ -76,7 +76,14 @@ func TestOneXAddServesAllBlockedXReads(t *testing.T) {
 func TestXReadStaysBlockedUntilNewerEntryArrives(t *testing.T) {
 	grouptest.RunWaitTest(t, func(_ *grouptest.Harness, n *grouptest.Replica) {
 		w := n.WaitFor(1, "XREAD", "BLOCK", "0", "STREAMS", "s", "5")
-		for _, args := range [][]string{{"XADD", "s", "1", "a", "b"}, {"XDEL", "s", "1-0"}, {"DEL", "s"}, {"SET", "s", "v"}, {"DEL", "s"}, {"XADD", "s", "5", "a", "b"}} {
+		for _, args := range [][]string{
+			{"XADD", "s", "1", "a", "b"},
+			{"XDEL", "s", "1-0"},
+			{"DEL", "s"},
+			{"SET", "s", "v"},
+			{"DEL", "s"},
+			{"XADD", "s", "5", "a", "b"},
+		} {
 			n.Must(args...)
 			wantEntries(w, t, "")
 		}
@@ -95,7 +102,8 @@ func TestXReadStaysBlockedUntilNewerEntryArrives(t *testing.T) {
 		wantEntries(again, t, groupapi.ErrUncertain.Error())
 		n.Must("XADD", "s", "6", "a", "b")
 		wantEntries(repeated, t, "s 6-0 ")
-		for _, tt := range []struct{ id, want string }{{"5", "s 6-0 "}, {"6", groupapi.ErrCancelled.Error()}} { // a call is tried once, however short its timeout
+		// A call is tried once, however short its timeout.
+		for _, tt := range []struct{ id, want string }{{"5", "s 6-0 "}, {"6", groupapi.ErrCancelled.Error()}} {
 			ended := grouptest.NewWait(3, "XREAD", "BLOCK", "1", "STREAMS", "s", tt.id)
 			ended.Ended = true
 			n.SubmitWait(ended)

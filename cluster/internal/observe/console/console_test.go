@@ -53,7 +53,16 @@ func get(t *testing.T, c Console, path string, wants ...string) string {
 
 // cluster returns the replies of a cluster in which every name that a client chooses is xssPayload.
 func cluster() map[string]any {
-	holder := l{"owner", xssPayload, "token", 7, "holds", 1, "session", xssPayload, "client", xssPayload, "meta", xssPayload, "held_ms", 65000, "expires_in_ms", -1}
+	holder := l{
+		"owner", xssPayload,
+		"token", 7,
+		"holds", 1,
+		"session", xssPayload,
+		"client", xssPayload,
+		"meta", xssPayload,
+		"held_ms", 65000,
+		"expires_in_ms", -1,
+	}
 	lock := l{"key", "a b&c", "mode", "exclusive", "native", 1, "free_in_ms", -1, "holders", l{holder}, "queue", l{holder}}
 	record := l{"resource", xssPayload, "generation", 7, "state", "dead", "type", xssPayload, "age-ms", 65000, "attempts", 3, "error", xssPayload,
 		"bytes", 9000, "payload", xssPayload + "\x00\x80\u202e" + strings.Repeat(" ", shownPayloadBytes) + "the end"}
@@ -70,8 +79,11 @@ func cluster() map[string]any {
 		"PHONON.MIRROR STATUS": l{l{"region", "a", "node", "a-1", "group", "a", "role", "writer", "state", "ok", "lag_ms", 412}},
 		"PHONON.PLACE LIST":    l{"rules", l{l{"prefix", xssPayload, "region", "a"}}, "moved_percent", 40, "paused", 0},
 		"PHONON.NODE":          l{xssPayload},
-		"PHONON.HISTORY": l{l{"node", "a-1", "from", 1_800_000_000, "step", 10, "events", l{l{"what", xssPayload}, l{"what", xssPayload, "who", xssPayload}},
-			"series", l{l{"what", "commands", "values", l{5, -1, 1234}}}}},
+		"PHONON.HISTORY": l{l{
+			"node", "a-1", "from", 1_800_000_000, "step", 10,
+			"events", l{l{"what", xssPayload}, l{"what", xssPayload, "who", xssPayload}},
+			"series", l{l{"what", "commands", "values", l{5, -1, 1234}}},
+		}},
 		"LOCK.STATS":     l{"sessions", 1, "databases", l{l{"db", 0, "locks", 1, "dead-letters", 0}}},
 		"LOCK.DEADLOCKS": l{l{l{"owner", xssPayload, "key", xssPayload, "blocker", xssPayload}}},
 		"LOCK.AUDIT":     l{l{"key", "a b&c", "owner", xssPayload, "reason", xssPayload, "client", xssPayload}},
@@ -87,17 +99,20 @@ func cluster() map[string]any {
 // samplePages has an address of every page, with what it shows of [cluster].
 var samplePages = map[string][]string{
 	"/record?name=views&generation=9": {"Rows", "2 storing workers", "17-0"},
-	"/":                               {"prod", "Healthy, with 1 deadlock:", "The disk is low.", "Keys are moving: 40 %", "<strong>1,234</strong>", "a ↔ b <strong>71 ms", "412 ms", "Deadlock"},
-	"/locks":                          {`href="/lock?key=a&#43;b%26c"`, "1 min 5 s", "Deadlock"},
-	"/locks?match=a+b":                {"1 min 5 s"},
-	"/lock?key=a+b%26c":               {"<h1><bdi>a b&amp;c</bdi></h1>", "token=7", "!<form class"},
-	"/lock?key=a+b%26c&token=7":       {`name="token" value="7"`},
-	"/lock?key=a+b%26c&token=6":       {"!<form class"},
-	"/holder?name=x":                  {"Locks awaited"},
-	"/sessions":                       {"s1", "5 s"},
-	"/references":                     {"Unclaimed"},
-	"/resource?name=x":                {"Pending completions"},
-	"/records":                        {"Dead letter<", "1 min 5 s", "generation=7"},
+	"/": {
+		"prod", "Healthy, with 1 deadlock:", "The disk is low.", "Keys are moving: 40 %", "<strong>1,234</strong>",
+		"a ↔ b <strong>71 ms", "412 ms", "Deadlock",
+	},
+	"/locks":                    {`href="/lock?key=a&#43;b%26c"`, "1 min 5 s", "Deadlock"},
+	"/locks?match=a+b":          {"1 min 5 s"},
+	"/lock?key=a+b%26c":         {"<h1><bdi>a b&amp;c</bdi></h1>", "token=7", "!<form class"},
+	"/lock?key=a+b%26c&token=7": {`name="token" value="7"`},
+	"/lock?key=a+b%26c&token=6": {"!<form class"},
+	"/holder?name=x":            {"Locks awaited"},
+	"/sessions":                 {"s1", "5 s"},
+	"/references":               {"Unclaimed"},
+	"/resource?name=x":          {"Pending completions"},
+	"/records":                  {"Dead letter<", "1 min 5 s", "generation=7"},
 	"/records?state=failing&prefix=%3Cscript%3E": {"Failing: resources that start with", "!<script>"},
 	"/record?name=x&generation=7":                {"Last error", `\x00\x80\u202e`, "9,000 bytes", "The payload is cut", "!the end"},
 	"/record?name=x&generation=8":                {"has no record with generation 8", "!Payload"},
@@ -139,7 +154,8 @@ func TestFailedReadIsNeverShownAsEmpty(t *testing.T) {
 					t.Errorf("%s shows %s if %s fails:\n%s", address, empty, command, after)
 				}
 			}
-			if address == "/" && strings.Contains(before, "Deadlock") && !strings.Contains(after, "Deadlock") && !strings.Contains(after, "could not be loaded") {
+			if address == "/" && strings.Contains(before, "Deadlock") && !strings.Contains(after, "Deadlock") &&
+				!strings.Contains(after, "could not be loaded") {
 				t.Errorf("the overview is silent about deadlocks if %s fails", command)
 			}
 		}
@@ -195,15 +211,36 @@ func TestOverviewListsProblemsAndRestartableNodes(t *testing.T) {
 		slow = append(slow, 1000+99000*(i/35))
 	}
 	replies := cluster()
-	replies["PHONON.STATUS"] = l{"node", "a-1", "healthy", 1, "warnings", l{"a certificate ends soon", "degraded: a-3 is down", `node a-3 is down: run "phononctl node remove a-3"`},
-		"health", l{l{"group", "a", "readable", 1, "writable", 1, "spare", 0, "needed", l{l{"node", "a-1", "why", "group a would stop"}}, "replicas", voters}},
-		"node_states", l{l{"node", "a-1", "state", "up"}, l{"node", "a-2", "state", "up"}, l{"node", "a-3", "state", "down"}}}
-	replies["PHONON.MEMBERS"] = l{l{"id", "a-1", "region", "a", "status", "alive"}, l{"id", "a-2", "region", "a", "status", "alive"}, l{"id", "a-3", "region", "a", "status", "dead"}}
+	replies["PHONON.STATUS"] = l{
+		"node", "a-1",
+		"healthy", 1,
+		"warnings", l{
+			"a certificate ends soon",
+			"degraded: a-3 is down",
+			`node a-3 is down: run "phononctl node remove a-3"`,
+		},
+		"health", l{l{
+			"group", "a", "readable", 1, "writable", 1, "spare", 0,
+			"needed", l{l{"node", "a-1", "why", "group a would stop"}},
+			"replicas", voters,
+		}},
+		"node_states", l{
+			l{"node", "a-1", "state", "up"},
+			l{"node", "a-2", "state", "up"},
+			l{"node", "a-3", "state", "down"},
+		},
+	}
+	replies["PHONON.MEMBERS"] = l{
+		l{"id", "a-1", "region", "a", "status", "alive"},
+		l{"id", "a-2", "region", "a", "status", "alive"},
+		l{"id", "a-3", "region", "a", "status", "dead"},
+	}
 	replies["PHONON.HISTORY"] = l{l{"node", "a-2", "region", "a", "from", 1_800_000_000, "step", 10, "events", l{},
 		"series", l{l{"what", "sync-p99", "group", "a", "values", slow}, l{"what", "commands", "group", "", "values", slow}}}}
 	page := get(t, open(t, replies), "/",
 		"Degraded:</strong> a-3 is down. One more failure loses quorum in group a.", "A certificate ends soon.", "Only a-2 is safe to restart.",
-		"<code>phononctl node remove a-3</code>", "Node a-2 has been slow since 08:05:50 UTC: fsync p99 up to 100 ms (baseline 1.0 ms).", ">Up, slow<", ">Down<")
+		"<code>phononctl node remove a-3</code>",
+		"Node a-2 has been slow since 08:05:50 UTC: fsync p99 up to 100 ms (baseline 1.0 ms).", ">Up, slow<", ">Down<")
 	if n := strings.Count(page, "Degraded:"); n != 1 {
 		t.Errorf("the overview says %d times that the cluster is degraded", n)
 	}

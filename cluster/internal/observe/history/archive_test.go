@@ -61,7 +61,9 @@ func TestArchiveKeepsHistoryOfStoppedAndRestartedNodes(t *testing.T) {
 
 		change(func(m map[string]*Recorder) { delete(m, "b") })
 		sample(make([]int64, kept+2)...)
-		if all, _ := a.Since(0); !slices.Equal(slices.Sorted(maps.Keys(all)), []string{"a"}) || len(all["a"].Series[0].Values) != kept || len(all["a"].Events) != 0 {
+		all, _ := a.Since(0)
+		if !slices.Equal(slices.Sorted(maps.Keys(all)), []string{"a"}) || len(all["a"].Series[0].Values) != kept ||
+			len(all["a"].Events) != 0 {
 			t.Errorf("after an hour, the archive has %d nodes, %d values and %d events", len(all), len(all["a"].Series[0].Values), len(all["a"].Events))
 		}
 	})

@@ -38,7 +38,8 @@ func TestRecorderKeepsOneHourOfSamples(t *testing.T) {
 	if want := h.wall().Add(-time.Hour + SampleInterval).Unix(); got.From != want {
 		t.Errorf("From = %d, want %d", got.From, want)
 	}
-	if later := h.Since(h.wall().Add(-3 * SampleInterval).Unix()); !slices.Equal(later.Series[0].Values, []int64{int64(kept + 2), int64(kept + 3), int64(kept + 4)}) {
+	later := h.Since(h.wall().Add(-3 * SampleInterval).Unix())
+	if !slices.Equal(later.Series[0].Values, []int64{int64(kept + 2), int64(kept + 3), int64(kept + 4)}) {
 		t.Errorf("last 30 s = %+v, want the last three values", later)
 	}
 }

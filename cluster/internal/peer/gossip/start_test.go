@@ -92,7 +92,8 @@ func TestOnlyNodesWithSharedKeyCanJoin(t *testing.T) {
 		return g, told
 	}
 	a, toldA := startReal("a", nil, old, key)
-	b, toldB := startReal("b", []string{"localhost" + a.Addr()[strings.Index(a.Addr(), ":"):]}, key, old) // same keys in the opposite order, as during a key rotation
+	seed := "localhost" + a.Addr()[strings.Index(a.Addr(), ":"):]
+	b, toldB := startReal("b", []string{seed}, key, old) // same keys in the opposite order, as during a key rotation
 	for _, told := range []chan []gossip.Member{toldA, toldB} {
 		deadline := time.After(time.Minute)
 		for found := []string(nil); !slices.Equal(found, []string{"a/1", "b/1"}); {

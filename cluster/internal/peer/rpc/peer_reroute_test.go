@@ -44,7 +44,9 @@ func TestSupersededConnectionIsReplacedWithoutLoss(t *testing.T) {
 		called, waited := make(chan error, 1), make(chan error, 1)
 		go func() { _, err := r.x.Call(t.Context(), "e", "slow", nil); called <- err }()
 		wait := oplog.Request{Kind: oplog.Wait, ProposerID: proposer, Seq: 1, Calls: calls("BLPOP", "list", "0")}
-		r.x.Peer("e").Forward("east", &groupapi.Request{Request: wait, Encoded: wait.Append(nil), Wait: &groupapi.Wait{Since: time.Now()}}, func(a Reply) { waited <- a.Err })
+		r.x.Peer("e").Forward("east",
+			&groupapi.Request{Request: wait, Encoded: wait.Append(nil), Wait: &groupapi.Wait{Since: time.Now()}},
+			func(a Reply) { waited <- a.Err })
 
 		var sent []string
 		for i := range 400 {

@@ -63,7 +63,8 @@ func TestHandshakeRejectionRoundTrips(t *testing.T) {
 		}
 		var got *RejectedError
 		err := readHandshakeReply(bytes.NewReader(b))
-		if !errors.As(err, &got) || !errors.Is(err, reason) || !errors.Is(err, ErrRefused) || got.Epoch != 7 || !strings.HasPrefix(got.Text, `because\nxx`) {
+		if !errors.As(err, &got) || !errors.Is(err, reason) || !errors.Is(err, ErrRefused) || got.Epoch != 7 ||
+			!strings.HasPrefix(got.Text, `because\nxx`) {
 			t.Errorf("%v was decoded as %v", sent, err)
 		}
 	}

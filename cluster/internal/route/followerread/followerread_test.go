@@ -49,7 +49,8 @@ func (w *harness) ReadAt(epoch, least uint64, calls []command.Call) ([]resp.Valu
 
 // ReadEverywhere succeeds until the lease expires at w.leased.
 func (w *harness) ReadEverywhere(least uint64, calls []command.Call) (replies []resp.Value, epoch, index uint64, ok bool) {
-	return slices.Repeat([]resp.Value{resp.Int64(int64(w.here.index))}, len(calls)), w.here.epoch, w.here.index, w.now < w.leased && w.here.index >= least
+	indexes := slices.Repeat([]resp.Value{resp.Int64(int64(w.here.index))}, len(calls))
+	return indexes, w.here.epoch, w.here.index, w.now < w.leased && w.here.index >= least
 }
 
 func get(spec command.Flags) command.Call {
@@ -254,7 +255,12 @@ func TestCommandsThatReadTheGroupsClocksGoToTheLeader(t *testing.T) {
 func TestWritesAndTimeDependentReadsAreNotServedLocally(t *testing.T) {
 	w := newHarness()
 	c := w.reads.Begin()
-	for _, flags := range []command.Flags{command.Write, command.ReadOnly | command.Clock, command.ReadOnly | command.Internal, command.ReadOnly | command.Blocking} {
+	for _, flags := range []command.Flags{
+		command.Write,
+		command.ReadOnly | command.Clock,
+		command.ReadOnly | command.Internal,
+		command.ReadOnly | command.Blocking,
+	} {
 		if _, ok := c.Read(t.Context(), []command.Call{get(flags)}, false, true); ok {
 			t.Errorf("command with flags %x was served locally", flags)
 		}

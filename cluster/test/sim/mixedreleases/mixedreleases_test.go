@@ -169,7 +169,8 @@ func pick[T any](rng *rand.Rand, list ...T) T { return list[rng.IntN(len(list))]
 func (l *log) internalCommand() []string {
 	id, slot := pick(l.rng, sessions...), strconv.Itoa(l.rng.IntN(40))
 	if l.rng.IntN(3) > 0 {
-		return pick(l.rng, []string{"session.put", id, "5000", "name", "", "client", "", "0"}, []string{"session.put", id, "1000", "name", "", "client", "", "0"},
+		return pick(l.rng, []string{"session.put", id, "5000", "name", "", "client", "", "0"},
+			[]string{"session.put", id, "1000", "name", "", "client", "", "0"},
 			[]string{fsm.SessionRetire, id, "expired", "200", pick(l.rng, "1", "1000")},
 			[]string{fsm.SessionStop, id, pick(l.rng, "", "expired"), pick(l.rng, "1", "200")}, []string{"session.drain", id, "2"})
 	}
