@@ -1,6 +1,14 @@
 // Package clustertest runs a whole cluster inside a test's process, in virtual time. A test starts it in a
 // testing/synctest bubble, partitions its network, crashes its nodes and waits for conditions. By default,
 // disks are in memory and never lose a write. Only tests use the package.
+//
+//	run.go         runs a test on a started cluster
+//	cluster.go     starts, stops and inspects nodes
+//	steps.go       steps that several packages share, such as placing keys or recovering a group
+//	client.go      a RESP connection
+//	subscriber.go  a Pub/Sub client
+//	operator.go    the Go client, connected as phononctl connects it
+//	outside.go     what tests outside the folder cluster cannot import
 package clustertest
 
 import (
