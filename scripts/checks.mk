@@ -18,7 +18,8 @@ RACE_SHORT = ./cluster/internal/mirrortoredis ./client/... ./redisproto/... ./cl
 RACE_SHORT_IN_BUBBLES = ./cluster/internal/group/... ./cluster/internal/route ./cluster/internal/route/sessionlease ./cluster/internal/peer/... \
 	./cluster ./cluster/internal/node ./cluster/internal/commands/pubsub ./cluster/internal/control/replicamanager ./cluster/shared/bulk
 RACE = $(RACE_SHORT) ./fsm/...
-RACE_IN_BUBBLES = ./cluster/test/integration ./cluster/test/simnet/... ./cluster/test/simdisk $(RACE_SHORT_IN_BUBBLES)
+RACE_IN_BUBBLES = ./cluster/test/integration ./cluster/internal/commands/admin ./cluster/internal/commands/backup \
+	./cluster/internal/control/migration ./cluster/test/simnet/... ./cluster/test/simdisk $(RACE_SHORT_IN_BUBBLES)
 # These tests take half of the time of the group and its components, so only "make check" runs them under the race detector.
 RACE_SKIPPED_TESTS = \
 	BlockedPopsWriteNoLogEntries \

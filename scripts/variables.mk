@@ -45,7 +45,8 @@ TESTFLAGS = -count=1 -vet=off -timeout 30m -p $$((2 * $$(getconf _NPROCESSORS_ON
 
 # "make quick" tests PACKAGES. It only compiles those in which nearly every test is slow, and runs their SMOKE tests.
 PACKAGES ?= $(shell scripts/changed-packages.sh 2>/dev/null || echo unknown)
-SLOW = $(PROCESSES) $(PLANTED) $(PUBLISHED) ./cluster/test/integration ./cluster/test/sim
+SLOW = $(PROCESSES) $(PLANTED) $(PUBLISHED) ./cluster/test/integration ./cluster/test/sim \
+	./cluster/internal/commands/backup ./cluster/internal/control/migration
 QUICK = $(filter-out $(SLOW) $(COMPARE),$(PACKAGES))
 SMOKE = ^Test(EveryNodeServesEveryKey|IncrementsSurviveLeaderCrashes)$$
 
