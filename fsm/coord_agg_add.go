@@ -8,6 +8,7 @@ import (
 
 	"phonond/fsm/errtext"
 	"phonond/fsm/internal/aggregate"
+	"phonond/fsm/internal/cmdarg"
 	"phonond/fsm/internal/dict"
 	"phonond/fsm/internal/object"
 	"phonond/redisproto/feature"
@@ -85,7 +86,7 @@ func parseDeclaration(args [][]byte) (q declaration, errReply resp.Value) {
 	q.resource = resource(args[1])
 	q.confirm = len(args)%2 == 1
 	switch {
-	case q.confirm && !is(args[len(args)-1], "CONFIRM"):
+	case q.confirm && !cmdarg.Is(args[len(args)-1], "CONFIRM"):
 		return q, resp.ErrSyntax
 	case !isLabel(args[1]) || !q.resource.hasTag() && strings.ContainsAny(string(q.resource), "{}"):
 		return q, errtext.AggregatorName(maxLabel)
@@ -205,7 +206,7 @@ func parseAddition(v *view, args [][]byte) (q addition, errReply resp.Value) {
 		return q, errReply
 	}
 	rest := args[2:]
-	if len(rest) > 4 && (is(rest[0], "SOURCE") || is(rest[0], "WRITER")) {
+	if len(rest) > 4 && (cmdarg.Is(rest[0], "SOURCE") || cmdarg.Is(rest[0], "WRITER")) {
 		if !isLabel(rest[1]) || !isLabel(rest[3]) {
 			return q, errtext.Label(maxLabel)
 		}
@@ -213,7 +214,7 @@ func parseAddition(v *view, args [][]byte) (q addition, errReply resp.Value) {
 		q.source = string(rest[1])
 		q.previous = string(rest[2])
 		q.position = string(rest[3])
-		if is(rest[0], "WRITER") {
+		if cmdarg.Is(rest[0], "WRITER") {
 			q.part = writersPart
 		}
 		rest = rest[4:]
@@ -238,7 +239,7 @@ func parseAddition(v *view, args [][]byte) (q addition, errReply resp.Value) {
 // cutTypes removes the option TYPES from the start of args. Below its level, it leaves a syntax error, as older
 // replicas find one.
 func cutTypes(v *view, args [][]byte) (found bool, rest [][]byte) {
-	if len(args) > 0 && is(args[0], "TYPES") && v.hasLevel(feature.Owners) {
+	if len(args) > 0 && cmdarg.Is(args[0], "TYPES") && v.hasLevel(feature.Owners) {
 		return true, args[1:]
 	}
 	return false, args
@@ -250,9 +251,9 @@ func typesLevel(indexes ...int) func([][]byte) int {
 	return func(args [][]byte) int {
 		for _, i := range indexes {
 			switch {
-			case i >= len(args) || is(args[i], "FIELDS"):
+			case i >= len(args) || cmdarg.Is(args[i], "FIELDS"):
 				return feature.Attempts
-			case is(args[i], "TYPES"):
+			case cmdarg.Is(args[i], "TYPES"):
 				return feature.Owners
 			}
 		}
@@ -262,10 +263,10 @@ func typesLevel(indexes ...int) func([][]byte) int {
 
 // parseColumns parses "FIELDS numfields field ...". It returns the fields' indexes, and the arguments after them.
 func (a *aggregator) parseColumns(args [][]byte) (columns []int, rest [][]byte, errReply resp.Value) {
-	if len(args) < 2 || !is(args[0], "FIELDS") {
+	if len(args) < 2 || !cmdarg.Is(args[0], "FIELDS") {
 		return nil, nil, resp.ErrSyntax
 	}
-	n, ok := parseCount(args[1])
+	n, ok := cmdarg.ParseCount(args[1])
 	if !ok || n < 1 || n > int64(len(args)-2) {
 		return nil, nil, errtext.NumFields
 	}
@@ -488,7 +489,7 @@ func (t *txn) advanceWriter(h object.Hash, writer, position string) {
 	h.Scan(t.hasher(), t.hasher().SumString(writer), writerSweep, func(name, value string) {
 		_, rest := aggregate.List(value).Next()
 		text, _ := rest.Next()
-		if until, _ := parseCount([]byte(text)); until < t.wallNow() {
+		if until, _ := cmdarg.ParseCount([]byte(text)); until < t.wallNow() {
 			expired = append(expired, strings.Clone(name))
 		}
 	})

@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"phonond/fsm/errtext"
+	"phonond/fsm/internal/cmddef"
 	"phonond/fsm/internal/object"
 	"phonond/redisproto/command"
 	"phonond/redisproto/feature"
@@ -12,59 +13,59 @@ import (
 var aggregatorCommands = aggregatorGroup(
 	write("agg.declare", -4, 1, listingParts(aggDeclareCmd), "aggregator field operator [field operator ...] [CONFIRM]",
 		"Creates an aggregator, or adds fields to it. Fails if a field has another operator.").
-		grows(aggDeclareGrows).precheck(aggDeclareNoOp).complexity("O(F^2)"),
+		Grows(aggDeclareGrows).Precheck(aggDeclareNoOp).Complexity("O(F^2)"),
 	write("agg.add", -5, 1, listingParts(aggAddCmd),
 		"aggregator [SOURCE source previous position|WRITER writer previous position] [TYPES] FIELDS numfields field [field ...] [row value [value ...] ...]",
 		"Merges rows into the open generation, unless the source or writer is not at the previous position. Returns whether it did, and the position.").
-		level(typesLevel(2, 6)).flags(command.DenyOOM).complexity("O(R*log(N))"),
+		Level(typesLevel(2, 6)).Flags(command.DenyOOM).Complexity("O(R*log(N))"),
 	read("agg.get", -6, 1, aggGetCmd, "aggregator row FIELDS numfields field [field ...]",
 		"Returns the bounds of the guard, the fields' type tags, and the unstored rows with a key, by generation.").
-		level(atLevel(feature.Owners)).complexity("O(log(N))"),
+		Level(cmddef.AtLevel(feature.Owners)).Complexity("O(log(N))"),
 	read("agg.position", 3, 1, aggPositionCmd, "aggregator source",
 		"Returns the position of a source, or nil if it is new.").
-		complexity("O(1)"),
+		Complexity("O(1)"),
 	read("agg.incarnation", 2, 1, aggIncarnationCmd, "aggregator",
 		"Returns a number that changes whenever the positions of the sources may have gone back.").
-		level(atLevel(feature.Owners)).complexity("O(1)"),
+		Level(cmddef.AtLevel(feature.Owners)).Complexity("O(1)"),
 	write("agg.claim", -10, 1, listingParts(aggClaimCmd),
 		"aggregator process SESSION id EVERY milliseconds [LEAVE] [TYPES] FIELDS numfields field [field ...]",
 		"Registers a worker that stores the aggregator, and claims a generation that is due. Returns 'claimed' or 'wait'.").
-		flags(command.SessionAware).session(aggClaimSession).precheck(aggClaimNoOp).signed(alwaysLogsClient).
-		level(typesLevel(7, 8)).tooLong(processTooLong).complexity("O(S)"),
+		Flags(command.SessionAware).Session(aggClaimSession).Precheck(aggClaimNoOp).Signed(alwaysLogsClient).
+		Level(typesLevel(7, 8)).TooLong(processTooLong).Complexity("O(S)"),
 	read("agg.read", -7, 1, aggReadCmd, "aggregator token cursor FIELDS numfields field [field ...]",
 		"Returns the next cursor, and a page of the claimed generation's rows.").
-		flags(command.NoMulti).complexity("O(R)"),
+		Flags(command.NoMulti).Complexity("O(R)"),
 	write("agg.check", -3, 1, listingParts(aggCheckCmd), "aggregator guard|NONE [token [positions]]",
 		"Compares the guard in the database with the cluster's record. Returns 'store', 'stored', 'missing' or 'suspect'.").
-		level(atLevel(feature.Owners)).precheck(aggCheckNoOp).complexity("O(1)"),
+		Level(cmddef.AtLevel(feature.Owners)).Precheck(aggCheckNoOp).Complexity("O(1)"),
 	read("agg.peek", -5, 1, aggPeekCmd, "aggregator FIELDS numfields field [field ...]",
 		"Returns about 100 rows of the open generation.").
-		level(atLevel(feature.Owners)).flags(command.NoMulti).complexity("O(1)"),
+		Level(cmddef.AtLevel(feature.Owners)).Flags(command.NoMulti).Complexity("O(1)"),
 	write("agg.reject", 5, 1, listingParts(aggRejectCmd), "aggregator token row error",
 		"Makes a row of the claimed generation a dead letter. Returns 1, or 0 if there is no such row.").
-		complexity("O(log(N))"),
+		Complexity("O(log(N))"),
 	write("agg.done", -3, 1, listingParts(aggDoneCmd), "aggregator token [positions]",
 		"Deletes the claimed generation, which is stored.").
-		complexity("O(S)"),
+		Complexity("O(S)"),
 	read("agg.info", 2, 1, aggInfoCmd, "aggregator",
 		"Returns an aggregator's fields, unstored rows, dead letters, workers and sources.").
-		flags(command.NoMulti).complexity("O(S*log(S))"),
+		Flags(command.NoMulti).Complexity("O(S*log(S))"),
 	write("agg.forget", -2, 1, listingParts(aggForgetCmd), "aggregator [source]",
 		"Deletes the position of a source, or else an aggregator that has no records and no workers. Returns 1, or 0 if there is none.").
-		audit(command.AuditAlways).showArgs().complexity("O(1)"),
+		Audit(command.AuditAlways).ShowArgs().Complexity("O(1)"),
 	write("agg.resolve", 3, 1, listingParts(aggResolveCmd), "aggregator REPLAY|ACCEPT",
 		"Goes on from a database whose guard does not match. REPLAY drops the unstored rows, and takes the guard's positions.").
-		level(atLevel(feature.Owners)).audit(command.AuditAlways).showArgs().complexity("O(1)"),
+		Level(cmddef.AtLevel(feature.Owners)).Audit(command.AuditAlways).ShowArgs().Complexity("O(1)"),
 )
 
-func aggregatorGroup(cmds ...commandDef) []commandDef {
-	for i := range cmds {
-		cmds[i] = cmds[i].flags(command.NoScript).moreKeys(refKeys)
-		if cmds[i].CallLevel == nil {
-			cmds[i] = cmds[i].level(atLevel(feature.Attempts))
+func aggregatorGroup(rows ...*commandRow) []commandDef {
+	for _, r := range rows {
+		r.Flags(command.NoScript).MoreKeys(refKeys)
+		if r.Def.CallLevel == nil {
+			r.Level(cmddef.AtLevel(feature.Attempts))
 		}
 	}
-	return group("aggregator", cmds...)
+	return cmddef.Group("aggregator", rows...)
 }
 
 // aggInfoCmd implements AGG.INFO aggregator.

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"phonond/fsm/errtext"
+	"phonond/fsm/internal/cmdarg"
 	"phonond/fsm/internal/object"
 	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
@@ -48,8 +49,8 @@ type guardCheck struct {
 
 // parseGuardCheck parses AGG.CHECK aggregator guard|NONE [token [positions]].
 func parseGuardCheck(v *view, args [][]byte) (q guardCheck, errReply resp.Value) {
-	guard, ok := parseCount(args[2])
-	if q.required = is(args[2], "NONE"); q.required {
+	guard, ok := cmdarg.ParseCount(args[2])
+	if q.required = cmdarg.Is(args[2], "NONE"); q.required {
 		guard, ok = 0, true
 	}
 	switch {
@@ -217,9 +218,9 @@ func (t *txn) noteStored(a *aggregator, c completion) {
 // aggResolveCmd implements AGG.RESOLVE aggregator REPLAY|ACCEPT.
 func aggResolveCmd(t *txn, args [][]byte) resp.Value {
 	a, errReply := t.aggregator(args[1])
-	replay := is(args[2], "REPLAY")
+	replay := cmdarg.Is(args[2], "REPLAY")
 	switch {
-	case !replay && !is(args[2], "ACCEPT"):
+	case !replay && !cmdarg.Is(args[2], "ACCEPT"):
 		return resp.ErrSyntax
 	case errReply.IsError():
 		return errReply

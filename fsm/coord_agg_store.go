@@ -9,6 +9,7 @@ import (
 
 	"phonond/fsm/errtext"
 	"phonond/fsm/internal/aggregate"
+	"phonond/fsm/internal/cmdarg"
 	"phonond/fsm/internal/object"
 	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
@@ -94,7 +95,7 @@ func aggClaimNoOp(v *view, args [][]byte) (resp.Value, bool) {
 }
 
 func aggClaimSession(args [][]byte) string {
-	if len(args) < 5 || !is(args[3], "SESSION") {
+	if len(args) < 5 || !cmdarg.Is(args[3], "SESSION") {
 		return ""
 	}
 	return string(args[4])
@@ -106,10 +107,10 @@ func aggClaimSession(args [][]byte) string {
 func parseRowsClaim(v *view, args [][]byte) (q rowsClaim, errReply resp.Value) {
 	q.process = string(args[2])
 	q.session = aggClaimSession(args)
-	if q.session == "" || !is(args[5], "EVERY") || q.process == aggregatorOwner {
+	if q.session == "" || !cmdarg.Is(args[5], "EVERY") || q.process == aggregatorOwner {
 		return q, resp.ErrSyntax
 	}
-	q.every, _ = parseCount(args[6])
+	q.every, _ = cmdarg.ParseCount(args[6])
 	if q.every < 1 || q.every > longestMaxAge {
 		return q, errtext.Every(longestMaxAge)
 	}
@@ -121,7 +122,7 @@ func parseRowsClaim(v *view, args [][]byte) (q rowsClaim, errReply resp.Value) {
 		return q, errReply
 	}
 	rest := args[7:]
-	q.leaves = is(rest[0], "LEAVE")
+	q.leaves = cmdarg.Is(rest[0], "LEAVE")
 	if q.leaves {
 		rest = rest[1:]
 	}

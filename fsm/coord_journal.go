@@ -5,6 +5,8 @@ import (
 	"strings"
 
 	"phonond/fsm/errtext"
+	"phonond/fsm/internal/cmdarg"
+	"phonond/fsm/internal/cmddef"
 	"phonond/fsm/internal/holder"
 	"phonond/fsm/internal/numeric"
 	"phonond/redisproto/command"
@@ -114,29 +116,29 @@ func (m *machine) LockEvents(since uint64, f func(*LockEvent)) {
 func (m *machine) LastLockEvent() uint64 { return m.journal.last }
 
 // Internal commands with which nodes implement EVENTS, LOCK.TOP, LOCK.STATS, LOCK.DEADLOCKS and REF.HELD.
-var journalCommands = group("lock",
+var journalCommands = cmddef.Group("lock",
 	read("told", -4, 0, lockEventsCmd, "key|prefix* since count [milliseconds]",
 		"Lists the lock events of keys after an index, or waits for the next event.").
-		flags(command.Internal|command.Tail),
+		Flags(command.Internal|command.Tail),
 	read("foremost", -3, 0, topLocksCmd, "HELD|WAITED|WANTED count [client [clients [EXACT|PART [key]]]]",
 		"Lists the locks that are held longest, or are waited for longest or by most clients.").
-		flags(command.Internal|command.NeedsEveryKey),
+		Flags(command.Internal|command.NeedsEveryKey),
 	read("lock.counts", 1, 0, lockCountsCmd, "",
 		"Counts the sessions, and the keys, locks and references of each database.").
-		flags(command.Internal),
+		Flags(command.Internal),
 	read("lock.waits", 2, 0, lockWaitsCmd, "milliseconds",
 		"Lists the holders and waiters of contended locks, if they are at least this old.").
-		flags(command.Internal),
+		Flags(command.Internal),
 	read("ref.holdings", 3, 0, refHoldingsCmd, "client count", "Lists the references of a client.").
-		flags(command.Internal|command.NeedsEveryKey),
+		Flags(command.Internal|command.NeedsEveryKey),
 	read("hottest", 2, 0, hottestCmd, "count",
 		"Lists the keys for which clients have waited longest, as this leader has measured.").
-		flags(command.Internal),
+		Flags(command.Internal),
 )
 
 // hottestCmd implements HOTTEST count.
 func hottestCmd(v *view, args [][]byte) resp.Value {
-	n, ok := parseCount(args[1])
+	n, ok := cmdarg.ParseCount(args[1])
 	if !ok || v.machine().cfg.Hottest == nil {
 		return resp.EmptyArray
 	}
@@ -150,7 +152,7 @@ func hottestCmd(v *view, args [][]byte) resp.Value {
 //	TOLD key|prefix* since count [milliseconds]
 func lockEventsCmd(v *view, args [][]byte) resp.Value {
 	j := v.machine().journal
-	if is(args[2], "$") {
+	if cmdarg.Is(args[2], "$") {
 		return resp.List(resp.Int64(int64(j.last)))
 	}
 	since, validSince := numeric.ParseInt(args[2])

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"phonond/fsm/errtext"
+	"phonond/fsm/internal/cmdarg"
 	"phonond/fsm/internal/holder"
 	"phonond/redisproto/resp"
 )
@@ -101,8 +102,8 @@ func withField(pairs resp.Value, name string, v resp.Value) resp.Value {
 // clientOption returns the option CLIENT or HOLDER of a valid call of LOCK.TOP.
 func clientOption(args [][]byte) (f ClientFilter) {
 	for i := 1; i+1 < len(args); i += 2 {
-		if is(args[i], "CLIENT") || is(args[i], "HOLDER") {
-			f = ClientFilter{Text: string(args[i+1]), Exact: is(args[i], "HOLDER")}
+		if cmdarg.Is(args[i], "CLIENT") || cmdarg.Is(args[i], "HOLDER") {
+			f = ClientFilter{Text: string(args[i+1]), Exact: cmdarg.Is(args[i], "HOLDER")}
 		}
 	}
 	return f
@@ -243,8 +244,8 @@ func longerThan(limit int, what string, arg []byte) string {
 // claimTooLong checks the length of the owner name in LOCK.ACQUIRE, LOCK.MULTI and SEM.ACQUIRE.
 func claimTooLong(args [][]byte) string {
 	at := 2
-	if is(args[0], "LOCK.MULTI") {
-		n, ok := parseCount(args[1])
+	if cmdarg.Is(args[0], "LOCK.MULTI") {
+		n, ok := cmdarg.ParseCount(args[1])
 		if !ok || n < 1 || n >= int64(len(args)-2) {
 			return "" // the command itself rejects an invalid numkeys
 		}

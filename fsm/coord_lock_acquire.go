@@ -4,6 +4,7 @@ import (
 	"math"
 
 	"phonond/fsm/errtext"
+	"phonond/fsm/internal/cmdarg"
 	"phonond/fsm/internal/holder"
 	"phonond/fsm/internal/numeric"
 	"phonond/redisproto/resp"
@@ -56,11 +57,11 @@ func claimNoOp(v *view, args [][]byte) (resp.Value, bool) {
 func parseClaim(args [][]byte, longest int64) (q claim, errReply resp.Value) {
 	q = claim{delay: -1, wait: -1, permits: 1}
 	rest := args[1:]
-	q.semaphore = is(args[0], "SEM.ACQUIRE")
+	q.semaphore = cmdarg.Is(args[0], "SEM.ACQUIRE")
 	n := int64(1)
-	if is(args[0], "LOCK.MULTI") {
+	if cmdarg.Is(args[0], "LOCK.MULTI") {
 		var ok bool
-		n, ok = parseCount(rest[0])
+		n, ok = cmdarg.ParseCount(rest[0])
 		if !ok || n < 1 || n > maxClaimKeys {
 			return q, errtext.NumKeys(maxClaimKeys)
 		}
@@ -76,9 +77,9 @@ func parseClaim(args [][]byte, longest int64) (q claim, errReply resp.Value) {
 	// rest[0] is the TTL. It is parsed after the options, because 0 is valid only with SESSION.
 	for i := 1; i < len(rest); i++ {
 		switch a := rest[i]; {
-		case is(a, "SHARED") && !q.semaphore:
+		case cmdarg.Is(a, "SHARED") && !q.semaphore:
 			q.shared = true
-		case is(a, "REENTRANT") && !q.semaphore:
+		case cmdarg.Is(a, "REENTRANT") && !q.semaphore:
 			q.reentrant = true
 		case i+1 == len(rest):
 			return q, resp.ErrSyntax
@@ -101,29 +102,29 @@ func (q *claim) option(name, arg []byte) (errReply resp.Value) {
 	}
 	ok := true
 	switch {
-	case is(name, "DELAY") && !q.semaphore:
+	case cmdarg.Is(name, "DELAY") && !q.semaphore:
 		q.delay, ok = number(0, math.MaxInt64/2)
 		if !ok {
 			return errtext.Delay
 		}
-	case is(name, "WAIT"):
+	case cmdarg.Is(name, "WAIT"):
 		q.wait, ok = number(0, math.MaxInt64/2)
 		if !ok {
 			return errtext.Delay
 		}
-	case is(name, "LIMIT") && q.semaphore:
+	case cmdarg.Is(name, "LIMIT") && q.semaphore:
 		q.limit, ok = number(1, maxLimit)
 		if !ok {
 			return errtext.Limit(maxLimit)
 		}
-	case is(name, "PERMITS") && q.semaphore:
+	case cmdarg.Is(name, "PERMITS") && q.semaphore:
 		q.permits, ok = number(1, maxLimit)
 		if !ok {
 			return errtext.Limit(maxLimit)
 		}
-	case is(name, "SESSION"):
+	case cmdarg.Is(name, "SESSION"):
 		q.session = string(arg)
-	case is(name, "META"):
+	case cmdarg.Is(name, "META"):
 		if len(arg) > maxMeta {
 			return errtext.Meta(maxMeta)
 		}

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strconv"
 
+	"phonond/fsm/internal/cmdarg"
 	"phonond/fsm/internal/codec"
 	"phonond/redisproto/resp"
 )
@@ -30,7 +31,7 @@ func (m *machine) audit(list []audit) {
 
 // lockAuditCmd implements LOCK.AUDIT [COUNT n].
 func lockAuditCmd(v *view, args [][]byte) resp.Value {
-	count, errReply := countOption(args[1:])
+	count, errReply := cmdarg.CountOption(args[1:])
 	if errReply.IsError() {
 		return errReply
 	}

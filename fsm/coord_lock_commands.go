@@ -5,6 +5,8 @@ import (
 	"strconv"
 
 	"phonond/fsm/errtext"
+	"phonond/fsm/internal/cmdarg"
+	"phonond/fsm/internal/cmddef"
 	"phonond/fsm/internal/holder"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
@@ -12,76 +14,76 @@ import (
 
 // The lock commands. They interoperate with SET NX and lock scripts: a string stored by those counts as a held
 // lock, with the key's token as its fencing token, and SET NX fails on a key granted by LOCK.ACQUIRE.
-var lockCommands = group("lock",
+var lockCommands = cmddef.Group("lock",
 	write("lock.acquire", -4, 1, claimCmd, "key owner milliseconds "+claimSyntax,
 		"Acquires a lock, or waits for it. Returns the fencing token, the remaining time to live and the hold count, or nil if another owner holds it.").
-		flags(command.DenyOOM|command.NoScript|command.Clock|command.SessionAware).waits(claimWait).noOp(claimNoOp).
-		signed(alwaysLogsClient).tooLong(claimTooLong).complexity("O(log(N))"),
+		Flags(command.DenyOOM|command.NoScript|command.Clock|command.SessionAware).Waits(claimWait).NoOp(claimNoOp).
+		Signed(alwaysLogsClient).TooLong(claimTooLong).Complexity("O(log(N))"),
 	write("lock.multi", -5, 0, claimCmd, "numkeys key [key ...] owner milliseconds "+claimSyntax,
 		"Acquires several locks atomically. Replies like LOCK.ACQUIRE, with one fencing token for all of them.").
-		numKeys(1).flags(command.DenyOOM|command.NoScript|command.Clock|command.SessionAware).waits(claimWait).
-		noOp(claimNoOp).signed(alwaysLogsClient).tooLong(claimTooLong).complexity("O(M*log(N))"),
+		NumKeys(1).Flags(command.DenyOOM|command.NoScript|command.Clock|command.SessionAware).Waits(claimWait).
+		NoOp(claimNoOp).Signed(alwaysLogsClient).TooLong(claimTooLong).Complexity("O(M*log(N))"),
 	write("lock.renew", 4, 1, renewCmd, "key token milliseconds",
 		"Resets the time to live of a held lock. Returns 1, or 0 if the lock was lost.").
-		flags(command.Fast|command.NoScript|command.Clock|command.LostIsZero).noOp(renewNoOp).strict(strictRenew).
-		complexity("O(log(N))"),
+		Flags(command.Fast|command.NoScript|command.Clock|command.LostIsZero).NoOp(renewNoOp).Strict(strictRenew).
+		Complexity("O(log(N))"),
 	write("lock.release", -3, 1, releaseCmd, "key token [key ...]",
 		"Releases one or more locks with the same token. Returns the remaining hold count of the first, or nil if it was lost.").
-		flags(command.Fast|command.NoScript|command.LostIsNil).moreKeys(releaseKeys).noOp(releaseNoOp).
-		strict(strictRelease).complexity("O(log(N))"),
+		Flags(command.Fast|command.NoScript|command.LostIsNil).MoreKeys(releaseKeys).NoOp(releaseNoOp).
+		Strict(strictRelease).Complexity("O(log(N))"),
 	write(lockUnlock, -3, 1, unlockCmd, "key token [key ...]",
 		"Replaces LOCK.RELEASE and SEM.RELEASE in the log if the user may not read the key. Never deletes an ordinary string.").
-		flags(command.Internal).moreKeys(releaseKeys).noOp(unlockNoOp),
+		Flags(command.Internal).MoreKeys(releaseKeys).NoOp(unlockNoOp),
 	write("lock.undo", -3, 1, undoCmd, "key token [key ...]",
 		"Releases a grant whose client disconnected before the reply, unless another call of the same owner has returned it.").
-		flags(command.Internal).moreKeys(releaseKeys),
+		Flags(command.Internal).MoreKeys(releaseKeys),
 	read("lock.check", 3, 1, checkCmd, "key token", "Reports whether a lock is held with the given token.").
-		flags(command.Fast|command.NoScript|command.LostIsZero).complexity("O(log(N))"),
+		Flags(command.Fast|command.NoScript|command.LostIsZero).Complexity("O(log(N))"),
 	read("lock.info", 2, 1, infoCmd, "key", "Returns the holders of a lock, their expiry times, and its waiters.").
-		flags(command.NoScript|command.Clock).showsOwners().complexity("O(N)"),
+		Flags(command.NoScript|command.Clock).ShowsOwners().Complexity("O(N)"),
 	read("lock.list", -2, 0, lockListCmd, "cursor [MATCH pattern] [COUNT count] [OLDER milliseconds] [NOTTL]",
 		"Iterates over locks and semaphores with a cursor.").
-		flags(command.NoScript|command.Clock|command.NeedsEveryKey).scatter(command.AllGroups).join(command.Pages).
-		showsOwners().complexity("O(M) a call, O(N) in all"),
+		Flags(command.NoScript|command.Clock|command.NeedsEveryKey).Scatter(command.AllGroups).Join(command.Pages).
+		ShowsOwners().Complexity("O(M) a call, O(N) in all"),
 	write("lock.force", -3, 1, forceCmd, "key token [REASON text]",
 		"Revokes the grant with the given token, and writes an audit record.").
-		flags(command.NoScript|command.Admin).precheck(forceNoOp).signed(alwaysLogsClient).strict(strictForce).
-		tooLong(reasonTooLong).showArgs().complexity("O(log(N))"),
+		Flags(command.NoScript|command.Admin).Precheck(forceNoOp).Signed(alwaysLogsClient).Strict(strictForce).
+		TooLong(reasonTooLong).ShowArgs().Complexity("O(log(N))"),
 	write(lockRevoke, -3, 1, revokeCmd, "key token [REASON text]",
 		"Replaces LOCK.FORCE in the log. Rejects an ordinary string, and records no value.").
-		flags(command.Internal).precheck(revokeNoOp).signed(alwaysLogsClient),
+		Flags(command.Internal).Precheck(revokeNoOp).Signed(alwaysLogsClient),
 	write(lockExtend, 4, 1, renewCmd, "key token milliseconds",
 		"Replaces LOCK.RENEW and SEM.RENEW in the log if the user may not read the key. Renews only keys with a lock record.").
-		flags(command.Internal|command.Clock).precheck(extendNoOp),
+		Flags(command.Internal|command.Clock).Precheck(extendNoOp),
 	read("lock.audit", -1, 0, lockAuditCmd, "[COUNT count]", "Returns the locks revoked by LOCK.FORCE, newest first.").
-		flags(command.NoScript|command.Admin|command.NeedsEveryKey).audit(command.AuditNever).showsOwners().
-		scatter(command.AllGroups).complexity("O(M)"),
+		Flags(command.NoScript|command.Admin|command.NeedsEveryKey).Audit(command.AuditNever).ShowsOwners().
+		Scatter(command.AllGroups).Complexity("O(M)"),
 )
 
 const claimSyntax = "[SHARED] [REENTRANT] [SESSION id] [DELAY milliseconds] [META text] [WAIT milliseconds]"
 
 // The commands for semaphores.
-var semCommands = group("lock",
+var semCommands = cmddef.Group("lock",
 	write("sem.acquire", -4, 1, claimCmd,
 		"key owner milliseconds [LIMIT limit] [PERMITS count] [SESSION id] [META text] [WAIT milliseconds]",
 		"Acquires permits of a semaphore, or waits for them. Returns the fencing token, the remaining time to live and the number of permits, or nil if too few are free.").
-		flags(command.DenyOOM|command.NoScript|command.Clock|command.SessionAware).waits(claimWait).noOp(claimNoOp).
-		signed(alwaysLogsClient).tooLong(claimTooLong).complexity("O(log(N))"),
+		Flags(command.DenyOOM|command.NoScript|command.Clock|command.SessionAware).Waits(claimWait).NoOp(claimNoOp).
+		Signed(alwaysLogsClient).TooLong(claimTooLong).Complexity("O(log(N))"),
 	write("sem.renew", 4, 1, renewCmd, "key token milliseconds",
 		"Resets the time to live of held permits. Returns 1, or 0 if they were lost.").
-		flags(command.Fast|command.NoScript|command.Clock|command.LostIsZero).noOp(renewNoOp).strict(strictRenew).
-		complexity("O(log(N))"),
+		Flags(command.Fast|command.NoScript|command.Clock|command.LostIsZero).NoOp(renewNoOp).Strict(strictRenew).
+		Complexity("O(log(N))"),
 	write("sem.release", 3, 1, releaseCmd, "key token",
 		"Releases the permits of a token. Returns 0, or nil if they were lost.").
-		flags(command.Fast|command.NoScript|command.LostIsNil).noOp(releaseNoOp).strict(strictRelease).
-		complexity("O(log(N))"),
+		Flags(command.Fast|command.NoScript|command.LostIsNil).NoOp(releaseNoOp).Strict(strictRelease).
+		Complexity("O(log(N))"),
 	read("sem.check", 3, 1, checkCmd, "key token", "Reports whether permits are held with the given token.").
-		flags(command.Fast|command.NoScript|command.LostIsZero).complexity("O(log(N))"),
+		Flags(command.Fast|command.NoScript|command.LostIsZero).Complexity("O(log(N))"),
 	write("sem.limit", 3, 1, semLimitCmd, "key limit",
 		"Sets the number of permits permanently. A limit of 0 deletes the semaphore once it has no holders.").
-		flags(command.DenyOOM|command.NoScript).complexity("O(log(N))"),
+		Flags(command.DenyOOM|command.NoScript).Complexity("O(log(N))"),
 	read("sem.info", 2, 1, infoCmd, "key", "Returns the holders of a semaphore, their expiry times, and its waiters.").
-		flags(command.NoScript|command.Clock).showsOwners().complexity("O(N)"),
+		Flags(command.NoScript|command.Clock).ShowsOwners().Complexity("O(N)"),
 )
 
 func parseToken(arg []byte) (token uint64, errReply resp.Value) {
@@ -232,7 +234,7 @@ func forceReason(args [][]byte) (reason string, errReply resp.Value) {
 	switch {
 	case len(args) == 3:
 		return "", errReply
-	case len(args) != 5 || !is(args[3], "REASON") || len(args[4]) > maxMeta:
+	case len(args) != 5 || !cmdarg.Is(args[3], "REASON") || len(args[4]) > maxMeta:
 		return "", resp.ErrSyntax
 	}
 	return string(args[4]), errReply

@@ -4,6 +4,7 @@ import (
 	"strconv"
 
 	"phonond/fsm/errtext"
+	"phonond/fsm/internal/cmdarg"
 	"phonond/fsm/internal/holder"
 	"phonond/fsm/internal/numeric"
 	"phonond/redisproto/resp"
@@ -19,7 +20,7 @@ type QueuedCall struct {
 
 // wants returns a waiter's owner, its session, and a description of the grant that it requests.
 func (w QueuedCall) wants() (owner, session, what string) {
-	switch q := w.Call.claim.(type) {
+	switch q := w.Call.Claim.(type) {
 	case *claim:
 		switch {
 		case q.semaphore:
@@ -120,7 +121,7 @@ func describeQueue(queue []QueuedCall) resp.Value {
 
 // lockFilter holds the options of LOCK.LIST.
 type lockFilter struct {
-	scanOptions
+	cmdarg.ScanOptions
 	older int64 // minimum age in ms (OLDER); -1 if not given
 	noTTL bool
 	named bool // MATCH was given, even if the pattern is *
@@ -131,13 +132,13 @@ func parseLockFilter(args [][]byte) (f lockFilter, errReply resp.Value) {
 	var rest [][]byte
 	for i := 0; i < len(args); i++ {
 		switch a := args[i]; {
-		case is(a, "NOTTL"):
+		case cmdarg.Is(a, "NOTTL"):
 			f.noTTL = true
-		case is(a, "MATCH") && i+1 < len(args):
+		case cmdarg.Is(a, "MATCH") && i+1 < len(args):
 			f.named = true
 			i++
 			rest = append(rest, a, args[i])
-		case is(a, "OLDER") && i+1 < len(args):
+		case cmdarg.Is(a, "OLDER") && i+1 < len(args):
 			i++
 			n, ok := numeric.ParseInt(args[i])
 			if !ok || n < 0 {
@@ -148,7 +149,7 @@ func parseLockFilter(args [][]byte) (f lockFilter, errReply resp.Value) {
 			rest = append(rest, a)
 		}
 	}
-	f.scanOptions, errReply = parseScanOptions(rest, false)
+	f.ScanOptions, errReply = cmdarg.ParseScanOptions(rest, false)
 	return f, errReply
 }
 
@@ -189,7 +190,7 @@ func (v *view) eachLock(cursor uint64, count int, allKeys bool, f func(name stri
 //
 //	LOCK.LIST cursor [MATCH pattern] [COUNT count] [OLDER milliseconds] [NOTTL]
 func lockListCmd(v *view, args [][]byte) resp.Value {
-	cursor, ok := ParseCursor(args[1])
+	cursor, ok := cmdarg.ParseCursor(args[1])
 	if !ok {
 		return resp.ErrInvalidCursor
 	}
@@ -198,8 +199,8 @@ func lockListCmd(v *view, args [][]byte) resp.Value {
 		return errReply
 	}
 	var list []resp.Value
-	next := v.eachLock(cursor, f.count, f.named, func(name string, e record) {
-		if !f.matches(name) {
+	next := v.eachLock(cursor, f.Count, f.named, func(name string, e record) {
+		if !f.Matches(name) {
 			return
 		}
 		if l, ok := v.lockIn(&e); ok && f.listed(v, &e, &l) {
@@ -207,5 +208,5 @@ func lockListCmd(v *view, args [][]byte) resp.Value {
 			list = append(list, resp.Pairs(append(pairs, resp.Str("queue"), v.queue([]byte(name)))...))
 		}
 	})
-	return scanReply(next, list)
+	return cmdarg.ScanReply(next, list)
 }

@@ -3,6 +3,7 @@ package fsm
 import (
 	"unique"
 
+	"phonond/fsm/internal/cmdarg"
 	"phonond/fsm/internal/codec"
 	"phonond/fsm/internal/expiry"
 	"phonond/fsm/internal/holder"
@@ -23,7 +24,7 @@ const plainLockBytes = 24
 // setLogsClient reports whether a SET call has NX, and is therefore logged with the client's address and name.
 func setLogsClient(args [][]byte) bool {
 	for _, a := range args[min(len(args), 3):] {
-		if is(a, "NX") {
+		if cmdarg.Is(a, "NX") {
 			return true
 		}
 	}

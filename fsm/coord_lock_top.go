@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"phonond/fsm/internal/cmdarg"
 	"phonond/redisproto/resp"
 )
 
@@ -46,15 +47,15 @@ type topQuery struct {
 
 // parseTopQuery parses FOREMOST HELD|WAITED|WANTED count [client [clients [EXACT|PART [key]]]].
 func parseTopQuery(args [][]byte) (q topQuery, ok bool) {
-	count, ok := parseCount(args[2])
+	count, ok := cmdarg.ParseCount(args[2])
 	clients := int64(math.MaxInt32)
 	if len(args) > 3 {
 		q.client.Text = string(args[3])
 	}
 	if len(args) > 4 && ok {
-		clients, ok = parseCount(args[4])
+		clients, ok = cmdarg.ParseCount(args[4])
 	}
-	q.client.Exact = len(args) > 5 && is(args[5], "EXACT")
+	q.client.Exact = len(args) > 5 && cmdarg.Is(args[5], "EXACT")
 	if len(args) > 6 {
 		q.key = args[6]
 	}
@@ -76,10 +77,10 @@ func topLocksCmd(v *view, args [][]byte) resp.Value {
 	switch {
 	case q.key != nil:
 		top = v.onlyLock(string(q.key))
-	case is(args[1], "HELD"):
+	case cmdarg.Is(args[1], "HELD"):
 		top = v.longestHeld(q)
 	default:
-		top = v.mostContended(q, is(args[1], "WAITED"))
+		top = v.mostContended(q, cmdarg.Is(args[1], "WAITED"))
 	}
 	list := make([]resp.Value, len(top))
 	for i, r := range top {

@@ -1,6 +1,9 @@
 package fsm
 
-import "phonond/redisproto/resp"
+import (
+	"phonond/fsm/internal/cmdarg"
+	"phonond/redisproto/resp"
+)
 
 // lockWaitsCmd implements the internal command LOCK.WAITS, which returns a group's part of the wait-for graph: the
 // holders and waiters of each contended lock, in all databases. It omits grants and waits that are younger than the
@@ -8,7 +11,7 @@ import "phonond/redisproto/resp"
 //
 //	LOCK.WAITS milliseconds
 func lockWaitsCmd(v *view, args [][]byte) resp.Value {
-	age, ok := parseCount(args[1])
+	age, ok := cmdarg.ParseCount(args[1])
 	if !ok {
 		return resp.ErrNotInteger
 	}
@@ -21,7 +24,7 @@ func lockWaitsCmd(v *view, args [][]byte) resp.Value {
 		}
 		var waiters, holders []resp.Value
 		for _, w := range v.machine().cfg.Queue(k.DB, k.Key) {
-			if q, ok := w.Call.claim.(*claim); ok && w.Age >= age {
+			if q, ok := w.Call.Claim.(*claim); ok && w.Age >= age {
 				waiters = append(waiters, resp.Fields(
 					"owner", q.owner,
 					"session", q.session,

@@ -5,6 +5,8 @@ import (
 	"strconv"
 
 	"phonond/fsm/errtext"
+	"phonond/fsm/internal/cmdarg"
+	"phonond/fsm/internal/cmddef"
 	"phonond/fsm/internal/holder"
 	"phonond/fsm/internal/numeric"
 	"phonond/fsm/internal/object"
@@ -15,57 +17,57 @@ import (
 
 // The REF.* commands, which count references to a shared resource. The first argument is the resource's name R,
 // which is also the key of its payload. Bookkeeping keys such as phonon_R.nodelist are derived from it.
-var refCommands = group("reference",
+var refCommands = cmddef.Group("reference",
 	write("ref.acquire", -3, 1, refAcquireCmd, "resource process [SESSION id]",
 		"Acquires a reference to a resource. Returns the reference count and the generation.").
-		flags(command.DenyOOM|command.NoScript|command.SessionAware).session(refAcquireSession).moreKeys(refKeys).
-		precheck(refAcquireNoOp).signed(alwaysLogsClient).tooLong(processTooLong).complexity("O(log(N))"),
+		Flags(command.DenyOOM|command.NoScript|command.SessionAware).Session(refAcquireSession).MoreKeys(refKeys).
+		Precheck(refAcquireNoOp).Signed(alwaysLogsClient).TooLong(processTooLong).Complexity("O(log(N))"),
 	write("ref.touch", -3, 1, refTouchCmd, "resource process [MODIFIED]",
 		"Refreshes a reference, and optionally marks the resource as modified. Returns the reference count, the modification count and the generation, or nil if the process has no reference.").
-		flags(command.NoScript|command.DenyOOM).moreKeys(refKeys).precheck(refTouchNoOp).complexity("O(log(N))"),
+		Flags(command.NoScript|command.DenyOOM).MoreKeys(refKeys).Precheck(refTouchNoOp).Complexity("O(log(N))"),
 	write("ref.release", -3, 1, refReleaseCmd, "resource process [COMPLETE|DEFER]",
 		"Releases a reference. Returns the reference count, whether the generation ended, the modification count, the generation, and the completion's token and payload if the caller must execute it. Returns nil if the process has no reference.").
-		flags(command.NoScript).moreKeys(refKeys).precheck(refReleaseNoOp).signed(alwaysLogsClient).
-		level(refReleaseLevel).rewrite(refReleaseRewrite).complexity("O(log(N)+C)"),
+		Flags(command.NoScript).MoreKeys(refKeys).Precheck(refReleaseNoOp).Signed(alwaysLogsClient).
+		Level(refReleaseLevel).Rewrite(refReleaseRewrite).Complexity("O(log(N)+C)"),
 	write("ref.defer", 3, 1, refDeferCmd, "resource process", "Replaces REF.RELEASE with DEFER in the log.").
-		flags(command.Internal).moreKeys(refKeys).precheck(refReleaseNoOp).signed(alwaysLogsClient),
+		Flags(command.Internal).MoreKeys(refKeys).Precheck(refReleaseNoOp).Signed(alwaysLogsClient),
 	write("ref.merge", -5, 1, refMergeCmd,
 		"resource process digest payload [TYPE name] [COMPLETE] [MAXAGE milliseconds] [NOCLAIM] [SPLIT] [COALESCE]",
 		"Swaps the payload if its digest matches, and releases the reference, exactly once. Returns 'merged' with the reply of REF.RELEASE, 'changed' with the current payload and its type, or 'noref'.").
-		flags(command.DenyOOM|command.NoScript).moreKeys(refKeys).noOp(refMergeNoOp).signed(alwaysLogsClient).
-		level(refMergeLevel).rewrite(refMergeRewrite).complexity("O(log(N)+C)"),
+		Flags(command.DenyOOM|command.NoScript).MoreKeys(refKeys).NoOp(refMergeNoOp).Signed(alwaysLogsClient).
+		Level(refMergeLevel).Rewrite(refMergeRewrite).Complexity("O(log(N)+C)"),
 	write(refTrack, -5, 1, refMergeCmd, "resource process digest payload [option ...]",
 		"Replaces REF.MERGE with MAXAGE, NOCLAIM or SPLIT in the log.").
-		flags(command.Internal|command.DenyOOM).moreKeys(refKeys).noOp(refMergeNoOp).signed(alwaysLogsClient),
+		Flags(command.Internal|command.DenyOOM).MoreKeys(refKeys).NoOp(refMergeNoOp).Signed(alwaysLogsClient),
 	write(refCoalesce, -5, 1, refMergeCmd, "resource process digest payload [option ...]",
 		"Replaces REF.MERGE with COALESCE or the digest * in the log.").
-		flags(command.Internal|command.DenyOOM).moreKeys(refKeys).noOp(refMergeNoOp).signed(alwaysLogsClient).
-		level(atLevel(feature.Attempts)),
+		Flags(command.Internal|command.DenyOOM).MoreKeys(refKeys).NoOp(refMergeNoOp).Signed(alwaysLogsClient).
+		Level(cmddef.AtLevel(feature.Attempts)),
 	write("ref.waitlast", -5, 1, refWaitLastCmd, "resource process SESSION id [WAIT milliseconds]",
 		"Claims the oldest pending completion, or waits for one. Returns the modification count, the generation, the token and the payload.").
-		flags(command.DenyOOM|command.NoScript|command.SessionAware).waits(completionWait).moreKeys(refKeys).
-		noOp(refWaitLastNoOp).signed(alwaysLogsClient).tooLong(processTooLong).complexity("O(C)"),
+		Flags(command.DenyOOM|command.NoScript|command.SessionAware).Waits(completionWait).MoreKeys(refKeys).
+		NoOp(refWaitLastNoOp).Signed(alwaysLogsClient).TooLong(processTooLong).Complexity("O(C)"),
 	write("ref.done", 3, 1, refDoneCmd, "resource token",
 		"Marks a completion as done. Returns 1, or 0 if the token does not hold it.").
-		flags(command.NoScript|command.LostIsZero).moreKeys(refKeys).precheck(refDoneNoOp).complexity("O(C)"),
+		Flags(command.NoScript|command.LostIsZero).MoreKeys(refKeys).Precheck(refDoneNoOp).Complexity("O(C)"),
 	write("ref.yield", 3, 1, refYieldCmd, "resource token",
 		"Gives up a completion, so that another process can execute it.").
-		flags(command.NoScript).moreKeys(refKeys).complexity("O(1)"),
+		Flags(command.NoScript).MoreKeys(refKeys).Complexity("O(1)"),
 	write("ref.undo", 3, 1, refUndoCmd, "resource token",
 		"Gives up a completion whose executor disconnected before the reply, unless another call of the same process has returned it.").
-		flags(command.Internal).moreKeys(refKeys),
+		Flags(command.Internal).MoreKeys(refKeys),
 	read("ref.count", 2, 1, refCountCmd, "resource", "Returns the number of references to a resource.").
-		flags(command.Fast|command.NoScript).moreKeys(refKeys).complexity("O(1)"),
+		Flags(command.Fast|command.NoScript).MoreKeys(refKeys).Complexity("O(1)"),
 	read("ref.info", 2, 1, refInfoCmd, "resource",
 		"Returns the references to a resource, and its outstanding completions.").
-		flags(command.NoScript|command.Clock).moreKeys(refKeys).complexity("O(N+C*log(C))"),
+		Flags(command.NoScript|command.Clock).MoreKeys(refKeys).Complexity("O(N+C*log(C))"),
 	read("ref.list", -1, 0, refListCmd, "[COUNT count]",
 		"Lists the referenced resources, with their reference counts.").
-		flags(command.NoScript|command.NeedsEveryKey).scatter(command.AllGroups).level(atLevel(feature.Chunks)).
-		complexity("O(M)"),
+		Flags(command.NoScript|command.NeedsEveryKey).Scatter(command.AllGroups).Level(cmddef.AtLevel(feature.Chunks)).
+		Complexity("O(M)"),
 	read("ref.pending", -1, 0, refPendingCmd, "[COUNT count]",
 		"Lists the resources whose completions have no executor.").
-		flags(command.NoScript|command.NeedsEveryKey).scatter(command.AllGroups).complexity("O(M)"),
+		Flags(command.NoScript|command.NeedsEveryKey).Scatter(command.AllGroups).Complexity("O(M)"),
 )
 
 // refKeys returns the keys that a REF.* command on resource R uses implicitly: phonon_R.nodelist and
@@ -80,7 +82,7 @@ func refSession(args [][]byte) (id string, errReply resp.Value) {
 	switch {
 	case len(args) == 3:
 		return "", errReply
-	case len(args) != 5 || !is(args[3], "SESSION"):
+	case len(args) != 5 || !cmdarg.Is(args[3], "SESSION"):
 		return "", resp.ErrSyntax
 	}
 	return string(args[4]), errReply
@@ -157,7 +159,7 @@ func refTouchCmd(t *txn, args [][]byte) resp.Value {
 
 // refTouchNoOp is the precheck of REF.TOUCH resource process [MODIFIED].
 func refTouchNoOp(v *view, args [][]byte) (resp.Value, bool) {
-	if len(args) > 4 || len(args) == 4 && !is(args[3], "MODIFIED") {
+	if len(args) > 4 || len(args) == 4 && !cmdarg.Is(args[3], "MODIFIED") {
 		return resp.ErrSyntax, true
 	}
 	if v.isAggregator(resource(args[1])) {
@@ -176,10 +178,10 @@ func parseReleaseMode(args [][]byte) (how releaseMode, ok bool) {
 	if len(args) != 4 {
 		return releasePlain, len(args) < 4
 	}
-	return releaseComplete, is(args[3], "COMPLETE")
+	return releaseComplete, cmdarg.Is(args[3], "COMPLETE")
 }
 
-func hasDefer(args [][]byte) bool { return len(args) == 4 && is(args[3], "DEFER") }
+func hasDefer(args [][]byte) bool { return len(args) == 4 && cmdarg.Is(args[3], "DEFER") }
 
 func refReleaseLevel(args [][]byte) int {
 	if hasDefer(args) {
@@ -297,9 +299,9 @@ func parseCompletionClaim(args [][]byte) (q completionClaim, errReply resp.Value
 		switch {
 		case i+1 == len(args):
 			return q, resp.ErrSyntax
-		case is(args[i], "SESSION"):
+		case cmdarg.Is(args[i], "SESSION"):
 			q.session = string(args[i+1])
-		case is(args[i], "WAIT"):
+		case cmdarg.Is(args[i], "WAIT"):
 			n, ok := numeric.ParseInt(args[i+1])
 			if !ok || n < 0 || n > math.MaxInt64/2 {
 				return q, errtext.Wait
@@ -489,7 +491,7 @@ func refInfoCmd(v *view, args [][]byte) resp.Value {
 
 // refPendingCmd implements REF.PENDING [COUNT count].
 func refPendingCmd(v *view, args [][]byte) resp.Value {
-	count, errReply := countOption(args[1:])
+	count, errReply := cmdarg.CountOption(args[1:])
 	if errReply.IsError() {
 		return errReply
 	}
@@ -509,7 +511,7 @@ func refPendingCmd(v *view, args [][]byte) resp.Value {
 //
 //	REF.LIST [COUNT count]
 func refListCmd(v *view, args [][]byte) resp.Value {
-	count, errReply := countOption(args[1:])
+	count, errReply := cmdarg.CountOption(args[1:])
 	if errReply.IsError() {
 		return errReply
 	}
@@ -531,7 +533,7 @@ func refListCmd(v *view, args [][]byte) resp.Value {
 //	REF.HOLDINGS client count
 func refHoldingsCmd(v *view, args [][]byte) resp.Value {
 	client := ClientFilter{Text: string(args[1]), Exact: true}
-	count, ok := parseCount(args[2])
+	count, ok := cmdarg.ParseCount(args[2])
 	if !ok {
 		return resp.ErrNotInteger
 	}

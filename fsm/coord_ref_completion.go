@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"strings"
 
+	"phonond/fsm/internal/datatype"
 	"phonond/fsm/internal/expiry"
 	"phonond/fsm/internal/holder"
 	"phonond/fsm/internal/numeric"
@@ -151,7 +152,7 @@ func eachWithSuffix(h object.Hash, suffix string, f func(generation uint64, pref
 }
 
 func (v *view) readCompletion(h object.Hash, generation uint64, prefix string) completion {
-	c := completion{generation: generation, prefix: prefix, payload: fieldReply(h, []byte(prefix+".payload"))}
+	c := completion{generation: generation, prefix: prefix, payload: datatype.FieldReply(h, []byte(prefix+".payload"))}
 	modified, pending := h.Get([]byte(prefix + pendingSuffix))
 	if !pending {
 		modified, _ = h.Get([]byte(prefix + deadSuffix))

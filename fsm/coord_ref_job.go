@@ -6,11 +6,10 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"phonond/fsm/errtext"
+	"phonond/fsm/internal/cmdarg"
 	"phonond/fsm/internal/holder"
 	"phonond/fsm/internal/object"
 	"phonond/redisproto/feature"
-	"phonond/redisproto/resp"
 )
 
 // From feature level 6, a completion is a job: it has an age and a history of attempts, backs off after a failure,
@@ -45,20 +44,19 @@ const (
 // keepsJobs reports whether the fields of jobs have a meaning.
 func (v *view) keepsJobs() bool { return v.hasLevel(feature.Jobs) }
 
-// sparingJobs wraps a hash command such as HSET, so that from feature level 7 clients cannot change the fields of jobs
-// in phonon_R.completions. The command's field names are the arguments 2, 2+step, and so on.
-func sparingJobs(step int, f writeFunc) writeFunc {
-	return func(t *txn, args [][]byte) resp.Value {
-		if isCompletionsKey(unsafeString(args[1])) && t.hasLevel(feature.Attempts) {
-			for i := 2; i < len(args); i += step {
-				// Deleting the queue is harmless, and repairs one that a client has written at an earlier level.
-				if name := string(args[i]); isJobField(name) && (name != queueField || !is(args[0], "HDEL")) {
-					return errtext.JobField
-				}
-			}
-		}
-		return f(t, args)
+// namesJobField reports whether a hash command such as HSET would change a field of a job in phonon_R.completions,
+// which clients cannot do from feature level 7. The command's field names are the arguments 2, 2+step, and so on.
+func (v *view) namesJobField(args [][]byte, step int) bool {
+	if !isCompletionsKey(unsafeString(args[1])) || !v.hasLevel(feature.Attempts) {
+		return false
 	}
+	for i := 2; i < len(args); i += step {
+		// Deleting the queue is harmless, and repairs one that a client has written at an earlier level.
+		if name := string(args[i]); isJobField(name) && (name != queueField || !cmdarg.Is(args[0], "HDEL")) {
+			return true
+		}
+	}
+	return false
 }
 
 func isCompletionsKey(key string) bool {
@@ -95,7 +93,7 @@ func jobOf(h object.Hash, prefix string) (j job, ok bool) {
 	for _, n := range [...]*int64{&j.merged, &j.ended, &j.attempts, &j.crashes} {
 		var number string
 		number, text, _ = strings.Cut(text, " ")
-		*n, _ = parseCount([]byte(number))
+		*n, _ = cmdarg.ParseCount([]byte(number))
 	}
 	j.err = text
 	return j, ok
@@ -150,7 +148,7 @@ func (v *view) setQueued(h object.Hash, generation string, queued bool) {
 
 func deadLetters(h object.Hash) int {
 	text, _ := h.Get([]byte(deadField))
-	n, _ := parseCount([]byte(text))
+	n, _ := cmdarg.ParseCount([]byte(text))
 	return int(n)
 }
 

@@ -6,6 +6,8 @@ import (
 	"strconv"
 
 	"phonond/fsm/errtext"
+	"phonond/fsm/internal/cmdarg"
+	"phonond/fsm/internal/cmddef"
 	"phonond/fsm/internal/object"
 	"phonond/redisproto/command"
 	"phonond/redisproto/feature"
@@ -22,36 +24,36 @@ const (
 // a resource R queue in the hash phonon_R.completions, and only the oldest can be claimed. A worker claims it by locking
 // that hash. After a failed attempt, a holder that belongs to no worker keeps the lock until the backoff ends. Storing
 // the hash with an empty lock record therefore lets the next worker claim.
-var jobCommands = group("reference",
+var jobCommands = cmddef.Group("reference",
 	write("ref.claim", -5, 1, refClaimCmd, "resource process SESSION id [UNTIL generation] [TYPE name [TYPE name ...]]",
 		"Claims the oldest completion without waiting. Returns 'claimed' with the record, 'busy', 'dead' or 'none'.").
-		flags(command.NoScript|command.SessionAware).session(refClaimSession).moreKeys(refKeys).noOp(refClaimNoOp).
-		signed(alwaysLogsClient).tooLong(processTooLong).level(jobsLevel).complexity("O(C)"),
+		Flags(command.NoScript|command.SessionAware).Session(refClaimSession).MoreKeys(refKeys).NoOp(refClaimNoOp).
+		Signed(alwaysLogsClient).TooLong(processTooLong).Level(jobsLevel).Complexity("O(C)"),
 	write("ref.fail", -4, 1, refFailCmd, "resource token error [MAXATTEMPTS count]",
 		"Gives up a completion after a failed attempt. Returns 'backoff' or 'dead', the attempts and the delay, or nil if the token does not hold it.").
-		flags(command.NoScript).moreKeys(refKeys).precheck(refFailNoOp).level(jobsLevel).complexity("O(C)"),
+		Flags(command.NoScript).MoreKeys(refKeys).Precheck(refFailNoOp).Level(jobsLevel).Complexity("O(C)"),
 	write("ref.retry", 3, 1, listingParts(refRetryCmd), "resource generation",
 		"Requeues a dead letter, ends a backoff, or ends the open generation. Returns the record's generation, or nil if there is no such record.").
-		flags(command.NoScript).moreKeys(refKeys).level(jobsLevel).audit(command.AuditAlways).showArgs().
-		complexity("O(C)"),
+		Flags(command.NoScript).MoreKeys(refKeys).Level(jobsLevel).Audit(command.AuditAlways).ShowArgs().
+		Complexity("O(C)"),
 	write("ref.drop", 3, 1, listingParts(refDropCmd), "resource generation",
 		"Deletes a record without storing it. Returns 1, or 0 if there is no such record.").
-		flags(command.NoScript).moreKeys(refKeys).level(jobsLevel).audit(command.AuditAlways).showArgs().
-		complexity("O(C)"),
+		Flags(command.NoScript).MoreKeys(refKeys).Level(jobsLevel).Audit(command.AuditAlways).ShowArgs().
+		Complexity("O(C)"),
 	read("ref.inspect", -2, 1, refInspectCmd, "resource [GENERATION generation] [COUNT count]",
 		"Lists the unstored records of a resource, or returns one with its payload.").
-		flags(command.NoScript|command.NoMulti).moreKeys(refKeys).level(jobsLevel).complexity("O(C*log(C))"),
+		Flags(command.NoScript|command.NoMulti).MoreKeys(refKeys).Level(jobsLevel).Complexity("O(C*log(C))"),
 	read(refRecords, -1, 0, refRecordsCmd, "[STATE state] [TYPE name] [PREFIX prefix] [COUNT count]",
 		"Lists unstored records, with their states, ages and errors.").
-		flags(command.NoScript|command.NoMulti).scatter(command.AllGroups).level(jobsLevel).complexity("O(M)"),
+		Flags(command.NoScript|command.NoMulti).Scatter(command.AllGroups).Level(jobsLevel).Complexity("O(M)"),
 )
 
-var jobsLevel = atLevel(feature.Jobs)
+var jobsLevel = cmddef.AtLevel(feature.Jobs)
 
 const unlimitedAttempts = math.MaxInt64
 
 func parseGeneration(arg []byte) (uint64, resp.Value) {
-	n, ok := parseCount(arg)
+	n, ok := cmdarg.ParseCount(arg)
 	if !ok {
 		return 0, errtext.Generation
 	}
@@ -68,15 +70,15 @@ type jobClaim struct {
 
 // parseJobClaim parses REF.CLAIM resource process SESSION id [UNTIL generation] [TYPE name ...].
 func parseJobClaim(args [][]byte) (q jobClaim, errReply resp.Value) {
-	if len(args) < 5 || len(args)%2 == 0 || !is(args[3], "SESSION") || len(args[4]) == 0 {
+	if len(args) < 5 || len(args)%2 == 0 || !cmdarg.Is(args[3], "SESSION") || len(args[4]) == 0 {
 		return q, resp.ErrSyntax
 	}
 	q = jobClaim{resource: resource(args[1]), process: string(args[2]), session: string(args[4]), until: math.MaxUint64}
 	for i := 5; i < len(args) && !errReply.IsError(); i += 2 {
 		switch {
-		case is(args[i], "UNTIL"):
+		case cmdarg.Is(args[i], "UNTIL"):
 			q.until, errReply = parseGeneration(args[i+1])
-		case is(args[i], "TYPE"):
+		case cmdarg.Is(args[i], "TYPE"):
 			q.types = append(q.types, string(args[i+1]))
 		default:
 			errReply = resp.ErrSyntax
@@ -176,8 +178,8 @@ func parseFailure(v *view, args [][]byte) (a attempt, errReply resp.Value) {
 	switch {
 	case errReply.IsError():
 		return a, errReply
-	case len(args) == 6 && is(args[4], "MAXATTEMPTS"):
-		a.maxAttempts, _ = parseCount(args[5])
+	case len(args) == 6 && cmdarg.Is(args[4], "MAXATTEMPTS"):
+		a.maxAttempts, _ = cmdarg.ParseCount(args[5])
 		if a.maxAttempts < 1 {
 			return a, errtext.MaxAttempts
 		}

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"phonond/fsm/errtext"
+	"phonond/fsm/internal/cmdarg"
 	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
@@ -86,7 +87,8 @@ func TestOptionsOfLevelSixAreLoggedUnderAnotherName(t *testing.T) {
 	spec := DataCommands().Call("REF.MERGE").Spec
 	for options, level := range map[string]int{"TYPE split": 5, "COMPLETE": 5, "maxage 1": 6, "TYPE t NOCLAIM": 6, "SPLIT": 6} {
 		c := callOf(0, strings.Fields("REF.MERGE doc a "+digestOf("")+" 1 "+options)...)
-		if rewritten := is(spec.Rewrite(c.Args)[0], "REF.TRACK"); spec.Level(c.Args) != level || rewritten != (level == 6) {
+		rewritten := cmdarg.Is(spec.Rewrite(c.Args)[0], "REF.TRACK")
+		if spec.Level(c.Args) != level || rewritten != (level == 6) {
 			t.Errorf("%s: level %d, rewritten %t; want level %d", options, spec.Level(c.Args), rewritten, level)
 		}
 		if got := r.call(c); level == 6 && !equal(got, resp.ErrSyntax) {

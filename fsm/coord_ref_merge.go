@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"phonond/fsm/errtext"
+	"phonond/fsm/internal/cmdarg"
 	"phonond/fsm/internal/object"
 	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
@@ -96,11 +97,11 @@ func refMergeLevel(args [][]byte) int {
 	level := feature.Merge
 	for i := 5; i < len(args); i++ {
 		switch {
-		case is(args[i], "TYPE"):
+		case cmdarg.Is(args[i], "TYPE"):
 			i++
-		case is(args[i], "COALESCE"), is(args[i], "SPLIT") && string(args[3]) == anyDigest:
+		case cmdarg.Is(args[i], "COALESCE"), cmdarg.Is(args[i], "SPLIT") && string(args[3]) == anyDigest:
 			return feature.Attempts
-		case is(args[i], "MAXAGE"), is(args[i], "NOCLAIM"), is(args[i], "SPLIT"):
+		case cmdarg.Is(args[i], "MAXAGE"), cmdarg.Is(args[i], "NOCLAIM"), cmdarg.Is(args[i], "SPLIT"):
 			level = feature.Jobs
 		}
 	}
@@ -122,12 +123,12 @@ func refMergeRewrite(args [][]byte) [][]byte {
 //	REF.MERGE resource process digest payload [TYPE name] [COMPLETE] [MAXAGE ms] [NOCLAIM] [SPLIT] [COALESCE]
 func parseMerge(args [][]byte) (q merge, errReply resp.Value) {
 	// The name under which the call was logged decides which options it may have.
-	mayCoalesce := is(args[0], "REF.COALESCE")
+	mayCoalesce := cmdarg.Is(args[0], "REF.COALESCE")
 	q = merge{
 		resource: resource(args[1]),
 		owner:    string(args[2]),
 		payload:  args[4],
-		tracked:  mayCoalesce || is(args[0], "REF.TRACK"),
+		tracked:  mayCoalesce || cmdarg.Is(args[0], "REF.TRACK"),
 		maxAge:   longestMaxAge,
 	}
 
@@ -142,25 +143,25 @@ func parseMerge(args [][]byte) (q merge, errReply resp.Value) {
 
 	for i := 5; i < len(args); i++ {
 		switch {
-		case is(args[i], "COMPLETE"):
+		case cmdarg.Is(args[i], "COMPLETE"):
 			q.complete = true
-		case is(args[i], "TYPE") && i+1 < len(args):
+		case cmdarg.Is(args[i], "TYPE") && i+1 < len(args):
 			i++
 			if len(args[i]) == 0 || len(args[i]) > maxRecordType {
 				return q, errtext.RecordType(maxRecordType)
 			}
 			q.recordType = string(args[i])
-		case q.tracked && is(args[i], "MAXAGE") && i+1 < len(args):
+		case q.tracked && cmdarg.Is(args[i], "MAXAGE") && i+1 < len(args):
 			i++
-			q.maxAge, _ = parseCount(args[i])
+			q.maxAge, _ = cmdarg.ParseCount(args[i])
 			if q.maxAge < 1 || q.maxAge > longestMaxAge {
 				return q, errtext.MaxAge(longestMaxAge)
 			}
-		case q.tracked && is(args[i], "NOCLAIM"):
+		case q.tracked && cmdarg.Is(args[i], "NOCLAIM"):
 			q.noClaim = true
-		case q.tracked && is(args[i], "SPLIT"):
+		case q.tracked && cmdarg.Is(args[i], "SPLIT"):
 			q.split = true
-		case mayCoalesce && is(args[i], "COALESCE"):
+		case mayCoalesce && cmdarg.Is(args[i], "COALESCE"):
 			q.coalesce = true
 		default:
 			return q, resp.ErrSyntax

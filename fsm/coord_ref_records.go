@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"phonond/fsm/errtext"
+	"phonond/fsm/internal/cmdarg"
 	"phonond/fsm/internal/holder"
 	"phonond/fsm/internal/object"
 	"phonond/redisproto/resp"
@@ -180,10 +181,10 @@ func refInspectCmd(v *view, args [][]byte) resp.Value {
 	for i := 2; i < len(args); i += 2 {
 		ok := true
 		switch {
-		case i+1 < len(args) && is(args[i], "GENERATION"):
+		case i+1 < len(args) && cmdarg.Is(args[i], "GENERATION"):
 			generation = append([]byte{}, args[i+1]...)
-		case i+1 < len(args) && is(args[i], "COUNT"):
-			count, ok = parseCount(args[i+1])
+		case i+1 < len(args) && cmdarg.Is(args[i], "COUNT"):
+			count, ok = cmdarg.ParseCount(args[i+1])
 		default:
 			return resp.ErrSyntax
 		}
@@ -229,17 +230,17 @@ func parseRecordQuery(args [][]byte) (q recordQuery, errReply resp.Value) {
 		}
 		ok := true
 		switch value := string(args[i+1]); {
-		case is(args[i], "STATE"):
+		case cmdarg.Is(args[i], "STATE"):
 			q.state = strings.ToLower(value)
 			if !slices.Contains(recordStates, q.state) {
 				return q, errtext.RecordState(strings.Join(recordStates, ", "))
 			}
-		case is(args[i], "TYPE"):
+		case cmdarg.Is(args[i], "TYPE"):
 			q.recordType = &value
-		case is(args[i], "PREFIX"):
+		case cmdarg.Is(args[i], "PREFIX"):
 			q.prefix = value
-		case is(args[i], "COUNT"):
-			q.count, ok = parseCount(args[i+1])
+		case cmdarg.Is(args[i], "COUNT"):
+			q.count, ok = cmdarg.ParseCount(args[i+1])
 		default:
 			return q, resp.ErrSyntax
 		}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"math"
 
+	"phonond/fsm/internal/cmdarg"
 	"phonond/fsm/internal/holder"
 	"phonond/fsm/internal/object"
 )
@@ -143,7 +144,7 @@ func (v *view) staleReferences(r resource) (stale []string, next int64) {
 		return nil, 0
 	}
 	for process, text := range h.Each {
-		refreshed, ok := parseCount([]byte(text))
+		refreshed, ok := cmdarg.ParseCount([]byte(text))
 		if !ok || l.reference(process) != nil {
 			continue
 		}

@@ -6,6 +6,8 @@ import (
 	"strconv"
 
 	"phonond/fsm/errtext"
+	"phonond/fsm/internal/cmdarg"
+	"phonond/fsm/internal/cmddef"
 	"phonond/fsm/internal/numeric"
 	"phonond/redisproto/command"
 	"phonond/redisproto/feature"
@@ -21,45 +23,46 @@ import (
 //
 // A precheck runs before its handler, and answers the call itself if it returns true. That is why such handlers can
 // assume that the session exists.
-var sessionCommands = group("session",
+var sessionCommands = cmddef.Group("session",
 	write("session.put", -8, 0, sessionPutCmd, "id milliseconds name meta client bound grace [born [limit]]",
 		"Opens a session, or with born a sub-session of that incarnation. With limit, a sub-session of an earlier incarnation ends as by SESSION.STOP. Replies OK, 0 if already open, or nil while an ended session with this id is draining.").
-		flags(command.Internal).grows(sessionPutGrows),
+		Flags(command.Internal).Grows(sessionPutGrows),
 	write("session.part", -3, 0, sessionPartCmd, "id group [born]",
 		"Registers a sub-session in another group. With born, the session's incarnation, confirms that it is open.").
-		flags(command.Internal).precheck(sessionPartNoOp),
+		Flags(command.Internal).Precheck(sessionPartNoOp),
 	write("session.bind", 3, 0, sessionBindCmd, "id bound", "Binds a session to another connection.").
-		flags(command.Internal).precheck(sessionBindNoOp),
+		Flags(command.Internal).Precheck(sessionBindNoOp),
 	write("session.end", -3, 0, sessionEndCmd, "id reason [bound]",
 		"Ends a session, uncleanly if reason is not empty. With bound, only if it is still bound to that connection. Replies with the groups of its sub-sessions, or 0 if it did not end the session.").
-		flags(command.Internal).precheck(sessionEndNoOp).wakes(command.SessionWaiters),
+		Flags(command.Internal).Precheck(sessionEndNoOp).Wakes(command.SessionWaiters),
 	write(SessionStop, -4, 0, sessionStopCmd, "id reason limit [bound]",
 		"Like SESSION.END, but releases at most limit grants per entry. Replies whether it ended the session, whether grants remain, and with the groups of its sub-sessions. From level 7, its incarnation follows the groups, if there are any.").
-		flags(command.Internal).precheck(sessionStopNoOp).wakes(command.SessionWaiters),
+		Flags(command.Internal).Precheck(sessionStopNoOp).Wakes(command.SessionWaiters),
 	write(SessionRetire, 5, 0, sessionStopCmd, "id reason limit born",
 		"Like SESSION.STOP, but leaves a session open whose incarnation is later than born.").
-		flags(command.Internal).level(atLevel(feature.Attempts)).precheck(sessionRetireNoOp).wakes(command.SessionWaiters),
+		Flags(command.Internal).Level(cmddef.AtLevel(feature.Attempts)).Precheck(sessionRetireNoOp).
+		Wakes(command.SessionWaiters),
 	write(SessionDrain, 3, 0, sessionDrainCmd, "id limit",
 		"Releases more grants of an ended session, at most limit per entry. Replies whether grants remain.").
-		flags(command.Internal).wakes(command.SessionWaiters),
+		Flags(command.Internal).Wakes(command.SessionWaiters),
 	read("session.draining", 2, 0, sessionDrainingCmd, "id", "Reports whether an ended session has grants left.").
-		flags(command.Internal),
+		Flags(command.Internal),
 	read("session.alive", 2, 0, sessionAliveCmd, "id",
 		"Keeps a session alive. Replies with its TTL, its number of lost grants, and the group and open flag of each sub-session.").
-		flags(command.Internal|command.KeepAlive),
+		Flags(command.Internal|command.KeepAlive),
 	read(SessionBound, 2, 0, sessionBoundCmd, "id",
 		"Returns the name of the connection to which a session is bound, or an empty string.").
-		flags(command.Internal).level(atLevel(feature.Attempts)),
+		Flags(command.Internal).Level(cmddef.AtLevel(feature.Attempts)),
 	read("session.show", 2, 0, sessionShowCmd, "id", "Describes a session.").
-		flags(command.Internal|command.Clock),
+		Flags(command.Internal|command.Clock),
 	read(sessionOwns, 2, 0, sessionOwnsCmd, "id", "Lists what a session holds in this group.").
-		flags(command.Internal),
+		Flags(command.Internal),
 	read("session.all", 2, 0, sessionAllCmd, "cursor",
 		"Returns the next cursor (0 at the end), and a page of this group's sessions and of the sub-sessions that have lost a grant.").
-		flags(command.Internal|command.Clock).scatter(command.AllGroups),
+		Flags(command.Internal|command.Clock).Scatter(command.AllGroups),
 	read(sessionOldest, 3, 0, sessionOldestCmd, "count client",
 		"Returns this group's oldest sessions, of one client if it is not empty, and the sub-sessions that have lost a grant.").
-		flags(command.Internal).scatter(command.AllGroups),
+		Flags(command.Internal).Scatter(command.AllGroups),
 )
 
 // sessionPutCmd implements SESSION.PUT id milliseconds name meta client bound grace [born [limit]].
@@ -108,7 +111,7 @@ func (t *txn) openSession(args [][]byte, user string, sub [][]byte) resp.Value {
 		const reason = "its id is used again"
 		if hasLimit := len(sub) > 1; !hasLimit {
 			t.endSession(*old, reason)
-		} else if limit, ok := parseCount(sub[1]); !ok {
+		} else if limit, ok := cmdarg.ParseCount(sub[1]); !ok {
 			return resp.ErrSyntax
 		} else if left := t.stopSession(*old, reason, limit); left {
 			return resp.NullArray
@@ -256,7 +259,7 @@ func sessionEndNoOp(v *view, args [][]byte) (resp.Value, bool) {
 // sessionStopCmd implements SESSION.STOP id reason limit [bound], and SESSION.RETIRE.
 func sessionStopCmd(t *txn, args [][]byte) resp.Value {
 	s := *t.session(string(args[1]))
-	limit, _ := parseCount(args[3])
+	limit, _ := cmdarg.ParseCount(args[3])
 	left := t.stopSession(s, string(args[2]), limit)
 	reply := s.appendSubSessionGroups([]resp.Value{resp.Int(1), resp.Flag(left)})
 	if len(s.subSessions) > 0 && t.hasLevel(feature.Attempts) {
@@ -277,7 +280,7 @@ func sessionRetireNoOp(v *view, args [][]byte) (resp.Value, bool) {
 
 // sessionStopNoOp is the precheck of SESSION.STOP id reason limit [bound].
 func sessionStopNoOp(v *view, args [][]byte) (resp.Value, bool) {
-	if _, ok := parseCount(args[3]); !ok {
+	if _, ok := cmdarg.ParseCount(args[3]); !ok {
 		return resp.ErrSyntax, true
 	}
 	id := string(args[1])
@@ -287,7 +290,7 @@ func sessionStopNoOp(v *view, args [][]byte) (resp.Value, bool) {
 
 // sessionDrainCmd implements SESSION.DRAIN id limit.
 func sessionDrainCmd(t *txn, args [][]byte) resp.Value {
-	limit, ok := parseCount(args[2])
+	limit, ok := cmdarg.ParseCount(args[2])
 	if !ok {
 		return resp.ErrSyntax
 	}
@@ -373,7 +376,7 @@ const sessionPageSize = 1000
 //
 //	SESSION.ALL cursor
 func sessionAllCmd(v *view, args [][]byte) resp.Value {
-	cursor, ok := ParseCursor(args[1])
+	cursor, ok := cmdarg.ParseCursor(args[1])
 	if !ok {
 		return resp.ErrInvalidCursor
 	}
@@ -393,7 +396,7 @@ const sessionOldest = "session.oldest"
 //
 //	SESSION.OLDEST count client
 func sessionOldestCmd(v *view, args [][]byte) resp.Value {
-	count, ok := parseCount(args[1])
+	count, ok := cmdarg.ParseCount(args[1])
 	if !ok {
 		return resp.ErrNotInteger
 	}

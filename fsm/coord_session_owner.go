@@ -2,6 +2,8 @@ package fsm
 
 import (
 	"phonond/fsm/errtext"
+	"phonond/fsm/internal/cmdarg"
+	"phonond/fsm/internal/cmddef"
 	"phonond/fsm/internal/numeric"
 	"phonond/redisproto/command"
 	"phonond/redisproto/feature"
@@ -19,18 +21,18 @@ const (
 	SessionRebind = "session.rebind"
 )
 
-var sessionOwnerCommands = group("session",
+var sessionOwnerCommands = cmddef.Group("session",
 	write(SessionCreate, -9, 0, sessionCreateCmd, "id milliseconds name meta client bound grace user [born limit]",
 		"Like SESSION.PUT, but records the session's user, and leaves an open session unchanged. Replies with the incarnation in a list, 0 if already open, or nil while an ended session with this id is draining.").
-		flags(command.Internal).level(atLevel(feature.Owners)).grows(sessionPutGrows),
+		Flags(command.Internal).Level(cmddef.AtLevel(feature.Owners)).Grows(sessionPutGrows),
 	read(SessionHead, 2, 0, sessionHeadCmd, "id", "Returns a session's incarnation, user, binding, TTL and grace period.").
-		flags(command.Internal).level(atLevel(feature.Owners)),
+		Flags(command.Internal).Level(cmddef.AtLevel(feature.Owners)),
 	read(SessionRenew, 3, 0, sessionRenewCmd, "id born",
 		"Like SESSION.ALIVE for one incarnation, or with 0 for any. Replies with the session's head, and the reply of SESSION.ALIVE.").
-		flags(command.Internal|command.KeepAlive).level(atLevel(feature.Owners)),
+		Flags(command.Internal|command.KeepAlive).Level(cmddef.AtLevel(feature.Owners)),
 	write(SessionRebind, 6, 0, sessionRebindCmd, "id born from to grace",
 		"Replaces the binding from by to. Replies with the grace period, or nil if the session has another binding.").
-		flags(command.Internal).level(atLevel(feature.Owners)).precheck(sessionRebindNoOp),
+		Flags(command.Internal).Level(cmddef.AtLevel(feature.Owners)).Precheck(sessionRebindNoOp),
 )
 
 // sessionCreateCmd implements SESSION.CREATE id milliseconds name meta client bound grace user [born limit].
@@ -74,14 +76,14 @@ func KeptAlive(c command.Call) (id string, incarnation int64) {
 func sessionRebindCmd(t *txn, args [][]byte) resp.Value {
 	s := *t.session(string(args[1]))
 	s.bound = string(args[4])
-	s.grace, _ = parseCount(args[5])
+	s.grace, _ = cmdarg.ParseCount(args[5])
 	t.putSession(s)
 	return resp.Int64(s.grace)
 }
 
 // sessionRebindNoOp is the precheck of SESSION.REBIND id born from to grace.
 func sessionRebindNoOp(v *view, args [][]byte) (resp.Value, bool) {
-	if _, ok := parseCount(args[5]); !ok {
+	if _, ok := cmdarg.ParseCount(args[5]); !ok {
 		return resp.ErrSyntax, true
 	}
 	s, errReply := v.incarnation(args[1], args[2])

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"phonond/fsm/errtext"
+	"phonond/fsm/internal/cmddef"
 	"phonond/fsm/internal/holder"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
@@ -87,13 +88,13 @@ func TokensAbove(last uint64) (uint64, error) {
 // release would halt on it, so nodes propose it only when all nodes support it.
 const RaiseTokens = "move.tokens"
 
-var tokenCommands = group("lock",
+var tokenCommands = cmddef.Group("lock",
 	write(RaiseTokens, 2, 0, raiseTokensCmd, "token",
 		"Makes all later fencing tokens of the group higher than this one.").
-		flags(command.Internal),
+		Flags(command.Internal),
 	write("token.raise", 2, 0, raiseInEpochCmd, "token",
 		"Raises the token counter within the group's epoch. Only nodes of release 0.2 propose it.").
-		flags(command.Internal),
+		Flags(command.Internal),
 )
 
 func (m *machine) LastToken() uint64 { return m.token(0) }

@@ -1,6 +1,6 @@
 // Package fsm is the replicated state machine: the keyspace and its Redis commands, locks, sessions and
 // references, and the formats of snapshots and backups. Package group runs one [Machine] per Raft group.
-// The data structures and codecs are in the packages below this one, which know nothing of the machine.
+// The data types, data structures and codecs are in the packages below this one, which know nothing of the machine.
 //
 // Applying an entry is deterministic: the new state and the replies depend only on the old state and the entry.
 // The package never uses a clock, the network, files or Raft.
@@ -9,20 +9,51 @@
 // would compile all instantiations of the generic trees again. So [Machine], [Table], [Backup] and [Snapshot] are
 // interfaces.
 //
-// Files are grouped by prefix:
+// # Where to find what
 //
-//	machine*      the Machine and its interfaces, and forks for speculative execution with their read sets
-//	apply*        executing an entry: deduplication, clocks, a command's view and transaction, the digest
-//	cmd_*         the command table and the Redis commands
-//	coord_*       locks, semaphores, sessions, references, aggregators and fencing tokens
-//	script_*      the script cache and the built-in lock scripts
-//	wait*         blocked calls
-//	watch*        the keys that transactions watch
-//	store_*       the keyspace, its indexes and its memory
-//	format_*      snapshots
-//	everywhere*   local reads and write intents
-//	mirror*       what the machine tells the change feed
-//	backup*, restore*, migration*
+// The package has four parts, and a file's name starts with its part. They share one package because a lock is a field
+// of a key's record, which commands, expiry, migrations and snapshots all handle.
+//
+// The machine applies entries and keeps the state:
+//
+//	machine.go, machine_interface.go   the Machine, its reads, and the interfaces that other packages use
+//	machine_apply*        executing an entry: deduplication, clocks and expiry, the commit, the digest, feature levels
+//	machine_table*        the command table; package internal/cmddef declares its rows
+//	machine_view.go       the state as a read command sees it; machine_txn.go is the same for a write command
+//	machine_store*        the keyspace, its indexes and rankings, and its memory (MEMORY USAGE)
+//	machine_fork.go       forks for speculative execution; machine_readset.go records what they read
+//	machine_random.go     the random numbers of commands
+//	machine_wait*         serving blocked calls
+//	machine_watch.go      the keys that transactions watch; machine_version.go validates the versions that they read
+//	machine_notify.go     keyspace events
+//	machine_mirror.go     what the machine tells the change feed
+//	machine_everywhere*   local reads and write intents
+//	machine_migration*    moving keys between groups
+//	machine_restore*      restoring a backup in place
+//
+// Redis's commands. Those of hashes, lists, sets, sorted sets, streams, positions, bitmaps and HyperLogLogs are in
+// package internal/datatype, which lists its files. Here are the others:
+//
+//	redis_string*         GET and SET with its options; INCR, APPEND and SETRANGE in redis_string_edit.go; LCS
+//	redis_key.go          DEL, EXISTS, RENAME, COPY, FLUSHDB and the other commands for keys of any type
+//	redis_expire.go       EXPIRE, TTL and PERSIST
+//	redis_scan.go, redis_sort.go, redis_dump.go, redis_object.go   KEYS and SCAN; SORT; DUMP and RESTORE; OBJECT
+//	redis_script*         EVAL, SCRIPT and the script cache; package lua runs scripts
+//	redis_datatype.go     the state as package internal/datatype sees it
+//
+// The coordination commands. Their rows are in the files coord_*_commands.go:
+//
+//	coord_lock*           LOCK.* and SEM.*, locks taken with SET NX, and the lock scripts that are built in
+//	coord_session*        sessions, their owners, and releasing their grants when they end
+//	coord_ref*            REF.*: references, merges, completions and their jobs
+//	coord_agg*            AGG.*: aggregators
+//	coord_token.go        fencing tokens
+//	coord_journal.go      the journal of lock events; coord_stats.go counts locks and sessions
+//
+// The formats. Log entries are in package oplog, and Redis's RDB format is in package rdb:
+//
+//	format_snapshot.go    writing and reading snapshots, as described below
+//	format_backup*        writing the blocks of a backup, and loading them
 //
 // # Snapshots
 //

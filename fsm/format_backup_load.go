@@ -13,6 +13,7 @@ import (
 
 	"phonond/fsm/errtext"
 	"phonond/fsm/internal/aggregate"
+	"phonond/fsm/internal/cmddef"
 	"phonond/fsm/internal/codec"
 	"phonond/fsm/internal/dict"
 	"phonond/fsm/internal/expiry"
@@ -31,13 +32,13 @@ const OpenBackup = "backup.open"
 // halt on it, so nodes propose it only when all nodes support it.
 const LoadBackup = "backup.load"
 
-var backupCommands = group("server",
+var backupCommands = cmddef.Group("server",
 	read(OpenBackup, 1, 0, openBackupCmd, "",
 		"Takes a backup of the group, keeps it until it is read, and replies with how to fetch it.").
-		flags(command.Internal|command.Clock),
+		Flags(command.Internal|command.Clock),
 	write(LoadBackup, 2, 0, loadBackupCmd, "items",
 		"Stores the keys of a backup, and opens the sessions of their holders. Replies with the number of keys.").
-		flags(command.Internal|command.DenyOOM),
+		Flags(command.Internal|command.DenyOOM),
 )
 
 func openBackupCmd(v *view, _ [][]byte) resp.Value {
@@ -485,14 +486,8 @@ func (t *txn) continueValue(key []byte, more *record) bool {
 			return false
 		}
 		e.Value = object.ValueOf(joined)
-	case object.List:
-		e.Value = object.ValueOf(edit(t, o))
-	case object.Set:
-		e.Value = object.ValueOf(edit(t, o))
-	case object.ZSet:
-		e.Value = object.ValueOf(edit(t, o))
-	case object.Hash:
-		e.Value = object.ValueOf(edit(t, o))
+	case object.Collection:
+		e.Value = object.ValueOf(t.editAny(o))
 	}
 	if c, ok := e.Object().(object.Collection); ok {
 		object.AddAll(c, more.Object())

@@ -104,7 +104,7 @@ func TestRestoreAcceptsRedis8StreamDumps(t *testing.T) {
 		"XPENDING s late":  "0",
 		"XRANGE 8.8 - +":   "1-1 a b",
 		"XRANGE 8.6 - +":   "1-1 a b",
-		"XADD 8.6 1-1 a b": errStreamOrder.Str,
+		"XADD 8.6 1-1 a b": "ERR The ID specified in XADD is equal or smaller than the target stream top item",
 	} {
 		if got := textsIn(r.do(strings.Fields(line)...)); got != want {
 			t.Errorf("%s = %s, want %s", line, got, want)

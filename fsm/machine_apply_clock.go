@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"phonond/fsm/internal/cmddef"
 	"phonond/fsm/internal/cowtree"
 	"phonond/fsm/internal/dict"
 	"phonond/fsm/internal/expiry"
@@ -221,10 +222,10 @@ func (m *machine) reportAllExpired(db int, n *dict.Item[record]) {
 // halt on it, so nodes propose it only when all nodes support it.
 const SetTime = "time.set"
 
-var timeCommands = group("server",
+var timeCommands = cmddef.Group("server",
 	write(SetTime, 1, 0, setTimeCmd, "",
 		"Sets the group's wall time to the wall time in the entry. Replies with the change in ms.").
-		flags(command.Internal),
+		Flags(command.Internal),
 )
 
 // setTimeCmd sets the wall time to that of the entry, which is the only way to move it back. TTLs use the cluster

@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"phonond/fsm/errtext"
+	"phonond/fsm/internal/cmddef"
 	"phonond/redisproto/command"
 	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
@@ -17,9 +18,9 @@ const FirstLoggedLevel = feature.Jobs
 // SetLevel is the command that raises a group's feature level.
 const SetLevel = "level.set"
 
-var levelCommands = group("server",
+var levelCommands = cmddef.Group("server",
 	write(SetLevel, 2, 0, setLevelCmd, "level", "Raises the feature level at which the group applies later commands.").
-		flags(command.Internal),
+		Flags(command.Internal),
 )
 
 // setLevelCmd implements LEVEL.SET level.

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strconv"
 
+	"phonond/fsm/internal/cmddef"
 	"phonond/fsm/internal/codec"
 	"phonond/fsm/internal/dict"
 	"phonond/redisproto/command"
@@ -28,16 +29,16 @@ type everywherePrefix struct {
 // GuardEverywhere is the command that sets the read-everywhere prefixes. It requires feature level 5.
 const GuardEverywhere = "everywhere.guard"
 
-var everywhereCommands = group("server",
+var everywhereCommands = cmddef.Group("server",
 	write(GuardEverywhere, -1, 0, everywhereGuardCmd, "[prefix ...]",
 		"Sets the read-everywhere prefixes. Writes to their keys then need a write intent.").
-		flags(command.Internal),
+		Flags(command.Internal),
 	write(DeclareIntents, 2, 0, declareIntentsCmd, "buckets",
 		"Declares the write intents that all leaseholders have acknowledged, for the rest of the entry.").
-		flags(command.Internal),
+		Flags(command.Internal),
 	write("everywhere.set", -2, 0, everywhereSetCmd, "settled [prefix ...]",
 		"Sets the read-everywhere prefixes without write intents, as release 0.2.1 does.").
-		flags(command.Internal),
+		Flags(command.Internal),
 )
 
 // everywhereGuardCmd implements EVERYWHERE.GUARD [prefix ...].

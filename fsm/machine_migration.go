@@ -30,7 +30,7 @@ type migration struct {
 	closed, cleared int
 	opened          []opened // progress of incoming keys, sorted by source group
 
-	// The remaining fields need feature level 7: see migration_recovery.go.
+	// The remaining fields need feature level 7: see machine_migration_recovery.go.
 
 	// released is the slot below which the source has begun to delete the keys, so their targets have opened them.
 	released    int

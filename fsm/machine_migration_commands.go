@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"phonond/fsm/errtext"
+	"phonond/fsm/internal/cmddef"
 	"phonond/fsm/internal/codec"
 	"phonond/fsm/internal/numeric"
 	"phonond/redisproto/command"
@@ -33,47 +34,47 @@ const MoveLoad = "move.load"
 const MovePart = "move.part"
 
 // The migration commands are version-gated: the first release does not support them.
-var migrationCommands = group("server",
+var migrationCommands = cmddef.Group("server",
 	write("move.begin", 3, 0, moveBeginCmd, "number places", "Starts a migration of keys between groups.").
-		flags(command.Internal),
+		Flags(command.Internal),
 	write(MoveAttempt, -4, 0, moveAttemptCmd, "attempt released closed [RECOVERED]",
 		"Admits a source's attempt, and fences its earlier ones. Replies with the slot below which its keys are open here.").
-		flags(command.Internal).level(atLevel(feature.Attempts)),
+		Flags(command.Internal).Level(cmddef.AtLevel(feature.Attempts)),
 	write(MoveConfirm, 3, 0, moveConfirmCmd, "attempt slot",
 		"Lets a recovered source serve its outgoing keys from the given slot on.").
-		flags(command.Internal).level(atLevel(feature.Attempts)),
+		Flags(command.Internal).Level(cmddef.AtLevel(feature.Attempts)),
 	write("move.close", 3, 0, moveCloseCmd, "number slot",
 		"Closes the outgoing keys in all slots below the given one. Replies with the highest fencing token so far.").
-		flags(command.Internal),
+		Flags(command.Internal),
 	write("move.room", 1, 0, func(*txn, [][]byte) resp.Value { return resp.OK }, "",
 		"Fails if the group has no capacity for more keys.").
-		flags(command.Internal|command.DenyOOM),
+		Flags(command.Internal|command.DenyOOM),
 	write(MoveLoad, 3, 0, moveLoadCmd, "number block", "Stores keys migrated from another group.").
-		flags(command.Internal),
+		Flags(command.Internal),
 	write(MovePart, -5, 0, movePartCmd, "number database key block [version]",
 		"Stores a part of a migrated key, unless the key has changed since the previous part. Replies with its new version.").
-		flags(command.Internal),
+		Flags(command.Internal),
 	write(MoveReceipts, 3, 0, moveReceiptsCmd, "number chunk",
 		"Stores REF.MERGE receipts migrated from another group.").
-		flags(command.Internal),
+		Flags(command.Internal),
 	write(MoveWatches, 3, 0, moveWatchesCmd, "number chunk",
 		"Stores the registrations of watched keys migrated from another group.").
-		flags(command.Internal).level(atLevel(feature.Attempts)),
+		Flags(command.Internal).Level(cmddef.AtLevel(feature.Attempts)),
 	write("move.open", -4, 0, moveOpenCmd, "number group slot [database key version ...]",
 		"Opens the keys incoming from a group, in all slots below the given one, unless a listed key has changed.").
-		flags(command.Internal),
+		Flags(command.Internal),
 	write("move.clear", -4, 0, moveClearCmd, "number slot database [key ...]",
 		"Deletes migrated keys. A nonzero slot declares that none remain in the slots below it.").
-		flags(command.Internal),
+		Flags(command.Internal),
 	write("move.settle", -3, 0, moveSettleCmd, "number places [RECOVERED]",
 		"Finishes a migration in a group that missed part of it. Keys owned by other groups must then be deleted.").
-		flags(command.Internal),
+		Flags(command.Internal),
 	write(MoveHalt, 3, 0, moveHaltCmd, "number places",
 		"Halts the previous migration. Replies with each source group and the slot below which its keys are open here.").
-		flags(command.Internal),
+		Flags(command.Internal),
 	read("move.state", 1, 0, moveStateCmd, "",
 		"Returns the number of the latest migration, the slots below which outgoing keys are closed, deleted and released, and the last fencing token if the group was recovered meanwhile.").
-		flags(command.Internal),
+		Flags(command.Internal),
 )
 
 // currentMigration returns the current migration, if the call's first argument names it and an attempt that it admits.

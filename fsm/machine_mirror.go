@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"phonond/fsm/changefeed"
+	"phonond/fsm/internal/datatype"
 	"phonond/fsm/internal/dict"
 )
 
@@ -42,11 +43,11 @@ func (m *machine) Image(db int, key string) (i changefeed.Image, ok bool) {
 }
 
 func (m *machine) imageOf(e *record) changefeed.Image {
-	return changefeed.NewImage(e.Value, e.feedKey(), m.instant())
+	return datatype.NewImage(e.Value, e.feedKey(), m.instant())
 }
 
-func (e *record) feedKey() changefeed.Key {
-	return changefeed.Key{Expiry: e.expiry(), Version: e.revision.version(), Held: e.held()}
+func (e *record) feedKey() datatype.KeyInfo {
+	return datatype.KeyInfo{Expiry: e.expiry(), Version: e.revision.version(), Held: e.held()}
 }
 
 func (m *machine) Images(db int, cursor uint64, count int, f func(key string, i changefeed.Image)) (next uint64) {
@@ -60,7 +61,7 @@ func (m *machine) Images(db int, cursor uint64, count int, f func(key string, i 
 func (m *machine) Summaries(db int, cursor uint64, count int, f func(key string, s changefeed.Summary)) (next uint64) {
 	return m.ks[db].keys.Scan(cursor, count, func(key string, e record) {
 		if !m.expired(&e) {
-			f(key, changefeed.NewSummary(e.Value, e.feedKey(), m.instant()))
+			f(key, datatype.NewSummary(e.Value, e.feedKey(), m.instant()))
 		}
 	})
 }

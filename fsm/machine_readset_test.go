@@ -55,13 +55,15 @@ func TestReadSetRecordsWhatCommandsAccess(t *testing.T) {
 	}
 }
 
-// A command that used view.untracked could read state that no entry validates.
+// A command that used view.untracked could read state that no entry validates. The commands of package datatype
+// cannot: they have only the methods in redis_datatype.go.
 func TestOnlyReviewedFilesBypassTheReadSet(t *testing.T) {
 	reviewed := []string{
-		"apply_view.go", "apply_tx.go", "apply_commit.go", "machine_readset.go", // record the keys, and commit
-		"store_edit.go", "notify.go", "everywhere_intent.go", // affect no reply on a fork
-		"cmd_random.go", "cmd_object.go", // a fork has its own seed and encoding limits
-		"store_rankings_letters.go", // reads an index of a key that is recorded
+		"machine_view.go", "machine_txn.go", "machine_readset.go", // record the keys
+		"machine_apply_commit.go",                                                    // commits
+		"machine_store_edit.go", "machine_notify.go", "machine_everywhere_intent.go", // affect no reply on a fork
+		"machine_random.go", "redis_object.go", // a fork has its own seed and encoding limits
+		"machine_store_rankings_letters.go", // reads an index of a key that is recorded
 	}
 	files, _ := filepath.Glob("*.go")
 	var found []string

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"phonond/fsm/errtext"
+	"phonond/fsm/internal/cmddef"
 	"phonond/fsm/internal/codec"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
@@ -72,31 +73,31 @@ const (
 
 // Only the commands that add data are rejected when memory or disk space is short, so a restore can always be
 // finished or aborted.
-var restoreCommands = group("server",
+var restoreCommands = cmddef.Group("server",
 	write(RestoreBegin, 4, 0, restoreBeginCmd, "id number prefix",
 		"Starts an in-place restore, replacing any with a lower number.").
-		flags(command.Internal),
+		Flags(command.Internal),
 	write(RestoreStage, 4, 0, restoreStepCmd(restoreStageCmd), "id block items",
 		"Stages the items of a block, unless a block with this number or a higher one is staged. Number 0 is always staged.").
-		flags(command.Internal|command.DenyOOM),
+		Flags(command.Internal|command.DenyOOM),
 	write(RestoreFence, 2, 0, restoreStepCmd(restoreTo(RestoreFenced)), "id",
 		"Rejects calls on the keys that the restore replaces.").
-		flags(command.Internal),
+		Flags(command.Internal),
 	write(RestorePrepare, 2, 0, restoreStepCmd(restoreTo(RestorePrepared)), "id", "Marks all items as staged.").
-		flags(command.Internal),
+		Flags(command.Internal),
 	write(RestoreApply, 2, 0, restoreStepCmd(restoreApplyCmd), "id",
 		"Replaces a batch of keys. Replies 1 if more remain.").
-		flags(command.Internal),
+		Flags(command.Internal),
 	write(RestoreAbort, 2, 0, restoreAbortCmd, "id", "Drops the staged items, unless keys are already being replaced.").
-		flags(command.Internal),
+		Flags(command.Internal),
 	read(RestoreID, 1, 0, restoreIDCmd, "", "Returns the id of the in-place restore in progress, or an empty string.").
-		flags(command.Internal),
+		Flags(command.Internal),
 	read(RestoreCompare, 3, 0, restoreCompareCmd, "prefix cursor",
 		"Counts a page of the keys that an in-place restore would delete, and lists those that are held.").
-		flags(command.Internal),
+		Flags(command.Internal),
 	write(RestoreReferences, 2, 0, restoreReferencesCmd, "items",
 		"Stores node lists of a backup with new generations. Replies with the number of keys.").
-		flags(command.Internal|command.DenyOOM),
+		Flags(command.Internal|command.DenyOOM),
 )
 
 // ErrRestoreEnded is the reply to a command of a restore that was cancelled or superseded. phononctl matches on

@@ -9,7 +9,8 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// This file has the last phase of an in-place restore (see restore.go), which replaces live keys by a backup's items.
+// This file has the last phase of an in-place restore (see machine_restore.go), which replaces live keys by a backup's
+// items.
 //
 // Resources need special care, because the application's database does not go back in time with the cluster. A
 // resource's node list is the hash of its reference holders, and the token of that key is the id of its current

@@ -35,6 +35,19 @@ func edit[T editable[T]](t *txn, c T) T {
 	return c
 }
 
+// editAny is [edit] for a collection whose type is known only at run time.
+func (t *txn) editAny(c object.Collection) object.Collection {
+	switch c := c.(type) {
+	case object.List:
+		return edit(t, c)
+	case object.Set:
+		return edit(t, c)
+	case object.ZSet:
+		return edit(t, c)
+	}
+	return edit(t, c.(object.Hash))
+}
+
 // owns reports whether e has a large collection whose tree nodes no clone, image or other key shares.
 func (m *machine) owns(e *record) bool { return m.storedSinceSharing(e) && e.Unshared() }
 

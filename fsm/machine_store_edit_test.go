@@ -10,7 +10,9 @@ import (
 	"testing"
 
 	"phonond/fsm/changefeed"
+	"phonond/fsm/internal/cmddef"
 	"phonond/fsm/internal/codec"
+	"phonond/fsm/internal/datatype"
 	"phonond/fsm/internal/object"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
@@ -144,8 +146,12 @@ type editHarness struct {
 
 func newEditHarness(t *testing.T, seed uint64) *editHarness {
 	cfg := testConfig()
-	cfg.Table = newTable(keyCommands, expireCommands, hashCommands, listCommands, setCommands, zsetCommands, swapdbCommands,
-		[]commandDef{write("spoil", 3, 1, editWithoutStoring, "", "")})
+	cfg.Table = newTable(
+		keyCommands, expireCommands, swapdbCommands,
+		adopt(datatype.HashCommands), adopt(datatype.ListCommands), adopt(datatype.SetCommands),
+		adopt(datatype.ZSetCommands),
+		cmddef.Group("", write("spoil", 3, 1, editWithoutStoring, "", "")),
+	)
 	r := &editHarness{harness: newHarness(t), rnd: rand.New(rand.NewPCG(seed, 3)), copies: newMachine(cfg)}
 	cfg.PackedElements = []int{-1, 4, 0}[seed%3]
 	r.m = newMachine(cfg)

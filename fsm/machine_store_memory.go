@@ -1,6 +1,8 @@
 package fsm
 
 import (
+	"phonond/fsm/internal/cmdarg"
+	"phonond/fsm/internal/cmddef"
 	"phonond/fsm/internal/dict"
 	"phonond/fsm/internal/heapsize"
 	"phonond/fsm/internal/numeric"
@@ -122,23 +124,23 @@ func (m *machine) DBSize(db int) (keys, expires int) {
 	return d.keys.Len() - expired, d.expiries.Len() - expired
 }
 
-var memoryCommands = group("server",
-	container("memory", "Inspects the memory usage of keys.",
+var memoryCommands = cmddef.Group("server",
+	cmddef.Container("memory", "Inspects the memory usage of keys.",
 		read("memory|usage", -3, 2, memoryUsageCmd, "key [SAMPLES count]",
 			"Estimates the memory usage of a key and its value in bytes, or returns nil.").
-			since("4.0.0").access("RO").complexity("O(N)"),
-	).since("4.0.0"),
+			Since("4.0.0").Access("RO").Complexity("O(N)"),
+	).Since("4.0.0"),
 	// KEYSPACE is the internal command behind the keyspace section of INFO.
 	read("keyspace", 1, 0, keyspaceCmd, "",
 		"Returns for each non-empty database its number, key count, count of keys with a TTL, and their mean TTL in ms.").
-		flags(command.Internal).scatter(command.AllGroups),
+		Flags(command.Internal).Scatter(command.AllGroups),
 )
 
 // memoryUsageCmd implements MEMORY USAGE key [SAMPLES count].
 func memoryUsageCmd(v *view, args [][]byte) resp.Value {
 	// MEMORY USAGE accepts the SAMPLES option, but the result does not depend on it.
 	for i := 3; i < len(args); i += 2 {
-		if !is(args[i], "SAMPLES") || i+1 == len(args) {
+		if !cmdarg.Is(args[i], "SAMPLES") || i+1 == len(args) {
 			return resp.ErrSyntax
 		}
 		n, ok := numeric.ParseInt(args[i+1])

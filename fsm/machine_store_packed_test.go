@@ -119,9 +119,10 @@ func TestCollectionsMatchRedisAcrossPackingLimits(t *testing.T) {
 		}
 		got := r.do(args...)
 		if name == "spop" { // make Redis remove the same members
-			if effect := spopEffect(callOf(0, args...).Args, got); effect != nil {
-				args, got = []string{"SREM", args[1]}, resp.Int(len(effect)-2)
-				for _, member := range effect[2:] {
+			if effect, ok := DataCommands().Effect(callOf(0, args...), got); ok {
+				members := effect.Args[2:]
+				args, got = []string{"SREM", args[1]}, resp.Int(len(members))
+				for _, member := range members {
 					args = append(args, string(member))
 				}
 			}

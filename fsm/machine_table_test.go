@@ -50,13 +50,13 @@ func TestCommandTableListsSubcommandsOnce(t *testing.T) {
 }
 
 func TestNewTablePanicsOnInvalidCommand(t *testing.T) {
-	row := read("x", 1, 0, timeCmd, "", "")
+	row := read("x", 1, 0, timeCmd, "", "").Def
 	neither := row
 	neither.Read = nil
 	for what, list := range map[string][]commandDef{
 		"declared twice": {row, row},
 		"no function":    {neither},
-		"a long name":    {read(strings.Repeat("x", maxName+1), 1, 0, timeCmd, "", "")},
+		"a long name":    {read(strings.Repeat("x", maxName+1), 1, 0, timeCmd, "", "").Def},
 	} {
 		func() {
 			defer func() {

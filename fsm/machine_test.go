@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"phonond/fsm/internal/cmddef"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/feature"
@@ -277,7 +278,7 @@ func TestFencingTokensIncreaseAcrossDeletionsAndSnapshots(t *testing.T) {
 }
 
 // failingCommands are commands that fail after they have staged changes.
-var failingCommands = []commandDef{
+var failingCommands = cmddef.Group("",
 	write("panics", 2, 1, func(t *txn, args [][]byte) resp.Value {
 		t.setString(args[1], "half done", 0)
 		t.flush(3)
@@ -290,7 +291,7 @@ var failingCommands = []commandDef{
 		return resp.Err("ERR it failed")
 	}, "", ""),
 	read("readpanics", 2, 1, func(*view, [][]byte) resp.Value { panic("a defect") }, "", ""),
-}
+)
 
 func TestFailedCommandAppliesNothing(t *testing.T) {
 	cfg := testConfig()

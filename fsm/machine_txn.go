@@ -5,7 +5,6 @@ import (
 	"phonond/fsm/internal/expiry"
 	"phonond/fsm/internal/object"
 	"phonond/redisproto/command"
-	"phonond/redisproto/resp"
 )
 
 // txn is the state as a write command sees it, including its own staged changes. They are committed atomically
@@ -355,35 +354,4 @@ func (t *txn) keepScripts() {
 	t.watchBudget = 0
 	t.watches = nil
 	t.unwatched = nil
-}
-
-// withTx is like the function [with], but returns a write command handler.
-func withTx[T object.Object](f func(t *txn, obj T, args [][]byte) resp.Value) writeFunc {
-	return func(t *txn, args [][]byte) resp.Value {
-		if obj, ok := get[T](&t.view, args[1]); ok {
-			return f(t, obj, args)
-		}
-		return resp.ErrWrongType
-	}
-}
-
-// removeElementsCmd returns the handler of HDEL, SREM and similar commands, which remove the named elements. If
-// any are removed, the handler emits the given keyspace event.
-func removeElementsCmd[T interface {
-	editable[T]
-	Delete(name []byte) bool
-}](event string) writeFunc {
-	return withTx(func(t *txn, obj T, args [][]byte) resp.Value {
-		obj = edit(t, obj)
-		n := 0
-		for _, name := range args[2:] {
-			if obj.Delete(name) {
-				n++
-			}
-		}
-		if n > 0 {
-			t.setObject(args[1], obj, event)
-		}
-		return resp.Int(n)
-	})
 }

@@ -3,6 +3,7 @@ package fsm
 import (
 	"slices"
 
+	"phonond/fsm/internal/cmddef"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/feature"
@@ -14,13 +15,13 @@ import (
 // Both return a number for each key. The node sends these numbers with EXEC, which runs only if [Keys.Unchanged]
 // accepts them all. KEYVERSION returns the key's version, or for a missing key a number with [absentBit]. [Watch]
 // returns a stamp, which unlike a version stays valid if the key migrates to another group.
-var versionCommands = group("transactions",
+var versionCommands = cmddef.Group("transactions",
 	read("keyversion", -2, 1, keyversionCmd, "key [key ...]", "Returns the versions of keys.").
-		lastKey(-1, 1).flags(command.Internal),
+		LastKey(-1, 1).Flags(command.Internal),
 	write(Watch, -2, 1, watchCmd, "key [key ...]", "Registers watched keys, and returns their stamps.").
-		lastKey(-1, 1).flags(command.Internal).precheck(watchNoOp).level(atLevel(feature.Attempts)),
+		LastKey(-1, 1).Flags(command.Internal).Precheck(watchNoOp).Level(cmddef.AtLevel(feature.Attempts)),
 	write(TrimWatches, 2, 0, trimWatchesCmd, "budget", "Drops the oldest registrations of watched keys.").
-		flags(command.Internal).level(atLevel(feature.Owners)),
+		Flags(command.Internal).Level(cmddef.AtLevel(feature.Owners)),
 )
 
 // keyversionCmd implements KEYVERSION key [key ...].
@@ -104,9 +105,9 @@ func (m *machine) Unchanged(read command.KeyVersion) bool {
 }
 
 // The internal command that returns a group's applied index, from which a node measures its replica's lag.
-var positionCommands = group("transactions",
+var positionCommands = cmddef.Group("transactions",
 	read("position", 1, 0, positionCmd, "", "Returns the group's epoch and the index of its last applied entry.").
-		flags(command.Internal),
+		Flags(command.Internal),
 )
 
 func positionCmd(v *view, _ [][]byte) resp.Value {

@@ -4,7 +4,6 @@ import (
 	"phonond/fsm/internal/dict"
 	"phonond/fsm/internal/expiry"
 	"phonond/fsm/internal/object"
-	"phonond/redisproto/resp"
 )
 
 // view is the state as a read command sees it: one database at the current cluster clock. Expired keys are
@@ -101,15 +100,4 @@ func get[T object.Object](v *view, key []byte) (obj T, ok bool) {
 	}
 	obj, ok = e.Object().(T)
 	return obj, ok
-}
-
-// with adapts f to a read command handler. f gets the value of the first key, or T's zero value if the key does
-// not exist. A key of another type yields WRONGTYPE.
-func with[T object.Object](f func(obj T, args [][]byte) resp.Value) readFunc {
-	return func(v *view, args [][]byte) resp.Value {
-		if obj, ok := get[T](v, args[1]); ok {
-			return f(obj, args)
-		}
-		return resp.ErrWrongType
-	}
 }

@@ -3,6 +3,7 @@ package fsm
 import (
 	"slices"
 
+	"phonond/fsm/internal/datatype"
 	"phonond/fsm/internal/object"
 	"phonond/fsm/internal/stream"
 	"phonond/fsm/oplog"
@@ -99,7 +100,7 @@ func (m *machine) Poppable(db int, key string) bool {
 
 // hasNewEntries reports whether XREAD with these arguments would return entries.
 func (v *view) hasNewEntries(args [][]byte) bool {
-	reply := xreadCmd(v, args)
+	reply := datatype.XRead(typeView{v}, args)
 	return !reply.IsError() && reply.Kind != resp.NilArray
 }
 

@@ -4,39 +4,15 @@ import (
 	"slices"
 	"strconv"
 
+	"phonond/fsm/internal/cmddef"
+	"phonond/fsm/internal/datatype"
 	"phonond/fsm/internal/object"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
 
-// BlockingCall is a parsed call of a blocking command. There are three kinds:
-//
-//   - A pop call (BLPOP and similar) removes elements, and is served as soon as one of its keys has
-//     any. XREADGROUP counts as a pop call: it consumes stream entries for a consumer group.
-//   - A read call (XREAD) changes nothing. It needs no log entry, and one new stream entry serves all
-//     calls that wait for it.
-//   - A queued call acquires a lock, semaphore permits, or the right to execute a resource's oldest
-//     [completion] (REF.WAITLAST). It is served only when all of its keys are available, and no older
-//     queued call waits for any of them.
-type BlockingCall struct {
-	command.Call
-	Keys    [][]byte // the keys that the call waits for; empty if its arguments are invalid
-	Queued  bool     // the call is a LOCK, SEM or REF.WAITLAST acquisition, served in FIFO order
-	Reads   bool     // the call is an XREAD, which changes nothing
-	Grouped bool     // the call is an XREADGROUP
-	Group   string   // consumer group of XREADGROUP; calls of different groups do not compete
-	Shared  bool     // the call requests a shared lock; several such calls can be served together
-	Session string   // the SESSION option of a lock, semaphore or REF.WAITLAST call, or ""
-	// Identity is the session and owner name of a queued call. Calls with the same identity and keys get the
-	// same grant, even if they arrive through different nodes.
-	Identity string
-
-	claim any   // the [claimArgs] of a lock, semaphore or REF.WAITLAST call; nil if invalid
-	ttl   int64 // requested TTL of the lock or permits, in ms
-
-	kind  object.Kind // for BLPOP and similar commands: the type of value to pop from
-	first int         // index of a pop call's first key in Args
-}
+// BlockingCall is a parsed call of a blocking command.
+type BlockingCall = cmddef.BlockingCall
 
 // claimArgs holds the parsed arguments of a lock, semaphore or REF.WAITLAST call.
 type claimArgs interface {
@@ -46,66 +22,68 @@ type claimArgs interface {
 	rejected(v *view) (rejection resp.Value, rejected bool)
 }
 
-// waitDef is the part of a blocking command's row that tells how it waits.
-type waitDef struct {
-	queued bool // see [BlockingCall.Queued]
-	// parse fills in what a call waits for, from its arguments.
-	parse func(c *BlockingCall)
-	// timeout implements [BlockTimeout].
-	timeout func(args [][]byte) (ms int64, errReply resp.Value)
-	// undo, if not nil, implements [Table.Undo] for a reply that has at least two elements.
-	undo func(args [][]byte, reply resp.Value) [][]byte
-}
-
 // waitDefOf returns how a call waits. A command that does not block counts as BLPOP, so that any entry can be applied.
-func waitDefOf(args [][]byte) *waitDef {
+func waitDefOf(args [][]byte) *cmddef.Wait {
 	if cmd := DataCommands().(*table).lookup(args); cmd != nil && cmd.Waits != nil {
 		return cmd.Waits
 	}
-	return popWait(object.KindList, nil)
+	return datatype.PopWait(object.KindList, nil)
 }
 
 // ParseBlocking parses a call of a blocking command.
 func ParseBlocking(call command.Call) *BlockingCall {
 	def := waitDefOf(call.Args)
-	c := &BlockingCall{Call: call, Queued: def.queued}
-	def.parse(c)
+	c := &BlockingCall{Call: call, Queued: def.Queued}
+	def.Parse(c)
 	return c
 }
 
 // BlockTimeout returns the timeout of a blocking call in ms: 0 means block forever, and -1 do not block.
 // errReply is set if the timeout is invalid. The caller must have checked the command's arity.
 func BlockTimeout(args [][]byte) (ms int64, errReply resp.Value) {
-	return waitDefOf(args).timeout(args)
+	return waitDefOf(args).Timeout(args)
 }
 
 func (t *table) Undo(args [][]byte, reply resp.Value) (undo [][]byte) {
 	cmd := t.lookup(args)
-	undoable := cmd != nil && cmd.Waits != nil && cmd.Waits.undo != nil
+	undoable := cmd != nil && cmd.Waits != nil && cmd.Waits.Undo != nil
 	if !undoable || reply.Kind != resp.Array || len(reply.Elems) < 2 {
 		return nil
 	}
-	return cmd.Waits.undo(args, reply)
+	return cmd.Waits.Undo(args, reply)
+}
+
+func (t *table) LatestIDs(c command.Call) (ask command.Call, ok bool) {
+	if ask, ok = datatype.LatestIDs(c); ok {
+		ask.Spec = t.Lookup(ask.Args)
+	}
+	return ask, ok
+}
+
+// WithLatestIDs returns an XREAD call with each $ replaced by an id. reply is the reply to the call from
+// [Table.LatestIDs].
+func WithLatestIDs(c command.Call, reply resp.Value) command.Call {
+	return datatype.WithLatestIDs(c, reply)
 }
 
 // claimWait is how locks and permits are waited for.
-var claimWait = &waitDef{
-	queued: true,
-	parse: func(c *BlockingCall) {
+var claimWait = &cmddef.Wait{
+	Queued: true,
+	Parse: func(c *BlockingCall) {
 		if q, errReply := parseClaim(c.Args, maxTTL); !errReply.IsError() {
-			c.claim = &q
+			c.Claim = &q
 			c.Keys = q.keys
 			c.Shared = q.shared
-			c.ttl = q.ttl
+			c.TTL = q.ttl
 			c.Session = q.session
 			c.Identity = identity(q.session, q.owner)
 		}
 	},
-	timeout: func(args [][]byte) (int64, resp.Value) {
+	Timeout: func(args [][]byte) (int64, resp.Value) {
 		q, errReply := parseClaim(args, maxTTL)
 		return waitIfValid(q.wait, errReply)
 	},
-	undo: func(args [][]byte, reply resp.Value) [][]byte {
+	Undo: func(args [][]byte, reply resp.Value) [][]byte {
 		q, _ := parseClaim(args, maxTTL) // valid, because it was granted
 		// The reply is [token, TTL, holds], and the inverse is LOCK.UNDO key token [key ...].
 		token := strconv.AppendInt(nil, reply.Elems[0].Int, 10)
@@ -114,21 +92,21 @@ var claimWait = &waitDef{
 }
 
 // completionWait is how REF.WAITLAST waits.
-var completionWait = &waitDef{
-	queued: true,
-	parse: func(c *BlockingCall) {
+var completionWait = &cmddef.Wait{
+	Queued: true,
+	Parse: func(c *BlockingCall) {
 		if q, errReply := parseCompletionClaim(c.Args); !errReply.IsError() {
-			c.claim = &q
+			c.Claim = &q
 			c.Keys = [][]byte{q.resource.completions()}
 			c.Session = q.session
 			c.Identity = identity(q.session, q.process)
 		}
 	},
-	timeout: func(args [][]byte) (int64, resp.Value) {
+	Timeout: func(args [][]byte) (int64, resp.Value) {
 		q, errReply := parseCompletionClaim(args)
 		return waitIfValid(q.wait, errReply)
 	},
-	undo: func(args [][]byte, reply resp.Value) [][]byte {
+	Undo: func(args [][]byte, reply resp.Value) [][]byte {
 		// The reply is [modifications, generation, token, payload], and the inverse is REF.UNDO resource token.
 		return [][]byte{[]byte("REF.UNDO"), args[1], strconv.AppendInt(nil, reply.Elems[2].Int, 10)}
 	},
@@ -150,7 +128,7 @@ func SessionOf(c command.Call) string {
 	case cmd == nil:
 	case cmd.Session != nil:
 		return cmd.Session(c.Args)
-	case cmd.Waits != nil && cmd.Waits.queued:
+	case cmd.Waits != nil && cmd.Waits.Queued:
 		return ParseBlocking(c).Session
 	}
 	return ""
@@ -187,10 +165,10 @@ func (m *machine) accepts(c command.Call) bool {
 // validClaim returns the arguments of a lock, semaphore or REF.WAITLAST call, or nil if they are invalid. A TTL can
 // become invalid while the call waits, because [longestTTL] shrinks over time.
 func (v *view) validClaim(c *BlockingCall) claimArgs {
-	if c.claim == nil || c.ttl > longestTTL(v) {
+	if c.Claim == nil || c.TTL > longestTTL(v) {
 		return nil
 	}
-	return c.claim.(claimArgs)
+	return c.Claim.(claimArgs)
 }
 
 // holdsClaim reports whether the client of a queued call already holds the requested grant.
@@ -211,15 +189,15 @@ func (m *machine) servable(c *BlockingCall, reserved reservedKeys) (execute comm
 		return c.Call, v.grantable(c, reserved)
 	}
 	if c.Grouped {
-		_, rejected := xreadgroupNoOp(v, c.Args)
+		_, rejected := datatype.XReadGroupNoOp(typeView{v}, c.Args)
 		return c.Call, !rejected
 	}
 	for i, key := range c.Keys {
-		if e := v.find(key); e == nil || e.Kind() != c.kind {
+		if e := v.find(key); e == nil || e.Kind() != c.Kind {
 			continue
 		}
-		if !c.Reads || v.hasNewEntries(c.withKey(i)) {
-			return command.Call{Spec: c.Spec, DB: c.DB, Args: c.withKey(i), Client: c.Client}, true
+		if !c.Reads || v.hasNewEntries(c.WithKey(i)) {
+			return command.Call{Spec: c.Spec, DB: c.DB, Args: c.WithKey(i), Client: c.Client}, true
 		}
 	}
 	return execute, false
@@ -236,22 +214,6 @@ func (v *view) grantable(c *BlockingCall, reserved reservedKeys) bool {
 		return false
 	}
 	return claim.holds(v) || !reserved.any(c.DB, c.Keys)
-}
-
-// withKey returns the arguments of a pop call with Keys[i] as its only key.
-func (c *BlockingCall) withKey(i int) [][]byte {
-	if len(c.Keys) == 1 {
-		return c.Args
-	}
-	args := slices.Clone(c.Args[:c.first])
-	if c.Reads { // the keys are followed by one id each
-		return append(args, c.Keys[i], c.Args[c.first+len(c.Keys)+i])
-	}
-	if c.first == 3 { // BLMPOP and BZMPOP: args[2] is the number of keys
-		args[2] = []byte("1")
-	}
-	args = append(args, c.Keys[i])
-	return append(args, c.Args[c.first+len(c.Keys):]...)
 }
 
 // reservedKeys are the keys that older queued calls wait for, within the entry being applied. A newer call for

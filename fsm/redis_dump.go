@@ -4,6 +4,8 @@ import (
 	"errors"
 	"math"
 
+	"phonond/fsm/internal/cmdarg"
+	"phonond/fsm/internal/cmddef"
 	"phonond/fsm/internal/expiry"
 	"phonond/fsm/internal/numeric"
 	"phonond/fsm/internal/object"
@@ -13,14 +15,14 @@ import (
 	"phonond/redisproto/resp"
 )
 
-var dumpCommands = group("generic",
+var dumpCommands = cmddef.Group("generic",
 	read("dump", 2, 1, dumpCmd, "key", "Returns a serialized value that RESTORE accepts.").
-		since("2.6.0").complexity("O(N)"),
+		Since("2.6.0").Complexity("O(N)"),
 	write("restore", -4, 1, restoreCmd,
 		"key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]",
 		"Creates a key from the output of DUMP, from phonond or Redis 7.0.").
-		flags(command.DenyOOM).level(restoreLevel).since("2.6.0").precheck(restoreNoOp).access("OW update").
-		categories("keyspace", "dangerous").complexity("O(N)"),
+		Flags(command.DenyOOM).Level(restoreLevel).Since("2.6.0").Precheck(restoreNoOp).Access("OW update").
+		Categories("keyspace", "dangerous").Complexity("O(N)"),
 )
 
 var (
@@ -54,15 +56,15 @@ func parseRestoreOptions(args [][]byte) (o restoreOptions, errReply resp.Value) 
 	idle, freq := false, false
 	for i := 0; i < len(args); i++ {
 		switch a, left := args[i], len(args)-1-i; {
-		case is(a, "REPLACE"):
+		case cmdarg.Is(a, "REPLACE"):
 			o.replace = true
-		case is(a, "ABSTTL"):
+		case cmdarg.Is(a, "ABSTTL"):
 			o.absolute = true
-		case is(a, "IDLETIME") && left >= 1 && !freq:
+		case cmdarg.Is(a, "IDLETIME") && left >= 1 && !freq:
 			idle = true
 			i++
 			errReply = checkBetween(args[i], math.MaxInt64, "ERR Invalid IDLETIME value, must be >= 0")
-		case is(a, "FREQ") && left >= 1 && !idle:
+		case cmdarg.Is(a, "FREQ") && left >= 1 && !idle:
 			freq = true
 			i++
 			errReply = checkBetween(args[i], 255, "ERR Invalid FREQ value, must be >= 0 and <= 255")

@@ -1,46 +1,47 @@
 package fsm
 
 import (
-	"bytes"
 	"math"
 
+	"phonond/fsm/internal/cmdarg"
+	"phonond/fsm/internal/cmddef"
 	"phonond/fsm/internal/expiry"
 	"phonond/fsm/internal/numeric"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
 
-var expireCommands = group("generic",
+var expireCommands = cmddef.Group("generic",
 	write("expire", -3, 1, expireCmd("expire", 1000, false), "key seconds [NX|XX|GT|LT]",
 		"Sets the time to live of a key in seconds.").
-		flags(command.Fast|command.Clock).since("1.0.0").noOp(expireNoOp).access("RW update").effect(expireEffect).
-		complexity("O(1)"),
+		Flags(command.Fast|command.Clock).Since("1.0.0").NoOp(expireNoOp).Access("RW update").Effect(expireEffect).
+		Complexity("O(1)"),
 	write("pexpire", -3, 1, expireCmd("pexpire", 1, false), "key milliseconds [NX|XX|GT|LT]",
 		"Sets the time to live of a key in milliseconds.").
-		flags(command.Fast|command.Clock).since("2.6.0").noOp(expireNoOp).access("RW update").effect(expireEffect).
-		complexity("O(1)"),
+		Flags(command.Fast|command.Clock).Since("2.6.0").NoOp(expireNoOp).Access("RW update").Effect(expireEffect).
+		Complexity("O(1)"),
 	write("expireat", -3, 1, expireCmd("expireat", 1000, true), "key unix-time-seconds [NX|XX|GT|LT]",
 		"Sets the Unix time at which a key expires, in seconds.").
-		flags(command.Fast|command.Clock).since("1.2.0").noOp(expireNoOp).access("RW update").effect(expireEffect).
-		complexity("O(1)"),
+		Flags(command.Fast|command.Clock).Since("1.2.0").NoOp(expireNoOp).Access("RW update").Effect(expireEffect).
+		Complexity("O(1)"),
 	write("pexpireat", -3, 1, expireCmd("pexpireat", 1, true), "key unix-time-milliseconds [NX|XX|GT|LT]",
 		"Sets the Unix time at which a key expires, in milliseconds.").
-		flags(command.Fast|command.Clock).since("2.6.0").noOp(expireNoOp).access("RW update").effect(expireEffect).
-		complexity("O(1)"),
+		Flags(command.Fast|command.Clock).Since("2.6.0").NoOp(expireNoOp).Access("RW update").Effect(expireEffect).
+		Complexity("O(1)"),
 	read("ttl", 2, 1, ttlCmd, "key",
 		"Returns the time to live of a key in seconds: -1 if it has none, -2 if the key does not exist.").
-		flags(command.Fast|command.Clock).since("1.0.0").complexity("O(1)"),
+		Flags(command.Fast|command.Clock).Since("1.0.0").Complexity("O(1)"),
 	read("pttl", 2, 1, pttlCmd, "key",
 		"Returns the time to live of a key in milliseconds: -1 if it has none, -2 if the key does not exist.").
-		flags(command.Fast|command.Clock).since("2.6.0").complexity("O(1)"),
+		Flags(command.Fast|command.Clock).Since("2.6.0").Complexity("O(1)"),
 	read("expiretime", 2, 1, expiretimeCmd, "key",
 		"Returns the Unix time in seconds at which a key expires: -1 if never, -2 if the key does not exist.").
-		flags(command.Fast|command.Clock).since("7.0.0").complexity("O(1)"),
+		Flags(command.Fast|command.Clock).Since("7.0.0").Complexity("O(1)"),
 	read("pexpiretime", 2, 1, pexpiretimeCmd, "key",
 		"Returns the Unix time in milliseconds at which a key expires: -1 if never, -2 if the key does not exist.").
-		flags(command.Fast|command.Clock).since("7.0.0").complexity("O(1)"),
+		Flags(command.Fast|command.Clock).Since("7.0.0").Complexity("O(1)"),
 	write("persist", 2, 1, persistCmd, "key", "Removes the time to live of a key.").
-		flags(command.Fast).since("2.2.0").access("RW update").complexity("O(1)"),
+		Flags(command.Fast).Since("2.2.0").Access("RW update").Complexity("O(1)"),
 )
 
 // expireEffect rewrites a script's EXPIRE for the log without NX, XX, GT or LT, which the leader has checked.
@@ -97,25 +98,19 @@ func expireNoOp(v *view, args [][]byte) (resp.Value, bool) {
 // expireCondition holds the options NX, XX, GT and LT of EXPIRE.
 type expireCondition struct{ nx, xx, gt, lt bool }
 
-// beforeNUL truncates an argument at its first NUL byte, as C's printf does.
-func beforeNUL(arg []byte) string {
-	text, _, _ := bytes.Cut(arg, []byte{0})
-	return string(text)
-}
-
 func parseExpireCondition(args [][]byte) (c expireCondition, errReply resp.Value) {
 	for _, a := range args {
 		switch {
-		case is(a, "NX"):
+		case cmdarg.Is(a, "NX"):
 			c.nx = true
-		case is(a, "XX"):
+		case cmdarg.Is(a, "XX"):
 			c.xx = true
-		case is(a, "GT"):
+		case cmdarg.Is(a, "GT"):
 			c.gt = true
-		case is(a, "LT"):
+		case cmdarg.Is(a, "LT"):
 			c.lt = true
 		default:
-			return c, resp.Err("ERR Unsupported option " + beforeNUL(a))
+			return c, resp.Err("ERR Unsupported option " + cmdarg.BeforeNUL(a))
 		}
 	}
 	switch {

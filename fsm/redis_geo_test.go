@@ -49,7 +49,7 @@ func radians(degrees float64) float64 { return degrees / 180 * math.Pi }
 
 func (e *geoGenerator) area() []string {
 	unit := pick(e, "m", "km", "ft", "mi")
-	meters, _ := parseUnit([]byte(unit))
+	meters := map[string]float64{"m": 1, "km": 1000, "ft": 0.3048, "mi": 1609.34}[unit]
 	length := func() string { return digits(e.size * (0.3 + e.Float64()) / meters) }
 	from, by := []string{"FROMLONLAT", digits(e.lon), digits(e.lat)}, []string{"BYRADIUS", length(), unit}
 	if e.IntN(3) == 0 {

@@ -3,50 +3,52 @@ package fsm
 import (
 	"strconv"
 
+	"phonond/fsm/internal/cmdarg"
+	"phonond/fsm/internal/cmddef"
 	"phonond/fsm/internal/numeric"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
 
-var keyCommands = group("generic",
+var keyCommands = cmddef.Group("generic",
 	write("del", -2, 1, delCmd, "key [key ...]", "Deletes keys, and returns the number deleted.").
-		lastKey(-1, 1).scatter(command.SplitKeys).since("1.0.0").noOp(delNoOp).access("RM delete").complexity("O(M)"),
+		LastKey(-1, 1).Scatter(command.SplitKeys).Since("1.0.0").NoOp(delNoOp).Access("RM delete").Complexity("O(M)"),
 	write("unlink", -2, 1, delCmd, "key [key ...]", "Deletes keys, and returns the number deleted.").
-		lastKey(-1, 1).flags(command.Fast).scatter(command.SplitKeys).since("4.0.0").noOp(delNoOp).access("RM delete").
-		complexity("O(M)"),
+		LastKey(-1, 1).Flags(command.Fast).Scatter(command.SplitKeys).Since("4.0.0").NoOp(delNoOp).Access("RM delete").
+		Complexity("O(M)"),
 	read("exists", -2, 1, existsCmd, "key [key ...]", "Counts how many of the keys exist.").
-		lastKey(-1, 1).flags(command.Fast).scatter(command.SplitKeys).since("1.0.0").access("RO").complexity("O(M)"),
+		LastKey(-1, 1).Flags(command.Fast).Scatter(command.SplitKeys).Since("1.0.0").Access("RO").Complexity("O(M)"),
 	read("touch", -2, 1, existsCmd, "key [key ...]", "Counts how many of the keys exist.").
-		lastKey(-1, 1).flags(command.Fast).scatter(command.SplitKeys).since("3.2.1").access("RO").complexity("O(M)"),
+		LastKey(-1, 1).Flags(command.Fast).Scatter(command.SplitKeys).Since("3.2.1").Access("RO").Complexity("O(M)"),
 	read("type", 2, 1, typeCmd, "key", "Returns the type of a key's value.").
-		flags(command.Fast).since("1.0.0").access("RO").complexity("O(1)"),
+		Flags(command.Fast).Since("1.0.0").Access("RO").Complexity("O(1)"),
 	write("rename", 3, 1, renameCmd, "key newkey", "Renames a key, overwriting the destination.").
-		lastKey(2, 1).since("1.0.0").access("RW access delete", "OW update").complexity("O(1)"),
+		LastKey(2, 1).Since("1.0.0").Access("RW access delete", "OW update").Complexity("O(1)"),
 	write("renamenx", 3, 1, renamenxCmd, "key newkey", "Renames a key if the destination does not exist.").
-		lastKey(2, 1).flags(command.Fast).since("1.0.0").access("RW access delete", "OW insert").complexity("O(1)"),
+		LastKey(2, 1).Flags(command.Fast).Since("1.0.0").Access("RW access delete", "OW insert").Complexity("O(1)"),
 	write("copy", -3, 1, copyCmd, "source destination [DB destination-db] [REPLACE]",
 		"Copies the value of a key to another key.").
-		lastKey(2, 1).flags(command.DenyOOM|command.EveryKey).since("6.2.0").access("RO access", "OW update").
-		wakes(command.EveryDatabase).complexity("O(M)"),
+		LastKey(2, 1).Flags(command.DenyOOM|command.EveryKey).Since("6.2.0").Access("RO access", "OW update").
+		Wakes(command.EveryDatabase).Complexity("O(M)"),
 	write("move", 3, 1, moveCmd, "key db", "Moves a key to another database.").
-		flags(command.Fast|command.EveryKey).since("1.0.0").wakes(command.EveryDatabase).complexity("O(1)"),
+		Flags(command.Fast|command.EveryKey).Since("1.0.0").Wakes(command.EveryDatabase).Complexity("O(1)"),
 	read("randomkey", 1, 0, randomkeyCmd, "", "Returns a random key.").
-		scatter(command.AllGroups).since("1.0.0").flags(command.EveryKey|command.NeedsEveryKey|command.Random).
-		join(command.AnyOne).complexity("O(log(N))"),
+		Scatter(command.AllGroups).Since("1.0.0").Flags(command.EveryKey|command.NeedsEveryKey|command.Random).
+		Join(command.AnyOne).Complexity("O(log(N))"),
 )
 
-var serverCommands = group("server",
+var serverCommands = cmddef.Group("server",
 	read("dbsize", 1, 0, dbsizeCmd, "", "Returns the number of keys in the database.").
-		flags(command.Fast|command.EveryKey).scatter(command.AllGroups).since("1.0.0").categories("keyspace").
-		complexity("O(1)"),
+		Flags(command.Fast|command.EveryKey).Scatter(command.AllGroups).Since("1.0.0").Categories("keyspace").
+		Complexity("O(1)"),
 	write("flushdb", -1, 0, flushdbCmd, "[ASYNC|SYNC]", "Deletes all keys of the database.").
-		scatter(command.AllGroups).since("1.0.0").flags(command.EveryKey|command.NeedsEveryKey).
-		categories("keyspace", "dangerous").wakes(command.QueuedCalls).showArgs().complexity("O(M)"),
+		Scatter(command.AllGroups).Since("1.0.0").Flags(command.EveryKey|command.NeedsEveryKey).
+		Categories("keyspace", "dangerous").Wakes(command.QueuedCalls).ShowArgs().Complexity("O(M)"),
 	write("flushall", -1, 0, flushallCmd, "[ASYNC|SYNC]", "Deletes all keys of all databases.").
-		scatter(command.AllGroups).since("1.0.0").flags(command.EveryKey|command.NeedsEveryKey).
-		categories("keyspace", "dangerous").wakes(command.QueuedCalls).showArgs().complexity("O(M)"),
+		Scatter(command.AllGroups).Since("1.0.0").Flags(command.EveryKey|command.NeedsEveryKey).
+		Categories("keyspace", "dangerous").Wakes(command.QueuedCalls).ShowArgs().Complexity("O(M)"),
 	read("time", 1, 0, timeCmd, "", "Returns the cluster's wall-clock time, in Unix seconds and microseconds.").
-		flags(command.Fast|command.Clock|command.HideAccess).since("2.6.0").complexity("O(1)"),
+		Flags(command.Fast|command.Clock|command.HideAccess).Since("2.6.0").Complexity("O(1)"),
 )
 
 // delCmd implements:
@@ -161,9 +163,9 @@ func copyCmd(t *txn, args [][]byte) resp.Value {
 	db, replace := t.db, false
 	for i := 3; i < len(args); i++ {
 		switch {
-		case is(args[i], "REPLACE"):
+		case cmdarg.Is(args[i], "REPLACE"):
 			replace = true
-		case is(args[i], "DB") && i+1 < len(args):
+		case cmdarg.Is(args[i], "DB") && i+1 < len(args):
 			var errReply resp.Value
 			i++
 			db, errReply = ParseDB(args[i])
@@ -234,7 +236,7 @@ func flushallCmd(t *txn, args [][]byte) resp.Value {
 // validFlush accepts ASYNC and SYNC. They are equivalent here, because flushing a database does not block.
 func validFlush(args [][]byte) bool {
 	if len(args) == 1 {
-		return is(args[0], "ASYNC") || is(args[0], "SYNC")
+		return cmdarg.Is(args[0], "ASYNC") || cmdarg.Is(args[0], "SYNC")
 	}
 	return len(args) == 0
 }
@@ -266,10 +268,10 @@ func randomkeyCmd(v *view, _ [][]byte) resp.Value {
 	return resp.Null
 }
 
-var swapdbCommands = group("server",
+var swapdbCommands = cmddef.Group("server",
 	write("swapdb", 3, 0, swapdbCmd, "index1 index2", "Swaps two databases.").
-		flags(command.Fast|command.EveryKey|command.NeedsEveryKey).scatter(command.AllGroups).since("4.0.0").
-		categories("keyspace", "dangerous").wakes(command.AllWaiters).showArgs().complexity("O(1)"),
+		Flags(command.Fast|command.EveryKey|command.NeedsEveryKey).Scatter(command.AllGroups).Since("4.0.0").
+		Categories("keyspace", "dangerous").Wakes(command.AllWaiters).ShowArgs().Complexity("O(1)"),
 )
 
 // swapdbCmd implements SWAPDB index1 index2.

@@ -31,6 +31,7 @@ func TestRestoreAcceptsStringLongerThanMaxString(t *testing.T) {
 
 func TestSRandMemberLimitsReplySize(t *testing.T) {
 	r := newHarness(t)
+	const maxRandom = 1 << 20
 	r.do("SADD", "s", "m")
 	r.do("SADD", "long", strings.Repeat("m", 1<<20))
 	if n := len(r.do("SRANDMEMBER", "s", fmt.Sprint(-maxRandom)).Elems); n != maxRandom {
@@ -41,7 +42,7 @@ func TestSRandMemberLimitsReplySize(t *testing.T) {
 		{"SRANDMEMBER", "s", "-9223372036854775807"},
 		{"SRANDMEMBER", "long", "-1000"},
 	} {
-		wantReply(t, r.do(args...), errRandomTooMany)
+		wantReply(t, r.do(args...), resp.Err("ERR value is out of range, the reply would be too large"))
 	}
 	wantReply(t, r.do("SRANDMEMBER", "s", "9223372036854775807"), resp.Strs("m"))
 }
@@ -95,6 +96,7 @@ func TestScanVisitsStableKeysExactlyOnce(t *testing.T) {
 // An offset near 2^63 must be rejected too, although the end of the field overflows int64.
 func TestBitOffsetBeyondMaxStringIsRejected(t *testing.T) {
 	r := newHarness(t)
+	errBitOffset := resp.Err("ERR bit offset is not an integer or out of range")
 	last := 8*MaxString - 1
 	wantReply(t, r.do("SETBIT", "k", fmt.Sprint(last), "1"), resp.Int(0))
 	wantReply(t, r.do("STRLEN", "k"), resp.Int(MaxString))

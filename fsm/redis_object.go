@@ -2,31 +2,32 @@ package fsm
 
 import (
 	"phonond/fsm/errtext"
+	"phonond/fsm/internal/cmddef"
+	"phonond/fsm/internal/datatype"
 	"phonond/fsm/internal/hyperloglog"
 	"phonond/fsm/internal/numeric"
-	"phonond/fsm/internal/object"
 	"phonond/fsm/internal/stream"
 	"phonond/redisproto/command"
 	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
-var objectCommands = group("generic",
-	container("object", "Inspects the internal representation of a value.",
+var objectCommands = cmddef.Group("generic",
+	cmddef.Container("object", "Inspects the internal representation of a value.",
 		read("object|encoding", 3, 2, objectEncodingCmd, "key",
 			"Returns the encoding that Redis would use for the value.").
-			since("2.2.3").access("RO").complexity("O(1)"),
+			Since("2.2.3").Access("RO").Complexity("O(1)"),
 		read("object|refcount", 3, 2, objectRefcountCmd, "key", "Always returns 1.").
-			since("2.2.3").access("RO").complexity("O(1)"),
+			Since("2.2.3").Access("RO").Complexity("O(1)"),
 		read("object|idletime", 3, 2, objectIdletimeCmd, "key",
 			"Fails for an existing key, because accesses are not tracked.").
-			since("2.2.3").access("RO").complexity("O(1)"),
+			Since("2.2.3").Access("RO").Complexity("O(1)"),
 		read("object|freq", 3, 2, objectFreqCmd, "key",
 			"Always returns an error, because access frequency is not tracked.").
-			since("4.0.0").access("RO").complexity("O(1)"),
+			Since("4.0.0").Access("RO").Complexity("O(1)"),
 		read("object|help", 2, 0, objectHelpCmd, "", "Lists the subcommands.").
-			flags(command.Loading|command.Stale|command.HideAccess).since("6.2.0").complexity("O(1)"),
-	).since("2.2.3"),
+			Flags(command.Loading|command.Stale|command.HideAccess).Since("6.2.0").Complexity("O(1)"),
+	).Since("2.2.3"),
 )
 
 // objectEncodingCmd implements OBJECT ENCODING key.
@@ -41,7 +42,7 @@ func objectEncodingCmd(v *view, args [][]byte) resp.Value {
 		p, how = &DefaultEncodingLimits, storedWhole
 	}
 	if !e.IsString() {
-		return resp.Str(encodingOf(e.Object(), p))
+		return resp.Str(datatype.EncodingOf(e.Object(), p))
 	}
 	return resp.Str(stringEncoding(e.Str(), how))
 }
@@ -104,21 +105,10 @@ func helpReply(name string, lines ...string) resp.Value {
 }
 
 // EncodingLimits holds Redis's size thresholds for storing collections in a compact encoding.
-type EncodingLimits struct {
-	HashEntries, HashValue int64 // hash-max-listpack-entries, and hash-max-listpack-value in bytes
-	SetEntries             int64 // set-max-intset-entries
-	ZSetEntries, ZSetValue int64 // zset-max-listpack-entries, and zset-max-listpack-value in bytes
-}
+type EncodingLimits = datatype.EncodingLimits
 
-// DefaultEncodingLimits holds Redis's defaults. The order of elements in replies always follows these, whatever
-// is configured, so that all replicas agree.
-var DefaultEncodingLimits = EncodingLimits{
-	HashEntries: 512,
-	HashValue:   64,
-	SetEntries:  512,
-	ZSetEntries: 128,
-	ZSetValue:   64,
-}
+// DefaultEncodingLimits holds Redis's defaults.
+var DefaultEncodingLimits = datatype.DefaultEncodingLimits
 
 // FixedEncodingLimits are the thresholds that cannot be configured, because replies depend on them and all
 // replicas must agree.
@@ -159,50 +149,6 @@ func (m revision) version() uint64 { return uint64(m &^ revisionForm) }
 // at returns a copy of the revision with the given version.
 func (m revision) at(version uint64) revision {
 	return m&revisionForm | revision(version)&^revisionForm
-}
-
-// encodingOf returns the encoding that Redis would use for a value that is not a string.
-func encodingOf(o object.Object, p *EncodingLimits) string {
-	switch o := o.(type) {
-	case object.Hash:
-		if isCompact(o.Elements, p.HashEntries, func(name, value string) bool {
-			return int64(max(len(name), len(value))) <= p.HashValue
-		}) {
-			return "listpack"
-		}
-	case object.Set:
-		if isCompact(o.Elements, p.SetEntries, func(name string, _ struct{}) bool {
-			_, ok := numeric.ParseInt(name)
-			return ok
-		}) {
-			return "intset"
-		}
-	case object.ZSet:
-		if isCompact(o.Scores, p.ZSetEntries, func(name string, _ float64) bool {
-			return int64(len(name)) <= p.ZSetValue
-		}) {
-			return "listpack"
-		}
-		return "skiplist"
-	case object.List:
-		return "quicklist"
-	case *stream.Stream:
-		return "stream"
-	}
-	return "hashtable"
-}
-
-// isCompact reports whether there are at most limit elements, all of which fit.
-func isCompact[V any](e object.Elements[V], limit int64, fits func(name string, val V) bool) bool {
-	if int64(e.Len()) > limit {
-		return false
-	}
-	for name, val := range e.Each {
-		if !fits(name, val) {
-			return false
-		}
-	}
-	return true
 }
 
 // embeddedBytes is the longest string that Redis stores in one allocation with its header.

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"unsafe"
 
+	"phonond/fsm/internal/cmdarg"
+	"phonond/fsm/internal/cmddef"
 	"phonond/fsm/internal/numeric"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
@@ -19,54 +21,54 @@ const (
 	EvalSHAAs = "evalsha.as"
 )
 
-var scriptCommands = group("scripting",
+var scriptCommands = cmddef.Group("scripting",
 	write("eval", -3, 0, evalCmd, "script numkeys [key [key ...]] [arg [arg ...]]",
 		"Runs a Lua script, and adds it to the script cache.").
-		numKeys(2).flags(command.NoScript|command.HideAccess).since("2.6.0").noOp(evalNoOp).grows(scriptGrows).
-		signed(alwaysLogsClient).calls(lockScriptCalls).scripting(command.RunText).complexity("depends on the script"),
+		NumKeys(2).Flags(command.NoScript|command.HideAccess).Since("2.6.0").NoOp(evalNoOp).Grows(scriptGrows).
+		Signed(alwaysLogsClient).Calls(lockScriptCalls).Scripting(command.RunText).Complexity("depends on the script"),
 	write("evalsha", -3, 0, evalshaCmd, "sha1 numkeys [key [key ...]] [arg [arg ...]]",
 		"Runs a cached Lua script by its SHA1.").
-		numKeys(2).flags(command.NoScript|command.HideAccess).since("2.6.0").noOp(evalshaNoOp).grows(scriptGrows).
-		signed(alwaysLogsClient).calls(lockScriptCalls).scripting(command.RunSHA).complexity("depends on the script"),
+		NumKeys(2).Flags(command.NoScript|command.HideAccess).Since("2.6.0").NoOp(evalshaNoOp).Grows(scriptGrows).
+		Signed(alwaysLogsClient).Calls(lockScriptCalls).Scripting(command.RunSHA).Complexity("depends on the script"),
 	write(EvalAs, -4, 0, evalCmd, "script numkeys [key [key ...]] [arg [arg ...]] builtin",
 		"Caches a script, and runs its built-in equivalent.").
-		numKeys(2).flags(command.Internal|command.NoScript).level(jobsLevel).noOp(evalNoOp).grows(scriptGrows).
-		scripting(command.RunText),
+		NumKeys(2).Flags(command.Internal|command.NoScript).Level(jobsLevel).NoOp(evalNoOp).Grows(scriptGrows).
+		Scripting(command.RunText),
 	write(EvalSHAAs, -4, 0, evalshaCmd, "sha1 numkeys [key [key ...]] [arg [arg ...]] builtin",
 		"Runs the built-in equivalent of a cached script.").
-		numKeys(2).flags(command.Internal|command.NoScript).level(jobsLevel).noOp(evalshaNoOp).grows(scriptGrows).
-		scripting(command.RunSHA),
+		NumKeys(2).Flags(command.Internal|command.NoScript).Level(jobsLevel).NoOp(evalshaNoOp).Grows(scriptGrows).
+		Scripting(command.RunSHA),
 	write("eval_ro", -3, 0, speculativeCmd, "script numkeys [key [key ...]] [arg [arg ...]]",
 		"Runs a read-only Lua script.").
-		numKeys(2).flags(command.NoScript|command.HideAccess|command.ReadOnlyScript).since("7.0.0").
-		access("RO access").signed(alwaysLogsClient).scripting(command.RunText).complexity("depends on the script"),
+		NumKeys(2).Flags(command.NoScript|command.HideAccess|command.ReadOnlyScript).Since("7.0.0").
+		Access("RO access").Signed(alwaysLogsClient).Scripting(command.RunText).Complexity("depends on the script"),
 	write("evalsha_ro", -3, 0, speculativeCmd, "sha1 numkeys [key [key ...]] [arg [arg ...]]",
 		"Runs a cached read-only Lua script by its SHA1.").
-		numKeys(2).flags(command.NoScript|command.HideAccess|command.ReadOnlyScript).since("7.0.0").
-		access("RO access").signed(alwaysLogsClient).scripting(command.RunSHA).complexity("depends on the script"),
+		NumKeys(2).Flags(command.NoScript|command.HideAccess|command.ReadOnlyScript).Since("7.0.0").
+		Access("RO access").Signed(alwaysLogsClient).Scripting(command.RunSHA).Complexity("depends on the script"),
 	write("fcall", -3, 0, speculativeCmd, "function numkeys [key [key ...]] [arg [arg ...]]", "Calls a function.").
-		numKeys(2).flags(command.NoScript|command.HideAccess).since("7.0.0").signed(alwaysLogsClient).
-		scripting(command.RunFunction).complexity("depends on the script"),
+		NumKeys(2).Flags(command.NoScript|command.HideAccess).Since("7.0.0").Signed(alwaysLogsClient).
+		Scripting(command.RunFunction).Complexity("depends on the script"),
 	write("fcall_ro", -3, 0, speculativeCmd, "function numkeys [key [key ...]] [arg [arg ...]]",
 		"Calls a read-only function.").
-		numKeys(2).flags(command.NoScript|command.HideAccess|command.ReadOnlyScript).since("7.0.0").
-		access("RO access").signed(alwaysLogsClient).scripting(command.RunFunction).
-		complexity("depends on the script"),
-	container("script", "Manages the script cache.",
+		NumKeys(2).Flags(command.NoScript|command.HideAccess|command.ReadOnlyScript).Since("7.0.0").
+		Access("RO access").Signed(alwaysLogsClient).Scripting(command.RunFunction).
+		Complexity("depends on the script"),
+	cmddef.Container("script", "Manages the script cache.",
 		write("script|load", 3, 0, scriptLoadCmd, "script", "Adds a script to the script cache, and returns its SHA1.").
-			flags(command.NoScript|command.HideAccess).scatter(command.AllGroups).since("2.6.0").noOp(scriptLoadNoOp).
-			scripting(command.LoadScript).complexity("O(M)"),
+			Flags(command.NoScript|command.HideAccess).Scatter(command.AllGroups).Since("2.6.0").NoOp(scriptLoadNoOp).
+			Scripting(command.LoadScript).Complexity("O(M)"),
 		read("script|exists", -3, 0, scriptExistsCmd, "sha1 [sha1 ...]",
 			"Reports which scripts are in the script cache.").
-			flags(command.NoScript|command.HideAccess).scatter(command.AllGroups).since("2.6.0").join(command.InAll).
-			complexity("O(M)"),
+			Flags(command.NoScript|command.HideAccess).Scatter(command.AllGroups).Since("2.6.0").Join(command.InAll).
+			Complexity("O(M)"),
 		write("script|flush", -2, 0, scriptFlushCmd, "[ASYNC|SYNC]", "Clears the script cache.").
-			flags(command.NoScript|command.HideAccess).scatter(command.AllGroups).since("2.6.0").
-			scripting(command.ForgetScripts).audit(command.AuditAlways).showArgs().complexity("O(M)"),
+			Flags(command.NoScript|command.HideAccess).Scatter(command.AllGroups).Since("2.6.0").
+			Scripting(command.ForgetScripts).Audit(command.AuditAlways).ShowArgs().Complexity("O(M)"),
 		read("script|kill", 2, 0, scriptKillCmd, "", "Kills long-running scripts, discarding their writes.").
-			flags(command.NoScript|command.HideAccess|command.AllowBusy).scatter(command.AllGroups).since("2.6.0").
-			scripting(command.KillScripts).audit(command.AuditAlways).complexity("O(1)"),
-	).since("2.6.0"),
+			Flags(command.NoScript|command.HideAccess|command.AllowBusy).Scatter(command.AllGroups).Since("2.6.0").
+			Scripting(command.KillScripts).Audit(command.AuditAlways).Complexity("O(1)"),
+	).Since("2.6.0"),
 )
 
 // IsSpeculative reports whether a call runs a script or function that the leader must execute speculatively,
@@ -86,15 +88,17 @@ func lockScriptOf(args [][]byte) *lockScript {
 	switch {
 	case namesBuiltin(args):
 		return lockScripts[string(args[len(args)-1])]
-	case is(args[0], "EVAL"):
+	case cmdarg.Is(args[0], "EVAL"):
 		return lockScripts[ScriptSHA(args[1])]
 	}
 	var sha [sha1Hex]byte
-	return lockScripts[string(appendLower(sha[:0], args[1]))]
+	return lockScripts[string(cmdarg.AppendLower(sha[:0], args[1]))]
 }
 
 // namesBuiltin reports whether args is a call of [EvalAs] or [EvalSHAAs].
-func namesBuiltin(args [][]byte) bool { return is(args[0], "EVAL.AS") || is(args[0], "EVALSHA.AS") }
+func namesBuiltin(args [][]byte) bool {
+	return cmdarg.Is(args[0], "EVAL.AS") || cmdarg.Is(args[0], "EVALSHA.AS")
+}
 
 // lockScriptCalls returns the commands that a built-in script may execute, for ACL checks. For other scripts,
 // the leader checks each command as it runs.
@@ -110,7 +114,7 @@ func lockScriptCalls(args [][]byte) []string {
 func speculativeCmd(*txn, [][]byte) resp.Value { return resp.ErrInternal }
 
 func (m *machine) Script(sha []byte) (text string, ok bool) {
-	return m.scripts.get(appendLower(nil, sha))
+	return m.scripts.get(cmdarg.AppendLower(nil, sha))
 }
 
 // sha1Hex is the length of a SHA1 in hexadecimal.
@@ -201,7 +205,7 @@ func (v *view) evalsha(args [][]byte) (s *lockScript, keys, argv [][]byte, errRe
 		return nil, nil, nil, errReply
 	}
 	var lower [sha1Hex]byte
-	sha := unsafeString(appendLower(lower[:0], args[1]))
+	sha := unsafeString(cmdarg.AppendLower(lower[:0], args[1]))
 	v.pin() // the cache has no version, and the log executes this call again
 	s = lockScriptOf(args)
 	if s == nil || !v.hasScript(sha) {
@@ -258,7 +262,7 @@ func scriptExistsCmd(v *view, args [][]byte) resp.Value {
 	v.readsUnversioned()
 	elems := make([]resp.Value, len(args)-2)
 	for i, sha := range args[2:] {
-		elems[i] = resp.Flag(v.hasScript(string(appendLower(nil, sha))))
+		elems[i] = resp.Flag(v.hasScript(string(cmdarg.AppendLower(nil, sha))))
 	}
 	return resp.List(elems...)
 }

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"phonond/fsm/internal/cmdarg"
+	"phonond/fsm/internal/cmddef"
 	"phonond/fsm/internal/numeric"
 	"phonond/fsm/internal/object"
 	"phonond/redisproto/command"
@@ -14,15 +16,15 @@ import (
 
 const sortSyntax = "key [BY pattern] [LIMIT offset count] [GET pattern [GET pattern ...]] [ASC|DESC] [ALPHA]"
 
-var sortCommands = group("generic",
+var sortCommands = cmddef.Group("generic",
 	write("sort", -2, 1, sortCmd, sortSyntax+" [STORE destination]",
 		"Sorts the elements of a list, set or sorted set.").
-		flags(command.DenyOOM).moreKeys(sortDestination).since("1.0.0").readingForm("sort_ro").patterns(SortPatterns).
-		access("RO access", "OW update").unknownKeys("RO access", "OW update").rewrite(sortRewrite).
-		categories("set", "sortedset", "list", "dangerous").complexity("O(N*log(N))"),
+		Flags(command.DenyOOM).MoreKeys(sortDestination).Since("1.0.0").ReadingForm("sort_ro").Patterns(SortPatterns).
+		Access("RO access", "OW update").UnknownKeys("RO access", "OW update").Rewrite(sortRewrite).
+		Categories("set", "sortedset", "list", "dangerous").Complexity("O(N*log(N))"),
 	read("sort_ro", -2, 1, sortROCmd, sortSyntax, "Sorts the elements of a list, set or sorted set.").
-		since("7.0.0").patterns(SortPatterns).unknownKeys("RO access").
-		categories("set", "sortedset", "list", "dangerous").complexity("O(N*log(N))"),
+		Since("7.0.0").Patterns(SortPatterns).UnknownKeys("RO access").
+		Categories("set", "sortedset", "list", "dangerous").Complexity("O(N*log(N))"),
 )
 
 // sortOptions are the options of SORT.
@@ -41,26 +43,26 @@ func parseSortOptions(args [][]byte, readOnly bool) (o sortOptions, errReply res
 	o.count = -1
 	for i := 0; i < len(args); i++ {
 		switch a, left := args[i], len(args)-1-i; {
-		case is(a, "ASC"):
+		case cmdarg.Is(a, "ASC"):
 			o.desc = false
-		case is(a, "DESC"):
+		case cmdarg.Is(a, "DESC"):
 			o.desc = true
-		case is(a, "ALPHA"):
+		case cmdarg.Is(a, "ALPHA"):
 			o.alpha = true
-		case is(a, "LIMIT") && left >= 2:
+		case cmdarg.Is(a, "LIMIT") && left >= 2:
 			var ok bool
-			o.offset, o.count, ok = parseRange(args[i+1], args[i+2])
+			o.offset, o.count, ok = cmdarg.ParseRange(args[i+1], args[i+2])
 			if !ok {
 				return o, resp.ErrNotInteger
 			}
 			i += 2
-		case is(a, "STORE") && left >= 1 && !readOnly:
+		case cmdarg.Is(a, "STORE") && left >= 1 && !readOnly:
 			i++
 			o.store = args[i]
-		case is(a, "BY") && left >= 1:
+		case cmdarg.Is(a, "BY") && left >= 1:
 			i++
 			o.by = args[i]
-		case is(a, "GET") && left >= 1:
+		case cmdarg.Is(a, "GET") && left >= 1:
 			i++
 			o.get = append(o.get, args[i])
 		default:
@@ -76,11 +78,11 @@ func parseSortOptions(args [][]byte, readOnly bool) (o sortOptions, errReply res
 func sortDestination(args [][]byte) (keys [][]byte) {
 	for i := 2; i < len(args); i++ {
 		switch a := args[i]; {
-		case is(a, "LIMIT"):
+		case cmdarg.Is(a, "LIMIT"):
 			i += 2
-		case is(a, "GET"), is(a, "BY"):
+		case cmdarg.Is(a, "GET"), cmdarg.Is(a, "BY"):
 			i++
-		case is(a, "STORE") && i+1 < len(args):
+		case cmdarg.Is(a, "STORE") && i+1 < len(args):
 			keys = args[i+1 : i+2 : i+2]
 		}
 	}
@@ -101,12 +103,12 @@ func sortRewrite(args [][]byte) [][]byte {
 	for rest := args[2:]; len(rest) > 0; {
 		n := 1
 		switch a := rest[0]; {
-		case is(a, "LIMIT"):
+		case cmdarg.Is(a, "LIMIT"):
 			n = 3
-		case is(a, "GET"), is(a, "BY"), is(a, "STORE"):
+		case cmdarg.Is(a, "GET"), cmdarg.Is(a, "BY"), cmdarg.Is(a, "STORE"):
 			n = 2
 		}
-		if !is(rest[0], "STORE") {
+		if !cmdarg.Is(rest[0], "STORE") {
 			call = append(call, rest[:n]...)
 		}
 		rest = rest[n:]
@@ -120,7 +122,7 @@ func sortRewrite(args [][]byte) [][]byte {
 // The router rejects the call unless the patterns guarantee that all such keys are in the group of the sorted
 // key.
 func SortPatterns(args [][]byte) [][]byte {
-	if len(args) < 2 || !is(args[0], "SORT") && !is(args[0], "SORT_RO") {
+	if len(args) < 2 || !cmdarg.Is(args[0], "SORT") && !cmdarg.Is(args[0], "SORT_RO") {
 		return nil
 	}
 	o, _ := parseSortOptions(args[2:], false)

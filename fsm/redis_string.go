@@ -1,64 +1,66 @@
 package fsm
 
 import (
+	"phonond/fsm/internal/cmdarg"
+	"phonond/fsm/internal/cmddef"
 	"phonond/fsm/internal/expiry"
 	"phonond/fsm/internal/object"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
 
-var stringCommands = group("string",
+var stringCommands = cmddef.Group("string",
 	read("get", 2, 1, getCmd, "key", "Returns the string value of a key, or nil.").
-		flags(command.Fast).since("1.0.0").complexity("O(1)"),
+		Flags(command.Fast).Since("1.0.0").Complexity("O(1)"),
 	write("set", -3, 1, setCmd,
 		"key value [NX|XX|IFEQ comparison-value|IFNE comparison-value] [GET] [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|KEEPTTL]",
 		"Sets the string value of a key, whatever its previous type.").
-		flags(command.DenyOOM).since("1.0.0").noOp(setNoOp).signed(setLogsClient).accessBy(setAccess).
-		complexity("O(1)"),
+		Flags(command.DenyOOM).Since("1.0.0").NoOp(setNoOp).Signed(setLogsClient).AccessBy(setAccess).
+		Complexity("O(1)"),
 	write("setnx", 3, 1, setnxCmd, "key value", "Sets a string if the key does not exist.").
-		flags(command.DenyOOM|command.Fast).since("1.0.0").precheck(setnxNoOp).signed(alwaysLogsClient).
-		access("OW insert").complexity("O(1)"),
+		Flags(command.DenyOOM|command.Fast).Since("1.0.0").Precheck(setnxNoOp).Signed(alwaysLogsClient).
+		Access("OW insert").Complexity("O(1)"),
 	write("setex", 4, 1, setexCmd, "key seconds value", "Sets a string with a time to live in seconds.").
-		flags(command.DenyOOM).since("2.0.0").access("OW update").complexity("O(1)"),
+		Flags(command.DenyOOM).Since("2.0.0").Access("OW update").Complexity("O(1)"),
 	write("psetex", 4, 1, psetexCmd, "key milliseconds value", "Sets a string with a time to live in milliseconds.").
-		flags(command.DenyOOM).since("2.6.0").access("OW update").complexity("O(1)"),
+		Flags(command.DenyOOM).Since("2.6.0").Access("OW update").Complexity("O(1)"),
 	write("getset", 3, 1, getsetCmd, "key value", "Sets a string, and returns the previous value.").
-		flags(command.DenyOOM|command.Fast).since("1.0.0").complexity("O(1)"),
+		Flags(command.DenyOOM|command.Fast).Since("1.0.0").Complexity("O(1)"),
 	write("getdel", 2, 1, getdelCmd, "key", "Returns a string and deletes its key.").
-		flags(command.Fast).since("6.2.0").access("RW access delete").complexity("O(1)"),
+		Flags(command.Fast).Since("6.2.0").Access("RW access delete").Complexity("O(1)"),
 	write("getex", -2, 1, getexCmd,
 		"key [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|PERSIST]",
 		"Returns a string and changes its time to live.").
-		flags(command.Fast).since("6.2.0").complexity("O(1)"),
+		Flags(command.Fast).Since("6.2.0").Complexity("O(1)"),
 	read("mget", -2, 1, mgetCmd, "key [key ...]",
 		"Returns the string values of several keys, with nil for any other key.").
-		lastKey(-1, 1).flags(command.Fast).scatter(command.SplitKeys).since("1.0.0").complexity("O(M)"),
+		LastKey(-1, 1).Flags(command.Fast).Scatter(command.SplitKeys).Since("1.0.0").Complexity("O(M)"),
 	write("mset", -3, 1, msetCmd, "key value [key value ...]", "Sets several strings.").
-		lastKey(-1, 2).flags(command.DenyOOM).scatter(command.SplitKeys).since("1.0.1").access("OW update").
-		complexity("O(M)"),
+		LastKey(-1, 2).Flags(command.DenyOOM).Scatter(command.SplitKeys).Since("1.0.1").Access("OW update").
+		Complexity("O(M)"),
 	write("msetnx", -3, 1, msetnxCmd, "key value [key value ...]", "Sets several strings if none of the keys exist.").
-		lastKey(-1, 2).flags(command.DenyOOM).since("1.0.1").signed(alwaysLogsClient).access("OW insert").
-		complexity("O(M)"),
+		LastKey(-1, 2).Flags(command.DenyOOM).Since("1.0.1").Signed(alwaysLogsClient).Access("OW insert").
+		Complexity("O(M)"),
 	write("incr", 2, 1, incrCmd, "key", "Increments an integer by one.").
-		flags(command.DenyOOM|command.Fast).since("1.0.0").complexity("O(1)"),
+		Flags(command.DenyOOM|command.Fast).Since("1.0.0").Complexity("O(1)"),
 	write("decr", 2, 1, decrCmd, "key", "Decrements an integer by one.").
-		flags(command.DenyOOM|command.Fast).since("1.0.0").complexity("O(1)"),
+		Flags(command.DenyOOM|command.Fast).Since("1.0.0").Complexity("O(1)"),
 	write("incrby", 3, 1, incrbyCmd, "key increment", "Increments an integer by a number.").
-		flags(command.DenyOOM|command.Fast).since("1.0.0").complexity("O(1)"),
+		Flags(command.DenyOOM|command.Fast).Since("1.0.0").Complexity("O(1)"),
 	write("decrby", 3, 1, decrbyCmd, "key decrement", "Decrements an integer by a number.").
-		flags(command.DenyOOM|command.Fast).since("1.0.0").complexity("O(1)"),
+		Flags(command.DenyOOM|command.Fast).Since("1.0.0").Complexity("O(1)"),
 	write("incrbyfloat", 3, 1, incrbyfloatCmd, "key increment", "Increments a floating-point number.").
-		flags(command.DenyOOM|command.Fast).since("2.6.0").complexity("O(1)"),
+		Flags(command.DenyOOM|command.Fast).Since("2.6.0").Complexity("O(1)"),
 	write("append", 3, 1, appendCmd, "key value", "Appends to a string, and returns its new length.").
-		flags(command.DenyOOM|command.Fast).since("2.0.0").access("RW insert").complexity("O(1)"),
+		Flags(command.DenyOOM|command.Fast).Since("2.0.0").Access("RW insert").Complexity("O(1)"),
 	read("strlen", 2, 1, strlenCmd, "key", "Returns the length of a string in bytes, or 0 if the key does not exist.").
-		flags(command.Fast).since("2.2.0").access("RO").complexity("O(1)"),
+		Flags(command.Fast).Since("2.2.0").Access("RO").Complexity("O(1)"),
 	write("setrange", 4, 1, setrangeCmd, "key offset value",
 		"Overwrites part of a string, and returns its new length.").
-		flags(command.DenyOOM).since("2.2.0").access("RW update").complexity("O(N)"),
-	read("getrange", 4, 1, getrangeCmd, "key start end", "Returns a substring.").since("2.4.0").complexity("O(M)"),
+		Flags(command.DenyOOM).Since("2.2.0").Access("RW update").Complexity("O(N)"),
+	read("getrange", 4, 1, getrangeCmd, "key start end", "Returns a substring.").Since("2.4.0").Complexity("O(M)"),
 	read("substr", 4, 1, getrangeCmd, "key start end", "Returns a substring. The old name of GETRANGE.").
-		since("1.0.0").complexity("O(M)"),
+		Since("1.0.0").Complexity("O(M)"),
 )
 
 // getString returns the string under a key. found is false if the key does not exist, ok is false
@@ -76,13 +78,8 @@ func getString(v *view, key []byte) (s string, found, ok bool) {
 
 // replaceString changes the string under a key, keeps the key's deadline, and emits a keyspace event.
 func (t *txn) replaceString(key []byte, s string, how revision, event string) {
-	t.growString(key, s, how)
-	t.notify(EventString, event, key)
-}
-
-// growString is like replaceString, but emits no keyspace event.
-func (t *txn) growString(key []byte, s string, how revision) {
 	t.replace(key, record{Value: object.Text(s), revision: how})
+	t.notify(EventString, event, key)
 }
 
 // getCmd implements GET key.
@@ -99,7 +96,7 @@ func getCmd(v *view, args [][]byte) resp.Value {
 
 // setAccess returns the key flags of a SET call, as COMMAND GETKEYSANDFLAGS reports them.
 func setAccess(args [][]byte) string {
-	if hasOption(args[2:], "GET") {
+	if cmdarg.HasOption(args[2:], "GET") {
 		return "RW access update"
 	}
 	return "OW update"
@@ -304,4 +301,58 @@ func msetnxCmd(t *txn, args [][]byte) resp.Value {
 		t.setPlainLock(args[i], string(args[i+1]), 0)
 	}
 	return resp.Int(1)
+}
+
+// Compare-and-delete commands from newer Redis and Valkey versions, which release a lock without a script.
+var compareCommands = cmddef.Group("string",
+	write("delex", -2, 1, delexCmd, "key [IFEQ value|IFNE value]",
+		"Deletes a key if its string value equals, or differs from, the given one.").
+		Flags(command.Fast).Since("8.4.0").Precheck(delexNoOp).Complexity("O(1)"),
+	write("delifeq", 3, 1, delexCmd, "key value",
+		"Deletes a key if its string value equals the given one. Valkey's name for DELEX with IFEQ.").
+		Flags(command.Fast).Precheck(delifeqNoOp).Complexity("O(1)"),
+)
+
+// delexCmd implements DELEX and DELIFEQ, whose prechecks evaluate the condition.
+//
+// Usage:
+//
+//	DELEX key [IFEQ value|IFNE value]
+//	DELIFEQ key value
+func delexCmd(t *txn, args [][]byte) resp.Value { return resp.Flag(t.delete(args[1])) }
+
+func delexNoOp(v *view, args [][]byte) (reply resp.Value, ok bool) {
+	if len(args) != 2 && len(args) != 4 {
+		return resp.ErrArity("delex"), true
+	}
+	equal := true
+	if len(args) == 4 {
+		switch {
+		case cmdarg.Is(args[2], "IFEQ"):
+		case cmdarg.Is(args[2], "IFNE"):
+			equal = false
+		case cmdarg.Is(args[2], "IFDEQ"), cmdarg.Is(args[2], "IFDNE"):
+			return resp.Err("ERR syntax error, digests are not supported: use IFEQ or IFNE"), true
+		default:
+			return resp.Err("ERR Invalid condition. Use IFEQ, IFNE, IFDEQ, or IFDNE"), true
+		}
+	}
+	e := v.find(args[1])
+	switch {
+	case e == nil:
+		return resp.Int(0), true
+	case len(args) == 2:
+		return reply, false
+	case !e.IsString():
+		return resp.Err("ERR Key should be of string type if conditions are specified"), true
+	}
+	return resp.Int(0), (e.Str() == string(args[3])) != equal
+}
+
+func delifeqNoOp(v *view, args [][]byte) (resp.Value, bool) {
+	s, found, ok := getString(v, args[1])
+	if !ok {
+		return resp.ErrWrongType, true
+	}
+	return resp.Int(0), !found || s != string(args[2])
 }

@@ -5,9 +5,14 @@ import (
 	"strconv"
 	"unsafe"
 
+	"phonond/fsm/internal/cmdarg"
+	"phonond/fsm/internal/datatype"
 	"phonond/fsm/internal/numeric"
 	"phonond/redisproto/resp"
 )
+
+// MaxString is the length in bytes to which commands such as APPEND and SETRANGE may grow a string.
+const MaxString = datatype.MaxString
 
 // incrCmd implements INCR key.
 func incrCmd(t *txn, args [][]byte) resp.Value { return t.increment(args[1], 1) }
@@ -48,16 +53,12 @@ func (t *txn) increment(key []byte, by int64) resp.Value {
 			return resp.ErrNotInteger
 		}
 	}
-	if overflows(n, by) {
+	if numeric.AddOverflows(n, by) {
 		return resp.ErrOverflow
 	}
 	n += by
 	t.replaceString(key, strconv.FormatInt(n, 10), storedWhole, "incrby")
 	return resp.Int64(n)
-}
-
-func overflows(n, by int64) bool {
-	return by > 0 && n > math.MaxInt64-by || by < 0 && n < math.MinInt64-by
 }
 
 // incrbyfloatCmd implements INCRBYFLOAT key increment.
@@ -128,7 +129,7 @@ func setrangeCmd(t *txn, args [][]byte) resp.Value {
 	case offset > MaxString-int64(len(part)):
 		return resp.ErrStringTooLong
 	}
-	b := zeroExtend(s, int(offset)+len(part))
+	b := datatype.ZeroExtend(s, int(offset)+len(part))
 	copy(b[offset:], part)
 	t.replaceString(args[1], unsafeString(b), editedInPlace, "setrange")
 	return resp.Int(len(b))
@@ -139,7 +140,7 @@ func setrangeCmd(t *txn, args [][]byte) resp.Value {
 //	GETRANGE key start end
 //	SUBSTR key start end
 func getrangeCmd(v *view, args [][]byte) resp.Value {
-	start, stop, ok := parseRange(args[2], args[3])
+	start, stop, ok := cmdarg.ParseRange(args[2], args[3])
 	if !ok {
 		return resp.ErrNotInteger
 	}
@@ -155,7 +156,7 @@ func getrangeCmd(v *view, args [][]byte) resp.Value {
 	if stop < 0 {
 		stop = max(stop+int64(len(s)), 0)
 	}
-	from, to := clampRange(start, stop, len(s))
+	from, to := cmdarg.ClampRange(start, stop, len(s))
 	if from > to {
 		return resp.Str("")
 	}

@@ -4,14 +4,16 @@ import (
 	"math"
 	"slices"
 
+	"phonond/fsm/internal/cmdarg"
+	"phonond/fsm/internal/cmddef"
 	"phonond/fsm/internal/numeric"
 	"phonond/redisproto/resp"
 )
 
-var lcsCommands = group("string",
+var lcsCommands = cmddef.Group("string",
 	read("lcs", -3, 1, lcsCmd, "key1 key2 [LEN] [IDX] [MINMATCHLEN min-match-len] [WITHMATCHLEN]",
 		"Returns the longest common subsequence of two strings.").
-		lastKey(2, 1).since("7.0.0").complexity("O(N*M)"),
+		LastKey(2, 1).Since("7.0.0").Complexity("O(N*M)"),
 )
 
 // maxLCSWork limits the product of the two string lengths in LCS, which takes that many steps and four bytes of
@@ -27,13 +29,13 @@ type lcsOptions struct {
 func parseLCSOptions(args [][]byte) (o lcsOptions, errReply resp.Value) {
 	for i := 0; i < len(args); i++ {
 		switch a := args[i]; {
-		case is(a, "IDX"):
+		case cmdarg.Is(a, "IDX"):
 			o.idx = true
-		case is(a, "LEN"):
+		case cmdarg.Is(a, "LEN"):
 			o.onlyLen = true
-		case is(a, "WITHMATCHLEN"):
+		case cmdarg.Is(a, "WITHMATCHLEN"):
 			o.withMatchLen = true
-		case is(a, "MINMATCHLEN") && i+1 < len(args):
+		case cmdarg.Is(a, "MINMATCHLEN") && i+1 < len(args):
 			i++
 			var ok bool
 			o.minMatchLen, ok = numeric.ParseInt(args[i])

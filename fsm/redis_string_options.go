@@ -3,6 +3,7 @@ package fsm
 import (
 	"math"
 
+	"phonond/fsm/internal/cmdarg"
 	"phonond/fsm/internal/expiry"
 	"phonond/fsm/internal/numeric"
 	"phonond/redisproto/feature"
@@ -37,20 +38,20 @@ var expiryOptions = []expiryOption{
 func parseSetOptions(set bool, args [][]byte) (o setOptions, ok bool) {
 	for i := 0; i < len(args); i++ {
 		switch a := args[i]; {
-		case set && is(a, "NX") && !o.xx && !o.compares():
+		case set && cmdarg.Is(a, "NX") && !o.xx && !o.compares():
 			o.nx = true
-		case set && is(a, "XX") && !o.nx && !o.compares():
+		case set && cmdarg.Is(a, "XX") && !o.nx && !o.compares():
 			o.xx = true
-		case set && (is(a, "IFEQ") || is(a, "IFNE")) && !o.conditional() && i+1 < len(args):
+		case set && (cmdarg.Is(a, "IFEQ") || cmdarg.Is(a, "IFNE")) && !o.conditional() && i+1 < len(args):
 			i++
-			o.ifeq = is(a, "IFEQ")
-			o.ifne = is(a, "IFNE")
+			o.ifeq = cmdarg.Is(a, "IFEQ")
+			o.ifne = cmdarg.Is(a, "IFNE")
 			o.comparison = args[i]
-		case set && is(a, "GET"):
+		case set && cmdarg.Is(a, "GET"):
 			o.get = true
-		case set && is(a, "KEEPTTL") && o.expiry == nil:
+		case set && cmdarg.Is(a, "KEEPTTL") && o.expiry == nil:
 			o.keepTTL = true
-		case !set && is(a, "PERSIST") && o.expiry == nil:
+		case !set && cmdarg.Is(a, "PERSIST") && o.expiry == nil:
 			o.persist = true
 		default:
 			e := findExpiryOption(a)
@@ -87,7 +88,7 @@ func (o *setOptions) allows(old *record) bool {
 
 func findExpiryOption(arg []byte) *expiryOption {
 	for i := range expiryOptions {
-		if is(arg, expiryOptions[i].name) {
+		if cmdarg.Is(arg, expiryOptions[i].name) {
 			return &expiryOptions[i]
 		}
 	}

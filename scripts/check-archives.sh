@@ -7,7 +7,7 @@ set -euo pipefail
 # limit prints the limit of a package in MB. The limits hold with debug information too.
 limit() {
 	case $1 in
-	*/fsm | */fsm/changefeed | */fsm/internal/object) echo 40 ;; # the B-trees
+	*/fsm | */fsm/internal/datatype | */fsm/internal/object) echo 40 ;; # the B-trees
 	*/client | */observe/console | */internal/mirrortoredis | */cmd/phononctl | */cmd/internal/transfer)
 		echo 22 # go-redis
 		;;

@@ -1,6 +1,8 @@
-// Package changefeed lists the keys that a state machine has changed, and turns their values into Redis commands.
-// Package fsm fills a [Feed], and cluster/internal/mirrortoredis drains it. Nothing here is replicated, or talks to
-// Redis.
+// Package changefeed lists the keys that a state machine has changed. Package fsm fills a [Feed], and
+// cluster/internal/mirrortoredis drains it. Nothing here is replicated, or talks to Redis.
+//
+// The feed is in feed.go and keys.go. image.go declares how a mirror sees a key's value; fsm/internal/datatype
+// implements that.
 package changefeed
 
 import (

@@ -20,7 +20,7 @@ lab:
 SEEDS ?= 200
 FIRST ?= 1
 SIMFLAGS ?= $(if $(SEED),-first $(SEED) -seeds 1,-first $(FIRST) $(if $(FOR),-for $(FOR),-seeds $(SEEDS))) $(if $(AGAIN),-exact -again $(AGAIN)) $(if $(FAULTS),-faults $(FAULTS)) $(ONLY)
-SIM_COVERED = ./cluster/internal/group/...,./cluster/internal/route,./cluster/internal/peer/rpc,./fsm,./fsm/internal/dict,./fsm/internal/expiry,./fsm/internal/holder,./fsm/internal/object,./fsm/oplog,./fsm/internal/stream
+SIM_COVERED = ./cluster/internal/group/...,./cluster/internal/route,./cluster/internal/peer/rpc,./fsm,./fsm/internal/datatype,./fsm/internal/dict,./fsm/internal/expiry,./fsm/internal/holder,./fsm/internal/object,./fsm/oplog,./fsm/internal/stream
 
 .PHONY: sim
 sim: ## Injects faults into simulated clusters for SEEDS seeds, and checks their logs and replies.

@@ -254,7 +254,7 @@ func name(s command.Spec) string {
 
 func lockScripts(t *testing.T, b *strings.Builder) {
 	b.WriteString("\n| script | SHA1 |\n|---|---|\n")
-	list := rows(t, "../fsm/script_builtin.go", []string{"lockScript"}, 4)
+	list := rows(t, "../fsm/coord_lock_script.go", []string{"lockScript"}, 4)
 	slices.SortFunc(list, func(a, b []string) int { return strings.Compare(a[1], b[1]) })
 	for _, r := range list {
 		fmt.Fprintf(b, "| %s | `%s` |\n", r[1], r[0])

@@ -1,10 +1,12 @@
-package fsm
+package datatype
 
 import (
 	"bytes"
 	"math"
 
+	"phonond/fsm/internal/cmdarg"
 	"phonond/fsm/internal/numeric"
+	"phonond/fsm/internal/object"
 	"phonond/redisproto/resp"
 )
 
@@ -45,7 +47,7 @@ func (n bitInteger) end() int64 { return (n.offset+int64(n.bits)-1)>>3 + 1 }
 
 // bitfieldAccess returns the key flags of a BITFIELD call, as COMMAND GETKEYSANDFLAGS reports them.
 func bitfieldAccess(args [][]byte) string {
-	if hasOption(args[2:], "SET") || hasOption(args[2:], "INCRBY") {
+	if cmdarg.HasOption(args[2:], "SET") || cmdarg.HasOption(args[2:], "INCRBY") {
 		return "RW access update"
 	}
 	return "RO access"
@@ -55,12 +57,12 @@ func bitfieldAccess(args [][]byte) string {
 //
 //	BITFIELD key [GET encoding offset | [OVERFLOW WRAP|SAT|FAIL] SET encoding offset value | INCRBY encoding
 //	    offset increment ...]
-func bitfieldCmd(t *txn, args [][]byte) resp.Value {
+func bitfieldCmd(t Tx, args [][]byte) resp.Value {
 	ops, size, errReply := parseBitfield(args[2:])
 	if errReply.IsError() {
 		return errReply
 	}
-	s, _, ok := getString(&t.view, args[1])
+	s, _, ok := getString(t, args[1])
 	if !ok {
 		return resp.ErrWrongType
 	}
@@ -68,7 +70,7 @@ func bitfieldCmd(t *txn, args [][]byte) resp.Value {
 		return readBitfield(s, ops)
 	}
 	// The string grows to its new size even when no operation changes a bit.
-	b := zeroExtend(s, int(size))
+	b := ZeroExtend(s, int(size))
 	replies := make([]resp.Value, len(ops))
 	written := false
 	for i, op := range ops {
@@ -76,16 +78,16 @@ func bitfieldCmd(t *txn, args [][]byte) resp.Value {
 		written = written || op.kind != bitfieldGet && replies[i].Kind != resp.Nil
 	}
 	if text := unsafeString(b); text != s {
-		t.growString(args[1], text, editedInPlace)
+		t.Update(args[1], object.Text(text))
 		if written {
-			t.notify(EventString, "setbit", args[1])
+			t.Notify(object.KindString, "setbit", args[1])
 		}
 	}
 	return resp.List(replies...)
 }
 
 // bitfieldNoOp replies to a BITFIELD that only reads.
-func bitfieldNoOp(v *view, args [][]byte) (resp.Value, bool) {
+func bitfieldNoOp(v View, args [][]byte) (resp.Value, bool) {
 	ops, size, errReply := parseBitfield(args[2:])
 	switch {
 	case errReply.IsError():
@@ -93,11 +95,11 @@ func bitfieldNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	case size > 0:
 		return resp.Value{}, false
 	}
-	return v.readBitfield(args[1], ops), true
+	return readKeyBitfield(v, args[1], ops), true
 }
 
 // bitfieldROCmd implements BITFIELD_RO key [GET encoding offset [GET encoding offset ...]].
-func bitfieldROCmd(v *view, args [][]byte) resp.Value {
+func bitfieldROCmd(v View, args [][]byte) resp.Value {
 	ops, size, errReply := parseBitfield(args[2:])
 	switch {
 	case errReply.IsError():
@@ -105,10 +107,10 @@ func bitfieldROCmd(v *view, args [][]byte) resp.Value {
 	case size > 0:
 		return resp.Err("ERR BITFIELD_RO only supports the GET subcommand")
 	}
-	return v.readBitfield(args[1], ops)
+	return readKeyBitfield(v, args[1], ops)
 }
 
-func (v *view) readBitfield(key []byte, ops []bitfieldOp) resp.Value {
+func readKeyBitfield(v View, key []byte, ops []bitfieldOp) resp.Value {
 	s, _, ok := getString(v, key)
 	if !ok {
 		return resp.ErrWrongType
@@ -132,13 +134,13 @@ func parseBitfield(args [][]byte) (ops []bitfieldOp, size int64, errReply resp.V
 		op := bitfieldOp{overflow: rule}
 		used := 4 // SET|INCRBY type offset value
 		switch a, left := args[0], len(args)-1; {
-		case is(a, "GET") && left >= 2:
+		case cmdarg.Is(a, "GET") && left >= 2:
 			used = 3 // GET type offset
-		case is(a, "SET") && left >= 3:
+		case cmdarg.Is(a, "SET") && left >= 3:
 			op.kind = bitfieldSet
-		case is(a, "INCRBY") && left >= 3:
+		case cmdarg.Is(a, "INCRBY") && left >= 3:
 			op.kind = bitfieldIncrBy
-		case is(a, "OVERFLOW") && left >= 1:
+		case cmdarg.Is(a, "OVERFLOW") && left >= 1:
 			var ok bool
 			rule, ok = parseOverflow(args[1])
 			if !ok {
@@ -169,11 +171,11 @@ func parseBitfield(args [][]byte) (ops []bitfieldOp, size int64, errReply resp.V
 
 func parseOverflow(arg []byte) (rule overflowRule, ok bool) {
 	switch {
-	case is(arg, "WRAP"):
+	case cmdarg.Is(arg, "WRAP"):
 		return overflowWrap, true
-	case is(arg, "SAT"):
+	case cmdarg.Is(arg, "SAT"):
 		return overflowSaturate, true
-	case is(arg, "FAIL"):
+	case cmdarg.Is(arg, "FAIL"):
 		return overflowFail, true
 	}
 	return 0, false

@@ -1,35 +1,38 @@
-package fsm
+package datatype
 
 import (
 	"math/bits"
 
+	"phonond/fsm/internal/cmdarg"
+	"phonond/fsm/internal/cmddef"
 	"phonond/fsm/internal/numeric"
 	"phonond/fsm/internal/object"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
 
-var bitmapCommands = group("bitmap",
+// BitmapCommands are the commands that treat a string as an array of bits.
+var BitmapCommands = cmddef.Group("bitmap",
 	write("setbit", 4, 1, setbitCmd, "key offset value",
 		"Sets or clears a bit of a string, growing it as needed, and returns the previous bit.").
-		flags(command.DenyOOM).since("2.2.0").complexity("O(N)"),
+		Flags(command.DenyOOM).Since("2.2.0").Complexity("O(N)"),
 	read("getbit", 3, 1, getbitCmd, "key offset", "Returns a bit of a string, or 0 beyond its end.").
-		flags(command.Fast).since("2.2.0").complexity("O(1)"),
+		Flags(command.Fast).Since("2.2.0").Complexity("O(1)"),
 	read("bitcount", -2, 1, bitcountCmd, "key [start end [BYTE|BIT]]", "Counts the set bits in a string.").
-		since("2.6.0").complexity("O(N)"),
+		Since("2.6.0").Complexity("O(N)"),
 	read("bitpos", -3, 1, bitposCmd, "key bit [start [end [BYTE|BIT]]]",
 		"Returns the position of the first set or clear bit in a string.").
-		since("2.8.7").complexity("O(N)"),
+		Since("2.8.7").Complexity("O(N)"),
 	write("bitop", -4, 2, bitopCmd, "AND|OR|XOR|NOT destkey key [key ...]",
 		"Stores the result of a bitwise operation on strings, and returns its length.").
-		lastKey(-1, 1).flags(command.DenyOOM).since("2.6.0").access("OW update", "RO access").complexity("O(N)"),
+		LastKey(-1, 1).Flags(command.DenyOOM).Since("2.6.0").Access("OW update", "RO access").Complexity("O(N)"),
 	write("bitfield", -2, 1, bitfieldCmd,
 		"key [GET encoding offset | [OVERFLOW WRAP|SAT|FAIL] SET encoding offset value | INCRBY encoding offset increment ...]",
 		"Reads and changes integers of any width in a string.").
-		flags(command.DenyOOM).since("3.2.0").noOp(bitfieldNoOp).accessBy(bitfieldAccess).complexity("O(M)"),
+		Flags(command.DenyOOM).Since("3.2.0").NoOp(bitfieldNoOp).AccessBy(bitfieldAccess).Complexity("O(M)"),
 	read("bitfield_ro", -2, 1, bitfieldROCmd, "key [GET encoding offset [GET encoding offset ...]]",
 		"Reads integers of any width in a string.").
-		flags(command.Fast).since("6.0.0").complexity("O(M)"),
+		Flags(command.Fast).Since("6.0.0").Complexity("O(M)"),
 )
 
 var (
@@ -47,7 +50,7 @@ func parseBitOffset(arg []byte) (offset int64, ok bool) {
 func bitMask(offset int64) byte { return 0x80 >> (offset & 7) }
 
 // setbitCmd implements SETBIT key offset value.
-func setbitCmd(t *txn, args [][]byte) resp.Value {
+func setbitCmd(t Tx, args [][]byte) resp.Value {
 	offset, ok := parseBitOffset(args[2])
 	if !ok {
 		return errBitOffset
@@ -56,7 +59,7 @@ func setbitCmd(t *txn, args [][]byte) resp.Value {
 	if !ok || on&^1 != 0 {
 		return errBitValue
 	}
-	s, _, ok := getString(&t.view, args[1])
+	s, _, ok := getString(t, args[1])
 	if !ok {
 		return resp.ErrWrongType
 	}
@@ -65,24 +68,17 @@ func setbitCmd(t *txn, args [][]byte) resp.Value {
 	if i < len(s) && was == (on == 1) {
 		return resp.Flag(was)
 	}
-	b := zeroExtend(s, i+1)
+	b := ZeroExtend(s, i+1)
 	b[i] &^= mask
 	if on == 1 {
 		b[i] |= mask
 	}
-	t.replaceString(args[1], unsafeString(b), editedInPlace, "setbit")
+	replaceString(t, args[1], unsafeString(b), "setbit")
 	return resp.Flag(was)
 }
 
-// zeroExtend returns a copy of s, padded with zeros to at least n bytes.
-func zeroExtend(s string, n int) []byte {
-	b := make([]byte, max(len(s), n))
-	copy(b, s)
-	return b
-}
-
 // getbitCmd implements GETBIT key offset.
-func getbitCmd(v *view, args [][]byte) resp.Value {
+func getbitCmd(v View, args [][]byte) resp.Value {
 	offset, ok := parseBitOffset(args[2])
 	if !ok {
 		return errBitOffset
@@ -96,16 +92,16 @@ func getbitCmd(v *view, args [][]byte) resp.Value {
 }
 
 // bitopCmd implements BITOP AND|OR|XOR|NOT destkey key [key ...].
-func bitopCmd(t *txn, args [][]byte) resp.Value {
+func bitopCmd(t Tx, args [][]byte) resp.Value {
 	var combine func(a, b byte) byte // nil for NOT
 	switch op := args[1]; {
-	case is(op, "AND"):
+	case cmdarg.Is(op, "AND"):
 		combine = func(a, b byte) byte { return a & b }
-	case is(op, "OR"):
+	case cmdarg.Is(op, "OR"):
 		combine = func(a, b byte) byte { return a | b }
-	case is(op, "XOR"):
+	case cmdarg.Is(op, "XOR"):
 		combine = func(a, b byte) byte { return a ^ b }
-	case !is(op, "NOT"):
+	case !cmdarg.Is(op, "NOT"):
 		return resp.ErrSyntax
 	case len(args) != 4:
 		return resp.Err("ERR BITOP NOT must be called with a single source key.")
@@ -114,18 +110,18 @@ func bitopCmd(t *txn, args [][]byte) resp.Value {
 	sources, longest := make([]string, len(args)-3), 0
 	for i, key := range args[3:] {
 		var ok bool
-		sources[i], _, ok = getString(&t.view, key)
+		sources[i], _, ok = getString(t, key)
 		if !ok {
 			return resp.ErrWrongType
 		}
 		longest = max(longest, len(sources[i]))
 	}
 	if longest == 0 {
-		t.delete(args[2])
+		t.Delete(args[2])
 		return resp.Int(0)
 	}
 
-	result := zeroExtend(sources[0], longest)
+	result := ZeroExtend(sources[0], longest)
 	if combine == nil {
 		for i := range result {
 			result[i] = ^result[i]
@@ -141,8 +137,8 @@ func bitopCmd(t *txn, args [][]byte) resp.Value {
 		}
 	}
 
-	t.putIn(t.db, args[2], record{Value: object.Text(string(result)), revision: editedInPlace})
-	t.notify(EventString, "set", args[2])
+	t.ReplaceString(args[2], string(result))
+	t.Notify(object.KindString, "set", args[2])
 	return resp.Int(longest)
 }
 
@@ -155,9 +151,9 @@ type bitRange struct{ from, to int64 }
 // parseBitUnit parses BIT or BYTE, and returns the number of bits in that unit.
 func parseBitUnit(arg []byte) (size int64, ok bool) {
 	switch {
-	case is(arg, "BIT"):
+	case cmdarg.Is(arg, "BIT"):
 		return 1, true
-	case is(arg, "BYTE"):
+	case cmdarg.Is(arg, "BYTE"):
 		return bitsPerByte, true
 	}
 	return 0, false
@@ -181,7 +177,7 @@ func clampBits(start, end, unit int64, n int) bitRange {
 }
 
 // bitcountCmd implements BITCOUNT key [start end [BYTE|BIT]].
-func bitcountCmd(v *view, args [][]byte) resp.Value {
+func bitcountCmd(v View, args [][]byte) resp.Value {
 	s, found, ok := getString(v, args[1])
 	switch {
 	case !ok:
@@ -194,7 +190,7 @@ func bitcountCmd(v *view, args [][]byte) resp.Value {
 	case 2:
 		within = clampBits(0, -1, bitsPerByte, len(s))
 	case 4, 5:
-		start, end, ok := parseRange(args[2], args[3])
+		start, end, ok := cmdarg.ParseRange(args[2], args[3])
 		if !ok {
 			return resp.ErrNotInteger
 		}
@@ -237,7 +233,7 @@ func (r bitRange) mask(i int64) byte {
 }
 
 // bitposCmd implements BITPOS key bit [start [end [BYTE|BIT]]].
-func bitposCmd(v *view, args [][]byte) resp.Value {
+func bitposCmd(v View, args [][]byte) resp.Value {
 	bit, ok := numeric.ParseInt(args[2])
 	switch {
 	case !ok:

@@ -1,9 +1,11 @@
-package fsm
+package datatype
 
 import (
 	"math"
 	"strconv"
 
+	"phonond/fsm/internal/cmdarg"
+	"phonond/fsm/internal/cmddef"
 	"phonond/fsm/internal/geo"
 	"phonond/fsm/internal/numeric"
 	"phonond/fsm/internal/object"
@@ -21,37 +23,38 @@ const (
 
 // The geo commands store points as sorted set members, scored by [geo.Point.Score], so sorted set commands work
 // on them too.
-var geoCommands = versionGated(group("geo",
+// GeoCommands are the geospatial commands, which store positions in sorted sets.
+var GeoCommands = cmddef.VersionGated(cmddef.Group("geo",
 	write("geoadd", -5, 1, geoaddCmd, "key [NX|XX] [CH] longitude latitude member [longitude latitude member ...]",
 		"Adds points to a sorted set, or moves them.").
-		flags(command.DenyOOM).since("3.2.0").access("RW update").complexity("O(M*log(N))"),
+		Flags(command.DenyOOM).Since("3.2.0").Access("RW update").Complexity("O(M*log(N))"),
 	read("geodist", -4, 1, geodistCmd, "key member1 member2 "+geoUnit,
 		"Returns the distance between two points, or nil.").
-		since("3.2.0").complexity("O(1)"),
+		Since("3.2.0").Complexity("O(1)"),
 	read("geohash", -2, 1, geohashCmd, "key [member [member ...]]", "Returns the geohash strings of points.").
-		since("3.2.0").complexity("O(M)"),
+		Since("3.2.0").Complexity("O(M)"),
 	read("geopos", -2, 1, geoposCmd, "key [member [member ...]]", "Returns the longitudes and latitudes of points.").
-		since("3.2.0").complexity("O(M)"),
+		Since("3.2.0").Complexity("O(M)"),
 	read("geosearch", -7, 1, geosearchCmd, "key "+geoArea+" [WITHCOORD] [WITHDIST] [WITHHASH]",
 		"Returns the points in a circle or a box.").
-		since("6.2.0").complexity(geoCost),
+		Since("6.2.0").Complexity(geoCost),
 	write("geosearchstore", -8, 1, geosearchstoreCmd, "destination source "+geoArea+" [STOREDIST]",
 		"Stores the points in a circle or a box, or their distances from its center.").
-		lastKey(2, 1).flags(command.DenyOOM).since("6.2.0").access("OW update", "RO access").complexity(geoCost),
-	write("georadius", -6, 1, georadiusCmd((*view).parseRadius), "key longitude latitude "+geoCircle+geoStore,
+		LastKey(2, 1).Flags(command.DenyOOM).Since("6.2.0").Access("OW update", "RO access").Complexity(geoCost),
+	write("georadius", -6, 1, georadiusCmd(parseRadius), "key longitude latitude "+geoCircle+geoStore,
 		"Returns or stores the points in a circle.").
-		flags(command.DenyOOM).keyOptions("STORE", "STOREDIST").readingForm("georadius_ro").
-		since("3.2.0").access("RO access", "OW update").complexity(geoCost),
-	read("georadius_ro", -6, 1, georadiusROCmd((*view).parseRadius), "key longitude latitude "+geoCircle,
+		Flags(command.DenyOOM).KeyOptions("STORE", "STOREDIST").ReadingForm("georadius_ro").
+		Since("3.2.0").Access("RO access", "OW update").Complexity(geoCost),
+	read("georadius_ro", -6, 1, georadiusROCmd(parseRadius), "key longitude latitude "+geoCircle,
 		"Returns the points in a circle.").
-		since("3.2.10").complexity(geoCost),
-	write("georadiusbymember", -5, 1, georadiusCmd((*view).parseRadiusByMember), "key member "+geoCircle+geoStore,
+		Since("3.2.10").Complexity(geoCost),
+	write("georadiusbymember", -5, 1, georadiusCmd(parseRadiusByMember), "key member "+geoCircle+geoStore,
 		"Returns or stores the points in a circle around a member.").
-		flags(command.DenyOOM).keyOptions("STORE", "STOREDIST").readingForm("georadiusbymember_ro").since("3.2.0").
-		access("RO access", "OW update").complexity(geoCost),
-	read("georadiusbymember_ro", -5, 1, georadiusROCmd((*view).parseRadiusByMember), "key member "+geoCircle,
+		Flags(command.DenyOOM).KeyOptions("STORE", "STOREDIST").ReadingForm("georadiusbymember_ro").Since("3.2.0").
+		Access("RO access", "OW update").Complexity(geoCost),
+	read("georadiusbymember_ro", -5, 1, georadiusROCmd(parseRadiusByMember), "key member "+geoCircle,
 		"Returns the points in a circle around a member.").
-		since("3.2.10").complexity(geoCost),
+		Since("3.2.10").Complexity(geoCost),
 ))
 
 // parsePoint parses a longitude and a latitude.
@@ -80,20 +83,20 @@ var errGeoUnit = resp.Err("ERR unsupported unit provided. please use M, KM, FT, 
 // parseUnit parses a unit of length (m, km, ft or mi), and returns its size in meters.
 func parseUnit(arg []byte) (meters float64, ok bool) {
 	switch {
-	case is(arg, "M"):
+	case cmdarg.Is(arg, "M"):
 		return 1, true
-	case is(arg, "KM"):
+	case cmdarg.Is(arg, "KM"):
 		return 1000, true
-	case is(arg, "FT"):
+	case cmdarg.Is(arg, "FT"):
 		return 0.3048, true
-	case is(arg, "MI"):
+	case cmdarg.Is(arg, "MI"):
 		return 1609.34, true
 	}
 	return 0, false
 }
 
 // geoaddCmd implements GEOADD key [NX|XX] [CH] longitude latitude member [longitude latitude member ...].
-func geoaddCmd(t *txn, args [][]byte) resp.Value {
+func geoaddCmd(t Tx, args [][]byte) resp.Value {
 	o, elems := parseGeoaddOptions(args[2:])
 	if len(elems) == 0 || len(elems)%3 != 0 || o.nx && o.xx {
 		return resp.ErrSyntax
@@ -106,18 +109,18 @@ func geoaddCmd(t *txn, args [][]byte) resp.Value {
 		}
 		scores[i] = p.Score()
 	}
-	return t.addScores(args[1], o, scores, elems)
+	return storeMembers(t, args[1], o, scores, elems)
 }
 
 // parseGeoaddOptions parses the leading options of GEOADD, which are a subset of ZADD's.
 func parseGeoaddOptions(args [][]byte) (o zaddOptions, rest [][]byte) {
 	for i, a := range args {
 		switch {
-		case is(a, "NX"):
+		case cmdarg.Is(a, "NX"):
 			o.nx = true
-		case is(a, "XX"):
+		case cmdarg.Is(a, "XX"):
 			o.xx = true
-		case is(a, "CH"):
+		case cmdarg.Is(a, "CH"):
 			o.ch = true
 		default:
 			return o, args[i:]
@@ -136,7 +139,7 @@ func geoPoint(z object.ZSet, name []byte) (p geo.Point, ok bool) {
 }
 
 // geodistCmd implements GEODIST key member1 member2 [unit].
-func geodistCmd(v *view, args [][]byte) resp.Value {
+func geodistCmd(v View, args [][]byte) resp.Value {
 	unit := 1.
 	switch {
 	case len(args) > 5:
@@ -164,16 +167,16 @@ func distanceReply(distance float64) resp.Value {
 	return resp.Str(strconv.FormatFloat(distance, 'f', 4, 64))
 }
 
-func geohashCmd(v *view, args [][]byte) resp.Value {
-	return v.pointReplies(args, resp.Null, func(p geo.Point) resp.Value { return resp.Str(p.Geohash()) })
+func geohashCmd(v View, args [][]byte) resp.Value {
+	return pointReplies(v, args, resp.Null, func(p geo.Point) resp.Value { return resp.Str(p.Geohash()) })
 }
 
-func geoposCmd(v *view, args [][]byte) resp.Value {
-	return v.pointReplies(args, resp.NullArray, pointReply)
+func geoposCmd(v View, args [][]byte) resp.Value {
+	return pointReplies(v, args, resp.NullArray, pointReply)
 }
 
 // pointReplies returns one reply per member in args: reply(point), or none if the member is missing.
-func (v *view) pointReplies(args [][]byte, none resp.Value, reply func(geo.Point) resp.Value) resp.Value {
+func pointReplies(v View, args [][]byte, none resp.Value, reply func(geo.Point) resp.Value) resp.Value {
 	z, ok := get[object.ZSet](v, args[1])
 	if !ok {
 		return resp.ErrWrongType

@@ -1,9 +1,10 @@
-package fsm
+package datatype
 
 import (
 	"cmp"
 	"slices"
 
+	"phonond/fsm/internal/cmdarg"
 	"phonond/fsm/internal/geo"
 	"phonond/fsm/internal/numeric"
 	"phonond/fsm/internal/object"
@@ -30,8 +31,8 @@ type geoResult struct {
 	distance float64 // meters from the center of the search
 }
 
-func geosearchCmd(v *view, args [][]byte) resp.Value {
-	q, errReply := v.parseArea(args, 1)
+func geosearchCmd(v View, args [][]byte) resp.Value {
+	q, errReply := parseArea(v, args, 1)
 	if errReply.IsError() {
 		return errReply
 	}
@@ -39,33 +40,33 @@ func geosearchCmd(v *view, args [][]byte) resp.Value {
 }
 
 // geosearchstoreCmd implements GEOSEARCHSTORE destination source option [option ...].
-func geosearchstoreCmd(t *txn, args [][]byte) resp.Value {
-	q, errReply := t.parseArea(args, 2)
+func geosearchstoreCmd(t Tx, args [][]byte) resp.Value {
+	q, errReply := parseArea(t, args, 2)
 	if errReply.IsError() {
 		return errReply
 	}
 	q.store = args[1]
-	return t.storeFound(&q, "geosearchstore")
+	return storeFound(t, &q, "geosearchstore")
 }
 
 // radiusParser reads the arguments of GEORADIUS or GEORADIUSBYMEMBER.
-type radiusParser func(v *view, args [][]byte, mayStore bool) (geoSearch, resp.Value)
+type radiusParser func(v View, args [][]byte, mayStore bool) (geoSearch, resp.Value)
 
 func georadiusCmd(parse radiusParser) writeFunc {
-	return func(t *txn, args [][]byte) resp.Value {
-		q, errReply := parse(&t.view, args, true)
+	return func(t Tx, args [][]byte) resp.Value {
+		q, errReply := parse(t, args, true)
 		switch {
 		case errReply.IsError():
 			return errReply
 		case q.store == nil:
 			return q.reply()
 		}
-		return t.storeFound(&q, "georadiusstore")
+		return storeFound(t, &q, "georadiusstore")
 	}
 }
 
 func georadiusROCmd(parse radiusParser) readFunc {
-	return func(v *view, args [][]byte) resp.Value {
+	return func(v View, args [][]byte) resp.Value {
 		q, errReply := parse(v, args, false)
 		if errReply.IsError() {
 			return errReply
@@ -98,15 +99,15 @@ func (q *geoSearch) reply() resp.Value {
 	return resp.List(elems...)
 }
 
-func (t *txn) storeFound(q *geoSearch, event string) resp.Value {
-	z := object.NewZSet(t.hasher())
+func storeFound(t Tx, q *geoSearch, event string) resp.Value {
+	z := object.NewZSet(t.Hasher())
 	for _, r := range q.find() {
 		if q.storeDist {
 			r.Score = r.distance / q.unit
 		}
 		z.Set(r.Name, r.Score)
 	}
-	t.replaceObject(q.store, z, event)
+	t.ReplaceObject(q.store, z, event)
 	return resp.Int(z.Len())
 }
 
@@ -147,7 +148,7 @@ func (q *geoSearch) find() []geoResult {
 var errGeoMember = resp.Err("ERR could not decode requested zset member")
 
 // parseRadius parses the arguments of GEORADIUS.
-func (v *view) parseRadius(args [][]byte, mayStore bool) (q geoSearch, errReply resp.Value) {
+func parseRadius(v View, args [][]byte, mayStore bool) (q geoSearch, errReply resp.Value) {
 	var ok bool
 	q.z, ok = get[object.ZSet](v, args[1])
 	if !ok {
@@ -166,7 +167,7 @@ func (v *view) parseRadius(args [][]byte, mayStore bool) (q geoSearch, errReply 
 
 // parseRadiusByMember parses the arguments of GEORADIUSBYMEMBER. As in Redis, the radius and unit are not
 // validated if the key does not exist.
-func (v *view) parseRadiusByMember(args [][]byte, mayStore bool) (q geoSearch, errReply resp.Value) {
+func parseRadiusByMember(v View, args [][]byte, mayStore bool) (q geoSearch, errReply resp.Value) {
 	var ok bool
 	q.z, ok = get[object.ZSet](v, args[1])
 	if !ok {
@@ -192,9 +193,9 @@ func (q *geoSearch) parseRadiusOptions(args [][]byte, mayStore bool) resp.Value 
 		case errReply.IsError():
 			return errReply
 		case used > 0:
-		case mayStore && (is(args[0], "STORE") || is(args[0], "STOREDIST")) && len(args) > 1:
+		case mayStore && (cmdarg.Is(args[0], "STORE") || cmdarg.Is(args[0], "STOREDIST")) && len(args) > 1:
 			q.store = args[1]
-			q.storeDist = is(args[0], "STOREDIST")
+			q.storeDist = cmdarg.Is(args[0], "STOREDIST")
 			used = 2
 		default:
 			return resp.ErrSyntax
@@ -208,7 +209,7 @@ func (q *geoSearch) parseRadiusOptions(args [][]byte, mayStore bool) resp.Value 
 }
 
 // parseArea parses the arguments of GEOSEARCH or GEOSEARCHSTORE. key is the index of the source key in args.
-func (v *view) parseArea(args [][]byte, key int) (q geoSearch, errReply resp.Value) {
+func parseArea(v View, args [][]byte, key int) (q geoSearch, errReply resp.Value) {
 	var ok bool
 	q.z, ok = get[object.ZSet](v, args[key])
 	if !ok {
@@ -226,22 +227,22 @@ func (v *view) parseArea(args [][]byte, key int) (q geoSearch, errReply resp.Val
 		}
 		switch a, left := args[0], len(args)-1; {
 		case used > 0:
-		case is(a, "FROMMEMBER") && left >= 1 && !point:
+		case cmdarg.Is(a, "FROMMEMBER") && left >= 1 && !point:
 			q.area.Center, ok = geoPoint(q.z, args[1])
 			if !ok && q.z.Exists() {
 				return q, errGeoMember
 			}
 			member, used = true, 2
-		case is(a, "FROMLONLAT") && left >= 2 && !member:
+		case cmdarg.Is(a, "FROMLONLAT") && left >= 2 && !member:
 			q.area.Center, errReply = parsePoint(args[1], args[2])
 			point, used = true, 3
-		case is(a, "BYRADIUS") && left >= 2 && !q.area.Box:
+		case cmdarg.Is(a, "BYRADIUS") && left >= 2 && !q.area.Box:
 			errReply = q.parseCircle(args[1], args[2])
 			circle, used = true, 3
-		case is(a, "BYBOX") && left >= 3 && !circle:
+		case cmdarg.Is(a, "BYBOX") && left >= 3 && !circle:
 			errReply = q.parseBox(args[1], args[2], args[3])
 			used = 4
-		case is(a, "STOREDIST") && stores:
+		case cmdarg.Is(a, "STOREDIST") && stores:
 			q.storeDist = true
 			used = 1
 		default:
@@ -268,21 +269,21 @@ func (v *view) parseArea(args [][]byte, key int) (q geoSearch, errReply resp.Val
 // any other option.
 func (q *geoSearch) parseOption(args [][]byte) (used int, errReply resp.Value) {
 	switch a := args[0]; {
-	case is(a, "WITHDIST"):
+	case cmdarg.Is(a, "WITHDIST"):
 		q.withDist = true
-	case is(a, "WITHHASH"):
+	case cmdarg.Is(a, "WITHHASH"):
 		q.withHash = true
-	case is(a, "WITHCOORD"):
+	case cmdarg.Is(a, "WITHCOORD"):
 		q.withCoord = true
-	case is(a, "ANY"):
+	case cmdarg.Is(a, "ANY"):
 		q.any = true
-	case is(a, "ASC"):
+	case cmdarg.Is(a, "ASC"):
 		q.sorted = true
 		q.desc = false
-	case is(a, "DESC"):
+	case cmdarg.Is(a, "DESC"):
 		q.sorted = true
 		q.desc = true
-	case is(a, "COUNT") && len(args) > 1:
+	case cmdarg.Is(a, "COUNT") && len(args) > 1:
 		var ok bool
 		q.count, ok = numeric.ParseInt(args[1])
 		if !ok {

@@ -1,76 +1,88 @@
-package fsm
+package datatype
 
 import (
-	"math"
 	"strconv"
 
+	"phonond/fsm/errtext"
+	"phonond/fsm/internal/cmddef"
 	"phonond/fsm/internal/numeric"
 	"phonond/fsm/internal/object"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
 
-var hashCommands = group("hash",
+// HashCommands are the commands of hashes.
+var HashCommands = cmddef.Group("hash",
 	write("hset", -4, 1, sparingJobs(2, hsetCmd), "key field value [field value ...]",
 		"Sets fields of a hash, and returns the number of new fields.").
-		flags(command.DenyOOM|command.Fast).since("2.0.0").access("RW update").complexity("O(M*log(N))"),
+		Flags(command.DenyOOM|command.Fast).Since("2.0.0").Access("RW update").Complexity("O(M*log(N))"),
 	write("hmset", -4, 1, sparingJobs(2, hmsetCmd), "key field value [field value ...]", "Sets fields of a hash.").
-		flags(command.DenyOOM|command.Fast).since("2.0.0").access("RW update").complexity("O(M*log(N))"),
+		Flags(command.DenyOOM|command.Fast).Since("2.0.0").Access("RW update").Complexity("O(M*log(N))"),
 	write("hsetnx", 4, 1, sparingJobs(2, withTx(hsetnxCmd)), "key field value",
 		"Sets a field of a hash if it does not exist.").
-		flags(command.DenyOOM|command.Fast).since("2.0.0").access("RW insert").complexity("O(log(N))"),
+		Flags(command.DenyOOM|command.Fast).Since("2.0.0").Access("RW insert").Complexity("O(log(N))"),
 	read("hget", 3, 1, with(hgetCmd), "key field", "Returns the value of a field of a hash, or nil.").
-		flags(command.Fast).since("2.0.0").complexity("O(log(N))"),
+		Flags(command.Fast).Since("2.0.0").Complexity("O(log(N))"),
 	read("hmget", -3, 1, with(hmgetCmd), "key field [field ...]", "Returns the values of several fields of a hash.").
-		flags(command.Fast).since("2.0.0").complexity("O(M*log(N))"),
+		Flags(command.Fast).Since("2.0.0").Complexity("O(M*log(N))"),
 	read("hgetall", 2, 1, with(hgetallCmd), "key", "Returns all fields and values of a hash.").
-		since("2.0.0").complexity("O(N)"),
+		Since("2.0.0").Complexity("O(N)"),
 	write("hdel", -3, 1, sparingJobs(1, removeElementsCmd[object.Hash]("hdel")), "key field [field ...]",
 		"Deletes fields of a hash, and returns the number deleted.").
-		flags(command.Fast).since("2.0.0").access("RW delete").complexity("O(M*log(N))"),
+		Flags(command.Fast).Since("2.0.0").Access("RW delete").Complexity("O(M*log(N))"),
 	read("hexists", 3, 1, with(hexistsCmd), "key field", "Reports whether a hash has a field.").
-		flags(command.Fast).since("2.0.0").access("RO").complexity("O(log(N))"),
+		Flags(command.Fast).Since("2.0.0").Access("RO").Complexity("O(log(N))"),
 	read("hlen", 2, 1, with(hlenCmd), "key", "Returns the number of fields in a hash.").
-		flags(command.Fast).since("2.0.0").access("RO").complexity("O(1)"),
+		Flags(command.Fast).Since("2.0.0").Access("RO").Complexity("O(1)"),
 	read("hkeys", 2, 1, with(hkeysCmd), "key", "Returns the names of all fields of a hash.").
-		since("2.0.0").complexity("O(N)"),
+		Since("2.0.0").Complexity("O(N)"),
 	read("hvals", 2, 1, with(hvalsCmd), "key", "Returns the values of all fields of a hash.").
-		since("2.0.0").complexity("O(N)"),
+		Since("2.0.0").Complexity("O(N)"),
 	write("hincrby", 4, 1, sparingJobs(2, hincrbyCmd), "key field increment", "Increments an integer field of a hash.").
-		flags(command.DenyOOM|command.Fast).since("2.0.0").complexity("O(log(N))"),
+		Flags(command.DenyOOM|command.Fast).Since("2.0.0").Complexity("O(log(N))"),
 	write("hincrbyfloat", 4, 1, sparingJobs(2, hincrbyfloatCmd), "key field increment",
 		"Increments a floating-point field of a hash.").
-		flags(command.DenyOOM|command.Fast).since("2.6.0").complexity("O(log(N))"),
+		Flags(command.DenyOOM|command.Fast).Since("2.6.0").Complexity("O(log(N))"),
 	read("hstrlen", 3, 1, with(hstrlenCmd), "key field", "Returns the length of the value of a field of a hash.").
-		flags(command.Fast).since("3.2.0").access("RO").complexity("O(log(N))"),
+		Flags(command.Fast).Since("3.2.0").Access("RO").Complexity("O(log(N))"),
 	read("hscan", -3, 1, hscanCmd, "key cursor [MATCH pattern] [COUNT count]",
 		"Iterates over the fields of a hash with a cursor.").
-		since("2.8.0").complexity("O(M) a call, O(N) in all"),
+		Since("2.8.0").Complexity("O(M) a call, O(N) in all"),
 	read("hrandfield", -2, 1, hrandfieldCmd, "key [count [WITHVALUES]]", "Returns random fields of a hash.").
-		flags(command.Random).since("6.2.0").complexity("O(M*log(N))"),
+		Flags(command.Random).Since("6.2.0").Complexity("O(M*log(N))"),
 )
 
-func hsetCmd(t *txn, args [][]byte) resp.Value {
-	added, errReply := t.setFields("hset", args)
+// sparingJobs makes a command reject the fields that hold a resource's jobs: see [Tx.NamesJobField].
+func sparingJobs(step int, f writeFunc) writeFunc {
+	return func(t Tx, args [][]byte) resp.Value {
+		if t.NamesJobField(args, step) {
+			return errtext.JobField
+		}
+		return f(t, args)
+	}
+}
+
+func hsetCmd(t Tx, args [][]byte) resp.Value {
+	added, errReply := setFields(t, "hset", args)
 	if errReply.IsError() {
 		return errReply
 	}
 	return resp.Int(added)
 }
 
-func hmsetCmd(t *txn, args [][]byte) resp.Value {
-	if _, errReply := t.setFields("hmset", args); errReply.IsError() {
+func hmsetCmd(t Tx, args [][]byte) resp.Value {
+	if _, errReply := setFields(t, "hmset", args); errReply.IsError() {
 		return errReply
 	}
 	return resp.OK
 }
 
 // setFields implements HSET|HMSET key field value [field value ...].
-func (t *txn) setFields(name string, args [][]byte) (added int, errReply resp.Value) {
+func setFields(t Tx, name string, args [][]byte) (added int, errReply resp.Value) {
 	if len(args)%2 != 0 {
 		return 0, resp.ErrArity(name)
 	}
-	h, ok := get[object.Hash](&t.view, args[1])
+	h, ok := get[object.Hash](t, args[1])
 	if !ok {
 		return 0, resp.ErrWrongType
 	}
@@ -81,30 +93,31 @@ func (t *txn) setFields(name string, args [][]byte) (added int, errReply resp.Va
 			added++
 		}
 	}
-	t.setObject(args[1], h, "hset")
+	t.SetObject(args[1], h, "hset")
 	return added, resp.Value{}
 }
 
 // hsetnxCmd implements HSETNX key field value.
-func hsetnxCmd(t *txn, h object.Hash, args [][]byte) resp.Value {
+func hsetnxCmd(t Tx, h object.Hash, args [][]byte) resp.Value {
 	if _, ok := h.Get(args[2]); ok {
 		return resp.Int(0)
 	}
-	t.setField(args[1], h, args[2], unsafeString(args[3]), "hset")
+	setField(t, args[1], h, args[2], unsafeString(args[3]), "hset")
 	return resp.Int(1)
 }
 
 // setField stores a field of the hash under key, and emits a keyspace event.
-func (t *txn) setField(key []byte, h object.Hash, name []byte, value, event string) {
+func setField(t Tx, key []byte, h object.Hash, name []byte, value, event string) {
 	h = edit(t, h)
 	h.Set(unsafeString(name), value)
-	t.setObject(key, h, event)
+	t.SetObject(key, h, event)
 }
 
 // hgetCmd implements HGET key field.
-func hgetCmd(h object.Hash, args [][]byte) resp.Value { return fieldReply(h, args[2]) }
+func hgetCmd(h object.Hash, args [][]byte) resp.Value { return FieldReply(h, args[2]) }
 
-func fieldReply(h object.Hash, name []byte) resp.Value {
+// FieldReply returns the value of a field, or nil.
+func FieldReply(h object.Hash, name []byte) resp.Value {
 	if s, ok := h.Get(name); ok {
 		return resp.Str(s)
 	}
@@ -115,7 +128,7 @@ func fieldReply(h object.Hash, name []byte) resp.Value {
 func hmgetCmd(h object.Hash, args [][]byte) resp.Value {
 	elems := make([]resp.Value, len(args)-2)
 	for i, name := range args[2:] {
-		elems[i] = fieldReply(h, name)
+		elems[i] = FieldReply(h, name)
 	}
 	return resp.List(elems...)
 }
@@ -170,12 +183,12 @@ func hstrlenCmd(h object.Hash, args [][]byte) resp.Value {
 }
 
 // hscanCmd implements HSCAN key cursor [MATCH pattern] [COUNT count].
-func hscanCmd(v *view, args [][]byte) resp.Value {
+func hscanCmd(v View, args [][]byte) resp.Value {
 	h, ok := get[object.Hash](v, args[1])
 	if !ok {
 		return scanWrongType(args)
 	}
-	listpack := encodingOf(h, &DefaultEncodingLimits) == "listpack"
+	listpack := EncodingOf(h, &DefaultEncodingLimits) == "listpack"
 	appendField := func(elems []resp.Value, name, value string) []resp.Value {
 		return append(elems, resp.Str(name), resp.Str(value))
 	}
@@ -183,12 +196,12 @@ func hscanCmd(v *view, args [][]byte) resp.Value {
 }
 
 // hincrbyCmd implements HINCRBY key field increment.
-func hincrbyCmd(t *txn, args [][]byte) resp.Value {
+func hincrbyCmd(t Tx, args [][]byte) resp.Value {
 	by, ok := numeric.ParseInt(args[3])
 	if !ok {
 		return resp.ErrNotInteger
 	}
-	h, ok := get[object.Hash](&t.view, args[1])
+	h, ok := get[object.Hash](t, args[1])
 	if !ok {
 		return resp.ErrWrongType
 	}
@@ -199,16 +212,16 @@ func hincrbyCmd(t *txn, args [][]byte) resp.Value {
 			return resp.ErrHashNotInt
 		}
 	}
-	if overflows(n, by) {
+	if numeric.AddOverflows(n, by) {
 		return resp.ErrOverflow
 	}
 	n += by
-	t.setField(args[1], h, args[2], strconv.FormatInt(n, 10), "hincrby")
+	setField(t, args[1], h, args[2], strconv.FormatInt(n, 10), "hincrby")
 	return resp.Int64(n)
 }
 
 // hincrbyfloatCmd implements HINCRBYFLOAT key field increment.
-func hincrbyfloatCmd(t *txn, args [][]byte) resp.Value {
+func hincrbyfloatCmd(t Tx, args [][]byte) resp.Value {
 	by, ok := numeric.ParseLongDouble(args[3])
 	switch {
 	case !ok:
@@ -216,7 +229,7 @@ func hincrbyfloatCmd(t *txn, args [][]byte) resp.Value {
 	case by.IsInf():
 		return resp.Err("ERR value is NaN or Infinity")
 	}
-	h, ok := get[object.Hash](&t.view, args[1])
+	h, ok := get[object.Hash](t, args[1])
 	if !ok {
 		return resp.ErrWrongType
 	}
@@ -233,12 +246,12 @@ func hincrbyfloatCmd(t *txn, args [][]byte) resp.Value {
 		return resp.ErrNaN
 	}
 	s = numeric.FormatLongDouble(sum)
-	t.setField(args[1], h, args[2], s, "hincrbyfloat")
+	setField(t, args[1], h, args[2], s, "hincrbyfloat")
 	return resp.Str(s)
 }
 
 // hrandfieldCmd implements HRANDFIELD key [count [WITHVALUES]].
-func hrandfieldCmd(v *view, args [][]byte) resp.Value {
+func hrandfieldCmd(v View, args [][]byte) resp.Value {
 	randomOptions, errReply := parseRandomOptions(args, "WITHVALUES")
 	if errReply.IsError() {
 		return errReply
@@ -248,89 +261,4 @@ func hrandfieldCmd(v *view, args [][]byte) resp.Value {
 		return resp.ErrWrongType
 	}
 	return randomElements(v, h.Elements, randomOptions, func(value string) resp.Value { return resp.Str(value) })
-}
-
-// randomOptions holds the options of HRANDFIELD, SRANDMEMBER and ZRANDMEMBER.
-type randomOptions struct {
-	one    bool  // no count was given: the reply is one element, not a list
-	count  int64 // number of elements to return; if negative, they may repeat
-	values bool  // WITHVALUES or WITHSCORES was given
-}
-
-// parseRandomOptions parses the count and the flag that follow the key. option is the flag's name (WITHVALUES
-// or WITHSCORES), or "" if the command has none.
-func parseRandomOptions(args [][]byte, option string) (d randomOptions, errReply resp.Value) {
-	if len(args) == 2 {
-		return randomOptions{one: true, count: 1}, resp.Value{}
-	}
-	n, ok := numeric.ParseInt(args[2])
-	switch {
-	case len(args) > 3 && option == "":
-		return d, resp.ErrSyntax
-	case !ok:
-		return d, resp.ErrNotInteger
-	case n == math.MinInt64:
-		return d, errRandomRange
-	case len(args) == 3:
-		return randomOptions{count: n}, resp.Value{}
-	case len(args) > 4 || !is(args[3], option):
-		return d, resp.ErrSyntax
-	case n < -math.MaxInt64/2 || n > math.MaxInt64/2:
-		return d, resp.Err("ERR value is out of range")
-	}
-	return randomOptions{count: n, values: true}, resp.Value{}
-}
-
-var (
-	errRandomRange = resp.Err("ERR value is out of range, value must between -9223372036854775807 and 9223372036854775807")
-	// errRandomTooMany is the reply to a large negative count, which would otherwise allow an unbounded reply.
-	errRandomTooMany = resp.Err("ERR value is out of range, the reply would be too large")
-)
-
-// randomElements replies with random elements of a collection.
-func randomElements[V any](v *view, d object.Elements[V], want randomOptions, value func(V) resp.Value) resp.Value {
-	if !d.Exists() {
-		if want.one {
-			return resp.Null
-		}
-		return resp.EmptyArray
-	}
-
-	r := v.random()
-	if want.one {
-		return resp.Str(d.At(r.Next()).Name)
-	}
-
-	var elems []resp.Value
-	bytes := 0
-	add := func(n object.Element[V]) {
-		elems = append(elems, resp.Str(n.Name))
-		bytes += len(n.Name)
-		if want.values {
-			val := value(n.Value)
-			elems = append(elems, val)
-			bytes += len(val.Str)
-		}
-	}
-
-	switch {
-	case want.count < -maxRandom:
-		return errRandomTooMany
-	case want.count < 0:
-		for range -want.count {
-			add(d.At(r.Next()))
-			if bytes > maxRandomBytes {
-				return errRandomTooMany
-			}
-		}
-	default:
-		for _, n := range d.Sample(r, int(min(want.count, int64(d.Len())))) {
-			add(n)
-		}
-	}
-
-	if want.values {
-		return resp.TupleList(elems...)
-	}
-	return resp.List(elems...)
 }

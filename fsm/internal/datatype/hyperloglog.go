@@ -1,30 +1,34 @@
-package fsm
+package datatype
 
 import (
 	"slices"
 
+	"phonond/fsm/internal/cmdarg"
+	"phonond/fsm/internal/cmddef"
 	"phonond/fsm/internal/hyperloglog"
+	"phonond/fsm/internal/object"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
 
-var hyperloglogCommands = versionGated(group("hyperloglog",
+// HyperLogLogCommands are the commands that count distinct elements in a sketch, which is stored as a string.
+var HyperLogLogCommands = cmddef.VersionGated(cmddef.Group("hyperloglog",
 	write("pfadd", -2, 1, pfaddCmd, "key [element [element ...]]",
 		"Adds elements to a HyperLogLog, and returns 1 if it changed.").
-		flags(command.DenyOOM|command.Fast).since("2.8.9").noOp(pfaddNoOp).access("RW insert").complexity("O(M)"),
+		Flags(command.DenyOOM|command.Fast).Since("2.8.9").NoOp(pfaddNoOp).Access("RW insert").Complexity("O(M)"),
 	read("pfcount", -2, 1, pfcountCmd, "key [key ...]",
 		"Estimates the number of distinct elements in the union of HyperLogLogs.").
-		lastKey(-1, 1).since("2.8.9").access("RW access").complexity("O(M)"),
+		LastKey(-1, 1).Since("2.8.9").Access("RW access").Complexity("O(M)"),
 	write("pfmerge", -2, 1, pfmergeCmd, "destkey [sourcekey [sourcekey ...]]",
 		"Merges HyperLogLogs into a destination key.").
-		lastKey(-1, 1).flags(command.DenyOOM).since("2.8.9").access("RW access insert", "RO access").
-		complexity("O(M)"),
+		LastKey(-1, 1).Flags(command.DenyOOM).Since("2.8.9").Access("RW access insert", "RO access").
+		Complexity("O(M)"),
 	write("pfdebug", 3, 2, pfdebugCmd, "GETREG|DECODE|ENCODING|TODENSE key",
 		"Inspects the encoding of a HyperLogLog, or converts it to dense.").
-		flags(command.DenyOOM|command.Admin).since("2.8.9").precheck(pfdebugNoOp).access("RW access").
-		complexity("O(1)"),
+		Flags(command.DenyOOM|command.Admin).Since("2.8.9").Precheck(pfdebugNoOp).Access("RW access").
+		Complexity("O(1)"),
 	read("pfselftest", 1, 0, pfselftestCmd, "", "Runs the HyperLogLog accuracy self-test.").
-		flags(command.Admin|command.HideAccess).audit(command.AuditNever).since("2.8.9").complexity("O(1)"),
+		Flags(command.Admin|command.HideAccess).Audit(command.AuditNever).Since("2.8.9").Complexity("O(1)"),
 ))
 
 var (
@@ -34,7 +38,7 @@ var (
 
 // getSketch returns the HyperLogLog under a key, or nil if the key does not exist. The result aliases the
 // stored string: see [hyperloglog.View].
-func getSketch(v *view, key []byte) (s hyperloglog.Sketch, errReply resp.Value) {
+func getSketch(v View, key []byte) (s hyperloglog.Sketch, errReply resp.Value) {
 	text, found, ok := getString(v, key)
 	switch {
 	case !ok:
@@ -50,8 +54,8 @@ func getSketch(v *view, key []byte) (s hyperloglog.Sketch, errReply resp.Value) 
 }
 
 // pfaddCmd implements PFADD key [element [element ...]].
-func pfaddCmd(t *txn, args [][]byte) resp.Value {
-	s, errReply := getSketch(&t.view, args[1])
+func pfaddCmd(t Tx, args [][]byte) resp.Value {
+	s, errReply := getSketch(t, args[1])
 	if errReply.IsError() {
 		return errReply
 	}
@@ -65,7 +69,7 @@ func pfaddCmd(t *txn, args [][]byte) resp.Value {
 		changed = changed || larger
 	}
 	if changed {
-		t.replaceString(args[1], s.Text(), editedInPlace, "pfadd")
+		replaceString(t, args[1], s.Text(), "pfadd")
 	}
 	return resp.Flag(changed)
 }
@@ -80,7 +84,7 @@ func editSketch(s hyperloglog.Sketch) hyperloglog.Sketch {
 
 // pfaddNoOp replies to a PFADD of elements that change no register, which is the usual case for elements
 // that were added before.
-func pfaddNoOp(v *view, args [][]byte) (reply resp.Value, ok bool) {
+func pfaddNoOp(v View, args [][]byte) (reply resp.Value, ok bool) {
 	s, errReply := getSketch(v, args[1])
 	switch {
 	case errReply.IsError():
@@ -105,7 +109,7 @@ func pfaddNoOp(v *view, args [][]byte) (reply resp.Value, ok bool) {
 // Usage:
 //
 //	PFCOUNT key [key ...]
-func pfcountCmd(v *view, args [][]byte) resp.Value {
+func pfcountCmd(v View, args [][]byte) resp.Value {
 	if len(args) > 2 {
 		values, _, errReply := unionSketches(v, args[1:])
 		if errReply.IsError() {
@@ -129,7 +133,7 @@ func pfcountCmd(v *view, args [][]byte) resp.Value {
 
 // unionSketches returns the union of the HyperLogLogs under some keys, and whether any of them has the dense encoding.
 // Keys that do not exist add nothing.
-func unionSketches(v *view, keys [][]byte) (values hyperloglog.Values, dense bool, errReply resp.Value) {
+func unionSketches(v View, keys [][]byte) (values hyperloglog.Values, dense bool, errReply resp.Value) {
 	for _, key := range keys {
 		s, errReply := getSketch(v, key)
 		switch {
@@ -146,17 +150,17 @@ func unionSketches(v *view, keys [][]byte) (values hyperloglog.Values, dense boo
 }
 
 // pfmergeCmd implements PFMERGE destkey [sourcekey [sourcekey ...]].
-func pfmergeCmd(t *txn, args [][]byte) resp.Value {
-	values, dense, errReply := unionSketches(&t.view, args[1:])
+func pfmergeCmd(t Tx, args [][]byte) resp.Value {
+	values, dense, errReply := unionSketches(t, args[1:])
 	if errReply.IsError() {
 		return errReply
 	}
-	s, _ := getSketch(&t.view, args[1])
+	s, _ := getSketch(t, args[1])
 	s = editSketch(s)
 	if dense && s.ToDense() != nil || s.Merge(&values) != nil {
 		return errCorruptSketch
 	}
-	t.replaceString(args[1], s.Text(), editedInPlace, "pfadd")
+	replaceString(t, args[1], s.Text(), "pfadd")
 	return resp.OK
 }
 
@@ -166,13 +170,13 @@ func pfmergeCmd(t *txn, args [][]byte) resp.Value {
 // Usage:
 //
 //	PFDEBUG GETREG|DECODE|ENCODING|TODENSE key
-func pfdebugCmd(t *txn, args [][]byte) resp.Value {
-	s, _ := getSketch(&t.view, args[2])
+func pfdebugCmd(t Tx, args [][]byte) resp.Value {
+	s, _ := getSketch(t, args[2])
 	if s.ToDense() != nil {
 		return errCorruptSketch
 	}
-	t.growString(args[2], s.Text(), editedInPlace)
-	if is(args[1], "TODENSE") {
+	t.Update(args[2], object.Text(s.Text()))
+	if cmdarg.Is(args[1], "TODENSE") {
 		return resp.Int(1)
 	}
 	return registersOf(s)
@@ -180,28 +184,28 @@ func pfdebugCmd(t *txn, args [][]byte) resp.Value {
 
 // pfdebugNoOp replies to a PFDEBUG that leaves the value unchanged. As in Redis, GETREG converts a sparse value
 // to dense.
-func pfdebugNoOp(v *view, args [][]byte) (reply resp.Value, ok bool) {
+func pfdebugNoOp(v View, args [][]byte) (reply resp.Value, ok bool) {
 	s, errReply := getSketch(v, args[2])
 	switch op := args[1]; {
 	case errReply.IsError():
 		return errReply, true
 	case s == nil:
 		return resp.Err("ERR The specified key does not exist"), true
-	case is(op, "ENCODING") && s.Dense():
+	case cmdarg.Is(op, "ENCODING") && s.Dense():
 		return resp.Status("dense"), true
-	case is(op, "ENCODING"):
+	case cmdarg.Is(op, "ENCODING"):
 		return resp.Status("sparse"), true
-	case is(op, "DECODE") && s.Dense():
+	case cmdarg.Is(op, "DECODE") && s.Dense():
 		return resp.Err("ERR HLL encoding is not sparse"), true
-	case is(op, "DECODE"):
+	case cmdarg.Is(op, "DECODE"):
 		text, err := s.Runs()
 		if err != nil {
 			return errCorruptSketch, true
 		}
 		return resp.Str(text), true
-	case is(op, "TODENSE"):
+	case cmdarg.Is(op, "TODENSE"):
 		return resp.Int(0), s.Dense()
-	case is(op, "GETREG"):
+	case cmdarg.Is(op, "GETREG"):
 		if !s.Dense() {
 			return reply, false
 		}
@@ -223,7 +227,7 @@ func registersOf(s hyperloglog.Sketch) resp.Value {
 	return resp.List(list...)
 }
 
-func pfselftestCmd(*view, [][]byte) resp.Value {
+func pfselftestCmd(View, [][]byte) resp.Value {
 	if err := hyperloglog.SelfTest(); err != nil {
 		return resp.Err("TESTFAILED " + err.Error())
 	}

@@ -1,8 +1,9 @@
-package changefeed
+package datatype
 
 import (
 	"strconv"
 
+	"phonond/fsm/changefeed"
 	"phonond/fsm/internal/dict"
 	"phonond/fsm/internal/numeric"
 	"phonond/fsm/internal/object"
@@ -11,14 +12,14 @@ import (
 
 // maxPatchElements limits the elements that a patch may change, because it runs as one transaction, which
 // blocks the target Redis.
-const maxPatchElements = 16 * MaxCommandElements
+const maxPatchElements = 16 * changefeed.MaxCommandElements
 
 // minPatchedTTL is the minimum remaining TTL, in ms, of an old value that may be patched. If the target's
 // clock is ahead, a value closer to expiry may already be gone there, and the patch would create a partial
 // value.
 const minPatchedTTL = 60_000
 
-func (i *image) Patch(c *Change, key string) (commands [][]any, ok bool) {
+func (i *image) Patch(c *changefeed.Change, key string) (commands [][]any, ok bool) {
 	was, _ := c.Old.(*image)
 	if was == nil || !i.patchableFrom(was) {
 		return nil, false
@@ -74,7 +75,7 @@ func (i *image) patchableFrom(was *image) bool {
 	return !expiryChanged || i.taken.ClockOf(was.key.Expiry) >= i.taken.Clock+minPatchedTTL
 }
 
-func (i *image) PatchDeadline(c *Change) int64 {
+func (i *image) PatchDeadline(c *changefeed.Change) int64 {
 	if was, _ := c.Old.(*image); was != nil && was.key.Expiry != 0 && was.key.Expiry != i.key.Expiry {
 		return i.taken.UnixOf(was.key.Expiry)
 	}
@@ -127,7 +128,7 @@ func (p *patch) list(was, now object.List) {
 		p.addCommand("LTRIM", p.key, strconv.Itoa(inWas), strconv.Itoa(inWas+n-1))
 	}
 	object.DiffLists(was, now, func(i int, element string) bool {
-		p.left -= 1 + now.Len()/MaxCommandElements // LSET is O(N) in Redis, so charge by list length
+		p.left -= 1 + now.Len()/changefeed.MaxCommandElements // LSET is O(N) in Redis, so charge by list length
 		p.addCommand("LSET", p.key, strconv.Itoa(i), element)
 		return p.left >= 0
 	})
@@ -161,7 +162,7 @@ func (p *patch) text(was, now string) {
 	if p.left < 0 {
 		return
 	}
-	for ; from < to; from += MaxCommandString {
-		p.addCommand("SETRANGE", p.key, strconv.Itoa(from), now[from:min(from+MaxCommandString, to)])
+	for ; from < to; from += changefeed.MaxCommandString {
+		p.addCommand("SETRANGE", p.key, strconv.Itoa(from), now[from:min(from+changefeed.MaxCommandString, to)])
 	}
 }

@@ -1,9 +1,10 @@
-package changefeed
+package datatype
 
 import (
 	"slices"
 	"strconv"
 
+	"phonond/fsm/changefeed"
 	"phonond/fsm/internal/stream"
 	"phonond/fsm/streamid"
 )
@@ -124,7 +125,8 @@ func (p *patch) streamGroup(s *stream.Stream, was, now *stream.Group) {
 		if old, _ := was.Pending.Get(e); old == e || !s.Has(e.ID) {
 			return true
 		}
-		if last.Consumer != e.Consumer || last.At != e.At || last.Count != e.Count || len(claim) > MaxCommandElements {
+		differs := last.Consumer != e.Consumer || last.At != e.At || last.Count != e.Count
+		if differs || len(claim) > changefeed.MaxCommandElements {
 			send()
 		}
 		last = e

@@ -1,69 +1,75 @@
-package fsm
+package datatype
 
 import (
 	"cmp"
+	"math"
+	"slices"
 
+	"phonond/fsm/internal/cmdarg"
+	"phonond/fsm/internal/cmddef"
+	"phonond/fsm/internal/dict"
 	"phonond/fsm/internal/numeric"
 	"phonond/fsm/internal/object"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 )
 
-var setCommands = group("set",
+// SetCommands are the commands of sets.
+var SetCommands = cmddef.Group("set",
 	write("sadd", -3, 1, withTx(saddCmd), "key member [member ...]",
 		"Adds members to a set, and returns the number of new members.").
-		flags(command.DenyOOM|command.Fast).since("1.0.0").access("RW insert").complexity("O(M*log(N))"),
+		Flags(command.DenyOOM|command.Fast).Since("1.0.0").Access("RW insert").Complexity("O(M*log(N))"),
 	write("srem", -3, 1, removeElementsCmd[object.Set]("srem"), "key member [member ...]",
 		"Removes members from a set, and returns the number removed.").
-		flags(command.Fast).since("1.0.0").access("RW delete").complexity("O(M*log(N))"),
-	read("smembers", 2, 1, with(smembersCmd), "key", "Returns all members of a set.").since("1.0.0").complexity("O(N)"),
+		Flags(command.Fast).Since("1.0.0").Access("RW delete").Complexity("O(M*log(N))"),
+	read("smembers", 2, 1, with(smembersCmd), "key", "Returns all members of a set.").Since("1.0.0").Complexity("O(N)"),
 	read("scard", 2, 1, with(scardCmd), "key", "Returns the number of members in a set.").
-		flags(command.Fast).since("1.0.0").access("RO").complexity("O(1)"),
+		Flags(command.Fast).Since("1.0.0").Access("RO").Complexity("O(1)"),
 	read("sismember", 3, 1, with(sismemberCmd), "key member", "Reports whether a set has a member.").
-		flags(command.Fast).since("1.0.0").access("RO").complexity("O(log(N))"),
+		Flags(command.Fast).Since("1.0.0").Access("RO").Complexity("O(log(N))"),
 	read("smismember", -3, 1, with(smismemberCmd), "key member [member ...]",
 		"Reports which of the given members are in a set.").
-		flags(command.Fast).since("6.2.0").complexity("O(M*log(N))"),
+		Flags(command.Fast).Since("6.2.0").Complexity("O(M*log(N))"),
 	write("spop", -2, 1, spopCmd, "key [count]", "Removes and returns random members of a set.").
-		flags(command.Fast|command.Random).since("1.0.0").access("RW access delete").effect(spopEffect).
-		complexity("O(M*log(N))"),
+		Flags(command.Fast|command.Random).Since("1.0.0").Access("RW access delete").Effect(spopEffect).
+		Complexity("O(M*log(N))"),
 	// SETPOP is the logged effect of a script's SPOP: it names the members that the leader picked.
 	write("setpop", -3, 1, removeElementsCmd[object.Set]("spop"), "key member [member ...]",
 		"Removes the members that a script's SPOP has picked.").
-		flags(command.Internal),
+		Flags(command.Internal),
 	read("srandmember", -2, 1, srandmemberCmd, "key [count]", "Returns random members of a set.").
-		flags(command.Random).since("1.0.0").complexity("O(M*log(N))"),
+		Flags(command.Random).Since("1.0.0").Complexity("O(M*log(N))"),
 	write("smove", 4, 1, smoveCmd, "source destination member", "Moves a member to another set.").
-		lastKey(2, 1).flags(command.Fast).since("1.0.0").access("RW access delete", "RW insert").
-		complexity("O(log(N))"),
+		LastKey(2, 1).Flags(command.Fast).Since("1.0.0").Access("RW access delete", "RW insert").
+		Complexity("O(log(N))"),
 	read("sunion", -2, 1, combineCmd(object.Union), "key [key ...]", "Returns the union of sets.").
-		lastKey(-1, 1).since("1.0.0").complexity("O(N*log(N))"),
+		LastKey(-1, 1).Since("1.0.0").Complexity("O(N*log(N))"),
 	read("sinter", -2, 1, combineCmd(object.Intersect), "key [key ...]", "Returns the intersection of sets.").
-		lastKey(-1, 1).since("1.0.0").complexity("O(N*log(N))"),
+		LastKey(-1, 1).Since("1.0.0").Complexity("O(N*log(N))"),
 	read("sdiff", -2, 1, combineCmd(object.Subtract), "key [key ...]",
 		"Returns the difference between the first set and the others.").
-		lastKey(-1, 1).since("1.0.0").complexity("O(N*log(N))"),
+		LastKey(-1, 1).Since("1.0.0").Complexity("O(N*log(N))"),
 	write("sunionstore", -3, 1, combineStoreCmd(object.Union, "sunionstore"), "destination key [key ...]",
 		"Stores the union of sets.").
-		lastKey(-1, 1).flags(command.DenyOOM).since("1.0.0").access("OW update", "RO access").
-		complexity("O(N*log(N))"),
+		LastKey(-1, 1).Flags(command.DenyOOM).Since("1.0.0").Access("OW update", "RO access").
+		Complexity("O(N*log(N))"),
 	write("sinterstore", -3, 1, combineStoreCmd(object.Intersect, "sinterstore"), "destination key [key ...]",
 		"Stores the intersection of sets.").
-		lastKey(-1, 1).flags(command.DenyOOM).since("1.0.0").access("RW update", "RO access").complexity("O(N*log(N))"),
+		LastKey(-1, 1).Flags(command.DenyOOM).Since("1.0.0").Access("RW update", "RO access").Complexity("O(N*log(N))"),
 	write("sdiffstore", -3, 1, combineStoreCmd(object.Subtract, "sdiffstore"), "destination key [key ...]",
 		"Stores the difference of sets.").
-		lastKey(-1, 1).flags(command.DenyOOM).since("1.0.0").access("OW update", "RO access").
-		complexity("O(N*log(N))"),
+		LastKey(-1, 1).Flags(command.DenyOOM).Since("1.0.0").Access("OW update", "RO access").
+		Complexity("O(N*log(N))"),
 	read("sintercard", -3, 0, sintercardCmd, "numkeys key [key ...] [LIMIT limit]",
 		"Returns the size of the intersection of sets.").
-		numKeys(1).since("7.0.0").complexity("O(N*log(N))"),
+		NumKeys(1).Since("7.0.0").Complexity("O(N*log(N))"),
 	read("sscan", -3, 1, sscanCmd, "key cursor [MATCH pattern] [COUNT count]",
 		"Iterates over the members of a set with a cursor.").
-		since("2.8.0").complexity("O(M) a call, O(N) in all"),
+		Since("2.8.0").Complexity("O(M) a call, O(N) in all"),
 )
 
 // saddCmd implements SADD key member [member ...].
-func saddCmd(t *txn, s object.Set, args [][]byte) resp.Value {
+func saddCmd(t Tx, s object.Set, args [][]byte) resp.Value {
 	s = edit(t, s)
 	n := 0
 	for i, member := range args[2:] {
@@ -74,7 +80,7 @@ func saddCmd(t *txn, s object.Set, args [][]byte) resp.Value {
 		}
 	}
 	if n > 0 {
-		t.setObject(args[1], s, "sadd")
+		t.SetObject(args[1], s, "sadd")
 	}
 	return resp.Int(n)
 }
@@ -98,7 +104,7 @@ func setReply(s object.Set) resp.Value {
 // memberOrder returns the order in which members are listed: by value for a set of integers, nil (by
 // hash) for other sets.
 func memberOrder(s object.Set) func(a, b object.Element[struct{}]) int {
-	if !s.Exists() || encodingOf(s, &DefaultEncodingLimits) != "intset" {
+	if !s.Exists() || EncodingOf(s, &DefaultEncodingLimits) != "intset" {
 		return nil
 	}
 	return func(a, b object.Element[struct{}]) int {
@@ -139,7 +145,7 @@ func spopEffect(args [][]byte, reply resp.Value) [][]byte {
 }
 
 // spopCmd implements SPOP key [count].
-func spopCmd(t *txn, args [][]byte) resp.Value {
+func spopCmd(t Tx, args [][]byte) resp.Value {
 	if len(args) > 3 {
 		return resp.ErrSyntax
 	}
@@ -147,7 +153,7 @@ func spopCmd(t *txn, args [][]byte) resp.Value {
 	if !ok {
 		return resp.ErrNotPositive
 	}
-	s, ok := get[object.Set](&t.view, args[1])
+	s, ok := get[object.Set](t, args[1])
 	switch {
 	case !ok:
 		return resp.ErrWrongType
@@ -156,14 +162,14 @@ func spopCmd(t *txn, args [][]byte) resp.Value {
 	case s.Len() == 0 || count == 0:
 		return resp.Value{Kind: resp.Set}
 	}
-	nodes := s.Sample(t.random(), int(min(count, int64(s.Len()))))
+	nodes := s.Sample(t.Random(), int(min(count, int64(s.Len()))))
 	s = edit(t, s)
 	elems := make([]resp.Value, len(nodes))
 	for i, n := range nodes {
 		elems[i] = resp.Str(n.Name)
 		s.Delete([]byte(n.Name))
 	}
-	t.setObject(args[1], s, "spop")
+	t.SetObject(args[1], s, "spop")
 	if len(args) == 2 {
 		return elems[0]
 	}
@@ -171,7 +177,7 @@ func spopCmd(t *txn, args [][]byte) resp.Value {
 }
 
 // srandmemberCmd implements SRANDMEMBER key [count].
-func srandmemberCmd(v *view, args [][]byte) resp.Value {
+func srandmemberCmd(v View, args [][]byte) resp.Value {
 	options, errReply := parseRandomOptions(args, "")
 	if errReply.IsError() {
 		return errReply
@@ -184,12 +190,12 @@ func srandmemberCmd(v *view, args [][]byte) resp.Value {
 }
 
 // smoveCmd implements SMOVE source destination member.
-func smoveCmd(t *txn, args [][]byte) resp.Value {
-	from, ok := get[object.Set](&t.view, args[1])
+func smoveCmd(t Tx, args [][]byte) resp.Value {
+	from, ok := get[object.Set](t, args[1])
 	if ok && !from.Exists() {
 		return resp.Int(0)
 	}
-	to, ok2 := get[object.Set](&t.view, args[2])
+	to, ok2 := get[object.Set](t, args[2])
 	switch member := args[3]; {
 	case !ok || !ok2:
 		return resp.ErrWrongType
@@ -200,18 +206,18 @@ func smoveCmd(t *txn, args [][]byte) resp.Value {
 	default:
 		from = edit(t, from)
 		from.Delete(member)
-		t.setObject(args[1], from, "srem")
+		t.SetObject(args[1], from, "srem")
 		if !to.Has(member) {
 			to = edit(t, to)
 			to.Add(unsafeString(member))
-			t.setObject(args[2], to, "sadd")
+			t.SetObject(args[2], to, "sadd")
 		}
 		return resp.Int(1)
 	}
 }
 
 // sscanCmd implements SSCAN key cursor [MATCH pattern] [COUNT count].
-func sscanCmd(v *view, args [][]byte) resp.Value {
+func sscanCmd(v View, args [][]byte) resp.Value {
 	s, ok := get[object.Set](v, args[1])
 	if !ok {
 		return scanWrongType(args)
@@ -221,4 +227,95 @@ func sscanCmd(v *view, args [][]byte) resp.Value {
 		return append(elems, resp.Str(member))
 	}
 	return scanElements(v, s.Elements, args, order != nil, order, appendMember)
+}
+
+// setOp computes a set from several sets. A missing key counts as an empty set.
+type setOp func(sets []object.Set, h dict.Hasher) object.Set
+
+// combineCmd returns the handler of SUNION|SINTER|SDIFF key [key ...].
+func combineCmd(op setOp) readFunc {
+	return func(v View, args [][]byte) resp.Value {
+		sets, ok := getSets(v, args[1:])
+		if !ok {
+			return resp.ErrWrongType
+		}
+		return setReply(op(sets, v.Hasher()))
+	}
+}
+
+// combineStoreCmd returns the handler of SUNIONSTORE|SINTERSTORE|SDIFFSTORE destination key [key ...].
+func combineStoreCmd(op setOp, event string) writeFunc {
+	return func(t Tx, args [][]byte) resp.Value {
+		sets, ok := getSets(t, args[2:])
+		if !ok {
+			return resp.ErrWrongType
+		}
+		result := op(sets, t.Hasher())
+		t.ReplaceObject(args[1], result, event)
+		return resp.Int(result.Len())
+	}
+}
+
+// getSets returns the sets under the keys. ok is false if a key holds another type.
+func getSets(v View, keys [][]byte) (sets []object.Set, ok bool) {
+	sets = make([]object.Set, len(keys))
+	for i, key := range keys {
+		sets[i], ok = get[object.Set](v, key)
+		if !ok {
+			return nil, false
+		}
+	}
+	return sets, true
+}
+
+// sintercardCmd implements SINTERCARD numkeys key [key ...] [LIMIT limit].
+func sintercardCmd(v View, args [][]byte) resp.Value {
+	keys, rest, errReply := parseNumKeys(args[1:])
+	if errReply.IsError() {
+		return errReply
+	}
+	limit, errReply := parseLimitOption(rest)
+	if errReply.IsError() {
+		return errReply
+	}
+	sets, ok := getSets(v, keys)
+	if !ok {
+		return resp.ErrWrongType
+	}
+	if !slices.ContainsFunc(sets, object.Set.Large) { // merging packs is faster than a lookup per member
+		return resp.Int64(min(int64(object.Intersect(sets, v.Hasher()).Len()), cmp.Or(limit, math.MaxInt64)))
+	}
+	n := int64(0)
+	object.EachCommon(sets, func(string) bool {
+		n++
+		return n != limit
+	})
+	return resp.Int64(n)
+}
+
+// parseNumKeys parses the number of keys and the keys of SINTERCARD and similar commands.
+func parseNumKeys(args [][]byte) (keys, rest [][]byte, errReply resp.Value) {
+	n, ok := numeric.ParseInt(args[0])
+	switch {
+	case !ok || n <= 0:
+		return nil, nil, errAtLeast("numkeys")
+	case n > int64(len(args)-1):
+		return nil, nil, resp.Err("ERR Number of keys can't be greater than number of args")
+	}
+	return args[1 : 1+n], args[1+n:], resp.Value{}
+}
+
+// parseLimitOption parses the option LIMIT of SINTERCARD and ZINTERCARD. It returns 0 for no limit.
+func parseLimitOption(args [][]byte) (limit int64, errReply resp.Value) {
+	for i := 0; i < len(args); i += 2 {
+		if i+1 == len(args) || !cmdarg.Is(args[i], "LIMIT") {
+			return 0, resp.ErrSyntax
+		}
+		var ok bool
+		limit, ok = cmdarg.ParseCount(args[i+1])
+		if !ok {
+			return 0, resp.Err("ERR LIMIT can't be negative")
+		}
+	}
+	return limit, resp.Value{}
 }

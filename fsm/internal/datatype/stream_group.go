@@ -1,9 +1,11 @@
-package fsm
+package datatype
 
 import (
 	"strings"
 
+	"phonond/fsm/internal/cmdarg"
 	"phonond/fsm/internal/numeric"
+	"phonond/fsm/internal/object"
 	"phonond/fsm/internal/stream"
 	"phonond/fsm/streamid"
 	"phonond/redisproto/resp"
@@ -32,7 +34,7 @@ func errNoGroupIn(key, group []byte) resp.Value {
 // sanitizeForError sanitizes an argument for an error reply: it truncates at the first NUL byte, and replaces line
 // breaks with spaces.
 func sanitizeForError(arg []byte) string {
-	return strings.NewReplacer("\r", " ", "\n", " ").Replace(beforeNUL(arg))
+	return strings.NewReplacer("\r", " ", "\n", " ").Replace(cmdarg.BeforeNUL(arg))
 }
 
 // groupOptions are the options of XGROUP CREATE and XGROUP SETID.
@@ -45,9 +47,9 @@ func parseGroupOptions(args [][]byte, creates bool) (o groupOptions, errReply re
 	o.read = stream.UnknownRead
 	for i := 5; i < len(args); i++ {
 		switch {
-		case creates && is(args[i], "MKSTREAM"):
+		case creates && cmdarg.Is(args[i], "MKSTREAM"):
 			o.create = true
-		case is(args[i], "ENTRIESREAD") && i+1 < len(args):
+		case cmdarg.Is(args[i], "ENTRIESREAD") && i+1 < len(args):
 			i++
 			n, ok := numeric.ParseInt(args[i])
 			switch {
@@ -67,7 +69,7 @@ func parseGroupOptions(args [][]byte, creates bool) (o groupOptions, errReply re
 var errXGroupNoKey = resp.Err("ERR The XGROUP subcommand requires the key to exist. Note that for CREATE you may want to use the MKSTREAM option to create an empty stream automatically.")
 
 // existingStream returns the stream under a key. If the key does not exist, it returns missing as errReply.
-func (v *view) existingStream(key []byte, missing resp.Value) (s *stream.Stream, errReply resp.Value) {
+func existingStream(v View, key []byte, missing resp.Value) (s *stream.Stream, errReply resp.Value) {
 	s, ok := get[*stream.Stream](v, key)
 	switch {
 	case !ok:
@@ -79,8 +81,8 @@ func (v *view) existingStream(key []byte, missing resp.Value) (s *stream.Stream,
 }
 
 // streamGroupOf returns, read-only, the stream and the consumer group that an XGROUP call names.
-func (v *view) streamGroupOf(args [][]byte) (s *stream.Stream, g *stream.Group, errReply resp.Value) {
-	s, errReply = v.existingStream(args[2], errXGroupNoKey)
+func streamGroupOf(v View, args [][]byte) (s *stream.Stream, g *stream.Group, errReply resp.Value) {
+	s, errReply = existingStream(v, args[2], errXGroupNoKey)
 	if errReply.IsError() {
 		return s, nil, errReply
 	}
@@ -103,13 +105,13 @@ func parseGroupID(s *stream.Stream, arg []byte) (id streamid.ID, ok bool) {
 }
 
 // xgroupCreateCmd implements XGROUP CREATE key group id|$ [MKSTREAM] [ENTRIESREAD entries-read].
-func xgroupCreateCmd(t *txn, args [][]byte) resp.Value {
+func xgroupCreateCmd(t Tx, args [][]byte) resp.Value {
 	o, errReply := parseGroupOptions(args, true)
 	if errReply.IsError() {
 		return errReply
 	}
-	s, errReply := t.existingStream(args[2], errXGroupNoKey)
-	if errReply.IsError() && (!o.create || t.find(args[2]) != nil) {
+	s, errReply := existingStream(t, args[2], errXGroupNoKey)
+	if errReply.IsError() && (!o.create || t.Value(args[2]) != nil) {
 		return errReply
 	}
 	if len(args) > maxGroupArgs {
@@ -124,18 +126,18 @@ func xgroupCreateCmd(t *txn, args [][]byte) resp.Value {
 	}
 	s = s.Edit()
 	s.SetGroup(stream.NewGroup(string(args[3]), id, o.read))
-	t.setStream(args[2], s)
-	t.notify(EventStream, "xgroup-create", args[2])
+	t.Update(args[2], object.ValueOf(s))
+	t.Notify(object.KindStream, "xgroup-create", args[2])
 	return resp.OK
 }
 
 // xgroupSetidCmd implements XGROUP SETID key group id|$ [ENTRIESREAD entries-read].
-func xgroupSetidCmd(t *txn, args [][]byte) resp.Value {
+func xgroupSetidCmd(t Tx, args [][]byte) resp.Value {
 	o, errReply := parseGroupOptions(args, false)
 	if errReply.IsError() {
 		return errReply
 	}
-	s, g, errReply := t.streamGroupOf(args)
+	s, g, errReply := streamGroupOf(t, args)
 	if errReply.IsError() {
 		return errReply
 	}
@@ -156,23 +158,23 @@ func xgroupSetidCmd(t *txn, args [][]byte) resp.Value {
 	g = g.Edit()
 	g.Last = id
 	g.Read = o.read
-	t.setGroup(args[2], s, g, "xgroup-setid")
+	setGroup(t, args[2], s, g, "xgroup-setid")
 	return resp.OK
 }
 
 // setGroup stores a modified consumer group, and emits a keyspace event unless event is "".
-func (t *txn) setGroup(key []byte, s *stream.Stream, g *stream.Group, event string) {
+func setGroup(t Tx, key []byte, s *stream.Stream, g *stream.Group, event string) {
 	s = s.Edit()
 	s.SetGroup(g)
-	t.setStream(key, s)
+	t.Update(key, object.ValueOf(s))
 	if event != "" {
-		t.notify(EventStream, event, key)
+		t.Notify(object.KindStream, event, key)
 	}
 }
 
 // xgroupDestroyCmd implements XGROUP DESTROY key group.
-func xgroupDestroyCmd(t *txn, args [][]byte) resp.Value {
-	s, errReply := t.existingStream(args[2], errXGroupNoKey)
+func xgroupDestroyCmd(t Tx, args [][]byte) resp.Value {
+	s, errReply := existingStream(t, args[2], errXGroupNoKey)
 	if errReply.IsError() {
 		return errReply
 	}
@@ -181,14 +183,14 @@ func xgroupDestroyCmd(t *txn, args [][]byte) resp.Value {
 	}
 	s = s.Edit()
 	s.DeleteGroup(string(args[3]))
-	t.setStream(args[2], s)
-	t.notify(EventStream, "xgroup-destroy", args[2])
+	t.Update(args[2], object.ValueOf(s))
+	t.Notify(object.KindStream, "xgroup-destroy", args[2])
 	return resp.Int(1)
 }
 
 // xgroupCreateconsumerCmd implements XGROUP CREATECONSUMER key group consumer.
-func xgroupCreateconsumerCmd(t *txn, args [][]byte) resp.Value {
-	s, g, errReply := t.streamGroupOf(args)
+func xgroupCreateconsumerCmd(t Tx, args [][]byte) resp.Value {
+	s, g, errReply := streamGroupOf(t, args)
 	if errReply.IsError() {
 		return errReply
 	}
@@ -196,14 +198,14 @@ func xgroupCreateconsumerCmd(t *txn, args [][]byte) resp.Value {
 		return resp.Int(0)
 	}
 	g = g.Edit()
-	g.NewConsumer(string(args[4]), t.wallNow())
-	t.setGroup(args[2], s, g, "xgroup-createconsumer")
+	g.NewConsumer(string(args[4]), t.WallNow())
+	setGroup(t, args[2], s, g, "xgroup-createconsumer")
 	return resp.Int(1)
 }
 
 // xgroupDelconsumerCmd implements XGROUP DELCONSUMER key group consumer.
-func xgroupDelconsumerCmd(t *txn, args [][]byte) resp.Value {
-	s, g, errReply := t.streamGroupOf(args)
+func xgroupDelconsumerCmd(t Tx, args [][]byte) resp.Value {
+	s, g, errReply := streamGroupOf(t, args)
 	if errReply.IsError() {
 		return errReply
 	}
@@ -212,16 +214,16 @@ func xgroupDelconsumerCmd(t *txn, args [][]byte) resp.Value {
 	}
 	g = g.Edit()
 	pending := g.DeleteConsumer(string(args[4]))
-	t.setGroup(args[2], s, g, "xgroup-delconsumer")
+	setGroup(t, args[2], s, g, "xgroup-delconsumer")
 	return resp.Int(pending)
 }
 
 // useConsumer returns a writable consumer, creating it if necessary, and updates its seen time.
-func (t *txn) useConsumer(key []byte, g *stream.Group, name []byte) *stream.Consumer {
+func useConsumer(t Tx, key []byte, g *stream.Group, name []byte) *stream.Consumer {
 	if c := g.EditConsumer(string(name)); c != nil {
-		c.Seen = t.wallNow()
+		c.Seen = t.WallNow()
 		return c
 	}
-	t.notify(EventStream, "xgroup-createconsumer", key)
-	return g.NewConsumer(string(name), t.wallNow())
+	t.Notify(object.KindStream, "xgroup-createconsumer", key)
+	return g.NewConsumer(string(name), t.WallNow())
 }

@@ -1,8 +1,9 @@
-package fsm
+package datatype
 
 import (
 	"math"
 
+	"phonond/fsm/internal/cmdarg"
 	"phonond/fsm/internal/numeric"
 	"phonond/fsm/internal/stream"
 	"phonond/fsm/streamid"
@@ -13,8 +14,8 @@ import (
 const streamInfoEntries = 10
 
 // xinfoStreamCmd implements XINFO STREAM key [FULL [COUNT count]].
-func xinfoStreamCmd(v *view, args [][]byte) resp.Value {
-	s, errReply := v.existingStream(args[2], resp.ErrNoSuchKey)
+func xinfoStreamCmd(v View, args [][]byte) resp.Value {
+	s, errReply := existingStream(v, args[2], resp.ErrNoSuchKey)
 	if errReply.IsError() {
 		return errReply
 	}
@@ -23,8 +24,8 @@ func xinfoStreamCmd(v *view, args [][]byte) resp.Value {
 	full := len(args) > 3
 	switch {
 	case len(args) != 3 && len(args) != 4 && len(args) != 6,
-		full && !is(args[3], "FULL"),
-		len(args) == 6 && !is(args[4], "COUNT"):
+		full && !cmdarg.Is(args[3], "FULL"),
+		len(args) == 6 && !cmdarg.Is(args[4], "COUNT"):
 		return errSubcommandSyntax("XINFO", args)
 	case len(args) == 6:
 		n, ok := numeric.ParseInt(args[5])
@@ -122,8 +123,8 @@ func groupProgress(s *stream.Stream, g *stream.Group) (read, lag resp.Value) {
 }
 
 // xinfoGroupsCmd implements XINFO GROUPS key.
-func xinfoGroupsCmd(v *view, args [][]byte) resp.Value {
-	s, errReply := v.existingStream(args[2], resp.ErrNoSuchKey)
+func xinfoGroupsCmd(v View, args [][]byte) resp.Value {
+	s, errReply := existingStream(v, args[2], resp.ErrNoSuchKey)
 	if errReply.IsError() {
 		return errReply
 	}
@@ -143,8 +144,8 @@ func xinfoGroupsCmd(v *view, args [][]byte) resp.Value {
 }
 
 // xinfoConsumersCmd implements XINFO CONSUMERS key group.
-func xinfoConsumersCmd(v *view, args [][]byte) resp.Value {
-	s, errReply := v.existingStream(args[2], resp.ErrNoSuchKey)
+func xinfoConsumersCmd(v View, args [][]byte) resp.Value {
+	s, errReply := existingStream(v, args[2], resp.ErrNoSuchKey)
 	if errReply.IsError() {
 		return errReply
 	}
@@ -157,7 +158,7 @@ func xinfoConsumersCmd(v *view, args [][]byte) resp.Value {
 		consumers = append(consumers, resp.Pairs(
 			resp.Str("name"), resp.Str(c.Name),
 			resp.Str("pending"), resp.Int(c.IDs.Len()),
-			resp.Str("idle"), resp.Int64(max(v.wallNow()-c.Seen, 0)),
+			resp.Str("idle"), resp.Int64(max(v.WallNow()-c.Seen, 0)),
 		))
 	}
 	return resp.List(consumers...)

@@ -1,9 +1,10 @@
-package fsm
+package datatype
 
 import (
 	"math"
 	"strconv"
 
+	"phonond/fsm/internal/cmdarg"
 	"phonond/fsm/internal/numeric"
 	"phonond/fsm/internal/stream"
 	"phonond/fsm/streamid"
@@ -51,17 +52,17 @@ func parseStreamClaim(args [][]byte, now int64) (c streamClaim, errReply resp.Va
 			return n
 		}
 		switch arg := args[i]; {
-		case is(arg, "FORCE"):
+		case cmdarg.Is(arg, "FORCE"):
 			c.force = true
-		case is(arg, "JUSTID"):
+		case cmdarg.Is(arg, "JUSTID"):
 			c.justID = true
-		case is(arg, "IDLE") && more:
+		case cmdarg.Is(arg, "IDLE") && more:
 			c.at = now - number("IDLE")
-		case is(arg, "TIME") && more:
+		case cmdarg.Is(arg, "TIME") && more:
 			c.at = number("TIME")
-		case is(arg, "RETRYCOUNT") && more:
+		case cmdarg.Is(arg, "RETRYCOUNT") && more:
 			c.retries = number("RETRYCOUNT")
-		case is(arg, "LASTID") && more:
+		case cmdarg.Is(arg, "LASTID") && more:
 			i++
 			c.last, ok = streamid.Parse(args[i], 0)
 			if !ok {
@@ -85,12 +86,12 @@ func parseStreamClaim(args [][]byte, now int64) (c streamClaim, errReply resp.Va
 //
 //	XCLAIM key group consumer min-idle-time id [id ...] [IDLE ms] [TIME unix-time-milliseconds]
 //	    [RETRYCOUNT count] [FORCE] [JUSTID] [LASTID id]
-func xclaimCmd(t *txn, args [][]byte) resp.Value {
-	s, g, errReply := t.pendingGroup(args)
+func xclaimCmd(t Tx, args [][]byte) resp.Value {
+	s, g, errReply := pendingGroup(t, args)
 	if errReply.IsError() {
 		return errReply
 	}
-	o, errReply := parseStreamClaim(args, t.wallNow())
+	o, errReply := parseStreamClaim(args, t.WallNow())
 	if errReply.IsError() {
 		return errReply
 	}
@@ -108,14 +109,14 @@ func xclaimCmd(t *txn, args [][]byte) resp.Value {
 		case !s.Has(id): // the entry is not in the stream, so it must not stay pending
 			g.Ack(id)
 			continue
-		case !pending && !o.force, pending && !t.idleFor(p, o.minIdle):
+		case !pending && !o.force, pending && !idleFor(t, p, o.minIdle):
 			continue
 		case !pending:
 			p = stream.PendingEntry{ID: id, Count: 1}
 		}
 
 		if to == nil {
-			to = t.useConsumer(args[1], g, args[3])
+			to = useConsumer(t, args[1], g, args[3])
 		}
 		p.At = o.at
 		if o.retries >= 0 {
@@ -127,7 +128,7 @@ func xclaimCmd(t *txn, args [][]byte) resp.Value {
 		list = append(list, claimedEntryReply(s, id, o.justID))
 	}
 
-	t.setGroup(args[1], s, g, "")
+	setGroup(t, args[1], s, g, "")
 	return resp.List(list...)
 }
 
@@ -143,7 +144,7 @@ func claimedEntryReply(s *stream.Stream, id streamid.ID, justID bool) resp.Value
 const autoclaimScanFactor = 10
 
 // xautoclaimCmd implements XAUTOCLAIM key group consumer min-idle-time start [COUNT count] [JUSTID].
-func xautoclaimCmd(t *txn, args [][]byte) resp.Value {
+func xautoclaimCmd(t Tx, args [][]byte) resp.Value {
 	minIdle, ok := numeric.ParseInt(args[4])
 	if !ok {
 		return resp.Err("ERR Invalid min-idle-time argument for XAUTOCLAIM")
@@ -155,30 +156,30 @@ func xautoclaimCmd(t *txn, args [][]byte) resp.Value {
 	count, justID := int64(100), false
 	for i := 6; i < len(args); i++ {
 		switch {
-		case is(args[i], "COUNT") && i+1 < len(args):
+		case cmdarg.Is(args[i], "COUNT") && i+1 < len(args):
 			i++
 			count, ok = numeric.ParseInt(args[i])
 			if !ok || count < 1 || count > math.MaxInt64/16 {
 				return resp.Err("ERR COUNT must be > 0")
 			}
-		case is(args[i], "JUSTID"):
+		case cmdarg.Is(args[i], "JUSTID"):
 			justID = true
 		default:
 			return resp.ErrSyntax
 		}
 	}
-	s, g, errReply := t.pendingGroup(args)
+	s, g, errReply := pendingGroup(t, args)
 	if errReply.IsError() {
 		return errReply
 	}
-	claimed, deleted, next := t.autoclaim(args, s, g.Edit(), from, minIdle, count, justID)
+	claimed, deleted, next := autoclaim(t, args, s, g.Edit(), from, minIdle, count, justID)
 	return resp.List(idReply(next), resp.List(claimed...), resp.List(deleted...))
 }
 
 // autoclaim transfers idle pending entries to the consumer in args. It returns their replies, the ids of
 // pending entries that were deleted from the stream, and the next cursor.
-func (t *txn) autoclaim(
-	args [][]byte, s *stream.Stream, g *stream.Group, from streamid.ID, minIdle, count int64, justID bool,
+func autoclaim(
+	t Tx, args [][]byte, s *stream.Stream, g *stream.Group, from streamid.ID, minIdle, count int64, justID bool,
 ) (claimed, deleted []resp.Value, next streamid.ID) {
 	var to *stream.Consumer
 	more := true // false once the scan has passed the maximum stream id
@@ -194,13 +195,13 @@ func (t *txn) autoclaim(
 			count--
 			continue
 		}
-		if !t.idleFor(p, minIdle) {
+		if !idleFor(t, p, minIdle) {
 			continue
 		}
 		if to == nil {
-			to = t.useConsumer(args[1], g, args[3])
+			to = useConsumer(t, args[1], g, args[3])
 		}
-		p.At = t.wallNow()
+		p.At = t.WallNow()
 		if !justID {
 			p.Count++
 		}
@@ -209,7 +210,7 @@ func (t *txn) autoclaim(
 		count--
 	}
 	if to != nil || len(deleted) > 0 {
-		t.setGroup(args[1], s, g, "")
+		setGroup(t, args[1], s, g, "")
 	}
 	if more {
 		p, _ := g.FirstFrom(from)
@@ -219,17 +220,17 @@ func (t *txn) autoclaim(
 }
 
 // idleFor reports whether an entry has not been delivered for at least ms.
-func (v *view) idleFor(p stream.PendingEntry, ms int64) bool {
+func idleFor(v View, p stream.PendingEntry, ms int64) bool {
 	if ms <= 0 {
 		return true
 	}
-	v.pin() // the result depends on the clock, which may advance before a script's writes are applied
-	return p.Idle(v.wallNow()) >= ms
+	v.Pin() // the result depends on the clock, which may advance before a script's writes are applied
+	return p.Idle(v.WallNow()) >= ms
 }
 
 // xackCmd implements XACK key group id [id ...].
-func xackCmd(t *txn, args [][]byte) resp.Value {
-	s, _ := get[*stream.Stream](&t.view, args[1])
+func xackCmd(t Tx, args [][]byte) resp.Value {
+	s, _ := get[*stream.Stream](t, args[1])
 	ids, _ := parseStreamIDs(args[3:])
 	g, n := s.Group(string(args[2])).Edit(), 0
 	for _, id := range ids {
@@ -237,12 +238,12 @@ func xackCmd(t *txn, args [][]byte) resp.Value {
 			n++
 		}
 	}
-	t.setGroup(args[1], s, g, "")
+	setGroup(t, args[1], s, g, "")
 	return resp.Int(n)
 }
 
 // xackNoOp replies to an XACK of entries that are not pending.
-func xackNoOp(v *view, args [][]byte) (reply resp.Value, ok bool) {
+func xackNoOp(v View, args [][]byte) (reply resp.Value, ok bool) {
 	s, ok := get[*stream.Stream](v, args[1])
 	if !ok {
 		return resp.ErrWrongType, true
@@ -264,7 +265,7 @@ func xackNoOp(v *view, args [][]byte) (reply resp.Value, ok bool) {
 }
 
 // pendingGroup returns the stream and consumer group named by XPENDING, XCLAIM or XAUTOCLAIM.
-func (v *view) pendingGroup(args [][]byte) (s *stream.Stream, g *stream.Group, errReply resp.Value) {
+func pendingGroup(v View, args [][]byte) (s *stream.Stream, g *stream.Group, errReply resp.Value) {
 	s, ok := get[*stream.Stream](v, args[1])
 	if !ok {
 		return s, nil, resp.ErrWrongType
@@ -276,11 +277,11 @@ func (v *view) pendingGroup(args [][]byte) (s *stream.Stream, g *stream.Group, e
 	return s, g, errReply
 }
 
-func xpendingCmd(v *view, args [][]byte) resp.Value {
+func xpendingCmd(v View, args [][]byte) resp.Value {
 	if len(args) != 3 {
-		return v.listPending(args)
+		return listPending(v, args)
 	}
-	_, g, errReply := v.pendingGroup(args)
+	_, g, errReply := pendingGroup(v, args)
 	if errReply.IsError() {
 		return errReply
 	}
@@ -299,14 +300,14 @@ func xpendingCmd(v *view, args [][]byte) resp.Value {
 }
 
 // listPending answers XPENDING key group [IDLE min-idle-time] start end count [consumer].
-func (v *view) listPending(args [][]byte) resp.Value {
+func listPending(v View, args [][]byte) resp.Value {
 	if len(args) < 6 || len(args) > 9 {
 		return resp.ErrSyntax
 	}
 	rest := args[3:]
 	minIdle := int64(0)
 	ok := true
-	if is(args[3], "IDLE") {
+	if cmdarg.Is(args[3], "IDLE") {
 		minIdle, ok = numeric.ParseInt(args[4])
 		if !ok {
 			return resp.ErrNotInteger
@@ -325,7 +326,7 @@ func (v *view) listPending(args [][]byte) resp.Value {
 		return errReply
 	}
 
-	_, g, errReply := v.pendingGroup(args)
+	_, g, errReply := pendingGroup(v, args)
 	if errReply.IsError() {
 		return errReply
 	}
@@ -335,11 +336,11 @@ func (v *view) listPending(args [][]byte) resp.Value {
 		if to.Before(p.ID) || int64(len(list)) >= count {
 			return false
 		}
-		if v.idleFor(p, minIdle) {
+		if idleFor(v, p, minIdle) {
 			list = append(list, resp.List(
 				idReply(p.ID),
 				resp.Str(p.Consumer),
-				resp.Int64(p.Idle(v.wallNow())),
+				resp.Int64(p.Idle(v.WallNow())),
 				resp.Int64(p.Count),
 			))
 		}

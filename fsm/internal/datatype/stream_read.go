@@ -1,10 +1,12 @@
-package fsm
+package datatype
 
 import (
 	"bytes"
 	"math"
 	"slices"
 
+	"phonond/fsm/internal/cmdarg"
+	"phonond/fsm/internal/cmddef"
 	"phonond/fsm/internal/numeric"
 	"phonond/fsm/internal/object"
 	"phonond/fsm/internal/stream"
@@ -24,16 +26,16 @@ type streamRead struct {
 }
 
 // streamWait is how XREAD and XREADGROUP wait.
-var streamWait = &waitDef{
-	parse: func(c *BlockingCall) {
+var streamWait = &cmddef.Wait{
+	Parse: func(c *cmddef.BlockingCall) {
 		if r, errReply := parseStreamRead(c.Args); !errReply.IsError() {
 			c.Reads = r.group == nil
 			c.Grouped = r.group != nil
 			c.Group = string(r.group)
-			c.popsFrom(object.KindStream, len(c.Args)-2*len(r.keys), len(r.keys))
+			c.PopsFrom(object.KindStream, len(c.Args)-2*len(r.keys), len(r.keys))
 		}
 	},
-	timeout: func(args [][]byte) (int64, resp.Value) {
+	Timeout: func(args [][]byte) (int64, resp.Value) {
 		r, errReply := parseStreamRead(args)
 		return r.timeout, errReply
 	},
@@ -43,12 +45,12 @@ var streamWait = &waitDef{
 func streamKeys(args [][]byte) [][]byte {
 	for i := 1; i < len(args); i++ {
 		switch {
-		case is(args[i], "STREAMS"):
+		case cmdarg.Is(args[i], "STREAMS"):
 			rest := args[i+1:]
 			return rest[:len(rest)/2]
-		case is(args[i], "BLOCK"), is(args[i], "COUNT"):
+		case cmdarg.Is(args[i], "BLOCK"), cmdarg.Is(args[i], "COUNT"):
 			i++
-		case is(args[i], "GROUP"):
+		case cmdarg.Is(args[i], "GROUP"):
 			i += 2
 		}
 	}
@@ -58,11 +60,11 @@ func streamKeys(args [][]byte) [][]byte {
 func parseStreamRead(args [][]byte) (r streamRead, errReply resp.Value) {
 	r.count = math.MaxInt64
 	r.timeout = -1
-	grouped, list := is(args[0], "XREADGROUP"), false
+	grouped, list := cmdarg.Is(args[0], "XREADGROUP"), false
 	for i := 1; i < len(args) && !list; i++ {
 		more, ok := len(args)-1-i, true
 		switch {
-		case is(args[i], "BLOCK") && more > 0:
+		case cmdarg.Is(args[i], "BLOCK") && more > 0:
 			i++
 			r.timeout, ok = numeric.ParseInt(args[i])
 			if !ok {
@@ -71,7 +73,7 @@ func parseStreamRead(args [][]byte) (r streamRead, errReply resp.Value) {
 			if r.timeout < 0 {
 				return r, resp.Err("ERR timeout is negative")
 			}
-		case is(args[i], "COUNT") && more > 0:
+		case cmdarg.Is(args[i], "COUNT") && more > 0:
 			i++
 			r.count, ok = numeric.ParseInt(args[i])
 			if !ok {
@@ -80,21 +82,21 @@ func parseStreamRead(args [][]byte) (r streamRead, errReply resp.Value) {
 			if r.count <= 0 {
 				r.count = math.MaxInt64
 			}
-		case is(args[i], "STREAMS") && more > 0:
+		case cmdarg.Is(args[i], "STREAMS") && more > 0:
 			list = true
 			if more%2 != 0 {
 				return r, resp.Err("ERR Unbalanced XREAD list of streams: for each stream key an ID or '$' must be specified.")
 			}
 			r.keys = args[i+1 : i+1+more/2]
 			r.ids = args[i+1+more/2:]
-		case is(args[i], "GROUP") && more > 1:
+		case cmdarg.Is(args[i], "GROUP") && more > 1:
 			if !grouped {
 				return r, resp.Err("ERR The GROUP option is only supported by XREADGROUP. You called XREAD instead.")
 			}
 			r.group = args[i+1]
 			r.consumer = args[i+2]
 			i += 2
-		case is(args[i], "NOACK"):
+		case cmdarg.Is(args[i], "NOACK"):
 			if !grouped {
 				return r, resp.Err("ERR The NOACK option is only supported by XREADGROUP. You called XREAD instead.")
 			}
@@ -112,7 +114,9 @@ func parseStreamRead(args [][]byte) (r streamRead, errReply resp.Value) {
 	return r, errReply
 }
 
-func (t *table) LatestIDs(c command.Call) (ask command.Call, ok bool) {
+// LatestIDs returns a call of stream.last for the streams for which an XREAD call specifies $. Its Spec is not set. ok
+// is false if there is none.
+func LatestIDs(c command.Call) (ask command.Call, ok bool) {
 	r, errReply := parseStreamRead(c.Args)
 	if errReply.IsError() || r.group != nil {
 		return ask, false
@@ -125,15 +129,11 @@ func (t *table) LatestIDs(c command.Call) (ask command.Call, ok bool) {
 			return ask, false // let XREAD itself report the first invalid argument
 		}
 	}
-	if len(ask.Args) == 1 {
-		return ask, false
-	}
-	ask.Spec = t.Lookup(ask.Args)
-	return ask, true
+	return ask, len(ask.Args) > 1
 }
 
 // WithLatestIDs returns an XREAD call with each $ replaced by an id. reply is the reply to the call from
-// [Table.LatestIDs].
+// [LatestIDs].
 func WithLatestIDs(c command.Call, reply resp.Value) command.Call {
 	c.Args = slices.Clone(c.Args)
 	r, _ := parseStreamRead(c.Args)
@@ -147,7 +147,7 @@ func WithLatestIDs(c command.Call, reply resp.Value) command.Call {
 }
 
 // streamLastCmd replies with the last id of each stream, or 0-0 for a missing key.
-func streamLastCmd(v *view, args [][]byte) resp.Value {
+func streamLastCmd(v View, args [][]byte) resp.Value {
 	ids := make([]resp.Value, 0, len(args)-1)
 	for _, key := range args[1:] {
 		s, ok := get[*stream.Stream](v, key)
@@ -160,7 +160,8 @@ func streamLastCmd(v *view, args [][]byte) resp.Value {
 	return resp.List(ids...)
 }
 
-func xreadCmd(v *view, args [][]byte) resp.Value {
+// XRead implements XREAD, without blocking.
+func XRead(v View, args [][]byte) resp.Value {
 	r, errReply := parseStreamRead(args)
 	if errReply.IsError() {
 		return errReply
@@ -211,8 +212,8 @@ type groupRead struct {
 // ready reports whether the read can return without blocking. A read of pending entries never blocks.
 func (g *groupRead) ready() bool { return !g.fresh || g.group.Last.Before(g.stream.Newest()) }
 
-// groupReads looks up the stream and consumer group for each key of an XREADGROUP call.
-func (v *view) groupReads(r *streamRead) (list []groupRead, errReply resp.Value) {
+// findGroupReads looks up the stream and consumer group for each key of an XREADGROUP call.
+func findGroupReads(v View, r *streamRead) (list []groupRead, errReply resp.Value) {
 	list = make([]groupRead, len(r.keys))
 	for i, key := range r.keys {
 		s, ok := get[*stream.Stream](v, key)
@@ -237,65 +238,65 @@ func (v *view) groupReads(r *streamRead) (list []groupRead, errReply resp.Value)
 	return list, errReply
 }
 
-// xreadgroupNoOp replies to an XREADGROUP that fails, or finds nothing new.
-func xreadgroupNoOp(v *view, args [][]byte) (reply resp.Value, ok bool) {
+// XReadGroupNoOp replies to an XREADGROUP that fails, or finds nothing new.
+func XReadGroupNoOp(v View, args [][]byte) (reply resp.Value, ok bool) {
 	r, errReply := parseStreamRead(args)
 	if errReply.IsError() {
 		return errReply, true
 	}
-	reads, errReply := v.groupReads(&r)
+	reads, errReply := findGroupReads(v, &r)
 	if errReply.IsError() {
 		return errReply, true
 	}
 	return resp.NullArray, !slices.ContainsFunc(reads, func(g groupRead) bool { return g.ready() })
 }
 
-func xreadgroupCmd(t *txn, args [][]byte) resp.Value {
+func xreadgroupCmd(t Tx, args [][]byte) resp.Value {
 	r, errReply := parseStreamRead(args)
 	if errReply.IsError() {
 		return errReply
 	}
-	reads, errReply := t.groupReads(&r)
+	reads, errReply := findGroupReads(t, &r)
 	if errReply.IsError() {
 		return errReply
 	}
 	var found []resp.Value
 	for i, key := range r.keys {
 		if i > 0 { // look the stream up again, because the call may name a key twice
-			again, _ := t.groupReads(&streamRead{group: r.group, keys: r.keys[i : i+1], ids: r.ids[i : i+1]})
+			again, _ := findGroupReads(t, &streamRead{group: r.group, keys: r.keys[i : i+1], ids: r.ids[i : i+1]})
 			reads[i] = again[0]
 		}
 		if g := &reads[i]; g.ready() {
-			found = append(found, resp.Str(string(key)), resp.List(t.readGroup(key, g, &r)...))
+			found = append(found, resp.Str(string(key)), resp.List(readGroup(t, key, g, &r)...))
 		}
 	}
 	return streamsReply(found)
 }
 
 // readGroup reads entries for a consumer, and makes them pending for it.
-func (t *txn) readGroup(key []byte, read *groupRead, r *streamRead) (list []resp.Value) {
+func readGroup(t Tx, key []byte, read *groupRead, r *streamRead) (list []resp.Value) {
 	s, g := read.stream, read.group.Edit()
-	c := t.useConsumer(key, g, r.consumer)
+	c := useConsumer(t, key, g, r.consumer)
 	if !read.fresh {
-		list = t.history(s, g, c, read.from, r.count)
+		list = readHistory(t, s, g, c, read.from, r.count)
 	} else if from, ok := g.Last.Next(); ok {
 		s.Each(from, streamid.Max, func(e stream.Entry) bool {
 			g.Advance(s, e.ID)
 			if !r.noAck {
-				g.Deliver(stream.PendingEntry{ID: e.ID, At: t.wallNow(), Count: 1}, c)
+				g.Deliver(stream.PendingEntry{ID: e.ID, At: t.WallNow(), Count: 1}, c)
 			}
 			list = append(list, entryReply(e))
 			return int64(len(list)) < r.count
 		})
 	}
-	t.setGroup(key, s, g, "")
+	setGroup(t, key, s, g, "")
 	return list
 }
 
-// history redelivers a consumer's pending entries after an id. A deleted entry is returned with nil in place of
+// readHistory redelivers a consumer's pending entries after an id. A deleted entry is returned with nil in place of
 // its fields.
-func (t *txn) history(
-	s *stream.Stream, g *stream.Group, c *stream.Consumer, after streamid.ID, count int64,
+func readHistory(
+	t Tx, s *stream.Stream, g *stream.Group, c *stream.Consumer, after streamid.ID, count int64,
 ) (list []resp.Value) {
 	from, _ := after.Next()
 	c.IDs.Ascend(from, func(id streamid.ID) bool {
@@ -304,7 +305,7 @@ func (t *txn) history(
 			list = append(list, resp.List(idReply(id), resp.NullArray))
 		} else {
 			p, _ := g.Find(id)
-			p.At = t.wallNow()
+			p.At = t.WallNow()
 			p.Count++
 			g.Pending.Set(p)
 			list = append(list, entry[0])

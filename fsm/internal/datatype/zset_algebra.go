@@ -1,9 +1,10 @@
-package fsm
+package datatype
 
 import (
 	"math"
 	"slices"
 
+	"phonond/fsm/internal/cmdarg"
 	"phonond/fsm/internal/dict"
 	"phonond/fsm/internal/numeric"
 	"phonond/fsm/internal/object"
@@ -64,8 +65,8 @@ type zcombination struct {
 // zoptions selects the options that a command accepts.
 type zoptions struct{ weights, scores, limit bool }
 
-// zcombination parses the arguments of the named command, starting at numkeys.
-func (v *view) zcombination(name string, args [][]byte, has zoptions) (c zcombination, errReply resp.Value) {
+// parseZCombination parses the arguments of the named command, starting at numkeys.
+func parseZCombination(v View, name string, args [][]byte, has zoptions) (c zcombination, errReply resp.Value) {
 	n, ok := numeric.ParseInt(args[0])
 	switch {
 	case !ok:
@@ -90,12 +91,12 @@ func (v *view) zcombination(name string, args [][]byte, has zoptions) (c zcombin
 	return c, c.parse(v, args[1+n:], has)
 }
 
-func (c *zcombination) parse(v *view, args [][]byte, has zoptions) resp.Value {
+func (c *zcombination) parse(v View, args [][]byte, has zoptions) resp.Value {
 	repeated := false
 	for len(args) > 0 {
 		used := 2
 		switch a := args[0]; {
-		case has.weights && is(a, "WEIGHTS") && len(args) > len(c.sources):
+		case has.weights && cmdarg.Is(a, "WEIGHTS") && len(args) > len(c.sources):
 			for i := range c.sources {
 				var ok bool
 				c.sources[i].weight, ok = numeric.ParseFloat(args[1+i])
@@ -104,27 +105,27 @@ func (c *zcombination) parse(v *view, args [][]byte, has zoptions) resp.Value {
 				}
 			}
 			used = 1 + len(c.sources)
-		case has.weights && is(a, "AGGREGATE") && len(args) > 1:
+		case has.weights && cmdarg.Is(a, "AGGREGATE") && len(args) > 1:
 			switch how := args[1]; {
-			case is(how, "SUM"):
+			case cmdarg.Is(how, "SUM"):
 				// Replicas below feature level 7 keep an earlier MIN or MAX.
-				if repeated && v.hasLevel(feature.Attempts) {
+				if repeated && v.HasLevel(feature.Attempts) {
 					c.aggregate = addScores
 				}
-			case is(how, "MIN"):
+			case cmdarg.Is(how, "MIN"):
 				c.aggregate = smaller
-			case is(how, "MAX"):
+			case cmdarg.Is(how, "MAX"):
 				c.aggregate = func(a, b float64) float64 { return -smaller(-a, -b) }
 			default:
 				return resp.ErrSyntax
 			}
 			repeated = true
-		case has.scores && is(a, "WITHSCORES"):
+		case has.scores && cmdarg.Is(a, "WITHSCORES"):
 			c.withScores = true
 			used = 1
-		case has.limit && is(a, "LIMIT") && len(args) > 1:
+		case has.limit && cmdarg.Is(a, "LIMIT") && len(args) > 1:
 			var ok bool
-			c.limit, ok = parseCount(args[1])
+			c.limit, ok = cmdarg.ParseCount(args[1])
 			if !ok {
 				return resp.Err("ERR LIMIT can't be negative")
 			}
@@ -200,32 +201,32 @@ func zsubtract(c *zcombination, h dict.Hasher) object.ZSet {
 
 // zcombineCmd returns the handler of ZUNION|ZINTER|ZDIFF numkeys key [key ...] [option ...].
 func zcombineCmd(name string, op zop, weights bool) readFunc {
-	return func(v *view, args [][]byte) resp.Value {
-		c, errReply := v.zcombination(name, args[1:], zoptions{weights: weights, scores: true})
+	return func(v View, args [][]byte) resp.Value {
+		c, errReply := parseZCombination(v, name, args[1:], zoptions{weights: weights, scores: true})
 		if errReply.IsError() {
 			return errReply
 		}
-		z := op(&c, v.hasher())
+		z := op(&c, v.Hasher())
 		return zmembersReply(z.Members(object.Ranks{From: 0, To: z.Len() - 1}, false), c.withScores)
 	}
 }
 
 // zcombineStoreCmd is like zcombineCmd for the STORE variants, which take a destination key before numkeys.
 func zcombineStoreCmd(name string, op zop, weights bool) writeFunc {
-	return func(t *txn, args [][]byte) resp.Value {
-		c, errReply := t.zcombination(name, args[2:], zoptions{weights: weights})
+	return func(t Tx, args [][]byte) resp.Value {
+		c, errReply := parseZCombination(t, name, args[2:], zoptions{weights: weights})
 		if errReply.IsError() {
 			return errReply
 		}
-		z := op(&c, t.hasher())
-		t.replaceObject(args[1], z, name)
+		z := op(&c, t.Hasher())
+		t.ReplaceObject(args[1], z, name)
 		return resp.Int(z.Len())
 	}
 }
 
 // zintercardCmd implements ZINTERCARD numkeys key [key ...] [LIMIT limit].
-func zintercardCmd(v *view, args [][]byte) resp.Value {
-	c, errReply := v.zcombination("zintercard", args[1:], zoptions{limit: true})
+func zintercardCmd(v View, args [][]byte) resp.Value {
+	c, errReply := parseZCombination(v, "zintercard", args[1:], zoptions{limit: true})
 	if errReply.IsError() {
 		return errReply
 	}

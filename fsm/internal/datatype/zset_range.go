@@ -1,6 +1,7 @@
-package fsm
+package datatype
 
 import (
+	"phonond/fsm/internal/cmdarg"
 	"phonond/fsm/internal/numeric"
 	"phonond/fsm/internal/object"
 	"phonond/redisproto/resp"
@@ -28,9 +29,9 @@ type zrange struct {
 // zrangeCmd returns the handler of a ZRANGE variant, with the options that its name implies. For name, see
 // zrangeMembers.
 func zrangeCmd(by rangeBy, reverse bool, name string) readFunc {
-	return func(v *view, args [][]byte) resp.Value {
+	return func(v View, args [][]byte) resp.Value {
 		r := zrange{by: by, reverse: reverse}
-		list, errReply := v.zrangeMembers(&r, args[1:], name)
+		list, errReply := zrangeMembers(v, &r, args[1:], name)
 		if errReply.IsError() {
 			return errReply
 		}
@@ -39,22 +40,22 @@ func zrangeCmd(by rangeBy, reverse bool, name string) readFunc {
 }
 
 // zrangestoreCmd implements ZRANGESTORE destination source start stop [option ...].
-func zrangestoreCmd(t *txn, args [][]byte) resp.Value {
-	list, errReply := t.zrangeMembers(&zrange{}, args[2:], "zrangestore")
+func zrangestoreCmd(t Tx, args [][]byte) resp.Value {
+	list, errReply := zrangeMembers(t, &zrange{}, args[2:], "zrangestore")
 	if errReply.IsError() {
 		return errReply
 	}
-	z := object.NewZSet(t.hasher())
+	z := object.NewZSet(t.Hasher())
 	for _, m := range list {
 		z.Set(m.Name, m.Score)
 	}
-	t.replaceObject(args[1], z, "zrangestore")
+	t.ReplaceObject(args[1], z, "zrangestore")
 	return resp.Int(z.Len())
 }
 
 // zrangeMembers returns the members selected by args, which start at the key. name is "zrange" or "zrangestore"
 // for the two commands that accept BYSCORE, BYLEX and REV, and otherwise "".
-func (v *view) zrangeMembers(r *zrange, args [][]byte, name string) ([]object.Member, resp.Value) {
+func zrangeMembers(v View, r *zrange, args [][]byte, name string) ([]object.Member, resp.Value) {
 	if errReply := r.parse(args, name); errReply.IsError() {
 		return nil, errReply
 	}
@@ -80,21 +81,21 @@ func (r *zrange) parse(args [][]byte, name string) resp.Value {
 	fixed := name == "" // the command itself implies the unit and direction, as ZREVRANGEBYSCORE does
 	for i := 3; i < len(args); i++ {
 		switch a := args[i]; {
-		case is(a, "WITHSCORES") && name != "zrangestore":
+		case cmdarg.Is(a, "WITHSCORES") && name != "zrangestore":
 			r.withScores = true
-		case is(a, "LIMIT") && i+2 < len(args):
+		case cmdarg.Is(a, "LIMIT") && i+2 < len(args):
 			var ok bool
-			r.offset, r.count, ok = parseRange(args[i+1], args[i+2])
+			r.offset, r.count, ok = cmdarg.ParseRange(args[i+1], args[i+2])
 			if !ok {
 				return resp.ErrNotInteger
 			}
 			r.limited = true
 			i += 2
-		case is(a, "REV") && !fixed && !r.reverse:
+		case cmdarg.Is(a, "REV") && !fixed && !r.reverse:
 			r.reverse = true
-		case is(a, "BYSCORE") && !fixed && r.by == byRank:
+		case cmdarg.Is(a, "BYSCORE") && !fixed && r.by == byRank:
 			r.by = byScore
-		case is(a, "BYLEX") && !fixed && r.by == byRank:
+		case cmdarg.Is(a, "BYLEX") && !fixed && r.by == byRank:
 			r.by = byLex
 		default:
 			return resp.ErrSyntax
@@ -130,12 +131,12 @@ func (r *zrange) bounds() (find func(z object.ZSet) object.Ranks, errReply resp.
 		}
 		return b.ranks, errReply
 	}
-	start, stop, ok := parseRange(r.start, r.stop)
+	start, stop, ok := cmdarg.ParseRange(r.start, r.stop)
 	if !ok {
 		return nil, resp.ErrNotInteger
 	}
 	return func(z object.ZSet) object.Ranks {
-		from, to := clampRange(start, stop, z.Len())
+		from, to := cmdarg.ClampRange(start, stop, z.Len())
 		if from <= to && r.reverse {
 			from, to = z.Len()-1-to, z.Len()-1-from
 		}
@@ -144,24 +145,24 @@ func (r *zrange) bounds() (find func(z object.ZSet) object.Ranks, errReply resp.
 }
 
 // zcountCmd implements ZCOUNT key min max.
-func zcountCmd(v *view, args [][]byte) resp.Value {
+func zcountCmd(v View, args [][]byte) resp.Value {
 	b, ok := parseScoreRange(args[2], args[3])
 	if !ok {
 		return resp.ErrMinMaxFloat
 	}
-	return v.countRange(args[1], b.ranks)
+	return countRange(v, args[1], b.ranks)
 }
 
 // zlexcountCmd implements ZLEXCOUNT key min max.
-func zlexcountCmd(v *view, args [][]byte) resp.Value {
+func zlexcountCmd(v View, args [][]byte) resp.Value {
 	b, ok := parseLexRange(args[2], args[3])
 	if !ok {
 		return errLexRange
 	}
-	return v.countRange(args[1], b.ranks)
+	return countRange(v, args[1], b.ranks)
 }
 
-func (v *view) countRange(key []byte, find func(z object.ZSet) object.Ranks) resp.Value {
+func countRange(v View, key []byte, find func(z object.ZSet) object.Ranks) resp.Value {
 	z, ok := get[object.ZSet](v, key)
 	if !ok {
 		return resp.ErrWrongType
@@ -171,24 +172,24 @@ func (v *view) countRange(key []byte, find func(z object.ZSet) object.Ranks) res
 
 // zremrangeCmd returns the handler of ZREMRANGEBYRANK|ZREMRANGEBYSCORE|ZREMRANGEBYLEX key start stop.
 func zremrangeCmd(by rangeBy, event string) writeFunc {
-	return func(t *txn, args [][]byte) resp.Value {
+	return func(t Tx, args [][]byte) resp.Value {
 		r := zrange{by: by, start: args[2], stop: args[3]}
 		find, errReply := r.bounds()
 		if errReply.IsError() {
 			return errReply
 		}
-		z, ok := get[object.ZSet](&t.view, args[1])
+		z, ok := get[object.ZSet](t, args[1])
 		if !ok {
 			return resp.ErrWrongType
 		}
 		list := z.Members(find(z), false)
-		t.removeMembers(args[1], z, list, event)
+		removeMembers(t, args[1], z, list, event)
 		return resp.Int(len(list))
 	}
 }
 
 // removeMembers removes existing members from the sorted set under key, and emits a keyspace event.
-func (t *txn) removeMembers(key []byte, z object.ZSet, list []object.Member, event string) {
+func removeMembers(t Tx, key []byte, z object.ZSet, list []object.Member, event string) {
 	if len(list) == 0 {
 		return
 	}
@@ -196,7 +197,7 @@ func (t *txn) removeMembers(key []byte, z object.ZSet, list []object.Member, eve
 	for _, m := range list {
 		z.Delete([]byte(m.Name))
 	}
-	t.setObject(key, z, event)
+	t.SetObject(key, z, event)
 }
 
 var errLexRange = resp.Err("ERR min or max not valid string range item")

@@ -140,3 +140,8 @@ func FormatNumber(f float64) string {
 	}
 	return FormatScore(f)
 }
+
+// AddOverflows reports whether n+by is outside the range of int64.
+func AddOverflows(n, by int64) bool {
+	return by > 0 && n > math.MaxInt64-by || by < 0 && n < math.MinInt64-by
+}

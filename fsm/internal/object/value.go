@@ -1,5 +1,6 @@
 // Package object implements the values of keys: strings, hashes, lists, sets and sorted sets, and their encodings.
-// Streams come from package stream. It knows nothing of keys, commands or replies, which are in package fsm.
+// Streams come from package stream. It knows nothing of keys, commands or replies, which are in the packages
+// fsm and datatype.
 package object
 
 import (

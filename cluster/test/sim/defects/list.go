@@ -17,7 +17,7 @@ const (
 var typical = []Defect{
 	{
 		Name: "dedup-off", What: "a retried request is executed again",
-		File:  "fsm/apply.go",
+		File:  "fsm/machine_apply.go",
 		Edits: []Edit{{"if replies, ok := o.replies(r.Seq); ok {", "if replies, ok := o.replies(r.Seq); ok && false {"}},
 	},
 	{
@@ -75,14 +75,14 @@ var typical = []Defect{
 	{
 		Name: "local-expiry", What: "each replica expires keys by its own clock instead of the log's",
 		Sign:  Anomaly + `|` + diverged,
-		File:  "fsm/apply_clock.go",
+		File:  "fsm/machine_apply_clock.go",
 		Edits: []Edit{{"m.instant().Passed(e.more.expiry) }", "(expiry.Instant{Clock: m.clock + localTime().UnixMilli() - m.wall, Wall: m.wall}).Passed(e.more.expiry) }"}},
 		Decls: "var localTime = time.Now",
 	},
 	{
 		Name: "map-order", What: "a command depends on Go's map iteration order",
 		Sign: Anomaly + `|` + diverged,
-		File: "fsm/cmd_list.go",
+		File: "fsm/internal/datatype/list.go",
 		Edits: []Edit{{
 			"	for _, element := range args[2:] {\n		l.Push(at, string(element))\n	}\n",
 			"	order := map[int][]byte{}\n	for i, element := range args[2:] {\n		order[i] = element\n	}\n	for _, element := range order {\n		l.Push(at, string(element))\n	}\n",
@@ -137,7 +137,7 @@ var typical = []Defect{
 	},
 	{
 		Name: "watch-ignored", What: "EXEC ignores WATCH",
-		File: "fsm/cmd_watch.go",
+		File: "fsm/machine_version.go",
 		Edits: []Edit{{
 			"return !slices.ContainsFunc(r.Reads, func(read command.KeyVersion) bool { return !m.Unchanged(read) })",
 			"return !slices.ContainsFunc(r.Reads, func(command.KeyVersion) bool { return false })",
@@ -171,7 +171,7 @@ var typical = []Defect{
 	{
 		Name: "group-goes-back", What: "XCLAIM without LASTID rewinds the consumer group",
 		Sign:     queueAnomaly,
-		File:     "fsm/cmd_stream_pending.go",
+		File:     "fsm/internal/datatype/stream_pending.go",
 		Edits:    []Edit{{"	if g.Last.Before(o.last) {\n", "	if g.Last != o.last {\n"}},
 		Workload: "streams",
 	},
@@ -241,7 +241,7 @@ var typical = []Defect{
 	},
 	{
 		Name: "closed-keys-served", What: "a group serves keys that it has migrated to another group",
-		File:   "fsm/migration.go",
+		File:   "fsm/machine_migration.go",
 		Edits:  []Edit{{"		return to == group || slot >= s.closed && !s.unconfirmed\n", "		return true\n"}},
 		Faults: "place",
 	},
@@ -284,7 +284,7 @@ var typical = []Defect{
 	{
 		Name: "damage-stays", What: "an in-place restore does not delete the existing keys",
 		Sign:   `restored keys differ from the backup`,
-		File:   "fsm/restore_apply.go",
+		File:   "fsm/machine_restore_apply.go",
 		Edits:  []Edit{{"if RestoreCovers(s.Prefix, key) && !t.restoreKeeps(db, key, e) {", "if false {"}},
 		Faults: "restore",
 	},
@@ -350,7 +350,7 @@ var typical = []Defect{
 	},
 	{
 		Name: "no-intent-check", What: "the state machine commits an unpredicted change without a write intent",
-		File:     "fsm/everywhere_intent.go",
+		File:     "fsm/machine_everywhere_intent.go",
 		Edits:    []Edit{{"return m.everywhere.guarded && !m.speculative", "return false"}},
 		Workload: "order",
 	},

@@ -48,7 +48,7 @@ var blind = []Defect{
 	},
 	{
 		Name: "served-inside-transaction", What: "waiters are served between the commands of a transaction",
-		File:  "fsm/apply.go",
+		File:  "fsm/machine_apply.go",
 		Edits: []Edit{{"if r.Kind == oplog.Run {\n\t\t\ta.serve()", "if r.Kind != oplog.Effects {\n\t\t\ta.serve()"}},
 	},
 	{

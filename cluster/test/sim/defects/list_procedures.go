@@ -13,27 +13,27 @@ const doubtMissed = `the database has only|the lock confirms`
 var procedures = []Defect{
 	{
 		Name: "stale-table", What: "a group applies SWAPDB or a flush from a node that has not learned of a migration",
-		File: "fsm/migration.go", Sign: `partly applied|wrong handoff|` + Anomaly,
+		File: "fsm/machine_migration.go", Sign: `partly applied|wrong handoff|` + Anomaly,
 		Edits: []Edit{{"ok && known < s.number {", "ok && known < s.number && false {"}},
 	},
 	{
 		Name: "earlier-attempt-kept", What: "a target opens keys that the lost replicas of a recovered source have sent",
-		File: "fsm/migration_recovery.go", Sign: `the string is|stored twice`, Test: exhaustiveSearch,
+		File: "fsm/machine_migration_recovery.go", Sign: `the string is|stored twice`, Test: exhaustiveSearch,
 		Edits: []Edit{{"&& earlier.source < a.Source {", "&& false {"}},
 	},
 	{
 		Name: "doubtful-keys-opened", What: "a recovered target opens generations and grants that its lost replicas have ended",
-		File: "fsm/migration_commands.go", Sign: doubtMissed, Test: exhaustiveSearch,
+		File: "fsm/machine_migration_commands.go", Sign: doubtMissed, Test: exhaustiveSearch,
 		Edits: []Edit{{"start < doubtful {", "start < doubtful && false {"}},
 	},
 	{
 		Name: "too-few-slots-doubted", What: "a recovered target doubts only the slots that the source has released",
-		File: "fsm/migration_recovery.go", Sign: doubtMissed, Test: searchOfTwoFaults,
+		File: "fsm/machine_migration_recovery.go", Sign: doubtMissed, Test: searchOfTwoFaults,
 		Edits: []Edit{{"max(next.doubtful, closed)", "max(next.doubtful, min(released, closed))"}},
 	},
 	{
 		Name: "watch-survives-migration", What: "a watched key's registration survives its migration away and back",
-		File: "fsm/migration_recovery.go", Sign: `not linearizable: .*WATCH \[\{`,
+		File: "fsm/machine_migration_recovery.go", Sign: `not linearizable: .*WATCH \[\{`,
 		Edits: []Edit{{"\tt.unwatched = func(key []byte) bool { return !next.has(group, key) }\n", ""}},
 	},
 	{
@@ -54,7 +54,7 @@ var procedures = []Defect{
 	},
 	{
 		Name: "timer-in-transit", What: "a timer changes the version of a key that is being sent in parts",
-		File: "fsm/apply_clock.go", Sign: `does not get on`, Test: exhaustiveSearch,
+		File: "fsm/machine_apply_clock.go", Sign: `does not get on`, Test: exhaustiveSearch,
 		Edits: []Edit{{"t.keepVersions = m.level", "t.keepVersions = false && m.level"}},
 	},
 	{
