@@ -83,15 +83,21 @@ func (x readyIndex) classes(q *recordQuery) func(yield func(readyClass) bool) {
 			yield(readyClass{hasPayload: true, recordType: *q.recordType})
 			return
 		}
-		// Skip from type to type without visiting their entries. Appending a zero byte gives the lowest string above a
-		// type, so each seek lands on the first entry of the next one.
-		for next, more := (readyClass{hasPayload: true}), true; more; next.recordType += "\x00" {
-			more = false
-			x.Ascend(readyEntry{readyClass: next}, func(e readyEntry) bool {
-				next, more = e.readyClass, true
-				return false
-			})
-			more = more && yield(next)
+		// Skip from type to type without visiting their entries. The lowest string above a type ends in a zero byte.
+		class, ok := x.firstClassFrom("")
+		for ok && yield(class) {
+			class, ok = x.firstClassFrom(class.recordType + "\x00")
 		}
 	}
+}
+
+// firstClassFrom returns the first class with a payload whose type is at least recordType. ok is false if there is
+// none.
+func (x readyIndex) firstClassFrom(recordType string) (class readyClass, ok bool) {
+	from := readyEntry{readyClass: readyClass{hasPayload: true, recordType: recordType}}
+	x.Ascend(from, func(e readyEntry) bool {
+		class, ok = e.readyClass, true
+		return false
+	})
+	return class, ok
 }
