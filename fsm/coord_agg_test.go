@@ -33,14 +33,16 @@ func (r viewsHarness) add(options, rows string) resp.Value {
 // from adds rows from the source "log".
 func (r viewsHarness) from(previous, position, rows string) resp.Value {
 	r.t.Helper()
-	return r.do(append([]string{"AGG.ADD", "views", "SOURCE", "log", previous, position, "FIELDS", "2", "n", "who"}, strings.Fields(rows)...)...)
+	add := []string{"AGG.ADD", "views", "SOURCE", "log", previous, position, "FIELDS", "2", "n", "who"}
+	return r.do(append(add, strings.Fields(rows)...)...)
 }
 
 // ask sends AGG.CLAIM for a worker with an interval of a second.
 func (r viewsHarness) ask(worker string, options ...string) resp.Value {
 	r.t.Helper()
 	r.do("SESSION.PUT", worker+"@eu", "5000", worker, "", "client", "", "0")
-	return r.do(slices.Concat([]string{"AGG.CLAIM", "views", worker, "SESSION", worker + "@eu", "EVERY", "1000"}, options, []string{"FIELDS", "2", "n", "who"})...)
+	claim := []string{"AGG.CLAIM", "views", worker, "SESSION", worker + "@eu", "EVERY", "1000"}
+	return r.do(slices.Concat(claim, options, []string{"FIELDS", "2", "n", "who"})...)
 }
 
 // claimRows waits for the interval, claims a generation, and returns its token.
@@ -394,7 +396,9 @@ func TestClientsOfReferencesCannotTakeAnAggregatorsRows(t *testing.T) {
 	wantOutcome(t, r.claim("views"), "none")
 	wantReply(t, r.line("REF.WAITLAST views x SESSION x@eu"), resp.NullArray)
 	wantReply(t, r.line("REF.PENDING"), resp.List())
-	for _, call := range []string{"REF.ACQUIRE views y", "REF.RELEASE views x COMPLETE", "REF.RELEASE views (aggregator)", "REF.TOUCH views x"} {
+	for _, call := range []string{
+		"REF.ACQUIRE views y", "REF.RELEASE views x COMPLETE", "REF.RELEASE views (aggregator)", "REF.TOUCH views x",
+	} {
 		wantReply(t, r.line(call), errtext.IsAggregator)
 	}
 	wantReply(t, r.do("REF.MERGE", "views", "x", "", "1"), errtext.IsAggregator)
@@ -444,8 +448,11 @@ func TestPlainCommandsOnTheKeysOfAggregatorsBreakNoReplica(t *testing.T) {
 			case 5:
 				r.m.BeginEpoch(Recovery{Wall: r.m.wall + 1})
 			default:
-				r.line(pick(rnd, "RENAME "+key+" "+pick(rnd, keys...), "DEL "+key, "SET "+key+" 1", "APPEND "+key+" 1", "HSET "+key+" home 1",
-					"HDEL "+key+" (aggregator)", "PEXPIRE "+key+" 1", "SESSION.STOP x@eu expired 200"))
+				r.line(pick(rnd,
+					"RENAME "+key+" "+pick(rnd, keys...), "DEL "+key, "SET "+key+" 1", "APPEND "+key+" 1",
+					"HSET "+key+" home 1", "HDEL "+key+" (aggregator)", "PEXPIRE "+key+" 1",
+					"SESSION.STOP x@eu expired 200",
+				))
 				r.idle(2)
 			}
 			checkInvariants(t, r.m)

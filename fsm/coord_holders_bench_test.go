@@ -104,7 +104,8 @@ func TestHolderChangeDoesNotCopyOtherHolders(t *testing.T) {
 			bytes[i] = allocated() - before
 		}
 		if bytes[1] > 2*bytes[0] {
-			t.Errorf("%s: allocated %d bytes with 100 holders but %d with %d, want at most twice as much", c.name, bytes[0], bytes[1], maxHolders)
+			t.Errorf("%s: allocated %d bytes with 100 holders but %d with %d, want at most twice as much",
+				c.name, bytes[0], bytes[1], maxHolders)
 		}
 	}
 }

@@ -34,7 +34,10 @@ func TestHolderStateMatchesPreviousRelease(t *testing.T) {
 			case op < 68:
 				line = fmt.Sprint("SESSION.END ", session, []string{" ''", " expired"}[n])
 			case op < 150:
-				line = fmt.Sprint("LOCK.ACQUIRE lock", n, " ", owner, " ", ttl, " SHARED REENTRANT DELAY 50 META ", strings.Repeat("m", 1+ttl%20))
+				line = fmt.Sprint(
+					"LOCK.ACQUIRE lock", n, " ", owner, " ", ttl, " SHARED REENTRANT DELAY 50 META ",
+					strings.Repeat("m", 1+ttl%20),
+				)
 			case op < 230:
 				line = fmt.Sprint("LOCK.ACQUIRE lock", n, " ", owner, " ", ttl*n, " SHARED SESSION ", session)
 			case op < 380:
@@ -54,7 +57,10 @@ func TestHolderStateMatchesPreviousRelease(t *testing.T) {
 			case op < 997:
 				line = fmt.Sprint([]string{"LOCK.RELEASE ", "LOCK.UNDO ", "LOCK.FORCE "}[ttl%3], key, " ", token)
 			default:
-				line = []string{"DEL " + key, "PERSIST " + key, fmt.Sprint("PEXPIRE ", key, " ", ttl), fmt.Sprint("DEL phonon_R", n, ".nodelist")}[ttl%4]
+				line = []string{
+					"DEL " + key, "PERSIST " + key, fmt.Sprint("PEXPIRE ", key, " ", ttl),
+					fmt.Sprint("DEL phonon_R", n, ".nodelist"),
+				}[ttl%4]
 			}
 			args := strings.Fields(line)
 			args[2%len(args)] = strings.TrimPrefix(args[2%len(args)], "''")
@@ -74,7 +80,10 @@ func TestHolderStateMatchesPreviousRelease(t *testing.T) {
 				cached.Replies[0] = errtext.Released(cached.Replies[0])
 			}
 			owns := errtext.Released(r.do("SESSION.OWNS", session))
-			fmt.Fprint(sum, r.m.Digest(), bytesUnpacked(r.m), r.m.NextDeadline(), r.m.Snapshot().Sum(), show(info), show(owns), show(r.do("REF.INFO", "R0").Field("processes")))
+			fmt.Fprint(
+				sum, r.m.Digest(), bytesUnpacked(r.m), r.m.NextDeadline(), r.m.Snapshot().Sum(), show(info), show(owns),
+				show(r.do("REF.INFO", "R0").Field("processes")),
+			)
 			r.m.LockEvents(r.m.LastLockEvent()-100, func(e *LockEvent) { fmt.Fprint(sum, *e) })
 			for block := range r.m.Backup().Blocks(BackupBlock) {
 				sum.Write(block)
@@ -96,7 +105,11 @@ func TestHolderStateMatchesPreviousRelease(t *testing.T) {
 // phonon_R.nodelist, and releasing another one then deletes the hash. Replicas must reproduce that failure.
 func TestSessionEndAfterHDelOfReferenceFailsAsInPreviousRelease(t *testing.T) {
 	runSteps(t, []any{
-		open, "+OK", "REF.ACQUIRE R a SESSION s@eu", "*2 :1 :#2", "REF.ACQUIRE R b SESSION s@eu", "*2 :2 :#2", "HDEL phonon_R.nodelist b", ":1",
-		endSession, "-" + resp.ErrInternal.Str, "REF.COUNT R", ":1",
+		open, "+OK",
+		"REF.ACQUIRE R a SESSION s@eu", "*2 :1 :#2",
+		"REF.ACQUIRE R b SESSION s@eu", "*2 :2 :#2",
+		"HDEL phonon_R.nodelist b", ":1",
+		endSession, "-" + resp.ErrInternal.Str,
+		"REF.COUNT R", ":1",
 	})
 }

@@ -15,9 +15,9 @@ func TestLockJournalDropsOldestEvents(t *testing.T) {
 		owner        string
 		grants, kept int
 	}{
-		{"too many events", "o", journalSize, journalSize},
-		{"long names", strings.Repeat("o", journalBytes/4), 10, 3},
-		{"one oversized event", strings.Repeat("o", journalBytes), 1, 0},
+		{name: "too many events", owner: "o", grants: journalSize, kept: journalSize},
+		{name: "long names", owner: strings.Repeat("o", journalBytes/4), grants: 10, kept: 3},
+		{name: "one oversized event", owner: strings.Repeat("o", journalBytes), grants: 1, kept: 0},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			r := newHarness(t)

@@ -33,7 +33,8 @@ func (r *harness) holderOf(key string) string {
 		r.t.Fatalf("got %d holders of %s, want 1", len(holders), key)
 	}
 	h := holders[0]
-	return fmt.Sprintf("%s of %q since %d, %d renewals", h.Field("owner").Str, h.Field("client").Str, h.Field("held-ms").Int, h.Field("renewals").Int)
+	return fmt.Sprintf("%s of %q since %d, %d renewals",
+		h.Field("owner").Str, h.Field("client").Str, h.Field("held-ms").Int, h.Field("renewals").Int)
 }
 
 // A lock taken with SET NX or a lock script must report the right client, age and renewal count.

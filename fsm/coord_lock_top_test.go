@@ -89,7 +89,11 @@ func TestRankingsFindEveryClientByEachName(t *testing.T) {
 	for i := range clients {
 		for _, name := range append(strings.Fields(sender(i)), fmt.Sprint("owner-", i), session(i), sender(i)) {
 			count := func(args ...string) int { return len(r.m.Read(callOf(0, args...)).Elems) }
-			got := [3]int{count("foremost", "HELD", "9", name, "1", "EXACT"), count("ref.holdings", name, "9"), count("session.oldest", "9", name)}
+			got := [3]int{
+				count("foremost", "HELD", "9", name, "1", "EXACT"),
+				count("ref.holdings", name, "9"),
+				count("session.oldest", "9", name),
+			}
 			if n := min(i, 1); got != [3]int{2 * n, 2 * n, n} {
 				t.Errorf("%s has these numbers of locks, references and sessions: %v", name, got)
 			}

@@ -124,8 +124,14 @@ func TestRecoveryOfUnusedGroupKeepsTokensBelowTheWallTime(t *testing.T) {
 
 // Timers fire, and recoveries run, outside the recovery from panics that commands have.
 func TestPlainCommandsOnTheKeysOfJobsBreakNoReplica(t *testing.T) {
-	keys := []string{"doc", "doc.lock", "phonon_doc.nodelist", "phonon_doc.completions", "phonon_doc.refcount", "phonon_doc.times_modified", "phonon_b.nodelist", "phonon_b.completions"}
-	fields := []string{"stays", "phonon", timerOwner, deadField, queueField, typeField, deferredField, "1.dead", "1.job", "1.times_modified"}
+	keys := []string{
+		"doc", "doc.lock", "phonon_doc.nodelist", "phonon_doc.completions", "phonon_doc.refcount",
+		"phonon_doc.times_modified", "phonon_b.nodelist", "phonon_b.completions",
+	}
+	fields := []string{
+		"stays", "phonon", timerOwner, deadField, queueField, typeField, deferredField, "1.dead", "1.job",
+		"1.times_modified",
+	}
 	for seed := range uint64(100) {
 		rnd, r := rand.New(rand.NewPCG(seed, 72)), jobsHarness(t)
 		r.m.cfg.OnPanic = func(name string, p any) { t.Errorf("seed %d: %s panics: %v", seed, name, p) }
@@ -136,7 +142,10 @@ func TestPlainCommandsOnTheKeysOfJobsBreakNoReplica(t *testing.T) {
 			switch rnd.IntN(10) {
 			case 0, 1, 2:
 				r.do("REF.ACQUIRE", name, owner, "SESSION", "x@eu")
-				r.do("REF.TRACK", name, owner, pick("", digestOf("1")), "1", "TYPE", "sum", "MAXAGE", "100", pick("NOCLAIM", "SPLIT", "COMPLETE"))
+				r.do(
+					"REF.TRACK", name, owner, pick("", digestOf("1")), "1", "TYPE", "sum", "MAXAGE", "100",
+					pick("NOCLAIM", "SPLIT", "COMPLETE"),
+				)
 			case 3:
 				r.do("REF.ACQUIRE", name, "stays", "SESSION", pick("", "x@eu"))
 			case 4:
@@ -153,8 +162,10 @@ func TestPlainCommandsOnTheKeysOfJobsBreakNoReplica(t *testing.T) {
 				r.m.BeginEpoch(Recovery{Wall: r.m.wall + 1})
 			default:
 				r.do(strings.Fields(pick(
-					"RENAME "+key+" "+pick(keys...), "COPY "+key+" "+pick(keys...)+" REPLACE", "MOVE "+key+" 1", "SWAPDB 0 1", "DEL "+key, "SET "+key+" 1",
-					"RPUSH "+key+" 1", "PEXPIRE "+key+" 150", "HSET "+key+" "+pick(fields...)+" 1", "HDEL "+key+" "+pick(fields...), "SESSION.STOP x@eu expired 200",
+					"RENAME "+key+" "+pick(keys...), "COPY "+key+" "+pick(keys...)+" REPLACE", "MOVE "+key+" 1",
+					"SWAPDB 0 1", "DEL "+key, "SET "+key+" 1",
+					"RPUSH "+key+" 1", "PEXPIRE "+key+" 150", "HSET "+key+" "+pick(fields...)+" 1",
+					"HDEL "+key+" "+pick(fields...), "SESSION.STOP x@eu expired 200",
 				))...)
 			}
 			checkInvariants(t, r.m)

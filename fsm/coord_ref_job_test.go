@@ -121,7 +121,8 @@ func TestFailedJobBacksOffForAllClients(t *testing.T) {
 		wantReply(t, r.do("REF.PENDING"), resp.Strs("doc"))
 	}
 	row, stats := r.do("REF.RECORDS", "STATE", "ready").Elems[0], r.m.Stats()
-	if inFirstMinute != 5 || row.Field("error").Str != "rejected" || row.Field("age-ms").Int != r.clock-began || stats.Failing != 1 || stats.OldestRecord != r.clock-began {
+	if inFirstMinute != 5 || row.Field("error").Str != "rejected" || row.Field("age-ms").Int != r.clock-began ||
+		stats.Failing != 1 || stats.OldestRecord != r.clock-began {
 		t.Errorf("%d attempts in the first minute; record %s; %+v", inFirstMinute, show(row), stats)
 	}
 }
@@ -224,7 +225,8 @@ func TestMaxAgeEndsGenerationWithoutAnotherMerge(t *testing.T) {
 		t.Errorf("%+v, next deadline in %d ms", s, r.m.NextDeadline()-r.clock)
 	}
 	r.idle(1)
-	if generations := r.wantRecords("doc", "ready:3"); generations[0] != fmt.Sprint(first) || r.do("REF.INFO", "doc").Field("generation").Int <= first {
+	generations := r.wantRecords("doc", "ready:3")
+	if generations[0] != fmt.Sprint(first) || r.do("REF.INFO", "doc").Field("generation").Int <= first {
 		t.Errorf("the completion has generation %s, want %d, and a later one open", generations[0], first)
 	}
 	if r.do("REF.COUNT", "doc").Int != 1 || r.m.NextDeadline() != 0 {

@@ -224,7 +224,11 @@ func TestRefMergeDeduplicationRecordsMigrateWithKeys(t *testing.T) {
 	from.join("shared", "b")
 	from.join("shared", "c")
 	from.do("REF.DONE", "finished", strconv.FormatInt(from.do("REF.MERGE", "finished", "a", "", "1").Elems[5].Int, 10))
-	retries := [][]string{{"REF.MERGE", "finished", "a", "", "1"}, {"REF.MERGE", "shared", "b", "", "1"}, {"REF.MERGE", "large", evicted, "", "1"}}
+	retries := [][]string{
+		{"REF.MERGE", "finished", "a", "", "1"},
+		{"REF.MERGE", "shared", "b", "", "1"},
+		{"REF.MERGE", "large", evicted, "", "1"},
+	}
 	var want []resp.Value
 	for _, args := range retries {
 		want = append(want, from.do(args...))

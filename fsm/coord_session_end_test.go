@@ -11,29 +11,82 @@ import (
 
 func TestEndedSessionReleasesLocksOverSeveralLogEntries(t *testing.T) {
 	threeLocks := []any{
-		open, "+OK", "LOCK.ACQUIRE a me 0 SESSION s@eu DELAY 500", "*3 :#1 :-1 :1", "LOCK.ACQUIRE b me 0 SESSION s@eu DELAY 500", "*3 :#2 :-1 :1",
+		open, "+OK",
+		"LOCK.ACQUIRE a me 0 SESSION s@eu DELAY 500", "*3 :#1 :-1 :1",
+		"LOCK.ACQUIRE b me 0 SESSION s@eu DELAY 500", "*3 :#2 :-1 :1",
 		"LOCK.ACQUIRE c me 0 SESSION s@eu DELAY 500", "*3 :#3 :-1 :1",
 	}
 	for name, steps := range map[string][]any{
-		"within the limit": {"SESSION.STOP s@eu '' 3", "*2 :1 :0", "EXISTS a b c", ":0", "SESSION.DRAINING s@eu", ":0", "SESSION.STOP s@eu '' 3", "*2 :0 :0"},
-		"clean end": {
-			"SESSION.STOP s@eu '' 1", "*2 :1 :1", "EXISTS a b c", ":2", "SESSION.DRAINING s@eu", ":1", "SESSION.STOP s@eu again 9", "*2 :0 :1", endSession, ":0",
-			"SESSION.DRAIN s@eu 1", ":1", "EXISTS a b c", ":1", "SESSION.DRAIN s@eu 1", ":0", "EXISTS a b c", ":0", "SESSION.DRAINING s@eu", ":0",
+		"within the limit": {
+			"SESSION.STOP s@eu '' 3", "*2 :1 :0",
+			"EXISTS a b c", ":0",
+			"SESSION.DRAINING s@eu", ":0",
+			"SESSION.STOP s@eu '' 3", "*2 :0 :0",
 		},
-		"unclean end starts delays": {"SESSION.STOP s@eu expired 1", "*2 :1 :1", 100, "SESSION.DRAIN s@eu 9", ":0", "PTTL a", ":400", "PTTL c", ":500", "LOCK.CHECK c #3", ":0"},
+		"clean end": {
+			"SESSION.STOP s@eu '' 1", "*2 :1 :1",
+			"EXISTS a b c", ":2",
+			"SESSION.DRAINING s@eu", ":1",
+			"SESSION.STOP s@eu again 9", "*2 :0 :1",
+			endSession, ":0",
+			"SESSION.DRAIN s@eu 1", ":1",
+			"EXISTS a b c", ":1",
+			"SESSION.DRAIN s@eu 1", ":0",
+			"EXISTS a b c", ":0",
+			"SESSION.DRAINING s@eu", ":0",
+		},
+		"unclean end starts delays": {
+			"SESSION.STOP s@eu expired 1", "*2 :1 :1",
+			100,
+			"SESSION.DRAIN s@eu 9", ":0",
+			"PTTL a", ":400",
+			"PTTL c", ":500",
+			"LOCK.CHECK c #3", ":0",
+		},
 		"not open meanwhile": {
-			"SESSION.STOP s@eu '' 1", "*2 :1 :1", "SESSION.ALIVE s@eu", nosession, "SESSION.PART s@eu us", nosession, "SESSION.BIND s@eu conn", nosession,
-			"LOCK.ACQUIRE c me 0 SESSION s@eu", nosession, "REF.ACQUIRE R me SESSION s@eu", nosession, "REF.WAITLAST R me SESSION s@eu", nosession,
+			"SESSION.STOP s@eu '' 1", "*2 :1 :1",
+			"SESSION.ALIVE s@eu", nosession,
+			"SESSION.PART s@eu us", nosession,
+			"SESSION.BIND s@eu conn", nosession,
+			"LOCK.ACQUIRE c me 0 SESSION s@eu", nosession,
+			"REF.ACQUIRE R me SESSION s@eu", nosession,
+			"REF.WAITLAST R me SESSION s@eu", nosession,
 			"LOCK.ACQUIRE c you 10", "_",
 		},
 		"id is reused afterwards": {
-			"SESSION.STOP s@eu '' 1", "*2 :1 :1", open, "_", "SESSION.DRAIN s@eu 9", ":0", open, "+OK", "SESSION.OWNS s@eu", "*0",
-			"LOCK.ACQUIRE c me 0 SESSION s@eu", "*3 :#4 :-1 :1", "SESSION.DRAIN s@eu 9", ":0", "LOCK.CHECK c #4", ":1",
+			"SESSION.STOP s@eu '' 1", "*2 :1 :1",
+			open, "_",
+			"SESSION.DRAIN s@eu 9", ":0",
+			open, "+OK",
+			"SESSION.OWNS s@eu", "*0",
+			"LOCK.ACQUIRE c me 0 SESSION s@eu", "*3 :#4 :-1 :1",
+			"SESSION.DRAIN s@eu 9", ":0",
+			"LOCK.CHECK c #4", ":1",
 		},
-		"newer sub-session replaces it": {open + " 9000000000000000000 1", "_", "EXISTS a b c", ":3", "LOCK.CHECK a #1", ":0", "LOCK.CHECK b #2", ":1", "SESSION.DRAIN s@eu 9", ":0", open + " 9000000000000000000 1", "+OK"},
-		"bound":                         {"SESSION.STOP s@eu gone 9 other", "*2 :0 :0", "SESSION.PART s@eu us", "*5 :5000 $2 me $1 - $3 cli :#1", "SESSION.STOP s@eu gone 9 -", "*3 :1 :0 $2 us"},
-		"keys are deleted":              {"SESSION.STOP s@eu '' 1", "*2 :1 :1", "FLUSHALL", "+OK", "SESSION.DRAIN s@eu 0", ":0", open, "+OK"},
-		"bad limit":                     {"SESSION.STOP s@eu '' -1", "-ERR syntax error", "SESSION.DRAIN s@eu x", "-ERR syntax error", "SESSION.ALIVE s@eu", "*2 :5000 :0"},
+		"newer sub-session replaces it": {
+			open + " 9000000000000000000 1", "_",
+			"EXISTS a b c", ":3",
+			"LOCK.CHECK a #1", ":0",
+			"LOCK.CHECK b #2", ":1",
+			"SESSION.DRAIN s@eu 9", ":0",
+			open + " 9000000000000000000 1", "+OK",
+		},
+		"bound": {
+			"SESSION.STOP s@eu gone 9 other", "*2 :0 :0",
+			"SESSION.PART s@eu us", "*5 :5000 $2 me $1 - $3 cli :#1",
+			"SESSION.STOP s@eu gone 9 -", "*3 :1 :0 $2 us",
+		},
+		"keys are deleted": {
+			"SESSION.STOP s@eu '' 1", "*2 :1 :1",
+			"FLUSHALL", "+OK",
+			"SESSION.DRAIN s@eu 0", ":0",
+			open, "+OK",
+		},
+		"bad limit": {
+			"SESSION.STOP s@eu '' -1", "-ERR syntax error",
+			"SESSION.DRAIN s@eu x", "-ERR syntax error",
+			"SESSION.ALIVE s@eu", "*2 :5000 :0",
+		},
 	} {
 		t.Run(name, func(t *testing.T) { runSteps(t, slices.Concat(threeLocks, steps)) })
 	}
@@ -78,7 +131,8 @@ func TestEndingSessionsShareLockReleaseLimitPerLogEntry(t *testing.T) {
 		for i := range 30 {
 			r.must(fmt.Sprintf("REF.ACQUIRE R p%d-%d SESSION s%d@eu", s, i, s))
 		}
-		stops, drains = append(stops, fmt.Sprintf("SESSION.STOP s%d@eu expired 100", s)), append(drains, fmt.Sprintf("SESSION.DRAIN s%d@eu 100", s))
+		stops = append(stops, fmt.Sprintf("SESSION.STOP s%d@eu expired 100", s))
+		drains = append(drains, fmt.Sprintf("SESSION.DRAIN s%d@eu 100", s))
 	}
 	for i, entry := range [][]string{stops, drains, drains} {
 		r.must(entry...)
@@ -152,7 +206,10 @@ func TestDelOfLockCountsALossInEveryHoldersSession(t *testing.T) {
 	r := newHarness(t)
 	const sessions = 3 * fewKeys
 	for i := range 2 * sessions {
-		r.must(fmt.Sprintf("SESSION.PUT s%d@eu 5000 - - - - 0", i%sessions), fmt.Sprintf("LOCK.ACQUIRE k o%d 0 SHARED SESSION s%d@eu", i, i%sessions))
+		r.must(
+			fmt.Sprintf("SESSION.PUT s%d@eu 5000 - - - - 0", i%sessions),
+			fmt.Sprintf("LOCK.ACQUIRE k o%d 0 SHARED SESSION s%d@eu", i, i%sessions),
+		)
 	}
 	r.must("DEL k")
 	for i := range sessions {

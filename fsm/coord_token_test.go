@@ -19,8 +19,10 @@ func TestTokenRaiseCommandBehavesAsInOlderReleases(t *testing.T) {
 		"LOCK.ACQUIRE c me 5000", "*3 :#502 :5000 :1",
 		"TOKEN.RAISE many", "-ERR the fencing token must be a non-negative integer",
 		// Rejected tokens: they belong to the next epoch, or leave too few tokens for later grants.
-		"TOKEN.RAISE 562949953421312", "-ERR cannot raise fencing tokens to 562949953421312: it is too far above the latest token, #502",
-		"TOKEN.RAISE 562949953421311", "-ERR cannot raise fencing tokens to 562949953421311: it is too far above the latest token, #502",
+		"TOKEN.RAISE 562949953421312",
+		"-ERR cannot raise fencing tokens to 562949953421312: it is too far above the latest token, #502",
+		"TOKEN.RAISE 562949953421311",
+		"-ERR cannot raise fencing tokens to 562949953421311: it is too far above the latest token, #502",
 	})
 }
 
@@ -128,7 +130,8 @@ func TestSecondRestoreOfBackupGetsHigherTokens(t *testing.T) {
 	if busy := first + 500_000*60; err != nil || err2 != nil || again <= busy {
 		t.Errorf("second restore starts at token %d, want above %d; errors %v, %v", again, busy, err, err2)
 	}
-	if early, _ := TokensAbove(TokensSince(backup, -time.Hour)); early <= backup { // a backup dated in the future means that a clock is wrong
+	// A backup dated in the future means that a clock is wrong.
+	if early, _ := TokensAbove(TokensSince(backup, -time.Hour)); early <= backup {
 		t.Errorf("with a negative backup age, restore starts at token %d, want above the backup's", early)
 	}
 	if token, err := TokensAbove(1<<63 - 1); err == nil {

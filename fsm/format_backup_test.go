@@ -30,8 +30,12 @@ func populatedHarness(t *testing.T) *harness {
 		return strings.Fields(name)
 	}
 	for _, line := range []string{
-		"SET text hello", "SET soon gone PX 90000", "SET later gone PXAT 1700000100000", "SET plain lock NX PX 30000", "SET empty x", "RPUSH short a b c",
-		"LOCK.ACQUIRE timed me 20000", "LOCK.ACQUIRE leased me 0 SESSION s@eu", "SEM.ACQUIRE permits me 0 LIMIT 3 SESSION s@eu", "SEM.LIMIT permits 3",
+		"SET text hello", "SET soon gone PX 90000", "SET later gone PXAT 1700000100000", "SET plain lock NX PX 30000",
+		"SET empty x", "RPUSH short a b c",
+		"LOCK.ACQUIRE timed me 20000",
+		"LOCK.ACQUIRE leased me 0 SESSION s@eu",
+		"SEM.ACQUIRE permits me 0 LIMIT 3 SESSION s@eu",
+		"SEM.LIMIT permits 3",
 		"REF.ACQUIRE file worker SESSION s@eu", "LOCK.ACQUIRE both a 9000 SHARED", "LOCK.ACQUIRE both b 8000 SHARED", "SET seen x PX 5",
 	} {
 		if reply := r.from("cli", strings.Fields(line)...); reply.IsError() {
@@ -39,7 +43,10 @@ func populatedHarness(t *testing.T) *harness {
 		}
 	}
 	for _, args := range [][]string{
-		many("RPUSH list", "element-%d"), many("SADD set", "member-%d"), many("HSET hash", "field-%d", "value-%d"), many("ZADD zset", "%d.5", "member-%d"),
+		many("RPUSH list", "element-%d"),
+		many("SADD set", "member-%d"),
+		many("HSET hash", "field-%d", "value-%d"),
+		many("ZADD zset", "%d.5", "member-%d"),
 		{"SET", "long", strings.Repeat("x", 5000)},
 	} {
 		r.do(args...)
@@ -179,7 +186,10 @@ func TestLoadedBackupKeepsLocksForRemainingTTL(t *testing.T) {
 		return true
 	})
 	for _, tt := range [][2]string{
-		{"EXISTS leased", ":0"}, {"REF.COUNT file", ":0"}, {"LOCK.ACQUIRE timed other 1000", "_"}, {"SEM.ACQUIRE permits other 1000 PERMITS 3", "*3 :#"},
+		{"EXISTS leased", ":0"},
+		{"REF.COUNT file", ":0"},
+		{"LOCK.ACQUIRE timed other 1000", "_"},
+		{"SEM.ACQUIRE permits other 1000 PERMITS 3", "*3 :#"},
 	} {
 		if got := brief(to.from("cli", strings.Fields(tt[0])...)); !strings.HasPrefix(got, tt[1]) {
 			t.Errorf("after the end of the session: %s: got %s, want %s", tt[0], got, tt[1])

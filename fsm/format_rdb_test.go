@@ -18,14 +18,25 @@ func TestRestoreAcceptsRedisDumps(t *testing.T) {
 	redis := connect(t, proctest.RunRedis(t), 2)
 	r := newHarness(t)
 	set := func(args ...string) { redis.must(t, args...) }
-	for i, s := range []string{"", "v", "12", "-300", "70000", "9223372036854775807", "1.5", strings.Repeat("ab", 500), strings.Repeat("x", 20000)} {
+	for i, s := range []string{
+		"", "v", "12", "-300", "70000", "9223372036854775807", "1.5", strings.Repeat("ab", 500),
+		strings.Repeat("x", 20000),
+	} {
 		set("SET", fmt.Sprint("string", i), s)
 	}
-	values := []string{"0", "127", "-1", "4095", "-4096", "30000", "-8000000", "2000000000", "-9000000000000000000", "text", "", strings.Repeat("y", 63), strings.Repeat("z", 64),
-		strings.Repeat("w", 5000), "\x00\xff"}
+	values := []string{
+		"0", "127", "-1", "4095", "-4096", "30000", "-8000000", "2000000000", "-9000000000000000000", "text", "",
+		strings.Repeat("y", 63), strings.Repeat("z", 64), strings.Repeat("w", 5000), "\x00\xff",
+	}
 	for i, v := range values {
-		for _, cmd := range [][]string{{"RPUSH", "list", v}, {"HSET", "hash", fmt.Sprint("f", i), v}, {"HSET", "small", fmt.Sprint("f", i), v[:min(len(v), 60)]},
-			{"SADD", "set", v}, {"ZADD", "zset", fmt.Sprint(i * i), v}, {"ZADD", "packed", fmt.Sprint(1.5 - float64(i)), v[:min(len(v), 60)]}} {
+		for _, cmd := range [][]string{
+			{"RPUSH", "list", v},
+			{"HSET", "hash", fmt.Sprint("f", i), v},
+			{"HSET", "small", fmt.Sprint("f", i), v[:min(len(v), 60)]},
+			{"SADD", "set", v},
+			{"ZADD", "zset", fmt.Sprint(i * i), v},
+			{"ZADD", "packed", fmt.Sprint(1.5 - float64(i)), v[:min(len(v), 60)]},
+		} {
 			set(cmd...)
 		}
 	}
@@ -75,14 +86,20 @@ func withRDBChecksum(b []byte) string {
 // The payloads were dumped by Redis 8.8.0. In the first stream, two pending entries of group g and one of group
 // h have no consumer because of XNACK, and two producers used idempotency ids.
 func TestRestoreAcceptsRedis8StreamDumps(t *testing.T) {
-	const nacked = "1b011000000000000000010000000000000001c34075408907890000002f0007014000078166020001020100200106827631030401034015200b0032200b0002600102827633600b000320" +
-		"0102827634600b0004200102827635600b0005200102827636600b0ff47c6a56a1a201000009dfff028276372014030001f482e002142072006720190438030601ff0781000001a2a1566a" +
-		"83000101020208030167050581ffffffffffffffff0400000000000000010000000000000001000000000000000001000000000000000300000000000000037a6a56a1a201000001000000" +
-		"00000000040000000000000004000000000000000000000000000000000500000000000000057b6a56a1a2010000010205616c6963657a6a56a1a20100007a6a56a1a20100000100000000" +
-		"00000003000000000000000303626f627b6a56a1a20100007b6a56a1a201000001000000000000000500000000000000050200000000000000010000000000000001000000000000000400" +
-		"000000000000040168010181ffffffffffffffff0100000000000000010000000000000001000000000000000001000100000000000000010000000000000001046c617465060681ffffff" +
-		"ffffffffff000000412c32020270310102693181000001a2a1566a7d00027032010a616e6f746865722d696481000001a2a1566a830002010e00d7dc4bb0042a9649"
-	const plain = "1b0110000000000000000100000000000000011d1d0000000a0001010001010181610200010201000100018162020401ff010101010100000100406440640000000e003b7fe50fe839e2ad"
+	const nacked = "" +
+		"1b011000000000000000010000000000000001c34075408907890000002f00070140000781660200010201002001068276310304" +
+		"01034015200b0032200b0002600102827633600b0003200102827634600b0004200102827635600b0005200102827636600b0ff4" +
+		"7c6a56a1a201000009dfff028276372014030001f482e002142072006720190438030601ff0781000001a2a1566a830001010202" +
+		"08030167050581ffffffffffffffff04000000000000000100000000000000010000000000000000010000000000000003000000" +
+		"00000000037a6a56a1a2010000010000000000000004000000000000000400000000000000000000000000000000050000000000" +
+		"0000057b6a56a1a2010000010205616c6963657a6a56a1a20100007a6a56a1a20100000100000000000000030000000000000003" +
+		"03626f627b6a56a1a20100007b6a56a1a20100000100000000000000050000000000000005020000000000000001000000000000" +
+		"0001000000000000000400000000000000040168010181ffffffffffffffff010000000000000001000000000000000100000000" +
+		"0000000001000100000000000000010000000000000001046c617465060681ffffffffffffffff000000412c3202027031010269" +
+		"3181000001a2a1566a7d00027032010a616e6f746865722d696481000001a2a1566a830002010e00d7dc4bb0042a9649"
+	const plain = "" +
+		"1b0110000000000000000100000000000000011d1d0000000a0001010001010181610200010201000100018162020401ff010101" +
+		"010100000100406440640000000e003b7fe50fe839e2ad"
 	r := newHarness(t)
 	restore := func(key, text string, rdbType byte) {
 		dump, err := hex.DecodeString(text)
@@ -139,7 +156,8 @@ func TestFunctionDumpRoundTripsThroughRedis(t *testing.T) {
 	redis := connect(t, proctest.RunRedis(t), 2)
 	var codes []string
 	for i, length := range []int{0, 10, 5000, 20000, 100000} {
-		codes = append(codes, fmt.Sprintf("#!lua name=l%d\n--%s\xff\x00\nredis.register_function('f%d', function() end)", i, strings.Repeat("long ", length/5), i))
+		const code = "#!lua name=l%d\n--%s\xff\x00\nredis.register_function('f%d', function() end)"
+		codes = append(codes, fmt.Sprintf(code, i, strings.Repeat("long ", length/5), i))
 	}
 	for n := range len(codes) + 1 {
 		ours := DumpLibraries(codes[:n])
@@ -171,7 +189,10 @@ func TestCorruptFunctionDumpIsRejected(t *testing.T) {
 			}
 		}
 	}
-	for _, bad := range []string{"\xf5", "\xf5\x05a", "\x00\x01v", "\xf5\x01a\x07", "\xf5\xc3\x40\x01", "\xf5\x81\xff\xff\xff\xff\xff\xff\xff\xff"} {
+	for _, bad := range []string{
+		"\xf5", "\xf5\x05a", "\x00\x01v", "\xf5\x01a\x07", "\xf5\xc3\x40\x01",
+		"\xf5\x81\xff\xff\xff\xff\xff\xff\xff\xff",
+	} {
 		if codes, errReply := ParseLibraries([]byte(withRDBChecksum([]byte(bad + "\x0a\x00" + "12345678")))); !errReply.IsError() {
 			t.Errorf("ParseLibraries(%q) = %q, want an error", bad, codes)
 		}

@@ -118,14 +118,17 @@ func checkInvariants(t *testing.T, m *machine) {
 					letters[name] = b.letters.Items()
 				}
 			}
-			return fmt.Sprint(letters, r.locks.Items(), r.resources.Items(), r.heldLocks, r.references,
-				x.backlogs.Len(), x.timers.Items(),
-				x.pending.Items(), x.queued.Items(), x.ready.Items(), x.readyIndex.Items(), x.dead.Items(), x.completions, x.deadLetters, x.failing)
+			return fmt.Sprint(
+				letters, r.locks.Items(), r.resources.Items(), r.heldLocks, r.references, x.backlogs.Len(),
+				x.timers.Items(), x.pending.Items(), x.queued.Items(), x.ready.Items(), x.readyIndex.Items(),
+				x.dead.Items(), x.completions, x.deadLetters, x.failing,
+			)
 		}
 		if got, want := describe(d.rankings), describe(ranks); got != want {
 			t.Fatalf("database %d: rankings %s, want %s", db, got, want)
 		}
-		if !slices.Equal(held.holderDeadlines.Items(), d.holderDeadlines.Items()) || !slices.Equal(held.sessionKeys.tree.Items(), d.sessionKeys.tree.Items()) {
+		if !slices.Equal(held.holderDeadlines.Items(), d.holderDeadlines.Items()) ||
+			!slices.Equal(held.sessionKeys.tree.Items(), d.sessionKeys.tree.Items()) {
 			t.Fatalf("database %d: session index %v and holder deadlines %v, want %v and %v",
 				db, d.sessionKeys.tree.Items(), d.holderDeadlines.Items(), held.sessionKeys.tree.Items(), held.holderDeadlines.Items())
 		}
@@ -184,41 +187,55 @@ func TestRestoreRejectsNonCanonicalSnapshots(t *testing.T) {
 	none := []byte{0}
 	empty := snapshotBytes(t, newMachine(testConfig()))
 	header := empty[:len(empty)-8-2-3-command.Databases]
+	orNone := func(section []byte) []byte {
+		if section == nil {
+			return none
+		}
+		return section
+	}
 	for _, tt := range []struct {
 		what                         string
 		proposers, scripts, database []byte
 		ok                           bool
 	}{
-		{"nothing", none, none, none, true},
-		{"origins", proposers([]uint64{1, 2}, []uint64{1, 2}), none, none, true},
-		{"origins out of order", proposers([]uint64{2, 1}, nil), none, none, false},
-		{"an origin twice", proposers([]uint64{2, 2}, nil), none, none, false},
-		{"requests out of order", proposers([]uint64{1}, []uint64{2, 1}), none, none, false},
-		{"a request twice", proposers([]uint64{1}, []uint64{2, 2}), none, none, false},
-		{"scripts", none, several(2, func(e *codec.Encoder, i int) { e.Text(in[i]); e.Text("") }), none, true},
-		{"scripts in another order", none, several(2, func(e *codec.Encoder, i int) { e.Text(out[i]); e.Text("") }), none, true},
-		{"a script twice", none, several(2, func(e *codec.Encoder, i int) { e.Text(twice[i]); e.Text("") }), none, false},
-		{"keys", none, none, keys(in), true},
-		{"keys out of order", none, none, keys(out), false},
-		{"a key twice", none, none, keys(twice), false},
-		{"members", none, none, value(object.KindSet, in), true},
-		{"members out of order", none, none, value(object.KindSet, out), false},
-		{"a member twice", none, none, value(object.KindSet, twice), false},
-		{"scores", none, none, value(object.KindZSet, in, score...), true},
-		{"scores out of order", none, none, value(object.KindZSet, out, score...), false},
-		{"a member with two scores", none, none, value(object.KindZSet, twice, score...), false},
-		{"fields", none, none, value(object.KindHash, in, 0), true},
-		{"fields out of order", none, none, value(object.KindHash, out, 0), false},
-		{"a field twice", none, none, value(object.KindHash, twice, 0), false},
-		{"no fields", none, none, value(object.KindHash, nil), false},
-		{"a longer number", none, []byte{0x80, 0}, none, false},
-		{"a longer number in a reply", append(piece(func(e *codec.Encoder) {
-			e.Uvarint(1)
-			e.Uint64(1)
-			e.Raw("\x00\x00\x00\x00\x01\x01\x01") // the remaining bytes of an encoded proposer with one cached reply
-		}), 3, byte(resp.Integer), 0x80, 0), none, none, false},
+		{what: "nothing", ok: true},
+		{what: "origins", proposers: proposers([]uint64{1, 2}, []uint64{1, 2}), ok: true},
+		{what: "origins out of order", proposers: proposers([]uint64{2, 1}, nil)},
+		{what: "an origin twice", proposers: proposers([]uint64{2, 2}, nil)},
+		{what: "requests out of order", proposers: proposers([]uint64{1}, []uint64{2, 1})},
+		{what: "a request twice", proposers: proposers([]uint64{1}, []uint64{2, 2})},
+		{what: "scripts", scripts: several(2, func(e *codec.Encoder, i int) { e.Text(in[i]); e.Text("") }), ok: true},
+		{
+			what:    "scripts in another order",
+			scripts: several(2, func(e *codec.Encoder, i int) { e.Text(out[i]); e.Text("") }),
+			ok:      true,
+		},
+		{what: "a script twice", scripts: several(2, func(e *codec.Encoder, i int) { e.Text(twice[i]); e.Text("") })},
+		{what: "keys", database: keys(in), ok: true},
+		{what: "keys out of order", database: keys(out)},
+		{what: "a key twice", database: keys(twice)},
+		{what: "members", database: value(object.KindSet, in), ok: true},
+		{what: "members out of order", database: value(object.KindSet, out)},
+		{what: "a member twice", database: value(object.KindSet, twice)},
+		{what: "scores", database: value(object.KindZSet, in, score...), ok: true},
+		{what: "scores out of order", database: value(object.KindZSet, out, score...)},
+		{what: "a member with two scores", database: value(object.KindZSet, twice, score...)},
+		{what: "fields", database: value(object.KindHash, in, 0), ok: true},
+		{what: "fields out of order", database: value(object.KindHash, out, 0)},
+		{what: "a field twice", database: value(object.KindHash, twice, 0)},
+		{what: "no fields", database: value(object.KindHash, nil)},
+		{what: "a longer number", scripts: []byte{0x80, 0}},
+		{
+			what: "a longer number in a reply",
+			proposers: append(piece(func(e *codec.Encoder) {
+				e.Uvarint(1)
+				e.Uint64(1)
+				e.Raw("\x00\x00\x00\x00\x01\x01\x01") // the remaining bytes of an encoded proposer with one cached reply
+			}), 3, byte(resp.Integer), 0x80, 0),
+		},
 	} {
-		b := slices.Concat(header, tt.proposers, tt.scripts, []byte{0, 0, 0}, tt.database, make([]byte, command.Databases-1))
+		b := slices.Concat(header, orNone(tt.proposers), orNone(tt.scripts), []byte{0, 0, 0}, orNone(tt.database),
+			make([]byte, command.Databases-1))
 		b = binary.BigEndian.AppendUint64(b, xxhash.Sum64(b))
 		m, err := restore(testConfig(), bytes.NewReader(b), nil)
 		if (err == nil) != tt.ok || err != nil && !errors.Is(err, codec.ErrCorrupt) {

@@ -306,7 +306,8 @@ func TestRestoredMachineExpiresKeysInSameOrder(t *testing.T) {
 			t.Fatal(err)
 		}
 		if r.m.Digest() != c.Digest() {
-			t.Fatalf("digests differ, with %d keys left in the original and %d in the restored machine", r.m.ks[0].keys.Len(), c.ks[0].keys.Len())
+			t.Fatalf("digests differ, with %d keys left in the original and %d in the restored machine",
+				r.m.ks[0].keys.Len(), c.ks[0].keys.Len())
 		}
 	}
 }

@@ -97,7 +97,8 @@ func TestRequestWithMissingChunkIsNotExecuted(t *testing.T) {
 	if out := r.apply(slices.Concat(chunks[:1], rest)...); out[len(rest)].Status != Void {
 		t.Errorf("after a missing chunk: outcomes %+v, want Void", out)
 	}
-	if out := r.apply(append(largeRequest(101, "other"), chunks...)...); out[len(out)-1].Status != Applied || r.do("GET", "large").Str != "a long value" {
+	out := r.apply(append(largeRequest(101, "other"), chunks...)...)
+	if out[len(out)-1].Status != Applied || r.do("GET", "large").Str != "a long value" {
 		t.Errorf("after resending all chunks: outcomes %+v, want Applied", out)
 	}
 	r.apply(largeRequest(102, "of an earlier term")[:1]...)

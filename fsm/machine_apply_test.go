@@ -132,28 +132,75 @@ func TestBlockedCallIsServedByLaterWriteInSameLogEntry(t *testing.T) {
 		requests []string // a kind (W: Wait, R: Run, X: Exec, E: Effects), then calls separated by ";"
 		want     []string
 	}{
-		{"element already present", "RPUSH k a", []string{"W BLPOP k 0"}, []string{"*2 $1 k $1 a"}},
-		{"no element", "", []string{"W BLPOP k 0"}, []string{stillWaiting}},
-		{"first come, first served", "", []string{"W BLPOP k 0", "W BRPOP k 0", "W BLPOP k 0", "R RPUSH k a b"},
-			[]string{"*2 $1 k $1 a", "*2 $1 k $1 b", stillWaiting, ":2"}},
-		{"served between pipelined calls", "", []string{"W BLPOP k 0", "R RPUSH k a; LPOP k; RPUSH k b; LLEN k"},
-			[]string{"*2 $1 k $1 a", ":1 _ :1 :1"}},
-		{"not within a transaction", "", []string{"W BLPOP k 0", "X RPUSH k a; LPOP k; RPUSH k b; LLEN k"},
-			[]string{"*2 $1 k $1 b", ":1 $1 a :1 :1"}},
-		{"not within effects", "", []string{"W BLPOP k 0", "E RPUSH k a; LPOP k; RPUSH k b"}, []string{"*2 $1 k $1 b", ""}},
-		{"first non-empty key", "", []string{"W BLPOP a b c 0", "X RPUSH c 3; RPUSH b 2"}, []string{"*2 $1 b $1 2", ":1 :1"}},
-		{"keys of other types are skipped", "SET s v", []string{"W BLPOP s k 0", "R ZADD k 1 m", "R DEL k; RPUSH k a"},
-			[]string{"*2 $1 k $1 a", ":1", ":1 :1"}},
-		{"a sorted set", "", []string{"W BZPOPMIN k 0", "W BZMPOP 0 2 j k MAX COUNT 2", "R ZADD k 1 a 2 b 3 c"},
-			[]string{"*3 $1 k $1 a ,1", "*2 $1 k *2 *2 $1 c ,3 *2 $1 b ,2", ":3"}},
-		{"chain of moves", "", []string{"W BLPOP c 0", "W BLMOVE b c LEFT LEFT 0", "W BRPOPLPUSH a b 0", "R RPUSH a x"},
-			[]string{"*2 $1 c $1 x", "$1 x", "$1 x", ":1"}},
-		{"cycle of moves", "", []string{"W BLMOVE a b LEFT LEFT 0", "W BLMOVE b a LEFT LEFT 0", "R RPUSH a x; LLEN a"},
-			[]string{"$1 x", "$1 x", ":1 :1"}},
-		{"waiters after the push", "", []string{"R RPUSH k a", "W BLPOP k 0", "W BLPOP k 0"}, []string{":1", "*2 $1 k $1 a", stillWaiting}},
-		{"another database", "", []string{"W BLPOP k 0", "R MOVE k 1; SWAPDB 0 1"}, []string{stillWaiting, ":0 +OK"}},
-		{"destination is not a list", "SET to v", []string{"W BLMOVE k to LEFT LEFT 0", "R RPUSH k a; LLEN k"},
-			[]string{"-WRONGTYPE Operation against a key holding the wrong kind of value", ":1 :1"}},
+		{
+			name:     "element already present",
+			make:     "RPUSH k a",
+			requests: []string{"W BLPOP k 0"},
+			want:     []string{"*2 $1 k $1 a"},
+		},
+		{name: "no element", requests: []string{"W BLPOP k 0"}, want: []string{stillWaiting}},
+		{
+			name:     "first come, first served",
+			requests: []string{"W BLPOP k 0", "W BRPOP k 0", "W BLPOP k 0", "R RPUSH k a b"},
+			want:     []string{"*2 $1 k $1 a", "*2 $1 k $1 b", stillWaiting, ":2"},
+		},
+		{
+			name:     "served between pipelined calls",
+			requests: []string{"W BLPOP k 0", "R RPUSH k a; LPOP k; RPUSH k b; LLEN k"},
+			want:     []string{"*2 $1 k $1 a", ":1 _ :1 :1"},
+		},
+		{
+			name:     "not within a transaction",
+			requests: []string{"W BLPOP k 0", "X RPUSH k a; LPOP k; RPUSH k b; LLEN k"},
+			want:     []string{"*2 $1 k $1 b", ":1 $1 a :1 :1"},
+		},
+		{
+			name:     "not within effects",
+			requests: []string{"W BLPOP k 0", "E RPUSH k a; LPOP k; RPUSH k b"},
+			want:     []string{"*2 $1 k $1 b", ""},
+		},
+		{
+			name:     "first non-empty key",
+			requests: []string{"W BLPOP a b c 0", "X RPUSH c 3; RPUSH b 2"},
+			want:     []string{"*2 $1 b $1 2", ":1 :1"},
+		},
+		{
+			name:     "keys of other types are skipped",
+			make:     "SET s v",
+			requests: []string{"W BLPOP s k 0", "R ZADD k 1 m", "R DEL k; RPUSH k a"},
+			want:     []string{"*2 $1 k $1 a", ":1", ":1 :1"},
+		},
+		{
+			name:     "a sorted set",
+			requests: []string{"W BZPOPMIN k 0", "W BZMPOP 0 2 j k MAX COUNT 2", "R ZADD k 1 a 2 b 3 c"},
+			want:     []string{"*3 $1 k $1 a ,1", "*2 $1 k *2 *2 $1 c ,3 *2 $1 b ,2", ":3"},
+		},
+		{
+			name:     "chain of moves",
+			requests: []string{"W BLPOP c 0", "W BLMOVE b c LEFT LEFT 0", "W BRPOPLPUSH a b 0", "R RPUSH a x"},
+			want:     []string{"*2 $1 c $1 x", "$1 x", "$1 x", ":1"},
+		},
+		{
+			name:     "cycle of moves",
+			requests: []string{"W BLMOVE a b LEFT LEFT 0", "W BLMOVE b a LEFT LEFT 0", "R RPUSH a x; LLEN a"},
+			want:     []string{"$1 x", "$1 x", ":1 :1"},
+		},
+		{
+			name:     "waiters after the push",
+			requests: []string{"R RPUSH k a", "W BLPOP k 0", "W BLPOP k 0"},
+			want:     []string{":1", "*2 $1 k $1 a", stillWaiting},
+		},
+		{
+			name:     "another database",
+			requests: []string{"W BLPOP k 0", "R MOVE k 1; SWAPDB 0 1"},
+			want:     []string{stillWaiting, ":0 +OK"},
+		},
+		{
+			name:     "destination is not a list",
+			make:     "SET to v",
+			requests: []string{"W BLMOVE k to LEFT LEFT 0", "R RPUSH k a; LLEN k"},
+			want:     []string{"-WRONGTYPE Operation against a key holding the wrong kind of value", ":1 :1"},
+		},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			r := newHarness(t)
@@ -219,7 +266,8 @@ func TestForkMatchesStateSeenByNextEntry(t *testing.T) {
 			t.Fatal(err)
 		}
 		if f.StateVersion() != r.m.StateVersion() || f.clock != r.m.clock || f.wall != r.m.wall {
-			t.Errorf("fork and machine differ: versions %d and %d, clocks %d and %d, wall times %d and %d", f.StateVersion(), r.m.StateVersion(), f.clock, r.m.clock, f.wall, r.m.wall)
+			t.Errorf("fork and machine differ: versions %d and %d, clocks %d and %d, wall times %d and %d",
+				f.StateVersion(), r.m.StateVersion(), f.clock, r.m.clock, f.wall, r.m.wall)
 		}
 	}
 }

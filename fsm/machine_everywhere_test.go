@@ -44,7 +44,10 @@ func (r *harness) applyWith(intents Buckets, reqs ...oplog.Request) []Outcome {
 }
 
 func TestUndeclaredWriteToReadEverywhereKeyChangesNothing(t *testing.T) {
-	setup := []string{"SET plain 1", "RPUSH list a", "SET c:a 1", "RPUSH c:list a b", "session.put s@eu 60000 n m c - 0", "LOCK.ACQUIRE c:lock me 0 SESSION s@eu"}
+	setup := []string{
+		"SET plain 1", "RPUSH list a", "SET c:a 1", "RPUSH c:list a b", "session.put s@eu 60000 n m c - 0",
+		"LOCK.ACQUIRE c:lock me 0 SESSION s@eu",
+	}
 	for _, tc := range []struct {
 		kind  oplog.RequestKind
 		calls []string
@@ -114,10 +117,14 @@ func TestWriteIntentCheckSurvivesSnapshot(t *testing.T) {
 func TestLocalReadReportsEveryKeyItLookedUp(t *testing.T) {
 	r := guardedHarness(t, "RPUSH c:ids 1", "SET c:name:1 x PX 5000", "SET c:later x PX 9000", "SET plain:1 y")
 	_, f, ok := r.m.ReadLocal(parseCalls("SORT_RO c:ids GET c:name:*", "MGET c:later c:missing"))
-	if want := r.bucketsOf("c:ids", "c:name:1", "c:later", "c:missing"); !ok || !slices.Equal(f.Buckets, want) || f.Deadline != r.clock+5000 {
+	if want := r.bucketsOf("c:ids", "c:name:1", "c:later", "c:missing"); !ok || !slices.Equal(f.Buckets, want) ||
+		f.Deadline != r.clock+5000 {
 		t.Errorf("footprint %+v, %t; want the buckets %v", f, ok, want)
 	}
-	for _, line := range []string{"GET plain:1", "MGET c:later absent", "SORT_RO c:ids GET plain:*", "SORT_RO c:ids BY absent:*", "KEYS c:*", "DBSIZE"} {
+	for _, line := range []string{
+		"GET plain:1", "MGET c:later absent", "SORT_RO c:ids GET plain:*", "SORT_RO c:ids BY absent:*", "KEYS c:*",
+		"DBSIZE",
+	} {
 		if _, _, ok := r.m.ReadLocal(parseCalls(line)); ok {
 			t.Errorf("%s was served as a local read", line)
 		}

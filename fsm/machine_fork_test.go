@@ -139,6 +139,9 @@ func TestLongReadsUseCloneOfState(t *testing.T) {
 	fill(5)
 	check(false, commands.Call("KEYS", "*"), commands.Call("HGETALL", "h"))
 	fill(longReadElements)
-	check(true, commands.Call("KEYS", "*"), commands.Call("HGETALL", "h"), commands.Call("LRANGE", "l", "0", "-1"), commands.Call("SCAN", "0", "COUNT", "9999"))
+	check(true,
+		commands.Call("KEYS", "*"), commands.Call("HGETALL", "h"), commands.Call("LRANGE", "l", "0", "-1"),
+		commands.Call("SCAN", "0", "COUNT", "9999"),
+	)
 	check(false, commands.Call("GET", "key1"), commands.Call("HGET", "h", "1"), commands.Call("LLEN", "l"))
 }

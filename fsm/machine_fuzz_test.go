@@ -114,10 +114,15 @@ func (w *logWriter) request() oplog.Request {
 func (w *logWriter) waitCall() command.Call {
 	key := func() string { return pick(w, sample["key"]...) }
 	return callOf(w.IntN(3), pick(w,
-		[]string{"BLPOP", key(), key(), "0"}, []string{"BRPOP", key(), "0"}, []string{"BLMOVE", key(), key(), "LEFT", "RIGHT", "0"},
-		[]string{"BZPOPMIN", key(), key(), "0"}, []string{"BLMPOP", "0", "2", key(), key(), "LEFT", "COUNT", "2"},
-		[]string{"BZMPOP", "0", "1", key(), "MAX"}, []string{"BRPOPLPUSH", key(), key(), "0"},
-		[]string{"XREADGROUP", "GROUP", "g1", "c1", "BLOCK", "0", "STREAMS", "st", ">"}, []string{"XREADGROUP", "GROUP", "g1", "c2", "COUNT", "1", "BLOCK", "0", "STREAMS", "st", "st2", ">", ">"},
+		[]string{"BLPOP", key(), key(), "0"},
+		[]string{"BRPOP", key(), "0"},
+		[]string{"BLMOVE", key(), key(), "LEFT", "RIGHT", "0"},
+		[]string{"BZPOPMIN", key(), key(), "0"},
+		[]string{"BLMPOP", "0", "2", key(), key(), "LEFT", "COUNT", "2"},
+		[]string{"BZMPOP", "0", "1", key(), "MAX"},
+		[]string{"BRPOPLPUSH", key(), key(), "0"},
+		[]string{"XREADGROUP", "GROUP", "g1", "c1", "BLOCK", "0", "STREAMS", "st", ">"},
+		[]string{"XREADGROUP", "GROUP", "g1", "c2", "COUNT", "1", "BLOCK", "0", "STREAMS", "st", "st2", ">", ">"},
 	)...)
 }
 

@@ -106,7 +106,10 @@ func TestFieldsOfJobsDependOnTheLoggedLevel(t *testing.T) {
 	wantReply(t, r.do("REF.DONE", "doc", fmt.Sprint(released[4].Int)), resp.Int(1))
 
 	r.must(fmt.Sprint(SetLevel, " ", feature.Attempts))
-	for _, line := range []string{"HSET ? x 1 queue 1", "HMSET ? dead 1", "HSETNX ? 5.job 1", "HDEL ? x 5.dead", "HINCRBY ? dead 1", "HINCRBYFLOAT ? dead 1"} {
+	for _, line := range []string{
+		"HSET ? x 1 queue 1", "HMSET ? dead 1", "HSETNX ? 5.job 1", "HDEL ? x 5.dead", "HINCRBY ? dead 1",
+		"HINCRBYFLOAT ? dead 1",
+	} {
 		wantReply(t, r.do(strings.Fields(strings.Replace(line, "?", "phonon_doc.completions", 1))...), errtext.JobField)
 		r.must(strings.Replace(line, "?", "jobs", 1))
 	}

@@ -522,7 +522,8 @@ func (w *world) beginAttempt() {
 
 	at := w.machines[source].migration
 	w.leader = sourceLeader{step: attempting, names: [2]string{name(source, source), name(source, target)}}
-	w.leader.next = message{target, []string{MoveAttempt, w.leader.names[target], strconv.Itoa(max(at.cleared, at.released)), strconv.Itoa(at.closed)}}
+	cleared, closed := strconv.Itoa(max(at.cleared, at.released)), strconv.Itoa(at.closed)
+	w.leader.next = message{target, []string{MoveAttempt, w.leader.names[target], cleared, closed}}
 	if at.recovered() {
 		w.leader.next.args = append(w.leader.next.args, "RECOVERED")
 	}
@@ -551,7 +552,8 @@ func (w *world) prepareLoads(token int64) {
 			l.loads = append(l.loads, []string{MovePart, l.names[target], "0", nodelist.Key, string(block)})
 		}
 	}
-	for block := range state.MigrationBlocks(BackupBlock, slices.DeleteFunc(slices.Clone(l.keys), func(k KeyName) bool { return k == nodelist })) {
+	others := slices.DeleteFunc(slices.Clone(l.keys), func(k KeyName) bool { return k == nodelist })
+	for block := range state.MigrationBlocks(BackupBlock, others) {
 		l.loads = append(l.loads, []string{MoveLoad, l.names[target], string(block)})
 	}
 }

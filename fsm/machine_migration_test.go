@@ -184,7 +184,12 @@ func TestHaltedMigrationRejectsLateCommands(t *testing.T) {
 			t.Errorf("MOVE.HALT = %+v, want eu and slot 5", v)
 		}
 	}
-	for _, late := range []resp.Value{from.do("MOVE.CLOSE", "1", "20"), from.do("MOVE.CLEAR", "1", "10", "0"), to.do("MOVE.OPEN", "1", "eu", "10"), to.do(MoveHalt, "1", "m to us")} {
+	for _, late := range []resp.Value{
+		from.do("MOVE.CLOSE", "1", "20"),
+		from.do("MOVE.CLEAR", "1", "10", "0"),
+		to.do("MOVE.OPEN", "1", "eu", "10"),
+		to.do(MoveHalt, "1", "m to us"),
+	} {
 		if late.Str != errtext.Migration.Str {
 			t.Errorf("command of the halted migration = %+v, want errtext.Migration", late)
 		}

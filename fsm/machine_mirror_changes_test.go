@@ -173,7 +173,10 @@ func formatValue(i changefeed.Image) string {
 var indirectWrites = []string{
 	"SESSION.PUT s@eu 1000 n m c b 0", "SESSION.PUT t@eu 1000 n m c b 0", "SESSION.END s@eu x", "SESSION.END t@eu x",
 	"LOCK.ACQUIRE a me 300 SESSION s@eu", "LOCK.ACQUIRE b me 300 SHARED", "LOCK.ACQUIRE b you 700 SHARED SESSION t@eu",
-	"SEM.ACQUIRE c me 500 LIMIT 3", "SEM.ACQUIRE c you 900 LIMIT 3 SESSION s@eu", "REF.ACQUIRE d p SESSION s@eu", "REF.ACQUIRE e q SESSION t@eu",
+	"SEM.ACQUIRE c me 500 LIMIT 3",
+	"SEM.ACQUIRE c you 900 LIMIT 3 SESSION s@eu",
+	"REF.ACQUIRE d p SESSION s@eu",
+	"REF.ACQUIRE e q SESSION t@eu",
 	"REF.RELEASE d p", "SET a v NX PX 200", "SWAPDB 0 1", "SWAPDB 1 2", "FLUSHALL",
 }
 
@@ -320,7 +323,8 @@ func TestDeletedSinceReportsEveryDeletion(t *testing.T) {
 		call           string
 		gone, replaced bool
 	}{
-		{"SET k w", false, false}, {"DEL other", false, false}, {"DEL k", true, false}, {"FLUSHDB", true, true}, {"SWAPDB 0 5", true, true}, {"SWAPDB 5 6", false, false},
+		{"SET k w", false, false}, {"DEL other", false, false}, {"DEL k", true, false}, {"FLUSHDB", true, true},
+		{"SWAPDB 0 5", true, true}, {"SWAPDB 5 6", false, false},
 	} {
 		r := newHarness(t)
 		r.do("SET", "k", "v")

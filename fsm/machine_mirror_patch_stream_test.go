@@ -14,8 +14,11 @@ import (
 // streamEdits are write commands for a stream. {n} stands for a number below 600, {c} for a consumer, {g} for a
 // group, and {v} for a string.
 var streamEdits = []string{
-	"XADD s 2000-* name {v}", "XADD s 2000-* name {v} other {v}", "XADD s 2000-* name {v}", "XDEL s {n}-0 {n}-1 2000-{n}", "XTRIM s MAXLEN 900",
-	"XREADGROUP GROUP {g} {c} COUNT 30 STREAMS s >", "XREADGROUP GROUP {g} {c} COUNT 30 STREAMS s >", "XREADGROUP GROUP {g} {c} COUNT 3 STREAMS s 0",
+	"XADD s 2000-* name {v}", "XADD s 2000-* name {v} other {v}", "XADD s 2000-* name {v}",
+	"XDEL s {n}-0 {n}-1 2000-{n}", "XTRIM s MAXLEN 900",
+	"XREADGROUP GROUP {g} {c} COUNT 30 STREAMS s >",
+	"XREADGROUP GROUP {g} {c} COUNT 30 STREAMS s >",
+	"XREADGROUP GROUP {g} {c} COUNT 3 STREAMS s 0",
 	"XACK s {g} {n}-0 {n}-1 {n}-2", "XCLAIM s {g} {c} 0 {n}-0 {n}-1 FORCE", "XGROUP CREATE s {g} {n}", "XGROUP DELCONSUMER s {g} {c}",
 	"XGROUP SETID s {g} {n}", "XGROUP CREATECONSUMER s {g} {c}",
 }

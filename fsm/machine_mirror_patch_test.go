@@ -89,7 +89,9 @@ func TestMirrorCommandsReproduceValuesInRedis(t *testing.T) {
 					"list":   {"LRANGE", key, "0", "-1"},
 					"string": {"GET", key},
 				}[key]
-				if got, want := flat(redis.must(t, show...), groups[key]), flat(onWire(t, r.do(show...), 2), groups[key]); !slices.Equal(got, want) {
+				got := flat(redis.must(t, show...), groups[key])
+				want := flat(onWire(t, r.do(show...), 2), groups[key])
+				if !slices.Equal(got, want) {
 					t.Fatalf("step %d, patched %v: %.300q\ngot  %.300q\nwant %.300q", step, ok, commands, got, want)
 				}
 				for changes.Len() == 0 || rnd.IntN(3) > 0 {
@@ -140,7 +142,12 @@ func TestMirrorSplitsLongStringIntoAppends(t *testing.T) {
 	for c := range i.Build("other") {
 		got = append(got, fmt.Sprint(c[0], c[1], len(c[2].(string))))
 	}
-	if want := []string{fmt.Sprint("SETother", changefeed.MaxCommandString), fmt.Sprint("APPENDother", changefeed.MaxCommandString), "APPENDother1"}; !slices.Equal(got, want) {
+	want := []string{
+		fmt.Sprint("SETother", changefeed.MaxCommandString),
+		fmt.Sprint("APPENDother", changefeed.MaxCommandString),
+		"APPENDother1",
+	}
+	if !slices.Equal(got, want) {
 		t.Errorf("Build = %q, want one SET and two APPENDs", got)
 	}
 }

@@ -153,14 +153,34 @@ func TestEdgeCaseKeyspaceEventsMatchRedis(t *testing.T) {
 	redis := watchEvents(t)
 	for _, dialogue := range [][][]string{
 		{{"SET", "k", "v", "PXAT", "1"}, {"SET", "k", "w", "EX", "100"}, {"SET", "k", "w", "EXAT", "1", "GET"}, {"EXISTS", "k"}},
-		{{"SET", "k", "v", "EX", "100"}, {"SET", "k", "v", "KEEPTTL"}, {"GETEX", "k", "PERSIST"}, {"GETEX", "k", "PERSIST"}, {"GETEX", "k", "PXAT", "1"}},
-		{{"SET", "k", "v"}, {"SET", "k", "w", "NX"}, {"SETNX", "k", "w"}, {"SETEX", "k", "9", "v"}, {"PERSIST", "k"}, {"PERSIST", "k"}, {"GETDEL", "k"}},
+		{
+			{"SET", "k", "v", "EX", "100"}, {"SET", "k", "v", "KEEPTTL"}, {"GETEX", "k", "PERSIST"},
+			{"GETEX", "k", "PERSIST"}, {"GETEX", "k", "PXAT", "1"},
+		},
+		{
+			{"SET", "k", "v"}, {"SET", "k", "w", "NX"}, {"SETNX", "k", "w"}, {"SETEX", "k", "9", "v"}, {"PERSIST", "k"},
+			{"PERSIST", "k"}, {"GETDEL", "k"},
+		},
 		{{"SADD", "s", "a"}, {"SADD", "t", "a"}, {"SMOVE", "s", "t", "a"}, {"SMOVE", "t", "s", "a"}, {"SPOP", "s"}},
-		{{"RPUSH", "l", "a", "b"}, {"LMOVE", "l", "l", "LEFT", "RIGHT"}, {"RPOPLPUSH", "l", "m"}, {"LMOVE", "l", "m", "LEFT", "LEFT"}, {"LTRIM", "m", "5", "9"}},
+		{
+			{"RPUSH", "l", "a", "b"}, {"LMOVE", "l", "l", "LEFT", "RIGHT"}, {"RPOPLPUSH", "l", "m"},
+			{"LMOVE", "l", "m", "LEFT", "LEFT"}, {"LTRIM", "m", "5", "9"},
+		},
 		{{"ZADD", "z", "1", "a"}, {"ZINCRBY", "z", "0", "a"}, {"ZADD", "z", "INCR", "2", "a"}, {"ZPOPMAX", "z"}},
-		{{"SET", "k", "v"}, {"SUNIONSTORE", "k", "nosuch"}, {"SADD", "s", "a"}, {"SUNIONSTORE", "s", "s"}, {"RENAME", "s", "r"}, {"MOVE", "r", "3"}},
-		{{"EVAL", acquireText, "1", "lock", "me", "5000"}, {"EVAL", acquireText, "1", "lock", "you", "5000"}, {"EVAL", releaseText, "1", "lock", "me"}},
-		{{"EVAL", acquireText, "1", "lock", "me", ""}, {"EVAL", acquireText, "1", "lock", "me", ""}, {"EVAL", acquireText, "1", "other", "me", "0"}},
+		{
+			{"SET", "k", "v"}, {"SUNIONSTORE", "k", "nosuch"}, {"SADD", "s", "a"}, {"SUNIONSTORE", "s", "s"},
+			{"RENAME", "s", "r"}, {"MOVE", "r", "3"},
+		},
+		{
+			{"EVAL", acquireText, "1", "lock", "me", "5000"},
+			{"EVAL", acquireText, "1", "lock", "you", "5000"},
+			{"EVAL", releaseText, "1", "lock", "me"},
+		},
+		{
+			{"EVAL", acquireText, "1", "lock", "me", ""},
+			{"EVAL", acquireText, "1", "lock", "me", ""},
+			{"EVAL", acquireText, "1", "other", "me", "0"},
+		},
 	} {
 		r := newHarness(t).subscribe(EventAll | EventNew)
 		redis.do(t, "FLUSHALL")
@@ -224,12 +244,15 @@ func TestTakeEventsReturnsSubscribedEventsOfLastEntry(t *testing.T) {
 	if !out[2].IsError() {
 		t.Fatalf("got %s, want an error", show(out[2]))
 	}
-	want := strings.Join([]string{eventLine(0, "new", "a"), eventLine(0, "set", "a"), eventLine(2, "new", "b"), eventLine(2, "rpush", "b")}, "\n")
+	want := strings.Join([]string{
+		eventLine(0, "new", "a"), eventLine(0, "set", "a"), eventLine(2, "new", "b"), eventLine(2, "rpush", "b"),
+	}, "\n")
 	if got := eventLines(r.m.TakeEvents()); got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
 	s := withScripts(t).subscribe(EventAll)
-	if got, want := s.events("EVALSHA", rsTouchNX, "1", "k", "me", "5000"), eventLine(0, "set", "k")+"\n"+eventLine(0, "expire", "k"); got != want {
+	got := s.events("EVALSHA", rsTouchNX, "1", "k", "me", "5000")
+	if want := eventLine(0, "set", "k") + "\n" + eventLine(0, "expire", "k"); got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
 }

@@ -34,9 +34,16 @@ func TestReadSetRecordsWhatCommandsAccess(t *testing.T) {
 		"EVALSHA " + strings.Repeat("0", 40) + " 0": {"", false, false},
 	} {
 		m := newMachine(Config{Table: DataCommands()})
-		setup := slices.Concat(Call("SET", "s", "1"), Call("SADD", "set", "a"), Call("LOCK.ACQUIRE", "lock", "owner", "1000"),
-			Call("XADD", "jobs", "1-1", "f", "v"), Call("XGROUP", "CREATE", "jobs", "g", "0"), Call("XREADGROUP", "GROUP", "g", "c", "STREAMS", "jobs", ">"))
-		if _, err := m.Apply(1, 1, &oplog.Entry{Epoch: 1, Term: 1, Requests: []oplog.Request{{Kind: oplog.FromLeader, Calls: setup}}}); err != nil {
+		setup := slices.Concat(
+			Call("SET", "s", "1"),
+			Call("SADD", "set", "a"),
+			Call("LOCK.ACQUIRE", "lock", "owner", "1000"),
+			Call("XADD", "jobs", "1-1", "f", "v"),
+			Call("XGROUP", "CREATE", "jobs", "g", "0"),
+			Call("XREADGROUP", "GROUP", "g", "c", "STREAMS", "jobs", ">"),
+		)
+		entry := &oplog.Entry{Epoch: 1, Term: 1, Requests: []oplog.Request{{Kind: oplog.FromLeader, Calls: setup}}}
+		if _, err := m.Apply(1, 1, entry); err != nil {
 			t.Fatal(err)
 		}
 		var reads ReadSet

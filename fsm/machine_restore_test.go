@@ -129,7 +129,8 @@ func TestPrefixRestoreKeepsPendingPayloadsAndSemaphoreLimits(t *testing.T) {
 	r.stage("p:", blocks)
 	r.applyRestore()
 	for _, name := range []string{"p:done", "p:open"} {
-		if c := (&view{untracked: r.m}).completions(resource(name)); len(c) != 1 || c[0].payload.Str != "payload" || c[0].modifications != 1 {
+		c := (&view{untracked: r.m}).completions(resource(name))
+		if len(c) != 1 || c[0].payload.Str != "payload" || c[0].modifications != 1 {
 			t.Errorf("completions of %s = %+v, want one with the payload", name, c)
 		}
 	}

@@ -85,9 +85,10 @@ func changeOf(rnd *rand.Rand) command.Call {
 	key := func() string { return fmt.Sprint(kind, rnd.IntN(3)) }
 	if rnd.IntN(6) == 0 {
 		return callOf(rnd.IntN(2), pick(rnd,
-			[]string{"COPY", key(), key(), "REPLACE"}, []string{"COPY", key(), key(), "DB", "1", "REPLACE"}, []string{"RENAME", key(), key()},
-			[]string{"MOVE", key(), "1"}, []string{"SWAPDB", "0", "1"}, []string{"EXPIRE", key(), "1000"}, []string{"PERSIST", key()},
-			[]string{"SPOIL", key(), "fail"}, []string{"SPOIL", key(), "panic"}, []string{"SPOIL", key(), "forget"},
+			[]string{"COPY", key(), key(), "REPLACE"}, []string{"COPY", key(), key(), "DB", "1", "REPLACE"},
+			[]string{"RENAME", key(), key()}, []string{"MOVE", key(), "1"}, []string{"SWAPDB", "0", "1"},
+			[]string{"EXPIRE", key(), "1000"}, []string{"PERSIST", key()}, []string{"SPOIL", key(), "fail"},
+			[]string{"SPOIL", key(), "panic"}, []string{"SPOIL", key(), "forget"},
 		)...)
 	}
 	return callOf(0, pick(rnd, map[string][][]string{
@@ -97,15 +98,21 @@ func changeOf(rnd *rand.Rand) command.Call {
 		},
 		"list": {
 			{"RPUSH", key(), element()}, {"LPUSH", key(), element(), element()}, {"LPOP", key()}, {"LSET", key(), number(), element()},
-			{"LMOVE", key(), key(), "LEFT", "RIGHT"}, {"LTRIM", key(), "1", "-2"}, {"LREM", key(), "1", element()}, {"LRANGE", key(), "0", "-1"},
+			{"LMOVE", key(), key(), "LEFT", "RIGHT"}, {"LTRIM", key(), "1", "-2"}, {"LREM", key(), "1", element()},
+			{"LRANGE", key(), "0", "-1"},
 		},
 		"set": {
 			{"SADD", key(), element()}, {"SADD", key(), element(), element()}, {"SREM", key(), element()}, {"SPOP", key()},
 			{"SMOVE", key(), key(), element()}, {"SUNIONSTORE", key(), key(), key()}, {"SUNION", key(), key()},
 		},
 		"zset": {
-			{"ZADD", key(), number(), element()}, {"ZADD", key(), "GT", number(), element(), number(), element()}, {"ZREM", key(), element()},
-			{"ZINCRBY", key(), number(), element()}, {"ZPOPMIN", key()}, {"ZUNIONSTORE", key(), "2", key(), key()}, {"ZRANGE", key(), "0", "-1", "WITHSCORES"},
+			{"ZADD", key(), number(), element()},
+			{"ZADD", key(), "GT", number(), element(), number(), element()},
+			{"ZREM", key(), element()},
+			{"ZINCRBY", key(), number(), element()},
+			{"ZPOPMIN", key()},
+			{"ZUNIONSTORE", key(), "2", key(), key()},
+			{"ZRANGE", key(), "0", "-1", "WITHSCORES"},
 		},
 	}[kind]...)...)
 }

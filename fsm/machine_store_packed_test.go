@@ -72,7 +72,8 @@ func TestPackedAndLargeCollectionsAreIndistinguishable(t *testing.T) {
 			}
 			want := resp.List(large.run(calls...)...)
 			for _, r := range others {
-				if got := resp.List(r.run(calls...)...); !equal(got, want) || r.m.Digest() != large.m.Digest() || r.m.Bytes() != large.m.Bytes() {
+				got := resp.List(r.run(calls...)...)
+				if !equal(got, want) || r.m.Digest() != large.m.Digest() || r.m.Bytes() != large.m.Bytes() {
 					t.Fatalf("seed %d, limit %d: replies, digests or sizes differ after\n%sgot  %s\nwant %s",
 						seed, r.m.cfg.PackedElements, describe([]oplog.Request{{Calls: calls}}), show(got), show(want))
 				}
@@ -221,10 +222,22 @@ func TestSmallCollectionsTakeLittleMemory(t *testing.T) {
 		element  func(i int) []string
 		redis    uint64
 	}{
-		{"HSET", 1, field, 109}, {"HSET", 5, field, 237}, {"HSET", 20, field, 717},
-		{"RPUSH", 5, func(int) []string { return []string{"0123456789abcdef"} }, 285},
-		{"SADD", 10, func(i int) []string { return []string{fmt.Sprint(i)} }, 109},
-		{"ZADD", 5, func(i int) []string { return []string{fmt.Sprint(i), fmt.Sprint("member", i)} }, 141},
+		{command: "HSET", elements: 1, element: field, redis: 109},
+		{command: "HSET", elements: 5, element: field, redis: 237},
+		{command: "HSET", elements: 20, element: field, redis: 717},
+		{
+			command:  "RPUSH",
+			elements: 5,
+			element:  func(int) []string { return []string{"0123456789abcdef"} },
+			redis:    285,
+		},
+		{command: "SADD", elements: 10, element: func(i int) []string { return []string{fmt.Sprint(i)} }, redis: 109},
+		{
+			command:  "ZADD",
+			elements: 5,
+			element:  func(i int) []string { return []string{fmt.Sprint(i), fmt.Sprint("member", i)} },
+			redis:    141,
+		},
 	} {
 		var elements []string
 		for i := range c.elements {
@@ -236,7 +249,8 @@ func TestSmallCollectionsTakeLittleMemory(t *testing.T) {
 			r.do(append([]string{c.command, benchKey(key)}, elements...)...)
 		}
 		got := (heapBytes() - before) / keys
-		estimate := uint64(EstimateMemory(benchKey(0), r.do("TYPE", benchKey(0)).Str, int64(c.elements), int64(len(strings.Join(elements, ""))), false))
+		kind, size := r.do("TYPE", benchKey(0)).Str, len(strings.Join(elements, ""))
+		estimate := uint64(EstimateMemory(benchKey(0), kind, int64(c.elements), int64(size), false))
 		if estimate < got*3/4 || estimate > got*3/2 {
 			t.Errorf("%s of %d: %d bytes per key, but estimated %d", c.command, c.elements, got, estimate)
 		}

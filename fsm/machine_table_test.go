@@ -77,7 +77,8 @@ var flagNames = map[command.Flags]string{
 // hasOwnAccessFlags reports whether phonond deliberately flags a command as "write" or "readonly" although
 // Redis does not. In phonond these flags describe the effect on the replicated state.
 func hasOwnAccessFlags(name string) bool {
-	return strings.HasPrefix(name, "script|") || strings.HasPrefix(name, "eval") || strings.HasPrefix(name, "fcall") || name == "time" || name == "object|help" || name == "pfselftest"
+	return strings.HasPrefix(name, "script|") || strings.HasPrefix(name, "eval") ||
+		strings.HasPrefix(name, "fcall") || name == "time" || name == "object|help" || name == "pfselftest"
 }
 
 // inRedis7 reports whether a command with this Since version exists in Redis 7.0.

@@ -123,12 +123,32 @@ func TestRequestConflictsIfKeyItReadHasChanged(t *testing.T) {
 		reads  []command.KeyVersion
 		want   Status
 	}{
-		{"nothing changed", nil, []command.KeyVersion{read, absent}, Applied},
-		{"another key changed", []string{"SET", "o", "v"}, []command.KeyVersion{read}, Applied},
-		{"the key was set to the same", []string{"SET", "k", "v"}, []command.KeyVersion{read}, Conflict},
-		{"the missing key was created", []string{"SET", "absent", "v"}, []command.KeyVersion{absent}, Conflict},
-		{"it was deleted again", []string{"DEL", "absent"}, []command.KeyVersion{absent}, Applied},
-		{"all were flushed", []string{"FLUSHALL"}, []command.KeyVersion{read}, Conflict},
+		{what: "nothing changed", reads: []command.KeyVersion{read, absent}, want: Applied},
+		{
+			what:   "another key changed",
+			before: []string{"SET", "o", "v"},
+			reads:  []command.KeyVersion{read},
+			want:   Applied,
+		},
+		{
+			what:   "the key was set to the same",
+			before: []string{"SET", "k", "v"},
+			reads:  []command.KeyVersion{read},
+			want:   Conflict,
+		},
+		{
+			what:   "the missing key was created",
+			before: []string{"SET", "absent", "v"},
+			reads:  []command.KeyVersion{absent},
+			want:   Conflict,
+		},
+		{
+			what:   "it was deleted again",
+			before: []string{"DEL", "absent"},
+			reads:  []command.KeyVersion{absent},
+			want:   Applied,
+		},
+		{what: "all were flushed", before: []string{"FLUSHALL"}, reads: []command.KeyVersion{read}, want: Conflict},
 	} {
 		if c.before != nil {
 			r.do(c.before...)
@@ -226,12 +246,12 @@ func TestWallTimeSlewsAndJumpsOnlyInNewTerm(t *testing.T) {
 		passed, ahead int64
 		want          int64
 	}{
-		{"in step", 1, 1000, 0, 1000},
-		{"far ahead", 1, 100_000, 3_600_000, 100_050},
-		{"far behind", 1, 100_000, -3_600_000, 99_950},
-		{"a new term ahead", 2, 1000, 3_600_000, 3_601_000},
-		{"a new term behind", 3, 100_000, -3_600_000, 99_950},
-		{"no time passed", 3, 0, -3_600_000, 0},
+		{what: "in step", term: 1, passed: 1000, ahead: 0, want: 1000},
+		{what: "far ahead", term: 1, passed: 100_000, ahead: 3_600_000, want: 100_050},
+		{what: "far behind", term: 1, passed: 100_000, ahead: -3_600_000, want: 99_950},
+		{what: "a new term ahead", term: 2, passed: 1000, ahead: 3_600_000, want: 3_601_000},
+		{what: "a new term behind", term: 3, passed: 100_000, ahead: -3_600_000, want: 99_950},
+		{what: "no time passed", term: 3, passed: 0, ahead: -3_600_000, want: 0},
 	} {
 		if got := apply(c.term, c.passed, c.ahead); got < c.want-1 || got > c.want+1 {
 			t.Errorf("%s: wall time advanced by %d, want %d", c.what, got, c.want)
@@ -406,7 +426,8 @@ func TestPipelineStopsAtReadReplyLimit(t *testing.T) {
 	r.do("SET", "big", strings.Repeat("v", maxReadReplyBytes/2))
 	replies := r.run(callOf(0, "INCR", "n"), callOf(0, "GET", "big"), callOf(0, "GET", "big"), callOf(0, "INCR", "n"))
 	if replies[0].Int != 1 || len(replies[1].Str) != maxReadReplyBytes/2 || replies[2].Kind != resp.None || replies[3].Kind != resp.None {
-		t.Fatalf("reply kinds = %d %d %d %d, want two replies and two unexecuted calls", replies[0].Kind, replies[1].Kind, replies[2].Kind, replies[3].Kind)
+		t.Fatalf("reply kinds = %d %d %d %d, want two replies and two unexecuted calls",
+			replies[0].Kind, replies[1].Kind, replies[2].Kind, replies[3].Kind)
 	}
 	wantReply(t, r.do("GET", "n"), resp.Str("1"))
 }

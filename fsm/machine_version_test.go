@@ -19,7 +19,11 @@ func TestWatchDetectsKeyCreatedAndDeleted(t *testing.T) {
 		{"created and deleted", []command.Call{callOf(0, "SET", "k", "v"), callOf(0, "DEL", "k")}, false},
 		{"created and emptied", []command.Call{callOf(0, "RPUSH", "k", "v"), callOf(0, "LPOP", "k")}, false},
 		{"created and flushed", []command.Call{callOf(0, "SET", "k", "v"), callOf(0, "FLUSHDB")}, false},
-		{"swapped in and out", []command.Call{callOf(1, "SET", "k", "v"), callOf(0, "SWAPDB", "0", "1"), callOf(0, "SWAPDB", "0", "1")}, false},
+		{
+			"swapped in and out",
+			[]command.Call{callOf(1, "SET", "k", "v"), callOf(0, "SWAPDB", "0", "1"), callOf(0, "SWAPDB", "0", "1")},
+			false,
+		},
 		{"empty database flushed", []command.Call{callOf(1, "FLUSHDB")}, true},
 		{"other database flushed", []command.Call{callOf(1, "SET", "k", "v"), callOf(1, "FLUSHDB")}, true},
 		{"swapped with an empty database", []command.Call{callOf(0, "SWAPDB", "0", "1")}, true},

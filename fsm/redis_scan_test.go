@@ -40,11 +40,11 @@ func TestScanPaginatesOnlyNonCompactEncodings(t *testing.T) {
 		size                    int // reply elements per member
 		packed                  bool
 	}{
-		{"SSCAN", "SADD", "SREM", "member%d", 1, false},
-		{"SSCAN", "SADD", "SREM", "%d", 1, true},
-		{"ZSCAN", "ZADD", "ZREM", "member%d", 2, false},
-		{"HSCAN", "HSET", "HDEL", "field%d", 2, true},
-		{"HSCAN", "HSET", "HDEL", strings.Repeat("x", 65) + "%d", 2, false},
+		{scan: "SSCAN", add: "SADD", remove: "SREM", name: "member%d", size: 1},
+		{scan: "SSCAN", add: "SADD", remove: "SREM", name: "%d", size: 1, packed: true},
+		{scan: "ZSCAN", add: "ZADD", remove: "ZREM", name: "member%d", size: 2},
+		{scan: "HSCAN", add: "HSET", remove: "HDEL", name: "field%d", size: 2, packed: true},
+		{scan: "HSCAN", add: "HSET", remove: "HDEL", name: strings.Repeat("x", 65) + "%d", size: 2},
 	} {
 		r := newHarness(t)
 		add := func(n int) {

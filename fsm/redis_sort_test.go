@@ -17,9 +17,16 @@ func TestSortAndGeoRadiusKeysMatchRedis(t *testing.T) {
 		"sort k", "sort k store d", "sort k STORE", "sort k store d store e", "sort k store d store", "sort k nosuch store d",
 		"sort k by store d", "sort k get store d", "sort k limit store d", "sort k limit 0 store d", "sort k limit 0 1 store d",
 		"sort k limit x y store d alpha", "sort k store limit 0 1", "sort k store store store d", "sort k by", "sort k get",
-		"georadius k 1 2 3 km", "georadius k 1 2 3 km store d", "georadius k 1 2 3 km count 1 STOREDIST d asc", "georadius k 1 2 3 km storedist d store e",
-		"georadius k 1 2 3 km store", "georadius k 1 2 3 store d", "georadius k 1 2 store store d", "georadius k 1 2 3 km store storedist e",
-		"georadius_ro k 1 2 3 km store d", "georadiusbymember k m 3 km store d", "georadiusbymember k m 3 store d", "georadiusbymember k m 3 km x store d storedist",
+		"georadius k 1 2 3 km",
+		"georadius k 1 2 3 km store d",
+		"georadius k 1 2 3 km count 1 STOREDIST d asc",
+		"georadius k 1 2 3 km storedist d store e",
+		"georadius k 1 2 3 km store", "georadius k 1 2 3 store d", "georadius k 1 2 store store d",
+		"georadius k 1 2 3 km store storedist e",
+		"georadius_ro k 1 2 3 km store d",
+		"georadiusbymember k m 3 km store d",
+		"georadiusbymember k m 3 store d",
+		"georadiusbymember k m 3 km x store d storedist",
 	} {
 		args := strings.Fields(line)
 		want := c.must(t, append([]string{"COMMAND", "GETKEYS"}, args...)...)

@@ -70,7 +70,9 @@ func TestStreamsAreVersionGated(t *testing.T) {
 		needs bool
 	}{
 		{[]string{"XLEN", "s"}, true}, {[]string{"XGROUP", "CREATE", "s", "g", "0"}, true}, {[]string{"GET", "s"}, false},
-		{[]string{"RESTORE", "k", "0", text}, false}, {[]string{"RESTORE", "k", "0", r.do("DUMP", "s").Str}, true}, {[]string{"RESTORE", "k", "0", ""}, false},
+		{[]string{"RESTORE", "k", "0", text}, false},
+		{[]string{"RESTORE", "k", "0", r.do("DUMP", "s").Str}, true},
+		{[]string{"RESTORE", "k", "0", ""}, false},
 	} {
 		if c := r.m.cfg.Table.Call(tt.args...); (c.Spec.Level(c.Args) == feature.Members) != tt.needs {
 			t.Errorf("%.40q: version-gated = %v, want the opposite", tt.args, !tt.needs)

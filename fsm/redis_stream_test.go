@@ -78,7 +78,8 @@ func TestStreamDumpRoundTripsThroughRedis(t *testing.T) {
 	r := newHarness(t)
 	for seed := range uint64(5) {
 		filledStream(r, "s", rand.New(rand.NewPCG(seed, 0)))
-		r.do("XADD", "s", "1000", "long", string(make([]byte, 16378))) // with its header the value has 16383 bytes, an edge case of Redis's listpack encoding
+		// With its header the value has 16383 bytes, an edge case of Redis's listpack encoding.
+		r.do("XADD", "s", "1000", "long", string(make([]byte, 16378)))
 		if v := redis.must(t, "RESTORE", "s", "0", r.do("DUMP", "s").Str, "REPLACE"); v.IsError() {
 			t.Fatalf("Redis rejected the dump: %s", v.Str)
 		}

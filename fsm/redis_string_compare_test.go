@@ -67,7 +67,10 @@ func TestSetIfEqAndDelExCompareValues(t *testing.T) {
 func TestFailedConditionalWriteIsNoOp(t *testing.T) {
 	r := newHarness(t)
 	r.do("SET", "k", "v")
-	for _, call := range []string{"SET k w IFEQ x", "SET nosuch w IFEQ x", "SET nosuch w XX", "DELEX k IFEQ x", "DELEX k IFNE v", "DELIFEQ k x", "DELIFEQ nosuch x"} {
+	for _, call := range []string{
+		"SET k w IFEQ x", "SET nosuch w IFEQ x", "SET nosuch w XX", "DELEX k IFEQ x", "DELEX k IFNE v", "DELIFEQ k x",
+		"DELIFEQ nosuch x",
+	} {
 		if _, isNoOp := r.m.NoOp(callOf(0, strings.Fields(call)...)); !isNoOp {
 			t.Errorf("%s would write to the log", call)
 		}

@@ -28,7 +28,10 @@ func TestLargeZUnionStoreIsSortedAndWritable(t *testing.T) {
 	var last object.Member
 	count, u := 0, r.m.ks[0].keys.Get([]byte("u")).Val.Object().(object.ZSet)
 	for m := range u.Each {
-		if f, ok := u.Score([]byte(m.Name)); count > 0 && cmp.Or(cmp.Compare(last.Score, m.Score), cmp.Compare(last.Name, m.Name)) >= 0 || !ok || f != m.Score || f == 0 && math.Signbit(f) {
+		f, ok := u.Score([]byte(m.Name))
+		outOfOrder := count > 0 && cmp.Or(cmp.Compare(last.Score, m.Score), cmp.Compare(last.Name, m.Name)) >= 0
+		negativeZero := f == 0 && math.Signbit(f)
+		if outOfOrder || !ok || f != m.Score || negativeZero {
 			t.Fatalf("member %v after %v is out of order or has a wrong score", m, last)
 		}
 		last = m

@@ -70,8 +70,10 @@ func TestFeedListsEachKeyOnceByLastWrite(t *testing.T) {
 		{func() { m.write(0, "e") }, "", 15},
 		{func() { m.write(0, "a"); c.Return(first) }, "0a16", 15},
 		{func() { c.Restart(m) }, "", 16},
-		{func() { c.Done(18); m.write(0, "a"); m.replace(0); m.write(0, "b") }, "0b19", 18},            // changes already marked Done are ignored
-		{func() { m.write(0, "a"); first = c.Take(1); c.Restart(&machine{}); c.Return(first) }, "", 0}, // a change taken before Restart is dropped
+		// changes already marked Done are ignored
+		{func() { c.Done(18); m.write(0, "a"); m.replace(0); m.write(0, "b") }, "0b19", 18},
+		// a change taken before Restart is dropped
+		{func() { m.write(0, "a"); first = c.Take(1); c.Restart(&machine{}); c.Return(first) }, "", 0},
 	} {
 		step.do()
 		since := c.Since()

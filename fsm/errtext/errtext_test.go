@@ -47,7 +47,8 @@ func TestDigestsBelowLevel6AreThoseOfTheReleases(t *testing.T) {
 		"TRYAGAIN the region has only a part of its keys, because a backup is being restored",
 	}
 	for _, d := range errtext.Declarations() {
-		if strings.Contains(d.Released, " ") && !slices.ContainsFunc(replies, d.Text.MatchString) && !slices.Contains(unprovoked, d.Released) {
+		if strings.Contains(d.Released, " ") && !slices.ContainsFunc(replies, d.Text.MatchString) &&
+			!slices.Contains(unprovoked, d.Released) {
 			t.Errorf("no call provokes %q: add one to provokeErrors, and write the golden file again with release 0.3.0", d.Released)
 		}
 	}

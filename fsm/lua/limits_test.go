@@ -227,8 +227,14 @@ type numbers struct{ echo }
 func (numbers) Call(args [][]byte) resp.Value { return resp.Str("5") }
 
 func FuzzScript(f *testing.F) {
-	for _, s := range []string{"return 1", "local t = {} for i = 1, 3 do t[i] = i .. 'x' end return t", "return string.format('%5.2f|%q', 1.5, 'x')",
-		"return cjson.decode('[1,{\"a\":null}]')", "return ('x'):gsub('(.)%1', {})", "return pcall(error, {err = 'x'})"} {
+	for _, s := range []string{
+		"return 1",
+		"local t = {} for i = 1, 3 do t[i] = i .. 'x' end return t",
+		"return string.format('%5.2f|%q', 1.5, 'x')",
+		"return cjson.decode('[1,{\"a\":null}]')",
+		"return ('x'):gsub('(.)%1', {})",
+		"return pcall(error, {err = 'x'})",
+	} {
 		f.Add(s)
 	}
 	e := New(Limits{Steps: 100_000, Memory: 4 << 20, Time: time.Second, Cached: 1})

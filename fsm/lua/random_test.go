@@ -45,9 +45,16 @@ func (g generator) expr(depth int) string {
 	case 4:
 		return fmt.Sprintf("string.format('%%%s', %s)", g.pick("d", "5d", "-5d|", "05.1f", "g", "s", "10s", "x", "q", "e", ".3s", "c"), x)
 	case 5:
-		return fmt.Sprintf("string.%s(%s, %s)", g.pick("find", "match", "rep", "sub", "byte"), x, g.pick("1", "2", "-1", "'%a'", "'(.)'", "'x*'", "'%d+'", "'^%s*(.-)%s*$'"))
+		return fmt.Sprintf("string.%s(%s, %s)",
+			g.pick("find", "match", "rep", "sub", "byte"),
+			x, g.pick("1", "2", "-1", "'%a'", "'(.)'", "'x*'", "'%d+'", "'^%s*(.-)%s*$'"),
+		)
 	case 6:
-		return fmt.Sprintf("string.gsub(%s, %s, %s)", x, g.pick("'.'", "'%w'", "'(%a)(%d)'", "''", "'x-'", "'[^%d]'"), g.pick("'<%0>'", "'%1'", "c", "''", "string.upper"))
+		return fmt.Sprintf("string.gsub(%s, %s, %s)",
+			x,
+			g.pick("'.'", "'%w'", "'(%a)(%d)'", "''", "'x-'", "'[^%d]'"),
+			g.pick("'<%0>'", "'%1'", "c", "''", "string.upper"),
+		)
 	case 7:
 		return fmt.Sprintf("cjson.encode({%s, k = %s})", x, y)
 	case 8:

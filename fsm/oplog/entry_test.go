@@ -171,7 +171,9 @@ func TestOversizedCountDoesNotCauseLargeAllocation(t *testing.T) {
 
 // Releases wrote the golden files, and every later release must be able to read their logs.
 func TestEntriesMatchGoldenFiles(t *testing.T) {
-	for name, e := range map[string]*Entry{"entry-v1.hex": sampleEntry(), "entry-later.hex": laterEntry(), "entry-piece.hex": chunkEntry()} {
+	for name, e := range map[string]*Entry{
+		"entry-v1.hex": sampleEntry(), "entry-later.hex": laterEntry(), "entry-piece.hex": chunkEntry(),
+	} {
 		want, err := os.ReadFile(filepath.Join("testdata", name))
 		if got := hex.Dump(e.Append(nil)); err != nil || got != string(want) {
 			t.Errorf("encoding differs from %s (%v):\n%s", name, err, got)

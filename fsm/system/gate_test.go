@@ -102,7 +102,8 @@ func (r released) checkGate(s *command.Spec) error {
 			}
 			return s.Level(args) >= optionNeeds
 		}
-		if optionNeeds > need && !rejectedByState[s.Name+" "+option] && !gated(shortestCall(s, option)) && !gated(shortestCall(s, option, "1")) {
+		if optionNeeds > need && !rejectedByState[s.Name+" "+option] && !gated(shortestCall(s, option)) &&
+			!gated(shortestCall(s, option, "1")) {
 			return fmt.Errorf("nodes below feature level %d reject its option %s, and would diverge: return that level for such "+
 				"calls from .level(f), and if it writes, map them to a new internal command with .rewrite(f)", optionNeeds, option)
 		}
@@ -158,7 +159,10 @@ func TestGateCheckFindsEachMistake(t *testing.T) {
 		"removed gate":      {command.Spec{Name: "xlen", Arity: 2}, "below feature level 3"},
 		"other arity":       {command.Spec{Name: "incr", Arity: -2}, "another arity"},
 		"ungated option":    {command.Spec{Name: "set", Arity: -3, Flags: write, Syntax: twice, Rewrite: rename}, "option TWICE"},
-		"logged option":     {command.Spec{Name: "set", Arity: -3, Flags: write, Syntax: twice, CallLevel: at(feature.Highest)}, "option TWICE"},
+		"logged option": {
+			command.Spec{Name: "set", Arity: -3, Flags: write, Syntax: twice, CallLevel: at(feature.Highest)},
+			"option TWICE",
+		},
 		"gated option": {
 			command.Spec{Name: "set", Arity: -3, Flags: write, Syntax: twice, CallLevel: at(feature.Highest), Rewrite: rename}, "<nil>",
 		},

@@ -206,11 +206,17 @@ func TestNodeMetadataUpdateRejectsStaleOrUnknownNode(t *testing.T) {
 		description string
 		want        string // expected prefix of the reply
 	}{
-		"an address":         {`{"id":"e1","region":"east","seat":"s1","incarnation":2,"resp_addr":"a:1"}`, "OK"},
-		"nothing new":        {`{"id":"w1","region":"west","seat":"s2"}`, "OK"},
-		"an older start":     {`{"id":"e1","region":"east","seat":"s1"}`, "ERR this update is stale"},
-		"another directory":  {`{"id":"e1","region":"east","seat":"s9","incarnation":5}`, "ERR the node ID e1 is taken by a member in region east"},
-		"another region":     {`{"id":"e1","region":"west","seat":"s1","incarnation":5}`, "ERR the node ID e1 is taken by a member in region east"},
+		"an address":     {`{"id":"e1","region":"east","seat":"s1","incarnation":2,"resp_addr":"a:1"}`, "OK"},
+		"nothing new":    {`{"id":"w1","region":"west","seat":"s2"}`, "OK"},
+		"an older start": {`{"id":"e1","region":"east","seat":"s1"}`, "ERR this update is stale"},
+		"another directory": {
+			`{"id":"e1","region":"east","seat":"s9","incarnation":5}`,
+			"ERR the node ID e1 is taken by a member in region east",
+		},
+		"another region": {
+			`{"id":"e1","region":"west","seat":"s1","incarnation":5}`,
+			"ERR the node ID e1 is taken by a member in region east",
+		},
 		"a non-member":       {`{"id":"x\r\ny"}`, `ERR node "x\r\ny" is not a member`},
 		"no node":            {`[1]`, "ERR invalid node description"},
 		"a negative number":  {`{"id":"e1","incarnation":-1}`, "ERR invalid node description"},

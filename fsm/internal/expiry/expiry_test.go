@@ -12,8 +12,12 @@ func TestEachTimeFollowsItsOwnClock(t *testing.T) {
 		passed      bool
 		clock, unix int64
 	}{
-		{At(99), true, 99, 4999}, {At(100), false, 100, 5000}, {At(math.MaxInt64), false, math.MaxInt64, math.MaxInt64},
-		{-4999, true, 99, 4999}, {-5000, false, 100, 5000}, {-1, true, 1, 1},
+		{x: At(99), passed: true, clock: 99, unix: 4999},
+		{x: At(100), clock: 100, unix: 5000},
+		{x: At(math.MaxInt64), clock: math.MaxInt64, unix: math.MaxInt64},
+		{x: -4999, passed: true, clock: 99, unix: 4999},
+		{x: -5000, clock: 100, unix: 5000},
+		{x: -1, passed: true, clock: 1, unix: 1},
 	} {
 		if now.Passed(tt.x) != tt.passed || now.ClockOf(tt.x) != tt.clock || now.UnixOf(tt.x) != tt.unix {
 			t.Errorf("%+v: got %t, %d, %d", tt, now.Passed(tt.x), now.ClockOf(tt.x), now.UnixOf(tt.x))

@@ -85,10 +85,25 @@ func TestScoreAndGeohashOfKnownPoints(t *testing.T) {
 		at      Point
 		geohash string
 	}{
-		{Point{13.361389, 38.115556}, 3479099956230698, Point{13.361389338970184, 38.1155563954963}, "sqc8b49rny0"},
-		{Point{15.087269, 37.502669}, 3479447370796909, Point{15.087267458438873, 37.50266842333162}, "sqdtr74hyu0"},
-		{Point{180, 85.05112878}, 3 << 52, Point{180, 85.05112878}, "bp05b5048p0"},
-		{Point{-180, -85.05112878}, 0, Point{-179.99999731779099, -85.05112751263943}, "00bh0hbj200"},
+		{
+			p:       Point{13.361389, 38.115556},
+			score:   3479099956230698,
+			at:      Point{13.361389338970184, 38.1155563954963},
+			geohash: "sqc8b49rny0",
+		},
+		{
+			p:       Point{15.087269, 37.502669},
+			score:   3479447370796909,
+			at:      Point{15.087267458438873, 37.50266842333162},
+			geohash: "sqdtr74hyu0",
+		},
+		{p: Point{180, 85.05112878}, score: 3 << 52, at: Point{180, 85.05112878}, geohash: "bp05b5048p0"},
+		{
+			p:       Point{-180, -85.05112878},
+			score:   0,
+			at:      Point{-179.99999731779099, -85.05112751263943},
+			geohash: "00bh0hbj200",
+		},
 	} {
 		score := c.p.Score()
 		if at := At(score); score != c.score || at != c.at || at.Geohash() != c.geohash {

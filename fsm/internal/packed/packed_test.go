@@ -45,11 +45,13 @@ func TestBuilderMatchesSliceAndKeepsSharedPacks(t *testing.T) {
 				refused++
 			}
 			p = b.Peek()
-			if !slices.Equal(pairs(p), model) || p.Len() != len(model) || p.Weight() != int64(len(model)) || p.Len() > MaxEntries || len(p) > MaxBytes {
+			if !slices.Equal(pairs(p), model) || p.Len() != len(model) || p.Weight() != int64(len(model)) ||
+				p.Len() > MaxEntries || len(p) > MaxBytes {
 				t.Fatalf("got %q with length %d and weight %d, want %q", pairs(p), p.Len(), p.Weight(), model)
 			}
 			if len(model) > 0 && rnd.IntN(10) == 0 {
-				shared, copies = append(shared, FromPointer(b.Seal().Pointer()), b.Pack()), append(copies, slices.Clone(model), slices.Clone(model))
+				shared = append(shared, FromPointer(b.Seal().Pointer()), b.Pack())
+				copies = append(copies, slices.Clone(model), slices.Clone(model))
 			}
 		}
 		for i, p := range shared {

@@ -50,8 +50,10 @@ func TestEquivalentScriptsHaveEqualNormalForms(t *testing.T) {
 		}
 	}
 	for _, text := range []string{
-		`if`, `return #KEYS`, `return KEYS`, `KEYS[1] = "x" return 1`, `return nosuch`, `while true do end`, `return {1}`, `return redis.call("get", KEYS[1] .. "x")`,
-		`local function get() return 1 end return get()`, `return redis.call(ARGV[1], KEYS[1])`, `return redis.call("get", unpack(KEYS))`, `return KEYS[ARGV[1]]`, `return -ARGV[1]`,
+		`if`, `return #KEYS`, `return KEYS`, `KEYS[1] = "x" return 1`, `return nosuch`, `while true do end`,
+		`return {1}`, `return redis.call("get", KEYS[1] .. "x")`,
+		`local function get() return 1 end return get()`, `return redis.call(ARGV[1], KEYS[1])`,
+		`return redis.call("get", unpack(KEYS))`, `return KEYS[ARGV[1]]`, `return -ARGV[1]`,
 	} {
 		if form := NormalForm(text); form != "" {
 			t.Errorf("%s has the normal form %s, want none", text, form)
@@ -62,9 +64,12 @@ func TestEquivalentScriptsHaveEqualNormalForms(t *testing.T) {
 // The analysis must give up on short scripts whose values or paths double with every statement.
 func TestScriptNormalizationGivesUpOnExponentialGrowth(t *testing.T) {
 	for name, text := range map[string]string{
-		"a sum":           "local a = ARGV[1] " + strings.Repeat("a = a + a ", 22) + "return a",
-		"arguments":       "local a = '" + strings.Repeat("x", 1000) + "' redis.call('get', KEYS[1]" + strings.Repeat(", a", 500) + ")",
-		"ways to its end": "local a = 1 " + strings.Repeat("if ARGV[1] then a = 2 end ", 3) + "if ARGV[2] then a = 3 end if ARGV[3] then a = 4 end if ARGV[4] then a = 5 end if ARGV[5] then a = 6 end " + strings.Repeat("a = a ", 600) + "return a",
+		"a sum":     "local a = ARGV[1] " + strings.Repeat("a = a + a ", 22) + "return a",
+		"arguments": "local a = '" + strings.Repeat("x", 1000) + "' redis.call('get', KEYS[1]" + strings.Repeat(", a", 500) + ")",
+		"ways to its end": "local a = 1 " + strings.Repeat("if ARGV[1] then a = 2 end ", 3) +
+			"if ARGV[2] then a = 3 end if ARGV[3] then a = 4 end " +
+			"if ARGV[4] then a = 5 end if ARGV[5] then a = 6 end " +
+			strings.Repeat("a = a ", 600) + "return a",
 	} {
 		if form := NormalForm(text); form != "" {
 			t.Errorf("%s: normal form has %d bytes, want none", name, len(form))
