@@ -68,11 +68,15 @@ func commandOf(t *testing.T, root *cobra.Command, where, text string) string {
 	return strings.Join(key, " ")
 }
 
-// messages returns the texts of a source file that users may see.
+// helpTopic matches the declaration of a command's help, whose examples help_test.go checks.
+var helpTopic = regexp.MustCompile(`(?ms)^var \w+ = (map\[string\])?topic\{$.*?^\}$`)
+
+// messages returns the texts of a source file that users may see, except for help topics.
 func messages(path string, source []byte) (texts []string) {
 	if filepath.Ext(path) != ".go" {
 		return []string{string(source)}
 	}
+	source = helpTopic.ReplaceAll(source, nil)
 	var s scanner.Scanner
 	s.Init(token.NewFileSet().AddFile(path, -1, len(source)), source, nil, 0)
 	for _, kind, literal := s.Scan(); kind != token.EOF; _, kind, literal = s.Scan() {

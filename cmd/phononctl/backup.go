@@ -7,19 +7,31 @@ import (
 	"io"
 	"os"
 	"os/signal"
-	"path/filepath"
 	"strconv"
 	"syscall"
-	"time"
 
 	"github.com/spf13/cobra"
 
-	"phonond/cmd/internal/backupconf"
 	"phonond/cmd/internal/infile"
-	"phonond/cmd/internal/nightly"
 	"phonond/cmd/internal/transfer"
 	"phonond/cmd/phononctl/backup"
+	"phonond/cmd/phononctl/backup/nightly"
 )
+
+var backupHelp = topic{
+	summary: "Back up the cluster to a file, or verify a backup",
+	about:   "Back up the whole cluster to a file, or to standard output if FILE is -.",
+	usage:   []string{"backup FILE", "backup --nightly FILE DIRECTORY", "backup COMMAND"},
+	examples: []string{
+		"Write a backup", "phononctl backup monday.backup",
+		"Compress it on the way", "phononctl backup - | gzip > monday.backup.gz",
+	},
+}
+
+var backupVerifyHelp = topic{
+	summary:  "Verify a backup and show its contents",
+	examples: []string{"Check a backup; this needs no cluster", "phononctl backup verify monday.backup"},
+}
 
 func (a *app) backup() *cobra.Command {
 	c := &cobra.Command{Use: "backup FILE | backup verify FILE", Args: argCount(1, 1)}
@@ -55,8 +67,8 @@ func (a *app) backup() *cobra.Command {
 		a.notify("phononctl: %s is intact", in.Name())
 		return nil
 	})
-	c.AddCommand(verify)
-	return c
+	c.AddCommand(withHelp(verify, backupVerifyHelp))
+	return withHelp(c, backupHelp)
 }
 
 // interruptible returns a context that is canceled by the first SIGINT, SIGTERM or SIGHUP. A second signal
@@ -97,7 +109,7 @@ func (a *app) makeBackup(ctx context.Context, name string, partial bool) error {
 			err = errors.New("write to stdout: broken pipe")
 		}
 	} else {
-		err = replaceFile(name, func(w io.Writer) (err error) {
+		err = backup.WriteFile(name, func(w io.Writer) (err error) {
 			s, err = j.Create(ctx, w)
 			return err
 		})
@@ -140,39 +152,14 @@ func (a *app) listSkipped(applied backup.Applied) {
 	}
 }
 
-// replaceFile writes a file atomically: an existing file is replaced only after the new one has been synced.
-func replaceFile(name string, write func(io.Writer) error) (err error) {
-	switch info, err := os.Stat(name); {
-	case name == "":
-		return errors.New("the file name is empty")
-	case err != nil: // the file most likely does not exist
-	case info.IsDir():
-		return fmt.Errorf("%s is a directory, not a file", name)
-	case !info.Mode().IsRegular(): // the rename would replace a device such as /dev/null
-		return fmt.Errorf("%s is not a regular file: to write a backup there, use - and redirect standard output", name)
-	default:
-		if name, err = filepath.EvalSymlinks(name); err != nil { // write through the symlink instead of replacing it
-			return err
-		}
-	}
-
-	dir := filepath.Dir(name)
-	f, err := os.CreateTemp(dir, filepath.Base(name)+".part-*") // CreateTemp uses mode 0600
-	if err != nil {
-		return fmt.Errorf("cannot create a file in the directory %s: %w", dir, errors.Unwrap(err))
-	}
-	defer func() {
-		if err != nil {
-			os.Remove(f.Name())
-		}
-	}()
-	if err := errors.Join(write(f), f.Sync(), f.Close()); err != nil {
-		return err
-	}
-	return os.Rename(f.Name(), name)
+var backupTable = table{
+	{name: "REGION"},
+	{name: "KEYS"},
+	{name: "LOCKS", importance: medium},
+	{name: "SEMAPHORES", importance: low},
+	{name: "REFERENCES", importance: low},
+	{name: "AS OF", importance: high},
 }
-
-func formatTime(ms int64) string { return time.UnixMilli(ms).UTC().Format("2006-01-02 15:04:05 UTC") }
 
 // summary prints the contents of a backup.
 func (p printer) summary(s backup.Summary) error {
@@ -193,7 +180,7 @@ func (p printer) summary(s backup.Summary) error {
 
 // nightlyBackup implements "backup --nightly SETTINGS DIRECTORY".
 func (a *app) nightlyBackup(ctx context.Context, settingsFile, dir string, partial bool) error {
-	settings, err := backupconf.Read(settingsFile)
+	settings, err := nightly.ReadSettings(settingsFile)
 	if err != nil {
 		nightly.RecordFailure(ctx, a.client, err)
 		return usageError{fmt.Errorf("--nightly: %w", err)}

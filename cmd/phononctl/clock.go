@@ -11,6 +11,20 @@ import (
 	"phonond/client"
 )
 
+var clockHelp = topic{
+	summary:  "Compare the clocks of the nodes and groups",
+	about:    "Compare the wall clocks of the nodes and the wall time of the groups.",
+	usage:    []string{"clock", "clock COMMAND"},
+	examples: []string{"Find a node whose clock is wrong", "phononctl clock"},
+}
+
+var clockTable = table{
+	{name: "CLOCK OF"},
+	{name: "AHEAD"},
+	{name: "ERROR", importance: high},
+	{name: "WRONG"},
+}
+
 func (a *app) clocks() *cobra.Command {
 	c := &cobra.Command{Use: "clock", Args: argCount(0, 0)}
 	c.RunE = a.timed(func(ctx context.Context, _ []string) error {
@@ -21,7 +35,7 @@ func (a *app) clocks() *cobra.Command {
 		return a.out.view(clocks, clockTable, func() [][]string { return clockRows(clocks) })
 	})
 	c.AddCommand(a.setTime())
-	return c
+	return withHelp(c, clockHelp)
 }
 
 func clockRows(clocks client.Clocks) (rows [][]string) {
@@ -42,7 +56,10 @@ func clockRows(clocks client.Clocks) (rows [][]string) {
 	return rows
 }
 
-func inMs(ms int64) time.Duration { return time.Duration(ms) * time.Millisecond }
+var clockSetHelp = topic{
+	summary:  "Set the groups' wall time to that of most nodes",
+	examples: []string{"See how keys would be affected", "phononctl clock set --dry-run"},
+}
 
 func (a *app) setTime() *cobra.Command {
 	var dry, yes bool
@@ -71,7 +88,7 @@ func (a *app) setTime() *cobra.Command {
 		}
 		return a.out.message(done, "The wall time is correct in all groups.")
 	})
-	return c
+	return withHelp(c, clockSetHelp)
 }
 
 // correctTime corrects the cluster wall time. If dry is set, it only reports what would change.

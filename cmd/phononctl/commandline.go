@@ -8,6 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"phonond/cmd/phononctl/supervisor"
 )
 
 // commandLine is a parsed command line. phononctl has its own parser because cobra rejects forms that it must
@@ -170,11 +172,11 @@ func (l commandLine) args() []string {
 }
 
 // usageCode returns the exit code for a usage error. If the line may be a "lock NAME -- CMD", that is
-// exitInternal, because 2 could be mistaken for CMD's exit code.
+// supervisor.ExitInternal, because 2 could be mistaken for CMD's exit code.
 func (l commandLine) usageCode() int {
 	isLock := l.command.Name() == lockName && (l.child != nil || len(l.positional) > 0)
 	if isLock || !l.command.HasParent() && l.child != nil {
-		return exitInternal
+		return supervisor.ExitInternal
 	}
 	return exitUsage
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"phonond/client/clienttest"
+	"phonond/cmd/phononctl/supervisor"
 )
 
 func TestConnectionFlagsOfRedisCLIWork(t *testing.T) {
@@ -63,15 +64,15 @@ func TestOtherHabitsGetAHintAndFail(t *testing.T) {
 		{"LOCKS", exitUsage, "did you mean locks?"},
 		// The host is an unset shell variable.
 		{"-h status", exitUsage, "-h status names a host"},
-		{"-h lock nightly -- job", exitInternal, "unknown command"},
-		{"-h --tls lock nightly -- job", exitInternal, "-h needs a host"},
-		{"lock nightly -h -- job", exitInternal, "needs an argument"},
+		{"-h lock nightly -- job", supervisor.ExitInternal, "unknown command"},
+		{"-h --tls lock nightly -- job", supervisor.ExitInternal, "-h needs a host"},
+		{"lock nightly -h -- job", supervisor.ExitInternal, "needs an argument"},
 
-		{"lock release date", exitInternal, "phononctl lock force KEY TOKEN"},
-		{"lock Unlock --try date", exitInternal, "phononctl lock force KEY TOKEN"},
-		{"lock status date", exitInternal, "phononctl lock info KEY"},
-		{"lock list", exitInternal, "phononctl locks"},
-		{"lock acquire nightly -- date", exitInternal, "holds a lock while CMD runs"},
+		{"lock release date", supervisor.ExitInternal, "phononctl lock force KEY TOKEN"},
+		{"lock Unlock --try date", supervisor.ExitInternal, "phononctl lock force KEY TOKEN"},
+		{"lock status date", supervisor.ExitInternal, "phononctl lock info KEY"},
+		{"lock list", supervisor.ExitInternal, "phononctl locks"},
+		{"lock acquire nightly -- date", supervisor.ExitInternal, "holds a lock while CMD runs"},
 	} {
 		code, stdout, stderr := run(strings.Fields(tt.args)...)
 		if code != tt.code || stdout != "" || !strings.Contains(stderr, tt.hint) || strings.Contains(stderr, "secret") {

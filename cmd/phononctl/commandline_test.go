@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"phonond/client/clienttest"
+	"phonond/cmd/phononctl/supervisor"
 )
 
 // Command lines accepted by the first release must keep working, with flags before or after the command, and
@@ -46,11 +47,11 @@ func TestCommandLinesOfFirstReleaseStillWork(t *testing.T) {
 		{"lock audit", exitOK, "LOCK.AUDIT"},
 		{"lock audit job", exitUsage, ""},
 		{"lock", exitUsage, ""},
-		{"lock job", exitInternal, ""},
-		{"lock --bogus job -- true", exitInternal, ""},
+		{"lock job", supervisor.ExitInternal, ""},
+		{"lock --bogus job -- true", supervisor.ExitInternal, ""},
 		{"--bogus lock job", exitUsage, ""},
 		{"lock info -timeout x job", exitUsage, ""},
-		{"lock info --limit 0 -- true", exitInternal, ""}, // a lock may be named info
+		{"lock info --limit 0 -- true", supervisor.ExitInternal, ""}, // a lock may be named info
 		{"sessions", exitOK, "SESSION.LIST"},
 		{"sessions close 1f", exitOK, "SESSION.CLOSE 1f"},
 		{"sessions end 1f", exitUsage, ""},

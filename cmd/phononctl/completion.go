@@ -2,8 +2,6 @@ package main
 
 import (
 	"context"
-	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -12,6 +10,56 @@ import (
 	"phonond/client"
 	"phonond/cluster/shared/cli"
 )
+
+var completionHelp = topic{
+	summary:  "Print a shell completion script",
+	usage:    []string{"completion COMMAND"},
+	examples: []string{"Complete commands, nodes and locks in this shell", "source <(phononctl completion bash)"},
+}
+
+// shellHelp holds the help of the subcommands of completion.
+var shellHelp = map[string]topic{
+	"bash": {
+		summary:  "Print the completion script for bash",
+		about:    "Print the completion script for bash. It needs the package bash-completion.",
+		examples: []string{"Enable it in this shell, or in ~/.bashrc", "source <(phononctl completion bash)"},
+	},
+	"zsh": {
+		summary: "Print the completion script for zsh",
+		examples: []string{
+			"Enable it in this shell, or in ~/.zshrc after compinit",
+			"source <(phononctl completion zsh)",
+		},
+	},
+	"fish": {
+		summary: "Print the completion script for fish",
+		examples: []string{
+			"Enable it in new shells",
+			"phononctl completion fish > ~/.config/fish/completions/phononctl.fish",
+		},
+	},
+	"powershell": {
+		summary: "Print the completion script for PowerShell",
+		examples: []string{
+			"Enable it in this shell, or in your profile",
+			"phononctl completion powershell | Out-String | Invoke-Expression",
+		},
+	},
+}
+
+// completionCommand adapts the command that cobra provides.
+func completionCommand(root *cobra.Command) *cobra.Command {
+	root.InitDefaultCompletionCmd()
+	c, _, _ := root.Find([]string{"completion"})
+	root.RemoveCommand(c)
+	c.Use = "completion bash|zsh|fish|powershell"
+	c.Args = nil
+	c.RunE = usageOf
+	for _, shell := range c.Commands() {
+		withHelp(shell, shellHelp[shell.Name()])
+	}
+	return withHelp(c, completionHelp)
+}
 
 const (
 	// completionTimeout bounds the cluster queries of a shell completion.
@@ -24,44 +72,9 @@ const (
 // candidate from its description. The caller filters them by the prefix typed so far.
 type source func(ctx context.Context, a *app, before []string, typed string) []string
 
-// registerCompletions sets up shell completion for node ids, lock names and similar arguments.
-func (a *app) registerCompletions(root *cobra.Command) {
-	sourcesByCommand := map[string][]source{
-		"node leave":         {nodeNames},
-		"node remove":        {nodeNames},
-		"node may-restart":   {nodeNames},
-		"transfer-leader":    {groupNames, otherVoters},
-		"digest":             {groupNames},
-		"recover":            {groupNames},
-		"region remove":      {regionNames},
-		"region primary":     {regionNames},
-		"region witness":     {regionNames},
-		"mirror status":      {regionNames},
-		"mirror resync":      {regionNames},
-		"mirror verify":      {regionNames},
-		"place":              {placedPrefixes, places},
-		"lock info":          {lockNames},
-		"lock force":         {lockNames, tokens},
-		"refs":               {resourceNames},
-		"references":         {resourceNames},
-		"sessions close":     {sessionIDs},
-		"records list":       {recordNames},
-		"records show":       {recordNames, generations},
-		"records retry":      {recordNames, generations},
-		"records drop":       {recordNames, generations},
-		"records aggregator": {recordNames},
-		"records resolve":    {recordNames},
-		"records forget":     {recordNames},
-	}
-	for path, sources := range sourcesByCommand {
-		c, _, _ := root.Find(strings.Fields(path))
-		c.ValidArgsFunction = a.completer(sources)
-	}
-}
-
 // completer completes argument i from sources[i]. On error it returns no candidates, because a message would
 // garble the user's prompt.
-func (a *app) completer(sources []source) cobra.CompletionFunc {
+func (a *app) completer(sources ...source) cobra.CompletionFunc {
 	return func(c *cobra.Command, before []string, typed string) (offered []string, _ cobra.ShellCompDirective) {
 		a.timeout = completionTimeout
 		if len(before) >= len(sources) || !isShellSafe(typed) || a.connect(c) != nil {
@@ -91,79 +104,13 @@ func groupNames(ctx context.Context, a *app, _ []string, _ string) []string {
 	return mapSlice(groups, func(g client.Group) string { return g.Group })
 }
 
-// otherVoters returns the possible leadership transfer targets of a group.
-func otherVoters(ctx context.Context, a *app, before []string, _ string) (names []string) {
-	g := a.group(ctx, before[0])
-	for _, r := range g.Replicas {
-		if r.Suffrage == "voter" && r.Node != g.Leader {
-			names = append(names, r.Node)
-		}
-	}
-	return names
-}
-
 func regionNames(ctx context.Context, a *app, _ []string, _ string) []string {
 	regions, _ := a.client.Admin().Regions(ctx)
 	return mapSlice(regions, func(r client.Region) string { return r.Name })
 }
 
-func placedPrefixes(ctx context.Context, a *app, _ []string, _ string) []string {
-	placed, _ := a.client.Admin().Places(ctx)
-	return mapSlice(placed.Rules, func(r client.Place) string { return r.Prefix })
-}
-
-func places(ctx context.Context, a *app, before []string, typed string) []string {
-	return append(regionNames(ctx, a, before, typed), "spread", "default", "everywhere", "home")
-}
-
 // lockNames fetches at most maxCompletions locks, because a cluster may have millions.
 func lockNames(ctx context.Context, a *app, _ []string, typed string) []string {
 	names, _ := a.client.Admin().LockNames(ctx, typed, maxCompletions)
-	return names
-}
-
-// tokens returns the tokens of a lock's holders.
-func tokens(ctx context.Context, a *app, before []string, _ string) []string {
-	l, _ := a.client.Admin().Lock(ctx, before[0])
-	return mapSlice(l.Holders, func(h client.Holder) string { return strconv.FormatUint(h.Token, 10) + "\t" + h.Owner })
-}
-
-func sessionIDs(ctx context.Context, a *app, _ []string, _ string) []string {
-	sessions, _ := a.client.Admin().Sessions(ctx)
-	return mapSlice(sessions, func(s client.SessionInfo) string { return s.ID + "\t" + s.Name })
-}
-
-// recordNames, like generations, avoids [inDatabases], which prints warnings.
-func recordNames(ctx context.Context, a *app, _ []string, typed string) []string {
-	list, _ := client.InAllDatabases(ctx, a.client.Admin(), func(db client.Admin) ([]client.RecordInfo, error) {
-		return db.Records(ctx, client.RecordFilter{Prefix: typed, Count: maxCompletions})
-	})
-	names := mapSlice(list, func(r client.RecordInfo) string { return r.Resource })
-	return slices.Compact(slices.Sorted(slices.Values(names)))
-}
-
-func generations(ctx context.Context, a *app, before []string, _ string) []string {
-	list, _ := client.InAllDatabases(ctx, a.client.Admin(), func(db client.Admin) ([]client.RecordInfo, error) {
-		return recordsOf(ctx, db, before[0], maxCompletions)
-	})
-	return mapSlice(list, func(r client.RecordInfo) string {
-		return strconv.FormatUint(r.Generation, 10) + "\t" + r.State
-	})
-}
-
-// resourceNames lists resources by a SCAN for their .nodelist keys. REF.LIST cannot select by prefix.
-func resourceNames(ctx context.Context, a *app, _ []string, typed string) (names []string) {
-	const prefix, suffix = "phonon_", ".nodelist"
-	cursor := uint64(0)
-	for len(names) < maxCompletions {
-		keys, next, err := a.client.Redis().Scan(ctx, cursor, prefix+typed+"*"+suffix, 1000).Result()
-		for _, key := range keys {
-			names = append(names, strings.TrimSuffix(strings.TrimPrefix(key, prefix), suffix))
-		}
-		cursor = next
-		if err != nil || next == 0 {
-			break
-		}
-	}
 	return names
 }

@@ -9,14 +9,11 @@ import (
 	"strings"
 
 	"github.com/redis/go-redis/v9"
-	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"phonond/client"
 	"phonond/cluster/shared/bulk"
 	"phonond/cmd/internal/infile"
 	"phonond/cmd/internal/transfer"
-	rediscommand "phonond/redisproto/command"
 )
 
 // redisPassword is the environment variable that holds the Redis password for import and export.
@@ -55,41 +52,6 @@ func (m *copyFlags) flags(fs *pflag.FlagSet) {
 	fs.StringVar(&m.state, "state", "",
 		"checkpoint `FILE` from which an interrupted copy resumes (default: a file in the current directory, named "+
 			"after the Redis or the RDB file)")
-}
-
-func (a *app) importKeys() *cobra.Command {
-	var m copyFlags
-	c := &cobra.Command{Use: "import --from URL|FILE", Args: argCount(0, 0), Annotations: mutating}
-	c.Flags().StringVar(&m.url, "from", "",
-		"an RDB file, which may be gzipped, - for standard input, or the `URL` of a Redis or a Sentinel: "+
-			"redis://[USER:PASSWORD@]HOST:PORT[/DB], or rediss:// for TLS; the password may also be given in "+redisPassword)
-	m.flags(c.Flags())
-	c.Flags().BoolVar(&m.force, "force", false, "import even if the nodes appear to lack memory or disk space")
-	c.Flags().BoolVar(&m.partial, "allow-partial", false,
-		"accept a source that has only part of the data, such as one shard of a Redis Cluster or a replica that is "+
-			"not synchronized")
-	cancel := c.Flags().Bool("cancel", false, "abandon the interrupted imports listed by status; keys already copied stay")
-	c.RunE = a.untimed(func(ctx context.Context, _ []string) error {
-		switch {
-		case !*cancel:
-			return a.copyKeys(ctx, "import", &m)
-		case m.url != "" || m.dryRun:
-			return usageError{errors.New("--cancel abandons all interrupted imports: use it without --from and --dry-run")}
-		}
-		return a.cancelImports(ctx)
-	})
-	return c
-}
-
-func (a *app) exportKeys() *cobra.Command {
-	var m copyFlags
-	c := &cobra.Command{Use: "export --to URL", Args: argCount(0, 0), Annotations: mutating}
-	c.Flags().StringVar(&m.url, "to", "",
-		"Redis `URL`: redis://[USER:PASSWORD@]HOST:PORT, or rediss:// for TLS; "+
-			"the password may also be given in "+redisPassword)
-	m.flags(c.Flags())
-	c.RunE = a.untimed(func(ctx context.Context, _ []string) error { return a.copyKeys(ctx, "export", &m) })
-	return c
 }
 
 // copyKeys runs an import or export, as selected by verb.
@@ -272,37 +234,4 @@ func databases(list []string) (map[int]int, error) {
 		dbs[int(n)] = int(m)
 	}
 	return dbs, nil
-}
-
-// clusterServer returns the cluster as a transfer endpoint.
-func clusterServer(ctx context.Context, a *app, workers int) (s transfer.Server, err error) {
-	asked, cancel := context.WithTimeout(ctx, a.timeout)
-	defer cancel()
-	status, err := a.client.Admin().Status(asked)
-	if err != nil {
-		return s, err
-	}
-	cfg, err := a.config()
-	if err != nil {
-		return s, err
-	}
-	cfg.PoolSize = workers + 1 // the extra connection is for scanning the keys
-	cfg.Protocol = 2
-	open := func(db int, _ transfer.ConnectHook) *redis.Client {
-		cfg := cfg
-		cfg.DB = db
-		c, err := client.New(cfg)
-		if err != nil {
-			panic(err) // impossible: a client with this configuration exists already
-		}
-		c.Redis().Options().OnConnect = markAsBulk
-		return c.Redis()
-	}
-	return transfer.Server{Name: "cluster " + status.Cluster, ID: status.ClusterID, Open: open}, nil
-}
-
-// markAsBulk names a connection, so that bulk work does not mistake it for a client. Unlike CLIENT SETNAME, HELLO needs
-// no permission.
-func markAsBulk(ctx context.Context, c *redis.Conn) error {
-	return c.Hello(ctx, 2, "", "", rediscommand.BulkClientName).Err()
 }

@@ -23,6 +23,7 @@ import (
 	"phonond/cmd/internal/infile"
 	"phonond/cmd/internal/transfer"
 	"phonond/cmd/internal/transfer/rdbfile"
+	rediscommand "phonond/redisproto/command"
 	"phonond/redisproto/externalredis"
 )
 
@@ -230,4 +231,37 @@ func findMaster(ctx context.Context, sentinel *redis.Client, wanted string) (nam
 		return "", "", errors.New("it monitors no master")
 	}
 	return "", "", fmt.Errorf("it monitors %q: choose one with ?master_name=NAME in the URL", names)
+}
+
+// clusterServer returns the cluster as a transfer endpoint.
+func clusterServer(ctx context.Context, a *app, workers int) (s transfer.Server, err error) {
+	asked, cancel := context.WithTimeout(ctx, a.timeout)
+	defer cancel()
+	status, err := a.client.Admin().Status(asked)
+	if err != nil {
+		return s, err
+	}
+	cfg, err := a.config()
+	if err != nil {
+		return s, err
+	}
+	cfg.PoolSize = workers + 1 // the extra connection is for scanning the keys
+	cfg.Protocol = 2
+	open := func(db int, _ transfer.ConnectHook) *redis.Client {
+		cfg := cfg
+		cfg.DB = db
+		c, err := client.New(cfg)
+		if err != nil {
+			panic(err) // impossible: a client with this configuration exists already
+		}
+		c.Redis().Options().OnConnect = markAsBulk
+		return c.Redis()
+	}
+	return transfer.Server{Name: "cluster " + status.Cluster, ID: status.ClusterID, Open: open}, nil
+}
+
+// markAsBulk names a connection, so that bulk work does not mistake it for a client. Unlike CLIENT SETNAME, HELLO needs
+// no permission.
+func markAsBulk(ctx context.Context, c *redis.Conn) error {
+	return c.Hello(ctx, 2, "", "", rediscommand.BulkClientName).Err()
 }

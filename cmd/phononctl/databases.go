@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/redis/go-redis/v9"
 	"github.com/spf13/pflag"
 
 	"phonond/client"
@@ -97,3 +98,5 @@ func (p printer) viewByDatabase(v any, t table, rows [][]string) error {
 	}
 	return p.view(v, t, func() [][]string { return rows })
 }
+
+func holdsOtherData(err error) bool { return redis.HasErrorPrefix(err, "WRONGTYPE") }

@@ -14,8 +14,21 @@ import (
 // errDiverged is returned when replicas have different digests at the same log index.
 var errDiverged = errors.New("replicas differ")
 
+var digestHelp = topic{
+	summary:  "Compare the checksums of the replicas",
+	about:    "Compare the checksums of the replicas. The exit code is 1 if two differ at the same log index.",
+	examples: []string{"Compare the replicas of one group", "phononctl digest us-east-1"},
+}
+
+var digestTable = table{
+	{name: "GROUP"},
+	{name: "NODE"},
+	{name: "INDEX"},
+	{name: "DIGEST"},
+}
+
 func (a *app) digest() *cobra.Command {
-	return &cobra.Command{
+	c := &cobra.Command{
 		Use:  "digest [GROUP]",
 		Args: argCount(0, 1),
 		RunE: a.timed(func(ctx context.Context, args []string) error {
@@ -36,6 +49,8 @@ func (a *app) digest() *cobra.Command {
 			return errors.Join(err, compare(digests))
 		}),
 	}
+	c.ValidArgsFunction = a.completer(groupNames)
+	return withHelp(c, digestHelp)
 }
 
 // compare returns an error if replicas of a group differ at the same log index.

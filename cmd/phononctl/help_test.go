@@ -5,17 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
-
-	"github.com/spf13/cobra"
 )
-
-// commandPaths returns the paths of all commands, including the root's and hidden ones.
-func commandPaths() (paths []string) {
-	for queue := []*cobra.Command{(&app{}).commands()}; len(queue) > 0; queue = append(queue[1:], queue[0].Commands()...) {
-		paths = append(paths, pathOf(queue[0]))
-	}
-	return paths
-}
 
 // listedCommands returns the commands that a help page lists.
 func listedCommands(page string) (names []string) {
@@ -39,11 +29,11 @@ func TestFirstHelpPageListsEveryCommandOnce(t *testing.T) {
 }
 
 func TestEveryHelpPageHasASentenceAndExamplesThatParse(t *testing.T) {
-	paths := commandPaths()
-	if len(topics) != len(paths) {
-		t.Errorf("there are %d topics for %d commands", len(topics), len(paths))
-	}
-	for _, path := range paths {
+	root := new(app).commands()
+	for _, path := range commandPaths(root) {
+		if c, _, _ := root.Find(strings.Fields(path)); c != root && c.Short == "" {
+			t.Errorf("%q shows the help of its parent: pass it to withHelp", path)
+		}
 		code, page, _ := run(strings.Fields(path + " --help")...)
 		if path == "help" {
 			code, page, _ = run("help", "help")

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"os"
 	"strings"
 	"time"
 
@@ -13,54 +14,51 @@ import (
 	"github.com/spf13/pflag"
 
 	"phonond/client"
+	"phonond/cluster/shared/cli"
+	"phonond/cmd/phononctl/supervisor"
 )
-
-// Exit codes that "lock NAME -- CMD" uses for its own failures. As in shells, a command killed by a signal
-// yields 128 plus the signal number.
-const (
-	exitLost     = 123 // the lock was lost, so the command was terminated
-	exitTimeout  = 124 // the lock was not acquired in time
-	exitInternal = 125 // phononctl itself failed, for example on an invalid flag
-	exitNoExec   = 126 // the command cannot be executed
-	exitNotFound = 127 // the command does not exist
-)
-
-// supervisorPipeEnv is set only in the supervisor of "lock NAME -- CMD". It holds the file descriptor of a pipe
-// that carries signals, one byte each, and that closes when the parent exits.
-const supervisorPipeEnv = "PHONONCTL_KEEPER_PIPE"
 
 // lockName is the only command that runs another command.
 const lockName = "lock"
+
+// lockDatabase describes --db for the commands that change a lock.
+const lockDatabase = "database `NUMBER` of the lock (default 0)"
+
+var lockHelp = topic{
+	summary: "Run a command under a lock, or inspect one lock",
+	about: "Wait for the lock NAME, run CMD, and release the lock when CMD exits. CMD receives the fencing " +
+		"token in the environment variable PHONOND_LOCK_TOKEN.\n" +
+		"The exit code is CMD's, or 123 if the lock was lost, 124 if it was not acquired in time, 125 if " +
+		"phononctl failed, 126 if CMD cannot be executed, 127 if CMD does not exist.\n" +
+		"The -- is optional, unless CMD contains -- or NAME is a verb such as release.",
+	usage: []string{"lock NAME [flags] -- CMD [ARG ...]", "lock COMMAND"},
+	examples: []string{
+		"Wait for the lock, then run a job", "phononctl lock nightly -- ./backup.sh",
+		"Skip the job if it is running elsewhere", "phononctl lock nightly --try -- ./backup.sh",
+		"Run at most three at a time", "phononctl lock uploads --limit 3 -- ./upload.sh",
+	},
+}
 
 func (a *app) lock() *cobra.Command {
 	c := &cobra.Command{Use: "lock NAME -- CMD | info KEY | force KEY TOKEN | audit", Args: argCount(1, math.MaxInt)}
 	j := lockJob{app: a, lockFlags: newLockFlags(c.Flags())}
 	c.RunE = a.untimed(func(ctx context.Context, words []string) error {
 		if err := j.check(words, a.line.child, a.line.dashes); err != nil {
-			return exitCode{code: exitInternal, text: err.Error()}
+			return exitCode{code: supervisor.ExitInternal, text: err.Error()}
 		}
 		j.name = words[0]
 		j.child = a.line.child
-		return runLocked(ctx, &j)
+		return j.run(ctx)
 	})
-
-	info := &cobra.Command{Use: "info KEY", Args: argCount(1, 1)}
-	info.RunE = a.timed(func(ctx context.Context, words []string) error { return lockInfo(ctx, a, words[0]) })
-	audit := &cobra.Command{Use: "audit", Args: argCount(0, 0)}
-	audit.RunE = a.timed(func(ctx context.Context, _ []string) error { return lockAudit(ctx, a) })
-
-	force := &cobra.Command{Use: "force KEY TOKEN", Args: argCount(2, 2), Annotations: mutating}
-	reason := force.Flags().String("reason", "", "`TEXT` to record for lock audit")
-	force.RunE = a.timed(func(ctx context.Context, words []string) error {
-		return lockForce(ctx, a, words[0], words[1], *reason)
-	})
-
-	a.db.flag(c.Flags(), "database `NUMBER` of the lock (default 0)")
-	a.db.flag(force.Flags(), "database `NUMBER` of the lock (default 0)")
-	a.db.flag(info.Flags(), findsDatabase)
-	a.db.flag(audit.Flags(), listsDatabase)
-	c.AddCommand(info, force, audit)
-	return c
+	a.db.flag(c.Flags(), lockDatabase)
+	c.ValidArgsFunction = func(_ *cobra.Command, words []string, _ string) ([]string, cobra.ShellCompDirective) {
+		if len(words) > 0 { // CMD and its arguments are files
+			return nil, cobra.ShellCompDirectiveDefault
+		}
+		return nil, cobra.ShellCompDirectiveNoFileComp
+	}
+	c.AddCommand(a.lockInfo(), a.lockForce(), a.lockAudit())
+	return withHelp(c, lockHelp)
 }
 
 // lockFlags are the flags of "lock NAME -- CMD".
@@ -158,24 +156,98 @@ func (f *lockFlags) checkTimes() error {
 	return nil
 }
 
-// grant is a held lock or semaphore permit.
-type grant interface {
-	Token() uint64
-	Context() context.Context
+// run runs the command under the lock.
+func (j *lockJob) run(ctx context.Context) error {
+	job := supervisor.Job{
+		Key:         j.name,
+		Command:     j.child,
+		KillAfter:   j.killAfter,
+		HoldAtLeast: j.holdAtLeast,
+		Open:        j.open,
+	}
+	err := job.Run(ctx)
+	if exit, ok := errors.AsType[supervisor.Exit](err); ok {
+		return exitCode{code: exit.Code, text: exit.Text}
+	}
+	return err
 }
 
-// acquire acquires the lock or a permit, according to the flags.
-func (j *lockJob) acquire(ctx context.Context, p *client.Process) (grant, error) {
-	how := client.LockOptions{Shared: j.shared, Delay: j.delay, Meta: j.meta}
-	switch s := p.Semaphore(j.name, j.limit).WithMeta(j.meta); {
-	case j.limit > 0 && j.try:
-		return s.TryAcquire(ctx, 1)
-	case j.limit > 0:
-		return s.Acquire(ctx, 1)
-	case j.try:
-		return p.TryLock(ctx, j.name, how)
+// lockSession is the [supervisor.Session] of a job.
+type lockSession struct {
+	*lockJob
+	process *client.Process
+}
+
+// tryTimeout bounds how long --try waits for a reply. It is longer than a leader election.
+const tryTimeout = 5 * time.Second
+
+// open opens a session.
+func (j *lockJob) open(ctx context.Context, onExpiry func(time.Time)) (supervisor.Session, error) {
+	limit := j.timeout
+	if j.try || j.wait > 0 {
+		limit = min(limit, max(j.wait, tryTimeout))
 	}
-	return p.Lock(ctx, j.name, how)
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+
+	host, _ := os.Hostname()
+	p, err := j.client.OpenProcess(ctx, client.ProcessOptions{
+		TTL:  j.ttl,
+		Name: fmt.Sprintf("%.200s:%d", host, os.Getppid()),
+		Meta: fmt.Sprintf("%.4000s", "phononctl lock "+j.name+" -- "+strings.Join(j.child, " ")),
+		OnJeopardy: func(inJeopardy bool) {
+			var end time.Time
+			if inJeopardy { // the client reports jeopardy (failing keep-alives) when half of the session's TTL is left
+				end = time.Now().Add(j.ttl / 2)
+			}
+			onExpiry(end)
+		},
+	})
+	if err != nil {
+		return nil, j.requestError(err, limit)
+	}
+	return lockSession{lockJob: j, process: p}, nil
+}
+
+// Acquire waits for the lock, as long as the flags allow.
+func (s lockSession) Acquire(ctx context.Context) (supervisor.Grant, error) {
+	limit := s.wait
+	if s.try {
+		limit = tryTimeout
+	}
+	if limit > 0 {
+		limited, cancel := context.WithTimeout(ctx, limit)
+		defer cancel()
+		ctx = limited
+	}
+
+	l, err := s.request(ctx)
+	switch {
+	case errors.Is(err, client.ErrNotAcquired):
+		return nil, exitCode{code: supervisor.ExitTimeout, text: s.name + " is not free" + s.describeHolder()}
+	case errors.Is(err, context.DeadlineExceeded) && !s.try:
+		return nil, exitCode{
+			code: supervisor.ExitTimeout,
+			text: fmt.Sprintf("%s was not free within %v%s", cli.Sanitize(s.name), s.wait, s.describeHolder()),
+		}
+	case err != nil:
+		return nil, s.requestError(err, limit)
+	}
+	return l, nil
+}
+
+// request asks for the lock or a permit, according to the flags.
+func (s lockSession) request(ctx context.Context) (supervisor.Grant, error) {
+	how := client.LockOptions{Shared: s.shared, Delay: s.delay, Meta: s.meta}
+	switch permits := s.process.Semaphore(s.name, s.limit).WithMeta(s.meta); {
+	case s.limit > 0 && s.try:
+		return permits.TryAcquire(ctx, 1)
+	case s.limit > 0:
+		return permits.Acquire(ctx, 1)
+	case s.try:
+		return s.process.TryLock(ctx, s.name, how)
+	}
+	return s.process.Lock(ctx, s.name, how)
 }
 
 // describeHolder returns a suffix for the "not free" message that names the current holder, if known.
@@ -190,20 +262,82 @@ func (j *lockJob) describeHolder() string {
 		return ""
 	}
 	h := l.Holders[0]
-	text := ": " + sanitize(h.Owner) + " holds it"
+	text := ": " + cli.Sanitize(h.Owner) + " holds it"
 	if h.HeldMs >= 0 {
-		text = fmt.Sprintf(": %s has held it for %v", sanitize(h.Owner), inMs(h.HeldMs).Round(time.Second))
+		text = fmt.Sprintf(": %s has held it for %v", cli.Sanitize(h.Owner), inMs(h.HeldMs).Round(time.Second))
 	}
 	if h.Meta != "" {
-		text += " (" + sanitize(h.Meta) + ")"
+		text += " (" + cli.Sanitize(h.Meta) + ")"
 	}
 	return text
 }
 
-// explain returns the text of err, followed by advice if there is any.
-func explain(err error) string {
-	if hint := advice(err); hint != "" {
-		return err.Error() + "\n" + hint
+// requestError converts the error of a failed request. After a timeout, it names the regions that have no
+// leader.
+func (j *lockJob) requestError(err error, within time.Duration) error {
+	if !isUnavailable(err) && !errors.Is(err, context.DeadlineExceeded) {
+		return exitCode{code: supervisor.ExitInternal, text: explain(err)}
 	}
-	return err.Error()
+
+	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+	defer cancel()
+	regions, failed := j.client.Admin().Regions(ctx)
+	if failed != nil {
+		return exitCode{code: supervisor.ExitInternal, text: explain(failed)}
+	}
+	text := fmt.Sprintf("the command was not run: the cluster did not reply within %v", within)
+	for _, r := range regions {
+		if r.Leader == "" && !r.Witness {
+			text += "; region " + cli.Sanitize(r.Name) + " has no leader"
+		}
+	}
+	return exitCode{code: supervisor.ExitInternal, text: text}
 }
+
+func (lockSession) Release(l supervisor.Grant) error {
+	var err error
+	switch l := l.(type) {
+	case *client.Lock:
+		err = l.Unlock(context.Background())
+	case *client.Permits:
+		err = l.Release(context.Background())
+	}
+	if errors.Is(err, client.ErrLost) || errors.Is(err, client.ErrSessionLost) {
+		return err
+	}
+	return nil // after any other error, closing the session releases the lock
+}
+
+// retryPause is the time between two attempts of ReleaseAfter.
+const retryPause = 50 * time.Millisecond
+
+// ReleaseAfter implements --hold-at-least: it keeps the lock held for the remaining time, even after this process
+// exits. One transaction releases the lock and retakes it with a TTL and no session, so that no waiter gets in
+// between. It uses SET NX, because LOCK.ACQUIRE would queue behind the waiters, and then LOCK.ACQUIRE as the
+// same owner to attach META for operators.
+func (s lockSession) ReleaseAfter(l supervisor.Grant, left time.Duration) error {
+	until := time.Now().Add(left)
+	ctx, cancel := context.WithTimeout(context.Background(), min(left, s.timeout))
+	defer cancel()
+	owner := fmt.Sprintf("%s/%d", s.process.Name(), l.Token()) // the owner name stays the same across retries
+	for tries := 1; ; tries++ {
+		ms := max(time.Until(until).Milliseconds(), 1)
+		tx := s.client.Redis().TxPipeline()
+		released := tx.Do(ctx, "LOCK.RELEASE", s.name, l.Token())
+		tx.Do(ctx, "SET", s.name, owner, "PX", ms, "NX")
+		meta := fmt.Sprintf("the command has exited: --hold-at-least %v", s.holdAtLeast)
+		tx.Do(ctx, "LOCK.ACQUIRE", s.name, owner, ms, "META", meta)
+		_, err := tx.Exec(ctx)
+		err = client.Classify(err)
+		switch {
+		case tries == 1 && errors.Is(released.Err(), redis.Nil):
+			// The token did not hold the lock. On a retry that proves nothing: an earlier try may have released it.
+			return fmt.Errorf("%w: %s", client.ErrLost, cli.Sanitize(s.name))
+		case !isUnavailable(err), ctx.Err() != nil:
+			return nil
+		}
+		time.Sleep(retryPause)
+	}
+}
+
+func (s lockSession) Close() { s.process.Close(context.Background()) }

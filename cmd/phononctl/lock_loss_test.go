@@ -16,6 +16,7 @@ import (
 
 	"phonond/client"
 	"phonond/client/clienttest"
+	"phonond/cmd/phononctl/supervisor"
 )
 
 // tcpProxy forwards connections to a node until cut is closed.
@@ -68,8 +69,8 @@ func TestCommandUnderLockExitsOnPartitionBeforeNextHolderStarts(t *testing.T) {
 	next := r.start("lock", "job", "--", "sh", "-c", "echo next >> "+log)
 	w.Close()
 	close(w.cut)
-	if got := code(first); got != exitLost {
-		t.Errorf("the first holder: exit code %d, want %d", got, exitLost)
+	if got := code(first); got != supervisor.ExitLost {
+		t.Errorf("the first holder: exit code %d, want %d", got, supervisor.ExitLost)
 	}
 	if got := code(next); got != 0 {
 		t.Errorf("the next holder: exit code %d", got)
@@ -100,8 +101,8 @@ func TestHoldAtLeastKeepsLockAfterCommandExits(t *testing.T) {
 	another := exec.Command(r.program, "--addr", r.addr, "lock", "job", "--try", "--", "true")
 	another.Stderr = &wantText
 	mustSucceed(t, another.Start())
-	if got := code(another); got != exitTimeout || !strings.Contains(wantText.String(), "the command has exited: --hold-at-least 1h") {
-		t.Errorf("lock --try during the hold: exit code %d, want %d; stderr %q", got, exitTimeout, wantText.String())
+	if got := code(another); got != supervisor.ExitTimeout || !strings.Contains(wantText.String(), "the command has exited: --hold-at-least 1h") {
+		t.Errorf("lock --try during the hold: exit code %d, want %d; stderr %q", got, supervisor.ExitTimeout, wantText.String())
 	}
 	r.force("job")
 	if got := code(next); got != 128+9 {
@@ -156,19 +157,9 @@ func TestLockErrorsExitWith125AndExplain(t *testing.T) {
 		var stderr strings.Builder
 		cmd.Stderr = &stderr
 		mustSucceed(t, cmd.Start())
-		if got := code(cmd); got != exitInternal || !strings.Contains(stderr.String(), tt.wantText) {
+		if got := code(cmd); got != supervisor.ExitInternal || !strings.Contains(stderr.String(), tt.wantText) {
 			t.Errorf("%s: exit code %d, %s", tt.args, got, stderr.String())
 		}
-	}
-}
-
-// A session that nearly expired and then recovered while waiting for the lock must not terminate the command.
-func TestSessionExpiryWarningIsClearedByLaterKeepAlive(t *testing.T) {
-	d := make(jeopardyChan, 1)
-	d.set(time.Now())
-	d.set(time.Time{})
-	if end := <-d; !end.IsZero() {
-		t.Errorf("jeopardy deadline = %v, want zero", end)
 	}
 }
 

@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"phonond/cmd/phononctl/supervisor"
 )
 
 // processTree is a shell script that starts three children: one in its process group, one in a new session, and
@@ -90,7 +92,7 @@ func TestLockLossKillsAllDescendantProcesses(t *testing.T) {
 	shared := newLockHarness(t)
 	for name, end := range map[string]func(*lockHarness){
 		"phononctl killed":  func(r *lockHarness) { r.kill("phononctl") },
-		"supervisor killed": func(r *lockHarness) { r.kill(supervisorName) },
+		"supervisor killed": func(r *lockHarness) { r.kill(supervisor.ProcessName) },
 		"forced release":    func(r *lockHarness) { r.force("family") },
 	} {
 		for _, terminal := range []bool{true, false} {
@@ -181,8 +183,8 @@ func TestLockIsHeldUntilASignalledJobHasShutDown(t *testing.T) {
 
 			mustSucceed(t, syscall.Kill(pids[target], syscall.SIGTERM))
 			r.untilWarnedOf(program)
-			if got := code(r.start("lock", "job", "--try", "--", "true")); got != exitTimeout || !alive(program) {
-				t.Errorf("the next job: exit code %d, want %d; the program runs: %v", got, exitTimeout, alive(program))
+			if got := code(r.start("lock", "job", "--try", "--", "true")); got != supervisor.ExitTimeout || !alive(program) {
+				t.Errorf("the next job: exit code %d, want %d; the program runs: %v", got, supervisor.ExitTimeout, alive(program))
 			}
 			mustSucceed(t, os.WriteFile(filepath.Join(r.dir, "stop"), nil, 0o600))
 			if got := code(job); got != 128+int(syscall.SIGTERM) || !alive(daemon) {
@@ -226,8 +228,8 @@ func TestProcessThatASurvivorLeavesBehindKeepsTheLock(t *testing.T) {
 	r.untilWarnedOf(program)
 	mustSucceed(t, os.WriteFile(filepath.Join(r.dir, "stop"), nil, 0o600))
 	r.pid("cleanup")
-	if got := code(r.start("lock", "job", "--wait", "500ms", "--", "true")); got != exitTimeout {
-		t.Errorf("the next job: exit code %d, want %d", got, exitTimeout)
+	if got := code(r.start("lock", "job", "--wait", "500ms", "--", "true")); got != supervisor.ExitTimeout {
+		t.Errorf("the next job: exit code %d, want %d", got, supervisor.ExitTimeout)
 	}
 }
 
@@ -251,8 +253,8 @@ func TestSurvivorsAreSupervisedIfStderrIsClosedOrFull(t *testing.T) {
 			program := r.pid("program")
 			mustSucceed(t, job.Process.Signal(syscall.SIGINT))
 			// The warning is due while the next job waits.
-			if got := code(r.start("lock", "job", "--wait", "1s", "--", "true")); got != exitTimeout || !alive(program) {
-				t.Fatalf("the next job: exit code %d, want %d; the program runs: %v", got, exitTimeout, alive(program))
+			if got := code(r.start("lock", "job", "--wait", "1s", "--", "true")); got != supervisor.ExitTimeout || !alive(program) {
+				t.Fatalf("the next job: exit code %d, want %d; the program runs: %v", got, supervisor.ExitTimeout, alive(program))
 			}
 			r.force("job")
 			r.until("the program to be terminated", func() bool { return !alive(program) })

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"phonond/client"
+	"phonond/cmd/phononctl/supervisor"
 	"phonond/scripts/harness/proctest"
 	"phonond/scripts/harness/testtool"
 	"phonond/scripts/harness/testtune"
@@ -25,7 +26,7 @@ import (
 // TestMain makes the test binary act as phononctl when it is started under that name.
 func TestMain(m *testing.M) {
 	switch filepath.Base(os.Args[0]) {
-	case "phononctl", supervisorName:
+	case "phononctl", supervisor.ProcessName:
 		main()
 	}
 	testtool.Isolate()
@@ -129,7 +130,7 @@ func TestLockRunsCommandUnderMutualExclusion(t *testing.T) {
 			t.Errorf("%s: exit code %d, want %d", tt.script, got, tt.want)
 		}
 	}
-	if got := code(r.start("lock", "job", "--", "/nowhere")); got != exitNotFound {
+	if got := code(r.start("lock", "job", "--", "/nowhere")); got != supervisor.ExitNotFound {
 		t.Errorf("no such command: exit code %d", got)
 	}
 
@@ -153,9 +154,9 @@ func TestLockRunsCommandUnderMutualExclusion(t *testing.T) {
 	dead := r.start("lock", "job", "--ttl", "5s", "--", "sh", "-c", "echo $$ > "+filepath.Join(r.dir, "pid")+"; echo dead >> "+began+"; exec sleep 60")
 	r.until("the first child", func() bool { return r.readWords("began") == "dead" })
 	for _, args := range [][]string{{"--wait", "100ms"}, {"--try"}, {"--limit", "2"}} {
-		want := exitTimeout
+		want := supervisor.ExitTimeout
 		if args[0] == "--limit" {
-			want = exitInternal // the key is a lock, not a semaphore
+			want = supervisor.ExitInternal // the key is a lock, not a semaphore
 		}
 		if got := code(r.start(append(append([]string{"lock", "job"}, args...), "--", "true")...)); got != want {
 			t.Errorf("%s on a held lock: exit code %d", args, got)
@@ -184,7 +185,7 @@ func TestLockRunsCommandUnderMutualExclusion(t *testing.T) {
 	}
 	r.until("the second child", func() bool { return r.readWords("began") == "dead next" })
 	r.force("job")
-	if got := code(next); got != exitLost {
+	if got := code(next); got != supervisor.ExitLost {
 		t.Errorf("after LOCK.FORCE: exit code %d", got)
 	}
 	if list, err := c.Admin().Audits(ctx); err != nil || len(list) != 1 || list[0].Reason != "test" {
@@ -193,7 +194,7 @@ func TestLockRunsCommandUnderMutualExclusion(t *testing.T) {
 	// Two commands hold a permit at the same time. A signal to phononctl reaches the command.
 	one := r.start("lock", "permits", "--limit", "2", "--", "sh", "-c", "trap 'exit 5' USR1; echo up > "+filepath.Join(r.dir, "up")+"; while :; do sleep 0.05; done")
 	r.until("the one with a permit", func() bool { return r.readWords("up") == "up" })
-	if got := code(r.start("lock", "permits", "--limit", "2", "--try", "--", r.program, "--addr", r.addr, "lock", "permits", "--limit", "2", "--try", "--", "true")); got != exitTimeout {
+	if got := code(r.start("lock", "permits", "--limit", "2", "--try", "--", r.program, "--addr", r.addr, "lock", "permits", "--limit", "2", "--try", "--", "true")); got != supervisor.ExitTimeout {
 		t.Errorf("third holder of a 2-permit semaphore: exit code %d", got)
 	}
 	one.Process.Signal(syscall.SIGUSR1)

@@ -3,18 +3,37 @@ package main
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strconv"
-	"time"
 
-	"github.com/redis/go-redis/v9"
 	"github.com/spf13/cobra"
 
 	"phonond/client"
-	"phonond/cluster/shared/cli"
 )
+
+var locksHelp = topic{
+	summary: "List the locks and semaphores",
+	about: "List the locks and semaphores of all databases, the longest held first. Deadlocks are named on " +
+		"standard error.",
+	examples: []string{
+		"Find locks that may be stuck", "phononctl locks --older 10m",
+		"List what one worker holds or waits for", "phononctl locks --holder worker-1",
+	},
+}
+
+var locksTable = table{
+	{name: "KEY"},
+	{name: "MODE"},
+	{name: "OWNER", elastic: true},
+	{name: "TOKEN", importance: medium},
+	{name: "HELD", importance: high, readable: roundDuration},
+	{name: "EXPIRES", importance: high, readable: roundDuration},
+	{name: "SESSION", importance: medium},
+	{name: "CLIENT", importance: low},
+	{name: "WAITING", importance: high},
+	{name: "DB"},
+}
 
 func (a *app) locks() *cobra.Command {
 	var filter client.LockFilter
@@ -52,7 +71,7 @@ func (a *app) locks() *cobra.Command {
 		a.reportDeadlocks(ctx, slices.ContainsFunc(locks, func(l client.LockInfo) bool { return len(l.Queue) > 0 }))
 		return nil
 	})
-	return c
+	return withHelp(c, locksHelp)
 }
 
 // lockRows returns the rows of a lock. Its waiters get rows only if they are filtered by client, since they would
@@ -133,155 +152,4 @@ func mode(l client.LockInfo, h client.Holder) string {
 		return fmt.Sprintf("%s, %d of %d", l.Mode, h.Holds, l.Limit)
 	}
 	return l.Mode
-}
-
-// ago formats a duration in ms. A negative one is unknown and yields "".
-func ago(ms int64) string {
-	if ms < 0 {
-		return ""
-	}
-	return inMs(ms).String()
-}
-
-// until formats the time until a holder's lock expires.
-func until(ms int64, session string) string {
-	switch {
-	case ms >= 0:
-		return inMs(ms).String()
-	case session != "":
-		return "session"
-	}
-	return "never"
-}
-
-func holdsOtherData(err error) bool { return redis.HasErrorPrefix(err, "WRONGTYPE") }
-
-// findLock returns a lock, and whether it exists: see [find].
-func findLock(ctx context.Context, a *app, key string) (client.LockInfo, bool, error) {
-	return find(ctx, a, key, func(db client.Admin) (client.LockInfo, bool, error) {
-		l, err := db.Lock(ctx, key)
-		if errors.Is(err, redis.Nil) {
-			return l, false, nil
-		}
-		return l, err == nil, err
-	})
-}
-
-// lockInfo shows the holders and waiters of a lock.
-func lockInfo(ctx context.Context, a *app, key string) error {
-	l, found, err := findLock(ctx, a, key)
-	switch {
-	case err != nil:
-		return err
-	case !found && a.db.given:
-		return fmt.Errorf("%s is not held in database %d", cli.Escape(key), a.db.number)
-	case !found:
-		return fmt.Errorf("%s is not held", cli.Escape(key))
-	}
-	return a.out.view(l, lockInfoTable, func() (rows [][]string) {
-		for _, h := range l.Holders {
-			rows = append(rows, []string{
-				mode(l, h),
-				h.Owner,
-				strconv.FormatUint(h.Token, 10),
-				ago(h.HeldMs),
-				until(h.ExpiresMs, h.Session),
-				strconv.FormatInt(h.Renewals, 10),
-				h.Session,
-				h.Client,
-				h.Meta,
-			})
-		}
-		if rows == nil { // the lock has no holder, but its lock delay has not expired
-			rows = append(rows, []string{l.Mode, "", "", "", until(l.FreeMs, ""), "", "", "", ""})
-		}
-		for _, w := range l.Queue {
-			rows = append(rows, []string{"waits, " + w.Mode, w.Owner, "", ago(w.AgeMs), "", "", w.Session, w.Client, ""})
-		}
-		return rows
-	})
-}
-
-// lockForce forcibly releases a lock from the holder with the given fencing token.
-func lockForce(ctx context.Context, a *app, key, token, reason string) error {
-	n, err := strconv.ParseUint(token, 10, 64)
-	if err != nil {
-		return fmt.Errorf("invalid token %q: \"phononctl lock info %s\" shows the token", token, shellQuote(key))
-	}
-	done, err := a.client.Admin().ForceLock(ctx, key, n, reason)
-	if err != nil {
-		return err
-	}
-	if !done {
-		if l, found, _ := findLock(ctx, a, key); found && l.DB != a.db.number {
-			return fmt.Errorf("nothing was changed in database 0: add --db %d", l.DB)
-		}
-		return fmt.Errorf("%s is not held with that token", cli.Escape(key))
-	}
-	return a.out.message(map[string]any{"key": key, "token": n, "result": "taken"}, key+" was released by force.")
-}
-
-func lockAudit(ctx context.Context, a *app) error {
-	list, err := a.client.Admin().Audits(ctx)
-	if err != nil {
-		return err
-	}
-	// The entries are sorted only within each group.
-	slices.SortStableFunc(list, func(x, y client.Audit) int { return cmp.Compare(y.TimeMs, x.TimeMs) })
-	list = slices.DeleteFunc(list, func(e client.Audit) bool { return a.db.given && e.DB != a.db.number })
-	var rows [][]string
-	for _, e := range list {
-		rows = append(rows, []string{
-			time.UnixMilli(e.TimeMs).UTC().Format(time.RFC3339),
-			e.Key,
-			e.Owner,
-			strconv.FormatUint(e.Token, 10),
-			e.Holder,
-			e.Reason,
-			e.Client,
-			strconv.Itoa(e.DB),
-		})
-	}
-	return a.out.viewByDatabase(list, auditTable, rows)
-}
-
-func (a *app) sessions() *cobra.Command {
-	c := &cobra.Command{Use: "sessions [close ID]", Args: argCount(0, 0)}
-	c.AddCommand(&cobra.Command{
-		Use:         "close ID",
-		Args:        argCount(1, 1),
-		Annotations: mutating,
-		RunE: a.timed(func(ctx context.Context, args []string) error {
-			done, err := a.client.Admin().CloseSession(ctx, args[0])
-			if err == nil && !done {
-				err = fmt.Errorf("there is no session %s", cli.Escape(args[0]))
-			}
-			return err
-		}),
-	})
-
-	c.RunE = a.timed(func(ctx context.Context, _ []string) error {
-		list, err := a.client.Admin().Sessions(ctx)
-		if err != nil {
-			return err
-		}
-		slices.SortFunc(list, func(x, y client.SessionInfo) int {
-			return cmp.Or(cmp.Compare(y.OpenMs, x.OpenMs), cmp.Compare(x.ID, y.ID))
-		})
-		return a.out.view(list, sessionsTable, func() (rows [][]string) {
-			for _, s := range list {
-				rows = append(rows, []string{
-					s.ID,
-					s.Name,
-					ago(s.TTLMs),
-					ago(s.OpenMs),
-					strconv.FormatInt(s.Losses, 10),
-					s.Client,
-					s.Meta,
-				})
-			}
-			return rows
-		})
-	})
-	return c
 }

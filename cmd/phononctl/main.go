@@ -1,26 +1,20 @@
-// Command phononctl inspects and administers a phonond cluster. It is an ordinary RESP client: redis-cli can do
-// the same with the PHONON.* commands. [app.commands] lists its commands.
 package main
 
 import (
 	"cmp"
 	"context"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
 	"os"
-	"runtime"
 	"slices"
 	"strings"
 
-	"github.com/redis/go-redis/v9"
 	"github.com/redis/go-redis/v9/logging"
 	"github.com/spf13/cobra"
 
 	"phonond/client"
-	"phonond/cmd/release"
-	"phonond/redisproto/resp"
+	"phonond/cmd/phononctl/supervisor"
 )
 
 // Exit codes.
@@ -76,20 +70,26 @@ func (a *app) execute(ctx context.Context, args []string) int {
 	return a.report(err)
 }
 
+// commandGroups lists the commands, in the order of the first help page.
+func (a *app) commandGroups(root *cobra.Command) []commandGroup {
+	group := func(title string, commands ...*cobra.Command) commandGroup {
+		return commandGroup{title: title, commands: commands}
+	}
+	return []commandGroup{
+		group("Lock commands", a.lock(), a.locks(), a.sessions(), a.references(), a.records(), a.tokens()),
+		group("Health commands", a.status(), a.members(), a.groups(), a.regions(), a.digest(), a.clocks()),
+		group("Cluster commands",
+			a.node(), a.region(), a.place(), a.survive(), a.transferLeader(), a.upgrade(), a.recoverGroup()),
+		group("Data commands", a.backup(), a.restore(), a.importKeys(), a.exportKeys(), a.mirror()),
+		group("Other commands", completionCommand(root), a.version(), helpCommand(root)),
+	}
+}
+
 // commands builds the command tree.
 func (a *app) commands() *cobra.Command {
-	root := &cobra.Command{
-		Use:           "phononctl",
-		SilenceErrors: true,
-		SilenceUsage:  true,
-		RunE: func(c *cobra.Command, _ []string) error {
-			help(a.stderr, c)
-			return exitCode{code: exitUsage}
-		},
-	}
+	root := &cobra.Command{Use: "phononctl", SilenceErrors: true, SilenceUsage: true}
 	root.SetOut(a.stdout)
 	root.SetErr(a.stderr)
-	root.SetHelpFunc(func(c *cobra.Command, _ []string) { help(a.stdout, c) })
 	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return usageError{err} })
 
 	a.connection.flags(root.PersistentFlags())
@@ -98,14 +98,16 @@ func (a *app) commands() *cobra.Command {
 	root.PersistentFlags().BoolP("help", "h", false, "describe the command; -h HOST names a node instead")
 	root.RegisterFlagCompletionFunc("output", cobra.FixedCompletions(formats, cobra.ShellCompDirectiveNoFileComp))
 
-	root.AddCommand(
-		a.members(), a.regions(), a.groups(), a.status(), a.digest(), a.transferLeader(),
-		a.lock(), a.locks(), a.sessions(), a.refs(), a.references(), a.records(), a.tokens(),
-		a.mirror(), a.importKeys(), a.exportKeys(), a.backup(), a.restore(),
-		a.node(), a.region(), a.place(), a.survive(), a.recoverGroup(), a.clocks(), a.upgrade(), a.version(),
-	)
-	a.registerCompletions(root)
-	addHelpers(root)
+	root.AddCommand(flagsCommand(), a.refs()) // the first help page omits these
+	groups := a.commandGroups(root)
+	for _, group := range groups {
+		root.AddCommand(group.commands...)
+	}
+	root.SetHelpFunc(func(*cobra.Command, []string) { fmt.Fprint(a.stdout, firstPage(root, groups)) })
+	root.RunE = func(*cobra.Command, []string) error {
+		fmt.Fprint(a.stderr, firstPage(root, groups))
+		return exitCode{code: exitUsage}
+	}
 	return root
 }
 
@@ -158,7 +160,7 @@ func (a *app) connect(c *cobra.Command) error {
 		return err
 	}
 
-	if os.Getenv(supervisorPipeEnv) == "" { // in the lock supervisor, the parent has already printed the warnings
+	if !supervisor.IsCurrentProcess() { // in the lock supervisor, the parent has already printed the warnings
 		for _, w := range a.connection.warnings {
 			a.notify("phononctl: warning: %s", w)
 		}
@@ -173,121 +175,8 @@ func (a *app) connect(c *cobra.Command) error {
 	return nil
 }
 
-// report prints an error and returns the exit code.
-func (a *app) report(err error) int {
-	var usage usageError
-	var code exitCode
-	name, _, _ := strings.Cut(pathOf(a.line.command), " ")
-	switch {
-	case err == nil:
-		return exitOK
-	case errors.As(err, &usage):
-		a.notify("phononctl: %v\nRun \"phononctl %s\" for usage.", err, strings.TrimSpace("help "+pathOf(a.line.command)))
-		return a.line.usageCode()
-	case errors.As(err, &code):
-		if code.text != "" {
-			a.notify("phononctl: %s: %v", name, err)
-		}
-		return code.code
-	}
-
-	a.notify("phononctl: %s: %v", name, err)
-	hint := advice(err)
-	switch annotations := a.line.command.Annotations; {
-	case !errors.Is(err, client.ErrUnknownOutcome):
-	case annotations[mutatesAnnotation] == "":
-		hint = "This command changes nothing, so it is safe to retry, or to try other nodes with --addr."
-	case annotations[checkAnnotation] != "":
-		hint = checkAdvice(annotations[checkAnnotation])
-	}
-	if hint != "" {
-		a.notify("%s", hint)
-	}
-	return exitFailed
-}
-
-// mutatesAnnotation marks commands that modify a cluster or a Redis.
-const mutatesAnnotation = "changes"
-
-// checkAnnotation names the command that shows whether a change was applied, if that is not groups.
-const checkAnnotation = "check"
-
-var mutating = map[string]string{mutatesAnnotation: "yes"}
-
-const dialAdvice = "Is phonond running there? Try other nodes with --addr HOST:PORT,HOST:PORT. " +
-	"Use --cacert FILE or --tls if and only if the port uses TLS."
-
-// advice returns a hint on how to fix err, or "".
-func advice(err error) string {
-	var dial *client.DialError
-	var authority x509.UnknownAuthorityError
-	var host x509.HostnameError
-	switch {
-	case errors.As(err, &dial) && errors.As(err, &authority):
-		return "Pass the CA that signed the node's certificate with --cacert FILE; \"phonond cert\" names it clients-ca.crt."
-	case errors.As(err, &dial) && errors.As(err, &host):
-		return "Connect by a name in the node's certificate, or pass such a name with --sni."
-	case errors.As(err, &dial) && strings.Contains(err.Error(), ": DENIED "):
-		return "The node accepts only local clients until it has a password: run phononctl there, or set resp.password."
-	case errors.Is(err, client.ErrNotApplied) && strings.Contains(err.Error(), resp.NoClusterYet):
-		return "Nothing was done: try again. A new cluster waits until all of its nodes are up; " +
-			"this node's log names those that are missing."
-	case errors.As(err, &dial) && defaultsUnreadable():
-		return dialAdvice +
-			"\nOn a node set up by \"phonond init\", phononctl needs no flags when run as root or in the group phonond."
-	case errors.As(err, &dial):
-		return dialAdvice
-	case errors.Is(err, errRedisPassword):
-		return "Give the password of the Redis in the URL, or in " + redisPassword + "."
-	case errors.Is(err, errRedisDenied):
-		return "The Redis user needs INFO, TIME, SCAN, TYPE and the commands that read or write values, on all keys: check its ACL and rename-command."
-	case isAuthError(err):
-		return "Give the password in PHONONCTL_PASSWORD, or with --password-file."
-	case redis.HasErrorPrefix(err, "NOPERM"):
-		return "Use --user to select a user with permission for administrative commands."
-	case errors.Is(err, client.ErrNoRecordSupport):
-		return `Until then, "phononctl references --pending" lists the completions that no worker executes.`
-	case redis.HasErrorPrefix(err, "unknown command"): // go-redis removes "ERR "
-		return "The server at this address is not phonond, or runs an older version."
-	case errors.Is(err, client.ErrUnknownOutcome):
-		return checkAdvice("groups")
-	case errors.Is(err, client.ErrNotApplied):
-		return "Nothing was done: try again."
-	}
-	return ""
-}
-
-// isUnavailable reports whether err means that the cluster gave no definite reply.
-func isUnavailable(err error) bool {
-	return errors.Is(err, client.ErrNotApplied) || errors.Is(err, client.ErrUnknownOutcome)
-}
-
-func checkAdvice(command string) string {
-	return `The change may or may not have been applied: check "phononctl ` + command + `" before you retry.`
-}
-
 // pathOf returns the name of a command without phononctl, such as "lock info".
 func pathOf(c *cobra.Command) string {
 	_, path, _ := strings.Cut(cmp.Or(c, &cobra.Command{}).CommandPath(), " ")
 	return path
-}
-
-// version is set by the linker. If it is empty, [release.Version] derives one from the build info.
-var version string
-
-func (a *app) version() *cobra.Command {
-	return &cobra.Command{
-		Use:  "version",
-		Args: argCount(0, 0),
-		RunE: a.timed(func(context.Context, []string) error {
-			v := struct {
-				Version string `json:"version"`
-				Commit  string `json:"commit"`
-				Go      string `json:"go"`
-			}{Version: release.Version(version), Commit: release.Hash(), Go: runtime.Version()}
-			return a.out.view(v, nil, func() [][]string {
-				return [][]string{{"version", v.Version}, {"commit", v.Commit}, {"go", v.Go}}
-			})
-		}),
-	}
 }

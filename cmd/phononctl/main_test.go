@@ -15,6 +15,7 @@ import (
 
 	"phonond/client/clienttest"
 	"phonond/cmd/internal/transfer"
+	"phonond/cmd/phononctl/supervisor"
 	"phonond/cmd/release"
 )
 
@@ -258,7 +259,7 @@ func TestUsageErrorsAndHelpOutput(t *testing.T) {
 		t.Error(stderr)
 	}
 	for _, args := range []string{"--limit x lock job -- true", "lokc job -- true", "lock job --ttl x -- true"} { // exit code 2 could be mistaken for that of the locked command
-		if code, _, stderr := run(strings.Fields(args)...); code != exitInternal {
+		if code, _, stderr := run(strings.Fields(args)...); code != supervisor.ExitInternal {
 			t.Errorf("%s: exit code %d\n%s", args, code, stderr)
 		}
 	}

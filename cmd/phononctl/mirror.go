@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"phonond/client"
+	"phonond/cluster/shared/cli"
 )
 
 // Errors of mirror verify.
@@ -20,6 +21,31 @@ var (
 	errDiffers = errors.New("the mirror differs from the cluster")
 	errBehind  = errors.New("the mirror is behind")
 )
+
+var mirrorHelp = topic{
+	summary:  "Show, resync or verify the regions' Redis mirrors",
+	usage:    []string{"mirror COMMAND"},
+	examples: []string{"See how far each mirror lags", "phononctl mirror status"},
+}
+
+var mirrorStatusHelp = topic{
+	summary: "Show the state and lag of the mirrors",
+	about: "Show the state and lag of the mirror for each group on each node. A * marks the node that writes " +
+		"to the Redis.",
+	examples: []string{"Check one region's mirror", "phononctl mirror status us-west-1"},
+}
+
+var mirrorResyncHelp = topic{
+	summary:  "Compare all keys, and resend them",
+	examples: []string{"Repair a Redis that was modified", "phononctl mirror resync us-west-1"},
+}
+
+var mirrorVerifyHelp = topic{
+	summary: "Compare the mirror with the cluster, key by key",
+	about: "Wait for the mirror to catch up, and compare it with the cluster, key by key. The exit code is 1 " +
+		"if any key differs.",
+	examples: []string{"Verify one region's mirror", "phononctl mirror verify us-west-1"},
+}
 
 func (a *app) mirror() *cobra.Command {
 	c := &cobra.Command{Use: "mirror status|resync|verify [REGION]", RunE: usageOf}
@@ -38,12 +64,17 @@ func (a *app) mirror() *cobra.Command {
 		}
 		return a.withTimeout(ctx, func(ctx context.Context) error { return region(mirrorResync)(ctx, words) })
 	})
+	status := &cobra.Command{Use: "status [REGION]", Args: argCount(0, 1), RunE: a.timed(region(mirrorStatus))}
+	verify := &cobra.Command{Use: "verify [REGION]", Args: argCount(0, 1), RunE: a.untimed(region(mirrorVerify))}
 	c.AddCommand(
-		&cobra.Command{Use: "status [REGION]", Args: argCount(0, 1), RunE: a.timed(region(mirrorStatus))},
-		resync,
-		&cobra.Command{Use: "verify [REGION]", Args: argCount(0, 1), RunE: a.untimed(region(mirrorVerify))},
+		withHelp(status, mirrorStatusHelp),
+		withHelp(resync, mirrorResyncHelp),
+		withHelp(verify, mirrorVerifyHelp),
 	)
-	return c
+	for _, sub := range c.Commands() {
+		sub.ValidArgsFunction = a.completer(regionNames)
+	}
+	return withHelp(c, mirrorHelp)
 }
 
 // refusals lists the mirrors that refuse their Redis, whose keys a resync would give up. It is empty if the status is
@@ -62,6 +93,20 @@ func refusals(ctx context.Context, a *app, region string) (text string) {
 		}
 	}
 	return text
+}
+
+var mirrorTable = table{
+	{name: "REGION"},
+	{name: "GROUP"},
+	{name: "NODE"},
+	{name: "STATE"},
+	{name: "TARGET", importance: medium},
+	{name: "LAG", readable: roundDuration},
+	{name: "ENTRIES", importance: low},
+	{name: "WAITING", importance: medium},
+	{name: "COPIED", importance: low},
+	{name: "DELETED", importance: low},
+	{name: "LAST ERROR", importance: high, elastic: true},
 }
 
 func mirrorStatus(ctx context.Context, a *app, region string) error {
@@ -218,7 +263,24 @@ func reason(s client.MirrorStatus) string {
 	if s.State == "ok" || s.State == "resync" || s.Error == "" {
 		return ""
 	}
-	return ": " + sanitize(s.Error)
+	return ": " + cli.Sanitize(s.Error)
+}
+
+var comparisonTable = table{
+	{name: "REGION"},
+	{name: "GROUP"},
+	{name: "NODE", importance: low},
+	{name: "KEYS", importance: high},
+	{name: "MISSING"},
+	{name: "EXTRA"},
+	{name: "DIFFERENT"},
+	{name: "TTL"},
+	{name: "TOOK", importance: medium, readable: roundDuration},
+}
+
+var differencesTable = table{
+	{name: "REGION"},
+	{name: "FOR EXAMPLE"},
 }
 
 func showComparisons(a *app, list []client.MirrorComparison) error {
@@ -247,6 +309,11 @@ func showComparisons(a *app, list []client.MirrorComparison) error {
 	}
 	fmt.Fprintln(a.stdout)
 	return a.out.table(differencesTable, examples)
+}
+
+var uncoveredTable = table{
+	{name: "REGION"},
+	{name: "NOT COPIED"},
 }
 
 // warnUncovered lists cached values that the mirror's include and exclude patterns do not cover. That may be
@@ -280,7 +347,7 @@ func comparisonError(list []client.MirrorComparison) error {
 		differ[c.Region] += c.Missing + c.Extra + c.Different + c.TTL
 		if c.Error != "" {
 			found = append(found, fmt.Errorf("%s, group %s: comparison incomplete: %s",
-				c.Region, c.Group, sanitize(c.Error)))
+				c.Region, c.Group, cli.Sanitize(c.Error)))
 		}
 	}
 	for _, region := range slices.Sorted(maps.Keys(differ)) {

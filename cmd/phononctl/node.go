@@ -1,22 +1,51 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 
 	"github.com/spf13/cobra"
-
-	"phonond/client"
 )
+
+var nodeHelp = topic{
+	summary: "Remove a node, or check that it may be restarted",
+	usage:   []string{"node COMMAND"},
+	examples: []string{
+		"Check a node before you restart it", "phononctl node may-restart us-east-1-1",
+		"Decommission a node", "phononctl node leave us-west-1-2",
+	},
+}
+
+var nodeLeaveHelp = topic{
+	summary: "Move a node's replicas away, then remove it",
+	examples: []string{
+		"See which replicas would move", "phononctl node leave us-west-1-2 --dry-run",
+		"Keep a node that is leaving", "phononctl node leave us-west-1-2 --cancel",
+	},
+}
+
+var nodeRemoveHelp = topic{
+	summary:  "Remove a node that is permanently down",
+	examples: []string{"Remove a node whose disk is lost", "phononctl node remove us-west-1-2"},
+}
+
+var nodePauseHelp = topic{
+	summary:  "Pause all Raft membership changes",
+	examples: []string{"Keep the replicas where they are during maintenance", "phononctl node pause"},
+}
+
+var nodeResumeHelp = topic{
+	summary:  "Resume Raft membership changes",
+	examples: []string{"Let replicas move again", "phononctl node resume"},
+}
 
 func (a *app) node() *cobra.Command {
 	c := &cobra.Command{Use: "node leave|remove|may-restart|pause|resume [NODE]", RunE: usageOf}
 	var cancel bool
 	m := &placementChange{a: a}
-	sub := func(name string, args int, run action) *cobra.Command {
+	sub := func(name string, help topic, args int, run action) *cobra.Command {
 		s := &cobra.Command{Use: name, Args: argCount(args, args), Annotations: mutating, RunE: a.timed(run)}
-		c.AddCommand(s)
+		c.AddCommand(withHelp(s, help))
 		return s
 	}
 	change := func(verb string) action {
@@ -36,74 +65,21 @@ func (a *app) node() *cobra.Command {
 		}
 	}
 
-	leave := sub("leave NODE", 1, change("LEAVE"))
+	leave := sub("leave NODE", nodeLeaveHelp, 1, change("LEAVE"))
 	leave.Flags().BoolVar(&cancel, "cancel", false, "cancel the removal")
-	m.addFlags(leave)
-	m.addFlags(sub("remove NODE", 1, change("REMOVE")))
-	for _, s := range []struct{ name, done string }{
-		{"pause", "Replica changes are paused until you run \"phononctl node resume\"."},
-		{"resume", "Replica changes are resumed; \"phononctl status\" shows the progress."},
-	} {
-		sub(s.name, 0, func(ctx context.Context, _ []string) error {
-			return a.setPaused(ctx, "PHONON.NODE", s.name, s.done)
-		})
+	remove := sub("remove NODE", nodeRemoveHelp, 1, change("REMOVE"))
+	for _, s := range []*cobra.Command{leave, remove} {
+		m.addFlags(s)
+		s.ValidArgsFunction = a.completer(nodeNames)
 	}
-	c.AddCommand(a.mayRestart())
-	return c
-}
-
-func (a *app) transferLeader() *cobra.Command {
-	c := &cobra.Command{Use: "transfer-leader GROUP [NODE]", Args: argCount(1, 2), Annotations: mutating}
-	c.RunE = a.timed(func(ctx context.Context, args []string) error {
-		result := struct {
-			Group  string `json:"group"`
-			Node   string `json:"node"`
-			Result string `json:"result"`
-			Leader string `json:"leader"`
-			Pinned bool   `json:"pinned,omitempty"`
-		}{
-			Group:  args[0],
-			Result: "accepted",
-		}
-		if len(args) > 1 {
-			result.Node = args[1]
-			result.Leader = args[1]
-		}
-		if err := a.client.Admin().TransferLeader(ctx, result.Group, result.Node); err != nil {
-			return err
-		}
-
-		g := a.group(ctx, result.Group)
-		result.Leader = cmp.Or(result.Leader, g.Leader)
-		result.Pinned = g.Pinned != "" && g.Pinned == result.Leader
-		leader := cmp.Or(result.Leader, "(see \"phononctl groups\")")
-		lines := []string{"Node " + leader + " leads group " + result.Group + "."}
-		switch {
-		case result.Pinned:
-			lines = append(lines, "It is pinned until you run \"phononctl transfer-leader "+result.Group+"\".")
-		case g.Pinned != "":
-			lines = append(lines, "Leadership will return to node "+g.Pinned+", which is still pinned. "+
-				"Repeat the command once group system has a quorum.")
-		// There is nothing to add if the new leader is not confirmed yet, or is in the home region, where it will stay.
-		case g.Leader == "" || g.Leader != result.Leader || g.LeaderRegion == g.HomeRegion:
-		case result.Node == "":
-			lines = append(lines, "Leadership will return to region "+g.HomeRegion+". To prevent that, name the node.")
-		default:
-			lines = append(lines, "It is not pinned, so leadership will return to region "+g.HomeRegion+". "+
-				"A pin needs a finished upgrade, and a quorum in group system.")
-		}
-		return a.out.message(result, lines...)
+	sub("pause", nodePauseHelp, 0, func(ctx context.Context, _ []string) error {
+		const done = `Replica changes are paused until you run "phononctl node resume".`
+		return a.setPaused(ctx, "PHONON.NODE", "pause", done)
 	})
-	return c
-}
-
-// group returns a group, or the zero value if it cannot be read.
-func (a *app) group(ctx context.Context, name string) client.Group {
-	groups, _ := a.client.Admin().Groups(ctx)
-	for _, g := range groups {
-		if g.Group == name {
-			return g
-		}
-	}
-	return client.Group{}
+	sub("resume", nodeResumeHelp, 0, func(ctx context.Context, _ []string) error {
+		const done = `Replica changes are resumed; "phononctl status" shows the progress.`
+		return a.setPaused(ctx, "PHONON.NODE", "resume", done)
+	})
+	c.AddCommand(a.mayRestart())
+	return withHelp(c, nodeHelp)
 }

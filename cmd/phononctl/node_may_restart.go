@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"phonond/client"
+	"phonond/cluster/shared/cli"
 	"phonond/cmd/internal/poll"
 )
 
@@ -26,6 +27,18 @@ type restartResult struct {
 	Node string   `json:"node"`
 	May  bool     `json:"may_restart"`
 	Why  []string `json:"why"` // reasons against a restart
+}
+
+var nodeMayRestartHelp = topic{
+	summary: "Check whether a node can be restarted safely",
+	about: "Check whether a node can be stopped or restarted safely: no group would become unavailable, and no " +
+		"other node is down or catching up, even a demoted one.\n" +
+		"The exit code is 0 for yes, 1 for no, and 3 if the cluster gave no verdict.",
+	examples: []string{
+		"Wait up to ten minutes until a restart is safe",
+		"phononctl node may-restart us-east-1-1 --wait --timeout 10m",
+		"Restart a node although another one is down", "phononctl node may-restart us-east-1-1 --max-down 2",
+	},
 }
 
 func (a *app) mayRestart() *cobra.Command {
@@ -60,7 +73,8 @@ func (a *app) mayRestart() *cobra.Command {
 			return err
 		})(c, args)
 	}
-	return c
+	c.ValidArgsFunction = a.completer(nodeNames)
+	return withHelp(c, nodeMayRestartHelp)
 }
 
 var (
@@ -112,7 +126,7 @@ func (a *app) pollRestart(ctx context.Context, node string, maxDown int, wait bo
 		}
 		if why != said && !a.out.json {
 			said = why
-			a.notify("waiting: %s", sanitize(why))
+			a.notify("waiting: %s", cli.Sanitize(why))
 		}
 		if !poll.Sleep(ctx, restartPollInterval) {
 			return answer, err

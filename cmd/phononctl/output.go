@@ -92,9 +92,9 @@ func (p printer) table(t table, rows [][]string) error {
 	if t != nil {
 		all = append(all, mapSlice(t, func(c column) string { return c.name }))
 	}
-	clean := sanitize
+	clean := cli.Sanitize
 	if p.terminal {
-		clean = func(s string) string { return sanitize(cli.Escape(s)) }
+		clean = func(s string) string { return cli.Sanitize(cli.Escape(s)) }
 	}
 	for _, row := range rows {
 		cells := mapSlice(row, func(cell string) string { return clean(cmp.Or(cell, "-")) })
@@ -149,17 +149,6 @@ func (p printer) align(row []string, widths []int) string {
 		}
 	}
 	return b.String()
-}
-
-// sanitize replaces control characters in text that must remain one line or field, also in a pipe. That includes the
-// format characters, which are invisible or reorder the text around them.
-func sanitize(s string) string {
-	return strings.Map(func(r rune) rune {
-		if unicode.IsControl(r) || r > unicode.MaxASCII && unicode.In(r, unicode.Cf, unicode.Zl, unicode.Zp) {
-			return '?'
-		}
-		return r
-	}, s)
 }
 
 // notify writes a message to standard error. It may have several lines, and contain untrusted names.

@@ -8,7 +8,8 @@ import (
 	"phonond/cluster/shared/cli"
 )
 
-// table declares the columns of a table, in the order of its cells.
+// table declares the columns of a table, in the order of its cells. On a narrow terminal, the least important columns
+// are dropped, and the cells of elastic ones are shortened. A column that states no importance is never dropped.
 type table []column
 
 // column declares how a column is shown on a terminal.

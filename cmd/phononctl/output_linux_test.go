@@ -109,7 +109,7 @@ func TestHelpPagesAndTablesFit80Columns(t *testing.T) {
 			}
 		}
 	}
-	for _, path := range commandPaths() {
+	for _, path := range commandPaths(new(app).commands()) {
 		check("phononctl help "+path, runOnTerminal(t, 80, strings.Fields("help "+path)...))
 	}
 	phonond, err := server()

@@ -19,6 +19,25 @@ type placeFlags struct {
 	list, pause, resume, cancel bool
 }
 
+var placeHelp = topic{
+	summary: "Choose the region of a key prefix",
+	about: "Choose the region of the keys that start with PREFIX, and migrate them there. spread distributes " +
+		"them over all regions, and default removes the rule.\n" +
+		"everywhere lets every region serve reads of the keys, and home undoes that.",
+	usage: []string{
+		"place PREFIX REGION|spread|default|everywhere|home",
+		"place --default primary|spread",
+		"place --rate SIZE|unlimited",
+		"place --list|--pause|--resume|--cancel",
+	},
+	examples: []string{
+		"Store keys that start with eu: in Europe", "phononctl place eu: eu-west-1",
+		"Serve reads of these keys in every region", "phononctl place config: everywhere",
+		"Leave room for other traffic between the regions", "phononctl place --rate 10mb",
+		"Follow the migration", "phononctl place --list",
+	},
+}
+
 func (a *app) place() *cobra.Command {
 	var p placeFlags
 	var rate string
@@ -84,7 +103,8 @@ func (a *app) place() *cobra.Command {
 	fs.BoolVar(&p.resume, "resume", false, "resume key migration")
 	fs.BoolVar(&p.cancel, "cancel", false, "cancel the current migration and move its keys back")
 	fs.BoolVar(&m.dry, "dry-run", false, "only validate the migration and show its effect on multi-key commands")
-	return c
+	c.ValidArgsFunction = a.completer(placedPrefixes, places)
+	return withHelp(c, placeHelp)
 }
 
 // limitMigrations sets the rate limit, and prints it.
@@ -105,6 +125,11 @@ func describeRate(limit int64) string {
 		return "not limited"
 	}
 	return "limited to " + size(limit) + "/s"
+}
+
+var placesTable = table{
+	{name: "PREFIX"},
+	{name: "REGION"},
 }
 
 func (a *app) listPlaces(ctx context.Context) error {
@@ -152,4 +177,13 @@ func (a *app) setPaused(ctx context.Context, command, verb, done string) error {
 		return err
 	}
 	return a.out.message(map[string]bool{"paused": strings.EqualFold(verb, "PAUSE")}, done)
+}
+
+func placedPrefixes(ctx context.Context, a *app, _ []string, _ string) []string {
+	placed, _ := a.client.Admin().Places(ctx)
+	return mapSlice(placed.Rules, func(r client.Place) string { return r.Prefix })
+}
+
+func places(ctx context.Context, a *app, before []string, typed string) []string {
+	return append(regionNames(ctx, a, before, typed), "spread", "default", "everywhere", "home")
 }

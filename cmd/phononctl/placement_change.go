@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 )
@@ -87,42 +86,4 @@ func (m *placementChange) changes(ctx context.Context, command ...any) ([]string
 	list, _ := v.([]any)
 	changes := mapSlice(list, func(line any) string { return fmt.Sprint(line) })
 	return append([]string{}, changes...), err // never return nil, so that JSON shows [] rather than null
-}
-
-func (a *app) region() *cobra.Command {
-	c := &cobra.Command{Use: "region add|remove|primary|witness REGION", RunE: usageOf}
-	for _, s := range []struct{ name, did string }{
-		{"add", "Region %s exists, and nodes can join it. " +
-			"If a node is leaving it, \"phononctl node leave NODE --cancel\" keeps that node."},
-		{"remove", "Region %s is removed. Its nodes exit once they have left; \"phononctl status\" shows the progress."},
-		{"primary", "Region %s is the primary region."},
-		{"witness", "Region %s is a witness region."},
-	} {
-		m := &placementChange{a: a}
-		sub := &cobra.Command{
-			Use:         s.name + " REGION",
-			Args:        argCount(1, 1),
-			Annotations: mutating,
-			RunE: a.timed(func(ctx context.Context, args []string) error {
-				did := strings.ReplaceAll(s.did, "%s", args[0])
-				return m.do(ctx, changeResult{Region: args[0]}, did, "PHONON.REGION", strings.ToUpper(s.name), args[0])
-			}),
-		}
-		m.addFlags(sub)
-		c.AddCommand(sub)
-	}
-	return c
-}
-
-func (a *app) survive() *cobra.Command {
-	m := &placementChange{a: a}
-	c := &cobra.Command{Use: "survive node|region", Args: argCount(1, 1), Annotations: mutating}
-	c.RunE = a.timed(func(ctx context.Context, args []string) error {
-		goal := strings.ToLower(args[0])
-		did := "When its replicas have moved, the cluster survives the loss of any " + goal + ". " +
-			"\"phononctl status\" shows the progress."
-		return m.do(ctx, changeResult{Goal: goal}, did, "PHONON.REGION", "SURVIVE", goal)
-	})
-	m.addFlags(c)
-	return c
 }

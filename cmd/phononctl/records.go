@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"unicode/utf8"
 
 	"github.com/redis/go-redis/v9"
 	"github.com/spf13/cobra"
@@ -28,12 +27,41 @@ var recordStates = []string{
 	client.RecordDead,
 }
 
+var recordsHelp = topic{
+	summary: "List, show, retry or drop records that are not stored",
+	about: "List the records of all databases that are not stored yet, the oldest first. AGE counts from a " +
+		"record's first merge.\n" +
+		"A record is open while updates are merged into it. It is then queued behind older generations, ready " +
+		"for a worker, and executing. After a failure it is in backoff, or dead: a dead letter waits until " +
+		"you retry or drop it.",
+	usage: []string{"records [flags]", "records COMMAND"},
+	examples: []string{
+		"List the dead letters with their errors", "phononctl records --state dead",
+		"See why records fail to be stored", "phononctl records --failing",
+		"Retry all dead letters after fixing the cause", "phononctl records retry --all",
+	},
+}
+
+var recordsListHelp = topic{
+	summary: "List all records, or those of one resource",
+	about: "List the records that are not stored yet, the oldest first. With RESOURCE, list its completions " +
+		"in the order of execution, its open record, and its dead letters.",
+	examples: []string{
+		"Find the records of one type that no worker takes",
+		"phononctl records list --state ready --type shop.Views",
+		"List the records of one resource", "phononctl records list Views.home",
+	},
+}
+
 func (a *app) records() *cobra.Command {
 	c := a.listRecords(&cobra.Command{Use: recordsName, Args: argCount(0, 0)})
 	list := a.listRecords(&cobra.Command{Use: "list [RESOURCE]", Args: argCount(0, 1)})
-	c.AddCommand(list, a.showRecord(), a.retryRecords(), a.dropRecords(), a.showAggregator(), a.forgetSource(),
-		a.resolveAggregator())
-	return c
+	list.ValidArgsFunction = a.completer(recordNames)
+	c.AddCommand(
+		withHelp(list, recordsListHelp), a.showRecord(), a.retryRecords(), a.dropRecords(),
+		a.showAggregator(), a.forgetSource(), a.resolveAggregator(),
+	)
+	return withHelp(c, recordsHelp)
 }
 
 // filterFlags adds the flags that select records by type and resource.
@@ -118,6 +146,17 @@ func recordsOf(ctx context.Context, db client.Admin, resource string, count int)
 	return list, err
 }
 
+var recordsTable = table{
+	{name: "RESOURCE"},
+	{name: "GENERATION"},
+	{name: "STATE"},
+	{name: "TYPE", importance: low, elastic: true},
+	{name: "AGE", importance: high, readable: roundDuration},
+	{name: "ATTEMPTS", importance: medium},
+	{name: "ERROR", importance: high, elastic: true},
+	{name: "DB"},
+}
+
 func (a *app) printRecords(list []client.RecordInfo) error {
 	var rows [][]string
 	for _, r := range list {
@@ -193,75 +232,20 @@ func (a *app) findRecord(ctx context.Context, args []string) (r client.RecordInf
 	return r, fmt.Errorf("%s has %s", cli.Escape(resource), missing)
 }
 
-// shownPayloadBytes is how much of a payload a table shows.
-const shownPayloadBytes = 4096
-
-func (a *app) showRecord() *cobra.Command {
-	c := &cobra.Command{Use: "show RESOURCE [GENERATION]", Args: argCount(1, 2)}
-	raw := c.Flags().Bool("payload", false, "write only the payload: unchanged, or with escapes on a terminal")
-	a.db.flag(c.Flags(), findsDatabase)
-	c.RunE = a.timed(func(ctx context.Context, args []string) error {
-		if *raw && a.out.json {
-			return usageError{errors.New("use only one of --payload and -o json")}
-		}
-		r, err := a.findRecord(ctx, args)
-		switch {
-		case err != nil:
-		case *raw && a.out.terminal:
-			_, err = fmt.Fprintln(a.stdout, cli.Escape(string(r.Payload)))
-		case *raw:
-			_, err = a.stdout.Write(r.Payload)
-		default:
-			err = a.out.view(withPayload(r), nil, func() [][]string { return recordFields(r) })
-			if len(r.Payload) > shownPayloadBytes && !a.out.json {
-				a.notify("phononctl: the payload is cut after %d bytes; --payload writes all of it", shownPayloadBytes)
-			}
-		}
-		return err
+// recordNames, like generations, avoids [inDatabases], which prints warnings.
+func recordNames(ctx context.Context, a *app, _ []string, typed string) []string {
+	list, _ := client.InAllDatabases(ctx, a.client.Admin(), func(db client.Admin) ([]client.RecordInfo, error) {
+		return db.Records(ctx, client.RecordFilter{Prefix: typed, Count: maxCompletions})
 	})
-	return c
+	names := mapSlice(list, func(r client.RecordInfo) string { return r.Resource })
+	return slices.Compact(slices.Sorted(slices.Values(names)))
 }
 
-// recordWithPayload is the JSON form of one record. A JSON string cannot hold arbitrary bytes, so a payload that is
-// not UTF-8 is in Base64 instead.
-type recordWithPayload struct {
-	client.RecordInfo
-	Text   *string `json:"payload,omitempty"`
-	Base64 []byte  `json:"payload_base64,omitempty"`
-}
-
-func withPayload(r client.RecordInfo) recordWithPayload {
-	if text := string(r.Payload); utf8.ValidString(text) {
-		return recordWithPayload{RecordInfo: r, Text: &text}
-	}
-	return recordWithPayload{RecordInfo: r, Base64: r.Payload}
-}
-
-// recordFields returns the rows that describe one record. Its texts are escaped even in a pipe, which would
-// otherwise get the same question mark for different bytes.
-func recordFields(r client.RecordInfo) [][]string {
-	rows := [][]string{
-		{"resource", cli.Escape(r.Resource)},
-		{"database", strconv.Itoa(r.DB)},
-		{"generation", strconv.FormatUint(r.Generation, 10)},
-		{"state", r.State},
-		{"type", cli.Escape(r.Type)},
-		{"age", cmp.Or(ago(r.AgeMs), "unknown")},
-		{"modifications", strconv.FormatInt(r.TimesModified, 10)},
-		{"attempts", strconv.FormatInt(r.Attempts, 10)},
-		{"crashes", strconv.FormatInt(r.Crashes, 10)},
-	}
-	if r.Type == client.RecordTypeAggregator {
-		rows = append(rows, []string{"rows", strconv.FormatInt(r.Rows, 10)})
-	}
-	switch r.State {
-	case client.RecordBackoff:
-		rows = append(rows, []string{"next attempt", "in " + ago(r.RetryMs)})
-	case client.RecordExecuting:
-		rows = append(rows, []string{"executor", cli.Escape(r.Executor)})
-	}
-	return append(rows,
-		[]string{"error", cli.Escape(r.Error)},
-		[]string{"size", plural(r.Bytes, "byte")},
-		[]string{"payload", cli.Escape(string(r.Payload[:min(len(r.Payload), shownPayloadBytes)]))})
+func generations(ctx context.Context, a *app, before []string, _ string) []string {
+	list, _ := client.InAllDatabases(ctx, a.client.Admin(), func(db client.Admin) ([]client.RecordInfo, error) {
+		return recordsOf(ctx, db, before[0], maxCompletions)
+	})
+	return mapSlice(list, func(r client.RecordInfo) string {
+		return strconv.FormatUint(r.Generation, 10) + "\t" + r.State
+	})
 }

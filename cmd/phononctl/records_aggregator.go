@@ -32,6 +32,16 @@ func (a *app) findAggregator(ctx context.Context, name string) (client.Aggregato
 	return info, err
 }
 
+var recordsAggregatorHelp = topic{
+	summary: "Show an aggregator's backlog and sources",
+	about: "Show an aggregator's fields, the rows that wait to be stored and their age, its dead letters, and " +
+		"the position of each source. Each of its dead letters is one row, which you can retry or drop like any " +
+		"record.",
+	examples: []string{
+		"See how far each source has been counted", "phononctl records aggregator views",
+	},
+}
+
 func (a *app) showAggregator() *cobra.Command {
 	c := &cobra.Command{Use: "aggregator NAME", Args: argCount(1, 1)}
 	a.db.flag(c.Flags(), findsDatabase)
@@ -47,7 +57,8 @@ func (a *app) showAggregator() *cobra.Command {
 		a.notify("phononctl: the sources wait until a worker that stores this aggregator has compared their positions with the database's")
 		return nil
 	})
-	return c
+	c.ValidArgsFunction = a.completer(recordNames)
+	return withHelp(c, recordsAggregatorHelp)
 }
 
 func aggregatorFields(info client.AggregatorInfo) [][]string {
@@ -68,51 +79,4 @@ func aggregatorFields(info client.AggregatorInfo) [][]string {
 		rows = append(rows, []string{"source", cli.Escape(source) + " at " + cli.Escape(info.Sources[source])})
 	}
 	return rows
-}
-
-func (a *app) forgetSource() *cobra.Command {
-	c := &cobra.Command{Use: "forget AGGREGATOR SOURCE", Args: argCount(2, 2)}
-	c.Annotations = map[string]string{mutatesAnnotation: "yes", checkAnnotation: recordsName}
-	yes := c.Flags().Bool("yes", false, "skip the confirmation prompt")
-	a.db.flag(c.Flags(), findsDatabase)
-	c.RunE = a.untimed(func(ctx context.Context, args []string) error {
-		return a.runForgetSource(ctx, args[0], args[1], *yes)
-	})
-	return c
-}
-
-// runForgetSource drops an aggregator's position in a source, after a prompt unless confirmed is true. Each request
-// has its own timeout, so that the time spent at the prompt does not count.
-func (a *app) runForgetSource(ctx context.Context, aggregator, source string, confirmed bool) error {
-	var info client.AggregatorInfo
-	err := a.withTimeout(ctx, func(ctx context.Context) (err error) {
-		info, err = a.findAggregator(ctx, aggregator)
-		return err
-	})
-	if err != nil {
-		return err
-	}
-
-	escapedSource := cli.Escape(source)
-	position, known := info.Sources[source]
-	switch {
-	case !known:
-		return fmt.Errorf("%s has no source %s: \"phononctl records aggregator %s\" lists its sources",
-			cli.Escape(info.Name), escapedSource, resourceArgument(info.Name))
-	case !confirmed:
-		a.notify("If a worker of database %d reads %s again, its events up to %s count a second time.",
-			info.DB, escapedSource, cli.Escape(position))
-		if err := a.confirm("Type yes to forget it: "); err != nil {
-			return err
-		}
-	}
-
-	return a.withTimeout(ctx, func(ctx context.Context) error {
-		if _, err := a.client.Admin().In(info.DB).ForgetSource(ctx, info.Name, source); err != nil {
-			return err
-		}
-		result := map[string]any{"aggregator": info.Name, "db": info.DB, "source": source, "position": position}
-		text := fmt.Sprintf("Forgot %s in database %d, which was at %s.", escapedSource, info.DB, cli.Escape(position))
-		return a.out.message(result, text)
-	})
 }

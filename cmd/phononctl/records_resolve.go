@@ -51,6 +51,18 @@ var (
 	}
 )
 
+var recordsResolveHelp = topic{
+	summary: "Resume storing an aggregator whose database does not match",
+	about: "Workers stop storing an aggregator if its database was restored, replaced by a replica that lagged, " +
+		"or written by another cluster. Choose how to go on. Without a flag, this shows what each way costs.\n" +
+		"To rebuild a table from its sources, stop the storing workers, empty the table, delete the " +
+		"aggregator's row in phonond_aggregators, and use --replay.",
+	examples: []string{
+		"Count the sources again from where the database is", "phononctl records resolve views --replay",
+		"Store the waiting rows, and do without what the database has lost", "phononctl records resolve views --accept",
+	},
+}
+
 func (a *app) resolveAggregator() *cobra.Command {
 	c := &cobra.Command{Use: "resolve AGGREGATOR", Args: argCount(1, 1)}
 	c.Annotations = map[string]string{mutatesAnnotation: "yes", checkAnnotation: recordsName}
@@ -78,7 +90,8 @@ func (a *app) resolveAggregator() *cobra.Command {
 		a.notify("%s\n%s", replayResolution.cost(info), acceptResolution.cost(info))
 		return usageError{errors.New("choose --replay or --accept")}
 	})
-	return c
+	c.ValidArgsFunction = a.completer(recordNames)
+	return withHelp(c, recordsResolveHelp)
 }
 
 // runResolve says what a resolution costs, and applies it, after a prompt unless confirmed is true.

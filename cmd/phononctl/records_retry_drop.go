@@ -71,6 +71,19 @@ func (a *app) changeRecords(verb string, change recordChange) *cobra.Command {
 const retryCaveat = "A retried dead letter is stored after newer records, " +
 	"and twice if one of its failed attempts has committed, as after a timeout or a crash. Check your database first."
 
+var recordsRetryHelp = topic{
+	summary: "Retry a record, or all dead letters",
+	about: "Have a worker execute a record as soon as possible. A dead letter is queued again with a new " +
+		"generation, a backoff ends, and an open record ends its generation.\n" +
+		retryCaveat + "\n" +
+		"--all retries each dead letter once. It does not wait for the workers.",
+	usage: []string{"records retry RESOURCE GENERATION", "records retry --all [--type NAME] [--prefix TEXT]"},
+	examples: []string{
+		"Retry one record", "phononctl records retry Views.home 1766199761000042",
+		"Retry the dead letters of one collection", "phononctl records retry --all --prefix Views.",
+	},
+}
+
 func (a *app) retryRecords() *cobra.Command {
 	var yes bool
 	confirm := func(list ...client.RecordInfo) error {
@@ -94,7 +107,19 @@ func (a *app) retryRecords() *cobra.Command {
 		},
 	})
 	c.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")
-	return c
+	c.ValidArgsFunction = a.completer(recordNames, generations)
+	return withHelp(c, recordsRetryHelp)
+}
+
+var recordsDropHelp = topic{
+	summary: "Delete a record without storing it",
+	about: "Delete a record without storing it: the updates that were merged into it are lost. A record " +
+		"cannot be dropped while a worker executes it.",
+	usage: []string{"records drop RESOURCE GENERATION", "records drop --all [--type NAME] [--prefix TEXT]"},
+	examples: []string{
+		"Drop one record", "phononctl records drop Views.home 1766199761000042",
+		"See which dead letters would be dropped", "phononctl records drop --all --type shop.Views --dry-run",
+	},
 }
 
 func (a *app) dropRecords() *cobra.Command {
@@ -131,7 +156,8 @@ func (a *app) dropRecords() *cobra.Command {
 		},
 	})
 	c.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")
-	return c
+	c.ValidArgsFunction = a.completer(recordNames, generations)
+	return withHelp(c, recordsDropHelp)
 }
 
 // describeRecord names a record in a sentence, on one line.

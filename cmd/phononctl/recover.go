@@ -12,6 +12,16 @@ import (
 	"phonond/cmd/internal/poll"
 )
 
+var recoverHelp = topic{
+	summary: "Force a group without a quorum back into service",
+	about: "Force a group that has lost its quorum back into service. Acknowledged writes may be lost, so " +
+		"restart the missing nodes instead if you can.",
+	examples: []string{
+		"See what is left of the group, and what would be lost",
+		"phononctl recover us-east-1 --dry-run",
+	},
+}
+
 func (a *app) recoverGroup() *cobra.Command {
 	var dry, yes bool
 	c := &cobra.Command{Use: "recover GROUP", Args: argCount(1, 1), Annotations: mutating}
@@ -56,7 +66,8 @@ func (a *app) recoverGroup() *cobra.Command {
 		}
 		return a.out.message(left, "Group "+left.Group+" has a leader again.")
 	})
-	return c
+	c.ValidArgsFunction = a.completer(groupNames)
+	return withHelp(c, recoverHelp)
 }
 
 // leaderTimeout bounds the wait for a recovered group's election, which normally takes seconds.

@@ -8,11 +8,23 @@ import (
 	"math"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/spf13/cobra"
 
 	"phonond/client"
 )
+
+var referencesHelp = topic{
+	summary: "List referenced resources and pending completions",
+	about: "List the referenced resources, the most referenced first. With RESOURCE, list the processes that " +
+		"reference it, and its completions.",
+	examples: []string{
+		"List the most referenced resources", "phononctl references",
+		"Show who references one resource", "phononctl references views",
+		"Find completions that no worker executes", "phononctl references --pending",
+	},
+}
 
 func (a *app) references() *cobra.Command {
 	c := &cobra.Command{Use: "references [RESOURCE]", Args: argCount(0, 1)}
@@ -32,7 +44,20 @@ func (a *app) references() *cobra.Command {
 		}
 		return a.listResources(ctx, *limit)
 	})
-	return c
+	c.ValidArgsFunction = a.completer(resourceNames)
+	return withHelp(c, referencesHelp)
+}
+
+var refsHelp = topic{
+	summary: "Older name of references",
+	about: `This is the older name of "phononctl references". Without RESOURCE, it implies --pending, for ` +
+		`one database.`,
+	examples: []string{"List the pending completions of database 0", "phononctl refs"},
+}
+
+var pendingTable = table{
+	{name: "RESOURCE"},
+	{name: "DB"},
 }
 
 // refs is the name that the command references has in older releases. Without an argument it keeps their output, on
@@ -63,7 +88,8 @@ func (a *app) refs() *cobra.Command {
 		}),
 	}
 	a.db.flag(c.Flags(), "database `NUMBER` (default 0)")
-	return c
+	c.ValidArgsFunction = a.completer(resourceNames)
+	return withHelp(c, refsHelp)
 }
 
 // pendingResource is a resource with a completion that no process executes.
@@ -93,6 +119,12 @@ func (a *app) listPending(ctx context.Context) error {
 	return a.out.viewByDatabase(list, pendingTable, rows)
 }
 
+var resourcesTable = table{
+	{name: "RESOURCE"},
+	{name: "REFERENCES"},
+	{name: "DB"},
+}
+
 // listResources lists the most referenced resources, or all if limit is 0.
 func (a *app) listResources(ctx context.Context, limit int) error {
 	if limit == 0 || limit == math.MaxInt {
@@ -118,6 +150,15 @@ func (a *app) listResources(ctx context.Context, limit int) error {
 		a.notify("phononctl: the list is cut after %s; --limit 0 lists all", plural(limit, "resource"))
 	}
 	return err
+}
+
+var referencesTable = table{
+	{name: ""},
+	{name: "PROCESS"},
+	{name: "GENERATION", importance: low},
+	{name: "HELD", importance: high, readable: roundDuration},
+	{name: "SESSION", importance: high},
+	{name: "CLIENT", importance: medium},
 }
 
 func (a *app) showReferences(ctx context.Context, resource string) error {
@@ -152,4 +193,21 @@ func (a *app) showReferences(ctx context.Context, resource string) error {
 		}
 		return rows
 	})
+}
+
+// resourceNames lists resources by a SCAN for their .nodelist keys. REF.LIST cannot select by prefix.
+func resourceNames(ctx context.Context, a *app, _ []string, typed string) (names []string) {
+	const prefix, suffix = "phonon_", ".nodelist"
+	cursor := uint64(0)
+	for len(names) < maxCompletions {
+		keys, next, err := a.client.Redis().Scan(ctx, cursor, prefix+typed+"*"+suffix, 1000).Result()
+		for _, key := range keys {
+			names = append(names, strings.TrimSuffix(strings.TrimPrefix(key, prefix), suffix))
+		}
+		cursor = next
+		if err != nil || next == 0 {
+			break
+		}
+	}
+	return names
 }

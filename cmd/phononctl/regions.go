@@ -1,128 +1,38 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
-	"sync"
 
 	"github.com/spf13/cobra"
 
 	"phonond/client"
-	"phonond/cluster/status"
 )
 
-func (a *app) members() *cobra.Command {
-	return &cobra.Command{
-		Use:  "members",
-		Args: argCount(0, 0),
-		RunE: a.timed(func(ctx context.Context, _ []string) error {
-			members, err := a.client.Admin().Members(ctx)
-			if err != nil {
-				return err
-			}
-			slices.SortFunc(members, func(x, y client.Member) int {
-				return cmp.Or(cmp.Compare(x.Region, y.Region), cmp.Compare(x.ID, y.ID))
-			})
-			return a.out.view(members, membersTable, func() (rows [][]string) {
-				stateOf := a.nodeStates(ctx)
-				for _, m := range members {
-					state := status.NodeUp
-					if m.Status != "alive" {
-						state = stateOf(m.ID)
-					}
-					rows = append(rows, []string{
-						mark(m.ID, m.Self),
-						m.Region,
-						noted(state, "demoted", m.Demoted),
-						m.ClusterAddr,
-						m.RespAddr,
-						m.GossipAddr,
-						m.Version,
-					})
-				}
-				return rows
-			})
-		}),
-	}
+var regionsHelp = topic{
+	summary: "List the regions, their leaders and round trips",
+	about: "List the regions with their leaders and the round-trip times between them. REMOTE is the share " +
+		"of a region's commands that came from other regions.",
+	examples: []string{"List the regions with all columns", "phononctl regions -o wide"},
 }
 
-// nodeStates returns a function that names the state of a node that did not respond. Release 0.3.0 reports no
-// states, and the user may lack the permission to read them: all that is known then is that the node is unreachable.
-func (a *app) nodeStates(ctx context.Context) func(node string) string {
-	read := sync.OnceValues(func() (client.Status, error) { return a.client.Admin().Status(ctx) })
-	return func(node string) string {
-		s, _ := read()
-		return cmp.Or(s.StateOf(node), status.NodeUnreachable)
-	}
-}
-
-// noted appends a note to text if yes is set. A note of one word adds no space, so that a row keeps its columns for awk.
-func noted(text, note string, yes bool) string {
-	switch {
-	case !yes:
-		return text
-	case strings.Contains(note, " "):
-		return text + " (" + note + ")"
-	}
-	return text + "," + note
-}
-
-// mark appends an asterisk to name if yes is set. Tables use it for the responding node and for leaders.
-func mark(name string, yes bool) string {
-	if yes {
-		return name + "*"
-	}
-	return name
-}
-
-func (a *app) groups() *cobra.Command {
-	return &cobra.Command{
-		Use:  "groups",
-		Args: argCount(0, 0),
-		RunE: a.timed(func(ctx context.Context, _ []string) error {
-			groups, err := a.client.Admin().Groups(ctx)
-			if err != nil {
-				return err
-			}
-			return a.out.view(groups, groupsTable, func() (rows [][]string) {
-				stateOf := a.nodeStates(ctx)
-				for _, g := range groups {
-					term := strconv.FormatUint(g.Term, 10)
-					if len(g.Replicas) == 0 {
-						rows = append(rows, []string{g.Group, g.HomeRegion, term, "", "", "", "", "", "", ""})
-					}
-					for _, r := range g.Replicas {
-						if r.State == status.NodeUnreachable && stateOf(r.Node) != status.NodeUp {
-							r.State = stateOf(r.Node)
-						}
-						r.State = noted(r.State, "pinned", r.Node == g.Pinned)
-						cells := replicaCells(r, r.Node == g.Leader)
-						rows = append(rows, append([]string{g.Group, g.HomeRegion, term}, cells...))
-					}
-				}
-				return rows
-			})
-		}),
-	}
-}
-
-func replicaCells(r client.Replica, leads bool) []string {
-	lag, contact := "", ""
-	if r.Lag >= 0 {
-		lag = strconv.FormatInt(r.Lag, 10)
-	}
-	if r.LastContact >= 0 && !leads {
-		contact = strconv.FormatInt(r.LastContact, 10) + "ms"
-	}
-	return []string{mark(r.Node, leads), r.Region, r.Suffrage, r.State, strconv.FormatUint(r.Applied, 10), lag, contact}
+var regionsTable = table{
+	{name: "REGION"},
+	{name: "GOAL", importance: medium},
+	{name: "EPOCH", importance: low},
+	{name: "SLOTS", importance: low, elastic: true},
+	{name: "LEADER"},
+	{name: "NODES", importance: high},
+	{name: "HOME", importance: medium},
+	{name: "REMOTE", importance: medium},
+	{name: "LOCAL READS", importance: medium},
+	{name: "ROUND TRIPS", importance: high, readable: listRoundTrips},
 }
 
 func (a *app) regions() *cobra.Command {
-	return &cobra.Command{
+	c := &cobra.Command{
 		Use:  "regions",
 		Args: argCount(0, 0),
 		RunE: a.timed(func(ctx context.Context, _ []string) error {
@@ -133,6 +43,7 @@ func (a *app) regions() *cobra.Command {
 			return a.out.view(regions, regionsTable, func() [][]string { return regionRows(regions) })
 		}),
 	}
+	return withHelp(c, regionsHelp)
 }
 
 // regionRows returns a row for each region, followed by advice on the placement of keys.
@@ -181,4 +92,12 @@ func localReads(r client.Region) string {
 		list = append(list, fmt.Sprintf("%d, %s old", r.NearReads, r.NearAge))
 	}
 	return strings.Join(list, " + ")
+}
+
+// listRoundTrips turns "a=70ms,b=81ms" into the lines "70ms to a" and "81ms to b".
+func listRoundTrips(cell string) []string {
+	return mapSlice(strings.Split(cell, ","), func(trip string) string {
+		region, took, _ := strings.Cut(trip, "=")
+		return took + " to " + region
+	})
 }

@@ -3,6 +3,8 @@ package main
 import (
 	"fmt"
 	"strings"
+
+	"phonond/cluster/shared/cli"
 )
 
 // shellQuote quotes word for a POSIX shell, if necessary. What a message would not show as it is, such as a newline,
@@ -11,7 +13,7 @@ func shellQuote(word string) string {
 	switch {
 	case word != "" && isShellSafe(word):
 		return word
-	case sanitize(word) == word: // this also replaces invalid UTF-8
+	case cli.Sanitize(word) == word: // this also replaces invalid UTF-8
 		return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
 	}
 	var b strings.Builder

@@ -18,8 +18,17 @@ import (
 // errUnhealthy is returned when the responding node reports itself or the cluster as unhealthy.
 var errUnhealthy = errors.New("the cluster is not healthy")
 
+var statusHelp = topic{
+	summary: "Show the cluster's health",
+	about:   "Show the cluster's health, as one node sees it. The exit code is 1 unless all groups accept writes.",
+	examples: []string{
+		"Check the cluster", "phononctl status",
+		"Ask another node, from a script", "phononctl status --addr 10.0.0.2 -o json",
+	},
+}
+
 func (a *app) status() *cobra.Command {
-	return &cobra.Command{
+	c := &cobra.Command{
 		Use:  "status",
 		Args: argCount(0, 0),
 		RunE: a.timed(func(ctx context.Context, _ []string) error {
@@ -35,6 +44,7 @@ func (a *app) status() *cobra.Command {
 			return err
 		}),
 	}
+	return withHelp(c, statusHelp)
 }
 
 // upgradeWarning starts a node's warning that other nodes have not been upgraded.
@@ -163,12 +173,4 @@ func groupHealth(g client.GroupHealth) string {
 		return "available, but it depends on " + strings.Join(g.FatalNodes, ", ")
 	}
 	return "available, tolerates " + plural(g.Spare, "more voter failure")
-}
-
-// plural formats a count with its noun: "1 node", "2 nodes".
-func plural[N int | int64](n N, thing string) string {
-	if n != 1 {
-		thing += "s"
-	}
-	return fmt.Sprintf("%d %s", n, thing)
 }

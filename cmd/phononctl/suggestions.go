@@ -48,7 +48,7 @@ func unknownCommandError(root *cobra.Command, name string) error {
 	text := fmt.Sprintf("unknown command %q", name)
 	lower := strings.ToLower(name)
 	known := commandSuggestions[lower]
-	if _, ours := topics[lower]; ours {
+	if slices.Contains(commandPaths(root), lower) {
 		known = lower
 	}
 	upperCase := name == strings.ToUpper(name) && name != lower
@@ -101,4 +101,13 @@ func withSuggestion(text, known string, near []string) error {
 		text += "; did you mean " + strings.Join(near, " or ") + "?"
 	}
 	return errors.New(text)
+}
+
+// commandPaths returns the paths of c and of all commands below it, including hidden ones.
+func commandPaths(c *cobra.Command) []string {
+	paths := []string{pathOf(c)}
+	for _, sub := range c.Commands() {
+		paths = append(paths, commandPaths(sub)...)
+	}
+	return paths
 }

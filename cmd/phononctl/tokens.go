@@ -12,6 +12,18 @@ import (
 // too many exceeds it, so the limit also catches that mistake.
 const inexactTokens = 1 << 53
 
+var tokensHelp = topic{
+	summary: "Show the highest fencing token, or raise it",
+	about: "Show the highest fencing token or generation that any reachable node knows.\n" +
+		"A new cluster's tokens start at the wall time in microseconds. If it replaces one whose tokens were " +
+		"higher, and no backup was restored, raise them with --above before clients connect. Otherwise your " +
+		"databases reject its tokens and skip its generations.",
+	examples: []string{
+		"Show the highest token", "phononctl tokens",
+		"Continue above the highest generation in your database", "phononctl tokens --above 2251799813685249",
+	},
+}
+
 func (a *app) tokens() *cobra.Command {
 	c := &cobra.Command{Use: "tokens", Args: argCount(0, 0)}
 	c.Annotations = map[string]string{mutatesAnnotation: "yes", checkAnnotation: "tokens"}
@@ -49,5 +61,5 @@ func (a *app) tokens() *cobra.Command {
 			return [][]string{{"highest token", strconv.FormatUint(v.Highest, 10)}}
 		})
 	})
-	return c
+	return withHelp(c, tokensHelp)
 }

@@ -19,17 +19,35 @@ const (
 	upgradeFinish = "FINISH"
 )
 
+var upgradeHelp = topic{
+	summary: "Show, hold or finalize an upgrade",
+	usage:   []string{"upgrade", "upgrade COMMAND"},
+	about: "Show, hold or finalize an upgrade. Only an upgraded node knows its state, so phononctl looks for " +
+		"one at the addresses of --addr and at those that the nodes announce. It fails if none answers.",
+	examples: []string{"See whether nodes can still be rolled back", "phononctl upgrade"},
+}
+
+var upgradeHoldHelp = topic{
+	summary:  `Keep rollback possible until "upgrade finish"`,
+	examples: []string{"Keep the way back to the old release open", "phononctl upgrade hold"},
+}
+
+var upgradeFinishHelp = topic{
+	summary:  "Enable the new release's features, and end rollback",
+	about:    "Enable all features of the new release. Afterwards, nodes cannot be rolled back.",
+	examples: []string{"Finalize the upgrade once all nodes run the new release", "phononctl upgrade finish"},
+}
+
 func (a *app) upgrade() *cobra.Command {
 	do := func(verb string) func(*cobra.Command, []string) error {
 		return a.timed(func(ctx context.Context, _ []string) error { return a.runUpgrade(ctx, verb) })
 	}
 	c := &cobra.Command{Use: "upgrade [hold|finish]", Args: argCount(0, 0), RunE: do(upgradeStatus)}
 	changes := map[string]string{mutatesAnnotation: "yes", checkAnnotation: "upgrade"}
-	c.AddCommand(
-		&cobra.Command{Use: "hold", Args: argCount(0, 0), Annotations: changes, RunE: do(upgradeHold)},
-		&cobra.Command{Use: "finish", Args: argCount(0, 0), Annotations: changes, RunE: do(upgradeFinish)},
-	)
-	return c
+	hold := &cobra.Command{Use: "hold", Args: argCount(0, 0), Annotations: changes, RunE: do(upgradeHold)}
+	finish := &cobra.Command{Use: "finish", Args: argCount(0, 0), Annotations: changes, RunE: do(upgradeFinish)}
+	c.AddCommand(withHelp(hold, upgradeHoldHelp), withHelp(finish, upgradeFinishHelp))
+	return withHelp(c, upgradeHelp)
 }
 
 // runUpgrade sends a subcommand of PHONON.UPGRADE to a node of the cluster's newest release.

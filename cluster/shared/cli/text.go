@@ -139,3 +139,14 @@ func Wrap(text string, columns int) []string {
 func Hang(text string, indent, columns int) string {
 	return strings.Join(Wrap(text, columns-indent), "\n"+strings.Repeat(" ", indent))
 }
+
+// Sanitize replaces control characters in text that must remain one line or field, also in a pipe. That includes the
+// format characters, which are invisible or reorder the text around them.
+func Sanitize(s string) string {
+	return strings.Map(func(r rune) rune {
+		if unicode.IsControl(r) || r > unicode.MaxASCII && unicode.In(r, unicode.Cf, unicode.Zl, unicode.Zp) {
+			return '?'
+		}
+		return r
+	}, s)
+}

@@ -11,7 +11,7 @@ import (
 	"slices"
 	"strings"
 
-	"phonond/cmd/internal/backupconf"
+	"phonond/cmd/phononctl/backup/nightly"
 )
 
 const (
@@ -23,7 +23,7 @@ const (
 
 // setBackup applies --set backup.NAME=VALUE.
 func (p *plan) setBackup(name, value string) error {
-	var s backupconf.Settings
+	var s nightly.Settings
 	name, err := s.Set(name, value)
 	if err == nil {
 		_, err = s.UploadScript()
@@ -43,7 +43,7 @@ func (p *plan) writeBackupConfig(dir string) error {
 			body = fmt.Appendf(body, "%s=%s\n", name, p.Settings[key])
 		}
 	}
-	path := filepath.Join(dir, backupconf.File)
+	path := filepath.Join(dir, nightly.SettingsFile)
 	if body == nil && !exists(path) {
 		return nil
 	}
@@ -52,7 +52,7 @@ func (p *plan) writeBackupConfig(dir string) error {
 
 // checkBackupConfig validates the backup.conf in dir, if there is one.
 func checkBackupConfig(dir string) error {
-	if _, err := backupconf.Read(filepath.Join(dir, backupconf.File)); !errors.Is(err, fs.ErrNotExist) {
+	if _, err := nightly.ReadSettings(filepath.Join(dir, nightly.SettingsFile)); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return nil
@@ -60,7 +60,8 @@ func checkBackupConfig(dir string) error {
 
 // adviseUpload tells the operator if the backups of the node in dir never leave its machine.
 func adviseUpload(w io.Writer, dir string) {
-	if s, err := backupconf.Read(filepath.Join(dir, backupconf.File)); err != nil || s.Enabled && s.Upload == "" {
+	s, err := nightly.ReadSettings(filepath.Join(dir, nightly.SettingsFile))
+	if err != nil || s.Enabled && s.Upload == "" {
 		fmt.Fprintln(w, `To copy a backup off the nodes every night, add: --set 'backup.upload=COMMAND "$1"'`)
 	}
 }
@@ -68,7 +69,7 @@ func adviseUpload(w io.Writer, dir string) {
 // enableBackupTimer starts the timer if the backup.conf in dir asks for backups. It never stops the timer, because
 // the job reads the same setting.
 func enableBackupTimer(dir string) error {
-	if s, err := backupconf.Read(filepath.Join(dir, backupconf.File)); err == nil && s.Enabled {
+	if s, err := nightly.ReadSettings(filepath.Join(dir, nightly.SettingsFile)); err == nil && s.Enabled {
 		return systemctl("enable", "--now", backupTimer)
 	}
 	return nil

@@ -8,20 +8,20 @@ import (
 	"strings"
 	"testing"
 
-	"phonond/cmd/internal/backupconf"
+	"phonond/cmd/phononctl/backup/nightly"
 )
 
 func TestInitConfiguresNightlyBackupsOnEveryNode(t *testing.T) {
 	dir := t.TempDir()
-	expect := func(want backupconf.Settings) {
+	expect := func(want nightly.Settings) {
 		t.Helper()
 		for _, id := range []string{"a", "b", "c"} {
-			if got, err := backupconf.Read(filepath.Join(dir, "nodes", id, backupconf.File)); err != nil || got != want {
+			if got, err := nightly.ReadSettings(filepath.Join(dir, "nodes", id, nightly.SettingsFile)); err != nil || got != want {
 				t.Errorf("node %s: got %+v, %v; want %+v", id, got, err, want)
 			}
 		}
 	}
-	want := backupconf.Default()
+	want := nightly.DefaultSettings()
 	mustInit(t, dir, fourNodes)
 	expect(want)
 
@@ -35,7 +35,7 @@ func TestInitConfiguresNightlyBackupsOnEveryNode(t *testing.T) {
 	}
 
 	mustInit(t, dir, "--set backup.keep= --set backup.upload= --set backup.enabled=")
-	expect(backupconf.Default())
+	expect(nightly.DefaultSettings())
 }
 
 func TestRenewalKeepsAnUploadThatWasAddedByHand(t *testing.T) {
@@ -46,12 +46,12 @@ func TestRenewalKeepsAnUploadThatWasAddedByHand(t *testing.T) {
 	if err := in.copy(a, io.Discard, io.Discard); err != nil {
 		t.Fatal(err)
 	}
-	byHand := tree(t, a)[backupconf.File] + "upload=put $1\n"
-	write(t, filepath.Join(in.to, backupconf.File), byHand)
+	byHand := tree(t, a)[nightly.SettingsFile] + "upload=put $1\n"
+	write(t, filepath.Join(in.to, nightly.SettingsFile), byHand)
 	if err := in.copy(a, io.Discard, io.Discard); err == nil || !strings.Contains(err.Error(), "backup.conf has been edited") {
 		t.Errorf("install: got %v, want a refusal", err)
 	}
-	write(t, filepath.Join(a, backupconf.File), byHand)
+	write(t, filepath.Join(a, nightly.SettingsFile), byHand)
 	if code, out := runInit(dir, ""); code == 0 || !strings.Contains(out, "backup.conf has been edited") {
 		t.Errorf("init: exit code %d, %s; want a refusal", code, out)
 	}

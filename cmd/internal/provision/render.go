@@ -13,7 +13,7 @@ import (
 	"strings"
 
 	"phonond/cluster/config"
-	"phonond/cmd/internal/backupconf"
+	"phonond/cmd/phononctl/backup/nightly"
 )
 
 const (
@@ -60,7 +60,7 @@ func (p *plan) nodeConfig(n node) []byte {
 }
 
 // generatedConfigs are the files that start with a [header].
-var generatedConfigs = []string{configFile, backupconf.File}
+var generatedConfigs = []string{configFile, nightly.SettingsFile}
 
 // header returns the first line of a configuration file. Its checksum detects manual edits, which the next run
 // would overwrite.

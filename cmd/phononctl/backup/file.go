@@ -1,5 +1,3 @@
-// Package backup creates, verifies and restores cluster backups for phononctl. It uses only the RESP protocol,
-// and never touches a data directory. docs/formats.md specifies the file format.
 package backup
 
 import (

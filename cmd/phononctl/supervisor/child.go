@@ -1,6 +1,6 @@
 //go:build unix
 
-package main
+package supervisor
 
 import (
 	"context"
@@ -43,7 +43,7 @@ type child struct {
 
 // startChild starts the command, in phononctl's process group if there is a terminal, and moves the supervisor
 // out of that group.
-func (j *lockJob) startChild(l grant) (*child, error) {
+func (j *Job) startChild(l Grant) (*child, error) {
 	c := &child{group: syscall.Getpgrp()}
 	if tty, err := os.OpenFile("/dev/tty", os.O_RDWR|unix.O_NOCTTY, 0); err == nil {
 		c.tty = tty
@@ -52,11 +52,11 @@ func (j *lockJob) startChild(l grant) (*child, error) {
 		c.shared = tracksOrphans || foreground(tty) == c.group
 	}
 
-	cmd := exec.Command(j.child[0], j.child[1:]...)
+	cmd := exec.Command(j.Command[0], j.Command[1:]...)
 	cmd.Stdin = os.Stdin
 	cmd.Stdout = os.Stdout
 	cmd.Stderr = os.Stderr
-	cmd.Env = append(os.Environ(), "PHONOND_LOCK_KEY="+j.name, "PHONOND_LOCK_TOKEN="+strconv.FormatUint(l.Token(), 10))
+	cmd.Env = append(os.Environ(), "PHONOND_LOCK_KEY="+j.Key, "PHONOND_LOCK_TOKEN="+strconv.FormatUint(l.Token(), 10))
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	if c.shared {
 		cmd.SysProcAttr.Pgid = c.group
@@ -67,9 +67,9 @@ func (j *lockJob) startChild(l grant) (*child, error) {
 	dieWithParent(cmd.SysProcAttr)
 	if err := cmd.Start(); err != nil {
 		if errors.Is(err, exec.ErrNotFound) || errors.Is(err, os.ErrNotExist) {
-			return nil, exitCode{code: exitNotFound, text: err.Error()}
+			return nil, Exit{Code: ExitNotFound, Text: err.Error()}
 		}
-		return nil, exitCode{code: exitNoExec, text: err.Error()}
+		return nil, Exit{Code: ExitNoExec, Text: err.Error()}
 	}
 	c.pid = cmd.Process.Pid
 	if !c.shared {
@@ -133,11 +133,11 @@ func asksToStop(s syscall.Signal) bool {
 }
 
 // runChild runs the command, and terminates it early if the lock is lost or its session is about to expire.
-func (j *lockJob) runChild(p *client.Process, l grant, signals <-chan os.Signal, d jeopardyChan) error {
+func (j *Job) runChild(session Session, l Grant, signals <-chan os.Signal, d expiryChan) error {
 	if l.Context().Err() != nil {
-		return exitCode{
-			code: exitLost,
-			text: fmt.Sprintf("the lock was lost before the command started: %v", context.Cause(l.Context())),
+		return Exit{
+			Code: ExitLost,
+			Text: fmt.Sprintf("the lock was lost before the command started: %v", context.Cause(l.Context())),
 		}
 	}
 
@@ -151,17 +151,17 @@ func (j *lockJob) runChild(p *client.Process, l grant, signals <-chan os.Signal,
 
 	status, why := j.watchChild(c, l, signals, d)
 	if why != "" {
-		c.signal(syscall.SIGKILL, 0)               // kill the descendants that wait(2) does not see
-		return exitCode{code: exitLost, text: why} // closing the session releases the lock
+		c.signal(syscall.SIGKILL, 0)           // kill the descendants that wait(2) does not see
+		return Exit{Code: ExitLost, Text: why} // closing the session releases the lock
 	}
 
-	if left := j.holdAtLeast - time.Since(began); left > 0 && status.Exited() && l.Context().Err() == nil {
-		err = j.extendHold(p, l, left)
+	if left := j.HoldAtLeast - time.Since(began); left > 0 && status.Exited() && l.Context().Err() == nil {
+		err = session.ReleaseAfter(l, left)
 	} else {
-		err = unlock(l)
+		err = session.Release(l)
 	}
 	if err != nil {
-		return exitCode{code: exitLost, text: fmt.Sprintf("the lock was lost while the command ran: %v", err)}
+		return Exit{Code: ExitLost, Text: fmt.Sprintf("the lock was lost while the command ran: %v", err)}
 	}
 	return exitError(status)
 }
@@ -174,8 +174,8 @@ func (j *lockJob) runChild(p *client.Process, l grant, signals <-chan os.Signal,
 //
 // A script that a signal ends does not wait for the program that it was running. So after a signal, watchChild also
 // waits for the [survivors]. It does not kill them, because they may need long to shut down.
-func (j *lockJob) watchChild(
-	c *child, l grant, signals <-chan os.Signal, d jeopardyChan,
+func (j *Job) watchChild(
+	c *child, l Grant, signals <-chan os.Signal, d expiryChan,
 ) (status syscall.WaitStatus, why string) {
 	ended := make(chan syscall.WaitStatus, 1)
 	go c.wait(ended)
@@ -194,7 +194,7 @@ func (j *lockJob) watchChild(
 			return
 		}
 		why = reason
-		kill = time.After(j.killAfter)
+		kill = time.After(j.KillAfter)
 		c.signal(syscall.SIGTERM, 0)
 		c.signal(syscall.SIGCONT, 0) // the command may be stopped
 	}
@@ -227,7 +227,7 @@ func (j *lockJob) watchChild(
 			// must come early enough for SIGKILL to precede the expiry.
 			term = nil
 			if !at.IsZero() {
-				term = time.After(time.Until(at) - killMargin - j.killAfter)
+				term = time.After(time.Until(at) - killMargin - j.KillAfter)
 			}
 		case <-term:
 			end("the session could not be renewed: the command was terminated before the lock could pass to another holder")
@@ -264,9 +264,9 @@ func (j *lockJob) watchChild(
 			awaited, others := left.find()
 			running = len(awaited) > 0 || others && time.Since(exitedAt) < relayTime
 			poll = time.After(killPause)
-			if len(awaited) > 0 && !warned && time.Since(exitedAt) >= j.killAfter {
+			if len(awaited) > 0 && !warned && time.Since(exitedAt) >= j.KillAfter {
 				warned = true
-				go warnOfSurvivors(j.name, awaited) // stderr may block
+				go warnOfSurvivors(j.Key, awaited) // stderr may block
 			}
 		}
 	}
@@ -277,48 +277,4 @@ func (j *lockJob) watchChild(
 // timed out.
 func forciblyReleased(cause error) bool {
 	return errors.Is(cause, client.ErrLost) || redis.HasErrorPrefix(cause, "NOSESSION")
-}
-
-// unlock releases the lock. It returns an error only if the lock had already been lost.
-func unlock(l grant) error {
-	var err error
-	switch l := l.(type) {
-	case *client.Lock:
-		err = l.Unlock(context.Background())
-	case *client.Permits:
-		err = l.Release(context.Background())
-	}
-	if errors.Is(err, client.ErrLost) || errors.Is(err, client.ErrSessionLost) {
-		return err
-	}
-	return nil // after any other error, closing the session releases the lock
-}
-
-// extendHold implements --hold-at-least: it keeps the lock held for the remaining time, even after this process
-// exits. One transaction releases the lock and retakes it with a TTL and no session, so that no waiter gets in
-// between. It uses SET NX, because LOCK.ACQUIRE would queue behind the waiters, and then LOCK.ACQUIRE as the
-// same owner to attach META for operators.
-func (j *lockJob) extendHold(p *client.Process, l grant, left time.Duration) error {
-	until := time.Now().Add(left)
-	ctx, cancel := context.WithTimeout(context.Background(), min(left, j.timeout))
-	defer cancel()
-	owner := fmt.Sprintf("%s/%d", p.Name(), l.Token()) // the owner name stays the same across retries
-	for tries := 1; ; tries++ {
-		ms := max(time.Until(until).Milliseconds(), 1)
-		tx := j.client.Redis().TxPipeline()
-		released := tx.Do(ctx, "LOCK.RELEASE", j.name, l.Token())
-		tx.Do(ctx, "SET", j.name, owner, "PX", ms, "NX")
-		meta := fmt.Sprintf("the command has exited: --hold-at-least %v", j.holdAtLeast)
-		tx.Do(ctx, "LOCK.ACQUIRE", j.name, owner, ms, "META", meta)
-		_, err := tx.Exec(ctx)
-		err = client.Classify(err)
-		switch {
-		case tries == 1 && errors.Is(released.Err(), redis.Nil):
-			// The token did not hold the lock. On a retry that proves nothing: an earlier try may have released it.
-			return fmt.Errorf("%w: %s", client.ErrLost, sanitize(j.name))
-		case !isUnavailable(err), ctx.Err() != nil:
-			return nil
-		}
-		time.Sleep(killPause)
-	}
 }

@@ -1,7 +1,8 @@
-package main
+package supervisor
 
 import "context"
 
-func runLocked(context.Context, *lockJob) error {
-	return exitCode{code: exitInternal, text: "lock runs commands on Unix only"}
+// Run fails, because Windows has neither signals nor process groups.
+func (*Job) Run(context.Context) error {
+	return Exit{Code: ExitInternal, Text: "lock runs commands on Unix only"}
 }

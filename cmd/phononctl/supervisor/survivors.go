@@ -1,6 +1,6 @@
 //go:build unix
 
-package main
+package supervisor
 
 import (
 	"fmt"
@@ -8,6 +8,8 @@ import (
 	"os/signal"
 	"strings"
 	"syscall"
+
+	"phonond/cluster/shared/cli"
 )
 
 // descendant is a process that this one has started, directly or not.
@@ -79,5 +81,5 @@ func warnOfSurvivors(lock string, pids []int) {
 	signal.Ignore(syscall.SIGTTOU, syscall.SIGPIPE)
 	fmt.Fprintf(os.Stderr,
 		"phononctl: the command has ended, but %s stays locked until its processes exit; to end the wait, kill %s\n",
-		sanitize(lock), strings.Trim(fmt.Sprint(pids), "[]"))
+		cli.Sanitize(lock), strings.Trim(fmt.Sprint(pids), "[]"))
 }

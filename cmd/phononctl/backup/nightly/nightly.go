@@ -3,6 +3,12 @@
 //
 // The lock only prevents duplicate work. A job that cannot get an answer about it goes ahead, because a sick cluster
 // needs its backup most.
+//
+//   - nightly.go: the lock, the attempts, and running the upload command
+//   - files.go: the names of the files, how many are kept, and the disk's reserve
+//   - settings.go: backup.conf
+//   - upload_script.go: finding failures that the upload command would hide
+//   - client.go: what a job needs of the Go client
 package nightly
 
 import (
@@ -17,7 +23,6 @@ import (
 	"time"
 
 	"phonond/client"
-	"phonond/cmd/internal/backupconf"
 	"phonond/cmd/internal/poll"
 	"phonond/cmd/phononctl/backup"
 )
@@ -34,7 +39,7 @@ const (
 
 // Job is one machine's run of the nightly backup.
 type Job struct {
-	backupconf.Settings
+	Settings
 	Client Client
 	Dir    string    // where the files are kept
 	Output io.Writer // receives the output of the upload command

@@ -20,7 +20,6 @@ import (
 	"phonond/client"
 	"phonond/cluster/config"
 	"phonond/cluster/test/clustertest"
-	"phonond/cmd/internal/backupconf"
 	"phonond/cmd/phononctl/backup"
 )
 
@@ -65,7 +64,7 @@ func (s *site) connect(machine string) *client.Client {
 // job returns the job of a machine. The caller closes its client.
 func (s *site) job(machine string) *Job {
 	j := &Job{
-		Settings: backupconf.Default(),
+		Settings: DefaultSettings(),
 		Client:   ClientOf(s.connect(machine)),
 		Dir:      s.t.TempDir(),
 		Output:   io.Discard,
@@ -254,7 +253,7 @@ func TestPartialBackupNeedsItsSettingAndStillFails(t *testing.T) {
 }
 
 func TestPruneDeletesOnlyOlderFilesOfTheSameSeries(t *testing.T) {
-	j := &Job{Settings: backupconf.Settings{Keep: 2, Timeout: time.Hour}, Dir: t.TempDir(), Logf: t.Errorf}
+	j := &Job{Settings: Settings{Keep: 2, Timeout: time.Hour}, Dir: t.TempDir(), Logf: t.Errorf}
 	day := func(n int, suffix string) string {
 		return fmt.Sprintf("prod-2030010%dT031500.000Z-%s.backup", n, suffix)
 	}
@@ -303,7 +302,7 @@ func TestCancelledUploadLeavesNoProcess(t *testing.T) {
 		r.Read(make([]byte, 1))
 		cancel()
 	}()
-	j := &Job{Settings: backupconf.Settings{Upload: `(echo "$1"; sleep 100) | cat`}, Output: w, Logf: t.Errorf}
+	j := &Job{Settings: Settings{Upload: `(echo "$1"; sleep 100) | cat`}, Output: w, Logf: t.Errorf}
 	if j.upload(ctx, "file") == nil {
 		t.Error("the upload has succeeded")
 	}

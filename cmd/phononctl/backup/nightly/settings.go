@@ -1,6 +1,4 @@
-// Package backupconf parses backup.conf, the settings of the nightly backup. "phonond init" writes the file, and
-// "phononctl backup --nightly" reads it.
-package backupconf
+package nightly
 
 import (
 	"errors"
@@ -14,8 +12,8 @@ import (
 	"phonond/cluster/shared/input"
 )
 
-// File is the name of the file in a node's configuration directory.
-const File = "backup.conf"
+// SettingsFile is the name of the file of settings in a node's configuration directory. "phonond init" writes it.
+const SettingsFile = "backup.conf"
 
 // Settings configure the nightly backup. docs/nightly-backups.md describes them.
 type Settings struct {
@@ -28,14 +26,14 @@ type Settings struct {
 	Partial     bool
 }
 
-// Default returns the settings of an empty file. MinInterval exceeds the timer's random delay.
-func Default() Settings {
+// DefaultSettings returns the settings of an empty file. MinInterval exceeds the timer's random delay.
+func DefaultSettings() Settings {
 	return Settings{Enabled: true, Keep: 7, Attempts: 6, Timeout: time.Hour, MinInterval: 30 * time.Minute}
 }
 
-// Read reads a file of NAME=VALUE lines.
-func Read(path string) (Settings, error) {
-	s := Default()
+// ReadSettings reads a file of NAME=VALUE lines.
+func ReadSettings(path string) (Settings, error) {
+	s := DefaultSettings()
 	data, err := os.ReadFile(path)
 	if err != nil {
 		return s, err

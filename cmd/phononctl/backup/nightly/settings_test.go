@@ -1,4 +1,4 @@
-package backupconf
+package nightly
 
 import (
 	"os"
@@ -10,15 +10,15 @@ import (
 
 func read(t *testing.T, text string) (Settings, error) {
 	t.Helper()
-	path := filepath.Join(t.TempDir(), File)
+	path := filepath.Join(t.TempDir(), SettingsFile)
 	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	return Read(path)
+	return ReadSettings(path)
 }
 
 func TestReadAcceptsOrdinaryVariants(t *testing.T) {
-	want := Default()
+	want := DefaultSettings()
 	want.Keep, want.MinInterval, want.Partial, want.Upload = 14, 2*time.Hour, true, `X=1 put "$1" 'a #b'`
 	for _, newline := range []string{"\n", "\r\n", "\r"} {
 		lines := []string{"\ufeff# comment", "", " Keep = 14 ", "min-interval=2 H", "partial=Yes", "upload=" + want.Upload}

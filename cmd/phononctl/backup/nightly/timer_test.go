@@ -9,7 +9,7 @@ import (
 )
 
 func TestTimerFiresOnTheNightsThatLackItsUsualTime(t *testing.T) {
-	unit, err := os.ReadFile("../../../scripts/phonond-backup.timer")
+	unit, err := os.ReadFile("../../../../scripts/phonond-backup.timer")
 	if err != nil || !strings.Contains(string(unit), "OnCalendar=*-*-* 03:15:00\n") || !strings.Contains(string(unit), "OnCalendar=Sun *-03,09-24..31 04:15:00\n") {
 		t.Fatalf("the timer has other times than this test (%v):\n%s", err, unit)
 	}

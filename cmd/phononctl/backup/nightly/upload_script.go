@@ -1,4 +1,4 @@
-package backupconf
+package nightly
 
 import (
 	"cmp"

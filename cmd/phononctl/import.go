@@ -10,9 +10,45 @@ import (
 	"strings"
 
 	"github.com/redis/go-redis/v9"
+	"github.com/spf13/cobra"
 
 	"phonond/cmd/internal/transfer"
 )
+
+var importHelp = topic{
+	summary: "Copy keys from a Redis or an RDB file",
+	about: "Copy the keys and functions of a Redis or an RDB file into the cluster. Rerun an interrupted " +
+		"import to resume it.",
+	examples: []string{
+		"See what would be copied from a Redis", "phononctl import --from redis://10.0.0.5:6379 --dry-run",
+		"Copy database 1 of a file into database 0", "phononctl import --from dump.rdb --db 1:0",
+		"Copy from the master of a Sentinel", "phononctl import --from 'redis://10.0.0.5:26379?master_name=cache'",
+	},
+}
+
+func (a *app) importKeys() *cobra.Command {
+	var m copyFlags
+	c := &cobra.Command{Use: "import --from URL|FILE", Args: argCount(0, 0), Annotations: mutating}
+	c.Flags().StringVar(&m.url, "from", "",
+		"an RDB file, which may be gzipped, - for standard input, or the `URL` of a Redis or a Sentinel: "+
+			"redis://[USER:PASSWORD@]HOST:PORT[/DB], or rediss:// for TLS; the password may also be given in "+redisPassword)
+	m.flags(c.Flags())
+	c.Flags().BoolVar(&m.force, "force", false, "import even if the nodes appear to lack memory or disk space")
+	c.Flags().BoolVar(&m.partial, "allow-partial", false,
+		"accept a source that has only part of the data, such as one shard of a Redis Cluster or a replica that is "+
+			"not synchronized")
+	cancel := c.Flags().Bool("cancel", false, "abandon the interrupted imports listed by status; keys already copied stay")
+	c.RunE = a.untimed(func(ctx context.Context, _ []string) error {
+		switch {
+		case !*cancel:
+			return a.copyKeys(ctx, "import", &m)
+		case m.url != "" || m.dryRun:
+			return usageError{errors.New("--cancel abandons all interrupted imports: use it without --from and --dry-run")}
+		}
+		return a.cancelImports(ctx)
+	})
+	return withHelp(c, importHelp)
+}
 
 // importRecord checks the cluster's capacity for an import, and registers the import there until it completes,
 // so that status can print the command that resumes it. Both are best effort: older releases support neither,
