@@ -33,9 +33,11 @@ var followedElsewhere = map[string]string{
 	"records aggregator": "TestRecordsShowsAnAggregatorAndForgetsItsSource",
 	"records forget":     "TestRecordsShowsAnAggregatorAndForgetsItsSource",
 	"records resolve":    "TestRecordsResolveSaysWhatEachWayCostsFirst",
-	"mirror status":      "TestMirrorFollowsRestoreIntoNewCluster", "mirror resync": "TestMirrorFollowsRestoreIntoNewCluster",
-	"lock": "TestCommandsSeeAllDatabasesAndDeadlocks", "lock force": "TestCommandsSeeAllDatabasesAndDeadlocks",
-	"region": "TestAdviceSucceedsInTheStateThatSuggestsIt",
+	"mirror status":      "TestMirrorFollowsRestoreIntoNewCluster",
+	"mirror resync":      "TestMirrorFollowsRestoreIntoNewCluster",
+	"lock":               "TestCommandsSeeAllDatabasesAndDeadlocks",
+	"lock force":         "TestCommandsSeeAllDatabasesAndDeadlocks",
+	"region":             "TestAdviceSucceedsInTheStateThatSuggestsIt",
 }
 
 // A suggestion ends at punctuation. Its arguments may be placeholders or format verbs.
@@ -91,7 +93,8 @@ func messages(path string, source []byte) (texts []string) {
 func eachSource(t *testing.T, f func(path string, source []byte)) {
 	for _, dir := range []string{"cmd", "cluster", "client", "fsm", "redisproto", "docs/monitoring"} {
 		mustSucceed(t, filepath.WalkDir("../../"+dir, func(path string, _ fs.DirEntry, err error) error {
-			if err != nil || !slices.Contains([]string{".go", ".html", ".yaml"}, filepath.Ext(path)) || strings.Contains(path, "testdata") {
+			if err != nil || !slices.Contains([]string{".go", ".html", ".yaml"}, filepath.Ext(path)) ||
+				strings.Contains(path, "testdata") {
 				return err
 			}
 			source, err := os.ReadFile(path)

@@ -101,9 +101,19 @@ var adviceCases = []adviceCase{
 	{cluster: sixNodes, prepare: down("west-2"), asks: "status", advice: "node remove west-2"},
 	{cluster: fiveVoters, asks: "node leave west-2", advice: "survive node"},
 	{cluster: fiveVoters, prepare: down("west-2"), asks: "node remove west-2", advice: "survive node"},
-	{cluster: fiveVoters, prepare: down("west-2"), asks: "node may-restart west-1", advice: "node may-restart west-1 --max-down 2"},
+	{
+		cluster: fiveVoters,
+		prepare: down("west-2"),
+		asks:    "node may-restart west-1",
+		advice:  "node may-restart west-1 --max-down 2",
+	},
 	{cluster: withWitness, prepare: ran("region witness north"), asks: "region primary north", advice: "region add north"},
-	{cluster: withWitness, prepare: ran("region witness north"), asks: "region remove north", advice: "node leave north-1"},
+	{
+		cluster: withWitness,
+		prepare: ran("region witness north"),
+		asks:    "region remove north",
+		advice:  "node leave north-1",
+	},
 }
 
 func TestAdviceSucceedsInTheStateThatSuggestsIt(t *testing.T) {
@@ -152,7 +162,8 @@ func TestStatusSuggestsReplacingALostMachine(t *testing.T) {
 
 // inspections are the suggested commands that change nothing. Operators run them when something is wrong.
 var inspections = []string{
-	"status", "members", "groups", "regions", "locks", "place --list", "clock", "clock set --dry-run", "references --pending",
+	"status", "members", "groups", "regions", "locks", "place --list", "clock", "clock set --dry-run",
+	"references --pending",
 	"records", "records --failing", "records --state dead", "records list views", "records show views",
 	"records show views --payload", "records --state open --type aggregator",
 	"node may-restart west-2", "help lock", "lock info key",

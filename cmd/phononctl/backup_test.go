@@ -301,7 +301,8 @@ func (r *backupHarness) interruptedRestore() {
 	if strings.Contains(stderr, client.ErrUnknownOutcome.Error()) || strings.Contains(stderr, "before you retry") {
 		r.Errorf("stderr has contradictory advice:\n%s", stderr)
 	}
-	r.ctl(exitFailed, "a backup is being restored", "backup", "good") // a backup of the partial restore would overwrite the good one
+	// a backup of the partial restore would overwrite the good one
+	r.ctl(exitFailed, "a backup is being restored", "backup", "good")
 	r.ctl(exitOK, "", "restore", "--cancel")
 	r.ctl(exitOK, "", "restore", "good")
 }
@@ -330,7 +331,10 @@ func (r *backupHarness) restoreInPlace() {
 		r.check(exitFailed, "the cluster is unchanged: interrupted", code, stderr, args)
 	}
 	code, stderr := r.interceptRequest("COMMIT", func(cancel func()) { cancel() }, args...)
-	r.check(exitFailed, "will complete the restore; phononctl status shows when it is done. To undo it afterwards: phononctl restore --replace before", code, stderr, args)
+	r.check(exitFailed,
+		"will complete the restore; phononctl status shows when it is done. To undo it afterwards: "+
+			"phononctl restore --replace before",
+		code, stderr, args)
 	if err := proctest.Until(r.Context(), func() error {
 		if v, err := r.conn.Must("PHONON.RESTORE", "STATE"); err != nil || v.Elems[1].Str != "" {
 			return fmt.Errorf("the restore is under way: %+v, %v", v, err)
@@ -359,10 +363,12 @@ func (r *backupHarness) filesToKeep() {
 	r.write("linked", r.good)
 	mustSucceed(r.T, errors.Join(os.Symlink("linked", "soft"), os.Link("linked", "hard")))
 	for _, name := range []string{"linked", "./linked", "soft", "hard"} {
-		r.ctl(exitFailed, "is the backup being restored, so nothing was done", "restore", "--replace", "--save", name, "linked")
+		r.ctl(exitFailed, "is the backup being restored, so nothing was done", "restore", "--replace", "--save", name,
+			"linked")
 	}
 	r.ctl(exitFailed, "already exists", "restore", "--replace", "--save", "older", "linked")
-	for _, replace := range []string{"--replace", "--dry-run"} { // an empty --prefix comes from a script with an unset variable
+	// an empty --prefix comes from a script with an unset variable
+	for _, replace := range []string{"--replace", "--dry-run"} {
 		r.ctl(exitUsage, "--prefix is empty", "restore", replace, "--replace", "--save", "none", "--prefix", "", "linked")
 	}
 	for name, want := range map[string][]byte{"older": []byte("another backup"), "linked": r.good, "hard": r.good} {
@@ -392,14 +398,16 @@ func (r *backupHarness) prefixes() {
 	r.check(exitFailed, `neither the backup nor the cluster has a key that begins with "li*"`, code, stderr, args)
 
 	r.do("SET", "user:1", "new") // this key is not in the backup
-	code, stdout, stderr := run("--addr", r.addr, "restore", "--replace", "--save", "before-users", "--prefix", "user:", "-o", "json", "good")
+	code, stdout, stderr := run("--addr", r.addr, "restore", "--replace", "--save", "before-users", "--prefix", "user:",
+		"-o", "json", "good")
 	if code != exitOK || !strings.Contains(stdout, `"saved": "before-users"`) {
 		r.Errorf("exit code %d\n%s%s", code, stdout, stderr)
 	}
 	r.do("FLUSHALL")
 	r.write("nothing")
 	r.ctl(exitOK, "", "backup", "nothing")
-	if code, stdout, _ := run("--addr", r.addr, "restore", "--replace", "--dry-run", "-o", "json", "nothing"); code != exitOK || !strings.Contains(stdout, `"places": []`) {
+	code, stdout, _ = run("--addr", r.addr, "restore", "--replace", "--dry-run", "-o", "json", "nothing")
+	if code != exitOK || !strings.Contains(stdout, `"places": []`) {
 		r.Errorf("exit code %d\n%s", code, stdout)
 	}
 	r.ctl(exitOK, "", "restore", "good")
@@ -435,14 +443,22 @@ func (r *backupHarness) verdict() {
 	expect(r.T, "", "backup verify half", exitFailed, "!intact")
 }
 
-// users checks which kinds of restore bring back the cluster's own deleted users, and that no output has a password hash.
+// users checks which kinds of restore bring back the cluster's own deleted users, and that no output has a password
+// hash.
 func (r *backupHarness) users() {
 	r.do("ACL", "SETUSER", "app", "on", ">pw")
 	r.ctl(exitOK, "", "backup", "users")
-	for flags, want := range map[string]int{"": 1, "--with-users": 2, "--keys-only": 1, "--replace --save none": 1, "--replace --save none --with-users": 2} {
+	for flags, want := range map[string]int{
+		"":                                   1,
+		"--with-users":                       2,
+		"--keys-only":                        1,
+		"--replace --save none":              1,
+		"--replace --save none --with-users": 2,
+	} {
 		r.do("ACL", "DELUSER", "app")
 		r.do("FLUSHALL")
-		code, stdout, stderr := run(append([]string{"--addr", r.addr, "-o", "json", "restore", "users"}, strings.Fields(flags)...)...)
+		code, stdout, stderr := run(append([]string{"--addr", r.addr, "-o", "json", "restore", "users"},
+			strings.Fields(flags)...)...)
 		if got := r.do("ACL", "USERS"); code != exitOK || len(got) != want || strings.Contains(stdout+stderr, "#") {
 			r.Errorf("restore %s: exit code %d, users %q, want %d\n%s%s", flags, code, got, want, stdout, stderr)
 		}
@@ -467,7 +483,8 @@ func (r *backupHarness) goldenFiles() {
 		r.Errorf("users after --keys-only = %q", got)
 	}
 	for _, tt := range []struct{ file, says string }{
-		{"v1.backup", "has no users"}, {"v2.backup", partial}, {"v2.backup", `skipped rule "eu:=west"`}, {"v2.backup", "the old cluster had another resp.password"},
+		{"v1.backup", "has no users"}, {"v2.backup", partial}, {"v2.backup", `skipped rule "eu:=west"`},
+		{"v2.backup", "the old cluster had another resp.password"},
 	} {
 		r.do("FLUSHALL")
 		r.ctl(exitOK, tt.says, "restore", tt.file)

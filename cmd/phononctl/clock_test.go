@@ -9,7 +9,10 @@ import (
 )
 
 func TestClockCommandShowsSkewAndConfirmsBeforeSettingTime(t *testing.T) {
-	wrong := l{m{"group", "a", "moved_ms", -3600000, "expiring_keys", 7}, m{"group", "system", "moved_ms", 2000, "expiring_keys", 0}}
+	wrong := l{
+		m{"group", "a", "moved_ms", -3600000, "expiring_keys", 7},
+		m{"group", "system", "moved_ms", 2000, "expiring_keys", 0},
+	}
 	node := clienttest.Start(t, map[string]any{
 		"PHONON.CLOCK": m{"agreed", false, "time", "2025-12-20T03:02:41Z",
 			"nodes", l{
@@ -27,13 +30,25 @@ func TestClockCommandShowsSkewAndConfirmsBeforeSettingTime(t *testing.T) {
 		wantText []string
 		does     bool
 	}{
-		{"", exitOK, []string{"node a-1  0s       1ms    -", "node a-2  -1.5s    1ms    yes", "node a-3  unknown", "group a   1h0m0s", "No majority of the clocks agrees"}, false},
-		{"set --dry-run", exitOK, []string{
-			"Group a: the time is set back by 1h0m0s.", "7 of its keys expire. Relative TTLs are unchanged", "they expire 1h0m0s later",
-			"Group system: the time is set ahead by 2s.",
-		}, false},
-		{"set", exitUsage, []string{"set back by 1h0m0s", "--yes skips the prompt"}, false}, // standard input is empty, so the confirmation prompt fails
-		{"set --yes", exitOK, []string{"The wall time is correct in all groups."}, true},
+		{
+			code: exitOK,
+			wantText: []string{
+				"node a-1  0s       1ms    -", "node a-2  -1.5s    1ms    yes", "node a-3  unknown", "group a   1h0m0s",
+				"No majority of the clocks agrees",
+			},
+		},
+		{
+			args: "set --dry-run",
+			code: exitOK,
+			wantText: []string{
+				"Group a: the time is set back by 1h0m0s.", "7 of its keys expire. Relative TTLs are unchanged",
+				"they expire 1h0m0s later",
+				"Group system: the time is set ahead by 2s.",
+			},
+		},
+		// standard input is empty, so the confirmation prompt fails
+		{args: "set", code: exitUsage, wantText: []string{"set back by 1h0m0s", "--yes skips the prompt"}},
+		{args: "set --yes", code: exitOK, wantText: []string{"The wall time is correct in all groups."}, does: true},
 	} {
 		code, stdout, stderr := run(append([]string{"--addr", node.Addr, "clock"}, strings.Fields(tt.args)...)...)
 		if code != tt.code || changed() != tt.does {

@@ -13,8 +13,12 @@ import (
 func TestConnectionFlagsOfRedisCLIWork(t *testing.T) {
 	node := clienttest.Start(t, cluster, clienttest.Password("secret"))
 	host, port, _ := net.SplitHostPort(node.Addr)
-	for _, args := range []string{"-h " + host + " -p " + port + " -a secret members", "members -a secret -p " + port, "members -a=secret -h " + node.Addr} {
-		if code, stdout, stderr := run(strings.Fields(args)...); code != exitOK || !strings.Contains(stdout, "use1-a") || stderr != "" {
+	for _, args := range []string{
+		"-h " + host + " -p " + port + " -a secret members", "members -a secret -p " + port,
+		"members -a=secret -h " + node.Addr,
+	} {
+		if code, stdout, stderr := run(strings.Fields(args)...); code != exitOK ||
+			!strings.Contains(stdout, "use1-a") || stderr != "" {
 			t.Errorf("%s: exit code %d\n%s%s", args, code, stdout, stderr)
 		}
 	}

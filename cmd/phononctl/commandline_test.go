@@ -112,9 +112,11 @@ func TestCommandLinesOfFirstReleaseStillWork(t *testing.T) {
 			asks = all[len(all)-1]
 		}
 		if code != tt.code || asks != tt.asks {
-			t.Errorf("%s: exit code %d, want %d; the node received %q, want %q\n%s", tt.args, code, tt.code, asks, tt.asks, stderr)
+			t.Errorf("%s: exit code %d, want %d; the node received %q, want %q\n%s",
+				tt.args, code, tt.code, asks, tt.asks, stderr)
 		}
-		if failed := code != exitOK; failed != (stdout == "") && !slices.Contains([]string{"sessions close 1f"}, tt.args) || failed && stderr == "" {
+		failed, silent := code != exitOK, tt.args == "sessions close 1f"
+		if failed != (stdout == "") && !silent || failed && stderr == "" {
 			t.Errorf("%s: exit code %d\nstandard output: %s\nstandard error: %s", tt.args, code, stdout, stderr)
 		}
 	}
@@ -157,7 +159,8 @@ func TestLockAcceptsCommandWithoutDoubleDash(t *testing.T) {
 		{"lock force job 7", "job 7", ""},
 	} {
 		line, err := parseCommandLine((&app{}).commands(), strings.Fields(c.args))
-		if words, child := strings.Join(line.positional, " "), strings.Join(line.child, " "); err != nil || words != c.words || child != c.child {
+		if words, child := strings.Join(line.positional, " "), strings.Join(line.child, " "); err != nil ||
+			words != c.words || child != c.child {
 			t.Errorf("%s: words %q, command %q, %v", c.args, words, child, err)
 		}
 	}

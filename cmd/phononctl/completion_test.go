@@ -12,8 +12,12 @@ import (
 
 // completionReplies holds the fake node's replies to shell completion queries.
 var completionReplies = map[string]any{
-	"PHONON.PLACE LIST":                   m{"rules", l{m{"prefix", "eu:", "region", "eu-west-1"}, m{"prefix", "", "region", "primary"}}},
-	"LOCK.LIST 0 COUNT 20000":             l{"0", l{m{"key", "nightly", "native", 1}, m{"key", "a;reboot", "native", 1}, m{"key", "$(reboot)", "native", 1}}},
+	"PHONON.PLACE LIST": m{
+		"rules", l{m{"prefix", "eu:", "region", "eu-west-1"}, m{"prefix", "", "region", "primary"}},
+	},
+	"LOCK.LIST 0 COUNT 20000": l{
+		"0", l{m{"key", "nightly", "native", 1}, m{"key", "a;reboot", "native", 1}, m{"key", "$(reboot)", "native", 1}},
+	},
 	"LOCK.LIST 0 COUNT 20000 MATCH job-*": l{"7", l{m{"key", "job-text", "native", 0}, m{"key", "job-1", "native", 1}}},
 	"LOCK.LIST 7 COUNT 20000 MATCH job-*": l{"0", l{m{"key", "job-2.lock", "native", 0}}},
 	"LOCK.INFO job-1":                     m{"holders", l{m{"owner", "worker\n7", "token", 281474976710658}}},
@@ -58,7 +62,8 @@ func TestShellCompletionQueriesCluster(t *testing.T) {
 		words := strings.Split(args, " ")
 		code, stdout, stderr := run(slices.Concat([]string{"__complete", "--addr", node.Addr}, words)...)
 		offered, directive, _ := strings.Cut("\n"+stdout, "\n:")
-		if got := strings.ReplaceAll(strings.TrimPrefix(offered, "\n"), "\n", " "); code != exitOK || got != want || directive != "4\n" || strings.Count(stderr, "\n") != 1 {
+		if got := strings.ReplaceAll(strings.TrimPrefix(offered, "\n"), "\n", " "); code != exitOK || got != want ||
+			directive != "4\n" || strings.Count(stderr, "\n") != 1 {
 			t.Errorf("%q: exit code %d, %q, want %q; directive %q\n%s", args, code, got, want, directive, stderr)
 		}
 	}

@@ -30,7 +30,8 @@ func TestPasswordFileUsesFirstPassword(t *testing.T) {
 			t.Errorf("--password is replaced by %q, %v", got, err)
 		}
 	}
-	if _, err := (&connection{passwordFile: "/no/such/file"}).findPassword(); err == nil || !strings.Contains(err.Error(), "/no/such/file") {
+	if _, err := (&connection{passwordFile: "/no/such/file"}).findPassword(); err == nil ||
+		!strings.Contains(err.Error(), "/no/such/file") {
 		t.Error(err)
 	}
 }
@@ -64,13 +65,13 @@ func TestDefaultsFileFillsUnsetConnectionFlags(t *testing.T) {
 		given  connection
 		want   string // the expected addr, cacert and passwordFile
 	}{
-		"on a node":            {true, connection{}, "a:1,b:1 /ca.crt " + password},
-		"flag overrides file":  {true, connection{addr: "c:1"}, "c:1 /ca.crt " + password},
-		"another authority":    {true, connection{cacert: "other.crt"}, " other.crt "},
-		"system roots":         {true, connection{tls: true}, "  "},
-		"none":                 {true, connection{defaults: "none"}, "  "},
-		"not on a node":        {false, connection{}, "  "},
-		"a client's directory": {false, connection{defaults: dir}, "a:1,b:1 /ca.crt " + password},
+		"on a node":            {onNode: true, given: connection{}, want: "a:1,b:1 /ca.crt " + password},
+		"flag overrides file":  {onNode: true, given: connection{addr: "c:1"}, want: "c:1 /ca.crt " + password},
+		"another authority":    {onNode: true, given: connection{cacert: "other.crt"}, want: " other.crt "},
+		"system roots":         {onNode: true, given: connection{tls: true}, want: "  "},
+		"none":                 {onNode: true, given: connection{defaults: "none"}, want: "  "},
+		"not on a node":        {given: connection{}, want: "  "},
+		"a client's directory": {given: connection{defaults: dir}, want: "a:1,b:1 /ca.crt " + password},
 	} {
 		nodeDefaults = path
 		if !tt.onNode {
@@ -86,7 +87,8 @@ func TestDefaultsFileFillsUnsetConnectionFlags(t *testing.T) {
 		t.Error("applyDefaults accepted a directory without phononctl.conf")
 	}
 	write("addr=a:1\npassword=hunter2\n")
-	if err := (&connection{defaults: path}).applyDefaults(); err == nil || !strings.Contains(err.Error(), path+":2: ") || strings.Contains(err.Error(), "hunter2") {
+	if err := (&connection{defaults: path}).applyDefaults(); err == nil ||
+		!strings.Contains(err.Error(), path+":2: ") || strings.Contains(err.Error(), "hunter2") {
 		t.Errorf("an unknown name: %v", err)
 	}
 }

@@ -4,9 +4,15 @@ import "testing"
 
 func TestURLWithOnlyAPasswordIsReadAsByRedisCLI(t *testing.T) {
 	for _, tt := range []struct{ url, env, user, password, shown string }{
-		{"redis://hunter2@host:1", "", "", "hunter2", "redis://host:1"},
-		{"redis://alice@host:1", "hunter2", "alice", "hunter2", "redis://alice:@host:1"},
-		{"redis://alice:hunter2@host:1", "", "alice", "hunter2", "redis://alice:@host:1"},
+		{url: "redis://hunter2@host:1", password: "hunter2", shown: "redis://host:1"},
+		{
+			url:      "redis://alice@host:1",
+			env:      "hunter2",
+			user:     "alice",
+			password: "hunter2",
+			shown:    "redis://alice:@host:1",
+		},
+		{url: "redis://alice:hunter2@host:1", user: "alice", password: "hunter2", shown: "redis://alice:@host:1"},
 	} {
 		t.Setenv(redisPassword, tt.env)
 		s, _, err := redisServer(tt.url, 1, nil)

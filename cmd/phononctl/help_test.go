@@ -10,7 +10,9 @@ import (
 // listedCommands returns the commands that a help page lists.
 func listedCommands(page string) (names []string) {
 	for _, section := range regexp.MustCompile(`(?m)^.*[Cc]ommands:\n(  .*\n)+`).FindAllString(page, -1) {
-		names = append(names, mapSlice(regexp.MustCompile(`(?m)^  ([a-z-]+)`).FindAllStringSubmatch(section, -1), func(m []string) string { return m[1] })...)
+		for _, match := range regexp.MustCompile(`(?m)^  ([a-z-]+)`).FindAllStringSubmatch(section, -1) {
+			names = append(names, match[1])
+		}
 	}
 	return names
 }
@@ -39,7 +41,8 @@ func TestEveryHelpPageHasASentenceAndExamplesThatParse(t *testing.T) {
 			code, page, _ = run("help", "help")
 		}
 		examples := regexp.MustCompile(`(?m)^  \$ .*?phononctl ([^|>)\n]*)`).FindAllStringSubmatch(page, -1)
-		if code != exitOK || len(examples) == 0 || !regexp.MustCompile(`\n\n[A-Z][^#$]+\.\n\n[^$]*Examples:`).MatchString(page) {
+		if code != exitOK || len(examples) == 0 ||
+			!regexp.MustCompile(`\n\n[A-Z][^#$]+\.\n\n[^$]*Examples:`).MatchString(page) {
 			t.Errorf("%q lacks a sentence or an example: exit code %d\n%s", path, code, page)
 		}
 		if strings.Contains(page, "--cacert") != (path == flagsTopic) {
@@ -58,7 +61,8 @@ func TestEveryHelpPageHasASentenceAndExamplesThatParse(t *testing.T) {
 			}
 			related := strings.HasPrefix(pathOf(line.command), path) || path == flagsTopic || path == "help"
 			if err != nil || line.unusedFlags != nil || !related {
-				t.Errorf("help %s: %s: %v; it runs %q and ignores %q", path, example[0], err, pathOf(line.command), line.unusedFlags)
+				t.Errorf("help %s: %s: %v; it runs %q and ignores %q",
+					path, example[0], err, pathOf(line.command), line.unusedFlags)
 			}
 		}
 	}

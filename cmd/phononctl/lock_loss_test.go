@@ -62,8 +62,10 @@ func TestCommandUnderLockExitsOnPartitionBeforeNextHolderStarts(t *testing.T) {
 	r := newLockHarness(t)
 	w := newTCPProxy(t, r.addr)
 	log := filepath.Join(r.dir, "log")
-	first := exec.Command(r.program, "--addr", w.Addr().String(), "lock", "job", "--ttl", "9s", "--kill-after", "6s", "--", "sh", "-c",
-		`trap 'echo told >> `+log+`; sleep 1; echo clean >> `+log+`; exit' TERM; echo first >> `+log+`; while :; do sleep 0.05; done`)
+	first := exec.Command(r.program, "--addr", w.Addr().String(),
+		"lock", "job", "--ttl", "9s", "--kill-after", "6s", "--", "sh", "-c",
+		`trap 'echo told >> `+log+`; sleep 1; echo clean >> `+log+`; exit' TERM; `+
+			`echo first >> `+log+`; while :; do sleep 0.05; done`)
 	mustSucceed(t, first.Start())
 	r.until("the first holder", func() bool { return r.readWords("log") == "first" })
 	next := r.start("lock", "job", "--", "sh", "-c", "echo next >> "+log)
@@ -85,7 +87,8 @@ func TestHoldAtLeastKeepsLockAfterCommandExits(t *testing.T) {
 	t.Parallel()
 	r := newLockHarness(t)
 	more := filepath.Join(r.dir, "more")
-	holder := r.start("lock", "job", "--hold-at-least", "1h", "--", "sh", "-c", "until test -e "+more+"; do sleep 0.05; done; exit 3")
+	holder := r.start("lock", "job", "--hold-at-least", "1h", "--", "sh", "-c",
+		"until test -e "+more+"; do sleep 0.05; done; exit 3")
 	r.until("the holder", func() bool { return len(r.info("job").Holders) == 1 })
 	next := r.start("lock", "job", "--hold-at-least", "1h", "--", "sh", "-c", "kill -9 $$")
 	r.until("the next to wait", func() bool { return len(r.info("job").Queue) == 1 })
@@ -94,21 +97,25 @@ func TestHoldAtLeastKeepsLockAfterCommandExits(t *testing.T) {
 		t.Errorf("exit code %d, want the command's", got)
 	}
 	l := r.info("job")
-	if len(l.Holders) != 1 || l.Holders[0].Session != "" || l.Holders[0].ExpiresMs <= time.Minute.Milliseconds() || len(l.Queue) != 1 {
+	if len(l.Holders) != 1 || l.Holders[0].Session != "" || l.Holders[0].ExpiresMs <= time.Minute.Milliseconds() ||
+		len(l.Queue) != 1 {
 		t.Errorf("after the command: %+v", l)
 	}
 	var wantText strings.Builder
 	another := exec.Command(r.program, "--addr", r.addr, "lock", "job", "--try", "--", "true")
 	another.Stderr = &wantText
 	mustSucceed(t, another.Start())
-	if got := code(another); got != supervisor.ExitTimeout || !strings.Contains(wantText.String(), "the command has exited: --hold-at-least 1h") {
-		t.Errorf("lock --try during the hold: exit code %d, want %d; stderr %q", got, supervisor.ExitTimeout, wantText.String())
+	if got := code(another); got != supervisor.ExitTimeout ||
+		!strings.Contains(wantText.String(), "the command has exited: --hold-at-least 1h") {
+		t.Errorf("lock --try during the hold: exit code %d, want %d; stderr %q",
+			got, supervisor.ExitTimeout, wantText.String())
 	}
 	r.force("job")
 	if got := code(next); got != 128+9 {
 		t.Errorf("the next: exit code %d", got)
 	}
-	if l := r.info("job"); len(l.Holders) != 0 { // a killed command releases the lock, so that another holder can redo the work immediately
+	// a killed command releases the lock, so that another holder can redo the work immediately
+	if l := r.info("job"); len(l.Holders) != 0 {
 		t.Errorf("after a command that was killed: %+v", l)
 	}
 }
@@ -127,7 +134,8 @@ func TestPermitOfLockCommandHasItsMeta(t *testing.T) {
 func TestLockErrorsExitWith125AndExplain(t *testing.T) {
 	t.Parallel()
 	leaderless := clienttest.Start(t, map[string]any{
-		"SESSION.OPEN":   clienttest.Error("CLUSTERDOWN group a has no leader that can be reached, the request was not applied"),
+		"SESSION.OPEN": clienttest.Error(
+			"CLUSTERDOWN group a has no leader that can be reached, the request was not applied"),
 		"PHONON.REGIONS": l{m{"name", "w", "witness", true}, m{"name", "a", "leader", ""}, m{"name", "b", "leader", "b1"}},
 	})
 	program := linkPhononctl(t)

@@ -68,7 +68,8 @@ func (r *lockHarness) kill(name string) {
 	for _, path := range lines {
 		line, _ := os.ReadFile(path)
 		words := strings.Split(string(line), "\x00")
-		if filepath.Base(words[0]) == name && strings.HasSuffix(string(line), "\x00"+filepath.Join(r.dir, "family.sh")+"\x00") {
+		if filepath.Base(words[0]) == name &&
+			strings.HasSuffix(string(line), "\x00"+filepath.Join(r.dir, "family.sh")+"\x00") {
 			pid, _ := strconv.Atoi(filepath.Base(filepath.Dir(path)))
 			mustSucceed(r.t, syscall.Kill(pid, syscall.SIGKILL))
 			return
@@ -253,7 +254,8 @@ func TestSurvivorsAreSupervisedIfStderrIsClosedOrFull(t *testing.T) {
 			program := r.pid("program")
 			mustSucceed(t, job.Process.Signal(syscall.SIGINT))
 			// The warning is due while the next job waits.
-			if got := code(r.start("lock", "job", "--wait", "1s", "--", "true")); got != supervisor.ExitTimeout || !alive(program) {
+			if got := code(r.start("lock", "job", "--wait", "1s", "--", "true")); got != supervisor.ExitTimeout ||
+				!alive(program) {
 				t.Fatalf("the next job: exit code %d, want %d; the program runs: %v", got, supervisor.ExitTimeout, alive(program))
 			}
 			r.force("job")

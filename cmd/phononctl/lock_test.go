@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -86,7 +87,8 @@ func (r *lockHarness) force(name string) {
 	if err != nil || len(l.Holders) != 1 {
 		r.t.Fatalf("LOCK.INFO = %+v, %v; want one holder", l, err)
 	}
-	if done, err := r.client.Admin().ForceLock(context.Background(), name, l.Holders[0].Token, "test"); !done || err != nil {
+	if done, err := r.client.Admin().ForceLock(context.Background(), name, l.Holders[0].Token, "test"); !done ||
+		err != nil {
 		r.t.Fatal(done, err)
 	}
 }
@@ -125,7 +127,12 @@ func TestLockRunsCommandUnderMutualExclusion(t *testing.T) {
 	for _, tt := range []struct {
 		script string
 		want   int
-	}{{"exit 7", 7}, {"true", 0}, {"kill -9 $$", 128 + 9}, {`test "$PHONOND_LOCK_KEY" = job && test "$PHONOND_LOCK_TOKEN" -gt 0`, 0}} {
+	}{
+		{"exit 7", 7},
+		{"true", 0},
+		{"kill -9 $$", 128 + 9},
+		{`test "$PHONOND_LOCK_KEY" = job && test "$PHONOND_LOCK_TOKEN" -gt 0`, 0},
+	} {
 		if got := code(r.start("lock", "job", "--", "sh", "-c", tt.script)); got != tt.want {
 			t.Errorf("%s: exit code %d, want %d", tt.script, got, tt.want)
 		}
@@ -151,7 +158,8 @@ func TestLockRunsCommandUnderMutualExclusion(t *testing.T) {
 	// Killing phononctl kills its command, and the next waiter gets the lock. A forced release then terminates
 	// that waiter's command.
 	began := filepath.Join(r.dir, "began")
-	dead := r.start("lock", "job", "--ttl", "5s", "--", "sh", "-c", "echo $$ > "+filepath.Join(r.dir, "pid")+"; echo dead >> "+began+"; exec sleep 60")
+	dead := r.start("lock", "job", "--ttl", "5s", "--", "sh", "-c",
+		"echo $$ > "+filepath.Join(r.dir, "pid")+"; echo dead >> "+began+"; exec sleep 60")
 	r.until("the first child", func() bool { return r.readWords("began") == "dead" })
 	for _, args := range [][]string{{"--wait", "100ms"}, {"--try"}, {"--limit", "2"}} {
 		want := supervisor.ExitTimeout
@@ -169,9 +177,12 @@ func TestLockRunsCommandUnderMutualExclusion(t *testing.T) {
 	})
 	held, err := c.Admin().Lock(ctx, "job")
 	mustSucceed(t, err)
-	for session, want := range map[string]string{held.Holders[0].Session: "job  exclusive", held.Queue[0].Session: "job  waits, exclusive"} {
+	for session, want := range map[string]string{
+		held.Holders[0].Session: "job  exclusive", held.Queue[0].Session: "job  waits, exclusive",
+	} {
 		out, err := exec.Command(r.program, "--addr", r.addr, "locks", "--client", session).CombinedOutput()
-		if lines := strings.Split(strings.TrimSpace(string(out)), "\n"); err != nil || len(lines) != 2 || !strings.HasPrefix(lines[1], want) {
+		if lines := strings.Split(strings.TrimSpace(string(out)), "\n"); err != nil || len(lines) != 2 ||
+			!strings.HasPrefix(lines[1], want) {
 			t.Errorf("locks of %s: %s (%v)", session, out, err)
 		}
 	}
@@ -192,9 +203,12 @@ func TestLockRunsCommandUnderMutualExclusion(t *testing.T) {
 		t.Errorf("audits: %+v, %v", list, err)
 	}
 	// Two commands hold a permit at the same time. A signal to phononctl reaches the command.
-	one := r.start("lock", "permits", "--limit", "2", "--", "sh", "-c", "trap 'exit 5' USR1; echo up > "+filepath.Join(r.dir, "up")+"; while :; do sleep 0.05; done")
+	one := r.start("lock", "permits", "--limit", "2", "--", "sh", "-c",
+		"trap 'exit 5' USR1; echo up > "+filepath.Join(r.dir, "up")+"; while :; do sleep 0.05; done")
 	r.until("the one with a permit", func() bool { return r.readWords("up") == "up" })
-	if got := code(r.start("lock", "permits", "--limit", "2", "--try", "--", r.program, "--addr", r.addr, "lock", "permits", "--limit", "2", "--try", "--", "true")); got != supervisor.ExitTimeout {
+	tryPermit := []string{"lock", "permits", "--limit", "2", "--try", "--"}
+	nested := slices.Concat(tryPermit, []string{r.program, "--addr", r.addr}, tryPermit, []string{"true"})
+	if got := code(r.start(nested...)); got != supervisor.ExitTimeout {
 		t.Errorf("third holder of a 2-permit semaphore: exit code %d", got)
 	}
 	one.Process.Signal(syscall.SIGUSR1)

@@ -28,9 +28,13 @@ func TestListingCommandsSortOldestOrLargestFirst(t *testing.T) {
 		"PHONON.MEMBERS": l{m{"id", "k3", "region", "b"}, m{"id", "k2", "region", "a"}, m{"id", "k1", "region", "a"}},
 		"SESSION.LIST":   l{m{"id", "k3", "open_ms", 5}, m{"id", "k2", "open_ms", 5}, m{"id", "k1", "open_ms", 8}},
 		"REF.PENDING":    l{"k2", "k1"},
-		"REF.LIST":       l{m{"resource", "k3", "references", 1}, m{"resource", "k2", "references", 1}, m{"resource", "k1", "references", 2}},
-		"REF.INFO":       m{"processes", l{m{"process", "k2", "held_ms", 1}, m{"process", "k1", "held_ms", 2}}},
-		"LOCK.AUDIT":     l{m{"key", "k2", "time_ms", 1}, m{"key", "k1", "time_ms", 2}},
+		"REF.LIST": l{
+			m{"resource", "k3", "references", 1},
+			m{"resource", "k2", "references", 1},
+			m{"resource", "k1", "references", 2},
+		},
+		"REF.INFO":   m{"processes", l{m{"process", "k2", "held_ms", 1}, m{"process", "k1", "held_ms", 2}}},
+		"LOCK.AUDIT": l{m{"key", "k2", "time_ms", 1}, m{"key", "k1", "time_ms", 2}},
 	})
 	key := regexp.MustCompile(`\bk\d\b`)
 	for args, want := range map[string]string{
@@ -63,7 +67,10 @@ func TestReferencesCommandListsResourcesAndTheirHolders(t *testing.T) {
 		"REF.LIST COUNT 1001": l{m{"resource", "few", "references", 1}, m{"resource", "many", "references", 3}},
 		"REF.INFO many":       m{"count", 1, "generation", 4, "processes", l{m{"process", "worker", "client", "10.0.0.1:5"}}},
 	})
-	for args, want := range map[string][]string{"references": {"many", "3", "few", "1"}, "references many": {"reference", "worker", "4"}} {
+	for args, want := range map[string][]string{
+		"references":      {"many", "3", "few", "1"},
+		"references many": {"reference", "worker", "4"},
+	} {
 		code, stdout, stderr := run(append([]string{"--addr", node.Addr}, strings.Fields(args)...)...)
 		at := 0
 		for _, word := range want {
@@ -105,7 +112,8 @@ func TestRefsIsAnOlderNameOfReferences(t *testing.T) {
 	t.Setenv("PHONONCTL_ADDR", node.Addr)
 	for old, current := range map[string]string{"refs": "references --pending", "refs views": "references views"} {
 		_, want, _ := run(strings.Fields(current)...)
-		if code, got, stderr := run(strings.Fields(old)...); code != exitOK || got != want || !strings.Contains(got, "views") || stderr != "" {
+		if code, got, stderr := run(strings.Fields(old)...); code != exitOK || got != want ||
+			!strings.Contains(got, "views") || stderr != "" {
 			t.Errorf("%s: exit code %d\n%s%s\n%s prints:\n%s", old, code, got, stderr, current, want)
 		}
 	}
@@ -145,15 +153,18 @@ func TestCommandsSeeAllDatabasesAndDeadlocks(t *testing.T) {
 	check("references", exitOK, "views 1 1")
 	check("references views", exitOK, "counter", "views is in database 1")
 	check("lock info stock --db 0", exitFailed, "not held in database 0")
-	if out, _ := exec.Command(linkPhononctl(t), "lock", "stock", "--db", "1", "--try", "--", "true").CombinedOutput(); !strings.Contains(string(out), "worker-10") {
+	out, _ := exec.Command(linkPhononctl(t), "lock", "stock", "--db", "1", "--try", "--", "true").CombinedOutput()
+	if !strings.Contains(string(out), "worker-10") {
 		t.Errorf("lock --db 1 did not find the lock held: %s", out)
 	}
-	token := strings.Fields(strings.Split(check("lock info stock", exitOK, "worker-10", "stock is in database 1"), "\n")[1])[2]
+	info := check("lock info stock", exitOK, "worker-10", "stock is in database 1")
+	token := strings.Fields(strings.Split(info, "\n")[1])[2]
 
 	mustSucceed(t, send("SELECT 1").Send("LOCK.ACQUIRE", "stock", "worker-1", "600000", "WAIT", "0"))
 	mustSucceed(t, send("PING").Send("LOCK.ACQUIRE", "orders", "worker-10", "600000", "WAIT", "0"))
 	mustSucceed(t, proctest.Within(t.Context(), proctest.Timeout, func() error {
-		if _, _, stderr := run("locks"); !strings.Contains(stderr, `"worker-1" waits for "stock" in database 1, held by "worker-10"`) {
+		_, _, stderr := run("locks")
+		if !strings.Contains(stderr, `"worker-1" waits for "stock" in database 1, held by "worker-10"`) {
 			return fmt.Errorf("no deadlock in %q", stderr)
 		}
 		return nil

@@ -24,34 +24,74 @@ var update = flag.Bool("update", false, "rewrite testdata")
 type m = clienttest.Map
 type l = []any
 
-// cluster holds the replies of the fake node.
+// cluster holds the replies of the fake node. Its addresses must never be dialed: upgrade does that, and so does status
+// if a member runs a newer version.
 var cluster = map[string]any{
 	"PHONON.MEMBERS": l{
-		m{"id", "use1-a", "region", "us-east-1", "status", "alive", "cluster_addr", "10.0.0.1:7379", "resp_addr", "10.0.0.1:6379",
-			"gossip_addr", "10.0.0.1:7946", "version", "1.0.0", "incarnation", 3, "self", true},
-		m{"id", "usw1-a", "region", "us-west-1", "status", "dead", "cluster_addr", "10.1.0.1:7379", "resp_addr", "10.1.0.1:6379",
-			"gossip_addr", "", "version", "\x1b[2Jevil\t", "incarnation", 1, "self", false},
+		m{
+			"id", "use1-a", "region", "us-east-1", "status", "alive", "cluster_addr", "10.0.0.1:7379",
+			"resp_addr", "10.0.0.1:6379", "gossip_addr", "10.0.0.1:7946", "version", "1.0.0", "incarnation", 3,
+			"self", true,
+		},
+		m{
+			"id", "usw1-a", "region", "us-west-1", "status", "dead", "cluster_addr", "10.1.0.1:7379",
+			"resp_addr", "10.1.0.1:6379", "gossip_addr", "", "version", "\x1b[2Jevil\t", "incarnation", 1,
+			"self", false,
+		},
 	},
 	"PHONON.REGIONS": l{
-		m{"name", "us-east-1", "goal", "node", "epoch", 1, "slots", "0-8191", "leader", "use1-a", "nodes", 2, "home", "us-east-1", "round_trips", "us-west-1=70ms", "from_afar", "38%", "near_reads", 91234, "near_age", "350ms", "wanted", "west:"},
+		m{
+			"name", "us-east-1", "goal", "node", "epoch", 1, "slots", "0-8191", "leader", "use1-a", "nodes", 2,
+			"home", "us-east-1", "round_trips", "us-west-1=70ms", "from_afar", "38%", "near_reads", 91234,
+			"near_age", "350ms", "wanted", "west:",
+		},
 		m{"name", "us-west-1", "goal", "node", "epoch", 2, "slots", "8192-16383", "leader", "", "nodes", 2},
 	},
 	"PHONON.GROUPS": l{
-		m{"group", "system", "epoch", 1, "leader", "use1-a", "leader_region", "us-east-1", "home_region", "us-east-1", "term", 4, "replicas", l{
-			m{"node", "use1-a", "region", "us-east-1", "suffrage", "voter", "state", "leader", "last_log", 90, "applied", 90, "lag", 0, "last_contact_ms", 0},
-			m{"node", "usw1-a", "region", "us-west-1", "suffrage", "learner", "state", "follower", "last_log", 88, "applied", 88, "lag", 2, "last_contact_ms", 71},
-			m{"node", "usw1-b", "region", "us-west-1", "suffrage", "voter", "state", "unreachable", "last_log", 0, "applied", 0, "lag", -1, "last_contact_ms", -1},
-		}},
+		m{
+			"group", "system", "epoch", 1, "leader", "use1-a", "leader_region", "us-east-1", "home_region", "us-east-1",
+			"term", 4,
+			"replicas", l{
+				m{
+					"node", "use1-a", "region", "us-east-1", "suffrage", "voter", "state", "leader", "last_log", 90,
+					"applied", 90, "lag", 0, "last_contact_ms", 0,
+				},
+				m{
+					"node", "usw1-a", "region", "us-west-1", "suffrage", "learner", "state", "follower", "last_log", 88,
+					"applied", 88, "lag", 2, "last_contact_ms", 71,
+				},
+				m{
+					"node", "usw1-b", "region", "us-west-1", "suffrage", "voter", "state", "unreachable", "last_log", 0,
+					"applied", 0, "lag", -1, "last_contact_ms", -1,
+				},
+			},
+		},
 		m{"group", "us-west-1", "epoch", 1, "leader", "", "leader_region", "", "home_region", "us-west-1", "term", 9},
 	},
-	"PHONON.STATUS": m{"node", "use1-a", "region", "us-east-1", "cluster", "prod", "cluster_id", "0b5c", "version", "1.0.0", "goal", "node",
-		"default_placement", "primary", "placement_rules", "eu:=eu-west-1;jobs:=spread", "uptime_seconds", 3661, "regions", 2, "nodes", 4, "groups", 3, "healthy", true, "warnings", l{"region us-west-1 has no leader"},
+	"PHONON.STATUS": m{
+		"node", "use1-a", "region", "us-east-1", "cluster", "prod", "cluster_id", "0b5c", "version", "1.0.0",
+		"goal", "node", "default_placement", "primary", "placement_rules", "eu:=eu-west-1;jobs:=spread",
+		"uptime_seconds", 3661, "regions", 2, "nodes", 4, "groups", 3, "healthy", true,
+		"warnings", l{"region us-west-1 has no leader"},
 		"health", l{
-			m{"group", "system", "readable", true, "writable", true, "why", "", "spare", 1, "needed", l{}, "replicas", l{m{"node", "use1-a", "voter", true, "lacks", 0, "trouble", ""}}},
-			m{"group", "us-east-1", "readable", true, "writable", true, "why", "", "spare", 0, "needed", l{m{"node", "use1-a", "why", "use1-b does not answer"}}, "replicas", l{}},
-			m{"group", "us-west-1", "readable", true, "writable", false, "why", "usw1-b lags by 900 entries", "spare", -1, "needed", l{}, "replicas", l{}},
-			m{"group", "eu", "readable", false, "writable", false, "why", "it has no leader", "spare", -1, "needed", l{}, "replicas", l{}},
-		}},
+			m{
+				"group", "system", "readable", true, "writable", true, "why", "", "spare", 1, "needed", l{},
+				"replicas", l{m{"node", "use1-a", "voter", true, "lacks", 0, "trouble", ""}},
+			},
+			m{
+				"group", "us-east-1", "readable", true, "writable", true, "why", "", "spare", 0,
+				"needed", l{m{"node", "use1-a", "why", "use1-b does not answer"}}, "replicas", l{},
+			},
+			m{
+				"group", "us-west-1", "readable", true, "writable", false, "why", "usw1-b lags by 900 entries",
+				"spare", -1, "needed", l{}, "replicas", l{},
+			},
+			m{
+				"group", "eu", "readable", false, "writable", false, "why", "it has no leader", "spare", -1,
+				"needed", l{}, "replicas", l{},
+			},
+		},
+	},
 	"PHONON.DIGEST": l{
 		m{"group", "system", "node", "use1-a", "index", 90, "digest", "00000000000000ff"},
 		m{"group", "system", "node", "usw1-a", "index", 88, "digest", "1111111111111111"},
@@ -64,12 +104,22 @@ var cluster = map[string]any{
 		m{"group", "us-west-1", "node", "usw1-b", "index", 7, "digest", "1111111111111111"},
 	},
 	"PHONON.DIGEST empty": l{},
-	"LOCK.INFO nightly": m{"mode", "exclusive", "native", 1, "delay-ms", 9000, "limit", 0, "free-in-ms", 8988, "holders", l{}, "queue", l{
-		m{"owner", "b", "mode", "exclusive", "age-ms", 525, "client", "10.0.0.2:51604", "session", ""},
-	}},
-	"LOCK.INFO uploads": m{"mode", "semaphore", "native", 1, "delay-ms", 0, "limit", 5, "free-in-ms", 19988, "holders", l{
-		m{"owner", "a", "token", 281474976710664, "holds", 3, "session", "", "client", "10.0.0.2:45878 importer", "meta", "", "held-ms", 12, "expires-in-ms", 19988, "renewals", 0},
-	}, "queue", l{}},
+	"LOCK.INFO nightly": m{
+		"mode", "exclusive", "native", 1, "delay-ms", 9000, "limit", 0, "free-in-ms", 8988, "holders", l{},
+		"queue", l{
+			m{"owner", "b", "mode", "exclusive", "age-ms", 525, "client", "10.0.0.2:51604", "session", ""},
+		},
+	},
+	"LOCK.INFO uploads": m{
+		"mode", "semaphore", "native", 1, "delay-ms", 0, "limit", 5, "free-in-ms", 19988,
+		"holders", l{
+			m{
+				"owner", "a", "token", 281474976710664, "holds", 3, "session", "", "client", "10.0.0.2:45878 importer",
+				"meta", "", "held-ms", 12, "expires-in-ms", 19988, "renewals", 0,
+			},
+		},
+		"queue", l{},
+	},
 	"PHONON.TRANSFER-LEADER system":           clienttest.Status("OK"),
 	"PHONON.TRANSFER-LEADER system usw1-a":    clienttest.Status("OK"),
 	"PHONON.TRANSFER-LEADER system learner":   clienttest.Error("ERR learner is no voter of system"),
@@ -87,9 +137,16 @@ func run(args ...string) (code int, stdout, stderr string) {
 func TestOutputMatchesGoldenFiles(t *testing.T) {
 	nodes := []*clienttest.Node{clienttest.Start(t, cluster), clienttest.Start(t, cluster, clienttest.RESP2())}
 	for name, args := range map[string]string{
-		"members": "members", "regions": "regions", "groups": "groups", "status": "status", "digest": "digest",
-		"digest-empty": "digest empty", "transfer-leader": "transfer-leader system", "transfer-leader-to": "transfer-leader system usw1-a",
-		"lock-delayed": "lock info nightly", "lock-permits": "lock info uploads",
+		"members":            "members",
+		"regions":            "regions",
+		"groups":             "groups",
+		"status":             "status",
+		"digest":             "digest",
+		"digest-empty":       "digest empty",
+		"transfer-leader":    "transfer-leader system",
+		"transfer-leader-to": "transfer-leader system usw1-a",
+		"lock-delayed":       "lock info nightly",
+		"lock-permits":       "lock info uploads",
 	} {
 		for _, format := range []string{"table", "json"} {
 			for _, node := range nodes {
@@ -123,7 +180,8 @@ func TestDigestFailsWhenReplicasDiverge(t *testing.T) {
 	for _, format := range []string{"table", "json"} {
 		code, stdout, stderr := run("--addr", node.Addr, "digest", "us-west-1", "-o", format)
 		if code != exitFailed || !strings.Contains(stdout, "usw1-b") ||
-			!strings.Contains(stderr, "replicas differ: group us-west-1 at index 7: use1-a has 00000000000000ff, usw1-a has 1111111111111111") {
+			!strings.Contains(stderr,
+				"replicas differ: group us-west-1 at index 7: use1-a has 00000000000000ff, usw1-a has 1111111111111111") {
 			t.Errorf("exit code %d\n%s\n%s", code, stdout, stderr)
 		}
 	}
@@ -132,7 +190,8 @@ func TestDigestFailsWhenReplicasDiverge(t *testing.T) {
 func TestStatusFailsWhenClusterIsUnhealthy(t *testing.T) {
 	node := clienttest.Start(t, map[string]any{"PHONON.STATUS": m{"node", "a", "healthy", false}})
 	code, stdout, stderr := run("--addr", node.Addr, "status")
-	if code != exitFailed || !strings.Contains(stdout, "healthy") || !strings.Contains(stderr, "status: the cluster is not healthy") {
+	if code != exitFailed || !strings.Contains(stdout, "healthy") ||
+		!strings.Contains(stderr, "status: the cluster is not healthy") {
 		t.Errorf("exit code %d\n%s\n%s", code, stdout, stderr)
 	}
 }
@@ -145,7 +204,9 @@ func TestErrorsIncludeAdvice(t *testing.T) {
 	node := clienttest.Start(t, cluster).Addr
 	locked := clienttest.Start(t, cluster, clienttest.Password("secret")).Addr
 	redis := clienttest.Start(t, map[string]any{}).Addr
-	noAdmin := clienttest.Start(t, map[string]any{"PHONON.STATUS": clienttest.Error("NOPERM User app has no permissions")}).Addr
+	noAdmin := clienttest.Start(t, map[string]any{
+		"PHONON.STATUS": clienttest.Error("NOPERM User app has no permissions"),
+	}).Addr
 	hangs := clienttest.Start(t, map[string]any{"PHONON.MEMBERS": clienttest.Error("TIMEOUT outcome unknown")}).Addr
 	secured := httptest.NewUnstartedServer(nil)
 	secured.Config.ErrorLog = log.New(io.Discard, "", 0) // silence the handshake errors
@@ -153,8 +214,11 @@ func TestErrorsIncludeAdvice(t *testing.T) {
 	defer secured.Close()
 	tls := secured.Listener.Addr().String()
 	ca := filepath.Join(t.TempDir(), "ca.crt")
-	mustSucceed(t, os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: secured.Certificate().Raw}), 0o600))
-	narrow := clienttest.Start(t, map[string]any{"INFO": clienttest.Error("NOPERM this user has no permissions to run the 'info' command")}).Addr
+	certificate := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: secured.Certificate().Raw})
+	mustSucceed(t, os.WriteFile(ca, certificate, 0o600))
+	narrow := clienttest.Start(t, map[string]any{
+		"INFO": clienttest.Error("NOPERM this user has no permissions to run the 'info' command"),
+	}).Addr
 	for _, tt := range []struct {
 		args             string
 		wantText, advice string
@@ -168,12 +232,17 @@ func TestErrorsIncludeAdvice(t *testing.T) {
 		{"--addr " + noAdmin + " status", "NOPERM", "--user"},
 		{"--addr " + node + " import --from redis://" + narrow, "the Redis denied a command", "rename-command"},
 		{"--addr " + node + " transfer-leader system learner", "transfer-leader: ERR learner is no voter of system", ""},
-		{"--addr " + node + " transfer-leader us-west-1", "not applied: CLUSTERDOWN no leader", "Nothing was done: try again."},
+		{
+			"--addr " + node + " transfer-leader us-west-1",
+			"not applied: CLUSTERDOWN no leader",
+			"Nothing was done: try again.",
+		},
 		{"--addr " + node + " transfer-leader us-west-1 usw1-b", "outcome unknown: TIMEOUT", "check \"phononctl groups\""},
 		{"--addr " + hangs + " members", "outcome unknown: TIMEOUT", "safe to retry"},
 	} {
 		code, stdout, stderr := run(strings.Fields(tt.args)...)
-		if code != exitFailed || stdout != "" || !strings.Contains(stderr, tt.wantText) || !strings.Contains(stderr, tt.advice) {
+		if code != exitFailed || stdout != "" || !strings.Contains(stderr, tt.wantText) ||
+			!strings.Contains(stderr, tt.advice) {
 			t.Errorf("%s: exit code %d\n%s\n%s", tt.args, code, stdout, stderr)
 		}
 	}
@@ -244,7 +313,8 @@ func TestUsageErrorsAndHelpOutput(t *testing.T) {
 		"members --addr a:1 --help": "--addr HOST:PORT",
 		"import --help":             "--from URL",
 	} {
-		if code, stdout, stderr := run(strings.Fields(args)...); code != exitOK || stderr != "" || !strings.Contains(stdout, wantText) {
+		if code, stdout, stderr := run(strings.Fields(args)...); code != exitOK || stderr != "" ||
+			!strings.Contains(stdout, wantText) {
 			t.Errorf("%s: exit code %d\n%s\n%s", args, code, stdout, stderr)
 		}
 	}
@@ -258,7 +328,8 @@ func TestUsageErrorsAndHelpOutput(t *testing.T) {
 	if _, _, stderr := run("lock", "list"); !strings.Contains(stderr, `"phononctl locks" lists the locks`) {
 		t.Error(stderr)
 	}
-	for _, args := range []string{"--limit x lock job -- true", "lokc job -- true", "lock job --ttl x -- true"} { // exit code 2 could be mistaken for that of the locked command
+	// exit code 2 could be mistaken for that of the locked command
+	for _, args := range []string{"--limit x lock job -- true", "lokc job -- true", "lock job --ttl x -- true"} {
 		if code, _, stderr := run(strings.Fields(args)...); code != supervisor.ExitInternal {
 			t.Errorf("%s: exit code %d\n%s", args, code, stderr)
 		}
@@ -278,8 +349,12 @@ func TestRedisURLSelectsDatabase(t *testing.T) {
 
 // The error for an invalid URL must not echo the URL.
 func TestInvalidURLErrorHidesPassword(t *testing.T) {
-	for _, url := range []string{"redis://:pass/word@host:6379", "redis://user:pass#word@host", "redis://:password@host:port", "redis://:password@host?word=1", "user:password@host:6379", "password"} {
-		if code, _, stderr := run("import", "--from", url); code != exitUsage || strings.Contains(stderr, "pass/") || strings.Contains(stderr, "word@") || strings.Contains(stderr, "pass#") {
+	for _, url := range []string{
+		"redis://:pass/word@host:6379", "redis://user:pass#word@host", "redis://:password@host:port",
+		"redis://:password@host?word=1", "user:password@host:6379", "password",
+	} {
+		if code, _, stderr := run("import", "--from", url); code != exitUsage || strings.Contains(stderr, "pass/") ||
+			strings.Contains(stderr, "word@") || strings.Contains(stderr, "pass#") {
 			t.Errorf("%s: exit code %d\n%s", url, code, stderr)
 		}
 	}
@@ -296,7 +371,8 @@ func TestFlagBelongingToAnotherCommandPrintsWarning(t *testing.T) {
 
 func TestVersionCommandWorksWithoutServer(t *testing.T) {
 	code, stdout, stderr := run("version", "-o", "json", "--addr", "127.0.0.1:1")
-	if code != exitOK || stderr != "" || !strings.Contains(stdout, `"go": "go1.`) || !strings.Contains(stdout, `"version": "`+release.Version("")+`"`) {
+	if code != exitOK || stderr != "" || !strings.Contains(stdout, `"go": "go1.`) ||
+		!strings.Contains(stdout, `"version": "`+release.Version("")+`"`) {
 		t.Errorf("exit code %d\n%s\n%s", code, stdout, stderr)
 	}
 }

@@ -129,7 +129,8 @@ func (s *matrixHarness) exit(node string, err error) {
 func (s *matrixHarness) note(format string, args ...any) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.transcript = append(s.transcript, fmt.Sprintf("%8v  ", time.Since(s.began).Round(time.Millisecond))+fmt.Sprintf(format, args...))
+	s.transcript = append(s.transcript,
+		fmt.Sprintf("%8v  ", time.Since(s.began).Round(time.Millisecond))+fmt.Sprintf(format, args...))
 }
 
 // Faults are injected at steps. Each log entry of any group is a step, and so is the next phononctl command.
@@ -169,7 +170,8 @@ type countedConn struct {
 func (c countedConn) Write(b []byte) (int, error) {
 	c.s.mu.Lock()
 	hit := false
-	if lines := bytes.SplitN(b, []byte("\r\n"), 4); c.s.changed && len(lines) == 4 { // a RESP command splits into *COUNT, $LENGTH, the name, and the rest
+	// a RESP command splits into *COUNT, $LENGTH, the name, and the rest
+	if lines := bytes.SplitN(b, []byte("\r\n"), 4); c.s.changed && len(lines) == 4 {
 		c.s.changed = false
 		hit = c.s.step(fmt.Sprintf("command %.20s", lines[2]))
 	}
@@ -208,7 +210,9 @@ func (s *matrixHarness) phononctl(ctx context.Context, args ...string) (code int
 	return s.phononctlAt(ctx, strings.Join(addrs, ","), args...)
 }
 
-func (s *matrixHarness) phononctlAt(ctx context.Context, addrs string, args ...string) (code int, stdout, stderr string) {
+func (s *matrixHarness) phononctlAt(
+	ctx context.Context, addrs string, args ...string,
+) (code int, stdout, stderr string) {
 	var out, errs bytes.Buffer
 	a := &app{stdin: strings.NewReader("yes\n"), stdout: &out, stderr: &errs}
 	host := s.c.Net.Host(operatorHost, "") // a killed phononctl stays bound to its crashed host, so it cannot clean up
@@ -225,7 +229,8 @@ func (s *matrixHarness) phononctlAt(ctx context.Context, addrs string, args ...s
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute) // a hang would otherwise advance virtual time forever
 	defer cancel()
 	code = a.execute(ctx, slices.Concat([]string{"--addr", addrs, "--password", clustertest.Password}, args))
-	*a = app{} // clear the app: cobra keeps its flags in a global map, which would keep the whole cluster alive through a.dial
+	// clear the app: cobra keeps its flags in a global map, which would keep the whole cluster alive through a.dial
+	*a = app{}
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		s.t.Errorf("phononctl %s hangs", strings.Join(args, " "))
 	}
@@ -251,7 +256,8 @@ func (s *matrixHarness) must(args ...string) {
 	}
 }
 
-// reachable returns a running node that the operator can reach. It avoids the nodes that an operation takes out of the cluster.
+// reachable returns a running node that the operator can reach. It avoids the nodes that an operation takes out of the
+// cluster.
 func (s *matrixHarness) reachable() string {
 	for _, node := range s.c.Names() {
 		if s.c.Node(node) != nil && s.faultOn(node) != partition && !slices.Contains(s.op.leaving, node) {

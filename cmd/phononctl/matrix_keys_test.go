@@ -17,8 +17,8 @@ type keySet map[string]string
 // region: east or west.
 var otherKeys = []string{"other:e", "other:w"}
 
-// fill writes the keys app:eN and app:wN for N from first to last, in two databases. Some values are so long that backups and
-// moves need several batches.
+// fill writes the keys app:eN and app:wN for N from first to last, in two databases. Some values are so long that
+// backups and moves need several batches.
 func fill(c *clustertest.Cluster, node, version string, first, last int) {
 	conn := c.Client(node)
 	defer conn.Close()
@@ -114,12 +114,14 @@ func (s *matrixHarness) checkKeys(o outcome) {
 	}
 }
 
-// checkWrites writes and deletes a key with each prefix. While disks are low or memory is full, only deletions have to work.
+// checkWrites writes and deletes a key with each prefix. While disks are low or memory is full, only deletions have to
+// work.
 func (s *matrixHarness) checkWrites(prefixes ...string) {
 	s.t.Helper()
 	for _, prefix := range prefixes {
 		reply, ok := s.do("SET", prefix+"-probe", "x")
-		noCapacity := strings.HasPrefix(reply, "MISCONF") && s.anyFault(diskLow) || strings.HasPrefix(reply, "OOM") && s.anyFault(memoryFull)
+		noCapacity := strings.HasPrefix(reply, "MISCONF") && s.anyFault(diskLow) ||
+			strings.HasPrefix(reply, "OOM") && s.anyFault(memoryFull)
 		if !ok && !noCapacity {
 			s.t.Fatalf("SET %s-probe: %s", prefix, reply)
 		}

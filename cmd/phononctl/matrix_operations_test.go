@@ -36,7 +36,8 @@ type operation struct {
 
 	prepare func(*matrixHarness) // sets up the cluster, and records the keys expected before and after the operation
 	run     func(context.Context, *matrixHarness)
-	outcome func(*matrixHarness, client.Status) outcome // determines how the operation ended; called while all groups have a quorum
+	// determines how the operation ended; called while all groups have a quorum
+	outcome func(*matrixHarness, client.Status) outcome
 }
 
 func topology(east, west, north int) []clustertest.Region {
@@ -46,7 +47,12 @@ func topology(east, west, north int) []clustertest.Region {
 // operations lists the matrix rows. With survival goal region, no injected fault costs a group its quorum.
 var operations = []operation{
 	{
-		name: "restore", regions: topology(2, 2, 1), goal: config.GoalRegion, first: "east-1", target: "west-1", otherRegion: "west",
+		name:        "restore",
+		regions:     topology(2, 2, 1),
+		goal:        config.GoalRegion,
+		first:       "east-1",
+		target:      "west-1",
+		otherRegion: "west",
 		prepare: func(s *matrixHarness) {
 			s.backUp()
 			s.do("FLUSHALL")
@@ -69,8 +75,15 @@ var operations = []operation{
 		outcome: byKeys("restore"),
 	},
 	{
-		name: "move", regions: topology(2, 2, 1), goal: config.GoalRegion, first: "east-1", target: "west-1", otherRegion: "west",
-		background: true, prepare: prepareKeys, run: command("place app:e west"),
+		name:        "move",
+		regions:     topology(2, 2, 1),
+		goal:        config.GoalRegion,
+		first:       "east-1",
+		target:      "west-1",
+		otherRegion: "west",
+		background:  true,
+		prepare:     prepareKeys,
+		run:         command("place app:e west"),
 		outcome: func(_ *matrixHarness, status client.Status) outcome {
 			switch {
 			case warns(status, "key migration|keys .*are being moved"):
@@ -82,11 +95,18 @@ var operations = []operation{
 		},
 	},
 	{
-		name: "import", regions: topology(2, 2, 1), goal: config.GoalRegion, first: "east-1", target: "west-1", otherRegion: "west",
-		waitsFor: []faultKind{diskLow, memoryFull}, waitsWith: `when there is enough capacity, "phononctl import`,
-		prepare: prepareImport,
+		name:        "import",
+		regions:     topology(2, 2, 1),
+		goal:        config.GoalRegion,
+		first:       "east-1",
+		target:      "west-1",
+		otherRegion: "west",
+		waitsFor:    []faultKind{diskLow, memoryFull},
+		waitsWith:   `when there is enough capacity, "phononctl import`,
+		prepare:     prepareImport,
 		run: func(ctx context.Context, s *matrixHarness) {
-			s.try(ctx, "import", "--from", s.sourceURL(), "--replace", "--parallel", "1", "--state", filepath.Join(s.dir, "import.json"))
+			s.try(ctx, "import", "--from", s.sourceURL(), "--replace", "--parallel", "1", "--state",
+				filepath.Join(s.dir, "import.json"))
 		},
 		outcome: func(s *matrixHarness, status client.Status) outcome {
 			o := byKeys("phononctl import")(s, status)
@@ -97,8 +117,17 @@ var operations = []operation{
 		},
 	},
 	{
-		name: "leave-node", regions: topology(3, 2, 1), goal: config.GoalRegion, first: "east-1", target: "east-3", otherRegion: "west",
-		leaving: []string{"east-1"}, background: true, prepare: prepareKeys, run: command("node leave east-1"), outcome: byMembers,
+		name:        "leave-node",
+		regions:     topology(3, 2, 1),
+		goal:        config.GoalRegion,
+		first:       "east-1",
+		target:      "east-3",
+		otherRegion: "west",
+		leaving:     []string{"east-1"},
+		background:  true,
+		prepare:     prepareKeys,
+		run:         command("node leave east-1"),
+		outcome:     byMembers,
 	},
 	{
 		name:        "leave-region",
@@ -114,8 +143,14 @@ var operations = []operation{
 		outcome:     byMembers,
 	},
 	{
-		name: "recover", regions: topology(2, 2, 2), goal: config.GoalNode, first: "west-1", target: "north-2", otherRegion: "north",
-		losesNodes: true, prepare: prepareLoss,
+		name:        "recover",
+		regions:     topology(2, 2, 2),
+		goal:        config.GoalNode,
+		first:       "west-1",
+		target:      "north-2",
+		otherRegion: "north",
+		losesNodes:  true,
+		prepare:     prepareLoss,
 		run: func(ctx context.Context, s *matrixHarness) {
 			_ = s.try(ctx, "recover", "system") && s.try(ctx, "recover", "east")
 		},
@@ -244,7 +279,8 @@ func byKeys(pending string) func(*matrixHarness, client.Status) outcome {
 		case maps.Equal(keys, s.before):
 			return back
 		default:
-			s.note("keys that are not as before: %q; not as after: %q", keys.differing(s.before, s.before), keys.differing(s.after, s.after))
+			s.note("keys that are not as before: %q; not as after: %q", keys.differing(s.before, s.before),
+				keys.differing(s.after, s.after))
 			return inProgress
 		}
 	}

@@ -252,7 +252,8 @@ func (s *matrixHarness) mayWaitForRepair(status client.Status) bool {
 
 // awaitHealth waits until status shows no warning about any operation or fault.
 func (s *matrixHarness) awaitHealth() {
-	const trouble = `restore|key migration|phononctl (import|place|recover|upgrade)|is leaving|^group \S+: |node \S+ is (down|unreachable)|were recovered`
+	const trouble = `restore|key migration|phononctl (import|place|recover|upgrade)|is leaving|` +
+		`^group \S+: |node \S+ is (down|unreachable)|were recovered`
 	var status client.Status
 	for range 120 {
 		status = s.status()

@@ -9,8 +9,10 @@ import (
 )
 
 var (
-	tableSample = flag.Int("table.sample", 1, "TestLongOperationsSurviveFaults: cases for each operation and kind of fault; 0 for the whole table")
-	tableSeed   = flag.Uint64("table.seed", 1, "TestLongOperationsSurviveFaults: chooses the sample, and the cases in which phononctl is killed")
+	tableSample = flag.Int("table.sample", 1,
+		"TestLongOperationsSurviveFaults: cases for each operation and kind of fault; 0 for the whole table")
+	tableSeed = flag.Uint64("table.seed", 1,
+		"TestLongOperationsSurviveFaults: chooses the sample, and the cases in which phononctl is killed")
 )
 
 // matrixCase is one cell of the test matrix.
@@ -29,10 +31,11 @@ type tally struct {
 	outcomes                       map[outcome]int
 }
 
-// TestLongOperationsSurviveFaults runs each long operation against a cluster in virtual time, injects a fault at one of its steps, and then
-// runs the advice that status prints. See [matrixHarness.runCase] for what is checked.
+// TestLongOperationsSurviveFaults runs each long operation against a cluster in virtual time, injects a fault at one of
+// its steps, and then runs the advice that status prints. See [matrixHarness.runCase] for what is checked.
 //
-// By default it runs a sample. To repeat a case, give -table.sample 0, the same seed, and -run with its name up to the fault.
+// By default it runs a sample. To repeat a case, give -table.sample 0, the same seed, and -run with its name up to the
+// fault.
 //
 //test:long
 func TestLongOperationsSurviveFaults(t *testing.T) {
@@ -41,7 +44,8 @@ func TestLongOperationsSurviveFaults(t *testing.T) {
 	}
 	n := &tally{outcomes: map[outcome]int{}}
 	t.Cleanup(func() {
-		fmt.Printf("operation table: %d cases of %d cells (operation × step × fault): %d forward, %d back, %d abandoned, %d failed; %d waited for the repair of the fault\n",
+		fmt.Printf("operation table: %d cases of %d cells (operation × step × fault): %d forward, %d back, "+
+			"%d abandoned, %d failed; %d waited for the repair of the fault\n",
 			n.cases, n.cells, n.outcomes[forward], n.outcomes[back], n.outcomes[abandoned], n.failed, n.repaired)
 	})
 	for i, op := range matrixRows() {

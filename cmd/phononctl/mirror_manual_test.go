@@ -22,13 +22,13 @@ var payloads = []struct {
 	prefix, name string // key prefix of a Go cache ("" for its default), and the resource's name
 	key          string
 }{
-	{0, "", "alice", "phonon_alice"},
-	{0, "", "0f8fad5b-d9cb-469f-a165-70867728950e", "phonon_0f8fad5b-d9cb-469f-a165-70867728950e"},
-	{0, "views_", "alice", "views_alice"},
-	{0, "views.", "alice", "views.alice"},
+	{db: 0, name: "alice", key: "phonon_alice"},
+	{db: 0, name: "0f8fad5b-d9cb-469f-a165-70867728950e", key: "phonon_0f8fad5b-d9cb-469f-a165-70867728950e"},
+	{db: 0, prefix: "views_", name: "alice", key: "views_alice"},
+	{db: 0, prefix: "views.", name: "alice", key: "views.alice"},
 	// The key names and database used by phonon and the Python package.
-	{1, "phonon_Update.receipt.", "1", "phonon_Update.receipt.1"},
-	{1, "User.", "1", "User.1"},
+	{db: 1, prefix: "phonon_Update.receipt.", name: "1", key: "phonon_Update.receipt.1"},
+	{db: 1, prefix: "User.", name: "1", key: "User.1"},
 }
 
 func TestDocumentedMirrorSettingsCoverAllClientKeyFormats(t *testing.T) {
@@ -45,7 +45,10 @@ func TestDocumentedMirrorSettingsCoverAllClientKeyFormats(t *testing.T) {
 	mustSucceed(t, os.WriteFile(password, []byte("PASSWORD"), 0o600))
 	_, err = proctest.Call(target, strings.Fields(find(`(?m)^(ACL SETUSER .*)$`))...)
 	mustSucceed(t, err)
-	settings := strings.NewReplacer(find(`addresses: \[(.*)\]`), `"`+target+`"`, find(`password_file: (\S+)`), password).Replace(find("(?s)```yaml\n(.*?)```"))
+	settings := strings.NewReplacer(
+		find(`addresses: \[(.*)\]`), `"`+target+`"`,
+		find(`password_file: (\S+)`), password,
+	).Replace(find("(?s)```yaml\n(.*?)```"))
 
 	node := startWithPayloads(t, settings)
 	for _, p := range payloads {
@@ -81,7 +84,10 @@ func startWithPayloads(t *testing.T, settings string) string {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), proctest.Timeout)
 	defer cancel()
-	addr := startCluster(t, proctest.Options{Regions: []proctest.Region{{Name: "us-east-1", Nodes: 1}}, Config: settings}).Nodes()[0].RESP
+	addr := startCluster(t, proctest.Options{
+		Regions: []proctest.Region{{Name: "us-east-1", Nodes: 1}},
+		Config:  settings,
+	}).Nodes()[0].RESP
 	for _, p := range payloads {
 		c, err := client.New(client.Config{Addrs: []string{addr}, DB: p.db, Timeout: proctest.Timeout})
 		mustSucceed(t, err)
@@ -89,7 +95,8 @@ func startWithPayloads(t *testing.T, settings string) string {
 		process, err := c.OpenProcess(ctx, client.ProcessOptions{TTL: time.Hour})
 		mustSucceed(t, err)
 		t.Cleanup(func() { process.Close(context.Background()) })
-		_, err = process.Reference(ctx, p.key) // hold a second reference, as another worker would, so that the value stays cached
+		// hold a second reference, as another worker would, so that the value stays cached
+		_, err = process.Reference(ctx, p.key)
 		mustSucceed(t, err)
 		cache, err := client.NewCache(process, client.Update[int]{
 			Merge:   func(before, from int) int { return before + from },

@@ -50,7 +50,9 @@ func (c mirroredCluster) awaitStatus(want string) {
 
 // fillAndBackUp writes keys, backs them up, and then adds the key "later.1".
 func (c mirroredCluster) fillAndBackUp(target string) (file string) {
-	mustSucceed(c.t, c.Fill(5000, func(i int) (string, string) { return fmt.Sprint("user.", i), strings.Repeat("x", 500) }))
+	mustSucceed(c.t, c.Fill(5000, func(i int) (string, string) {
+		return fmt.Sprint("user.", i), strings.Repeat("x", 500)
+	}))
 	file = filepath.Join(c.t.TempDir(), "backup")
 	c.ctl("backup", file)
 	callOK(c.t, c.RESP, "SET", "later.1", "7")

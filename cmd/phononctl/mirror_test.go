@@ -11,15 +11,24 @@ import (
 // mirrors holds the replies of a fake node whose cluster has a mirror in one region.
 var mirrors = map[string]any{
 	"PHONON.MIRROR STATUS": l{
-		m{"region", "us-east-1", "node", "use1-a", "group", "us-east-1", "target", "10.0.0.5:6379", "role", "writer", "state", "ok", "writer", "use1-a",
-			"lag_entries", 2, "lag_ms", 4, "waiting", 3, "copied", 1200, "deleted", 17, "commands", 1900, "resyncs", 1, "error", "dial tcp 10.0.0.5:6379: refused", "error_ms", 61200},
-		m{"region", "us-east-1", "node", "use1-b", "group", "us-east-1", "target", "10.0.0.5:6379", "role", "standby", "state", "ok", "writer", "use1-a", "error_ms", -1},
+		m{
+			"region", "us-east-1", "node", "use1-a", "group", "us-east-1", "target", "10.0.0.5:6379", "role", "writer",
+			"state", "ok", "writer", "use1-a", "lag_entries", 2, "lag_ms", 4, "waiting", 3, "copied", 1200,
+			"deleted", 17, "commands", 1900, "resyncs", 1, "error", "dial tcp 10.0.0.5:6379: refused",
+			"error_ms", 61200,
+		},
+		m{
+			"region", "us-east-1", "node", "use1-b", "group", "us-east-1", "target", "10.0.0.5:6379", "role", "standby",
+			"state", "ok", "writer", "use1-a", "error_ms", -1,
+		},
 		m{"region", "us-east-1", "node", "use1-c", "group", "", "state", "unknown", "error", "the node is unreachable"},
 	},
 	"PHONON.MIRROR RESYNC":           clienttest.Status("OK"),
 	"PHONON.MIRROR VERIFY":           clienttest.Status("OK"),
 	"PHONON.MIRROR STATUS us-west-1": clienttest.Error("ERR region us-west-1 has no mirror, only us-east-1"),
-	"PHONON.MIRROR VERIFIED":         l{m{"region", "us-east-1", "node", "use1-a", "group", "us-east-1", "compared", 1200, "keys", 1200, "took_ms", 31}},
+	"PHONON.MIRROR VERIFIED": l{m{
+		"region", "us-east-1", "node", "use1-a", "group", "us-east-1", "compared", 1200, "keys", 1200, "took_ms", 31,
+	}},
 }
 
 func TestMirrorOutputMatchesGoldenFiles(t *testing.T) {
@@ -88,8 +97,10 @@ func TestMirrorVerifyFailsOnDifferencesOrLag(t *testing.T) {
 				replies["PHONON.MIRROR VERIFIED"] = tt.verified
 			}
 			node := clienttest.Start(t, replies)
-			code, stdout, stderr := run(append([]string{"--addr", node.Addr, "--timeout", "200ms", "mirror", "verify"}, strings.Fields(tt.args)...)...)
-			if code != exitFailed || !strings.Contains(stdout, tt.out) || tt.out == "" && stdout != "" || !strings.Contains(stderr, tt.err) {
+			code, stdout, stderr := run(append([]string{"--addr", node.Addr, "--timeout", "200ms", "mirror", "verify"},
+				strings.Fields(tt.args)...)...)
+			if code != exitFailed || !strings.Contains(stdout, tt.out) || tt.out == "" && stdout != "" ||
+				!strings.Contains(stderr, tt.err) {
 				t.Errorf("exit code %d\n%s\n%s", code, stdout, stderr)
 			}
 		})
@@ -116,8 +127,14 @@ func TestMirrorVerifyWarnsOfCachedKeysThatAreNotMirrored(t *testing.T) {
 }
 
 func TestMirrorRejectsInvalidArguments(t *testing.T) {
-	for args, verb := range map[string]string{"mirror": "status|resync|verify", "mirror start": "status|resync|verify", "mirror status a b": "status", "mirror verify a b": "verify"} {
-		if code, stdout, stderr := run(strings.Fields(args)...); code != exitUsage || stdout != "" || !strings.Contains(stderr, "usage: phononctl mirror "+verb+" [REGION]") {
+	for args, verb := range map[string]string{
+		"mirror":            "status|resync|verify",
+		"mirror start":      "status|resync|verify",
+		"mirror status a b": "status",
+		"mirror verify a b": "verify",
+	} {
+		if code, stdout, stderr := run(strings.Fields(args)...); code != exitUsage || stdout != "" ||
+			!strings.Contains(stderr, "usage: phononctl mirror "+verb+" [REGION]") {
 			t.Errorf("%s: exit code %d\n%s\n%s", args, code, stdout, stderr)
 		}
 	}

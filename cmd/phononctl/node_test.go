@@ -10,16 +10,21 @@ import (
 
 // nodeChanges holds a fake node's replies to membership changes.
 var nodeChanges = map[string]any{
-	"PHONON.NODE LEAVE use1-a":              l{"group system: use1-a leaves, use1-d becomes a voter", "group us-east-1: use1-d leaves"},
+	"PHONON.NODE LEAVE use1-a": l{
+		"group system: use1-a leaves, use1-d becomes a voter", "group us-east-1: use1-d leaves",
+	},
 	"PHONON.NODE LEAVE use1-a FORCE DRYRUN": l{"group system: use1-a leaves"},
-	"PHONON.NODE LEAVE use1-b":              clienttest.Error("ERR group system would lose quorum while use1-c is down. Use --force to proceed anyway"),
-	"PHONON.NODE LEAVE use1-x":              clienttest.Error(`ERR there is no node "use1-x"; the nodes are use1-a, use1-b`),
-	"PHONON.NODE LEAVE use1-c":              clienttest.Error("CLUSTERDOWN group system has no leader that can be reached"),
-	"PHONON.NODE STAY use1-a":               l{},
-	"PHONON.NODE REMOVE use1-d":             l{"group us-east-1: use1-d leaves"},
-	"PHONON.NODE REMOVE use1-d DRYRUN":      l{},
-	"PHONON.NODE pause":                     clienttest.Status("OK"),
-	"PHONON.NODE resume":                    clienttest.Status("OK"),
+	"PHONON.NODE LEAVE use1-b": clienttest.Error(
+		"ERR group system would lose quorum while use1-c is down. Use --force to proceed anyway"),
+	"PHONON.NODE LEAVE use1-x": clienttest.Error(
+		`ERR there is no node "use1-x"; the nodes are use1-a, use1-b`),
+	"PHONON.NODE LEAVE use1-c": clienttest.Error(
+		"CLUSTERDOWN group system has no leader that can be reached"),
+	"PHONON.NODE STAY use1-a":          l{},
+	"PHONON.NODE REMOVE use1-d":        l{"group us-east-1: use1-d leaves"},
+	"PHONON.NODE REMOVE use1-d DRYRUN": l{},
+	"PHONON.NODE pause":                clienttest.Status("OK"),
+	"PHONON.NODE resume":               clienttest.Status("OK"),
 }
 
 func TestNodeCommandsPrintReplicaChanges(t *testing.T) {
@@ -66,14 +71,20 @@ Node use1-a is leaving. Shut it down once "phononctl members" stops listing it; 
 var restartable = map[string]any{
 	"PHONON.GROUPS":  l{},
 	"PHONON.MEMBERS": l{m{"id", "use1-a"}, m{"id", "use1-b"}},
-	"PHONON.STATUS":  m{"node", "use1-a", "health", l{m{"group", "system", "needed", l{m{"node", "use1-b", "why", "group system would stop: use1-c is down"}}}}},
+	"PHONON.STATUS": m{
+		"node", "use1-a",
+		"health", l{m{"group", "system", "needed", l{m{"node", "use1-b", "why", "group system would stop: use1-c is down"}}}},
+	},
 }
 
 func TestMayRestartOutputAndExitCodes(t *testing.T) {
 	older := map[string]any{"PHONON.MEMBERS": restartable["PHONON.MEMBERS"], "PHONON.STATUS": m{"node", "use1-a"}}
 	unreachable := func(node string) m { return m{"node", node, "voter", 1, "trouble", "does not answer"} }
-	partitioned := map[string]any{"PHONON.MEMBERS": restartable["PHONON.MEMBERS"], "PHONON.STATUS": m{"node", "use1-a", "health",
-		l{m{"group", "system", "replicas", l{m{"node", "use1-a", "voter", 1}, unreachable("use1-b"), unreachable("use1-c")}}}}}
+	minority := l{m{"node", "use1-a", "voter", 1}, unreachable("use1-b"), unreachable("use1-c")}
+	partitioned := map[string]any{
+		"PHONON.MEMBERS": restartable["PHONON.MEMBERS"],
+		"PHONON.STATUS":  m{"node", "use1-a", "health", l{m{"group", "system", "replicas", minority}}},
+	}
 	// For a second after a node has stopped, release 0.3.0 shows that only in its groups.
 	justStopped := maps.Clone(restartable)
 	justStopped["PHONON.GROUPS"] = l{m{"group", "system", "replicas", l{m{"node", "use1-c", "state", "unreachable"}}}}
@@ -83,23 +94,41 @@ func TestMayRestartOutputAndExitCodes(t *testing.T) {
 		code           int
 		stdout, stderr string // expected substrings
 	}{
-		{"use1-a", restartable, exitOK, "yes: node use1-a may be restarted\n", ""},
-		{"use1-a --wait", restartable, exitOK, "yes: ", ""},
-		{"--wait use1-a -o json", restartable, exitOK, `"may_restart": true`, ""},
-		{"use1-b", restartable, exitFailed, "no: group system would stop: use1-c is down\n", ""},
-		{"use1-b -o json", restartable, exitFailed, `"may_restart": false`, ""},
-		{"use1-b --wait --timeout 2s", restartable, exitFailed, "no: group system", "waiting: group system would stop"},
-		{"use1-a", justStopped, exitFailed, "no: 2 nodes would be down at once: use1-c is unreachable\n", ""},
-		{"use1-a --max-down 2", justStopped, exitOK, "yes: ", ""},
-		{"use1-x --wait", restartable, exitUnknown, "", `unknown node "use1-x": the nodes are use1-a, use1-b`},
-		{"use1-b", partitioned, exitUnknown, "", "neither that node nor a quorum"},
-		{"use1-a", older, exitUnknown, "", "it runs an older release"},
-		{"use1-a --wait --timeout 10ms", nil, exitUnknown, "", "node: "},
-		{"", restartable, exitUsage, "", "usage: phononctl node "},
+		{args: "use1-a", node: restartable, code: exitOK, stdout: "yes: node use1-a may be restarted\n"},
+		{args: "use1-a --wait", node: restartable, code: exitOK, stdout: "yes: "},
+		{args: "--wait use1-a -o json", node: restartable, code: exitOK, stdout: `"may_restart": true`},
+		{args: "use1-b", node: restartable, code: exitFailed, stdout: "no: group system would stop: use1-c is down\n"},
+		{args: "use1-b -o json", node: restartable, code: exitFailed, stdout: `"may_restart": false`},
+		{
+			args:   "use1-b --wait --timeout 2s",
+			node:   restartable,
+			code:   exitFailed,
+			stdout: "no: group system",
+			stderr: "waiting: group system would stop",
+		},
+		{
+			args:   "use1-a",
+			node:   justStopped,
+			code:   exitFailed,
+			stdout: "no: 2 nodes would be down at once: use1-c is unreachable\n",
+		},
+		{args: "use1-a --max-down 2", node: justStopped, code: exitOK, stdout: "yes: "},
+		{
+			args:   "use1-x --wait",
+			node:   restartable,
+			code:   exitUnknown,
+			stderr: `unknown node "use1-x": the nodes are use1-a, use1-b`,
+		},
+		{args: "use1-b", node: partitioned, code: exitUnknown, stderr: "neither that node nor a quorum"},
+		{args: "use1-a", node: older, code: exitUnknown, stderr: "it runs an older release"},
+		{args: "use1-a --wait --timeout 10ms", code: exitUnknown, stderr: "node: "},
+		{node: restartable, code: exitUsage, stderr: "usage: phononctl node "},
 	} {
 		node := clienttest.Start(t, tt.node)
-		code, stdout, stderr := run(append([]string{"--addr", node.Addr, "node", "may-restart"}, strings.Fields(tt.args)...)...)
-		if code != tt.code || !strings.Contains(stdout, tt.stdout) || !strings.Contains(stderr, tt.stderr) || tt.stdout == "" && stdout != "" || tt.stderr == "" && stderr != "" {
+		code, stdout, stderr := run(append([]string{"--addr", node.Addr, "node", "may-restart"},
+			strings.Fields(tt.args)...)...)
+		if code != tt.code || !strings.Contains(stdout, tt.stdout) || !strings.Contains(stderr, tt.stderr) ||
+			tt.stdout == "" && stdout != "" || tt.stderr == "" && stderr != "" {
 			t.Errorf("may-restart %s: exit code %d\n%s\n%s", tt.args, code, stdout, stderr)
 		}
 	}
@@ -107,8 +136,12 @@ func TestMayRestartOutputAndExitCodes(t *testing.T) {
 
 // The first address runs an older release, so the second one is queried.
 func TestMayRestartCommandQueriesNextNodeIfFirstRunsOlderRelease(t *testing.T) {
-	older := clienttest.Start(t, map[string]any{"PHONON.MEMBERS": restartable["PHONON.MEMBERS"], "PHONON.STATUS": m{"node", "use1-a"}})
-	code, stdout, stderr := run("--addr", older.Addr+","+clienttest.Start(t, restartable).Addr, "node", "may-restart", "use1-b")
+	older := clienttest.Start(t, map[string]any{
+		"PHONON.MEMBERS": restartable["PHONON.MEMBERS"],
+		"PHONON.STATUS":  m{"node", "use1-a"},
+	})
+	code, stdout, stderr := run("--addr", older.Addr+","+clienttest.Start(t, restartable).Addr, "node", "may-restart",
+		"use1-b")
 	if code != exitFailed || !strings.HasPrefix(stdout, "no: group system") || stderr != "" {
 		t.Errorf("exit code %d\n%s\n%s", code, stdout, stderr)
 	}
@@ -118,7 +151,8 @@ func TestMayRestartCommandQueriesNextNodeIfFirstRunsOlderRelease(t *testing.T) {
 func expectRun(t *testing.T, addr, args string, want int, text string) {
 	t.Helper()
 	code, stdout, stderr := run(append([]string{"--addr", addr}, strings.Fields(args)...)...)
-	if code != want || code == exitOK && (stdout != text || stderr != "") || code != exitOK && (stdout != "" || !strings.Contains(stderr, text)) {
+	if code != want || code == exitOK && (stdout != text || stderr != "") ||
+		code != exitOK && (stdout != "" || !strings.Contains(stderr, text)) {
 		t.Errorf("%s: exit code %d\n%s\n%s", args, code, stdout, stderr)
 	}
 }
@@ -129,14 +163,23 @@ func TestRegionCommandsPrintReplicaChanges(t *testing.T) {
 		"PHONON.REGION REMOVE us-west-1 FORCE": l{"group us-west-1: it is at home in region us-east-1, usw1-a leaves"},
 		"PHONON.REGION PRIMARY eu":             clienttest.Error("ERR region eu is already the primary region"),
 		"PHONON.REGION WITNESS eu DRYRUN":      l{},
-		"PHONON.REGION SURVIVE region DRYRUN":  l{"group us-east-1: eu-a becomes a voter", "group us-east-1: a write will wait 70ms for other regions, instead of 0s"},
+		"PHONON.REGION SURVIVE region DRYRUN": l{
+			"group us-east-1: eu-a becomes a voter",
+			"group us-east-1: a write will wait 70ms for other regions, instead of 0s",
+		},
 	}).Addr
 	for _, tt := range []struct {
 		args string
 		code int
 		want string // text expected on standard output, or in the error
 	}{
-		{"region add eu", exitOK, "group eu begins on the nodes use1-a, use1-b\nRegion eu exists, and nodes can join it. If a node is leaving it, \"phononctl node leave NODE --cancel\" keeps that node.\n"},
+		{
+			"region add eu",
+			exitOK,
+			"group eu begins on the nodes use1-a, use1-b\n" +
+				"Region eu exists, and nodes can join it. If a node is leaving it, " +
+				"\"phononctl node leave NODE --cancel\" keeps that node.\n",
+		},
 		{"region remove us-west-1 --force -o json", exitOK, `{
   "region": "us-west-1",
   "dry_run": false,
@@ -147,7 +190,12 @@ func TestRegionCommandsPrintReplicaChanges(t *testing.T) {
 `},
 		{"region primary eu", exitFailed, "region eu is already the primary region"},
 		{"region witness eu --dry-run", exitOK, "No replica would move. Nothing was changed.\n"},
-		{"survive REGION --dry-run", exitOK, "group us-east-1: eu-a becomes a voter\ngroup us-east-1: a write will wait 70ms for other regions, instead of 0s\nNothing was changed.\n"},
+		{
+			"survive REGION --dry-run",
+			exitOK,
+			"group us-east-1: eu-a becomes a voter\n" +
+				"group us-east-1: a write will wait 70ms for other regions, instead of 0s\nNothing was changed.\n",
+		},
 		{"region", exitUsage, "usage: phononctl region add|remove|primary|witness REGION"},
 		{"survive", exitUsage, "usage: phononctl survive node|region"},
 	} {
@@ -167,11 +215,14 @@ func TestTransferLeaderSaysWhetherTheLeaderIsPinned(t *testing.T) {
 	}).Addr
 	for name, want := range map[string]string{
 		"a": "It is pinned until you run \"phononctl transfer-leader a\".\n",
-		"b": "It is not pinned, so leadership will return to region b. A pin needs a finished upgrade, and a quorum in group system.\n",
+		"b": "It is not pinned, so leadership will return to region b. A pin needs a finished upgrade, " +
+			"and a quorum in group system.\n",
 		"c": "",
-		"d": "Leadership will return to node b-1, which is still pinned. Repeat the command once group system has a quorum.\n",
+		"d": "Leadership will return to node b-1, which is still pinned. " +
+			"Repeat the command once group system has a quorum.\n",
 	} {
 		expectRun(t, node, "transfer-leader "+name+" c-1", exitOK, "Node c-1 leads group "+name+".\n"+want)
 	}
-	expectRun(t, node, "transfer-leader b", exitOK, "Node c-1 leads group b.\nLeadership will return to region b. To prevent that, name the node.\n")
+	expectRun(t, node, "transfer-leader b", exitOK,
+		"Node c-1 leads group b.\nLeadership will return to region b. To prevent that, name the node.\n")
 }

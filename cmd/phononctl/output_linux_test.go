@@ -60,39 +60,82 @@ func longReplies() map[string]any {
 		failure      = "dial tcp " + addr + ": connect: connection refused"
 	)
 	hugeKey := "tenants/" + strings.Repeat("夜の仕事/", 12) + "nightly.lock"
-	holder := m{"owner", owner, "token", longToken, "held-ms", 93784005, "expires-in-ms", 25736, "renewals", 9378, "session", longSession, "client", addr + " importer", "meta", failure}
-	lock := func(key string) m {
-		return m{"key", key, "mode", "exclusive", "holders", l{holder}, "queue", l{m{"owner", owner, "mode", "exclusive", "age-ms", 525, "client", addr, "session", longSession}}}
+	holder := m{
+		"owner", owner, "token", longToken, "held-ms", 93784005, "expires-in-ms", 25736, "renewals", 9378,
+		"session", longSession, "client", addr + " importer", "meta", failure,
 	}
-	replica := m{"node", node, "region", region, "suffrage", "learner", "state", "unreachable", "applied", 1234567890, "lag", 12345, "last_contact_ms", 71000}
-	mirror := m{"region", region, "node", node, "group", region, "target", addr, "role", "writer", "state", "ok", "lag_ms", 412, "copied", 123456789, "error", failure, "error_ms", 61200}
-	record := m{"resource", longKey, "generation", longToken, "state", "executing", "type", owner, "age-ms", 93784005, "attempts", 2880,
-		"error", failure, "executor", owner, "payload", strings.Repeat("\x80\x02}", 100)}
+	lock := func(key string) m {
+		return m{
+			"key", key, "mode", "exclusive", "holders", l{holder},
+			"queue", l{m{"owner", owner, "mode", "exclusive", "age-ms", 525, "client", addr, "session", longSession}},
+		}
+	}
+	replica := m{
+		"node", node, "region", region, "suffrage", "learner", "state", "unreachable", "applied", 1234567890,
+		"lag", 12345, "last_contact_ms", 71000,
+	}
+	mirror := m{
+		"region", region, "node", node, "group", region, "target", addr, "role", "writer", "state", "ok", "lag_ms", 412,
+		"copied", 123456789, "error", failure, "error_ms", 61200,
+	}
+	record := m{
+		"resource", longKey, "generation", longToken, "state", "executing", "type", owner, "age-ms", 93784005,
+		"attempts", 2880, "error", failure, "executor", owner, "payload", strings.Repeat("\x80\x02}", 100),
+	}
 	return map[string]any{
-		"PHONON.MEMBERS": l{m{"id", node, "region", region, "status", "alive", "cluster_addr", addr, "resp_addr", addr, "gossip_addr", addr, "version", "0.3.0-dev+22489801.dirty"}},
-		"PHONON.GROUPS":  l{m{"group", region, "leader", node, "home_region", region, "term", 1234, "replicas", l{replica}}},
-		"PHONON.REGIONS": l{m{"name", region, "goal", "region", "slots", "0-5460,10923-16383", "leader", node, "nodes", 3, "home", region, "from_afar", "38%",
-			"round_trips", "us-west-1=70.7ms,eu-west-1=80.7ms", "near_reads", 91234, "near_age", "350ms", "wanted", "tenants/australia:"}},
-		"PHONON.STATUS": m{"node", node, "region", region, "version", "0.3.0-dev+22489801.dirty", "cluster", "production", "cluster_id", "5f1d7c2e-93ab-4c61-8d0e-7b2a9c4e6f10", "healthy", true, "placement_rules", "eu:=eu-west-1;x=y:=spread",
-			"warnings", l{"node " + node + ` is leaving: keep it running; to keep it, run "phononctl node leave ` + node + ` --cancel"`}, "health", l{m{"group", region, "why", failure}}},
-		"PHONON.DIGEST":          l{m{"group", region, "node", node, "index", 1234567890, "digest", "00000000000000ff"}},
-		"PHONON.CLOCK":           m{"nodes", l{m{"node", node, "known", true, "ahead_ms", -3600123, "error_ms", 1, "wrong", true}}},
-		"PHONON.PLACE LIST":      m{"rules", l{m{"prefix", hugeKey, "region", region}}, "moved_percent", 42, "cancelled", 1, "paused", 1},
-		"PHONON.MIRROR STATUS":   l{mirror},
-		"PHONON.MIRROR VERIFY":   clienttest.Status("OK"),
-		"PHONON.MIRROR VERIFIED": l{m{"region", region, "node", node, "group", region, "compared", 123456789, "different", 1, "examples", l{"db 1 " + longKey + ": the value differs"}, "uncovered", 1, "uncovered_examples", l{hugeKey}}},
-		"PHONON.RECOVER system":  m{"group", "system", "from", node, "wall", 1766199761000, "silent", l{node}},
-		"LOCK.LIST":              l{"0", l{lock(longKey), lock(hugeKey), lock("nightly")}},
-		"LOCK.INFO":              lock(longKey),
-		"LOCK.STATS":             m{"databases", l{m{"db", 1}}},
-		"LOCK.DEADLOCKS":         l{l{m{"session", longSession, "key", longKey, "db", 1, "blocker", owner}}},
-		"LOCK.AUDIT":             l{m{"time_ms", 1766199761000, "db", 1, "key", longKey, "owner", owner, "token", longToken, "holder", addr, "reason", failure, "client", addr}},
-		"SESSION.LIST":           l{m{"id", longSession, "name", owner, "ttl_ms", 30000, "open_ms", 93784005, "client", addr, "meta", failure}},
-		"REF.RECORDS":            l{record},
-		"REF.INSPECT":            l{record},
-		"REF.PENDING":            l{longKey, hugeKey},
-		"REF.LIST":               l{m{"resource", longKey, "references", 10000}, m{"resource", hugeKey, "references", 1}},
-		"REF.INFO":               m{"generation", longToken, "processes", l{m{"process", owner, "session", longSession, "client", addr, "held_ms", 93784005}}, "completions", l{m{"generation", longToken}}},
+		"PHONON.MEMBERS": l{m{
+			"id", node, "region", region, "status", "alive", "cluster_addr", addr, "resp_addr", addr,
+			"gossip_addr", addr, "version", "0.3.0-dev+22489801.dirty",
+		}},
+		"PHONON.GROUPS": l{m{"group", region, "leader", node, "home_region", region, "term", 1234, "replicas", l{replica}}},
+		"PHONON.REGIONS": l{m{
+			"name", region, "goal", "region", "slots", "0-5460,10923-16383", "leader", node, "nodes", 3, "home", region,
+			"from_afar", "38%", "round_trips", "us-west-1=70.7ms,eu-west-1=80.7ms", "near_reads", 91234,
+			"near_age", "350ms", "wanted", "tenants/australia:",
+		}},
+		"PHONON.STATUS": m{
+			"node", node, "region", region, "version", "0.3.0-dev+22489801.dirty", "cluster", "production",
+			"cluster_id", "5f1d7c2e-93ab-4c61-8d0e-7b2a9c4e6f10", "healthy", true,
+			"placement_rules", "eu:=eu-west-1;x=y:=spread",
+			"warnings", l{
+				"node " + node + ` is leaving: keep it running; to keep it, run "phononctl node leave ` + node + ` --cancel"`,
+			},
+			"health", l{m{"group", region, "why", failure}},
+		},
+		"PHONON.DIGEST": l{m{"group", region, "node", node, "index", 1234567890, "digest", "00000000000000ff"}},
+		"PHONON.CLOCK": m{
+			"nodes", l{m{"node", node, "known", true, "ahead_ms", -3600123, "error_ms", 1, "wrong", true}},
+		},
+		"PHONON.PLACE LIST": m{
+			"rules", l{m{"prefix", hugeKey, "region", region}}, "moved_percent", 42, "cancelled", 1, "paused", 1,
+		},
+		"PHONON.MIRROR STATUS": l{mirror},
+		"PHONON.MIRROR VERIFY": clienttest.Status("OK"),
+		"PHONON.MIRROR VERIFIED": l{m{
+			"region", region, "node", node, "group", region, "compared", 123456789, "different", 1,
+			"examples", l{"db 1 " + longKey + ": the value differs"}, "uncovered", 1, "uncovered_examples", l{hugeKey},
+		}},
+		"PHONON.RECOVER system": m{"group", "system", "from", node, "wall", 1766199761000, "silent", l{node}},
+		"LOCK.LIST":             l{"0", l{lock(longKey), lock(hugeKey), lock("nightly")}},
+		"LOCK.INFO":             lock(longKey),
+		"LOCK.STATS":            m{"databases", l{m{"db", 1}}},
+		"LOCK.DEADLOCKS":        l{l{m{"session", longSession, "key", longKey, "db", 1, "blocker", owner}}},
+		"LOCK.AUDIT": l{m{
+			"time_ms", 1766199761000, "db", 1, "key", longKey, "owner", owner, "token", longToken, "holder", addr,
+			"reason", failure, "client", addr,
+		}},
+		"SESSION.LIST": l{m{
+			"id", longSession, "name", owner, "ttl_ms", 30000, "open_ms", 93784005, "client", addr, "meta", failure,
+		}},
+		"REF.RECORDS": l{record},
+		"REF.INSPECT": l{record},
+		"REF.PENDING": l{longKey, hugeKey},
+		"REF.LIST":    l{m{"resource", longKey, "references", 10000}, m{"resource", hugeKey, "references", 1}},
+		"REF.INFO": m{
+			"generation", longToken,
+			"processes", l{m{"process", owner, "session", longSession, "client", addr, "held_ms", 93784005}},
+			"completions", l{m{"generation", longToken}},
+		},
 	}
 }
 
@@ -130,8 +173,10 @@ func TestHelpPagesAndTablesFit80Columns(t *testing.T) {
 	shows := map[string]func(w io.Writer){}
 	node := clienttest.Start(t, longReplies())
 	for _, args := range []string{
-		"members", "groups", "regions", "status", "digest", "clock", "place --list", "mirror status", "mirror verify", "recover system --dry-run", "version",
-		"locks", "locks --client billing", "lock info " + longKey, "lock audit", "sessions", "references", "references --pending", "references " + longKey,
+		"members", "groups", "regions", "status", "digest", "clock", "place --list", "mirror status", "mirror verify",
+		"recover system --dry-run", "version",
+		"locks", "locks --client billing", "lock info " + longKey, "lock audit", "sessions", "references",
+		"references --pending", "references " + longKey,
 		"records", "records show " + longKey,
 	} {
 		shows[args] = func(w io.Writer) { Run(strings.Fields("--addr "+node.Addr+" "+args), w, w) }
@@ -144,7 +189,10 @@ func TestHelpPagesAndTablesFit80Columns(t *testing.T) {
 	}
 	for name, dryRun := range map[string]bool{"restore --replace": false, "restore --replace --dry-run": true} {
 		shows[name] = func(w io.Writer) {
-			r := backup.Replacement{Places: []backup.Place{{Region: "ap-southeast-2", Deleted: 123456789}}, Skipped: []string{longKey}}
+			r := backup.Replacement{
+				Places:  []backup.Place{{Region: "ap-southeast-2", Deleted: 123456789}},
+				Skipped: []string{longKey},
+			}
 			(&app{out: newPrinter(w, "table"), stderr: w}).replaced(r, replaceFlags{dryRun: dryRun})
 		}
 	}
@@ -185,7 +233,8 @@ func declaredHeaders(t *testing.T) map[string]token.Position {
 			}
 			if kind, ok := lit.Type.(*ast.Ident); ok && kind.Name == "table" {
 				text := source[files.Position(lit.Pos()).Offset:files.Position(lit.End()).Offset]
-				columns := mapSlice(regexp.MustCompile(`name: "(.*?)"`).FindAllSubmatch(text, -1), func(m [][]byte) string { return string(m[1]) })
+				columns := mapSlice(regexp.MustCompile(`name: "(.*?)"`).FindAllSubmatch(text, -1),
+					func(m [][]byte) string { return string(m[1]) })
 				headers[strings.TrimSpace(strings.Join(columns, " "))] = files.Position(lit.Pos())
 			}
 		}
@@ -199,15 +248,18 @@ func declaredHeaders(t *testing.T) map[string]token.Position {
 func TestNarrowTablesKeepKeysAndIDsWhole(t *testing.T) {
 	node := clienttest.Start(t, longReplies())
 	for args, wants := range map[string][]string{
-		"locks":         {longKey},
-		"lock info x":   {strconv.Itoa(longToken)},
-		"lock audit":    {longKey},
-		"sessions":      {longSession, "26h3m4s"},
-		"references":    {longKey},
-		"records":       {longKey, strconv.Itoa(longToken)},
-		"members":       {"ap-southeast-2-node-11"},
-		"regions":       {"70.7ms to us-west-1\n", "80.7ms to eu-west-1\n"},
-		"status":        {`prefix "eu:": eu-west-1`, `prefix "x=y:": spread`, `"phononctl node leave ap-southeast-2-node-11 --cancel"`},
+		"locks":       {longKey},
+		"lock info x": {strconv.Itoa(longToken)},
+		"lock audit":  {longKey},
+		"sessions":    {longSession, "26h3m4s"},
+		"references":  {longKey},
+		"records":     {longKey, strconv.Itoa(longToken)},
+		"members":     {"ap-southeast-2-node-11"},
+		"regions":     {"70.7ms to us-west-1\n", "80.7ms to eu-west-1\n"},
+		"status": {
+			`prefix "eu:": eu-west-1`, `prefix "x=y:": spread`,
+			`"phononctl node leave ap-southeast-2-node-11 --cancel"`,
+		},
 		"refs":          {longKey, "references --pending"},
 		"-o wide locks": {longSession, "[2001:db8:85a3::8a2e:370:7334]:51604 importer"},
 	} {
@@ -221,7 +273,9 @@ func TestNarrowTablesKeepKeysAndIDsWhole(t *testing.T) {
 }
 
 func TestNarrowTablesDropTheLeastImportantColumnsAndSaySo(t *testing.T) {
-	holder := m{"owner", "worker-7", "token", longToken, "held-ms", 4264, "expires-in-ms", 25736, "client", "127.0.0.1:35494"}
+	holder := m{
+		"owner", "worker-7", "token", longToken, "held-ms", 4264, "expires-in-ms", 25736, "client", "127.0.0.1:35494",
+	}
 	node := clienttest.Start(t, map[string]any{"LOCK.STATS": m{}, "LOCK.LIST": l{"0", l{
 		m{"key", "User.12345.lock", "mode", "exclusive", "holders", l{holder}},
 		m{"key", "夜の仕事", "mode", "exclusive", "holders", l{holder}},
@@ -274,8 +328,15 @@ func TestNamesCannotReorderOrEraseTerminalText(t *testing.T) {
 		"SESSION.CLOSE": 0,
 		"PHONON.DIGEST": clienttest.Error("ERR no group " + name),
 	})
-	for _, args := range [][]string{{"sessions"}, {"sessions", "-o", "wide"}, {"lock", "force", name, "7"}, {"sessions", "close", name}, {"digest"}} {
-		if got := runOnTerminal(t, 80, append(args, "--addr", node.Addr)...); !strings.Contains(got, escaped) || strings.ContainsAny(got, "\u202e\x1b") {
+	for _, args := range [][]string{
+		{"sessions"},
+		{"sessions", "-o", "wide"},
+		{"lock", "force", name, "7"},
+		{"sessions", "close", name},
+		{"digest"},
+	} {
+		if got := runOnTerminal(t, 80, append(args, "--addr", node.Addr)...); !strings.Contains(got, escaped) ||
+			strings.ContainsAny(got, "\u202e\x1b") {
 			t.Errorf("%q printed %q", args, got)
 		}
 	}
@@ -288,7 +349,10 @@ func TestRecordsCannotControlTheTerminal(t *testing.T) {
 	const text = "a\x1b[2J\u009b\u202e\r\xffz"
 	record := m{"resource", text, "generation", 7, "state", "dead", "type", text, "error", text, "payload", text}
 	fakeRecords(t, map[string]any{"REF.RECORDS": l{record}, "REF.INSPECT": l{record}, "REF.RETRY": 8, "REF.DROP": 1})
-	for _, args := range []string{"records", "records -o json", "records show x", "records show x -o json", "records show x --payload", "records retry x 7", "records drop x 7 --yes"} {
+	for _, args := range []string{
+		"records", "records -o json", "records show x", "records show x -o json", "records show x --payload",
+		"records retry x 7", "records drop x 7 --yes",
+	} {
 		got := runOnTerminal(t, 200, strings.Fields(args)...)
 		if strings.ContainsAny(got, "\x1b\u009b\u202e\r") || !utf8.ValidString(got) || !strings.Contains(got, `\u202e`) {
 			t.Errorf("%s prints %q", args, got)

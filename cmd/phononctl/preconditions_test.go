@@ -17,7 +17,8 @@ func (s *matrixHarness) expect(code int, text string, args ...string) {
 	s.t.Helper()
 	got, stdout, stderr := s.phononctl(s.t.Context(), args...)
 	if got != code || !strings.Contains(stdout+stderr, text) {
-		s.t.Fatalf("phononctl %s: exit code %d, want %d and %q\n%s%s", strings.Join(args, " "), got, code, text, stdout, stderr)
+		s.t.Fatalf("phononctl %s: exit code %d, want %d and %q\n%s%s",
+			strings.Join(args, " "), got, code, text, stdout, stderr)
 	}
 }
 
@@ -51,7 +52,8 @@ func TestImportChecksCapacity(t *testing.T) {
 func TestStatusSuggestsSkipFlagAfterImportHitsExistingKey(t *testing.T) {
 	withMatrixHarness(t, operationNamed("import"), func(s *matrixHarness) {
 		prepareImport(s)
-		s.expect(exitFailed, "the target has the key", "import", "--from", s.sourceURL(), "--match", "app:*", "--state", filepath.Join(s.dir, "my state"))
+		s.expect(exitFailed, "the target has the key", "import", "--from", s.sourceURL(), "--match", "app:*", "--state",
+			filepath.Join(s.dir, "my state"))
 		status := s.status()
 		if warns(status, clustertest.Password) {
 			s.t.Errorf("status shows the password of the source: %q", status.Warnings)
@@ -96,7 +98,8 @@ func TestRecoverWarnsOfInsufficientCapacity(t *testing.T) {
 		s.must("recover", "system")
 		s.inject(diskLow, s.c.Names()...)
 		time.Sleep(time.Second)
-		s.expect(exitOK, "Some nodes cannot hold a replica of the group (not enough capacity: west-2 needs", "recover", "east", "--dry-run")
+		s.expect(exitOK, "Some nodes cannot hold a replica of the group (not enough capacity: west-2 needs", "recover",
+			"east", "--dry-run")
 	})
 }
 
@@ -118,7 +121,10 @@ func TestRecoverDuringPartitionDiscardsWritesOfOtherSide(t *testing.T) {
 		s.c.Net.Cut("east", "west")
 		time.Sleep(5 * time.Second)
 		write("before-recovery")
-		for _, text := range []string{"stop them first", "both sides can grant the same lock", "all their writes since the partition began are lost"} {
+		for _, text := range []string{
+			"stop them first", "both sides can grant the same lock",
+			"all their writes since the partition began are lost",
+		} {
 			s.expect(exitOK, text, "recover", "system", "--dry-run")
 		}
 		s.must("recover", "system")
@@ -138,7 +144,9 @@ func TestRecoverDuringPartitionDiscardsWritesOfOtherSide(t *testing.T) {
 		}
 
 		s.c.Net.HealAll()
-		s.c.Wait("the old side has the recovered state", func() bool { return old.Do("LOCK.CHECK", "job", fmt.Sprint(newToken)).Int == 1 })
+		s.c.Wait("the old side has the recovered state", func() bool {
+			return old.Do("LOCK.CHECK", "job", fmt.Sprint(newToken)).Int == 1
+		})
 		if v := old.Do("LOCK.CHECK", "job", fmt.Sprint(oldToken)); v.Int != 0 {
 			s.t.Errorf("the old side's token is still valid: %+v", v)
 		}

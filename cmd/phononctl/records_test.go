@@ -20,7 +20,8 @@ import (
 func expect(t *testing.T, stdin, args string, wantCode int, wants ...string) (stdout string) {
 	t.Helper()
 	var out, errs bytes.Buffer
-	code := (&app{stdin: strings.NewReader(stdin), stdout: &out, stderr: &errs}).execute(context.Background(), strings.Fields(args))
+	a := &app{stdin: strings.NewReader(stdin), stdout: &out, stderr: &errs}
+	code := a.execute(context.Background(), strings.Fields(args))
 	text := strings.Join(strings.Fields(out.String()+errs.String()), " ")
 	if code != wantCode {
 		t.Errorf("%s: exit code %d, want %d:\n%s%s", args, code, wantCode, &out, &errs)
@@ -77,7 +78,10 @@ func TestRecordsSaysThatTheClusterNeedsAnUpgrade(t *testing.T) {
 	gated := clienttest.Error("ERR this command can be used when all nodes run a release that has it")
 	for _, replies := range []map[string]any{{}, {"REF.RECORDS": gated, "REF.INSPECT": gated}} {
 		fakeRecords(t, replies)
-		for _, args := range []string{"records", "records --failing", "records list views", "records show views", "records retry --all", "records drop views 7"} {
+		for _, args := range []string{
+			"records", "records --failing", "records list views", "records show views", "records retry --all",
+			"records drop views 7",
+		} {
 			if stdout := expect(t, "", args, exitFailed, "until all nodes are upgraded", "references --pending"); stdout != "" {
 				t.Errorf("%s prints %q", args, stdout)
 			}
@@ -94,9 +98,13 @@ func TestRetryAllTriesEachDeadLetterOnceAndInOrder(t *testing.T) {
 		want = append(want, "REF.RETRY views "+strconv.Itoa(i+1))
 	}
 	node := fakeRecords(t, map[string]any{
-		"REF.RECORDS": dead, "REF.RETRY": 9999, "REF.RETRY views 2": nil, "REF.RETRY views 3": clienttest.Error("ERR too many generations"),
+		"REF.RECORDS":       dead,
+		"REF.RETRY":         9999,
+		"REF.RETRY views 2": nil,
+		"REF.RETRY views 3": clienttest.Error("ERR too many generations"),
 	})
-	expect(t, "", "records retry --all", exitFailed, "500 of 502 dead letters retried", "1 dead letter may be left", "generation 3 of views: ERR too many")
+	expect(t, "", "records retry --all", exitFailed, "500 of 502 dead letters retried", "1 dead letter may be left",
+		"generation 3 of views: ERR too many")
 	if got := slices.DeleteFunc(node.Received(), func(c string) bool {
 		return !strings.HasPrefix(c, "REF.RETRY")
 	}); !slices.Equal(got, want) {
@@ -108,19 +116,24 @@ func TestRetryAllTriesEachDeadLetterOnceAndInOrder(t *testing.T) {
 		"REF.RETRY":         clienttest.Error("CLUSTERDOWN no leader"),
 		"REF.RETRY views 1": 9999,
 	})
-	expect(t, "", "records retry --all -o json", exitFailed, `"failed": 501`, `"retried": 1`, "no leader", "!Nothing was done")
+	expect(t, "", "records retry --all -o json", exitFailed, `"failed": 501`, `"retried": 1`, "no leader",
+		"!Nothing was done")
 	if slices.Contains(node.Received(), want[changeBatch]) {
 		t.Error("a second batch was sent to an unavailable cluster")
 	}
 }
 
 func TestChangeWithLostReplyNamesTheCommandToCheck(t *testing.T) {
-	fakeRecords(t, map[string]any{"REF.INSPECT": l{m{"resource", "views", "generation", 7, "state", "dead"}}}, clienttest.Drop("REF.RETRY", 1))
+	fakeRecords(t, map[string]any{
+		"REF.INSPECT": l{m{"resource", "views", "generation", 7, "state", "dead"}},
+	}, clienttest.Drop("REF.RETRY", 1))
 	expect(t, "", "records retry views 7", exitFailed, `may or may not have been applied: check "phononctl records"`)
 }
 
 func TestShowKeepsEveryByteOfAPayload(t *testing.T) {
-	for _, payload := range []string{"", "caf\u00e9 \x1b[2J\u009b\u202e\x7f", "\x80\x02\x00\xff", strings.Repeat("long ", shownPayloadBytes)} {
+	for _, payload := range []string{
+		"", "caf\u00e9 \x1b[2J\u009b\u202e\x7f", "\x80\x02\x00\xff", strings.Repeat("long ", shownPayloadBytes),
+	} {
 		fakeRecords(t, map[string]any{"REF.INSPECT": l{m{"resource", "views", "generation", 7, "payload", payload}}})
 		if got := expect(t, "", "records show views --payload", exitOK); got != payload {
 			t.Errorf("--payload wrote %.80q, want %.80q", got, payload)
@@ -129,7 +142,8 @@ func TestShowKeepsEveryByteOfAPayload(t *testing.T) {
 			Payload string
 			Base64  []byte `json:"payload_base64"`
 		}
-		mustSucceed(t, json.Unmarshal([]byte(expect(t, "", "records show views -o json", exitOK, "!\x1b", "!\u009b", "!\u202e", "!\x7f")), &got))
+		shown := expect(t, "", "records show views -o json", exitOK, "!\x1b", "!\u009b", "!\u202e", "!\x7f")
+		mustSucceed(t, json.Unmarshal([]byte(shown), &got))
 		if got.Payload+string(got.Base64) != payload {
 			t.Errorf("the JSON has %.80q, want %.80q", got, payload)
 		}
@@ -184,8 +198,10 @@ func TestOperatorListsRetriesAndDropsRecords(t *testing.T) {
 	must("REF.ACQUIRE", "hot", "other", "SESSION", session)
 	merge("hot", "Views")
 
-	expect(t, "", "records", exitOK, "views.1 "+views+" dead Views", "rejected orders.1 3", "slow "+slow+" executing", "ready", "open")
-	expect(t, "", "records list --state dead --type Views --prefix views.", exitOK, "views.1", "views.3", "!-views", "!orders", "!hot")
+	expect(t, "", "records", exitOK, "views.1 "+views+" dead Views", "rejected orders.1 3", "slow "+slow+" executing",
+		"ready", "open")
+	expect(t, "", "records list --state dead --type Views --prefix views.", exitOK, "views.1", "views.3", "!-views",
+		"!orders", "!hot")
 	expect(t, "", "records --db 3 --limit 1", exitOK, "!views.1", "cut after 1 record")
 	must("ACL", "SETUSER", "orders", "on", ">secret", "~orders.*", "~phonon_orders.*", "+@all")
 	expect(t, "", "records --user orders --password secret --limit 1", exitOK, "orders.1", "!views", "!slow", "!cut")
@@ -236,16 +252,23 @@ func TestFailedRaiseOfTokensMustBeRepeated(t *testing.T) {
 }
 
 func TestRecordsShowsAnAggregatorAndForgetsItsSource(t *testing.T) {
-	dead := m{"resource", "views", "generation", 7, "state", "dead", "type", "aggregator", "error", "too long", "rows", 1, "key", "/home"}
+	dead := m{
+		"resource", "views", "generation", 7, "state", "dead", "type", "aggregator", "error", "too long", "rows", 1,
+		"key", "/home",
+	}
 	fakeRecords(t, map[string]any{
-		"AGG.INFO views": m{"fields", m{"n", "sum"}, "rows", 1200, "age-ms", 4000, "dead-letters", 1, "workers", 2, "confirmed", 0, "sources", m{"log", "17-0"}},
-		"AGG.INFO":       clienttest.Error("NOAGGREGATOR no such aggregator"),
-		"AGG.FORGET":     1,
-		"REF.RECORDS":    l{dead},
-		"REF.INSPECT":    l{dead},
-		"REF.RETRY":      9,
+		"AGG.INFO views": m{
+			"fields", m{"n", "sum"}, "rows", 1200, "age-ms", 4000, "dead-letters", 1, "workers", 2, "confirmed", 0,
+			"sources", m{"log", "17-0"},
+		},
+		"AGG.INFO":    clienttest.Error("NOAGGREGATOR no such aggregator"),
+		"AGG.FORGET":  1,
+		"REF.RECORDS": l{dead},
+		"REF.INSPECT": l{dead},
+		"REF.RETRY":   9,
 	})
-	expect(t, "", "records aggregator views", 0, "fields n (sum) rows waiting 1200", "source log at 17-0", "the sources wait")
+	expect(t, "", "records aggregator views", 0, "fields n (sum) rows waiting 1200", "source log at 17-0",
+		"the sources wait")
 	expect(t, "", "records aggregator views -o json", 0, `"log": "17-0"`)
 	expect(t, "", "records aggregator other", 1, "no aggregator other")
 	expect(t, "", "records", 0, "/home: too long")
@@ -267,7 +290,8 @@ func TestRecordsResolveSaysWhatEachWayCostsFirst(t *testing.T) {
 	expect(t, "", "records resolve views --replay --accept", exitUsage, "exclude each other")
 	expect(t, "", "records resolve other --accept --yes", exitFailed, "no aggregator other")
 	expect(t, "no\n", "records resolve views --replay", exitFailed, replay, "!Resolved")
-	expect(t, "yes\n", "records resolve views --replay", exitOK, replay, "Resolved views in database 0", "run finished ones again")
+	expect(t, "yes\n", "records resolve views --replay", exitOK, replay, "Resolved views in database 0",
+		"run finished ones again")
 	expect(t, "", "records resolve views --accept --yes", exitOK, accept, "stores the waiting rows")
 }
 

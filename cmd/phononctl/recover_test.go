@@ -9,8 +9,13 @@ import (
 )
 
 func TestRecoverCommandPreviewsDataLossAndAsksForConfirmation(t *testing.T) {
-	left := m{"group", "system", "from", "b-1", "wall", 1766199761000, "silent", l{"a-1", "a-2"},
-		"replicas", l{m{"node", "b-1", "replica", "b-1", "term", 2, "index", 19, "wall", 1766199761000}, m{"node", "b-2", "replica", "b-2", "term", 2, "index", 18, "wall", 0}}}
+	left := m{
+		"group", "system", "from", "b-1", "wall", 1766199761000, "silent", l{"a-1", "a-2"},
+		"replicas", l{
+			m{"node", "b-1", "replica", "b-1", "term", 2, "index", 19, "wall", 1766199761000},
+			m{"node", "b-2", "replica", "b-2", "term", 2, "index", 18, "wall", 0},
+		},
+	}
 	node := clienttest.Start(t, map[string]any{
 		"PHONON.RECOVER system":          left,
 		"PHONON.RECOVER system FROM b-1": clienttest.Status("OK"),
@@ -25,12 +30,24 @@ func TestRecoverCommandPreviewsDataLossAndAsksForConfirmation(t *testing.T) {
 		wantText []string
 		does     bool
 	}{
-		{"system --dry-run", exitOK, []string{"Node b-1 has replica b-1 with entry 19 of term 2, last written at 2025-12-20 03:02:41 UTC.", "never written", "are unreachable: a-1, a-2.", "would be recovered from replica b-1"}, false},
-		{"system", exitUsage, []string{"--yes skips the prompt"}, false}, // standard input is empty, so the confirmation prompt fails
-		{"a --yes", exitFailed, []string{"nothing to recover"}, false},
-		{"b --dry-run", exitOK, []string{"Clients lose the locks", "Recover the group system first: phononctl recover system"}, false},
-		{"b --yes", exitFailed, []string{"nothing was changed: recover the group system first"}, false},
-		{"system --yes", exitOK, []string{"Group system has a leader again."}, true},
+		{
+			args: "system --dry-run",
+			code: exitOK,
+			wantText: []string{
+				"Node b-1 has replica b-1 with entry 19 of term 2, last written at 2025-12-20 03:02:41 UTC.",
+				"never written", "are unreachable: a-1, a-2.", "would be recovered from replica b-1",
+			},
+		},
+		// standard input is empty, so the confirmation prompt fails
+		{args: "system", code: exitUsage, wantText: []string{"--yes skips the prompt"}},
+		{args: "a --yes", code: exitFailed, wantText: []string{"nothing to recover"}},
+		{
+			args:     "b --dry-run",
+			code:     exitOK,
+			wantText: []string{"Clients lose the locks", "Recover the group system first: phononctl recover system"},
+		},
+		{args: "b --yes", code: exitFailed, wantText: []string{"nothing was changed: recover the group system first"}},
+		{args: "system --yes", code: exitOK, wantText: []string{"Group system has a leader again."}, does: true},
 	} {
 		code, stdout, stderr := run(append([]string{"--addr", node.Addr, "recover"}, strings.Fields(tt.args)...)...)
 		if code != tt.code || changed() != tt.does {

@@ -19,12 +19,18 @@ func TestGroupThatDependsOnRelayClaimsNoSpareVoters(t *testing.T) {
 
 func TestTablesNameTheStateThatStatusReports(t *testing.T) {
 	node := clienttest.Start(t, map[string]any{
-		"PHONON.STATUS":  m{"node_states", l{m{"node", "a", "state", "down"}, m{"node", "b", "state", "starting"}}},
-		"PHONON.MEMBERS": l{m{"id", "a", "status", "suspect", "demoted", 1}, m{"id", "b", "status", "dead"}, m{"id", "c", "status", "alive"}},
-		"PHONON.GROUPS":  l{m{"group", "g", "replicas", l{m{"node", "a", "suffrage", "voter", "state", "unreachable"}}}},
+		"PHONON.STATUS": m{"node_states", l{m{"node", "a", "state", "down"}, m{"node", "b", "state", "starting"}}},
+		"PHONON.MEMBERS": l{
+			m{"id", "a", "status", "suspect", "demoted", 1},
+			m{"id", "b", "status", "dead"},
+			m{"id", "c", "status", "alive"},
+		},
+		"PHONON.GROUPS": l{m{"group", "g", "replicas", l{m{"node", "a", "suffrage", "voter", "state", "unreachable"}}}},
 	})
 	for command, wants := range map[string][]string{
-		"members": {"a - down,demoted", "b - starting", "c - up"}, "groups": {"a - voter down"}, "members -o json": {`"status": "suspect"`},
+		"members":         {"a - down,demoted", "b - starting", "c - up"},
+		"groups":          {"a - voter down"},
+		"members -o json": {`"status": "suspect"`},
 	} {
 		_, stdout, _ := run(strings.Fields("--addr " + node.Addr + " " + command)...)
 		for _, want := range wants {
@@ -51,7 +57,9 @@ warning        degraded: node a is down: restart it; only if it will never come 
 }
 
 func TestStatusCountsWitnessRegions(t *testing.T) {
-	node := clienttest.Start(t, map[string]any{"PHONON.STATUS": m{"healthy", true, "nodes", 5, "regions", 2, "groups", 3, "witness_regions", "c"}})
+	node := clienttest.Start(t, map[string]any{"PHONON.STATUS": m{
+		"healthy", true, "nodes", 5, "regions", 2, "groups", 3, "witness_regions", "c",
+	}})
 	expect(t, "", "status --addr "+node.Addr, exitOK, "5 nodes, 3 regions (1 witness), 3 groups")
 }
 

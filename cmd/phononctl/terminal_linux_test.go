@@ -102,7 +102,11 @@ func (t *terminal) expect(pattern string) (group string) {
 }
 
 func TestRiskyCommandsAskAtATerminalAndWarnInAScript(t *testing.T) {
-	for args, command := range map[string]string{"records retry --all": "REF.RETRY", "records retry views 7": "REF.RETRY", "mirror resync": "PHONON.MIRROR"} {
+	for args, command := range map[string]string{
+		"records retry --all":   "REF.RETRY",
+		"records retry views 7": "REF.RETRY",
+		"mirror resync":         "PHONON.MIRROR",
+	} {
 		dead := l{m{"resource", "views", "generation", 7, "state", "dead"}}
 		node := fakeRecords(t, map[string]any{
 			"REF.RECORDS":   dead,
@@ -115,7 +119,8 @@ func TestRiskyCommandsAskAtATerminalAndWarnInAScript(t *testing.T) {
 		}
 		keys, screen := newTerminal(t)
 		fmt.Fprintln(keys, "no")
-		if code := (&app{stdin: screen, stdout: screen, stderr: screen}).execute(t.Context(), strings.Fields(args)); code != exitFailed || sent() {
+		a := &app{stdin: screen, stdout: screen, stderr: screen}
+		if code := a.execute(t.Context(), strings.Fields(args)); code != exitFailed || sent() {
 			t.Errorf("%s, declined: exit code %d, and the node received %q", args, code, node.Received())
 		}
 		keys.Close()

@@ -21,20 +21,56 @@ func TestUpgradePrintsRollbackStatus(t *testing.T) {
 		code  int
 		want  string
 	}{
-		{"upgrade", progress("0.2.0", false, "use1-b"), exitOK, `Nodes can still be rolled back to release 0.2.0.
+		{
+			args:  "upgrade",
+			reply: progress("0.2.0", false, "use1-b"),
+			code:  exitOK,
+			want: `Nodes can still be rolled back to release 0.2.0.
 These nodes run an older release or are unreachable: use1-b.
 When all nodes are upgraded, the upgrade is finalized automatically. "phononctl upgrade hold" keeps rollback possible.
-`},
-		{"upgrade hold", progress("0.2.0", true, "use1-b", "use1-c"), exitOK, `Nodes can still be rolled back to release 0.2.0.
+`,
+		},
+		{
+			args:  "upgrade hold",
+			reply: progress("0.2.0", true, "use1-b", "use1-c"),
+			code:  exitOK,
+			want: `Nodes can still be rolled back to release 0.2.0.
 These nodes run an older release or are unreachable: use1-b, use1-c.
 The upgrade is on hold. When all nodes are upgraded, finalize it with "phononctl upgrade finish".
-`},
-		{"upgrade", progress("0.2.0", true), exitOK, "Nodes can still be rolled back to release 0.2.0.\nThe upgrade is on hold. Finalize it with \"phononctl upgrade finish\".\n"},
-		{"upgrade finish", progress("", false), exitOK, "All features of the cluster's release are enabled. Rollback is no longer possible.\n"},
-		{"upgrade -o json", progress("0.2.0", true), exitOK, "{\n  \"back_to\": \"0.2.0\",\n  \"held\": true,\n  \"behind\": []\n}\n"},
-		{"upgrade hold", clienttest.Error("ERR it is too late to go back to release 0.2.0"), exitFailed, "too late to go back to release 0.2.0"},
-		{"upgrade hold", clienttest.Error("ERR unknown command 'PHONON.UPGRADE', with args beginning with: 'HOLD'"), exitFailed, "upgrade one node first"},
-		{"upgrade stop", nil, exitUsage, "usage: phononctl upgrade"},
+`,
+		},
+		{
+			args:  "upgrade",
+			reply: progress("0.2.0", true),
+			code:  exitOK,
+			want: "Nodes can still be rolled back to release 0.2.0.\n" +
+				"The upgrade is on hold. Finalize it with \"phononctl upgrade finish\".\n",
+		},
+		{
+			args:  "upgrade finish",
+			reply: progress("", false),
+			code:  exitOK,
+			want:  "All features of the cluster's release are enabled. Rollback is no longer possible.\n",
+		},
+		{
+			args:  "upgrade -o json",
+			reply: progress("0.2.0", true),
+			code:  exitOK,
+			want:  "{\n  \"back_to\": \"0.2.0\",\n  \"held\": true,\n  \"behind\": []\n}\n",
+		},
+		{
+			args:  "upgrade hold",
+			reply: clienttest.Error("ERR it is too late to go back to release 0.2.0"),
+			code:  exitFailed,
+			want:  "too late to go back to release 0.2.0",
+		},
+		{
+			args:  "upgrade hold",
+			reply: clienttest.Error("ERR unknown command 'PHONON.UPGRADE', with args beginning with: 'HOLD'"),
+			code:  exitFailed,
+			want:  "upgrade one node first",
+		},
+		{args: "upgrade stop", reply: nil, code: exitUsage, want: "usage: phononctl upgrade"},
 	} {
 		replies := map[string]any{"PHONON.STATUS": m{}, "PHONON.MEMBERS": l{}, "PHONON.UPGRADE": tt.reply}
 		expectRun(t, clienttest.Start(t, replies).Addr, tt.args, tt.code, tt.want)

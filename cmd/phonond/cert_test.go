@@ -25,9 +25,15 @@ func TestCertCreatesAndRenewsValidFiles(t *testing.T) {
 		in := func(name string) string { return filepath.Join(dir, "nodes", node, name) }
 		var out bytes.Buffer
 		code := run(t.Context(), []string{
-			"config", "check", "--node=" + node, "--region=" + region, "--data-dir=" + t.TempDir(), "--regions=east=127.0.0.1:1;west=127.0.0.1:2",
-			"--cluster-name=prod", "--cluster-listen=" + map[string]string{"a": "127.0.0.1:1", "b": "127.0.0.1:2"}[node], "--cluster-tls-cert=" + in("node.crt"), "--cluster-tls-key=" + in("node.key"), "--cluster-tls-ca=" + in("cluster-ca.crt"),
-			"--resp-tls-cert=" + in("resp.crt"), "--resp-tls-key=" + in("resp.key"), "--resp-tls-client-ca=" + in("clients-ca.crt"), "--resp-password-file=" + in("password"), "--gossip-keys-file=" + in("gossip.keys"),
+			"config", "check", "--node=" + node, "--region=" + region, "--data-dir=" + t.TempDir(),
+			"--regions=east=127.0.0.1:1;west=127.0.0.1:2",
+			"--cluster-name=prod",
+			"--cluster-listen=" + map[string]string{"a": "127.0.0.1:1", "b": "127.0.0.1:2"}[node],
+			"--cluster-tls-cert=" + in("node.crt"), "--cluster-tls-key=" + in("node.key"),
+			"--cluster-tls-ca=" + in("cluster-ca.crt"),
+			"--resp-tls-cert=" + in("resp.crt"), "--resp-tls-key=" + in("resp.key"),
+			"--resp-tls-client-ca=" + in("clients-ca.crt"), "--resp-password-file=" + in("password"),
+			"--gossip-keys-file=" + in("gossip.keys"),
 		}, nil, &out, &out)
 		return code, out.String()
 	}
@@ -45,7 +51,9 @@ func TestCertCreatesAndRenewsValidFiles(t *testing.T) {
 		}
 		return string(b)
 	}
-	files := []string{"cluster-ca.crt", "clients-ca.key", "gossip.keys", "password", "nodes/b/node.crt", "nodes/a/node.crt"}
+	files := []string{
+		"cluster-ca.crt", "clients-ca.key", "gossip.keys", "password", "nodes/b/node.crt", "nodes/a/node.crt",
+	}
 	before := make([]string, len(files))
 	for i, name := range files {
 		before[i] = read(name)
@@ -89,7 +97,9 @@ func TestCertValidatesClusterName(t *testing.T) {
 	} {
 		dir := filepath.Join(t.TempDir(), "certs")
 		var out strings.Builder
-		code := run(t.Context(), []string{"cert", "--dir", dir, "--cluster", cluster, "east/a=a.example.com."}, nil, io.Discard, &out)
+		code := run(t.Context(), []string{
+			"cert", "--dir", dir, "--cluster", cluster, "east/a=a.example.com.",
+		}, nil, io.Discard, &out)
 		if !ok {
 			if _, err := os.Stat(dir); code != 2 || !strings.Contains(out.String(), "dot") || err == nil {
 				t.Errorf("--cluster %s: exit code %d, %s, %v", cluster, code, out.String(), err)
@@ -101,7 +111,8 @@ func TestCertValidatesClusterName(t *testing.T) {
 			continue
 		}
 		for _, file := range []string{"node", "resp"} {
-			pair, err := tls.LoadX509KeyPair(filepath.Join(dir, "nodes", "a", file+".crt"), filepath.Join(dir, "nodes", "a", file+".key"))
+			pair, err := tls.LoadX509KeyPair(filepath.Join(dir, "nodes", "a", file+".crt"),
+				filepath.Join(dir, "nodes", "a", file+".key"))
 			if err != nil {
 				t.Errorf("--cluster %s: %v", cluster, err)
 			} else if err := pair.Leaf.VerifyHostname("a.example.com."); file == "resp" && err != nil {
@@ -116,7 +127,8 @@ func TestCertRejectsRerunThatConflictsWithExistingFiles(t *testing.T) {
 	dir := t.TempDir()
 	cert := func(args string) (int, string) {
 		var out strings.Builder
-		return run(t.Context(), append([]string{"cert", "--dir", dir}, strings.Fields(args)...), nil, &out, &out), out.String()
+		code := run(t.Context(), append([]string{"cert", "--dir", dir}, strings.Fields(args)...), nil, &out, &out)
+		return code, out.String()
 	}
 	// describe returns the identity and the DNS names in the certificates of a node.
 	describe := func(node string) string {
@@ -141,17 +153,28 @@ func TestCertRejectsRerunThatConflictsWithExistingFiles(t *testing.T) {
 		says         string
 		node, want   string
 	}{
-		{"--cluster prod east/a=a.example.com", "", 0, "", "a", good},
-		{"east/a=a.example.com", "", 0, "", "a", good},
-		{"--cluster prod east/a", "", 0, "", "a", good},
-		{"west/b", "", 0, "", "b", "phonond://prod/west/b b localhost"},
-		{"--cluster test east/a", "", 1, "cluster prod", "a", good},
-		{"--cluster test east/c", "", 1, "cluster prod", "c", "none"},
-		{"east/c west/a", "", 1, "phonond://prod/east/a", "c", "none"},
-		{"east/a", "password", 1, "password is missing", "a", good},
-		{"east/a", "cluster-ca.crt", 1, "cluster-ca.crt is missing", "a", good},
-		{"east/a=new.example.com", "", 0, "keeps the hosts a.example.com", "a", "phonond://prod/east/a new.example.com a.example.com localhost"},
-		{"--force west/a=new.example.com", "", 0, "", "a", "phonond://prod/west/a new.example.com localhost"},
+		{args: "--cluster prod east/a=a.example.com", code: 0, node: "a", want: good},
+		{args: "east/a=a.example.com", code: 0, node: "a", want: good},
+		{args: "--cluster prod east/a", code: 0, node: "a", want: good},
+		{args: "west/b", code: 0, node: "b", want: "phonond://prod/west/b b localhost"},
+		{args: "--cluster test east/a", code: 1, says: "cluster prod", node: "a", want: good},
+		{args: "--cluster test east/c", code: 1, says: "cluster prod", node: "c", want: "none"},
+		{args: "east/c west/a", code: 1, says: "phonond://prod/east/a", node: "c", want: "none"},
+		{args: "east/a", remove: "password", code: 1, says: "password is missing", node: "a", want: good},
+		{args: "east/a", remove: "cluster-ca.crt", code: 1, says: "cluster-ca.crt is missing", node: "a", want: good},
+		{
+			args: "east/a=new.example.com",
+			code: 0,
+			says: "keeps the hosts a.example.com",
+			node: "a",
+			want: "phonond://prod/east/a new.example.com a.example.com localhost",
+		},
+		{
+			args: "--force west/a=new.example.com",
+			code: 0,
+			node: "a",
+			want: "phonond://prod/west/a new.example.com localhost",
+		},
 	} {
 		move := func(from, to string) {
 			if tt.remove == "" {
@@ -163,7 +186,8 @@ func TestCertRejectsRerunThatConflictsWithExistingFiles(t *testing.T) {
 		}
 		move(tt.remove, "away")
 		if code, text := cert(tt.args); code != tt.code || !strings.Contains(text, tt.says) || describe(tt.node) != tt.want {
-			t.Errorf("%s: exit code %d, %s, node %s has %q; want %d, %q, %q", tt.args, code, text, tt.node, describe(tt.node), tt.code, tt.says, tt.want)
+			t.Errorf("%s: exit code %d, %s, node %s has %q; want %d, %q, %q",
+				tt.args, code, text, tt.node, describe(tt.node), tt.code, tt.says, tt.want)
 		}
 		move("away", tt.remove)
 	}

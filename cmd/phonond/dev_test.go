@@ -110,7 +110,8 @@ func TestDevClusterKeepsRunningWhenNodeLeaves(t *testing.T) {
 	port, dir := freeDevPort(t), t.TempDir()
 	d := startDev(t, port, "--dir", dir)
 	d.await("^ready$")
-	d.retry("PHONON.NODE", "LEAVE", "b-1", "FORCE") // retry, because LEAVE is rejected until the version of every node is known
+	// retry, because LEAVE is rejected until the version of every node is known
+	d.retry("PHONON.NODE", "LEAVE", "b-1", "FORCE")
 	d.await("^node b-1 has left the cluster$")
 	d.retry("SET", "k", "v")
 	d.send("start b-1", "start b-1: the node has left the cluster")
@@ -248,9 +249,13 @@ func TestDevClusterPrintsItsAddressesAndMirrorsTheFirstRegion(t *testing.T) {
 func TestDevClusterRejectsAmbiguousMirrors(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	for _, args := range []string{"--mirror 127.0.0.1:1 --mirror 127.0.0.1:2", "--mirror 127.0.0.1:1 --mirror us-east-1=127.0.0.1:2", "--mirror =127.0.0.1:1"} {
+	for _, args := range []string{
+		"--mirror 127.0.0.1:1 --mirror 127.0.0.1:2", "--mirror 127.0.0.1:1 --mirror us-east-1=127.0.0.1:2",
+		"--mirror =127.0.0.1:1",
+	} {
 		var out strings.Builder
-		if code := runDev(ctx, strings.Fields(args), nil, &out, &out); code != 2 || !strings.Contains(out.String(), "REGION=") {
+		if code := runDev(ctx, strings.Fields(args), nil, &out, &out); code != 2 ||
+			!strings.Contains(out.String(), "REGION=") {
 			t.Errorf("%s: exit code %d\n%s", args, code, &out)
 		}
 	}

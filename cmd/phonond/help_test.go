@@ -20,7 +20,8 @@ func TestEveryHelpPageHasASentenceAndExamplesThatParse(t *testing.T) {
 		var page, stderr strings.Builder
 		code := run(t.Context(), strings.Fields(line), nil, &page, &stderr)
 		examples := regexp.MustCompile(`(?m)^  \$ (?:sudo )?phonond (.*)`).FindAllStringSubmatch(page.String(), -1)
-		if code != 0 || stderr.Len() > 0 || len(examples) == 0 || !regexp.MustCompile(`^Usage: phonond .*\n\n[A-Z][^#$]+\.\n\n`).MatchString(page.String()) {
+		if code != 0 || stderr.Len() > 0 || len(examples) == 0 ||
+			!regexp.MustCompile(`^Usage: phonond .*\n\n[A-Z][^#$]+\.\n\n`).MatchString(page.String()) {
 			t.Errorf("phonond %s lacks a sentence or an example: exit code %d\n%s%s", line, code, &page, &stderr)
 		}
 		for _, example := range examples {

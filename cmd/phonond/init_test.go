@@ -24,14 +24,17 @@ func initWith(t *testing.T, name, text string, args ...string) (dir string, code
 		t.Fatal(err)
 	}
 	var out strings.Builder
-	return dir, provision.Init(append(args, "--dir", dir, "east=a.example.com"), &out, &out, cluster.CheckNew), out.String()
+	code = provision.Init(append(args, "--dir", dir, "east=a.example.com"), &out, &out, cluster.CheckNew)
+	return dir, code, out.String()
 }
 
 func TestInitRejectsInvalidUsersAndUnverifiableUploads(t *testing.T) {
-	if _, code, out := initWith(t, "users.acl", "user app on +nosuchcommand\n", "--set", "resp.users_file=/etc/phonond/users.acl"); code == 0 || !strings.Contains(out, "would not start") {
+	_, code, out := initWith(t, "users.acl", "user app on +nosuchcommand\n", "--set", "resp.users_file=/etc/phonond/users.acl")
+	if code == 0 || !strings.Contains(out, "would not start") {
 		t.Errorf("with invalid users: exit code %d, %s", code, out)
 	}
-	if _, code, out := initWith(t, "unused", "", "--set", `backup.upload=cp "$1" /mnt & wait`); code == 0 || !strings.Contains(out, "background") {
+	if _, code, out := initWith(t, "unused", "", "--set", `backup.upload=cp "$1" /mnt & wait`); code == 0 ||
+		!strings.Contains(out, "background") {
 		t.Errorf("with an upload in the background: exit code %d, %s", code, out)
 	}
 }
@@ -50,7 +53,8 @@ func TestFailedWriteOfCertLeavesItsFilesWhole(t *testing.T) {
 		t.Fatal(err)
 	}
 	cert := func(limit string) error {
-		return exec.Command("sh", "-c", `trap "" XFSZ; ulimit -f `+limit+`; exec "$0" cert --dir "$1" east/a`, program, filepath.Join(dir, "certs")).Run()
+		return exec.Command("sh", "-c", `trap "" XFSZ; ulimit -f `+limit+`; exec "$0" cert --dir "$1" east/a`, program,
+			filepath.Join(dir, "certs")).Run()
 	}
 	if first, full, again := cert("unlimited"), cert("0"), cert("unlimited"); first != nil || full == nil || again != nil {
 		t.Errorf("cert: %v; without space: %v; with space again: %v", first, full, again)

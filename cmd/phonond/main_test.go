@@ -78,7 +78,8 @@ func TestWallFileFlagShiftsWallClock(t *testing.T) {
 func TestVersionCommandPrintsVersion(t *testing.T) {
 	for _, flag := range []string{"version", "--version"} {
 		var out strings.Builder
-		if code := run(t.Context(), []string{flag}, nil, &out, &out); code != 0 || out.String() != "phonond "+release.Version("")+"\n" {
+		if code := run(t.Context(), []string{flag}, nil, &out, &out); code != 0 ||
+			out.String() != "phonond "+release.Version("")+"\n" {
 			t.Errorf("phonond %s: exit code %d, output %q", flag, code, out.String())
 		}
 	}

@@ -52,8 +52,10 @@ func reloadWhileStarting(t *testing.T, before, after string) {
 	t.Cleanup(server.Wait)
 	server.Go(func() {
 		run(t.Context(), []string{
-			"server", "--config", file, "--node=a", "--region=east", "--regions=east=" + loopback(port+clusterPorts), "--data-dir=" + dir + "/data", "--disk-reserve=0",
-			"--resp-listen=" + loopback(port), "--cluster-listen=" + loopback(port+clusterPorts), "--gossip-listen=" + loopback(port+gossipPorts), "--http-listen=off",
+			"server", "--config", file, "--node=a", "--region=east", "--regions=east=" + loopback(port+clusterPorts),
+			"--data-dir=" + dir + "/data", "--disk-reserve=0",
+			"--resp-listen=" + loopback(port), "--cluster-listen=" + loopback(port+clusterPorts),
+			"--gossip-listen=" + loopback(port+gossipPorts), "--http-listen=off",
 		}, nil, io.Discard, log)
 	})
 	<-waiting.Done()

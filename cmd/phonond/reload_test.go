@@ -45,9 +45,12 @@ func TestServerReloadsCertificateAndPassword(t *testing.T) {
 	ended := make(chan int, 1)
 	go func() {
 		ended <- run(ctx, []string{
-			"server", "--node=a", "--region=east", "--regions=east=" + loopback(port+clusterPorts), "--data-dir=" + file("data"), "--disk-reserve=0",
-			"--resp-listen=" + loopback(port), "--cluster-listen=" + loopback(port+clusterPorts), "--gossip-listen=" + loopback(port+gossipPorts), "--http-listen=off",
-			"--resp-tls-cert=" + file("resp.crt"), "--resp-tls-key=" + file("resp.key"), "--resp-password-file=" + file("password"),
+			"server", "--node=a", "--region=east", "--regions=east=" + loopback(port+clusterPorts),
+			"--data-dir=" + file("data"), "--disk-reserve=0",
+			"--resp-listen=" + loopback(port), "--cluster-listen=" + loopback(port+clusterPorts),
+			"--gossip-listen=" + loopback(port+gossipPorts), "--http-listen=off",
+			"--resp-tls-cert=" + file("resp.crt"), "--resp-tls-key=" + file("resp.key"),
+			"--resp-password-file=" + file("password"),
 		}, nil, io.Discard, t.Output())
 	}()
 	defer func() {
@@ -126,7 +129,8 @@ func TestServerReloadsCertificateAndPassword(t *testing.T) {
 			put("resp.key", "cut off")
 		}
 		status, err := early.Do(ctx, "PHONON.STATUS").Result()
-		if n := strings.Count(fmt.Sprint(status), "config check fails on node a"); err != nil || damaged != (n == 2) { // the failure appears twice: as a warning, and as a reason not to restart the node
+		// the failure appears twice: as a warning, and as a reason not to restart the node
+		if n := strings.Count(fmt.Sprint(status), "config check fails on node a"); err != nil || damaged != (n == 2) {
 			t.Errorf("corrupt key = %v: PHONON.STATUS = %v, %v", damaged, status, err)
 		}
 	}

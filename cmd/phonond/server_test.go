@@ -39,7 +39,8 @@ func TestInvalidSettingPreventsRestartButMissingFileDoesNot(t *testing.T) {
 	} {
 		var out strings.Builder
 		args := strings.Fields("server --data-dir=data --regions=east=127.0.0.1:7379 " + flags)
-		if got := run(t.Context(), args, []string{"PHONOND_REGION=east"}, &out, &out); got != want || !strings.Contains(out.String(), "wrong") {
+		if got := run(t.Context(), args, []string{"PHONOND_REGION=east"}, &out, &out); got != want ||
+			!strings.Contains(out.String(), "wrong") {
 			t.Errorf("%s: exit code %d, want %d:\n%s", flags, got, want, &out)
 		}
 	}

@@ -32,10 +32,13 @@ func TestStatusShowsExpiringCAAndSettingsThatAwaitRestart(t *testing.T) {
 	end := time.Now().Add(100 * time.Hour)
 	ca, _, err := pki.Open(filepath.Join(dir, "ca"), "root", pki.Validity{From: end.AddDate(-1, 0, 0), To: end})
 	must(err)
-	must(ca.Node(filepath.Join(dir, "node"), identity.Node{ClusterName: "phonond", Region: "east", Node: "a"}, pki.For(time.Hour)))
+	must(ca.Node(filepath.Join(dir, "node"), identity.Node{ClusterName: "phonond", Region: "east", Node: "a"},
+		pki.For(time.Hour)))
 	file := filepath.Join(dir, "phonond.yaml")
 	configure := func(more string) {
-		must(os.WriteFile(file, fmt.Appendf(nil, "data_dir: %[1]s/data\ncluster.tls: {cert: %[1]s/node.crt, key: %[1]s/node.key, ca: %[1]s/ca.crt}\n%s", dir, more), 0o600))
+		const format = "data_dir: %[1]s/data\n" +
+			"cluster.tls: {cert: %[1]s/node.crt, key: %[1]s/node.key, ca: %[1]s/ca.crt}\n%s"
+		must(os.WriteFile(file, fmt.Appendf(nil, format, dir, more), 0o600))
 	}
 	configure("")
 	var server sync.WaitGroup
@@ -45,8 +48,10 @@ func TestStatusShowsExpiringCAAndSettingsThatAwaitRestart(t *testing.T) {
 	server.Go(func() {
 		defer stop()
 		run(ctx, []string{
-			"server", "--config", file, "--node=a", "--region=east", "--regions=east=" + loopback(port+clusterPorts), "--disk-reserve=0", "--resp-listen=" + loopback(port),
-			"--cluster-listen=" + loopback(port+clusterPorts), "--gossip-listen=" + loopback(port+gossipPorts), "--http-listen=" + loopback(port+httpPorts),
+			"server", "--config", file, "--node=a", "--region=east", "--regions=east=" + loopback(port+clusterPorts),
+			"--disk-reserve=0", "--resp-listen=" + loopback(port),
+			"--cluster-listen=" + loopback(port+clusterPorts), "--gossip-listen=" + loopback(port+gossipPorts),
+			"--http-listen=" + loopback(port+httpPorts),
 		}, nil, io.Discard, t.Output())
 	})
 	client := redis.NewClient(&redis.Options{Addr: loopback(port), ReadTimeout: time.Minute})

@@ -6,7 +6,12 @@ import (
 )
 
 func TestShortenElidesTheMiddle(t *testing.T) {
-	for text, want := range map[string]string{"12345678": "12345678", "123456789": "123…6789", "日本語日本語": "日…本語", "abcde\u0301fghijk": "abc…hijk"} {
+	for text, want := range map[string]string{
+		"12345678":          "12345678",
+		"123456789":         "123…6789",
+		"日本語日本語":            "日…本語",
+		"abcde\u0301fghijk": "abc…hijk",
+	} {
 		if got := Shorten(text, 8); got != want {
 			t.Errorf("%s became %s, want %s", text, got, want)
 		}
@@ -15,8 +20,10 @@ func TestShortenElidesTheMiddle(t *testing.T) {
 
 func TestEscapeShowsControlCharacters(t *testing.T) {
 	for text, want := range map[string]string{
-		"a\u202eb\u2066\u200f\u061c": `a\u202eb\u2066\u200f\u061c`, "\x1b[2J\r\n\u009b\u2028": `\x1b[2J\r\n\u009b\u2028`, "\x9b": `\x9b`,
-		"夜 é 'a' \ufffd": "夜 é 'a' \ufffd",
+		"a\u202eb\u2066\u200f\u061c": `a\u202eb\u2066\u200f\u061c`,
+		"\x1b[2J\r\n\u009b\u2028":    `\x1b[2J\r\n\u009b\u2028`,
+		"\x9b":                       `\x9b`,
+		"夜 é 'a' \ufffd":             "夜 é 'a' \ufffd",
 	} {
 		if got := Escape(text); got != want {
 			t.Errorf("Escape(%q) = %q, want %q", text, got, want)

@@ -73,7 +73,9 @@ func readTwice(t *testing.T, f *File, want []byte) {
 func TestEveryKindOfInputCanBeReadTwice(t *testing.T) {
 	for _, n := range []int{0, 1, blockSize - 1, blockSize, blockSize + 1} {
 		want := sample(n)
-		for _, data := range [][]byte{want, gzipped(want), slices.Concat(gzipped(want[:n/2]), gzipped(want[n/2:]), []byte("\n\x00"))} {
+		for _, data := range [][]byte{
+			want, gzipped(want), slices.Concat(gzipped(want[:n/2]), gzipped(want[n/2:]), []byte("\n\x00")),
+		} {
 			for _, kind := range []string{"file", "fifo", "stdin"} {
 				readTwice(t, open(t, kind, data), want)
 			}
@@ -94,7 +96,8 @@ func TestSpoolIsCompressedAndHasNoName(t *testing.T) {
 	info, err := f.spool.file.Stat()
 	must(t, err)
 	if names, _ := os.ReadDir(dir); len(names) > 0 || info.Mode().Perm() != 0o600 || info.Size() > 2*int64(len(packed)) {
-		t.Errorf("the spool has the names %v, mode %v, and %d bytes for an input of %d", names, info.Mode(), info.Size(), len(packed))
+		t.Errorf("the spool has the names %v, mode %v, and %d bytes for an input of %d",
+			names, info.Mode(), info.Size(), len(packed))
 	}
 }
 

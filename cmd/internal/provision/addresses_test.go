@@ -8,7 +8,8 @@ import (
 
 func TestInitGivesNodeItsOwnClientAddress(t *testing.T) {
 	dir := t.TempDir()
-	mustInit(t, dir, fourNodes+" --client-address a=NAT.example.com:7001 --client-address b=nat.example.com:7002 --sentinel-address b=s.example.com:27002"+
+	mustInit(t, dir, fourNodes+" --client-address a=NAT.example.com:7001 --client-address b=nat.example.com:7002 "+
+		"--sentinel-address b=s.example.com:27002"+
 		" --client-address c=2001:db8::1 --client-address 10-0-0-4=203.0.113.4:6379")
 	_, out := runInit(dir, "")
 	files := tree(t, dir)
@@ -31,7 +32,8 @@ func TestInitGivesNodeItsOwnClientAddress(t *testing.T) {
 				t.Error(err)
 			}
 		}
-		if !strings.Contains(files["clients/client/"+hostsFile], want[1]) || !strings.Contains(files["clients/client/"+ctlFile], want[1]) || !strings.Contains(out, want[2]) {
+		if !strings.Contains(files["clients/client/"+hostsFile], want[1]) ||
+			!strings.Contains(files["clients/client/"+ctlFile], want[1]) || !strings.Contains(out, want[2]) {
 			t.Errorf("clients are not told the addresses of node %s: %s", id, out)
 		}
 	}
@@ -64,7 +66,9 @@ func TestInitRefusesOneAddressForSeveralNodes(t *testing.T) {
 
 func TestInitWarnsAboutSharedAddressOfOlderRelease(t *testing.T) {
 	dir := t.TempDir()
-	write(t, filepath.Join(dir, planFile), strings.Replace(tree(t, "testdata")["cluster-v1.json"], `"max_memory": "4gb"`, `"sentinel.advertise": "nat", "sentinel.listen": "0.0.0.0:26379"`, 1))
+	const sentinel = `"sentinel.advertise": "nat", "sentinel.listen": "0.0.0.0:26379"`
+	plan := strings.Replace(tree(t, "testdata")["cluster-v1.json"], `"max_memory": "4gb"`, sentinel, 1)
+	write(t, filepath.Join(dir, planFile), plan)
 	if code, out := runInit(dir, ""); code != 0 || !strings.Contains(out, "warning: sentinel.advertise") {
 		t.Errorf("exit code %d, %s", code, out)
 	}

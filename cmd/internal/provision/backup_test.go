@@ -16,7 +16,8 @@ func TestInitConfiguresNightlyBackupsOnEveryNode(t *testing.T) {
 	expect := func(want nightly.Settings) {
 		t.Helper()
 		for _, id := range []string{"a", "b", "c"} {
-			if got, err := nightly.ReadSettings(filepath.Join(dir, "nodes", id, nightly.SettingsFile)); err != nil || got != want {
+			if got, err := nightly.ReadSettings(filepath.Join(dir, "nodes", id, nightly.SettingsFile)); err != nil ||
+				got != want {
 				t.Errorf("node %s: got %+v, %v; want %+v", id, got, err, want)
 			}
 		}
@@ -48,7 +49,8 @@ func TestRenewalKeepsAnUploadThatWasAddedByHand(t *testing.T) {
 	}
 	byHand := tree(t, a)[nightly.SettingsFile] + "upload=put $1\n"
 	write(t, filepath.Join(in.to, nightly.SettingsFile), byHand)
-	if err := in.copy(a, io.Discard, io.Discard); err == nil || !strings.Contains(err.Error(), "backup.conf has been edited") {
+	if err := in.copy(a, io.Discard, io.Discard); err == nil ||
+		!strings.Contains(err.Error(), "backup.conf has been edited") {
 		t.Errorf("install: got %v, want a refusal", err)
 	}
 	write(t, filepath.Join(a, nightly.SettingsFile), byHand)

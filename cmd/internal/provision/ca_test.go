@@ -21,7 +21,8 @@ func interoperate(t *testing.T, a, b map[string]string) {
 		for _, files := range [][2]map[string]string{{a, b}, {b, a}} {
 			roots := x509.NewCertPool()
 			roots.AppendCertsFromPEM([]byte(files[0][keyPairs[pair]]))
-			if _, err := pki.ParseCertificates([]byte(files[1][pair+".crt"]))[0].Verify(x509.VerifyOptions{Roots: roots}); err != nil {
+			leaf := pki.ParseCertificates([]byte(files[1][pair+".crt"]))[0]
+			if _, err := leaf.Verify(x509.VerifyOptions{Roots: roots}); err != nil {
 				t.Errorf("%s.crt: %v", pair, err)
 			}
 		}
@@ -121,7 +122,10 @@ func TestCertificateOfIntermediateIsFromSameCluster(t *testing.T) {
 	issuer := s.copyOf(s.dir)
 	write(t, filepath.Join(issuer, "cluster-ca.crt"), intermediate)
 	issued := mustInit(t, issuer, "")
-	for name, text := range map[string]string{"node.crt": issued["nodes/a/node.crt"] + intermediate, "node.key": issued["nodes/a/node.key"]} {
+	for name, text := range map[string]string{
+		"node.crt": issued["nodes/a/node.crt"] + intermediate,
+		"node.key": issued["nodes/a/node.key"],
+	} {
 		s.edit("nodes/a/"+name, text)
 		s.editOnNode(name, text)
 	}

@@ -10,13 +10,15 @@ import (
 
 func TestParseNodesAcceptsAllFormats(t *testing.T) {
 	want := fmt.Sprint([]node{
-		{Region: "west", Hosts: []string{"a.example.com"}}, {Region: "west", Hosts: []string{"10.0.0.2"}, Port: 6380}, {Region: "east", Hosts: []string{"fd00::1"}},
+		{Region: "west", Hosts: []string{"a.example.com"}}, {Region: "west", Hosts: []string{"10.0.0.2"}, Port: 6380},
+		{Region: "east", Hosts: []string{"fd00::1"}},
 	})
 	for _, text := range []string{
 		`west=a.example.com,10.0.0.2:6380;east=fd00::1`,
 		`west = A.example.com.:6379, 10.0.0.2:6380; east=[fd00::1];`,
 		`{"west":["a.example.com","10.0.0.2:6380"],"east":["[fd00::1]:6379"]}`,
-		"\ufeffimport phonon\r\n# {old}\r\nphonon.configure(config={\r\n  u'west': ('a.example.com', '10.0.0.2:6380',),  # it's near\r\n  'east': ['fd00::1'],\r\n}, quorum_size=2)\r\n",
+		"\ufeffimport phonon\r\n# {old}\r\nphonon.configure(config={\r\n" +
+			"  u'west': ('a.example.com', '10.0.0.2:6380',),  # it's near\r\n  'east': ['fd00::1'],\r\n}, quorum_size=2)\r\n",
 	} {
 		args := []string{text}
 		if strings.Contains(text, "{") {
@@ -51,7 +53,8 @@ func TestParseNodesReportsSyntaxErrors(t *testing.T) {
 		"{'east': ['a']":                   "line 1: expected a comma or }",
 		"{'east': ['a']}\n{'west': ['b']}": "line 2: a second dict",
 	} {
-		if _, err := parseNodes(text); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hunter2") {
+		if _, err := parseNodes(text); err == nil || !strings.Contains(err.Error(), want) ||
+			strings.Contains(err.Error(), "hunter2") {
 			t.Errorf("%q: %v, want %q", text, err, want)
 		}
 	}

@@ -73,12 +73,15 @@ func TestInitWritesNodeAndClientDirectories(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "new")
 	files := mustInit(t, dir, fourNodes+" --set max-memory=2Gi")
 	c := load(t, dir, "10-0-0-4")
-	if c.Region != "west" || c.Cluster.Name != "prod" || c.ClusterAddr() != "10.0.0.4:7379" || c.RESPAddr() != "10.0.0.4:6380" || c.MaxMemory != 2<<30 ||
-		!slices.Equal(c.Regions[0].Hosts, []string{"a.example.com:7379", "b.example.com:7379"}) || c.RESP.Password.Reveal()+"\n" != files["password"] {
+	if c.Region != "west" || c.Cluster.Name != "prod" || c.ClusterAddr() != "10.0.0.4:7379" ||
+		c.RESPAddr() != "10.0.0.4:6380" || c.MaxMemory != 2<<30 ||
+		!slices.Equal(c.Regions[0].Hosts, []string{"a.example.com:7379", "b.example.com:7379"}) ||
+		c.RESP.Password.Reveal()+"\n" != files["password"] {
 		t.Errorf("%+v", c)
 	}
 	for sub, want := range map[string]string{
-		"nodes/a":        "backup.conf clients-ca.crt cluster-ca.crt gossip.keys node.crt node.key password phononctl.conf phonond.yaml resp.crt resp.key secrets.json",
+		"nodes/a": "backup.conf clients-ca.crt cluster-ca.crt gossip.keys node.crt node.key password " +
+			"phononctl.conf phonond.yaml resp.crt resp.key secrets.json",
 		"clients/client": "client.crt client.key clients-ca.crt hosts.json password phononctl.conf",
 	} {
 		if got := strings.Join(slices.Sorted(maps.Keys(tree(t, filepath.Join(dir, sub)))), " "); got != want {
@@ -86,14 +89,17 @@ func TestInitWritesNodeAndClientDirectories(t *testing.T) {
 		}
 	}
 	for _, path := range append(slices.Collect(maps.Keys(files)), ".", "nodes/a") {
-		if info, err := os.Stat(filepath.Join(dir, path)); err != nil || info.Mode()&0o077 != 0 && !strings.HasSuffix(path, ".crt") {
+		if info, err := os.Stat(filepath.Join(dir, path)); err != nil ||
+			info.Mode()&0o077 != 0 && !strings.HasSuffix(path, ".crt") {
 			t.Errorf("others can read %s: %v", path, err)
 		}
 	}
-	if got, want := files["nodes/10-0-0-4/"+ctlFile], "addr=127.0.0.1:6380,a.example.com:6379,"; !strings.HasPrefix(got, want) {
+	got, want := files["nodes/10-0-0-4/"+ctlFile], "addr=127.0.0.1:6380,a.example.com:6379,"
+	if !strings.HasPrefix(got, want) {
 		t.Errorf("%s has %q, want %q first", ctlFile, got, want)
 	}
-	if nodes, err := parseNodes(files["clients/client/"+hostsFile]); err != nil || len(nodes) != 4 || nodes[3].clientAddr() != "10.0.0.4:6380" {
+	if nodes, err := parseNodes(files["clients/client/"+hostsFile]); err != nil || len(nodes) != 4 ||
+		nodes[3].clientAddr() != "10.0.0.4:6380" {
 		t.Errorf("%s has %v, %v", hostsFile, nodes, err)
 	}
 }
@@ -101,13 +107,15 @@ func TestInitWritesNodeAndClientDirectories(t *testing.T) {
 // The plan file cluster.json must keep its version 1 format, and must be all that a later init needs.
 func TestInitTurnsSentinelOnAndPrintsItsAddresses(t *testing.T) {
 	dir := t.TempDir()
-	if code, out := runInit(dir, fourNodes); code != 0 || !strings.Contains(out, "master name mymaster at a.example.com:26379, b.example.com:26379, ") {
+	if code, out := runInit(dir, fourNodes); code != 0 ||
+		!strings.Contains(out, "master name mymaster at a.example.com:26379, b.example.com:26379, ") {
 		t.Errorf("exit code %d, %s", code, out)
 	}
 	if got := load(t, dir, "a").SentinelAddr(); got != "a.example.com:26379" {
 		t.Errorf("SentinelAddr = %q", got)
 	}
-	if code, out := runInit(dir, "--set sentinel.listen=off"); code != 0 || strings.Contains(out, "master name") || load(t, dir, "a").SentinelAddr() != "" {
+	if code, out := runInit(dir, "--set sentinel.listen=off"); code != 0 || strings.Contains(out, "master name") ||
+		load(t, dir, "a").SentinelAddr() != "" {
 		t.Errorf("with Sentinel off: exit code %d, %s", code, out)
 	}
 }
@@ -124,7 +132,9 @@ func TestInitTurnsCloseOnOutageOnOnlyForNewClusters(t *testing.T) {
 
 func TestInitPlanFileMatchesVersion1Format(t *testing.T) {
 	golden := tree(t, "testdata")
-	files := mustInit(t, t.TempDir(), fourNodes+" west/e=e.internal,redis.example.com --days 90 --clients billing --set max_memory=4gb --set sentinel.listen= --set resp.close_on_outage= --set backup.enabled=")
+	files := mustInit(t, t.TempDir(),
+		fourNodes+" west/e=e.internal,redis.example.com --days 90 --clients billing --set max_memory=4gb "+
+			"--set sentinel.listen= --set resp.close_on_outage= --set backup.enabled=")
 	if files[planFile] != golden["cluster-v1.json"] {
 		t.Errorf("%s is\n%s", planFile, files[planFile])
 	}
@@ -132,7 +142,8 @@ func TestInitPlanFileMatchesVersion1Format(t *testing.T) {
 	write(t, filepath.Join(dir, planFile), golden["cluster-v1.json"])
 	write(t, filepath.Join(dir, "nodes/e", configFile), golden["phonond-v1.yaml"])
 	again := mustInit(t, dir, "")
-	if again[planFile] != golden["cluster-v1.json"] || again["nodes/e/"+configFile] != golden["phonond-v1.yaml"] || again["clients/billing/client.crt"] == "" {
+	if again[planFile] != golden["cluster-v1.json"] || again["nodes/e/"+configFile] != golden["phonond-v1.yaml"] ||
+		again["clients/billing/client.crt"] == "" {
 		t.Errorf("after a run without arguments:\n%s\n%s", again[planFile], again["nodes/e/"+configFile])
 	}
 	if text, ok := again["nodes/e/backup.conf"]; ok {
@@ -160,9 +171,12 @@ func TestInitRerunRenewsCertificatesAndChangesNodes(t *testing.T) {
 		}
 	}
 	write(t, filepath.Join(dir, extraDir, "users.acl"), "user app on >a +@all ~*\n")
-	files := mustInit(t, dir, "east=a.other.example.com --remove a --remove b --set resp.users_file=/etc/phonond/users.acl --set resp.tls.client_ca=/etc/phonond/clients-ca.crt")
+	files := mustInit(t, dir,
+		"east=a.other.example.com --remove a --remove b --set resp.users_file=/etc/phonond/users.acl "+
+			"--set resp.tls.client_ca=/etc/phonond/clients-ca.crt")
 	c := load(t, dir, "c")
-	if !slices.Equal(c.Regions.Names(), []string{"east", "west"}) || !slices.Equal(c.Regions[0].Hosts, []string{"a.other.example.com:7379"}) || len(c.RESP.Users()) != 1 {
+	if !slices.Equal(c.Regions.Names(), []string{"east", "west"}) ||
+		!slices.Equal(c.Regions[0].Hosts, []string{"a.other.example.com:7379"}) || len(c.RESP.Users()) != 1 {
 		t.Errorf("regions %v, users %v", c.Regions, c.RESP.Users())
 	}
 	if files["nodes/a/node.key"] != "" || files["nodes/a.other.example.com/password"] != first["password"] ||
@@ -170,7 +184,11 @@ func TestInitRerunRenewsCertificatesAndChangesNodes(t *testing.T) {
 		t.Errorf("the files are %v", slices.Sorted(maps.Keys(files)))
 	}
 	for _, tt := range [][2]string{
-		{"west/c=new.example.com", "Node c moves from c.example.com:6379 to new.example.com:6379. Only it needs its new files: the other nodes learn the address.\nThe certificate of node c keeps the hosts c.example.com"},
+		{
+			"west/c=new.example.com",
+			"Node c moves from c.example.com:6379 to new.example.com:6379. Only it needs its new files: " +
+				"the other nodes learn the address.\nThe certificate of node c keeps the hosts c.example.com",
+		},
 		{"north=n1", "phononctl region add north"},
 		{"north=n1 west=10.0.0.4", "keep their order: east, west, north"},
 	} {
@@ -237,7 +255,8 @@ func TestInitRecoversFromCrashWhileReplacingFiles(t *testing.T) {
 	if err := os.Rename(filepath.Join(dir, "nodes"), filepath.Join(dir, replacedPrefix+"nodes")); err != nil {
 		t.Fatal(err)
 	}
-	if after := mustInit(t, dir, ""); len(after) != len(before) || after["nodes/a/notes"] != "mine" || after["nodes/a/password"] != before["password"] {
+	if after := mustInit(t, dir, ""); len(after) != len(before) || after["nodes/a/notes"] != "mine" ||
+		after["nodes/a/password"] != before["password"] {
 		t.Errorf("the files are %v", slices.Sorted(maps.Keys(after)))
 	}
 }

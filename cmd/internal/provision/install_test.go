@@ -28,11 +28,13 @@ func TestInstallRejectsForeignOrOlderCertificates(t *testing.T) {
 	refused := func(from, want string) {
 		t.Helper()
 		before := tree(t, in.to)
-		if err := in.copy(from, io.Discard, io.Discard); err == nil || !strings.Contains(err.Error(), want) || !maps.Equal(tree(t, in.to), before) {
+		if err := in.copy(from, io.Discard, io.Discard); err == nil || !strings.Contains(err.Error(), want) ||
+			!maps.Equal(tree(t, in.to), before) {
 			t.Errorf("%s: %v; want %q and the same files", from, err, want)
 		}
 	}
-	if err := os.Chmod(filepath.Join(a, "password"), 0o644); err != nil { // simulate a copy that does not preserve file modes
+	// simulate a copy that does not preserve file modes
+	if err := os.Chmod(filepath.Join(a, "password"), 0o644); err != nil {
 		t.Fatal(err)
 	}
 	install()

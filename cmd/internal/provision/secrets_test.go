@@ -153,7 +153,8 @@ func TestRotationCanBeUndoneOnlyOnPurpose(t *testing.T) {
 	s.editOnNode("password", "old\r\nleaked")
 	s.edit("password", "old\n")
 	before := tree(t, s.dir)
-	if code, out := runInit(s.dir, ""); code != 1 || !strings.Contains(out, "--replace password") || !maps.Equal(before, tree(t, s.dir)) {
+	if code, out := runInit(s.dir, ""); code != 1 || !strings.Contains(out, "--replace password") ||
+		!maps.Equal(before, tree(t, s.dir)) {
 		t.Errorf("init with an earlier password: exit code %d, %s", code, out)
 	}
 	s.renew("--replace password")
@@ -166,7 +167,8 @@ func TestInstallRefusesSecretThatChangedOnBothSides(t *testing.T) {
 	s.edit("password", "ours\n")
 	mustInit(t, s.dir, "")
 	before := tree(t, s.in.to)
-	if _, err := s.install(); err == nil || !strings.Contains(err.Error(), "--replace password") || !maps.Equal(before, tree(t, s.in.to)) {
+	if _, err := s.install(); err == nil || !strings.Contains(err.Error(), "--replace password") ||
+		!maps.Equal(before, tree(t, s.in.to)) {
 		t.Errorf("install: %v", err)
 	}
 	s.in.replace = []string{"password"}

@@ -15,7 +15,10 @@ import (
 // in the compact encodings of Redis.
 func TestImportEstimatesMemoryOfCluster(t *testing.T) {
 	source, tests := proctest.RunRedis(t), map[string]func(scenario){}
-	for _, write := range []string{"setex k 1000 %d", "rpush k %d", "sadd k %d", "hset k %d value", "zadd k 0.123456789012345 %d", "xadd k * temperature %d"} {
+	for _, write := range []string{
+		"setex k 1000 %d", "rpush k %d", "sadd k %d", "hset k %d value", "zadd k 0.123456789012345 %d",
+		"xadd k * temperature %d",
+	} {
 		tests[strings.Fields(write)[0]] = func(s scenario) {
 			commands := []string{"flushall"}
 			for i := range 120 {

@@ -17,8 +17,11 @@ import (
 // differences changes one side between the copy and the comparison. Each key is named after its change.
 func (s scenario) differences() {
 	source := proctest.RunRedis(s)
-	s.do(source, "mset string a type a ttl a missing a source a same a", "rpush order a b", "sadd member a b", "sadd extra a", "hset field a 1",
-		"zadd score 0.1 a", "xadd entry 1-1 a b", "xadd no-entry 1-1 a b", "zadd same-scores 0.1 a -0 b inf c", "hset same-hash b 1 a 2 c 3", "xadd same-stream 1-1 a b")
+	s.do(
+		source, "mset string a type a ttl a missing a source a same a", "rpush order a b", "sadd member a b",
+		"sadd extra a", "hset field a 1", "zadd score 0.1 a", "xadd entry 1-1 a b", "xadd no-entry 1-1 a b",
+		"zadd same-scores 0.1 a -0 b inf c", "hset same-hash b 1 a 2 c 3", "xadd same-stream 1-1 a b",
+	)
 	var scans, dumps atomic.Int64
 	from := transfer.Server{Open: func(db int, _ transfer.ConnectHook) *redis.Client {
 		return redis.NewClient(&redis.Options{
@@ -31,8 +34,12 @@ func (s scenario) differences() {
 					dumps.Add(int64(bytes.Count(sent, []byte("\ndump\r"))))
 					if dumps.Load() > 0 && bytes.Contains(sent, []byte("\nscan\r")) && scans.Add(1) == 1 {
 						s.do(source, "set source b")
-						s.do(s.cluster, "set string b", "del type missing", "rpush type a", "expire ttl 1000", "lmove order order left right", "srem member a", "sadd member c",
-							"sadd extra b", "hset field a 1.0", "zadd score 0.10000000000000002 a", "del entry", "xadd entry 1-1 a c", "xdel no-entry 1-1")
+						s.do(
+							s.cluster, "set string b", "del type missing", "rpush type a", "expire ttl 1000",
+							"lmove order order left right", "srem member a", "sadd member c", "sadd extra b",
+							"hset field a 1.0", "zadd score 0.10000000000000002 a", "del entry", "xadd entry 1-1 a c",
+							"xdel no-entry 1-1",
+						)
 					}
 				}}, err
 			},

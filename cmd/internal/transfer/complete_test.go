@@ -183,7 +183,9 @@ func (s scenario) sentinelWithTLS() {
 
 func (s scenario) appendOnly() {
 	s.do(proctest.RunRedis(s, "--dir", s.dir, "--appendonly", "yes", "--appendfsync", "always"), "set a 1")
-	for _, name := range []string{"", "/appendonly.aof.1.base.rdb", "/appendonly.aof.1.incr.aof", "/appendonly.aof.manifest"} {
+	for _, name := range []string{
+		"", "/appendonly.aof.1.base.rdb", "/appendonly.aof.1.incr.aof", "/appendonly.aof.manifest",
+	} {
 		code := 1
 		if name == "" {
 			code = 2
@@ -217,7 +219,8 @@ func (s scenario) replica() {
 }
 
 func (s scenario) serverGaps() {
-	const nodes = "1 127.0.0.1:1@2 myself,master - 0 0 1 connected 0-99\n2 127.0.0.1:3@4 master - 0 0 2 connected 100-16383\n3 127.0.0.1:5@6 slave 2 0 0 2 connected\n"
+	const nodes = "1 127.0.0.1:1@2 myself,master - 0 0 1 connected 0-99\n" +
+		"2 127.0.0.1:3@4 master - 0 0 2 connected 100-16383\n3 127.0.0.1:5@6 slave 2 0 0 2 connected\n"
 	for want, replies := range map[string]map[string]any{
 		"a group is down": {
 			"INFO":   "phonond_version:0.3.0\r\n# Keyspace\r\n",
@@ -276,7 +279,8 @@ func (s scenario) memberTTLs() {
 // streams imports inconsistent streams, from a file and from a Redis that has loaded it.
 func (s scenario) streams() {
 	source := proctest.RunRedis(s, "--rdbchecksum", "no", "--rdbcompression", "no", "--stream-node-max-entries", "1")
-	s.do(source, "xadd s 1-1 f v", "xadd s 2-1 f w", "xgroup create s g 0", "xreadgroup group g reader count 1 streams s >")
+	s.do(source, "xadd s 1-1 f v", "xadd s 2-1 f w", "xgroup create s g 0",
+		"xreadgroup group g reader count 1 streams s >")
 	good := s.read(save(s.T, source))
 	consumers := good[strings.Index(good, "\x01\x06reader"):][:8+8+1+16]
 	const both = "1-1 f v 2-1 f w"
@@ -295,7 +299,12 @@ func (s scenario) streams() {
 		for _, from := range []string{"dump.rdb", "redis://" + proctest.RunRedis(s, "--dir", s.dir)} {
 			s.do(s.cluster, "flushall")
 			s.expect(nil, "import --from "+from, 0, "none differs", "s")
-			v := pipe(s.T, dial(s.T, s.cluster), [][]string{{"xrange", "s", "-", "+"}, {"xlen", "s"}, {"xpending", "s", "g"}, {"xadd", "s", "2-*", "f", "v"}})
+			v := pipe(s.T, dial(s.T, s.cluster), [][]string{
+				{"xrange", "s", "-", "+"},
+				{"xlen", "s"},
+				{"xpending", "s", "g"},
+				{"xadd", "s", "2-*", "f", "v"},
+			})
 			got := fmt.Sprintf("%v %d %d %s", flatten(v[0]), v[1].Int, v[2].Elems[0].Int, v[3].Str)
 			if want := fmt.Sprintf("[%s] %d 1 2-2", tt.entries, strings.Count(tt.entries, "f")); got != want {
 				s.Errorf("%s, from %s: entries, length, pending and next id are %s, want %s", name, from, got, want)
@@ -305,7 +314,11 @@ func (s scenario) streams() {
 }
 
 func (s scenario) badKey() {
-	const twice, listpack, lzf = "\x02\x04bad1\x02\x01m\x01m", "\x10\x04bad2\x03abc", "\x00\x04bad3\xc3\x03\x80\x00\x10\x00\x00\x20\x05\x00"
+	const (
+		twice    = "\x02\x04bad1\x02\x01m\x01m"
+		listpack = "\x10\x04bad2\x03abc"
+		lzf      = "\x00\x04bad3\xc3\x03\x80\x00\x10\x00\x00\x20\x05\x00"
+	)
 	s.write("dump.rdb", rdbOf(twice+listpack+lzf+"\x00\x01z\x01v"))
 	s.expect(nil, "import --from dump.rdb", 1, `key "bad3"`, "")
 	s.expect(nil, "import --from dump.rdb --exclude bad[12]", 1, "--exclude", "")
@@ -329,7 +342,8 @@ func (s scenario) lateChanges() {
 			return nil
 		},
 	}).Run(s.Context())
-	if err != nil || len(r.Gaps) != 2 || !strings.Contains(r.Gaps[0], "not synchronized") || !strings.Contains(r.Gaps[1], "database 2") {
+	if err != nil || len(r.Gaps) != 2 || !strings.Contains(r.Gaps[0], "not synchronized") ||
+		!strings.Contains(r.Gaps[1], "database 2") {
 		s.Errorf("gaps %q, %v", r.Gaps, err)
 	}
 }

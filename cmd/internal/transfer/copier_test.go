@@ -49,7 +49,11 @@ func TestCheckpointRecordsScanPagesCompletedInAnyOrder(t *testing.T) {
 	c := New(Options{})
 	ended := [pages]bool{}
 	for n, i := range rand.Perm(pages) {
-		c.pageDone(page{from: scanPosition{Cursor: uint64(i)}, to: scanPosition{Cursor: uint64(i + 1)}, part: &c.parts[0]}, Tally{Keys: 1})
+		c.pageDone(page{
+			from: scanPosition{Cursor: uint64(i)},
+			to:   scanPosition{Cursor: uint64(i + 1)},
+			part: &c.parts[0],
+		}, Tally{Keys: 1})
 		ended[i] = true
 		if got := c.state.sum().Keys; got != int64(n+1) || c.all.Keys != got {
 			t.Fatalf("%d pages have ended: the state has %d, all %d", n+1, got, c.all.Keys)
@@ -107,7 +111,8 @@ func TestTempKeyHashesToSameSlotAsFinalKey(t *testing.T) {
 			t.Errorf("tempKey(%s) = %s, want another key in the same slot", key, temp)
 		}
 	}
-	if first := tempKey("key"); first == tempKey("key") { // a delayed chunk from the first attempt must not land in the second attempt's value
+	// a delayed chunk from the first attempt must not land in the second attempt's value
+	if first := tempKey("key"); first == tempKey("key") {
 		t.Error("tempKey returned the same name twice")
 	}
 }
@@ -121,7 +126,8 @@ func (errorReply) RedisError()     {}
 // An error that a concurrent write may have caused is retried; a permanent one is not.
 func TestOnlyTransientErrorsAreRetried(t *testing.T) {
 	for text, want := range map[string]bool{
-		"WRONGTYPE Operation against a key holding the wrong kind of value": true, "NOPERM this user has no permissions": false,
+		"WRONGTYPE Operation against a key holding the wrong kind of value": true,
+		"NOPERM this user has no permissions":                               false,
 	} {
 		if got := retryable(errorReply(text)); got != want {
 			t.Errorf("%s: %v", text, got)

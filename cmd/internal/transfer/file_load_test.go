@@ -33,7 +33,8 @@ func TestFileImportIsFastAndSmall(t *testing.T) {
 				t.Fatalf("%v\n%s", err, out)
 			}
 			cpu := cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()
-			t.Logf("%s\n%.1f s, in which phononctl used %.1f s of CPU and %d MiB", out, took[i].Seconds(), cpu.Seconds(), resident(cmd))
+			t.Logf("%s\n%.1f s, in which phononctl used %.1f s of CPU and %d MiB",
+				out, took[i].Seconds(), cpu.Seconds(), resident(cmd))
 			if i == 0 {
 				return
 			}

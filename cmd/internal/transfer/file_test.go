@@ -24,7 +24,8 @@ import (
 // save makes a Redis write its RDB file, and returns the path.
 func save(t *testing.T, addr string) string {
 	t.Helper()
-	return filepath.Join(pipe(t, dial(t, addr), [][]string{{"save"}, {"config", "get", "dir"}})[1].Elems[1].Str, "dump.rdb")
+	replies := pipe(t, dial(t, addr), [][]string{{"save"}, {"config", "get", "dir"}})
+	return filepath.Join(replies[1].Elems[1].Str, "dump.rdb")
 }
 
 // reasons returns the examples of a report by reason.
@@ -55,7 +56,8 @@ func TestImportFromFile(t *testing.T) {
 		data[len(data)-1]++
 		must(t, os.WriteFile(filepath.Join(dir, "bad.rdb"), data, 0o600))
 		code, _, stderr := ctl(t, dir, cluster, "import", "--from", "bad.rdb")
-		if want := fmt.Sprintf("bad.rdb: offset %d: the checksum is", len(data)-8); code != 1 || !strings.Contains(stderr, want) || keys("0") != 0 {
+		if want := fmt.Sprintf("bad.rdb: offset %d: the checksum is", len(data)-8); code != 1 ||
+			!strings.Contains(stderr, want) || keys("0") != 0 {
 			t.Errorf("exit code %d, %d keys\n%s", code, keys("0"), stderr)
 		}
 	})
@@ -80,7 +82,8 @@ func TestImportFromFile(t *testing.T) {
 		o := fileOptions(t, file, cluster, state, nil)
 		o.Log = func(s string) { said = append(said, s) }
 		r, err := transfer.New(o).Run(t.Context())
-		if err != nil || r.Keys != 4000 || r.Compared != 4000 || !slices.Equal(said, []string{"Resuming the interrupted copy after 1000 keys."}) {
+		if err != nil || r.Keys != 4000 || r.Compared != 4000 ||
+			!slices.Equal(said, []string{"Resuming the interrupted copy after 1000 keys."}) {
 			t.Errorf("%+v, %v, %q", r, err, said)
 		}
 		compare(t, source, cluster)
@@ -102,7 +105,13 @@ func TestImportFromFile(t *testing.T) {
 		commands := [][]string{{"flushall"}, {"setrange", "string", "2000000", "end"}, {"pexpireat", "string", farFuture}}
 		for i := range 2500 {
 			n, long := strconv.Itoa(i), strconv.Itoa(i)+strings.Repeat("x", 250)
-			commands = append(commands, [][]string{{"rpush", "list", long}, {"sadd", "set", long}, {"hset", "hash", n, long}, {"zadd", "zset", n, long}, {"xadd", "stream", "*", "f", long}}...)
+			commands = append(commands, [][]string{
+				{"rpush", "list", long},
+				{"sadd", "set", long},
+				{"hset", "hash", n, long},
+				{"zadd", "zset", n, long},
+				{"xadd", "stream", "*", "f", long},
+			}...)
 		}
 		pipe(t, c, commands)
 		if r, code, stderr := report(t, dir, cluster, "import", "--from", save(t, source)); code != 0 || r.Compared != 6 {
@@ -114,7 +123,8 @@ func TestImportFromFile(t *testing.T) {
 	run("limits", func(t *testing.T, dir string) {
 		long := strings.Repeat("v", 2<<20)
 		pipe(t, dial(t, source), [][]string{
-			{"flushall"}, {"config", "set", "rdbcompression", "no"}, {"set", "good", "1"}, {"setrange", "string", "17000000", "end"},
+			{"flushall"}, {"config", "set", "rdbcompression", "no"}, {"set", "good", "1"},
+			{"setrange", "string", "17000000", "end"},
 			{"hset", "hash", "field", long}, {"xadd", "stream", "*", "field", long}, {"select", "17"}, {"set", "far", "1"},
 		})
 		for _, mode := range []string{"--dry-run=true", "--dry-run=false"} {
@@ -131,7 +141,10 @@ func TestImportFromFile(t *testing.T) {
 	})
 
 	run("expiry", func(t *testing.T, dir string) {
-		const data = "REDIS0011" + "\xfc\x01\x00\x00\x00\x00\x00\x00\x00\x00\x03old\x01v" + "\xfc\x7b\xd8\xc3\x2c\xbb\x03\x00\x00\x00\x03new\x01v" + "\xff\x00\x00\x00\x00\x00\x00\x00\x00"
+		const data = "REDIS0011" +
+			"\xfc\x01\x00\x00\x00\x00\x00\x00\x00\x00\x03old\x01v" +
+			"\xfc\x7b\xd8\xc3\x2c\xbb\x03\x00\x00\x00\x03new\x01v" +
+			"\xff\x00\x00\x00\x00\x00\x00\x00\x00"
 		must(t, os.WriteFile(filepath.Join(dir, "dump.rdb"), []byte(data), 0o600))
 		r, code, stderr := report(t, dir, cluster, "import", "--from", "dump.rdb")
 		if code != 0 || r.Copied != 1 || r.Gone != 1 || !strings.Contains(stderr, "no checksum") {

@@ -15,9 +15,14 @@ func TestImportAndExportCopyFunctionLibraries(t *testing.T) {
 	library := func(name, reply string) string {
 		return "#!lua name=" + name + "\nredis.register_function('" + name + "', function() return '" + reply + "' end)"
 	}
-	cluster, redis, dir := startCluster(t, proctest.Region{Name: "a", Nodes: 1}).Nodes()[0].RESP, proctest.RunRedis(t), t.TempDir()
+	cluster := startCluster(t, proctest.Region{Name: "a", Nodes: 1}).Nodes()[0].RESP
+	redis, dir := proctest.RunRedis(t), t.TempDir()
 	source, target := dial(t, redis), dial(t, cluster)
-	pipe(t, source, [][]string{{"function", "load", library("first", "1")}, {"function", "load", library("second", "2")}, {"set", "key", "v"}})
+	pipe(t, source, [][]string{
+		{"function", "load", library("first", "1")},
+		{"function", "load", library("second", "2")},
+		{"set", "key", "v"},
+	})
 	says := func(c *proctest.Conn, name, want string) {
 		t.Helper()
 		replies, err := c.Pipe([][]string{{"fcall", name, "0"}})
@@ -45,7 +50,8 @@ func TestImportAndExportCopyFunctionLibraries(t *testing.T) {
 	pipe(t, target, [][]string{{"function", "load", "replace", library("second", "other")}})
 	other := []transfer.Library{{Name: "first"}, {Name: "second", Reason: transfer.ErrLibrary.Error()}}
 	run(other, 1, "--dry-run")
-	if _, code, stderr := report(t, dir, cluster, args...); code != 1 || !strings.Contains(stderr, "but different code: second; --replace") {
+	if _, code, stderr := report(t, dir, cluster, args...); code != 1 ||
+		!strings.Contains(stderr, "but different code: second; --replace") {
 		t.Errorf("exit code %d\n%s", code, stderr)
 	}
 	run(other, 0, "--skip")
@@ -54,8 +60,15 @@ func TestImportAndExportCopyFunctionLibraries(t *testing.T) {
 	says(target, "second", "2")
 
 	// A library that the target rejects must not stop the keys from being copied.
-	pipe(t, target, [][]string{{"function", "flush"}, {"function", "load", strings.ReplaceAll(library("first", "x"), "name=first", "name=another")}, {"del", "key"}})
-	run([]transfer.Library{{Name: "first", Reason: "the target rejected it: ERR Function first already exists"}, {Name: "second"}}, 1)
+	pipe(t, target, [][]string{
+		{"function", "flush"},
+		{"function", "load", strings.ReplaceAll(library("first", "x"), "name=first", "name=another")},
+		{"del", "key"},
+	})
+	run([]transfer.Library{
+		{Name: "first", Reason: "the target rejected it: ERR Function first already exists"},
+		{Name: "second"},
+	}, 1)
 	if n := pipe(t, target, [][]string{{"exists", "key"}})[0].Int; n != 1 {
 		t.Error("the key is not copied")
 	}

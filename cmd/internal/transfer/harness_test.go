@@ -151,7 +151,11 @@ func fill(t *testing.T, addr string, keys int, seed uint64) {
 
 // readers has the commands that read a value, by type.
 var readers = map[string][]string{
-	"string": {"get"}, "list": {"lrange", "0", "-1"}, "set": {"smembers"}, "hash": {"hgetall"}, "zset": {"zrange", "0", "-1", "withscores"},
+	"string": {"get"},
+	"list":   {"lrange", "0", "-1"},
+	"set":    {"smembers"},
+	"hash":   {"hgetall"},
+	"zset":   {"zrange", "0", "-1", "withscores"},
 	"stream": {"xrange", "-", "+"},
 }
 
@@ -227,13 +231,16 @@ func compare(t *testing.T, a, b string) (keys int) {
 			if len(names) > 0 {
 				here, ttls, when := readValues(t, ca, names)
 				there, ttls2, when2 := readValues(t, cb, names)
-				least, most := when2[0].Sub(when[1]).Milliseconds(), when2[1].Sub(when[0]).Milliseconds() // the least and the most time between the two reads
+				// the least and the most time between the two reads
+				least, most := when2[0].Sub(when[1]).Milliseconds(), when2[1].Sub(when[0]).Milliseconds()
 				for i, k := range names {
 					if here[i] != there[i] {
 						t.Errorf("database %d: %.80q is %.200s here, %.200s there", db, k, here[i], there[i])
 					}
-					if d := ttls[i] - ttls2[i]; ttls[i] >= 0 && (d > most+tolerance || d < least-tolerance) || (ttls[i] < 0) != (ttls2[i] < 0) {
-						t.Errorf("database %d: %.80q has TTL %d ms in the source and %d ms in the target, read %d to %d ms later", db, k, ttls[i], ttls2[i], least, most)
+					if d := ttls[i] - ttls2[i]; ttls[i] >= 0 && (d > most+tolerance || d < least-tolerance) ||
+						(ttls[i] < 0) != (ttls2[i] < 0) {
+						t.Errorf("database %d: %.80q has TTL %d ms in the source and %d ms in the target, "+
+							"read %d to %d ms later", db, k, ttls[i], ttls2[i], least, most)
 					}
 				}
 				keys += len(names)
@@ -292,7 +299,8 @@ func fakeRedis3(t *testing.T, addr string) string {
 			}()
 		}
 	}()
-	if info, err := proctest.Call(ln.Addr().String(), "info", "server"); err != nil || !strings.Contains(info.Str, "redis_version:3") {
+	if info, err := proctest.Call(ln.Addr().String(), "info", "server"); err != nil ||
+		!strings.Contains(info.Str, "redis_version:3") {
 		t.Fatalf("%v\n%s", err, info.Str)
 	}
 	return ln.Addr().String()

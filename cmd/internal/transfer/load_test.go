@@ -15,15 +15,17 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-var manyKeys = flag.Int("keys", 20_000, "how many keys TestImportOfManyKeysResumesAfterKill imports; make import has a million")
+var manyKeys = flag.Int("keys", 20_000,
+	"how many keys TestImportOfManyKeysResumesAfterKill imports; make import has a million")
 
 // resident returns the peak memory of a process that has exited, in MiB.
 func resident(cmd *exec.Cmd) int64 { return cmd.ProcessState.SysUsage().(*syscall.Rusage).Maxrss >> 10 }
 
-// TestImportOfManyKeysResumesAfterKill imports keys of all types from a Redis into two regions with two nodes each. It kills the import
-// half-way, starts it again, and logs how much time and memory it needs.
+// TestImportOfManyKeysResumesAfterKill imports keys of all types from a Redis into two regions with two nodes each. It
+// kills the import half-way, starts it again, and logs how much time and memory it needs.
 func TestImportOfManyKeysResumesAfterKill(t *testing.T) {
-	nodes := startCluster(t, proctest.Region{Name: "us-east-1", Nodes: 2}, proctest.Region{Name: "us-west-1", Nodes: 2}).Nodes()
+	nodes := startCluster(t, proctest.Region{Name: "us-east-1", Nodes: 2},
+		proctest.Region{Name: "us-west-1", Nodes: 2}).Nodes()
 	redis, dir := proctest.RunRedis(t), t.TempDir()
 	fill(t, redis, *manyKeys, 3)
 	half := func() bool {
@@ -49,7 +51,8 @@ func TestImportOfManyKeysResumesAfterKill(t *testing.T) {
 	took := time.Since(began)
 	cmd.Process.Kill()
 	cmd.Wait()
-	t.Logf("killed after %d keys and %v: %.0f keys/s, %d MiB", *manyKeys/2, took.Round(time.Millisecond), float64(*manyKeys/2)/took.Seconds(), resident(cmd))
+	t.Logf("killed after %d keys and %v: %.0f keys/s, %d MiB",
+		*manyKeys/2, took.Round(time.Millisecond), float64(*manyKeys/2)/took.Seconds(), resident(cmd))
 
 	cmd, out, stderr := start()
 	if err := cmd.Wait(); err != nil {
@@ -57,7 +60,8 @@ func TestImportOfManyKeysResumesAfterKill(t *testing.T) {
 	}
 	var r transfer.Report
 	must(t, json.Unmarshal([]byte(out.String()), &r))
-	t.Logf("%s\nfinished in %v, including the comparison, using %d MiB: %+v", stderr, time.Duration(r.TookMs)*time.Millisecond, resident(cmd), r)
+	t.Logf("%s\nfinished in %v, including the comparison, using %d MiB: %+v",
+		stderr, time.Duration(r.TookMs)*time.Millisecond, resident(cmd), r)
 	if !strings.Contains(stderr.String(), "Resuming the interrupted copy") && *manyKeys >= 1_000_000 {
 		t.Error("the import restarted instead of resuming")
 	}

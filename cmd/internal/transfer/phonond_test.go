@@ -14,7 +14,8 @@ import (
 // Session-held locks and references are not copied, because nothing would release them in the target.
 func TestImportFromClusterRaisesFencingTokensAndSkipsHeldLocks(t *testing.T) {
 	regions := []proctest.Region{{Name: "a", Nodes: 1}, {Name: "b", Nodes: 1}, {Name: "w", Nodes: 1}}
-	source := startWith(t, []string{"--witness-regions=w"}, regions...).Nodes()[0].RESP // a witness has no tokens to report
+	// a witness has no tokens to report
+	source := startWith(t, []string{"--witness-regions=w"}, regions...).Nodes()[0].RESP
 	target := startCluster(t, proctest.Region{Name: "c", Nodes: 1}).Nodes()[0].RESP
 	from, to := dial(t, source), dial(t, target)
 	lock := func(c *proctest.Conn, name string) int64 {
@@ -22,7 +23,9 @@ func TestImportFromClusterRaisesFencingTokensAndSkipsHeldLocks(t *testing.T) {
 		return pipe(t, c, [][]string{{"lock.acquire", name, "me", "60000"}})[0].Elems[0].Int
 	}
 	highest := int64(0)
-	for i := range 200 { // advance the source's fencing token beyond the one-per-key tokens that the import uses, or the last check proves nothing
+	// advance the source's fencing token beyond the one-per-key tokens that the import uses, or the last check proves
+	// nothing
+	for i := range 200 {
 		name := fmt.Sprint("lock:", i)
 		highest = max(highest, lock(from, name))
 		pipe(t, from, [][]string{{"del", name}})
@@ -36,7 +39,8 @@ func TestImportFromClusterRaisesFencingTokensAndSkipsHeldLocks(t *testing.T) {
 		{"set", "value", "1"},
 	})
 	r, code, stderr := report(t, t.TempDir(), target, "import", "--from", "redis://"+source)
-	if code != 1 || len(r.Skipped) != 1 || !strings.Contains(r.Skipped[0].Reason, "a session holds it") || !strings.Contains(stderr, "cannot be copied") {
+	if code != 1 || len(r.Skipped) != 1 || !strings.Contains(r.Skipped[0].Reason, "a session holds it") ||
+		!strings.Contains(stderr, "cannot be copied") {
 		t.Errorf("exit code %d, %+v\n%s", code, r, stderr)
 	}
 	there := func(key string) bool { return pipe(t, to, [][]string{{"exists", key}})[0].Int == 1 }
@@ -62,7 +66,11 @@ func TestRedisRejectionReasonIsShown(t *testing.T) {
 	secret := proctest.RunRedis(t, "--requirepass", "sesame")
 	for _, tc := range []struct{ name, addr, says string }{
 		{"too many clients", full, "ERR max number of clients reached"},
-		{"protected mode", startRejectingServer(t, "-DENIED Redis is running in protected mode\r\n"), "DENIED Redis is running in protected mode"},
+		{
+			"protected mode",
+			startRejectingServer(t, "-DENIED Redis is running in protected mode\r\n"),
+			"DENIED Redis is running in protected mode",
+		},
 		{"no password", secret, "NOAUTH Authentication required"},
 	} {
 		for _, args := range [][]string{{"import", "--from"}, {"export", "--to"}} {
@@ -74,7 +82,8 @@ func TestRedisRejectionReasonIsShown(t *testing.T) {
 	}
 }
 
-// startRejectingServer starts a server that sends text to each client and closes the connection. It returns the address.
+// startRejectingServer starts a server that sends text to each client and closes the connection. It returns the
+// address.
 func startRejectingServer(t *testing.T, text string) string {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")

@@ -27,7 +27,9 @@ func TestImportAndRestoreReadPipes(t *testing.T) {
 		"import beyond capacity": func(s scenario) {
 			const terabyte = "\x81\x00\x00\x01\x00\x00\x00\x00\x00"
 			element := "\x7f\xff" + strings.Repeat("v", 1<<14-1)
-			for start, more := range map[string]string{"": "\x00\x01k" + element, "\x01\x04list" + terabyte: element, "\xfa\x03aux" + terabyte: element} {
+			for start, more := range map[string]string{
+				"": "\x00\x01k" + element, "\x01\x04list" + terabyte: element, "\xfa\x03aux" + terabyte: element,
+			} {
 				s.refusesEarly("import --from -", "REDIS0010"+start, strings.Repeat(more, 64), "not enough capacity")
 			}
 			s.refusesEarly("import --from -", "", strings.Repeat(element, 64), "not an RDB file")

@@ -26,7 +26,8 @@ func large(t *testing.T, addr string) {
 	var commands [][]string
 	for i := 0; i < 30_000; i += 500 {
 		for _, args := range [][]string{
-			{"rpush", "large.list"}, {"sadd", "large.{set}"}, {"hset", "phonon_large.nodelist"}, {"hset", "large}hash"}, {"zadd", "large.{}.zset"},
+			{"rpush", "large.list"}, {"sadd", "large.{set}"}, {"hset", "phonon_large.nodelist"}, {"hset", "large}hash"},
+			{"zadd", "large.{}.zset"},
 		} {
 			for j := i; j < i+500; j++ {
 				switch n := strconv.Itoa(j); args[0] {
@@ -40,10 +41,13 @@ func large(t *testing.T, addr string) {
 		}
 	}
 	commands = append(commands, [][]string{
-		{"setrange", "large.string", "5000000", "end"}, {"pexpire", "large.string", "500000"}, {"pexpire", "large.{set}", "500000"},
+		{"setrange", "large.string", "5000000", "end"}, {"pexpire", "large.string", "500000"},
+		{"pexpire", "large.{set}", "500000"},
 		{"rpush", "large.elements", strings.Repeat("a", 3<<20), strings.Repeat("b", 3<<20), ""},
-		{"set", "", "no name"}, {"set", "empty", ""}, {"set", "number", "-12"}, {"set", strings.Repeat("k", 60_000), "long name"},
-		{"zadd", "scores", "inf", "a", "-inf", "b", "1e300", "c", "3.0000000000000004", "d", "0", "e"}, {"sadd", "integers", "1", "2", "-70000"},
+		{"set", "", "no name"}, {"set", "empty", ""}, {"set", "number", "-12"},
+		{"set", strings.Repeat("k", 60_000), "long name"},
+		{"zadd", "scores", "inf", "a", "-inf", "b", "1e300", "c", "3.0000000000000004", "d", "0", "e"},
+		{"sadd", "integers", "1", "2", "-70000"},
 		{"setbit", "bits", "100000", "1"}, {"rpush", "few.long", nine, nine},
 	}...)
 	pipe(t, c, commands)
@@ -58,7 +62,10 @@ func TestImportExportRoundTripPreservesAllTypes(t *testing.T) {
 			var lacks []string
 			reach := func(addr string) string { return addr }
 			if old {
-				lacks = []string{"--rename-command", "MEMORY", "", "--rename-command", "CONFIG", "", "--rename-command", "HELLO", "", "--rename-command", "CLIENT", ""}
+				lacks = []string{
+					"--rename-command", "MEMORY", "", "--rename-command", "CONFIG", "", "--rename-command", "HELLO", "",
+					"--rename-command", "CLIENT", "",
+				}
 				reach = func(addr string) string { return fakeRedis3(t, addr) }
 			}
 			first, second, dir := proctest.RunRedis(t, lacks...), proctest.RunRedis(t, lacks...), t.TempDir()
@@ -73,7 +80,8 @@ func TestImportExportRoundTripPreservesAllTypes(t *testing.T) {
 			must(t, err)
 			_, err = proctest.Call(cluster, "lock.acquire", "held", "me", "0", "session", session.Str)
 			must(t, err)
-			if code, out, stderr := ctl(t, dir, cluster, "export", "--to", "redis://"+reach(second)); code != 1 || !strings.Contains(out, `a session holds it`) {
+			if code, out, stderr := ctl(t, dir, cluster, "export", "--to", "redis://"+reach(second)); code != 1 ||
+				!strings.Contains(out, `a session holds it`) {
 				t.Fatalf("exit code %d\n%s%s", code, out, stderr)
 			}
 			_, err = proctest.Call(cluster, "session.close", session.Str)
@@ -90,11 +98,15 @@ func TestImportExportRoundTripPreservesAllTypes(t *testing.T) {
 
 // Values that exceed the node's resp.max_bulk are copied in chunks.
 func TestImportChunksValuesAboveArgumentLimit(t *testing.T) {
-	cluster, redis := startWith(t, []string{"--resp-max-bulk", "64kb"}, proctest.Region{Name: "a", Nodes: 1}).Nodes()[0].RESP, proctest.RunRedis(t, "--databases", "21")
+	cluster := startWith(t, []string{"--resp-max-bulk", "64kb"}, proctest.Region{Name: "a", Nodes: 1}).Nodes()[0].RESP
+	redis := proctest.RunRedis(t, "--databases", "21")
 	c := dial(t, redis)
 	pipe(t, c, [][]string{{"setrange", "string", "1000000", "end"}, {"set", "short", strings.Repeat("s", 60_000)}})
 	for i := range 200 {
-		pipe(t, c, [][]string{{"hset", "hash", strconv.Itoa(i), strings.Repeat("v", 1000)}, {"rpush", "list", strings.Repeat("e", 500+i)}})
+		pipe(t, c, [][]string{
+			{"hset", "hash", strconv.Itoa(i), strings.Repeat("v", 1000)},
+			{"rpush", "list", strings.Repeat("e", 500+i)},
+		})
 	}
 	if code, out, stderr := ctl(t, t.TempDir(), cluster, "import", "--from", "redis://"+redis); code != 0 {
 		t.Errorf("exit code %d\n%s%s", code, out, stderr)
@@ -103,13 +115,19 @@ func TestImportChunksValuesAboveArgumentLimit(t *testing.T) {
 
 	// A full Redis aborts the transaction that adds a chunk. Only the rejected command's reply has the reason.
 	full := proctest.RunRedis(t, "--maxmemory", "1")
-	if _, code, stderr := report(t, t.TempDir(), cluster, "export", "--to", "redis://"+full, "--match", "string"); code != 1 || !strings.Contains(stderr, "OOM") {
+	_, code, stderr := report(t, t.TempDir(), cluster, "export", "--to", "redis://"+full, "--match", "string")
+	if code != 1 || !strings.Contains(stderr, "OOM") {
 		t.Errorf("exit code %d\n%s", code, stderr)
 	}
 
 	// Verification must skip keys with elements too long for the node, as the copy did.
 	long := strings.Repeat("l", 70_000)
-	pipe(t, c, [][]string{{"rpush", "behind", "short", long}, {"hset", "field", long, "1"}, {"select", "20"}, {"set", "far", "1"}})
+	pipe(t, c, [][]string{
+		{"rpush", "behind", "short", long},
+		{"hset", "field", long, "1"},
+		{"select", "20"},
+		{"set", "far", "1"},
+	})
 	r, code, stderr := report(t, t.TempDir(), cluster, "import", "--from", "redis://"+redis)
 	if code != 1 || len(r.Skipped) != 2 || r.Skipped[0].Keys != 2 || len(r.Differ) > 0 || r.Total != r.Keys {
 		t.Errorf("exit code %d, %+v\n%s", code, r, stderr)
@@ -128,11 +146,13 @@ func report(t *testing.T, dir, addr string, args ...string) (r transfer.Report, 
 
 // The report must give a reason for each key that cannot be copied, with and without --dry-run.
 func TestImportReportsWhyKeysAreSkipped(t *testing.T) {
-	cluster, redis, dir := startCluster(t, proctest.Region{Name: "a", Nodes: 1}).Nodes()[0].RESP, proctest.RunRedis(t, "--databases", "20"), t.TempDir()
+	cluster := startCluster(t, proctest.Region{Name: "a", Nodes: 1}).Nodes()[0].RESP
+	redis, dir := proctest.RunRedis(t, "--databases", "20"), t.TempDir()
 	c := dial(t, redis)
 	pipe(t, c, [][]string{
 		{"set", "good", "1"}, {"xadd", "stream", "*", "a", "b"}, {"set", strings.Repeat("k", 70_000), "v"},
-		{"setrange", "long", "17000000", "end"}, {"hset", "element", "field", strings.Repeat("v", 17_000_000)}, {"set", "other.lock", "me"},
+		{"setrange", "long", "17000000", "end"}, {"hset", "element", "field", strings.Repeat("v", 17_000_000)},
+		{"set", "other.lock", "me"},
 		{"select", "17"}, {"set", "far", "1"},
 	})
 	args := []string{"import", "--from", "redis://" + redis, "--exclude", "*.lock"}
@@ -170,8 +190,14 @@ func TestImportReportsWhyKeysAreSkipped(t *testing.T) {
 
 // By default a conflicting key stops the import; --skip keeps it, and --replace overwrites it.
 func TestImportOverwritesKeysOnlyWithReplace(t *testing.T) {
-	cluster, redis, dir := startCluster(t, proctest.Region{Name: "a", Nodes: 1}).Nodes()[0].RESP, proctest.RunRedis(t), t.TempDir()
-	pipe(t, dial(t, redis), [][]string{{"set", "equal", "1"}, {"set", "key", "old"}, {"select", "1"}, {"hset", "new", "a", "b"}})
+	cluster := startCluster(t, proctest.Region{Name: "a", Nodes: 1}).Nodes()[0].RESP
+	redis, dir := proctest.RunRedis(t), t.TempDir()
+	pipe(t, dial(t, redis), [][]string{
+		{"set", "equal", "1"},
+		{"set", "key", "old"},
+		{"select", "1"},
+		{"hset", "new", "a", "b"},
+	})
 	pipe(t, dial(t, cluster), [][]string{{"set", "equal", "1"}, {"lpush", "key", "new"}})
 	has := func(want string) {
 		t.Helper()
@@ -180,11 +206,13 @@ func TestImportOverwritesKeysOnlyWithReplace(t *testing.T) {
 		}
 	}
 	args := []string{"import", "--from", "redis://" + redis}
-	if _, code, stderr := report(t, dir, cluster, args...); code != 1 || !strings.Contains(stderr, `another value: database 0 "key"`) || !strings.Contains(stderr, "--replace") {
+	if _, code, stderr := report(t, dir, cluster, args...); code != 1 ||
+		!strings.Contains(stderr, `another value: database 0 "key"`) || !strings.Contains(stderr, "--replace") {
 		t.Errorf("exit code %d\n%s", code, stderr)
 	}
 	has("list")
-	if r, code, stderr := report(t, dir, cluster, append(args, "--skip")...); code != 0 || r.Equal+r.Copied != 2 || len(r.Skipped) != 1 || r.Skipped[0].Keys != 1 {
+	if r, code, stderr := report(t, dir, cluster, append(args, "--skip")...); code != 0 || r.Equal+r.Copied != 2 ||
+		len(r.Skipped) != 1 || r.Skipped[0].Keys != 1 {
 		t.Errorf("exit code %d, %+v\n%s", code, r, stderr)
 	}
 	has("list")
@@ -194,7 +222,8 @@ func TestImportOverwritesKeysOnlyWithReplace(t *testing.T) {
 	has("string")
 	compare(t, redis, cluster)
 	// Copy one database into another one.
-	if r, code, stderr := report(t, dir, cluster, append(args, "--db", "1:5", "--db", "7")...); code != 0 || r.Copied != 1 || !strings.Contains(stderr, "no keys in database 7") {
+	if r, code, stderr := report(t, dir, cluster, append(args, "--db", "1:5", "--db", "7")...); code != 0 ||
+		r.Copied != 1 || !strings.Contains(stderr, "no keys in database 7") {
 		t.Errorf("exit code %d, %+v\n%s", code, r, stderr)
 	}
 	if v := pipe(t, dial(t, cluster), [][]string{{"select", "5"}, {"hget", "new", "a"}})[1]; v.Str != "b" {
@@ -231,7 +260,8 @@ func TestKilledCopyResumesWithoutPartialValues(t *testing.T) {
 	fill(t, first, 30_000, 2)
 	large(t, first)
 	for _, way := range []struct{ from, to, verb, flag, redis string }{
-		{first, cluster, "import", "--from", first}, {cluster, second, "export", "--to", second},
+		{from: first, to: cluster, verb: "import", flag: "--from", redis: first},
+		{from: cluster, to: second, verb: "export", flag: "--to", redis: second},
 	} {
 		args := []string{way.verb, way.flag, "redis://" + way.redis}
 		c := dial(t, way.to)
@@ -302,7 +332,8 @@ func TestImportSurvivesNodeLossButNotRedisRestart(t *testing.T) {
 	pipe(t, full, commands)
 
 	url, addrs := "redis://"+redis.Addr, nodes[0].RESP+","+nodes[1].RESP+","+nodes[2].RESP
-	if code, _, stderr := ctl(t, dir, addrs, "import", "--from", url); code != 1 || !strings.Contains(stderr, "NOAUTH") || !strings.Contains(stderr, "PHONONCTL_REDIS_PASSWORD") {
+	if code, _, stderr := ctl(t, dir, addrs, "import", "--from", url); code != 1 ||
+		!strings.Contains(stderr, "NOAUTH") || !strings.Contains(stderr, "PHONONCTL_REDIS_PASSWORD") {
 		t.Errorf("without a password: exit code %d\n%s", code, stderr)
 	}
 	t.Setenv("PHONONCTL_REDIS_PASSWORD", "secret")
@@ -329,7 +360,8 @@ func TestImportSurvivesNodeLossButNotRedisRestart(t *testing.T) {
 	go func() {
 		err := proctest.Until(ctx, half)
 		redis.Kill()
-		again, err2 := proctest.StartProcess(exec.Command("redis-server", "--port", port, "--bind", "127.0.0.1", "--save", "", "--requirepass", "secret"))
+		again, err2 := proctest.StartProcess(exec.Command("redis-server", "--port", port, "--bind", "127.0.0.1",
+			"--save", "", "--requirepass", "secret"))
 		if err = errors.Join(err, err2); err == nil {
 			t.Cleanup(func() { again.Kill() })
 		}
@@ -396,7 +428,8 @@ func TestImportFromRedisClusterNode(t *testing.T) {
 		return err
 	})
 	pipe(t, c, [][]string{{"hset", "b", "field", "2"}})
-	if r, code, stderr := report(t, t.TempDir(), cluster, "import", "--from", "redis://"+redis); code != 0 || r.Copied != 2 || r.Compared != 2 {
+	if r, code, stderr := report(t, t.TempDir(), cluster, "import", "--from", "redis://"+redis); code != 0 ||
+		r.Copied != 2 || r.Compared != 2 {
 		t.Errorf("exit code %d, %+v\n%s", code, r, stderr)
 	}
 }

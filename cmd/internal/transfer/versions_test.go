@@ -90,7 +90,8 @@ func contents(t *testing.T, addr string) (lines []string) {
 				line = fmt.Sprintf("%s zset%q", keyName(db, k.Str), list)
 			case "stream":
 				for _, g := range pipe(t, c, [][]string{{"xinfo", "groups", k.Str}})[0].Elems {
-					line += fmt.Sprintf(", %s at %s with %d consumers and %d pending", g.Elems[1].Str, g.Elems[7].Str, g.Elems[3].Int, g.Elems[5].Int)
+					line += fmt.Sprintf(", %s at %s with %d consumers and %d pending",
+						g.Elems[1].Str, g.Elems[7].Str, g.Elems[3].Int, g.Elems[5].Int)
 				}
 			case "hash":
 				v, err := c.Do("hpttl", k.Str, "fields", "2", "a", "b")
@@ -100,7 +101,8 @@ func contents(t *testing.T, addr string) (lines []string) {
 				}
 			}
 			if ttls[0] >= 0 {
-				line += ", expires " + when[0].Add(time.Duration(ttls[0])*time.Millisecond).Round(time.Minute).UTC().Format(time.DateTime)
+				expires := when[0].Add(time.Duration(ttls[0]) * time.Millisecond)
+				line += ", expires " + expires.Round(time.Minute).UTC().Format(time.DateTime)
 			}
 			lines = append(lines, line)
 		}
@@ -138,7 +140,9 @@ func checkImport(t *testing.T, cluster, from string, want []string) {
 	if !slices.Equal(got, want) {
 		t.Errorf("from %s, got:\n%s\nwant:\n%s", from, strings.Join(got, "\n"), strings.Join(want, "\n"))
 	}
-	misnamed := slices.ContainsFunc(r.Libraries, func(l transfer.Library) bool { return l != transfer.Library{Name: "library"} })
+	misnamed := slices.ContainsFunc(r.Libraries, func(l transfer.Library) bool {
+		return l != transfer.Library{Name: "library"}
+	})
 	if code != min(len(r.Skipped)+len(r.Incomplete), 1) || len(r.Differ) > 0 || r.Compared != r.Copied || misnamed {
 		t.Errorf("from %s: exit code %d, %+v\n%s", from, code, r, stderr)
 	}

@@ -153,14 +153,16 @@ func TestBothFormsOfBackLengthAreRead(t *testing.T) {
 	for size, long := range map[int]string{1<<14 - 1: "\x00\xff\xff", 1<<21 - 1: "\x00\xff\xff\xff"} {
 		value := strings.Repeat("v", size-5)
 		w := rdb.NewListpack()
-		for _, s := range []string{"1", "0", "2", "body", "flag", "0", "2", "0", "0", value, "y", "5"} { // a stream node with one entry
+		// a stream node with one entry
+		for _, s := range []string{"1", "0", "2", "body", "flag", "0", "2", "0", "0", value, "y", "5"} {
 			w.Text([]byte(s))
 		}
 		older := w.Finish()
 		newer := bytes.Replace(older, []byte("v"+long), []byte("v\x7f"+long[2:]), 1)
 		binary.LittleEndian.PutUint32(newer, uint32(len(older)-1))
 		stream := func(listpack []byte) string {
-			return "\x01" + str(strings.Repeat("\x01", 16), string(listpack)) + "\x01" + strings.Repeat("\x81"+strings.Repeat("\x01", 8), 2) + "\x00"
+			return "\x01" + str(strings.Repeat("\x01", 16), string(listpack)) +
+				"\x01" + strings.Repeat("\x81"+strings.Repeat("\x01", 8), 2) + "\x00"
 		}
 		for _, listpack := range [][]byte{older, newer} {
 			f, err := open(sealed("REDIS0009\xfe\x00\x0f", str("key"), stream(listpack)))
@@ -204,7 +206,8 @@ func TestExpiredHashFieldsAreLeftOut(t *testing.T) {
 }
 
 func TestHashesTakeTheirFieldsFromTemplates(t *testing.T) {
-	f, err := open(sealed("REDIS0015\xf2\x07\x02", str("a", "b"), "\x1e", str("small"), pack("7", "1", "2"), "\x20", str("large"), "\x07", str("1", "2")))
+	f, err := open(sealed("REDIS0015\xf2\x07\x02", str("a", "b"), "\x1e", str("small"), pack("7", "1", "2"), "\x20",
+		str("large"), "\x07", str("1", "2")))
 	if err != nil || f.Databases[0].Keys != 2 {
 		t.Fatal(f, err)
 	}
@@ -258,27 +261,29 @@ func TestDefects(t *testing.T) {
 	const header, huge = "REDIS0015", "\x80\x7f\xff\xff\xff"
 	file := func(parts ...string) string { return string(sealed(append([]string{header}, parts...)...)) }
 	for data, want := range map[string]string{
-		"":                                       "offset 0: the file is cut short",
-		"VALK":                                   "offset 4: the file is cut short",
-		"key,value\n":                            "offset 0: it is not an RDB file",
-		"REDIS00x1":                              "offset 0: it is not an RDB file",
-		"\x1f\x8b\x08":                           "offset 0: it is compressed",
-		"PHBK\x01":                               "offset 0: it is a backup of phonond",
-		"*2\r\n$6\r\nSELECT":                     "offset 0: it is an append-only file",
-		"REDIS0016":                              "offset 5: RDB version 16 is newer",
-		"VALKEY099":                              "offset 6: RDB version 99 is newer",
-		"VALKEY080\xf3":                          "offset 9: the file was saved during a slot migration",
-		"VALKEY080\x18\x01k":                     "offset 9: unknown type 24",
-		header + "\xff" + le64(1):                "offset 10: the checksum is 0000000000000001",
-		file("\x63\x01k"):                        `offset 9: unknown type 99: the file is damaged, or needs a newer phononctl (database 0, key "k")`,
-		file("\xfe\x81", le64(-1)):               "offset 10: invalid database number",
-		file("\x00", huge):                       "offset 10: the file is cut short or damaged: a length is 2147483647, but only 9 bytes follow",
-		file("\x00\x01k\x81", le64(-1)):          "offset 12: the file is cut short or damaged",
-		file("\x02\x01k", huge):                  "offset 12: the file is cut short or damaged",
-		file("\x10\x01k", huge):                  "offset 12: the file is cut short or damaged",
-		file("\xf2\x00", huge):                   "offset 11: the file is cut short or damaged",
-		file("\x00\xc3\x02", huge, "\x00a"):      "offset 10: invalid compressed string",
-		file("\x00\x01k\xc3\x02", huge, "\x00a"): "offset 12: invalid compressed string",
+		"":                        "offset 0: the file is cut short",
+		"VALK":                    "offset 4: the file is cut short",
+		"key,value\n":             "offset 0: it is not an RDB file",
+		"REDIS00x1":               "offset 0: it is not an RDB file",
+		"\x1f\x8b\x08":            "offset 0: it is compressed",
+		"PHBK\x01":                "offset 0: it is a backup of phonond",
+		"*2\r\n$6\r\nSELECT":      "offset 0: it is an append-only file",
+		"REDIS0016":               "offset 5: RDB version 16 is newer",
+		"VALKEY099":               "offset 6: RDB version 99 is newer",
+		"VALKEY080\xf3":           "offset 9: the file was saved during a slot migration",
+		"VALKEY080\x18\x01k":      "offset 9: unknown type 24",
+		header + "\xff" + le64(1): "offset 10: the checksum is 0000000000000001",
+		file("\x63\x01k"): `offset 9: unknown type 99: the file is damaged, or needs a newer phononctl ` +
+			`(database 0, key "k")`,
+		file("\xfe\x81", le64(-1)): "offset 10: invalid database number",
+		file("\x00", huge): "offset 10: the file is cut short or damaged: " +
+			"a length is 2147483647, but only 9 bytes follow",
+		file("\x00\x01k\x81", le64(-1)):                            "offset 12: the file is cut short or damaged",
+		file("\x02\x01k", huge):                                    "offset 12: the file is cut short or damaged",
+		file("\x10\x01k", huge):                                    "offset 12: the file is cut short or damaged",
+		file("\xf2\x00", huge):                                     "offset 11: the file is cut short or damaged",
+		file("\x00\xc3\x02", huge, "\x00a"):                        "offset 10: invalid compressed string",
+		file("\x00\x01k\xc3\x02", huge, "\x00a"):                   "offset 12: invalid compressed string",
 		file("\x0b\x01k", str("\x08\x00\x00\x00\xff\xff\xff\x7f")): "offset 12: invalid intset",
 		file("\x10\x01k", pack("odd")):                             "offset 12: invalid listpack",
 		file("\x11\x01k", pack("a", "nan")):                        "offset 12: a score is not a number",
@@ -289,7 +294,8 @@ func TestDefects(t *testing.T) {
 		runtime.ReadMemStats(&before)
 		_, err := open([]byte(data))
 		runtime.ReadMemStats(&after)
-		if allocated := after.TotalAlloc - before.TotalAlloc; err == nil || !strings.HasPrefix(err.Error(), want) || allocated > 1<<20 {
+		if allocated := after.TotalAlloc - before.TotalAlloc; err == nil || !strings.HasPrefix(err.Error(), want) ||
+			allocated > 1<<20 {
 			t.Errorf("%q: %v after allocating %d bytes, want %s", data, err, allocated, want)
 		}
 	}
@@ -317,7 +323,8 @@ func TestEveryCutAndChangedByteIsDetected(t *testing.T) {
 
 // FuzzFile checks that a file is either refused with an offset, or can be read in every way with the same result.
 func FuzzFile(f *testing.F) {
-	unsealed := func(data []byte) []byte { return append(data[:len(data)-8:len(data)-8], le64(0)...) } // no mutation would pass a checksum
+	// no mutation would pass a checksum
+	unsealed := func(data []byte) []byte { return append(data[:len(data)-8:len(data)-8], le64(0)...) }
 	f.Add(unsealed(oldEncodings))
 	f.Add(unsealed(records))
 	for _, data := range goldenFiles(f) {

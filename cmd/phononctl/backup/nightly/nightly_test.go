@@ -52,8 +52,10 @@ func withSite(t *testing.T, rules config.Rules, test func(*site)) {
 func (s *site) connect(machine string) *client.Client {
 	host := s.Net.Host(machine, "")
 	c, err := client.New(client.Config{
-		Addrs: []string{s.Addr("east-1"), s.Addr("east-2"), s.Addr("east-3")}, Password: clustertest.Password, Timeout: 20 * time.Second,
-		Dial: func(ctx context.Context, _, addr string) (net.Conn, error) { return host.Dial(ctx, addr) },
+		Addrs:    []string{s.Addr("east-1"), s.Addr("east-2"), s.Addr("east-3")},
+		Password: clustertest.Password,
+		Timeout:  20 * time.Second,
+		Dial:     func(ctx context.Context, _, addr string) (net.Conn, error) { return host.Dial(ctx, addr) },
 	})
 	if err != nil {
 		s.t.Fatal(err)
@@ -114,7 +116,8 @@ func (s *site) expect(uploads int, recorded bool) {
 	c := s.Client("east-2")
 	defer c.Close()
 	if last := c.Do("PHONON.STATUS").Field("last_backup").Int; len(files) != uploads || last > 0 != recorded {
-		s.t.Errorf("the bucket has %q, and last_backup is %d; want %d files, and recorded: %t", files, last, uploads, recorded)
+		s.t.Errorf("the bucket has %q, and last_backup is %d; want %d files, and recorded: %t",
+			files, last, uploads, recorded)
 	}
 }
 
@@ -146,7 +149,8 @@ func TestOneMachineDoesTheWorkWhileANodeIsDown(t *testing.T) {
 
 		next := s.job("a")
 		next.MinInterval = time.Second
-		s.must((&backup.Job{Client: next.Client}).Done(s.t.Context(), backup.Summary{Header: backup.Header{TimeMs: time.Now().UnixMilli()}}))
+		s.must((&backup.Job{Client: next.Client}).Done(s.t.Context(),
+			backup.Summary{Header: backup.Header{TimeMs: time.Now().UnixMilli()}}))
 		s.must(run(next)) // a manual backup is no reason to skip the upload
 		s.expect(2, true)
 	})
@@ -219,7 +223,10 @@ func TestWaitingMachineTakesOverFromADeadHolder(t *testing.T) {
 }
 
 func TestBackupDoesNotDependOnItsLock(t *testing.T) {
-	for name, block := range map[string][]string{"held for good": {"SET", lockKey, "x"}, "another type": {"RPUSH", lockKey, "x"}} {
+	for name, block := range map[string][]string{
+		"held for good": {"SET", lockKey, "x"},
+		"another type":  {"RPUSH", lockKey, "x"},
+	} {
 		t.Run(name, func(t *testing.T) {
 			withSite(t, nil, func(s *site) {
 				c := s.Client("east-1")
@@ -257,7 +264,10 @@ func TestPruneDeletesOnlyOlderFilesOfTheSameSeries(t *testing.T) {
 	day := func(n int, suffix string) string {
 		return fmt.Sprintf("prod-2030010%dT031500.000Z-%s.backup", n, suffix)
 	}
-	kept := []string{tempPrefix + "running", "1.backup", day(1, "abc.partial"), day(1, "old"), day(2, "abc"), day(4, "abc"), "prod-notes-abc.backup"}
+	kept := []string{
+		tempPrefix + "running", "1.backup", day(1, "abc.partial"), day(1, "old"), day(2, "abc"), day(4, "abc"),
+		"prod-notes-abc.backup",
+	}
 	for _, name := range append(kept, day(1, "abc"), day(3, "abc"), tempPrefix+"killed") {
 		path := filepath.Join(j.Dir, name)
 		err := os.WriteFile(path, nil, 0o600)
@@ -328,7 +338,8 @@ func TestStatusSaysWhenAndWhyTheLastBackupFailed(t *testing.T) {
 			s.t.Fatal("the upload has succeeded")
 		}
 		when := time.Now().UTC().Format(time.DateOnly)
-		if got := warnings(); !strings.Contains(got, "nightly backup failed at "+when) || !strings.Contains(got, "exit status 1") || strings.Contains(got, "hunter2") {
+		if got := warnings(); !strings.Contains(got, "nightly backup failed at "+when) ||
+			!strings.Contains(got, "exit status 1") || strings.Contains(got, "hunter2") {
 			s.t.Errorf("warnings after a failure: %s", got)
 		}
 		time.Sleep(time.Second)

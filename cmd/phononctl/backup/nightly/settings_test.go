@@ -29,7 +29,11 @@ func TestReadAcceptsOrdinaryVariants(t *testing.T) {
 }
 
 func TestReadAcceptsQuotesAndCommentsAsInEnvironmentFiles(t *testing.T) {
-	for text, want := range map[string]string{`'put "$1"'`: `put "$1"`, `"put $1"`: `put $1`, `"my put" "$1"`: `"my put" "$1"`} {
+	for text, want := range map[string]string{
+		`'put "$1"'`:    `put "$1"`,
+		`"put $1"`:      `put $1`,
+		`"my put" "$1"`: `"my put" "$1"`,
+	} {
 		if got, err := read(t, "keep=\"14\" # two weeks\nupload="+text); err != nil || got.Keep != 14 || got.Upload != want {
 			t.Errorf("%s: got %+v, %v; want 14 files and %s", text, got, err, want)
 		}
@@ -48,7 +52,8 @@ func TestReadNamesTheBadLineWithoutQuotingIt(t *testing.T) {
 		`upload=#put "$1"`:         `"$1"`,
 		"upload=put --key hunter2": `"$1"`,
 	} {
-		if _, err := read(t, text); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hunter2") {
+		if _, err := read(t, text); err == nil || !strings.Contains(err.Error(), want) ||
+			strings.Contains(err.Error(), "hunter2") {
 			t.Errorf("%q: got %v, want %q", text, err, want)
 		}
 	}
@@ -74,7 +79,8 @@ func TestUploadScriptExitsAfterAFailedAndList(t *testing.T) {
 
 func TestUploadScriptKeepsRetriesAndFallbacks(t *testing.T) {
 	for _, command := range []string{
-		`for i in 1 2 3; do put "$1" && exit 0; done; exit 1`, `cp "$1" a/ && exit 0; cp "$1" b/`, `put "$1" || rc=$?; rm -f x; exit ${rc:-0}`,
+		`for i in 1 2 3; do put "$1" && exit 0; done; exit 1`, `cp "$1" a/ && exit 0; cp "$1" b/`,
+		`put "$1" || rc=$?; rm -f x; exit ${rc:-0}`,
 	} {
 		if got, hidden := (Settings{Upload: command}).UploadScript(); got != command || hidden != nil {
 			t.Errorf("%s becomes %s (%v)", command, got, hidden)
@@ -85,10 +91,13 @@ func TestUploadScriptKeepsRetriesAndFallbacks(t *testing.T) {
 func TestUploadScriptReportsHiddenFailures(t *testing.T) {
 	for _, command := range []string{
 		`put "$1" & wait`, `put "$1" & # later`, `(put "$1" &)`, `coproc put "$1"`, `tee >(put) <"$1"`, `put "$1" || true`,
-		`put "$1" || printf "%s failed" "$1"`, `put "$1" || mail -s "upload of $1 failed" ops`, `f=$1; put "$f" || true`, `put "$1" || rc=$?; true`,
-		`put "$1" || echo "$1 failed"`, `put "$1" || exit 0`, `if put "$1"; then echo ok; fi`, `set +e; put "$1"; true`, `put "$1" 'hunter2`,
+		`put "$1" || printf "%s failed" "$1"`, `put "$1" || mail -s "upload of $1 failed" ops`,
+		`f=$1; put "$f" || true`, `put "$1" || rc=$?; true`,
+		`put "$1" || echo "$1 failed"`, `put "$1" || exit 0`, `if put "$1"; then echo ok; fi`, `set +e; put "$1"; true`,
+		`put "$1" 'hunter2`,
 	} {
-		if _, hidden := (Settings{Upload: command}).UploadScript(); hidden == nil || strings.Contains(hidden.Error(), "hunter2") {
+		if _, hidden := (Settings{Upload: command}).UploadScript(); hidden == nil ||
+			strings.Contains(hidden.Error(), "hunter2") {
 			t.Errorf("%s: got %v, want an error that does not quote the command", command, hidden)
 		}
 	}

@@ -10,11 +10,15 @@ import (
 
 func TestTimerFiresOnTheNightsThatLackItsUsualTime(t *testing.T) {
 	unit, err := os.ReadFile("../../../../scripts/phonond-backup.timer")
-	if err != nil || !strings.Contains(string(unit), "OnCalendar=*-*-* 03:15:00\n") || !strings.Contains(string(unit), "OnCalendar=Sun *-03,09-24..31 04:15:00\n") {
+	if err != nil || !strings.Contains(string(unit), "OnCalendar=*-*-* 03:15:00\n") ||
+		!strings.Contains(string(unit), "OnCalendar=Sun *-03,09-24..31 04:15:00\n") {
 		t.Fatalf("the timer has other times than this test (%v):\n%s", err, unit)
 	}
 	skipped := 0
-	for _, name := range []string{"Europe/Helsinki", "Europe/Kyiv", "Asia/Nicosia", "Pacific/Chatham", "Europe/Berlin", "America/New_York", "Australia/Lord_Howe"} {
+	for _, name := range []string{
+		"Europe/Helsinki", "Europe/Kyiv", "Asia/Nicosia", "Pacific/Chatham", "Europe/Berlin", "America/New_York",
+		"Australia/Lord_Howe",
+	} {
 		zone, err := time.LoadLocation(name)
 		if err != nil {
 			t.Fatal(err)
