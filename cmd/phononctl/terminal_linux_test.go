@@ -105,7 +105,7 @@ func TestRiskyCommandsAskAtATerminalAndWarnInAScript(t *testing.T) {
 	for args, command := range map[string]string{
 		"records retry --all":   "REF.RETRY",
 		"records retry views 7": "REF.RETRY",
-		"mirror resync":         "PHONON.MIRROR",
+		"mirror resync":         "PHONON.MIRROR RESYNC",
 	} {
 		dead := l{m{"resource", "views", "generation", 7, "state", "dead"}}
 		node := fakeRecords(t, map[string]any{
