@@ -91,7 +91,8 @@ func (c *copier) ownedScopes(ctx context.Context) (owned []scope, all bool, err 
 	// The cursors may be gone from a server in which this node has seen them. The scope is still ours if the server has
 	// not been flushed since. A single FLUSHDB has hit the cursors' database, and left the others alone.
 	then, now := c.mirror.proven.load(), c.conn.server
-	if now.sameRun(then.server) && c.conn.history.continues(then.history) && now.flushAll == then.flushAll && now.swapDB == then.swapDB {
+	sameData := now.sameRun(then.server) && c.conn.history.continues(then.history)
+	if sameData && now.flushAll == then.flushAll && now.swapDB == then.swapDB {
 		switch now.flushDB {
 		case then.flushDB:
 			return nil, true, err
