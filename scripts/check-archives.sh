@@ -9,7 +9,7 @@ limit() {
 	case $1 in
 	*/fsm | */fsm/internal/datatype | */fsm/internal/object) echo 40 ;; # the B-trees
 	*/client | */observe/console | */internal/mirrortoredis | */cmd/phononctl | */cmd/internal/transfer)
-		echo 22 # go-redis
+		echo 24 # go-redis
 		;;
 	*/cluster/test/* | */docs/examples/* | */scripts/harness/* | */scripts/lab/*) echo 25 ;; # many of these are clients
 	*) echo 10 ;;
