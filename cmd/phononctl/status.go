@@ -13,6 +13,7 @@ import (
 
 	"phonond/client"
 	"phonond/cluster/shared/cli"
+	"phonond/redisproto/feature"
 )
 
 // errUnhealthy is returned when the responding node reports itself or the cluster as unhealthy.
@@ -54,6 +55,11 @@ const upgradeWarning = "these nodes run an older release"
 // such a node that cannot be asked, a warning says so.
 func (a *app) withUpgrade(ctx context.Context, v clusterView) client.Status {
 	s := v.status
+	isOld := versionNumbers(s.Version) != nil && compareVersions(s.Version, feature.Release(feature.Highest-1)) <= 0
+	if v.membersErr != nil && isOld {
+		s.Warnings = append(s.Warnings, fmt.Sprintf("%v: this node runs %s, and the others cannot be listed: %v",
+			errUpgradeUnknown, s.Version, v.membersErr))
+	}
 	mayBeNewer := func(m client.Member) bool {
 		return m.Version != s.Version && versionNumbers(m.Version) != nil && compareVersions(m.Version, s.Version) >= 0
 	}

@@ -23,7 +23,8 @@ var upgradeHelp = topic{
 	summary: "Show, hold or finalize an upgrade",
 	usage:   []string{"upgrade", "upgrade COMMAND"},
 	about: "Show, hold or finalize an upgrade. Only an upgraded node knows its state, so phononctl looks for " +
-		"one at the addresses of --addr and at those that the nodes announce. It fails if none answers.",
+		"one at the addresses of --addr and at those that the nodes announce. It fails if none answers. Without " +
+		"TLS, a password goes to the announced addresses only if --addr has one of them.",
 	examples: []string{"See whether nodes can still be rolled back", "phononctl upgrade"},
 }
 

@@ -92,7 +92,18 @@ func (a *app) findCurrent(ctx context.Context, denied error) (*upgradeReport, er
 
 // surveyUpgrade asks all nodes, and returns the report of the one that knows most. The caller must close its client.
 func (a *app) surveyUpgrade(ctx context.Context, v clusterView) (*upgradeReport, error) {
+	cfg, err := a.config()
+	if err != nil {
+		return nil, err
+	}
 	announced := mapSlice(v.members, func(m client.Member) string { return m.RespAddr })
+	// Behind a tunnel, an announced address may lead to another server, which must not get the password. TLS rules that
+	// out, and so does an announced address in --addr.
+	isGiven := func(addr string) bool { return slices.Contains(cfg.Addrs, addr) }
+	withheld := cfg.Password != "" && cfg.TLS == nil && !slices.ContainsFunc(announced, isGiven)
+	if withheld {
+		announced = nil
+	}
 	reports, failures, err := a.askNodes(ctx, announced, func(r *upgradeReport, ctx context.Context) (err error) {
 		r.status, err = r.client.Admin().Status(ctx)
 		switch {
@@ -119,6 +130,9 @@ func (a *app) surveyUpgrade(ctx context.Context, v clusterView) (*upgradeReport,
 			best.client.Close()
 			// The cause is not wrapped, because the advice for it would be about the addresses of --addr.
 			cause := cmp.Or(failures[m.RespAddr], errors.New("another node answers at "+m.RespAddr))
+			if withheld {
+				cause = errors.New("without TLS, the password is not sent to " + m.RespAddr)
+			}
 			return nil, fmt.Errorf("%w: only an upgraded node knows it, and node %s, which runs %s, cannot be asked "+
 				"(%v). Start that node, or add an address that reaches it to --addr",
 				errUpgradeUnknown, m.ID, m.Version, cause)

@@ -85,6 +85,7 @@ type fakeMember struct {
 	level       int    // the cluster's feature level, as it believes
 	announces   string // its announced address, if that is not its own
 	cluster     string
+	password    string
 	denies      string // a command that the user may not run
 
 	*clienttest.Node
@@ -136,7 +137,7 @@ func startMembers(t *testing.T, nodes ...*fakeMember) {
 		if n.supports == 0 {
 			delete(replies, "PHONON.UPGRADE")
 		}
-		n.Node = clienttest.Start(t, replies)
+		n.Node = clienttest.Start(t, replies, clienttest.Password(n.password))
 	}
 	members.Store(mapSlice(nodes, func(n *fakeMember) any {
 		return m{"id", n.id, "version", n.version, "resp_addr", cmp.Or(n.announces, n.Addr)}
@@ -234,7 +235,25 @@ func TestUpgradeOfAUserWhoMayNotListNodesTrustsOnlyAnUpgradedOne(t *testing.T) {
 	startMembers(t, a, b)
 	expect(t, "", "upgrade hold --addr "+a.Addr, exitFailed, "nothing was done", "is unknown")
 	expect(t, "", "upgrade hold --addr "+a.Addr+","+b.Addr, exitOK, "on hold")
-	expect(t, "", "status --addr "+a.Addr, exitOK, "healthy")
+	expect(t, "", "status -o wide --addr "+a.Addr, exitOK, "healthy", "the state of the upgrade is unknown")
+	if stdout := expect(t, "", "status -o wide --addr "+b.Addr, exitOK, "healthy"); strings.Contains(stdout, "unknown") {
+		t.Errorf("through an upgraded node, status prints:\n%s", stdout)
+	}
+}
+
+func TestPasswordGoesToAnnouncedAddressesOnlyIfOneIsGiven(t *testing.T) {
+	a, b := oldMember("a"), newMember("b")
+	a.password, b.password = "secret", "secret"
+	a.announces = nowhere // as if a were reached through a tunnel
+	startMembers(t, a, b)
+	expect(t, "", "upgrade --password secret --addr "+a.Addr, exitFailed, "is unknown", "the password is not sent")
+	if got := b.Received(); len(got) > 0 {
+		t.Errorf("the announced address received %q", got)
+	}
+
+	a.announces = ""
+	startMembers(t, a, b)
+	expect(t, "", "upgrade --password secret --addr "+a.Addr, exitOK, "can still be rolled back")
 }
 
 func TestStatusShowsTheUpgradeThroughEveryNode(t *testing.T) {
