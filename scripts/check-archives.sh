@@ -8,9 +8,8 @@ set -euo pipefail
 limit() {
 	case $1 in
 	*/fsm | */fsm/internal/datatype | */fsm/internal/object) echo 40 ;; # the B-trees
-	*/client | */observe/console | */internal/mirrortoredis | */cmd/phononctl | */cmd/internal/transfer)
-		echo 24 # go-redis
-		;;
+	*/client | */observe/console | */internal/mirrortoredis | */cmd/internal/transfer) echo 22 ;; # go-redis
+	*/cmd/phononctl) echo 24 ;;                                                                   # go-redis and cobra
 	*/cluster/test/* | */docs/examples/* | */scripts/harness/* | */scripts/lab/*) echo 25 ;; # many of these are clients
 	*) echo 10 ;;
 	esac

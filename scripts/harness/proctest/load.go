@@ -80,7 +80,10 @@ func StartLoad(o LoadOptions) (*Load, error) {
 	l.stop = Traffic{Clients: o.Clients, Send: func(op Op) error {
 		c := l.clients[op.Client]
 		err := l.count(c, op.Client+op.N)
-		c.failed.Store(err != nil)
+		if err != nil {
+			c.close()
+			c.failed.Store(true)
+		}
 		return err
 	}}.Start(context.Background())
 	return l, nil

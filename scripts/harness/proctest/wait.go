@@ -20,9 +20,21 @@ func Within(ctx context.Context, timeout time.Duration, cond func() error) error
 
 // Poll is [Within] with another interval, for a condition that is expensive or that many wait for at once.
 func Poll(ctx context.Context, timeout, interval time.Duration, cond func() error) error {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+	limited, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	return poll(ctx, interval, cond)
+	checkedLate := false
+	err := poll(limited, interval, func() error {
+		checkedLate = limited.Err() != nil
+		return cond()
+	})
+	if _, final := errors.AsType[finalError](err); err == nil || final || checkedLate || ctx.Err() != nil {
+		return err
+	}
+	// The last check was before the deadline, on a busy machine perhaps long before.
+	if err = cond(); err != nil {
+		return errors.Join(limited.Err(), err)
+	}
+	return nil
 }
 
 func poll(ctx context.Context, interval time.Duration, cond func() error) error {

@@ -19,7 +19,7 @@ func TestPollEndsAtSuccessFinalErrorOrTimeout(t *testing.T) {
 	}{
 		"success":     {third: Final(nil), calls: 3},
 		"final error": {third: fmt.Errorf("wrapped: %w", Final(broken)), calls: 3, want: []error{broken}},
-		"timeout":     {third: broken, calls: 5, want: []error{notYet, context.DeadlineExceeded}},
+		"timeout":     {third: broken, calls: 6, want: []error{notYet, context.DeadlineExceeded}},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			calls := 0

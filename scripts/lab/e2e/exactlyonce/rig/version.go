@@ -66,6 +66,7 @@ const lab = "scripts/lab"
 type Program struct {
 	binary, script string
 	pythonPath     string
+	bytecode       string // the directory for Python's cache, which must not litter a source tree
 }
 
 // BuildWorker builds the version's own worker in dir, a directory of the lab. flags are build flags.
@@ -86,6 +87,7 @@ func (v *Version) program(root, dir string) *Program {
 		binary:     filepath.Join(v.dir, strings.ReplaceAll(dir, "/", "-")),
 		script:     filepath.Join(root, lab, dir, "worker.py"),
 		pythonPath: filepath.Join(v.source, "client/python"),
+		bytecode:   filepath.Join(v.dir, "pycache"),
 	}
 }
 
@@ -96,6 +98,7 @@ func (p *Program) Command(client string, args ...string) *exec.Cmd {
 	}
 	cmd := exec.Command("/usr/bin/python3", append([]string{p.script, "-client", client}, args...)...)
 	// Hundreds of workers start, so let Python cache the bytecode.
-	cmd.Env = append(os.Environ(), "PYTHONPATH="+p.pythonPath, "PYTHONDONTWRITEBYTECODE=")
+	cmd.Env = append(os.Environ(), "PYTHONPATH="+p.pythonPath, "PYTHONDONTWRITEBYTECODE=",
+		"PYTHONPYCACHEPREFIX="+p.bytecode)
 	return cmd
 }
