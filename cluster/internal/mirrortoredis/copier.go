@@ -171,8 +171,11 @@ func (c *copier) copy(ctx context.Context) error {
 		return err
 	}
 	c.resume()
-	// Do not set n.state here: noteSuccess does so when a step has succeeded.
+	// Only a step that has succeeded ends an error, or shows that the copy is complete: see noteSuccess.
 	c.published.update(func(n *storedStatus) {
+		if n.state == OK {
+			n.state = Resync
+		}
 		n.role = Writer
 		n.target = c.conn.addr
 		n.writer = c.conn.cursor.writer

@@ -316,11 +316,21 @@ func (c *copier) writerState() State {
 	return OK
 }
 
-// noteSuccess records that the target is responding, and logs the end of an outage. A standby reports its writer's
-// state, so that no node calls an incomplete copy ok.
+// standbyState returns the writer's state, so that no node calls an incomplete copy ok. If no other node is the writer,
+// this one may know that a resync is due.
+func (c *copier) standbyState() State {
+	at := c.conn.cursor
+	isNext := at.writer == "" || at.writer == c.mirror.cfg.Node
+	if state := at.writerState(); state != OK || !isNext || at.selection == c.conn.selection && !c.diverged {
+		return state
+	}
+	return Resync
+}
+
+// noteSuccess records that the target is responding, and logs the end of an outage.
 func (c *copier) noteSuccess(role Role) {
 	c.failure = ""
-	state := c.conn.cursor.writerState()
+	state := c.standbyState()
 	var sweeps []sweep
 	if role == Writer {
 		state = c.writerState()
