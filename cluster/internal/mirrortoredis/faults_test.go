@@ -336,6 +336,12 @@ func TestVerifyReportsEachKindOfDifference(t *testing.T) {
 		t.Errorf("comparison = %+v, want 400 equal keys", v)
 	}
 	ctx := t.Context()
+	m.cfg.Layout.(*layout).moving.Store(true) // suspends the audit, which would repair the missing key
+	before, _ := target.HGet(ctx, cursorKey+"east", "beat").Int()
+	await(t, "the end of a running audit", func() bool {
+		beat, _ := target.HGet(ctx, cursorKey+"east", "beat").Int()
+		return beat > before
+	})
 	target.Del(ctx, "k.1")
 	target.Set(ctx, "k.2", "2", redis.KeepTTL)
 	target.PExpire(ctx, "k.3", time.Second*100)

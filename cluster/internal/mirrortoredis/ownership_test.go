@@ -31,7 +31,7 @@ func TestMirrorRepairsMigratedKeysOverwrittenByPartitionedLeader(t *testing.T) {
 			r.awaitResyncOfWest()
 
 			write(r.east, discarded.command...)
-			r.awaitValue(discarded.key, discarded.value)
+			r.awaitWrongWrite(discarded.key, discarded.value)
 			r.replaceEast(recovered)
 			r.expectEqual()
 		})
@@ -55,7 +55,7 @@ func TestMirrorRepairsWriteFromLaggingMigrationSource(t *testing.T) {
 		r.awaitResyncOfWest()
 
 		r.east.follow(old)
-		r.awaitValue("moves.1", stale)
+		r.awaitWrongWrite("moves.1", stale)
 		r.east.follow(0)
 		r.expectEqual()
 	}

@@ -145,6 +145,17 @@ func (r *region) awaitValue(key, value string) {
 	await(r.t, fmt.Sprintf("%s to be %q", key, value), func() bool { return r.target.Get(r.t.Context(), key).Val() == value })
 }
 
+// awaitWrongWrite is like awaitValue for a change that east makes to a key of west. The audit of west may undo a deletion
+// before the test sees it, so only east's cursor shows that.
+func (r *region) awaitWrongWrite(key, value string) {
+	r.t.Helper()
+	if value == "" {
+		awaitCursor(r.t, r.target, r.east)
+	} else {
+		r.awaitValue(key, value)
+	}
+}
+
 // awaitResyncOfWest waits until group west has finished the resync triggered by its side of the first
 // migration.
 func (r *region) awaitResyncOfWest() {

@@ -96,7 +96,7 @@ func TestMirrorCanBeVerifiedAndResyncedAndSurvivesNodeCrash(t *testing.T) {
 		t.Errorf("%d keys differ: %+v", n, do(t, r.node, "PHONON.MIRROR", "VERIFIED"))
 	}
 	do(t, r.copy, "SET", "User.1", "spoilt")
-	do(t, r.copy, "DEL", "User.2")
+	do(t, r.copy, "SET", "User.2", "spoilt") // a deleted key would be repaired unasked
 	if n := r.verify(); n != 2 {
 		t.Errorf("%d keys differ, want 2: %+v", n, do(t, r.node, "PHONON.MIRROR", "VERIFIED"))
 	}
