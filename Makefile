@@ -40,7 +40,7 @@ lint: ## Runs gofmt, vet and staticcheck, and checks the Go API, file and archiv
 	GO='$(GO)' scripts/check-api.sh
 	GOGC=400 GOMEMLIMIT=6GiB $(GO_ALL) run $(STATICCHECK) work
 	cd $(COMPARE) && export GOWORK=off && $(GO) vet . && GOGC=400 GOMEMLIMIT=6GiB $(GO) run $(STATICCHECK) .
-	$(GO) test -count=1 -short $(GENERATE) ./docs
+	$(GO) test -count=1 -short $(GENERATE) ./docs/test ./scripts/boundaries
 
 .PHONY: fix
 fix: ## Formats the code.

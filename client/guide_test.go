@@ -17,7 +17,7 @@ import (
 	"phonond/client"
 )
 
-// The functions of this file are quoted in docs/go-client.md.
+// The functions of this file are quoted in docs/use/go-client.md.
 
 // connect prefers the nodes in the west, and uses those in the east when no other answers.
 func connect(east, west []string) (*client.Client, error) {

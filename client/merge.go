@@ -11,7 +11,7 @@ import (
 )
 
 // This file drives merges to their outcome. merge_attempt.go sends the single calls of REF.MERGE, which
-// docs/commands.md describes.
+// docs/reference/commands.md describes.
 
 // REF.MERGE is a compare-and-swap. The client merges its update into the record that it believes to be stored, at first
 // none, and sends the result with the digest of that record. If the cluster has another record, it returns that, and

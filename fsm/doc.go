@@ -68,7 +68,7 @@
 //   - 6: a migration with a named attempt, or one during which the group was recovered; or watched keys
 //   - 7: a session that records its user
 //
-// The layouts use the notation of docs/formats.md. The files testdata/snapshot-v*.hex pin them.
+// The layouts use the notation of docs/develop/formats.md. The files testdata/snapshot-v*.hex pin them.
 //
 //	magic          "PHSN"
 //	version        u8
@@ -189,7 +189,7 @@
 //	meta, session, client  str
 //	again     v    further calls by this owner that were answered with this grant
 //
-// A value is encoded as the table of kinds in docs/formats.md says, without a dump's version, kind and checksum.
+// A value is encoded as the table of kinds in docs/develop/formats.md says, without a dump's version, kind and checksum.
 //
 // # Calls of a migration
 //
@@ -206,7 +206,7 @@
 //
 // # Resources
 //
-// docs/formats.md lists the fields of the hash that holds the completions of a resource R.
+// docs/develop/formats.md lists the fields of the hash that holds the completions of a resource R.
 //
 // From level 6, two kinds of timers are stored as lock holders that have an expiry but no session:
 //

@@ -74,7 +74,7 @@ func (b *backup) Keys() (n int) {
 	return n
 }
 
-// BackupVersion is the format version of a [Block]: see docs/formats.md.
+// BackupVersion is the format version of a [Block]: see docs/develop/formats.md.
 const BackupVersion = 1
 
 // Block is a unit of a backup: keys or fragments of large values, framed by a version and a checksum.

@@ -10,7 +10,7 @@ import (
 
 // Programs written for Redis reconnect after a closed connection, but many treat an unknown error reply as fatal. With
 // [Config.CloseOnOutage], they get the former in place of a [resp.Outage] reply. Programs written for phonond keep the
-// reply, which tells them whether the command was applied. See docs/adr/0046-close-on-outage.md.
+// reply, which tells them whether the command was applied. See docs/develop/adr/0046-close-on-outage.md.
 
 // minLifetime is the least time for which an outage leaves a connection open. The port keeps accepting connections, so
 // libraries reset their backoff with each one, and would otherwise reconnect in a busy loop.

@@ -6,7 +6,7 @@
 set -euo pipefail
 
 apidiff=golang.org/x/exp/cmd/apidiff@v0.0.0-20261121134650-e1094eeca1b5
-list=docs/public-packages.txt
+list=docs/develop/public-packages.txt
 export GOWORK=off
 
 release=$(git log -1 --format=%h -G'^const Last = ' -- cmd/release/release.go 2>/dev/null) || true

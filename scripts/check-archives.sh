@@ -29,7 +29,7 @@ if ((status)); then
 	cat <<-'END'
 		Such a package usually imports a type that reaches the state machine's B-trees or go-redis's client, and
 		compiles all their generic code again. That adds 5 to 10 CPU seconds to every build, and again to its tests
-		and each of its importers. Put the type behind an interface: see "Build time" in docs/contributing.md.
+		and each of its importers. Put the type behind an interface: see "Build time" in docs/develop/contributing.md.
 	END
 fi
 exit $status

@@ -93,14 +93,14 @@ func TestAPICheckRejectsOnlyIncompatibleChangesOfPublicPackages(t *testing.T) {
 	dir := t.TempDir()
 	const declares = "package p\n\nfunc F() {}\n"
 	writeFiles(t, dir, map[string]string{
-		"go.mod": "module m\n\ngo 1.26\n", "docs/public-packages.txt": "public\n", "public/p.go": declares, "private/p.go": declares,
+		"go.mod": "module m\n\ngo 1.26\n", "docs/develop/public-packages.txt": "public\n", "public/p.go": declares, "private/p.go": declares,
 		"cmd/release/release.go": "package release\n\nconst Last = \"1.0.0\"\n",
 	})
 	for _, step := range []struct{ change, complaint string }{
 		{"git init -q 2>/dev/null; " + commit + "; echo 'func G() {}' >>public/p.go; echo 'package p' >private/p.go; " + commit, ""},
 		{"echo 'package p; func F() {}' >public/p.go", ""}, // G was never released
 		{"echo 'package p; func F(int) {}' >public/p.go; " + commit, "F: changed from func() to func(int)"},
-		{"echo >docs/public-packages.txt; rm -r public", "package public breaks"},
+		{"echo >docs/develop/public-packages.txt; rm -r public", "package public breaks"},
 	} {
 		out, err := shell(t, dir, step.change+`; "$SCRIPTS/check-api.sh"`)
 		if (err != nil) != (step.complaint != "") || !strings.Contains(out, step.complaint) {

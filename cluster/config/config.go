@@ -1,7 +1,7 @@
 // Package config loads and validates one node's configuration from a YAML file, PHONOND_* environment variables
 // and flags. Each setting is an entry in a table in settings_*.go, which defines its key, flag, variable,
-// default and text in docs/configuration.md. cmd/phonond loads the configuration and passes it to the node. The
-// package never opens a port or writes a file.
+// default and text in docs/reference/configuration.md. cmd/phonond loads the configuration and passes it to the node.
+// The package never opens a port or writes a file.
 package config
 
 import (

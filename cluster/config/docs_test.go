@@ -15,11 +15,11 @@ import (
 	"testing"
 )
 
-var update = flag.Bool("update", false, "rewrite docs/configuration.md")
+var update = flag.Bool("update", false, "rewrite docs/reference/configuration.md")
 
-const docs = "../../docs"
+const docs = "../../docs/reference"
 
-// spellings is a section of docs/configuration.md, with ' standing for a backquote.
+// spellings is a section of docs/reference/configuration.md, with ' standing for a backquote.
 const spellings = `
 ## Values
 
@@ -52,7 +52,7 @@ a variable or as 'resp.password'. In the configuration file, write passwords in 
 'password: a #b', which means 'a'.
 `
 
-// manual returns the text of docs/configuration.md.
+// manual returns the text of docs/reference/configuration.md.
 func manual() string {
 	var b strings.Builder
 	b.WriteString(`# Configuration
@@ -69,7 +69,7 @@ Lists are ` + "`a,b`" + ` in a flag or variable, and ` + "`[a, b]`" + ` in the f
 form ` + "`NAME=VALUE;NAME=VALUE`" + ` are mappings in the file. Other users can see flags in the process
 list, so keep passwords and keys in files.
 
-A running node reloads [certificates and secrets](security.md#rotation) soon after their files change,
+A running node reloads [certificates and secrets](../operate/security.md#rotation) soon after their files change,
 and ` + "`log.level`" + ` on SIGHUP. All other settings need a restart, as does turning TLS, client certificates, the password or
 gossip keys on or off. 'phononctl status' lists the changes that await one.
 `)

@@ -176,7 +176,7 @@ witness_regions: {a: b}
 		"p.yaml:12: survival_goal: has no value: give one, or remove the line",
 		`p.yaml:13: snapshot.bytes: "3 parsecs" is not a size`,
 		"p.yaml:14: listen: there is no such setting; perhaps cluster.listen or gossip.listen or http.listen or resp.listen",
-		"p.yaml:15: quorum: there is no such setting; docs/configuration.md lists them",
+		"p.yaml:15: quorum: there is no such setting; docs/reference/configuration.md lists them",
 		"p.yaml:17: log.level: one value was expected",
 		"p.yaml:21: gossip.listen: anchors are not supported",
 		"p.yaml:23: witness_regions: a list was expected",

@@ -26,7 +26,7 @@ func (c *Config) generalSettings() []Setting {
 		{
 			Key:     "log_store",
 			Default: LogStoreAuto,
-			Help: "The Raft log store: bolt or wal, compared in docs/deploy.md. With auto, a new data directory " +
+			Help: "The Raft log store: bolt or wal, compared in docs/operate/deploy.md. With auto, a new data directory " +
 				"uses bolt for the group system and wal for the data groups, and an existing one keeps its stores.",
 			value: choice(&c.LogStore, LogStoreAuto, "bolt", "wal"),
 		},
@@ -63,7 +63,8 @@ func (c *Config) generalSettings() []Setting {
 		{
 			Key: "placement_rules",
 			Help: "Maps key prefixes to a region, or to spread for all regions by slot. The longest matching " +
-				"prefix wins. everywhere lets every region serve reads of the keys: see reads.md. A prefix is " +
+				"prefix wins. everywhere lets every region serve reads of the keys: see docs/use/reads.md. " +
+				"A prefix is " +
 				"matched against the key's tag: the text in braces, the resource name in phonon's own keys, or else " +
 				"the whole key. Read only at bootstrap.",
 			value: rules(&c.PlacementRules),

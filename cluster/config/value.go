@@ -22,7 +22,7 @@ type value interface {
 	Set(string) error
 	String() string // returns the value in the form that Set parses; secrets are hidden
 	check() error   // validates the value, however it was set
-	kind() string   // describes the valid values, for docs/configuration.md
+	kind() string   // describes the valid values, for docs/reference/configuration.md
 }
 
 // scalar is a value that is a YAML scalar in the file.

@@ -75,7 +75,7 @@ func (l *loader) file(path string, data []byte) bool {
 	if redisConfLine.Match(data) {
 		l.problems = append(l.problems, Problem{
 			Where: path,
-			Text:  "this is a Redis configuration file; phonond has its own settings, such as resp.listen for the port: see docs/configuration.md",
+			Text:  "this is a Redis configuration file; phonond has its own settings, such as resp.listen for the port: see docs/reference/configuration.md",
 		})
 		return false
 	}
@@ -198,7 +198,7 @@ func (t table) suggest(key string) string {
 		}
 	}
 	if len(near) == 0 {
-		return "; docs/configuration.md lists them"
+		return "; docs/reference/configuration.md lists them"
 	}
 	slices.Sort(near)
 	return "; perhaps " + strings.Join(near, " or ")

@@ -103,8 +103,8 @@ func (s *Status) Members() (members []Member) {
 	return members
 }
 
-// The states of a node as another one sees it, which all tools and events use: see docs/concepts.md. Each completes
-// the sentence "the node is ...".
+// The states of a node as another one sees it, which all tools and events use: see docs/start/concepts.md. Each
+// completes the sentence "the node is ...".
 const (
 	NodeUp          = "up"          // it responds
 	NodeStarting    = "starting"    // it runs, but has not opened its replicas

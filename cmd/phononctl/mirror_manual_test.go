@@ -32,7 +32,7 @@ var payloads = []struct {
 }
 
 func TestDocumentedMirrorSettingsCoverAllClientKeyFormats(t *testing.T) {
-	manual, err := os.ReadFile("../../docs/mirror.md")
+	manual, err := os.ReadFile("../../docs/operate/mirror.md")
 	mustSucceed(t, err)
 	find := func(expr string) string {
 		found := regexp.MustCompile(expr).FindSubmatch(manual)

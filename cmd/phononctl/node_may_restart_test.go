@@ -20,7 +20,7 @@ var fiveVoters = operation{regions: topology(2, 2, 1), goal: config.GoalRegion, 
 // TestManualsRestartLoopTakesDownOneNodeAtATime runs the manual's command before each restart. Like systemctl, a
 // restart returns before the node is back.
 func TestManualsRestartLoopTakesDownOneNodeAtATime(t *testing.T) {
-	manual, err := os.ReadFile("../../docs/upgrades.md")
+	manual, err := os.ReadFile("../../docs/operate/upgrades.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -48,7 +48,7 @@ func TestManualsRestartLoopTakesDownOneNodeAtATime(t *testing.T) {
 }
 
 func TestManualsCommandsHoldAndFinishAnUpgrade(t *testing.T) {
-	manual, err := os.ReadFile("../../docs/upgrades.md")
+	manual, err := os.ReadFile("../../docs/operate/upgrades.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -72,7 +72,7 @@ func TestManualsCommandsHoldAndFinishAnUpgrade(t *testing.T) {
 }
 
 func TestManualNamesEveryFlagOfMayRestart(t *testing.T) {
-	manual, err := os.ReadFile("../../docs/upgrades.md")
+	manual, err := os.ReadFile("../../docs/operate/upgrades.md")
 	mustSucceed(t, err)
 	new(app).mayRestart().Flags().VisitAll(func(f *pflag.Flag) {
 		if !strings.Contains(string(manual), "--"+f.Name) {

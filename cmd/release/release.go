@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// Last is the latest release. The commit that raises it is that release; docs/contributing.md describes the
+// Last is the latest release. The commit that raises it is that release; docs/develop/contributing.md describes the
 // procedure.
 const Last = "0.5.0"
 

@@ -142,7 +142,7 @@ func TestGuardThatHangsOrIsMissingIsAnErrorAndStoresNothing(t *testing.T) {
 	wantTotal(t, d.DB, "after both errors", 0)
 }
 
-// The cache below is quoted in docs/go-client.md.
+// The cache below is quoted in docs/use/go-client.md.
 
 // visits is a user's record: the seconds of the three longest visits.
 type visits []int

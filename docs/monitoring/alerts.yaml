@@ -224,7 +224,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.phonond_cluster }}: The {{ $labels.use }} certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
-          action: "{{ if match \"_ca$\" $labels.use }}This is a CA or an intermediate: phononctl status names it. See Rotation in security.md.{{ else }}Replace the file; no restart is needed.{{ end }}"
+          action: "{{ if match \"_ca$\" $labels.use }}This is a CA or an intermediate: phononctl status names it. See Rotation in docs/operate/security.md.{{ else }}Replace the file; no restart is needed.{{ end }}"
 
       - alert: PhonondClockWrong
         expr: |

@@ -3,7 +3,7 @@
 //
 // # Entries
 //
-// The layouts use the notation of docs/formats.md. The golden files in testdata pin them.
+// The layouts use the notation of docs/develop/formats.md. The golden files in testdata pin them.
 //
 //	version       u8   1
 //	epoch, term   uv   the entry is void in any other epoch or Raft term

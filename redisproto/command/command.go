@@ -172,7 +172,7 @@ type Spec struct {
 	// Categories are the ACL categories that do not follow from the flags. nil means the group's category.
 	Categories []string
 
-	Complexity  string // time complexity, as shown in docs/commands.md
+	Complexity  string // time complexity, as shown in docs/reference/commands.md
 	Group       string // "string", "generic", "connection", ... as in COMMAND DOCS
 	Since       string // the first Redis version that has the command, or "" if no Redis has it
 	Syntax      string // arguments after the name, in the notation of redis.io

@@ -9,7 +9,7 @@ type MissingSet struct {
 	Why      string   // one sentence for the manual on why the commands are omitted
 }
 
-// Missing contains all commands of Redis 7.0 that phonond does not have. docs/commands.md lists
+// Missing contains all commands of Redis 7.0 that phonond does not have. docs/reference/commands.md lists
 // them.
 var Missing = []MissingSet{
 	{

@@ -7,7 +7,7 @@
 // # What each level adds
 //
 // The cluster rises to each level from 3 on once all nodes support it. While the setting "upgrade-held" is not empty,
-// it does not rise to level 4 or above. The table in docs/formats.md summarizes this list.
+// it does not rise to level 4 or above. The table in docs/develop/formats.md summarizes this list.
 //
 //   - Level 2: "spread", the slot owners for placement rules that spread keys; a cluster rises to this level only if it
 //     has such a rule

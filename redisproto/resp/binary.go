@@ -20,7 +20,7 @@ const maxPrealloc = 1024
 // AppendBinary appends v in the format used between nodes and in snapshots: a kind byte, then a varint, a
 // length and bytes, or a count and elements. Unlike RESP2 and RESP3, it preserves every kind.
 //
-// Values nest at most [MaxDepth] deep. In the notation of docs/formats.md, the payloads and their kinds are:
+// Values nest at most [MaxDepth] deep. In the notation of docs/develop/formats.md, the payloads and their kinds are:
 //
 //   - none: 0 no reply, 5 nil, 6 nil array
 //   - str: 1 simple string, 2 error, 4 bulk string, 10 double (as Redis prints it), 12 big number, 13 verbatim string

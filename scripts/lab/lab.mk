@@ -252,7 +252,7 @@ bench: tools build ## Compares throughput and latency with redis-server and etcd
 
 # Examples: PERFORMANCE="-only throughput,memory", PERFORMANCE="-skip snapshots", PERFORMANCE=-redraw
 .PHONY: performance
-performance: tools build lab ## Updates the tables and pictures of docs/performance.md. Needs an idle machine.
+performance: tools build lab ## Updates the tables and pictures of docs/reference/performance.md. Needs an idle machine.
 	exec bin/lab performance $(PERFORMANCE)
 
 .PHONY: microbench

@@ -18,7 +18,7 @@ share=$root/usr/share
 doc=$share/doc/phonond
 mkdir -p "$doc" "$root/lib/systemd/system" "$root/etc/phonond" "$root/DEBIAN"
 cp -r README.md CHANGELOG.md docs "$doc"
-rm -f "$doc"/docs/*.go "$doc"/docs/commands.txt
+rm -r "$doc/docs/test"
 # The manual links to these files.
 cp LICENSE "$doc"
 mkdir "$doc/scripts"

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Installs client/python in clean environments, and runs the first example of docs/python.md in each. It uses that
+# Installs client/python in clean environments, and runs the first example of docs/use/python.md in each. It uses that
 # page's pip commands, on the last commit and the wheel, and as root the Debian package. Run it from the repository's
 # root after scripts/package/python.sh: scripts/package/try-python.sh [ROOT], where ROOT is a directory with a clean
 # Debian, which is copied.
@@ -18,7 +18,7 @@ until grep -q '^ready' "$work/node"; do
 	kill -0 $node || { cat "$work/node"; exit 1; }
 	sleep 0.2
 done
-awk '/^```$/ && code { exit } code; /^```python$/ { code = 1 }' docs/python.md | sed "s/:6379/:$port/" >"$work/example.py"
+awk '/^```$/ && code { exit } code; /^```python$/ { code = 1 }' docs/use/python.md | sed "s/:6379/:$port/" >"$work/example.py"
 
 git clone -q --bare . "$work/source.git"
 git clone -q "$work/source.git" "$work/checkout"
@@ -27,7 +27,7 @@ cp "$wheel" "$work/checkout/bin"
 
 # Redis-py comes from Debian, so that nothing has to be downloaded.
 pip() { "$work/venv/bin/pip" "$@" -q --no-index --no-deps --no-build-isolation; }
-commands=$(grep '^pip install ' docs/python.md)
+commands=$(grep '^pip install ' docs/use/python.md)
 echo "$commands" | sed "s,https://[^#]*,file://$work/source.git," | while read -r command; do
 	echo "== $command"
 	/usr/bin/python3 -m venv --clear --system-site-packages "$work/venv"

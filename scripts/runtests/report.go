@@ -194,6 +194,6 @@ func (r *report) summarize() {
 	fmt.Fprintf(r.out, "%d passed, %d failed, %d skipped\n", r.passed, r.failed, r.skipped)
 	if r.lacking > 0 {
 		tools := strings.Join(slices.Sorted(maps.Keys(r.missing)), ", ")
-		fmt.Fprintf(r.out, "Skipped %d tests and subtests for missing tools (%s): \"make tools\" installs them on Debian 12; elsewhere, see docs/contributing.md.\n", r.lacking, tools)
+		fmt.Fprintf(r.out, "Skipped %d tests and subtests for missing tools (%s): \"make tools\" installs them on Debian 12; elsewhere, see docs/develop/contributing.md.\n", r.lacking, tools)
 	}
 }

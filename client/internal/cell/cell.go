@@ -1,5 +1,5 @@
-// Package cell has the strings that encode an aggregator's keys and values in the AGG commands. docs/commands.md
-// describes them.
+// Package cell has the strings that encode an aggregator's keys and values in the AGG commands.
+// docs/reference/commands.md describes them.
 //
 // A cell that starts with a NUL byte has a type tag as its second byte. Any other cell is text if it is a key or a value
 // of the operator last, and otherwise a number.

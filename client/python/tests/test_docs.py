@@ -98,7 +98,7 @@ class DocsTest(Case):
         self.assertEqual(stored, [("ann", {"n": 3})])
 
     def test_override_for_phonon_stores_a_record_once(self) -> None:
-        [block] = code_blocks("docs/phonon.md")
+        [block] = code_blocks("docs/use/phonon.md")
         names: dict[str, Any] = {"pickle": pickle}
         exec(block, names)
         host, port = nodes()[0].rsplit(":", 1)
@@ -113,15 +113,15 @@ class DocsTest(Case):
     def test_counter_in_the_manual_counts_each_line_once(self) -> None:
         with psycopg.connect(**start_postgres(self), autocommit=True) as db:
             db.execute((EXAMPLES / "schema.sql").read_text())
-            self.assertEqual(self.count_growing_log("docs/aggregators.md", DSN=db.info.dsn), "{'n': 2}\n")
+            self.assertEqual(self.count_growing_log("docs/use/aggregators.md", DSN=db.info.dsn), "{'n': 2}\n")
             rows = db.execute("SELECT * FROM views ORDER BY page").fetchall()
             self.assertEqual(rows, [("/a", 2), ("/b", 1), ("/é", 1)])
 
     def test_meter_in_the_manual_stops_at_its_quota(self) -> None:
-        [block] = [block for block in code_blocks("docs/aggregators.md") if 'Aggregator("usage"' in block]
+        [block] = [block for block in code_blocks("docs/use/aggregators.md") if 'Aggregator("usage"' in block]
         block = block.replace("localhost:6379", nodes()[0]).replace('("usage",', f'("{self.name}",')
         with psycopg.connect(**start_postgres(self), autocommit=True) as db:
-            db.execute(code_blocks("docs/aggregators.md", "sql")[0])
+            db.execute(code_blocks("docs/use/aggregators.md", "sql")[0])
             output = subprocess.check_output([sys.executable, "-c", block], timeout=TIMEOUT, text=True,
                                              env={**os.environ, "PYTHONPATH": str(PACKAGE), "DSN": db.info.dsn})
             self.assertEqual(output, block.rpartition("# ")[2])
@@ -165,7 +165,7 @@ class DocsTest(Case):
         self.assertEqual(totals, Counter(pages.split()))
 
     def test_examples_in_the_manual_run(self):
-        blocks = code_blocks("docs/python.md")
+        blocks = code_blocks("docs/use/python.md")
         self.assertGreater(len(blocks), 4)
         self.query(sqlguard.SCHEMA)
         self.query("CREATE TABLE visits (name, seconds)")
@@ -176,7 +176,7 @@ class DocsTest(Case):
         }
         for block in blocks:
             block = block.replace("localhost:6379", nodes()[0])
-            code = compile(block, "docs/python.md", "exec", ast.PyCF_ALLOW_TOP_LEVEL_AWAIT)
+            code = compile(block, "docs/use/python.md", "exec", ast.PyCF_ALLOW_TOP_LEVEL_AWAIT)
             if code.co_flags & inspect.CO_COROUTINE:
                 asyncio.run(eval(code, {**names}))
             else:
@@ -192,7 +192,7 @@ class DocsTest(Case):
         self.assertGreater(tokens[0], 0)
 
     def test_fenced_update_ignores_an_older_token(self) -> None:
-        [statement] = code_blocks("docs/locks.md", "sql")
+        [statement] = code_blocks("docs/use/locks.md", "sql")
         with closing(self.connect()) as db, db:
             db.execute("CREATE TABLE account AS SELECT 7 AS id, 0 AS balance, 0 AS fence")
             for balance, token in (10, 2), (20, 2), (30, 1):
@@ -210,7 +210,7 @@ class DocsTest(Case):
             self.addCleanup(connection.close)
             return connection
 
-        with_session, with_failover = code_blocks("docs/locks.md")
+        with_session, with_failover = code_blocks("docs/use/locks.md")
         for block in with_session, with_failover:
             names: dict[str, Any] = {
                 "redis": SimpleNamespace(**{**vars(redis), "Redis": dial}),

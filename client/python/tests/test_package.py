@@ -26,7 +26,7 @@ class PackageTest(unittest.TestCase):
         allowed = [f"{series}.{int(patch) + 1}.dev0"]
         if not find(r"## Unreleased\n(.*?)(?<=\n)## ", "CHANGELOG.md").strip():  # this may be the release itself
             allowed.append(last)
-        self.assertIn(__version__, allowed, "set __version__ as docs/contributing.md describes")
+        self.assertIn(__version__, allowed, "set __version__ as docs/develop/contributing.md describes")
 
     def test_package_has_its_version(self) -> None:
         self.assertEqual(phonond.__version__, __version__)
@@ -35,7 +35,7 @@ class PackageTest(unittest.TestCase):
         declared = {
             find(r'"redis>=(.*?)"', "client/python/pyproject.toml"),
             find(r"python3-redis \(>= (.*?)\)", "scripts/package/python-control"),
-            find(r"and redis-py ([\d.]+), or later", "docs/python.md")}
+            find(r"and redis-py ([\d.]+), or later", "docs/use/python.md")}
         self.assertEqual(declared, {OLDEST_TESTED_REDIS_PY})
         self.assertGreaterEqual(redis.VERSION, tuple(map(int, OLDEST_TESTED_REDIS_PY.split("."))))
 

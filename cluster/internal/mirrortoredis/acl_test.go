@@ -12,17 +12,17 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// Creates the user with the ACL SETUSER command from docs/mirror.md, and makes the mirror send every kind of
+// Creates the user with the ACL SETUSER command from docs/operate/mirror.md, and makes the mirror send every kind of
 // command it uses.
 func TestDocumentedACLUserHasSufficientPermissions(t *testing.T) {
 	t.Parallel()
-	manual, err := os.ReadFile("../../../docs/mirror.md")
+	manual, err := os.ReadFile("../../../docs/operate/mirror.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	line := regexp.MustCompile(`(?m)^ACL SETUSER mirror .* ~\* .*$`).FindString(string(manual))
 	if line == "" {
-		t.Fatal("docs/mirror.md has no ACL SETUSER mirror")
+		t.Fatal("docs/operate/mirror.md has no ACL SETUSER mirror")
 	}
 	var args []any
 	for word := range strings.FieldsSeq(strings.Replace(line, "~*", "~live:*", 1)) {

@@ -31,7 +31,7 @@
 // Migrations and recoveries change which group owns which keys. Every writer then does a full resync: see
 // ownership.go. For restores, see restore.go (in place) and succession.go (into another cluster).
 //
-// For the rationale, see docs/adr/0019-the-mirror-is-fenced-by-its-cursor.md.
+// For the rationale, see docs/develop/adr/0019-the-mirror-is-fenced-by-its-cursor.md.
 //
 // # Files
 //
@@ -43,7 +43,7 @@
 //
 // # Fields of the cursor
 //
-// docs/formats.md names the cursor's key. Numbers are decimal, and a missing field counts as empty.
+// docs/develop/formats.md names the cursor's key. Numbers are decimal, and a missing field counts as empty.
 //
 //   - cluster: the cluster id; another cluster refuses to write, unless it takes over after a restore
 //   - epoch, version, index: the state up to which all changes are copied; "version" is 0 during a resync. While the

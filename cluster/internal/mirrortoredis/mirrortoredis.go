@@ -129,7 +129,7 @@ var ErrConfig = errors.New("mirror: invalid configuration")
 
 // Mirror copies the keys of the groups added to it. It is safe for concurrent use.
 //
-// It is an interface so that importers do not see the Redis client: see "Build time" in docs/contributing.md.
+// It is an interface so that importers do not see the Redis client: see "Build time" in docs/develop/contributing.md.
 type Mirror interface {
 	// Wanted reports whether a key's name and database select it for copying.
 	Wanted(db int, key string) bool

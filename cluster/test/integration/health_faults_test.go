@@ -170,7 +170,7 @@ var requestErrors = []string{"TRYAGAIN", "TIMEOUT", "CROSSSLOT", "NOSESSION", "U
 // [TestHealthReportsAgreeWithWriteOutcomes] does not provoke.
 func TestEveryDocumentedErrorIsProvokedByAFaultTest(t *testing.T) {
 	t.Parallel()
-	manual, err := os.ReadFile("../../../docs/troubleshoot.md")
+	manual, err := os.ReadFile("../../../docs/operate/troubleshoot.md")
 	if err != nil {
 		t.Fatal(err)
 	}

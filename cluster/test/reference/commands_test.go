@@ -39,7 +39,7 @@ func TestCommandsPageIsUpToDate(t *testing.T) {
 		t.Fatal(err)
 	}
 	if string(got) != want {
-		t.Error("docs/commands.md is out of date: run make gen")
+		t.Error("docs/reference/commands.md is out of date: run make gen")
 	}
 }
 
@@ -231,7 +231,7 @@ func differences(b *strings.Builder, prose string) {
 // prose returns the parts of commands.txt by name.
 func prose(t *testing.T) map[string]string {
 	parts := map[string]string{}
-	for _, part := range strings.Split(read(t, "commands.txt"), "\n-- ")[1:] {
+	for _, part := range strings.Split(read(t, "../../cluster/test/reference/commands.txt"), "\n-- ")[1:] {
 		name, body, _ := strings.Cut(part, " --\n")
 		parts[name] = strings.TrimSpace(body) + "\n"
 	}

@@ -9,14 +9,14 @@ import (
 )
 
 func TestFormatsPageListsTheFeatureLevels(t *testing.T) {
-	_, table, found := strings.Cut(read(t, "formats.md"), "\n| Level | Release")
+	_, table, found := strings.Cut(read(t, "../develop/formats.md"), "\n| Level | Release")
 	if !found {
-		t.Fatal("docs/formats.md has no table of feature levels")
+		t.Fatal("docs/develop/formats.md has no table of feature levels")
 	}
 	table, _, _ = strings.Cut(table, "\n\n")
 	rows := strings.Split(table, "\n")[2:] // without the header and its rule
 	if want := feature.Highest - feature.Base; len(rows) != want {
-		t.Fatalf("docs/formats.md lists %d feature levels above the base level, want %d", len(rows), want)
+		t.Fatalf("docs/develop/formats.md lists %d feature levels above the base level, want %d", len(rows), want)
 	}
 
 	for i, row := range rows {
@@ -27,7 +27,7 @@ func TestFormatsPageListsTheFeatureLevels(t *testing.T) {
 			want = fmt.Sprintf("| %d | %s |", level, release)
 		}
 		if !strings.HasPrefix(row, want) {
-			t.Errorf("docs/formats.md has the row %.40q, which should start with %q", row, want)
+			t.Errorf("docs/develop/formats.md has the row %.40q, which should start with %q", row, want)
 		}
 	}
 }

@@ -16,7 +16,7 @@ func TestMetricsPageIsUpToDate(t *testing.T) {
 
 <!-- Generated from the metric definitions: make gen -->
 
-Each node serves these at ` + "`/metrics`" + ` of its [HTTP port](monitoring.md#prometheus). They describe one node, so sum them
+Each node serves these at ` + "`/metrics`" + ` of its [HTTP port](../operate/monitoring.md#prometheus). They describe one node, so sum them
 for the cluster. Counters reset when the node restarts. It also exports the standard process and Go metrics, ` + "`process_*` and `go_*`" + `.
 
 | metric | kind | labels | |
@@ -32,6 +32,6 @@ for the cluster. Counters reset when the node restarts. It also exports the stan
 		}
 	}
 	if read(t, "metrics.md") != b.String() {
-		t.Error("docs/metrics.md is out of date: run make gen")
+		t.Error("docs/reference/metrics.md is out of date: run make gen")
 	}
 }

@@ -1,5 +1,5 @@
 // Package sim injects faults into clusters in virtual time, and checks their logs and their clients' replies. Only
-// tests use it ("make sim"); it never opens a socket. docs/testing.md says how to run it.
+// tests use it ("make sim"); it never opens a socket. docs/develop/testing.md says how to run it.
 //
 // A seed determines a run: the cluster, its thresholds, the workload, the faults and, with the overlay of package
 // replay, the order of goroutines. A run is one testing/synctest bubble, and needs a process of its own.
@@ -26,7 +26,7 @@
 //   - CLUSTERDOWN, TRYAGAIN, LOADING, EXECABORT and the refusals of scripts are accepted at any time, because they
 //     depend on a node's view. The liveness check bounds them.
 //   - EXEC may abort without a write if a recovery falls between WATCH and EXEC, or if a watched key has changed groups
-//     in a run with a recovery; docs/guarantees.md allows both. While an upgrade is held, it may also do so if a
+//     in a run with a recovery; docs/start/guarantees.md allows both. While an upgrade is held, it may also do so if a
 //     watched key is missing or has changed groups. It may always do so after a SWAPDB or a chunked request, whose keys
 //     are unknown, and once a group has trimmed its watched keys twice since WATCH.
 //   - EXEC may overlook a watched key that one entry creates and deletes, because versions do not show that. If the key
@@ -42,13 +42,13 @@
 //     lost node that has not rejoined. Such a node may serve stale reads, and lost writes may be announced. Locks may
 //     be revoked in any group.
 //   - A recovery, the deletion of an aggregator's keys, a rollback of its database or a replay may lose or repeat its
-//     dead letters, and its events without a source: see docs/aggregators.md. The rows that were dead letters before
-//     it are then unchecked, and later live totals may miss events.
+//     dead letters, and its events without a source: see docs/use/aggregators.md. The rows that were dead letters
+//     before it are then unchecked, and later live totals may miss events.
 //   - An aggregator's database is accepted only if the cluster never goes back, and if its guard was not overwritten
 //     between a commit and its AGG.DONE.
 //   - While an upgrade is held, no region is lost during a migration. In such a run, handoffs and commands for all
 //     groups are unchecked, and one panic is accepted. The older feature levels have these faults: see
-//     docs/upgrades.md.
+//     docs/operate/upgrades.md.
 //   - A reply that depends on a random choice or the time, or comes from OBJECT ENCODING, is compared only by its
 //     shape, because the state does not determine it.
 //   - SCAN, RANDOMKEY, LOCK.LIST, SCRIPT EXISTS, SCRIPT KILL and what a node assembles, such as EVENTS, are unchecked.
@@ -60,9 +60,9 @@
 //     may end with any connection whose request to bind it had an unknown outcome, and its id is then not reused. That
 //     it does end after its grace period is unchecked, because a failed node leaves that to the TTL.
 //   - A session whose connection has closed gets no acquisition through a connection that has opened or used its id
-//     before. That one may regard the session as settled, and need not adopt it: see docs/guarantees.md.
+//     before. That one may regard the session as settled, and need not adopt it: see docs/start/guarantees.md.
 //   - In a run with migrations, an id is reused only after SESSION.CLOSE has succeeded outside one. Otherwise the next
-//     session could inherit a grant, as docs/guarantees.md says.
+//     session could inherit a grant, as docs/start/guarantees.md says.
 //   - The rules of package owners are suspended for the ids that were in use during a recovery. For a session from
 //     before an upgrade, only SESSION.CLOSE and SESSION.INFO are tried without permission, any connection that has
 //     acquired something may take it, and its id is not reused. The older feature levels have these faults.
@@ -72,13 +72,13 @@
 //     is not looked for while a call has rivals in its queue, and in a run with migrations only after six seconds.
 //   - The fields of a reply that only the leader knows, such as a lock's queue and a record's age, are not compared.
 //   - In the workloads of package history, a search for a linearization that follows a recovery may stay undecided: see
-//     docs/testing.md.
+//     docs/develop/testing.md.
 //   - Reads of uncommitted versions are not looked for in runs that chunk small requests, because a script that runs
 //     again for its size does that rightly.
 //   - A region is lost only while each region has a current replica of every group, so a recovery never begins before
 //     the previous one's region is back. It meets no disk failure, further partition, change of members or
 //     restore, and is never in a run with wrong clocks. Those could destroy the last replica, or falsify the reported
-//     loss window. All survivors are up when the operator sends a command, as docs/lost-region.md advises.
+//     loss window. All survivors are up when the operator sends a command, as docs/operate/lost-region.md advises.
 //   - A migration rarely outlasts the return of a region, so two recoveries within one are left to "make search".
 //   - In a recovered group, a leader need not have the entries that it applies on its disk, and needs no quorum's
 //     confirmation before its first change of members, because it starts from a snapshot. While a region is lost, an

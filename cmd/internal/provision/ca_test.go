@@ -53,7 +53,7 @@ func TestInitRenewsCAsBeforeAndAfterTheyExpire(t *testing.T) {
 	})
 }
 
-// These are the steps of docs/security.md.
+// These are the steps of docs/operate/security.md.
 func TestCAKeysCanBeReplacedWithoutDowntime(t *testing.T) {
 	s := newSite(t)
 	old, next := tree(t, s.dir), mustInit(t, t.TempDir(), fourNodes)

@@ -241,7 +241,7 @@ func (p *plan) set(assignment string) error {
 	all := config.Settings()
 	at := slices.IndexFunc(all, func(s config.Setting) bool { return s.Key == name || s.Flag() == name })
 	if at < 0 {
-		return fmt.Errorf("--set: there is no setting %s; docs/configuration.md lists them", name)
+		return fmt.Errorf("--set: there is no setting %s; docs/reference/configuration.md lists them", name)
 	}
 	key := all[at].Key
 	if key == "resp.advertise" {

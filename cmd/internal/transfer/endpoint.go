@@ -30,7 +30,7 @@ type Server struct {
 // ConnectHook is a go-redis OnConnect hook.
 type ConnectHook = func(context.Context, *redis.Conn) error
 
-// longestInPhonond is the longest string that phonond accepts, whatever its settings: see docs/limits.md.
+// longestInPhonond is the longest string that phonond accepts, whatever its settings: see docs/reference/limits.md.
 const longestInPhonond = 16 << 20
 
 // endpoint is a connected source or target server, with its capabilities.

@@ -7,7 +7,7 @@ import (
 )
 
 // Client is a job's view of a [client.Client]. Naming that type here would compile go-redis's methods again: see
-// "Build time" in docs/contributing.md.
+// "Build time" in docs/develop/contributing.md.
 type Client interface {
 	Conn
 	Admin

@@ -7,7 +7,8 @@
 //   - replace.go: replacing the keys of a cluster that is in use
 //   - plan.go: what a restore would delete and store, and whether it fits
 //   - metadata.go, users.go: the settings, placement rules and users in a backup
-//   - file.go: the file format, which docs/formats.md specifies; atomic.go: writing a file without harming an older one
+//   - file.go: the file format, which docs/develop/formats.md specifies; atomic.go: writing a file without harming an
+//     older one
 //   - state.go: retries, and the state of a restore; pace.go: its rate
 //   - client.go, reply.go: what a job needs of the Go client, and decoding replies
 //   - nightly/: the nightly job, and its settings in backup.conf

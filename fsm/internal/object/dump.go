@@ -16,7 +16,7 @@ import (
 	"phonond/fsm/rdb"
 )
 
-// DumpVersion is the format version of DUMP payloads: see docs/formats.md.
+// DumpVersion is the format version of DUMP payloads: see docs/develop/formats.md.
 const DumpVersion = 1
 
 // dumpTrailer is the length of the checksum at the end of a dump.

@@ -8,7 +8,7 @@ import (
 	"phonond/fsm/internal/stream"
 )
 
-// Encode writes the value without its kind: a string, or a count and the elements. See docs/formats.md.
+// Encode writes the value without its kind: a string, or a count and the elements. See docs/develop/formats.md.
 func (v *Value) Encode(e *codec.Encoder) {
 	if v.IsString() {
 		e.Text(v.Str())

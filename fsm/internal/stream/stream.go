@@ -3,7 +3,7 @@
 //
 // # Encoding
 //
-// The layouts use the notation of docs/formats.md. An "id" is two uv: wall time and sequence number.
+// The layouts use the notation of docs/develop/formats.md. An "id" is two uv: wall time and sequence number.
 //
 //	length, added      uv   current entries (may be 0), and all ever added
 //	last, max deleted  id

@@ -1,5 +1,5 @@
 // Package knowndiffs lists every known difference between phonond and Redis 7.0, with its reason. The comparison
-// in scripts/lab/compat/commands accepts these differences and no others, and docs/commands.md is generated
+// in scripts/lab/compat/commands accepts these differences and no others, and docs/reference/commands.md is generated
 // from the list. The package imports only redisproto/resp.
 package knowndiffs
 

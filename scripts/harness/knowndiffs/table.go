@@ -233,7 +233,7 @@ var Table = []Difference{
 	},
 	{
 		Commands: []string{"dump", "restore"},
-		What: "DUMP returns a [format](formats.md#dump) of phonond's own, which Redis does not read, unless the key " +
+		What: "DUMP returns a [format](../develop/formats.md#dump) of phonond's own, which Redis does not read, unless the key " +
 			"holds a stream. RESTORE reads both this format and Redis 7.0's.",
 		Why: "A dump may be older than the server, and Redis's format changes with its versions.",
 	},
@@ -291,7 +291,7 @@ var Table = []Difference{
 	{
 		Commands: []string{"save", "bgsave", "bgrewriteaof", "lastsave"},
 		What: "The commands that save do nothing, and LASTSAVE returns the current time. A script that copies files " +
-			"after them gets no backup: use [phononctl backup](backup.md).",
+			"after them gets no backup: use [phononctl backup](../operate/backup.md).",
 		Why: "Every acknowledged write is on the disks of a quorum. Nodes write snapshots and compact their logs " +
 			"automatically.",
 	},
@@ -324,7 +324,7 @@ var Table = []Difference{
 		Commands: []string{"readonly", "readwrite"},
 		What: "Both commands are accepted whether or not the server presents itself as a Redis Cluster. After " +
 			"READONLY, replicas answer GET and other reads, and the replies may be as old as max_staleness.",
-		Why: "Every client may read [in its own region](reads.md#bounded-staleness).",
+		Why: "Every client may read [in its own region](../use/reads.md#bounded-staleness).",
 		Is:  func(c Case) bool { return c.Want.IsError() && c.Got.Str == "OK" },
 	},
 	{

@@ -25,7 +25,7 @@ const (
 func (a impairment) silent() bool { return a == stopped || a == disconnected || a == hung }
 
 // fatalReasons maps an impairment to a substring of the fatal error that it may cause. A slow disk must not
-// cause one. docs/adr/0011-full-disks.md explains why a full disk occasionally may.
+// cause one. docs/develop/adr/0011-full-disks.md explains why a full disk occasionally may.
 var fatalReasons = map[impairment]string{
 	stopped: "has hung",
 	hung:    "has hung",

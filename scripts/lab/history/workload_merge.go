@@ -217,7 +217,7 @@ func (c *Merger) execute(resource string, generation, token resp.Value) {
 	}
 }
 
-// observeMerge follows the rules for clients of REF.MERGE in docs/commands.md.
+// observeMerge follows the rules for clients of REF.MERGE in docs/reference/commands.md.
 func (c *Merger) observeMerge(u *update, v resp.Value, outcome Outcome, began time.Time) {
 	if outcome == Unknown {
 		if u.uncertain.IsZero() {

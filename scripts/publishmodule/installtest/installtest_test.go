@@ -143,7 +143,7 @@ func TestPublishedModuleCanBeInstalledAndImported(t *testing.T) {
 		t.Errorf("gofmt would change %s", files)
 	}
 	m.run(checkout, "go", "list", "-deps", "-test", "./...") // all imports resolve
-	m.run(checkout, "go", "test", unoptimized, "./docs")
+	m.run(checkout, "go", "test", unoptimized, "./docs/test", "./scripts/boundaries")
 }
 
 // machine is an environment without any copy of phonond.
@@ -204,7 +204,7 @@ func (m *machine) run(dir string, command ...string) string {
 func (m *machine) checkRanDocumentedCommands() {
 	documented := regexp.MustCompile(`(?m)^(make module|go install|go get|go mod) .*`)
 	local := strings.NewReplacer("git.example.org/team/phonond", host+"/team/phonond.git", "git.example.org", host)
-	for _, page := range []string{"contributing.md", "deploy.md", "go-client.md"} {
+	for _, page := range []string{"develop/contributing.md", "operate/deploy.md", "use/go-client.md"} {
 		text, err := os.ReadFile("../../../docs/" + page)
 		if err != nil {
 			m.t.Fatal(err)

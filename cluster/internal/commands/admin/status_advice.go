@@ -104,7 +104,7 @@ func (c *Commands) removeAdvice(state *system.State, groups []health.GroupView, 
 	after := simulate(state, groups, func(s *system.State) error {
 		return metadata.RemoveNode(s, node.ID, c.HasMirror)
 	})
-	const replace = `start it on a new machine (see "Replace a machine" in docs/topology.md)`
+	const replace = `start it on a new machine (see "Replace a machine" in docs/operate/topology.md)`
 	switch {
 	case after == nil:
 		return replace

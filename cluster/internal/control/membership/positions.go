@@ -152,7 +152,7 @@ func (p *Positions) Admit(name string, found group.Position) error {
 
 // ErrStaleDirectory is returned if a data directory lacks votes or entries that its node has acknowledged.
 var ErrStaleDirectory = errors.New("this is an old copy of the node's data directory: start the node with the directory that it used last. " +
-	`If that is lost, start the node with an empty one and it will resync its replicas; see "Stale data directory" in docs/troubleshoot.md`)
+	`If that is lost, start the node with an empty one and it will resync its replicas; see "Stale data directory" in docs/operate/troubleshoot.md`)
 
 // check returns an error if a local replica is behind the highest position that other nodes have on record for
 // it.

@@ -5,7 +5,7 @@
 //
 // # Files
 //
-// The layouts use the notation of docs/formats.md.
+// The layouts use the notation of docs/develop/formats.md.
 //
 // raft.db is raft-boltdb's file, except that the last vote is one key, "PhononVote" (term u64, then the candidate id),
 // instead of "LastVoteTerm" and "LastVoteCand".

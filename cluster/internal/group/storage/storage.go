@@ -131,7 +131,7 @@ func openStorage(kind, dir string, log *slog.Logger, open func() (logStore, erro
 
 // DamageAdvice tells an operator what to do about corrupt files. The whole data directory must be replaced:
 // with partial or stale data, the node would forget its votes.
-const DamageAdvice = "the groups continue on their other replicas; start the node with an empty data_dir, and keep the old one until phononctl status reports a healthy cluster; see \"A node exits\" in docs/troubleshoot.md"
+const DamageAdvice = "the groups continue on their other replicas; start the node with an empty data_dir, and keep the old one until phononctl status reports a healthy cluster; see \"A node exits\" in docs/operate/troubleshoot.md"
 
 // Preallocate allocates disk space for the full length of the vote file in dir.
 func Preallocate(dir string) error {

@@ -18,7 +18,7 @@ import (
 var files embed.FS
 
 // Console serves the pages. It is an interface so that importers do not see the Redis client: see "Build time" in
-// docs/contributing.md.
+// docs/develop/contributing.md.
 type Console interface {
 	// ServeHTTP rejects cross-site POST requests.
 	http.Handler

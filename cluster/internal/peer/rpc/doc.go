@@ -12,7 +12,8 @@
 //
 // # Frames
 //
-// The layouts use the notation of docs/formats.md. Package oplog describes requests and calls, and package resp values.
+// The layouts use the notation of docs/develop/formats.md. Package oplog describes requests and calls, and package resp
+// values.
 //
 // A frame is "length u32" (of the rest, at most 80 MiB), "type u8", "id u64" and a payload. A reply carries its
 // request's id. In the payloads below, "group" is a str with the group's name. If the group has been recovered, the

@@ -5,11 +5,11 @@
 //
 // Each node has one [Mux], from which its Raft groups and peer connections get their listeners and connections.
 // The Mux never reads or writes service data, and never redials after an error. It chooses the path of each
-// connection: while the direct link to a member fails, a third member relays (docs/adr/0044-relays.md).
+// connection: while the direct link to a member fails, a third member relays (docs/develop/adr/0044-relays.md).
 //
 // # Preamble
 //
-// The layouts use the notation of docs/formats.md. The dialer starts every connection with:
+// The layouts use the notation of docs/develop/formats.md. The dialer starts every connection with:
 //
 //	magic    "PHND"
 //	version  u8        1

@@ -1,5 +1,5 @@
 // Package followerread serves reads from the replicas in this node's region instead of the leader. The Redis
-// server calls it for bounded-staleness reads on READONLY connections (docs/reads.md), and for linearizable
+// server calls it for bounded-staleness reads on READONLY connections (docs/use/reads.md), and for linearizable
 // reads of everywhere keys (package everywhere). It never serves writes.
 //
 // A replica cannot tell how stale it is, so the node periodically fetches the leader's log position. Once the

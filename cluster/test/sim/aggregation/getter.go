@@ -20,8 +20,8 @@ type reading struct {
 	acknowledged, sent int
 }
 
-// Getter returns the step function of a client that reads live totals, as docs/commands.md describes. It reads the
-// database one step after the cluster, so that generations are stored in between.
+// Getter returns the step function of a client that reads live totals, as docs/reference/commands.md describes. It
+// reads the database one step after the cluster, so that generations are stored in between.
 func (w *Workload) Getter(rng *rand.Rand, origins ...string) func(Do) error {
 	var r reading
 	var unstored []resp.Value // the reply to AGG.GET

@@ -110,7 +110,7 @@ func (s *storer) claim(do Do) error {
 	return err
 }
 
-// store takes the next step of the protocol in docs/commands.md.
+// store takes the next step of the protocol in docs/reference/commands.md.
 func (s *storer) store(do Do) error {
 	a, db := s.attempt, &s.db
 	if db.lockedBy != nil && s.now() > db.lockedUntil {

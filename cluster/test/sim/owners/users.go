@@ -12,7 +12,7 @@ type user struct {
 	rules  string
 }
 
-// The rules of docs/security.md.
+// The rules of docs/operate/security.md.
 const (
 	applicationRules = "~app:* ~phonon_app:* ~phonon_Update.app:* &app:* +@all -@admin -@dangerous"
 	lockClientRules  = "~jobs:* +@lock +@session +@connection +exists -@admin"

@@ -15,7 +15,7 @@ import (
 // SettingsFile is the name of the file of settings in a node's configuration directory. "phonond init" writes it.
 const SettingsFile = "backup.conf"
 
-// Settings configure the nightly backup. docs/nightly-backups.md describes them.
+// Settings configure the nightly backup. docs/operate/nightly-backups.md describes them.
 type Settings struct {
 	Enabled     bool
 	Upload      string // a shell command that gets the file as $1, or ""

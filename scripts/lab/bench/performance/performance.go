@@ -1,6 +1,6 @@
 //go:build unix
 
-// Package performance generates the figures of docs/performance.md. "make performance" runs it.
+// Package performance generates the figures of docs/reference/performance.md. "make performance" runs it.
 //
 // The page is also the input. Each section has at most one command, in a code block, and each of its tables is
 // replaced by the table with the same header in that command's output. So to add a table, write its header on the
@@ -25,7 +25,7 @@ import (
 // Run runs the subcommand "performance" with the given command-line arguments, in the root of the repository.
 func Run(ctx context.Context, args []string) error {
 	fs := flag.NewFlagSet("performance", flag.ContinueOnError)
-	path := fs.String("page", "docs/performance.md", "the `file` to update; the pictures are written beside it")
+	path := fs.String("page", "docs/reference/performance.md", "the `file` to update; the pictures are written beside it")
 	only := fs.String("only", "", "comma-separated `anchors` of the sections to measure (default all)")
 	skip := fs.String("skip", "", "comma-separated `anchors` of sections not to measure")
 	redraw := fs.Bool("redraw", false, "measure nothing, and only derive the targets and the pictures from the tables")

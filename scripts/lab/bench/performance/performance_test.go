@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	docs     = "../../../../docs"
+	docs     = "../../../../docs/reference"
 	oldTable = "| at 70.1 ms | phonond | etcd |\n|---|--:|--:|\n| write | 1 | 2 |\n| queue | 3 | |\n"
 	newTable = "| at 72 ms | phonond | etcd |\n|---|--:|--:|\n| write | 4 | 5 |\n| queue | 6 | |\n"
 )

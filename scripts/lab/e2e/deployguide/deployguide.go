@@ -26,7 +26,7 @@ import (
 )
 
 const (
-	page = "docs/deploy.md"
+	page = "docs/operate/deploy.md"
 	// stepTimeout limits each command, and each wait for a condition.
 	stepTimeout = 2 * time.Minute
 	// target is the time within which the guide's steps must bring up the cluster.

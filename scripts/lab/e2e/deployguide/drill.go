@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	drillPage = "docs/nightly-backups.md"
+	drillPage = "docs/operate/nightly-backups.md"
 	drillKeys = 5000
 	// drillInterval stands for the day between two backups.
 	drillInterval = 15 * time.Second

@@ -21,7 +21,7 @@ import (
 
 // checkDocumentedCommands runs the "kubectl exec" commands of the manual and the kustomization.
 func (s *statefulSet) checkDocumentedCommands() error {
-	for _, file := range []string{"docs/deploy.md", filepath.Join(kubemanifest.Dir, "kustomization.yaml")} {
+	for _, file := range []string{"docs/operate/deploy.md", filepath.Join(kubemanifest.Dir, "kustomization.yaml")} {
 		commands, err := container.Documented(file, `kubectl exec \S+ -- `)
 		if err != nil {
 			return err

@@ -136,17 +136,17 @@ func TestSnippetsThatDeployWithoutInit(t *testing.T) {
 	t.Parallel()
 	testtool.Need(t, "prometheus")
 	m := newMachines(t, "phonond-certs")
-	m.run(m.local(snippet(t, "security.md", "phonond cert")))
+	m.run(m.local(snippet(t, "operate/security.md", "phonond cert")))
 	for node, region := range regions {
-		m.copyFiles(node, node, snippet(t, "deploy.md", "data_dir:", "node: use1-a", "node: "+node,
+		m.copyFiles(node, node, snippet(t, "operate/deploy.md", "data_dir:", "node: use1-a", "node: "+node,
 			"region: us-east-1", "region: "+region, "advertise: use1-a", "advertise: "+node))
-		m.run("machine=" + node + "\n" + snippet(t, "deploy.md", "config check",
+		m.run("machine=" + node + "\n" + snippet(t, "operate/deploy.md", "config check",
 			"/etc/phonond", node, "root:phonond", "$(id -u):$(id -g)", "runuser -u phonond -- ", ""))
 	}
 	m.awaitHealthy(4)
 
 	m.run("admin ACL SETUSER worker on '>secret' '~*' +@all; cp $PHONONCTL_CACERT ca.pem")
-	connect := snippet(t, "python.md", "phonond.Client(", "a.example.org", hosts["use1-b"],
+	connect := snippet(t, "use/python.md", "phonond.Client(", "a.example.org", hosts["use1-b"],
 		"b.example.org", hosts["use1-a"], "c.example.org", hosts["usw1-a"])
 	m.write("connect.py", "import phonond\n"+m.local(connect)+"print(client.acl_whoami())\n")
 	m.await(fmt.Sprintf("PYTHONPATH=%q/client/python /usr/bin/python3 connect.py", checkout), "^worker$")
@@ -154,14 +154,15 @@ func TestSnippetsThatDeployWithoutInit(t *testing.T) {
 	m.run("admin ACL SETUSER prometheus on '>secret' +info; cp $PHONONCTL_CACERT .")
 	m.write("phonond-password", "secret")
 	m.write("phonond-alerts.yaml", read(t, checkout, "docs/monitoring/alerts.yaml"))
-	m.write("prometheus.yml", "global: {scrape_interval: 2s}\n"+m.local(snippet(t, "monitoring.md", "scrape_configs:")))
+	scrape := m.local(snippet(t, "operate/monitoring.md", "scrape_configs:"))
+	m.write("prometheus.yml", "global: {scrape_interval: 2s}\n"+scrape)
 	web := freeAddr(t)
 	m.run("prometheus --config.file prometheus.yml --storage.tsdb.path metrics --web.listen-address " + web + " &")
 	m.await("curl -fsS "+web+`/api/v1/query -d 'query=sum(up{job="phonond"})'`, `,"4"\]`)
 	m.expect("curl -fsS "+web+"/api/v1/rules", "PhonondBackupOld")
 
 	before := m.process("usw1-b")
-	m.run(m.local(snippet(t, "upgrades.md", "may-restart")))
+	m.run(m.local(snippet(t, "operate/upgrades.md", "may-restart")))
 	if m.process("usw1-b") == before {
 		t.Error("the loop has not restarted the last node")
 	}
@@ -172,16 +173,16 @@ func TestProxyConnectsAClientWithoutPasswordOrTLS(t *testing.T) {
 	t.Parallel()
 	testtool.Need(t, "/usr/sbin/haproxy")
 	m := newMachines(t, "phonond-certs")
-	m.run(m.local(snippet(t, "security.md", "phonond cert")))
+	m.run(m.local(snippet(t, "operate/security.md", "phonond cert")))
 	for node, region := range regions {
-		m.copyFiles(node, node, snippet(t, "deploy.md", "data_dir:", "node: use1-a", "node: "+node,
+		m.copyFiles(node, node, snippet(t, "operate/deploy.md", "data_dir:", "node: use1-a", "node: "+node,
 			"region: us-east-1", "region: "+region, "advertise: use1-a", "advertise: "+node,
 			"  password_file: /etc/phonond/password\n", "", "resp.key}", "resp.key, client_ca: /etc/phonond/clients-ca.crt}"))
 		check(t, m.restart(node))
 	}
 
 	proxy := freeAddr(t)
-	m.write("haproxy.cfg", m.local(snippet(t, "phonon.md", "listen phonond", "127.0.0.1:6379", proxy,
+	m.write("haproxy.cfg", m.local(snippet(t, "use/phonon.md", "listen phonond", "127.0.0.1:6379", proxy,
 		"port 8379", "port "+port(m.ports[":8379"]))))
 	m.run("cd phonond-certs/clients/client; /usr/sbin/haproxy -f ../../../haproxy.cfg &")
 	worker := newShell(t, proxy)
@@ -194,7 +195,7 @@ func TestProxyConnectsAClientWithoutPasswordOrTLS(t *testing.T) {
 func TestSnippetsThatChangeTheTopology(t *testing.T) {
 	t.Parallel()
 	m := newMachines(t, "phonond-cluster")
-	m.run(snippet(t, "deploy.md", "phonond init --cluster"))
+	m.run(snippet(t, "operate/deploy.md", "phonond init --cluster"))
 	m.run("phonond init us-east-1/use1-b=use1-b.example.com," + hosts["use1-b"]) // the name that phononctl verifies
 	for node := range regions {
 		m.install(node, node)
@@ -204,16 +205,16 @@ func TestSnippetsThatChangeTheTopology(t *testing.T) {
 	// The client has to find use1-b, because no other certificate names its node's loopback address.
 	const hostsFile = "phonond-cluster/clients/client/hosts.json"
 	m.write(hostsFile, m.local(read(t, m.dir, hostsFile)))
-	m.write("connect.py", snippet(t, "deploy.md", "hosts.json")+"with phonond.Process() as p, p.lock('a'): print('locked')")
+	m.write("connect.py", snippet(t, "operate/deploy.md", "hosts.json")+"with phonond.Process() as p, p.lock('a'): print('locked')")
 	m.await(fmt.Sprintf("PYTHONPATH=%q/client/python /usr/bin/python3 connect.py", checkout), "locked$")
 
 	check(t, m.process("use1-a").Kill())
-	m.run(snippet(t, "topology.md", "new.example.com"))
+	m.run(snippet(t, "operate/topology.md", "new.example.com"))
 	m.install("use1-a", "new")
 	m.await("phononctl members", "use1-a.*"+hosts["new"])
 	m.awaitHealthy(4)
 
-	declare, survive := cutLastLine(snippet(t, "topology.md", "region witness"))
+	declare, survive := cutLastLine(snippet(t, "operate/topology.md", "region witness"))
 	m.run(declare)
 	m.run("phonond init eu-central-1=witness.example.com")
 	m.install("witness", "witness")
@@ -224,7 +225,7 @@ func TestSnippetsThatChangeTheTopology(t *testing.T) {
 	m.run("phononctl survive node")
 	m.awaitHealthy(5)
 
-	leave, remove := cutLastLine(snippet(t, "topology.md", "node leave", "leave NODE", "leave usw1-b",
+	leave, remove := cutLastLine(snippet(t, "operate/topology.md", "node leave", "leave NODE", "leave usw1-b",
 		"remove NODE", "remove use1-a"))
 	m.await(leave, "") // it is rejected while a node seems to be down
 	m.awaitHealthy(4)
@@ -233,6 +234,6 @@ func TestSnippetsThatChangeTheTopology(t *testing.T) {
 	m.awaitHealthy(3)
 
 	// Nothing translates these addresses, so no node starts with them.
-	m.run(snippet(t, "deploy.md", "--client-address"))
+	m.run(snippet(t, "operate/deploy.md", "--client-address"))
 	m.expect("cat phonond-cluster/nodes/use1-b/phonond.yaml", `advertise: "?203.0.113.2:7000`)
 }

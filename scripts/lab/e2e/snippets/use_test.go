@@ -23,8 +23,8 @@ func TestSnippetsThatUseACluster(t *testing.T) {
 		Program: phonond,
 		Dir:     t.TempDir(),
 		Regions: []proctest.Region{{Name: "us-east-1", Nodes: 1}, {Name: "eu-west-1", Nodes: 1}},
-		Config: snippet(t, "concepts.md", "placement_rules:") +
-			snippet(t, "configuration.md", "mirror:", "10.0.0.5", `"`+mirror+`"`),
+		Config: snippet(t, "start/concepts.md", "placement_rules:") +
+			snippet(t, "reference/configuration.md", "mirror:", "10.0.0.5", `"`+mirror+`"`),
 		Host: func(_, region string) (proctest.Host, error) {
 			return proctest.Host{Flags: []string{"--sentinel-listen", sentinels[region]}}, nil
 		},
@@ -40,7 +40,7 @@ func TestSnippetsThatUseACluster(t *testing.T) {
 	s.expect("redis-cli PHONON.RESTORE REGIONS eu:1", "^eu-west-1$")
 	s.run("redis-cli SET mirrored yes")
 	newShell(t, mirror).await("redis-cli GET mirrored", "^yes$")
-	s.await(snippet(t, "failover.md", "SENTINEL", "26379", port(sentinels["us-east-1"])), "\n"+port(addr)+"$")
+	s.await(snippet(t, "use/failover.md", "SENTINEL", "26379", port(sentinels["us-east-1"])), "\n"+port(addr)+"$")
 
 	t.Run("backup", func(t *testing.T) { backUpAndRestore(t, addr) })
 	t.Run("commands", func(t *testing.T) { sendCommands(t, addr) })
@@ -53,7 +53,7 @@ func TestSnippetsThatUseACluster(t *testing.T) {
 func TestDevMirrorsPhononsPayloadsButNotItsLocks(t *testing.T) {
 	t.Parallel()
 	mirror := proctest.RunRedis(t)
-	command := strings.Fields(snippet(t, "phonon.md", "phonond dev --mirror", "127.0.0.1:6400", mirror))
+	command := strings.Fields(snippet(t, "use/phonon.md", "phonond dev --mirror", "127.0.0.1:6400", mirror))
 	dev, err := proctest.StartDev(t.Context(), phonond, t.TempDir(), command[2:]...)
 	check(t, err)
 	t.Cleanup(func() { dev.Stop() })
@@ -75,26 +75,26 @@ func fromCrontab(crontab, user string) string {
 func backUpAndRestore(t *testing.T, addr string) {
 	s := newShell(t, addr)
 	s.run("redis-cli SET greeting hello")
-	s.run(snippet(t, "backup.md", "backup verify"))
+	s.run(snippet(t, "operate/backup.md", "backup verify"))
 	s.run("redis-cli SET greeting damaged")
-	s.run(snippet(t, "backup.md", "restore --replace"))
+	s.run(snippet(t, "operate/backup.md", "restore --replace"))
 	s.expect("redis-cli GET greeting", "^hello$")
 
 	s.write("backup.conf", `upload=cp "$1" `+s.dir+"/uploaded\n")
 	s.run("mkdir -m 700 phonond")
-	crontab := snippet(t, "nightly-backups.md", "--nightly", "/usr/bin/", "", "/etc/phonond/", "", "/var/backups/", "")
+	crontab := snippet(t, "operate/nightly-backups.md", "--nightly", "/usr/bin/", "", "/etc/phonond/", "", "/var/backups/", "")
 	s.run(fromCrontab(crontab, "phonond"))
 	s.run("phononctl backup verify uploaded")
 }
 
 func sendCommands(t *testing.T, addr string) {
 	s := newShell(t, addr)
-	for line := range strings.Lines(snippet(t, "commands.md", "AGG.DECLARE")) {
+	for line := range strings.Lines(snippet(t, "reference/commands.md", "AGG.DECLARE")) {
 		s.run("redis-cli -n 2 " + line) // in database 0, the examples have an aggregator of the same name
 	}
 	s.expect("redis-cli -n 2 AGG.POSITION views access.log", "^120$")
 
-	s.write("library.lua", snippet(t, "commands.md", "#!lua"))
+	s.write("library.lua", snippet(t, "reference/commands.md", "#!lua"))
 	s.expect("redis-cli -x FUNCTION LOAD <library.lua; redis-cli FCALL add 1 counter 5", "^counters\n5$")
 }
 
@@ -103,15 +103,15 @@ func takeLocks(t *testing.T, addr string) {
 	for _, job := range []string{"backup.sh", "upload.sh", "nightly"} {
 		s.run(`printf '#!/bin/sh\necho holds $PHONOND_LOCK_KEY\n' >` + job + "; chmod +x " + job)
 	}
-	s.expect(snippet(t, "locks.md", "./backup.sh"), "(?s)holds nightly.*holds nightly.*holds uploads")
+	s.expect(snippet(t, "use/locks.md", "./backup.sh"), "(?s)holds nightly.*holds nightly.*holds uploads")
 
-	crontab := snippet(t, "locks.md", "--hold-at-least", "10.0.0.1:6379", freeAddr(t), "10.0.0.2:6379", addr,
+	crontab := snippet(t, "use/locks.md", "--hold-at-least", "10.0.0.1:6379", freeAddr(t), "10.0.0.2:6379", addr,
 		"/usr/bin/", "", "/usr/local/bin/", "./")
 	s.expect("logger() { cat; }\n"+fromCrontab(crontab, ""), "holds nightly")
 	s.expect("redis-cli EXISTS nightly", "^1$")
 
 	token := strings.Fields(s.run("redis-cli LOCK.ACQUIRE invoices.lock billing-3 600000"))[0]
-	s.run(snippet(t, "troubleshoot.md", "lock force", "1798497600000007", token))
+	s.run(snippet(t, "operate/troubleshoot.md", "lock force", "1798497600000007", token))
 	s.expect("redis-cli EXISTS invoices.lock", "^0$")
 }
 
@@ -128,17 +128,17 @@ func importFromRedis(t *testing.T, addr string) {
 	s.write("sentinel.conf", "sentinel monitor cache 127.0.0.1 "+port(master)+" 1\n")
 	s.run("redis-server sentinel.conf --sentinel --bind 127.0.0.1 --port " + port(sentinel) + " &")
 	newShell(t, sentinel).await("redis-cli PING", "PONG")
-	s.run(snippet(t, "from-redis.md", "master_name", "SENTINEL:26379", sentinel))
+	s.run(snippet(t, "use/from-redis.md", "master_name", "SENTINEL:26379", sentinel))
 
 	fill("piped")
 	s.run("gzip dump.rdb")
 	fill("file")
-	s.run(snippet(t, "from-redis.md", "dump.rdb", "rclone cat store:redis/", "cat "))
+	s.run(snippet(t, "use/from-redis.md", "dump.rdb", "rclone cat store:redis/", "cat "))
 
 	fill("aof")
 	s.run("mkdir COPY; cp -r appendonlydir COPY")
 	copied := freeAddr(t)
-	start, load := cutLastLine(snippet(t, "from-redis.md", "--appendonly", "6390", port(copied)))
+	start, load := cutLastLine(snippet(t, "use/from-redis.md", "--appendonly", "6390", port(copied)))
 	s.run(start)
 	newShell(t, copied).await("redis-cli DBSIZE", "^1$")
 	s.run(load)
@@ -148,7 +148,7 @@ func importFromRedis(t *testing.T, addr string) {
 
 func placeEverywhere(t *testing.T, addr string) {
 	s := newShell(t, addr)
-	place, undo := cutLastLine(snippet(t, "reads.md", "phononctl place"))
+	place, undo := cutLastLine(snippet(t, "use/reads.md", "phononctl place"))
 	s.run(place)
 	s.await("phononctl place --list", "config:.*everywhere")
 	s.run(undo)
@@ -186,11 +186,11 @@ func runExamples(t *testing.T, addr string) {
 func TestSnippetOfLocalReads(t *testing.T) {
 	t.Parallel()
 	testtool.Need(t, "redis-benchmark")
-	start, _ := cutLastLine(snippet(t, "reads.md", "phonond dev"))
+	start, _ := cutLastLine(snippet(t, "use/reads.md", "phonond dev"))
 	dev, err := proctest.StartDev(t.Context(), phonond, t.TempDir(), strings.Fields(start)[2:]...)
 	check(t, err)
 	t.Cleanup(dev.Stop)
 	west := dev.Addr(6382 - 6379)
-	_, benchmark := cutLastLine(snippet(t, "reads.md", "phonond dev", "6382", port(west)))
+	_, benchmark := cutLastLine(snippet(t, "use/reads.md", "phonond dev", "6382", port(west)))
 	newShell(t, west).expect(benchmark, "1000 requests completed")
 }

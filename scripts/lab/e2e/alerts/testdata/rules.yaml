@@ -66,4 +66,4 @@ tests:
           - exp_labels: {severity: warning, job: phonond, phonond_cluster: phonond, instance: "a1:8379", use: nodes_ca}
             exp_annotations:
               summary: "phonond: The nodes_ca certificate of a1:8379 expires in 10d 0h 0m 0s"
-              action: "This is a CA or an intermediate: phononctl status names it. See Rotation in security.md."
+              action: "This is a CA or an intermediate: phononctl status names it. See Rotation in docs/operate/security.md."

@@ -10,7 +10,7 @@ test_the_manifest_replaces_that_of_the_last_release() {
 }
 
 test_the_command_of_the_manual_installs_the_chart() {
-	(cd "$checkout" && eval "$(grep '^helm install ' docs/deploy.md)") >/dev/null
+	(cd "$checkout" && eval "$(grep '^helm install ' docs/operate/deploy.md)") >/dev/null
 	[[ $(field statefulset/phonond '{..image}') == registry.example.com/* ]] || fail "the image is not from the registry"
 }
 

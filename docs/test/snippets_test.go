@@ -1,0 +1,89 @@
+package docs_test
+
+import (
+	"regexp"
+	"strings"
+	"testing"
+)
+
+// What runs a snippet, or why nothing does.
+const (
+	byTutorial  = "tutorial_test.go"
+	byGoGuide   = "the tests that guide_test.go compares it with"
+	byPython    = "client/python/tests/test_docs.py"
+	byExamples  = "the tests of docs/examples"
+	bySnippets  = "scripts/lab/e2e/snippets"
+	byPhononctl = "the tests of cmd/phononctl"
+	byDeploy    = "make deploy"
+	byDrill     = "make drill"
+	byChart     = "make chart"
+	byPublished = "make published"
+	byGenerator = "make performance"
+	byPackages  = "make try-packages"
+
+	makeTargets = "nothing: it calls targets that build or test phonond"
+	fragment    = "nothing: it declares a command that does not exist"
+)
+
+// snippets counts each page's snippets by what runs them.
+var snippets = map[string]map[string]int{
+	"../README.md":               {byTutorial: 1, byPython: 2, makeTargets: 1},
+	"../client/python/README.md": {byPython: 1},
+	"use/aggregators.md":         {byPython: 3, byGoGuide: 1, byExamples: 1},
+	"operate/backup.md":          {bySnippets: 2},
+	"reference/commands.md":      {bySnippets: 2},
+	"start/concepts.md":          {bySnippets: 1},
+	"reference/configuration.md": {bySnippets: 1},
+	"develop/contributing.md":    {byPublished: 1, makeTargets: 2, fragment: 1},
+	"operate/deploy.md":          {byDeploy: 8, bySnippets: 4, byPublished: 1, byChart: 1},
+	"examples/README.md":         {bySnippets: 1},
+	"use/failover.md":            {bySnippets: 1},
+	"use/from-redis.md":          {bySnippets: 3},
+	"use/go-client.md":           {byGoGuide: 7, byPublished: 1}, // and one that the published manual omits
+	"use/locks.md":               {byPython: 3, bySnippets: 2},
+	"operate/mirror.md":          {byPhononctl: 2},
+	"operate/monitoring.md":      {bySnippets: 1},
+	"operate/nightly-backups.md": {byDrill: 3, bySnippets: 1},
+	"reference/performance.md":   {byGenerator: 15, makeTargets: 4},
+	"use/phonon.md":              {byPython: 1, bySnippets: 2},
+	"use/python.md":              {byPython: 5, bySnippets: 1, byPackages: 1},
+	"use/reads.md":               {bySnippets: 2},
+	"operate/security.md":        {bySnippets: 1},
+	"develop/testing.md":         {makeTargets: 1},
+	"operate/topology.md":        {bySnippets: 3},
+	"operate/troubleshoot.md":    {bySnippets: 1},
+	"start/tutorial.md":          {byTutorial: 11},
+	"operate/upgrades.md":        {bySnippets: 1, byPhononctl: 1},
+}
+
+var (
+	anyBlock    = regexp.MustCompile("(?ms)^ *```(\\w*)(.*?)^ *```")
+	unpublished = regexp.MustCompile(`(?s)<!-- make module leaves this out -->.*?<!-- to here -->`)
+	makeCommand = regexp.MustCompile(`(?m)^make ([a-z-]+)`)
+)
+
+// TestEverySnippetIsAccountedFor fails when a page gains or loses a snippet, or calls a target that does not exist.
+// A snippet is a fenced block in any language but text and mermaid.
+func TestEverySnippetIsAccountedFor(t *testing.T) {
+	makefiles := read(t, "../Makefile") + read(t, "../scripts/checks.mk") + read(t, "../scripts/lab/lab.mk")
+	for _, page := range pages(t) {
+		found, listed := 0, 0
+		for _, block := range anyBlock.FindAllStringSubmatch(unpublished.ReplaceAllString(read(t, page), ""), -1) {
+			if block[1] != "text" && block[1] != "mermaid" {
+				found++
+			}
+			for _, command := range makeCommand.FindAllStringSubmatch(block[2], -1) {
+				if !strings.Contains(makefiles, "\n"+command[1]+":") {
+					t.Errorf("%s: %s: there is no such target", page, command[0])
+				}
+			}
+		}
+		for _, n := range snippets[page] {
+			listed += n
+		}
+		if found != listed {
+			t.Errorf("%s has %d snippets, but this test lists %d; run a new snippet in %s and list it here, "+
+				"or mark output with ```text", page, found, listed, bySnippets)
+		}
+	}
+}
