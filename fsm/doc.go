@@ -189,7 +189,8 @@
 //	meta, session, client  str
 //	again     v    further calls by this owner that were answered with this grant
 //
-// A value is encoded as the table of kinds in docs/develop/formats.md says, without a dump's version, kind and checksum.
+// A value is encoded as the table of kinds in docs/develop/formats.md says, without a dump's version, kind and
+// checksum.
 //
 // # Calls of a migration
 //

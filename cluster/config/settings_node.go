@@ -64,9 +64,8 @@ func (c *Config) generalSettings() []Setting {
 			Key: "placement_rules",
 			Help: "Maps key prefixes to a region, or to spread for all regions by slot. The longest matching " +
 				"prefix wins. everywhere lets every region serve reads of the keys: see docs/use/reads.md. " +
-				"A prefix is " +
-				"matched against the key's tag: the text in braces, the resource name in phonon's own keys, or else " +
-				"the whole key. Read only at bootstrap.",
+				"A prefix is matched against the key's tag: the text in braces, the resource name in phonon's own " +
+				"keys, or else the whole key. Read only at bootstrap.",
 			value: rules(&c.PlacementRules),
 		},
 		{

@@ -1,5 +1,6 @@
 // Package codec writes and reads the numbers and strings of which snapshots, backups and DUMP payloads consist: see
-// docs/develop/formats.md. Its callers define what they mean. Errors are sticky, so a caller need check only at the end.
+// docs/develop/formats.md. Its callers define what they mean. Errors are sticky, so a caller need check only at the
+// end.
 package codec
 
 import (
