@@ -57,7 +57,7 @@ var subcommands = []struct {
 	{"alerts", "injects faults, and checks that a real Prometheus fires the expected alerts", alerts.Run},
 	{"backups", "measures the cost of a backup, against that of BGSAVE in redis-server", backup.Run},
 	{"snapshots", "measures the cost of a snapshot, the memory per key, and the restart time", snapshotbench.Run},
-	{"performance", "runs the commands of docs/reference/performance.md, and updates its tables and pictures", performance.Run},
+	{"performance", "runs the manual's benchmarks, and updates their tables and pictures", performance.Run},
 }
 
 func main() {

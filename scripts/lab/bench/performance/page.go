@@ -104,27 +104,3 @@ func (s *section) update(output, version string) error {
 	s.text = commandPattern.ReplaceAllLiteralString(text, block)
 	return nil
 }
-
-// deriveTargets fills in the second column of the table of targets.
-func (p page) deriveTargets() error {
-	limit := p.table("`INCR`, 1 client")
-	imports := p.table("import")
-	latency, err1 := limit.figure("phonond", "p50 ratio", 0)
-	cpu, err2 := limit.figure("phonond", "CPU ratio", 0)
-	before, err3 := imports.figure("p99 of that client's `SET`, before the import", "measured", 0)
-	during, err4 := imports.figure("the same during the import", "measured", 0)
-	lock, err5 := p.table("bytes per object").figure("locks", "ratio", 0)
-	if err := errors.Join(err1, err2, err3, err4, err5); err != nil {
-		return err
-	}
-	ratios := []float64{latency, cpu, during / before, lock}
-	rows := p.table("target").rows
-	if len(rows) != len(ratios) {
-		return fmt.Errorf("the page has %d targets, but deriveTargets computes %d", len(rows), len(ratios))
-	}
-	s := p.section("targets")
-	for i, row := range rows {
-		s.text = strings.Replace(s.text, row[0]+" | "+row[1], fmt.Sprintf("%s | %.2f", row[0], ratios[i]), 1)
-	}
-	return nil
-}

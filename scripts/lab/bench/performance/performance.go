@@ -1,10 +1,11 @@
 //go:build unix
 
-// Package performance generates the figures of docs/reference/performance.md. "make performance" runs it.
+// Package performance generates the figures of docs/reference/performance.md and docs/develop/benchmarks.md.
+// "make performance" runs it.
 //
-// The page is also the input. Each section has at most one command, in a code block, and each of its tables is
-// replaced by the table with the same header in that command's output. So to add a table, write its header on the
-// page. A section that says "copied from" is left alone. The targets and the pictures are derived from the tables.
+// A page is also the input. Each section has at most one command, in a code block, and each of its tables is replaced
+// by the table with the same header in that command's output. So to add a table, write its header on the page. A
+// section that says "copied from" is left alone. The pictures that a page shows are derived from its tables.
 package performance
 
 import (
@@ -22,27 +23,25 @@ import (
 	"time"
 )
 
+const defaultPages = "docs/reference/performance.md,docs/develop/benchmarks.md"
+
 // Run runs the subcommand "performance" with the given command-line arguments, in the root of the repository.
 func Run(ctx context.Context, args []string) error {
 	fs := flag.NewFlagSet("performance", flag.ContinueOnError)
-	path := fs.String("page", "docs/reference/performance.md", "the `file` to update; the pictures are written beside it")
+	paths := fs.String("page", defaultPages, "comma-separated `files` to update; their pictures are written beside them")
 	only := fs.String("only", "", "comma-separated `anchors` of the sections to measure (default all)")
 	skip := fs.String("skip", "", "comma-separated `anchors` of sections not to measure")
-	redraw := fs.Bool("redraw", false, "measure nothing, and only derive the targets and the pictures from the tables")
+	redraw := fs.Bool("redraw", false, "measure nothing, and only derive the pictures from the tables")
 	if err := fs.Parse(args); err != nil {
 		return err
 	}
 	if fs.NArg() > 0 {
 		return fmt.Errorf("%q is not a flag; select sections with -only", fs.Arg(0))
 	}
-	p, err := readPage(*path)
-	if err != nil {
-		return err
-	}
 	if *redraw {
-		return p.write(*path)
+		return redrawAll(splitList(*paths))
 	}
-	anchors, err := p.selectSections(splitList(*only), splitList(*skip))
+	benchmarks, err := selectBenchmarks(splitList(*paths), splitList(*only), splitList(*skip))
 	if err != nil {
 		return err
 	}
@@ -50,43 +49,67 @@ func Run(ctx context.Context, args []string) error {
 	if err != nil {
 		return err
 	}
-	return measureAll(ctx, *path, anchors, env)
+	return measureAll(ctx, benchmarks, env)
 }
 
 func splitList(list string) []string { return strings.Fields(strings.ReplaceAll(list, ",", " ")) }
 
-// selectSections returns the anchors of the sections to measure.
-func (p page) selectSections(only, skip []string) ([]string, error) {
-	var all []string
-	for _, s := range p {
-		if s.command() != "" {
-			all = append(all, s.anchor)
+func redrawAll(paths []string) error {
+	for _, path := range paths {
+		p, err := readPage(path)
+		if err != nil {
+			return err
+		}
+		if err := p.write(path); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// benchmark is a section that has a command.
+type benchmark struct{ path, anchor string }
+
+// selectBenchmarks returns the sections to measure.
+func selectBenchmarks(paths, only, skip []string) ([]benchmark, error) {
+	var anchors []string
+	var selected []benchmark
+	for _, path := range paths {
+		p, err := readPage(path)
+		if err != nil {
+			return nil, err
+		}
+		for _, s := range p {
+			if s.command() == "" {
+				continue
+			}
+			anchors = append(anchors, s.anchor)
+			if (len(only) == 0 || slices.Contains(only, s.anchor)) && !slices.Contains(skip, s.anchor) {
+				selected = append(selected, benchmark{path: path, anchor: s.anchor})
+			}
 		}
 	}
 	for _, anchor := range slices.Concat(only, skip) {
-		if !slices.Contains(all, anchor) {
-			return nil, fmt.Errorf("%q is not a generated section; choose among %s", anchor, strings.Join(all, ", "))
+		if !slices.Contains(anchors, anchor) {
+			return nil, fmt.Errorf("%q is not a generated section; choose among %s", anchor, strings.Join(anchors, ", "))
 		}
 	}
-	if len(only) == 0 {
-		only = all
-	}
-	return slices.DeleteFunc(only, func(anchor string) bool { return slices.Contains(skip, anchor) }), nil
+	return selected, nil
 }
 
 // measureAll continues after a failure, so that one broken benchmark does not waste a long run.
-func measureAll(ctx context.Context, path string, anchors []string, env environment) error {
+func measureAll(ctx context.Context, benchmarks []benchmark, env environment) error {
 	var failed []string
 	var errs []error
-	for _, anchor := range anchors {
+	for _, b := range benchmarks {
 		began := time.Now()
 		outcome := "updated"
-		if err := measure(ctx, path, anchor, env); err != nil {
+		if err := measure(ctx, b.path, b.anchor, env); err != nil {
 			outcome = "FAILED"
-			failed = append(failed, anchor)
-			errs = append(errs, fmt.Errorf("%s: %w", anchor, err))
+			failed = append(failed, b.anchor)
+			errs = append(errs, fmt.Errorf("%s: %w", b.anchor, err))
 		}
-		fmt.Printf("== %s: %s after %v\n", anchor, outcome, time.Since(began).Round(time.Second))
+		fmt.Printf("== %s: %s after %v\n", b.anchor, outcome, time.Since(began).Round(time.Second))
 	}
 	if len(failed) > 0 {
 		return fmt.Errorf("these sections are unchanged:\n%w\nrepeat them with: make performance VERSION=%s PERFORMANCE=\"-only %s\"",
@@ -123,9 +146,6 @@ func measure(ctx context.Context, path, anchor string, env environment) error {
 
 // write writes the page and its pictures, or nothing if a figure that they need is missing.
 func (p page) write(path string) error {
-	if err := p.deriveTargets(); err != nil {
-		return err
-	}
 	pictures, err := p.pictures()
 	if err != nil {
 		return err

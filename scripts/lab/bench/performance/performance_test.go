@@ -41,12 +41,12 @@ func tempFile(t *testing.T, text string) string {
 	return path
 }
 
-func TestCommittedTargetsAndPicturesMatchTables(t *testing.T) {
+func TestCommittedPicturesMatchTables(t *testing.T) {
 	path := tempFile(t, readFile(t, docs, "performance.md"))
 	must(t, Run(t.Context(), []string{"-page", path, "-redraw"}))
 	for _, name := range []string{"performance.md", "throughput.svg", "round-trips.svg"} {
 		if readFile(t, filepath.Dir(path), name) != readFile(t, docs, name) {
-			t.Errorf("docs/%s is out of date: run make performance PERFORMANCE=-redraw", name)
+			t.Errorf("docs/reference/%s is out of date: run make performance PERFORMANCE=-redraw", name)
 		}
 	}
 }
@@ -72,7 +72,8 @@ func TestRunContinuesAfterFailedCommand(t *testing.T) {
 	broken := sectionText("Broken", command+" missing-file", oldTable)
 	path := tempFile(t, readFile(t, docs, "performance.md")+broken+sectionText("Good", "# old\n"+command, oldTable))
 
-	err := measureAll(t.Context(), path, []string{"broken", "good"}, environment{version: "1.0", machine: "abacus"})
+	benchmarks := []benchmark{{path: path, anchor: "broken"}, {path: path, anchor: "good"}}
+	err := measureAll(t.Context(), benchmarks, environment{version: "1.0", machine: "abacus"})
 	if err == nil || !strings.Contains(err.Error(), `"-only broken"`) {
 		t.Errorf("got error %v, want advice to repeat the broken section", err)
 	}
@@ -86,19 +87,23 @@ func TestRunContinuesAfterFailedCommand(t *testing.T) {
 }
 
 func TestOnlyGeneratedSectionsCanBeSelected(t *testing.T) {
-	p, err := readPage(tempFile(t, sectionText("A, or B", "true", oldTable)+sectionText("C", "true", oldTable)+
-		sectionText("D", "true", oldTable)+"The figures are copied from the output.\n"))
-	must(t, err)
-	for _, c := range []struct{ only, skip, want string }{
-		{want: "a-or-b,c"},
-		{only: "c", want: "c"},
-		{skip: "c", want: "a-or-b"},
+	first := tempFile(t, sectionText("A, or B", "true", oldTable))
+	second := tempFile(t, sectionText("C", "true", oldTable)+
+		sectionText("D", "true", oldTable)+"The figures are copied from the output.\n")
+	a, c := benchmark{path: first, anchor: "a-or-b"}, benchmark{path: second, anchor: "c"}
+	for _, tc := range []struct {
+		only, skip string
+		want       []benchmark
+	}{
+		{want: []benchmark{a, c}},
+		{only: "c", want: []benchmark{c}},
+		{skip: "c", want: []benchmark{a}},
 		{only: "d"},
 		{skip: "unknown"},
 	} {
-		got, err := p.selectSections(splitList(c.only), splitList(c.skip))
-		if !slices.Equal(got, splitList(c.want)) || (err != nil) != (c.want == "") {
-			t.Errorf("%+v: got %q, %v", c, got, err)
+		got, err := selectBenchmarks([]string{first, second}, splitList(tc.only), splitList(tc.skip))
+		if !slices.Equal(got, tc.want) || (err != nil) != (tc.want == nil) {
+			t.Errorf("%+v: got %v, %v", tc, got, err)
 		}
 	}
 }

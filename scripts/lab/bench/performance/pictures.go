@@ -9,14 +9,23 @@ import (
 	"strings"
 )
 
-// pictures returns the page's SVG pictures by file name.
+// pictures returns the SVG pictures that the page shows, by file name.
 func (p page) pictures() (map[string]string, error) {
-	throughput, err1 := p.throughputChart()
-	roundTrips, err2 := p.roundTripChart()
-	if err := errors.Join(err1, err2); err != nil {
-		return nil, err
+	pictures := map[string]string{}
+	for name, draw := range map[string]func() (chart, error){
+		"throughput.svg":  p.throughputChart,
+		"round-trips.svg": p.roundTripChart,
+	} {
+		if !strings.Contains(p.String(), "]("+name+")") {
+			continue
+		}
+		c, err := draw()
+		if err != nil {
+			return nil, err
+		}
+		pictures[name] = c.svg()
 	}
-	return map[string]string{"throughput.svg": throughput.svg(), "round-trips.svg": roundTrips.svg()}, nil
+	return pictures, nil
 }
 
 func (p page) throughputChart() (chart, error) {
