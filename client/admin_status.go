@@ -43,7 +43,7 @@ type Status struct {
 	NodeStates   []NodeState   `json:"node_states,omitempty"`
 }
 
-// NodeState is the state of a node: up, starting, unreachable or down. See "Node states" in docs/start/concepts.md.
+// NodeState is the state of a node: up, starting, unreachable or down. See "Node states" in docs/reference/glossary.md.
 type NodeState struct {
 	Node  string `json:"node"`
 	State string `json:"state"`

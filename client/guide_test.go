@@ -7,8 +7,6 @@ import (
 	"fmt"
 	"os"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -28,26 +26,18 @@ func connect(east, west []string) (*client.Client, error) {
 	})
 }
 
-// importOrders is called on every machine, and runs job on one of them at a time.
-func importOrders(ctx context.Context, p *client.Process, job func(context.Context) error) error {
-	return p.WithLock(ctx, "import.lock", func(ctx context.Context, _ *client.Lock) error {
-		return job(ctx) // ctx is cancelled if the lock is lost
-	})
-}
-
-// campaign waits until this process is the leader, and calls lead. When the leadership is lost, it
-// starts again.
-func campaign(ctx context.Context, c *client.Client, addr string, lead func(ctx context.Context, token uint64) error) error {
+// campaign waits until this process is the leader, and calls lead. When the leadership is lost, it starts again.
+func campaign(ctx context.Context, c *client.Client, addr string, lead func(context.Context, *client.Lock) error) error {
 	for {
 		p, err := c.OpenProcess(ctx, client.ProcessOptions{Name: addr, TTL: 10 * time.Second})
 		if err != nil {
 			return err
 		}
-		err = p.WithLock(ctx, "scheduler.leader", func(ctx context.Context, l *client.Lock) error {
-			return lead(ctx, l.Token()) // ctx is cancelled before another process leads
-		}, client.LockOptions{Meta: addr})
+		// The context of lead is cancelled before another process leads.
+		err = p.WithLock(ctx, "scheduler.leader", lead, client.LockOptions{Meta: addr})
 		p.Close(ctx)
-		if ctx.Err() != nil || !errors.Is(err, client.ErrLost) && !errors.Is(err, client.ErrSessionLost) {
+		lost := errors.Is(err, client.ErrLost) || errors.Is(err, client.ErrSessionLost)
+		if !lost || ctx.Err() != nil {
 			return err
 		}
 	}
@@ -66,7 +56,7 @@ func leader(ctx context.Context, c *client.Client) (string, error) {
 }
 
 // upload sends a file, with at most ten concurrent uploads across all machines.
-func upload(ctx context.Context, p *client.Process, file string, send func(ctx context.Context, file string) error) error {
+func upload(ctx context.Context, p *client.Process, file string, send func(context.Context, string) error) error {
 	permit, err := p.Semaphore("uploads", 10).Acquire(ctx, 1)
 	if err != nil {
 		return err
@@ -74,7 +64,8 @@ func upload(ctx context.Context, p *client.Process, file string, send func(ctx c
 	defer permit.Release(ctx)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(permit.Context(), cancel)() // cancel if the permit is lost
+	stop := context.AfterFunc(permit.Context(), cancel) // cancels the upload if the permit is lost
+	defer stop()
 	return send(ctx, file)
 }
 
@@ -92,8 +83,12 @@ func setBalance(ctx context.Context, p *client.Process, db database, account, ba
 		if err != nil {
 			return err
 		}
-		if n, err := result.RowsAffected(); err != nil || n == 0 {
-			return fmt.Errorf("account %d was not changed: %w", account, errors.Join(client.ErrLost, err))
+		changed, err := result.RowsAffected()
+		if err != nil {
+			return err
+		}
+		if changed == 0 {
+			return fmt.Errorf("account %d was not changed: %w", account, client.ErrLost)
 		}
 		return nil
 	})
@@ -125,25 +120,10 @@ func TestGoClientGuideExamplesRun(t *testing.T) {
 	check(err)
 	defer p.Close(ctx)
 
-	var running atomic.Int32
-	var fleet sync.WaitGroup
-	for range 3 {
-		fleet.Go(func() {
-			check(importOrders(ctx, p, func(context.Context) error {
-				if running.Add(1) > 1 {
-					t.Error("two jobs at a time")
-				}
-				running.Add(-1)
-				return nil
-			}))
-		})
-	}
-	fleet.Wait()
-
 	nobody, err := leader(ctx, c)
 	check(err)
 	fmt.Fprintf(out, "the leader is %q\n", nobody)
-	check(campaign(ctx, c, "10.0.0.7:8080", func(ctx context.Context, _ uint64) error {
+	check(campaign(ctx, c, "10.0.0.7:8080", func(ctx context.Context, _ *client.Lock) error {
 		addr, err := leader(ctx, c)
 		fmt.Fprintf(out, "the leader is %q\n", addr)
 		return err

@@ -103,7 +103,8 @@ func (s *Status) Members() (members []Member) {
 	return members
 }
 
-// The states of a node as another one sees it, which all tools and events use: see docs/start/concepts.md. Each
+// The states of a node as another one sees it, which all tools and events use: see docs/reference/glossary.md.
+// Each
 // completes the sentence "the node is ...".
 const (
 	NodeUp          = "up"          // it responds

@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -104,6 +105,17 @@ func TestExamplesCountEachViewOnce(t *testing.T) {
 	dead, err := d.node.Call("REF.RECORDS")
 	if err != nil || len(dead.Elems) != 1 || dead.Elems[0].Field("key").Str != longPage {
 		t.Errorf("got the records %v (%v), want one dead letter", dead, err)
+	}
+}
+
+func TestLockExamplePrintsItsFencingToken(t *testing.T) {
+	t.Parallel()
+	cmd := exec.CommandContext(t.Context(), "go", "run", "-buildvcs=false", "./lock")
+	cmd.Env, cmd.Stderr = append(os.Environ(), "NODES="+node.Addr()), os.Stderr
+	output, err := cmd.Output()
+	check(t, err)
+	if !regexp.MustCompile(`token is \d{16}\n$`).Match(output) {
+		t.Errorf("got %q, want a fencing token", output)
 	}
 }
 

@@ -8,9 +8,9 @@ import (
 
 // TestGoGuideMatchesTestedCode checks that the Go code in the manual appears in a file that tests run.
 func TestGoGuideMatchesTestedCode(t *testing.T) {
-	code := read(t, "../client/guide_test.go") + read(t, "examples/guard_test.go") + read(t, "examples/counter/main.go")
-	manual := read(t, "use/go-client.md") + read(t, "use/aggregators.md")
-	blocks := regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(manual, -1)
+	code := read(t, "../client/guide_test.go") + read(t, "examples/guard_test.go") +
+		read(t, "examples/lock/main.go") + read(t, "examples/counter/main.go")
+	blocks := regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(read(t, "use/go-client.md"), -1)
 	if len(blocks) == 0 {
 		t.Error("go-client.md has no Go code blocks")
 	}

@@ -1,15 +1,20 @@
 package docs_test
 
 import (
+	"os"
+	"os/exec"
 	"regexp"
 	"strings"
 	"testing"
+
+	"phonond/scripts/harness/testtool"
 )
 
 // What runs a snippet, or why nothing does.
 const (
 	byTutorial  = "tutorial_test.go"
 	byGoGuide   = "the tests that guide_test.go compares it with"
+	byWorkspace = "TestEditorRecipeOpensTheWorkspace"
 	byPython    = "client/python/tests/test_docs.py"
 	byExamples  = "the tests of docs/examples"
 	bySnippets  = "scripts/lab/e2e/snippets"
@@ -29,31 +34,36 @@ const (
 var snippets = map[string]map[string]int{
 	"../README.md":               {byTutorial: 1, byPython: 2, makeTargets: 1},
 	"../client/python/README.md": {byPython: 1},
-	"use/aggregators.md":         {byPython: 3, byGoGuide: 1, byExamples: 1},
-	"operate/backup.md":          {bySnippets: 2},
-	"reference/commands.md":      {bySnippets: 2},
-	"start/concepts.md":          {bySnippets: 1},
-	"reference/configuration.md": {bySnippets: 1},
-	"develop/contributing.md":    {byPublished: 1, makeTargets: 2, fragment: 1},
-	"operate/deploy.md":          {byDeploy: 8, bySnippets: 4, byPublished: 1, byChart: 1},
+	"develop/benchmarks.md":      {byGenerator: 5},
+	"develop/contributing.md":    {byPublished: 1, makeTargets: 1},
+	"develop/recipes.md":         {byWorkspace: 1, makeTargets: 1, fragment: 1},
+	"develop/testing.md":         {makeTargets: 1},
 	"examples/README.md":         {bySnippets: 1},
-	"use/failover.md":            {bySnippets: 1},
-	"use/from-redis.md":          {bySnippets: 3},
-	"use/go-client.md":           {byGoGuide: 7, byPublished: 1}, // and one that the published manual omits
-	"use/locks.md":               {byPython: 3, bySnippets: 2},
-	"operate/mirror.md":          {byPhononctl: 2},
+	"operate/backup.md":          {bySnippets: 2},
+	"operate/deploy.md":          {byDeploy: 8, bySnippets: 4, byPublished: 1, byChart: 1},
+	"operate/mirror.md":          {byPhononctl: 2, bySnippets: 1},
 	"operate/monitoring.md":      {bySnippets: 1},
 	"operate/nightly-backups.md": {byDrill: 3, bySnippets: 1},
-	"reference/performance.md":   {byGenerator: 15, makeTargets: 4},
-	"use/phonon.md":              {byPython: 1, bySnippets: 2},
-	"use/python.md":              {byPython: 5, bySnippets: 1, byPackages: 1},
-	"use/reads.md":               {bySnippets: 2},
-	"operate/security.md":        {bySnippets: 1},
-	"develop/testing.md":         {makeTargets: 1},
+	"operate/security.md":        {bySnippets: 2},
 	"operate/topology.md":        {bySnippets: 3},
 	"operate/troubleshoot.md":    {bySnippets: 1},
-	"start/tutorial.md":          {byTutorial: 11},
 	"operate/upgrades.md":        {bySnippets: 1, byPhononctl: 1},
+	"reference/commands.md":      {bySnippets: 2},
+	"reference/configuration.md": {bySnippets: 1},
+	"reference/performance.md":   {byGenerator: 8},
+	"start/concepts.md":          {bySnippets: 1},
+	"start/tutorial.md":          {byTutorial: 11},
+	"use/aggregators.md":         {byPython: 3, byExamples: 1},
+	"use/failover.md":            {bySnippets: 1},
+	"use/go-client.md":           {byGoGuide: 7, byPublished: 1}, // and one that the published manual omits
+	"use/import.md":              {bySnippets: 3},
+	"use/lock-command.md":        {bySnippets: 2},
+	"use/locks.md":               {byPython: 2},
+	"use/phonon.md":              {byPython: 1, bySnippets: 1},
+	"use/python.md":              {byPython: 4, bySnippets: 1, byPackages: 1},
+	"use/reads.md":               {bySnippets: 2},
+	"use/redis-locks.md":         {byPython: 2},
+	"use/references.md":          {byPython: 2},
 }
 
 var (
@@ -85,5 +95,15 @@ func TestEverySnippetIsAccountedFor(t *testing.T) {
 			t.Errorf("%s has %d snippets, but this test lists %d; run a new snippet in %s and list it here, "+
 				"or mark output with ```text", page, found, listed, bySnippets)
 		}
+	}
+}
+
+func TestEditorRecipeOpensTheWorkspace(t *testing.T) {
+	testtool.Need(t, "bash")
+	cmd := exec.CommandContext(t.Context(), "bash", "-ec", anyBlock.FindStringSubmatch(read(t, "develop/recipes.md"))[2])
+	cmd.Dir, cmd.Env, cmd.Stderr = "..", append(os.Environ(), "GOWORK=off"), os.Stderr
+	output, err := cmd.Output()
+	if modules := strings.Fields(string(output)); err != nil || len(modules) != 5 {
+		t.Errorf("got the modules %q, %v; want five", modules, err)
 	}
 }

@@ -123,7 +123,7 @@ func TestCommandsThatOlderNodesLackAreGated(t *testing.T) {
 		}
 		for _, s := range specs {
 			if err := r.checkGate(s); err != nil {
-				t.Errorf(`%s: %v. See "Add a command" in docs/develop/contributing.md`, strings.ToUpper(s.Name), err)
+				t.Errorf(`%s: %v. See "Add a command" in docs/develop/recipes.md`, strings.ToUpper(s.Name), err)
 			}
 			if line := strings.Join(append([]string{s.Name, strconv.Itoa(s.Arity)}, options(s)...), " "); line != r.lines[s.Name] {
 				added = append(added, line+"\n")

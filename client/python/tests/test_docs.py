@@ -27,7 +27,6 @@ from redis.backoff import NoBackoff
 from redis.retry import Retry
 
 import phonond
-from phonond import sqlguard
 
 from .databases import start_postgres
 from .harness import CHECKOUT, PACKAGE, TIMEOUT, Case, nodes, until
@@ -37,6 +36,12 @@ EXAMPLES = CHECKOUT / "docs/examples"
 
 def code_blocks(page: str, language: str = "python") -> list[str]:
     return re.findall(f"```{language}\n(.*?)```", (CHECKOUT / page).read_text(), re.DOTALL)
+
+
+def run(program: str, db: Any, **options: Any) -> str:
+    """Runs a program whose DSN is that of db, and returns what it prints."""
+    env = {**os.environ, "PYTHONPATH": str(PACKAGE), "DSN": db.info.dsn}
+    return str(subprocess.check_output([sys.executable, "-c", program], timeout=TIMEOUT, text=True, env=env, **options))
 
 
 class OldUpdate:
@@ -75,10 +80,19 @@ class DocsTest(Case):
     def connect(self):
         return sqlite3.connect(self.directory / "views.db")
 
+    def first_example(self, page: str, name: str, unique_name: str) -> tuple[Any, str]:
+        """Returns a database with the tables of a page's first example, and its program for the test's cluster."""
+        db = psycopg.connect(**start_postgres(self), autocommit=True)
+        self.addCleanup(db.close)
+        db.execute(code_blocks(page, "sql")[0])
+        program = code_blocks(page)[0]
+        self.assertIn(name, program)
+        return db, program.replace("localhost:6379", nodes()[0]).replace(name, unique_name)
+
     def count_growing_log(self, page: str, **env: str) -> str:
         """Returns what the last run prints."""
-        [block] = [block for block in code_blocks(page) if 'Aggregator("views"' in block]
-        block = block.replace("localhost:6379", nodes()[0]).replace('("views",', f'("{self.name}",')
+        [block] = [block for block in code_blocks(page) if "access.log" in block]
+        block = block.replace("localhost:6379", nodes()[0]).replace('"views", {', f'"{self.name}", {{')
         log = "/a\n/b\n/a\n/é\n".encode()
         for written in log[:-2], log:  # the first run ends within a character
             (self.directory / "access.log").write_bytes(written)
@@ -118,14 +132,26 @@ class DocsTest(Case):
             self.assertEqual(rows, [("/a", 2), ("/b", 1), ("/é", 1)])
 
     def test_meter_in_the_manual_stops_at_its_quota(self) -> None:
-        [block] = [block for block in code_blocks("docs/use/aggregators.md") if 'Aggregator("usage"' in block]
-        block = block.replace("localhost:6379", nodes()[0]).replace('("usage",', f'("{self.name}",')
-        with psycopg.connect(**start_postgres(self), autocommit=True) as db:
-            db.execute(code_blocks("docs/use/aggregators.md", "sql")[0])
-            output = subprocess.check_output([sys.executable, "-c", block], timeout=TIMEOUT, text=True,
-                                             env={**os.environ, "PYTHONPATH": str(PACKAGE), "DSN": db.info.dsn})
-            self.assertEqual(output, block.rpartition("# ")[2])
-            self.assertEqual(db.execute("SELECT calls, cost::text FROM usage").fetchall(), [(3, "0.001200")])
+        db, program = self.first_example("docs/use/aggregators.md", '"usage", {', f'"{self.name}", {{')
+        self.assertEqual(run(program, db), program.rpartition("# ")[2])
+        self.assertEqual(db.execute("SELECT calls, cost::text FROM usage").fetchall(), [(3, "0.001200")])
+
+    def test_worker_in_the_manual_keeps_the_longest_visits(self) -> None:
+        db, program = self.first_example("docs/use/references.md", 'collection="visits"', f'collection="{self.name}"')
+        for want in [90, 45, 12], [90, 90, 45]:
+            run(program, db)
+            self.assertEqual(db.execute("SELECT * FROM visits").fetchall(), [("ann", want)])
+
+    def test_reporter_in_the_manual_is_fenced_off_by_a_later_token(self) -> None:
+        db, program = self.first_example("docs/use/locks.md", "jobs:report", self.name)
+        run(program, db)
+        self.assertEqual(db.execute("SELECT summary, fence > 0 FROM report").fetchall(), [("all is well", True)])
+
+        db.execute("UPDATE report SET summary = 'later', fence = 2 * fence")
+        with self.assertRaises(subprocess.CalledProcessError) as failure:
+            run(program, db, stderr=subprocess.PIPE)
+        self.assertIn("RuntimeError: a later holder", failure.exception.stderr)
+        self.assertEqual(db.execute("SELECT summary FROM report").fetchall(), [("later",)])
 
     def test_example_counts_each_line_of_a_rotated_log_once(self) -> None:
         count = runpy.run_path(str(EXAMPLES / "python/rotating_log.py"))["count"]
@@ -167,12 +193,10 @@ class DocsTest(Case):
     def test_examples_in_the_manual_run(self):
         blocks = code_blocks("docs/use/python.md")
         self.assertGreater(len(blocks), 4)
-        self.query(sqlguard.SCHEMA)
-        self.query("CREATE TABLE visits (name, seconds)")
         finished = []
         names = {
             "phonond": phonond, "orders": ["order"], "store": lambda order, fence: None,
-            "finish": finished.append, "work": lambda: asyncio.sleep(0), "connect": self.connect,
+            "finish": finished.append, "work": lambda: asyncio.sleep(0),
         }
         for block in blocks:
             block = block.replace("localhost:6379", nodes()[0])
@@ -183,21 +207,12 @@ class DocsTest(Case):
                 exec(code, names)
         names["process"].close()
         self.assertEqual([done.resource for done in finished], ["User.7"])
-        self.assertEqual(self.query("SELECT seconds FROM visits"), [(12,), (45,), (90,)])
 
     def test_example_in_the_readme_of_the_package_takes_a_lock(self) -> None:
         [block] = code_blocks("client/python/README.md")
         tokens = []
         exec(block.replace("localhost:6379", nodes()[0]), {"print": lambda _, token: tokens.append(token)})
         self.assertGreater(tokens[0], 0)
-
-    def test_fenced_update_ignores_an_older_token(self) -> None:
-        [statement] = code_blocks("docs/use/locks.md", "sql")
-        with closing(self.connect()) as db, db:
-            db.execute("CREATE TABLE account AS SELECT 7 AS id, 0 AS balance, 0 AS fence")
-            for balance, token in (10, 2), (20, 2), (30, 1):
-                db.execute(statement, {"balance": balance, "token": token})
-        self.assertEqual(self.query("SELECT balance, fence FROM account"), [(20, 2)])
 
     def test_examples_with_plain_redis_py_take_the_lock(self) -> None:
         down = socket.socket()  # refuses connections, because it does not listen
@@ -210,7 +225,7 @@ class DocsTest(Case):
             self.addCleanup(connection.close)
             return connection
 
-        with_session, with_failover = code_blocks("docs/use/locks.md")
+        with_session, with_failover = code_blocks("docs/use/redis-locks.md")
         for block in with_session, with_failover:
             names: dict[str, Any] = {
                 "redis": SimpleNamespace(**{**vars(redis), "Redis": dial}),

@@ -26,9 +26,9 @@
 //   - CLUSTERDOWN, TRYAGAIN, LOADING, EXECABORT and the refusals of scripts are accepted at any time, because they
 //     depend on a node's view. The liveness check bounds them.
 //   - EXEC may abort without a write if a recovery falls between WATCH and EXEC, or if a watched key has changed groups
-//     in a run with a recovery; docs/start/guarantees.md allows both. While an upgrade is held, it may also do so if a
-//     watched key is missing or has changed groups. It may always do so after a SWAPDB or a chunked request, whose keys
-//     are unknown, and once a group has trimmed its watched keys twice since WATCH.
+//     in a run with a recovery; the guarantees allow both. While an upgrade is held, it may also do so if a watched key
+//     is missing or has changed groups. It may always do so after a SWAPDB or a chunked request, whose keys are
+//     unknown, and once a group has trimmed its watched keys twice since WATCH.
 //   - EXEC may overlook a watched key that one entry creates and deletes, because versions do not show that. If the key
 //     has migrated or has its old version again, it may also overlook a write that a recovery may have lost, and in a
 //     run that holds an upgrade any write.
@@ -42,13 +42,13 @@
 //     lost node that has not rejoined. Such a node may serve stale reads, and lost writes may be announced. Locks may
 //     be revoked in any group.
 //   - A recovery, the deletion of an aggregator's keys, a rollback of its database or a replay may lose or repeat its
-//     dead letters, and its events without a source: see docs/use/aggregators.md. The rows that were dead letters
-//     before it are then unchecked, and later live totals may miss events.
+//     dead letters, and its events without a source: see docs/operate/repair-aggregators.md. The rows that were dead
+//     letters before it are then unchecked, and later live totals may miss events.
 //   - An aggregator's database is accepted only if the cluster never goes back, and if its guard was not overwritten
 //     between a commit and its AGG.DONE.
 //   - While an upgrade is held, no region is lost during a migration. In such a run, handoffs and commands for all
 //     groups are unchecked, and one panic is accepted. The older feature levels have these faults: see
-//     docs/operate/upgrades.md.
+//     docs/reference/older-releases.md.
 //   - A reply that depends on a random choice or the time, or comes from OBJECT ENCODING, is compared only by its
 //     shape, because the state does not determine it.
 //   - SCAN, RANDOMKEY, LOCK.LIST, SCRIPT EXISTS, SCRIPT KILL and what a node assembles, such as EVENTS, are unchecked.
@@ -60,9 +60,10 @@
 //     may end with any connection whose request to bind it had an unknown outcome, and its id is then not reused. That
 //     it does end after its grace period is unchecked, because a failed node leaves that to the TTL.
 //   - A session whose connection has closed gets no acquisition through a connection that has opened or used its id
-//     before. That one may regard the session as settled, and need not adopt it: see docs/start/guarantees.md.
+//     before. That one may regard the session as settled, and need not adopt it: see
+//     docs/reference/guarantee-details.md.
 //   - In a run with migrations, an id is reused only after SESSION.CLOSE has succeeded outside one. Otherwise the next
-//     session could inherit a grant, as docs/start/guarantees.md says.
+//     session could inherit a grant, as docs/reference/guarantee-details.md says.
 //   - The rules of package owners are suspended for the ids that were in use during a recovery. For a session from
 //     before an upgrade, only SESSION.CLOSE and SESSION.INFO are tried without permission, any connection that has
 //     acquired something may take it, and its id is not reused. The older feature levels have these faults.

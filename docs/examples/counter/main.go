@@ -5,7 +5,9 @@ import (
 	"bufio"
 	"context"
 	"database/sql"
+	"errors"
 	"io"
+	"log"
 	"os"
 	"strings"
 
@@ -14,30 +16,57 @@ import (
 	"phonond/client"
 )
 
+func main() {
+	if err := run(context.Background()); err != nil {
+		log.Fatal(err)
+	}
+}
+
+func run(ctx context.Context) error {
+	c, err := client.New(client.Config{Addrs: strings.Split(os.Getenv("NODES"), ",")})
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+
+	db, err := sql.Open("pgx", os.Getenv("DSN"))
+	if err != nil {
+		return err
+	}
+	defer db.Close()
+
+	return count(ctx, c, db, os.Stdin)
+}
+
+// views has the aggregator's fields. Each tag names a column and its operator.
 type views struct {
 	N int64 `aggregate:"n,sum"`
 }
 
-func main() {
-	ctx, in := context.Background(), bufio.NewReader(os.Stdin)
-	c := must(client.New(client.Config{Addrs: []string{os.Getenv("NODES")}}))
-	db := must(sql.Open("pgx", os.Getenv("DSN")))
-	options := client.AggregatorOptions[string, views]{DB: db, Table: "views", Key: []string{"page"}}
-	counter := must(client.NewAggregator(ctx, c, "views", options))
-	for number := int64(0); ; number++ {
-		line, err := in.ReadString('\n')
-		if err == io.EOF {
-			break // a line without its end is still being written, so the next run counts it
-		}
-		page := strings.TrimSpace(must(line, err))
-		must(0, counter.AddFrom(ctx, "access.log", client.Offset(number), page, views{N: 1}))
-	}
-	must(0, counter.Close(ctx))
-}
-
-func must[T any](v T, err error) T {
+// count adds the pages that access.log lists to the table views. Each line counts once, however often it is read.
+func count(ctx context.Context, c *client.Client, db *sql.DB, accessLog io.Reader) (err error) {
+	counter, err := client.NewAggregator(ctx, c, "views", client.AggregatorOptions[string, views]{
+		DB:    db,
+		Table: "views",
+		Key:   []string{"page"},
+	})
 	if err != nil {
-		panic(err)
+		return err
 	}
-	return v
+	defer func() { err = errors.Join(err, counter.Close(ctx)) }()
+
+	lines := bufio.NewReader(accessLog)
+	for number := int64(0); ; number++ {
+		line, err := lines.ReadString('\n')
+		if errors.Is(err, io.EOF) {
+			return nil // a line without its end is still being written, so the next run counts it
+		}
+		if err != nil {
+			return err
+		}
+		page := strings.TrimSpace(line)
+		if err := counter.AddFrom(ctx, "access.log", client.Offset(number), page, views{N: 1}); err != nil {
+			return err
+		}
+	}
 }

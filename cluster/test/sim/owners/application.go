@@ -121,7 +121,7 @@ func (a *application) useID() {
 		if !a.use(s) || l.spent || l.contested || a.stopped() || a.rng.IntN(6) == 0 {
 			break
 		}
-		if a.Migrates && !s.released { // the next session could inherit a migrating grant: see docs/start/guarantees.md
+		if a.Migrates && !s.released { // the next session could inherit a migrating grant, as the guarantees allow
 			break
 		}
 		a.count(Reuses)

@@ -205,7 +205,8 @@ func TestSnippetsThatChangeTheTopology(t *testing.T) {
 	// The client has to find use1-b, because no other certificate names its node's loopback address.
 	const hostsFile = "phonond-cluster/clients/client/hosts.json"
 	m.write(hostsFile, m.local(read(t, m.dir, hostsFile)))
-	m.write("connect.py", snippet(t, "operate/deploy.md", "hosts.json")+"with phonond.Process() as p, p.lock('a'): print('locked')")
+	connect := snippet(t, "operate/deploy.md", "hosts.json")
+	m.write("connect.py", connect+"with phonond.Process() as p, p.lock('a'): print('locked')")
 	m.await(fmt.Sprintf("PYTHONPATH=%q/client/python /usr/bin/python3 connect.py", checkout), "locked$")
 
 	check(t, m.process("use1-a").Kill())

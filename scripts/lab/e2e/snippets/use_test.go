@@ -53,7 +53,7 @@ func TestSnippetsThatUseACluster(t *testing.T) {
 func TestDevMirrorsPhononsPayloadsButNotItsLocks(t *testing.T) {
 	t.Parallel()
 	mirror := proctest.RunRedis(t)
-	command := strings.Fields(snippet(t, "use/phonon.md", "phonond dev --mirror", "127.0.0.1:6400", mirror))
+	command := strings.Fields(snippet(t, "operate/mirror.md", "phonond dev --mirror", "127.0.0.1:6400", mirror))
 	dev, err := proctest.StartDev(t.Context(), phonond, t.TempDir(), command[2:]...)
 	check(t, err)
 	t.Cleanup(func() { dev.Stop() })
@@ -82,7 +82,8 @@ func backUpAndRestore(t *testing.T, addr string) {
 
 	s.write("backup.conf", `upload=cp "$1" `+s.dir+"/uploaded\n")
 	s.run("mkdir -m 700 phonond")
-	crontab := snippet(t, "operate/nightly-backups.md", "--nightly", "/usr/bin/", "", "/etc/phonond/", "", "/var/backups/", "")
+	crontab := snippet(t, "operate/nightly-backups.md", "--nightly",
+		"/usr/bin/", "", "/etc/phonond/", "", "/var/backups/", "")
 	s.run(fromCrontab(crontab, "phonond"))
 	s.run("phononctl backup verify uploaded")
 }
@@ -103,12 +104,17 @@ func takeLocks(t *testing.T, addr string) {
 	for _, job := range []string{"backup.sh", "upload.sh", "nightly"} {
 		s.run(`printf '#!/bin/sh\necho holds $PHONOND_LOCK_KEY\n' >` + job + "; chmod +x " + job)
 	}
-	s.expect(snippet(t, "use/locks.md", "./backup.sh"), "(?s)holds nightly.*holds nightly.*holds uploads")
+	s.expect(snippet(t, "use/lock-command.md", "./backup.sh"), "(?s)holds nightly.*holds nightly.*holds uploads")
 
-	crontab := snippet(t, "use/locks.md", "--hold-at-least", "10.0.0.1:6379", freeAddr(t), "10.0.0.2:6379", addr,
+	crontab := snippet(t, "use/lock-command.md", "--hold-at-least", "10.0.0.1:6379", freeAddr(t), "10.0.0.2:6379", addr,
 		"/usr/bin/", "", "/usr/local/bin/", "./")
 	s.expect("logger() { cat; }\n"+fromCrontab(crontab, ""), "holds nightly")
 	s.expect("redis-cli EXISTS nightly", "^1$")
+
+	s.run(snippet(t, "operate/security.md", "ACL SETUSER jobs"))
+	const asJobs = "redis-cli --user jobs --pass secret --no-auth-warning "
+	s.expect(asJobs+"LOCK.ACQUIRE jobs:report me 1000", `^\d{16}\n`)
+	s.expect(asJobs+"LOCK.ACQUIRE report me 1000 2>&1 || true", "^NOPERM")
 
 	token := strings.Fields(s.run("redis-cli LOCK.ACQUIRE invoices.lock billing-3 600000"))[0]
 	s.run(snippet(t, "operate/troubleshoot.md", "lock force", "1798497600000007", token))
@@ -128,17 +134,17 @@ func importFromRedis(t *testing.T, addr string) {
 	s.write("sentinel.conf", "sentinel monitor cache 127.0.0.1 "+port(master)+" 1\n")
 	s.run("redis-server sentinel.conf --sentinel --bind 127.0.0.1 --port " + port(sentinel) + " &")
 	newShell(t, sentinel).await("redis-cli PING", "PONG")
-	s.run(snippet(t, "use/from-redis.md", "master_name", "SENTINEL:26379", sentinel))
+	s.run(snippet(t, "use/import.md", "master_name", "SENTINEL:26379", sentinel))
 
 	fill("piped")
 	s.run("gzip dump.rdb")
 	fill("file")
-	s.run(snippet(t, "use/from-redis.md", "dump.rdb", "rclone cat store:redis/", "cat "))
+	s.run(snippet(t, "use/import.md", "dump.rdb", "rclone cat store:redis/", "cat "))
 
 	fill("aof")
 	s.run("mkdir COPY; cp -r appendonlydir COPY")
 	copied := freeAddr(t)
-	start, load := cutLastLine(snippet(t, "use/from-redis.md", "--appendonly", "6390", port(copied)))
+	start, load := cutLastLine(snippet(t, "use/import.md", "--appendonly", "6390", port(copied)))
 	s.run(start)
 	newShell(t, copied).await("redis-cli DBSIZE", "^1$")
 	s.run(load)

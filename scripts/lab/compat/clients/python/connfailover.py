@@ -1,4 +1,4 @@
-"""Runs the CONN example of docs/use/locks.md with clients that time out, reconnect and resend LOCK.ACQUIRE.
+"""Runs the CONN example of docs/use/redis-locks.md with clients that time out, reconnect and resend LOCK.ACQUIRE.
 
 The leader is killed while they wait. The locks that they then get must last until they close their connections.
 """
