@@ -104,8 +104,7 @@ func (s *Status) Members() (members []Member) {
 }
 
 // The states of a node as another one sees it, which all tools and events use: see docs/reference/glossary.md.
-// Each
-// completes the sentence "the node is ...".
+// Each completes the sentence "the node is ...".
 const (
 	NodeUp          = "up"          // it responds
 	NodeStarting    = "starting"    // it runs, but has not opened its replicas
