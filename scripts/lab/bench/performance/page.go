@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"os"
 	"regexp"
-	"slices"
 	"strings"
 )
 
@@ -15,7 +14,6 @@ var (
 	headingPattern = regexp.MustCompile(`^##+ (.+)`)
 	notInAnchor    = regexp.MustCompile(`[^a-z0-9 -]`)
 	commandPattern = regexp.MustCompile("(?m)^```\n(?:# .*\n)?(.+)\n```$")
-	copiedPattern  = regexp.MustCompile(`copied\sfrom`)
 	machinePattern = regexp.MustCompile(`(?m)^Test machine: .*`)
 )
 
@@ -76,7 +74,7 @@ func (p page) table(title string) table {
 // command returns the command that generates the section's tables, or "".
 func (s *section) command() string {
 	match := commandPattern.FindStringSubmatch(s.text)
-	if match == nil || copiedPattern.MatchString(s.text) {
+	if match == nil {
 		return ""
 	}
 	return match[1]
@@ -91,14 +89,14 @@ func (s *section) update(output, version string) error {
 	printed := parseTables(output)
 	text := s.text
 	for _, old := range parseTables(s.text) {
-		i := slices.IndexFunc(printed, func(t table) bool { return slices.EqualFunc(t.header, old.header, sameLabel) })
-		if i < 0 {
+		measured, ok := findColumns(printed, old.header)
+		if !ok {
 			return fmt.Errorf("the output has no table with the columns %q", old.header)
 		}
-		if err := printed[i].checkReplaces(old); err != nil {
+		if err := measured.checkReplaces(old); err != nil {
 			return fmt.Errorf("table %q: %w", old.header[0], err)
 		}
-		text = strings.Replace(text, old.text, printed[i].text, 1)
+		text = strings.Replace(text, old.text, measured.String(), 1)
 	}
 	block := fmt.Sprintf("```\n# measured with phonond %s\n%s\n```", version, s.command())
 	s.text = commandPattern.ReplaceAllLiteralString(text, block)

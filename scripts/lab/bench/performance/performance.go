@@ -4,8 +4,8 @@
 // "make performance" runs it.
 //
 // A page is also the input. Each section has at most one command, in a code block, and each of its tables is replaced
-// by the table with the same header in that command's output. So to add a table, write its header on the page. A
-// section that says "copied from" is left alone. The pictures that a page shows are derived from its tables.
+// by the same columns of that command's output. So to add a table or a column, write its header on the page. The
+// pictures that a page shows are derived from its tables.
 package performance
 
 import (

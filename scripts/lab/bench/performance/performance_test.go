@@ -67,6 +67,19 @@ func TestIncompleteOutputLeavesSectionUnchanged(t *testing.T) {
 	}
 }
 
+func TestSectionKeepsOnlyItsOwnColumns(t *testing.T) {
+	const (
+		old    = "| clients | phonond | p99 |\n|---|--:|--:|\n| 1 | 2 | 3 |\n"
+		output = "| clients | redis | p99 | phonond | p99 | CPU |\n|---|--:|--:|--:|--:|--:|\n| 1 | 4 | 5 | 6 | 7 | 8 |\n"
+		want   = "| clients | phonond | p99 |\n|---|--:|--:|\n| 1 | 6 | 7 |\n"
+	)
+	s := section{text: sectionText("A", "make bench", old)}
+	must(t, s.update(output, "1.0"))
+	if !strings.Contains(s.text, want) {
+		t.Errorf("got\n%s\nwant the table\n%s", s.text, want)
+	}
+}
+
 func TestRunContinuesAfterFailedCommand(t *testing.T) {
 	command := "cat " + tempFile(t, "load 0.1\n\n| other |\n|---|\n| 1 |\n\n"+newTable)
 	broken := sectionText("Broken", command+" missing-file", oldTable)
@@ -88,8 +101,7 @@ func TestRunContinuesAfterFailedCommand(t *testing.T) {
 
 func TestOnlyGeneratedSectionsCanBeSelected(t *testing.T) {
 	first := tempFile(t, sectionText("A, or B", "true", oldTable))
-	second := tempFile(t, sectionText("C", "true", oldTable)+
-		sectionText("D", "true", oldTable)+"The figures are copied from the output.\n")
+	second := tempFile(t, sectionText("C", "true", oldTable)+"## D\n\nThis section has no command.\n")
 	a, c := benchmark{path: first, anchor: "a-or-b"}, benchmark{path: second, anchor: "c"}
 	for _, tc := range []struct {
 		only, skip string

@@ -42,6 +42,36 @@ func parseRow(line string) (cells []string) {
 	return cells
 }
 
+// String formats the table, with its figures aligned to the right.
+func (t table) String() string {
+	line := func(cells []string) string { return "| " + strings.Join(cells, " | ") + " |\n" }
+	text := line(t.header) + "|---" + strings.Repeat("|--:", len(t.header)-1) + "|\n"
+	for _, row := range t.rows {
+		text += line(row)
+	}
+	return strings.ReplaceAll(text, "|  ", "| ")
+}
+
+// findColumns returns the first of the tables that has these columns in this order, without its other columns.
+func findColumns(tables []table, header []string) (table, bool) {
+	for _, t := range tables {
+		found := table{rows: make([][]string, len(t.rows))}
+		for column, label := range t.header {
+			if next := len(found.header); next == len(header) || !sameLabel(label, header[next]) {
+				continue
+			}
+			found.header = append(found.header, label)
+			for i, row := range t.rows {
+				found.rows[i] = append(found.rows[i], row[column])
+			}
+		}
+		if len(found.header) == len(header) {
+			return found, true
+		}
+	}
+	return table{}, false
+}
+
 // sameLabel ignores numbers, because some labels include a measurement.
 func sameLabel(a, b string) bool {
 	return numberPattern.ReplaceAllString(a, "0") == numberPattern.ReplaceAllString(b, "0")
