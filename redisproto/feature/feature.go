@@ -60,6 +60,7 @@ var releases = map[int]string{
 	Merge:    "0.3.0",
 	Jobs:     "0.4.0",
 	Attempts: "0.5.0",
+	Owners:   "0.6.0",
 }
 
 // Repair enables dead nodes and pinned leaders, which share a level with jobs.
