@@ -30,11 +30,11 @@ var update = flag.Bool("update", false, "regenerate commands.md and metrics.md")
 func TestCommandsPageIsUpToDate(t *testing.T) {
 	want := commands(t)
 	if *update {
-		if err := os.WriteFile("commands.md", []byte(want), 0o644); err != nil {
+		if err := os.WriteFile("reference/commands.md", []byte(want), 0o644); err != nil {
 			t.Fatal(err)
 		}
 	}
-	got, err := os.ReadFile("commands.md")
+	got, err := os.ReadFile("reference/commands.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -231,7 +231,7 @@ func differences(b *strings.Builder, prose string) {
 // prose returns the parts of commands.txt by name.
 func prose(t *testing.T) map[string]string {
 	parts := map[string]string{}
-	for _, part := range strings.Split(read(t, "../../cluster/test/reference/commands.txt"), "\n-- ")[1:] {
+	for _, part := range strings.Split(read(t, "../cluster/test/reference/commands.txt"), "\n-- ")[1:] {
 		name, body, _ := strings.Cut(part, " --\n")
 		parts[name] = strings.TrimSpace(body) + "\n"
 	}

@@ -9,7 +9,7 @@ import (
 )
 
 func TestFormatsPageListsTheFeatureLevels(t *testing.T) {
-	_, table, found := strings.Cut(read(t, "../develop/formats.md"), "\n| Level | Release")
+	_, table, found := strings.Cut(read(t, "develop/formats.md"), "\n| Level | Release")
 	if !found {
 		t.Fatal("docs/develop/formats.md has no table of feature levels")
 	}

@@ -7,7 +7,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	if err := os.Chdir("../../../docs/reference"); err != nil {
+	if err := os.Chdir("../../../docs"); err != nil {
 		log.Fatal(err)
 	}
 	m.Run()

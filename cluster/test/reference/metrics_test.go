@@ -27,11 +27,11 @@ for the cluster. Counters reset when the node restarts. It also exports the stan
 		fmt.Fprintf(&b, "| `%s` | %s | %s | %s |\n", r.Name, r.Kind, labels, r.Help)
 	}
 	if *update {
-		if err := os.WriteFile("metrics.md", []byte(b.String()), 0o644); err != nil {
+		if err := os.WriteFile("reference/metrics.md", []byte(b.String()), 0o644); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if read(t, "metrics.md") != b.String() {
+	if read(t, "reference/metrics.md") != b.String() {
 		t.Error("docs/reference/metrics.md is out of date: run make gen")
 	}
 }
