@@ -1,0 +1,32 @@
+package redisproto
+
+import (
+	"testing"
+
+	"phonond/redisproto/command"
+)
+
+func TestEventLoopAwaitsAllClientsOnlyIfManyHaveWrittenRecently(t *testing.T) {
+	for _, tt := range []struct {
+		name   string
+		active int
+		flags  command.Flags // of the command in the last batch
+		since  int64         // iterations since that batch
+		want   int
+	}{
+		{name: "many writers", active: 16, flags: command.Write, want: 16},
+		{name: "reads between writes", active: 100, flags: command.Write, since: 3, want: 100},
+		{name: "the writes have ended", active: 100, flags: command.Write, since: 4, want: 75},
+		{name: "many readers", active: 100, want: 75},
+		{name: "few writers", active: 15, flags: command.Write, want: 11},
+		{name: "one writer", active: 1, flags: command.Write, want: 0},
+	} {
+		l := &eventLoop{iteration: 1000, activeClients: tt.active, histories: map[BatchKey]*batchHistory{}}
+		c := &Client{batch: batch{calls: []command.Call{{Spec: &command.Spec{Flags: tt.flags}}}}}
+		l.addToBatch(nil, BatchKey{Group: "g"}, c)
+		l.iteration += tt.since
+		if got := l.awaitedClients(); got != tt.want {
+			t.Errorf("%s: the loop awaits %d of %d clients, want %d", tt.name, got, tt.active, tt.want)
+		}
+	}
+}
