@@ -62,9 +62,14 @@ func (c *copier) checkTarget(ctx context.Context) error {
 	return c.lookUpKeys(ctx)
 }
 
-// followServer reacts to the changes of the server's counters.
+// followServer reacts to the changes of the server's counters. The cursor must have been found intact after they were
+// read.
 func (c *copier) followServer() {
 	a, now, last := &c.audit, c.conn.server, c.progress.server
+	if now.onlyFlushedDBSince(last) {
+		c.findFlushed()
+		last = now
+	}
 	switch {
 	case now.swappedSince(last):
 		c.progress.swapped = true
@@ -86,8 +91,22 @@ func (c *copier) followServer() {
 // findMissing adds a sweep of every database for the keys that the target lacks.
 func (c *copier) findMissing() {
 	for db := range command.Databases {
-		c.addSweep(sweep{db: db, from: c.progress.reached, newerThan: math.MaxUint64, onlyExpiring: true, missing: true})
+		c.findMissingIn(db)
 	}
+}
+
+// findFlushed is findMissing after a FLUSHDB. Redis does not tell which database that has emptied, but it cannot be the
+// one that still holds the cursor.
+func (c *copier) findFlushed() {
+	for db := range command.Databases {
+		if to, ok := c.mirror.cfg.Target.database(db); ok && to != c.conn.cursorDB {
+			c.findMissingIn(db)
+		}
+	}
+}
+
+func (c *copier) findMissingIn(db int) {
+	c.addSweep(sweep{db: db, from: c.progress.reached, newerThan: math.MaxUint64, onlyExpiring: true, missing: true})
 }
 
 // lookUpKeys checks that the target has the next auditKeys keys of the group, as far as they have been copied.

@@ -3,10 +3,13 @@ package mirrortoredis
 import (
 	"fmt"
 	"maps"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
+
+	"phonond/fsm/changefeed"
 )
 
 func TestMirrorRepairsWhatTargetLoses(t *testing.T) {
@@ -67,6 +70,49 @@ func TestFlushIsNoticedAtOnceAmongManyKeys(t *testing.T) {
 			n = n.restartWith(Target{})
 		}
 		n.expectComplete()
+	}
+}
+
+func TestFlushOfForeignDatabaseStartsNoSweepOfTheOnlyMirroredOne(t *testing.T) {
+	t.Parallel()
+	n := startMirrored(filledCluster(t), "a", newSharedRedis(t), Target{Databases: map[int]int{0: 0}})
+	n.expectComplete()
+	before := n.Status()[0].Resyncs
+	n.redis.do(5, "FLUSHDB")
+	await(t, "a complete copy that accounts for the flush", func() bool {
+		at, err := parseCursor(n.redis.do(0, readCursor(n.cursorKey("east"))...))
+		return err == nil && parseServer(at.server).flushDB == 1 && at.writerState() == OK
+	})
+	if s := n.Status()[0]; s.Resyncs != before {
+		t.Errorf("status = %+v, want %d resyncs", s, before)
+	}
+}
+
+func TestOnlyFlushDBSparesTheCursorsDatabaseFromASweep(t *testing.T) {
+	t.Parallel()
+	target := Target{Databases: map[int]int{0: 4, 1: 2, 2: 3}}
+	last := server{runID: "a", flushDB: 1}
+	for now, want := range map[server][]int{
+		last:                                   nil,
+		{runID: "a", flushDB: 3}:               {0, 2},
+		{runID: "a", flushDB: 0}:               {0, 1, 2},
+		{runID: "b", flushDB: 2}:               {0, 1, 2},
+		{runID: "a", flushDB: 2, evictions: 1}: {0, 1, 2},
+	} {
+		c := &copier{
+			mirror:   &mirror{cfg: Config{Target: target}},
+			changes:  new(changefeed.Feed),
+			conn:     &connection{cursorDB: target.cursorDB(), server: now},
+			progress: progress{server: last},
+		}
+		c.followServer()
+		var got []int
+		for _, s := range c.progress.sweeps {
+			got = append(got, s.db)
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("from %q to %q: sweeps of the databases %v, want %v", last, now, got, want)
+		}
 	}
 }
 

@@ -60,6 +60,13 @@ func (s server) onlyEvictedSince(earlier server) bool {
 	return evicted && s == earlier
 }
 
+// onlyFlushedDBSince reports whether calls of FLUSHDB are the only difference from an earlier reading.
+func (s server) onlyFlushedDBSince(earlier server) bool {
+	flushed := s.flushDB > earlier.flushDB
+	earlier.flushDB = s.flushDB
+	return flushed && s == earlier
+}
+
 // readServer updates the counters of conn.server, and conn.history.
 func (conn *connection) readServer(ctx context.Context) error {
 	if conn.server.runID == "" {
