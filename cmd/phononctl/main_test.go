@@ -24,9 +24,9 @@ var update = flag.Bool("update", false, "rewrite testdata")
 type m = clienttest.Map
 type l = []any
 
-// cluster holds the replies of the fake node. Its addresses must never be dialed: upgrade does that, and so does status
-// if a member runs a newer version.
-var cluster = map[string]any{
+// listedMembers has addresses that must never be dialed. So the node that lists them must not answer PHONON.STATUS,
+// without which status and upgrade do not get that far.
+var listedMembers = map[string]any{
 	"PHONON.MEMBERS": l{
 		m{
 			"id", "use1-a", "region", "us-east-1", "status", "alive", "cluster_addr", "10.0.0.1:7379",
@@ -38,6 +38,14 @@ var cluster = map[string]any{
 			"resp_addr", "10.1.0.1:6379", "gossip_addr", "", "version", "\x1b[2Jevil\t", "incarnation", 1,
 			"self", false,
 		},
+	},
+}
+
+// cluster holds the replies of the fake node. Its members have no addresses, because status and upgrade dial them.
+var cluster = map[string]any{
+	"PHONON.MEMBERS": l{
+		m{"id", "use1-a", "region", "us-east-1", "status", "alive", "version", "1.0.0", "self", true},
+		m{"id", "usw1-a", "region", "us-west-1", "status", "dead", "version", "1.0.0", "self", false},
 	},
 	"PHONON.REGIONS": l{
 		m{
@@ -135,7 +143,6 @@ func run(args ...string) (code int, stdout, stderr string) {
 
 // Each command is checked as a table and as JSON, over RESP2 and RESP3. -update rewrites testdata.
 func TestOutputMatchesGoldenFiles(t *testing.T) {
-	nodes := []*clienttest.Node{clienttest.Start(t, cluster), clienttest.Start(t, cluster, clienttest.RESP2())}
 	for name, args := range map[string]string{
 		"members":            "members",
 		"regions":            "regions",
@@ -148,6 +155,11 @@ func TestOutputMatchesGoldenFiles(t *testing.T) {
 		"lock-delayed":       "lock info nightly",
 		"lock-permits":       "lock info uploads",
 	} {
+		replies := cluster
+		if name == "members" {
+			replies = listedMembers
+		}
+		nodes := []*clienttest.Node{clienttest.Start(t, replies), clienttest.Start(t, replies, clienttest.RESP2())}
 		for _, format := range []string{"table", "json"} {
 			for _, node := range nodes {
 				code, stdout, stderr := run(append([]string{"--addr", node.Addr, "-o", format}, strings.Fields(args)...)...)

@@ -61,7 +61,7 @@ func (a *app) withUpgrade(ctx context.Context, v clusterView) client.Status {
 			errUpgradeUnknown, s.Version, v.membersErr))
 	}
 	mayBeNewer := func(m client.Member) bool {
-		return m.Version != s.Version && versionNumbers(m.Version) != nil && compareVersions(m.Version, s.Version) >= 0
+		return m.Version != s.Version && compareVersions(m.Version, s.Version) >= 0
 	}
 	if !slices.ContainsFunc(v.members, mayBeNewer) {
 		return s

@@ -5,13 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
-	"time"
 
 	"github.com/redis/go-redis/v9"
 
@@ -27,20 +25,26 @@ var errUpgradeUnknown = errors.New("the state of the upgrade is unknown")
 
 // upgradeReport is what one node says about an upgrade.
 type upgradeReport struct {
-	client *client.Client // connects to this node only
-	status client.Status
+	client     *client.Client // connects to this node only
+	preference int            // highest for the first address of --addr, and 0 for one that is only announced
+	status     client.Status
 
 	level    int // the cluster's feature level
 	supports int // the node's highest feature level, or 0 if its release lacks PHONON.UPGRADE
 	backTo   string
 	behind   int  // how many nodes have not confirmed that level to it
-	mixed    bool // a node that answered runs another version
+	mixed    bool // another node runs another version
 }
 
-// compareKnowledge orders reports by how much their nodes know. Among those of one release, a node that is cut off may
-// have missed a change.
+// compareKnowledge orders reports by how much their nodes know, and then by preference. Among those of one release, a
+// node that is cut off may have missed a change.
 func compareKnowledge(x, y *upgradeReport) int {
-	return cmp.Or(cmp.Compare(x.supports, y.supports), cmp.Compare(x.level, y.level), cmp.Compare(y.behind, x.behind))
+	return cmp.Or(
+		cmp.Compare(x.supports, y.supports),
+		cmp.Compare(x.level, y.level),
+		cmp.Compare(y.behind, x.behind),
+		cmp.Compare(x.preference, y.preference),
+	)
 }
 
 // clusterView is the status and the members, as the first node that answers sees them.
@@ -74,7 +78,10 @@ func (a *app) findNewest(ctx context.Context) (*upgradeReport, error) {
 // findCurrent is findNewest for a user who may not look at the other nodes. It accepts only a node of --addr that has
 // all features of phononctl's release.
 func (a *app) findCurrent(ctx context.Context, denied error) (*upgradeReport, error) {
-	reports, failures, err := a.askNodes(ctx, nil, (*upgradeReport).readLevels)
+	isCurrent := func(r *upgradeReport) bool { return r.supports >= feature.Highest }
+	reports, failures, err := a.askNodes(ctx, inquiry{
+		suffice: func(reports []*upgradeReport) bool { return slices.ContainsFunc(reports, isCurrent) },
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -82,7 +89,7 @@ func (a *app) findCurrent(ctx context.Context, denied error) (*upgradeReport, er
 	if best == nil {
 		return nil, errors.Join(failures.sorted()...)
 	}
-	if best.supports < feature.Highest {
+	if !isCurrent(best) {
 		best.client.Close()
 		return nil, fmt.Errorf("%w: only an upgraded node knows it, and this user may not search for one: %w",
 			errUpgradeUnknown, denied)
@@ -90,7 +97,7 @@ func (a *app) findCurrent(ctx context.Context, denied error) (*upgradeReport, er
 	return best, nil
 }
 
-// surveyUpgrade asks all nodes, and returns the report of the one that knows most. The caller must close its client.
+// surveyUpgrade asks the nodes, and returns the report of the one that knows most. The caller must close its client.
 func (a *app) surveyUpgrade(ctx context.Context, v clusterView) (*upgradeReport, error) {
 	cfg, err := a.config()
 	if err != nil {
@@ -104,15 +111,10 @@ func (a *app) surveyUpgrade(ctx context.Context, v clusterView) (*upgradeReport,
 	if withheld {
 		announced = nil
 	}
-	reports, failures, err := a.askNodes(ctx, announced, func(r *upgradeReport, ctx context.Context) (err error) {
-		r.status, err = r.client.Admin().Status(ctx)
-		switch {
-		case err != nil:
-			return err
-		case r.status.ClusterID != v.status.ClusterID: // from here, an announced address may lead elsewhere
-			return errors.New("the node at that address belongs to another cluster")
-		}
-		return r.readLevels(ctx)
+	reports, failures, err := a.askNodes(ctx, inquiry{
+		announced: announced,
+		identify:  v.identify,
+		suffice:   func(reports []*upgradeReport) bool { return len(v.mayKnowMore(reports)) == 0 },
 	})
 	if err != nil {
 		return nil, err
@@ -121,83 +123,44 @@ func (a *app) surveyUpgrade(ctx context.Context, v clusterView) (*upgradeReport,
 	if best == nil {
 		return nil, errors.Join(failures.sorted()...)
 	}
-	differs := func(r *upgradeReport) bool { return r.status.Version != best.status.Version }
-	best.mixed = slices.ContainsFunc(reports, differs)
-
-	for _, m := range v.members {
-		answered := slices.ContainsFunc(reports, func(r *upgradeReport) bool { return r.status.Node == m.ID })
-		if !answered && best.mayKnowLessThan(m.Version) {
-			best.client.Close()
-			// The cause is not wrapped, because the advice for it would be about the addresses of --addr.
-			cause := cmp.Or(failures[m.RespAddr], errors.New("another node answers at "+m.RespAddr))
-			if withheld {
-				cause = errors.New("without TLS, the password is not sent to " + m.RespAddr)
-			}
-			return nil, fmt.Errorf("%w: only an upgraded node knows it, and node %s, which runs %s, cannot be asked "+
-				"(%v). Start that node, or add an address that reaches it to --addr",
-				errUpgradeUnknown, m.ID, m.Version, cause)
+	if needed := v.mayKnowMore(reports); len(needed) > 0 {
+		best.client.Close()
+		m := needed[0]
+		// The cause is not wrapped, because the advice for it would be about the addresses of --addr.
+		cause := cmp.Or(failures[m.RespAddr], errors.New("another node answers at "+m.RespAddr))
+		if withheld {
+			cause = errors.New("without TLS, the password is not sent to " + m.RespAddr)
 		}
+		return nil, fmt.Errorf("%w: only an upgraded node knows it, and node %s, which runs %s, cannot be asked "+
+			"(%v). Start that node, or add an address that reaches it to --addr",
+			errUpgradeUnknown, m.ID, m.Version, cause)
 	}
+	differs := func(version string) bool { return version != "" && version != best.status.Version }
+	best.mixed = slices.ContainsFunc(reports, func(r *upgradeReport) bool { return differs(r.status.Version) }) ||
+		slices.ContainsFunc(v.silent(reports), func(m client.Member) bool { return differs(m.Version) })
 	return best, nil
 }
 
-// addressErrors holds an error for each address that gave no report.
-type addressErrors map[string]error
-
-// sorted returns the errors in the order of their addresses.
-func (e addressErrors) sorted() []error {
-	return mapSlice(slices.Sorted(maps.Keys(e)), func(addr string) error { return e[addr] })
+// identify fills in the status of r's node, which must belong to the cluster.
+func (v clusterView) identify(ctx context.Context, r *upgradeReport) (err error) {
+	r.status, err = r.client.Admin().Status(ctx)
+	if err == nil && r.status.ClusterID != v.status.ClusterID { // from here, an announced address may lead elsewhere
+		return errors.New("the node at that address belongs to another cluster")
+	}
+	return err
 }
 
-// askNodes calls read concurrently for each address of --addr and of others, and returns the reports in that order. It
-// uses at most half of the remaining time, so that the caller can still act on them.
-func (a *app) askNodes(
-	ctx context.Context, others []string, read func(*upgradeReport, context.Context) error,
-) ([]*upgradeReport, addressErrors, error) {
-	cfg, err := a.config()
-	if err != nil {
-		return nil, nil, err
-	}
-	addrs := cfg.Addrs
-	for _, addr := range others {
-		if !slices.Contains(addrs, addr) {
-			addrs = append(addrs, addr)
-		}
-	}
-	deadline, _ := ctx.Deadline()
-	ctx, cancel := context.WithTimeout(ctx, time.Until(deadline)/2)
-	defer cancel()
+// silent returns the members that have no report.
+func (v clusterView) silent(reports []*upgradeReport) []client.Member {
+	return slices.DeleteFunc(slices.Clone(v.members), func(m client.Member) bool {
+		return slices.ContainsFunc(reports, func(r *upgradeReport) bool { return r.status.Node == m.ID })
+	})
+}
 
-	reports := make([]*upgradeReport, len(addrs))
-	errs := make([]error, len(addrs))
-	var wg sync.WaitGroup
-	for i, addr := range addrs {
-		wg.Go(func() {
-			one := cfg
-			one.Addrs = []string{addr}
-			r := &upgradeReport{}
-			if r.client, errs[i] = client.New(one); errs[i] != nil {
-				return
-			}
-			if errs[i] = read(r, ctx); errs[i] != nil {
-				r.client.Close()
-				return
-			}
-			reports[i] = r
-		})
-	}
-	wg.Wait()
-
-	failures := addressErrors{}
-	for i, err := range errs {
-		if dial, ok := errors.AsType[*client.DialError](err); ok {
-			err = fmt.Errorf("%s: %w", addrs[i], dial.Attempts[0].Err)
-		}
-		if err != nil {
-			failures[addrs[i]] = err
-		}
-	}
-	return slices.DeleteFunc(reports, func(r *upgradeReport) bool { return r == nil }), failures, nil
+// mayKnowMore returns the silent members that may run a newer release than all reports, of which there must be one.
+func (v clusterView) mayKnowMore(reports []*upgradeReport) []client.Member {
+	best := slices.MaxFunc(reports, compareKnowledge)
+	return slices.DeleteFunc(v.silent(reports), func(m client.Member) bool { return !best.mayKnowLessThan(m.Version) })
 }
 
 // readLevels fills in the reply of PHONON.UPGRADE STATUS, whose feature levels [client.Upgrade] omits.
@@ -215,7 +178,7 @@ func (r *upgradeReport) readLevels(ctx context.Context) error {
 	return nil
 }
 
-// keepBest returns the first of the reports that know most, or nil, and closes the clients of the others.
+// keepBest returns the report that knows most, or nil, and closes the clients of the others.
 func keepBest(reports []*upgradeReport) *upgradeReport {
 	if len(reports) == 0 {
 		return nil

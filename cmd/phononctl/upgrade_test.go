@@ -2,10 +2,13 @@ package main
 
 import (
 	"cmp"
+	"context"
+	"net"
 	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"phonond/client/clienttest"
 	"phonond/redisproto/feature"
@@ -83,10 +86,13 @@ type fakeMember struct {
 	id, version string
 	supports    int    // the highest feature level of its release; 0 if that lacks PHONON.UPGRADE
 	level       int    // the cluster's feature level, as it believes
-	announces   string // its announced address, if that is not its own
+	announces   string // its announced address, if that is not its own; the test must listen there
 	cluster     string
 	password    string
 	denies      string // a command that the user may not run
+	ignores     string // a command that it never answers
+
+	beforeStatus func() // delays its reply to PHONON.STATUS
 
 	*clienttest.Node
 }
@@ -99,8 +105,18 @@ func newMember(id string) *fakeMember {
 	return &fakeMember{id: id, version: "0.6.0", supports: feature.Highest}
 }
 
-// nowhere is an announced address that cannot be dialed.
-const nowhere = "127.0.0.1:0"
+// deadEnd returns the address of a server that closes every connection.
+func deadEnd(t *testing.T) string {
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	mustSucceed(t, err)
+	t.Cleanup(func() { ln.Close() })
+	go func() {
+		for conn, err := ln.Accept(); err == nil; conn, err = ln.Accept() {
+			conn.Close()
+		}
+	}()
+	return ln.Addr().String()
+}
 
 // startMembers starts nodes that judge an upgrade by their own release, as real ones do.
 func startMembers(t *testing.T, nodes ...*fakeMember) {
@@ -116,9 +132,14 @@ func startMembers(t *testing.T, nodes ...*fakeMember) {
 		}
 		replies := map[string]any{
 			"PHONON.MEMBERS": func([]string) any { return members.Load() },
-			"PHONON.STATUS": m{
-				"node", n.id, "cluster_id", n.cluster, "version", n.version, "healthy", true, "back_to", backTo,
-				"warnings", warnings,
+			"PHONON.STATUS": func([]string) any {
+				if n.beforeStatus != nil {
+					n.beforeStatus()
+				}
+				return m{
+					"node", n.id, "cluster_id", n.cluster, "version", n.version, "healthy", true, "back_to", backTo,
+					"warnings", warnings,
+				}
 			},
 			"PHONON.UPGRADE": func(args []string) any {
 				if args[1] == upgradeHold && backTo == "" {
@@ -132,7 +153,8 @@ func startMembers(t *testing.T, nodes ...*fakeMember) {
 					"behind", behind,
 				}
 			},
-			n.denies: clienttest.Error("NOPERM this user may not run that"),
+			n.denies:  clienttest.Error("NOPERM this user may not run that"),
+			n.ignores: clienttest.Never{},
 		}
 		if n.supports == 0 {
 			delete(replies, "PHONON.UPGRADE")
@@ -189,6 +211,7 @@ func TestUpgradeDoesNotGuessWithoutAnUpgradedNode(t *testing.T) {
 	stranger := newMember("b")
 	stranger.cluster = "another"
 	startMembers(t, stranger)
+	nowhere := deadEnd(t)
 	for address, cause := range map[string]string{nowhere: nowhere, stranger.Addr: "belongs to another cluster"} {
 		a, b := oldMember("a"), newMember("b")
 		b.announces = address
@@ -209,14 +232,68 @@ func TestUpgradeDoesNotGuessWithoutAnUpgradedNode(t *testing.T) {
 
 func TestUpgradeNeedsNoAnswerFromOldNodes(t *testing.T) {
 	a, b, c := oldMember("a"), oldMember("b"), newMember("c")
-	b.announces = nowhere
+	b.announces = deadEnd(t)
 	startMembers(t, a, b, c)
 	expect(t, "", "upgrade hold --addr "+a.Addr, exitOK, "on hold")
 }
 
+func TestHoldDoesNotWaitForHungNodesThatCannotKnowMore(t *testing.T) {
+	t.Parallel()
+	a, b, suspended, stuck := oldMember("a"), newMember("b"), oldMember("c"), newMember("d")
+	stuck.ignores = "PHONON.STATUS"
+	startMembers(t, a, stuck, suspended, b)
+	suspended.Hang()
+	began := time.Now()
+	expect(t, "", "upgrade hold --timeout 1m --addr "+a.Addr, exitOK, "on hold")
+	if took := time.Since(began); took > 20*time.Second {
+		t.Errorf("the hold took %v", took)
+	}
+}
+
+// While a node hangs, each PHONON.STATUS takes 2 s. With --timeout 6s, the second one needs more than half of the rest.
+func TestInquiryMayUseMostButNotAllOfTheRemainingTime(t *testing.T) {
+	node := newMember("a")
+	startMembers(t, node)
+	a := &app{connection: connection{addr: node.Addr, defaults: "none", timeout: time.Hour}}
+	ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+	defer cancel()
+	var limit time.Time
+	reports, _, err := a.askNodes(ctx, inquiry{
+		identify: func(ctx context.Context, _ *upgradeReport) error {
+			limit, _ = ctx.Deadline()
+			return nil
+		},
+		suffice: func([]*upgradeReport) bool { return true },
+	})
+	mustSucceed(t, err)
+	if left := time.Until(limit); left < 40*time.Minute || left > 50*time.Minute {
+		t.Fatalf("the node has %v of an hour to answer", left)
+	}
+	reports[0].client.Close()
+}
+
+func TestUpgradeWaitsForASlowNodeThatKnowsMore(t *testing.T) {
+	t.Parallel()
+	a, b := newMember("a"), newMember("b")
+	b.level = feature.Highest
+	b.beforeStatus = func() { time.Sleep(patience + 200*time.Millisecond) }
+	startMembers(t, a, b)
+	expect(t, "", "upgrade --addr "+a.Addr, exitOK, "Rollback is no longer possible")
+}
+
+func TestHoldGoesToTheGivenNodeIfNoneKnowsMore(t *testing.T) {
+	a, b := newMember("a"), newMember("b")
+	b.beforeStatus = func() { time.Sleep(20 * time.Millisecond) } // so that a answers first
+	startMembers(t, a, b)
+	expect(t, "", "upgrade hold --addr "+b.Addr, exitOK, "on hold")
+	if len(a.changes()) != 0 || len(b.changes()) != 1 {
+		t.Errorf("the nodes received %q and %q", a.changes(), b.changes())
+	}
+}
+
 func TestUpgradeSaysThatNoneHasBegun(t *testing.T) {
 	a, b := oldMember("a"), oldMember("b")
-	b.announces = nowhere
+	b.announces = deadEnd(t)
 	startMembers(t, a, b)
 	expect(t, "", "upgrade --addr "+a.Addr, exitOK, "No upgrade is in progress", "release 0.5.0")
 	expect(t, "", "upgrade hold --addr "+a.Addr, exitFailed, "no upgrade is in progress")
@@ -225,6 +302,10 @@ func TestUpgradeSaysThatNoneHasBegun(t *testing.T) {
 func TestUpgradeSaysThatVersionsWithTheSameFeaturesAreInterchangeable(t *testing.T) {
 	a, b := newMember("a"), newMember("b")
 	a.level, b.level, b.version = feature.Highest, feature.Highest, "0.6.1"
+	startMembers(t, a, b)
+	expect(t, "", "upgrade --addr "+a.Addr, exitOK, "each node can run any of them")
+
+	a.version, b.version, b.announces = b.version, a.version, deadEnd(t)
 	startMembers(t, a, b)
 	expect(t, "", "upgrade --addr "+a.Addr, exitOK, "each node can run any of them")
 }
@@ -244,7 +325,7 @@ func TestUpgradeOfAUserWhoMayNotListNodesTrustsOnlyAnUpgradedOne(t *testing.T) {
 func TestPasswordGoesToAnnouncedAddressesOnlyIfOneIsGiven(t *testing.T) {
 	a, b := oldMember("a"), newMember("b")
 	a.password, b.password = "secret", "secret"
-	a.announces = nowhere // as if a were reached through a tunnel
+	a.announces = deadEnd(t) // as if a were reached through a tunnel
 	startMembers(t, a, b)
 	expect(t, "", "upgrade --password secret --addr "+a.Addr, exitFailed, "is unknown", "the password is not sent")
 	if got := b.Received(); len(got) > 0 {
@@ -265,6 +346,18 @@ func TestStatusShowsTheUpgradeThroughEveryNode(t *testing.T) {
 			t.Errorf("through node %s, want one warning about the upgrade:\n%s", n.id, stdout)
 		}
 	}
+}
+
+func TestStatusAsksAMemberWhoseVersionHasNoNumber(t *testing.T) {
+	a, b := oldMember("a"), newMember("b")
+	b.version = "nightly"
+	startMembers(t, a, b)
+	expect(t, "", "status --addr "+a.Addr, exitOK, "can still be rolled back to release 0.5.0")
+
+	b.announces = deadEnd(t)
+	startMembers(t, a, b)
+	expect(t, "", "status --addr "+a.Addr, exitOK, "is unknown", "node b, which runs nightly")
+	expect(t, "", "status --addr "+b.Addr, exitOK, "!is unknown")
 }
 
 func TestVersionsAreOrderedOnlyIfTheyShowWhichIsNewer(t *testing.T) {
