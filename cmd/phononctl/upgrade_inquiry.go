@@ -11,8 +11,8 @@ import (
 	"phonond/client"
 )
 
-// patience is how long an inquiry waits for a node that it can do without.
-const patience = client.DefaultDialTimeout
+// optionalWait is how long an inquiry waits for a node that it can do without.
+const optionalWait = client.DefaultDialTimeout
 
 // inquiry says which nodes to ask about an upgrade, and when to stop waiting for them.
 type inquiry struct {
@@ -70,11 +70,11 @@ func (a *app) askNodes(ctx context.Context, q inquiry) ([]*upgradeReport, addres
 	}
 
 	var reports []*upgradeReport
-	patient := time.After(patience)
-	for len(pending) > 0 && (patient != nil || !q.isSettled(reports, pending)) {
+	waiting := time.After(optionalWait)
+	for len(pending) > 0 && (waiting != nil || !q.isComplete(reports, pending)) {
 		select {
-		case <-patient:
-			patient = nil
+		case <-waiting:
+			waiting = nil
 		case got := <-answers:
 			delete(pending, got.addr)
 			switch {
@@ -94,8 +94,8 @@ func (a *app) askNodes(ctx context.Context, q inquiry) ([]*upgradeReport, addres
 	return reports, failures, nil
 }
 
-// isSettled reports whether the reports suffice, and no pending node has shown that it knows better.
-func (q inquiry) isSettled(reports []*upgradeReport, pending map[string]*upgradeReport) bool {
+// isComplete reports whether the reports suffice, and no pending node has shown that it knows better.
+func (q inquiry) isComplete(reports []*upgradeReport, pending map[string]*upgradeReport) bool {
 	if len(reports) == 0 {
 		return false
 	}

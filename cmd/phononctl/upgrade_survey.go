@@ -37,7 +37,7 @@ type upgradeReport struct {
 }
 
 // compareKnowledge orders reports by how much their nodes know, and then by preference. Among those of one release, a
-// node that is cut off may have missed a change.
+// node that is partitioned may have missed a change.
 func compareKnowledge(x, y *upgradeReport) int {
 	return cmp.Or(
 		cmp.Compare(x.supports, y.supports),

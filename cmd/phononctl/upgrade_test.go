@@ -276,7 +276,7 @@ func TestUpgradeWaitsForASlowNodeThatKnowsMore(t *testing.T) {
 	t.Parallel()
 	a, b := newMember("a"), newMember("b")
 	b.level = feature.Highest
-	b.beforeStatus = func() { time.Sleep(patience + 200*time.Millisecond) }
+	b.beforeStatus = func() { time.Sleep(optionalWait + 200*time.Millisecond) }
 	startMembers(t, a, b)
 	expect(t, "", "upgrade --addr "+a.Addr, exitOK, "Rollback is no longer possible")
 }
