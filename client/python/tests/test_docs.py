@@ -150,7 +150,7 @@ class DocsTest(Case):
         db.execute("UPDATE report SET summary = 'later', fence = 2 * fence")
         with self.assertRaises(subprocess.CalledProcessError) as failure:
             run(program, db, stderr=subprocess.PIPE)
-        self.assertIn("RuntimeError: a later holder", failure.exception.stderr)
+        self.assertIn("LostError: a later holder", failure.exception.stderr)
         self.assertEqual(db.execute("SELECT summary FROM report").fetchall(), [("later",)])
 
     def test_example_counts_each_line_of_a_rotated_log_once(self) -> None:
