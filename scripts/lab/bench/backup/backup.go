@@ -112,7 +112,7 @@ func measure(ctx context.Context, o options, from, to *proctest.Cluster) (err er
 	if err := r.measureJoin(ctx); err != nil {
 		return err
 	}
-	if err := r.restore(ctx, to); err != nil {
+	if err := r.measureRestores(ctx, to); err != nil {
 		return err
 	}
 	fmt.Printf("\n| %d keys with values of %d bytes | measured |\n|---|--:|\n", o.keys, o.value)
@@ -243,7 +243,8 @@ func (r *run) write(f func() error) (rate float64, longest time.Duration, err er
 // newcomer is the node that joins.
 const newcomer = "a-4"
 
-// measureJoin measures write throughput while an additional node joins and copies all keys.
+// measureJoin measures write throughput while an additional node joins and copies all keys. It runs once,
+// so its figures stay out of the summary.
 func (r *run) measureJoin(ctx context.Context) error {
 	alone, _, err := r.write(func() error {
 		time.Sleep(r.each)
@@ -267,29 +268,42 @@ func (r *run) measureJoin(ctx context.Context) error {
 	}
 	fmt.Printf("a node joins in %v: %.0f writes/s during the join, %.2f of the rate before, longest pause %v\n\n",
 		took.Round(time.Millisecond), busy, busy/alone, longest.Round(time.Millisecond))
-	r.report("a node joins in", "%.1f s", took.Seconds())
-	r.report("share of their write rate that the clients keep during the join", "%.2f", busy/alone)
 	return nil
 }
 
-func (r *run) restore(ctx context.Context, to *proctest.Cluster) error {
+func (r *run) measureRestores(ctx context.Context, to *proctest.Cluster) error {
 	if _, err := r.backup(ctx); err != nil {
 		return err
 	}
+	var times []time.Duration
+	for range r.rounds {
+		took, err := r.restore(ctx, to.Nodes()[0].RESP)
+		if err != nil {
+			return err
+		}
+		fmt.Printf("restored in %v: %.0f keys/s\n", took.Round(time.Millisecond), float64(r.keys)/took.Seconds())
+		times = append(times, took)
+	}
+	r.report("restore", "%.1f s", proctest.Quantile(times, 0.5).Seconds())
+	return nil
+}
+
+// restore empties the cluster at addr, and times a restore into it.
+func (r *run) restore(ctx context.Context, addr string) (time.Duration, error) {
+	if _, err := proctest.Call(addr, "FLUSHALL"); err != nil {
+		return 0, err
+	}
 	began := time.Now()
-	addr := to.Nodes()[0].RESP
 	if err := proctest.Run(exec.CommandContext(ctx, r.phononctl, "--addr", addr, "restore", r.file)); err != nil {
-		return err
+		return 0, err
 	}
 	took := time.Since(began)
 	size, err := proctest.Call(addr, "DBSIZE")
 	if err != nil {
-		return err
+		return 0, err
 	}
 	if int(size.Int) != r.keys {
-		return fmt.Errorf("%d keys were restored, want %d", size.Int, r.keys)
+		return 0, fmt.Errorf("%d keys were restored, want %d", size.Int, r.keys)
 	}
-	fmt.Printf("restored in %v: %.0f keys/s\n", took.Round(time.Millisecond), float64(r.keys)/took.Seconds())
-	r.report("restore", "%.1f s", took.Seconds())
-	return nil
+	return took, nil
 }

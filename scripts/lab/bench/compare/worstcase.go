@@ -88,7 +88,7 @@ var memoryItems = []memoryItem{
 	{"keys of 16 bytes with values of 16", million, smallKey, smallKey},
 	{"locks", million, func(i int) []string { return []string{"SET", lockName(i), ownerName(i), "NX", "PX", anHour} },
 		func(i int) []string { return []string{"LOCK.ACQUIRE", lockName(i), ownerName(i), anHour} }},
-	{"sessions", million, nil, func(i int) []string { return []string{"SESSION.OPEN", anHour, "NAME", ownerName(i)} }},
+	{"sessions", million / 10, nil, func(i int) []string { return []string{"SESSION.OPEN", anHour, "NAME", ownerName(i)} }},
 }
 
 const anHour = "3600000"
@@ -101,7 +101,7 @@ func ownerName(i int) string  { return fmt.Sprintf("worker:%09d", i) }
 //
 // The locks have one holder each, and come from 50 clients, whose addresses are stored once. A holder with a session
 // or META would take 32 bytes more, plus those strings, and a session also has an index entry for each grant.
-func (s *servers) compareMemory(ctx context.Context, _ options) error {
+func (s *servers) compareMemory(ctx context.Context, o options) error {
 	fmt.Printf("| bytes per object | redis-server |")
 	clusters := s.clustersFor(memory)
 	for _, t := range clusters {
@@ -112,13 +112,13 @@ func (s *servers) compareMemory(ctx context.Context, _ options) error {
 		row, redis := []string{p.name, ""}, 0.0
 		if p.redis != nil {
 			var err error
-			if redis, err = bytesPerItem(ctx, s.redis.Addr, p.number, p.redis); err != nil {
+			if redis, err = p.medianBytes(ctx, o, s.redis.Addr, p.redis); err != nil {
 				return err
 			}
 			row[1] = fmt.Sprintf("%.0f", redis)
 		}
 		for _, t := range clusters {
-			each, err := bytesPerItem(ctx, t.leader.RESP, p.number, p.phonond)
+			each, err := p.medianBytes(ctx, o, t.leader.RESP, p.phonond)
 			if err != nil {
 				return err
 			}
@@ -132,6 +132,22 @@ func (s *servers) compareMemory(ctx context.Context, _ options) error {
 	return nil
 }
 
+// medianBytes returns the median of bytesPerItem. Each round deletes its keys, and leaves its sessions.
+func (p memoryItem) medianBytes(ctx context.Context, o options, addr string, command func(int) []string) (float64, error) {
+	var rounds []float64
+	for range min(o.rounds, shapeRounds) {
+		each, err := bytesPerItem(ctx, addr, p.number, command)
+		if err != nil {
+			return 0, err
+		}
+		rounds = append(rounds, each)
+		if _, err := proctest.Call(addr, "FLUSHALL"); err != nil {
+			return 0, err
+		}
+	}
+	return proctest.Quantile(rounds, 0.5), nil
+}
+
 // bytesPerItem runs the given number of commands, and returns the growth of used_memory per command.
 func bytesPerItem(ctx context.Context, addr string, number int, command func(i int) []string) (float64, error) {
 	before, err := proctest.LiveMemory(addr)
@@ -139,6 +155,10 @@ func bytesPerItem(ctx context.Context, addr string, number int, command func(i i
 		return 0, err
 	}
 	if err := sendAll(ctx, addr, number, command); err != nil {
+		return 0, err
+	}
+	// Lookups make Redis finish rehashing, and free its old tables.
+	if err := sendAll(ctx, addr, number, func(i int) []string { return []string{"EXISTS", command(i)[1]} }); err != nil {
 		return 0, err
 	}
 	after, err := proctest.LiveMemory(addr)
