@@ -88,7 +88,7 @@ func setBalance(ctx context.Context, p *client.Process, db database, account, ba
 			return err
 		}
 		if changed == 0 {
-			return fmt.Errorf("account %d was not changed: %w", account, client.ErrLost)
+			return fmt.Errorf("account %d is missing, or has a later token: %w", account, client.ErrLost)
 		}
 		return nil
 	})

@@ -15,7 +15,7 @@
 //   - import, export: copy.go has their common flags, copy_endpoints.go the URLs, Sentinels and files that they
 //     accept, and copy_report.go their summary; cmd/internal/transfer copies the keys
 //   - node, region, place, survive: placement_change.go has --dry-run and --force
-//   - upgrade, status: upgrade_survey.go finds a node of the newest release
+//   - upgrade, status: upgrade_survey.go finds a node of the newest release, and upgrade_inquiry.go asks the nodes
 //
 // # What all commands use
 //

@@ -27,7 +27,7 @@ for file in $made; do
 done
 
 /usr/bin/python3 -m zipfile -e "bin/${made#* }" "$root/usr/lib/python3/dist-packages"
-cp docs/use/python.md "$root/usr/share/doc/python3-phonond"
+cp -r docs/start docs/use "$root/usr/share/doc/python3-phonond"
 # Python writes bytecode next to the modules, which dpkg does not track.
 printf '#!/bin/sh\nset -e\npy3compile -p python3-phonond\n' >"$root/DEBIAN/postinst"
 printf '#!/bin/sh\nset -e\npy3clean -p python3-phonond\n' >"$root/DEBIAN/prerm"
