@@ -114,7 +114,7 @@ var (
 )
 
 // resolveAdvice takes an aggregator's name.
-const resolveAdvice = `The rows wait in the cluster. Run "phononctl records resolve %v --replay" to count the sources again from the database's positions, or with --accept to go on from the database as it is`
+const resolveAdvice = `The rows wait in the cluster. If sources still have all events, run "phononctl records resolve %v --replay" to count them again; otherwise use --accept to go on from the database as it is`
 
 // missingAdvice differs, because a replay without a guard counts all events again.
 const missingAdvice = `The rows wait in the cluster. If the table is empty, run "phononctl records resolve %v --replay" to count the sources from their start; if only the guard is gone, use --accept`
