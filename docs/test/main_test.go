@@ -7,6 +7,7 @@ import (
 	"log"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -33,6 +34,7 @@ func read(t *testing.T, path string) string {
 // files returns the files below dir whose names end with suffix, except hidden ones and installed packages.
 func files(t *testing.T, dir, suffix string) []string {
 	t.Helper()
+	installed := []string{"node_modules", "gems", "build"}
 	var paths []string
 	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 		switch {
@@ -40,7 +42,7 @@ func files(t *testing.T, dir, suffix string) []string {
 			return err
 		case !d.IsDir() && strings.HasSuffix(path, suffix):
 			paths = append(paths, path)
-		case d.IsDir() && path != dir && (d.Name() == "node_modules" || strings.HasPrefix(d.Name(), ".")):
+		case d.IsDir() && path != dir && (slices.Contains(installed, d.Name()) || strings.HasPrefix(d.Name(), ".")):
 			return filepath.SkipDir
 		}
 		return nil
