@@ -402,6 +402,18 @@ func TestOperatorsCannotHideALostPart(t *testing.T) {
 	r.wantSettled("store", 11)
 }
 
+func TestRetryOfAnOpenRecordNeedsTheAggregatorsNodeList(t *testing.T) {
+	for level, want := range map[int]resp.Value{feature.Attempts: resp.ErrInternal, feature.Owners: errtext.NoAggregator} {
+		r := newViews(t)
+		r.m.level = level
+		r.m.cfg.OnPanic = func(command string, p any) { t.Errorf("level %d: %s panicked: %v", level, command, p) }
+		r.add("", "home 1 ann")
+		open := fmt.Sprint(r.must("REF.INSPECT views").Elems[0].Field("generation").Int)
+		r.must("DEL phonon_views.nodelist")
+		wantReply(t, r.line("REF.RETRY views "+open), want)
+	}
+}
+
 func TestPeekShowsRowsOfTheOpenGeneration(t *testing.T) {
 	r := newGuardedViews(t)
 	r.add("", "bad 1 ann")

@@ -245,6 +245,10 @@ func refRetryCmd(t *txn, args [][]byte) resp.Value {
 		row.generation = t.retryRow(r, row.completion)
 	case (row.state == stateDead || row.state == stateOpen) && t.queueFull(h):
 		return errtext.QueueFull
+	case row.state == stateOpen && t.isAggregator(r) && !t.hasOwnReference(r) && t.hasLevel(feature.Owners):
+		return errtext.NoAggregator // its node list was deleted
+	case row.state == stateOpen && t.find(r.nodelist()) == nil:
+		return resp.ErrInternal // below level 8, the reply must be that of release 0.5.0, which panics
 	case row.state == stateDead:
 		row.generation = t.requeue(r, row.completion)
 	case row.state == stateOpen:
