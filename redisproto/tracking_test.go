@@ -282,8 +282,12 @@ func TestFullTrackingTableInvalidatesEvictedKeys(t *testing.T) {
 			}
 		}
 	}
-	if keys, items, _ := srv.trackingTable.counts(); keys > 10 || items != keys || items+srv.trackingTable.long > 10 {
-		t.Errorf("tracking table has %d keys, want at most 10", keys)
+	table := &srv.trackingTable
+	table.mu.Lock()
+	keys, items, long := int64(len(table.readers)), table.items, table.long
+	table.mu.Unlock()
+	if items != keys || items+long > 10 {
+		t.Errorf("tracking table has %d keys and %d items, and long names weigh %d; want a weight of at most 10", keys, items, long)
 	}
 	a.Conn.Close()
 	eventually(t, "an empty table", func() bool { keys, items, _ := srv.trackingTable.counts(); return keys+items+srv.Tracking() == 0 })
