@@ -74,6 +74,9 @@ func (a *app) resolveAggregator() *cobra.Command {
 		if *replay && *accept {
 			return usageError{errors.New("--replay and --accept exclude each other")}
 		}
+		if *yes && !*replay && !*accept { // a script must not take the list of costs for a resolution
+			return usageError{errors.New("--yes needs --replay or --accept")}
+		}
 		var info client.AggregatorInfo
 		err := a.withTimeout(ctx, func(ctx context.Context) (err error) {
 			info, err = a.findAggregator(ctx, args[0])
@@ -87,11 +90,17 @@ func (a *app) resolveAggregator() *cobra.Command {
 		case *accept:
 			return a.runResolve(ctx, info, acceptResolution, *yes)
 		}
-		a.notify("%s\n%s", replayResolution.cost(info), acceptResolution.cost(info))
-		return usageError{errors.New("choose --replay or --accept")}
+		return a.printResolutions(info)
 	})
 	c.ValidArgsFunction = a.completer(recordNames)
 	return withHelp(c, recordsResolveHelp)
+}
+
+// printResolutions says what each resolution would cost.
+func (a *app) printResolutions(info client.AggregatorInfo) error {
+	replay, accept := replayResolution.cost(info), acceptResolution.cost(info)
+	result := map[string]any{"aggregator": info.Name, "db": info.DB, "replay": replay, "accept": accept}
+	return a.out.message(result, replay, accept, "Nothing has changed. To go on, add --replay or --accept.")
 }
 
 // runResolve says what a resolution costs, and applies it, after a prompt unless confirmed is true.

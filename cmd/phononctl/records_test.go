@@ -286,7 +286,9 @@ func TestRecordsResolveSaysWhatEachWayCostsFirst(t *testing.T) {
 		"AGG.RESOLVE views ACCEPT": "OK",
 	})
 	const replay, accept = "--replay drops 1200 waiting rows and 1 dead letter", "--accept stores 1200 waiting rows"
-	expect(t, "", "records resolve views", exitUsage, replay, accept, "choose --replay or --accept", "!Resolved")
+	expect(t, "", "records resolve views", exitOK, replay, accept, "Nothing has changed", "!Resolved")
+	expect(t, "", "records resolve views --yes", exitUsage, "--yes needs --replay or --accept")
+	expect(t, "", "records resolve views -o json", exitOK, `"replay": "`+replay, `"accept": "`+accept, "!resolution")
 	expect(t, "", "records resolve views --replay --accept", exitUsage, "exclude each other")
 	expect(t, "", "records resolve other --accept --yes", exitFailed, "no aggregator other")
 	expect(t, "no\n", "records resolve views --replay", exitFailed, replay, "!Resolved")
