@@ -4,6 +4,7 @@ package merging
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"strings"
@@ -20,6 +21,8 @@ const (
 	faultOdds = 40
 	// minFaults keeps an experiment on a busy machine from finishing before any fault was injected.
 	minFaults = 5
+	// maxCrashes is how many workers must lose their session while storing a record to make it a dead letter.
+	maxCrashes = 5
 )
 
 // random is an experiment in which workers add events to a few records, evict and expire them, and suffer
@@ -121,7 +124,41 @@ func (r *random) scenario(ctx context.Context, stopFaults func()) error {
 	if err := r.each(ctx, (*worker).flush); err != nil {
 		return err
 	}
+	// Dead letters are handled only after the wait, when no earlier attempt can still reach the database.
+	err = r.awaitClean(ctx, r.timeout)
+	if _, stranded := errors.AsType[strandedError](err); !stranded {
+		return err
+	}
+	if err := r.handleDeadLetters(ctx); err != nil {
+		return err
+	}
 	return r.awaitClean(ctx, r.timeout)
+}
+
+// handleDeadLetters does what the manual asks of an operator: it drops the dead letters that are in the database, and
+// retries the others. The faults explain only those of maxCrashes crashes; any other stays, and fails the experiment.
+func (r *random) handleDeadLetters(ctx context.Context) error {
+	for i := range randomRecords {
+		record := randomRecord(i)
+		rows, err := r.call(ctx, "REF.INSPECT", r.prefix()+record)
+		if err != nil {
+			return err
+		}
+		for _, row := range rows.Elems {
+			if row.Field("state").Str != "dead" || row.Field("crashes").Int < maxCrashes {
+				continue
+			}
+			command, generation := "REF.RETRY", row.Field("generation").Int
+			if r.database.has(record, uint64(generation)) {
+				command = "REF.DROP"
+			}
+			r.logf("operator: %s %s %d", command, record, generation)
+			if _, err := r.call(ctx, command, r.prefix()+record, fmt.Sprint(generation)); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 // over reports whether the experiment has run for long enough.

@@ -15,7 +15,14 @@ type database struct {
 	mu          sync.Mutex
 	stored      []ledger.Entry
 	generations map[string]uint64 // generation (version number) of the last write, by record
+	applied     map[version]bool  // the writes that the guard has let through
 	empty       []string          // records that were written without any event
+}
+
+// version is a generation of a record.
+type version struct {
+	record     string
+	generation uint64
 }
 
 // store adds events to a record, unless the write's generation is not above the last one.
@@ -31,11 +38,20 @@ func (d *database) store(record string, generation uint64, ids ...string) {
 
 	if d.generations == nil {
 		d.generations = map[string]uint64{}
+		d.applied = map[version]bool{}
 	}
 	d.generations[record] = generation
+	d.applied[version{record, generation}] = true
 	for _, id := range ids {
 		d.stored = append(d.stored, ledger.Entry{Record: record, ID: id})
 	}
+}
+
+// has reports whether the events of a generation are in the database.
+func (d *database) has(record string, generation uint64) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.applied[version{record, generation}]
 }
 
 // verdict is the result of an experiment. Each list names violations.

@@ -61,6 +61,9 @@ func TestLedgerReportsOutOfOrderWriteAsLost(t *testing.T) {
 	if got := l.verdict(&l.Ledger).lost; !reflect.DeepEqual(got, []string{first}) {
 		t.Errorf("lost = %v, want only %s", got, first)
 	}
+	if l.has("a", 8) || !l.has("a", 9) || l.has("b", 9) {
+		t.Errorf("the database has %v, want generation 9 of a and 7 of b", l.applied)
+	}
 }
 
 func TestReportFailsOnLeftoverKeysHangsAndCrashes(t *testing.T) {
