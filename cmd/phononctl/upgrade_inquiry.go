@@ -69,8 +69,19 @@ func (a *app) askNodes(ctx context.Context, q inquiry) ([]*upgradeReport, addres
 		go q.ask(ctx, addr, r, answers)
 	}
 
+	reports := q.collect(answers, time.After(optionalWait), pending, failures)
+	for _, r := range pending {
+		r.client.Close() // interrupts a command, unlike cancel
+	}
+	return reports, failures, nil
+}
+
+// collect turns answers into reports or failures, and removes their addresses from pending. Once waiting has fired, it
+// returns as soon as it can do without the nodes that are left.
+func (q inquiry) collect(
+	answers <-chan answer, waiting <-chan time.Time, pending map[string]*upgradeReport, failures addressErrors,
+) []*upgradeReport {
 	var reports []*upgradeReport
-	waiting := time.After(optionalWait)
 	for len(pending) > 0 && (waiting != nil || !q.isComplete(reports, pending)) {
 		select {
 		case <-waiting:
@@ -88,10 +99,7 @@ func (a *app) askNodes(ctx context.Context, q inquiry) ([]*upgradeReport, addres
 			}
 		}
 	}
-	for _, r := range pending {
-		r.client.Close() // interrupts a command, unlike cancel
-	}
-	return reports, failures, nil
+	return reports
 }
 
 // isComplete reports whether the reports suffice, and no pending node has shown that it knows better.

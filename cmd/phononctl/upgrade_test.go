@@ -92,8 +92,6 @@ type fakeMember struct {
 	denies      string // a command that the user may not run
 	ignores     string // a command that it never answers
 
-	beforeStatus func() // delays its reply to PHONON.STATUS
-
 	*clienttest.Node
 }
 
@@ -132,14 +130,9 @@ func startMembers(t *testing.T, nodes ...*fakeMember) {
 		}
 		replies := map[string]any{
 			"PHONON.MEMBERS": func([]string) any { return members.Load() },
-			"PHONON.STATUS": func([]string) any {
-				if n.beforeStatus != nil {
-					n.beforeStatus()
-				}
-				return m{
-					"node", n.id, "cluster_id", n.cluster, "version", n.version, "healthy", true, "back_to", backTo,
-					"warnings", warnings,
-				}
+			"PHONON.STATUS": m{
+				"node", n.id, "cluster_id", n.cluster, "version", n.version, "healthy", true, "back_to", backTo,
+				"warnings", warnings,
 			},
 			"PHONON.UPGRADE": func(args []string) any {
 				if args[1] == upgradeHold && backTo == "" {
@@ -243,11 +236,7 @@ func TestHoldDoesNotWaitForHungNodesThatCannotKnowMore(t *testing.T) {
 	stuck.ignores = "PHONON.STATUS"
 	startMembers(t, a, stuck, suspended, b)
 	suspended.Hang()
-	began := time.Now()
-	expect(t, "", "upgrade hold --timeout 1m --addr "+a.Addr, exitOK, "on hold")
-	if took := time.Since(began); took > 20*time.Second {
-		t.Errorf("the hold took %v", took)
-	}
+	expect(t, "", "upgrade hold --timeout 24h --addr "+a.Addr, exitOK, "on hold")
 }
 
 // While a node hangs, each PHONON.STATUS takes 2 s. With --timeout 6s, the second one needs more than half of the rest.
@@ -272,18 +261,39 @@ func TestInquiryMayUseMostButNotAllOfTheRemainingTime(t *testing.T) {
 	reports[0].client.Close()
 }
 
-func TestUpgradeWaitsForASlowNodeThatKnowsMore(t *testing.T) {
-	t.Parallel()
-	a, b := newMember("a"), newMember("b")
-	b.level = feature.Highest
-	b.beforeStatus = func() { time.Sleep(optionalWait + 200*time.Millisecond) }
-	startMembers(t, a, b)
-	expect(t, "", "upgrade --addr "+a.Addr, exitOK, "Rollback is no longer possible")
+func TestInquiryWaitsOnlyForASlowNodeThatKnowsMore(t *testing.T) {
+	fast := upgradeReport{supports: feature.Highest, level: feature.Attempts}
+	for name, tt := range map[string]struct {
+		slow    upgradeReport
+		reports int
+	}{
+		"a higher level":       {upgradeReport{supports: feature.Highest, level: feature.Highest}, 2},
+		"the same, but --addr": {upgradeReport{supports: feature.Highest, level: feature.Attempts, preference: 1}, 2},
+		"the same":             {fast, 1},
+		"an older release":     {upgradeReport{supports: feature.Attempts, level: feature.Attempts, preference: 1}, 1},
+	} {
+		q := inquiry{suffice: func([]*upgradeReport) bool { return true }}
+		answers, waiting, done := make(chan answer), make(chan time.Time), make(chan []*upgradeReport)
+		pending := map[string]*upgradeReport{"fast": {}, "slow": {}}
+		go func() { done <- q.collect(answers, waiting, pending, addressErrors{}) }()
+		answers <- answer{addr: "slow", report: tt.slow}
+		answers <- answer{addr: "fast", report: fast, final: true}
+		waiting <- time.Time{}
+
+		var reports []*upgradeReport
+		select {
+		case answers <- answer{addr: "slow", report: tt.slow, final: true}:
+			reports = <-done
+		case reports = <-done:
+		}
+		if len(reports) != tt.reports {
+			t.Errorf("%s: got %d reports, want %d", name, len(reports), tt.reports)
+		}
+	}
 }
 
 func TestHoldGoesToTheGivenNodeIfNoneKnowsMore(t *testing.T) {
 	a, b := newMember("a"), newMember("b")
-	b.beforeStatus = func() { time.Sleep(20 * time.Millisecond) } // so that a answers first
 	startMembers(t, a, b)
 	expect(t, "", "upgrade hold --addr "+b.Addr, exitOK, "on hold")
 	if len(a.changes()) != 0 || len(b.changes()) != 1 {
