@@ -48,11 +48,7 @@ func (sh shape) bytesPerKey(ctx context.Context, addr string) (float64, error) {
 		elements = append(elements, sh.element(i)...)
 	}
 	create := func(i int) []string { return append([]string{sh.command, shapeKey(i)}, elements...) }
-	if err := sendAll(ctx, addr, shapeKeys, create); err != nil {
-		return 0, err
-	}
-	// Lookups make Redis finish rehashing, and free its old table.
-	if err := pipeline(ctx, addr, func(i int) []string { return []string{"EXISTS", shapeKey(i)} }, 0, shapeKeys); err != nil {
+	if err := createKeys(ctx, addr, shapeKeys, create); err != nil {
 		return 0, err
 	}
 	full, err1 := proctest.LiveMemory(addr)

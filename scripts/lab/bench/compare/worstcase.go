@@ -154,15 +154,20 @@ func bytesPerItem(ctx context.Context, addr string, number int, command func(i i
 	if err != nil {
 		return 0, err
 	}
-	if err := sendAll(ctx, addr, number, command); err != nil {
-		return 0, err
-	}
-	// Lookups make Redis finish rehashing, and free its old tables.
-	if err := sendAll(ctx, addr, number, func(i int) []string { return []string{"EXISTS", command(i)[1]} }); err != nil {
+	if err := createKeys(ctx, addr, number, command); err != nil {
 		return 0, err
 	}
 	after, err := proctest.LiveMemory(addr)
 	return (after - before) / float64(number), err
+}
+
+// createKeys runs commands whose first argument is a key, and then looks the keys up. That makes Redis finish
+// rehashing, and free its old tables.
+func createKeys(ctx context.Context, addr string, number int, command func(i int) []string) error {
+	if err := sendAll(ctx, addr, number, command); err != nil {
+		return err
+	}
+	return sendAll(ctx, addr, number, func(i int) []string { return []string{"EXISTS", command(i)[1]} })
 }
 
 // sendAll sends command(0) to command(number-1), in no particular order.
