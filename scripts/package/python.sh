@@ -11,7 +11,8 @@ root=$(mktemp -d)
 trap 'rm -rf "$root"' EXIT
 chmod 755 "$root"
 
-mkdir -p bin "$root/source" "$root/usr/lib/python3/dist-packages" "$root/usr/share/doc/python3-phonond" "$root/DEBIAN"
+doc=$root/usr/share/doc/python3-phonond
+mkdir -p bin "$root/source" "$root/usr/lib/python3/dist-packages" "$doc" "$root/DEBIAN"
 cp -r client/python/phonond client/python/pyproject.toml client/python/README.md client/python/LICENSE "$root/source"
 find "$root/source" -name __pycache__ -prune -exec rm -rf {} +
 echo "__version__ = \"$version\"" >"$root/source/phonond/version.py"
@@ -27,7 +28,8 @@ for file in $made; do
 done
 
 /usr/bin/python3 -m zipfile -e "bin/${made#* }" "$root/usr/lib/python3/dist-packages"
-cp -r docs/start docs/use "$root/usr/share/doc/python3-phonond"
+cp -r docs "$doc" # all of it, because the pages on Python and the changelog link to the others
+rm -r "$doc/docs/test"
 # Python writes bytecode next to the modules, which dpkg does not track.
 printf '#!/bin/sh\nset -e\npy3compile -p python3-phonond\n' >"$root/DEBIAN/postinst"
 printf '#!/bin/sh\nset -e\npy3clean -p python3-phonond\n' >"$root/DEBIAN/prerm"
