@@ -138,7 +138,7 @@ func (c *Cache[T]) expireAll(ctx context.Context, takeOver bool) error {
 		failed = append(failed, w.awaitUntracked(ctx, c.created.Add(-c.o.Hard))...)
 	}
 	if takeOver && c.p.Err() == nil {
-		w.add(c.x.leftovers(ctx), true)
+		w.add(w.leftovers(ctx), true)
 		w.wait(ctx)
 	}
 	return c.errorOf(failed)

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"log/slog"
+	"maps"
 	"math"
 	"slices"
 	"time"
@@ -201,19 +202,40 @@ func (x *executor) takeOver(rows []RecordInfo) (won bool) {
 	return won
 }
 
-// leftovers returns what a closing flush takes over: the unclaimed records, and those that the executor is working on.
-func (x *executor) leftovers(ctx context.Context) (all []generationID) {
-	rows, err := x.list(ctx, fullListing, RecordReady, RecordQueued)
+// leftovers returns what a closing flush takes over: the unclaimed records, and those of the resources that the
+// executor is working on. Meanwhile, takeOverLoop may be claiming the same records.
+func (w *watcher) leftovers(ctx context.Context) (all []generationID) {
+	x := w.x
+	// A record is queued, then ready, and then claimed. Looking in that order cannot miss one that moves on.
+	rows, err := x.list(ctx, fullListing, RecordQueued, RecordReady)
 	x.p.warnRefused(err)
 	for _, row := range rows {
 		all = append(all, generationID{resource: row.Resource, generation: row.Generation})
 	}
+
 	x.mu.Lock()
-	defer x.mu.Unlock()
-	for resource := range x.active {
-		// The claim's generation is not at hand, so the lowest one stands in. A watcher waits while the resource is
-		// active, and then learns from the cluster that nothing up to generation 1 is queued.
-		all = append(all, generationID{resource: resource, generation: 1})
+	claimed := maps.Clone(x.active)
+	for _, e := range w.events { // the listing may have missed what was behind a claim that has ended since
+		claimed[e.resource]++
+	}
+	x.mu.Unlock()
+	return append(all, x.lastGenerations(ctx, slices.Collect(maps.Keys(claimed)))...)
+}
+
+// lastGenerations returns the last finished record of each resource. If that is unknown, generation 1 stands in, which
+// makes a watcher wait for the current claim only. anyGeneration would make it wait forever for a busy resource.
+func (x *executor) lastGenerations(ctx context.Context, resources []string) (all []generationID) {
+	var commands [][]any
+	for _, resource := range resources {
+		commands = append(commands, []any{"REF.INFO", resource})
+	}
+	for i, reply := range x.p.c.pipeline(ctx, commands) {
+		id := generationID{resource: resources[i], generation: 1}
+		pending, _ := parsePending(reply)
+		for _, c := range pending {
+			id.generation = max(id.generation, c.Generation)
+		}
+		all = append(all, id)
 	}
 	return all
 }

@@ -13,6 +13,7 @@ from unittest import mock
 import phonond
 from phonond import cache as cache_module
 from phonond._internal.jobs import executor, scheduler
+from phonond._internal.updates.takeover import Takeover
 
 from .events import Events, EventsCase, executed
 from .harness import TIMEOUT, nodes, until
@@ -250,6 +251,15 @@ class JobsTest(EventsCase):
         self.addCleanup(self.client.execute, "ACL", "DELUSER", user)
         client = until(lambda: _connect(user), "the user")
         with client, phonond.Process(client, ttl=600) as process:
+            self.event(process, "own", kind).end_session()
+            self.orphan(kind, "orphan")
+        self.assertEqual(self.stored(), {"own": 1, "n": 1})
+
+    def test_short_job_without_ref_records_takes_over_just_after_a_background_poll(self) -> None:
+        def refuse_and_poll(takeover: Takeover, *_: Any) -> None:
+            takeover._pending_at = float("inf")
+        kind = self.kind()
+        with mock.patch.object(Takeover, "_list", refuse_and_poll), self.process() as process:
             self.event(process, "own", kind).end_session()
             self.orphan(kind, "orphan")
         self.assertEqual(self.stored(), {"own": 1, "n": 1})

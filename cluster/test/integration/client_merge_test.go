@@ -19,10 +19,12 @@ import (
 
 // commitTap is a client's network that intercepts the request that commits a merge.
 type commitTap struct {
-	released bool         // if true, emulate nodes of a release without REF.MERGE and DEFER
-	down     atomic.Bool  // while true, no request reaches a node
-	writes   atomic.Int64 // number of writes to the network: one per request or pipeline
-	spilled  atomic.Int64 // number of merges that leave their record to a later REF.CLAIM
+	released bool          // if true, emulate nodes of a release without REF.MERGE and DEFER
+	latency  time.Duration // delays each write
+	doneLag  time.Duration // delays the reply to REF.DONE
+	down     atomic.Bool   // while true, no request reaches a node
+	writes   atomic.Int64  // number of writes to the network: one per request or pipeline
+	spilled  atomic.Int64  // number of merges that leave their record to a later REF.CLAIM
 	// next is called once, for the next commit. send delivers the request. If next returns false, the
 	// client gets no reply.
 	next atomic.Pointer[func(send func()) (reply bool)]
@@ -42,6 +44,7 @@ func (c tapConn) Write(b []byte) (int, error) {
 		c.Close()
 		return 0, errDead
 	}
+	time.Sleep(c.t.latency)
 	c.t.writes.Add(1)
 	c.t.spilled.Add(int64(bytes.Count(b, []byte("NOCLAIM"))))
 	if c.t.released {
@@ -55,6 +58,9 @@ func (c tapConn) Write(b []byte) (int, error) {
 			c.Close()
 			return 0, errDead
 		}
+	}
+	if bytes.Contains(b, []byte("REF.DONE")) {
+		defer time.Sleep(c.t.doneLag)
 	}
 	return c.Conn.Write(b)
 }

@@ -66,7 +66,7 @@ class Takeover:
         self._outbox = outbox
         self._callbacks: List[_Callback] = []
         self._started = self._stopped = False
-        self._pending_at = 0.0  # no REF.PENDING before this time
+        self._pending_at = 0.0  # no routine REF.PENDING before this time
 
     def add(self, prefix: str, wants: Callable[[str], bool], complete: Complete) -> None:
         self._callbacks.append(_Callback(prefix, wants, complete, callback_handler(complete)))
@@ -90,7 +90,8 @@ class Takeover:
             pause = jitter(min(INTERVAL, self._session.ttl / 2))
             try:
                 self._resume()
-                if not self._stopped and self._scheduler.executor.room() and self._round(now() + INTERVAL):
+                polling = not self._stopped and self._scheduler.executor.room()
+                if polling and self._round(now() + INTERVAL, routine=True):
                     pause = 0.0
             except (PhononError, redis.RedisError) as error:
                 logger.info("failed to poll for completions: %s", error)
@@ -116,7 +117,6 @@ class Takeover:
         stopped, self._stopped = self._stopped, True
         if stopped or not poll or not self._session.used:
             return
-        self._pending_at = 0.0
         end = now() + CLOSING_TIME
         try:
             self._round(end)
@@ -132,7 +132,6 @@ class Takeover:
 
         try:
             while left > 0:
-                self._pending_at = 0.0
                 executed = self._round(float("inf"), flushing=True)
                 left = left - executed if executed else 0
             failed = self._finish(self._adopted(), float("inf"), flushing=True) or self._any_in_backoff()
@@ -154,12 +153,13 @@ class Takeover:
     def _adopted(self) -> List[Job]:
         return [job for job in self._scheduler.jobs() if job.purpose is Purpose.TAKEOVER]
 
-    def _round(self, until: float, flushing: bool = False) -> int:
+    def _round(self, until: float, flushing: bool = False, routine: bool = False) -> int:
         """Executes orphaned completions, and returns how many. After until, their jobs continue in the background.
 
         :param flushing: whether a flush waits for them, and for those that the background has taken over already
+        :param routine: whether it may be skipped if it needs the costly REF.PENDING
         """
-        found = self._orphans()
+        found = self._orphans(routine)
         together = [job for job in found if not job.alone] + (self._adopted() if flushing else [])
         self._finish(together, until, flushing)
         # A crash counts against every claim of the session, so a record that may have caused one is claimed alone.
@@ -179,19 +179,19 @@ class Takeover:
         self._scheduler.report({job: job.error for job in jobs if job.error is not None})
         return bool(failures)
 
-    def _ready(self) -> Optional[_Records]:
+    def _ready(self, routine: bool) -> Optional[_Records]:
         """Lists the records that nobody has claimed."""
         exact, loose = self._classes.queries()
         exact += dict.fromkeys(Query(each.prefix, None) for each in list(self._callbacks))
         rows = self._list("ready", exact + loose, PAGE) if self._scheduler.support.likely() else None
-        if rows is None and now() >= self._pending_at:
+        if rows is None and (not routine or now() >= self._pending_at):
             self._pending_at = now() + jitter(self._session.ttl / 2) - INTERVAL / 2
             rows = {replies.text(name): (None, 0) for name in self._session.client.persist("REF.PENDING")}
         return rows
 
-    def _orphans(self) -> List[Job]:
+    def _orphans(self, routine: bool) -> List[Job]:
         """Returns a new job for each ready record that this process can execute and is not working on."""
-        rows = self._ready()
+        rows = self._ready(routine)
         outbox = self._outbox()
         if not rows or outbox is None:
             return []
