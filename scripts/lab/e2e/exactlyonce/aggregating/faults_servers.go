@@ -189,12 +189,23 @@ func (t *trial) restored(ctx context.Context) error {
 	if _, err := t.phononctl(ctx, "backup", backup); err != nil {
 		return err
 	}
-	err := errors.Join(t.awaitProgress(ctx), t.awaitProgress(ctx), t.eachWorker((*worker).kill), t.rebuilt(ctx))
-	if err != nil {
+	if err := errors.Join(t.awaitProgress(ctx), t.awaitProgress(ctx), t.eachWorker((*worker).kill)); err != nil {
 		return err
 	}
-	if _, err := t.phononctl(ctx, "restore", backup); err != nil {
+	if err := t.restoreIntoNewCluster(ctx, backup); err != nil {
 		return err
 	}
 	return errors.Join(t.eachWorker((*worker).start), t.awaitProgress(ctx), t.undisturbed(ctx))
+}
+
+// restoreIntoNewCluster pauses the readers. A get would declare the aggregator, and only an empty cluster accepts the
+// restore.
+func (t *trial) restoreIntoNewCluster(ctx context.Context, backup string) error {
+	t.readers.reading.Lock()
+	defer t.readers.reading.Unlock()
+	if err := t.rebuilt(ctx); err != nil {
+		return err
+	}
+	_, err := t.phononctl(ctx, "restore", backup)
+	return err
 }

@@ -9,6 +9,7 @@ import (
 	"math/rand/v2"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -38,6 +39,7 @@ type readers struct {
 	phase     atomic.Int32
 	values    [afterFaults + 1]atomic.Int64 // by the phase in which the call began
 	failures  int                           // the calls that have returned an error
+	reading   sync.Mutex                    // held during each call, and by a scenario that needs the readers to be idle
 	stop      context.CancelFunc
 	done      chan struct{}
 	err       error // valid after done
@@ -61,7 +63,9 @@ func (t *trial) startReaders(ctx context.Context) error {
 	go func() {
 		defer close(r.done)
 		for turn := 0; r.err == nil && proctest.Sleep(ctx, readPause); turn++ {
+			r.reading.Lock()
 			r.err = r.read(r.processes[turn%len(r.processes)])
+			r.reading.Unlock()
 		}
 	}()
 	return nil
