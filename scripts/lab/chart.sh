@@ -8,6 +8,7 @@ set -euo pipefail
 if [ -z "${CHART_INSIDE-}" ]; then
 	CHART_INSIDE=1 exec unshare --map-root-user --net "$0" "$@"
 fi
+# The tests upgrade from 0.5.0, whose chart neither checks maxMemory nor restricts the mounted keys.
 checkout=$PWD chart=$PWD/scripts/package/chart plain=$PWD/scripts/package/kubernetes release=45607898
 dir=$(mktemp -d)
 trap 'kill -9 $(jobs -p) 2>/dev/null; wait 2>/dev/null; rm -rf "$dir"' EXIT

@@ -17,7 +17,7 @@ class Failure(NamedTuple):
 
 
 # The releases that have a Python package, and their commits.
-COMMITS = {"0.2.1": "b77a793", "0.3.0": "8da3d6e7", "0.4.0": "ddc11231", "0.5.0": "45607898"}
+COMMITS = {"0.2.1": "b77a793", "0.3.0": "8da3d6e7", "0.4.0": "ddc11231", "0.5.0": "45607898", "0.6.0": "d31f8470"}
 
 OVERSIZED = {
     "tests.test_cache.CacheTest.test_oversized_payload_raises_and_keeps_the_update_cached": Failure(
@@ -49,6 +49,7 @@ FAILURES: Dict[str, Dict[str, Failure]] = {
         "tests.test_imports.LayoutTest.test_imports_have_no_cycle": Failure(
             "asserts that process imports update, which was an import cycle", r"KeyError: 'phonond.update'"),
     },
+    "0.6.0": {},
 }
 
 # Imports of private names that are gone, and their replacements. A failed import would hide all tests of its module.

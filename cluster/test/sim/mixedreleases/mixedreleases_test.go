@@ -49,6 +49,7 @@ var releases = []release{
 	{"0.3.0", feature.Merge, strings.NewReplacer(`"phonond/fsm/oplog"`, "", "oplog.", "fsm.")},
 	{"0.4.0", feature.Jobs, strings.NewReplacer()},
 	{"0.5.0", feature.Attempts, strings.NewReplacer()},
+	{"0.6.0", feature.Owners, strings.NewReplacer()},
 }
 
 func TestReleasesApplyLogsAsTodaysCodeDoes(t *testing.T) {
