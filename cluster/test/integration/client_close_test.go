@@ -29,13 +29,6 @@ func withEachFallback(t *testing.T, test func(t *testing.T, c *Cluster)) {
 	}
 }
 
-func slowDatabase(latency time.Duration) *database {
-	return newDatabase(func(context.Context, string) error {
-		time.Sleep(latency)
-		return nil
-	})
-}
-
 // A short job's Close races with the takeover in its background, and may begin at any step of that.
 func TestCloseStoresAllAbandonedRecordsOfAResource(t *testing.T) {
 	withEachFallback(t, func(t *testing.T, c *Cluster) {
@@ -90,14 +83,7 @@ func TestCloseDoesNotWaitForRecordsThatArriveLater(t *testing.T) {
 func abandonRecords(t *testing.T, c *Cluster, d *database, n int) {
 	w := c.worker(t, &commitTap{}, d.update(false), client.CacheOptions{})
 	defer w.cl.Close()
-	// An earlier claim keeps the worker from storing them.
-	session := w.do("SESSION.OPEN", 3_600_000)
-	w.do("REF.ACQUIRE", "phonon_a", "other", "SESSION", session)
-	token := w.do("REF.RELEASE", "phonon_a", "other").([]any)[4]
-	for i := range n {
-		w.set("a", fmt.Sprint(i))
-		w.mergeAll()
-	}
+	_, token := w.queueBehindOther(n)
 	w.p.Close(context.Background())
 	w.do("REF.DONE", "phonon_a", token)
 }

@@ -46,7 +46,7 @@ func TestBriefRecoveryDuringOutageMakesNoDeadLetters(t *testing.T) {
 func TestRecordIsNoDeadLetterWhileItsCallRuns(t *testing.T) {
 	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
-		d := newDatabase(func(context.Context, string) error { time.Sleep(20 * time.Second); return nil })
+		d := slowDatabase(20 * time.Second)
 		w := c.worker(t, &commitTap{}, d.update(false), quiet(client.CacheOptions{MaxAttempts: 2, ExecuteTimeout: time.Second}))
 		defer w.cl.Close()
 		w.set("a", "1")

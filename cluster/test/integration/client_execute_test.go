@@ -39,6 +39,13 @@ func newDatabase(before func(ctx context.Context, name string) error) *database 
 	return &database{store: s, tries: map[string]int{}, before: before}
 }
 
+func slowDatabase(latency time.Duration) *database {
+	return newDatabase(func(context.Context, string) error {
+		time.Sleep(latency)
+		return nil
+	})
+}
+
 func (d *database) executeBatch(ctx context.Context, records []client.Record[record]) error {
 	d.mu.Lock()
 	d.calls++
@@ -116,6 +123,20 @@ func (w *worker) mergeAll() {
 	if err := w.MergeAll(context.Background()); err != nil {
 		w.t.Fatalf("MergeAll: %v", err)
 	}
+}
+
+// queueBehindOther finishes n records of "a" behind a completion that the process "other" holds, so that the worker
+// cannot store them. It returns the session and the token of that claim.
+func (w *worker) queueBehindOther(n int) (session, token any) {
+	w.t.Helper()
+	session = w.do("SESSION.OPEN", 3_600_000)
+	w.do("REF.ACQUIRE", "phonon_a", "other", "SESSION", session)
+	token = w.do("REF.RELEASE", "phonon_a", "other").([]any)[4]
+	for i := range n {
+		w.set("a", fmt.Sprint(i))
+		w.mergeAll()
+	}
+	return session, token
 }
 
 func (w *worker) records(state string) []client.RecordInfo {
@@ -312,7 +333,7 @@ func TestStalledWorkerLeavesRecordsInCluster(t *testing.T) {
 func TestFlushWaitsForSlowDatabase(t *testing.T) {
 	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
-		d := newDatabase(func(context.Context, string) error { time.Sleep(20 * time.Second); return nil }) // longer than the stall timeout
+		d := slowDatabase(20 * time.Second) // longer than the stall timeout
 		w := c.worker(t, &commitTap{}, d.update(false), client.CacheOptions{})
 		defer w.cl.Close()
 		w.fill("k", 20)
@@ -626,13 +647,7 @@ func TestFlushReportsWhatAnotherWorkerDidWithItsRecords(t *testing.T) {
 		d := newDatabase(nil)
 		w := c.worker(t, &commitTap{}, d.update(false), client.CacheOptions{})
 		defer w.cl.Close()
-		session := w.do("SESSION.OPEN", 3_600_000)
-		w.do("REF.ACQUIRE", "phonon_a", "other", "SESSION", session)
-		token := w.do("REF.RELEASE", "phonon_a", "other").([]any)[4]
-		for i := range 2 {
-			w.set("a", fmt.Sprint(i))
-			w.mergeAll()
-		}
+		session, token := w.queueBehindOther(2)
 		w.net.down.Store(true) // keep the worker from taking over
 		other := c.Client("east-1")
 		defer other.Close()
