@@ -49,7 +49,17 @@ func (s *survivors) awaitAll() {
 
 // find returns the pids that keep the lock, and whether there are other processes. The command must have exited.
 func (s *survivors) find() (pids []int, others bool) {
-	found := map[int]bool{}
+	found, pids := s.scan()
+	if s.waiting && len(pids) == 0 { // a scan is not atomic: it misses both if a survivor forks and exits meanwhile
+		found, pids = s.scan()
+	}
+	s.awaited, s.waiting = found, len(pids) > 0
+	return pids, len(found) > len(pids)
+}
+
+// scan returns whether each process keeps the lock, and the pids of those that do.
+func (s *survivors) scan() (found map[int]bool, pids []int) {
+	found = map[int]bool{}
 	for _, p := range s.processes() {
 		awaited, known := s.awaited[p.pid]
 		if !known {
@@ -63,8 +73,7 @@ func (s *survivors) find() (pids []int, others bool) {
 			pids = append(pids, p.pid)
 		}
 	}
-	s.awaited, s.waiting = found, len(pids) > 0
-	return pids, len(found) > len(pids)
+	return found, pids
 }
 
 // terminate sends SIGTERM to the processes that keep the lock.
