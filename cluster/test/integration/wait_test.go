@@ -112,11 +112,15 @@ func TestWAITCountsInTheGroupsThatWereWritten(t *testing.T) {
 		wantReplicas(t, cl, 2, 2)
 
 		c.Crash(onlyWest)
-		for line, want := range map[string]int{"SET k v": 2, "SET w:k v": 1, "DEL k w:k": 1, "FLUSHALL": 1} {
+		// The order matters: a DEL of missing keys changes nothing.
+		for _, tt := range []struct {
+			line string
+			want int
+		}{{"SET k v", 2}, {"SET w:k v", 1}, {"DEL k w:k", 1}, {"FLUSHALL", 1}} {
 			cl := c.Client(onlyEast)
 			defer cl.Close()
-			cl.MustRun(line)
-			wantReplicas(t, cl, 2, want)
+			cl.MustRun(tt.line)
+			wantReplicas(t, cl, 2, tt.want)
 		}
 	}, twoByTwo...)
 }
