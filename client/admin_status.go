@@ -41,6 +41,11 @@ type Status struct {
 	FailedLinks  []FailedLink  `json:"failed_links,omitempty"`
 	UnreadyNodes []UnreadyNode `json:"unready_nodes,omitempty"`
 	NodeStates   []NodeState   `json:"node_states,omitempty"`
+
+	// The node's trusted port, if it has one: its address, its comma-separated networks, and resp.trusted_user.
+	TrustedListen   string `json:"trusted_listen,omitempty"`
+	TrustedNetworks string `json:"trusted_networks,omitempty"`
+	TrustedUser     string `json:"trusted_user,omitempty"`
 }
 
 // NodeState is the state of a node: up, starting, unreachable or down. See "Node states" in docs/reference/glossary.md.

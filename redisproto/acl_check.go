@@ -72,7 +72,7 @@ func deniedText(why acl.Reason, e *entry) resp.Value {
 // check returns acl.Allowed, or why a user may not execute a command. object is the key, channel or inner command
 // that is denied, if any.
 func (t *table) check(u *acl.User, e *entry, args [][]byte) (why acl.Reason, object string) {
-	if u.Unlimited() || e.spec.Has(command.NoAuth) {
+	if u.Unlimited() || e.spec.Has(command.NoAuth) || t.alwaysAllows(u, e, args) {
 		return acl.Allowed, ""
 	}
 	call := acl.Call{ID: e.id, Keys: keysToCheck(e.spec, args)}
@@ -95,6 +95,12 @@ func (t *table) check(u *acl.User, e *entry, args [][]byte) (why acl.Reason, obj
 		}
 	}
 	return acl.Allowed, ""
+}
+
+// alwaysAllows reports whether a user may make a call whatever its keys and channels are.
+func (t *table) alwaysAllows(u *acl.User, e *entry, args [][]byte) bool {
+	needsCheck := func(name string) bool { return !u.AlwaysAllows(t.byName[name].id) }
+	return u.AlwaysAllows(e.id) && (e.spec.Calls == nil || !slices.ContainsFunc(e.spec.Calls(args), needsCheck))
 }
 
 // keysToCheck returns the keys that a call names, with the access that it needs. It omits the keys that REF.*

@@ -4,6 +4,7 @@ import (
 	"log/slog"
 	"maps"
 	"net"
+	"net/netip"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -34,16 +35,22 @@ func InProcess(conn net.Conn, user, addr string) net.Conn {
 // account is a client's identity and permissions. Other goroutines read passwordHash and configured under users.mu.
 type account struct {
 	inProcess    *inProcessConn           // set for in-process connections, which need no password
+	trustedPeer  netip.Addr               // set for connections to the trusted port
 	passwordHash string                   // SHA-256 of the login password, if any
 	configured   bool                     // that password came from [Server.SetPasswords], not from rules
 	deletingSelf atomic.Bool              // the client is deleting its own user, and must still get the reply
 	perms        atomic.Pointer[acl.User] // nil before AUTH; replaced when the user's rules change
 }
 
+func (a *account) onTrustedPort() bool { return a.trustedPeer.IsValid() }
+
 // validFor reports whether the account's credentials would also be valid for u.
 func (a *account) validFor(u *acl.User) bool {
-	if a.inProcess != nil {
+	switch {
+	case a.inProcess != nil:
 		return true
+	case a.onTrustedPort() && a.passwordHash == "":
+		return u.On
 	}
 	return u.On && (u.NoPassword || slices.Contains(u.Passwords, a.passwordHash))
 }
@@ -59,6 +66,7 @@ type users struct {
 	catalog      *acl.Catalog
 	log          *slog.Logger
 	unrestricted *acl.User // the user of in-process connections that name none
+	trusted      *acl.User // [command.TrustedUser]; it is in no userSet, so nobody can log in as it or change it
 	denials      denials
 	confirmed    atomic.Bool // see [Server.ConfirmUsers]
 
@@ -71,6 +79,7 @@ type userSet struct {
 	byName    map[string]*acl.User
 	rules     map[string]string // ACL rules by user name, as passed to [Server.SetUsers]
 	passwords []string          // passwords of the default user in addition to those in its rules
+	trust     Trust
 }
 
 // init creates the default user, and gives the commands of t their ids in the catalog.
@@ -85,12 +94,18 @@ func (us *users) init(t *table, log *slog.Logger) {
 		e.id = us.catalog.ID(e.spec.Name)
 	}
 	us.unrestricted = us.parse(defaultUser, acl.Default)
+	us.trusted = us.parse(command.TrustedUser, trustedRules(t))
 	us.denials.max.Store(maxDenials)
 	us.current.Store(&userSet{byName: map[string]*acl.User{defaultUser: us.parse(defaultUser, acl.Default)}})
 }
 
 // named returns a user, or nil.
-func (us *users) named(name string) *acl.User { return us.current.Load().byName[name] }
+func (us *users) named(name string) *acl.User {
+	if name == command.TrustedUser {
+		return us.trusted
+	}
+	return us.current.Load().byName[name]
+}
 
 // hasConfiguredPassword reports whether a user has a password from [Server.SetPasswords].
 func (us *users) hasConfiguredPassword(name string) bool {
@@ -123,11 +138,12 @@ func (s *Server) replaceUsers(change func(*userSet)) {
 func (us *users) replace(change func(*userSet), clients func() []*Client) (gone []*Client) {
 	us.mu.Lock()
 	defer us.mu.Unlock()
-	next := *us.current.Load()
+	previous := us.current.Load()
+	next := *previous
 	change(&next)
 	// Until the users are confirmed, the node has only those from before its restart. A client may then have logged in
 	// with a password that the cluster has since revoked, so new rules make its login subject to a second check.
-	outdated := !us.confirmed.Load() && !maps.Equal(next.rules, us.current.Load().rules)
+	outdated := !us.confirmed.Load() && !maps.Equal(next.rules, previous.rules)
 	next.byName = map[string]*acl.User{}
 	for name, rules := range next.rules {
 		next.byName[name] = us.parse(name, rules)
@@ -145,8 +161,12 @@ func (us *users) replace(change func(*userSet), clients func() []*Client) (gone 
 	// A client gets its user's new permissions. It is disconnected instead if the user was deleted, or if it fails that
 	// second check. A configured password does not come from the rules, so it passes while the user is enabled.
 	for _, c := range clients() {
+		if c.account.onTrustedPort() && (next.trust.User != previous.trust.User || !next.trust.admits(c.account.trustedPeer)) {
+			gone = append(gone, c)
+			continue
+		}
 		before := c.account.perms.Load()
-		if before == nil || before == us.unrestricted {
+		if before == nil || before == us.unrestricted || before == us.trusted {
 			continue
 		}
 		now := next.byName[before.Name]
@@ -184,7 +204,7 @@ func isOpen(u *acl.User) bool { return u.On && u.NoPassword }
 
 // Authenticate reports whether the credentials of an HTTP client are valid, and records a failure in ACL LOG.
 func (s *Server) Authenticate(user, password string) bool {
-	if u := s.users.named(user); u != nil && u.Accepts(password) {
+	if u := s.users.current.Load().byName[user]; u != nil && u.Accepts(password) {
 		return true
 	}
 	s.stats.AuthFailures.Add(1)
@@ -192,8 +212,8 @@ func (s *Server) Authenticate(user, password string) bool {
 	return false
 }
 
-// reset returns an account to its state before AUTH, and reports whether it has a user even so. That is the case if
-// anonymous is set, or if the default user of source needs no password.
+// reset returns an account to its state before AUTH, and reports whether it has a user even so. That is the case on
+// the trusted port, if anonymous is set, or if the default user of source needs no password.
 func (us *users) reset(a *account, source *users, anonymous bool) bool {
 	us.mu.Lock()
 	defer us.mu.Unlock()
@@ -203,6 +223,11 @@ func (us *users) reset(a *account, source *users, anonymous bool) bool {
 		u = us.unrestricted
 	case a.inProcess != nil:
 		u = us.named(a.inProcess.user)
+	case a.onTrustedPort():
+		trust := &us.current.Load().trust
+		if named := us.named(trust.user()); named != nil && named.On && trust.admits(a.trustedPeer) {
+			u = named
+		}
 	case anonymous || isOpen(source.named(defaultUser)):
 		u = us.named(defaultUser)
 	}
@@ -223,6 +248,10 @@ func (us *users) login(a *account, source *users, name, password string) bool {
 	if u == nil || !u.Accepts(password) {
 		return false
 	}
+	// A user without a password may rely on protected mode, which does not guard the trusted port.
+	if a.onTrustedPort() && u.NoPassword && name != set.trust.User {
+		return false
+	}
 	if source != us {
 		u = us.parse(name, acl.Default) // on the Sentinel port, only [Server.Restrict] applies ACL rules
 	}
@@ -236,6 +265,9 @@ func (us *users) login(a *account, source *users, name, password string) bool {
 // ACL LOG.
 func (c *Client) login(command string, user, password []byte) (errReply resp.Value) {
 	s := c.srv.accounts
+	if c.account.onTrustedPort() && s.cfg.ClientCertificates {
+		return errTrustedLogin
+	}
 	if c.srv.users.login(&c.account, &s.users, string(user), string(password)) {
 		c.wire.SetAuthenticated(true)
 		return errReply

@@ -25,6 +25,8 @@ type Config struct {
 	Commands []Command
 	// Protected rejects non-local clients if no password is set. Default true.
 	Protected bool
+	// ClientCertificates says that the main port requires them, so the trusted port must not accept a password alone.
+	ClientCertificates bool
 	// Debug selects the clients that may use DEBUG: "no" (the default), "local" or "yes".
 	Debug string
 	// CloseOnOutage closes the connection of a program written for Redis instead of sending it a [resp.Outage] reply.

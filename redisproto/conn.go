@@ -6,6 +6,7 @@ import (
 	"crypto/tls"
 	"fmt"
 	"net"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -202,7 +203,8 @@ func (c *Client) infoLine(now time.Time) string {
 	if spec := c.lastCmd.Load(); spec != nil {
 		cmd = spec.Name
 	}
-	user := cmp.Or(c.User(), defaultUser) // like Redis, show the default user before AUTH
+	user := cmp.Or(c.User(), defaultUser)     // like Redis, show the default user before AUTH
+	user = strings.ReplaceAll(user, " ", "-") // spaces separate the fields, and [command.TrustedUser] has one
 
 	flags := ""
 	if c.box.monitoring.Load() {

@@ -50,7 +50,7 @@ func (c *Client) write(v resp.Value) {
 	if c.outage.closing || v.IsOutage() && c.closeInsteadOf(v) {
 		return
 	}
-	if v.IsError() && c.srv.diverting.Load() && c.account.inProcess == nil && strings.HasPrefix(v.Str, "CLUSTERDOWN ") {
+	if v.IsError() && c.srv.diverting.Load() && c.mayUseSentinel() && strings.HasPrefix(v.Str, "CLUSTERDOWN ") {
 		c.divert = true
 	}
 

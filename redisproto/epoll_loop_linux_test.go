@@ -283,3 +283,11 @@ func bulk(s string) string {
 	}
 	return fmt.Sprintf("$%d\r\n%s\r\n", len(s), s)
 }
+
+func TestEventLoopServesTheTrustedPort(t *testing.T) {
+	srv, addr := startTrusted(t, DefaultConfig())
+	p := looped(t, srv, addr)
+	p.exchange(cmd("SET", "k", "v"), "+OK\r\n")
+	srv.SetTrust(Trust{})
+	p.wantEnd()
+}

@@ -53,7 +53,7 @@ func (s *Server) InfoStats() []Field {
 		{"instantaneous_output_kbps", fmt.Sprintf("%.2f", output/1024)},
 		field("total_net_input_bytes", s.stats.InputBytes.Load()),
 		field("total_net_output_bytes", s.stats.OutputBytes.Load()),
-		field("rejected_connections", s.stats.Rejected.Load()),
+		field("rejected_connections", s.stats.Rejected.Load()+s.stats.Untrusted.Load()),
 		field("keyspace_hits", s.stats.KeyspaceHits.Load()),
 		field("keyspace_misses", s.stats.KeyspaceMisses.Load()),
 		field("pubsub_channels", s.hub.size(channels)),

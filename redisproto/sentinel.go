@@ -79,13 +79,19 @@ func (s *Server) RejectClients(reject bool) {
 // for another node.
 func (s *Server) DivertClients(on bool) { s.diverting.Store(on) }
 
-// DisconnectClients closes all connections but those from within the process.
+// DisconnectClients closes all connections to which a sentinel may have directed a client.
 func (s *Server) DisconnectClients() {
 	for _, c := range s.clients.all() {
-		if c.account.inProcess == nil {
+		if c.mayUseSentinel() {
 			c.Kill()
 		}
 	}
+}
+
+// mayUseSentinel reports whether the client is on a port that sentinels announce. Closing any other connection would
+// only make its library resend a command to the same node.
+func (c *Client) mayUseSentinel() bool {
+	return c.account.inProcess == nil && !c.account.onTrustedPort()
 }
 
 // ReplicaOf returns the master's address if the connection presents itself as that of a replica. See

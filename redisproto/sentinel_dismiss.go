@@ -22,7 +22,7 @@ func (s *Server) DismissClients(selects func(connected time.Time) bool) {
 // mayBeDismissed reports whether the client could continue on a new connection without a loss.
 func (c *Client) mayBeDismissed() bool {
 	switch {
-	case c.account.inProcess != nil, c.localReads.always: // no sentinel names these ports as a master
+	case !c.mayUseSentinel(), c.localReads.always: // no sentinel names these ports as a master
 	case strings.Contains(c.attrs.libName, ownLibrary): // it chooses its node without Sentinel
 	case c.tx.open, len(c.tx.watched.versions) > 0:
 	case c.box.listening(), c.box.redirects.Load(): // it would miss messages

@@ -58,7 +58,8 @@ type Server struct {
 	latency    latencies
 	peakMemory atomic.Int64 // highest memory use that MEMORY STATS has seen, in bytes
 
-	foreignWarning, outageWarning throttle // about clients that do not speak RESP, and that an outage disconnects
+	foreignWarning, outageWarning    throttle // about clients that do not speak RESP, and that an outage disconnects
+	untrustedWarning, refusalWarning throttle // about clients outside and inside the trusted networks
 
 	diverting atomic.Bool                        // see [Server.DivertClients]
 	dismisses atomic.Pointer[func(*Client) bool] // see [Server.DismissClients]

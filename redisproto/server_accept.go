@@ -36,7 +36,7 @@ func (s *Server) accept(ln net.Listener, config *tls.Config) error {
 	for {
 		conn, err := ln.Accept()
 		if err == nil {
-			if c := s.admit(conn, config); c != nil {
+			if c := s.admit(ln, conn, config); c != nil {
 				_, c.localReads.always = ln.(readOnlyListener)
 				if c.localReads.always {
 					c.localReads.enable(s.cfg.NewLocalReader)
@@ -62,21 +62,38 @@ func (s *Server) accept(ln net.Listener, config *tls.Config) error {
 	}
 }
 
-// admit creates a client for conn, or rejects conn and returns nil.
-func (s *Server) admit(conn net.Conn, config *tls.Config) *Client {
-	// A client is told if protected mode or maxclients keeps it out. If the registry refuses all clients, as after
-	// [Server.RejectClients], the connection is closed silently, and does not count as rejected.
-	errReply, silent := errProtected, s.clients.rejecting.Load()
-	if !s.cfg.Protected || s.HasPassword() || local(conn.RemoteAddr()) {
-		c, full := s.clients.add(func(id int64) *Client { return newClient(s, id, conn, config) })
-		if c != nil {
-			s.stats.Connections.Add(1)
-			s.life.wg.Add(1)
-			c.forgetUser() // after add, so that no change of the users is missed
-			return c
-		}
-		errReply, silent = errMaxClients, !full
+// admit creates a client for a connection from ln, or rejects conn and returns nil.
+func (s *Server) admit(ln net.Listener, conn net.Conn, config *tls.Config) *Client {
+	if _, trusted := ln.(trustedListener); trusted {
+		return s.admitTrusted(conn)
 	}
+	if s.cfg.Protected && !s.HasPassword() && !local(conn.RemoteAddr()) {
+		s.refuse(conn, config, errProtected, s.clients.rejecting.Load())
+		return nil
+	}
+	return s.register(conn, config, netip.Addr{})
+}
+
+// register creates a client if the registry has room for it. trustedPeer is zero except on the trusted port.
+func (s *Server) register(conn net.Conn, config *tls.Config, trustedPeer netip.Addr) *Client {
+	c, full := s.clients.add(func(id int64) *Client {
+		c := newClient(s, id, conn, config)
+		c.account.trustedPeer = trustedPeer
+		return c
+	})
+	if c == nil {
+		s.refuse(conn, config, errMaxClients, !full)
+		return nil
+	}
+	s.stats.Connections.Add(1)
+	s.life.wg.Add(1)
+	c.forgetUser() // after add, so that no change of the users is missed
+	return c
+}
+
+// refuse tells a client why it is kept out, and closes its connection. silent is set if the registry refuses all
+// clients, as after [Server.RejectClients]: the connection then gets no reply, and does not count as rejected.
+func (s *Server) refuse(conn net.Conn, config *tls.Config, errReply resp.Value, silent bool) {
 	if !silent {
 		s.stats.Rejected.Add(1)
 	}
@@ -85,7 +102,6 @@ func (s *Server) admit(conn net.Conn, config *tls.Config) *Client {
 	} else {
 		s.transport.Reject(conn, errReply)
 	}
-	return nil
 }
 
 // throttle limits how often a warning is logged.
@@ -102,8 +118,13 @@ func local(addr net.Addr) bool {
 	if n := addr.Network(); n == "unix" || n == "pipe" {
 		return true
 	}
-	ap, err := netip.ParseAddrPort(addr.String())
-	return err == nil && ap.Addr().Unmap().IsLoopback()
+	return ipOf(addr).IsLoopback()
+}
+
+// ipOf returns a peer's IP address in the form that networks match. It is zero if addr has none.
+func ipOf(addr net.Addr) netip.Addr {
+	ap, _ := netip.ParseAddrPort(addr.String())
+	return ap.Addr().Unmap().WithZone("")
 }
 
 // Paused returns an error while CLIENT PAUSE is blocking writes.

@@ -41,7 +41,7 @@ func Command(args, environ []string, stdout, stderr io.Writer, existing DataChec
 		return 2
 	}
 
-	warnings, err := Check(args, environ, existing)
+	c, warnings, err := loadAndCheck(args, environ, existing)
 	if errors.Is(err, flag.ErrHelp) {
 		fmt.Fprint(stdout, commandHelp)
 		return 0
@@ -54,13 +54,21 @@ func Command(args, environ []string, stdout, stderr io.Writer, existing DataChec
 	for _, w := range warnings {
 		fmt.Fprintln(stderr, "warning:", w)
 	}
+	if c.RESP.TrustedListen != "" {
+		fmt.Fprintln(stdout, c.RESP.describeTrusted())
+	}
 	fmt.Fprintln(stdout, "OK")
 	return 0
 }
 
 // Check is like [Load], but also validates the certificates and, unless existing is nil, the data directory.
 func Check(args, environ []string, existing DataCheck) (warnings []string, err error) {
-	c, err := Load(args, environ)
+	_, warnings, err = loadAndCheck(args, environ, existing)
+	return warnings, err
+}
+
+func loadAndCheck(args, environ []string, existing DataCheck) (c *Config, warnings []string, err error) {
+	c, err = Load(args, environ)
 	// With invalid settings, a valid certificate could appear to belong to another node.
 	if c != nil && c.Validate() == nil {
 		var found Problems
@@ -72,9 +80,9 @@ func Check(args, environ []string, existing DataCheck) (warnings []string, err e
 		ignored, err = existing(c)
 	}
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	return slices.Concat(c.Warnings(), c.topologyWarnings(), c.expiryWarnings(time.Now()), ignored), nil
+	return c, slices.Concat(c.Warnings(), c.topologyWarnings(), c.expiryWarnings(time.Now()), ignored), nil
 }
 
 // checkFiles checks the certificates and keys by loading them.

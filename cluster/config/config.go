@@ -73,6 +73,12 @@ type RESP struct {
 	Listen string
 	// ReplicaListen is a second client port, on which the nearest replica serves reads. Default none.
 	ReplicaListen string
+	// TrustedListen is a further client port, which serves TrustedNetworks without a password or TLS. Default none.
+	TrustedListen string
+	// TrustedNetworks are the only networks from which TrustedListen accepts connections. Default none.
+	TrustedNetworks Networks
+	// TrustedUser is the ACL user of those connections. If it is empty, they have an application's permissions.
+	TrustedUser string
 	// Advertise is the address announced to clients. If it is empty, see [Config.RESPAddr].
 	Advertise string
 	// Password is the client password, or several on separate lines, any of which is accepted. Default none.

@@ -70,8 +70,9 @@ form ` + "`NAME=VALUE;NAME=VALUE`" + ` are mappings in the file. Other users can
 list, so keep passwords and keys in files.
 
 A running node reloads [certificates and secrets](../operate/security.md#rotation) soon after their files change,
-and ` + "`log.level`" + ` on SIGHUP. All other settings need a restart, as does turning TLS, client certificates, the password or
-gossip keys on or off. 'phononctl status' lists the changes that await one.
+and ` + "`log.level`, `resp.trusted_networks` and `resp.trusted_user`" + ` on SIGHUP. All other settings need a restart, as does
+turning TLS, client certificates, the password or gossip keys on or off. ` + "`phononctl status`" + ` lists the changes that await
+one.
 `)
 	b.WriteString(strings.ReplaceAll(spellings, "'", "`"))
 	section := "?"

@@ -7,6 +7,7 @@ import "slices"
 var notByRestart = []string{
 	"regions", "witness_regions", "survival_goal", "default_placement", "placement_rules", "resp.users_file",
 	"log.level", "resp.password_file", "gossip.keys_file", "resp.tls.key", "cluster.tls.key", "cluster.tls.ca",
+	"resp.trusted_networks", "resp.trusted_user",
 }
 
 // switchedByRestart lists the settings that a running node can change, but not turn on or off.

@@ -19,6 +19,24 @@ func (c *Config) respSettings() []Setting {
 			value: optional(address(&c.RESP.ReplicaListen)),
 		},
 		{
+			Key: "resp.trusted_listen",
+			Help: "Listen address for clients that send no password and use no TLS, such as phonon. It needs " +
+				"resp.trusted_networks.",
+			value: optional(address(&c.RESP.TrustedListen)),
+		},
+		{
+			Key: "resp.trusted_networks",
+			Help: "Up to 1,024 networks or IP addresses that may connect to resp.trusted_listen, such as " +
+				"10.1.0.0/16. Loopback is trusted only if it is listed.",
+			value: networks{&c.RESP.TrustedNetworks},
+		},
+		{
+			Key: "resp.trusted_user",
+			Help: "The ACL user of connections to resp.trusted_listen. Without it, they may use all keys and " +
+				"channels, but no administrative or dangerous command.",
+			value: userName(&c.RESP.TrustedUser),
+		},
+		{
 			Key: "resp.advertise",
 			Help: "Address announced to clients. Default: resp.listen, with the host of cluster.advertise if that " +
 				"is a wildcard address.",

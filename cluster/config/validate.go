@@ -28,6 +28,7 @@ func (c *Config) Validate() error {
 	c.checkTopology(&v)
 	c.checkListeners(&v)
 	c.checkSentinel(&v)
+	c.checkTrusted(&v)
 	c.checkSecurity(&v)
 	return v.errOrNil()
 }
@@ -136,6 +137,7 @@ func (c *Config) checkListeners(v *Problems) {
 		{"resp.replica_listen", c.RESP.ReplicaListen},
 		{"http.listen", c.HTTP.Listen},
 		{"sentinel.listen", c.Sentinel.Listen},
+		{"resp.trusted_listen", c.RESP.TrustedListen},
 	}
 	for i, a := range listen {
 		for _, b := range listen[:i] {
@@ -264,6 +266,10 @@ func (c *Config) Warnings() []string {
 		case c.RESP.TLS.Cert == "":
 			warn("%s is %s without resp.tls: passwords and data cross the network in the clear", key, addr)
 		}
+	}
+
+	if c.RESP.TrustedUser == "default" {
+		warn("resp.trusted_user is default: unless you have restricted that user, the trusted networks can administer the cluster")
 	}
 
 	if s := c.Sentinel; s.Listen != Off && !input.Loopback(s.Listen) && input.Loopback(c.RESPAddr()) {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -98,6 +99,10 @@ func (a *app) statusRows(s client.Status) [][]string {
 		rows = append(rows, []string{"placement", s.DefaultPlacement})
 	}
 	rows = append(rows, ruleRows(s.PlacementRules, a.out.terminal)...)
+	if s.TrustedListen != "" {
+		text := s.TrustedListen + " for " + cmp.Or(strings.ReplaceAll(s.TrustedNetworks, ",", ", "), "no network")
+		rows = append(rows, []string{"trusted port", noted(text, "as "+s.TrustedUser, s.TrustedUser != "")})
+	}
 	if s.LastBackup != 0 {
 		rows = append(rows, []string{"last backup", formatTime(s.LastBackup * 1000)})
 	}

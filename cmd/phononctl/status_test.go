@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -79,5 +80,13 @@ func TestStatusSaysThatNewClusterWaitsForAllNodes(t *testing.T) {
 		if time.Now().After(deadline) {
 			t.Fatalf("exit code %d\n%s", code, stderr)
 		}
+	}
+}
+
+func TestStatusShowsTheTrustedPort(t *testing.T) {
+	rows := new(app).statusRows(client.Status{TrustedListen: ":6380", TrustedNetworks: "10.1.0.0/16,::1/128", TrustedUser: "app"})
+	const want = "[trusted port :6380 for 10.1.0.0/16, ::1/128 (as app)]"
+	if got := fmt.Sprint(rows); !strings.Contains(got, want) {
+		t.Errorf("got %s, want %s", got, want)
 	}
 }

@@ -21,7 +21,8 @@ type reloader struct {
 }
 
 // run reloads the configuration on SIGHUP, and whenever a certificate or secret file changes, until ctx is
-// done. Of the other settings, only log.level takes effect. used is the fingerprint from before the node started.
+// done. Of the other settings, only log.level and the trusted port's networks and user take effect. used is the
+// fingerprint from before the node started.
 func (r reloader) run(ctx context.Context, conf *config.Config, used [sha256.Size]byte, sighup <-chan os.Signal) {
 	tick := time.NewTicker(reloadInterval)
 	defer tick.Stop()
@@ -50,7 +51,7 @@ func (r reloader) run(ctx context.Context, conf *config.Config, used [sha256.Siz
 		}
 		if err != nil { // a failed reload is retried on every tick, but logged only once
 			if err.Error() != failure {
-				r.log.Error("reload failed; keeping the old certificates and secrets", "error", err)
+				r.log.Error("reload failed; keeping the old certificates and secrets, and the old settings", "error", err)
 			}
 			failure = err.Error()
 			continue

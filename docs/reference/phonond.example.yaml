@@ -125,7 +125,13 @@ resp:
 
   # A second address, on which the nearest replica serves reads, stale by up to
   # max_staleness.
-  #replica_listen: 0.0.0.0:6380
+  #replica_listen: 0.0.0.0:6381
+
+  # An address without a password or TLS, for phonon, and the only networks that may
+  # connect to it. Without trusted_user, they get all keys, but cannot administer.
+  #trusted_listen: 0.0.0.0:6380
+  #trusted_networks: [10.1.0.0/16, 10.2.0.0/16]
+  #trusted_user: workers
 
   # The address advertised to clients. It defaults to resp.listen or, for a wildcard
   # address as here, to the host of cluster.advertise.

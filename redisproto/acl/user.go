@@ -19,6 +19,7 @@ type User struct {
 	catalog    *Catalog
 	selectors  []selector // the root selector, then the parenthesized selectors
 	unlimited  bool
+	allNames   bool // the root selector covers all keys and channels
 }
 
 // New returns a disabled user without permissions.
@@ -88,11 +89,15 @@ func (u *User) Apply(rule string) error {
 		return &Error{Rule: rule, Err: err}
 	}
 	u.unlimited = slices.ContainsFunc(u.selectors, func(s selector) bool {
-		return s.mayUse(Key{Access: Read | Write, Prefix: true}) &&
-			s.maySubscribe(every, true) &&
-			s.allowed.count() == len(u.catalog.commands)
+		return s.coversAllNames() && s.allowed.count() == len(u.catalog.commands)
 	})
+	u.allNames = u.selectors[0].coversAllNames()
 	return nil
+}
+
+// coversAllNames reports whether the selector restricts neither keys nor channels.
+func (s *selector) coversAllNames() bool {
+	return s.mayUse(Key{Access: Read | Write, Prefix: true}) && s.maySubscribe(every, true)
 }
 
 func (s set) count() (n int) {
@@ -195,6 +200,10 @@ func (u *User) Accepts(password string) bool {
 
 // Unlimited reports whether the user may do everything.
 func (u *User) Unlimited() bool { return u.unlimited }
+
+// AlwaysAllows reports whether the root selector allows a command with any keys and channels. If so, the caller need
+// not collect those for [User.Check].
+func (u *User) AlwaysAllows(id int) bool { return u.allNames && u.selectors[0].allowed.has(id) }
 
 // Check returns whether the user may make a call. If not, object is the key or channel that is denied.
 func (u *User) Check(call *Call) (reason Reason, object string) {

@@ -322,6 +322,17 @@ func (c *Call) Sender() string { return c.signed(0) }
 // session must belong. It is "" if the call is unrestricted.
 func (c *Call) User() string { return c.signed(1) }
 
+// TrustedUser is the built-in user of the trusted port. Its permissions are fixed, and include all keys. No ACL user
+// can have this name, because it contains a space.
+const TrustedUser = "trusted network"
+
+// MayRunLockScripts reports whether the call's user is known to be allowed all that the well-known lock scripts do, so
+// that a built-in equivalent, which checks no permissions, may run instead.
+func (c *Call) MayRunLockScripts() bool {
+	user := c.User()
+	return user == "" || user == TrustedUser
+}
+
 // TrackingID returns the cluster-wide id of a client that tracks keys with NOLOOP, or "". See [KeyChange].
 func (c *Call) TrackingID() string { return c.signed(2) }
 

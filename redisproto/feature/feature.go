@@ -34,6 +34,7 @@
 //   - Level 8, for WATCH: "watch.trim"; SWAPDB changes the stamp of a key that is not registered
 //   - Level 8, for aggregators: AGG.CHECK, AGG.RESOLVE, AGG.PEEK, AGG.GET and AGG.INCARNATION; the option TYPES; the
 //     last items of the head; the order of the dead letters of one call; the repair of an aggregator that lacks a part
+//   - Level 9: the trusted port's built-in user in a script's signature
 package feature
 
 // The levels. Their numbers are stored in logs, snapshots and backups.
@@ -46,6 +47,7 @@ const (
 	Jobs     = 6 // attempts, backoff, dead letters and maximum ages for records
 	Attempts = 7 // named attempts, which make a migration safe beside a recovery; aggregators
 	Owners   = 8 // sessions that record their user, and whose commands name their incarnation
+	Trusted  = 9 // the built-in user of the trusted port
 
 	// Highest is the highest level that this release supports. It counts the constants above.
 	Highest = iota

@@ -9,6 +9,7 @@ import "sync/atomic"
 type Counters struct {
 	Connections     atomic.Int64 // connections accepted
 	Rejected        atomic.Int64 // connections rejected by maxclients or protected mode
+	Untrusted       atomic.Int64 // connections rejected by the trusted port for their address, or for lack of a user
 	Commands        atomic.Int64 // commands received, including those answered with an error
 	InputBytes      atomic.Int64 // bytes received, after decryption
 	OutputBytes     atomic.Int64 // bytes sent, after encryption
@@ -35,7 +36,7 @@ type Counters struct {
 
 func (s *Counters) reset() {
 	for _, n := range []*atomic.Int64{
-		&s.Connections, &s.Rejected, &s.Commands, &s.InputBytes, &s.OutputBytes, &s.ProtocolErrors,
+		&s.Connections, &s.Rejected, &s.Untrusted, &s.Commands, &s.InputBytes, &s.OutputBytes, &s.ProtocolErrors,
 		&s.Evicted, &s.QueryLimit, &s.IdleTimeouts, &s.WriteTimeouts, &s.Outages,
 		&s.KeyLimit, &s.ValueLimit, &s.OutputLimit,
 		&s.AuthFailures, &s.Panics, &s.AcceptErrors, &s.UnknownCommands, &s.ErrorReplies,

@@ -63,6 +63,28 @@ func (c *clientPorts) open(server *redisproto.Server, conf *config.RESP, tls *tl
 	return nil
 }
 
+// listenTrusted binds the trusted port. The listener is nil if that port is off.
+func (c *clientPorts) listenTrusted(conf *config.RESP) (net.Listener, error) {
+	if conf.TrustedListen == "" {
+		return nil, nil
+	}
+	ln, err := c.network.Listen(conf.TrustedListen)
+	if err != nil {
+		return nil, fmt.Errorf("resp.trusted_listen: %w", err)
+	}
+	return redisproto.TrustedListener(ln), nil
+}
+
+// checkTrusted returns an error if the trusted port cannot be bound. The port stays closed until [Node.run]: phonon's
+// redis-py tries the next address of a host name after a refused connection, but not after LOADING.
+func (c *clientPorts) checkTrusted(conf *config.RESP) error {
+	ln, err := c.listenTrusted(conf)
+	if ln == nil {
+		return err
+	}
+	return ln.Close()
+}
+
 func (c *clientPorts) serve(server *redisproto.Server, ln net.Listener, tls *tls.Config) {
 	c.tasks.Go(func() {
 		if err := server.ServeTLS(ln, tls); err != nil {

@@ -9,8 +9,9 @@ import (
 	"phonond/cluster/internal/control/metadata"
 )
 
-// Renew loads the certificates, passwords and gossip keys of a reloaded configuration. Other settings and open
-// connections are unaffected. If it returns an error, nothing has changed.
+// Renew loads the certificates, passwords and gossip keys of a reloaded configuration, and the networks and user of
+// the trusted port. It closes only those connections to that port that cease to qualify. Other settings are unaffected.
+// If it returns an error, nothing has changed.
 func (n *Node) Renew(conf *config.Config) error {
 	nodes, err := conf.ClusterTLS()
 	if err != nil {
@@ -50,6 +51,7 @@ func (n *Node) Renew(conf *config.Config) error {
 	}
 	n.credentials.Store(next)
 	n.late.server.Get().SetPasswords(conf.RESP.Passwords())
+	n.late.server.Get().SetTrust(trustOf(&conf.RESP))
 	if len(keys) > 0 {
 		if err := n.late.gossip.Get().SetKeys(keys); err != nil {
 			return err

@@ -71,7 +71,22 @@ func (r *reporter) Report() health.NodeReport {
 		Unready:   r.probes.Get().Unready(),
 		Passwords: health.PasswordDigests(r.state.Load().ID, r.credentials.Load().resp.Passwords()),
 		Mirror:    new(r.cfg.Config.Mirror.Has(r.cfg.Config.Region)),
+		Trusted:   r.trustedPort(),
 	}
+}
+
+// trustedPort reports the address with which the node started, and the networks and user of the latest reload.
+func (r *reporter) trustedPort() (p health.TrustedPort) {
+	p.Listen = r.cfg.Config.RESP.TrustedListen
+	if p.Listen == "" {
+		return p
+	}
+	conf := r.credentials.Load().resp
+	p.Networks, p.User = conf.TrustedNetworks.Strings(), conf.TrustedUser
+	if err := r.server.Get().TrustedRefusal(); err != nil {
+		p.Refusal = err.Error()
+	}
+	return p
 }
 
 // requestsServed returns the number of client commands that this node has handled plus the requests that its

@@ -26,7 +26,8 @@ const commandOverhead = 64 << 10
 // respSettings returns the part of the Redis server's configuration that needs no node.
 func respSettings(conf *config.Config, log *slog.Logger) redisproto.Config {
 	rc := redisproto.DefaultConfig()
-	rc.Protected = conf.RESP.TLS.ClientCA == "" // a client certificate substitutes for a password
+	rc.ClientCertificates = conf.RESP.TLS.ClientCA != ""
+	rc.Protected = !rc.ClientCertificates // a client certificate substitutes for a password
 	rc.MaxClients, rc.ClientsLimit = health.MaxClients(conf, log)
 	rc.IdleTimeout = conf.RESP.IdleTimeout
 	rc.MaxOutput = int(conf.RESP.OutputBuffer)
@@ -44,6 +45,10 @@ func respSettings(conf *config.Config, log *slog.Logger) redisproto.Config {
 	rc.Version = conf.RESP.RedisVersion
 	rc.Logger = log
 	return rc
+}
+
+func trustOf(conf *config.RESP) redisproto.Trust {
+	return redisproto.Trust{Networks: conf.TrustedNetworks.Prefixes(), User: conf.TrustedUser}
 }
 
 // respConfig returns the configuration of the Redis server.
@@ -85,11 +90,15 @@ func (n *Node) openClientPorts() error {
 	}
 	server.SetNode(membership.ClientIDPrefix(nil, n.ID()), n.started)
 	server.SetPasswords(n.cfg.Config.RESP.Passwords())
+	server.SetTrust(trustOf(&n.cfg.Config.RESP))
 	if err := n.loadUsers(server); err != nil {
 		return err
 	}
 
 	if err := n.clients.open(server, &n.cfg.Config.RESP, n.credentials.clientTLS()); err != nil {
+		return err
+	}
+	if err := n.clients.checkTrusted(&n.cfg.Config.RESP); err != nil {
 		return err
 	}
 	n.clients.openHTTP(n.cfg.Config.HTTP.Listen, httpserver.Config{

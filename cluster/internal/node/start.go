@@ -100,10 +100,9 @@ func (n *Node) finishStart(err error) {
 		err = n.join()
 	}
 	if err == nil {
-		n.run()
-		return
+		err = n.run()
 	}
-	if n.tasks.Ctx.Err() == nil {
+	if err != nil && n.tasks.Ctx.Err() == nil {
 		n.failed <- err
 		n.cfg.Fatal(err)
 	}
@@ -157,10 +156,18 @@ func (n *Node) adoptIncarnation(g *membership.Genesis) error {
 }
 
 // run starts serving clients and peers, and starts the background tasks.
-func (n *Node) run() {
+func (n *Node) run() error {
+	// The port is bound before the node can report that it is ready, and served only once no command gets LOADING.
+	trusted, err := n.clients.listenTrusted(&n.cfg.Config.RESP)
+	if err != nil {
+		return err
+	}
 	n.registerHandlers()
 	router := n.newRouter()
 	n.follower.startRouting(router)
+	if trusted != nil {
+		n.clients.serve(n.late.server.Get(), trusted, nil)
+	}
 
 	links := n.late.mux.Get().Handle(transport.Link, "")
 	n.tasks.Go(func() { n.peers.Serve(links) })
@@ -178,4 +185,5 @@ func (n *Node) run() {
 	n.tasks.Go(n.membership.Rediscover)
 	n.tasks.Go(n.membership.CompleteChanges)
 	n.tasks.Go(n.sentinel.Run)
+	return nil
 }

@@ -130,7 +130,7 @@ const maxSharedArgs = 256
 // builtinFor returns the lock script that c runs, if the call can be replaced by one of the built-in script.
 func (r *Router) builtinFor(c *command.Call) *lockScript {
 	// Only the client's own script enforces read-only mode and ACLs.
-	if !c.Spec.RunsScript() || c.Spec.Has(command.ReadOnlyScript) || c.User() != "" {
+	if !c.Spec.RunsScript() || c.Spec.Has(command.ReadOnlyScript) || !c.MayRunLockScripts() {
 		return nil
 	}
 	s := r.lockScripts.find(c)

@@ -40,7 +40,17 @@ func (c *Cluster) Dial(ctx context.Context, name string) (*Client, error) {
 
 // DialPort is like Dial, for any port of the node.
 func (c *Cluster) DialPort(ctx context.Context, name string, port int) (*Client, error) {
-	conn, err := c.Net.Host("client", "").Dial(ctx, addr(name, port))
+	return c.dial(ctx, "client", addr(name, port), "AUTH", Password)
+}
+
+// DialTrusted is like Dial, for the port that [Trusted] opens. It sends no password.
+func (c *Cluster) DialTrusted(ctx context.Context, name string) (*Client, error) {
+	return c.dial(ctx, trustedHost, addr(name, TrustedPort), "PING")
+}
+
+// dial connects from a host, and sends a first command, which must succeed.
+func (c *Cluster) dial(ctx context.Context, from, to string, first ...string) (*Client, error) {
+	conn, err := c.Net.Host(from, "").Dial(ctx, to)
 	if err != nil {
 		return nil, err
 	}
@@ -49,7 +59,7 @@ func (c *Cluster) DialPort(ctx context.Context, name string, port int) (*Client,
 		conn.SetDeadline(at)
 		defer conn.SetDeadline(time.Time{})
 	}
-	v, err := client.Try("AUTH", Password)
+	v, err := client.Try(first...)
 	if err == nil && v.IsError() {
 		err = errors.New(v.Str)
 	}

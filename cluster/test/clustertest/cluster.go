@@ -40,6 +40,7 @@ import (
 // The ports of every node.
 const (
 	RESPPort    = 6379
+	TrustedPort = 6390 // see [Trusted]
 	ClusterPort = 7379
 	GossipPort  = 7946
 )
@@ -98,6 +99,14 @@ type Network interface {
 
 // Spread is a value for Configure that spreads keys over all regions.
 func Spread(c *config.Config) { c.DefaultPlacement = config.PlacementSpread }
+
+// trustedHost is the host of the trusted port's clients. In simnet, a peer's address is its host's name.
+const trustedHost = "192.0.2.1"
+
+// Trusted is a value for Configure that opens the trusted port for [Cluster.DialTrusted].
+func Trusted(c *config.Config) {
+	c.RESP.TrustedListen, c.RESP.TrustedNetworks = addr(c.Node, TrustedPort), trustedHost
+}
 
 // member is one node of the cluster, running or not.
 type member struct {

@@ -117,7 +117,7 @@ func (r *run) startClients(clients *sync.WaitGroup) {
 	}
 	for i, c := range r.suite.KVClients {
 		if r.runs("values") {
-			r.startClient(clients, i, 1, 100, r.plan.thinkTime, true, func(node string, conn suite.Conn) error {
+			r.startClient(clients, r.dialerOf(i), i, 1, 100, r.plan.thinkTime, true, func(node string, conn suite.Conn) error {
 				return c.Step(r.suite.Recorder, node, conn.Pipe)
 			})
 		}
@@ -134,15 +134,19 @@ func (r *run) startClients(clients *sync.WaitGroup) {
 		if a.Role == suite.CacheReader {
 			least = readerSteps
 		}
+		dial := r.dialerOf(i)
+		if a.Role == suite.Merger { // it retries dead letters, as an operator
+			dial = r.dial
+		}
 		// A consumer may block without a timeout, and disconnects by itself.
-		r.startClient(clients, r.plan.clients+i, least, 40*least, pause, a.Role != suite.Consumer, a.Step)
+		r.startClient(clients, dial, r.plan.clients+i, least, 40*least, pause, a.Role != suite.Consumer, a.Step)
 	}
 }
 
 // startClient runs one client until the run ends. It repeatedly connects to a random node and performs a random
 // number of steps in [least, most], unless the connection breaks. It never retries a command.
 func (r *run) startClient(
-	clients *sync.WaitGroup, id, least, most int, pause time.Duration, limited bool,
+	clients *sync.WaitGroup, dial dialer, id, least, most int, pause time.Duration, limited bool,
 	step func(node string, conn suite.Conn) error,
 ) {
 	rng := suite.Rand(r.seed, fmt.Sprint("client ", id))
@@ -150,7 +154,7 @@ func (r *run) startClient(
 	clients.Go(func() {
 		for included && !r.over() {
 			node := r.anyNode(rng)
-			conn, err := r.dial(node)
+			conn, err := dial(node)
 			if err != nil {
 				time.Sleep(between(rng, 10*time.Millisecond, 500*time.Millisecond))
 				continue
@@ -219,8 +223,24 @@ func (r *run) anyNode(rng *rand.Rand) string {
 	return names[rng.IntN(len(names))]
 }
 
+const dialTimeout = 3 * time.Second
+
+type dialer func(node string) (*clustertest.Client, error)
+
+// dialerOf returns how a client connects. Every third one uses the trusted port, once the feature level allows that.
+func (r *run) dialerOf(client int) dialer {
+	return func(node string) (*clustertest.Client, error) {
+		if client%3 != 2 || !r.upgraded() {
+			return r.dial(node)
+		}
+		ctx, cancel := context.WithTimeout(context.Background(), dialTimeout)
+		defer cancel()
+		return r.cluster.DialTrusted(ctx, node)
+	}
+}
+
 func (r *run) dial(name string) (*clustertest.Client, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), dialTimeout)
 	defer cancel()
 	return r.cluster.Dial(ctx, name)
 }

@@ -137,6 +137,7 @@ func newRun(t *testing.T, o Options, p plan) *run {
 	r.cluster.LeaderReturnDelay = p.leaderReturnDelay
 	r.cluster.ProposerIdle = p.proposerIdle
 	r.cluster.Configure = func(c *config.Config) {
+		clustertest.Trusted(c)
 		c.DefaultPlacement = p.keys
 		c.Reads = p.reads
 		c.RepairAfter = p.repairAfter

@@ -95,7 +95,7 @@ func (p *plan) sharedAddresses() (problems []string) {
 			"%s is %s on all nodes: remove it, and use --client-address or --sentinel-address for each node",
 			sentinelAdvertise, addr))
 	}
-	for _, key := range []string{sentinelListen, "resp.replica_listen", "http.listen"} {
+	for _, key := range []string{sentinelListen, "resp.replica_listen", trustedListen, "http.listen"} {
 		host := canonicalHost(hostOf(p.Settings[key]))
 		ofOneNode := slices.ContainsFunc(p.Nodes, func(n node) bool { return n.Hosts[0] == host })
 		if net.ParseIP(host).IsGlobalUnicast() || ofOneNode {

@@ -73,3 +73,21 @@ func TestInitWarnsAboutSharedAddressOfOlderRelease(t *testing.T) {
 		t.Errorf("exit code %d, %s", code, out)
 	}
 }
+
+func TestInitOpensTheTrustedPortOnlyWithItsNetworks(t *testing.T) {
+	dir := t.TempDir()
+	const port = fourNodes + " --set resp.trusted_listen=0.0.0.0:6390"
+	for _, networks := range []string{"", "10.1/16", "0.0.0.0/0"} {
+		code, out := runInit(dir, port+" --set resp.trusted_networks="+networks)
+		if code == 0 || !strings.Contains(out, "resp.trusted_networks: ") {
+			t.Errorf("the networks %q give %d, %q", networks, code, out)
+		}
+	}
+	code, out := runInit(dir, port+" --set resp.trusted_networks=10.1.0.0/16,fd00::/8")
+	if code != 0 || !strings.Contains(out, "The trusted port 0.0.0.0:6390 serves") {
+		t.Fatalf("init gives %d, %q", code, out)
+	}
+	if r := load(t, dir, "a").RESP; len(r.TrustedNetworks.Prefixes()) != 2 || r.PasswordFile == "" || r.TLS.Cert == "" {
+		t.Errorf("want two networks, a password and TLS, got %+v", r)
+	}
+}

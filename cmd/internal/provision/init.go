@@ -34,6 +34,10 @@ var initHelp = cli.Page{
 			Command: "phonond init east=a.example.com,b.example.com west=c.example.com",
 		},
 		{Comment: "Change a setting of all nodes", Command: "phonond init --set max_memory=4gb"},
+		{
+			Comment: "Serve phonon's workers, which send no password",
+			Command: "phonond init --set resp.trusted_listen=:6380 --set resp.trusted_networks=10.1.0.0/16",
+		},
 		{Comment: "Replace the lost machine of node a", Command: "phonond init east/a=new.example.com"},
 		{
 			Comment: "Upload each nightly backup",
@@ -322,6 +326,9 @@ func summarize(w io.Writer, p *plan, m *certGenerator, known []node, oldRegions 
 	if addrs := p.sentinels(); addrs != nil {
 		name := cmp.Or(p.Settings["sentinel.names"], config.Default().Sentinel.Names[0])
 		fmt.Fprintf(w, "Sentinel clients use the master name %s at %s.\n", name, strings.Join(addrs, ", "))
+	}
+	if addr := p.Settings[trustedListen]; addr != "" {
+		fmt.Fprintf(w, "The trusted port %s serves %s without a password or TLS.\n", addr, p.Settings["resp.trusted_networks"])
 	}
 
 	adviseUpload(w, m.nodeDir(p.Nodes[0].ID))

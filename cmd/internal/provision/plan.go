@@ -23,6 +23,7 @@ const (
 	planVersion = 1
 
 	sentinelListen = "sentinel.listen"
+	trustedListen  = "resp.trusted_listen"
 )
 
 // plan is the accumulated input of all runs of init. The package comment describes its file.

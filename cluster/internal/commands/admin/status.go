@@ -34,7 +34,7 @@ func (c *Commands) status([][]byte) resp.Value {
 	state := c.State.Load()
 	places := afterMigration(state)
 	network := health.NewNetwork(state, groups, reports)
-	files = append(files, reports.PasswordWarnings()...)
+	files = slices.Concat(files, reports.PasswordWarnings(), reports.TrustedPortWarnings())
 	for _, bad := range badConfigs {
 		files = append(files, bad.Why)
 	}
@@ -57,6 +57,7 @@ func (c *Commands) status([][]byte) resp.Value {
 		files,
 		c.upgradeWarnings(state, groups),
 	)
+	trusted := reports[c.Peers.Self].Trusted
 	return resp.Fields(
 		"node", c.Peers.Self,
 		"region", c.Region,
@@ -82,6 +83,9 @@ func (c *Commands) status([][]byte) resp.Value {
 		"failed_links", resp.ListOf(network.Links, showLink),
 		"unready_nodes", resp.ListOf(health.UnreadyNodes(state, groups, reports), showUnready),
 		"node_states", stateList(groups[0].NodeStates),
+		"trusted_listen", trusted.Listen,
+		"trusted_networks", strings.Join(trusted.Networks, ","),
+		"trusted_user", trusted.User,
 	)
 }
 

@@ -23,7 +23,8 @@ type NodeReport struct {
 	// Passwords holds the [PasswordDigests] of resp.password. It is empty without a password, and nil if unknown.
 	Passwords []string `json:"passwords"`
 	// Mirror is whether the node's configuration gives its region a mirror. Release 0.5.0 and older leave it nil.
-	Mirror *bool `json:"mirror,omitempty"`
+	Mirror  *bool       `json:"mirror,omitempty"`
+	Trusted TrustedPort `json:"trusted,omitzero"`
 	// Starting is what the node waits for before it opens its replicas. If it is set, the other fields are not.
 	Starting string `json:"-"`
 }

@@ -28,7 +28,7 @@ func (r *Runner) asBuiltin(e *scriptRequest) *builtinScript {
 		return nil
 	}
 	c := calls[0]
-	if c.Spec.Has(command.ReadOnlyScript) || c.User() != "" {
+	if c.Spec.Has(command.ReadOnlyScript) || !c.MayRunLockScripts() {
 		return nil // only running the client's own script enforces read-only mode and ACLs
 	}
 

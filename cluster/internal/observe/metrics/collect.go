@@ -147,6 +147,7 @@ func (s sink) server(server *redisproto.Server) {
 	s.set(clientBuffers, float64(server.ClientBuffers()))
 	s.set(connections, float64(n.Connections.Load()), "accepted")
 	s.set(connections, float64(n.Rejected.Load()), "refused")
+	s.set(connections, float64(n.Untrusted.Load()), "untrusted")
 	for limit, count := range map[string]int64{
 		"idle_timeout":  n.IdleTimeouts.Load(),
 		"write_timeout": n.WriteTimeouts.Load(),

@@ -89,7 +89,8 @@ var (
 	clientsBlocked = gauge("clients_blocked",
 		"Clients in a blocking command, such as one that waits for a lock or a list element.")
 	connections = counter("client_connections_total",
-		"Client connections. The outcome is accepted or refused.", "outcome")
+		"Client connections. The outcome is accepted, refused, or untrusted if the trusted port's settings kept the client out.",
+		"outcome")
 	disconnected = counter("clients_disconnected_total",
 		"Clients disconnected by the node, by the limit that they exceeded, or outage for resp.close_on_outage.",
 		"limit")
