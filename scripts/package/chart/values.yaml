@@ -88,6 +88,14 @@ service:
   annotations: {}
   loadBalancerSourceRanges: []
 
+# Port 6380, without a password or TLS, for phonon. Its Service is NAME-trusted, and always of type ClusterIP.
+trusted:
+  # The networks that may connect, such as [10.244.0.0/16]. The port is off if there are none. All namespaces usually share
+  # the pods' network, so also enable networkPolicy.
+  networks: []
+  # The ACL user of these clients. By default, they may use all keys, but cannot administer the cluster.
+  user: ""
+
 # Further variables and files for the nodes, as in a pod's spec: see examples/mirror.yaml. The files of a Secret have
 # mode 0440 by default.
 extraEnv: []
@@ -99,7 +107,7 @@ extraVolumeMounts: []
 # "from" in a NetworkPolicy, such as [{namespaceSelector: {matchLabels: {team: billing}}}, {ipBlock: {cidr: 10.1.0.0/16}}].
 networkPolicy:
   enabled: false
-  # To the ports for clients and Sentinel. By default, the pods of this namespace.
+  # To the ports for clients and Sentinel, and the trusted port. By default, the pods of this namespace.
   clients: []
   # To the HTTP port, for Prometheus and the console. By default, the pods of this namespace.
   monitoring: []

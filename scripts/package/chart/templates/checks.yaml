@@ -7,6 +7,19 @@
 {{- end }}
 {{- end }}
 
+{{- /* A node checks the networks in full, but only when its pod starts. */}}
+{{- range (.Values.trusted).networks }}
+{{- if hasSuffix "/0" . }}
+{{- fail (printf "trusted.networks: %s covers every address, and the port needs no password: list only your workers' networks" .) }}
+{{- else if not (regexMatch `^((\d{1,3}\.){3}\d{1,3}(/([12]?\d|3[0-2]))?|[[:xdigit:]]*:[[:xdigit:]:.]+(/\d{1,3})?)$` .) }}
+{{- fail (printf "trusted.networks: %q is not a network: write it like 10.244.0.0/16" .) }}
+{{- end }}
+{{- else }}
+{{- if (.Values.trusted).user }}
+{{- fail "trusted.user needs trusted.networks: list your workers' networks, or remove it" }}
+{{- end }}
+{{- end }}
+
 {{- /* Under another name, a region's nodes would start without their data, and the others would not find them. */}}
 {{- with $installed.args }}
 {{- $flags := join " " . }}

@@ -25,7 +25,7 @@ spec:
         - {{ toJson . }}
         {{- end }}
     - from: {{ $policy.clients | default $namespace | toJson }}
-      ports: [{port: 6379}, {port: 26379}]
+      ports: [{port: 6379}, {port: 26379}{{ if (.Values.trusted).networks }}, {port: 6380}{{ end }}]
     - from: {{ $policy.monitoring | default $namespace | toJson }}
       ports: [{port: 8379}]
 {{- end }}

@@ -1,6 +1,7 @@
 {{- $region := include "phonond.region" . | fromJson }}
 {{- $name := $region.resource }}
 {{- $service := .Values.service | default dict }}
+{{- $trusted := .Values.trusted | default dict }}
 {{- $scheme := eq .Values.tls.clients "none" | ternary "HTTP" "HTTPS" }}
 # Clients connect to this Service, which routes to the nodes that are ready.
 apiVersion: v1
@@ -18,6 +19,20 @@ spec:
   ports:
     - {name: redis, port: 6379}
     - {name: sentinel, port: 26379}
+{{- if $trusted.networks }}
+---
+# The trusted port has a Service of its own, so that service.type cannot publish it: a load balancer or a node port
+# would give outside clients an inside address.
+apiVersion: v1
+kind: Service
+metadata:
+  {{- include "phonond.metadata" (dict "root" . "name" (print $name "-trusted") "app" $name) | nindent 2 }}
+spec:
+  type: ClusterIP
+  selector: {app: {{ $name }}}
+  ports:
+    - {name: trusted, port: 6380, targetPort: trusted} # by name, which omits the pods that lack the port until their update
+{{- end }}
 ---
 # DNS names for peer traffic and Sentinel's clients. The nodes need them before they are ready.
 apiVersion: v1
@@ -116,6 +131,13 @@ spec:
             {{- if eq .Values.tls.clients "mutual" }}
             - --resp-tls-client-ca=/secrets/clients-ca.crt
             {{- end }}
+            {{- with $trusted.networks }}
+            - --resp-trusted-listen=0.0.0.0:6380
+            - {{ join "," . | print "--resp-trusted-networks=" | quote }}
+            {{- end }}
+            {{- with $trusted.user }}
+            - {{ print "--resp-trusted-user=" . | quote }}
+            {{- end }}
             - --resp-close-on-outage=true
             - --sentinel-listen=0.0.0.0:26379
             - --http-listen=0.0.0.0:8379
@@ -125,6 +147,9 @@ spec:
             {{- end }}
           ports:
             - {name: redis, containerPort: 6379}
+            {{- if $trusted.networks }}
+            - {name: trusted, containerPort: 6380}
+            {{- end }}
             - {name: sentinel, containerPort: 26379}
             - {name: nodes, containerPort: 7379}
             - {name: gossip, containerPort: 7946}
