@@ -59,7 +59,7 @@ var snippets = map[string]map[string]int{
 	"use/import.md":              {bySnippets: 3},
 	"use/lock-command.md":        {bySnippets: 2},
 	"use/locks.md":               {byPython: 2},
-	"use/phonon.md":              {byPython: 1, bySnippets: 1},
+	"use/phonon.md":              {byPython: 1, bySnippets: 3},
 	"use/python.md":              {byPython: 4, bySnippets: 1, byPackages: 1},
 	"use/reads.md":               {bySnippets: 2},
 	"use/redis-locks.md":         {byPython: 2},

@@ -113,7 +113,7 @@ func (r *rolling) upgrade(ctx context.Context) error {
 		}
 		fmt.Printf("%d nodes: %s %s, %v\n", len(nodes), s.node.ID, what, time.Since(began).Round(time.Millisecond))
 		if i == 0 {
-			if err := checkFeatureGated(s.node); err != nil {
+			if err := errors.Join(checkFeatureGated(s.node), r.checkTrustedPort(ctx, s.node)); err != nil {
 				return err
 			}
 		}
