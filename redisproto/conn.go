@@ -29,6 +29,7 @@ type Client struct {
 	cancel      context.CancelFunc
 	quit        bool // close the connection once the pending replies are sent
 	divert      bool // close the connection after the current pipeline: see [Server.DivertClients]
+	sentData    bool // the client has sent a data command outside a transaction
 
 	account    account
 	attrs      attributes

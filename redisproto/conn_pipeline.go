@@ -170,6 +170,7 @@ func (c *Client) runLocal(e *entry, args [][]byte) {
 // submit adds a data command to the pending calls. If the command blocks or is rejected, submit answers it
 // instead, and returns false.
 func (c *Client) submit(e *entry, args [][]byte) (batched bool) {
+	e, args = c.makeResendIdempotent(e, args)
 	call := c.call(e, c.attrs.db, args)
 	if c.tracked != nil {
 		c.tracked.note(e.spec, args, false)

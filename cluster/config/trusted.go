@@ -57,20 +57,23 @@ func (n Networks) parse() (list []netip.Prefix, err error) {
 var errEveryAddress = errors.New("covers every address, and the port needs no password: " +
 	"list only your workers' networks, such as 10.1.0.0/16")
 
+// mappedBits is the length of the prefix that maps IPv4 addresses into IPv6.
+const mappedBits = 96
+
 func parseNetwork(s string) (netip.Prefix, error) {
 	p, err := netip.ParsePrefix(s)
 	if ip, ipErr := netip.ParseAddr(s); ipErr == nil && ip.Zone() == "" && !ip.IsUnspecified() {
 		p, err = ip.Prefix(ip.BitLen())
 	}
 	switch {
-	case err != nil:
+	case err != nil, p.Addr().Is4In6() && p.Bits() < mappedBits:
 		return p, fmt.Errorf("%.60q is not a network: write it like 10.1.0.0/16, fd00:1::/64 or 10.1.0.7", s)
 	case p.Bits() == 0:
 		return p, errEveryAddress
 	case p != p.Masked(): // a slip such as 10.1.0.7/3 for /32 would trust far too much
 		return p, fmt.Errorf("%s has host bits set: write %s for the network, or %s for one machine", s, p.Masked(), p.Addr())
 	case p.Addr().Is4In6():
-		return netip.PrefixFrom(p.Addr().Unmap(), p.Bits()-96), nil
+		return netip.PrefixFrom(p.Addr().Unmap(), p.Bits()-mappedBits), nil
 	}
 	return p, nil
 }
@@ -125,7 +128,7 @@ func (c *Config) checkTrusted(v *Problems) {
 	switch r := &c.RESP; {
 	case r.TrustedListen != "" && len(r.TrustedNetworks.Prefixes()) == 0:
 		v.fail("resp.trusted_networks",
-			"is not set, but resp.trusted_listen is: list the networks that need no password, such as 10.1.0.0/16")
+			"is not set, but resp.trusted_listen is: list the networks that need no password, such as 10.1.0.0/16, or remove both")
 	case r.TrustedListen == "" && r.TrustedNetworks != "":
 		v.fail("resp.trusted_listen",
 			"is not set, but resp.trusted_networks is: specify an address such as 0.0.0.0:6380, or remove the networks")

@@ -11,6 +11,7 @@ func TestNetworksAreNormalizedOrRefused(t *testing.T) {
 		"FD00::/8,10.0.0.7,::1":                     "10.0.0.7/32 ::1/128 fd00::/8",
 		"::ffff:10.1.0.0/112,::ffff:10.2.0.1":       "10.1.0.0/16 10.2.0.1/32",
 		"0.0.0.0/1,8000::/1":                        "0.0.0.0/1 8000::/1",
+		"::ffff:10.1.0.0/16":                        `"::ffff:10.1.0.0/16" is not a network`,
 		"10.1/16":                                   `"10.1/16" is not a network`,
 		"10.0.0.0/33":                               `"10.0.0.0/33" is not a network`,
 		"0.0.0.0":                                   `"0.0.0.0" is not a network`,
@@ -37,6 +38,7 @@ func TestConfigCheckShowsOrRefusesTheTrustedPort(t *testing.T) {
 	}{
 		{listen + networks, "the trusted port :6380 serves 10.1.0.7/32, 10.2.0.0/16 without a password or TLS\nOK", 0},
 		{listen + networks + "trusted_user: default", "can administer the cluster", 0},
+		{networks + "trusted_listen: '127.0.0.1:6380'", "other machines cannot reach", 0},
 		{listen, "resp.trusted_networks: is not set", 1},
 		{networks, "resp.trusted_listen: is not set", 1},
 		{"trusted_user: workers", "resp.trusted_user: needs", 1},

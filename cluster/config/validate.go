@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/netip"
 	"slices"
 	"strings"
 
@@ -268,6 +269,10 @@ func (c *Config) Warnings() []string {
 		}
 	}
 
+	isRemote := func(p netip.Prefix) bool { return !p.Addr().IsLoopback() }
+	if addr := c.RESP.TrustedListen; input.Loopback(addr) && slices.ContainsFunc(c.RESP.TrustedNetworks.Prefixes(), isRemote) {
+		warn("resp.trusted_listen is %s, which other machines cannot reach: listen on 0.0.0.0", addr)
+	}
 	if c.RESP.TrustedUser == "default" {
 		warn("resp.trusted_user is default: unless you have restricted that user, the trusted networks can administer the cluster")
 	}

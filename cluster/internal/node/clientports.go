@@ -72,7 +72,7 @@ func (c *clientPorts) listenTrusted(conf *config.RESP) (net.Listener, error) {
 	if err != nil {
 		return nil, fmt.Errorf("resp.trusted_listen: %w", err)
 	}
-	return redisproto.TrustedListener(ln), nil
+	return redisproto.TrustedListener(closeFirstOnExit(ln)), nil
 }
 
 // checkTrusted returns an error if the trusted port cannot be bound. The port stays closed until [Node.run]: phonon's

@@ -51,7 +51,7 @@ func (n *Node) Renew(conf *config.Config) error {
 	}
 	n.credentials.Store(next)
 	n.late.server.Get().SetPasswords(conf.RESP.Passwords())
-	n.late.server.Get().SetTrust(trustOf(&conf.RESP))
+	n.setTrust(n.late.server.Get(), &conf.RESP)
 	if len(keys) > 0 {
 		if err := n.late.gossip.Get().SetKeys(keys); err != nil {
 			return err

@@ -47,8 +47,13 @@ func respSettings(conf *config.Config, log *slog.Logger) redisproto.Config {
 	return rc
 }
 
-func trustOf(conf *config.RESP) redisproto.Trust {
-	return redisproto.Trust{Networks: conf.TrustedNetworks.Prefixes(), User: conf.TrustedUser}
+// setTrust applies the networks and the user of the trusted port, if the node has started with one.
+func (n *Node) setTrust(server *redisproto.Server, conf *config.RESP) {
+	if addr := n.cfg.Config.RESP.TrustedListen; addr != "" {
+		server.SetTrust(redisproto.Trust{Networks: conf.TrustedNetworks.Prefixes(), User: conf.TrustedUser})
+		n.log.Info("the trusted port needs no password", "address", addr, "networks", conf.TrustedNetworks,
+			"trusted_user", conf.TrustedUser)
+	}
 }
 
 // respConfig returns the configuration of the Redis server.
@@ -90,7 +95,7 @@ func (n *Node) openClientPorts() error {
 	}
 	server.SetNode(membership.ClientIDPrefix(nil, n.ID()), n.started)
 	server.SetPasswords(n.cfg.Config.RESP.Passwords())
-	server.SetTrust(trustOf(&n.cfg.Config.RESP))
+	n.setTrust(server, &n.cfg.Config.RESP)
 	if err := n.loadUsers(server); err != nil {
 		return err
 	}

@@ -244,3 +244,28 @@ func TestTrustedPortIsClosedUnlessItIsSetAndTheNodeServes(t *testing.T) {
 		wantClosed("east-2")
 	})
 }
+
+func TestResentAcquisitionGetsItsOwnLockOnlyOnTheTrustedPort(t *testing.T) {
+	t.Parallel()
+	clustertest.RunWithConfig(t, clustertest.Trusted, func(t *testing.T, c *clustertest.Cluster) {
+		const sha = "5688a2541c9edd77746bcd2385e65ff3639a664f" // of redis-py 2.10; it is not loaded
+		acquire := func(client *clustertest.Client, token string, want int64) {
+			t.Helper()
+			client.MustDo("SELECT", "1")
+			v := client.Do("EVALSHA", sha, "1", "job.lock", token, "60000")
+			if v.Kind != resp.Integer || v.Int != want {
+				t.Errorf("the acquisition by %s gives %v, want %d", token, v, want)
+			}
+		}
+		acquire(trustedClient(t, c, "east-1"), "ann", 1)
+		c.Crash("east-1")
+		acquire(trustedClient(t, c, "east-2"), "bob", 0)
+		acquire(trustedClient(t, c, "east-2"), "ann", 1)
+		operator := c.Client("east-2")
+		operator.MustDo("SELECT", "1")
+		wantText(t, operator, "NOSCRIPT", "EVALSHA", sha, "1", "job.lock", "ann", "60000")
+		if ttl := operator.Do("PTTL", "job.lock").Int; ttl <= 0 || ttl > 60000 {
+			t.Errorf("the lock's TTL is %d ms", ttl)
+		}
+	}, trustedRegion)
+}

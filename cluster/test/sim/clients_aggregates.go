@@ -48,7 +48,7 @@ func (r *run) startAggregates(clients *sync.WaitGroup, firstID int) {
 		steps = append(steps, w.Saboteur(rng("saboteur"), goesBack))
 	}
 	for i, step := range steps {
-		r.startClient(clients, firstID+i, 1, 40, r.plan.thinkTime, true, func(_ string, conn suite.Conn) error {
+		r.startClient(clients, r.dial, firstID+i, 1, 40, r.plan.thinkTime, true, func(_ string, conn suite.Conn) error {
 			return step(oneByOne(conn))
 		})
 	}

@@ -82,7 +82,7 @@ func (r *run) startCommands(clients *sync.WaitGroup) {
 		var last suite.Conn
 		var checked *witness.Client
 		c := g.Client(suite.Rand(r.seed, fmt.Sprint("commands ", id)))
-		r.startClient(clients, id, 1, steps, r.plan.thinkTime, true, func(node string, conn suite.Conn) error {
+		r.startClient(clients, r.dial, id, 1, steps, r.plan.thinkTime, true, func(node string, conn suite.Conn) error {
 			if conn != last {
 				last = conn
 				checked = &witness.Client{Witness: r.witness, Node: node, Pipe: conn.Pipe}
@@ -93,7 +93,7 @@ func (r *run) startCommands(clients *sync.WaitGroup) {
 			return c.Step(checked, conn.HangUp)
 		})
 	}
-	r.startClient(clients, r.plan.clients, 1, 1, 0, true, func(node string, conn suite.Conn) error {
+	r.startClient(clients, r.dial, r.plan.clients, 1, 1, 0, true, func(node string, conn suite.Conn) error {
 		_, err := conn.Pipe([][]string{{"SUBSCRIBE", generator.Channel}})
 		defer context.AfterFunc(r.clientsCtx, func() { conn.Close() })()
 		for times, m := map[string]int{}, (resp.Value{}); err == nil; {

@@ -163,8 +163,8 @@ const counterThreads = 4
 
 // tally is its report. Pause is the longest time between two increments, in seconds.
 type tally struct {
-	Count, Errors, Overlaps, WrongValues, ResentAcquires, ResentReleases int
-	Pause                                                                float64
+	Count, Errors, Overlaps, WrongValues, ResentReleases int
+	Pause                                                float64
 }
 
 func (s *site) startCounters(key, prelude string) *counters {
@@ -203,7 +203,7 @@ func (c *counters) awaitProgress() {
 }
 
 // survive checks that the workers go on counting after a fault, and after the node's restart. It returns how many
-// errors they got, and how many lock commands were applied before they were resent.
+// errors they got, and how many releases were applied before they were resent.
 func (c *counters) survive(node, fault string, inject, mend func()) (errs, resent int) {
 	c.t.Helper()
 	before := c.tally(0)
@@ -215,8 +215,8 @@ func (c *counters) survive(node, fault string, inject, mend func()) (errs, resen
 	c.awaitProgress()
 	after := c.tally(before.Count)
 	errs = after.Errors - before.Errors
-	resent = after.ResentAcquires + after.ResentReleases - before.ResentAcquires - before.ResentReleases
-	c.t.Logf("%s %s: a pause of %.2f s, %d errors, %d lock commands applied and resent", node, fault, after.Pause, errs, resent)
+	resent = after.ResentReleases - before.ResentReleases
+	c.t.Logf("%s %s: a pause of %.2f s, %d errors, %d releases applied and resent", node, fault, after.Pause, errs, resent)
 	return errs, resent
 }
 
@@ -230,7 +230,8 @@ func TestPhononWorksFromAnotherMachine(t *testing.T) {
 }
 
 func (s *site) checkRecordingsReplay() {
-	for node, version := range map[string]string{"use1-a": "seed", "use1-b": "0.12", "usw1-a": "2.0", "usw1-b": "0.12"} {
+	for i, node := range slices.Sorted(maps.Keys(regions)) {
+		version := []string{"seed", "0.12", "2.0", "0.12"}[i] // the last one leaves its scripts for the counters
 		s.admin(node, "FLUSHALL")
 		s.admin(node, "SCRIPT", "FLUSH")
 		check(s.t, s.network.On("worker", func() error {
@@ -266,7 +267,7 @@ func (s *site) checkFailovers() {
 	t, nothing := s.t, func() {}
 	plain := s.startCounters("plain", "")
 	kill := func(node string) {
-		// The kernel closes a killed process's sockets one by one, so a worker's one resend can still reach its listener.
+		// On a kernel that closes a killed process's listener last, a worker's one resend can still reach it.
 		if errs, _ := plain.survive(node, "killed", func() { check(t, s.running[node].Kill()) }, nothing); errs > counterThreads {
 			t.Errorf("the kill of %s cost %d calls, want at most one for each worker", node, errs)
 		}

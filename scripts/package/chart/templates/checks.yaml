@@ -13,6 +13,14 @@
 {{- fail (printf "trusted.networks: %s covers every address, and the port needs no password: list only your workers' networks" .) }}
 {{- else if not (regexMatch `^((\d{1,3}\.){3}\d{1,3}(/([12]?\d|3[0-2]))?|[[:xdigit:]]*:[[:xdigit:]:.]+(/\d{1,3})?)$` .) }}
 {{- fail (printf "trusted.networks: %q is not a network: write it like 10.244.0.0/16" .) }}
+{{- else if not (contains ":" .) }}
+{{- $parts := regexSplit `[./]` (print . "/32") -1 }}
+{{- $address := 0 }}{{ $size := 1 }}{{ $valid := ne . "0.0.0.0" }}
+{{- range slice $parts 0 4 }}{{ $address = add (mul $address 256) (atoi .) }}{{ $valid = and $valid (lt (atoi .) 256) }}{{ end }}
+{{- range untilStep (atoi (index $parts 4)) 32 1 }}{{ $size = mul $size 2 }}{{ end }}
+{{- if or (not $valid) (mod $address $size) }}
+{{- fail (printf "trusted.networks: %q is not a network, or has host bits set: write it like 10.244.0.0/16" .) }}
+{{- end }}
 {{- end }}
 {{- else }}
 {{- if (.Values.trusted).user }}

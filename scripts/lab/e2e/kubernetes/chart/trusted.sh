@@ -16,6 +16,8 @@ test_the_trusted_port_stays_inside_kubernetes_and_under_the_network_policy() {
 
 test_bad_trusted_values_are_refused() {
 	refuses 'covers every address' template "$chart" --set 'trusted.networks={0.0.0.0/0}'
-	refuses 'is not a network' template "$chart" --set 'trusted.networks={10.1/16}'
+	for network in 10.1/16 10.244.0.1/16 10.300.0.0/16 0.0.0.0; do
+		refuses 'is not a network' template "$chart" --set "trusted.networks={$network}"
+	done
 	refuses 'trusted.user needs trusted.networks' template "$chart" --set trusted.user=workers
 }

@@ -16,6 +16,9 @@ from redis.backoff import NoBackoff
 from redis.retry import Retry
 
 WORKERS = 4
+# The lock scripts of redis-py 2.10, which the replay of phonon's traffic has loaded.
+ACQUIRE = "5688a2541c9edd77746bcd2385e65ff3639a664f"
+RELEASE = "c3f8721cbb97f72bc19e972846bd7aaf91901658"
 T = TypeVar("T")
 
 host, key, prelude = sys.argv[1:]
@@ -50,19 +53,13 @@ def increment() -> None:
 
 
 def work() -> None:
-    lock = client.lock(key + ".lock", timeout=1800)
+    lock = key + ".lock"
     while True:
-        token = uuid.uuid4().hex.encode()
-        while not insist(lambda: lock.do_acquire(token)):
-            # phonon would wait here for its own lock to expire.
-            if insist(lambda: client.get(lock.name)) == token:
-                events.append("ResentAcquires")
-                break
+        token = uuid.uuid4().hex
+        while not insist(lambda: client.evalsha(ACQUIRE, 1, lock, token, 1_800_000)):
             time.sleep(0.005)
         increment()
-        try:
-            insist(lambda: lock.do_release(token))
-        except redis.exceptions.LockNotOwnedError:
+        if not insist(lambda: client.evalsha(RELEASE, 1, lock, token)):
             events.append("ResentReleases")
         time.sleep(0.005)
 
