@@ -34,10 +34,6 @@ var initHelp = cli.Page{
 			Command: "phonond init east=a.example.com,b.example.com west=c.example.com",
 		},
 		{Comment: "Change a setting of all nodes", Command: "phonond init --set max_memory=4gb"},
-		{
-			Comment: "Serve phonon's workers, which send no password",
-			Command: "phonond init --set resp.trusted_listen=:6380 --set resp.trusted_networks=10.1.0.0/16",
-		},
 		{Comment: "Replace the lost machine of node a", Command: "phonond init east/a=new.example.com"},
 		{
 			Comment: "Upload each nightly backup",
