@@ -237,3 +237,13 @@ func TestSlowClockReportsDoNotOutvotePreciseOne(t *testing.T) {
 		t.Errorf("majority time is off by %d ms, agreed = %t; want within 100 ms, true", now-w.right(), ok)
 	}
 }
+
+func TestNewLeadersReportReplacesThatOfASilentOne(t *testing.T) {
+	w := newHarness(0, 0, 0)
+	w.Record("a-2", Report{Wall: w.right(), Groups: map[string]int64{"east": w.right() + 3_600_000}}, w.up)
+	w.up += time.Second
+	w.Record("a-3", Report{Wall: w.right(), Groups: map[string]int64{"east": w.right()}}, w.up)
+	if got, want := w.Comparison().Groups, []Group{{Name: "east", Leader: "a-3"}}; !slices.Equal(got, want) {
+		t.Errorf("groups = %+v, want %+v", got, want)
+	}
+}

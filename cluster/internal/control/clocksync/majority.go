@@ -124,8 +124,11 @@ func compare(self string, nodes []string, heard map[string]reading, last *Compar
 		f.Clocks = append(f.Clocks, c)
 	}
 	slices.SortFunc(f.Groups, func(a, b Group) int {
-		return cmp.Or(strings.Compare(a.Name, b.Name), strings.Compare(a.Leader, b.Leader))
+		newerFirst := cmp.Compare(heard[b.Leader].at, heard[a.Leader].at)
+		return cmp.Or(strings.Compare(a.Name, b.Name), newerFirst, strings.Compare(a.Leader, b.Leader))
 	})
+	// The last report of a leader that has failed outlives its leadership, and the group's time may have been set since.
+	f.Groups = slices.CompactFunc(f.Groups, func(a, b Group) bool { return a.Name == b.Name })
 	return f
 }
 
