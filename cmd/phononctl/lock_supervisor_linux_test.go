@@ -78,12 +78,6 @@ func (r *lockHarness) kill(name string) {
 	r.t.Fatal("there is no ", name)
 }
 
-// alive reports whether a process exists and is not a zombie.
-func alive(pid int) bool {
-	line, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/cmdline")
-	return err == nil && len(line) > 0
-}
-
 //test:long
 func TestLockLossKillsAllDescendantProcesses(t *testing.T) {
 	if testing.Short() {
@@ -303,6 +297,7 @@ func TestRepeatedInterruptTerminatesBackgroundProcessesOfAJob(t *testing.T) {
 		job.Process.Signal(syscall.SIGINT)
 		return !alive(background)
 	})
+	r.until("phononctl to exit", func() bool { return !alive(job.Process.Pid) })
 	job.Wait()
 }
 

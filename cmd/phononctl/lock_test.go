@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"syscall"
@@ -75,8 +76,17 @@ func newLockHarness(t *testing.T) *lockHarness {
 func (r *lockHarness) start(args ...string) *exec.Cmd {
 	r.t.Helper()
 	cmd := exec.Command(r.program, append([]string{"--addr", r.addr}, args...)...)
+	stderr, err := os.CreateTemp(r.t.TempDir(), "") // with a pipe, Wait would also wait for the command's descendants
+	mustSucceed(r.t, err)
+	defer stderr.Close()
+	cmd.Stderr = stderr
 	mustSucceed(r.t, cmd.Start())
-	r.t.Cleanup(func() { cmd.Process.Kill() })
+	r.t.Cleanup(func() {
+		cmd.Process.Kill()
+		if text, _ := os.ReadFile(stderr.Name()); r.t.Failed() && len(text) > 0 {
+			r.t.Logf("%s:\n%s", cmd, text)
+		}
+	})
 	return cmd
 }
 
@@ -93,8 +103,16 @@ func (r *lockHarness) force(name string) {
 	}
 }
 
-// code waits for a process to exit and returns its exit code.
+// alive reports, on Linux, whether a process exists and is not a zombie. An empty command line would not show that: a
+// process also has one during execve.
+func alive(pid int) bool {
+	stat, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
+	return err == nil && !strings.Contains(string(stat), ") Z ")
+}
+
+// code waits for a process to exit and returns its exit code. It aborts one that hangs, which prints its stacks.
 func code(cmd *exec.Cmd) int {
+	defer time.AfterFunc(proctest.Timeout, func() { cmd.Process.Signal(syscall.SIGABRT) }).Stop()
 	var exit *exec.ExitError
 	if err := cmd.Wait(); errors.As(err, &exit) {
 		return exit.ExitCode()
@@ -189,10 +207,9 @@ func TestLockRunsCommandUnderMutualExclusion(t *testing.T) {
 	dead.Process.Kill()
 	dead.Wait()
 	if runtime.GOOS == "linux" {
-		r.until("the first child to be killed", func() bool {
-			line, err := os.ReadFile("/proc/" + r.readWords("pid") + "/cmdline")
-			return err != nil || len(line) == 0 // the process is gone, or is a zombie
-		})
+		pid, err := strconv.Atoi(r.readWords("pid"))
+		mustSucceed(t, err)
+		r.until("the first child to be killed", func() bool { return !alive(pid) })
 	}
 	r.until("the second child", func() bool { return r.readWords("began") == "dead next" })
 	r.force("job")
