@@ -4,6 +4,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -105,6 +106,27 @@ func TestAPICheckRejectsOnlyIncompatibleChangesOfPublicPackages(t *testing.T) {
 		out, err := shell(t, dir, step.change+`; "$SCRIPTS/check-api.sh"`)
 		if (err != nil) != (step.complaint != "") || !strings.Contains(out, step.complaint) {
 			t.Errorf("after %q: got %v, want the complaint %q:\n%s", step.change, err, step.complaint, out)
+		}
+	}
+}
+
+func TestReleaseCheckGoesOnAfterAFailureAndResumes(t *testing.T) {
+	testtool.Need(t, "bash", "git", "make")
+	dir := t.TempDir()
+	writeFiles(t, dir, map[string]string{
+		".gitignore": "bin\n",
+		"Makefile":   "life moves lint:\n\t@echo $@ $(LIFE) >>bin/ran; test $@ != life || test -e bin/mended\n",
+	})
+	for _, step := range []struct{ before, want string }{
+		{"git init -q; " + commit + "; git rev-parse HEAD >.git/shallow",
+			`lint +. could not run: needs history .*life +. FAILED .*moves +. passed .*links +. not run .*code 1: life moves\n`},
+		{"touch bin/mended", `life +. passed .*moves +. passed .*code 1: life moves life\n`},
+		{"touch new", `uncommitted changes.*code 2: life moves life\n`},
+		{commit, `code 1: life moves life life moves\n`},
+	} {
+		out, err := shell(t, dir, step.before+`; LIFE=-short "$SCRIPTS/release-check.sh" lint life moves || echo code $?: $(cat bin/ran)`)
+		if err != nil || !regexp.MustCompile("(?s)"+step.want).MatchString(out) {
+			t.Errorf("after %s: got %v, want %s in:\n%s", step.before, err, step.want, out)
 		}
 	}
 }

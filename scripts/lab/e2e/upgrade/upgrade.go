@@ -34,10 +34,14 @@ func Run(ctx context.Context, args []string) error {
 		"comma-separated `releases` or commits to upgrade from; -program and -golden use only the first")
 	program := fs.String("program", "", "prebuilt `binary` of the old release; default: build it from git")
 	only := fs.String("topology", "", "upgrade only the cluster with these `nodes`: 3, 2+2 or 2+2+1")
+	short := fs.Bool("short", false, "upgrade only three nodes, and only from the last release; overrides -from and -topology")
 	golden := fs.String("golden", "", "only write the old release's golden data to `NAME`.tar.gz and NAME.txt")
 	timeout := fs.Duration("patience", 15*time.Minute, "timeout for the upgrades from one release, excluding builds")
 	if err := fs.Parse(args); err != nil {
 		return err
+	}
+	if releases := proctest.Releases(); *short {
+		*from, *only = releases[len(releases)-1], "3"
 	}
 	selected, err := selectTopologies(*only)
 	if err != nil {
