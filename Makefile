@@ -24,18 +24,20 @@ demo: build ## Runs a local cluster of two regions with two nodes each, until Ct
 quick: ## Runs the short tests of the packages that you changed, or of PACKAGES, and starts a cluster.
 	$(if $(filter unknown,$(PACKAGES)),$(error git cannot tell what has changed: name the packages, as in PACKAGES=./fsm))
 	$(if $(filter $(COMPARE),$(PACKAGES)),GOWORK=off $(GO) test -C $(COMPARE) .)
-	$(if $(QUICK),$(GO_ALL) test -short $(TESTFLAGS) $(QUICK))
-	$(GO_ALL) test $(TESTFLAGS) -run '$(SMOKE)' $(sort ./cluster/test/integration $(filter $(SLOW),$(PACKAGES)))
+	$(if $(QUICK),$(GO_ALL) test -short $(GO_TESTFLAGS) $(TESTFLAGS) $(QUICK))
+	$(GO_ALL) test $(GO_TESTFLAGS) $(TESTFLAGS) -run '$(SMOKE)' $(sort ./cluster/test/integration $(filter $(SLOW),$(PACKAGES)))
 
 .PHONY: test
 test: linked ## Runs the unit and in-process cluster tests. Needs only Go, and skips a test that lacks a tool.
-	@$(GO_ALL) run ./scripts/runtests $(TESTED) -- $(TESTFLAGS)
+	@$(call RUN_TESTS,$(TESTED),-timeout 10m)
 
 .PHONY: lint
-lint: ## Runs gofmt, vet and staticcheck, and checks the Go API, file and archive sizes, imports and generated docs.
+lint: ## Runs gofmt, vet and staticcheck, and checks macOS, Windows, the Go API, sizes, imports and generated docs.
 	scripts/check-files.sh
 	@unformatted=$$(gofmt -l .); test -z "$$unformatted" || { echo "make fix would change:"; echo "$$unformatted"; exit 1; }
 	$(GO_ALL) vet work
+	GOOS=darwin GOARCH=arm64 $(GO) vet ./...
+	GOOS=windows GOARCH=amd64 $(GO) build ./client/... ./cmd/phononctl
 	GO='$(GO)' GOWORK='$(CURDIR)/scripts/go.work' scripts/check-archives.sh work
 	GO='$(GO)' scripts/check-api.sh
 	GOGC=400 GOMEMLIMIT=6GiB $(GO_ALL) run $(STATICCHECK) work

@@ -9,10 +9,11 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"phonond/scripts/harness/virtualtime"
 )
 
 // refusing returns a client whose dials all fail with ECONNREFUSED.
@@ -37,7 +38,7 @@ func TestCallWithCancelledContextReturnsErrNotApplied(t *testing.T) {
 }
 
 func TestRetryReportsUnknownOutcomeIfAnyAttemptHadOne(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		next := ErrUnknownOutcome
@@ -68,7 +69,7 @@ var logged dialLog
 func init() { redis.SetLogger(&logged) }
 
 func TestOpenProcessFailsFastWithoutANode(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		began := time.Now()
 		_, err := refusing(t).OpenProcess(t.Context(), ProcessOptions{})
 		var dial *DialError

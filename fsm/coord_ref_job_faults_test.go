@@ -123,6 +123,8 @@ func TestRecoveryOfUnusedGroupKeepsTokensBelowTheWallTime(t *testing.T) {
 }
 
 // Timers fire, and recoveries run, outside the recovery from panics that commands have.
+//
+//test:long
 func TestPlainCommandsOnTheKeysOfJobsBreakNoReplica(t *testing.T) {
 	keys := []string{
 		"doc", "doc.lock", "phonon_doc.nodelist", "phonon_doc.completions", "phonon_doc.refcount",

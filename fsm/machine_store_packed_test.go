@@ -109,6 +109,7 @@ func restoredWithLimit(t *testing.T, m *machine, limit int) *machine {
 	return c
 }
 
+//test:long
 func TestCollectionsMatchRedisAcrossPackingLimits(t *testing.T) {
 	redis := connect(t, proctest.RunRedis(t), 3)
 	r, w, seen := newHarness(t), collections.New("", 2), newConversions()

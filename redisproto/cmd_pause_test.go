@@ -37,8 +37,8 @@ func TestClientPauseDelaysCommands(t *testing.T) {
 	srv.pause.set(nil) // like CLIENT UNPAUSE, which would itself be paused
 	writer.want("+OK\r\n$1\r\n1\r\n")
 	reader.exchange("", "$")
-	admin.exchange(cmd("CLIENT", "PAUSE", "50", "ALL"), "+OK\r\n")
 	began := time.Now()
+	admin.exchange(cmd("CLIENT", "PAUSE", "50", "ALL"), "+OK\r\n")
 	admin.exchange(cmd("PING"), "+PONG\r\n")
 	if d := time.Since(began); d < 30*time.Millisecond {
 		t.Errorf("a pause of 50 ms lasted %v", d)

@@ -49,8 +49,8 @@ func TestConfigSetAppliesToOpenConnections(t *testing.T) {
 	slow := dial(t, addr)
 	slow.send(strings.Repeat(cmd("FILL", "4000"), 5000))
 	eventually(t, "the slow reader to be disconnected", func() bool { return srv.Stats().OutputLimit.Load() == 1 })
-	admin.exchange(cmd("CONFIG", "SET", "timeout", "1"), "+OK\r\n")
 	began := time.Now()
+	admin.exchange(startIdleTimeout, "+OK\r\n")
 	admin.wantEnd()
 	if d := time.Since(began); d < 500*time.Millisecond {
 		t.Errorf("idle client closed after %v, want about 1s", d)

@@ -112,6 +112,9 @@ type dropped struct {
 // now reports whether the current command's reply is dropped.
 func (d *dropped) now() bool { return d.all || d.this }
 
+// adoptAfter is the number of consecutive simple pipelines after which the event loop adopts a client.
+const adoptAfter = 4
+
 // loopMember is the client's state with respect to the event loop.
 type loopMember struct {
 	loopState                    // the platform-specific part of the state

@@ -33,9 +33,7 @@ func TestBlockingRepliesMatchRedis(t *testing.T) {
 
 func TestPipelineResumesAfterBlockingCommand(t *testing.T) {
 	m := newMemBackend()
-	cfg := DefaultConfig()
-	cfg.IdleTimeout = 200 * time.Millisecond
-	srv, addr := start(t, cfg, m)
+	srv, addr := start(t, DefaultConfig(), m)
 	p, q := dial(t, addr), dial(t, addr)
 	// The command before BLPOP is answered immediately, those after it once BLPOP is served. One of them is
 	// split across two writes. The second iteration checks that no state is left over.
@@ -52,8 +50,8 @@ func TestPipelineResumesAfterBlockingCommand(t *testing.T) {
 		p.want(popped + "$1\r\n1\r\n+PONG\r\n$4\r\nlate\r\n")
 	}
 	// The idle timeout is suspended while the client is blocked, and applies again afterwards.
-	p.send(cmd("BLPOP", "nosuch", "0.5") + cmd("PING"))
-	p.want("*-1\r\n+PONG\r\n")
+	p.send(startIdleTimeout + cmd("BLPOP", "nosuch", "1.5") + cmd("PING"))
+	p.want("+OK\r\n*-1\r\n+PONG\r\n")
 	p.wantEnd()
 }
 

@@ -166,9 +166,11 @@ func TestIdleClientsAreClosed(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.IdleTimeout = 300 * time.Millisecond
 	srv, addr := start(t, cfg, newMemBackend())
-	p := dial(t, addr)
-	p.exchange(cmd("PING"), "+PONG\r\n")
-	p.wantEnd()
+	began := time.Now()
+	dial(t, addr).wantEnd()
+	if d := time.Since(began); d < cfg.IdleTimeout {
+		t.Errorf("the connection was closed after %v", d)
+	}
 	if n := srv.Stats().IdleTimeouts.Load(); n != 1 {
 		t.Errorf("statistics count %d connections, which does not match the test's clients", n)
 	}

@@ -70,8 +70,6 @@ const (
 	watchdogQuietTicks = 50
 	// If a batch takes slowBatch or longer, the next one with the same batch key runs in its own goroutine.
 	slowBatch = 4 * time.Millisecond
-	// adoptAfter is the number of consecutive simple pipelines after which the event loop adopts a client.
-	adoptAfter = 4
 )
 
 func (l *eventLoop) start() {

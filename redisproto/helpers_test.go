@@ -338,3 +338,7 @@ func (l *logBuffer) String() string {
 	defer l.mu.Unlock()
 	return l.buf.String()
 }
+
+// startIdleTimeout sets an idle timeout of one second. Send it in one pipeline with the command under test: a timeout
+// that runs from the start would close the connection whenever the test stalls.
+var startIdleTimeout = cmd("CONFIG", "SET", "timeout", "1")

@@ -194,13 +194,10 @@ func TestSlowSubscribersAreClosed(t *testing.T) {
 }
 
 func TestIdleTimeoutExemptsSubscribers(t *testing.T) {
-	cfg := DefaultConfig()
-	cfg.IdleTimeout = 100 * time.Millisecond
-	srv, addr := start(t, cfg, newMemBackend())
-	p, q := dial(t, addr), dial(t, addr)
-	p.exchange(cmd("PING")+cmd("SUBSCRIBE", "a"), "+PONG\r\n"+confirm("a", 1))
-	q.exchange(cmd("PING"), "+PONG\r\n")
-	q.wantEnd()
+	srv, addr := start(t, DefaultConfig(), newMemBackend())
+	p := dial(t, addr)
+	p.exchange(startIdleTimeout+cmd("SUBSCRIBE", "a"), "+OK\r\n"+confirm("a", 1))
+	dial(t, addr).wantEnd()
 	srv.Deliver([]Message{{Channel: "a", Payload: "x"}})
 	p.want(message("a", "x"))
 	p.exchange(cmd("UNSUBSCRIBE"), "*3\r\n$11\r\nunsubscribe\r\n$1\r\na\r\n:0\r\n")

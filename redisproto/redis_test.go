@@ -4,19 +4,19 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"syscall"
 	"testing"
 
 	"phonond/scripts/harness/proctest"
+	"phonond/scripts/harness/testtool"
 )
 
 // realRedis starts a redis-server and returns its Unix socket. With TCP, a fuzzer would run out of ports.
 func realRedis(t testing.TB, args ...string) string {
 	t.Helper()
-	sock := filepath.Join(t.TempDir(), "r.sock")
+	sock := testtool.SocketPath(t)
 	proctest.RunRedis(t, append(args, "--unixsocket", sock)...)
 	return sock
 }

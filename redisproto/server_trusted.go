@@ -43,7 +43,7 @@ func (s *Server) SetTrust(t Trust) {
 func trustedRules(t *table) string {
 	rules := "on ~* &* +@all -@admin -@dangerous"
 	for _, e := range t.all() {
-		if e.subs == nil && e.spec.Auditable() {
+		if e.subs == nil && e.spec.Auditable() && !e.spec.Has(command.Admin) {
 			rules += " -" + e.spec.Name
 		}
 	}

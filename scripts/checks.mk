@@ -4,12 +4,19 @@
 
 .PHONY: test-long
 test-long: linked ## Runs what "make test" leaves out: the long scenarios, and the tests of the lab's tools.
-	@$(GO_ALL) run ./scripts/runtests -long $(TESTED) -- $(TESTFLAGS)
-	@$(GO_ALL) test $(TESTFLAGS) $(LAB_TESTED)
+	@$(call RUN_TESTS,-long $(TESTED))
+	@$(GO_ALL) test $(GO_TESTFLAGS) $(TESTFLAGS) $(LAB_TESTED)
+
+ROUNDS = 5
+
+.PHONY: test-seeds
+test-seeds: SEED ?= $$(date +%s)
+test-seeds: linked ## Runs the tests of "make test" ROUNDS times, with seeds that have never been run.
+	@$(call RUN_TESTS,$(TESTED),-count=$(ROUNDS) -timeout=$(ROUNDS)0m)
 
 .PHONY: test-processes
 test-processes: tools image-tools updates-tools snippets-tools linked ## Runs the end-to-end tests, which start real processes and take minutes. Installs their tools.
-	$(GO_ALL) test -tags libsqlite3 $(TESTFLAGS) $(PROCESSES)
+	$(GO_ALL) test -tags libsqlite3 $(GO_TESTFLAGS) $(TESTFLAGS) $(PROCESSES)
 
 # Packages that start goroutines, and so run under the race detector: "make race" (and CI) runs the
 # SHORT lists, "make check" the full ones. Tests in testing/synctest bubbles get one CPU, because
@@ -35,13 +42,17 @@ RACE_SKIPPED = ^Test($(subst $() ,|,$(RACE_SKIPPED_TESTS)))$$
 
 .PHONY: race
 race: ## Runs the shorter concurrent tests under the race detector.
-	$(GO) test -race $(TESTFLAGS) $(RACE_SHORT)
-	$(GO) test -race $(TESTFLAGS) -cpu 1 -skip '$(RACE_SKIPPED)' $(RACE_SHORT_IN_BUBBLES)
+	$(GO) test -race $(GO_TESTFLAGS) $(TESTFLAGS) $(RACE_SHORT)
+	$(GO) test -race $(GO_TESTFLAGS) $(TESTFLAGS) -cpu 1 -skip '$(RACE_SKIPPED)' $(RACE_SHORT_IN_BUBBLES)
 
 .PHONY: check
 check: lint ## Runs lint, then all concurrent tests under the race detector.
 	$(GO) test -race -timeout 7m $(RACE)
 	GOGC=100 $(GO) test -race -timeout 15m -cpu 1 -parallel 1 $(RACE_IN_BUBBLES) # the detector multiplies the heap
+
+.PHONY: release-check
+release-check: ## Runs all that a release needs, or the targets in CHECKS, and prints a table. A second run resumes.
+	@scripts/release-check.sh $(CHECKS)
 
 .PHONY: packages
 packages: ## Builds the Debian package, the static archive, the image's CA bundle and the Python packages in bin.

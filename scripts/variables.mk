@@ -39,9 +39,16 @@ OTHERS = $(filter-out $(patsubst ./%,\%/%,$(PROCESSES) $(PLANTED) $(PUBLISHED)),
 LAB_TESTED = $(call OTHERS,./scripts/lab/... ./cluster/test/sim/...)
 TESTED = $(LONGEST) $(filter-out $(LAB_TESTED),$(call OTHERS,work))
 # The slowest packages of "make test". They start first, so that no CPU is idle at the end.
-LONGEST = ./cmd/phononctl ./cluster/test/integration ./cluster/internal/mirrortoredis ./fsm
-# Tests spend much of their time waiting, so two packages run per CPU. "make lint" runs vet.
-TESTFLAGS = -count=1 -vet=off -timeout 30m -p $$((2 * $$(getconf _NPROCESSORS_ONLN)))
+LONGEST = ./cluster/test/integration ./cluster/internal/mirrortoredis ./cmd/phonond ./cmd/phononctl ./fsm
+# Tests spend much of their time waiting, so three packages run per CPU. "make lint" runs vet.
+GO_TESTFLAGS = -count=1 -vet=off -timeout 30m -p $$((3 * $$(getconf _NPROCESSORS_ONLN)))
+# Further flags for "go test", which override those.
+TESTFLAGS =
+# Prints the flag for the runtime in which SEED decides a run in virtual time.
+OVERLAY = $(GO) run ./scripts/harness/replay/mkoverlay
+# Runs packages (1) with flags (2). The race detector needs the stock runtime.
+RUN_TESTS = overlay=$(if $(filter -race -race=true,$(TESTFLAGS) $(GOFLAGS)),,$$($(OVERLAY))) && TEST_SEED=$(SEED) \
+	$(GO_ALL) run ./scripts/runtests $(1) -- $$overlay $(GO_TESTFLAGS) $(2) $(TESTFLAGS)
 
 # "make quick" tests PACKAGES. It only compiles those in which nearly every test is slow, and runs their SMOKE tests.
 PACKAGES ?= $(shell scripts/changed-packages.sh 2>/dev/null || echo unknown)

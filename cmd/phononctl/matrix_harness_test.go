@@ -14,7 +14,6 @@ import (
 	"sync"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -23,6 +22,7 @@ import (
 	"phonond/cluster/config"
 	"phonond/cluster/launch"
 	"phonond/cluster/test/clustertest"
+	"phonond/scripts/harness/virtualtime"
 )
 
 // matrixHarness is the cluster of one test case, and the phononctl processes that run against it.
@@ -63,7 +63,7 @@ func withMatrixHarness(t *testing.T, op operation, test func(*matrixHarness)) {
 	signal.Notify(signals, syscall.SIGHUP)
 	signal.Stop(signals)
 
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		s := &matrixHarness{
 			t: t, op: op, c: clustertest.New(t, op.regions...), dir: t.TempDir(), began: time.Now(),
 			lifecycle: make(chan struct{}, 1), reached: make(chan struct{}), injected: make(chan struct{}),

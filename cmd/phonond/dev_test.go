@@ -15,12 +15,12 @@ import (
 	"sync"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 
 	"phonond/client/clienttest"
+	"phonond/scripts/harness/virtualtime"
 )
 
 // Nodes that stop together must not log each other's connection errors.
@@ -103,6 +103,7 @@ func (d *devProcess) retry(args ...any) any {
 	}
 }
 
+//test:long
 func TestDevClusterKeepsRunningWhenNodeLeaves(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes several seconds")
@@ -182,7 +183,7 @@ func TestDevClusterSurvivesInvalidCommandsAndClosedStdin(t *testing.T) {
 
 // A background job gets EIO from its terminal until the shell moves it to the foreground.
 func TestDevClusterReadsStdinAfterReturnToForeground(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		if got := <-readLines(t.Context(), &backgroundTerminal{3, strings.NewReader("nodes\n")}); got != "nodes" {
 			t.Errorf("line = %q, want nodes", got)
 		}

@@ -7,8 +7,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"phonond/scripts/harness/virtualtime"
 )
 
 func TestCutHiddenFlagRemovesFlagAndValue(t *testing.T) {
@@ -47,7 +48,7 @@ func TestCPUProfileIsWrittenToFile(t *testing.T) {
 
 func TestWallFileFlagShiftsWallClock(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "wall")
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		clock := wall(file)
 		for _, step := range []struct {
 			text string

@@ -3,16 +3,17 @@ package main
 import (
 	"log/slog"
 	"net"
-	"path/filepath"
 	"strconv"
 	"testing"
 	"time"
+
+	"phonond/scripts/harness/testtool"
 )
 
 // fakeSupervisor listens on a notify socket and points NOTIFY_SOCKET at it.
 func fakeSupervisor(t *testing.T) (next func() string, say func(string)) {
 	t.Helper()
-	path := filepath.Join(t.TempDir(), "notify")
+	path := testtool.SocketPath(t)
 	conn, err := net.ListenPacket("unixgram", path)
 	if err != nil {
 		t.Fatal(err)

@@ -8,12 +8,12 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"phonond/redisproto/resp"
 	"phonond/redisproto/respcodec"
 	"phonond/scripts/harness/proctest"
+	"phonond/scripts/harness/virtualtime"
 )
 
 // echo is a stateless host that replies with a command's last argument.
@@ -272,7 +272,7 @@ func FuzzCmsgpack(f *testing.F) {
 
 // Run reports an abort, which makes the host roll back, only if a limit was hit.
 func TestScriptIsReportedAbortedOnlyIfLimitIsHit(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) { // use fake time: on a busy machine, 50 ms can pass before a script starts
+	virtualtime.Test(t, func(t *testing.T) { // use fake time: on a busy machine, 50 ms can pass before a script starts
 		e := New(Limits{Steps: 100_000, Memory: 1 << 20, Time: 50 * time.Millisecond})
 		for script, want := range map[string]bool{
 			`return 1`:                                    true,

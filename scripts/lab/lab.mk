@@ -24,7 +24,7 @@ SIM_COVERED = ./cluster/internal/group/...,./cluster/internal/route,./cluster/in
 
 .PHONY: sim
 sim: ## Injects faults into simulated clusters for SEEDS seeds, and checks their logs and replies.
-	overlay=$$($(GO_ALL) run ./cluster/test/sim/replay/mkoverlay) && \
+	overlay=$$($(OVERLAY)) && \
 		$(GO_ALL) test -c -vet=off $$overlay $(if $(filter 1,$(COVER)),-coverpkg $(SIM_COVERED)) -o bin/sim ./cluster/test/sim
 	exec bin/sim -test.run TestSeeds $(SIMFLAGS)
 

@@ -8,8 +8,9 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"phonond/scripts/harness/virtualtime"
 )
 
 // inModule makes a module the working directory. It has the given test files, and the real package testtool.
@@ -78,14 +79,24 @@ func TestEveryKindOfFailureIsShown(t *testing.T) {
 		"broken":  `func TestBroken(*testing.T) { misspelled() }`,
 	})
 	out := expect(t, false, "", errFailed, "wrong value", "panic: crashed", "undefined: misspelled",
-		"failed: m/fails TestBad\n", "failed: m/crashes\n", "failed: m/broken\n", `\n1 passed, 3 failed, 0 skipped\n$`)
+		"failed: m/fails TestBad\n", "failed: m/crashes, in TestCrash\n", "failed: m/broken\n", `\n1 passed, 3 failed, 0 skipped\n$`)
 	if strings.Contains(out, "noise") {
 		t.Errorf("the output has the log of a test that passed:\n%s", out)
 	}
 }
 
+// The timeout's dump is attributed to the test that has passed.
+func TestHangNamesItsTestAndShowsTheStacks(t *testing.T) {
+	inModule(t, map[string]string{"a": `
+		var stuck = make(chan bool)
+		func TestHangs(t *testing.T)  { t.Parallel(); t.Log("last words"); stuck <- true; select {} }
+		func TestPasses(t *testing.T) { t.Parallel(); <-stuck }`})
+	expect(t, false, "-parallel=2 -timeout=2s", errFailed,
+		"last words", "test timed out", `m/a.TestHangs\(.*\n.*p_test.go:\d+`, "failed: m/a, in TestHangs\n")
+}
+
 func TestRunningPackagesAreNamedWhileNoneEnds(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		events, w := io.Pipe()
 		go func() {
 			defer w.Close()

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -35,9 +36,14 @@ type report struct {
 // packageRun is a package whose tests have not ended.
 type packageRun struct {
 	output map[string][]string // of the tests that have not ended; "" is the package itself
+	crash  []string            // all output from a panic on
+	active map[string]bool     // the tests that have started, and are not paused
 	ended  int
 	failed bool // one of its tests has failed
 }
+
+// crashStart matches the first line that the runtime prints for a panic, a timeout or a signal.
+var crashStart = regexp.MustCompile(`^(panic|fatal error|SIG[A-Z]+): `)
 
 func newReport(out io.Writer, packages int, verbose bool) *report {
 	return &report{
@@ -96,15 +102,22 @@ func (r *report) read(line []byte) {
 	}
 	p := r.running[e.Package]
 	if p == nil {
-		p = &packageRun{output: map[string][]string{}}
+		p = &packageRun{output: map[string][]string{}, active: map[string]bool{}}
 		r.running[e.Package] = p
 	}
 	switch e.Action {
+	case "run", "cont":
+		p.active[e.Test] = true
+	case "pause":
+		delete(p.active, e.Test)
 	case "output":
 		if r.verbose {
 			io.WriteString(r.out, e.Output)
 		}
-		if !strings.HasPrefix(e.Output, "=== ") { // RUN, PAUSE and CONT
+		switch {
+		case p.crash != nil || crashStart.MatchString(e.Output): // the event names whichever test has printed last
+			p.crash = append(p.crash, e.Output)
+		case !strings.HasPrefix(e.Output, "=== "): // RUN, PAUSE and CONT
 			p.output[e.Test] = append(p.output[e.Test], e.Output)
 		}
 	case "pass", "fail", "skip":
@@ -127,6 +140,7 @@ func (r *report) endTest(p *packageRun, e event) {
 		}
 	}
 	delete(p.output, e.Test)
+	delete(p.active, e.Test)
 	if strings.Contains(e.Test, "/") {
 		return
 	}
@@ -148,9 +162,9 @@ func (r *report) endPackage(p *packageRun, e event) {
 	if e.Action == "fail" {
 		result = "FAIL"
 		r.printRemaining(p)
-		if !p.failed {
+		if !p.failed || len(p.active) > 0 {
 			r.failed++
-			r.failures = append(r.failures, e.Package)
+			r.failures = append(r.failures, e.Package+p.unfinished())
 		}
 	}
 	delete(r.running, e.Package)
@@ -164,11 +178,23 @@ func (r *report) printOutput(p *packageRun, test string) {
 	}
 }
 
-// printRemaining prints the output of the tests that a crash, a timeout or an interrupt has kept from ending.
+// printRemaining prints the output of the tests that a crash, a timeout or an interrupt has kept from ending, and the
+// stacks.
 func (r *report) printRemaining(p *packageRun) {
 	for _, test := range slices.Sorted(maps.Keys(p.output)) {
 		r.printOutput(p, test)
 	}
+	if !r.verbose {
+		io.WriteString(r.out, strings.Join(p.crash, ""))
+	}
+}
+
+// unfinished names the tests that are running, as a suffix for the package's name.
+func (p *packageRun) unfinished() string {
+	if len(p.active) == 0 {
+		return ""
+	}
+	return ", in " + strings.Join(slices.Sorted(maps.Keys(p.active)), " and ")
 }
 
 func (r *report) printRunning() {
@@ -186,7 +212,7 @@ func (r *report) printRunning() {
 func (r *report) summarize() {
 	for _, name := range slices.Sorted(maps.Keys(r.running)) {
 		r.printRemaining(r.running[name])
-		fmt.Fprintln(r.out, "interrupted:", name)
+		fmt.Fprintln(r.out, "interrupted:", name+r.running[name].unfinished())
 	}
 	for _, name := range r.failures {
 		fmt.Fprintln(r.out, "failed:", name)

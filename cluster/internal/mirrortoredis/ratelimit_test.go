@@ -10,6 +10,8 @@ import (
 )
 
 // A standby node must not take over during a slow copy, or no writer would ever finish the value.
+//
+//test:long
 func TestStandbyDoesNotReplaceMirrorWriterDuringSlowLargeCopy(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes several seconds")

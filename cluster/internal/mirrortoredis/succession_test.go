@@ -54,6 +54,7 @@ func (r *region) expectUntouched() {
 
 var fromC1 = Restore{Cluster: "c1", Origin: "c1"}
 
+//test:long
 func TestRestoredClusterInheritsTargetOnceItsReplicaIsComplete(t *testing.T) {
 	t.Parallel()
 	r := newRegion(t)

@@ -11,7 +11,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -28,6 +27,7 @@ import (
 	"phonond/fsm"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
+	"phonond/scripts/harness/virtualtime"
 )
 
 // harness is a set of routers and single-replica groups on a simulated network.
@@ -59,7 +59,7 @@ var dataTable = fsm.DataCommands()
 // node x holds neither.
 func bubble(t *testing.T, test func(r *harness)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		r := newHarness(t)
 		defer time.Sleep(5 * time.Minute) // lets raft's last timers fire
 		defer r.close()

@@ -6,6 +6,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"phonond/scripts/harness/virtualtime"
 )
 
 func TestRequestsAreAcknowledgedUpToFirstUnfinishedOne(t *testing.T) {
@@ -55,7 +57,7 @@ func TestRequestIDsNeverAcknowledgeInFlightRequests(t *testing.T) {
 }
 
 func TestNewRequestWaitsWhileTooManyAreInFlight(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		o := newRequestIDs(1, 10*time.Minute)
 		for range maxInFlight {
 			if _, err := o.begin(context.Background()); err != nil {

@@ -3,10 +3,12 @@ package tasks
 import (
 	"testing"
 	"testing/synctest"
+
+	"phonond/scripts/harness/virtualtime"
 )
 
 func TestStandbyTakesWorkOnlyWhileIdle(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		s := NewStandby()
 		stop, release := make(chan struct{}), make(chan struct{})
 		expect := func(state string, want bool) {

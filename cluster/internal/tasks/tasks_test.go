@@ -4,12 +4,13 @@ import (
 	"context"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"phonond/scripts/harness/virtualtime"
 )
 
 func TestTicksKeepTheirPeriodUntilCancelled(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 3500*time.Millisecond)
 		defer cancel()
 		began := time.Now()
@@ -25,7 +26,7 @@ func TestTicksKeepTheirPeriodUntilCancelled(t *testing.T) {
 }
 
 func TestRaceDeliversTheFastestFirstAndLeavesNothingBlocked(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		results := Race([]time.Duration{3, 1, 2}, func(d time.Duration) time.Duration {
 			time.Sleep(d)
 			return d

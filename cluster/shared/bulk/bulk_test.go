@@ -9,6 +9,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"phonond/scripts/harness/virtualtime"
 )
 
 func constant(rate int64) RateFunc {
@@ -45,7 +47,7 @@ func TestIntervalBetweenSteps(t *testing.T) {
 		"backup with light load": {policy: Backups, rate: 500, step: ms, want: 0},
 		"backup with heavy load": {policy: Backups, rate: 501, step: ms, want: 16 * ms},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		virtualtime.Test(t, func(t *testing.T) {
 			if got := lastStart(t.Context(), NewPacer(tt.policy, constant(tt.rate)), tt.step) / 10; got != tt.want {
 				t.Errorf("%s: interval = %v, want %v", name, got, tt.want)
 			}
@@ -56,7 +58,7 @@ func TestIntervalBetweenSteps(t *testing.T) {
 func TestSplitKeepsOrderAndBoundsSteps(t *testing.T) {
 	items := []int{1, StepBytes - 1, 2, 3 * StepBytes, 4, 5}
 	for rate, want := range map[int64][][]int{0: {items}, 10: {items[:2], items[2:3], items[3:4], items[4:]}} {
-		synctest.Test(t, func(t *testing.T) {
+		virtualtime.Test(t, func(t *testing.T) {
 			var got [][]int
 			cost := func(n int) int { return n }
 			err := Split(t.Context(), NewPacer(Loads, constant(rate)), items, cost, func(part []int) error {
@@ -71,7 +73,7 @@ func TestSplitKeepsOrderAndBoundsSteps(t *testing.T) {
 }
 
 func TestPacerFollowsClientsWithoutWaitingForSamples(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		const roundTrip = 300 * time.Millisecond
 		rates := []int64{0, 10, 0, 0, 0}
 		p := NewPacer(Loads, func(context.Context) (int64, error) {
@@ -102,7 +104,7 @@ func TestOnlyTransientErrorsAreRetried(t *testing.T) {
 		"NOPERM no permissions":               1,
 		"connection refused":                  3,
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		virtualtime.Test(t, func(t *testing.T) {
 			asked := 0
 			do := func(context.Context, ...any) (any, error) {
 				asked++
@@ -124,7 +126,7 @@ func TestOnlyTransientErrorsAreRetried(t *testing.T) {
 }
 
 func TestWorkResumesWithAFreshSample(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		var perMilli int64
 		began := time.Now()
 		p := NewPacer(Backups, CounterRate(func() int64 { return perMilli * time.Since(began).Milliseconds() }))

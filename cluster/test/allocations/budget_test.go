@@ -37,7 +37,7 @@ func TestOperationsStayWithinTheirAllocationBudgets(t *testing.T) {
 	// With one CPU, the server does not run while the clients send, and each sync.Pool has one part.
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	testtune.GC()
-	synctest.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) { // not virtualtime.Test, because the clients use real sockets
 		c := newCluster(t)
 		defer c.Close()
 		leader := c.start(t)

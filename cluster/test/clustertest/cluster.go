@@ -35,6 +35,7 @@ import (
 	"phonond/cluster/internal/node"
 	"phonond/cluster/internal/placement"
 	"phonond/cluster/test/simnet"
+	"phonond/scripts/harness/testtune"
 )
 
 // The ports of every node.
@@ -130,7 +131,7 @@ func New(t testing.TB, regions ...Region) *Cluster {
 		created:           time.Now(),
 		Net:               simnet.New(),
 		nodes:             map[string]*member{},
-		dir:               t.TempDir(),
+		dir:               testtune.MemoryDir(t),
 		LeaderReturnDelay: 30 * time.Second,
 		Goal:              placement.GoalNode,
 	}
@@ -298,8 +299,8 @@ func (c *Cluster) adjustGroup(conf *group.Config) {
 }
 
 func (c *Cluster) space(n *member) func() (free, total uint64, err error) {
-	if c.Space == nil {
-		return nil
+	if c.Space == nil { // no test may depend on the disk of the machine that runs it
+		return func() (uint64, uint64, error) { return 64 << 30, 128 << 30, nil }
 	}
 	return func() (uint64, uint64, error) { return c.Space(n.name) }
 }
@@ -352,7 +353,7 @@ type Disk struct {
 // Wipe gives a stopped node an empty disk, and returns the old one.
 func (c *Cluster) Wipe(name string) Disk {
 	c.t.Helper()
-	old := Disk{dir: filepath.Join(c.t.TempDir(), name)}
+	old := Disk{dir: filepath.Join(testtune.MemoryDir(c.t), name)}
 	if err := os.Rename(c.DataDir(name), old.dir); err != nil {
 		c.t.Fatal(err)
 	}

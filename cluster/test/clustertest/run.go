@@ -2,10 +2,10 @@ package clustertest
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"phonond/cluster/config"
+	"phonond/scripts/harness/virtualtime"
 )
 
 // Run runs a test with a started cluster in virtual time.
@@ -23,7 +23,7 @@ func RunWithConfig(t *testing.T, configure func(*config.Config), test func(t *te
 // RunWithSetup is like [Run], but calls prepare before the nodes start. It may discard a cluster and prepare another.
 func RunWithSetup(t *testing.T, prepare func(*Cluster), test func(t *testing.T, c *Cluster), regions ...Region) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		for range 20 {
 			c, began := New(t, regions...), time.Now()
 			prepare(c)

@@ -3,12 +3,13 @@ package integration
 import (
 	"strings"
 	"testing"
-	"testing/synctest"
+
+	"phonond/scripts/harness/virtualtime"
 )
 
 func TestSortNeedsWriteAccessToItsDestination(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		c := New(t, Region{Name: "us", Nodes: 1})
 		defer c.Close()
 		c.StartAll()

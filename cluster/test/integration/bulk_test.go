@@ -7,11 +7,12 @@ import (
 	"time"
 
 	"phonond/redisproto/command"
+	"phonond/scripts/harness/virtualtime"
 )
 
 func TestTrafficCountsOnlyClientsOfAllNodes(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		c := New(t, Region{Name: "us", Nodes: 3})
 		defer c.Close()
 		c.StartAll()

@@ -303,6 +303,8 @@ func TestHungExecuteStopsNeitherMergesNorOtherKeys(t *testing.T) {
 }
 
 // A worker whose database hangs holds a bounded number of records, and then leaves them to others.
+//
+//test:long
 func TestStalledWorkerLeavesRecordsInCluster(t *testing.T) {
 	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
@@ -439,6 +441,8 @@ func TestFullCacheMakesSetWaitAndThenFail(t *testing.T) {
 
 // Claims that wait only for the cluster must not fill the executor. The latency is the only thing that takes virtual
 // time, so the duration of a flush counts its sequential round trips.
+//
+//test:long
 func TestFlushToFastDatabaseClaimsWithItsMerges(t *testing.T) {
 	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
@@ -462,6 +466,7 @@ func TestFlushToFastDatabaseClaimsWithItsMerges(t *testing.T) {
 	}, oneNode)
 }
 
+//test:long
 func TestBackgroundReferencesHideLatency(t *testing.T) {
 	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {

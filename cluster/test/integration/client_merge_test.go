@@ -287,6 +287,7 @@ func TestCancelledCacheFlushLosesNoUpdates(t *testing.T) {
 	}, twoByTwo...)
 }
 
+//test:long
 func TestCacheFlushIsPipelined(t *testing.T) {
 	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {

@@ -83,6 +83,7 @@ func TestDistantWorkerMergesAHotKey(t *testing.T) {
 	}, oneNode)
 }
 
+//test:long
 func TestUpdatesThatFitOnlyOneByOneAreStoredSeparately(t *testing.T) {
 	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {

@@ -82,6 +82,7 @@ func TestLockTestsPassAsTheManualsLockClient(t *testing.T) {
 		TestForcedReleaseIsNoticedBeforeTheNextHeartbeat, TestNextCandidateLeadsWhenTheLeaderCloses)
 }
 
+//test:long
 func TestClientTestsPassAsTheManualsApplication(t *testing.T) {
 	t.Parallel()
 	runAs(t, application, testNames,

@@ -4,11 +4,11 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 	"phonond/scripts/harness/proctest"
+	"phonond/scripts/harness/virtualtime"
 )
 
 // TestEveryRedisCommandIsImplementedOrListedAsMissing compares a node's commands with those of a real Redis. An
@@ -60,7 +60,7 @@ func TestEveryRedisCommandIsImplementedOrListedAsMissing(t *testing.T) {
 
 // Users that were written for Redis must load, although they name commands that phonond lacks.
 func TestACLRulesMayNameMissingCommands(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		c := New(t, Region{"us", 1})
 		defer c.Close()
 		c.StartAll()

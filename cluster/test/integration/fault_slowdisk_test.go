@@ -231,6 +231,8 @@ func TestLeadershipTransferReportsOutcome(t *testing.T) {
 
 // TestSlowFollowerMakesOtherVotersUnsafeToRestart slows a follower's disk. Clients do not notice, but would if
 // another voter stopped.
+//
+//test:long
 func TestSlowFollowerMakesOtherVotersUnsafeToRestart(t *testing.T) {
 	t.Parallel()
 	withSimDisks(t, func(t *testing.T, c *Cluster, disks map[string]*simdisk.Disk) {

@@ -7,7 +7,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"phonond/cluster/config"
@@ -17,6 +16,7 @@ import (
 	"phonond/cluster/status"
 	"phonond/cluster/test/simdisk"
 	"phonond/redisproto/resp"
+	"phonond/scripts/harness/virtualtime"
 )
 
 // appliedRequests returns how many requests the named group has applied.
@@ -255,7 +255,7 @@ func TestMultiKeyCommandsSpanGroups(t *testing.T) {
 // flight that no quorum can append.
 func TestShutdownDoesNotHangWhenPeerDisksAreFull(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		c := New(t, Region{"east", 3})
 		var withSpace atomic.Pointer[string] // the only node with free disk space; nil if all have some
 		c.Space = func(node string) (free, total uint64, err error) {
@@ -312,9 +312,11 @@ func TestShutdownDoesNotHangWhenLeaderIsUnreachable(t *testing.T) {
 
 // TestShutdownAbortsSnapshotInProgress checks that a node that stops while writing a snapshot transfers leadership and aborts
 // the snapshot.
+//
+//test:long
 func TestShutdownAbortsSnapshotInProgress(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		c := New(t, Region{"east", 3})
 		disks := map[string]*simdisk.Disk{}
 		for _, name := range c.Names() {

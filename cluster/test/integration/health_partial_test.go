@@ -110,6 +110,8 @@ func TestDeadVoterIsReportedAsUnmetGoalUntilRepaired(t *testing.T) {
 }
 
 // A node that has just started has missed the dead one only since then.
+//
+//test:long
 func TestRestartOfAnotherNodeDoesNotResetRepairCountdown(t *testing.T) {
 	t.Parallel()
 	withRegionGoal(t, 2, 2, 1, func(conf *config.Config) { conf.RepairAfter = time.Minute }, func(r faultCluster) {

@@ -6,10 +6,10 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"phonond/client"
+	"phonond/scripts/harness/virtualtime"
 )
 
 // reportDelay is how long the cluster may take to report a change.
@@ -63,7 +63,7 @@ func (c *Cluster) waitReadySet(want string) {
 // probes must agree at each stage.
 func TestStatusAndReadinessAgree(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		c := New(t, Region{"east", 3})
 		var full atomic.Bool
 		c.Space = func(node string) (free, total uint64, err error) {
@@ -196,6 +196,8 @@ func TestNodesBecomeReadyOneByOne(t *testing.T) {
 
 // TestSafeToRestartAccountsForWipedNode crashes a node as soon as status calls that safe, just after another
 // node has started with an empty disk. All groups must keep their quorum.
+//
+//test:long
 func TestSafeToRestartAccountsForWipedNode(t *testing.T) {
 	t.Parallel()
 	for _, asked := range []string{"east-1", "east-2", "east-3"} {

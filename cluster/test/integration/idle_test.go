@@ -35,6 +35,8 @@ func (c countingConn) Write(b []byte) (int, error) {
 
 // Per second, the 10 voting followers get 67 heartbeats and the 10 others 33, with 10 commit notices among them.
 // Sentinels send 96 polls, and the nodes about 50 other requests: for disk space, clocks, charts and hellos.
+//
+//test:long
 func TestIdleClusterSendsFewRequests(t *testing.T) {
 	t.Parallel()
 	var writes atomic.Int64

@@ -2,17 +2,17 @@ package integration
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"phonond/cluster/config"
 	"phonond/cluster/internal/placement"
+	"phonond/scripts/harness/virtualtime"
 )
 
 //test:long
 func TestOperatorsTransferHolds(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		c := New(t, Region{"a", 2}, Region{"b", 2}, Region{"c", 1})
 		c.Goal = placement.GoalRegion
 		c.Configure = func(conf *config.Config) {

@@ -44,6 +44,7 @@ func TestWatchFollowsAKeyThatMigratesAndReturns(t *testing.T) {
 	}, twoByTwo...)
 }
 
+//test:long
 func TestResentAcquisitionKeepsItsSession(t *testing.T) {
 	t.Parallel()
 	for name, tt := range map[string]struct {

@@ -24,6 +24,7 @@ func TestOtherNodesServeWhileAFirewallBlocksOne(t *testing.T) {
 	}
 }
 
+//test:long
 func TestLeaderThatNobodyCanDialGivesWay(t *testing.T) {
 	t.Parallel()
 	checkFirewall(t, placement.GoalRegion, "east-1", true)

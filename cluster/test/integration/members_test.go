@@ -138,6 +138,8 @@ func TestNodeOfAnotherClusterCannotJoin(t *testing.T) {
 
 // TestReplacingAllNodesLosesNoWrites adds new nodes and removes old ones until no original node is left, while
 // a client writes.
+//
+//test:long
 func TestReplacingAllNodesLosesNoWrites(t *testing.T) {
 	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {

@@ -4,13 +4,14 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"phonond/scripts/harness/virtualtime"
 )
 
 func TestMetadataChangeDuringTheFirstStartWaitsOrGetsLOADING(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		c := New(t, Region{"east", 3})
 		defer c.Close()
 		c.Net.Latency("east", "east", 20*time.Millisecond) // separates the system group's election from its first write

@@ -8,6 +8,7 @@ import (
 	"phonond/redisproto/feature"
 )
 
+//test:long
 func TestMetadataChangeAtPartitionedLeaderHasUnknownOutcome(t *testing.T) {
 	t.Parallel()
 	const rtt = 20 * time.Millisecond

@@ -7,12 +7,12 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"phonond/client"
 	"phonond/cluster/config"
 	"phonond/cluster/test/clustertest"
+	"phonond/scripts/harness/virtualtime"
 )
 
 func closeOnOutage(c *config.Config) { c.RESP.CloseOnOutage = true }
@@ -171,7 +171,7 @@ func TestLostQuorumSparesClientsOfOtherGroups(t *testing.T) {
 
 func TestStartingNodeClosesConnectionsButAnswersPing(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		c := New(t, Region{"solo", 3})
 		defer c.Close()
 		c.Configure = closeOnOutage

@@ -11,6 +11,8 @@ import (
 
 // TestExpiryEventsAreDeliveredAtMostOnce injects a fault while 400 keys expire over four seconds. No subscriber
 // may get an event twice, and only events in flight may be lost.
+//
+//test:long
 func TestExpiryEventsAreDeliveredAtMostOnce(t *testing.T) {
 	t.Parallel()
 	const keys, interval = 400, 10 * time.Millisecond

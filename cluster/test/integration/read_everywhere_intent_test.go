@@ -124,6 +124,8 @@ func TestBlockedWriteToLocallyReadKeyIsNotStarved(t *testing.T) {
 
 // TestOneBlockedWriteDoesNotExhaustRequestIDs blocks one write, and then sends more writes than a node's limit on
 // unacknowledged requests.
+//
+//test:long
 func TestOneBlockedWriteDoesNotExhaustRequestIDs(t *testing.T) {
 	t.Parallel()
 	const clients = 400
@@ -153,6 +155,8 @@ func TestOneBlockedWriteDoesNotExhaustRequestIDs(t *testing.T) {
 
 // TestScriptTouchingMigratingKeyIsRolledBack checks that TRYAGAIN means that nothing was applied, even if the
 // script had already written.
+//
+//test:long
 func TestScriptTouchingMigratingKeyIsRolledBack(t *testing.T) {
 	t.Parallel()
 	withSetup(t, func(c *Cluster) { c.Net.Latency("east", "west", westRTT) }, func(t *testing.T, c *Cluster) {
@@ -183,6 +187,8 @@ func TestScriptTouchingMigratingKeyIsRolledBack(t *testing.T) {
 
 // TestLockWaitDoesNotTimeOutBehindDelayedGrantThatFails delays the grant of a read-everywhere lock by a partition.
 // The session of the first waiter ends meanwhile, so the lock is free throughout and the second waiter must get it.
+//
+//test:long
 func TestLockWaitDoesNotTimeOutBehindDelayedGrantThatFails(t *testing.T) {
 	t.Parallel()
 	for _, tc := range []struct {

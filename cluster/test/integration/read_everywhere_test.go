@@ -385,6 +385,8 @@ func TestReplicaWithFullDiskLosesItsReadLease(t *testing.T) {
 
 // TestGracefulRestartDoesNotWaitForReadLeaseExpiry checks that no request waits for the lease of a node that stops
 // gracefully. Only writes may wait for a new leader.
+//
+//test:long
 func TestGracefulRestartDoesNotWaitForReadLeaseExpiry(t *testing.T) {
 	t.Parallel()
 	const limit = everywhere.LeaseDuration / 4

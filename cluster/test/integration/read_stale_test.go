@@ -150,6 +150,8 @@ func TestReadOnlySeesOwnWriteWithinOneClockTick(t *testing.T) {
 
 // TestReadOnlyNeverSeesPartialRestore lets the node learn that the restore has finished while its replica is
 // still in the middle of it.
+//
+//test:long
 func TestReadOnlyNeverSeesPartialRestore(t *testing.T) {
 	t.Parallel()
 	withStaleReads(t, nil, func(t *testing.T, c *staleReads) {

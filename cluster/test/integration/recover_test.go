@@ -309,6 +309,8 @@ func TestRecoveryOnBothSidesOfPartition(t *testing.T) {
 
 // TestRecoveredGroupRefillsVotersFromLiveNodes loses one region, but not the system group's quorum. The
 // recovered group must get its full number of voters among the live nodes.
+//
+//test:long
 func TestRecoveredGroupRefillsVotersFromLiveNodes(t *testing.T) {
 	t.Parallel()
 	withSpreadKeys(t, func(t *testing.T, c *Cluster) {

@@ -19,6 +19,7 @@ func (c *Cluster) reduceToThree() (voter string) {
 	return "b-2"
 }
 
+//test:long
 func TestMayRestartWaitsUntilReturnedNodeVotes(t *testing.T) {
 	t.Parallel()
 	withRepair(t, placement.GoalRegion, nil, func(t *testing.T, c *Cluster) {

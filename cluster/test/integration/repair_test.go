@@ -202,6 +202,7 @@ func TestPartitionsThatHealWithinTheDelayMoveNothing(t *testing.T) {
 	}, 4)
 }
 
+//test:long
 func TestRepairLeavesLostRegionAloneAndGivesItsLastNodeTheWholeDelay(t *testing.T) {
 	t.Parallel()
 	withRepair(t, placement.GoalRegion, nil, func(t *testing.T, c *Cluster) {
@@ -357,6 +358,7 @@ func TestRepairWaitsForDiskSpace(t *testing.T) {
 	}, 4)
 }
 
+//test:long
 func TestDemotedNodeCanBeReplacedOrRemoved(t *testing.T) {
 	t.Parallel()
 	withRepair(t, placement.GoalRegion, nil, func(t *testing.T, c *Cluster) {
@@ -385,6 +387,8 @@ func TestDemotedNodeCanBeReplacedOrRemoved(t *testing.T) {
 }
 
 // A recovery suspends repair, so it must end when the operator removes the last lost node.
+//
+//test:long
 func TestRepairResumesWhenLostNodesAreRemovedAfterRecovery(t *testing.T) {
 	t.Parallel()
 	withRepair(t, placement.GoalNode, nil, func(t *testing.T, c *Cluster) {

@@ -95,6 +95,8 @@ func TestFormerMasterKeepsClientsIfNobodyAskedSentinel(t *testing.T) {
 }
 
 // The former master serves its clients through a relay, but they would have no path to the new one.
+//
+//test:long
 func TestFormerMasterKeepsClientsWhileItsLinkToTheMasterFails(t *testing.T) {
 	t.Parallel()
 	withSetup(t, func(c *Cluster) {

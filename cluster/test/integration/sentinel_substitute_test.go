@@ -115,6 +115,7 @@ func TestLeaderWithBlockedClientPortIsNeverNamed(t *testing.T) {
 	}, Region{"solo", 3})
 }
 
+//test:long
 func TestSentinelsKeepLeaderDespiteFirewallsBetweenNodes(t *testing.T) {
 	t.Parallel()
 	for name, rule := range map[string]func(from, to string) bool{

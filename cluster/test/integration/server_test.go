@@ -4,7 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"testing/synctest"
+
+	"phonond/scripts/harness/virtualtime"
 )
 
 // TestInfoHasFieldsThatToolsParse parses INFO as monitoring tools do, into sections of name:value lines.
@@ -93,7 +94,7 @@ func TestInfoHasFieldsThatToolsParse(t *testing.T) {
 // executes commands that need no cluster.
 func TestNodeRepliesLoadingUntilClusterForms(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		c := New(t, Region{"east", 2}, Region{"west", 1})
 		c.Start("east-1")
 		cl := c.Client("east-1")

@@ -116,6 +116,7 @@ func TestWaitThatWasPermittedGetsItsGrant(t *testing.T) {
 	})
 }
 
+//test:long
 func TestAbandonedKeepAliveLeavesTheSessionWithItsConnection(t *testing.T) {
 	t.Parallel()
 	withSplitApplications(t, func(t *testing.T, c *Cluster, admin *Client) {

@@ -176,6 +176,8 @@ func TestSessionsPerConnectionAreLimited(t *testing.T) {
 
 // TestReopenedSessionMovesToNewConnection repeats SESSION.OPEN on another connection: as after a lost reply,
 // and after a session that held locks in another group has ended.
+//
+//test:long
 func TestReopenedSessionMovesToNewConnection(t *testing.T) {
 	t.Parallel()
 	withSpreadKeys(t, func(t *testing.T, c *Cluster) {

@@ -4,11 +4,11 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"phonond/cluster/config"
 	"phonond/redisproto/resp"
+	"phonond/scripts/harness/virtualtime"
 )
 
 // A connection's first call in a session waits for the session's group to check the session and to run. If
@@ -28,7 +28,7 @@ func TestCheckingASessionCountsAgainstTheRequestTimeout(t *testing.T) {
 		{"CONN", 240 * time.Millisecond, []string{acquire + " WAIT 10"}},
 		{"CONN", 240 * time.Millisecond, []string{"MULTI", acquire, "EXEC"}},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		virtualtime.Test(t, func(t *testing.T) {
 			const timeout = time.Second
 			c := New(t, Region{Name: "us", Nodes: 3}, Region{Name: "eu", Nodes: 1})
 			defer c.Close()
@@ -57,7 +57,7 @@ func TestCheckingASessionCountsAgainstTheRequestTimeout(t *testing.T) {
 
 func TestManyQuickSessionChecksDoNotTimeOutATransaction(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		c := New(t, Region{Name: "us", Nodes: 3}, Region{Name: "eu", Nodes: 1})
 		defer c.Close()
 		c.Configure = func(conf *config.Config) {

@@ -3,15 +3,15 @@ package integration
 import (
 	"strconv"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"phonond/redisproto/resp"
+	"phonond/scripts/harness/virtualtime"
 )
 
 func TestAbsoluteDeadlineIsKeptWhileAllNodesAreDown(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		c := New(t, Region{"solo", 3})
 		defer c.Close()
 		c.StartAll()

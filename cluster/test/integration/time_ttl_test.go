@@ -3,10 +3,10 @@ package integration
 import (
 	"strconv"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"phonond/redisproto/resp"
+	"phonond/scripts/harness/virtualtime"
 )
 
 // leaderless measures how long a group has no leader, until stop is called.
@@ -53,7 +53,7 @@ func (c *Cluster) keyIn(region string) string {
 // time, and at most 30 s plus the time without a leader.
 func TestLockTTLSurvivesClockJumpsAndLeaderChanges(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		c := New(t, twoByTwo...)
 		c.StartAll()
 		key := c.keyIn("east")
@@ -175,7 +175,7 @@ func TestLeaderExpiresKeysWithoutClientAccess(t *testing.T) {
 // behind the nodes' clocks. Otherwise clients would see wrong absolute deadlines.
 func TestClusterWallTimeAdvancesWithoutLeader(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		c := New(t, twoByTwo...)
 		for _, name := range c.Names() {
 			c.Start(name)

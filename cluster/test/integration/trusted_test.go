@@ -7,13 +7,13 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"phonond/cluster/config"
 	"phonond/cluster/test/clustertest"
 	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
+	"phonond/scripts/harness/virtualtime"
 )
 
 var trustedRegion = clustertest.Region{Name: "east", Nodes: 3}
@@ -142,6 +142,7 @@ func TestTrustedPortFollowsItsNamedUser(t *testing.T) {
 		conf.RESP.TrustedUser = "workers"
 	}, func(t *testing.T, c *clustertest.Cluster) {
 		operator := c.Client("east-1")
+		time.Sleep(5 * time.Second) // until a node has confirmed its users, switching one off also closes its connections
 		wantRefusal(t, c, "workers, who does not exist")
 		operator.MustRun("ACL SETUSER workers on ~app:* +@all")
 		worker, resetting := trustedClient(t, c, "east-2"), trustedClient(t, c, "east-2")
@@ -222,7 +223,7 @@ func TestReloadClosesConnectionsThatLeaveTheTrustedNetworks(t *testing.T) {
 // redis-py tries the next address only if the connection is refused.
 func TestTrustedPortIsClosedUnlessItIsSetAndTheNodeServes(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, trustedRegion)
 		defer c.Close()
 		wantClosed := func(node string) {

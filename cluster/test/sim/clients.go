@@ -55,9 +55,10 @@ func (r *run) newSuite() *suite.Suite {
 		Nodes: r.cluster.Names(),
 		Stop:  r.clientsCtx.Done(),
 		Dial: func(node string) (suite.Conn, error) {
-			conn, err := r.dial(node)
+			conn, err := dialer(r.dial).in(r.suiteDatabase())(node)
 			return timedConn{Client: conn, run: r, limited: true}, err
 		},
+		DB:             r.suiteDatabase(),
 		KV:             history.Options{Endless: true},
 		KVClients:      r.plan.clients,
 		Producers:      1,
@@ -83,6 +84,9 @@ func (c timedConn) setDeadline() {
 func (c timedConn) Pipe(commands [][]string) ([]resp.Value, error) {
 	c.setDeadline()
 	c.run.record("%s < %q", c, commands)
+	for _, args := range commands {
+		c.run.offerEcho(args)
+	}
 	replies, err := c.TryPipeline(commands)
 	c.run.record("%s > %q %v", c, respcodec.AppendReply(nil, resp.List(replies...), 2), err)
 	return replies, err
@@ -105,6 +109,11 @@ func (r *run) startClients(clients *sync.WaitGroup) {
 	clients.Go(r.countLocalReads)
 	if r.runs(commandsWorkload) {
 		r.startCommands(clients)
+	} else {
+		r.startEcho(clients)
+	}
+	if !r.has("recover") { // a recovery may end sessions early
+		r.startLateKeepAlives(clients)
 	}
 	if r.runsOwners() {
 		r.startOwners(clients)
@@ -115,9 +124,10 @@ func (r *run) startClients(clients *sync.WaitGroup) {
 	if r.runs(aggregatesWorkload) {
 		r.startAggregates(clients, len(r.suite.KVClients)+len(r.suite.Actors)+1)
 	}
+	db := r.suiteDatabase()
 	for i, c := range r.suite.KVClients {
 		if r.runs("values") {
-			r.startClient(clients, r.dialerOf(i), i, 1, 100, r.plan.thinkTime, true, func(node string, conn suite.Conn) error {
+			r.startClient(clients, r.dialerOf(i).in(db), i, 1, 100, r.plan.thinkTime, true, func(node string, conn suite.Conn) error {
 				return c.Step(r.suite.Recorder, node, conn.Pipe)
 			})
 		}
@@ -139,7 +149,7 @@ func (r *run) startClients(clients *sync.WaitGroup) {
 			dial = r.dial
 		}
 		// A consumer may block without a timeout, and disconnects by itself.
-		r.startClient(clients, dial, r.plan.clients+i, least, 40*least, pause, a.Role != suite.Consumer, a.Step)
+		r.startClient(clients, dial.in(db), r.plan.clients+i, least, 40*least, pause, a.Role != suite.Consumer, a.Step)
 	}
 }
 

@@ -11,9 +11,9 @@ import (
 
 	"phonond/cluster/internal/placement"
 	"phonond/cluster/test/sim/generator"
-	"phonond/cluster/test/sim/replay"
 	"phonond/cluster/test/simdisk"
 	"phonond/cluster/test/simnet"
+	"phonond/scripts/harness/replay"
 	"phonond/scripts/lab/history/suite"
 )
 

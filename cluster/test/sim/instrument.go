@@ -11,16 +11,16 @@ import (
 	"phonond/cluster/internal/group/groupapi"
 	"phonond/cluster/internal/group/scripts"
 	"phonond/cluster/internal/placement"
-	"phonond/cluster/test/sim/replay"
 	"phonond/cluster/test/sim/witness"
 	"phonond/fsm"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/resp"
+	"phonond/scripts/harness/replay"
 )
 
 // instrument gives a replica the plan's thresholds, and connects it to the checkers.
 func (r *run) instrument(c *group.Config) {
-	t := tracer{run: r, group: c.Name, replica: c.Replica}
+	t := tracer{run: r, group: c.Name, replica: c.Replica, log: c.Storage.Logs}
 	c.Limits = r.plan.limits
 	c.Machine.Expiries = r.plan.expiries
 	c.Machine.ReadReplyBytes = r.plan.readReplyBytes
@@ -48,6 +48,7 @@ func (r *run) instrument(c *group.Config) {
 type tracer struct {
 	run            *run
 	group, replica string
+	log            raft.LogStore
 	witness        *witness.Replica
 }
 
@@ -58,7 +59,17 @@ func (t tracer) Submitted(r groupapi.Request) (answered func(error)) {
 	return t.witness.Submitted(r)
 }
 
+// Recovered checks that a recovery has kept the survivor's whole log. The lost leader may have acknowledged entries
+// that the survivor has stored without learning of their commit.
 func (t tracer) Recovered(s fsm.Snapshot) {
+	last, _ := t.log.LastIndex() // 0 if the node has just crashed
+	for index := s.Index() + 1; index <= last; index++ {
+		var l raft.Log
+		if t.log.GetLog(index, &l) == nil && l.Type == raft.LogCommand {
+			t.run.monitor.violation("recovery dropped an entry: group %s restarts after entry %d, but replica %s has stored entry %d",
+				t.group, s.Index(), t.replica, index)
+		}
+	}
 	if t.witness != nil {
 		t.witness.Recovered(s)
 	}

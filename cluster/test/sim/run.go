@@ -23,11 +23,11 @@ import (
 	"phonond/cluster/test/sim/aggregation"
 	"phonond/cluster/test/sim/generator"
 	"phonond/cluster/test/sim/owners"
-	"phonond/cluster/test/sim/replay"
 	"phonond/cluster/test/sim/witness"
 	"phonond/cluster/test/simdisk"
 	"phonond/cluster/test/simnet"
 	"phonond/redisproto/feature"
+	"phonond/scripts/harness/replay"
 	"phonond/scripts/lab/history"
 	"phonond/scripts/lab/history/suite"
 )
@@ -100,6 +100,7 @@ type run struct {
 	liveTotals int              // see [liveTotals]
 	owners     *owners.Workload // nil unless [run.runsOwners]
 
+	echoes  chan []string // see [run.offerEcho]
 	witness *witness.Witness
 	keep    []string        // see [Options]
 	bursts  tasks.Broadcast // wakes the clients when a burst starts
@@ -123,6 +124,7 @@ func newRun(t *testing.T, o Options, p plan) *run {
 	r := &run{
 		t:           t,
 		plan:        p,
+		echoes:      make(chan []string),
 		seed:        o.Seed,
 		keep:        o.Keep,
 		nodes:       map[string]*node{},

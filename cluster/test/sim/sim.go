@@ -13,7 +13,8 @@
 //
 // Most seeds generate commands from the syntax in the command table, and package witness checks their replies.
 // The others run the workloads of package history, whose models can also catch a bug in the state machine itself.
-// Every second seed adds the workload of package owners, with restricted users and pools of connections.
+// Every second seed adds the workload of package owners, with restricted users and pools of connections. Two more
+// clients aim at the expiry of sessions (clients_keepalive.go), and at the isolation of databases (clients_databases.go).
 //
 // The thresholds vary so that a small run reaches code that normally needs much data. Raft's invariants are checked at
 // every disk write and apply. After each episode of faults, a bare quorum must accept writes within a minute.
@@ -112,7 +113,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"phonond/cluster/test/sim/replay"
+	"phonond/scripts/harness/replay"
 	"phonond/scripts/lab/history"
 	"phonond/scripts/lab/history/suite"
 )
@@ -152,6 +153,7 @@ func Run(t *testing.T, o Options, abort func(Result)) Result {
 	}
 	var r *run
 	cryptotest.SetGlobalRandom(t, o.Seed)
+	replay.IdleOnMutexes()
 	replay.Seed(o.Seed, p.yieldOdds, p.stallOdds, int64(p.maxStall))
 	synctest.Test(t, func(t *testing.T) {
 		r = newRun(t, o, p)

@@ -20,8 +20,8 @@ import (
 	"time"
 
 	"phonond/cluster/test/sim/owners"
-	"phonond/cluster/test/sim/replay"
 	"phonond/scripts/harness/proctest"
+	"phonond/scripts/harness/replay"
 	"phonond/scripts/lab/history/suite"
 )
 

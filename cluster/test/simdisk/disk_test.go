@@ -8,7 +8,6 @@ import (
 	"io"
 	"maps"
 	"math/rand/v2"
-	"os"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -18,6 +17,8 @@ import (
 
 	"phonond/cluster/internal/group/storage"
 	"phonond/cluster/test/simdisk"
+	"phonond/scripts/harness/testtune"
+	"phonond/scripts/harness/virtualtime"
 )
 
 var kinds = []simdisk.Kind{simdisk.Bolt, simdisk.WAL}
@@ -25,11 +26,7 @@ var kinds = []simdisk.Kind{simdisk.Bolt, simdisk.WAL}
 // newDisk returns a disk whose files are on a tmpfs, if there is one.
 func newDisk(t testing.TB, kind simdisk.Kind, seed uint64) *simdisk.Disk {
 	t.Helper()
-	dir := t.TempDir()
-	if shm, err := os.MkdirTemp("/dev/shm", "simdisk"); err == nil {
-		dir = shm
-	}
-	d := simdisk.New(dir, kind, rand.New(rand.NewPCG(seed, 0)))
+	d := simdisk.New(testtune.MemoryDir(t), kind, rand.New(rand.NewPCG(seed, 0)))
 	t.Cleanup(func() {
 		if err := d.Close(); err != nil {
 			t.Error(err)
@@ -279,7 +276,7 @@ func TestAcknowledgedWritesSurvivePowerFailure(t *testing.T) {
 	for _, kind := range kinds {
 		for seed := range seeds {
 			t.Run(fmt.Sprint(kind, seed), func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) {
+				virtualtime.Test(t, func(t *testing.T) {
 					w := newWriter(t, kind, uint64(seed))
 					for range 40 {
 						w.runUntilRestart()

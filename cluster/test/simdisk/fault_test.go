@@ -6,18 +6,18 @@ import (
 	"io"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
 	"phonond/cluster/test/simdisk"
+	"phonond/scripts/harness/virtualtime"
 )
 
 // forKinds runs test in a synctest bubble for each kind of store.
 func forKinds(t *testing.T, test func(t *testing.T, w *writer)) {
 	for _, kind := range kinds {
 		t.Run(string(kind), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { test(t, newWriter(t, kind, 1)) })
+			virtualtime.Test(t, func(t *testing.T) { test(t, newWriter(t, kind, 1)) })
 		})
 	}
 }
@@ -257,7 +257,7 @@ func TestCrashImagesAreDeterministicPerSeed(t *testing.T) {
 	for _, kind := range kinds {
 		var all []string
 		for range 2 {
-			synctest.Test(t, func(t *testing.T) {
+			virtualtime.Test(t, func(t *testing.T) {
 				w := newWriter(t, kind, 5)
 				for range 20 {
 					w.runUntilRestart()

@@ -10,8 +10,9 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"phonond/scripts/harness/virtualtime"
 )
 
 const ms = time.Millisecond
@@ -74,7 +75,7 @@ func isTimeout(err error) bool {
 }
 
 func TestLatencyDelaysDialAndData(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		start := time.Now()
 		p := newPair(t)
 		if took := time.Since(start); took != 100*ms {
@@ -91,7 +92,7 @@ func TestLatencyDelaysDialAndData(t *testing.T) {
 }
 
 func TestPartitionHoldsStreamDataUntilHealed(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		p := newPair(t)
 		send(t, p.dialer, "under way")
 		p.net.Cut("us", "eu")
@@ -107,7 +108,7 @@ func TestPartitionHoldsStreamDataUntilHealed(t *testing.T) {
 }
 
 func TestOneWayPartitionBlocksOneDirectionAndDials(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		p := newPair(t)
 		p.net.CutOneWay("us-1", "eu-1")
 		send(t, p.server, "still")
@@ -128,7 +129,7 @@ func TestOneWayPartitionBlocksOneDirectionAndDials(t *testing.T) {
 }
 
 func TestWriteBlocksDuringPartitionWhenWindowIsFull(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		p := newPair(t)
 		p.net.Isolate("us-1")
 		p.dialer.SetWriteDeadline(time.Now().Add(time.Minute))
@@ -142,7 +143,7 @@ func TestWriteBlocksDuringPartitionWhenWindowIsFull(t *testing.T) {
 }
 
 func TestDialBlocksDuringPartition(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		p := newPair(t)
 		p.net.Isolate("eu")
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -166,7 +167,7 @@ func TestDialBlocksDuringPartition(t *testing.T) {
 }
 
 func TestDialReportsConnectionErrors(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		p := newPair(t)
 		for addr, want := range map[string]error{
 			"eu-1:1":        syscall.ECONNREFUSED,
@@ -190,7 +191,7 @@ func TestDialReportsConnectionErrors(t *testing.T) {
 }
 
 func TestPeerReadsDataBeforeEOF(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		p := newPair(t)
 		send(t, p.dialer, "bye")
 		p.dialer.Close()
@@ -211,7 +212,7 @@ func TestPeerReadsDataBeforeEOF(t *testing.T) {
 }
 
 func TestCrashResetsConnectionsAndRefusesDialsUntilRestart(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		p := newPair(t)
 		send(t, p.server, "lost with the host")
 		p.net.Crash("eu-1")
@@ -263,7 +264,7 @@ func TestMovedHostHasANewAddress(t *testing.T) {
 }
 
 func TestPartitionDelaysResetFromCrashedHost(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		p := newPair(t)
 		p.net.Cut("us-1", "eu-1")
 		p.net.Crash("eu-1")
@@ -280,7 +281,7 @@ func TestPartitionDelaysResetFromCrashedHost(t *testing.T) {
 }
 
 func TestUnacceptedConnectionsAreResetWithTheListener(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		p := newPair(t)
 		c, err := p.us.Dial(t.Context(), "eu-1:7379")
 		if err != nil {
@@ -295,7 +296,7 @@ func TestUnacceptedConnectionsAreResetWithTheListener(t *testing.T) {
 }
 
 func TestGossipTransportDeliversPacketsUnlessPartitioned(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		p := newPair(t)
 		us, err := p.us.Gossip(7946)
 		if err != nil {
@@ -349,7 +350,7 @@ func TestGossipTransportDeliversPacketsUnlessPartitioned(t *testing.T) {
 
 // After a reset, both ends of a stream get an error, and new streams can be opened.
 func TestResetBreaksStreams(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		p := newPair(t)
 		send(t, p.dialer, "lost")
 		p.net.Reset("us-1", "eu")
@@ -371,7 +372,7 @@ func TestResetBreaksStreams(t *testing.T) {
 
 // With jitter, each write has a different delay, but none overtakes another.
 func TestJitterKeepsStreamsInOrder(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		p := newPair(t)
 		p.net.SetNoise(Noise{Rand: rand.New(rand.NewPCG(1, 2)), Jitter: 300 * ms})
 		start := time.Now()
@@ -389,7 +390,7 @@ func TestJitterKeepsStreamsInOrder(t *testing.T) {
 }
 
 func TestHangStreamsHoldsSomeStreamsUntilHealed(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		p := newPair(t)
 		p.net.HangStreams("us", "eu", rand.New(rand.NewPCG(1, 1)))
 		const streams = 20

@@ -4,10 +4,12 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"phonond/scripts/harness/testtune"
 )
 
 func TestInitGivesNodeItsOwnClientAddress(t *testing.T) {
-	dir := t.TempDir()
+	dir := testtune.MemoryDir(t)
 	mustInit(t, dir, fourNodes+" --client-address a=NAT.example.com:7001 --client-address b=nat.example.com:7002 "+
 		"--sentinel-address b=s.example.com:27002"+
 		" --client-address c=2001:db8::1 --client-address 10-0-0-4=203.0.113.4:6379")
@@ -58,14 +60,14 @@ func TestInitRefusesOneAddressForSeveralNodes(t *testing.T) {
 		"--client-address a=b.example.com":                  "both announce b.example.com:6379",
 		"--client-address a=nat:1 --client-address b=nat:2": "both announce nat:26379",
 	} {
-		if code, out := runInit(t.TempDir(), fourNodes+" "+args); code != 2 || !strings.Contains(out, want) {
+		if code, out := runInit(testtune.MemoryDir(t), fourNodes+" "+args); code != 2 || !strings.Contains(out, want) {
 			t.Errorf("init %s: exit code %d, %s; want %q", args, code, out, want)
 		}
 	}
 }
 
 func TestInitWarnsAboutSharedAddressOfOlderRelease(t *testing.T) {
-	dir := t.TempDir()
+	dir := testtune.MemoryDir(t)
 	const sentinel = `"sentinel.advertise": "nat", "sentinel.listen": "0.0.0.0:26379"`
 	plan := strings.Replace(tree(t, "testdata")["cluster-v1.json"], `"max_memory": "4gb"`, sentinel, 1)
 	write(t, filepath.Join(dir, planFile), plan)
@@ -75,7 +77,7 @@ func TestInitWarnsAboutSharedAddressOfOlderRelease(t *testing.T) {
 }
 
 func TestInitOpensTheTrustedPortOnlyWithItsNetworks(t *testing.T) {
-	dir := t.TempDir()
+	dir := testtune.MemoryDir(t)
 	const port = fourNodes + " --set resp.trusted_listen=0.0.0.0:6390"
 	for _, networks := range []string{"", "10.1/16", "0.0.0.0/0"} {
 		code, out := runInit(dir, port+" --set resp.trusted_networks="+networks)

@@ -8,10 +8,11 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"phonond/cluster/shared/pki"
+	"phonond/scripts/harness/testtune"
+	"phonond/scripts/harness/virtualtime"
 )
 
 // interoperate checks that two sets of a node's files accept each other's certificates.
@@ -30,7 +31,7 @@ func interoperate(t *testing.T, a, b map[string]string) {
 }
 
 func TestInitRenewsCAsBeforeAndAfterTheyExpire(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		s := newSite(t)
 		time.Sleep(caValidity - 100*day)
 		end := time.Now().Add(100 * day).UTC().Format(time.DateOnly)
@@ -56,7 +57,7 @@ func TestInitRenewsCAsBeforeAndAfterTheyExpire(t *testing.T) {
 // These are the steps of docs/operate/security.md.
 func TestCAKeysCanBeReplacedWithoutDowntime(t *testing.T) {
 	s := newSite(t)
-	old, next := tree(t, s.dir), mustInit(t, t.TempDir(), fourNodes)
+	old, next := tree(t, s.dir), mustInit(t, testtune.MemoryDir(t), fourNodes)
 	outdated, late := s.copyOf(s.dir), ""
 	for _, bundle := range [][2]map[string]string{{old, next}, {next, old}, {next}} {
 		for _, ca := range []string{"cluster-ca", "clients-ca"} {
@@ -82,7 +83,7 @@ func TestCAKeysCanBeReplacedWithoutDowntime(t *testing.T) {
 
 func TestCAFilesMayStartWithByteOrderMark(t *testing.T) {
 	s := newSite(t)
-	old, next := tree(t, s.dir), mustInit(t, t.TempDir(), "east=a")
+	old, next := tree(t, s.dir), mustInit(t, testtune.MemoryDir(t), "east=a")
 	s.edit("cluster-ca.crt", "\ufeff"+old["cluster-ca.crt"]+next["cluster-ca.crt"])
 	s.edit("cluster-ca.key", "\ufeff"+old["cluster-ca.key"])
 	s.renew("")
@@ -93,8 +94,8 @@ func TestCAFilesMayStartWithByteOrderMark(t *testing.T) {
 }
 
 func TestInstallRenewsOperatorsOwnCertificate(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s, other := newSite(t), t.TempDir()
+	virtualtime.Test(t, func(t *testing.T) {
+		s, other := newSite(t), testtune.MemoryDir(t)
 		first := mustInit(t, other, "east=a.example.com")
 		time.Sleep(day)
 		second := mustInit(t, other, "")

@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"phonond/scripts/harness/testtune"
 )
 
 func TestParseNodesAcceptsAllFormats(t *testing.T) {
@@ -22,7 +24,7 @@ func TestParseNodesAcceptsAllFormats(t *testing.T) {
 	} {
 		args := []string{text}
 		if strings.Contains(text, "{") {
-			args = append(args, filepath.Join(t.TempDir(), "hosts"))
+			args = append(args, filepath.Join(testtune.MemoryDir(t), "hosts"))
 			write(t, args[1], text)
 		}
 		for _, arg := range args {

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"phonond/cluster/config"
+	"phonond/scripts/harness/testtune"
 )
 
 const fourNodes = "--cluster prod east=a.example.com,b.example.com west=c.example.com,10.0.0.4:6380"
@@ -60,7 +61,7 @@ func mustInit(t *testing.T, dir, args string) map[string]string {
 func load(t *testing.T, dir, id string) *config.Config {
 	t.Helper()
 	dir = filepath.Join(dir, "nodes", id)
-	path := filepath.Join(t.TempDir(), configFile)
+	path := filepath.Join(testtune.MemoryDir(t), configFile)
 	write(t, path, strings.ReplaceAll(tree(t, dir)[configFile], installDir, dir))
 	c, err := config.Load([]string{"--config", path}, nil)
 	if err != nil {
@@ -70,7 +71,7 @@ func load(t *testing.T, dir, id string) *config.Config {
 }
 
 func TestInitWritesNodeAndClientDirectories(t *testing.T) {
-	dir := filepath.Join(t.TempDir(), "new")
+	dir := filepath.Join(testtune.MemoryDir(t), "new")
 	files := mustInit(t, dir, fourNodes+" --set max-memory=2Gi")
 	c := load(t, dir, "10-0-0-4")
 	if c.Region != "west" || c.Cluster.Name != "prod" || c.ClusterAddr() != "10.0.0.4:7379" ||
@@ -106,7 +107,7 @@ func TestInitWritesNodeAndClientDirectories(t *testing.T) {
 
 // The plan file cluster.json must keep its version 1 format, and must be all that a later init needs.
 func TestInitTurnsSentinelOnAndPrintsItsAddresses(t *testing.T) {
-	dir := t.TempDir()
+	dir := testtune.MemoryDir(t)
 	if code, out := runInit(dir, fourNodes); code != 0 ||
 		!strings.Contains(out, "master name mymaster at a.example.com:26379, b.example.com:26379, ") {
 		t.Errorf("exit code %d, %s", code, out)
@@ -121,7 +122,7 @@ func TestInitTurnsSentinelOnAndPrintsItsAddresses(t *testing.T) {
 }
 
 func TestInitTurnsCloseOnOutageOnOnlyForNewClusters(t *testing.T) {
-	fresh, older := t.TempDir(), t.TempDir()
+	fresh, older := testtune.MemoryDir(t), testtune.MemoryDir(t)
 	mustInit(t, fresh, fourNodes)
 	write(t, filepath.Join(older, planFile), tree(t, "testdata")["cluster-v1.json"])
 	mustInit(t, older, "")
@@ -132,13 +133,13 @@ func TestInitTurnsCloseOnOutageOnOnlyForNewClusters(t *testing.T) {
 
 func TestInitPlanFileMatchesVersion1Format(t *testing.T) {
 	golden := tree(t, "testdata")
-	files := mustInit(t, t.TempDir(),
+	files := mustInit(t, testtune.MemoryDir(t),
 		fourNodes+" west/e=e.internal,redis.example.com --days 90 --clients billing --set max_memory=4gb "+
 			"--set sentinel.listen= --set resp.close_on_outage= --set backup.enabled=")
 	if files[planFile] != golden["cluster-v1.json"] {
 		t.Errorf("%s is\n%s", planFile, files[planFile])
 	}
-	dir := t.TempDir()
+	dir := testtune.MemoryDir(t)
 	write(t, filepath.Join(dir, planFile), golden["cluster-v1.json"])
 	write(t, filepath.Join(dir, "nodes/e", configFile), golden["phonond-v1.yaml"])
 	again := mustInit(t, dir, "")
@@ -156,7 +157,7 @@ func TestInitPlanFileMatchesVersion1Format(t *testing.T) {
 }
 
 func TestInitRerunRenewsCertificatesAndChangesNodes(t *testing.T) {
-	dir := t.TempDir()
+	dir := testtune.MemoryDir(t)
 	first := mustInit(t, dir, fourNodes)
 	for _, args := range []string{"", fourNodes} {
 		again := mustInit(t, dir, args)
@@ -199,7 +200,7 @@ func TestInitRerunRenewsCertificatesAndChangesNodes(t *testing.T) {
 }
 
 func TestFailedInitChangesNoFiles(t *testing.T) {
-	dir := t.TempDir()
+	dir := testtune.MemoryDir(t)
 	before := mustInit(t, dir, fourNodes)
 	refused := func(args, want string) {
 		t.Helper()
@@ -238,7 +239,7 @@ func TestFailedInitChangesNoFiles(t *testing.T) {
 	refused("", "has been edited")
 	mustInit(t, dir, "--force")
 
-	fresh := filepath.Join(t.TempDir(), "new")
+	fresh := filepath.Join(testtune.MemoryDir(t), "new")
 	if code, out := runInit(fresh, ""); code != 2 || exists(fresh) {
 		t.Errorf("without nodes: exit code %d, %s, directory made: %v", code, out, exists(fresh))
 	}
@@ -246,7 +247,7 @@ func TestFailedInitChangesNoFiles(t *testing.T) {
 
 // The test simulates a run killed after moving the old directories aside but before moving the new ones in.
 func TestInitRecoversFromCrashWhileReplacingFiles(t *testing.T) {
-	dir := t.TempDir()
+	dir := testtune.MemoryDir(t)
 	mustInit(t, dir, fourNodes)
 	write(t, filepath.Join(dir, "nodes/a/notes"), "mine")
 	before := tree(t, dir)
@@ -262,7 +263,7 @@ func TestInitRecoversFromCrashWhileReplacingFiles(t *testing.T) {
 }
 
 func TestInitReusesFilesFromCertCommand(t *testing.T) {
-	dir := t.TempDir()
+	dir := testtune.MemoryDir(t)
 	var out strings.Builder
 	if Cert([]string{"--dir", dir, "--cluster", "prod", "east/a=a.example.com,redis.example.com"}, &out, &out) != 0 {
 		t.Fatal(out.String())
@@ -281,7 +282,7 @@ func TestInitReusesFilesFromCertCommand(t *testing.T) {
 }
 
 func TestFirstInitReportsOrderOfRegions(t *testing.T) {
-	if code, out := runInit(t.TempDir(), "west=a east=b"); code != 0 || !strings.Contains(out, "in the order west, east") {
+	if code, out := runInit(testtune.MemoryDir(t), "west=a east=b"); code != 0 || !strings.Contains(out, "in the order west, east") {
 		t.Errorf("exit code %d, %s", code, out)
 	}
 }
@@ -298,7 +299,7 @@ func TestInitWarnsOfSwappedHost(t *testing.T) {
 		{args: "east=a,b east/c=new"},
 		{args: "east=a,b,new --remove c"},
 	} {
-		dir := t.TempDir()
+		dir := testtune.MemoryDir(t)
 		mustInit(t, dir, "east=a,b,c west=d")
 		code, out := runInit(dir, tt.args)
 		warned := strings.Contains(out, "is not listed")

@@ -11,14 +11,15 @@ import (
 
 	"phonond/cluster/identity"
 	"phonond/cluster/shared/pki"
+	"phonond/scripts/harness/testtune"
 )
 
 func TestInstallRejectsForeignOrOlderCertificates(t *testing.T) {
-	ours, theirs := t.TempDir(), t.TempDir()
+	ours, theirs := testtune.MemoryDir(t), testtune.MemoryDir(t)
 	mustInit(t, ours, fourNodes)
 	mustInit(t, theirs, fourNodes)
 	a := filepath.Join(ours, "nodes/a")
-	in := installer{to: filepath.Join(t.TempDir(), "phonond"), group: os.Getgid()}
+	in := installer{to: filepath.Join(testtune.MemoryDir(t), "phonond"), group: os.Getgid()}
 	install := func() {
 		t.Helper()
 		if err := in.copy(a, io.Discard, io.Discard); err != nil || !maps.Equal(tree(t, in.to), tree(t, a)) {
@@ -68,8 +69,8 @@ func TestInstallRejectsForeignOrOlderCertificates(t *testing.T) {
 }
 
 func TestInstallAsksForARestartOnlyIfASettingNeedsOne(t *testing.T) {
-	dir := t.TempDir()
-	in := installer{to: filepath.Join(t.TempDir(), "phonond"), group: os.Getgid()}
+	dir := testtune.MemoryDir(t)
+	in := installer{to: filepath.Join(testtune.MemoryDir(t), "phonond"), group: os.Getgid()}
 	for _, tt := range []struct{ init, want string }{
 		{fourNodes, ""},
 		{"east=e.example.com", "a reload is enough"},

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"phonond/scripts/harness/testtune"
 )
 
 // site is the directory of init, and the machine of its node a.
@@ -17,7 +19,7 @@ type site struct {
 }
 
 func newSite(t *testing.T) *site {
-	s := &site{t, t.TempDir(), installer{to: t.TempDir(), group: os.Getgid()}}
+	s := &site{t, testtune.MemoryDir(t), installer{to: testtune.MemoryDir(t), group: os.Getgid()}}
 	s.edit("password", "old\n")
 	s.edit("extra/keys/mirror", "old\n")
 	s.renew("east=a.example.com")
@@ -74,7 +76,7 @@ func (s *site) downgrade() {
 }
 
 func TestRenewalKeepsRotatedSecrets(t *testing.T) {
-	otherCA := mustInit(t, t.TempDir(), "east=a")["cluster-ca.crt"]
+	otherCA := mustInit(t, testtune.MemoryDir(t), "east=a")["cluster-ca.crt"]
 	for _, release := range []string{"current", "0.3.0"} {
 		for _, places := range []string{"node", "source", "node source", "node copy"} {
 			t.Run(release+" "+places, func(t *testing.T) {
@@ -115,7 +117,7 @@ func TestRenewalKeepsRotatedSecrets(t *testing.T) {
 }
 
 func TestRenewalKeepsLinkToRotatedSecret(t *testing.T) {
-	s, vault := newSite(t), filepath.Join(t.TempDir(), "password")
+	s, vault := newSite(t), filepath.Join(testtune.MemoryDir(t), "password")
 	write(t, vault, "old\n")
 	s.must(os.Remove(filepath.Join(s.in.to, "password")))
 	s.must(os.Symlink(vault, filepath.Join(s.in.to, "password")))
@@ -205,7 +207,7 @@ func TestFileInOneNodeDirectoryCanBeRotated(t *testing.T) {
 func TestExtraClientCertificateCanBeRotated(t *testing.T) {
 	s := newSite(t)
 	for range 2 {
-		cert := mustInit(t, t.TempDir(), "east=a")["clients/client/client.crt"]
+		cert := mustInit(t, testtune.MemoryDir(t), "east=a")["clients/client/client.crt"]
 		s.edit("extra/client.crt", cert)
 		s.renew("")
 		s.want("client.crt", cert)
@@ -213,7 +215,7 @@ func TestExtraClientCertificateCanBeRotated(t *testing.T) {
 }
 
 func TestInstallKeepsCertificateOfAnotherCAUnlessForced(t *testing.T) {
-	s, other := newSite(t), t.TempDir()
+	s, other := newSite(t), testtune.MemoryDir(t)
 	theirs := mustInit(t, other, "east=a.example.com")
 	s.editOnNode("resp.crt", theirs["nodes/a/resp.crt"])
 	s.editOnNode("resp.key", theirs["nodes/a/resp.key"])
@@ -228,7 +230,7 @@ func TestInstallKeepsCertificateOfAnotherCAUnlessForced(t *testing.T) {
 }
 
 func TestCertKeepsRotatedCopyAndUpdatesTheOthers(t *testing.T) {
-	dir := t.TempDir()
+	dir := testtune.MemoryDir(t)
 	cert := func(args ...string) map[string]string {
 		var out strings.Builder
 		if Cert(append(args, "--dir", dir), &out, &out) != 0 {
@@ -249,7 +251,7 @@ func TestCertKeepsRotatedCopyAndUpdatesTheOthers(t *testing.T) {
 }
 
 func TestHistoryMatchesVersion1Format(t *testing.T) {
-	s, h := &site{T: t, dir: t.TempDir()}, history{}
+	s, h := &site{T: t, dir: testtune.MemoryDir(t)}, history{}
 	for _, text := range []string{"old\n", "\ufeffold\r\n", "new"} {
 		s.edit("password", text)
 		s.must(h.observe("password", filepath.Join(s.dir, "password")))

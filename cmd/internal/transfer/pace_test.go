@@ -6,9 +6,9 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"testing/synctest"
 
 	"phonond/cluster/shared/bulk"
+	"phonond/scripts/harness/virtualtime"
 )
 
 // oneChunk is a source whose values consist of one chunk.
@@ -28,7 +28,7 @@ func TestPacedChunksKeepOffsetsAndPairs(t *testing.T) {
 	}
 	values := map[string][]string{"list": numbers, "hash": numbers[1:], "string": {strings.Join(numbers, "")}}
 	for kind, want := range values {
-		synctest.Test(t, func(t *testing.T) {
+		virtualtime.Test(t, func(t *testing.T) {
 			busy := func(context.Context) (int64, error) { return 100, nil }
 			c := New(Options{Pacer: bulk.NewPacer(bulk.Loads, busy)})
 			c.from = oneChunk{elems: want}

@@ -4,12 +4,13 @@ import (
 	"errors"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"phonond/scripts/harness/virtualtime"
 )
 
 func TestTrafficCountsLatencyFromWhenAnOperationWasDue(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		stallsOnce := func(op Op) error {
 			if op.N == 0 {
 				time.Sleep(3 * time.Second)
@@ -25,7 +26,7 @@ func TestTrafficCountsLatencyFromWhenAnOperationWasDue(t *testing.T) {
 }
 
 func TestTrafficStopsOnlyTheClientThatFails(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		broken := errors.New("broken")
 		var sent [2]int
 		stop := Traffic{Clients: 2, Pause: time.Second, Send: func(op Op) error {

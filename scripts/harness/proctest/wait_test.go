@@ -5,8 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"phonond/scripts/harness/virtualtime"
 )
 
 func TestPollEndsAtSuccessFinalErrorOrTimeout(t *testing.T) {
@@ -21,7 +22,7 @@ func TestPollEndsAtSuccessFinalErrorOrTimeout(t *testing.T) {
 		"final error": {third: fmt.Errorf("wrapped: %w", Final(broken)), calls: 3, want: []error{broken}},
 		"timeout":     {third: broken, calls: 6, want: []error{notYet, context.DeadlineExceeded}},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		virtualtime.Test(t, func(t *testing.T) {
 			calls := 0
 			err := Poll(t.Context(), 4500*time.Millisecond, time.Second, func() error {
 				if calls++; calls == 3 {

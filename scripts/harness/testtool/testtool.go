@@ -3,8 +3,10 @@
 package testtool
 
 import (
+	"net"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"regexp"
 	"testing"
 )
@@ -27,6 +29,27 @@ func Missing(t testing.TB, tool string) {
 		t.Fatal(reason)
 	}
 	t.Skip(reason)
+}
+
+// NeedLoopback skips the test unless this machine can listen on an address such as 127.0.0.2. By default, macOS cannot.
+func NeedLoopback(t testing.TB, ip string) {
+	t.Helper()
+	ln, err := net.Listen("tcp", net.JoinHostPort(ip, "0"))
+	if err != nil {
+		t.Skipf("needs the loopback address %s: %v", ip, err)
+	}
+	ln.Close()
+}
+
+// SocketPath returns a path for a Unix socket. One in [testing.TB.TempDir] can exceed the 104 bytes that macOS allows.
+func SocketPath(t testing.TB) string {
+	t.Helper()
+	dir, err := os.MkdirTemp("", "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { os.RemoveAll(dir) })
+	return filepath.Join(dir, "socket")
 }
 
 var reason = regexp.MustCompile(`missing tool: ([^;\n]+);`)

@@ -7,6 +7,7 @@ import (
 	"os"
 	"runtime"
 	"runtime/debug"
+	"testing"
 )
 
 // GC trades memory for fewer garbage collections, unless GOGC is set.
@@ -23,6 +24,17 @@ func VirtualTime() {
 	if !benchmarking() {
 		runtime.GOMAXPROCS(max(1, runtime.GOMAXPROCS(0)/2))
 	}
+}
+
+// MemoryDir is like [testing.TB.TempDir], but in memory where the system offers that, so that fsync costs nothing. It
+// is for small files.
+func MemoryDir(t testing.TB) string {
+	dir, err := os.MkdirTemp("/dev/shm", "phonond-test-")
+	if err != nil {
+		return t.TempDir()
+	}
+	t.Cleanup(func() { os.RemoveAll(dir) })
+	return dir
 }
 
 func benchmarking() bool {

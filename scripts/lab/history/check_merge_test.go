@@ -5,10 +5,10 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"phonond/redisproto/resp"
+	"phonond/scripts/harness/virtualtime"
 )
 
 // The digests in these histories are "-", because the checker ignores them.
@@ -129,7 +129,7 @@ func TestCheckerDetectsLostOrDuplicatedMergedEvents(t *testing.T) {
 // A correct server causes no violations, and the workload triggers every kind of REF.MERGE reply.
 func TestMergeCheckerAcceptsCorrectServer(t *testing.T) {
 	var ops []Op
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		s := &sessionServer{server: newServer(1, none), heard: map[string]time.Time{}, ttl: map[string]time.Duration{}}
 		r := NewRecorder(func() time.Duration { return time.Since(s.start) })
 		w := NewMergeWorkload(rand.New(rand.NewPCG(1, 0)), "t")

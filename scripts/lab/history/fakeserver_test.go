@@ -10,7 +10,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"phonond/fsm"
@@ -18,6 +17,7 @@ import (
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
+	"phonond/scripts/harness/virtualtime"
 )
 
 // defect is a bug that the fake server exhibits at random.
@@ -308,7 +308,7 @@ func (s *server) each(commands [][]string, do func(args []string) resp.Value) (r
 
 // record returns the history of clients that use a server with defect d.
 func record(t *testing.T, seed uint64, clients, steps int, d defect, o Options) (ops []Op) {
-	synctest.Test(t, func(*testing.T) {
+	virtualtime.Test(t, func(*testing.T) {
 		s := newServer(seed, d)
 		r := NewRecorder(func() time.Duration { return time.Since(s.start) })
 		w := NewKVWorkload(rand.New(rand.NewPCG(seed, 0)), o)

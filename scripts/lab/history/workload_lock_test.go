@@ -7,10 +7,10 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"phonond/redisproto/resp"
+	"phonond/scripts/harness/virtualtime"
 )
 
 const (
@@ -95,7 +95,7 @@ func (l *sessionServer) end(id string) resp.Value {
 
 // recordLocks returns the history of lock clients that use a sessionServer with defect d.
 func recordLocks(t *testing.T, seed uint64, steps int, d defect) (ops []Op, healed time.Duration) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		s := &sessionServer{server: newServer(seed, d), heard: map[string]time.Time{}, ttl: map[string]time.Duration{}}
 		r := NewRecorder(func() time.Duration { return time.Since(s.start) })
 		w := NewLockWorkload(rand.New(rand.NewPCG(seed, 0)), "t")

@@ -6,10 +6,10 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"phonond/redisproto/resp"
+	"phonond/scripts/harness/virtualtime"
 )
 
 // The defects of a fake stream server.
@@ -51,7 +51,7 @@ func (s streamServer) do(args []string) resp.Value {
 
 // recordStreams returns the history of clients that use a streamServer with defect d.
 func recordStreams(t *testing.T, seed uint64, steps int, d defect) (ops []Op) {
-	synctest.Test(t, func(*testing.T) {
+	virtualtime.Test(t, func(*testing.T) {
 		s := streamServer{newServer(seed, d)}
 		r := NewRecorder(func() time.Duration { return time.Since(s.start) })
 		var running sync.WaitGroup

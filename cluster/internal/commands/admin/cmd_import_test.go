@@ -4,13 +4,13 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"testing/synctest"
 
 	"phonond/cluster/test/clustertest"
+	"phonond/scripts/harness/virtualtime"
 )
 
 func TestImportRecordOmitsPasswordsInURLs(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, clustertest.Region{Name: "us", Nodes: 1})
 		defer c.Close()
 		c.StartAll()

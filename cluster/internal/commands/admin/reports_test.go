@@ -99,6 +99,8 @@ func checkGroups(t *testing.T, c *clustertest.Cluster, admin client.Admin) {
 
 // TestAdminReportsShowCrashedNode checks that an invalid leadership transfer is rejected, and that the member,
 // group and status reports show a crashed node.
+//
+//test:long
 func TestAdminReportsShowCrashedNode(t *testing.T) {
 	t.Parallel()
 	clustertest.Run(t, func(t *testing.T, c *clustertest.Cluster) {

@@ -4,14 +4,14 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"testing/synctest"
 
 	"phonond/cluster/config"
 	"phonond/cluster/test/clustertest"
+	"phonond/scripts/harness/virtualtime"
 )
 
 func TestStatusShowsNodesThatDisagreeOnPassword(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, clustertest.Region{Name: "us", Nodes: 3})
 		defer c.Close()
 		configs := map[string]config.Config{}

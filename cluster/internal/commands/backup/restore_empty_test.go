@@ -9,19 +9,19 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"phonond/cluster/test/backuptest"
 	"phonond/cluster/test/clustertest"
 	"phonond/redisproto/resp"
+	"phonond/scripts/harness/virtualtime"
 )
 
 // withTwoClusters runs a test with two clusters in virtual time: one that spreads its keys over two regions,
 // and an empty one with a single region.
 func withTwoClusters(t *testing.T, test func(t *testing.T, from, to *clustertest.Cluster)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		from, to := clustertest.New(t, twoByTwo...), clustertest.New(t, clustertest.Region{Name: "solo", Nodes: 3})
 		from.Configure = clustertest.Spread
 		from.StartAll()

@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"sync"
 	"testing"
-	"testing/synctest"
 
 	"phonond/cluster/test/backuptest"
 	"phonond/cluster/test/clustertest"
+	"phonond/scripts/harness/virtualtime"
 )
 
 // restoreInto restores a backup of c into a new cluster with the given regions, and checks that it has the same
@@ -52,7 +52,7 @@ func restoreInto(c *clustertest.Cluster, what, via string, spread bool, regions 
 //test:long
 func TestRestoreAfterRecoveryAndMigration(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, twoByTwo...)
 		c.Configure = clustertest.Spread
 		c.StartAll()

@@ -23,6 +23,7 @@ import (
 	"phonond/fsm"
 	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
+	"phonond/scripts/harness/virtualtime"
 )
 
 // inPlaceRestore is an in-place restore through a node.
@@ -539,6 +540,8 @@ func TestRestoreEndDoesNotReportCompletionIfTheNodeStops(t *testing.T) {
 		admin := c.Client("solo-1")
 		defer admin.Close()
 		c.WaitLevel(admin)
+		// The node completes restores at each whole second, which must not fall between END and the stop.
+		time.Sleep(time.Until(time.Now().Truncate(time.Second).Add(1300 * time.Millisecond)))
 		id := admin.Do("PHONON.RESTORE", "HOLD", "id", "key-").Str
 		reply := make(chan resp.Value, 1)
 		go func() { reply <- admin.Do("PHONON.RESTORE", "END", id) }()
@@ -552,7 +555,7 @@ func TestRestoreEndDoesNotReportCompletionIfTheNodeStops(t *testing.T) {
 
 func TestRestoreInPlaceTakesSmallStepsOnlyBesideClients(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, clustertest.Region{Name: "us", Nodes: 3})
 		defer c.Close()
 		c.StartAll()

@@ -145,6 +145,8 @@ func (c interruptedConn) Write(p []byte) (int, error) {
 }
 
 // TestRestoreOfMetadataSurvivesInterruption interrupts a restore at each step, and reruns it through another node.
+//
+//test:long
 func TestRestoreOfMetadataSurvivesInterruption(t *testing.T) {
 	t.Parallel()
 	slowLink := func(c *clustertest.Cluster) { c.Net.Latency("east", "west", 40*time.Millisecond) }

@@ -11,6 +11,7 @@ import (
 
 	"phonond/fsm"
 	"phonond/redisproto"
+	"phonond/scripts/harness/virtualtime"
 )
 
 func TestKeyspaceEventsMapToRedisChannels(t *testing.T) {
@@ -33,7 +34,7 @@ func TestKeyspaceEventsMapToRedisChannels(t *testing.T) {
 
 // Events that overflow the queue are counted as dropped.
 func TestEventsArePublishedInOrder(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(context.Background())
 		defer cancel()
 		var dropped atomic.Int64

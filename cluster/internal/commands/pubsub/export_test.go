@@ -20,6 +20,7 @@ import (
 	"phonond/cluster/internal/tasks"
 	"phonond/cluster/test/simnet"
 	"phonond/redisproto"
+	"phonond/scripts/harness/virtualtime"
 )
 
 const rtt = 60 * time.Millisecond
@@ -42,7 +43,7 @@ type pair struct {
 }
 
 func withPair(t *testing.T, test func(*pair)) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		p := &pair{t: t, net: simnet.New()}
 		p.net.Latency("pub", "sub", rtt)
 		p.pub, p.sub = p.start("pub", false), p.start("sub", false)

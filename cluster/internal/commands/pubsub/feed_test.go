@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"reflect"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"phonond/redisproto/command"
+	"phonond/scripts/harness/virtualtime"
 )
 
 func noGroups() []string { return nil }
@@ -22,7 +22,7 @@ func change(names ...string) (keys []command.KeyChange) {
 
 // A subscriber that polls with its last position gets all later changes, or learns that the feed was reset.
 func TestChangeFeedDeliversEachChangedKeyOnceUntilReset(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		f := newFeed()
 		if f.HasSubscribers() {
 			t.Error("feed records changes before any poll")

@@ -491,6 +491,7 @@ func TestRepairOutlookSaysWhyNot(t *testing.T) {
 	}
 }
 
+//test:long
 func TestReturnWhileAnotherNodeIsDownReachesPlannedTolerance(t *testing.T) {
 	eachShape(t, func(name string, healthy *system.State) {
 		for _, id := range healthy.NodeIDs() {

@@ -220,6 +220,8 @@ func TestPausedMigrationWritesNoLogEntries(t *testing.T) {
 
 // TestCancelMigrationFinishesOnceLostTargetIsRecovered checks that the cancellation reports what it waits for, and finishes once
 // the target is recovered.
+//
+//test:long
 func TestCancelMigrationFinishesOnceLostTargetIsRecovered(t *testing.T) {
 	t.Parallel()
 	withMigrationCluster(t, "east-2", func(t *testing.T, r *migrationCluster) {

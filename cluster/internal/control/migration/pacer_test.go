@@ -2,15 +2,16 @@ package migration
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"phonond/scripts/harness/virtualtime"
 )
 
 // pace runs a pacer for a minute over a link that sends chunks in order, at the given bytes per second. It returns the
 // part of the time in which the link was used, and the longest delay of a chunk.
 func pace(t *testing.T, link int64, c conditions) (used float64, longest time.Duration) {
 	const trip, total = 60 * time.Millisecond, time.Minute
-	synctest.Test(t, func(*testing.T) {
+	virtualtime.Test(t, func(*testing.T) {
 		p, done := newPacer(DefaultLimits()), make(chan *flight)
 		var free time.Time // when the link has sent all that it was given
 		for began := time.Now(); time.Since(began) < total || p.chunks > 0; {

@@ -107,6 +107,8 @@ func (r *bulkCluster) awaitWideWindow() {
 
 // TestIdleMigrationFillsItsWindow also checks the bound on the wait for a key in transit, and that an operator who
 // watches the progress is not taken for a client.
+//
+//test:long
 func TestIdleMigrationFillsItsWindow(t *testing.T) {
 	t.Parallel()
 	withBulkCluster(t, 4*smallWindow, true, nil, func(t *testing.T, r *bulkCluster) {

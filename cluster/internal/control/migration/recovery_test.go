@@ -262,6 +262,8 @@ func keysInBackup(t *testing.T, file *bytes.Buffer) int {
 }
 
 // A node is partitioned as a migration begins, and then sends its client's command by the old placement.
+//
+//test:long
 func TestCommandForAllKeysFromNodeThatMissedAMigration(t *testing.T) {
 	t.Parallel()
 	// The migration takes about seven seconds to start, and a partitioned node gives up after half its timeout.

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"phonond/cluster/internal/control/metadata"
@@ -13,6 +12,7 @@ import (
 	"phonond/cluster/status"
 	"phonond/fsm/system"
 	"phonond/redisproto/feature"
+	"phonond/scripts/harness/virtualtime"
 )
 
 // fiveNodes returns a cluster whose one group, eu, has three voters at home and two in region us.
@@ -129,7 +129,7 @@ func TestOnlyVerySlowDiskMovesLeadershipAbroad(t *testing.T) {
 }
 
 func TestSlowDiskPenaltyRunsFromLastMark(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		var disk SlowDisk
 		if !disk.mark() {
 			t.Error("a new disk was already marked")

@@ -3,11 +3,11 @@ package rebalance
 import (
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"phonond/cluster/internal/control/metadata"
 	"phonond/cluster/status"
+	"phonond/scripts/harness/virtualtime"
 )
 
 const repairAfter = time.Minute
@@ -31,7 +31,7 @@ const (
 
 func runRepair(t *testing.T, name string, test func(repairTest)) {
 	t.Run(name, func(t *testing.T) {
-		synctest.Test(t, func(t *testing.T) {
+		virtualtime.Test(t, func(t *testing.T) {
 			r := &Repairer{Node: "eu1", Delay: repairAfter, State: fiveNodes(), Witnesses: fakeWitnesses{}}
 			r.State.Load().Settings = map[string]string{metadata.MembersPaused: "yes"}
 			test(repairTest{Repairer: r, t: t})

@@ -5,12 +5,12 @@ import (
 	"log/slog"
 	"net"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"phonond/cluster/identity"
 	"phonond/cluster/internal/peer/transport"
 	"phonond/cluster/test/simnet"
+	"phonond/scripts/harness/virtualtime"
 )
 
 // blackhole is a network on which every dial hangs.
@@ -24,7 +24,7 @@ func (blackhole) Dial(ctx context.Context, _ string) (net.Conn, error) {
 // A partitioned replica dials every other node once a second to request votes. Without a short dial timeout, a
 // real partition left 150 sockets open.
 func TestRaftDialTimesOutQuickly(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		m, err := transport.New(transport.Config{
 			Network: blackhole{simnet.New().Host("a", "east")}, Addr: "a:1", Log: slog.New(slog.DiscardHandler),
 			Self:    identity.Node{ClusterName: "c", Region: "east", Node: "a"},

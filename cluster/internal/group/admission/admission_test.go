@@ -3,7 +3,6 @@ package admission_test
 import (
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"phonond/cluster/internal/group/admission"
@@ -12,6 +11,7 @@ import (
 	"phonond/cluster/internal/group/storage"
 	"phonond/cluster/status"
 	"phonond/fsm"
+	"phonond/scripts/harness/virtualtime"
 )
 
 func TestOversizedWaiterLeavesRoomForWrites(t *testing.T) {
@@ -25,7 +25,7 @@ func TestOversizedWaiterLeavesRoomForWrites(t *testing.T) {
 }
 
 func TestSpaceLevelIsThatOfTheBestQuorum(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		l := leadertest.New(fsm.Config{})
 		l.Voters = []string{"a", "b#7", "c"}
 		l.Admission.NoteSpace("c", status.Space{Level: status.SpaceFull})

@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -17,6 +16,7 @@ import (
 	"phonond/cluster/internal/group/leadership"
 	"phonond/cluster/test/simnet"
 	"phonond/fsm"
+	"phonond/scripts/harness/virtualtime"
 )
 
 // Harness runs the replicas of one group in memory and in virtual time.
@@ -36,7 +36,7 @@ type Harness struct {
 // voters.
 func Run(t *testing.T, test func(r *Harness), names ...string) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		r := &Harness{T: t, Net: simnet.New(), Disks: map[string]*Disk{}, Running: map[string]*Replica{}}
 		for _, name := range names {
 			s := raft.Server{ID: raft.ServerID(name), Address: raft.ServerAddress(name)}

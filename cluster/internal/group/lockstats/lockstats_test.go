@@ -4,11 +4,11 @@ import (
 	"fmt"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"phonond/cluster/internal/group/leadertest"
 	"phonond/fsm"
+	"phonond/scripts/harness/virtualtime"
 )
 
 // do applies a command, and passes its lock events to the tracker.
@@ -19,7 +19,7 @@ func do(t *Tracker, l *leadertest.Leader, line string, leads bool) {
 }
 
 func TestLockEventWakesOnlyMatchingListeners(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		l, tracker := leadertest.New(fsm.Config{}), New()
 		woken, began := make(chan string, 4), time.Now()
 		for _, pattern := range []string{"k", "k*", "other", "*"} {

@@ -2,13 +2,14 @@ package pacer
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"phonond/scripts/harness/virtualtime"
 )
 
 func TestPacerFollowsLowestRecentLatency(t *testing.T) {
 	const near, farTrip = 500 * time.Microsecond, 60 * time.Millisecond
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		p := Pacer{MinSpacing: 2 * time.Millisecond}
 		for i, step := range []struct {
 			after, latency time.Duration

@@ -2,10 +2,10 @@ package proposer
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"phonond/redisproto/command"
+	"phonond/scripts/harness/virtualtime"
 )
 
 // Each case commits an entry while ten calls are queued. The lowest latency is 1 ms.
@@ -24,7 +24,7 @@ func TestNextEntryWaitsForReturningClientsOnlyOnBusyReplicas(t *testing.T) {
 		"enough clients are back": {latency: 5 * time.Millisecond, answered: 30, returned: 20, want: 0},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			virtualtime.Test(t, func(t *testing.T) {
 				q, lead := newQueue()
 				q.observeCommit(time.Millisecond, nil)
 				q.add(lead, batch(10))

@@ -3,10 +3,11 @@ package raftshim
 import (
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"phonond/scripts/harness/virtualtime"
 )
 
 // The follower has accepted a notice. Each case changes one thing before raft offers that notice again.
@@ -41,7 +42,7 @@ func TestUnchangedCommitNoticeIsSentOnlyForAReason(t *testing.T) {
 		}, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			virtualtime.Test(t, func(t *testing.T) {
 				trans := newLoopback(t)
 				trans.idle = newIdleFollowers(raft.DefaultConfig())
 				trans.members = func() raft.Configuration { return raft.Configuration{Servers: []raft.Server{{ID: "a"}}} }

@@ -14,6 +14,7 @@ import (
 
 	"phonond/cluster/internal/group/storage"
 	"phonond/cluster/status"
+	"phonond/scripts/harness/virtualtime"
 )
 
 // lonelyStream is a stream layer that reaches nobody.
@@ -87,7 +88,7 @@ func (v voter) grantsPreVote() bool {
 }
 
 func TestCandidateThatReceivesSnapshotForgetsLostLeader(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		v := startVoter(t)
 		time.Sleep(time.Minute)
 		if v.State() != raft.Candidate {
@@ -113,7 +114,7 @@ func TestCandidateThatReceivesSnapshotForgetsLostLeader(t *testing.T) {
 }
 
 func TestCandidateThatLostAnEarlyCampaignVotesAfterTheWinnerIsLost(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		v := startVoter(t)
 		v.Campaign()
 		synctest.Wait()
@@ -126,7 +127,7 @@ func TestCandidateThatLostAnEarlyCampaignVotesAfterTheWinnerIsLost(t *testing.T)
 }
 
 func TestNonvoterDoesNotCampaign(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		servers := slices.Clone(threeVoters)
 		servers[0].Suffrage = raft.Nonvoter
 		v := startReplica(t, servers)

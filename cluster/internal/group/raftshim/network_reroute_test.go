@@ -5,12 +5,12 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	cport "phonond/cluster/internal/peer/transport"
+	"phonond/scripts/harness/virtualtime"
 )
 
 var _ rerouted = cport.Rerouted(nil)
@@ -52,7 +52,7 @@ func (s *slowDialStream) Dial(raft.ServerAddress, time.Duration) (net.Conn, erro
 }
 
 func TestHeartbeatsDoNotWaitForTheConnectionOnANewRoute(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		s := &slowDialStream{PipeListener: cport.NewPipeListener()}
 		n := newNetwork(s, time.Minute, nil)
 		defer n.Close()

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"phonond/scripts/harness/virtualtime"
 )
 
 // startPipeline returns a pipeline to a follower, whose requests arrive on trans.network.rpcs.
@@ -61,7 +63,7 @@ func TestFullPipelineReleasesItsSender(t *testing.T) {
 	for name, end := range ends {
 		for bytes, limit := range map[int]int{1: maxPipelinedMessages, 1 << 20: maxPipelinedBytes >> 20} {
 			t.Run(fmt.Sprint(name, "/", bytes), func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) {
+				virtualtime.Test(t, func(t *testing.T) {
 					trans := newLoopback(t)
 					p, failed := startPipeline(t, trans), atomic.Bool{}
 					go func() {
@@ -89,7 +91,7 @@ func TestFullPipelineReleasesItsSender(t *testing.T) {
 }
 
 func TestPipelineAppliesTheRulesOfAppendEntries(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		trans := newLoopback(t)
 		p := startPipeline(t, trans)
 		trans.store.firstUnwritten = 3

@@ -6,13 +6,13 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"phonond/cluster/internal/group/storage"
 	"phonond/cluster/status"
+	"phonond/scripts/harness/virtualtime"
 )
 
 // A disk that takes long for a large write must not count as hung.
@@ -22,7 +22,7 @@ func TestDiskStallTimeoutScalesWithWriteSize(t *testing.T) {
 		takes time.Duration
 		fatal bool
 	}{{100, 9 * time.Second, false}, {100, 11 * time.Second, true}, {16 << 20, 13 * time.Second, false}, {16 << 20, 15 * time.Second, true}} {
-		synctest.Test(t, func(t *testing.T) {
+		virtualtime.Test(t, func(t *testing.T) {
 			d, fatal := newDisk(), atomic.Bool{}
 			w := newGuardedStore(d.storage(), 10*time.Second, storage.UnlimitedSpace, func(error) { fatal.Store(true) })
 			d.delay = tc.takes

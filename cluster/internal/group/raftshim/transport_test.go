@@ -5,13 +5,13 @@ import (
 	"net"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"phonond/cluster/internal/group/storage"
 	"phonond/cluster/status"
+	"phonond/scripts/harness/virtualtime"
 )
 
 // The test reads a log as raft does for a follower that has no entries.
@@ -148,7 +148,7 @@ func newLoopback(t *testing.T) transport {
 
 // A follower that could not store entries must be sent the same entries again, not older ones.
 func TestFollowerWriteFailureIsNotTreatedAsLogMismatch(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		trans := newLoopback(t)
 		request := func() *raft.AppendEntriesRequest {
 			return &raft.AppendEntriesRequest{Term: 7, PrevLogEntry: 9, Entries: []*raft.Log{{Index: 10}}}
@@ -185,7 +185,7 @@ func TestFollowerWriteFailureIsNotTreatedAsLogMismatch(t *testing.T) {
 }
 
 func TestNothingIsSentUnderAnEndedTerm(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		trans := newLoopback(t)
 		trans.grants = &leaseGrants{uptime: func() time.Duration { return 0 }}
 		trans.space = func(string) status.Space { return status.Space{} }

@@ -11,6 +11,7 @@ import (
 	"phonond/fsm"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
+	"phonond/scripts/harness/virtualtime"
 )
 
 // rig is a leader in term 1 with the other voters b and c, whose heartbeats the test answers.
@@ -68,7 +69,7 @@ func (r *rig) read() chan groupapi.Result {
 }
 
 func TestReadWaitsForItsOwnRoundAndTheCommitIndex(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		r := newRig(0)
 		first := r.read()
 		r.commit = 2
@@ -89,7 +90,7 @@ func TestReadWaitsForItsOwnRoundAndTheCommitIndex(t *testing.T) {
 }
 
 func TestRoundHedgesAndFallsBackToTheLog(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		r := newRig(0)
 		hedged := r.read()
 		time.Sleep(hedgeDelay)
@@ -108,7 +109,7 @@ func TestRoundHedgesAndFallsBackToTheLog(t *testing.T) {
 }
 
 func TestLeaseMustOutlastTheRead(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		const grant = time.Second
 		r := newRig(grant)
 		r.reader.cfg.Lease.requestGrants(r.Lead.Current())

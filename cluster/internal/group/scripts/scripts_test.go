@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"phonond/cluster/internal/group/admission"
@@ -19,6 +18,7 @@ import (
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
+	"phonond/scripts/harness/virtualtime"
 )
 
 // lines is an engine whose scripts have one command per line, and return the last reply or the first error. A script
@@ -49,7 +49,7 @@ type rig struct {
 }
 
 func run(t *testing.T, test func(t *testing.T, r *rig)) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		r := &rig{Leader: leadertest.New(fsm.Config{})}
 		r.Runner = NewRunner(Config{
 			Host: Host{Engine: lines{}}, Table: leadertest.Table, State: &r.State, Lead: r.Lead, Admission: r.Admission, Queue: r,

@@ -3,7 +3,6 @@ package sessions
 import (
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"phonond/cluster/internal/group/answer"
@@ -13,10 +12,11 @@ import (
 	"phonond/cluster/internal/group/proposer"
 	"phonond/cluster/internal/tasks"
 	"phonond/fsm"
+	"phonond/scripts/harness/virtualtime"
 )
 
 func TestKeepAliveOfAnotherIncarnationExtendsNothing(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		l := leadertest.New(fsm.Config{})
 		k := NewExpirer(Config{State: &l.State})
 		k.Begin(l.Lead.Current())
@@ -35,7 +35,7 @@ func TestKeepAliveOfAnotherIncarnationExtendsNothing(t *testing.T) {
 // Time during which the process was suspended does not count toward a TTL, since clients may have sent
 // keep-alives in that time.
 func TestProcessSuspensionExtendsSessionTTL(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		l := leadertest.New(fsm.Config{})
 		k, lead := NewExpirer(Config{State: &l.State}), l.Lead.Current()
 		k.Begin(lead)
@@ -71,7 +71,7 @@ func TestProcessSuspensionExtendsSessionTTL(t *testing.T) {
 }
 
 func TestFailedExpiryIsProposedAgain(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		var e *Expirer
 		l := leadertest.New(fsm.Config{SessionChanged: func(s fsm.Session, ended bool) { e.Changed(s, ended) }})
 		running, began := &tasks.Tasks{Ctx: t.Context()}, time.Now()
@@ -102,7 +102,7 @@ func TestFailedExpiryIsProposedAgain(t *testing.T) {
 }
 
 func TestExpirySparesALaterSessionWithTheSameID(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		var e *Expirer
 		l := leadertest.New(fsm.Config{SessionChanged: func(s fsm.Session, ended bool) { e.Changed(s, ended) }})
 		running := &tasks.Tasks{Ctx: t.Context()}

@@ -2,8 +2,9 @@ package storage
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"phonond/scripts/harness/virtualtime"
 )
 
 // Each case is a series of write phases, with the expected verdict after each.
@@ -46,7 +47,7 @@ func TestSlowDiskDetectorIgnoresBriefLatencyChanges(t *testing.T) {
 			{lasts: time.Second, took: 600 * ms},
 		},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		virtualtime.Test(t, func(t *testing.T) {
 			var d SlowDiskDetector
 			for i, p := range phases {
 				for began := time.Now(); time.Since(began) < p.lasts; time.Sleep(p.pause) {

@@ -4,8 +4,9 @@ import (
 	"maps"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"phonond/scripts/harness/virtualtime"
 )
 
 const ms = time.Millisecond
@@ -72,7 +73,7 @@ func TestVotersCountAsFasterLeadersOnlyIfAQuorumHasFastDisks(t *testing.T) {
 
 // Many short waits count like one long wait, unless they are far apart.
 func TestTimeSpentWaitingForDiskAccumulatesAndDecays(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		var w WaitTracker
 		wait := func(n int, each, pause time.Duration) {
 			for range n {
@@ -107,7 +108,7 @@ func TestTimeSpentWaitingForDiskAccumulatesAndDecays(t *testing.T) {
 }
 
 func TestWriteLatencyIsMovingAverage(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		var w WriteLatency
 		write := func(n int, took time.Duration) {
 			for range n {

@@ -4,13 +4,14 @@ import (
 	"log/slog"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"phonond/scripts/harness/virtualtime"
 )
 
 // Raft reports every attempt to reach a dead peer.
 func TestRepeatedRaftErrorsAreLoggedOncePerMinute(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		var text strings.Builder
 		log := NewLogger(t.Context(), slog.New(slog.NewTextHandler(&text, nil)))
 		for range 125 {

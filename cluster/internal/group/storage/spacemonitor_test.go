@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"phonond/cluster/status"
+	"phonond/scripts/harness/virtualtime"
 )
 
 // fakeDisk simulates a disk on which other processes leave a given amount of space. The reserve file counts
@@ -46,7 +47,7 @@ const mib = 1 << 20
 
 // withMonitor runs a test in virtual time with a running SpaceMonitor.
 func withMonitor(t *testing.T, low, reserve, left uint64, test func(f *fakeDisk, d *SpaceMonitor)) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		f := &fakeDisk{dir: t.TempDir(), total: 1024 * mib, left: left}
 		d := NewSpaceMonitor(f.dir, low, reserve, f.stat, slog.New(slog.DiscardHandler))
 		ctx, cancel := context.WithCancel(t.Context())
@@ -177,7 +178,7 @@ func TestDisabledSpaceMonitorReportsOK(t *testing.T) {
 
 // WaitForSpace returns when space is freed or the node is stopped.
 func TestWaitForSpaceBlocksWhileDiskIsFull(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		f := &fakeDisk{dir: t.TempDir(), total: 1024 * mib}
 		d := NewSpaceMonitor(f.dir, 64*mib, 16*mib, f.stat, slog.New(slog.DiscardHandler))
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)

@@ -18,6 +18,7 @@ import (
 	"phonond/fsm"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
+	"phonond/scripts/harness/virtualtime"
 )
 
 // rig is a service whose proposer is the test.
@@ -29,7 +30,7 @@ type rig struct {
 
 // run runs test in virtual time. It must answer all its calls, after which the table must be empty.
 func run(t *testing.T, test func(t *testing.T, r *rig)) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		r := newRig()
 		test(t, r)
 		time.Sleep(2 * positionGrace)

@@ -7,10 +7,12 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"phonond/scripts/harness/virtualtime"
 )
 
 func TestArchiveKeepsHistoryOfStoppedAndRestartedNodes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		start := time.Now()
 		boot := func() *Recorder {
 			r := &Recorder{Uptime: func() time.Duration { return time.Since(start) }}

@@ -13,8 +13,9 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"phonond/scripts/harness/virtualtime"
 )
 
 // pipeListener is an in-memory listener. Like a listen backlog, it accepts clients in FIFO order.
@@ -87,7 +88,7 @@ func TestConnectionFloodDoesNotStarveProbes(t *testing.T) {
 		"half a handshake": {sends: "\x16\x03\x01", tls: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			virtualtime.Test(t, func(t *testing.T) {
 				ln := &pipeListener{backlog: make(chan net.Conn, 2*clients)}
 				ln.closed, ln.close = context.WithCancel(t.Context())
 				var handlers atomic.Int64

@@ -7,11 +7,11 @@ import (
 	"slices"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"phonond/cluster/internal/peer/gossip"
 	"phonond/cluster/test/simnet"
+	"phonond/scripts/harness/virtualtime"
 )
 
 // simNode is a member on a simulated host.
@@ -123,7 +123,7 @@ func startFour(t *testing.T, n *simnet.Network) []*simNode {
 var allFour = []string{"eu-1/1", "eu-2/1", "us-1/1", "us-2/1"}
 
 func TestNodesDiscoverEachOther(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		nodes := startFour(t, simnet.New())
 		await(t, 10*time.Second, allFour, nodes...)
 		got := nodes[0].Members()[3]
@@ -142,7 +142,7 @@ func TestNodesDiscoverEachOther(t *testing.T) {
 }
 
 func TestLoneNodeBacksOffJoinAttempts(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		const most = 200 // join attempts allowed in an hour: a few at first, then one every 30 s
 		looked := 0
 		g := startSim(t, simnet.New(), "us-1", self("us-1", "us", 1), func(c *gossip.Config) {
@@ -164,7 +164,7 @@ func TestLoneNodeBacksOffJoinAttempts(t *testing.T) {
 }
 
 func TestCrashedNodeIsMarkedDeadButStaysListed(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		n := simnet.New()
 		nodes := startFour(t, n)
 		await(t, 10*time.Second, allFour, nodes...)
@@ -185,7 +185,7 @@ func TestCrashedNodeIsMarkedDeadButStaysListed(t *testing.T) {
 
 // All nodes learn a new address within seconds, even those that miss the gossip about it.
 func TestNewAddressOfRestartedNodeSpreadsQuickly(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		n := simnet.New()
 		nodes := startFour(t, n)
 		await(t, 10*time.Second, allFour, nodes...)
@@ -216,7 +216,7 @@ func TestNewAddressOfRestartedNodeSpreadsQuickly(t *testing.T) {
 }
 
 func TestNodesReconnectAfterAllAddressesChange(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		n := simnet.New()
 		nodes := startFour(t, n)
 		await(t, 10*time.Second, allFour, nodes...)
@@ -244,7 +244,7 @@ func TestNodesReconnectAfterAllAddressesChange(t *testing.T) {
 }
 
 func TestLongPartitionHeals(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		n := simnet.New()
 		nodes := startFour(t, n)
 		await(t, 10*time.Second, allFour, nodes...)
@@ -264,7 +264,7 @@ func TestLongPartitionHeals(t *testing.T) {
 }
 
 func TestPartitionHealsWithoutSeeds(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		n := simnet.New()
 		n.Host("us-1", "us")
 		seeded := true // later there are no seeds, as if the seed node had been removed
@@ -295,7 +295,7 @@ func TestPartitionHealsWithoutSeeds(t *testing.T) {
 // A node that leaves is marked dead within seconds, and one that just stops after failure detection. Both stay
 // in the member list.
 func TestLeavingNodeIsMarkedDeadImmediately(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		nodes := startFour(t, simnet.New())
 		await(t, 10*time.Second, allFour, nodes...)
 		if err := nodes[0].Leave(10 * time.Second); err != nil {
@@ -322,7 +322,7 @@ func TestLeavingNodeIsMarkedDeadImmediately(t *testing.T) {
 func TestTwoProcessesWithOneIdentityAreReported(t *testing.T) {
 	for name, incarnation := range map[string]uint64{"same incarnation": 1, "another incarnation": 2} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			virtualtime.Test(t, func(t *testing.T) {
 				n := simnet.New()
 				nodes := startFour(t, n)
 				await(t, 10*time.Second, allFour, nodes...)
@@ -349,7 +349,7 @@ func TestTwoProcessesWithOneIdentityAreReported(t *testing.T) {
 }
 
 func TestClustersWithDifferentNamesDoNotMerge(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		n := simnet.New()
 		a := startSim(t, n, "us-1", self("us-1", "us", 1), nil)
 		b := startSim(t, n, "us-2", self("us-2", "us", 1), func(c *gossip.Config) { c.ClusterName = "other" })
@@ -363,7 +363,7 @@ func TestClustersWithDifferentNamesDoNotMerge(t *testing.T) {
 }
 
 func TestStopDoesNotWaitForUnreachableNodes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		n := simnet.New()
 		nodes := startFour(t, n)
 		await(t, 10*time.Second, allFour, nodes...)

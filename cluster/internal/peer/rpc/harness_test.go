@@ -8,7 +8,6 @@ import (
 	"net"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -21,6 +20,7 @@ import (
 	"phonond/fsm"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
+	"phonond/scripts/harness/virtualtime"
 )
 
 // harness is two nodes on a simulated network: e, which holds the only replica of group east, and x.
@@ -38,7 +38,7 @@ var dataTable = fsm.DataCommands()
 
 // bubble runs test in virtual time.
 func bubble(t *testing.T, test func(r *harness)) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		r := &harness{t: t, net: simnet.New()}
 		t.Cleanup(func() {
 			r.served.Wait()

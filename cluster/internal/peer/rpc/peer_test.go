@@ -9,10 +9,10 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"phonond/cluster/internal/group/groupapi"
+	"phonond/scripts/harness/virtualtime"
 )
 
 // sendCall sends a call frame with a raw payload and returns a channel for the reply.
@@ -115,7 +115,7 @@ func TestConnectionFailuresMapToErrors(t *testing.T) {
 
 // A peer that is down must not cause a dial per frame.
 func TestRedialIsRateLimited(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		dials := 0
 		p := New(Config{Links: dialer(func(context.Context, string) (net.Conn, error) {
 			dials++

@@ -6,15 +6,15 @@ import (
 	"io"
 	"os"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"phonond/cluster/internal/peer/transport"
 	"phonond/cluster/test/simnet"
+	"phonond/scripts/harness/virtualtime"
 )
 
 func TestDelayAddsLatencyToDialDataAndClose(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		defer time.Sleep(time.Minute) // let the delayed closes arrive
 		n := simnet.New()
 		ln, _ := n.Host("b", "us").Listen(":1")
@@ -64,7 +64,7 @@ func TestDelayAddsLatencyToDialDataAndClose(t *testing.T) {
 }
 
 func TestDelayDeliversDataBeforeEOFInBothDirections(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		defer time.Sleep(time.Minute) // let the delayed closes arrive
 		n := simnet.New()
 		ln, _ := n.Host("b", "us").Listen(":1")

@@ -7,11 +7,11 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"phonond/cluster/internal/peer/transport"
 	"phonond/cluster/test/simnet"
+	"phonond/scripts/harness/virtualtime"
 )
 
 // mesh is a cluster of the nodes a, b, near and far, which all run an echo service. The tests fail the link from a
@@ -83,7 +83,7 @@ func (c testConn) Write(b []byte) (int, error) {
 func withMesh(t *testing.T, adjust func(*transport.Config), test func(t *testing.T, m *mesh)) {
 	for _, mode := range []string{"plain", "tls"} {
 		t.Run(mode, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			virtualtime.Test(t, func(t *testing.T) {
 				m, ca := &mesh{Network: simnet.New(), t: t, mux: map[string]*transport.Mux{}, hosts: map[string]*testHost{}}, newAuthority(t)
 				m.Latency("us", "us", 20*time.Millisecond)
 				m.Latency("far", "us", 100*time.Millisecond)

@@ -6,11 +6,11 @@ import (
 	"net"
 	"os"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"phonond/cluster/internal/peer/transport"
 	"phonond/cluster/test/simnet"
+	"phonond/scripts/harness/virtualtime"
 )
 
 func TestStallTimeoutAppliesOnlyInTheMiddleOfAMessage(t *testing.T) {
@@ -46,7 +46,7 @@ func TestStallTimeoutAppliesOnlyInTheMiddleOfAMessage(t *testing.T) {
 		}, 30 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			virtualtime.Test(t, func(t *testing.T) {
 				n := simnet.New()
 				a, b := n.Host("a", "us"), n.Host("b", "us")
 				ln, _ := b.Listen(":1")
@@ -74,7 +74,7 @@ func TestStallTimeoutAppliesOnlyInTheMiddleOfAMessage(t *testing.T) {
 }
 
 func TestStallTimeoutToleratesSlowPeer(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		n := simnet.New()
 		ln, _ := n.Host("b", "us").Listen(":1")
 		defer ln.Close()

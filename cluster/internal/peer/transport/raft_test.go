@@ -8,7 +8,6 @@ import (
 	"slices"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -16,6 +15,7 @@ import (
 
 	"phonond/cluster/internal/peer/transport"
 	"phonond/cluster/test/simnet"
+	"phonond/scripts/harness/virtualtime"
 )
 
 // stream is a raft.StreamLayer over a Mux. Server addresses are node ids.
@@ -112,7 +112,7 @@ func leader(t *testing.T, nodes []*raftNode, old *raftNode) *raftNode {
 }
 
 func TestRaftOverMuxSurvivesLeaderPartition(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		n := simnet.New()
 		n.Latency("us", "us", 2*time.Millisecond)
 		var servers []raft.Server

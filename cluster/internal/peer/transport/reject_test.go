@@ -13,6 +13,7 @@ import (
 	"phonond/cluster/identity"
 	"phonond/cluster/internal/peer/transport"
 	"phonond/cluster/test/simnet"
+	"phonond/scripts/harness/virtualtime"
 )
 
 func TestHandshakeChecksClusterNodeAndService(t *testing.T) {
@@ -57,7 +58,7 @@ func TestHandshakeChecksClusterNodeAndService(t *testing.T) {
 		"per-peer limit":    {callee: func(c *transport.Config) { c.Limits.PerPeer = -1 }, dial: good, want: transport.ErrBusy},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			virtualtime.Test(t, func(t *testing.T) {
 				n := simnet.New()
 				a := start(t, n, "a", test.caller)
 				b := start(t, n, "b", test.callee)
@@ -104,7 +105,7 @@ func TestMalformedPreambleIsRejectedImmediately(t *testing.T) {
 		"no caller":        "PHND\x01\x01" + strings.Repeat("\x00", 28),
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			virtualtime.Test(t, func(t *testing.T) {
 				n := simnet.New()
 				start(t, n, "b", nil).Handle(transport.Raft, "us")
 				c, err := n.Host("stranger", "us").Dial(t.Context(), "b:7379")
@@ -124,7 +125,7 @@ func TestMalformedPreambleIsRejectedImmediately(t *testing.T) {
 }
 
 func TestStalledHandshakesTimeOutAndFreeTheirSlots(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		n := simnet.New()
 		limit := func(c *transport.Config) { c.Limits.Handshakes = 20 }
 		a, b := start(t, n, "a", nil), start(t, n, "b", limit)
@@ -163,7 +164,7 @@ func TestStalledHandshakesTimeOutAndFreeTheirSlots(t *testing.T) {
 }
 
 func TestPerNodeConnectionLimitCountsOnlyOpenConnections(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		n := simnet.New()
 		a := start(t, n, "a", nil)
 		b := start(t, n, "b", func(c *transport.Config) { c.Limits.PerPeer = 2 })

@@ -5,11 +5,11 @@ import (
 	"io"
 	"net"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"phonond/cluster/internal/peer/transport"
 	"phonond/cluster/test/simnet"
+	"phonond/scripts/harness/virtualtime"
 )
 
 // A snapshot gets no answer until its end, and may itself congest the link so much that probes time out.
@@ -85,7 +85,7 @@ func TestEveryMemberIsTriedAsARelay(t *testing.T) {
 		members[fmt.Sprintf("n%02d", i)] = []string{"us", "eu"}[i/8]
 	}
 	for _, relay := range []string{"n00", "n05", "n07", "n12", "n14"} {
-		synctest.Test(t, func(t *testing.T) {
+		virtualtime.Test(t, func(t *testing.T) {
 			m := &mesh{Network: simnet.New(), t: t, mux: map[string]*transport.Mux{}}
 			for node := range members {
 				m.mux[node] = start(t, m.Network, node, func(c *transport.Config) { c.Relay = node == "a" || node == relay })

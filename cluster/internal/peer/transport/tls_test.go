@@ -12,12 +12,12 @@ import (
 	"net/url"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"phonond/cluster/identity"
 	"phonond/cluster/internal/peer/transport"
 	"phonond/cluster/test/simnet"
+	"phonond/scripts/harness/virtualtime"
 )
 
 // authority is a test CA.
@@ -94,7 +94,7 @@ func TestTLSHandshakeChecksCertificateIdentity(t *testing.T) {
 		"acceptor has no name":      {a, "https://prod/us/b", transport.ErrIdentity},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			virtualtime.Test(t, func(t *testing.T) {
 				n, ca := simnet.New(), newAuthority(t)
 				dialler := start(t, n, "a", ca.node(t, strings.Fields(test.dialler)...))
 				acceptor := start(t, n, "b", ca.node(t, test.acceptor))
@@ -113,7 +113,7 @@ func TestTLSHandshakeChecksCertificateIdentity(t *testing.T) {
 }
 
 func TestHandshakeErrorNamesExpiredCA(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		n, ca := simnet.New(), newAuthority(t)
 		time.Sleep(time.Until(ca.cert.NotAfter) + time.Hour)
 		a := start(t, n, "a", ca.node(t, "phonond://prod/us/a"))
@@ -126,7 +126,7 @@ func TestHandshakeErrorNamesExpiredCA(t *testing.T) {
 
 // The certificate identifies the node, while a Raft connection is addressed to one of its replicas.
 func TestNodeCertificateAuthenticatesItsReplica(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		n, ca := simnet.New(), newAuthority(t)
 		a, b := start(t, n, "a", ca.node(t, "phonond://prod/us/a")), start(t, n, "b", ca.node(t, "phonond://prod/us/b"))
 		go echo(b.HandleReplica("us", "b#7"))
@@ -145,7 +145,7 @@ func TestNodeCertificateAuthenticatesItsReplica(t *testing.T) {
 }
 
 func TestTLSRejectsCertificateWithTwoNodeIdentities(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		n, ca := simnet.New(), newAuthority(t)
 		a := start(t, n, "a", ca.node(t, "phonond://prod/us/a", "phonond://prod/us/c"))
 		b := start(t, n, "b", ca.node(t, "phonond://prod/us/b"))
@@ -157,7 +157,7 @@ func TestTLSRejectsCertificateWithTwoNodeIdentities(t *testing.T) {
 }
 
 func TestTLSRejectsPeersWithoutClusterCertificate(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		n, ca, foreign := simnet.New(), newAuthority(t), newAuthority(t)
 		b := start(t, n, "b", ca.node(t, "phonond://prod/us/b"))
 		ln := b.Handle(transport.Hello, "")

@@ -16,6 +16,7 @@ import (
 	"phonond/cluster/identity"
 	"phonond/cluster/internal/peer/transport"
 	"phonond/cluster/test/simnet"
+	"phonond/scripts/harness/virtualtime"
 )
 
 var cluster = identity.ClusterID{1}
@@ -70,7 +71,7 @@ func check(t *testing.T, c net.Conn, text string) {
 }
 
 func TestServicesAndGroupsShareThePort(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		n := simnet.New()
 		n.Latency("us", "us", 0)
 		a, b := start(t, n, "a", nil), start(t, n, "b", nil)
@@ -110,7 +111,7 @@ func TestServicesAndGroupsShareThePort(t *testing.T) {
 }
 
 func TestMuxAcceptsConnectionsAfterSetCluster(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		n := simnet.New()
 		a, b := start(t, n, "a", nil), start(t, n, "b", noCluster)
 		go echo(b.Handle(transport.Link, ""))
@@ -128,7 +129,7 @@ func TestMuxAcceptsConnectionsAfterSetCluster(t *testing.T) {
 }
 
 func TestDialFailsForUnknownUnreachableOrSilentNode(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		n := simnet.New()
 		a, b := start(t, n, "a", nil), start(t, n, "b", nil)
 		b.Handle(transport.Link, "")
@@ -159,7 +160,7 @@ func TestDialFailsForUnknownUnreachableOrSilentNode(t *testing.T) {
 }
 
 func TestUnacceptedConnectionIsClosedAfterTimeout(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		n := simnet.New()
 		a, b := start(t, n, "a", nil), start(t, n, "b", nil)
 		b.Handle(transport.Link, "") // register a listener that never calls Accept
@@ -177,7 +178,7 @@ func TestUnacceptedConnectionIsClosedAfterTimeout(t *testing.T) {
 
 // Close must stop every goroutine of the Mux; synctest fails the test if one leaks.
 func TestMuxCloseClosesAllConnectionsAndListeners(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		n := simnet.New()
 		a, b := start(t, n, "a", nil), start(t, n, "b", nil)
 		taken, untaken := b.Handle(transport.Link, ""), b.Handle(transport.Raft, "us")
@@ -217,7 +218,7 @@ func TestMuxCloseClosesAllConnectionsAndListeners(t *testing.T) {
 }
 
 func TestListenerCloseUnregistersAndClosesItsConnections(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		n := simnet.New()
 		a, b := start(t, n, "a", nil), start(t, n, "b", nil)
 		for range 2 { // the second pass reopens the closed group
@@ -241,7 +242,7 @@ func TestListenerCloseUnregistersAndClosesItsConnections(t *testing.T) {
 }
 
 func TestAcceptLoopBacksOffAfterErrors(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		n := simnet.New()
 		a := start(t, n, "a", nil)
 		b := start(t, n, "b", func(c *transport.Config) { c.Network = failing{c.Network, 4} })

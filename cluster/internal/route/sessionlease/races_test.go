@@ -16,6 +16,7 @@ import (
 	"phonond/redisproto/command"
 	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
+	"phonond/scripts/harness/virtualtime"
 )
 
 // rig is one node's Sessions in front of two real state machines. A test makes other commands overtake a call.
@@ -31,7 +32,7 @@ type rig struct {
 }
 
 func withRig(t *testing.T, test func(r *rig)) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		r := &rig{t: t, before: map[string]func(){}, after: map[string]func(){}, down: map[string]bool{}}
 		r.groups = map[string]*leadertest.Leader{"east": leadertest.New(fsm.Config{}), "west": leadertest.New(fsm.Config{})}
 		r.Sessions = newSessions(t, r.run)

@@ -16,6 +16,7 @@ import (
 	"phonond/fsm/errtext"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
+	"phonond/scripts/harness/virtualtime"
 )
 
 // testConn is a connection of a user with access to the keys that start with prefix.
@@ -109,7 +110,7 @@ func TestSessionClosedInOnlySomeGroupsReturnsTimeout(t *testing.T) {
 
 // The GRACE period may be longer than the session's TTL.
 func TestSessionOutlivesConnectionForGracePeriod(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		var heard, ended time.Time
 		s := newSessions(t, func(_ context.Context, _ string, c command.Call) (resp.Value, error) {
 			switch c.Spec.Name {
@@ -136,7 +137,7 @@ func TestSessionOutlivesConnectionForGracePeriod(t *testing.T) {
 
 // The timeout applies to the whole command, not to each group that it contacts.
 func TestSessionCommandTimeoutSpansAllGroups(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		s := newSessions(t, func(ctx context.Context, group string, _ command.Call) (resp.Value, error) {
 			select {
 			case <-ctx.Done():
@@ -158,7 +159,7 @@ func TestSessionCommandTimeoutSpansAllGroups(t *testing.T) {
 // A session is lost if it expires in another group before its own group records it as open there. Its own group
 // may be leaderless for longer than the TTL, and the client may have disconnected.
 func TestSessionStaysAliveInOtherGroupWhileItsOwnGroupIsLeaderless(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		const ttl = 2 * time.Second
 		var heard atomic.Pointer[time.Time]
 		var noted atomic.Bool

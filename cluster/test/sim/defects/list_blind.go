@@ -9,6 +9,21 @@ var blind = []Defect{
 		Edits: []Edit{{"if s.ending {", "if false {"}},
 	},
 	{
+		Name: "late-keep-alive-succeeds", What: "a keep-alive revives a session in the leader's memory, although its expiry is in flight",
+		File: "cluster/internal/group/sessions/expirer.go", Sign: `session expired early`,
+		Edits: []Edit{{"if s.ending {\n\t\treturn false", "if s.ending {\n\t\ts.ending = false"}},
+	},
+	{
+		Name: "receipt-ignores-database", What: "the receipt of a merge answers for the same owner in every database",
+		File: "fsm/coord_ref_receipts.go", Sign: mergeAnomaly + "|" + Anomaly,
+		Edits: []Edit{{"cmp.Compare(a.db, b.db),", ""}},
+	},
+	{
+		Name: "recovery-drops-log-end", What: "a recovery omits the entries that the survivor has stored, but not applied",
+		File: "cluster/internal/group/recovery.go", Sign: `recovery dropped an entry`,
+		Edits: []Edit{{"g.applyLogUpTo(end.Index)", "g.applyLogUpTo(g.raft.AppliedIndex())"}},
+	},
+	{
 		Name: "script-reads-uncommitted", What: "a script that writes nothing replies before the entries that it saw are committed",
 		File:  "cluster/internal/group/scripts/evaluate.go",
 		Edits: []Edit{{"if t.after == nil || err != nil {", "if true {"}},

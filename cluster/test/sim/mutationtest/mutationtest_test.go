@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"phonond/cluster/test/sim/defects"
-	"phonond/cluster/test/sim/replay"
 	"phonond/scripts/harness/proctest"
+	"phonond/scripts/harness/replay"
 )
 
 var planted = flag.String("planted", "^dedup-off$", "plant the defects whose names match this regular expression")

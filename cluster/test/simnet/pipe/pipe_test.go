@@ -7,8 +7,9 @@ import (
 	"os"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"phonond/scripts/harness/virtualtime"
 )
 
 const ms = time.Millisecond
@@ -37,7 +38,7 @@ func expect(t *testing.T, p *Pipe, want string, after time.Duration, wantErr err
 }
 
 func TestBytesArriveInOrderAfterTheDelay(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		p := New(100)
 		write(t, p, "slow", 50*ms)
 		write(t, p, "fast", 10*ms) // despite its shorter delay, this arrives after the earlier bytes
@@ -48,7 +49,7 @@ func TestBytesArriveInOrderAfterTheDelay(t *testing.T) {
 }
 
 func TestEOFFollowsWrittenBytes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		p := New(100)
 		write(t, p, "last", 30*ms)
 		p.End(io.EOF, 10*ms)
@@ -62,7 +63,7 @@ func TestEOFFollowsWrittenBytes(t *testing.T) {
 }
 
 func TestResetDiscardsUnreadBytes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		p := New(100)
 		write(t, p, "lost", 0)
 		p.End(syscall.ECONNRESET, 20*ms)
@@ -72,7 +73,7 @@ func TestResetDiscardsUnreadBytes(t *testing.T) {
 }
 
 func TestHoldSuspendsDeliveryUntilReleased(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		p := New(100)
 		write(t, p, "a", 10*ms)
 		p.Hold(true, 0)
@@ -91,7 +92,7 @@ func TestHoldSuspendsDeliveryUntilReleased(t *testing.T) {
 }
 
 func TestWriteBlocksWhilePipeIsFull(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		p := New(4)
 		p.SetWriteDeadline(time.Now().Add(time.Second))
 		if n, err := p.Write([]byte("123456"), 0); n != 4 || !errors.Is(err, os.ErrDeadlineExceeded) {
@@ -111,7 +112,7 @@ func TestWriteBlocksWhilePipeIsFull(t *testing.T) {
 }
 
 func TestWriterSeesClosedReaderOnlyAfterDeliveryResumes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		p := New(4)
 		write(t, p, "full", 0)
 		p.Hold(true, 0)
@@ -140,7 +141,7 @@ func TestDeadlineAndAbortWakeWaiters(t *testing.T) {
 		"close":                {func(p *Pipe) { p.CloseRead() }, net.ErrClosed},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			virtualtime.Test(t, func(t *testing.T) {
 				p := New(4)
 				time.AfterFunc(time.Second, func() { wake.do(p) })
 				expect(t, p, "", time.Second, wake.want)

@@ -14,13 +14,13 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"phonond/client"
 	"phonond/cluster/config"
 	"phonond/cluster/test/clustertest"
 	"phonond/cmd/phononctl/backup"
+	"phonond/scripts/harness/virtualtime"
 )
 
 // site is a cluster in virtual time, and a directory that stands for a bucket.
@@ -32,7 +32,7 @@ type site struct {
 
 // withSite starts three nodes in the primary region east. If there are rules, it adds three in west.
 func withSite(t *testing.T, rules config.Rules, test func(*site)) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		regions := []clustertest.Region{{Name: "east", Nodes: 3}}
 		if rules != nil {
 			regions = append(regions, clustertest.Region{Name: "west", Nodes: 3})

@@ -41,6 +41,7 @@ type machines struct {
 
 func newMachines(t *testing.T, files string) *machines {
 	testtool.Need(t, "curl", "redis-cli")
+	testtool.NeedLoopback(t, hosts["use1-a"])
 	m := &machines{files: files, ports: map[string]string{}, running: map[string]*proctest.Process{}}
 	for _, standard := range []string{":6379", ":7379", ":7946", ":8379", ":26379"} {
 		m.ports[standard] = ":" + port(freeAddr(t))

@@ -61,6 +61,8 @@ type Options struct {
 	Now   func() time.Duration // the monotonic time since the start, on the clock of [CheckOptions]
 	Nodes []string
 	Dial  func(node string) (Conn, error)
+	// DB is the database that Dial selects.
+	DB int
 	// Interval is the mean time between the starts of two client scenarios, each a few writes and a few dozen
 	// reads.
 	Interval time.Duration

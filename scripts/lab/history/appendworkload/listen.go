@@ -77,7 +77,7 @@ func (c *client) listenToKeyspace() {
 	if !c.w.notifying.Load() {
 		c.w.notifying.Store(c.do("CONFIG", "SET", "notify-keyspace-events", "K$x").Str == "OK")
 	}
-	const channel = "__keyspace@0__:"
+	channel := "__keyspace@" + strconv.Itoa(c.w.o.DB) + "__:"
 	markers, expiring := channel+c.w.markerPrefix(), channel+c.w.expiringPrefix()
 	if !c.w.notifying.Load() || len(c.do("PSUBSCRIBE", markers+"*", expiring+"*").Elems) == 0 {
 		return

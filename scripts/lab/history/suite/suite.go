@@ -62,7 +62,9 @@ type Options struct {
 	Now   func() time.Duration // the monotonic time since the start of the history
 	Nodes []string
 	Dial  func(node string) (Conn, error)
-	Stop  <-chan struct{} // closed when blocked clients must disconnect
+	// DB is the database that Dial selects.
+	DB   int
+	Stop <-chan struct{} // closed when blocked clients must disconnect
 
 	KV history.Options
 	// The number of clients of each kind. Producers is per queue.
@@ -102,6 +104,7 @@ func New(o Options) *Suite {
 			Seed:      o.Seed,
 			Now:       o.Now,
 			Nodes:     o.Nodes,
+			DB:        o.DB,
 			Interval:  o.AppendInterval,
 			Staleness: stalenessBound,
 			Dial:      func(node string) (appendworkload.Conn, error) { return o.Dial(node) },

@@ -19,7 +19,10 @@ var (
 )
 
 const bindings = `package replay; import "runtime"
-func init() { Exact, Seed, Enter, Pause = true, runtime.ReplaySeed, runtime.ReplayEnter, runtime.ReplayPause }`
+func init() {
+	Exact, Seed, Stop, Enter, Pause = true, runtime.ReplaySeed, runtime.ReplayStop, runtime.ReplayEnter, runtime.ReplayPause
+	IdleOnMutexes = runtime.ReplayIdleOnMutexes
+}`
 
 // edits patch the standard library. An anchor must occur exactly count times in its file, so that a Go release which
 // moves it is noticed. In a replacement, @ stands for the anchor.
@@ -39,13 +42,19 @@ var edits = []struct {
 	{"runtime/coro.go", 1, "canCAS := true", "@; owns := gp == replay.owner.ptr()"},
 	// All randomness comes from the seed.
 	{"runtime/rand.go", 1, "globalRand.state.Init(*seed)", "*seed = [32]byte{1}; @"},
-	{"runtime/rand.go", 1, "func rand() uint64 {", "@ if true { return replayRand() }"},
+	{"runtime/rand.go", 1, "func rand() uint64 {", "@ if true { return replayHashSeed() }"},
+	{"math/rand/rand.go", 1, "runtime_rand runtime.rand", "runtime_rand runtime.replayRand"},
+	{"math/rand/v2/rand.go", 1, "runtime_rand runtime.rand", "runtime_rand runtime.replayRand"},
+	{"os/tempfile.go", 1, "runtime_rand runtime.rand", "runtime_rand runtime.replayUnseeded"},
 	{"runtime/rand.go", 1, "mp.cheaprand = rand()", "mp.cheaprand = seed[0]"},
-	{"runtime/select.go", 1, "cheaprandn(", "randn("},
-	{"runtime/time.go", 1, "cheaprand()", "rand32()"},
+	{"runtime/proc.go", 1, "fn := main_main", "replay.outside.Store(uint64(nanotime())); @"},
+	{"crypto/internal/fips140/drbg/rand.go", 1, "func Read(b []byte) {", "@ if runtime.ReplayRead(b) { return }"},
+	{"crypto/internal/fips140/drbg/rand.go", 1, "import (", `@ "runtime"`},
+	{"runtime/select.go", 1, "cheaprandn(", "uint32(replayRand()) % ("},
+	{"runtime/time.go", 1, "cheaprand()", "uint32(replayRand())"},
 	// Nothing depends on real time, addresses or the garbage collector.
 	{"runtime/sema.go", 1, "func internal_sync_nanotime() int64 {", "@ if b := getg().bubble; b != nil { return b.now }"},
-	{"runtime/mgc.go", 1, "if poolcleanup != nil", "@ && false"},
+	{"runtime/mgc.go", 1, "if poolcleanup != nil", "@ && !replay.on"},
 	// select visits its channels by address, and draws a random number for each timer among them as it does.
 	{"runtime/chan.go", 1, "bubble   *synctestBubble", "@; replaySerial uintptr"},
 	{"runtime/chan.go", 1, "c.elemtype = elem", "@; c.replaySerial = replay.channels.Add(1)"},
@@ -60,12 +69,8 @@ var edits = []struct {
 	{"internal/runtime/maps/runtime.go", 3, "typ.Hasher(", "m.replayHash(typ, "},
 	{"internal/runtime/maps/runtime_fast32.go", 4, "typ.Hasher(", "m.replayHash(typ, "},
 	{"internal/runtime/maps/runtime_fast64.go", 4, "typ.Hasher(", "m.replayHash(typ, "},
-	// Goroutines yield, stall and pause. Virtual time passes while others wait for their mutexes.
+	// Goroutines yield, stall and pause.
 	{"runtime/runtime2.go", 1, "valgrindStackID uintptr", "@; replayProcess uint8; replayLocks int32"},
-	{
-		"runtime/runtime2.go", 1, "var isIdleInSynctest = [len(waitReasonStrings)]bool{",
-		"@ waitReasonSyncMutexLock: true, waitReasonSyncRWMutexLock: true, waitReasonSyncRWMutexRLock: true,",
-	},
 	{"runtime/proc.go", 1, "newg.bubble = callergp.bubble", "@; newg.replayProcess, newg.replayLocks = callergp.replayProcess, 0"},
 	{"runtime/chan.go", 1, "func chansend1(c *hchan, elem unsafe.Pointer) {", "@ ReplayYield()"},
 	{"runtime/chan.go", 1, "func chanrecv1(c *hchan, elem unsafe.Pointer) {", "@ ReplayYield()"},
@@ -77,7 +82,7 @@ var edits = []struct {
 	{"sync/rwmutex.go", 1, "import (", `@ "runtime"`},
 	{
 		"time/sleep.go", 1, "func AfterFunc(d Duration, f func()) *Timer {",
-		"@ process, run := runtime.ReplayProcess(), f; f = func() { runtime.ReplayEnter(process); run() }",
+		"@ if process, run := runtime.ReplayProcess(), f; process != 0 { f = func() { runtime.ReplayEnter(process); run() } }",
 	},
 	{"time/sleep.go", 1, "import (", `@ "runtime"`},
 }
@@ -85,7 +90,7 @@ var edits = []struct {
 // Overlay returns the source files, by absolute path, that give a build exact replay. top is the repository root.
 func Overlay(top string) (map[string]string, error) {
 	env, err := exec.Command("go", "env", "GOROOT", "GOMODCACHE").Output()
-	self, absErr := filepath.Abs(top + "/cluster/test/sim/replay/bindings.go")
+	self, absErr := filepath.Abs(top + "/scripts/harness/replay/bindings.go")
 	if err = errors.Join(err, absErr); err != nil {
 		return nil, err
 	}
@@ -123,9 +128,18 @@ func Write(dir string, files map[string]string) (flag string, err error) {
 	replace := map[string]string{}
 	for path, text := range files {
 		replace[path] = filepath.Join(dir, strings.ReplaceAll(path, "/", "_")+".txt")
-		err = errors.Join(err, os.WriteFile(replace[path], []byte(text), 0o644))
+		err = errors.Join(err, writeWhole(replace[path], []byte(text)))
 	}
 	list, encodeErr := json.Marshal(map[string]any{"Replace": replace})
 	index := filepath.Join(dir, "overlay.json")
-	return "-overlay=" + index, errors.Join(err, encodeErr, os.WriteFile(index, list, 0o644))
+	return "-overlay=" + index, errors.Join(err, encodeErr, writeWhole(index, list))
+}
+
+// writeWhole replaces a file in one step, because the build of another make target may be reading it.
+func writeWhole(path string, data []byte) error {
+	temporary := fmt.Sprint(path, ".", os.Getpid())
+	if err := os.WriteFile(temporary, data, 0o644); err != nil {
+		return err
+	}
+	return os.Rename(temporary, path)
 }

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"log"
 
-	"phonond/cluster/test/sim/replay"
+	"phonond/scripts/harness/replay"
 )
 
 func main() {
