@@ -125,13 +125,18 @@ type member struct {
 
 // New returns a cluster whose nodes are not started yet.
 func New(t testing.TB, regions ...Region) *Cluster {
+	return NewIn(t, testtune.MemoryDir(t), regions...)
+}
+
+// NewIn is like [New], with the nodes' data directories in dir.
+func NewIn(t testing.TB, dir string, regions ...Region) *Cluster {
 	logging.Disable() // go-redis logs every failed attempt during an outage, which would bury test failures
 	c := &Cluster{
 		t:                 t,
 		created:           time.Now(),
 		Net:               simnet.New(),
 		nodes:             map[string]*member{},
-		dir:               testtune.MemoryDir(t),
+		dir:               dir,
 		LeaderReturnDelay: 30 * time.Second,
 		Goal:              placement.GoalNode,
 	}
@@ -353,7 +358,11 @@ type Disk struct {
 // Wipe gives a stopped node an empty disk, and returns the old one.
 func (c *Cluster) Wipe(name string) Disk {
 	c.t.Helper()
-	old := Disk{dir: filepath.Join(testtune.MemoryDir(c.t), name)}
+	aside, err := os.MkdirTemp(c.dir, "wiped-")
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	old := Disk{dir: filepath.Join(aside, name)}
 	if err := os.Rename(c.DataDir(name), old.dir); err != nil {
 		c.t.Fatal(err)
 	}

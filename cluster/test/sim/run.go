@@ -120,6 +120,16 @@ type run struct {
 	restarting  sync.WaitGroup
 }
 
+// fixedDir creates a directory in the run's own TMPDIR. Its name is not random, because it appears in the trace.
+func fixedDir(t *testing.T, name string) string {
+	dir := filepath.Join(os.TempDir(), name)
+	if err := os.Mkdir(dir, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { os.RemoveAll(dir) })
+	return dir
+}
+
 func newRun(t *testing.T, o Options, p plan) *run {
 	r := &run{
 		t:           t,
@@ -134,7 +144,7 @@ func newRun(t *testing.T, o Options, p plan) *run {
 	r.clientsCtx, r.stopClients = context.WithCancel(context.Background())
 	start := time.Now()
 	r.monitor.now = func() time.Duration { return time.Since(start) }
-	r.cluster = clustertest.New(t, p.regions...)
+	r.cluster = clustertest.NewIn(t, fixedDir(t, "nodes"), p.regions...)
 	r.cluster.Goal = p.goal
 	r.cluster.LeaderReturnDelay = p.leaderReturnDelay
 	r.cluster.ProposerIdle = p.proposerIdle
@@ -161,7 +171,7 @@ func newRun(t *testing.T, o Options, p plan) *run {
 	}
 	r.cluster.Space = func(name string) (uint64, uint64, error) { return r.nodes[name].space() }
 	r.cluster.Fatal = r.onFatal
-	dir := t.TempDir()
+	dir := fixedDir(t, "disks")
 	for i, name := range r.cluster.Names() {
 		at := filepath.Join(dir, name)
 		if err := os.Mkdir(at, 0o700); err != nil {
