@@ -429,6 +429,8 @@ func TestRecoveryDoesNotVouchForLostMerges(t *testing.T) {
 
 // Random workers, operators and faults act on one resource. Every event must be stored once by a guarded database,
 // unless the operator has dropped it.
+//
+//test:long
 func TestEveryEventIsStoredOnceOrDropped(t *testing.T) {
 	for seed := range uint64(30) {
 		rnd, r := rand.New(rand.NewPCG(seed, 72)), jobsHarness(t)

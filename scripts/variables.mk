@@ -40,8 +40,8 @@ LAB_TESTED = $(call OTHERS,./scripts/lab/... ./cluster/test/sim/...)
 TESTED = $(LONGEST) $(filter-out $(LAB_TESTED),$(call OTHERS,work))
 # The slowest packages of "make test". They start first, so that no CPU is idle at the end.
 LONGEST = ./cluster/test/integration ./cluster/internal/mirrortoredis ./cmd/phonond ./cmd/phononctl ./fsm
-# Tests spend much of their time waiting, so three packages run per CPU. "make lint" runs vet.
-GO_TESTFLAGS = -count=1 -vet=off -timeout 30m -p $$((3 * $$(getconf _NPROCESSORS_ONLN)))
+# Tests spend much of their time waiting, so two packages run per CPU. "make lint" runs vet.
+GO_TESTFLAGS = -count=1 -vet=off -timeout 30m -p $$((2 * $$(getconf _NPROCESSORS_ONLN)))
 # Further flags for "go test", which override those.
 TESTFLAGS =
 # Prints the flag for the runtime in which SEED decides a run in virtual time.

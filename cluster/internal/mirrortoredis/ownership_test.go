@@ -80,6 +80,8 @@ func TestMirrorKeepsOtherGroupsKeysDespiteStaleRoutingTable(t *testing.T) {
 }
 
 // A key is deleted just before its slot starts to migrate, and the migration never finishes.
+//
+//test:long
 func TestDeletionIsCopiedDespiteStalledMigration(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes several seconds")

@@ -77,6 +77,7 @@ func TestRestoredClusterInheritsTargetOnceItsReplicaIsComplete(t *testing.T) {
 	await(t, "the old cluster to be refused", func() bool { return r.mirror.Status()[0].State == Refused })
 }
 
+//test:long
 func TestSecondRestoreOfSameBackupInheritsTarget(t *testing.T) {
 	t.Parallel()
 	r := newRegion(t)
@@ -89,6 +90,7 @@ func TestSecondRestoreOfSameBackupInheritsTarget(t *testing.T) {
 	}
 }
 
+//test:long
 func TestPracticeRestoreLeavesTargetToLiveCluster(t *testing.T) {
 	t.Parallel()
 	const refusal = "has written to it since the restore"

@@ -375,6 +375,8 @@ func TestHotRecordIsStoredWithinHardTimeout(t *testing.T) {
 }
 
 // Only records that do not coalesce fill a queue.
+//
+//test:long
 func TestFullQueueOfOneKeyIsBackpressure(t *testing.T) {
 	t.Parallel()
 	atLevel(t, feature.Jobs, func(t *testing.T, c *Cluster) {

@@ -128,6 +128,8 @@ func TestCancelledAcquireLeaksNoLocksOrPermits(t *testing.T) {
 
 // TestCacheStoresEachUpdateOnceOverFlakyConnections checks that each update for which Set succeeded reaches the Execute
 // callback exactly once, despite lost replies, cancelled calls and concurrent updates.
+//
+//test:long
 func TestCacheStoresEachUpdateOnceOverFlakyConnections(t *testing.T) {
 	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {

@@ -210,6 +210,8 @@ func TestUnreachableLeaderIsNeitherAnElectionNorRecoverable(t *testing.T) {
 }
 
 // Region a cannot exchange large packets with the others, which then serve without it.
+//
+//test:long
 func TestLossOfLargePacketsIsNamedAndOffersNoRecovery(t *testing.T) {
 	t.Parallel()
 	withRegionGoal(t, 2, 2, 1, asConfigured, func(r faultCluster) {

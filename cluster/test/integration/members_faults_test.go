@@ -207,6 +207,8 @@ func TestEmptyReplicaDoesNotVote(t *testing.T) {
 
 // TestJoinWhileVoterIsDownAddsNoVoter checks that a node that joins while one of three voters is down does not
 // become a fourth voter. Four voters with two down would have no quorum.
+//
+//test:long
 func TestJoinWhileVoterIsDownAddsNoVoter(t *testing.T) {
 	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
@@ -233,6 +235,8 @@ func TestJoinWhileVoterIsDownAddsNoVoter(t *testing.T) {
 
 // TestRejoinedNodeCanChangeAddress checks that peers accept the new addresses of a node that rejoined, however
 // often its old process was restarted after its removal.
+//
+//test:long
 func TestRejoinedNodeCanChangeAddress(t *testing.T) {
 	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {

@@ -246,6 +246,8 @@ func TestRemovedNodeCannotRejoin(t *testing.T) {
 
 // TestLeaderKeepsServingWhileItsRemovalIsPaused checks that a leader that is being removed keeps serving while
 // membership changes are paused, even through a new node with an empty log. Its crash must block nobody.
+//
+//test:long
 func TestLeaderKeepsServingWhileItsRemovalIsPaused(t *testing.T) {
 	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {

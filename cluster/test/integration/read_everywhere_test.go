@@ -160,6 +160,8 @@ func TestLocalReadSeesAnyObservedWrite(t *testing.T) {
 
 // TestTransactionIsAtomicDuringPartition checks that no effect of a transaction is visible while a partitioned
 // leaseholder serves the old value.
+//
+//test:long
 func TestTransactionIsAtomicDuringPartition(t *testing.T) {
 	t.Parallel()
 	withEverywhereKeys(t, nil, func(t *testing.T, c *everywhereCluster) {
@@ -309,6 +311,8 @@ func TestWriteWaitingForAllRegionsDoesNotDelayOtherKeys(t *testing.T) {
 
 // TestWriteToLocallyReadKeyCostsOneExtraRoundTrip checks that a write to a key that all regions read locally costs at most
 // one extra round trip, even while other writes are being replicated.
+//
+//test:long
 func TestWriteToLocallyReadKeyCostsOneExtraRoundTrip(t *testing.T) {
 	t.Parallel()
 	withEverywhereKeys(t, nil, func(t *testing.T, c *everywhereCluster) {

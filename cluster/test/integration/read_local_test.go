@@ -136,6 +136,8 @@ func TestGoClientReadNearOptionUsesLocalReplica(t *testing.T) {
 
 // TestReadEverywherePrefixIsReadLocallyInAllRegions checks that reads under a read-everywhere prefix are linearizable and need
 // no round trip in any region. A partitioned region delays writes by at most one lease, and then rejects reads.
+//
+//test:long
 func TestReadEverywherePrefixIsReadLocallyInAllRegions(t *testing.T) {
 	t.Parallel()
 	const trip = 70 * time.Millisecond

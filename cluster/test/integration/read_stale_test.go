@@ -179,6 +179,8 @@ func TestReadOnlyNeverSeesPartialRestore(t *testing.T) {
 
 // TestReadOnlySeesAllKeysAfterMigration lets the node learn that the migration has finished while its replica
 // has applied only the start of it.
+//
+//test:long
 func TestReadOnlySeesAllKeysAfterMigration(t *testing.T) {
 	t.Parallel()
 	withStaleReads(t, config.Rules{{Prefix: "w:", Region: "west"}}, func(t *testing.T, c *staleReads) {

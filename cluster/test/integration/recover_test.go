@@ -278,6 +278,8 @@ func TestConcurrentRecoveriesOfSeveralGroups(t *testing.T) {
 
 // TestRecoveryOnBothSidesOfPartition recovers the leaderless groups on each side of a partition. The side that
 // recovered the system group wins, and its state replaces that of groups that the other side recovered.
+//
+//test:long
 func TestRecoveryOnBothSidesOfPartition(t *testing.T) {
 	t.Parallel()
 	withSpreadKeys(t, func(t *testing.T, c *Cluster) {

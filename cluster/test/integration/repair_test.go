@@ -184,6 +184,7 @@ func TestRegionMayFailAfterAnyNodeHasDied(t *testing.T) {
 	}
 }
 
+//test:long
 func TestPartitionsThatHealWithinTheDelayMoveNothing(t *testing.T) {
 	t.Parallel()
 	const delay = 2 * repairAfter // long compared with the seconds that it takes to confirm a silence
@@ -241,6 +242,7 @@ func TestNodeThatOnlyAnotherNodeHearsIsNotDemoted(t *testing.T) {
 	}, 4)
 }
 
+//test:long
 func TestNewLeaderDoesNotShortenTheDelay(t *testing.T) {
 	t.Parallel()
 	withRepair(t, placement.GoalNode, nil, func(t *testing.T, c *Cluster) {

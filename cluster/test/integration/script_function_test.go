@@ -138,6 +138,8 @@ func TestLeaderFindsFunctionLoadedDuringPartition(t *testing.T) {
 
 // TestFunctionReplaceIsAtomic checks that each concurrent call runs the old or the new function, and the new
 // one once FUNCTION LOAD has returned.
+//
+//test:long
 func TestFunctionReplaceIsAtomic(t *testing.T) {
 	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {

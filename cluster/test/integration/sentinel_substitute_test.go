@@ -146,6 +146,8 @@ func TestSentinelsKeepLeaderDespiteFirewallsBetweenNodes(t *testing.T) {
 }
 
 // Polls go through a relay, but probes do not.
+//
+//test:long
 func TestFailedLinkChangesNoMaster(t *testing.T) {
 	t.Parallel()
 	withSetup(t, func(c *Cluster) {

@@ -13,6 +13,8 @@ import (
 
 // A connection's first call in a session waits for the session's group to check the session and to run. If
 // the session is bound to another connection, it is checked again afterwards.
+//
+//test:long
 func TestCheckingASessionCountsAgainstTheRequestTimeout(t *testing.T) {
 	t.Parallel()
 	const acquire = "LOCK.ACQUIRE lock worker 0 SESSION s@us"

@@ -286,6 +286,8 @@ func TestNodeResumesOneSourceWhileItMigratesAnother(t *testing.T) {
 }
 
 // TestMigrationDuringUpgradeNeedsNothingNew checks that it sends only what the previous release could apply and resume.
+//
+//test:long
 func TestMigrationDuringUpgradeNeedsNothingNew(t *testing.T) {
 	t.Parallel()
 	older := func(c *clustertest.Cluster) {

@@ -153,6 +153,8 @@ func checkRecovery(t *testing.T, kind, dir, when string, may []contents) {
 
 // After a crash during a write, a bbolt file holds either the old or the new state, whichever sectors reached
 // the disk. bbolt syncs a write's pages before the meta page that refers to them.
+//
+//test:long
 func TestBoltWriteIsAtomicAtEveryCrashPoint(t *testing.T) {
 	t.Parallel()
 	rnd := rand.New(rand.NewPCG(3, 4))
@@ -231,6 +233,8 @@ func pick(rnd *rand.Rand, all []int) (some []int) {
 }
 
 // After a crash at any point, each append and each deletion is either complete or absent.
+//
+//test:long
 func TestWALWriteIsAtomicAtEveryCrashPoint(t *testing.T) {
 	t.Parallel()
 	rnd := rand.New(rand.NewPCG(5, 6))
