@@ -9,7 +9,7 @@ import threading
 import time
 import uuid
 from collections import Counter
-from typing import Callable, TypeVar
+from typing import Any, Callable
 
 import redis
 from redis.backoff import NoBackoff
@@ -19,7 +19,6 @@ WORKERS = 4
 # The lock scripts of redis-py 2.10, which the replay of phonon's traffic has loaded.
 ACQUIRE = "5688a2541c9edd77746bcd2385e65ff3639a664f"
 RELEASE = "c3f8721cbb97f72bc19e972846bd7aaf91901658"
-T = TypeVar("T")
 
 host, key, prelude = sys.argv[1:]
 exec(prelude)
@@ -30,7 +29,7 @@ events: list[str] = []
 counted: list[float] = []  # the time of each increment
 
 
-def insist(call: Callable[[], T]) -> T:
+def insist(call: Callable[[], Any]) -> Any:
     while True:
         try:
             return call()
