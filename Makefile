@@ -36,8 +36,8 @@ lint: ## Runs gofmt, vet and staticcheck, and checks macOS, Windows, the Go API,
 	scripts/check-files.sh
 	@unformatted=$$(gofmt -l .); test -z "$$unformatted" || { echo "make fix would change:"; echo "$$unformatted"; exit 1; }
 	$(GO_ALL) vet work
-	GOOS=darwin GOARCH=arm64 $(GO) vet ./...
-	GOOS=windows GOARCH=amd64 $(GO) build ./client/... ./cmd/phononctl
+	GOOS=darwin GOARCH=arm64 $(GO) vet $(UNOPTIMIZED) ./...
+	GOOS=windows GOARCH=amd64 $(GO) build $(UNOPTIMIZED) ./client/... ./cmd/phononctl
 	GO='$(GO)' GOWORK='$(CURDIR)/scripts/go.work' scripts/check-archives.sh work
 	GO='$(GO)' scripts/check-api.sh
 	GOGC=400 GOMEMLIMIT=6GiB $(GO_ALL) run $(STATICCHECK) work

@@ -59,6 +59,8 @@ SMOKE = ^Test(EveryNodeServesEveryKey|IncrementsSurviveLeaderCrashes)$$
 
 # Packages whose tests, with -update, regenerate files in docs.
 GENERATE = ./cluster/config ./cluster/test/reference
+# Saves compile time on the code for other systems, which "make lint" never runs.
+UNOPTIMIZED = '-gcflags=all=-N -l -dwarf=false'
 STATICCHECK = honnef.co/go/tools/cmd/staticcheck@v0.8.2
 
 LIST_TARGETS = awk -F ':.*\#\# ' '/^[a-z-]+:.*\#\# / { printf "  make %-14s %s\n", $$1, $$2 } sub(/^\#\# /, "") { print }'
