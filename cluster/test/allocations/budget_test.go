@@ -27,7 +27,7 @@ var budgets = []struct {
 	{name: "GET", operation: get, clients: 1, limit: cost{51, 3_200}},
 	{name: "GET", operation: get, clients: 64, limit: cost{2.2, 450}},
 	{name: "pair", operation: pair, clients: 1, limit: cost{455, 77_500}},
-	// Each two clients whose random ports collide in the decoder's cache of signatures add 0.4 allocations.
+	// Each two clients whose signatures collide in the decoder's cache add 0.4 allocations.
 	{name: "pair", operation: pair, clients: 64, limit: cost{27, 4_500}},
 	{name: "cycle", operation: cycle, clients: 1, limit: cost{552, 82_500}},
 	{name: "cycle", operation: cycle, clients: 64, limit: cost{31.2, 4_800}},

@@ -15,6 +15,7 @@ type clientPort struct {
 	accepted     chan net.Conn
 	closed       chan struct{}
 	closing      sync.Once
+	dialed       int
 }
 
 func newClientPort(simulated net.Listener) *clientPort {
@@ -50,6 +51,18 @@ func (p *clientPort) dial(t *testing.T) *net.TCPConn {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p.accepted <- far
+	p.dialed++
+	p.accepted <- numberedConn{far.(*net.TCPConn), 40_000 + p.dialed}
 	return near
+}
+
+// numberedConn hides the random port of its peer. A client's address is part of its signature, and signatures that
+// collide in the log decoder's cache cost allocations.
+type numberedConn struct {
+	*net.TCPConn
+	port int
+}
+
+func (c numberedConn) RemoteAddr() net.Addr {
+	return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: c.port}
 }
