@@ -22,7 +22,8 @@ Storing:
     table       the SQL for the application's table, if there is no store function
     connection  gets and closes database connections
     session     runs a statement on any driver
-    drivers     recognizes a driver, and classifies its errors
+    drivers     recognizes a driver
+    errors      tells whether an error concerns a row, the table or the database
     waiter      lets one thread use blocking and asynchronous drivers
     orm         makes Django's ORM use the transaction
 """

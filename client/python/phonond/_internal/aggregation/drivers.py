@@ -1,64 +1,15 @@
-"""Recognizes the database behind a driver's connection, and tells what its errors concern."""
+"""Recognizes the database behind a driver's connection."""
 
-import asyncio
-import concurrent.futures
-import enum
 import sys
-from typing import Any, Union
+from typing import Any
 
-import redis
-
-from ...exceptions import ConfigError, PermanentError, PhononError
+from ...exceptions import ConfigError
 
 POSTGRES, SQLITE, MYSQL = "PostgreSQL", "SQLite", "MySQL"
 _DRIVERS = {
     "psycopg": POSTGRES, "psycopg2": POSTGRES, "pg8000": POSTGRES, "asyncpg": POSTGRES, "sqlite3": SQLITE,
     "aiosqlite": SQLITE, "pymysql": MYSQL, "MySQLdb": MYSQL, "mysql": MYSQL, "aiomysql": MYSQL,
 }
-
-# The classes of SQLSTATE for invalid data, violated constraints and check options, exceeded limits and a trigger's
-# errors, and MySQL's numbers for them. 21000 means that two keys, such as 1 and "1", are one to the database. Halving
-# separates them.
-_ROW_STATES = "21000", "22", "23", "44", "54", "P0001"
-_ROW_NUMBERS = {
-    1022, 1048, 1062, 1169, 1216, 1217, 1369, 1451, 1452, 1586, 1644, 3819, 4025,  # constraints and triggers
-    1263, 1264, 1265, 1292, 1365, 1366, 1367, 1406, 1441, 1690,  # invalid values
-    1267, 1270, 1271, 1300, 1977, 3854, 3988,  # text that the column's character set lacks
-    1526, 1591, 1748,  # no partition for a value
-}
-
-_GENERAL_STATES = (
-    "08", "25P03", "25P04", "26", "42P05", "57",  # the connection, a pooler, a timeout or a shutdown
-    "40", "55006", "55P03", "72",  # other transactions
-    "25006", "53", "58", "F0", "XX001", "XX002",  # a server that is read-only, full or damaged
-    # A failed login, or a missing schema, table or column. A missing privilege has the state of row-level security.
-    "28", "3D", "3F", "42703", "42P01",
-)
-_GENERAL_NUMBERS = {
-    1040, 1047, 1053, 1152, 1158, 1159, 1160, 1161, 1203, 1226, 1317, 1927, 1969, 3024, 4031, *range(2000, 3000),
-    1020, 1205, 1206, 1213, 1412, 3572,
-    1021, 1030, 1036, 1037, 1041, 1114, 1290, 1792, 1836,
-    1044, 1045, 1049, 1054, 1142, 1143, 1146, 1227, 1370,
-}
-# sqlite3 has error codes only from Python 3.11 on.
-_GENERAL_TEXTS = (
-    "is locked", "locking protocol", "interrupted", "schema has changed", "disk", "readonly", "unable to open",
-    "not a database", "not authorized", "no such table", "no such column", "has no column")
-_GENERAL_TYPES = (
-    OSError, MemoryError, asyncio.TimeoutError, concurrent.futures.TimeoutError, concurrent.futures.CancelledError,
-    PhononError, redis.RedisError)
-
-
-class Scope(enum.Enum):
-    """What an error concerns."""
-
-    ROW = enum.auto()
-    GENERAL = enum.auto()  # it is transient, or concerns all rows, so it never makes a dead letter
-    UNKNOWN = enum.auto()
-
-
-class UnfitError(ConfigError):
-    """A column cannot hold a value. That is the row's fault only if other rows fit."""
 
 
 def driver_of(connection: Any) -> str:
@@ -74,71 +25,6 @@ def dialect_of(driver: str) -> str:
     return _DRIVERS[driver]
 
 
-def scope_of(error: BaseException, dialect: str) -> Scope:
-    error = unwrapped(error)
-    if isinstance(error, (PermanentError, ArithmeticError, UnicodeError)):
-        return Scope.ROW
-    if isinstance(error, UnfitError):
-        return Scope.UNKNOWN
-    if isinstance(error, _GENERAL_TYPES):
-        return Scope.GENERAL
-
-    code = _code(error, dialect)
-    if isinstance(code, int):
-        row, general = code in _ROW_NUMBERS, code in _GENERAL_NUMBERS
-    elif code is not None:
-        row, general = code.startswith(_ROW_STATES), code.startswith(_GENERAL_STATES)
-    else:
-        unsendable = isinstance(error, ValueError) and "NUL" in str(error)  # psycopg2 cannot send such text
-        row = unsendable or is_named(error, "IntegrityError", "DataError")
-        if dialect == SQLITE:
-            general = is_named(error, "DatabaseError") and any(text in str(error) for text in _GENERAL_TEXTS)
-        else:  # the server has not replied, unless psycopg reports only the consequence of an earlier error
-            general = is_named(error, "OperationalError", "InterfaceError") and not is_named(error, "PipelineAborted")
-    return Scope.ROW if row else Scope.GENERAL if general else Scope.UNKNOWN
-
-
-def lacks_table(error: BaseException, dialect: str) -> bool:
-    return "no such table" in str(error) if dialect == SQLITE else _code(error, dialect) in ("42P01", 1146)
-
-
-def is_bad_data(error: BaseException, dialect: str) -> bool:
-    """Whether the driver cannot send a parameter, or PostgreSQL cannot convert it to its type."""
-    error = unwrapped(error)
-    if isinstance(error, UnicodeEncodeError):
-        return True
-    if dialect != POSTGRES:
-        return False
-    code = _code(error, dialect)
-    if code is not None:
-        return str(code).startswith("22")
-    return is_named(error, "DataError", "ValueError") and "NUL" in str(error)
-
-
-def is_conflict(error: BaseException, dialect: str) -> bool:
-    """Whether the database has rolled back a transaction in favor of another."""
-    return _code(error, dialect) in ("40001", "40P01", 1213)
-
-
 def is_named(value: object, *names: str) -> bool:
     """Like isinstance, for classes of packages that may not be installed."""
     return any(kind.__name__ in names for kind in type(value).__mro__)
-
-
-def unwrapped(error: BaseException) -> BaseException:
-    """Returns the driver's error inside one of Django or SQLAlchemy, or else the error itself."""
-    wraps = type(error).__module__ in ("django.db.utils", "sqlalchemy.exc")
-    return error.__cause__ if wraps and error.__cause__ is not None else error
-
-
-def _code(error: BaseException, dialect: str) -> Union[int, str, None]:
-    """Returns MySQL's error number, or an SQLSTATE."""
-    details = error.args[0] if error.args else None
-    if dialect == MYSQL and isinstance(details, int) and details and is_named(error, "Error"):
-        return details
-    state = getattr(error, "sqlstate", None) or getattr(error, "pgcode", None)
-    if state is None and isinstance(details, dict):  # pg8000
-        state = details.get("C")
-    elif state is None and len(error.args) > 2 and error.args[1] in ("ERROR", "FATAL"):  # pg8000 1.10, as in Debian 12
-        state = error.args[2]
-    return state if isinstance(state, str) else None

@@ -13,7 +13,8 @@ from typing import Any, Callable, List, Optional, Tuple, Union
 
 from ...exceptions import ConfigError, PermanentError
 from ..runtime.clock import milliseconds
-from .drivers import MYSQL, POSTGRES, SQLITE, Scope, is_conflict, is_named, lacks_table, scope_of
+from .drivers import MYSQL, POSTGRES, SQLITE, is_named
+from .errors import Scope, is_conflict, lacks_table, scope_of
 from .rows import Page, Row, Schema
 from .session import Session
 from .table.catalog import Name

@@ -10,7 +10,7 @@ from typing import Any, Callable, Dict, Iterator, List, Optional, Protocol, Tupl
 from ...exceptions import ConfigError
 from ..runtime.clock import now
 from .cluster import Cluster
-from .drivers import unwrapped
+from .errors import unwrapped
 from .guard import Claim, Guard
 from .rows import Page, in_key_order
 from .sql import Transaction, UnexplainedError

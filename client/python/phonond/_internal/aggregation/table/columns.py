@@ -9,7 +9,8 @@ from typing import Any, Optional, Sequence
 from uuid import UUID
 
 from ..cells import EXACT
-from ..drivers import MYSQL, POSTGRES, SQLITE, UnfitError
+from ..drivers import MYSQL, POSTGRES, SQLITE
+from ..errors import UnfitError
 from ..kinds import AWARE, BYTES, DATE, DECIMAL, FLOAT, IDENTIFIER, INTEGER, NAIVE, TEXT, TIMES, classify
 
 # The types that hold each kind, in PostgreSQL, MySQL and SQLite.

@@ -7,7 +7,8 @@ from typing import Any, Iterator, List, Optional, Sequence, Tuple
 from ....exceptions import ConfigError, EncodingError, PermanentError
 from ...runtime.clock import now
 from ..cells import Key
-from ..drivers import MYSQL, POSTGRES, SQLITE, UnfitError, is_bad_data, lacks_table
+from ..drivers import MYSQL, POSTGRES, SQLITE
+from ..errors import UnfitError, is_bad_data, lacks_table
 from ..rows import Page
 from ..session import Session
 from .columns import Column, Type, exact_collation, quote
