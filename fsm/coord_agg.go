@@ -39,6 +39,10 @@ type aggregator struct {
 	parts       aggregate.List // the names of the parts that must exist: see [txn.listParts]
 	guardRecord
 	keyShapes
+
+	// deferral is a token from the last time that rows were deferred. It is above generation while the open one has
+	// them, and zero below feature level 9.
+	deferral uint64
 }
 
 const (
@@ -69,7 +73,7 @@ func (s fieldSet) with(i int) fieldSet {
 // encode returns the aggregator's head, the string that holds the fields of this struct as an [aggregate.List]:
 //
 //	generation used begun checked [field operator ...] ["" incarnation stored offered waived parts tags
-//	latest-shape other-shape other-until]
+//	latest-shape other-shape other-until [refused deferral]]
 //
 // The last items are absent while they are all zero. No field has an empty name.
 func (a *aggregator) encode() string {
@@ -85,7 +89,8 @@ func (a *aggregator) encode() string {
 		tags = append(tags, f.Tag)
 	}
 	tags = bytes.TrimRight(tags, "\x00")
-	if a.incarnation != 0 || a.parts != "" || a.guardRecord != (guardRecord{}) || len(tags) > 0 || a.latest != "" {
+	longest := a.refused != 0 || a.deferral != 0
+	if longest || a.incarnation != 0 || a.parts != "" || a.guardRecord != (guardRecord{}) || len(tags) > 0 || a.latest != "" {
 		items = append(items, "",
 			strconv.FormatUint(a.incarnation, 10),
 			strconv.FormatUint(a.stored, 10),
@@ -98,6 +103,9 @@ func (a *aggregator) encode() string {
 			strconv.FormatUint(a.otherUntil, 10),
 		)
 	}
+	if longest {
+		items = append(items, strconv.FormatUint(a.refused, 10), strconv.FormatUint(a.deferral, 10))
+	}
 	return string(aggregate.Join(items...))
 }
 
@@ -109,6 +117,9 @@ func (v *view) head(r resource) *aggregator {
 	}
 	a, _ := decodeHead(aggregate.List(e.Str()), v.hasLevel(feature.Owners))
 	a.resource = r
+	if !v.hasLevel(feature.Deferrals) { // a restored head may have them, and replicas of 0.6.0 drop them
+		a.refused, a.deferral = 0, 0
+	}
 	return a
 }
 
@@ -135,6 +146,9 @@ func decodeHead(list aggregate.List, mayBeLong bool) (a *aggregator, long bool) 
 				a.fields[i].Tag = tags[i]
 			}
 			a.keyShapes = keyShapes{latest: next(), other: next(), otherUntil: number()}
+			if list != "" {
+				a.refused, a.deferral = number(), number()
+			}
 			return a, true
 		}
 		if len(a.fields) == maxFields {

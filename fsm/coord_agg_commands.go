@@ -44,6 +44,9 @@ var aggregatorCommands = aggregatorGroup(
 	write("agg.reject", 5, 1, listingParts(aggRejectCmd), "aggregator token row error",
 		"Makes a row of the claimed generation a dead letter. Returns 1, or 0 if there is no such row.").
 		Complexity("O(log(N))"),
+	write("agg.defer", -5, 1, listingParts(aggDeferCmd), "aggregator token error row [row ...]",
+		"Moves rows of the claimed generation to the open one. Returns how many it has found.").
+		Level(cmddef.AtLevel(feature.Deferrals)).Complexity("O(R*log(N))"),
 	write("agg.done", -3, 1, listingParts(aggDoneCmd), "aggregator token [positions]",
 		"Deletes the claimed generation, which is stored.").
 		Complexity("O(S)"),

@@ -49,7 +49,7 @@ func (v *view) checkShape(a *aggregator, key []byte) (errReply resp.Value) {
 
 // aggGetCmd implements AGG.GET aggregator row FIELDS numfields field [field ...]. The reply is:
 //
-//	stored open-generation tags [[generation value ...] ...] uncompared
+//	stored open-generation tags [[generation value ...] ...] uncompared [deferral]
 //
 // The list has the unstored rows with the key, oldest first. The client then reads the table's row and the guard in
 // one snapshot, and adds the rows of the generations above the guard. Generations may be stored between the two reads,
@@ -58,6 +58,9 @@ func (v *view) checkShape(a *aggregator, key []byte) (errReply resp.Value) {
 //
 // The guard matches if it is at least stored, and below the open generation of this reply or of a later one. It
 // must not be between 0 and uncompared either: see [view.uncompared].
+//
+// A row that the guard covers may have been deferred rather than stored. The client then asks again, and starts over if
+// deferral has changed.
 func aggGetCmd(v *view, args [][]byte) resp.Value {
 	a, errReply := v.aggregator(args[1])
 	if errReply.IsError() {
@@ -89,11 +92,15 @@ func aggGetCmd(v *view, args [][]byte) resp.Value {
 	for n, i := range columns {
 		tags[n] = max(a.fields[i].Tag, ' ')
 	}
-	return resp.List(
+	reply := []resp.Value{
 		resp.Int64(int64(a.stored)),
 		resp.Int64(int64(a.generation)),
 		resp.Str(string(tags)),
 		resp.List(rows...),
 		resp.Int64(int64(v.uncompared(a))),
-	)
+	}
+	if a.deferral != 0 {
+		reply = append(reply, resp.Int64(int64(a.deferral)))
+	}
+	return resp.List(reply...)
 }

@@ -28,6 +28,8 @@ type guardRecord struct {
 	offered uint64
 	// waived lets the next generation be stored although the guard does not match: see [aggResolveCmd].
 	waived bool
+	// refused is the lowest guard that was refused as another cluster's, or 0. It requires feature level 9.
+	refused uint64
 }
 
 // The verdicts of AGG.CHECK, besides the error MISMATCH.
@@ -120,10 +122,29 @@ func (q *guardCheck) verdict(v *view) resp.Value {
 func (q *guardCheck) hasClaimed(v *view) bool {
 	// After a recovery or restore, the database may have generations that the cluster has lost. Their ids are below the
 	// open one. So are those of another cluster, so a guard that was refused before is not taken for ours.
-	if !v.confirmed(q.resource) && !strings.Contains(q.claimed.job.err, "MISMATCH ") {
+	if !v.confirmed(q.resource) && !q.wasRefused(v) {
 		return q.claimed.generation <= q.guard && q.guard < q.generation
 	}
 	return q.guard != 0 && (q.guard == q.offered || q.guard == v.fence(q.aggregator))
+}
+
+// wasRefused reports whether the guard is one that was refused as another cluster's, which may have advanced it since.
+func (q *guardCheck) wasRefused(v *view) bool {
+	if q.refused != 0 {
+		return q.guard >= q.refused
+	}
+	// Release 0.6.0 leaves no record of a refusal but the error of the last attempt.
+	refusal := "MISMATCH "
+	if v.hasLevel(feature.Deferrals) {
+		refusal = "MISMATCH the database was written by another cluster:"
+	}
+	return strings.Contains(q.claimed.job.err, refusal)
+}
+
+// recordsRefusal reports whether a verdict lowers [guardRecord.refused].
+func (q *guardCheck) recordsRefusal(v *view, verdict resp.Value) bool {
+	foreign := verdict.IsError() && q.guard >= q.claimed.generation
+	return foreign && (q.refused == 0 || q.guard < q.refused) && v.hasLevel(feature.Deferrals)
 }
 
 var plainWord = regexp.MustCompile(`^[\w.:/@%+=,-]+$`)
@@ -162,7 +183,7 @@ func aggCheckNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	verdict := q.verdict(v)
 	queues := verdict.Str == verdictSuspect && !v.hasCompletion(q.resource)
 	learns := verdict.Str == verdictStore && len(q.positions) > 0
-	return verdict, !queues && !learns && !q.replacesPositions(v, verdict.Str)
+	return verdict, !queues && !learns && !q.replacesPositions(v, verdict.Str) && !q.recordsRefusal(v, verdict)
 }
 
 // aggCheckCmd implements AGG.CHECK aggregator guard|NONE [token [positions]].
@@ -170,6 +191,10 @@ func aggCheckCmd(t *txn, args [][]byte) resp.Value {
 	q, _ := parseGuardCheck(&t.view, args)
 	verdict := q.verdict(&t.view)
 	switch {
+	case q.recordsRefusal(&t.view, verdict):
+		q.refused = q.guard
+		t.putHead(q.aggregator)
+		t.commitsOnError = true
 	case verdict.Str == verdictSuspect: // the attempt to store it fails, which status and the alerts report
 		t.endRows(q.aggregator, true)
 	case q.replacesPositions(&t.view, verdict.Str):
@@ -207,11 +232,13 @@ func (t *txn) noteStored(a *aggregator, c completion) {
 		t.setString(a.part(storedPart), positions, 0)
 	}
 
-	stored := c.generation
+	next := guardRecord{stored: c.generation}
 	if t.confirmed(a.resource) { // otherwise lost replicas may have stored it, with another fence
-		stored = max(stored, a.offered)
+		next.stored = max(next.stored, a.offered)
+	} else if a.refused > c.generation { // it could still be taken for the guard of a further queued generation
+		next.refused = a.refused
 	}
-	a.guardRecord = guardRecord{stored: stored}
+	a.guardRecord = next
 	t.putHead(a)
 }
 

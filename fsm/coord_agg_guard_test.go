@@ -198,6 +198,45 @@ func TestMismatchOutlastsARecovery(t *testing.T) {
 	r.wantSettled("store", 5)
 }
 
+func TestMismatchOutlastsAFailedConnectionAfterARecovery(t *testing.T) {
+	for _, refusedAt := range []int{feature.Owners, feature.Deferrals} {
+		r := newGuardedViews(t)
+		r.m.level = refusedAt
+		r.db.guard += 1 << 20
+		r.add("", "home 5 ann")
+		r.wantSettled("another cluster", 0)
+		r.m.level = feature.Deferrals
+		r.m.BeginEpoch(Recovery{Wall: r.m.wall + 1})
+		r.wantSettled("another cluster", 0)
+
+		r.must("REF.FAIL views " + r.claimRows() + " ECONNREFUSED")
+		r.db.guard += 10 // the other cluster goes on
+		r.wantSettled("another cluster", 0)
+		r.must("AGG.RESOLVE views ACCEPT")
+		r.wantSettled("store", 5)
+	}
+}
+
+func TestRightDatabaseIsAcceptedAfterARecoveryAndAWrongOne(t *testing.T) {
+	for cause, guard := range map[string]int64{"is behind": 1, "another cluster": 1 << 62} {
+		r := newDeferringViews(t)
+		r.readUpTo(10)
+		r.wantSettled("store", 10)
+		r.readUpTo(20)
+		r.attempt()
+		right := r.db
+		right.guard += 50 // lost replicas have stored more
+		r.m.BeginEpoch(Recovery{Wall: r.m.wall + 1})
+
+		r.db = guardedTable{guard: guard}
+		r.wantSettled(cause, 0)
+		r.db = right
+		r.wantSettled("stored, store", 20)
+		r.readUpTo(25)
+		r.wantSettled("store", 25)
+	}
+}
+
 func TestAggregatorWithoutAGuardResumesAfterItsLastStoredGeneration(t *testing.T) {
 	for _, part := range []string{"head", "sources", "rows.*"} {
 		r := newGuardedViews(t)

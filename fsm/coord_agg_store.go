@@ -29,7 +29,8 @@ type rowsClaim struct {
 // generation if that is due.
 //
 // A worker is a client that stores an [aggregator] in a database. After a claim, it fetches the rows with AGG.READ,
-// reports those that the database refuses with AGG.REJECT, and finishes with AGG.DONE. The reply is one of:
+// reports those that the database refuses with AGG.REJECT or AGG.DEFER, and finishes with AGG.DONE. The reply is one
+// of:
 //
 //	claimed generation newest-generation token positions fence
 //	wait oldest-generation newest-generation delay-ms
@@ -375,5 +376,6 @@ func aggDoneCmd(t *txn, args [][]byte) resp.Value {
 	}
 	t.delete(a.rows(c.generation))
 	refDoneCmd(t, args)
+	t.requeueDeferred(a, c.job)
 	return resp.OK
 }

@@ -237,17 +237,17 @@ func (t *txn) fail(r resource, a attempt) (j job, delay int64, dead bool) {
 		countDeadLetters(h, 1)
 	case !a.crashed:
 		delay = j.backoff(t.machine().cfg.MinBackoff, a.executor.Token)
-		l.holders = holder.SetOf(&holder.Holder{
-			Owner: backoffOwner,
-			Token: t.newToken(),
-			Holds: 1,
-			Since: t.now(),
-			Until: t.now() + delay,
-		})
+		l = t.backoffLock(delay)
 	}
 	t.addLockEvent(lockReleased, key, a.executor, "failed")
 	t.putCompletions(r, h, l, "hset")
 	return j, delay, dead
+}
+
+// backoffLock returns the lock of a queue whose oldest completion cannot be claimed for delay ms.
+func (t *txn) backoffLock(delay int64) lock {
+	backoff := &holder.Holder{Owner: backoffOwner, Token: t.newToken(), Holds: 1, Since: t.now(), Until: t.now() + delay}
+	return lock{mode: completions, holders: holder.SetOf(backoff)}
 }
 
 // truncate cuts s to at most n bytes, without splitting a UTF-8 sequence.

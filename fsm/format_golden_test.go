@@ -61,6 +61,7 @@ func TestSnapshotsMatchGoldenFiles(t *testing.T) {
 		"snapshot-v7.hex":             machineWithSessionOwners(t),
 		"snapshot-level7-records.hex": machineWithAggregator(t),
 		"snapshot-level8-records.hex": machineWithGuardedAggregator(t),
+		"snapshot-level9-records.hex": machineWithDeferredRow(t),
 	} {
 		path, got := filepath.Join("testdata", name), hex.Dump(snapshotBytes(t, m))
 		if *update {

@@ -41,7 +41,7 @@ func (m *machine) run(cmd *commandDef, c *command.Call) (reply resp.Value) {
 	}
 	reply = cmd.Write(t, c.Args)
 	// A failed command is committed too, but with nothing left of its changes except the scripts that it has cached.
-	if reply.IsError() {
+	if reply.IsError() && !t.commitsOnError {
 		t.keepScripts()
 	}
 	if m.checksIntents() {

@@ -55,6 +55,8 @@ type unversionedChanges struct {
 	droppedReceipts []*receipt
 	keepVersions    bool // the stored keys keep their versions: see [machine.expireHolders]
 
+	commitsOnError bool // an error reply does not drop the changes, because they record the refusal
+
 	settingTime bool // on commit, set the machine's wall time to the entry's
 	level       int  // on commit, raise the machine's feature level to this
 

@@ -35,6 +35,8 @@
 //   - Level 8, for aggregators: AGG.CHECK, AGG.RESOLVE, AGG.PEEK, AGG.GET and AGG.INCARNATION; the option TYPES; the
 //     last items of the head; the order of the dead letters of one call; the repair of an aggregator that lacks a part
 //   - Level 9: the trusted port's built-in user in a script's signature
+//   - Level 9, for aggregators: AGG.DEFER; the refused guard and the last deferral in the head, and the latter in the
+//     reply of AGG.GET
 package feature
 
 // The levels. Their numbers are stored in logs, snapshots and backups.
@@ -67,6 +69,9 @@ var releases = map[int]string{
 
 // Repair enables dead nodes and pinned leaders, which share a level with jobs.
 const Repair = Jobs
+
+// Deferrals enables an aggregator's deferred rows, and its record of a refused guard.
+const Deferrals = Trusted
 
 // Release returns the first release that supports a level, or "" if there is none.
 func Release(level int) string { return releases[level] }

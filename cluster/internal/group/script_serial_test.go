@@ -187,6 +187,7 @@ var handWritten = map[string]string{
 	"agg.claim": "agg PROCESS OPTION SESSION EVERY 1 FIELDS 1 n", "agg.read": "agg TOKEN 0 FIELDS 1 n",
 	"agg.reject": "agg TOKEN row error", "agg.done": "agg TOKEN", "agg.forget": "agg log",
 	"agg.get":   "agg row FIELDS 1 n",
+	"agg.defer": "agg TOKEN error row",
 	"agg.check": "agg 0 TOKEN", "agg.peek": "agg FIELDS 1 n", "agg.incarnation": "agg", "agg.resolve": "agg REPLAY",
 }
 

@@ -40,6 +40,7 @@ type Workload struct {
 	sources    map[string]acknowledgement // the highest position of each source that the cluster has reported
 	batches    []*batch                   // those of the writers
 	rejected   map[string]time.Duration   // when a row with each key was first rejected
+	deferred   map[string]time.Duration   // and deferred
 	sent       map[string]int             // the highest event of each source and writer that has been sent
 	readings   []reading
 	losses     []Loss
@@ -70,6 +71,7 @@ func New(now func() time.Duration, violation func(format string, args ...any)) *
 		db:        database{tables: emptyTables(), backup: emptyTables()},
 		sources:   map[string]acknowledgement{},
 		sent:      map[string]int{},
+		deferred:  map[string]time.Duration{},
 		rejected:  map[string]time.Duration{},
 	}
 }

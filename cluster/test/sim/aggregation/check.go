@@ -52,7 +52,7 @@ func (w *Workload) Check(positions map[string]int) (exact int) {
 	defer w.mu.Unlock()
 	count := func(origin string, event int, least, most int64) {
 		key := keyOf(origin, event)
-		if at, ok := w.rejected[key]; ok && w.mayBeLost(at, history.Never) {
+		if w.setAsideAtLoss(key) {
 			return
 		}
 		switch times := w.db.rows[key].n >> digitOf(event) & 15; {
@@ -103,6 +103,15 @@ func (w *Workload) Check(positions map[string]int) (exact int) {
 	return exact
 }
 
+// setAsideAtLoss reports whether a loss can have met a key's dead letter or deferred row, and dropped or repeated it.
+func (w *Workload) setAsideAtLoss(key string) bool {
+	at, ok := w.rejected[key]
+	if !ok {
+		at, ok = w.deferred[key]
+	}
+	return ok && w.mayBeLost(at, history.Never)
+}
+
 // mayBeLost reports whether a loss can have affected a write between two times.
 func (w *Workload) mayBeLost(sent, acknowledged time.Duration) bool {
 	return slices.ContainsFunc(w.losses, func(l Loss) bool { return acknowledged >= l.From && sent <= l.Until })
@@ -113,7 +122,7 @@ func (w *Workload) checkOperators(source string, position int) {
 	for first := 1; first <= position; first += eventsPerKey {
 		key := keyOf(source, first)
 		last := int64(min(first+eventsPerKey-1, position))
-		if at, ok := w.rejected[key]; ok && w.mayBeLost(at, history.Never) {
+		if w.setAsideAtLoss(key) {
 			continue
 		}
 		got := w.db.rows[key]

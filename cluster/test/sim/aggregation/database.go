@@ -1,6 +1,7 @@
 package aggregation
 
 import (
+	"cmp"
 	"maps"
 	"math/rand/v2"
 	"time"
@@ -36,7 +37,7 @@ type row struct{ n, low, high, latest int64 }
 
 func (db *database) upsert(key string, r row) {
 	if old, ok := db.rows[key]; ok {
-		r = row{n: old.n + r.n, low: min(old.low, r.low), high: max(old.high, r.high), latest: r.latest}
+		r = row{n: old.n + r.n, low: min(old.low, r.low), high: max(old.high, r.high), latest: cmp.Or(r.latest, old.latest)}
 	}
 	db.rows[key] = r
 }

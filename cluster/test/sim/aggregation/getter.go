@@ -53,7 +53,9 @@ func (r reading) command() []string { return []string{"AGG.GET", Name, r.key(), 
 func (w *Workload) finishReading(do Do, r reading, reply []resp.Value) error {
 	guard := w.db.generation
 	r.total = w.db.rows[r.key()].n
+	covered := false
 	for _, row := range reply[3].Elems {
+		covered = covered || row.Elems[0].Int <= guard
 		if row.Elems[0].Int > guard {
 			n, _ := strconv.ParseInt(row.Elems[1].Str, 10, 64)
 			r.total += n
@@ -61,9 +63,9 @@ func (w *Workload) finishReading(do Do, r reading, reply []resp.Value) error {
 	}
 
 	open := reply[1].Int
-	if guard >= open {
+	if covered || guard >= open {
 		later, _, ok, err := w.send(do, r.command()...)
-		if !ok {
+		if !ok || covered && deferralOf(later.Elems) != deferralOf(reply) {
 			return err
 		}
 		open = later.Elems[1].Int
@@ -78,6 +80,13 @@ func (w *Workload) finishReading(do Do, r reading, reply []resp.Value) error {
 	return nil
 }
 
+func deferralOf(reply []resp.Value) int64 {
+	if len(reply) > 5 {
+		return reply[5].Int
+	}
+	return 0
+}
+
 // CheckReadings checks that no live total has counted an event twice, counted one that was not sent yet, or missed one
 // that was acknowledged before. It returns the number of totals for which it could check all three.
 func (w *Workload) CheckReadings() (complete int) {
@@ -89,6 +98,9 @@ func (w *Workload) CheckReadings() (complete int) {
 			continue
 		}
 		lossless := !w.mayBeLost(0, r.ended)
+		if at, deferred := w.deferred[r.key()]; deferred && w.mayBeLost(at, r.ended) {
+			continue
+		}
 		for event := r.first; event < r.first+eventsPerKey; event++ {
 			least, most := w.boundsOf(r, event)
 			if !lossless {

@@ -35,6 +35,8 @@ type storer struct {
 	flawless bool // it neither dies nor fails, and its database rejects no row
 	released bool // it compares the guard itself, as the clients of 0.5.0 do
 	idle     bool // the cluster has reported that nothing waits to be stored
+
+	cannotDefer bool // the cluster's feature level was too low
 }
 
 const sessionTTL = 3 * time.Second
@@ -195,7 +197,7 @@ func (s *storer) read(do Do) error {
 		for i := range n {
 			n[i], _ = strconv.ParseInt(cells[1+i].Str, 10, 64)
 		}
-		if key := cells[0].Str; strings.HasSuffix(key, "3") && s.unlucky(2) {
+		if key := cells[0].Str; (strings.HasSuffix(key, "3") || s.defers(key)) && s.unlucky(2) {
 			a.rejected = append(a.rejected, key)
 		} else {
 			a.rows[key] = row{n: n[0], low: n[1], high: n[2], latest: n[3]}
@@ -204,13 +206,23 @@ func (s *storer) read(do Do) error {
 	return err
 }
 
+// defers reports whether it is the table's fault if the database rejects a key.
+func (s *storer) defers(key string) bool {
+	return strings.HasSuffix(key, "5") && !s.released && !s.cannotDefer
+}
+
 func (s *storer) reject(do Do) error {
 	a := s.attempt
 	key := a.rejected[0]
-	if _, ok := s.rejected[key]; !ok {
-		s.rejected[key] = s.now()
+	first, args := s.rejected, []string{"AGG.REJECT", Name, a.token, key, "rejected"}
+	if s.defers(key) {
+		first, args = s.deferred, []string{"AGG.DEFER", Name, a.token, "no partition", key}
 	}
-	_, _, ok, err := s.send(do, "AGG.REJECT", Name, a.token, key, "rejected")
+	if _, ok := first[key]; !ok {
+		first[key] = s.now()
+	}
+	v, _, ok, err := s.send(do, args...)
+	s.cannotDefer = s.cannotDefer || strings.HasPrefix(v.Str, needsUpgrade)
 	a.rejected = a.rejected[1:]
 	if !ok {
 		s.endAttempt()

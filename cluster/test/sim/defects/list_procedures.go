@@ -83,6 +83,11 @@ var procedures = []Defect{
 		Edits: []Edit{{"append(v.completions(a.resource), ", "append(v.completions(a.resource)[:0], "}},
 	},
 	{
+		Name: "stale-deferred-row", What: "a deferred row overwrites a later value of a field with the operator last",
+		File: "fsm/coord_agg_defer.go", Workload: "aggregates", Sign: `the row .* is`,
+		Edits: []Edit{{"range later {", "range later[:0] {"}},
+	},
+	{
 		Name: "stale-dead-row", What: "a retried dead letter overwrites a later value of a field with the operator last",
 		File: "fsm/coord_agg_dead.go", Workload: "aggregates", Sign: `the row .* is`,
 		Edits: []Edit{{"ok && d.fields.HasLastAmong(values) {", "ok && false {"}},

@@ -1,0 +1,87 @@
+package fsm
+
+import (
+	"strings"
+
+	"phonond/fsm/errtext"
+	"phonond/fsm/internal/aggregate"
+	"phonond/fsm/internal/object"
+	"phonond/redisproto/feature"
+	"phonond/redisproto/resp"
+)
+
+// A table may refuse some rows for a fault of its own, such as a missing partition. A worker defers those to the open
+// generation, so that they count in live totals and are tried again, but hold up no other row: see ADR 60.
+
+// aggDeferCmd implements AGG.DEFER aggregator token error row [row ...].
+func aggDeferCmd(t *txn, args [][]byte) resp.Value {
+	a, c, reply, ok := t.claimedRows(args)
+	keys := args[4:]
+	switch {
+	case !ok:
+		return reply
+	case len(keys) > maxAddedRows:
+		return errtext.TooManyRows(maxAddedRows)
+	case !t.hasLevel(feature.Deferrals): // the sender has learned of the level before this group's leader
+		return errtext.LevelPending
+	}
+
+	var found [][]byte
+	var values [][]string
+	later := append(t.completions(a.resource)[1:], completion{generation: a.generation})
+	for _, key := range keys {
+		if row, ok := t.hash(a.rows(c.generation)).Get(key); ok {
+			found = append(found, key)
+			values = append(values, t.withoutSuperseded(a, later, key, aggregate.List(strings.Clone(row))))
+			t.editHash(a.rows(c.generation), func(h object.Hash) { h.Delete(key) })
+		}
+	}
+	if len(found) == 0 {
+		return resp.Int(0)
+	}
+
+	rows := func(yield func([]byte, []string) bool) {
+		for i, key := range found {
+			if !yield(key, values[i]) {
+				return
+			}
+		}
+	}
+	a.deferral = t.newToken()
+	t.putHead(a)
+	t.noteTypes(a, rows)
+	t.noteShapes(a, rows)
+	t.addRows(a, rows, nil)
+	c.job.err = truncate(string(args[3]), maxJobError)
+	t.editCompletions(a.resource, "hset", func(h object.Hash) { h.Set(c.prefix+jobSuffix, c.job.encode()) })
+	return resp.Int(len(found))
+}
+
+// withoutSuperseded returns the values of a row, except those with the operator last that a later generation has too.
+func (v *view) withoutSuperseded(a *aggregator, later []completion, key []byte, row aggregate.List) []string {
+	values := a.fields.Values(row)
+	for _, c := range later {
+		newer, _ := v.hash(a.rows(c.generation)).Get(key)
+		for i, value := range a.fields.Values(aggregate.List(newer)) {
+			if value != aggregate.Absent && a.fields[i].Operator == aggregate.Last {
+				values[i] = aggregate.Absent
+			}
+		}
+	}
+	return values
+}
+
+// requeueDeferred follows the removal of a stored generation. If the open one has deferred rows, it ends, and inherits
+// the other's job as a failed one. So status and the alerts show the rows' age and error for as long as they wait.
+func (t *txn) requeueDeferred(a *aggregator, stored job) {
+	r := a.resource
+	if a.deferral <= a.generation || t.hasCompletion(r) {
+		return
+	}
+	t.endRows(a, true)
+	c, _ := t.oldestCompletion(r)
+	stored.attempts++
+	h := edit(t, t.hash(r.completions()))
+	h.Set(c.prefix+jobSuffix, stored.encode())
+	t.putCompletions(r, h, t.backoffLock(maxBackoff), "hset")
+}

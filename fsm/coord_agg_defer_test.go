@@ -1,0 +1,100 @@
+package fsm
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"phonond/fsm/errtext"
+	"phonond/redisproto/feature"
+	"phonond/redisproto/resp"
+)
+
+func newDeferringViews(t *testing.T) *guardedViews {
+	r := newGuardedViews(t)
+	r.m.level = feature.Deferrals
+	return r
+}
+
+func TestDeferredRowCountsAndFailsVisiblyUntilItIsStored(t *testing.T) {
+	r := newDeferringViews(t)
+	r.add("", "home 1 ann late 2 ann")
+	before := int64(0)
+	for round := int64(1); round <= 3; round++ {
+		token := r.claimRows()
+		wantReply(t, r.must("AGG.DEFER views "+token+" no-partition late late unknown"), resp.Int(1))
+		wantReply(t, r.must("AGG.DEFER views "+token+" no-partition late"), resp.Int(0))
+		r.must("AGG.DONE views " + token)
+		wantReply(t, r.line("AGG.DEFER views "+token+" no-partition late"), errtext.NoClaim)
+		checkInvariants(t, r.m)
+
+		total := r.must("AGG.GET views late FIELDS 1 n").Elems
+		if rows := total[3].Elems; len(rows) != 1 || rows[0].Elems[1].Str != "2" || total[5].Int == before {
+			t.Fatalf("AGG.GET = %v, want the row once, and another deferral than %d", total, before)
+		}
+		before = total[5].Int
+		record := r.must("REF.RECORDS STATE backoff").Elems[0]
+		wantReply(t, record.Field("error"), resp.Str("no-partition"))
+		wantReply(t, record.Field("attempts"), resp.Int64(round))
+		if age := r.must("AGG.INFO views").Field("age-ms").Int; age < 1000*round {
+			t.Fatalf("after %d s, the row's age is %d ms", round, age)
+		}
+		wantOutcome(t, r.ask("x"), "wait")
+	}
+	r.wantStored("late 2 ann")
+	wantReply(t, r.must("AGG.INFO views").Field("age-ms"), resp.Int(-1))
+}
+
+func TestDeferredRowBringsBackNoOlderLastValue(t *testing.T) {
+	r := newDeferringViews(t)
+	r.add("", "open 1 ann queued 1 ann")
+	token := r.claimRows()
+	r.add("", "queued 2 bob")
+	r.must(fmt.Sprint("REF.RETRY views ", r.must("REF.RECORDS STATE open").Elems[0].Field("generation").Int))
+	r.add("", "open 2 bob")
+	r.must("AGG.DEFER views "+token+" why open queued", "AGG.DONE views "+token)
+	r.wantStored("queued 2 bob")
+	r.wantStored("open 3 bob", "queued 1 \x00")
+}
+
+func TestDeferredRowKeepsItsTypes(t *testing.T) {
+	const key = "\x00D2026-12-31"
+	r := newDeferringViews(t)
+	r.add("TYPES", key+" 1 ann")
+	r.idle(1000)
+	token := fmt.Sprint(r.ask("x", "TYPES").Elems[3].Int)
+	r.must("AGG.DEFER views "+token+" why "+key, "AGG.DONE views "+token)
+	r.idle(1000)
+	wantReply(t, r.ask("x"), errtext.UnknownTypes)
+}
+
+// machineWithDeferredRow returns a machine with each kind of state that feature level 9 adds to an aggregator.
+func machineWithDeferredRow(t *testing.T) *machine {
+	r := newDeferringViews(t)
+	r.add("", "late 1 ann")
+	token := r.claimRows()
+	r.must("AGG.DEFER views "+token+" why late", "AGG.DONE views "+token)
+	r.db.guard += 1 << 20
+	r.wantSettled("another cluster", 0)
+	return r.m
+}
+
+// A backup may bring such a head to a cluster that still has nodes of 0.6.0.
+func TestHeadLosesTheItemsOfLevel9BelowThatLevel(t *testing.T) {
+	r := newDeferringViews(t)
+	r.add("", "late 1 ann")
+	token := r.claimRows()
+	r.must("AGG.DEFER views " + token + " why late")
+	deferral := fmt.Sprint(r.must("AGG.GET views late FIELDS 1 n").Elems[5].Int)
+	hasDeferral := func() bool { return strings.HasSuffix(r.must("GET views.aggregator.head{views}").Str, deferral) }
+	if !hasDeferral() {
+		t.Fatal("the head lacks the deferral")
+	}
+	r.m.level = feature.Owners
+	wantReply(t, r.line("AGG.DEFER views "+token+" why late"), errtext.LevelPending)
+	r.must("AGG.DONE views " + token)
+	if hasDeferral() {
+		t.Error("the head keeps the deferral, which replicas of 0.6.0 drop")
+	}
+	r.wantStored("late 1 ann")
+}
