@@ -20,7 +20,7 @@ import psycopg_pool
 import pymysql
 import sqlalchemy
 
-from .databases import start_mariadb, start_pgbouncer, start_postgres
+from .databases import start_mysql, start_pgbouncer, start_postgres
 from .harness import until
 from .test_aggregator import UPSERT, AggregatorCase
 
@@ -83,7 +83,7 @@ class DatabasesTest(AggregatorCase):
         }, POSTGRES_UPSERT, ["unknown", "nul\0", "\ud800"])
 
     def test_mariadb(self) -> None:
-        address = start_mariadb(self)
+        address = start_mysql(self)
         self.use(lambda: pymysql.connect(**address))
         self.sql("CREATE TABLE views (page VARCHAR(8) PRIMARY KEY CHECK (page <> 'bad'), n BIGINT)")
         self.check({

@@ -15,7 +15,7 @@ import psycopg
 import pymysql
 from phonond._internal.aggregation.table.totals import Totals
 
-from .databases import start_mariadb, start_postgres
+from .databases import start_mysql, start_postgres
 from .harness import until
 from .test_aggregator import AggregatorCase
 
@@ -484,7 +484,7 @@ class MariadbTest(Servers, TableCase):
     ]
 
     def start(self) -> None:
-        self.address = {**start_mariadb(self), "init_command": "SET time_zone = '-04:00', sql_mode = ''"}
+        self.address = {**start_mysql(self), "init_command": "SET time_zone = '-04:00', sql_mode = ''"}
 
     def connect(self) -> Any:
         return pymysql.connect(**self.address)

@@ -18,7 +18,7 @@ import psycopg_pool
 import pymysql
 import sqlalchemy
 
-from .databases import start_mariadb, start_pgbouncer
+from .databases import start_mysql, start_pgbouncer
 from .harness import until
 from .test_aggregator_table import HOUR, USAGE, PostgresCase, TableCase
 
@@ -86,7 +86,7 @@ class MariadbTest(Drivers):
         return pymysql.connect(**self.address)
 
     def test_each_driver(self) -> None:
-        self.address = start_mariadb(self)
+        self.address = start_mysql(self)
         self.create("VARCHAR(20)", "TIMESTAMP", "DECIMAL(20, 4)")
         self.meter(lambda: pymysql.connect(**self.address, cursorclass=pymysql.cursors.DictCursor))
 
