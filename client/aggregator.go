@@ -136,6 +136,7 @@ func NewAggregator[K comparable, V any](
 		if a.table, err = newTable(s, o.Table, o.Key); err != nil {
 			return nil, err
 		}
+		a.guard.isolation = sql.LevelReadCommitted
 	}
 	stores := o.DB != nil && !o.NoStore || o.StoreOnce != nil
 	a.cluster.confirm.Store(stores)

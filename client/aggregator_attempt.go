@@ -22,12 +22,16 @@ type rowsAttempt[K comparable, V any] struct {
 	// culprits are the rows that probes have found at fault, by their key's cell.
 	culprits map[string]error
 	layout   *sqltable.Layout // of the table, once the attempt has read it
+	// controlled means that rejected rows may be set aside, usually because another row has succeeded.
+	controlled bool
 }
 
-// rejection is a row that cannot be stored. AGG.REJECT makes it a dead letter.
+// rejection is a row that cannot be stored.
 type rejection struct {
 	key string // as the cluster encodes it
 	err error
+	// doubtful means that the database may reject all rows in this way.
+	doubtful bool
 }
 
 // writeRows stores either all rows or none. It returns a rejection if some row is at fault, and err for any other
@@ -41,7 +45,7 @@ func (a *rowsAttempt[K, V]) run(ctx context.Context) error {
 	if a.guard == nil {
 		return a.storeUnguarded(ctx)
 	}
-	positions, err := a.storeOrIsolate(ctx)
+	positions, err := a.storeControlled(ctx)
 	if err != nil {
 		return err
 	}
@@ -78,23 +82,21 @@ func (a *rowsAttempt[K, V]) storeGuarded(ctx context.Context) (positions string,
 
 	write := func(rows []readRow[K, V], _ string) (rejection, err error) {
 		_, rejection, err = a.write(ctx, tx, rows, false)
+		if rejection != nil && a.table != nil && len(rows) == 1 && isDuplicate(rejection) {
+			_, rejection, err = a.write(ctx, tx, rows, false) // another writer may have just inserted the key
+		}
 		return rejection, err
 	}
 	err = a.eachPage(ctx, func(page []readRow[K, V]) error {
 		a.rejectUnfit(page)
-		if err := a.bisect(page, "", write); err != nil || len(a.rejected) == 0 {
+		if err := a.bisect(page, "", write); err != nil || !a.controlled {
 			return err
 		}
-		// Rejected rows must become dead letters before the commit. If the process died just after committing, the next
-		// attempt would skip the whole generation, and these rows would be lost.
-		for _, r := range a.cluster.c.pipelineRetrying(ctx, a.rejections()) {
-			if r.err != nil {
-				return r.err
-			}
-		}
-		a.reportRejections()
-		return nil
+		return a.setAside(ctx)
 	})
+	if err == nil {
+		err = a.setAside(ctx)
+	}
 	if err != nil {
 		return "", err
 	}
@@ -173,7 +175,7 @@ func (a *rowsAttempt[K, V]) bisect(page []readRow[K, V], path string, write writ
 	case err != nil || rejected == nil:
 		return err
 	case len(page) == 1:
-		a.rejected = append(a.rejected, rejection{key: page[0].key(), err: rejected})
+		a.rejected = append(a.rejected, rejection{key: page[0].key(), err: rejected, doubtful: !errors.Is(rejected, errPermanent)})
 		return nil
 	}
 
@@ -181,17 +183,4 @@ func (a *rowsAttempt[K, V]) bisect(page []readRow[K, V], path string, write writ
 		return err
 	}
 	return a.bisect(page[len(page)/2:], path+"1", write)
-}
-
-func (a *rowsAttempt[K, V]) rejections() (commands [][]any) {
-	for _, r := range a.rejected {
-		commands = append(commands, []any{"AGG.REJECT", a.cluster.schema.name, a.token, r.key, errorCell(r.err)})
-	}
-	return commands
-}
-
-func (a *rowsAttempt[K, V]) reportRejections() {
-	a.cluster.report(fmt.Errorf("%w: %d rejected rows of %s, which \"phononctl records\" lists; the first: %w",
-		ErrDeadLetter, len(a.rejected), a.cluster.schema.name, a.rejected[0].err))
-	a.rejected = nil
 }

@@ -133,9 +133,10 @@ func (a *rowsAttempt[K, V]) begin(ctx context.Context) (_ *guardedTx, stored boo
 func (a *rowsAttempt[K, V]) isStored(ctx context.Context, tx *guardedTx) (bool, error) {
 	if tx.generation == -a.oldest {
 		return false, fmt.Errorf(
-			"%w: Store has committed the transaction, so generation %d may be partly stored; remove the commit or DDL "+
-				"from Store; then drop that generation with \"phononctl records drop\", or, to store all of it, "+
-				"set the generation in phonond_aggregators to %d", ErrConfig, a.oldest, a.oldest-1)
+			"%w: generation %d may be partly stored: either a Store has committed the transaction, as DDL does, or "+
+				"phonond_aggregators had an engine that cannot roll back; remove any such commit; then drop that "+
+				"generation with \"phononctl records drop\", or, to store all of it, set the generation in "+
+				"phonond_aggregators to %d", ErrConfig, a.oldest, a.oldest-1)
 	}
 	verdict, err := a.check(ctx, tx, a.token, tx.positions)
 	switch {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"reflect"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 
@@ -20,6 +21,7 @@ import (
 type unstored struct {
 	stored, open int64   // the guard must be at least stored, and less than open
 	uncompared   int64   // a guard between 0 and this is that of an earlier aggregator
+	deferral     int64   // changes whenever rows are deferred
 	rows         [][]any // oldest first: a generation, then the cell of each field
 }
 
@@ -44,18 +46,10 @@ func (a *Aggregator[K, V]) Get(ctx context.Context, key K) (total V, found bool,
 		return total, false, err
 	}
 
-	pending, err := a.cluster.unstored(ctx, encoded)
+	pending, snapshot, err := a.readBoth(ctx, encoded)
 	if err != nil {
 		return total, false, err
 	}
-	snapshot, err := a.readTable(ctx, encoded)
-	if err != nil {
-		return total, false, err
-	}
-	if err := a.checkGuard(ctx, snapshot.Generation, pending, encoded); err != nil {
-		return total, false, err
-	}
-
 	values, err := a.cluster.schema.total(snapshot, pending.rows)
 	for i, v := range values {
 		if c := &a.cluster.schema.columns[i]; v.present || c.operator == sumOperator {
@@ -65,6 +59,36 @@ func (a *Aggregator[K, V]) Get(ctx context.Context, key K) (total V, found bool,
 		}
 	}
 	return total, values != nil, err
+}
+
+// readBoth returns the cluster's answer and the table's, which together have each event once.
+func (a *Aggregator[K, V]) readBoth(ctx context.Context, key string) (u unstored, s sqltable.Snapshot, err error) {
+	if u, err = a.cluster.unstored(ctx, key); err != nil {
+		return u, s, err
+	}
+	for end := time.Now().Add(a.cluster.c.timeout); time.Now().Before(end); {
+		if s, err = a.readTable(ctx, key); err != nil {
+			return u, s, err
+		}
+		// Since the cluster's reply, the open generation may have been stored, and a row deferred rather than stored.
+		later, covered := u, len(u.rows) > 0 && generationOf(u.rows[0]) <= s.Generation
+		if covered || s.Generation >= u.open {
+			if later, err = a.cluster.unstored(ctx, key); err != nil {
+				return u, s, err
+			}
+		}
+		if err := a.checkGuard(s.Generation, u, later.open); err != nil || !covered || later.deferral == u.deferral {
+			return u, s, err
+		}
+		u = later
+	}
+	return u, s, fmt.Errorf("%w: rows of %s were deferred during each attempt to read a total",
+		ErrNotApplied, a.cluster.schema.name)
+}
+
+func generationOf(row []any) int64 {
+	generation, _ := row[0].(int64)
+	return generation
 }
 
 func (a *aggregatorCluster) unstored(ctx context.Context, key string) (u unstored, _ error) {
@@ -81,6 +105,9 @@ func (a *aggregatorCluster) unstored(ctx context.Context, key string) (u unstore
 	u.stored, _ = reply[0].(int64)
 	u.open, _ = reply[1].(int64)
 	u.uncompared, _ = reply[4].(int64)
+	if len(reply) > 5 {
+		u.deferral, _ = reply[5].(int64)
+	}
 	rows, _ := reply[3].([]any)
 	for _, row := range rows {
 		cells, _ := row.([]any)
@@ -140,7 +167,7 @@ func (g *guard) snapshot(ctx context.Context, layout *sqltable.Layout, key strin
 }
 
 // checkGuard returns an error unless the table has exactly the cluster's generations up to guard.
-func (a *Aggregator[K, V]) checkGuard(ctx context.Context, guard int64, u unstored, key string) (err error) {
+func (a *Aggregator[K, V]) checkGuard(guard int64, u unstored, open int64) error {
 	name := a.cluster.schema.name
 	switch {
 	case guard < 0:
@@ -152,15 +179,11 @@ func (a *Aggregator[K, V]) checkGuard(ctx context.Context, guard int64, u unstor
 	case 0 < guard && guard < u.uncompared:
 		return fmt.Errorf("%w: the database was written before %s was created, so its sources may count twice; start a "+
 			"worker that stores it, which compares their positions", ErrMismatch, name)
-	case guard < u.open:
-		return nil
+	case guard >= open:
+		return fmt.Errorf("%w: the database was written by another cluster: its guard of %s is at %d, but generation %d "+
+			"is open; use the right database, or run \"%s\"", ErrMismatch, name, guard, open, resolveCommand(name))
 	}
-	// The open generation may have been ended and stored since the cluster's reply.
-	if u, err = a.cluster.unstored(ctx, key); err != nil || guard < u.open {
-		return err
-	}
-	return fmt.Errorf("%w: the database was written by another cluster: its guard of %s is at %d, but generation %d is "+
-		"open; use the right database, or run \"%s\"", ErrMismatch, name, guard, u.open, resolveCommand(name))
+	return nil
 }
 
 // total merges a table's row with the rows of later generations. It returns nil if there are none.
@@ -178,7 +201,7 @@ func (s *schema) total(snapshot sqltable.Snapshot, rows [][]any) ([]value, error
 	}
 
 	for _, row := range rows {
-		if generation, _ := row[0].(int64); generation <= snapshot.Generation {
+		if generationOf(row) <= snapshot.Generation {
 			continue
 		}
 		found = true

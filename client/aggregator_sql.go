@@ -4,7 +4,6 @@ import (
 	"context"
 	"database/sql"
 	"fmt"
-	"math"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -24,6 +23,9 @@ type guard struct {
 	name    string
 	timeout time.Duration // how long the database waits for a statement or for this process
 	dialect atomic.Int32  // 0 until it is known
+	// isolation is set for a table, whose statements must see what other writers have inserted meanwhile. A Store may
+	// rely on the pool's own level.
+	isolation sql.IsolationLevel
 }
 
 const (
@@ -45,10 +47,12 @@ const (
 // guardedTx is the transaction that stores one generation.
 type guardedTx struct {
 	*sql.Tx
-	guard   *guard
-	conn    *sql.Conn
-	dialect sqltable.Dialect
-	restore string // in MySQL, the assignments that undo the settings of the session
+	guard     *guard
+	conn      *sql.Conn
+	dialect   sqltable.Dialect
+	isolation sql.IsolationLevel
+	restore   string           // the statement that undoes the settings of the session, or ""
+	merger    *sqltable.Merger // nil without a table
 	// The guard's row, as it was when it was locked. The generation of a new row is 0.
 	generation int64
 	positions  string
@@ -56,7 +60,7 @@ type guardedTx struct {
 
 // begin locks and reads the guard.
 func (g *guard) begin(ctx context.Context) (_ *guardedTx, err error) {
-	tx := &guardedTx{guard: g, restore: "SESSION wait_timeout = DEFAULT"}
+	tx := &guardedTx{guard: g}
 	tx.conn, err = g.db.Conn(ctx)
 	if err != nil {
 		return nil, err
@@ -71,6 +75,9 @@ func (g *guard) begin(ctx context.Context) (_ *guardedTx, err error) {
 	tx.dialect, err = g.findDialect(ctx, tx.conn)
 	if err != nil {
 		return nil, err
+	}
+	if err := tx.prepare(ctx); err != nil {
+		return nil, markUnfit(err)
 	}
 	if err := tx.lockOrCreate(ctx); err != nil {
 		return nil, err
@@ -105,32 +112,21 @@ func (g *guard) findDialect(ctx context.Context, conn sqltable.Database) (sqltab
 	return sqltable.Dialect(g.dialect.Load()), nil
 }
 
-// lock begins the transaction. A worker that hangs must not keep the guard locked, so the database gets a timeout too.
+// lock begins the transaction.
 //
 // It locks the guard with an upsert that changes nothing, which also works if the row does not exist yet.
 func (tx *guardedTx) lock(ctx context.Context) (err error) {
 	tx.rollback()
-	tx.Tx, err = tx.conn.BeginTx(ctx, nil)
+	tx.Tx, err = tx.conn.BeginTx(ctx, &sql.TxOptions{Isolation: tx.isolation})
 	if err != nil {
 		return err
 	}
 
-	var settings []string
 	lock := lockGuard
-	timeout := strconv.FormatInt(min(milliseconds(tx.guard.timeout), math.MaxInt32), 10)
-	switch tx.dialect {
-	case postgres: // at the commit, a deferred constraint would not tell which row is at fault
-		settings = []string{
-			"SET LOCAL statement_timeout = " + timeout,
-			"SET LOCAL idle_in_transaction_session_timeout = " + timeout,
-			"SET CONSTRAINTS ALL IMMEDIATE",
-		}
-	case mysql:
-		settings = []string{fmt.Sprint("SET SESSION wait_timeout = ", int64(tx.guard.timeout.Seconds())+1)}
+	if tx.dialect == mysql {
 		lock = lockMySQLGuard
 	}
-
-	for _, statement := range settings {
+	for _, statement := range tx.settings() {
 		if _, err := tx.ExecContext(ctx, statement); err != nil {
 			return err
 		}
@@ -150,7 +146,7 @@ func (tx *guardedTx) lockOrCreate(ctx context.Context) error {
 		tx.rollback()
 		create := fmt.Sprintf(createGuard, "TEXT", "TEXT")
 		if tx.dialect == mysql {
-			create = fmt.Sprintf(createGuard, "VARBINARY(255)", "LONGTEXT")
+			create = fmt.Sprintf(createGuard, "VARBINARY(255)", "LONGTEXT") + " ENGINE = InnoDB"
 		}
 		// In PostgreSQL, this fails if another worker creates the table at the same time. The lock then succeeds.
 		_, refusal := tx.conn.ExecContext(ctx, create)
@@ -206,8 +202,8 @@ func (tx *guardedTx) rollback() {
 // rolls back.
 func (tx *guardedTx) close(ctx context.Context) {
 	tx.rollback()
-	if tx.dialect == mysql {
-		sqltable.Restore(ctx, tx.conn, "SET "+tx.restore)
+	if tx.restore != "" {
+		sqltable.Restore(ctx, tx.conn, tx.restore)
 	}
 	tx.conn.Close()
 }

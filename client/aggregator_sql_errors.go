@@ -13,34 +13,44 @@ import (
 	"strings"
 )
 
-// databaseError is the code of an error that a database has sent. Only the member for that database is set.
+// databaseError is the code of an error that a database has sent. Only the members for that database are set.
 type databaseError struct {
-	state         string // PostgreSQL's SQLSTATE
-	mysql, sqlite int64  // MySQL's error number, and SQLite's primary result code
+	state, routine string // PostgreSQL's SQLSTATE, and the function that has raised it
+	mysql, sqlite  int64  // MySQL's error number, and SQLite's primary result code
 }
 
 // errorList lists errors of each database. A SQLSTATE may be a prefix, such as a class.
 type errorList struct {
-	states        []string
-	mysql, sqlite []int64
+	states, routines []string
+	mysql, sqlite    []int64
 }
 
 var (
 	// rowErrors concern a row rather than the database or the program: invalid data, violated constraints and check
-	// options, exceeded limits, text outside the column's character set, a missing partition, and errors that a trigger
-	// raises. 21000 means that two keys are one to the database. Halving separates them.
+	// options, exceeded limits, text outside the column's character set, and errors that a trigger raises.
+	// 21000 means that two keys are one to the database. Halving separates them.
 	rowErrors = errorList{
 		states: []string{"21000", "22", "23", "44", "54", "P0001"},
 		mysql: []int64{
 			1048, 1062, 1264, 1265, 1267, 1270, 1271, 1292, 1300, 1365, 1366, 1367, 1369, 1406, 1411, 1416, 1441, 1451,
-			1452, 1526, 1586, 1591, 1644, 1690, 1748, 1977, 3819, 4025,
+			1452, 1586, 1644, 1690, 1977, 3819, 4025,
 		},
 		sqlite: []int64{18, 19, 20},
 	}
+	// tableErrors hit some rows, which can be stored once the table is mended: an exhausted id, a generated column in the
+	// key, and a missing partition or privilege. PostgreSQL gives the last two the states of a violated CHECK and policy.
+	// Its messages are translated, so only the routine tells them apart.
+	tableErrors = errorList{
+		states:   []string{"2200H", "428C9"},
+		routines: []string{"ExecFindPartition", "aclcheck_error", "nextval_internal"},
+		mysql:    []int64{167, 1467, 1526, 1591, 1748, 1906, 3105, 4084},
+	}
+	// idOverflowErrors say that a bigint cannot be narrowed. Rows are sent in their columns' types, so it is a sequence's.
+	idOverflowErrors = errorList{routines: []string{"int82", "int84"}}
+	duplicateErrors  = errorList{states: []string{"23505"}, mysql: []int64{1062, 1586}}
 	// globalErrors never make a dead letter, even if they hit a single row: a broken connection, a conflict, a timeout,
 	// a lack of disk or memory, a read-only database, a missing table or privilege, a shutdown, and corruption.
-	// PostgreSQL's 42501 is not listed, because row-level security raises it too. If a privilege is missing, the probes
-	// find no control.
+	// PostgreSQL's 42501 is not listed, because row-level security raises it too.
 	globalErrors = errorList{
 		states: []string{
 			"08", "25006", "25P03", "25P04", "26000", "28", "3D", "3F", "40", "42P01", "42P05", "53", "55006", "55P03",
@@ -66,7 +76,7 @@ var (
 func (e databaseError) is(list errorList) bool {
 	inClass := func(class string) bool { return strings.HasPrefix(e.state, class) }
 	return slices.ContainsFunc(list.states, inClass) || slices.Contains(list.mysql, e.mysql) ||
-		slices.Contains(list.sqlite, e.sqlite)
+		slices.Contains(list.sqlite, e.sqlite) || slices.Contains(list.routines, e.routine)
 }
 
 // findDatabaseError returns the first error of a database in err's tree. It knows the drivers' errors by their shape,
@@ -76,7 +86,11 @@ func findDatabaseError(err error) (_ databaseError, ok bool) {
 		return databaseError{}, false
 	}
 	if stated, ok := err.(interface{ SQLState() string }); ok {
-		return databaseError{state: stated.SQLState()}, true
+		e := databaseError{state: stated.SQLState()}
+		if v := reflect.Indirect(reflect.ValueOf(err)); v.Kind() == reflect.Struct {
+			e.routine = v.FieldByName("Routine").String()
+		}
+		return e, true
 	}
 	kind := strings.TrimPrefix(reflect.TypeOf(err).String(), "*")
 	if coded, ok := err.(interface{ Code() int }); ok && strings.Contains(kind, "sqlite") {
@@ -111,12 +125,23 @@ func mentions(err error, texts ...string) bool {
 	return slices.ContainsFunc(texts, func(text string) bool { return strings.Contains(err.Error(), text) })
 }
 
-// concernsRow reports whether an error of Store is known to be the fault of some row.
+// errTable marks further errors that are like tableErrors.
+var errTable = errors.New("table")
+
+func isTablesFault(err error) bool {
+	return (errors.Is(err, errTable) || isListed(err, tableErrors)) && !errors.Is(err, errPermanent)
+}
+
+func isDuplicate(err error) bool {
+	return isListed(err, duplicateErrors) || isListed(err, rowErrors) && mentions(err, "UNIQUE constraint") // SQLite's
+}
+
+// concernsRow reports whether an error of Store is known to be caused by some row.
 func concernsRow(err error) bool {
-	if errors.Is(err, errPermanent) {
+	if errors.Is(err, errPermanent) || isTablesFault(err) {
 		return true
 	}
-	if e, ok := findDatabaseError(err); ok || isUnfit(err) {
+	if e, ok := findDatabaseError(err); ok || isUnfit(err) || isDifference(err) {
 		return e.is(rowErrors)
 	}
 	// pgx and database/sql check the range of an integer before they send it.
@@ -128,7 +153,7 @@ func isGlobal(err error) bool {
 	if isUnfit(err) { // its text may quote a row
 		return false
 	}
-	if _, ok := errors.AsType[net.Error](err); ok || isListed(err, globalErrors) || lacksTable(err) {
+	if _, ok := errors.AsType[net.Error](err); ok || isListed(err, globalErrors) || lacksTable(err) || isDifference(err) {
 		return true
 	}
 	broken := []error{context.Canceled, driver.ErrBadConn, sql.ErrConnDone, io.ErrUnexpectedEOF}

@@ -48,6 +48,7 @@ type storer[K comparable, V any] struct {
 	start   startCheck // guarded by turn
 	typed   bool       // claims have the option TYPES; guarded by turn
 	probing probeSchedule
+	refused atomic.Int64 // the generation whose rows were all rejected
 	// These keep a lasting condition from being logged at each attempt.
 	warnedMissing, warnedAhead atomic.Bool
 	use                        storeUse

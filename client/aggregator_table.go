@@ -89,9 +89,14 @@ func isUnfit(err error) bool {
 	return ok
 }
 
+func isDifference(err error) bool {
+	_, ok := errors.AsType[sqltable.DifferenceError](err)
+	return ok
+}
+
 // markUnfit wraps the error of a table that does not fit in [ErrConfig].
 func markUnfit(err error) error {
-	if isUnfit(err) {
+	if isUnfit(err) || isDifference(err) {
 		return fmt.Errorf("%w: %w", ErrConfig, err)
 	}
 	return err
@@ -105,6 +110,10 @@ func (a *rowsAttempt[K, V]) prepareTable(ctx context.Context, tx *guardedTx) (er
 			return err
 		}
 	}
+	tx.merger = a.layout.Merger(tx)
+	if tx.dialect == sqlite {
+		return markUnfit(sqltable.CheckJournal(ctx, tx, a.layout.Schema))
+	}
 	enter, leave := a.layout.Session()
 	if enter != "" {
 		if _, err = tx.ExecContext(ctx, "SET "+enter); err == nil {
@@ -114,11 +123,20 @@ func (a *rowsAttempt[K, V]) prepareTable(ctx context.Context, tx *guardedTx) (er
 	return err
 }
 
-// upsert is the Store of an aggregator with a table.
-func (a *rowsAttempt[K, V]) upsert(ctx context.Context, tx *guardedTx, rows []readRow[K, V]) error {
+// merge is the Store of an aggregator with a table.
+func (a *rowsAttempt[K, V]) merge(ctx context.Context, tx *guardedTx, rows []readRow[K, V]) error {
 	cells := make([][]string, len(rows))
 	for i := range rows {
 		cells[i] = rows[i].cells
 	}
-	return markUnfit(a.layout.Upsert(ctx, tx, cells))
+	err := tx.merger.Merge(ctx, cells)
+	if insertion, ok := errors.AsType[sqltable.InsertError](err); ok {
+		rivalled := a.layout.HasRivalKey && tx.dialect != mysql // MySQL reports an exhausted id as a duplicate
+		if isDuplicate(err) && !rivalled || isListed(err, idOverflowErrors) {
+			return markedError{mark: errTable, error: fmt.Errorf("the table %s takes no new row for the key (%.200s): %w; "+
+				"the likely cause is an automatic id that has run out, another unique key, a trigger that changes the "+
+				"key, or a policy that hides its row", a.table.Name, insertion.Key, err)}
+		}
+	}
+	return markUnfit(err)
 }

@@ -46,7 +46,7 @@ func (a *rowsAttempt[K, V]) write(
 
 	failure := catchPanic(func() error {
 		if a.table != nil {
-			return a.upsert(ctx, tx, rows)
+			return a.merge(ctx, tx, rows)
 		}
 		return a.o.Store(ctx, tx.Tx, decoded(rows))
 	})
@@ -75,6 +75,7 @@ func (a *rowsAttempt[K, V]) write(
 			"the transaction has ended or failed in Store, which must neither commit, roll back nor ignore errors: %w",
 			errors.Join(failure, err))}
 	}
+	a.controlled = a.controlled || failure == nil && !idle
 	return idle, failure, nil
 }
 

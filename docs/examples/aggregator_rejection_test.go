@@ -59,8 +59,6 @@ func TestOneRejectedRowStopsNoOther(t *testing.T) {
 				}
 				return err
 			}},
-		"a missing partition": {kind: "mariadb", bad: "bad", reason: "1526",
-			setup: []string{"ALTER TABLE views PARTITION BY RANGE COLUMNS (page) (PARTITION p VALUES LESS THAN ('b'))"}},
 		"a trigger that rolls back": {kind: "sqlite", bad: "bad", reason: "refused", setup: []string{
 			"CREATE TRIGGER refuse BEFORE INSERT ON views WHEN NEW.page = 'bad' BEGIN SELECT RAISE(ROLLBACK, 'refused'); END",
 		}},
@@ -93,6 +91,20 @@ func TestOneRejectedRowStopsNoOther(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestRowWithoutAPartitionWaitsAndStopsNoOther(t *testing.T) {
+	d := newMariaDB(t)
+	d.exec(t, "ALTER TABLE views PARTITION BY RANGE COLUMNS (page) (PARTITION p VALUES LESS THAN ('b'))")
+	w := d.start(t, time.Hour, d.store)
+	w.add("a", "z")
+	check(t, w.Close(t.Context()))
+	d.wantWaiting(t, 1, 0)
+	check(t, equal(strings.Contains(fmt.Sprint(w.reported(client.ErrPending)), `["z"]: Error 1526`), true))
+
+	d.exec(t, "ALTER TABLE views REMOVE PARTITIONING")
+	check(t, d.start(t, time.Hour, d.store).Close(t.Context()))
+	check(t, equal(fmt.Sprint(totals(t, d.DB)), "map[a:1 z:1]"))
 }
 
 func TestGenerationWhoseOnlyRowIsBadDoesNotBlockLaterOnes(t *testing.T) {

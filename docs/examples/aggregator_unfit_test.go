@@ -32,7 +32,6 @@ func TestRowsWaitUntilTheTableFits(t *testing.T) {
 		{"postgres", "(k text PRIMARY KEY, n bigint) PARTITION BY LIST (k); " +
 			"CREATE UNLOGGED TABLE part PARTITION OF totals DEFAULT", "UNLOGGED.*part SET LOGGED"},
 		{"mariadb", "(k varchar(9) PRIMARY KEY, n bigint) ENGINE = MyISAM", "MyISAM.*ENGINE = InnoDB"},
-		{"mariadb", "(k varchar(9) PRIMARY KEY, n bigint, slug int DEFAULT 0 UNIQUE)", "another unique key, slug"},
 	}
 	inEachDatabase(t, func(t *testing.T, d *database) {
 		added := int64(0)

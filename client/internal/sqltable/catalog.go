@@ -3,7 +3,6 @@ package sqltable
 import (
 	"context"
 	"database/sql"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -53,8 +52,10 @@ type definition struct {
 	scale    int // the digits after the point of a decimal or a time, or -1 for any number
 	digits   int // all digits of a decimal, or 0 for any number
 	notNull  bool
-	// optional means that an INSERT may leave it out, and counter that it then gets a new number.
-	optional, counter bool
+	optional bool // an INSERT may leave it out
+	moves    bool // it has MySQL's ON UPDATE CURRENT_TIMESTAMP
+	// These are those of MySQL's text. In SQLite, a part of the key has the collation of the unique index.
+	charset, collation string
 }
 
 // index is a unique index.
@@ -78,7 +79,7 @@ const (
 SELECT attname::text, format_type(type, modifier), typname::text,
     CASE WHEN typname IN ('varchar', 'bpchar') AND modifier >= 4 THEN modifier - 4 ELSE -1 END,
     CASE WHEN typname = 'numeric' AND modifier >= 4 THEN (modifier - 4) & 2047 ELSE modifier END,
-    required, defaulted OR NOT required, false
+    required, defaulted OR NOT required, false, '', ''
 FROM typed JOIN pg_type ON pg_type.oid = type AND typtype <> 'd'
 JOIN pg_attribute a ON attrelid = to_regclass($1) AND a.attnum = typed.attnum ORDER BY a.attnum`
 	postgresIndexes = `SELECT indexrelid::regclass::text, coalesce(attname::text, ''), '',
@@ -86,29 +87,21 @@ JOIN pg_attribute a ON attrelid = to_regclass($1) AND a.attnum = typed.attnum OR
 FROM pg_index CROSS JOIN generate_series(0, indnkeyatts - 1) i
 LEFT JOIN pg_attribute ON attrelid = indrelid AND attnum = indkey[i]
 WHERE indrelid = to_regclass($1) AND indisunique`
-	postgresVolatile = `WITH RECURSIVE tree(id) AS (
-    SELECT to_regclass($1)::oid
-  UNION
-    SELECT c.oid FROM tree JOIN pg_inherits ON inhparent = id JOIN pg_class c ON c.oid = inhrelid WHERE relispartition)
-SELECT c.oid::regclass::text, relpersistence = 't'
-FROM tree JOIN pg_class c ON c.oid = id WHERE relpersistence <> 'p' AND relkind <> 'p' LIMIT 1`
 
 	mysqlTable   = ` WHERE table_schema = COALESCE(?, DATABASE()) AND table_name = ?`
 	mysqlColumns = `SELECT column_name, column_type, data_type, COALESCE(character_maximum_length, -1),
     COALESCE(CAST(COALESCE(numeric_scale, datetime_precision) AS SIGNED), -1), is_nullable = 'NO',
     is_nullable = 'YES' OR column_default IS NOT NULL OR extra LIKE '%auto_increment%' OR extra LIKE '%GENERATED%',
-    extra LIKE '%auto_increment%'
+    extra LIKE '%on update%', COALESCE(character_set_name, ''), COALESCE(collation_name, '')
 FROM information_schema.columns` + mysqlTable + ` ORDER BY ordinal_position`
 	mysqlIndexes = `SELECT index_name, COALESCE(column_name, ''), '', sub_part IS NULL
 FROM information_schema.statistics` + mysqlTable + ` AND non_unique = 0`
-	mysqlEngine = `SELECT COALESCE(t.engine, ''), COALESCE(e.transactions, '') = 'YES'
-FROM information_schema.tables t LEFT JOIN information_schema.engines e ON e.engine = t.engine` + mysqlTable
 
 	// An INTEGER PRIMARY KEY is the row's id, and has no index.
 	sqliteRowID = `pk > 0 AND NOT EXISTS (SELECT 1 FROM pragma_index_list(?2, ?1) WHERE origin = 'pk')`
 
 	sqliteColumns = `SELECT name, type, type, -1, -1, "notnull",
-    NOT "notnull" OR dflt_value IS NOT NULL OR ` + sqliteRowID + `, 0 FROM pragma_table_info(?2, ?1)`
+    NOT "notnull" OR dflt_value IS NOT NULL OR ` + sqliteRowID + `, 0, '', '' FROM pragma_table_info(?2, ?1)`
 	sqliteIndexes = `SELECT i.name, coalesce(c.name, ''), c.coll, NOT i.partial
 FROM pragma_index_list(?2, ?1) i, pragma_index_xinfo(i.name, ?1) c WHERE i."unique" AND c."key"
 UNION ALL SELECT '', name, '', 1 FROM pragma_table_info(?2, ?1) WHERE ` + sqliteRowID
@@ -149,7 +142,9 @@ func (c catalog) each(ctx context.Context, queries [3]string, into []any, f func
 // columns returns none if the table does not exist.
 func (c catalog) columns(ctx context.Context) (all []definition, _ error) {
 	var d definition
-	into := []any{&d.name, &d.typeName, &d.baseType, &d.length, &d.scale, &d.notNull, &d.optional, &d.counter}
+	into := []any{
+		&d.name, &d.typeName, &d.baseType, &d.length, &d.scale, &d.notNull, &d.optional, &d.moves, &d.charset, &d.collation,
+	}
 	err := c.each(ctx, [3]string{postgresColumns, sqliteColumns, mysqlColumns}, into, func() {
 		d.classify(c.dialect)
 		all = append(all, d)
@@ -172,21 +167,6 @@ func (c catalog) indexes(ctx context.Context) (all []index, _ error) {
 		all[i].whole = all[i].whole && whole
 	})
 	return all, err
-}
-
-// engine returns the storage engine of a table of MySQL.
-func (c catalog) engine(ctx context.Context) (name string, transactional bool, _ error) {
-	err := c.db.QueryRowContext(ctx, mysqlEngine, c.arguments()...).Scan(&name, &transactional)
-	return name, transactional, err
-}
-
-// volatile returns the name of a table of PostgreSQL, or of one of its partitions, if that is unlogged or temporary.
-func (c catalog) volatile(ctx context.Context) (name string, temporary bool, _ error) {
-	err := c.db.QueryRowContext(ctx, postgresVolatile, c.arguments()...).Scan(&name, &temporary)
-	if errors.Is(err, sql.ErrNoRows) {
-		return "", false, nil
-	}
-	return name, temporary, err
 }
 
 // exactCollation returns the collation of MySQL that tells all texts apart. utf8mb4_bin ignores trailing spaces.

@@ -1,6 +1,7 @@
 package sqltable
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -18,6 +19,10 @@ type Layout struct {
 	readAt  time.Time
 
 	exactCollation string // the one to suggest, in MySQL
+	storage
+
+	// HasRivalKey means that a row's own values can violate a unique index, although its key is new.
+	HasRivalKey bool
 }
 
 // Age returns how long ago the catalog was read.
@@ -27,9 +32,8 @@ func (l *Layout) Age() time.Duration { return time.Since(l.readAt) }
 type column struct {
 	Column
 	definition
-	dialect   Dialect
-	quoted    string
-	collation string // of the unique index, in SQLite
+	dialect Dialect
+	quoted  string
 }
 
 func (l *Layout) key() []*column    { return l.columns[:len(l.table.Key)] }
@@ -59,39 +63,11 @@ func (t *Table) Inspect(ctx context.Context, db Database, d Dialect) (*Layout, e
 	if err := l.checkStorage(ctx, c); err != nil {
 		return nil, err
 	}
-	if err := l.matchIndexes(indexes, definitions); err != nil {
+	if err := l.matchIndexes(indexes); err != nil {
 		return nil, err
 	}
 	l.queries = l.newQueries()
 	return l, nil
-}
-
-// checkStorage refuses a table whose rows could part from the guard.
-func (l *Layout) checkStorage(ctx context.Context, c catalog) error {
-	switch l.dialect {
-	case MySQL:
-		engine, transactional, err := c.engine(ctx)
-		if err != nil {
-			return fmt.Errorf("read the engine of the table %s: %w", l.table.Name, err)
-		}
-		if !transactional {
-			return l.unfit("has the engine %q, which cannot roll back; run: ALTER TABLE %s ENGINE = InnoDB",
-				engine, l.table.quoted(MySQL))
-		}
-	case Postgres:
-		name, temporary, err := c.volatile(ctx)
-		switch {
-		case err != nil:
-			return fmt.Errorf("read the persistence of the table %s: %w", l.table.Name, err)
-		case temporary:
-			return l.unfit("is temporary, so it loses rows that the guard records as stored; this would fit: %s",
-				l.createStatement())
-		case name != "":
-			return l.unfit("is UNLOGGED, so a crash would lose rows that the guard records as stored; run: "+
-				"ALTER TABLE %s SET LOGGED", name)
-		}
-	}
-	return nil
 }
 
 func (l *Layout) unfit(format string, args ...any) error {
@@ -133,8 +109,8 @@ func (l *Layout) matchColumns(definitions []definition) error {
 
 	for _, other := range definitions {
 		if !other.optional && !named(l.columns, other.name) {
-			return l.unfit("has the column %s, which is NOT NULL, has no default, and is no field; give it a default, "+
-				"or use: %s", other.name, l.createStatement())
+			return l.unfit("has the column %s, which is NOT NULL, has no default, and is no field; give it a default "+
+				"in the database, or use: %s", other.name, l.createStatement())
 		}
 	}
 	return nil
@@ -144,7 +120,7 @@ func named(columns []*column, name string) bool {
 	return slices.ContainsFunc(columns, func(c *column) bool { return c.name == name })
 }
 
-func (l *Layout) matchIndexes(indexes []index, definitions []definition) error {
+func (l *Layout) matchIndexes(indexes []index) error {
 	t, d := l.table, l.dialect
 	// An index that has the whole key among its columns is violated only by a row with the same key.
 	coversKey := func(x index) bool {
@@ -157,33 +133,27 @@ func (l *Layout) matchIndexes(indexes []index, definitions []definition) error {
 			"CREATE UNIQUE INDEX %s ON %s (%[1]s)", t.quotedKey(d), d.quote(name+"_key"), t.quoted(d))
 	}
 	for _, c := range l.key() {
-		c.collation = indexes[i].collations[slices.Index(indexes[i].columns, c.name)]
+		c.collation = cmp.Or(indexes[i].collations[slices.Index(indexes[i].columns, c.name)], c.collation)
 	}
-
-	for _, x := range indexes {
-		alwaysNew := slices.ContainsFunc(definitions, func(c definition) bool {
-			return c.counter && slices.Contains(x.columns, c.name) && !named(l.columns, c.name)
-		})
-		if d == MySQL && !coversKey(x) && !alwaysNew {
-			return l.unfit("has another unique key, %s, by which MySQL would merge the rows of different keys; run: "+
-				"ALTER TABLE %s DROP INDEX %s", x.name, t.quoted(d), d.quote(x.name))
-		}
-	}
+	l.HasRivalKey = slices.ContainsFunc(indexes, func(x index) bool {
+		return x.whole && !coversKey(x) && slices.ContainsFunc(x.columns, func(name string) bool { return named(l.columns, name) })
+	})
 	return nil
 }
 
-// Session returns the assignments of a SET statement that prepare a connection for [Layout.Upsert], and those that undo
+// Session returns the assignments of a SET statement that prepare a connection for [Layout.Merger], and those that undo
 // this. Only MySQL needs them.
 //
 // Outside its strict mode, MySQL clips values that are out of range. It also takes the key 0 for a request for a new
-// number, and converts a TIMESTAMP by the session's zone.
+// number, converts a TIMESTAMP by the session's zone, and with sql_safe_updates refuses an UPDATE with a join.
 func (l *Layout) Session() (enter, leave string) {
 	if l.dialect != MySQL {
 		return "", ""
 	}
 	enter = "@phonond_mode = @@sql_mode, " +
-		"sql_mode = CONCAT_WS(',', NULLIF(@@sql_mode, ''), 'STRICT_ALL_TABLES', 'NO_AUTO_VALUE_ON_ZERO')"
-	leave = "sql_mode = @phonond_mode"
+		"sql_mode = CONCAT_WS(',', NULLIF(@@sql_mode, ''), 'STRICT_ALL_TABLES', 'NO_AUTO_VALUE_ON_ZERO'), " +
+		"@phonond_safe = @@sql_safe_updates, sql_safe_updates = 0"
+	leave = "sql_mode = @phonond_mode, sql_safe_updates = @phonond_safe"
 	if l.dependsOnZone() { // otherwise the zone is left alone, for the sake of the table's defaults and triggers
 		enter += ", @phonond_zone = @@time_zone, time_zone = '+00:00'"
 		leave += ", time_zone = @phonond_zone"

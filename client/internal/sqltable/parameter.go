@@ -124,7 +124,16 @@ func (c *column) bytesParameter(bytes string) any {
 	return []byte(bytes)
 }
 
+// losesSpaces reports whether MySQL drops a key's trailing spaces, and then takes it for another key.
+func (c *column) losesSpaces() bool {
+	noPad := strings.Contains(c.collation, "_0900_") || strings.Contains(c.collation, "_nopad_")
+	return noPad && c.isKey() && c.baseType == "char"
+}
+
 func (c *column) textParameter(text string) any {
+	if strings.HasSuffix(text, " ") && c.losesSpaces() {
+		return nil
+	}
 	switch c.class {
 	case textClass, anyClass, uuidClass, otherClass:
 		return c.stringParameter(text)

@@ -4,50 +4,53 @@ import (
 	"context"
 	"database/sql"
 	"database/sql/driver"
-	"errors"
 	"fmt"
 	"strings"
 )
 
-// queries are the statements that read the row of one key.
-type queries struct {
-	lock string // has no result if the row does not exist
-	// These have one result, which starts with the guard's generation. That is NULL in the second.
-	guarded, unguarded string
-}
+// queries read the row of one key. Their one result starts with the guard's generation, which is NULL in the second, and
+// with whether row-level security applies.
+type queries struct{ guarded, unguarded string }
 
 func (l *Layout) newQueries() (q queries) {
-	d, table := l.dialect, l.table.quoted(l.dialect)
-	selections := list(l.columns, func(_ int, c *column) string { return c.selection() })
-	var conditions []string
-	for i, c := range l.key() {
-		condition := "t." + c.quoted + " = " + d.placeholder(i)
-		if c.collation != "" {
-			condition += " COLLATE " + d.quote(c.collation)
-		}
-		conditions = append(conditions, condition)
+	d, parameters := l.dialect, len(l.key())
+	secured := "0"
+	if d == Postgres {
+		secured = "row_security_active(" + d.placeholder(parameters) + "::text)"
+		parameters++
 	}
-	where := strings.Join(conditions, " AND ")
-
-	q.lock = fmt.Sprintf("SELECT %s FROM %s t WHERE %s", selections, table, where)
-	if d != SQLite {
-		q.lock += " FOR UPDATE"
-	}
-	join := fmt.Sprintf("%s FROM (SELECT 1) one LEFT JOIN %s t ON %s", selections, table, where)
+	join := fmt.Sprintf("%s, %s FROM (SELECT 1) one LEFT JOIN %s t ON %s", secured,
+		list(l.columns, func(_ int, c *column) string { return c.selection("t." + c.quoted) }),
+		l.table.quoted(d), l.match(d.placeholder))
 	q.unguarded = "SELECT NULL, " + join
 	q.guarded = fmt.Sprintf("SELECT g.generation, %s LEFT JOIN phonond_aggregators g ON g.db = %s AND g.name = %s",
-		join, d.placeholder(len(conditions)), d.placeholder(len(conditions)+1))
+		join, d.placeholder(parameters), d.placeholder(parameters+1))
 	return q
 }
 
-// selection returns the expression that reads a column in a form that depends on no setting of the driver or the session.
-func (c *column) selection() string {
-	name := "t." + c.quoted
+// match returns the condition that a row of t has a key, as the unique index compares them.
+func (l *Layout) match(part func(i int) string) string {
+	var conditions []string
+	for i, c := range l.key() {
+		condition := "t." + c.quoted + " = " + part(i)
+		if c.collation != "" && l.dialect == SQLite {
+			condition += " COLLATE " + SQLite.quote(c.collation)
+		}
+		conditions = append(conditions, condition)
+	}
+	return strings.Join(conditions, " AND ")
+}
+
+// selection wraps an expression of the column's type, so that it depends on no setting of the driver or the session.
+func (c *column) selection(value string) string {
+	name := "(" + value + ")"
 	switch {
 	case c.dialect == SQLite: // an expression has no declared type, by which a driver would convert it
 		return "+" + name
 	case c.class == integerClass, c.class == floatClass, c.class == bytesClass:
 		return name
+	case c.dialect == MySQL && (c.class == localClass || c.class == instantClass):
+		return "CAST(CAST(" + name + " AS DATETIME(6)) AS CHAR)"
 	case c.dialect == MySQL:
 		return "CAST(" + name + " AS CHAR)"
 	case c.class == dateClass:
@@ -63,20 +66,23 @@ func (c *column) selection() string {
 	return name + "::text"
 }
 
-// lookup returns the parameters that find a key. PostgreSQL converts text to the column's own type, and so compares as
-// its index does.
+// lookup returns the parameters of the unguarded query. PostgreSQL converts text to the column's own type, and so
+// compares as its index does.
 func (l *Layout) lookup(key []any) []any {
-	parameters := make([]any, len(key), len(key)+2)
+	parameters := make([]any, len(key), len(key)+3)
 	for i, p := range key {
 		if _, isBytes := p.([]byte); l.dialect == Postgres && !isBytes {
 			p = plainText(p)
 		}
 		parameters[i] = p
 	}
+	if l.dialect == Postgres {
+		return append(parameters, l.table.quoted(Postgres))
+	}
 	return parameters
 }
 
-// scan returns the values of a result, or nil if there is none.
+// scan returns the values of a result.
 func scan(row *sql.Row, width int) ([]any, error) {
 	values := make([]any, 2*width)
 	values, pointers := values[:width], values[width:]
@@ -84,9 +90,6 @@ func scan(row *sql.Row, width int) ([]any, error) {
 		pointers[i] = &values[i]
 	}
 	err := row.Scan(pointers...)
-	if errors.Is(err, sql.ErrNoRows) {
-		return nil, nil
-	}
 	return values, err
 }
 
@@ -104,7 +107,7 @@ type Snapshot struct {
 }
 
 // Read reads a key's row, and the guard unless that is nil. It returns an [UnfitError] if the columns cannot hold the
-// key, or if the row belongs to another key that the database takes for the same.
+// key, if the row belongs to another key that the database takes for the same, or if it may be hidden.
 func (l *Layout) Read(ctx context.Context, db *sql.DB, key string, guard *Guard) (s Snapshot, _ error) {
 	parts, err := l.appendKey(nil, key)
 	if err != nil {
@@ -114,7 +117,7 @@ func (l *Layout) Read(ctx context.Context, db *sql.DB, key string, guard *Guard)
 	if guard != nil {
 		query, parameters = l.queries.guarded, append(parameters, guard.DB, guard.Name)
 	}
-	values, err := l.queryInUTC(ctx, db, query, parameters)
+	values, err := l.queryRow(ctx, db, parts, query, parameters)
 	if err != nil {
 		return s, err
 	}
@@ -124,7 +127,7 @@ func (l *Layout) Read(ctx context.Context, db *sql.DB, key string, guard *Guard)
 		return s, err
 	}
 	s.Generation = generation.Int64
-	values = values[1:]
+	values = values[2:]
 	if values[0] == nil {
 		return s, nil
 	}
@@ -149,22 +152,41 @@ func (l *Layout) Read(ctx context.Context, db *sql.DB, key string, guard *Guard)
 	return s, nil
 }
 
-func (l *Layout) queryInUTC(ctx context.Context, db *sql.DB, query string, parameters []any) ([]any, error) {
-	width := 1 + len(l.columns)
-	if !l.dependsOnZone() {
-		return scan(db.QueryRowContext(ctx, query, parameters...), width)
+func (l *Layout) queryRow(ctx context.Context, db *sql.DB, key row, query string, parameters []any) ([]any, error) {
+	width := 2 + len(l.columns)
+	mayBeHidden := func(values []any) bool { return values[1] == true && values[2] == nil }
+	if !l.dependsOnZone() && !l.dirtyReads {
+		values, err := scan(db.QueryRowContext(ctx, query, parameters...), width)
+		if err != nil || !mayBeHidden(values) {
+			return values, err
+		}
 	}
-	conn, err := db.Conn(ctx)
+
+	conn, err := db.Conn(ctx) // settings and policies are those of one connection
 	if err != nil {
 		return nil, err
 	}
 	defer conn.Close()
-	enter, leave := l.Session()
-	if _, err := conn.ExecContext(ctx, "SET "+enter); err != nil {
-		return nil, err
+	if enter, leave := l.Session(); l.dependsOnZone() {
+		if _, err := conn.ExecContext(ctx, "SET "+enter); err != nil {
+			return nil, err
+		}
+		defer Restore(ctx, conn, "SET "+leave)
 	}
-	defer Restore(ctx, conn, "SET "+leave)
-	return scan(conn.QueryRowContext(ctx, query, parameters...), width)
+	var reader Database = conn
+	if l.dirtyReads {
+		tx, err := conn.BeginTx(ctx, &sql.TxOptions{Isolation: sql.LevelReadCommitted})
+		if err != nil {
+			return nil, err
+		}
+		defer tx.Rollback()
+		reader = tx
+	}
+	values, err := scan(reader.QueryRowContext(ctx, query, parameters...), width)
+	if err == nil && mayBeHidden(values) {
+		err = l.requireVisible(ctx, conn, key)
+	}
+	return values, err
 }
 
 // Restore runs a statement that undoes a session's settings. If that fails, it keeps the connection out of the pool.

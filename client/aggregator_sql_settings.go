@@ -1,0 +1,78 @@
+package client
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+	"math"
+	"strconv"
+
+	"phonond/client/internal/sqltable"
+)
+
+// This file gives the guard's transaction the durability and isolation that it needs, whatever the pool's defaults are.
+
+// prepare does what is only possible before the transaction begins.
+func (tx *guardedTx) prepare(ctx context.Context) error {
+	switch tx.dialect {
+	case sqlite:
+		return tx.prepareSQLite(ctx)
+	case mysql:
+		return tx.prepareMySQL(ctx)
+	}
+	tx.isolation = tx.guard.isolation
+	return nil
+}
+
+func (tx *guardedTx) prepareSQLite(ctx context.Context) error {
+	if err := sqltable.CheckJournal(ctx, tx.conn, "main"); err != nil {
+		return err
+	}
+	const full = 2
+	var synchronous int
+	if err := tx.conn.QueryRowContext(ctx, "PRAGMA synchronous").Scan(&synchronous); err != nil || synchronous >= full {
+		return err
+	}
+	tx.restore = fmt.Sprint("PRAGMA synchronous = ", synchronous)
+	_, err := tx.conn.ExecContext(ctx, fmt.Sprint("PRAGMA synchronous = ", full))
+	return err
+}
+
+func (tx *guardedTx) prepareMySQL(ctx context.Context) error {
+	tx.restore = "SET SESSION wait_timeout = DEFAULT"
+	guards := sqltable.Table{Name: "phonond_aggregators"}
+	if err := guards.CheckEngine(ctx, tx.conn); isUnfit(err) {
+		if _, refusal := tx.conn.ExecContext(ctx, "ALTER TABLE phonond_aggregators ENGINE = InnoDB"); refusal != nil {
+			return fmt.Errorf("%w; the worker could not: %w", err, refusal)
+		}
+	} else if err != nil {
+		return err
+	}
+	if tx.guard.isolation == sql.LevelDefault {
+		return nil
+	}
+	// A binary log of statements needs a higher level. Locking reads are current there too, but also lock gaps.
+	format, err := sqltable.MySQLVariable(ctx, tx.conn, "binlog_format")
+	if format != "STATEMENT" {
+		tx.isolation = tx.guard.isolation
+	}
+	return err
+}
+
+// settings returns the first statements of the transaction. A worker that hangs must not keep the guard locked, so the
+// database gets a timeout too.
+func (tx *guardedTx) settings() []string {
+	switch tx.dialect {
+	case postgres:
+		timeout := strconv.FormatInt(min(milliseconds(tx.guard.timeout), math.MaxInt32), 10)
+		return []string{
+			"SET LOCAL statement_timeout = " + timeout,
+			"SET LOCAL idle_in_transaction_session_timeout = " + timeout,
+			"SET CONSTRAINTS ALL IMMEDIATE", // at the commit, a violation would name no row
+			"SELECT set_config('synchronous_commit', 'on', true) WHERE current_setting('synchronous_commit') = 'off'",
+		}
+	case mysql:
+		return []string{fmt.Sprint("SET SESSION wait_timeout = ", int64(tx.guard.timeout.Seconds())+1)}
+	}
+	return nil
+}
