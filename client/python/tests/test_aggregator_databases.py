@@ -102,7 +102,8 @@ class DatabasesTest(AggregatorCase):
                     if not other.execute("UPDATE views SET n = n + %(n)s WHERE page = %(key)s", row):
                         other.execute("INSERT INTO views VALUES (%(key)s, %(n)s)", row)
         self.count(["ann", "\U0001F600", "unknown"], lambda: pymysql.connect(**address), update_or_insert)
-        self.assertEqual((self.totals(), len(self.records("dead"))), ({"ann": 1}, 2))
+        self.assertEqual((self.totals(), len(self.records("dead"))), ({"ann": 1}, 1))
+        self.assertIn("'unknown': OperationalError: (1526", str(self.errors.pop()))
         self.assert_outside_is_reported(lambda: pymysql.connect(**address))
 
     def count(self, keys: List[str], connect: Callable[[], Any], store: Any = None) -> None:

@@ -151,7 +151,7 @@ class EachDatabase:
             ("", "table .t. .* is missing"),
             ("k BIGINT PRIMARY KEY", "no column .n."),
             ("k BIGINT, n BIGINT", r"no unique key on exactly \(.k.\)"),
-            ("k BIGINT, n BIGINT, PRIMARY KEY (k, n)", "no unique key|another unique key"),
+            ("k BIGINT, n BIGINT, PRIMARY KEY (k, n)", "no unique key"),
             (f"k BIGINT PRIMARY KEY, n {self.TEXT}", "column .n. of type .* does not suit sum"),
             ("k BIGINT PRIMARY KEY, n BIGINT, other BIGINT NOT NULL", "column .other., which is NOT NULL"),
             *self.UNSUITABLE,
@@ -467,8 +467,7 @@ class MariadbTest(Servers, TableCase):
     SCHEMA = "test"
     CASELESS = "k VARCHAR(9) PRIMARY KEY"
     CLOSED = pymysql.InterfaceError
-    UNSUITABLE = [("k BIGINT PRIMARY KEY, n BIGINT UNIQUE", "another unique key, `n`"),
-                  ("k BIGINT PRIMARY KEY, n FLOAT", "too few digits"),
+    UNSUITABLE = [("k BIGINT PRIMARY KEY, n FLOAT", "too few digits"),
                   ("k BIGINT PRIMARY KEY, n DOUBLE(10, 2)", "too few digits")]
     REFUSED = [
         dict(columns="k BIGINT PRIMARY KEY, v DECIMAL(10, 2)",

@@ -18,6 +18,7 @@ Storing:
     storer      claims a generation when it is due; timeouts, and leaving at close
     writer      writes a generation, retries, and finds the rows that the database rejects
     sql         the transaction, and the guard's table, which makes a generation count once
+    settings    its timeouts, durability and isolation
     guard       asks the cluster whether the guard is where it should be
     table       the SQL for the application's table, if there is no store function
     connection  gets and closes database connections

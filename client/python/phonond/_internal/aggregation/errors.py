@@ -18,8 +18,13 @@ _ROW_NUMBERS = {
     1022, 1048, 1062, 1169, 1216, 1217, 1369, 1451, 1452, 1586, 1644, 3819, 4025,  # constraints and triggers
     1263, 1264, 1265, 1292, 1365, 1366, 1367, 1406, 1441, 1690,  # invalid values
     1267, 1270, 1271, 1300, 1977, 3854, 3988,  # text that the column's character set lacks
-    1526, 1591, 1748,  # no partition for a value
 }
+
+# An exhausted id, a generated column in the key, and no partition for a value.
+_TABLE_CODES = {"2200H", 167, 1467, 4084, "428C9", 1906, 3105, 1526, 1591, 1748}
+# PostgreSQL gives a missing partition the state of a violated CHECK, and a missing privilege that of a violated policy.
+# Its messages are translated, so only the routine that has raised the error tells them apart.
+_TABLE_ROUTINES = "ExecFindPartition", "aclcheck_error", "nextval_internal"
 
 _GENERAL_STATES = (
     "08", "25P03", "25P04", "26", "42P05", "57",  # the connection, a pooler, a timeout or a shutdown
@@ -47,6 +52,7 @@ class Scope(enum.Enum):
     """What an error concerns."""
 
     ROW = enum.auto()
+    TABLE = enum.auto()  # it hits some rows, which can be stored once the table is mended
     GENERAL = enum.auto()  # it is transient, or concerns all rows, so it never makes a dead letter
     UNKNOWN = enum.auto()
 
@@ -55,16 +61,24 @@ class UnfitError(ConfigError):
     """A column cannot hold a value. That is the row's fault only if other rows fit."""
 
 
+class TableError(ConfigError):
+    """The table takes no row with some key, for a fault of its own."""
+
+
 def scope_of(error: BaseException, dialect: str) -> Scope:
     error = unwrapped(error)
     if isinstance(error, (PermanentError, ArithmeticError, UnicodeError)):
         return Scope.ROW
     if isinstance(error, UnfitError):
         return Scope.UNKNOWN
+    if isinstance(error, TableError):
+        return Scope.TABLE
     if isinstance(error, _GENERAL_TYPES):
         return Scope.GENERAL
 
     code = _code(error, dialect)
+    if code in _TABLE_CODES or _routine(error) in _TABLE_ROUTINES:
+        return Scope.TABLE
     if isinstance(code, int):
         row, general = code in _ROW_NUMBERS, code in _GENERAL_NUMBERS
     elif code is not None:
@@ -96,6 +110,22 @@ def is_bad_data(error: BaseException, dialect: str) -> bool:
     return is_named(error, "DataError", "ValueError") and "NUL" in str(error)
 
 
+def is_duplicate(error: BaseException, dialect: str) -> bool:
+    """Whether a unique key is violated."""
+    if isinstance(error, TableError) and error.__cause__ is not None:
+        error = error.__cause__
+    return "UNIQUE constraint" in str(error) if dialect == SQLITE else _code(error, dialect) in ("23505", 1062, 1586)
+
+
+def is_id_overflow(error: BaseException) -> bool:
+    """Whether PostgreSQL cannot narrow a bigint. Rows are sent in their columns' types, so it is a sequence's."""
+    return _routine(error) in ("int82", "int84")
+
+
+def is_invalid_statement(error: BaseException, dialect: str) -> bool:
+    return str(_code(error, dialect)).startswith("42")
+
+
 def is_conflict(error: BaseException, dialect: str) -> bool:
     """Whether the database has rolled back a transaction in favor of another."""
     return _code(error, dialect) in ("40001", "40P01", 1213)
@@ -105,6 +135,14 @@ def unwrapped(error: BaseException) -> BaseException:
     """Returns the driver's error inside one of Django or SQLAlchemy, or else the error itself."""
     wraps = type(error).__module__ in ("django.db.utils", "sqlalchemy.exc")
     return error.__cause__ if wraps and error.__cause__ is not None else error
+
+
+def _routine(error: BaseException) -> object:
+    """Returns the function of PostgreSQL that has raised an error, or None."""
+    if error.args and isinstance(error.args[0], dict):  # pg8000
+        return error.args[0].get("R")
+    from_asyncpg = getattr(error, "server_source_function", None)
+    return getattr(getattr(error, "diag", None), "source_function", from_asyncpg)
 
 
 def _code(error: BaseException, dialect: str) -> Union[int, str, None]:

@@ -12,14 +12,15 @@ from contextlib import nullcontext, suppress
 from typing import Any, Callable, List, Optional, Tuple, Union
 
 from ...exceptions import ConfigError, PermanentError
-from ..runtime.clock import milliseconds
+from . import settings
 from .drivers import MYSQL, POSTGRES, SQLITE, is_named
-from .errors import Scope, is_conflict, lacks_table, scope_of
+from .errors import Scope, is_conflict, is_duplicate, lacks_table, scope_of
 from .rows import Page, Row, Schema
 from .session import Session
 from .table.catalog import Name
-from .table.layout import read_layout
-from .table.statements import Table
+from .table.layout import Layout, read_layout
+from .table.merger import Merger
+from .table.statements import is_stale
 from .waiter import Waiter
 
 Store = Callable[[Any, List[Row]], object]
@@ -86,7 +87,9 @@ class Transaction:
         self._row = (db, schema.name)
         self._schema = schema
         self._target = target
-        self._table: Optional[Table] = None
+        self._layout: Optional[Layout] = None
+        self._merger: Optional[Merger] = None
+        self._prepared = False
         self._wait = wait
         self._held: Optional[Any] = None
         self._commit_failed = False
@@ -99,13 +102,26 @@ class Transaction:
             self._held = _no_fork
             self._held.acquire()
 
+        if not self._prepared:
+            settings.prepare(self._session)
+            self._prepared = True
         self._lock_or_create()
         lock = " FOR UPDATE" if self._dialect == MYSQL else ""
         [(generation, positions)] = self._session.query(_READ + lock, self._row)
         self.positions = positions.encode() if isinstance(positions, str) else bytes(positions)
-        if not callable(self._target) and (self._table is None or self._table.is_stale()):
-            self._table = Table(read_layout(self._session, self._target, self._schema))
+        if not callable(self._target):
+            self._inspect(self._target)
         return int(generation)
+
+    def _inspect(self, name: Name) -> None:
+        if self._layout is None or is_stale(self._layout):
+            self._layout = read_layout(self._session, name, self._schema)
+        if self._dialect == SQLITE:
+            settings.require_journal(self._session, self._layout.catalog.schema)
+        self._merger = Merger(self._session, self._layout)
+
+    def scope_of(self, error: Exception) -> Scope:
+        return scope_of(error, self._dialect)
 
     def _lock_or_create(self) -> None:
         """Creates the table only if it is missing, because a user may lack the privilege."""
@@ -128,7 +144,7 @@ class Transaction:
         """Returns the error, if any. In PostgreSQL, IF NOT EXISTS fails when another worker creates the table too."""
         types = ("VARBINARY(255)", "LONGTEXT") if self._dialect == MYSQL else ("TEXT", "TEXT")
         try:
-            self._session.execute(_CREATE.format(*types))
+            self._session.execute(_CREATE.format(*types) + (" ENGINE = InnoDB" if self._dialect == MYSQL else ""))
             if not self._session.autocommits():
                 self._session.end("COMMIT")
         except Exception as error:
@@ -138,16 +154,7 @@ class Transaction:
         return None
 
     def _lock(self) -> None:
-        if self._dialect == MYSQL or self._session.autocommits():
-            self._session.execute("BEGIN")
-        # A worker that hangs must not keep the guard locked.
-        timeout = self._wait.timeout
-        if self._dialect == POSTGRES:
-            for setting in "statement_timeout", "idle_in_transaction_session_timeout":
-                self._session.execute(f"SET LOCAL {setting} = {min(milliseconds(timeout), 2 ** 31 - 1)}")
-            self._session.execute("SET CONSTRAINTS ALL IMMEDIATE")  # at the commit, a violation would name no row
-        elif self._dialect == MYSQL:
-            self._session.execute(f"SET SESSION wait_timeout = {int(timeout) + 1}")
+        settings.begin(self._session, read_committed=not callable(self._target))  # a store may rely on its own level
         self._session.execute(_LOCK_MYSQL if self._dialect == MYSQL else _LOCK, self._row)
 
     def set_guard(self, generation: int) -> None:
@@ -155,12 +162,18 @@ class Transaction:
 
     def write(self, rows: Page) -> Optional[Exception]:
         """Writes rows. If the database rejects one, it undoes them all, and returns the error."""
+        rejection = self._write(rows)
+        if rejection is not None and self._merger and len(rows) == 1 and is_duplicate(rejection, self._dialect):
+            return self._write(rows)  # another writer may have just inserted the key
+        return rejection
+
+    def _write(self, rows: Page) -> Optional[Exception]:
         self._session.execute("SAVEPOINT phonond_rows")
         if callable(self._target):
             rejection = self._call(self._target, self._schema.to_dicts(rows))
         else:
-            rejection = self._upsert(rows)
-        if rejection is not None and scope_of(rejection, self._dialect) is Scope.UNKNOWN:
+            rejection = self._merge(rows)
+        if rejection is not None and self.scope_of(rejection) is Scope.UNKNOWN:
             raise UnexplainedError(rejection)
 
         try:
@@ -168,7 +181,7 @@ class Transaction:
                 self._session.execute("ROLLBACK TO SAVEPOINT phonond_rows")
             self._session.execute("RELEASE SAVEPOINT phonond_rows")
         except Exception as error:
-            if scope_of(error, self._dialect) is Scope.GENERAL:
+            if self.scope_of(error) is Scope.GENERAL:
                 raise
             ended = ConfigError("the transaction has ended or failed in store, which must neither commit, roll back "
                                 f"nor catch the database's errors: {error}")
@@ -176,13 +189,13 @@ class Transaction:
             raise UnexplainedError(rejection or ended) from error
         return rejection
 
-    def _upsert(self, rows: Page) -> Optional[Exception]:
+    def _merge(self, rows: Page) -> Optional[Exception]:
         """Returns an error that a row may have caused."""
-        assert self._table is not None
+        assert self._merger is not None
         try:
-            self._table.write(self._session, rows)
+            self._merger.write(rows)
         except Exception as error:
-            if scope_of(error, self._dialect) is Scope.GENERAL:
+            if self.scope_of(error) is Scope.GENERAL:
                 raise
             return error
         return None
@@ -206,7 +219,7 @@ class Transaction:
                 else:
                     self._wait(result)
         except Exception as error:
-            if scope_of(error, self._dialect) is Scope.GENERAL:
+            if self.scope_of(error) is Scope.GENERAL:
                 raise
             failure = error
         finally:
@@ -271,7 +284,7 @@ class Transaction:
         try:
             self._session.end("COMMIT")
         except Exception as error:
-            if scope_of(error, self._dialect) is Scope.GENERAL:
+            if self.scope_of(error) is Scope.GENERAL:
                 raise
             self._commit_failed = True
             raise UnexplainedError(error) from error
@@ -288,8 +301,7 @@ class Transaction:
         try:
             with suppress(Exception):  # the connection is broken, so the database rolls back
                 self.rollback()
-                if self._dialect == MYSQL:  # the connection may belong to a pool
-                    self._session.execute("SET SESSION wait_timeout = DEFAULT")
+                settings.restore(self._session)
             self._session.close()
         finally:
             if self._held is not None:

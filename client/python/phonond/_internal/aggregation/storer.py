@@ -18,6 +18,7 @@ from ..runtime.clock import jitter, milliseconds, now
 from ..runtime.coroutines import Loop
 from ..sessions.session import Session
 from ..transport.link import checked
+from .cells import decode
 from .cluster import Cluster, is_reply
 from .guard import Claim, Guard
 from .rows import Page
@@ -42,6 +43,9 @@ MAX_LOST_CLAIMS = 3
 
 # How long a worker waits for its start check, and how long until it repeats one that has failed, in seconds.
 CHECK_TIME, CHECK_INTERVAL = 3.0, 30.0
+
+# How many rows one AGG.DEFER names. Even the longest keys then fit a request.
+DEFERRED_ROWS = 100
 
 
 class Destination(NamedTuple):
@@ -341,6 +345,22 @@ class _Attempt:
         if rejections:
             checked(self._cluster.client.persist_all(self._commands(rejections)))
             self._report(rejections)
+
+    def defer(self, rejections: Rejections) -> None:
+        """Moves rows to the next generation. If the cluster cannot, they become dead letters."""
+        if not rejections:
+            return
+        key, error = rejections[0]
+        text = (f"{len(rejections)} rows of {self._cluster.schema.name} wait until the table is mended. The first has "
+                f"the key {decode(key)!r:.200}: {type(error).__name__}: {error}")
+        for start in range(0, len(rejections), DEFERRED_ROWS):
+            keys = [key for key, _ in rejections[start:start + DEFERRED_ROWS]]
+            self.renew()
+            if self._cluster.call_if_supported("AGG.DEFER", self.claim.token, _sendable(text), *keys) is None:
+                return self.reject(rejections[start:])
+        report = PendingError(text)
+        report.__cause__ = error
+        self._cluster.report(report)
 
     def _commands(self, rejections: Rejections) -> List[Tuple[Any, ...]]:
         resource = self._cluster.schema.resource

@@ -2,15 +2,16 @@
 
 A row whose error is known to concern it is found by bisection with savepoints, inside the one transaction. After any
 other error that may be a row's, probes find it: transactions that call store on some rows, and always roll back.
+Either way, a row is set aside only if another one, the control, succeeds.
 """
 
 import random
 from typing import Any, Callable, Dict, Iterator, List, Optional, Protocol, Tuple
 
-from ...exceptions import ConfigError
+from ...exceptions import ConfigError, PermanentError
 from ..runtime.clock import now
 from .cluster import Cluster
-from .errors import unwrapped
+from .errors import Scope, unwrapped
 from .guard import Claim, Guard
 from .rows import Page, in_key_order
 from .sql import Transaction, UnexplainedError
@@ -39,6 +40,7 @@ class Attempt(Protocol):
 
     def pages(self) -> Iterator[Page]: ...
     def reject(self, rejections: Rejections) -> None: ...
+    def defer(self, rejections: Rejections) -> None: ...
 
     def renew(self) -> None:
         """Gives the next call of store its time, or raises if the attempt has been abandoned."""
@@ -52,6 +54,7 @@ class History:
 
     def __init__(self, cluster: Cluster) -> None:
         self.probe_at = 0.0
+        self.refused = 0  # the generation whose rows were all rejected
         self._pause = FIRST_PAUSE
         self._cluster = cluster
         self._inside = self._outside = False
@@ -94,6 +97,10 @@ class _AlreadyStored(Exception):
     """The guard covers the claimed generation."""
 
 
+class _AllRejected(Exception):
+    """The database has rejected every row, so nothing shows that the rows are at fault."""
+
+
 class Writer:
     """The work of one attempt in the database."""
 
@@ -106,16 +113,32 @@ class Writer:
         self._attempt = attempt
         self._transaction = transaction
         self._culprits: Dict[bytes, Exception] = {}  # the rows that probes have found at fault
+        self._controlled = False  # whether rejected rows may be set aside
 
     def run(self) -> bytes:
         """Returns the sources' positions in the database, once that holds the generation."""
         try:
-            self._store_all()
+            self._store()
         except _AlreadyStored:
             pass
         self._guard.note_stored()
         self._history.note_stored()
         return self._transaction.positions
+
+    def _store(self) -> None:
+        """Once all rows were rejected, each attempt tries only a few, until one of them or a later row succeeds."""
+        if self._history.refused != self._attempt.claim.oldest:
+            try:
+                return self._store_all()
+            except _AllRejected:
+                self._history.refused = self._attempt.claim.oldest
+                self._transaction.rollback()
+        first = self._first_page()[:1]
+        # If the later rows cannot be tried, a generation with one bad row must not hold them up for good.
+        if first and self._peek() is not None and (error := self._probe(first)) and not self._find_control():
+            raise error
+        self._controlled = True
+        self._store_all()
 
     def _store_all(self) -> None:
         """Once the generation has kept failing, it goes on for as long as probes find further rows at fault."""
@@ -138,9 +161,10 @@ class Writer:
         generation = self._transaction.begin()
         if generation == -claim.oldest:
             raise ConfigError(
-                f"store has committed the transaction, so generation {claim.oldest} may be partly stored. Remove the "
-                "commit or DDL from store. Then drop that generation with 'phononctl records drop', or, to store all "
-                f"of it, set the generation in phonond_aggregators to {claim.oldest - 1}")
+                f"generation {claim.oldest} may be partly stored: either a store has committed the transaction, as DDL "
+                "does, or phonond_aggregators had an engine that cannot roll back. Remove any such commit. Then drop "
+                "that generation with 'phononctl records drop', or, to store all of it, set the generation in "
+                f"phonond_aggregators to {claim.oldest - 1}")
         if self._guard.covers(claim, abs(generation), self._transaction.positions):
             raise _AlreadyStored
         self._transaction.set_guard(-claim.oldest)  # until the commit has seen all rows
@@ -152,15 +176,28 @@ class Writer:
         """
         self._begin()
         try:
+            rejections: Rejections = []
             for page in self._attempt.pages():
-                rejections = [(row[0], self._culprits[row[0]]) for row in page if row[0] in self._culprits]
+                rejections += [(row[0], self._culprits[row[0]]) for row in page if row[0] in self._culprits]
                 rejections += bisect(self._without_culprits(page), lambda rows, _: self._write(rows))
-                self._attempt.reject(rejections)  # after the commit, a retry would skip them
+                if self._controlled:
+                    self._set_aside(rejections)
+                    rejections = []
+            self._set_aside(rejections)  # after the commit, a retry would skip them
             self._transaction.commit(self._attempt.claim.fence, self._attempt.claim.positions)
         except UnexplainedError as failure:
             self._transaction.rollback()
             return failure.error
         return None
+
+    def _set_aside(self, rejections: Rejections) -> None:
+        """A store that writes outside the transaction is not repeated, because that would count its rows again."""
+        doubtful = any(not isinstance(error, PermanentError) for _, error in rejections)
+        if doubtful and not self._controlled and not self._history.writes_outside():
+            raise _AllRejected
+        waiting = {key for key, error in rejections if self._transaction.scope_of(error) is Scope.TABLE}
+        self._attempt.reject([each for each in rejections if each[0] not in waiting])
+        self._attempt.defer([each for each in rejections if each[0] in waiting])
 
     def _without_culprits(self, page: Page) -> Page:
         return in_key_order([row for row in page if row[0] not in self._culprits] if self._culprits else page)
@@ -173,6 +210,7 @@ class Writer:
             self._history.note_call(self._transaction.used, failure.error)
             raise
         self._history.note_call(self._transaction.used, rejection)
+        self._controlled |= rejection is None and self._transaction.used
         return rejection
 
     def _find_culprits(self) -> bool:
@@ -216,15 +254,21 @@ class Writer:
 
     def _candidates(self) -> Iterator[Tuple[Any, ...]]:
         """The sample is random, so that a later attempt tries other rows."""
-        page = self._without_culprits(next((page for page in self._attempt.pages() if page), []))
+        page = self._first_page()
         own = random.sample(page, min(len(page), OWN_CONTROLS))
         yield from own
 
-        schema = self._cluster.schema
         failed = {row[0] for row in own}
-        later = schema.from_cells(self._cluster.call_if_supported("AGG.PEEK", *schema.columns) or [])
+        later = self._cluster.schema.from_cells(self._peek() or [])
         random.shuffle(later)
         yield from sorted(later, key=lambda row: row[0] in failed)[:CONTROLS - len(own)]
+
+    def _first_page(self) -> Page:
+        return self._without_culprits(next((page for page in self._attempt.pages() if page), []))
+
+    def _peek(self) -> Any:
+        """Returns the cells of some rows of the open generation, or None if the cluster does not show them."""
+        return self._cluster.call_if_supported("AGG.PEEK", *self._cluster.schema.columns)
 
     def _probe(self, rows: Page) -> Optional[Exception]:
         """Returns the error that a transaction with these rows would have."""

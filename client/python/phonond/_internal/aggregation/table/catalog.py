@@ -1,5 +1,6 @@
 """Reads a table's columns and unique keys from the database's catalog."""
 
+import re
 from typing import Any, Dict, List, NamedTuple, Optional, Sequence, Tuple
 
 from ..drivers import MYSQL, POSTGRES, SQLITE
@@ -11,11 +12,14 @@ Name = Tuple[str, ...]  # that of the schema, if it is given, and that of the ta
 
 class Catalog(NamedTuple):
     columns: List[Column]  # none if the table is missing
-    keys: List[Dict[str, str]]  # the columns of each unique key that an upsert can name, with SQLite's collations
-    rivals: Dict[str, Dict[str, bool]] = {}  # MySQL's keys that a new row may violate, and their columns that are whole
+    keys: List[Dict[str, str]]  # the columns of each unique key that covers all rows, with SQLite's collations
     engine: str = ""  # MySQL's, if it has no transactions
     volatile: Optional[Tuple[Any, ...]] = None  # PostgreSQL's unlogged table or partition, and whether it is temporary
     mariadb: bool = False
+    uniform: bool = False  # whether it is known that no trigger, rule, policy or child table treats some rows apart
+    dirty_reads: bool = False  # whether MySQL's session has the isolation level READ UNCOMMITTED
+    schema: str = ""  # the quoted name of SQLite's database that has the table
+    replaces: bool = False  # whether a constraint of SQLite has ON CONFLICT REPLACE or IGNORE
 
 
 def qualified(name: Name, dialect: str) -> str:
@@ -48,13 +52,18 @@ _POSTGRES_KEYS = """
         ON a.attrelid = i.indrelid AND a.attnum = ANY ((i.indkey::int2[])[0:i.indnkeyatts - 1])
     WHERE i.indrelid = to_regclass(?::text) AND i.indisunique AND i.indimmediate AND i.indisvalid
         AND i.indpred IS NULL AND i.indexprs IS NULL"""
-_POSTGRES_VOLATILE = """
+_POSTGRES_TREE = """
     WITH RECURSIVE tree(id) AS (
         SELECT to_regclass(?::text)::oid
         UNION SELECT c.oid FROM tree JOIN pg_inherits ON inhparent = id JOIN pg_class c ON c.oid = inhrelid
-        WHERE c.relispartition)
+        WHERE c.relispartition)"""
+_POSTGRES_VOLATILE = _POSTGRES_TREE + """
     SELECT c.oid::regclass::text AS name, c.relpersistence = 't' AS is_temporary
     FROM tree JOIN pg_class c ON c.oid = id WHERE c.relpersistence <> 'p' AND c.relkind <> 'p' LIMIT 1"""
+_POSTGRES_UNIFORM = _POSTGRES_TREE + """
+    SELECT NOT bool_or(c.relhasrules OR c.relrowsecurity OR c.relhassubclass AND c.relkind <> 'p'
+        OR EXISTS (SELECT 1 FROM pg_trigger WHERE tgrelid = id AND NOT tgisinternal))
+    FROM tree JOIN pg_class c ON c.oid = id"""
 _POSTGRES_TYPES = {
     **dict.fromkeys(("int2", "int4", "int8"), Type.INTEGER), "float4": Type.SINGLE, "float8": Type.FLOAT,
     **dict.fromkeys(("text", "varchar", "bpchar", "citext"), Type.TEXT), "numeric": Type.DECIMAL, "bytea": Type.BYTES,
@@ -77,7 +86,8 @@ def _read_postgres(session: Session, name: Name) -> Catalog:
             column.scale = modifier
         columns.append(column)
     keys = list(_grouped(session.query(_POSTGRES_KEYS, table)).values())
-    return Catalog(columns, keys, volatile=next(iter(session.query(_POSTGRES_VOLATILE, table)), None))
+    return Catalog(columns, keys, volatile=next(iter(session.query(_POSTGRES_VOLATILE, table)), None),
+                   uniform=bool(session.query(_POSTGRES_UNIFORM, table)[0][0]))
 
 
 _MYSQL_TYPES = {
@@ -89,40 +99,56 @@ _MYSQL_TYPES = {
 }
 
 
-def _read_mysql(session: Session, name: Name) -> Catalog:
-    def query(what: str, source: str, rest: str = "") -> List[Tuple[Any, ...]]:
-        schema = "?" if len(name) > 1 else "DATABASE()"
-        rows = session.query(
-            f"SELECT {what} FROM information_schema.{source} WHERE table_schema = {schema} AND table_name = ? {rest}",
-            name)
-        return [tuple(cell.decode() if isinstance(cell, (bytes, bytearray)) else cell for cell in row) for row in rows]
+def _query_mysql(session: Session, statement: str, parameters: Sequence[Any] = ()) -> List[Tuple[Any, ...]]:
+    rows = session.query(statement, parameters)
+    return [tuple(cell.decode() if isinstance(cell, (bytes, bytearray)) else cell for cell in row) for row in rows]
 
+
+def _information(session: Session, name: Name, what: str, source: str, rest: str) -> List[Tuple[Any, ...]]:
+    table = f"table_schema = {'?' if len(name) > 1 else 'DATABASE()'} AND table_name = ?"
+    return _query_mysql(session, f"SELECT {what} FROM information_schema.{source} WHERE {table} {rest}", name)
+
+
+def mysql_variable(session: Session, pattern: str) -> str:
+    """Unlike SELECT, SHOW neither fails for a variable that a version lacks, nor warns of one that is deprecated."""
+    return next((value for _, value in _query_mysql(session, f"SHOW SESSION VARIABLES LIKE '{pattern}'")), "")
+
+
+def nontransactional_engine(session: Session, name: Name) -> str:
+    """Returns the engine of a table of MySQL if that cannot roll back, or else ""."""
+    engines = _information(session, name, "engine", "tables",
+                           "AND engine IN (SELECT engine FROM information_schema.engines WHERE transactions <> 'YES')")
+    return next((engine for engine, in engines), "")
+
+
+def _read_mysql(session: Session, name: Name) -> Catalog:
     [(mariadb,)] = session.query("SELECT LOCATE(?, VERSION()) > 0", ["MariaDB"])
     columns = []
-    serial = None
-    for each, declared, base, nullable, default, extra, length, scale, precision in query(
+    for each, declared, base, nullable, default, extra, length, scale, precision, charset, collation in _information(
+        session, name,
         "column_name, column_type, data_type, is_nullable, column_default, extra, character_maximum_length, "
-        "COALESCE(numeric_scale, datetime_precision), numeric_precision", "columns", "ORDER BY ordinal_position",
+        "COALESCE(numeric_scale, datetime_precision), numeric_precision, character_set_name, collation_name",
+        "columns", "ORDER BY ordinal_position",
     ):
-        serial = each if "auto_increment" in extra else serial
-        has_default = default is not None or each == serial or "GENERATED" in extra or base == "enum"
+        has_default = default is not None or "auto_increment" in extra or "GENERATED" in extra or base == "enum"
         column = Column(MYSQL, each, declared, _MYSQL_TYPES.get(base, Type.OTHER), nullable == "YES", has_default)
         column.length = length if column.type in (Type.TEXT, Type.BYTES) else None
         column.padded = base == "binary"
         column.scale = scale
         column.precision = precision if column.type is Type.DECIMAL else None
+        column.charset, column.collation = charset or "", collation or ""
+        column.moves = "on update" in extra.lower()
         column.mariadb = bool(mariadb)
         if column.type is Type.FLOAT and scale is not None:  # DOUBLE(10, 2)
             column.type = Type.SINGLE
         columns.append(column)
 
-    indexes = _grouped(query("index_name, column_name, sub_part IS NULL", "statistics", "AND non_unique = 0"))
-    engines = query("engine", "tables", "AND engine IN (SELECT engine FROM information_schema.engines "
-                    "WHERE transactions <> 'YES')")
+    indexes = _grouped(
+        _information(session, name, "index_name, column_name, sub_part IS NULL", "statistics", "AND non_unique = 0"))
     return Catalog(
         columns, [dict.fromkeys(parts, "") for parts in indexes.values() if all(parts.values())],
-        {index: parts for index, parts in indexes.items() if serial is None or serial not in parts},
-        engines[0][0] if engines else "", mariadb=bool(mariadb))
+        nontransactional_engine(session, name), mariadb=bool(mariadb),
+        dirty_reads=mysql_variable(session, "t%_isolation") == "READ-UNCOMMITTED")
 
 
 # The first word that a declared type contains decides. The first rules are those of SQLite's affinities.
@@ -134,11 +160,17 @@ _SQLITE_KEYS = """
     SELECT i.name AS id, c.name AS name, c.coll AS detail
     FROM pragma_index_list(?, ?) i, pragma_index_xinfo(i.name, ?) c
     WHERE i."unique" AND c."key" AND NOT i.partial"""
+# SQLite looks for a table in the database temp first, which has the number 1.
+_SQLITE_SCHEMA = """
+    SELECT d.name FROM pragma_database_list d CROSS JOIN pragma_table_info(?, d.name) ORDER BY d.seq <> 1, d.seq"""
+_SQLITE_REPLACES = re.compile(r"\bON\s+CONFLICT\s+(REPLACE|IGNORE)\b", re.IGNORECASE)
 
 
 def _read_sqlite(session: Session, name: Name) -> Catalog:
     table, schema = name[-1], name[0] if len(name) > 1 else None
     rows = session.query('SELECT name, type, "notnull", dflt_value, pk FROM pragma_table_info(?, ?)', (table, schema))
+    if not rows:
+        return Catalog([], [])
     keys = list(_grouped(session.query(_SQLITE_KEYS, (table, schema, schema))).values())
     primary = [(each, declared.upper()) for each, declared, _, _, position in rows if position]
     rowid = primary[0][0] if len(primary) == 1 and primary[0][1] == "INTEGER" else None  # it has no index
@@ -149,4 +181,8 @@ def _read_sqlite(session: Session, name: Name) -> Catalog:
         kind = Type.ANY if not declared else kind
         has_default = default is not None or each == rowid
         columns.append(Column(SQLITE, each, declared or "any", kind, not required, has_default))
-    return Catalog(columns, keys if rowid is None else [*keys, {rowid: ""}])
+
+    home = quote(schema or session.query(_SQLITE_SCHEMA, [table])[0][0], SQLITE)
+    definitions = session.query(f"SELECT sql FROM {home}.sqlite_master WHERE name = ? COLLATE NOCASE", [table])
+    return Catalog(columns, keys if rowid is None else [*keys, {rowid: ""}], schema=home,
+                   replaces=any(_SQLITE_REPLACES.search(sql) for sql, in definitions))

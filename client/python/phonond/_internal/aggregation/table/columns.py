@@ -28,6 +28,7 @@ _FITTING = {
 
 _INTEGER = re.compile(r"0|-?[1-9][0-9]{0,18}")
 _NUMBER = re.compile(r"\s*[-+]?(\d+\.?\d*|\.\d+)(e[-+]?\d+)?\s*", re.ASCII | re.IGNORECASE)
+_NO_PAD = re.compile("_0900_|_nopad_")
 _DATE = re.compile(r"\d{4}-\d\d-\d\d", re.ASCII)
 
 
@@ -75,7 +76,9 @@ class Column:
     precision: Optional[int] = None  # all digits of a decimal, if they are limited
     mariadb: bool = False
     cast: str = ""  # PostgreSQL's type without its limits, to which a cast would round or truncate
-    collation: str = ""  # that of SQLite's unique key
+    collation: str = ""  # that of SQLite's unique key, or of MySQL's column
+    charset: str = ""  # MySQL's
+    moves: bool = False  # whether it has MySQL's ON UPDATE CURRENT_TIMESTAMP
     operator: Optional[str] = None  # None in the key
     django: bool = False
     zone: Any = None  # that of Django's times in the database, or None if they are naive
@@ -93,7 +96,7 @@ class Column:
         types = set(map(type, values))
         if types == {int} and self.type in (Type.INTEGER, Type.ANY, Type.NUMERIC):
             return values
-        if types == {str} and self.type in (Type.TEXT, Type.ANY):
+        if types == {str} and self.type in (Type.TEXT, Type.ANY) and not self._loses_spaces():
             if self.length is None or max(map(len, values)) <= self.length:
                 return values
         return list(map(self.write, values))
@@ -150,7 +153,13 @@ class Column:
             return value
         return str(value) if self.type is Type.TEXT and self.operator in (None, "last") else None
 
+    def _loses_spaces(self) -> bool:
+        """Whether MySQL drops a key's trailing spaces, and then takes it for another key."""
+        return self.is_key and self.declared.startswith("char") and bool(_NO_PAD.search(self.collation))
+
     def _write_text(self, text: str) -> Any:
+        if text.endswith(" ") and self._loses_spaces():
+            raise self._unfit("text that ends with a space", "use VARCHAR")
         if self.type in (Type.INTEGER, Type.DECIMAL, Type.NUMERIC) and _INTEGER.fullmatch(text):
             return int(text)
         if self.type is Type.NUMERIC:
@@ -189,9 +198,17 @@ class Column:
             time = time.replace(tzinfo=None)
         return time.isoformat(" ")
 
-    def selected(self) -> str:
-        """Returns an expression for the column of t, whose result depends on no driver, converter or date style."""
-        column = "t." + self.quoted
+    def parameter(self) -> str:
+        return f"?::text::{self.cast}" if self.dialect == POSTGRES else "?"
+
+    def equals(self, value: str) -> str:
+        """Returns the condition that the column of t has a value, as the unique key compares them."""
+        collation = " COLLATE " + quote(self.collation, SQLITE) if self.collation and self.dialect == SQLITE else ""
+        return f"t.{self.quoted} = {value}{collation}"
+
+    def selected(self, value: str) -> str:
+        """Wraps an expression of the column's type, so that it depends on no driver, converter or date style."""
+        column = f"({value})"
         if self.dialect == SQLITE:
             return "+" + column
         if self.type in (Type.INTEGER, Type.FLOAT, Type.BYTES):

@@ -3,6 +3,7 @@
 from typing import List, NamedTuple, Optional, Tuple
 
 from ....exceptions import ConfigError
+from ...runtime.clock import now
 from ..drivers import MYSQL, POSTGRES, SQLITE
 from ..kinds import FLOAT, INTEGER, TEXT, Place
 from ..rows import Digits, Schema, label
@@ -12,6 +13,7 @@ from .columns import Column, Type, fitting_type, quote
 
 _NUMBERS = {Type.INTEGER, Type.FLOAT, Type.DECIMAL, Type.ANY, Type.NUMERIC}
 _ORDERED = _NUMBERS | {Type.DATE, Type.TIME, Type.INSTANT}
+_DEFAULTS = {**dict.fromkeys(_NUMBERS, "0"), Type.TEXT: "''", Type.TIME: "(now())", Type.INSTANT: "(now())"}
 
 
 class Layout(NamedTuple):
@@ -20,6 +22,14 @@ class Layout(NamedTuple):
     table: str  # its quoted name
     keys: List[Column]
     fields: List[Column]
+    catalog: Catalog
+    read_at: float
+
+    @property
+    def has_rival_key(self) -> bool:
+        """Whether a row's own values can violate a unique key, although its key is new."""
+        key, own = {column.name for column in self.keys}, {column.name for column in self.keys + self.fields}
+        return any(other.keys() & own and not other.keys() >= key for other in self.catalog.keys)
 
 
 def parse_options(table: object, key: object) -> Tuple[Name, Tuple[str, ...]]:
@@ -84,8 +94,9 @@ class _Check:
         for column in self._catalog.columns:
             if not column.nullable and not column.has_default and column not in keys + fields:
                 raise self._error(f"has the column {column.quoted}, which is NOT NULL, but has no default and is no "
-                                  "field", self._make_nullable(column))
-        return Layout(self._table, keys, fields)
+                                  "field. It needs a default in the database, such as Django's db_default or "
+                                  "SQLAlchemy's server_default", self._set_default(column))
+        return Layout(self._table, keys, fields, self._catalog, now())
 
     def _error(self, problem: str, statement: str) -> ConfigError:
         return ConfigError(f"the table {self._table} of {self._schema.name} {problem}. This would fit: {statement}")
@@ -123,13 +134,7 @@ class _Check:
             raise self._error(f"has no unique key on exactly ({self._key}) that is neither partial nor deferrable",
                               f"CREATE UNIQUE INDEX {index} ON {self._table} ({self._key})")
         for column in keys:
-            column.collation = collations[column.name]
-
-        for index, parts in self._catalog.rivals.items():
-            if not all(parts.get(name) for name in names):
-                quoted = quote(index, MYSQL)
-                raise self._error(f"has another unique key, {quoted}, by which MySQL would merge different keys",
-                                  f"ALTER TABLE {self._table} DROP INDEX {quoted}")
+            column.collation = collations[column.name] or column.collation
 
     def _type(self, name: str) -> str:
         """Returns a type for what this process has added, or else for text in the key, and for integers in a field."""
@@ -154,9 +159,8 @@ class _Check:
             return f"ALTER TABLE {self._table} ALTER COLUMN {column} TYPE {wanted} USING {column}::{wanted}"
         return f"ALTER TABLE {self._table} MODIFY {column} {wanted}" if self._dialect == MYSQL else self._create()
 
-    def _make_nullable(self, column: Column) -> str:
-        if self._dialect == POSTGRES:
-            return f"ALTER TABLE {self._table} ALTER COLUMN {column.quoted} DROP NOT NULL"
-        if self._dialect == MYSQL:
-            return f"ALTER TABLE {self._table} MODIFY {column.quoted} {column.declared} NULL"
-        return self._create()
+    def _set_default(self, column: Column) -> str:
+        if self._dialect == SQLITE:  # it cannot alter a column
+            return self._create()
+        default = "false" if column.cast == "boolean" else _DEFAULTS.get(column.type, "...")
+        return f"ALTER TABLE {self._table} ALTER COLUMN {column.quoted} SET DEFAULT {default}"

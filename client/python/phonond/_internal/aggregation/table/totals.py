@@ -1,16 +1,18 @@
 """Merges a key's row in the table with its unstored rows in the cluster.
 
 The cluster is asked first. A generation that is stored between the two reads then appears in both, and the guard tells
-so. In the other order, it would appear in neither.
+so. In the other order, it would appear in neither. But the key's row may have been deferred to a later generation
+rather than stored, so the cluster is then asked whether any row was.
 """
 
 import shlex
 from decimal import Decimal
-from typing import Any, Callable, List, Optional, Sequence, Tuple
+from typing import Any, Callable, List, NamedTuple, Optional, Sequence, Tuple
 
 import redis
 
-from ....exceptions import ConfigError, MismatchError
+from ....exceptions import ConfigError, MismatchError, NotAppliedError
+from ...runtime.clock import now
 from ...runtime.coroutines import Loop
 from ..cells import EXACT, Key, encode
 from ..cluster import Cluster, is_reply, is_too_old
@@ -20,7 +22,18 @@ from .catalog import Name
 from .columns import Column
 from .layout import read_layout
 from .readers import Readers
-from .statements import Table
+from .statements import Table, is_stale
+
+
+class _Unstored(NamedTuple):
+    """A reply to AGG.GET."""
+
+    lowest: int
+    open_generation: int
+    tags: bytes
+    rows: List[List[Any]]
+    uncompared: int
+    deferral: int = 0
 
 
 class Totals:
@@ -38,12 +51,28 @@ class Totals:
 
     def get(self, key: Key, loop: Loop) -> Optional[Row]:
         cell = encode(key)
-        lowest, open_generation, tags, unstored, uncompared = self._ask(cell)[:5]
+        end = now() + self._cluster.client.timeout
+        reply = self._ask(cell)
+        while True:
+            guard, total = self._read(key, reply, loop)
+            covered = any(row[0] <= guard for row in reply.rows)
+            later = self._ask(cell) if covered or guard >= reply.open_generation else reply
+            if guard >= later.open_generation:
+                raise self._mismatch(f"was written by another cluster: this one has not stored its guard's {guard}")
+            if not covered or later.deferral == reply.deferral:
+                return total
+            if now() >= end:
+                raise NotAppliedError(f"rows of {self._schema.name} were deferred during each attempt to read a total")
+            reply = later
+
+    def _read(self, key: Key, reply: _Unstored, loop: Loop) -> Tuple[int, Optional[Row]]:
+        """Returns the guard's generation, and the total."""
+        lowest, _, tags, unstored, uncompared, _ = reply
 
         def read(session: Session) -> Tuple[int, Optional[Row]]:
             try:
                 table = self._table
-                if table is None or table.is_stale():
+                if table is None or is_stale(table.layout):
                     table = self._table = Table(read_layout(session, self._name, self._schema))
                 guard, stored = table.read(session, (self._cluster.client.db, self._schema.name), key)
                 self._check_behind(guard, lowest)  # in here, so that a connection to a former primary is replaced
@@ -56,9 +85,7 @@ class Totals:
         if 0 < guard < uncompared:
             raise MismatchError(f"the database was written before {self._schema.name} was created, so its sources may "
                                 "count twice. Start a worker that stores it, which compares their positions")
-        if guard >= open_generation and guard >= self._ask(cell)[1]:
-            raise self._mismatch(f"was written by another cluster: this one has not stored its guard's {guard}")
-        return total
+        return guard, total
 
     def _check_behind(self, guard: int, lowest: int) -> None:
         if guard < 0:
@@ -66,7 +93,7 @@ class Totals:
         if guard < lowest:
             raise self._mismatch(f"is behind the cluster: its guard is at {guard}, but {lowest} was stored")
 
-    def _ask(self, cell: bytes) -> List[Any]:
+    def _ask(self, cell: bytes) -> _Unstored:
         try:
             reply: List[Any] = self._cluster.call("AGG.GET", cell, *self._schema.columns)
         except redis.ResponseError as error:
@@ -75,7 +102,7 @@ class Totals:
             if is_reply(error, "KEYTYPE"):
                 raise ConfigError(str(error)) from error
             raise
-        return reply
+        return _Unstored(*reply[:len(_Unstored._fields)])
 
     def _mismatch(self, problem: str) -> MismatchError:
         name = self._schema.name
@@ -89,7 +116,7 @@ class Totals:
         if stored is None and not unstored:
             return None
         total = {}
-        for i, ((field, operator), column) in enumerate(zip(self._schema.fields.items(), table.fields)):
+        for i, ((field, operator), column) in enumerate(zip(self._schema.fields.items(), table.layout.fields)):
             raw = [column.write(0)] if operator == "sum" and (stored is None or stored[i] is None) else []
             if stored is not None:
                 raw.append(stored[i])

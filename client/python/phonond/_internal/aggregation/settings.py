@@ -1,0 +1,83 @@
+"""Gives the guard's transaction the durability and isolation that it needs, whatever the connection's defaults are."""
+
+from ...exceptions import ConfigError
+from ..runtime.clock import milliseconds
+from .drivers import MYSQL, POSTGRES, SQLITE
+from .session import Session
+from .table.catalog import mysql_variable, nontransactional_engine
+
+_SQLITE_FULL = 2
+
+
+def prepare(session: Session) -> None:
+    """Does what is only possible before a connection's first transaction."""
+    if session.dialect == SQLITE:
+        _prepare_sqlite(session)
+    elif session.dialect == MYSQL and (engine := nontransactional_engine(session, ("phonond_aggregators",))):
+        statement = "ALTER TABLE phonond_aggregators ENGINE = InnoDB"
+        try:
+            session.execute(statement)
+        except Exception as error:
+            raise ConfigError(f"the table phonond_aggregators has the engine {engine}, which cannot roll back, and "
+                              f"cannot be converted: {error}. This would fit: {statement}") from error
+
+
+def _prepare_sqlite(session: Session) -> None:
+    require_journal(session, "main")
+    [(synchronous,)] = session.query("PRAGMA synchronous")
+    if synchronous < _SQLITE_FULL and not session.connection.in_transaction:  # SQLite refuses it in a transaction
+        session.execute(f"PRAGMA synchronous = {_SQLITE_FULL}")
+        session.owner.defer(session.connection.execute, f"PRAGMA synchronous = {synchronous}")
+
+
+def require_journal(session: Session, schema: str) -> None:
+    """:param schema: the quoted name of a database of SQLite"""
+    if session.query(f"PRAGMA {schema}.journal_mode")[0][0] in ("off", b"off"):
+        raise ConfigError("SQLite cannot roll back with journal_mode=OFF, so rows would count twice: use another mode, "
+                          "such as WAL")
+
+
+def begin(session: Session, read_committed: bool) -> None:
+    """Begins a transaction with the session's timeout, because a worker that hangs must not keep the guard locked.
+
+    :param read_committed: whether each statement must see the rows that other writers have inserted meanwhile
+    """
+    if session.dialect == MYSQL:
+        _begin_mysql(session, read_committed)
+    elif session.dialect == POSTGRES:
+        _begin_postgres(session, read_committed)
+    else:
+        _begin(session)
+
+
+def _begin(session: Session) -> None:
+    if session.autocommits():
+        session.execute("BEGIN")
+
+
+def _begin_postgres(session: Session, read_committed: bool) -> None:
+    _begin(session)
+    if read_committed and session.query("SHOW transaction_isolation") != [("read committed",)]:
+        session.end("COMMIT")  # connect may have run a query, which fixes the level, and may have changed settings
+        _begin(session)
+        session.execute("SET TRANSACTION ISOLATION LEVEL READ COMMITTED")
+    for setting in "statement_timeout", "idle_in_transaction_session_timeout":
+        session.execute(f"SET LOCAL {setting} = {min(milliseconds(session.wait.timeout), 2 ** 31 - 1)}")
+    session.execute("SET CONSTRAINTS ALL IMMEDIATE")  # at the commit, a violation would name no row
+    if session.query("SHOW synchronous_commit") == [("off",)]:
+        session.execute("SET LOCAL synchronous_commit = on")
+
+
+def _begin_mysql(session: Session, read_committed: bool) -> None:
+    # A binary log of statements needs a higher level. Locking reads are current there too, but also lock gaps.
+    if read_committed and mysql_variable(session, "binlog_format") != "STATEMENT":
+        session.execute("COMMIT")
+        session.execute("SET TRANSACTION ISOLATION LEVEL READ COMMITTED")
+    session.execute("BEGIN")
+    session.execute(f"SET SESSION wait_timeout = {int(session.wait.timeout) + 1}")
+
+
+def restore(session: Session) -> None:
+    """Undoes what outlasts a transaction, because the connection may belong to a pool."""
+    if session.dialect == MYSQL:
+        session.execute("SET SESSION wait_timeout = DEFAULT")
