@@ -33,7 +33,7 @@ fi
 module() {
 	for module; do
 		if ! /usr/bin/python3 -c "import $module" 2>/dev/null; then
-			packages="$packages python3-$(echo "$module" | tr _ -)"
+			packages="$packages python3-$(echo "$module" | tr '_[:upper:]' '-[:lower:]')"
 		fi
 	done
 }
@@ -70,6 +70,7 @@ case "${1-}" in python | clients | updates)
 	need mypy mypy
 	need pgbouncer pgbouncer
 	module flake8 redis gevent gunicorn psycopg psycopg_pool psycopg2 pymysql aiosqlite asyncpg django sqlalchemy
+	module aiomysql MySQLdb
 	;;
 esac
 case "${1-}" in python | clients)

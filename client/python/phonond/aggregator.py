@@ -62,8 +62,9 @@ class Aggregator:
 
     :param fields: the operator of each field: "sum", "min", "max" or "last"
     :param connect: opens a connection to PostgreSQL, SQLite or MySQL, which is closed after each use. It may also be a
-        pool's getconn or connection, or SQLAlchemy's engine.connect. If it returns Django's connection, store may use
-        the ORM on that database. With table, it may also be asyncpg's connect or a pool's acquire
+        pool's getconn, connection, acquire or get_connection, or SQLAlchemy's engine.connect. Asynchronous pools and
+        engines need phonond.asyncio.Aggregator, and asyncpg needs table. If it returns Django's connection, store may
+        use the ORM on that database
     :param table: the name of a table, or "schema.table", as the database spells it
     :param key: the column that holds the key, or a tuple of those that hold its parts
     :param store: in place of table, store(cursor, rows) writes rows, without committing. Each row is a dict with "key"

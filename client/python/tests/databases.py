@@ -7,6 +7,7 @@ Oracle's MySQL, as it does in "make tables".
 import atexit
 import functools
 import glob
+import importlib
 import os
 import shutil
 import socket
@@ -26,6 +27,20 @@ _MYSQL_OPTIONS = ["--no-defaults", "--character-set-server=utf8mb4", *(["--user=
 _ORACLE_OPTIONS = [
     "--mysqlx=OFF", "--skip-log-bin", "--innodb-flush-method=nosync", "--innodb-doublewrite=OFF",
     "--innodb-redo-log-capacity=32M"]
+
+
+def require(case: unittest.TestCase, present: bool, what: str) -> None:
+    """Skips a test that needs what Debian lacks. "make tables" has everything, so there the test fails."""
+    if not present:
+        (case.fail if PREFIX else case.skipTest)(f'needs {what}, which "make tables" installs')
+
+
+def driver(case: unittest.TestCase, name: str) -> Any:
+    """Imports a module that the test requires."""
+    try:
+        return importlib.import_module(name)
+    except ImportError:
+        require(case, False, name)
 
 
 def _directory(case: unittest.TestCase) -> str:

@@ -81,7 +81,7 @@ class SqliteTest(Drivers):
             self.assertEqual(self.program("django_table", self.name + use_tz, "sqlite3", self.path, use_tz).wait(), 0)
 
 
-class MariadbTest(Drivers):
+class MysqlTest(Drivers):
     def connect(self) -> Any:
         return pymysql.connect(**self.address)
 
@@ -97,8 +97,9 @@ class MariadbTest(Drivers):
         with phonond.Aggregator(self.name, USAGE, **self.options(engine.connect), store=False) as usage:
             self.assertIsNone(usage.get(KEY))
         with engine.connect() as given_back:
-            settings = given_back.exec_driver_sql("SELECT @@time_zone, @@autocommit, @@in_transaction").one()
-        self.assertEqual(tuple(settings), ("+03:00", 0, 0))
+            settings = given_back.exec_driver_sql("SELECT @@time_zone, @@autocommit").one()
+            given_back.exec_driver_sql("SET TRANSACTION READ WRITE")  # it fails inside a transaction
+        self.assertEqual(tuple(settings), ("+03:00", 0))
 
         program = self.program("django_table", self.name + "d", "mysql", self.address["unix_socket"], 1)
         self.assertEqual(program.wait(), 0)
@@ -142,7 +143,7 @@ class PostgresTest(Drivers, PostgresCase):
         new = psycopg_pool.ConnectionPool(kwargs=self.address, min_size=1, timeout=20)
         self.addCleanup(new.close)
         engine = sqlalchemy.create_engine(
-            "postgresql://", creator=lambda: psycopg2.connect(**self.address), pool_size=1, max_overflow=0)
+            "postgresql+psycopg2://", creator=lambda: psycopg2.connect(**self.address), pool_size=1, max_overflow=0)
         self.addCleanup(engine.dispose)
 
         def backends() -> List[Any]:

@@ -14,7 +14,7 @@ import sqlalchemy
 name, host, kind = sys.argv[1:]
 address = {"host": host, "user": "postgres", "dbname": "postgres"}
 if kind == "sqlalchemy":
-    engine = sqlalchemy.create_engine("postgresql://", creator=lambda: psycopg2.connect(**address))
+    engine = sqlalchemy.create_engine("postgresql+psycopg2://", creator=lambda: psycopg2.connect(**address))
     connect, dispose = engine.connect, engine.dispose
 elif kind == "psycopg2":
     pool = psycopg2.pool.ThreadedConnectionPool(0, 2, **address)

@@ -2,24 +2,33 @@
 
 A connection of a pool is closed too, and the pool gets its place back. An idle one would be inherited by every child
 that the process forks, although the application itself may never have connected. Only get, which the application calls
-itself and often, gives a connection back open.
+itself and often, gives a connection back open. So does storing where a fork makes no difference: the pools of asyncpg
+and aiomysql belong to an event loop, and that of Oracle's connector opens all its connections at once.
 """
 
 import functools
+import gc
+import importlib
+import inspect
 import os
-from contextlib import ExitStack, suppress
-from typing import Any, Callable, Optional, Set
+from contextlib import ExitStack, closing, suppress
+from typing import Any, Callable, Coroutine, Optional, Set
+from weakref import WeakValueDictionary
 
-from ...exceptions import ConfigError
+from ...exceptions import ConfigError, PhononError
 from ..runtime import forks
-from .drivers import is_named
+from .drivers import is_named, unsupported
 from .orm import Django
-from .waiter import Waiter
+from .waiter import Waiter, in_loop
 
 # For how long a call of connect postpones a fork, in seconds. A child would inherit the pool's locks in a held state.
 CONNECT_TIME = 2.0
 
 _open: Set["Connection"] = set()
+
+# What _aiomysql_pool has found: pools, and the code of coroutines that use none.
+_aiomysql_pools: "WeakValueDictionary[int, Any]" = WeakValueDictionary()
+_unpooled: Set[object] = set()
 
 
 class Connection:
@@ -34,6 +43,7 @@ class Connection:
         self.django: Optional[Django] = None
         self._wait = wait
         self._reads = reads
+        self._broken = False
         self._cleanup = ExitStack()
         _open.add(self)
         forks.watch(self)
@@ -45,15 +55,19 @@ class Connection:
             raise
 
     def _connect(self, connect: Callable[[], Any]) -> None:
-        pool = _pool_of(connect)
+        owner = _owner_of(connect)
+        pool = owner if hasattr(owner, "putconn") else None
         try:
-            given = self._wait(connect())
+            pending = connect()
+            self._check(pending, owner)
+            given = self._wait.acquire(pending)
         except Exception as error:
-            if pool is None and is_named(error, "PoolError") and "exhausted" in str(error):
+            if pool is None and type(error).__module__ == "psycopg2.pool" and "exhausted" in str(error):
                 raise ConfigError(f"{error}: to have connections given back, pass the method itself, as in "
                                   "connect=pool.getconn, or a context manager that calls putconn") from error
             raise
 
+        _refuse_container(given)
         managed = not any(hasattr(given, name) for name in ("cursor", "exec_driver_sql"))
         if managed:
             given = self._enter(given)
@@ -67,28 +81,82 @@ class Connection:
             self.driver = given
             self.borrowed = True
             self.defer(given._holder._pool.release, given)
+            # After a protocol error, asyncpg closes the connection, but only terminate frees its place.
+            self.defer(in_loop, lambda: given.terminate() if given.is_closed() else None)
         elif hasattr(given, "exec_driver_sql") or hasattr(given, "dbapi_connection"):
             self._take_from_sqlalchemy(given)
+        elif is_named(given, "PooledMySQLConnection"):
+            self._take_from_connector(given, managed)
+        elif hasattr(given, "ensure_closed"):
+            self._take_from_aiomysql(given, None if managed else _aiomysql_pool(given, pending), managed)
         else:
             self.driver = given
             self._take_from_pool(pool, managed)
 
+    def _check(self, pending: Any, owner: Any) -> None:
+        """Refuses the result of connect before waiting for it can harm the application's pool."""
+        _refuse_container(pending)
+        engine = getattr(owner, "sync_engine", None) or getattr(pending, "sync_engine", None)
+        if engine is not None:
+            needs_loop = not is_named(engine.pool, "NullPool")
+        else:
+            needs_loop = is_named(pending, "PoolAcquireContext", "_PoolAcquireContextManager")
+        if needs_loop and self._wait.loop is None:
+            if isinstance(pending, Coroutine):
+                pending.close()
+            raise ConfigError("connect uses a pool that belongs to an event loop: use phonond.asyncio.Aggregator in "
+                              "that loop, or pass a blocking pool, or a function that opens a new connection")
+
     def _enter(self, manager: Any) -> Any:
         for enter, leave in ("__enter__", "__exit__"), ("__aenter__", "__aexit__"):
             if hasattr(manager, enter):
-                entered = self._wait(getattr(manager, enter)())
+                entered = self._wait.acquire(getattr(manager, enter)())
                 self.defer(getattr(manager, leave), None, None, None)
                 return entered
         return manager
 
     def _take_from_sqlalchemy(self, given: Any) -> None:
-        self.defer(given.close)
+        given = getattr(given, "sync_connection", given)
         pooled = given.connection if hasattr(given, "exec_driver_sql") else given
         self.driver = getattr(pooled, "dbapi_connection", pooled)
-        self.borrowed = self._reads
         # The only connection of a StaticPool may hold a database in memory.
-        if not self.borrowed and not is_named(getattr(pooled, "_pool", None), "StaticPool"):
-            self.defer(given.detach)
+        static = is_named(getattr(pooled, "_pool", None), "StaticPool")
+
+        def release() -> None:
+            with closing(given):
+                if self._broken and not static:
+                    given.invalidate()
+                elif not self.borrowed and not static:
+                    given.detach()
+
+        if not is_named(self.driver, "AdaptedConnection"):
+            self.borrowed = self._reads
+            return self.defer(release)
+
+        spawn = importlib.import_module("sqlalchemy.util").greenlet_spawn  # lets blocking methods wait in the loop
+        self.borrowed = self._reads and self._wait.shares_loop()
+        self.defer(spawn, release)
+        adapter, self.driver = self.driver, pooled.driver_connection
+        if hasattr(self.driver, "is_in_transaction"):  # asyncpg autocommits, unless a ping or a listener has begun one
+            self._wait(spawn(adapter.commit))
+
+    def _take_from_connector(self, given: Any, managed: bool) -> None:
+        self.driver = given
+        self.borrowed = True
+        if not managed:
+            self.defer(given.close)
+        if inspect.iscoroutinefunction(given.close):  # the reply to a cancelled statement would reach the next user
+            self.defer(lambda: given.shutdown() if self._broken or not self._reads else None)
+
+    def _take_from_aiomysql(self, given: Any, pool: Any, managed: bool) -> None:
+        self.driver = given
+        self.borrowed = managed or pool is not None
+        if pool is not None:
+            self.defer(lambda: pool._wakeup() if given.closed else None)  # release wakes no waiter then
+            self.defer(in_loop, pool.release, given)
+        elif not managed:
+            self.defer(in_loop, given.close)
+            self.defer(given.ensure_closed)
 
     def _take_from_pool(self, pool: Any, managed: bool) -> None:
         own_pool = getattr(self.driver, "_pool", None)  # psycopg_pool marks its connections
@@ -104,6 +172,10 @@ class Connection:
             self.defer(self.driver.close)
         elif hasattr(self.driver, "close"):
             self.defer(self.driver.close)
+
+    def note(self, error: BaseException) -> None:
+        """Has close discard a connection whose driver has failed, because its pool has not seen the error."""
+        self._broken = not isinstance(error, PhononError)
 
     def defer(self, function: Callable[..., Any], *args: Any) -> None:
         """Has close call a function, before those that were passed earlier."""
@@ -129,9 +201,36 @@ class Connection:
             os.dup2(null.fileno(), self.driver.fileno(), inheritable=False)
 
 
-def _pool_of(connect: Callable[[], Any]) -> Any:
-    """Returns the pool whose method connect is, or None."""
+def _owner_of(connect: Callable[[], Any]) -> Any:
+    """Returns the object whose method connect is, or None."""
     while isinstance(connect, functools.partial):
         connect = connect.func
-    owner = getattr(connect, "__self__", None)
-    return owner if hasattr(owner, "putconn") else None
+    return getattr(connect, "__self__", None)
+
+
+def _aiomysql_pool(connection: Any, pending: Any) -> Any:
+    """Returns the pool that pending has taken a connection from, or None.
+
+    The connection does not refer to its pool. If the application's coroutine hides that, only the garbage collector can
+    find it, which is too slow to repeat.
+    """
+    if not inspect.iscoroutine(pending):
+        return getattr(pending, "_pool", None)
+
+    def known() -> Any:
+        pools = (reference() for reference in _aiomysql_pools.valuerefs())  # a copy, as other threads add to it
+        return next((pool for pool in pools if connection in getattr(pool, "_used", ())), None)
+    if known() is None and pending.cr_code not in _unpooled:
+        kind = importlib.import_module("aiomysql").Pool
+        _aiomysql_pools.update((id(each), each) for each in gc.get_referrers(kind) if type(each) is kind)
+        if known() is None:
+            _unpooled.add(pending.cr_code)
+    return known()
+
+
+def _refuse_container(given: Any) -> None:
+    """Refuses a pool, or a session of SQLAlchemy. They are context managers too, and leaving one would close it."""
+    packages = {kind.__module__.partition(".")[0] for kind in type(given).__mro__}
+    if packages & {"psycopg_pool", "asyncpg", "aiomysql", "sqlalchemy"}:
+        if any(hasattr(type(given), name) for name in ("getconn", "acquire", "get_bind")):
+            raise unsupported(given)

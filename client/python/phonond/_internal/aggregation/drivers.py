@@ -17,8 +17,14 @@ def driver_of(connection: Any) -> str:
         driver = kind.__module__.partition(".")[0]
         if driver in _DRIVERS and driver in sys.modules:
             return driver
-    raise ConfigError(f"connect must return a connection of one of {', '.join(_DRIVERS)}, not "
-                      f"{type(connection).__name__}. For another driver, pass store without connect")
+    raise unsupported(connection)
+
+
+def unsupported(given: object) -> ConfigError:
+    return ConfigError(
+        f"connect must return a connection of one of {', '.join(_DRIVERS)}, not {type(given).__name__}. It may also "
+        "return Django's connection, or be SQLAlchemy's engine.connect, or a pool's getconn, connection, acquire or "
+        "get_connection. For another driver, pass store without connect")
 
 
 def dialect_of(driver: str) -> str:

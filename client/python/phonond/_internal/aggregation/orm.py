@@ -1,9 +1,11 @@
 """Makes Django's ORM in store use the guard's transaction."""
 
 import asyncio
+import functools
 import importlib
 import inspect
 from contextlib import contextmanager
+from types import SimpleNamespace
 from typing import Any, Awaitable, Callable, Iterator
 
 from .waiter import Waiter
@@ -19,11 +21,23 @@ class Django:
         self.queries = 0
         self._wait = wait
         self._own = theirs.copy()
+        self._bypass_pool()
         self.zone = self._own.timezone  # that of the times in the database, or None without USE_TZ
         self._own.execute_wrappers.append(self._count)
         self._connections = importlib.import_module("django.db").connections
         self._replaced = self._connections[theirs.alias] if theirs.alias in self._connections else theirs
         self._connections[self._own.alias] = self._own
+
+    def _bypass_pool(self) -> None:
+        """A request keeps its place in Django's pool until it ends, so its get could wait for that very place."""
+        if self._own.vendor != "postgresql":
+            return
+        pool = self._own.settings_dict["OPTIONS"].pop("pool", None)
+        if isinstance(pool, dict):  # these two options may supply the credentials
+            driver, conninfo = self._own.Database, pool.get("conninfo", "")
+            connect = functools.partial(
+                pool.get("connection_class", driver).connect, conninfo() if callable(conninfo) else conninfo)
+            self._own.Database = SimpleNamespace(**{**vars(driver), "connect": connect})
 
     def open(self) -> Any:
         """Returns the driver's connection."""

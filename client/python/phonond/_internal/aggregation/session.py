@@ -4,7 +4,6 @@ import functools
 import inspect
 import itertools
 import re
-from contextlib import suppress
 from typing import Any, Callable, List, Mapping, Sequence, Tuple
 
 from .connection import Connection
@@ -36,16 +35,21 @@ class Session:
         self.connection = self.owner.driver
         self.wait = wait
         self._cursor: Any = None
+        self.owner.defer(self._close_cursor)  # after the statements that restore settings
         try:
             self.driver = driver_of(self.connection)
             self.dialect = dialect_of(self.driver)
             if reads:
                 self._leave_transactions()
+            elif self.dialect == MYSQL and self.owner.borrowed:  # a transaction that stores changes this setting
+                [(timeout,)] = self.query("SELECT @@wait_timeout")
+                self.owner.defer(self.execute, f"SET SESSION wait_timeout = {int(timeout)}")
             # Behind PgBouncer, a prepared statement would stay on a server connection that other clients get.
             if hasattr(self.connection, "prepare_threshold") and not self.owner.borrowed:
                 if not reads or not self._is_direct():
                     self.connection.prepare_threshold = None
-        except BaseException:
+        except BaseException as error:
+            self.owner.note(error)
             self.close()
             raise
 
@@ -73,6 +77,8 @@ class Session:
             self.connection.autocommit = value
 
     def autocommits(self) -> bool:
+        if self.dialect == MYSQL:  # commit and rollback work in either mode, and Oracle's driver would ask the server
+            return False
         autocommit = getattr(self.connection, "autocommit", None)
         if isinstance(autocommit, bool):  # sqlite3 has it from Python 3.12 on, and ignores it by default
             return autocommit
@@ -112,8 +118,9 @@ class Session:
             self._cursor = self.wait(self.connection.cursor())
         return self._cursor
 
-    def close(self) -> None:
+    def _close_cursor(self) -> None:
         if self._cursor is not None:
-            with suppress(Exception):  # the connection is broken
-                self.wait(self._cursor.close())
+            self.wait(self._cursor.close())
+
+    def close(self) -> None:
         self.owner.close()

@@ -1,4 +1,4 @@
-"""Threads that read the database for get, and keep a connection each.
+"""Threads that read the database for get, and keep a connection each, unless it belongs to a pool.
 
 A driver's call cannot be cancelled, so only another thread can give it a timeout. That thread is also outside the
 application's transactions, which Django ties to threads.
@@ -75,6 +75,9 @@ class _Reader:
         with forks.postponed(SQLITE_TIME) if session.dialect == SQLITE else nullcontext():
             try:
                 return work(session)
+            except BaseException as error:
+                session.owner.note(error)
+                raise
             finally:
                 self._session = None
                 session.close()
