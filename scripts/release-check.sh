@@ -35,6 +35,7 @@ moves
 hostile
 waiters
 sessions
+tables debian micromamba
 updates debian
 upgrade debian history
 operations

@@ -98,6 +98,30 @@ updates: updates-tools lab ## Injects faults into merges, databases and the clus
 updates-tools:
 	@scripts/install-tools.sh updates
 
+# Modules or classes in client/python/tests, without "test_aggregator_". TABLES=-short runs only the first list.
+TABLES_SHORT = pools.MysqlTest pools.PostgresTest pools.SqliteTest
+TABLES_ALL = table databases table_drivers $(TABLES_SHORT)
+
+.PHONY: tables
+tables: export PHONOND_DATABASES = $(CURDIR)/bin/databases
+tables: build tables-tools ## Tests aggregators with Oracle's MySQL, and the newest PostgreSQL and drivers. Needs micromamba.
+	cd client/python && printf 'tests.test_aggregator_%s\n' $(if $(filter -short,$(TABLES)),$(TABLES_SHORT),$(TABLES_ALL)) | \
+		xargs -n 1 -P 3 ../../bin/drivers/bin/python -m unittest --buffer
+
+# conda-forge has no aiomysql for a current Python. Debian's is pure Python.
+.PHONY: tables-tools
+tables-tools: bin/databases/bin/mysqld bin/drivers/bin/django-admin
+	@scripts/install-tools.sh python
+	@cp -R /usr/lib/python3/dist-packages/aiomysql "$$(bin/drivers/bin/python -c 'import site; print(site.getsitepackages()[0])')"
+
+# Remove bin/databases and bin/drivers to get newer versions.
+bin/databases/bin/mysqld:
+	micromamba create -q -y -p '$(CURDIR)/bin/databases' -c conda-forge postgresql mysql-server
+
+bin/drivers/bin/django-admin:
+	micromamba create -q -y -p '$(CURDIR)/bin/drivers' -c conda-forge 'python>=3.13' redis-py django sqlalchemy greenlet \
+		psycopg psycopg-pool psycopg2 asyncpg pg8000 mysql-connector-python mysqlclient pymysql aiosqlite
+
 .PHONY: snippets-tools
 snippets-tools:
 	@scripts/install-tools.sh snippets
