@@ -98,19 +98,25 @@ updates: updates-tools lab ## Injects faults into merges, databases and the clus
 updates-tools:
 	@scripts/install-tools.sh updates
 
-# Modules or classes in client/python/tests, without "test_aggregator_". TABLES=-short runs only the first list.
-TABLES_SHORT = pools.MysqlTest pools.PostgresTest pools.SqliteTest
-TABLES_ALL = table databases table_drivers $(TABLES_SHORT)
+# Modules or classes in client/python/tests, without "test_aggregator_". TABLES=-short makes up five tables for each
+# database in place of 500, and leaves out the second list.
+TABLES_SHORT = $(foreach module,property proof pools,$(addprefix $(module).,MysqlTest PostgresTest SqliteTest))
+TABLES_LONG = $(if $(filter -short,$(TABLES)),,table databases table_drivers)
+# Runs tests (2) with a Python (1).
+TEST_TABLES = cd client/python && printf 'tests.test_aggregator_%s\n' $(2) | xargs -n 1 -P 3 $(1) -m unittest --buffer
 
 .PHONY: tables
-tables: export PHONOND_DATABASES = $(CURDIR)/bin/databases
-tables: build tables-tools ## Tests aggregators with Oracle's MySQL, and the newest PostgreSQL and drivers. Needs micromamba.
-	cd client/python && printf 'tests.test_aggregator_%s\n' $(if $(filter -short,$(TABLES)),$(TABLES_SHORT),$(TABLES_ALL)) | \
-		xargs -n 1 -P 3 ../../bin/drivers/bin/python -m unittest --buffer
+tables: export PHONOND_GO_WORKER = $(CURDIR)/bin/tables
+tables: export PHONOND_TABLES ?= $(if $(TABLES_LONG),500,5)
+tables: build tables-tools ## Tests both clients' aggregators on made-up tables, with the newest databases and drivers. Needs micromamba.
+	$(GO) build -C scripts/lab -tags libsqlite3 -o ../../bin/ ./e2e/tables
+	export PHONOND_DATABASES='$(CURDIR)/bin/databases' && \
+		$(call TEST_TABLES,../../bin/drivers/bin/python,$(TABLES_SHORT) $(TABLES_LONG))
+	$(call TEST_TABLES,/usr/bin/python3,property.MysqlTest proof.MysqlTest) # MariaDB
 
 # conda-forge has no aiomysql for a current Python. Debian's is pure Python.
 .PHONY: tables-tools
-tables-tools: bin/databases/bin/mysqld bin/drivers/bin/django-admin
+tables-tools: updates-tools bin/databases/bin/mysqld bin/drivers/bin/django-admin
 	@scripts/install-tools.sh python
 	@cp -R /usr/lib/python3/dist-packages/aiomysql "$$(bin/drivers/bin/python -c 'import site; print(site.getsitepackages()[0])')"
 

@@ -13,7 +13,7 @@ class Failure(NamedTuple):
     """Why a released test cannot pass. Only a private name or an asserted fault is a reason."""
 
     reason: str
-    error: str  # a regular expression for the traceback, so that any other failure is still reported
+    error: str  # a regular expression for the subtest and traceback, so that any other failure is still reported
 
 
 # The releases that have a Python package, and their commits.
@@ -49,7 +49,12 @@ FAILURES: Dict[str, Dict[str, Failure]] = {
         "tests.test_imports.LayoutTest.test_imports_have_no_cycle": Failure(
             "asserts that process imports update, which was an import cycle", r"KeyError: 'phonond.update'"),
     },
-    "0.6.0": {},
+    "0.6.0": {
+        "tests.test_aggregator_databases.DatabasesTest.test_mariadb": Failure(
+            "asserts that a row without a partition becomes a dead letter", r"1\) != \({'ann': 1}, 2\)"),
+        "tests.test_aggregator_table.MariadbTest.test_table": Failure(
+            "asserts that a table with another unique key is refused", r"(?s)n BIGINT UNIQUE.*ConfigError not raised"),
+    },
 }
 
 # Imports of private names that are gone, and their replacements. A failed import would hide all tests of its module.

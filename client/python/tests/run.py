@@ -69,9 +69,13 @@ class Result(unittest.TextTestResult):
         if not self._expected(test, error):
             super().addFailure(test, error)
 
-    def _expected(self, test, error):
+    def addSubTest(self, test, subtest, error):
+        if error is None or not self._expected(test, error, subtest.id()):
+            super().addSubTest(test, subtest, error)
+
+    def _expected(self, test, error, subtest=""):
         failure = self.must_fail.get(test.id())
-        if failure is None or not re.search(failure.error, "".join(traceback.format_exception(*error))):
+        if failure is None or not re.search(failure.error, subtest + "".join(traceback.format_exception(*error))):
             return False
         self._ok(test, f" fails as it must, because it {failure.reason}")
         return True

@@ -71,7 +71,7 @@ class DatabasesTest(AggregatorCase):
         self.use(lambda: psycopg.connect(**address))
         self.sql("""CREATE TABLE pages (page text PRIMARY KEY); INSERT INTO pages VALUES ('ann'), ('bób');
             CREATE TABLE views (page text PRIMARY KEY REFERENCES pages DEFERRABLE INITIALLY DEFERRED, n bigint)""")
-        engine = sqlalchemy.create_engine("postgresql://", creator=lambda: psycopg2.connect(**address))
+        engine = sqlalchemy.create_engine("postgresql+psycopg2://", creator=lambda: psycopg2.connect(**address))
         self.addCleanup(engine.dispose)
         self.check({
             "psycopg": lambda: psycopg.connect(**address),
@@ -132,7 +132,7 @@ class DatabasesTest(AggregatorCase):
         new = psycopg_pool.ConnectionPool(kwargs=address, min_size=1, timeout=20)
         self.addCleanup(new.close)
         engine = sqlalchemy.create_engine(
-            "postgresql://", creator=lambda: psycopg2.connect(**address), pool_size=1, max_overflow=0)
+            "postgresql+psycopg2://", creator=lambda: psycopg2.connect(**address), pool_size=1, max_overflow=0)
         self.addCleanup(engine.dispose)
         backends: List[int] = []
 

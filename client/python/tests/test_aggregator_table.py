@@ -15,7 +15,7 @@ import psycopg
 import pymysql
 from phonond._internal.aggregation.table.totals import Totals
 
-from .databases import start_mysql, start_postgres
+from .databases import ORACLE, start_mysql, start_postgres
 from .harness import until
 from .test_aggregator import AggregatorCase
 
@@ -290,7 +290,7 @@ class Servers(EachDatabase):
 
     def check_metering_program_is_exact(self: Any) -> None:
         self.anew(f"customer {self.TEXT}, hour {self.AWARE}, calls BIGINT, cost DECIMAL(60, 4), seen {self.AWARE}, "
-                  "PRIMARY KEY (customer, hour)")
+                  "UNIQUE (customer, hour)")
         small = {"calls": 1, "cost": Decimal("0.0004"), "seen": HOUR}
         want = {"calls": 2, "cost": Decimal("1" + "0" * 40 + ".0008"), "seen": HOUR}
         self.assert_round_trip(("ann", HOUR), [small, {"cost": Decimal("1E+40")}, small], want, fields=USAGE, table="t",
@@ -504,8 +504,8 @@ class MariadbTest(Servers, TableCase):
         self.assertEqual(self.sql("SELECT * FROM t ORDER BY n"), [("a", 1), ("a ", 2)])
 
     def check_uuids_follow_their_column_and_times_are_utc(self) -> None:
-        self.anew("id SERIAL, a CHAR(32), b BINARY(16), c UUID, d DATETIME, e TIMESTAMP NULL, v BINARY(16), "
-                  "UNIQUE (a, b, c, d, e)")
+        self.anew(f"id SERIAL, a CHAR(32), b BINARY(16), c {'CHAR(36)' if ORACLE else 'UUID'}, d DATETIME, "
+                  "e TIMESTAMP NULL, v BINARY(16), UNIQUE (a, b, c, d, e)")
         one = uuid.uuid4()
         self.assert_round_trip((one, one, one, HOUR.astimezone(EAST), HOUR), [{"v": one}], {"v": one},
                                fields={"v": "last"}, table="t", key=tuple("abcde"))

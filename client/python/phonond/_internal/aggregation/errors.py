@@ -43,6 +43,7 @@ _GENERAL_NUMBERS = {
 _GENERAL_TEXTS = (
     "is locked", "locking protocol", "interrupted", "schema has changed", "disk", "readonly", "unable to open",
     "not a database", "not authorized", "no such table", "no such column", "has no column")
+_CONNECTION_ERRORS = "OperationalError", "InterfaceError", "InternalClientError"
 _GENERAL_TYPES = (
     OSError, MemoryError, asyncio.TimeoutError, concurrent.futures.TimeoutError, concurrent.futures.CancelledError,
     PhononError, redis.RedisError)
@@ -89,7 +90,7 @@ def scope_of(error: BaseException, dialect: str) -> Scope:
         if dialect == SQLITE:
             general = is_named(error, "DatabaseError") and any(text in str(error) for text in _GENERAL_TEXTS)
         else:  # the server has not replied, unless psycopg reports only the consequence of an earlier error
-            general = is_named(error, "OperationalError", "InterfaceError") and not is_named(error, "PipelineAborted")
+            general = is_named(error, *_CONNECTION_ERRORS) and not is_named(error, "PipelineAborted")
     return Scope.ROW if row else Scope.GENERAL if general else Scope.UNKNOWN
 
 
@@ -148,8 +149,9 @@ def _routine(error: BaseException) -> object:
 def _code(error: BaseException, dialect: str) -> Union[int, str, None]:
     """Returns MySQL's error number, or an SQLSTATE."""
     details = error.args[0] if error.args else None
-    if dialect == MYSQL and isinstance(details, int) and details and is_named(error, "Error"):
-        return details
+    number = getattr(error, "errno", details)  # Oracle's connector has -1 for none
+    if dialect == MYSQL and isinstance(number, int) and number > 0 and is_named(error, "Error", "MySQLInterfaceError"):
+        return number
     state = getattr(error, "sqlstate", None) or getattr(error, "pgcode", None)
     if state is None and isinstance(details, dict):  # pg8000
         state = details.get("C")

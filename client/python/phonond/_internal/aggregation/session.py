@@ -41,9 +41,6 @@ class Session:
             self.dialect = dialect_of(self.driver)
             if reads:
                 self._leave_transactions()
-            elif self.dialect == MYSQL and self.owner.borrowed:  # a transaction that stores changes this setting
-                [(timeout,)] = self.query("SELECT @@wait_timeout")
-                self.owner.defer(self.execute, f"SET SESSION wait_timeout = {int(timeout)}")
             # Behind PgBouncer, a prepared statement would stay on a server connection that other clients get.
             if hasattr(self.connection, "prepare_threshold") and not self.owner.borrowed:
                 if not reads or not self._is_direct():

@@ -13,7 +13,14 @@ def prepare(session: Session) -> None:
     """Does what is only possible before a connection's first transaction."""
     if session.dialect == SQLITE:
         _prepare_sqlite(session)
-    elif session.dialect == MYSQL and (engine := nontransactional_engine(session, ("phonond_aggregators",))):
+    elif session.dialect == MYSQL:
+        _prepare_mysql(session)
+
+
+def _prepare_mysql(session: Session) -> None:
+    [(timeout,)] = session.query("SELECT @@wait_timeout")
+    session.owner.defer(session.execute, f"SET SESSION wait_timeout = {int(timeout)}")  # it may belong to a pool
+    if engine := nontransactional_engine(session, ("phonond_aggregators",)):
         statement = "ALTER TABLE phonond_aggregators ENGINE = InnoDB"
         try:
             session.execute(statement)
@@ -75,9 +82,3 @@ def _begin_mysql(session: Session, read_committed: bool) -> None:
         session.execute("SET TRANSACTION ISOLATION LEVEL READ COMMITTED")
     session.execute("BEGIN")
     session.execute(f"SET SESSION wait_timeout = {int(session.wait.timeout) + 1}")
-
-
-def restore(session: Session) -> None:
-    """Undoes what outlasts a transaction, because the connection may belong to a pool."""
-    if session.dialect == MYSQL:
-        session.execute("SET SESSION wait_timeout = DEFAULT")

@@ -301,7 +301,6 @@ class Transaction:
         try:
             with suppress(Exception):  # the connection is broken, so the database rolls back
                 self.rollback()
-                settings.restore(self._session)
             self._session.close()
         finally:
             if self._held is not None:
