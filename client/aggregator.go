@@ -47,6 +47,9 @@ type AggregatorOptions[K comparable, V any] struct {
 	// field, and a unique key on exactly the columns of Key. While it does not fit, the rows wait in the cluster, and an
 	// error that wraps [ErrConfig] shows a statement that would. A row that lacks a field leaves that column alone.
 	//
+	// The totals are read back before the commit. If a trigger has changed one, the rows wait too. Rows that lack a
+	// partition or an automatic id wait while the others are stored, and are reported to OnError as [ErrPending].
+	//
 	// If this process has stored or called Get within the last minute, adding a [Decimal] with more digits than its
 	// column holds returns [ErrRecord].
 	Table string
@@ -56,7 +59,8 @@ type AggregatorOptions[K comparable, V any] struct {
 	// NoStore leaves storing to other processes. This one uses Table only for [Aggregator.Get], and never writes to DB.
 	NoStore bool
 	// Store replaces Table for other writes. It adds rows to DB, without committing. If the database rejects a row, or
-	// the error is [Permanent], the rows are halved until those at fault are found. They become dead letters.
+	// the error is [Permanent], the rows are halved until those at fault are found. They become dead letters,
+	// unless the database rejects all rows.
 	//
 	// Store gets up to about 10,000 rows at a time, sorted by key, and all rows of an interval are committed together.
 	// It must return the database's errors. It must write through tx, never through DB: it may be called several times

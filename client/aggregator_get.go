@@ -31,8 +31,9 @@ type unstored struct {
 //
 // A field for which no event had a value is nil if it is a pointer, and otherwise its zero value; a sum is always set.
 // Times are in UTC. Get waits up to [Config.Timeout] each for this process's unsent events, the cluster and the
-// database. It returns [ErrMismatch] if these two do not match, and [ErrConfig] if the table does not fit, or while
-// unstored rows have keys of other types, such as 42 and "42", which may name one row.
+// database. It returns [ErrMismatch] if these two do not match, and [ErrConfig] if the table does not fit, if
+// row-level security may hide the row, or while unstored rows have keys of other types, such as 42 and "42", which may
+// name one row.
 func (a *Aggregator[K, V]) Get(ctx context.Context, key K) (total V, found bool, _ error) {
 	if a.table == nil {
 		return total, false, fmt.Errorf("%w: Get needs the option Table", ErrConfig)

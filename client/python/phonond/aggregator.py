@@ -50,6 +50,9 @@ class Aggregator:
     would round is refused, as is any float for a decimal column with a scale. If this process has stored or called get
     within the last minute, add itself raises ValueError for a Decimal with more digits than its column holds.
 
+    The totals are read back before the commit. If a trigger has changed one, the rows wait too. Rows that lack a
+    partition or an automatic id wait while the others are stored, and are reported to on_error as a PendingError.
+
     An interval begins with its first event. With connect, store gets up to about 10,000 rows at a time, sorted by key,
     and all rows of an interval are committed together. If it raises PermanentError, the rows at fault become dead
     letters, as does a row that fails alone while another succeeds. To find them, store is also called in transactions
@@ -278,7 +281,8 @@ class Aggregator:
         if the database fails, or does not answer within the client's timeout. Up to 8 connections stay open between
         calls, unless connect takes them from a pool.
 
-        It raises ConfigError while unstored rows have keys of other types, such as 42 and "42", which may name one row.
+        It raises ConfigError while unstored rows have keys of other types, such as 42 and "42", which may name one row,
+        and if row-level security may hide the key's row.
         """
         self._start()
         if self._totals is None:
