@@ -43,8 +43,8 @@
 //     lost node that has not rejoined. Such a node may serve stale reads, and lost writes may be announced. Locks may
 //     be revoked in any group.
 //   - A recovery, the deletion of an aggregator's keys, a rollback of its database or a replay may lose or repeat its
-//     dead letters, and its events without a source: see docs/operate/repair-aggregators.md. The rows that were dead
-//     letters before it are then unchecked, and later live totals may miss events.
+//     dead letters, deferred rows and events without a source: see docs/operate/repair-aggregators.md. The rows that
+//     were set aside before it are then unchecked, and later live totals may miss events.
 //   - An aggregator's database is accepted only if the cluster never goes back, and if its guard was not overwritten
 //     between a commit and its AGG.DONE.
 //   - While an upgrade is held, no region is lost during a migration. In such a run, handoffs and commands for all
