@@ -31,6 +31,10 @@ const (
 	// EventSession reports that a session has lost a grant or has ended; the event's key is the session id. It
 	// is not a Redis class, and has no letter.
 	EventSession
+	// EventMessage and EventShardMessage come from [Publish]. The event's key is the channel, and its name the payload.
+	EventMessage
+	EventShardMessage
+	EventPublished = EventMessage | EventShardMessage
 
 	// EventAll has the classes that the letter A stands for.
 	EventAll = EventGeneric | EventString | EventList | EventSet | EventHash | EventZSet |

@@ -183,6 +183,10 @@ func (c *Client) push(elems ...resp.Value) { c.write(resp.Value{Kind: resp.Push,
 // receive them itself.
 func publish(shard bool) runFunc {
 	return func(c *Client, args [][]byte) resp.Value {
+		if receivers := c.tx.receivers; len(receivers) > 0 { // see [Client.planMessages]
+			c.tx.receivers = receivers[1:]
+			return resp.Int(receivers[0])
+		}
 		if len(c.batch.calls) > 0 {
 			c.executePending()
 		}

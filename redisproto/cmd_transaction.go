@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"maps"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -31,6 +32,7 @@ type transaction struct {
 	bytes     int
 	perms     *acl.User     // the client's permissions at the time of MULTI
 	cause     *command.Call // while executing, the [Message.Cause] of the transaction's messages
+	receivers []int         // while executing, those of each remaining message that the backend has published with the writes
 	length    atomic.Int64  // 1 + the number of accepted commands, or 0 unless open; any goroutine may read it
 }
 
@@ -149,6 +151,7 @@ func (t *transaction) end() {
 	t.queue = nil
 	t.bytes = 0
 	t.perms = nil
+	t.receivers = nil
 	t.length.Store(0)
 }
 
@@ -213,7 +216,8 @@ func multiExec(c *Client, _ [][]byte) resp.Value {
 		}
 		c.announce()
 		began := time.Now()
-		outcome := c.exec(calls)
+		messages := c.planMessages(queue, calls)
+		outcome := c.exec(append(calls, messages...))
 		took = time.Since(began) / time.Duration(max(len(calls), 1))
 		c.auditExec(calls, outcome)
 		switch {
@@ -221,7 +225,7 @@ func multiExec(c *Client, _ [][]byte) resp.Value {
 			return resp.Err("EXECABORT Transaction discarded because of: " + outcome.Str)
 		case outcome.IsError() || outcome.Kind == resp.NilArray:
 			return outcome
-		case outcome.Kind != resp.Array || len(outcome.Elems) != len(calls):
+		case outcome.Kind != resp.Array || len(outcome.Elems) != len(calls)+len(messages):
 			return resp.ErrInternal // the backend's reply violates the contract of Backend.Exec
 		}
 		replies = outcome.Elems
@@ -291,4 +295,33 @@ func (c *Client) plan(queue []queuedCommand) []command.Call {
 		}
 	}
 	return calls
+}
+
+// planMessages returns the calls that publish the messages of a transaction that may write, so that they are committed
+// with it. It returns none if the transaction changes subscriptions, whose order with its messages only this node knows.
+func (c *Client) planMessages(queue []queuedCommand, calls []command.Call) (messages []command.Call) {
+	writes := func(call command.Call) bool {
+		return call.Spec.Has(command.Write) && !call.Spec.Has(command.ReadOnlyScript)
+	}
+	if c.srv.cfg.LogMessage == nil || !slices.ContainsFunc(calls, writes) {
+		return nil
+	}
+	var receivers []int
+	for _, cmd := range queue {
+		switch name := cmd.spec.Name; {
+		case strings.HasSuffix(name, "subscribe"):
+			return nil
+		case name == "publish", name == "spublish":
+			m := Message{Shard: name == "spublish", Channel: string(cmd.args[1]), Payload: string(cmd.args[2])}
+			call, n, ok := c.srv.cfg.LogMessage(m)
+			if !ok {
+				return nil
+			}
+			messages, receivers = append(messages, call), append(receivers, n)
+		}
+	}
+	if c.tx.receivers = receivers; len(messages) > 0 {
+		c.box.holdIfListening() // the client's own message follows the reply
+	}
+	return messages
 }

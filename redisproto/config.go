@@ -94,6 +94,9 @@ type Config struct {
 	// ReadLatest, if not nil, serves calls from a local replica when that is linearizable. Its results are
 	// those of [LocalReader.Read].
 	ReadLatest func(ctx context.Context, calls []command.Call, together bool) (replies []resp.Value, ok bool)
+	// LogMessage, if not nil, returns the call with which a transaction publishes a message together with its writes,
+	// and the number of its receivers. ok is false if the backend cannot do that.
+	LogMessage func(Message) (call command.Call, receivers int, ok bool)
 	// Master, if not nil, makes the connections of a [ReadOnlyListener] present themselves as a replica of the
 	// address that it returns, in ROLE and HELLO.
 	Master func() string

@@ -37,6 +37,7 @@
 //   - Level 9: the trusted port's built-in user in a script's signature
 //   - Level 9, for aggregators: AGG.DEFER; the refused guard and the last deferral in the head, and the latter in the
 //     reply of AGG.GET
+//   - Level 9, for Pub/Sub: "message.put"; broadcasts with positions
 package feature
 
 // The levels. Their numbers are stored in logs, snapshots and backups.
@@ -72,6 +73,9 @@ const Repair = Jobs
 
 // Deferrals enables an aggregator's deferred rows, and its record of a refused guard.
 const Deferrals = Trusted
+
+// Messages enables messages in the log, and their positions in broadcasts.
+const Messages = Trusted
 
 // Release returns the first release that supports a level, or "" if there is none.
 func Release(level int) string { return releases[level] }

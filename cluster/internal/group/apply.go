@@ -21,6 +21,7 @@ import (
 	"phonond/fsm"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -39,10 +40,13 @@ type applier struct {
 	everywhere *reads.Everywhere
 	abort      func(error) // see [Group.abort]
 
-	feed    changeBatch             // guarded by the state's lock
-	watch   atomic.Pointer[watcher] // the callbacks registered by [Group.Watch]
-	stats   counters
-	decoder oplog.Decoder // used only by Apply
+	feed  changeBatch             // guarded by the state's lock
+	watch atomic.Pointer[watcher] // the callbacks registered by [Group.Watch]
+	stats counters
+
+	// Only Apply uses these.
+	decoder         oplog.Decoder
+	entry, reported Applied // the current entry, and the last that the outbox has got
 }
 
 var _ raft.ConfigurationStore = (*applier)(nil)
@@ -61,6 +65,7 @@ func (a *applier) Apply(l *raft.Log) any {
 	}
 	a.waiters.ServeReadyKeys()
 	a.state.NoteApplied(l.Index)
+	a.reportEvents(l)
 	return result
 }
 
@@ -85,7 +90,7 @@ func (a *applier) apply(l *raft.Log) (result applied.Result, err error) {
 
 	a.feed.flush(a.cfg.Feed)
 	a.refresh()
-	a.reportEvents(m.TakeEvents(), l.Term)
+	a.entry = Applied{Index: l.Index, Numbered: m.Level() >= feature.Messages, Events: m.TakeEvents()}
 	a.locks.Follow(m, a.lead.Led(l.Term))
 
 	a.stats.bytes.Add(int64(size))
@@ -121,14 +126,17 @@ func (a *applier) fail(l *raft.Log, err error) error {
 	return groupapi.ErrStopped
 }
 
-// reportEvents publishes the keyspace events of an entry. Only the replica that proposed the entry does so, and only if
-// it has not been deposed. Otherwise clients could see old events after those of the new leader.
-func (a *applier) reportEvents(events []fsm.Event, term uint64) {
-	if len(events) == 0 || a.cfg.Events == nil {
-		return
+// reportEvents passes the events of an entry to the outbox.
+func (a *applier) reportEvents(l *raft.Log) {
+	e, last := a.entry, a.reported
+	a.entry = Applied{}
+	// The first entries of a term precede its period, and the last ones may follow the loss of the leadership.
+	if (a.lead.Led(l.Term) || a.raft.State() == raft.Leader) && a.raft.CurrentTerm() == l.Term {
+		e.Term = l.Term
 	}
-	if a.lead.Led(term) && a.raft.CurrentTerm() == term {
-		a.cfg.Events(events)
+	if a.cfg.Outbox != nil && (len(e.Events) > 0 || e.Term != last.Term || e.Numbered != last.Numbered) {
+		a.cfg.Outbox.Applied(e)
+		a.reported = Applied{Term: e.Term, Numbered: e.Numbered}
 	}
 }
 

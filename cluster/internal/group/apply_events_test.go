@@ -21,13 +21,13 @@ func TestOnlyLeaderReportsKeyspaceEvents(t *testing.T) {
 		r.Configure = func(c *group.Config) {
 			name := c.Node
 			c.Machine.Events = func() fsm.EventClass { return fsm.EventNew | fsm.EventExpired }
-			c.Events = func(events []fsm.Event) {
+			c.Outbox = grouptest.LeadersEvents(func(events []fsm.Event) {
 				mu.Lock()
 				defer mu.Unlock()
 				for _, e := range events {
 					outcomes[name] = append(outcomes[name], e.Name+" "+e.Key)
 				}
-			}
+			})
 		}
 		r.OpenAll()
 		first := r.Leader()
@@ -66,11 +66,11 @@ func TestDeposedLeaderReportsNoStaleKeyspaceEvents(t *testing.T) {
 		r.Configure = func(c *group.Config) {
 			name := c.Node
 			c.Machine.Events = func() fsm.EventClass { return fsm.EventNew }
-			c.Events = func(events []fsm.Event) {
+			c.Outbox = grouptest.LeadersEvents(func(events []fsm.Event) {
 				mu.Lock()
 				defer mu.Unlock()
 				outcomes = append(outcomes, name+" "+events[0].Key)
-			}
+			})
 		}
 		r.OpenAll()
 		old := r.Leader()

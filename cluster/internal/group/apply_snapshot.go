@@ -50,6 +50,9 @@ func (a *applier) Restore(r io.ReadCloser) error {
 	if w := a.watch.Load(); w != nil {
 		w.replaced()
 	}
+	if a.cfg.Outbox != nil {
+		a.cfg.Outbox.Restored(restored.Index())
+	}
 	// At least 1, because 0 means that no snapshot was restored.
 	a.stats.restored.Store(max(time.Since(start).Microseconds(), 1))
 	return nil

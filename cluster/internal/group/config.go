@@ -55,9 +55,8 @@ type Config struct {
 
 	// OnLeaderChange, if not nil, is called whenever [Group.LeaderChanged] fires. It must not block.
 	OnLeaderChange func()
-	// Events, if not nil, receives the keyspace events of each entry. It is called only on the node that
-	// proposed the entry, and only if no other leader has been elected since. It must not block.
-	Events func([]fsm.Event)
+	// Outbox, if not nil, receives the messages and events of the entries.
+	Outbox Outbox
 	// Feed, if not nil, is notified of the keys that change while this replica is the leader.
 	Feed Feed
 
@@ -146,6 +145,25 @@ type Tracer interface {
 	Applying(m fsm.Position, e *oplog.Entry, state raft.RaftState, term uint64) (applied func())
 	// Recovered is called with the state from which the group restarts after a recovery.
 	Recovered(s fsm.Snapshot)
+}
+
+// Outbox publishes the messages and events of a group's entries.
+type Outbox interface {
+	// Applied is called on every replica, once an entry is visible. It skips the entries that have no events, and change
+	// neither Term nor Numbered. It must not block.
+	Applied(Applied)
+	// Restored is called when a snapshot has replaced the entries up to index.
+	Restored(index uint64)
+	// Run runs for as long as the replica does.
+	Run(context.Context)
+}
+
+// Applied describes an entry to an [Outbox].
+type Applied struct {
+	Index    uint64
+	Term     uint64 // the entry's, if this replica has proposed it and knows of no later term; otherwise 0
+	Numbered bool   // the log has reached [feature.Messages]
+	Events   []fsm.Event
 }
 
 // Feed receives the keys that change while this replica is the leader, so that client-side caches can be

@@ -83,6 +83,9 @@ func Open(cfg Config) (*Group, error) {
 	g.tasks.Go(g.sessions.Run)
 	g.tasks.Go(func() { g.lease.Maintain(ctx) })
 	g.tasks.Go(func() { g.everywhere.Run(ctx) })
+	if cfg.Outbox != nil {
+		g.tasks.Go(func() { cfg.Outbox.Run(ctx) })
+	}
 	return g, nil
 }
 

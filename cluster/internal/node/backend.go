@@ -12,6 +12,7 @@ import (
 	"phonond/cluster/internal/commands/pubsub"
 	"phonond/cluster/internal/control/health"
 	"phonond/cluster/internal/control/metadata"
+	"phonond/cluster/internal/group/scripts"
 	"phonond/cluster/internal/late"
 	"phonond/cluster/internal/observe/metrics"
 	"phonond/cluster/internal/peer/rpc"
@@ -209,6 +210,12 @@ func (b *backend) Undo(call command.Call, reply resp.Value) {
 
 func (b *backend) Publish(ctx context.Context, messages []redisproto.Message) []int {
 	return b.broker.Publish(ctx, b.origin(messages[0].Cause), messages)
+}
+
+// logMessage implements [redisproto.Config.LogMessage].
+func (b *backend) logMessage(m redisproto.Message) (call command.Call, receivers int, ok bool) {
+	receivers = b.broker.Subscribers(scripts.Message{Shard: m.Shard, Channel: m.Channel})
+	return fsm.PublishCall(dataCommands, m.Shard, m.Channel, m.Payload), receivers, b.state.Supports(feature.Messages)
 }
 
 // origin returns the group that has just executed cause, with the number of its last recovery. cause is a command of

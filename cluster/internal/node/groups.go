@@ -76,9 +76,7 @@ func (n *Node) newGroupOpener() *groupOpener {
 // OpenGroup adds the node's services to the Raft group configuration from package replicamanager, and opens the group.
 func (o *groupOpener) OpenGroup(conf *group.Config, g *membership.Genesis) (*group.Group, error) {
 	source := o.broker.Source(conf.Name, conf.Replica)
-	events := source.Notifier(o.shared.EventClasses)
 	o.setMachine(&conf.Machine, conf.Name, g.Seed)
-	conf.Events = events.Add
 	conf.Limits = o.limits(len(g.State.Groups))
 	conf.Timers = o.telemetry.timers(conf.Name, &o.disk.Writes)
 	conf.Space = o.disk.Space
@@ -86,6 +84,7 @@ func (o *groupOpener) OpenGroup(conf *group.Config, g *membership.Genesis) (*gro
 	conf.WatchBudget = o.watchBudget
 	if conf.Name != placement.System {
 		conf.Feed = source
+		conf.Outbox = source.Outbox(o.shared.EventClasses)
 	}
 	o.setElections(conf)
 	conf.Scripts = o.scriptHost(conf.Name, source.Publish)
@@ -93,12 +92,7 @@ func (o *groupOpener) OpenGroup(conf *group.Config, g *membership.Genesis) (*gro
 	if hook := o.cfg.Hooks.Group; hook != nil {
 		hook(conf)
 	}
-
-	opened, err := group.Open(*conf)
-	if err == nil {
-		o.tasks.Go(func() { events.Run(o.tasks.Ctx) })
-	}
-	return opened, err
+	return group.Open(*conf)
 }
 
 // watchBudget implements [group.Config.WatchBudget]. During a migration, a group may receive all registrations of

@@ -80,6 +80,7 @@ func (n *Node) respConfig() redisproto.Config {
 	rc.MemoryFull = n.backend.rejectsOOM
 	rc.CheckFeatureLevel = n.backend.checkFeatureLevel
 	rc.NewLocalReader = func() redisproto.LocalReader { return n.localReads.Begin() }
+	rc.LogMessage = n.backend.logMessage
 	rc.ReadLatest = n.localReads.ReadLatest
 	if conf.Sentinel.Replicas {
 		rc.Master = n.sentinel.Master

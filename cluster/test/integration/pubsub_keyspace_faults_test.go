@@ -9,11 +9,11 @@ import (
 	"phonond/cluster/internal/group"
 )
 
-// TestExpiryEventsAreDeliveredAtMostOnce injects a fault while 400 keys expire over four seconds. No subscriber
-// may get an event twice, and only events in flight may be lost.
+// TestExpiryEventsAreDeliveredOnce injects a fault while 400 keys expire over four seconds. No subscriber
+// may get an event twice, and no change of leader may lose one.
 //
 //test:long
-func TestExpiryEventsAreDeliveredAtMostOnce(t *testing.T) {
+func TestExpiryEventsAreDeliveredOnce(t *testing.T) {
 	t.Parallel()
 	const keys, interval = 400, 10 * time.Millisecond
 	faults := []struct {
@@ -21,21 +21,21 @@ func TestExpiryEventsAreDeliveredAtMostOnce(t *testing.T) {
 		maxLost int
 		inject  func(c *Cluster, admin *Client, leader string)
 	}{
-		{"crash and restart", 10, func(c *Cluster, _ *Client, leader string) {
+		{"crash and restart", 0, func(c *Cluster, _ *Client, leader string) {
 			c.Crash(leader)
 			time.Sleep(time.Second)
 			c.Start(leader)
 			c.WaitReady(leader)
 		}},
-		{"graceful restart", 10, func(c *Cluster, _ *Client, leader string) {
+		{"graceful restart", 0, func(c *Cluster, _ *Client, leader string) {
 			c.Stop(leader)
 			c.Start(leader)
 			c.WaitReady(leader)
 		}},
-		{"leadership transfer", 10, func(c *Cluster, _ *Client, leader string) {
+		{"leadership transfer", 0, func(c *Cluster, _ *Client, leader string) {
 			c.Transfer("east", map[bool]string{true: "east-2", false: "east-1"}[leader == "east-1"])
 		}},
-		{"partitioned leader", 10, func(c *Cluster, _ *Client, leader string) {
+		{"partitioned leader", 0, func(c *Cluster, _ *Client, leader string) {
 			c.Net.Isolate(leader)
 			time.Sleep(5 * time.Second)
 			c.Net.HealAll()

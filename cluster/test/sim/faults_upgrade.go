@@ -41,6 +41,8 @@ func (r *run) holdUpgrade() {
 
 // finishUpgrade checks that no leader has raised the pinned feature level, and then raises it.
 func (r *run) finishUpgrade() {
+	defer r.messages.Excuse()()
+	defer r.messages.Unorder()()
 	rng := suite.Rand(r.seed, "upgrade")
 	r.nemesis.pause(time.Duration(rng.Int64N(int64(r.plan.faultPhase))))
 

@@ -41,6 +41,7 @@ func (r *run) instrument(c *group.Config) {
 		}
 	}
 	c.Tracer = t
+	r.observeOutbox(c)
 	c.Scripts.Engine = slowScripts{Engine: c.Scripts.Engine, most: r.plan.scriptTime}
 }
 

@@ -100,6 +100,9 @@ func (s *nemesis) start(episode context.Context, number int, f fault, rng *rand.
 			return
 		}
 		s.r.event("fault", f.name)
+		if !slices.Contains(keepsLinks, f.name) {
+			defer s.r.messages.Excuse()()
+		}
 		if f.inject(s.r, rng) {
 			s.note(f.name)
 			s.pause(between(rng, 0, s.r.plan.gap))

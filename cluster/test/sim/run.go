@@ -22,6 +22,7 @@ import (
 	"phonond/cluster/test/clustertest"
 	"phonond/cluster/test/sim/aggregation"
 	"phonond/cluster/test/sim/generator"
+	"phonond/cluster/test/sim/messages"
 	"phonond/cluster/test/sim/owners"
 	"phonond/cluster/test/sim/witness"
 	"phonond/cluster/test/simdisk"
@@ -99,6 +100,9 @@ type run struct {
 	aggregated int              // see [aggregatedEvents]
 	liveTotals int              // see [liveTotals]
 	owners     *owners.Workload // nil unless [run.runsOwners]
+
+	messages         *messages.History
+	requiredMessages int // see [requiredMessages]
 
 	echoes  chan []string // see [run.offerEcho]
 	witness *witness.Witness
@@ -197,6 +201,7 @@ func newRun(t *testing.T, o Options, p plan) *run {
 	}
 	r.nemesis, r.suite, r.witness = newNemesis(r), r.newSuite(), r.newWitness()
 	r.aggregates = aggregation.New(r.monitor.now, r.monitor.violation)
+	r.messages = &messages.History{Now: r.monitor.now, Violation: r.monitor.violation}
 	return r
 }
 
@@ -237,6 +242,10 @@ func (r *run) simulate() {
 	var watching, clients sync.WaitGroup
 	stopMonitor := make(chan struct{})
 	watching.Go(func() { r.monitor.poll(r.cluster, stopMonitor) })
+	var checkMessages func()
+	if !r.runs(commandsWorkload) {
+		checkMessages = r.startMessages(&clients)
+	}
 	r.startClients(&clients)
 	r.nemesis.run()
 	r.heal()
@@ -253,6 +262,7 @@ func (r *run) simulate() {
 		if err := r.suite.FinalReads(1); err != nil {
 			r.monitor.violation("%v", err)
 		}
+		checkMessages()
 		r.finalHandoff()
 	}
 	if r.runs(aggregatesWorkload) {

@@ -15,6 +15,7 @@
 // The others run the workloads of package history, whose models can also catch a bug in the state machine itself.
 // Every second seed adds the workload of package owners, with restricted users and pools of connections. Two more
 // clients aim at the expiry of sessions (clients_keepalive.go), and at the isolation of databases (clients_databases.go).
+// Beside the workloads of package history, subscribers check the messages of writes (clients_messages.go).
 //
 // The thresholds vary so that a small run reaches code that normally needs much data. Raft's invariants are checked at
 // every disk write and apply. After each episode of faults, a bare quorum must accept writes within a minute.
@@ -45,6 +46,10 @@
 //   - A recovery, the deletion of an aggregator's keys, a rollback of its database or a replay may lose or repeat its
 //     dead letters, deferred rows and events without a source: see docs/operate/repair-aggregators.md. The rows that
 //     were set aside before it are then unchecked, and later live totals may miss events.
+//   - A write's message may be lost during a fault that can break a link or remove a node, a check of liveness or a held
+//     upgrade, and for ten seconds after it. So it may if a replica becomes leader that has started or installed a
+//     snapshot since the write. In a run with migrations or recoveries, the order of messages is unchecked, and only
+//     subscribers that last until the end must get all. With recoveries, one may repeat with its write.
 //   - An aggregator's database is accepted only if the cluster never goes back, and if its guard was not overwritten
 //     between a commit and its AGG.DONE.
 //   - While an upgrade is held, no region is lost during a migration. In such a run, handoffs and commands for all
@@ -177,6 +182,7 @@ func Run(t *testing.T, o Options, abort func(Result)) Result {
 	res := r.result("")
 	res.Totals, res.Faults, res.Witnessed = report.Totals, r.nemesis.count, r.witness.Counts()
 	res.Witnessed[aggregatedEvents] = r.aggregated
+	res.Witnessed[requiredMessages] = r.requiredMessages
 	res.Witnessed[liveTotals] = r.liveTotals
 	res.Witnessed[databaseFaults] = r.aggregates.Sabotages()
 	if r.owners != nil {

@@ -124,8 +124,8 @@ func (b *Broker) awaitAck(ctx context.Context, a pendingAck, deadline time.Time)
 	}
 }
 
-// Subscribers returns how many clients would receive a script's message, according to the tables. It does not
-// block.
+// Subscribers returns how many clients would receive the message of a script or transaction, according to the tables.
+// It does not block.
 func (b *Broker) Subscribers(m scripts.Message) int {
 	b.mu.RLock()
 	n := b.local.count(m.Shard, m.Channel)
@@ -138,6 +138,13 @@ func (b *Broker) Subscribers(m scripts.Message) int {
 
 // receive delivers another node's broadcast to the local subscribers.
 func (b *Broker) receive(in []byte) ([]byte, error) {
+	if isNumbered(in) {
+		s, err := decodeNumbered(in)
+		if err == nil {
+			b.deliver(s)
+		}
+		return nil, err
+	}
 	messages, err := decodeMessages(in)
 	if err != nil {
 		return nil, err

@@ -1,88 +1,55 @@
 package pubsub
 
 import (
-	"context"
 	"fmt"
-	"sync"
-	"sync/atomic"
+	"iter"
 
-	"phonond/cluster/internal/tasks"
 	"phonond/fsm"
 	"phonond/redisproto"
 )
 
-// maxEvents bounds the queue of unpublished events, and eventBatch one broadcast of them, in bytes.
 const (
-	maxEvents  = 8 << 20
-	eventCost  = 64 // overhead per event, on top of its key
-	eventBatch = 256 << 10
+	eventCost  = 64        // overhead per event, in bytes
+	eventBatch = 256 << 10 // the size at which a broadcast ends, and so does a part of an entry
 )
 
-// Notifier publishes the keyspace and session events of one group in log order. It drops events that arrive
-// faster than it can publish them.
-type Notifier struct {
-	// channels returns which of the keyspace and keyevent channels are enabled.
-	channels func() fsm.EventClass
-	publish  func([]redisproto.Message)
-	dropped  *atomic.Int64
+func sizeOfEvent(e fsm.Event) int { return len(e.Key) + len(e.Name) + eventCost }
 
-	mu     sync.Mutex
-	queued []fsm.Event
-	size   int
-	wake   signal
-}
-
-func newNotifier(channels func() fsm.EventClass, publish func([]redisproto.Message), dropped *atomic.Int64) *Notifier {
-	return &Notifier{channels: channels, publish: publish, dropped: dropped, wake: newSignal()}
-}
-
-// Add queues the events of one log entry. It does not block.
-func (q *Notifier) Add(events []fsm.Event) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	for i, e := range events {
-		size := len(e.Key) + eventCost
-		if q.size > 0 && q.size+size > maxEvents {
-			q.dropped.Add(int64(len(events) - i))
-			break
+// batches yields the messages of entries, a broadcast at a time. How an entry is split depends on no other, so that
+// all replicas give its parts the same positions.
+func batches(entries []retained) iter.Seq[[]part] {
+	return func(yield func([]part) bool) {
+		var batch []part
+		total := 0
+		for _, r := range entries {
+			for n, events := uint64(0), r.events; len(events) > 0; n++ {
+				p, size := part{position: position{index: r.index, part: n}}, 0
+				for ; len(events) > 0 && size < eventBatch; events = events[1:] {
+					p.messages = appendEvent(p.messages, events[0], r.channels)
+					size += sizeOfEvent(events[0])
+				}
+				if len(events) == 0 {
+					p.part = lastPart
+				}
+				if batch, total = append(batch, p), total+size; total >= eventBatch {
+					if !yield(batch) {
+						return
+					}
+					batch, total = nil, 0
+				}
+			}
 		}
-		q.size += size
-		q.queued = append(q.queued, e)
-	}
-	tasks.Wake(q.wake)
-}
-
-// Run publishes queued events until ctx is done.
-func (q *Notifier) Run(ctx context.Context) {
-	for q.wake.wait(ctx, nil) {
-		q.mu.Lock()
-		events := q.queued
-		q.queued = nil
-		q.size = 0
-		q.mu.Unlock()
-		q.publishAll(events)
-	}
-}
-
-func (q *Notifier) publishAll(events []fsm.Event) {
-	channels := q.channels()
-	var batch []redisproto.Message
-	size := 0
-	for _, e := range events {
-		batch = appendEvent(batch, e, channels)
-		size += len(e.Key) + eventCost
-		if size >= eventBatch {
-			q.publish(batch)
-			batch, size = nil, 0
+		if len(batch) > 0 {
+			yield(batch)
 		}
-	}
-	if len(batch) > 0 {
-		q.publish(batch)
 	}
 }
 
 // appendEvent appends the messages for e. Keyspace events have the same format and order as in Redis.
 func appendEvent(messages []redisproto.Message, e fsm.Event, channels fsm.EventClass) []redisproto.Message {
+	if e.Class&fsm.EventPublished != 0 {
+		return append(messages, redisproto.Message{Shard: e.Class == fsm.EventShardMessage, Channel: e.Key, Payload: e.Name})
+	}
 	if e.Class == fsm.EventSession {
 		return append(messages, redisproto.Message{Channel: redisproto.SessionChannel + e.Key, Payload: e.Name})
 	}

@@ -1,6 +1,7 @@
 package pubsub
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 
@@ -26,6 +27,11 @@ func appendMessages(b []byte, messages []redisproto.Message) []byte {
 
 func decodeMessages(b []byte) ([]redisproto.Message, error) {
 	d := rpc.Decoder{Rest: b}
+	messages, err := nextMessages(&d)
+	return messages, cmp.Or(err, d.End())
+}
+
+func nextMessages(d *rpc.Decoder) ([]redisproto.Message, error) {
 	n := d.Uvarint()
 	messages := make([]redisproto.Message, 0, min(n, 1024)) // cap the capacity, since n comes from the network
 	for range n {
@@ -39,7 +45,34 @@ func decodeMessages(b []byte) ([]redisproto.Message, error) {
 			Payload: string(d.Bytes()),
 		})
 	}
-	return messages, d.End()
+	return messages, d.Err
+}
+
+// isNumbered reports whether a broadcast is a [stream], which follows an empty list of messages.
+func isNumbered(b []byte) bool { return len(b) > 1 && b[0] == 0 }
+
+func appendNumbered(b []byte, s stream) []byte {
+	resent := byte(0)
+	if s.resent {
+		resent = 1
+	}
+	b = binary.AppendUvarint(rpc.AppendString(append(b, 0), s.origin.Group), s.origin.Replica)
+	b = binary.AppendUvarint(append(b, resent), s.floor)
+	for _, p := range s.parts {
+		b = appendMessages(binary.AppendUvarint(binary.AppendUvarint(b, p.index), p.part), p.messages)
+	}
+	return b
+}
+
+func decodeNumbered(b []byte) (s stream, err error) {
+	d := rpc.Decoder{Rest: b[1:]}
+	s = stream{origin: rpc.Origin{Group: string(d.Bytes()), Replica: d.Uvarint()}, resent: d.Byte() != 0, floor: d.Uvarint()}
+	for len(d.Rest) > 0 && err == nil {
+		p := part{position: position{index: d.Uvarint(), part: d.Uvarint()}}
+		p.messages, err = nextMessages(&d)
+		s.parts = append(s.parts, p)
+	}
+	return s, cmp.Or(err, d.End())
 }
 
 // appendCounts encodes the number of subscribers per message.

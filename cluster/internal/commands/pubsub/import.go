@@ -70,6 +70,20 @@ func (in *imported) route(
 	return wanted, true
 }
 
+// filter is like route for the parts of a group's stream. It keeps watermarks.
+func (in *imported) filter(parts []part, now time.Duration) (wanted []part) {
+	for _, p := range parts {
+		watermark := len(p.messages) == 0
+		if !watermark {
+			p.messages, _ = in.route(p.messages, make([]int, len(p.messages)), now)
+		}
+		if watermark || len(p.messages) > 0 {
+			wanted = append(wanted, p)
+		}
+	}
+	return wanted
+}
+
 // count returns the last known number of the peer's receivers of a message.
 func (in *imported) count(shard bool, channel string) int {
 	in.mu.RLock()
@@ -143,6 +157,7 @@ func (b *Broker) serveUpdate(in []byte) ([]byte, error) {
 	if delay := b.cfg.Peers.Peer(p.id).RedialDelay(); delay > 0 {
 		b.cfg.Tasks.Pause(delay, false)
 	}
+	b.noteReturn(p, u.seq == 0)
 	return nil, p.imported.apply(u)
 }
 
@@ -183,6 +198,9 @@ func (b *Broker) renewLease(p *peer) (watch bool) {
 		reply, err = b.cfg.Peers.Call(ctx, p.id, methodLease, request)
 	}
 	p.unresponsive.Store(!b.cfg.Peers.Peer(p.id).Alive()) // an older release fails the request, but is alive
+	if err == nil {
+		b.noteReturn(p, false)
+	}
 
 	in.mu.Lock()
 	defer in.mu.Unlock()

@@ -1,6 +1,6 @@
 // Package pubsub delivers to clients on all nodes what is not replicated state: Pub/Sub messages, keyspace
 // notifications, and the invalidations of CLIENT TRACKING. Package node calls it for the Redis server and the
-// groups. It never writes to a Raft log, so messages are delivered at most once.
+// groups. A plain message is delivered at most once. Those of a group's entries outlive its leader: see [Outbox].
 //
 // Each node exports its subscriber counts to every other node ([export]), which keeps a copy ([imported]). A
 // publisher counts receivers in these copies. It withholds a message from a node only under a lease from that
@@ -39,7 +39,9 @@ type Broker struct {
 	feed        *Feed        // the change feed of the groups that this node leads
 	recovering  sync.RWMutex // held by Recovered, so that no change of a replaced leader follows its reset of feed
 	invalidator invalidator
-	started     chan struct{} // closed by Start
+	cursors     cursors
+	returned    tasks.Broadcast // see noteReturn
+	started     chan struct{}   // closed by Start
 	// priorLeaseEnd is when any lease that an earlier run of this node granted has expired.
 	priorLeaseEnd time.Duration
 	peers         atomic.Pointer[[]*peer] // the other nodes; nil before SetNodes, and replaced under mu
@@ -56,6 +58,7 @@ func New(cfg Config) *Broker {
 		cfg:           cfg,
 		started:       make(chan struct{}),
 		priorLeaseEnd: cfg.Uptime() + leaseDuration,
+		cursors:       cursors{byGroup: map[string]cursor{}},
 		local:         newTable(),
 	}
 	b.invalidator.Config = cfg
@@ -76,7 +79,7 @@ func (b *Broker) Start() {
 	b.cfg.Tasks.Go(b.watchOwnSilence)
 }
 
-// MessagesLost counts unacknowledged messages, once per destination node.
+// MessagesLost counts unacknowledged messages, once per destination node, and gaps before resent ones.
 func (b *Broker) MessagesLost() int64 { return b.lost.Load() }
 
 // EventsDropped counts keyspace events that arrived too fast to be published.

@@ -5,7 +5,6 @@ import (
 	"phonond/cluster/internal/group/scripts"
 	"phonond/cluster/internal/peer/rpc"
 	"phonond/cluster/internal/placement"
-	"phonond/fsm"
 	"phonond/redisproto"
 	"phonond/redisproto/command"
 )
@@ -34,18 +33,13 @@ func (s Source) broadcast(messages []redisproto.Message) {
 	}
 }
 
-// Publish broadcasts the messages that a script has published.
+// Publish broadcasts the messages of a script that are not in its entry.
 func (s Source) Publish(messages []scripts.Message) {
 	sent := make([]redisproto.Message, len(messages))
 	for i, m := range messages {
 		sent[i] = redisproto.Message{Shard: m.Shard, Channel: m.Channel, Payload: m.Payload}
 	}
 	s.broadcast(sent)
-}
-
-// Notifier returns a notifier for the replica's events. channels returns the current notify-keyspace-events setting.
-func (s Source) Notifier(channels func() fsm.EventClass) *Notifier {
-	return newNotifier(channels, s.broadcast, &s.broker.dropped)
 }
 
 // HasSubscribers implements [group.Feed].

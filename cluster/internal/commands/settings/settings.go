@@ -54,14 +54,14 @@ func (s *Shared) Apply(ctx context.Context, settings map[string]string, log *slo
 // EventClasses returns the value of notify-keyspace-events: the event classes and the channel types.
 func (s *Shared) EventClasses() fsm.EventClass { return fsm.EventClass(s.events.Load()) }
 
-// WantedEvents returns the events that a state machine must report: session events always, and keyspace events if a
-// channel type is enabled for them.
+// WantedEvents returns the events that a state machine must report: messages and session events always, and keyspace
+// events if a channel type is enabled for them.
 func (s *Shared) WantedEvents() fsm.EventClass {
 	classes := s.EventClasses()
 	if classes&(fsm.KeyspaceChannel|fsm.KeyeventChannel) == 0 {
 		classes = 0
 	}
-	return classes | fsm.EventSession
+	return classes | fsm.EventSession | fsm.EventPublished
 }
 
 // Packing returns the encoding limits for this node's state machines.

@@ -10,6 +10,7 @@ import (
 	"phonond/cluster/internal/group/admission"
 	"phonond/fsm"
 	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -177,7 +178,7 @@ func (s *scriptCalls) local(args [][]byte) resp.Value {
 			return errScriptReadOnly
 		}
 		m := Message{Shard: name == "spublish", Channel: string(args[1]), Payload: string(args[2])}
-		s.messages = append(s.messages, m)
+		s.publish(m)
 		if s.runner.cfg.Host.Subscribers == nil {
 			return resp.Int(0)
 		}
@@ -188,6 +189,17 @@ func (s *scriptCalls) local(args [][]byte) resp.Value {
 		return errScriptArity
 	}
 	return forbidden(args)
+}
+
+// publish puts a message among the script's effects. Nodes of release 0.6.0 cannot apply that, and messages must leave
+// room for the writes. In those cases only this leader sends it.
+func (s *scriptCalls) publish(m Message) {
+	fits := len(s.messages) == 0 && s.size+len(m.Channel)+len(m.Payload) <= maxEffects/2
+	if fits && s.fork.Level() >= feature.Messages {
+		s.add(fsm.PublishCall(s.runner.cfg.Table, m.Shard, m.Channel, m.Payload))
+	} else {
+		s.messages = append(s.messages, m)
+	}
 }
 
 // forbiddenCommands maps the connection and server commands that Redis forbids in scripts to their arities. As in

@@ -163,13 +163,13 @@ func TestScriptWritesEmitSameKeyspaceEventsAsDirectCommands(t *testing.T) {
 		r.Configure = func(c *group.Config) {
 			c.Scripts.Engine = echoScripts{}
 			c.Machine.Events = func() fsm.EventClass { return fsm.EventAll | fsm.EventNew }
-			c.Events = func(events []fsm.Event) {
+			c.Outbox = grouptest.LeadersEvents(func(events []fsm.Event) {
 				mu.Lock()
 				defer mu.Unlock()
 				for _, e := range events {
 					outcomes = append(outcomes, e.Name+" "+e.Key)
 				}
-			}
+			})
 		}
 		r.OpenAll()
 		n := r.Leader()

@@ -18,7 +18,7 @@ type Host struct {
 	// routing table. If the group knows of a later migration, WrongGroup has judged the call by an outdated table, and
 	// the group rejects it.
 	Stamp func(c command.Call) command.Call
-	// Publish, if not nil, is called with the messages that a script has published, in order, after
+	// Publish, if not nil, is called with those of a script's messages that are not in its entry, in order, after
 	// the script's request has succeeded. Publish must not block.
 	Publish func([]Message)
 	// Subscribers, if not nil, returns how many clients would receive a message, which is the reply to a

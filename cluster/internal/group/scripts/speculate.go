@@ -24,7 +24,7 @@ type speculation struct {
 	reads       fsm.ReadSet
 	clock       bool // whether the replies depend on the current time
 	effects     []command.Call
-	messages    []Message
+	messages    []Message // those that are not among the effects
 	audited     []auditedCall
 	begun       int   // number of writes recorded before the current script started
 	size        int   // total size of the recorded writes, in bytes
@@ -122,7 +122,7 @@ func (t *speculation) record(c command.Call, try func(command.Call) resp.Value) 
 	if !c.Spec.Has(command.Write) || reply.IsError() {
 		return reply
 	}
-	if t.fork.Wrote(before) || c.Spec.Scripting != command.NoScripting {
+	if t.fork.Wrote(before) || c.Spec.Scripting != command.NoScripting || c.Spec.Name == fsm.Publish {
 		if effect, ok := t.runner.cfg.Table.Effect(c, reply); ok {
 			t.add(effect)
 		}

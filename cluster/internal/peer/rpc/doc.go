@@ -32,7 +32,10 @@
 //     The leader of a later term replies with error 1 (not the leader). Releases up to 0.3.0 send 0, and ignore the
 //     field
 //   - 9 cancel: nothing; cancels the wait with this id, and has no reply
-//   - 10 broadcast: "node str", "proposer u64", "[kind u8, channel str, payload str]"; kind 1 is a shard channel
+//   - 10 broadcast: "node str", "proposer u64", "[kind u8, channel str, payload str]"; kind 1 is a shard channel. From
+//     feature level 9, an empty list may be followed by the messages of a group's entries: "group str", the sender's
+//     replica "number uv", u8 1 if they are resent, the "entry uv" up to which the sender has none to resend, and then
+//     to the end "entry uv", "part uv" (2^31-1 for an entry's last) and a list of messages
 //   - 11 reply chunk: for replies above 64 KiB: first the maximum length (u64), then the chunks, interleaved with other
 //     replies. A type 3 frame with the last chunk, or empty, ends it
 //   - 12 everywhere: "group str", "replica str", a lease message

@@ -93,6 +93,16 @@ var procedures = []Defect{
 		Edits: []Edit{{"ok && d.fields.HasLastAmong(values) {", "ok && false {"}},
 	},
 	{
+		Name: "message-not-resent", What: "a new leader does not send the messages that its predecessor has left",
+		File: "cluster/internal/commands/pubsub/outbox.go", Workload: "locks", Faults: "crash,transfer", Sign: `message lost`,
+		Edits: []Edit{{"batches(entries[:old])", "batches(entries[:0])"}},
+	},
+	{
+		Name: "message-doubled", What: "a node delivers its last message again when a new leader resends it",
+		File: "cluster/internal/commands/pubsub/stream.go", Workload: "locks", Sign: `message doubled`,
+		Edits: []Edit{{"p.part > q.part", "p.part >= q.part"}},
+	},
+	{
 		Name: "resent-behind-pipeline", What: "a command whose session must be reopened runs after the rest of its pipeline",
 		File:  "cluster/internal/route/pipeline.go",
 		Edits: []Edit{{"case overtaken:", "case overtaken && false:"}},

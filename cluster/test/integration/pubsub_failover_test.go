@@ -1,0 +1,141 @@
+package integration
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"phonond/cluster/test/clustertest"
+)
+
+func withDistantSubscribers(t *testing.T, test func(*testing.T, *Cluster)) {
+	t.Parallel()
+	withSetup(t, func(c *Cluster) {
+		c.Net.Latency("east", "west", 20*time.Millisecond)
+		c.Net.Latency("east", "east", 10*time.Millisecond)
+	}, func(t *testing.T, c *Cluster) {
+		admin := c.Client("west-1")
+		defer admin.Close()
+		c.WaitLevel(admin)
+		test(t, c)
+	}, Region{"east", 3}, Region{"west", 1})
+}
+
+func followerInEast(c *Cluster) string {
+	return map[bool]string{true: "east-2", false: "east-1"}[c.Leader("east") == "east-1"]
+}
+
+func wantMessages(t *testing.T, s *clustertest.Subscriber, want ...string) {
+	t.Helper()
+	if got := s.Got(); !slices.Equal(got, want) {
+		t.Errorf("the subscriber has got %d messages, want %d:\n%.500s\n%.500s", len(got), len(want), fmt.Sprint(got), fmt.Sprint(want))
+	}
+}
+
+// The leader is also the writer's node, and dies after its followers have stored the entry.
+func TestMessageOfAWriteOutlivesItsLeader(t *testing.T) {
+	withDistantSubscribers(t, func(t *testing.T, c *Cluster) {
+		const body = "redis.call('sadd', KEYS[1], 1); return redis.call(ARGV[1], 'freed', KEYS[1])"
+		admin := c.Client("west-1")
+		defer admin.Close()
+		admin.run("CONFIG SET notify-keyspace-events E$")
+		admin.Do("FUNCTION", "LOAD", "#!lua name=locks\nredis.register_function('free', function(KEYS, ARGV) "+body+" end)")
+		first := c.Client("east-1")
+		session := first.Do("SESSION.OPEN", "3600000").Str
+		first.Close()
+
+		for _, tc := range []struct {
+			subscribe, channel, payload string
+			write                       [][]string
+		}{
+			{"SUBSCRIBE", "freed", "a", [][]string{{"EVAL", body, "1", "a", "publish"}}},
+			{"SSUBSCRIBE", "freed", "b", [][]string{{"FCALL", "free", "1", "b", "spublish"}}},
+			{"PSUBSCRIBE", "freed", "c", [][]string{{"MULTI"}, {"DEL", "c"}, {"PUBLISH", "freed", "c"}, {"EXEC"}}},
+			{"SSUBSCRIBE", "freed", "d", [][]string{{"MULTI"}, {"SPUBLISH", "freed", "d"}, {"EVAL", body, "1", "d", "publish"}, {"EXEC"}}},
+			{"SUBSCRIBE", "__keyevent@0__:set", "e", [][]string{{"SET", "e", "1"}}},
+			{"SUBSCRIBE", "__session__:" + session, "ended", [][]string{{"SESSION.CLOSE", session}}},
+		} {
+			leader := c.Leader("east")
+			near, far := c.Subscribe(followerInEast(c), tc.subscribe, tc.channel), c.Subscribe("west-1", tc.subscribe, tc.channel)
+			writer := c.Client(leader)
+			writer.run("SADD registered 1")
+			time.Sleep(time.Second)
+			go writer.TryPipeline(tc.write)
+			time.Sleep(7 * time.Millisecond)
+			wantMessages(t, near)
+			c.Crash(leader)
+			writer.Close()
+			time.Sleep(5 * time.Second)
+			c.Start(leader)
+			c.WaitReady(leader)
+			c.Transfer("east", leader) // which has replayed the entry, and resends it too
+			time.Sleep(time.Second)
+			for _, s := range []*clustertest.Subscriber{near, far} {
+				wantMessages(t, s, tc.channel+" "+tc.payload)
+				s.Close()
+			}
+		}
+	})
+}
+
+func TestNewLeaderResendsNoOldMessageToANewSubscriber(t *testing.T) {
+	withDistantSubscribers(t, func(t *testing.T, c *Cluster) {
+		publish := func(payload string) {
+			writer := c.Client(c.Leader("east"))
+			defer writer.Close()
+			writer.Do("EVAL", "return redis.call('publish', 'freed', ARGV[1])", "1", "lock", payload)
+			time.Sleep(200 * time.Millisecond)
+		}
+		for range 3 { // the first one makes the leader get leases, under which it withholds the others
+			publish("old")
+		}
+		c.Crash("west-1")
+		c.Start("west-1")
+		c.WaitReady("west-1")
+		near, far := c.Subscribe(followerInEast(c), "SUBSCRIBE", "freed"), c.Subscribe("west-1", "SUBSCRIBE", "freed")
+		c.Crash(c.Leader("east"))
+		time.Sleep(5 * time.Second)
+		publish("new")
+		for _, s := range []*clustertest.Subscriber{near, far} {
+			wantMessages(t, s, "freed new")
+			s.Close()
+		}
+	})
+}
+
+func TestLargeEntrysMessagesAndEventsArriveOnceInTheirOrder(t *testing.T) {
+	withDistantSubscribers(t, func(t *testing.T, c *Cluster) {
+		writer := c.Client("east-1")
+		defer writer.Close()
+		writer.run("CONFIG SET notify-keyspace-events E$")
+		s := c.Subscribe("west-1", "PSUBSCRIBE", "*")
+		defer s.Close()
+		long := strings.Repeat("x", 10_000)
+		writer.Do("EVAL", "for i = 1, 100 do redis.call('publish', i, ARGV[1]); redis.call('set', KEYS[1], i) end", "1", "k", long)
+		c.Transfer("east", followerInEast(c))
+		time.Sleep(time.Second)
+		var want []string
+		for i := 1; i <= 100; i++ {
+			want = append(want, fmt.Sprint(i, " ", long), "__keyevent@0__:set k")
+		}
+		wantMessages(t, s, want...)
+	})
+}
+
+func TestTransactionPublishesOnlyIfItRunsAndCountsItsReceivers(t *testing.T) {
+	withDistantSubscribers(t, func(t *testing.T, c *Cluster) {
+		s := c.Subscribe("west-1", "SUBSCRIBE", "freed")
+		defer s.Close()
+		writer := c.Client(followerInEast(c))
+		defer writer.Close()
+		writer.run("WATCH k", "SET k 1", "MULTI", "INCR k", "PUBLISH freed aborted", "EXEC", "PUBLISH freed plain")
+		writer.run("MULTI", "PUBLISH nobody x", "INCR k", "PUBLISH freed logged")
+		if got := writer.Do("EXEC").Elems; len(got) != 3 || got[0].Int != 0 || got[1].Int != 2 || got[2].Int != 1 {
+			t.Errorf("EXEC = %v, want 0, 2 and 1", got)
+		}
+		time.Sleep(time.Second)
+		wantMessages(t, s, "freed plain", "freed logged")
+	})
+}
