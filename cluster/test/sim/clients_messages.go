@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"phonond/cluster/internal/group"
-	"phonond/cluster/test/sim/generator"
 	"phonond/cluster/test/sim/messages"
 	"phonond/redisproto/resp"
 	"phonond/scripts/lab/history/suite"
@@ -27,12 +26,12 @@ const (
 	publishingScript = "redis.call('sadd', KEYS[1], 1); return redis.call(ARGV[1], ARGV[2], ARGV[3])"
 )
 
-// messageKey begins the name of the key that each write creates. Migrations move the keys with this tag.
-var messageKey = "{" + generator.Tags[0] + "}message:"
+// messageKey begins the name of the key that each write creates. It migrates with the keys of the first workload.
+func (r *run) messageKey() string { return "{" + workloadPrefixes[r.plan.workloads[0]][0] + "message}" }
 
 // keepsLinks lists the faults that break no connection between two running nodes, and so excuse no lost message.
 var keepsLinks = strings.Fields("crash crash-all crash-at-write move terminate transfer disk-stall disk-slow disk-fail " +
-	"disk-full disk-low wipe dead-node place may-restart upgrade-hold wall clock-set memory restore")
+	"disk-full disk-low wipe place may-restart upgrade-hold wall clock-set memory restore")
 
 // startMessages starts writers that publish in each way, and a subscriber on each node. The returned function checks
 // them, once the writers have stopped.
@@ -64,7 +63,7 @@ func (r *run) startMessages(clients *sync.WaitGroup) (check func()) {
 
 func (r *run) startPublisher(clients *sync.WaitGroup, client int) {
 	rng := suite.Rand(r.seed, fmt.Sprint("publisher ", client))
-	previous := -1
+	messageKey, previous := r.messageKey(), -1
 	r.startClient(clients, r.dialerOf(client).in(messagesDatabase), client, 1, 40, r.plan.thinkTime, true, func(_ string, conn suite.Conn) error {
 		if previous >= 0 { // it may be committed although it was not acknowledged
 			if v, _ := oneByOne(conn)("EXISTS", fmt.Sprint(messageKey, previous)); v.Int == 1 {
@@ -94,7 +93,7 @@ func (r *run) subscribe(ctx context.Context, node string) {
 	}
 	defer client.Close()
 	defer context.AfterFunc(ctx, client.Close)()
-	events := fmt.Sprintf("__keyspace@%d__:%s", messagesDatabase, messageKey)
+	events := fmt.Sprintf("__keyspace@%d__:%s", messagesDatabase, r.messageKey())
 	subscriptions := [][]string{{"SUBSCRIBE", messageChannel}, {"SSUBSCRIBE", messageChannel}, {"PSUBSCRIBE", events + "*"}}
 	conn := timedConn{Client: client, run: r}
 	replies, err := conn.Pipe(subscriptions)
