@@ -22,8 +22,7 @@ type rowsAttempt[K comparable, V any] struct {
 	// culprits are the rows that probes have found at fault, by their key's cell.
 	culprits map[string]error
 	layout   *sqltable.Layout // of the table, once the attempt has read it
-	// controlled means that rejected rows may be set aside, usually because another row has succeeded.
-	controlled bool
+	evidence[K, V]
 }
 
 // rejection is a row that cannot be stored.
@@ -49,6 +48,10 @@ func (a *rowsAttempt[K, V]) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	a.failedKeys.Clear()
+	for _, key := range a.deferred {
+		a.failedKeys.Store(key, true)
+	}
 	// The cluster needs the database's positions only if the claim came without any, as after a recovery.
 	if a.positions != nil {
 		positions = ""
@@ -70,7 +73,7 @@ func (a *rowsAttempt[K, V]) done(ctx context.Context, positions string) error {
 // locks the guard before it reads any rows. Otherwise it could store a row that another attempt is about to make a dead
 // letter.
 func (a *rowsAttempt[K, V]) storeGuarded(ctx context.Context) (positions string, _ error) {
-	a.rejected = nil
+	a.rejected, a.uncontrolled = nil, nil
 	tx, stored, err := a.begin(ctx)
 	if err != nil {
 		return "", err
@@ -80,22 +83,15 @@ func (a *rowsAttempt[K, V]) storeGuarded(ctx context.Context) (positions string,
 		return tx.positions, nil
 	}
 
-	write := func(rows []readRow[K, V], _ string) (rejection, err error) {
-		_, rejection, err = a.write(ctx, tx, rows, false)
-		if rejection != nil && a.table != nil && len(rows) == 1 && isDuplicate(rejection) {
-			_, rejection, err = a.write(ctx, tx, rows, false) // another writer may have just inserted the key
-		}
-		return rejection, err
-	}
 	err = a.eachPage(ctx, func(page []readRow[K, V]) error {
 		a.rejectUnfit(page)
-		if err := a.bisect(page, "", write); err != nil || !a.controlled {
+		if err := a.writePage(ctx, tx, page); err != nil || !a.controlled() {
 			return err
 		}
-		return a.setAside(ctx)
+		return a.setAside(ctx, tx)
 	})
 	if err == nil {
-		err = a.setAside(ctx)
+		err = a.setAside(ctx, tx)
 	}
 	if err != nil {
 		return "", err
@@ -175,7 +171,7 @@ func (a *rowsAttempt[K, V]) bisect(page []readRow[K, V], path string, write writ
 	case err != nil || rejected == nil:
 		return err
 	case len(page) == 1:
-		a.rejected = append(a.rejected, rejection{key: page[0].key(), err: rejected, doubtful: !errors.Is(rejected, errPermanent)})
+		a.reject(page, rejected)
 		return nil
 	}
 

@@ -15,11 +15,102 @@ import (
 // errAllRejected means that the database has rejected every row, so nothing shows that the rows are at fault.
 var errAllRejected = errors.New("all rows were rejected")
 
-// deferredRows is how many rows one AGG.DEFER names. Even the longest keys then fit a request.
-const deferredRows = 100
+const (
+	// deferredRows is how many rows one AGG.DEFER names. Even the longest keys then fit a request.
+	deferredRows = 100
+	// After longStreak rejected rows in succession, an earlier success proves nothing: the table may have failed since.
+	longStreak = 8
+	// retrySplits is how often the rows of a page that have failed before are halved, while the table is at fault.
+	retrySplits = 32
+)
 
-// storeControlled is like storeOrIsolate. Once all rows were rejected, each attempt tries only a few, until one of them
-// or a later row succeeds.
+// evidence is what an attempt has seen of the rows' successes and failures.
+type evidence[K comparable, V any] struct {
+	verified     bool            // a control has succeeded after all rows were rejected
+	credit       int             // how many more rejections the last success is the control for
+	uncontrolled []readRow[K, V] // rejected for their own fault, but without a control
+	deferred     []any           // the cells of their keys
+}
+
+// controlled reports whether rejected rows may be set aside. Repeating a Store that writes outside the transaction would
+// count its rows again.
+func (a *rowsAttempt[K, V]) controlled() bool { return a.verified || a.credit > 0 || a.use.outside() }
+
+func (a *rowsAttempt[K, V]) noteOutcome(rows []readRow[K, V], idle bool, rejection error) {
+	if rejection == nil && !idle {
+		a.credit = longStreak
+	}
+	if rejection == nil || len(rows) > 1 || errors.Is(rejection, errPermanent) {
+		return
+	}
+	a.failedKeys.Store(rows[0].key(), true)
+	if !isTablesFault(rejection) {
+		if a.credit--; !a.controlled() {
+			a.uncontrolled = append(a.uncontrolled, rows[0])
+		}
+	}
+}
+
+// byHistory separates the rows that have failed before from the other storable ones.
+func (a *rowsAttempt[K, V]) byHistory(page []readRow[K, V]) (others, failed []readRow[K, V]) {
+	others = make([]readRow[K, V], 0, len(page))
+	for _, r := range storable(page) {
+		if _, known := a.failedKeys.Load(r.key()); known {
+			failed = append(failed, r)
+		} else {
+			others = append(others, r)
+		}
+	}
+	return others, failed
+}
+
+// writer returns the function that writes rows in a transaction, and notes the outcome.
+func (a *rowsAttempt[K, V]) writer(ctx context.Context, tx *guardedTx) writeRows[K, V] {
+	return func(rows []readRow[K, V], _ string) (error, error) {
+		idle, rejection, err := a.write(ctx, tx, rows, false)
+		if rejection != nil && a.table != nil && len(rows) == 1 && isDuplicate(rejection) {
+			idle, rejection, err = a.write(ctx, tx, rows, false) // another writer may have just inserted the key
+		}
+		if err == nil {
+			a.noteOutcome(rows, idle, rejection)
+		}
+		return rejection, err
+	}
+}
+
+// writePage writes the rows that have failed before apart, because finding each of them again would delay the others.
+func (a *rowsAttempt[K, V]) writePage(ctx context.Context, tx *guardedTx, page []readRow[K, V]) error {
+	others, failed := a.byHistory(page)
+	write := a.writer(ctx, tx)
+	if err := a.bisect(others, "", write); err != nil || len(failed) == 0 {
+		return err
+	}
+	for stack, splits := [][]readRow[K, V]{failed}, 0; len(stack) > 0; {
+		rows := stack[len(stack)-1]
+		stack = stack[:len(stack)-1]
+		a.deadline.Reset(a.o.StoreTimeout)
+		switch rejected, err := write(rows, ""); {
+		case err != nil:
+			return err
+		case rejected == nil:
+		case len(rows) == 1 || splits >= retrySplits && isTablesFault(rejected):
+			a.reject(rows, rejected)
+		default:
+			splits++
+			stack = append(stack, sample([][]readRow[K, V]{rows[:len(rows)/2], rows[len(rows)/2:]}, 2)...)
+		}
+	}
+	return nil
+}
+
+func (a *rowsAttempt[K, V]) reject(rows []readRow[K, V], err error) {
+	for _, r := range rows {
+		a.rejected = append(a.rejected, rejection{key: r.key(), err: err, doubtful: !errors.Is(err, errPermanent)})
+	}
+}
+
+// storeControlled is like storeOrIsolate. Once all rows were rejected, each attempt tries only a few of them and the
+// new rows, until one succeeds.
 func (a *rowsAttempt[K, V]) storeControlled(ctx context.Context) (positions string, err error) {
 	if a.refused.Load() != a.oldest {
 		if positions, err = a.storeOrIsolate(ctx); !errors.Is(err, errAllRejected) {
@@ -30,14 +121,15 @@ func (a *rowsAttempt[K, V]) storeControlled(ctx context.Context) (positions stri
 	if err := a.requireControl(ctx); err != nil {
 		return "", err
 	}
-	a.controlled = true
+	a.verified = true
 	return a.storeOrIsolate(ctx)
 }
 
 // requireControl returns the error of the generation's first row, unless some row succeeds.
 func (a *rowsAttempt[K, V]) requireControl(ctx context.Context) error {
 	// If the later rows cannot be tried, a generation with one bad row must not hold them up for good.
-	if later, err := a.cluster.callOptional(ctx, "AGG.PEEK", a.cluster.schema.fields...); later == nil {
+	later, err := a.cluster.callOptional(ctx, "AGG.PEEK", a.cluster.schema.fields...)
+	if later == nil {
 		return err
 	}
 	page := a.readPage(ctx, "0")
@@ -50,19 +142,55 @@ func (a *rowsAttempt[K, V]) requireControl(ctx context.Context) error {
 	if failure != nil {
 		err = p.findControl(ctx, rows)
 	}
-	if errors.Is(err, errInconclusive) {
-		return failure // which is nil if another worker has stored the generation
+	if !errors.Is(err, errInconclusive) {
+		return err
 	}
-	return err
+	cells, _ := later.([]any)
+	if err := a.tryUntried(ctx, a.sorted(a.decode(cells))); a.controlled() || err != nil && !mayConcernRow(err) {
+		return err
+	}
+	return failure // which is nil if another worker has stored the generation
+}
+
+// tryUntried writes the generation's rows and later ones that have not failed yet, until one succeeds. It rolls back.
+func (a *rowsAttempt[K, V]) tryUntried(ctx context.Context, later []readRow[K, V]) error {
+	tx, stored, err := a.begin(ctx)
+	if err != nil {
+		return err
+	}
+	defer tx.close(ctx)
+	try := func(page []readRow[K, V]) error {
+		untried, _ := a.byHistory(page)
+		return a.bisect(untried, "", func(rows []readRow[K, V], path string) (error, error) {
+			if stored || a.controlled() {
+				return nil, nil
+			}
+			return a.writer(ctx, tx)(rows, path)
+		})
+	}
+	if err := a.eachPage(ctx, try); err != nil {
+		return err
+	}
+	return try(later)
 }
 
 // setAside takes the rejected rows out of the generation. That must precede the commit: if the process died just after
 // that, the next attempt would skip the whole generation, and these rows would be lost.
-func (a *rowsAttempt[K, V]) setAside(ctx context.Context) error {
-	// A Store that writes outside the transaction is not repeated, because that would count its rows again.
-	if !a.controlled && !a.use.outside() && slices.ContainsFunc(a.rejected, func(r rejection) bool { return r.doubtful }) {
+func (a *rowsAttempt[K, V]) setAside(ctx context.Context, tx *guardedTx) error {
+	if !a.controlled() && slices.ContainsFunc(a.rejected, func(r rejection) bool { return r.doubtful }) {
 		return errAllRejected
 	}
+	// These have failed before the control, so the table may have been mended in between.
+	again := map[string]bool{}
+	for _, r := range a.uncontrolled {
+		again[r.key()] = true
+	}
+	a.rejected = slices.DeleteFunc(a.rejected, func(r rejection) bool { return again[r.key] })
+	if err := a.writePage(ctx, tx, a.sorted(a.uncontrolled)); err != nil {
+		return err
+	}
+	a.uncontrolled = nil
+
 	if err := a.deferRows(ctx); err != nil || len(a.rejected) == 0 {
 		return err
 	}
@@ -98,6 +226,7 @@ func (a *rowsAttempt[K, V]) deferRows(ctx context.Context) error {
 		}
 	}
 	a.rejected = slices.DeleteFunc(a.rejected, waits)
+	a.deferred = append(a.deferred, keys...)
 	a.cluster.report(fmt.Errorf("%w: %w", ErrPending, reason))
 	return nil
 }

@@ -45,10 +45,11 @@ type storer[K comparable, V any] struct {
 	cancel  context.CancelFunc
 	running atomic.Int32 // the attempts that have not returned
 
-	start   startCheck // guarded by turn
-	typed   bool       // claims have the option TYPES; guarded by turn
-	probing probeSchedule
-	refused atomic.Int64 // the generation whose rows were all rejected
+	start      startCheck // guarded by turn
+	typed      bool       // claims have the option TYPES; guarded by turn
+	probing    probeSchedule
+	refused    atomic.Int64 // the generation whose rows were all rejected
+	failedKeys sync.Map     // the cells of the keys that have failed, and still wait in the cluster
 	// These keep a lasting condition from being logged at each attempt.
 	warnedMissing, warnedAhead atomic.Bool
 	use                        storeUse

@@ -134,7 +134,7 @@ func (a *rowsAttempt[K, V]) merge(ctx context.Context, tx *guardedTx, rows []rea
 		rivalled := a.layout.HasRivalKey && tx.dialect != mysql // MySQL reports an exhausted id as a duplicate
 		if isDuplicate(err) && !rivalled || isListed(err, idOverflowErrors) {
 			return markedError{mark: errTable, error: fmt.Errorf("the table %s takes no new row for the key (%.200s): %w; "+
-				"the likely cause is an automatic id that has run out, another unique key, a trigger that changes the "+
+				"the likely cause is another unique key, an automatic id that has run out, a trigger that changes the "+
 				"key, or a policy that hides its row", a.table.Name, insertion.Key, err)}
 		}
 	}

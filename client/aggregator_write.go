@@ -75,7 +75,6 @@ func (a *rowsAttempt[K, V]) write(
 			"the transaction has ended or failed in Store, which must neither commit, roll back nor ignore errors: %w",
 			errors.Join(failure, err))}
 	}
-	a.controlled = a.controlled || failure == nil && !idle
 	return idle, failure, nil
 }
 

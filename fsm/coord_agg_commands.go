@@ -39,8 +39,8 @@ var aggregatorCommands = aggregatorGroup(
 		"Compares the guard in the database with the cluster's record. Returns 'store', 'stored', 'missing' or 'suspect'.").
 		Level(cmddef.AtLevel(feature.Owners)).Precheck(aggCheckNoOp).Complexity("O(1)"),
 	read("agg.peek", -5, 1, aggPeekCmd, "aggregator FIELDS numfields field [field ...]",
-		"Returns about 100 rows of the open generation.").
-		Level(cmddef.AtLevel(feature.Owners)).Flags(command.NoMulti).Complexity("O(1)"),
+		"Returns a page of the open generation's rows, which differs after each failed attempt.").
+		Level(cmddef.AtLevel(feature.Owners)).Flags(command.NoMulti).Complexity("O(R)"),
 	write("agg.reject", 5, 1, listingParts(aggRejectCmd), "aggregator token row error",
 		"Makes a row of the claimed generation a dead letter. Returns 1, or 0 if there is no such row.").
 		Complexity("O(log(N))"),

@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -66,6 +67,31 @@ func TestDeferredRowKeepsItsTypes(t *testing.T) {
 	r.must("AGG.DEFER views "+token+" why "+key, "AGG.DONE views "+token)
 	r.idle(1000)
 	wantReply(t, r.ask("x"), errtext.UnknownTypes)
+}
+
+func TestPeekShowsEveryRowWithinAFewAttempts(t *testing.T) {
+	for rows, attempts := range map[int]int{3: 1, 500: 1, 2 * pageRows: 10} {
+		r := newDeferringViews(t)
+		r.m.cfg.ReadReplyBytes = 16 << 20 // the harness reads through the log
+		r.add("", "bad 1 ann")
+		token := r.claimRows()
+		add := strings.Fields("AGG.ADD views FIELDS 1 n")
+		for i := range rows {
+			add = append(add, fmt.Sprint(i), "1")
+		}
+		r.do(add...)
+		seen := map[string]bool{}
+		for range attempts {
+			for row := range slices.Chunk(r.must("AGG.PEEK views FIELDS 1 n").Elems, 2) {
+				seen[row[0].Str] = true
+			}
+			r.must("REF.FAIL views " + token + " why")
+			token = r.claimRows()
+		}
+		if len(seen) != rows {
+			t.Errorf("%d attempts have seen %d of %d rows", attempts, len(seen), rows)
+		}
+	}
 }
 
 // machineWithDeferredRow returns a machine with each kind of state that feature level 9 adds to an aggregator.

@@ -300,7 +300,7 @@ func (v *view) page(a *aggregator, generation uint64, columns []int, cursor uint
 	}
 }
 
-// peekRows is about how many rows AGG.PEEK returns.
+// peekRows is about how many rows AGG.PEEK returns below feature level 9.
 const peekRows = 100
 
 // aggPeekCmd implements AGG.PEEK aggregator FIELDS numfields field [field ...].
@@ -315,7 +315,19 @@ func aggPeekCmd(v *view, args [][]byte) resp.Value {
 	if errReply.IsError() {
 		return errReply
 	}
-	_, cells := v.page(a, a.generation, columns, 0, peekRows)
+	if !v.hasLevel(feature.Deferrals) {
+		_, cells := v.page(a, a.generation, columns, 0, peekRows)
+		return cells
+	}
+	// The page starts elsewhere in each attempt, and wraps around, so that no row stays hidden behind those that fail.
+	claimed, _ := v.oldestCompletion(a.resource)
+	start := v.hasher().SumString(strconv.FormatInt(claimed.job.attempts, 10))
+	want := min(v.hash(a.rows(a.generation)).Len(), pageRows) * (1 + len(columns))
+	cursor, cells := v.page(a, a.generation, columns, start, pageRows)
+	if cursor == 0 && len(cells.Elems) < want {
+		_, rest := v.page(a, a.generation, columns, 0, pageRows)
+		cells.Elems = append(cells.Elems, rest.Elems[:min(want-len(cells.Elems), len(rest.Elems))]...)
+	}
 	return cells
 }
 

@@ -36,7 +36,7 @@
 //     last items of the head; the order of the dead letters of one call; the repair of an aggregator that lacks a part
 //   - Level 9: the trusted port's built-in user in a script's signature
 //   - Level 9, for aggregators: AGG.DEFER; the refused guard and the last deferral in the head, and the latter in the
-//     reply of AGG.GET
+//     reply of AGG.GET; the page of AGG.PEEK
 //   - Level 9, for Pub/Sub: "message.put"; broadcasts with positions
 package feature
 

@@ -136,6 +136,8 @@ func (c *column) fromText(value string) string {
 		return fmt.Sprintf("CONVERT(%s USING %s) COLLATE %s", value, c.charset, c.collation)
 	case c.charset != "":
 		return "CONVERT(" + value + " USING utf8mb4) COLLATE utf8mb4_bin"
+	case c.baseType == "time":
+		return "CAST(" + value + " AS TIME(6))"
 	}
 	switch c.class {
 	case integerClass, decimalClass:

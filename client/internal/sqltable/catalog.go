@@ -54,20 +54,20 @@ type definition struct {
 	notNull  bool
 	optional bool // an INSERT may leave it out
 	moves    bool // it has MySQL's ON UPDATE CURRENT_TIMESTAMP
-	// These are those of MySQL's text. In SQLite, a part of the key has the collation of the unique index.
+	// These are those of MySQL's text.
 	charset, collation string
 }
 
 // index is a unique index.
 type index struct {
-	name       string
-	columns    []string
-	collations []string // of each column, in SQLite
-	whole      bool     // it covers all rows and the whole of its columns, and is checked at once
+	name        string
+	columns     []string
+	comparisons []string // the collation and the operator of each column
+	whole       bool     // it covers all rows and the whole of its columns, and is checked at once
 }
 
 // The queries for the columns return the members of [definition], except class and digits. Those for the indexes
-// return a row for each of their columns: the index, the column, its collation, and whether the index is whole as far
+// return a row for each of their columns: the index, the column, its comparison, and whether the index is whole as far
 // as that row tells.
 const (
 	postgresColumns = `WITH RECURSIVE typed(attnum, type, modifier, required, defaulted) AS (
@@ -82,10 +82,15 @@ SELECT attname::text, format_type(type, modifier), typname::text,
     required, defaulted OR NOT required, false, '', ''
 FROM typed JOIN pg_type ON pg_type.oid = type AND typtype <> 'd'
 JOIN pg_attribute a ON attrelid = to_regclass($1) AND a.attnum = typed.attnum ORDER BY a.attnum`
-	postgresIndexes = `SELECT indexrelid::regclass::text, coalesce(attname::text, ''), '',
+	postgresIndexes = `SELECT indexrelid::regclass::text, coalesce(attname::text, ''),
+    concat((SELECT concat('COLLATE ', collnamespace::regnamespace, '.', quote_ident(collname), ' ')
+            FROM pg_collation WHERE oid = indcollation[n]),
+        (SELECT concat('OPERATOR(', oprnamespace::regnamespace, '.', oprname, ')')
+            FROM pg_opclass c JOIN pg_amop ON amopfamily = opcfamily JOIN pg_operator o ON o.oid = amopopr
+            WHERE c.oid = indclass[n] AND amopstrategy = 3 AND amoplefttype = opcintype AND amoprighttype = opcintype)),
     indimmediate AND indisvalid AND indpred IS NULL AND indexprs IS NULL
-FROM pg_index CROSS JOIN generate_series(0, indnkeyatts - 1) i
-LEFT JOIN pg_attribute ON attrelid = indrelid AND attnum = indkey[i]
+FROM pg_index CROSS JOIN generate_series(0, indnkeyatts - 1) n
+LEFT JOIN pg_attribute ON attrelid = indrelid AND attnum = indkey[n]
 WHERE indrelid = to_regclass($1) AND indisunique`
 
 	mysqlTable   = ` WHERE table_schema = COALESCE(?, DATABASE()) AND table_name = ?`
@@ -94,7 +99,7 @@ WHERE indrelid = to_regclass($1) AND indisunique`
     is_nullable = 'YES' OR column_default IS NOT NULL OR extra LIKE '%auto_increment%' OR extra LIKE '%GENERATED%',
     extra LIKE '%on update%', COALESCE(character_set_name, ''), COALESCE(collation_name, '')
 FROM information_schema.columns` + mysqlTable + ` ORDER BY ordinal_position`
-	mysqlIndexes = `SELECT index_name, COALESCE(column_name, ''), '', sub_part IS NULL
+	mysqlIndexes = `SELECT index_name, COALESCE(column_name, ''), '=', sub_part IS NULL
 FROM information_schema.statistics` + mysqlTable + ` AND non_unique = 0`
 
 	// An INTEGER PRIMARY KEY is the row's id, and has no index.
@@ -102,9 +107,10 @@ FROM information_schema.statistics` + mysqlTable + ` AND non_unique = 0`
 
 	sqliteColumns = `SELECT name, type, type, -1, -1, "notnull",
     NOT "notnull" OR dflt_value IS NOT NULL OR ` + sqliteRowID + `, 0, '', '' FROM pragma_table_info(?2, ?1)`
-	sqliteIndexes = `SELECT i.name, coalesce(c.name, ''), c.coll, NOT i.partial
+	sqliteIndexes = `SELECT i.name, coalesce(c.name, ''), 'COLLATE "' || replace(c.coll, '"', '""') || '" =',
+    NOT i.partial AND c.name IS NOT NULL
 FROM pragma_index_list(?2, ?1) i, pragma_index_xinfo(i.name, ?1) c WHERE i."unique" AND c."key"
-UNION ALL SELECT '', name, '', 1 FROM pragma_table_info(?2, ?1) WHERE ` + sqliteRowID
+UNION ALL SELECT '', name, '=', 1 FROM pragma_table_info(?2, ?1) WHERE ` + sqliteRowID
 )
 
 // catalog reads the description of a table.
@@ -153,9 +159,9 @@ func (c catalog) columns(ctx context.Context) (all []definition, _ error) {
 }
 
 func (c catalog) indexes(ctx context.Context) (all []index, _ error) {
-	var name, column, collation string
+	var name, column, comparison string
 	var whole bool
-	into := []any{&name, &column, &collation, &whole}
+	into := []any{&name, &column, &comparison, &whole}
 	err := c.each(ctx, [3]string{postgresIndexes, sqliteIndexes, mysqlIndexes}, into, func() {
 		i := slices.IndexFunc(all, func(x index) bool { return x.name == name })
 		if i < 0 {
@@ -163,7 +169,7 @@ func (c catalog) indexes(ctx context.Context) (all []index, _ error) {
 			all = append(all, index{name: name, whole: true})
 		}
 		all[i].columns = append(all[i].columns, column)
-		all[i].collations = append(all[i].collations, collation)
+		all[i].comparisons = append(all[i].comparisons, comparison)
 		all[i].whole = all[i].whole && whole
 	})
 	return all, err

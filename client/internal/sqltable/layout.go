@@ -1,7 +1,6 @@
 package sqltable
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -32,8 +31,9 @@ func (l *Layout) Age() time.Duration { return time.Since(l.readAt) }
 type column struct {
 	Column
 	definition
-	dialect Dialect
-	quoted  string
+	dialect    Dialect
+	quoted     string
+	comparison string // how the unique index compares it, which alone can use the index
 }
 
 func (l *Layout) key() []*column    { return l.columns[:len(l.table.Key)] }
@@ -133,10 +133,10 @@ func (l *Layout) matchIndexes(indexes []index) error {
 			"CREATE UNIQUE INDEX %s ON %s (%[1]s)", t.quotedKey(d), d.quote(name+"_key"), t.quoted(d))
 	}
 	for _, c := range l.key() {
-		c.collation = cmp.Or(indexes[i].collations[slices.Index(indexes[i].columns, c.name)], c.collation)
+		c.comparison = indexes[i].comparisons[slices.Index(indexes[i].columns, c.name)]
 	}
 	l.HasRivalKey = slices.ContainsFunc(indexes, func(x index) bool {
-		return x.whole && !coversKey(x) && slices.ContainsFunc(x.columns, func(name string) bool { return named(l.columns, name) })
+		return !x.whole || !coversKey(x) && slices.ContainsFunc(x.columns, func(name string) bool { return named(l.columns, name) })
 	})
 	return nil
 }
@@ -145,15 +145,15 @@ func (l *Layout) matchIndexes(indexes []index) error {
 // this. Only MySQL needs them.
 //
 // Outside its strict mode, MySQL clips values that are out of range. It also takes the key 0 for a request for a new
-// number, converts a TIMESTAMP by the session's zone, and with sql_safe_updates refuses an UPDATE with a join.
+// number, converts a TIMESTAMP by the session's zone, and may be set to refuse joins.
 func (l *Layout) Session() (enter, leave string) {
 	if l.dialect != MySQL {
 		return "", ""
 	}
 	enter = "@phonond_mode = @@sql_mode, " +
 		"sql_mode = CONCAT_WS(',', NULLIF(@@sql_mode, ''), 'STRICT_ALL_TABLES', 'NO_AUTO_VALUE_ON_ZERO'), " +
-		"@phonond_safe = @@sql_safe_updates, sql_safe_updates = 0"
-	leave = "sql_mode = @phonond_mode, sql_safe_updates = @phonond_safe"
+		"@phonond_safe = @@sql_safe_updates, sql_safe_updates = 0, @phonond_big = @@sql_big_selects, sql_big_selects = 1"
+	leave = "sql_mode = @phonond_mode, sql_safe_updates = @phonond_safe, sql_big_selects = @phonond_big"
 	if l.dependsOnZone() { // otherwise the zone is left alone, for the sake of the table's defaults and triggers
 		enter += ", @phonond_zone = @@time_zone, time_zone = '+00:00'"
 		leave += ", time_zone = @phonond_zone"

@@ -49,6 +49,9 @@ func (l *Layout) requireVisible(ctx context.Context, conn *sql.Conn, key row) er
 }
 
 func (l *Layout) admits(ctx context.Context, conn *sql.Conn, p policy, key row) (admits bool, _ error) {
+	if strings.Contains(p.condition, p.table+".*") { // it depends on the whole row
+		return false, nil
+	}
 	u, parameters := l.derivedTable(l.key(), []row{key})
 	parts := list(l.key(), func(i int, c *column) string { return c.given(i) + " AS " + c.quoted })
 	query := fmt.Sprintf("SELECT (%s) IS TRUE FROM (SELECT %s FROM %s AS u) AS %s", p.condition, parts, u, p.table)

@@ -3,6 +3,7 @@ package sqltable
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -40,6 +41,9 @@ func (m *Merger) find(ctx context.Context, rows []row, merged bool) ([]row, erro
 		}
 		found[index] = r
 	}
+	if results.Err() == nil && slices.ContainsFunc(found, func(r row) bool { return r == nil }) {
+		return nil, DifferenceError("the database has returned fewer results than there are keys")
+	}
 	return found, results.Err()
 }
 
@@ -55,8 +59,8 @@ func (l *Layout) findIn(u string, merged bool) string {
 	switch l.dialect {
 	case SQLite:
 		return query + table + " AS t ON " + match
-	case MySQL: // only a locking read is current at every isolation level
-		return query + table + " AS t ON " + match + " FOR UPDATE"
+	case MySQL: // only a locking read is current at every isolation level, and a session may have a limit
+		return query + fmt.Sprintf("%s AS t ON %s LIMIT %d FOR UPDATE", table, match, statementParameters)
 	}
 	ending := "OFFSET 0" // like the lock, it makes PostgreSQL look up each row in turn
 	if merged {
@@ -98,7 +102,7 @@ func (c *column) same(want, got any) bool {
 	wanted, found := plainText(want), plainText(got)
 	float, isFloat := want.(float64)
 	switch {
-	case wanted == found, c.class == otherClass: // such as JSON, which the database spells in its own way
+	case wanted == found, c.class == otherClass && c.dialect == MySQL: // such as JSON, which the column spells in its own way
 		return true
 	case isFloat: // SQLite may store it as an integer
 		f, err := strconv.ParseFloat(found, 64)

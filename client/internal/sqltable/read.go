@@ -32,11 +32,7 @@ func (l *Layout) newQueries() (q queries) {
 func (l *Layout) match(part func(i int) string) string {
 	var conditions []string
 	for i, c := range l.key() {
-		condition := "t." + c.quoted + " = " + part(i)
-		if c.collation != "" && l.dialect == SQLite {
-			condition += " COLLATE " + SQLite.quote(c.collation)
-		}
-		conditions = append(conditions, condition)
+		conditions = append(conditions, "t."+c.quoted+" "+c.comparison+" "+part(i))
 	}
 	return strings.Join(conditions, " AND ")
 }

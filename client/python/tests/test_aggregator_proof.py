@@ -82,6 +82,12 @@ class EachDatabase:
         self.count("good", error="1 rejected rows")
         self.assert_table({"good": 1}, dead=1)
 
+    def check_one_good_row_among_many_bad_ones_is_found(self: Any) -> None:
+        self.create("CHECK (k = 'good')")
+        self.count("bad", error="close: ")
+        self.count("good", *(f"z{i}" for i in range(120)), error="120 rejected rows")
+        self.assert_table({"good": 1}, dead=121)
+
     def check_constraint_applies_to_the_total(self: Any) -> None:
         self.create("CHECK (n >= 0)")
         self.count("a", "a")
@@ -181,13 +187,13 @@ with phonond.Aggregator({self.name!r}, {workers.FIELDS}, client=phonond.Client({
 
 
 class PostgresTest(Servers, workers.InPostgres):
-    EXACT, CASELESS = "text", "citext"
+    EXACT, CASELESS = "text", "extensions.citext"
     SERIALIZABLE = {"default_transaction_isolation": "serializable"}
     WAITING = "SELECT 1 FROM pg_locks WHERE NOT granted"
 
     def start(self) -> None:
         super().start()
-        self.sql("CREATE EXTENSION citext")
+        self.sql("CREATE SCHEMA extensions; CREATE EXTENSION citext SCHEMA extensions")
 
     def check_get_raises_only_if_a_policy_may_hide_the_row(self) -> None:
         self.create()
@@ -199,6 +205,8 @@ class PostgresTest(Servers, workers.InPostgres):
             ([], ["hidden"] * 3),
             (["TO postgres USING (true)"], ["hidden"] * 3),
             (["USING (k = ANY (current_setting('app.tenants')::text[]))"], [1, "hidden", None]),
+            (["USING ('[\"new\"]'::jsonb ? k)"], ["hidden", "hidden", None]),
+            (["USING (to_jsonb(t) ->> 'n' IS NULL)"], ["hidden"] * 3),
             (["USING (n > 0)"], [1, 1, "hidden"]),
             (["USING (n < 0)", "TO app USING (true)"], [1, 1, None]),
             (["USING (true)", "AS RESTRICTIVE USING (k NOT LIKE 'z%')"], [1, "hidden", None]),
@@ -221,6 +229,42 @@ class PostgresTest(Servers, workers.InPostgres):
             self.sql(fault)
             self.count("a", "b", error="wait until the table is mended")
             self.mend(remedy, {"a": 2, "b": 1})
+
+    def check_fault_that_ends_or_begins_during_an_attempt_makes_no_dead_letter(self) -> None:
+        keys = [f"k{i:02}" for i in range(40)]
+        for frozen, error in ("< 12", "^$"), ("NOT BETWEEN 2 AND 21", "close: .*frozen"):  # the first half succeeds
+            self.create()
+            self.sql("CREATE SEQUENCE calls OWNED BY t.n")
+            drop = self.trigger("freezes", "INSERT", f"IF nextval('calls') {frozen} THEN {self.RAISE}; END IF")
+            self.count(*keys, error=error)
+            self.mend(drop, dict.fromkeys(keys, 1))
+
+    def check_keys_are_compared_as_their_index_does(self) -> None:
+        self.sql("CREATE COLLATION IF NOT EXISTS caseless "
+                 "(provider = icu, locale = 'und-u-ks-level2', deterministic = false)")
+        self.create()
+        self.sql("ALTER TABLE t DROP CONSTRAINT t_k_month_key; CREATE UNIQUE INDEX ON t (k COLLATE caseless, month)")
+        self.count("a")
+        self.count("A")
+        self.assert_table({"a": 2})
+
+    def check_row_that_violates_a_unique_expression_is_at_fault(self) -> None:
+        self.create()
+        self.sql("CREATE UNIQUE INDEX ON t (lower(k))")
+        self.count("A", "a", error="1 rejected rows")
+        self.assert_table({"A": 1}, dead=1)
+
+    def test_deferred_rows_are_not_searched_for_in_each_interval(self) -> None:
+        self.create_partitioned("id serial")  # each failed insertion takes an id
+        with self.table(workers.FIELDS, table="t", key=("k", "month"), every=0.5) as usage:
+            usage.add_many([(("a", 1), {"n": 1}), *(((str(i), 3), {"n": 1}) for i in range(300))])
+            until(lambda: self.sql("SELECT 1 FROM t"))
+            usage.add(("b", 1), {"n": 1})
+            until(lambda: self.sql("SELECT 1 FROM t WHERE k = 'b'"))
+            first, second = (number for number, in self.sql("SELECT id FROM t ORDER BY k"))
+            self.sql("CREATE TABLE late PARTITION OF t DEFAULT")
+        self.assertLess(second - first, first)
+        self.assertEqual(self.sql("SELECT sum(n) FROM t"), [(302,)])
 
     def check_commit_is_synchronous(self) -> None:
         self.create("mode text DEFAULT current_setting('synchronous_commit')")
@@ -268,9 +312,17 @@ class MysqlTest(Servers, workers.InMysql):
             self.count(good, bad, error="1 rejected rows")
             self.assert_table({good: 2}, dead=1)
 
+    def check_limits_of_the_session_drop_no_row(self) -> None:
+        self.create(key="TIME(6)")
+        self.settings = {"sql_select_limit": "20", "sql_safe_updates": "1"}
+        keys = [f"10:00:{second:02}" for second in range(50)]
+        for total in 1, 2:
+            self.count(*keys)
+            self.assertEqual(self.sql("SELECT count(*), sum(n) FROM t"), [(50, 50 * total)])
+
     def check_guard_gets_an_engine_with_transactions(self) -> None:
         self.create()
-        self.settings = {"default_storage_engine": "MyISAM", "sql_safe_updates": "1"}
+        self.settings = {"default_storage_engine": "MyISAM"}
         for statement in "DROP TABLE IF EXISTS phonond_aggregators", "ALTER TABLE phonond_aggregators ENGINE = MyISAM":
             self.sql(statement)
             self.count("a")

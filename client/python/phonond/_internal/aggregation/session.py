@@ -104,7 +104,8 @@ class Session:
     def query(self, statement: str, parameters: Sequence[Any] = ()) -> List[Tuple[Any, ...]]:
         """The columns need different names, because a connection may return its rows as dicts."""
         if self.driver == "asyncpg":
-            rows = self.wait(self.connection.fetch(_for_driver(statement, self.driver), *parameters))
+            statement = _for_driver(statement, self.driver) if parameters else statement
+            rows = self.wait(self.connection.fetch(statement, *parameters))
         else:
             self.execute(statement, parameters)
             rows = self.wait(self._cursor.fetchall())

@@ -5,8 +5,10 @@ other error that may be a row's, probes find it: transactions that call store on
 Either way, a row is set aside only if another one, the control, succeeds.
 """
 
+import itertools
 import random
-from typing import Any, Callable, Dict, Iterator, List, Optional, Protocol, Tuple
+from contextlib import suppress
+from typing import Any, Callable, Dict, Iterator, List, Optional, Protocol, Set, Tuple
 
 from ...exceptions import ConfigError, PermanentError
 from ..runtime.clock import now
@@ -30,6 +32,12 @@ PROBE_DELAY, RETRY_PAUSE = 3.0, 0.5
 # found MANY_CULPRITS, chance is an unlikely cause, and fewer times suffice.
 CONFIRMATIONS, BRIEF_CONFIRMATIONS = 4, 2
 MANY_CULPRITS = 8
+
+# After so many rejected rows in succession, an earlier success proves nothing: the table may have failed since.
+STREAK = 8
+
+# How often the rows of a page that have failed before are halved, while the table is at fault.
+RETRY_SPLITS = 32
 
 Rejections = List[Tuple[bytes, Exception]]
 
@@ -55,6 +63,7 @@ class History:
     def __init__(self, cluster: Cluster) -> None:
         self.probe_at = 0.0
         self.refused = 0  # the generation whose rows were all rejected
+        self.rejected: Set[bytes] = set()  # the keys that have failed, and still wait in the cluster
         self._pause = FIRST_PAUSE
         self._cluster = cluster
         self._inside = self._outside = False
@@ -113,7 +122,15 @@ class Writer:
         self._attempt = attempt
         self._transaction = transaction
         self._culprits: Dict[bytes, Exception] = {}  # the rows that probes have found at fault
-        self._controlled = False  # whether rejected rows may be set aside
+        self._verified = False  # whether a control has succeeded after all rows were rejected
+        self._streak = STREAK  # the rows that were rejected for their own fault since the last success
+        self._doubtful: Page = []  # those of them that the streak leaves without a control
+        self._deferred: Set[bytes] = set()
+
+    @property
+    def _controlled(self) -> bool:
+        """Whether rejected rows may be set aside. Repeating a store that writes outside would count its rows again."""
+        return self._verified or self._streak < STREAK or self._history.writes_outside()
 
     def run(self) -> bytes:
         """Returns the sources' positions in the database, once that holds the generation."""
@@ -123,10 +140,11 @@ class Writer:
             pass
         self._guard.note_stored()
         self._history.note_stored()
+        self._history.rejected = self._deferred
         return self._transaction.positions
 
     def _store(self) -> None:
-        """Once all rows were rejected, each attempt tries only a few, until one of them or a later row succeeds."""
+        """Once all rows were rejected, each attempt tries only a few of them and the new rows, until one succeeds."""
         if self._history.refused != self._attempt.claim.oldest:
             try:
                 return self._store_all()
@@ -135,10 +153,21 @@ class Writer:
                 self._transaction.rollback()
         first = self._first_page()[:1]
         # If the later rows cannot be tried, a generation with one bad row must not hold them up for good.
-        if first and self._peek() is not None and (error := self._probe(first)) and not self._find_control():
-            raise error
-        self._controlled = True
+        if first and self._peek() is not None and (error := self._probe(first)):
+            if not self._find_control() and not self._untried_row_succeeds():
+                raise error
+        self._verified = True
         self._store_all()
+
+    def _untried_row_succeeds(self) -> bool:
+        self._begin()
+        later = self._cluster.schema.from_cells(self._peek() or [])
+        with suppress(UnexplainedError):  # the next attempt's sample may find one
+            for page in itertools.chain(self._attempt.pages(), [later]):
+                untried = self._without_culprits([row for row in page if row[0] not in self._history.rejected])
+                bisect(untried, lambda rows, _: None if self._controlled else self._write(rows))
+        self._transaction.rollback()
+        return self._controlled
 
     def _store_all(self) -> None:
         """Once the generation has kept failing, it goes on for as long as probes find further rows at fault."""
@@ -175,11 +204,12 @@ class Writer:
         It reads the rows only while the guard is locked, so that no other attempt is about to reject one of them.
         """
         self._begin()
+        self._doubtful = []
         try:
             rejections: Rejections = []
             for page in self._attempt.pages():
                 rejections += [(row[0], self._culprits[row[0]]) for row in page if row[0] in self._culprits]
-                rejections += bisect(self._without_culprits(page), lambda rows, _: self._write(rows))
+                rejections += self._write_page(self._without_culprits(page))
                 if self._controlled:
                     self._set_aside(rejections)
                     rejections = []
@@ -190,14 +220,35 @@ class Writer:
             return failure.error
         return None
 
+    def _write_page(self, page: Page) -> Rejections:
+        """Writes the rows that have failed before apart, because finding each of them again would delay the others."""
+        splits = itertools.count()
+
+        def retry(rows: Page) -> Rejections:
+            error = self._write(rows) if rows else None
+            if error is None:
+                return []
+            if len(rows) == 1 or self._transaction.scope_of(error) is Scope.TABLE and next(splits) >= RETRY_SPLITS:
+                return [(row[0], error) for row in rows]
+            halves = rows[:len(rows) // 2], rows[len(rows) // 2:]
+            return [rejection for half in random.sample(halves, 2) for rejection in retry(half)]
+
+        known = self._history.rejected
+        failed = [row for row in page if row[0] in known] if known else []
+        others = [row for row in page if row[0] not in known] if failed else page
+        return bisect(others, lambda rows, _: self._write(rows)) + retry(failed)
+
     def _set_aside(self, rejections: Rejections) -> None:
-        """A store that writes outside the transaction is not repeated, because that would count its rows again."""
-        doubtful = any(not isinstance(error, PermanentError) for _, error in rejections)
-        if doubtful and not self._controlled and not self._history.writes_outside():
+        if not self._controlled and not all(isinstance(error, PermanentError) for _, error in rejections):
             raise _AllRejected
+        if self._doubtful:  # they have failed before the control, so the table may have been mended in between
+            again, keys = in_key_order(self._doubtful), {row[0] for row in self._doubtful}
+            rejections = [each for each in rejections if each[0] not in keys] + self._write_page(again)
+            self._doubtful = []
         waiting = {key for key, error in rejections if self._transaction.scope_of(error) is Scope.TABLE}
         self._attempt.reject([each for each in rejections if each[0] not in waiting])
         self._attempt.defer([each for each in rejections if each[0] in waiting])
+        self._deferred |= waiting
 
     def _without_culprits(self, page: Page) -> Page:
         return in_key_order([row for row in page if row[0] not in self._culprits] if self._culprits else page)
@@ -210,7 +261,13 @@ class Writer:
             self._history.note_call(self._transaction.used, failure.error)
             raise
         self._history.note_call(self._transaction.used, rejection)
-        self._controlled |= rejection is None and self._transaction.used
+        if rejection is None:
+            self._streak = 0 if self._transaction.used else self._streak
+        elif len(rows) == 1 and not isinstance(rejection, PermanentError):
+            self._history.rejected.add(rows[0][0])
+            if self._transaction.scope_of(rejection) is Scope.ROW:
+                self._streak += 1
+                self._doubtful += [] if self._controlled else rows
         return rejection
 
     def _find_culprits(self) -> bool:

@@ -70,6 +70,8 @@ def value_of(column: Column, index: int) -> str:
     if column.collation:  # the index serves only its own collation, and a field's text must reach its column unchanged
         charset, collation = (column.charset, column.collation) if column.is_key else ("utf8mb4", "utf8mb4_bin")
         return f"CONVERT({value} USING {charset}) COLLATE {collation}"
+    if column.declared.partition("(")[0] == "time":
+        return f"CAST({value} AS TIME(6))"
     number, time = f"CAST({value} AS DECIMAL(65, {column.scale or 0}))", f"CAST({value} AS DATETIME(6))"
     return {
         Type.INTEGER: number, Type.DECIMAL: number, Type.FLOAT: f"({value} + 0e0)", Type.BYTES: f"UNHEX({value})",

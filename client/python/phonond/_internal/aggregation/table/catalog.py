@@ -12,7 +12,8 @@ Name = Tuple[str, ...]  # that of the schema, if it is given, and that of the ta
 
 class Catalog(NamedTuple):
     columns: List[Column]  # none if the table is missing
-    keys: List[Dict[str, str]]  # the columns of each unique key that covers all rows, with SQLite's collations
+    # The columns of each unique key, and how it compares them. One that is partial or has an expression has None.
+    keys: List[Dict[Any, str]]
     engine: str = ""  # MySQL's, if it has no transactions
     volatile: Optional[Tuple[Any, ...]] = None  # PostgreSQL's unlogged table or partition, and whether it is temporary
     mariadb: bool = False
@@ -47,11 +48,16 @@ _POSTGRES_COLUMNS = """
         JOIN pg_type base ON base.oid = CASE t.typtype WHEN 'd' THEN t.typbasetype ELSE t.oid END
     WHERE a.attrelid = to_regclass(?::text) AND a.attnum > 0 AND NOT a.attisdropped ORDER BY a.attnum"""
 _POSTGRES_KEYS = """
-    SELECT i.indexrelid::bigint AS id, a.attname::text AS name, ''::text AS detail
-    FROM pg_index i JOIN pg_attribute a
-        ON a.attrelid = i.indrelid AND a.attnum = ANY ((i.indkey::int2[])[0:i.indnkeyatts - 1])
-    WHERE i.indrelid = to_regclass(?::text) AND i.indisunique AND i.indimmediate AND i.indisvalid
-        AND i.indpred IS NULL AND i.indexprs IS NULL"""
+    SELECT indexrelid::bigint AS id,
+        CASE WHEN indimmediate AND indisvalid AND indpred IS NULL THEN attname::text END AS name,
+        concat((SELECT concat('COLLATE ', collnamespace::regnamespace, '.', quote_ident(collname), ' ')
+            FROM pg_collation WHERE oid = indcollation[n]),
+        (SELECT concat('OPERATOR(', oprnamespace::regnamespace, '.', oprname, ')')
+            FROM pg_opclass c JOIN pg_amop ON amopfamily = opcfamily JOIN pg_operator o ON o.oid = amopopr
+            WHERE c.oid = indclass[n] AND amopstrategy = 3 AND amoplefttype = opcintype AND amoprighttype = opcintype))
+    FROM pg_index CROSS JOIN generate_series(0, indnkeyatts - 1) n
+        LEFT JOIN pg_attribute ON attrelid = indrelid AND attnum = indkey[n]
+    WHERE indrelid = to_regclass(?::text) AND indisunique"""
 _POSTGRES_TREE = """
     WITH RECURSIVE tree(id) AS (
         SELECT to_regclass(?::text)::oid
@@ -82,7 +88,7 @@ def _read_postgres(session: Session, name: Name) -> Catalog:
         elif modifier >= 0 and column.type is Type.DECIMAL:
             column.scale = ((modifier - 4) & 0x7ff ^ 0x400) - 0x400  # the low 11 bits, with a sign
             column.precision = (modifier - 4) >> 16
-        elif modifier >= 0 and column.type in (Type.TIME, Type.INSTANT):
+        elif modifier >= 0 and column.type in (Type.TIME, Type.INSTANT, Type.OTHER):
             column.scale = modifier
         columns.append(column)
     keys = list(_grouped(session.query(_POSTGRES_KEYS, table)).values())
@@ -146,7 +152,7 @@ def _read_mysql(session: Session, name: Name) -> Catalog:
     indexes = _grouped(
         _information(session, name, "index_name, column_name, sub_part IS NULL", "statistics", "AND non_unique = 0"))
     return Catalog(
-        columns, [dict.fromkeys(parts, "") for parts in indexes.values() if all(parts.values())],
+        columns, [dict.fromkeys(parts, "=") for parts in indexes.values() if all(parts.values())],
         nontransactional_engine(session, name), mariadb=bool(mariadb),
         dirty_reads=mysql_variable(session, "t%_isolation") == "READ-UNCOMMITTED")
 
@@ -157,9 +163,10 @@ _SQLITE_TYPES = {
     "FLOA": Type.FLOAT, "DOUB": Type.FLOAT, "DATETIME": Type.TIME, "TIMESTAMP": Type.TIME, "DATE": Type.DATE,
 }
 _SQLITE_KEYS = """
-    SELECT i.name AS id, c.name AS name, c.coll AS detail
+    SELECT i.name AS id, CASE WHEN NOT i.partial THEN c.name END AS name,
+        'COLLATE "' || replace(c.coll, '"', '""') || '" =' AS detail
     FROM pragma_index_list(?, ?) i, pragma_index_xinfo(i.name, ?) c
-    WHERE i."unique" AND c."key" AND NOT i.partial"""
+    WHERE i."unique" AND c."key" = 1"""
 # SQLite looks for a table in the database temp first, which has the number 1.
 _SQLITE_SCHEMA = """
     SELECT d.name FROM pragma_database_list d CROSS JOIN pragma_table_info(?, d.name) ORDER BY d.seq <> 1, d.seq"""
@@ -184,5 +191,5 @@ def _read_sqlite(session: Session, name: Name) -> Catalog:
 
     home = quote(schema or session.query(_SQLITE_SCHEMA, [table])[0][0], SQLITE)
     definitions = session.query(f"SELECT sql FROM {home}.sqlite_master WHERE name = ? COLLATE NOCASE", [table])
-    return Catalog(columns, keys if rowid is None else [*keys, {rowid: ""}], schema=home,
+    return Catalog(columns, keys if rowid is None else [*keys, {rowid: "="}], schema=home,
                    replaces=any(_SQLITE_REPLACES.search(sql) for sql, in definitions))

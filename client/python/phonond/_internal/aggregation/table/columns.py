@@ -76,7 +76,8 @@ class Column:
     precision: Optional[int] = None  # all digits of a decimal, if they are limited
     mariadb: bool = False
     cast: str = ""  # PostgreSQL's type without its limits, to which a cast would round or truncate
-    collation: str = ""  # that of SQLite's unique key, or of MySQL's column
+    comparison: str = "="  # how the unique key compares it, which alone can use the index
+    collation: str = ""  # MySQL's
     charset: str = ""  # MySQL's
     moves: bool = False  # whether it has MySQL's ON UPDATE CURRENT_TIMESTAMP
     operator: Optional[str] = None  # None in the key
@@ -203,8 +204,7 @@ class Column:
 
     def equals(self, value: str) -> str:
         """Returns the condition that the column of t has a value, as the unique key compares them."""
-        collation = " COLLATE " + quote(self.collation, SQLITE) if self.collation and self.dialect == SQLITE else ""
-        return f"t.{self.quoted} = {value}{collation}"
+        return f"t.{self.quoted} {self.comparison} {value}"
 
     def selected(self, value: str) -> str:
         """Wraps an expression of the column's type, so that it depends on no driver, converter or date style."""

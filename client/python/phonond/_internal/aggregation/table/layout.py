@@ -29,7 +29,7 @@ class Layout(NamedTuple):
     def has_rival_key(self) -> bool:
         """Whether a row's own values can violate a unique key, although its key is new."""
         key, own = {column.name for column in self.keys}, {column.name for column in self.keys + self.fields}
-        return any(other.keys() & own and not other.keys() >= key for other in self.catalog.keys)
+        return any(other.keys() & {*own, None} and not other.keys() >= key for other in self.catalog.keys)
 
 
 def parse_options(table: object, key: object) -> Tuple[Name, Tuple[str, ...]]:
@@ -128,13 +128,13 @@ class _Check:
 
     def _check_unique(self, keys: List[Column]) -> None:
         names = {column.name for column in keys}
-        collations = next((key for key in self._catalog.keys if key.keys() == names), None)
-        if collations is None:
+        comparisons = next((key for key in self._catalog.keys if key.keys() == names), None)
+        if comparisons is None:
             index = quote("_".join((self._name[-1], *self._schema.key))[:60], self._dialect)
             raise self._error(f"has no unique key on exactly ({self._key}) that is neither partial nor deferrable",
                               f"CREATE UNIQUE INDEX {index} ON {self._table} ({self._key})")
         for column in keys:
-            column.collation = collations[column.name] or column.collation
+            column.comparison = comparisons[column.name]
 
     def _type(self, name: str) -> str:
         """Returns a type for what this process has added, or else for text in the key, and for integers in a field."""

@@ -112,13 +112,16 @@ class Merger:
                 f"SELECT {arrays} FROM {u} AS u LEFT JOIN LATERAL (SELECT {_names(self._columns)} FROM {table} AS t "
                 f"WHERE {self._match} {'FOR NO KEY UPDATE' if lock else 'OFFSET 0'}) AS t ON true", parameters)
             found = list(zip(*map(json.loads, texts)))
-        else:  # in MySQL, only a locking read is current at every isolation level
+        else:  # in MySQL, only a locking read is current at every isolation level, and a session may have a limit
+            ending = f" LIMIT {len(rows) + 1} FOR UPDATE" if self._dialect == MYSQL else ""
             found = self._session.query(
                 f"SELECT {', '.join(f'{each} AS c{i}' for i, each in enumerate(selected))} FROM {u} AS u LEFT JOIN "
-                f"{table} AS t ON {self._match}{' FOR UPDATE' if self._dialect == MYSQL else ''}", parameters)
+                f"{table} AS t ON {self._match}{ending}", parameters)
             if self._session.driver == "mysql":
                 found = [tuple(bytes(each) if type(each) is bytearray else each for each in row) for row in found]
         found.sort(key=itemgetter(0))
+        if len(found) < len(rows):
+            raise ConfigError(f"the database has returned only {len(found)} results for {len(rows)} keys")
         if len(found) > len(rows):
             twice = next(i for i, row in enumerate(found) if row[0] == found[i + 1][0])
             raise self._difference(rows[twice], "has several rows", "a table that inherits from it")
@@ -163,7 +166,7 @@ class Merger:
             if is_duplicate(error, self._dialect) and not rivalled or is_id_overflow(error):
                 raise TableError(
                     f"the table {self._layout.table} takes no new row for the key {self._key(rows[0])}: {error}. The "
-                    "likely cause is an automatic id that has run out, another unique key, a trigger that changes the "
+                    "likely cause is another unique key, an automatic id that has run out, a trigger that changes the "
                     "key, or a policy that hides its row") from error
             raise
 
@@ -211,7 +214,8 @@ def _is_same(column: Column, wanted: Any, found: Any) -> bool:
         return Decimal(wanted) == Decimal(found)
     if column.type is Type.TEXT and column.dialect == MYSQL:  # CHAR drops trailing spaces
         return bool(wanted.rstrip() == found.rstrip())
-    return column.type is Type.OTHER  # such as JSON, which the database spells in its own way
+    # The expected value of a type such as JSON or time(0) is not spelled or rounded as the column does it.
+    return column.type is Type.OTHER and (column.dialect == MYSQL or column.scale is not None)
 
 
 def _merged(column: Column, new: str) -> str:

@@ -18,11 +18,15 @@ _POLICIES = """
 
 def require_visible(session: Session, layout: Layout, key: Sequence[Any]) -> None:
     """Raises unless the policies would show any row with a key, whatever its other columns hold."""
-    parts = ", ".join(f"{column.parameter()} AS {column.quoted}" for column in layout.keys)
+    # A condition may have a question mark as an operator, so its statement can have no parameters.
+    [literals] = session.query("SELECT " + ", ".join(f"quote_literal(?::text) AS c{i}" for i in range(len(key))), key)
+    parts = ", ".join(f"{text}::{column.cast} AS {column.quoted}" for text, column in zip(literals, layout.keys))
 
     def admits(name: str, condition: str) -> bool:
+        if f"{name}.*" in condition:  # it depends on the whole row
+            return False
         try:
-            return bool(session.query(f"SELECT {condition} FROM (SELECT {parts}) AS {name}", key)[0][0])
+            return bool(session.query(f"SELECT {condition} FROM (SELECT {parts}) AS {name}")[0][0])
         except Exception as error:
             if is_invalid_statement(error, POSTGRES):  # it depends on another column
                 return False

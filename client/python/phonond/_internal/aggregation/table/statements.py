@@ -30,7 +30,8 @@ def mysql_settings(session: Session, layout: Layout, writes: bool) -> Iterator[N
     settings = {}
     if session.dialect == MYSQL and writes:
         settings["sql_mode"] = "CONCAT_WS(',', NULLIF(@@sql_mode, ''), 'STRICT_ALL_TABLES,NO_AUTO_VALUE_ON_ZERO')"
-        settings["sql_safe_updates"] = "0"  # it refuses an UPDATE with a join
+        settings["sql_safe_updates"] = "0"  # these two would refuse joins
+        settings["sql_big_selects"] = "1"
     if session.dialect == MYSQL and any(column.type is Type.INSTANT for column in layout.keys + layout.fields):
         settings["time_zone"] = "'+00:00'"
     if settings:
