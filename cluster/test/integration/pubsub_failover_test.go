@@ -44,7 +44,7 @@ func TestMessageOfAWriteOutlivesItsLeader(t *testing.T) {
 		admin.Do("FUNCTION", "LOAD", "#!lua name=locks\nredis.register_function('free', function(KEYS, ARGV) "+body+" end)")
 		first := c.Client("east-1")
 		session := first.Do("SESSION.OPEN", "3600000").Str
-		first.run("LOCK.ACQUIRE f owner 3600000 SESSION " + session)
+		token := first.run("LOCK.ACQUIRE f owner 3600000 SESSION " + session).Elems[0].Int
 		first.Close()
 
 		for _, tc := range []struct {
@@ -56,7 +56,7 @@ func TestMessageOfAWriteOutlivesItsLeader(t *testing.T) {
 			{"PSUBSCRIBE", "freed", "c", [][]string{{"MULTI"}, {"DEL", "c"}, {"PUBLISH", "freed", "c"}, {"EXEC"}}},
 			{"SSUBSCRIBE", "freed", "d", [][]string{{"MULTI"}, {"SPUBLISH", "freed", "d"}, {"EVAL", body, "1", "d", "publish"}, {"EXEC"}}},
 			{"SUBSCRIBE", "__keyevent@0__:set", "e", [][]string{{"SET", "e", "1"}}},
-			{"SUBSCRIBE", "__session__:" + session, "lost", [][]string{{"LOCK.FORCE", "f"}}},
+			{"SUBSCRIBE", "__session__:" + session, "lost", [][]string{{"LOCK.FORCE", "f", fmt.Sprint(token)}}},
 		} {
 			leader := c.Leader("east")
 			near, far := c.Subscribe(followerInEast(c), tc.subscribe, tc.channel), c.Subscribe("west-1", tc.subscribe, tc.channel)

@@ -20,6 +20,8 @@ import (
 const (
 	// leaseDuration is how long after granting a lease this node assumes that the holder filters messages.
 	leaseDuration = time.Second
+	// startTimeout is how long a subscription waits for this node to start. It outlasts any lease of the previous run.
+	startTimeout = 30 * time.Second
 	// reopenInterval is the delay before a stream that could not be established is tried again.
 	reopenInterval = time.Second
 	// maxUpdate is the size in bytes at which an update is split. Each topic counts as its name plus topicCost.
@@ -63,11 +65,15 @@ func (b *Broker) SetSubscribers(t redisproto.Topic, count int) {
 }
 
 // Announce sends the recorded subscriber counts to the other nodes. It waits until each node has acknowledged them or
-// has no lease left, which takes at most replyTimeout plus leaseDuration.
+// has no lease left, which takes at most replyTimeout plus leaseDuration once this node has started.
 func (b *Broker) Announce(ctx context.Context) {
+	select {
+	case <-b.started: // until then, no message can reach this node
+	case <-time.After(startTimeout):
+	case <-ctx.Done():
+	}
 	b.mu.RLock()
 	version := b.version
-	known := b.peers.Load() != nil
 	peers := b.members()
 	for _, p := range peers {
 		if len(p.export.unsent) > 0 {
@@ -76,9 +82,6 @@ func (b *Broker) Announce(ctx context.Context) {
 	}
 	b.mu.RUnlock()
 	now := b.cfg.Uptime()
-	if !known { // any node may hold a lease from the previous run
-		tasks.Sleep(ctx, b.priorLeaseEnd-now)
-	}
 	for _, p := range peers {
 		deadline := now + replyTimeout
 		if b.cfg.Peers.Silent(p.id) {
