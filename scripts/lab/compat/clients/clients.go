@@ -2,9 +2,9 @@
 // follower in the second region: go-redis, redsync, redis_rate, rueidis and valkey-go in this process; redis-py and
 // phonond's Python package; hiredis; Predis; node-redis, ioredis, bee-queue, node-redlock and redis-semaphore;
 // job queues in four languages; and Redis's own tools. The failover suites run libraries in their Sentinel and cluster
-// modes while nodes fail, and take arq, Socket.IO and the newest redis-py through the loss of a leader. Other suites
-// run workers while there is no quorum, workers and Socket.IO while machines are off, and portalocker and Socket.IO in
-// cluster mode.
+// modes while nodes fail, and take arq, Socket.IO, node-redisson and the newest redis-py through the loss of a leader.
+// Other suites run workers while there is no quorum, workers and Socket.IO while machines are off, and portalocker and
+// Socket.IO in cluster mode.
 //
 // It prints a line for each check, and fails if any check fails. With -redis it runs against a redis-server
 // instead, which validates the checks themselves. "make clients" installs the requirements and runs it.
@@ -66,6 +66,7 @@ var suites = []suite{
 	{arqSuite, throughFailover(sentinelMode, arqPython, "python/arqfailover.py")},
 	{socketIOSuite, throughFailover(clusterMode, "node", "node/socketiofailover.mjs")},
 	{newestSuite, useNewestRedisPy},
+	{waitersSuite, wakeWaiters},
 }
 
 // These suites need commands that a redis-server does not have.
@@ -78,11 +79,11 @@ const (
 // native lists the suites that cannot run against a redis-server.
 var native = []string{
 	replicasSuite, phononPySuite, fleetSuite, lastSuite, hungSuite, sentinelSuite, clusterSuite, arqSuite,
-	socketIOSuite, newestSuite, subscribersSuite, offSuite,
+	socketIOSuite, newestSuite, subscribersSuite, offSuite, waitersSuite,
 }
 
 // long lists the suites that -short leaves out.
-var long = []string{clusterSuite, arqSuite, newestSuite}
+var long = []string{clusterSuite, arqSuite, newestSuite, waitersSuite}
 
 // suite has the checks of one client.
 type suite struct {
@@ -174,7 +175,7 @@ func (s suite) against(ctx context.Context, r *report) error {
 	switch s.name {
 	case phononPySuite:
 		limit = pythonTimeout
-	case subscribersSuite, offSuite, outageSuite, sentinelSuite, clusterSuite, arqSuite, socketIOSuite, newestSuite:
+	case subscribersSuite, offSuite, outageSuite, sentinelSuite, clusterSuite, arqSuite, socketIOSuite, newestSuite, waitersSuite:
 		limit = failoverTimeout
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
