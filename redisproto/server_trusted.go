@@ -57,7 +57,7 @@ func (s *Server) TrustedRefusal() error {
 	case u == nil:
 		return fmt.Errorf("resp.trusted_user names the user %s, who does not exist; create it with ACL SETUSER", name)
 	case !u.On:
-		return fmt.Errorf("resp.trusted_user names the user %s, who is off; switch it on with ACL SETUSER", name)
+		return fmt.Errorf("resp.trusted_user names the user %s, which is disabled; switch it on with ACL SETUSER", name)
 	case name == command.TrustedUser && !s.supports(feature.Trusted):
 		// An older leader would fail this user's scripts, so a client could take a lock and be unable to release it.
 		return errTrustedNeedsUpgrade

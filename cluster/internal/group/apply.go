@@ -45,8 +45,8 @@ type applier struct {
 	stats counters
 
 	// Only Apply uses these.
-	decoder         oplog.Decoder
-	entry, reported Applied // the current entry, and the last that the outbox has got
+	decoder oplog.Decoder
+	entry   Applied
 }
 
 var _ raft.ConfigurationStore = (*applier)(nil)
@@ -128,15 +128,14 @@ func (a *applier) fail(l *raft.Log, err error) error {
 
 // reportEvents passes the events of an entry to the outbox.
 func (a *applier) reportEvents(l *raft.Log) {
-	e, last := a.entry, a.reported
+	e := a.entry
 	a.entry = Applied{}
 	// The first entries of a term precede its period, and the last ones may follow the loss of the leadership.
 	if (a.lead.Led(l.Term) || a.raft.State() == raft.Leader) && a.raft.CurrentTerm() == l.Term {
 		e.Term = l.Term
 	}
-	if a.cfg.Outbox != nil && (len(e.Events) > 0 || e.Term != last.Term || e.Numbered != last.Numbered) {
+	if a.cfg.Outbox != nil {
 		a.cfg.Outbox.Applied(e)
-		a.reported = Applied{Term: e.Term, Numbered: e.Numbered}
 	}
 }
 

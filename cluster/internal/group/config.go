@@ -149,9 +149,10 @@ type Tracer interface {
 
 // Outbox publishes the messages and events of a group's entries.
 type Outbox interface {
-	// Applied is called on every replica, once an entry is visible. It skips the entries that have no events, and change
-	// neither Term nor Numbered. It must not block.
+	// Applied is called on every replica, once an entry is visible. It must not block.
 	Applied(Applied)
+	// AfterDelivery calls done once the subscribers have the messages so far, or soon in any case. It must not block.
+	AfterDelivery(done func())
 	// Restored is called when a snapshot has replaced the entries up to index.
 	Restored(index uint64)
 	// Run runs for as long as the replica does.

@@ -16,15 +16,31 @@ import (
 // Submit serves a request on the leader: as a blocking call, a linearizable read, a script, a no-op, or a
 // proposal to the log. It calls done exactly once, possibly before it returns. done must not block.
 func (g *Group) Submit(r groupapi.Request, done func(groupapi.Result)) {
+	finish := g.afterMessages(r.Calls, done)
 	if g.cfg.Tracer == nil {
-		g.dispatch(r, done)
+		g.dispatch(r, finish)
 		return
 	}
 	answered := g.cfg.Tracer.Submitted(r)
 	g.dispatch(r, func(res groupapi.Result) {
 		answered(res.Err)
-		done(res)
+		finish(res)
 	})
+}
+
+// afterMessages delays the reply to a transaction until its messages, which are its last calls, are delivered.
+// Otherwise the client's next PUBLISH, which takes another path, could overtake them.
+func (g *Group) afterMessages(calls []command.Call, done func(groupapi.Result)) func(groupapi.Result) {
+	if g.cfg.Outbox == nil || len(calls) == 0 || calls[len(calls)-1].Spec.Name != fsm.Publish {
+		return done
+	}
+	return func(res groupapi.Result) {
+		if res.Err != nil {
+			done(res)
+			return
+		}
+		g.cfg.Outbox.AfterDelivery(func() { done(res) })
+	}
 }
 
 // dispatch charges a request to the leader's budget, and hands it to the component that serves its kind.

@@ -177,7 +177,11 @@ func (f *metadataFollower) apply(s *system.State) error {
 		f.membership.Learn(node)
 	}
 	f.ports.setMembers(s.Nodes)
+	events := f.shared.EventClasses()
 	f.shared.Apply(f.tasks.Ctx, s.Settings, f.log)
+	if f.shared.EventClasses() != events {
+		f.broker.EventsChanged()
+	}
 	f.server.Get().SetNode(membership.ClientIDPrefix(s.Nodes, f.peers.Self), f.started)
 	f.server.Get().SetUsers(s.Users)
 	f.scripts.Follow(s.Libraries)

@@ -71,7 +71,7 @@ func TestMessageOfAWriteOutlivesItsLeader(t *testing.T) {
 			time.Sleep(5 * time.Second)
 			c.Start(leader)
 			c.WaitReady(leader)
-			c.Transfer("east", leader) // which has replayed the entry, and resends it too
+			c.Transfer("east", leader) // which has replayed the entry
 			time.Sleep(time.Second)
 			for _, s := range []*clustertest.Subscriber{near, far} {
 				wantMessages(t, s, tc.channel+" "+tc.payload)
@@ -81,7 +81,7 @@ func TestMessageOfAWriteOutlivesItsLeader(t *testing.T) {
 	})
 }
 
-func TestNewLeaderResendsNoOldMessageToANewSubscriber(t *testing.T) {
+func TestNewLeaderSendsNoOldMessageToANewSubscriber(t *testing.T) {
 	withDistantSubscribers(t, func(t *testing.T, c *Cluster) {
 		publish := func(payload string) {
 			writer := c.Client(c.Leader("east"))
@@ -113,7 +113,7 @@ func TestLargeEntrysMessagesAndEventsArriveOnceInTheirOrder(t *testing.T) {
 		writer.run("CONFIG SET notify-keyspace-events E$")
 		s := c.Subscribe("west-1", "PSUBSCRIBE", "*")
 		defer s.Close()
-		long := strings.Repeat("x", 10_000)
+		long := strings.Repeat("x", 200_000) // together more than may be in flight
 		writer.Do("EVAL", "for i = 1, 100 do redis.call('publish', i, ARGV[1]); redis.call('set', KEYS[1], i) end", "1", "k", long)
 		c.Transfer("east", followerInEast(c))
 		time.Sleep(time.Second)
@@ -136,7 +136,54 @@ func TestTransactionPublishesOnlyIfItRunsAndCountsItsReceivers(t *testing.T) {
 		if got := writer.Do("EXEC").Elems; len(got) != 3 || got[0].Int != 0 || got[1].Int != 2 || got[2].Int != 1 {
 			t.Errorf("EXEC = %v, want 0, 2 and 1", got)
 		}
+		wantMessages(t, s, "freed plain", "freed logged") // so no later PUBLISH can overtake it
+	})
+}
+
+func TestNodeCatchesUpAfterAPartitionOrTheGapIsCounted(t *testing.T) {
+	withDistantSubscribers(t, func(t *testing.T, c *Cluster) {
+		writer := c.Client(c.Leader("east"))
+		defer writer.Close()
+		writer.run("SET lock 1") // the group's first write gives the nodes their cursors
 		time.Sleep(time.Second)
-		wantMessages(t, s, "freed plain", "freed logged")
+		for lost, padding := range []string{"", strings.Repeat("x", 1<<20)} {
+			s := c.Subscribe("west-1", "SUBSCRIBE", "freed")
+			c.Net.Isolate("west-1")
+			var want []string
+			for i := range 12 {
+				writer.Do("EVAL", "redis.call('publish', 'freed', ARGV[1]); redis.call('publish', 'other', ARGV[2])",
+					"1", "lock", fmt.Sprint(i), padding)
+				want = append(want, fmt.Sprint("freed ", i))
+				time.Sleep(time.Second)
+			}
+			c.Net.HealAll()
+			time.Sleep(10 * time.Second)
+			if got := s.Got(); lost == 0 {
+				wantMessages(t, s, want...)
+			} else if len(got) < 7 || len(got) == len(want) || !slices.Equal(got[len(got)-7:], want[5:]) {
+				t.Errorf("beyond the bound, the subscriber has got %q, want a gap and then the last seven", got)
+			}
+			if want := fmt.Sprintf("messages_lost:%d\r", lost); !strings.Contains(writer.Do("INFO", "everything").Str, want) {
+				t.Errorf("INFO lacks %q", want)
+			}
+			s.Close()
+		}
+	})
+}
+
+func TestReplayedLogYieldsNoEventsFromBeforeTheyWereEnabled(t *testing.T) {
+	withDistantSubscribers(t, func(t *testing.T, c *Cluster) {
+		admin, follower := c.Client("west-1"), followerInEast(c)
+		defer admin.Close()
+		admin.run("SET old 1", "CONFIG SET notify-keyspace-events E$")
+		s := c.Subscribe("west-1", "SUBSCRIBE", "__keyevent@0__:set")
+		defer s.Close()
+		c.Stop(follower)
+		c.Start(follower)
+		c.WaitReady(follower)
+		c.Transfer("east", follower)
+		admin.run("SET new 1")
+		time.Sleep(time.Second)
+		wantMessages(t, s, "__keyevent@0__:set new")
 	})
 }

@@ -40,7 +40,7 @@ func TestExpiryEventsAreDeliveredOnce(t *testing.T) {
 			time.Sleep(5 * time.Second)
 			c.Net.HealAll()
 		}},
-		{"connection resets", 100, func(c *Cluster, _ *Client, leader string) {
+		{"connection resets", 0, func(c *Cluster, _ *Client, leader string) {
 			for range 3 {
 				c.Net.Reset(leader, "west-1")
 				time.Sleep(300 * time.Millisecond)

@@ -151,7 +151,7 @@ func TestTrustedPortFollowsItsNamedUser(t *testing.T) {
 
 		operator.MustRun("ACL SETUSER workers -set off")
 		wantText(t, worker, "NOPERM", "SET", "app:1", "v")
-		wantRefusal(t, c, "workers, who is off")
+		wantRefusal(t, c, "workers, which is disabled")
 		resetting.MustDo("RESET")
 		wantText(t, resetting, "NOAUTH", "GET", "app:1")
 

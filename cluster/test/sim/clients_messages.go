@@ -29,7 +29,7 @@ const (
 // messageKey begins the name of the key that each write creates. It migrates with the keys of the first workload.
 func (r *run) messageKey() string { return "{" + workloadPrefixes[r.plan.workloads[0]][0] + "message}" }
 
-// keepsLinks lists the faults that break no connection between two running nodes, and so excuse no lost message.
+// keepsLinks lists the faults that break no connection between two running nodes.
 var keepsLinks = strings.Fields("crash crash-all crash-at-write move terminate transfer disk-stall disk-slow disk-fail " +
 	"disk-full disk-low wipe place may-restart upgrade-hold wall clock-set memory restore")
 

@@ -78,7 +78,7 @@ func migrateKeys(r *run, rng *rand.Rand) bool {
 // migrateWithoutNode partitions a node from the start of a migration until one of its steps. Meanwhile, the node has a
 // command for all keys to route.
 func (r *run) migrateWithoutNode(rng *rand.Rand) {
-	defer r.messages.Excuse()()
+	defer r.messages.Disrupt()()
 	stale := r.follower(rng) // a migration does not start while a group has no leader
 	cut := links([]string{stale}, r.others(stale))
 	r.event("cut", cut)

@@ -20,7 +20,7 @@ const relayed = "persistent-links"
 // A faulty node fails towards all others alike. In half of the checks, links between the healthy nodes fail too, so that
 // they depend on a relay.
 func (r *run) checkLiveness(rng *rand.Rand, endFaults func()) {
-	defer r.messages.Excuse()()
+	defer r.messages.Disrupt()()
 	all := r.cluster.Names()
 	current := slices.DeleteFunc(r.cluster.Names(), func(name string) bool { return r.cluster.Node(name) == nil })
 	r.hold(all)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -100,8 +101,10 @@ func (s *nemesis) start(episode context.Context, number int, f fault, rng *rand.
 			return
 		}
 		s.r.event("fault", f.name)
-		if !slices.Contains(keepsLinks, f.name) {
+		if strings.Contains(f.name, "recover") {
 			defer s.r.messages.Excuse()()
+		} else if !slices.Contains(keepsLinks, f.name) {
+			defer s.r.messages.Disrupt()()
 		}
 		if f.inject(s.r, rng) {
 			s.note(f.name)

@@ -46,10 +46,11 @@
 //   - A recovery, the deletion of an aggregator's keys, a rollback of its database or a replay may lose or repeat its
 //     dead letters, deferred rows and events without a source: see docs/operate/repair-aggregators.md. The rows that
 //     were set aside before it are then unchecked, and later live totals may miss events.
-//   - A write's message may be lost during a fault that can break a link or remove a node, a check of liveness or a held
-//     upgrade, and for ten seconds after it. So it may if a replica becomes leader that has started or installed a
-//     snapshot since the write. In a run with migrations or recoveries, the order of messages is unchecked, and only
-//     subscribers that last until the end must get all. With recoveries, one may repeat with its write.
+//   - A write's message may be lost during a recovery or a held upgrade, and for ten seconds after it. So it may if a
+//     replica becomes leader that has started or installed a snapshot since the write. While links may be down, it may
+//     be lost if the subscriber has got no message yet, or gets no later one within 29 s. In a run with migrations or
+//     recoveries, the order of messages is unchecked, and only subscribers that last until the end must get all. With
+//     recoveries, one may repeat with its write.
 //   - An aggregator's database is accepted only if the cluster never goes back, and if its guard was not overwritten
 //     between a commit and its AGG.DONE.
 //   - While an upgrade is held, no region is lost during a migration. In such a run, handoffs and commands for all

@@ -140,10 +140,10 @@ func (b *Broker) Subscribers(m scripts.Message) int {
 func (b *Broker) receive(in []byte) ([]byte, error) {
 	if isNumbered(in) {
 		s, err := decodeNumbered(in)
-		if err == nil {
-			b.deliver(s)
+		if err != nil {
+			return nil, err
 		}
-		return nil, err
+		return appendPosition(nil, b.deliver(s)), nil
 	}
 	messages, err := decodeMessages(in)
 	if err != nil {

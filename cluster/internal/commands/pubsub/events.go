@@ -2,7 +2,6 @@ package pubsub
 
 import (
 	"fmt"
-	"iter"
 
 	"phonond/fsm"
 	"phonond/redisproto"
@@ -15,34 +14,33 @@ const (
 
 func sizeOfEvent(e fsm.Event) int { return len(e.Key) + len(e.Name) + eventCost }
 
-// batches yields the messages of entries, a broadcast at a time. How an entry is split depends on no other, so that
-// all replicas give its parts the same positions.
-func batches(entries []retained) iter.Seq[[]part] {
-	return func(yield func([]part) bool) {
-		var batch []part
-		total := 0
-		for _, r := range entries {
-			for n, events := uint64(0), r.events; len(events) > 0; n++ {
-				p, size := part{position: position{index: r.index, part: n}}, 0
-				for ; len(events) > 0 && size < eventBatch; events = events[1:] {
-					p.messages = appendEvent(p.messages, events[0], r.channels)
-					size += sizeOfEvent(events[0])
-				}
-				if len(events) == 0 {
-					p.part = lastPart
-				}
-				if batch, total = append(batch, p), total+size; total >= eventBatch {
-					if !yield(batch) {
-						return
-					}
-					batch, total = nil, 0
-				}
+// partsAfter returns the entries' first messages beyond a position, enough to fill a broadcast.
+func partsAfter(entries []*entry, after position) (parts []part) {
+	size := 0
+	for _, e := range entries {
+		for _, p := range e.split() {
+			if p.after(after) && size < eventBatch {
+				parts, size = append(parts, p), size+p.size
 			}
 		}
-		if len(batch) > 0 {
-			yield(batch)
-		}
 	}
+	return parts
+}
+
+// split returns an entry's messages. All replicas give the parts the same positions.
+func (e *entry) split() []part {
+	for len(e.events) > 0 {
+		p := part{position: position{index: e.index, part: uint64(len(e.parts))}}
+		for ; len(e.events) > 0 && p.size < eventBatch; e.events = e.events[1:] {
+			p.messages = appendEvent(p.messages, e.events[0], e.channels)
+			p.size += sizeOfEvent(e.events[0])
+		}
+		if len(e.events) == 0 {
+			p.part, e.events = lastPart, nil
+		}
+		e.parts = append(e.parts, p)
+	}
+	return e.parts
 }
 
 // appendEvent appends the messages for e. Keyspace events have the same format and order as in Redis.

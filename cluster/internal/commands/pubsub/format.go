@@ -51,24 +51,31 @@ func nextMessages(d *rpc.Decoder) ([]redisproto.Message, error) {
 // isNumbered reports whether a broadcast is a [stream], which follows an empty list of messages.
 func isNumbered(b []byte) bool { return len(b) > 1 && b[0] == 0 }
 
+func appendPosition(b []byte, p position) []byte {
+	return binary.AppendUvarint(binary.AppendUvarint(b, p.index), p.part)
+}
+
+func nextPosition(d *rpc.Decoder) position { return position{index: d.Uvarint(), part: d.Uvarint()} }
+
+func decodePosition(b []byte) (position, error) {
+	d := rpc.Decoder{Rest: b}
+	return nextPosition(&d), d.End()
+}
+
 func appendNumbered(b []byte, s stream) []byte {
-	resent := byte(0)
-	if s.resent {
-		resent = 1
-	}
 	b = binary.AppendUvarint(rpc.AppendString(append(b, 0), s.origin.Group), s.origin.Replica)
-	b = binary.AppendUvarint(append(b, resent), s.floor)
+	b = appendPosition(b, s.after)
 	for _, p := range s.parts {
-		b = appendMessages(binary.AppendUvarint(binary.AppendUvarint(b, p.index), p.part), p.messages)
+		b = appendMessages(appendPosition(b, p.position), p.messages)
 	}
 	return b
 }
 
 func decodeNumbered(b []byte) (s stream, err error) {
 	d := rpc.Decoder{Rest: b[1:]}
-	s = stream{origin: rpc.Origin{Group: string(d.Bytes()), Replica: d.Uvarint()}, resent: d.Byte() != 0, floor: d.Uvarint()}
+	s = stream{origin: rpc.Origin{Group: string(d.Bytes()), Replica: d.Uvarint()}, after: nextPosition(&d)}
 	for len(d.Rest) > 0 && err == nil {
-		p := part{position: position{index: d.Uvarint(), part: d.Uvarint()}}
+		p := part{position: nextPosition(&d)}
 		p.messages, err = nextMessages(&d)
 		s.parts = append(s.parts, p)
 	}

@@ -70,20 +70,6 @@ func (in *imported) route(
 	return wanted, true
 }
 
-// filter is like route for the parts of a group's stream. It keeps watermarks.
-func (in *imported) filter(parts []part, now time.Duration) (wanted []part) {
-	for _, p := range parts {
-		watermark := len(p.messages) == 0
-		if !watermark {
-			p.messages, _ = in.route(p.messages, make([]int, len(p.messages)), now)
-		}
-		if watermark || len(p.messages) > 0 {
-			wanted = append(wanted, p)
-		}
-	}
-	return wanted
-}
-
 // count returns the last known number of the peer's receivers of a message.
 func (in *imported) count(shard bool, channel string) int {
 	in.mu.RLock()

@@ -1,10 +1,13 @@
 package pubsub
 
 import (
-	"cmp"
 	"context"
+	"iter"
+	"maps"
+	"math"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"phonond/cluster/internal/group"
@@ -12,50 +15,34 @@ import (
 	"phonond/fsm"
 )
 
-const (
-	// A replica retains the events of the last retention, up to maxRetained bytes. A pause between two entries counts
-	// as at most maxPause, so that a long election does not use up the time.
-	retention, maxPause = 10 * time.Second, time.Second
-	maxRetained         = 8 << 20
-	// watermarkDelay is how long a node's position may lag behind the messages that were withheld from it. It bounds how
-	// old a resent message can be for a new subscriber.
-	watermarkDelay = 100 * time.Millisecond
-)
-
-// retained holds the events of one entry.
-type retained struct {
-	index    uint64
-	events   []fsm.Event
-	channels fsm.EventClass // which of the keyspace and keyevent channels were enabled
-	size     int
-	at       time.Duration // by [Outbox.clock]
-}
+// watermarkDelay is how long a node's cursor may lag behind the messages that were withheld from it. After a change of
+// leader, a new subscriber there can get those.
+const watermarkDelay = 100 * time.Millisecond
 
 // Outbox publishes the messages and events of one group's entries, in log order: see ADR 61.
 //
-// Every replica retains the latest ones. The leader sends them, and a new leader first resends all that it has. So each
-// sender's stream has no gaps, and a node that delivers only what is beyond its [position] gets each message once,
-// even while a deposed leader still sends.
+// Every replica retains the latest ones. A leader asks each node for its cursor, and sends from there. A node delivers
+// only what continues its cursor, so it gets each message once, even while a deposed leader still sends.
 type Outbox struct {
 	Source
-	channels func() fsm.EventClass
-	wake     signal
+	channels  func() fsm.EventClass
+	wake      signal
+	applied   atomic.Uint64   // the backlog has the events up to this index
+	watermark atomic.Bool     // one is due
+	progress  tasks.Broadcast // messages were sent or acknowledged
+	sending   sync.Mutex      // held from taking messages until they are sent; acquired before mu
 
-	sending  sync.Mutex // held from taking entries until they are sent; acquired before mu
-	withheld bool       // some node has not been sent the last position
+	mu       sync.Mutex
+	backlog  backlog
+	term     *term // nil unless this replica sends; only the applier writes this field and the next
+	numbered bool  // all nodes know positions
+}
 
-	mu        sync.Mutex
-	entries   []retained
-	size      int
-	clock     time.Duration // the sum of the pauses between entries
-	addedAt   time.Duration // by Config.Uptime
-	floor     uint64        // the events up to this entry are gone
-	applied   uint64        // the last entry that was reported
-	term      uint64        // the term in which this replica sends, or 0
-	resendTo  uint64        // an earlier leader may have sent the entries up to this one
-	unsent    int           // how many of the last entries are to be sent
-	watermark bool          // one is due
-	numbered  bool          // all nodes know positions
+// term is how far a leader has sent its messages. Outbox.mu guards it.
+type term struct {
+	number       uint64
+	delivered    position // on this node
+	destinations map[*peer]*destination
 }
 
 var _ group.Outbox = (*Outbox)(nil)
@@ -67,91 +54,78 @@ func (s Source) Outbox(channels func() fsm.EventClass) *Outbox {
 
 // Applied implements [group.Outbox]. A client's messages are sent before its reply, and mere events in the background.
 func (o *Outbox) Applied(e group.Applied) {
-	if e.Numbered && !o.numbered { // only this goroutine writes the field
-		o.flush() // the earlier events have no positions
-	}
-	o.add(e)
-	if e.Term == 0 {
-		return
-	}
-	if slices.ContainsFunc(e.Events, func(e fsm.Event) bool { return e.Class&fsm.EventPublished != 0 }) {
+	sameTerm := o.term == nil && e.Term == 0 || o.term != nil && o.term.number == e.Term
+	if !sameTerm || e.Numbered != o.numbered {
 		o.flush()
+		o.begin(e)
 	}
+	if len(e.Events) > 0 {
+		o.mu.Lock()
+		o.backlog.add(e.Index, e.Events, o.channels(), o.broker.cfg.Uptime())
+		o.trim()
+		o.mu.Unlock()
+	}
+	o.applied.Store(e.Index)
+	if len(e.Events) > 0 && o.term != nil {
+		if slices.ContainsFunc(e.Events, func(e fsm.Event) bool { return e.Class&fsm.EventPublished != 0 }) {
+			o.flush()
+		}
+		tasks.Wake(o.wake)
+	}
+}
+
+// begin starts or stops sending, from an entry on.
+func (o *Outbox) begin(e group.Applied) {
+	var t *term
+	if e.Term != 0 {
+		t = &term{number: e.Term, delivered: endOf(e.Index - 1), destinations: map[*peer]*destination{}}
+		if e.Numbered {
+			t.delivered = o.broker.deliver(stream{origin: o.origin, after: t.delivered})
+		}
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if !o.numbered { // what was sent without a position must not be sent again
+		o.backlog = backlog{floor: o.backlog.floor}
+	}
+	o.term, o.numbered = t, e.Numbered
 	tasks.Wake(o.wake)
 }
 
-func (o *Outbox) add(e group.Applied) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if e.Numbered != o.numbered || !e.Numbered && o.unsent == 0 { // what has no position must not be resent
-		o.entries, o.size, o.unsent, o.term = nil, 0, 0, 0
-	}
-	switch {
-	case e.Term == 0:
-		o.unsent = 0
-	case e.Term != o.term && e.Numbered:
-		o.unsent, o.resendTo, o.watermark = len(o.entries), e.Index-1, true
-	}
-	o.applied, o.term, o.numbered = e.Index, e.Term, e.Numbered
-	if len(e.Events) == 0 {
-		return
-	}
-
-	now := o.broker.cfg.Uptime()
-	o.clock += min(now-o.addedAt, maxPause)
-	o.addedAt = now
-	r := retained{index: e.Index, events: e.Events, channels: o.channels(), at: o.clock}
-	for _, event := range e.Events {
-		r.size += sizeOfEvent(event)
-	}
-	o.entries = append(o.entries, r)
-	o.size += r.size
-	if o.term != 0 {
-		o.unsent++
-	}
-	o.trim()
-}
-
-// trim drops the oldest entries, but never the newest.
+// trim needs o.mu.
 func (o *Outbox) trim() {
-	for len(o.entries) > 1 {
-		oldest, unsent := o.entries[0], o.unsent == len(o.entries)
-		if o.size <= maxRetained && (unsent || o.clock-oldest.at <= retention) {
-			return
+	sent, delivered := endOf(math.MaxUint64), endOf(math.MaxUint64)
+	if t := o.term; t != nil {
+		sent, delivered = t.delivered, t.delivered
+		for _, d := range t.destinations {
+			if d.streaming && sent.after(d.passed) {
+				sent = d.passed
+			}
 		}
-		if unsent {
-			o.unsent--
-			o.broker.dropped.Add(int64(len(oldest.events)))
-		}
-		o.entries[0] = retained{}
-		o.entries = o.entries[1:]
-		o.size -= oldest.size
-		o.floor = oldest.index
 	}
+	o.broker.dropped.Add(int64(o.backlog.trim(sent, delivered)))
 }
 
 // Restored implements [group.Outbox].
 func (o *Outbox) Restored(index uint64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.entries, o.size, o.unsent, o.term, o.floor = nil, 0, 0, 0, index
+	o.backlog, o.term = backlog{floor: index}, nil
 }
 
 // Run implements [group.Outbox].
 func (o *Outbox) Run(ctx context.Context) {
+	defer o.broker.register(o)()
+	defer o.flush()
 	var delay <-chan time.Time
-	for returned := o.broker.returned.Wait(); ; {
+	for {
 		select {
 		case <-ctx.Done():
-			o.flush()
 			return
 		case <-o.wake:
-		case <-returned:
-			returned = o.broker.returned.Wait()
-			o.requestWatermark()
 		case <-delay:
 			delay = nil
-			o.requestWatermark()
+			o.watermark.Store(true)
 		}
 		if again := o.flush(); again && delay == nil {
 			delay = time.After(watermarkDelay)
@@ -159,59 +133,95 @@ func (o *Outbox) Run(ctx context.Context) {
 	}
 }
 
-func (o *Outbox) requestWatermark() {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.watermark = true
-}
-
-// flush sends what is due. It reports whether a watermark must follow.
+// flush sends what it can. It reports whether a watermark must follow.
 func (o *Outbox) flush() (again bool) {
 	o.sending.Lock()
 	defer o.sending.Unlock()
 	o.mu.Lock()
-	if leads := o.term != 0; !leads || !o.broker.cfg.Peers.Replicas.Running() { // a starting node sends nothing yet
-		o.mu.Unlock()
-		return leads
-	}
-	entries := slices.Clone(o.entries[len(o.entries)-o.unsent:])
-	floor, applied, resendTo, watermark, numbered := o.floor, o.applied, o.resendTo, o.watermark, o.numbered
-	o.unsent, o.watermark = 0, false
+	t, numbered := o.term, o.numbered
 	o.mu.Unlock()
+	switch {
+	case t == nil || o.replaced():
+		return false
+	case !o.broker.cfg.Peers.Replicas.Running(): // it does not know the other nodes yet
+		return true
+	}
 
-	if !numbered {
-		for parts := range batches(entries) {
+	upTo := position{}
+	if o.watermark.Swap(false) && numbered {
+		upTo = endOf(o.applied.Load())
+	}
+	for _, p := range o.broker.members() {
+		if numbered {
+			again = o.sendTo(t, p, upTo) || again
+		}
+	}
+	for after, parts := range o.batches(t, &t.delivered, upTo) {
+		if numbered {
+			o.broker.deliver(stream{origin: o.origin, after: after, parts: parts})
+		} else {
 			o.broadcast(messagesOf(parts))
 		}
-		return false
 	}
-	old, _ := slices.BinarySearchFunc(entries, resendTo+1, func(r retained, index uint64) int { return cmp.Compare(r.index, index) })
-	for parts := range batches(entries[:old]) {
-		o.send(stream{origin: o.origin, resent: true, floor: floor, parts: parts})
-	}
-	for parts := range batches(entries[old:]) {
-		o.send(stream{origin: o.origin, parts: parts})
-	}
-	if watermark {
-		o.send(stream{origin: o.origin, parts: []part{{position: position{index: applied, part: lastPart}}}})
-		o.withheld = false
-	}
-	return o.withheld
+	o.mu.Lock()
+	maps.DeleteFunc(t.destinations, func(p *peer, _ *destination) bool { return p.ctx.Err() != nil })
+	o.trim()
+	o.mu.Unlock()
+	o.progress.Signal()
+	return again
 }
 
-// send passes each node the messages that it may have subscribers for. A watermark has none, and goes to all.
-func (o *Outbox) send(s stream) {
-	b := o.broker
-	if o.replaced() {
-		return
-	}
-	for _, p := range b.others() {
-		wanted := s
-		wanted.parts = p.imported.filter(s.parts, b.cfg.Uptime())
-		o.withheld = o.withheld || len(wanted.parts) < len(s.parts)
-		if len(wanted.parts) > 0 {
-			b.sendStream(p, wanted)
+// batches yields the messages beyond *at, a broadcast at a time, each with the position before it, and advances *at. It
+// ends with a watermark if that is then still before upTo. It needs o.sending.
+func (o *Outbox) batches(t *term, at *position, upTo position) iter.Seq2[position, []part] {
+	return func(yield func(position, []part) bool) {
+		// Later entries are left to the next call, so that the other nodes get their turn.
+		for end := endOf(o.applied.Load()); end.after(*at); {
+			o.mu.Lock()
+			after, entries, floor, current := *at, o.backlog.after(*at), o.backlog.floor, o.term == t
+			o.mu.Unlock()
+			parts := partsAfter(entries, after)
+			switch {
+			case !current, len(parts) == 0 && !upTo.after(after):
+				return
+			case len(parts) == 0:
+				parts = []part{{position: upTo}}
+			case after.index < floor:
+				o.broker.lost.Add(1) // the number is unknown
+			}
+			o.mu.Lock()
+			*at = parts[len(parts)-1].position
+			o.mu.Unlock()
+			if !yield(after, parts) {
+				return
+			}
 		}
 	}
-	b.deliver(s)
+}
+
+// register lets the broker reach an outbox until the returned function is called.
+func (b *Broker) register(o *Outbox) (unregister func()) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.outboxes = append(slices.Clip(b.outboxes), o)
+	return func() {
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		b.outboxes = slices.DeleteFunc(slices.Clone(b.outboxes), func(other *Outbox) bool { return other == o })
+	}
+}
+
+func (b *Broker) allOutboxes() []*Outbox {
+	b.mu.RLock()
+	defer b.mu.RUnlock()
+	return b.outboxes
+}
+
+// EventsChanged must be called after notify-keyspace-events has changed. It moves all cursors past the earlier entries,
+// for which a replica that replays its log would derive events under the new setting.
+func (b *Broker) EventsChanged() {
+	for _, o := range b.allOutboxes() {
+		o.watermark.Store(true)
+		tasks.Wake(o.wake)
+	}
 }

@@ -6,48 +6,45 @@ import (
 	"testing"
 	"time"
 
-	"phonond/cluster/internal/group"
 	"phonond/cluster/internal/peer/rpc"
 	"phonond/fsm"
 	"phonond/redisproto"
 )
 
-func TestOutboxRetainsTheLastSecondsWithinItsBound(t *testing.T) {
+func TestBacklogRetainsTheLastSecondsWithinItsBound(t *testing.T) {
+	var b backlog
 	var now time.Duration
-	b := &Broker{cfg: Config{Uptime: func() time.Duration { return now }}}
-	o := b.Source("east", "n").Outbox(func() fsm.EventClass { return 0 })
-	index := uint64(0)
-	add := func(entries int, pause time.Duration, term uint64, bytes int) {
+	index, dropped := uint64(0), 0
+	add := func(entries int, pause time.Duration, bytes int, sent position) {
+		events := []fsm.Event{{Key: strings.Repeat("x", bytes-eventCost)}}
 		for range entries {
 			now, index = now+pause, index+1
-			events := []fsm.Event{{Key: strings.Repeat("x", bytes-eventCost)}}
-			o.add(group.Applied{Index: index, Term: term, Numbered: true, Events: events})
+			b.add(index, events, 0, now)
+			dropped += b.trim(sent, sent)
 		}
 	}
-	want := func(when string, entries, unsent int, dropped int64) {
+	want := func(when string, entries, drops int) {
 		t.Helper()
-		if len(o.entries) != entries || o.unsent != unsent || b.EventsDropped() != dropped || o.floor != index-uint64(entries) {
-			t.Fatalf("%s: %d entries above %d, %d unsent and %d dropped; want %d, %d and %d",
-				when, len(o.entries), o.floor, o.unsent, b.EventsDropped(), entries, unsent, dropped)
+		if len(b.entries) != entries || dropped != drops || b.floor != index-uint64(entries) {
+			t.Fatalf("%s: %d entries above %d, and %d dropped; want %d and %d", when, len(b.entries), b.floor, dropped, entries, drops)
 		}
 	}
-	add(1000, 100*time.Millisecond, 0, 100)
-	want("on a follower", 101, 0, 0)
-	add(1, time.Hour, 0, 100)
-	want("after an outage", 92, 0, 0)
-	add(20, 0, 0, maxRetained/8)
-	want("with large entries", 8, 0, 0)
-	add(3, 0, 7, maxRetained/8)
-	want("on a leader that cannot keep up", 8, 8, 3)
-	o.Restored(index)
-	want("after a snapshot", 0, 0, 3)
+	all := endOf(1 << 60)
+	add(1000, 100*time.Millisecond, 100, all)
+	want("at a steady rate", 301, 0)
+	add(1, time.Hour, 100, all)
+	want("after an outage", 292, 0)
+	add(20, 0, 1<<20, all)
+	want("with large entries", 8, 0)
+	add(67, 0, 1<<20, endOf(index))
+	want("on a leader that cannot keep up", 64, 3)
 }
 
 func TestNumberedBroadcastKeepsItsEncoding(t *testing.T) {
-	const golden = "\x00\x04east\x05\x01\x07" + "\x08\x00\x01\x01\x01c\x01p" + "\x09\xff\xff\xff\xff\x07\x00"
-	s := stream{origin: rpc.Origin{Group: "east", Replica: 5}, resent: true, floor: 7, parts: []part{
-		{position{8, 0}, []redisproto.Message{{Shard: true, Channel: "c", Payload: "p"}}},
-		{position{9, lastPart}, []redisproto.Message{}},
+	const golden = "\x00\x04east\x05\x07\x02" + "\x08\x00\x01\x01\x01c\x01p" + "\x09\xff\xff\xff\xff\x07\x00"
+	s := stream{origin: rpc.Origin{Group: "east", Replica: 5}, after: position{7, 2}, parts: []part{
+		{position: position{8, 0}, messages: []redisproto.Message{{Shard: true, Channel: "c", Payload: "p"}}},
+		{position: endOf(9), messages: []redisproto.Message{}},
 	}}
 	if got := string(appendNumbered(nil, s)); got != golden {
 		t.Errorf("the encoding is %q, want %q", got, golden)

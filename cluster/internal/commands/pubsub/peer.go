@@ -19,7 +19,7 @@ type peer struct {
 	// unresponsive is set if the node did not reply to the last broadcast or lease request. It still gets
 	// messages, but publishers do not wait for it.
 	unresponsive atomic.Bool
-	lagging      atomic.Bool // it may have missed a group's position
+	lagging      atomic.Bool // a [destination] has failed
 }
 
 // SetNodes sets the members of the cluster, which may include this node.

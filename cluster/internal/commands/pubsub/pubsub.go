@@ -40,15 +40,15 @@ type Broker struct {
 	recovering  sync.RWMutex // held by Recovered, so that no change of a replaced leader follows its reset of feed
 	invalidator invalidator
 	cursors     cursors
-	returned    tasks.Broadcast // see noteReturn
-	started     chan struct{}   // closed by Start
+	started     chan struct{} // closed by Start
 	// priorLeaseEnd is when any lease that an earlier run of this node granted has expired.
 	priorLeaseEnd time.Duration
 	peers         atomic.Pointer[[]*peer] // the other nodes; nil before SetNodes, and replaced under mu
 
-	mu      sync.RWMutex // also guards each peer's export
-	local   table        // the subscribers on this node
-	version uint64       // the number of changes to local
+	mu       sync.RWMutex // also guards each peer's export
+	local    table        // the subscribers on this node
+	version  uint64       // the number of changes to local
+	outboxes []*Outbox    // replaced, never changed
 }
 
 // New returns a broker and registers its RPC handlers.
@@ -79,7 +79,7 @@ func (b *Broker) Start() {
 	b.cfg.Tasks.Go(b.watchOwnSilence)
 }
 
-// MessagesLost counts unacknowledged messages, once per destination node, and gaps before resent ones.
+// MessagesLost counts unacknowledged plain messages, and gaps in those of a group, once per destination node.
 func (b *Broker) MessagesLost() int64 { return b.lost.Load() }
 
 // EventsDropped counts keyspace events that arrived too fast to be published.

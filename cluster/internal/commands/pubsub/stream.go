@@ -17,6 +17,8 @@ type position struct{ index, part uint64 }
 // changes, but an entry that was delivered stays so.
 const lastPart = math.MaxInt32
 
+func endOf(index uint64) position { return position{index: index, part: lastPart} }
+
 func (p position) after(q position) bool {
 	return p.index > q.index || p.index == q.index && p.part > q.part
 }
@@ -25,6 +27,7 @@ func (p position) after(q position) bool {
 type part struct {
 	position
 	messages []redisproto.Message
+	size     int // of their events; only the sender knows it
 }
 
 func messagesOf(parts []part) (messages []redisproto.Message) {
@@ -34,11 +37,10 @@ func messagesOf(parts []part) (messages []redisproto.Message) {
 	return messages
 }
 
-// stream is a piece of what an [Outbox] sends.
+// stream is a piece of what an [Outbox] sends. Without parts, it only asks for the cursor.
 type stream struct {
 	origin rpc.Origin
-	resent bool
-	floor  uint64 // if resent: the sender lacks the events up to this entry
+	after  position // where the previous piece has ended
 	parts  []part
 }
 
@@ -53,45 +55,19 @@ type cursor struct {
 	from rpc.Origin
 }
 
-func (b *Broker) sendStream(p *peer, s stream) {
-	fresh := 0 // a node that misses a resent message has mostly got it before, or is the dead leader
-	for i := 0; i < len(s.parts) && !s.resent; i++ {
-		fresh += len(s.parts[i].messages)
-	}
-	body := appendNumbered(nil, s)
-	size := int64(len(body) + broadcastCost)
-	p.inFlight.Add(size)
-	b.cfg.Peers.Notify(p.id, s.origin, body, func(_ []byte, err error) {
-		p.inFlight.Add(-size)
-		if err != nil {
-			b.lost.Add(int64(fresh))
-			p.lagging.Store(true)
-		}
-	})
-}
-
-// noteReturn gives a node that has missed a broadcast, or has restarted, the watermarks of the groups that this node
-// leads.
-func (b *Broker) noteReturn(p *peer, restarted bool) {
-	if p.lagging.Swap(false) || restarted {
-		b.returned.Signal()
-	}
-}
-
-// deliver gives the local subscribers the messages that are beyond the group's cursor.
-func (b *Broker) deliver(s stream) {
+// deliver gives the local subscribers the messages that are beyond the group's cursor, and returns that.
+func (b *Broker) deliver(s stream) position {
 	b.cursors.mu.Lock()
 	defer b.cursors.mu.Unlock()
+	if b.superseded(s.origin) {
+		return s.after
+	}
 	at, known := b.cursors.byGroup[s.origin.Group]
-	if known && b.superseded(at.from) {
-		at, known = cursor{}, false
+	if !known || b.superseded(at.from) {
+		at = cursor{position: s.after, from: s.origin}
 	}
-	// A node without a cursor has heard from no leader since it started, so resent messages predate its subscribers.
-	if s.resent && !known || b.superseded(s.origin) {
-		return
-	}
-	if at.index < s.floor {
-		b.lost.Add(1) // the number is unknown
+	if s.after.after(at.position) { // an earlier broadcast was lost, so the sender starts another stream
+		return at.position
 	}
 	for _, p := range s.parts {
 		if p.after(at.position) {
@@ -100,6 +76,7 @@ func (b *Broker) deliver(s stream) {
 		}
 	}
 	b.cursors.byGroup[s.origin.Group] = at
+	return at.position
 }
 
 // superseded reports whether a replica's group has another log, because it was recovered, or removed and added again.

@@ -17,6 +17,9 @@ func (f LeadersEvents) Applied(e group.Applied) {
 	}
 }
 
+// AfterDelivery implements [group.Outbox].
+func (LeadersEvents) AfterDelivery(done func()) { done() }
+
 // Restored implements [group.Outbox].
 func (LeadersEvents) Restored(uint64) {}
 

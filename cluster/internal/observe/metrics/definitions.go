@@ -195,7 +195,7 @@ var (
 		"Offset of this node's clock from the median of all nodes' clocks; negative if it is behind.")
 	timeAhead = gauge("group_time_ahead_seconds",
 		"On the leader, if most nodes' clocks agree: the offset of the group's wall time from those clocks.", "group")
-	messagesLost  = counter("messages_lost_total", "Published messages that may not have reached another node.")
+	messagesLost  = counter("messages_lost_total", "Published messages that may not have reached a node. A gap counts as one.")
 	eventsDropped = counter("events_dropped_total",
 		"Keyspace events dropped because they arrived faster than they could be published.")
 )

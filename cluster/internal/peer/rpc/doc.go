@@ -34,8 +34,9 @@
 //   - 9 cancel: nothing; cancels the wait with this id, and has no reply
 //   - 10 broadcast: "node str", "proposer u64", "[kind u8, channel str, payload str]"; kind 1 is a shard channel. From
 //     feature level 9, an empty list may be followed by the messages of a group's entries: "group str", the sender's
-//     replica "number uv", u8 1 if they are resent, the "entry uv" up to which the sender has none to resend, and then
-//     to the end "entry uv", "part uv" (2^31-1 for an entry's last) and a list of messages
+//     replica "number uv", the position at which its previous broadcast has ended, and then to the end a position and
+//     a list of messages. A position is "entry uv" and "part uv", which is 2^31-1 for an entry's last. The reply is the
+//     position up to which the node has delivered
 //   - 11 reply chunk: for replies above 64 KiB: first the maximum length (u64), then the chunks, interleaved with other
 //     replies. A type 3 frame with the last chunk, or empty, ends it
 //   - 12 everywhere: "group str", "replica str", a lease message

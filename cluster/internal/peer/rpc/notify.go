@@ -14,6 +14,9 @@ const (
 	notifyOverhead = 128
 )
 
+// MaxNotification is the length of the longest notification.
+const MaxNotification = maxFrame / 2
+
 // RegisterNotify registers the handler of notifications, whose reply is the acknowledgement. It must be called before
 // [Peers.Serve], and h must not block.
 func (p *Peers) RegisterNotify(h Handler) { p.onNotify = h }
@@ -24,7 +27,7 @@ func (p *Peers) RegisterNotify(h Handler) { p.onNotify = h }
 // done is called once, with the acknowledgement or an error, and must not block. If too many bytes are
 // unacknowledged, nothing is sent and the error is [groupapi.ErrBusy].
 func (p *Peers) Notify(node string, origin Origin, body []byte, done func(ack []byte, err error)) {
-	if len(body) > maxFrame/2 {
+	if len(body) > MaxNotification {
 		done(nil, ErrTooLarge)
 		return
 	}

@@ -95,12 +95,12 @@ var procedures = []Defect{
 	{
 		Name: "message-not-resent", What: "a new leader does not send the messages that its predecessor has left",
 		File: "cluster/internal/commands/pubsub/outbox.go", Workload: "locks", Faults: "crash,transfer", Sign: `message lost`,
-		Edits: []Edit{{"batches(entries[:old])", "batches(entries[:0])"}},
+		Edits: []Edit{{"if !o.numbered { // what was sent", "if true { // what was sent"}},
 	},
 	{
-		Name: "message-doubled", What: "a node delivers its last message again when a new leader resends it",
+		Name: "message-doubled", What: "a node delivers a message again that two leaders send, or one leader twice",
 		File: "cluster/internal/commands/pubsub/stream.go", Workload: "locks", Sign: `message doubled`,
-		Edits: []Edit{{"p.part > q.part", "p.part >= q.part"}},
+		Edits: []Edit{{"if p.after(at.position) {", "if true {"}},
 	},
 	{
 		Name: "resent-behind-pipeline", What: "a command whose session must be reopened runs after the rest of its pipeline",

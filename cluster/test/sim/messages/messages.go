@@ -19,6 +19,7 @@ type History struct {
 	writes      []write // by id
 	subscribers []*Subscriber
 	excused     []*period                // messages may be lost
+	disrupted   []*period                // links may be down
 	unordered   []*period                // messages may come from two groups, or from outside the log
 	forgot      map[string]time.Duration // when each replica last lost the messages that it had retained
 	handovers   []period                 // from then until that replica became leader
@@ -55,6 +56,12 @@ func (h *History) Committed(id int) {
 
 // Excuse begins a period in which messages may be lost.
 func (h *History) Excuse() (end func()) { return h.begin(&h.excused) }
+
+// Disrupt begins a period in which nodes may not reach each other.
+func (h *History) Disrupt() (end func()) { return h.begin(&h.disrupted) }
+
+// retention is how long replicas keep a message, less the drift of their clocks.
+const retention = 29 * time.Second
 
 // Unorder begins a period in which messages may overtake each other.
 func (h *History) Unorder() (end func()) { return h.begin(&h.unordered) }
@@ -154,7 +161,9 @@ func (h *History) owed(s *Subscriber, w write) bool {
 	forgotten := slices.ContainsFunc(h.handovers, func(p period) bool {
 		return underway.from <= p.from && p.until <= underway.until
 	})
-	return s.until >= underway.until && !forgotten && !overlaps(h.excused, underway)
+	hasCursor := len(s.order) > 0 && s.arrived[s.order[0]] < w.from // its node has heard from a leader
+	outlasted := overlaps(h.disrupted, underway) && (underway.until-underway.from > retention || !hasCursor)
+	return s.until >= underway.until && !forgotten && !outlasted && !overlaps(h.excused, underway)
 }
 
 // checkOrder checks that a subscriber's order agrees with that of the writes, and with that of all other subscribers.
