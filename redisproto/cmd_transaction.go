@@ -33,6 +33,7 @@ type transaction struct {
 	perms     *acl.User     // the client's permissions at the time of MULTI
 	cause     *command.Call // while executing, the [Message.Cause] of the transaction's messages
 	receivers []int         // while executing, those of each remaining message that the backend has published with the writes
+	published bool          // a plain message of this client may still be in flight
 	length    atomic.Int64  // 1 + the number of accepted commands, or 0 unless open; any goroutine may read it
 }
 
@@ -320,8 +321,13 @@ func (c *Client) planMessages(queue []queuedCommand, calls []command.Call) (mess
 			messages, receivers = append(messages, call), append(receivers, n)
 		}
 	}
-	if c.tx.receivers = receivers; len(messages) > 0 {
-		c.box.holdIfListening() // the client's own message follows the reply
+	if c.tx.receivers = receivers; len(messages) == 0 {
+		return nil
 	}
+	if c.tx.published { // the path through the leader may be faster
+		c.tx.published = false
+		c.srv.cfg.FlushMessages(c.ctx)
+	}
+	c.box.holdIfListening() // the client's own message follows the reply
 	return messages
 }

@@ -97,6 +97,8 @@ type Config struct {
 	// LogMessage, if not nil, returns the call with which a transaction publishes a message together with its writes,
 	// and the number of its receivers. ok is false if the backend cannot do that.
 	LogMessage func(Message) (call command.Call, receivers int, ok bool)
+	// FlushMessages waits until the messages of earlier calls of [Backend.Publish] have arrived. LogMessage requires it.
+	FlushMessages func(context.Context)
 	// Master, if not nil, makes the connections of a [ReadOnlyListener] present themselves as a replica of the
 	// address that it returns, in ROLE and HELLO.
 	Master func() string

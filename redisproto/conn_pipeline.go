@@ -273,6 +273,7 @@ func (c *Client) callBackend() []resp.Value {
 	if len(c.batch.messages) > 0 {
 		replies := make([]resp.Value, len(c.batch.messages))
 		counts := c.srv.backend.Publish(c.ctx, c.batch.messages)
+		c.tx.published = true
 		for i := range replies {
 			replies[i] = resp.ErrInternal // the backend did not return one count per message
 			if i < len(counts) {

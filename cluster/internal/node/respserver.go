@@ -81,6 +81,7 @@ func (n *Node) respConfig() redisproto.Config {
 	rc.CheckFeatureLevel = n.backend.checkFeatureLevel
 	rc.NewLocalReader = func() redisproto.LocalReader { return n.localReads.Begin() }
 	rc.LogMessage = n.backend.logMessage
+	rc.FlushMessages = n.backend.broker.Flush
 	rc.ReadLatest = n.localReads.ReadLatest
 	if conf.Sentinel.Replicas {
 		rc.Master = n.sentinel.Master

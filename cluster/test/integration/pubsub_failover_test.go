@@ -140,6 +140,19 @@ func TestTransactionPublishesOnlyIfItRunsAndCountsItsReceivers(t *testing.T) {
 	})
 }
 
+func TestTransactionsMessageFollowsItsClientsEarlierOne(t *testing.T) {
+	withDistantSubscribers(t, func(t *testing.T, c *Cluster) {
+		writer, s := c.Client(followerInEast(c)), c.Subscribe("west-1", "SUBSCRIBE", "freed")
+		defer writer.Close()
+		defer s.Close()
+		writer.run("SET lock 1")
+		time.Sleep(time.Second)
+		c.Net.Delay(followerInEast(c), "west-1", 200*time.Millisecond) // slower than the path through the leader
+		writer.run("PUBLISH freed first", "MULTI", "DEL lock", "PUBLISH freed second", "EXEC")
+		wantMessages(t, s, "freed first", "freed second")
+	})
+}
+
 func TestNodeCatchesUpAfterAPartitionOrTheGapIsCounted(t *testing.T) {
 	withDistantSubscribers(t, func(t *testing.T, c *Cluster) {
 		writer := c.Client(c.Leader("east"))

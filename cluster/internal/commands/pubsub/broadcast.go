@@ -97,6 +97,22 @@ func (b *Broker) Publish(ctx context.Context, origin rpc.Origin, messages []redi
 	return total
 }
 
+// Flush waits until the responsive nodes have the messages that [Broker.Publish] has sent so far.
+func (b *Broker) Flush(ctx context.Context) {
+	var pending []pendingAck
+	for _, p := range b.others() {
+		if p.inFlight.Load() > 0 && !p.unresponsive.Load() {
+			ack := make(chan []int, 1)
+			pending = append(pending, pendingAck{from: p, counts: ack})
+			b.cfg.Peers.Notify(p.id, rpc.Origin{}, appendMessages(nil, nil), func([]byte, error) { ack <- nil })
+		}
+	}
+	deadline := time.Now().Add(replyTimeout)
+	for _, a := range pending {
+		b.awaitAck(ctx, a, deadline)
+	}
+}
+
 func add(total, counts []int) {
 	for i, n := range counts {
 		total[i] += n
