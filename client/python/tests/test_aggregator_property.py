@@ -185,7 +185,7 @@ class PostgresTest(Servers, workers.InPostgres):
         super().make_table(key)
         self.settings = {"role": "app", "timezone": self.random.choice(["UTC", "Europe/Berlin"])}
         if self.chance(4):
-            visible = self.random.choice(["true", "month > 0", "month <> 2", "n >= 0"])
+            visible = self.random.choice(["true", "month >= 0", "month <> 2", "n >= 0"])
             allowed = self.random.choice(["true", visible])
             self.sql("ALTER TABLE t ENABLE ROW LEVEL SECURITY; "
                      f"CREATE POLICY own ON t USING ({visible}) WITH CHECK ({allowed})")
