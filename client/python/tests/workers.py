@@ -188,7 +188,7 @@ class InMysql(WorkersCase):
         self.address = start_mysql(self)
 
     def connect(self) -> Any:
-        return pymysql.connect(**self.address)
+        return pymysql.connect(**self.address, ssl_disabled=True)  # loading certificates would take most of the time
 
     def connect_worker(self) -> Any:
         db = self.connect()
