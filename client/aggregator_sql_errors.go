@@ -11,6 +11,8 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+
+	"phonond/client/internal/sqltable"
 )
 
 // databaseError is the code of an error that a database has sent. Only the members for that database are set.
@@ -47,6 +49,7 @@ var (
 	}
 	// idOverflowErrors say that a bigint cannot be narrowed. Rows are sent in their columns' types, so it is a sequence's.
 	idOverflowErrors = errorList{routines: []string{"int82", "int84"}}
+	rangeErrors      = errorList{mysql: []int64{1264}}
 	duplicateErrors  = errorList{states: []string{"23505"}, mysql: []int64{1062, 1586}}
 	// globalErrors never make a dead letter, even if they hit a single row: a broken connection, a conflict, a timeout,
 	// a lack of disk or memory, a read-only database, a missing table or privilege, a shutdown, and corruption.
@@ -134,6 +137,14 @@ func isTablesFault(err error) bool {
 
 func isDuplicate(err error) bool {
 	return isListed(err, duplicateErrors) || isListed(err, rowErrors) && mentions(err, "UNIQUE constraint") // SQLite's
+}
+
+// isIDOverflow reports whether a number is out of range that is in none of the written columns.
+func isIDOverflow(err error, written []sqltable.Column) bool {
+	named := func(c sqltable.Column) bool {
+		return strings.Contains(strings.ToLower(err.Error()), "'"+strings.ToLower(c.Name)+"'")
+	}
+	return isListed(err, idOverflowErrors) || isListed(err, rangeErrors) && !slices.ContainsFunc(written, named)
 }
 
 // concernsRow reports whether an error of Store is known to be caused by some row.

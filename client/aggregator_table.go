@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -132,7 +133,7 @@ func (a *rowsAttempt[K, V]) merge(ctx context.Context, tx *guardedTx, rows []rea
 	err := tx.merger.Merge(ctx, cells)
 	if insertion, ok := errors.AsType[sqltable.InsertError](err); ok {
 		rivalled := a.layout.HasRivalKey && tx.dialect != mysql // MySQL reports an exhausted id as a duplicate
-		if isDuplicate(err) && !rivalled || isListed(err, idOverflowErrors) {
+		if isDuplicate(err) && !rivalled || isIDOverflow(err, slices.Concat(a.table.Key, a.table.Fields)) {
 			return markedError{mark: errTable, error: fmt.Errorf("the table %s takes no new row for the key (%.200s): %w; "+
 				"the likely cause is another unique key, an automatic id that has run out, a trigger that changes the "+
 				"key, or a policy that hides its row", a.table.Name, insertion.Key, err)}

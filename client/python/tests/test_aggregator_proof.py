@@ -116,6 +116,13 @@ class Servers(EachDatabase):
         self.assertEqual(self.live("a", "y", "z"), [2, 1, 1])
         self.mend(widen, {"a": 2, "y": 1, "z": 1})
 
+    def check_exhausted_id_of_a_partitioned_table_makes_no_dead_letter(self: Any) -> None:
+        self.create_partitioned(self.ID.replace(" PRIMARY KEY", ", PRIMARY KEY (id, month)"))
+        widen = self.leave_ids(1)
+        self.count("a")
+        self.count("a", "y", "z", error="2 rows .* wait until the table is mended")
+        self.mend(widen, {"a": 2, "y": 1, "z": 1})
+
     def check_missing_partition_holds_up_only_its_rows(self: Any) -> None:
         add_partition = self.create_partitioned()
         self.count(("z", 3), error="close: .*partition")

@@ -3,7 +3,7 @@
 import asyncio
 import concurrent.futures
 import enum
-from typing import Union
+from typing import Iterable, Union
 
 import redis
 
@@ -118,8 +118,11 @@ def is_duplicate(error: BaseException, dialect: str) -> bool:
     return "UNIQUE constraint" in str(error) if dialect == SQLITE else _code(error, dialect) in ("23505", 1062, 1586)
 
 
-def is_id_overflow(error: BaseException) -> bool:
-    """Whether PostgreSQL cannot narrow a bigint. Rows are sent in their columns' types, so it is a sequence's."""
+def is_id_overflow(error: BaseException, dialect: str, written: Iterable[str]) -> bool:
+    """Whether a number is out of range that is in none of the written columns."""
+    if _code(error, dialect) == 1264:
+        return not any(f"'{name.lower()}'" in str(error).lower() for name in written)
+    # Rows are sent in their columns' types, so a bigint that PostgreSQL cannot narrow is a sequence's.
     return _routine(error) in ("int82", "int84")
 
 

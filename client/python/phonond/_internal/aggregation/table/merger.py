@@ -163,7 +163,8 @@ class Merger:
         except Exception as error:
             # MySQL reports an exhausted id as a duplicate.
             rivalled = self._layout.has_rival_key and self._dialect != MYSQL
-            if is_duplicate(error, self._dialect) and not rivalled or is_id_overflow(error):
+            overflow = is_id_overflow(error, self._dialect, (column.name for column in self._columns))
+            if is_duplicate(error, self._dialect) and not rivalled or overflow:
                 raise TableError(
                     f"the table {self._layout.table} takes no new row for the key {self._key(rows[0])}: {error}. The "
                     "likely cause is another unique key, an automatic id that has run out, a trigger that changes the "
