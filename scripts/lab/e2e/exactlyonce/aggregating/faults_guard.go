@@ -151,6 +151,12 @@ func (t *trial) emptied(ctx context.Context) error {
 	if err := errors.Join(t.resolve(ctx, report, "--replay"), t.eachWorker((*worker).start)); err != nil {
 		return err
 	}
+	// The replay runs at the source's pace, so it takes as long as the trial has. The timeout is for each step.
+	for step := int64(1000); step < position; step += 1000 {
+		if err := t.awaitStored(ctx, step); err != nil {
+			return err
+		}
+	}
 	return t.awaitStored(ctx, position)
 }
 
