@@ -10,6 +10,7 @@ limit() {
 	*/fsm | */fsm/internal/datatype | */fsm/internal/object) echo 40 ;; # the B-trees
 	*/client | */observe/console | */internal/mirrortoredis | */cmd/internal/transfer) echo 22 ;; # go-redis
 	*/cmd/phononctl) echo 24 ;;                                                                   # go-redis and cobra
+	*/lab/e2e/tables) echo 32 ;;                                                                  # an aggregator for each of six key types
 	*/cluster/test/* | */docs/examples/* | */scripts/harness/* | */scripts/lab/*) echo 25 ;; # many of these are clients
 	*) echo 10 ;;
 	esac
