@@ -11,6 +11,9 @@ import (
 // streamWindow is how many bytes of a group's messages may be in flight to one node.
 const streamWindow = 4 << 20
 
+// restartDelay paces the streams to a node that answers lease requests but refuses broadcasts, as after a recovery.
+const restartDelay = 100 * time.Millisecond
+
 // destination is a leader's stream to another node. Any error ends it, and [Broker.noteReturn] starts the next.
 // Outbox.mu guards the fields. While it streams, only the holder of Outbox.sending writes passed, and uses sent.
 type destination struct {
@@ -69,7 +72,8 @@ func (o *Outbox) notify(p *peer, d *destination, body []byte, acknowledged func(
 		if err != nil {
 			d.streaming = false
 			p.lagging.Store(true)
-			tasks.Wake(p.imported.wake) // lease requests find out when the node answers again
+			// Lease requests find out when the node answers again.
+			time.AfterFunc(restartDelay, func() { tasks.Wake(p.imported.wake) })
 		} else if acknowledged != nil {
 			acknowledged()
 		}
