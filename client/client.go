@@ -42,6 +42,16 @@ var (
 
 // Config configures a [Client].
 type Config struct {
+	// URL names the cluster, by a URL or by the path of the client directory that "phonond init" writes:
+	//
+	//	redis://user:password@host:port,host:port/db
+	//	rediss://host?ssl_ca_certs=ca.crt&ssl_certfile=client.crt&ssl_keyfile=client.key
+	//	phonond-cluster/clients/client
+	//
+	// The other fields may supply what a URL omits, but one that disagrees with it is an error. They override a
+	// directory.
+	URL string
+
 	// Regions lists the nodes of each region as host:port. Each client tries the nodes of a region in a random order.
 	Regions map[string][]string
 	// Region is the client's own region, one of Regions. Its nodes are tried first. Empty: no region is preferred.
@@ -97,6 +107,9 @@ type Client struct {
 
 // New returns a client, which connects on first use. Errors wrap [ErrConfig].
 func New(cfg Config) (*Client, error) {
+	if err := cfg.resolve(); err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrConfig, err)
+	}
 	setDefault(&cfg.DialTimeout, DefaultDialTimeout)
 	setDefault(&cfg.Timeout, DefaultTimeout)
 	setDefault(&cfg.PoolSize, DefaultPoolSize)

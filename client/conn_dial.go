@@ -16,6 +16,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"phonond/client/endpoint"
 )
 
 // failureBackoff is how long a failed node is tried last, so that an unreachable region costs one timeout
@@ -95,13 +97,19 @@ func newDialer(cfg Config) (*dialer, error) {
 	}
 
 	for _, a := range d.addrs {
-		if _, _, err := net.SplitHostPort(a); err != nil {
+		_, _, err := net.SplitHostPort(a)
+		// A custom Dial may give a meaning to any other text with one colon, such as unix:///path.
+		custom := cfg.Dial != nil && err == nil && !strings.HasPrefix(a, "redis://") && !strings.HasPrefix(a, "rediss://")
+		if endpoint.KindOf(a) != endpoint.KindHosts && !custom {
+			return nil, fmt.Errorf("%w: an address is not host:port: a URL or a directory belongs in Config.URL", ErrConfig)
+		}
+		if err != nil {
 			return nil, fmt.Errorf("%w: the address %q is not host:port", ErrConfig, a)
 		}
 	}
 	switch n := len(d.addrs); {
 	case n == 0:
-		return nil, fmt.Errorf("%w: no addresses in Regions or Addrs", ErrConfig)
+		return nil, fmt.Errorf("%w: no addresses in Regions or Addrs, and no URL", ErrConfig)
 	case n > MaxAddrs:
 		return nil, fmt.Errorf("%w: %d addresses, at most %d are supported", ErrConfig, n, MaxAddrs)
 	}

@@ -53,7 +53,7 @@ const checkAnnotation = "check"
 var mutating = map[string]string{mutatesAnnotation: "yes"}
 
 const dialAdvice = "Is phonond running there? Try other nodes with --addr HOST:PORT,HOST:PORT. " +
-	"Use --cacert FILE or --tls if and only if the port uses TLS."
+	"Use --cacert FILE, --tls or rediss:// if and only if the port uses TLS."
 
 // advice returns a hint on how to fix err, or "".
 func advice(err error) string {
@@ -80,7 +80,7 @@ func advice(err error) string {
 	case errors.Is(err, errRedisDenied):
 		return "The Redis user needs INFO, TIME, SCAN, TYPE and the commands that read or write values, on all keys: check its ACL and rename-command."
 	case isAuthError(err):
-		return "Give the password in PHONONCTL_PASSWORD, or with --password-file."
+		return "Give the password in PHONONCTL_PASSWORD, with --password-file, or after the colon of USER:PASSWORD@ in a URL."
 	case redis.HasErrorPrefix(err, "NOPERM"):
 		return "Use --user to select a user with permission for administrative commands."
 	case errors.Is(err, client.ErrNoRecordSupport):

@@ -56,8 +56,8 @@ func TestOtherHabitsGetAHintAndFail(t *testing.T) {
 		hint string
 	}{
 		{"-n 1 locks", exitUsage, "did you mean --db NUMBER?"},
-		{"-u redis://:secret@a:1 status", exitUsage, "--addr HOST:PORT, with --user"},
-		{"--addr redis://:secret@a:1 status", exitUsage, "--addr HOST:PORT, with --user"},
+		{"-u redis://:secret@a:1 status", exitUsage, "did you mean --addr URL?"},
+		{"redis://:secret@a:1 status", exitUsage, "did you mean --addr URL?"},
 		{"--addr 6380 status", exitUsage, "did you mean -p 6380?"},
 		{"-p status", exitUsage, "want a port"},
 		{"-h a:1 -p 2 status", exitUsage, "without a port"},

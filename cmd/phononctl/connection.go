@@ -3,13 +3,10 @@ package main
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"io/fs"
 	"net"
-	"net/netip"
 	"os"
 	"path/filepath"
 	"strings"
@@ -18,6 +15,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"phonond/client"
+	"phonond/client/endpoint"
 	"phonond/cluster/shared/input"
 )
 
@@ -29,7 +27,8 @@ type connection struct {
 	tls                    bool
 	cacert, cert, key, sni string
 
-	warnings []string // warnings about ambiguous lines in passwordFile
+	url      *endpoint.URL // nil unless --addr is a URL
+	warnings []string      // warnings about ambiguous lines in passwordFile
 
 	dial dialFunc // nil for TCP; tests dial into a simulated network
 }
@@ -38,8 +37,7 @@ type dialFunc = func(ctx context.Context, network, addr string) (net.Conn, error
 
 const (
 	defaultHost = "127.0.0.1"
-	defaultPort = "6379"
-	defaultAddr = defaultHost + ":" + defaultPort
+	defaultAddr = defaultHost + ":" + endpoint.DefaultPort
 )
 
 // defaultTimeout exceeds the time for which a node retries a command during an election.
@@ -47,8 +45,8 @@ const defaultTimeout = 20 * time.Second
 
 func (o *connection) flags(fs *pflag.FlagSet) {
 	fs.StringVar(&o.addr, "addr", input.Getenv("PHONONCTL_ADDR"),
-		"`HOST[:PORT]` of a node, or several separated by commas, tried in order (env PHONONCTL_ADDR); default: "+
-			"from --config, or "+defaultAddr)
+		"`HOST[:PORT]` of a node, or several separated by commas, tried in order; or a redis:// or rediss:// URL; or "+
+			"the path of a client directory (env PHONONCTL_ADDR); default: from --config, or "+defaultAddr)
 	fs.StringVar(&o.defaults, "config", input.Getenv("PHONONCTL_CONFIG"),
 		"client `DIRECTORY` written by \"phonond init\", or none (env PHONONCTL_CONFIG); default on a node: "+
 			"/etc/phonond")
@@ -67,6 +65,11 @@ func (o *connection) flags(fs *pflag.FlagSet) {
 		"client certificate `FILE` (env PHONONCTL_CERT); implies --tls")
 	fs.StringVar(&o.key, "key", input.Getenv("PHONONCTL_KEY"), "client key `FILE` (env PHONONCTL_KEY); implies --tls")
 	fs.StringVar(&o.sni, "sni", "", "server `NAME` to verify, if it differs from the host; implies --tls")
+	fs.VisitAll(func(f *pflag.Flag) {
+		if endpoint.KindOf(f.DefValue) == endpoint.KindURL {
+			f.DefValue = "" // the help would show the password
+		}
+	})
 }
 
 // duration is a flag value whose parse error explains the syntax.
@@ -99,30 +102,30 @@ func (o *connection) findPassword() (string, error) {
 	if password != "" || o.passwordFile == "" {
 		return password, nil
 	}
-	text, err := os.ReadFile(o.passwordFile)
-	if err != nil {
-		return "", fmt.Errorf("--password-file: %w", err)
-	}
-	secrets, warnings, err := input.Secrets(o.passwordFile, text)
+	password, warnings, err := endpoint.ReadPassword(o.passwordFile)
 	if err != nil {
 		return "", fmt.Errorf("--password-file: %w", err)
 	}
 	o.warnings = warnings
-	return secrets[0].Text, nil
+	return password, nil
 }
 
 // config builds the client configuration from flags, environment variables and the defaults file.
 func (o *connection) config() (cfg client.Config, err error) {
+	if err := o.expandAddr(); err != nil {
+		return cfg, err
+	}
 	if err := o.applyDefaults(); err != nil {
 		return cfg, err
 	}
 	o.addr = cmp.Or(o.addr, defaultAddr)
 	addrs := strings.Split(o.addr, ",")
-	for i := range addrs {
-		addrs[i], err = withPort(strings.TrimSpace(addrs[i]))
-		if err != nil {
-			return cfg, err
+	for i, addr := range addrs {
+		addr = strings.TrimSpace(addr)
+		if isPort(addr) {
+			return cfg, fmt.Errorf("the address %s has no host; did you mean -p %[1]s?", addr)
 		}
+		addrs[i] = endpoint.WithPort(addr)
 	}
 
 	cfg = client.Config{Addrs: addrs, Username: o.user, Timeout: o.timeout, PoolSize: 2, Dial: o.dial}
@@ -137,48 +140,21 @@ func (o *connection) config() (cfg client.Config, err error) {
 	if !usesTLS {
 		return cfg, nil
 	}
+	if o.url != nil && !o.url.TLS {
+		return cfg, errors.New("a redis:// URL has no TLS, but a flag, a PHONONCTL_ variable or the directory of " +
+			"--config asks for it: use rediss://, or remove that setting")
+	}
 
-	cfg.TLS = &tls.Config{ServerName: o.sni, MinVersion: tls.VersionTLS12}
-	if o.cacert != "" {
-		pem, err := os.ReadFile(o.cacert)
-		if err != nil {
-			return cfg, fmt.Errorf("--cacert: %w", err)
-		}
-		cfg.TLS.RootCAs = x509.NewCertPool()
-		if !cfg.TLS.RootCAs.AppendCertsFromPEM(pem) {
-			return cfg, fmt.Errorf("--cacert: %s holds no certificate", o.cacert)
-		}
+	cfg.TLS, err = endpoint.TLSFiles{CA: o.cacert, Cert: o.cert, Key: o.key}.Load(o.tlsFileNames())
+	if err != nil {
+		return cfg, err
 	}
-	if o.cert != "" || o.key != "" {
-		pair, err := tls.LoadX509KeyPair(o.cert, o.key)
-		if err != nil {
-			return cfg, fmt.Errorf("--cert, --key: %w", err)
-		}
-		cfg.TLS.Certificates = []tls.Certificate{pair}
-	}
+	cfg.TLS.ServerName = o.sni
 	return cfg, nil
 }
 
-// withPort adds the default port to a host name or IP address. It leaves other text for the client to validate.
-func withPort(addr string) (string, error) {
-	host := strings.TrimSuffix(strings.TrimPrefix(addr, "["), "]")
-	_, notIP := netip.ParseAddr(host)
-	switch {
-	case strings.Contains(addr, "://"): // do not echo the URL: it may contain a password
-		return "", errors.New("the address is a URL: use " + urlSuggestion)
-	case isPort(addr):
-		return "", fmt.Errorf("the address %s has no host; did you mean -p %[1]s?", addr)
-	case notIP == nil, addr != "" && !strings.ContainsAny(addr, ":[]"):
-		return net.JoinHostPort(host, defaultPort), nil
-	}
-	return addr, nil
-}
-
-// defaultsFile is the name of the file with defaults for the connection flags. "phonond init" writes it.
-const defaultsFile = "phononctl.conf"
-
-// nodeDefaults is the path of defaultsFile on a node. Tests override it.
-var nodeDefaults = "/etc/phonond/" + defaultsFile
+// nodeDefaults is the path of a node's defaults for the connection flags. Tests override it.
+var nodeDefaults = "/etc/phonond/" + endpoint.SettingsFile
 
 // applyDefaults fills in, from the defaults file, the options that no flag or variable has set.
 //
@@ -193,41 +169,23 @@ func (o *connection) applyDefaults() error {
 	case path == "":
 		path = nodeDefaults
 	case err == nil && info.IsDir():
-		path = filepath.Join(path, defaultsFile)
+		path = filepath.Join(path, endpoint.SettingsFile)
 	}
-	data, err := os.ReadFile(path)
+	s, err := endpoint.ReadSettings(path)
 	switch {
 	case o.defaults == "" && (errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission)):
 		return nil
 	case err != nil:
-		return fmt.Errorf("--config: %w", err)
+		return err
 	}
 
-	fields := map[string]*string{"addr": &o.addr, "user": &o.user, "sni": &o.sni}
-	files := map[string]*string{"password-file": &o.passwordFile, "cacert": &o.cacert, "cert": &o.cert, "key": &o.key}
-	for i, line := range strings.Split(string(input.Text(data)), "\n") {
-		line = strings.TrimSpace(line)
-		if line == "" || line[0] == '#' {
-			continue
-		}
-		name, value, _ := strings.Cut(line, "=")
-		name = strings.TrimSpace(name)
-		value = strings.TrimSpace(value)
-		field := fields[name]
-		if files[name] != nil {
-			field = files[name]
-		}
-		if field == nil || value == "" { // do not echo the line: it may contain a password
-			return fmt.Errorf(
-				"%s:%d: write NAME=VALUE, where NAME is addr, user, password-file, cacert, cert, key or sni", path, i+1)
-		}
-		if files[name] != nil && !filepath.IsAbs(value) {
-			value = filepath.Join(filepath.Dir(path), value)
-		}
-		if *field == "" {
-			*field = value
-		}
-	}
+	o.addr = cmp.Or(o.addr, s.Addr)
+	o.user = cmp.Or(o.user, s.User)
+	o.passwordFile = cmp.Or(o.passwordFile, s.PasswordFile)
+	o.cacert = cmp.Or(o.cacert, s.Files.CA)
+	o.cert = cmp.Or(o.cert, s.Files.Cert)
+	o.key = cmp.Or(o.key, s.Files.Key)
+	o.sni = cmp.Or(o.sni, s.SNI)
 	return nil
 }
 

@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"phonond/client/endpoint"
 )
 
 // During a rotation, a node's password file lists the current password first.
@@ -53,7 +55,7 @@ func TestPasswordVariablesDropCarriageReturn(t *testing.T) {
 
 func TestDefaultsFileFillsUnsetConnectionFlags(t *testing.T) {
 	dir := t.TempDir()
-	path := filepath.Join(dir, defaultsFile)
+	path := filepath.Join(dir, endpoint.SettingsFile)
 	write := func(text string) {
 		mustSucceed(t, os.WriteFile(path, []byte(text), 0o600))
 	}

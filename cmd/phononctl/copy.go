@@ -99,6 +99,9 @@ func (a *app) copyKeys(ctx context.Context, verb string, m *copyFlags) error {
 			return exitCode{code: exitUsage, text: err.Error()}
 		}
 	}
+	if err := a.checkCopiedDatabases(verb, o.Databases); err != nil {
+		return exitCode{code: exitUsage, text: err.Error()}
+	}
 	if o.State == "" {
 		name := strings.NewReplacer(":", "-", "[", "", "]", "").Replace(filepath.Base(other.Name))
 		o.State = "phononctl-" + verb + "-" + name + ".json"

@@ -5,13 +5,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 
 	"github.com/redis/go-redis/v9"
+	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	"phonond/client"
+	"phonond/client/endpoint"
 	"phonond/cluster/shared/cli"
 )
 
@@ -32,6 +35,40 @@ func (d *database) Set(s string) error {
 		return fmt.Errorf("want a database from 0 to %d", client.Databases-1)
 	}
 	*d = database{number: n, given: true}
+	return nil
+}
+
+// applyURLDatabase treats the database of a URL as --db NUMBER, if the command has that flag. The other commands
+// work on the whole cluster, and keep their own locks and records in database 0.
+func (a *app) applyURLDatabase(c *cobra.Command) error {
+	if a.url == nil || !a.url.HasDB {
+		return nil
+	}
+	switch f := c.Flag("db"); {
+	case a.db.given && a.db.number != a.url.DB:
+		return endpoint.Conflict("database", "--db")
+	case f != nil && f.Value == &a.db:
+		a.db = database{number: a.url.DB, given: true}
+	case pathOf(c) == "backup", pathOf(c) == "restore":
+		a.notify("phononctl: %s ignores the URL's database: it covers all databases", pathOf(c))
+	}
+	return nil
+}
+
+// checkCopiedDatabases fails if an import or export would use a database of the cluster other than that of the URL.
+// copied maps sources to targets, and is empty for all databases.
+func (a *app) checkCopiedDatabases(verb string, copied map[int]int) error {
+	if a.url == nil || !a.url.HasDB {
+		return nil
+	}
+	used := maps.Keys(copied)
+	if verb == "import" {
+		used = maps.Values(copied)
+	}
+	if !slices.Equal(slices.Compact(slices.Collect(used)), []int{a.url.DB}) {
+		return fmt.Errorf("the cluster's URL names database %d, but the %s would use others: "+
+			"limit it with --db, or remove the database from that URL", a.url.DB, verb)
+	}
 	return nil
 }
 

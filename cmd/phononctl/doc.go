@@ -21,7 +21,7 @@
 //
 //   - main.go: the list of commands, and how one is run
 //   - commandline.go: the parser; commandline_redis.go: redis-cli's flags; suggestions.go: "did you mean"
-//   - connection.go: --addr, passwords, TLS and phononctl.conf; databases.go: --db
+//   - connection.go: --addr, passwords, TLS and phononctl.conf; connection_url.go: URLs; databases.go: --db
 //   - advice.go: printing an error, the hint after it, and the exit code
 //   - help.go: the layout of help pages; completion.go: shell completion
 //   - output.go: tables and JSON; output_fit.go: fitting a table to the terminal; format.go: times, counts and notes

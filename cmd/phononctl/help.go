@@ -103,6 +103,7 @@ var flagsHelp = topic{
 	usage:   []string{"[flags] COMMAND"},
 	examples: []string{
 		"Try two nodes in order", "phononctl status --addr 10.0.0.1,10.0.0.2:6380",
+		"Connect by URL", "phononctl status --addr rediss://10.0.0.1,10.0.0.2:6380",
 		"Connect as with redis-cli", "phononctl -h 10.0.0.1 -p 6380 status",
 		`Use the client directory that "phonond init" wrote`,
 		"phononctl status --config phonond-cluster/clients/client",

@@ -194,7 +194,7 @@ func (j *lockJob) open(ctx context.Context, onExpiry func(time.Time)) (superviso
 	p, err := j.client.OpenProcess(ctx, client.ProcessOptions{
 		TTL:  j.ttl,
 		Name: fmt.Sprintf("%.200s:%d", host, os.Getppid()),
-		Meta: fmt.Sprintf("%.4000s", "phononctl lock "+j.name+" -- "+strings.Join(j.child, " ")),
+		Meta: fmt.Sprintf("%.4000s", "phononctl lock "+j.name+" -- "+withoutPasswords(strings.Join(j.child, " "))),
 		OnJeopardy: func(inJeopardy bool) {
 			var end time.Time
 			if inJeopardy { // the client reports jeopardy (failing keep-alives) when half of the session's TTL is left

@@ -152,6 +152,9 @@ func (a *app) connect(c *cobra.Command) error {
 		return fmt.Errorf("-o %s: must be table, wide or json", a.format)
 	}
 
+	if err := a.applyURLDatabase(c); err != nil {
+		return err
+	}
 	cfg.DB = a.db.number
 	a.out = newPrinter(a.stdout, a.format)
 	logging.Disable() // go-redis would log errors that report prints anyway

@@ -155,7 +155,7 @@ func (p printer) align(row []string, widths []int) string {
 func (a *app) notify(format string, args ...any) {
 	var b strings.Builder
 	columns := newPrinter(a.stderr, a.format).columns
-	for line := range strings.SplitSeq(fmt.Sprintf(format, args...), "\n") {
+	for line := range strings.SplitSeq(withoutPasswords(fmt.Sprintf(format, args...)), "\n") {
 		line = cli.Escape(line)
 		if columns > 0 {
 			line = cli.Hang(line, 0, columns)

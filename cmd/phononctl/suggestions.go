@@ -8,6 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"phonond/client/endpoint"
 )
 
 // commandSuggestions maps command names from Consul, etcd, redis-cli and CockroachDB to ours.
@@ -37,13 +39,16 @@ var flagSuggestions = map[string]string{
 	"url":       urlSuggestion,
 }
 
-const urlSuggestion = "--addr HOST:PORT, with --user, --password and --tls for the other parts of a URL"
+const urlSuggestion = "--addr URL"
 
 // commonRedisCommands are recognized in lower case too.
 var commonRedisCommands = strings.Fields("get set del exists keys scan ttl expire type incr hget hset hgetall " +
 	"lrange smembers publish subscribe eval dbsize flushall flushdb select config client monitor")
 
 func unknownCommandError(root *cobra.Command, name string) error {
+	if endpoint.KindOf(name) == endpoint.KindURL {
+		return withSuggestion("a URL is not a command", urlSuggestion, nil)
+	}
 	root.SuggestionsMinimumDistance = 2
 	text := fmt.Sprintf("unknown command %q", name)
 	lower := strings.ToLower(name)
@@ -78,6 +83,9 @@ func lockVerbHint(name string) string {
 }
 
 func unknownFlagError(c *cobra.Command, name string) error {
+	if endpoint.KindOf(name) == endpoint.KindURL { // name ends at the first =, which may be inside the password
+		return withSuggestion("a URL is not a flag", urlSuggestion, nil)
+	}
 	// Cobra suggests only command names, so present the flags as commands. Allow one typo per three letters.
 	flags := &cobra.Command{SuggestionsMinimumDistance: len(name) / 3}
 	add := func(f *pflag.Flag) {

@@ -21,7 +21,12 @@ var forbidden = map[string][]string{
 	"cluster/shared":   {"cluster/internal"},
 	"cluster/internal": {"cmd"},
 	"cmd":              {"cluster/test", "scripts"},
+
+	"cluster/shared/input": {"client", "cluster", "cmd", "fsm", "redisproto", "scripts", "github.com"}, // see allowed
 }
+
+// allowed lists the exceptions, by importer. The client must read a password file exactly as a node does.
+var allowed = map[string]string{"client/endpoint": "cluster/shared/input"}
 
 // areas lists the folders of cluster/internal from the top down. None may import one that comes before it.
 var areas = []string{
@@ -41,6 +46,9 @@ func TestNoPackageHasAForbiddenImport(t *testing.T) {
 		const format = `{{range .Imports}}{{$.ImportPath}} {{.}}{{"\n"}}{{end}}`
 		for line := range strings.Lines(goList(t, root, "-f", format, "./"+folder+"/...")) {
 			importer, imported, _ := strings.Cut(strings.TrimSpace(line), " ")
+			if imported == module+allowed[strings.TrimPrefix(importer, module)] {
+				continue
+			}
 			for _, prefix := range banned {
 				if strings.HasPrefix(strings.TrimPrefix(imported, module)+"/", prefix+"/") {
 					t.Errorf("%s imports %s, but %s must not use %s", importer, imported, folder, prefix)

@@ -12,14 +12,15 @@ import (
 	"strconv"
 	"strings"
 
+	"phonond/client/endpoint"
 	"phonond/cluster/config"
 	"phonond/cmd/phononctl/backup/nightly"
 )
 
 const (
 	configFile = "phonond.yaml"
-	ctlFile    = "phononctl.conf" // the defaults of phononctl
-	hostsFile  = "hosts.json"     // the nodes' addresses, for the Python client's phonond.configure
+	ctlFile    = endpoint.SettingsFile
+	hostsFile  = endpoint.HostsFile
 )
 
 // nodeConfig returns the configuration file of a node.
@@ -98,7 +99,7 @@ func (p *plan) clientHosts() []byte {
 // needsClientCerts reports whether nodes accept only clients with a certificate.
 func (p *plan) needsClientCerts() bool { return p.Settings["resp.tls.client_ca"] != "" }
 
-// ctlConfig returns phononctl's defaults file for the node self, which is listed first. For a client, self is
+// ctlConfig returns the connection settings for the node self, which is listed first. For a client, self is
 // the zero node.
 func (p *plan) ctlConfig(self node) []byte {
 	var addrs []string

@@ -214,7 +214,8 @@ func (j *Job) upload(ctx context.Context, file string) error {
 	cmd.Stdout = j.Output
 	cmd.Stderr = j.Output
 	cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool {
-		return strings.HasPrefix(v, "PHONONCTL_PASSWORD=")
+		urlWithCredentials := strings.HasPrefix(v, "PHONONCTL_ADDR=") && strings.Contains(v, "@")
+		return urlWithCredentials || strings.HasPrefix(v, "PHONONCTL_PASSWORD=")
 	})
 	cmd.WaitDelay = time.Second // a daemon that the command has started may keep its output open
 	killGroupOnCancel(cmd)

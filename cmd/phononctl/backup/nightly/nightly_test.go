@@ -180,6 +180,16 @@ func TestFailedUploadIsAFailedBackup(t *testing.T) {
 	})
 }
 
+func TestUploadDoesNotInheritThePassword(t *testing.T) {
+	t.Setenv("PHONONCTL_PASSWORD", "s3cret")
+	t.Setenv("PHONONCTL_ADDR", "redis://:s3cret@a")
+	withSite(t, nil, func(s *site) {
+		j := s.job("a")
+		j.Upload, j.Attempts = `test "$1$PHONONCTL_PASSWORD$PHONONCTL_ADDR" = "$1"`, 1
+		s.must(run(j))
+	})
+}
+
 func TestBackupWithoutUploadDoesNotStandInForAnUpload(t *testing.T) {
 	withSite(t, nil, func(s *site) {
 		a, b := s.job("a"), s.job("b")
