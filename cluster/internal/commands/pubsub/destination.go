@@ -17,13 +17,19 @@ const restartDelay = 100 * time.Millisecond
 // destination is a leader's stream to another node. Any error ends it, and [Broker.noteReturn] starts the next.
 // Outbox.mu guards the fields. While it streams, only the holder of Outbox.sending writes passed, and uses sent.
 type destination struct {
+	probing   bool     // the node is expected to report its cursor, and may need any message
 	streaming bool     // the node has reported its cursor, and nothing has failed since
 	passed    position // the messages up to here were sent or withheld
 	sent      position
 	awaited   position // that of the last message for which the node may have a subscriber
 	acked     position
 	inFlight  int
+	waiting   int // the size of the batch that did not fit into the window
 }
+
+// hasRoom reports whether the next batch may be sent. One that exceeds the window travels alone, because
+// [rpc.Peers.Notify] could refuse it behind others.
+func (d *destination) hasRoom() bool { return d.inFlight == 0 || d.inFlight+d.waiting < streamWindow }
 
 // noteReturn restarts the streams to a node that answers again after a failed broadcast, or may have restarted.
 func (b *Broker) noteReturn(p *peer, restarted bool) {
@@ -36,15 +42,20 @@ func (b *Broker) noteReturn(p *peer, restarted bool) {
 
 // probe starts a stream by asking a node for its cursor. A node that has none starts from this node's.
 func (o *Outbox) probe(p *peer) {
+	silent := o.broker.cfg.Peers.Silent(p.id)
 	o.mu.Lock()
 	if o.term == nil || !o.numbered {
 		o.mu.Unlock()
 		return
 	}
-	d, from := &destination{}, o.term.delivered
+	d, from := &destination{probing: !silent}, o.term.delivered
 	o.term.destinations[p] = d
 	o.mu.Unlock()
 	o.notify(p, d, appendNumbered(nil, stream{origin: o.origin, after: from}), func() {
+		// A cursor beyond this log may be in that of a removed group, and becomes void once the node learns of this one.
+		if d.acked.after(from) && d.acked.index > o.applied.Load() {
+			d.acked = from
+		}
 		d.streaming, d.passed, d.sent = true, d.acked, d.acked
 		o.watermark.Store(true)
 		tasks.Wake(o.wake)
@@ -52,20 +63,20 @@ func (o *Outbox) probe(p *peer) {
 }
 
 // notify sends a broadcast. It calls acknowledged, unless that is nil, under o.mu.
-func (o *Outbox) notify(p *peer, d *destination, body []byte, acknowledged func()) (windowFull bool) {
+func (o *Outbox) notify(p *peer, d *destination, body []byte, acknowledged func()) {
 	size := len(body) + broadcastCost
 	o.mu.Lock()
 	d.inFlight += size
-	windowFull = d.inFlight >= streamWindow
 	o.mu.Unlock()
 	o.broker.cfg.Peers.Notify(p.id, o.origin, body, func(reply []byte, err error) {
 		defer o.progress.Signal()
 		o.mu.Lock()
 		defer o.mu.Unlock()
-		if d.inFlight >= streamWindow {
+		if !d.hasRoom() {
 			tasks.Wake(o.wake)
 		}
 		d.inFlight -= size
+		d.probing = false
 		if err == nil {
 			d.acked, err = decodePosition(reply)
 		}
@@ -78,7 +89,24 @@ func (o *Outbox) notify(p *peer, d *destination, body []byte, acknowledged func(
 			acknowledged()
 		}
 	})
-	return windowFull
+}
+
+// admit reports whether parts may be sent now. If they lack room, an acknowledgement causes another flush.
+func (o *Outbox) admit(d *destination, parts []part, awaited bool) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	d.waiting = 0
+	for _, p := range parts {
+		d.waiting += p.size
+	}
+	if !d.streaming || !d.hasRoom() {
+		return false
+	}
+	d.waiting = 0
+	if awaited {
+		d.awaited = parts[len(parts)-1].position
+	}
+	return true
 }
 
 // sendTo sends a node the messages that it may have subscribers for, as far as its window allows. It reports whether it
@@ -86,7 +114,7 @@ func (o *Outbox) notify(p *peer, d *destination, body []byte, acknowledged func(
 func (o *Outbox) sendTo(t *term, p *peer, upTo position) (withheld bool) {
 	o.mu.Lock()
 	d := t.destinations[p]
-	ready := d != nil && d.streaming && d.inFlight < streamWindow
+	ready := d != nil && d.streaming && d.hasRoom()
 	o.mu.Unlock()
 	if d == nil {
 		o.probe(p)
@@ -95,7 +123,10 @@ func (o *Outbox) sendTo(t *term, p *peer, upTo position) (withheld bool) {
 		return false
 	}
 
-	send := func(parts []part) (windowFull bool) {
+	send := func(parts []part, awaited bool) (sent bool) {
+		if !o.admit(d, parts, awaited) {
+			return false
+		}
 		s := stream{origin: o.origin, after: d.sent, parts: parts}
 		d.sent = parts[len(parts)-1].position
 		body := appendNumbered(nil, s)
@@ -105,24 +136,16 @@ func (o *Outbox) sendTo(t *term, p *peer, upTo position) (withheld bool) {
 			last.messages = nil
 			body = appendNumbered(nil, s)
 		}
-		return o.notify(p, d, body, nil)
+		o.notify(p, d, body, nil)
+		return true
 	}
 	for _, parts := range o.batches(t, &d.passed, upTo) {
-		wanted, awaited := o.broker.filter(p, parts)
-		if len(wanted) == 0 {
-			continue
-		}
-		if awaited {
-			o.mu.Lock()
-			d.awaited = wanted[len(wanted)-1].position
-			o.mu.Unlock()
-		}
-		if send(wanted) {
-			break
+		if wanted, awaited := o.broker.filter(p, parts); len(wanted) > 0 && !send(wanted, awaited) {
+			return false
 		}
 	}
 	if upTo.after(d.sent) && d.passed.after(d.sent) {
-		send([]part{{position: d.passed}})
+		send([]part{{position: d.passed}}, false)
 	}
 	return d.passed.after(d.sent)
 }
@@ -178,7 +201,10 @@ func (o *Outbox) hasDelivered(end position) bool {
 	if o.term == nil {
 		return true
 	}
-	for _, d := range o.term.destinations {
+	for p, d := range o.term.destinations {
+		if d.probing && p.imported.mayHaveSubscribers() {
+			return false
+		}
 		if d.streaming && end.after(d.acked) && (d.awaited.after(d.acked) || end.after(d.passed)) {
 			return false
 		}

@@ -55,6 +55,9 @@ func (e *export) setStalled(stalled bool) {
 func (b *Broker) SetSubscribers(t redisproto.Topic, count int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	if count > b.local.Count(t) {
+		b.startDeadline = b.cfg.Uptime() + startTimeout
+	}
 	b.local.set(t, count)
 	b.version++
 	for _, p := range b.members() {
@@ -67,11 +70,7 @@ func (b *Broker) SetSubscribers(t redisproto.Topic, count int) {
 // Announce sends the recorded subscriber counts to the other nodes. It waits until each node has acknowledged them or
 // has no lease left, which takes at most replyTimeout plus leaseDuration once this node has started.
 func (b *Broker) Announce(ctx context.Context) {
-	select {
-	case <-b.started: // until then, no message can reach this node
-	case <-time.After(startTimeout):
-	case <-ctx.Done():
-	}
+	b.awaitStart(ctx)
 	b.mu.RLock()
 	version := b.version
 	peers := b.members()
@@ -88,6 +87,21 @@ func (b *Broker) Announce(ctx context.Context) {
 			deadline = now
 		}
 		b.awaitPeer(ctx, p, version, deadline)
+	}
+}
+
+// awaitStart delays the confirmation of new subscriptions, because no message can reach a node that has not started.
+func (b *Broker) awaitStart(ctx context.Context) {
+	b.mu.RLock()
+	left, idle := b.startDeadline-b.cfg.Uptime(), b.local.empty()
+	b.mu.RUnlock()
+	if idle || left <= 0 {
+		return
+	}
+	select {
+	case <-b.started:
+	case <-time.After(left):
+	case <-ctx.Done():
 	}
 }
 

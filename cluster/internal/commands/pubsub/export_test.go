@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"phonond/cluster/internal/control/metadata"
 	"phonond/cluster/internal/group"
 	"phonond/cluster/internal/group/scripts"
 	"phonond/cluster/internal/late"
@@ -94,6 +95,7 @@ func (p *pair) start(name string, old bool) *testNode {
 		n.Broker = New(Config{
 			Peers:  peers,
 			Groups: leadsNothing{},
+			State:  new(metadata.State),
 			Tasks:  running,
 			Uptime: func() time.Duration { return time.Since(began) },
 			Server: server,
@@ -102,6 +104,9 @@ func (p *pair) start(name string, old bool) *testNode {
 		n.Start()
 	}
 	peers.RegisterNotify(func(in []byte) ([]byte, error) {
+		if isNumbered(in) {
+			return n.receiveStream(in)
+		}
 		messages, err := decodeMessages(in)
 		n.mu.Lock()
 		defer n.mu.Unlock()
@@ -162,6 +167,24 @@ func (p *pair) await(what string, ok func() bool) {
 func (p *pair) awaitFiltering() {
 	p.t.Helper()
 	p.await("a lease", func() bool { return p.withholds("nobody") })
+}
+
+func TestOnlyANewSubscriptionWaitsForTheStart(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		began := time.Now()
+		n := testNode{Broker: &Broker{
+			cfg:   Config{Uptime: func() time.Duration { return time.Since(began) }},
+			local: newTable(),
+		}}
+		for _, step := range []struct {
+			subscribers int
+			want        time.Duration
+		}{{1, startTimeout}, {2, startTimeout}, {1, 0}, {0, 0}} {
+			if took := n.subscribe("a", step.subscribers); took != step.want {
+				t.Errorf("the change to %d subscribers took %v, want %v", step.subscribers, took, step.want)
+			}
+		}
+	})
 }
 
 // TestConfirmedSubscriptionSurvivesFaults injects each fault before, during and after an update, while the

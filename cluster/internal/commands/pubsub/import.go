@@ -80,6 +80,13 @@ func (in *imported) count(shard bool, channel string) int {
 	return in.table.count(shard, channel)
 }
 
+// mayHaveSubscribers reports whether the peer answers, and is not known to be without subscribers.
+func (in *imported) mayHaveSubscribers() bool {
+	in.mu.RLock()
+	defer in.mu.RUnlock()
+	return !in.lost && (!in.current || !in.table.empty())
+}
+
 var (
 	errOutOfSequence = errors.New("subscriber update out of sequence")
 	errUnknownNode   = errors.New("subscriber update from an unknown node")

@@ -98,7 +98,7 @@ func (o *Outbox) trim() {
 	if t := o.term; t != nil {
 		sent, delivered = t.delivered, t.delivered
 		for _, d := range t.destinations {
-			if d.streaming && sent.after(d.passed) {
+			if (d.probing || d.streaming) && sent.after(d.passed) {
 				sent = d.passed
 			}
 		}
@@ -151,8 +151,8 @@ func (o *Outbox) flush() (again bool) {
 	if o.watermark.Swap(false) && numbered {
 		upTo = endOf(o.applied.Load())
 	}
-	for _, p := range o.broker.members() {
-		if numbered {
+	if numbered {
+		for _, p := range o.broker.members() {
 			again = o.sendTo(t, p, upTo) || again
 		}
 	}
@@ -171,8 +171,9 @@ func (o *Outbox) flush() (again bool) {
 	return again
 }
 
-// batches yields the messages beyond *at, a broadcast at a time, each with the position before it, and advances *at. It
-// ends with a watermark if that is then still before upTo. It needs o.sending.
+// batches yields the messages beyond *at, a broadcast at a time, each with the position before it. It advances *at only
+// once the caller has handled a batch, so a break leaves that for the next call. It ends with a watermark if *at is then
+// still before upTo. It needs o.sending.
 func (o *Outbox) batches(t *term, at *position, upTo position) iter.Seq2[position, []part] {
 	return func(yield func(position, []part) bool) {
 		// Later entries are left to the next call, so that the other nodes get their turn.
@@ -181,20 +182,22 @@ func (o *Outbox) batches(t *term, at *position, upTo position) iter.Seq2[positio
 			after, entries, floor, current := *at, o.backlog.after(*at), o.backlog.floor, o.term == t
 			o.mu.Unlock()
 			parts := partsAfter(entries, after)
+			gap := len(parts) > 0 && endOf(floor).after(after)
 			switch {
 			case !current, len(parts) == 0 && !upTo.after(after):
 				return
 			case len(parts) == 0:
 				parts = []part{{position: upTo}}
-			case after.index < floor:
+			}
+			if !yield(after, parts) {
+				return
+			}
+			if gap {
 				o.broker.lost.Add(1) // the number is unknown
 			}
 			o.mu.Lock()
 			*at = parts[len(parts)-1].position
 			o.mu.Unlock()
-			if !yield(after, parts) {
-				return
-			}
 		}
 	}
 }

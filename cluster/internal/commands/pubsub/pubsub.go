@@ -49,6 +49,8 @@ type Broker struct {
 	local    table        // the subscribers on this node
 	version  uint64       // the number of changes to local
 	outboxes []*Outbox    // replaced, never changed
+	// startDeadline is when the latest subscription stops waiting for Start, by Config.Uptime.
+	startDeadline time.Duration
 }
 
 // New returns a broker and registers its RPC handlers.
