@@ -76,7 +76,7 @@ esac
 case "${1-}" in python | clients)
 	need uwsgi-core uwsgi
 	[ -e /usr/lib/uwsgi/plugins/python3_plugin.so ] || packages="$packages uwsgi-plugin-python3"
-	module celery rq django sqlalchemy psycopg2 confluent_kafka
+	module celery rq django sqlalchemy psycopg2 confluent_kafka jedi
 	;;
 esac
 if [ "${1-}" = updates ]; then

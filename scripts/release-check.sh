@@ -18,6 +18,7 @@ lint-packages debian
 try-packages debian root
 published
 python-released debian history
+python-newest history micromamba
 compat debian
 clients debian root micromamba
 console debian
@@ -73,7 +74,7 @@ mkdir -p "$results"
 # "make -i", or a variable that makes a target do less, must not turn a check into a pass. Most targets read the
 # variable of their own name.
 # shellcheck disable=SC2046 # a list
-unset MAKEFLAGS MFLAGS SEED SEEDS FIRST FOR FAULTS ONLY SIMFLAGS SEARCH MIXED DEFECTS FUZZTIME IMPORT_KEYS PYTHON_TESTS \
+unset MAKEFLAGS MFLAGS SEED SEEDS FIRST FOR FAULTS ONLY SIMFLAGS SEARCH MIXED DEFECTS FUZZTIME IMPORT_KEYS PYTHON_TESTS PYTHON_NEWEST \
 	$(cut -d' ' -f1 <<<"$checks" | tr 'a-z-' 'A-Z_')
 
 passed() { grep -qs '^passed' "$results/$1"; }

@@ -116,7 +116,7 @@ tables: build tables-tools ## Tests both clients' aggregators on made-up tables,
 
 # conda-forge has no aiomysql for a current Python. Debian's is pure Python.
 .PHONY: tables-tools
-tables-tools: updates-tools bin/databases/bin/mysqld bin/drivers/bin/django-admin
+tables-tools: updates-tools bin/databases/bin/mysqld bin/drivers/bin/mypy
 	@scripts/install-tools.sh python
 	@cp -R /usr/lib/python3/dist-packages/aiomysql "$$(bin/drivers/bin/python -c 'import site; print(site.getsitepackages()[0])')"
 
@@ -124,9 +124,9 @@ tables-tools: updates-tools bin/databases/bin/mysqld bin/drivers/bin/django-admi
 bin/databases/bin/mysqld:
 	micromamba create -q -y -p '$(CURDIR)/bin/databases' -c conda-forge postgresql mysql-server
 
-bin/drivers/bin/django-admin:
+bin/drivers/bin/mypy:
 	micromamba create -q -y -p '$(CURDIR)/bin/drivers' -c conda-forge 'python>=3.13' redis-py django sqlalchemy greenlet \
-		psycopg psycopg-pool psycopg2 asyncpg pg8000 mysql-connector-python mysqlclient pymysql aiosqlite
+		psycopg psycopg-pool psycopg2 asyncpg pg8000 mysql-connector-python mysqlclient pymysql aiosqlite mypy
 
 .PHONY: snippets-tools
 snippets-tools:
@@ -264,6 +264,23 @@ bin/redis-py/bin/celery:
 python: build ## Lints and tests the Python package. "make clients" includes this.
 	@scripts/install-tools.sh python
 	/usr/bin/python3 client/python/tests/run.py $(PYTHON_TESTS)
+
+# Compiled drivers lag behind the newest Python, so "make tables" runs the tests that need them.
+# PYTHON_NEWEST=-short leaves out the second list.
+NEWEST_SHORT = client urls surface lock asyncio session
+NEWEST_LONG = $(if $(filter -short,$(PYTHON_NEWEST)),,merge cache jobs aggregator aggregator_losses aggregator_rejections \
+	aggregator_types edge_cases imports job_states nodes outage phonon phonon_examples pickles progress reference retries \
+	update users versions)
+
+.PHONY: python-newest
+python-newest: build bin/newest-python/bin/python bin/drivers/bin/mypy ## Tests the Python package with the newest Python, redis-py and mypy. Needs micromamba.
+	cd client/python && printf 'tests.test_%s\n' $(NEWEST_LONG) $(NEWEST_SHORT) | \
+		xargs -n 1 -P 3 ../../bin/newest-python/bin/python -m unittest --buffer
+	cd client/python && ../../bin/drivers/bin/python -m unittest tests.test_types
+
+# Remove bin/newest-python to get newer versions.
+bin/newest-python/bin/python:
+	micromamba create -q -y -p '$(CURDIR)/bin/newest-python' -c conda-forge 'python>=3.15' redis-py jedi aiosqlite
 
 # Example: PYTHON_TESTS="0.2.1 -only lock"
 .PHONY: python-released

@@ -2,14 +2,13 @@
 
     import phonond
 
-    phonond.configure({"us-east-1": ["localhost:6379"]})
+    phonond.configure("redis://localhost:6379")  # or rediss://, or the client directory of phonond init
     with phonond.Process() as process, process.lock("report") as lock:
         print(lock.token)
 
-The public modules hold the API: arguments, defaults and their checks. The work behind it is in _internal, whose
-docstring leads on.
+Start with Process for locks and elections, and with Aggregator to count events in a table. The modules are:
 
-    client       Client: its options, its pool of connections, retries and failover
+    client       Client: connections, failover, and redis-py's methods
     connections  configure, and the default Client
     process      Process, which creates locks, semaphores, elections and references, and closes them
     lock         Lock

@@ -2,9 +2,12 @@
 
 import logging
 import math
+import sys
 import time
 from contextlib import suppress
-from typing import Any, Callable, Iterable, List, Literal, Mapping, Optional, Sequence, Tuple, Union
+from decimal import Decimal
+from typing import (
+    Any, Callable, Dict, Generic, Iterable, List, Literal, Mapping, Optional, Sequence, Tuple, TypeVar, Union, overload)
 
 import redis
 
@@ -23,7 +26,7 @@ from ._internal.runtime import forks
 from ._internal.runtime.clock import now
 from ._internal.runtime.coroutines import Loop
 from ._internal.sessions import exits
-from .client import Client
+from .connections import ClientLike
 from .exceptions import ClosedError, ConfigError, NotAppliedError, PhononError, TooLargeError, UnknownOutcomeError
 
 logger = logging.getLogger("phonond")
@@ -34,9 +37,26 @@ ROOM_INTERVAL = 0.005
 # The sender is woken for the first event in its queue, and when this many have accumulated.
 WAKE_EVENTS = 20_000
 
+Number = Union[int, float, Decimal]
+Connect = Optional[Callable[[], Any]]
+Columns = Union[str, Sequence[str], None]
+Store = Union[Callable[[Any, List[Row]], object], Literal[False], None]
+OnError = Optional[Callable[[Exception], object]]
 
-class Aggregator:
+# The type of the totals that get returns.
+if sys.version_info >= (3, 13):
+    V = TypeVar("V", default=Any)
+else:
+    V = TypeVar("V")
+
+
+class Aggregator(Generic[V]):
     """Merges the values that all workers add to each key, and stores each key at most once per interval.
+
+        # CREATE TABLE views (page text PRIMARY KEY, n bigint)
+        with Aggregator("views", {"n": "sum"}, connect=lambda: psycopg.connect(DSN),
+                        table="views", key="page") as views:
+            views.add("/home", {"n": 1})
 
     It is thread-safe, and may be created before a fork. It flushes when the process exits.
 
@@ -75,30 +95,33 @@ class Aggregator:
         process only adds. With table and store=False, it only adds and gets, and in the database needs no privilege but
         SELECT
     :param every: the interval, in seconds
-    :param client: by default, that of phonond.configure
+    :param client: a Client, or the URL or directory for a new one. Default: the one from phonond.configure
     :param store_timeout: how long connect and each call of store may take, in seconds
     :param ttl: how long after this process has died another one takes over storing, in seconds
     :param on_error: called with the errors that occur in the background. By default, they are logged
     """
 
-    def __init__(
-        self, name: str, fields: Mapping[str, str], *, connect: Optional[Callable[[], Any]] = None,
-        table: Optional[str] = None, key: Union[str, Sequence[str], None] = None,
-        store: Union[Callable[[Any, List[Row]], object], Literal[False], None] = None, every: float = 10.0,
-        client: Optional[Client] = None, store_timeout: float = 60.0, ttl: float = 10.0,
-        on_error: Optional[Callable[[Exception], object]] = None,
-    ) -> None:
-        self._configure(name, fields, connect, table, key, store, every, client, store_timeout, ttl, on_error)
-        self._open()
+    _opens_later = False  # whether the constructor must not block
 
-    def _configure(
-        self, name: str, fields: Mapping[str, str], connect: Optional[Callable[[], Any]] = None,
-        table: Optional[str] = None, key: Union[str, Sequence[str], None] = None,
-        store: Union[Callable[[Any, List[Row]], object], Literal[False], None] = None, every: float = 10.0,
-        client: Optional[Client] = None, store_timeout: float = 60.0, ttl: float = 10.0,
-        on_error: Optional[Callable[[Exception], object]] = None,
+    @overload
+    def __init__(
+        self: "Aggregator[Number]", name: str, fields: Mapping[str, Literal["sum"]], *,
+        connect: Connect = ..., table: Optional[str] = ..., key: Columns = ..., store: Store = ..., every: float = ...,
+        client: ClientLike = ..., store_timeout: float = ..., ttl: float = ..., on_error: OnError = ...,
+    ) -> None: ...
+
+    @overload
+    def __init__(
+        self: "Aggregator[Any]", name: str, fields: Mapping[str, str], *,
+        connect: Connect = ..., table: Optional[str] = ..., key: Columns = ..., store: Store = ..., every: float = ...,
+        client: ClientLike = ..., store_timeout: float = ..., ttl: float = ..., on_error: OnError = ...,
+    ) -> None: ...
+
+    def __init__(
+        self, name: str, fields: Mapping[str, str], *, connect: Connect = None, table: Optional[str] = None,
+        key: Columns = None, store: Store = None, every: float = 10.0, client: ClientLike = None,
+        store_timeout: float = 60.0, ttl: float = 10.0, on_error: OnError = None,
     ) -> None:
-        """The part of the constructor that does not block."""
         self._table, columns = parse_options(table, key)
         own_store = None if store is False else store
         for option, function in ("connect", connect), ("store", own_store):
@@ -116,13 +139,13 @@ class Aggregator:
                 raise ConfigError(f"{option} must be a positive number of seconds, not {seconds!r}")
 
         self.name = name
-        self.client = client or connections.client()
+        self.client = connections._resolve(client)
         self._schema = Schema(name, fields, columns)
         for column in columns:
             if column in fields:
                 raise ConfigError(f"{column!r} cannot be both a field and a column of the key")
         target = self._table if self._table and store is None else own_store
-        self._cluster = Cluster(self.client, self._schema, target is not None, on_error)
+        self._cluster = Cluster(self.client._pool, self._schema, target is not None, on_error)
         self._connect = connect
         self._destination = None if target is None else Destination(connect, target, every, store_timeout, ttl)
         self._loop: Loop = None
@@ -130,6 +153,8 @@ class Aggregator:
         self._closed = False
         self._forked()
         forks.watch(self)
+        if not self._opens_later:
+            self._open()
 
     def _open(self) -> None:
         try:
@@ -161,7 +186,7 @@ class Aggregator:
             if self._storer is not None:
                 self._storer.background.start()
 
-    def __enter__(self) -> "Aggregator":
+    def __enter__(self) -> "Aggregator[V]":
         self._start()
         return self
 
@@ -271,7 +296,7 @@ class Aggregator:
             time.sleep(ROOM_INTERVAL)
             self._sender.background.help()
 
-    def get(self, key: Key) -> Optional[Row]:
+    def get(self, key: Key) -> Optional[Dict[str, V]]:
         """Returns a key's current total, as a dict of the fields, or None if the key is unknown. It needs table.
 
         The total is the table's row merged with the rows that are not stored yet. It includes this process's events,

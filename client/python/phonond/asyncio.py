@@ -8,18 +8,23 @@ unless they are coroutine functions, which run in the loop. With background_refe
 import asyncio
 import logging
 import weakref
-from typing import Any, Callable, Iterable, List, Mapping, Optional, Sequence, Tuple
+from typing import (
+    Any, Callable, Dict, Generator, Generic, Iterable, List, Literal, Mapping, Optional, Sequence, Tuple, Union,
+    overload)
 
-from . import aggregator, cache, election, process, reference
+from . import _compat, aggregator, cache, election, process, reference
 from ._internal.aggregation.cells import Key, Value
 from ._internal.aggregation.positions import Position
-from ._internal.aggregation.rows import Row
 from ._internal.runtime.clock import now
 from ._internal.runtime.coroutines import running_loop
+from ._internal.runtime.signatures import documented_as, undocumented
 from ._internal.runtime.threads import after_detached, call
+from ._internal.transport.pool import LONGEST_PAUSE
+from .aggregator import Columns, Connect, Number, OnError, Store, V
 from .asynclock import Holder, Lock, Semaphore
-from .client import LONGEST_PAUSE, Client
+from .client import Client
 from .completion import Complete
+from .connections import ClientLike
 from .exceptions import LostError, NotAppliedError, PhononError, UnknownOutcomeError
 from .update import Update
 
@@ -40,7 +45,7 @@ class Reference:
         self._factory = factory
         self._sync: Optional[reference.Reference] = None
 
-    def __await__(self) -> Any:
+    def __await__(self) -> Generator[object, None, "Reference"]:
         return self.__aenter__().__await__()
 
     async def __aenter__(self) -> "Reference":
@@ -127,8 +132,8 @@ class LruCache:
     expire_all and Process.close wait for such calls.
     """
 
-    def __init__(self, max_entries: int = 10000, **options: Any) -> None:
-        self._sync = cache.LruCache(max_entries, **options)
+    def __init__(self, max_entries: int = 10000, *, on_error: Optional[Callable[[Any, Exception], object]] = None):
+        self._sync = cache.LruCache(max_entries, on_error=on_error)
         self._yielded = 0.0
 
     def __len__(self) -> int:
@@ -188,19 +193,37 @@ class LruCache:
         await call(self._sync.purge)
 
 
-class Aggregator:
+class _LazyAggregator(aggregator.Aggregator[Any]):
+    _opens_later = True
+
+
+class Aggregator(Generic[V]):
     """The asyncio version of phonond.Aggregator. It takes the same arguments, and starts at its first use.
 
     connect and store may be coroutine functions, which run in the loop. A cancelled add has not added its event.
     """
 
+    @overload
+    def __init__(
+        self: "Aggregator[Number]", name: str, fields: Mapping[str, Literal["sum"]], *,
+        connect: Connect = ..., table: Optional[str] = ..., key: Columns = ..., store: Store = ..., every: float = ...,
+        client: ClientLike = ..., store_timeout: float = ..., ttl: float = ..., on_error: OnError = ...,
+    ) -> None: ...
+
+    @overload
+    def __init__(
+        self: "Aggregator[Any]", name: str, fields: Mapping[str, str], *,
+        connect: Connect = ..., table: Optional[str] = ..., key: Columns = ..., store: Store = ..., every: float = ...,
+        client: ClientLike = ..., store_timeout: float = ..., ttl: float = ..., on_error: OnError = ...,
+    ) -> None: ...
+
+    @documented_as(aggregator.Aggregator.__init__)
     def __init__(self, name: str, fields: Mapping[str, str], **options: Any) -> None:
-        self._sync = aggregator.Aggregator.__new__(aggregator.Aggregator)
-        self._sync._configure(name, fields, **options)
+        self._sync = _LazyAggregator(name, fields, **options)
         self._yielded = 0.0
         self._turn: Optional[Tuple[asyncio.AbstractEventLoop, asyncio.Lock]] = None
 
-    async def __aenter__(self) -> "Aggregator":
+    async def __aenter__(self) -> "Aggregator[V]":
         await self._prepare(None)
         return self
 
@@ -242,7 +265,7 @@ class Aggregator:
         await self._prepare(source)
         self._sync.add_many(rows, source=source, position=position)
 
-    async def get(self, key: Key) -> Optional[Row]:
+    async def get(self, key: Key) -> Optional[Dict[str, V]]:
         self._sync._loop = asyncio.get_running_loop()
         if not self._sync._started:
             await call(self._sync._open)
@@ -284,7 +307,7 @@ class Election:
                 if unrelated:
                     raise
             except (NotAppliedError, UnknownOutcomeError) as error:
-                if leadership.entered:
+                if leadership._entered:
                     raise
                 logger.warning("campaign failed, retrying: %s", error)
                 await asyncio.sleep(LONGEST_PAUSE)
@@ -299,6 +322,20 @@ class Process:
 
     AlreadyLocked = process.Process.AlreadyLocked
 
+    @overload
+    def __init__(
+        self, client: ClientLike = ..., *, name: Optional[str] = ..., ttl: Optional[float] = ..., meta: str = ...,
+        on_lost: Optional[Callable[[PhononError], object]] = ..., on_jeopardy: Optional[Callable[[bool], object]] = ...,
+        recover_failed_processes: bool = ...,
+    ) -> None: ...
+
+    @overload  # phonon's form
+    def __init__(
+        self, client: Union[ClientLike, float] = ..., host: Optional[str] = ..., *, name: Optional[str] = ...,
+        ttl: Optional[float] = ..., **options: Any,
+    ) -> None: ...
+
+    @documented_as(process.Process.__init__)
     def __init__(self, *args: Any, **options: Any) -> None:
         self.sync = process.Process(*args, **options)
         self.sync._facade = weakref.ref(self)
@@ -334,13 +371,22 @@ class Process:
 
     stop = close
 
-    def lock(self, name: str, *more: Any, **options: Any) -> Lock:
+    @undocumented("block")
+    def lock(
+        self, name: str, *more: Any, ttl: Optional[float] = None, shared: bool = False, delay: float = 0.0,
+        meta: str = "", blocking: bool = True, blocking_timeout: Optional[float] = None, block: bool = True,
+    ) -> Lock:
         """Returns a lock for use in async with. The arguments are those of phonond.Process.lock."""
-        return Lock(self._bound().lock(name, *more, **options))
+        return Lock(self._bound().lock(name, *more, ttl=ttl, shared=shared, delay=delay, meta=meta, blocking=blocking,
+                                       blocking_timeout=blocking_timeout, block=block))
 
-    def semaphore(self, name: str, limit: int, **options: Any) -> Semaphore:
+    def semaphore(
+        self, name: str, limit: int, *, permits: int = 1, blocking: bool = True,
+        blocking_timeout: Optional[float] = None,
+    ) -> Semaphore:
         """Returns a semaphore for use in async with. The arguments are those of phonond.Process.semaphore."""
-        return Semaphore(self._bound().semaphore(name, limit, **options))
+        return Semaphore(self._bound().semaphore(name, limit, permits=permits, blocking=blocking,
+                                                 blocking_timeout=blocking_timeout))
 
     def reference(self, resource: str) -> Reference:
         """Returns a reference to a resource, for use in async with."""
@@ -356,10 +402,13 @@ class Process:
         """Returns a leader election in which this process can campaign."""
         return Election(lambda: self.lock(name, meta=value), self.sync.election(name, value))
 
-    def on_completion(self, wants: Any, complete: Complete) -> None:
+    def on_completion(self, wants: Union[str, Callable[[str], bool]], complete: Complete) -> None:
         """Registers complete as the handler of orphaned completions: see phonond.Process.on_completion."""
         self._bound().on_completion(wants, complete)
 
     async def take_over(self, sample: Update) -> None:
         """Starts to execute the orphaned records of an update's class: see phonond.Process.take_over."""
         await call(self._bound().take_over, sample)
+
+
+_compat.install_asyncio()

@@ -35,18 +35,18 @@ class Holder:
     def __init__(self, sync: lock.Holder) -> None:
         self._sync = sync
         self._grants: Dict[Any, _Held] = {}
-        self.entered = False  # whether acquire has ever succeeded
+        self._entered = False  # whether acquire has ever succeeded
 
     async def acquire(self, blocking: Optional[bool] = None, blocking_timeout: Optional[float] = None) -> bool:
         """Acquires the lock or permits, and returns whether it succeeded: see phonond.Lock.acquire."""
         cancelled = threading.Event()
         try:
-            got = await call(self._sync.get, blocking, blocking_timeout, cancelled, undo=_release)
+            got = await call(self._sync._request, blocking, blocking_timeout, cancelled, undo=_release)
         except asyncio.CancelledError:
             cancelled.set()  # the thread releases a grant that arrives late
             raise
         if got is not None:
-            self.entered = True
+            self._entered = True
             self._grants[_task()] = _Held(got)
         return got is not None
 
@@ -108,7 +108,7 @@ class Holder:
 
     async def __aenter__(self: H) -> H:
         if not await self.acquire():
-            raise self._sync.refused()
+            raise self._sync._refused()
         self._latest().guard()
         return self
 

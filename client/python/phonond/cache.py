@@ -12,10 +12,10 @@ from ._internal.jobs import runs
 from ._internal.runtime import forks
 from ._internal.runtime.claims import Claim
 from ._internal.runtime.clock import Backoff, now
+from ._internal.transport.pool import SMALLEST_ARGUMENT_LIMIT
 from ._internal.updates import differences, merging, outbox
 from ._internal.updates.delivery import Change, Delivery, Failures, Goal, Outcome
 from ._internal.updates.upkeep import Upkeep
-from .client import SMALLEST_ARGUMENT_LIMIT
 from .exceptions import (
     BackPressureError, CacheError, EncodingError, NotAppliedError, PhononError, ReentrantCallError, TooLargeError,
     UnknownOutcomeError)
@@ -155,7 +155,7 @@ class LruCache:
         val._carrier = None
         entry = self._entries.get(key)
         if entry is not None:
-            fits = entry.size + size <= val._process.client._accepted_size and _same_collection(entry.update, val)
+            fits = entry.size + size <= val._process.client._pool.accepted_size and _same_collection(entry.update, val)
             return False if fits and self._combine(entry, val, size) else None
         if self._reason_to_wait(val) is not None:
             return None
@@ -237,8 +237,8 @@ class LruCache:
         """Whether an update belongs in an entry, and the result could be sent. Otherwise the entry must leave first."""
         if not _same_collection(entry.update, val):
             return False
-        client = val._process.client
-        if entry.size + size <= client._accepted_size or entry.update is val or entry.outbox.session.closed:
+        client = val._process.client._pool
+        if entry.size + size <= client.accepted_size or entry.update is val or entry.outbox.session.closed:
             return True
 
         claim = Claim()

@@ -3,11 +3,7 @@
 import functools
 import inspect
 import socket
-import threading
-import time
-import weakref
-from contextlib import contextmanager
-from typing import Any, Callable, Dict, Iterator, List, Mapping, Optional, Sequence, Tuple, Union
+from typing import Any, Dict, Optional
 
 import redis
 from redis.backoff import NoBackoff
@@ -15,25 +11,17 @@ from redis.connection import Connection, SSLConnection
 from redis.retry import Retry
 
 from ._internal.runtime import forks
-from ._internal.runtime.clock import Backoff, jitter, now
-from ._internal.transport.commands import Commands
-from ._internal.transport.link import TRANSIENT, Command, Link
+from ._internal.transport import targets
+from ._internal.transport.commands import Commands, Settings
+from ._internal.transport.methods import RedisMethods
 from ._internal.transport.nodes import DEFAULT_PORT, Address, Nodes
-from ._internal.transport.watchdog import Watchdog
-from .exceptions import ClosedError, ConfigError, EncodingError, NotAppliedError, TooLargeError, UnknownOutcomeError
-
-# Initial and maximum retry delay, in seconds. The delay doubles after each attempt.
-FIRST_PAUSE, LONGEST_PAUSE = 0.05, 1.0
-
-# Maximum number of idle connections in the pool.
-MAX_IDLE_CONNECTIONS = 10
+from ._internal.transport.pool import Pool
+from ._internal.transport.targets import Hosts
+from .exceptions import ConfigError
 
 # For how long connecting postpones a fork, in seconds. A child that is forked during getaddrinfo inherits the C
 # library's locks in a held state, and hangs in its own first connection.
 RESOLVE_TIME = 0.5
-
-# Every node accepts arguments of this size, in bytes.
-SMALLEST_ARGUMENT_LIMIT = 64 << 10
 
 # TCP keepalive detects within a minute that a silent connection was dropped although its node responds, as by a
 # firewall or a reboot. The usual default is two hours. Platforms have different subsets of these options.
@@ -47,21 +35,20 @@ def _accepts_option(kind: Any, option: str) -> bool:
     return any(option in inspect.signature(each.__init__).parameters for each in kind.__mro__)
 
 
-def _connect(connection: Connection) -> None:
+def _dial(kind: Any, address: Address, options: Dict[str, Any]) -> Connection:
+    connection: Connection = kind(host=address.host, port=address.port, **options)
     with forks.postponed(RESOLVE_TIME):
         connection.connect()
+    return connection
 
 
-def _dial(kind: Any, options: Dict[str, Any], timeout: float, address: Address) -> Link:
-    """Connects to one node. timeout applies to each step."""
-    options = {**options, "socket_connect_timeout": timeout, "socket_timeout": timeout}
-    connection = kind(host=address.host, port=address.port, **options)
-    _connect(connection)
-    return Link(address, connection, timeout)
-
-
-class Client:
+class Client(RedisMethods):
     """A thread-safe connection pool for a cluster. It also has redis-py's command methods, such as get and set.
+
+        Client("rediss://worker:secret@a.example.org,b.example.org/0?ssl_ca_certs=ca.crt")
+        Client("phonond-cluster/clients/client", region="us-east-1")
+
+    Arguments may add to a URL, but not contradict it. They override a directory.
 
     Commands, pipelines and transactions are not retried. After a pipeline's NotAppliedError, none of its commands was
     applied. A connection that breaks between watch and sending EXEC raises WatchError, and one that breaks later raises
@@ -72,38 +59,37 @@ class Client:
 
     The errors of pipelines and subscriptions are also instances of redis-py's ConnectionError or ResponseError.
 
-    :param hosts: the nodes: one address such as "localhost:6379", a list of addresses, or a list per region
-    :param region: the local region, whose nodes are preferred
-    :param db: the database number
-    :param ssl: whether to use TLS
+    :param hosts: a URL, redis://USER:PASSWORD@HOST:PORT,HOST:PORT/DB, or rediss:// for TLS. Or the path, with a slash,
+        of a client directory that phonond init has written. Or an address, a list of them, or a list per region
+    :param region: the local region, whose nodes are preferred. A URL has no regions
+    :param port: the port of hosts that have none. Default: 6379
+    :param db: the database number. Default: 0
+    :param ssl: whether to use TLS with plain addresses. Before redis-py 6, they also need ssl_check_hostname=True
     :param connect_timeout: the connect timeout per node, in seconds
     :param reply_timeout: how long to wait for a reply before failing over to another node, in seconds. A
         blocking command also gets the time that it asks for, while its node answers pings
     :param timeout: the total timeout of a command including retries, in seconds
-    :param options: username, password, ssl_ca_certs and other redis-py connection options
+    :param options: other connection options of redis-py, such as ssl_ca_certs, ssl_certfile and ssl_keyfile
     """
 
     def __init__(
-        self, hosts: Union[str, Sequence[str], Mapping[str, Sequence[str]]] = "localhost", *,
-        region: Optional[str] = None, port: int = DEFAULT_PORT, db: int = 0, ssl: bool = False,
-        connect_timeout: float = 2.0, reply_timeout: float = 3.0, timeout: float = 15.0, **options: Any,
+        self, hosts: Hosts = "localhost", *, region: Optional[str] = None, port: Optional[int] = None,
+        db: Optional[int] = None, username: Optional[str] = None, password: Optional[str] = None,
+        ssl: Optional[bool] = None, connect_timeout: float = 2.0, reply_timeout: float = 3.0, timeout: float = 15.0,
+        **options: Any,
     ) -> None:
-        if isinstance(hosts, str):
-            hosts = [hosts]
-        self._nodes = Nodes(hosts if isinstance(hosts, Mapping) else {"": hosts}, region, port)
+        named = {"port": port, "db": db, "username": username, "password": password, "ssl": ssl}
+        options.update((name, value) for name, value in named.items() if value is not None)
+        regions, options = targets.resolve(hosts, options)
+        self._nodes = Nodes(regions, region, options.pop("port", DEFAULT_PORT))
         if min(connect_timeout, reply_timeout, timeout) <= 0:
             raise ConfigError("timeouts must be positive")
-
-        self.timeout = timeout
-        self.db = db
-        self.patience = reply_timeout
         if options.get("socket_timeout") is None:  # an unlimited handshake would never fail over
             options.pop("socket_timeout", None)
-        self.pipeline_timeout: float = max(reply_timeout, options.get("socket_timeout", 0))
 
-        self._class = SSLConnection if ssl else Connection
+        self.db: int = options.setdefault("db", 0)
+        self._class = SSLConnection if options.pop("ssl", False) else Connection
         self._options: Dict[str, Any] = {
-            "db": db,
             "socket_connect_timeout": connect_timeout,
             "socket_timeout": connect_timeout,
             "socket_keepalive": True,
@@ -119,28 +105,33 @@ class Client:
         except (TypeError, redis.RedisError) as error:
             raise ConfigError(f"invalid option: {error}") from error
 
-        self.has_merge = False  # whether REF.MERGE has succeeded; a cluster never drops support for it
-        self._accepted_size = SMALLEST_ARGUMENT_LIMIT
-        self._config_forbidden = False
-        self._commands: Optional[Commands] = None
-        self._mu = threading.RLock()
-        self._idle: List[Link] = []
-        self._dedicated: List["weakref.ref[Link]"] = []
-        self._watchdog = Watchdog(functools.partial(_dial, self._class, self._options, reply_timeout), reply_timeout)
-        self._closed = False
-        forks.watch(self)
+        self._pool = Pool(self._nodes, functools.partial(_dial, self._class), self._options, timeout, reply_timeout,
+                          max(reply_timeout, options.get("socket_timeout", 0)))
+        self._redis: Optional[Commands] = None
 
-    def __getattr__(self, name: str) -> Any:
-        if name.startswith("_") or not hasattr(Commands, name):
-            raise AttributeError(f"'Client' object has no attribute {name!r}")
-        if self._commands is None:
-            self._commands = Commands(self, redis.ConnectionPool(connection_class=self._class, **self._options))
-        return getattr(self._commands, name)
+    @classmethod
+    def from_url(cls, url: str, **options: Any) -> "Client":
+        """redis-py's spelling of Client(url)."""
+        return cls(url, **options)
+
+    def __repr__(self) -> str:
+        return f"<phonond.Client {','.join(sorted(map(str, self._nodes.order())))} db={self.db}>"
 
     @property
-    def client(self) -> "Client":
-        """This client. Exists because phonon's connect returns an object with a client attribute."""
-        return self
+    def _commands(self) -> Commands:
+        if self._redis is None:
+            settings = Settings(connection_class=self._class, **self._options)
+            self._redis = Commands(lambda *args: self.execute(*args), self._pool, settings)
+        return self._redis
+
+    @property
+    def timeout(self) -> float:
+        """The total timeout of a command including retries, in seconds."""
+        return self._pool.timeout
+
+    @timeout.setter
+    def timeout(self, seconds: float) -> None:
+        self._pool.timeout = seconds
 
     def __enter__(self) -> "Client":
         return self
@@ -150,217 +141,11 @@ class Client:
 
     def close(self) -> None:
         """Closes the connections. Close every Process that uses the client first."""
-        with self._mu:
-            self._closed = True
-            idle, self._idle = self._idle, []
-            dedicated, self._dedicated = self._dedicated, []
-        for link in *idle, *(each() for each in dedicated):
-            if link is not None:
-                link.close()
-        self._watchdog.close()
-
-    def _forked(self) -> None:
-        self._mu = threading.RLock()
-        self._nodes._forked()
-        idle, self._idle = self._idle, []
-        for link in idle:
-            link.close()  # closes only the child's copy of the socket
+        self._pool.close()
 
     def execute(self, *args: Any) -> Any:
         """Sends a command without retrying, and returns the reply.
 
         NotAppliedError means that the command had no effect; UnknownOutcomeError, that it may have been applied.
         """
-        with self.link() as link:
-            return link.call(*args)
-
-    def persist(self, *args: Any, waits: float = 0.0, within: Optional[float] = None) -> Any:
-        """Sends a command, retrying on other nodes until one replies.
-
-        Use it only for commands that are safe to apply twice, or late.
-        """
-        return self.attempts(*args, waits=waits, within=within)[0]
-
-    def attempts(self, *args: Any, waits: float = 0.0, within: Optional[float] = None) -> Tuple[Any, int]:
-        """Like persist, but also returns how many attempts may have reached a node."""
-        end = now() + waits + (self.timeout if within is None else within)
-        pause = FIRST_PAUSE
-        sent = 0
-        while True:
-            try:
-                with self.link(end - now()) as link:
-                    return link.call(*args, waits=waits, within=end - now()), sent + 1
-            except ClosedError:
-                raise
-            except (NotAppliedError, UnknownOutcomeError) as error:
-                sent += isinstance(error, UnknownOutcomeError)
-                if now() + pause >= end:
-                    if sent and not isinstance(error, UnknownOutcomeError):
-                        raise UnknownOutcomeError(f"an earlier attempt may have been applied: {error}") from error
-                    raise
-            time.sleep(jitter(pause))
-            pause = min(2 * pause, LONGEST_PAUSE)
-
-    def persist_all(self, commands: Sequence[Command], on_unknown: Callable[[], None] = lambda: None) -> List[Any]:
-        """Like persist, for a pipeline. Error replies are returned as exceptions.
-
-        :param on_unknown: called when the outcome of an attempt is unknown
-        """
-        results: List[Any] = [None] * len(commands)
-        todo = list(range(len(commands)))
-        backoff = Backoff(self.timeout)
-        unknown = False
-        while todo:
-            try:
-                with self.link() as link:
-                    found = link.pipeline([commands[i] for i in todo])
-            except NotAppliedError as error:
-                found = [error] * len(todo)
-
-            for i, reply in zip(todo, found):
-                results[i] = reply
-            if any(isinstance(reply, UnknownOutcomeError) for reply in found):
-                unknown = True
-                on_unknown()
-
-            todo = [i for i in todo if isinstance(results[i], TRANSIENT)]
-            if len(todo) < len(found):
-                backoff.reset()
-
-            if todo and not backoff.sleep():
-                last = results[todo[0]]
-                if unknown and not isinstance(last, UnknownOutcomeError):
-                    raise UnknownOutcomeError(f"an earlier attempt may have been applied: {last}") from last
-                raise last
-        return results
-
-    def check_key(self, key: str) -> None:
-        """Raises EncodingError if a key cannot be encoded. Such a key would fail every pipeline that contains it."""
-        try:
-            key.encode(self._options.get("encoding", "utf-8"), self._options.get("encoding_errors", "strict"))
-        except UnicodeError as error:
-            raise EncodingError(f"{key!r} cannot be a key: {error}") from error
-
-    def check_size(self, key: str, size: int) -> None:
-        """Raises TooLargeError if a value exceeds the nodes' limit. A node would disconnect, hiding the outcome."""
-        if size <= self._accepted_size:
-            return
-        limit = self._configured_size()
-        if limit is None:  # probe the limit with PING
-            try:
-                self.persist("PING", bytes(size), within=self.patience)
-            except (redis.ResponseError, UnknownOutcomeError) as error:
-                self.persist("PING")  # raises if the cause is an outage rather than the size
-                raise TooLargeError(f"{key} has {size} bytes, which exceeds the nodes' resp.max_bulk") from error
-            limit = size
-
-        if size > limit:
-            raise TooLargeError(f"{key} has {size} bytes, and the nodes' resp.max_bulk is {limit}")
-        self._accepted_size = limit
-
-    def _configured_size(self) -> Optional[int]:
-        """Returns the nodes' limit for a value, or None if this user may not read it."""
-        if self._config_forbidden:  # each further attempt would add to ACL LOG
-            return None
-        try:
-            return int(self.persist("CONFIG", "GET", "proto-max-bulk-len")[1])
-        except redis.ResponseError as error:
-            self._config_forbidden = isinstance(error, redis.exceptions.NoPermissionError)
-            return None
-
-    @contextmanager
-    def link(self, within: Optional[float] = None) -> Iterator[Link]:
-        """Borrows a pooled connection, for commands that must share one."""
-        link = self.borrow(within)
-        try:
-            yield link
-        except redis.ResponseError:
-            self.give_back(link)
-            raise
-        except BaseException as error:
-            link.close()
-            if isinstance(error, (UnknownOutcomeError, NotAppliedError)):
-                self.leave(link.address)
-            raise
-        else:
-            self.give_back(link)
-
-    def borrow(self, within: Optional[float] = None) -> Link:
-        """Takes a connection from the pool, or opens one. Pass it to give_back, or close it."""
-        forks.check()
-        return self._get_idle() or self.connect(within)
-
-    def dedicate(self) -> Link:
-        """Opens a connection outside the pool, which close closes."""
-        link = self.connect()
-        with self._mu:
-            if not self._closed:
-                self._dedicated = [weakref.ref(link), *(each for each in self._dedicated if each() is not None)]
-                return link
-        link.close()
-        raise ClosedError("the client is closed")
-
-    def connect(self, within: Optional[float] = None, each: Optional[float] = None) -> Link:
-        """Connects to the first node that responds. within is the total timeout, each the timeout per node."""
-        forks.check()
-        end = now() + (self.timeout if within is None else within)
-        options = dict(self._options)
-        if each is not None:  # redis-py applies socket_timeout to its AUTH and SELECT too
-            for name in "socket_connect_timeout", "socket_timeout":
-                options[name] = min(options[name], max(each, 0.001))
-
-        failures: List[str] = []
-        cause: Optional[Exception] = None
-        for address in self._nodes.order():
-            if self._closed:
-                raise ClosedError("the client is closed")
-            if failures and now() >= end:
-                break
-
-            connection = self._class(host=address.host, port=address.port, **options)
-            link = Link(address, connection, options["socket_connect_timeout"])
-            try:
-                _connect(connection)
-                link.greet()
-            except (redis.RedisError, NotAppliedError, UnknownOutcomeError, OSError) as error:
-                link.close()
-                if isinstance(error, redis.AuthenticationError) or str(error).startswith(("WRONGPASS", "NOPERM")):
-                    raise  # all nodes have the same users, so failing over would not help
-                self._nodes.failed(address)
-                failures.append(f"{address}: {error}")
-                cause = error
-                continue
-            self._nodes.works(address)
-            return Link(address, connection, self.patience, self._watchdog)
-        raise NotAppliedError("no node answered: " + "; ".join(failures)) from cause
-
-    def _get_idle(self) -> Optional[Link]:
-        while True:
-            with self._mu:
-                if self._closed:
-                    raise ClosedError("the client is closed")
-                if not self._idle:
-                    return None
-                link = self._idle.pop()
-            if link.reusable():
-                return link
-            link.close()
-
-    def give_back(self, link: Link) -> None:
-        """Returns a connection to the pool. If it is closed, its node counts as failed."""
-        if link.closed:
-            return self.leave(link.address)
-        with self._mu:
-            if not self._closed and len(self._idle) < MAX_IDLE_CONNECTIONS:
-                self._idle.append(link)
-                return
-        link.close()
-
-    def leave(self, address: Address) -> None:
-        """Marks a node as failed, and closes the idle connections to it."""
-        self._nodes.failed(address)
-        with self._mu:
-            left = [link for link in self._idle if link.address == address]
-            self._idle = [link for link in self._idle if link.address != address]
-        for link in left:
-            link.close()
+        return self._pool.execute(*args)

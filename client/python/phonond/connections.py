@@ -1,34 +1,91 @@
-"""The default Client, for processes that are created without one."""
+"""The default Client, for processes and aggregators that are created without one."""
 
 import logging
-from typing import Any, List, Mapping, Optional, Sequence, Union
+import os
+from typing import Any, List, Optional, Union, overload
 
+from ._internal.runtime.signatures import undocumented
+from ._internal.transport import targets
+from ._internal.transport.targets import Hosts as Hosts
 from .client import Client
 from .exceptions import ConfigError
+
+logger = logging.getLogger("phonond")
 
 # phonon uses this database rather than 0.
 PHONON_DB = 1
 
-Hosts = Union[str, Sequence[str], Mapping[str, Sequence[str]]]
+# A Client, the URL or directory for a new one, or None for the default one.
+ClientLike = Union[Client, str, "os.PathLike[str]", None]
 
 connection: Optional[Client] = None  # set by configure
+_warned = False
 
 
+@overload
+def configure(
+    hosts: Hosts, *, region: Optional[str] = ..., db: int = ..., username: Optional[str] = ...,
+    password: Optional[str] = ..., connect_timeout: float = ..., reply_timeout: float = ..., timeout: float = ...,
+    **options: Any,
+) -> Client: ...
+
+
+@overload  # phonon's form
+def configure(
+    hosts: Optional[Hosts] = ..., quorum_size: Optional[int] = ..., shard_size: Optional[int] = ...,
+    shards: Optional[int] = ..., log_level: Optional[int] = ..., **options: Any,
+) -> Client: ...
+
+
+@undocumented("quorum_size", "shard_size", "shards", "log_level", "config")
 def configure(
     hosts: Optional[Hosts] = None, quorum_size: Optional[int] = None, shard_size: Optional[int] = None,
     shards: Optional[int] = None, log_level: Optional[int] = None, *, config: Optional[Hosts] = None,
-    region: Optional[str] = None, db: int = PHONON_DB, **options: Any,
+    region: Optional[str] = None, **options: Any,
 ) -> Client:
-    """Sets the default cluster: {"region": ["host:port", ...], ...}. Every host serves all keys.
+    """Creates the default client, which processes and aggregators use. The arguments are those of Client.
 
-    The options are those of Client, except that db defaults to 1, as in phonon. config is phonon's name for hosts.
-    phonon's quorum_size, shard_size and shards are ignored, because the cluster replicates the keys.
+        phonond.configure("rediss://worker:secret@a.example.org,b.example.org?ssl_ca_certs=ca.crt")
+        phonond.configure("phonond-cluster/clients/client")  # as written by phonond init
+
+    With plain addresses in place of a URL or a directory, db defaults to 1 rather than 0, with a warning.
     """
     global connection
-    connection = Client(hosts or config or [], region=region, db=db, **options)
     if log_level is not None:
-        logging.getLogger("phonond").setLevel(log_level)
+        logger.setLevel(log_level)
+    connection = _new_client(hosts or config or [], region=region, **options)
     return connection
+
+
+def _new_client(hosts: Hosts, **options: Any) -> Client:
+    """Like Client, but plain addresses default to phonon's database."""
+    global _warned
+    if "db" in options or targets.has_settings(hosts):
+        return Client(hosts, **options)
+    created = Client(hosts, db=PHONON_DB, **options)
+    if not _warned:
+        _warned = True
+        # It is logged, because a Python warning would stop a program that runs with -W error.
+        logger.warning(
+            "phonond uses database 1 by default here, as phonon does, but other clients use database 0, and locks in "
+            "different databases do not exclude each other. Pass db=1 to phonond.configure to keep this database; in a "
+            "new program, pass a URL such as redis://HOST:6379/0.")
+    return created
+
+
+def _resolve(given: ClientLike, **options: Any) -> Client:
+    """Returns the client that a Process or an Aggregator is to use."""
+    if given is None:
+        return client(**options)
+    if isinstance(given, (str, os.PathLike)):
+        if not targets.has_settings(given):
+            raise ConfigError("client must be a Client, a URL such as redis://HOST:6379, or a client directory's path")
+        if "host" in options:
+            raise ConfigError("host cannot be given together with a URL or a directory")
+        return Client(given, **options)
+    if options:
+        raise TypeError(f"{', '.join(options)} cannot be given together with a client")
+    return given
 
 
 def client(**options: Any) -> Client:
@@ -36,11 +93,11 @@ def client(**options: Any) -> Client:
     if options:
         if connection is not None and "host" not in options and "port" not in options:
             raise ConfigError(f"pass {', '.join(options)} to phonond.configure, or also pass a host")
-        options.setdefault("db", PHONON_DB)
-        return Client(options.pop("host", "localhost"), **options)
+        return _new_client(options.pop("host", "localhost"), **options)
     return connection or configure("localhost")
 
 
-def connect(hosts: Optional[List[str]] = None, port: int = 6379, db: int = PHONON_DB) -> Client:
+def connect(hosts: Optional[List[str]] = None, port: Optional[int] = None, db: Any = ...) -> Client:
     """Like configure, with the signature of phonon 2."""
-    return configure(hosts or ["localhost"], port=port, db=db)
+    options: Any = {} if db is ... else {"db": db}
+    return configure(hosts or ["localhost"], port=port, **options)

@@ -6,7 +6,7 @@ from typing import Callable, Optional
 
 from ._internal.sessions.session import Session
 from ._internal.transport import replies
-from .client import LONGEST_PAUSE
+from ._internal.transport.pool import LONGEST_PAUSE
 from .exceptions import LostError, NotAppliedError, UnknownOutcomeError
 from .lock import Lock
 
@@ -56,6 +56,5 @@ class Election:
     def leader(self) -> Optional[str]:
         """Returns the leader's value, or None if there is no leader."""
         info = self._session.client.persist("LOCK.INFO", self._name)
-        if info is None:
-            return None
-        return replies.text(replies.mapping(replies.mapping(info)["holders"][0])["meta"])
+        holders = [] if info is None else replies.mapping(info)["holders"]  # a lock in its delay has none
+        return replies.text(replies.mapping(holders[0])["meta"]) if holders else None

@@ -46,13 +46,13 @@ class Holder:
     def acquire(self, blocking: Optional[bool] = None, blocking_timeout: Optional[float] = None) -> bool:
         """Acquires the lock or permits, in FIFO order, and returns True. Returns False after blocking_timeout seconds,
         or immediately if it would have to wait and blocking is false. The defaults come from the constructor."""
-        got = self.get(blocking, blocking_timeout, None)
+        got = self._request(blocking, blocking_timeout, None)
         if got is None:
             return False
         self._all.append((self._mark(), got))
         return True
 
-    def get(
+    def _request(
         self, blocking: Optional[bool], blocking_timeout: Optional[float], cancelled: Optional[threading.Event],
     ) -> Optional[grant.Grant]:
         """Like acquire, but returns the grant instead of storing it. Setting cancelled aborts the wait."""
@@ -63,9 +63,10 @@ class Holder:
 
     @property
     def key(self) -> str:
+        """The key in the cluster, or the first of several."""
         return self._claim.keys[0]
 
-    def refused(self) -> NotAcquiredError:
+    def _refused(self) -> NotAcquiredError:
         return NotAcquiredError(f"another client holds {', '.join(self._claim.keys)}")
 
     def release(self) -> None:
@@ -141,11 +142,12 @@ class Lock(Holder):
 
     @property
     def name(self) -> str:
+        """redis-py's name for key."""
         return self._claim.keys[0]
 
     def __enter__(self) -> "Lock":
         if not self.acquire():
-            raise self.refused()
+            raise self._refused()
         return self
 
     # Compatibility with redis-py

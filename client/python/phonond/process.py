@@ -3,18 +3,20 @@
 import threading
 import uuid
 import weakref
-from typing import Any, Callable, List, Optional, Protocol, Sequence, Union
+from typing import Any, Callable, List, Optional, Protocol, Sequence, Union, overload
 
 from . import connections
 from ._internal.jobs.scheduler import Scheduler
 from ._internal.records.kinds import Kind
 from ._internal.records.records import Classes
+from ._internal.runtime.signatures import undocumented
 from ._internal.sessions import exits
 from ._internal.sessions.session import DEFAULT_TTL, LONGEST_TTL, SHORTEST_TTL, Session
 from ._internal.updates.outbox import Outbox, report_jobs
 from ._internal.updates.takeover import Takeover
 from .client import Client
 from .completion import Complete, Completion, NotMineError
+from .connections import ClientLike
 from .election import Election
 from .exceptions import NotAcquiredError, PhononError
 from .lock import Lock
@@ -51,25 +53,34 @@ class Process:
 
     In a forked child, the Process holds nothing and opens its own session.
 
-    :param client: the Client to use. Default: the one from phonond.configure. A number is phonon's process_ttl.
-    :param host: a node address, to create a dedicated Client
-    :param hosts: several node addresses, to create a dedicated Client
+    :param client: a Client, or the URL or directory for a new one. Default: the one from phonond.configure
     :param name: shown to operators
     :param ttl: the session TTL, in seconds
     :param meta: free text shown to operators
     :param on_lost: called with the reason, in its own thread, when the process loses anything it holds
     :param on_jeopardy: called with True when no keepalive has succeeded for half of the TTL, and with False when one
         succeeds again
-    :param heartbeat_interval: phonon's alternative to ttl, which is five times this value
     :param recover_failed_processes: whether to execute records that other processes left behind
-    :param process_ttl: ignored, like session_length, because a reference lasts as long as the session
-    :param options: options for the dedicated Client, such as port
     """
 
     AlreadyLocked = NotAcquiredError
 
+    @overload
     def __init__(
-        self, client: Union[Client, float, None] = None, host: Optional[str] = None, *,
+        self, client: ClientLike = ..., *, name: Optional[str] = ..., ttl: Optional[float] = ..., meta: str = ...,
+        on_lost: Optional[Callable[[PhononError], object]] = ..., on_jeopardy: Optional[Callable[[bool], object]] = ...,
+        recover_failed_processes: bool = ...,
+    ) -> None: ...
+
+    @overload  # phonon's form
+    def __init__(
+        self, client: Union[ClientLike, float] = ..., host: Optional[str] = ..., *, name: Optional[str] = ...,
+        ttl: Optional[float] = ..., **options: Any,
+    ) -> None: ...
+
+    @undocumented("host", "hosts", "heartbeat_interval", "process_ttl", "session_length", "options")
+    def __init__(
+        self, client: Union[ClientLike, float] = None, host: Optional[str] = None, *,
         hosts: Optional[Sequence[str]] = None, name: Optional[str] = None, ttl: Optional[float] = None, meta: str = "",
         on_lost: Optional[Callable[[PhononError], object]] = None,
         on_jeopardy: Optional[Callable[[bool], object]] = None, heartbeat_interval: Optional[float] = None,
@@ -77,21 +88,17 @@ class Process:
     ) -> None:
         if host or hosts:
             options["host"] = host or hosts
-        if isinstance(client, (int, float)):
+        if isinstance(client, (int, float)):  # phonon's Process(process_ttl)
             process_ttl = session_length = client
             client = None
-        if client is None:
-            client = connections.client(**options)
-        elif options:
-            raise TypeError(f"{', '.join(options)} cannot be given together with a client")
         if ttl is None:
             ttl = _ttl_for(heartbeat_interval)
 
-        self.client = client
+        self.client: Client = connections._resolve(client, **options)
         self.process_ttl = process_ttl
         self.session_length = session_length
         self.heartbeat_interval = heartbeat_interval or ttl / MISSED_HEARTBEATS
-        self._session = Session(client, name or uuid.uuid4().hex, ttl, meta, on_lost, on_jeopardy)
+        self._session = Session(self.client._pool, name or uuid.uuid4().hex, ttl, meta, on_lost, on_jeopardy)
         self._session.owner = weak = weakref.ref(self)
         self._facade: Callable[[], Any] = lambda: None  # returns the phonond.asyncio.Process that wraps this one
 
@@ -155,13 +162,14 @@ class Process:
     def __exit__(self, *exc: object) -> None:
         self.close()
 
+    @undocumented("block")
     def lock(
         self, name: str, *more: Any, ttl: Optional[float] = None, shared: bool = False, delay: float = 0.0,
         meta: str = "", blocking: bool = True, blocking_timeout: Optional[float] = None, block: bool = True,
     ) -> Lock:
         """Returns a lock, which a with statement acquires.
 
-        :param name: the key. Unlike phonon, this does not append ".lock".
+        :param name: the key
         :param more: further keys, acquired atomically with the same token
         :param ttl: the maximum hold time, in seconds. Default: as long as the session
         :param shared: whether other shared holders may hold the lock concurrently
@@ -169,9 +177,8 @@ class Process:
         :param meta: free text shown to operators
         :param blocking: whether to wait for the lock. If false, with raises NotAcquiredError when the lock is held.
         :param blocking_timeout: how long to wait, in seconds. Default: forever
-        :param block: phonon's name for blocking, also accepted as the second positional argument
         """
-        if len(more) == 1 and isinstance(more[0], bool):
+        if len(more) == 1 and isinstance(more[0], bool):  # phonon's lock(name, block)
             block, more = more[0], ()
         return Lock(self._session, (name, *more), ttl=ttl, shared=shared, delay=delay, meta=meta,
                     blocking=blocking and block, blocking_timeout=blocking_timeout)

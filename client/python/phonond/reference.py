@@ -30,7 +30,7 @@ def _set_default_process(provider: Callable[[], SessionOwner]) -> None:
 
 
 class Reference:
-    """A reference to a resource. Create it with Process.reference or, as in phonon, with Reference(resource).
+    """A reference to a resource. Create it with Process.reference.
 
     The cluster counts the references of all processes, including phonon's clients and the Go client. The key named
     after the resource may hold its payload, the data that the processes build together. A reference is released at the
@@ -52,14 +52,14 @@ class Reference:
         self._prepare(session if isinstance(session, Session) else session._session, name_of(resource))
         self.block = block
         try:
-            self.take()
+            self._take()
         except BaseException:
-            self.session.forget(self.owner)
-            self.session.check_orphans()
+            self._session.forget(self.owner)
+            self._session.check_orphans()
             raise
 
     @classmethod
-    def prepared(cls, session: Session, resource: str) -> "Reference":
+    def _prepared(cls, session: Session, resource: str) -> "Reference":
         """Returns a reference that has an owner name but is not acquired yet."""
         reference = cls.__new__(cls)
         reference._prepare(session, resource)
@@ -67,19 +67,19 @@ class Reference:
 
     def _prepare(self, session: Session, resource: str) -> None:
         self.resource = resource
-        self.session = session
+        self._session = session
         self._process: Any = session.owner()
         self.owner = new_owner(session.name)
         self.block = True  # the default for lock()
         self.force_expiry = False  # whether release completes the generation even if other references remain
-        self.missing = False  # whether the cluster has reported that the reference does not exist
+        self._missing = False  # whether the cluster has reported that the reference does not exist
         self.released = False
-        self.held: Optional[Held] = None
+        self._held: Optional[Held] = None
         self._generation = 0
 
-    def take(self) -> None:
+    def _take(self) -> None:
         """Acquires the reference. It is idempotent while the reference exists."""
-        checked(acquire_all(self.session, [self]))
+        checked(acquire_all(self._session, [self]))
 
     def __enter__(self) -> "Reference":
         return self
@@ -94,7 +94,7 @@ class Reference:
 
     def count(self) -> int:
         """Returns the number of references to the resource."""
-        return int(self.session.client.persist("REF.COUNT", self.resource))
+        return int(self._session.client.persist("REF.COUNT", self.resource))
 
     def lock(self, block: Optional[bool] = None, *, blocking_timeout: Optional[float] = None) -> Lock:
         """Returns the resource's lock, which phonon's clients and the Go client also use.
@@ -102,35 +102,35 @@ class Reference:
         :param block: whether to wait for it. If false, with raises Process.AlreadyLocked when the lock is held.
         """
         block = self.block if block is None else block
-        return Lock(self.session, (self.resource + ".lock",), blocking=block, blocking_timeout=blocking_timeout)
+        return Lock(self._session, (self.resource + ".lock",), blocking=block, blocking_timeout=blocking_timeout)
 
     @property
     def lost(self) -> bool:
         """Whether the reference was released or its session was lost."""
-        return self.released or self.held is None or self.held.error() is not None
+        return self.released or self._held is None or self._held.error() is not None
 
     def error(self) -> Optional[PhononError]:
         """Returns why the reference is not held, or None if it is held."""
-        if self.released or self.held is None:
+        if self.released or self._held is None:
             return LostError(f"the reference to {self.resource} was released")
-        return self.held.error()
+        return self._held.error()
 
-    def over(self) -> None:
+    def _over(self) -> None:
         """Records that the cluster has released the reference."""
         self.released = True
-        if self.held is not None:
-            self.session.drop(self.held)
+        if self._held is not None:
+            self._session.drop(self._held)
 
     def modified(self) -> int:
         """Increments and returns the resource's modification count.
 
         After an UnknownOutcomeError the modification may have been counted.
         """
-        return self._touch(self.session.client.execute("REF.TOUCH", self.resource, self.owner, "MODIFIED"))
+        return self._touch(self._session.client.execute("REF.TOUCH", self.resource, self.owner, "MODIFIED"))
 
     def times_modified(self) -> int:
         """Returns the resource's modification count in this generation."""
-        return self._touch(self.session.client.persist("REF.TOUCH", self.resource, self.owner))
+        return self._touch(self._session.client.persist("REF.TOUCH", self.resource, self.owner))
 
     def _touch(self, reply: Any) -> int:
         if reply is None:
@@ -162,9 +162,9 @@ class Reference:
             except NotAppliedError:
                 self.released = False
                 raise
-            self.over()
+            self._over()
 
-            lease = self.held.lease if self.held else None
+            lease = self._held.lease if self._held else None
             select_older = select or (lambda kind: _DISCARD_IF_EMPTY)
             job = Job.after_release(Purpose.REFERENCE, self.resource, self.owner, reply, lease, select_older, own)
             if job is not None and (select is not None or job.task is not None or self._backlogged()):
@@ -173,14 +173,14 @@ class Reference:
             return job is not None
         finally:
             if self.released:
-                self.over()
-                self.session.forget(self.owner)
+                self._over()
+                self._session.forget(self.owner)
                 if not clean:
-                    self.session.check_orphans()
+                    self._session.check_orphans()
 
     def _send_release(self, defer: bool) -> Any:
         """Sends REF.RELEASE and returns the reply. Retries are safe: the last owner gets the same reply again."""
-        client = self.session.client
+        client = self._session.client
         command = ("REF.RELEASE", self.resource, self.owner)
         if self.force_expiry:
             return client.persist(*command, "COMPLETE")
@@ -193,15 +193,15 @@ class Reference:
 
     def _backlogged(self) -> bool:
         """Whether pending completions are accumulating. At 1000, the cluster would reject new references."""
-        info = replies.mapping(self.session.client.persist("REF.INFO", self.resource))
+        info = replies.mapping(self._session.client.persist("REF.INFO", self.resource))
         return len(info["completions"]) >= MAX_PENDING
 
     def _finish(self, job: Job, wait: bool) -> None:
         """Runs the handlers in this thread, which may hold the resource's lock."""
-        error = self._process._scheduler.finish([job], self.session.wait_limit if wait else 0, inline=True).get(job)
+        error = self._process._scheduler.finish([job], self._session.wait_limit if wait else 0, inline=True).get(job)
         if job.may_hold_claim():
-            self.session.forget(self.owner)
-            self.session.check_orphans()
+            self._session.forget(self.owner)
+            self._session.check_orphans()
         if error is None:
             return
 
@@ -265,10 +265,10 @@ def acquire_all(session: Session, references: Sequence[Reference]) -> List[Optio
         lambda lease: [("REF.ACQUIRE", each.resource, each.owner, "SESSION", lease.id) for each in references])
     for each, reply in zip(references, found):
         if not isinstance(reply, Exception):
-            if each.held is not None:
-                session.drop(each.held)
+            if each._held is not None:
+                session.drop(each._held)
             each._generation = replies.numbers(reply)[1]
-            each.held = Held(lease, each.owner, (each.resource,))
-            each.missing = False
-            session.keep(each.held)
+            each._held = Held(lease, each.owner, (each.resource,))
+            each._missing = False
+            session.keep(each._held)
     return [reply if isinstance(reply, Exception) else None for reply in found]

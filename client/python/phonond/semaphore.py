@@ -21,5 +21,5 @@ class Semaphore(Holder):
 
     def __enter__(self) -> "Semaphore":
         if not self.acquire():
-            raise self.refused()
+            raise self._refused()
         return self

@@ -6,13 +6,15 @@ from functools import partial
 from numbers import Real
 from pickle import PickleError
 from types import MethodType
-from typing import Any, Collection, Dict, Iterable, List, Optional, Protocol, Sequence, Tuple, Type, TypeVar, Union
+from typing import (
+    Any, Collection, Dict, Iterable, List, Optional, Protocol, Sequence, Tuple, Type, TypeVar, Union, overload)
 
 from ._internal.jobs.job import Handler
 from ._internal.records import documents, payloads, pickles, records
 from ._internal.records.kinds import BATCH_SIZE, Kind
 from ._internal.runtime import forks
 from ._internal.runtime.clock import milliseconds, now
+from ._internal.runtime.signatures import undocumented
 from ._internal.transport import commands
 from ._internal.updates import differences, merging, outbox
 from ._internal.updates.delivery import Delivery, Goal, Outcome
@@ -52,13 +54,10 @@ class Update:
 
     :param process: holds the reference. Default: a global Process
     :param _id: the record's key in the application's database. Default: its key in the LruCache
-    :param database: for use by execute
     :param collection: distinguishes records with the same _id
-    :param spec: for use by execute: selects the record to change
     :param doc: for use by merge and execute: the change
     :param init_cache: whether to merge the change immediately, so that it is not lost if this process dies. Pass _id
         with it
-    :param block: whether to wait for locks
     :param hard_session: seconds after which the record is executed even if other references remain
     :param soft_session: seconds without a change after which the update is flushed from the cache
     """
@@ -95,6 +94,20 @@ class Update:
     _remainder: Optional[Tuple["Update", Dict[str, Any]]] = None  # the change since force_expiry, and the state with it
     _cached_kind: Optional[Kind] = None
 
+    @overload
+    def __init__(
+        self, process: Union[Process, AsyncProcess, None] = ..., _id: object = ..., *, collection: str = ...,
+        doc: object = ..., init_cache: bool = ..., hard_session: float = ..., soft_session: float = ...,
+    ) -> None: ...
+
+    @overload  # phonon's form
+    def __init__(
+        self, process: Union[Process, AsyncProcess, None] = ..., _id: object = ..., database: str = ...,
+        collection: str = ..., spec: Optional[Dict[str, Any]] = ..., doc: object = ..., init_cache: bool = ...,
+        block: bool = ..., hard_session: float = ..., soft_session: float = ...,
+    ) -> None: ...
+
+    @undocumented("database", "spec", "block")
     def __init__(
         self, process: Union[Process, AsyncProcess, None] = None, _id: Any = None, database: str = "test",
         collection: str = "test", spec: Optional[Dict[str, Any]] = None, doc: Any = None, init_cache: bool = False,
@@ -241,13 +254,14 @@ class Update:
         """The reference to the record. The first use acquires it."""
         delivery = self._current_delivery()
         delivery.check_process()
-        if delivery.outcome is None and not delivery.frozen and delivery.prepare().held is None:
+        if delivery.outcome is None and not delivery.frozen and delivery.prepare()._held is None:
             delivery.await_acquisition()
             merging.acquire(self._process._session, [delivery])
         assert delivery.reference is not None
         return delivery.reference
 
     def process(self) -> Any:
+        """Returns the Process that holds the reference."""
         return self._given_process
 
     def is_expired(self) -> bool:
@@ -401,7 +415,7 @@ class Update:
     def _check_mergeable(self) -> int:
         """Raises an error if the update cannot be merged as it is. Returns the size of its encoding."""
         size = self._checked_size()
-        self._process.client.check_size(self.resource_id, size)
+        self._process.client._pool.check_size(self.resource_id, size)
         return size
 
     def _checked_size(self) -> int:

@@ -95,7 +95,7 @@ class Case(unittest.TestCase):
         self.addCleanup(self.client.close)
         self.name = self.prefix + uuid.uuid4().hex
         self.login = self.create_user()
-        phonond.configure(nodes(), **self.login)
+        phonond.configure(nodes(), db=1, **self.login)
         self.app = self.client
         if self.login:
             self.app = phonond.Client(nodes(), db=1, **self.login)

@@ -26,8 +26,8 @@ from .harness import PACKAGE, TIMEOUT
 
 # The packages of _internal, and the public modules that they use. Each may import only those before it.
 LAYERS = [
-    "exceptions", "fields", "completion", "runtime", "transport", "client", "sessions", "jobs", "records", "reference",
-    "updates", "aggregation"]
+    "exceptions", "fields", "completion", "runtime", "transport", "sessions", "jobs", "records", "reference", "updates",
+    "aggregation"]
 
 # An expression for values that cross process boundaries, as the results and errors of a pool's tasks do.
 VALUES = """[

@@ -181,3 +181,9 @@ class LockTest(Case):
         second.campaign(lambda lock: order.append(first.leader()))
         thread.join()
         self.assertEqual(order, ["one", "two"])
+
+    def test_nobody_leads_while_the_lock_is_in_its_delay(self) -> None:
+        self.client.execute("LOCK.ACQUIRE", self.name, "owner", 1, "DELAY", 60000)
+        until(lambda: "owner" not in str(self.client.execute("LOCK.INFO", self.name)), "the lock to expire")
+        self.assertIsNotNone(self.client.execute("LOCK.INFO", self.name))
+        self.assertIsNone(self.process().election(self.name).leader())

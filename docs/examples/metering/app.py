@@ -16,7 +16,7 @@ import psycopg
 QUOTA = int(os.environ.get("QUOTA", 1000))  # calls per customer and hour
 PRICE = Decimal("0.0004")
 
-phonond.configure(os.environ["NODES"].split(","), db=0)
+phonond.configure("redis://" + os.environ["NODES"])
 usage = phonond.Aggregator("usage", {"calls": "sum", "cost": "sum"}, connect=lambda: psycopg.connect(os.environ["DSN"]),
                            table="usage", key=("customer", "hour"))
 

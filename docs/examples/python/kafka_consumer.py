@@ -57,7 +57,7 @@ def consume(consumer: Consumer) -> None:
 
 properties = {"group.id": "views", "auto.offset.reset": "earliest", **dict(arg.split("=", 1) for arg in sys.argv[1:])}
 signal.signal(signal.SIGTERM, lambda *_: sys.exit())
-phonond.configure(os.environ["NODES"].split(","), db=0)
+phonond.configure("redis://" + os.environ["NODES"])
 with phonond.Aggregator("views", {"n": "sum"}, connect=lambda: psycopg.connect(os.environ["DSN"]),
                         table="views", key="page", every=2) as views:
     while True:

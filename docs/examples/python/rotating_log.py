@@ -2,11 +2,12 @@
 
 import hashlib
 import os
+from typing import Any
 
 import phonond
 
 
-def count(views: phonond.Aggregator, path: str) -> None:
+def count(views: phonond.Aggregator[Any], path: str) -> None:
     """Counts the new lines of a file. Each line is a timestamp and a page, so the first one identifies the file."""
     with open(path, "rb") as log:
         first = log.readline()

@@ -5,12 +5,12 @@ from typing import Any, Callable, List, Optional, Sequence, Set
 
 import redis
 
-from ...client import Client
 from ...exceptions import ConfigError, NotAppliedError, UnknownOutcomeError
 from ..runtime.background import start_thread
 from ..runtime.claims import Latch
 from ..runtime.clock import Backoff
 from ..transport.link import Command, checked, unsupported
+from ..transport.pool import Pool
 from .rows import Schema
 
 logger = logging.getLogger("phonond")
@@ -38,7 +38,7 @@ class Cluster:
     """
 
     def __init__(
-        self, client: Client, schema: Schema, stores: bool, on_error: Optional[Callable[[Exception], object]],
+        self, client: Pool, schema: Schema, stores: bool, on_error: Optional[Callable[[Exception], object]],
     ) -> None:
         self.client = client
         self.schema = schema
@@ -65,7 +65,7 @@ class Cluster:
                 with self.client.link(CONTACT_TIME) as link:
                     link.greet()
                 answered.set()
-                self.declare(self.client.patience)
+                self.declare(self.client.reply_timeout)
             except Exception as error:
                 errors.append(error)
             finally:
@@ -74,7 +74,7 @@ class Cluster:
 
         if not start_thread("aggregator declaration", run):
             run()
-        if not answered.wait(CONTACT_TIME) or not ended.wait(self.client.patience):
+        if not answered.wait(CONTACT_TIME) or not ended.wait(self.client.reply_timeout):
             raise UnknownOutcomeError("no node has answered in time")
         if errors:
             raise errors[0]

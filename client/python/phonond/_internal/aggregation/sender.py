@@ -10,12 +10,12 @@ from typing import Any, Deque, Dict, List, Optional, Tuple, Union
 
 import redis
 
-from ...client import FIRST_PAUSE, LONGEST_PAUSE
 from ...exceptions import (
     BackPressureError, ClosedError, ConfigError, NotAppliedError, PhononError, SourceLostError, UnknownOutcomeError)
 from ..runtime.background import Background
 from ..runtime.claims import Latch
 from ..runtime.clock import now
+from ..transport.pool import FIRST_PAUSE, LONGEST_PAUSE
 from .cells import Key
 from .cluster import Cluster, is_full, is_reply, is_too_old
 from .positions import position_of

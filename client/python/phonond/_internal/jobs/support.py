@@ -2,9 +2,9 @@
 
 import redis
 
-from ...client import Client
 from ..runtime.clock import now
 from ..transport.link import unsupported
+from ..transport.pool import Pool
 
 # After the cluster has rejected a command, the older protocol is used for this many seconds.
 PROBE_INTERVAL = 3.0
@@ -14,7 +14,7 @@ COALESCE_INTERVAL = 60.0
 
 
 class JobSupport:
-    def __init__(self, client: Client) -> None:
+    def __init__(self, client: Pool) -> None:
         self._client = client
         self._confirmed = False
         self._probe_at = 0.0

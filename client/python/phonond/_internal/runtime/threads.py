@@ -13,6 +13,7 @@ from . import forks
 from .background import Signal
 from .claims import Latch
 from .coroutines import in_callback
+from .signatures import undocumented
 
 logger = logging.getLogger("phonond")
 
@@ -105,14 +106,13 @@ async def after_detached(f: Callable[..., T], *args: Any) -> T:
     return await call(run)
 
 
+@undocumented("adds_updates", "bounded")
 async def call(
     f: Callable[..., T], *args: Any, undo: Optional[Callable[[T], object]] = None, adds_updates: bool = False,
-    bounded: bool = False,
+    bounded: bool = False,  # whether the call may be queued behind other bounded calls
 ) -> T:
     """Calls a function in a thread. If the task is cancelled meanwhile, the function still runs to completion, and undo
     is called with its result.
-
-    :param bounded: whether the call may be queued behind other bounded calls
     """
     forks.check()
     loop = asyncio.get_running_loop()

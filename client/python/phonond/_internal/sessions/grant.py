@@ -116,7 +116,7 @@ def acquire(
 
     def within() -> Optional[float]:
         """Returns the timeout of a request including retries. It always allows for one full attempt."""
-        return None if end is None else min(max(end - now(), session.client.patience), session.client.timeout)
+        return None if end is None else min(max(end - now(), session.client.reply_timeout), session.client.timeout)
 
     def request(lease: Lease) -> Optional[List[int]]:
         nonlocal sent

@@ -12,13 +12,13 @@ from typing import Any, Callable, Dict, List, Optional, Protocol, Sequence, Set,
 
 import redis
 
-from ...client import FIRST_PAUSE, LONGEST_PAUSE, Client
 from ...exceptions import ClosedError, ConfigError, LostError, PhononError, SessionLostError
 from ..runtime import forks
 from ..runtime.clock import Backoff, jitter, milliseconds, now
 from ..runtime.coroutines import Loop, resolve
 from ..transport import replies
 from ..transport.link import Command, Link
+from ..transport.pool import FIRST_PAUSE, LONGEST_PAUSE, Pool
 from .lease import Held, Lease
 from .subscription import Subscription
 
@@ -49,7 +49,7 @@ class Session:
     """Tracks what a process holds in the cluster. It is thread-safe."""
 
     def __init__(
-        self, client: Client, name: str, ttl: float, meta: str,
+        self, client: Pool, name: str, ttl: float, meta: str,
         on_lost: Optional[Callable[[PhononError], object]], on_jeopardy: Optional[Callable[[bool], object]],
     ) -> None:
         if not SHORTEST_TTL <= ttl <= LONGEST_TTL:
@@ -183,7 +183,7 @@ class Session:
             raise
 
     def persist(self, *args: Any, waits: float = 0.0, within: Optional[float] = None) -> Any:
-        """Like Client.persist, for a command that acquires something for this session."""
+        """Like Pool.persist, for a command that acquires something for this session."""
         reply, attempts = self.client.attempts(*args, waits=waits, within=within)
         if attempts > 1:
             self.check_orphans()  # a hung node may apply the first attempt after the grant has been released

@@ -1,20 +1,21 @@
 """redis-py's methods, such as get and set, for a Client."""
 
 import threading
-from typing import Any, Callable, ContextManager, Optional, Protocol
+from typing import Any, Callable, Optional
 
 import redis
 
-from .link import Link, checked
-from .pipelines import EMPTY_RESPONSE, NEVER_DECODE, Pipeline, Pool, convert
-from .subscriptions import Dialer, Monitor, PubSub
+from .link import checked
+from .pipelines import EMPTY_RESPONSE, NEVER_DECODE, Pipeline, convert
+from .pool import Pool
+from .subscriptions import Monitor, PubSub
 
 
-class Transport(Pool, Dialer, Protocol):
-    """The part of Client that redis-py's methods run on."""
+class Settings(redis.ConnectionPool):  # type: ignore[misc]
+    """The pool from which redis-py reads its options."""
 
-    def execute(self, *args: Any) -> Any: ...
-    def link(self) -> ContextManager[Link]: ...
+    def __repr__(self) -> str:
+        return "phonond"  # that of some versions has the password, and is part of a pipeline's
 
 
 class _Capture(threading.local):
@@ -26,10 +27,11 @@ _capture = _Capture()
 
 
 class Commands(redis.Redis):  # type: ignore[misc]
-    """Sends commands through a Client. The pool never connects: redis-py only reads the options from it."""
+    """Sends commands through a Client's execute and its Pool."""
 
-    def __init__(self, client: Transport, pool: redis.ConnectionPool) -> None:
-        super().__init__(connection_pool=pool)
+    def __init__(self, execute: Callable[..., Any], client: Pool, settings: Settings) -> None:
+        super().__init__(connection_pool=settings)
+        self._execute = execute
         self._client = client
 
     def execute_command(self, *args: Any, **options: Any) -> Any:
@@ -42,7 +44,7 @@ class Commands(redis.Redis):  # type: ignore[misc]
             with self._client.link() as link:
                 [reply] = checked(link.pipeline([args], binary=[0]))
         else:
-            reply = self._client.execute(*args)
+            reply = self._execute(*args)
         return convert(self.response_callbacks, (args, options), reply)
 
     def pipeline(self, transaction: bool = True, shard_hint: Any = None) -> Pipeline:
@@ -52,7 +54,16 @@ class Commands(redis.Redis):  # type: ignore[misc]
         return PubSub(self._client, self.connection_pool, **options)
 
     def monitor(self) -> Monitor:
-        return Monitor(self._client)
+        return Monitor(self._client, self.connection_pool.get_encoder())
+
+    def client(self) -> Any:
+        """Returns a plain client with one connection to a node that responds. It has state, so it cannot fail over."""
+        link = self._client.connect()
+        link.close()
+        settings = self.connection_pool
+        options = {**settings.connection_kwargs, **link.address._asdict(), "socket_timeout": self._client.timeout}
+        return redis.Redis(connection_pool=Settings(connection_class=settings.connection_class, **options),
+                           single_connection_client=True)
 
 
 def capture(key: str, write: Callable[[], object]) -> Optional[bytes]:

@@ -18,13 +18,13 @@ class Address(NamedTuple):
     port: int
 
     def __str__(self) -> str:
-        return f"{self.host}:{self.port}"
+        return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
 
 
 def parse(text: str, port: int = DEFAULT_PORT) -> Address:
     """Parses HOST, HOST:PORT or [IPV6]:PORT."""
-    if "://" in text:
-        raise ConfigError("an address must be host:port, not a URL: pass db, password and ssl as options")
+    if "://" in text or "@" in text:
+        raise ConfigError("an address must be host:port: pass a URL by itself, as redis://HOST:PORT,HOST:PORT")
     host, colon, digits = text.rpartition(":")
     only_ipv6 = text.endswith("]") or ":" in host and not host.endswith("]")
     if not colon or only_ipv6:
@@ -44,7 +44,7 @@ class Nodes:
 
     def __init__(self, regions: Mapping[str, Sequence[str]], region: Optional[str], port: int = DEFAULT_PORT) -> None:
         if region is not None and region not in regions:
-            raise ConfigError(f"the region {region!r} has no hosts")
+            raise ConfigError(f"the region {region!r} has no hosts; only a client directory or a dict has regions")
         self._all: List[Address] = []
         self._failed: Dict[Address, float] = {}
         self._mu = threading.RLock()

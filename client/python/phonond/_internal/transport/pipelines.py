@@ -1,6 +1,6 @@
 """redis-py's pipelines and transactions, over a Client's connections."""
 
-from typing import Any, Dict, List, Mapping, Optional, Protocol, Sequence, Tuple
+from typing import Any, Dict, List, Mapping, Optional, Sequence, Tuple
 
 import redis
 from redis.client import Pipeline as RedisPipeline
@@ -9,6 +9,7 @@ from ...exceptions import NotAppliedError, UnknownOutcomeError
 from ..runtime.clock import Backoff
 from . import blocking
 from .link import TRANSIENT, Command, Link, for_redis_py, is_reply
+from .pool import Pool
 
 # A command with the options that redis-py's method has added.
 Call = Tuple[Command, Dict[str, Any]]
@@ -20,16 +21,6 @@ EMPTY_RESPONSE, NEVER_DECODE = "EMPTY_RESPONSE", "NEVER_DECODE"
 _STATEFUL = frozenset((
     "AUTH", "CLIENT", "HELLO", "MONITOR", "MULTI", "PSUBSCRIBE", "QUIT", "READONLY", "RESET", "SELECT", "SSUBSCRIBE",
     "SUBSCRIBE", "WATCH"))
-
-
-class Pool(Protocol):
-    """The part of Client that lends connections."""
-
-    timeout: float
-    pipeline_timeout: float
-
-    def borrow(self) -> Link: ...
-    def give_back(self, link: Link) -> None: ...
 
 
 def convert(callbacks: Mapping[str, Any], call: Call, reply: Any) -> Any:

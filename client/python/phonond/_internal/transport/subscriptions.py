@@ -5,14 +5,14 @@ import math
 import os
 import threading
 import time
-from typing import Any, List, Optional, Protocol
+from typing import Any, List, Optional
 
 from redis.client import Monitor as RedisMonitor, PubSub as RedisPubSub
 
 from ...exceptions import NotAppliedError, UnknownOutcomeError
 from ..runtime.clock import Backoff, jitter, now
 from .link import TRANSIENT, Command, Link, for_redis_py
-from .nodes import Address
+from .pool import Pool
 
 logger = logging.getLogger("phonond")
 
@@ -23,20 +23,10 @@ RECONNECT_PAUSE = 0.05
 _KINDS = {"": "channels", "P": "patterns", "S": "shard_channels"}
 
 
-class Dialer(Protocol):
-    """The part of Client that opens connections outside the pool."""
-
-    timeout: float
-
-    def dedicate(self) -> Link: ...
-    def leave(self, address: Address) -> None: ...
-    def get_encoder(self) -> Any: ...
-
-
 class PubSub(RedisPubSub):  # type: ignore[misc]
     """A subscription that moves to another node when its own fails. Messages that are published meanwhile are lost."""
 
-    def __init__(self, client: Dialer, *args: Any, **options: Any) -> None:
+    def __init__(self, client: Pool, *args: Any, **options: Any) -> None:
         self._client = client
         self._link: Optional[Link] = None  # None until the first command; closed while no node is connected
         self._mu = threading.RLock()
@@ -129,9 +119,9 @@ def _pause(backoff: Backoff, error: Exception) -> None:
 class Monitor(RedisMonitor):  # type: ignore[misc]
     """Reports the commands of one node that responds. It does not move, because other nodes see other commands."""
 
-    def __init__(self, client: Dialer) -> None:
+    def __init__(self, client: Pool, encoder: Any) -> None:
         try:
-            self.connection = _Feed(client.dedicate(), client.get_encoder())
+            self.connection = _Feed(client.dedicate(), encoder)
         except NotAppliedError as error:
             raise for_redis_py(error)
 

@@ -144,7 +144,7 @@ class Delivery:
             self.resource = self.update.resource_id
             self.outbox.session.client.check_key(self.resource)
             self.outbox.add(self)
-            self.reference = Reference.prepared(self.outbox.session, self.resource)
+            self.reference = Reference._prepared(self.outbox.session, self.resource)
         return self.reference
 
     def escape(self) -> bool:
@@ -173,7 +173,7 @@ class Delivery:
     def move_to(self, outbox: Sender) -> None:
         """Moves the delivery to another Process. It keeps its owner name, and thus any receipt."""
         if self.reference is not None:
-            self.reference.session = outbox.session
+            self.reference._session = outbox.session
         outbox.add(self)
         self.outbox = outbox
 
@@ -189,7 +189,7 @@ class Delivery:
         reference = self.reference
         update = self.update
         merged = self.outcome is not Outcome.WITHDRAWN and not self.empty
-        lease = reference.held.lease if reference.held else None
+        lease = reference._held.lease if reference._held else None
         handler = update._handler() if merged else None
         purpose = Purpose.MERGE if merged else Purpose.RELEASE
         select = update._select_older

@@ -5,9 +5,9 @@ from typing import Any, Callable, List, Optional, Sequence
 
 import redis
 
-from ...client import Client
 from ...reference import Reference
 from ..transport.link import TRANSIENT, checked
+from ..transport.pool import Pool
 
 RECEIPT_MS = 600_000
 
@@ -22,7 +22,7 @@ def receipt(reference: Reference) -> str:
 
 
 def merge(
-    client: Client, reference: Reference, change: Callable[[Optional[bytes]], Optional[bytes]], options: Sequence[str],
+    client: Pool, reference: Reference, change: Callable[[Optional[bytes]], Optional[bytes]], options: Sequence[str],
 ) -> Any:
     """Makes one attempt, and returns what REF.MERGE would: a reply or an exception.
 

@@ -213,7 +213,7 @@ class Batch:
         """Whether a delivery has failed only because of the stored record, so that a new generation would take it."""
         error = self._failures[delivery]
         if isinstance(error, TooLargeError):
-            return stored is not None and len(delivery.encoded) <= self._client._accepted_size
+            return stored is not None and len(delivery.encoded) <= self._client.accepted_size
         return isinstance(error, payloads.UnmergeableError)
 
     def _starves(self, delivery: Delivery) -> bool:
@@ -305,7 +305,7 @@ class Batch:
         # Not merged yet. An earlier attempt may still arrive, but its receipt would be newer than this request.
         delivery.in_doubt_since = None if before is None else sent
         if status == "noref":
-            delivery.prepare().missing = True
+            delivery.prepare()._missing = True
         else:
             self._conflicts.setdefault(delivery, []).append(now())
             self._stored[delivery] = _Stored(
@@ -333,7 +333,7 @@ def _needs_older_protocol(error: Exception) -> bool:
 def _needs_reference(delivery: Delivery) -> bool:
     """A frozen update's receipt may have expired, so it gets a new reference only after a "noref"."""
     reference = delivery.prepare()
-    return reference.missing or not delivery.frozen and reference.lost
+    return reference._missing or not delivery.frozen and reference.lost
 
 
 def _receipt_may_have_expired(in_doubt_since: Optional[float], lifetime_ms: int) -> bool:
@@ -349,7 +349,7 @@ def _freeze(delivery: Delivery, sent: float, transaction: bool) -> Optional[floa
     """Records an attempt before it is sent, and returns the previous in_doubt_since."""
     before = delivery.in_doubt_since
     delivery.outbox.activate(delivery)
-    delivery.prepare().missing = False
+    delivery.prepare()._missing = False
     if before is None:
         delivery.fallback = transaction
         delivery.in_doubt_since = sent

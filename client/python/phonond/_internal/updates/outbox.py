@@ -229,7 +229,7 @@ class Outbox:
         receipts = []
         for each in deliveries:
             if each.reference is not None:
-                each.reference.over()
+                each.reference._over()
                 if each.fallback and each.outcome is Outcome.MERGED:
                     receipts.append((each, fallback.receipt(each.reference)))
 
@@ -243,7 +243,7 @@ class Outbox:
         for (each, ref), reply in zip(held, found):
             if not isinstance(reply, Exception):
                 each.record_release(reply)
-            elif ref.held is not None:  # otherwise the acquire failed too, and the caller already has that error
+            elif ref._held is not None:  # otherwise the acquire failed too, and the caller already has that error
                 failures[each] = reply
                 self.session.check_orphans()
 

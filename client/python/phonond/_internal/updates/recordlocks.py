@@ -33,7 +33,7 @@ def locked(session: Session, deliveries: Sequence[Delivery], failures: Failures)
     waits = len(first) == 1 and all(each.update._block for each in first.values())
 
     def request(lease: Lease) -> List[Command]:
-        wait = ["WAIT", min(WAIT_MS, int(session.client.patience * 500) + 1)] if waits else []
+        wait = ["WAIT", min(WAIT_MS, int(session.client.reply_timeout * 500) + 1)] if waits else []
         return [("LOCK.ACQUIRE", key, name, 0, "SESSION", lease.id, *wait) for key, name in owners.items()]
 
     released = False
