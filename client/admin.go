@@ -195,7 +195,13 @@ type TimeChange struct {
 	Expiring int64  `json:"expiring_keys"` // number of keys with a TTL
 }
 
-// Admin is the administration API. It wraps the PHONON.*, LOCK.* and SESSION.* commands.
+// Admin inspects and operates a cluster, as phononctl and the console do. Its methods cover these areas:
+//
+//   - nodes and health: [Admin.Status], [Admin.Members], [Admin.Regions], [Admin.Groups], [Admin.History]
+//   - locks: [Admin.Lock] describes one, [Admin.Locks] scans all, and [Admin.TopLocks] ranks them
+//   - sessions and references: [Admin.Sessions], [Admin.Resources], [Admin.References]
+//   - what is not stored yet: [Admin.Records], [Admin.RetryRecord], [Admin.Aggregator]
+//   - maintenance: [Admin.Upgrade], [Admin.TransferLeader], [Admin.Recover], [Admin.Mirror]
 type Admin struct{ c *Client }
 
 // Admin returns the administration API.

@@ -17,8 +17,8 @@ type LockInfo struct {
 	DelayMs int64    `json:"delay_ms"`
 	Limit   int64    `json:"limit"`      // a semaphore's total number of permits
 	FreeMs  int64    `json:"free_in_ms"` // time until the lock is free; -1 if it has no expiry time
-	Holders []Holder `json:"holders"`
-	Queue   []InLine `json:"queue"` // the waiting clients, oldest first
+	Holders []Holder `json:"holders"`    // empty during the delay that follows the loss of a lock
+	Queue   []InLine `json:"queue"`      // the waiting clients, oldest first
 	DB      int      `json:"db"`
 	// These totals are set by [Admin.TopLocks], whose Holders and Queue may be incomplete.
 	HolderCount int   `json:"holder_count,omitempty"`
@@ -140,7 +140,7 @@ func (l LockInfo) lastToken() (token uint64) {
 	return token
 }
 
-// Locks lists locks and semaphores. If two groups report a migrating lock, the later grant wins.
+// Locks scans the database for locks and semaphores. If two groups report a migrating lock, the later grant wins.
 func (a Admin) Locks(ctx context.Context, f LockFilter) ([]LockInfo, error) {
 	pageSize := lockPageSize
 	limited := f.Most > 0 && f.Client == "" && f.Holder == ""
@@ -200,9 +200,9 @@ func (a Admin) lockPage(ctx context.Context, args []any) (list []LockInfo, next 
 
 var globEscaper = strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`)
 
-// LockNames returns up to count keys that start with prefix, among the locks that [Admin.Locks] lists without a
-// pattern. It stops scanning once it has enough. On error, such as a context deadline, it also returns the
-// names found so far.
+// LockNames completes a name that a user is typing: it returns up to count keys that start with prefix, among the locks
+// that [Admin.Locks] lists without a pattern. It stops scanning once it has enough. On error, such as a context
+// deadline, it also returns the names found so far.
 func (a Admin) LockNames(ctx context.Context, prefix string, count int) (names []string, err error) {
 	args := []any{"LOCK.LIST", "0", "COUNT", lockPageSize}
 	if prefix != "" {
@@ -222,18 +222,12 @@ func (a Admin) LockNames(ctx context.Context, prefix string, count int) (names [
 	}
 }
 
-// Sort orders for [Admin.Foremost].
+// Sort orders for [Admin.TopLocks].
 const (
 	LongestHeld   = "HELD"   // longest held first
 	LongestWaited = "WAITED" // longest-waiting client first
 	MostWanted    = "WANTED" // most waiters first
 )
-
-// Foremost lists the top count locks and semaphores in the given sort order. If holder is not empty, it lists
-// only those held or awaited by a client whose owner, address, name or session contains that text.
-func (a Admin) Foremost(ctx context.Context, by string, count int, holder string) ([]LockInfo, error) {
-	return a.TopLocks(ctx, TopQuery{By: by, Count: count, Client: holder})
-}
 
 // TopQuery selects locks for [Admin.TopLocks]. Holder, Key and MaxClients need release 0.3.0.
 type TopQuery struct {
@@ -269,7 +263,8 @@ func (a Admin) TopLocks(ctx context.Context, q TopQuery) ([]LockInfo, error) {
 	return list, err
 }
 
-// Lock describes a lock or semaphore. It returns [redis.Nil] if it is not held.
+// Lock describes a lock or semaphore. It returns [redis.Nil] if it is free. During the delay that follows its loss, a
+// lock is not free, but has no Holders.
 func (a Admin) Lock(ctx context.Context, key string) (LockInfo, error) {
 	l, err := readAs[LockInfo](ctx, a.c, "LOCK.INFO", key)
 	l.Key = key
@@ -347,12 +342,8 @@ func (a Admin) References(ctx context.Context, resource string) (ReferenceInfo, 
 	return readAs[ReferenceInfo](ctx, a.c, "REF.INFO", resource)
 }
 
-// Pending lists the resources whose final payload waits to be stored, and is not claimed by any process.
-func (a Admin) Pending(ctx context.Context) (list []string, err error) {
-	return readAs[[]string](ctx, a.c, "REF.PENDING")
-}
-
-// SomePending is like [Admin.Pending], but lists at most count resources.
+// SomePending lists up to count resources, in sorted order, whose final payload waits to be stored and is not claimed
+// by any process. The count [AllRecords] lists all.
 func (a Admin) SomePending(ctx context.Context, count int) ([]string, error) {
 	list, err := readAs[[]string](ctx, a.c, "REF.PENDING", "COUNT", count)
 	slices.Sort(list) // the reply is sorted only within each group

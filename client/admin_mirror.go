@@ -59,14 +59,15 @@ func (a Admin) ResyncMirror(ctx context.Context, region string) error {
 }
 
 // VerifyMirror starts to compare a region's Redis with the cluster key by key, unless a comparison is running. An empty
-// region stands for all regions. MirrorVerified returns the progress and the result.
+// region stands for all regions. [Admin.MirrorComparisons] returns the progress and the result.
 func (a Admin) VerifyMirror(ctx context.Context, region string) error {
 	_, err := a.c.read(ctx, mirrorArgs("VERIFY", region)...)
 	return err
 }
 
-// MirrorVerified returns the last comparison of a region's Redis with each group. An empty region stands for all regions.
-func (a Admin) MirrorVerified(ctx context.Context, region string) ([]MirrorComparison, error) {
+// MirrorComparisons returns the last comparison of a region's Redis with each group. An empty region stands for all
+// regions.
+func (a Admin) MirrorComparisons(ctx context.Context, region string) ([]MirrorComparison, error) {
 	return readAs[[]MirrorComparison](ctx, a.c, mirrorArgs("VERIFIED", region)...)
 }
 

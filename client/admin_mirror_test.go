@@ -86,7 +86,7 @@ func TestAdminDecodesAndSendsMirrorCommands(t *testing.T) {
 				},
 				{Region: "a", Node: "a2", State: "unknown", Error: "the node is unreachable"},
 			})
-			verified, err := admin.MirrorVerified(ctx, "a")
+			verified, err := admin.MirrorComparisons(ctx, "a")
 			check(t, err, verified, []MirrorComparison{{
 				Region:            "a",
 				Node:              "a1",

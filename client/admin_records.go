@@ -13,7 +13,7 @@ import (
 )
 
 // ErrNoRecordSupport is returned by the record calls of [Admin] until the cluster has finished its upgrade to a
-// release that tracks records. [Admin.Pending] and [Admin.References] work with every release.
+// release that tracks records. [Admin.SomePending] and [Admin.References] work with every release.
 var ErrNoRecordSupport = errors.New("the cluster does not track records until all nodes are upgraded")
 
 // The states of a record.

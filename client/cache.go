@@ -99,7 +99,7 @@ func NewCache[T any](p *Process, u Update[T], o CacheOptions) (*Cache[T], error)
 		return nil, fmt.Errorf("%w: set both Update.Encode and Update.Decode, or neither", ErrConfig)
 	}
 
-	// Any of these options keeps the values of a flush's context from the callbacks: see [Update.Execute].
+	// Any of these options keeps the values of a flush's context from the callbacks: see [Cache.lendValues].
 	detached := u.ExecuteBatch != nil || o.BackgroundReferences || o.ExecuteTimeout > 0 || o.MaxAttempts > 0
 	o = o.withDefaults()
 	c := &Cache[T]{

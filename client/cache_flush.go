@@ -170,6 +170,9 @@ func (c *Cache[T]) expire(
 
 // lendValues makes the values of ctx visible to the calls of [Update.Execute] for the records that w waits for,
 // although those calls run in the executor's goroutines. earlier is as for [Cache.expire], or nil.
+//
+// Released programs rely on this in Expire, ExpireAll, Pop and Close, unless their cache uses MergeAll, ExecuteBatch,
+// BackgroundReferences, ExecuteTimeout or MaxAttempts.
 func (c *Cache[T]) lendValues(ctx context.Context, w *watcher, entries []*cached[T], earlier func() []generationID) {
 	if c.detached.Load() {
 		return

@@ -39,9 +39,7 @@ type Update[T any] struct {
 	// ctx ends after [CacheOptions.ExecuteTimeout], or with the session. Execute may call the cache with ctx. A flush
 	// then waits only for the records that it finishes itself.
 	//
-	// While [Cache.Expire], [Cache.ExpireAll], [Cache.Pop] or [Cache.Close] waits for the record, ctx has the values of
-	// that call's context. It does not if the cache uses [Cache.MergeAll], ExecuteBatch, or the options
-	// BackgroundReferences, ExecuteTimeout or MaxAttempts.
+	// Any process may store a record, so put what Execute needs into the record, not into the values of a context.
 	Execute func(ctx context.Context, name string, c Completion, record T) error
 	// ExecuteBatch, if set, is called instead of Execute, with records of distinct names. It must store all or none,
 	// in one transaction. After an error, it is called with parts of the batch to find the records at fault.

@@ -10,6 +10,8 @@ import (
 
 // LockOptions configures a lock. The zero value is an exclusive lock held until it is released or the session
 // ends. Durations are rounded up to milliseconds.
+//
+// Each method that acquires a lock by its key takes one LockOptions, which [Process.WithLock] lets you omit.
 type LockOptions struct {
 	// Shared acquires the lock in shared mode, together with other Shared holders.
 	Shared bool
@@ -18,7 +20,7 @@ type LockOptions struct {
 	// Delay keeps the lock unavailable for this long after it is lost rather than released, so that the holder
 	// can notice. Default 0.
 	Delay time.Duration
-	// Meta is shown to operators, at most 4096 bytes.
+	// Meta describes the holder in at most 4096 bytes, such as a leader's address. [Admin.Lock] returns it.
 	Meta string
 }
 
@@ -71,8 +73,8 @@ func (p *Process) lock(ctx context.Context, keys []string, o LockOptions, mode w
 
 // WithLock acquires the lock, calls f, and releases the lock, even if f panics. f's context is cancelled if the
 // lock is lost. WithLock returns f's error, which also wraps [ErrLost] or [ErrSessionLost] if the lock was lost
-// before f returned. At most one LockOptions may be given; if it has a TTL, f must call [Lock.Renew] to run
-// longer.
+// before f returned. If the options have a TTL, f must call [Lock.Renew] to run longer. The options may be omitted; a
+// second LockOptions is an [ErrConfig].
 func (p *Process) WithLock(
 	ctx context.Context, key string, f func(ctx context.Context, l *Lock) error, options ...LockOptions,
 ) (err error) {
