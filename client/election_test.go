@@ -29,7 +29,9 @@ func ExampleProcess_WithLock_election() {
 		if err != nil {
 			return err
 		}
-		fmt.Println("the leader is at", info.Holders[0].Meta)
+		for _, holder := range info.Holders { // a lost lock has no holder during its delay
+			fmt.Println("the leader is at", holder.Meta)
+		}
 		return ctx.Err()
 	}
 	var candidates sync.WaitGroup

@@ -27,6 +27,7 @@ func connect(east, west []string) (*client.Client, error) {
 }
 
 // campaign waits until this process is the leader, and calls lead. When the leadership is lost, it starts again.
+// It returns an error if it cannot open a session, as when no node is reachable.
 func campaign(ctx context.Context, c *client.Client, addr string, lead func(context.Context, *client.Lock) error) error {
 	for {
 		p, err := c.OpenProcess(ctx, client.ProcessOptions{Name: addr, TTL: 10 * time.Second})
@@ -49,7 +50,7 @@ func leader(ctx context.Context, c *client.Client) (string, error) {
 	if errors.Is(err, redis.Nil) {
 		return "", nil
 	}
-	if err != nil {
+	if err != nil || len(info.Holders) == 0 { // a lost lock has no holder during its delay
 		return "", err
 	}
 	return info.Holders[0].Meta, nil
@@ -147,5 +148,20 @@ true 100
 `
 	if out.String() != want {
 		t.Errorf("got\n%swant\n%s", out, want)
+	}
+}
+
+func TestNobodyLeadsDuringTheDelayOfALostLock(t *testing.T) {
+	ctx := t.Context()
+	c := must(client.New(client.Config{Addrs: []string{cluster.Nodes()[0].RESP}}))
+	defer c.Close()
+	defer c.Do(ctx, "DEL", "scheduler.leader") // ends the delay
+	p := must(c.OpenProcess(ctx, client.ProcessOptions{}))
+	defer p.Close(ctx)
+	l := must(p.TryLock(ctx, "scheduler.leader", client.LockOptions{Meta: "10.0.0.7:8080", Delay: time.Hour}))
+	must(c.Admin().ForceLock(ctx, l.Key(), l.Token(), "test"))
+
+	if addr, err := leader(ctx, c); addr != "" || err != nil {
+		t.Errorf("got the leader %q and the error %v, want neither", addr, err)
 	}
 }
