@@ -15,7 +15,7 @@ import (
 // Candidates wait for the same lock. Its holder is the leader, and others read the leader's address from the
 // lock's Meta. When the leader stops or dies, the next candidate gets the lock.
 func ExampleProcess_WithLock_election() {
-	c, err := client.New(client.Config{Addrs: []string{os.Getenv("PHONOND_ADDR")}}) // such as localhost:6379
+	c, err := client.New(client.Config{URL: os.Getenv("PHONOND_URL")}) // such as redis://localhost
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -54,8 +54,8 @@ func ExampleProcess_WithLock_election() {
 }
 
 // After losing its session, a client opens a new process and waits for its lock again.
-func ExampleClient_OpenProcess_goOn() {
-	c, err := client.New(client.Config{Addrs: []string{os.Getenv("PHONOND_ADDR")}}) // such as localhost:6379
+func ExampleProcess() {
+	c, err := client.New(client.Config{URL: os.Getenv("PHONOND_URL")}) // such as redis://localhost
 	if err != nil {
 		log.Fatal(err)
 	}

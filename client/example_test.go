@@ -15,7 +15,7 @@ import (
 // A process does its work while it holds a lock. Send the fencing token, l.Token(), with each write to the storage that
 // the lock protects, so that the storage can reject the writes of earlier holders.
 func Example() {
-	c, err := client.New(client.Config{Addrs: []string{os.Getenv("PHONOND_ADDR")}}) // such as localhost:6379
+	c, err := client.New(client.Config{URL: os.Getenv("PHONOND_URL")}) // such as redis://localhost
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -37,8 +37,70 @@ func Example() {
 	// <nil>
 }
 
+// The error of a command says whether it is safe to send it again.
+func ExampleClient() {
+	c, err := client.New(client.Config{URL: os.Getenv("PHONOND_URL")}) // such as redis://localhost
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer c.Close()
+	ctx := context.Background()
+
+	visits, err := c.Do(ctx, "INCR", "visits.today")
+	switch {
+	case errors.Is(err, client.ErrNotApplied):
+		fmt.Println("not counted: try again")
+	case errors.Is(err, client.ErrUnknownOutcome):
+		fmt.Println("possibly counted: a retry could count twice")
+	case err != nil:
+		log.Fatal(err)
+	default:
+		fmt.Println("visits:", visits)
+	}
+	// Output: visits: 1
+}
+
+// Each grant of a lock has a larger fencing token, so the storage can reject a late write of an earlier holder.
+func ExampleLock() {
+	c, err := client.New(client.Config{URL: os.Getenv("PHONOND_URL")}) // such as redis://localhost
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer c.Close()
+	ctx := context.Background()
+	p, err := c.OpenProcess(ctx, client.ProcessOptions{})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer p.Close(ctx)
+
+	var fence uint64 // the highest token that the storage has seen
+	write := func(token uint64) (accepted bool) {
+		fence = max(fence, token)
+		return token == fence
+	}
+
+	first, err := p.Lock(ctx, "invoice.lock", client.LockOptions{})
+	if err != nil {
+		log.Fatal(err)
+	}
+	if err := first.Unlock(ctx); err != nil {
+		log.Fatal(err)
+	}
+	second, err := p.Lock(ctx, "invoice.lock", client.LockOptions{})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer second.Unlock(ctx)
+	fmt.Println("current holder:", write(second.Token()))
+	fmt.Println("earlier holder:", write(first.Token()))
+	// Output:
+	// current holder: true
+	// earlier holder: false
+}
+
 func ExampleProcess_TryLock() {
-	c, err := client.New(client.Config{Addrs: []string{os.Getenv("PHONOND_ADDR")}}) // such as localhost:6379
+	c, err := client.New(client.Config{URL: os.Getenv("PHONOND_URL")}) // such as redis://localhost
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -71,8 +133,8 @@ func ExampleProcess_TryLock() {
 	// <nil>
 }
 
-func ExampleProcess_RWLock() {
-	c, err := client.New(client.Config{Addrs: []string{os.Getenv("PHONOND_ADDR")}}) // such as localhost:6379
+func ExampleRWLock() {
+	c, err := client.New(client.Config{URL: os.Getenv("PHONOND_URL")}) // such as redis://localhost
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -113,8 +175,8 @@ func ExampleProcess_RWLock() {
 	// one writer
 }
 
-func ExampleProcess_Semaphore() {
-	c, err := client.New(client.Config{Addrs: []string{os.Getenv("PHONOND_ADDR")}}) // such as localhost:6379
+func ExampleSemaphore() {
+	c, err := client.New(client.Config{URL: os.Getenv("PHONOND_URL")}) // such as redis://localhost
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -140,9 +202,9 @@ func ExampleProcess_Semaphore() {
 }
 
 // Two services add what they know to the record of a user, in any order. The service that releases the last reference
-// stores the complete record. This is the first example in the README of phonon.
+// stores the complete record.
 func ExampleReference() {
-	c, err := client.New(client.Config{Addrs: []string{os.Getenv("PHONOND_ADDR")}}) // such as localhost:6379
+	c, err := client.New(client.Config{URL: os.Getenv("PHONOND_URL")}) // such as redis://localhost
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -199,7 +261,7 @@ func ExampleReference() {
 }
 
 // Each process collects page views of a user. The cache merges those of all processes into one record in the cluster,
-// and the last process to do so stores the record. This is the second example in the README of phonon.
+// and the last process to do so stores the record.
 func ExampleCache() {
 	type views map[string]int
 	update := client.Update[views]{
@@ -216,7 +278,7 @@ func ExampleCache() {
 		},
 	}
 
-	c, err := client.New(client.Config{Addrs: []string{os.Getenv("PHONOND_ADDR")}}) // such as localhost:6379
+	c, err := client.New(client.Config{URL: os.Getenv("PHONOND_URL")}) // such as redis://localhost
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -246,4 +308,65 @@ func ExampleCache() {
 		}
 	}
 	// Output: written: User.7 map[about:1 home:3]
+}
+
+// Three events become two rows. To count into a SQL table, set DB, Table and Key instead of StoreOnce, as the package's
+// overview shows.
+func ExampleAggregator() {
+	c, err := client.New(client.Config{URL: os.Getenv("PHONOND_URL")}) // such as redis://localhost
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer c.Close()
+	ctx := context.Background()
+
+	type views struct {
+		N int64 `aggregate:"n,sum"`
+	}
+	totals, stored := map[string]int64{}, map[string]bool{}
+	counter, err := client.NewAggregator(ctx, c, "page.views", client.AggregatorOptions[string, views]{
+		StoreOnce: func(_ context.Context, idempotencyKey string, rows []client.Row[string, views]) error {
+			if stored[idempotencyKey] {
+				return nil
+			}
+			stored[idempotencyKey] = true
+			for _, row := range rows {
+				totals[row.Key] += row.Values.N
+			}
+			return nil
+		},
+	})
+	if err != nil {
+		log.Fatal(err)
+	}
+	for _, page := range []string{"/home", "/about", "/home"} {
+		if err := counter.Add(ctx, page, views{N: 1}); err != nil {
+			log.Fatal(err)
+		}
+	}
+	if err := counter.Close(ctx); err != nil { // waits until the rows are stored
+		log.Fatal(err)
+	}
+	fmt.Println(totals)
+	// Output: map[/about:1 /home:2]
+}
+
+func ExampleClient_Admin() {
+	c, err := client.New(client.Config{URL: os.Getenv("PHONOND_URL")}) // such as redis://localhost
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer c.Close()
+	ctx := context.Background()
+
+	regions, err := c.Admin().Regions(ctx)
+	if err != nil {
+		log.Fatal(err)
+	}
+	for _, region := range regions {
+		fmt.Println(region.Name, region.Nodes)
+	}
+	// Unordered output:
+	// us-east-1 1
+	// us-west-1 1
 }

@@ -13,7 +13,7 @@ import (
 
 func openTestProcess(t *testing.T) *Process {
 	t.Helper()
-	cl, err := New(Config{Addrs: []string{os.Getenv("PHONOND_ADDR")}})
+	cl, err := New(Config{URL: os.Getenv("PHONOND_URL")})
 	if err != nil {
 		t.Fatal(err)
 	}

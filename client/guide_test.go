@@ -17,13 +17,9 @@ import (
 
 // The functions of this file are quoted in docs/use/go-client.md.
 
-// connect prefers the nodes in the west, and uses those in the east when no other answers.
-func connect(east, west []string) (*client.Client, error) {
-	return client.New(client.Config{
-		Regions:  map[string][]string{"us-east-1": east, "us-west-1": west}, // host:port of each node
-		Region:   "us-west-1",
-		Password: os.Getenv("PHONOND_PASSWORD"),
-	})
+// connect prefers the nodes in the west, and uses the others when none of those answers.
+func connect(clientDir string) (*client.Client, error) {
+	return client.New(client.Config{URL: clientDir, Region: "us-west-1"})
 }
 
 // campaign waits until this process is the leader, and calls lead. When the leadership is lost, it starts again.
@@ -113,7 +109,11 @@ func (rowsAffected) LastInsertId() (int64, error)   { return 0, errors.ErrUnsupp
 
 func TestGoClientGuideExamplesRun(t *testing.T) {
 	out := new(strings.Builder)
-	c, err := connect([]string{cluster.Nodes()[0].RESP}, []string{cluster.Nodes()[1].RESP})
+	dir := t.TempDir()
+	hosts := fmt.Appendf(nil, `{"us-east-1": [%q], "us-west-1": [%q]}`, cluster.Nodes()[0].RESP, cluster.Nodes()[1].RESP)
+	check(os.WriteFile(dir+"/hosts.json", hosts, 0o600))
+	check(os.WriteFile(dir+"/phononctl.conf", nil, 0o600))
+	c, err := connect(dir)
 	check(err)
 	defer c.Close()
 	ctx := context.Background()

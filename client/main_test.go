@@ -13,7 +13,7 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// cluster has two regions with one node each. The examples find it in PHONOND_ADDR.
+// cluster has two regions with one node each. The examples find it in PHONOND_URL.
 var cluster *proctest.Cluster
 
 func TestMain(m *testing.M) {
@@ -32,7 +32,7 @@ func TestMain(m *testing.M) {
 	ctx, cancel := context.WithTimeout(context.Background(), proctest.Timeout)
 	defer cancel()
 	check(cluster.Start(ctx))
-	check(os.Setenv("PHONOND_ADDR", cluster.Nodes()[1].RESP))
+	check(os.Setenv("PHONOND_URL", "redis://"+cluster.Nodes()[1].RESP))
 	m.Run()
 }
 

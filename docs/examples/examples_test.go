@@ -111,7 +111,7 @@ func TestExamplesCountEachViewOnce(t *testing.T) {
 func TestLockExamplePrintsItsFencingToken(t *testing.T) {
 	t.Parallel()
 	cmd := exec.CommandContext(t.Context(), "go", "run", "-buildvcs=false", "./lock")
-	cmd.Env, cmd.Stderr = append(os.Environ(), "NODES="+node.Addr()), os.Stderr
+	cmd.Env, cmd.Stderr = append(os.Environ(), "PHONOND_URL=redis://"+node.Addr()), os.Stderr
 	output, err := cmd.Output()
 	check(t, err)
 	if !regexp.MustCompile(`token is \d{16}\n$`).Match(output) {

@@ -22,3 +22,18 @@ func TestGoGuideMatchesTestedCode(t *testing.T) {
 		}
 	}
 }
+
+// go doc does not show Example functions, so the package comment has code of its own.
+func TestGoPackageCommentMatchesTestedCode(t *testing.T) {
+	unindent := strings.NewReplacer("//\t", "", "\t", "").Replace
+	code := unindent(read(t, "examples/overview_test.go"))
+	blocks := regexp.MustCompile(`(?m)(^//\t.*\n)+`).FindAllString(read(t, "../client/doc.go"), -1)
+	if len(blocks) == 0 {
+		t.Error("client/doc.go has no code blocks")
+	}
+	for _, block := range blocks {
+		if !strings.Contains(code, strings.TrimSpace(unindent(block))) {
+			t.Errorf("code in client/doc.go is not in examples/overview_test.go:\n%s", block)
+		}
+	}
+}

@@ -8,7 +8,6 @@ import (
 	"log"
 	"os"
 	"os/signal"
-	"strings"
 	"syscall"
 	"time"
 
@@ -56,7 +55,7 @@ func consume(ctx context.Context, c *client.Client, counter *client.Aggregator[s
 }
 
 func run(ctx context.Context) error {
-	c, err := client.New(client.Config{Addrs: strings.Split(os.Getenv("NODES"), ",")})
+	c, err := client.New(client.Config{URL: "redis://" + os.Getenv("NODES")})
 	if err != nil {
 		return err
 	}

@@ -23,7 +23,7 @@ func main() {
 }
 
 func run(ctx context.Context) error {
-	c, err := client.New(client.Config{Addrs: strings.Split(os.Getenv("NODES"), ",")})
+	c, err := client.New(client.Config{URL: "redis://" + os.Getenv("NODES")})
 	if err != nil {
 		return err
 	}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log"
 	"os"
-	"strings"
 
 	"phonond/client"
 )
@@ -18,7 +17,7 @@ func main() {
 }
 
 func run(ctx context.Context) error {
-	c, err := client.New(client.Config{Addrs: strings.Split(os.Getenv("NODES"), ",")})
+	c, err := client.New(client.Config{URL: os.Getenv("PHONOND_URL")})
 	if err != nil {
 		return err
 	}
