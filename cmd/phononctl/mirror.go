@@ -178,7 +178,7 @@ func mirrorVerify(ctx context.Context, a *app, region string) error {
 	for {
 		var list []client.MirrorComparison
 		err := a.withTimeout(ctx, func(ctx context.Context) (err error) {
-			list, err = a.client.Admin().MirrorVerified(ctx, region)
+			list, err = a.client.Admin().MirrorComparisons(ctx, region)
 			return err
 		})
 		if err != nil {

@@ -100,8 +100,7 @@ type pendingResource struct {
 
 func (a *app) pending(ctx context.Context) ([]pendingResource, error) {
 	return inDatabases(ctx, a, func(db client.Admin) ([]pendingResource, error) {
-		names, err := db.Pending(ctx)
-		slices.Sort(names)
+		names, err := db.SomePending(ctx, client.AllRecords)
 		list := make([]pendingResource, len(names))
 		for i, name := range names {
 			list[i] = pendingResource{Resource: name, DB: db.DB()}
