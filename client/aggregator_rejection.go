@@ -53,7 +53,11 @@ func (a *rowsAttempt[K, V]) noteOutcome(rows []readRow[K, V], idle bool, rejecti
 
 // byHistory separates the rows that have failed before from the other storable ones.
 func (a *rowsAttempt[K, V]) byHistory(page []readRow[K, V]) (others, failed []readRow[K, V]) {
-	others = make([]readRow[K, V], 0, len(page))
+	none := true
+	a.failedKeys.Range(func(_, _ any) bool { none = false; return false })
+	if none {
+		return storable(page), nil
+	}
 	for _, r := range storable(page) {
 		if _, known := a.failedKeys.Load(r.key()); known {
 			failed = append(failed, r)

@@ -23,7 +23,7 @@ import (
 //go:linkname probeDelay phonond/client.probeDelay
 var probeDelay time.Duration
 
-// request asks for the totals of keys. Without any, it asks to store what waits.
+// request asks for the totals of keys. Without any, the worker stores the aggregator's pending rows.
 type request struct {
 	Driver, Source, Name string
 	Kind                 string // the Python type of the first part of a key
