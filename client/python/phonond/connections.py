@@ -2,6 +2,7 @@
 
 import logging
 import os
+import warnings
 from typing import Any, List, Optional, Union, overload
 
 from ._internal.runtime.signatures import undocumented
@@ -14,6 +15,11 @@ logger = logging.getLogger("phonond")
 
 # phonon uses this database rather than 0.
 PHONON_DB = 1
+
+_DATABASE_WARNING = (
+    "phonond uses database 1 by default here, as phonon does, but other clients use database 0, and locks in different "
+    "databases do not exclude each other. Pass db=1 to keep this database; in a new program, give phonond.configure a "
+    "URL such as redis://HOST:6379/0.")
 
 # A Client, the URL or directory for a new one, or None for the default one.
 ClientLike = Union[Client, str, "os.PathLike[str]", None]
@@ -65,11 +71,10 @@ def _new_client(hosts: Hosts, **options: Any) -> Client:
     created = Client(hosts, db=PHONON_DB, **options)
     if not _warned:
         _warned = True
-        # It is logged, because a Python warning would stop a program that runs with -W error.
-        logger.warning(
-            "phonond uses database 1 by default here, as phonon does, but other clients use database 0, and locks in "
-            "different databases do not exclude each other. Pass db=1 to phonond.configure to keep this database; in a "
-            "new program, pass a URL such as redis://HOST:6379/0.")
+        try:
+            warnings.warn(_DATABASE_WARNING, stacklevel=3)
+        except UserWarning:  # a program that runs with -W error must keep working
+            logger.warning(_DATABASE_WARNING)
     return created
 
 

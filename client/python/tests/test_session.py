@@ -5,6 +5,8 @@ import os
 import signal
 import threading
 import time
+import unittest
+from importlib.util import find_spec
 
 import phonond
 
@@ -77,6 +79,7 @@ class SessionTest(Case):
         self.assertEqual(reference.count(), 1)
         lock.release()
 
+    @unittest.skipUnless(find_spec("gevent"), "gevent is not built for the newest Python")
     def test_fork_under_gevent_does_not_disturb_the_parent_session(self) -> None:
         self.program("greenlets", self.name).expect("exists 1 lost False")
 

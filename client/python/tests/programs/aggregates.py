@@ -11,7 +11,7 @@ import threading
 import phonond
 
 name, path, mode = sys.argv[1:]
-phonond.configure(os.environ["PHONOND_NODES"].split())
+phonond.configure(os.environ["PHONOND_NODES"].split(), db=1)
 views = phonond.Aggregator(
     name, {"n": "sum"}, every=3600, ttl=1, connect=lambda: sqlite3.connect(path, timeout=60),
     store=lambda cursor, rows: cursor.executemany(

@@ -45,7 +45,7 @@ call_command("makemigrations", "billing", verbosity=0)
 call_command("migrate", verbosity=0)
 Bill = apps.get_model("billing", "Bill")
 connection.close()
-phonond.configure(os.environ["PHONOND_NODES"].split())
+phonond.configure(os.environ["PHONOND_NODES"].split(), db=1)
 errors = []
 options = {"connect": lambda: connection, "every": 3600, "on_error": errors.append}
 together = threading.Barrier(8)

@@ -73,7 +73,7 @@ def check() -> None:
 
 with connection.schema_editor() as editor:
     editor.create_model(Page)
-phonond.configure(os.environ["PHONOND_NODES"].split())
+phonond.configure(os.environ["PHONOND_NODES"].split(), db=1)
 
 count(store=store)
 check()

@@ -37,7 +37,7 @@ class Usage(models.Model):
 
 with connection.schema_editor() as editor:
     editor.create_model(Usage)
-phonond.configure(os.environ["PHONOND_NODES"].split())
+phonond.configure(os.environ["PHONOND_NODES"].split(), db=1)
 
 customer = uuid.uuid4()
 hour = datetime(2026, 7, 1, 12, tzinfo=timezone.utc if use_tz else None)

@@ -32,7 +32,7 @@ def store(cursor: Any, rows: List[Any]) -> None:
     forked.wait()
 
 
-phonond.configure(os.environ["PHONOND_NODES"].split())
+phonond.configure(os.environ["PHONOND_NODES"].split(), db=1)
 views = phonond.Aggregator(name, {"n": "sum"}, connect=connect, store=store, every=0.01, on_error=errors.append)
 views.add(kind[:8], {"n": 1})
 written.wait()

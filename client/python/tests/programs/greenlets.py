@@ -9,7 +9,7 @@ import time  # noqa: E402
 
 import phonond  # noqa: E402
 
-phonond.configure(os.environ["PHONOND_NODES"].split())
+phonond.configure(os.environ["PHONOND_NODES"].split(), db=1)
 process = phonond.Process(ttl=3)
 lock = process.lock(sys.argv[1])
 lock.acquire()

@@ -14,7 +14,7 @@ import phonond
 collection, method, ending = sys.argv[1:]
 logging.basicConfig(stream=sys.stdout, format="%(message).31s")
 phonond._internal.runtime.pools.GRACE_PERIOD = 0.1 if ending == "hang" else 600
-client = phonond.configure(os.environ["PHONOND_NODES"].split())
+client = phonond.configure(os.environ["PHONOND_NODES"].split(), db=1)
 fifo = Path(tempfile.gettempdir(), f"pool-{os.getpid()}")
 process, cache = phonond.Process(), phonond.LruCache()
 

@@ -11,7 +11,7 @@ import phonond
 
 import database
 
-phonond.configure(os.environ["PHONOND_NODES"].split())
+phonond.configure(os.environ["PHONOND_NODES"].split(), db=1)
 process, cache = phonond.Process(), phonond.LruCache()
 views = phonond.Aggregator(
     os.environ["COLLECTION"], {"n": "sum"}, every=3600, ttl=1,

@@ -7,7 +7,7 @@ from typing import Any
 import phonond
 
 collection, end = sys.argv[1:]
-phonond.configure(os.environ["PHONOND_NODES"].split())
+phonond.configure(os.environ["PHONOND_NODES"].split(), db=1)
 
 
 class Events(phonond.Update):
