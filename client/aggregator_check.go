@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"phonond/client/internal/wire"
 )
 
 // The database may not be the one that the cluster has last written: it may be restored, replaced, or shared with
@@ -145,7 +147,7 @@ func (a *rowsAttempt[K, V]) isStored(ctx context.Context, tx *guardedTx) (bool, 
 	case verdict == verdictStore, verdict == verdictMissing, verdict == verdictStored:
 		return verdict == verdictStored, nil
 	case verdict != "":
-		return false, errBadReply
+		return false, wire.ErrBadReply
 	}
 
 	// Without the cluster's verdict, another cluster's guard cannot be told from this one's before a recovery.

@@ -11,6 +11,9 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"phonond/client/admin"
+	"phonond/client/internal/wire"
 )
 
 // aggregatorCluster sends the commands of one aggregator.
@@ -44,7 +47,7 @@ func (a *aggregatorCluster) declare(ctx context.Context) error {
 
 	_, err := a.c.doCancelable(ctx, args...)
 	switch {
-	case needsUpgrade(err):
+	case wire.NeedsUpgrade(err):
 		return fmt.Errorf("%w: aggregators need phonond 0.5.0 or later on all nodes: %w", ErrConfig, err)
 	case isUnavailable(err), redis.HasErrorPrefix(err, "OOM"):
 		return withOutcome(ErrNotApplied, err)
@@ -107,7 +110,7 @@ func (a *aggregatorCluster) callOptional(ctx context.Context, name string, args 
 			a.warnUnchecked()
 		}
 		return nil, nil
-	case needsUpgrade(err):
+	case wire.NeedsUpgrade(err):
 		return nil, nil
 	}
 	return reply, err
@@ -125,7 +128,7 @@ func (a *aggregatorCluster) warnUnchecked() {
 
 // position returns a source's position, and its cell.
 func (a *aggregatorCluster) position(ctx context.Context, source string) (at Position, cell string, err error) {
-	cell, err = text(a.call(ctx, "AGG.POSITION", source))
+	cell, err = wire.Text(a.call(ctx, "AGG.POSITION", source))
 	if errors.Is(err, redis.Nil) {
 		return at, "", nil
 	}
@@ -173,7 +176,7 @@ func (a *aggregatorCluster) explain(ctx context.Context, err error) error {
 		a.forbidden.Store("REF.INSPECT", true)
 	}
 	for _, r := range records {
-		if r.State != RecordDead && r.Error != "" {
+		if r.State != admin.RecordDead && r.Error != "" {
 			return fmt.Errorf(format, err, r.Error)
 		}
 	}

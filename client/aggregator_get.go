@@ -11,6 +11,7 @@ import (
 
 	"phonond/client/internal/cell"
 	"phonond/client/internal/sqltable"
+	"phonond/client/internal/wire"
 )
 
 // Get asks the cluster for a key's unstored rows, and then reads the table's row and the guard in one statement. A
@@ -93,15 +94,15 @@ func generationOf(row []any) int64 {
 }
 
 func (a *aggregatorCluster) unstored(ctx context.Context, key string) (u unstored, _ error) {
-	reply, err := replyAs[[]any](a.call(ctx, "AGG.GET", append([]any{key}, a.schema.fields...)...))
-	if needsUpgrade(err) {
+	reply, err := wire.As[[]any](a.call(ctx, "AGG.GET", append([]any{key}, a.schema.fields...)...))
+	if wire.NeedsUpgrade(err) {
 		return u, fmt.Errorf("%w: Get needs phonond 0.6.0 or later on all nodes: %w", ErrConfig, err)
 	}
 	if redis.HasErrorPrefix(err, "KEYTYPE") {
 		return u, fmt.Errorf("%w: %w", ErrConfig, err)
 	}
 	if err != nil || len(reply) < 5 {
-		return u, cmp.Or(err, errBadReply)
+		return u, cmp.Or(err, wire.ErrBadReply)
 	}
 	u.stored, _ = reply[0].(int64)
 	u.open, _ = reply[1].(int64)
@@ -113,7 +114,7 @@ func (a *aggregatorCluster) unstored(ctx context.Context, key string) (u unstore
 	for _, row := range rows {
 		cells, _ := row.([]any)
 		if len(cells) != 1+len(a.schema.columns) {
-			return u, errBadReply
+			return u, wire.ErrBadReply
 		}
 		u.rows = append(u.rows, cells)
 	}

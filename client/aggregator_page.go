@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"phonond/client/internal/cell"
+	"phonond/client/internal/wire"
 )
 
 // readRow is a row of a generation.
@@ -69,9 +70,9 @@ func (a *rowsAttempt[K, V]) eachPage(ctx context.Context, f func(page []readRow[
 
 func (a *rowsAttempt[K, V]) readPage(ctx context.Context, cursor any) readPage[K, V] {
 	args := append([]any{a.token, cursor}, a.cluster.schema.fields...)
-	reply, err := replyAs[[]any](a.cluster.call(ctx, "AGG.READ", args...))
+	reply, err := wire.As[[]any](a.cluster.call(ctx, "AGG.READ", args...))
 	if err != nil || len(reply) != 2 {
-		return readPage[K, V]{err: cmp.Or(err, errBadReply)}
+		return readPage[K, V]{err: cmp.Or(err, wire.ErrBadReply)}
 	}
 	cells, _ := reply[1].([]any)
 	rows := a.decode(cells)

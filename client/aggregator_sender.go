@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"phonond/client/internal/wire"
 )
 
 // AGG.ADD is not naturally idempotent, yet it must be sent again after a lost reply. So each batch names the position
@@ -391,7 +393,7 @@ func (s *sender[K]) send(ctx context.Context, due []sending[K]) (failure error) 
 		d := due[i]
 		reply, _ := r.value.([]any) // whether the batch was applied, and the chain's position
 		if r.err == nil && len(reply) != 2 {
-			r.err = fmt.Errorf("%w: %w", ErrUnknownOutcome, errBadReply)
+			r.err = fmt.Errorf("%w: %w", ErrUnknownOutcome, wire.ErrBadReply)
 		}
 		if errors.Is(r.err, ErrUnknownOutcome) && d.batch.doubtfulSince.IsZero() {
 			d.batch.doubtfulSince = began
@@ -405,7 +407,7 @@ func (s *sender[K]) send(ctx context.Context, due []sending[K]) (failure error) 
 			s.refuse(d.chain, r.err)
 		case errors.Is(r.err, ErrConfig):
 			failure = r.err
-		case needsUpgrade(r.err), redis.HasErrorPrefix(r.err, "syntax error"): // the option TYPES
+		case wire.NeedsUpgrade(r.err), redis.HasErrorPrefix(r.err, "syntax error"): // the option TYPES
 			failure = fmt.Errorf("%w: structs as keys, UUIDs, times, dates and decimals need phonond 0.6.0 or later "+
 				"on all nodes: %w", ErrConfig, r.err)
 		case isUnavailable(r.err) && !errors.Is(r.err, redis.ErrClosed):

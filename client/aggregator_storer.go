@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"phonond/client/internal/wire"
 )
 
 const (
@@ -227,7 +229,7 @@ func (s *storer[K, V]) claim(ctx context.Context) (claim rowsClaim, err error) {
 	if s.typed {
 		options = append(options, "TYPES")
 	}
-	reply, err := replyAs[[]any](s.cluster.c.retryWithTimeout(ctx, func(ctx context.Context) (any, error) {
+	reply, err := wire.As[[]any](s.cluster.c.retryWithTimeout(ctx, func(ctx context.Context) (any, error) {
 		session := s.process.ID()
 		args := []any{"AGG.CLAIM", s.cluster.schema.name, s.owner, "SESSION", session}
 		args = slices.Concat(args, options, s.cluster.schema.fields)
@@ -261,7 +263,7 @@ func parseRowsClaim(reply []any) (claim rowsClaim, _ error) {
 	case len(reply) >= 4 && reply[0] == "wait":
 		return rowsClaim{oldest: number(1), newest: number(2), delay: time.Duration(number(3)) * time.Millisecond}, nil
 	case len(reply) < 6 || reply[0] != "claimed":
-		return claim, errBadReply
+		return claim, wire.ErrBadReply
 	}
 	claim = rowsClaim{oldest: number(1), newest: number(2), token: number(3), fence: number(5)}
 	if positions, ok := reply[4].(string); ok {

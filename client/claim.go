@@ -5,6 +5,9 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"phonond/client/admin"
+	"phonond/client/internal/wire"
 )
 
 // job is a completion that this process has claimed, and alone may execute. [Process.report] ends the claim.
@@ -41,7 +44,7 @@ type claimRequest struct {
 	verify bool
 }
 
-// The states of a claimResult, besides [RecordReady], [RecordExecuting], [RecordBackoff] and [RecordDead].
+// The states of a claimResult, besides [admin.RecordReady], [admin.RecordExecuting], [admin.RecordBackoff] and [admin.RecordDead].
 const (
 	stateClaimed = "claimed"
 	stateNone    = "none" // no completion up to the requested generation waits
@@ -59,7 +62,7 @@ type claimResult struct {
 	err        error
 }
 
-// deadLetter returns the error for a result in state [RecordDead].
+// deadLetter returns the error for a result in state [admin.RecordDead].
 func (r *claimResult) deadLetter() error { return fmt.Errorf("%w: %s", ErrDeadLetter, r.lastError) }
 
 // claimant is the identity under which one completion is claimed.
@@ -84,7 +87,7 @@ func (p *Process) newOwner() string { return p.o.Name + "/" + randomID() }
 func (who claimant) command(q claimRequest, types []string) []any {
 	args := append(make([]any, 0, 7+2*len(types)), "REF.CLAIM", q.resource, who.owner, "SESSION", who.session.id)
 	if q.until != 0 {
-		args = append(args, "UNTIL", decimal(q.until))
+		args = append(args, "UNTIL", wire.Uint(q.until))
 	}
 	for _, t := range types {
 		args = append(args, "TYPE", t)
@@ -101,7 +104,7 @@ func (p *Process) claimAll(ctx context.Context, requests []claimRequest, sel sel
 		if s.lease.Err() != nil {
 			results[i].err = fmt.Errorf("%w: the session is unconfirmed", ErrNotApplied)
 		} else if d := p.delays.get(q.resource); d.left() > 0 && !q.verify {
-			results[i] = claimResult{state: RecordBackoff, retry: d.left(), lastError: d.lastError}
+			results[i] = claimResult{state: admin.RecordBackoff, retry: d.left(), lastError: d.lastError}
 		} else {
 			open = append(open, i)
 		}
@@ -127,7 +130,7 @@ func (p *Process) claimAll(ctx context.Context, requests []claimRequest, sel sel
 		// that this process can execute its type.
 		var shared []int
 		for _, i := range open {
-			inTheWay := results[i].state == RecordReady && requests[i].until != 0
+			inTheWay := results[i].state == admin.RecordReady && requests[i].until != 0
 			if inTheWay && sel.sharesOnly(results[i].recordType) {
 				shared = append(shared, i)
 			}
@@ -195,10 +198,10 @@ func parseClaim(resource string, reply any) claimResult {
 			retry:      time.Duration(num(4)) * time.Millisecond,
 			lastError:  str(5),
 		}
-	case len(list) >= 3 && list[0] == RecordDead:
-		return claimResult{state: RecordDead, lastError: str(2)}
+	case len(list) >= 3 && list[0] == admin.RecordDead:
+		return claimResult{state: admin.RecordDead, lastError: str(2)}
 	case len(list) >= 1 && list[0] == stateNone:
 		return claimResult{state: stateNone}
 	}
-	return claimResult{err: errBadReply}
+	return claimResult{err: wire.ErrBadReply}
 }

@@ -8,6 +8,9 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"phonond/client/admin"
+	"phonond/client/internal/wire"
 )
 
 // This file emulates REF.CLAIM, and the backoff of REF.FAIL, for clusters and users that do not have them.
@@ -47,9 +50,9 @@ func (p *Process) emulateClaims(
 		if len(pending) == 0 || q.until != 0 && pending[0].Generation > q.until {
 			continue
 		}
-		results[i] = claimResult{state: RecordReady, generation: pending[0].Generation, recordType: pending[0].Type}
+		results[i] = claimResult{state: admin.RecordReady, generation: pending[0].Generation, recordType: pending[0].Type}
 		if pending[0].Executor != "" {
-			results[i].state = RecordExecuting
+			results[i].state = admin.RecordExecuting
 		} else if sel.accepts == nil || sel.accepts(q.resource, pending) {
 			w := p.newClaimant(s)
 			asked = append(asked, i)
@@ -63,7 +66,7 @@ func (p *Process) emulateClaims(
 	var unwanted []*outcome
 	for n, i := range asked {
 		r := &results[i]
-		r.state = RecordExecuting
+		r.state = admin.RecordExecuting
 		done, err := parseWaitLast(requests[i].resource, replies[n])
 		if _, err = p.noteUnknownOutcome(nil, err); err != nil {
 			who[n].unregister()
@@ -91,7 +94,7 @@ func parsePending(r result) ([]pendingCompletion, error) {
 	if redis.HasErrorPrefix(r.err, "NOPERM") {
 		return make([]pendingCompletion, 1), nil
 	}
-	info, err := decodeAs[struct {
+	info, err := wire.Decode[struct {
 		Completions []pendingCompletion `json:"completions"`
 	}](r.value, r.err)
 	return info.Completions, err
@@ -106,9 +109,9 @@ func parseWaitLast(resource string, r result) (c Completion, err error) {
 	}
 	list, ok := r.value.([]any)
 	if !ok || len(list) != 4 {
-		return c, errBadReply
+		return c, wire.ErrBadReply
 	}
-	ns, err := numbers(list[:3], nil)
+	ns, err := wire.Numbers(list[:3], nil)
 	if err != nil {
 		return c, err
 	}

@@ -89,7 +89,7 @@ type Config struct {
 type Client struct {
 	redis    *redis.Client
 	options  redis.Options
-	siblings *siblings // see [Admin.In]
+	siblings *siblings // see [admin.Admin.In]
 	dialer   *dialer
 	timeout  time.Duration
 	connPool connPool

@@ -33,3 +33,15 @@ func (c *Client) at(t time.Time, f func()) (stop func()) {
 	wait(c.until(t))
 	return stop
 }
+
+// milliseconds converts a duration for a command. It rounds away from 0, which has a special meaning.
+func milliseconds(d time.Duration) int64 {
+	ms := d.Milliseconds()
+	switch {
+	case d%time.Millisecond > 0:
+		ms++
+	case d%time.Millisecond < 0:
+		ms--
+	}
+	return ms
+}

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"runtime/debug"
 	"time"
+
+	"phonond/client/admin"
 )
 
 // Completion is a resource's final payload, which must be processed once its last reference is released.
@@ -107,7 +109,7 @@ func (p *Process) completeUntil(ctx context.Context, q claimRequest, next *job, 
 			return r.err
 		case r.err == nil && r.state == stateNone:
 			return nil
-		case r.state == RecordDead:
+		case r.state == admin.RecordDead:
 			return r.deadLetter()
 		case !pause(ctx, jitter(wait)):
 			return fmt.Errorf("%w: %w", ErrPending, context.Cause(ctx))

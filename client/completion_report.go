@@ -9,6 +9,9 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"phonond/client/admin"
+	"phonond/client/internal/wire"
 )
 
 // outcome is how a claim ends.
@@ -40,7 +43,7 @@ func (o *outcome) unreported() error {
 // command returns the command that reports the outcome. canFail says whether REF.FAIL is available. Without it, a
 // failed claim is merely given up, and the process keeps the backoff itself.
 func (o *outcome) command(canFail bool) []any {
-	token := decimal(o.Token)
+	token := wire.Uint(o.Token)
 	switch {
 	case o.yield || o.err != nil && !canFail:
 		return []any{"REF.YIELD", o.Resource, token}
@@ -103,7 +106,7 @@ func (p *Process) report(ctx context.Context, all []*outcome, sel selector) {
 			}
 		case len(list) < 3: // the cluster has set no backoff, or its reply was lost
 			p.delays.backOff(o.Resource, o.err)
-		case list[0] == RecordDead:
+		case list[0] == admin.RecordDead:
 			o.dead = true
 		case errors.Is(o.err, errUnsuitable):
 			ms, _ := list[2].(int64)

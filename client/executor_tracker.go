@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"phonond/client/admin"
 )
 
 // generationID identifies a record.
@@ -122,8 +124,8 @@ func (w *watcher) awaitUntracked(ctx context.Context, oldest time.Time) failures
 			// The margin covers the differences between the clocks of the nodes.
 			merged := asked.Add(-time.Duration(row.AgeMs) * time.Millisecond)
 			tooRecent := row.AgeMs >= 0 && merged.After(overflowed.Add(time.Second))
-			earlierDeadLetter := row.State == RecordDead && merged.Before(oldest)
-			if row.State == RecordOpen || tooRecent || earlierDeadLetter {
+			earlierDeadLetter := row.State == admin.RecordDead && merged.Before(oldest)
+			if row.State == admin.RecordOpen || tooRecent || earlierDeadLetter {
 				continue
 			}
 			// Without REF.RECORDS, the list comes from REF.PENDING, which has no types or generations. Such a row may

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"phonond/client/admin"
 )
 
 // event says that a claim has ended. Its generation is 0 if a request has won no claim.
@@ -335,9 +337,9 @@ func (w *watcher) applyResult(t *target, q claimRequest, r claimResult) {
 	switch {
 	case r.err != nil && !isTransient(r.err):
 		w.giveUp(t, r.err)
-	case r.err == nil && r.state == stateNone, r.state == RecordDead:
+	case r.err == nil && r.state == stateNone, r.state == admin.RecordDead:
 		var dead error
-		if r.state == RecordDead {
+		if r.state == admin.RecordDead {
 			dead = r.deadLetter()
 		}
 		w.resolve(t, q.until, dead)
@@ -377,7 +379,7 @@ func (w *watcher) applyObstacle(t *target, r claimResult) {
 	}
 	t.interval = min(2*t.interval, maxPoll)
 	wait := jitter(t.interval)
-	if r.state == RecordBackoff {
+	if r.state == admin.RecordBackoff {
 		wait = max(min(r.retry, maxBackoffPoll), wait)
 		if !t.backedOff { // wait for one more attempt
 			t.backedOff = true

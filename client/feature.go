@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"phonond/client/internal/wire"
 )
 
 // featureRetry is how long the client uses its fallback before it tries a refused command again.
@@ -47,18 +49,13 @@ func (f *feature) refusedBy(err error) bool {
 	// NOPERM may also concern a key, which says nothing about the command. An older release answers an unknown option
 	// with a syntax error.
 	forbidden := redis.HasErrorPrefix(err, "NOPERM") && strings.Contains(err.Error(), "to run")
-	if !forbidden && !needsUpgrade(err) && !redis.HasErrorPrefix(err, "syntax error") {
+	if !forbidden && !wire.NeedsUpgrade(err) && !redis.HasErrorPrefix(err, "syntax error") {
 		return false
 	}
 	now := time.Now()
 	f.confirmed.Store(false)
 	f.refused.Store(&now)
 	return true
-}
-
-// needsUpgrade reports whether a call was rejected because some node's release does not support it.
-func needsUpgrade(err error) bool {
-	return redis.HasErrorPrefix(err, "unknown command") || redis.HasErrorPrefix(err, "this command can be used when")
 }
 
 // coalesceRetry is the featureRetry of COALESCE, whose refusal costs a whole pipeline.

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"phonond/client/internal/wire"
 )
 
 // grant is a lock, set of locks or number of permits that a process holds under one fencing token.
@@ -78,7 +80,7 @@ func (p *Process) acquire(ctx context.Context, q grantRequest, mode waitMode) (*
 	case errors.Is(err, redis.Nil):
 		err = ErrNotAcquired
 	case err == nil && len(reply) != 3:
-		err = errBadReply
+		err = wire.ErrBadReply
 	}
 	if err != nil {
 		g.unregister()
@@ -131,7 +133,7 @@ func (p *Process) requestGrant(
 			v, err = p.waitForGrant(ctx, args...)
 			sent = time.Time{}
 		}
-		return numbers(v, err)
+		return wire.Numbers(v, err)
 	})
 	return reply, sent, err
 }
@@ -200,7 +202,7 @@ func (g *grant) renew(ctx context.Context, ttl time.Duration) error {
 
 	sent := g.p.c.now()
 	for _, key := range g.keys {
-		n, err := number(g.p.c.doRetrying(asking, g.kind+".RENEW", key, decimal(g.token), milliseconds(ttl)))
+		n, err := wire.Number(g.p.c.doRetrying(asking, g.kind+".RENEW", key, wire.Uint(g.token), milliseconds(ttl)))
 		if err == nil && n == 0 {
 			g.lose(fmt.Errorf("%w: %s was revoked or expired", ErrLost, key))
 		}
@@ -261,7 +263,7 @@ func (g *grant) release(ctx context.Context) error {
 		return why // the grant was already lost, or is released with its session
 	}
 
-	args := []any{g.kind + ".RELEASE", g.keys[0], decimal(g.token)}
+	args := []any{g.kind + ".RELEASE", g.keys[0], wire.Uint(g.token)}
 	for _, k := range g.keys[1:] {
 		args = append(args, k)
 	}

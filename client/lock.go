@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"phonond/client/internal/wire"
 )
 
 // LockOptions configures a lock. The zero value is an exclusive lock held until it is released or the session
@@ -20,7 +22,7 @@ type LockOptions struct {
 	// Delay keeps the lock unavailable for this long after it is lost rather than released, so that the holder
 	// can notice. Default 0.
 	Delay time.Duration
-	// Meta describes the holder in at most 4096 bytes, such as a leader's address. [Admin.Lock] returns it.
+	// Meta describes the holder in at most 4096 bytes, such as a leader's address. [admin.Admin.Lock] returns it.
 	Meta string
 }
 
@@ -32,7 +34,7 @@ func (o LockOptions) args() []any {
 	if o.Delay > 0 {
 		list = append(list, "DELAY", milliseconds(o.Delay))
 	}
-	return withOptional(list, "META", o.Meta)
+	return wire.WithOptional(list, "META", o.Meta)
 }
 
 // Lock is a lock that this process holds, or several locks with one token.
@@ -179,7 +181,7 @@ func (s Semaphore) acquire(ctx context.Context, n int, mode waitMode) (*Permits,
 		command: "SEM.ACQUIRE",
 		kind:    "SEM",
 		keys:    []string{s.key},
-		options: withOptional([]any{"LIMIT", s.limit, "PERMITS", n}, "META", s.meta),
+		options: wire.WithOptional([]any{"LIMIT", s.limit, "PERMITS", n}, "META", s.meta),
 	}, mode)
 	if err != nil {
 		return nil, err

@@ -8,6 +8,9 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"phonond/client/admin"
+	"phonond/client/internal/wire"
 )
 
 // This file drives merges to their outcome. merge_attempt.go sends the single calls of REF.MERGE, which
@@ -306,10 +309,10 @@ func (p *Process) splitGenerations(ctx context.Context, merges []*merge) (ended 
 	for i, r := range p.c.pipeline(ctx, commands) {
 		acquiredIn := splits[i].ref.generation
 		mergedInto := splits[i].receipt.completion.Generation
-		rows, err := decodeAs[[]RecordInfo](r.value, r.err)
+		rows, err := wire.Decode[[]admin.RecordInfo](r.value, r.err)
 		if err != nil {
 			// Without the list, fall back on the two ends of the range.
-			rows = []RecordInfo{{Generation: acquiredIn}, {Generation: mergedInto - 1}}
+			rows = []admin.RecordInfo{{Generation: acquiredIn}, {Generation: mergedInto - 1}}
 		}
 		for _, row := range rows {
 			if acquiredIn <= row.Generation && row.Generation < mergedInto {

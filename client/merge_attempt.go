@@ -6,11 +6,12 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"reflect"
 	"strconv"
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"phonond/client/internal/wire"
 )
 
 // mergeDialect is the form of REF.MERGE that an attempt uses. It depends on the cluster's release and on the user's
@@ -61,7 +62,7 @@ func (c *Client) dialectRefused(d mergeDialect, err error) bool {
 		return true
 	}
 	// The node that replied may not know yet that the upgrade has finished.
-	return d >= dialectBasic && needsUpgrade(err)
+	return d >= dialectBasic && wire.NeedsUpgrade(err)
 }
 
 // attempt is one call of REF.MERGE.
@@ -180,7 +181,7 @@ func (p *Process) recordResult(a attempt, r result, sent time.Time) {
 	case p.c.dialectRefused(a.dialect, err):
 		m.fail(fmt.Errorf("%w: %w", ErrNotApplied, err))
 	default:
-		mayBeApplied := errors.Is(err, ErrUnknownOutcome) || errors.Is(err, errBadReply)
+		mayBeApplied := errors.Is(err, ErrUnknownOutcome) || errors.Is(err, wire.ErrBadReply)
 		if mayBeApplied && !m.doubt.exists() {
 			m.doubt = doubt{since: sent, emulated: a.emulated()}
 		}
@@ -214,7 +215,7 @@ func (p *Process) recordReply(a attempt, reply any, sent time.Time) error {
 			return err
 		}
 	default:
-		return errBadReply
+		return wire.ErrBadReply
 	}
 
 	// Nothing was merged when this attempt was sent, but a delayed attempt may still be applied later.
@@ -249,7 +250,7 @@ func (c *Client) checkSize(ctx context.Context, size int) (risky bool, err error
 	limit := c.maxBulk.Load()
 	// The cached limit may be unset, or the nodes may have raised it since.
 	if int64(size) > limit && !c.configForbidden.Load() {
-		var settings struct {
+		type settings struct {
 			MaxBulk string `json:"proto_max_bulk_len"`
 		}
 		reply, err := c.doCancelable(ctx, "CONFIG", "GET", "proto-max-bulk-len")
@@ -259,8 +260,8 @@ func (c *Client) checkSize(ctx context.Context, size int) (risky bool, err error
 		if redis.HasErrorPrefix(err, "NOPERM") {
 			c.configForbidden.Store(true)
 		}
-		if err == nil && decode(reflect.ValueOf(&settings).Elem(), reply) == nil {
-			limit, _ = strconv.ParseInt(settings.MaxBulk, 10, 64)
+		if s, err := wire.Decode[settings](reply, err); err == nil {
+			limit, _ = strconv.ParseInt(s.MaxBulk, 10, 64)
 			c.maxBulk.Store(limit)
 		}
 	}

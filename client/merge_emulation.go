@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"phonond/client/internal/wire"
 )
 
 // This file emulates REF.MERGE for clusters that do not have it yet.
@@ -20,7 +22,7 @@ func (c *Client) supportsMerge(ctx context.Context, resource string) (bool, erro
 	// A harmless probe: a random owner has no reference.
 	_, err := c.doCancelable(ctx, "REF.MERGE", resource, randomID(), "", "")
 	switch {
-	case needsUpgrade(err), redis.HasErrorPrefix(err, "NOPERM"):
+	case wire.NeedsUpgrade(err), redis.HasErrorPrefix(err, "NOPERM"):
 		return false, nil
 	case isUnavailable(err):
 		return false, withOutcome(ErrNotApplied, err)

@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 
 	"github.com/redis/go-redis/v9"
+
+	"phonond/client/internal/wire"
 )
 
 // Reference is a counted reference to a resource, released at the latest when its process ends. The count
@@ -50,7 +52,7 @@ func (r *Reference) take(ctx context.Context) error {
 	reply, err := inSession(ctx, r.p, r.owner, func(asking context.Context, session string) ([]int64, error) {
 		return retry(asking, func() ([]int64, error) {
 			v, err := r.p.c.doCancelable(asking, "REF.ACQUIRE", r.resource, r.owner, "SESSION", session)
-			return numbers(r.p.noteUnknownOutcome(v, err))
+			return wire.Numbers(r.p.noteUnknownOutcome(v, err))
 		})
 	})
 	if err != nil {
@@ -64,7 +66,7 @@ func (r *Reference) take(ctx context.Context) error {
 // The reply has the reference count and the generation.
 func (r *Reference) acquired(reply []int64) error {
 	if len(reply) != 2 {
-		return errBadReply
+		return wire.ErrBadReply
 	}
 	r.generation = uint64(reply[1])
 	r.held.Store(true)
@@ -111,7 +113,7 @@ func (p *Process) acquireAll(ctx context.Context, refs []*Reference) []error {
 		commands[i] = []any{"REF.ACQUIRE", r.resource, r.owner, "SESSION", session}
 	}
 	for i, answer := range p.c.pipeline(ctx, commands) {
-		reply, err := numbers(p.noteUnknownOutcome(answer.value, answer.err))
+		reply, err := wire.Numbers(p.noteUnknownOutcome(answer.value, answer.err))
 		err = p.wrapSessionLost(session, err)
 		switch {
 		case err == nil && p.keep(refs[i].owner, session):
@@ -143,7 +145,7 @@ func (r *Reference) Generation() uint64 { return r.generation }
 
 // Count returns the number of references to the resource.
 func (r *Reference) Count(ctx context.Context) (int, error) {
-	n, err := number(r.p.c.doRetrying(ctx, "REF.COUNT", r.resource))
+	n, err := wire.Number(r.p.c.doRetrying(ctx, "REF.COUNT", r.resource))
 	return int(n), err
 }
 
@@ -166,14 +168,14 @@ func (r *Reference) TimesModified(ctx context.Context) (int64, error) {
 
 // touch returns the modification count in a reply of REF.TOUCH: reference count, modification count, generation.
 func (r *Reference) touch(v any, err error) (int64, error) {
-	reply, err := numbers(v, err)
+	reply, err := wire.Numbers(v, err)
 	switch {
 	case errors.Is(err, redis.Nil):
 		return 0, fmt.Errorf("%w: the reference to %s", ErrLost, r.resource)
 	case err != nil:
 		return 0, err
 	case len(reply) != 3:
-		return 0, errBadReply
+		return 0, wire.ErrBadReply
 	}
 	return reply[1], nil
 }
@@ -220,11 +222,11 @@ func (r *Reference) claimOf(c Completion, recordType string) *job {
 func (p *Process) abandon(ctx context.Context, resource, owner string) (c Completion, last bool, err error) {
 	c, last, err = p.dereference(ctx, resource, owner, "DEFER")
 	// Older releases lack DEFER. A plain release may make this process the executor, so it gives that claim back.
-	if needsUpgrade(err) || redis.HasErrorPrefix(err, "syntax error") {
+	if wire.NeedsUpgrade(err) || redis.HasErrorPrefix(err, "syntax error") {
 		c, last, err = p.dereference(ctx, resource, owner)
 	}
 	if c.Token != 0 {
-		if _, err := p.c.doRetrying(ctx, "REF.YIELD", resource, decimal(c.Token)); isUnavailable(err) {
+		if _, err := p.c.doRetrying(ctx, "REF.YIELD", resource, wire.Uint(c.Token)); isUnavailable(err) {
 			p.scheduleOrphanScan()
 		}
 	}
@@ -260,9 +262,9 @@ func (p *Process) dereference(
 func parseRelease(resource string, reply any) (c Completion, last bool, err error) {
 	list, ok := reply.([]any)
 	if !ok || len(list) != 6 {
-		return c, false, errBadReply
+		return c, false, wire.ErrBadReply
 	}
-	ns, err := numbers(list[:4], nil)
+	ns, err := wire.Numbers(list[:4], nil)
 	if err != nil {
 		return c, false, err
 	}

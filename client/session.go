@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"phonond/client/internal/wire"
 )
 
 // session is a process's current session. If it is lost while the process holds nothing, the process opens
@@ -33,7 +35,7 @@ func (p *Process) openSession(do func(args ...any) (any, error)) (id string, sen
 	// The client chooses the id, so that a retry does not open a second session. The TTL starts no earlier than
 	// the first request.
 	sent = p.c.now()
-	id, err = text(do("SESSION.OPEN", milliseconds(p.o.TTL), "ID", randomID(), "NAME", p.o.Name, "META", p.o.Meta))
+	id, err = wire.Text(do("SESSION.OPEN", milliseconds(p.o.TTL), "ID", randomID(), "NAME", p.o.Name, "META", p.o.Meta))
 	// If opening was slow, much of the TTL may have elapsed. Renew the session until a reply comes promptly.
 	for err == nil && p.c.now().Sub(sent) > p.o.TTL/heartbeatsPerTTL {
 		sent = p.c.now()

@@ -3,6 +3,8 @@ package client
 import (
 	"context"
 	"time"
+
+	"phonond/client/internal/wire"
 )
 
 // A heartbeat is sent every TTL/heartbeatsPerTTL and times out after TTL/heartbeatTimeoutDivisor. That leaves
@@ -84,12 +86,12 @@ func (p *Process) heartbeat(conn *dedicatedConn, limit time.Duration) error {
 	ctx, cancel := context.WithTimeout(p.ctx, limit)
 	defer cancel()
 	id, sent := p.ID(), p.c.now()
-	reply, err := numbers(conn.do(ctx, "SESSION.KEEPALIVE", id))
+	reply, err := wire.Numbers(conn.do(ctx, "SESSION.KEEPALIVE", id))
 	switch {
 	case err != nil:
 		return p.wrapSessionLost(id, err)
 	case len(reply) < 2:
-		return errBadReply
+		return wire.ErrBadReply
 	}
 
 	p.mu.Lock()

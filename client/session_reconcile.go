@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"phonond/client/internal/wire"
 )
 
 // The process and the cluster may disagree about what the session holds.
@@ -94,7 +96,7 @@ func (p *Process) reconcile(conn *dedicatedConn, limit time.Duration) error {
 	type info struct {
 		Owns []owned `json:"owns"`
 	}
-	session, err := decodeAs[info](conn.do(ctx, "SESSION.INFO", id))
+	session, err := wire.Decode[info](conn.do(ctx, "SESSION.INFO", id))
 	if err != nil {
 		return p.wrapSessionLost(id, err)
 	}
@@ -165,7 +167,7 @@ func (p *Process) releaseOrphan(o owned) {
 	if known {
 		return
 	}
-	token := decimal(o.Token)
+	token := wire.Uint(o.Token)
 	p.start(func() {
 		switch o.Mode {
 		case "semaphore":

@@ -7,6 +7,9 @@ import (
 	"math"
 	"slices"
 	"time"
+
+	"phonond/client/admin"
+	"phonond/client/internal/wire"
 )
 
 // Normally, the process that ends a generation claims its completion in the same command. A completion is left
@@ -65,10 +68,10 @@ func (x *executor) takeOverLoop(earlier []*executor) {
 		// skipped, unless this executor has unstored generations or a full listing is due.
 		worthPolling := requested || waiting || count == fullListing || x.p.c.jobs.records.usable()
 		if worthPolling {
-			rows, err := x.list(x.p.ctx, count, RecordReady)
+			rows, err := x.list(x.p.ctx, count, admin.RecordReady)
 			x.p.warnRefused(err)
 			if x.types == nil {
-				rows = slices.DeleteFunc(rows, func(row RecordInfo) bool {
+				rows = slices.DeleteFunc(rows, func(row admin.RecordInfo) bool {
 					return slices.ContainsFunc(earlier, func(e *executor) bool {
 						// The types of the rows from REF.PENDING are unknown, so leaveTo decides about those.
 						return e.handles(row) && (e.types == nil || row.Generation != anyGeneration)
@@ -104,18 +107,18 @@ func leaveTo(executors []*executor) func(string, []pendingCompletion) bool {
 }
 
 // handles reports whether the executor takes over a listed record.
-func (x *executor) handles(row RecordInfo) bool {
+func (x *executor) handles(row admin.RecordInfo) bool {
 	return (x.types == nil || slices.Contains(x.types, row.Type)) && x.wants(row.Resource, row.Type)
 }
 
 // list returns the executor's records in the given states; "" stands for all. Without REF.RECORDS, it returns the
 // resources with unclaimed completions instead, as untyped records of anyGeneration.
-func (x *executor) list(ctx context.Context, count int, states ...string) (rows []RecordInfo, err error) {
+func (x *executor) list(ctx context.Context, count int, states ...string) (rows []admin.RecordInfo, err error) {
 	c := x.p.c
 	if c.jobs.records.usable() {
 		rows, err = x.listRecords(ctx, count, states)
 		if !c.jobs.records.refusedBy(err) {
-			return slices.DeleteFunc(rows, func(row RecordInfo) bool { return !x.handles(row) }), err
+			return slices.DeleteFunc(rows, func(row admin.RecordInfo) bool { return !x.handles(row) }), err
 		}
 	}
 
@@ -124,10 +127,10 @@ func (x *executor) list(ctx context.Context, count int, states ...string) (rows 
 	for _, e := range resources {
 		resource, _ := e.(string)
 		if x.wants(resource, "") || x.types != nil && x.wants(resource, x.types[0]) {
-			rows = append(rows, RecordInfo{
+			rows = append(rows, admin.RecordInfo{
 				Resource:   resource,
 				Generation: anyGeneration,
-				State:      RecordReady,
+				State:      admin.RecordReady,
 				AgeMs:      -1,
 			})
 		}
@@ -135,10 +138,10 @@ func (x *executor) list(ctx context.Context, count int, states ...string) (rows 
 	return rows, err
 }
 
-func (x *executor) listRecords(ctx context.Context, count int, states []string) (rows []RecordInfo, err error) {
+func (x *executor) listRecords(ctx context.Context, count int, states []string) (rows []admin.RecordInfo, err error) {
 	var commands [][]any
 	for _, state := range states {
-		args := withOptional([]any{"REF.RECORDS", "COUNT", count, "PREFIX", x.prefix}, "STATE", state)
+		args := wire.WithOptional([]any{"REF.RECORDS", "COUNT", count, "PREFIX", x.prefix}, "STATE", state)
 		if x.types == nil {
 			commands = append(commands, args)
 		}
@@ -148,7 +151,7 @@ func (x *executor) listRecords(ctx context.Context, count int, states []string) 
 	}
 
 	for _, r := range x.p.c.pipeline(ctx, commands) {
-		part, err := decodeAs[[]RecordInfo](r.value, r.err)
+		part, err := wire.Decode[[]admin.RecordInfo](r.value, r.err)
 		if err != nil {
 			return nil, err
 		}
@@ -158,7 +161,7 @@ func (x *executor) listRecords(ctx context.Context, count int, states []string) 
 }
 
 // takeOver claims listed records as room allows, for up to takeoverEvery. It reports whether it has won any.
-func (x *executor) takeOver(rows []RecordInfo) (won bool) {
+func (x *executor) takeOver(rows []admin.RecordInfo) (won bool) {
 	// Suspects are records that may have crashed their executors. Only one is held at a time: see suspectCrashes.
 	var ordinary, suspects []claimRequest
 	for _, row := range rows {
@@ -207,7 +210,7 @@ func (x *executor) takeOver(rows []RecordInfo) (won bool) {
 func (w *watcher) leftovers(ctx context.Context) (all []generationID) {
 	x := w.x
 	// A record is queued, then ready, and then claimed. Looking in that order cannot miss one that moves on.
-	rows, err := x.list(ctx, fullListing, RecordQueued, RecordReady)
+	rows, err := x.list(ctx, fullListing, admin.RecordQueued, admin.RecordReady)
 	x.p.warnRefused(err)
 	for _, row := range rows {
 		all = append(all, generationID{resource: row.Resource, generation: row.Generation})

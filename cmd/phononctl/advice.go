@@ -8,6 +8,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"phonond/client"
+	"phonond/client/admin"
 	"phonond/redisproto/resp"
 )
 
@@ -83,7 +84,7 @@ func advice(err error) string {
 		return "Give the password in PHONONCTL_PASSWORD, with --password-file, or after the colon of USER:PASSWORD@ in a URL."
 	case redis.HasErrorPrefix(err, "NOPERM"):
 		return "Use --user to select a user with permission for administrative commands."
-	case errors.Is(err, client.ErrNoRecordSupport):
+	case errors.Is(err, admin.ErrNoRecordSupport):
 		return `Until then, "phononctl references --pending" lists the completions that no worker executes.`
 	case redis.HasErrorPrefix(err, "unknown command"): // go-redis removes "ERR "
 		return "The server at this address is not phonond, or runs an older version."

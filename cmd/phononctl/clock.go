@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"phonond/client"
+	"phonond/client/admin"
 )
 
 var clockHelp = topic{
@@ -38,7 +38,7 @@ func (a *app) clocks() *cobra.Command {
 	return withHelp(c, clockHelp)
 }
 
-func clockRows(clocks client.Clocks) (rows [][]string) {
+func clockRows(clocks admin.Clocks) (rows [][]string) {
 	wrong := map[bool]string{true: "yes"}
 	for _, n := range clocks.Nodes {
 		row := []string{"node " + n.Node, "unknown", "", ""}
@@ -92,14 +92,14 @@ func (a *app) setTime() *cobra.Command {
 }
 
 // correctTime corrects the cluster wall time. If dry is set, it only reports what would change.
-func (a *app) correctTime(ctx context.Context, dry bool) ([]client.TimeChange, error) {
+func (a *app) correctTime(ctx context.Context, dry bool) ([]admin.TimeChange, error) {
 	ctx, cancel := context.WithTimeout(ctx, a.timeout)
 	defer cancel()
 	return a.client.Admin().SetTime(ctx, dry)
 }
 
 // timeChanges describes the effect of a time correction on keys.
-func timeChanges(wrong []client.TimeChange) (texts []string) {
+func timeChanges(wrong []admin.TimeChange) (texts []string) {
 	if len(wrong) == 0 {
 		return []string{"The wall time is correct in all groups: nothing to do."}
 	}

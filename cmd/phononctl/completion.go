@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"phonond/client"
+	"phonond/client/admin"
 	"phonond/cluster/shared/cli"
 )
 
@@ -96,17 +96,17 @@ func (a *app) completer(sources ...source) cobra.CompletionFunc {
 
 func nodeNames(ctx context.Context, a *app, _ []string, _ string) []string {
 	members, _ := a.client.Admin().Members(ctx)
-	return mapSlice(members, func(m client.Member) string { return m.ID })
+	return mapSlice(members, func(m admin.Member) string { return m.ID })
 }
 
 func groupNames(ctx context.Context, a *app, _ []string, _ string) []string {
 	groups, _ := a.client.Admin().Groups(ctx)
-	return mapSlice(groups, func(g client.Group) string { return g.Group })
+	return mapSlice(groups, func(g admin.Group) string { return g.Group })
 }
 
 func regionNames(ctx context.Context, a *app, _ []string, _ string) []string {
 	regions, _ := a.client.Admin().Regions(ctx)
-	return mapSlice(regions, func(r client.Region) string { return r.Name })
+	return mapSlice(regions, func(r admin.Region) string { return r.Name })
 }
 
 // lockNames fetches at most maxCompletions locks, because a cluster may have millions.

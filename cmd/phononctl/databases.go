@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"phonond/client"
+	"phonond/client/admin"
 	"phonond/client/endpoint"
 	"phonond/cluster/shared/cli"
 )
@@ -31,8 +31,8 @@ func (d *database) Type() string   { return "NUMBER" }
 
 func (d *database) Set(s string) error {
 	n, err := strconv.Atoi(s)
-	if err != nil || n < 0 || n >= client.Databases {
-		return fmt.Errorf("want a database from 0 to %d", client.Databases-1)
+	if err != nil || n < 0 || n >= admin.Databases {
+		return fmt.Errorf("want a database from 0 to %d", admin.Databases-1)
 	}
 	*d = database{number: n, given: true}
 	return nil
@@ -78,12 +78,12 @@ const (
 )
 
 // inDatabases returns the list of the database named by --db, or else those of all.
-func inDatabases[T any](ctx context.Context, a *app, list func(client.Admin) ([]T, error)) ([]T, error) {
+func inDatabases[T any](ctx context.Context, a *app, list func(admin.Admin) ([]T, error)) ([]T, error) {
 	if a.db.given {
 		return list(a.client.Admin())
 	}
-	all, err := client.InAllDatabases(ctx, a.client.Admin(), list)
-	if errors.Is(err, client.ErrSelectDenied) {
+	all, err := admin.InAllDatabases(ctx, a.client.Admin(), list)
+	if errors.Is(err, admin.ErrSelectDenied) {
 		a.notify("phononctl: warning: %v", err)
 		return all, nil
 	}
@@ -93,7 +93,7 @@ func inDatabases[T any](ctx context.Context, a *app, list func(client.Admin) ([]
 // find reads a lock or resource from the database named by --db, or else from database 0, or else from the only one
 // that has it. If none does, it returns what it has read first.
 func find[T any](
-	ctx context.Context, a *app, name string, read func(client.Admin) (v T, found bool, err error),
+	ctx context.Context, a *app, name string, read func(admin.Admin) (v T, found bool, err error),
 ) (T, bool, error) {
 	first, found, firstErr := read(a.client.Admin())
 	failed := firstErr != nil && !holdsOtherData(firstErr)
@@ -101,8 +101,8 @@ func find[T any](
 		return first, found, firstErr
 	}
 
-	var values [client.Databases]T
-	dbs, err := inDatabases(ctx, a, func(db client.Admin) (dbs []int, err error) {
+	var values [admin.Databases]T
+	dbs, err := inDatabases(ctx, a, func(db admin.Admin) (dbs []int, err error) {
 		var found bool
 		values[db.DB()], found, err = read(db)
 		if found {

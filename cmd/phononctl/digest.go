@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"phonond/client"
+	"phonond/client/admin"
 )
 
 // errDiverged is returned when replicas have different digests at the same log index.
@@ -54,12 +54,12 @@ func (a *app) digest() *cobra.Command {
 }
 
 // compare returns an error if replicas of a group differ at the same log index.
-func compare(digests []client.Digest) error {
+func compare(digests []admin.Digest) error {
 	type point struct {
 		group string
 		index uint64
 	}
-	first := map[point]client.Digest{}
+	first := map[point]admin.Digest{}
 	var found []error
 	for _, d := range digests {
 		at := point{group: d.Group, index: d.Index}

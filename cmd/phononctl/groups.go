@@ -6,7 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"phonond/client"
+	"phonond/client/admin"
 	"phonond/cluster/status"
 )
 
@@ -61,7 +61,7 @@ func (a *app) groups() *cobra.Command {
 	return withHelp(c, groupsHelp)
 }
 
-func replicaCells(r client.Replica, leads bool) []string {
+func replicaCells(r admin.Replica, leads bool) []string {
 	lag, contact := "", ""
 	if r.Lag >= 0 {
 		lag = strconv.FormatInt(r.Lag, 10)
@@ -73,12 +73,12 @@ func replicaCells(r client.Replica, leads bool) []string {
 }
 
 // group returns a group, or the zero value if it cannot be read.
-func (a *app) group(ctx context.Context, name string) client.Group {
+func (a *app) group(ctx context.Context, name string) admin.Group {
 	groups, _ := a.client.Admin().Groups(ctx)
 	for _, g := range groups {
 		if g.Group == name {
 			return g
 		}
 	}
-	return client.Group{}
+	return admin.Group{}
 }

@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"phonond/client"
+	"phonond/client/admin"
 )
 
 var lockAuditHelp = topic{
@@ -41,8 +41,8 @@ func listForcedLocks(ctx context.Context, a *app) error {
 		return err
 	}
 	// The entries are sorted only within each group.
-	slices.SortStableFunc(list, func(x, y client.Audit) int { return cmp.Compare(y.TimeMs, x.TimeMs) })
-	list = slices.DeleteFunc(list, func(e client.Audit) bool { return a.db.given && e.DB != a.db.number })
+	slices.SortStableFunc(list, func(x, y admin.Audit) int { return cmp.Compare(y.TimeMs, x.TimeMs) })
+	list = slices.DeleteFunc(list, func(e admin.Audit) bool { return a.db.given && e.DB != a.db.number })
 	var rows [][]string
 	for _, e := range list {
 		rows = append(rows, []string{

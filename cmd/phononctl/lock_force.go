@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"phonond/client"
+	"phonond/client/admin"
 	"phonond/cluster/shared/cli"
 )
 
@@ -54,5 +54,5 @@ func forceLock(ctx context.Context, a *app, key, token, reason string) error {
 // tokens returns the tokens of a lock's holders.
 func tokens(ctx context.Context, a *app, before []string, _ string) []string {
 	l, _ := a.client.Admin().Lock(ctx, before[0])
-	return mapSlice(l.Holders, func(h client.Holder) string { return strconv.FormatUint(h.Token, 10) + "\t" + h.Owner })
+	return mapSlice(l.Holders, func(h admin.Holder) string { return strconv.FormatUint(h.Token, 10) + "\t" + h.Owner })
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/spf13/cobra"
 
-	"phonond/client"
+	"phonond/client/admin"
 	"phonond/cluster/shared/cli"
 )
 
@@ -74,8 +74,8 @@ func showLock(ctx context.Context, a *app, key string) error {
 }
 
 // findLock returns a lock, and whether it exists: see [find].
-func findLock(ctx context.Context, a *app, key string) (client.LockInfo, bool, error) {
-	return find(ctx, a, key, func(db client.Admin) (client.LockInfo, bool, error) {
+func findLock(ctx context.Context, a *app, key string) (admin.LockInfo, bool, error) {
+	return find(ctx, a, key, func(db admin.Admin) (admin.LockInfo, bool, error) {
 		l, err := db.Lock(ctx, key)
 		if errors.Is(err, redis.Nil) {
 			return l, false, nil

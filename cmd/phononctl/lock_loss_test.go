@@ -14,7 +14,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"phonond/client"
+	"phonond/client/admin"
 	"phonond/client/clienttest"
 	"phonond/cmd/phononctl/supervisor"
 )
@@ -192,7 +192,7 @@ func TestLockCommandAdjustsUnsetTimeoutFlag(t *testing.T) {
 }
 
 // info describes a lock. The result is empty if nobody holds the lock.
-func (r *lockHarness) info(name string) client.LockInfo {
+func (r *lockHarness) info(name string) admin.LockInfo {
 	l, _ := r.client.Admin().Lock(r.t.Context(), name)
 	return l
 }

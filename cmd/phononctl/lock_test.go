@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"phonond/client"
+	"phonond/client/admin"
 	"phonond/cmd/phononctl/supervisor"
 	"phonond/scripts/harness/proctest"
 	"phonond/scripts/harness/testtool"
@@ -234,7 +235,7 @@ func TestLockRunsCommandUnderMutualExclusion(t *testing.T) {
 	}
 
 	r.until("all to be released", func() bool {
-		locks, err := c.Admin().Locks(ctx, client.LockFilter{Match: "*"})
+		locks, err := c.Admin().Locks(ctx, admin.LockFilter{Match: "*"})
 		sessions, err2 := c.Admin().Sessions(ctx)
 		return err == nil && err2 == nil && len(locks) == 0 && len(sessions) == 0
 	})

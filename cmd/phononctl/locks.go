@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"phonond/client"
+	"phonond/client/admin"
 )
 
 var locksHelp = topic{
@@ -36,7 +36,7 @@ var locksTable = table{
 }
 
 func (a *app) locks() *cobra.Command {
-	var filter client.LockFilter
+	var filter admin.LockFilter
 	c := &cobra.Command{Use: "locks", Args: argCount(0, 0)}
 	c.Flags().StringVar(&filter.Match, "match", "",
 		"only keys that match a `PATTERN` (default: keys of LOCK commands, and *.lock)")
@@ -51,14 +51,14 @@ func (a *app) locks() *cobra.Command {
 		if filter.Older < 0 {
 			return exitCode{code: exitUsage, text: fmt.Sprintf("--older %v: must not be negative", filter.Older)}
 		}
-		locks, err := inDatabases(ctx, a, func(db client.Admin) ([]client.LockInfo, error) {
+		locks, err := inDatabases(ctx, a, func(db admin.Admin) ([]admin.LockInfo, error) {
 			return db.Locks(ctx, filter)
 		})
 		if err != nil {
 			return err
 		}
 
-		slices.SortFunc(locks, func(x, y client.LockInfo) int {
+		slices.SortFunc(locks, func(x, y admin.LockInfo) int {
 			return cmp.Or(cmp.Compare(heldFor(y), heldFor(x)), cmp.Compare(x.Key, y.Key), cmp.Compare(x.DB, y.DB))
 		})
 		var rows [][]string
@@ -68,7 +68,7 @@ func (a *app) locks() *cobra.Command {
 		if err := a.out.viewByDatabase(locks, locksTable, rows); err != nil {
 			return err
 		}
-		a.reportDeadlocks(ctx, slices.ContainsFunc(locks, func(l client.LockInfo) bool { return len(l.Queue) > 0 }))
+		a.reportDeadlocks(ctx, slices.ContainsFunc(locks, func(l admin.LockInfo) bool { return len(l.Queue) > 0 }))
 		return nil
 	})
 	return withHelp(c, locksHelp)
@@ -76,7 +76,7 @@ func (a *app) locks() *cobra.Command {
 
 // lockRows returns the rows of a lock. Its waiters get rows only if they are filtered by client, since they would
 // flood the list.
-func lockRows(l client.LockInfo, ofClient bool) (rows [][]string) {
+func lockRows(l admin.LockInfo, ofClient bool) (rows [][]string) {
 	switch {
 	case ofClient && len(l.Holders) == 0:
 		rows = waiters(l)
@@ -109,7 +109,7 @@ func (a *app) reportDeadlocks(ctx context.Context, contended bool) {
 }
 
 // heldFor returns how many ms the oldest holder has held a lock, or -1 if unknown.
-func heldFor(l client.LockInfo) int64 {
+func heldFor(l admin.LockInfo) int64 {
 	longest := int64(-1)
 	for _, h := range l.Holders {
 		longest = max(longest, h.HeldMs)
@@ -118,7 +118,7 @@ func heldFor(l client.LockInfo) int64 {
 }
 
 // holders returns one table row per holder of a lock. waiting is the cell with the number of waiters.
-func holders(l client.LockInfo, waiting string) (rows [][]string) {
+func holders(l admin.LockInfo, waiting string) (rows [][]string) {
 	for _, h := range l.Holders {
 		rows = append(rows, []string{
 			l.Key,
@@ -139,7 +139,7 @@ func holders(l client.LockInfo, waiting string) (rows [][]string) {
 }
 
 // waiters returns a row for each client that waits for a lock.
-func waiters(l client.LockInfo) (rows [][]string) {
+func waiters(l admin.LockInfo) (rows [][]string) {
 	for _, w := range l.Queue {
 		rows = append(rows, []string{l.Key, "waits, " + w.Mode, w.Owner, "", ago(w.AgeMs), "", w.Session, w.Client, ""})
 	}
@@ -147,7 +147,7 @@ func waiters(l client.LockInfo) (rows [][]string) {
 }
 
 // mode formats the mode of a lock, and for a semaphore the holder's number of permits.
-func mode(l client.LockInfo, h client.Holder) string {
+func mode(l admin.LockInfo, h admin.Holder) string {
 	if l.Limit > 0 {
 		return fmt.Sprintf("%s, %d of %d", l.Mode, h.Holds, l.Limit)
 	}

@@ -18,7 +18,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"phonond/client"
+	"phonond/client/admin"
 	"phonond/cluster/config"
 	"phonond/cluster/launch"
 	"phonond/cluster/test/clustertest"
@@ -277,13 +277,13 @@ func (s *matrixHarness) show(v any, args ...string) {
 	}
 }
 
-func (s *matrixHarness) status() (status client.Status) {
+func (s *matrixHarness) status() (status admin.Status) {
 	s.show(&status, "status")
 	return status
 }
 
 func (s *matrixHarness) members() (ids []string) {
-	var members []client.Member
+	var members []admin.Member
 	s.show(&members, "members")
 	for _, m := range members {
 		ids = append(ids, m.ID)

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"phonond/client"
+	"phonond/client/admin"
 	"phonond/cluster/config"
 	"phonond/cluster/test/clustertest"
 	"phonond/redisproto/feature"
@@ -37,7 +37,7 @@ type operation struct {
 	prepare func(*matrixHarness) // sets up the cluster, and records the keys expected before and after the operation
 	run     func(context.Context, *matrixHarness)
 	// determines how the operation ended; called while all groups have a quorum
-	outcome func(*matrixHarness, client.Status) outcome
+	outcome func(*matrixHarness, admin.Status) outcome
 }
 
 func topology(east, west, north int) []clustertest.Region {
@@ -84,7 +84,7 @@ var operations = []operation{
 		background:  true,
 		prepare:     prepareKeys,
 		run:         command("place app:e west"),
-		outcome: func(_ *matrixHarness, status client.Status) outcome {
+		outcome: func(_ *matrixHarness, status admin.Status) outcome {
 			switch {
 			case warns(status, "key migration|keys .*are being moved"):
 				return inProgress
@@ -108,7 +108,7 @@ var operations = []operation{
 			s.try(ctx, "import", "--from", s.sourceURL(), "--replace", "--parallel", "1", "--state",
 				filepath.Join(s.dir, "import.json"))
 		},
-		outcome: func(s *matrixHarness, status client.Status) outcome {
+		outcome: func(s *matrixHarness, status admin.Status) outcome {
 			o := byKeys("phononctl import")(s, status)
 			if o == inProgress && !warns(status, "phononctl import") && s.ran("import --cancel") {
 				return abandoned
@@ -154,7 +154,7 @@ var operations = []operation{
 		run: func(ctx context.Context, s *matrixHarness) {
 			_ = s.try(ctx, "recover", "system") && s.try(ctx, "recover", "east")
 		},
-		outcome: func(*matrixHarness, client.Status) outcome { return forward },
+		outcome: func(*matrixHarness, admin.Status) outcome { return forward },
 	},
 	{
 		name:        "upgrade",
@@ -176,7 +176,7 @@ var operations = []operation{
 			}
 			s.try(ctx, "upgrade", "finish")
 		},
-		outcome: func(_ *matrixHarness, status client.Status) outcome {
+		outcome: func(_ *matrixHarness, status admin.Status) outcome {
 			if status.BackTo != "" {
 				return inProgress
 			}
@@ -268,8 +268,8 @@ func prepareLoss(s *matrixHarness) {
 
 // byKeys derives an operation's outcome from the keys. It is in progress while a status warning matches
 // pending.
-func byKeys(pending string) func(*matrixHarness, client.Status) outcome {
-	return func(s *matrixHarness, status client.Status) outcome {
+func byKeys(pending string) func(*matrixHarness, admin.Status) outcome {
+	return func(s *matrixHarness, status admin.Status) outcome {
 		if warns(status, pending) {
 			return inProgress
 		}
@@ -287,7 +287,7 @@ func byKeys(pending string) func(*matrixHarness, client.Status) outcome {
 }
 
 // byMembers derives the outcome of a node removal from the member list.
-func byMembers(s *matrixHarness, status client.Status) outcome {
+func byMembers(s *matrixHarness, status admin.Status) outcome {
 	switch {
 	case warns(status, "is leaving"):
 		return inProgress

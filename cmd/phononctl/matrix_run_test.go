@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"phonond/client"
+	"phonond/client/admin"
 	shell "phonond/redisproto/splitargs"
 )
 
@@ -133,7 +133,7 @@ const (
 
 // followAdvice simulates an operator who runs the commands that status suggests, until the operation ends.
 func (s *matrixHarness) followAdvice(choice int, r *result) {
-	var status client.Status
+	var status admin.Status
 	var suggestions [][]string
 	idle, wait := 0, 0
 	for range adviceRounds {
@@ -192,7 +192,7 @@ var (
 
 // advice returns the mutating commands suggested in the warnings whose conditions hold. It runs the read-only
 // ones to check that they work.
-func (s *matrixHarness) advice(status client.Status) (suggestions [][]string) {
+func (s *matrixHarness) advice(status admin.Status) (suggestions [][]string) {
 	for _, warning := range status.Warnings {
 		for _, match := range quotedCommand.FindAllStringSubmatchIndex(warning, -1) {
 			text := warning[match[2]:match[3]]
@@ -233,17 +233,17 @@ func (s *matrixHarness) conditionHolds(clause string, command []string) bool {
 	return !strings.HasPrefix(clause, " when ")
 }
 
-func hasQuorum(status client.Status) bool {
+func hasQuorum(status admin.Status) bool {
 	return !warns(status, "has no leader")
 }
 
-func warns(status client.Status, pattern string) bool {
+func warns(status admin.Status, pattern string) bool {
 	return slices.ContainsFunc(status.Warnings, regexp.MustCompile(pattern).MatchString)
 }
 
 // mayWaitForRepair reports whether phononctl status may rightly tell the operator to repair the fault: a group
 // has lost quorum, or the operation depends on what failed. One node's death must never cost a quorum.
-func (s *matrixHarness) mayWaitForRepair(status client.Status) bool {
+func (s *matrixHarness) mayWaitForRepair(status admin.Status) bool {
 	if !hasQuorum(status) {
 		return warns(status, "has no leader: .*start ") && (s.op.losesNodes && s.anyFault(nodeDies) || s.anyFault(partition))
 	}
@@ -254,7 +254,7 @@ func (s *matrixHarness) mayWaitForRepair(status client.Status) bool {
 func (s *matrixHarness) awaitHealth() {
 	const trouble = `restore|key migration|phononctl (import|place|recover|upgrade)|is leaving|` +
 		`^group \S+: |node \S+ is (down|unreachable)|were recovered`
-	var status client.Status
+	var status admin.Status
 	for range 120 {
 		status = s.status()
 		if status.Healthy && !warns(status, trouble) {

@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"phonond/client"
+	"phonond/client/admin"
 	"phonond/cluster/status"
 )
 
@@ -38,7 +38,7 @@ func (a *app) members() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			slices.SortFunc(members, func(x, y client.Member) int {
+			slices.SortFunc(members, func(x, y admin.Member) int {
 				return cmp.Or(cmp.Compare(x.Region, y.Region), cmp.Compare(x.ID, y.ID))
 			})
 			return a.out.view(members, membersTable, func() (rows [][]string) {
@@ -68,7 +68,7 @@ func (a *app) members() *cobra.Command {
 // nodeStates returns a function that names the state of a node that did not respond. Release 0.3.0 reports no
 // states, and the user may lack the permission to read them: all that is known then is that the node is unreachable.
 func (a *app) nodeStates(ctx context.Context) func(node string) string {
-	read := sync.OnceValues(func() (client.Status, error) { return a.client.Admin().Status(ctx) })
+	read := sync.OnceValues(func() (admin.Status, error) { return a.client.Admin().Status(ctx) })
 	return func(node string) string {
 		s, _ := read()
 		return cmp.Or(s.StateOf(node), status.NodeUnreachable)

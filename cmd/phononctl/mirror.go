@@ -12,7 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"phonond/client"
+	"phonond/client/admin"
 	"phonond/cluster/shared/cli"
 )
 
@@ -80,7 +80,7 @@ func (a *app) mirror() *cobra.Command {
 // refusals lists the mirrors that refuse their Redis, whose keys a resync would give up. It is empty if the status is
 // not available, which the resync itself then reports.
 func refusals(ctx context.Context, a *app, region string) (text string) {
-	var list []client.MirrorStatus
+	var list []admin.MirrorStatus
 	_ = a.withTimeout(ctx, func(ctx context.Context) (err error) {
 		list, err = a.client.Admin().Mirror(ctx, region)
 		return err
@@ -139,7 +139,7 @@ func mirrorStatus(ctx context.Context, a *app, region string) error {
 }
 
 // lastError formats the last error and its age.
-func lastError(s client.MirrorStatus) string {
+func lastError(s admin.MirrorStatus) string {
 	if s.ErrorMs < 0 {
 		return ""
 	}
@@ -176,7 +176,7 @@ func mirrorVerify(ctx context.Context, a *app, region string) error {
 
 	defer a.progress("")
 	for {
-		var list []client.MirrorComparison
+		var list []admin.MirrorComparison
 		err := a.withTimeout(ctx, func(ctx context.Context) (err error) {
 			list, err = a.client.Admin().MirrorComparisons(ctx, region)
 			return err
@@ -212,7 +212,7 @@ func waitForMirror(ctx context.Context, a *app, region string) error {
 		err := a.withTimeout(ctx, func(ctx context.Context) error {
 			list, err := a.client.Admin().Mirror(ctx, region)
 			late = behind(list)
-			if slices.ContainsFunc(list, func(s client.MirrorStatus) bool { return s.State == "takeover" }) {
+			if slices.ContainsFunc(list, func(s admin.MirrorStatus) bool { return s.State == "takeover" }) {
 				limit = a.timeout + takeoverTime
 			}
 			return err
@@ -232,7 +232,7 @@ func waitForMirror(ctx context.Context, a *app, region string) error {
 }
 
 // behind describes each group whose mirror lags, with the reason.
-func behind(list []client.MirrorStatus) (late []string) {
+func behind(list []admin.MirrorStatus) (late []string) {
 	type place struct{ region, group string }
 	written := map[place]bool{}
 	for _, s := range list {
@@ -259,7 +259,7 @@ func behind(list []client.MirrorStatus) (late []string) {
 }
 
 // reason returns the error that keeps a mirror from copying.
-func reason(s client.MirrorStatus) string {
+func reason(s admin.MirrorStatus) string {
 	if s.State == "ok" || s.State == "resync" || s.Error == "" {
 		return ""
 	}
@@ -283,7 +283,7 @@ var differencesTable = table{
 	{name: "FOR EXAMPLE"},
 }
 
-func showComparisons(a *app, list []client.MirrorComparison) error {
+func showComparisons(a *app, list []admin.MirrorComparison) error {
 	err := a.out.view(list, comparisonTable, func() (rows [][]string) {
 		for _, c := range list {
 			row := []string{c.Region, c.Group, c.Node}
@@ -318,7 +318,7 @@ var uncoveredTable = table{
 
 // warnUncovered lists cached values that the mirror's include and exclude patterns do not cover. That may be
 // intended, so it affects neither the exit code nor standard output, which scripts parse.
-func warnUncovered(a *app, list []client.MirrorComparison) error {
+func warnUncovered(a *app, list []admin.MirrorComparison) error {
 	var total uint64
 	var examples [][]string
 	for _, c := range list {
@@ -337,7 +337,7 @@ func warnUncovered(a *app, list []client.MirrorComparison) error {
 }
 
 // comparisonError returns an error unless all keys were compared and found equal.
-func comparisonError(list []client.MirrorComparison) error {
+func comparisonError(list []admin.MirrorComparison) error {
 	if len(list) == 0 {
 		return errors.New("nothing was compared")
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"phonond/client"
+	"phonond/client/admin"
 	"phonond/cluster/shared/cli"
 	"phonond/cmd/internal/poll"
 )
@@ -151,17 +152,17 @@ func (a *app) rotateAddrs() error {
 }
 
 // mayRestart asks one node whether node can be restarted safely. An error means that there is no verdict.
-func mayRestart(ctx context.Context, admin client.Admin, node string, maxDown int) (restartResult, error) {
+func mayRestart(ctx context.Context, api admin.Admin, node string, maxDown int) (restartResult, error) {
 	answer := restartResult{Node: node, Why: []string{}}
-	members, err := admin.Members(ctx)
+	members, err := api.Members(ctx)
 	if err != nil {
 		return answer, err
 	}
-	if names := mapSlice(members, func(m client.Member) string { return m.ID }); !slices.Contains(names, node) {
+	if names := mapSlice(members, func(m admin.Member) string { return m.ID }); !slices.Contains(names, node) {
 		return answer, fmt.Errorf("%w %q: the nodes are %s", errNoNode, node, strings.Join(names, ", "))
 	}
 
-	status, err := admin.Status(ctx)
+	status, err := api.Status(ctx)
 	switch {
 	case err != nil:
 		return answer, err
@@ -172,12 +173,12 @@ func mayRestart(ctx context.Context, admin client.Admin, node string, maxDown in
 	answer.Why = append(answer.Why, status.RestartObstacles(node, maxDown)...)
 	// A status without obstacles is checked twice more. The queried node may be cut off from a quorum that depends on
 	// node, and the status of an older release may not yet show that another node has stopped.
-	mayServeElsewhere := func(g client.GroupHealth) bool { return mayBeMajority(g, node) }
+	mayServeElsewhere := func(g admin.GroupHealth) bool { return mayBeMajority(g, node) }
 	if len(answer.Why) == 0 && slices.ContainsFunc(status.Health, mayServeElsewhere) {
 		return answer, fmt.Errorf("queried node %s, but %w", status.Node, errMinority)
 	}
 	if len(answer.Why) == 0 {
-		groups, err := admin.Groups(ctx)
+		groups, err := api.Groups(ctx)
 		if err != nil {
 			return answer, err
 		}
@@ -197,7 +198,7 @@ func mayRestart(ctx context.Context, admin client.Admin, node string, maxDown in
 
 // downWith returns how many nodes would be down or catching up during a restart of node. That is the lowest value of
 // --max-down at which the restart has no obstacles.
-func downWith(status client.Status, node string) int {
+func downWith(status admin.Status, node string) int {
 	down := 1
 	for down <= status.Nodes && len(status.RestartObstacles(node, down)) > 0 {
 		down++
@@ -207,12 +208,12 @@ func downWith(status client.Status, node string) int {
 
 // withUnreachable counts the other nodes that are unreachable as unready. The status of release 0.3.0 shows a node as
 // healthy for a second after it has stopped, and "systemctl restart" can return sooner than that.
-func withUnreachable(status client.Status, groups []client.Group, node string) client.Status {
+func withUnreachable(status admin.Status, groups []admin.Group, node string) admin.Status {
 	for _, g := range groups {
 		for _, r := range g.Replicas {
-			listed := slices.ContainsFunc(status.UnreadyNodes, func(n client.UnreadyNode) bool { return n.Node == r.Node })
+			listed := slices.ContainsFunc(status.UnreadyNodes, func(n admin.UnreadyNode) bool { return n.Node == r.Node })
 			if r.State == "unreachable" && r.Node != node && !listed {
-				status.UnreadyNodes = append(status.UnreadyNodes, client.UnreadyNode{Node: r.Node, Why: "is " + r.State})
+				status.UnreadyNodes = append(status.UnreadyNodes, admin.UnreadyNode{Node: r.Node, Why: "is " + r.State})
 			}
 		}
 	}
@@ -221,7 +222,7 @@ func withUnreachable(status client.Status, groups []client.Group, node string) c
 
 // mayBeMajority reports whether node and the other unreachable voters form a quorum, which could be serving the
 // group on the other side of a partition.
-func mayBeMajority(g client.GroupHealth, node string) bool {
+func mayBeMajority(g admin.GroupHealth, node string) bool {
 	var voters, unreachable []string
 	for _, r := range g.Replicas {
 		if r.Voter {

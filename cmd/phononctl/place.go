@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"phonond/client"
+	"phonond/client/admin"
 	"phonond/cluster/shared/input"
 )
 
@@ -138,7 +138,7 @@ func (a *app) listPlaces(ctx context.Context) error {
 		return err
 	}
 	return a.out.view(places, placesTable, func() (rows [][]string) {
-		rows = mapSlice(places.Rules, func(r client.Place) []string { return []string{r.Prefix, r.Region} })
+		rows = mapSlice(places.Rules, func(r admin.Place) []string { return []string{r.Prefix, r.Region} })
 		if places.MovedPercent < 100 {
 			rows = append(rows, []string{moveProgress(places)})
 		}
@@ -150,7 +150,7 @@ func (a *app) listPlaces(ctx context.Context) error {
 }
 
 // moveProgress describes the progress of the current migration.
-func moveProgress(p client.Places) string {
+func moveProgress(p admin.Places) string {
 	text := fmt.Sprintf("%d %% have moved", p.MovedPercent)
 	switch {
 	case len(p.Unreachable) > 0:
@@ -181,7 +181,7 @@ func (a *app) setPaused(ctx context.Context, command, verb, done string) error {
 
 func placedPrefixes(ctx context.Context, a *app, _ []string, _ string) []string {
 	placed, _ := a.client.Admin().Places(ctx)
-	return mapSlice(placed.Rules, func(r client.Place) string { return r.Prefix })
+	return mapSlice(placed.Rules, func(r admin.Place) string { return r.Prefix })
 }
 
 func places(ctx context.Context, a *app, before []string, typed string) []string {

@@ -12,19 +12,19 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/spf13/cobra"
 
-	"phonond/client"
+	"phonond/client/admin"
 	"phonond/cluster/shared/cli"
 )
 
 const recordsName = "records"
 
 var recordStates = []string{
-	client.RecordOpen,
-	client.RecordQueued,
-	client.RecordReady,
-	client.RecordExecuting,
-	client.RecordBackoff,
-	client.RecordDead,
+	admin.RecordOpen,
+	admin.RecordQueued,
+	admin.RecordReady,
+	admin.RecordExecuting,
+	admin.RecordBackoff,
+	admin.RecordDead,
 }
 
 var recordsHelp = topic{
@@ -65,7 +65,7 @@ func (a *app) records() *cobra.Command {
 }
 
 // filterFlags adds the flags that select records by type and resource.
-func filterFlags(c *cobra.Command, f *client.RecordFilter, note string) {
+func filterFlags(c *cobra.Command, f *admin.RecordFilter, note string) {
 	c.Flags().StringVar(&f.Type, "type", "", note+"only records of the type `NAME`")
 	c.Flags().StringVar(&f.Prefix, "prefix", "", note+"only resources that start with `TEXT`")
 }
@@ -83,12 +83,12 @@ func checkFilter(c *cobra.Command) error {
 
 // listRecords makes c the command that lists records.
 func (a *app) listRecords(c *cobra.Command) *cobra.Command {
-	var filter client.RecordFilter
+	var filter admin.RecordFilter
 	c.Flags().StringVar(&filter.State, "state", "", "only records in this `STATE`: "+strings.Join(recordStates, ", "))
 	c.RegisterFlagCompletionFunc("state", cobra.FixedCompletions(recordStates, cobra.ShellCompDirectiveNoFileComp))
 	failing := c.Flags().Bool("failing", false, "only records that have failed, and will be tried again")
 	filterFlags(c, &filter, "")
-	limit := c.Flags().Int("limit", client.DefaultRecordCount, "list at most `NUMBER` records; 0 lists all")
+	limit := c.Flags().Int("limit", admin.DefaultRecordCount, "list at most `NUMBER` records; 0 lists all")
 	a.db.flag(c.Flags(), listsDatabase)
 
 	c.RunE = a.timed(func(ctx context.Context, args []string) error {
@@ -101,18 +101,18 @@ func (a *app) listRecords(c *cobra.Command) *cobra.Command {
 			return usageError{fmt.Errorf("--state %s: must be one of %s", filter.State, strings.Join(recordStates, ", "))}
 		case *failing && filter.State != "":
 			return usageError{errors.New("use only one of --state and --failing")}
-		case len(args) > 0 && (*failing || filter != client.RecordFilter{}):
+		case len(args) > 0 && (*failing || filter != admin.RecordFilter{}):
 			return usageError{errors.New("use either RESOURCE, or --state, --failing, --type and --prefix")}
 		}
 
-		most := min(cmp.Or(*limit, client.AllRecords), client.AllRecords-1)
+		most := min(cmp.Or(*limit, admin.AllRecords), admin.AllRecords-1)
 		filter.Count = most + 1 // one more shows whether the list is cut
 		// A node applies the count before it hides the records whose keys the user may not access, so a restricted user
 		// could get too few. If the user may not run Stats, assume that it is restricted, and fetch all records.
 		if _, err := a.client.Admin().Stats(ctx); redis.HasErrorPrefix(err, "NOPERM") {
-			filter.Count = client.AllRecords
+			filter.Count = admin.AllRecords
 		}
-		list, err := inDatabases(ctx, a, func(db client.Admin) ([]client.RecordInfo, error) {
+		list, err := inDatabases(ctx, a, func(db admin.Admin) ([]admin.RecordInfo, error) {
 			switch {
 			case len(args) > 0:
 				return recordsOf(ctx, db, args[0], filter.Count)
@@ -126,7 +126,7 @@ func (a *app) listRecords(c *cobra.Command) *cobra.Command {
 		}
 
 		if len(args) == 0 { // one resource's records stay in the order of execution
-			slices.SortFunc(list, client.CompareRecords)
+			slices.SortFunc(list, admin.CompareRecords)
 		}
 		err = a.printRecords(list[:min(most, len(list))])
 		if len(list) > most {
@@ -138,10 +138,10 @@ func (a *app) listRecords(c *cobra.Command) *cobra.Command {
 }
 
 // recordsOf lists a resource's records. A database that uses the name for other data has none.
-func recordsOf(ctx context.Context, db client.Admin, resource string, count int) ([]client.RecordInfo, error) {
+func recordsOf(ctx context.Context, db admin.Admin, resource string, count int) ([]admin.RecordInfo, error) {
 	list, err := db.ResourceRecords(ctx, resource, count)
 	if holdsOtherData(err) {
-		return []client.RecordInfo{}, nil
+		return []admin.RecordInfo{}, nil
 	}
 	return list, err
 }
@@ -157,10 +157,10 @@ var recordsTable = table{
 	{name: "DB"},
 }
 
-func (a *app) printRecords(list []client.RecordInfo) error {
+func (a *app) printRecords(list []admin.RecordInfo) error {
 	var rows [][]string
 	for _, r := range list {
-		if r.Type == client.RecordTypeAggregator && r.State == client.RecordDead {
+		if r.Type == admin.RecordTypeAggregator && r.State == admin.RecordDead {
 			r.Error = fmt.Sprintf("%.60s: %s", r.Key, r.Error)
 		}
 		rows = append(rows, []string{
@@ -196,7 +196,7 @@ func resourceArgument(resource string) string {
 
 // findRecord reads the record that the arguments RESOURCE [GENERATION] name: see [find]. Without a generation, that
 // is the resource's first record, for which the others wait.
-func (a *app) findRecord(ctx context.Context, args []string) (r client.RecordInfo, err error) {
+func (a *app) findRecord(ctx context.Context, args []string) (r admin.RecordInfo, err error) {
 	resource := args[0]
 	generation := uint64(0)
 	missing := "no records"
@@ -208,7 +208,7 @@ func (a *app) findRecord(ctx context.Context, args []string) (r client.RecordInf
 		missing = "no record with generation " + args[1]
 	}
 
-	r, found, err := find(ctx, a, resource, func(db client.Admin) (r client.RecordInfo, found bool, err error) {
+	r, found, err := find(ctx, a, resource, func(db admin.Admin) (r admin.RecordInfo, found bool, err error) {
 		wanted := generation
 		if wanted == 0 {
 			first, err := db.ResourceRecords(ctx, resource, 1)
@@ -234,18 +234,18 @@ func (a *app) findRecord(ctx context.Context, args []string) (r client.RecordInf
 
 // recordNames, like generations, avoids [inDatabases], which prints warnings.
 func recordNames(ctx context.Context, a *app, _ []string, typed string) []string {
-	list, _ := client.InAllDatabases(ctx, a.client.Admin(), func(db client.Admin) ([]client.RecordInfo, error) {
-		return db.Records(ctx, client.RecordFilter{Prefix: typed, Count: maxCompletions})
+	list, _ := admin.InAllDatabases(ctx, a.client.Admin(), func(db admin.Admin) ([]admin.RecordInfo, error) {
+		return db.Records(ctx, admin.RecordFilter{Prefix: typed, Count: maxCompletions})
 	})
-	names := mapSlice(list, func(r client.RecordInfo) string { return r.Resource })
+	names := mapSlice(list, func(r admin.RecordInfo) string { return r.Resource })
 	return slices.Compact(slices.Sorted(slices.Values(names)))
 }
 
 func generations(ctx context.Context, a *app, before []string, _ string) []string {
-	list, _ := client.InAllDatabases(ctx, a.client.Admin(), func(db client.Admin) ([]client.RecordInfo, error) {
+	list, _ := admin.InAllDatabases(ctx, a.client.Admin(), func(db admin.Admin) ([]admin.RecordInfo, error) {
 		return recordsOf(ctx, db, before[0], maxCompletions)
 	})
-	return mapSlice(list, func(r client.RecordInfo) string {
+	return mapSlice(list, func(r admin.RecordInfo) string {
 		return strconv.FormatUint(r.Generation, 10) + "\t" + r.State
 	})
 }

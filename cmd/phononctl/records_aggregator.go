@@ -13,13 +13,13 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/spf13/cobra"
 
-	"phonond/client"
+	"phonond/client/admin"
 	"phonond/cluster/shared/cli"
 )
 
 // findAggregator reads the aggregator with a name: see [find].
-func (a *app) findAggregator(ctx context.Context, name string) (client.AggregatorInfo, error) {
-	info, found, err := find(ctx, a, name, func(db client.Admin) (client.AggregatorInfo, bool, error) {
+func (a *app) findAggregator(ctx context.Context, name string) (admin.AggregatorInfo, error) {
+	info, found, err := find(ctx, a, name, func(db admin.Admin) (admin.AggregatorInfo, bool, error) {
 		info, err := db.Aggregator(ctx, name)
 		if errors.Is(err, redis.Nil) {
 			return info, false, nil
@@ -61,7 +61,7 @@ func (a *app) showAggregator() *cobra.Command {
 	return withHelp(c, recordsAggregatorHelp)
 }
 
-func aggregatorFields(info client.AggregatorInfo) [][]string {
+func aggregatorFields(info admin.AggregatorInfo) [][]string {
 	var fields []string
 	for _, name := range slices.Sorted(maps.Keys(info.Fields)) {
 		fields = append(fields, fmt.Sprintf("%s (%s)", cli.Escape(name), info.Fields[name]))

@@ -6,7 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"phonond/client"
+	"phonond/client/admin"
 	"phonond/cluster/shared/cli"
 )
 
@@ -34,7 +34,7 @@ func (a *app) forgetSource() *cobra.Command {
 // runForgetSource drops an aggregator's position in a source, after a prompt unless confirmed is true. Each request
 // has its own timeout, so that the time spent at the prompt does not count.
 func (a *app) runForgetSource(ctx context.Context, aggregator, source string, confirmed bool) error {
-	var info client.AggregatorInfo
+	var info admin.AggregatorInfo
 	err := a.withTimeout(ctx, func(ctx context.Context) (err error) {
 		info, err = a.findAggregator(ctx, aggregator)
 		return err

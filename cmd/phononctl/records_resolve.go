@@ -7,23 +7,23 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"phonond/client"
+	"phonond/client/admin"
 	"phonond/cluster/shared/cli"
 )
 
 // resolution is a way to go on with an aggregator whose database does not match the cluster.
 type resolution struct {
 	flag  string
-	apply func(client.Admin, context.Context, string) error
-	cost  func(client.AggregatorInfo) string
+	apply func(admin.Admin, context.Context, string) error
+	cost  func(admin.AggregatorInfo) string
 	next  string // what happens afterwards
 }
 
 var (
 	replayResolution = resolution{
 		flag:  "replay",
-		apply: client.Admin.ReplayAggregator,
-		cost: func(info client.AggregatorInfo) string {
+		apply: admin.Admin.ReplayAggregator,
+		cost: func(info admin.AggregatorInfo) string {
 			return fmt.Sprintf("--replay drops %s and %s. Sources count again from the guard's positions, so they must "+
 				"still have those events. Without a guard they count from their start, which is twice unless the table "+
 				"is empty. Events without a source that the database lacks are lost, and so are the dead letters of "+
@@ -35,8 +35,8 @@ var (
 	}
 	acceptResolution = resolution{
 		flag:  "accept",
-		apply: client.Admin.AcceptAggregator,
-		cost: func(info client.AggregatorInfo) string {
+		apply: admin.Admin.AcceptAggregator,
+		cost: func(info admin.AggregatorInfo) string {
 			cost := fmt.Sprintf("--accept stores %s in the database as it is. Events that the database has lost stay "+
 				"lost, and those that another cluster has stored there stay counted. If the guard was overwritten "+
 				"in the moment after a commit, that commit's rows count twice.",
@@ -77,7 +77,7 @@ func (a *app) resolveAggregator() *cobra.Command {
 		if *yes && !*replay && !*accept { // a script must not take the list of costs for a resolution
 			return usageError{errors.New("--yes needs --replay or --accept")}
 		}
-		var info client.AggregatorInfo
+		var info admin.AggregatorInfo
 		err := a.withTimeout(ctx, func(ctx context.Context) (err error) {
 			info, err = a.findAggregator(ctx, args[0])
 			return err
@@ -97,14 +97,14 @@ func (a *app) resolveAggregator() *cobra.Command {
 }
 
 // printResolutions says what each resolution would cost.
-func (a *app) printResolutions(info client.AggregatorInfo) error {
+func (a *app) printResolutions(info admin.AggregatorInfo) error {
 	replay, accept := replayResolution.cost(info), acceptResolution.cost(info)
 	result := map[string]any{"aggregator": info.Name, "db": info.DB, "replay": replay, "accept": accept}
 	return a.out.message(result, replay, accept, "Nothing has changed. To go on, add --replay or --accept.")
 }
 
 // runResolve says what a resolution costs, and applies it, after a prompt unless confirmed is true.
-func (a *app) runResolve(ctx context.Context, info client.AggregatorInfo, r resolution, confirmed bool) error {
+func (a *app) runResolve(ctx context.Context, info admin.AggregatorInfo, r resolution, confirmed bool) error {
 	a.notify("%s", r.cost(info))
 	if !confirmed {
 		if err := a.confirm("Type yes to " + r.flag + ": "); err != nil {

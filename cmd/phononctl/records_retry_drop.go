@@ -10,21 +10,21 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/spf13/cobra"
 
-	"phonond/client"
+	"phonond/client/admin"
 	"phonond/cluster/shared/cli"
 )
 
 // recordChange is what "records retry" and "records drop" do to one record, or to a list of dead letters.
 type recordChange struct {
-	one func(ctx context.Context, r client.RecordInfo) error
-	all func(ctx context.Context, dead []client.RecordInfo) error
+	one func(ctx context.Context, r admin.RecordInfo) error
+	all func(ctx context.Context, dead []admin.RecordInfo) error
 }
 
 // changeRecords builds a command that finds the records that its arguments and flags select, and applies change.
 func (a *app) changeRecords(verb string, change recordChange) *cobra.Command {
 	c := &cobra.Command{Use: verb + " RESOURCE GENERATION", Args: argCount(0, 2)}
 	c.Annotations = map[string]string{mutatesAnnotation: "yes", checkAnnotation: recordsName}
-	filter := client.RecordFilter{State: client.RecordDead, Count: client.AllRecords}
+	filter := admin.RecordFilter{State: admin.RecordDead, Count: admin.AllRecords}
 	all := c.Flags().Bool("all", false, verb+" all dead letters instead of one record")
 	filterFlags(c, &filter, "with --all: ")
 	dry := c.Flags().Bool("dry-run", false, "only list the records")
@@ -42,10 +42,10 @@ func (a *app) changeRecords(verb string, change recordChange) *cobra.Command {
 		}
 
 		// The dead letters are listed only once, so the command ends even if they die again.
-		list := make([]client.RecordInfo, 1)
+		list := make([]admin.RecordInfo, 1)
 		err := a.withTimeout(ctx, func(ctx context.Context) (err error) {
 			if *all {
-				list, err = inDatabases(ctx, a, func(db client.Admin) ([]client.RecordInfo, error) {
+				list, err = inDatabases(ctx, a, func(db admin.Admin) ([]admin.RecordInfo, error) {
 					return db.Records(ctx, filter)
 				})
 			} else {
@@ -86,24 +86,24 @@ var recordsRetryHelp = topic{
 
 func (a *app) retryRecords() *cobra.Command {
 	var yes bool
-	confirm := func(list ...client.RecordInfo) error {
-		if yes || !slices.ContainsFunc(list, func(r client.RecordInfo) bool { return r.State == client.RecordDead }) {
+	confirm := func(list ...admin.RecordInfo) error {
+		if yes || !slices.ContainsFunc(list, func(r admin.RecordInfo) bool { return r.State == admin.RecordDead }) {
 			return nil
 		}
 		return a.caution(retryCaveat, "Type yes to retry: ")
 	}
 	c := a.changeRecords("retry", recordChange{
-		one: func(ctx context.Context, r client.RecordInfo) error {
+		one: func(ctx context.Context, r admin.RecordInfo) error {
 			if err := confirm(r); err != nil {
 				return err
 			}
 			return a.retryRecord(ctx, r)
 		},
-		all: func(ctx context.Context, dead []client.RecordInfo) error {
+		all: func(ctx context.Context, dead []admin.RecordInfo) error {
 			if err := confirm(dead...); err != nil {
 				return err
 			}
-			return a.changeDeadLetters(ctx, dead, "retried", client.Admin.RetryRecords)
+			return a.changeDeadLetters(ctx, dead, "retried", admin.Admin.RetryRecords)
 		},
 	})
 	c.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")
@@ -132,8 +132,8 @@ func (a *app) dropRecords() *cobra.Command {
 		return a.confirm("Type yes to drop: ")
 	}
 	c := a.changeRecords("drop", recordChange{
-		one: func(ctx context.Context, r client.RecordInfo) error {
-			if r.State == client.RecordExecuting {
+		one: func(ctx context.Context, r admin.RecordInfo) error {
+			if r.State == admin.RecordExecuting {
 				return fmt.Errorf(
 					"a worker is executing %s: wait for the attempt to end, or close the worker's session",
 					describeRecord(r))
@@ -145,14 +145,14 @@ func (a *app) dropRecords() *cobra.Command {
 			}
 			return a.dropRecord(ctx, r)
 		},
-		all: func(ctx context.Context, dead []client.RecordInfo) error {
+		all: func(ctx context.Context, dead []admin.RecordInfo) error {
 			if len(dead) > 0 {
 				what := "Dropping " + plural(len(dead), "dead letter") + " loses all their updates. --dry-run lists them."
 				if err := confirm(what); err != nil {
 					return err
 				}
 			}
-			return a.changeDeadLetters(ctx, dead, "dropped", client.Admin.DropRecords)
+			return a.changeDeadLetters(ctx, dead, "dropped", admin.Admin.DropRecords)
 		},
 	})
 	c.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")
@@ -161,11 +161,11 @@ func (a *app) dropRecords() *cobra.Command {
 }
 
 // describeRecord names a record in a sentence, on one line.
-func describeRecord(r client.RecordInfo) string {
+func describeRecord(r admin.RecordInfo) string {
 	return fmt.Sprintf("generation %d of %s", r.Generation, cli.Escape(r.Resource))
 }
 
-func errGone(r client.RecordInfo) error {
+func errGone(r admin.RecordInfo) error {
 	return fmt.Errorf("%s has just been stored, retried or dropped", describeRecord(r))
 }
 
@@ -177,7 +177,7 @@ type changedRecord struct {
 	Result     string `json:"result"`     // retried, dropped or unchanged
 }
 
-func (a *app) retryRecord(ctx context.Context, r client.RecordInfo) error {
+func (a *app) retryRecord(ctx context.Context, r admin.RecordInfo) error {
 	ctx, cancel := context.WithTimeout(ctx, a.timeout)
 	defer cancel()
 	generation, err := a.client.Admin().In(r.DB).RetryRecord(ctx, r.Resource, r.Generation)
@@ -191,21 +191,21 @@ func (a *app) retryRecord(ctx context.Context, r client.RecordInfo) error {
 	result := "retried"
 	text := "Ended the backoff of " + describeRecord(r) + "."
 	switch {
-	case r.Type == client.RecordTypeAggregator && r.State == client.RecordDead:
+	case r.Type == admin.RecordTypeAggregator && r.State == admin.RecordDead:
 		text = fmt.Sprintf("Added the row %s to generation %d of %s.",
 			cli.Escape(r.Key), generation, cli.Escape(r.Resource))
 	case generation != r.Generation:
 		text = fmt.Sprintf("Queued %s again, as generation %d.", describeRecord(r), generation)
-	case r.State == client.RecordOpen:
+	case r.State == admin.RecordOpen:
 		text = "Ended " + describeRecord(r) + ", so that a worker stores it."
-	case r.State != client.RecordBackoff:
+	case r.State != admin.RecordBackoff:
 		result = "unchanged"
 		text = fmt.Sprintf("Nothing to do: %s is already %s.", describeRecord(r), r.State)
 	}
 	return a.out.message(changedRecord{Resource: r.Resource, DB: r.DB, Generation: generation, Result: result}, text)
 }
 
-func (a *app) dropRecord(ctx context.Context, r client.RecordInfo) error {
+func (a *app) dropRecord(ctx context.Context, r admin.RecordInfo) error {
 	ctx, cancel := context.WithTimeout(ctx, a.timeout)
 	defer cancel()
 	dropped, err := a.client.Admin().In(r.DB).DropRecord(ctx, r.Resource, r.Generation)
@@ -225,11 +225,11 @@ const changeBatch = 500
 // changeDeadLetters applies change to each dead letter once, and prints how many it has changed. A record that the
 // cluster rejects does not stop the others. done is the past participle of the change.
 func (a *app) changeDeadLetters(
-	ctx context.Context, dead []client.RecordInfo, done string,
-	change func(client.Admin, context.Context, []client.RecordInfo) []error,
+	ctx context.Context, dead []admin.RecordInfo, done string,
+	change func(admin.Admin, context.Context, []admin.RecordInfo) []error,
 ) error {
 	// Retries keep the order of a resource's generations.
-	slices.SortFunc(dead, func(x, y client.RecordInfo) int {
+	slices.SortFunc(dead, func(x, y admin.RecordInfo) int {
 		return cmp.Or(cmp.Compare(x.DB, y.DB), cmp.Compare(x.Generation, y.Generation))
 	})
 
@@ -239,7 +239,7 @@ func (a *app) changeDeadLetters(
 	stop := false
 	for len(rest) > 0 && !stop {
 		batch := rest[:min(len(rest), changeBatch)]
-		if other := slices.IndexFunc(batch, func(r client.RecordInfo) bool { return r.DB != batch[0].DB }); other > 0 {
+		if other := slices.IndexFunc(batch, func(r admin.RecordInfo) bool { return r.DB != batch[0].DB }); other > 0 {
 			batch = batch[:other]
 		}
 		rest = rest[len(batch):]

@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"phonond/client"
+	"phonond/client/admin"
 	"phonond/cluster/shared/cli"
 )
 
@@ -59,12 +59,12 @@ const shownPayloadBytes = 4096
 // recordWithPayload is the JSON form of one record. A JSON string cannot hold arbitrary bytes, so a payload that is
 // not UTF-8 is in Base64 instead.
 type recordWithPayload struct {
-	client.RecordInfo
+	admin.RecordInfo
 	Text   *string `json:"payload,omitempty"`
 	Base64 []byte  `json:"payload_base64,omitempty"`
 }
 
-func withPayload(r client.RecordInfo) recordWithPayload {
+func withPayload(r admin.RecordInfo) recordWithPayload {
 	if text := string(r.Payload); utf8.ValidString(text) {
 		return recordWithPayload{RecordInfo: r, Text: &text}
 	}
@@ -73,7 +73,7 @@ func withPayload(r client.RecordInfo) recordWithPayload {
 
 // recordFields returns the rows that describe one record. Its texts are escaped even in a pipe, which would
 // otherwise get the same question mark for different bytes.
-func recordFields(r client.RecordInfo) [][]string {
+func recordFields(r admin.RecordInfo) [][]string {
 	rows := [][]string{
 		{"resource", cli.Escape(r.Resource)},
 		{"database", strconv.Itoa(r.DB)},
@@ -85,13 +85,13 @@ func recordFields(r client.RecordInfo) [][]string {
 		{"attempts", strconv.FormatInt(r.Attempts, 10)},
 		{"crashes", strconv.FormatInt(r.Crashes, 10)},
 	}
-	if r.Type == client.RecordTypeAggregator {
+	if r.Type == admin.RecordTypeAggregator {
 		rows = append(rows, []string{"rows", strconv.FormatInt(r.Rows, 10)})
 	}
 	switch r.State {
-	case client.RecordBackoff:
+	case admin.RecordBackoff:
 		rows = append(rows, []string{"next attempt", "in " + ago(r.RetryMs)})
-	case client.RecordExecuting:
+	case admin.RecordExecuting:
 		rows = append(rows, []string{"executor", cli.Escape(r.Executor)})
 	}
 	return append(rows,

@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"phonond/client"
+	"phonond/client/admin"
 	"phonond/cmd/internal/poll"
 )
 
@@ -29,7 +29,7 @@ func (a *app) recoverGroup() *cobra.Command {
 	c.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")
 
 	c.RunE = a.untimed(func(ctx context.Context, args []string) error {
-		var left client.Remains
+		var left admin.Remains
 		err := a.withTimeout(ctx, func(ctx context.Context) (err error) {
 			left, err = a.client.Admin().Remains(ctx, args[0])
 			return err
@@ -86,7 +86,7 @@ func (a *app) awaitLeader(ctx context.Context, group string) error {
 }
 
 // describeRecovery describes a group's surviving replicas, and what a recovery would lose.
-func describeRecovery(left client.Remains) (texts []string) {
+func describeRecovery(left admin.Remains) (texts []string) {
 	for _, r := range left.Replicas {
 		made := "never written"
 		if r.Wall > 0 {

@@ -12,7 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"phonond/client"
+	"phonond/client/admin"
 )
 
 var referencesHelp = topic{
@@ -99,8 +99,8 @@ type pendingResource struct {
 }
 
 func (a *app) pending(ctx context.Context) ([]pendingResource, error) {
-	return inDatabases(ctx, a, func(db client.Admin) ([]pendingResource, error) {
-		names, err := db.SomePending(ctx, client.AllRecords)
+	return inDatabases(ctx, a, func(db admin.Admin) ([]pendingResource, error) {
+		names, err := db.SomePending(ctx, admin.AllRecords)
 		list := make([]pendingResource, len(names))
 		for i, name := range names {
 			list[i] = pendingResource{Resource: name, DB: db.DB()}
@@ -129,14 +129,14 @@ func (a *app) listResources(ctx context.Context, limit int) error {
 	if limit == 0 || limit == math.MaxInt {
 		limit = math.MaxInt - 1
 	}
-	list, err := inDatabases(ctx, a, func(db client.Admin) ([]client.Resource, error) {
+	list, err := inDatabases(ctx, a, func(db admin.Admin) ([]admin.Resource, error) {
 		return db.Resources(ctx, limit+1) // one more shows whether the list is cut
 	})
 	if err != nil {
 		return err
 	}
 
-	slices.SortFunc(list, func(x, y client.Resource) int {
+	slices.SortFunc(list, func(x, y admin.Resource) int {
 		return cmp.Or(cmp.Compare(y.References, x.References), cmp.Compare(x.Resource, y.Resource), cmp.Compare(x.DB, y.DB))
 	})
 	shown := list[:min(limit, len(list))]
@@ -161,7 +161,7 @@ var referencesTable = table{
 }
 
 func (a *app) showReferences(ctx context.Context, resource string) error {
-	r, _, err := find(ctx, a, resource, func(db client.Admin) (client.ReferenceInfo, bool, error) {
+	r, _, err := find(ctx, a, resource, func(db admin.Admin) (admin.ReferenceInfo, bool, error) {
 		r, err := db.References(ctx, resource)
 		return r, len(r.Processes)+len(r.Completions) > 0, err
 	})
@@ -169,7 +169,7 @@ func (a *app) showReferences(ctx context.Context, resource string) error {
 		return err
 	}
 
-	slices.SortFunc(r.Processes, func(x, y client.ReferenceHolder) int {
+	slices.SortFunc(r.Processes, func(x, y admin.ReferenceHolder) int {
 		return cmp.Or(cmp.Compare(y.HeldMs, x.HeldMs), cmp.Compare(x.Process, y.Process))
 	})
 	return a.out.view(r, referencesTable, func() (rows [][]string) {

@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"phonond/client"
+	"phonond/client/admin"
 )
 
 var regionsHelp = topic{
@@ -47,7 +47,7 @@ func (a *app) regions() *cobra.Command {
 }
 
 // regionRows returns a row for each region, followed by advice on the placement of keys.
-func regionRows(regions []client.Region) (rows [][]string) {
+func regionRows(regions []admin.Region) (rows [][]string) {
 	for _, r := range regions {
 		epoch := strconv.FormatUint(r.Epoch, 10)
 		home := r.Home
@@ -83,7 +83,7 @@ func regionRows(regions []client.Region) (rows [][]string) {
 }
 
 // localReads formats a region's counts of linearizable and READONLY local reads, and the latter's staleness.
-func localReads(r client.Region) string {
+func localReads(r admin.Region) string {
 	var list []string
 	if r.EverywhereReads > 0 {
 		list = append(list, fmt.Sprint(r.EverywhereReads))

@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"phonond/client"
+	"phonond/client/admin"
 	"phonond/cluster/shared/cli"
 )
 
@@ -59,7 +59,7 @@ func (a *app) sessions() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		slices.SortFunc(list, func(x, y client.SessionInfo) int {
+		slices.SortFunc(list, func(x, y admin.SessionInfo) int {
 			return cmp.Or(cmp.Compare(y.OpenMs, x.OpenMs), cmp.Compare(x.ID, y.ID))
 		})
 		return a.out.view(list, sessionsTable, func() (rows [][]string) {
@@ -82,5 +82,5 @@ func (a *app) sessions() *cobra.Command {
 
 func sessionIDs(ctx context.Context, a *app, _ []string, _ string) []string {
 	sessions, _ := a.client.Admin().Sessions(ctx)
-	return mapSlice(sessions, func(s client.SessionInfo) string { return s.ID + "\t" + s.Name })
+	return mapSlice(sessions, func(s admin.SessionInfo) string { return s.ID + "\t" + s.Name })
 }

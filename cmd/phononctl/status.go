@@ -12,7 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"phonond/client"
+	"phonond/client/admin"
 	"phonond/cluster/shared/cli"
 	"phonond/redisproto/feature"
 )
@@ -54,14 +54,14 @@ const upgradeWarning = "these nodes run an older release"
 
 // withUpgrade returns the status, with the state of an upgrade as a node of the newest release sees it. If there is
 // such a node that cannot be asked, a warning says so.
-func (a *app) withUpgrade(ctx context.Context, v clusterView) client.Status {
+func (a *app) withUpgrade(ctx context.Context, v clusterView) admin.Status {
 	s := v.status
 	isOld := versionNumbers(s.Version) != nil && compareVersions(s.Version, feature.Release(feature.Highest-1)) <= 0
 	if v.membersErr != nil && isOld {
 		s.Warnings = append(s.Warnings, fmt.Sprintf("%v: this node runs %s, and the others cannot be listed: %v",
 			errUpgradeUnknown, s.Version, v.membersErr))
 	}
-	mayBeNewer := func(m client.Member) bool {
+	mayBeNewer := func(m admin.Member) bool {
 		return m.Version != s.Version && compareVersions(m.Version, s.Version) >= 0
 	}
 	if !slices.ContainsFunc(v.members, mayBeNewer) {
@@ -83,7 +83,7 @@ func (a *app) withUpgrade(ctx context.Context, v clusterView) client.Status {
 }
 
 // statusRows returns the rows of status: a name and its value.
-func (a *app) statusRows(s client.Status) [][]string {
+func (a *app) statusRows(s admin.Status) [][]string {
 	rows := [][]string{
 		{"node", s.Node + " in " + s.Region},
 		{"version", s.Version},
@@ -117,7 +117,7 @@ func (a *app) statusRows(s client.Status) [][]string {
 }
 
 // regionCount counts all regions, witnesses too.
-func regionCount(s client.Status) string {
+func regionCount(s admin.Status) string {
 	if s.WitnessRegions == "" {
 		return plural(s.Regions, "region")
 	}
@@ -127,7 +127,7 @@ func regionCount(s client.Status) string {
 
 // healthText returns the value of the row "healthy", which only says whether all groups accept writes. A note explains
 // that if the cluster is unhealthy or has warnings. The first word must be "true" or "false", for scripts.
-func healthText(s client.Status) string {
+func healthText(s admin.Status) string {
 	if !s.Healthy {
 		return "false (not all groups accept writes)"
 	}
@@ -172,7 +172,7 @@ func ruleRows(rules string, terminal bool) (rows [][]string) {
 var placementRule = regexp.MustCompile(`(?s)(.*?)=([^=;]+)(?:;|$)`)
 
 // groupHealth describes a group's availability and how many more failures it tolerates.
-func groupHealth(g client.GroupHealth) string {
+func groupHealth(g admin.GroupHealth) string {
 	switch {
 	case !g.Readable:
 		return "unavailable: " + g.Why

@@ -6,13 +6,13 @@ import (
 	"testing"
 	"time"
 
-	"phonond/client"
+	"phonond/client/admin"
 	"phonond/client/clienttest"
 	"phonond/scripts/harness/proctest"
 )
 
 func TestGroupThatDependsOnRelayClaimsNoSpareVoters(t *testing.T) {
-	g := client.GroupHealth{Readable: true, Writable: true, Spare: 2, FatalNodes: []string{"c-1"}}
+	g := admin.GroupHealth{Readable: true, Writable: true, Spare: 2, FatalNodes: []string{"c-1"}}
 	if got, want := groupHealth(g), "available, but it depends on c-1"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
@@ -84,7 +84,7 @@ func TestStatusSaysThatNewClusterWaitsForAllNodes(t *testing.T) {
 }
 
 func TestStatusShowsTheTrustedPort(t *testing.T) {
-	rows := new(app).statusRows(client.Status{TrustedListen: ":6380", TrustedNetworks: "10.1.0.0/16,::1/128", TrustedUser: "app"})
+	rows := new(app).statusRows(admin.Status{TrustedListen: ":6380", TrustedNetworks: "10.1.0.0/16,::1/128", TrustedUser: "app"})
 	const want = "[trusted port :6380 for 10.1.0.0/16, ::1/128 (as app)]"
 	if got := fmt.Sprint(rows); !strings.Contains(got, want) {
 		t.Errorf("got %s, want %s", got, want)

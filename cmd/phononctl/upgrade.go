@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"phonond/client"
+	"phonond/client/admin"
 	"phonond/redisproto/feature"
 )
 
@@ -101,7 +101,7 @@ func completionOf(node *upgradeReport) string {
 }
 
 // progressOf describes the state of an unfinished upgrade and the next step.
-func progressOf(u client.Upgrade) (texts []string) {
+func progressOf(u admin.Upgrade) (texts []string) {
 	texts = []string{"Nodes can still be rolled back to release " + u.BackTo + "."}
 	if len(u.Behind) > 0 {
 		texts = append(texts, "These nodes run an older release or are unreachable: "+strings.Join(u.Behind, ", ")+".")

@@ -14,6 +14,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"phonond/client"
+	"phonond/client/admin"
 	"phonond/redisproto/feature"
 )
 
@@ -27,7 +28,7 @@ var errUpgradeUnknown = errors.New("the state of the upgrade is unknown")
 type upgradeReport struct {
 	client     *client.Client // connects to this node only
 	preference int            // highest for the first address of --addr, and 0 for one that is only announced
-	status     client.Status
+	status     admin.Status
 
 	level    int // the cluster's feature level
 	supports int // the node's highest feature level, or 0 if its release lacks PHONON.UPGRADE
@@ -49,8 +50,8 @@ func compareKnowledge(x, y *upgradeReport) int {
 
 // clusterView is the status and the members, as the first node that answers sees them.
 type clusterView struct {
-	status     client.Status
-	members    []client.Member
+	status     admin.Status
+	members    []admin.Member
 	membersErr error
 }
 
@@ -103,7 +104,7 @@ func (a *app) surveyUpgrade(ctx context.Context, v clusterView) (*upgradeReport,
 	if err != nil {
 		return nil, err
 	}
-	announced := mapSlice(v.members, func(m client.Member) string { return m.RespAddr })
+	announced := mapSlice(v.members, func(m admin.Member) string { return m.RespAddr })
 	// Behind a tunnel, an announced address may lead to another server, which must not get the password. TLS rules that
 	// out, and so does an announced address in --addr.
 	isGiven := func(addr string) bool { return slices.Contains(cfg.Addrs, addr) }
@@ -137,7 +138,7 @@ func (a *app) surveyUpgrade(ctx context.Context, v clusterView) (*upgradeReport,
 	}
 	differs := func(version string) bool { return version != "" && version != best.status.Version }
 	best.mixed = slices.ContainsFunc(reports, func(r *upgradeReport) bool { return differs(r.status.Version) }) ||
-		slices.ContainsFunc(v.silent(reports), func(m client.Member) bool { return differs(m.Version) })
+		slices.ContainsFunc(v.silent(reports), func(m admin.Member) bool { return differs(m.Version) })
 	return best, nil
 }
 
@@ -151,19 +152,19 @@ func (v clusterView) identify(ctx context.Context, r *upgradeReport) (err error)
 }
 
 // silent returns the members that have no report.
-func (v clusterView) silent(reports []*upgradeReport) []client.Member {
-	return slices.DeleteFunc(slices.Clone(v.members), func(m client.Member) bool {
+func (v clusterView) silent(reports []*upgradeReport) []admin.Member {
+	return slices.DeleteFunc(slices.Clone(v.members), func(m admin.Member) bool {
 		return slices.ContainsFunc(reports, func(r *upgradeReport) bool { return r.status.Node == m.ID })
 	})
 }
 
 // mayKnowMore returns the silent members that may run a newer release than all reports, of which there must be one.
-func (v clusterView) mayKnowMore(reports []*upgradeReport) []client.Member {
+func (v clusterView) mayKnowMore(reports []*upgradeReport) []admin.Member {
 	best := slices.MaxFunc(reports, compareKnowledge)
-	return slices.DeleteFunc(v.silent(reports), func(m client.Member) bool { return !best.mayKnowLessThan(m.Version) })
+	return slices.DeleteFunc(v.silent(reports), func(m admin.Member) bool { return !best.mayKnowLessThan(m.Version) })
 }
 
-// readLevels fills in the reply of PHONON.UPGRADE STATUS, whose feature levels [client.Upgrade] omits.
+// readLevels fills in the reply of PHONON.UPGRADE STATUS, whose feature levels [admin.Upgrade] omits.
 func (r *upgradeReport) readLevels(ctx context.Context) error {
 	cmd := redis.NewMapStringInterfaceCmd(ctx, "PHONON.UPGRADE", upgradeStatus)
 	if err := r.client.Redis().Process(ctx, cmd); err != nil && !redis.HasErrorPrefix(err, "unknown command") {

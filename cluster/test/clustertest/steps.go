@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"phonond/client"
+	"phonond/client/admin"
 	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
@@ -20,7 +20,7 @@ type Commander interface {
 }
 
 // Admin returns an admin client for a node, and a function that closes it.
-func (c *Cluster) Admin(to string, protocol int) (client.Admin, func()) {
+func (c *Cluster) Admin(to string, protocol int) (admin.Admin, func()) {
 	c.t.Helper()
 	cl, err := c.Operator(to, protocol)
 	if err != nil {

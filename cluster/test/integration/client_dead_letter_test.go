@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"phonond/client"
+	"phonond/client/admin"
 )
 
 func TestBriefRecoveryDuringOutageMakesNoDeadLetters(t *testing.T) {
@@ -36,7 +37,7 @@ func TestBriefRecoveryDuringOutageMakesNoDeadLetters(t *testing.T) {
 			w.mergeAll()
 		}
 		time.Sleep(time.Minute)
-		if dead := workers[0].records(client.RecordDead); len(dead) > 0 || d.events(t) == 0 {
+		if dead := workers[0].records(admin.RecordDead); len(dead) > 0 || d.events(t) == 0 {
 			t.Errorf("%d of %d records are dead letters after %d were stored", len(dead), 2*n, d.events(t))
 		}
 	}, oneNode)
@@ -52,7 +53,7 @@ func TestRecordIsNoDeadLetterWhileItsCallRuns(t *testing.T) {
 		w.set("a", "1")
 		w.mergeAll()
 		time.Sleep(15 * time.Second)
-		if dead := w.records(client.RecordDead); len(dead) > 0 {
+		if dead := w.records(admin.RecordDead); len(dead) > 0 {
 			t.Fatalf("dead letters: %+v", dead)
 		}
 		d.repair()

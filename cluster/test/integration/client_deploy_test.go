@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"phonond/client"
+	"phonond/client/admin"
 )
 
 // The records of two versions of a program. The second adds a nested field.
@@ -162,7 +163,7 @@ func TestRecordWhoseDecodePanicsBecomesDeadLetter(t *testing.T) {
 		w.do("SET", "phonon_a", "poison")
 		w.set("a", "1")
 		err := w.ExpireAll(context.Background())
-		if dead := w.records(client.RecordDead); !errors.Is(err, client.ErrDeadLetter) || len(dead) != 1 || dead[0].Bytes != 6 || stored.got() != "a:1" {
+		if dead := w.records(admin.RecordDead); !errors.Is(err, client.ErrDeadLetter) || len(dead) != 1 || dead[0].Bytes != 6 || stored.got() != "a:1" {
 			t.Errorf("flush = %v; dead letters: %+v", err, dead)
 		}
 	}, oneNode)

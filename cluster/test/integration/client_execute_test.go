@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"phonond/client"
+	"phonond/client/admin"
 	"phonond/redisproto/feature"
 )
 
@@ -139,9 +140,9 @@ func (w *worker) queueBehindOther(n int) (session, token any) {
 	return session, token
 }
 
-func (w *worker) records(state string) []client.RecordInfo {
+func (w *worker) records(state string) []admin.RecordInfo {
 	w.t.Helper()
-	rows, err := w.cl.Admin().Records(context.Background(), client.RecordFilter{State: state, Count: client.AllRecords})
+	rows, err := w.cl.Admin().Records(context.Background(), admin.RecordFilter{State: state, Count: admin.AllRecords})
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -193,7 +194,7 @@ func TestBadRecordBecomesDeadLetterAndStopsNoOthers(t *testing.T) {
 					}
 					err = w.ExpireAll(ctx)
 				}
-				dead := w.records(client.RecordDead)
+				dead := w.records(admin.RecordDead)
 				if !errors.Is(err, client.ErrDeadLetter) || errors.Is(err, client.ErrPending) || d.events(t) != 19 ||
 					len(dead) != 1 || dead[0].Attempts != tt.attempts || !strings.Contains(dead[0].Error, tt.text) {
 					t.Fatalf("%s, batches %t: flush = %v; %d events are stored; dead letters: %+v", tt.text, batches, err, d.events(t), dead)
@@ -226,7 +227,7 @@ func TestDefaultAttemptLimitDependsOnOtherRecords(t *testing.T) {
 		w.set("bad", "1")
 		w.mergeAll()
 		time.Sleep(5 * time.Minute)
-		if rows := w.records(""); len(rows) != 1 || rows[0].Attempts <= 10 || rows[0].State == client.RecordDead {
+		if rows := w.records(""); len(rows) != 1 || rows[0].Attempts <= 10 || rows[0].State == admin.RecordDead {
 			t.Fatalf("while nothing is stored: %+v, want more than ten attempts and no dead letter", rows)
 		}
 		for i := range 12 {
@@ -234,7 +235,7 @@ func TestDefaultAttemptLimitDependsOnOtherRecords(t *testing.T) {
 			w.mergeAll()
 			time.Sleep(10 * time.Second)
 		}
-		if len(w.records(client.RecordDead)) != 1 {
+		if len(w.records(admin.RecordDead)) != 1 {
 			t.Errorf("after other records were stored: %+v, want a dead letter", w.records(""))
 		}
 	}, oneNode)
@@ -316,10 +317,10 @@ func TestStalledWorkerLeavesRecordsInCluster(t *testing.T) {
 		w.mergeAll()
 		c.Wait("the worker to give up its queue", func() bool {
 			time.Sleep(5 * time.Second)
-			return len(w.records(client.RecordExecuting)) == 8
+			return len(w.records(admin.RecordExecuting)) == 8
 		})
 		w.p.Close(context.Background())
-		if failed := slices.DeleteFunc(w.records(""), func(r client.RecordInfo) bool { return r.Attempts == 0 }); len(failed) != 8 {
+		if failed := slices.DeleteFunc(w.records(""), func(r admin.RecordInfo) bool { return r.Attempts == 0 }); len(failed) != 8 {
 			t.Errorf("a shutdown has counted against %d records, want the 8 with a call", len(failed))
 		}
 
@@ -558,7 +559,7 @@ func TestRecordThatCrashesWorkersTakesNoOthersWithIt(t *testing.T) {
 			}
 			time.Sleep(8 * time.Second) // the session expires
 			if run == 5 {
-				if rows := w.records(""); len(rows) != 1 || rows[0].State != client.RecordDead || d.events(t) != 9 {
+				if rows := w.records(""); len(rows) != 1 || rows[0].State != admin.RecordDead || d.events(t) != 9 {
 					t.Errorf("%d of 9 events are stored, and these records are left: %+v", d.events(t), rows)
 				}
 			}
@@ -590,7 +591,7 @@ func TestCallbacksOfRestrictedUserFailBackOffAndTakeOver(t *testing.T) {
 		if last, err := r.Release(ctx, func(context.Context, client.Completion) error { panic("boom") }); !last || err == nil {
 			t.Errorf("Release with a callback that panics = %t, %v", last, err)
 		}
-		if rows := w.records(client.RecordBackoff); len(rows) != 1 || !strings.Contains(rows[0].Error, "boom") {
+		if rows := w.records(admin.RecordBackoff); len(rows) != 1 || !strings.Contains(rows[0].Error, "boom") {
 			t.Errorf("records in backoff: %+v", rows)
 		}
 		var calls atomic.Int32
@@ -604,7 +605,7 @@ func TestCallbacksOfRestrictedUserFailBackOffAndTakeOver(t *testing.T) {
 			}
 			return client.Permanent(errDatabase)
 		})
-		c.Wait("a dead letter", func() bool { return len(w.records(client.RecordDead)) == 1 })
+		c.Wait("a dead letter", func() bool { return len(w.records(admin.RecordDead)) == 1 })
 		if calls.Load() != 2 || time.Since(began) < 4*time.Second {
 			t.Errorf("%d calls in %v, want 2 after backoffs of 1 and 3 s", calls.Load(), time.Since(began))
 		}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"phonond/client"
+	"phonond/client/admin"
 )
 
 // distantProcess opens a process whose round trip to the node of a one-node cluster is rtt.
@@ -117,7 +118,7 @@ func TestFlushesDuringAnOutageCoalesce(t *testing.T) {
 		if rows := w.records(""); len(rows) != 2 {
 			t.Errorf("%d records wait, want 2", len(rows))
 		}
-		c.Wait("the first attempt to fail", func() bool { return len(w.records(client.RecordBackoff)) == 1 })
+		c.Wait("the first attempt to fail", func() bool { return len(w.records(admin.RecordBackoff)) == 1 })
 		d.repair()
 		w.flush()
 		if d.events(t) != events {
@@ -165,7 +166,7 @@ func TestAttemptCountsIfItsWorkerShutsDown(t *testing.T) {
 		if err := w.p.Close(context.Background()); err != nil {
 			t.Fatal(err)
 		}
-		if rows := w.records(""); len(rows) != 1 || rows[0].Crashes != 1 || rows[0].State != client.RecordReady {
+		if rows := w.records(""); len(rows) != 1 || rows[0].Crashes != 1 || rows[0].State != admin.RecordReady {
 			t.Errorf("records %+v, want one that is ready after a crash", rows)
 		}
 	}, oneNode)

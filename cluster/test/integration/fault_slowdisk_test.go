@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"phonond/client"
+	"phonond/client/admin"
 	"phonond/cluster/internal/group/storage"
 	"phonond/cluster/test/simdisk"
 )
@@ -242,18 +242,18 @@ func TestSlowFollowerMakesOtherVotersUnsafeToRestart(t *testing.T) {
 		w := c.write("key", all...)
 		defer w.end()
 		c.waitReadySet(strings.Join(all, " "))
-		spare := func(s client.Status) int {
-			return s.Health[slices.IndexFunc(s.Health, func(g client.GroupHealth) bool { return g.Group == "solo" })].Spare
+		spare := func(s admin.Status) int {
+			return s.Health[slices.IndexFunc(s.Health, func(g admin.GroupHealth) bool { return g.Group == "solo" })].Spare
 		}
 
 		slowDown(disks[bad])
 		time.Sleep(5 * time.Second)
-		c.waitStatus(leader, "no disk is slow after a short stall", func(s client.Status) bool {
+		c.waitStatus(leader, "no disk is slow after a short stall", func(s admin.Status) bool {
 			return neededNodes(s, all...) == "" && spare(s) == 1
 		})
 		time.Sleep(15 * time.Second)
 		for _, node := range all {
-			c.waitStatus(node, "only the slow node may be restarted", func(s client.Status) bool {
+			c.waitStatus(node, "only the slow node may be restarted", func(s admin.Status) bool {
 				return s.Healthy && s.Needs(bad) == nil && len(s.Needs(leader)) > 0 && spare(s) == 0 &&
 					strings.Contains(strings.Join(s.Needs(good), "\n"), "group solo would stall on writes: "+bad+" has a very slow disk") &&
 					strings.Contains(strings.Join(s.Warnings, "\n"), "node "+bad+": its disk is slow")
@@ -264,9 +264,9 @@ func TestSlowFollowerMakesOtherVotersUnsafeToRestart(t *testing.T) {
 
 		restoreSpeed(disks[bad])
 		time.Sleep(30 * time.Second)
-		c.waitStatus(leader, "the recently slow voter is not yet a spare", func(s client.Status) bool { return spare(s) == 0 })
+		c.waitStatus(leader, "the recently slow voter is not yet a spare", func(s admin.Status) bool { return spare(s) == 0 })
 		time.Sleep(40 * time.Second)
-		c.waitStatus(leader, "any node may be restarted", func(s client.Status) bool {
+		c.waitStatus(leader, "any node may be restarted", func(s admin.Status) bool {
 			return neededNodes(s, all...) == "" && spare(s) == 1
 		})
 		c.waitReadySet(strings.Join(all, " "))
@@ -275,7 +275,7 @@ func TestSlowFollowerMakesOtherVotersUnsafeToRestart(t *testing.T) {
 			d.Slow(260*time.Millisecond, 300*time.Millisecond)
 		}
 		time.Sleep(30 * time.Second)
-		c.waitStatus(leader, "any node may be restarted if all disks are slow", func(s client.Status) bool {
+		c.waitStatus(leader, "any node may be restarted if all disks are slow", func(s admin.Status) bool {
 			return neededNodes(s, all...) == "" && spare(s) == 0
 		})
 		c.waitReadySet(strings.Join(all, " "))

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"phonond/client"
+	"phonond/client/admin"
 	"phonond/cluster/config"
 	"phonond/cluster/test/clustertest"
 )
@@ -290,7 +290,7 @@ func (r faultCluster) checkReports(test faultCase) {
 		ok, text := r.get(test.via, "/readyz")
 		expect("/readyz", ok, true, text)
 		expect("the success of DEL", !strings.HasPrefix(r.reply(test.via, "DEL", "k"), "OOM"), true, "")
-		r.waitStatus(test.via, "the group system is writable", func(s client.Status) bool {
+		r.waitStatus(test.via, "the group system is writable", func(s admin.Status) bool {
 			return s.Health[0].Group == "system" && s.Health[0].Writable
 		})
 	}
@@ -339,7 +339,7 @@ func (r faultCluster) status(node string) (healthy, writable bool, text string) 
 	if err != nil {
 		return false, false, err.Error()
 	}
-	writable = slices.ContainsFunc(s.Health, func(g client.GroupHealth) bool { return g.Group == "east" && g.Writable })
+	writable = slices.ContainsFunc(s.Health, func(g admin.GroupHealth) bool { return g.Group == "east" && g.Writable })
 	return s.Healthy, writable, fmt.Sprintf("%+v", s)
 }
 

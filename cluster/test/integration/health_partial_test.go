@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"phonond/client"
+	"phonond/client/admin"
 	"phonond/cluster/config"
 	"phonond/cluster/internal/placement"
 )
@@ -44,12 +44,12 @@ func asConfigured(*config.Config)       {}
 func withoutRelays(conf *config.Config) { conf.Cluster.Relay = false }
 
 // warns reports whether a warning matches a regular expression.
-func warns(s client.Status, pattern string) bool {
+func warns(s admin.Status, pattern string) bool {
 	return slices.ContainsFunc(s.Warnings, regexp.MustCompile(pattern).MatchString)
 }
 
-func healthOf(s client.Status, group string) client.GroupHealth {
-	return s.Health[slices.IndexFunc(s.Health, func(g client.GroupHealth) bool { return g.Group == group })]
+func healthOf(s admin.Status, group string) admin.GroupHealth {
+	return s.Health[slices.IndexFunc(s.Health, func(g admin.GroupHealth) bool { return g.Group == group })]
 }
 
 // expectPage checks that a page of a node's HTTP port matches the regular expressions, except those after a "!".
@@ -69,14 +69,14 @@ func (r faultCluster) expectPage(node, path string, patterns ...string) {
 func TestDeadVoterIsReportedAsUnmetGoalUntilRepaired(t *testing.T) {
 	t.Parallel()
 	withRegionGoal(t, 3, 2, 1, func(conf *config.Config) { conf.RepairAfter = time.Minute }, func(r faultCluster) {
-		r.waitStatus("c-1", "the goal is met", func(s client.Status) bool { return !s.GoalUnmet && !warns(s, "goal|repair") })
+		r.waitStatus("c-1", "the goal is met", func(s admin.Status) bool { return !s.GoalUnmet && !warns(s, "goal|repair") })
 		r.expectPage("a-1", "/metrics?", `\nphonond_group_goal_met{group="a"} 1\n`, `!\nphonond_group_fatal_failure`)
 
 		voters := r.Voters("a")
 		dead := voters[slices.IndexFunc(voters, func(id string) bool { return id != "a-1" && id[0] == 'a' })]
 		r.Crash(dead)
 		time.Sleep(2 * reportDelay)
-		r.waitStatus("c-1", "the goal is not met", func(s client.Status) bool {
+		r.waitStatus("c-1", "the goal is not met", func(s admin.Status) bool {
 			g := healthOf(s, "a")
 			return s.Healthy && s.GoalUnmet && slices.Equal(g.FatalRegions, []string{"b"}) && len(g.FatalNodes) == 0 && len(s.FailedLinks) == 0 &&
 				warns(s, `^the survival goal is not met, because `+dead+` is down: losing region b would stop groups? (system, )?a\b`) &&
@@ -88,11 +88,11 @@ func TestDeadVoterIsReportedAsUnmetGoalUntilRepaired(t *testing.T) {
 
 		r.Wait("the repair", func() bool { return r.Leader("a") != "" && !slices.Contains(r.Voters("a"), dead) })
 		time.Sleep(reportDelay)
-		r.waitStatus("c-1", "the goal is met again", func(s client.Status) bool {
+		r.waitStatus("c-1", "the goal is met again", func(s admin.Status) bool {
 			return !s.GoalUnmet && warns(s, "^node "+dead+" is demoted") && !warns(s, "goal|repair will")
 		})
 		// Otherwise a rolling upgrade to a release that does not start would go on to the next node.
-		r.waitStatus("c-1", "the demoted node counts as down", func(s client.Status) bool {
+		r.waitStatus("c-1", "the demoted node counts as down", func(s admin.Status) bool {
 			return s.RestartObstacles("b-1", 1) != nil && s.RestartObstacles("b-1", 2) == nil
 		})
 		r.expectPage("c-1", "/node?name="+dead+"&", ">demoted<")
@@ -103,7 +103,7 @@ func TestDeadVoterIsReportedAsUnmetGoalUntilRepaired(t *testing.T) {
 			r.t.Fatal(v.Str)
 		}
 		r.Start(dead)
-		r.waitStatus("c-1", "the pause keeps the node demoted", func(s client.Status) bool {
+		r.waitStatus("c-1", "the pause keeps the node demoted", func(s admin.Status) bool {
 			return warns(s, "^node "+dead+" is up, but stays demoted: membership changes are paused")
 		})
 	})
@@ -134,7 +134,7 @@ func TestStatusSaysWhyRepairWillNotHelp(t *testing.T) {
 			defer operator.Close()
 			c.WaitLevel(operator)
 			c.Crash("east-3")
-			c.waitStatus("east-1", "no repair will come", func(s client.Status) bool {
+			c.waitStatus("east-1", "no repair will come", func(s admin.Status) bool {
 				return s.GoalUnmet && warns(s, "losing node east-1 or east-2 would stop groups system, east$") &&
 					warns(s, "^the votes of east-3 stay where they are: "+why)
 			})
@@ -149,7 +149,7 @@ func TestFailedLinkIsNamedWithItsRelay(t *testing.T) {
 		r.Net.Cut("a", "b")
 		time.Sleep(reportDelay)
 		for _, node := range []string{"a-1", "b-2", "c-1"} {
-			r.waitStatus(node, "one link has failed", func(s client.Status) bool {
+			r.waitStatus(node, "one link has failed", func(s admin.Status) bool {
 				return s.Healthy && len(s.FailedLinks) == 1 && slices.Equal(s.FailedLinks[0].Via, []string{"c-1"}) && !warns(s, "election|restart|recover") &&
 					s.Needs("c-1") != nil && s.Needs("a-1") == nil &&
 					warns(s, "because a link has failed: losing region c, or node c-1 would stop groups system, a") &&
@@ -170,12 +170,12 @@ func TestFailedLinkIsNamedWithItsRelay(t *testing.T) {
 func TestRestartIsNotReportedAsFailedLink(t *testing.T) {
 	t.Parallel()
 	withRegionGoal(t, 2, 2, 1, asConfigured, func(r faultCluster) {
-		admin, done := r.Admin("c-1", 3)
+		api, done := r.Admin("c-1", 3)
 		defer done()
 		for _, step := range []func(string){r.Crash, r.Start} {
 			step("b-2")
 			for began := time.Now(); time.Since(began) < 3*reportDelay; time.Sleep(500 * time.Millisecond) {
-				if s, err := admin.Status(r.t.Context()); err != nil || len(s.FailedLinks) > 0 {
+				if s, err := api.Status(r.t.Context()); err != nil || len(s.FailedLinks) > 0 {
 					r.t.Errorf("after %v: failed links %+v, error %v", time.Since(began), s.FailedLinks, err)
 					return
 				}
@@ -196,7 +196,7 @@ func TestUnreachableLeaderIsNeitherAnElectionNorRecoverable(t *testing.T) {
 				r.Net.Cut("b-1", far)
 			}
 			time.Sleep(reportDelay)
-			r.waitStatus("b-1", "the leader is out of reach", func(s client.Status) bool {
+			r.waitStatus("b-1", "the leader is out of reach", func(s admin.Status) bool {
 				return !s.Healthy && !warns(s, "election|recover|restart|has no leader") && s.Needs("a-1") != nil &&
 					warns(s, `^group a cannot be reached: its leader a-1 is unreachable from node b-1, but is followed by .*c-1`) &&
 					warns(s, `^the link between node b-1 and region a has been down for \d+s, and no node relays`)
@@ -221,7 +221,7 @@ func TestLossOfLargePacketsIsNamedAndOffersNoRecovery(t *testing.T) {
 		}
 		time.Sleep(2 * reportDelay)
 		for _, node := range []string{"a-1", "b-1"} {
-			r.waitStatus(node, "large packets are lost", func(s client.Status) bool {
+			r.waitStatus(node, "large packets are lost", func(s admin.Status) bool {
 				return s.Healthy == (node == "b-1") && !warns(s, "election|recover|restart it") &&
 					warns(s, `^the link between region a and region b has dropped large packets for \d+s, and no node relays its traffic: check the network's MTU`)
 			})
@@ -252,7 +252,7 @@ func TestCrashedLeaderIsNotReportedAsUnreachable(t *testing.T) {
 		if v := operator.Do("PHONON.RECOVER", "system"); v.IsError() {
 			r.t.Errorf("PHONON.RECOVER system = %s", v.Str)
 		}
-		r.waitStatus("b-1", "recovery is an option", func(s client.Status) bool { return warns(s, `"phononctl recover system"`) })
+		r.waitStatus("b-1", "recovery is an option", func(s admin.Status) bool { return warns(s, `"phononctl recover system"`) })
 	})
 }
 
@@ -260,31 +260,31 @@ func TestNodeThatStartsOnFullDiskSaysSo(t *testing.T) {
 	t.Parallel()
 	withFaultCluster(t, func(r faultCluster) {
 		free := startsWithFullDisk("east-2")(r)
-		r.waitStatus("west-1", "east-2 waits for space", func(s client.Status) bool {
+		r.waitStatus("west-1", "east-2 waits for space", func(s admin.Status) bool {
 			return warns(s, `^node east-2 is starting, but its disk is full, 0 MiB free: free some space`) &&
 				!warns(s, "restart it") && len(s.FailedLinks) == 0
 		})
 		r.expectPage("west-1", "/node?name=east-2&", ">Starting<", "its disk is full", "!Start it")
 		free()
 		r.WaitReady("east-2")
-		r.waitStatus("west-1", "east-2 is running", func(s client.Status) bool { return !warns(s, "east-2") })
+		r.waitStatus("west-1", "east-2 is running", func(s admin.Status) bool { return !warns(s, "east-2") })
 	})
 }
 
 func TestPinnedLeaderIsShown(t *testing.T) {
 	t.Parallel()
 	withRegionGoal(t, 2, 2, 1, asConfigured, func(r faultCluster) {
-		admin, done := r.Admin("b-1", 3)
+		api, done := r.Admin("b-1", 3)
 		defer done()
-		if err := admin.TransferLeader(r.t.Context(), "a", "c-1"); err != nil {
+		if err := api.TransferLeader(r.t.Context(), "a", "c-1"); err != nil {
 			r.t.Fatal(err)
 		}
-		r.waitStatus("b-1", "group a is pinned", func(s client.Status) bool {
+		r.waitStatus("b-1", "group a is pinned", func(s admin.Status) bool {
 			return healthOf(s, "a").Pinned == "c-1" &&
 				warns(s, `^group a is pinned to node c-1.*"phononctl transfer-leader a"`) &&
 				!warns(s, "instead of its home")
 		})
-		if groups, err := admin.Groups(r.t.Context()); err != nil || !slices.ContainsFunc(groups, func(g client.Group) bool {
+		if groups, err := api.Groups(r.t.Context()); err != nil || !slices.ContainsFunc(groups, func(g admin.Group) bool {
 			return g.Group == "a" && g.Pinned == "c-1"
 		}) {
 			r.t.Errorf("groups = %+v, %v; want group a pinned to c-1", groups, err)

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"phonond/client"
+	"phonond/client/admin"
 	"phonond/scripts/harness/virtualtime"
 )
 
@@ -16,14 +16,14 @@ import (
 const reportDelay = 10 * time.Second
 
 // waitStatus waits until a node's status satisfies ok, and fails the test after reportDelay.
-func (c *Cluster) waitStatus(node, what string, ok func(s client.Status) bool) {
+func (c *Cluster) waitStatus(node, what string, ok func(s admin.Status) bool) {
 	c.t.Helper()
-	admin, done := c.Admin(node, 3)
+	api, done := c.Admin(node, 3)
 	defer done()
-	var last client.Status
+	var last admin.Status
 	for began := time.Now(); time.Since(began) < reportDelay; time.Sleep(100 * time.Millisecond) {
 		var err error
-		if last, err = admin.Status(context.Background()); err == nil && ok(last) {
+		if last, err = api.Status(context.Background()); err == nil && ok(last) {
 			return
 		}
 	}
@@ -31,7 +31,7 @@ func (c *Cluster) waitStatus(node, what string, ok func(s client.Status) bool) {
 }
 
 // neededNodes lists the given nodes that are not safe to restart.
-func neededNodes(s client.Status, nodes ...string) (list string) {
+func neededNodes(s admin.Status, nodes ...string) (list string) {
 	for _, n := range nodes {
 		if s.Needs(n) != nil {
 			list += n + " "
@@ -75,17 +75,17 @@ func TestStatusAndReadinessAgree(t *testing.T) {
 		c.StartAll()
 		all := c.Names()
 		c.waitReadySet("east-1 east-2 east-3")
-		c.waitStatus("east-1", "any node may be restarted", func(s client.Status) bool { return s.Healthy && neededNodes(s, all...) == "" })
+		c.waitStatus("east-1", "any node may be restarted", func(s admin.Status) bool { return s.Healthy && neededNodes(s, all...) == "" })
 
 		full.Store(true)
-		c.waitStatus("east-1", "only the full node may be restarted", func(s client.Status) bool {
+		c.waitStatus("east-1", "only the full node may be restarted", func(s admin.Status) bool {
 			return s.Healthy && neededNodes(s, all...) == "east-1 east-3"
 		})
 		c.waitReadySet("east-1 east-3")
 
 		c.Crash("east-3")
 		for _, name := range []string{"east-1", "east-2"} {
-			c.waitStatus(name, "no group can be written", func(s client.Status) bool {
+			c.waitStatus(name, "no group can be written", func(s admin.Status) bool {
 				return !s.Healthy && len(s.Health) == 2 && s.Health[0].Readable && !s.Health[0].Writable && s.Health[1].Readable && !s.Health[1].Writable &&
 					strings.Contains(s.Health[1].Why, "east-2 has a full disk, east-3 is down")
 			})
@@ -98,7 +98,7 @@ func TestStatusAndReadinessAgree(t *testing.T) {
 		full.Store(false)
 		c.Start("east-3")
 		c.waitReadySet("east-1 east-2 east-3")
-		c.waitStatus("east-3", "the cluster is healthy", func(s client.Status) bool { return s.Healthy && neededNodes(s, all...) == "" })
+		c.waitStatus("east-3", "the cluster is healthy", func(s admin.Status) bool { return s.Healthy && neededNodes(s, all...) == "" })
 
 		c.Node("east-1").Retire()
 		c.waitReadySet("east-2 east-3")
@@ -126,7 +126,7 @@ func TestPartitionIsNotReportedAsDeadNode(t *testing.T) {
 		c.Transfer("system", leader)
 		c.Net.Cut(others[0], others[1])
 		time.Sleep(time.Minute) // wait long enough for a dead node to be detected
-		c.waitStatus(others[0], "the network is partitioned", func(s client.Status) bool {
+		c.waitStatus(others[0], "the network is partitioned", func(s admin.Status) bool {
 			all := strings.Join(s.Warnings, "\n")
 			return s.Healthy && strings.Contains(all, "check the network") && !strings.Contains(all, "restart it") && neededNodes(s, leader) != ""
 		})
@@ -158,7 +158,7 @@ func TestWipedNodeIsNotReadyUntilItVotes(t *testing.T) {
 				}
 				return true
 			})
-			c.waitStatus(name, "any node may be restarted", func(s client.Status) bool { return neededNodes(s, c.Names()...) == "" })
+			c.waitStatus(name, "any node may be restarted", func(s admin.Status) bool { return neededNodes(s, c.Names()...) == "" })
 		}
 	}, Region{"east", 3})
 }
@@ -188,7 +188,7 @@ func TestNodesBecomeReadyOneByOne(t *testing.T) {
 			c.Start(name)
 			c.Wait(name+" to be ready", func() bool { return c.Node(name).ReadyNow(context.Background(), "") == nil })
 		}
-		c.waitStatus("east-1", "the cluster is healthy", func(s client.Status) bool {
+		c.waitStatus("east-1", "the cluster is healthy", func(s admin.Status) bool {
 			return s.Healthy && neededNodes(s, c.Names()...) == ""
 		})
 	}, Region{"east", 3})
@@ -206,10 +206,10 @@ func TestSafeToRestartAccountsForWipedNode(t *testing.T) {
 			c.Stop("east-2")
 			c.Wipe("east-2")
 			c.Start("east-2")
-			admin, done := c.Admin(asked, 3)
+			api, done := c.Admin(asked, 3)
 			defer done()
 			c.Wait("east-1 to be safe to restart", func() bool {
-				s, err := admin.Status(context.Background())
+				s, err := api.Status(context.Background())
 				return err == nil && len(s.Health) > 0 && s.Needs("east-1") == nil
 			})
 			c.Crash("east-1")
@@ -236,7 +236,7 @@ func TestStatusAfterRecoveryAsksForRestarts(t *testing.T) {
 			}
 			c.Recover(operator, "system")
 			c.Recover(operator, "east")
-			c.waitStatus("east-1", "the other nodes need a restart", func(s client.Status) bool {
+			c.waitStatus("east-1", "the other nodes need a restart", func(s admin.Status) bool {
 				all := strings.Join(s.Warnings, "\n")
 				return strings.Contains(all, "node east-2 is unreachable") && strings.Contains(all, "node east-3 is unreachable") &&
 					strings.Count(all, "restart it") == 2 && !strings.Contains(all, "add nodes")
@@ -262,7 +262,7 @@ func TestStatusAfterRecoveryAsksForRestarts(t *testing.T) {
 				}
 				return ready == len(others)
 			})
-			c.waitStatus("east-1", "any node may be restarted", func(s client.Status) bool { return neededNodes(s, c.Names()...) == "" })
+			c.waitStatus("east-1", "any node may be restarted", func(s admin.Status) bool { return neededNodes(s, c.Names()...) == "" })
 		}, Region{"east", 3})
 	}
 }
@@ -275,7 +275,7 @@ func TestStatusShowsGroupsUnavailableDuringRestore(t *testing.T) {
 		defer operator.Close()
 		c.WaitLevel(operator)
 		operator.MustDo("PHONON.RESTORE", "BEGIN", "id", "1")
-		c.waitStatus("east-2", "no group serves clients", func(s client.Status) bool {
+		c.waitStatus("east-2", "no group serves clients", func(s admin.Status) bool {
 			for _, g := range s.Health {
 				if g.Readable || g.Writable || g.Why != "a backup is being restored" {
 					return false
@@ -284,7 +284,7 @@ func TestStatusShowsGroupsUnavailableDuringRestore(t *testing.T) {
 			return !s.Healthy && len(s.Health) == 2 && neededNodes(s, c.Names()...) == "east-1 east-2 east-3"
 		})
 		operator.Do("PHONON.RESTORE", "CANCEL")
-		c.waitStatus("east-2", "the cluster is healthy", func(s client.Status) bool {
+		c.waitStatus("east-2", "the cluster is healthy", func(s admin.Status) bool {
 			return s.Healthy && neededNodes(s, c.Names()...) == ""
 		})
 	}, Region{"east", 3})

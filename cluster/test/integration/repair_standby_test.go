@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"phonond/client"
+	"phonond/client/admin"
 	"phonond/cluster/config"
 	"phonond/cluster/internal/placement"
 )
@@ -45,7 +45,7 @@ func (c *Cluster) replicasInB() (nodes []string) {
 func (c *Cluster) waitStandby() {
 	c.t.Helper()
 	c.Wait("a standby", func() bool { time.Sleep(100 * time.Millisecond); return len(c.replicasInB()) == 2 })
-	c.waitStatus("a-1", "the mirror has a standby", func(s client.Status) bool {
+	c.waitStatus("a-1", "the mirror has a standby", func(s admin.Status) bool {
 		return !slices.ContainsFunc(s.Warnings, func(w string) bool { return strings.Contains(w, "one replica") })
 	})
 }
@@ -53,7 +53,7 @@ func (c *Cluster) waitStandby() {
 // waitWarningWith waits for a warning of a-1 that contains all the parts.
 func (c *Cluster) waitWarningWith(parts ...string) {
 	c.t.Helper()
-	c.waitStatus("a-1", strings.Join(parts, " ... "), func(s client.Status) bool {
+	c.waitStatus("a-1", strings.Join(parts, " ... "), func(s admin.Status) bool {
 		return slices.ContainsFunc(s.Warnings, func(w string) bool {
 			return !slices.ContainsFunc(parts, func(part string) bool { return !strings.Contains(w, part) })
 		})

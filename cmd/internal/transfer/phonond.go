@@ -10,7 +10,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"phonond/client"
+	"phonond/client/admin"
 	"phonond/fsm"
 	"phonond/redisproto/externalredis"
 )
@@ -52,7 +52,7 @@ func bySession(holders any) bool {
 // countKeys sets databases from DBSIZE. The INFO of a cluster omits the keys of groups that are slow or down.
 func (m *endpoint) countKeys(ctx context.Context) error {
 	m.databases = map[int]int64{}
-	for db := range client.Databases {
+	for db := range admin.Databases {
 		n, err := m.db(db).DBSize(ctx).Result()
 		if err != nil {
 			return err

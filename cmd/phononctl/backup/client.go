@@ -3,7 +3,7 @@ package backup
 import (
 	"context"
 
-	"phonond/client"
+	"phonond/client/admin"
 )
 
 // Client is a job's view of a [client.Client]. Naming that type here would compile go-redis's methods again: see
@@ -19,14 +19,14 @@ type Conn interface {
 	Close() error
 }
 
-// Admin is the part of [client.Admin] that jobs use.
+// Admin is the part of [admin.Admin] that jobs use.
 type Admin interface {
-	Status(context.Context) (client.Status, error)
-	Regions(context.Context) ([]client.Region, error)
-	Places(context.Context) (client.Places, error)
+	Status(context.Context) (admin.Status, error)
+	Regions(context.Context) ([]admin.Region, error)
+	Places(context.Context) (admin.Places, error)
 }
 
-// WithAdmin is met by *[client.Client], whose A is [client.Admin].
+// WithAdmin is met by *[client.Client], whose A is [admin.Admin].
 type WithAdmin[A Admin] interface {
 	Conn
 	Admin() A

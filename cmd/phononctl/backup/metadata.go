@@ -9,7 +9,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"phonond/client"
+	"phonond/client/admin"
 )
 
 // metadata is the part of the cluster metadata that a backup carries. It has password hashes, so it is never printed.
@@ -19,7 +19,7 @@ type metadata struct {
 	// would stay valid after the password file has changed.
 	ConfiguredPasswords []string          `json:"configured_passwords,omitempty"`
 	Settings            map[string]string `json:"settings,omitempty"`
-	Rules               []client.Place    `json:"rules,omitempty"` // has the default placement only if that is spread
+	Rules               []admin.Place     `json:"rules,omitempty"` // has the default placement only if that is spread
 }
 
 // Targets of a rule other than a region.
@@ -57,7 +57,7 @@ func (a *Applied) skip(kind, name, reason string) {
 	a.Skipped = append(a.Skipped, Skipped{Kind: kind, Name: name, Reason: reason})
 }
 
-func (a *Applied) skipRule(r client.Place, reason string) {
+func (a *Applied) skipRule(r admin.Place, reason string) {
 	if r.Prefix == "" {
 		r.Prefix = "default_placement"
 	}
@@ -112,15 +112,15 @@ func (j *Job) metadataToRestore(ctx context.Context, s Summary, a *Applied) (met
 }
 
 // rules returns the cluster's placement rules, as they will be after the current migration.
-func (j *Job) rules(ctx context.Context) ([]client.Place, error) {
+func (j *Job) rules(ctx context.Context) ([]admin.Place, error) {
 	places, err := j.Client.Places(ctx)
-	return slices.DeleteFunc(places.Rules, func(r client.Place) bool {
+	return slices.DeleteFunc(places.Rules, func(r admin.Place) bool {
 		return r.Prefix == "" && r.Region != spread
 	}), err
 }
 
 // newRules returns the backup's rules for prefixes that have none in the cluster, and records the others in a.
-func (j *Job) newRules(ctx context.Context, rules []client.Place, a *Applied) (absent []client.Place, err error) {
+func (j *Job) newRules(ctx context.Context, rules []admin.Place, a *Applied) (absent []admin.Place, err error) {
 	if len(rules) == 0 {
 		return nil, nil
 	}
@@ -130,7 +130,7 @@ func (j *Job) newRules(ctx context.Context, rules []client.Place, a *Applied) (a
 	}
 	for _, r := range rules {
 		// A prefix can have two rules that do not conflict: one that places its keys, and one to read them everywhere.
-		i := slices.IndexFunc(present, func(p client.Place) bool {
+		i := slices.IndexFunc(present, func(p admin.Place) bool {
 			return p.Prefix == r.Prefix && (p.Region == everywhere) == (r.Region == everywhere)
 		})
 		switch {
@@ -148,7 +148,7 @@ func (j *Job) newRules(ctx context.Context, rules []client.Place, a *Applied) (a
 }
 
 // restoreRules adds the rules that fit the cluster, and reports whether there were any.
-func (j *Job) restoreRules(ctx context.Context, id string, rules []client.Place, a *Applied) (added bool, err error) {
+func (j *Job) restoreRules(ctx context.Context, id string, rules []admin.Place, a *Applied) (added bool, err error) {
 	args := []any{"RULES", id}
 	for _, r := range rules {
 		args = append(args, r.Prefix, r.Region)

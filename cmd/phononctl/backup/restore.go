@@ -13,6 +13,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"phonond/client"
+	"phonond/client/admin"
 	"phonond/fsm"
 )
 
@@ -160,7 +161,7 @@ func (j *Job) measure(ctx context.Context, file io.Reader) (s Summary, p *plan, 
 // placeAndCheck restores rules, and then checks the capacity, because they decide which regions need it. p is from
 // [Job.measure].
 func (j *Job) placeAndCheck(
-	ctx context.Context, file io.ReadSeeker, id string, rules []client.Place, p *plan, a *Applied,
+	ctx context.Context, file io.ReadSeeker, id string, rules []admin.Place, p *plan, a *Applied,
 ) error {
 	added, err := j.restoreRules(ctx, id, rules, a)
 	if err != nil || p == nil {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"phonond/client"
+	"phonond/client/admin"
 	"phonond/scripts/harness/proctest"
 )
 
@@ -78,7 +79,7 @@ func TestClientsFailOverFromHungNode(t *testing.T) {
 }
 
 // processAt opens a client process that prefers the given node and can fail over to the others.
-func processAt(t *testing.T, c *proctest.Cluster, first *proctest.Node) (*client.Process, client.Admin) {
+func processAt(t *testing.T, c *proctest.Cluster, first *proctest.Node) (*client.Process, admin.Admin) {
 	t.Helper()
 	cl, err := client.New(client.Config{
 		Regions: map[string][]string{"here": {first.RESP}, "there": proctest.Addrs(c.Others(first))},

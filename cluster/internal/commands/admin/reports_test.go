@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"phonond/client"
+	"phonond/client/admin"
 	"phonond/cluster/test/clustertest"
 )
 
@@ -18,9 +18,9 @@ func TestAdminClientParsesAllReports(t *testing.T) {
 	clustertest.RunWithConfig(t, clustertest.Spread, func(t *testing.T, c *clustertest.Cluster) {
 		c.CheckDigests() // wait until every replica has applied an entry
 		for i, to := range c.Names() {
-			admin, done := c.Admin(to, 2+i%2)
+			api, done := c.Admin(to, 2+i%2)
 			ctx := context.Background()
-			members, err := admin.Members(ctx)
+			members, err := api.Members(ctx)
 			if err != nil || len(members) != 4 {
 				t.Fatalf("members: %+v, %v", members, err)
 			}
@@ -32,7 +32,7 @@ func TestAdminClientParsesAllReports(t *testing.T) {
 					t.Errorf("at %s: member %+v", to, m)
 				}
 			}
-			regions, err := admin.Regions(ctx)
+			regions, err := api.Regions(ctx)
 			if err != nil || len(regions) != 2 {
 				t.Fatalf("regions: %+v, %v", regions, err)
 			}
@@ -43,8 +43,8 @@ func TestAdminClientParsesAllReports(t *testing.T) {
 					t.Errorf("at %s: region %+v", to, r)
 				}
 			}
-			checkGroups(t, c, admin)
-			status, err := admin.Status(ctx)
+			checkGroups(t, c, api)
+			status, err := api.Status(ctx)
 			if err != nil || status.Node != to || status.Region != to[:4] || status.Goal != "node" || status.Regions != 2 || status.Nodes != 4 ||
 				status.Groups != 3 || !status.Healthy || len(status.ClusterID) != 32 || status.Version != "test" {
 				t.Errorf("at %s: status %+v, %v", to, status, err)
@@ -54,9 +54,9 @@ func TestAdminClientParsesAllReports(t *testing.T) {
 	}, twoByTwo...)
 }
 
-func checkGroups(t *testing.T, c *clustertest.Cluster, admin client.Admin) {
+func checkGroups(t *testing.T, c *clustertest.Cluster, api admin.Admin) {
 	t.Helper()
-	groups, err := admin.Groups(context.Background())
+	groups, err := api.Groups(context.Background())
 	if err != nil || len(groups) != 3 {
 		t.Fatalf("groups: %+v, %v", groups, err)
 	}
@@ -82,7 +82,7 @@ func checkGroups(t *testing.T, c *clustertest.Cluster, admin client.Admin) {
 		}
 	}
 	for _, name := range []string{"", "east"} {
-		digests, err := admin.Digest(context.Background(), name)
+		digests, err := api.Digest(context.Background(), name)
 		if err != nil || len(digests) == 0 {
 			t.Errorf("digest %q: %+v, %v", name, digests, err)
 		}
@@ -92,7 +92,7 @@ func checkGroups(t *testing.T, c *clustertest.Cluster, admin client.Admin) {
 			}
 		}
 	}
-	if _, err := admin.Digest(context.Background(), "nosuch"); err == nil || !strings.Contains(err.Error(), "the groups are system, east, west") {
+	if _, err := api.Digest(context.Background(), "nosuch"); err == nil || !strings.Contains(err.Error(), "the groups are system, east, west") {
 		t.Errorf("Digest of an unknown group = %v, want an error that lists the groups", err)
 	}
 }
@@ -104,10 +104,10 @@ func checkGroups(t *testing.T, c *clustertest.Cluster, admin client.Admin) {
 func TestAdminReportsShowCrashedNode(t *testing.T) {
 	t.Parallel()
 	clustertest.Run(t, func(t *testing.T, c *clustertest.Cluster) {
-		admin, done := c.Admin("west-1", 3)
+		api, done := c.Admin("west-1", 3)
 		defer done()
 		ctx := context.Background()
-		if err := admin.TransferLeader(ctx, "west", "west-2"); err != nil {
+		if err := api.TransferLeader(ctx, "west", "west-2"); err != nil {
 			t.Error(err)
 		}
 		c.Wait("west-2 to lead group west", func() bool { return c.Leader("west") == "west-2" })
@@ -116,18 +116,18 @@ func TestAdminReportsShowCrashedNode(t *testing.T) {
 			{"west", "nobody"}: "not a voter of group west; its voters are",
 			{"west", "east-9"}: "not a voter of group west; its voters are",
 		} {
-			if err := admin.TransferLeader(ctx, args[0], args[1]); err == nil || !strings.Contains(err.Error(), want) {
+			if err := api.TransferLeader(ctx, args[0], args[1]); err == nil || !strings.Contains(err.Error(), want) {
 				t.Errorf("transfer of %s to %q: %v", args[0], args[1], err)
 			}
 		}
 		c.Crash("east-1")
 		c.Wait("leaders of east and system", func() bool { return c.Leader("east") != "" && c.Leader("system") != "" })
 		c.Wait("gossip to report east-1 as dead", func() bool {
-			members, err := admin.Members(ctx)
-			i := slices.IndexFunc(members, func(m client.Member) bool { return m.ID == "east-1" })
+			members, err := api.Members(ctx)
+			i := slices.IndexFunc(members, func(m admin.Member) bool { return m.ID == "east-1" })
 			return err == nil && members[i].Status == "dead"
 		})
-		groups, err := admin.Groups(ctx)
+		groups, err := api.Groups(ctx)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -145,7 +145,7 @@ func TestAdminReportsShowCrashedNode(t *testing.T) {
 		if down == 0 {
 			t.Error("no group has a replica on east-1")
 		}
-		status, err := admin.Status(ctx)
+		status, err := api.Status(ctx)
 		if all := strings.Join(status.Warnings, "\n"); err != nil || !status.Healthy || !strings.Contains(all, "node east-1 is down") {
 			t.Errorf("status: %+v, %v", status, err)
 		}

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"phonond/client"
+	"phonond/client/admin"
 )
 
 // metric is a series of PHONON.HISTORY.
@@ -101,7 +101,7 @@ func readCharts(r *request) (any, error) {
 }
 
 // chartsOf returns the selected charts. It omits metrics without a sample.
-func chartsOf(all []client.NodeHistory, q chartQuery) charts {
+func chartsOf(all []admin.NodeHistory, q chartQuery) charts {
 	t := timelineOf(all, 60*q.Minutes)
 	c := charts{From: t.from, Step: t.step, Events: []int64{}, Charts: []chart{}}
 	other, _ := events(all, q.Node)
@@ -142,7 +142,7 @@ func (t timeline) chart(m metric, node string, nodes, groups []string) chart {
 	}
 
 	for style, name := range names {
-		values := t.line(func(n client.NodeHistory, s client.Measure) bool {
+		values := t.line(func(n admin.NodeHistory, s admin.Measure) bool {
 			lineName := n.Node
 			if m.byGroup {
 				lineName = s.Group

@@ -7,13 +7,13 @@ import (
 	"strings"
 	"unicode"
 
-	"phonond/client"
+	"phonond/client/admin"
 )
 
 // This file formats the arguments of the commands that pages suggest, so that they can be pasted into a shell.
 
 // recordArguments returns the flags, followed by the arguments that name a record.
-func recordArguments(r client.RecordInfo, flags ...string) string {
+func recordArguments(r admin.RecordInfo, flags ...string) string {
 	words := flags
 	if r.DB != 0 {
 		words = append(words, "--db", strconv.Itoa(r.DB))

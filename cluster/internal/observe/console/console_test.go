@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"phonond/client"
+	"phonond/client/admin"
 	"phonond/client/clienttest"
 )
 
@@ -267,26 +267,26 @@ func TestRecordsAreUnknownBeforeTheUpgrade(t *testing.T) {
 }
 
 func TestVerdictReflectsGroupHealth(t *testing.T) {
-	group := func(name string, readable, writable bool, spare int) client.GroupHealth {
-		voter := client.ReplicaHealth{Voter: true}
-		return client.GroupHealth{
+	group := func(name string, readable, writable bool, spare int) admin.GroupHealth {
+		voter := admin.ReplicaHealth{Voter: true}
+		return admin.GroupHealth{
 			Group:    name,
 			Readable: readable,
 			Writable: writable,
 			Spare:    spare,
-			Replicas: []client.ReplicaHealth{voter, voter, voter},
+			Replicas: []admin.ReplicaHealth{voter, voter, voter},
 		}
 	}
-	for want, health := range map[verdict][2]client.GroupHealth{
+	for want, health := range map[verdict][2]admin.GroupHealth{
 		{"good", "Healthy", "All 2 nodes are up."}:                        {group("a", true, true, 1), group("b", true, true, 1)},
 		{"warn", "Degraded", "One more failure loses quorum in group b."}: {group("a", true, true, 1), group("b", true, true, 0)},
 		{"bad", "Read-only", "Writes fail in group a."}:                   {group("a", true, false, -1), group("b", true, true, 0)},
 		{"bad", "Unavailable", "Reads and writes fail in group b."}:       {group("a", true, false, -1), group("b", false, false, -1)},
 	} {
-		o := overview{Deadlocks: new(result[[]client.Deadlock]), Stats: new(result[client.Stats])}
-		o.Status = client.Status{Healthy: want.Class != "bad", Health: health[:]}
-		o.Members = []client.Member{{ID: "a"}, {ID: "b"}}
-		o.Status.NodeStates = []client.NodeState{{Node: "a", State: "up"}, {Node: "b", State: "up"}}
+		o := overview{Deadlocks: new(result[[]admin.Deadlock]), Stats: new(result[admin.Stats])}
+		o.Status = admin.Status{Healthy: want.Class != "bad", Health: health[:]}
+		o.Members = []admin.Member{{ID: "a"}, {ID: "b"}}
+		o.Status.NodeStates = []admin.NodeState{{Node: "a", State: "up"}, {Node: "b", State: "up"}}
 		if got := o.Verdict(); got != want {
 			t.Errorf("verdict = %v, want %v", got, want)
 		}
@@ -294,12 +294,12 @@ func TestVerdictReflectsGroupHealth(t *testing.T) {
 }
 
 func TestChartLinesHaveDistinctStylesAndFollowLeaders(t *testing.T) {
-	node := func(name string, from int64, commits ...int64) client.NodeHistory {
-		return client.NodeHistory{Node: name, From: from, Step: 10, Series: []client.Measure{
+	node := func(name string, from int64, commits ...int64) admin.NodeHistory {
+		return admin.NodeHistory{Node: name, From: from, Step: 10, Series: []admin.Measure{
 			{What: "commits", Group: "east", Values: commits}, {What: "commits", Group: "west", Values: commits}, {What: "memory", Values: []int64{1, 1, 1}},
 		}}
 	}
-	c := chartsOf([]client.NodeHistory{node("a", 1003, 5, -1, -1), node("b", 1009, -1, 6, 7)}, chartQuery{Minutes: 60})
+	c := chartsOf([]admin.NodeHistory{node("a", 1003, 5, -1, -1), node("b", 1009, -1, 6, 7)}, chartQuery{Minutes: 60})
 	var got []any
 	for _, chart := range c.Charts {
 		got = append(got, chart.By, chart.Lines)

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"phonond/client"
+	"phonond/client/admin"
 	"phonond/cluster/status"
 )
 
@@ -46,7 +46,7 @@ func (o overview) Figures() []figure {
 
 	// counted makes a figure from the current statistics, summed over all databases. Only its sparkline comes from the
 	// samples. A nil function selects the number of sessions, which belong to no database.
-	counted := func(label, link, what string, of func(client.DatabaseStats) int64) figure {
+	counted := func(label, link, what string, of func(admin.DatabaseStats) int64) figure {
 		f := newFigure(label, link, lines.total(what, o.Groups, sum))
 		if o.Stats.Err != nil {
 			f.Note = unknownNote(o.Stats.Err)
@@ -68,7 +68,7 @@ func (o overview) Figures() []figure {
 	}
 
 	// oldest is like counted for an age in ms, and shows the highest of all databases.
-	oldest := func(label, what string, of func(client.DatabaseStats) int64) figure {
+	oldest := func(label, what string, of func(admin.DatabaseStats) int64) figure {
 		f := newFigure(label, "/records", lines.total(what, o.Groups, largest))
 		switch ms := o.total(of, largest); {
 		case o.Stats.Err != nil:
@@ -88,8 +88,8 @@ func (o overview) Figures() []figure {
 	all := []figure{
 		sampled("Commands per second", "commands", "Unknown", sum, func(n int64) string { return count(n) }),
 		sampled("Latency p99", "command-p99", "No commands", largest, micros),
-		counted("Locks held", "/locks?by=held", "locks", func(d client.DatabaseStats) int64 { return d.Locks }),
-		counted("Waiters", "/locks?by=wanted", "lock-waiters", func(d client.DatabaseStats) int64 { return d.Waiters }),
+		counted("Locks held", "/locks?by=held", "locks", func(d admin.DatabaseStats) int64 { return d.Locks }),
+		counted("Waiters", "/locks?by=wanted", "lock-waiters", func(d admin.DatabaseStats) int64 { return d.Waiters }),
 		counted("Sessions", "/sessions", "sessions", nil),
 		mirror,
 	}
@@ -97,18 +97,18 @@ func (o overview) Figures() []figure {
 		return all
 	}
 	return append(all,
-		counted("References", "/references", "references", func(d client.DatabaseStats) int64 { return d.References }),
+		counted("References", "/references", "references", func(d admin.DatabaseStats) int64 { return d.References }),
 		counted("Pending completions", "/references", "completions", completions),
-		oldest("Oldest unstored record", "oldest-record", func(d client.DatabaseStats) int64 {
+		oldest("Oldest unstored record", "oldest-record", func(d admin.DatabaseStats) int64 {
 			return d.OldestRecordMs
 		}),
-		oldest("Oldest completion", "oldest-completion", func(d client.DatabaseStats) int64 {
+		oldest("Oldest completion", "oldest-completion", func(d admin.DatabaseStats) int64 {
 			return d.OldestCompletionMs
 		}),
-		counted("Failing resources", recordsLink(failingView, ""), "failing", func(d client.DatabaseStats) int64 {
+		counted("Failing resources", recordsLink(failingView, ""), "failing", func(d admin.DatabaseStats) int64 {
 			return d.Failing
 		}),
-		counted("Dead letters", recordsLink(client.RecordDead, ""), "dead-letters", deadLetters),
+		counted("Dead letters", recordsLink(admin.RecordDead, ""), "dead-letters", deadLetters),
 	)
 }
 
@@ -120,7 +120,7 @@ func (o overview) UsesRecords() bool {
 			return true
 		}
 	}
-	return slices.ContainsFunc(o.Stats.value.Databases, func(d client.DatabaseStats) bool {
+	return slices.ContainsFunc(o.Stats.value.Databases, func(d admin.DatabaseStats) bool {
 		return max(d.References, d.Completions, d.OldestRecordMs, d.DeadLetters) > 0
 	})
 }
@@ -128,11 +128,11 @@ func (o overview) UsesRecords() bool {
 // needsUpgrade replaces a figure that the cluster does not track yet.
 const needsUpgrade = "Needs upgrade"
 
-func completions(d client.DatabaseStats) int64 { return d.Completions }
-func deadLetters(d client.DatabaseStats) int64 { return d.DeadLetters }
+func completions(d admin.DatabaseStats) int64 { return d.Completions }
+func deadLetters(d admin.DatabaseStats) int64 { return d.DeadLetters }
 
 // total combines a value of all databases. It returns -1 if one is unknown.
-func (o overview) total(of func(client.DatabaseStats) int64, combine func(a, b int64) int64) (n int64) {
+func (o overview) total(of func(admin.DatabaseStats) int64, combine func(a, b int64) int64) (n int64) {
 	for _, d := range o.Stats.value.Databases {
 		if of(d) < 0 {
 			return -1
@@ -157,7 +157,7 @@ func (o overview) mirrorLag() (value, note string) {
 		return "", unknownNote(o.Mirrors.Err)
 	case len(mirrors) == 0:
 		return "", "No mirror"
-	case slices.ContainsFunc(mirrors, func(m client.MirrorStatus) bool { return m.State == "unknown" }):
+	case slices.ContainsFunc(mirrors, func(m admin.MirrorStatus) bool { return m.State == "unknown" }):
 		return "", "Unknown"
 	}
 	lag := int64(0)

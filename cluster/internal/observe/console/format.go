@@ -17,6 +17,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"phonond/client"
+	"phonond/client/admin"
 )
 
 // formats are the functions of the templates.
@@ -185,8 +186,8 @@ func reason(err error) string {
 	if refused, ok := errors.AsType[notApplied](err); ok {
 		err = refused.error
 	}
-	if errors.Is(err, client.ErrNoRecordSupport) {
-		return client.ErrNoRecordSupport.Error()
+	if errors.Is(err, admin.ErrNoRecordSupport) {
+		return admin.ErrNoRecordSupport.Error()
 	}
 	if reply, ok := errors.AsType[redis.Error](err); ok {
 		text, _, _ := strings.Cut(reply.Error(), ", the request was not applied") // the rest is advice to Redis clients

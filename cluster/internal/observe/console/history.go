@@ -5,13 +5,13 @@ import (
 	"fmt"
 	"slices"
 
-	"phonond/client"
+	"phonond/client/admin"
 )
 
 // hour is the data of the metrics page.
 type hour struct {
 	chartQuery
-	Nodes    []client.NodeHistory
+	Nodes    []admin.NodeHistory
 	Slow     []slowNode
 	Log      eventLog
 	Measures []metricRow
@@ -30,9 +30,9 @@ func readHour(r *request) (any, error) {
 	}
 	h := hour{
 		chartQuery: r.chartQuery(),
-		Nodes:      slices.DeleteFunc(slices.Clone(all), func(n client.NodeHistory) bool { return n.Node == "" }),
+		Nodes:      slices.DeleteFunc(slices.Clone(all), func(n admin.NodeHistory) bool { return n.Node == "" }),
 	}
-	if h.Node != "" && !slices.ContainsFunc(h.Nodes, func(n client.NodeHistory) bool { return n.Node == h.Node }) {
+	if h.Node != "" && !slices.ContainsFunc(h.Nodes, func(n admin.NodeHistory) bool { return n.Node == h.Node }) {
 		return nil, fmt.Errorf("no history of node %q is known", h.Node)
 	}
 	h.Log = r.eventLog(all, h.Node)
@@ -74,11 +74,11 @@ const eventRows = 15
 
 // eventLog keeps audit entries separate from other events, so that a burst of commands cannot bury a failure.
 type eventLog struct {
-	Other, Audit table[client.Event]
+	Other, Audit table[admin.Event]
 	Unreachable  []string // the nodes whose latest events are unknown
 }
 
-func (r *request) eventLog(all []client.NodeHistory, node string) eventLog {
+func (r *request) eventLog(all []admin.NodeHistory, node string) eventLog {
 	other, audit := events(all, node)
 	rows := min(r.rows, eventRows)
 	log := eventLog{Other: pageOfSize(r, "events", other, rows), Audit: pageOfSize(r, "audit", audit, rows)}
@@ -91,7 +91,7 @@ func (r *request) eventLog(all []client.NodeHistory, node string) eventLog {
 }
 
 // events returns the events of a node, or of all nodes if node is "", newest first.
-func events(all []client.NodeHistory, node string) (other, audit []client.Event) {
+func events(all []admin.NodeHistory, node string) (other, audit []admin.Event) {
 	list := slowEvents(all)
 	for _, n := range all {
 		for _, e := range n.Events {
@@ -99,7 +99,7 @@ func events(all []client.NodeHistory, node string) (other, audit []client.Event)
 			list = append(list, e)
 		}
 	}
-	slices.SortStableFunc(list, func(a, b client.Event) int { return cmp.Compare(b.At, a.At) })
+	slices.SortStableFunc(list, func(a, b admin.Event) int { return cmp.Compare(b.At, a.At) })
 	for _, e := range list {
 		switch {
 		case node != "" && e.Node != node:

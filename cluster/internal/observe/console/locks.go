@@ -12,10 +12,11 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"phonond/client"
+	"phonond/client/admin"
 )
 
 // lockRow is a lock in a list.
-type lockRow struct{ client.LockInfo }
+type lockRow struct{ admin.LockInfo }
 
 // HeldMs returns the age of the oldest grant, or -1 if it is unknown.
 func (l lockRow) HeldMs() int64 {
@@ -47,19 +48,19 @@ type lockOrder struct {
 
 var lockOrders = []lockOrder{
 	{
-		By:    client.LongestHeld,
+		By:    admin.LongestHeld,
 		Text:  "All locks",
 		Empty: "No lock is held.",
 		rank:  lockRow.HeldMs,
 	},
 	{
-		By:    client.LongestWaited,
+		By:    admin.LongestWaited,
 		Text:  "Longest wait",
 		Empty: "No lock has waiters.",
 		rank:  lockRow.WaitedMs,
 	},
 	{
-		By:    client.MostWanted,
+		By:    admin.MostWanted,
 		Text:  "Most waiters",
 		Empty: "No lock has waiters.",
 		rank:  func(l lockRow) int64 { return int64(l.Waiters()) },
@@ -67,8 +68,8 @@ var lockOrders = []lockOrder{
 }
 
 // topLocks merges the top locks of all databases, in the order of q.
-func (r *request) topLocks(ctx context.Context, q client.TopQuery) ([]lockRow, error) {
-	list, err := inAllDatabases(ctx, r, func(a client.Admin) ([]client.LockInfo, error) { return a.TopLocks(ctx, q) })
+func (r *request) topLocks(ctx context.Context, q admin.TopQuery) ([]lockRow, error) {
+	list, err := inAllDatabases(ctx, r, func(a admin.Admin) ([]admin.LockInfo, error) { return a.TopLocks(ctx, q) })
 	rows := rowsOf(list)
 	order := slices.IndexFunc(lockOrders, func(o lockOrder) bool { return o.By == q.By })
 	rank := lockOrders[order].rank
@@ -76,7 +77,7 @@ func (r *request) topLocks(ctx context.Context, q client.TopQuery) ([]lockRow, e
 	return rows, err
 }
 
-func rowsOf(list []client.LockInfo) []lockRow {
+func rowsOf(list []admin.LockInfo) []lockRow {
 	rows := make([]lockRow, len(list))
 	for i, l := range list {
 		rows[i] = lockRow{l}
@@ -91,7 +92,7 @@ type locks struct {
 	Match     string // search text
 	Locks     table[lockRow]
 	OfClients *result[table[lockRow]] // the locks of clients whose names contain Match; nil for a pattern
-	Deadlocks *result[[]client.Deadlock]
+	Deadlocks *result[[]admin.Deadlock]
 }
 
 func readLocks(r *request) (any, error) {
@@ -101,12 +102,12 @@ func readLocks(r *request) (any, error) {
 		return l.search(r)
 	}
 	l.Deadlocks = fetch(r, r.Deadlocks)
-	by := cmp.Or(strings.ToUpper(r.query.Get("by")), client.LongestHeld)
+	by := cmp.Or(strings.ToUpper(r.query.Get("by")), admin.LongestHeld)
 	i := slices.IndexFunc(lockOrders, func(o lockOrder) bool { return o.By == by })
 	if i < 0 {
 		return nil, errors.New("the order must be held, waited or wanted")
 	}
-	rows, err := r.topLocks(r.ctx, client.TopQuery{By: by, Count: r.wanted("from"), MaxClients: 1})
+	rows, err := r.topLocks(r.ctx, admin.TopQuery{By: by, Count: r.wanted("from"), MaxClients: 1})
 	l.Order = lockOrders[i]
 	l.Locks = pageOfTop(r, "from", rows)
 	return l, err
@@ -117,8 +118,8 @@ func (l locks) search(r *request) (any, error) {
 	if !strings.ContainsAny(pattern, `*?[\`) {
 		pattern = "*" + pattern + "*"
 		l.OfClients = fetch(r, func(ctx context.Context) (table[lockRow], error) {
-			rows, err := r.topLocks(ctx, client.TopQuery{
-				By:         client.LongestHeld,
+			rows, err := r.topLocks(ctx, admin.TopQuery{
+				By:         admin.LongestHeld,
 				Count:      r.wanted("clients"),
 				Client:     l.Match,
 				MaxClients: 1,
@@ -126,11 +127,11 @@ func (l locks) search(r *request) (any, error) {
 			return pageOfTop(r, "clients", rows), err
 		})
 	}
-	list, err := inAllDatabases(r.ctx, r, func(a client.Admin) ([]client.LockInfo, error) {
-		return a.Locks(r.ctx, client.LockFilter{Match: pattern, Most: r.wanted("from")})
+	list, err := inAllDatabases(r.ctx, r, func(a admin.Admin) ([]admin.LockInfo, error) {
+		return a.Locks(r.ctx, admin.LockFilter{Match: pattern, Most: r.wanted("from")})
 	})
 	if len(list) <= r.rows { // a longer list is in scan order, which is the same for all its pages
-		slices.SortStableFunc(list, func(a, b client.LockInfo) int { return strings.Compare(a.Key, b.Key) })
+		slices.SortStableFunc(list, func(a, b admin.LockInfo) int { return strings.Compare(a.Key, b.Key) })
 	}
 	l.Locks = pageOfTop(r, "from", rowsOf(list))
 	return l, err
@@ -138,13 +139,13 @@ func (l locks) search(r *request) (any, error) {
 
 // lock is the data of the lock page.
 type lock struct {
-	client.LockInfo
-	Grants    table[client.Holder]
-	Waiters   table[client.InLine]
-	Chosen    *client.Holder // the holder that the page offers to force-release
-	Data      bool           // the key holds data
-	Elsewhere []int          // if the lock does not exist: the other databases in which it does
-	Audits    *result[table[client.Audit]]
+	admin.LockInfo
+	Grants    table[admin.Holder]
+	Waiters   table[admin.InLine]
+	Chosen    *admin.Holder // the holder that the page offers to force-release
+	Data      bool          // the key holds data
+	Elsewhere []int         // if the lock does not exist: the other databases in which it does
+	Audits    *result[table[admin.Audit]]
 }
 
 // Taken returns how many permits of a semaphore are taken.
@@ -166,8 +167,8 @@ func holdsData(err error) bool { return redis.HasErrorPrefix(err, "WRONGTYPE") }
 
 // describeLock returns a lock with its first clients. LOCK.INFO returns all of them, so it is only the fallback for
 // keys that LOCK.TOP does not list, and for users who may not run that.
-func describeLock(ctx context.Context, db client.Admin, key string, clients int) (client.LockInfo, error) {
-	top, err := db.TopLocks(ctx, client.TopQuery{By: client.LongestHeld, Count: 1, Key: key, MaxClients: clients})
+func describeLock(ctx context.Context, db admin.Admin, key string, clients int) (admin.LockInfo, error) {
+	top, err := db.TopLocks(ctx, admin.TopQuery{By: admin.LongestHeld, Count: 1, Key: key, MaxClients: clients})
 	if err == nil && len(top) == 1 && top[0].Key == key {
 		return top[0], nil
 	}
@@ -180,9 +181,9 @@ func readLock(r *request) (any, error) {
 		return nil, err
 	}
 	key := r.query.Get("key")
-	l := lock{Audits: fetch(r, func(ctx context.Context) (table[client.Audit], error) {
+	l := lock{Audits: fetch(r, func(ctx context.Context) (table[admin.Audit], error) {
 		all, err := r.Audits(ctx)
-		return pageOf(r, "audit", slices.DeleteFunc(all, func(a client.Audit) bool {
+		return pageOf(r, "audit", slices.DeleteFunc(all, func(a admin.Audit) bool {
 			return a.Key != key || a.DB != db.DB()
 		})), err
 	})}
@@ -193,7 +194,7 @@ func readLock(r *request) (any, error) {
 	// If the key is no lock in this database, the user may have chosen the wrong one, so look in the others.
 	if holdsData(err) || errors.Is(err, redis.Nil) {
 		l.Data = holdsData(err)
-		l.Elsewhere, err = inAllDatabases(r.ctx, r, func(a client.Admin) ([]int, error) {
+		l.Elsewhere, err = inAllDatabases(r.ctx, r, func(a admin.Admin) ([]int, error) {
 			if _, err := a.Lock(r.ctx, key); !errors.Is(err, redis.Nil) && !holdsData(err) {
 				return []int{a.DB()}, err
 			}
@@ -207,7 +208,7 @@ func readLock(r *request) (any, error) {
 	l.Waiters.Total = max(l.Waiters.Total, l.WaiterCount)
 	// The form appears only for a token in the address, so that a refresh cannot turn it against the next holder.
 	token := r.query.Get("token")
-	i := slices.IndexFunc(l.Holders, func(h client.Holder) bool {
+	i := slices.IndexFunc(l.Holders, func(h admin.Holder) bool {
 		return strconv.FormatUint(h.Token, 10) == token
 	})
 	if i >= 0 && l.Forcible() {

@@ -3,12 +3,12 @@ package console
 import (
 	"slices"
 
-	"phonond/client"
+	"phonond/client/admin"
 )
 
 // moves is the data of the page on key and replica migrations.
 type moves struct {
-	client.Places
+	admin.Places
 	ReplicasPaused bool
 	Blocked        bool // the system group cannot store changes
 }
@@ -19,7 +19,7 @@ func readMoves(r *request) (any, error) {
 		return nil, err
 	}
 	status, err := r.Status(r.ctx)
-	blocked := slices.ContainsFunc(status.Health, func(g client.GroupHealth) bool {
+	blocked := slices.ContainsFunc(status.Health, func(g admin.GroupHealth) bool {
 		return g.Group == "system" && !g.Writable
 	})
 	return moves{Places: places, ReplicasPaused: status.MembersPaused, Blocked: blocked}, err

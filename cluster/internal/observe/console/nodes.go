@@ -5,13 +5,13 @@ import (
 	"slices"
 	"strings"
 
-	"phonond/client"
+	"phonond/client/admin"
 	"phonond/cluster/status"
 )
 
 // group is the data of the group page.
 type group struct {
-	client.Group
+	admin.Group
 	Members          []replicaView
 	Voters, VotersUp int
 	Candidates       []string // the nodes that can take over, best first
@@ -71,7 +71,7 @@ type node struct {
 	Slow        []slowNode
 	Log         *result[eventLog]
 	Charts      chartQuery
-	history     []client.NodeHistory // of this node alone
+	history     []admin.NodeHistory // of this node alone
 }
 
 // Latest returns the node's latest sample of a metric, or "" if it has none or does not respond.
@@ -95,10 +95,10 @@ func readNode(r *request) (any, error) {
 	n := node{nodeView: t.nodeView(*m), Leads: ledBy(t.Groups, m.ID), Slow: slowOn(t.Slow, m.ID)}
 	n.Log = &result[eventLog]{value: r.eventLog(t.History.value, m.ID), Err: t.History.Err}
 	n.Charts = chartQuery{Node: m.ID, Section: resources, Minutes: r.chartQuery().Minutes}
-	n.history = slices.DeleteFunc(slices.Clone(t.History.value), func(h client.NodeHistory) bool {
+	n.history = slices.DeleteFunc(slices.Clone(t.History.value), func(h admin.NodeHistory) bool {
 		return h.Node != m.ID
 	})
-	n.Unavailable = slices.ContainsFunc(t.Status.Health, func(g client.GroupHealth) bool { return !g.Readable })
+	n.Unavailable = slices.ContainsFunc(t.Status.Health, func(g admin.GroupHealth) bool { return !g.Readable })
 	needed := t.Status.RestartObstacles(m.ID, 1)
 	hint := restartHint(t.Slow, m.ID)
 	switch {
@@ -131,7 +131,7 @@ func readNode(r *request) (any, error) {
 	return n, nil
 }
 
-func ledBy(groups []client.Group, node string) (names []string) {
+func ledBy(groups []admin.Group, node string) (names []string) {
 	for _, g := range groups {
 		if g.Leader == node {
 			names = append(names, g.Group)

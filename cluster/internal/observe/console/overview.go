@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"phonond/client"
+	"phonond/client/admin"
 	"phonond/cluster/status"
 )
 
@@ -18,12 +18,12 @@ const overviewRows = 5
 // overview is the data of the front page.
 type overview struct {
 	topology
-	Regions   *result[[]client.Region]
-	Mirrors   *result[[]client.MirrorStatus]
-	Places    *result[client.Places]
-	Stats     *result[client.Stats]
-	Deadlocks *result[[]client.Deadlock]
-	Resources *result[[]client.Resource]
+	Regions   *result[[]admin.Region]
+	Mirrors   *result[[]admin.MirrorStatus]
+	Places    *result[admin.Places]
+	Stats     *result[admin.Stats]
+	Deadlocks *result[[]admin.Deadlock]
+	Resources *result[[]admin.Resource]
 	Unclaimed *result[[]unclaimed]
 }
 
@@ -33,11 +33,11 @@ func readOverview(r *request) (any, error) {
 	o.Places = fetch(r, r.Places)
 	o.Stats = fetch(r, r.Stats)
 	o.Deadlocks = fetch(r, r.Deadlocks)
-	o.Resources = fetch(r, func(ctx context.Context) ([]client.Resource, error) {
+	o.Resources = fetch(r, func(ctx context.Context) ([]admin.Resource, error) {
 		return r.topResources(ctx, overviewRows+1)
 	})
 	o.Unclaimed = fetch(r, func(ctx context.Context) ([]unclaimed, error) { return r.unclaimed(ctx, overviewRows+1) })
-	o.Mirrors = fetch(r, func(ctx context.Context) ([]client.MirrorStatus, error) {
+	o.Mirrors = fetch(r, func(ctx context.Context) ([]admin.MirrorStatus, error) {
 		list, err := r.Mirror(ctx, "")
 		if err != nil && strings.Contains(err.Error(), "no region has a mirror") {
 			return nil, nil
@@ -50,9 +50,9 @@ func readOverview(r *request) (any, error) {
 }
 
 // withoutStandbys drops the reports of nodes that do not copy, as far as another one of their region does.
-func withoutStandbys(all []client.MirrorStatus) []client.MirrorStatus {
-	return slices.DeleteFunc(slices.Clone(all), func(m client.MirrorStatus) bool {
-		return m.Role != "writer" && slices.ContainsFunc(all, func(w client.MirrorStatus) bool {
+func withoutStandbys(all []admin.MirrorStatus) []admin.MirrorStatus {
+	return slices.DeleteFunc(slices.Clone(all), func(m admin.MirrorStatus) bool {
+		return m.Role != "writer" && slices.ContainsFunc(all, func(w admin.MirrorStatus) bool {
 			return w.Role == "writer" && w.Region == m.Region && (w.Group == m.Group || m.Group == "")
 		})
 	})
@@ -127,7 +127,7 @@ func (o overview) Verdict() verdict {
 }
 
 // failedLinks names a single failed link, or counts several. The text ends with a space unless it is empty.
-func failedLinks(links []client.FailedLink) string {
+func failedLinks(links []admin.FailedLink) string {
 	switch len(links) {
 	case 0:
 		return ""
@@ -163,7 +163,7 @@ func (o overview) Findings() (list []finding) {
 		case kind == "degraded:" && len(o.nodesIn(status.NodeUp)) < len(o.Members):
 			continue
 		case strings.Contains(text, `"phononctl records --state dead"`):
-			f.Link = recordsLink(client.RecordDead, "")
+			f.Link = recordsLink(admin.RecordDead, "")
 			f.LinkText = "View dead letters"
 		case strings.Contains(text, `"phononctl records --failing"`):
 			f.Link = recordsLink(failingView, "")

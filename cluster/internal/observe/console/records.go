@@ -7,7 +7,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"phonond/client"
+	"phonond/client/admin"
 )
 
 // failingView is the name of the view that lists the failing records. The names of the others are states.
@@ -23,7 +23,7 @@ var recordViews = []recordView{
 		Empty: "No records",
 	},
 	{
-		Name:  client.RecordDead,
+		Name:  admin.RecordDead,
 		Text:  "Dead letters",
 		About: "Not stored until an operator retries them",
 		Empty: "No dead letters",
@@ -35,13 +35,13 @@ var recordViews = []recordView{
 		Empty: "No failing records",
 	},
 	{
-		Name:  client.RecordReady,
+		Name:  admin.RecordReady,
 		Text:  "Ready",
 		About: "Waiting for a worker of their type",
 		Empty: "No ready records",
 	},
 	{
-		Name:  client.RecordOpen,
+		Name:  admin.RecordOpen,
 		Text:  "Open",
 		About: "Updates are still being merged into them",
 		Empty: "No open records",
@@ -56,7 +56,7 @@ type recordList struct {
 	View    recordView
 	Views   []tab
 	Prefix  string
-	Records table[client.RecordInfo]
+	Records table[admin.RecordInfo]
 	// Restricted is true if the user may lack permission for some keys. The node then hides records after it has cut
 	// the list, so a short list may be incomplete.
 	Restricted bool
@@ -71,21 +71,21 @@ func readRecords(r *request) (any, error) {
 		page.Views = append(page.Views, tab{Path: recordsLink(v.Name, page.Prefix), Text: v.Text})
 	}
 
-	filter := client.RecordFilter{State: page.View.Name, Prefix: page.Prefix, Count: r.wanted("from")}
+	filter := admin.RecordFilter{State: page.View.Name, Prefix: page.Prefix, Count: r.wanted("from")}
 	if _, err := r.Stats(r.ctx); denied(err) { // LOCK.STATS needs all keys
 		page.Restricted = true
 		filter.Count = restrictedScan
 	}
-	read := client.Admin.Records
+	read := admin.Admin.Records
 	if page.View.Name == failingView {
 		filter.State = ""
-		read = client.Admin.FailingRecords
+		read = admin.Admin.FailingRecords
 	}
 
-	list, err := inAllDatabases(r.ctx, r, func(a client.Admin) ([]client.RecordInfo, error) {
+	list, err := inAllDatabases(r.ctx, r, func(a admin.Admin) ([]admin.RecordInfo, error) {
 		return read(a, r.ctx, filter)
 	})
-	slices.SortFunc(list, client.CompareRecords)
+	slices.SortFunc(list, admin.CompareRecords)
 	page.Records = pageOfTop(r, "from", list)
 	return page, err
 }
@@ -95,12 +95,12 @@ const shownPayloadBytes = 8192
 
 // record is the data of the record page.
 type record struct {
-	client.RecordInfo
+	admin.RecordInfo
 	Gone bool
 	Text string // the start of the payload
 	Cut  bool
 	// Aggregator is set for an aggregator's record, unless the user may not run AGG.INFO.
-	Aggregator *client.AggregatorInfo
+	Aggregator *admin.AggregatorInfo
 }
 
 func readRecord(r *request) (any, error) {
@@ -117,7 +117,7 @@ func readRecord(r *request) (any, error) {
 	info, err := db.Record(r.ctx, name, generation)
 	if errors.Is(err, redis.Nil) {
 		return record{
-			RecordInfo: client.RecordInfo{Resource: name, DB: db.DB(), Generation: generation},
+			RecordInfo: admin.RecordInfo{Resource: name, DB: db.DB(), Generation: generation},
 			Gone:       true,
 		}, nil
 	}
@@ -126,7 +126,7 @@ func readRecord(r *request) (any, error) {
 	// Whole pages pass through visible, but that is too late for a binary payload: by then, html/template has replaced
 	// its NUL bytes.
 	page := record{RecordInfo: info, Text: visible(string(info.Payload[:shown])), Cut: shown < len(info.Payload)}
-	if info.Type == client.RecordTypeAggregator {
+	if info.Type == admin.RecordTypeAggregator {
 		if aggregator, err := db.Aggregator(r.ctx, name); err == nil {
 			page.Aggregator = &aggregator
 		}
@@ -135,13 +135,13 @@ func readRecord(r *request) (any, error) {
 }
 
 // recordBadge describes the state of a record.
-func recordBadge(r client.RecordInfo) badge {
+func recordBadge(r admin.RecordInfo) badge {
 	switch r.State {
-	case client.RecordDead:
+	case admin.RecordDead:
 		return badge{Class: "bad", Text: "Dead letter"}
-	case client.RecordBackoff:
+	case admin.RecordBackoff:
 		return badge{Class: "warn", Text: "Backoff"}
-	case client.RecordExecuting:
+	case admin.RecordExecuting:
 		return badge{Class: "info", Text: "Executing"}
 	}
 	return badge{Class: "", Text: capitalized(r.State)}

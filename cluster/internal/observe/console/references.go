@@ -5,7 +5,7 @@ import (
 	"context"
 	"slices"
 
-	"phonond/client"
+	"phonond/client/admin"
 )
 
 // unclaimed is a resource with a completion that no process executes.
@@ -15,16 +15,16 @@ type unclaimed struct {
 }
 
 // topResources returns the count resources with the most references, in all databases.
-func (r *request) topResources(ctx context.Context, count int) ([]client.Resource, error) {
-	list, err := inAllDatabases(ctx, r, func(a client.Admin) ([]client.Resource, error) {
+func (r *request) topResources(ctx context.Context, count int) ([]admin.Resource, error) {
+	list, err := inAllDatabases(ctx, r, func(a admin.Admin) ([]admin.Resource, error) {
 		return a.Resources(ctx, count)
 	})
-	slices.SortStableFunc(list, func(a, b client.Resource) int { return cmp.Compare(b.References, a.References) })
+	slices.SortStableFunc(list, func(a, b admin.Resource) int { return cmp.Compare(b.References, a.References) })
 	return list[:min(count, len(list))], err
 }
 
 func (r *request) unclaimed(ctx context.Context, count int) ([]unclaimed, error) {
-	list, err := inAllDatabases(ctx, r, func(a client.Admin) (list []unclaimed, err error) {
+	list, err := inAllDatabases(ctx, r, func(a admin.Admin) (list []unclaimed, err error) {
 		names, err := a.SomePending(ctx, count)
 		for _, name := range names {
 			list = append(list, unclaimed{DB: a.DB(), Resource: name})
@@ -36,7 +36,7 @@ func (r *request) unclaimed(ctx context.Context, count int) ([]unclaimed, error)
 
 // references is the data of the page that lists the shared resources to which processes hold references.
 type references struct {
-	Resources table[client.Resource]
+	Resources table[admin.Resource]
 	Unclaimed *result[table[unclaimed]]
 }
 
@@ -52,11 +52,11 @@ func readReferences(r *request) (any, error) {
 
 // resource is the data of the resource page.
 type resource struct {
-	client.ReferenceInfo
+	admin.ReferenceInfo
 	Name    string
 	DB      int
-	Holders table[client.ReferenceHolder]
-	Pending table[client.CompletionInfo]
+	Holders table[admin.ReferenceHolder]
+	Pending table[admin.CompletionInfo]
 }
 
 func readResource(r *request) (any, error) {
@@ -65,7 +65,7 @@ func readResource(r *request) (any, error) {
 		return nil, err
 	}
 	info, err := db.References(r.ctx, r.query.Get("name"))
-	slices.SortFunc(info.Processes, func(a, b client.ReferenceHolder) int {
+	slices.SortFunc(info.Processes, func(a, b admin.ReferenceHolder) int {
 		return cmp.Or(cmp.Compare(b.HeldMs, a.HeldMs), cmp.Compare(a.Process, b.Process))
 	})
 	return resource{

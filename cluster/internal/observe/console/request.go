@@ -9,7 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"phonond/client"
+	"phonond/client/admin"
 )
 
 // request is one user's request for a page or an action.
@@ -45,21 +45,21 @@ func fetch[T any](r *request, read func(context.Context) (T, error)) *result[T] 
 }
 
 // database returns the API for the database that the request names, or for database 0.
-func (r *request) database() (client.Admin, error) {
+func (r *request) database() (admin.Admin, error) {
 	if !r.query.Has("db") {
 		return r.Admin, nil
 	}
 	db, err := strconv.Atoi(r.query.Get("db"))
-	if err != nil || db < 0 || db >= client.Databases {
-		return r.Admin, fmt.Errorf("the database must be a number from 0 to %d", client.Databases-1)
+	if err != nil || db < 0 || db >= admin.Databases {
+		return r.Admin, fmt.Errorf("the database must be a number from 0 to %d", admin.Databases-1)
 	}
 	return r.In(db), nil
 }
 
 // inAllDatabases concatenates the lists of all databases. If the user sees only database 0, the page says so.
-func inAllDatabases[T any](ctx context.Context, r *request, list func(client.Admin) ([]T, error)) ([]T, error) {
-	all, err := client.InAllDatabases(ctx, r.Admin, list)
-	if errors.Is(err, client.ErrSelectDenied) {
+func inAllDatabases[T any](ctx context.Context, r *request, list func(admin.Admin) ([]T, error)) ([]T, error) {
+	all, err := admin.InAllDatabases(ctx, r.Admin, list)
+	if errors.Is(err, admin.ErrSelectDenied) {
 		r.onlyDatabase0.Store(true)
 		return all, nil
 	}

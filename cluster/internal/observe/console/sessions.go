@@ -5,7 +5,7 @@ import (
 	"errors"
 	"slices"
 
-	"phonond/client"
+	"phonond/client/admin"
 )
 
 func readSessions(r *request) (any, error) {
@@ -19,20 +19,20 @@ type holder struct {
 	Held       table[grant]
 	Awaited    table[wait]
 	Cut        bool // the client has more locks and waits than were read
-	Sessions   *result[table[client.SessionInfo]]
-	References *result[table[client.HeldReference]]
+	Sessions   *result[table[admin.SessionInfo]]
+	References *result[table[admin.HeldReference]]
 }
 
 // grant is a client's share of a lock.
 type grant struct {
 	Lock lockRow
-	client.Holder
+	admin.Holder
 }
 
 // wait is a client's place in the queue of a lock.
 type wait struct {
 	Lock lockRow
-	client.InLine
+	admin.InLine
 }
 
 func readHolder(r *request) (any, error) {
@@ -40,19 +40,19 @@ func readHolder(r *request) (any, error) {
 	if h.Name == "" {
 		return nil, errors.New("missing name: give an owner, session id, address or connection name")
 	}
-	h.Sessions = fetch(r, func(ctx context.Context) (table[client.SessionInfo], error) {
+	h.Sessions = fetch(r, func(ctx context.Context) (table[admin.SessionInfo], error) {
 		list, err := r.OldestSessions(ctx, r.wanted("sessions"), h.Name)
 		return pageOfTop(r, "sessions", list), err
 	})
-	h.References = fetch(r, func(ctx context.Context) (table[client.HeldReference], error) {
-		list, err := inAllDatabases(ctx, r, func(a client.Admin) ([]client.HeldReference, error) {
+	h.References = fetch(r, func(ctx context.Context) (table[admin.HeldReference], error) {
+		list, err := inAllDatabases(ctx, r, func(a admin.Admin) ([]admin.HeldReference, error) {
 			return a.HeldReferences(ctx, h.Name, r.wanted("references"))
 		})
 		return pageOfTop(r, "references", list), err
 	})
 	defer r.parts.Wait()
-	awaited, err := r.topLocks(r.ctx, client.TopQuery{
-		By:         client.LongestWaited,
+	awaited, err := r.topLocks(r.ctx, admin.TopQuery{
+		By:         admin.LongestWaited,
 		Count:      maxListed + 1,
 		Holder:     h.Name,
 		MaxClients: r.wanted("waits"),
@@ -73,8 +73,8 @@ func readHolder(r *request) (any, error) {
 	}
 	slices.SortStableFunc(waits, func(a, b wait) int { return int(b.AgeMs - a.AgeMs) })
 	// The list by hold time also has the locks that the client only waits for.
-	held, err := r.topLocks(r.ctx, client.TopQuery{
-		By:         client.LongestHeld,
+	held, err := r.topLocks(r.ctx, admin.TopQuery{
+		By:         admin.LongestHeld,
 		Count:      r.wanted("held") + onlyAwaited,
 		Holder:     h.Name,
 		MaxClients: r.wanted("held"),

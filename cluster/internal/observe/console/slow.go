@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"phonond/client"
+	"phonond/client/admin"
 )
 
 const (
@@ -39,7 +39,7 @@ type slowPeriod struct {
 }
 
 // slowPeriods returns the slow periods of all nodes in the last hour.
-func slowPeriods(all []client.NodeHistory) (list []slowPeriod) {
+func slowPeriods(all []admin.NodeHistory) (list []slowPeriod) {
 	for _, w := range latencyMetrics {
 		for _, n := range all {
 			series := seriesOf(n, w.what)
@@ -72,7 +72,7 @@ func slowPeriods(all []client.NodeHistory) (list []slowPeriod) {
 
 // seriesOf returns a metric's samples by group. All groups share one disk, so sync latencies are combined into
 // a single series.
-func seriesOf(n client.NodeHistory, what string) map[string][]int64 {
+func seriesOf(n admin.NodeHistory, what string) map[string][]int64 {
 	series := map[string][]int64{}
 	for _, s := range n.Series {
 		switch {
@@ -93,7 +93,7 @@ func seriesOf(n client.NodeHistory, what string) map[string][]int64 {
 // baseline returns a node's normal value of a metric, or -1 if unknown. It is the 25th percentile of the node's
 // own samples, because the node may have been slow most of the time. For disk syncs, the median of the region's
 // other nodes applies if it is lower.
-func baseline(all []client.NodeHistory, n client.NodeHistory, what string, values []int64) int64 {
+func baseline(all []admin.NodeHistory, n admin.NodeHistory, what string, values []int64) int64 {
 	baseline := int64(-1)
 	if own := sorted(values); len(own) >= minBaselineSamples {
 		baseline = own[len(own)/4]
@@ -168,7 +168,7 @@ func (t slowPeriod) String() string {
 type slowNode struct{ Node, Text string }
 
 // slowNow describes the nodes that are currently slow: since when, and by which metrics.
-func slowNow(all []client.NodeHistory) (list []slowNode) {
+func slowNow(all []admin.NodeHistory) (list []slowNode) {
 	times := slices.DeleteFunc(slowPeriods(all), func(t slowPeriod) bool { return !t.ongoing })
 	for _, n := range all {
 		since, why := int64(0), []string{}
@@ -198,11 +198,11 @@ func slowOn(slow []slowNode, node string) []slowNode {
 }
 
 // slowEvents returns an event for the start and the end of each slow period.
-func slowEvents(all []client.NodeHistory) (list []client.Event) {
+func slowEvents(all []admin.NodeHistory) (list []admin.Event) {
 	for _, t := range slowPeriods(all) {
-		list = append(list, client.Event{At: t.from * 1000, Node: t.node, What: "the node became slow: " + t.String()})
+		list = append(list, admin.Event{At: t.from * 1000, Node: t.node, What: "the node became slow: " + t.String()})
 		if !t.ongoing {
-			list = append(list, client.Event{
+			list = append(list, admin.Event{
 				At:   t.to * 1000,
 				Node: t.node,
 				What: "the node recovered: latency of " + t.counts + " is back to normal",

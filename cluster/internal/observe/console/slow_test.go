@@ -6,29 +6,29 @@ import (
 	"strings"
 	"testing"
 
-	"phonond/client"
+	"phonond/client/admin"
 )
 
 // history returns the history of one metric for several nodes. Node i has the value f(i, m) in minute m.
-func history(what, group string, nodes int, minutes int, f func(node, minute int) int64) (all []client.NodeHistory) {
+func history(what, group string, nodes int, minutes int, f func(node, minute int) int64) (all []admin.NodeHistory) {
 	for i := range nodes {
 		values := make([]int64, minutes*6)
 		for at := range values {
 			values[at] = f(i, at/6)
 		}
 		id := string(rune('a' + i))
-		all = append(all, client.NodeHistory{
+		all = append(all, admin.NodeHistory{
 			Node:   id,
 			Region: "r",
 			From:   60,
 			Step:   10,
-			Series: []client.Measure{{What: what, Group: group, Values: values}},
+			Series: []admin.Measure{{What: what, Group: group, Values: values}},
 		})
 	}
 	return all
 }
 
-func slowNodes(all []client.NodeHistory) (names []string) {
+func slowNodes(all []admin.NodeHistory) (names []string) {
 	for _, n := range slowNow(all) {
 		names = append(names, n.Node)
 	}
@@ -47,7 +47,7 @@ func TestSlowNodeDetectionComparesWithBaseline(t *testing.T) {
 	}
 	for _, tt := range []struct {
 		name string
-		all  []client.NodeHistory
+		all  []admin.NodeHistory
 		want []string
 	}{
 		{"one disk, for a minute", history("sync-p99", "g", 3, 5, slowFrom(4)), []string{"b"}},

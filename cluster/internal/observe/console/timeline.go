@@ -4,18 +4,18 @@ import (
 	"math"
 	"slices"
 
-	"phonond/client"
+	"phonond/client/admin"
 )
 
 // timeline aligns the samples of all nodes, which take them at different times.
 type timeline struct {
-	nodes      []client.NodeHistory
+	nodes      []admin.NodeHistory
 	from, step int64 // Unix seconds of the first position, and the seconds between two
 	length     int
 }
 
 // timelineOf spans the time in which any node has samples, but at most the last seconds.
-func timelineOf(nodes []client.NodeHistory, seconds int64) timeline {
+func timelineOf(nodes []admin.NodeHistory, seconds int64) timeline {
 	t := timeline{nodes: nodes}
 	first, last := int64(math.MaxInt64), int64(0)
 	for _, n := range nodes {
@@ -40,7 +40,7 @@ func largest(a, b int64) int64 { return max(a, b) }
 
 // line combines the series that keep selects. It is nil if they have no sample, and has -1 where one is missing.
 func (t timeline) line(
-	keep func(client.NodeHistory, client.Measure) bool, combine func(a, b int64) int64,
+	keep func(admin.NodeHistory, admin.Measure) bool, combine func(a, b int64) int64,
 ) (line []int64) {
 	for _, n := range t.nodes {
 		for _, s := range n.Series {
@@ -70,14 +70,14 @@ func (t timeline) line(
 
 // combined returns a metric for the whole cluster.
 func (t timeline) combined(what string, combine func(a, b int64) int64) []int64 {
-	return t.line(func(_ client.NodeHistory, s client.Measure) bool { return s.What == what }, combine)
+	return t.line(func(_ admin.NodeHistory, s admin.Measure) bool { return s.What == what }, combine)
 }
 
 // total combines a metric of the groups' leaders. It has -1 wherever one of the groups lacks a sample. Groups without
 // any sample are left out.
-func (t timeline) total(what string, groups []client.Group, combine func(a, b int64) int64) (sums []int64) {
+func (t timeline) total(what string, groups []admin.Group, combine func(a, b int64) int64) (sums []int64) {
 	for _, g := range groups {
-		line := t.line(func(_ client.NodeHistory, s client.Measure) bool {
+		line := t.line(func(_ admin.NodeHistory, s admin.Measure) bool {
 			return s.What == what && s.Group == g.Group
 		}, largest)
 		if sums == nil {

@@ -6,16 +6,16 @@ import (
 	"strings"
 	"time"
 
-	"phonond/client"
+	"phonond/client/admin"
 	"phonond/cluster/status"
 )
 
 // topology holds the nodes and groups, and their health.
 type topology struct {
-	Status  client.Status
-	Members []client.Member
-	Groups  []client.Group
-	History *result[[]client.NodeHistory]
+	Status  admin.Status
+	Members []admin.Member
+	Groups  []admin.Group
+	History *result[[]admin.NodeHistory]
 	Slow    []slowNode
 }
 
@@ -31,8 +31,8 @@ func readTopology(r *request) (t topology, err error) {
 	return t, cmp.Or(errs[:]...)
 }
 
-func (t topology) member(id string) *client.Member {
-	if i := slices.IndexFunc(t.Members, func(m client.Member) bool { return m.ID == id }); i >= 0 {
+func (t topology) member(id string) *admin.Member {
+	if i := slices.IndexFunc(t.Members, func(m admin.Member) bool { return m.ID == id }); i >= 0 {
 		return &t.Members[i]
 	}
 	return nil
@@ -66,8 +66,8 @@ func (t topology) starting(id string) string {
 // inMinority reports whether this node reaches so few others that it may be the one that is partitioned.
 func (t topology) inMinority() bool { return 2*len(t.nodesIn(status.NodeUp)) <= len(t.Members) }
 
-func (t topology) group(name string) *client.Group {
-	if i := slices.IndexFunc(t.Groups, func(g client.Group) bool { return g.Group == name }); i >= 0 {
+func (t topology) group(name string) *admin.Group {
+	if i := slices.IndexFunc(t.Groups, func(g admin.Group) bool { return g.Group == name }); i >= 0 {
 		return &t.Groups[i]
 	}
 	return nil
@@ -78,20 +78,20 @@ type badge struct{ Class, Text string }
 
 // nodeView is a node with its state and its replicas.
 type nodeView struct {
-	client.Member
+	admin.Member
 	State    badge
 	Replicas []replicaView
 }
 
 // replicaView is a node's replica of a group.
 type replicaView struct {
-	client.Replica
+	admin.Replica
 	Group string
 	Role  string // leader, voter or learner; if the replica does not respond, the state of its node
 	Lost  bool   // the replica does not respond
 }
 
-func (t topology) replicaView(g client.Group, r client.Replica) replicaView {
+func (t topology) replicaView(g admin.Group, r admin.Replica) replicaView {
 	v := replicaView{Replica: r, Group: g.Group, Role: r.Suffrage, Lost: r.State == status.NodeUnreachable}
 	switch {
 	case v.Lost && t.state(r.Node) == status.NodeUp: // it has not opened this replica yet
@@ -104,7 +104,7 @@ func (t topology) replicaView(g client.Group, r client.Replica) replicaView {
 	return v
 }
 
-func (t topology) nodeView(m client.Member) nodeView {
+func (t topology) nodeView(m admin.Member) nodeView {
 	n := nodeView{Member: m, State: badge{Class: "good", Text: capitalized(t.state(m.ID))}}
 	switch {
 	case t.state(m.ID) != status.NodeUp:
@@ -115,7 +115,7 @@ func (t topology) nodeView(m client.Member) nodeView {
 		n.State = badge{Class: "warn", Text: "Up, slow"}
 	}
 	for _, g := range t.Groups {
-		if i := slices.IndexFunc(g.Replicas, func(r client.Replica) bool { return r.Node == m.ID }); i >= 0 {
+		if i := slices.IndexFunc(g.Replicas, func(r admin.Replica) bool { return r.Node == m.ID }); i >= 0 {
 			n.Replicas = append(n.Replicas, t.replicaView(g, g.Replicas[i]))
 		}
 	}
@@ -124,8 +124,8 @@ func (t topology) nodeView(m client.Member) nodeView {
 
 // regionView is a region with its nodes.
 type regionView struct {
-	client.Region // has only its name if the regions could not be read
-	Members       []nodeView
+	admin.Region // has only its name if the regions could not be read
+	Members      []nodeView
 }
 
 // Map returns the regions with their nodes.
@@ -134,7 +134,7 @@ func (o overview) Map() (all []regionView) {
 		i := slices.IndexFunc(all, func(r regionView) bool { return r.Name == m.Region })
 		if i < 0 {
 			i = len(all)
-			all = append(all, regionView{Region: client.Region{Name: m.Region}})
+			all = append(all, regionView{Region: admin.Region{Name: m.Region}})
 		}
 		all[i].Members = append(all[i].Members, o.nodeView(m))
 	}

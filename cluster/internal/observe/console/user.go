@@ -11,16 +11,17 @@ import (
 	"time"
 
 	"phonond/client"
+	"phonond/client/admin"
 )
 
 // user holds the connections that run with one user's ACL rights, and that user's cached history.
 type user struct {
-	client.Admin
+	admin.Admin
 	client *client.Client
 
 	mu        sync.Mutex
 	fetchedAt time.Time
-	hour      []client.NodeHistory
+	hour      []admin.NodeHistory
 }
 
 // maxUsers limits the number of users with open connections.
@@ -67,7 +68,7 @@ const historyCacheTTL = 8 * time.Second
 
 // lastHour returns the history of all nodes. Forced lock releases are appended as the events of an unnamed
 // node. The caller must not modify the result.
-func (u *user) lastHour(ctx context.Context) ([]client.NodeHistory, error) {
+func (u *user) lastHour(ctx context.Context) ([]admin.NodeHistory, error) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if time.Since(u.fetchedAt) < historyCacheTTL {
@@ -75,7 +76,7 @@ func (u *user) lastHour(ctx context.Context) ([]client.NodeHistory, error) {
 	}
 
 	since := time.Now().Add(-time.Hour)
-	var audits []client.Audit
+	var audits []admin.Audit
 	var reading sync.WaitGroup
 	reading.Go(func() { // the audit log of the nodes has these too, so errors are ignored
 		ctx, cancel := context.WithTimeout(ctx, time.Second)
@@ -88,21 +89,21 @@ func (u *user) lastHour(ctx context.Context) ([]client.NodeHistory, error) {
 		return nil, err
 	}
 
-	forced := client.NodeHistory{
+	forced := admin.NodeHistory{
 		From:   all[0].From,
 		Step:   all[0].Step,
-		Series: []client.Measure{},
-		Events: []client.Event{},
+		Series: []admin.Measure{},
+		Events: []admin.Event{},
 	}
 
 	for _, a := range audits {
 		if a.TimeMs > since.UnixMilli() {
 			what := fmt.Sprintf(`lock "%s" of "%s" was released by force: %s`,
 				clip(a.Key), clip(cmp.Or(a.Owner, a.Holder)), clip(a.Reason))
-			forced.Events = append(forced.Events, client.Event{At: a.TimeMs, What: what, Client: a.Client})
+			forced.Events = append(forced.Events, admin.Event{At: a.TimeMs, What: what, Client: a.Client})
 		}
 	}
-	u.hour = slices.Concat(all, []client.NodeHistory{forced})
+	u.hour = slices.Concat(all, []admin.NodeHistory{forced})
 	u.fetchedAt = time.Now()
 	return u.hour, nil
 }

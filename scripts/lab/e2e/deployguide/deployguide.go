@@ -21,7 +21,7 @@ import (
 	"strings"
 	"time"
 
-	"phonond/client"
+	"phonond/client/admin"
 	"phonond/scripts/harness/proctest"
 )
 
@@ -144,7 +144,7 @@ func (t *deployment) start(ctx context.Context, nodes []string) error {
 	}
 	for _, node := range t.nodes {
 		err := t.eventually(ctx, on(node, "phononctl status -o json"), func(out string) bool {
-			var s client.Status
+			var s admin.Status
 			return json.Unmarshal([]byte(out), &s) == nil && s.Node == node && s.Nodes == len(t.nodes) && s.Regions == 2 && s.Healthy
 		})
 		if err != nil {

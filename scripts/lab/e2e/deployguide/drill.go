@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"phonond/client"
+	"phonond/client/admin"
 )
 
 const (
@@ -181,7 +181,7 @@ func (d *drill) night(ctx context.Context) error {
 }
 
 func (d *drill) lastBackup(ctx context.Context) (int64, error) {
-	var s client.Status
+	var s admin.Status
 	out, _ := d.run(ctx, on(survivor, "phononctl status -o json 2>/dev/null")) // its exit code reports the cluster's health
 	err := json.Unmarshal([]byte(out), &s)
 	return s.LastBackup, err

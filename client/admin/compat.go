@@ -1,4 +1,4 @@
-package client
+package admin
 
 import "context"
 
@@ -14,7 +14,7 @@ func (a Admin) Foremost(ctx context.Context, by string, count int, holder string
 //
 // Deprecated: Use [Admin.SomePending], which limits the size of the reply.
 func (a Admin) Pending(ctx context.Context) (list []string, err error) {
-	return readAs[[]string](ctx, a.c, "REF.PENDING")
+	return readAs[[]string](ctx, a.conn, "REF.PENDING")
 }
 
 // MirrorVerified returns the last comparison of a region's Redis with each group.

@@ -1,15 +1,15 @@
-package client
+package admin
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"reflect"
 	"slices"
 	"strings"
 	"sync"
 
 	"github.com/redis/go-redis/v9"
+
+	"phonond/client/internal/wire"
 )
 
 // Databases is the number of databases of a cluster, unless its settings allow fewer.
@@ -18,38 +18,11 @@ const Databases = 16
 // ErrSelectDenied is returned by [InAllDatabases] if the user may not run SELECT.
 var ErrSelectDenied = errors.New("only database 0 is visible to a user without permission for SELECT")
 
-// siblings holds a client's pools for other databases.
-type siblings struct {
-	mu      sync.Mutex
-	clients map[int]*Client
-}
-
 // In returns the API for the locks and references of another database.
-func (a Admin) In(db int) Admin {
-	c, s := a.c, a.c.siblings
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.clients[db] == nil {
-		options := c.options
-		options.DB = db
-		s.clients[db] = &Client{
-			open:     c.open,
-			end:      c.end,
-			asleep:   c.asleep,
-			dialer:   c.dialer,
-			timeout:  c.timeout,
-			siblings: s,
-		}
-		s.clients[db].connect(options)
-		if c.open.Err() != nil {
-			s.clients[db].redis.Close()
-		}
-	}
-	return Admin{s.clients[db]}
-}
+func (a Admin) In(db int) Admin { return New(a.conn.In(db)) }
 
 // DB returns the database of the locks and references that a describes.
-func (a Admin) DB() int { return a.c.options.DB }
+func (a Admin) DB() int { return a.conn.DB() }
 
 // Stats counts the sessions, locks and references of a cluster.
 type Stats struct {
@@ -77,20 +50,22 @@ type DatabaseStats struct {
 }
 
 // Stats counts the sessions, locks and references of all databases. It needs release 0.3.0.
-func (a Admin) Stats(ctx context.Context) (s Stats, _ error) {
-	v, err := a.c.read(ctx, "LOCK.STATS")
+func (a Admin) Stats(ctx context.Context) (Stats, error) {
+	v, err := a.conn.Read(ctx, "LOCK.STATS")
+	s, err := wire.Decode[Stats](v, err)
 	if err != nil {
 		return s, err
 	}
 
 	// A cluster that does not track records omits their counts, which would then read as 0. To tell a missing field
 	// from a zero, the reply is decoded a second time, into a string.
-	var reported struct {
+	type counts struct {
 		Databases []struct {
 			DeadLetters string `json:"dead_letters"` // a string is empty if the field is missing
 		} `json:"databases"`
 	}
-	if err := cmp.Or(decode(reflect.ValueOf(&s).Elem(), v), decode(reflect.ValueOf(&reported).Elem(), v)); err != nil {
+	reported, err := wire.Decode[counts](v, nil)
+	if err != nil {
 		return s, err
 	}
 	for i := range s.Databases {
@@ -111,7 +86,7 @@ func InAllDatabases[T any](ctx context.Context, a Admin, list func(Admin) ([]T, 
 	var others []int
 	stats, err := a.Stats(ctx)
 	switch {
-	case isUnavailable(err):
+	case a.conn.IsUnavailable(err):
 		return nil, err
 	case err != nil: // an older release, or a user without permission
 		for db := 1; db < Databases; db++ {

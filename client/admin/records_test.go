@@ -1,4 +1,4 @@
-package client
+package admin_test
 
 import (
 	"errors"
@@ -8,6 +8,8 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"phonond/client"
+	"phonond/client/admin"
 	"phonond/client/clienttest"
 )
 
@@ -41,12 +43,12 @@ func TestAdminDecodesRecords(t *testing.T) {
 			"REF.DROP views 7":               1,
 			"REF.DROP":                       0,
 		}, options...)
-		admin, ctx := open(t, Config{Addrs: []string{node.Addr}}).Admin().In(2), t.Context()
-		want := RecordInfo{
+		a, ctx := open(t, client.Config{Addrs: []string{node.Addr}}).Admin().In(2), t.Context()
+		want := admin.RecordInfo{
 			Resource:      "views",
 			DB:            2,
 			Generation:    7,
-			State:         RecordBackoff,
+			State:         admin.RecordBackoff,
 			Type:          "Views",
 			AgeMs:         900,
 			Attempts:      2,
@@ -56,18 +58,18 @@ func TestAdminDecodesRecords(t *testing.T) {
 			Bytes:         2,
 			TimesModified: 5,
 		}
-		list, err := admin.Records(ctx, RecordFilter{State: RecordBackoff, Type: "Views", Prefix: "v", Count: 2})
-		check(t, err, list, []RecordInfo{want, {Resource: "young", DB: 2, Generation: 8, AgeMs: 1}})
-		one, err := admin.Record(ctx, "views", 7)
+		list, err := a.Records(ctx, admin.RecordFilter{State: admin.RecordBackoff, Type: "Views", Prefix: "v", Count: 2})
+		check(t, err, list, []admin.RecordInfo{want, {Resource: "young", DB: 2, Generation: 8, AgeMs: 1}})
+		one, err := a.Record(ctx, "views", 7)
 		want.Payload = []byte("\xff\x00")
 		check(t, err, one, want)
-		generation, err := admin.RetryRecord(ctx, "views", 7)
+		generation, err := a.RetryRecord(ctx, "views", 7)
 		check(t, err, generation, uint64(9))
-		check(t, nil, admin.RetryRecords(ctx, list), []error{nil, redis.Nil})
-		check(t, nil, admin.DropRecords(ctx, list), []error{nil, redis.Nil})
-		_, missing := admin.Record(ctx, "views", 8)
-		_, notRetried := admin.RetryRecord(ctx, "views", 8)
-		dropped, err := admin.DropRecord(ctx, "views", 8)
+		check(t, nil, a.RetryRecords(ctx, list), []error{nil, redis.Nil})
+		check(t, nil, a.DropRecords(ctx, list), []error{nil, redis.Nil})
+		_, missing := a.Record(ctx, "views", 8)
+		_, notRetried := a.RetryRecord(ctx, "views", 8)
+		dropped, err := a.DropRecord(ctx, "views", 8)
 		check(t, err, []any{missing, notRetried, dropped}, []any{redis.Nil, redis.Nil, false})
 	}
 }
@@ -84,14 +86,14 @@ func TestFailingRecordsAreFoundInABacklog(t *testing.T) {
 		false: m{"databases", l{m{"dead-letters", 0, "failing", 1}}},
 	} {
 		node := clienttest.Start(t, map[string]any{"LOCK.STATS": stats, "REF.RECORDS": func(args []string) any {
-			if count, _ := strconv.Atoi(args[2]); args[4] == RecordReady {
+			if count, _ := strconv.Atoi(args[2]); args[4] == admin.RecordReady {
 				return ready[:min(count, len(ready))]
 			}
 			return l{}
 		}})
-		admin := open(t, Config{Addrs: []string{node.Addr}}).Admin()
-		list, err := admin.FailingRecords(t.Context(), RecordFilter{Count: 2})
-		check(t, err, list, []RecordInfo{{Resource: "r", Generation: 9, Attempts: 1}})
+		a := open(t, client.Config{Addrs: []string{node.Addr}}).Admin()
+		list, err := a.FailingRecords(t.Context(), admin.RecordFilter{Count: 2})
+		check(t, err, list, []admin.RecordInfo{{Resource: "r", Generation: 9, Attempts: 1}})
 		if got := node.Received(); slices.Contains(got, "REF.RECORDS COUNT 128 STATE ready") != wholeList {
 			t.Errorf("with LOCK.STATS %v, the node received %q", stats, got)
 		}
@@ -103,9 +105,9 @@ func TestOlderClusterHasUnknownRecordsRatherThanNone(t *testing.T) {
 		m{"db", 0, "completions", 3},
 		m{"db", 1, "dead-letters", 0, "failing", 1, "oldest-record-ms", 2, "oldest-completion-ms", 3},
 	}}})
-	admin := open(t, Config{Addrs: []string{node.Addr}}).Admin()
-	stats, err := admin.Stats(t.Context())
-	check(t, err, stats.Databases, []DatabaseStats{
+	a := open(t, client.Config{Addrs: []string{node.Addr}}).Admin()
+	stats, err := a.Stats(t.Context())
+	check(t, err, stats.Databases, []admin.DatabaseStats{
 		{Completions: 3, DeadLetters: -1, Failing: -1, OldestRecordMs: -1, OldestCompletionMs: -1},
 		{
 			DB:                 1,
@@ -114,7 +116,7 @@ func TestOlderClusterHasUnknownRecordsRatherThanNone(t *testing.T) {
 			OldestCompletionMs: 3,
 		},
 	})
-	if _, err := admin.Records(t.Context(), RecordFilter{}); !errors.Is(err, ErrNoRecordSupport) {
+	if _, err := a.Records(t.Context(), admin.RecordFilter{}); !errors.Is(err, admin.ErrNoRecordSupport) {
 		t.Errorf("Records = %v, want ErrNoRecordSupport", err)
 	}
 }

@@ -1,4 +1,4 @@
-package client
+package admin_test
 
 import (
 	"errors"
@@ -6,8 +6,12 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
+	"phonond/client"
+	"phonond/client/admin"
 	"phonond/client/clienttest"
+	"phonond/client/internal/wire"
 )
 
 type m = clienttest.Map
@@ -101,11 +105,11 @@ func TestAdminDecodesRESP2AndRESP3(t *testing.T) {
 	for name, options := range map[string][]clienttest.Option{"RESP3": nil, "RESP2": {clienttest.RESP2()}} {
 		t.Run(name, func(t *testing.T) {
 			node := clienttest.Start(t, views, options...)
-			admin := open(t, Config{Addrs: []string{node.Addr}}).Admin()
+			a := open(t, client.Config{Addrs: []string{node.Addr}}).Admin()
 			ctx := t.Context()
 
-			members, err := admin.Members(ctx)
-			check(t, err, members, []Member{
+			members, err := a.Members(ctx)
+			check(t, err, members, []admin.Member{
 				{
 					ID:          "a1",
 					Region:      "a",
@@ -119,25 +123,25 @@ func TestAdminDecodesRESP2AndRESP3(t *testing.T) {
 				},
 				{ID: "b1", Region: "b", Status: "dead"},
 			})
-			regions, err := admin.Regions(ctx)
-			check(t, err, regions, []Region{
+			regions, err := a.Regions(ctx)
+			check(t, err, regions, []admin.Region{
 				{Name: "a", Goal: "node", Epoch: 2, Slots: "0-8191", Leader: "a1", Nodes: 2},
 			})
-			groups, err := admin.Groups(ctx)
-			check(t, err, groups, []Group{{
+			groups, err := a.Groups(ctx)
+			check(t, err, groups, []admin.Group{{
 				Group:        "a",
 				Epoch:        1,
 				Leader:       "a1",
 				LeaderRegion: "a",
 				HomeRegion:   "a",
 				Term:         7,
-				Replicas: []Replica{
+				Replicas: []admin.Replica{
 					{Node: "a1", Region: "a", Suffrage: "voter", State: "leader", LastLog: 90, Applied: 90},
 					{Node: "b1", Region: "b", Suffrage: "learner", State: "unreachable", Lag: -1, LastContact: -1},
 				},
 			}})
-			status, err := admin.Status(ctx)
-			check(t, err, status, Status{
+			status, err := a.Status(ctx)
+			check(t, err, status, admin.Status{
 				Node:          "a1",
 				Region:        "a",
 				Cluster:       "prod",
@@ -150,16 +154,16 @@ func TestAdminDecodesRESP2AndRESP3(t *testing.T) {
 				Groups:        3,
 				Healthy:       true,
 				Warnings:      []string{"one", "two"},
-				FailedLinks:   []FailedLink{},
-				UnreadyNodes:  []UnreadyNode{},
-				NodeStates:    []NodeState{},
-				Health: []GroupHealth{{
+				FailedLinks:   []admin.FailedLink{},
+				UnreadyNodes:  []admin.UnreadyNode{},
+				NodeStates:    []admin.NodeState{},
+				Health: []admin.GroupHealth{{
 					Group:    "a",
 					Readable: true,
 					Why:      "a2 does not answer",
 					Spare:    -1,
-					Needed:   []NeededNode{{Node: "a1", Why: "it leads"}},
-					Replicas: []ReplicaHealth{
+					Needed:   []admin.NeededNode{{Node: "a1", Why: "it leads"}},
+					Replicas: []admin.ReplicaHealth{
 						{Node: "a1", Voter: true},
 						{Node: "a2", Voter: true, Lacks: 7, Trouble: "does not answer"},
 					},
@@ -170,24 +174,35 @@ func TestAdminDecodesRESP2AndRESP3(t *testing.T) {
 			if why := status.Needs("a1"); len(why) != 1 || why[0] != "it leads" || status.Needs("a2") != nil {
 				t.Errorf("Needs(a1) = %q, want [\"it leads\"] and no reasons for a2", why)
 			}
-			digests, err := admin.Digest(ctx, "a")
-			check(t, err, digests, []Digest{{Group: "a", Node: "a1", Index: 90, Digest: "00000000000000ff"}})
-			if digests, err = admin.Digest(ctx, ""); err != nil || len(digests) != 2 {
+			digests, err := a.Digest(ctx, "a")
+			check(t, err, digests, []admin.Digest{{Group: "a", Node: "a1", Index: 90, Digest: "00000000000000ff"}})
+			if digests, err = a.Digest(ctx, ""); err != nil || len(digests) != 2 {
 				t.Errorf("Digest of all groups = %v, %v; want 2 digests", digests, err)
 			}
 			for _, to := range []string{"", "b1"} {
-				if err := admin.TransferLeader(ctx, "a", to); err != nil {
+				if err := a.TransferLeader(ctx, "a", to); err != nil {
 					t.Errorf("TransferLeader to %q: %v", to, err)
 				}
 			}
-			if err := admin.TransferLeader(ctx, "nosuch", ""); err == nil || err.Error() != "ERR no such group" {
+			if err := a.TransferLeader(ctx, "nosuch", ""); err == nil || err.Error() != "ERR no such group" {
 				t.Errorf("TransferLeader of an unknown group = %v, want the error reply", err)
 			}
-			if err := admin.TransferLeader(ctx, "a", "stuck"); !errors.Is(err, ErrNotApplied) {
-				t.Errorf("TransferLeader during a transfer = %v, want ErrNotApplied", err)
+			if err := a.TransferLeader(ctx, "a", "stuck"); !errors.Is(err, client.ErrNotApplied) {
+				t.Errorf("TransferLeader during a transfer = %v, want client.ErrNotApplied", err)
 			}
 		})
 	}
+}
+
+func open(t *testing.T, cfg client.Config) *client.Client {
+	t.Helper()
+	cfg.DialTimeout, cfg.Timeout = time.Minute, time.Minute // a busy machine must not cause a timeout
+	c, err := client.New(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { c.Close() })
+	return c
 }
 
 func check(t *testing.T, err error, got, want any) {
@@ -200,10 +215,10 @@ func check(t *testing.T, err error, got, want any) {
 func TestAdminStatusAcceptsReplyWrappedInArray(t *testing.T) {
 	for _, options := range [][]clienttest.Option{nil, {clienttest.RESP2()}} {
 		node := clienttest.Start(t, map[string]any{"PHONON.STATUS": l{m{"node", "a1", "healthy", true}}}, options...)
-		status, err := open(t, Config{Addrs: []string{node.Addr}}).Admin().Status(t.Context())
-		check(t, err, status, Status{
-			Node: "a1", Healthy: true, Warnings: []string{}, Health: []GroupHealth{},
-			FailedLinks: []FailedLink{}, UnreadyNodes: []UnreadyNode{}, NodeStates: []NodeState{},
+		status, err := open(t, client.Config{Addrs: []string{node.Addr}}).Admin().Status(t.Context())
+		check(t, err, status, admin.Status{
+			Node: "a1", Healthy: true, Warnings: []string{}, Health: []admin.GroupHealth{},
+			FailedLinks: []admin.FailedLink{}, UnreadyNodes: []admin.UnreadyNode{}, NodeStates: []admin.NodeState{},
 		})
 	}
 }
@@ -220,8 +235,8 @@ func TestAdminReportsMalformedReplies(t *testing.T) {
 		"id: client: unexpected reply: []interfa": l{m{"id", l{"a"}}},
 	} {
 		node := clienttest.Start(t, map[string]any{"PHONON.MEMBERS": reply})
-		_, err := open(t, Config{Addrs: []string{node.Addr}}).Admin().Members(t.Context())
-		if err == nil || !errors.Is(err, errBadReply) || !strings.Contains(err.Error(), says) {
+		_, err := open(t, client.Config{Addrs: []string{node.Addr}}).Admin().Members(t.Context())
+		if err == nil || !errors.Is(err, wire.ErrBadReply) || !strings.Contains(err.Error(), says) {
 			t.Errorf("%v: got %v, want it to say %q", reply, err, says)
 		}
 	}
@@ -231,12 +246,12 @@ func TestAdminReportsMalformedReplies(t *testing.T) {
 func TestAdminRetriesOnlyReadsAfterLostReply(t *testing.T) {
 	node := clienttest.Start(t, views,
 		clienttest.Drop("PHONON.REGIONS", 1), clienttest.Drop("PHONON.TRANSFER-LEADER", 1))
-	admin := open(t, Config{Addrs: []string{node.Addr}}).Admin()
-	if regions, err := admin.Regions(t.Context()); err != nil || len(regions) != 1 {
+	a := open(t, client.Config{Addrs: []string{node.Addr}}).Admin()
+	if regions, err := a.Regions(t.Context()); err != nil || len(regions) != 1 {
 		t.Errorf("Regions after a lost reply = %v, %v; want one region", regions, err)
 	}
-	if err := admin.TransferLeader(t.Context(), "a", ""); !errors.Is(err, ErrUnknownOutcome) {
-		t.Errorf("TransferLeader with a lost reply = %v, want ErrUnknownOutcome", err)
+	if err := a.TransferLeader(t.Context(), "a", ""); !errors.Is(err, client.ErrUnknownOutcome) {
+		t.Errorf("TransferLeader with a lost reply = %v, want client.ErrUnknownOutcome", err)
 	}
 	if got := strings.Join(node.Received(), ", "); got != "PHONON.REGIONS, PHONON.REGIONS, PHONON.TRANSFER-LEADER a" {
 		t.Errorf("node received %s, want only the read retried", got)
@@ -250,9 +265,9 @@ func TestLockNamesFiltersByLiteralPrefix(t *testing.T) {
 		`LOCK.LIST 7 COUNT 20000 MATCH a\**`: l{"9", l{m{"key", "a*2.lock", "native", 0}}},
 		`LOCK.LIST 9 COUNT 20000 MATCH a\**`: clienttest.Error("CLUSTERDOWN no leader"),
 	})
-	admin := open(t, Config{Addrs: []string{node.Addr}}).Admin()
+	a := open(t, client.Config{Addrs: []string{node.Addr}}).Admin()
 	for count, want := range map[int][]string{1: {"a*1"}, 2: {"a*1", "a*2.lock"}, 3: {"a*1", "a*2.lock"}} {
-		names, err := admin.LockNames(t.Context(), "a*", count)
+		names, err := a.LockNames(t.Context(), "a*", count)
 		if !slices.Equal(names, want) || (err != nil) != (count > len(want)) {
 			t.Errorf("unexpected result of LockNames with count %d: %q, %v", count, names, err)
 		}

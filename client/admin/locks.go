@@ -1,4 +1,4 @@
-package client
+package admin
 
 import (
 	"cmp"
@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"phonond/client/internal/wire"
 )
 
 // LockInfo describes a lock or semaphore.
@@ -148,7 +150,7 @@ func (a Admin) Locks(ctx context.Context, f LockFilter) ([]LockInfo, error) {
 		pageSize = min(f.Most, lockPageSize) // doubled with each page, so that the reply is not much longer than needed
 	}
 	args := []any{"LOCK.LIST", "0", "COUNT", pageSize}
-	args = withOptional(args, "MATCH", f.Match)
+	args = wire.WithOptional(args, "MATCH", f.Match)
 	if f.Older > 0 {
 		args = append(args, "OLDER", f.Older.Milliseconds())
 	}
@@ -189,12 +191,12 @@ const lockPageSize = 20_000
 
 // lockPage sends one LOCK.LIST, and returns its locks and the next cursor, "0" at the end.
 func (a Admin) lockPage(ctx context.Context, args []any) (list []LockInfo, next string, err error) {
-	page, err := replyAs[[]any](a.c.read(ctx, args...))
+	page, err := wire.As[[]any](a.conn.Read(ctx, args...))
 	if err != nil || len(page) != 2 {
-		return nil, "", cmp.Or(err, errBadReply)
+		return nil, "", cmp.Or(err, wire.ErrBadReply)
 	}
-	next, err = text(page[0], nil)
-	list, err = decodeAs[[]LockInfo](page[1], err)
+	next, err = wire.Text(page[0], nil)
+	list, err = wire.Decode[[]LockInfo](page[1], err)
 	return list, next, err
 }
 
@@ -247,12 +249,12 @@ func (a Admin) TopLocks(ctx context.Context, q TopQuery) ([]LockInfo, error) {
 	if q.Holder != "" {
 		args[5], args[6] = "HOLDER", q.Holder // replaces the option CLIENT
 	}
-	args = withOptional(args, "KEY", q.Key)
+	args = wire.WithOptional(args, "KEY", q.Key)
 	if q.MaxClients > 0 {
 		args = append(args, "CLIENTS", q.MaxClients)
 	}
 
-	list, err := readAs[[]LockInfo](ctx, a.c, args...)
+	list, err := readAs[[]LockInfo](ctx, a.conn, args...)
 	for i := range list {
 		l := &list[i]
 		l.DB = a.DB()
@@ -266,7 +268,7 @@ func (a Admin) TopLocks(ctx context.Context, q TopQuery) ([]LockInfo, error) {
 // Lock describes a lock or semaphore. It returns [redis.Nil] if it is free. During the delay that follows its loss, a
 // lock is not free, but has no Holders.
 func (a Admin) Lock(ctx context.Context, key string) (LockInfo, error) {
-	l, err := readAs[LockInfo](ctx, a.c, "LOCK.INFO", key)
+	l, err := readAs[LockInfo](ctx, a.conn, "LOCK.INFO", key)
 	l.Key = key
 	l.DB = a.DB()
 	return l, err
@@ -274,29 +276,29 @@ func (a Admin) Lock(ctx context.Context, key string) (LockInfo, error) {
 
 // ForceLock forcibly releases the grant with the given token. It returns false if there is no such grant.
 func (a Admin) ForceLock(ctx context.Context, key string, token uint64, reason string) (bool, error) {
-	n, err := number(a.c.Do(ctx, "LOCK.FORCE", key, decimal(token), "REASON", reason))
+	n, err := wire.Number(a.conn.Do(ctx, "LOCK.FORCE", key, wire.Uint(token), "REASON", reason))
 	return n == 1, err
 }
 
 // Audits lists the forced releases, newest first.
 func (a Admin) Audits(ctx context.Context) ([]Audit, error) {
-	return readAs[[]Audit](ctx, a.c, "LOCK.AUDIT")
+	return readAs[[]Audit](ctx, a.conn, "LOCK.AUDIT")
 }
 
 // Sessions lists the sessions.
 func (a Admin) Sessions(ctx context.Context) ([]SessionInfo, error) {
-	return readAs[[]SessionInfo](ctx, a.c, "SESSION.LIST")
+	return readAs[[]SessionInfo](ctx, a.conn, "SESSION.LIST")
 }
 
 // OldestSessions lists up to count sessions, oldest first. If holder is not empty, it must be a session's whole id,
 // name, address or connection name. It needs release 0.3.0.
 func (a Admin) OldestSessions(ctx context.Context, count int, holder string) ([]SessionInfo, error) {
-	return readAs[[]SessionInfo](ctx, a.c, withOptional([]any{"SESSION.LIST", "COUNT", count}, "HOLDER", holder)...)
+	return readAs[[]SessionInfo](ctx, a.conn, wire.WithOptional([]any{"SESSION.LIST", "COUNT", count}, "HOLDER", holder)...)
 }
 
 // CloseSession closes a session. It returns false if the session does not exist.
 func (a Admin) CloseSession(ctx context.Context, id string) (bool, error) {
-	n, err := number(a.c.Do(ctx, "SESSION.CLOSE", id))
+	n, err := wire.Number(a.conn.Do(ctx, "SESSION.CLOSE", id))
 	return n == 1, err
 }
 
@@ -309,7 +311,7 @@ type Resource struct {
 
 // Resources lists up to count referenced resources, most references first.
 func (a Admin) Resources(ctx context.Context, count int) ([]Resource, error) {
-	list, err := readAs[[]Resource](ctx, a.c, "REF.LIST", "COUNT", count)
+	list, err := readAs[[]Resource](ctx, a.conn, "REF.LIST", "COUNT", count)
 	// The reply is sorted only within each group.
 	slices.SortStableFunc(list, func(x, y Resource) int { return cmp.Compare(y.References, x.References) })
 	for i := range list {
@@ -330,7 +332,7 @@ type HeldReference struct {
 // HeldReferences lists up to count references of the process, session, address or connection with exactly this name.
 // It needs release 0.3.0.
 func (a Admin) HeldReferences(ctx context.Context, name string, count int) ([]HeldReference, error) {
-	list, err := readAs[[]HeldReference](ctx, a.c, "REF.HELD", name, count)
+	list, err := readAs[[]HeldReference](ctx, a.conn, "REF.HELD", name, count)
 	for i := range list {
 		list[i].DB = a.DB()
 	}
@@ -339,13 +341,13 @@ func (a Admin) HeldReferences(ctx context.Context, name string, count int) ([]He
 
 // References describes the references to a resource.
 func (a Admin) References(ctx context.Context, resource string) (ReferenceInfo, error) {
-	return readAs[ReferenceInfo](ctx, a.c, "REF.INFO", resource)
+	return readAs[ReferenceInfo](ctx, a.conn, "REF.INFO", resource)
 }
 
 // SomePending lists up to count resources, in sorted order, whose final payload waits to be stored and is not claimed
 // by any process. The count [AllRecords] lists all.
 func (a Admin) SomePending(ctx context.Context, count int) ([]string, error) {
-	list, err := readAs[[]string](ctx, a.c, "REF.PENDING", "COUNT", count)
+	list, err := readAs[[]string](ctx, a.conn, "REF.PENDING", "COUNT", count)
 	slices.Sort(list) // the reply is sorted only within each group
 	return list[:min(count, len(list))], err
 }
@@ -368,7 +370,7 @@ type BlockedWait struct {
 
 // Deadlocks lists the deadlocks of all databases. It needs release 0.3.0.
 func (a Admin) Deadlocks(ctx context.Context) ([]Deadlock, error) {
-	return readAs[[]Deadlock](ctx, a.c, "LOCK.DEADLOCKS")
+	return readAs[[]Deadlock](ctx, a.conn, "LOCK.DEADLOCKS")
 }
 
 // Client returns the session that waits, or the owner if it has none.

@@ -1,9 +1,11 @@
-package client
+package admin
 
 import (
 	"context"
 
 	"github.com/redis/go-redis/v9"
+
+	"phonond/client/internal/wire"
 )
 
 // AggregatorInfo describes an aggregator. [Admin.ResourceRecords] lists its unstored generations and dead letters.
@@ -22,8 +24,8 @@ type AggregatorInfo struct {
 
 // Aggregator describes an aggregator. It returns [redis.Nil] if there is none with this name.
 func (a Admin) Aggregator(ctx context.Context, name string) (AggregatorInfo, error) {
-	info, err := readAs[AggregatorInfo](ctx, a.c, "AGG.INFO", name)
-	if redis.HasErrorPrefix(err, "NOAGGREGATOR") || needsUpgrade(err) {
+	info, err := readAs[AggregatorInfo](ctx, a.conn, "AGG.INFO", name)
+	if redis.HasErrorPrefix(err, "NOAGGREGATOR") || wire.NeedsUpgrade(err) {
 		err = redis.Nil
 	}
 	info.Name = name
@@ -34,7 +36,7 @@ func (a Admin) Aggregator(ctx context.Context, name string) (AggregatorInfo, err
 // ForgetSource deletes the position of an aggregator's source, whose events then count again. It returns false if
 // there is no such source.
 func (a Admin) ForgetSource(ctx context.Context, aggregator, source string) (bool, error) {
-	n, err := number(a.c.Do(ctx, "AGG.FORGET", aggregator, source))
+	n, err := wire.Number(a.conn.Do(ctx, "AGG.FORGET", aggregator, source))
 	return n == 1, err
 }
 
@@ -42,13 +44,13 @@ func (a Admin) ForgetSource(ctx context.Context, aggregator, source string) (boo
 // that has none. It drops the unstored rows and the dead letters. It is one of two remedies for a database that does not
 // match the cluster.
 func (a Admin) ReplayAggregator(ctx context.Context, name string) error {
-	_, err := a.c.Do(ctx, "AGG.RESOLVE", name, "REPLAY")
+	_, err := a.conn.Do(ctx, "AGG.RESOLVE", name, "REPLAY")
 	return err
 }
 
 // AcceptAggregator lets the workers store an aggregator's waiting rows in its database as that is. Events that the
 // database has lost stay lost.
 func (a Admin) AcceptAggregator(ctx context.Context, name string) error {
-	_, err := a.c.Do(ctx, "AGG.RESOLVE", name, "ACCEPT")
+	_, err := a.conn.Do(ctx, "AGG.RESOLVE", name, "ACCEPT")
 	return err
 }

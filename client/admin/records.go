@@ -1,4 +1,4 @@
-package client
+package admin
 
 import (
 	"cmp"
@@ -6,10 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"reflect"
 	"slices"
 
 	"github.com/redis/go-redis/v9"
+
+	"phonond/client/internal/wire"
 )
 
 // ErrNoRecordSupport is returned by the record calls of [Admin] until the cluster has finished its upgrade to a
@@ -80,8 +81,8 @@ const (
 // tracking, and resources that the user may not read, although these count toward f.Count.
 func (a Admin) Records(ctx context.Context, f RecordFilter) ([]RecordInfo, error) {
 	count := recordCount(f.Count)
-	args := withOptional([]any{"REF.RECORDS", "COUNT", count}, "STATE", f.State)
-	args = withOptional(withOptional(args, "TYPE", f.Type), "PREFIX", f.Prefix)
+	args := wire.WithOptional([]any{"REF.RECORDS", "COUNT", count}, "STATE", f.State)
+	args = wire.WithOptional(wire.WithOptional(args, "TYPE", f.Type), "PREFIX", f.Prefix)
 	list, err := a.readRecords(ctx, args...)
 	return oldestRecords(list, count), err
 }
@@ -134,7 +135,7 @@ func (a Admin) ResourceRecords(ctx context.Context, resource string, count int) 
 
 // Record describes a record, with its payload. It returns [redis.Nil] if there is no such record.
 func (a Admin) Record(ctx context.Context, resource string, generation uint64) (r RecordInfo, _ error) {
-	rows, err := replyAs[[]any](a.c.read(ctx, "REF.INSPECT", resource, "GENERATION", decimal(generation)))
+	rows, err := wire.As[[]any](a.conn.Read(ctx, "REF.INSPECT", resource, "GENERATION", wire.Uint(generation)))
 	if err != nil {
 		return r, noRecordSupport(err)
 	}
@@ -142,10 +143,11 @@ func (a Admin) Record(ctx context.Context, resource string, generation uint64) (
 		return r, redis.Nil
 	}
 
-	var rest struct {
+	type withPayload struct {
 		Payload string `json:"payload"`
 	}
-	err = cmp.Or(decode(reflect.ValueOf(&r).Elem(), rows[0]), decode(reflect.ValueOf(&rest).Elem(), rows[0]))
+	r, err = wire.Decode[RecordInfo](rows[0], nil)
+	rest, err := wire.Decode[withPayload](rows[0], err)
 	r.DB = a.DB()
 	r.Payload = []byte(rest.Payload)
 	return r, err
@@ -155,14 +157,14 @@ func (a Admin) Record(ctx context.Context, resource string, generation uint64) (
 // generation of an open record. It returns the record's generation, which is a new one for a dead letter, or
 // [redis.Nil] if there is no such record.
 func (a Admin) RetryRecord(ctx context.Context, resource string, generation uint64) (uint64, error) {
-	n, err := number(a.c.Do(ctx, "REF.RETRY", resource, decimal(generation)))
+	n, err := wire.Number(a.conn.Do(ctx, "REF.RETRY", resource, wire.Uint(generation)))
 	return uint64(n), noRecordSupport(err)
 }
 
 // DropRecord deletes a record for good, without storing it. It returns false if there is no such record, and an
 // error with the prefix BUSY while a worker executes it.
 func (a Admin) DropRecord(ctx context.Context, resource string, generation uint64) (bool, error) {
-	n, err := number(a.c.Do(ctx, "REF.DROP", resource, decimal(generation)))
+	n, err := wire.Number(a.conn.Do(ctx, "REF.DROP", resource, wire.Uint(generation)))
 	return n == 1, noRecordSupport(err)
 }
 
@@ -179,13 +181,13 @@ func (a Admin) DropRecords(ctx context.Context, records []RecordInfo) []error {
 
 func (a Admin) changeRecords(ctx context.Context, command string, records []RecordInfo) []error {
 	commands := make([][]any, len(records))
-	errs := make([]error, len(records))
 	for i, r := range records {
-		commands[i] = []any{command, r.Resource, decimal(r.Generation)}
+		commands[i] = []any{command, r.Resource, wire.Uint(r.Generation)}
 	}
-	for i, r := range a.c.pipeline(ctx, commands) {
-		errs[i] = noRecordSupport(r.err)
-		if r.err == nil && (r.value == nil || r.value == int64(0)) {
+	replies, errs := a.conn.Pipeline(ctx, commands)
+	for i, err := range errs {
+		errs[i] = noRecordSupport(err)
+		if err == nil && (replies[i] == nil || replies[i] == int64(0)) {
 			errs[i] = redis.Nil
 		}
 	}
@@ -193,7 +195,7 @@ func (a Admin) changeRecords(ctx context.Context, command string, records []Reco
 }
 
 func (a Admin) readRecords(ctx context.Context, args ...any) ([]RecordInfo, error) {
-	list, err := readAs[[]RecordInfo](ctx, a.c, args...)
+	list, err := readAs[[]RecordInfo](ctx, a.conn, args...)
 	if err != nil {
 		return nil, noRecordSupport(err)
 	}
@@ -224,7 +226,7 @@ func oldestRecords(list []RecordInfo, count int) []RecordInfo {
 }
 
 func noRecordSupport(err error) error {
-	if needsUpgrade(err) {
+	if wire.NeedsUpgrade(err) {
 		return fmt.Errorf("%w: %w", ErrNoRecordSupport, err)
 	}
 	return err

@@ -1,9 +1,11 @@
-package client
+package admin_test
 
 import (
 	"strings"
 	"testing"
 
+	"phonond/client"
+	"phonond/client/admin"
 	"phonond/client/clienttest"
 )
 
@@ -62,10 +64,10 @@ func TestAdminDecodesAndSendsMirrorCommands(t *testing.T) {
 	}
 	for name, options := range map[string][]clienttest.Option{"RESP3": nil, "RESP2": {clienttest.RESP2()}} {
 		t.Run(name, func(t *testing.T) {
-			admin := open(t, Config{Addrs: []string{clienttest.Start(t, replies, options...).Addr}}).Admin()
+			a := open(t, client.Config{Addrs: []string{clienttest.Start(t, replies, options...).Addr}}).Admin()
 			ctx := t.Context()
-			status, err := admin.Mirror(ctx, "")
-			check(t, err, status, []MirrorStatus{
+			status, err := a.Mirror(ctx, "")
+			check(t, err, status, []admin.MirrorStatus{
 				{
 					Region:     "a",
 					Node:       "a1",
@@ -86,8 +88,8 @@ func TestAdminDecodesAndSendsMirrorCommands(t *testing.T) {
 				},
 				{Region: "a", Node: "a2", State: "unknown", Error: "the node is unreachable"},
 			})
-			verified, err := admin.MirrorComparisons(ctx, "a")
-			check(t, err, verified, []MirrorComparison{{
+			verified, err := a.MirrorComparisons(ctx, "a")
+			check(t, err, verified, []admin.MirrorComparison{{
 				Region:            "a",
 				Node:              "a1",
 				Group:             "b",
@@ -104,14 +106,14 @@ func TestAdminDecodesAndSendsMirrorCommands(t *testing.T) {
 				UncoveredExamples: []string{"views_alice"},
 			}})
 			for _, region := range []string{"", "a"} {
-				if err := admin.VerifyMirror(ctx, region); err != nil {
+				if err := a.VerifyMirror(ctx, region); err != nil {
 					t.Errorf("verify %q: %v", region, err)
 				}
 			}
-			if err := admin.ResyncMirror(ctx, ""); err != nil {
+			if err := a.ResyncMirror(ctx, ""); err != nil {
 				t.Error(err)
 			}
-			if err := admin.ResyncMirror(ctx, "b"); err == nil || !strings.Contains(err.Error(), "only a") {
+			if err := a.ResyncMirror(ctx, "b"); err == nil || !strings.Contains(err.Error(), "only a") {
 				t.Errorf("ResyncMirror of a region without a mirror = %v, want the node's error", err)
 			}
 		})

@@ -1,4 +1,5 @@
-package client
+// Package wire formats the arguments of commands and decodes replies, for packages client and admin. It does no I/O.
+package wire
 
 import (
 	"errors"
@@ -7,12 +8,13 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"time"
+
+	"github.com/redis/go-redis/v9"
 )
 
-// errBadReply is returned for a reply of unexpected shape: the server is not phonond, or its version is
+// ErrBadReply is returned for a reply of unexpected shape: the server is not phonond, or its version is
 // incompatible.
-var errBadReply = errors.New("client: unexpected reply")
+var ErrBadReply = errors.New("client: unexpected reply")
 
 // decode stores a reply in a struct, map, slice or scalar. Structs come from RESP3 maps or flat RESP2 arrays, keyed
 // by the fields' json names with - and _ equivalent. Unknown and missing fields are ignored for compatibility
@@ -32,7 +34,7 @@ func decode(dst reflect.Value, src any) error {
 	case reflect.Slice:
 		items, ok := src.([]any)
 		if !ok && src != nil {
-			return fmt.Errorf("%w: %T instead of an array", errBadReply, src)
+			return fmt.Errorf("%w: %T instead of an array", ErrBadReply, src)
 		}
 		out := reflect.MakeSlice(dst.Type(), len(items), len(items))
 		for i, item := range items {
@@ -46,8 +48,8 @@ func decode(dst reflect.Value, src any) error {
 	return decodeScalar(dst, src)
 }
 
-// decodeAs decodes a reply into a T, unless err is set.
-func decodeAs[T any](reply any, err error) (v T, _ error) {
+// Decode decodes a reply into a T, unless err is set.
+func Decode[T any](reply any, err error) (v T, _ error) {
 	if err == nil {
 		err = decode(reflect.ValueOf(&v).Elem(), reply)
 	}
@@ -96,7 +98,7 @@ func eachPair(src any, f func(name string, value any) error) error {
 	set := func(key, value any) error {
 		name, ok := key.(string)
 		if !ok {
-			return fmt.Errorf("%w: field name has type %T", errBadReply, key)
+			return fmt.Errorf("%w: field name has type %T", ErrBadReply, key)
 		}
 		return f(name, value)
 	}
@@ -110,7 +112,7 @@ func eachPair(src any, f func(name string, value any) error) error {
 		return nil
 	case []any:
 		if len(m)%2 != 0 {
-			return fmt.Errorf("%w: map reply has odd length %d", errBadReply, len(m))
+			return fmt.Errorf("%w: map reply has odd length %d", ErrBadReply, len(m))
 		}
 		for i := 0; i < len(m); i += 2 {
 			if err := set(m[i], m[i+1]); err != nil {
@@ -119,7 +121,7 @@ func eachPair(src any, f func(name string, value any) error) error {
 		}
 		return nil
 	}
-	return fmt.Errorf("%w: %T instead of a map", errBadReply, src)
+	return fmt.Errorf("%w: %T instead of a map", ErrBadReply, src)
 }
 
 // decodeScalar stores a string, a number or a boolean. RESP2 has no booleans, and a number may come as text.
@@ -139,7 +141,7 @@ func decodeScalar(dst reflect.Value, src any) error {
 	case bool:
 		text = strconv.FormatBool(src)
 	default:
-		return fmt.Errorf("%w: %T instead of a scalar", errBadReply, src)
+		return fmt.Errorf("%w: %T instead of a scalar", ErrBadReply, src)
 	}
 
 	switch dst.Kind() {
@@ -162,18 +164,18 @@ func decodeScalar(dst reflect.Value, src any) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("%w: %.40q is not a valid %s", errBadReply, text, dst.Kind())
+	return fmt.Errorf("%w: %.40q is not a valid %s", ErrBadReply, text, dst.Kind())
 }
 
-// numbers converts a reply that is a list of numbers.
-func numbers(v any, err error) ([]int64, error) {
-	list, err := replyAs[[]any](v, err)
+// Numbers converts a reply that is a list of numbers.
+func Numbers(v any, err error) ([]int64, error) {
+	list, err := As[[]any](v, err)
 	if err != nil {
 		return nil, err
 	}
 	ns := make([]int64, len(list))
 	for i, e := range list {
-		ns[i], err = number(e, nil)
+		ns[i], err = Number(e, nil)
 		if err != nil {
 			return nil, err
 		}
@@ -181,40 +183,25 @@ func numbers(v any, err error) ([]int64, error) {
 	return ns, nil
 }
 
-func text(v any, err error) (string, error) { return replyAs[string](v, err) }
+// Text converts a reply that is a string.
+func Text(v any, err error) (string, error) { return As[string](v, err) }
 
-func number(v any, err error) (int64, error) { return replyAs[int64](v, err) }
+// Number converts a reply that is an integer.
+func Number(v any, err error) (int64, error) { return As[int64](v, err) }
 
-// replyAs asserts the type of a reply, unless err is set.
-func replyAs[T any](v any, err error) (one T, _ error) {
+// As asserts the type of a reply, unless err is set.
+func As[T any](v any, err error) (one T, _ error) {
 	if err != nil {
 		return one, err
 	}
 	one, ok := v.(T)
 	if !ok {
-		return one, errBadReply
+		return one, ErrBadReply
 	}
 	return one, nil
 }
 
-func decimal(n uint64) string { return strconv.FormatUint(n, 10) }
-
-// milliseconds converts a duration for a command. It rounds away from 0, which has a special meaning.
-func milliseconds(d time.Duration) int64 {
-	ms := d.Milliseconds()
-	switch {
-	case d%time.Millisecond > 0:
-		ms++
-	case d%time.Millisecond < 0:
-		ms--
-	}
-	return ms
-}
-
-// withOptional appends the last value and the keywords before it to args, unless that value is empty.
-func withOptional(args []any, option ...any) []any {
-	if option[len(option)-1] == "" {
-		return args
-	}
-	return append(args, option...)
+// NeedsUpgrade reports whether a call was rejected because some node's release does not support it.
+func NeedsUpgrade(err error) bool {
+	return redis.HasErrorPrefix(err, "unknown command") || redis.HasErrorPrefix(err, "this command can be used when")
 }

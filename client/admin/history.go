@@ -1,4 +1,4 @@
-package client
+package admin
 
 import "context"
 
@@ -37,5 +37,5 @@ type Event struct {
 
 // History returns each node's history after since, in Unix seconds, going back at most an hour.
 func (a Admin) History(ctx context.Context, since int64) ([]NodeHistory, error) {
-	return readAs[[]NodeHistory](ctx, a.c, "PHONON.HISTORY", "SINCE", since)
+	return readAs[[]NodeHistory](ctx, a.conn, "PHONON.HISTORY", "SINCE", since)
 }

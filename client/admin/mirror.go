@@ -1,6 +1,10 @@
-package client
+package admin
 
-import "context"
+import (
+	"context"
+
+	"phonond/client/internal/wire"
+)
 
 // MirrorStatus is a node's report on mirroring a group to its region's Redis, the target.
 type MirrorStatus struct {
@@ -48,29 +52,29 @@ type MirrorComparison struct {
 
 // Mirror returns the status of the mirrors by region, node and group. An empty region stands for all regions.
 func (a Admin) Mirror(ctx context.Context, region string) ([]MirrorStatus, error) {
-	return readAs[[]MirrorStatus](ctx, a.c, mirrorArgs("STATUS", region)...)
+	return readAs[[]MirrorStatus](ctx, a.conn, mirrorArgs("STATUS", region)...)
 }
 
 // ResyncMirror starts a resync of a region's Redis: it compares all keys and sends them again. An empty region stands
 // for all regions.
 func (a Admin) ResyncMirror(ctx context.Context, region string) error {
-	_, err := a.c.read(ctx, mirrorArgs("RESYNC", region)...) // RESYNC is idempotent, so it is retried like a read
+	_, err := a.conn.Read(ctx, mirrorArgs("RESYNC", region)...) // RESYNC is idempotent, so it is retried like a read
 	return err
 }
 
 // VerifyMirror starts to compare a region's Redis with the cluster key by key, unless a comparison is running. An empty
 // region stands for all regions. [Admin.MirrorComparisons] returns the progress and the result.
 func (a Admin) VerifyMirror(ctx context.Context, region string) error {
-	_, err := a.c.read(ctx, mirrorArgs("VERIFY", region)...)
+	_, err := a.conn.Read(ctx, mirrorArgs("VERIFY", region)...)
 	return err
 }
 
 // MirrorComparisons returns the last comparison of a region's Redis with each group. An empty region stands for all
 // regions.
 func (a Admin) MirrorComparisons(ctx context.Context, region string) ([]MirrorComparison, error) {
-	return readAs[[]MirrorComparison](ctx, a.c, mirrorArgs("VERIFIED", region)...)
+	return readAs[[]MirrorComparison](ctx, a.conn, mirrorArgs("VERIFIED", region)...)
 }
 
 func mirrorArgs(action, region string) []any {
-	return withOptional([]any{"PHONON.MIRROR", action}, region)
+	return wire.WithOptional([]any{"PHONON.MIRROR", action}, region)
 }
