@@ -30,6 +30,13 @@ signature='(context.Context, *Client, string, AggregatorOptions[K, V]) (*Aggrega
 compatible+="
 - NewAggregator: changed from func[K Key, V any]$signature to func[K comparable, V any]$signature"
 
+# apidiff does not follow an alias into another package, so it reports each type of 0.6.0's client that is declared in
+# client/admin. follow_aliases replaces such lines with what apidiff finds in the types' declarations there.
+follow_aliases() {
+	sed 's|[^] (*]*/client/admin\.||g' | sed '/: changed from \(.*\) to \1$/d'
+	"$work/apidiff" -incompatible "$work/api" ./client/admin | sed -E '/^- [A-Za-z0-9]+: removed$/d; /^- New: /d'
+}
+
 # Removing a package from the list does not exempt it.
 packages=$(cat "$work/release/$list" 2>/dev/null || cat "$list")
 status=0
@@ -37,6 +44,9 @@ for package in $packages; do
 	[ -d "$work/release/$package" ] || continue
 	(cd "$work/release" && "$work/apidiff" -w "$work/api" "./$package")
 	changes=$("$work/apidiff" -incompatible "$work/api" "./$package" 2>&1) || changes+=$'\n'"apidiff failed"
+	if [ "$package" = client ] && [ ! -d "$work/release/client/admin" ]; then
+		changes=$(follow_aliases <<<"$changes")
+	fi
 	changes=$(grep -vFx -e "$compatible" <<<"$changes") || true
 	if [ -n "$changes" ]; then
 		echo "package $package breaks programs that were written for the last release ($release):"
