@@ -9,7 +9,21 @@ route:
   group_wait: 30s # a cause and its symptoms may be noticed a scrape apart
 
 inhibit_rules:
-  # An outage comes first. Its action, phononctl status, names the nodes.
+  - source_matchers: [alertname="PhonondCertificateExpired", use=~"nodes.*"]
+    target_matchers:
+      - alertname=~"Phonond(GroupWithoutLeader|GroupNotWritable|GoalNotMet|GroupWithoutSpare|NodeNotServing|NodeNotReady|LinkRelayed|ReplicaSilent|ReplicaBehind|MirrorLate)"
+    equal: [phonond_cluster]
+
+  # Prometheus cannot scrape such a node over HTTPS.
+  - source_matchers: [alertname="PhonondCertificateExpired", use="clients"]
+    target_matchers: [alertname="PhonondNodeDown"]
+    equal: [phonond_cluster, instance]
+
+  - source_matchers: [alertname="PhonondCertificateExpired"]
+    target_matchers: [alertname="PhonondCertificateEnds"]
+    equal: [phonond_cluster, instance, use]
+
+  # Otherwise an outage comes first. Its action, phononctl status, names the nodes.
   - source_matchers: [alertname="PhonondGroupWithoutLeader"]
     target_matchers:
       - alertname=~"Phonond(NodeDown|LinkDown|NodeNotServing|NodeNotReady|GroupNotWritable|ReplicaSilent|ReplicaBehind|MirrorLate)"

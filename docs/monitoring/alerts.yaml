@@ -25,6 +25,19 @@ groups:
             )
           )
 
+      # Remembers an expired certificate even if it keeps Prometheus from scraping the node.
+      - record: instance:phonond_certificate:expired
+        expr: |
+          (last_over_time(phonond_certificate_end_timestamp_seconds{use=~"nodes|nodes_ca|clients"}[1d]) < time())
+          * on (job, cluster, instance) group_left (phonond_cluster) instance:phonond_cluster:info
+
+      - alert: PhonondCertificateExpired
+        expr: instance:phonond_certificate:expired
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.phonond_cluster }}: The {{ $labels.use }} certificate of {{ $labels.instance }} has expired: new connections fail"
+          action: "Replace the file; no restart is needed. See Rotation in docs/operate/security.md. Do not recover any group."
+
       - alert: PhonondNodeDown
         expr: |
           (up{job="phonond"} == 0)
@@ -69,19 +82,23 @@ groups:
 
       - alert: PhonondLinkDown
         # Only links to nodes that are scraped and have opened their replicas: a node that is down is not a failed link.
+        # Nor is an expired certificate at either end.
         expr: |
-          phonond_link_down_seconds{via=""}
+          (phonond_link_down_seconds{via=""} unless on (job, cluster, instance) instance:phonond_certificate:expired{use=~"nodes.*"})
           * on (job, cluster, instance) group_left (phonond_cluster) instance:phonond_cluster:info
           and on (phonond_cluster, peer) label_replace(
-            (phonond_info and on (job, cluster, instance) phonond_group_term)
+            (
+              phonond_info and on (job, cluster, instance) phonond_group_term
+              unless on (job, cluster, instance) instance:phonond_certificate:expired{use=~"nodes.*"}
+            )
             * on (job, cluster, instance) group_left (phonond_cluster) instance:phonond_cluster:info,
             "peer", "$1", "node", "(.+)"
           )
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.phonond_cluster }}: The link from {{ $labels.instance }} to {{ $labels.peer }} drops {{ $labels.drops }} packets, and no node relays its traffic"
-          action: "Both nodes are running: check the network between them, or its MTU if only large packets are lost. Do not recover any group."
+          summary: "{{ $labels.phonond_cluster }}: The link from {{ $labels.instance }} to {{ $labels.peer }} {{ if eq $labels.drops \"large\" }}drops large packets{{ else }}fails{{ end }}, and no node relays its traffic"
+          action: "Both nodes are running: check their logs for rejected certificates, and the network between them, or its MTU if only large packets are lost. Do not recover any group."
 
       - alert: PhonondGroupWithoutLeader
         # Ask all replicas: the leader's own series can be missing just because it is not scraped.
@@ -205,7 +222,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.phonond_cluster }}: {{ $labels.instance }} uses over 90% of max_memory"
-          action: "At the limit, writes fail with OOM. Delete keys, or raise the limit on all nodes."
+          action: "At the limit, writes fail with OOM. Delete keys, close leaked sessions (phononctl sessions), or raise the limit on all nodes."
 
       - alert: PhonondMemoryFull
         expr: |
@@ -215,7 +232,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.phonond_cluster }}: {{ $labels.instance }} is above max_memory: a group that it leads, or is elected to lead, rejects writes"
-          action: "Delete keys, or raise the limit on all nodes."
+          action: "Run phononctl status for what to free, or raise the limit on all nodes."
 
       - alert: PhonondCertificateEnds
         expr: |

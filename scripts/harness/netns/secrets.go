@@ -50,9 +50,15 @@ func NewSecrets(dir string) (*Secrets, error) {
 
 func (s *Secrets) file(name string) string { return filepath.Join(s.dir, name) }
 
+// Certify replaces a node's certificate with one that expires at end.
+func (s *Secrets) Certify(region, node string, end time.Time) error {
+	id := identity.Node{ClusterName: clusterName, Region: region, Node: node}
+	return s.ca.Node(s.file(node), id, pki.Validity{From: s.valid.From, To: end})
+}
+
 // Flags creates a node's certificate, and returns the flags that make the node use the secrets.
 func (s *Secrets) Flags(region, node string) ([]string, error) {
-	if err := s.ca.Node(s.file(node), identity.Node{ClusterName: clusterName, Region: region, Node: node}, s.valid); err != nil {
+	if err := s.Certify(region, node, s.valid.To); err != nil {
 		return nil, err
 	}
 	return []string{

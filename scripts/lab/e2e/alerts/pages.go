@@ -18,7 +18,7 @@ import (
 // cause is one failure of a cluster of 2+2+1 nodes, and the pages that it must send.
 type cause struct {
 	what, goal string
-	inject     func(*site) error
+	inject     func(context.Context, *site) error
 	pages      []string // the alerts of the notifications, sorted
 	then       func(context.Context, *site) error
 }
@@ -29,12 +29,14 @@ var causes = []cause{
 	{"a node is cut off", "region", cut("a-2", ""), []string{"PhonondGoalNotMet", "PhonondLinkDown"}, nil},
 	{"a region dies", "region", kill("b"), []string{"PhonondGoalNotMet", "PhonondNodeDown"}, nil},
 	{"a region dies, with a quorum", "node", kill("b"), []string{"PhonondGoalNotMet", "PhonondGroupWithoutLeader"}, nil},
+	{"the certificates expire", "region", expire, []string{"PhonondCertificateExpired"}, requireOutage},
 }
 
 // site is a cluster on a network of its own, with its monitoring.
 type site struct {
 	*proctest.Cluster
 	network *netns.Network
+	secrets *netns.Secrets
 	monitor *monitor
 }
 
@@ -45,12 +47,12 @@ func (s *site) nodes(prefix string) []*proctest.Node {
 	})
 }
 
-func kill(prefix string) func(*site) error {
-	return func(s *site) error { return s.Kill(s.nodes(prefix)...) }
+func kill(prefix string) func(context.Context, *site) error {
+	return func(_ context.Context, s *site) error { return s.Kill(s.nodes(prefix)...) }
 }
 
-func cut(one, other string) func(*site) error {
-	return func(s *site) error {
+func cut(one, other string) func(context.Context, *site) error {
+	return func(_ context.Context, s *site) error {
 		var links []netns.Direction
 		for _, a := range s.nodes(one) {
 			for _, b := range s.nodes(other) {
@@ -61,6 +63,32 @@ func cut(one, other string) func(*site) error {
 		}
 		return s.network.Drop(links)
 	}
+}
+
+// expire lets the nodes' certificates expire. Open connections outlive them, so a brief partition ends those.
+func expire(ctx context.Context, s *site) error {
+	end := time.Now().Add(20 * time.Second) // a node does not load a certificate that has expired
+	for _, n := range s.Nodes() {
+		if err := s.secrets.Certify(n.Region, n.ID, end); err != nil {
+			return err
+		}
+	}
+	return errors.Join(s.awaitAlert(ctx, "PhonondCertificateExpired"), cut("", "")(ctx, s), requireOutage(ctx, s),
+		s.network.Drop(nil))
+}
+
+func requireOutage(ctx context.Context, s *site) error {
+	return s.awaitAlert(ctx, "PhonondNodeNotServing")
+}
+
+func (s *site) awaitAlert(ctx context.Context, name string) error {
+	return proctest.Within(ctx, fireTimeout, func() error {
+		firing, err := s.monitor.prometheus.Firing(ctx)
+		if err == nil && !slices.Contains(firing, name) {
+			err = fmt.Errorf("firing alerts: %v, want %s", firing, name)
+		}
+		return err
+	})
 }
 
 // replaceMachine starts the dead node at another address with an empty disk. Nothing else is told of that: neither
@@ -148,8 +176,8 @@ func (k cause) check(ctx context.Context, program string, network *netns.Network
 			return err
 		}
 		defer m.close()
-		s := &site{Cluster: c, network: network, monitor: m}
-		if err := k.inject(s); err != nil {
+		s := &site{Cluster: c, network: network, secrets: secrets, monitor: m}
+		if err := k.inject(ctx, s); err != nil {
 			return err
 		}
 		proctest.Sleep(ctx, longestDelay+20*time.Second) // a page that must not come has no condition to wait for

@@ -27,8 +27,24 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: phonond, phonond_cluster: phonond, instance: "a1:8379", peer: b2, drops: all}
             exp_annotations:
-              summary: "phonond: The link from a1:8379 to b2 drops all packets, and no node relays its traffic"
-              action: "Both nodes are running: check the network between them, or its MTU if only large packets are lost. Do not recover any group."
+              summary: "phonond: The link from a1:8379 to b2 fails, and no node relays its traffic"
+              action: "Both nodes are running: check their logs for rejected certificates, and the network between them, or its MTU if only large packets are lost. Do not recover any group."
+
+  - name: an expired certificate is not a failed link, and alerts even if it ends the scrapes
+    interval: 30s
+    input_series:
+      - {series: 'phonond_certificate_end_timestamp_seconds{job="phonond",instance="a",use="nodes"}', values: 45 45 stale}
+      - {series: 'phonond_certificate_end_timestamp_seconds{job="phonond",instance="b",use="nodes"}', values: 45 9000000x10}
+      - {series: 'phonond_link_down_seconds{job="phonond",instance="a",peer="b",via="",drops="all"}', values: 0+30x10}
+      - {series: 'phonond_link_down_seconds{job="phonond",instance="b",peer="a",via="",drops="all"}', values: 0+30x10}
+      - {series: 'phonond_info{job="phonond",instance="a",node="a"}', values: 1x10}
+      - {series: 'phonond_info{job="phonond",instance="b",node="b"}', values: 1x10}
+      - {series: 'phonond_group_term{job="phonond",instance="a",group="system"}', values: 2x10}
+      - {series: 'phonond_group_term{job="phonond",instance="b",group="system"}', values: 2x10}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS)
+        eval_time: 3m
+        exp_samples: [{labels: '{alertname="PhonondCertificateExpired",instance="a"}', value: 1}]
 
   - name: a node that cannot serve is critical
     interval: 30s
