@@ -60,6 +60,9 @@ type Status struct {
 	MemoryLimit   int64  `json:",omitempty"` // the max_memory setting in bytes; 0 for no limit
 	MemoryFull    bool   `json:",omitempty"` // as leader, the replica rejects writes that need memory
 
+	// Nodes of release 0.6.0 do not send the field below.
+	Sessions int `json:",omitempty"` // open sessions whose home is this group
+
 	// Statistics.
 	Elected           int64 // how often the replica has become leader since the start
 	Entries, Requests int64 // numbers of entries and requests applied since the replica started

@@ -81,6 +81,7 @@ func (g *Group) Status() status.Status {
 	}
 	s.Bytes = m.Bytes()
 	s.CachedScripts = m.Scripts()
+	s.Sessions = m.OwnSessions()
 	s.Reaped = m.ExpiredKeys()
 	g.state.RUnlock()
 

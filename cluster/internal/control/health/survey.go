@@ -268,7 +268,8 @@ func NodeWarnings(groups []GroupView) (list []string) {
 			seen[r.Node] = true
 			if r.MemoryFull {
 				list = append(list, fmt.Sprintf("node %s: its memory is full (%d MiB, max_memory is %d MiB), so any group that it leads "+
-					"rejects writes with OOM: delete keys, or raise max_memory on all nodes", r.Node, r.MemoryUsed>>20, r.MemoryLimit>>20))
+					"rejects writes with OOM: %s, or raise max_memory on all nodes",
+					r.Node, r.MemoryUsed>>20, r.MemoryLimit>>20, memoryRemedy(groups, r.Node)))
 			}
 			if r.ClientRefusal != "" {
 				list = append(list, fmt.Sprintf("node %s: %s", r.Node, r.ClientRefusal))
@@ -323,4 +324,27 @@ func (s *Survey) LastToken() (last uint64) {
 		}
 	}
 	return last
+}
+
+// suspectedLeak is the number of sessions or cached scripts from which a memory warning names them.
+const suspectedLeak = 5000
+
+// memoryRemedy says how to free a node's memory. Deleting keys does not help against what programs leak besides.
+func memoryRemedy(groups []GroupView, node string) (remedy string) {
+	var sessions, scripts int
+	for _, g := range groups {
+		for _, r := range g.Replicas {
+			if r.Node == node {
+				sessions += r.Sessions
+				scripts += r.CachedScripts
+			}
+		}
+	}
+	if sessions >= suspectedLeak {
+		remedy += fmt.Sprintf(`find leaks among its %d sessions with "phononctl sessions", `, sessions)
+	}
+	if scripts >= suspectedLeak {
+		remedy += fmt.Sprintf("drop its %d cached scripts with SCRIPT FLUSH, ", scripts)
+	}
+	return remedy + "delete keys"
 }

@@ -1,0 +1,46 @@
+//go:build unix
+
+package main
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/redis/go-redis/v9"
+)
+
+func TestAdviceForFullMemoryLeadsToLeakedSessions(t *testing.T) {
+	t.Parallel()
+	r := newLockHarness(t)
+	ctx := t.Context()
+	c := redis.NewClient(&redis.Options{Addr: r.addr, ReadTimeout: -1})
+	defer c.Close()
+	p := c.Pipeline()
+	for range 5000 {
+		p.Do(ctx, "SESSION.OPEN", 3600_000, "NAME", "app")
+	}
+	p.Do(ctx, "SESSION.OPEN", 3600_000, "NAME", "app2")
+	p.ConfigSet(ctx, "maxmemory", "1mb")
+	_, err := p.Exec(ctx)
+	mustSucceed(t, err)
+
+	ctl := func(args string) string {
+		_, stdout, stderr := run(append([]string{"--addr", r.addr}, strings.Fields(args)...)...)
+		return strings.Join(strings.Fields(stdout+stderr), " ")
+	}
+	r.until("status to name the sessions", func() bool { return strings.Contains(ctl("status"), "its 5001 sessions") })
+	for _, step := range [][2]string{
+		{"sessions", "app (5000)"},
+		{"sessions close --holder app", "no confirmation"},
+		{"sessions close --holder= --older 1ms --yes", "--holder is empty"},
+		{"sessions close --older -1s --yes", "negative"},
+		{"sessions close 1f --holder app --yes", "either"},
+		{"sessions close --holder app --older 1h --yes", "Closed 0 sessions"},
+		{"sessions close --holder app --yes", "Closed 5000 sessions"},
+		{"sessions close --holder 127.0.0.1 --yes", "Closed 1 session."},
+	} {
+		if got := ctl(step[0]); !strings.Contains(got, step[1]) {
+			t.Fatalf("%s ends with %q, want %q", step[0], got[max(len(got)-300, 0):], step[1])
+		}
+	}
+}
