@@ -10,6 +10,7 @@ import (
 	"phonond/cluster/internal/control/membership"
 	"phonond/cluster/internal/group/storage"
 	"phonond/cluster/internal/peer/gossip"
+	"phonond/cluster/shared/atomicfile"
 )
 
 // dataDir is the locked data directory, with what the node reads from it before it opens any port.
@@ -25,7 +26,7 @@ type dataDir struct {
 // openDataDir creates the data directory if necessary, locks it and reads it.
 func openDataDir(cfg Config) (_ *dataDir, err error) {
 	conf := cfg.Config
-	if err := os.MkdirAll(conf.DataDir, 0o700); err != nil {
+	if err := atomicfile.MkdirAll(conf.DataDir, 0o700); err != nil {
 		return nil, err
 	}
 	lock, err := storage.LockDir(conf.DataDir)

@@ -1,6 +1,6 @@
-// Package atomicfile replaces small files atomically: after a crash, a power failure or a full disk, the file
+// Package atomicfile replaces files atomically: after a crash, a power failure or a full disk, the file
 // has either its old or its new contents. It also reserves file descriptors, so that the node can open its own
-// files after clients have exhausted the limit. Every package that writes to the data directory uses it. It
+// files after clients have exhausted the limit. No other package of the product renames a file. It
 // never locks files, so each must have a single writer.
 package atomicfile
 
@@ -9,6 +9,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"runtime"
+	"syscall"
 )
 
 // tempSuffix marks a new file until it replaces the old one. The name is fixed, so crashes leave at most one
@@ -29,28 +31,71 @@ func Replace(path string, data []byte) error { return ReplaceAs(path, data, 0o60
 
 // ReplaceAs is [Replace] with another mode, to which the umask applies.
 func ReplaceAs(path string, data []byte, mode os.FileMode) error {
-	temp := path + tempSuffix
-	err := write(temp, data, mode)
-	if err == nil {
-		err = os.Rename(temp, path)
-	}
+	file, err := Open(func() (*os.File, error) {
+		return os.OpenFile(path+tempSuffix, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, mode)
+	})
 	if err != nil {
-		os.Remove(temp) // free the space, because the disk may be full
 		return err
 	}
-	return SyncDir(filepath.Dir(path))
+	return Commit(file, func() (string, error) {
+		_, err := file.Write(data)
+		return path, err
+	})
 }
 
-func write(path string, data []byte, mode os.FileMode) error {
-	file, err := Open(func() (*os.File, error) { return os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, mode) })
+// Commit calls fill, which writes the temporary file and returns its final path, and moves the file there durably. It
+// closes the file, and after an error removes it, because the disk may be full.
+func Commit(temp *os.File, fill func() (path string, err error)) error {
+	path, err := fill()
+	if err == nil {
+		err = temp.Sync()
+	}
+	if err = errors.Join(err, temp.Close()); err == nil {
+		err = Rename(temp.Name(), path)
+	}
 	if err != nil {
+		os.Remove(temp.Name())
+	}
+	return err
+}
+
+// Rename durably moves a file or directory whose contents are already synced.
+func Rename(from, to string) error {
+	if err := os.Rename(from, to); err != nil {
 		return err
 	}
-	_, err = file.Write(data)
-	if err == nil {
-		err = file.Sync()
+	return syncParent(to)
+}
+
+// MkdirAll is like [os.MkdirAll], but the directories that it creates survive a power failure.
+func MkdirAll(dir string, mode os.FileMode) error {
+	var missing []string
+	for d := filepath.Clean(dir); d != filepath.Dir(d); d = filepath.Dir(d) {
+		if _, err := os.Stat(d); !errors.Is(err, fs.ErrNotExist) {
+			break
+		}
+		missing = append(missing, d)
 	}
-	return errors.Join(err, file.Close())
+	if err := os.MkdirAll(dir, mode); err != nil {
+		return err
+	}
+	for _, d := range missing {
+		if err := syncParent(d); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// syncParent syncs the directory of path, unless that is impossible: on Windows, on some network file systems, or
+// without permission to read it. Backups may go there. A log store may not, so it calls SyncDir.
+func syncParent(path string) error {
+	err := SyncDir(filepath.Dir(path))
+	if runtime.GOOS == "windows" || errors.Is(err, fs.ErrPermission) || errors.Is(err, errors.ErrUnsupported) ||
+		errors.Is(err, syscall.EINVAL) {
+		return nil
+	}
+	return err
 }
 
 // SyncDir makes file creations and renames in dir durable.

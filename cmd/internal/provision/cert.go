@@ -7,7 +7,6 @@ import (
 	"flag"
 	"fmt"
 	"io"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -179,7 +178,7 @@ func (m *certGenerator) identity(n node) identity.Node {
 
 // generate writes the files and returns the certificates' expiry time. Call [certGenerator.prepare] first.
 func (m *certGenerator) generate(nodes []node) (end time.Time, err error) {
-	if err := os.MkdirAll(m.dir, 0o700); err != nil {
+	if err := atomicfile.MkdirAll(m.dir, 0o700); err != nil {
 		return end, err
 	}
 

@@ -28,7 +28,7 @@ func copyFile(to, from string) error {
 	if err != nil {
 		return err
 	}
-	if err := os.MkdirAll(filepath.Dir(to), 0o700); err != nil {
+	if err := atomicfile.MkdirAll(filepath.Dir(to), 0o700); err != nil {
 		return err
 	}
 	mode := 0o600 | info.Mode()&0o100
@@ -114,7 +114,7 @@ func (s *staging) clean() error {
 		case exists(path):
 			err = errors.Join(err, os.RemoveAll(old))
 		default:
-			err = errors.Join(err, os.Rename(old, path))
+			err = errors.Join(err, atomicfile.Rename(old, path))
 		}
 	}
 	return errors.Join(err, os.RemoveAll(s.dir))
@@ -144,14 +144,11 @@ func (s *staging) commit(names ...string) error {
 		// A rename cannot replace a directory that has files, so the old one is moved aside first. After a crash
 		// between the two renames, clean puts it back.
 		if info, err := os.Lstat(path); err == nil && info.IsDir() {
-			if err := os.Rename(path, filepath.Join(s.parent, replacedPrefix+name)); err != nil {
+			if err := atomicfile.Rename(path, filepath.Join(s.parent, replacedPrefix+name)); err != nil {
 				return err
 			}
 		}
-		if err := os.Rename(filepath.Join(s.dir, name), path); err != nil {
-			return err
-		}
-		if err := atomicfile.SyncDir(filepath.Dir(path)); err != nil {
+		if err := atomicfile.Rename(filepath.Join(s.dir, name), path); err != nil {
 			return err
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"phonond/cluster/config"
+	"phonond/cluster/shared/atomicfile"
 	"phonond/cluster/shared/cli"
 	"phonond/cluster/shared/pki"
 )
@@ -98,7 +99,7 @@ func Init(args []string, stdout, stderr io.Writer, checkNew config.DataCheck) in
 // old ones.
 func (o *initOptions) run(report, stderr io.Writer) (err error) {
 	if !exists(o.dir) {
-		if err := os.MkdirAll(o.dir, 0o700); err != nil {
+		if err := atomicfile.MkdirAll(o.dir, 0o700); err != nil {
 			return err
 		}
 		defer os.Remove(o.dir) // succeeds only if the directory is still empty

@@ -16,6 +16,7 @@ import (
 	"strings"
 
 	"phonond/cluster/config"
+	"phonond/cluster/shared/atomicfile"
 	"phonond/cluster/shared/cli"
 	"phonond/cluster/shared/pki"
 )
@@ -94,7 +95,7 @@ func (in installer) copy(from string, stdout, stderr io.Writer) (err error) {
 	if err != nil {
 		return fmt.Errorf("%s is not the directory of a node, such as phonond-cluster/nodes/NODE: %w", from, err)
 	}
-	if err := os.MkdirAll(in.to, 0o750); err != nil {
+	if err := atomicfile.MkdirAll(in.to, 0o750); err != nil {
 		return err
 	}
 	s, err := stage(in.to)

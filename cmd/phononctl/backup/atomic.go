@@ -6,10 +6,12 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+
+	"phonond/cluster/shared/atomicfile"
 )
 
 // WriteFile writes a file atomically: an existing file is replaced only after the new one has been synced.
-func WriteFile(name string, write func(io.Writer) error) (err error) {
+func WriteFile(name string, write func(io.Writer) error) error {
 	switch info, err := os.Stat(name); {
 	case name == "":
 		return errors.New("the file name is empty")
@@ -29,13 +31,5 @@ func WriteFile(name string, write func(io.Writer) error) (err error) {
 	if err != nil {
 		return fmt.Errorf("cannot create a file in the directory %s: %w", dir, errors.Unwrap(err))
 	}
-	defer func() {
-		if err != nil {
-			os.Remove(f.Name())
-		}
-	}()
-	if err := errors.Join(write(f), f.Sync(), f.Close()); err != nil {
-		return err
-	}
-	return os.Rename(f.Name(), name)
+	return atomicfile.Commit(f, func() (string, error) { return name, write(f) })
 }

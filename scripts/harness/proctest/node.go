@@ -14,6 +14,7 @@ import (
 	"sync"
 	"time"
 
+	"phonond/cluster/shared/atomicfile"
 	"phonond/redisproto/resp"
 )
 
@@ -94,11 +95,7 @@ gossip:
   listen: %q
 %s`, id, region, n.DataDir, regions, n.RESP, n.Cluster, n.Gossip, n.cluster.opts.Config)
 	// Write atomically: Cluster.Move rewrites the file while this node may be reading it.
-	whole := n.ConfigFile() + ".new"
-	if err := os.WriteFile(whole, []byte(text), 0o600); err != nil {
-		return err
-	}
-	return os.Rename(whole, n.ConfigFile())
+	return atomicfile.Replace(n.ConfigFile(), []byte(text))
 }
 
 // Start starts the process. It does not wait until the node is ready: see [Node.Ready].

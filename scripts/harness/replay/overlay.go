@@ -9,6 +9,8 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+
+	"phonond/cluster/shared/atomicfile"
 )
 
 var (
@@ -135,11 +137,14 @@ func Write(dir string, files map[string]string) (flag string, err error) {
 	return "-overlay=" + index, errors.Join(err, encodeErr, writeWhole(index, list))
 }
 
-// writeWhole replaces a file in one step, because the build of another make target may be reading it.
+// writeWhole replaces a file in one step, because the build of another make target may be reading or writing it.
 func writeWhole(path string, data []byte) error {
-	temporary := fmt.Sprint(path, ".", os.Getpid())
-	if err := os.WriteFile(temporary, data, 0o644); err != nil {
+	f, err := os.Create(fmt.Sprint(path, ".", os.Getpid()))
+	if err != nil {
 		return err
 	}
-	return os.Rename(temporary, path)
+	return atomicfile.Commit(f, func() (string, error) {
+		_, err := f.Write(data)
+		return path, err
+	})
 }

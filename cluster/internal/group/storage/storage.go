@@ -101,7 +101,7 @@ func openStorage(kind, dir string, log *slog.Logger, open func() (logStore, erro
 	if err := CheckKind(kind, dir); err != nil {
 		return nil, err
 	}
-	if err := os.MkdirAll(dir, 0o700); err != nil {
+	if err := atomicfile.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
 	}
 	snapshots, err := OpenSnapshots(dir, log)

@@ -16,6 +16,8 @@ import (
 	"github.com/hashicorp/raft-wal/metadb"
 	"github.com/hashicorp/raft-wal/segment"
 	"github.com/hashicorp/raft-wal/types"
+
+	"phonond/cluster/shared/atomicfile"
 )
 
 const (
@@ -41,7 +43,7 @@ func OpenWAL(dir string, log *slog.Logger) (*Storage, error) {
 func OpenWALWith(dir string, c WALConfig) (*Storage, error) {
 	return openStorage(KindWAL, dir, c.Log, func() (logStore, error) {
 		c.Dir = filepath.Join(dir, walDir)
-		if err := os.MkdirAll(c.Dir, 0o700); err != nil {
+		if err := atomicfile.MkdirAll(c.Dir, 0o700); err != nil {
 			return nil, err
 		}
 		if err := prepareMeta(voteFile(KindWAL, dir)); err != nil {

@@ -2,7 +2,6 @@ package nightly
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"net/url"
@@ -30,36 +29,33 @@ func (j *Job) write(ctx context.Context, partial bool) (r Result, err error) {
 	if err != nil {
 		return r, err
 	}
-	defer os.Remove(f.Name())
-	defer f.Close()
-
-	b := &backup.Job{Client: j.Client, Partial: partial}
-	r.Summary, err = b.Create(ctx, reservingWriter{file: f, space: diskSpace})
+	var path string
+	err = atomicfile.Commit(f, func() (_ string, err error) {
+		if r.Summary, err = j.fill(ctx, f, partial); err == nil {
+			path, err = filepath.Abs(filepath.Join(j.Dir, seriesOf(r.Summary).name(r.TimeMs)))
+		}
+		return path, err
+	})
 	if err != nil {
-		return r, err
-	}
-	if err := f.Sync(); err != nil {
-		return r, err
-	}
-	if _, err := b.Verify(ctx, io.NewSectionReader(f, 0, r.Bytes)); err != nil {
-		return r, fmt.Errorf("read the backup back: %w", err)
-	}
-
-	s := seriesOf(r.Summary)
-	name := s.prefix + time.UnixMilli(r.TimeMs).UTC().Format(timeLayout) + s.suffix
-	path, err := filepath.Abs(filepath.Join(j.Dir, name))
-	err = errors.Join(err, f.Close())
-	if err != nil {
-		return r, err
-	}
-	if err := errors.Join(os.Rename(f.Name(), path), atomicfile.SyncDir(j.Dir)); err != nil {
 		return r, err
 	}
 
 	r.File = path
 	j.Logf("wrote %s", path)
-	j.prune(s, name)
+	j.prune(seriesOf(r.Summary), filepath.Base(path))
 	return r, nil
+}
+
+func (j *Job) fill(ctx context.Context, f *os.File, partial bool) (backup.Summary, error) {
+	b := &backup.Job{Client: j.Client, Partial: partial}
+	s, err := b.Create(ctx, reservingWriter{file: f, space: diskSpace})
+	if err != nil {
+		return s, err
+	}
+	if _, err := b.Verify(ctx, io.NewSectionReader(f, 0, s.Bytes)); err != nil {
+		return s, fmt.Errorf("read the backup back: %w", err)
+	}
+	return s, nil
 }
 
 // series is a set of files whose names differ only in their time. Each series is pruned by itself, so that neither
@@ -75,6 +71,10 @@ func seriesOf(s backup.Summary) series {
 		prefix: url.PathEscape(s.Cluster) + "-",
 		suffix: fmt.Sprintf("-%.8s%s", url.PathEscape(s.ClusterID), extension),
 	}
+}
+
+func (s series) name(timeMs int64) string {
+	return s.prefix + time.UnixMilli(timeMs).UTC().Format(timeLayout) + s.suffix
 }
 
 func (s series) contains(name string) bool {

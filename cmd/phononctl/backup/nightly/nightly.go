@@ -23,6 +23,7 @@ import (
 	"time"
 
 	"phonond/client"
+	"phonond/cluster/shared/atomicfile"
 	"phonond/cmd/internal/poll"
 	"phonond/cmd/phononctl/backup"
 )
@@ -61,7 +62,7 @@ func (j *Job) Run(ctx context.Context) (Result, error) {
 		j.Logf("nightly backups are disabled")
 		return Result{}, nil
 	}
-	if err := os.MkdirAll(j.Dir, 0o700); err != nil {
+	if err := atomicfile.MkdirAll(j.Dir, 0o700); err != nil {
 		RecordFailure(ctx, j.Client, err)
 		return Result{}, err
 	}

@@ -8,6 +8,8 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+
+	"phonond/cluster/shared/atomicfile"
 )
 
 // bootstrap installs a minimal Debian with systemd in $1. It lacks even procps, so an undeclared dependency of the
@@ -42,5 +44,5 @@ func debianRoot(ctx context.Context) (string, error) {
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("debootstrap: %w\n%s", err, out)
 	}
-	return root, os.Rename(partial, root)
+	return root, atomicfile.Rename(partial, root)
 }
