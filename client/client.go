@@ -158,6 +158,11 @@ func (c *Client) connect(options redis.Options) {
 	c.redis = redis.NewClient(&options)
 }
 
+// String names the nodes and the database. Without it, printing a client would show the password.
+func (c *Client) String() string {
+	return fmt.Sprintf("phonond %v, database %d", c.dialer.addrs, c.options.DB)
+}
+
 // Redis returns the underlying go-redis client. Its errors are those of go-redis: see [Classify].
 func (c *Client) Redis() *redis.Client { return c.redis }
 

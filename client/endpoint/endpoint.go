@@ -33,7 +33,7 @@ func KindOf(text string) Kind {
 	switch {
 	case strings.Contains(text, "://"):
 		return KindURL
-	case strings.Contains(text, "@"), schemeWithTypo.MatchString(text):
+	case strings.ContainsAny(text, "@="), schemeWithTypo.MatchString(text):
 		if info, err := os.Stat(text); err == nil && info.IsDir() {
 			return KindDirectory
 		}

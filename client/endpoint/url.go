@@ -143,8 +143,8 @@ func (u *URL) setParameters(query string) error {
 		switch {
 		case pair == "":
 			continue
-		case !found || !parameterName.MatchString(name):
-			return errors.New("each parameter of the URL must be NAME=VALUE")
+		case !found || !parameterName.MatchString(name) || strings.Contains(pair, ";"):
+			return errors.New("each parameter of the URL must be NAME=VALUE, with & between them")
 		case seen[name]:
 			return fmt.Errorf("the URL has the parameter %s twice: remove one", name)
 		}

@@ -1,4 +1,4 @@
-"""Provides the names that releases have for internals, such as phonond.link and Client.borrow.
+"""Provides the names that releases have for internals, such as phonond.link and Reference.take.
 
 Programs use these names, and pickles and the errors of dead letters contain them. dir, help and editors omit them.
 """
@@ -6,7 +6,9 @@ Programs use these names, and pickles and the errors of dead letters contain the
 import importlib
 import sys
 from types import FunctionType, ModuleType
-from typing import Any, Dict, List, Tuple
+from typing import Any, Dict, List
+
+from ._internal.runtime.surface import Aliased, unlisted
 
 _ROOT = __name__.rpartition(".")[0]
 
@@ -32,23 +34,17 @@ _DEFINITIONS = (
 _IMPORTS = (
     ("completion", "jobs.job", ("Lease", "Mutex", "now")),
     ("upkeep", "updates.outbox", ("Outbox",)),
-    ("client", "transport.pool", ("FIRST_PAUSE", "LONGEST_PAUSE", "MAX_IDLE_CONNECTIONS", "SMALLEST_ARGUMENT_LIMIT")),
+    ("client", "transport.pool", ("FIRST_PAUSE", "LONGEST_PAUSE", "SMALLEST_ARGUMENT_LIMIT")),
 )
 
-# The attributes that are public up to 0.6.0, and their paths from the object.
-_CLIENT = {
-    **{name: f"_pool.{name}" for name in (
-        "attempts", "borrow", "check_key", "check_size", "connect", "dedicate", "give_back", "has_merge", "leave",
-        "link", "persist_all", "pipeline_timeout")},
-    "patience": "_pool.reply_timeout",
-}
+# Attributes that are public up to 0.6.0, and their present names.
 _HOLDER = {"get": "_request", "refused": "_refused"}
-_REFERENCE = {name: f"_{name}" for name in ("held", "missing", "over", "session", "take")}
+_REFERENCE = {name: f"_{name}" for name in ("held", "missing", "over", "prepared", "session", "take")}
 
 # What dir shows of each public module. A shorter __all__ would break programs that import *.
 _SHOWN = {
     "aggregator": "Aggregator", "cache": "LruCache", "client": "Client", "completion": "Completion NotMineError",
-    "connections": "configure", "election": "Election", "lock": "Lock", "model": "Model", "process": "Process",
+    "connections": "configure connect", "election": "Election", "lock": "Lock", "model": "Model", "process": "Process",
     "reference": "Reference", "semaphore": "Semaphore", "update": "ConflictFreeUpdate Update",
     "fields": "Diff Field ID ListAppend SetAppend Sum WindowedList", "registry": "Registry clear configure register",
 }
@@ -72,11 +68,9 @@ def install() -> None:
     for module, name in ("commands", "Transport"), ("pipelines", "Pool"), ("subscriptions", "Dialer"):
         setattr(_load(module), name, type(name, (), {"__module__": f"{_ROOT}.{module}"}))
 
-    _install_client(_load("client").Client)
+    _load("_internal.transport.pool").Pool.patience = _Alias("reply_timeout")
     _forward(_load("lock").Holder, _HOLDER)
-    reference = _load("reference").Reference
-    _forward(reference, _REFERENCE)
-    reference.prepared = vars(reference)["_prepared"]  # only a metaclass could hide it, and would bind subclasses
+    _forward(_load("reference").Reference, _REFERENCE)
 
     _show(sys.modules[_ROOT], [*sys.modules[_ROOT].__all__, "exceptions"])
     for module, shown in _SHOWN.items():
@@ -94,44 +88,25 @@ def _show(module: ModuleType, names: List[str]) -> None:
     setattr(module, "__dir__", lambda: [*names, *(name for name in vars(module) if name.startswith("__"))])
 
 
-def _locate(owner: object, path: str) -> Tuple[object, str]:
-    parent, _, name = path.rpartition(".")
-    return getattr(owner, parent) if parent else owner, name
+class _Alias:
+    """Another name for an attribute or a method."""
+
+    def __init__(self, name: str) -> None:
+        self._name = name
+
+    def __get__(self, instance: object, cls: type) -> Any:
+        return getattr(cls, self._name, self) if instance is None else getattr(instance, self._name)
+
+    def __set__(self, instance: object, value: object) -> None:
+        setattr(instance, self._name, value)
+
+    def __delete__(self, instance: object) -> None:
+        delattr(instance, self._name)
 
 
-def _forward(cls: Any, paths: Dict[str, str]) -> None:
-    """Lets instances read released attributes. Properties would appear in dir and help."""
-    inherited = getattr(cls, "__getattr__", object.__getattribute__)
-
-    def __getattr__(self: object, name: str) -> Any:
-        return getattr(*_locate(self, paths[name])) if name in paths else inherited(self, name)
-    cls.__getattr__ = __getattr__
-
-
-def _install_client(cls: Any) -> None:
-    """Two released names are also methods of redis-py, and their use tells which is meant."""
-    _forward(cls, _CLIENT)
-    forwarded = cls.__getattr__
-
-    def __getattr__(self: Any, name: str) -> Any:
-        return self if name == "client" else forwarded(self, name)  # phonon's connect returns an object with a client
-
-    def __call__(self: Any) -> Any:
-        """redis-py's client(): returns a plain client with one connection, which does not fail over."""
-        return self._commands.client()
-
-    def persist(self: Any, *args: Any, **options: Any) -> Any:
-        """Removes the TTL of a key, and returns whether it had one."""
-        if len(args) > 1 or options.keys() & {"waits", "within"}:  # a command to send with retries
-            return self._pool.persist(*args, **options)
-        return self._commands.persist(*args, **options)
-
-    def place(self: object, name: str) -> Tuple[object, str]:
-        return _locate(self, _CLIENT.get(name, name) if "_pool" in vars(self) else name)
-
-    cls.__getattr__, cls.__call__, cls.persist = __getattr__, __call__, persist
-    cls.__setattr__ = lambda self, name, value: object.__setattr__(*place(self, name), value)
-    cls.__delattr__ = lambda self, name: object.__delattr__(*place(self, name))
+def _forward(cls: type, names: Dict[str, str]) -> None:
+    """Adds aliases to a class whose base is Aliased."""
+    cls.__bases__ = unlisted(type("_Aliases", (Aliased,), {old: _Alias(new) for old, new in names.items()})),
 
 
 def _load(name: str) -> ModuleType:

@@ -7,7 +7,7 @@ import time
 from contextlib import suppress
 from decimal import Decimal
 from typing import (
-    Any, Callable, Dict, Generic, Iterable, List, Literal, Mapping, Optional, Sequence, Tuple, TypeVar, Union, overload)
+    Any, Callable, Dict, Iterable, List, Literal, Mapping, Optional, Sequence, Tuple, TypeVar, Union, overload)
 
 import redis
 
@@ -25,7 +25,9 @@ from ._internal.aggregation.table.totals import Totals
 from ._internal.runtime import forks
 from ._internal.runtime.clock import now
 from ._internal.runtime.coroutines import Loop
+from ._internal.runtime.surface import Generic
 from ._internal.sessions import exits
+from ._internal.transport.pool import pool_of
 from .connections import ClientLike
 from .exceptions import ClosedError, ConfigError, NotAppliedError, PhononError, TooLargeError, UnknownOutcomeError
 
@@ -145,7 +147,7 @@ class Aggregator(Generic[V]):
             if column in fields:
                 raise ConfigError(f"{column!r} cannot be both a field and a column of the key")
         target = self._table if self._table and store is None else own_store
-        self._cluster = Cluster(self.client._pool, self._schema, target is not None, on_error)
+        self._cluster = Cluster(pool_of(self.client), self._schema, target is not None, on_error)
         self._connect = connect
         self._destination = None if target is None else Destination(connect, target, every, store_timeout, ttl)
         self._loop: Loop = None

@@ -9,15 +9,14 @@ import asyncio
 import logging
 import weakref
 from typing import (
-    Any, Callable, Dict, Generator, Generic, Iterable, List, Literal, Mapping, Optional, Sequence, Tuple, Union,
-    overload)
+    Any, Callable, Dict, Generator, Iterable, List, Literal, Mapping, Optional, Sequence, Tuple, Union, overload)
 
 from . import _compat, aggregator, cache, election, process, reference
 from ._internal.aggregation.cells import Key, Value
 from ._internal.aggregation.positions import Position
 from ._internal.runtime.clock import now
 from ._internal.runtime.coroutines import running_loop
-from ._internal.runtime.signatures import documented_as, undocumented
+from ._internal.runtime.surface import Generic, documented_as, undocumented
 from ._internal.runtime.threads import after_detached, call
 from ._internal.transport.pool import LONGEST_PAUSE
 from .aggregator import Columns, Connect, Number, OnError, Store, V

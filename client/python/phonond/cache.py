@@ -155,7 +155,8 @@ class LruCache:
         val._carrier = None
         entry = self._entries.get(key)
         if entry is not None:
-            fits = entry.size + size <= val._process.client._pool.accepted_size and _same_collection(entry.update, val)
+            limit = val._process._session.client.accepted_size
+            fits = entry.size + size <= limit and _same_collection(entry.update, val)
             return False if fits and self._combine(entry, val, size) else None
         if self._reason_to_wait(val) is not None:
             return None
@@ -237,7 +238,7 @@ class LruCache:
         """Whether an update belongs in an entry, and the result could be sent. Otherwise the entry must leave first."""
         if not _same_collection(entry.update, val):
             return False
-        client = val._process.client._pool
+        client = val._process._session.client
         if entry.size + size <= client.accepted_size or entry.update is val or entry.outbox.session.closed:
             return True
 

@@ -12,12 +12,14 @@ from redis.retry import Retry
 
 from ._internal.runtime import forks
 from ._internal.transport import targets
-from ._internal.transport.commands import Commands, Settings
 from ._internal.transport.methods import RedisMethods
 from ._internal.transport.nodes import DEFAULT_PORT, Address, Nodes
-from ._internal.transport.pool import Pool
+from ._internal.transport.pool import Pool, pool_of
 from ._internal.transport.targets import Hosts
 from .exceptions import ConfigError
+
+# Maximum number of idle connections in the pool.
+MAX_IDLE_CONNECTIONS = 10
 
 # For how long connecting postpones a fork, in seconds. A child that is forked during getaddrinfo inherits the C
 # library's locks in a held state, and hangs in its own first connection.
@@ -48,6 +50,8 @@ class Client(RedisMethods):
         Client("rediss://worker:secret@a.example.org,b.example.org/0?ssl_ca_certs=ca.crt")
         Client("phonond-cluster/clients/client", region="us-east-1")
 
+    help(client.get) describes a command, and dir(client) lists them all.
+
     Arguments may add to a URL, but not contradict it. They override a directory.
 
     Commands, pipelines and transactions are not retried. After a pipeline's NotAppliedError, none of its commands was
@@ -71,6 +75,8 @@ class Client(RedisMethods):
     :param timeout: the total timeout of a command including retries, in seconds
     :param options: other connection options of redis-py, such as ssl_ca_certs, ssl_certfile and ssl_keyfile
     """
+
+    timeout: float
 
     def __init__(
         self, hosts: Hosts = "localhost", *, region: Optional[str] = None, port: Optional[int] = None,
@@ -105,9 +111,8 @@ class Client(RedisMethods):
         except (TypeError, redis.RedisError) as error:
             raise ConfigError(f"invalid option: {error}") from error
 
-        self._pool = Pool(self._nodes, functools.partial(_dial, self._class), self._options, timeout, reply_timeout,
-                          max(reply_timeout, options.get("socket_timeout", 0)))
-        self._redis: Optional[Commands] = None
+        Pool.__init__(pool_of(self), self._nodes, functools.partial(_dial, self._class), self._options, timeout,
+                      reply_timeout, max(reply_timeout, options.get("socket_timeout", 0)), MAX_IDLE_CONNECTIONS)
 
     @classmethod
     def from_url(cls, url: str, **options: Any) -> "Client":
@@ -118,20 +123,9 @@ class Client(RedisMethods):
         return f"<phonond.Client {','.join(sorted(map(str, self._nodes.order())))} db={self.db}>"
 
     @property
-    def _commands(self) -> Commands:
-        if self._redis is None:
-            settings = Settings(connection_class=self._class, **self._options)
-            self._redis = Commands(lambda *args: self.execute(*args), self._pool, settings)
-        return self._redis
-
-    @property
-    def timeout(self) -> float:
-        """The total timeout of a command including retries, in seconds."""
-        return self._pool.timeout
-
-    @timeout.setter
-    def timeout(self, seconds: float) -> None:
-        self._pool.timeout = seconds
+    def client(self) -> "Client":
+        """This client, as phonon's connect returns it. redis-py's client(), a single connection, cannot fail over."""
+        return self
 
     def __enter__(self) -> "Client":
         return self
@@ -141,11 +135,11 @@ class Client(RedisMethods):
 
     def close(self) -> None:
         """Closes the connections. Close every Process that uses the client first."""
-        self._pool.close()
+        Pool.close(pool_of(self))
 
     def execute(self, *args: Any) -> Any:
         """Sends a command without retrying, and returns the reply.
 
         NotAppliedError means that the command had no effect; UnknownOutcomeError, that it may have been applied.
         """
-        return self._pool.execute(*args)
+        return Pool.execute(pool_of(self), *args)

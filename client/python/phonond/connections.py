@@ -5,7 +5,7 @@ import os
 import warnings
 from typing import Any, List, Optional, Union, overload
 
-from ._internal.runtime.signatures import undocumented
+from ._internal.runtime.surface import undocumented
 from ._internal.transport import targets
 from ._internal.transport.targets import Hosts as Hosts
 from .client import Client

@@ -9,9 +9,10 @@ from . import connections
 from ._internal.jobs.scheduler import Scheduler
 from ._internal.records.kinds import Kind
 from ._internal.records.records import Classes
-from ._internal.runtime.signatures import undocumented
+from ._internal.runtime.surface import undocumented
 from ._internal.sessions import exits
 from ._internal.sessions.session import DEFAULT_TTL, LONGEST_TTL, SHORTEST_TTL, Session
+from ._internal.transport.pool import pool_of
 from ._internal.updates.outbox import Outbox, report_jobs
 from ._internal.updates.takeover import Takeover
 from .client import Client
@@ -78,7 +79,7 @@ class Process:
         ttl: Optional[float] = ..., **options: Any,
     ) -> None: ...
 
-    @undocumented("host", "hosts", "heartbeat_interval", "process_ttl", "session_length", "options")
+    @undocumented("host", "hosts", "heartbeat_interval", "process_ttl", "session_length")
     def __init__(
         self, client: Union[ClientLike, float] = None, host: Optional[str] = None, *,
         hosts: Optional[Sequence[str]] = None, name: Optional[str] = None, ttl: Optional[float] = None, meta: str = "",
@@ -98,7 +99,7 @@ class Process:
         self.process_ttl = process_ttl
         self.session_length = session_length
         self.heartbeat_interval = heartbeat_interval or ttl / MISSED_HEARTBEATS
-        self._session = Session(self.client._pool, name or uuid.uuid4().hex, ttl, meta, on_lost, on_jeopardy)
+        self._session = Session(pool_of(self.client), name or uuid.uuid4().hex, ttl, meta, on_lost, on_jeopardy)
         self._session.owner = weak = weakref.ref(self)
         self._facade: Callable[[], Any] = lambda: None  # returns the phonond.asyncio.Process that wraps this one
 

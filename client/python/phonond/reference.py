@@ -5,6 +5,7 @@ from typing import Any, Callable, List, Mapping, Optional, Sequence, Union
 
 from ._internal.jobs.job import Handler, Job, Purpose, Select, callback_handler
 from ._internal.records import records
+from ._internal.runtime.surface import Aliased
 from ._internal.sessions.grant import name_of
 from ._internal.sessions.lease import Held
 from ._internal.sessions.owners import new_owner
@@ -29,7 +30,7 @@ def _set_default_process(provider: Callable[[], SessionOwner]) -> None:
     _default_process = provider
 
 
-class Reference:
+class Reference(Aliased):
     """A reference to a resource. Create it with Process.reference.
 
     The cluster counts the references of all processes, including phonon's clients and the Go client. The key named

@@ -14,7 +14,7 @@ from ._internal.records import documents, payloads, pickles, records
 from ._internal.records.kinds import BATCH_SIZE, Kind
 from ._internal.runtime import forks
 from ._internal.runtime.clock import milliseconds, now
-from ._internal.runtime.signatures import undocumented
+from ._internal.runtime.surface import undocumented
 from ._internal.transport import commands
 from ._internal.updates import differences, merging, outbox
 from ._internal.updates.delivery import Delivery, Goal, Outcome
@@ -415,7 +415,7 @@ class Update:
     def _check_mergeable(self) -> int:
         """Raises an error if the update cannot be merged as it is. Returns the size of its encoding."""
         size = self._checked_size()
-        self._process.client._pool.check_size(self.resource_id, size)
+        self._process._session.client.check_size(self.resource_id, size)
         return size
 
     def _checked_size(self) -> int:

@@ -250,8 +250,7 @@ class SourcesTest(LossCase):
         with self.adder() as views:
             self.read(views, 1)
             views.flush()
-            self.client._pool.persist_all(
-                [("AGG.ADD", self.name, "SOURCE", i, "", 1, "FIELDS", 1, "n") for i in range(9999)])
+            self.client.persist_all([("AGG.ADD", self.name, "SOURCE", i, "", 1, "FIELDS", 1, "n") for i in range(9999)])
             views.add("extra", {"n": 1}, source="extra", position=0)
             self.read(views, 2, start=1)
             self.assertEqual(views.position("log"), 1)

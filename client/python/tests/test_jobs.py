@@ -360,9 +360,9 @@ class JobsTest(EventsCase):
     def test_background_references_need_no_io_in_set(self) -> None:
         kind, cache = self.kind(background_references=True), phonond.LruCache(max_entries=1200)
         process = self.process()
-        link = self.client._pool.borrow
+        link = self.client.borrow
         threads = set()
-        with mock.patch.object(self.client._pool, "borrow", lambda *a: threads.add(threading.get_ident()) or link(*a)):
+        with mock.patch.object(self.client, "borrow", lambda *a: threads.add(threading.get_ident()) or link(*a)):
             for i in range(3000):
                 cache.set(i % 2500, self.event(process, kind=kind, _id=i % 2500))
                 self.assertLessEqual(len(cache), 2400)

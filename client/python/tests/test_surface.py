@@ -5,7 +5,7 @@ import inspect
 import pydoc
 import re
 import unittest
-from typing import Dict, Set
+from typing import Any, Dict, Set
 from unittest import mock
 
 import jedi
@@ -14,14 +14,14 @@ import redis
 import phonond
 import phonond.asyncio
 
-from .harness import CHECKOUT, PACKAGE, Case
+from .harness import CHECKOUT, PACKAGE, Case, nodes
 
 # The attributes that 0.6.0 shows, although no user calls them.
 INTERNAL = {
     "Client": "attempts borrow check_key check_size connect dedicate give_back has_merge leave link patience "
               "persist_all pipeline_timeout",
     "Lock": "get refused",
-    "Reference": "held missing over session take",
+    "Reference": "held missing over prepared session take",
 }
 
 
@@ -44,8 +44,9 @@ class SurfaceTest(Case):
     def test_no_attribute_hides_a_method_of_redis_py(self) -> None:
         methods = {name for name in public(redis.Redis) if inspect.isroutine(getattr(redis.Redis, name))}
         self.assertGreater(len(methods), 300)
+        self.client.ping()
         ours = {name for name in methods if getattr(self.client, name) != getattr(self.client._commands, name)}
-        self.assertEqual(ours, {"client", "close", "from_url", "persist"}, "each needs a test of redis-py's meaning")
+        self.assertEqual(ours, {"client", "close", "from_url", "persist"})  # only phonon's client has another meaning
 
     def test_persist_removes_the_ttl(self) -> None:
         for key in self.name, "time":
@@ -59,13 +60,22 @@ class SurfaceTest(Case):
         self.assertEqual(self.client.persist("ECHO", "text"), b"text")
         self.assertEqual(self.client.persist("PING", within=60), b"PONG")
 
-    def test_client_is_phonons_attribute_and_redis_pys_method(self) -> None:
-        self.assertIs(self.client.client, self.client)
-        self.client.set(self.name, 1)
-        with self.client.client() as single:
-            self.assertEqual(single.get(self.name), b"1")
-            single.select(2)
-            self.assertEqual((single.get(self.name), self.client.get(self.name)), (None, b"1"))
+    def test_subclass_overrides_released_methods_and_chooses_its_metaclass(self) -> None:
+        class Own(phonond.Client, metaclass=type("Singleton", (type,), {})):
+            def connect(self, *args: Any) -> Any:
+                self.last = super().connect(*args)
+                return self.last
+
+        with Own(nodes()) as client:
+            client.client.ping()
+            self.assertIn(str(client.last.address), nodes())
+
+    def test_mocks_accept_released_calls(self) -> None:
+        process = mock.create_autospec(phonond.Process)(30, "host", heartbeat_interval=1)
+        process.lock("a", block=False)
+        process.lock.assert_called_once()
+        client = mock.MagicMock(spec=phonond.Client)
+        self.assertIs(phonond.Process(client).client, client)
 
     def test_internals_are_reachable_but_not_shown(self) -> None:
         process = self.process()
@@ -76,12 +86,13 @@ class SurfaceTest(Case):
             for name in INTERNAL[cls.__name__].split():
                 self.assertTrue(hasattr(each, name), name)
                 self.assertNotIn(name, public(each) | public(cls) | completed)
+        self.assertEqual(public(self.client) - public(redis.Redis), {"db", "execute", "timeout"})
         self.assertEqual(public(phonond), {*phonond.__all__, "exceptions"})
         self.assertEqual(public(phonond.asyncio), set(phonond.asyncio.__all__))
 
     def test_released_attributes_of_a_client_can_be_set_and_patched(self) -> None:
         self.client.patience, self.client.timeout = 70, 80
-        self.assertEqual((self.client._pool.reply_timeout, self.client._pool.timeout), (70, 80))
+        self.assertEqual((self.client.reply_timeout, self.client.timeout), (70, 80))
         with mock.patch.object(self.client, "borrow", side_effect=ZeroDivisionError):
             self.assertRaises(ZeroDivisionError, self.client.ping)
         self.assertTrue(self.client.ping())

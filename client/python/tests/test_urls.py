@@ -69,7 +69,9 @@ class FilesTest(unittest.TestCase):
                     if "error" in case:
                         self.assert_refused(case["error"], lambda: way(url, **given))
                     else:
-                        self.assertEqual(settings(way(url, **given)), {**case, "addrs": sorted(case["addrs"])})
+                        want = {**case, "addrs": sorted(case["addrs"])}
+                        want.update((key, f"{self.files}/{case[key]}") for key in case.keys() & {"ca", "cert", "key"})
+                        self.assertEqual(settings(way(url, **given)), want)
 
     def test_arguments_that_equal_a_default_can_disagree(self) -> None:
         for name, value in ("db", 0), ("port", 6379), ("ssl", False), ("ssl_check_hostname", False):

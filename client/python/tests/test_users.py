@@ -93,7 +93,7 @@ class ApplicationUpdateTest(Application, test_update.UpdateTest):
 
     def test_application_asks_only_once_for_the_size_limit(self) -> None:
         for size in 2 << 20, 3 << 20:
-            self.app._pool.check_size(self.name, size)
+            self.app.check_size(self.name, size)
         self.expected_denials = [("config|get", 1)]
 
 

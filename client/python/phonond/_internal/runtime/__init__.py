@@ -7,5 +7,5 @@
     coroutines  runs the coroutines that the application's callbacks return
     forks       notices a fork, and resets objects in the child
     pools       turns the SIGTERM of multiprocessing's Pool.terminate into a normal exit
-    signatures  the signatures that help shows
+    surface     what dir and help show
 """

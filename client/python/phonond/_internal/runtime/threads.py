@@ -13,7 +13,7 @@ from . import forks
 from .background import Signal
 from .claims import Latch
 from .coroutines import in_callback
-from .signatures import undocumented
+from .surface import undocumented
 
 logger = logging.getLogger("phonond")
 

@@ -1,5 +1,6 @@
 """The TLS options of a URL or a client directory."""
 
+import os
 import ssl
 from typing import Any, Dict, Mapping
 
@@ -29,4 +30,6 @@ def verifying(options: Mapping[str, Any]) -> Dict[str, Any]:
         raise ConfigError(f"cannot load ssl_certfile from {certificate} with ssl_keyfile from "
                           f"{key or 'the same file'}: {error}") from None
     verifies = options.get("ssl_cert_reqs", "required") not in (None, "none", ssl.CERT_NONE)
-    return {"ssl_check_hostname": verifies, **options, "ssl": True}
+    # redis-py opens the files at each connection, perhaps after a chdir.
+    paths = {name: os.path.join(os.getcwd(), options[name]) for name in FILES if options.get(name)}
+    return {"ssl_check_hostname": verifies, **options, **paths, "ssl": True}

@@ -27,11 +27,10 @@ _capture = _Capture()
 
 
 class Commands(redis.Redis):  # type: ignore[misc]
-    """Sends commands through a Client's execute and its Pool."""
+    """Sends commands through a Client."""
 
-    def __init__(self, execute: Callable[..., Any], client: Pool, settings: Settings) -> None:
+    def __init__(self, client: Pool, settings: Settings) -> None:
         super().__init__(connection_pool=settings)
-        self._execute = execute
         self._client = client
 
     def execute_command(self, *args: Any, **options: Any) -> Any:
@@ -44,7 +43,7 @@ class Commands(redis.Redis):  # type: ignore[misc]
             with self._client.link() as link:
                 [reply] = checked(link.pipeline([args], binary=[0]))
         else:
-            reply = self._execute(*args)
+            reply = self._client.execute(*args)
         return convert(self.response_callbacks, (args, options), reply)
 
     def pipeline(self, transaction: bool = True, shard_hint: Any = None) -> Pipeline:
@@ -55,15 +54,6 @@ class Commands(redis.Redis):  # type: ignore[misc]
 
     def monitor(self) -> Monitor:
         return Monitor(self._client, self.connection_pool.get_encoder())
-
-    def client(self) -> Any:
-        """Returns a plain client with one connection to a node that responds. It has state, so it cannot fail over."""
-        link = self._client.connect()
-        link.close()
-        settings = self.connection_pool
-        options = {**settings.connection_kwargs, **link.address._asdict(), "socket_timeout": self._client.timeout}
-        return redis.Redis(connection_pool=Settings(connection_class=settings.connection_class, **options),
-                           single_connection_client=True)
 
 
 def capture(key: str, write: Callable[[], object]) -> Optional[bytes]:

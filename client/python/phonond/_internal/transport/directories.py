@@ -23,7 +23,6 @@ def is_path(text: str) -> bool:
 
 def read(directory: Path, given: Mapping[str, Any]) -> Tuple[Mapping[str, List[str]], Dict[str, Any]]:
     """Returns the addresses by region, and Client's options, among which the given ones take precedence."""
-    directory = directory.absolute()  # redis-py opens the files at each connection, perhaps after a chdir
     settings = _settings(directory / SETTINGS)
     options = {option: str(directory / settings[name]) for name, option in _CERTIFICATES.items() if name in settings}
     tls = given.get("ssl", bool(options) or any(name in given for name in FILES))

@@ -4,7 +4,7 @@ import threading
 import time
 import weakref
 from contextlib import contextmanager
-from typing import Any, Callable, Dict, Iterator, List, Optional, Sequence, Tuple
+from typing import Any, Callable, Dict, Iterator, List, Optional, Sequence, Tuple, cast
 
 import redis
 from redis.connection import Connection
@@ -19,22 +19,19 @@ from .watchdog import Watchdog
 # Initial and maximum retry delay, in seconds. The delay doubles after each attempt.
 FIRST_PAUSE, LONGEST_PAUSE = 0.05, 1.0
 
-# Maximum number of idle connections in the pool.
-MAX_IDLE_CONNECTIONS = 10
-
 # Every node accepts arguments of this size, in bytes.
 SMALLEST_ARGUMENT_LIMIT = 64 << 10
 
 
 class Pool:
-    """The side of a Client that the package uses. It is thread-safe.
+    """The base of Client that the package uses, and that users do not see. It is thread-safe.
 
     :param dial: connects to a node with redis-py's connection options
     """
 
     def __init__(
         self, nodes: Nodes, dial: Callable[[Address, Dict[str, Any]], Connection], options: Dict[str, Any],
-        timeout: float, reply_timeout: float, pipeline_timeout: float,
+        timeout: float, reply_timeout: float, pipeline_timeout: float, max_idle: int,
     ) -> None:
         self.db: int = options["db"]
         self.timeout = timeout
@@ -44,6 +41,7 @@ class Pool:
         self.accepted_size = SMALLEST_ARGUMENT_LIMIT
         self._nodes = nodes
         self._dial = dial
+        self._max_idle = max_idle
         self._options = options
         self._config_forbidden = False
         self._mu = threading.RLock()
@@ -76,12 +74,13 @@ class Pool:
         with self.link() as link:
             return link.call(*args)
 
-    def persist(self, *args: Any, waits: float = 0.0, within: Optional[float] = None) -> Any:
+    def persist(self, name: str, first: Any, *rest: Any, waits: float = 0.0, within: Optional[float] = None) -> Any:
         """Sends a command, retrying on other nodes until one replies.
 
-        Use it only for commands that are safe to apply twice, or late.
+        Use it only for commands that are safe to apply twice, or late. It needs an argument, because a single word is
+        a key to Client.persist.
         """
-        return self.attempts(*args, waits=waits, within=within)[0]
+        return self.attempts(name, first, *rest, waits=waits, within=within)[0]
 
     def attempts(self, *args: Any, waits: float = 0.0, within: Optional[float] = None) -> Tuple[Any, int]:
         """Like persist, but also returns how many attempts may have reached a node."""
@@ -152,7 +151,7 @@ class Pool:
             try:
                 self.persist("PING", bytes(size), within=self.reply_timeout)
             except (redis.ResponseError, UnknownOutcomeError) as error:
-                self.persist("PING")  # raises if the cause is an outage rather than the size
+                self.attempts("PING")  # raises if the cause is an outage rather than the size
                 raise TooLargeError(f"{key} has {size} bytes, which exceeds the nodes' resp.max_bulk") from error
             limit = size
 
@@ -254,7 +253,7 @@ class Pool:
         if link.closed:
             return self.leave(link.address)
         with self._mu:
-            if not self._closed and len(self._idle) < MAX_IDLE_CONNECTIONS:
+            if not self._closed and len(self._idle) < self._max_idle:
                 self._idle.append(link)
                 return
         link.close()
@@ -267,3 +266,8 @@ class Pool:
             self._idle = [link for link in self._idle if link.address != address]
         for link in left:
             link.close()
+
+
+def pool_of(client: object) -> Pool:
+    """Returns a Client as the Pool that it is. Its stub omits that base."""
+    return cast(Pool, client)

@@ -24,4 +24,4 @@ def resolve(hosts: Hosts, given: Dict[str, Any]) -> Tuple[Mapping[str, Sequence[
     if urls.resembles(text):
         addresses, options = urls.read(text, given)
         return {"": addresses}, options
-    return directories.read(Path(text), given) if has_settings(hosts) else ({"": [text]}, given)
+    return directories.read(Path(text.strip()), given) if has_settings(hosts) else ({"": [text]}, given)

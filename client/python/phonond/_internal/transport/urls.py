@@ -16,12 +16,12 @@ DATABASES = 16
 _VERIFYING = {"ssl_cert_reqs": ("required", "cert_required"), "ssl_check_hostname": ("true", "yes", "on", "1")}
 
 _URL = re.compile(r"(?P<scheme>rediss?)://(?P<authority>[^/?#]*)(?P<rest>.*)", re.IGNORECASE | re.DOTALL)
-_HOST = re.compile(r"(?:(?P<name>[\w.-]+)|\[(?P<ipv6>[^\]]+)\])(?::(?P<port>[^:]*))?")
+_HOST = re.compile(r"(?:(?P<name>[\w.-]+)|\[(?P<ipv6>[^\]]+)\])(?::(?P<port>[^:]*))?", re.ASCII)
 
 
 def resembles(text: str) -> bool:
     """Whether text is meant as a URL, even if it is mistyped."""
-    return re.search(r"://|^\s*rediss?(:/|//)", text, re.IGNORECASE) is not None or "@" in text and not isdir(text)
+    return bool(re.search(r"://|^\s*rediss?(:/|//)", text, re.I) or re.search("[@=]", text) and not isdir(text))
 
 
 def read(url: str, given: Mapping[str, Any]) -> Tuple[List[str], Dict[str, Any]]:
@@ -100,15 +100,15 @@ def _parameters(query: str) -> Dict[str, str]:
     found: Dict[str, str] = {}
     for pair in filter(None, query.split("&")):
         name, equals, value = pair.partition("=")
-        if not equals:
-            raise _invalid("each parameter must be NAME=VALUE")
+        if not equals or ";" in pair:
+            raise _invalid("each parameter must be NAME=VALUE, with & between them")
         if name not in ("db", *FILES, *_VERIFYING):
             raise _invalid(f"unknown parameter {name[:40]}: a URL takes {', '.join(FILES)}; pass others as arguments")
         if name in found or not value:
             raise _invalid(f"the parameter {name} needs exactly one value")
-        if name in _VERIFYING and value.lower() not in _VERIFYING[name]:
-            raise _invalid(f"{name} cannot turn verification off: name the cluster's CA in ssl_ca_certs")
         found[name] = _decode(value.replace("+", " "), f"the parameter {name}")
+        if name in _VERIFYING and found[name].lower() not in _VERIFYING[name]:
+            raise _invalid(f"{name} cannot turn verification off: name the cluster's CA in ssl_ca_certs")
     return found
 
 

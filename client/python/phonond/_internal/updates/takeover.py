@@ -186,7 +186,7 @@ class Takeover:
         rows = self._list("ready", exact + loose, PAGE) if self._scheduler.support.likely() else None
         if rows is None and (not routine or now() >= self._pending_at):
             self._pending_at = now() + jitter(self._session.ttl / 2) - INTERVAL / 2
-            rows = {replies.text(name): (None, 0) for name in self._session.client.persist("REF.PENDING")}
+            rows = {replies.text(name): (None, 0) for name in self._session.client.attempts("REF.PENDING")[0]}
         return rows
 
     def _orphans(self, routine: bool) -> List[Job]:
