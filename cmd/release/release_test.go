@@ -16,7 +16,7 @@ import (
 func TestChartAndManualNameTheLastRelease(t *testing.T) {
 	for file, want := range map[string]string{
 		"scripts/package/chart/Chart.yaml": "\nversion: " + Last + "\nappVersion: " + Last + "\n",
-		"docs/operate/deploy.md":           "/phonond:" + Last + "\n",
+		"docs/operate/kubernetes.md":       "/phonond:" + Last + "\n",
 	} {
 		if text, err := os.ReadFile("../../" + file); err != nil || !strings.Contains(string(text), want) {
 			t.Errorf("%s lacks %q (error: %v)", file, want, err)

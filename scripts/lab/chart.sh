@@ -1,5 +1,5 @@
 #!/bin/bash
-# Checks the Helm chart and the manifest against a real kube-apiserver, under the Pod Security Standard "restricted".
+# Checks the Helm chart and the manifest against Kubernetes' control plane, under the Pod Security Standard "restricted".
 # It runs in a network namespace of its own. The tests are the functions test_* in e2e/kubernetes/chart.
 #
 # With -update, it first generates the manifest and the chart's copy of the alerts. Further arguments select tests.
@@ -8,20 +8,20 @@ set -euo pipefail
 if [ -z "${CHART_INSIDE-}" ]; then
 	CHART_INSIDE=1 exec unshare --map-root-user --net "$0" "$@"
 fi
-# The tests upgrade from 0.5.0, whose chart neither checks maxMemory nor restricts the mounted keys.
-checkout=$PWD chart=$PWD/scripts/package/chart plain=$PWD/scripts/package/kubernetes release=45607898
+checkout=$PWD chart=$PWD/scripts/package/chart plain=$PWD/scripts/package/kubernetes tests=$PWD/scripts/lab/e2e/kubernetes/chart
 dir=$(mktemp -d)
 trap 'kill -9 $(jobs -p) 2>/dev/null; wait 2>/dev/null; rm -rf "$dir"' EXIT
 PATH=$PWD/bin:$plain:$PATH
 unset PHONOND_VECTORS
 export KUBECONFIG=$dir/kubeconfig HOME=$dir
-for file in scripts/lab/e2e/kubernetes/chart/*.sh; do
+for file in "$tests"/*.sh; do
 	. "$file"
 done
 
+# kubectl waits for no claim, and could not change the image of the Job that binds one.
 manifest() {
 	echo '# Generated from the Helm chart with its default values: make chart CHART=-update'
-	helm template phonond "$chart" | grep -v '^# Source: ' | sed 1d
+	helm template phonond "$chart" | sed '1d; /^# Source: .*backup-bind/,/^---/d; /^# Source: /d; /^$/d'
 }
 # A chart can read only its own files, and a symbolic link would break in a copy of its directory.
 alerts() {
@@ -37,33 +37,19 @@ manifest | diff -u "$plain/phonond.yaml" - || fail 'the manifest differs from th
 alerts | diff -u "$chart/files/alerts.yaml" - || fail "the chart's alerts are outdated: run make chart CHART=-update"
 helm lint --quiet --strict "$chart"
 
-git archive "$release" scripts/package | tar -x -C "$dir"
-released=$dir/scripts/package
+# The chart of 0.5.0 neither checks maxMemory nor restricts the mounted keys. That of 0.6.0 has a shared budget.
+v050=$dir/0.5.0 v060=$dir/0.6.0
+git archive --prefix 0.5.0/ 45607898:scripts/package | tar -x -C "$dir"
+git archive --prefix 0.6.0/ 970ec9a3:scripts/package | tar -x -C "$dir"
 cd "$dir"
-ip link set lo up
-openssl genrsa -out accounts.key 2048 2>/dev/null
-echo 'token,admin,1,system:masters' >tokens.csv
-etcd --data-dir etcd >etcd.log 2>&1 &
-kube-apiserver --etcd-servers http://127.0.0.1:2379 --cert-dir certs --token-auth-file tokens.csv --authorization-mode RBAC \
-	--service-account-key-file accounts.key --service-account-signing-key-file accounts.key --service-account-issuer test \
-	--bind-address 127.0.0.1 --advertise-address 192.0.2.1 --endpoint-reconciler-type none --service-cluster-ip-range 10.0.0.0/24 \
-	>apiserver.log 2>&1 &
-{
-	kubectl config set-cluster test --server https://127.0.0.1:6443 --insecure-skip-tls-verify
-	kubectl config set-credentials admin --token token
-	kubectl config set-context test --cluster test --user admin
-	kubectl config use-context test
-} >/dev/null
-until kubectl get --raw /readyz >/dev/null 2>&1; do
-	[ $SECONDS -lt 180 ] || { tail apiserver.log etcd.log >&2; exit 1; }
-	sleep 1
-done
+start_kubernetes
 
 [ $# != 0 ] || set -- $(compgen -A function test_)
-tests=0
+count=0
 for test in "$@"; do
 	echo "--- $test"
-	enter "test-$((++tests))"
+	enter "test-$((++count))"
 	"$test"
+	stop_workers
 done
 echo "--- the chart and the manifest are valid"

@@ -184,7 +184,7 @@ rollout: image-tools lab ## Creates, updates and scales a cluster as Kubernetes 
 
 # CHART=-update generates the manifest from the chart.
 .PHONY: chart
-chart: build bin/kubernetes/bin/helm ## Validates the Helm chart and the manifest against a real kube-apiserver. Needs micromamba.
+chart: build bin/kubernetes/bin/helm ## Tests the Helm chart and its manual against Kubernetes' control plane. Needs micromamba.
 	PATH='$(CURDIR)/bin/kubernetes/bin':"$$PATH" scripts/lab/chart.sh $(CHART)
 
 bin/kubernetes/bin/helm:

@@ -2,7 +2,7 @@
 
 # The name of the Service and of the pods. The regions after the first append their own names.
 name: phonond
-# The cluster's name, as given to "phonond cert --cluster".
+# The cluster's name, as given to "phonond cert --cluster". It cannot change.
 cluster: prod
 
 # The region of this release. By default, the first.
@@ -25,6 +25,7 @@ image: phonond
 # The Secrets for that registry, such as [{name: registry}].
 imagePullSecrets: []
 
+# Each node's volume. To enlarge it later, follow docs/operate/kubernetes.md.
 storage:
   size: 10Gi
   class: ""

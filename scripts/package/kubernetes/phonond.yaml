@@ -156,7 +156,6 @@ spec:
         accessModes: [ReadWriteOnce]
         resources:
           requests: {storage: 10Gi}
-
 ---
 # The jobs of several regions take turns, and only the first makes a backup.
 apiVersion: batch/v1

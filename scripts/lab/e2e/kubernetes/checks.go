@@ -19,10 +19,11 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// checkDocumentedCommands runs the "kubectl exec" commands of the manual and the kustomization.
+// checkDocumentedCommands runs the "kubectl exec" commands in the text of the manual and the kustomization. It omits
+// the manual's code blocks, which change the cluster.
 func (s *statefulSet) checkDocumentedCommands() error {
-	for _, file := range []string{"docs/operate/deploy.md", filepath.Join(kubemanifest.Dir, "kustomization.yaml")} {
-		commands, err := container.Documented(file, `kubectl exec \S+ -- `)
+	for _, file := range []string{"docs/operate/kubernetes.md", filepath.Join(kubemanifest.Dir, "kustomization.yaml")} {
+		commands, err := container.Documented(file, "(?:`|# +)kubectl exec \\S+ -- ")
 		if err != nil {
 			return err
 		}

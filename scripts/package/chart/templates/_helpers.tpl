@@ -81,23 +81,3 @@ or is the next argument, and the last occurrence counts. The schema admits only 
 - {name: PHONONCTL_KEY, value: /secrets/client.key}
 {{- end }}
 {{- end }}
-
-{{- /*
-The nodes' container before an upgrade. It is empty for an installation and for "helm template". The release of a parent
-chart can have several StatefulSets of nodes, so a subchart also goes by the cluster and the region.
-*/}}
-{{- define "phonond.installed" }}
-{{- $found := dict }}
-{{- if .Release.IsUpgrade }}
-{{- $cluster := print "--cluster-name=" .Values.cluster }}
-{{- $region := print "--region=" (include "phonond.region" . | fromJson).name }}
-{{- range (lookup "apps/v1" "StatefulSet" .Release.Namespace "").items }}
-{{- if eq (dig "metadata" "annotations" "meta.helm.sh/release-name" "" .) $.Release.Name }}
-{{- range .spec.template.spec.containers }}
-{{- if and (eq .name "phonond") (or $.Chart.IsRoot (and (has $cluster .args) (has $region .args))) }}{{ $found = . }}{{ end }}
-{{- end }}
-{{- end }}
-{{- end }}
-{{- end }}
-{{- toJson $found }}
-{{- end }}

@@ -15,12 +15,13 @@
 {{- end }}
 {{- end }}
 
-{{- /* The bytes in a quantity of Kubernetes, such as 1Gi or 2e9. */}}
+{{- /* The bytes in a quantity of Kubernetes, such as 1Gi or 2e9. Takes a list of the value's name and the quantity. */}}
 {{- define "phonond.quantityBytes" }}
-{{- $number := regexFind `^\+?(\d+\.?\d*|\.\d+)([eE][+-]?\d+)?` . }}
+{{- $quantity := last . }}
+{{- $number := regexFind `^\+?(\d+\.?\d*|\.\d+)([eE][+-]?\d+)?` $quantity }}
 {{- $units := dict "" 1 "m" 1e-3 "k" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "Ki" 0x1p10 "Mi" 0x1p20 "Gi" 0x1p30 "Ti" 0x1p40 }}
-{{- $unit := trimPrefix $number . | get $units }}
-{{- if not (and $number $unit) }}{{ fail (printf "resources.memory: %q is not a quantity such as 512Mi or 4Gi" .) }}{{ end }}
+{{- $unit := trimPrefix $number $quantity | get $units }}
+{{- if not (and $number $unit) }}{{ fail (printf "%s: %q is not a quantity such as 512Mi or 4Gi" (first .) $quantity) }}{{ end }}
 {{- mulf $number $unit | ceil | int64 }}
 {{- end }}
 
@@ -28,7 +29,7 @@
 {{- define "phonond.memory" }}
 {{- $max := get (include "phonond.flags" .flags | fromJson) "max-memory" }}
 {{- $limit := .limit | default "0" }}
-{{- $bytes := dict "maxBytes" (include "phonond.sizeBytes" $max) "limitBytes" (include "phonond.quantityBytes" $limit) }}
+{{- $bytes := dict "maxBytes" (include "phonond.sizeBytes" $max) "limitBytes" (include "phonond.quantityBytes" (list "resources.memory" $limit)) }}
 {{- merge (dict "max" $max "limit" $limit) $bytes | toJson }}
 {{- end }}
 

@@ -32,17 +32,27 @@ tolerations: {{ toJson . }}
 {{- end }}
 {{- end }}
 
-{{- /* Selects the nodes in this namespace, which share one disruption budget and the workers. */}}
-{{- define "phonond.nodes" }}
-{{- $together := include "phonond.together" . | fromYamlArray }}
-{{- if eq (len $together) 1 }}matchLabels: {app: {{ first $together }}}
-{{- else }}matchExpressions: [{key: app, operator: In, values: {{ toJson $together }}}]
+{{- /* The fields of the pods that mount the backup's volume. They share a placement, because the first decides its zone. */}}
+{{- define "phonond.backupPodSettings" -}}
+restartPolicy: Never
+securityContext: {runAsNonRoot: true, runAsUser: 10001, fsGroup: 10001, seccompProfile: {type: RuntimeDefault}}
+{{- include "phonond.podSettings" . }}
+{{- with (.Values.affinity).nodeAffinity }}
+affinity: {nodeAffinity: {{ toJson . }}}
+{{- end }}
+{{- end }}
+
+{{- /* Selects the pods of a list of StatefulSets. */}}
+{{- define "phonond.selector" }}
+{{- if eq (len .) 1 }}matchLabels: {app: {{ first . }}}
+{{- else }}matchExpressions: [{key: app, operator: In, values: {{ toJson . }}}]
 {{- end }}
 {{- end }}
 
 {{- /* The affinity in the values, plus the term that keeps the nodes on different workers. */}}
 {{- define "phonond.affinity" }}
-{{- $term := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" (include "phonond.nodes" . | fromYaml) }}
+{{- $nodes := include "phonond.together" . | fromYamlArray | include "phonond.selector" | fromYaml }}
+{{- $term := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" $nodes }}
 {{- $kind := "requiredDuringSchedulingIgnoredDuringExecution" }}
 {{- if eq (.Values.podAntiAffinityPreset | default "hard") "soft" }}
 {{- $term = dict "weight" 100 "podAffinityTerm" $term }}

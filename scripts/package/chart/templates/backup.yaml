@@ -44,12 +44,7 @@ spec:
         metadata:
           {{- include "phonond.podMetadata" (dict "root" . "app" (print $name "-backup")) | nindent 10 }}
         spec:
-          restartPolicy: Never
-          securityContext: {runAsNonRoot: true, runAsUser: 10001, fsGroup: 10001, seccompProfile: {type: RuntimeDefault}}
-          {{- with include "phonond.podSettings" . }}{{ trim . | nindent 10 }}{{ end }}
-          {{- with (.Values.affinity).nodeAffinity }}
-          affinity: {nodeAffinity: {{ toJson . }}}
-          {{- end }}
+          {{- include "phonond.backupPodSettings" . | nindent 10 }}
           containers:
             - name: backup
               image: {{ .Values.backup.image | default .Values.image }}

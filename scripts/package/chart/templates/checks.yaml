@@ -1,5 +1,4 @@
 {{- /* Rejects the values that the schema cannot. This template has no output. */}}
-{{- $installed := include "phonond.installed" . | fromJson }}
 
 {{- range $key := list "commonLabels" "podLabels" }}
 {{- if hasKey (get $.Values $key | default dict) "app" }}
@@ -28,23 +27,6 @@
 {{- end }}
 {{- end }}
 
-{{- /* Under another name, a region's nodes would start without their data, and the others would not find them. */}}
-{{- with $installed.args }}
-{{- $flags := join " " . }}
-{{- $runs := regexFind `--region=\S+` $flags | trimPrefix "--region=" }}
-{{- $wanted := (include "phonond.region" $ | fromJson).name }}
-{{- if ne $runs $wanted }}
-{{- fail (printf "this release runs the region %s, and cannot change to %s: to remove a region, uninstall its release" $runs $wanted) }}
-{{- end }}
-{{- $hosts := regexFind `--regions=\S+` $flags }}
-{{- range include "phonond.regions" $ | fromYamlArray }}
-{{- $name := regexFind (printf `[=;]%s=[^.]+` .name) $hosts | splitList "=" | last | trimSuffix "-0" }}
-{{- if and $name (ne $name .resource) }}
-{{- fail (printf "this would rename the StatefulSet %s to %s: add \"fullnameOverride: %s\" to the region %s" $name .resource $name .name) }}
-{{- end }}
-{{- end }}
-{{- end }}
-
 {{- $memory := include "phonond.wantedMemory" . | fromJson }}
 {{- range list (include "phonond.maxMemory" .) $memory.max }}
 {{- if not (include "phonond.sizeBytes" .) }}
@@ -54,6 +36,7 @@
 
 {{- /* A release that already has too little memory can be upgraded, unless that makes it worse. */}}
 {{- with include "phonond.memoryExcess" . }}
+{{- $installed := include "phonond.installed" $ | fromJson | dig "container" dict }}
 {{- $had := include "phonond.memory" (dict "flags" $installed.args "limit" (dig "resources" "limits" "memory" "" $installed)) | fromJson }}
 {{- $limit := int64 $had.limitBytes }}
 {{- if or (not $limit) (lt (int64 $memory.limitBytes) $limit) (gt (int64 $memory.maxBytes) (int64 $had.maxBytes)) }}

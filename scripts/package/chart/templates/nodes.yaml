@@ -48,18 +48,6 @@ spec:
     - {name: gossip, port: 7946}
     - {name: gossip-udp, port: 7946, protocol: UDP}
     - {name: http, port: 8379}
-{{- if eq $name (include "phonond.together" . | fromYamlArray | first) }}
----
-# A group needs a quorum of its voters, so only one node at a time may be evicted.
-apiVersion: policy/v1
-kind: PodDisruptionBudget
-metadata:
-  {{- include "phonond.metadata" (dict "root" . "name" $name) | nindent 2 }}
-spec:
-  maxUnavailable: 1
-  selector:
-    {{- include "phonond.nodes" . | nindent 4 }}
-{{- end }}
 ---
 apiVersion: apps/v1
 kind: StatefulSet

@@ -27,6 +27,15 @@ expect() {
 	[ "$got" = "$3" ] || fail "$1 $2 is '$got', want '$3'"
 }
 
+# eventually COMMAND... waits until a command succeeds.
+eventually() {
+	local deadline=$((SECONDS + 180)) output
+	until output=$("$@" 2>&1); do
+		[ $SECONDS -lt $deadline ] || fail "$*: $output"
+		sleep 0.2
+	done
+}
+
 # refuses MESSAGE ARGUMENT... checks that helm fails with a message.
 refuses() {
 	local message=$1 output

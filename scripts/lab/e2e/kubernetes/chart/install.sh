@@ -1,23 +1,12 @@
 # Tests of installations, and of the values that reach the pods and the Service.
 
-test_the_manifest_replaces_that_of_the_last_release() {
+test_the_manifest_replaces_that_of_0_5_0() {
 	NS=$namespace eval "$(sed -n 's/^# *\(HOSTS=.*\|phonond cert .*\)/\1/p' "$plain/kustomization.yaml")" >/dev/null
-	for files in "$released/kubernetes" "$plain"; do
+	for files in "$v050/kubernetes" "$plain"; do
 		cp "$files"/*.yaml .
 		kubectl apply --warnings-as-errors -k . >/dev/null
 	done
 	check_node phonond
-}
-
-test_the_command_of_the_manual_installs_the_chart() {
-	(cd "$checkout" && eval "$(grep '^helm install ' docs/operate/deploy.md)") >/dev/null
-	[[ $(field statefulset/phonond '{..image}') == registry.example.com/* ]] || fail "the image is not from the registry"
-}
-
-test_a_default_installation_grows_to_five_nodes() {
-	install phonond
-	install phonond --set 'regions[0].name=main,regions[0].size=5'
-	expect statefulset/phonond '{.spec.replicas}' 5
 }
 
 test_clients_can_do_without_tls() {
@@ -62,7 +51,7 @@ test_nodes_and_backups_get_pull_secrets_placement_and_a_service_account() {
 
 	apply "$chart" phonond --set serviceAccount.name=existing
 	expect statefulset/phonond '{..serviceAccountName}' existing
-	expect serviceaccounts '{.items}' '[]'
+	expect serviceaccounts '{.items[*].metadata.name}' default
 }
 
 test_affinity_and_zone_spread_add_to_the_rule_of_one_node_per_worker() {
@@ -88,7 +77,7 @@ test_labels_and_annotations_reach_every_object_and_pod() {
 	apply "$chart" phonond
 	apply "$chart" phonond --set commonLabels.team=a,commonAnnotations.owner=b,podLabels.tier=c,podAnnotations.mesh=d \
 		--set serviceAccount.create=true,networkPolicy.enabled=true
-	expect $kinds '{range .items[*]}{.metadata.labels.team}{.metadata.annotations.owner}{.metadata.labels.tier} {end}' \
+	expect $kinds '{range .items[?(@.metadata.annotations.meta\.helm\.sh/release-name)]}{.metadata.labels.team}{.metadata.annotations.owner}{.metadata.labels.tier} {end}' \
 		'ab ab ab ab ab ab ab ab ab '
 	expect statefulset/phonond '{..template.metadata.labels} {..template.metadata.annotations}' \
 		'{"app":"phonond","team":"a","tier":"c"} {"mesh":"d","owner":"b"}'
@@ -118,5 +107,20 @@ test_a_mirror_gets_its_password_and_ca_from_a_further_secret() {
 			fail "the node does not read the mirror's $file"
 		fi
 		mv hidden "pod/mirror/$file"
+	done
+}
+
+test_the_claim_for_backups_is_bound_before_the_first_backup() {
+	start_workers
+	apply "$chart" phonond --wait --timeout 60s
+	expect pvc/phonond-backup '{.status.phase}' Bound
+	local command
+	read -ra command <<<"$(field jobs '{..command[*]}')"
+	"${command[@]#/}" >/dev/null
+}
+
+test_helm_template_changes_the_image_although_a_job_is_immutable() {
+	for image in first second; do
+		helm template "$chart" --set image=$image | kubectl apply --warnings-as-errors -f - >/dev/null
 	done
 }

@@ -36,7 +36,7 @@ test_max_memory_is_at_most_two_fifths_of_the_limit() {
 }
 
 test_a_release_with_too_little_memory_upgrades_unless_it_gets_worse() {
-	apply "$released/chart" phonond --set maxMemory=512mb
+	apply "$v050/chart" phonond --set maxMemory=512mb
 	apply "$chart" phonond --set maxMemory=512mb
 	grep -q 'Caution: maxMemory 512mb is more than two fifths' notes.txt || fail "the notes do not warn"
 	refuses 'more than two fifths' upgrade phonond "$chart" --set maxMemory=513mb
@@ -51,6 +51,6 @@ test_max_memory_is_checked_in_every_form_of_its_flag() {
 		refuses 'maxMemory 4gb is more than two fifths' template "$chart" --set "flags={$flags}" --skip-schema-validation
 	done
 
-	apply "$released/chart" phonond --set 'flags={--max-memory,512mb}' --skip-schema-validation
+	apply "$v050/chart" phonond --set 'flags={--max-memory,512mb}' --skip-schema-validation
 	apply "$chart" phonond --set maxMemory=512mb
 }

@@ -20,7 +20,7 @@ expect_files() {
 test_removing_the_first_region_renames_no_other() {
 	three_regions
 	for region in east west north; do
-		apply "$released/chart" $region -f regions.yaml --set region=$region
+		apply "$v050/chart" $region -f regions.yaml --set region=$region
 		follow_notes
 	done
 	local identity='{.metadata.uid} {.spec.serviceName}' before
@@ -40,7 +40,7 @@ test_removing_the_first_region_renames_no_other() {
 	done
 	expect statefulsets '{.items[*].metadata.name}' 'phonond-north phonond-west'
 	expect statefulset/phonond-west "$identity" "$before"
-	expect poddisruptionbudgets '{.items[*].spec.selector..values}' '["phonond-west","phonond-north"]'
+	expect poddisruptionbudgets '{.items[*].spec.selector..app}' 'phonond-north phonond-west'
 	[[ ${node[*]} == *' --regions=west=phonond-west-0.phonond-west-nodes,'* ]] || fail "north does not find west: ${node[*]}"
 }
 

@@ -1,15 +1,16 @@
-# Tests of upgrades from the chart of the last release.
+# Tests of upgrades from the chart of 0.5.0.
 
-# snapshot prints the identity and the content of all objects, and of the Secret.
+# snapshot prints the identity and the content of the chart's lasting objects, and of the Secret.
 snapshot() {
 	kubectl get statefulsets,services,poddisruptionbudgets,cronjobs,configmaps,persistentvolumeclaims,serviceaccounts,networkpolicies \
+		-l app.kubernetes.io/managed-by=Helm \
 		-o "jsonpath={range .items[*]}{.kind} {.metadata.name} {.metadata.uid} {.metadata.labels} {.spec} {.data}{'\n'}{end}"
 	field secret/phonond "{.metadata.uid} {.data}{'\n'}"
 }
 
 # With --reuse-values, the chart does not get the defaults of its new values.
-test_an_upgrade_from_the_last_release_changes_no_object() {
-	apply "$released/chart" phonond
+test_an_upgrade_from_0_5_0_changes_no_object() {
+	apply "$v050/chart" phonond
 	follow_notes
 	snapshot >before
 	for values in --reuse-values --reset-values; do
@@ -19,7 +20,7 @@ test_an_upgrade_from_the_last_release_changes_no_object() {
 	check_node phonond
 }
 
-test_an_upgrade_of_regions_from_the_last_release_changes_only_the_mounted_keys() {
+test_an_upgrade_of_regions_from_0_5_0_changes_only_the_mounted_keys() {
 	cat >regions.yaml <<-'END'
 		regions:
 		- {name: east, size: 2, nodeSelector: {topology.kubernetes.io/region: us-east-1}, domain: locks.svc.east.example}
@@ -33,7 +34,7 @@ test_an_upgrade_of_regions_from_the_last_release_changes_only_the_mounted_keys()
 	# Helm 3 applies on the client, and Helm 4 on the server.
 	local -A server_side=([east]=true [west]=false [north]=true)
 	for region in east west north; do
-		apply "$released/chart" $region -f regions.yaml --set region=$region --server-side=${server_side[$region]}
+		apply "$v050/chart" $region -f regions.yaml --set region=$region --server-side=${server_side[$region]}
 		follow_notes
 	done
 	snapshot | sed "$volume" >before
@@ -52,7 +53,7 @@ test_an_upgrade_keeps_the_files_that_an_operator_has_added_to_the_secret() {
 	three_regions
 	local mirror='{east: {addresses: [a], password_file: /secrets/east}, west: {addresses: [b], password_file: /secrets/west}}'
 	echo "flags: ['--mirror=$mirror']" >>regions.yaml
-	apply "$released/chart" phonond -f regions.yaml
+	apply "$v050/chart" phonond -f regions.yaml
 	follow_notes
 	kubectl patch secret phonond -p '{"stringData": {"east": "secret", "more.yaml": "log: {level: warn}"}}' >/dev/null
 	apply "$chart" phonond -f regions.yaml
@@ -67,7 +68,7 @@ test_an_upgrade_keeps_the_files_that_an_operator_has_added_to_the_secret() {
 test_an_upgrade_keeps_the_files_that_the_values_name_indirectly() {
 	local mirror="{east: {addresses: [a], password_file: $PWD/pod/secrets/east}}" values
 	three_regions
-	apply "$released/chart" phonond -f regions.yaml --set 'flags={--config,/secrets/more.yaml}' --skip-schema-validation
+	apply "$v050/chart" phonond -f regions.yaml --set 'flags={--config,/secrets/more.yaml}' --skip-schema-validation
 	follow_notes
 	kubectl patch secret phonond -p '{"stringData": {"east": "secret", "more.yaml": "mirror: '"$mirror"'"}}' >/dev/null
 	while read -r values; do
