@@ -1,6 +1,7 @@
 package externalredis
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 	"strconv"
@@ -53,13 +54,15 @@ func TidyScores(elems []string) {
 }
 
 // Equal reports whether two values of a type have the same elements, ignoring order for sets, hashes and sorted
-// sets. Scores are compared as numbers.
+// sets. Scores are compared as numbers, and HyperLogLogs without their cached counts.
 func Equal(kind string, a, b []string) bool {
 	if slices.Equal(a, b) {
 		return true
 	}
 	width := 1 // number of strings per element
 	switch kind {
+	case "string":
+		return slices.EqualFunc(a, b, sameHyperLogLog)
 	case "set":
 	case "hash", "zset":
 		width = 2
@@ -83,6 +86,21 @@ func Equal(kind string, a, b []string) bool {
 	return len(a) == len(b)
 }
 
+// HyperLogLogHeader is the size of a HyperLogLog's header. PFCOUNT caches its result in the second half, so a mere
+// reader changes the string.
+const HyperLogLogHeader = 16
+
+// IsHyperLogLog reports whether a string starts with the header of a dense or sparse HyperLogLog.
+func IsHyperLogLog(s string) bool {
+	return len(s) >= HyperLogLogHeader && (strings.HasPrefix(s, "HYLL\x00") || strings.HasPrefix(s, "HYLL\x01"))
+}
+
+func sameHyperLogLog(a, b string) bool {
+	const countAt = HyperLogLogHeader / 2
+	return IsHyperLogLog(a) && IsHyperLogLog(b) &&
+		a[:countAt] == b[:countAt] && a[HyperLogLogHeader:] == b[HyperLogLogHeader:]
+}
+
 func sameNumber(a, b string) bool {
 	x, errA := strconv.ParseFloat(a, 64)
 	y, errB := strconv.ParseFloat(b, 64)
@@ -99,6 +117,9 @@ func Info(text string) map[string]string {
 	}
 	return fields
 }
+
+// Mode returns "standalone", "cluster" or "sentinel" from the fields of INFO. Valkey has its own name for the field.
+func Mode(info map[string]string) string { return cmp.Or(info["redis_mode"], info["server_mode"]) }
 
 // IsReply reports whether err came from the server, as an error reply or [redis.Nil], rather than from a failed
 // connection.

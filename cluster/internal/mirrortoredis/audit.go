@@ -52,7 +52,9 @@ func (c *copier) checkTarget(ctx context.Context) error {
 	if c.conn.cursor != written {
 		return errCursorChanged
 	}
-	c.followServer()
+	if err := c.followServer(ctx); err != nil {
+		return err
+	}
 	c.audit.due = time.Now().Add(heartbeatInterval)
 
 	if len(c.progress.sweeps) > 0 || c.audit.evicting() || c.mirror.cfg.Layout.Moving() {
@@ -64,10 +66,12 @@ func (c *copier) checkTarget(ctx context.Context) error {
 
 // followServer reacts to the changes of the server's counters. The cursor must have been found intact after they were
 // read.
-func (c *copier) followServer() {
+func (c *copier) followServer(ctx context.Context) error {
 	a, now, last := &c.audit, c.conn.server, c.progress.server
 	if now.onlyFlushedDBSince(last) {
-		c.findFlushed()
+		if err := c.findFlushed(ctx); err != nil {
+			return err
+		}
 		last = now
 	}
 	switch {
@@ -86,6 +90,10 @@ func (c *copier) followServer() {
 		c.findMissing()
 	}
 	c.progress.server = now
+	if len(c.progress.sweeps) == 0 {
+		c.progress.settled = c.progress.reached.version
+	}
+	return nil
 }
 
 // findMissing adds a sweep of every database for the keys that the target lacks.
@@ -96,13 +104,52 @@ func (c *copier) findMissing() {
 }
 
 // findFlushed is findMissing after a FLUSHDB. Redis does not tell which database that has emptied, but it cannot be the
-// one that still holds the cursor.
-func (c *copier) findFlushed() {
+// one that still holds the cursor, nor one that still holds copies from before.
+func (c *copier) findFlushed(ctx context.Context) error {
+	settled := c.progress.settled // adding a sweep resets it
 	for db := range command.Databases {
-		if to, ok := c.mirror.cfg.Target.database(db); ok && to != c.conn.cursorDB {
+		to, ok := c.database(db)
+		if !ok || to == c.conn.cursorDB {
+			continue
+		}
+		intact, err := c.survivedFlush(ctx, db, to, settled)
+		if err != nil {
+			return err
+		}
+		if !intact {
 			c.findMissingIn(db)
 		}
 	}
+	return nil
+}
+
+// survivedFlush reports whether a database has nothing to lose, or a sample of its keys up to the version settled is
+// still in the target. Newer keys prove nothing, because they may have been sent after the flush.
+func (c *copier) survivedFlush(ctx context.Context, db, to int, settled uint64) (bool, error) {
+	if settled == 0 || c.mirror.cfg.Layout.Moving() {
+		return false, nil
+	}
+	var sample []string
+	var from uint64
+	empty := true
+	for range auditKeys / pageSize {
+		c.source.View(func(m fsm.State) {
+			from = m.Summaries(db, from, pageSize, func(key string, i changefeed.Summary) {
+				empty = empty && !c.mirror.Wanted(db, key)
+				if i.Version() <= settled && c.mustBeInTarget(m, db, key, i) {
+					sample = append(sample, key)
+				}
+			})
+		})
+		if from == 0 || len(sample) >= pageSize {
+			break
+		}
+	}
+	if len(sample) == 0 {
+		return empty && from == 0, nil
+	}
+	missing, err := c.conn.missing(ctx, to, c.mirror.cfg.Target.Prefix, sample)
+	return !slices.Contains(missing, true), err
 }
 
 func (c *copier) findMissingIn(db int) {

@@ -73,9 +73,9 @@ func TestFlushIsNoticedAtOnceAmongManyKeys(t *testing.T) {
 	}
 }
 
-func TestFlushOfForeignDatabaseStartsNoSweepOfTheOnlyMirroredOne(t *testing.T) {
+func TestFlushOfForeignDatabaseStartsNoSweep(t *testing.T) {
 	t.Parallel()
-	n := startMirrored(filledCluster(t), "a", newSharedRedis(t), Target{Databases: map[int]int{0: 0}})
+	n := startMirrored(filledCluster(t), "a", newSharedRedis(t), Target{Databases: map[int]int{0: 0, 1: 1, 2: 2}})
 	n.expectComplete()
 	before := n.Status()[0].Resyncs
 	n.redis.do(5, "FLUSHDB")
@@ -85,6 +85,24 @@ func TestFlushOfForeignDatabaseStartsNoSweepOfTheOnlyMirroredOne(t *testing.T) {
 	})
 	if s := n.Status()[0]; s.Resyncs != before {
 		t.Errorf("status = %+v, want %d resyncs", s, before)
+	}
+}
+
+func TestKeysSentAfterFlushDoNotHideIt(t *testing.T) {
+	t.Parallel()
+	n := newMirrored(t)
+	n.Close()
+	c := n.all()[0]
+	var err error
+	if c.conn, err = n.dial(t.Context(), c.cursorKey()); err != nil {
+		t.Fatal(err)
+	}
+	defer c.conn.close()
+	// All keys of database 1 are in the target, and newer than version 1.
+	for settled, want := range map[uint64]bool{1: false, c.progress.reached.version: true} {
+		if got, err := c.survivedFlush(t.Context(), 1, 1, settled); got != want || err != nil {
+			t.Errorf("survivedFlush up to version %d = %v, %v; want %v", settled, got, err, want)
+		}
 	}
 }
 
@@ -105,7 +123,9 @@ func TestOnlyFlushDBSparesTheCursorsDatabaseFromASweep(t *testing.T) {
 			conn:     &connection{cursorDB: target.cursorDB(), server: now},
 			progress: progress{server: last},
 		}
-		c.followServer()
+		if err := c.followServer(t.Context()); err != nil {
+			t.Fatal(err)
+		}
 		var got []int
 		for _, s := range c.progress.sweeps {
 			got = append(got, s.db)

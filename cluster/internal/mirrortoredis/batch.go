@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"phonond/fsm/changefeed"
+	"phonond/redisproto/externalredis"
 )
 
 // batch accumulates the commands of the next transaction.
@@ -115,6 +116,11 @@ func (c *copier) put(
 			for _, args := range commands {
 				d.do(db, args...)
 			}
+			if old, ok := change.Old.(changefeed.Image); ok && externalredis.IsHyperLogLog(stringOf(old)) {
+				// A reader's PFCOUNT may have cached a count in the header, which the delta would leave valid.
+				text := stringOf(i)
+				d.do(db, "SETRANGE", key, 0, text[:min(len(text), externalredis.HyperLogLogHeader)])
+			}
 			if until := i.PatchDeadline(change); until != 0 && (d.until == 0 || until < d.until) {
 				d.until = until
 			}
@@ -138,6 +144,16 @@ func (c *copier) put(
 	}
 	expire(d, db, key, i)
 	return nil
+}
+
+// stringOf returns the value of a string, or "" for another type.
+func stringOf(i changefeed.Image) string {
+	if i.Type() == "string" {
+		for text := range i.Elements() {
+			return text
+		}
+	}
+	return ""
 }
 
 // putLarge builds a value under a temporary key over several transactions and then renames it, so readers never

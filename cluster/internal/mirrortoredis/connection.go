@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/netip"
 	"strings"
 	"time"
 
@@ -47,16 +48,17 @@ type connection struct {
 	client     *redis.Client
 	redis      *redis.Conn
 	addr       string
-	key        string      // key of the cursor, the hash that records the mirror's progress
-	cursorDB   int         // the database that holds the cursor; it is selected between transactions
-	cursor     cursor      // the cursor as last read from the target
-	missingDBs []int       // configured databases that the target does not have
-	selection  string      // checksum of the settings that choose which keys to copy: see [Target.selection]
-	scope      string      // the [scope] that the settings ask for in this server
-	server     server      // as last read
-	history    history     // as last read
-	opened     time.Time   // when the dial began
-	stop       func() bool // keeps the end of the dial's context from closing the connection
+	remote     guarded[netip.Addr] // the IP address that addr has led to
+	key        string              // key of the cursor, the hash that records the mirror's progress
+	cursorDB   int                 // the database that holds the cursor; it is selected between transactions
+	cursor     cursor              // the cursor as last read from the target
+	missingDBs []int               // configured databases that the target does not have
+	selection  string              // checksum of the settings that choose which keys to copy: see [Target.selection]
+	scope      string              // the [scope] that the settings ask for in this server
+	server     server              // as last read
+	history    history             // as last read
+	opened     time.Time           // when the dial began
+	stop       func() bool         // keeps the end of the dial's context from closing the connection
 }
 
 func (conn *connection) close() {
@@ -66,7 +68,12 @@ func (conn *connection) close() {
 }
 
 // identity tells the server from others, also at the same address, as far as it permits INFO.
-func (conn *connection) identity() string { return conn.addr + " " + conn.server.runID }
+func (conn *connection) identity() string {
+	if conn.server.runID == "" {
+		return conn.addr + "/" + conn.remote.load().String()
+	}
+	return conn.addr + " " + conn.server.runID
+}
 
 // watch WATCHes and reads the cursor, so that the next transaction fails if the cursor changes.
 func (conn *connection) watch(ctx context.Context) error {

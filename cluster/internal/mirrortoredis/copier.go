@@ -93,6 +93,10 @@ func (c *copier) run(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
+		if errors.Is(err, errNameMoved) {
+			c.log.Info("the target's host name has moved, reconnecting", "target", c.conn.addr, "from", c.conn.remote.load())
+			continue
+		}
 		if errors.Is(err, errOtherMaster) {
 			c.log.Info("moving to another master", "target", c.mirror.survey.load().chosen)
 			continue

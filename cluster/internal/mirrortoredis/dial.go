@@ -2,10 +2,12 @@ package mirrortoredis
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
 	"net"
+	"net/netip"
 	"slices"
 	"syscall"
 	"time"
@@ -69,13 +71,13 @@ func discard(answers <-chan dialResult, n int) {
 	}
 }
 
-func dialTo(ctx context.Context, t *Target, addr, key string) (*connection, error) {
+// newConnection returns a connection that its first command opens.
+func newConnection(ctx context.Context, t *Target, addr, key string) *connection {
 	conn := &connection{addr: addr, key: key, cursorDB: t.cursorDB(), opened: time.Now()}
 	o := &redis.Options{
 		Addr:                     addr,
 		Username:                 t.Username,
 		Password:                 t.Password,
-		TLSConfig:                t.TLS,
 		DB:                       conn.cursorDB,
 		Protocol:                 2,
 		DisableIdentity:          true,
@@ -90,13 +92,32 @@ func dialTo(ctx context.Context, t *Target, addr, key string) (*connection, erro
 		ContextTimeoutEnabled: true,
 		PoolSize:              1,
 	}
-	o.Dialer = externalredis.WithCloseReason(redis.NewDialer(o))
+	o.Dialer = externalredis.WithCloseReason(func(ctx context.Context, network, addr string) (net.Conn, error) {
+		raw, err := t.dialer()(ctx, network, addr)
+		if err == nil {
+			remote, _ := netip.ParseAddrPort(raw.RemoteAddr().String())
+			conn.remote.store(plainIP(remote.Addr()))
+		}
+		return raw, err
+	})
 	conn.client = redis.NewClient(o)
 	conn.redis = conn.client.Conn()
 	// Only closing the connection interrupts a pending read; cancelling ctx does not. Delay the close so that
 	// this node can still give up the writer role in the target.
 	conn.stop = context.AfterFunc(ctx, func() { time.AfterFunc(resignTimeout, func() { _ = conn.client.Close() }) })
+	return conn
+}
 
+func (t *Target) dialer() externalredis.Dialer {
+	plain := &net.Dialer{Timeout: dialTimeout, Resolver: t.resolver}
+	if t.TLS == nil {
+		return plain.DialContext
+	}
+	return (&tls.Dialer{NetDialer: plain, Config: t.TLS}).DialContext
+}
+
+func dialTo(ctx context.Context, t *Target, addr, key string) (*connection, error) {
+	conn := newConnection(ctx, t, addr, key)
 	err := conn.checkServer(ctx)
 	if err == nil {
 		err = conn.checkTransactions(ctx)
@@ -150,11 +171,18 @@ func speaksPlaintext(ctx context.Context, addr string) bool {
 	return err == nil && (first[0] == '+' || first[0] == '-')
 }
 
+var errClusterMode = fmt.Errorf(
+	"%w: it is part of a Redis Cluster, whose transactions cannot span two slots: use a standalone server", errRefused)
+
 // checkServer returns an error if the server cannot be a target.
 func (conn *connection) checkServer(ctx context.Context) error {
 	text, err := conn.redis.Info(ctx).Result()
 	if err != nil && redis.HasErrorPrefix(err, "NOPERM") {
-		return nil // not an error: the target's ACL may allow writes but forbid INFO
+		// The target's ACL may allow writes but forbid INFO. Cluster mode still shows in a command with two keys.
+		if redis.HasErrorPrefix(conn.redis.Exists(ctx, conn.key, conn.key+":part").Err(), "CROSSSLOT") {
+			return errClusterMode
+		}
+		return nil
 	}
 	if err != nil {
 		return classify(err)
@@ -165,8 +193,10 @@ func (conn *connection) checkServer(ctx context.Context) error {
 	switch {
 	case info["phonond_version"] != "":
 		return fmt.Errorf("%w: it is a phonond node", errRefused)
-	case info["redis_mode"] == "cluster":
-		return fmt.Errorf("%w: it is part of a Redis Cluster, whose transactions cannot span two slots", errRefused)
+	case externalredis.Mode(info) == "cluster":
+		return errClusterMode
+	case externalredis.Mode(info) == "sentinel":
+		return fmt.Errorf("%w: it is a Sentinel: list the master and its replicas in the mirror's addresses", errRefused)
 	case info["role"] == "slave":
 		return fmt.Errorf("%w: it is a replica of %s", errRefused, info["master_host"])
 	}

@@ -114,8 +114,11 @@ func (m *mirror) surveyMasters(ctx context.Context) {
 }
 
 // checkMaster returns errOtherMaster if a survey since the copier's dial has preferred another master. A survey that
-// did not reach this master proves nothing.
+// did not reach this master proves nothing. It returns errNameMoved if the connection's host name has moved.
 func (c *copier) checkMaster() error {
+	if name := c.mirror.names[c.conn.addr]; name != nil && name.hasLeft(c.conn) {
+		return errNameMoved
+	}
 	if s := c.mirror.survey.load(); s.began.After(c.conn.opened) && slices.Contains(s.rejects, c.conn.addr) {
 		return errOtherMaster
 	}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"hash/fnv"
 	"log/slog"
+	"net"
 	"slices"
 	"strconv"
 	"strings"
@@ -36,6 +37,8 @@ type Target struct {
 	Include, Exclude []string
 	Prefix           string // prepended to every key
 	RateLimit        int    // maximum commands per second, 0 for no limit
+
+	resolver *net.Resolver // nil for the system's
 }
 
 // database maps a cluster database to the target's. It returns false if the database is not copied.
@@ -169,6 +172,7 @@ type mirror struct {
 	copiers     []*copier       // one copier per group, sorted by group name
 	proven      guarded[proof]  // see claim.go
 	survey      guarded[survey] // the last choice of a master
+	names       map[string]*hostName
 	credentials atomic.Pointer[credentials]
 
 	predecessorTimeout time.Duration
@@ -208,11 +212,15 @@ func New(cfg Config) (Mirror, error) {
 	m := &mirror{
 		cfg:                cfg,
 		filter:             filter{include: cfg.Target.Include, exclude: cfg.Target.Exclude},
+		names:              hostNames(cfg.Target.Addresses),
 		predecessorTimeout: predecessorTimeout,
 	}
 	m.ctx, m.cancel = context.WithCancel(context.Background())
 	if len(cfg.Target.Addresses) > 1 {
 		m.tasks.Go(func() { m.surveyMasters(m.ctx) })
+	}
+	for _, name := range m.names {
+		m.tasks.Go(func() { m.watchName(m.ctx, name) })
 	}
 	return m, nil
 }

@@ -22,6 +22,7 @@ type progress struct {
 	ownership  ownership
 	swapped    bool   // the target has swapped databases, and the resync has not finished: see [copier.checkSwapped]
 	server     server // the sweeps that the server's counters call for are added up to this reading
+	settled    uint64 // no key up to this version has been sent since that reading; 0 if unknown
 }
 
 // sweep reconciles one target database with the cluster when the change list is insufficient. The writer runs
@@ -66,6 +67,7 @@ func (c *copier) resume() {
 	c.progress.generation = generation
 	c.progress.ownership = ownership{published: at.ownership, latest: at.ownership, since: time.Now(), basis: at.basis}
 	c.progress.server = parseServer(at.server)
+	c.progress.settled = 0
 	c.progress.swapped = at.swapped != ""
 	c.incomplete = false
 	c.changes.KeepOldValues(true)
@@ -138,6 +140,7 @@ func (c *copier) addSweep(s sweep) {
 		return
 	}
 	c.changes.KeepOldValues(false)
+	c.progress.settled = 0
 	for _, o := range c.progress.sweeps {
 		if o.db == s.db && o.readFrom == 0 && o.extras.from == "0" {
 			o.newerThan = min(o.newerThan, s.newerThan)

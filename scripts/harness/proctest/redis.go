@@ -1,6 +1,7 @@
 package proctest
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,17 +18,23 @@ import (
 type Redis struct {
 	*Process // the server's most recent process
 	Addr     string
-	dir      string
+	Dir      string
+	program  string // by default, the redis-server in PATH
 }
 
 // StartRedis starts a redis-server in the existing directory dir, and waits until it answers. Persistence is
 // off unless flags enable it.
 func StartRedis(ctx context.Context, dir string, flags ...string) (*Redis, error) {
+	return StartRedisProgram(ctx, "", dir, flags...)
+}
+
+// StartRedisProgram is [StartRedis] with another program, such as a valkey-server.
+func StartRedisProgram(ctx context.Context, program, dir string, flags ...string) (*Redis, error) {
 	addr, err := FreeAddr()
 	if err != nil {
 		return nil, err
 	}
-	r := &Redis{Addr: addr, dir: dir}
+	r := &Redis{Addr: addr, Dir: dir, program: program}
 	if err := r.Start(ctx, flags...); err != nil {
 		return nil, err
 	}
@@ -36,7 +43,7 @@ func StartRedis(ctx context.Context, dir string, flags ...string) (*Redis, error
 
 // Start restarts a stopped server with the same address and directory, and waits until it answers.
 func (r *Redis) Start(ctx context.Context, flags ...string) error {
-	path, err := exec.LookPath("redis-server")
+	path, err := exec.LookPath(cmp.Or(r.program, "redis-server"))
 	if err != nil {
 		return fmt.Errorf("a real redis-server (7.0) is needed: %w", err)
 	}
@@ -44,7 +51,7 @@ func (r *Redis) Start(ctx context.Context, flags ...string) error {
 	if err != nil {
 		return err
 	}
-	args := []string{"--bind", host, "--port", port, "--dir", r.dir, "--save", "", "--appendonly", "no"}
+	args := []string{"--bind", host, "--port", port, "--dir", r.Dir, "--save", "", "--appendonly", "no"}
 	r.Process, err = StartProcess(exec.Command(path, append(args, flags...)...))
 	if err != nil {
 		return err
