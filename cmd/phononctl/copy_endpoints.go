@@ -195,7 +195,7 @@ func (r redisAddress) dialSentinel(ctx context.Context) (_ *redis.Client, first 
 		r.Password = l.password
 		c := r.Open(0, nil)
 		text, err := c.Info(ctx, "server").Result()
-		if info := externalredis.Info(text); info["redis_mode"] == "sentinel" || info["server_mode"] == "sentinel" {
+		if externalredis.Mode(externalredis.Info(text)) == "sentinel" {
 			return c, nil
 		}
 		c.Close()
@@ -247,14 +247,19 @@ func clusterServer(ctx context.Context, a *app, workers int) (s transfer.Server,
 	}
 	cfg.PoolSize = workers + 1 // the extra connection is for scanning the keys
 	cfg.Protocol = 2
-	open := func(db int, _ transfer.ConnectHook) *redis.Client {
+	open := func(db int, greet transfer.ConnectHook) *redis.Client {
 		cfg := cfg
 		cfg.DB = db
 		c, err := client.New(cfg)
 		if err != nil {
 			panic(err) // impossible: a client with this configuration exists already
 		}
-		c.Redis().Options().OnConnect = markAsBulk
+		c.Redis().Options().OnConnect = func(ctx context.Context, conn *redis.Conn) error {
+			if err := markAsBulk(ctx, conn); err != nil {
+				return err
+			}
+			return greet(ctx, conn)
+		}
 		return c.Redis()
 	}
 	return transfer.Server{Name: "cluster " + status.Cluster, ID: status.ClusterID, Open: open}, nil

@@ -21,6 +21,7 @@ func (s scenario) differences() {
 		source, "mset string a type a ttl a missing a source a same a", "rpush order a b", "sadd member a b",
 		"sadd extra a", "hset field a 1", "zadd score 0.1 a", "xadd entry 1-1 a b", "xadd no-entry 1-1 a b",
 		"zadd same-scores 0.1 a -0 b inf c", "hset same-hash b 1 a 2 c 3", "xadd same-stream 1-1 a b",
+		"pfadd same-count a b", "pfadd count a b",
 	)
 	var scans, dumps atomic.Int64
 	from := transfer.Server{Open: func(db int, _ transfer.ConnectHook) *redis.Client {
@@ -33,12 +34,12 @@ func (s scenario) differences() {
 				return spy{conn, func(sent []byte) {
 					dumps.Add(int64(bytes.Count(sent, []byte("\ndump\r"))))
 					if dumps.Load() > 0 && bytes.Contains(sent, []byte("\nscan\r")) && scans.Add(1) == 1 {
-						s.do(source, "set source b")
+						s.do(source, "set source b", "pfcount same-count")
 						s.do(
 							s.cluster, "set string b", "del type missing", "rpush type a", "expire ttl 1000",
 							"lmove order order left right", "srem member a", "sadd member c", "sadd extra b",
 							"hset field a 1.0", "zadd score 0.10000000000000002 a", "del entry", "xadd entry 1-1 a c",
-							"xdel no-entry 1-1",
+							"xdel no-entry 1-1", "pfadd count c",
 						)
 					}
 				}}, err
@@ -47,7 +48,7 @@ func (s scenario) differences() {
 	}}
 	r, err := transfer.New(transfer.Options{From: from, To: serverAt(s.cluster)}).Run(s.Context())
 	must(s.T, err)
-	want := map[string]int64{transfer.ReasonValuesDiffer: 10, "the target lacks the key": 1, "the times to live differ": 1}
+	want := map[string]int64{transfer.ReasonValuesDiffer: 11, "the target lacks the key": 1, "the times to live differ": 1}
 	got := map[string]int64{}
 	for _, k := range r.Differ {
 		got[k.Reason] = k.Keys

@@ -155,6 +155,9 @@ func (c *Copier) Run(ctx context.Context) (r Report, err error) {
 			err = c.run(ctx)
 		}
 	}
+	if err == nil {
+		err = c.to.checkNotMoved(ctx)
+	}
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -200,6 +203,9 @@ func (c *Copier) runFromServer(ctx context.Context) error {
 		return err
 	}
 	if err := c.run(ctx); err != nil {
+		return err
+	}
+	if err := from.checkNotMoved(ctx); err != nil {
 		return err
 	}
 	return c.findLateGaps(ctx, from)

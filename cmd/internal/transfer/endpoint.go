@@ -22,8 +22,8 @@ import (
 type Server struct {
 	Name string // for messages and the state file, so without a password
 	ID   string // identifies the data of the server; empty: the run_id of INFO is used
-	// Open returns a client for one database. The client must use RESP2 and must not retry commands. Unless the
-	// server has an ID, it must call greet for each new connection.
+	// Open returns a client for one database. The client must use RESP2 and must not retry commands. It must
+	// call greet for each new connection.
 	Open func(db int, greet ConnectHook) *redis.Client
 }
 
@@ -37,7 +37,7 @@ const longestInPhonond = 16 << 20
 type endpoint struct {
 	Server
 	id        string
-	run       atomic.Pointer[string] // the server's run_id, as read by the first connection
+	run       atomic.Pointer[string] // the server's run_id or cluster_id, as read by the first connection
 	version   int                    // the server's Redis version: 7.0.15 is 70015
 	phonond   bool
 	cluster   bool              // the server is part of a Redis Cluster
@@ -119,15 +119,34 @@ type restarted struct{ name string }
 func (e restarted) Error() string      { return e.name + " " + ErrRestarted.Error() }
 func (restarted) Is(target error) bool { return target == ErrRestarted }
 
-// checkNotRestarted returns an error if the server was restarted since the first connection.
+// checkNotRestarted returns an error if the server was restarted or replaced since the first connection. A server
+// with an ID is a cluster, whose nodes are interchangeable.
 func (m *endpoint) checkNotRestarted(ctx context.Context, c *redis.Conn) error {
-	info, err := c.Info(ctx, "server").Result()
+	section, field := "server", "run_id"
+	if m.ID != "" {
+		section, field = "phonond", "cluster_id"
+	}
+	info, err := c.Info(ctx, section).Result()
 	if err != nil {
 		return err
 	}
-	run := externalredis.Info(info)["run_id"]
+	run := externalredis.Info(info)[field]
+	if run == "" && m.ID != "" {
+		return nil // the node is starting, and serves no keys yet
+	}
 	if !m.run.CompareAndSwap(nil, &run) && *m.run.Load() != run {
 		return restarted{m.Name}
+	}
+	return nil
+}
+
+// checkNotMoved returns an error if a new connection reaches another server than the open ones, as after a change of
+// DNS. A failure to connect proves nothing.
+func (m *endpoint) checkNotMoved(ctx context.Context) error {
+	fresh := m.Open(0, m.checkNotRestarted)
+	defer fresh.Close()
+	if err := fresh.Ping(ctx).Err(); errors.Is(err, ErrRestarted) {
+		return err
 	}
 	return nil
 }
