@@ -66,12 +66,15 @@ type dialer struct {
 	tls     *tls.Config
 	connect func(ctx context.Context, network, addr string) (net.Conn, error)
 
+	resolver       resolver // nil with a custom Dial, which may give names another meaning
+	lookupInterval time.Duration
+
 	reached atomic.Bool  // some node has answered
 	latency atomic.Int64 // how long the last successful dial took, as a time.Duration; at least a round trip
 
 	mu     sync.Mutex
 	failed map[string]time.Time // time of the last failed dial, by node address
-	nodes  map[string]*node     // the nodes with open connections
+	nodes  map[route]*node      // the nodes with open connections
 }
 
 func newDialer(cfg Config) (*dialer, error) {
@@ -80,10 +83,13 @@ func newDialer(cfg Config) (*dialer, error) {
 		tls:     cfg.TLS,
 		connect: cfg.Dial,
 		failed:  map[string]time.Time{},
-		nodes:   map[string]*node{},
+		nodes:   map[route]*node{},
+
+		lookupInterval: lookupInterval,
 	}
 	if d.connect == nil {
 		d.connect = new(net.Dialer).DialContext
+		d.resolver = net.DefaultResolver
 	}
 
 	home, ok := cfg.Regions[cfg.Region]
@@ -205,7 +211,7 @@ func (d *dialer) dialWithin(ctx context.Context, network string, perNode time.Du
 			break
 		}
 		began := time.Now()
-		conn, err := d.open(ctx, network, addr, min(perNode, d.timeout))
+		conn, err := d.open(ctx, network, route{addr: addr}, min(perNode, d.timeout))
 		if err == nil || ctx.Err() == nil { // an error after ctx has ended is not the node's fault
 			d.note(addr, err)
 		}
@@ -224,16 +230,16 @@ func (d *dialer) dialWithin(ctx context.Context, network string, perNode time.Du
 
 // open connects to one node and checks it with a PING. Once go-redis has the connection, it is too late to skip
 // a hung or unready node.
-func (d *dialer) open(ctx context.Context, network, addr string, limit time.Duration) (net.Conn, error) {
+func (d *dialer) open(ctx context.Context, network string, to route, limit time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	raw, err := d.connect(ctx, network, addr)
+	raw, err := d.connect(ctx, network, to.target())
 	if err != nil {
 		return nil, err
 	}
 
 	stop := context.AfterFunc(ctx, func() { raw.SetDeadline(time.Unix(1, 0)) })
-	conn, err := d.greet(ctx, raw, addr)
+	conn, err := d.greet(ctx, raw, to.addr)
 	if !stop() {
 		err = context.Cause(ctx) // the cancellation has already expired the connection's deadline
 	}

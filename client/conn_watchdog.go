@@ -30,15 +30,14 @@ const minPingTimeout = time.Second
 // errHangs is the read error for a hung node.
 var errHangs = errors.New("node is unresponsive: no reply to the command or to a PING")
 
-// conn is a connection that is closed when its node hangs.
+// conn is a connection that is closed when its node hangs or loses its name.
 type conn struct {
 	net.Conn
 	d     *dialer
 	node  *node
-	addr  string
-	reads atomic.Uint64 // incremented before and after each read, so it is odd during one
-	seen  uint64        // value of reads at the previous scan
-	hangs atomic.Bool
+	reads atomic.Uint64         // incremented before and after each read, so it is odd during one
+	seen  uint64                // value of reads at the previous scan
+	cause atomic.Pointer[error] // why the dialer has closed the connection
 }
 
 // socket is a conn that exposes its file descriptor, so that go-redis can check it before reuse.
@@ -51,8 +50,8 @@ func (c *conn) Read(b []byte) (int, error) {
 	c.reads.Add(1)
 	n, err := c.Conn.Read(b)
 	c.reads.Add(1)
-	if err != nil && c.hangs.Load() {
-		err = fmt.Errorf("%s: %w", c.addr, errHangs)
+	if cause := c.cause.Load(); err != nil && cause != nil {
+		err = fmt.Errorf("%s: %w", c.node.addr, *cause)
 	}
 	return n, err
 }
@@ -63,7 +62,7 @@ func (c *conn) Close() error {
 		delete(c.node.conns, c)
 		if len(c.node.conns) == 0 {
 			c.node.end()
-			delete(c.d.nodes, c.addr)
+			delete(c.d.nodes, c.node.route)
 		}
 	}
 	c.d.mu.Unlock()
@@ -72,22 +71,27 @@ func (c *conn) Close() error {
 
 // node is a node with open connections.
 type node struct {
+	route
 	conns map[*conn]struct{}
-	end   context.CancelFunc // stops the goroutine that watches the node
+	end   context.CancelFunc // stops the goroutines that watch the node
 }
 
-// guard wraps raw so that it is closed if the node hangs.
+// guard wraps raw so that it is closed if the node hangs or loses its name.
 func (d *dialer) guard(raw net.Conn, addr string) net.Conn {
+	to := d.routeOf(raw, addr)
 	d.mu.Lock()
-	n := d.nodes[addr]
+	n := d.nodes[to]
 	if n == nil {
-		n = &node{conns: map[*conn]struct{}{}}
-		d.nodes[addr] = n
+		n = &node{route: to, conns: map[*conn]struct{}{}}
+		d.nodes[to] = n
 		var ctx context.Context
 		ctx, n.end = context.WithCancel(context.Background())
-		go d.watch(ctx, n, addr)
+		go d.watch(ctx, n)
+		if to.remote.IsValid() {
+			go d.watchName(ctx, n)
+		}
 	}
-	c := &conn{Conn: raw, d: d, node: n, addr: addr}
+	c := &conn{Conn: raw, d: d, node: n}
 	n.conns[c] = struct{}{}
 	d.mu.Unlock()
 	if s, ok := raw.(syscall.Conn); ok {
@@ -97,7 +101,7 @@ func (d *dialer) guard(raw net.Conn, addr string) net.Conn {
 }
 
 // watch pings the node whenever a read stalls, until ctx is done.
-func (d *dialer) watch(ctx context.Context, n *node, addr string) {
+func (d *dialer) watch(ctx context.Context, n *node) {
 	var probe net.Conn // the connection for pings, reused between checks
 	defer func() {
 		if probe != nil {
@@ -110,12 +114,12 @@ func (d *dialer) watch(ctx context.Context, n *node, addr string) {
 			continue
 		}
 		var err error
-		probe, err = d.check(ctx, probe, addr)
+		probe, err = d.check(ctx, probe, n.route)
 		if err == nil {
 			wait = checkEvery
 		} else if ctx.Err() == nil {
-			d.note(addr, err)
-			d.abandon(n)
+			d.note(n.addr, err)
+			d.abandon(n, errHangs)
 		}
 	}
 }
@@ -135,7 +139,7 @@ func (d *dialer) stalled(n *node) (stalled bool) {
 
 // check sends a PING to a node, over the connection of the last check or a new one. It returns an error if the node
 // does not answer in time, else the connection for the next check.
-func (d *dialer) check(ctx context.Context, probing net.Conn, addr string) (net.Conn, error) {
+func (d *dialer) check(ctx context.Context, probing net.Conn, to route) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, max(d.timeout, minPingTimeout))
 	defer cancel()
 	if probing != nil {
@@ -146,7 +150,7 @@ func (d *dialer) check(ctx context.Context, probing net.Conn, addr string) (net.
 		probing.Close()
 	}
 	for {
-		next, err := d.open(ctx, "tcp", addr, d.timeout)
+		next, err := d.open(ctx, "tcp", to, d.timeout)
 		if err == nil || answered(err) {
 			return next, nil
 		}
@@ -163,13 +167,13 @@ func answered(err error) bool {
 	return errors.As(err, new(pingError)) || tlsRejected || outOfDescriptors
 }
 
-// abandon closes all connections to a node that hangs.
-func (d *dialer) abandon(n *node) {
+// abandon closes all connections to a node.
+func (d *dialer) abandon(n *node, cause error) {
 	d.mu.Lock()
 	all := slices.Collect(maps.Keys(n.conns))
 	d.mu.Unlock()
 	for _, c := range all {
-		c.hangs.Store(true)
+		c.cause.Store(&cause)
 		c.Close()
 	}
 }

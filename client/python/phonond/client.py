@@ -13,6 +13,7 @@ from redis.retry import Retry
 from ._internal.runtime import forks
 from ._internal.transport import targets
 from ._internal.transport.methods import RedisMethods
+from ._internal.transport.names import RESOLVE_TIME
 from ._internal.transport.nodes import DEFAULT_PORT, Address, Nodes
 from ._internal.transport.pool import Pool, pool_of
 from ._internal.transport.targets import Hosts
@@ -20,10 +21,6 @@ from .exceptions import ConfigError
 
 # Maximum number of idle connections in the pool.
 MAX_IDLE_CONNECTIONS = 10
-
-# For how long connecting postpones a fork, in seconds. A child that is forked during getaddrinfo inherits the C
-# library's locks in a held state, and hangs in its own first connection.
-RESOLVE_TIME = 0.5
 
 # TCP keepalive detects within a minute that a silent connection was dropped although its node responds, as by a
 # firewall or a reboot. The usual default is two hours. Platforms have different subsets of these options.

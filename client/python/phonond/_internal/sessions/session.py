@@ -272,6 +272,9 @@ class Session:
                     break
 
                 try:
+                    for link in control, subscriber:
+                        if link is not None:
+                            link.follow_name()
                     if control is None:  # hung nodes must not keep the loop from reporting jeopardy
                         until_jeopardy = max(lease.left() - self.ttl / 2, self._request_timeout(lease))
                         control = self._connect(lease, lease.left() if jeopardy else until_jeopardy)

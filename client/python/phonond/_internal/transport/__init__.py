@@ -8,6 +8,7 @@
     directories    reads a client directory
     certificates   the TLS options of both
     watchdog       pings a silent node, to tell whether it hangs
+    names          notices that a host name has moved
     blocking       how long a command such as BLPOP asks the server to block
     packing        encodes pipelines in RESP
     replies        converts replies to Python values

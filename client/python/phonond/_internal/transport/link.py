@@ -10,6 +10,7 @@ from redis.connection import Connection
 from ...exceptions import NotAppliedError, UnknownOutcomeError
 from ..runtime.clock import now
 from . import blocking, packing
+from .names import NameWatch
 from .nodes import Address
 
 Command = Sequence[Any]
@@ -58,6 +59,7 @@ class Link:
         self._watchdog = watchdog
         self._heard = self.created  # when the current silence began, or the watchdog last vouched for the node
         self._pid = os.getpid()
+        self._name = NameWatch(address.host, getattr(connection, "_sock", None))
 
     def greet(self) -> None:
         """Checks that the node serves, since it may accept connections but hang or reject commands.
@@ -123,6 +125,7 @@ class Link:
     def receive(self, seconds: float) -> Any:
         """Returns the next message or reply, or None if none arrives in time. seconds may be infinite."""
         with self._streaming():
+            self._check_name()
             if not self._readable_watched(seconds):
                 return None
             self._heard = now()
@@ -147,6 +150,11 @@ class Link:
         """Whether the connection can be reused."""
         return now() - self.created < CONNECTION_LIFETIME and self.idle()
 
+    def follow_name(self) -> None:
+        """Closes the connection and raises UnknownOutcomeError if its host name has moved. Call it regularly."""
+        with self._streaming():
+            self._check_name()
+
     def close(self) -> None:
         self.closed = True
         with suppress(AttributeError):  # from redis-py, if another thread is disconnecting too
@@ -157,6 +165,10 @@ class Link:
             raise redis.ConnectionError("connection is closed")
         if self._pid != os.getpid():  # gevent's threads survive a fork
             raise redis.ConnectionError("connection belongs to the parent process")
+
+    def _check_name(self) -> None:
+        if self._name.moved():
+            raise redis.ConnectionError("the host name has moved to another address")
 
     def _readable(self, seconds: float) -> bool:
         self._check()
@@ -176,6 +188,7 @@ class Link:
         end = now() + seconds
         interval = self._timeout if self._watchdog is None else self._watchdog.interval
         while not self._readable(max(min(end, self._heard + interval) - now(), 0)):
+            self._check_name()
             if now() >= self._heard + interval:
                 hangs = self._watchdog is not None and not self._watchdog.responds(self.address)
                 if hangs and not self._readable(0):

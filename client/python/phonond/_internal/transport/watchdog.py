@@ -6,6 +6,7 @@ over another connection instead.
 
 import errno
 import math
+import socket
 from typing import Callable, Dict
 
 import redis
@@ -68,9 +69,11 @@ class Watchdog:
 
 
 def _may_be_alive(error: BaseException) -> bool:
-    """Whether a ping failed with an error reply, or because this process has no file descriptor left."""
+    """Whether a ping failed with an error reply, or for lack of a file descriptor or a working resolver."""
     if isinstance(error, (redis.ResponseError, redis.AuthenticationError, redis.BusyLoadingError)):
         return True
+    if isinstance(error, socket.gaierror):
+        return error.errno == socket.EAI_AGAIN
     if isinstance(error, OSError):
         return error.errno in (errno.EMFILE, errno.ENFILE)
     cause = error.__cause__ or (error.__context__ if isinstance(error, redis.ConnectionError) else None)
