@@ -32,8 +32,8 @@ var regions = []proctest.Region{{Name: "east", Nodes: 2}, {Name: "west", Nodes: 
 
 // withHarness starts a cluster with mirrors, and calls use. The target of region west has remapped databases, a
 // key prefix, and unrelated keys. If namespaces is set, there is a third region, and each node runs in its own
-// network namespace.
-func withHarness(ctx context.Context, namespaces bool, use func(*harness) error) (err error) {
+// network namespace. server is the program of the targets.
+func withHarness(ctx context.Context, server string, namespaces bool, use func(*harness) error) (err error) {
 	dir, err := os.MkdirTemp("", "phonond-mirror-")
 	if err != nil {
 		return err
@@ -66,7 +66,7 @@ func withHarness(ctx context.Context, namespaces bool, use func(*harness) error)
 		if err := os.Mkdir(t.dir, 0o700); err != nil {
 			return err
 		}
-		t.redis, err = proctest.StartRedis(ctx, t.dir, redisFlags...)
+		t.redis, err = proctest.StartRedisProgram(ctx, server, t.dir, redisFlags...)
 		if err != nil {
 			return err
 		}

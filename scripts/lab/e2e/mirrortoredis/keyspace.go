@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"time"
 
+	"phonond/redisproto/externalredis"
 	"phonond/redisproto/resp"
 	"phonond/scripts/harness/proctest"
 )
@@ -126,6 +127,8 @@ func elementsOf(kind string, r resp.Value) []string {
 	switch kind {
 	case "set":
 		slices.Sort(list)
+	case "zset":
+		externalredis.TidyScores(list)
 	case "hash":
 		var pairs [][2]string
 		for p := range slices.Chunk(list, 2) {

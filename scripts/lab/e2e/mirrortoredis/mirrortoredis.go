@@ -3,6 +3,7 @@
 //
 //   - chaos: random writes while writers are killed and targets fail, then a full comparison
 //   - paused: a writer that resumes after a long pause must not change the target
+//   - readers: a reader of a target gets the cluster's replies; a target in cluster mode is refused
 //   - outage: throughput, latency and memory while the targets are unresponsive
 //   - steady: the targets' lag at a constant write rate
 //   - regions: partitions, migrations, recoveries and a restore in three regions; needs root and Prometheus
@@ -42,6 +43,7 @@ func Run(ctx context.Context, args []string) error {
 	steadyRate := fs.Int("steady-rate", 5000, "`writes` a second in steady")
 	steadyFor := fs.Duration("steady", time.Minute, "how long steady lasts")
 	seed := fs.Uint64("seed", rand.Uint64(), "random `seed` for the commands of chaos")
+	server := fs.String("server", "redis-server", "the targets' `program`, such as a valkey-server")
 	if err := fs.Parse(args); err != nil {
 		return err
 	}
@@ -62,6 +64,7 @@ func Run(ctx context.Context, args []string) error {
 	parts := []subcommand{
 		{"chaos", false, chaos{rate: *rate, duration: *duration, every: *every, stopped: *stopped, seed: *seed}.run},
 		{"paused", false, paused{rate: *rate, stopped: *stopped}.run},
+		{"readers", false, runReaders},
 		{"outage", false, outage{load: many, duration: *out, round: min(*out/2, 15*time.Second)}.run},
 		{"steady", false, steady{load: even, duration: *steadyFor}.run},
 		{"regions", true, func(ctx context.Context, l *harness) error { return runRegions(ctx, l, *short) }},
@@ -83,7 +86,7 @@ func Run(ctx context.Context, args []string) error {
 			continue
 		}
 		fmt.Printf("%s (seed %d)\n", p.name, *seed)
-		if err := withHarness(ctx, p.namespaces, func(l *harness) error { return p.run(ctx, l) }); err != nil {
+		if err := withHarness(ctx, *server, p.namespaces, func(l *harness) error { return p.run(ctx, l) }); err != nil {
 			return fmt.Errorf("%s: %w", p.name, err)
 		}
 	}
