@@ -40,7 +40,7 @@ tables debian micromamba
 updates debian
 upgrade debian history
 operations
-mirror debian root
+mirror debian root micromamba
 links
 torture debian root
 sim-release history

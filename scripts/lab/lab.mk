@@ -140,11 +140,21 @@ life: lab ## Grows, shrinks, moves and recovers a cluster, and restores a backup
 moves: lab ## Migrates a million keys to another region while clients use them.
 	exec bin/lab moves $(MOVES)
 
+MIRROR_SCENARIOS = $(filter chaos paused readers outage steady regions,$(MIRROR))
+# Remove bin/newest-redis and bin/newest-valkey to get newer versions.
+MIRROR_SERVERS = bin/newest-redis/bin/redis-server bin/newest-valkey/bin/valkey-server
+MIRROR_NEWEST = $(if $(MIRROR_SCENARIOS),,$(MIRROR_SERVERS))
+
 # Example: MIRROR="-short chaos paused" takes 45 s. Only the scenario "regions" needs Prometheus.
 .PHONY: mirror
-mirror: tools lab ## Injects faults into clusters and their Redis mirrors, and compares the two.
-	@$(if $(if $(filter chaos paused outage steady,$(MIRROR)),$(filter regions,$(MIRROR)),all),scripts/install-tools.sh alerts,true)
+mirror: $(MIRROR_NEWEST)
+mirror: tools lab ## Injects faults into clusters and their Redis mirrors, and compares the two. Needs micromamba, unless scenarios are named.
+	@$(if $(filter regions,$(or $(MIRROR_SCENARIOS),regions)),scripts/install-tools.sh alerts,true)
+	for server in $(MIRROR_NEWEST); do bin/lab mirror -server "$(CURDIR)/$$server" -short chaos paused readers || exit; done
 	exec bin/lab mirror $(MIRROR)
+
+$(MIRROR_SERVERS):
+	micromamba create -q -y -p '$(abspath $(@D)/..)' -c conda-forge $(@F)
 
 IMPORT_KEYS ?= 1000000
 
@@ -269,8 +279,8 @@ python: build ## Lints and tests the Python package. "make clients" includes thi
 # PYTHON_NEWEST=-short leaves out the second list.
 NEWEST_SHORT = client urls surface lock asyncio session
 NEWEST_LONG = $(if $(filter -short,$(PYTHON_NEWEST)),,merge cache jobs aggregator aggregator_losses aggregator_rejections \
-	aggregator_types edge_cases imports job_states nodes outage phonon phonon_examples pickles progress reference retries \
-	update users versions)
+	aggregator_types edge_cases imports job_states names nodes outage phonon phonon_examples pickles progress reference \
+	retries update users versions)
 
 .PHONY: python-newest
 python-newest: build bin/newest-python/bin/python bin/drivers/bin/mypy ## Tests the Python package with the newest Python, redis-py and mypy. Needs micromamba.

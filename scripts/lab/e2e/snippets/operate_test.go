@@ -148,7 +148,7 @@ func TestSnippetsThatDeployWithoutInit(t *testing.T) {
 
 	m.run("admin ACL SETUSER worker on '>secret' '~*' +@all; cp $PHONONCTL_CACERT ca.pem")
 	connect := snippet(t, "use/python.md", "phonond.Client(", "a.example.org", hosts["use1-b"],
-		"b.example.org", hosts["use1-a"], "c.example.org", hosts["usw1-a"])
+		"b.example.org", hosts["use1-a"], `/0"`, `/0?ssl_ca_certs=ca.pem"`)
 	m.write("connect.py", "import phonond\n"+m.local(connect)+"print(client.acl_whoami())\n")
 	m.await(fmt.Sprintf("PYTHONPATH=%q/client/python /usr/bin/python3 connect.py", checkout), "^worker$")
 
@@ -206,7 +206,7 @@ func TestSnippetsThatChangeTheTopology(t *testing.T) {
 	// The client has to find use1-b, because no other certificate names its node's loopback address.
 	const hostsFile = "phonond-cluster/clients/client/hosts.json"
 	m.write(hostsFile, m.local(read(t, m.dir, hostsFile)))
-	connect := snippet(t, "operate/deploy.md", "hosts.json")
+	connect := snippet(t, "operate/deploy.md", "phonond.configure(")
 	m.write("connect.py", connect+"with phonond.Process() as p, p.lock('a'): print('locked')")
 	m.await(fmt.Sprintf("PYTHONPATH=%q/client/python /usr/bin/python3 connect.py", checkout), "locked$")
 
