@@ -3,13 +3,14 @@ package main
 import (
 	"crypto/x509"
 	"errors"
+	"slices"
 	"strings"
 
 	"github.com/redis/go-redis/v9"
 
 	"phonond/client"
 	"phonond/client/admin"
-	"phonond/redisproto/resp"
+	"phonond/redisproto/errprefix"
 )
 
 // report prints an error and returns the exit code.
@@ -66,9 +67,9 @@ func advice(err error) string {
 		return "Pass the CA that signed the node's certificate with --cacert FILE; \"phonond cert\" names it clients-ca.crt."
 	case errors.As(err, &dial) && errors.As(err, &host):
 		return "Connect by a name in the node's certificate, or pass such a name with --sni."
-	case errors.As(err, &dial) && strings.Contains(err.Error(), ": DENIED "):
+	case errors.As(err, &dial) && slices.ContainsFunc(dial.Attempts, isDenied):
 		return "The node accepts only local clients until it has a password: run phononctl there, or set resp.password."
-	case errors.Is(err, client.ErrNotApplied) && strings.Contains(err.Error(), resp.NoClusterYet):
+	case errors.Is(err, client.ErrNotApplied) && legacyHasNoCluster(err):
 		return "Nothing was done: try again. A new cluster waits until all of its nodes are up; " +
 			"this node's log names those that are missing."
 	case errors.As(err, &dial) && defaultsUnreadable():
@@ -86,7 +87,7 @@ func advice(err error) string {
 		return "Use --user to select a user with permission for administrative commands."
 	case errors.Is(err, admin.ErrNoRecordSupport):
 		return `Until then, "phononctl references --pending" lists the completions that no worker executes.`
-	case redis.HasErrorPrefix(err, "unknown command"): // go-redis removes "ERR "
+	case errprefix.UnknownCommand.Matches(err):
 		return "The server at this address is not phonond, or runs an older version."
 	case errors.Is(err, client.ErrUnknownOutcome):
 		return checkAdvice("groups")
@@ -95,6 +96,9 @@ func advice(err error) string {
 	}
 	return ""
 }
+
+// isDenied reports whether a node has answered the first PING with the code of protected mode.
+func isDenied(a client.Attempt) bool { return strings.HasPrefix(a.Err.Error(), "DENIED ") }
 
 // isUnavailable reports whether err means that the cluster gave no definite reply.
 func isUnavailable(err error) bool {

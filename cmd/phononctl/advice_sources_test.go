@@ -19,7 +19,9 @@ import (
 // Those of "place --default", "records aggregator", "records forget", "records resolve", "mirror resync" and
 // "backup --nightly" cover only the state or the command, and not one in the other.
 var followedElsewhere = map[string]string{
-	"backup": "TestBackupAndRestoreFailuresLoseNoData", "backup verify": "TestBackupAndRestoreFailuresLoseNoData",
+	"sessions":                "TestAdviceForFullMemoryLeadsToLeakedSessions",
+	"sessions close --holder": "TestAdviceForFullMemoryLeadsToLeakedSessions",
+	"backup":                  "TestBackupAndRestoreFailuresLoseNoData", "backup verify": "TestBackupAndRestoreFailuresLoseNoData",
 	"backup --nightly": "TestOneMachineDoesTheWorkWhileANodeIsDown",
 	"restore":          "TestLongOperationsSurviveFaults", "restore --cancel": "TestLongOperationsSurviveFaults",
 	"restore --replace": "TestLongOperationsSurviveFaults", "recover": "TestLongOperationsSurviveFaults",

@@ -77,7 +77,7 @@ type source func(ctx context.Context, a *app, before []string, typed string) []s
 func (a *app) completer(sources ...source) cobra.CompletionFunc {
 	return func(c *cobra.Command, before []string, typed string) (offered []string, _ cobra.ShellCompDirective) {
 		a.timeout = completionTimeout
-		if len(before) >= len(sources) || !isShellSafe(typed) || a.connect(c) != nil {
+		if len(before) >= len(sources) || !cli.IsShellSafe(typed) || a.connect(c) != nil {
 			return nil, cobra.ShellCompDirectiveNoFileComp
 		}
 		defer a.client.Close()
@@ -86,7 +86,7 @@ func (a *app) completer(sources ...source) cobra.CompletionFunc {
 		for _, word := range sources[len(before)](ctx, a, before, typed) {
 			name, about, _ := strings.Cut(word, "\t")
 			// Offer only shell-safe names: clients choose them, and a shell would execute part of "a;reboot".
-			if name != "" && strings.HasPrefix(name, typed) && isShellSafe(name) && len(offered) < maxCompletions {
+			if name != "" && strings.HasPrefix(name, typed) && cli.IsShellSafe(name) && len(offered) < maxCompletions {
 				offered = append(offered, strings.TrimSuffix(name+"\t"+cli.Escape(about), "\t"))
 			}
 		}

@@ -14,6 +14,7 @@ import (
 	"phonond/cluster/shared/bulk"
 	"phonond/cmd/internal/infile"
 	"phonond/cmd/internal/transfer"
+	"phonond/redisproto/errprefix"
 )
 
 // redisPassword is the environment variable that holds the Redis password for import and export.
@@ -169,7 +170,7 @@ func copyError(err error, o transfer.Options, r transfer.Report) error {
 		return fmt.Errorf("%w; --replace overwrites such libraries, and --skip leaves them as they are", err)
 	case isAuthError(err): // the error is from the Redis: the cluster has already accepted our credentials
 		return fmt.Errorf("%w: %w", errRedisPassword, err)
-	case redis.HasErrorPrefix(err, "NOPERM") || redis.HasErrorPrefix(err, "unknown command"):
+	case redis.HasErrorPrefix(err, "NOPERM") || errprefix.UnknownCommand.Matches(err):
 		return fmt.Errorf("%w: %w", errRedisDenied, err)
 	case errors.Is(err, transfer.ErrTimeout):
 		return fmt.Errorf(

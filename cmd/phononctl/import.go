@@ -12,7 +12,9 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/spf13/cobra"
 
+	"phonond/cluster/shared/cli"
 	"phonond/cmd/internal/transfer"
+	"phonond/redisproto/errprefix"
 )
 
 var importHelp = topic{
@@ -95,7 +97,7 @@ func (r *importRecord) checkCapacity(ctx context.Context, growth []transfer.Grow
 		reply, _ := errors.AsType[redis.Error](err)
 		return errors.New(strings.TrimPrefix(reply.Error(), "OOM ") +
 			". The sizes are estimated from a sample of the keys; --force imports anyway")
-	case err != nil && !redis.HasErrorPrefix(err, "unknown command"):
+	case err != nil && !errprefix.UnknownCommand.Matches(err):
 		r.say("The capacity of the cluster was not checked: " + err.Error())
 	}
 	return nil
@@ -104,7 +106,7 @@ func (r *importRecord) checkCapacity(ctx context.Context, growth []transfer.Grow
 func (r *importRecord) store(ctx context.Context) {
 	err := r.do(ctx, "BEGIN", r.source, r.flags.importArgs())
 	r.stored = err == nil || r.stored
-	if err != nil && !redis.HasErrorPrefix(err, "unknown command") {
+	if err != nil && !errprefix.UnknownCommand.Matches(err) {
 		r.say("\"phononctl status\" may not show this import: " + err.Error())
 	}
 }
@@ -133,11 +135,11 @@ func (r *importRecord) do(ctx context.Context, args ...any) error {
 
 // importArgs returns the shell-quoted arguments that repeat the import, without the password.
 func (m *copyFlags) importArgs() string {
-	args := []string{"--from", shellQuote(withoutPassword(m.url))}
+	args := []string{"--from", cli.ShellQuote(withoutPassword(m.url))}
 	add := func(flag string, values ...string) {
 		for _, v := range values {
 			if v != "" {
-				args = append(args, flag, shellQuote(v))
+				args = append(args, flag, cli.ShellQuote(v))
 			}
 		}
 	}

@@ -36,7 +36,7 @@ func (a *app) lockForce() *cobra.Command {
 func forceLock(ctx context.Context, a *app, key, token, reason string) error {
 	n, err := strconv.ParseUint(token, 10, 64)
 	if err != nil {
-		return fmt.Errorf("invalid token %q: \"phononctl lock info %s\" shows the token", token, shellQuote(key))
+		return fmt.Errorf("invalid token %q: \"phononctl lock info %s\" shows the token", token, cli.ShellQuote(key))
 	}
 	done, err := a.client.Admin().ForceLock(ctx, key, n, reason)
 	if err != nil {

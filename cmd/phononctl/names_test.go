@@ -44,7 +44,7 @@ func TestMessagesKeepANameWithANewlineOnOneLine(t *testing.T) {
 
 func TestShellQuoteSurvivesAMessageAndAShell(t *testing.T) {
 	for _, word := range []string{"plain", "", "it's $HOME", "a\nb", "\u202e'\\n", "夜\xff1"} {
-		quoted := shellQuote(word)
+		quoted := cli.ShellQuote(word)
 		out, err := exec.Command("bash", "-c", "printf %s "+cli.Escape(quoted)).Output()
 		if err != nil || string(out) != word {
 			t.Errorf("%q is quoted as %s, which a shell reads as %q (%v)", word, quoted, out, err)

@@ -182,7 +182,7 @@ func mayRestart(ctx context.Context, api admin.Admin, node string, maxDown int) 
 		if err != nil {
 			return answer, err
 		}
-		answer.Why = append(answer.Why, withUnreachable(status, groups, node).RestartObstacles(node, maxDown)...)
+		answer.Why = append(answer.Why, legacyUnready(status, groups, node).RestartObstacles(node, maxDown)...)
 	}
 
 	answer.May = len(answer.Why) == 0
@@ -206,20 +206,6 @@ func downWith(status admin.Status, node string) int {
 	return down
 }
 
-// withUnreachable counts the other nodes that are unreachable as unready. The status of release 0.3.0 shows a node as
-// healthy for a second after it has stopped, and "systemctl restart" can return sooner than that.
-func withUnreachable(status admin.Status, groups []admin.Group, node string) admin.Status {
-	for _, g := range groups {
-		for _, r := range g.Replicas {
-			listed := slices.ContainsFunc(status.UnreadyNodes, func(n admin.UnreadyNode) bool { return n.Node == r.Node })
-			if r.State == "unreachable" && r.Node != node && !listed {
-				status.UnreadyNodes = append(status.UnreadyNodes, admin.UnreadyNode{Node: r.Node, Why: "is " + r.State})
-			}
-		}
-	}
-	return status
-}
-
 // mayBeMajority reports whether node and the other unreachable voters form a quorum, which could be serving the
 // group on the other side of a partition.
 func mayBeMajority(g admin.GroupHealth, node string) bool {
@@ -227,7 +213,7 @@ func mayBeMajority(g admin.GroupHealth, node string) bool {
 	for _, r := range g.Replicas {
 		if r.Voter {
 			voters = append(voters, r.Node)
-			if r.Trouble == "does not answer" {
+			if legacyIsUnreachable(r.Trouble) {
 				unreachable = append(unreachable, r.Node)
 			}
 		}

@@ -189,9 +189,9 @@ func parseGeneration(resource, word string) (uint64, error) {
 // resourceArgument returns the name of a resource as an argument of a suggested command.
 func resourceArgument(resource string) string {
 	if strings.HasPrefix(resource, "-") {
-		return "-- " + shellQuote(resource)
+		return "-- " + cli.ShellQuote(resource)
 	}
-	return shellQuote(resource)
+	return cli.ShellQuote(resource)
 }
 
 // findRecord reads the record that the arguments RESOURCE [GENERATION] name: see [find]. Without a generation, that

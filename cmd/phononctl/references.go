@@ -60,38 +60,6 @@ var pendingTable = table{
 	{name: "DB"},
 }
 
-// refs is the name that the command references has in older releases. Without an argument it keeps their output, on
-// which scripts rely: the names of one database's resources that have a pending completion.
-func (a *app) refs() *cobra.Command {
-	c := &cobra.Command{
-		Use:    "refs [RESOURCE]",
-		Hidden: true,
-		Args:   argCount(0, 1),
-		RunE: a.timed(func(ctx context.Context, args []string) error {
-			if len(args) > 0 {
-				return a.showReferences(ctx, args[0])
-			}
-			all, err := a.pending(ctx)
-			if err != nil {
-				return err
-			}
-			names := []string{}
-			for _, p := range all {
-				if p.DB == a.db.number {
-					names = append(names, p.Resource)
-				}
-			}
-			if len(names) < len(all) || isTerminal(a.stderr) {
-				a.notify(`phononctl: refs lists only database %d; "phononctl references --pending" lists all`, a.db.number)
-			}
-			return a.out.view(names, pendingTable[:1], func() [][]string { return lines(names) })
-		}),
-	}
-	a.db.flag(c.Flags(), "database `NUMBER` (default 0)")
-	c.ValidArgsFunction = a.completer(resourceNames)
-	return withHelp(c, refsHelp)
-}
-
 // pendingResource is a resource with a completion that no process executes.
 type pendingResource struct {
 	Resource string `json:"resource"`

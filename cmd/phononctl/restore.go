@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"phonond/cluster/shared/cli"
 	"phonond/cmd/internal/infile"
 	"phonond/cmd/phononctl/backup"
 )
@@ -205,7 +206,7 @@ func (o replaceFlags) undo(saved bool) string {
 	}
 	command := "phononctl restore --replace "
 	if o.prefix != "" {
-		command += "--prefix " + shellQuote(o.prefix) + " "
+		command += "--prefix " + cli.ShellQuote(o.prefix) + " "
 	}
 	return ". To undo it afterwards: " + command + o.save
 }

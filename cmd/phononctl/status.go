@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
-	"slices"
 	"strings"
 	"time"
 
@@ -14,7 +13,6 @@ import (
 
 	"phonond/client/admin"
 	"phonond/cluster/shared/cli"
-	"phonond/redisproto/feature"
 )
 
 // errUnhealthy is returned when the responding node reports itself or the cluster as unhealthy.
@@ -47,39 +45,6 @@ func (a *app) status() *cobra.Command {
 		}),
 	}
 	return withHelp(c, statusHelp)
-}
-
-// upgradeWarning starts a node's warning that other nodes have not been upgraded.
-const upgradeWarning = "these nodes run an older release"
-
-// withUpgrade returns the status, with the state of an upgrade as a node of the newest release sees it. If there is
-// such a node that cannot be asked, a warning says so.
-func (a *app) withUpgrade(ctx context.Context, v clusterView) admin.Status {
-	s := v.status
-	isOld := versionNumbers(s.Version) != nil && compareVersions(s.Version, feature.Release(feature.Highest-1)) <= 0
-	if v.membersErr != nil && isOld {
-		s.Warnings = append(s.Warnings, fmt.Sprintf("%v: this node runs %s, and the others cannot be listed: %v",
-			errUpgradeUnknown, s.Version, v.membersErr))
-	}
-	mayBeNewer := func(m admin.Member) bool {
-		return m.Version != s.Version && compareVersions(m.Version, s.Version) >= 0
-	}
-	if !slices.ContainsFunc(v.members, mayBeNewer) {
-		return s
-	}
-	newest, err := a.surveyUpgrade(ctx, v)
-	if err != nil {
-		s.Warnings = append(s.Warnings, err.Error())
-		return s
-	}
-	defer newest.client.Close()
-
-	isAboutUpgrade := func(text string) bool { return strings.HasPrefix(text, upgradeWarning) }
-	s.BackTo = newest.backTo
-	if i := slices.IndexFunc(newest.status.Warnings, isAboutUpgrade); i >= 0 {
-		s.Warnings = append(slices.DeleteFunc(s.Warnings, isAboutUpgrade), newest.status.Warnings[i])
-	}
-	return s
 }
 
 // statusRows returns the rows of status: a name and its value.

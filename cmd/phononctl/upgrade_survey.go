@@ -15,6 +15,7 @@ import (
 
 	"phonond/client"
 	"phonond/client/admin"
+	"phonond/redisproto/errprefix"
 	"phonond/redisproto/feature"
 )
 
@@ -62,6 +63,35 @@ func (a *app) viewCluster(ctx context.Context) (v clusterView, err error) {
 	v.status, err = a.client.Admin().Status(ctx)
 	wg.Wait()
 	return v, err
+}
+
+// withUpgrade returns the status, with the state of an upgrade as a node of the newest release sees it. If there is
+// such a node that cannot be asked, a warning says so.
+func (a *app) withUpgrade(ctx context.Context, v clusterView) admin.Status {
+	s := v.status
+	isOld := versionNumbers(s.Version) != nil && compareVersions(s.Version, feature.Release(feature.Highest-1)) <= 0
+	if v.membersErr != nil && isOld {
+		s.Warnings = append(s.Warnings, fmt.Sprintf("%v: this node runs %s, and the others cannot be listed: %v",
+			errUpgradeUnknown, s.Version, v.membersErr))
+	}
+	mayBeNewer := func(m admin.Member) bool {
+		return m.Version != s.Version && compareVersions(m.Version, s.Version) >= 0
+	}
+	if !slices.ContainsFunc(v.members, mayBeNewer) {
+		return s
+	}
+	newest, err := a.surveyUpgrade(ctx, v)
+	if err != nil {
+		s.Warnings = append(s.Warnings, err.Error())
+		return s
+	}
+	defer newest.client.Close()
+
+	s.BackTo = newest.backTo
+	if i := slices.IndexFunc(newest.status.Warnings, legacyIsAboutUpgrade); i >= 0 {
+		s.Warnings = append(slices.DeleteFunc(s.Warnings, legacyIsAboutUpgrade), newest.status.Warnings[i])
+	}
+	return s
 }
 
 // findNewest returns the report of a node that runs the cluster's newest release. The caller must close its client.
@@ -167,7 +197,7 @@ func (v clusterView) mayKnowMore(reports []*upgradeReport) []admin.Member {
 // readLevels fills in the reply of PHONON.UPGRADE STATUS, whose feature levels [admin.Upgrade] omits.
 func (r *upgradeReport) readLevels(ctx context.Context) error {
 	cmd := redis.NewMapStringInterfaceCmd(ctx, "PHONON.UPGRADE", upgradeStatus)
-	if err := r.client.Redis().Process(ctx, cmd); err != nil && !redis.HasErrorPrefix(err, "unknown command") {
+	if err := r.client.Redis().Process(ctx, cmd); err != nil && !errprefix.UnknownCommand.Matches(err) {
 		return err
 	}
 	reply := cmd.Val()

@@ -67,7 +67,7 @@ func (c *copier) proves(at cursor) bool {
 // a checksum of their settings, which is empty until their first copy.
 func (c *copier) hasOurScope(at cursor) bool {
 	switch at.selection {
-	case c.conn.selection, c.mirror.cfg.Target.firstSelection(c.conn.missingDBs):
+	case c.conn.selection, c.mirror.cfg.Target.legacySelection(c.conn.missingDBs):
 		return true
 	case "":
 		return at.scope == "" || at.scope == c.conn.scope

@@ -54,15 +54,8 @@ func (t *Target) database(db int) (int, bool) {
 // cursor holds a different checksum, keys may be missing from a seemingly complete copy, so a full resync is
 // needed.
 func (t *Target) selection(missingDBs []int) string {
-	if slices.ContainsFunc(t.Include, mayMatchProcessKey) {
-		// Releases up to 0.2.1 skip string keys named phonon_<UUID>, so their copies are incomplete.
-		return t.checksum(missingDBs, " uuid")
-	}
-	return t.firstSelection(missingDBs)
+	return t.checksum(missingDBs, t.legacySuffix())
 }
-
-// firstSelection is [Target.selection] as releases up to 0.2.1 compute it.
-func (t *Target) firstSelection(missingDBs []int) string { return t.checksum(missingDBs, "") }
 
 func (t *Target) checksum(missingDBs []int, suffix string) string {
 	h := fnv.New64a()

@@ -36,10 +36,10 @@ func (list neighbors) own(db int, key string) bool {
 	})
 }
 
-// cursorSearch scans the target for the cursors under a prefix. A mirror keeps its cursors in the lowest of its
+// cursorSearch scans the target for the cursors that match a pattern. A mirror keeps its cursors in the lowest of its
 // databases, so the search goes from database 0 to the highest one of interest.
 type cursorSearch struct {
-	prefix     string
+	pattern    string
 	db, lastDB int
 	from       string // the SCAN cursor
 	pages      int    // how many pages were read
@@ -47,14 +47,15 @@ type cursorSearch struct {
 }
 
 func (c *copier) newCursorSearch(lastDB int) *cursorSearch {
-	return &cursorSearch{prefix: c.mirror.cfg.Target.Prefix, lastDB: lastDB, from: "0"}
+	pattern := glob.Quote(c.mirror.cfg.Target.Prefix) + "*" + cursorKey + "*"
+	return &cursorSearch{pattern: pattern, lastDB: lastDB, from: "0"}
 }
 
 func (s *cursorSearch) done() bool { return s.db > s.lastDB }
 
 // next reads one page.
 func (s *cursorSearch) next(ctx context.Context, conn *connection) error {
-	keys, next, err := conn.scan(ctx, s.db, s.from, glob.Quote(s.prefix)+"*"+cursorKey+"*")
+	keys, next, err := conn.scan(ctx, s.db, s.from, s.pattern)
 	if err != nil {
 		return err
 	}
@@ -71,7 +72,11 @@ func (s *cursorSearch) next(ctx context.Context, conn *connection) error {
 
 // searchCursors searches all databases that matter to the mirror's scope.
 func (c *copier) searchCursors(ctx context.Context, conn *connection) ([]dbKey, error) {
-	s := c.newCursorSearch(slices.Max(parseScope(conn.scope).Databases))
+	return c.newCursorSearch(slices.Max(parseScope(conn.scope).Databases)).all(ctx, conn)
+}
+
+// all reads the remaining pages.
+func (s *cursorSearch) all(ctx context.Context, conn *connection) ([]dbKey, error) {
 	for !s.done() {
 		if err := s.next(ctx, conn); err != nil {
 			return nil, err

@@ -132,18 +132,12 @@ func (c *copier) checkPredecessor(r Restore, first, now map[string]cursor, force
 func (c *copier) findGroups(ctx context.Context) ([]string, error) {
 	groups := slices.Clone(c.mirror.cfg.Layout.Groups())
 	prefix := c.mirror.cursorKey("")
-	// SCAN both starts and ends at "0". The loop starts with "" to tell the two apart, and max turns that into "0".
-	for from := ""; from != "0"; {
-		keys, next, err := c.conn.scan(ctx, c.conn.cursorDB, max(from, "0"), glob.Quote(prefix)+"*")
-		if err != nil {
-			return nil, err
-		}
-		for _, key := range keys {
-			groups = append(groups, strings.TrimPrefix(key, prefix))
-		}
-		from = next
+	s := cursorSearch{pattern: glob.Quote(prefix) + "*", db: c.conn.cursorDB, lastDB: c.conn.cursorDB, from: "0"}
+	found, err := s.all(ctx, c.conn)
+	for _, k := range found {
+		groups = append(groups, strings.TrimPrefix(k.key, prefix))
 	}
-	return groups, nil
+	return groups, err
 }
 
 // replaceCursors atomically gives this cluster the predecessor's cursors and the missing ones, unless one has

@@ -2,7 +2,6 @@ package bulk
 
 import (
 	"context"
-	"errors"
 	"reflect"
 	"slices"
 	"sync"
@@ -108,7 +107,7 @@ func TestOnlyTransientErrorsAreRetried(t *testing.T) {
 			asked := 0
 			do := func(context.Context, ...any) (any, error) {
 				asked++
-				return nil, errors.New(text)
+				return nil, reply(text)
 			}
 			p := NewPacer(Loads, RemoteRate(do, "PHONON.IMPORT"))
 			for range 3 {
@@ -139,3 +138,9 @@ func TestWorkResumesWithAFreshSample(t *testing.T) {
 		}
 	})
 }
+
+// reply is an error as go-redis returns it.
+type reply string
+
+func (r reply) Error() string { return string(r) }
+func (reply) RedisError()     {}

@@ -3,8 +3,9 @@ package bulk
 import (
 	"context"
 	"errors"
-	"strings"
 	"time"
+
+	"phonond/redisproto/errprefix"
 )
 
 // RemoteRate returns a RateFunc that sends the subcommand TRAFFIC of command through do. If the node's release lacks
@@ -12,7 +13,7 @@ import (
 func RemoteRate(do func(context.Context, ...any) (any, error), command string) RateFunc {
 	return func(ctx context.Context) (int64, error) {
 		reply, err := do(ctx, command, "TRAFFIC")
-		if err != nil && (strings.Contains(err.Error(), "ERR unknown ") || strings.Contains(err.Error(), "NOPERM")) {
+		if errprefix.UnknownCommand.Matches(err) || errprefix.UnknownSubcommand.Matches(err) || errprefix.Denied.Matches(err) {
 			return 0, errors.ErrUnsupported // asking again would flood the error statistics and the audit log
 		}
 		rate, _ := reply.(int64)

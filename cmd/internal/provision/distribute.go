@@ -4,12 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"os"
 	"path/filepath"
 	"slices"
-	"time"
-
-	"phonond/cluster/shared/pki"
 )
 
 // The shared files that nodes and clients get.
@@ -47,7 +43,7 @@ func (m *certGenerator) loadHistory() error {
 	for name, source := range sources {
 		was := m.history.latest(name)
 		if was == "" {
-			err = m.inferHistory(name, source)
+			err = m.legacyHistory(name, source)
 		}
 		if err := errors.Join(err, m.history.observe(name, source)); err != nil {
 			return err
@@ -63,33 +59,6 @@ func (m *certGenerator) loadHistory() error {
 		}
 	}
 	return m.history.checkReplace(m.replace)
-}
-
-// inferHistory starts the history of a secret in a directory of release 0.3.0, which kept none. It records the copies
-// that are older than the original as earlier versions, so that the original may replace them.
-//
-// Only file times show which is older, and editing or copying a file changes them. So a copy's time is trusted only if
-// it is within a minute of when the certificate beside it was issued, which shows that the same run wrote both.
-func (m *certGenerator) inferHistory(name, source string) error {
-	original, _ := os.Stat(source) // if it is missing, --force creates a new one
-	for parent, certFile := range map[string]string{"nodes": "node.crt", "clients": "client.crt"} {
-		entries, _ := os.ReadDir(filepath.Join(m.dir, parent)) // what cannot be read proves nothing
-		for _, e := range entries {
-			dir := filepath.Join(m.dir, parent, e.Name())
-			cert, _ := readCertificate(filepath.Join(dir, certFile))
-			copied, err := os.Stat(filepath.Join(dir, name))
-			if cert == nil || err != nil {
-				continue
-			}
-			fromSameRun := copied.ModTime().Sub(pki.Issued(cert)).Abs() < time.Minute
-			if original == nil || fromSameRun && copied.ModTime().Before(original.ModTime()) {
-				if err := m.history.observe(name, filepath.Join(dir, name)); err != nil {
-					return err
-				}
-			}
-		}
-	}
-	return nil
 }
 
 // distribute copies the originals to the directories of the nodes and clients.

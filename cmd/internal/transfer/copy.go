@@ -10,6 +10,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"phonond/redisproto/errprefix"
 	"phonond/redisproto/externalredis"
 )
 
@@ -182,7 +183,7 @@ func (c *Copier) copyWhole(ctx context.Context, db int, items []item, t *Tally) 
 			}
 		case redis.HasErrorPrefix(err, "BUSYKEY"):
 			busy = append(busy, items[i])
-		case keyIsLong(err):
+		case errprefix.KeyTooLong.Matches(err):
 			t.skip(reasonKeyLong, db, items[i].key)
 		case values[i].kind == "stream" && externalredis.IsReply(err) && strings.Contains(err.Error(), "Bad data format"):
 			t.skip("the target cannot read this stream: it is invalid, or the target has an older version",
@@ -206,10 +207,6 @@ func (c *Copier) copyWhole(ctx context.Context, db int, items []item, t *Tally) 
 
 // absoluteSince is the first version of Redis that has RESTORE ... ABSTTL.
 const absoluteSince = 50000 // 5.0.0
-
-func keyIsLong(err error) bool {
-	return externalredis.IsReply(err) && strings.Contains(err.Error(), "key is too long")
-}
 
 // resolveExisting handles keys that already exist in the target. An equal value needs no copy; often an earlier
 // attempt wrote it. A different value is skipped, or fails the copy with ErrExists.
@@ -254,7 +251,7 @@ func (c *Copier) dryRun(ctx context.Context, db int, items []item, t *Tally) err
 			err = c.from.readChunks(ctx, db, it, c.to.maxArg, c.checkElementSize)
 		}
 		switch {
-		case keyIsLong(err):
+		case errprefix.KeyTooLong.Matches(err):
 			t.skip(reasonKeyLong, db, it.key)
 		case errors.Is(err, errTooLong):
 			t.skip(c.reasonElementLong(), db, it.key)

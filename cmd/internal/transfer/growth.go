@@ -8,6 +8,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"phonond/fsm"
+	"phonond/redisproto/errprefix"
 	"phonond/redisproto/externalredis"
 )
 
@@ -163,7 +164,7 @@ func (c *Copier) growthIn(ctx context.Context, db *redis.Client, keys []sampledK
 	for i, k := range keys {
 		n, err := replies[i].Result()
 		switch {
-		case keyIsLong(err):
+		case errprefix.KeyTooLong.Matches(err):
 		case err != nil && !errors.Is(err, redis.Nil):
 			return nil, err
 		case n == 0: // the target lacks the key, according to either command

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"phonond/redisproto/errprefix"
 )
 
 // tempKey returns a temporary key under which to build a large value. Its hash tag puts it in the same slot as
@@ -41,7 +43,7 @@ func (c *Copier) copyLarge(ctx context.Context, db int, it item, t *Tally) error
 	temp := tempKey(it.key)
 	there, err := to.Exists(ctx, it.key).Result()
 	switch {
-	case keyIsLong(err):
+	case errprefix.KeyTooLong.Matches(err):
 		t.skip(reasonKeyLong, db, it.key)
 		return nil
 	case err != nil:
@@ -68,7 +70,7 @@ func (c *Copier) copyLarge(ctx context.Context, db int, it item, t *Tally) error
 		t.skip(c.reasonElementLong(), db, it.key)
 	case errors.Is(err, errBusy):
 		return c.resolveExisting(ctx, db, []item{it}, t)
-	case redis.HasErrorPrefix(err, "CROSSSLOT") || keyIsLong(err):
+	case redis.HasErrorPrefix(err, "CROSSSLOT") || errprefix.KeyTooLong.Matches(err):
 		// Fall back to one RESTORE: a temporary key would be too long, or in another slot.
 		return c.copyWhole(ctx, db, []item{it}, t)
 	default:

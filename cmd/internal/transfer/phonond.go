@@ -12,7 +12,7 @@ import (
 
 	"phonond/client/admin"
 	"phonond/fsm"
-	"phonond/redisproto/externalredis"
+	"phonond/redisproto/errprefix"
 )
 
 // This file handles phonond-specific state: session-held locks and references, and fencing tokens.
@@ -159,7 +159,7 @@ func (c *Copier) raiseTokens(ctx context.Context) error {
 	}
 
 	err = c.to.db(0).Do(ctx, "phonon.raise-tokens", strconv.FormatInt(token, 10)).Err()
-	if externalredis.IsReply(err) && strings.Contains(err.Error(), "unknown command") {
+	if errprefix.UnknownCommand.Matches(err) {
 		err = fmt.Errorf("the release of %s lacks PHONON.RAISE-TOKENS: upgrade all its nodes first", c.to.Name)
 	}
 	if err != nil {
@@ -183,42 +183,11 @@ func (m *endpoint) lastToken(ctx context.Context) (last int64, err error) {
 		token, ok := region["token"].(int64)
 		if !ok {
 			slots, _ := region["slots"].(string)
-			if token, err = m.probeToken(ctx, slots); err != nil {
+			if token, err = m.legacyLastToken(ctx, slots); err != nil {
 				return 0, err
 			}
 		}
 		last = max(last, token)
 	}
 	return last, nil
-}
-
-// probeToken acquires and releases a lock in the region that owns slots, and returns its token. Release 0.1.0
-// has no other way to report a region's last token.
-func (m *endpoint) probeToken(ctx context.Context, slots string) (int64, error) {
-	var first, last int64
-	if _, err := fmt.Sscanf(slots, "%d-%d", &first, &last); err != nil {
-		return 0, fmt.Errorf("the reply to PHONON.REGIONS, with the slots %q, %w", slots, errReply)
-	}
-
-	c := m.db(0)
-	for n := 0; ; n++ {
-		key := fmt.Sprintf("{phononctl-%d}token", n)
-		slot, err := c.ClusterKeySlot(ctx, key).Result()
-		if err != nil {
-			return 0, err
-		}
-		if slot < first || slot > last {
-			continue
-		}
-
-		granted, err := c.Do(ctx, "lock.acquire", key, "phononctl", 1000).Slice()
-		if err != nil {
-			return 0, err
-		}
-		token, ok := granted[0].(int64)
-		if !ok {
-			return 0, fmt.Errorf("the reply to LOCK.ACQUIRE %w", errReply)
-		}
-		return token, c.Do(ctx, "lock.release", key, token).Err()
-	}
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"phonond/cmd/internal/transfer/rdbfile"
+	"phonond/redisproto/errprefix"
 	"phonond/redisproto/externalredis"
 )
 
@@ -130,7 +131,7 @@ func (m *endpoint) read(ctx context.Context, db int, items []item, what contents
 		// PTTL replies -2 for a missing key. A key that has vanished keeps the zero value in the result.
 		vanished := err == nil && (len(v.elems) == 0 || v.ttl == -2 || remaining(v.ttl, now) <= 0)
 		switch {
-		case keyIsLong(err):
+		case errprefix.KeyTooLong.Matches(err):
 			values[i] = value{kind: noSuchKey, ttl: -1}
 			continue
 		case errors.Is(err, redis.Nil), vanished:

@@ -134,18 +134,11 @@ func (j *Job) Create(ctx context.Context, w io.Writer) (s Summary, err error) {
 		TimeMs:    began.UnixMilli(),
 	}
 
-	// BEGIN opens the snapshots of all groups. If an older release lacks that subcommand, or the user may not run it,
-	// the backup falls back to format 1. Release 0.1.0 lacks PHONON.BACKUP altogether.
-	v, err := j.retry(ctx, j.backupCommand("BEGIN"))
-	switch {
-	case unknownCommand(err) || redis.HasErrorPrefix(err, errPrefixOlderLeader):
-		err = j.createV1(ctx, w, &s, "a node ran an older release")
-	case redis.HasErrorPrefix(err, "unknown command"):
-		err = errors.New("the node runs release 0.1.0, which has no backups; upgrade the cluster first")
-	case denied(err):
-		err = j.createV1(ctx, w, &s, "the user lacked the permission +phonon.backup|begin")
-	case err == nil:
+	v, err := j.retry(ctx, j.backupCommand("BEGIN")) // opens the snapshots of all groups
+	if err == nil {
 		err = j.create(ctx, w, &s, replyMap(v))
+	} else {
+		err = j.legacyCreate(ctx, w, &s, err)
 	}
 	s.TookMs = time.Since(began).Milliseconds()
 	return s, err

@@ -2,7 +2,7 @@
 // and never touches a data directory. The flags and the output are in phononctl's backup.go and restore.go, and the
 // nodes' side is in cluster/internal/commands/backup.
 //
-//   - create.go: [Job], and making a backup; create_v1.go does that for older releases
+//   - create.go: [Job], and making a backup; compat.go does that for older releases
 //   - restore.go: verifying a backup, and restoring it into an empty cluster
 //   - replace.go: replacing the keys of a cluster that is in use
 //   - plan.go: what a restore would delete and store, and whether it fits

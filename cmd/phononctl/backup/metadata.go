@@ -5,11 +5,11 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/redis/go-redis/v9"
 
 	"phonond/client/admin"
+	"phonond/redisproto/errprefix"
 )
 
 // metadata is the part of the cluster metadata that a backup carries. It has password hashes, so it is never printed.
@@ -158,7 +158,7 @@ func (j *Job) restoreRules(ctx context.Context, id string, rules []admin.Place, 
 	switch {
 	case denied(err):
 		reasons = slices.Repeat([]string{err.Error()}, len(rules))
-	case unknownCommand(err):
+	case errprefix.UnknownSubcommand.Matches(err):
 		reasons = slices.Repeat([]string{"the node runs an older release: use phononctl place"}, len(rules))
 	case err != nil:
 		return false, err
@@ -180,13 +180,9 @@ func (j *Job) restoreRules(ctx context.Context, id string, rules []admin.Place, 
 // idempotent.
 func (j *Job) restoreUsersAndSettings(ctx context.Context, m metadata, a *Applied) error {
 	for _, name := range slices.Sorted(maps.Keys(m.Settings)) {
-		value := m.Settings[name]
-		if name == "notify-keyspace-events" {
-			value = strings.ReplaceAll(value, "m", "") // release 0.4.0 stored this class, which had no effect
-		}
-		_, err := j.Client.Do(ctx, "CONFIG", "SET", name, value)
+		_, err := j.Client.Do(ctx, "CONFIG", "SET", name, legacySetting(name, m.Settings[name]))
 		switch {
-		case denied(err) || redis.HasErrorPrefix(err, "Unknown option"):
+		case denied(err) || errprefix.UnknownSetting.Matches(err):
 			a.skip("setting", name, err.Error())
 		case err != nil:
 			return fmt.Errorf("setting %s: %w", name, err)

@@ -10,9 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/redis/go-redis/v9"
-
 	"phonond/fsm"
+	"phonond/redisproto/errprefix"
 )
 
 // Place counts the keys that a restore deletes and stores in one database of a region.
@@ -276,7 +275,7 @@ func (p *plan) counter(file io.Reader) func(context.Context, fsm.Block) error {
 		}
 		next = 2 * total
 		err = p.checkAnyPlacement(ctx, total)
-		if redis.HasErrorPrefix(err, errPrefixNoCapacity) {
+		if errprefix.NoCapacity.Matches(err) {
 			return fmt.Errorf("the first %d MiB of the backup are already too much: %w", total>>20, err)
 		}
 		return err
@@ -290,7 +289,7 @@ func (p *plan) checkAnyPlacement(ctx context.Context, total int64) error {
 	groups, err := p.groups(ctx)
 	for _, group := range groups {
 		_, err = p.step(ctx, "CAPACITY", group, total/int64(len(groups)))
-		if !redis.HasErrorPrefix(err, errPrefixNoCapacity) {
+		if !errprefix.NoCapacity.Matches(err) {
 			break
 		}
 	}

@@ -3,10 +3,9 @@ package backup
 import (
 	"testing"
 
-	"github.com/redis/go-redis/v9"
-
 	"phonond/client"
 	"phonond/client/clienttest"
+	"phonond/redisproto/errprefix"
 )
 
 func TestEarlyCapacityCheckSharesKeysAmongGroupsOnly(t *testing.T) {
@@ -21,7 +20,7 @@ func TestEarlyCapacityCheckSharesKeysAmongGroupsOnly(t *testing.T) {
 	}
 	defer c.Close()
 	p := (&Job{Client: ClientOf(c)}).newPlan("", false)
-	if err := p.checkAnyPlacement(t.Context(), 1000); !redis.HasErrorPrefix(err, errPrefixNoCapacity) {
+	if err := p.checkAnyPlacement(t.Context(), 1000); !errprefix.NoCapacity.Matches(err) {
 		t.Errorf("got %v after %q, want too little capacity in the only group", err, node.Received())
 	}
 }

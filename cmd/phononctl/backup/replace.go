@@ -11,10 +11,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/redis/go-redis/v9"
-
 	"phonond/cmd/internal/poll"
 	"phonond/fsm"
+	"phonond/redisproto/errprefix"
 )
 
 // Replacement is the result of an in-place restore or its dry run.
@@ -113,7 +112,7 @@ func (r *replacement) check(ctx context.Context) (err error) {
 	if err == nil {
 		err = r.compare(ctx)
 	}
-	if unknownCommand(err) {
+	if errprefix.UnknownSubcommand.Matches(err) {
 		return errors.New("the node runs an older release: upgrade the cluster, or use the phononctl of its release")
 	} else if err != nil {
 		return err
@@ -141,7 +140,7 @@ func (r *replacement) check(ctx context.Context) (err error) {
 
 	r.closedBy = s.ID
 	err = r.checkCapacity(ctx)
-	if redis.HasErrorPrefix(err, errPrefixNoCapacity) {
+	if errprefix.NoCapacity.Matches(err) {
 		return fmt.Errorf("%w\nThe backup is staged alongside the existing keys. Free up capacity, raise the limit, or restore in parts with --prefix",
 			err)
 	}
@@ -159,11 +158,11 @@ func (r *replacement) run(ctx context.Context, save func(func(io.Writer) error) 
 	if err != nil {
 		// Try to roll back. The reply to CANCEL also shows whether a COMMIT that seemed to fail has taken effect.
 		switch failed := r.cancel(ctx, r.id); {
-		case redis.HasErrorPrefix(failed, errPrefixCommitted): // the commit succeeded, and only its reply was lost
-		case redis.HasErrorPrefix(err, errPrefixEnded):
+		case errprefix.RestoreCommitted.Matches(failed): // the commit succeeded, and only its reply was lost
+		case errprefix.RestoreEnded.Matches(err):
 			return false, ErrRolledBack // something else had already ended the restore
-		case failed == nil, redis.HasErrorPrefix(failed, errPrefixEnded),
-			redis.HasErrorPrefix(failed, errPrefixNoRestore):
+		case failed == nil, errprefix.RestoreEnded.Matches(failed),
+			errprefix.NoRestore.Matches(failed):
 			return false, err // the restore is rolled back, or never began
 		default:
 			return sent, err // CANCEL has failed too, so the outcome is unknown if COMMIT was sent

@@ -10,11 +10,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/redis/go-redis/v9"
-
 	"phonond/client"
 	"phonond/client/admin"
 	"phonond/fsm"
+	"phonond/redisproto/errprefix"
 )
 
 // Verify reads a whole backup, decodes every key in it, and returns what it contains.
@@ -118,8 +117,8 @@ func (j *Job) Restore(ctx context.Context, file io.ReadSeeker) (r Restored, begu
 	}
 	if len(rules) > 0 {
 		if err := j.placeAndCheck(ctx, file, id, rules, p, &r.Applied); err != nil {
-			ended := redis.HasErrorPrefix(err, errPrefixEnded)
-			if redis.HasErrorPrefix(err, errPrefixNoCapacity) {
+			ended := errprefix.RestoreEnded.Matches(err)
+			if errprefix.NoCapacity.Matches(err) {
 				ended = j.cancel(ctx, id) == nil
 			}
 			return r, !ended, err
@@ -140,7 +139,7 @@ func (j *Job) Restore(ctx context.Context, file io.ReadSeeker) (r Restored, begu
 		_, err = j.Client.Do(ctx, "PHONON.RESTORE", "END", id)
 	}
 	r.TookMs = time.Since(began).Milliseconds()
-	return r, !redis.HasErrorPrefix(err, errPrefixEnded), err
+	return r, !errprefix.RestoreEnded.Matches(err), err
 }
 
 // measure verifies a backup and estimates the capacity that it needs. The plan is nil if capacity cannot be checked.
@@ -224,7 +223,7 @@ func (j *Job) sendSource(ctx context.Context, id string, h Header) error {
 	if len(h.Missing) > 0 {
 		args = append(args, "PARTIAL")
 	}
-	if _, err := j.step(ctx, args...); !unknownCommand(err) && !denied(err) {
+	if _, err := j.step(ctx, args...); !errprefix.UnknownSubcommand.Matches(err) && !denied(err) {
 		return err
 	}
 	return nil

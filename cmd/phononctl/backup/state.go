@@ -12,15 +12,6 @@ import (
 	"phonond/cmd/internal/poll"
 )
 
-// Prefixes of the error replies that a job distinguishes.
-const (
-	errPrefixEnded       = "this restore has ended"
-	errPrefixCommitted   = "the restore is committed"
-	errPrefixNoRestore   = "no restore is under way"
-	errPrefixOlderLeader = "a leader runs an older release"
-	errPrefixNoCapacity  = "not enough capacity"
-)
-
 const (
 	// retryFor is how long a step is retried. It covers the failure of a node and an election.
 	retryFor   = 20 * time.Second
@@ -49,9 +40,6 @@ func (j *Job) retry(ctx context.Context, args []any) (any, error) {
 		}
 	}
 }
-
-// unknownCommand reports whether err means that the node's release lacks a subcommand.
-func unknownCommand(err error) bool { return redis.HasErrorPrefix(err, "unknown subcommand") }
 
 // groups returns the names of the groups that can own keys, including those of removed regions. A region that has
 // become a witness is listed both for its group and as a witness, so skipping witnesses omits no group.

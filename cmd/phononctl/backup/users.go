@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/redis/go-redis/v9"
+	"phonond/redisproto/errprefix"
 )
 
 const defaultUser = "default"
@@ -86,7 +86,7 @@ func (j *Job) restoreUsers(ctx context.Context, m metadata, a *Applied) error {
 		}
 		_, err := j.Client.Do(ctx, args...)
 		switch {
-		case denied(err) || redis.HasErrorPrefix(err, "Error in ACL SETUSER"):
+		case denied(err) || errprefix.InvalidUser.Matches(err):
 			a.skip("user", name, err.Error())
 		case err != nil:
 			return fmt.Errorf("user %s: %w", name, err)

@@ -18,6 +18,7 @@ import (
 
 	"phonond/client"
 	"phonond/client/admin"
+	"phonond/cluster/shared/cli"
 )
 
 // formats are the functions of the templates.
@@ -38,7 +39,7 @@ var formats = template.FuncMap{
 	"recordsLink":  recordsLink,
 	"recordBadge":  recordBadge,
 	"recordArgs":   recordArguments,
-	"shellWord":    shellWord,
+	"shellWord":    cli.ShellQuote,
 	"chartMinutes": func() []int64 { return []int64{5, 15, 60} },
 	"seconds":      func(n int64) string { return millis(1000 * n) },
 	"ago": func(unix int64) string {

@@ -10,6 +10,7 @@ import (
 
 	"phonond/client/admin"
 	"phonond/cluster/status"
+	"phonond/redisproto/errprefix"
 )
 
 // overviewRows limits each list of the front page.
@@ -39,7 +40,7 @@ func readOverview(r *request) (any, error) {
 	o.Unclaimed = fetch(r, func(ctx context.Context) ([]unclaimed, error) { return r.unclaimed(ctx, overviewRows+1) })
 	o.Mirrors = fetch(r, func(ctx context.Context) ([]admin.MirrorStatus, error) {
 		list, err := r.Mirror(ctx, "")
-		if err != nil && strings.Contains(err.Error(), "no region has a mirror") {
+		if errprefix.NoMirror.Matches(err) {
 			return nil, nil
 		}
 		return withoutStandbys(list), err
@@ -154,32 +155,29 @@ type finding struct{ Class, Text, Link, LinkText string }
 func (o overview) Findings() (list []finding) {
 	explained := map[string]bool{} // the groups whose outage a warning describes
 	for _, text := range o.Status.Warnings {
-		// Warnings are plain text. One about a node or a group starts with "node NAME" or "group NAME".
-		kind, rest, _ := strings.Cut(text, " ")
-		name, rest, _ := strings.Cut(rest, " ")
-		name = strings.TrimSuffix(name, ":")
+		w := legacyWarning(text)
 		f := finding{Class: "warn", Text: text}
 		switch {
-		case kind == "degraded:" && len(o.nodesIn(status.NodeUp)) < len(o.Members):
+		case w.degraded && len(o.nodesIn(status.NodeUp)) < len(o.Members):
 			continue
-		case strings.Contains(text, `"phononctl records --state dead"`):
+		case w.deadLetters:
 			f.Link = recordsLink(admin.RecordDead, "")
 			f.LinkText = "View dead letters"
-		case strings.Contains(text, `"phononctl records --failing"`):
+		case w.failingRecords:
 			f.Link = recordsLink(failingView, "")
 			f.LinkText = "View records"
-		case strings.Contains(text, `"phononctl records"`):
+		case w.records:
 			f.Link = recordsTab.Path
 			f.LinkText = "View records"
-		case kind == "node" && o.member(name) != nil:
-			f.Link = link("/node", name)
+		case o.member(w.node) != nil:
+			f.Link = link("/node", w.node)
 			f.LinkText = "View node"
-		case kind == "group" && o.group(name) != nil:
-			f.Link = link("/group", name)
+		case o.group(w.group) != nil:
+			f.Link = link("/group", w.group)
 			f.LinkText = "View group"
-			if strings.HasPrefix(rest, "has no leader") || strings.HasPrefix(rest, "cannot be ") {
+			if w.outage {
 				f.Class = "bad"
-				explained[name] = true
+				explained[w.group] = true
 			}
 		}
 		list = append(list, f)

@@ -5,10 +5,28 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
+
+	"phonond/redisproto/errprefix"
 )
 
 var errMoving = errors.New(
 	"keys are being moved between regions, so the backup could miss some: run \"phononctl place --pause\" first, and \"phononctl place --resume\" afterwards")
+
+// legacyCreate falls back to format 1 if that avoids the error of BEGIN, and otherwise returns it.
+//
+// Up to 0.3.0: nodes lack BEGIN, and the users that were created for their backups may not run it.
+func (j *Job) legacyCreate(ctx context.Context, w io.Writer, s *Summary, err error) error {
+	switch {
+	case errprefix.UnknownSubcommand.Matches(err) || errprefix.OlderLeader.Matches(err):
+		return j.createV1(ctx, w, s, "a node ran an older release")
+	case errprefix.UnknownCommand.Matches(err):
+		return errors.New("the node runs release 0.1.0, which has no backups; upgrade the cluster first")
+	case denied(err):
+		return j.createV1(ctx, w, s, "the user lacked the permission +phonon.backup|begin")
+	}
+	return err
+}
 
 // createV1 backs up a cluster without PHONON.BACKUP BEGIN, in the format that its release reads. It opens one group after
 // the other, so it needs all of them, and no key may move meanwhile. why tells why BEGIN is unavailable.
@@ -53,4 +71,14 @@ func (j *Job) createV1(ctx context.Context, w io.Writer, s *Summary, why string)
 		}
 		return err
 	})
+}
+
+// legacySetting returns a value that CONFIG SET accepts.
+//
+// Up to 0.4.0: stored backups may have the event class m, which had no effect.
+func legacySetting(name, value string) string {
+	if name == "notify-keyspace-events" {
+		return strings.ReplaceAll(value, "m", "")
+	}
+	return value
 }

@@ -1,0 +1,35 @@
+package console
+
+import "strings"
+
+// Up to 0.6.0: clients expect the warnings of PHONON.STATUS, and the lines of a dry run, as plain text. The console
+// reads the same replies, and chooses only links and colours by them.
+
+// warning is what the text of a warning is about.
+type warning struct {
+	node, group                          string
+	degraded, starting, outage           bool
+	records, failingRecords, deadLetters bool
+}
+
+func legacyWarning(text string) warning {
+	kind, rest, _ := strings.Cut(text, " ")
+	name, rest, _ := strings.Cut(rest, " ")
+	w := warning{
+		degraded:       kind == "degraded:",
+		starting:       strings.HasPrefix(rest, "is starting"),
+		outage:         strings.HasPrefix(rest, "has no leader") || strings.HasPrefix(rest, "cannot be "),
+		records:        strings.Contains(text, `"phononctl records"`),
+		failingRecords: strings.Contains(text, `"phononctl records --failing"`),
+		deadLetters:    strings.Contains(text, `"phononctl records --state dead"`),
+	}
+	switch kind {
+	case "node":
+		w.node = strings.TrimSuffix(name, ":")
+	case "group":
+		w.group = strings.TrimSuffix(name, ":")
+	}
+	return w
+}
+
+func legacyIsRefusal(line string) bool { return strings.HasPrefix(line, "this would be refused") }

@@ -1,0 +1,35 @@
+package cli
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+	"unicode"
+)
+
+// plainWord matches a word without shell metacharacters.
+var plainWord = regexp.MustCompile(`^[-\w.:/@%+=,]+$`)
+
+// ShellQuote quotes a word for a shell, if necessary. What a page or a message would not show as it is, such as a newline or two
+// spaces in a row, is escaped in the form $'\x0a'.
+func ShellQuote(word string) string {
+	isHidden := func(r rune) bool { return !unicode.IsPrint(r) || r == unicode.ReplacementChar }
+	switch {
+	case plainWord.MatchString(word):
+		return word
+	case !strings.ContainsFunc(word, isHidden) && !strings.Contains(word, "  "):
+		return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+	}
+	var b strings.Builder
+	for _, c := range []byte(word) {
+		if c > ' ' && c < 0x7f && c != '\'' && c != '\\' {
+			b.WriteByte(c)
+		} else {
+			fmt.Fprintf(&b, `\x%02x`, c)
+		}
+	}
+	return "$'" + b.String() + "'"
+}
+
+// IsShellSafe reports whether word contains no shell metacharacters.
+func IsShellSafe(word string) bool { return word == "" || plainWord.MatchString(word) }

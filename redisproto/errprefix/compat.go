@@ -1,0 +1,44 @@
+// Package errprefix names the error replies that have no code of their own, but that our tools must tell apart.
+//
+// Up to 0.6.0: nodes send, and clients expect, ERR and these words. Do not add to them: give a new error a code.
+package errprefix
+
+import (
+	"errors"
+	"strings"
+)
+
+// Prefix is the beginning of an error reply.
+type Prefix string
+
+// Redis has these too. The unknown ones can mean that a node's release lacks something.
+const (
+	Denied            Prefix = "NOPERM"
+	UnknownCommand    Prefix = "ERR unknown command"
+	UnknownSubcommand Prefix = "ERR unknown subcommand"
+	UnknownSetting    Prefix = "ERR Unknown option"
+	InvalidUser       Prefix = "ERR Error in ACL SETUSER"
+)
+
+// These are phonond's own.
+const (
+	KeyTooLong       Prefix = "ERR key is too long"
+	NoMirror         Prefix = "ERR no region has a mirror"
+	NoCapacity       Prefix = "ERR not enough capacity"
+	NoRestore        Prefix = "ERR no restore is under way"
+	OlderLeader      Prefix = "ERR a leader runs an older release"
+	RestoreCommitted Prefix = "ERR the restore is committed"
+	RestoreEnded     Prefix = "ERR this restore has ended"
+)
+
+// reply is an error reply as go-redis returns it.
+type reply interface {
+	error
+	RedisError()
+}
+
+// Matches reports whether err is, or wraps, a reply that begins with p.
+func (p Prefix) Matches(err error) bool {
+	r, ok := errors.AsType[reply](err)
+	return ok && strings.HasPrefix(r.Error(), string(p))
+}
