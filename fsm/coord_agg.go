@@ -9,12 +9,10 @@ import (
 	"phonond/fsm/internal/aggregate"
 	"phonond/fsm/internal/holder"
 	"phonond/fsm/internal/object"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
-// aggregator is a [resource] whose records are tables that the state machine merges: see ADR 55. It requires feature
-// level 7.
+// aggregator is a [resource] whose records are tables that the state machine merges: see ADR 55.
 //
 // Clients merge rows into the open generation. A worker periodically ends that generation, and stores it in the
 // application's database. A source is an input from which clients read events, and its position says how far they have
@@ -34,14 +32,13 @@ type aggregator struct {
 	begun      bool     // the open generation has something to store: rows, or a changed position
 	checked    bool     // [txn.checkPositions] has run, which happens for the first worker
 
-	// These are zero below feature level 8.
 	incarnation uint64         // changes whenever the sources' positions may have gone back
 	parts       aggregate.List // the names of the parts that must exist: see [txn.listParts]
 	guardRecord
 	keyShapes
 
 	// deferral is a token from the last time that rows were deferred. It is above generation while the open one has
-	// them, and zero below feature level 9.
+	// them.
 	deferral uint64
 }
 
@@ -115,15 +112,15 @@ func (v *view) head(r resource) *aggregator {
 	if e == nil {
 		return &aggregator{resource: r}
 	}
-	a, _ := decodeHead(aggregate.List(e.Str()), v.hasLevel(feature.Owners))
+	a, _ := decodeHead(aggregate.List(e.Str()), !v.legacyShortHead())
 	a.resource = r
-	if !v.hasLevel(feature.Deferrals) { // a restored head may have them, and replicas of 0.6.0 drop them
+	if v.legacyNoDeferrals() {
 		a.refused, a.deferral = 0, 0
 	}
 	return a
 }
 
-// decodeHead is the inverse of [aggregator.encode]. It looks for the items of feature level 8 only if mayBeLong is set,
+// decodeHead is the inverse of [aggregator.encode]. It looks for the items after the fields only if mayBeLong is set,
 // and reports whether it has found them.
 func decodeHead(list aggregate.List, mayBeLong bool) (a *aggregator, long bool) {
 	next := func() (item string) {
@@ -164,7 +161,7 @@ func (t *txn) putHead(a *aggregator) { t.setString(a.part(headPart), a.encode(),
 // isAggregator reports whether a resource is an aggregator, even if its node list was deleted, or imported without the
 // timer.
 func (v *view) isAggregator(r resource) bool {
-	if !v.hasLevel(feature.Attempts) {
+	if v.legacyNoAggregators() {
 		return false
 	}
 	if timer := v.timerOf(r); timer != nil {
@@ -177,7 +174,7 @@ func (v *view) isAggregator(r resource) bool {
 func (v *view) hasOwnReference(r resource) bool { return v.marksAggregator(v.timerOf(r)) }
 
 func (v *view) marksAggregator(timer *holder.Holder) bool {
-	return timer != nil && timer.Owner == aggregatorOwner && v.hasLevel(feature.Attempts)
+	return timer != nil && timer.Owner == aggregatorOwner && !v.legacyNoAggregators()
 }
 
 // aggregator returns the aggregator with a name, or the error for a command that needs it.
@@ -283,7 +280,7 @@ func (t *txn) recoverAggregator(r resource) {
 	switch {
 	// A generation's positions cover the events of the earlier ones, so none can be kept if any rows are lost. They are
 	// if the queue is newer than the head, as after a restore that has kept it for its dead letters.
-	case t.lacksPart(a), newest > a.generation && t.hasLevel(feature.Owners):
+	case t.lacksPart(a), newest > a.generation && !t.legacyUncheckedParts():
 		t.dropUnstored(a)
 		t.restartSources(a, t.storedPositions(r))
 		return
@@ -298,10 +295,11 @@ func (t *txn) recoverAggregator(r resource) {
 
 // reincarnate tells the readers of an aggregator that their sources may have gone back. Its generation must be new.
 func (t *txn) reincarnate(a *aggregator) {
-	if t.hasLevel(feature.Owners) {
-		a.incarnation = a.generation
-		t.putHead(a)
+	if t.legacyShortHead() {
+		return
 	}
+	a.incarnation = a.generation
+	t.putHead(a)
 }
 
 // checkPositions is called for each worker that stores an aggregator. A new aggregator may replace one that the cluster

@@ -11,7 +11,6 @@ import (
 	"phonond/fsm/internal/cmdarg"
 	"phonond/fsm/internal/dict"
 	"phonond/fsm/internal/object"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -52,7 +51,7 @@ func aggDeclareCmd(t *txn, args [][]byte) resp.Value {
 	q.extend(a)
 	t.putHead(a)
 	switch {
-	case isNew && t.hasLevel(feature.Owners) && (wasKnown || t.isRemnant(r)):
+	case isNew && !t.legacyUncheckedParts() && (wasKnown || t.isRemnant(r)):
 		stored := t.storedPositions(r)
 		t.dropUnstored(a)
 		t.create(a)
@@ -182,9 +181,9 @@ func aggAddCmd(t *txn, args [][]byte) resp.Value {
 	if q.typed {
 		t.noteTypes(q.aggregator, q.eachRow)
 	}
-	if t.hasLevel(feature.Owners) {
+	if !t.legacyCallOrder() {
 		t.noteShapes(q.aggregator, q.eachRow)
-		q.sortByHash(t.hasher()) // older replicas number the dead letters in the order of the call
+		q.sortByHash(t.hasher())
 	}
 	t.addRows(q.aggregator, q.eachRow, q.order)
 	switch q.part {
@@ -236,29 +235,12 @@ func parseAddition(v *view, args [][]byte) (q addition, errReply resp.Value) {
 	return q, errReply
 }
 
-// cutTypes removes the option TYPES from the start of args. Below its level, it leaves a syntax error, as older
-// replicas find one.
+// cutTypes removes the option TYPES from the start of args.
 func cutTypes(v *view, args [][]byte) (found bool, rest [][]byte) {
-	if len(args) > 0 && cmdarg.Is(args[0], "TYPES") && v.hasLevel(feature.Owners) {
+	if len(args) > 0 && cmdarg.Is(args[0], "TYPES") && !v.legacyUntyped() {
 		return true, args[1:]
 	}
 	return false, args
-}
-
-// typesLevel returns the feature level that a call of AGG.ADD or AGG.CLAIM needs, whose option TYPES would be at one of
-// the indexes, before FIELDS.
-func typesLevel(indexes ...int) func([][]byte) int {
-	return func(args [][]byte) int {
-		for _, i := range indexes {
-			switch {
-			case i >= len(args) || cmdarg.Is(args[i], "FIELDS"):
-				return feature.Attempts
-			case cmdarg.Is(args[i], "TYPES"):
-				return feature.Owners
-			}
-		}
-		return feature.Attempts
-	}
 }
 
 // parseColumns parses "FIELDS numfields field ...". It returns the fields' indexes, and the arguments after them.

@@ -5,7 +5,6 @@ import (
 	"phonond/fsm/internal/cmddef"
 	"phonond/fsm/internal/object"
 	"phonond/redisproto/command"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -17,36 +16,36 @@ var aggregatorCommands = aggregatorGroup(
 	write("agg.add", -5, 1, listingParts(aggAddCmd),
 		"aggregator [SOURCE source previous position|WRITER writer previous position] [TYPES] FIELDS numfields field [field ...] [row value [value ...] ...]",
 		"Merges rows into the open generation, unless the source or writer is not at the previous position. Returns whether it did, and the position.").
-		Level(typesLevel(2, 6)).Flags(command.DenyOOM).Complexity("O(R*log(N))"),
+		Flags(command.DenyOOM).Complexity("O(R*log(N))"),
 	read("agg.get", -6, 1, aggGetCmd, "aggregator row FIELDS numfields field [field ...]",
 		"Returns the bounds of the guard, the fields' type tags, and the unstored rows with a key, by generation.").
-		Level(cmddef.AtLevel(feature.Owners)).Complexity("O(log(N))"),
+		Complexity("O(log(N))"),
 	read("agg.position", 3, 1, aggPositionCmd, "aggregator source",
 		"Returns the position of a source, or nil if it is new.").
 		Complexity("O(1)"),
 	read("agg.incarnation", 2, 1, aggIncarnationCmd, "aggregator",
 		"Returns a number that changes whenever the positions of the sources may have gone back.").
-		Level(cmddef.AtLevel(feature.Owners)).Complexity("O(1)"),
+		Complexity("O(1)"),
 	write("agg.claim", -10, 1, listingParts(aggClaimCmd),
 		"aggregator process SESSION id EVERY milliseconds [LEAVE] [TYPES] FIELDS numfields field [field ...]",
 		"Registers a worker that stores the aggregator, and claims a generation that is due. Returns 'claimed' or 'wait'.").
 		Flags(command.SessionAware).Session(aggClaimSession).Precheck(aggClaimNoOp).Signed(alwaysLogsClient).
-		Level(typesLevel(7, 8)).TooLong(processTooLong).Complexity("O(S)"),
+		TooLong(processTooLong).Complexity("O(S)"),
 	read("agg.read", -7, 1, aggReadCmd, "aggregator token cursor FIELDS numfields field [field ...]",
 		"Returns the next cursor, and a page of the claimed generation's rows.").
 		Flags(command.NoMulti).Complexity("O(R)"),
 	write("agg.check", -3, 1, listingParts(aggCheckCmd), "aggregator guard|NONE [token [positions]]",
 		"Compares the guard in the database with the cluster's record. Returns 'store', 'stored', 'missing' or 'suspect'.").
-		Level(cmddef.AtLevel(feature.Owners)).Precheck(aggCheckNoOp).Complexity("O(1)"),
+		Precheck(aggCheckNoOp).Complexity("O(1)"),
 	read("agg.peek", -5, 1, aggPeekCmd, "aggregator FIELDS numfields field [field ...]",
 		"Returns a page of the open generation's rows, which differs after each failed attempt.").
-		Level(cmddef.AtLevel(feature.Owners)).Flags(command.NoMulti).Complexity("O(R)"),
+		Flags(command.NoMulti).Complexity("O(R)"),
 	write("agg.reject", 5, 1, listingParts(aggRejectCmd), "aggregator token row error",
 		"Makes a row of the claimed generation a dead letter. Returns 1, or 0 if there is no such row.").
 		Complexity("O(log(N))"),
 	write("agg.defer", -5, 1, listingParts(aggDeferCmd), "aggregator token error row [row ...]",
 		"Moves rows of the claimed generation to the open one. Returns how many it has found.").
-		Level(cmddef.AtLevel(feature.Deferrals)).Complexity("O(R*log(N))"),
+		Complexity("O(R*log(N))"),
 	write("agg.done", -3, 1, listingParts(aggDoneCmd), "aggregator token [positions]",
 		"Deletes the claimed generation, which is stored.").
 		Complexity("O(S)"),
@@ -58,15 +57,12 @@ var aggregatorCommands = aggregatorGroup(
 		Audit(command.AuditAlways).ShowArgs().Complexity("O(1)"),
 	write("agg.resolve", 3, 1, listingParts(aggResolveCmd), "aggregator REPLAY|ACCEPT",
 		"Goes on from a database whose guard does not match. REPLAY drops the unstored rows, and takes the guard's positions.").
-		Level(cmddef.AtLevel(feature.Owners)).Audit(command.AuditAlways).ShowArgs().Complexity("O(1)"),
+		Audit(command.AuditAlways).ShowArgs().Complexity("O(1)"),
 )
 
 func aggregatorGroup(rows ...*commandRow) []commandDef {
 	for _, r := range rows {
 		r.Flags(command.NoScript).MoreKeys(refKeys)
-		if r.Def.CallLevel == nil {
-			r.Level(cmddef.AtLevel(feature.Attempts))
-		}
 	}
 	return cmddef.Group("aggregator", rows...)
 }

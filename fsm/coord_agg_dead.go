@@ -6,7 +6,6 @@ import (
 
 	"phonond/fsm/internal/aggregate"
 	"phonond/fsm/internal/object"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -122,7 +121,7 @@ func (t *txn) retryRow(r resource, letter completion) uint64 {
 	t.unindexDeadRow(r, letter)
 	t.editCompletions(r, "hdel", func(h object.Hash) { t.removeDeadLetter(h, letter.prefix) })
 	row := func(yield func([]byte, []string) bool) { yield([]byte(d.key), a.fields.Values(d.row)) }
-	if t.hasLevel(feature.Owners) {
+	if !t.legacyUntyped() {
 		t.noteTypes(a, row)
 		t.noteShapes(a, row)
 	}
@@ -165,8 +164,8 @@ func (v *view) showRows(row *recordRow) resp.Value {
 
 // cellText returns a key or value for operators to read.
 func (v *view) cellText(cell string) string {
-	if v.hasLevel(feature.Owners) {
-		return aggregate.TypedText(cell)
+	if v.legacyUntyped() {
+		return aggregate.Text(cell)
 	}
-	return aggregate.Text(cell)
+	return aggregate.TypedText(cell)
 }

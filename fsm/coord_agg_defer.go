@@ -6,7 +6,6 @@ import (
 	"phonond/fsm/errtext"
 	"phonond/fsm/internal/aggregate"
 	"phonond/fsm/internal/object"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -22,7 +21,7 @@ func aggDeferCmd(t *txn, args [][]byte) resp.Value {
 		return reply
 	case len(keys) > maxAddedRows:
 		return errtext.TooManyRows(maxAddedRows)
-	case !t.hasLevel(feature.Deferrals): // the sender has learned of the level before this group's leader
+	case t.legacyNoDeferrals():
 		return errtext.LevelPending
 	}
 

@@ -11,14 +11,13 @@ import (
 	"phonond/fsm/errtext"
 	"phonond/fsm/internal/cmdarg"
 	"phonond/fsm/internal/object"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
 // The database may not be the one that an aggregator has last written: it may have been restored, replaced, or written
 // by another cluster. So workers have the cluster compare the guard with its own record: see ADR 57.
 
-// guardRecord is what the cluster knows about an aggregator's guard. It is zero below feature level 8.
+// guardRecord is what the cluster knows about an aggregator's guard.
 type guardRecord struct {
 	// stored is the lowest value that the guard can have, or 0 if that is unknown. The guard is at exactly this value,
 	// unless generations were dropped or the cluster has gone back.
@@ -28,7 +27,7 @@ type guardRecord struct {
 	offered uint64
 	// waived lets the next generation be stored although the guard does not match: see [aggResolveCmd].
 	waived bool
-	// refused is the lowest guard that was refused as another cluster's, or 0. It requires feature level 9.
+	// refused is the lowest guard that was refused as another cluster's, or 0.
 	refused uint64
 }
 
@@ -130,21 +129,16 @@ func (q *guardCheck) hasClaimed(v *view) bool {
 
 // wasRefused reports whether the guard is one that was refused as another cluster's, which may have advanced it since.
 func (q *guardCheck) wasRefused(v *view) bool {
-	if q.refused != 0 {
-		return q.guard >= q.refused
+	if q.refused == 0 && q.legacyRefusal(v) {
+		return true
 	}
-	// Release 0.6.0 leaves no record of a refusal but the error of the last attempt.
-	refusal := "MISMATCH "
-	if v.hasLevel(feature.Deferrals) {
-		refusal = "MISMATCH the database was written by another cluster:"
-	}
-	return strings.Contains(q.claimed.job.err, refusal)
+	return q.refused != 0 && q.guard >= q.refused
 }
 
 // recordsRefusal reports whether a verdict lowers [guardRecord.refused].
 func (q *guardCheck) recordsRefusal(v *view, verdict resp.Value) bool {
 	foreign := verdict.IsError() && q.guard >= q.claimed.generation
-	return foreign && (q.refused == 0 || q.guard < q.refused) && v.hasLevel(feature.Deferrals)
+	return foreign && (q.refused == 0 || q.guard < q.refused) && !v.legacyNoRefusalRecord()
 }
 
 var plainWord = regexp.MustCompile(`^[\w.:/@%+=,-]+$`)
@@ -251,7 +245,7 @@ func aggResolveCmd(t *txn, args [][]byte) resp.Value {
 		return resp.ErrSyntax
 	case errReply.IsError():
 		return errReply
-	case !t.hasLevel(feature.Owners): // the sender has learned of the level before this group's leader
+	case t.legacyNoGuardRecord():
 		return errtext.LevelPending
 	}
 

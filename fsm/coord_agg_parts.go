@@ -10,13 +10,12 @@ import (
 
 	"phonond/fsm/internal/aggregate"
 	"phonond/fsm/internal/object"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
 // An aggregator's state is in ordinary keys, its parts, which a client can delete one by one. What is left would count
-// wrongly: positions without their rows skip events, and rows without their positions repeat them. So from feature
-// level 8, the head lists the parts that exist, and an aggregator that lacks one is unusable until it is declared again.
+// wrongly: positions without their rows skip events, and rows without their positions repeat them. So the head lists
+// the parts that exist, and an aggregator that lacks one is unusable until it is declared again.
 
 // The parts of an aggregator, besides the hash of each generation's rows.
 const (
@@ -25,7 +24,7 @@ const (
 	writersPart = "writers" // a hash from each writer to its position and its expiry
 	deadPart    = "dead"    // a hash from a row's key to the generation of its newest dead letter
 	// storedPart is a string with the positions at the end of the last stored generation, as a URL query. It stands in
-	// for the guard of an aggregator that has none. It requires feature level 8.
+	// for the guard of an aggregator that has none.
 	storedPart = "stored"
 )
 
@@ -85,7 +84,7 @@ func (t *txn) deleteParts(r resource) {
 	for _, part := range [...]string{headPart, sourcesPart, writersPart, deadPart} {
 		t.delete(r.part(part))
 	}
-	if t.hasLevel(feature.Owners) {
+	if !t.legacyNoGuardRecord() {
 		t.delete(r.part(storedPart))
 	}
 }
@@ -113,7 +112,7 @@ func (v *view) lacksPart(a *aggregator) bool {
 
 // isRemnant reports whether a resource without a node list has what is left of an aggregator.
 func (v *view) isRemnant(r resource) bool {
-	if !v.hasLevel(feature.Owners) || v.find(r.nodelist()) != nil {
+	if v.legacyUncheckedParts() || v.find(r.nodelist()) != nil {
 		return false
 	}
 	c, queued := v.oldestCompletion(r)
@@ -124,7 +123,7 @@ func (v *view) isRemnant(r resource) bool {
 // listParts records in the head which of the parts that the sources' totals depend on exist. It must follow each change
 // of an aggregator that lacked none before.
 func (t *txn) listParts(r resource) {
-	if !t.hasLevel(feature.Owners) {
+	if t.legacyUncheckedParts() {
 		return
 	}
 	a := t.head(r)

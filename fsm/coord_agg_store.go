@@ -11,7 +11,6 @@ import (
 	"phonond/fsm/internal/aggregate"
 	"phonond/fsm/internal/cmdarg"
 	"phonond/fsm/internal/object"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -66,7 +65,7 @@ func aggClaimCmd(t *txn, args [][]byte) resp.Value {
 	// A repeated call gets a new token too, so that a delayed AGG.REJECT of one attempt cannot reach the next.
 	c, token := t.elect(r, q.process, q.session)
 	fence := t.fence(q.aggregator)
-	if q.offered == 0 && t.hasLevel(feature.Owners) {
+	if q.offered == 0 && !t.legacyNoGuardRecord() {
 		q.offered = fence
 		t.putHead(q.aggregator)
 	}
@@ -210,7 +209,7 @@ func (q *rowsClaim) checkFields(v *view) (errReply resp.Value) {
 	if c, ok := v.oldestCompletion(q.resource); ok {
 		used = noteOf(c).used
 	}
-	if used.has(typedField) && !q.typed && v.hasLevel(feature.Owners) {
+	if used.has(typedField) && !q.typed && !v.legacyUntyped() {
 		return errtext.UnknownTypes
 	}
 	for i, f := range q.fields {
@@ -300,9 +299,6 @@ func (v *view) page(a *aggregator, generation uint64, columns []int, cursor uint
 	}
 }
 
-// peekRows is about how many rows AGG.PEEK returns below feature level 9.
-const peekRows = 100
-
 // aggPeekCmd implements AGG.PEEK aggregator FIELDS numfields field [field ...].
 //
 // A worker whose database rejects all rows of a generation tries these, to tell whether the rows are at fault.
@@ -315,9 +311,8 @@ func aggPeekCmd(v *view, args [][]byte) resp.Value {
 	if errReply.IsError() {
 		return errReply
 	}
-	if !v.hasLevel(feature.Deferrals) {
-		_, cells := v.page(a, a.generation, columns, 0, peekRows)
-		return cells
+	if v.legacyPeeksAtStart() {
+		return v.legacyPeek(a, columns)
 	}
 	// The page starts elsewhere in each attempt, and wraps around, so that no row stays hidden behind those that fail.
 	claimed, _ := v.oldestCompletion(a.resource)
@@ -379,11 +374,11 @@ func aggDoneCmd(t *txn, args [][]byte) resp.Value {
 			return errtext.Positions
 		}
 		t.setPositions(a, stored)
-		if t.hasLevel(feature.Owners) && t.hash(a.part(sourcesPart)).Len() > len(stored) {
+		if !t.legacyNoGuardRecord() && t.hash(a.part(sourcesPart)).Len() > len(stored) {
 			t.begin(a) // the guard is new, and has to learn the positions
 		}
 	}
-	if t.hasLevel(feature.Owners) {
+	if !t.legacyNoGuardRecord() {
 		t.noteStored(a, c)
 	}
 	t.delete(a.rows(c.generation))

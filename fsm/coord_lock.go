@@ -8,7 +8,6 @@ import (
 	"phonond/fsm/internal/heapsize"
 	"phonond/fsm/internal/holder"
 	"phonond/fsm/internal/object"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -81,8 +80,7 @@ func (v *view) lockIn(e *record) (l lock, ok bool) {
 }
 
 // lockHeldBy returns the lock record of a key, and whether owner is one of its holders. Some libraries renew a lock by
-// storing its value again, and such a SET must keep the lock. Older releases remove it, as for any other value: below
-// feature level 7 always, and at level 7 unless owner is the oldest holder, which is the one that GET shows.
+// storing its value again, and such a SET must keep the lock.
 func (v *view) lockHeldBy(key []byte, owner string) (l lock, held bool) {
 	e := v.find(key)
 	if e == nil || e.lock() == nil {
@@ -92,20 +90,13 @@ func (v *view) lockHeldBy(key []byte, owner string) (l lock, held bool) {
 		return l, false
 	}
 	l = e.lock().withoutExpired(v)
-	switch {
-	case l.holders.ByName(owner) == nil:
-		return l, false
-	case l.holders.First().Owner == owner:
-		return l, v.hasLevel(feature.Attempts)
-	}
-	return l, v.hasLevel(feature.Owners)
+	return l, l.holders.ByName(owner) != nil && !v.legacySetRemovesLock(l.holders.First(), owner)
 }
 
 // separatesGrants reports whether l can have several holders, so that a command on its key must not shorten the grant
 // of one for the sake of another. That holds for a single holder too, because the caller may be one that has expired.
-// Below feature level 8, such a command sets the expiry of all grants.
 func (v *view) separatesGrants(l *lock) bool {
-	return (l.mode == shared || l.mode == semaphore) && v.hasLevel(feature.Owners)
+	return (l.mode == shared || l.mode == semaphore) && !v.legacySharedExpiry()
 }
 
 // showsExpiredReader reports whether e is a shared lock whose value is the name of a reader with an expired grant. That
@@ -114,7 +105,7 @@ func (v *view) showsExpiredReader(e *record, name []byte) bool {
 	if e == nil || e.lock() == nil || e.lock().mode != shared || e.Str() != string(name) {
 		return false
 	}
-	return e.lock().withoutExpired(v).holders.ByName(e.Str()) == nil && v.hasLevel(feature.Owners)
+	return e.lock().withoutExpired(v).holders.ByName(e.Str()) == nil && !v.legacyMatchesExpiredReader()
 }
 
 // hasSeveralGrants reports whether a key has several grants, and [view.separatesGrants] holds for them.

@@ -11,9 +11,9 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// The state machine treats any string as a lock whose owner is its value. Clients must see only strings that
-// were used as locks, and their values only with read access to the key. The client's node filters the replies,
-// so that logged replies stay unchanged, and leaders of older releases leak nothing either.
+// The state machine treats any string as a lock whose owner is its value. Clients must see only strings that were used
+// as locks, and their values only with read access to the key. The client's node filters the replies, so that logged
+// replies stay unchanged, and nothing leaks whichever node leads.
 
 // usedAsLock reports whether a string without a lock record counts as a lock. ifAbsent is true if it was stored
 // by SET NX or similar: see [plainLock].
@@ -45,7 +45,7 @@ func FilterLocks(name string, args [][]byte, reply resp.Value, mayRead func(key 
 		return filterList(reply, func(row resp.Value) (resp.Value, bool) {
 			return row, mayRead(row.Field("resource").Str)
 		})
-	case "lock.audit": // older releases may have put the value of any string into an audit record
+	case "lock.audit": // a stored audit record may hold the value of any string
 		return filterList(reply, func(a resp.Value) (resp.Value, bool) {
 			if !mayRead(a.Field("key").Str) {
 				a = withField(a, "owner", resp.Str(""))
@@ -110,7 +110,7 @@ func clientOption(args [][]byte) (f ClientFilter) {
 }
 
 // FilterReply reports whether the client is among the holders or waiters in a lock description. An exact filter also
-// removes all other clients from the description, because leaders of older releases do not.
+// removes all other clients from the description, because the leader may not have.
 func (f ClientFilter) FilterReply(l resp.Value) (_ resp.Value, involved bool) {
 	// A lock with a lock record ("native") is never redacted, so the leader's match stands. It could not be repeated
 	// here anyway, because the description may list only some of the holders.
@@ -129,8 +129,7 @@ func (f ClientFilter) FilterReply(l resp.Value) (_ resp.Value, involved bool) {
 	return l, involved
 }
 
-// Stricter variants that replace LOCK.FORCE, LOCK.RENEW and LOCK.RELEASE in the log from feature level 5: see
-// [command.Spec.Strict]. The originals keep their behaviour, because old logs contain them.
+// Stricter variants that replace LOCK.FORCE, LOCK.RENEW and LOCK.RELEASE in the log: see [command.Spec.Strict].
 const (
 	lockRevoke = "lock.revoke"
 	lockExtend = "lock.extend"
@@ -254,8 +253,8 @@ func claimTooLong(args [][]byte) string {
 	return longerThan(maxOwner, "the owner name", args[at])
 }
 
-// processTooLong checks the length of the process name in commands that store it. Commands that only look a
-// name up must accept the longer names that older releases stored.
+// processTooLong checks the length of the process name in commands that store it. Commands that only look a name up
+// must accept longer ones, which stored data may have.
 func processTooLong(args [][]byte) string { return longerThan(maxOwner, "the process name", args[2]) }
 
 func reasonTooLong(args [][]byte) string { return longerThan(maxMeta, "REASON", args[len(args)-1]) }

@@ -45,7 +45,7 @@ var lockCommands = cmddef.Group("lock",
 		"Iterates over locks and semaphores with a cursor.").
 		Flags(command.NoScript|command.Clock|command.NeedsEveryKey).Scatter(command.AllGroups).Join(command.Pages).
 		ShowsOwners().Complexity("O(M) a call, O(N) in all"),
-	write("lock.force", -3, 1, forceCmd, "key token [REASON text]",
+	write("lock.force", -3, 1, legacyForceCmd, "key token [REASON text]",
 		"Revokes the grant with the given token, and writes an audit record.").
 		Flags(command.NoScript|command.Admin).Precheck(forceNoOp).Signed(alwaysLogsClient).Strict(strictForce).
 		TooLong(reasonTooLong).ShowArgs().Complexity("O(log(N))"),
@@ -238,10 +238,6 @@ func forceReason(args [][]byte) (reason string, errReply resp.Value) {
 		return "", resp.ErrSyntax
 	}
 	return string(args[4]), errReply
-}
-
-func forceCmd(t *txn, args [][]byte) resp.Value {
-	return t.force(args, true)
 }
 
 // force revokes the grant named by a validated LOCK.FORCE call. The audit record includes the owner only if

@@ -37,7 +37,7 @@ func (f ClientFilter) matchesWaiter(w QueuedCall) bool {
 	return f.Matches(owner, session, w.Call.Sender())
 }
 
-// topQuery holds the arguments of FOREMOST. Older releases ignore those after the client.
+// topQuery holds the arguments of FOREMOST.
 type topQuery struct {
 	count   int
 	client  ClientFilter

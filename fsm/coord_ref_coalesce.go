@@ -17,7 +17,7 @@ import (
 // or the backup's source cluster may have executed it. So a completion takes updates only while coalescingField names
 // it, and recoveries and backups remove that field.
 
-// coalescingField holds the generation of the completion that may take further updates. It requires feature level 7.
+// coalescingField holds the generation of the completion that may take further updates.
 const coalescingField = "coalescing"
 
 // coalescing returns the completion that a merge goes into, if any.

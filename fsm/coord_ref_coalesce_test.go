@@ -74,7 +74,7 @@ func TestRecordThatLostReplicasMayHaveStoredTakesNoUpdates(t *testing.T) {
 	r.coalesce("doc", "a")
 	r.coalesce("doc", "b")
 	key := resource("doc").completions()
-	backedUp := r.m.withoutMergeFields(0, string(key), (&view{untracked: r.m}).find(key))
+	backedUp := r.m.legacyBackupRecord(0, string(key), (&view{untracked: r.m}).find(key))
 	if backedUp.Object().(object.Hash).Has([]byte(coalescingField)) {
 		t.Error("a restored record would take updates")
 	}

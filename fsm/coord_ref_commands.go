@@ -11,12 +11,12 @@ import (
 	"phonond/fsm/internal/numeric"
 	"phonond/fsm/internal/object"
 	"phonond/redisproto/command"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
-// The REF.* commands, which count references to a shared resource. The first argument is the resource's name R,
-// which is also the key of its payload. Bookkeeping keys such as phonon_R.nodelist are derived from it.
+// The REF.* commands, which count references to a shared resource. The first argument is the resource's name R, which
+// is also the key of its payload. Bookkeeping keys such as phonon_R.nodelist are derived from it. Some options of
+// REF.RELEASE and REF.MERGE are logged under the aliases in [legacyRefCommands], which run the same handlers.
 var refCommands = cmddef.Group("reference",
 	write("ref.acquire", -3, 1, refAcquireCmd, "resource process [SESSION id]",
 		"Acquires a reference to a resource. Returns the reference count and the generation.").
@@ -28,21 +28,12 @@ var refCommands = cmddef.Group("reference",
 	write("ref.release", -3, 1, refReleaseCmd, "resource process [COMPLETE|DEFER]",
 		"Releases a reference. Returns the reference count, whether the generation ended, the modification count, the generation, and the completion's token and payload if the caller must execute it. Returns nil if the process has no reference.").
 		Flags(command.NoScript).MoreKeys(refKeys).Precheck(refReleaseNoOp).Signed(alwaysLogsClient).
-		Level(refReleaseLevel).Rewrite(refReleaseRewrite).Complexity("O(log(N)+C)"),
-	write("ref.defer", 3, 1, refDeferCmd, "resource process", "Replaces REF.RELEASE with DEFER in the log.").
-		Flags(command.Internal).MoreKeys(refKeys).Precheck(refReleaseNoOp).Signed(alwaysLogsClient),
+		Complexity("O(log(N)+C)"),
 	write("ref.merge", -5, 1, refMergeCmd,
 		"resource process digest payload [TYPE name] [COMPLETE] [MAXAGE milliseconds] [NOCLAIM] [SPLIT] [COALESCE]",
 		"Swaps the payload if its digest matches, and releases the reference, exactly once. Returns 'merged' with the reply of REF.RELEASE, 'changed' with the current payload and its type, or 'noref'.").
 		Flags(command.DenyOOM|command.NoScript).MoreKeys(refKeys).NoOp(refMergeNoOp).Signed(alwaysLogsClient).
-		Level(refMergeLevel).Rewrite(refMergeRewrite).Complexity("O(log(N)+C)"),
-	write(refTrack, -5, 1, refMergeCmd, "resource process digest payload [option ...]",
-		"Replaces REF.MERGE with MAXAGE, NOCLAIM or SPLIT in the log.").
-		Flags(command.Internal|command.DenyOOM).MoreKeys(refKeys).NoOp(refMergeNoOp).Signed(alwaysLogsClient),
-	write(refCoalesce, -5, 1, refMergeCmd, "resource process digest payload [option ...]",
-		"Replaces REF.MERGE with COALESCE or the digest * in the log.").
-		Flags(command.Internal|command.DenyOOM).MoreKeys(refKeys).NoOp(refMergeNoOp).Signed(alwaysLogsClient).
-		Level(cmddef.AtLevel(feature.Attempts)),
+		Complexity("O(log(N)+C)"),
 	write("ref.waitlast", -5, 1, refWaitLastCmd, "resource process SESSION id [WAIT milliseconds]",
 		"Claims the oldest pending completion, or waits for one. Returns the modification count, the generation, the token and the payload.").
 		Flags(command.DenyOOM|command.NoScript|command.SessionAware).Waits(completionWait).MoreKeys(refKeys).
@@ -63,8 +54,7 @@ var refCommands = cmddef.Group("reference",
 		Flags(command.NoScript|command.Clock).MoreKeys(refKeys).Complexity("O(N+C*log(C))"),
 	read("ref.list", -1, 0, refListCmd, "[COUNT count]",
 		"Lists the referenced resources, with their reference counts.").
-		Flags(command.NoScript|command.NeedsEveryKey).Scatter(command.AllGroups).Level(cmddef.AtLevel(feature.Chunks)).
-		Complexity("O(M)"),
+		Flags(command.NoScript|command.NeedsEveryKey).Scatter(command.AllGroups).Complexity("O(M)"),
 	read("ref.pending", -1, 0, refPendingCmd, "[COUNT count]",
 		"Lists the resources whose completions have no executor.").
 		Flags(command.NoScript|command.NeedsEveryKey).Scatter(command.AllGroups).Complexity("O(M)"),
@@ -172,41 +162,21 @@ func refTouchNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	return resp.NullArray, !has
 }
 
-// parseReleaseMode parses the option of a logged REF.RELEASE. DEFER is invalid here, because it is logged as
-// REF.DEFER: see [command.Spec.Rewrite].
+// parseReleaseMode parses the option of REF.RELEASE resource process [COMPLETE|DEFER].
 func parseReleaseMode(args [][]byte) (how releaseMode, ok bool) {
-	if len(args) != 4 {
+	switch {
+	case len(args) != 4:
 		return releasePlain, len(args) < 4
+	case cmdarg.Is(args[3], "DEFER"):
+		return releaseDefer, true
 	}
 	return releaseComplete, cmdarg.Is(args[3], "COMPLETE")
-}
-
-func hasDefer(args [][]byte) bool { return len(args) == 4 && cmdarg.Is(args[3], "DEFER") }
-
-func refReleaseLevel(args [][]byte) int {
-	if hasDefer(args) {
-		return feature.Merge
-	}
-	return 0
-}
-
-func refReleaseRewrite(args [][]byte) [][]byte {
-	if hasDefer(args) {
-		return [][]byte{[]byte("REF.DEFER"), args[1], args[2]}
-	}
-	return args
-}
-
-// refDeferCmd implements REF.DEFER resource process.
-func refDeferCmd(t *txn, args [][]byte) resp.Value {
-	_, reply := t.releaseReference(resource(args[1]), string(args[2]), releaseDefer, false)
-	return reply
 }
 
 // refReleaseCmd implements REF.RELEASE resource process [COMPLETE|DEFER].
 func refReleaseCmd(t *txn, args [][]byte) resp.Value {
 	how, _ := parseReleaseMode(args)
-	_, reply := t.releaseReference(resource(args[1]), string(args[2]), how, true)
+	_, reply := t.releaseReference(resource(args[1]), string(args[2]), how, how != releaseDefer)
 	return reply
 }
 
@@ -255,7 +225,8 @@ func releaseReply(count int, last bool, c completion, token uint64) resp.Value {
 //
 //	REF.RELEASE resource process [COMPLETE|DEFER]
 func refReleaseNoOp(v *view, args [][]byte) (resp.Value, bool) {
-	if _, ok := parseReleaseMode(args); !ok {
+	how, ok := parseReleaseMode(args)
+	if !ok || legacyDeferWithoutAlias(args) {
 		return resp.ErrSyntax, true
 	}
 	r, process := resource(args[1]), string(args[2])
@@ -263,7 +234,7 @@ func refReleaseNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	switch {
 	case errReply.IsError():
 		return errReply, true
-	case (len(args) > 3 || process == aggregatorOwner) && v.isAggregator(r): // it would end a generation
+	case (how == releaseComplete || process == aggregatorOwner) && v.isAggregator(r): // it would end a generation
 		return errtext.IsAggregator, true
 	case has:
 		return resp.Value{}, false

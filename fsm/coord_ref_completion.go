@@ -10,7 +10,6 @@ import (
 	"phonond/fsm/internal/holder"
 	"phonond/fsm/internal/numeric"
 	"phonond/fsm/internal/object"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -85,10 +84,10 @@ func (t *txn) deleteGeneration(h object.Hash, prefix string) {
 	for _, suffix := range [...]string{pendingSuffix, ".last", ".payload", ".type"} {
 		h.Delete([]byte(prefix + suffix))
 	}
-	if t.keepsJobs() {
+	if !t.legacyNoJobs() {
 		h.Delete([]byte(prefix + jobSuffix))
 	}
-	if marked, _ := h.Get([]byte(coalescingField)); marked == prefix && t.hasLevel(feature.Attempts) {
+	if marked, _ := h.Get([]byte(coalescingField)); marked == prefix && !t.legacyNoCoalescing() {
 		h.Delete([]byte(coalescingField))
 	}
 	t.setQueued(h, prefix, false)
@@ -118,15 +117,15 @@ func (c *completion) hasPayload() bool { return c.payload.Kind != resp.Null.Kind
 // eachGeneration calls f for each pending payload in h, a phonon_R.completions hash, until f returns false.
 // prefix is the common prefix of that payload's field names.
 func (v *view) eachGeneration(h object.Hash, f func(generation uint64, prefix string) bool) {
-	if v.keepsJobs() {
-		eachQueued(h, f)
-	} else {
+	if v.legacyNoJobs() {
 		eachWithSuffix(h, pendingSuffix, f)
+		return
 	}
+	eachQueued(h, f)
 }
 
-// eachQueued is [view.eachGeneration] from feature level 6. A hash with dead letters can be very large, so it lists its
-// pending generations in [queueField]. Any other hash is scanned.
+// eachQueued implements [view.eachGeneration]. A hash with dead letters can be very large, so it lists its pending
+// generations in [queueField]. Any other hash is scanned.
 func eachQueued(h object.Hash, f func(generation uint64, prefix string) bool) {
 	queue, indexed := h.Get([]byte(queueField))
 	if !indexed {
@@ -160,7 +159,7 @@ func (v *view) readCompletion(h object.Hash, generation uint64, prefix string) c
 	c.modifications, _ = numeric.ParseInt([]byte(modified))
 	c.last, _ = h.Get([]byte(prefix + ".last"))
 	c.recordType, c.typed = h.Get([]byte(prefix + ".type"))
-	if v.keepsJobs() {
+	if !v.legacyNoJobs() {
 		c.job, c.tracked = jobOf(h, prefix)
 	}
 	return c
@@ -191,7 +190,7 @@ func (v *view) oldestCompletion(r resource) (c completion, ok bool) {
 	switch {
 	case prefix == "":
 		return c, false
-	case tie: // a client has stored fields such as 1.* and 01.*; break the tie by sorting, as older releases do
+	case tie: // a client has stored fields such as 1.* and 01.*; break the tie by sorting
 		return v.completions(r)[0], true
 	}
 	return v.readCompletion(h, oldest, prefix), true
@@ -342,41 +341,6 @@ func (t *txn) resume(r resource) {
 		t.setString([]byte(r), payload, 0)
 		t.setRecordType(r, recordType)
 	}
-}
-
-// withoutMergeFields returns a record as it is backed up, or nil to omit it. It strips what REF.MERGE TYPE and
-// REF.RELEASE DEFER add to phonon_R.completions, because a backup may be restored below feature level 5, where
-// old and new nodes would treat those fields differently. A resource with jobs or a timer keeps its types, because
-// restoring it needs level 6 anyway: see [BackupItem.Level]. It also strips [coalescingField].
-func (m *machine) withoutMergeFields(db int, key string, e *record) *record {
-	if !isCompletionsKey(key) {
-		return e
-	}
-	h, ok := e.Object().(object.Hash)
-	if !ok {
-		return e
-	}
-	keepTypes := hasJobs(h) || (&view{untracked: m, db: db}).timerOf(resourceOf(key, completionsSuffix)) != nil
-	kept := object.NewHash(m.hasher())
-	for name, value := range h.Each {
-		isType := name == typeField || strings.HasSuffix(name, ".type")
-		omitted := name == deferredField || name == coalescingField || (isType && !keepTypes)
-		if !omitted {
-			kept.Set(name, value)
-		}
-	}
-	switch {
-	case kept.Len() == h.Len():
-		return e
-	case kept.Len() == 0:
-		return nil
-	}
-	plain := *e
-	plain.Value = object.ValueOf(kept)
-	if h.Has([]byte(deferredField)) {
-		plain.setExpiry(0)
-	}
-	return &plain
 }
 
 // executedBy returns a generation's pending payload and a fencing token, if the given process currently has the

@@ -9,12 +9,10 @@ import (
 	"phonond/fsm/internal/cmdarg"
 	"phonond/fsm/internal/holder"
 	"phonond/fsm/internal/object"
-	"phonond/redisproto/feature"
 )
 
-// From feature level 6, a completion is a job: it has an age and a history of attempts, backs off after a failure,
-// and may end as a dead letter. These fields of phonon_R.completions hold that state. A client can write fields
-// with these names too, so below that level they have no meaning, as in older releases: see [view.keepsJobs].
+// A completion is a job: it has an age and a history of attempts, backs off after a failure, and may end as a dead
+// letter. These fields of phonon_R.completions hold that state.
 const (
 	// jobSuffix ends the name of the field that holds a generation's encoded [job].
 	jobSuffix = ".job"
@@ -41,17 +39,14 @@ const (
 	backoffOwner = "(backoff)"
 )
 
-// keepsJobs reports whether the fields of jobs have a meaning.
-func (v *view) keepsJobs() bool { return v.hasLevel(feature.Jobs) }
-
 // namesJobField reports whether a hash command such as HSET would change a field of a job in phonon_R.completions,
-// which clients cannot do from feature level 7. The command's field names are the arguments 2, 2+step, and so on.
+// which clients cannot do. The command's field names are the arguments 2, 2+step, and so on.
 func (v *view) namesJobField(args [][]byte, step int) bool {
-	if !isCompletionsKey(unsafeString(args[1])) || !v.hasLevel(feature.Attempts) {
+	if !isCompletionsKey(unsafeString(args[1])) || v.legacyWritableJobFields() {
 		return false
 	}
 	for i := 2; i < len(args); i += step {
-		// Deleting the queue is harmless, and repairs one that a client has written at an earlier level.
+		// Deleting the queue is harmless, and repairs one that a client has written.
 		if name := string(args[i]); isJobField(name) && (name != queueField || !cmdarg.Is(args[0], "HDEL")) {
 			return true
 		}
@@ -107,19 +102,9 @@ func (t *txn) trackedJob(h object.Hash, prefix string) job {
 	return job{merged: t.wallNow(), ended: t.wallNow()}
 }
 
-// hasJobs reports whether a phonon_R.completions hash has state of feature level 6.
-func hasJobs(h object.Hash) bool {
-	for name := range h.Each {
-		if strings.HasSuffix(name, jobSuffix) {
-			return true
-		}
-	}
-	return false
-}
-
 // queueOf returns the field queueField of a phonon_R.completions hash, if it has one.
 func (v *view) queueOf(h object.Hash) (queue string, indexed bool) {
-	if !v.keepsJobs() {
+	if v.legacyNoJobs() {
 		return "", false
 	}
 	return h.Get([]byte(queueField))
@@ -263,12 +248,12 @@ func truncate(s string, n int) string {
 	return s[:n]
 }
 
-// abandonClaim ends the claim of an ended session on a resource's oldest completion. That counts against a job, so
-// that a record that kills its executors, or makes them shut down, does not do so forever. reason is empty for
-// SESSION.CLOSE, which counts from feature level 7.
+// abandonClaim ends the claim of an ended session on a resource's oldest completion. That counts against a job, so that
+// a record that kills its executors, or makes them shut down, does not do so forever. reason is empty for
+// SESSION.CLOSE.
 func (t *txn) abandonClaim(key []byte, executor *holder.Holder, reason string) {
 	r := resourceOf(string(key), completionsSuffix)
-	if reason == "" && t.hasLevel(feature.Attempts) {
+	if reason == "" && !t.legacyCloseIsNoAttempt() {
 		reason = "it was closed"
 	}
 	if c, _ := t.oldestCompletion(r); reason == "" || !c.tracked {

@@ -10,7 +10,6 @@ import (
 	"phonond/fsm/internal/cmddef"
 	"phonond/fsm/internal/object"
 	"phonond/redisproto/command"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -18,7 +17,7 @@ const (
 	refRecords = "ref.records"
 )
 
-// The REF.* commands of feature level 6, which treat completions as jobs.
+// The REF.* commands that treat completions as jobs.
 //
 // A completion is a finished generation of a resource, whose record waits for a worker to store it. The completions of
 // a resource R queue in the hash phonon_R.completions, and only the oldest can be claimed. A worker claims it by locking
@@ -28,27 +27,25 @@ var jobCommands = cmddef.Group("reference",
 	write("ref.claim", -5, 1, refClaimCmd, "resource process SESSION id [UNTIL generation] [TYPE name [TYPE name ...]]",
 		"Claims the oldest completion without waiting. Returns 'claimed' with the record, 'busy', 'dead' or 'none'.").
 		Flags(command.NoScript|command.SessionAware).Session(refClaimSession).MoreKeys(refKeys).NoOp(refClaimNoOp).
-		Signed(alwaysLogsClient).TooLong(processTooLong).Level(jobsLevel).Complexity("O(C)"),
+		Signed(alwaysLogsClient).TooLong(processTooLong).Complexity("O(C)"),
 	write("ref.fail", -4, 1, refFailCmd, "resource token error [MAXATTEMPTS count]",
 		"Gives up a completion after a failed attempt. Returns 'backoff' or 'dead', the attempts and the delay, or nil if the token does not hold it.").
-		Flags(command.NoScript).MoreKeys(refKeys).Precheck(refFailNoOp).Level(jobsLevel).Complexity("O(C)"),
+		Flags(command.NoScript).MoreKeys(refKeys).Precheck(refFailNoOp).Complexity("O(C)"),
 	write("ref.retry", 3, 1, listingParts(refRetryCmd), "resource generation",
 		"Requeues a dead letter, ends a backoff, or ends the open generation. Returns the record's generation, or nil if there is no such record.").
-		Flags(command.NoScript).MoreKeys(refKeys).Level(jobsLevel).Audit(command.AuditAlways).ShowArgs().
+		Flags(command.NoScript).MoreKeys(refKeys).Audit(command.AuditAlways).ShowArgs().
 		Complexity("O(C)"),
 	write("ref.drop", 3, 1, listingParts(refDropCmd), "resource generation",
 		"Deletes a record without storing it. Returns 1, or 0 if there is no such record.").
-		Flags(command.NoScript).MoreKeys(refKeys).Level(jobsLevel).Audit(command.AuditAlways).ShowArgs().
+		Flags(command.NoScript).MoreKeys(refKeys).Audit(command.AuditAlways).ShowArgs().
 		Complexity("O(C)"),
 	read("ref.inspect", -2, 1, refInspectCmd, "resource [GENERATION generation] [COUNT count]",
 		"Lists the unstored records of a resource, or returns one with its payload.").
-		Flags(command.NoScript|command.NoMulti).MoreKeys(refKeys).Level(jobsLevel).Complexity("O(C*log(C))"),
+		Flags(command.NoScript|command.NoMulti).MoreKeys(refKeys).Complexity("O(C*log(C))"),
 	read(refRecords, -1, 0, refRecordsCmd, "[STATE state] [TYPE name] [PREFIX prefix] [COUNT count]",
 		"Lists unstored records, with their states, ages and errors.").
-		Flags(command.NoScript|command.NoMulti).Scatter(command.AllGroups).Level(jobsLevel).Complexity("O(M)"),
+		Flags(command.NoScript|command.NoMulti).Scatter(command.AllGroups).Complexity("O(M)"),
 )
-
-var jobsLevel = cmddef.AtLevel(feature.Jobs)
 
 const unlimitedAttempts = math.MaxInt64
 
@@ -245,10 +242,10 @@ func refRetryCmd(t *txn, args [][]byte) resp.Value {
 		row.generation = t.retryRow(r, row.completion)
 	case (row.state == stateDead || row.state == stateOpen) && t.queueFull(h):
 		return errtext.QueueFull
-	case row.state == stateOpen && t.isAggregator(r) && !t.hasOwnReference(r) && t.hasLevel(feature.Owners):
+	case row.state == stateOpen && t.isAggregator(r) && !t.hasOwnReference(r) && !t.legacyUncheckedParts():
 		return errtext.NoAggregator // its node list was deleted
-	case row.state == stateOpen && t.find(r.nodelist()) == nil:
-		return resp.ErrInternal // below level 8, the reply must be that of release 0.5.0, which panics
+	case row.state == stateOpen && t.legacyRetryPanics(r):
+		return resp.ErrInternal
 	case row.state == stateDead:
 		row.generation = t.requeue(r, row.completion)
 	case row.state == stateOpen:

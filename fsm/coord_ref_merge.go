@@ -8,7 +8,6 @@ import (
 	"phonond/fsm/errtext"
 	"phonond/fsm/internal/cmdarg"
 	"phonond/fsm/internal/object"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -18,13 +17,7 @@ const maxRecordType = 256
 // longestMaxAge is the highest MAXAGE of REF.MERGE in ms, and the default for a tracked merge: about 35 years.
 const longestMaxAge = 1 << 40
 
-// These replace REF.MERGE in the log if it has an argument of feature level 6 or 7: see [command.Spec.Rewrite].
-const (
-	refTrack    = "ref.track"
-	refCoalesce = "ref.coalesce"
-)
-
-// anyDigest, with SPLIT, matches whatever payload is stored. It requires feature level 7.
+// anyDigest, with SPLIT, matches whatever payload is stored.
 const anyDigest = "*"
 
 // merge holds the arguments of REF.MERGE, a compare-and-swap of a resource's payload that also releases the
@@ -47,7 +40,7 @@ type merge struct {
 	recordType string
 	complete   bool
 
-	tracked bool  // the call is a [refTrack] or [refCoalesce], so the payload will become a [job]
+	tracked bool  // the call has MAXAGE, NOCLAIM, SPLIT or COALESCE, so the payload will become a [job]
 	maxAge  int64 // the generation ends after this many ms at the latest
 	noClaim bool  // leave the completion to another call
 	split   bool  // queue the stored payload instead of replacing it
@@ -92,47 +85,19 @@ func refMergeNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	return q.noOp(v)
 }
 
-// refMergeLevel returns the feature level that REF.MERGE resource process digest payload [option ...] needs.
-func refMergeLevel(args [][]byte) int {
-	level := feature.Merge
-	for i := 5; i < len(args); i++ {
-		switch {
-		case cmdarg.Is(args[i], "TYPE"):
-			i++
-		case cmdarg.Is(args[i], "COALESCE"), cmdarg.Is(args[i], "SPLIT") && string(args[3]) == anyDigest:
-			return feature.Attempts
-		case cmdarg.Is(args[i], "MAXAGE"), cmdarg.Is(args[i], "NOCLAIM"), cmdarg.Is(args[i], "SPLIT"):
-			level = feature.Jobs
-		}
-	}
-	return level
-}
-
-func refMergeRewrite(args [][]byte) [][]byte {
-	switch refMergeLevel(args) {
-	case feature.Jobs:
-		return slices.Concat([][]byte{[]byte(refTrack)}, args[1:])
-	case feature.Attempts:
-		return slices.Concat([][]byte{[]byte(refCoalesce)}, args[1:])
-	}
-	return args
-}
-
 // parseMerge parses:
 //
 //	REF.MERGE resource process digest payload [TYPE name] [COMPLETE] [MAXAGE ms] [NOCLAIM] [SPLIT] [COALESCE]
 func parseMerge(args [][]byte) (q merge, errReply resp.Value) {
-	// The name under which the call was logged decides which options it may have.
-	mayCoalesce := cmdarg.Is(args[0], "REF.COALESCE")
 	q = merge{
 		resource: resource(args[1]),
 		owner:    string(args[2]),
 		payload:  args[4],
-		tracked:  mayCoalesce || cmdarg.Is(args[0], "REF.TRACK"),
+		tracked:  legacyTrackingAlias(args[0]),
 		maxAge:   longestMaxAge,
 	}
 
-	q.unconditional = mayCoalesce && string(args[3]) == anyDigest
+	q.unconditional = string(args[3]) == anyDigest && !legacyLacksCoalescing(args[0])
 	if !q.unconditional {
 		var err error
 		q.digest, err = hex.AppendDecode(nil, args[3])
@@ -143,6 +108,8 @@ func parseMerge(args [][]byte) (q merge, errReply resp.Value) {
 
 	for i := 5; i < len(args); i++ {
 		switch {
+		case legacyLacksOption(args[0], args[i]):
+			return q, resp.ErrSyntax
 		case cmdarg.Is(args[i], "COMPLETE"):
 			q.complete = true
 		case cmdarg.Is(args[i], "TYPE") && i+1 < len(args):
@@ -151,18 +118,19 @@ func parseMerge(args [][]byte) (q merge, errReply resp.Value) {
 				return q, errtext.RecordType(maxRecordType)
 			}
 			q.recordType = string(args[i])
-		case q.tracked && cmdarg.Is(args[i], "MAXAGE") && i+1 < len(args):
+		case cmdarg.Is(args[i], "MAXAGE") && i+1 < len(args):
 			i++
+			q.tracked = true
 			q.maxAge, _ = cmdarg.ParseCount(args[i])
 			if q.maxAge < 1 || q.maxAge > longestMaxAge {
 				return q, errtext.MaxAge(longestMaxAge)
 			}
-		case q.tracked && cmdarg.Is(args[i], "NOCLAIM"):
-			q.noClaim = true
-		case q.tracked && cmdarg.Is(args[i], "SPLIT"):
-			q.split = true
-		case mayCoalesce && cmdarg.Is(args[i], "COALESCE"):
-			q.coalesce = true
+		case cmdarg.Is(args[i], "NOCLAIM"):
+			q.tracked, q.noClaim = true, true
+		case cmdarg.Is(args[i], "SPLIT"):
+			q.tracked, q.split = true, true
+		case cmdarg.Is(args[i], "COALESCE"):
+			q.tracked, q.coalesce = true, true
 		default:
 			return q, resp.ErrSyntax
 		}
@@ -255,10 +223,10 @@ func (t *txn) mergeOpen(q *merge) (releaseResult, resp.Value) {
 	}
 	released, reply := t.releaseReference(r, q.owner, how, !q.noClaim)
 	// The timer counts as a holder, so limitAge could not add it to a full node list. The release may have made room.
-	if q.tracked && !released.last && t.hasLevel(feature.Attempts) {
+	if q.tracked && !released.last && !t.legacySkipsTimer() {
 		t.ensureTimer(r, q.maxAge)
 	}
-	if q.coalesce && released.last && t.hasLevel(feature.Attempts) {
+	if q.coalesce && released.last && !t.legacyNoCoalescing() {
 		t.allowCoalescing(r, released.generation)
 	}
 	return released, reply

@@ -175,13 +175,13 @@ func TestRefMergeDeduplicationRecordsExpire(t *testing.T) {
 	r := newHarness(t)
 	r.join("doc", "a")
 	r.do("REF.MERGE", "doc", "a", "", "1")
-	if v := r.m.snapshotVersion(); v != 4 {
+	if v := r.m.legacySnapshotVersion(); v != 4 {
 		t.Errorf("snapshot version with a receipt = %d, want 4", v)
 	}
 	r.idle(receiptTTL + 1)
 	wantReply(t, r.do("REF.MERGE", "doc", "a", "", "1"), noref(receiptTTL))
 	r.join("doc", "a")
-	if v := r.m.snapshotVersion(); v != 1 || r.m.receipts.bytes != 0 {
+	if v := r.m.legacySnapshotVersion(); v != 1 || r.m.receipts.bytes != 0 {
 		t.Errorf("after expiry: snapshot version %d, %d receipt bytes; want 1 and 0", v, r.m.receipts.bytes)
 	}
 }

@@ -24,7 +24,7 @@ type sessionState struct {
 	name   string // NAME option of SESSION.OPEN; not part of the id
 	meta   string // free-form metadata from the client
 	client string // address and name of the client that opened the session
-	user   string // the ACL user that opened the session; "" if that was below feature level 8, or in a restore
+	user   string // the ACL user that opened the session; "" if unknown, as after a restore
 	opened int64  // cluster clock in ms when the session was opened
 	bound  string // id of the connection whose closing ends the session, or ""
 	grace  int64  // delay in ms between the bound connection closing and the session ending
@@ -196,15 +196,6 @@ func sessionWeight(n *dict.Item[sessionState]) int64 {
 	return total
 }
 
-// hasSessionUsers reports whether any session records its user.
-func (m *machine) hasSessionUsers() (found bool) {
-	m.sessions.Each(func(_ string, s sessionState) bool {
-		found = s.user != ""
-		return !found
-	})
-	return found
-}
-
 func encodeSession(e *codec.Encoder, s *sessionState, version byte) {
 	e.Text(s.id)
 	e.Varint(s.ttl)
@@ -220,7 +211,7 @@ func encodeSession(e *codec.Encoder, s *sessionState, version byte) {
 		e.Varint(p.since)
 		e.Byte(byte(resp.Flag(p.opened).Int))
 	}
-	if version >= snapshotOwners {
+	if !legacyOmits(version, snapshotOwners) {
 		e.Text(s.user)
 	}
 }
@@ -241,7 +232,7 @@ func decodeSession(d *codec.Decoder, version byte) sessionState {
 	for range d.Repeat {
 		s.subSessions = append(s.subSessions, subSession{group: d.Text(), since: d.Varint(), opened: d.Byte() == 1})
 	}
-	if version >= snapshotOwners {
+	if !legacyOmits(version, snapshotOwners) {
 		s.user = d.Text()
 	}
 	return s
@@ -264,7 +255,7 @@ func (d *digest) session(s *sessionState, gone bool) {
 		d.number(uint64(p.since))
 		d.buf = append(d.buf, byte(resp.Flag(p.opened).Int))
 	}
-	if s.user != "" { // older releases must compute the same digest for their sessions
+	if s.user != "" { // an unknown user must not change the digest
 		d.string(s.user)
 	}
 	d.spill()

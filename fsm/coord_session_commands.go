@@ -10,12 +10,11 @@ import (
 	"phonond/fsm/internal/cmddef"
 	"phonond/fsm/internal/numeric"
 	"phonond/redisproto/command"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
 // Internal session commands, each addressed to a single group. Package cluster/internal/route/sessionlease implements
-// client commands such as SESSION.OPEN with one or more of them.
+// client commands such as SESSION.OPEN with one or more of them, and of [sessionOwnerCommands].
 //
 // A session lives in its home group, and has a sub-session in each other group where it holds grants. An id can be used
 // again, so the argument born gives the incarnation: a number that is higher for a later session with the same id. The
@@ -30,18 +29,12 @@ var sessionCommands = cmddef.Group("session",
 	write("session.part", -3, 0, sessionPartCmd, "id group [born]",
 		"Registers a sub-session in another group. With born, the session's incarnation, confirms that it is open.").
 		Flags(command.Internal).Precheck(sessionPartNoOp),
-	write("session.bind", 3, 0, sessionBindCmd, "id bound", "Binds a session to another connection.").
-		Flags(command.Internal).Precheck(sessionBindNoOp),
-	write("session.end", -3, 0, sessionEndCmd, "id reason [bound]",
-		"Ends a session, uncleanly if reason is not empty. With bound, only if it is still bound to that connection. Replies with the groups of its sub-sessions, or 0 if it did not end the session.").
-		Flags(command.Internal).Precheck(sessionEndNoOp).Wakes(command.SessionWaiters),
 	write(SessionStop, -4, 0, sessionStopCmd, "id reason limit [bound]",
-		"Like SESSION.END, but releases at most limit grants per entry. Replies whether it ended the session, whether grants remain, and with the groups of its sub-sessions. From level 7, its incarnation follows the groups, if there are any.").
+		"Ends a session, uncleanly if reason is not empty, and releases at most limit grants per entry. With bound, only if it is still bound to that connection. Replies whether it ended the session, whether grants remain, and with the groups of its sub-sessions. Its incarnation follows the groups, if there are any.").
 		Flags(command.Internal).Precheck(sessionStopNoOp).Wakes(command.SessionWaiters),
 	write(SessionRetire, 5, 0, sessionStopCmd, "id reason limit born",
 		"Like SESSION.STOP, but leaves a session open whose incarnation is later than born.").
-		Flags(command.Internal).Level(cmddef.AtLevel(feature.Attempts)).Precheck(sessionRetireNoOp).
-		Wakes(command.SessionWaiters),
+		Flags(command.Internal).Precheck(sessionRetireNoOp).Wakes(command.SessionWaiters),
 	write(SessionDrain, 3, 0, sessionDrainCmd, "id limit",
 		"Releases more grants of an ended session, at most limit per entry. Replies whether grants remain.").
 		Flags(command.Internal).Wakes(command.SessionWaiters),
@@ -50,9 +43,6 @@ var sessionCommands = cmddef.Group("session",
 	read("session.alive", 2, 0, sessionAliveCmd, "id",
 		"Keeps a session alive. Replies with its TTL, its number of lost grants, and the group and open flag of each sub-session.").
 		Flags(command.Internal|command.KeepAlive),
-	read(SessionBound, 2, 0, sessionBoundCmd, "id",
-		"Returns the name of the connection to which a session is bound, or an empty string.").
-		Flags(command.Internal).Level(cmddef.AtLevel(feature.Attempts)),
 	read("session.show", 2, 0, sessionShowCmd, "id", "Describes a session.").
 		Flags(command.Internal|command.Clock),
 	read(sessionOwns, 2, 0, sessionOwnsCmd, "id", "Lists what a session holds in this group.").
@@ -106,14 +96,18 @@ func (t *txn) openSession(args [][]byte, user string, sub [][]byte) resp.Value {
 	case isSubSession && old.incarnation > s.incarnation: // a delayed call for an earlier session with the same id
 		return errtext.NoSession
 	case isSubSession && old.incarnation < s.incarnation:
-		// This group still has the sub-session of an earlier session with the same id, which must end first. With a
-		// limit, that may take several entries, and the reply is nil until all its grants are released.
+		// This group still has the sub-session of an earlier session with the same id, which must end first. That may
+		// take several entries, and the reply is nil until all its grants are released.
 		const reason = "its id is used again"
-		if hasLimit := len(sub) > 1; !hasLimit {
-			t.endSession(*old, reason)
-		} else if limit, ok := cmdarg.ParseCount(sub[1]); !ok {
+		if legacyNoLimit(sub) {
+			t.legacyEndSession(*old, reason)
+			break
+		}
+		limit, ok := cmdarg.ParseCount(sub[1])
+		if !ok {
 			return resp.ErrSyntax
-		} else if left := t.stopSession(*old, reason, limit); left {
+		}
+		if left := t.stopSession(*old, reason, limit); left {
 			return resp.NullArray
 		}
 	case old.ttl != ttl:
@@ -177,7 +171,7 @@ func sessionPartCmd(t *txn, args [][]byte) resp.Value {
 		return resp.Int(1)
 	}
 	reply := resp.List(resp.Int64(s.ttl), resp.Str(s.name), resp.Str(s.meta), resp.Str(s.client), resp.Int64(s.incarnation))
-	if s.user != "" { // only from feature level 8, so the reply is the same in all releases
+	if s.user != "" {
 		reply.Elems = append(reply.Elems, resp.Str(s.user))
 	}
 	return reply
@@ -206,54 +200,11 @@ func (s *sessionState) subSessionIndex(group string) int {
 	return slices.IndexFunc(s.subSessions, func(p subSession) bool { return p.group == group })
 }
 
-// sessionBindCmd implements SESSION.BIND id bound.
-func sessionBindCmd(t *txn, args [][]byte) resp.Value {
-	s := *t.session(string(args[1]))
-	s.bound = string(args[2])
-	t.putSession(s)
-	return resp.Int64(s.grace)
-}
-
-// sessionBindNoOp replies if the session is unknown, or already bound to the connection.
-//
-//	SESSION.BIND id bound
-func sessionBindNoOp(v *view, args [][]byte) (resp.Value, bool) {
-	s := v.session(string(args[1]))
-	if s == nil {
-		return errtext.NoSession, true
-	}
-	return resp.Int64(s.grace), s.bound == string(args[2])
-}
-
-// SessionBound is the command that returns a session's connection. It requires feature level 7.
-const SessionBound = "session.bound"
-
-// sessionBoundCmd implements SESSION.BOUND id.
-func sessionBoundCmd(v *view, args [][]byte) resp.Value {
-	if s := v.session(string(args[1])); s != nil {
-		return resp.Str(s.bound)
-	}
-	return errtext.NoSession
-}
-
-// sessionEndCmd implements SESSION.END id reason [bound].
-func sessionEndCmd(t *txn, args [][]byte) resp.Value {
-	s := *t.session(string(args[1]))
-	t.endSession(s, string(args[2]))
-	return resp.List(s.appendSubSessionGroups([]resp.Value{})...)
-}
-
 func (s *sessionState) appendSubSessionGroups(list []resp.Value) []resp.Value {
 	for _, p := range s.subSessions {
 		list = append(list, resp.Str(p.group))
 	}
 	return list
-}
-
-// sessionEndNoOp is the precheck of SESSION.END id reason [bound].
-func sessionEndNoOp(v *view, args [][]byte) (resp.Value, bool) {
-	s := v.session(string(args[1]))
-	return resp.Int(0), s == nil || len(args) > 3 && s.bound != string(args[3])
 }
 
 // sessionStopCmd implements SESSION.STOP id reason limit [bound], and SESSION.RETIRE.
@@ -262,7 +213,7 @@ func sessionStopCmd(t *txn, args [][]byte) resp.Value {
 	limit, _ := cmdarg.ParseCount(args[3])
 	left := t.stopSession(s, string(args[2]), limit)
 	reply := s.appendSubSessionGroups([]resp.Value{resp.Int(1), resp.Flag(left)})
-	if len(s.subSessions) > 0 && t.hasLevel(feature.Attempts) {
+	if len(s.subSessions) > 0 && !t.legacyStopReply() {
 		reply = append(reply, resp.Int64(s.incarnation))
 	}
 	return resp.List(reply...)

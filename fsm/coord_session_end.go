@@ -9,18 +9,17 @@ import (
 	"phonond/fsm/internal/holder"
 	"phonond/fsm/internal/object"
 	"phonond/redisproto/command"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
-// The commands that end a session incrementally, over several entries. They require feature level 5.
+// The commands that end a session incrementally, over several entries.
 const (
 	SessionStop  = "session.stop"
 	SessionDrain = "session.drain"
 )
 
 // SessionRetire is like [SessionStop], but names the incarnation, because a session can be replaced by another with the
-// same id before the call is applied. It requires feature level 7.
+// same id before the call is applied.
 const SessionRetire = "session.retire"
 
 // DrainLimit is the limit argument that nodes pass to SessionStop and SessionDrain: the number of grants that
@@ -105,12 +104,6 @@ func (t *txn) drain(id, reason string, limit int64) (left bool) {
 	return false
 }
 
-// endSession ends a session and releases all its grants in one log entry, the only way below feature level 5.
-func (t *txn) endSession(s sessionState, reason string) {
-	t.releaseAll(t.machine().releasable(t.machine().migration, s.id), reason)
-	t.removeSession(s, reason)
-}
-
 func (t *txn) removeSession(s sessionState, reason string) {
 	t.sessions.add(stagedSession{sessionState: s, ended: true})
 	t.notify(EventSession, "ended", []byte(s.id))
@@ -136,27 +129,14 @@ func (t *txn) endOrphans() {
 	}
 }
 
-// ReleasedPanic is the value with which [txn.releaseAll] reproduces a panic of releases up to 0.4.0. A panic rolls back
-// its command, so replicas of different releases would diverge unless all raise it. It is the only panic that a log
-// below feature level 7 is known to cause.
-const ReleasedPanic = "fsm: session holds a reference whose node list was deleted"
-
 // releaseAll releases grants of one session, which are in the order of their keys.
 func (t *txn) releaseAll(grants iter.Seq[grant], reason string) {
 	defer func(db int) { t.db = db }(t.db)
-	last := grant{db: -1}
-	var nodelist lock // lock record of last.key before any release
+	var legacy legacyPanic
 	for g := range grants {
 		key := []byte(g.key)
 		t.db = g.db
-		if g.db != last.db || g.key != last.key {
-			last, nodelist = g, t.lockOfMode(key, references)
-		} else if nodelist.holders.ByToken(g.token) != nil && t.find(key) == nil && !t.hasLevel(feature.Attempts) {
-			// The session has several references in this node list. A client deleted the hash field of this one, so
-			// releasing the one before it emptied and deleted the hash. Releases up to 0.4.0 panic here, and replaying
-			// their logs must have the same effect.
-			panic(ReleasedPanic)
-		}
+		legacy.check(t, g, key)
 		t.releaseGrant(key, g.token, reason, releasePlain)
 	}
 }

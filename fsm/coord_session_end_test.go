@@ -139,8 +139,8 @@ func TestEndingSessionsShareLockReleaseLimitPerLogEntry(t *testing.T) {
 		wantReply(t, r.do("REF.COUNT", "R"), resp.Int(200-100*i))
 		checkInvariants(t, r.m)
 	}
-	if ids, _ := r.m.Draining(0, 10); len(ids) > 0 || r.m.snapshotVersion() != 1 {
-		t.Errorf("draining sessions %v, snapshot version %d; want none and 1", ids, r.m.snapshotVersion())
+	if ids, _ := r.m.Draining(0, 10); len(ids) > 0 || r.m.legacySnapshotVersion() != 1 {
+		t.Errorf("draining sessions %v, snapshot version %d; want none and 1", ids, r.m.legacySnapshotVersion())
 	}
 }
 

@@ -6,11 +6,10 @@ import (
 	"phonond/fsm/internal/cmddef"
 	"phonond/fsm/internal/numeric"
 	"phonond/redisproto/command"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
-// The internal commands of sessions that have an owner. They require feature level 8.
+// The internal commands of sessions that have an owner.
 //
 // A node reads a session's head, checks its client's permissions, and then names that incarnation in each command. So
 // neither a check nor a delayed command can reach a later session with the same id.
@@ -24,15 +23,15 @@ const (
 var sessionOwnerCommands = cmddef.Group("session",
 	write(SessionCreate, -9, 0, sessionCreateCmd, "id milliseconds name meta client bound grace user [born limit]",
 		"Like SESSION.PUT, but records the session's user, and leaves an open session unchanged. Replies with the incarnation in a list, 0 if already open, or nil while an ended session with this id is draining.").
-		Flags(command.Internal).Level(cmddef.AtLevel(feature.Owners)).Grows(sessionPutGrows),
+		Flags(command.Internal).Grows(sessionPutGrows),
 	read(SessionHead, 2, 0, sessionHeadCmd, "id", "Returns a session's incarnation, user, binding, TTL and grace period.").
-		Flags(command.Internal).Level(cmddef.AtLevel(feature.Owners)),
+		Flags(command.Internal),
 	read(SessionRenew, 3, 0, sessionRenewCmd, "id born",
 		"Like SESSION.ALIVE for one incarnation, or with 0 for any. Replies with the session's head, and the reply of SESSION.ALIVE.").
-		Flags(command.Internal|command.KeepAlive).Level(cmddef.AtLevel(feature.Owners)),
+		Flags(command.Internal|command.KeepAlive),
 	write(SessionRebind, 6, 0, sessionRebindCmd, "id born from to grace",
 		"Replaces the binding from by to. Replies with the grace period, or nil if the session has another binding.").
-		Flags(command.Internal).Level(cmddef.AtLevel(feature.Owners)).Precheck(sessionRebindNoOp),
+		Flags(command.Internal).Precheck(sessionRebindNoOp),
 )
 
 // sessionCreateCmd implements SESSION.CREATE id milliseconds name meta client bound grace user [born limit].

@@ -20,7 +20,7 @@ func machineWithSessionOwners(t *testing.T) *machine {
 func TestSessionsOfEarlierSnapshotsHaveNoUser(t *testing.T) {
 	r := newHarness(t)
 	r.must("SESSION.PUT old@eu 5000 name meta client - 0")
-	if version := r.m.snapshotVersion(); version >= snapshotOwners {
+	if version := r.m.legacySnapshotVersion(); version >= snapshotOwners {
 		t.Errorf("snapshot version = %d, which release 0.5.0 cannot read", version)
 	}
 	r.m = restored(t, r.m)

@@ -30,9 +30,9 @@ import (
 //
 // The state does not hold the last token itself, but two numbers: the token is epoch<<48 + counter, modulo 2^64. The
 // epoch also fences the log, so every recovery must raise it. That alone would add 2^48 to the token, which is nine
-// years of microseconds. From feature level 6, the counter therefore goes negative to compensate, by unsigned
-// wraparound. For example, the token 6<<48 + 500 has epoch 6 and counter 500. After a recovery that raises it by 100, it
-// has epoch 7 and counter 600 - 1<<48.
+// years of microseconds. The counter therefore goes negative to compensate, by unsigned wraparound. For example, the
+// token 6<<48 + 500 has epoch 6 and counter 500. After a recovery that raises it by 100, it has epoch 7 and counter
+// 600 - 1<<48.
 
 // tokenBits is the width of the counter in a token.
 const tokenBits = 48
@@ -84,16 +84,12 @@ func TokensAbove(last uint64) (uint64, error) {
 	return last + tokenMargin, nil
 }
 
-// RaiseTokens is the command that raises a group's token counter. It is version-gated: a replica of the first
-// release would halt on it, so nodes propose it only when all nodes support it.
+// RaiseTokens is the command that raises a group's token counter.
 const RaiseTokens = "move.tokens"
 
 var tokenCommands = cmddef.Group("lock",
 	write(RaiseTokens, 2, 0, raiseTokensCmd, "token",
 		"Makes all later fencing tokens of the group higher than this one.").
-		Flags(command.Internal),
-	write("token.raise", 2, 0, raiseInEpochCmd, "token",
-		"Raises the token counter within the group's epoch. Only nodes of release 0.2 propose it.").
 		Flags(command.Internal),
 )
 
@@ -125,35 +121,14 @@ func raiseTokensCmd(t *txn, args [][]byte) resp.Value {
 	return resp.OK
 }
 
-// raiseInEpochCmd implements the legacy TOKEN.RAISE. Its behaviour must not change, because replicas of
-// different releases may apply the same call.
-//
-//	TOKEN.RAISE token
-func raiseInEpochCmd(t *txn, args [][]byte) resp.Value {
-	token, err := strconv.ParseUint(string(args[1]), 10, 64)
-	last := t.machine().token(t.tokens)
-	middleOfEpoch := t.machine().epoch<<tokenBits + 1<<(tokenBits-1)
-	switch {
-	case err != nil:
-		return errtext.Token
-	case token <= last:
-	case token >= middleOfEpoch:
-		return errtext.TokenTooHigh(string(args[1]), last)
-	default:
-		t.tokens += token - last
-	}
-	return resp.Int64(int64(max(token, last)))
-}
-
 // Recovery describes the circumstances of a group's recovery: see [Machine.BeginEpoch].
 type Recovery struct {
 	// Known is the highest token that any group is known to have issued. The recovered replica may have missed a
 	// migration that brought keys with higher tokens than its own.
 	Known uint64
-	// Wall is the wall time in Unix ms. It must be 0 below feature level 6: older releases cannot raise a counter that
-	// has wrapped around.
+	// Wall is the wall time in Unix ms. coord_lock_compat.go says when it and Generation must be 0.
 	Wall int64
-	// Generation is the group's new recovery generation. It must be 0 below feature level 7.
+	// Generation is the group's new recovery generation.
 	Generation uint64
 	Migration  LatestMigration
 }
@@ -193,7 +168,7 @@ func (m *machine) invalidateGrants(r Recovery) {
 	// token is exactly such a first token.
 	m.epoch = max(m.epoch, (token-1)>>tokenBits) + 1
 	m.advanceTokens(token)
-	if r.Wall != 0 || !m.receipts.empty() { // otherwise the cluster may be below the feature level of receipts
+	if !m.legacyNoReceipts(r) {
 		m.receipts.evictUpTo(m.clock) // the receipts of lost merges are lost too
 	}
 	if m.Restoring().Phase < RestorePrepared { // the recovery may have lost staged blocks, so abort the restore

@@ -55,6 +55,10 @@
 //	format_snapshot.go    writing and reading snapshots, as described below
 //	format_backup*        writing the blocks of a backup, and loading them
 //
+// What old releases need is in the files *_compat.go, and machine_table_compat.go has the feature levels of commands.
+// The other files reach that code through names that begin with "legacy". A reader can take each such predicate to be
+// false.
+//
 // # Snapshots
 //
 // A snapshot is written in the lowest version that can represent the state, so that older nodes can read it during an

@@ -48,9 +48,9 @@ type Backup interface {
 	// ReceiptChunks yields the receipts that migrate with the given keys, in chunks of about size bytes. A receipt
 	// migrates with its resource's node list, whether or not that key exists.
 	//
-	// Each chunk starts with the source's [receipts.window], so that the destination does not vouch for receipts
-	// that the source has evicted. If there is nothing to transfer, no chunk is yielded, so a cluster below feature
-	// level 5 never proposes [MoveReceipts].
+	// Each chunk starts with the source's [receipts.window], so that the destination does not vouch for receipts that
+	// the source has evicted. If there is nothing to transfer, no chunk is yielded, and [MoveReceipts] must not be
+	// proposed.
 	ReceiptChunks(size int, keys []KeyName) iter.Seq[string]
 	// WatchChunks returns the registrations of those of the keys that are watched, in chunks of about size bytes, for
 	// [MoveWatches].
@@ -167,7 +167,7 @@ const (
 //	continuation: kind and moreBit | database | key | next part of the value
 func (w *blockWriter) key(db int, key string, v *record) {
 	if !w.migrating {
-		v = w.m.withoutMergeFields(db, key, v)
+		v = w.m.legacyBackupRecord(db, key, v)
 		if v == nil {
 			return
 		}

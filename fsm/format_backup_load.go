@@ -12,7 +12,6 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"phonond/fsm/errtext"
-	"phonond/fsm/internal/aggregate"
 	"phonond/fsm/internal/cmddef"
 	"phonond/fsm/internal/codec"
 	"phonond/fsm/internal/dict"
@@ -21,15 +20,13 @@ import (
 	"phonond/fsm/internal/object"
 	"phonond/fsm/internal/stream"
 	"phonond/redisproto/command"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
 // OpenBackup is the command that starts a backup. It is read-only, so only the leader executes it.
 const OpenBackup = "backup.open"
 
-// LoadBackup is the command that stores backup items. It is version-gated: a replica of the first release would
-// halt on it, so nodes propose it only when all nodes support it.
+// LoadBackup is the command that stores backup items.
 const LoadBackup = "backup.load"
 
 var backupCommands = cmddef.Group("server",
@@ -71,42 +68,6 @@ func (i *BackupItem) Expired(now int64) bool { return i.Ends != 0 && i.Ends <= n
 // Nodelist reports whether the item is part of a node list, the hash of a resource's reference holders.
 func (i *BackupItem) Nodelist() bool {
 	return bytes.HasPrefix(i.Key, []byte(phononPrefix)) && bytes.HasSuffix(i.Key, []byte(nodelistSuffix))
-}
-
-// Level returns the feature level that a cluster needs to load the item, or 0 if any will do.
-//
-// Only the keys of a [resource] need a level: an aggregator's head may need level 8, its node list needs level 7, and
-// any other timer or a completion with a [job] needs level 6.
-func (i *BackupItem) Level() int {
-	if name, ok := AggregatorOf(string(i.Key)); ok && string(resource(name).part(headPart)) == string(i.Key) {
-		return i.headLevel()
-	}
-	if _, ok := ResourceOf(string(i.Key)); !ok {
-		return 0
-	}
-	for item, err := range backupItems(i.Raw, dict.Hasher{}) {
-		h, isHash := item.record.Object().(object.Hash)
-		switch timer := item.record.lock().timer(); {
-		case err != nil || !isHash:
-		case timer != nil && timer.Owner == aggregatorOwner:
-			return feature.Attempts
-		case timer != nil || !i.Nodelist() && hasJobs(h):
-			return feature.Jobs
-		}
-	}
-	return 0
-}
-
-func (i *BackupItem) headLevel() int {
-	for item, err := range backupItems(i.Raw, dict.Hasher{}) {
-		if err != nil || !item.record.IsString() {
-			break
-		}
-		if _, long := decodeHead(aggregate.List(item.record.Str()), true); long {
-			return feature.Owners
-		}
-	}
-	return 0
 }
 
 // Memory estimates the memory that each item of the block takes once loaded.

@@ -15,20 +15,8 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// SnapshotVersion is the latest snapshot format: see the package comment. Each version appends fields, and
-// [Snapshot.WriteTo] uses the lowest version that can represent the state, so that older releases can read it.
+// SnapshotVersion is the latest snapshot format: see the package comment.
 const SnapshotVersion = 7
-
-// The snapshot formats, and what each adds to the one before.
-const (
-	snapshotBase      = 1
-	snapshotMigration = 2 // the migration, and streams
-	snapshotChunks    = 3 // partial requests and read-everywhere prefixes
-	snapshotReceipts  = 4 // receipts, draining sessions, the guard flag and the in-place restore
-	snapshotLevel     = 5 // the feature level
-	snapshotAttempts  = 6 // migration attempts and watched keys
-	snapshotOwners    = 7 // the users of sessions
-)
 
 const snapshotMagic = "PHSN"
 
@@ -37,8 +25,8 @@ const snapshotMagic = "PHSN"
 type Snapshot interface {
 	// Index returns the index of the last entry in the snapshot.
 	Index() uint64
-	// WriteTo writes the snapshot: header, deletion table, proposers, scripts, sessions, audit records, databases,
-	// the fields of later format versions, and a checksum.
+	// WriteTo writes the snapshot: header, deletion table, proposers, scripts, sessions, audit records, databases, the
+	// remaining state, and a checksum.
 	WriteTo(w io.Writer) (int64, error)
 	// Sum returns a checksum of the whole state, for comparing replicas of one release: it covers the texts of cached
 	// errors. It takes as long as writing the snapshot, unlike [Position.Digest].
@@ -66,7 +54,7 @@ func (s *snapshot) Index() uint64 { return s.m.index }
 
 func (s *snapshot) WriteTo(w io.Writer) (int64, error) {
 	e := codec.NewEncoder(w)
-	version := s.m.snapshotVersion()
+	version := s.m.legacySnapshotVersion()
 	encodeHeader(e, s.m, version)
 	encodeDeletions(e, s.m.deletions)
 	encodeProposers(e, s.m)
@@ -94,29 +82,39 @@ func (s *snapshot) WriteTo(w io.Writer) (int64, error) {
 		})
 	}
 
-	if version >= snapshotMigration {
-		encodeMigration(e, s.m.migration)
-	}
-	if version >= snapshotChunks {
-		encodePartialRequests(e, s.m.partialRequests)
-		encodeEverywhere(e, s.m.everywhere.prefixes)
-	}
-	if version >= snapshotReceipts {
-		encodeReceipts(e, s.m)
-		encodeDraining(e, s.m)
-		encodeGuarded(e, s.m)
-		encodeRestoring(e, s.m.restoring)
-	}
-	if version >= snapshotLevel {
-		e.Uvarint(uint64(s.m.level))
-	}
-	if version >= snapshotAttempts {
-		if s.m.migration != nil {
-			encodeAttempts(e, s.m.migration)
-		}
-		encodeWatches(e, &s.m.watches)
-	}
+	s.encodeTail(e, version)
 	return e.Close()
+}
+
+// encodeTail writes the state that follows the databases.
+func (s *snapshot) encodeTail(e *codec.Encoder, version byte) {
+	if legacyOmits(version, snapshotMigration) {
+		return
+	}
+	encodeMigration(e, s.m.migration)
+	if legacyOmits(version, snapshotChunks) {
+		return
+	}
+	encodePartialRequests(e, s.m.partialRequests)
+	encodeEverywhere(e, s.m.everywhere.prefixes)
+	if legacyOmits(version, snapshotReceipts) {
+		return
+	}
+	encodeReceipts(e, s.m)
+	encodeDraining(e, s.m)
+	encodeGuarded(e, s.m)
+	encodeRestoring(e, s.m.restoring)
+	if legacyOmits(version, snapshotLevel) {
+		return
+	}
+	e.Uvarint(uint64(s.m.level))
+	if legacyOmits(version, snapshotAttempts) {
+		return
+	}
+	if s.m.migration != nil {
+		encodeAttempts(e, s.m.migration)
+	}
+	encodeWatches(e, &s.m.watches)
 }
 
 func (s *snapshot) Sum() uint64 {
@@ -176,30 +174,9 @@ func restore(cfg Config, r io.Reader, earlier *machine) (*machine, error) {
 		}
 	}
 
-	if version >= snapshotMigration {
-		m.migration = decodeMigration(d, m)
-	}
-	if version >= snapshotChunks {
-		m.partialRequests = decodePartialRequests(d)
-		m.everywhere.prefixes = decodeEverywhere(d)
-	}
-	if version >= snapshotReceipts {
-		decodeReceipts(d, m)
-		decodeDraining(d, m)
-		decodeGuarded(d, m)
-		m.restoring = decodeRestoring(d)
-	}
-	if version >= snapshotLevel {
-		m.level = int(d.Uvarint())
-	}
-	if version >= snapshotAttempts {
-		if m.migration != nil {
-			decodeAttempts(d, m.migration)
-		}
-		decodeWatches(d, &m.watches)
-	}
+	decodeTail(d, m, version)
 
-	if d.Err == nil && version != m.snapshotVersion() {
+	if d.Err == nil && version != m.legacySnapshotVersion() {
 		d.Failf("format version %d does not match the contents", version)
 	}
 	d.Trailer()
@@ -211,29 +188,35 @@ func restore(cfg Config, r io.Reader, earlier *machine) (*machine, error) {
 	return m, nil
 }
 
-// snapshotVersion returns the lowest format version that can represent the state.
-func (m *machine) snapshotVersion() byte {
-	if m.hasSessionUsers() {
-		return snapshotOwners
+// decodeTail is the inverse of [snapshot.encodeTail].
+func decodeTail(d *codec.Decoder, m *machine, version byte) {
+	if legacyOmits(version, snapshotMigration) {
+		return
 	}
-	s := m.migration
-	hasAttempts := s != nil && (s.recovered() || len(s.attempts) > 0)
-	if hasAttempts || !m.watches.empty() {
-		return snapshotAttempts
+	m.migration = decodeMigration(d, m)
+	if legacyOmits(version, snapshotChunks) {
+		return
 	}
-	if m.level != 0 {
-		return snapshotLevel
+	m.partialRequests = decodePartialRequests(d)
+	m.everywhere.prefixes = decodeEverywhere(d)
+	if legacyOmits(version, snapshotReceipts) {
+		return
 	}
-	if !m.receipts.empty() || m.draining.Len() > 0 || m.everywhere.guarded || m.restoring != nil {
-		return snapshotReceipts
+	decodeReceipts(d, m)
+	decodeDraining(d, m)
+	decodeGuarded(d, m)
+	m.restoring = decodeRestoring(d)
+	if legacyOmits(version, snapshotLevel) {
+		return
 	}
-	if len(m.partialRequests)+len(m.everywhere.prefixes) > 0 {
-		return snapshotChunks
+	m.level = int(d.Uvarint())
+	if legacyOmits(version, snapshotAttempts) {
+		return
 	}
-	if m.migration != nil || slices.ContainsFunc(m.ks[:], func(d database) bool { return d.streams > 0 }) {
-		return snapshotMigration
+	if m.migration != nil {
+		decodeAttempts(d, m.migration)
 	}
-	return snapshotBase
+	decodeWatches(d, &m.watches)
 }
 
 func encodeHeader(e *codec.Encoder, m *machine, version byte) {

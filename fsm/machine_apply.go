@@ -8,7 +8,6 @@ import (
 	"phonond/fsm/errtext"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -205,9 +204,9 @@ func (a *applying) execute(r *oplog.Request) Outcome {
 					break
 				}
 				// The request cannot be split, so the client will not get this reply. Later writes might then delete
-				// data that it has never seen, as in LRANGE followed by DEL. From feature level 7, the whole request
-				// therefore fails, provided that it has not written yet.
-				if !wrote && a.level >= feature.Attempts && slices.ContainsFunc(r.Calls[i:], a.writes) {
+				// data that it has never seen, as in LRANGE followed by DEL. The whole request therefore fails,
+				// provided that it has not written yet.
+				if !wrote && !a.legacyWritesAfterDroppedReply() && slices.ContainsFunc(r.Calls[i:], a.writes) {
 					return failAll(r, errtext.RepliesTooLong)
 				}
 				reply = errtext.ReplyDropped
@@ -218,8 +217,7 @@ func (a *applying) execute(r *oplog.Request) Outcome {
 		if r.Kind == oplog.Run {
 			a.serve()
 		}
-		// Releases below feature level 6 do not limit write replies, and all replicas must stop at the same call.
-		if r.Kind == oplog.Run && writes && a.level >= feature.Jobs {
+		if r.Kind == oplog.Run && writes && !a.legacyUnlimitedReplies() {
 			writeBudget -= a.canonical(reply).Size()
 			if writeBudget < 0 {
 				break

@@ -9,7 +9,6 @@ import (
 	"phonond/fsm/internal/object"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -158,9 +157,9 @@ func (m *machine) expireHolders(db int, key string) {
 	}
 	// A key that the group stores but does not serve may be arriving in a migration. The sender checks the key's
 	// version to learn whether another sender has replaced it (see [movePartCmd]), and an expiry must not look like
-	// that. So from feature level 7 the key keeps its version. That is safe, because the expiry only postpones the
-	// key's timer, or removes grants that expire in the source group too.
-	t.keepVersions = m.level >= feature.Attempts && !t.owns([]byte(key))
+	// that. So the key keeps its version. That is safe, because the expiry only postpones the key's timer, or removes
+	// grants that expire in the source group too.
+	t.keepVersions = !m.legacyVersionsInTransit() && !t.owns([]byte(key))
 	if timer := e.lock().timer(); timer != nil {
 		m.expireTimer(key, e, timer)
 		return
@@ -169,8 +168,7 @@ func (m *machine) expireHolders(db int, key string) {
 	changed := *e
 	l := e.lock().withoutExpired(&t.view)
 	changed.setLock(l.seal())
-	// Below feature level 8, the value stays the name of an expired reader until the lock next changes.
-	if l.mode == shared && l.holders.Len() > 0 && m.level >= feature.Owners {
+	if l.mode == shared && l.holders.Len() > 0 && !m.legacyKeepsExpiredReader() {
 		changed.Value = object.Text(l.holders.First().Owner)
 	}
 	t.stage(db, []byte(key), false, changed)
@@ -218,8 +216,7 @@ func (m *machine) reportAllExpired(db int, n *dict.Item[record]) {
 	t.commit()
 }
 
-// SetTime is the command that steps the wall time. It is version-gated: a replica of an older release would
-// halt on it, so nodes propose it only when all nodes support it.
+// SetTime is the command that steps the wall time.
 const SetTime = "time.set"
 
 var timeCommands = cmddef.Group("server",

@@ -5,6 +5,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"phonond/fsm/errtext"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
@@ -148,4 +149,13 @@ func (d *digest) call(c *command.Call) {
 	for _, a := range c.Args {
 		d.string(unsafeString(a))
 	}
+}
+
+// canonical returns a reply with only the first word of each error, so that errors can be reworded. Whatever replicas
+// must agree on, such as the digest or where a request stops, may depend on a reply only through this form.
+func (m *machine) canonical(reply resp.Value) resp.Value {
+	if m.legacyHashesErrorTexts() {
+		return errtext.Released(reply)
+	}
+	return errtext.Prefixes(reply)
 }

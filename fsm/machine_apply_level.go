@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"phonond/fsm/errtext"
 	"phonond/fsm/internal/cmddef"
 	"phonond/redisproto/command"
 	"phonond/redisproto/feature"
@@ -34,15 +33,3 @@ func setLevelCmd(t *txn, args [][]byte) resp.Value {
 }
 
 func (m *machine) Level() int { return m.level }
-
-// canonical returns a reply in the form that is the same in all releases, however they word their errors. Whatever
-// replicas must agree on, such as the digest or where a request stops, may depend on a reply only through this form.
-//
-// Below feature level 6, that form has the error texts of release 0.3.0. From that level, it has only the first word of
-// each error.
-func (m *machine) canonical(reply resp.Value) resp.Value {
-	if m.level < feature.Jobs {
-		return errtext.Released(reply)
-	}
-	return errtext.Prefixes(reply)
-}

@@ -2,7 +2,6 @@ package fsm
 
 import (
 	"slices"
-	"strconv"
 
 	"phonond/fsm/internal/cmddef"
 	"phonond/fsm/internal/codec"
@@ -16,17 +15,17 @@ import (
 // immutable: commands replace it.
 type everywhere struct {
 	prefixes []everywherePrefix
-	// guarded is true if writes under these prefixes must be declared first (write intents). It is false for
-	// prefixes set below feature level 5, where entries must have the same effect as on older releases.
+	// guarded is true if writes under these prefixes must be declared first (write intents). Only
+	// [legacyEverywhereCommands] set prefixes without it.
 	guarded bool
 }
 
 type everywherePrefix struct {
 	prefix string
-	ended  uint64 // Raft index that removed the prefix, 0 while it is active; used below feature level 5
+	ended  uint64 // Raft index that removed the prefix, 0 while it is active; see [legacyEverywhereCommands]
 }
 
-// GuardEverywhere is the command that sets the read-everywhere prefixes. It requires feature level 5.
+// GuardEverywhere is the command that sets the read-everywhere prefixes.
 const GuardEverywhere = "everywhere.guard"
 
 var everywhereCommands = cmddef.Group("server",
@@ -36,9 +35,6 @@ var everywhereCommands = cmddef.Group("server",
 	write(DeclareIntents, 2, 0, declareIntentsCmd, "buckets",
 		"Declares the write intents that all leaseholders have acknowledged, for the rest of the entry.").
 		Flags(command.Internal),
-	write("everywhere.set", -2, 0, everywhereSetCmd, "settled [prefix ...]",
-		"Sets the read-everywhere prefixes without write intents, as release 0.2.1 does.").
-		Flags(command.Internal),
 )
 
 // everywhereGuardCmd implements EVERYWHERE.GUARD [prefix ...].
@@ -47,34 +43,6 @@ func everywhereGuardCmd(t *txn, args [][]byte) resp.Value {
 	for _, prefix := range args[1:] {
 		t.everywhere.prefixes = append(t.everywhere.prefixes, everywherePrefix{prefix: string(prefix)})
 	}
-	return resp.OK
-}
-
-// everywhereSetCmd sets the prefixes in logs below feature level 5. A removed prefix is kept until all
-// leaseholders have applied its removal; the first argument is the index that they have all applied.
-//
-//	EVERYWHERE.SET settled [prefix ...]
-func everywhereSetCmd(t *txn, args [][]byte) resp.Value {
-	appliedIndex, err := strconv.ParseUint(string(args[1]), 10, 64)
-	if err != nil {
-		return resp.ErrSyntax
-	}
-	var list []everywherePrefix
-	for _, prefix := range args[2:] {
-		list = append(list, everywherePrefix{prefix: string(prefix)})
-	}
-	for _, old := range t.machine().everywhere.prefixes {
-		if slices.ContainsFunc(list, func(p everywherePrefix) bool { return p.prefix == old.prefix }) {
-			continue
-		}
-		if old.ended == 0 {
-			old.ended = t.machine().applyingIndex
-		}
-		if old.ended > appliedIndex {
-			list = append(list, old)
-		}
-	}
-	t.everywhere = &everywhere{prefixes: list}
 	return resp.OK
 }
 

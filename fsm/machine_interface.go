@@ -107,8 +107,8 @@ type Keys interface {
 	Bytes() int64
 	// WatchBytes returns the part of Bytes that the registrations of watched keys take.
 	WatchBytes() int64
-	// WatchesExceed reports whether the group supports [TrimWatches], and whether that would have an effect with the
-	// given budget at the given cluster clock.
+	// WatchesExceed reports whether [TrimWatches] would have an effect with the given budget at the given cluster
+	// clock.
 	WatchesExceed(budget, clock int64) bool
 
 	// Backup returns a backup of the current state.

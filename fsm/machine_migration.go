@@ -30,7 +30,7 @@ type migration struct {
 	closed, cleared int
 	opened          []opened // progress of incoming keys, sorted by source group
 
-	// The remaining fields need feature level 7: see machine_migration_recovery.go.
+	// The remaining fields are for recoveries: see machine_migration_recovery.go.
 
 	// released is the slot below which the source has begun to delete the keys, so their targets have opened them.
 	released    int
@@ -96,7 +96,7 @@ func CompletedReplies(replies []resp.Value, byScripts bool) ([]resp.Value, error
 		case v.Kind == resp.None:
 			return replies[:i], nil
 		case !byScripts && v.Kind == resp.Error && strings.HasPrefix(v.Str, wrongGroupPrefix):
-			// The text may be a script's own error: nodes before 0.3.0 do not mark script replies.
+			// The text may be a script's own error, if its node has not marked it as such.
 			e := new(WrongGroup)
 			if _, err := fmt.Sscan(v.Str[len(wrongGroupPrefix):], &e.Move, &e.Group, &e.Closed); err == nil {
 				return replies[:i], e

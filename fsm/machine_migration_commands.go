@@ -11,7 +11,6 @@ import (
 	"phonond/fsm/internal/codec"
 	"phonond/fsm/internal/numeric"
 	"phonond/redisproto/command"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -30,19 +29,18 @@ import (
 // MoveLoad is the command that loads a block from [Backup.MigrationBlocks].
 const MoveLoad = "move.load"
 
-// MovePart is [MoveLoad] for a value that spans several blocks. It requires feature level 6.
+// MovePart is [MoveLoad] for a value that spans several blocks.
 const MovePart = "move.part"
 
-// The migration commands are version-gated: the first release does not support them.
 var migrationCommands = cmddef.Group("server",
 	write("move.begin", 3, 0, moveBeginCmd, "number places", "Starts a migration of keys between groups.").
 		Flags(command.Internal),
 	write(MoveAttempt, -4, 0, moveAttemptCmd, "attempt released closed [RECOVERED]",
 		"Admits a source's attempt, and fences its earlier ones. Replies with the slot below which its keys are open here.").
-		Flags(command.Internal).Level(cmddef.AtLevel(feature.Attempts)),
+		Flags(command.Internal),
 	write(MoveConfirm, 3, 0, moveConfirmCmd, "attempt slot",
 		"Lets a recovered source serve its outgoing keys from the given slot on.").
-		Flags(command.Internal).Level(cmddef.AtLevel(feature.Attempts)),
+		Flags(command.Internal),
 	write("move.close", 3, 0, moveCloseCmd, "number slot",
 		"Closes the outgoing keys in all slots below the given one. Replies with the highest fencing token so far.").
 		Flags(command.Internal),
@@ -59,7 +57,7 @@ var migrationCommands = cmddef.Group("server",
 		Flags(command.Internal),
 	write(MoveWatches, 3, 0, moveWatchesCmd, "number chunk",
 		"Stores the registrations of watched keys migrated from another group.").
-		Flags(command.Internal).Level(cmddef.AtLevel(feature.Attempts)),
+		Flags(command.Internal),
 	write("move.open", -4, 0, moveOpenCmd, "number group slot [database key version ...]",
 		"Opens the keys incoming from a group, in all slots below the given one, unless a listed key has changed.").
 		Flags(command.Internal),
@@ -146,7 +144,7 @@ func moveSettleCmd(t *txn, args [][]byte) resp.Value {
 	return resp.OK
 }
 
-// MoveHalt is the command that starts the cancellation of a migration. It requires feature level 5.
+// MoveHalt is the command that starts the cancellation of a migration.
 const MoveHalt = "move.halt"
 
 // moveHaltCmd increments the migration's number and changes nothing else. This fences leaders that are still
@@ -338,7 +336,7 @@ func moveClearCmd(t *txn, args [][]byte) resp.Value {
 func moveStateCmd(v *view, _ [][]byte) resp.Value {
 	s := v.machine().Migration()
 	state := []resp.Value{resp.Int64(int64(s.Number)), resp.Int(s.Closed), resp.Int(s.Cleared)}
-	switch m := v.machine(); { // older releases expect three fields
+	switch m := v.machine(); { // the optional fields must be absent unless they are needed
 	case m.migration.recovered():
 		state = append(state, resp.Int(m.migration.released), resp.Int64(int64(m.LastToken())))
 	case m.migration != nil && m.migration.released > 0:

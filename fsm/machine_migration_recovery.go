@@ -27,14 +27,14 @@ import (
 // The migration commands name theirs, so that none takes effect in a state that its sender has not seen.
 type Attempt struct {
 	Number uint64 // of the migration
-	From   string // the source group; "" below feature level 7, where attempts have no names
+	From   string // the source group, unless [Attempt.legacyUnnamed]
 	// The recovery generations of the source, and of the group that gets the command.
 	Source, Target uint64
 }
 
 // String returns the first argument of the attempt's commands.
 func (a Attempt) String() string {
-	if a.From == "" {
+	if a.legacyUnnamed() {
 		return strconv.FormatUint(a.Number, 10)
 	}
 	return fmt.Sprintf("%d %d %d %s", a.Number, a.Source, a.Target, a.From)
@@ -84,10 +84,8 @@ func (s *migration) admits(group string, a Attempt) bool {
 	switch {
 	case a.Number != s.number || a.Target < s.recovery:
 		return false
-	// The sender has not learned of level 7 yet, so its command has no recovery generations. Once a recovered source
-	// has announced an attempt, such a command could be from before that recovery.
-	case a.From == "":
-		return !slices.ContainsFunc(s.attempts, func(known admitted) bool { return known.source != 0 })
+	case a.legacyUnnamed():
+		return s.legacyAdmitsUnnamed()
 	case a.From == group:
 		return true
 	}
@@ -103,8 +101,7 @@ func (s *migration) incoming(group, source string, start, end int) func(key []by
 	}
 }
 
-// receiving reports whether the group may have loaded keys that it does not serve yet. s may be nil. Below feature
-// level 7 it cannot tell, and reports false.
+// receiving reports whether the group may have loaded keys that it does not serve yet. s may be nil.
 func (s *migration) receiving() bool {
 	return s != nil && slices.ContainsFunc(s.attempts, func(a admitted) bool { return s.openedFrom(a.from) < AllSlots })
 }
@@ -117,7 +114,7 @@ func (s *migration) awaitsAttempt() bool {
 }
 
 // MoveAttempt is the command with which a source's leader begins its work in each target, and MoveConfirm the one that
-// reports the targets' replies to the source. Both require feature level 7.
+// reports the targets' replies to the source.
 const (
 	MoveAttempt = "move.attempt"
 	MoveConfirm = "move.confirm"

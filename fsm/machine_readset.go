@@ -6,7 +6,6 @@ import (
 	"phonond/fsm/internal/dict"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
-	"phonond/redisproto/feature"
 )
 
 // ReadSet records what one request reads on a fork, for optimistic concurrency control. The leader runs a script on a
@@ -144,10 +143,6 @@ func (v *view) hasher() dict.Hasher { return v.untracked.hasher() }
 // entry also changes its version, so validation notices it.
 func (v *view) expired(e *record) bool { return v.untracked.expired(e) }
 
-// keepsAbsoluteDeadlines reports whether a Unix time is stored as such, or converted to the cluster clock. Both forms
-// give the same replies until the wall time is corrected.
-func (v *view) keepsAbsoluteDeadlines() bool { return v.untracked.level >= feature.Jobs }
-
 // inScript reports whether a script has made the call, which does not depend on the state.
 func (v *view) inScript() bool { return v.untracked.scripted }
 
@@ -161,15 +156,6 @@ func (v *view) owns(key []byte) bool { return v.untracked.migration.has(v.untrac
 // receiving reports whether a migration may have loaded keys that the group does not serve yet. The answer matters only
 // if there are such keys, and loading one changes the state version.
 func (v *view) receiving() bool { return v.untracked.migration.receiving() }
-
-// hasLevel reports whether the log has reached a feature level. The level never falls, but a later entry may find a
-// higher one. The leader puts no writes of scripts into the entry that raises it.
-func (v *view) hasLevel(level int) bool {
-	if v.untracked.level < level {
-		v.pin()
-	}
-	return v.untracked.level >= level
-}
 
 // cachedScripts is for finding a script's text. A SHA1 identifies the text, so a SCRIPT FLUSH while the script runs
 // cannot change its result. The reply NOSCRIPT needs [view.pin].

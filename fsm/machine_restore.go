@@ -58,7 +58,7 @@ func (m *machine) Restoring() RestoreState {
 	return m.restoring.RestoreState
 }
 
-// The restore commands. They require feature level 5.
+// The restore commands.
 const (
 	RestoreBegin      = "restore.begin"
 	RestoreStage      = "restore.stage"
@@ -274,8 +274,8 @@ func decodeRestoring(d *codec.Decoder) *stagedRestore {
 	return s
 }
 
-// ErrRestoring is the reply to a call on a key that an in-place restore is replacing. The call was not applied.
-// Nodes of all releases recognize it by its whole text.
+// ErrRestoring is the reply to a call on a key that an in-place restore is replacing. The call was not applied. Its
+// text must not change, because nodes recognize it by that.
 var ErrRestoring = resp.Err("LOADING phonond restores this key from a backup; phononctl status says more")
 
 // fences reports whether restore state s rejects commands that the earlier state still allowed.

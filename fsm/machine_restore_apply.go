@@ -83,7 +83,7 @@ func (v *view) outlivesRestore(key string, e *record) bool {
 		return true
 	}
 	h, isHash := e.Object().(object.Hash)
-	return isHash && isCompletionsKey(key) && v.keepsJobs() && deadLetters(h) > 0
+	return isHash && isCompletionsKey(key) && !v.legacyNoJobs() && deadLetters(h) > 0
 }
 
 // restoreCompareCmd previews a restore for one page of keys. It replies with the next cursor (empty at the
@@ -254,7 +254,7 @@ func (v *view) hasRecordFrom(r resource, generation uint64) (found bool) {
 		return !found
 	}
 	v.eachGeneration(h, check)
-	if v.keepsJobs() && deadLetters(h) > 0 {
+	if !v.legacyNoJobs() && deadLetters(h) > 0 {
 		eachWithSuffix(h, deadSuffix, check)
 	}
 	return found

@@ -6,32 +6,19 @@ import (
 	"phonond/fsm/internal/cmddef"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
-// The internal commands with which nodes implement WATCH: [Watch] or, below feature level 7, KEYVERSION.
+// The internal commands with which nodes implement WATCH.
 //
-// Both return a number for each key. The node sends these numbers with EXEC, which runs only if [Keys.Unchanged]
-// accepts them all. KEYVERSION returns the key's version, or for a missing key a number with [absentBit]. [Watch]
-// returns a stamp, which unlike a version stays valid if the key migrates to another group.
+// [Watch] returns a stamp for each key, which unlike a version stays valid if the key migrates to another group. The
+// node sends the stamps with EXEC, which runs only if [Keys.Unchanged] accepts them all.
 var versionCommands = cmddef.Group("transactions",
-	read("keyversion", -2, 1, keyversionCmd, "key [key ...]", "Returns the versions of keys.").
-		LastKey(-1, 1).Flags(command.Internal),
 	write(Watch, -2, 1, watchCmd, "key [key ...]", "Registers watched keys, and returns their stamps.").
-		LastKey(-1, 1).Flags(command.Internal).Precheck(watchNoOp).Level(cmddef.AtLevel(feature.Attempts)),
+		LastKey(-1, 1).Flags(command.Internal).Precheck(watchNoOp),
 	write(TrimWatches, 2, 0, trimWatchesCmd, "budget", "Drops the oldest registrations of watched keys.").
-		Flags(command.Internal).Level(cmddef.AtLevel(feature.Owners)),
+		Flags(command.Internal),
 )
-
-// keyversionCmd implements KEYVERSION key [key ...].
-func keyversionCmd(v *view, args [][]byte) resp.Value {
-	versions := make([]resp.Value, len(args)-1)
-	for i, key := range args[1:] {
-		versions[i] = resp.Int64(int64(v.machine().watchedVersion(v.db, key)))
-	}
-	return resp.List(versions...)
-}
 
 func (m *machine) Version(db int, key []byte) uint64 {
 	if e := (&view{untracked: m}).findIn(db, key); e != nil {
@@ -50,15 +37,13 @@ func (m *machine) readsUnchanged(r *oplog.Request) bool {
 	return !slices.ContainsFunc(r.Reads, func(read command.KeyVersion) bool { return !m.Unchanged(read) })
 }
 
-// absentBit marks the watched version of a missing key. The other bits hold the state version at the time of
-// WATCH, which lets [Keys.Unchanged] detect a key that was created and deleted since.
+// absentBit is above all versions of keys. A watched number that has it is a stamp, or else [legacyAbsent].
 const absentBit = 1 << 62
 
 // Outdated is a version that matches no key, so watching it always causes a conflict.
 const Outdated = absentBit - 1
 
-// deletionSlots is the size of the hash table that records when keys were deleted. Keys may share a slot, so below
-// feature level 7 a transaction can fail spuriously when another key is deleted.
+// deletionSlots is the size of the hash table that records when keys were deleted. Keys may share a slot.
 const deletionSlots = 1024
 
 // deletions records the state versions of the latest deletions. It is replicated, because all replicas must
@@ -80,14 +65,6 @@ func (m *machine) noteDeletion(db int, key string) { *m.lastDeletion(db, []byte(
 // noteDeletions records that any key of a database may be deleted at the current version.
 func (m *machine) noteDeletions(db int) { m.deletions.byDatabase[db] = m.version }
 
-// watchedVersion returns the version of a key in the form that [Keys.Unchanged] expects.
-func (m *machine) watchedVersion(db int, key []byte) uint64 {
-	if version := m.Version(db, key); version != 0 {
-		return version
-	}
-	return absentBit | m.version
-}
-
 func (m *machine) Unchanged(read command.KeyVersion) bool {
 	if !m.migration.has(m.cfg.Group, read.Key) {
 		return false
@@ -97,9 +74,8 @@ func (m *machine) Unchanged(read command.KeyVersion) bool {
 		return stamp == read.Version
 	}
 	version := m.Version(read.DB, read.Key)
-	// A key that was missing at WATCH must still be missing, and must not have been created and deleted in between.
-	if since := read.Version &^ absentBit; since != read.Version {
-		return version == 0 && max(*m.lastDeletion(read.DB, read.Key), m.deletions.byDatabase[read.DB]) <= since
+	if legacyAbsent(read) {
+		return version == 0 && m.legacyStayedAbsent(read)
 	}
 	return version == read.Version
 }

@@ -10,20 +10,19 @@ import (
 	"phonond/fsm/internal/numeric"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
 // A key's version cannot tell EXEC that a missing key was created and deleted again, and it changes when the key
-// migrates. So from feature level 7, WATCH registers its keys in the state, and gets a stamp for each. A write changes
-// the key's stamp, and nothing else does: the registration migrates with the key.
+// migrates. So WATCH registers its keys in the state, and gets a stamp for each. A write changes the key's stamp, and
+// nothing else does: the registration migrates with the key.
 //
 // Only a key's first WATCH in a generation needs a log entry, and a key that nobody watches costs nothing.
 
 // Clients never remove their registrations. Instead, the state keeps two sets of them, called generations. WATCH puts a
 // key into the current one. When that is too old or too large, it becomes the previous one, whose content is dropped.
 
-// Watch is the command that registers keys, and returns their stamps. It requires feature level 7.
+// Watch is the command that registers keys, and returns their stamps.
 const Watch = "watch.keys"
 
 // A generation of registrations ends at either limit. A registration lasts for its own generation and the next.
@@ -33,8 +32,8 @@ const (
 	MaxWatchBytes = 16 << 20
 )
 
-// TrimWatches is the command that fits the registrations into a budget of bytes per generation. It requires feature
-// level 8. The budget depends on a node's memory, so the leader logs it, and replicas never use their own.
+// TrimWatches is the command that fits the registrations into a budget of bytes per generation. The budget depends on a
+// node's memory, so the leader logs it, and replicas never use their own.
 const TrimWatches = "watch.trim"
 
 // watchGrace is how long a trim spares a previous generation that has outgrown the budget, in ms. Its last keys were
@@ -125,7 +124,10 @@ func (w *watches) previousOutgrown(budget, clock int64) bool {
 func (m *machine) WatchBytes() int64 { return m.watches.bytes() }
 
 func (m *machine) WatchesExceed(budget, clock int64) bool {
-	return m.level >= feature.Owners && (m.watches.current.Bytes() > budget || m.watches.previousOutgrown(budget, clock))
+	if m.legacyUntrimmedWatches() {
+		return false
+	}
+	return m.watches.current.Bytes() > budget || m.watches.previousOutgrown(budget, clock)
 }
 
 // trimWatchesCmd implements WATCH.TRIM budget. It does nothing if the registrations fit, so a leader may repeat it in
@@ -175,7 +177,7 @@ func (m *machine) stamp(db int, key []byte) (stamp uint64, fresh bool) {
 	case registered && r.stamp != 0:
 		stamp = r.stamp
 	case version != 0:
-		if m.level >= feature.Owners {
+		if !m.legacySwapKeepsStamps() {
 			// SWAPDB keeps the versions of the keys that it brings in. Without its own version, a second one would
 			// restore the stamp of a key whose registration was dropped.
 			version = max(version, m.deletions.byDatabase[db])
@@ -285,8 +287,7 @@ func (m *machine) WatchMigrated(r *oplog.Request) *WrongGroup {
 	return m.wrongGroup()
 }
 
-// MoveWatches is the command that loads the registrations of migrating keys: see [Backup.WatchChunks]. It requires
-// feature level 7, as the registrations do.
+// MoveWatches is the command that loads the registrations of migrating keys: see [Backup.WatchChunks].
 const MoveWatches = "move.watches"
 
 func (b *backup) WatchChunks(size int, keys []KeyName) (chunks []string) {

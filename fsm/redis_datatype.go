@@ -53,11 +53,10 @@ func (s typeView) Value(key []byte) *object.Value {
 	return nil
 }
 
-func (s typeView) Hasher() dict.Hasher     { return s.v.hasher() }
-func (s typeView) Random() *object.Random  { return s.v.random() }
-func (s typeView) WallNow() int64          { return s.v.wallNow() }
-func (s typeView) Pin()                    { s.v.pin() }
-func (s typeView) HasLevel(level int) bool { return s.v.hasLevel(level) }
+func (s typeView) Hasher() dict.Hasher    { return s.v.hasher() }
+func (s typeView) Random() *object.Random { return s.v.random() }
+func (s typeView) WallNow() int64         { return s.v.wallNow() }
+func (s typeView) Pin()                   { s.v.pin() }
 
 func (s typeTx) Edit(c object.Collection) object.Collection { return s.v.tx.editAny(c) }
 

@@ -11,7 +11,6 @@ import (
 	"phonond/fsm/internal/object"
 	"phonond/fsm/rdb"
 	"phonond/redisproto/command"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -21,7 +20,7 @@ var dumpCommands = cmddef.Group("generic",
 	write("restore", -4, 1, restoreCmd,
 		"key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]",
 		"Creates a key from the output of DUMP, from phonond or Redis 7.0.").
-		Flags(command.DenyOOM).Level(restoreLevel).Since("2.6.0").Precheck(restoreNoOp).Access("OW update").
+		Flags(command.DenyOOM).Since("2.6.0").Precheck(restoreNoOp).Access("OW update").
 		Categories("keyspace", "dangerous").Complexity("O(N)"),
 )
 
@@ -38,15 +37,6 @@ func dumpCmd(v *view, args [][]byte) resp.Value {
 		return resp.Null
 	}
 	return resp.Str(string(e.Dump()))
-}
-
-// restoreLevel returns the feature level that a RESTORE call requires: the first release does not support
-// streams.
-func restoreLevel(args [][]byte) int {
-	if len(args) >= 4 && object.IsStreamDump(args[3]) {
-		return feature.Members
-	}
-	return 0
 }
 
 // restoreOptions are the options of RESTORE. IDLETIME and FREQ are accepted and ignored.

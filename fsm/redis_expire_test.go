@@ -80,8 +80,8 @@ func TestDowntimeCountsOnlyForAbsoluteDeadlines(t *testing.T) {
 func TestUnixTimeBecomesTTLBelowLoggedLevel(t *testing.T) {
 	r := newHarness(t)
 	r.must(fmt.Sprint("SET k v PXAT ", testWall+11_000))
-	if got := r.m.ks[0].keys.Get([]byte("k")).Val.expiry(); got != expiry.At(11_000) || r.m.snapshotVersion() != 1 {
-		t.Errorf("expiry %d in snapshot version %d, want 11000 in version 1", got, r.m.snapshotVersion())
+	if got := r.m.ks[0].keys.Get([]byte("k")).Val.expiry(); got != expiry.At(11_000) || r.m.legacySnapshotVersion() != 1 {
+		t.Errorf("expiry %d in snapshot version %d, want 11000 in version 1", got, r.m.legacySnapshotVersion())
 	}
 }
 

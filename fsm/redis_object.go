@@ -8,7 +8,6 @@ import (
 	"phonond/fsm/internal/numeric"
 	"phonond/fsm/internal/stream"
 	"phonond/redisproto/command"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -50,14 +49,13 @@ func objectEncodingCmd(v *view, args [][]byte) resp.Value {
 // objectRefcountCmd implements OBJECT REFCOUNT key.
 func objectRefcountCmd(v *view, args [][]byte) resp.Value { return v.objectNumber(args[2], 1) }
 
-// objectIdletimeCmd fails, as in Redis under an LFU policy: a program that removes idle keys would find none. Replicas
-// below feature level 7 reply 0.
+// objectIdletimeCmd fails, as in Redis under an LFU policy: a program that removes idle keys would find none.
 //
 // Usage:
 //
 //	OBJECT IDLETIME key
 func objectIdletimeCmd(v *view, args [][]byte) resp.Value {
-	if v.find(args[2]) != nil && v.hasLevel(feature.Attempts) {
+	if v.find(args[2]) != nil && !v.legacyIdleTime() {
 		return errtext.IdleTime
 	}
 	return v.objectNumber(args[2], 0)
@@ -79,9 +77,9 @@ func objectFreqCmd(v *view, args [][]byte) resp.Value {
 }
 
 func objectHelpCmd(v *view, _ [][]byte) resp.Value {
-	idletime := "    Return 0: accesses are not recorded."
-	if v.hasLevel(feature.Attempts) {
-		idletime = "    Return an error: accesses are not recorded."
+	idletime := "    Return an error: accesses are not recorded."
+	if v.legacyIdleTime() {
+		idletime = legacyIdleTimeHelp
 	}
 	return helpReply("OBJECT",
 		"ENCODING <key>",

@@ -4,7 +4,6 @@ import (
 	"phonond/fsm/internal/cmdarg"
 	"phonond/fsm/internal/cmddef"
 	"phonond/redisproto/command"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -14,7 +13,7 @@ const Publish = "message.put"
 
 var publishCommands = cmddef.Group("server",
 	write(Publish, -3, 0, publishCmd, "channel message [SHARD]", "Emits a Pub/Sub message with the events of its entry.").
-		Flags(command.Internal).Level(cmddef.AtLevel(feature.Messages)),
+		Flags(command.Internal),
 )
 
 // PublishCall returns the call of [Publish] for a message.

@@ -32,11 +32,11 @@ var scriptCommands = cmddef.Group("scripting",
 		Signed(alwaysLogsClient).Calls(lockScriptCalls).Scripting(command.RunSHA).Complexity("depends on the script"),
 	write(EvalAs, -4, 0, evalCmd, "script numkeys [key [key ...]] [arg [arg ...]] builtin",
 		"Caches a script, and runs its built-in equivalent.").
-		NumKeys(2).Flags(command.Internal|command.NoScript).Level(jobsLevel).NoOp(evalNoOp).Grows(scriptGrows).
+		NumKeys(2).Flags(command.Internal|command.NoScript).NoOp(evalNoOp).Grows(scriptGrows).
 		Scripting(command.RunText),
 	write(EvalSHAAs, -4, 0, evalshaCmd, "sha1 numkeys [key [key ...]] [arg [arg ...]] builtin",
 		"Runs the built-in equivalent of a cached script.").
-		NumKeys(2).Flags(command.Internal|command.NoScript).Level(jobsLevel).NoOp(evalshaNoOp).Grows(scriptGrows).
+		NumKeys(2).Flags(command.Internal|command.NoScript).NoOp(evalshaNoOp).Grows(scriptGrows).
 		Scripting(command.RunSHA),
 	write("eval_ro", -3, 0, speculativeCmd, "script numkeys [key [key ...]] [arg [arg ...]]",
 		"Runs a read-only Lua script.").

@@ -72,9 +72,9 @@ func parseSortOptions(args [][]byte, readOnly bool) (o sortOptions, errReply res
 	return o, errReply
 }
 
-// sortDestination returns the key of the last STORE among the arguments of SORT. It does not check
-// the other arguments. Like Redis 7.0, it takes a key that is named like an option for that option. Replicas of all
-// releases must agree on a call's keys, so sortRewrite corrects the call instead.
+// sortDestination returns the key of the last STORE among the arguments of SORT. It does not check the other arguments.
+// Like Redis 7.0, it takes a key that is named like an option for that option. The keys of a logged call must never
+// change, so sortRewrite corrects the call instead.
 func sortDestination(args [][]byte) (keys [][]byte) {
 	for i := 2; i < len(args); i++ {
 		switch a := args[i]; {

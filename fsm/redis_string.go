@@ -113,7 +113,7 @@ func setCmd(t *txn, args [][]byte) resp.Value {
 	}
 
 	o, ok := parseSetOptions(true, args[3:])
-	if !ok || !o.supported(&t.view) {
+	if !ok || o.legacyUnknown(&t.view) {
 		return resp.ErrSyntax
 	}
 	at, passed, errReply := o.deadline(&t.view, "set")
@@ -181,7 +181,7 @@ func setNoOp(v *view, args [][]byte) (reply resp.Value, ok bool) {
 	}
 	o, ok := parseSetOptions(true, args[3:])
 	old := v.find(args[1])
-	if !ok || !o.supported(v) || o.allows(old) {
+	if !ok || o.legacyUnknown(v) || o.allows(old) {
 		return reply, false
 	}
 	needsString := o.get || o.compares()

@@ -6,7 +6,6 @@ import (
 	"phonond/fsm/internal/cmdarg"
 	"phonond/fsm/internal/expiry"
 	"phonond/fsm/internal/numeric"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -70,9 +69,6 @@ func parseSetOptions(set bool, args [][]byte) (o setOptions, ok bool) {
 func (o *setOptions) compares() bool { return o.ifeq || o.ifne }
 
 func (o *setOptions) conditional() bool { return o.nx || o.xx || o.compares() }
-
-// supported reports whether all replicas know the options. Older releases reply to IFNE with a syntax error.
-func (o *setOptions) supported(v *view) bool { return !o.ifne || v.hasLevel(feature.Attempts) }
 
 // allows reports whether SET may replace the record old, which is nil if the key does not exist.
 func (o *setOptions) allows(old *record) bool {
@@ -149,10 +145,9 @@ func (v *view) expiryOf(unix int64) (at expiry.Time, passed bool) {
 	case left < pinnedDeadline:
 		v.pin()
 	}
-	// From feature level 6, the deadline stays a wall time, which an expiry.Time holds as a negative number. Older
-	// releases convert it to the cluster clock.
-	if v.keepsAbsoluteDeadlines() {
-		return expiry.Time(-unix), false
+	if v.legacyRelativeDeadlines() {
+		return expiry.At(expiry.AddCapped(v.now(), left)), false
 	}
-	return expiry.At(expiry.AddCapped(v.now(), left)), false
+	// The deadline stays a wall time, which an expiry.Time holds as a negative number.
+	return expiry.Time(-unix), false
 }

@@ -49,8 +49,7 @@ const (
 	// FromLeader executes calls that the leader issues itself, such as expiring a session. They have no request
 	// id and are not deduplicated. The leader observes their effect in the state.
 	FromLeader RequestKind = 6
-	// Chunk is a fragment of a large request, which is executed once its last chunk is applied. Release 0.2.0
-	// does not support it.
+	// Chunk is a fragment of a large request, which is executed once its last chunk is applied.
 	Chunk RequestKind = 7
 )
 

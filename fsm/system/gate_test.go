@@ -87,10 +87,10 @@ func (r released) checkGate(s *command.Spec) error {
 	case s.Scripting == command.RunFunction: // only its effects are logged
 		return nil
 	case need > feature.Base && gate < need && s.Has(command.Internal):
-		return fmt.Errorf("nodes below feature level %d halt on it: declare .Level(cmddef.AtLevel(%[1]d)), and send it only if the "+
+		return fmt.Errorf("nodes below feature level %d halt on it: list it in fsm.commandLevels, and send it only if the "+
 			"cluster supports that level, which nothing checks for an internal command", need)
 	case need > feature.Base && gate < need:
-		return fmt.Errorf("nodes below feature level %d halt on it, even if it is a read: add .Level(cmddef.AtLevel(%[1]d)) to its spec", need)
+		return fmt.Errorf("nodes below feature level %d halt on it, even if it is a read: list it in fsm.commandLevels", need)
 	case r.level(fmt.Sprint(s.Name, " ", s.Arity)) > need:
 		return errors.New("older nodes have another arity, so they would reply differently and diverge: add a new command instead")
 	}

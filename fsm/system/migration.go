@@ -11,8 +11,7 @@ type KeyPlacement struct {
 type Migration struct {
 	Number       uint64 `json:"number"`
 	KeyPlacement        // the placement after the migration
-	// Rollback is set if this migration undoes a cancelled one. KeyPlacement then equals that of the state. It
-	// requires [feature.Merge].
+	// Rollback is set if this migration undoes a cancelled one. KeyPlacement then equals that of the state.
 	Rollback *Rollback `json:"rollback,omitempty"`
 }
 
@@ -25,7 +24,7 @@ type Rollback struct {
 	// after [RollbackHalt].
 	Moved map[string]map[string]int `json:"moved,omitempty"`
 	// Token is set for [RollbackSettle] if a group was recovered during the migration. It is above the fencing tokens
-	// of the lost replicas, which may have served the keys in transit. It requires [feature.Attempts].
+	// of the lost replicas, which may have served the keys in transit.
 	Token uint64 `json:"token,omitempty"`
 }
 

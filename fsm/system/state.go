@@ -31,16 +31,16 @@ type State struct {
 	// Slots assigns the keys that match no rule to regions. A single region may own all slots.
 	Slots []Slots `json:"slots"`
 	Rules []Rule  `json:"rules,omitempty"`
-	// Spread assigns the keys that match a rule without a region. It requires [feature.Spread].
+	// Spread assigns the keys that match a rule without a region.
 	Spread []Slots `json:"spread,omitempty"`
 	Groups []Group `json:"groups"`
-	// Everywhere lists the read-everywhere prefixes, sorted. It requires [feature.Chunks].
+	// Everywhere lists the read-everywhere prefixes, sorted.
 	Everywhere []string `json:"everywhere,omitempty"`
 	// Settings are the settings that all nodes share, by name.
 	Settings map[string]string `json:"settings,omitempty"`
-	// Users maps user names to ACL rules: see package redisproto/acl. It requires [feature.Members].
+	// Users maps user names to ACL rules: see package redisproto/acl.
 	Users map[string]string `json:"users,omitempty"`
-	// Libraries holds the function libraries, sorted by name. It requires [feature.Members].
+	// Libraries holds the function libraries, sorted by name.
 	Libraries []Library `json:"libraries,omitempty"`
 	// LastNumber is the highest replica number ever assigned: see [Group.Numbers].
 	LastNumber uint64 `json:"last_number,omitempty"`
@@ -93,8 +93,8 @@ type Node struct {
 	Version     string `json:"version"`
 	// Leaving is set while the node's replicas are being moved to other nodes.
 	Leaving bool `json:"leaving,omitempty"`
-	// Dead is set while the node has been down for longer than repair_after. It stays a member, but the plan
-	// does without its votes. It requires [feature.Repair].
+	// Dead is set while the node has been down for longer than repair_after. It stays a member, but the plan does
+	// without its votes.
 	Dead bool `json:"dead,omitempty"`
 }
 
@@ -119,8 +119,8 @@ type Group struct {
 	Voters   []string `json:"voters"`
 	Learners []string `json:"learners,omitempty"`
 	Leaders  []string `json:"leaders"` // the voters that should lead, in order of preference
-	// Pinned names the voter to which an operator has transferred leadership. While it leads, leadership does
-	// not return to the home region. It requires [feature.Repair].
+	// Pinned names the voter to which an operator has transferred leadership. While it leads, leadership does not
+	// return to the home region.
 	Pinned string `json:"pinned,omitempty"`
 	// Numbers maps node ids to replica numbers, which tell successive replicas on one node apart. Replicas
 	// created at cluster bootstrap have none.

@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"unicode/utf8"
-
-	"phonond/redisproto/feature"
 )
 
 // slots is the number of hash slots. The regions' slot ranges must cover them all.
@@ -39,7 +37,7 @@ func (s *State) validate() error {
 			return fmt.Errorf("region %q has invalid epoch %d", r.Name, r.Epoch)
 		}
 	}
-	if err := s.validateFeatures(); err != nil {
+	if err := s.legacyValidate(); err != nil {
 		return err
 	}
 
@@ -66,32 +64,6 @@ func (s *State) validate() error {
 	)
 }
 
-// validateFeatures checks that the state uses nothing above its feature level.
-func (s *State) validateFeatures() error {
-	if s.Spread != nil && s.Features < feature.Spread {
-		return fmt.Errorf("feature level %d does not support spreading keys over regions", s.Features)
-	}
-	if len(s.Users) > 0 && s.Features < feature.Members {
-		return fmt.Errorf("feature level %d does not support ACL users", s.Features)
-	}
-	if len(s.Libraries) > 0 && s.Features < feature.Members {
-		return fmt.Errorf("feature level %d does not support functions", s.Features)
-	}
-	if s.LastMigration > 0 && s.Features < feature.Members {
-		return fmt.Errorf("feature level %d does not support key migration", s.Features)
-	}
-	if len(s.Everywhere) > 0 && s.Features < feature.Chunks {
-		return fmt.Errorf("feature level %d does not support read-everywhere prefixes", s.Features)
-	}
-	if s.Features < feature.Repair && slices.ContainsFunc(s.Nodes, func(n Node) bool { return n.Dead }) {
-		return fmt.Errorf("feature level %d does not support dead nodes", s.Features)
-	}
-	if s.Features < feature.Repair && slices.ContainsFunc(s.Groups, func(g Group) bool { return g.Pinned != "" }) {
-		return fmt.Errorf("feature level %d does not support pinned leaders", s.Features)
-	}
-	return nil
-}
-
 func (p KeyPlacement) validate(regions []string) error {
 	// ruled holds the regions that a rule may name. The empty name spreads the rule's keys, which requires p.Spread.
 	ruled := regions
@@ -110,7 +82,7 @@ func (r *Rollback) validate(level int, regions []string) error {
 	switch {
 	case r == nil:
 		return nil
-	case level < feature.Merge:
+	case legacyNoRollback(level):
 		return fmt.Errorf("feature level %d does not support cancelling a migration", level)
 	case r.Step != RollbackHalt && r.Step != RollbackSettle && r.Step != RollbackReturn:
 		return fmt.Errorf("unknown rollback step %q", r.Step)

@@ -76,15 +76,6 @@ func Group[V, T any](name string, rows ...*Row[V, T]) []Def[V, T] {
 	return cmds
 }
 
-// VersionGated marks commands that the first release does not support.
-func VersionGated[V, T any](cmds []Def[V, T]) []Def[V, T] {
-	for i := range cmds {
-		cmds[i].Flags |= command.VersionGated
-		VersionGated(cmds[i].Subs)
-	}
-	return cmds
-}
-
 func spec(name string, arity, firstKey int, flags command.Flags, syntax, summary string) command.Spec {
 	return command.Spec{
 		Name:     name,

@@ -124,14 +124,6 @@ func (r *Row[V, T]) Complexity(text string) *Row[V, T] {
 	return r
 }
 
-func (r *Row[V, T]) Level(f func(args [][]byte) int) *Row[V, T] {
-	r.Def.CallLevel = f
-	return r
-}
-
-// AtLevel is the argument of [Row.Level] if all calls need the same feature level.
-func AtLevel(level int) func([][]byte) int { return func([][]byte) int { return level } }
-
 func (r *Row[V, T]) Rewrite(f func(args [][]byte) [][]byte) *Row[V, T] {
 	r.Def.Rewrite = f
 	return r

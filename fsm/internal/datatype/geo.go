@@ -24,7 +24,7 @@ const (
 // The geo commands store points as sorted set members, scored by [geo.Point.Score], so sorted set commands work
 // on them too.
 // GeoCommands are the geospatial commands, which store positions in sorted sets.
-var GeoCommands = cmddef.VersionGated(cmddef.Group("geo",
+var GeoCommands = cmddef.Group("geo",
 	write("geoadd", -5, 1, geoaddCmd, "key [NX|XX] [CH] longitude latitude member [longitude latitude member ...]",
 		"Adds points to a sorted set, or moves them.").
 		Flags(command.DenyOOM).Since("3.2.0").Access("RW update").Complexity("O(M*log(N))"),
@@ -55,7 +55,7 @@ var GeoCommands = cmddef.VersionGated(cmddef.Group("geo",
 	read("georadiusbymember_ro", -5, 1, georadiusROCmd(parseRadiusByMember), "key member "+geoCircle,
 		"Returns the points in a circle around a member.").
 		Since("3.2.10").Complexity(geoCost),
-))
+)
 
 // parsePoint parses a longitude and a latitude.
 func parsePoint(lon, lat []byte) (p geo.Point, errReply resp.Value) {

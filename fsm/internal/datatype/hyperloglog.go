@@ -12,7 +12,7 @@ import (
 )
 
 // HyperLogLogCommands are the commands that count distinct elements in a sketch, which is stored as a string.
-var HyperLogLogCommands = cmddef.VersionGated(cmddef.Group("hyperloglog",
+var HyperLogLogCommands = cmddef.Group("hyperloglog",
 	write("pfadd", -2, 1, pfaddCmd, "key [element [element ...]]",
 		"Adds elements to a HyperLogLog, and returns 1 if it changed.").
 		Flags(command.DenyOOM|command.Fast).Since("2.8.9").NoOp(pfaddNoOp).Access("RW insert").Complexity("O(M)"),
@@ -29,7 +29,7 @@ var HyperLogLogCommands = cmddef.VersionGated(cmddef.Group("hyperloglog",
 		Complexity("O(1)"),
 	read("pfselftest", 1, 0, pfselftestCmd, "", "Runs the HyperLogLog accuracy self-test.").
 		Flags(command.Admin|command.HideAccess).Audit(command.AuditNever).Since("2.8.9").Complexity("O(1)"),
-))
+)
 
 var (
 	errNoSketch      = resp.Err("WRONGTYPE Key is not a valid HyperLogLog string value.")

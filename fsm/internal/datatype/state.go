@@ -20,8 +20,8 @@ type View interface {
 	// Pin records that the outcome of the command depends on the clock. A script's writes are then logged only in the
 	// entry for which it ran.
 	Pin()
-	// HasLevel reports whether the log has reached a feature level.
-	HasLevel(level int) bool
+	// LegacyIgnoresSum reports whether AGGREGATE SUM leaves an earlier MIN or MAX in force.
+	LegacyIgnoresSum() bool
 }
 
 // Tx is the state as a write command sees it, including its own staged changes. They are committed atomically when

@@ -14,7 +14,7 @@ import (
 )
 
 // StreamCommands are the commands of streams and their consumer groups.
-var StreamCommands = cmddef.VersionGated(cmddef.Group("stream",
+var StreamCommands = cmddef.Group("stream",
 	write("xadd", -5, 1, xaddCmd,
 		"key [NOMKSTREAM] [MAXLEN|MINID [=|~] threshold [LIMIT count]] *|id field value [field value ...]",
 		"Appends an entry to a stream, and returns its id.").
@@ -86,7 +86,7 @@ var StreamCommands = cmddef.VersionGated(cmddef.Group("stream",
 	// Before blocking an XREAD, nodes resolve "$" with this internal command: see [LatestIDs].
 	read("stream.last", -2, 1, streamLastCmd, "key [key ...]", "Returns the last ids of streams.").
 		LastKey(-1, 1).Flags(command.Internal),
-))
+)
 
 // trimLimit is the default LIMIT of approximate ("~") trimming: one command removes at most 100 blocks.
 const trimLimit = 100 * stream.BlockEntries

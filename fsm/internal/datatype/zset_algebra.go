@@ -8,7 +8,6 @@ import (
 	"phonond/fsm/internal/dict"
 	"phonond/fsm/internal/numeric"
 	"phonond/fsm/internal/object"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -108,8 +107,7 @@ func (c *zcombination) parse(v View, args [][]byte, has zoptions) resp.Value {
 		case has.weights && cmdarg.Is(a, "AGGREGATE") && len(args) > 1:
 			switch how := args[1]; {
 			case cmdarg.Is(how, "SUM"):
-				// Replicas below feature level 7 keep an earlier MIN or MAX.
-				if repeated && v.HasLevel(feature.Attempts) {
+				if repeated && !v.LegacyIgnoresSum() {
 					c.aggregate = addScores
 				}
 			case cmdarg.Is(how, "MIN"):

@@ -49,13 +49,13 @@ var procedures = []Defect{
 	},
 	{
 		Name: "field-enables-jobs", What: "a hash field that a client can write switches on the behaviour of a later release",
-		File: "fsm/coord_ref_job.go", Sign: `the digests differ`, Test: mixedReleases,
-		Edits: []Edit{{"{ return v.hasLevel(feature.Jobs) }", "{ return true }"}},
+		File: "fsm/coord_ref_compat.go", Sign: `the digests differ`, Test: mixedReleases,
+		Edits: []Edit{{"{ return !v.hasLevel(feature.Jobs) }", "{ return false }"}},
 	},
 	{
 		Name: "timer-in-transit", What: "a timer changes the version of a key that is being sent in parts",
 		File: "fsm/machine_apply_clock.go", Sign: `does not get on`, Test: exhaustiveSearch,
-		Edits: []Edit{{"t.keepVersions = m.level", "t.keepVersions = false && m.level"}},
+		Edits: []Edit{{"t.keepVersions = !m.", "t.keepVersions = false && !m."}},
 	},
 	{
 		Name: "positions-not-confirmed", What: "after a recovery or restore, an aggregator's sources resume at the cluster's older positions",

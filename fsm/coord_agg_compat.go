@@ -1,0 +1,75 @@
+package fsm
+
+import (
+	"strings"
+
+	"phonond/fsm/internal/cmdarg"
+	"phonond/redisproto/feature"
+	"phonond/redisproto/resp"
+)
+
+// What old nodes and stored data (their logs) need of aggregators.
+
+// A sender may learn of a level before the group's leader has logged it. AGG.DEFER and AGG.RESOLVE then reply with
+// errtext.LevelPending.
+
+// Up to 0.4.0: no resource is an aggregator, whatever keys it has.
+func (v *view) legacyNoAggregators() bool { return !v.hasLevel(feature.Attempts) }
+
+// Up to 0.5.0: a head ends after its fields, so it has no incarnation, parts, guard record or key shapes.
+func (v *view) legacyShortHead() bool { return !v.hasLevel(feature.Owners) }
+
+// Up to 0.5.0: the head does not list the parts, and an aggregator that has lost one goes on without it.
+func (v *view) legacyUncheckedParts() bool { return !v.hasLevel(feature.Owners) }
+
+// Up to 0.5.0: there is no [guardRecord] and no [storedPart], and a new guard does not get the positions at once.
+func (v *view) legacyNoGuardRecord() bool { return !v.hasLevel(feature.Owners) }
+
+// Up to 0.5.0: cells have no recorded types or shapes, and the option TYPES is a syntax error.
+func (v *view) legacyUntyped() bool { return !v.hasLevel(feature.Owners) }
+
+// typesLevel returns the feature level that a call of AGG.ADD or AGG.CLAIM needs, whose option TYPES would be at one of
+// the indexes, before FIELDS.
+func typesLevel(indexes ...int) func([][]byte) int {
+	return func(args [][]byte) int {
+		for _, i := range indexes {
+			switch {
+			case i >= len(args) || cmdarg.Is(args[i], "FIELDS"):
+				return feature.Attempts
+			case cmdarg.Is(args[i], "TYPES"):
+				return feature.Owners
+			}
+		}
+		return feature.Attempts
+	}
+}
+
+// Up to 0.5.0: AGG.ADD numbers its dead letters in the order of the call, and records no key shapes.
+func (v *view) legacyCallOrder() bool { return !v.hasLevel(feature.Owners) }
+
+// Up to 0.6.0: rows cannot be deferred, and replicas drop the deferral and the refused guard from a restored head.
+func (v *view) legacyNoDeferrals() bool { return !v.hasLevel(feature.Deferrals) }
+
+// Up to 0.6.0: [guardRecord.refused] is never set.
+func (v *view) legacyNoRefusalRecord() bool { return !v.hasLevel(feature.Deferrals) }
+
+// legacyRefusal reports whether the last attempt failed because its guard was refused.
+//
+// Up to 0.6.0: the text of that error is the only record of a refusal.
+// TestMismatchOutlastsAFailedConnectionAfterARecovery ties these words to the reply.
+func (q *guardCheck) legacyRefusal(v *view) bool {
+	refusal := "MISMATCH "
+	if v.hasLevel(feature.Deferrals) {
+		refusal = "MISMATCH the database was written by another cluster:"
+	}
+	return strings.Contains(q.claimed.job.err, refusal)
+}
+
+// Up to 0.6.0: AGG.PEEK returns the same page in each attempt, that of legacyPeek.
+func (v *view) legacyPeeksAtStart() bool { return !v.hasLevel(feature.Deferrals) }
+
+func (v *view) legacyPeek(a *aggregator, columns []int) resp.Value {
+	const peekRows = 100
+	_, cells := v.page(a, a.generation, columns, 0, peekRows)
+	return cells
+}

@@ -1,0 +1,72 @@
+package fsm
+
+import (
+	"strconv"
+
+	"phonond/fsm/errtext"
+	"phonond/fsm/internal/cmddef"
+	"phonond/fsm/internal/holder"
+	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
+	"phonond/redisproto/resp"
+)
+
+// What old nodes and stored data (their logs) need of locks and fencing tokens.
+
+// Old leaders also ignore the arguments of FOREMOST after the client, and neither redact nor filter their replies.
+// [FilterLocks] covers that on the client's node.
+
+// Up to 0.2.1: LOCK.FORCE is logged under its own name instead of [lockRevoke]. It then revokes any string, and puts
+// its value into the audit record.
+func legacyForceCmd(t *txn, args [][]byte) resp.Value {
+	return t.force(args, true)
+}
+
+// legacySetRemovesLock reports whether a SET of the name of a holder removes the lock, as any other value does.
+//
+// Up to 0.4.0: always. Up to 0.5.0: unless owner is the oldest holder, which is the one that GET shows.
+func (v *view) legacySetRemovesLock(oldest *holder.Holder, owner string) bool {
+	if oldest.Owner == owner {
+		return !v.hasLevel(feature.Attempts)
+	}
+	return !v.hasLevel(feature.Owners)
+}
+
+// Up to 0.5.0: a command on the key of a shared lock or a semaphore sets the expiry of all its grants.
+func (v *view) legacySharedExpiry() bool { return !v.hasLevel(feature.Owners) }
+
+// Up to 0.5.0: the name of an expired reader passes a comparison with the lock's value.
+func (v *view) legacyMatchesExpiredReader() bool { return !v.hasLevel(feature.Owners) }
+
+// Up to 0.5.0: the name of an expired reader stays the lock's value until the lock next changes.
+func (m *machine) legacyKeepsExpiredReader() bool { return m.level < feature.Owners }
+
+// Up to 0.2.1: nodes propose TOKEN.RAISE instead of [RaiseTokens].
+var legacyTokenCommands = cmddef.Group("lock",
+	write("token.raise", 2, 0, raiseInEpochCmd, "token",
+		"Raises the token counter within the group's epoch. Only nodes of release 0.2 propose it.").
+		Flags(command.Internal),
+)
+
+// raiseInEpochCmd implements TOKEN.RAISE token.
+func raiseInEpochCmd(t *txn, args [][]byte) resp.Value {
+	token, err := strconv.ParseUint(string(args[1]), 10, 64)
+	last := t.machine().token(t.tokens)
+	middleOfEpoch := t.machine().epoch<<tokenBits + 1<<(tokenBits-1)
+	switch {
+	case err != nil:
+		return errtext.Token
+	case token <= last:
+	case token >= middleOfEpoch:
+		return errtext.TokenTooHigh(string(args[1]), last)
+	default:
+		t.tokens += token - last
+	}
+	return resp.Int64(int64(max(token, last)))
+}
+
+// legacyNoReceipts reports whether a recovery must leave the receipts alone, because nodes up to 0.2.1 may take part.
+//
+// Up to 0.3.0: nodes cannot raise a counter that has wrapped around, so [Recovery.Wall] must be 0 below level 6. Up to
+// 0.4.0: attempts have no names, so [Recovery.Generation] must be 0 below level 7.
+func (m *machine) legacyNoReceipts(r Recovery) bool { return r.Wall == 0 && m.receipts.empty() }

@@ -1,0 +1,14 @@
+package fsm
+
+import "phonond/redisproto/feature"
+
+// What old nodes and stored data (their logs) need of the execution of requests.
+
+// Up to 0.3.0: the digest and the limits on replies cover the whole text of an error, in the words of that release.
+func (m *machine) legacyHashesErrorTexts() bool { return m.level < feature.Jobs }
+
+// Up to 0.3.0: the replies to writes have no limit, and all replicas must stop at the same call.
+func (m *machine) legacyUnlimitedReplies() bool { return m.level < feature.Jobs }
+
+// Up to 0.4.0: a transaction goes on to its first write although the reply to a read was dropped.
+func (m *machine) legacyWritesAfterDroppedReply() bool { return m.level < feature.Attempts }
