@@ -36,6 +36,11 @@ moves
 hostile
 waiters
 sessions
+snapshots
+backups debian
+neighbours debian
+bench debian
+performance debian
 tables debian micromamba
 updates debian
 upgrade debian history
@@ -76,6 +81,9 @@ mkdir -p "$results"
 # shellcheck disable=SC2046 # a list
 unset MAKEFLAGS MFLAGS SEED SEEDS FIRST FOR FAULTS ONLY SIMFLAGS SEARCH MIXED DEFECTS FUZZTIME IMPORT_KEYS PYTHON_TESTS PYTHON_NEWEST \
 	$(cut -d' ' -f1 <<<"$checks" | tr 'a-z-' 'A-Z_')
+
+# "performance" runs the workloads that have a table in the manual, and "bench" the others.
+export PERFORMANCE=-dry-run BENCHFLAGS="-work regions,large-sadd,large-zadd,snapshots"
 
 passed() { grep -qs '^passed' "$results/$1"; }
 

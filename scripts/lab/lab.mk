@@ -307,7 +307,8 @@ bench: tools build ## Compares throughput and latency with redis-server and etcd
 	cd $(COMPARE) && export GOWORK=off && $(GO) test . && $(GO) build -o ../../../../bin/bench .
 	exec bin/bench $(BENCHFLAGS)
 
-# Examples: PERFORMANCE="-only throughput,memory", PERFORMANCE="-skip aggregators", PERFORMANCE=-redraw
+# Examples: PERFORMANCE="-only throughput,memory", PERFORMANCE="-skip aggregators", PERFORMANCE=-redraw.
+# PERFORMANCE=-dry-run writes no file.
 .PHONY: performance
 performance: tools build lab ## Runs the manual's benchmarks, and updates their tables and pictures. Needs an idle machine.
 	exec bin/lab performance $(PERFORMANCE)

@@ -31,7 +31,7 @@ import (
 	"phonond/scripts/lab/e2e/upgrade"
 )
 
-// subcommands lists the scenarios and benchmarks.
+// subcommands lists the scenarios and benchmarks. "make release-check" runs each of them.
 var subcommands = []struct {
 	name, what string
 	run        func(ctx context.Context, args []string) error

@@ -32,6 +32,7 @@ func Run(ctx context.Context, args []string) error {
 	only := fs.String("only", "", "comma-separated `anchors` of the sections to measure (default all)")
 	skip := fs.String("skip", "", "comma-separated `anchors` of sections not to measure")
 	redraw := fs.Bool("redraw", false, "measure nothing, and only derive the pictures from the tables")
+	dryRun := fs.Bool("dry-run", false, "write no file, and only check that the commands succeed and print every figure")
 	if err := fs.Parse(args); err != nil {
 		return err
 	}
@@ -39,7 +40,7 @@ func Run(ctx context.Context, args []string) error {
 		return fmt.Errorf("%q is not a flag; select sections with -only", fs.Arg(0))
 	}
 	if *redraw {
-		return redrawAll(splitList(*paths))
+		return redrawAll(splitList(*paths), *dryRun)
 	}
 	benchmarks, err := selectBenchmarks(splitList(*paths), splitList(*only), splitList(*skip))
 	if err != nil {
@@ -49,18 +50,18 @@ func Run(ctx context.Context, args []string) error {
 	if err != nil {
 		return err
 	}
-	return measureAll(ctx, benchmarks, env)
+	return measureAll(ctx, benchmarks, env, *dryRun)
 }
 
 func splitList(list string) []string { return strings.Fields(strings.ReplaceAll(list, ",", " ")) }
 
-func redrawAll(paths []string) error {
+func redrawAll(paths []string, dryRun bool) error {
 	for _, path := range paths {
 		p, err := readPage(path)
 		if err != nil {
 			return err
 		}
-		if err := p.write(path); err != nil {
+		if err := p.write(path, dryRun); err != nil {
 			return err
 		}
 	}
@@ -98,13 +99,13 @@ func selectBenchmarks(paths, only, skip []string) ([]benchmark, error) {
 }
 
 // measureAll continues after a failure, so that one broken benchmark does not waste a long run.
-func measureAll(ctx context.Context, benchmarks []benchmark, env environment) error {
+func measureAll(ctx context.Context, benchmarks []benchmark, env environment, dryRun bool) error {
 	var failed []string
 	var errs []error
 	for _, b := range benchmarks {
 		began := time.Now()
-		outcome := "updated"
-		if err := measure(ctx, b.path, b.anchor, env); err != nil {
+		outcome := "measured"
+		if err := measure(ctx, b.path, b.anchor, env, dryRun); err != nil {
 			outcome = "FAILED"
 			failed = append(failed, b.anchor)
 			errs = append(errs, fmt.Errorf("%s: %w", b.anchor, err))
@@ -112,14 +113,18 @@ func measureAll(ctx context.Context, benchmarks []benchmark, env environment) er
 		fmt.Printf("== %s: %s after %v\n", b.anchor, outcome, time.Since(began).Round(time.Second))
 	}
 	if len(failed) > 0 {
-		return fmt.Errorf("these sections are unchanged:\n%w\nrepeat them with: make performance VERSION=%s PERFORMANCE=\"-only %s\"",
-			errors.Join(errs...), env.version, strings.Join(failed, ","))
+		flags := "-only " + strings.Join(failed, ",")
+		if dryRun {
+			flags += " -dry-run"
+		}
+		return fmt.Errorf("these sections are unchanged:\n%w\nrepeat them with: make performance VERSION=%s PERFORMANCE=%q",
+			errors.Join(errs...), env.version, flags)
 	}
 	return nil
 }
 
 // measure runs the command of one section, and writes the page.
-func measure(ctx context.Context, path, anchor string, env environment) error {
+func measure(ctx context.Context, path, anchor string, env environment, dryRun bool) error {
 	p, err := readPage(path)
 	if err != nil {
 		return err
@@ -141,13 +146,13 @@ func measure(ctx context.Context, path, anchor string, env environment) error {
 		return err
 	}
 	p.setMachine(env.machine)
-	return p.write(path)
+	return p.write(path, dryRun)
 }
 
-// write writes the page and its pictures, or nothing if a figure that they need is missing.
-func (p page) write(path string) error {
+// write writes the page and its pictures, or nothing if a figure that they need is missing. A dry run only checks that.
+func (p page) write(path string, dryRun bool) error {
 	pictures, err := p.pictures()
-	if err != nil {
+	if err != nil || dryRun {
 		return err
 	}
 	for name, svg := range pictures {

@@ -86,7 +86,7 @@ func TestRunContinuesAfterFailedCommand(t *testing.T) {
 	path := tempFile(t, readFile(t, docs, "performance.md")+broken+sectionText("Good", "# old\n"+command, oldTable))
 
 	benchmarks := []benchmark{{path: path, anchor: "broken"}, {path: path, anchor: "good"}}
-	err := measureAll(t.Context(), benchmarks, environment{version: "1.0", machine: "abacus"})
+	err := measureAll(t.Context(), benchmarks, environment{version: "1.0", machine: "abacus"}, false)
 	if err == nil || !strings.Contains(err.Error(), `"-only broken"`) {
 		t.Errorf("got error %v, want advice to repeat the broken section", err)
 	}
@@ -96,6 +96,24 @@ func TestRunContinuesAfterFailedCommand(t *testing.T) {
 		if !strings.Contains(got, want) {
 			t.Errorf("the page lacks:\n%s", want)
 		}
+	}
+}
+
+func TestDryRunFindsMissingFiguresAndWritesNothing(t *testing.T) {
+	before := readFile(t, docs, "performance.md") + sectionText("Silent", "true", oldTable) +
+		sectionText("Good", "cat "+tempFile(t, newTable), oldTable)
+	path := tempFile(t, before)
+
+	benchmarks := []benchmark{{path: path, anchor: "silent"}, {path: path, anchor: "good"}}
+	err := measureAll(t.Context(), benchmarks, environment{}, true)
+	if err == nil || !strings.Contains(err.Error(), `"-only silent -dry-run"`) {
+		t.Errorf("got error %v, want advice to repeat the dry run of the silent section", err)
+	}
+	must(t, Run(t.Context(), []string{"-page", path, "-redraw", "-dry-run"}))
+	files, err := os.ReadDir(filepath.Dir(path))
+	must(t, err)
+	if len(files) != 1 || readFile(t, path) != before {
+		t.Errorf("the dry run has written to %v", files)
 	}
 }
 
