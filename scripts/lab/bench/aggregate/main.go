@@ -24,7 +24,7 @@ import (
 )
 
 var (
-	mode     = flag.String("mode", "", "aggregator, upserts, redis or get; add does one half of aggregator, store and rowwise the other")
+	mode     = flag.String("mode", "", "aggregator, upserts, redis or get; add does one half of aggregator, and store the other")
 	addr     = flag.String("addr", "", "the host:port of a node, or of Redis")
 	database = flag.String("database", "", "the URL of PostgreSQL")
 	name     = flag.String("name", "", "the name of the aggregator, or of Redis's hash")
@@ -39,9 +39,8 @@ const (
 	batch = 1000
 	// inputEvents is the length after which the input repeats.
 	inputEvents = 1 << 20
-	onConflict  = " ON CONFLICT (key) DO UPDATE SET n = totals.n + excluded.n"
-	upsert      = "INSERT INTO totals SELECT * FROM unnest($1::text[], $2::bigint[])" + onConflict
-	upsertRow   = "INSERT INTO totals VALUES ($1, $2)" + onConflict
+	upsert      = "INSERT INTO totals SELECT * FROM unnest($1::text[], $2::bigint[])" +
+		" ON CONFLICT (key) DO UPDATE SET n = totals.n + excluded.n"
 )
 
 var id = rand.Text()[:6]
@@ -61,7 +60,6 @@ func main() {
 		"aggregator": viaAggregator,
 		"add":        viaAggregator,
 		"store":      viaAggregator,
-		"rowwise":    viaAggregator,
 		"upserts":    viaUpserts,
 		"redis":      viaRedis,
 	}[*mode]
@@ -114,26 +112,12 @@ func newAggregator(ctx context.Context, db *sql.DB) (*client.Client, *client.Agg
 	c, err := client.New(client.Config{Addrs: []string{*addr}})
 	check(err)
 	o := client.AggregatorOptions[string, views]{Every: interval(), OnError: check}
-	switch *mode {
-	case "add":
-	case "rowwise":
-		o.DB, o.Store = db, storeRowwise
-	default:
+	if *mode != "add" {
 		o.DB, o.Table, o.Key = db, "totals", []string{"key"}
 	}
 	a, err := client.NewAggregator(ctx, c, *name, o)
 	check(err)
 	return c, a
-}
-
-// storeRowwise is the Store that release 0.5.0 gave as its example.
-func storeRowwise(ctx context.Context, tx *sql.Tx, rows []client.Row[string, views]) error {
-	for _, r := range rows {
-		if _, err := tx.ExecContext(ctx, upsertRow, r.Key, r.Values.N); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // compareGet reads a key that has both a row in the table and an unstored one, in the two ways by turns.

@@ -7,45 +7,35 @@ import statistics
 import time
 import uuid
 from collections import Counter
-from typing import Any, Callable, Dict, List, Mapping, Tuple
+from typing import Any, Callable, List, Mapping, Tuple
 
 import phonond
 import psycopg
 import redis
 
 parser = argparse.ArgumentParser(description=__doc__)
-parser.add_argument("-mode", choices=["aggregator", "upserts", "redis", "get", "add", "store", "rowwise"],
-                    help="add does one half of aggregator, and store and rowwise the other")
+parser.add_argument("-mode", choices=["aggregator", "upserts", "redis", "get", "store"],
+                    help="store only stores what another worker has added")
 parser.add_argument("-addr", help="the host:port of a node, or of Redis")
 parser.add_argument("-database", help="the URL of PostgreSQL")
 parser.add_argument("-name", help="the name of the aggregator, or of Redis's hash")
-parser.add_argument("-keys", type=int, default=0, help="the number of keys; 0 gives each event a new one")
+parser.add_argument("-keys", type=int, default=0, help="the number of keys")
 parser.add_argument("-seconds", type=float, default=0, help="how long to count events")
-parser.add_argument("-events", type=int, default=0, help="how many events to count at least")
 parser.add_argument("-every", type=float, default=5, help="the interval, in seconds")
 options = parser.parse_args()
 
 BATCH, INPUT_EVENTS = 1000, 1 << 19
 ON_CONFLICT = " ON CONFLICT (key) DO UPDATE SET n = totals.n + excluded.n"
 UPSERT = "INSERT INTO totals SELECT unnest(%s::text::text[]), unnest(%s::text::bigint[])" + ON_CONFLICT
-UPSERT_ROW = "INSERT INTO totals VALUES (%(key)s, %(n)s)" + ON_CONFLICT
 ID = uuid.uuid4().hex[:6]
 
 Way = Tuple[Callable[[int, List[str]], None], Callable[[], None]]  # counts a batch of events, and finishes
 
 
-def store_rowwise(cursor: Any, rows: List[Dict[str, Any]]) -> None:
-    """The store that release 0.5.0 gave as its example."""
-    cursor.executemany(UPSERT_ROW, rows)
-
-
-def new_aggregator() -> phonond.Aggregator:
-    storing: Dict[str, Any] = {}
-    if options.mode != "add":
-        storing = {"store": store_rowwise} if options.mode == "rowwise" else {"table": "totals", "key": "key"}
-        storing["connect"] = lambda: psycopg.connect(options.database)
+def new_aggregator() -> "phonond.Aggregator[Any]":
     return phonond.Aggregator(
-        options.name, {"n": "sum"}, every=options.every, client=phonond.Client(options.addr), **storing)
+        options.name, {"n": "sum"}, every=options.every, client=phonond.Client(options.addr),
+        table="totals", key="key", connect=lambda: psycopg.connect(options.database))
 
 
 def via_aggregator() -> Way:
@@ -111,7 +101,7 @@ def compare_get() -> None:
         ways = via_get, via_both
         took: List[List[float]] = [[], []]
         began = time.monotonic()
-        while time.monotonic() - began < options.seconds or len(took[0]) < max(options.events, 1):
+        while time.monotonic() - began < options.seconds or not took[0]:
             for way, times in zip(ways, took):
                 start = time.perf_counter()
                 total = way()
@@ -131,9 +121,9 @@ def main() -> None:
         return compare_get()
     began, n = time.monotonic(), 0
     count, finish = {"upserts": via_upserts, "redis": via_redis}.get(options.mode, via_aggregator)()
-    while time.monotonic() - began < options.seconds or n < options.events:
+    while time.monotonic() - began < options.seconds:
         at = n % (INPUT_EVENTS - BATCH)
-        count(n, events[at:at + BATCH] or [f"{ID}{i}" for i in range(n, n + BATCH)])
+        count(n, events[at:at + BATCH])
         n += BATCH
     finish()
     print(n, flush=True)

@@ -25,8 +25,6 @@ const aggregating = "aggregate"
 const (
 	aggregateWorkers = 4
 	zipfKeys         = "100000"
-	// repeatedWays is how many ways to count run in each round: the aggregator and its baselines. The others run once.
-	repeatedWays = 3
 	// getTime limits a round of get, which has thousands of calls by then.
 	getTime = 3 * time.Second
 )
@@ -40,16 +38,16 @@ type counting struct {
 }
 
 // compareAggregators prints how many events a second reach the table through an aggregator and through two baselines,
-// what storing many keys costs, and how long a live total takes.
+// and how long a live total takes. It fails if a table lacks an event, or has one twice.
 //
 // The baseline "upserts" combines 1,000 events, and writes them in one statement. "Redis" sends pipelines of 1,000
 // HINCRBY, and moves the hash to the table once per interval of five seconds.
 func (s *servers) compareAggregators(ctx context.Context, o options) error {
-	cache, err := buildKeyWorkers(ctx, filepath.Join(s.dir, aggregating), "")
+	present, err := rig.OpenVersion(ctx, "", filepath.Join(s.dir, aggregating))
 	if err != nil {
 		return err
 	}
-	c := &counting{source: cache[0].source, program: filepath.Join(s.dir, aggregating, "counter")}
+	c := &counting{source: present.Source(), program: filepath.Join(s.dir, aggregating, "counter")}
 	if err := proctest.BuildFrom(ctx, filepath.Join(c.source, "scripts/lab"), "./bench/aggregate", c.program); err != nil {
 		return err
 	}
@@ -61,70 +59,54 @@ func (s *servers) compareAggregators(ctx context.Context, o options) error {
 	if err != nil {
 		return err
 	}
-	far, err := listenFar(leader.Addr())
-	if err = errors.Join(err, leader.AwaitLatestFeatures(ctx)); err != nil {
+	if err := leader.AwaitLatestFeatures(ctx); err != nil {
 		return err
 	}
-	defer far.Close()
-
-	fmt.Printf("| events/s until stored | aggregator | at %v | upserts | Redis | aggregator, new keys | `%s` |\n|---%s|\n",
-		roundTrip, newKeys, strings.Repeat("|--:", 6))
+	ways := []struct{ mode, addr string }{{"aggregator", leader.Addr()}, {"upserts", ""}, {"redis", s.redis.Addr}}
+	fmt.Println("| events/s until stored | aggregator | upserts | Redis |\n|---|--:|--:|--:|")
 	for _, client := range countingClients {
-		var rounds [6][]float64
-		for round := range o.rounds {
-			for i, way := range [][3]string{
-				{"aggregator", leader.Addr(), zipfKeys}, {"upserts", "", zipfKeys}, {"redis", s.redis.Addr, zipfKeys},
-				{"aggregator", far.Addr().String(), zipfKeys}, {"aggregator", leader.Addr(), "0"},
-			} {
-				if round > 0 && i >= repeatedWays {
-					break
-				}
-				rate, err := c.measure(ctx, client, "-mode", way[0], "-addr", way[1], "-keys", way[2],
+		rounds := make([][]float64, len(ways))
+		for range o.rounds {
+			for i, way := range ways {
+				rate, err := c.measure(ctx, client, "-mode", way.mode, "-addr", way.addr, "-keys", zipfKeys,
 					"-seconds", fmt.Sprint(o.each.Seconds()))
 				if err != nil {
-					return fmt.Errorf("%s, %s: %w", client, way[0], err)
+					return fmt.Errorf("%s, %s: %w", client, way.mode, err)
 				}
 				rounds[i] = append(rounds[i], rate)
 			}
-			if round > 0 {
-				continue
-			}
-			cached, err := cache[0].measure(ctx, client, leader.Addr(), o.each)
-			if err != nil {
-				return err
-			}
-			rounds[5] = append(rounds[5], cached.sustained)
 		}
-		s.reportCounting(o, client, rounds)
+		fmt.Printf("| %s | %.0f | %.0f | %.0f |\n", client, middle(rounds[0]), middle(rounds[1]), middle(rounds[2]))
 	}
-	if err := s.compareLargeGenerations(ctx, o, c, leader); err != nil {
-		return err
+	fmt.Println()
+	for _, client := range countingClients {
+		if err := c.checkLargeGeneration(ctx, client, leader); err != nil {
+			return fmt.Errorf("%s, a generation of a million keys: %w", client, err)
+		}
 	}
-	return s.compareGets(ctx, o, c, leader)
+	return c.compareGets(ctx, o, leader)
 }
 
-func (s *servers) reportCounting(o options, client string, rounds [6][]float64) {
-	near := middle(rounds[0])
-	upserts := middle(rounds[1])
-	redis := middle(rounds[2])
-	far := middle(rounds[3])
-	fresh := middle(rounds[4])
-	cached := middle(rounds[5])
-	fmt.Printf("| %s | %.0f | %.0f | %.0f | %.0f | %.0f | %.0f |\n", client, near, far, upserts, redis, fresh, cached)
-	must, goal, build := 2.5, 5.0, o.builds()[0].name
-	if client == rig.Python {
-		must, goal = 1.3, 2
+// checkLargeGeneration has a Go worker add a million keys to one generation, and checks that a client stores them all.
+func (c *counting) checkLargeGeneration(ctx context.Context, client string, leader *proctest.Node) error {
+	if err := c.reset(ctx); err != nil {
+		return err
 	}
-	s.report.target(client+": aggregator to the faster baseline", must, goal)[build] = near / max(upserts, redis)
-	s.report.target(client+": aggregator on new keys to `"+newKeys+"`", 4, 10)[build] = fresh / cached
-	s.report.target(fmt.Sprintf("%s: aggregator at %v to nearby", client, roundTrip), 0.8, 0.95)[build] = far / rounds[0][0] // of the same round
+	flags := []string{"-addr", leader.Addr(), "-name", newAggregatorName()}
+	if _, _, err := c.run(ctx, rig.Go, 1, append(flags, "-mode", "add", "-events", strconv.Itoa(million))...); err != nil {
+		return err
+	}
+	if _, _, err := c.run(ctx, client, 1, append(flags, "-mode", "store")...); err != nil {
+		return err
+	}
+	return c.expect(ctx, million)
 }
 
 // compareGets prints the p50 of get, and that of one SELECT of the row plus one GET. A worker takes turns at the two.
-func (s *servers) compareGets(ctx context.Context, o options, c *counting, leader *proctest.Node) error {
+func (c *counting) compareGets(ctx context.Context, o options, leader *proctest.Node) error {
 	fmt.Println("| p50, µs | `get` | `SELECT` and `GET` |\n|---|--:|--:|")
 	for _, client := range countingClients {
-		var gets, baselines, ratios []float64
+		var gets, baselines []float64
 		for range o.rounds {
 			if err := c.reset(ctx); err != nil {
 				return err
@@ -138,10 +120,9 @@ func (s *servers) compareGets(ctx context.Context, o options, c *counting, leade
 			if err != nil {
 				return fmt.Errorf("%s, get: %w", client, err)
 			}
-			gets, baselines, ratios = append(gets, get), append(baselines, both), append(ratios, get/both)
+			gets, baselines = append(gets, get), append(baselines, both)
 		}
 		fmt.Printf("| %s | %.0f | %.0f |\n", client, middle(gets), middle(baselines))
-		s.report.target(client+": p50 of `get`, to `SELECT` and `GET`", 2, 1.2)[o.builds()[0].name] = middle(ratios)
 	}
 	fmt.Println()
 	return nil

@@ -155,24 +155,9 @@ func (t *testCluster) drive(ctx context.Context, to endpoint, w work, clients in
 	return r, err
 }
 
-// measurement binds one of the [workloads] to an endpoint of the cluster. If profiles is not empty, each
-// measurement leaves the nodes' CPU profiles in that directory, with row in their names.
-func (t *testCluster) measurement(to endpoint, work, row, profiles string) measurement {
-	rounds := map[int]int{} // by number of clients
-	return func(ctx context.Context, clients int, d time.Duration) (r result, err error) {
-		measure := func() (err error) {
-			r, err = t.drive(ctx, to, workloads[work], clients, d)
-			return err
-		}
-		if profiles == "" {
-			err = measure()
-			return r, err
-		}
-		rounds[clients]++
-		err = t.saveProfiles(ctx, d, measure, func(role string) string {
-			return filepath.Join(profiles, fmt.Sprintf("%s-%s-%d-%s-%d.pprof",
-				filepath.Base(t.cluster.Dir()), row, clients, role, rounds[clients]))
-		})
-		return r, err
+// measurement binds one of the [workloads] to an endpoint of the cluster.
+func (t *testCluster) measurement(to endpoint, work string) measurement {
+	return func(ctx context.Context, clients int, d time.Duration) (result, error) {
+		return t.drive(ctx, to, workloads[work], clients, d)
 	}
 }

@@ -35,9 +35,6 @@ type result struct {
 	cost                    // per operation; only for phonond, and the [workloads]
 }
 
-// cpus returns how many CPUs the servers kept busy.
-func (r result) cpus() float64 { return r.cpu.Seconds() * r.perSecond }
-
 // openAll opens the lockers of a number of clients.
 func openAll(ctx context.Context, open opener, n int, name func(i int) string) ([]locker, func(), error) {
 	var all []locker

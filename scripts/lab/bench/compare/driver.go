@@ -126,10 +126,7 @@ func (c *connection) send() error {
 	if c.next%c.each == 0 {
 		c.began = time.Now()
 	}
-	r := &c.requests[c.next%len(c.requests)]
-	if c.sent = r.bytes; r.build != nil {
-		c.sent = r.build(c.reply)
-	}
+	c.sent = c.requests[c.next%len(c.requests)].bytes
 	c.reply = c.reply[:0]
 	_, err := c.stream.Write(c.sent)
 	return err

@@ -4,16 +4,14 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"phonond/scripts/harness/proctest"
 )
 
 // everywhere names the workload that measures reads and writes of everywhere keys (readable locally in every
-// region), and the writes' effect on other clients.
+// region).
 const everywhere = "everywhere"
 
 // Key prefixes with and without local reads in every region. Both have their leader in the region "near".
@@ -26,24 +24,10 @@ const (
 	writeSamples = 15
 	// isolatedWriteDelay is the pause between measured writes, so that no two share a round trip.
 	isolatedWriteDelay = 150 * time.Millisecond
-	// writeInterval paces the background writer. It exceeds the inter-region round trip, so the writer sustains
-	// this rate even on keys whose writes wait for every region.
-	writeInterval = 100 * time.Millisecond
 )
 
 // twoRegionNames has the regions of [startTwoRegions], in the order of their nodes.
 var twoRegionNames = []string{"near", "far"}
-
-// unrelatedWorkloads use only keys outside the read-everywhere prefix.
-var unrelatedWorkloads = []struct {
-	name string
-	work work
-}{
-	{"SET", workloads["set"]},
-	{"EVAL", func(int) []request {
-		return []request{newRequest(":", "EVAL", `return redis.call("incr", KEYS[1])`, "1", someKey("n"))}
-	}},
-}
 
 // compareEverywhere prints each binary's costs and benefits of keys that every region reads locally.
 func (s *servers) compareEverywhere(ctx context.Context, o options) error {
@@ -69,10 +53,7 @@ func (s *servers) measureEverywhere(ctx context.Context, o options, program stri
 	if err != nil {
 		return err
 	}
-	if err := printWrites(ctx, cluster, measured); err != nil {
-		return err
-	}
-	return printUnrelated(ctx, o, cluster.Addr(0))
+	return printWrites(ctx, cluster, measured)
 }
 
 // awaitLocalReads stores the benchmark's keys, and waits until every node of the far region reads them locally.
@@ -169,63 +150,4 @@ func medianWrite(ctx context.Context, addr, prefix string, lone bool) (time.Dura
 		times = append(times, time.Since(began))
 	}
 	return summary(times).p50, ctx.Err()
-}
-
-// printUnrelated prints the throughput of unrelated workloads while another client writes an everywhere key or
-// an ordinary key. The ratio is the median over pairs of short rounds in alternating order, so that background
-// load affects both alike.
-func printUnrelated(ctx context.Context, o options, addr string) error {
-	fmt.Println("| unrelated work | with a writer of an `everywhere` key, ops/s | its writes/s | of an ordinary key, ops/s | its writes/s | ratio | quartiles |\n|---|--:|--:|--:|--:|--:|--:|")
-	prefixes := [2]string{everywhereKeys, ordinaryKeys}
-	for _, w := range unrelatedWorkloads {
-		for _, clients := range []int{1, contenders} {
-			var work, writer [2][]result
-			var ratios []float64
-			for pair := range 2 * o.rounds {
-				for _, kind := range []int{pair % 2, 1 - pair%2} {
-					r, writes, err := driveWithWriter(ctx, addr, prefixes[kind]+"written", w.work, clients, o.each/5)
-					if err != nil {
-						return fmt.Errorf("%s: %w", w.name, err)
-					}
-					work[kind], writer[kind] = append(work[kind], r), append(writer[kind], writes)
-				}
-				ratios = append(ratios, work[0][pair].perSecond/work[1][pair].perSecond)
-			}
-			fmt.Printf("| `%s`, %d at a time |", w.name, clients)
-			for kind := range prefixes {
-				fmt.Printf(" %.0f | %.1f |", median(work[kind]).perSecond, median(writer[kind]).perSecond)
-			}
-			slices.Sort(ratios)
-			n := len(ratios)
-			fmt.Printf(" %.2f | %.2f to %.2f |\n", (ratios[n/2-1]+ratios[n/2])/2, ratios[n/4], ratios[n-1-n/4])
-		}
-	}
-	fmt.Println()
-	return nil
-}
-
-// driveWithWriter is [drive], while one more client writes a key every writeInterval. It also returns the rate of that client.
-func driveWithWriter(ctx context.Context, addr, key string, w work, clients int, d time.Duration) (r, writer result, err error) {
-	conn, err := proctest.Dial(addr)
-	if err != nil {
-		return r, writer, err
-	}
-	defer conn.Close()
-	writing, stop := context.WithCancel(ctx)
-	done := make(chan error)
-	go func() {
-		tick := time.NewTicker(writeInterval)
-		defer tick.Stop()
-		var err error
-		for began, writes := time.Now(), 1; err == nil && writing.Err() == nil; writes++ {
-			_, err = conn.Must("INCR", key)
-			<-tick.C
-			writer.perSecond = float64(writes) / time.Since(began).Seconds()
-		}
-		done <- err
-	}()
-	r, err = drive(ctx, plainAt(addr), nil, w, clients, d)
-	stop()
-	err = errors.Join(err, <-done)
-	return r, writer, err
 }

@@ -14,6 +14,12 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
+// The workloads that measure the memory of small collections, and the peak under writes.
+const (
+	shapes = "shapes"
+	peak   = "peak"
+)
+
 // shape is a small collection.
 type shape struct {
 	name    string
@@ -76,7 +82,6 @@ func (s *servers) compareShapes(ctx context.Context, o options) error {
 		fmt.Printf(" %s | ratio |", t.name)
 	}
 	fmt.Printf("\n|---|--:%s|\n", strings.Repeat("|--:|--:", len(clusters)))
-	worst := s.report.target("memory of small collections to Redis, the worst", 1.6, 1.1)
 	for _, sh := range allShapes {
 		rounds := make([][]float64, len(addrs))
 		for range min(o.rounds, shapeRounds) {
@@ -90,9 +95,8 @@ func (s *servers) compareShapes(ctx context.Context, o options) error {
 		}
 		reference := proctest.Quantile(rounds[0], 0.5)
 		fmt.Printf("| %s | %.0f |", sh.name, reference)
-		for i, t := range clusters {
+		for i := range clusters {
 			each := proctest.Quantile(rounds[i+1], 0.5)
-			worst[t.name] = max(worst[t.name], each/reference)
 			fmt.Printf(" %.0f | %.2f |", each, each/reference)
 		}
 		fmt.Println()
@@ -128,10 +132,8 @@ func (s *servers) comparePeaks(ctx context.Context, o options) error {
 	mib := func(rounds []float64) float64 { return proctest.Quantile(rounds, 0.5) / (1 << 20) }
 	fmt.Printf("| under writes, %d keys | peak resident MiB | live heap MiB | peak to redis-server |\n|---|--:|--:|--:|\n", peakKeys)
 	fmt.Printf("| redis-server | %.0f | %.0f | |\n", mib(resident[0]), mib(live[0]))
-	ratios := s.report.target("peak resident memory under writes, 2 million keys, to Redis", 1.9, 1.5)
 	for i, b := range builds {
-		ratios[b.name] = mib(resident[i+1]) / mib(resident[0])
-		fmt.Printf("| %s | %.0f | %.0f | %.2f |\n", b.name, mib(resident[i+1]), mib(live[i+1]), ratios[b.name])
+		fmt.Printf("| %s | %.0f | %.0f | %.2f |\n", b.name, mib(resident[i+1]), mib(live[i+1]), mib(resident[i+1])/mib(resident[0]))
 	}
 	fmt.Println()
 	return nil

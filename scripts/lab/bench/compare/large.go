@@ -172,7 +172,7 @@ func (c collection) compare(s *servers, ctx context.Context, o options) error {
 			}
 		}
 	}
-	c.report(s.report, all)
+	c.report(all)
 	return nil
 }
 
@@ -200,17 +200,15 @@ func (p smallAndLarge) ratios() (ofMedians, ofTotals float64) {
 	return proctest.Quantile(p.large.cpu, 0.5) / proctest.Quantile(p.small.cpu, 0.5), large / small
 }
 
-// report prints the results, and judges the target by the higher ratio.
-func (c collection) report(r *report, all []smallAndLarge) {
+// report prints the results.
+func (c collection) report(all []smallAndLarge) {
 	name := "`" + c.add[0] + "`"
-	target := r.target("CPU per field of "+name+" at 2 million fields, to that at 100,000", 2, 1.3)
 	fmt.Printf("| %s, CPU µs per field | at 100,000 | at 2 million | ratio of medians | of totals |\n", name)
 	fmt.Println("|---|--:|--:|--:|--:|")
 	var costs []costRow
 	for _, p := range all {
 		build := p.small.on.name
 		ofMedians, ofTotals := p.ratios()
-		target[build] = max(ofMedians, ofTotals)
 		fmt.Printf("| %s | %.2f | %.2f | %.2f | %.2f |\n",
 			build, proctest.Quantile(p.small.cpu, 0.5), proctest.Quantile(p.large.cpu, 0.5), ofMedians, ofTotals)
 		costs = append(costs,

@@ -15,6 +15,9 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
+// raftLimit names the workload that compares phonond with its Raft library alone.
+const raftLimit = "limit"
+
 // compareToLimit prints the latency and the CPU time of one client's INCR, relative to those of the bare Raft library.
 func (s *servers) compareToLimit(ctx context.Context, o options) error {
 	bare, err := startBareRaft(ctx, s.dir)
@@ -35,26 +38,23 @@ func (s *servers) compareToLimit(ctx context.Context, o options) error {
 		return drive(ctx, bareLeader, bare.pids(), workloads["incr"], clients, d)
 	}}}
 	for _, t := range clusters {
-		if err := prepare(ctx, o, t.at(t.leader)); err != nil {
+		if err := prepare(ctx, t.at(t.leader)); err != nil {
 			return fmt.Errorf("%s: %w", t.name, err)
 		}
-		direct := t.measurement(t.at(t.leader), "incr", "direct", o.rowProfiles)
-		forwarded := t.measurement(t.at(t.cluster.Others(t.leader)[0]), "incr", "forwarded", o.rowProfiles)
+		direct := t.measurement(t.at(t.leader), "incr")
+		forwarded := t.measurement(t.at(t.cluster.Others(t.leader)[0]), "incr")
 		all = append(all, worker{t.name, direct}, worker{t.name + ", through a follower", forwarded})
 	}
 	results, err := interleave(ctx, o, all, 1)
 	if err != nil {
 		return err
 	}
-	latency := s.report.target("one client's `INCR` at the leader, p50, to hashicorp/raft alone", 1.25, 1.1)
-	cpu := s.report.target("the same, CPU per operation", 1.25, 1.1)
 	fmt.Print("| `INCR`, 1 client | ops/s | p50 µs | p50 ratio | CPU µs | CPU ratio |\n|---|--:|--:|--:|--:|--:|\n")
 	for i, r := range results {
-		name := all[i].name
-		latency[name] = float64(r.p50) / float64(results[0].p50)
-		cpu[name] = float64(r.cpu) / float64(results[0].cpu)
+		latency := float64(r.p50) / float64(results[0].p50)
+		cpu := float64(r.cpu) / float64(results[0].cpu)
 		fmt.Printf("| %s | %.0f | %d | %.2f | %d | %.2f |\n",
-			name, r.perSecond, r.p50.Microseconds(), latency[name], r.cpu.Microseconds(), cpu[name])
+			all[i].name, r.perSecond, r.p50.Microseconds(), latency, r.cpu.Microseconds(), cpu)
 	}
 	fmt.Println()
 	return nil

@@ -13,15 +13,7 @@
 // bytes, and instructions if the machine can count them. These vary much less than time does. To compare two builds
 // quickly: -alone -work pair,cycle -clients 64 -beside /path/to/another/phonond.
 //
-// -work targets prints the project's performance targets in one table, with a column for each build of -beside.
-// -work ceiling splits the leader's CPU time into its serial part and the rest.
-//
-// Streams and HyperLogLogs are measured only if -work names them, preferably with their baseline: -work
-// incr,xadd,xreadgroup,pfadd.
-//
-// So is replication across regions: -work wan compares phonond and etcd over links with the same delays, and
-// reports latencies in round trips. To measure one line: -work wan -rows write -topologies region -rtt 60ms
-// -clients 64.
+// Each workload has a table in the manual, or is named in scripts/release-check.sh.
 //
 // It is a module of its own, outside the workspace, so that nothing else depends on etcd.
 package main
@@ -41,7 +33,7 @@ import (
 )
 
 func main() {
-	helpers := map[string]func(context.Context, []string) error{memberCommand: runMember, relayCommand: runRelay, idleCommand: runIdle}
+	helpers := map[string]func(context.Context, []string) error{memberCommand: runMember, relayCommand: runRelay}
 	if len(os.Args) > 1 && helpers[os.Args[1]] != nil {
 		proctest.Main(os.Args[1], os.Args[2:], helpers[os.Args[1]])
 		return
@@ -52,7 +44,7 @@ func main() {
 // options holds the command-line flags.
 type options struct {
 	program, config, profile string
-	release, rowProfiles     string
+	release                  string
 	beside                   []string
 	alone                    bool
 	rounds, peakRounds       int
@@ -87,24 +79,19 @@ func parse(args []string) (o options, err error) {
 	fs.StringVar(&o.config, "config", "", "`settings` for the phonond clusters, such as \"log_store: bolt\"")
 	fs.StringVar(&o.profile, "profile", "",
 		"`directory` for CPU profiles of the nodes; they cover the whole run, so select workloads with -work")
-	fs.StringVar(&o.rowProfiles, "profile-rows", "",
-		"`directory` for a CPU profile of each node in each round of a throughput row, named CLUSTER-WORKLOAD-CLIENTS-ROLE-ROUND.pprof")
 	fs.IntVar(&o.rounds, "rounds", 5, "number of measurements for each table row; wan and peak take one unless this is set")
-	fs.DurationVar(&o.each, "time", 2*time.Second, "how long one measurement takes; with targets, 1s unless this is set")
+	fs.DurationVar(&o.each, "time", 2*time.Second, "how long one measurement takes")
 	clients := fs.String("clients", "1,64,256",
-		"how many clients work at the same time; the rows of wan have their own numbers unless this is set")
-	work := fs.String("work", "tls-pair,tls-incr,tls-get,limit,pair,incr,get,cycle,lock,crowd,kill,flush,keys,memory,snapshots,regions,everywhere", `comma-separated workloads: acquire and release private locks (pair),
-INCR (incr), GET (get), take and release references (cycle), contend for one lock (lock), SET with 500 clients (crowd),
+		"how many clients work at the same time; wan has 64 unless this is set")
+	work := fs.String("work", "tls-pair,tls-incr,tls-get,limit,pair,incr,get,cycle,lock,kill,flush,keys,memory,snapshots,regions,everywhere", `comma-separated workloads: acquire and release private locks (pair),
+INCR (incr), GET (get), take and release references (cycle), contend for one lock (lock),
 kill the leader (kill), use keys of a far region (regions), use everywhere keys (everywhere),
 flush a cache of updates (flush), add updates under new keys (keys), store a million objects (memory),
 SET during snapshots (snapshots); also count events in PostgreSQL (aggregate),
-SET (set), a small script (script), streams (xadd, xreadgroup),
-HyperLogLogs (pfadd), replication across regions (wan), and the leader's serial CPU time (ceiling).
+SET (set), a small script (script), replication across regions (wan), the leader's serial CPU time (ceiling),
+memory of small collections (shapes), peak memory (peak), and one client beside the bare Raft library (limit).
 large-hset, large-agg, large-sadd and large-zadd compare the CPU time per new field at 2 million fields and at 100,000.
-"tls-" before pair, incr, get, cycle, set, script, xadd, xreadgroup or pfadd measures with TLS and through all nodes.
-"targets" stands for: commits of a pipeline (pipeline), CPU time through a follower (follower), lock pairs beside
-etcd (etcd), memory of small collections (shapes), peak memory (peak), a move between regions (move), idle packets (idle),
-one client beside the bare Raft library (limit)`)
+"tls-" before pair, incr, get, cycle, set or script measures with TLS and through all nodes.`)
 	o.wan.register(fs)
 	if err := fs.Parse(args); err != nil {
 		return o, err
@@ -119,12 +106,9 @@ one client beside the bare Raft library (limit)`)
 		}
 		o.clients = append(o.clients, n)
 	}
-	timed := false
 	o.peakRounds = 1
 	fs.Visit(func(f *flag.Flag) {
 		switch f.Name {
-		case "time":
-			timed = true
 		case "clients":
 			o.wan.clients = o.clients
 		case "rounds":
@@ -135,15 +119,9 @@ one client beside the bare Raft library (limit)`)
 		return o, fmt.Errorf("-pause must not be negative")
 	}
 	o.workloads = strings.Split(*work, ",")
-	if i := slices.Index(o.workloads, allTargets); i >= 0 {
-		o.workloads = slices.Replace(o.workloads, i, i+1, targetWorkloads...)
-		if !timed {
-			o.each = time.Second
-		}
-	}
 	for _, name := range o.workloads {
 		if workloads[strings.TrimPrefix(name, tlsPrefix)] == nil && customWorkloads[name] == nil {
-			return o, fmt.Errorf("-work: unknown workload %q", name)
+			return o, fmt.Errorf("-work: there is no workload %q; choose among %s", name, strings.Join(workloadNames(), ", "))
 		}
 		if o.alone && customWorkloads[name] != nil && !slices.Contains(largeWorkloads, name) {
 			return o, fmt.Errorf("-alone does not apply to the workload %q; select others with -work", name)
@@ -151,9 +129,6 @@ one client beside the bare Raft library (limit)`)
 	}
 	if len(o.workloads) > 1 && slices.Contains(o.workloads, wan) {
 		return o, fmt.Errorf("-work: %s must run alone, because the servers of other workloads would disturb it", wan)
-	}
-	if o.profile != "" && o.rowProfiles != "" {
-		return o, fmt.Errorf("-profile and -profile-rows exclude each other, because a node takes one CPU profile at a time")
 	}
 	if o.rounds < 1 || o.each <= 0 {
 		return o, fmt.Errorf("-rounds and -time must be above 0")
@@ -172,62 +147,50 @@ func run(ctx context.Context, args []string) error {
 	}
 	defer os.RemoveAll(dir)
 	fmt.Printf("load %s\n\n", load())
-	var r report
+	var took []string
 	for rest := o.workloads; len(rest) > 0; {
 		// Only the servers of one setup run at a time, so that the others do not disturb them.
 		n := 1
 		for n < len(rest) && setupOf(rest[n]) == setupOf(rest[0]) {
 			n++
 		}
-		if err := r.measure(ctx, o, dir, rest[:n]); err != nil {
+		durations, err := measureWorkloads(ctx, o, dir, rest[:n])
+		if err != nil {
 			return err
 		}
+		took = append(took, durations...)
 		rest = rest[n:]
 	}
-	if len(o.workloads) > 1 && slices.Contains(o.workloads, baseline) && !o.alone {
-		fmt.Print(ratioTable(o.clients, r.lines))
-	}
-	fmt.Print(targetTable(o.builds(), r.targets))
-	fmt.Printf("\ntook %s\nload %s\n", strings.Join(r.took, ", "), load())
+	fmt.Printf("\ntook %s\nload %s\n", strings.Join(took, ", "), load())
 	return nil
 }
 
-// report collects what is printed at the end of a run.
-type report struct {
-	lines   []line // the results of [servers.compareWork] without TLS
-	targets []*target
-	took    []string // the duration of each workload
-}
-
-// measure runs workloads that have the same setup.
-func (r *report) measure(ctx context.Context, o options, dir string, names []string) error {
+// measureWorkloads runs workloads that have the same setup, and returns the name and duration of each.
+func measureWorkloads(ctx context.Context, o options, dir string, names []string) (took []string, _ error) {
 	began := time.Now()
 	s, err := startServers(ctx, o, dir, setupOf(names[0]))
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer s.stop()
-	s.report = r
 	for _, name := range names {
 		compare := customWorkloads[name]
 		if compare == nil {
 			compare = func(s *servers, ctx context.Context, o options) error { return s.compareWork(ctx, o, name) }
 		}
 		if err := compare(s, ctx, o); err != nil {
-			return fmt.Errorf("%s: %w", name, err)
+			return nil, fmt.Errorf("%s: %w", name, err)
 		}
-		r.took, began = append(r.took, fmt.Sprint(name, " ", time.Since(began).Round(time.Second))), time.Now()
+		took, began = append(took, fmt.Sprint(name, " ", time.Since(began).Round(time.Second))), time.Now()
 	}
-	return nil
+	return took, nil
 }
 
 // compareWork prints the tables for one workload, with a row for each number of clients.
 func (s *servers) compareWork(ctx context.Context, o options, name string) error {
 	all := s.workers(o, strings.TrimPrefix(name, tlsPrefix))
-	lines := make([]line, len(all))
 	fmt.Printf("| %s, clients |", name)
 	for i, w := range all {
-		lines[i] = line{contender: w.name, work: name}
 		if fmt.Printf(" %s | p50/p99 ms | CPU µs |", w.name); i > 0 {
 			fmt.Print(" ratio |")
 		}
@@ -243,17 +206,12 @@ func (s *servers) compareWork(ctx context.Context, o options, name string) error
 		fmt.Printf("| %d |", clients)
 		for i, r := range results {
 			if fmt.Printf(" %.0f | %s/%s | %d |", r.perSecond, millis(r.p50), millis(r.p99), r.cpu.Microseconds()); i > 0 {
-				ratio := r.perSecond / results[0].perSecond
-				fmt.Printf(" %.2f |", ratio)
-				lines[i].ratios = append(lines[i].ratios, ratio)
+				fmt.Printf(" %.2f |", r.perSecond/results[0].perSecond)
 			}
 		}
 		fmt.Println()
 	}
 	fmt.Printf("\n%s\n", costTable(name+perOperation, costs, instructionsUncounted()))
-	if s.setup == plain {
-		s.report.lines = append(s.report.lines, lines[1:]...) // omit redis-server, the reference for the ratios
-	}
 	return nil
 }
 

@@ -8,8 +8,6 @@ import (
 	"io"
 	"math"
 	"net/http"
-	"os"
-	"path/filepath"
 	"time"
 
 	"phonond/scripts/harness/proctest"
@@ -46,27 +44,4 @@ func (t *testCluster) get(ctx context.Context, n *proctest.Node, path string) ([
 		err = fmt.Errorf("%s: %s: %s", url, reply.Status, body)
 	}
 	return body, err
-}
-
-// saveProfiles profiles all nodes while work runs for d. file names the profile of the node with a role:
-// leader, follower1 or follower2.
-func (t *testCluster) saveProfiles(ctx context.Context, d time.Duration, work func() error, file func(role string) string) error {
-	nodes := append([]*proctest.Node{t.leader}, t.cluster.Others(t.leader)...)
-	return proctest.Parallel(len(nodes)+1, func(i int) error {
-		if i == len(nodes) {
-			return work()
-		}
-		path := file("leader")
-		if i > 0 {
-			path = file(fmt.Sprint("follower", i))
-		}
-		profile, err := t.cpuProfile(ctx, nodes[i], d)
-		if err != nil {
-			return err
-		}
-		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
-			return err
-		}
-		return os.WriteFile(path, profile, 0o644)
-	})
 }

@@ -35,9 +35,9 @@ const tlsPrefix = "tls-"
 
 func setupOf(work string) setup {
 	switch {
-	case strings.HasPrefix(work, tlsPrefix), work == toEtcd, work == ceiling:
+	case strings.HasPrefix(work, tlsPrefix), work == ceiling:
 		return secured
-	case slices.Contains([]string{regions, everywhere, wan, pipelined, forwarded, shapes, peak, moving, idling, raftLimit}, work),
+	case slices.Contains([]string{regions, everywhere, wan, shapes, peak, raftLimit}, work),
 		slices.Contains(largeWorkloads, work):
 		return standalone
 	}
@@ -52,7 +52,6 @@ type servers struct {
 	redisAt  endpoint
 	clusters []*testCluster
 	etcd     members
-	report   *report
 }
 
 const (
@@ -82,7 +81,7 @@ func startServers(ctx context.Context, o options, parent string, how setup) (_ *
 		return nil, err
 	}
 	for _, t := range s.clusters {
-		if err := prepare(ctx, o, t.at(t.leader)); err != nil {
+		if err := prepare(ctx, t.at(t.leader)); err != nil {
 			return nil, fmt.Errorf("%s: %w", t.name, err)
 		}
 	}
@@ -93,7 +92,7 @@ func startServers(ctx context.Context, o options, parent string, how setup) (_ *
 	if s.redis, s.redisAt, err = startRedis(ctx, s.dir, secrets); err != nil {
 		return nil, err
 	}
-	if err := prepare(ctx, o, s.redisAt); err != nil {
+	if err := prepare(ctx, s.redisAt); err != nil {
 		return nil, fmt.Errorf("redis-server: %w", err)
 	}
 	s.etcd, err = startEtcd(ctx, s.dir, secrets)
@@ -132,16 +131,13 @@ var releaseSHA, smallScriptSHA = scriptSHA(release), scriptSHA(smallScript)
 func scriptSHA(script string) string { return fmt.Sprintf("%x", sha1.Sum([]byte(script))) }
 
 // prepare stores the script and the keys that the clients use.
-func prepare(ctx context.Context, o options, to endpoint) error {
+func prepare(ctx context.Context, to endpoint) error {
 	c, err := to.dial()
 	if err != nil {
 		return err
 	}
 	defer c.Close()
 	commands := [][]string{{"SCRIPT", "LOAD", release}, {"SCRIPT", "LOAD", smallScript}}
-	if slices.Contains(o.workloads, streamGroup) || slices.Contains(o.workloads, tlsPrefix+streamGroup) {
-		commands = append(commands, []string{"XGROUP", "CREATE", jobs, workersGroup, "0", "MKSTREAM"})
-	}
 	if err := pipe(c, commands); err != nil {
 		return err
 	}
@@ -185,7 +181,7 @@ func (s *servers) workers(o options, name string) (list []worker) {
 		if s.setup == secured {
 			to = t.everyNode()
 		}
-		list = append(list, worker{t.name, t.measurement(to, name, name, o.rowProfiles)})
+		list = append(list, worker{t.name, t.measurement(to, name)})
 	}
 	if o.alone {
 		return append(list[1:], list[0])

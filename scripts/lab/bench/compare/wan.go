@@ -18,37 +18,35 @@ const wan = "wan"
 
 // wanOptions holds the flags of the workload [wan].
 type wanOptions struct {
-	rows, topologies []string
-	rtts             []time.Duration
-	maxPause         time.Duration
-	etcd             bool
-	clients          []int // nil for each row's default
-	rounds           int
+	rows     []string
+	rtts     []time.Duration
+	maxPause time.Duration
+	etcd     bool
+	clients  []int
+	rounds   int
 }
 
 func (w *wanOptions) register(fs *flag.FlagSet) {
-	var rows, layouts []string
+	var rows []string
 	for _, r := range wanRows {
 		rows = append(rows, r.name)
 	}
-	for _, t := range topologies {
-		layouts = append(layouts, t.name)
-	}
-	subset := func(name string, into *[]string, all []string) {
-		*into = all
-		fs.Func(name, "wan: comma-separated `names` among "+strings.Join(all, ",")+" (default all)", func(list string) error {
-			*into = strings.Split(list, ",")
-			for _, s := range *into {
-				if !slices.Contains(all, s) {
-					return fmt.Errorf("unknown name %q", s)
-				}
+	*w = wanOptions{rows: rows, rtts: []time.Duration{60 * time.Millisecond, 2 * time.Millisecond}, clients: []int{64}, rounds: 1}
+	fs.Func("rows", "wan: comma-separated `names` among "+strings.Join(rows, ",")+" (default all)", func(list string) error {
+		w.rows = strings.Split(list, ",")
+		for _, name := range w.rows {
+			if !slices.Contains(rows, name) {
+				return fmt.Errorf("there is no row %q; choose among %s", name, strings.Join(rows, ", "))
 			}
-			return nil
-		})
-	}
-	subset("rows", &w.rows, rows)
-	subset("topologies", &w.topologies, layouts)
-	w.rtts, w.rounds = []time.Duration{60 * time.Millisecond, 2 * time.Millisecond}, 1
+		}
+		return nil
+	})
+	fs.Func("topologies", "wan: the `layout` of the clusters, which can only be region", func(name string) error {
+		if name != "region" {
+			return errors.New("the only topology is region; omit this flag")
+		}
+		return nil
+	})
 	fs.Func("rtt", "wan: comma-separated `round trips` between regions (default 60ms,2ms)", func(list string) error {
 		w.rtts = nil
 		for s := range strings.SplitSeq(list, ",") {
@@ -70,16 +68,12 @@ type wanLine struct {
 	pacing
 }
 
-func (o options) wanLines(t *topology) (lines []wanLine) {
+func (o options) wanLines() (lines []wanLine) {
 	for _, row := range wanRows {
-		counts := row.clients[t]
-		if counts == nil || !slices.Contains(o.wan.rows, row.name) || !slices.Contains(o.wan.topologies, t.name) {
+		if !slices.Contains(o.wan.rows, row.name) {
 			continue
 		}
-		if o.wan.clients != nil {
-			counts = o.wan.clients
-		}
-		for _, n := range counts {
+		for _, n := range o.wan.clients {
 			lines = append(lines, wanLine{row, pacing{n, o.wan.maxPause, o.each}})
 		}
 	}
@@ -94,55 +88,47 @@ type wanColumn struct {
 	failed  map[int]error
 }
 
-func (o options) wanColumns(t *topology, lines []wanLine) (columns []wanColumn) {
+func (o options) wanColumns(lines []wanLine) (columns []wanColumn) {
 	add := func(name string, start func(context.Context, *links, string) (wanCluster, error)) {
 		columns = append(columns, wanColumn{name, start, map[int][]result{}, map[int]error{}})
 	}
 	add("phonond", func(ctx context.Context, l *links, dir string) (wanCluster, error) {
-		return t.startPhonond(ctx, l, dir, o.program, o.config, o.profile)
+		return startWANPhonond(ctx, l, dir, o.program, o.config, o.profile)
 	})
 	for _, program := range o.beside {
 		add(program, func(ctx context.Context, l *links, dir string) (wanCluster, error) {
-			return t.startPhonond(ctx, l, dir, program, "", "")
+			return startWANPhonond(ctx, l, dir, program, "", "")
 		})
 	}
 	if o.wan.etcd && slices.ContainsFunc(lines, func(l wanLine) bool { return l.etcd != nil }) {
-		add("etcd", t.startEtcd)
+		add("etcd", startWANEtcd)
 	}
 	return columns
 }
 
-// compareWAN prints a table for each round trip and topology. Only one cluster runs at a time. A line that fails
+// compareWAN prints a table for each round trip. Only one cluster runs at a time. A line that fails
 // does not end the run, since an older release may be unable to serve it.
 func (s *servers) compareWAN(ctx context.Context, o options) error {
-	if !slices.ContainsFunc(topologies, func(t *topology) bool { return o.wanLines(t) != nil }) {
-		return errors.New("none of the -rows is measured in these -topologies")
-	}
+	lines := o.wanLines()
 	var failures []error
 	for _, rtt := range o.wan.rtts {
 		idle, err := idleRoundTrip(ctx, rtt)
 		if err != nil {
 			return err
 		}
-		for _, t := range topologies {
-			lines := o.wanLines(t)
-			if lines == nil {
-				continue
-			}
-			columns := o.wanColumns(t, lines)
-			for range o.wan.rounds {
-				for _, c := range columns {
-					if err := c.measure(ctx, s.dir, fmt.Sprint(t.name, "-", rtt, "-"), rtt, lines); err != nil {
-						return fmt.Errorf("%s, %s: %w", t.title, c.name, err)
-					}
-				}
-			}
-			fmt.Printf("%s; round trip %s, measured %s ms\n\n%s\n", t.title, rtt, millis(idle), wanTable(lines, columns, idle))
+		columns := o.wanColumns(lines)
+		for range o.wan.rounds {
 			for _, c := range columns {
-				for i, err := range c.failed {
-					failures = append(failures, fmt.Errorf("%s, %s, %s, %s, %d clients: %w",
-						t.name, rtt, c.name, lines[i].name, lines[i].pacing.clients, err))
+				if err := c.measure(ctx, s.dir, fmt.Sprint(wan, "-", rtt, "-"), rtt, lines); err != nil {
+					return fmt.Errorf("%s: %w", c.name, err)
 				}
+			}
+		}
+		fmt.Printf("2+2+1 nodes, goal `region`; round trip %s, measured %s ms\n\n%s\n", rtt, millis(idle), wanTable(lines, columns, idle))
+		for _, c := range columns {
+			for i, err := range c.failed {
+				failures = append(failures, fmt.Errorf("%s, %s, %s, %d clients: %w",
+					rtt, c.name, lines[i].name, lines[i].pacing.clients, err))
 			}
 		}
 	}

@@ -19,7 +19,6 @@ import (
 // wanRow is an operation that the workload [wan] measures.
 type wanRow struct {
 	name, title string
-	clients     map[*topology][]int // where it is measured, and with how many clients by default
 	phonond     wanMeasurement
 	etcd        wanMeasurement // nil if etcd has no equivalent
 }
@@ -30,14 +29,12 @@ var wanRows = []wanRow{
 	{
 		name:    "write",
 		title:   "write",
-		clients: map[*topology][]int{goalRegion: {1, 64, 1000}, degraded: {1, 64, 1000}},
 		phonond: writes,
 		etcd:    etcdWrites,
 	},
 	{
 		name:    "read",
 		title:   "linearizable read",
-		clients: map[*topology][]int{goalRegion: {1, 64, 1000}, degraded: {64}},
 		phonond: commands(func(key string) []string { return []string{"GET", key} }),
 		etcd: etcdCalls(func(ctx context.Context, cli *clientv3.Client, key string) error {
 			_, err := cli.Get(ctx, key)
@@ -47,14 +44,12 @@ var wanRows = []wanRow{
 	{
 		name:    "release",
 		title:   "release by a known lock script",
-		clients: map[*topology][]int{goalRegion: {1, 64}},
 		phonond: releases,
 		etcd:    etcdReleases,
 	},
 	{
 		name:    "script",
 		title:   "other script, keys of its own",
-		clients: map[*topology][]int{goalRegion: {1, 64}},
 		phonond: commands(func(key string) []string { return []string{"EVALSHA", tallySHA, "1", key, "3"} }),
 		etcd: etcdCalls(func(ctx context.Context, cli *clientv3.Client, key string) error {
 			_, err := cli.Txn(ctx).If(clientv3.Compare(clientv3.Version(key), ">", 0)).
@@ -65,21 +60,13 @@ var wanRows = []wanRow{
 	{
 		name:    "handoff",
 		title:   "lock hand-off beside writers",
-		clients: map[*topology][]int{goalRegion: {64}},
 		phonond: handoffs(nativeWaiters, writes),
 		etcd:    handoffs(etcdWaiters, etcdWrites),
 	},
 	{
 		name:    "queue",
 		title:   "job queue",
-		clients: map[*topology][]int{goalRegion: {64}},
 		phonond: jobQueue,
-	},
-	{
-		name:    "publish",
-		title:   "`PUBLISH`",
-		clients: map[*topology][]int{goalNode: {1, 64}},
-		phonond: publishes,
 	},
 }
 
@@ -232,36 +219,4 @@ func jobQueue(ctx context.Context, w wanCluster, p pacing) (result, error) {
 		err = errors.New("no worker was woken")
 	}
 	return r, err
-}
-
-// publishes measures PUBLISH, and fails unless a subscriber in another region receives every message.
-func publishes(ctx context.Context, w wanCluster, p pacing) (result, error) {
-	const channel = "news"
-	c, err := proctest.Dial(w.away)
-	if err != nil {
-		return result{}, err
-	}
-	defer c.Close()
-	if _, err := c.Must("SUBSCRIBE", channel); err != nil {
-		return result{}, err
-	}
-	var missing atomic.Int64
-	go func() {
-		for _, err := c.Next(); err == nil; _, err = c.Next() {
-			missing.Add(-1)
-		}
-	}()
-	r, err := commands(func(string) []string {
-		missing.Add(1)
-		return []string{"PUBLISH", channel, payload}
-	})(ctx, w, p)
-	if err != nil {
-		return r, err
-	}
-	return r, proctest.Within(ctx, 5*time.Second, func() error {
-		if n := missing.Load(); n != 0 {
-			return fmt.Errorf("the subscriber lacks %d messages", n)
-		}
-		return nil
-	})
 }

@@ -3,10 +3,11 @@
 package main
 
 import (
-	"bytes"
+	"context"
 	"fmt"
+	"maps"
 	"math/rand/v2"
-	"strconv"
+	"slices"
 
 	"phonond/scripts/harness/respclient"
 )
@@ -15,8 +16,6 @@ import (
 type request struct {
 	bytes []byte
 	reply string
-	// build, if set, encodes the command at run time, given the reply to the client's previous request.
-	build func(before []byte) []byte
 }
 
 func newRequest(reply string, args ...string) request {
@@ -53,55 +52,33 @@ var workloads = map[string]work{
 			newRequest(":0", "HLEN", key),
 		}
 	},
-	// Each client has a stream of its own.
-	streamAdd: func(client int) []request { return []request{addEntry(fmt.Sprint("events:", client))} },
-	// All clients consume from one group, and add an entry before they read one. So a read always finds an
-	// entry, and both servers do the same work per entry.
-	streamGroup: func(client int) []request {
-		return []request{
-			addEntry(jobs),
-			newRequest("*1", "XREADGROUP", "GROUP", workersGroup, fmt.Sprint("worker-", client), "COUNT", "1", "STREAMS", jobs, ">"),
-			{reply: ":1", build: func(entry []byte) []byte {
-				return respclient.AppendCommand(nil, "XACK", jobs, workersGroup, entryID(entry))
-			}},
-		}
-	},
-	// The elements are spread over as many keys as in the INCR workload, so each HyperLogLog stays small and
-	// nearly every PFADD changes it. A PFADD that changes nothing would measure only a read.
-	sketchAdd: func(int) []request {
-		return []request{{reply: ":", build: func([]byte) []byte {
-			return respclient.AppendCommand(nil, "PFADD", someKey("visitors"), strconv.FormatUint(rand.Uint64(), 36))
-		}}}
-	},
 }
 
-// The workloads that are not in the default run. Run them together with "incr".
-const (
-	streamAdd   = "xadd"
-	streamGroup = "xreadgroup"
-	sketchAdd   = "pfadd"
-)
-
-// Names of the stream and the consumer group in the workload [streamGroup].
-const (
-	jobs         = "jobs"
-	workersGroup = "workers"
-)
-
-// addEntry adds a small entry to a stream, which keeps about the last thousand.
-func addEntry(stream string) request {
-	return newRequest("$", "XADD", stream, "MAXLEN", "~", "1000", "*", "job", "0123456789abcdef")
+// customWorkloads are the workloads that print their own kind of table.
+var customWorkloads = map[string]func(s *servers, ctx context.Context, o options) error{
+	contended:       (*servers).compareLocks,
+	killing:         (*servers).compareKills,
+	memory:          (*servers).compareMemory,
+	snapshots:       (*servers).compareSnapshots,
+	regions:         (*servers).compareRegions,
+	flushing:        (*servers).compareFlushes,
+	everywhere:      (*servers).compareEverywhere,
+	wan:             (*servers).compareWAN,
+	newKeys:         (*servers).compareNewKeys,
+	aggregating:     (*servers).compareAggregators,
+	ceiling:         (*servers).compareCeilings,
+	shapes:          (*servers).compareShapes,
+	peak:            (*servers).comparePeaks,
+	raftLimit:       (*servers).compareToLimit,
+	largeHash:       hashes.compare,
+	largeAggregator: aggregators.compare,
+	largeSet:        sets.compare,
+	largeSortedSet:  sortedSets.compare,
 }
 
-// entryID returns the id in a reply to XREADGROUP that has one entry of one stream.
-func entryID(reply []byte) string {
-	// Seven lines precede the entry ID: *1, *2, the stream name's length, the name, *1, *2, the ID's length.
-	const before = 7
-	lines := bytes.SplitN(reply, []byte("\r\n"), before+2)
-	if len(lines) <= before {
-		return ""
-	}
-	return string(lines[before])
+// workloadNames returns the names that -work accepts, without [tlsPrefix].
+func workloadNames() []string {
+	return append(slices.Sorted(maps.Keys(workloads)), slices.Sorted(maps.Keys(customWorkloads))...)
 }
 
 func someKey(prefix string) string { return fmt.Sprint(prefix, rand.IntN(keys)) }

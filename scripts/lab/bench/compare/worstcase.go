@@ -17,42 +17,12 @@ import (
 
 // The workloads that measure worst-case latency and memory.
 const (
-	highConcurrency = "crowd"     // SET from many clients; reports the ratio of p99 to p50 latency
-	killing         = "kill"      // longest client stall after kill -9 of the leader
-	memory          = "memory"    // memory per small key, lock and session
-	snapshots       = "snapshots" // the longest SET while snapshots of five million keys are written
+	killing   = "kill"      // longest client stall after kill -9 of the leader
+	memory    = "memory"    // memory per small key, lock and session
+	snapshots = "snapshots" // the longest SET while snapshots of five million keys are written
 )
 
-// customWorkloads are the workloads that print their own kind of table.
-var customWorkloads = map[string]func(s *servers, ctx context.Context, o options) error{
-	contended:       (*servers).compareLocks,
-	highConcurrency: (*servers).compareHighConcurrency,
-	killing:         (*servers).compareKills,
-	memory:          (*servers).compareMemory,
-	snapshots:       (*servers).compareSnapshots,
-	regions:         (*servers).compareRegions,
-	flushing:        (*servers).compareFlushes,
-	everywhere:      (*servers).compareEverywhere,
-	wan:             (*servers).compareWAN,
-	newKeys:         (*servers).compareNewKeys,
-	aggregating:     (*servers).compareAggregators,
-	ceiling:         (*servers).compareCeilings,
-	pipelined:       (*servers).comparePipelines,
-	forwarded:       (*servers).compareForwarding,
-	toEtcd:          (*servers).compareToEtcd,
-	shapes:          (*servers).compareShapes,
-	peak:            (*servers).comparePeaks,
-	moving:          (*servers).compareMoves,
-	idling:          (*servers).compareIdle,
-	raftLimit:       (*servers).compareToLimit,
-	largeHash:       hashes.compare,
-	largeAggregator: aggregators.compare,
-	largeSet:        sets.compare,
-	largeSortedSet:  sortedSets.compare,
-}
-
 const (
-	manyClients  = 500
 	small        = "key:%012d" // format of 16-byte key names; the values have 16 bytes too
 	million      = 1_000_000
 	snapshotKeys = 5_000_000
@@ -61,21 +31,6 @@ const (
 	// snapshotTook is how long to wait for the last snapshot to complete, so that it is counted.
 	snapshotTook = 15 * time.Second
 )
-
-func (s *servers) compareHighConcurrency(ctx context.Context, o options) error {
-	all := s.workers(o, "set")
-	results, err := interleave(ctx, o, all, manyClients)
-	if err != nil {
-		return err
-	}
-	fmt.Printf("| `SET`, %d clients | ops/s | p50 ms | p99 ms | p99 to p50 | CPU µs |\n|---|--:|--:|--:|--:|--:|\n", manyClients)
-	for i, r := range results {
-		fmt.Printf("| %s | %.0f | %s | %s | %.1f | %d |\n",
-			all[i].name, r.perSecond, millis(r.p50), millis(r.p99), float64(r.p99)/float64(r.p50), r.cpu.Microseconds())
-	}
-	fmt.Printf("\n%s\n", costTable("`SET`"+perOperation, costRows(all, results, manyClients), instructionsUncounted()))
-	return nil
-}
 
 // memoryItem is a kind of object whose memory cost is measured.
 type memoryItem struct {
