@@ -2,10 +2,11 @@
 
 // Package exactlyonce checks that each event is stored once, whatever fails. "make updates" runs it.
 //
-// One rig runs three workloads. Each workload has its faults, its checks, and in the directory worker an application
-// in Go and in Python:
+// One rig runs three workloads. Each workload has its faults, its checks, and its role in the worker:
 //
 //	rig          the runner, the clusters, the workers' processes, and the proxy that pauses them
+//	worker       the application, in Go and in Python
+//	pg           runs statements in PostgreSQL
 //	ledger       numbers the events, and finds those that are lost or stored twice
 //	merging      caches, with a fault of a worker at each step of the merge protocol; also for released clients
 //	storing      caches that write to PostgreSQL, with faults of the database and the cluster

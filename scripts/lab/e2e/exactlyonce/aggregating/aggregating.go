@@ -59,7 +59,7 @@ func plan(o rig.Options) (selected []*trial) {
 func runTrials(ctx context.Context, r *rig.Rig) (err error) {
 	l := &lab{servers: map[string]server{}}
 	l.buildOld = sync.OnceValues(func() (*rig.Program, error) { return buildOldWorkers(ctx, r.Dir) })
-	l.program, err = r.Clients.BuildWorker(ctx, "e2e/exactlyonce/aggregating/worker", "-tags=libsqlite3")
+	l.program, err = r.Clients.BuildWorker(ctx)
 	if err != nil {
 		return err
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"phonond/scripts/harness/proctest"
+	"phonond/scripts/lab/e2e/exactlyonce/pg"
 )
 
 const postgresSchema = `CREATE TABLE totals (key text PRIMARY KEY, n bigint, total bigint, writes bigint DEFAULT 1,
@@ -27,24 +28,12 @@ func startPostgres(ctx context.Context) (server, error) {
 
 func (p postgres) url(name string) string { return p.URL(name) }
 
-func (p postgres) connect(ctx context.Context, name string, use func(*pgx.Conn) error) error {
-	conn, err := pgx.Connect(ctx, p.URL(name))
-	if err != nil {
-		return err
-	}
-	defer conn.Close(ctx)
-	return use(conn)
-}
-
 func (p postgres) exec(ctx context.Context, name, statements string) error {
-	return p.connect(ctx, name, func(conn *pgx.Conn) error {
-		_, err := conn.Exec(ctx, statements)
-		return err
-	})
+	return pg.Exec(ctx, p.URL(name), statements)
 }
 
 func (p postgres) query(ctx context.Context, name, statement string) (lines []string, _ error) {
-	err := p.connect(ctx, name, func(conn *pgx.Conn) error {
+	err := pg.With(ctx, p.URL(name), func(conn *pgx.Conn) error {
 		result := conn.PgConn().ExecParams(ctx, statement, nil, nil, nil, nil).Read()
 		for _, row := range result.Rows {
 			lines = append(lines, string(bytes.Join(row, []byte(" "))))

@@ -107,7 +107,7 @@ func buildOldWorkers(ctx context.Context, dir string) (*rig.Program, error) {
 	if err != nil {
 		return nil, err
 	}
-	return old.BuildWorker(ctx, "e2e/aggregating/worker") // where that release has it
+	return old.BuildWorkerIn(ctx, "e2e/aggregating/worker") // where that release has it
 }
 
 // oldWorkersFirst has the workers of an old release create the guard, and store in it.

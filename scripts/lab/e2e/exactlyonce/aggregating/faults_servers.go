@@ -14,6 +14,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"phonond/scripts/harness/proctest"
+	"phonond/scripts/lab/e2e/exactlyonce/pg"
 )
 
 const (
@@ -93,7 +94,7 @@ func (t *trial) slow(ctx context.Context) error {
 
 // hung locks the table, and suspends the process that accepts connections. Only the deadline ends an attempt.
 func (t *trial) hung(ctx context.Context) error {
-	return t.db.postgres().connect(ctx, t.db.name, func(conn *pgx.Conn) error {
+	return pg.With(ctx, t.db.url(), func(conn *pgx.Conn) error {
 		if _, err := conn.Exec(ctx, "BEGIN; LOCK TABLE totals"); err != nil {
 			return err
 		}
@@ -122,7 +123,7 @@ func (t *trial) awaitFailures(ctx context.Context, attempts int64) error {
 
 // lateCommit blocks a COMMIT, which no cancellation interrupts, until the generation has been tried again.
 func (t *trial) lateCommit(ctx context.Context) error {
-	return t.db.postgres().connect(ctx, t.db.name, func(conn *pgx.Conn) error {
+	return pg.With(ctx, t.db.url(), func(conn *pgx.Conn) error {
 		// The guard makes constraints immediate, so its last update defers this one again.
 		if _, err := conn.Exec(ctx, `SELECT pg_advisory_lock(1);
 			CREATE TABLE commits (n int);

@@ -11,7 +11,6 @@ import (
 	"syscall"
 	"time"
 
-	"phonond/scripts/harness/proctest"
 	"phonond/scripts/lab/e2e/exactlyonce/rig"
 )
 
@@ -143,21 +142,14 @@ func deleteNodelist(_ context.Context, in *injection) error {
 
 func killLeader(ctx context.Context, in *injection) error {
 	t := in.trial
-	var leader *proctest.Node
-	if err := t.Await(ctx, func() error {
-		g, err := t.Cluster.Nodes()[0].Group(rig.Region)
-		leader = t.Cluster.Node(g.Leader)
-		if err == nil && leader == nil {
-			err = errors.New("the group has no leader")
-		}
-		return err
-	}); err != nil {
+	ctx, cancel := context.WithTimeout(ctx, t.Timeout)
+	defer cancel()
+	leader, err := t.Cluster.Nodes()[0].Leader(ctx, rig.Region, nil)
+	if err != nil {
 		return err
 	}
 	if err := leader.Kill(); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, t.Timeout)
-	defer cancel()
 	return leader.StartAndWait(ctx)
 }

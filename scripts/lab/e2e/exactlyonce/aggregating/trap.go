@@ -75,11 +75,14 @@ func (w *worker) yields() bool {
 // startProxy starts the proxy through which all processes of the worker reach the nodes.
 func (w *worker) startProxy() (err error) {
 	ctx, cancel := context.WithCancel(context.Background())
-	w.endPauses = cancel
 	w.proxy, err = rig.StartProxy(w.nodes, rig.Hooks{
 		Inspect: func(m rig.Message) func() { return w.inspect(ctx, m) },
 		Drain:   isStep,
 	})
+	if err == nil {
+		w.trial.Cleanup(w.proxy.Close)
+	}
+	w.trial.Cleanup(cancel) // Close waits for the pauses
 	return err
 }
 

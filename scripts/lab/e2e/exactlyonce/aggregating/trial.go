@@ -38,14 +38,13 @@ type trial struct {
 	variant string
 	number  int // its place in the run
 
-	db         database // on the lab's server, unless ownServer is set
-	workers    []*worker
-	started    []*worker // also those of another cluster or release
-	responders []*responder
-	readers    *readers
-	sole       atomic.Pointer[worker] // if it is set, the claims of all other workers wait
-	trap       trap
-	began      time.Time
+	db      database // on the lab's server, unless ownServer is set
+	workers []*worker
+	started []*worker // also those of another cluster or release
+	readers *readers
+	sole    atomic.Pointer[worker] // if it is set, the claims of all other workers wait
+	trap    trap
+	began   time.Time
 	// earlyEnds counts what may end a generation before its interval is over: a worker that leaves, and lost state.
 	earlyEnds int
 
@@ -61,20 +60,12 @@ func (t *trial) run(ctx context.Context, base *rig.Trial) (err error) {
 		if err != nil {
 			return err
 		}
-		defer t.db.server.Close()
+		t.Cleanup(t.db.server.Close)
 	}
 	if err := t.db.create(ctx); err != nil {
 		return err
 	}
 	t.began, t.every = time.Now(), cmp.Or(t.every, defaultInterval)
-	defer func() {
-		for _, w := range t.started {
-			w.close()
-		}
-		for _, r := range t.responders {
-			r.kill()
-		}
-	}()
 	if t.standalone {
 		return t.scenario(t, ctx)
 	}

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -25,7 +24,7 @@ type setup struct {
 	flags   []string
 }
 
-// worker is a process from the directory worker, which is restarted whenever a fault ends it. It adds events until it
+// worker is a process with the role aggregating, which is restarted whenever a fault ends it. It adds events until it
 // gets SIGINT or SIGTERM, and then closes its aggregator. After each flush, it prints how many events of its own it has
 // added.
 type worker struct {
@@ -37,9 +36,8 @@ type worker struct {
 	process *rig.Worker
 	runs    []*run
 
-	proxy     *rig.Proxy
-	endPauses func()
-	session   atomic.Value // the ID in the worker's latest AGG.CLAIM
+	proxy   *rig.Proxy
+	session atomic.Value // the ID in the worker's latest AGG.CLAIM
 }
 
 // run is one process of a worker.
@@ -71,24 +69,28 @@ func (t *trial) startWorkers(s setup) (workers []*worker, err error) {
 
 func (w *worker) String() string { return w.label + w.client }
 
-func (w *worker) command(addrs string, flags ...string) *exec.Cmd {
-	cmd := w.program.Command(w.client)
-	cmd.Args = slices.Concat(cmd.Args, flags, w.flags,
-		[]string{"-addr", addrs, "-name", w.trial.name, "-database", w.db.url(), "-every", fmt.Sprint(w.trial.every.Seconds())})
-	cmd.Stderr = w.log.File
+// command returns the command of a client's worker that connects to addrs.
+func (t *trial) command(s setup, client string, addrs ...string) *exec.Cmd {
+	cmd := s.program.Command(client,
+		"-addr", strings.Join(addrs, ","),
+		"-name", t.name,
+		"-database", s.db.url(),
+		"-every", fmt.Sprint(t.every.Seconds()))
+	cmd.Args = append(cmd.Args, s.flags...)
 	return cmd
 }
 
 func (w *worker) start() (err error) {
 	t := w.trial
 	r := &run{key: fmt.Sprint(w, "-", len(w.runs))}
-	cmd := w.command(w.proxy.Addr(), "-key", r.key)
+	cmd := t.command(w.setup, w.client, w.proxy.Addr())
+	cmd.Args = append(cmd.Args, "-key", r.key)
 	if w.label != oldLabel {
 		r.tally = fmt.Sprint(w.log.File.Name(), ".", len(w.runs))
 		if err := os.WriteFile(r.tally, nil, 0o600); err != nil {
 			return err
 		}
-		cmd.Args = append(cmd.Args, "-tally", r.tally)
+		cmd.Args = append(cmd.Args, "-role", "aggregating", "-tally", r.tally)
 		if t.variant == withStore {
 			cmd.Args = append(cmd.Args, "-callback")
 		}
@@ -99,7 +101,7 @@ func (w *worker) start() (err error) {
 		t.mu.Unlock()
 	}
 	w.runs = append(w.runs, r)
-	w.process, err = rig.StartWorker(cmd, rig.WorkerOptions{Name: r.key, Timeout: t.Timeout, Notice: r.noticeFlush})
+	w.process, err = t.StartWorker(cmd, w.log, r.noticeFlush)
 	return err
 }
 
@@ -147,12 +149,6 @@ func (w *worker) kill() error {
 		return nil
 	}
 	return w.process.Kill()
-}
-
-func (w *worker) close() {
-	w.kill()
-	w.endPauses()
-	w.proxy.Close()
 }
 
 // unread returns what the worker has logged since [trial.markLogsRead].

@@ -66,12 +66,7 @@ func newExperiment(s settings) *experiment {
 }
 
 // prefix returns the string prepended to this experiment's record names to form their keys in the cluster.
-func (c *experiment) prefix() string {
-	if c.client == rig.Go {
-		return c.id + "."
-	}
-	return "phonon_Update." + c.id + "."
-}
+func (c *experiment) prefix() string { return rig.Resource(c.client, c.id, "") }
 
 // issue creates a numbered update (an event) for each record, and returns flattened (record, event) pairs.
 func (c *experiment) issue(records []string) (pairs []string) {

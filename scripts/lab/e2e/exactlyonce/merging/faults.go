@@ -36,7 +36,7 @@ const (
 var (
 	// The clients to which a fault applies. asyncio differs from threaded Python only in cancellation.
 	both     = []string{rig.Go, rig.Python}
-	all      = []string{rig.Go, rig.Python, rig.Asyncio}
+	all      = rig.Clients
 	threaded = []string{rig.Python}
 )
 

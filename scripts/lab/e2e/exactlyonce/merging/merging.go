@@ -64,7 +64,7 @@ func selected(o rig.Options) bool {
 
 // BuildWorker builds the workers that use a version's clients.
 func BuildWorker(ctx context.Context, clients *rig.Version) (*rig.Program, error) {
-	return clients.BuildPortableWorker(ctx, "e2e/exactlyonce/merging/worker")
+	return clients.BuildPortableWorker(ctx, "merging")
 }
 
 func (o Options) run(ctx context.Context, r *rig.Rig) error {

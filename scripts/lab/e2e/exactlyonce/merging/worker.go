@@ -15,7 +15,7 @@ import (
 	"phonond/scripts/lab/e2e/exactlyonce/rig"
 )
 
-// worker is a process from the directory worker, behind its own proxy. It reads these commands, one per line:
+// worker is a process with the role merging, behind its own proxy. It reads these commands, one per line:
 //
 //	set RECORD EVENT ...   add each event to the cache, printing "accepted EVENT" after each
 //	fill RECORD EVENT ...  the same, concurrently
@@ -77,8 +77,9 @@ func (c *experiment) startWorker(ctx context.Context, name string) (_ *worker, e
 func (w *worker) command() *exec.Cmd {
 	c := w.experiment
 	cmd := c.program.Command(c.client,
+		"-role", "merging",
 		"-addr", w.proxy.Addr(),
-		"-cell", c.id,
+		"-name", c.id,
 		"-size", strconv.Itoa(c.size),
 		"-ttl", fmt.Sprint(c.ttl.Seconds()),
 		"-soft", fmt.Sprint(c.soft.Seconds()),

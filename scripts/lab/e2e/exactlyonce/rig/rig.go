@@ -1,9 +1,9 @@
 //go:build unix
 
-// Package rig runs the workloads of package exactlyonce. It knows nothing of caches, aggregators or databases.
+// Package rig runs the workloads of package exactlyonce. It knows nothing of their faults, checks or databases.
 //
 //	rig.go      the options, what a workload is, and the order in which trials run
-//	trial.go    one trial: its line of output, its logs, and waiting for a condition
+//	trial.go    one trial: its line of output, its workers and their logs, and waiting for a condition
 //	cluster.go  starts, rebuilds and recovers clusters
 //	version.go  builds servers and workers from this checkout or from a release
 //	worker.go   a worker's process, and the lines that it reads and prints

@@ -6,6 +6,8 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"os/exec"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -25,9 +27,10 @@ type Trial struct {
 	*Rig
 	Cluster *proctest.Cluster // the shared one, unless the scenario has its own
 
-	mu    sync.Mutex
-	notes []string
-	logs  []*Log
+	mu       sync.Mutex
+	notes    []string
+	logs     []*Log
+	cleanups []func()
 }
 
 // RunTrials runs scenarios, at most parallel at a time, and prints a line for each. The error of a failed trial has
@@ -36,7 +39,6 @@ func (r *Rig) RunTrials(ctx context.Context, parallel int, scenarios []Scenario)
 	return r.Each(len(scenarios), parallel, func(i int) error {
 		s := scenarios[i]
 		t := &Trial{Rig: r, Cluster: r.Shared}
-		defer t.closeLogs()
 		began := time.Now()
 		result := "ok  "
 		err := t.run(ctx, s)
@@ -57,7 +59,30 @@ func (t *Trial) run(ctx context.Context, s Scenario) (err error) {
 		}
 		defer t.Cluster.Close()
 	}
+	defer func() {
+		for _, cleanup := range slices.Backward(t.cleanups) {
+			cleanup()
+		}
+	}()
 	return s.Run(ctx, t)
+}
+
+// Cleanup registers a function for the end of the trial. The last one registered is called first.
+func (t *Trial) Cleanup(f func()) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.cleanups = append(t.cleanups, f)
+}
+
+// StartWorker starts a process of the log's worker, and kills it at the end of the trial. For notice, see
+// [WorkerOptions].
+func (t *Trial) StartWorker(cmd *exec.Cmd, log *Log, notice func(line string) bool) (*Worker, error) {
+	cmd.Stderr = log.File
+	w, err := StartWorker(cmd, WorkerOptions{Name: log.worker, Timeout: t.Timeout, Notice: notice})
+	if err == nil {
+		t.Cleanup(func() { w.Kill() })
+	}
+	return w, err
 }
 
 // Notef adds a measurement to the trial's line of output.
@@ -84,6 +109,7 @@ func (t *Trial) NewLog(worker string) (*Log, error) {
 	if err != nil {
 		return nil, err
 	}
+	t.Cleanup(func() { file.Close() })
 	l := &Log{File: file, worker: worker}
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -106,10 +132,4 @@ func (t *Trial) logTails() string {
 		}
 	}
 	return b.String()
-}
-
-func (t *Trial) closeLogs() {
-	for _, l := range t.logs {
-		l.File.Close()
-	}
 }

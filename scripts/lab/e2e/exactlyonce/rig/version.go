@@ -23,6 +23,14 @@ const (
 // Clients lists them.
 var Clients = []string{Go, Python, Asyncio}
 
+// Resource returns the cluster's name for a key that a client's worker caches in a collection.
+func Resource(client, collection, key string) string {
+	if client == Go {
+		return collection + "." + key
+	}
+	return "phonon_Update." + collection + "." + key
+}
+
 // Version is a source tree of phonond, and the binaries built from it.
 type Version struct {
 	source   string // root directory of the source tree
@@ -59,33 +67,41 @@ func (v *Version) BuildServer(ctx context.Context) (string, error) {
 	return program, proctest.BuildFrom(ctx, v.source, "./cmd/phonond", program)
 }
 
-// lab is the directory of the lab's module in a source tree.
-const lab = "scripts/lab"
+const (
+	lab       = "scripts/lab"            // the directory of the lab's module in a source tree
+	workerDir = "e2e/exactlyonce/worker" // in the lab
+)
 
-// Program is a workload's worker: a Go program, and a worker.py that takes the flag -client.
+// Program is the worker: a Go program, and a worker.py that takes the flag -client.
 type Program struct {
 	binary, script string
 	pythonPath     string
 	bytecode       string // the directory for Python's cache, which must not litter a source tree
 }
 
-// BuildWorker builds the version's own worker in dir, a directory of the lab. flags are build flags.
-func (v *Version) BuildWorker(ctx context.Context, dir string, flags ...string) (*Program, error) {
-	p := v.program(v.source, dir)
+// BuildWorker builds the version's own worker.
+func (v *Version) BuildWorker(ctx context.Context) (*Program, error) {
+	return v.BuildWorkerIn(ctx, workerDir, "-tags=libsqlite3")
+}
+
+// BuildWorkerIn is for a release that has its worker in another directory of the lab. flags are build flags.
+func (v *Version) BuildWorkerIn(ctx context.Context, dir string, flags ...string) (*Program, error) {
+	p := v.program("worker", filepath.Join(v.source, lab, dir))
 	return p, proctest.BuildFrom(ctx, filepath.Join(v.source, lab), "./"+dir, p.binary, flags...)
 }
 
-// BuildPortableWorker builds this checkout's worker in dir with the version's clients. The worker must be a single
-// main.go that needs only the product's module.
-func (v *Version) BuildPortableWorker(ctx context.Context, dir string) (*Program, error) {
-	p := v.program(v.checkout, dir)
-	return p, proctest.BuildFrom(ctx, v.source, filepath.Join(v.checkout, lab, dir, "main.go"), p.binary)
+// BuildPortableWorker builds one role of this checkout's worker with the version's clients. The role's file must need
+// only main.go and the product's module.
+func (v *Version) BuildPortableWorker(ctx context.Context, role string) (*Program, error) {
+	dir := filepath.Join(v.checkout, lab, workerDir)
+	p := v.program("worker-"+role, dir)
+	return p, proctest.BuildFrom(ctx, v.source, filepath.Join(dir, role+".go"), p.binary, filepath.Join(dir, "main.go"))
 }
 
-func (v *Version) program(root, dir string) *Program {
+func (v *Version) program(name, dir string) *Program {
 	return &Program{
-		binary:     filepath.Join(v.dir, strings.ReplaceAll(dir, "/", "-")),
-		script:     filepath.Join(root, lab, dir, "worker.py"),
+		binary:     filepath.Join(v.dir, name),
+		script:     filepath.Join(dir, "worker.py"),
 		pythonPath: filepath.Join(v.source, "client/python"),
 		bytecode:   filepath.Join(v.dir, "pycache"),
 	}

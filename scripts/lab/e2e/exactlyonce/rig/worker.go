@@ -124,6 +124,9 @@ func (w *Worker) Ask(ctx context.Context, words ...string) (string, error) {
 // CloseInput ends the worker's input.
 func (w *Worker) CloseInput() error { return w.stdin.Close() }
 
+// String returns the worker's name.
+func (w *Worker) String() string { return w.opts.Name }
+
 // Pid returns the process ID.
 func (w *Worker) Pid() int { return w.process.Pid() }
 

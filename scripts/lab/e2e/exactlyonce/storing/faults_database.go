@@ -13,6 +13,7 @@ import (
 
 	"phonond/scripts/harness/proctest"
 	"phonond/scripts/lab/e2e/exactlyonce/ledger"
+	"phonond/scripts/lab/e2e/exactlyonce/pg"
 )
 
 const (
@@ -91,7 +92,7 @@ func (t *trial) outage(ctx context.Context) error {
 		most = max(most, u.bytes)
 		if u.bytes > limit {
 			err = errors.Join(err, fmt.Errorf("%s has grown by %d bytes with %d new records, want at most %d",
-				w.name, u.bytes, keys, limit))
+				w, u.bytes, keys, limit))
 		}
 	}
 	if grown != nil {
@@ -151,7 +152,7 @@ func (t *trial) hung(ctx context.Context) error {
 		for w, u := range grown {
 			most = max(most, u.threads)
 			if u.threads > threadSlack {
-				return fmt.Errorf("%s has %d more threads than earlier", w.name, u.threads)
+				return fmt.Errorf("%s has %d more threads than earlier", w, u.threads)
 			}
 		}
 		if grown != nil {
@@ -183,7 +184,7 @@ func (t *trial) awaitFailedAttempt(ctx context.Context, f *fleet) error {
 
 // lateCommit blocks a COMMIT, which no cancellation interrupts, until the record is being executed again.
 func (t *trial) lateCommit(ctx context.Context) error {
-	return t.withDatabase(ctx, t.name, func(conn *pgx.Conn) error {
+	return pg.With(ctx, t.databaseURL(), func(conn *pgx.Conn) error {
 		if _, err := conn.Exec(ctx, `SELECT pg_advisory_lock(1);
 			CREATE FUNCTION block() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN LOOP
 				BEGIN PERFORM pg_advisory_xact_lock_shared(1); RETURN NULL; EXCEPTION WHEN query_canceled THEN END;
@@ -258,11 +259,11 @@ func (t *trial) backlog(ctx context.Context) error {
 		t.Notef("%s: %d commands and %d KB for %d generations in %.0f s",
 			w.fleet.client, commands, bytes>>10, generations, time.Since(began).Seconds())
 		if commands > commandsEach*generations || bytes > bytesEach*generations {
-			return fmt.Errorf("%s exceeds %d commands or %d bytes per generation", w.name, commandsEach, bytesEach)
+			return fmt.Errorf("%s exceeds %d commands or %d bytes per generation", w, commandsEach, bytesEach)
 		}
 		left, err := t.Call("REF.INSPECT", w.fleet.resource("key"))
 		if err == nil && len(left.Elems) > 0 {
-			err = fmt.Errorf("the flush of %s has succeeded, but left %s", w.name, describe(left.Elems[0]))
+			err = fmt.Errorf("the flush of %s has succeeded, but left %s", w, describe(left.Elems[0]))
 		}
 		return err
 	})

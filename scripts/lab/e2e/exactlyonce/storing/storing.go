@@ -77,7 +77,7 @@ func run(ctx context.Context, r *rig.Rig) error {
 }
 
 func startLab(ctx context.Context, r *rig.Rig) (*lab, error) {
-	program, err := r.Clients.BuildWorker(ctx, "e2e/exactlyonce/storing/worker")
+	program, err := r.Clients.BuildWorker(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -38,12 +38,7 @@ type fleet struct {
 }
 
 // resource returns the cluster's name for a key.
-func (f *fleet) resource(key string) string {
-	if f.client == rig.Go {
-		return f.collection + "." + key
-	}
-	return "phonon_Update." + f.collection + "." + key
-}
+func (f *fleet) resource(key string) string { return rig.Resource(f.client, f.collection, key) }
 
 func (t *trial) run(ctx context.Context, base *rig.Trial) (err error) {
 	t.Trial = base
@@ -56,16 +51,11 @@ func (t *trial) run(ctx context.Context, base *rig.Trial) (err error) {
 		if err != nil {
 			return err
 		}
-		defer t.postgres.Close()
+		t.Cleanup(t.postgres.Close)
 	}
 	if err := t.createDatabase(starting); err != nil {
 		return err
 	}
-	defer func() {
-		for _, w := range t.workers() {
-			w.close()
-		}
-	}()
 	for _, client := range t.clients {
 		f := &fleet{client: client, collection: t.name + "-" + client}
 		t.fleets = append(t.fleets, f)
@@ -75,7 +65,7 @@ func (t *trial) run(ctx context.Context, base *rig.Trial) (err error) {
 			}
 		}
 	}
-	if err := t.eachWorker(func(w *worker) error { return w.awaitStart(ctx) }); err != nil {
+	if err := t.eachWorker(func(w *worker) error { return w.awaitReply(ctx, "start", "ok") }); err != nil {
 		return err
 	}
 	if err := t.scenario(t, ctx); err != nil {
@@ -159,10 +149,10 @@ func (t *trial) awaitStored(ctx context.Context) error {
 }
 
 // records returns the rows of REF.RECORDS for the trial's keys.
-func (t *trial) records(options ...string) (records []resp.Value, err error) {
+func (t *trial) records() (records []resp.Value, err error) {
 	for _, f := range t.fleets {
 		if t.jobs {
-			reply, err := t.Call(append([]string{"REF.RECORDS", "PREFIX", f.resource("")}, options...)...)
+			reply, err := t.Call("REF.RECORDS", "PREFIX", f.resource(""))
 			if err != nil {
 				return nil, err
 			}

@@ -14,7 +14,7 @@ import (
 	"phonond/scripts/lab/e2e/exactlyonce/rig"
 )
 
-// worker is a process from the directory worker. It reads these commands, one per line:
+// worker is a process with the role storing. It reads these commands, one per line:
 //
 //	set KEY EVENT ...   add each event to the cache
 //	merge               flush without waiting for the database
@@ -28,7 +28,6 @@ type worker struct {
 	*rig.Worker
 	trial  *trial
 	fleet  *fleet
-	name   string
 	cached []string // events added since the last flush
 
 	// If the trial is metered:
@@ -37,8 +36,8 @@ type worker struct {
 }
 
 func (t *trial) startWorker(f *fleet, flags string) error {
-	w := &worker{trial: t, fleet: f, name: fmt.Sprint(f.client, "-", len(f.workers))}
-	log, err := t.NewLog(w.name)
+	w := &worker{trial: t, fleet: f}
+	log, err := t.NewLog(fmt.Sprint(f.client, "-", len(f.workers)))
 	if err != nil {
 		return err
 	}
@@ -50,16 +49,17 @@ func (t *trial) startWorker(f *fleet, flags string) error {
 		if err != nil {
 			return err
 		}
+		t.Cleanup(w.proxy.Close)
 		addrs = []string{w.proxy.Addr()}
 	}
 	cmd := t.program.Command(f.client,
-		"-addrs", strings.Join(addrs, ","),
-		"-collection", f.collection,
-		"-database", t.postgres.URL(t.name))
+		"-role", "storing",
+		"-addr", strings.Join(addrs, ","),
+		"-name", f.collection,
+		"-database", t.databaseURL()+"&application_name="+f.collection)
 	cmd.Args = append(cmd.Args, strings.Fields(flags)...)
-	cmd.Stderr = log.File
 	f.workers = append(f.workers, w)
-	w.Worker, err = rig.StartWorker(cmd, rig.WorkerOptions{Name: w.name, Timeout: t.Timeout, Notice: w.noticeAttempts})
+	w.Worker, err = t.StartWorker(cmd, log, w.noticeAttempts)
 	return err
 }
 
@@ -82,19 +82,16 @@ func (w *worker) noticeAttempts(line string) bool {
 	return true
 }
 
-func (w *worker) awaitStart(ctx context.Context) error {
-	reply, err := w.Reply(ctx, "start")
-	if err == nil && reply != "ok" {
-		err = fmt.Errorf("%s started with %.300q", w.name, reply)
-	}
-	return err
+// expect sends a command, and fails unless the reply starts with want.
+func (w *worker) expect(ctx context.Context, command, want string) error {
+	w.Send(command)
+	return w.awaitReply(ctx, command, want)
 }
 
-// expect fails unless the reply to a command starts with want.
-func (w *worker) expect(ctx context.Context, command, want string) error {
-	reply, err := w.Ask(ctx, command)
+func (w *worker) awaitReply(ctx context.Context, command, want string) error {
+	reply, err := w.Reply(ctx, command)
 	if err == nil && !strings.HasPrefix(reply, want) {
-		err = fmt.Errorf("%s replied to %.40q with %.300q, want %q", w.name, command, reply, want)
+		err = fmt.Errorf("%s replied to %.40q with %.300q, want %q", w, command, reply, want)
 	}
 	return err
 }
@@ -141,7 +138,7 @@ func (w *worker) hold(ctx context.Context, key string) error {
 	return w.trial.Await(ctx, func() error {
 		n, err := w.trial.Call("REF.COUNT", w.fleet.resource(key))
 		if err == nil && n.Int == 0 {
-			err = fmt.Errorf("%s has no reference to %s", w.name, key)
+			err = fmt.Errorf("%s has no reference to %s", w, key)
 		}
 		return err
 	})
@@ -162,13 +159,4 @@ func (w *worker) quit(ctx context.Context) error {
 		return errors.New("the scenario has left events in a cache")
 	}
 	return w.must(ctx, "quit")
-}
-
-func (w *worker) close() {
-	if w.Worker != nil {
-		w.Kill()
-	}
-	if w.proxy != nil {
-		w.proxy.Close()
-	}
 }

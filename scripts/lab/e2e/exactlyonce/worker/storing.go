@@ -1,22 +1,16 @@
-// Command worker collects events in a cache of the Go client, and stores them in PostgreSQL. Package storing
-// starts it and documents its protocol.
 package main
 
 import (
-	"bufio"
 	"context"
 	"database/sql"
 	"errors"
 	"flag"
 	"fmt"
 	"log"
-	"os"
 	"runtime"
 	"slices"
 	"strings"
-	"time"
 
-	_ "github.com/jackc/pgx/v5/stdlib"
 	"github.com/redis/go-redis/v9"
 
 	"phonond/client"
@@ -24,14 +18,12 @@ import (
 )
 
 var (
-	addrs          = flag.String("addrs", "", "the nodes")
-	collection     = flag.String("collection", "", "the name that distinguishes these records from others")
-	database       = flag.String("database", "", "the URL of PostgreSQL")
-	hard           = flag.Float64("hard", 3600, "the hard timeout, in seconds")
 	executeTimeout = flag.Float64("execute-timeout", 60, "the deadline of an execution, in seconds")
 	padding        = flag.Int("padding", 0, "bytes to add to each record")
 	clicks         = flag.Bool("clicks", false, "put every other event into a second field")
 )
+
+func init() { roles["storing"] = runStorer }
 
 // record is implemented by the record types of two releases of a program.
 type record[T any] interface {
@@ -77,73 +69,50 @@ func (r newRecord) merge(from newRecord) newRecord {
 
 func (r newRecord) all() []string { return slices.Concat(r.Events, r.Clicks) }
 
-type worker[T record[T]] struct {
+// storer collects events in a cache, and stores them in PostgreSQL.
+type storer[T record[T]] struct {
 	c     *client.Client
 	db    *sql.DB
 	p     *client.Process
 	cache *client.Cache[T]
 }
 
-func main() {
-	flag.Parse()
-	c, err := client.New(client.Config{Addrs: strings.Split(*addrs, ",")})
-	if err != nil {
-		log.Fatal(err)
-	}
-	db, err := sql.Open("pgx", *database+"&application_name="+*collection)
-	if err != nil {
-		log.Fatal(err)
-	}
+func runStorer(ctx context.Context, c *client.Client) {
+	db, err := openDatabase()
+	check(err)
 	if *clicks {
-		(&worker[newRecord]{c: c, db: db}).serve(context.Background())
+		(&storer[newRecord]{c: c, db: db}).serve(ctx)
 	} else {
-		(&worker[oldRecord]{c: c, db: db}).serve(context.Background())
-	}
-}
-
-func seconds(s float64) time.Duration { return time.Duration(s * float64(time.Second)) }
-
-// retry calls f until it succeeds.
-func retry(f func() error) {
-	for err := f(); err != nil; err = f() {
-		log.Print(err)
-		time.Sleep(100 * time.Millisecond)
+		(&storer[oldRecord]{c: c, db: db}).serve(ctx)
 	}
 }
 
 // open starts a process and a cache, and moves the updates of the previous cache to it, as the manual describes.
-func (w *worker[T]) open(ctx context.Context) {
-	retry(func() (err error) {
-		w.p, err = w.c.OpenProcess(ctx, client.ProcessOptions{TTL: 10 * time.Second})
-		return err
-	})
+func (w *storer[T]) open(ctx context.Context) {
 	old := w.cache
-	cache, err := client.NewCache(w.p, client.Update[T]{Merge: T.merge, ExecuteBatch: w.store}, client.CacheOptions{
-		Prefix:               *collection + ".",
+	w.p, w.cache = openCache(w.c, client.Update[T]{Merge: T.merge, ExecuteBatch: w.store}, client.CacheOptions{
 		Type:                 "events",
-		Soft:                 time.Hour,
-		Hard:                 seconds(*hard),
 		BackgroundReferences: true,
 		BatchSize:            20,
 		ExecuteTimeout:       seconds(*executeTimeout),
 	})
-	if err != nil {
-		log.Fatal(err)
-	}
-	w.cache = cache
 	if old == nil {
 		return
 	}
 	for key, update := range old.All() {
-		retry(func() error { return w.do(ctx, func() error { return w.cache.Set(ctx, key, update) }) })
+		w.set(ctx, key, update)
 	}
 	for key, update := range old.Unknown() {
 		log.Fatalf("the outcome of %v in %s is unknown", update.all(), key)
 	}
 }
 
+func (w *storer[T]) set(ctx context.Context, key string, update T) {
+	retry(ctx, func() error { return w.do(ctx, func() error { return w.cache.Set(ctx, key, update) }) })
+}
+
 // do calls f, and again with a new process if the session is lost.
-func (w *worker[T]) do(ctx context.Context, f func() error) error {
+func (w *storer[T]) do(ctx context.Context, f func() error) error {
 	for {
 		if err := f(); err == nil || w.p.Err() == nil {
 			return err
@@ -152,7 +121,7 @@ func (w *worker[T]) do(ctx context.Context, f func() error) error {
 	}
 }
 
-func (w *worker[T]) store(ctx context.Context, records []client.Record[T]) error {
+func (w *storer[T]) store(ctx context.Context, records []client.Record[T]) error {
 	line := []any{"try"}
 	for _, r := range records {
 		line = append(line, r.Resource, r.Generation)
@@ -169,19 +138,17 @@ func (w *worker[T]) store(ctx context.Context, records []client.Record[T]) error
 	return err
 }
 
-func (w *worker[T]) serve(ctx context.Context) {
+func (w *storer[T]) serve(ctx context.Context) {
 	w.open(ctx)
 	fmt.Println("ok")
 	events := 0
-	for in := bufio.NewScanner(os.Stdin); in.Scan(); {
-		switch words := strings.Fields(in.Text()); words[0] {
+	for words := range input {
+		switch words[0] {
 		case "set":
 			for pair := range slices.Chunk(words[1:], 2) {
 				var empty T
 				events++
-				retry(func() error {
-					return w.do(ctx, func() error { return w.cache.Set(ctx, pair[0], empty.with(pair[1], events)) })
-				})
+				w.set(ctx, pair[0], empty.with(pair[1], events))
 			}
 			reply(nil)
 		case "merge":

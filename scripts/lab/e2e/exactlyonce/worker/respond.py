@@ -4,12 +4,11 @@ import asyncio
 import sys
 from datetime import datetime
 from decimal import Decimal
-from typing import Any, Callable, Dict, List
+from typing import Any, Dict, List
 from uuid import UUID
 
-from configuration import create, options
-
-Run = Callable[[Any], Any]  # returns the result of a call, which it awaits if the API is that of asyncio
+from aggregating import create
+from common import Run, on_this_loop, options, say
 
 
 def read(totals: Any, run: Run, words: List[str]) -> str:
@@ -41,13 +40,12 @@ def respond(aggregator: Any, run: Run) -> None:
             reply = answer(aggregator, run, line.split())
         except Exception as error:  # also a driver's; the trial judges whether the call may fail
             reply = f"error {error!r}"
-        print(reply, flush=True)
+        say(reply)
 
 
 async def respond_async() -> None:
-    loop = asyncio.get_running_loop()
     async with create_for_role() as aggregator:
-        await asyncio.to_thread(respond, aggregator, lambda call: asyncio.run_coroutine_threadsafe(call, loop).result())
+        await asyncio.to_thread(respond, aggregator, on_this_loop())
 
 
 def main() -> None:

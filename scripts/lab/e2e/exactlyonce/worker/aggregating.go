@@ -1,5 +1,3 @@
-// Command worker adds numbered events to an aggregator of the Go client, and stores it, or answers requests.
-// Package aggregating starts it and documents what it does.
 package main
 
 import (
@@ -11,30 +9,22 @@ import (
 	"log"
 	"os"
 	"os/signal"
-	"path"
 	"strconv"
-	"strings"
 	"syscall"
 	"time"
-
-	_ "github.com/go-sql-driver/mysql"
-	_ "github.com/jackc/pgx/v5/stdlib"
 
 	"phonond/client"
 )
 
 var (
-	addr     = flag.String("addr", "", "nodes, separated by commas")
-	role     = flag.String("role", "work", "work, or read or meter, which answer requests")
-	stores   = flag.Bool("stores", false, "a meter stores")
 	callback = flag.Bool("callback", false, "use Store instead of Table")
 	tally    = flag.String("tally", "", "a file whose size counts this process's own events")
-	name     = flag.String("name", "", "the aggregator")
 	key      = flag.String("key", "", "the key of this process's own events")
-	database = flag.String("database", "", "the URL of PostgreSQL, mysql:SOCKET/NAME or sqlite:PATH")
 	every    = flag.Float64("every", 1, "the interval, in seconds")
 	events   = flag.Int("events", 30, "how many events of the source to add before each flush")
 )
+
+func init() { roles["aggregating"] = runAdder }
 
 const (
 	source, sourceKeys = "log", 50
@@ -46,7 +36,7 @@ type sums struct {
 	Total int64 `aggregate:"total,sum"`
 }
 
-func store(ctx context.Context, tx *sql.Tx, rows []client.Row[string, sums]) error {
+func upsert(ctx context.Context, tx *sql.Tx, rows []client.Row[string, sums]) error {
 	var keys []string
 	var n, total []int64
 	for _, r := range rows {
@@ -59,29 +49,14 @@ func store(ctx context.Context, tx *sql.Tx, rows []client.Row[string, sums]) err
 	return err
 }
 
-func check(err error) {
-	if err != nil {
-		log.Fatal(err)
-	}
-}
-
-func openDatabase() (*sql.DB, error) {
-	switch scheme, rest, _ := strings.Cut(*database, ":"); scheme {
-	case "mysql":
-		return sql.Open("mysql", "unix("+path.Dir(rest)+")/"+path.Base(rest))
-	case "sqlite":
-		return sql.Open("sqlite3", rest)
-	}
-	return sql.Open("pgx", *database)
-}
-
-// open completes the options with what all roles share.
-func open[K comparable, V any](ctx context.Context, o client.AggregatorOptions[K, V]) *client.Aggregator[K, V] {
-	c, err := client.New(client.Config{Addrs: strings.Split(*addr, ",")})
-	check(err)
+// openAggregator completes the options from the flags.
+func openAggregator[K comparable, V any](
+	ctx context.Context, c *client.Client, o client.AggregatorOptions[K, V],
+) *client.Aggregator[K, V] {
+	var err error
 	o.DB, err = openDatabase()
 	check(err)
-	o.Every = time.Duration(*every * float64(time.Second))
+	o.Every = seconds(*every)
 	o.StoreTimeout = 2 * time.Second
 	o.TTL = time.Second
 	a, err := client.NewAggregator(ctx, c, *name, o)
@@ -89,21 +64,16 @@ func open[K comparable, V any](ctx context.Context, o client.AggregatorOptions[K
 	return a
 }
 
-func main() {
-	flag.Parse()
-	map[string]func(context.Context){"work": work, "read": read, "meter": meter}[*role](context.Background())
-}
-
-func work(ctx context.Context) {
+func runAdder(ctx context.Context, c *client.Client) {
 	ctx, stop := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	signal.Ignore(syscall.SIGUSR1)
 	o := client.AggregatorOptions[string, sums]{Table: "totals", Key: []string{"key"}}
 	if *callback {
-		o = client.AggregatorOptions[string, sums]{Store: store}
+		o = client.AggregatorOptions[string, sums]{Store: upsert}
 	}
-	totals := open(ctx, o)
-	w := &worker{totals: totals, position: -1}
+	totals := openAggregator(ctx, c, o)
+	w := &adder{totals: totals, position: -1}
 	for ctx.Err() == nil {
 		if err := w.round(ctx); err != nil {
 			log.Print(err)
@@ -116,12 +86,13 @@ func work(ctx context.Context) {
 	fmt.Println(w.own)
 }
 
-type worker struct {
+// adder adds events of its own and of the source to an aggregator, and stores it.
+type adder struct {
 	totals        *client.Aggregator[string, sums]
 	position, own int64 // position is -1 if it is unknown
 }
 
-func (w *worker) round(ctx context.Context) error {
+func (w *adder) round(ctx context.Context) error {
 	check(os.Truncate(*tally, w.own+1))
 	if err := w.totals.Add(ctx, *key, sums{N: 1, Total: w.own + 1}); err != nil {
 		return err
@@ -140,7 +111,7 @@ func (w *worker) round(ctx context.Context) error {
 	return err
 }
 
-func (w *worker) read(ctx context.Context) error {
+func (w *adder) read(ctx context.Context) error {
 	if w.position < 0 {
 		at, err := w.totals.Position(ctx, source)
 		if err != nil {

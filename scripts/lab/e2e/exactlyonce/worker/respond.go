@@ -1,21 +1,27 @@
 package main
 
 import (
-	"bufio"
 	"context"
 	"encoding/hex"
+	"flag"
 	"fmt"
-	"os"
 	"strings"
 	"time"
 
 	"phonond/client"
 )
 
+var stores = flag.Bool("stores", false, "a meter stores")
+
+func init() {
+	roles["read"] = read
+	roles["meter"] = meter
+}
+
 // respond answers each line of the standard input with a line.
 func respond(answer func(words []string) (string, error)) {
-	for in := bufio.NewScanner(os.Stdin); in.Scan(); {
-		reply, err := answer(strings.Fields(in.Text()))
+	for words := range input {
+		reply, err := answer(words)
 		if err != nil {
 			reply = fmt.Sprintf("error %q", err)
 		}
@@ -24,8 +30,8 @@ func respond(answer func(words []string) (string, error)) {
 }
 
 // read answers a key with its sums.
-func read(ctx context.Context) {
-	totals := open(ctx, client.AggregatorOptions[string, sums]{Table: "totals", Key: []string{"key"}, NoStore: true})
+func read(ctx context.Context, c *client.Client) {
+	totals := openAggregator(ctx, c, client.AggregatorOptions[string, sums]{Table: "totals", Key: []string{"key"}, NoStore: true})
 	respond(func(words []string) (string, error) {
 		total, _, err := totals.Get(ctx, words[0])
 		return fmt.Sprint(total.N, total.Total), err
@@ -53,8 +59,8 @@ func parseTime(text string) time.Time {
 }
 
 // meter answers a customer and an hour with their usage. If a cost and a time follow, it adds and flushes a call instead.
-func meter(ctx context.Context) {
-	meters := open(ctx, client.AggregatorOptions[customerHour, usage]{Table: "meters", NoStore: !*stores})
+func meter(ctx context.Context, c *client.Client) {
+	meters := openAggregator(ctx, c, client.AggregatorOptions[customerHour, usage]{Table: "meters", NoStore: !*stores})
 	respond(func(words []string) (string, error) {
 		customer, err := hex.DecodeString(strings.ReplaceAll(words[0], "-", ""))
 		check(err)

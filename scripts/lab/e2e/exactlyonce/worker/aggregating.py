@@ -1,7 +1,4 @@
-"""Adds numbered events to an aggregator of the Python package, and stores it, or answers requests.
-
-The Go package aggregating starts it and documents what it does.
-"""
+"""Adds numbered events to an aggregator, and stores it."""
 
 import asyncio
 import logging
@@ -10,17 +7,44 @@ import signal
 import sys
 import time
 from contextlib import suppress
+from importlib import import_module
 from typing import Any, Callable, Dict, List, Optional
 
 import phonond
+import phonond.asyncio
 
-import respond
-from configuration import create, options
+from common import Run, on_this_loop, options, say
 
 SOURCE, SOURCE_KEYS = "log", 50
 PAUSE = 0.1
 UPSERT = """INSERT INTO totals SELECT *, 1 FROM unnest(%s::text[], %s::bigint[], %s::bigint[]) ON CONFLICT (key)
 DO UPDATE SET n = totals.n + excluded.n, total = totals.total + excluded.total, writes = totals.writes + 1"""
+
+
+def connector() -> Callable[[], Any]:
+    """Imports only the driver that it needs, because workers are restarted often."""
+    scheme, _, path = options.database.partition(":")
+    blocking = options.client == "python"
+    if scheme == "mysql":
+        driver = import_module("pymysql")
+        socket, _, name = path.rpartition("/")
+        return lambda: driver.connect(unix_socket=socket, database=name)
+    if scheme == "sqlite":
+        driver = import_module("sqlite3" if blocking else "aiosqlite")
+        return lambda: driver.connect(path)
+    if blocking:
+        connect = import_module("psycopg").connect
+    elif options.callback:
+        connect = import_module("psycopg").AsyncConnection.connect
+    else:
+        connect = import_module("asyncpg").connect
+    return lambda: connect(options.database)
+
+
+def create(fields: Dict[str, str], **destination: Any) -> Any:
+    kind = phonond.Aggregator if options.client == "python" else phonond.asyncio.Aggregator
+    return kind(options.name, fields, connect=connector(), every=options.every, store_timeout=2, ttl=1,
+                client=phonond.Client(options.addr), **destination)
 
 
 def store(cursor: Any, rows: List[Dict[str, Any]]) -> Any:
@@ -33,9 +57,7 @@ def create_totals() -> Any:
 
 
 class Worker:
-    """run returns the result of a call, which it awaits if the API is that of asyncio."""
-
-    def __init__(self, totals: Any, run: Callable[[Any], Any]) -> None:
+    def __init__(self, totals: Any, run: Run) -> None:
         self.totals, self.run = totals, run
         self.position: Optional[int] = None
         self.own = 0
@@ -59,11 +81,7 @@ class Worker:
         except phonond.SourceLostError:
             self.position = None
             self.run(self.totals.flush())
-        self.report()
-
-    def report(self) -> None:
-        """Prints the number of flushed events in one write, which a KeyboardInterrupt cannot part from its newline."""
-        os.write(1, b"%d\n" % self.own)
+        say(self.own)
 
     def read(self) -> None:
         if self.position is None:
@@ -89,24 +107,23 @@ def run_blocking() -> None:
         worker.work()
     with suppress(phonond.SourceLostError):
         totals.close()
-    worker.report()
+    say(worker.own)
 
 
 async def run_async() -> None:
     totals, loop = create_totals(), asyncio.get_running_loop()
-    worker = Worker(totals, lambda call: asyncio.run_coroutine_threadsafe(call, loop).result())
+    worker = Worker(totals, on_this_loop())
     loop.add_signal_handler(signal.SIGUSR1, lambda: None)
     for number in signal.SIGINT, signal.SIGTERM:
         loop.add_signal_handler(number, setattr, worker, "stopped", True)
     with suppress(phonond.SourceLostError):
         async with totals:
             await asyncio.to_thread(worker.work)
-    worker.report()
+    say(worker.own)
 
 
-if options.role != "work":
-    respond.main()
-elif options.client == "asyncio":
-    asyncio.run(run_async())
-else:
-    run_blocking()
+def main() -> None:
+    if options.client == "asyncio":
+        asyncio.run(run_async())
+    else:
+        run_blocking()

@@ -1,17 +1,10 @@
-"""Collects events in a cache of the Python package, and stores them in PostgreSQL.
+"""Collects events in a cache, and stores them in PostgreSQL."""
 
-The Go package storing starts it and documents its protocol.
-"""
-
-import argparse
 import asyncio
 import gc
 import itertools
-import logging
-import os
 import sys
 import threading
-import time
 import tracemalloc
 from contextlib import closing
 from typing import Any, Callable, Dict, List, Sequence, Tuple
@@ -22,28 +15,13 @@ import psycopg
 from phonond import sqlguard
 from phonond._internal.jobs import scheduler
 
-parser = argparse.ArgumentParser(description=__doc__)
-parser.add_argument("-client", choices=["python", "asyncio"])
-parser.add_argument("-addrs", help="the nodes")
-parser.add_argument("-collection", help="the name that distinguishes these records from others")
-parser.add_argument("-database", help="the URL of PostgreSQL")
-parser.add_argument("-hard", type=float, default=3600, help="the hard timeout, in seconds")
-parser.add_argument("-execute-timeout", type=float, default=60, help="the deadline of an execution, in seconds")
-parser.add_argument("-padding", type=int, default=0, help="bytes to add to each record")
-parser.add_argument("-clicks", action="store_true", help="put every other event into a second field")
-options = parser.parse_args()
+from common import Run, on_this_loop, options, pairs, retry, say
 
 INSERT = "INSERT INTO events (resource, event) SELECT %s, unnest(%s::text[])"
-URL = f"{options.database}&application_name={options.collection}"
 events = itertools.count()
 
 if options.padding:  # a process keeps the updates of this many unstored records; a trial never reaches the default
     scheduler.MAX_JOBS = 20
-
-
-def say(*words: object) -> None:
-    """Writes a line with one system call, so that no thread can split it."""
-    os.write(1, (" ".join(map(str, words)) + "\n").encode())
 
 
 class Events(phonond.Update):
@@ -75,25 +53,25 @@ def announce(updates: Sequence[Events]) -> None:
 
 
 class BlockingEvents(Events):
-    phonond_type = options.collection
+    phonond_type = options.name
 
     @classmethod
     def execute_batch(cls, updates: Sequence[Events]) -> None:
         announce(updates)
         try:
-            with closing(psycopg.connect(URL)) as db:
+            with closing(psycopg.connect(options.database)) as db:
                 sqlguard.store(db, updates, write)
         except psycopg.IntegrityError as error:
             raise phonond.PermanentError(str(error)) from error
 
 
 class AsyncEvents(Events):
-    phonond_type = options.collection
+    phonond_type = options.name
 
     @classmethod
     async def execute_batch(cls, updates: Sequence[Events]) -> None:
         announce(updates)
-        db = await psycopg.AsyncConnection.connect(URL)
+        db = await psycopg.AsyncConnection.connect(options.database)
         try:
             await sqlguard.store_async(db, updates, write)
         except psycopg.IntegrityError as error:
@@ -108,22 +86,17 @@ def usage() -> None:
     say("ok", tracemalloc.get_traced_memory()[0], threading.active_count())
 
 
-def serve(kind: Callable[..., Events], process: Any, cache: Any, run: Callable[[Any], object]) -> None:
-    """Executes commands. run awaits the result of a call, if the API is that of asyncio."""
+def serve(kind: Callable[..., Events], process: Any, cache: Any, run: Run) -> None:
+    def update(event: str, click: bool) -> Events:
+        made = kind(process, collection=options.name, soft_session=options.soft, hard_session=options.hard,
+                    doc={"events": [] if click else [event], "padding": "x" * options.padding})
+        if click:
+            made.clicks = [event]
+        return made
 
     def add(key: str, event: str) -> None:
-        click = options.clicks and next(events) % 2
-        while True:
-            update = kind(process, collection=options.collection, soft_session=3600, hard_session=options.hard,
-                          doc={"events": [] if click else [event], "padding": "x" * options.padding})
-            if click:
-                update.clicks = [event]
-            try:
-                run(cache.set(key, update))
-                return
-            except phonond.PhononError as error:
-                logging.warning("%r", error)
-                time.sleep(0.1)
+        click = options.clicks and next(events) % 2 == 1
+        retry(lambda: run(cache.set(key, update(event, click))))
 
     say("ok")
     for command, *words in map(str.split, sys.stdin):
@@ -132,7 +105,7 @@ def serve(kind: Callable[..., Events], process: Any, cache: Any, run: Callable[[
             continue
         try:
             if command == "set":
-                for key, event in zip(words[::2], words[1::2]):
+                for key, event in pairs(words):
                     add(key, event)
             else:
                 run({"merge": cache.merge_all, "flush": cache.expire_all, "quit": process.close}[command]())
@@ -146,13 +119,13 @@ def serve(kind: Callable[..., Events], process: Any, cache: Any, run: Callable[[
 
 
 async def serve_async(client: phonond.Client) -> None:
-    process, loop = phonond.asyncio.Process(client, ttl=10), asyncio.get_running_loop()
-    await asyncio.to_thread(serve, AsyncEvents, process, phonond.asyncio.LruCache(),
-                            lambda call: asyncio.run_coroutine_threadsafe(call, loop).result())
+    process = phonond.asyncio.Process(client, ttl=options.ttl)
+    await asyncio.to_thread(serve, AsyncEvents, process, phonond.asyncio.LruCache(), on_this_loop())
 
 
-with phonond.Client(options.addrs.split(",")) as connections:
-    if options.client == "asyncio":
-        asyncio.run(serve_async(connections))
-    else:
-        serve(BlockingEvents, phonond.Process(connections, ttl=10), phonond.LruCache(), lambda result: result)
+def main() -> None:
+    with phonond.Client(options.addr) as client:
+        if options.client == "asyncio":
+            asyncio.run(serve_async(client))
+        else:
+            serve(BlockingEvents, phonond.Process(client, ttl=options.ttl), phonond.LruCache(), lambda result: result)

@@ -1,45 +1,24 @@
-"""Collects events in a cache of the Python package, as the manual describes.
+"""Collects events in a cache, as the manual describes. It uses only the API of release 0.2.1."""
 
-The Go package merging starts it and documents its protocol. It uses only the API of release 0.2.1.
-"""
-
-import argparse
 import asyncio
 import itertools
 import logging
-import os
 import queue
 import signal
 import sys
 import threading
-import time
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, Awaitable, Callable, Dict, List, Tuple
 
 import phonond
 import phonond.asyncio
 
-RETRY_EVERY = 0.05
-FILLERS = 8  # number of threads that execute the command "fill"
+from common import RETRY_EVERY, options, pairs, retry, say
 
-parser = argparse.ArgumentParser(description=__doc__)
-parser.add_argument("-addr", help="the host:port of a node")
-parser.add_argument("-cell", help="the name that distinguishes these records from others")
-parser.add_argument("-ttl", type=float, help="the TTL of the session, in seconds")
-parser.add_argument("-size", type=int, help="the capacity of the cache")
-parser.add_argument("-soft", type=float, help="the soft expiry, in seconds")
-parser.add_argument("-hard", type=float, help="the hard expiry, in seconds")
-parser.add_argument("-nowait", action="store_true", help="do not wait for the store's acknowledgements")
-parser.add_argument("-client", choices=["python", "asyncio"])
-options = parser.parse_args()
+FILLERS = 8  # number of threads that execute the command "fill"
 
 writes = itertools.count()
 acks: Dict[str, "queue.SimpleQueue[None]"] = {}  # a queue for each unacknowledged write, by its ID
-
-
-def say(*words: object) -> None:
-    """Writes a line with one system call, so that neither a thread nor a signal handler can split it."""
-    os.write(1, (" ".join(map(str, words)) + "\n").encode())
 
 
 def read(deliver: Callable[[List[str]], object]) -> None:
@@ -65,27 +44,13 @@ class Events(phonond.Update):
 
 
 # A cache executes the abandoned records of its class, so each experiment needs a class of its own.
-CellEvents = type(options.cell, (Events,), {})
+CellEvents = type(options.name, (Events,), {})
 
 
 def update(process: phonond.Process, name: str, event: str) -> phonond.Update:
-    made: phonond.Update = CellEvents(process, _id=name, collection=options.cell, doc={"events": [event]},
+    made: phonond.Update = CellEvents(process, _id=name, collection=options.name, doc={"events": [event]},
                                       soft_session=options.soft, hard_session=options.hard)
     return made
-
-
-def pairs(words: List[str]) -> List[Tuple[str, str]]:
-    return list(zip(words[::2], words[1::2]))
-
-
-def retry(f: Callable[[], object]) -> None:
-    while True:
-        try:
-            f()
-            return
-        except phonond.PhononError as error:
-            logging.warning("%r", error)
-            time.sleep(RETRY_EVERY)
 
 
 async def retry_async(f: Callable[[], Awaitable[object]]) -> None:
@@ -184,9 +149,10 @@ async def serve_async(client: phonond.Client) -> None:
         await process.close()
 
 
-# Use the Go client's reply timeout, which outlasts the proxy's pauses.
-with phonond.Client(options.addr, reply_timeout=15) as connections:
-    if options.client == "asyncio":
-        asyncio.run(serve_async(connections))
-    else:
-        serve(connections)
+def main() -> None:
+    # Use the Go client's reply timeout, which outlasts the proxy's pauses.
+    with phonond.Client(options.addr, reply_timeout=15) as connections:
+        if options.client == "asyncio":
+            asyncio.run(serve_async(connections))
+        else:
+            serve(connections)
