@@ -5,7 +5,6 @@ import (
 	"strings"
 
 	"phonond/redisproto/command"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -104,8 +103,8 @@ func (s *Server) AuditScript(call command.Call, reply resp.Value, denied bool) {
 	}
 	entry := AuditEntry{User: call.Account(), DB: call.DB, Within: "script"}
 	entry.Client, _, _ = strings.Cut(call.Sender(), " ")
-	// From this feature level on, a call without a user name comes from the default user.
-	if entry.User == "" && s.supports(feature.Merge) {
+	// A call without a user name comes from the default user.
+	if entry.User == "" && !s.legacyNoAccounts() {
 		entry.User = defaultUser
 	}
 	outcome := AuditDenied

@@ -67,13 +67,8 @@ func clientList(c *Client, args [][]byte) resp.Value {
 // listEverywhere executes CLIENT LIST on all nodes that answer.
 func (c *Client) listEverywhere(args [][]byte) resp.Value {
 	answers, _, errReply := c.srv.backend.QueryNodes(c.ctx, args)
-	// Nodes of release 0.4.0 reject a query without a filter. Every client is of type normal or pubsub.
-	if unfiltered := len(args) == 2; unfiltered && slices.ContainsFunc(answers, resp.Value.IsError) {
-		answers = nil
-		for _, kind := range []string{"normal", "pubsub"} {
-			some, _, _ := c.srv.backend.QueryNodes(c.ctx, [][]byte{args[0], args[1], []byte("TYPE"), []byte(kind)})
-			answers = append(answers, some...)
-		}
+	if unfiltered := len(args) == 2; unfiltered && legacyRejected(answers) {
+		answers = c.legacyListByType(args)
 	}
 	if errReply.IsError() {
 		return errReply
@@ -180,7 +175,7 @@ func (c *Client) countElsewhere(query [][]byte) resp.Value {
 	return resp.Int(sum(answers))
 }
 
-// sum adds up the nodes' replies. An error, as from an older release, counts as 0.
+// sum adds up the nodes' replies. An error counts as 0.
 func sum(answers []resp.Value) (n int) {
 	for _, answer := range answers {
 		n += int(answer.Int)
@@ -188,29 +183,25 @@ func sum(answers []resp.Value) (n int) {
 	return n
 }
 
+// clientQuery returns the arguments of a CLIENT command.
+func clientQuery(words ...string) (args [][]byte) {
+	for _, word := range append([]string{"CLIENT"}, words...) {
+		args = append(args, []byte(word))
+	}
+	return args
+}
+
 // killUserElsewhere completes a CLIENT KILL whose filters name a user, after it has closed some clients of this node. It
 // fails unless every node answers, because the caller takes a reply to mean that the user has no connection left.
 func (c *Client) killUserElsewhere(user string, filters [][]byte, killed int) resp.Value {
-	query := func(words ...string) (args [][]byte) {
-		for _, word := range append([]string{"CLIENT"}, words...) {
-			args = append(args, []byte(word))
-		}
-		return args
-	}
-	answers, silent, errReply := c.srv.backend.QueryNodes(c.ctx, append(query(killExcept, strconv.FormatInt(c.id, 10)), filters...))
+	answers, silent, errReply := c.srv.backend.QueryNodes(c.ctx, append(clientQuery(killExcept, strconv.FormatInt(c.id, 10)), filters...))
 	killed += sum(answers)
 
-	// Nodes of release 0.5.0 and older close only a client that is named.
-	if slices.ContainsFunc(answers, resp.Value.IsError) {
-		list := c.listEverywhere(query("LIST"))
-		if list.IsError() {
-			errReply = list
-		}
-		for line := range strings.Lines(list.Str) {
-			fields := strings.Fields(line)
-			if id := strings.TrimPrefix(fields[0], "id="); slices.Contains(fields, "user="+user) && id != strconv.FormatInt(c.id, 10) {
-				killed += int(c.countElsewhere(append(query("KILL", "ID", id), filters...)).Int)
-			}
+	if legacyRejected(answers) {
+		n, failure := c.legacyKillByID(user, filters)
+		killed += n
+		if failure.IsError() {
+			errReply = failure
 		}
 	}
 

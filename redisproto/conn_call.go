@@ -1,10 +1,6 @@
 package redisproto
 
-import (
-	"phonond/redisproto/command"
-	"phonond/redisproto/feature"
-	"phonond/redisproto/resp"
-)
+import "phonond/redisproto/command"
 
 // call builds the Call for a data command, with the client's signature if the spec or NOLOOP tracking needs it.
 func (c *Client) call(e *entry, db int, args [][]byte) command.Call {
@@ -14,7 +10,7 @@ func (c *Client) call(e *entry, db int, args [][]byte) command.Call {
 	}
 	if e.spec.Strict != nil {
 		mayRead := c.MayUseAll() || c.mayGet(string(args[1]))
-		if name := e.spec.Strict(mayRead); name != "" && c.srv.supports(feature.Merge) {
+		if name := e.spec.Strict(mayRead); name != "" && !c.srv.legacyNoStrict() {
 			call.Args = append([][]byte{[]byte(name)}, args[1:]...)
 		}
 	}
@@ -36,16 +32,13 @@ func (c *Client) call(e *entry, db int, args [][]byte) command.Call {
 // permission checks or the audit log.
 func (c *Client) signature(spec *command.Spec, trackingID string) string {
 	u := c.account.perms.Load()
-	ownSessionsOnly := spec.Has(command.SessionAware) && !c.MayUseAllKeys() && c.srv.supports(feature.Owners)
+	ownSessionsOnly := spec.Has(command.SessionAware) && !c.MayUseAllKeys() && !c.srv.legacyOwnerless()
 	if ownSessionsOnly || spec.RunsScript() && !u.Unlimited() {
 		return command.Signature(c.addr, c.attrs.name, u.Name, trackingID)
 	}
 	signature := command.Signature(c.addr, c.attrs.name, "", trackingID)
-	if spec.RunsScript() && u.Name != defaultUser && c.srv.supports(feature.Merge) {
+	if spec.RunsScript() && u.Name != defaultUser && !c.srv.legacyNoAccounts() {
 		return command.WithAccount(signature, u.Name)
 	}
 	return signature
 }
-
-// supports reports whether the cluster has reached a feature level.
-func (s *Server) supports(level int) bool { return s.cfg.CheckFeatureLevel(level).Kind == resp.None }

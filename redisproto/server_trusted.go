@@ -2,14 +2,12 @@ package redisproto
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"net"
 	"net/netip"
 	"slices"
 
 	"phonond/redisproto/command"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -58,15 +56,11 @@ func (s *Server) TrustedRefusal() error {
 		return fmt.Errorf("resp.trusted_user names the user %s, who does not exist; create it with ACL SETUSER", name)
 	case !u.On:
 		return fmt.Errorf("resp.trusted_user names the user %s, which is disabled; switch it on with ACL SETUSER", name)
-	case name == command.TrustedUser && !s.supports(feature.Trusted):
-		// An older leader would fail this user's scripts, so a client could take a lock and be unable to release it.
+	case name == command.TrustedUser && s.legacyNoTrustedUser():
 		return errTrustedNeedsUpgrade
 	}
 	return nil
 }
-
-var errTrustedNeedsUpgrade = errors.New("release 0.6.0 and older lack the built-in user of this port; " +
-	"finish the upgrade, or set resp.trusted_user")
 
 // admitTrusted is [Server.admit] for the trusted port.
 func (s *Server) admitTrusted(conn net.Conn) *Client {

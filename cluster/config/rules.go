@@ -164,12 +164,7 @@ func (c *Config) Normalize() {
 		}
 	}
 
-	// Release 0.1.0 had no HTTP port, so its files may use the default HTTP address for another listener.
-	for _, addr := range []string{c.RESP.Listen, c.Cluster.Listen, c.Gossip.Listen} {
-		if c.HTTP.Listen == httpDefault && overlap(addr, httpDefault) {
-			c.HTTP.Listen = Off
-		}
-	}
+	c.legacyYieldHTTPPort()
 }
 
 // canonicalRegion returns the one region whose name equals name, ignoring case and surrounding spaces. Without

@@ -6,8 +6,6 @@ import (
 	"cmp"
 	"strconv"
 	"strings"
-
-	"phonond/redisproto/feature"
 )
 
 // Flags are the properties of a command, named as in COMMAND INFO.
@@ -38,7 +36,7 @@ const (
 	PubSub                           // is a Pub/Sub command
 	LostIsZero                       // replies 0 if the client has lost its lock, permits or reference
 	LostIsNil                        // replies nil if the client has lost its lock, permits or reference
-	VersionGated                     // unknown to the first release: rejected below feature level feature.Members
+	VersionGated                     // see [Spec.Level]
 	NoMulti                          // not allowed in a transaction
 	NeedsEveryKey                    // requires permission for all keys, since it uses keys that it does not name
 	Random                           // chooses elements at random
@@ -130,12 +128,9 @@ type Spec struct {
 	CallLevel func(args [][]byte) int
 	// Rewrite, if not nil, returns the call to execute and log in place of the client's. It must access the
 	// same keys.
-	//
-	// Use it to map a new option of a released command to an internal command. Older nodes forward such an
-	// option without checking CallLevel, so the option itself must remain a syntax error in the log.
 	Rewrite func(args [][]byte) [][]byte
 	// Strict, if not nil, names an internal command to run with the same arguments in place of the client's, or
-	// returns "". It needs feature level [feature.Merge]. mayRead is whether the client may GET the first key.
+	// returns "". mayRead is whether the client may GET the first key.
 	Strict func(mayRead bool) string
 	// TooLong, if not nil, returns the error text for a call with an oversized name or metadata, or "". The
 	// client's node checks this, because the state machine must still apply longer ones from old logs.
@@ -182,18 +177,6 @@ type Spec struct {
 
 // Has reports whether all of the given flags are set.
 func (s *Spec) Has(f Flags) bool { return s.Flags&f == f }
-
-// Level returns the feature level that a call requires, or 0 if every release supports it. Below that level the
-// call is rejected, because an older node would halt on its log entry.
-func (s *Spec) Level(args [][]byte) int {
-	switch {
-	case s.CallLevel != nil:
-		return s.CallLevel(args)
-	case s.Has(VersionGated):
-		return feature.Members
-	}
-	return 0
-}
 
 // RunsScript reports whether the command runs a script or function, whose effects are unknown until it has run.
 func (s *Spec) RunsScript() bool {
@@ -336,8 +319,7 @@ func (c *Call) MayRunLockScripts() bool {
 // TrackingID returns the cluster-wide id of a client that tracks keys with NOLOOP, or "". See [KeyChange].
 func (c *Call) TrackingID() string { return c.signed(2) }
 
-// WithAccount adds the name of an unrestricted ACL user to a client [Signature], for auditing. It requires
-// feature level [feature.Merge]: older nodes would parse the name as part of the tracking id.
+// WithAccount adds the name of an unrestricted ACL user to a client [Signature], for auditing.
 func WithAccount(signature, user string) string {
 	// Pad the signature to three separators, so that the user becomes field 3.
 	return signature + "\x00\x00\x00"[strings.Count(signature, "\x00"):] + user
@@ -349,7 +331,7 @@ func (c *Call) Account() string {
 }
 
 // RoutedAfter returns c with the number of the latest migration that its sender knows of. A call without keys needs
-// that, because only its sender knows to which other groups it goes. It requires feature level [feature.Attempts].
+// that, because only its sender knows to which other groups it goes.
 func (c Call) RoutedAfter(migration uint64) Call {
 	fields := []string{c.Sender(), c.User(), c.TrackingID(), c.signed(3), strconv.FormatUint(migration, 10)}
 	c.Client = new(strings.Join(fields, "\x00"))

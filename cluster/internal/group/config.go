@@ -81,20 +81,6 @@ type Config struct {
 	Log      *slog.Logger
 }
 
-// Features tells a leader what all nodes of the cluster support.
-type Features struct {
-	// CanChunk reports whether all nodes support requests split over several entries. Nil means that they do.
-	CanChunk func() bool
-	// CanDrain reports whether all nodes can release a session's locks over several entries
-	// ([fsm.SessionStop]). Nil means that they can.
-	CanDrain func() bool
-	// CanRaiseTokens reports whether all nodes support [fsm.RaiseTokens]. If so, the leader of a group that has issued
-	// no token first raises its counter: see [fsm.FirstToken]. Nil means never.
-	CanRaiseTokens func() bool
-	// Level returns the cluster's feature level, which the leader logs with [fsm.SetLevel]. Nil means never.
-	Level func() int
-}
-
 // withDefaults replaces the optional fields that are unset.
 func (c Config) withDefaults() Config {
 	started := time.Now()
@@ -163,7 +149,7 @@ type Outbox interface {
 type Applied struct {
 	Index    uint64
 	Term     uint64 // the entry's, if this replica has proposed it and knows of no later term; otherwise 0
-	Numbered bool   // the log has reached [feature.Messages]
+	Numbered bool   // its messages are broadcast with their positions
 	Events   []fsm.Event
 }
 

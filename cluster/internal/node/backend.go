@@ -24,7 +24,6 @@ import (
 	"phonond/fsm/system"
 	"phonond/redisproto"
 	"phonond/redisproto/command"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -152,19 +151,12 @@ func (b *backend) Track(ctx context.Context) resp.Value {
 	if r == nil {
 		return errReply
 	}
-	switch {
-	case b.state.Supports(feature.Members):
-	case metadata.UpgradeHeld(b.state.Load()):
-		return errUpgradeHeld
-	default:
-		return errTrackingUnsupported
+	if refusal := b.legacyCheckTracking(); refusal.IsError() {
+		return refusal
 	}
 	b.broker.Track(ctx, r.LacksQuorum)
 	return errReply
 }
-
-var errTrackingUnsupported = resp.Err("ERR CLIENT TRACKING needs the current release on all nodes. A new cluster takes a few seconds to learn its nodes' " +
-	"releases, so try again; phononctl status lists the nodes that run an older release or are unreachable")
 
 func (b *backend) NoteWrite(written *command.Written, spec *command.Spec, args [][]byte) {
 	if r := b.router.Get(); r != nil {
@@ -215,7 +207,7 @@ func (b *backend) Publish(ctx context.Context, messages []redisproto.Message) []
 // logMessage implements [redisproto.Config.LogMessage].
 func (b *backend) logMessage(m redisproto.Message) (call command.Call, receivers int, ok bool) {
 	receivers = b.broker.Subscribers(scripts.Message{Shard: m.Shard, Channel: m.Channel})
-	return fsm.PublishCall(dataCommands, m.Shard, m.Channel, m.Payload), receivers, b.state.Supports(feature.Messages)
+	return fsm.PublishCall(dataCommands, m.Shard, m.Channel, m.Payload), receivers, !b.legacyUnloggedMessages()
 }
 
 // origin returns the group that has just executed cause, with the number of its last recovery. cause is a command of
@@ -269,24 +261,6 @@ func (b *backend) rejectsOOM(c command.Call) bool {
 	group, ok := r.Owner(c)
 	return ok && b.groups.leads(group)
 }
-
-// checkFeatureLevel returns an error reply if a client or script command needs a higher feature level than the
-// cluster's. A starting node does not have the level yet, so it asks the client to retry.
-func (b *backend) checkFeatureLevel(level int) (errReply resp.Value) {
-	switch {
-	case b.state.Supports(level):
-		return errReply
-	case !b.groups.Running():
-		return b.startup.loading()
-	case metadata.UpgradeHeld(b.state.Load()):
-		return errUpgradeHeld
-	}
-	return resp.ErrVersionGated
-}
-
-// errUpgradeHeld rejects a new command while an operator keeps the cluster able to roll back (phononctl upgrade
-// hold). Clients match on its first words.
-var errUpgradeHeld = resp.Err("ERR this command can be used when the upgrade is finished; it is on hold, so run phononctl upgrade finish")
 
 // ChangeUsers updates the ACL users in the cluster metadata, and waits until all reachable nodes have applied
 // them.

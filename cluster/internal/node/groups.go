@@ -26,7 +26,6 @@ import (
 	"phonond/fsm"
 	"phonond/redisproto"
 	"phonond/redisproto/command"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -165,17 +164,4 @@ func (o *groupOpener) scriptHost(name string, publish func([]scripts.Message)) s
 			o.server.Get().AuditScript(c, reply, denied)
 		},
 	}
-}
-
-// features returns what a group's leader may assume of the other nodes.
-func (o *groupOpener) features(name string) group.Features {
-	features := group.Features{
-		CanDrain: func() bool { return o.state.Supports(feature.Merge) },
-		CanChunk: func() bool { return o.state.Supports(feature.Chunks) },
-	}
-	if name != placement.System {
-		features.CanRaiseTokens = func() bool { return o.state.Supports(feature.Members) }
-		features.Level = func() int { return o.state.Load().Features }
-	}
-	return features
 }

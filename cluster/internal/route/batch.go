@@ -2,11 +2,9 @@ package route
 
 import (
 	"slices"
-	"strings"
 
 	"phonond/fsm"
 	"phonond/redisproto/command"
-	"phonond/redisproto/feature"
 )
 
 // Kind classifies calls by how a group executes them.
@@ -65,16 +63,10 @@ func (r *Router) runsBuiltin(c *command.Call) bool {
 func (r *Router) kindOf(c *command.Call, group string) Kind {
 	switch {
 	case c.Spec.Has(command.Write):
-		// A remote leader drops the replies to a request if they are too large in total. For a write that returns data,
-		// such as LPOP, that would lose the data. From the level feature.Jobs on, the state machine ends a request
-		// before that happens. Below it, such writes are batched only if this node is the leader.
-		if r.cfg.Metadata.Supports(feature.Jobs) || !returnsData(c) {
-			return Writes
+		if r.legacyMayDropReply(c, group) {
+			return Unbatched
 		}
-		if g := r.cfg.Groups.All()[group]; g != nil && g.IsLeader() {
-			return Writes
-		}
-		return Unbatched
+		return Writes
 	case !c.Spec.Has(command.Fast) && !quickReads[c.Spec.Name]:
 		return Unbatched
 	case c.Spec.Has(command.Clock):
@@ -92,16 +84,4 @@ var quickReads = map[string]bool{
 	"hmget":    true,
 	"mget":     true,
 	"smembers": true,
-}
-
-// writesWithData are the writes that return stored data but lack the "access" key flag.
-var writesWithData = map[string]bool{"getset": true, "getex": true, "xclaim": true, "xautoclaim": true}
-
-// returnsData reports whether the reply to a write contains stored data rather than a count.
-func returnsData(c *command.Call) bool {
-	access := c.Spec.Access
-	if c.Spec.AccessBy != nil {
-		access = c.Spec.AccessBy(c.Args)
-	}
-	return strings.Contains(access, "access") || writesWithData[c.Spec.Name]
 }

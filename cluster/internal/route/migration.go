@@ -172,7 +172,7 @@ func (t *Table) Region(key []byte) string {
 	return from
 }
 
-// WithStamps returns a copy of t whose [Table.Stamp] has an effect. That needs feature level 7.
+// WithStamps returns a copy of t whose [Table.Stamp] has an effect.
 func (t *Table) WithStamps() *Table {
 	next := *t
 	next.stamps = true

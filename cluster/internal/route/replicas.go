@@ -8,14 +8,13 @@ import (
 	"phonond/cluster/internal/peer/rpc"
 	"phonond/cluster/internal/tasks"
 	"phonond/redisproto/command"
-	"phonond/redisproto/feature"
 )
 
 // This file implements WAIT. A write only records its group. WAIT then reads each such group's position, which is at or
 // after all acknowledged writes, and asks the leader how many replicas have that entry. So replies to writes need not
 // carry an index, and the leader's count can only be too low.
 
-// methodReplicas is the RPC that counts the replicas with an entry. Releases up to 0.5.0 lack it.
+// methodReplicas is the RPC that counts the replicas with an entry.
 const methodReplicas = "count-replicas"
 
 type replicasQuery struct {
@@ -96,8 +95,8 @@ func (r *Router) assuredReplicas(g command.WrittenGroup) int {
 	switch {
 	case r.recoveredSince(g):
 		return 0
-	case !r.cfg.Metadata.Supports(feature.Owners):
-		return voters / 2 // the leader may lack methodReplicas, so the reply of its release is the lower bound
+	case r.legacyUncountedReplicas():
+		return voters / 2
 	case local == nil:
 		// Asking the leader would make WAIT depend on every region that a pooled connection has ever written to. The
 		// result allows for one voter that has yet to join.

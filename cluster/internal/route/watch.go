@@ -6,22 +6,20 @@ import (
 
 	"phonond/fsm"
 	"phonond/redisproto/command"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
-// keyVersion is the read that WATCH uses below the feature level of [fsm.Watch].
+// keyVersion is the read that returns the versions of keys without registering them.
 const keyVersion = "keyversion"
 
 // Watch returns the current versions of keys for [Router.Exec], or an error reply.
 //
-// From the level feature.Attempts, the group registers the keys as watched, and returns a stamp for each: a version
-// that stays valid if the key migrates to another group. Below that level, Watch reads the keys' plain versions, which
-// only the same group can check.
+// The group registers the keys as watched, and returns a stamp for each: a version that stays valid if the key migrates
+// to another group.
 func (r *Router) Watch(ctx context.Context, db int, keys [][]byte) ([]command.KeyVersion, resp.Value) {
-	name := keyVersion
-	if r.cfg.Metadata.Supports(feature.Attempts) {
-		name = fsm.Watch
+	name := fsm.Watch
+	if r.legacyWatch() {
+		name = keyVersion
 	}
 	calls := []command.Call{r.callOn(name, db, keys...)}
 	ctx, cancel := context.WithTimeout(ctx, r.cfg.Timeout)

@@ -51,12 +51,6 @@ func queryMirrors(peers *rpc.Peers, q mirrorRequest) map[string]mirrorReply {
 	return rpc.CallAllJSON[mirrorReply](peers, "mirror", q)
 }
 
-// AnnounceMigration makes nodes of older releases resync their mirrors after a migration. Current nodes detect
-// migrations themselves.
-func AnnounceMigration(peers *rpc.Peers) {
-	queryMirrors(peers, mirrorRequest{Do: "resync", Moved: true})
-}
-
 // queryMirroredRegions calls all nodes for PHONON.MIRROR subcommand [region]. It also returns the regions that
 // the command applies to.
 func (c *Commands) queryMirroredRegions(

@@ -11,7 +11,6 @@ import (
 	"phonond/cluster/internal/peer/rpc"
 	"phonond/cluster/internal/placement"
 	"phonond/fsm/system"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -70,13 +69,7 @@ func membersOf(groups []health.GroupView) map[string]metadata.Members {
 // removeNode implements PHONON.NODE REMOVE node [FORCE] [DRYRUN].
 func (c *Commands) removeNode(args [][]byte) resp.Value {
 	id := string(args[2])
-
-	// A removal needs the level feature.Members, and the node being removed may be the only one whose old release keeps
-	// the cluster below it. So ask which level the others support, and raise it in the same change.
-	level := 0
-	if c.State.Load().Features < feature.Members {
-		level = c.Membership.Levels(id).Supported(c.State.Load(), id)
-	}
+	level := c.legacyLevelWithout(id)
 
 	// If the node is already leaving, the operator has accepted the lower fault tolerance. That does not cover a group
 	// that may need the node's data to elect a leader, which always takes FORCE.

@@ -16,7 +16,6 @@ import (
 	"phonond/cluster/shared/input"
 	"phonond/fsm"
 	"phonond/fsm/system"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -69,7 +68,7 @@ func (c *Commands) setReadScope(options [][]byte, prefix, where string) resp.Val
 		return resp.ErrSyntax
 	}
 	_, after, err := c.State.ChangeOrPreview(c.Peers.Ctx, dry, func(_, s *system.State) error {
-		if err := metadata.CheckFeatureLevel(s, feature.Chunks); err != nil {
+		if err := legacyCheckEverywhere(s); err != nil {
 			return err
 		}
 		return metadata.SetReadScope(s, prefix, where)
@@ -100,8 +99,7 @@ func (c *Commands) place(options [][]byte, change func(s *system.State) error) r
 		if err := change(s); err != nil || s.LastMigration == before.LastMigration {
 			return err
 		}
-		// Older nodes do not support the commands that the migration's pre-check sends.
-		if err := metadata.CheckFeatureLevel(s, feature.Members); err != nil {
+		if err := legacyCheckChanges(s); err != nil {
 			return err
 		}
 		ctx, cancel := context.WithTimeout(c.Peers.Ctx, changeTimeout)
@@ -152,8 +150,7 @@ func (c *Commands) limitMigrations(args [][]byte) resp.Value {
 	if !ok || rate > 0 && rate < minMigrationRate {
 		return resp.Err("ERR invalid rate: must be unlimited, or a size per second of at least 1kb, such as 10mb")
 	}
-	// An older leader would ignore the limit.
-	if err := metadata.CheckFeatureLevel(c.latest(), feature.Jobs); err != nil {
+	if err := legacyCheckRate(c.latest()); err != nil {
 		return changeFailed(err)
 	}
 	return c.set(metadata.MigrationRate, strconv.FormatInt(rate, 10))(args)

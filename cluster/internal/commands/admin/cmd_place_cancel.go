@@ -10,7 +10,6 @@ import (
 	"phonond/cluster/internal/placement"
 	"phonond/cluster/status"
 	"phonond/fsm/system"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -24,7 +23,7 @@ func (c *Commands) cancelMigration(args [][]byte) resp.Value {
 		if err := metadata.CancelMigration(s, c.HasMirror); err != nil {
 			return err
 		}
-		return metadata.CheckFeatureLevel(s, feature.Merge)
+		return legacyCheckCancel(s)
 	})
 	if err != nil {
 		return changeFailed(err)
@@ -86,7 +85,7 @@ func (c *Commands) migrationWarnings(state *system.State, groups []health.GroupV
 	switch {
 	case state.Migration.Rollback != nil:
 		what = "the rollback of the cancelled key migration"
-	case state.Features >= feature.Merge:
+	case legacyCheckCancel(state) == nil:
 		back = `; "phononctl place --cancel" moves the keys back`
 	}
 

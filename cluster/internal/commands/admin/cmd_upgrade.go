@@ -4,8 +4,10 @@ import (
 	"context"
 	"fmt"
 
+	"phonond/cluster/internal/control/health"
 	"phonond/cluster/internal/control/metadata"
 	"phonond/cluster/internal/control/rebalance"
+	"phonond/fsm/system"
 	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
@@ -80,4 +82,15 @@ func (c *Commands) finishUpgrade([][]byte) resp.Value {
 		c.State.AwaitAll(ctx, c.State.Load().Epoch)
 	}
 	return c.upgradeStatus(nil)
+}
+
+// upgradeWarnings reports the nodes that an upgrade is waiting for.
+func (c *Commands) upgradeWarnings(state *system.State, groups []health.GroupView) []string {
+	// Without a leader in the system group, the upgrade cannot be finished anyway.
+	if state.Features < feature.Highest && systemHasLeader(groups) {
+		if text := c.Membership.Levels("").Warning(state); text != "" {
+			return []string{text}
+		}
+	}
+	return nil
 }

@@ -11,7 +11,6 @@ import (
 	"phonond/cluster/internal/control/metadata"
 	"phonond/cluster/internal/placement"
 	"phonond/fsm/system"
-	"phonond/redisproto/feature"
 )
 
 // Any command that a status warning suggests is complete and in double quotes. It is printed only if the
@@ -32,7 +31,7 @@ func systemHasLeader(groups []health.GroupView) bool {
 // even with FORCE.
 func simulate(state *system.State, groups []health.GroupView, change func(*system.State) error) *system.State {
 	after, err := system.Decode(state.Encode())
-	if err != nil || !systemHasLeader(groups) || metadata.CheckFeatureLevel(state, feature.Members) != nil {
+	if err != nil || !systemHasLeader(groups) || legacyCheckChanges(state) != nil {
 		return nil
 	}
 	metadata.AdoptMembers(after, membersOf(groups))
@@ -98,7 +97,7 @@ func (c *Commands) removeAdvice(state *system.State, groups []health.GroupView, 
 		return "remove it when all groups have a leader"
 	}
 	command := "phononctl node remove " + node.ID
-	if state.Features < feature.Members { // the removal raises the feature level if all other nodes support it
+	if legacyCheckChanges(state) != nil {
 		return "remove it when the other nodes are upgraded: " + command
 	}
 	after := simulate(state, groups, func(s *system.State) error {

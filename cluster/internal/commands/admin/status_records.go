@@ -6,7 +6,6 @@ import (
 
 	"phonond/cluster/internal/control/health"
 	"phonond/cluster/internal/peer/rpc"
-	"phonond/redisproto/feature"
 )
 
 // lateCompletion is how long a completion may wait before status warns. The alert PhonondCompletionLate has the
@@ -44,7 +43,7 @@ func (c *Commands) localRecords() map[string]recordCounts {
 // queryRecords returns the counts by node and group. It asks the nodes directly: a read through the router would
 // delay the status while a group has no leader.
 func (c *Commands) queryRecords() map[string]map[string]recordCounts {
-	if !c.State.Supports(feature.Jobs) {
+	if c.legacyUntrackedRecords() {
 		return nil
 	}
 	return rpc.CallAllJSON[map[string]recordCounts](c.Peers, "records", nil)

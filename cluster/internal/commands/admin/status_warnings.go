@@ -12,7 +12,6 @@ import (
 	"phonond/cluster/internal/group/storage"
 	"phonond/cluster/status"
 	"phonond/fsm/system"
-	"phonond/redisproto/feature"
 )
 
 // This file builds the warnings of PHONON.STATUS. Each states a problem and what to do about it.
@@ -238,15 +237,4 @@ func (c *Commands) clockWarnings() (list []string) {
 		list = append(list, faults[of])
 	}
 	return list
-}
-
-// upgradeWarnings reports the nodes that an upgrade is waiting for.
-func (c *Commands) upgradeWarnings(state *system.State, groups []health.GroupView) []string {
-	// Without a leader in the system group, the upgrade cannot be finished anyway.
-	if state.Features < feature.Highest && systemHasLeader(groups) {
-		if text := c.Membership.Levels("").Warning(state); text != "" {
-			return []string{text}
-		}
-	}
-	return nil
 }

@@ -11,7 +11,6 @@ import (
 	"phonond/fsm"
 	"phonond/fsm/system"
 	"phonond/redisproto/command"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -73,7 +72,7 @@ func (c *Commands) checkLoad(token uint64) resp.Value {
 	if s.Migration != nil && s.Settings[metadata.RestoreSetting] == "" {
 		return errReply(errMoving)
 	}
-	if err := metadata.CheckFeatureLevel(s, metadata.RequiredFeatureLevel(fsm.LoadBackup)); err != nil {
+	if err := legacyCheckRestore(s); err != nil {
 		return resp.Err("ERR a backup cannot be restored during this upgrade: " + err.Error())
 	}
 	return resp.OK
@@ -234,8 +233,8 @@ func (c *Commands) HasStaleLoads(s *system.State) bool {
 // loadBlock implements PHONON.RESTORE LOAD id block.
 func (c *Commands) loadBlock(args [][]byte) resp.Value {
 	id := string(args[2])
-	if isHoldID(args[2]) {
-		return c.stageBlock(parseRestoreID(id), "0", args[3]) // an in-place restore by phononctl 0.2.1
+	if legacyHoldID(args[2]) {
+		return c.stageBlock(parseRestoreID(id), "0", args[3])
 	}
 	defer c.loads.begin(id)() // count the request before checking the restore id, so that HasStaleLoads cannot miss it
 	if reply := c.checkLoading(id); reply.IsError() {
@@ -249,8 +248,8 @@ func (c *Commands) loadBlock(args [][]byte) resp.Value {
 	if err != nil {
 		return resp.Err("ERR " + err.Error())
 	}
-	if metadata.CheckFeatureLevel(c.State.Load(), feature.Merge) != nil {
-		return c.sendItems(items, fsm.LoadBackup) // older releases lack fsm.RestoreReferences
+	if legacyNoReferences(c.State.Load()) {
+		return c.sendItems(items, fsm.LoadBackup)
 	}
 
 	// A node list holds the references to a resource. Restoring it may queue the resource's record as a completion, so
@@ -270,8 +269,8 @@ func (c *Commands) loadBlock(args [][]byte) resp.Value {
 // endRestore implements PHONON.RESTORE END id. It readmits clients, unless the restore was stopped.
 func (c *Commands) endRestore(args [][]byte) resp.Value {
 	id := string(args[2])
-	if isHoldID(args[2]) {
-		return c.endInPlace(parseRestoreID(id)) // an in-place restore by phononctl 0.2.1
+	if legacyHoldID(args[2]) {
+		return c.endInPlace(parseRestoreID(id))
 	}
 	s, err := c.State.Change(c.Peers.Ctx, func(s *system.State) error {
 		if !loading(s, id) {

@@ -4,12 +4,10 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
-	"strings"
 
 	"phonond/cluster/internal/control/metadata"
 	"phonond/fsm"
 	"phonond/fsm/system"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -23,7 +21,7 @@ import (
 
 // begin records an in-place restore in s, if the cluster can accept one.
 func begin(s *system.State, r inPlaceRestore) error {
-	if err := metadata.CheckFeatureLevel(s, feature.Merge); err != nil {
+	if err := legacyCheckInPlace(s); err != nil {
 		return fmt.Errorf("a backup cannot be restored in place during an upgrade: %w", err)
 	}
 	if s.Migration != nil {
@@ -55,7 +53,7 @@ func (c *Commands) compare(args [][]byte) resp.Value {
 	if reply := c.unknownRegion(args[2]); reply.IsError() {
 		return reply
 	}
-	if err := metadata.CheckFeatureLevel(c.State.Load(), feature.Merge); err != nil {
+	if err := legacyCheckInPlace(c.State.Load()); err != nil {
 		return errReply(err)
 	}
 	return c.Router.Get().RunOne(c.Peers.Ctx, 0, string(args[2]), fsm.RestoreCompare, string(args[3]), string(args[4]))
@@ -215,63 +213,4 @@ func (c *Commands) step(change func(settings map[string]string, id string) error
 func (c *Commands) regionsOf(args [][]byte) resp.Value {
 	table := c.Table.Load()
 	return resp.ListOf(args[2:], func(key []byte) resp.Value { return resp.Str(table.Region(key)) })
-}
-
-// The phononctl of release 0.2.1 restores in place with the subcommands HOLD, REPLACE, DELETE, LOAD and END.
-// They are mapped to the current steps, without the timeout for a vanished client.
-
-// hold implements PHONON.RESTORE HOLD id prefix.
-func (c *Commands) hold(args [][]byte) resp.Value {
-	r := inPlaceRestore{Step: stepFenced, ID: string(args[2]), Prefix: string(args[3])}
-	reply := c.beginInPlace(r)
-	if reply.IsError() {
-		return reply
-	}
-	reply = c.fence(args)
-	if reply.IsError() {
-		return reply
-	}
-	return resp.Str(r.String())
-}
-
-// replace implements PHONON.RESTORE REPLACE id token.
-func (c *Commands) replace(args [][]byte) resp.Value {
-	reply := c.checkInPlace(parseRestoreID(string(args[2])))
-	if !reply.IsError() {
-		reply = c.raiseTokens(args[3], afterRestore)
-	}
-	if reply.IsError() {
-		return reply
-	}
-	return resp.Str(string(args[2]))
-}
-
-// delete implements PHONON.RESTORE DELETE id database key [key ...].
-//
-// It deletes nothing: the groups find these keys themselves after the restore commits.
-func (c *Commands) delete(args [][]byte) resp.Value {
-	if reply := c.checkInPlace(parseRestoreID(string(args[2]))); reply.IsError() {
-		return reply
-	}
-	return resp.Int(len(args) - 4)
-}
-
-// isHoldID reports whether a command's id argument was returned by PHONON.RESTORE HOLD.
-func isHoldID(id []byte) bool { return strings.HasPrefix(string(id), string(stepFenced)+" ") }
-
-var errStoppedWaiting = resp.Err("TIMEOUT the restore is committed, but this node is stopping; " +
-	"run phononctl status to see when the cluster has completed it")
-
-// endInPlace commits a restore and waits for it to complete.
-func (c *Commands) endInPlace(id string) resp.Value {
-	reply := c.commitInPlace(id, nil, nil)
-	if reply.IsError() {
-		return reply
-	}
-	for inPlaceOf(c.State.Load().Settings).ID == id {
-		if !c.Tasks.Pause(restorePollInterval, true) {
-			return errStoppedWaiting
-		}
-	}
-	return reply
 }

@@ -10,7 +10,6 @@ import (
 	"phonond/cluster/internal/placement"
 	"phonond/fsm/system"
 	"phonond/redisproto"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -110,7 +109,7 @@ func addRule(s *system.State, prefix, where string, mirrors metadata.HasMirror) 
 	case everywhere && slices.Contains(s.Everywhere, prefix):
 		return nil
 	case everywhere:
-		return errors.Join(metadata.CheckFeatureLevel(s, feature.Chunks), metadata.SetReadScope(s, prefix, where))
+		return errors.Join(legacyCheckEverywhere(s), metadata.SetReadScope(s, prefix, where))
 	case hasRule, alreadySpread:
 		return nil
 	case s.Settings[metadata.MigrationPaused] != "":

@@ -7,7 +7,6 @@ import (
 
 	"phonond/cluster/internal/control/metadata"
 	"phonond/fsm/system"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -40,8 +39,7 @@ func (c *Commands) source(args [][]byte) resp.Value {
 		if r.ID == "" || !inProgress {
 			return errEnded
 		}
-		// Older nodes would copy to a mirror before their replicas are complete.
-		if r.Cluster != s.ID && s.Features >= feature.Jobs {
+		if r.Cluster != s.ID && !legacyNoSource(s) {
 			s.Settings[sourceSetting] = r.String()
 		}
 		return nil

@@ -5,7 +5,6 @@ import (
 	"strings"
 	"time"
 
-	"phonond/cluster/internal/control/metadata"
 	"phonond/fsm"
 	"phonond/redisproto/resp"
 )
@@ -45,7 +44,7 @@ func (c *Commands) raiseTokens(token []byte, floor func(uint64) (uint64, error))
 	if n, err = floor(n); err != nil {
 		return resp.Err("ERR " + err.Error())
 	}
-	if err := metadata.CheckFeatureLevel(c.State.Load(), metadata.RequiredFeatureLevel(fsm.RaiseTokens)); err != nil {
+	if err := legacyCheckRestore(c.State.Load()); err != nil {
 		return resp.Err("ERR fencing tokens cannot be raised during this upgrade: " + err.Error())
 	}
 	return c.onAllGroups(fsm.RaiseTokens, strconv.FormatUint(n, 10))

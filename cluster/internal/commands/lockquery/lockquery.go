@@ -15,7 +15,6 @@ import (
 	"phonond/cluster/internal/late"
 	"phonond/cluster/internal/route"
 	"phonond/cluster/internal/tasks"
-	"phonond/fsm"
 	"phonond/redisproto"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
@@ -171,16 +170,6 @@ func (q *topQuery) request(count int) []string {
 	return append([]string{"foremost", q.by, strconv.Itoa(count), q.name, strconv.Itoa(q.clients), q.match}, q.key...)
 }
 
-// excludes reports whether the query's filters reject a lock.
-func (q *topQuery) excludes(lock resp.Value) bool {
-	_, involved := fsm.ClientFilter{Text: q.name, Exact: q.match == "EXACT"}.FilterReply(lock)
-	otherKey := q.key != nil && lock.Field("key").Str != q.key[0]
-	return !involved || otherKey
-}
-
-// fromOlderLeader reports whether a lock was listed by an older release, which does not send the field holder-count.
-func fromOlderLeader(lock resp.Value) bool { return lock.Field("holder-count").Kind == resp.Nil }
-
 // topLocks implements LOCK.TOP.
 func (c *Commands) topLocks(client *redisproto.Client, args [][]byte) resp.Value {
 	q, ok := parseTop(args[1:])
@@ -193,14 +182,10 @@ func (c *Commands) topLocks(client *redisproto.Client, args [][]byte) resp.Value
 	}
 	all := concat(replies)
 
-	// A leader of an older release ignores KEY and matches parts of names, so it may have filled its reply with others.
-	exact := q.match == "EXACT" || q.key != nil
-	if exact && slices.ContainsFunc(all, fromOlderLeader) {
-		replies, errReply = c.askOwners(client.Context(), client.DB(), q.request(math.MaxInt32)...)
-		if errReply.IsError() {
+	if q.legacyUnfiltered(all) {
+		if all, errReply = c.legacyTop(client, &q); errReply.IsError() {
 			return errReply
 		}
-		all = slices.DeleteFunc(concat(replies), q.excludes)
 	}
 
 	rank := "waited-ms"

@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"phonond/redisproto"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -13,7 +12,7 @@ import (
 var statsFields = []struct {
 	name    string
 	age     bool // the groups' values are combined by maximum, not by sum
-	records bool // known only at [feature.Jobs]
+	records bool // known only if the groups track records
 }{
 	{name: "keys"},
 	{name: "locks"},
@@ -33,7 +32,7 @@ func (c *Commands) lockStats(client *redisproto.Client, _ [][]byte) resp.Value {
 	if errReply.IsError() {
 		return errReply
 	}
-	return combineStats(replies, c.State.Supports(feature.Jobs))
+	return combineStats(replies, !c.legacyUntrackedRecords())
 }
 
 // combineStats combines the groups' replies to LOCK.COUNTS. A field that is not known for every group is omitted,

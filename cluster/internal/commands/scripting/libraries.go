@@ -21,7 +21,6 @@ import (
 	"phonond/fsm/system"
 	"phonond/redisproto"
 	"phonond/redisproto/command"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/glob"
 	"phonond/redisproto/resp"
 )
@@ -119,11 +118,7 @@ func (r replyError) Error() string { return r.reply.Str }
 func (c *Commands) change(
 	ctx context.Context, change func(list []system.Library) ([]system.Library, resp.Value),
 ) (errReply resp.Value) {
-	level := 0
-	if c.State.Load().Features < feature.Members { // a new cluster may not have raised its feature level yet
-		level = c.Membership.Supported("")
-	}
-
+	level := c.legacyLevel()
 	s, err := c.State.Change(ctx, func(s *system.State) error {
 		list, errReply := change(s.Libraries)
 		switch size := system.LibrariesSize(list); {

@@ -2,12 +2,10 @@ package sentinel
 
 import (
 	"context"
-	"errors"
 	"maps"
 	"slices"
 	"time"
 
-	"phonond/cluster/internal/group/groupapi"
 	"phonond/cluster/internal/peer/rpc"
 )
 
@@ -175,16 +173,8 @@ func (s *Sentinel) fetch(ctx context.Context, node string, p poll) (r report, he
 	ctx, cancel := context.WithTimeout(ctx, pollHold+rpc.Timeout)
 	defer cancel()
 	r, err = rpc.CallJSON[report](ctx, s.Peers, node, methodPoll, p)
-	if !errors.Is(err, groupapi.ErrUncertain) {
-		return r, err == nil, err
+	if legacyLacksPoll(err) {
+		return s.legacyFetch(ctx, node)
 	}
-	// The node may run release 0.2.0, which lacks methodPoll. Derive its leaderships from its replicas' status.
-	statuses, err := s.Survey.Node(ctx, node)
-	r = report{Leads: map[string]epoch{}, partial: true}
-	for _, status := range statuses {
-		if status.Serving {
-			r.Leads[status.Group] = epoch{Generation: s.State.Generation(status.Group), Term: status.Term}
-		}
-	}
-	return r, false, err
+	return r, err == nil, err
 }

@@ -34,8 +34,7 @@ func (s *Shared) Apply(ctx context.Context, settings map[string]string, log *slo
 	if !ok {
 		log.Error(unsupported, "name", notifySetting, "value", settings[notifySetting])
 	}
-	// Releases up to 0.4.0 stored the class m, which CONFIG SET rejects. What CONFIG GET returns must be settable.
-	s.events.Store(uint32(classes &^ fsm.EventMiss))
+	s.events.Store(uint32(classes &^ legacyEventClasses))
 	for _, p := range s.encoding.params() {
 		value, ok := settings[p.Name]
 		if !ok {

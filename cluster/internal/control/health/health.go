@@ -19,9 +19,6 @@ const (
 	contactTimeout = 3 * time.Second
 	// shortContactTimeout applies instead if the evaluating node cannot reach the replica either.
 	shortContactTimeout = time.Second
-	// legacyMaxLag is how many entries a replica may lag and still count as caught up, under a leader of
-	// release 0.2.0. Newer leaders report their index of a few seconds ago for that comparison.
-	legacyMaxLag = 1000
 )
 
 // noAnswer is the [Replica.Trouble] of a replica that is down or unreachable. Released clients compare with this text.
@@ -226,7 +223,7 @@ func recentIndex(lead *status.Status) uint64 {
 // applyLag returns how many of the entries that the leader had committed a few seconds ago the replica has not
 // applied.
 func applyLag(s, lead *status.Status) uint64 {
-	if older := s.Done == 0 && s.Recent == 0; lead == nil || older { // older releases do not report these indexes
+	if lead == nil || legacyNoIndexes(s) {
 		return 0
 	}
 	due := min(recentIndex(lead), lead.Commit)

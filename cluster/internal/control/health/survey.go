@@ -3,7 +3,6 @@ package health
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -16,10 +15,8 @@ import (
 	"phonond/cluster/internal/peer/transport"
 	"phonond/cluster/internal/placement"
 	"phonond/cluster/status"
-	"phonond/fsm"
 	"phonond/fsm/system"
 	"phonond/redisproto"
-	"phonond/redisproto/feature"
 )
 
 // Survey collects the status of replicas from all nodes.
@@ -278,40 +275,6 @@ func NodeWarnings(groups []GroupView) (list []string) {
 	}
 	slices.Sort(list)
 	return list
-}
-
-// CheckSetTime returns an error unless every node supports [fsm.SetTime], and none can roll back to a release that does
-// not. A node exits if it finds an unknown command in its log. From the level of repair on, no node need be asked.
-func (s *Survey) CheckSetTime() error {
-	const command = fsm.SetTime
-	if s.State.Supports(feature.Repair) {
-		return nil
-	}
-	know := rpc.CallAll(s.Peers, func(ctx context.Context, node string) (struct{}, error) {
-		_, err := s.Peers.Call(ctx, node, "knows", []byte(command))
-		return struct{}{}, err
-	})
-	state := s.State.Load()
-	missing := slices.DeleteFunc(state.NodeIDs(), func(id string) bool {
-		_, ok := know[id]
-		return ok
-	})
-	if len(missing) > 0 {
-		slices.Sort(missing)
-		return fmt.Errorf("this needs all nodes, but these are unreachable or run an older release: %s",
-			strings.Join(missing, ", "))
-	}
-	return metadata.CheckFeatureLevel(state, metadata.RequiredFeatureLevel(command))
-}
-
-// knows handles the RPC that asks whether this node supports a command. An error means no, since releases
-// without the RPC also return one. phonon.restore|hold counts as supported: release 0.2.1 asks for it before
-// an in-place restore (see package backup).
-func knows(command []byte) error {
-	if string(command) != "phonon.restore|hold" && fsm.DataCommands().Lookup([][]byte{command}) == nil {
-		return errors.New("unsupported command")
-	}
-	return nil
 }
 
 // LastToken returns the highest fencing token of any group that any reachable node has seen.

@@ -10,7 +10,6 @@ import (
 	"phonond/cluster/internal/control/metadata"
 	"phonond/cluster/internal/placement"
 	"phonond/fsm/system"
-	"phonond/redisproto/feature"
 )
 
 // This file admits nodes that arrive with an empty data directory: new nodes, and nodes that have lost their
@@ -48,9 +47,9 @@ func (m *Membership) admit(a *hello, h hello) bool {
 	}
 
 	level := state.Features
-	if level < feature.Members {
+	if legacyFixedMembers(level) {
 		level = min(h.Features, m.Supported(node.ID))
-		if level < feature.Members {
+		if legacyFixedMembers(level) {
 			return false
 		}
 		if metadata.UpgradeHeld(state) {

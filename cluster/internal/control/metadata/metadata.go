@@ -24,7 +24,6 @@ import (
 	"phonond/fsm/errtext"
 	"phonond/fsm/system"
 	"phonond/redisproto/command"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -128,7 +127,7 @@ func (s *State) Change(ctx context.Context, change func(now *system.State) error
 		if now.Encode() == before {
 			return now, nil
 		}
-		if err := CheckFeatureLevel(now, feature.Members); err != nil {
+		if err := legacyCheckChanges(now); err != nil {
 			return nil, err
 		}
 
@@ -160,8 +159,7 @@ func (s *State) ChangeOrPreview(
 		if err = change(before, now); err != nil {
 			return err
 		}
-		// Report a too low feature level here, because Decode's error would not help an operator.
-		if early := CheckFeatureLevel(now, feature.Members); early != nil && now.Encode() != before.Encode() {
+		if early := legacyCheckChanges(now); early != nil && now.Encode() != before.Encode() {
 			return early
 		}
 		after, err = system.Decode(now.Encode())

@@ -7,7 +7,6 @@ import (
 
 	"phonond/cluster/internal/placement"
 	"phonond/fsm/system"
-	"phonond/redisproto/feature"
 )
 
 // A repair moves votes away from a node that has been down for long. This file tells two states apart. A node is down
@@ -18,7 +17,7 @@ import (
 func RepairSuspended(s *system.State) string {
 	recovered, _ := recovering(s)
 	switch {
-	case s.Features < feature.Repair:
+	case legacyNoRepair(s):
 		return "repair needs the upgrade to be finished on all nodes"
 	case s.Settings[MembersPaused] != "":
 		return "membership changes are paused: phononctl node resume"

@@ -10,7 +10,6 @@ import (
 	"phonond/cluster/internal/placement"
 	"phonond/cluster/status"
 	"phonond/fsm/system"
-	"phonond/redisproto/feature"
 )
 
 // These settings, while not empty, pause membership changes and key migration respectively.
@@ -57,7 +56,7 @@ func ReplicaNames(g *system.Group) (voters, learners []string) {
 // MembersMatch reports whether a group's Raft configuration matches its assignment in s.
 func MembersMatch(s *system.State, group string, members []status.Member) bool {
 	spec := s.Group(group)
-	if s.Features < feature.Members || spec == nil {
+	if legacyFixedMembers(s) || spec == nil {
 		return true
 	}
 	voters, learners := ReplicaNames(spec)

@@ -94,15 +94,6 @@ func CheckFeatureLevel(s *system.State, level int) error {
 	return errLevel
 }
 
-// RequiredFeatureLevel returns the feature level needed to log a command that release 0.1.0 does not support.
-func RequiredFeatureLevel(command string) int {
-	switch command {
-	case "move.tokens", "backup.load": // added in release 0.2.0
-		return feature.Members
-	}
-	return feature.Chunks
-}
-
 // Warning describes an upgrade in progress for PHONON.STATUS, or returns "".
 func (l FeatureLevels) Warning(s *system.State) string {
 	if s.Features >= feature.Highest {

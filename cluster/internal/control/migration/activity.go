@@ -8,7 +8,6 @@ import (
 
 	"phonond/cluster/internal/peer/rpc"
 	"phonond/cluster/internal/placement"
-	"phonond/redisproto/feature"
 )
 
 // A migration slows down while clients are busy, and its source groups share one rate limit. Clients may use any node,
@@ -46,7 +45,7 @@ const (
 // followActivity keeps m.activity current while this node may have keys to migrate.
 func (m *Migrator) followActivity() {
 	for m.Tasks.Pause(activityPollInterval, false) {
-		if s := m.State.Load(); s.Migration == nil || s.Features < feature.Jobs || !m.leadsDataGroup() {
+		if s := m.State.Load(); s.Migration == nil || legacyUnpaced(s) || !m.leadsDataGroup() {
 			continue
 		}
 		for _, node := range m.Peers.Nodes() {

@@ -14,7 +14,6 @@ import (
 	"phonond/cluster/status"
 	"phonond/fsm"
 	"phonond/fsm/system"
-	"phonond/redisproto/feature"
 )
 
 // Check returns an error if the migration planned in s, which has not started yet, could not complete under
@@ -64,7 +63,7 @@ func (m *Migrator) sizesFrom(ctx context.Context, s *system.State, from string) 
 			return sizes, nil
 		}
 	}
-	if s.Features < feature.Merge { // the leader may run a release without this RPC
+	if legacyNoSizes(s) {
 		return nil, nil
 	}
 	return nil, fmt.Errorf("timed out waiting for the leader of group %s to measure its keys: try again", from)

@@ -10,7 +10,6 @@ import (
 	"phonond/cluster/internal/control/metadata"
 	"phonond/cluster/internal/group"
 	"phonond/fsm"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -21,8 +20,7 @@ type migration struct {
 	move uint64 // the migration's number
 	text string // the encoded migrationPlan
 	// generations holds the recovery generation of each data group that has ever been recovered. Commands carry those
-	// of their source and target, so that a group can reject a sender that has missed a recovery: see [fsm.Attempt]. It
-	// is nil below [feature.Attempts], where commands carry only the migration's number.
+	// of their source and target, so that a group can reject a sender that has missed a recovery: see [fsm.Attempt].
 	generations map[string]uint64
 	// returning is set while a cancelled migration moves keys back. That waits neither for capacity nor for
 	// copies in other regions, or a migration stuck on either could not be cancelled.
@@ -144,8 +142,7 @@ func (m *migration) migrateChunks() (failure error) {
 // mayContinue reports whether this node should work on a chunk. A pause does not stop one that is closed already.
 func (m *migration) mayContinue(closed bool) bool {
 	s := m.State.Load()
-	// The feature level has risen since this attempt began. Stop, so that the next one sends recovery generations.
-	if m.generations == nil && s.Features >= feature.Attempts {
+	if m.legacyOutdated(s) {
 		return false
 	}
 	inCharge := m.from.IsLeader() && s.LastMigration == m.move && m.Tasks.Ctx.Err() == nil
@@ -155,9 +152,7 @@ func (m *migration) mayContinue(closed bool) bool {
 // conditions returns what limits the migration's pace at present.
 func (m *migration) conditions() conditions {
 	s := m.State.Load()
-	// During an upgrade, send one chunk at a time. Older nodes do not report their clients' activity, and if one became
-	// the leader, it would resume all chunks in flight as a single large one.
-	if s.Features < feature.Jobs {
+	if legacyUnpaced(s) {
 		return conditions{load: 1, held: true}
 	}
 	a := m.activity.summary(m.move)

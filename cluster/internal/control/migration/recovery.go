@@ -10,7 +10,6 @@ import (
 	"phonond/cluster/internal/tasks"
 	"phonond/fsm"
 	"phonond/fsm/system"
-	"phonond/redisproto/feature"
 )
 
 // This file keeps a migration consistent when one of its groups is recovered: see [fsm.Attempt].
@@ -45,7 +44,7 @@ func finalPlan(s *system.State) string {
 
 // recoveryGenerations returns the value of [migration.generations].
 func recoveryGenerations(s *system.State) map[string]uint64 {
-	if s.Features < feature.Attempts {
+	if legacyUnnamedAttempts(s) {
 		return nil
 	}
 	generations := map[string]uint64{}

@@ -8,7 +8,6 @@ import (
 	"phonond/cluster/internal/route"
 	"phonond/fsm"
 	"phonond/fsm/system"
-	"phonond/redisproto/feature"
 )
 
 // RoutingTable builds the routing table for s. It keeps the progress in the table now, which may be nil.
@@ -21,10 +20,10 @@ func RoutingTable(s *system.State, now *route.Table) (*route.Table, error) {
 	for _, g := range s.Groups {
 		homes[g.Name] = g.Home
 	}
-	if s.Features >= feature.Attempts {
-		table = table.WithStamps()
+	if legacyUnnamedAttempts(s) {
+		return table.WithHomes(homes), nil
 	}
-	return table.WithHomes(homes), nil
+	return table.WithStamps().WithHomes(homes), nil
 }
 
 func placesOf(s *system.State, now *route.Table) (*route.Table, error) {

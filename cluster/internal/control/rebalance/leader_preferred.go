@@ -8,7 +8,6 @@ import (
 	"phonond/cluster/internal/group"
 	"phonond/cluster/status"
 	"phonond/fsm/system"
-	"phonond/redisproto/feature"
 )
 
 // A group should be led from its home region. If an operator transfers its leadership to a node elsewhere, the metadata
@@ -104,9 +103,9 @@ func atHome(s *system.State, g *system.Group, id string) bool {
 	return node != nil && node.Region == g.Home
 }
 
-// changePin lets change set a group's pin, and logs a failure. It does nothing until all nodes support pins.
+// changePin lets change set a group's pin, and logs a failure.
 func (l *Leader) changePin(name string, change func(*system.State, *system.Group)) {
-	if !l.State.Supports(feature.Repair) {
+	if l.legacyNoPins() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(l.Tasks.Ctx, pinTimeout)

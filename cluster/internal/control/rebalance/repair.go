@@ -17,7 +17,6 @@ import (
 	"phonond/cluster/internal/tasks"
 	"phonond/cluster/status"
 	"phonond/fsm/system"
-	"phonond/redisproto/feature"
 )
 
 // A node that does not answer the system group's leader is silent, and it is down if no other node hears from it
@@ -128,7 +127,7 @@ func (r *Repairer) check(peers []status.Peer) error {
 		held = cmp.Or(held, err)
 	}
 
-	if len(suspects) > 0 && s.Features >= feature.Repair {
+	if len(suspects) > 0 && !legacyNoRepair(s) {
 		r.askPeers(suspects)
 	}
 	// Many silent nodes suggest a partition or a regional outage. Mark none of them, and restart their delay.

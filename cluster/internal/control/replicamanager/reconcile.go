@@ -14,7 +14,6 @@ import (
 	"phonond/fsm"
 	"phonond/fsm/system"
 	"phonond/redisproto/command"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -97,7 +96,7 @@ func (m *Manager) reconcile(groupName string, removedAt map[string]time.Time) {
 
 // matches reports whether this node hosts exactly the replicas that s assigns to it.
 func (m *Manager) matches(s *system.State) bool {
-	if s.Features < feature.Members {
+	if legacyFixedMembers(s) {
 		return true
 	}
 	set := m.set.Load()

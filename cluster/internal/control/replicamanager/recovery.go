@@ -14,7 +14,6 @@ import (
 	"phonond/fsm"
 	"phonond/fsm/system"
 	"phonond/redisproto/command"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -60,7 +59,7 @@ func (m *Manager) recoverSystem(q membership.SystemRecovery) error {
 	if old == nil || old.Replica() != q.Replica {
 		return errors.New("another operator has just recovered the system group")
 	}
-	if err := metadata.CheckFeatureLevel(m.State.Load(), feature.Members); err != nil {
+	if err := legacyCheckRecovery(m.State.Load()); err != nil {
 		return err
 	}
 	text := old.Read(metadata.Call("SYS.STATE"))[0].Str
@@ -130,10 +129,10 @@ func (m *Manager) recoveryFacts(name string) (facts fsm.Recovery, err error) {
 	}
 	facts.Known = m.Survey.LastToken()
 	s := m.State.Load()
-	if s.Features >= feature.Jobs {
+	if !legacyNoWallTime(s) {
 		facts.Wall = time.Now().UnixMilli()
 	}
-	if s.Features >= feature.Attempts {
+	if !legacyNoGeneration(s) {
 		facts.Generation = s.Group(name).RecoveryGen
 	}
 	facts.Migration, err = migration.Latest(s)

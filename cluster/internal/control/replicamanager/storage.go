@@ -10,7 +10,6 @@ import (
 	"phonond/cluster/config"
 	"phonond/cluster/internal/group/storage"
 	"phonond/cluster/internal/placement"
-	"phonond/redisproto/feature"
 )
 
 func (m *Manager) path(dir string) string { return filepath.Join(m.Settings.DataDir, "groups", dir) }
@@ -27,11 +26,10 @@ func (m *Manager) openStorage(dir string) (*storage.Storage, error) {
 }
 
 // chooseLogStores decides whether a new data directory keeps the system group in raft-boltdb. level is the cluster's
-// feature level. Below [feature.Members] the node may be rolled back to a release that opens all groups with one
-// store; later releases open each replica with the store that they find.
+// feature level.
 func (m *Manager) chooseLogStores(level int) error {
 	replicas, _ := os.ReadDir(m.path("")) // a new data directory lacks this one
-	if m.Settings.LogStore != config.LogStoreAuto || level < feature.Members || len(replicas)+len(m.identity.Groups) > 0 {
+	if m.Settings.LogStore != config.LogStoreAuto || legacyOneLogStore(level) || len(replicas)+len(m.identity.Groups) > 0 {
 		return nil
 	}
 	m.identity.MixedLogStores = true

@@ -66,14 +66,8 @@ func (p *Proposer) send(due bool) bool {
 		writes, scriptReads = batch.Run(next)
 	}
 
-	level := p.levelToLog(logged, writes, calls)
-	if len(writes) > 0 && level > next.level(logged) {
-		// This entry raises the feature level, but the scripts ran at the old one. At the new level, the state machine
-		// could refuse a write that a script saw succeed. So propose the entry without their writes, even if it is
-		// otherwise empty, and run the scripts again afterwards.
-		for _, w := range writes {
-			w.Rerun()
-		}
+	level := p.levelToLog(logged, writes, calls) // 0, except in a new group and at the end of an upgrade
+	if next.rerunAfterUpgrade(writes, logged, level) {
 		writes = nil
 		due = true
 	}
@@ -149,29 +143,6 @@ func (p *Proposer) withWaiters(next *NextEntry, writes, queued []*Proposal) []*P
 	return slices.Concat(writes, blocked, calls)
 }
 
-// levelToLog returns the feature level that an entry with the given requests must raise the group to, or 0. logged is
-// the level in the applied state. The raise is repeated in every entry until one of them is applied, so that no command
-// runs at the old level in the meantime. Levels below [fsm.FirstLoggedLevel] are never logged, because their releases
-// lack the command.
-func (p *Proposer) levelToLog(logged int, writes, calls []*Proposal) int {
-	level := p.cfg.FeatureLevel()
-	if level != 0 && logged < fsm.FirstLoggedLevel { // a call's sender may have learned of that level before this node
-		level = max(level, neededLevel(writes), neededLevel(calls))
-	}
-	if level < fsm.FirstLoggedLevel || level <= logged {
-		return 0
-	}
-	return level
-}
-
-// level returns the feature level of the state that the entry will find.
-func (next *NextEntry) level(logged int) int {
-	if next.Preview != nil {
-		return next.Preview.Level()
-	}
-	return logged
-}
-
 // addLeaderCommands puts the leader's own commands first in an entry. level is the result of [Proposer.levelToLog].
 func (p *Proposer) addLeaderCommands(e *proposed, level int) {
 	if budget, due := p.watchTrim(e.lead); due {
@@ -180,7 +151,7 @@ func (p *Proposer) addLeaderCommands(e *proposed, level int) {
 	if level != 0 {
 		e.calls = slices.Insert(e.calls, 0, leaderProposal(fsm.Call(fsm.SetLevel, strconv.Itoa(level))))
 	}
-	if p.cfg.State.Guarded() { // older releases cannot decode an entry that declares write intents
+	if p.cfg.State.Guarded() {
 		e.intents = e.lead.Ledger.Declare()
 	}
 	if len(e.intents) > 0 {
@@ -212,16 +183,6 @@ func (p *Proposer) TrimWatches() {
 			p.cfg.Queue.AfterNextEntry(func(error) {})
 		}
 	}
-}
-
-// neededLevel returns the highest feature level that any of the calls requires.
-func neededLevel(requests []*Proposal) (level int) {
-	for _, r := range requests {
-		for _, c := range r.Calls {
-			level = max(level, c.Spec.Level(c.Args))
-		}
-	}
-	return level
 }
 
 // encode returns a log entry that contains the given requests.

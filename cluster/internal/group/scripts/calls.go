@@ -10,7 +10,6 @@ import (
 	"phonond/cluster/internal/group/admission"
 	"phonond/fsm"
 	"phonond/redisproto/command"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -118,10 +117,7 @@ func (s *scriptCalls) checkAllowed(cmd *command.Spec, args [][]byte) resp.Value 
 		s.stop(errEffectsTooLarge)
 		return resp.Err("ERR " + errEffectsTooLarge.Error())
 	}
-	if level := cmd.Level(args); level > 0 && s.runner.cfg.Host.CheckFeatureLevel != nil {
-		return s.runner.cfg.Host.CheckFeatureLevel(level)
-	}
-	return resp.Value{}
+	return s.legacyCheckLevel(cmd, args)
 }
 
 // waitTime returns the BLOCK timeout of a stream command in ms, or a negative number for any other call.
@@ -191,11 +187,11 @@ func (s *scriptCalls) local(args [][]byte) resp.Value {
 	return forbidden(args)
 }
 
-// publish puts a message among the script's effects. Nodes of release 0.6.0 cannot apply that, and messages must leave
-// room for the writes. In those cases only this leader sends it.
+// publish puts a message among the script's effects. Messages must leave room for the writes, so one that does not fit
+// is sent only by this leader.
 func (s *scriptCalls) publish(m Message) {
 	fits := len(s.messages) == 0 && s.size+len(m.Channel)+len(m.Payload) <= maxEffects/2
-	if fits && s.fork.Level() >= feature.Messages {
+	if fits && !s.legacyUnloggedMessages() {
 		s.add(fsm.PublishCall(s.runner.cfg.Table, m.Shard, m.Channel, m.Payload))
 	} else {
 		s.messages = append(s.messages, m)

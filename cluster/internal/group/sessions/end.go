@@ -11,7 +11,6 @@ import (
 	"phonond/fsm"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -45,32 +44,14 @@ func (e *Expirer) splitEverywhere(ids []string) (plain, everywhereIDs []string, 
 	return plain, everywhereIDs, buckets
 }
 
-// stopSessions proposes closing sessions and waits for the outcome. Below feature level 5, one entry must
-// release all locks of a session that it closes, so the sessions may be spread over several entries.
+// stopSessions proposes closing sessions and waits for the outcome.
 func (e *Expirer) stopSessions(lead *leadership.Period, ids []string, buckets fsm.Buckets) {
-	for len(ids) > 0 {
-		var err error
-		n := len(ids)
-		switch {
-		case e.loggedLevel() >= feature.Attempts:
-			err = e.proposeExpiry(lead, buckets, ids)
-		case e.cfg.CanDrain():
-			err = e.proposeForSessions(lead, buckets, fsm.SessionStop, ids, "expired", e.drainLimit())
-		default:
-			n = e.sessionsPerEntry(ids)
-			err = e.proposeForSessions(lead, buckets, "session.end", ids[:n], "expired")
-		}
-		if err != nil {
-			e.failed(ids[:n])
-		}
-		ids = ids[n:]
+	for len(ids) > 0 && e.legacyExpiry() {
+		ids = e.legacyStop(lead, ids, buckets)
 	}
-}
-
-func (e *Expirer) loggedLevel() int {
-	m := e.cfg.State.RLock()
-	defer e.cfg.State.RUnlock()
-	return m.Level()
+	if len(ids) > 0 && e.proposeExpiry(lead, buckets, ids) != nil {
+		e.failed(ids)
+	}
 }
 
 // proposeExpiry ends the incarnations of the sessions that have expired, and no later ones.
@@ -86,20 +67,6 @@ func (e *Expirer) proposeExpiry(lead *leadership.Period, buckets fsm.Buckets, id
 		return nil
 	}
 	return e.propose(lead, buckets, calls)
-}
-
-// sessionsPerEntry returns how many of the sessions ids one entry can close: those that together hold at most
-// [fsm.DrainLimit] locks and other grants, but at least 1.
-func (e *Expirer) sessionsPerEntry(ids []string) (n int) {
-	m := e.cfg.State.RLock()
-	defer e.cfg.State.RUnlock()
-	for grants := 0; n < len(ids); n++ {
-		grants += m.SessionKeys(ids[n], fsm.DrainLimit+1, nil)
-		if grants > fsm.DrainLimit {
-			break
-		}
-	}
-	return max(n, 1)
 }
 
 // drainSessions proposes one entry that releases some locks of closed sessions, and reports whether it was

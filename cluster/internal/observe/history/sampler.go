@@ -18,7 +18,6 @@ import (
 	"phonond/cluster/internal/tasks"
 	"phonond/cluster/status"
 	"phonond/redisproto"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/stats"
 )
 
@@ -172,7 +171,7 @@ func (s *Sampler) sampleGroup(v map[Name]int64, name string, g *group.Group) {
 	set("lock-waiters", int64(counts.Waiters))
 	set("references", int64(counts.References))
 	set("completions", int64(counts.Completions))
-	if s.State.Supports(feature.Jobs) {
+	if !s.legacyUntrackedRecords() {
 		set("dead-letters", int64(counts.DeadLetters))
 		set("failing", int64(counts.Failing))
 		set("oldest-record", counts.OldestRecord*microsPerMilli)

@@ -47,7 +47,7 @@ func (c collector) Collect(to chan<- prometheus.Metric) {
 
 	var tally lockstats.Stats
 	for name, g := range c.Groups.All() {
-		out.group(name, g, c.State.Load(), closed, c.tracksRecords())
+		out.group(name, g, c.State.Load(), closed, !c.legacyUntrackedRecords())
 		tally.Add(g.LockStats())
 	}
 	out.locks(&tally)

@@ -13,7 +13,6 @@ import (
 	"phonond/cluster/internal/peer/transport"
 	"phonond/cluster/status"
 	"phonond/redisproto"
-	"phonond/redisproto/feature"
 )
 
 // Source holds the parts of a node that a scrape reads, which may happen before the node is running. Only Probes and
@@ -43,10 +42,6 @@ func (s Source) restoring() bool {
 	state := s.State.Load()
 	return state != nil && metadata.Restoring(state.Settings)
 }
-
-// tracksRecords reports whether the feature level lets groups track records. Until then, their ages and failures are
-// unknown, and are not reported as zero.
-func (s Source) tracksRecords() bool { return s.State.Supports(feature.Jobs) }
 
 // Mirror reports the progress of the mirror to Redis, by group. The list is empty without a mirror.
 type Mirror interface {

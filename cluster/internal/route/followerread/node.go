@@ -15,7 +15,6 @@ import (
 	"phonond/cluster/internal/tasks"
 	"phonond/fsm/system"
 	"phonond/redisproto/command"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -73,9 +72,9 @@ func (n *Node) background(f func(ctx context.Context)) {
 	n.Tasks.Go(func() { f(n.Tasks.Ctx) })
 }
 
-// enabled reports whether local reads are possible: all nodes report log positions, and no restore is running.
+// enabled reports whether local reads are possible: the replicas are open, and no restore is running.
 func (n *Node) enabled() bool {
-	return n.Groups.Running() && n.Gate.Err() == nil && n.State.Supports(feature.Chunks)
+	return n.Groups.Running() && n.Gate.Err() == nil && !n.legacyNoPositions()
 }
 
 // replica returns the local replica of a group, or nil.
@@ -95,11 +94,10 @@ func (n *Node) latestMigration() (number uint64, underWay bool) {
 	return s.Migration.Number, true
 }
 
-// readEverywhere reports whether all keys of c are under a read-everywhere prefix. It is false below feature
-// level 5, where a node of an earlier release in this region would serve multi-key reads unsafely.
+// readEverywhere reports whether all keys of c are under a read-everywhere prefix.
 func (n *Node) readEverywhere(c *command.Call) bool {
 	covered, all := n.countEverywhereKeys(c)
-	return covered > 0 && covered == all && n.State.Supports(feature.Merge)
+	return covered > 0 && covered == all && !n.legacyNoIntents()
 }
 
 // WaitsForIntent reports whether c is a write that may have to notify the replicas that read locally: it names
@@ -148,7 +146,7 @@ func (n *Node) countEverywhereKeys(c *command.Call) (covered, all int) {
 func (n *Node) SyncPrefixes() {
 	for n.Tasks.Pause(pollInterval, false) {
 		for name, g := range n.Groups.All() {
-			if name != placement.System && g.IsLeader() && n.State.Supports(feature.Merge) {
+			if name != placement.System && g.IsLeader() && !n.legacyNoIntents() {
 				n.syncPrefixesOf(name, g)
 			}
 		}

@@ -9,7 +9,6 @@ import (
 	"phonond/cluster/internal/peer/rpc"
 	"phonond/fsm"
 	"phonond/redisproto/command"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -135,6 +134,3 @@ func (s *Sessions) askConnState(ctx context.Context, node string, q connQuery) (
 	}
 	return state
 }
-
-// canAdopt reports whether all nodes can tell [Sessions.Adopt] about their connections.
-func (s *Sessions) canAdopt() bool { return s.cfg.Metadata.Supports(feature.Attempts) }

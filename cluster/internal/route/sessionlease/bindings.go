@@ -27,14 +27,11 @@ type origin string
 const (
 	explicit origin = "c" // the client has sent CONN
 	adopted  origin = "a" // the client has acquired something after the session's connection had closed
-	// Below feature level 8, binding is unconditional, and a repeated attempt must change nothing. So all bindings of
-	// such a cluster are named after their connection.
-	unversioned origin = "u"
 )
 
 func isAdopted(name string) bool { return strings.Contains(name, string(adopted)+"@") }
 
-// nodeOf returns the node of a binding, or "" if its name is from release 0.5.0 or older.
+// nodeOf returns the node of a binding, or "" if its name has none.
 func nodeOf(name string) string {
 	_, node, _ := strings.Cut(name, "@")
 	return node
@@ -69,7 +66,7 @@ func (l *bindings) add(c Conn, session string, how origin) *binding {
 	}
 	l.last++
 	number := l.last
-	if how == unversioned {
+	if how == legacyOrigin {
 		number = c.ID()
 	}
 	b := &binding{name: fmt.Sprint(l.run, "-", number, how, "@", l.node), session: session, connID: c.ID(), conn: c.Context()}

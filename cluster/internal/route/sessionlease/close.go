@@ -7,7 +7,6 @@ import (
 
 	"phonond/cluster/internal/tasks"
 	"phonond/fsm"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -35,7 +34,7 @@ func (s *Sessions) CloseSession(c Conn, args [][]byte) resp.Value {
 		}
 	case !Lost(errReply):
 		return errReply
-	case s.canDrain() && s.do(ctx, home, "session.draining", id).Int == 1:
+	case !s.legacyNoDrain() && s.do(ctx, home, "session.draining", id).Int == 1:
 		draining = []string{home}
 	}
 	for _, group := range draining {
@@ -77,17 +76,18 @@ func (s *Sessions) closeEverywhere(
 // CloseSubsession closes the sub-session that an ended session has left in a group, as if its client had crashed. It
 // returns an error reply on failure.
 func (s *Sessions) CloseSubsession(ctx context.Context, id, group, reason string) (errReply resp.Value) {
-	var sub head
-	if s.hasOwners() {
-		// A client may have reused the id. A sub-session exists only after its session, so read it first: if the home
-		// group then has another incarnation or none, its session has ended.
-		if sub, errReply = parseHead(id, s.do(ctx, group, fsm.SessionHead, id)); errReply.IsError() {
-			return unlessLost(errReply)
-		}
-		current, errReply := s.head(ctx, id)
-		if errReply = unlessLost(errReply); errReply.IsError() || current.incarnation == sub.incarnation {
-			return errReply
-		}
+	if s.legacyOwnerless() {
+		return s.closeIn(ctx, group, id, reason).reply
+	}
+	// A client may have reused the id. A sub-session exists only after its session, so read it first: if the home
+	// group then has another incarnation or none, its session has ended.
+	sub, errReply := parseHead(id, s.do(ctx, group, fsm.SessionHead, id))
+	if errReply.IsError() {
+		return unlessLost(errReply)
+	}
+	current, errReply := s.head(ctx, id)
+	if errReply = unlessLost(errReply); errReply.IsError() || current.incarnation == sub.incarnation {
+		return errReply
 	}
 	return s.closeIncarnation(ctx, group, id, reason, sub.incarnation).reply
 }
@@ -104,7 +104,7 @@ type closeResult struct {
 	reply       resp.Value // 1 if it was closed, 0 if not, or an error
 	draining    bool       // locks remain to be released
 	subsessions []string   // the other groups in which it is open
-	incarnation int64      // 0 without subsessions, and below feature level 7
+	incarnation int64      // 0 without subsessions, or if unknown
 }
 
 // closeIncarnation closes a session in one group, unless a client has opened a later one with the same id meanwhile.
@@ -118,20 +118,10 @@ func (s *Sessions) closeIncarnation(ctx context.Context, group, id, reason strin
 
 // closeIn closes a session in one group.
 func (s *Sessions) closeIn(ctx context.Context, group, id, reason string, bound ...string) closeResult {
-	if s.canDrain() {
-		return parseStop(s.do(ctx, group, append([]string{fsm.SessionStop, id, reason, drainLimit}, bound...)...))
+	if s.legacyNoDrain() {
+		return s.legacyEnd(ctx, group, id, reason, bound...)
 	}
-	// Older releases know only SESSION.END, which releases everything in one log entry. It replies with the list of the
-	// other groups, or with 0 if it has closed nothing.
-	reply := s.do(ctx, group, append([]string{"session.end", id, reason}, bound...)...)
-	if reply.Kind != resp.Array {
-		return closeResult{reply: reply}
-	}
-	result := closeResult{reply: resp.Int(1)}
-	for _, v := range reply.Elems {
-		result.subsessions = append(result.subsessions, v.Str)
-	}
-	return result
+	return parseStop(s.do(ctx, group, append([]string{fsm.SessionStop, id, reason, drainLimit}, bound...)...))
 }
 
 // parseStop parses a reply of SESSION.STOP: closed draining [group ... [incarnation]].
@@ -161,8 +151,8 @@ func (s *Sessions) awaitDrained(ctx context.Context, group, id string) bool {
 	return false
 }
 
-// put executes SESSION.PUT or SESSION.CREATE, given as a command line. The group replies with a nil array while a closed
-// session with that id still has locks to release. put then waits for that, and tries again.
+// put executes a command line that opens a session, such as SESSION.CREATE. The group replies with a nil array while a
+// closed session with that id still has locks to release. put then waits for that, and tries again.
 func (s *Sessions) put(ctx context.Context, group string, args ...string) resp.Value {
 	for {
 		reply := s.do(ctx, group, args...)
@@ -174,6 +164,3 @@ func (s *Sessions) put(ctx context.Context, group string, args ...string) resp.V
 		}
 	}
 }
-
-// canDrain reports whether all nodes can release a session's locks over several entries ([fsm.SessionStop]).
-func (s *Sessions) canDrain() bool { return s.cfg.Metadata.Supports(feature.Merge) }

@@ -21,7 +21,7 @@ func (s *Sessions) KeepAlive(c Conn, args [][]byte) resp.Value {
 	defer cancel()
 
 	h := head{id: string(args[1])}
-	if withConn || s.hasOwners() && !c.MayUseAllKeys() {
+	if withConn || !s.legacyOwnerless() && !c.MayUseAllKeys() {
 		var errReply resp.Value
 		if h, errReply = s.authorizeUse(ctx, c, h.id, c.User()); errReply.IsError() {
 			return errReply
@@ -72,10 +72,10 @@ func (s *Sessions) keepAlive(ctx context.Context, h head) (current head, reply r
 }
 
 // renew renews a session in one group, and returns the reply of SESSION.ALIVE. current is the session's head in that
-// group. It is h after an error, and below feature level 8.
+// group. It is h after an error.
 func (s *Sessions) renew(ctx context.Context, group string, h head) (current head, reply resp.Value) {
-	if !s.hasOwners() {
-		return h, s.do(ctx, group, "session.alive", h.id)
+	if s.legacyOwnerless() {
+		return h, s.legacyRenew(ctx, group, h.id)
 	}
 	reply = s.do(ctx, group, fsm.SessionRenew, h.id, strconv.FormatInt(h.incarnation, 10))
 	if reply.IsError() {

@@ -34,7 +34,7 @@ func (s *Sessions) List(c Conn, args [][]byte) resp.Value {
 		if len(args) > 1 {
 			v = s.do(ctx, g, "session.oldest", strconv.Itoa(count), client.Text)
 		}
-		if len(args) == 1 || v.IsError() && ctx.Err() == nil { // leaders of older releases lack SESSION.OLDEST
+		if len(args) == 1 || legacyLacksOldest(ctx, v) {
 			v = s.listAll(ctx, g)
 		}
 		if v.IsError() {

@@ -106,9 +106,9 @@ func (s *Sessions) Open(c Conn, args [][]byte) resp.Value {
 // create opens a new session. The reply is an integer if the session is open already.
 func (s *Sessions) create(ctx context.Context, c Conn, id string, o openArgs) resp.Value {
 	h := head{id: id, ttl: o.ttl, grace: o.grace}
-	name, how, user := "session.put", unversioned, []string(nil)
-	if s.hasOwners() {
-		name, how, user = fsm.SessionCreate, explicit, []string{c.User()}
+	name, how, user := fsm.SessionCreate, explicit, []string{c.User()}
+	if s.legacyOwnerless() {
+		name, how, user = legacyPut, legacyOrigin, nil
 	}
 	var b *binding
 	if o.conn {
@@ -123,8 +123,8 @@ func (s *Sessions) create(ctx context.Context, c Conn, id string, o openArgs) re
 		h.incarnation = reply.Elems[0].Int
 	}
 
-	// SESSION.PUT binds an open session too, but SESSION.CREATE leaves it unchanged.
-	switch unchanged := reply.IsError() || reply.Kind == resp.Integer && how != unversioned; {
+	// SESSION.CREATE leaves an open session unchanged.
+	switch unchanged := reply.IsError() || reply.Kind == resp.Integer && name != legacyPut; {
 	case unchanged:
 		s.bindings.drop(b)
 	case o.conn:
@@ -143,7 +143,7 @@ func (s *Sessions) reopen(ctx context.Context, c Conn, id string, o openArgs) re
 	switch {
 	case errReply.IsError():
 		return errReply
-	case h.incarnation != 0 && h.ttl != o.ttl: // below feature level 8, SESSION.PUT has compared the TTLs
+	case h.ttl != o.ttl && !h.legacy():
 		return errtext.OtherTTL
 	case o.conn:
 		h.grace = o.grace

@@ -6,22 +6,17 @@ import (
 
 	"phonond/fsm"
 	"phonond/fsm/errtext"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
-// head identifies one incarnation of a session, and says who may use it. Below feature level 8, only id and bound are
-// known, and the other fields are zero.
+// head identifies one incarnation of a session, and says who may use it.
 type head struct {
 	id          string
 	incarnation int64
-	user        string // "" if the session was opened below feature level 8
+	user        string // "" if the session has none
 	bound       string // the name of its [binding], or ""
 	ttl, grace  int64  // in ms
 }
-
-// hasOwners reports whether all nodes support sessions that record their user.
-func (s *Sessions) hasOwners() bool { return s.cfg.Metadata.Supports(feature.Owners) }
 
 // parseHead parses a reply of SESSION.HEAD.
 func parseHead(id string, reply resp.Value) (h head, errReply resp.Value) {
@@ -32,27 +27,16 @@ func parseHead(id string, reply resp.Value) (h head, errReply resp.Value) {
 	return head{id: id, incarnation: e[0].Int, user: e[1].Str, bound: e[2].Str, ttl: e[3].Int, grace: e[4].Int}, errReply
 }
 
-// head reads a session's head from its home group. Until all nodes can answer [methodConnState], it knows only the
-// bindings of this node.
+// head reads a session's head from its home group.
 func (s *Sessions) head(ctx context.Context, id string) (h head, errReply resp.Value) {
-	h.id = id
-	switch home, ok := s.groupOf(id); {
-	case !ok:
-		return h, errtext.NoSession
-	case s.hasOwners():
-		return parseHead(id, s.do(ctx, home, fsm.SessionHead, id))
-	case s.canAdopt():
-		reply := s.do(ctx, home, fsm.SessionBound, id)
-		if reply.IsError() {
-			return h, reply
-		}
-		h.bound = reply.Str
-	default:
-		for _, b := range s.bindings.of(id) {
-			h.bound = b.name
-		}
+	home, ok := s.groupOf(id)
+	if !ok {
+		return head{id: id}, errtext.NoSession
 	}
-	return h, errReply
+	if s.legacyOwnerless() {
+		return s.legacyHead(ctx, home, id)
+	}
+	return parseHead(id, s.do(ctx, home, fsm.SessionHead, id))
 }
 
 // Authorize checks that c may inspect a session, and returns the session's user.

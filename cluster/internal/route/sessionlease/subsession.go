@@ -146,14 +146,11 @@ func (s *Sessions) openSubsession(id, home, group string, info []resp.Value) (er
 	ttl := time.Duration(info[0].Int) * time.Millisecond
 	created := strconv.FormatInt(info[4].Int, 10)
 	// The arguments "" and "0" say that the sub-session is bound to no connection, and has no grace period.
-	put := []string{"session.put", id, strconv.FormatInt(info[0].Int, 10), info[1].Str, info[2].Str, info[3].Str, "", "0"}
-	if hasUser := len(info) > 5; hasUser {
-		put[0] = fsm.SessionCreate
-		put = append(put, info[5].Str)
-	}
-	put = append(put, created)
-	if s.canDrain() {
-		put = append(put, drainLimit)
+	put := []string{fsm.SessionCreate, id, strconv.FormatInt(info[0].Int, 10), info[1].Str, info[2].Str, info[3].Str, "", "0"}
+	if legacyPart(info) {
+		put = s.legacyPutSubsession(put[1:], created)
+	} else {
+		put = append(put, info[5].Str, created, drainLimit)
 	}
 
 	for slow := true; slow; { // if opening was slow, the session may already have expired in that group

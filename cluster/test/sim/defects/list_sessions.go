@@ -15,7 +15,7 @@ var sessions = []Defect{
 		Name: "pool-steals-session",
 		What: "an acquisition adopts a session that its owner has just bound to a new connection",
 		File: sessionlease + "bind.go", Sign: endedEarly,
-		Edits: []Edit{{"\tif how != unversioned {\n", "\tif how == explicit {\n"}},
+		Edits: []Edit{{"if h.legacy() {\n\t\targs =", "if how != explicit {\n\t\targs ="}},
 	},
 	{
 		Name: "reference-forbids-session",
