@@ -265,7 +265,7 @@ func (us *users) login(a *account, source *users, name, password string) bool {
 // ACL LOG.
 func (c *Client) login(command string, user, password []byte) (errReply resp.Value) {
 	s := c.srv.accounts
-	if c.account.onTrustedPort() && s.cfg.ClientCertificates {
+	if c.account.onTrustedPort() && !s.cfg.Protected {
 		return errTrustedLogin
 	}
 	if c.srv.users.login(&c.account, &s.users, string(user), string(password)) {

@@ -222,7 +222,7 @@ func multiExec(c *Client, _ [][]byte) resp.Value {
 		took = time.Since(began) / time.Duration(max(len(calls), 1))
 		c.auditExec(calls, outcome)
 		switch {
-		case outcome.IsError() && outcome.Str == resp.ErrNoMemory.Str:
+		case outcome.Is(resp.ErrNoMemory):
 			return resp.Err("EXECABORT Transaction discarded because of: " + outcome.Str)
 		case outcome.IsError() || outcome.Kind == resp.NilArray:
 			return outcome

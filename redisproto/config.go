@@ -14,7 +14,7 @@ import (
 )
 
 // Version is the Redis version whose commands the server implements.
-const Version = "7.0.15"
+const Version = command.RedisVersion
 
 // ErrBadConfig is returned when a field of [Config] has an invalid value.
 var ErrBadConfig = errors.New("redisproto: bad configuration")
@@ -23,10 +23,9 @@ var ErrBadConfig = errors.New("redisproto: bad configuration")
 type Config struct {
 	// Commands are additional commands that the node answers without the backend. Default none.
 	Commands []Command
-	// Protected rejects non-local clients if no password is set. Default true.
+	// Protected rejects non-local clients if no password is set. Default true. Turn it off only if the main port
+	// requires client certificates; the trusted port then does not accept a password alone.
 	Protected bool
-	// ClientCertificates says that the main port requires them, so the trusted port must not accept a password alone.
-	ClientCertificates bool
 	// Debug selects the clients that may use DEBUG: "no" (the default), "local" or "yes".
 	Debug string
 	// CloseOnOutage closes the connection of a program written for Redis instead of sending it a [resp.Outage] reply.

@@ -1,7 +1,6 @@
 package redisproto
 
 import (
-	"strings"
 	"sync"
 	"time"
 
@@ -50,7 +49,7 @@ func (c *Client) write(v resp.Value) {
 	if c.outage.closing || v.IsOutage() && c.closeInsteadOf(v) {
 		return
 	}
-	if v.IsError() && c.srv.diverting.Load() && c.mayUseSentinel() && strings.HasPrefix(v.Str, "CLUSTERDOWN ") {
+	if v.IsError() && c.srv.diverting.Load() && c.mayUseSentinel() && v.HasPrefix("CLUSTERDOWN") {
 		c.divert = true
 	}
 

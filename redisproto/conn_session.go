@@ -2,7 +2,6 @@ package redisproto
 
 import (
 	"context"
-	"strings"
 	"sync"
 	"time"
 
@@ -83,7 +82,7 @@ func (c *Client) prepareSession(call *command.Call) (spent time.Duration, errRep
 		return 0, errReply
 	}
 	began := time.Now()
-	if v := c.adoptSession(call, 0); !strings.HasPrefix(v.Str, "NOSESSION ") {
+	if v := c.adoptSession(call, 0); !v.HasPrefix("NOSESSION") {
 		errReply = v
 	}
 	return time.Since(began), errReply
@@ -108,7 +107,7 @@ func (s *sessionState) noteReply(reply resp.Value) {
 }
 
 func isDenial(reply resp.Value) bool {
-	return reply.IsError() && strings.HasPrefix(reply.Str, "NOPERM ")
+	return reply.HasPrefix("NOPERM")
 }
 
 // confirmGrant returns the reply to a call, or an error if the call's session cannot be confirmed, since a grant in it

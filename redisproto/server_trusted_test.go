@@ -37,7 +37,7 @@ func TestTrustedPortBypassesNeitherProtectedModeNorClientCertificates(t *testing
 	_, addr := startTrusted(t, cfg)
 	dial(t, addr).exchange(cmd("HELLO", "2", "AUTH", "default", "any"), "-"+errWrongPass.Str+"\r\n")
 
-	cfg.ClientCertificates = true
+	cfg.Protected = false
 	srv, addr := startTrusted(t, cfg)
 	srv.SetPasswords([]string{"secret"})
 	dial(t, addr).exchange(cmd("AUTH", "secret"), "-"+errTrustedLogin.Str+"\r\n")

@@ -1,6 +1,10 @@
 package config
 
-import "time"
+import (
+	"time"
+
+	"phonond/redisproto/command"
+)
 
 // This file declares the settings of what a node offers to clients: its ports, and scripts.
 
@@ -167,7 +171,7 @@ func (c *Config) respSettings() []Setting {
 		},
 		{
 			Key:     "resp.redis_version",
-			Default: "7.0.15",
+			Default: command.RedisVersion,
 			Help: "The Redis version that INFO and HELLO report. Raise it for a library that refuses a feature by " +
 				"the version, such as the client-side cache of redis-py or Jedis, which needs 7.4. It adds no " +
 				"commands.",

@@ -8,6 +8,9 @@ import (
 	"strings"
 )
 
+// RedisVersion is the Redis version whose commands the specs describe.
+const RedisVersion = "7.0.15"
+
 // Flags are the properties of a command, named as in COMMAND INFO.
 type Flags uint32
 

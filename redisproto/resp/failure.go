@@ -1,6 +1,9 @@
 package resp
 
-import "errors"
+import (
+	"errors"
+	"strings"
+)
 
 // NoClusterYet is part of each LOADING reply of a node that waits for its cluster. Every release has these words, and
 // phononctl adds its advice to a reply that contains them.
@@ -31,3 +34,15 @@ func PrefixOf(err error) string {
 
 // Failure returns the reply to a command that has failed with err.
 func Failure(err error) Value { return Err(PrefixOf(err) + " " + OneLine(err.Error())) }
+
+// Is reports whether v is the given error reply. Replies cross the wire and the log, so they compare by value.
+func (v Value) Is(sentinel Value) bool { return v.IsError() && v.Str == sentinel.Str }
+
+// HasPrefix reports whether v is an error reply with the given first word, such as TIMEOUT.
+func (v Value) HasPrefix(prefix string) bool {
+	if !v.IsError() {
+		return false
+	}
+	first, _, found := strings.Cut(v.Str, " ")
+	return found && first == prefix
+}

@@ -18,3 +18,20 @@ func TestFailureHasThePrefixOfTheFirstWrappedError(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyErrorsMatchASentinelOrAPrefix(t *testing.T) {
+	late := Err("TIMEOUT late")
+	for _, tt := range []struct {
+		v             Value
+		is, hasPrefix bool
+	}{
+		{late, true, true},
+		{Err("TIMEOUT later"), false, true},
+		{Err("TIMEOUTS late"), false, false},
+		{Str(late.Str), false, false},
+	} {
+		if is, has := tt.v.Is(late), tt.v.HasPrefix("TIMEOUT"); is != tt.is || has != tt.hasPrefix {
+			t.Errorf("%v: Is = %v, HasPrefix = %v; want %v, %v", tt.v, is, has, tt.is, tt.hasPrefix)
+		}
+	}
+}

@@ -26,8 +26,7 @@ const commandOverhead = 64 << 10
 // respSettings returns the part of the Redis server's configuration that needs no node.
 func respSettings(conf *config.Config, log *slog.Logger) redisproto.Config {
 	rc := redisproto.DefaultConfig()
-	rc.ClientCertificates = conf.RESP.TLS.ClientCA != ""
-	rc.Protected = !rc.ClientCertificates // a client certificate substitutes for a password
+	rc.Protected = conf.RESP.TLS.ClientCA == "" // a client certificate substitutes for a password
 	rc.MaxClients, rc.ClientsLimit = health.MaxClients(conf, log)
 	rc.IdleTimeout = conf.RESP.IdleTimeout
 	rc.MaxOutput = int(conf.RESP.OutputBuffer)

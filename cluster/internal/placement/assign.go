@@ -218,15 +218,9 @@ func (t *topology) newAssignment(name, home string) *assignment {
 	return d
 }
 
-// currentRole ranks a node's current role in the group: 2 for a voter, 1 for a learner, 0 for none.
-func (d *assignment) currentRole(id string) int {
-	switch {
-	case slices.Contains(d.current.Voters, id):
-		return 2
-	case slices.Contains(d.current.Learners, id):
-		return 1
-	}
-	return 0
+// hasReplica reports whether a node is currently a voter or a learner of the group.
+func (d *assignment) hasReplica(id string) bool {
+	return slices.Contains(d.current.Voters, id) || slices.Contains(d.current.Learners, id)
 }
 
 // claim ranks a node as a candidate for a vote; higher is better. The first condition in the list that holds decides.

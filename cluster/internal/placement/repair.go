@@ -202,7 +202,7 @@ func (d *assignment) cost(voters []string) []int {
 	for _, id := range voters {
 		promoted += one(!slices.Contains(d.votingNow(), id))
 		home += one(d.regionOf[id] == d.home && d.up(id))
-		copied += one(d.currentRole(id) == 0)
+		copied += one(!d.hasReplica(id))
 	}
 	leader := d.health.Leaders[d.name]
 	if leader == "" && len(d.current.Leaders) > 0 {
@@ -222,7 +222,7 @@ func (d *assignment) votingNow() []string {
 // canTake reports whether a node may get a vote or a replica of the group.
 func (d *assignment) canTake(id string) bool {
 	copies := d.copies[id]
-	if d.currentRole(id) == 0 {
+	if !d.hasReplica(id) {
 		copies = append(slices.Clone(copies), d.name)
 	}
 	return d.up(id) && (d.health.Fits == nil || d.health.Fits(id, copies))
@@ -231,7 +231,7 @@ func (d *assignment) canTake(id string) bool {
 // give counts a vote or a replica that a node gets.
 func (d *assignment) give(id string) {
 	d.replicas[id]++
-	if d.currentRole(id) == 0 {
+	if !d.hasReplica(id) {
 		d.copies[id] = append(d.copies[id], d.name)
 	}
 }

@@ -133,7 +133,7 @@ func (r *Router) Exec(ctx context.Context, watched []command.KeyVersion, calls [
 		return reply
 	case fenced(q):
 		return fsm.ErrRestoring
-	case q.replies[0].IsError() && q.replies[0].Str == errtext.RepliesTooLong.Str:
+	case q.replies[0].Is(errtext.RepliesTooLong):
 		return errtext.RepliesTooLong // not an array, so that the transaction's PUBLISH does not run either
 	}
 	return resp.List(q.replies...)
@@ -144,7 +144,7 @@ func (r *Router) Exec(ctx context.Context, watched []command.KeyVersion, calls [
 func fenced(q *request) bool {
 	rejected := 0
 	for _, v := range q.replies {
-		if v.IsError() && v.Str == fsm.ErrRestoring.Str {
+		if v.Is(fsm.ErrRestoring) {
 			rejected++
 		}
 	}

@@ -161,7 +161,7 @@ func evaluateReplica(r *Report, lead *status.Status) Replica {
 	switch {
 	case r.Unreachable && (s.Trouble == "" || s.down):
 		s.Risk = "is " + r.NodeState
-	case s.Trouble == noAnswer:
+	case s.down && restarting == "":
 		s.Risk = "has no contact with a leader"
 	}
 	if left := applyLag(&r.Status, lead); s.Risk == "" && left > 0 {

@@ -176,7 +176,7 @@ func (s *State) ChangeOrPreview(
 func (s *State) Set(ctx context.Context, name, value string) (epoch uint64, err error) {
 	call := Call("SYS.SETTING", name, value)
 	replies, err := s.Run(ctx, placement.System, call)
-	if err == nil && replies[0].Str == errtext.State.Str { // there is no metadata yet
+	if err == nil && replies[0].Is(errtext.State) { // there is no metadata yet
 		if _, err = s.Latest(ctx); err == nil {
 			replies, err = s.Run(ctx, placement.System, call)
 		}

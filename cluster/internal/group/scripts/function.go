@@ -35,7 +35,7 @@ func (t *speculation) function(c command.Call) resp.Value {
 	}
 	keys, argv, errReply := fsm.ScriptArgs(c.Args)
 	switch {
-	case errReply.Str == resp.ErrNotInteger.Str:
+	case errReply.Is(resp.ErrNotInteger):
 		return errFunctionKeys
 	case errReply.IsError():
 		return errReply

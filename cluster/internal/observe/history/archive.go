@@ -53,7 +53,9 @@ func (a *Archive) Since(after int64) (all map[string]History, responded map[stri
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for node, h := range a.nodes {
-		all[node] = merge(History{}, h, after)
+		if _, ok := latest[node]; !ok {
+			all[node] = merge(History{}, h, after)
+		}
 	}
 	for node, h := range latest {
 		all[node] = merge(a.nodes[node], h, after)

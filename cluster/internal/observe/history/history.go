@@ -125,11 +125,11 @@ func (r *Recorder) Since(after int64) (h History) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	last := r.at.Unix()
-	n := int(min(max((last-after)/int64(SampleInterval/time.Second), 0), int64(kept)))
+	n := int(min(max((last-after)/stepSeconds, 0), int64(kept)))
 	if r.series == nil {
 		n = 0
 	}
-	h.From = last - int64(n-1)*int64(SampleInterval/time.Second)
+	h.From = last - int64(n-1)*stepSeconds
 	for name, s := range r.series {
 		values := make([]int64, n)
 		for i := range values {

@@ -95,10 +95,10 @@ func New(cfg Config) *Sessions {
 func (s *Sessions) Close() { s.tasks.Wait() }
 
 // Lost reports whether v is a NOSESSION error.
-func Lost(v resp.Value) bool { return v.IsError() && strings.HasPrefix(v.Str, "NOSESSION ") }
+func Lost(v resp.Value) bool { return v.HasPrefix("NOSESSION") }
 
 // isUnknown reports whether v is the reply to a write that may or may not have been applied.
-func isUnknown(v resp.Value) bool { return v.IsError() && strings.HasPrefix(v.Str, "TIMEOUT ") }
+func isUnknown(v resp.Value) bool { return v.HasPrefix("TIMEOUT") }
 
 // do executes one call in a group.
 func (s *Sessions) do(ctx context.Context, group string, args ...string) resp.Value {
