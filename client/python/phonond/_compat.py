@@ -1,6 +1,7 @@
 """Provides the names that releases have for internals, such as phonond.link and Reference.take.
 
-Programs use these names, and pickles and the errors of dead letters contain them. dir, help and editors omit them.
+Up to 0.6.0, clients and stored data: programs use these names, and pickles and the errors of dead letters contain them.
+dir, help and editors omit them.
 """
 
 import importlib
@@ -23,17 +24,22 @@ _MODULES = {
     "updates": ("delivery", "differences", "fallback", "merging", "outbox", "recordlocks", "takeover", "upkeep"),
 }
 
+# The modules of _internal that releases up to 0.6.0 have in place of compat, by their package.
+_RENAMED = {"jobs": "support", "updates": "fallback"}
+
 # Definitions that a release has in another module: that module, the one in _internal, and their names.
 _DEFINITIONS = (
     ("completion", "jobs.job", (
         "Handler", "Job", "Policy", "Result", "Select", "Task", "Verdict", "Watch", "callback_handler")),
     ("outbox", "updates.delivery", ("Goal",)),
+    ("link", "transport.compat", ("unsupported",)),
 )
 
 # Likewise for constants, and for names that a released module only imports.
 _IMPORTS = (
     ("completion", "jobs.job", ("Lease", "Mutex", "now")),
     ("upkeep", "updates.outbox", ("Outbox",)),
+    ("reference", "jobs.compat", ("MAX_PENDING",)),
     ("client", "transport.pool", ("FIRST_PAUSE", "LONGEST_PAUSE", "SMALLEST_ARGUMENT_LIMIT")),
 )
 
@@ -52,6 +58,10 @@ _SHOWN = {
 
 def install() -> None:
     """Registers the released names."""
+    for package, name in _RENAMED.items():
+        compat = sys.modules[f"{_ROOT}._internal.{package}.{name}"] = _load(f"_internal.{package}.compat")
+        setattr(_load(f"_internal.{package}"), name, compat)
+
     for package, names in _MODULES.items():
         for name in names:
             _alias_module(name, _load(f"_internal.{package}.{name}"))

@@ -3,6 +3,7 @@
 import logging
 from typing import Any, Callable, List, Mapping, Optional, Sequence, Union
 
+from ._internal.jobs import compat
 from ._internal.jobs.job import Handler, Job, Purpose, Select, callback_handler
 from ._internal.records import records
 from ._internal.runtime.surface import Aliased
@@ -11,15 +12,12 @@ from ._internal.sessions.lease import Held
 from ._internal.sessions.owners import new_owner
 from ._internal.sessions.session import Session, SessionOwner
 from ._internal.transport import replies
-from ._internal.transport.link import checked, unsupported
+from ._internal.transport.link import checked
 from .completion import Complete, Completion, NotMineError
 from .exceptions import LostError, NotAppliedError, PendingError, PhononError, UnknownOutcomeError
 from .lock import Lock
 
 logger = logging.getLogger("phonond")
-
-# How many completions without a payload may stay pending in a cluster that does not support DEFER.
-MAX_PENDING = 100
 
 _default_process: Optional[Callable[[], SessionOwner]] = None
 
@@ -168,8 +166,10 @@ class Reference(Aliased):
             lease = self._held.lease if self._held else None
             select_older = select or (lambda kind: _DISCARD_IF_EMPTY)
             job = Job.after_release(Purpose.REFERENCE, self.resource, self.owner, reply, lease, select_older, own)
-            if job is not None and (select is not None or job.task is not None or self._backlogged()):
-                self._finish(job, wait)
+            if job is not None:
+                has_work = select is not None or job.task is not None
+                if has_work or compat.backlogged(self._session, self.resource):
+                    self._finish(job, wait)
             clean = True
             return job is not None
         finally:
@@ -188,14 +188,10 @@ class Reference(Aliased):
         # Defer only if there is a payload or an older completion; otherwise finish the completion immediately.
         if defer and client.persist("EXISTS", self.resource, f"phonon_{self.resource}.completions"):
             reply, = client.persist_all([(*command, "DEFER")])
-            if not unsupported(reply):
-                return checked([reply])[0]
+            if compat.lacks_defer(reply):
+                return client.persist(*command)
+            return checked([reply])[0]
         return client.persist(*command)
-
-    def _backlogged(self) -> bool:
-        """Whether pending completions are accumulating. At 1000, the cluster would reject new references."""
-        info = replies.mapping(self._session.client.persist("REF.INFO", self.resource))
-        return len(info["completions"]) >= MAX_PENDING
 
     def _finish(self, job: Job, wait: bool) -> None:
         """Runs the handlers in this thread, which may hold the resource's lock."""

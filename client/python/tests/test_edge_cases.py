@@ -8,7 +8,7 @@ from typing import List
 
 import phonond
 import phonond.asyncio
-from phonond._internal.updates import fallback
+from phonond._internal.updates import compat
 
 from .events import Events, EventsCase
 from .harness import TIMEOUT, until
@@ -40,7 +40,7 @@ class EdgesTest(EventsCase):
     def test_fallback_merges_a_name_that_cannot_be_hash_tagged(self) -> None:
         process = self.proxied(released=True)[1]
         update = self.event(process, _id="c}d")
-        self.assertEqual(fallback.receipt(update.ref), "")
+        self.assertEqual(compat.receipt(update.ref), "")
         update.end_session()
         process.close()
         self.assertEqual(self.docs(), [{"n": 1}])

@@ -257,7 +257,7 @@ class JobsTest(EventsCase):
 
     def test_short_job_without_ref_records_takes_over_just_after_a_background_poll(self) -> None:
         def refuse_and_poll(takeover: Takeover, *_: Any) -> None:
-            takeover._pending_at = float("inf")
+            takeover._legacy._due = float("inf")
         kind = self.kind()
         with mock.patch.object(Takeover, "_list", refuse_and_poll), self.process() as process:
             self.event(process, "own", kind).end_session()

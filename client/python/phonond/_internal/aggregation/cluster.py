@@ -9,8 +9,9 @@ from ...exceptions import ConfigError, NotAppliedError, UnknownOutcomeError
 from ..runtime.background import start_thread
 from ..runtime.claims import Latch
 from ..runtime.clock import Backoff
-from ..transport.link import Command, checked, unsupported
+from ..transport.link import Command, checked
 from ..transport.pool import Pool
+from . import compat
 from .rows import Schema
 
 logger = logging.getLogger("phonond")
@@ -24,11 +25,6 @@ _warned_unchecked: Set[str] = set()
 
 def is_reply(error: object, prefix: str) -> bool:
     return isinstance(error, redis.ResponseError) and str(error).startswith(prefix)
-
-
-def is_too_old(error: object) -> bool:
-    """Whether a node, or the cluster's feature level, lacks a command."""
-    return is_reply(error, "unknown command") or is_reply(error, "this command can be used when")
 
 
 class Cluster:
@@ -88,8 +84,7 @@ class Cluster:
             with self.client.link(within) as link:
                 link.call("AGG.DECLARE", self.schema.resource, *self.schema.declaration, *options)
         except redis.ResponseError as error:
-            if is_too_old(error):
-                raise ConfigError(f"aggregators need phonond 0.5.0 or later on all nodes: {error}") from error
+            compat.require_aggregators(error)
             if is_full(error):
                 raise NotAppliedError(str(error)) from error
             raise ConfigError(f"cannot declare the aggregator {self.schema.name}: {error}") from error
@@ -116,21 +111,22 @@ class Cluster:
                     raise
 
     def call_if_supported(self, name: str, *args: Any, within: Optional[float] = None) -> Any:
-        """Like call, but returns None if the cluster is too old for the command, or the user may not send it."""
+        """Like call, for a command that the aggregator can do without. Returns None if the user may not send it."""
         if name in self._forbidden:
             return None
         try:
             return self.call(name, *args, within=within)
         except redis.ResponseError as error:
-            if not unsupported(error):
+            if compat.lacks_optional(error):
+                return None
+            if not isinstance(error, redis.exceptions.NoPermissionError):
                 raise
-            if isinstance(error, redis.exceptions.NoPermissionError):
-                self._forbidden.add(name)
-                if name == "AGG.CHECK" and self.schema.name not in _warned_unchecked:
-                    _warned_unchecked.add(self.schema.name)
-                    logger.warning(
-                        "this user may not run AGG.CHECK, so it would go unnoticed if the database of the aggregator "
-                        "%s is behind the cluster. Grant +agg.check, and restart the process", self.schema.name)
+            self._forbidden.add(name)
+            if name == "AGG.CHECK" and self.schema.name not in _warned_unchecked:
+                _warned_unchecked.add(self.schema.name)
+                logger.warning(
+                    "this user may not run AGG.CHECK, so it would go unnoticed if the database of the aggregator "
+                    "%s is behind the cluster. Grant +agg.check, and restart the process", self.schema.name)
             return None
 
     def report(self, error: Exception) -> None:

@@ -7,6 +7,7 @@ from typing import NamedTuple, Optional
 import redis
 
 from ...exceptions import MismatchError
+from . import compat
 from .cluster import Cluster, is_reply
 
 logger = logging.getLogger("phonond")
@@ -33,22 +34,15 @@ class Guard:
         self.checked = False  # whether the cluster has seen the guard since this process started
         self._cluster = cluster
         self._required = required
-        self._warned_missing = self._warned_ahead = False
+        self._warned_missing = False
+        self._legacy = compat.UncheckedGuard(cluster.schema.name)
 
     def covers(self, claim: Claim, generation: int, positions: bytes) -> bool:
         """Whether the database holds the claimed generation already. It raises MismatchError for the wrong database."""
         verdict = self._check(generation, claim.token, positions)
-        if verdict is not None:
-            return verdict == b"stored"
-
-        if generation > claim.fence and claim.positions is not None and not self._warned_ahead:
-            self._warned_ahead = True
-            logger.warning(
-                "the guard of the aggregator %s is ahead of the cluster, so its rows count as stored. Unless the "
-                "cluster was recovered or restored, another cluster has written to this database, and events are being "
-                "lost. The cluster can tell once all nodes are upgraded and this user may call AGG.CHECK",
-                self._cluster.schema.name)
-        return generation >= claim.oldest
+        if verdict is None:
+            return self._legacy.covers(generation, claim.oldest, claim.fence, confirmed=claim.positions is not None)
+        return verdict == b"stored"
 
     def check_at_start(self, generation: int) -> None:
         """If the guard is suspect, the cluster queues an empty generation, whose attempt gets the verdict."""

@@ -15,9 +15,11 @@ from ...exceptions import (
 from ..runtime.background import Background
 from ..runtime.claims import Latch
 from ..runtime.clock import now
+from ..transport.compat import is_source_limit
 from ..transport.pool import FIRST_PAUSE, LONGEST_PAUSE
+from . import compat
 from .cells import Key
-from .cluster import Cluster, is_full, is_reply, is_too_old
+from .cluster import Cluster, is_full, is_reply
 from .positions import position_of
 from .rows import Values
 
@@ -369,7 +371,7 @@ class Sender:
         for (chain, batch, first), reply in zip(sent, replies):
             if isinstance(reply, UnknownOutcomeError) and batch.doubtful_since is None:
                 batch.doubtful_since = began
-            if is_reply(reply, "too many sources"):
+            if is_source_limit(reply):
                 self._refuse(chain, reply)
             elif isinstance(reply, Exception):
                 failure = _classified(reply, batch.typed)
@@ -471,10 +473,6 @@ def _classified(error: Exception, typed: bool) -> Exception:
     passes = is_full(error) or is_reply(error, "UNCONFIRMED") or is_reply(error, "NOAGGREGATOR")
     if isinstance(error, PhononError) or passes:
         return error
-    if typed and (is_too_old(error) or is_reply(error, "syntax error")):
-        refusal = ConfigError(
-            f"tuples, UUIDs, dates, times and Decimals need phonond 0.6.0 or later on all nodes: {error}")
-    else:
-        refusal = ConfigError(f"the cluster refuses the events: {error}")
+    refusal = compat.types_error(error, typed) or ConfigError(f"the cluster refuses the events: {error}")
     refusal.__cause__ = error
     return refusal

@@ -132,7 +132,7 @@ class Sources(Dict[str, Source]):
         if not chains:
             return
         incarnation = self._current_incarnation(left)
-        if self._incarnation is None:  # the first one after an upgrade of the cluster is no change
+        if self._incarnation is None:  # the first one that the cluster reports is no change
             self._incarnation = incarnation
         if incarnation is None or incarnation == self._incarnation:
             return

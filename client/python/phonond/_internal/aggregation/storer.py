@@ -82,7 +82,7 @@ class Storer:
         self._storing = threading.Lock()  # a second claim of this process would void the first
         self._overdue: List[_Attempt] = []
         self._leaving = False
-        self._types: List[str] = []  # the option TYPES, once the cluster has asked for it: an older one refuses it
+        self._types: List[str] = []  # the option TYPES, once the cluster has asked for it
         self._pending: Optional[PendingError] = None  # why leave has failed
 
     def abandon(self) -> None:

@@ -4,7 +4,7 @@ import random
 import traceback
 from collections import OrderedDict
 from contextlib import suppress
-from typing import Any, Dict, List, Optional, Tuple
+from typing import Any, List, Optional, Tuple
 
 from ...completion import Completion
 from ...exceptions import DeadLetterError, PermanentError
@@ -13,9 +13,9 @@ from ..sessions.lease import Lease
 from ..sessions.session import Session
 from ..transport import replies
 from ..transport.link import Command
+from . import compat
 from .job import SUSPECT_CRASHES, Job, Purpose, Task, Verdict
 from .retries import Retries, UnknownFieldError
-from .support import JobSupport
 
 # The cluster's backoff schedule, in seconds. A process applies it by itself where the cluster does not.
 DELAYS = (1.0, 3.0, 9.0, 27.0, 30.0)
@@ -37,11 +37,11 @@ FIRST_POLL, LONGEST_POLL, LONGEST_FLUSH_POLL = 0.002, 5.0, 0.1
 class Claimer:
     """Its methods take jobs whose mutexes the caller holds. They raise cluster-wide errors."""
 
-    def __init__(self, session: Session, support: JobSupport, retries: Retries) -> None:
+    def __init__(self, session: Session, legacy: compat.JobSupport, retries: Retries) -> None:
         self._session = session
-        self._support = support
         self._retries = retries
         self._delays: "OrderedDict[str, Tuple[int, float]]" = OrderedDict()  # the count and the end, by resource
+        self._legacy = legacy
 
     def delayed_until(self, resource: str) -> float:
         """Returns the time before which this process must not claim a completion of the resource."""
@@ -59,10 +59,15 @@ class Claimer:
     def exchange(self, ended: List[Job], wanting: List[Job]) -> None:
         """Reports the results of the ended jobs' tasks, and then claims a completion for each wanting job."""
         tasks = [(job, job.task) for job in ended if job.task is not None]
-        needs_jobs = wanting or [job for job, task in tasks if task.results[0].verdict is Verdict.FAILED]
-        has_jobs = bool(needs_jobs) and self._support.available(needs_jobs[0].resource)
-        reports = [_report(job, task, self._retries if has_jobs else None) for job, task in tasks]
-        if has_jobs and wanting:
+        if compat.lacks_jobs(self._legacy, tasks, wanting):
+            self._exchange(tasks, [], retries=None)
+            compat.claim(self._session, wanting, compat.Steps(self._announce, self._refused, _wait, _begin))
+            return
+        self._exchange(tasks, wanting, self._retries)
+
+    def _exchange(self, tasks: List[Tuple[Job, Task]], wanting: List[Job], retries: Optional[Retries]) -> None:
+        reports = [_report(job, task, retries) for job, task in tasks]
+        if wanting:
             self._announce(wanting)
             found, lease = self._session.acquire_all(lambda lease: reports + [_claim(job, lease) for job in wanting])
         else:
@@ -74,8 +79,6 @@ class Claimer:
         if lease is not None:
             for job, reply in zip(wanting, found[len(reports):]):
                 self._claimed(job, lease, reply)
-        elif wanting:
-            self._elect([job for job in wanting if job.needs_task()])
 
     def _announce(self, jobs: List[Job]) -> None:
         for job in jobs:
@@ -85,7 +88,7 @@ class Claimer:
     def _reported(self, job: Job, task: Task, counted: bool, reply: Any) -> None:
         verdict, error, _ = task.results[0]
         if isinstance(reply, Exception):
-            if not (counted and self._support.rejects(reply)):  # otherwise the next step sends REF.YIELD
+            if not (counted and self._legacy.rejects(reply)):  # otherwise the next step sends REF.YIELD
                 job.fail(reply)
                 job.due = now() + LONGEST_POLL
             return
@@ -145,7 +148,7 @@ class Claimer:
 
     def _claimed(self, job: Job, lease: Lease, reply: Any) -> None:
         if isinstance(reply, Exception):
-            if not self._support.rejects(reply):
+            if not self._legacy.rejects(reply):
                 self._refused(job, reply)
         elif (status := replies.text(reply[0])) == "claimed":
             _, generation, token, modified, payload, kind, attempts, crashes = reply
@@ -168,57 +171,6 @@ class Claimer:
         if job.purpose is Purpose.TAKEOVER:
             self._delay(job.resource)  # the takeover finds it again at each poll
             job.finish()
-
-    def _elect(self, jobs: List[Job]) -> None:
-        """Claims completions with the commands of earlier releases."""
-        kinds: Dict[Job, Dict[int, str]] = {}
-        infos = self._session.client.persist_all([("REF.INFO", job.resource) for job in jobs])
-        for job, info in zip(jobs, infos):
-            if isinstance(info, Exception):
-                self._refused(job, info)
-            elif known := _electable(job, _completions(info)):
-                kinds[job] = known
-                continue
-            job.end_claim()
-        if not kinds:
-            return
-
-        self._announce(list(kinds))
-        found, lease = self._session.acquire_all(
-            lambda lease: [("REF.WAITLAST", job.resource, job.owner, "SESSION", lease.id) for job in kinds])
-        for (job, known), reply in zip(kinds.items(), found):
-            if isinstance(reply, Exception):
-                self._refused(job, reply)
-            elif reply is None:
-                _wait(job, next(iter(known)), "executing")
-            else:
-                modified, generation, token, payload = reply
-                done = Completion(job.resource, generation, modified, payload, token)
-                task = Task(done, lease, job.choose(generation, known.get(generation, "")), job.alone)
-                if generation not in known:  # its type is unknown
-                    task.finish(Verdict.RETURNED)
-                _begin(job, task)
-            job.end_claim()
-
-
-def _completions(info: Any) -> List[Dict[str, Any]]:
-    """Returns the waiting completions in a reply of REF.INFO."""
-    return [replies.mapping(each) for each in replies.mapping(info)["completions"]]
-
-
-def _electable(job: Job, waiting: List[Dict[str, Any]]) -> Optional[Dict[int, str]]:
-    """Returns the types of the waiting generations if the job can claim the oldest."""
-    known = {each["generation"]: replies.text(each.get("type") or "") for each in waiting}
-    oldest = next(iter(known), 0)
-    if not waiting or job.generation is not None and oldest > job.generation:
-        job.finish()
-    elif (executor := replies.text(waiting[0]["executor"])) not in ("", job.owner):
-        _wait(job, oldest, "executing")
-    elif not executor and job.choose(oldest, known[oldest]) is None:
-        _wait(job, oldest, "ready", known[oldest])
-    else:
-        return known
-    return None
 
 
 def _report(job: Job, task: Task, retries: Optional[Retries]) -> Command:

@@ -21,11 +21,11 @@ from ..runtime.coroutines import running_loop
 from ..sessions.session import Session
 from ..transport.link import TRANSIENT
 from . import runs
+from . import compat
 from .claiming import LONGEST_POLL, Claimer
 from .executor import CAPACITY, Executor
 from .job import Job, Purpose, State, Task, Verdict, Watch
 from .retries import MAX_OVERDUE, Retries
-from .support import JobSupport
 
 logger = logging.getLogger("phonond")
 
@@ -70,7 +70,7 @@ class Scheduler:
     def __init__(self, session: Session, report: Callable[[JobFailures], None]) -> None:
         self._session = session
         self.report = report
-        self.support = JobSupport(session.client)
+        self.support = compat.JobSupport(session.client)
         self.detached = False  # whether flushes leave all handlers to the executor's threads
         self.deadline = float("inf")  # when close stops waiting for jobs
         self._reset()

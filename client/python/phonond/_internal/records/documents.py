@@ -1,11 +1,11 @@
 """Encodes records as JSON that preserves Python types.
 
-A record is an object with "class" and the attributes as plain JSON, which is all that older releases and other clients
-read. Attributes that would not survive a JSON round trip are repeated in "__types__", where each non-scalar value is a
-list that starts with its type name. Decoding imports nothing, and calls only the constructors below.
+A record is an object with "class" and the attributes as plain JSON, which is all that other clients read. Attributes
+that would not survive a JSON round trip are repeated in "__types__", where each non-scalar value is a list that starts
+with its type name. Decoding imports nothing, and calls only the constructors below.
 
-Older releases drop "__types__" when they merge. Such a record is "plain": its keys are strings and its tuples are
-lists, and updates are converted the same way before they are merged into it.
+A record that another client has written without "__types__" is "plain": its keys are strings and its tuples are lists,
+and updates are converted the same way before they are merged into it.
 """
 
 import base64

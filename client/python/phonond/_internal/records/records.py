@@ -79,7 +79,7 @@ class Classes:
         return not any(prefix.startswith(collection_prefix) for prefix in matching)
 
     def _untyped(self, kinds: List[Kind]) -> Handler:
-        """Returns the handler for a record from an older client or server, which uses the class name in its payload."""
+        """Returns the handler for a record without a type, such as phonon's. It uses the class name in its payload."""
         def load(done: Completion) -> Any:
             payload = replies.payload(done.payload)
             if payload is None:

@@ -13,8 +13,7 @@ logger = logging.getLogger("phonond")
 # How long to wait after a failed SUBSCRIBE, in seconds.
 RETRY_INTERVAL = 1.0
 
-# The same after a forbidden one. Releases up to 0.5.0 need a rule for the channel. Each attempt adds to ACL LOG, but an
-# upgrade or a new rule can lift the ban.
+# The same after a forbidden one. Each attempt adds to ACL LOG, but the ban may be lifted.
 FORBIDDEN_INTERVAL = 300.0
 
 

@@ -16,4 +16,5 @@
     methods        adds them to Client, with types
     pipelines      redis-py's pipelines and transactions
     subscriptions  redis-py's Pub/Sub and monitors
+    compat         recognizes the error replies that have no prefix of their own
 """

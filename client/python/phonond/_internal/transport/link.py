@@ -27,8 +27,6 @@ _NOT_APPLIED_ERRORS = tuple(
     for name in ("BusyLoadingError", "ReadOnlyError", "ClusterDownError", "TryAgainError")
     if hasattr(redis.exceptions, name))
 
-_UNSUPPORTED_PREFIXES = ("unknown command", "this command can be used when", "syntax error")
-
 # Errors after which another attempt may succeed.
 TRANSIENT = (NotAppliedError, UnknownOutcomeError)
 
@@ -272,10 +270,3 @@ def for_redis_py(error: Exception) -> Exception:
         both = (_UnknownOutcomeReplyError if is_reply(error) else _NoReplyError)(str(error))
     both.__cause__ = error.__cause__
     return both
-
-
-def unsupported(error: object) -> bool:
-    """Whether an error reply means that a command or option is unsupported, or forbidden to this user."""
-    if isinstance(error, redis.exceptions.NoPermissionError):
-        return True
-    return isinstance(error, redis.ResponseError) and str(error).startswith(_UNSUPPORTED_PREFIXES)

@@ -6,9 +6,9 @@ scheduler. Upkeep and Takeover start such work in the background.
     delivery     the state of one update on its way into the cluster. Read it first.
     outbox       a process's flush and close, and who is told of their errors
     merging      REF.MERGE: its options, pipelines, conflicts and lost replies
-    fallback     the merge with WATCH and MULTI, for clusters that lack REF.MERGE
     recordlocks  the lock around the merge of a pickled record, which phonon's clients expect
     differences  what an application has changed in an update after force_expiry
     upkeep       the background threads of an LruCache, which flush expired and surplus updates
     takeover     polls for the records that other processes have left behind
+    compat       what old nodes need
 """

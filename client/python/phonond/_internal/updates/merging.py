@@ -14,11 +14,11 @@ from ...reference import acquire_all
 from ..jobs.scheduler import Scheduler
 from ..records import payloads
 from ..runtime.clock import Backoff, now, valid_for
-from ..sessions.owners import new_owner
 from ..sessions.session import Session
 from ..transport import replies
-from ..transport.link import TRANSIENT, Command, unsupported
-from . import fallback
+from ..transport.compat import is_queue_full
+from ..transport.link import TRANSIENT, Command
+from . import compat
 from .delivery import Delivery, Failures, Outcome
 from .recordlocks import locked
 
@@ -84,7 +84,7 @@ class Batch:
 
     def __init__(self, session: Session, scheduler: Scheduler, failures: Failures) -> None:
         self._session = session
-        self._support = scheduler.support
+        self._legacy = compat.Dialect(session.client, scheduler.support)
         self._executor = scheduler.executor
         self._client = session.client
         self._failures = failures
@@ -146,9 +146,7 @@ class Batch:
         if not deliveries:
             return
         self._acquire(deliveries)
-        resource = deliveries[0].resource
-        has_merge = self._probe(resource)
-        has_jobs = has_merge and self._support.available(resource)
+        self._legacy.probe(deliveries[0].resource)
 
         pipeline: List[Tuple[Delivery, Command]] = []
         size = 0
@@ -157,14 +155,12 @@ class Batch:
             if self._transient is not None:
                 return
 
-            # A retry must use the method of the attempt in doubt, whose receipt it looks for.
-            needs_fallback = each.fallback if each.frozen else not has_merge
             if each.empty:
                 release = ("REF.RELEASE", each.resource, each.prepare().owner, *each.update._complete_option())
                 pipeline.append((each, release))
-            elif needs_fallback:
-                self._transact(each)
-            elif command := self._command(each, has_jobs, may_claim=room > 0):
+            elif self._legacy.emulates(each):
+                compat.transact(self._client, each, self._payload, _freeze, self._handle)
+            elif command := self._command(each, may_claim=room > 0):
                 pipeline.append((each, command))
                 size += len(command[4])
                 room -= 1
@@ -175,12 +171,12 @@ class Batch:
                 size = 0
         self._send(pipeline)
 
-    def _command(self, delivery: Delivery, has_jobs: bool, may_claim: bool) -> Optional[Command]:
+    def _command(self, delivery: Delivery, may_claim: bool) -> Optional[Command]:
         """Returns the REF.MERGE for a delivery, or None after recording a failure."""
         update = delivery.update
         stored, kind, _ = self._stored.get(delivery, _NO_RECORD)
-        coalesces = has_jobs and not _has_phonon_encoding(update) and self._support.may_coalesce()
-        unconditional = coalesces and self._support.coalesces  # whether a split may skip the comparison
+        coalesces = not _has_phonon_encoding(update) and not self._legacy.lacks_coalesce()
+        unconditional = coalesces and not self._legacy.lacks_wildcard()  # whether a split may skip the comparison
 
         split = False
         payload = self._payload(delivery, stored, kind)
@@ -189,25 +185,28 @@ class Batch:
             split = True
 
         if payload is None:
-            if not has_jobs or not self._succeeds_alone(delivery, stored):
+            if self._legacy.lacks_options or not self._succeeds_alone(delivery, stored):
                 return None
             logger.warning("starting a new generation: %s", self._failures.pop(delivery))
             payload = delivery.encoded
             split = True
         delivery.split = split or delivery.split and delivery.frozen
 
-        options: List[Any] = [*update._kind().type_option, *update._complete_option()]
-        if has_jobs:
-            options += b"MAXAGE", update._max_age_ms()
-            if not may_claim:
-                options.append(b"NOCLAIM")
-            if split:
-                options.append(b"SPLIT")
-            if coalesces:
-                options.append(b"COALESCE")
-
         digest = "*" if split and unconditional else _digest(stored)
-        return (b"REF.MERGE", delivery.resource, delivery.prepare().owner, digest, payload, *options)
+        command: List[Any] = [
+            b"REF.MERGE", delivery.resource, delivery.prepare().owner, digest, payload,
+            *update._kind().type_option, *update._complete_option()]
+        if self._legacy.lacks_options:
+            return tuple(command)
+
+        command += b"MAXAGE", update._max_age_ms()
+        if not may_claim:
+            command.append(b"NOCLAIM")
+        if split:
+            command.append(b"SPLIT")
+        if coalesces:
+            command.append(b"COALESCE")
+        return tuple(command)
 
     def _succeeds_alone(self, delivery: Delivery, stored: Optional[bytes]) -> bool:
         """Whether a delivery has failed only because of the stored record, so that a new generation would take it."""
@@ -225,15 +224,6 @@ class Batch:
         for each, error in zip(missing, _acquire_all(self._session, missing)):
             if error is not None and not str(error).startswith("MERGED"):  # on MERGED, REF.MERGE returns the receipt
                 self._failures[each] = _typed(each, error)
-
-    def _probe(self, resource: str) -> bool:
-        """Returns whether REF.MERGE is available. The probe uses a random owner, so it has no effect."""
-        if self._client.has_merge:
-            return True
-        reply, = self._client.persist_all([("REF.MERGE", resource, new_owner("probe"), "", "")])
-        if not isinstance(reply, Exception):
-            self._client.has_merge = True
-        return not unsupported(reply)
 
     def _payload(self, delivery: Delivery, stored: Optional[bytes], kind: str = "") -> Optional[bytes]:
         """Returns the stored record with the update merged in, or None after recording a failure."""
@@ -256,7 +246,7 @@ class Batch:
         try:
             with self._client.link() as link:
                 sent = now()
-                earlier = [_freeze(each, sent, transaction=False) for each, _ in pipeline]
+                earlier = [_freeze(each, sent) for each, _ in pipeline]
                 found = link.pipeline([command for _, command in pipeline])
         except NotAppliedError as error:  # no node accepts a connection
             self._transient = error
@@ -267,24 +257,7 @@ class Batch:
         for (each, command), before, reply in zip(pipeline, earlier, found):
             if each.empty and not isinstance(reply, Exception):
                 reply = ["merged", *(reply or ())]
-            elif command[-1] == b"COALESCE" and self._support.rejects_coalescing(reply):
-                reply = NotAppliedError(f"the cluster does not coalesce records: {reply}")
-            elif isinstance(reply, Exception) and b"MAXAGE" in command[5:]:
-                self._support.rejects(reply)
-            self._handle(each, before, sent, reply)
-
-    def _transact(self, delivery: Delivery) -> None:
-        before = delivery.in_doubt_since
-        sent = now()
-
-        def payload(stored: Optional[bytes]) -> Optional[bytes]:
-            result = self._payload(delivery, replies.payload(stored))
-            if result is not None:
-                _freeze(delivery, sent, transaction=True)
-            return result
-        reply = fallback.merge(self._client, delivery.prepare(), payload, delivery.update._complete_option())
-        if reply is not None:
-            self._handle(delivery, before, sent, reply)
+            self._handle(each, before, sent, self._legacy.note_reply(command, reply))
 
     def _handle(self, delivery: Delivery, before: Optional[float], sent: float, reply: Any) -> None:
         """Records the reply to an attempt. before is the delivery's in_doubt_since before that attempt."""
@@ -316,7 +289,7 @@ class Batch:
     def _handle_error(self, delivery: Delivery, before: Optional[float], error: Exception) -> None:
         if not isinstance(error, UnknownOutcomeError):
             delivery.in_doubt_since = before  # an error reply says nothing about earlier attempts
-        if isinstance(error, TRANSIENT) or _needs_older_protocol(error):
+        if isinstance(error, TRANSIENT) or compat.needs_older_protocol(error):
             self._transient = error
         else:
             self._failures[delivery] = _typed(delivery, error)
@@ -324,10 +297,6 @@ class Batch:
 
 def _has_phonon_encoding(update: payloads.Record) -> bool:
     return update.pickled or update._writes_itself()
-
-
-def _needs_older_protocol(error: Exception) -> bool:
-    return unsupported(error) and "permission" not in str(error)
 
 
 def _needs_reference(delivery: Delivery) -> bool:
@@ -345,20 +314,20 @@ def _digest(stored: Optional[bytes]) -> str:
     return "" if stored is None else hashlib.sha256(stored).hexdigest()
 
 
-def _freeze(delivery: Delivery, sent: float, transaction: bool) -> Optional[float]:
+def _freeze(delivery: Delivery, sent: float, legacy_emulated: bool = False) -> Optional[float]:
     """Records an attempt before it is sent, and returns the previous in_doubt_since."""
     before = delivery.in_doubt_since
     delivery.outbox.activate(delivery)
     delivery.prepare()._missing = False
     if before is None:
-        delivery.fallback = transaction
+        delivery.legacy_emulated = legacy_emulated
         delivery.in_doubt_since = sent
     return before
 
 
 def _typed(delivery: Delivery, reply: Exception) -> Exception:
     """Converts the refusal of a backlogged resource to a BackPressureError, unless the update may be merged."""
-    if not str(reply).startswith("too many generations") or delivery.frozen:
+    if not is_queue_full(reply) or delivery.frozen:
         return reply
     error = BackPressureError(f"{delivery.resource} takes no updates until its older records are stored: {reply}")
     error.__cause__ = reply

@@ -18,7 +18,7 @@ from ..runtime.clock import Backoff, now
 from ..sessions import exits
 from ..sessions.session import Session
 from ..transport.link import TRANSIENT
-from . import fallback, merging
+from . import compat, merging
 from .delivery import Change, Delivery, Failures, Goal, Outcome, Sender
 from .merging import BATCH
 from .takeover import Takeover
@@ -225,17 +225,11 @@ class Outbox:
                 self._forget(each)
 
     def _end_references(self, deliveries: List[Delivery]) -> None:
-        """Marks references as released, and deletes the receipt keys that the fallback has written."""
-        receipts = []
+        """Marks references as released."""
         for each in deliveries:
             if each.reference is not None:
                 each.reference._over()
-                if each.fallback and each.outcome is Outcome.MERGED:
-                    receipts.append((each, fallback.receipt(each.reference)))
-
-        self.session.client.persist_all([("DEL", key) for _, key in receipts if key])
-        for each, _ in receipts:
-            each.fallback = False
+        compat.delete_receipts(self.session.client, deliveries)
 
     def _release(self, withdrawn: List[Delivery], failures: Failures) -> None:
         held = [(each, each.reference) for each in withdrawn if each.reference is not None]

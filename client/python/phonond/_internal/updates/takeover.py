@@ -19,11 +19,12 @@ from ..sessions.owners import new_owner
 from ..sessions.session import Session
 from ..transport import replies
 from ..transport.link import checked
+from . import compat
 from .delivery import Change, Delivery
 
 logger = logging.getLogger("phonond")
 
-# The polling interval, in seconds. A cluster without REF.RECORDS is polled twice per TTL, because it has no backoff.
+# The polling interval, in seconds.
 INTERVAL = 1.0
 
 # The maximum number of records per query and group.
@@ -66,7 +67,7 @@ class Takeover:
         self._outbox = outbox
         self._callbacks: List[_Callback] = []
         self._started = self._stopped = False
-        self._pending_at = 0.0  # no routine REF.PENDING before this time
+        self._legacy = compat.Listing(session, scheduler.support)
 
     def add(self, prefix: str, wants: Callable[[str], bool], complete: Complete) -> None:
         self._callbacks.append(_Callback(prefix, wants, complete, callback_handler(complete)))
@@ -145,7 +146,7 @@ class Takeover:
 
     def _any_in_backoff(self) -> bool:
         """Whether a record of this process's classes waits for a retry."""
-        if not self._scheduler.support.likely():
+        if self._legacy.lacks_records():
             return False
         exact, _ = self._classes.queries()
         return any(self._list("backoff", exact, 1) or ())
@@ -157,7 +158,7 @@ class Takeover:
         """Executes orphaned completions, and returns how many. After until, their jobs continue in the background.
 
         :param flushing: whether a flush waits for them, and for those that the background has taken over already
-        :param routine: whether it may be skipped if it needs the costly REF.PENDING
+        :param routine: whether it is a periodic poll, which may be skipped
         """
         found = self._orphans(routine)
         together = [job for job in found if not job.alone] + (self._adopted() if flushing else [])
@@ -183,10 +184,9 @@ class Takeover:
         """Lists the records that nobody has claimed."""
         exact, loose = self._classes.queries()
         exact += dict.fromkeys(Query(each.prefix, None) for each in list(self._callbacks))
-        rows = self._list("ready", exact + loose, PAGE) if self._scheduler.support.likely() else None
-        if rows is None and (not routine or now() >= self._pending_at):
-            self._pending_at = now() + jitter(self._session.ttl / 2) - INTERVAL / 2
-            rows = {replies.text(name): (None, 0) for name in self._session.client.attempts("REF.PENDING")[0]}
+        rows = self._list("ready", exact + loose, PAGE)
+        if rows is None:
+            return self._legacy.pending(routine, INTERVAL)
         return rows
 
     def _orphans(self, routine: bool) -> List[Job]:
@@ -220,13 +220,15 @@ class Takeover:
 
     def _list(self, state: str, queries: Sequence[Query], count: int) -> Optional[_Records]:
         """Returns the matching records, or None without REF.RECORDS."""
+        if self._legacy.lacks_records():
+            return None
         commands = []
         for each in queries:
             of_type = ("TYPE", each.type) if each.type else ()
             commands.append(("REF.RECORDS", "STATE", state, "PREFIX", each.prefix, *of_type, "COUNT", count))
 
         found = self._session.client.persist_all(commands)
-        if any(map(self._scheduler.support.rejects, found)):
+        if self._legacy.rejects(found):
             return None
         rows = [replies.mapping(row) for reply in checked(found) for row in reply]
         return {replies.text(row["resource"]): (replies.text(row["type"]), row["crashes"]) for row in rows}

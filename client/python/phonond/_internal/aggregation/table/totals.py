@@ -14,8 +14,9 @@ import redis
 from ....exceptions import ConfigError, MismatchError, NotAppliedError
 from ...runtime.clock import now
 from ...runtime.coroutines import Loop
+from .. import compat
 from ..cells import EXACT, Key, encode
-from ..cluster import Cluster, is_reply, is_too_old
+from ..cluster import Cluster, is_reply
 from ..rows import Row
 from ..session import Session
 from .catalog import Name
@@ -97,8 +98,7 @@ class Totals:
         try:
             reply: List[Any] = self._cluster.call("AGG.GET", cell, *self._schema.columns)
         except redis.ResponseError as error:
-            if is_too_old(error):
-                raise ConfigError(f"get needs phonond 0.6.0 or later on all nodes: {error}") from error
+            compat.require_get(error)
             if is_reply(error, "KEYTYPE"):
                 raise ConfigError(str(error)) from error
             raise
