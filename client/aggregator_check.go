@@ -146,16 +146,8 @@ func (a *rowsAttempt[K, V]) isStored(ctx context.Context, tx *guardedTx) (bool, 
 		return false, err
 	case verdict == verdictStore, verdict == verdictMissing, verdict == verdictStored:
 		return verdict == verdictStored, nil
-	case verdict != "":
-		return false, wire.ErrBadReply
+	case verdict == "":
+		return a.legacyIsStored(tx), nil
 	}
-
-	// Without the cluster's verdict, another cluster's guard cannot be told from this one's before a recovery.
-	last := max(tx.generation, -tx.generation)
-	if last > a.fence && a.positions != nil && !a.warnedAhead.Swap(true) {
-		slog.Warn("phonond: the guard in phonond_aggregators is ahead of the cluster, so rows are skipped as stored; "+
-			"unless the cluster was recovered or restored, another cluster has written this database",
-			"name", a.cluster.schema.name, "guard", last, "generation", a.oldest)
-	}
-	return last >= a.oldest, nil
+	return false, wire.ErrBadReply
 }

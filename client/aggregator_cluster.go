@@ -47,8 +47,8 @@ func (a *aggregatorCluster) declare(ctx context.Context) error {
 
 	_, err := a.c.doCancelable(ctx, args...)
 	switch {
-	case wire.NeedsUpgrade(err):
-		return fmt.Errorf("%w: aggregators need phonond 0.5.0 or later on all nodes: %w", ErrConfig, err)
+	case wire.LegacyLacksCommand(err):
+		return legacyDeclareError(err)
 	case isUnavailable(err), redis.HasErrorPrefix(err, "OOM"):
 		return withOutcome(ErrNotApplied, err)
 	case err != nil:
@@ -94,9 +94,8 @@ func (a *aggregatorCluster) call(ctx context.Context, name string, args ...any) 
 	return reply, a.explain(ctx, err)
 }
 
-// callOptional is like call for a command that older clusters lack, and that users created for them may not run. It
-// then returns neither a reply nor an error. A cluster may be upgraded at any time, so it is asked again. A forbidden
-// command is not, because each refusal is an entry of ACL LOG.
+// callOptional is like call for a command that the aggregator can do without. If the user may not run it, callOptional
+// returns neither a reply nor an error, and does not send it again, because each refusal is an entry of ACL LOG.
 func (a *aggregatorCluster) callOptional(ctx context.Context, name string, args ...any) (any, error) {
 	if _, forbidden := a.forbidden.Load(name); forbidden {
 		return nil, nil
@@ -110,7 +109,7 @@ func (a *aggregatorCluster) callOptional(ctx context.Context, name string, args 
 			a.warnUnchecked()
 		}
 		return nil, nil
-	case wire.NeedsUpgrade(err):
+	case legacyLacksOptional(err):
 		return nil, nil
 	}
 	return reply, err

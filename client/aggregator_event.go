@@ -13,7 +13,7 @@ type rowsEvent[K comparable] struct {
 	size   int     // bytes of text in the keys and values
 }
 
-// needsTypes reports whether AGG.ADD takes the rows only with the option TYPES, which older clusters lack.
+// needsTypes reports whether AGG.ADD takes the rows only with the option TYPES.
 func (e *rowsEvent[K]) needsTypes(s *schema) bool {
 	for i := range s.columns {
 		c := &s.columns[i]

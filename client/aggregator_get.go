@@ -95,8 +95,8 @@ func generationOf(row []any) int64 {
 
 func (a *aggregatorCluster) unstored(ctx context.Context, key string) (u unstored, _ error) {
 	reply, err := wire.As[[]any](a.call(ctx, "AGG.GET", append([]any{key}, a.schema.fields...)...))
-	if wire.NeedsUpgrade(err) {
-		return u, fmt.Errorf("%w: Get needs phonond 0.6.0 or later on all nodes: %w", ErrConfig, err)
+	if wire.LegacyLacksCommand(err) {
+		return u, legacyGetError(err)
 	}
 	if redis.HasErrorPrefix(err, "KEYTYPE") {
 		return u, fmt.Errorf("%w: %w", ErrConfig, err)

@@ -403,13 +403,12 @@ func (s *sender[K]) send(ctx context.Context, due []sending[K]) (failure error) 
 			position, _ := reply[1].(string)
 			s.observe(d, position)
 		case r.err == nil: // an earlier reply has ended the batch
-		case redis.HasErrorPrefix(r.err, "too many sources"):
+		case wire.IsSourceLimit(r.err):
 			s.refuse(d.chain, r.err)
 		case errors.Is(r.err, ErrConfig):
 			failure = r.err
-		case wire.NeedsUpgrade(r.err), redis.HasErrorPrefix(r.err, "syntax error"): // the option TYPES
-			failure = fmt.Errorf("%w: structs as keys, UUIDs, times, dates and decimals need phonond 0.6.0 or later "+
-				"on all nodes: %w", ErrConfig, r.err)
+		case wire.LegacyLacksOption(r.err):
+			failure = legacyTypesError(r.err)
 		case isUnavailable(r.err) && !errors.Is(r.err, redis.ErrClosed):
 			failure = r.err
 		default:

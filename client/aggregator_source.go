@@ -164,7 +164,7 @@ func (a *Aggregator[K, V]) checkSources(ctx context.Context) error {
 	}
 
 	current, err := a.currentIncarnation(ctx)
-	a.incarnation.CompareAndSwap(nil, current) // the first one after an upgrade of the cluster is no change
+	a.incarnation.CompareAndSwap(nil, current) // the first one that the cluster reports is no change
 	if current != nil && *current != *a.incarnation.Load() {
 		a.changed.Store(true)
 		if err = a.compareSources(ctx); err == nil {

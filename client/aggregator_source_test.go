@@ -1,51 +1,18 @@
 package client_test
 
 import (
-	"bytes"
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"log"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"phonond/client"
 	"phonond/client/clienttest"
+	"phonond/scripts/harness/logtest"
 )
-
-// logged collects what the default logger writes.
-type logged struct {
-	mu   sync.Mutex
-	text bytes.Buffer
-}
-
-// captureLog must not be used in a parallel test.
-func captureLog(t *testing.T) *logged {
-	l, before := &logged{}, log.Writer()
-	log.SetOutput(l)
-	t.Cleanup(func() { log.SetOutput(before) })
-	return l
-}
-
-func (l *logged) Write(p []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.text.Write(p)
-}
-
-// want checks how often a text was logged since the last call.
-func (l *logged) want(t *testing.T, text string, times int) {
-	t.Helper()
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if got := l.text.String(); strings.Count(got, text) != times {
-		t.Errorf("logged %q, want %q %d times", got, text, times)
-	}
-	l.text.Reset()
-}
 
 func newReader(t *testing.T, c *client.Client, name string) *client.Aggregator[string, visit] {
 	options := client.AggregatorOptions[string, visit]{OnError: func(error) {}}
@@ -63,21 +30,21 @@ func readAt(t *testing.T, a *client.Aggregator[string, visit], positions ...stri
 }
 
 func TestReaderThatSkipsEventsIsWarnedUnlessItHasAskedForThePosition(t *testing.T) {
-	c, name, l := clientWith(t, client.Config{}), rand.Text(), captureLog(t)
+	c, name, l := clientWith(t, client.Config{}), rand.Text(), logtest.Capture(t)
 	check(readAt(t, newReader(t, c, name), "5"))       // a new source may begin anywhere
 	check(readAt(t, newReader(t, c, name), "6", "9"))  // resumed
 	check(readAt(t, newReader(t, c, name), "0", "20")) // read from the beginning
 	asked := newReader(t, c, name)
 	must(asked.Position(t.Context(), "log"))
 	check(readAt(t, asked, "30"))
-	l.want(t, "skipped", 0)
+	l.Want(t, "skipped", 0)
 	check(readAt(t, newReader(t, c, name), "41", "50"))
-	l.want(t, "position 30, but its first event is at 41, so up to 10 events may be skipped", 1)
+	l.Want(t, "position 30, but its first event is at 41, so up to 10 events may be skipped", 1)
 }
 
 func TestConsumersThatShareASourceAreWarned(t *testing.T) {
 	for want, next := range map[int][]string{1: {"3-0", "5-0"}, 0: {"5-0"}} { // going on, and resuming
-		c, name, l := clientWith(t, client.Config{}), rand.Text(), captureLog(t)
+		c, name, l := clientWith(t, client.Config{}), rand.Text(), logtest.Capture(t)
 		first := newReader(t, c, name)
 		check(readAt(t, first, "1-0"))
 		check(readAt(t, newReader(t, c, name), "4-0"))
@@ -86,7 +53,7 @@ func TestConsumersThatShareASourceAreWarned(t *testing.T) {
 		}
 		must(first.Position(t.Context(), "log"))
 		check(readAt(t, first, next...))
-		l.want(t, "its own source", want)
+		l.Want(t, "its own source", want)
 	}
 }
 
@@ -169,14 +136,14 @@ func startReader(t *testing.T, first any) (_ *client.Aggregator[string, visit], 
 }
 
 func TestFlushedReaderDoesNotWaitForAClusterThatHangs(t *testing.T) {
-	l := captureLog(t)
+	l := logtest.Capture(t)
 	a, reply := startReader(t, 1)
 	reply(clienttest.Never{})
 	began := time.Now()
 	if err := errors.Join(a.Flush(t.Context()), a.Close(t.Context())); err != nil || time.Since(began) > 5*time.Second {
 		t.Errorf("got %v after %v", err, time.Since(began))
 	}
-	l.want(t, "deleted or replayed", 1)
+	l.Want(t, "deleted or replayed", 1)
 }
 
 func TestFirstIncarnationAfterAnUpgradeIsNoChange(t *testing.T) {

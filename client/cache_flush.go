@@ -295,7 +295,7 @@ func (c *Cache[T]) mergeFrozen(
 		return nil, nil, nil
 	}
 	for _, e := range batch {
-		if e.acquiring != nil { // a REF.ACQUIRE that arrives after an emulated merge would leave a reference behind
+		if e.acquiring != nil { // a REF.ACQUIRE that arrives after the merge could leave a reference behind
 			select {
 			case <-e.acquiring:
 			case <-ctx.Done():

@@ -27,8 +27,7 @@ type selector struct {
 	types []string
 	// shares reports whether a completion of a type not in types may be executed to reach one behind it.
 	shares func(recordType string) bool
-	// accepts replaces types and shares where REF.CLAIM is unavailable. It sees all of a resource's completions.
-	accepts func(resource string, pending []pendingCompletion) bool
+	legacy legacySelector
 }
 
 // sharesOnly reports whether a type is not selected, but may be executed to reach a completion behind it.
@@ -110,37 +109,38 @@ func (p *Process) claimAll(ctx context.Context, requests []claimRequest, sel sel
 		}
 	}
 
-	if p.c.jobs.claim.usable() {
-		send := func(indexes []int, types func(i int) []string) {
-			who := make([]claimant, len(indexes))
-			commands := make([][]any, len(indexes))
-			for n, i := range indexes {
-				who[n] = p.newClaimant(s)
-				commands[n] = who[n].command(requests[i], types(i))
-			}
-			replies := p.c.pipeline(ctx, commands)
-			p.c.window.observe(replies)
-			for n, i := range indexes {
-				results[i] = p.claimReply(who[n], requests[i].resource, replies[n])
-			}
-		}
-		send(open, func(int) []string { return sel.types })
-
-		// Completions run in order. If one of another type precedes the wanted generation, claim it too, provided
-		// that this process can execute its type.
-		var shared []int
-		for _, i := range open {
-			inTheWay := results[i].state == admin.RecordReady && requests[i].until != 0
-			if inTheWay && sel.sharesOnly(results[i].recordType) {
-				shared = append(shared, i)
-			}
-		}
-		send(shared, func(i int) []string { return []string{results[i].recordType} })
-
-		// Only the requests for which the server has refused REF.CLAIM itself are left to the emulation.
-		open = slices.DeleteFunc(open, func(i int) bool { return !p.c.jobs.claim.refusedBy(results[i].err) })
+	if p.c.legacyLacksClaim() {
+		p.legacyClaimAll(ctx, s, requests, results, open, sel)
+		return results
 	}
-	p.emulateClaims(ctx, s, requests, results, open, sel)
+
+	send := func(indexes []int, types func(i int) []string) {
+		who := make([]claimant, len(indexes))
+		commands := make([][]any, len(indexes))
+		for n, i := range indexes {
+			who[n] = p.newClaimant(s)
+			commands[n] = who[n].command(requests[i], types(i))
+		}
+		replies := p.c.pipeline(ctx, commands)
+		p.c.window.observe(replies)
+		for n, i := range indexes {
+			results[i] = p.claimReply(who[n], requests[i].resource, replies[n])
+		}
+	}
+	send(open, func(int) []string { return sel.types })
+
+	// Completions run in order. If one of another type precedes the wanted generation, claim it too, provided
+	// that this process can execute its type.
+	var shared []int
+	for _, i := range open {
+		inTheWay := results[i].state == admin.RecordReady && requests[i].until != 0
+		if inTheWay && sel.sharesOnly(results[i].recordType) {
+			shared = append(shared, i)
+		}
+	}
+	send(shared, func(i int) []string { return []string{results[i].recordType} })
+
+	p.legacyRetryClaims(ctx, s, requests, results, open, sel)
 	return results
 }
 

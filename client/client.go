@@ -97,12 +97,11 @@ type Client struct {
 	end      context.CancelFunc
 	asleep   func() time.Duration // cumulative time the machine has been suspended
 
-	hasMerge atomic.Bool  // the cluster is known to support REF.MERGE
-	maxBulk  atomic.Int64 // the nodes' maximum argument size (resp.max_bulk); 0 if unknown
+	maxBulk atomic.Int64 // the nodes' maximum argument size (resp.max_bulk); 0 if unknown
 	// configForbidden is set once CONFIG GET was denied, because each further attempt would add to ACL LOG.
 	configForbidden atomic.Bool
 	window          window
-	jobs            jobFeatures
+	legacy          legacySupport
 }
 
 // New returns a client, which connects on first use. Errors wrap [ErrConfig].

@@ -1,4 +1,4 @@
-// Programs written for release 0.6.0 and earlier find the administration API under these names.
+// Up to 0.6.0, clients: programs find the administration API under these names.
 
 package client
 

@@ -40,12 +40,11 @@ func (o *outcome) unreported() error {
 	return fmt.Errorf("executed, but it may be executed again: %w", o.reportErr)
 }
 
-// command returns the command that reports the outcome. canFail says whether REF.FAIL is available. Without it, a
-// failed claim is merely given up, and the process keeps the backoff itself.
-func (o *outcome) command(canFail bool) []any {
+// command returns the command that reports the outcome.
+func (o *outcome) command() []any {
 	token := wire.Uint(o.Token)
 	switch {
-	case o.yield || o.err != nil && !canFail:
+	case o.yield:
 		return []any{"REF.YIELD", o.Resource, token}
 	case o.err != nil:
 		return []any{"REF.FAIL", o.Resource, token, errorText(o.err), "MAXATTEMPTS", o.maxAttempts}
@@ -74,19 +73,18 @@ func (p *Process) report(ctx context.Context, all []*outcome, sel selector) {
 	}
 	later, cancel := withGracePeriod(ctx)
 	defer cancel()
-	canFail := p.c.jobs.fail.usable()
 	commands := make([][]any, len(all))
 	for i, o := range all {
-		commands[i] = o.command(canFail)
+		commands[i] = o.command()
 	}
+	p.c.legacyReplaceFails(commands)
 	replies := p.sendReports(later, all, commands, sel)
 
-	var refused []*outcome
+	var legacyRefused []*outcome
 	for i, o := range all {
 		r := replies[i]
-		failed := o.err != nil && !o.yield
-		if failed && canFail && p.c.jobs.fail.refusedBy(r.err) {
-			refused = append(refused, o)
+		if p.c.legacyFailRefused(commands[i], r.err) {
+			legacyRefused = append(legacyRefused, o)
 			continue
 		}
 		o.unregister()
@@ -99,6 +97,7 @@ func (p *Process) report(ctx context.Context, all []*outcome, sel selector) {
 
 		// REF.FAIL replies with "backoff" or "dead", the number of attempts, and the backoff in ms.
 		list, _ := r.value.([]any)
+		failed := o.err != nil && !o.yield
 		switch {
 		case !failed:
 			if !o.yield {
@@ -116,8 +115,7 @@ func (p *Process) report(ctx context.Context, all []*outcome, sel selector) {
 			})
 		}
 	}
-	// An older release or an ACL rule has refused REF.FAIL for these. That is remembered, so this call uses REF.YIELD.
-	p.report(ctx, refused, sel)
+	p.report(ctx, legacyRefused, sel)
 }
 
 // sendReports sends commands[i] for all[i] until it is answered, and returns the replies. The claims for
@@ -126,7 +124,7 @@ func (p *Process) sendReports(ctx context.Context, all []*outcome, commands [][]
 	var chained []*outcome
 	var who []claimant
 	first := commands
-	if s := p.current(); s.lease.Err() == nil && p.c.jobs.claim.usable() {
+	if s := p.current(); s.lease.Err() == nil && !p.c.legacyLacksClaim() {
 		for _, o := range all {
 			if o.chain {
 				w := p.newClaimant(s)
@@ -144,7 +142,7 @@ func (p *Process) sendReports(ctx context.Context, all []*outcome, commands [][]
 	p.c.window.observe(replies)
 	for n, o := range chained {
 		r := p.claimReply(who[n], o.Resource, replies[len(all)+n])
-		p.c.jobs.claim.refusedBy(r.err) // called only to remember a refusal
+		p.c.legacyClaimRefused(r.err) // called only to remember a refusal
 		o.next = r.claim
 	}
 

@@ -106,7 +106,7 @@ func (p *Process) newExecutor(h handler, policy *retryPolicy) *executor {
 	// An executor without types comes from OnCompletion, and must leave alone what the existing executors handle.
 	if x.types == nil {
 		earlier = slices.Clone(p.executors)
-		x.accepts = leaveTo(earlier)
+		x.legacy = legacyLeaveTo(earlier)
 	}
 	p.executors = append(p.executors, x)
 	p.replaceRetired(x.types)
@@ -176,7 +176,7 @@ func (x *executor) merged(reserved int, ended []generationID, claims []*job, spi
 		x.tracked.add(id)
 	}
 	for i, c := range claims {
-		x.admit(c, i < reserved) // older releases lack NOCLAIM, and may grant more claims than were reserved
+		x.admit(c, !legacyUnreserved(i, reserved))
 	}
 	if spilled {
 		signal(x.rescan)
@@ -363,7 +363,7 @@ func (x *executor) release(o *outcome) event {
 	}
 	if o.next != nil {
 		x.admit(o.next, true)
-	} else if o.dead || o.chain && !x.p.c.jobs.claim.usable() {
+	} else if o.dead || o.chain && x.p.c.legacyLacksClaim() {
 		signal(x.rescan) // another completion may have become ready
 	}
 

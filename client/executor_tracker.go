@@ -128,10 +128,8 @@ func (w *watcher) awaitUntracked(ctx context.Context, oldest time.Time) failures
 			if row.State == admin.RecordOpen || tooRecent || earlierDeadLetter {
 				continue
 			}
-			// Without REF.RECORDS, the list comes from REF.PENDING, which has no types or generations. Such a row may
-			// be another cache's, so it is optional: it is executed if it can be claimed, and causes no error.
-			w.add([]generationID{{resource: row.Resource, generation: row.Generation}}, row.Generation == anyGeneration)
-			found = found || row.Generation != anyGeneration
+			w.add([]generationID{{resource: row.Resource, generation: row.Generation}}, legacyListed(row))
+			found = found || !legacyListed(row)
 		}
 
 		if failed := w.wait(ctx); len(failed) > 0 {

@@ -138,12 +138,8 @@ func (p *Process) requestGrant(
 	return reply, sent, err
 }
 
-// pollInterval is how often waitForGrant polls while a resent request is queued.
-const pollInterval = time.Second
-
 // waitForGrant sends an acquire command with WAIT and blocks until it is granted. If the connection breaks, it
-// resends the command through another node. The cluster may then grant the first request, in which case leaders
-// of earlier releases never answer the second; so waitForGrant also polls without WAIT.
+// resends the command through another node.
 func (p *Process) waitForGrant(ctx context.Context, args ...any) (any, error) {
 	wait := func() (any, error) {
 		blocking := append(slices.Clip(args), "WAIT", 0)
@@ -155,19 +151,7 @@ func (p *Process) waitForGrant(ctx context.Context, args ...any) (any, error) {
 	}
 
 	resend := func(ctx context.Context) (any, error) { return retry(ctx, wait) }
-	poll := func(ctx context.Context) (any, error) { return p.pollForGrant(ctx, args) }
-	return race(ctx, resend, poll)
-}
-
-// pollForGrant repeats an acquire command without WAIT until the cluster grants it or replies with an error.
-func (p *Process) pollForGrant(ctx context.Context, args []any) (any, error) {
-	for pause(ctx, pollInterval) {
-		v, err := p.noteUnknownOutcome(p.c.doCancelable(ctx, args...))
-		if !isUnavailable(err) && !errors.Is(err, redis.Nil) {
-			return v, err
-		}
-	}
-	return nil, fmt.Errorf("%w: %w", ErrUnknownOutcome, context.Cause(ctx))
+	return p.legacyAlsoPoll(ctx, resend, args)
 }
 
 // startTTL schedules the local expiry of the grant, one TTL after the acquire request was sent. If the request had

@@ -44,9 +44,8 @@ const (
 // doubt records, across flushes, that a merge may have been applied. The zero value means it certainly was not.
 type doubt struct {
 	// since is when the first attempt that may have been applied was sent, in the time of [Client.now].
-	since time.Time
-	// emulated is set if that attempt used [Client.emulateMerge], so that REF.MERGE cannot tell its outcome.
-	emulated bool
+	since  time.Time
+	legacy legacyDialect // of that attempt
 }
 
 func (d doubt) exists() bool { return !d.since.IsZero() }
@@ -82,7 +81,7 @@ type merge struct {
 type mergeReceipt struct {
 	completion      Completion // it has a token if the merge has won the claim
 	endedGeneration bool
-	dialect         mergeDialect // of the attempt that got the reply
+	legacy          legacyDialect // of the attempt that got the reply
 }
 
 // finished reports whether the state is final.
@@ -182,7 +181,7 @@ func (p *Process) mergeAll(ctx context.Context, merges []*merge) (err error) {
 			m.err = m.failure(err, p.Err())
 		}
 	}
-	p.c.deleteReceipts(ctx, merges)
+	p.c.legacyDeleteReceipts(ctx, merges)
 	return err
 }
 
@@ -268,7 +267,7 @@ func (p *Process) sendMerges(ctx context.Context, merges []*merge) {
 		return
 	}
 
-	supported, err := p.c.probeDialect(ctx, ready[0].ref.resource)
+	supported, err := p.c.legacyProbeDialect(ctx, ready[0].ref.resource)
 	if err != nil {
 		for _, m := range ready {
 			m.fail(err)
@@ -279,7 +278,7 @@ func (p *Process) sendMerges(ctx context.Context, merges []*merge) {
 	var batch []attempt
 	size := 0
 	for _, m := range ready {
-		a := attempt{merge: m, dialect: p.c.dialectFor(m, supported), complete: !time.Now().Before(m.due)}
+		a := attempt{merge: m, complete: !time.Now().Before(m.due), legacy: p.c.legacyDialectFor(m, supported)}
 		if err := p.c.encodeAttempt(ctx, &a); err != nil {
 			m.fail(err)
 			continue

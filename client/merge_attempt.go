@@ -14,90 +14,37 @@ import (
 	"phonond/client/internal/wire"
 )
 
-// mergeDialect is the form of REF.MERGE that an attempt uses. It depends on the cluster's release and on the user's
-// permissions. Each dialect includes the features of the one before it.
-type mergeDialect int
-
-const (
-	dialectEmulated mergeDialect = iota + 1 // a transaction instead of the command: see [Client.emulateMerge]
-	dialectBasic                            // TYPE and COMPLETE
-	dialectOptions                          // MAXAGE, NOCLAIM and SPLIT
-	dialectCoalesce                         // COALESCE, which the cluster may yet refuse
-	dialectOverride                         // the digest "*", once the cluster has accepted COALESCE
-)
-
-// probeDialect returns the highest dialect that the cluster supports, up to dialectOptions. The others have no probe.
-func (c *Client) probeDialect(ctx context.Context, resource string) (mergeDialect, error) {
-	native, err := c.supportsMerge(ctx, resource)
-	if !native {
-		return dialectEmulated, err
-	}
-	hasOptions, err := c.supportsMergeOptions(ctx, resource)
-	if !hasOptions {
-		return dialectBasic, err
-	}
-	return dialectOptions, err
-}
-
-// dialectFor returns the dialect of a merge's next attempt, given the result of [Client.probeDialect].
-func (c *Client) dialectFor(m *merge, supported mergeDialect) mergeDialect {
-	switch {
-	case m.doubt.emulated: // only the emulation can find the receipt of an emulated attempt
-		return dialectEmulated
-	case supported < dialectOptions, c.jobs.coalesce.refusedWithin(coalesceRetry):
-		return supported
-	case c.jobs.coalesce.confirmed.Load():
-		return dialectOverride
-	default:
-		return dialectCoalesce
-	}
-}
-
-// dialectRefused reports whether err means that a node lacks the dialect, and remembers which option it has refused.
-func (c *Client) dialectRefused(d mergeDialect, err error) bool {
-	if d >= dialectCoalesce && c.jobs.coalesce.lacksOption(err) {
-		return true
-	}
-	if d >= dialectOptions && c.jobs.mergeOptions.lacksOption(err) {
-		return true
-	}
-	// The node that replied may not know yet that the upgrade has finished.
-	return d >= dialectBasic && wire.NeedsUpgrade(err)
-}
-
 // attempt is one call of REF.MERGE.
 type attempt struct {
 	*merge
-	dialect  mergeDialect
 	payload  []byte
 	complete bool // the generation is due, and ends with this merge
 	splits   bool // the payload is the update alone, and starts a record of its own
 	risky    bool // the payload may be too large, which closes the connection, so it is sent in its own pipeline
+	legacy   legacyDialect
 }
-
-func (a attempt) emulated() bool { return a.dialect == dialectEmulated }
 
 // canJoin reports whether the attempt may be sent with a batch whose payloads have size bytes.
 func (a attempt) canJoin(batch []attempt, size int) bool {
 	if len(batch) == 0 {
 		return true
 	}
-	if a.risky || batch[0].risky {
+	if a.risky || batch[0].risky || a.legacyEmulated() != batch[0].legacyEmulated() {
 		return false
 	}
-	return a.emulated() == batch[0].emulated() && size+len(a.payload) <= maxPipelineBytes
+	return size+len(a.payload) <= maxPipelineBytes
 }
 
 // encodeAttempt sets an attempt's payload. An update that cannot join the stored record starts a record of its own.
 func (c *Client) encodeAttempt(ctx context.Context, a *attempt) (err error) {
-	canSplit := a.dialect >= dialectOptions
+	canSplit := !a.legacyLacksSplit()
 	a.payload, a.splits, err = a.encode(a.stored, a.storedType, canSplit)
 	if err != nil {
 		return err
 	}
 	a.risky, err = c.checkSize(ctx, len(a.payload))
 	tooLarge := errors.Is(err, ErrRecord) && canSplit && a.stored != nil
-	starving := err == nil && a.dialect >= dialectOverride && a.starves()
+	starving := err == nil && a.starves() && !a.legacyLacksWildcard()
 	if !tooLarge && !starving {
 		return err
 	}
@@ -115,10 +62,10 @@ func (c *Client) encodeAttempt(ctx context.Context, a *attempt) (err error) {
 const longestMaxAge = 1 << 40
 
 func (a attempt) command() []any {
-	// The digest "*" matches any record. A split does not depend on the stored record, so it uses "*" where the cluster
-	// supports that, and then cannot lose another race.
+	// The digest "*" matches any record. A split does not depend on the stored record, so it uses "*", and cannot lose
+	// another race.
 	expected := "*"
-	if !a.splits || a.dialect < dialectOverride {
+	if !a.splits || a.legacyLacksWildcard() {
 		expected = digest(a.stored)
 	}
 	args := make([]any, 0, 13)
@@ -126,10 +73,6 @@ func (a attempt) command() []any {
 	if a.complete {
 		args = append(args, "COMPLETE")
 	}
-	if a.dialect < dialectOptions {
-		return args
-	}
-
 	args = append(args, "MAXAGE", min(max(time.Until(a.due).Milliseconds(), 1), longestMaxAge))
 	if a.noClaim {
 		args = append(args, "NOCLAIM")
@@ -137,28 +80,25 @@ func (a attempt) command() []any {
 	if a.splits {
 		args = append(args, "SPLIT")
 	}
-	if a.dialect >= dialectCoalesce {
-		args = append(args, "COALESCE")
-	}
-	return args
+	args = append(args, "COALESCE")
+	return a.legacyTrimOptions(args)
 }
 
-// sendAttempts sends a batch of merges, either all as REF.MERGE or all emulated, and records their outcomes.
+// sendAttempts sends a batch of merges in one pipeline, and records their outcomes.
 func (p *Process) sendAttempts(ctx context.Context, batch []attempt) {
-	sent := p.c.now()
-	results := make([]result, len(batch))
-	if len(batch) > 0 && batch[0].emulated() {
-		forEach(len(batch), concurrency, func(i int) { results[i] = p.c.emulateMerge(ctx, batch[i]) })
-	} else {
-		commands := make([][]any, len(batch))
-		for i, a := range batch {
-			commands[i] = a.command()
-			a.split = a.split || a.splits // the merge remembers whether any of its attempts has split
-		}
-		results = p.c.pipeline(ctx, commands)
-		p.c.window.observe(results)
+	if len(batch) > 0 && batch[0].legacyEmulated() {
+		p.legacySendAttempts(ctx, batch)
+		return
 	}
 
+	sent := p.c.now()
+	commands := make([][]any, len(batch))
+	for i, a := range batch {
+		commands[i] = a.command()
+		a.split = a.split || a.splits // the merge remembers whether any of its attempts has split
+	}
+	results := p.c.pipeline(ctx, commands)
+	p.c.window.observe(results)
 	for i, r := range results {
 		p.recordResult(batch[i], r, sent)
 	}
@@ -175,15 +115,13 @@ func (p *Process) recordResult(a attempt, r result, sent time.Time) {
 	switch {
 	case err == nil:
 		m.err = nil
-		if a.dialect == dialectCoalesce {
-			p.c.jobs.coalesce.confirmed.Store(true)
-		}
-	case p.c.dialectRefused(a.dialect, err):
+		p.c.legacyNoteAccepted(a.legacy)
+	case p.c.legacyDialectRefused(a.legacy, err):
 		m.fail(fmt.Errorf("%w: %w", ErrNotApplied, err))
 	default:
 		mayBeApplied := errors.Is(err, ErrUnknownOutcome) || errors.Is(err, wire.ErrBadReply)
 		if mayBeApplied && !m.doubt.exists() {
-			m.doubt = doubt{since: sent, emulated: a.emulated()}
+			m.doubt = doubt{since: sent, legacy: a.legacy}
 		}
 		m.fail(err)
 	}
@@ -204,7 +142,7 @@ func (p *Process) recordReply(a attempt, reply any, sent time.Time) error {
 			return err
 		}
 		m.state = mergeApplied
-		m.receipt = mergeReceipt{completion: completion, endedGeneration: last, dialect: a.dialect}
+		m.receipt = mergeReceipt{completion: completion, endedGeneration: last, legacy: a.legacy}
 		return nil
 	case len(list) >= 3 && list[0] == "changed":
 		storedType, _ := list[2].(string)

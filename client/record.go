@@ -13,8 +13,6 @@ import (
 
 const (
 	goTypePrefix = "go:"
-	// pythonPrefix is the resource prefix of updates from phonon and the Python client.
-	pythonPrefix = "phonon_Update."
 	// maxRecordType is the maximum length of the TYPE option of REF.MERGE.
 	maxRecordType = 256
 )
@@ -32,30 +30,18 @@ func recordTypeOf[T any](o CacheOptions) string {
 	return name
 }
 
-// owns reports whether a stored value (record) has this cache's type. Those of earlier releases have no type
-// and are matched by key prefix, except that the default prefix excludes the Python client's keys.
+// owns reports whether a stored value (record) has this cache's type.
 func (c *Cache[T]) owns(resource, recordType string) bool {
 	if !strings.HasPrefix(resource, c.o.Prefix) {
 		return false
 	}
-	if recordType != "" {
-		return recordType == c.recordType
-	}
-	return !strings.HasPrefix(resource, pythonPrefix) || strings.HasPrefix(c.o.Prefix, pythonPrefix)
+	return recordType == c.recordType || c.legacyOwnsUntyped(resource, recordType)
 }
 
 // shares reports whether the cache may merge into a stored value with this type name: see [CacheOptions.Type].
 func (c *Cache[T]) shares(recordType string) bool {
 	sharedByPrefix := c.o.Prefix != DefaultPrefix && c.o.Type == ""
 	return recordType == "" || recordType == c.recordType || sharedByPrefix
-}
-
-// accepts reports whether this cache may store the oldest of a resource's pending payloads. That payload, or
-// one queued behind it, must have the cache's type.
-func (c *Cache[T]) accepts(resource string, pending []pendingCompletion) bool {
-	own := func(p pendingCompletion) bool { return c.owns(resource, p.Type) }
-	typed := func(p pendingCompletion) bool { return p.Type == c.recordType }
-	return own(pending[0]) || c.shares(pending[0].Type) && slices.ContainsFunc(pending, typed)
 }
 
 // codec converts between records and payloads. Its methods return a callback's panic as an error.

@@ -130,7 +130,7 @@ func (p *Process) acquireAll(ctx context.Context, refs []*Reference) []error {
 
 // wrapBackpressure wraps an error in ErrBackpressure if it means that the resource's queue of completions is full.
 func wrapBackpressure(err error) error {
-	if redis.HasErrorPrefix(err, "too many generations") {
+	if wire.IsQueueFull(err) {
 		return fmt.Errorf("%w: %w: %w", ErrNotApplied, ErrBackpressure, err)
 	}
 	return err
@@ -221,11 +221,10 @@ func (r *Reference) claimOf(c Completion, recordType string) *job {
 // abandon releases a reference. If it was the last, another process must store the resource's payload.
 func (p *Process) abandon(ctx context.Context, resource, owner string) (c Completion, last bool, err error) {
 	c, last, err = p.dereference(ctx, resource, owner, "DEFER")
-	// Older releases lack DEFER. A plain release may make this process the executor, so it gives that claim back.
-	if wire.NeedsUpgrade(err) || redis.HasErrorPrefix(err, "syntax error") {
-		c, last, err = p.dereference(ctx, resource, owner)
+	if wire.LegacyLacksOption(err) {
+		c, last, err = p.legacyAbandon(ctx, resource, owner)
 	}
-	if c.Token != 0 {
+	if c.Token != 0 { // the owner holds a claim, which it will not execute
 		if _, err := p.c.doRetrying(ctx, "REF.YIELD", resource, wire.Uint(c.Token)); isUnavailable(err) {
 			p.scheduleOrphanScan()
 		}

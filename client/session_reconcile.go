@@ -31,8 +31,8 @@ const forbiddenPause = 5 * time.Minute
 // listen subscribes to the session's channel until the process ends. Each message triggers a SESSION.KEEPALIVE,
 // which detects losses. So does each resubscription, since messages may have been missed.
 //
-// Releases up to 0.5.0 reject the subscription unless the user's rules allow the channel. Each attempt adds to
-// ACL LOG, but an upgrade or a new rule can lift the ban, so such attempts are rare. Meanwhile heartbeats find losses.
+// Each attempt at a forbidden subscription adds to ACL LOG, but the ban may be lifted, so such attempts are rare.
+// Meanwhile heartbeats find losses.
 func (p *Process) listen() {
 	for wait := time.Duration(0); pause(p.ctx, wait); wait = jitter(time.Second) {
 		session := p.current()

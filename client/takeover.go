@@ -4,9 +4,10 @@ import (
 	"context"
 	"log/slog"
 	"maps"
-	"math"
 	"slices"
 	"time"
+
+	"github.com/redis/go-redis/v9"
 
 	"phonond/client/admin"
 	"phonond/client/internal/wire"
@@ -26,8 +27,6 @@ const (
 	// session TTL it lists up to fullListing.
 	shortListing = 1000
 	fullListing  = 100_000
-	// anyGeneration stands for the generations of a resource that REF.PENDING has listed.
-	anyGeneration = math.MaxInt64
 )
 
 // OnCompletion calls f for each [Completion] that no process is handling, for example after a crash, if wants
@@ -64,17 +63,14 @@ func (x *executor) takeOverLoop(earlier []*executor) {
 			count = fullListing
 			listedFully = time.Now()
 		}
-		// Without REF.RECORDS, as with an older release, a poll needs the costly REF.PENDING. Routine polls are then
-		// skipped, unless this executor has unstored generations or a full listing is due.
-		worthPolling := requested || waiting || count == fullListing || x.p.c.jobs.records.usable()
-		if worthPolling {
+		routine := !requested && !waiting && count != fullListing
+		if !x.legacySkipsPoll(routine) {
 			rows, err := x.list(x.p.ctx, count, admin.RecordReady)
 			x.p.warnRefused(err)
 			if x.types == nil {
 				rows = slices.DeleteFunc(rows, func(row admin.RecordInfo) bool {
 					return slices.ContainsFunc(earlier, func(e *executor) bool {
-						// The types of the rows from REF.PENDING are unknown, so leaveTo decides about those.
-						return e.handles(row) && (e.types == nil || row.Generation != anyGeneration)
+						return e.handles(row) && (e.types == nil || !legacyListed(row))
 					})
 				})
 			}
@@ -97,45 +93,21 @@ func (x *executor) takeOverLoop(earlier []*executor) {
 	}
 }
 
-// leaveTo returns a selector.accepts that refuses the completions of the caches among the executors.
-func leaveTo(executors []*executor) func(string, []pendingCompletion) bool {
-	return func(resource string, pending []pendingCompletion) bool {
-		return !slices.ContainsFunc(executors, func(e *executor) bool {
-			return e.types != nil && e.accepts(resource, pending)
-		})
-	}
-}
-
 // handles reports whether the executor takes over a listed record.
 func (x *executor) handles(row admin.RecordInfo) bool {
 	return (x.types == nil || slices.Contains(x.types, row.Type)) && x.wants(row.Resource, row.Type)
 }
 
-// list returns the executor's records in the given states; "" stands for all. Without REF.RECORDS, it returns the
-// resources with unclaimed completions instead, as untyped records of anyGeneration.
+// list returns the executor's records in the given states; "" stands for all.
 func (x *executor) list(ctx context.Context, count int, states ...string) (rows []admin.RecordInfo, err error) {
-	c := x.p.c
-	if c.jobs.records.usable() {
-		rows, err = x.listRecords(ctx, count, states)
-		if !c.jobs.records.refusedBy(err) {
-			return slices.DeleteFunc(rows, func(row admin.RecordInfo) bool { return !x.handles(row) }), err
-		}
+	if x.p.c.legacyLacksRecords() {
+		return x.legacyList(ctx)
 	}
-
-	reply, err := c.doCancelable(ctx, "REF.PENDING")
-	resources, _ := reply.([]any)
-	for _, e := range resources {
-		resource, _ := e.(string)
-		if x.wants(resource, "") || x.types != nil && x.wants(resource, x.types[0]) {
-			rows = append(rows, admin.RecordInfo{
-				Resource:   resource,
-				Generation: anyGeneration,
-				State:      admin.RecordReady,
-				AgeMs:      -1,
-			})
-		}
+	rows, err = x.listRecords(ctx, count, states)
+	if x.p.c.legacyRecordsRefused(err) {
+		return x.legacyList(ctx)
 	}
-	return rows, err
+	return slices.DeleteFunc(rows, func(row admin.RecordInfo) bool { return !x.handles(row) }), err
 }
 
 func (x *executor) listRecords(ctx context.Context, count int, states []string) (rows []admin.RecordInfo, err error) {
@@ -226,7 +198,7 @@ func (w *watcher) leftovers(ctx context.Context) (all []generationID) {
 }
 
 // lastGenerations returns the last finished record of each resource. If that is unknown, generation 1 stands in, which
-// makes a watcher wait for the current claim only. anyGeneration would make it wait forever for a busy resource.
+// makes a watcher wait for the current claim only. With no bound, it would wait forever for a busy resource.
 func (x *executor) lastGenerations(ctx context.Context, resources []string) (all []generationID) {
 	var commands [][]any
 	for _, resource := range resources {
@@ -241,6 +213,25 @@ func (x *executor) lastGenerations(ctx context.Context, resources []string) (all
 		all = append(all, id)
 	}
 	return all
+}
+
+// pendingCompletion is a resource's final payload that waits to be stored, as REF.INFO describes it.
+type pendingCompletion struct {
+	Generation uint64 `json:"generation"`
+	Executor   string `json:"executor"`
+	Type       string `json:"type"`
+}
+
+// parsePending returns the completions in a reply to REF.INFO.
+func parsePending(r result) ([]pendingCompletion, error) {
+	// If the user may not run REF.INFO, assume one completion without a type.
+	if redis.HasErrorPrefix(r.err, "NOPERM") {
+		return make([]pendingCompletion, 1), nil
+	}
+	info, err := wire.Decode[struct {
+		Completions []pendingCompletion `json:"completions"`
+	}](r.value, r.err)
+	return info.Completions, err
 }
 
 // retire notes that the executor's cache is closed.

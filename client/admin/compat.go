@@ -2,6 +2,8 @@ package admin
 
 import "context"
 
+// Up to 0.6.0, clients: programs call these methods.
+
 // Foremost lists the top count locks and semaphores in the given sort order. If holder is not empty, it lists
 // only those held or awaited by a client whose owner, address, name or session contains that text.
 //

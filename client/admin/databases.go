@@ -56,27 +56,7 @@ func (a Admin) Stats(ctx context.Context) (Stats, error) {
 	if err != nil {
 		return s, err
 	}
-
-	// A cluster that does not track records omits their counts, which would then read as 0. To tell a missing field
-	// from a zero, the reply is decoded a second time, into a string.
-	type counts struct {
-		Databases []struct {
-			DeadLetters string `json:"dead_letters"` // a string is empty if the field is missing
-		} `json:"databases"`
-	}
-	reported, err := wire.Decode[counts](v, nil)
-	if err != nil {
-		return s, err
-	}
-	for i := range s.Databases {
-		if d := &s.Databases[i]; reported.Databases[i].DeadLetters == "" {
-			d.DeadLetters = -1
-			d.Failing = -1
-			d.OldestRecordMs = -1
-			d.OldestCompletionMs = -1
-		}
-	}
-	return s, nil
+	return legacyMarkUntracked(s, v)
 }
 
 // InAllDatabases calls list for each database that may have keys, concurrently, and concatenates the results in the
@@ -88,7 +68,7 @@ func InAllDatabases[T any](ctx context.Context, a Admin, list func(Admin) ([]T, 
 	switch {
 	case a.conn.IsUnavailable(err):
 		return nil, err
-	case err != nil: // an older release, or a user without permission
+	case err != nil: // as for a user without permission
 		for db := 1; db < Databases; db++ {
 			others = append(others, db)
 		}

@@ -258,9 +258,7 @@ func (a Admin) TopLocks(ctx context.Context, q TopQuery) ([]LockInfo, error) {
 	for i := range list {
 		l := &list[i]
 		l.DB = a.DB()
-		// The leaders of older releases do not report these totals, so the lengths of the lists stand in.
-		l.HolderCount = max(l.HolderCount, len(l.Holders))
-		l.WaiterCount = max(l.WaiterCount, len(l.Queue))
+		l.legacyFillCounts()
 	}
 	return list, err
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"math"
 	"slices"
 
@@ -137,7 +136,7 @@ func (a Admin) ResourceRecords(ctx context.Context, resource string, count int) 
 func (a Admin) Record(ctx context.Context, resource string, generation uint64) (r RecordInfo, _ error) {
 	rows, err := wire.As[[]any](a.conn.Read(ctx, "REF.INSPECT", resource, "GENERATION", wire.Uint(generation)))
 	if err != nil {
-		return r, noRecordSupport(err)
+		return r, legacyRecordError(err)
 	}
 	if len(rows) == 0 {
 		return r, redis.Nil
@@ -158,14 +157,14 @@ func (a Admin) Record(ctx context.Context, resource string, generation uint64) (
 // [redis.Nil] if there is no such record.
 func (a Admin) RetryRecord(ctx context.Context, resource string, generation uint64) (uint64, error) {
 	n, err := wire.Number(a.conn.Do(ctx, "REF.RETRY", resource, wire.Uint(generation)))
-	return uint64(n), noRecordSupport(err)
+	return uint64(n), legacyRecordError(err)
 }
 
 // DropRecord deletes a record for good, without storing it. It returns false if there is no such record, and an
 // error with the prefix BUSY while a worker executes it.
 func (a Admin) DropRecord(ctx context.Context, resource string, generation uint64) (bool, error) {
 	n, err := wire.Number(a.conn.Do(ctx, "REF.DROP", resource, wire.Uint(generation)))
-	return n == 1, noRecordSupport(err)
+	return n == 1, legacyRecordError(err)
 }
 
 // RetryRecords is like [Admin.RetryRecord] for records of a's database, in one pipeline. It returns an error for
@@ -186,7 +185,7 @@ func (a Admin) changeRecords(ctx context.Context, command string, records []Reco
 	}
 	replies, errs := a.conn.Pipeline(ctx, commands)
 	for i, err := range errs {
-		errs[i] = noRecordSupport(err)
+		errs[i] = legacyRecordError(err)
 		if err == nil && (replies[i] == nil || replies[i] == int64(0)) {
 			errs[i] = redis.Nil
 		}
@@ -197,7 +196,7 @@ func (a Admin) changeRecords(ctx context.Context, command string, records []Reco
 func (a Admin) readRecords(ctx context.Context, args ...any) ([]RecordInfo, error) {
 	list, err := readAs[[]RecordInfo](ctx, a.conn, args...)
 	if err != nil {
-		return nil, noRecordSupport(err)
+		return nil, legacyRecordError(err)
 	}
 	for i := range list {
 		list[i].DB = a.DB()
@@ -223,11 +222,4 @@ func oldestRecords(list []RecordInfo, count int) []RecordInfo {
 	})
 	slices.SortFunc(list, CompareRecords)
 	return list[:min(max(count, 0), len(list))]
-}
-
-func noRecordSupport(err error) error {
-	if wire.NeedsUpgrade(err) {
-		return fmt.Errorf("%w: %w", ErrNoRecordSupport, err)
-	}
-	return err
 }

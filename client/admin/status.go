@@ -133,7 +133,7 @@ func (s Status) Needs(node string) (why []string) {
 func (s Status) RestartObstacles(node string, maxDown int) []string {
 	why := s.Needs(node)
 	var others []string
-	for _, n := range s.unready() {
+	for _, n := range s.legacyUnreadyNodes() {
 		switch {
 		case n.Node == node && n.Down:
 			return why
@@ -145,20 +145,4 @@ func (s Status) RestartObstacles(node string, maxDown int) []string {
 		why = append(why, fmt.Sprintf("%d nodes would be down at once: %s", len(others)+1, strings.Join(others, ", ")))
 	}
 	return why
-}
-
-// unready returns UnreadyNodes. Release 0.3.0 and earlier do not report them, so they are derived from the replicas.
-func (s Status) unready() []UnreadyNode {
-	list := slices.Clone(s.UnreadyNodes)
-	for _, g := range s.Health {
-		for _, r := range g.Replicas {
-			listed := slices.ContainsFunc(list, func(n UnreadyNode) bool { return n.Node == r.Node })
-			// Trouble is the server's text. A node whose only trouble is disk space, as in "has a full disk", is not
-			// counted as down or catching up.
-			if r.Trouble != "" && !strings.HasSuffix(r.Trouble, " disk") && !listed {
-				list = append(list, UnreadyNode{Node: r.Node, Why: r.Trouble, Down: r.Trouble == "does not answer"})
-			}
-		}
-	}
-	return list
 }

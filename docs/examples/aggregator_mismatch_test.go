@@ -3,45 +3,16 @@
 package examples
 
 import (
-	"bytes"
 	"context"
 	"database/sql"
 	"errors"
-	"log"
 	"regexp"
-	"strings"
-	"sync"
 	"testing"
 	"time"
 
 	"phonond/client"
+	"phonond/scripts/harness/logtest"
 )
-
-// logged collects what the default logger writes.
-type logged struct {
-	mu   sync.Mutex
-	text bytes.Buffer
-}
-
-// captureLog must not be used in a parallel test.
-func captureLog(t *testing.T) *logged {
-	l, before := &logged{}, log.Writer()
-	log.SetOutput(l)
-	t.Cleanup(func() { log.SetOutput(before) })
-	return l
-}
-
-func (l *logged) Write(p []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.text.Write(p)
-}
-
-func (l *logged) count(text string) int {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return strings.Count(l.text.String(), text)
-}
 
 // backUp copies the tables, and returns the function that restores them.
 func (d *database) backUp(t *testing.T) (restore func()) {
@@ -114,15 +85,15 @@ func TestWorkerReportsAMismatchAndGoesOnOnceTheDatabaseMatches(t *testing.T) {
 }
 
 func TestEmptiedDatabaseIsAWarningAndCanBeRebuilt(t *testing.T) {
-	d, l := newPostgres(t), captureLog(t)
+	d, l := newPostgres(t), logtest.Capture(t)
 	warning := "records resolve " + d.name + " --replay"
 	check(t, d.read(t, 10))
-	check(t, equal(l.count(warning), 0))
+	check(t, equal(l.Count(warning), 0))
 	for i, events := range []int64{10, 15} { // found by the start check, and by an attempt
 		d.exec(t, "DELETE FROM views", "DROP TABLE phonond_aggregators")
 		check(t, d.read(t, events))
 		d.wantViews(t, events-10)
-		check(t, equal(l.count(warning), i+1))
+		check(t, equal(l.Count(warning), i+1))
 	}
 	d.exec(t, "DELETE FROM views", "DELETE FROM phonond_aggregators")
 	d.resolve(t, "REPLAY")
@@ -131,13 +102,13 @@ func TestEmptiedDatabaseIsAWarningAndCanBeRebuilt(t *testing.T) {
 }
 
 func TestSuggestedCommandsQuoteTheName(t *testing.T) {
-	d, l := newPostgres(t), captureLog(t)
+	d, l := newPostgres(t), logtest.Capture(t)
 	command := "phononctl records resolve '" + d.name + " page $views'"
 	d.name += " page $views"
 	check(t, d.read(t, 1))
 	d.exec(t, "DROP TABLE phonond_aggregators")
 	check(t, d.read(t, 2))
-	check(t, equal(l.count(command+" --replay"), 1))
+	check(t, equal(l.Count(command+" --replay"), 1))
 
 	a := startTable(t, d, inViews, noStore)
 	for _, generation := range []string{"1", "9000000000000000000"} {
@@ -149,7 +120,7 @@ func TestSuggestedCommandsQuoteTheName(t *testing.T) {
 }
 
 func TestStartCheckOfAHungDatabaseIsOnlyAWarningOfClose(t *testing.T) {
-	d, l := newPostgres(t), captureLog(t)
+	d, l := newPostgres(t), logtest.Capture(t)
 	check(t, d.read(t, 1))
 	tx, err := d.Begin()
 	check(t, err)
@@ -161,7 +132,7 @@ func TestStartCheckOfAHungDatabaseIsOnlyAWarningOfClose(t *testing.T) {
 	if took := time.Since(began); took > client.DefaultStoreTimeout/2 {
 		t.Errorf("Close took %v", took)
 	}
-	check(t, equal(l.count("could not be compared"), 1))
+	check(t, equal(l.Count("could not be compared"), 1))
 }
 
 func (d *database) deleteKeys(t *testing.T) {
@@ -207,7 +178,7 @@ func TestLossOfTheAggregatorDuringTheLastCommitLosesNoSource(t *testing.T) {
 }
 
 func TestUserWithoutTheCheckStoresAndIsWarnedOfAGuardThatIsAhead(t *testing.T) {
-	d, l, ctx, admin := newPostgres(t), captureLog(t), t.Context(), connect(t, 0).Redis()
+	d, l, ctx, admin := newPostgres(t), logtest.Capture(t), t.Context(), connect(t, 0).Redis()
 	check(t, admin.Do(ctx, "ACL", "SETUSER", d.name, "on", ">secret", "~*", "&*", "+@all", "-agg.check", "-agg.incarnation").Err())
 	c, err := client.New(client.Config{Addrs: []string{node.Addr()}, Username: d.name, Password: "secret"})
 	check(t, err)
@@ -222,12 +193,12 @@ func TestUserWithoutTheCheckStoresAndIsWarnedOfAGuardThatIsAhead(t *testing.T) {
 		}
 	}
 	until(t, func() error { return equal(totals(t, d.DB)["/"], 3) })
-	check(t, equal(l.count("ahead of the cluster"), 0))
+	check(t, equal(l.Count("ahead of the cluster"), 0))
 	d.exec(t, "UPDATE phonond_aggregators SET generation = generation + 1000000000")
 	check(t, a.AddFrom(ctx, "log", client.Offset(3), "/", count{1}))
 	check(t, a.Close(ctx))
-	check(t, equal(l.count("ahead of the cluster"), 1))
-	check(t, equal(l.count("grant +agg.check"), 1))
+	check(t, equal(l.Count("ahead of the cluster"), 1))
+	check(t, equal(l.Count("grant +agg.check"), 1))
 
 	entries, err := admin.ACLLog(ctx, 100).Result()
 	check(t, err)

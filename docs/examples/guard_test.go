@@ -15,6 +15,7 @@ import (
 
 	"phonond/client"
 	"phonond/client/sqlguard"
+	"phonond/scripts/harness/logtest"
 )
 
 // The tests of package sqlguard are in this module, which has the drivers.
@@ -112,7 +113,7 @@ func TestGuardAgainstADatabaseThatHasChanged(t *testing.T) {
 		"ahead or shared":    {change: "UPDATE phonond_generations SET generation = generation + 1000000", total: 2, warnings: 2},
 	} {
 		t.Run(name, func(t *testing.T) {
-			d, c, l := newPostgres(t), connect(t, 0), captureLog(t)
+			d, c, l := newPostgres(t), connect(t, 0), logtest.Capture(t)
 			store := func(n uint64) { check(t, sqlguard.Store(t.Context(), c, d.DB, views("web.ann", generation+n), add)) }
 			store(1)
 			store(2)
@@ -120,7 +121,7 @@ func TestGuardAgainstADatabaseThatHasChanged(t *testing.T) {
 			store(2)
 			store(3)
 			wantTotal(t, d.DB, "at the end", tc.total)
-			check(t, equal(l.count("another cluster"), tc.warnings))
+			check(t, equal(l.Count("another cluster"), tc.warnings))
 		})
 	}
 }

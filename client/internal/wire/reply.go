@@ -8,8 +8,6 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-
-	"github.com/redis/go-redis/v9"
 )
 
 // ErrBadReply is returned for a reply of unexpected shape: the server is not phonond, or its version is
@@ -199,9 +197,4 @@ func As[T any](v any, err error) (one T, _ error) {
 		return one, ErrBadReply
 	}
 	return one, nil
-}
-
-// NeedsUpgrade reports whether a call was rejected because some node's release does not support it.
-func NeedsUpgrade(err error) bool {
-	return redis.HasErrorPrefix(err, "unknown command") || redis.HasErrorPrefix(err, "this command can be used when")
 }

@@ -11,25 +11,35 @@ import (
 	"phonond/client/internal/wire"
 )
 
-// This file emulates REF.MERGE for clusters that do not have it yet.
+// Up to 0.2.1: nodes lack REF.MERGE, and users created for them may not run it. This file emulates it.
+
+// legacySendAttempts is [Process.sendAttempts] for emulated attempts.
+func (p *Process) legacySendAttempts(ctx context.Context, batch []attempt) {
+	sent := p.c.now()
+	results := make([]result, len(batch))
+	forEach(len(batch), concurrency, func(i int) { results[i] = p.c.emulateMerge(ctx, batch[i]) })
+	for i, r := range results {
+		p.recordResult(batch[i], r, sent)
+	}
+}
 
 // supportsMerge reports whether the cluster supports REF.MERGE. It probes on each call until it does, and never
 // reverts, so no update has both an emulated and a real attempt of unknown outcome.
 func (c *Client) supportsMerge(ctx context.Context, resource string) (bool, error) {
-	if c.hasMerge.Load() {
+	if c.legacy.hasMerge.Load() {
 		return true, nil
 	}
 	// A harmless probe: a random owner has no reference.
 	_, err := c.doCancelable(ctx, "REF.MERGE", resource, randomID(), "", "")
 	switch {
-	case wire.NeedsUpgrade(err), redis.HasErrorPrefix(err, "NOPERM"):
+	case wire.LegacyLacksCommand(err), redis.HasErrorPrefix(err, "NOPERM"):
 		return false, nil
 	case isUnavailable(err):
 		return false, withOutcome(ErrNotApplied, err)
 	case err != nil && !redis.HasErrorPrefix(err, "WRONGTYPE"):
 		return false, err
 	}
-	c.hasMerge.Store(true)
+	c.legacy.hasMerge.Store(true)
 	return true, nil
 }
 
@@ -168,11 +178,11 @@ func mergedReply(released any) any {
 	return append([]any{"merged"}, list...)
 }
 
-// deleteReceipts deletes the "applied" marker keys of finished emulated merges. Any that remain expire.
-func (c *Client) deleteReceipts(ctx context.Context, merges []*merge) {
+// legacyDeleteReceipts deletes the "applied" marker keys of finished emulated merges. Any that remain expire.
+func (c *Client) legacyDeleteReceipts(ctx context.Context, merges []*merge) {
 	var commands [][]any
 	for _, m := range merges {
-		if m.receipt.dialect == dialectEmulated && m.ref.receiptKey() != "" {
+		if m.receipt.legacy == dialectEmulated && m.ref.receiptKey() != "" {
 			commands = append(commands, []any{"DEL", m.ref.receiptKey()})
 		}
 	}
