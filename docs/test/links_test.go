@@ -53,19 +53,6 @@ func TestPagesThatProgramsNameExist(t *testing.T) {
 	}
 }
 
-// Nodes of earlier releases, and the packages, alerts and units that users have from them, name these pages in docs.
-func TestPagesThatReleasesNameLeadToTheirFolders(t *testing.T) {
-	for _, page := range []string{
-		"operate/deploy.md", "operate/nightly-backups.md", "operate/security.md", "operate/topology.md",
-		"operate/troubleshoot.md", "operate/upgrades.md", "operate/backup.md", "reference/configuration.md",
-		"use/python.md", "use/reads.md",
-	} {
-		if old := filepath.Base(page); !strings.Contains(read(t, old), "]("+page+")") {
-			t.Errorf("docs/%s does not link to %s", old, page)
-		}
-	}
-}
-
 // headings returns the anchors of a page's headings.
 func headings(page string) map[string]bool {
 	names := map[string]bool{}

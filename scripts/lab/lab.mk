@@ -84,8 +84,7 @@ fuzz: ## Runs each fuzz target for FUZZTIME.
 upgrade: lab ## Runs a rolling upgrade from each release to this version, under load.
 	exec bin/lab upgrade $(UPGRADE)
 
-UPDATES_WORKERS = $(addprefix $(CURDIR)/scripts/lab/,e2e/exactlyonce/merging/worker/worker.py \
-	e2e/exactlyonce/storing/worker/worker.py e2e/exactlyonce/aggregating/worker \
+UPDATES_WORKERS = $(addprefix $(CURDIR)/scripts/lab/,e2e/exactlyonce/worker \
 	bench/newkeys/worker.py bench/aggregate/worker.py e2e/snippets/testdata/count_under_lock.py)
 
 # Examples: UPDATES="-servers 0.2.1", UPDATES="-only aggregating", UPDATES="-only go/storing/outage"
