@@ -32,6 +32,7 @@ type destination struct {
 	// The remaining fields describe the server that a new connection reached, as far as it answered INFO.
 	remote               netip.Addr
 	runID, replicationID string
+	isMaster             bool
 }
 
 // includes reports whether the name still stood for the server of conn.
@@ -92,6 +93,7 @@ func (n *hostName) probe(ctx context.Context, t *Target) {
 	}
 	info := externalredis.Info(text)
 	d.remote, d.runID, d.replicationID = conn.remote.load(), info["run_id"], info["master_replid"]
+	d.isMaster = info["role"] == "master"
 	n.recent.update(func(recent *[nameProbes]destination) {
 		copy(recent[1:], recent[:])
 		recent[0] = d
@@ -106,4 +108,16 @@ func (n *hostName) hasLeft(conn *connection) bool {
 		}
 	}
 	return true
+}
+
+// otherMasters returns the IP addresses of the masters that the name has recently led to, apart from one with a run id.
+// Readers may be using them.
+func (n *hostName) otherMasters(runID string) (others []string) {
+	for _, d := range n.recent.load() {
+		listsSeveral := len(d.resolved) > 1 // otherwise the name has moved, and the mirror follows it
+		if ip := d.remote.String(); listsSeveral && d.isMaster && d.runID != runID && !slices.Contains(others, ip) {
+			others = append(others, ip)
+		}
+	}
+	return others
 }

@@ -2,6 +2,7 @@ package mirrortoredis
 
 import (
 	"net"
+	"slices"
 	"testing"
 
 	"phonond/scripts/harness/proctest"
@@ -65,6 +66,17 @@ func TestMirrorFollowsNameToPromotedReplica(t *testing.T) {
 	standby.Close()
 	n.redis = promoted
 	n.expectComplete()
+}
+
+func TestStatusNamesASecondMasterBehindOneName(t *testing.T) {
+	t.Parallel()
+	s := newNamedRedis(t)
+	n := startMirrored(filledCluster(t), "a", s.sharedRedis, s.target)
+	n.expectComplete()
+	s.startSecond()
+	s.do(0, "CONFIG", "SET", "bind", "127.0.0.3") // new connections reach the second, in any order of the addresses
+	s.dns.Point("127.0.0.2", "127.0.0.1")
+	await(t, "the other master", func() bool { return slices.Equal(n.Status()[0].OtherMasters, []string{"127.0.0.2"}) })
 }
 
 func TestNameHasLeftOnlyIfItLeadsElsewhere(t *testing.T) {

@@ -143,6 +143,9 @@ func (c *copier) status() Status {
 	if found := c.mirror.survey.load(); found.chosen == n.target {
 		s.OtherMasters = found.rejects
 	}
+	if name := c.mirror.names[n.target]; name != nil && s.Server != "" {
+		s.OtherMasters = append(name.otherMasters(s.Server), s.OtherMasters...)
+	}
 	if !n.errAt.IsZero() {
 		s.ErrorMs = time.Since(n.errAt).Milliseconds()
 	}
