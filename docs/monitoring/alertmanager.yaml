@@ -9,10 +9,14 @@ route:
   group_wait: 30s # a cause and its symptoms may be noticed a scrape apart
 
 inhibit_rules:
-  - source_matchers: [alertname="PhonondCertificateExpired", use=~"nodes.*"]
+  - source_matchers: [alertname="PhonondCertificateExpired", use=~"nodes.*", nodes="several"]
     target_matchers:
       - alertname=~"Phonond(GroupWithoutLeader|GroupNotWritable|GoalNotMet|GroupWithoutSpare|NodeNotServing|NodeNotReady|LinkRelayed|ReplicaSilent|ReplicaBehind|MirrorLate)"
     equal: [phonond_cluster]
+
+  - source_matchers: [alertname="PhonondCertificateExpired", use=~"nodes.*"]
+    target_matchers: [alertname=~"Phonond(NodeNotServing|NodeNotReady)"]
+    equal: [phonond_cluster, instance]
 
   # Prometheus cannot scrape such a node over HTTPS.
   - source_matchers: [alertname="PhonondCertificateExpired", use="clients"]

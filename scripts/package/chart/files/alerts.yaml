@@ -33,7 +33,13 @@ groups:
           * on (job, cluster, instance) group_left (phonond_cluster) instance:phonond_cluster:info
 
       - alert: PhonondCertificateExpired
-        expr: instance:phonond_certificate:expired
+        # One node's certificate does not explain an outage, so the label nodes tells Alertmanager whether several have expired.
+        expr: |
+          label_replace(
+            instance:phonond_certificate:expired
+            and on (phonond_cluster, use) count by (phonond_cluster, use) (instance:phonond_certificate:expired) > 1,
+            "nodes", "several", "", ""
+          ) or ignoring (nodes) instance:phonond_certificate:expired
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.phonond_cluster }}: The {{ $labels.use }} certificate of {{ $labels.instance }} has expired: new connections fail"

@@ -42,7 +42,7 @@ tests:
       - {series: 'phonond_group_term{job="phonond",instance="a",group="system"}', values: 2x10}
       - {series: 'phonond_group_term{job="phonond",instance="b",group="system"}', values: 2x10}
     promql_expr_test:
-      - expr: count by (alertname, instance) (ALERTS)
+      - expr: count by (alertname, instance, nodes) (ALERTS)
         eval_time: 3m
         exp_samples: [{labels: '{alertname="PhonondCertificateExpired",instance="a"}', value: 1}]
 
