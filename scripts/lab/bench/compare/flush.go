@@ -52,7 +52,7 @@ func (s *servers) compareFlushes(ctx context.Context, o options) error {
 			return err
 		}
 	}
-	if err := merging.AwaitFeatures(ctx, s.clusters[0].leader.Addr()); err != nil {
+	if err := s.clusters[0].leader.AwaitLatestFeatures(ctx); err != nil {
 		return err
 	}
 	fmt.Printf("| flush of %d entries | payloads | round trips | s | at %s: round trips | s |\n", flushedEntries, roundTrip)

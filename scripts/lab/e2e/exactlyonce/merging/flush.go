@@ -7,7 +7,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"phonond/scripts/harness/proctest"
@@ -31,18 +30,6 @@ type Cost struct {
 	// RoundTrips counts the worker's requests that reached the proxy while their connection had none
 	// outstanding, so a pipeline counts once. It includes handshakes and heartbeats.
 	RoundTrips int64
-}
-
-// AwaitFeatures waits until a new cluster has enabled all its features, so that clients do not switch protocols
-// during a measurement.
-func AwaitFeatures(ctx context.Context, node string) error {
-	return proctest.Within(ctx, proctest.Timeout, func() error {
-		reply, err := proctest.Call(node, "REF.MERGE", "probe", "probe", "", "")
-		if strings.HasPrefix(reply.Str, "ERR unknown command") {
-			return nil
-		}
-		return err
-	})
 }
 
 // flushTimeout is long enough for a client that needs several round trips per entry.
