@@ -68,9 +68,11 @@ func (a *app) runUpgrade(ctx context.Context, verb string) error {
 	case verb == upgradeHold && node.awaitsUpgrade():
 		return errors.New("no upgrade is in progress: hold it as soon as the first node runs the new release")
 	}
-	u, err := node.client.Admin().Upgrade(ctx, verb)
-	if err != nil {
-		return err
+	u := node.progress
+	if verb != upgradeStatus {
+		if u, err = node.client.Admin().Upgrade(ctx, verb); err != nil {
+			return err
+		}
 	}
 	if u.BackTo == "" {
 		return a.out.message(u, completionOf(node))

@@ -17,7 +17,7 @@ const optionalWait = client.DefaultDialTimeout
 // inquiry says which nodes to ask about an upgrade, and when to stop waiting for them.
 type inquiry struct {
 	announced []string // addresses to ask besides those of --addr
-	// identify, if set, completes a report that has its levels. It is slow while any node of the cluster hangs.
+	// identify, if set, fills in a report's status. It is slow while any node of the cluster hangs.
 	identify func(context.Context, *upgradeReport) error
 	// suffice reports whether the caller can act on some reports, of which there is at least one.
 	suffice func([]*upgradeReport) bool
@@ -118,10 +118,16 @@ func (q inquiry) isComplete(reports []*upgradeReport, pending map[string]*upgrad
 
 // ask fills in r, and sends at most two answers, of which the last is final.
 func (q inquiry) ask(ctx context.Context, addr string, r upgradeReport, answers chan<- answer) {
+	// Both queries wait for the nodes that hang, so they run at once.
+	identified, done := r, make(chan error, 1)
+	if q.identify != nil {
+		go func() { done <- q.identify(ctx, &identified) }()
+	}
 	err := r.readLevels(ctx)
 	if err == nil && q.identify != nil {
 		answers <- answer{addr: addr, report: r}
-		err = q.identify(ctx, &r)
+		err = <-done
+		r.status = identified.status
 	}
 	if dial, ok := errors.AsType[*client.DialError](err); ok {
 		err = fmt.Errorf("%s: %w", addr, dial.Attempts[0].Err)

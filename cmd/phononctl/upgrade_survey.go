@@ -33,8 +33,7 @@ type upgradeReport struct {
 
 	level    int // the cluster's feature level
 	supports int // the node's highest feature level, or 0 if its release lacks PHONON.UPGRADE
-	backTo   string
-	behind   int  // how many nodes have not confirmed that level to it
+	progress admin.Upgrade
 	mixed    bool // another node runs another version
 }
 
@@ -44,7 +43,7 @@ func compareKnowledge(x, y *upgradeReport) int {
 	return cmp.Or(
 		cmp.Compare(x.supports, y.supports),
 		cmp.Compare(x.level, y.level),
-		cmp.Compare(y.behind, x.behind),
+		cmp.Compare(len(y.progress.Behind), len(x.progress.Behind)),
 		cmp.Compare(x.preference, y.preference),
 	)
 }
@@ -87,7 +86,7 @@ func (a *app) withUpgrade(ctx context.Context, v clusterView) admin.Status {
 	}
 	defer newest.client.Close()
 
-	s.BackTo = newest.backTo
+	s.BackTo = newest.progress.BackTo
 	if i := slices.IndexFunc(newest.status.Warnings, legacyIsAboutUpgrade); i >= 0 {
 		s.Warnings = append(slices.DeleteFunc(s.Warnings, legacyIsAboutUpgrade), newest.status.Warnings[i])
 	}
@@ -204,8 +203,12 @@ func (r *upgradeReport) readLevels(ctx context.Context) error {
 	level, _ := reply["features"].(int64)
 	supports, _ := reply["newest"].(int64)
 	behind, _ := reply["behind"].([]any)
-	r.level, r.supports, r.behind = int(level), int(supports), len(behind)
-	r.backTo, _ = reply["back_to"].(string)
+	r.level, r.supports = int(level), int(supports)
+	r.progress = admin.Upgrade{Held: reply["held"] == true || reply["held"] == int64(1), Behind: []string{}}
+	r.progress.BackTo, _ = reply["back_to"].(string)
+	for _, node := range behind {
+		r.progress.Behind = append(r.progress.Behind, fmt.Sprint(node))
+	}
 	return nil
 }
 

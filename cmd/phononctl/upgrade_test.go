@@ -292,6 +292,16 @@ func TestInquiryWaitsOnlyForASlowNodeThatKnowsMore(t *testing.T) {
 	}
 }
 
+// Each query would wait for a node that hangs.
+func TestUpgradeAsksANodeForItsLevelsOnce(t *testing.T) {
+	a := newMember("a")
+	startMembers(t, a)
+	expect(t, "", "upgrade --addr "+a.Addr, exitOK, "can still be rolled back")
+	if got := strings.Join(a.Received(), ", "); strings.Count(got, "PHONON.UPGRADE") != 1 {
+		t.Errorf("the node received %s", got)
+	}
+}
+
 func TestHoldGoesToTheGivenNodeIfNoneKnowsMore(t *testing.T) {
 	a, b := newMember("a"), newMember("b")
 	startMembers(t, a, b)

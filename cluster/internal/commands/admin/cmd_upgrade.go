@@ -13,11 +13,17 @@ import (
 )
 
 // upgradeStatus implements PHONON.UPGRADE STATUS.
-func (c *Commands) upgradeStatus([][]byte) resp.Value {
+func (c *Commands) upgradeStatus([][]byte) resp.Value { return c.describeUpgrade(nil) }
+
+// describeUpgrade queries the nodes' levels only if they are not given, because each query waits for a node that hangs.
+func (c *Commands) describeUpgrade(levels metadata.FeatureLevels) resp.Value {
 	s := c.State.Load()
 	var behind []string
 	if s.Features < feature.Highest {
-		behind = c.Membership.Levels("").Behind(s)
+		if levels == nil {
+			levels = c.Membership.Levels()
+		}
+		behind = levels.Behind(s)
 	}
 	return resp.Fields(
 		"features", s.Features,
@@ -32,15 +38,15 @@ func (c *Commands) upgradeStatus([][]byte) resp.Value {
 func (c *Commands) holdUpgrade([][]byte) resp.Value {
 	ctx, cancel := context.WithTimeout(c.Peers.Ctx, changeTimeout)
 	defer cancel()
-	if err := c.setHold(ctx); err != nil {
+	levels := c.Membership.Levels()
+	if err := c.setHold(ctx, levels); err != nil {
 		return changeFailed(err)
 	}
-	return c.upgradeStatus(nil)
+	return c.describeUpgrade(levels)
 }
 
 // setHold records the hold, unless it is too late for one.
-func (c *Commands) setHold(ctx context.Context) error {
-	levels := c.Membership.Levels("")
+func (c *Commands) setHold(ctx context.Context, levels metadata.FeatureLevels) error {
 	check := func() error {
 		s, err := c.State.Latest(ctx)
 		if err != nil {
@@ -88,7 +94,7 @@ func (c *Commands) finishUpgrade([][]byte) resp.Value {
 func (c *Commands) upgradeWarnings(state *system.State, groups []health.GroupView) []string {
 	// Without a leader in the system group, the upgrade cannot be finished anyway.
 	if state.Features < feature.Highest && systemHasLeader(groups) {
-		if text := c.Membership.Levels("").Warning(state); text != "" {
+		if text := c.Membership.Levels(groups[0].UnreachableNodes...).Warning(state); text != "" {
 			return []string{text}
 		}
 	}

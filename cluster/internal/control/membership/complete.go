@@ -61,13 +61,13 @@ func (m *Membership) Supported(lost string) int {
 	return m.Levels(lost).Supported(m.State.Load(), lost)
 }
 
-// Levels queries the feature level that each node supports, skipping the node named lost.
-func (m *Membership) Levels(lost string) metadata.FeatureLevels {
+// Levels queries the feature level that each node supports, skipping the lost ones.
+func (m *Membership) Levels(lost ...string) metadata.FeatureLevels {
 	return rpc.CallAll(m.Peers, func(ctx context.Context, node string) (int, error) {
-		switch node {
-		case lost:
+		switch {
+		case slices.Contains(lost, node):
 			return 0, metadata.ErrStarting
-		case m.Self().ID:
+		case node == m.Self().ID:
 			return feature.Highest, nil
 		}
 		return rpc.CallJSON[int](ctx, m.Peers, node, "features", nil)
