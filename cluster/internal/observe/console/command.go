@@ -19,5 +19,5 @@ func recordArguments(r admin.RecordInfo, flags ...string) string {
 	if strings.HasPrefix(r.Resource, "-") {
 		words = append(words, "--")
 	}
-	return strings.Join(append(words, cli.ShellQuote(r.Resource), strconv.FormatUint(r.Generation, 10)), " ")
+	return strings.Join(append(words, cli.ShellQuoteForPage(r.Resource), strconv.FormatUint(r.Generation, 10)), " ")
 }

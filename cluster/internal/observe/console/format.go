@@ -39,7 +39,7 @@ var formats = template.FuncMap{
 	"recordsLink":  recordsLink,
 	"recordBadge":  recordBadge,
 	"recordArgs":   recordArguments,
-	"shellWord":    cli.ShellQuote,
+	"shellWord":    cli.ShellQuoteForPage,
 	"chartMinutes": func() []int64 { return []int64{5, 15, 60} },
 	"seconds":      func(n int64) string { return millis(1000 * n) },
 	"ago": func(unix int64) string {
