@@ -146,7 +146,7 @@ func (a *rowsAttempt[K, V]) isStored(ctx context.Context, tx *guardedTx) (bool, 
 		return false, err
 	case verdict == verdictStore, verdict == verdictMissing, verdict == verdictStored:
 		return verdict == verdictStored, nil
-	case verdict == "":
+	case verdict == "": // AGG.CHECK is unavailable, as to a user who lacks the permission
 		return a.legacyIsStored(tx), nil
 	}
 	return false, wire.ErrBadReply

@@ -224,7 +224,7 @@ func (p *Process) abandon(ctx context.Context, resource, owner string) (c Comple
 	if wire.LegacyLacksOption(err) {
 		c, last, err = p.legacyAbandon(ctx, resource, owner)
 	}
-	if c.Token != 0 { // the owner holds a claim, which it will not execute
+	if c.Token != 0 { // an earlier release by this owner may have won a claim, which it will not execute
 		if _, err := p.c.doRetrying(ctx, "REF.YIELD", resource, wire.Uint(c.Token)); isUnavailable(err) {
 			p.scheduleOrphanScan()
 		}

@@ -16,7 +16,7 @@ import (
 
 // The REF.* commands, which count references to a shared resource. The first argument is the resource's name R, which
 // is also the key of its payload. Bookkeeping keys such as phonon_R.nodelist are derived from it. Some options of
-// REF.RELEASE and REF.MERGE are logged under the aliases in [legacyRefCommands], which run the same handlers.
+// REF.MERGE are logged under the aliases in [legacyRefCommands], which run the same handler.
 var refCommands = cmddef.Group("reference",
 	write("ref.acquire", -3, 1, refAcquireCmd, "resource process [SESSION id]",
 		"Acquires a reference to a resource. Returns the reference count and the generation.").
@@ -28,7 +28,9 @@ var refCommands = cmddef.Group("reference",
 	write("ref.release", -3, 1, refReleaseCmd, "resource process [COMPLETE|DEFER]",
 		"Releases a reference. Returns the reference count, whether the generation ended, the modification count, the generation, and the completion's token and payload if the caller must execute it. Returns nil if the process has no reference.").
 		Flags(command.NoScript).MoreKeys(refKeys).Precheck(refReleaseNoOp).Signed(alwaysLogsClient).
-		Complexity("O(log(N)+C)"),
+		Rewrite(refReleaseRewrite).Complexity("O(log(N)+C)"),
+	write("ref.defer", 3, 1, refDeferCmd, "resource process", "Replaces REF.RELEASE with DEFER in the log.").
+		Flags(command.Internal).MoreKeys(refKeys).Precheck(refReleaseNoOp).Signed(alwaysLogsClient),
 	write("ref.merge", -5, 1, refMergeCmd,
 		"resource process digest payload [TYPE name] [COMPLETE] [MAXAGE milliseconds] [NOCLAIM] [SPLIT] [COALESCE]",
 		"Swaps the payload if its digest matches, and releases the reference, exactly once. Returns 'merged' with the reply of REF.RELEASE, 'changed' with the current payload and its type, or 'noref'.").
@@ -162,22 +164,34 @@ func refTouchNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	return resp.NullArray, !has
 }
 
-// parseReleaseMode parses the option of REF.RELEASE resource process [COMPLETE|DEFER].
-func parseReleaseMode(args [][]byte) (how releaseMode, ok bool) {
-	switch {
-	case len(args) != 4:
-		return releasePlain, len(args) < 4
-	case cmdarg.Is(args[3], "DEFER"):
-		return releaseDefer, true
+func hasDefer(args [][]byte) bool { return len(args) == 4 && cmdarg.Is(args[3], "DEFER") }
+
+// refReleaseRewrite logs REF.RELEASE with DEFER as the command REF.DEFER.
+func refReleaseRewrite(args [][]byte) [][]byte {
+	if hasDefer(args) {
+		return [][]byte{[]byte("REF.DEFER"), args[1], args[2]}
 	}
-	return releaseComplete, cmdarg.Is(args[3], "COMPLETE")
+	return args
 }
 
-// refReleaseCmd implements REF.RELEASE resource process [COMPLETE|DEFER].
+// refDeferCmd implements REF.DEFER resource process, which leaves the completion to others.
+func refDeferCmd(t *txn, args [][]byte) resp.Value {
+	_, reply := t.releaseReference(resource(args[1]), string(args[2]), releaseDefer, false)
+	return reply
+}
+
+// refReleaseCmd implements the logged REF.RELEASE resource process [COMPLETE].
 func refReleaseCmd(t *txn, args [][]byte) resp.Value {
 	how, _ := parseReleaseMode(args)
-	_, reply := t.releaseReference(resource(args[1]), string(args[2]), how, how != releaseDefer)
+	_, reply := t.releaseReference(resource(args[1]), string(args[2]), how, true)
 	return reply
+}
+
+func parseReleaseMode(args [][]byte) (how releaseMode, ok bool) {
+	if len(args) != 4 {
+		return releasePlain, len(args) < 4
+	}
+	return releaseComplete, cmdarg.Is(args[3], "COMPLETE")
 }
 
 // releaseReference releases an existing reference, and returns the reply of REF.RELEASE. If that finishes the
@@ -223,10 +237,11 @@ func releaseReply(count int, last bool, c completion, token uint64) resp.Value {
 // refReleaseNoOp answers REF.RELEASE from a process without a reference, usually with nil. If the process
 // released the last reference and the payload is still pending, its possibly lost reply is repeated.
 //
-//	REF.RELEASE resource process [COMPLETE|DEFER]
+//	REF.RELEASE resource process [COMPLETE]
+//	REF.DEFER resource process
 func refReleaseNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	how, ok := parseReleaseMode(args)
-	if !ok || legacyDeferWithoutAlias(args) {
+	if !ok {
 		return resp.ErrSyntax, true
 	}
 	r, process := resource(args[1]), string(args[2])

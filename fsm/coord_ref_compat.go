@@ -21,10 +21,8 @@ const (
 // legacyRefCommands are the aliases under which calls with later options are logged: see [command.Spec.Rewrite]. An old
 // node forwards an option that it does not know, so under any other name the option must stay a syntax error.
 //
-// Up to 0.2.1: nodes lack DEFER. Up to 0.3.0: MAXAGE, NOCLAIM and SPLIT. Up to 0.4.0: COALESCE and [anyDigest].
+// Up to 0.3.0: nodes lack MAXAGE, NOCLAIM and SPLIT. Up to 0.4.0: COALESCE and [anyDigest].
 var legacyRefCommands = cmddef.Group("reference",
-	write("ref.defer", 3, 1, refDeferCmd, "resource process", "Replaces REF.RELEASE with DEFER in the log.").
-		Flags(command.Internal).MoreKeys(refKeys).Precheck(refReleaseNoOp).Signed(alwaysLogsClient),
 	write(refTrack, -5, 1, refMergeCmd, "resource process digest payload [option ...]",
 		"Replaces REF.MERGE with MAXAGE, NOCLAIM or SPLIT in the log.").
 		Flags(command.Internal|command.DenyOOM).MoreKeys(refKeys).NoOp(refMergeNoOp).Signed(alwaysLogsClient),
@@ -33,8 +31,6 @@ var legacyRefCommands = cmddef.Group("reference",
 		Flags(command.Internal|command.DenyOOM).MoreKeys(refKeys).NoOp(refMergeNoOp).Signed(alwaysLogsClient),
 )
 
-func hasDefer(args [][]byte) bool { return len(args) == 4 && cmdarg.Is(args[3], "DEFER") }
-
 // Up to 0.2.1: nodes lack DEFER.
 func refReleaseLevel(args [][]byte) int {
 	if hasDefer(args) {
@@ -42,23 +38,6 @@ func refReleaseLevel(args [][]byte) int {
 	}
 	return 0
 }
-
-func refReleaseRewrite(args [][]byte) [][]byte {
-	if hasDefer(args) {
-		return [][]byte{[]byte("REF.DEFER"), args[1], args[2]}
-	}
-	return args
-}
-
-// refDeferCmd implements REF.DEFER resource process. It undoes refReleaseRewrite.
-func refDeferCmd(t *txn, args [][]byte) resp.Value {
-	return refReleaseCmd(t, [][]byte{args[0], args[1], args[2], deferOption})
-}
-
-var deferOption = []byte("DEFER")
-
-// legacyDeferWithoutAlias reports whether a call has bypassed refReleaseRewrite, because an old node forwarded it.
-func legacyDeferWithoutAlias(args [][]byte) bool { return hasDefer(args) }
 
 // refMergeLevel returns the feature level that REF.MERGE resource process digest payload [option ...] needs.
 func refMergeLevel(args [][]byte) int {

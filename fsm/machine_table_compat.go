@@ -54,7 +54,7 @@ var optionLevels = map[string]struct {
 	rewrite func(args [][]byte) [][]byte
 }{
 	"restore":     {level: restoreLevel},
-	"ref.release": {level: refReleaseLevel, rewrite: refReleaseRewrite},
+	"ref.release": {level: refReleaseLevel},
 	"ref.merge":   {level: refMergeLevel, rewrite: refMergeRewrite},
 	"agg.add":     {level: typesLevel(2, 6)},
 	"agg.claim":   {level: typesLevel(7, 8)},

@@ -40,7 +40,7 @@ class Guard:
     def covers(self, claim: Claim, generation: int, positions: bytes) -> bool:
         """Whether the database holds the claimed generation already. It raises MismatchError for the wrong database."""
         verdict = self._check(generation, claim.token, positions)
-        if verdict is None:
+        if verdict is None:  # AGG.CHECK is unavailable, as to a user who lacks the permission
             return self._legacy.covers(generation, claim.oldest, claim.fence, confirmed=claim.positions is not None)
         return verdict == b"stored"
 
