@@ -1,69 +1,89 @@
-{{- /* Rejects the changes that would break the installed cluster. This template has no output. */}}
-{{- $installed := include "phonond.installed" . | fromJson }}
-{{- $region := include "phonond.region" . | fromJson }}
+{{- /*
+Rejects the changes that would break the installed cluster. This template has no output.
+
+The installed values may themselves be wrong, and must stay correctable. Only ready pods and bound claims prove a value.
+*/}}
+{{- with $installed := include "phonond.installed" . | fromJson }}
+{{- $region := include "phonond.region" $ | fromJson }}
+{{- $ready := include "phonond.readyPods" (dict "root" $ "name" .name) | fromJson }}
+{{- $claims := include "phonond.claims" (dict "root" $ "name" .name) | fromJson }}
 {{- $see := "see %q in docs/operate/kubernetes.md" }}
 
-{{- /* Under another name, a region's nodes would start without their data, and the others would not find them. */}}
-{{- with ($installed.container).args }}
-{{- $flags := join " " . }}
-{{- $runs := regexFind `--region=\S+` $flags | trimPrefix "--region=" }}
-{{- $wanted := $region.name }}
-{{- if ne $runs $wanted }}
-{{- fail (printf "this release runs the region %s, and cannot change to %s: to remove a region, uninstall its release" $runs $wanted) }}
-{{- end }}
-{{- $hosts := regexFind `--regions=\S+` $flags }}
-{{- range include "phonond.regions" $ | fromYamlArray }}
-{{- $name := regexFind (printf `[=;]%s=[^.]+` .name) $hosts | splitList "=" | last | trimSuffix "-0" }}
-{{- if and $name (ne $name .resource) }}
-{{- fail (printf "this would rename the StatefulSet %s to %s: add \"fullnameOverride: %s\" to the region %s" $name .resource $name .name) }}
-{{- end }}
+{{- /* A node starts only with the data of its own cluster, region and name. */}}
+{{- $own := list (print "--cluster-name=" $.Values.cluster) (print "--region=" $region.name) "--node=$(POD)" "--data-dir=/data/node" }}
+{{- $flags := concat $own ($.Values.flags | default list) | include "phonond.flags" | fromJson }}
+{{- range $flag, $what := dict "cluster-name" "the cluster's name" "region" "this release's region" "node" "--node" "data-dir" "--data-dir" }}
+{{- $working := list }}
+{{- range $ready }}{{ $working = append $working (get . $flag) }}{{ end }}
+{{- if and $working (not (has (get $flags $flag) $working)) }}
+{{- fail (printf "%s cannot change from %s to %s, because the nodes could not use their data. Keep it, or %s"
+  $what (first $working) (get $flags $flag) (printf $see "Refused changes")) }}
 {{- end }}
 {{- end }}
 
-{{- /* A node starts only with the data of its own cluster and name. */}}
-{{- with ($installed.container).args }}
-{{- $had := include "phonond.flags" . | fromJson }}
-{{- $own := list (print "--cluster-name=" $.Values.cluster) "--node=$(POD)" "--data-dir=/data/node" }}
-{{- $wanted := concat $own ($.Values.flags | default list) | include "phonond.flags" | fromJson }}
-{{- range $flag, $what := dict "cluster-name" "the cluster's name" "node" "--node" "data-dir" "--data-dir" }}
-{{- if ne (get $had $flag) (get $wanted $flag) }}
-{{- fail (printf "%s cannot change from %s to %s, because the nodes could not use their data. Keep it, or restore a backup into a new cluster: %s"
-  $what (get $had $flag) (get $wanted $flag) (printf $see "Refused changes")) }}
-{{- end }}
+{{- /*
+Under another name, a region's nodes would start without their data, and the others would not find them. A dropped
+region would lose its place in --regions, the network policy and a shared budget.
+*/}}
+{{- $names := dict }}
+{{- range include "phonond.regions" $ | fromYamlArray }}{{ $_ := set $names .name .resource }}{{ end }}
+{{- range join " " .container.args | regexFind `--regions=\S+` | trimPrefix "--regions=" | splitList ";" }}
+{{- $listed := splitList "=" . | first }}
+{{- $had := regexFind `=[^.]+` . | trimPrefix "=" | trimSuffix "-0" }}
+{{- if eq $had $installed.name }}{{ $listed = $region.name }}{{ end }}
+{{- $wanted := get $names $listed }}
+{{- if and $wanted (ne $wanted $had) (include "phonond.readyPods" (dict "root" $ "name" $had) | fromJson) }}
+{{- fail (printf "this would rename the StatefulSet %s to %s: add \"fullnameOverride: %s\" to the region %s" $had $wanted $had $listed) }}
+{{- else if and (not $wanted) (not (values $names | has $had)) (lookup "v1" "Service" $.Release.Namespace (print $had "-nodes")) }}
+{{- fail (printf "regions omits %s, which is still installed as %s. Pass all your values with -f, or %s" $listed $had (printf $see "Remove a region")) }}
 {{- end }}
 {{- end }}
 
 {{- /*
 A StatefulSet deletes its surplus pods at once, regardless of the budget. A node that has left is not ready. But neither
-is one that lags, so the number of pods is limited too.
+is one that lags, so the number of pods is limited too. A growth counts once a pod that started after it is ready.
 */}}
 {{- $size := int $region.size }}
-{{- $had := int $installed.size }}
-{{- if gt $had (mul $size 2) }}
+{{- $reached := 0 }}
+{{- range $ready }}{{ $reached = regexFindAll (printf `[=,]%s-\d+\.` $installed.name) .regions -1 | len | max $reached }}{{ end }}
+{{- if and $claims.bound (gt ($reached | default .size | min .size) (mul $size 2)) }}
 {{- fail (printf "size %d would delete %d of %d pods at once. Have the nodes leave, and remove at most half in one upgrade: %s"
-  $size (sub $had $size) $had (printf $see "Shrink a region")) }}
+  $size (sub .size $size) (int .size) (printf $see "Shrink a region")) }}
 {{- end }}
-{{- range untilStep $size $had 1 }}
-{{- $pod := printf "%s-%d" $region.resource . }}
-{{- range lookup "v1" "Pod" $.Release.Namespace $pod | dig "status" "conditions" list }}
-{{- if and (eq .type "Ready") (eq .status "True") }}
+{{- range untilStep $size (int .size) 1 }}
+{{- $pod := printf "%s-%d" $installed.name . }}
+{{- if hasKey $ready $pod }}
 {{- fail (printf "size %d would delete %s, which is still serving. Have it leave first: %s" $size $pod (printf $see "Shrink a region")) }}
 {{- end }}
 {{- end }}
+
+{{- /* The claim template can differ from the claims, as after an installation over kept disks. */}}
+{{- $wanted := $.Values.storage.size }}
+{{- $bytes := include "phonond.quantityBytes" (list "storage.size" $wanted) | int64 }}
+{{- $smallest := dict }}
+{{- $classes := list }}
+{{- range $claims.bound }}
+{{- $has := include "phonond.quantityBytes" (list "a claim" .resources.requests.storage) | int64 }}
+{{- if or (not $smallest) (lt $has $smallest.bytes) }}{{ $smallest = dict "bytes" $has "size" .resources.requests.storage }}{{ end }}
+{{- $classes = append $classes (.storageClassName | default "") }}
+{{- end }}
+{{- $resized := or (not .claim) (include "phonond.quantityBytes" (list "a claim" .claim.resources.requests.storage) | int64 | ne $bytes) }}
+{{- if and $resized $smallest (lt $bytes $smallest.bytes) }}
+{{- fail (printf "storage.size cannot shrink from %s to %s. Keep it: %s" $smallest.size $wanted (printf $see "Refused changes")) }}
 {{- end }}
 
-{{- /* Kubernetes rejects these too, but only after Helm has changed other objects, and without a remedy. */}}
-{{- with $installed.claim }}
-{{- $had := .resources.requests.storage }}
-{{- $wanted := $.Values.storage.size }}
-{{- $growth := sub (include "phonond.quantityBytes" (list "storage.size" $wanted)) (include "phonond.quantityBytes" (list "storage.size" $had)) }}
-{{- if gt $growth 0 }}
-{{- fail (printf "storage.size cannot grow from %s to %s by an upgrade alone: %s" $had $wanted (printf $see "Enlarge the disks")) }}
-{{- else if lt $growth 0 }}
-{{- fail (printf "storage.size cannot shrink from %s to %s. Keep it: %s" $had $wanted (printf $see "Refused changes")) }}
+{{- /* Kubernetes rejects another claim template too, but only after Helm has changed other objects, and without a remedy. */}}
+{{- $had := (.claim).storageClassName | default "" }}
+{{- $class := $.Values.storage.class | default "" | trimAll `"'` }}
+{{- if and .claim (or $resized (ne $class $had)) }}
+{{- $replace := print "Run this, and upgrade again: kubectl delete -n " $.Release.Namespace " statefulset/" .name }}
+{{- if not $claims.bound }}
+{{- fail (print "storage cannot change in place, but no node has a volume yet. " (prepend $claims.pending $replace | join " pvc/")) }}
+{{- else if and (ne $class $had) (not (has $class $classes)) (or $class (has $had $classes)) }}
+{{- fail (printf "storage.class cannot change from %q. Keep it: %s" (first $classes) (printf $see "Refused changes")) }}
+{{- else if and $resized (gt $bytes $smallest.bytes) }}
+{{- fail (printf "storage.size cannot grow from %s to %s by an upgrade alone: %s" $smallest.size $wanted (printf $see "Enlarge the disks")) }}
 {{- end }}
-{{- $class := .storageClassName | default "" }}
-{{- if ne $class ($.Values.storage.class | default "" | trimAll `"'`) }}
-{{- fail (printf "storage.class cannot change from %q. Keep it: %s" $class (printf $see "Refused changes")) }}
+{{- fail (print "storage fits the volumes, but the StatefulSet's claim template is immutable. " $replace " --cascade=orphan") }}
 {{- end }}
 {{- end }}

@@ -23,11 +23,13 @@ test_removing_the_first_region_renames_no_other() {
 		apply "$v050/chart" $region -f regions.yaml --set region=$region
 		follow_notes
 	done
+	start_workers
+	expect_budgets phonond:5
 	local identity='{.metadata.uid} {.spec.serviceName}' before
 	before=$(field statefulset/phonond-west "$identity")
 
 	echo 'regions: [{name: west, size: 2}, {name: north, size: 1}]' >regions.yaml
-	refuses 'runs the region east, and cannot change to west' upgrade east "$chart" -f regions.yaml
+	refuses 'region cannot change from east to west' upgrade east "$chart" -f regions.yaml
 	helm uninstall east >/dev/null
 	for region in west north; do
 		refuses 'add "fullnameOverride: phonond-west" to the region west' upgrade $region "$chart" -f regions.yaml --set region=$region
