@@ -27,19 +27,24 @@ groups:
           )
 
       # Remembers an expired certificate even if it keeps Prometheus from scraping the node.
-      - record: instance:phonond_certificate:expired
-        expr: |
-          (last_over_time(phonond_certificate_end_timestamp_seconds{use=~"nodes|nodes_ca|clients"}[1d]) < time())
-          * on (job, cluster, instance) group_left (phonond_cluster) instance:phonond_cluster:info
+      - record: instance:phonond_certificate_end_timestamp_seconds:expired
+        expr: last_over_time(phonond_certificate_end_timestamp_seconds{use=~"nodes|nodes_ca|clients"}[1d]) < time()
 
       - alert: PhonondCertificateExpired
         # One node's certificate does not explain an outage, so the label nodes tells Alertmanager whether several have expired.
         expr: |
           label_replace(
-            instance:phonond_certificate:expired
-            and on (phonond_cluster, use) count by (phonond_cluster, use) (instance:phonond_certificate:expired) > 1,
+            instance:phonond_certificate_end_timestamp_seconds:expired
+            * on (job, cluster, instance) group_left (phonond_cluster) instance:phonond_cluster:info
+            and on (phonond_cluster, use) count by (phonond_cluster, use) (
+              instance:phonond_certificate_end_timestamp_seconds:expired
+              * on (job, cluster, instance) group_left (phonond_cluster) instance:phonond_cluster:info
+            ) > 1,
             "nodes", "several", "", ""
-          ) or ignoring (nodes) instance:phonond_certificate:expired
+          ) or on (phonond_cluster, use) (
+            instance:phonond_certificate_end_timestamp_seconds:expired
+            * on (job, cluster, instance) group_left (phonond_cluster) instance:phonond_cluster:info
+          )
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.phonond_cluster }}: The {{ $labels.use }} certificate of {{ $labels.instance }} has expired: new connections fail"
@@ -91,12 +96,12 @@ groups:
         # Only links to nodes that are scraped and have opened their replicas: a node that is down is not a failed link.
         # Nor is an expired certificate at either end.
         expr: |
-          (phonond_link_down_seconds{via=""} unless on (job, cluster, instance) instance:phonond_certificate:expired{use=~"nodes.*"})
+          (phonond_link_down_seconds{via=""} unless on (job, cluster, instance) instance:phonond_certificate_end_timestamp_seconds:expired{use=~"nodes.*"})
           * on (job, cluster, instance) group_left (phonond_cluster) instance:phonond_cluster:info
           and on (phonond_cluster, peer) label_replace(
             (
               phonond_info and on (job, cluster, instance) phonond_group_term
-              unless on (job, cluster, instance) instance:phonond_certificate:expired{use=~"nodes.*"}
+              unless on (job, cluster, instance) instance:phonond_certificate_end_timestamp_seconds:expired{use=~"nodes.*"}
             )
             * on (job, cluster, instance) group_left (phonond_cluster) instance:phonond_cluster:info,
             "peer", "$1", "node", "(.+)"
