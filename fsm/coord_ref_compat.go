@@ -7,7 +7,6 @@ import (
 	"phonond/fsm/internal/cmddef"
 	"phonond/redisproto/command"
 	"phonond/redisproto/feature"
-	"phonond/redisproto/resp"
 )
 
 // What old nodes and stored data (their logs) need of references.
