@@ -116,7 +116,7 @@ func (c *copier) put(
 			for _, args := range commands {
 				d.do(db, args...)
 			}
-			if old, ok := change.Old.(changefeed.Image); ok && externalredis.IsHyperLogLog(stringOf(old)) {
+			if change.Old != nil && externalredis.IsHyperLogLog(stringOf(change.Old)) {
 				// A reader's PFCOUNT may have cached a count in the header, which the delta would leave valid.
 				text := stringOf(i)
 				d.do(db, "SETRANGE", key, 0, text[:min(len(text), externalredis.HyperLogLogHeader)])
