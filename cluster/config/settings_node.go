@@ -26,7 +26,7 @@ func (c *Config) generalSettings() []Setting {
 		{
 			Key:     "log_store",
 			Default: LogStoreAuto,
-			Help: "The Raft log store: bolt or wal, compared in docs/operate/deploy.md. With auto, a new data directory " +
+			Help: "The Raft log store: bolt or wal, compared in docs/operate/plan.md. With auto, a new data directory " +
 				"uses bolt for the group system and wal for the data groups, and an existing one keeps its stores.",
 			value: choice(&c.LogStore, LogStoreAuto, "bolt", "wal"),
 		},

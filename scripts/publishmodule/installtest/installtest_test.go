@@ -204,7 +204,7 @@ func (m *machine) run(dir string, command ...string) string {
 func (m *machine) checkRanDocumentedCommands() {
 	documented := regexp.MustCompile(`(?m)^(make module|go install|go get|go mod) .*`)
 	local := strings.NewReplacer("git.example.org/team/phonond", host+"/team/phonond.git", "git.example.org", host)
-	for _, page := range []string{"develop/contributing.md", "operate/deploy.md", "use/go-client.md"} {
+	for _, page := range []string{"develop/contributing.md", "operate/install.md", "use/go-client.md"} {
 		text, err := os.ReadFile("../../../docs/" + page)
 		if err != nil {
 			m.t.Fatal(err)

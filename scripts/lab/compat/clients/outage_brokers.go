@@ -111,13 +111,13 @@ var (
 // withProxy calls use while HAProxy runs with the manual's configuration, less what the pattern omit matches. All
 // servers but the first are backups.
 func (b *broker) withProxy(ctx context.Context, r *report, servers []string, omit string, use func(*broker) error) error {
-	page, err := os.ReadFile(filepath.Join(r.programs, "../../../../docs/operate/deploy.md"))
+	page, err := os.ReadFile(filepath.Join(r.programs, "../../../../docs/operate/load-balancer.md"))
 	if err != nil {
 		return err
 	}
 	config := manualProxy.FindString(string(page))
 	if config == "" {
-		return errors.New("docs/operate/deploy.md has no backend for HAProxy")
+		return errors.New("docs/operate/load-balancer.md has no backend for HAProxy")
 	}
 	b.proxy, err = proctest.FreeAddr()
 	if err != nil {

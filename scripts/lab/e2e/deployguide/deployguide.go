@@ -26,7 +26,6 @@ import (
 )
 
 const (
-	page = "docs/operate/deploy.md"
 	// stepTimeout limits each command, and each wait for a condition.
 	stepTimeout = 2 * time.Minute
 	// target is the time within which the guide's steps must bring up the cluster.
@@ -65,7 +64,7 @@ func runSteps(ctx context.Context, name string, args []string, steps func(*deplo
 		return fmt.Errorf("%w: -package and root are required", proctest.ErrUsage)
 	}
 	var t deployment
-	t.manual, err = readManual(page)
+	t.manual, err = readManual(guideDir)
 	if err != nil {
 		return err
 	}

@@ -5,9 +5,15 @@ package deployguide
 import (
 	"fmt"
 	"os"
+	"path/filepath"
 	"regexp"
 	"strings"
 )
+
+const guideDir = "docs/operate"
+
+// guidePages are the pages in guideDir that make up the deployment guide.
+var guidePages = []string{"deploy.md", "init.md", "install.md", "load-balancer.md"}
 
 // exampleNode is the node for which the guide shows the per-node commands.
 const exampleNode = "use1-a"
@@ -28,16 +34,20 @@ type manual struct {
 var block = regexp.MustCompile("(?s)```sh\n(.*?)```")
 
 // proxyBlock matches the configuration of HAProxy.
-var proxyBlock = regexp.MustCompile("(?s)```\n(backend phonond\n.*?)```")
+var proxyBlock = regexp.MustCompile("(?s)```\n(frontend clients\n.*?)```")
 
 // dropInBlock matches the drop-in for the unit.
 var dropInBlock = regexp.MustCompile("(?s)```ini\n(.*?)```")
 
-// readManual extracts the commands from the guide at path.
-func readManual(path string) (m manual, err error) {
-	page, err := os.ReadFile(path)
-	if err != nil {
-		return m, err
+// readManual extracts the commands from the guide's pages in dir.
+func readManual(dir string) (m manual, err error) {
+	var guide []byte
+	for _, name := range guidePages {
+		page, err := os.ReadFile(filepath.Join(dir, name))
+		if err != nil {
+			return m, err
+		}
+		guide = append(guide, page...)
 	}
 	for heading, commands := range map[string]*[]string{
 		"Generate the files":     &m.create,
@@ -47,29 +57,29 @@ func readManual(path string) (m manual, err error) {
 		"Add a node":             &m.add,
 		"Renew the certificates": &m.renew,
 	} {
-		*commands, err = commandsIn(page, heading)
+		*commands, err = commandsIn(guide, heading)
 		if err != nil {
-			return m, fmt.Errorf("%s: %w", path, err)
+			return m, fmt.Errorf("%s: %w", dir, err)
 		}
 		for _, line := range *commands {
 			// The guide's steps are counted in lines, so a line must not chain commands or write a file.
 			if strings.ContainsAny(line, ";&|<>") || strings.Contains(line, "yaml") {
-				return m, fmt.Errorf("%s: %q is not one plain command", path, line)
+				return m, fmt.Errorf("%s: %q is not one plain command", dir, line)
 			}
 		}
 	}
-	match := proxyBlock.FindSubmatch(page)
+	match := proxyBlock.FindSubmatch(guide)
 	if match == nil {
-		return m, fmt.Errorf("%s has no backend for HAProxy", path)
+		return m, fmt.Errorf("%s has no backend for HAProxy", dir)
 	}
 	m.proxy = string(match[1])
-	match = dropInBlock.FindSubmatch(page)
+	match = dropInBlock.FindSubmatch(guide)
 	if match == nil {
-		return m, fmt.Errorf("%s has no drop-in for the unit", path)
+		return m, fmt.Errorf("%s has no drop-in for the unit", dir)
 	}
 	m.dropIn = string(match[1])
 	if len(m.create) != 1 || len(m.start) > 3 {
-		return m, fmt.Errorf("%s has %d cluster-wide commands and %d per node, want 1 and at most 3", path, len(m.create), len(m.start))
+		return m, fmt.Errorf("%s has %d cluster-wide commands and %d per node, want 1 and at most 3", dir, len(m.create), len(m.start))
 	}
 	return m, nil
 }

@@ -10,7 +10,7 @@ import (
 // TestDeployGuideHasExpectedCommands checks that the guide keeps the structure that "make deploy" parses, and
 // its limit on the number of commands.
 func TestDeployGuideHasExpectedCommands(t *testing.T) {
-	m, err := readManual("../../../../" + page)
+	m, err := readManual("../../../../" + guideDir)
 	if err != nil {
 		t.Fatal(err)
 	}

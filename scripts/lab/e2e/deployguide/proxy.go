@@ -12,20 +12,13 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// frontend is what the reader adds to the guide's configuration of HAProxy.
-const frontend = `frontend clients
-    mode tcp
-    bind :6379
-    default_backend phonond
-`
-
 // markDownTimeout is how long HAProxy may take to give up on a hung node: three checks, each of 2 s plus its timeout.
 const markDownTimeout = 30 * time.Second
 
 // useProxy runs HAProxy with the guide's text on the operator's machine, and hangs the machine at which a client waits.
 // Only the proxy can then close the connection.
 func (t *deployment) useProxy(ctx context.Context) error {
-	if err := os.WriteFile(t.path(operator, "root/haproxy.cfg"), []byte(frontend+t.manual.proxy), 0o644); err != nil {
+	if err := os.WriteFile(t.path(operator, "root/haproxy.cfg"), []byte(t.manual.proxy), 0o644); err != nil {
 		return err
 	}
 	proxy, err := t.serve(ctx, "haproxy -f haproxy.cfg")

@@ -139,9 +139,9 @@ func TestSnippetsThatDeployWithoutInit(t *testing.T) {
 	m := newMachines(t, "phonond-certs")
 	m.run(m.local(snippet(t, "operate/security.md", "phonond cert")))
 	for node, region := range regions {
-		m.copyFiles(node, node, snippet(t, "operate/deploy.md", "data_dir:", "node: use1-a", "node: "+node,
+		m.copyFiles(node, node, snippet(t, "operate/without-init.md", "data_dir:", "node: use1-a", "node: "+node,
 			"region: us-east-1", "region: "+region, "advertise: use1-a", "advertise: "+node))
-		m.run("machine=" + node + "\n" + snippet(t, "operate/deploy.md", "config check",
+		m.run("machine=" + node + "\n" + snippet(t, "operate/without-init.md", "config check",
 			"/etc/phonond", node, "root:phonond", "$(id -u):$(id -g)", "runuser -u phonond -- ", ""))
 	}
 	m.awaitHealthy(4)
@@ -176,7 +176,7 @@ func TestProxyConnectsAClientWithoutPasswordOrTLS(t *testing.T) {
 	m := newMachines(t, "phonond-certs")
 	m.run(m.local(snippet(t, "operate/security.md", "phonond cert")))
 	for node, region := range regions {
-		m.copyFiles(node, node, snippet(t, "operate/deploy.md", "data_dir:", "node: use1-a", "node: "+node,
+		m.copyFiles(node, node, snippet(t, "operate/without-init.md", "data_dir:", "node: use1-a", "node: "+node,
 			"region: us-east-1", "region: "+region, "advertise: use1-a", "advertise: "+node,
 			"  password_file: /etc/phonond/password\n", "", "resp.key}", "resp.key, client_ca: /etc/phonond/clients-ca.crt}"))
 		check(t, m.restart(node))
@@ -236,6 +236,6 @@ func TestSnippetsThatChangeTheTopology(t *testing.T) {
 	m.awaitHealthy(3)
 
 	// Nothing translates these addresses, so no node starts with them.
-	m.run(snippet(t, "operate/deploy.md", "--client-address"))
+	m.run(snippet(t, "operate/init.md", "--client-address"))
 	m.expect("cat phonond-cluster/nodes/use1-b/phonond.yaml", `advertise: "?203.0.113.2:7000`)
 }
