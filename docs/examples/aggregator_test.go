@@ -214,7 +214,7 @@ func TestWorkerThatLosesTheRaceToCreateTheGuardReportsNoError(t *testing.T) {
 
 // manualsGuard returns the statements with which the manual creates the guard's table, and grants access to it.
 func manualsGuard(t *testing.T) (create, grant string) {
-	page, err := os.ReadFile("../use/aggregators.md")
+	page, err := os.ReadFile("../reference/aggregators.md")
 	check(t, err)
 	match := regexp.MustCompile(`(?s)(CREATE TABLE phonond_aggregators.*?);\n(GRANT .*?);`).FindSubmatch(page)
 	if match == nil {

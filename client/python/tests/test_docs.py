@@ -136,6 +136,32 @@ class DocsTest(Case):
         self.assertEqual(run(program, db), program.rpartition("# ")[2])
         self.assertEqual(db.execute("SELECT calls, cost::text FROM usage").fetchall(), [(3, "0.001200")])
 
+    def test_meter_for_django_fills_the_table_of_its_model(self) -> None:
+        login = start_postgres(self)
+        database = {
+            "ENGINE": "django.db.backends.postgresql", "HOST": login["host"], "USER": "postgres", "NAME": "postgres"}
+        settings = {"SECRET_KEY": "test", "USE_TZ": True, "INSTALLED_APPS": ["billing"],
+                    "DEFAULT_AUTO_FIELD": "django.db.models.BigAutoField", "DATABASES": {"default": database},
+                    "PHONOND_URL": f"redis://{nodes()[0]}"}
+        models, meter = code_blocks("docs/use/django.md")
+        (self.directory / "billing").mkdir()
+        for name, text in (("settings", f"globals().update({settings})"), ("billing/__init__", ""),
+                           ("billing/models", models), ("billing/meter", meter.replace('"usage"', repr(self.name)))):
+            (self.directory / f"{name}.py").write_text(text)
+
+        def manage(*args: str) -> str:
+            return subprocess.check_output(
+                [sys.executable, "-m", "django", *args, "--settings=settings", "-v0"], cwd=self.directory,
+                timeout=TIMEOUT, text=True, env={**os.environ, "PYTHONPATH": str(PACKAGE)})
+
+        manage("makemigrations", "billing")
+        manage("migrate")
+        calls = [int(manage("shell", "-c", "from billing.meter import *; print(count_call('acme'))")) for _ in range(2)]
+        with psycopg.connect(**login) as db:
+            rows = db.execute("SELECT calls, cost::text FROM billing_usage").fetchall()
+        same_hour, next_hour = ([1, 2], [(2, "0.000800")]), ([1, 1], [(1, "0.000400")] * 2)
+        self.assertIn((calls, rows), (same_hour, next_hour))
+
     def test_worker_in_the_manual_keeps_the_longest_visits(self) -> None:
         db, program = self.first_example("docs/use/references.md", 'collection="visits"', f'collection="{self.name}"')
         for want in [90, 45, 12], [90, 90, 45]:
@@ -191,7 +217,7 @@ class DocsTest(Case):
         self.assertEqual(totals, Counter(pages.split()))
 
     def test_examples_in_the_manual_run(self):
-        blocks = code_blocks("docs/use/python.md")
+        blocks = code_blocks("docs/use/python.md") + code_blocks("docs/reference/python.md")
         self.assertGreater(len(blocks), 4)
         finished = []
         names = {
@@ -200,7 +226,7 @@ class DocsTest(Case):
         }
         for block in blocks:
             block = block.replace("localhost:6379", nodes()[0])
-            code = compile(block, "docs/use/python.md", "exec", ast.PyCF_ALLOW_TOP_LEVEL_AWAIT)
+            code = compile(block, "python.md", "exec", ast.PyCF_ALLOW_TOP_LEVEL_AWAIT)
             if code.co_flags & inspect.CO_COROUTINE:
                 asyncio.run(eval(code, {**names}))
             else:

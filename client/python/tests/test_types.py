@@ -11,8 +11,8 @@ from pathlib import Path
 
 from .harness import CHECKOUT, PACKAGE
 
-# Their examples are for other libraries.
-FOREIGN = "phonon.md", "redis-locks.md"
+# Their examples are for other libraries, or need ones without types.
+FOREIGN = "django.md", "phonon.md", "redis-locks.md"
 
 # What the fragments of python.md leave to the reader.
 CONTEXT = """import phonond
@@ -38,7 +38,7 @@ async def main(process: phonond.asyncio.Process) -> None:
 
 # Any that the package does not return: in the type of a class or a function, or from a database driver.
 NOT_RECEIVED = re.compile(
-    r'has type "?([tT]ype\[|Callable\[|def |overloaded|Connection\[|Cursor\[|[lL]ist\[Any\])|^locks_0.*ict\[str, Any\]')
+    r'has type "?([tT]ype\[|Callable\[|def |overloaded|Connection\[|Cursor\[|[lL]ist\[Any\])|_locks_0.*ict\[str, Any\]')
 
 
 class TypesTest(unittest.TestCase):
@@ -46,10 +46,11 @@ class TypesTest(unittest.TestCase):
         directory = Path(self.enterContext(tempfile.TemporaryDirectory()))
         programs = {"commands": COMMANDS}
         for page in CHECKOUT / "README.md", *CHECKOUT.glob("docs/**/*.md"):
+            name = "_".join(page.relative_to(CHECKOUT).with_suffix("").parts)
             for n, block in enumerate(re.findall("```python\n(.*?)```", page.read_text(), re.DOTALL)):
                 if page.name not in FOREIGN:
                     whole = block.startswith("import ")
-                    programs[f"{page.stem}_{n}"] = block if whole else CONTEXT + textwrap.indent(block, "    ")
+                    programs[f"{name}_{n}"] = block if whole else CONTEXT + textwrap.indent(block, "    ")
         self.assertGreater(len(programs), 10)
         for name, program in programs.items():
             (directory / f"{name.replace('-', '_')}.py").write_text(program)
