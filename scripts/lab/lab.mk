@@ -100,7 +100,7 @@ updates-tools:
 # Modules or classes in client/python/tests, without "test_aggregator_". TABLES=-short makes up five tables for each
 # database in place of 500, and leaves out the second list.
 TABLES_SHORT = $(foreach module,property proof pools,$(addprefix $(module).,MysqlTest PostgresTest SqliteTest))
-TABLES_LONG = $(if $(filter -short,$(TABLES)),,table databases table_drivers)
+TABLES_LONG = $(if $(filter -short,$(TABLES)),,table databases table_drivers changelog)
 # Runs tests (2) with a Python (1).
 TEST_TABLES = cd client/python && printf 'tests.test_aggregator_%s\n' $(2) | xargs -n 1 -P 3 $(1) -m unittest --buffer
 

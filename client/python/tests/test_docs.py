@@ -112,7 +112,7 @@ class DocsTest(Case):
         self.assertEqual(stored, [("ann", {"n": 3})])
 
     def test_override_for_phonon_stores_a_record_once(self) -> None:
-        [_, block] = code_blocks("docs/use/phonon.md")
+        [block] = code_blocks("docs/use/port-phonon.md")
         names: dict[str, Any] = {"pickle": pickle}
         exec(block, names)
         host, port = nodes()[0].rsplit(":", 1)

@@ -12,7 +12,7 @@ from pathlib import Path
 from .harness import CHECKOUT, PACKAGE
 
 # Their examples are for other libraries, or need ones without types.
-FOREIGN = "django.md", "phonon.md", "redis-locks.md"
+FOREIGN = "django.md", "phonon.md", "port-phonon.md", "redis-locks.md"
 
 # What the fragments of python.md leave to the reader.
 CONTEXT = """import phonond

@@ -8,6 +8,7 @@ The installed values may themselves be wrong, and must stay correctable. Only re
 {{- $ready := include "phonond.readyPods" (dict "root" $ "name" .name) | fromJson }}
 {{- $claims := include "phonond.claims" (dict "root" $ "name" .name) | fromJson }}
 {{- $see := "see %q in docs/operate/kubernetes.md" }}
+{{- $seeRefused := `see "Refused changes" in docs/reference/chart.md` }}
 
 {{- /* A node starts only with the data of its own cluster, region and name. */}}
 {{- $own := list (print "--cluster-name=" $.Values.cluster) (print "--region=" $region.name) "--node=$(POD)" "--data-dir=/data/node" }}
@@ -17,7 +18,7 @@ The installed values may themselves be wrong, and must stay correctable. Only re
 {{- range $ready }}{{ $working = append $working (get . $flag) }}{{ end }}
 {{- if and $working (not (has (get $flags $flag) $working)) }}
 {{- fail (printf "%s cannot change from %s to %s, because the nodes could not use their data. Keep it, or %s"
-  $what (first $working) (get $flags $flag) (printf $see "Refused changes")) }}
+  $what (first $working) (get $flags $flag) $seeRefused) }}
 {{- end }}
 {{- end }}
 
@@ -69,7 +70,7 @@ is one that lags, so the number of pods is limited too. A growth counts once a p
 {{- end }}
 {{- $resized := or (not .claim) (include "phonond.quantityBytes" (list "a claim" .claim.resources.requests.storage) | int64 | ne $bytes) }}
 {{- if and $resized $smallest (lt $bytes $smallest.bytes) }}
-{{- fail (printf "storage.size cannot shrink from %s to %s. Keep it: %s" $smallest.size $wanted (printf $see "Refused changes")) }}
+{{- fail (printf "storage.size cannot shrink from %s to %s. Keep it: %s" $smallest.size $wanted $seeRefused) }}
 {{- end }}
 
 {{- /* Kubernetes rejects another claim template too, but only after Helm has changed other objects, and without a remedy. */}}
@@ -80,7 +81,7 @@ is one that lags, so the number of pods is limited too. A growth counts once a p
 {{- if not $claims.bound }}
 {{- fail (print "storage cannot change in place, but no node has a volume yet. " (prepend $claims.pending $replace | join " pvc/")) }}
 {{- else if and (ne $class $had) (not (has $class $classes)) (or $class (has $had $classes)) }}
-{{- fail (printf "storage.class cannot change from %q. Keep it: %s" (first $classes) (printf $see "Refused changes")) }}
+{{- fail (printf "storage.class cannot change from %q. Keep it: %s" (first $classes) $seeRefused) }}
 {{- else if and $resized (gt $bytes $smallest.bytes) }}
 {{- fail (printf "storage.size cannot grow from %s to %s by an upgrade alone: %s" $smallest.size $wanted (printf $see "Enlarge the disks")) }}
 {{- end }}
