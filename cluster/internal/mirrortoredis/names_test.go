@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"phonond/scripts/harness/proctest"
+	"phonond/scripts/harness/testtool"
 )
 
 // namedRedis is a Redis at 127.0.0.1 that is reached through a host name.
@@ -17,7 +18,7 @@ type namedRedis struct {
 }
 
 func newNamedRedis(t *testing.T) *namedRedis {
-	proctest.NeedLoopbackAliases(t)
+	testtool.NeedLoopback(t, "127.0.0.2")
 	s := &namedRedis{sharedRedis: newSharedRedis(t), dns: new(proctest.DNS)}
 	s.do(0, "CONFIG", "SET", "repl-diskless-sync-delay", "0")
 	s.dns.Point("127.0.0.1")

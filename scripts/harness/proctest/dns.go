@@ -7,7 +7,6 @@ import (
 	"io"
 	"net"
 	"sync/atomic"
-	"testing"
 )
 
 // DNS is an in-memory name server that gives one answer for all names. The zero value never answers.
@@ -54,14 +53,4 @@ func dnsReply(query []byte, ips []string) []byte {
 		reply = append(reply, net.ParseIP(ip).To4()...)
 	}
 	return reply
-}
-
-// NeedLoopbackAliases skips a test unless it can listen on loopback addresses other than 127.0.0.1, as on Linux.
-func NeedLoopbackAliases(t testing.TB) {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.2:0")
-	if err != nil {
-		t.Skip(err)
-	}
-	l.Close()
 }
