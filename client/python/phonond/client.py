@@ -73,6 +73,7 @@ class Client(RedisMethods):
     :param options: other connection options of redis-py, such as ssl_ca_certs, ssl_certfile and ssl_keyfile
     """
 
+    db: int
     timeout: float
 
     def __init__(
@@ -84,15 +85,15 @@ class Client(RedisMethods):
         named = {"port": port, "db": db, "username": username, "password": password, "ssl": ssl}
         options.update((name, value) for name, value in named.items() if value is not None)
         regions, options = targets.resolve(hosts, options)
-        self._nodes = Nodes(regions, region, options.pop("port", DEFAULT_PORT))
+        nodes = Nodes(regions, region, options.pop("port", DEFAULT_PORT))
         if min(connect_timeout, reply_timeout, timeout) <= 0:
             raise ConfigError("timeouts must be positive")
         if options.get("socket_timeout") is None:  # an unlimited handshake would never fail over
             options.pop("socket_timeout", None)
 
-        self.db: int = options.setdefault("db", 0)
         self._class = SSLConnection if options.pop("ssl", False) else Connection
-        self._options: Dict[str, Any] = {
+        settings: Dict[str, Any] = {
+            "db": 0,
             "socket_connect_timeout": connect_timeout,
             "socket_timeout": connect_timeout,
             "socket_keepalive": True,
@@ -101,15 +102,17 @@ class Client(RedisMethods):
             **options,
         }
         if _accepts_option(self._class, "protocol"):  # older redis-py versions lack the option and always use RESP2
-            self._options["protocol"] = 2
+            settings["protocol"] = 2
 
         try:
-            self._class(**self._options)  # validates the options without connecting
+            self._class(**settings)  # validates the options without connecting
         except (TypeError, redis.RedisError) as error:
             raise ConfigError(f"invalid option: {error}") from error
 
-        Pool.__init__(pool_of(self), self._nodes, functools.partial(_dial, self._class), self._options, timeout,
-                      reply_timeout, max(reply_timeout, options.get("socket_timeout", 0)), MAX_IDLE_CONNECTIONS)
+        Pool.__init__(
+            pool_of(self), nodes=nodes, dial=functools.partial(_dial, self._class), options=settings, timeout=timeout,
+            reply_timeout=reply_timeout, pipeline_timeout=max(reply_timeout, options.get("socket_timeout", 0)),
+            max_idle=MAX_IDLE_CONNECTIONS)
 
     @classmethod
     def from_url(cls, url: str, **options: Any) -> "Client":
@@ -117,7 +120,7 @@ class Client(RedisMethods):
         return cls(url, **options)
 
     def __repr__(self) -> str:
-        return f"<phonond.Client {','.join(sorted(map(str, self._nodes.order())))} db={self.db}>"
+        return f"<phonond.Client {','.join(sorted(map(str, pool_of(self)._nodes.order())))} db={self.db}>"
 
     @property
     def client(self) -> "Client":
