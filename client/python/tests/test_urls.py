@@ -94,7 +94,7 @@ class FilesTest(unittest.TestCase):
             for path, text in texts.items():
                 path.write_text("\n" + text, encoding, newline="\r\n")
             for way in WAYS:
-                for directory in "clients/client", self.files:
+                for directory in "clients/client", "\ufeffclients/client\r\n", self.files:
                     client = way(directory, region="west")
                     self.assertEqual((settings(client), client._nodes.order()[0].host), (want, "b.invalid"))
             for path, text in texts.items():

@@ -21,7 +21,8 @@ def resolve(hosts: Hosts, given: Dict[str, Any]) -> Tuple[Mapping[str, Sequence[
     if not isinstance(hosts, (str, os.PathLike)):
         return hosts if isinstance(hosts, Mapping) else {"": hosts}, given
     text = os.fspath(hosts)
-    if urls.resembles(text):
-        addresses, options = urls.read(text, given)
+    trimmed = text.lstrip("\ufeff").strip()
+    if urls.resembles(trimmed):
+        addresses, options = urls.read(trimmed, given)
         return {"": addresses}, options
-    return directories.read(Path(text.strip()), given) if has_settings(hosts) else ({"": [text]}, given)
+    return directories.read(Path(trimmed), given) if has_settings(hosts) else ({"": [text]}, given)

@@ -26,7 +26,7 @@ def resembles(text: str) -> bool:
 
 def read(url: str, given: Mapping[str, Any]) -> Tuple[List[str], Dict[str, Any]]:
     """Returns a URL's addresses, and Client's options: the URL's and the given ones, which must agree."""
-    parts = _URL.fullmatch(url.lstrip("\ufeff").strip())
+    parts = _URL.fullmatch(url)
     if parts is None:
         raise _invalid("the scheme must be redis:// or rediss://")
     if "://" in parts["authority"] + parts["rest"][:2]:
