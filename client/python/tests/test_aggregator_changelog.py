@@ -64,7 +64,8 @@ class SqliteTest(EachDatabase, workers.InSqlite):
     DIALECT = "SQLite"
 
     def check_dialect(self) -> None:
-        self.create(self.ID, "slug INT UNIQUE on conflict replace")
-        self.assert_finds("replace")
+        for action in "replace", "ignore":
+            self.create(self.ID, f"slug INT UNIQUE on conflict {action}")
+            self.assert_finds("conflict clause")
         self.anew()
         self.assert_finds("no such table")
