@@ -65,7 +65,7 @@ func newMachines(t *testing.T, files string) *machines {
 	m.prelude += fmt.Sprintf(`
 		export PHONONCTL_CACERT=%[1]s/clients-ca.crt PHONONCTL_PASSWORD=$(cat %[1]s/password 2>/dev/null)
 		admin() { REDISCLI_AUTH=$PHONONCTL_PASSWORD redis-cli --tls --cacert $PHONONCTL_CACERT "$@"; }
-		ssh() { machine=${1%%.example.com} "${@:2}"; }
+		ssh() { local host=${1#root@}; machine=${host%%.example.com} "${@:2}"; }
 		systemctl() { [[ $* =~ ^(restart|enable --now)\ phonond$ ]] && curl -fsS %[2]s/$machine; }
 	`, files, systemd.URL)
 	return m
