@@ -1,4 +1,4 @@
-"""Runs the tests of locks, elections, references, updates and aggregators as the users of docs/operate/security.md."""
+"""Runs the tests of locks, elections, references, updates and aggregators as the users of docs/operate/users.md."""
 
 import re
 import uuid
@@ -19,7 +19,7 @@ PASSWORD = "secret"
 
 def rules_of(role: str) -> List[str]:
     """Returns the rules in a row of the manual's table of users."""
-    manual = (CHECKOUT / "docs/operate/security.md").read_text()
+    manual = (CHECKOUT / "docs/operate/users.md").read_text()
     [rules] = re.findall(rf"^\| {role} \| `(.*)` \|$", manual, re.MULTILINE)
     return list(rules.replace("PASSWORD", PASSWORD).split())
 

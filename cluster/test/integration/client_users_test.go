@@ -18,19 +18,19 @@ import (
 	"phonond/client"
 )
 
-// Rows of the table of users in docs/operate/security.md.
+// Rows of the table of users in docs/operate/users.md.
 const (
 	application = "an application"
 	lockClient  = "a lock client"
 )
 
-// manualRules returns the rules that docs/operate/security.md gives a role, without the password.
+// manualRules returns the rules that docs/operate/users.md gives a role, without the password.
 func manualRules(t *testing.T, role string) string {
 	t.Helper()
-	manual, err := os.ReadFile("../../../docs/operate/security.md")
+	manual, err := os.ReadFile("../../../docs/operate/users.md")
 	row := regexp.MustCompile(`\| ` + role + " \\| `on >PASSWORD (.*)`").FindSubmatch(manual)
 	if row == nil {
-		t.Fatalf("docs/operate/security.md has no rules for %s: %v", role, err)
+		t.Fatalf("docs/operate/users.md has no rules for %s: %v", role, err)
 	}
 	return strings.ReplaceAll(string(row[1]), `\|`, "|")
 }

@@ -1,5 +1,5 @@
 // Package owners is the simulator's workload for the ownership of sessions. Applications with the restricted users of
-// docs/operate/security.md use sessions through pools of connections, reconnect, resend and reuse ids, while other
+// docs/operate/users.md use sessions through pools of connections, reconnect, resend and reuse ids, while other
 // users try to take the sessions over. The checks use only the replies.
 //
 // These rules must hold:

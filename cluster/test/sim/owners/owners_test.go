@@ -11,13 +11,13 @@ import (
 )
 
 func TestUsersHaveTheManualsRules(t *testing.T) {
-	page, err := os.ReadFile("../../../../docs/operate/security.md")
+	page, err := os.ReadFile("../../../../docs/operate/users.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, rules := range []string{applicationRules, lockClientRules, operatorRules} {
 		if !strings.Contains(string(page), "`on >PASSWORD "+rules+"`") {
-			t.Errorf("docs/operate/security.md has no user with the rules %s", rules)
+			t.Errorf("docs/operate/users.md has no user with the rules %s", rules)
 		}
 	}
 }

@@ -12,7 +12,7 @@ type user struct {
 	rules  string
 }
 
-// The rules of docs/operate/security.md.
+// The rules of docs/operate/users.md.
 const (
 	applicationRules = "~app:* ~phonon_app:* ~phonon_Update.app:* &app:* +@all -@admin -@dangerous"
 	lockClientRules  = "~jobs:* +@lock +@session +@connection +exists -@admin"

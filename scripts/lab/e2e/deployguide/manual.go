@@ -13,7 +13,7 @@ import (
 const guideDir = "docs/operate"
 
 // guidePages are the pages in guideDir that make up the deployment guide.
-var guidePages = []string{"deploy.md", "init.md", "install.md", "load-balancer.md"}
+var guidePages = []string{"deploy.md", "install.md", "load-balancer.md", "settings.md", "topology.md"}
 
 // exampleNode is the node for which the guide shows the per-node commands.
 const exampleNode = "use1-a"

@@ -236,6 +236,6 @@ func TestSnippetsThatChangeTheTopology(t *testing.T) {
 	m.awaitHealthy(3)
 
 	// Nothing translates these addresses, so no node starts with them.
-	m.run(snippet(t, "operate/init.md", "--client-address"))
+	m.run(snippet(t, "operate/settings.md", "--client-address"))
 	m.expect("cat phonond-cluster/nodes/use1-b/phonond.yaml", `advertise: "?203.0.113.2:7000`)
 }

@@ -111,7 +111,7 @@ func takeLocks(t *testing.T, addr string) {
 	s.expect("logger() { cat; }\n"+fromCrontab(crontab, ""), "holds nightly")
 	s.expect("redis-cli EXISTS nightly", "^1$")
 
-	s.run(snippet(t, "operate/security.md", "ACL SETUSER jobs"))
+	s.run(snippet(t, "operate/users.md", "ACL SETUSER jobs"))
 	const asJobs = "redis-cli --user jobs --pass secret --no-auth-warning "
 	s.expect(asJobs+"LOCK.ACQUIRE jobs:report me 1000", `^\d{16}\n`)
 	s.expect(asJobs+"LOCK.ACQUIRE report me 1000 2>&1 || true", "^NOPERM")
