@@ -2,14 +2,15 @@
 # Usage: check-api.sh
 #
 # Fails if a package that was public in the last release has changed incompatibly, as apidiff sees it. The last release
-# is the last commit that changed the constant Last in cmd/release.
+# is the last commit that changed the constant Last in cmd/release, other than HEAD: a release must not be compared with
+# itself.
 set -euo pipefail
 
 apidiff=golang.org/x/exp/cmd/apidiff@v0.0.0-20261121134650-e1094eeca1b5
 list=docs/develop/public-packages.txt
 export GOWORK=off
 
-release=$(git log -1 --format=%h -G'^const Last = ' -- cmd/release/release.go 2>/dev/null) || true
+release=$(git log -1 --format=%h -G'^const Last = ' HEAD^ -- cmd/release/release.go 2>/dev/null) || true
 if [ -z "$release" ] || [ "$(git rev-parse --is-shallow-repository)" = true ]; then
 	echo "not a full git clone: the Go API is not compared with the last release"
 	exit 0

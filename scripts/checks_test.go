@@ -101,6 +101,7 @@ func TestAPICheckRejectsOnlyIncompatibleChangesOfPublicPackages(t *testing.T) {
 		{"git init -q 2>/dev/null; " + commit + "; echo 'func G() {}' >>public/p.go; echo 'package p' >private/p.go; " + commit, ""},
 		{"echo 'package p; func F() {}' >public/p.go", ""}, // G was never released
 		{"echo 'package p; func F(int) {}' >public/p.go; " + commit, "F: changed from func() to func(int)"},
+		{`printf 'package release\nconst Last = "1.1.0"\n' >cmd/release/release.go; ` + commit, "F: changed"},
 		{"echo >docs/develop/public-packages.txt; rm -r public", "package public breaks"},
 	} {
 		out, err := shell(t, dir, step.change+`; "$SCRIPTS/check-api.sh"`)
