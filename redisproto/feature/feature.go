@@ -66,6 +66,7 @@ var releases = map[int]string{
 	Jobs:     "0.4.0",
 	Attempts: "0.5.0",
 	Owners:   "0.6.0",
+	Trusted:  "0.7.0",
 }
 
 // Repair enables dead nodes and pinned leaders, which share a level with jobs.
