@@ -146,6 +146,18 @@ class EachDatabase:
         self.assert_round_trip(1, [{name: 1, "high": 1}, {name: 2}], {name: 3, "high": 1},
                                fields={name: "sum", "high": "max"}, table=f"{self.SCHEMA}.{name}", key="k")
 
+    def check_statement_says_whether_its_types_are_guesses(self: Any) -> None:
+        for added in False, True:
+            self.anew("k BIGINT PRIMARY KEY")
+            with self.table(table="t", key="k", store=False) as views:
+                if added:
+                    views.add(1, {"n": 0.5})
+                with self.assertRaises(phonond.ConfigError) as raised:
+                    views.get(1)
+            statement = str(raised.exception).partition("This would fit: ")[2]
+            self.assertEqual("guesses" in statement, not added)
+            self.sql(statement)
+
     def check_unsuitable_table_is_named_and_the_rows_wait_for_the_statement_shown(self: Any) -> None:
         for columns, error in [
             ("", "table .t. .* is missing"),

@@ -75,6 +75,7 @@ class _Check:
         self._schema = schema
         self._catalog = catalog
         self._key = ", ".join(quote(column, dialect) for column in schema.key)
+        self._guessed = False  # whether _type had no value to go by
 
     def run(self) -> Layout:
         if not self._catalog.columns:
@@ -99,6 +100,8 @@ class _Check:
         return Layout(self._table, keys, fields, self._catalog, now())
 
     def _error(self, problem: str, statement: str) -> ConfigError:
+        if self._guessed:
+            statement += " /* check the types, which are guesses */"
         return ConfigError(f"the table {self._table} of {self._schema.name} {problem}. This would fit: {statement}")
 
     def _column(self, name: str, operator: Optional[str]) -> Column:
@@ -140,6 +143,7 @@ class _Check:
         """Returns a type for what this process has added, or else for text in the key, and for integers in a field."""
         key = self._schema.key
         place: Place = (len(key), key.index(name)) if name in key else name
+        self._guessed |= not self._schema.kinds.of(place)
         kinds = [kind for kind in self._schema.kinds.of(place) if kind != INTEGER or name in key]
         return self._fitting(kinds[0] if kinds else TEXT if name in key else INTEGER)
 
