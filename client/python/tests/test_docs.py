@@ -140,9 +140,12 @@ class DocsTest(Case):
         login = start_postgres(self)
         database = {
             "ENGINE": "django.db.backends.postgresql", "HOST": login["host"], "USER": "postgres", "NAME": "postgres"}
+        [rules] = re.findall("`(on >PASSWORD .*?)`", (CHECKOUT / "docs/use/django.md").read_text())
+        self.client.execute("ACL", "SETUSER", self.name, *rules.replace("usage", self.name).split())
+        self.addCleanup(self.client.execute, "ACL", "DELUSER", self.name)
         settings = {"SECRET_KEY": "test", "USE_TZ": True, "INSTALLED_APPS": ["billing"],
                     "DEFAULT_AUTO_FIELD": "django.db.models.BigAutoField", "DATABASES": {"default": database},
-                    "PHONOND_URL": f"redis://{nodes()[0]}"}
+                    "PHONOND_URL": f"redis://{self.name}:PASSWORD@{nodes()[0]}"}
         models, meter = code_blocks("docs/use/django.md")
         (self.directory / "billing").mkdir()
         for name, text in (("settings", f"globals().update({settings})"), ("billing/__init__", ""),
