@@ -62,7 +62,7 @@ var snippets = map[string]map[string]int{
 	"start/concepts.md":          {bySnippets: 1},
 	"start/tutorial.md":          {byTutorial: 11},
 	"use/aggregators.md":         {byPython: 3},
-	"use/django.md":              {byPython: 2},
+	"use/django.md":              {byPython: 3},
 	"use/failover.md":            {bySnippets: 1},
 	"use/go-client.md":           {byGoGuide: 7, byPublished: 1}, // and one that the published manual omits
 	"use/import.md":              {bySnippets: 3},

@@ -145,11 +145,12 @@ class DocsTest(Case):
         self.addCleanup(self.client.execute, "ACL", "DELUSER", self.name)
         settings = {"SECRET_KEY": "test", "USE_TZ": True, "INSTALLED_APPS": ["billing"],
                     "DEFAULT_AUTO_FIELD": "django.db.models.BigAutoField", "DATABASES": {"default": database},
-                    "PHONOND_URL": f"redis://{self.name}:PASSWORD@{nodes()[0]}"}
-        models, meter = code_blocks("docs/use/django.md")
+                    "PHONOND": {"hosts": f"redis://{nodes()[0]}", "username": self.name, "password": "PASSWORD"}}
+        models, meter, tests = code_blocks("docs/use/django.md")
         (self.directory / "billing").mkdir()
         for name, text in (("settings", f"globals().update({settings})"), ("billing/__init__", ""),
-                           ("billing/models", models), ("billing/meter", meter.replace('"usage"', repr(self.name)))):
+                           ("billing/models", models), ("billing/meter", meter.replace('"usage"', repr(self.name))),
+                           ("billing/tests", tests.replace("localhost:6379", f"{nodes()[0]}/2"))):
             (self.directory / f"{name}.py").write_text(text)
 
         def manage(*args: str) -> str:
@@ -159,6 +160,7 @@ class DocsTest(Case):
 
         manage("makemigrations", "billing")
         manage("migrate")
+        manage("test", "billing.tests.MeterTest")  # it must leave the real table and its guard alone
         calls = [int(manage("shell", "-c", "from billing.meter import *; print(count_call('acme'))")) for _ in range(2)]
         with psycopg.connect(**login) as db:
             rows = db.execute("SELECT calls, cost::text FROM billing_usage").fetchall()
