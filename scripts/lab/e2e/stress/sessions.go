@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"phonond/redisproto/resp"
@@ -100,12 +101,9 @@ func (l ManySessions) Run(ctx context.Context, c *proctest.Cluster) (t SessionsR
 		defer conn.Close()
 		conns = append(conns, &sessionConn{ManySessions: l, conn: conn, number: i})
 	}
-	// Sessions that are already open are kept alive while the rest are opened.
 	began := time.Now()
 	var openErr error
-	t.Opening, err = during(ctx, work, func(ctx context.Context) {
-		openErr = proctest.Parallel(len(conns), func(i int) error { return conns[i].open(ctx) })
-	})
+	t.Opening, err = during(ctx, work, func(ctx context.Context) { openErr = openAll(ctx, conns) })
 	if err := errors.Join(err, openErr); err != nil {
 		return t, err
 	}
@@ -149,6 +147,20 @@ func (l ManySessions) Run(ctx context.Context, c *proctest.Cluster) (t SessionsR
 	}
 	t.Ending.Resident, err = c.Nodes()[0].Resident()
 	return t, err
+}
+
+// openAll opens the sessions of all connections. Those at the leader can finish more than a TTL before the others, so
+// each goes on sending keep-alives until all have finished.
+func openAll(ctx context.Context, conns []*sessionConn) error {
+	var finished atomic.Int64
+	return proctest.Parallel(len(conns), func(i int) error {
+		err := conns[i].open(ctx)
+		finished.Add(1)
+		for err == nil && finished.Load() < int64(len(conns)) {
+			err = conns[i].keep(ctx, time.Now().Add(retryDelay))
+		}
+		return err
+	})
 }
 
 // keep keeps all sessions alive for l.Keep, and returns the keep-alives sent and the log entries and CPU time
