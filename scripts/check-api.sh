@@ -1,16 +1,29 @@
 #!/bin/bash
 # Usage: check-api.sh
 #
-# Fails if a package that was public in the last release has changed incompatibly, as apidiff sees it. The last release
-# is the last commit that changed the constant Last in cmd/release, other than HEAD: a release must not be compared with
-# itself.
+# Fails if a package that was public in the last release has changed incompatibly, as apidiff sees it.
 set -euo pipefail
 
 apidiff=golang.org/x/exp/cmd/apidiff@v0.0.0-20261121134650-e1094eeca1b5
 list=docs/develop/public-packages.txt
 export GOWORK=off
 
-release=$(git log -1 --format=%h -G'^const Last = ' HEAD^ -- cmd/release/release.go 2>/dev/null) || true
+version() { git show "$1:./cmd/release/release.go" | sed -n 's/^const Last = "\(.*\)"$/\1/p'; }
+
+# last_release prints the commit that raised the constant Last to its value. One that lowers it withdraws a candidate.
+last_release() {
+	local base=HEAD commit last
+	[ -n "$(git status --porcelain)" ] || base=HEAD^ # a release must not be compared with itself
+	last=$(version $base)
+	for commit in $(git log --format=%h -G'^const Last = ' $base -- cmd/release/release.go); do
+		if [ "$(version "$commit")" = "$last" ] && printf '%s\n' "$(version "$commit^")" "$last" | sort -CV; then
+			echo "$commit"
+			return
+		fi
+	done
+}
+
+release=$(last_release 2>/dev/null) || true
 if [ -z "$release" ] || [ "$(git rev-parse --is-shallow-repository)" = true ]; then
 	echo "not a full git clone: the Go API is not compared with the last release"
 	exit 0

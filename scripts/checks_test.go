@@ -97,11 +97,16 @@ func TestAPICheckRejectsOnlyIncompatibleChangesOfPublicPackages(t *testing.T) {
 		"go.mod": "module m\n\ngo 1.26\n", "docs/develop/public-packages.txt": "public\n", "public/p.go": declares, "private/p.go": declares,
 		"cmd/release/release.go": "package release\n\nconst Last = \"1.0.0\"\n",
 	})
+	release := func(version string) string {
+		return `printf 'package release\nconst Last = "` + version + `"\n' >cmd/release/release.go; ` + commit
+	}
 	for _, step := range []struct{ change, complaint string }{
 		{"git init -q 2>/dev/null; " + commit + "; echo 'func G() {}' >>public/p.go; echo 'package p' >private/p.go; " + commit, ""},
 		{"echo 'package p; func F() {}' >public/p.go", ""}, // G was never released
 		{"echo 'package p; func F(int) {}' >public/p.go; " + commit, "F: changed from func() to func(int)"},
-		{`printf 'package release\nconst Last = "1.1.0"\n' >cmd/release/release.go; ` + commit, "F: changed"},
+		{release("1.1.0"), "F: changed"},
+		{release("1.0.0") + "; " + release("1.1.0"), "F: changed"}, // the first candidate is withdrawn
+		{"echo 'func H() {}' >>public/p.go", ""},
 		{"echo >docs/develop/public-packages.txt; rm -r public", "package public breaks"},
 	} {
 		out, err := shell(t, dir, step.change+`; "$SCRIPTS/check-api.sh"`)
