@@ -8,6 +8,7 @@ import atexit
 import os
 import queue
 import random
+import re
 import select
 import signal
 import socket
@@ -27,6 +28,11 @@ CHECKOUT = PACKAGE.parent.parent
 
 # How long a test waits for an expected event, in seconds. It is generous because machines may be busy.
 TIMEOUT = 120
+
+
+def code_blocks(page: str, language: str = "python") -> list[str]:
+    """Returns the examples on a page of the manual."""
+    return re.findall(f"```{language}\n(.*?)```", (CHECKOUT / page).read_text(), re.DOTALL)
 
 
 def until(condition, what="the condition"):

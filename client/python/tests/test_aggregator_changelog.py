@@ -1,15 +1,14 @@
 """Runs the queries with which the changelog has users of 0.6.0 check their tables."""
 
-import re
 from typing import Any
 
 from . import workers
-from .harness import CHECKOUT
+from .harness import code_blocks
 
 
 def query(start: str) -> str:
     """Returns the query that starts with the given text, for the table t."""
-    [found] = re.findall(f"```sql\n({start}.*?)```", (CHECKOUT / "CHANGELOG.md").read_text(), re.DOTALL)
+    [found] = [block for block in code_blocks("CHANGELOG.md", "sql") if block.startswith(start)]
     return found.replace("totals", "t")
 
 

@@ -29,13 +29,9 @@ from redis.retry import Retry
 import phonond
 
 from .databases import start_postgres
-from .harness import CHECKOUT, PACKAGE, TIMEOUT, Case, nodes, until
+from .harness import CHECKOUT, PACKAGE, TIMEOUT, Case, code_blocks, nodes, until
 
 EXAMPLES = CHECKOUT / "docs/examples"
-
-
-def code_blocks(page: str, language: str = "python") -> list[str]:
-    return re.findall(f"```{language}\n(.*?)```", (CHECKOUT / page).read_text(), re.DOTALL)
 
 
 def run(program: str, db: Any, **options: Any) -> str:
@@ -164,8 +160,9 @@ class DocsTest(Case):
         calls = [int(manage("shell", "-c", "from billing.meter import *; print(count_call('acme'))")) for _ in range(2)]
         with psycopg.connect(**login) as db:
             rows = db.execute("SELECT calls, cost::text FROM billing_usage").fetchall()
+            hours = db.execute("SELECT DISTINCT date_trunc('hour', hour) FROM billing_usage").fetchall()
         same_hour, next_hour = ([1, 2], [(2, "0.000800")]), ([1, 1], [(1, "0.000400")] * 2)
-        self.assertIn((calls, rows), (same_hour, next_hour))
+        self.assertEqual((calls, rows), same_hour if len(hours) == 1 else next_hour)
 
     def test_worker_in_the_manual_keeps_the_longest_visits(self) -> None:
         db, program = self.first_example("docs/use/references.md", 'collection="visits"', f'collection="{self.name}"')

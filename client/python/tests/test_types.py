@@ -9,7 +9,7 @@ import textwrap
 import unittest
 from pathlib import Path
 
-from .harness import CHECKOUT, PACKAGE
+from .harness import CHECKOUT, PACKAGE, code_blocks
 
 # Their examples are for other libraries, or need ones without types.
 FOREIGN = "django.md", "phonon.md", "port-phonon.md", "redis-locks.md"
@@ -38,7 +38,8 @@ async def main(process: phonond.asyncio.Process) -> None:
 
 # Any that the package does not return: in the type of a class or a function, or from a database driver.
 NOT_RECEIVED = re.compile(
-    r'has type "?([tT]ype\[|Callable\[|def |overloaded|Connection\[|Cursor\[|[lL]ist\[Any\])|_locks_0.*ict\[str, Any\]')
+    r'has type "?([tT]ype\[|Callable\[|def |overloaded|Connection\[|Cursor\[|[lL]ist\[Any\])'
+    r'|^docs_use_locks_0.*ict\[str, Any\]')
 
 
 class TypesTest(unittest.TestCase):
@@ -47,7 +48,7 @@ class TypesTest(unittest.TestCase):
         programs = {"commands": COMMANDS}
         for page in CHECKOUT / "README.md", *CHECKOUT.glob("docs/**/*.md"):
             name = "_".join(page.relative_to(CHECKOUT).with_suffix("").parts)
-            for n, block in enumerate(re.findall("```python\n(.*?)```", page.read_text(), re.DOTALL)):
+            for n, block in enumerate(code_blocks(str(page))):
                 if page.name not in FOREIGN:
                     whole = block.startswith("import ")
                     programs[f"{name}_{n}"] = block if whole else CONTEXT + textwrap.indent(block, "    ")

@@ -143,8 +143,9 @@ class _Check:
         """Returns a type for what this process has added, or else for text in the key, and for integers in a field."""
         key = self._schema.key
         place: Place = (len(key), key.index(name)) if name in key else name
-        self._guessed |= not self._schema.kinds.of(place)
-        kinds = [kind for kind in self._schema.kinds.of(place) if kind != INTEGER or name in key]
+        added = self._schema.kinds.of(place)
+        self._guessed |= not added
+        kinds = [kind for kind in added if kind != INTEGER or name in key]
         return self._fitting(kinds[0] if kinds else TEXT if name in key else INTEGER)
 
     def _fitting(self, kind: str) -> str:
