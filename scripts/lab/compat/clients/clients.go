@@ -50,7 +50,7 @@ var suites = []suite{
 	{"node-redis", program("node", "node/noderedis.mjs")},
 	{"ioredis", program("node", "node/ioredis.mjs")},
 	{"bee-queue", program("node", "node/beequeue.mjs")},
-	{"job queues", jobQueues},
+	{queuesSuite, jobQueues},
 	{"rq", program("/usr/bin/python3", "python/rqworkers.py")},
 	{"node-redlock", program("node", "node/redlock.mjs")},
 	{"redis-semaphore", program("node", "node/semaphore.mjs")},
@@ -175,7 +175,8 @@ func (s suite) against(ctx context.Context, r *report) error {
 	switch s.name {
 	case phononPySuite:
 		limit = pythonTimeout
-	case subscribersSuite, offSuite, outageSuite, sentinelSuite, clusterSuite, arqSuite, socketIOSuite, newestSuite, waitersSuite:
+	case queuesSuite, subscribersSuite, offSuite, outageSuite, sentinelSuite, clusterSuite, arqSuite, socketIOSuite,
+		newestSuite, waitersSuite:
 		limit = failoverTimeout
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)

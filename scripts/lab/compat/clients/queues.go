@@ -14,12 +14,14 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
+const queuesSuite = "job queues"
+
 // queueJobs is how many jobs each program gets, in three queues.
 const queueJobs = 300
 
-// queueTimeout bounds the run of one job queue. Celery checks for the jobs of dead workers only every ten
-// seconds.
-const queueTimeout = 80 * time.Second
+// stallTimeout bounds the wait for a queue's next job. A limit for the whole run could not tell a lost job from a busy
+// machine. Celery checks for the jobs of dead workers only every ten seconds.
+const stallTimeout = time.Minute
 
 // queue is a job queue library, used by a program written for a single Redis. The program has two modes:
 //
@@ -51,8 +53,6 @@ var queues = []queue{
 func jobQueues(ctx context.Context, r *report) error {
 	return proctest.Parallel(len(queues), func(i int) error {
 		q := queues[i]
-		ctx, cancel := context.WithTimeout(ctx, queueTimeout)
-		defer cancel()
 		if err := q.run(ctx, r); err != nil {
 			return fmt.Errorf("%s: %w", q.name, err)
 		}
@@ -114,13 +114,26 @@ func (q queue) start(ctx context.Context, r *report, args ...string) (*proctest.
 
 // awaitDone waits until a number of jobs is done.
 func (q queue) awaitDone(ctx context.Context, r *report, jobs int) error {
-	return proctest.Until(ctx, func() error {
-		done, err := proctest.Call(r.other(), "HLEN", q.name+":done")
-		if err == nil && done.Int < int64(jobs) {
-			err = fmt.Errorf("%d jobs are done, want %d", done.Int, jobs)
+	for done := 0; done < jobs; {
+		err := proctest.Within(ctx, stallTimeout, func() error {
+			count, err := proctest.Call(r.other(), "HLEN", q.name+":done")
+			if err != nil {
+				return err
+			}
+			if int(count.Int) <= done {
+				return fmt.Errorf("%d jobs are done, want %d", count.Int, jobs)
+			}
+			done = int(count.Int)
+			return nil
+		})
+		if ctx.Err() != nil {
+			return fmt.Errorf("the suite ended after %d jobs: %w", done, ctx.Err())
 		}
-		return err
-	})
+		if err != nil {
+			return fmt.Errorf("no job has finished for %v: %w", stallTimeout, err)
+		}
+	}
+	return nil
 }
 
 // check checks that every job was done, except those that the killed worker may have lost.
