@@ -50,7 +50,7 @@ func (g *Group) writeRecovered(choose func(fsm.State) (RecoveryTarget, error)) (
 	}
 
 	m := g.state.RLock()
-	g.state.RUnlock() // the replica is halted, so nothing else applies entries
+	g.state.RUnlock() // the replica is halted, so only this goroutine changes the machine
 	to, err := choose(m)
 	if err != nil {
 		return err
@@ -58,16 +58,28 @@ func (g *Group) writeRecovered(choose func(fsm.State) (RecoveryTarget, error)) (
 	defer func() { err = errors.Join(err, to.Storage.Close()) }()
 	if to.Calls != nil {
 		end.Index++
+	}
+	recovered, err := g.beginEpoch(to, end)
+	if err != nil {
+		return err
+	}
+	if g.cfg.Tracer != nil {
+		g.cfg.Tracer.Recovered(recovered)
+	}
+	return g.raft.Seed(to.Storage, to.Replica, end, recovered)
+}
+
+// beginEpoch turns the state into that of the new replica, whose log ends at end, and returns a snapshot of it.
+func (g *Group) beginEpoch(to RecoveryTarget, end Position) (fsm.Snapshot, error) {
+	m := g.state.Lock() // halting a replica does not stop its readers
+	defer g.state.Unlock()
+	if to.Calls != nil {
 		if err := g.applyCalls(m, end, to.Calls); err != nil {
-			return err
+			return nil, err
 		}
 	}
-
 	m.BeginEpoch(to.Facts)
-	if g.cfg.Tracer != nil {
-		g.cfg.Tracer.Recovered(m.Snapshot())
-	}
-	return g.raft.Seed(to.Storage, to.Replica, end, m.Snapshot())
+	return m.Snapshot(), nil
 }
 
 // applyLogUpTo applies the rest of a halted replica's log, whether it is committed or not.

@@ -2,6 +2,7 @@ package group_test
 
 import (
 	"errors"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"phonond/cluster/internal/group/groupapi"
 	"phonond/cluster/internal/group/grouptest"
 	"phonond/cluster/internal/group/raftshim"
+	"phonond/cluster/internal/group/storage"
 	"phonond/fsm"
 )
 
@@ -48,6 +50,32 @@ func TestReplicaCanBeClosedAfterItsRecoveryHasFailed(t *testing.T) {
 		}
 		if err := n.Close(); err != nil {
 			t.Errorf("Close = %v, want nil", err)
+		}
+	}, "a")
+}
+
+// A reader may have found the replica before it was retired.
+func TestRecoveryWaitsForAReaderOfTheOldReplica(t *testing.T) {
+	grouptest.Run(t, func(r *grouptest.Harness) {
+		r.OpenAll()
+		n := r.Leader()
+		n.Must("SET", "k", "old")
+		reading, read := make(chan struct{}), make(chan string, 1)
+		grouptest.Must(t, n.Recover(func(fsm.State) (group.RecoveryTarget, error) {
+			go n.View(func(m fsm.State) {
+				close(reading)
+				// Virtual time stands still while a goroutine waits for a mutex, so yield to the recovery instead.
+				for range 10_000 {
+					runtime.Gosched()
+				}
+				read <- m.Read(grouptest.Call("GET", "k")).Str
+			})
+			<-reading
+			calls := grouptest.OneCall("SET", "k", "new")
+			return group.RecoveryTarget{Replica: "b", Storage: storage.Memory(), Calls: calls}, nil
+		}))
+		if got := <-read; got != "old" {
+			t.Errorf("the state changed under a reader: GET = %q, want old", got)
 		}
 	}, "a")
 }

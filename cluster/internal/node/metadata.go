@@ -97,7 +97,7 @@ func (f *metadataFollower) run() {
 		if local := f.state.Local(); local != nil {
 			if index, _ := local.Digest(); index != seen {
 				seen = index
-				f.Follow(local.Read(metadata.Call("SYS.STATE"))[0])
+				f.state.FollowLocal()
 			}
 		} else {
 			// The system group was recovered while this node was down, so ask its leader.

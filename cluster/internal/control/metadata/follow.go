@@ -23,6 +23,19 @@ const (
 // Follow applies a reply to SYS.STATE, unless this node already has newer metadata.
 func (s *State) Follow(text resp.Value) { s.Follower.Get().Follow(text) }
 
+// FollowLocal applies the metadata in this node's replica of the system group, if it has one.
+func (s *State) FollowLocal() {
+	local := s.Local()
+	if local == nil {
+		return
+	}
+	text := local.Read(Call("SYS.STATE"))[0]
+	// A recovery retires the replica, and then changes its state. That change is not durable yet.
+	if s.Local() == local {
+		s.Follow(text)
+	}
+}
+
 // Refresh reads the metadata from the system group's leader and applies it.
 func (s *State) Refresh(ctx context.Context) (text resp.Value, err error) {
 	if text, err = s.Read(ctx); err == nil {
@@ -47,9 +60,7 @@ func (s *State) Await(ctx context.Context, epoch uint64) bool {
 	poll := time.NewTicker(followPollInterval)
 	defer poll.Stop()
 	for now := s.Load(); now.Epoch < epoch || s.Follower.Get().Busy(now); now = s.Load() {
-		if local := s.Local(); local != nil {
-			s.Follow(local.Read(Call("SYS.STATE"))[0])
-		}
+		s.FollowLocal()
 		select {
 		case <-ctx.Done():
 			return false
