@@ -151,7 +151,7 @@ var faultCases = []faultCase{
 		via:   "east-2",
 		fault: toggled("east-2", "CLIENT PAUSE 60000 ALL", "PING"),
 		reply: noReply,
-		why:   "timeout",
+		why:   "deadline exceeded",
 	},
 	{
 		name:  "too many clients",
