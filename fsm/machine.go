@@ -102,7 +102,7 @@ type machine struct {
 	epoch     uint64     // raised by a recovery, and when the high bits of the tokens pass it
 	counter   uint64     // the last fencing token minus epoch<<48, modulo 2^64
 	version   uint64     // number of key writes so far
-	deletions *deletions // when keys were deleted, for mirrors and for [machine.legacyStayedAbsent]
+	deletions *deletions // when keys were deleted, for mirrors, restores and [machine.legacyStayedAbsent]
 	clock     int64      // cluster clock, ms; never goes back
 	wall      int64      // cluster wall time, Unix ms: see [machine.advance]. Only [SetTime] moves it back
 	slew      int64      // how far the wall time may still be corrected, in ns: see [machine.advance]

@@ -69,6 +69,9 @@ func (t *txn) commit() {
 			m.flushDB(db)
 		}
 	}
+	if t.recordFlush {
+		m.noteDeletions(lastFlushDB)
+	}
 	t.commitKeys()
 
 	if t.drained != nil {

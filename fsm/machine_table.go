@@ -156,7 +156,8 @@ var DataCommands = sync.OnceValue(func() Table {
 		lcsCommands, sortCommands, swapdbCommands, dumpCommands, adopt(datatype.BlockingCommands), compareCommands,
 		lockCommands, semCommands, refCommands, jobCommands, aggregatorCommands, sessionCommands, sessionOwnerCommands,
 		journalCommands,
-		tokenCommands, timeCommands, levelCommands, publishCommands, backupCommands, restoreCommands, migrationCommands,
+		tokenCommands, timeCommands, levelCommands, publishCommands, backupCommands, restoreCommands,
+		emptyRestoreCommands, migrationCommands,
 		everywhereCommands, adopt(datatype.StreamCommands),
 		legacyCommands,
 	)

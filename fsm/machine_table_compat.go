@@ -44,7 +44,7 @@ var commandLevels = map[int][]string{
 		SessionCreate, SessionHead, SessionRenew, SessionRebind, TrimWatches,
 	},
 	// Up to 0.6.0: nodes lack these.
-	feature.Trusted: {"agg.defer", Publish},
+	feature.Trusted: {"agg.defer", Publish, RestoreLastFlush, RestoreKeys, RestoreNodelists, RestoreFlush},
 }
 
 // optionLevels lists the commands whose level depends on their arguments: see [command.Spec.CallLevel] and

@@ -57,6 +57,7 @@ type unversionedChanges struct {
 
 	commitsOnError bool // an error reply does not drop the changes, because they record the refusal
 
+	recordFlush bool // on commit, record the flush of [lastFlushDB] even if it was empty
 	settingTime bool // on commit, set the machine's wall time to the entry's
 	level       int  // on commit, raise the machine's feature level to this
 

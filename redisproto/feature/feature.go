@@ -78,5 +78,8 @@ const Deferrals = Trusted
 // Messages enables messages in the log, and their positions in broadcasts.
 const Messages = Trusted
 
+// FencedRestores makes groups reject the delayed requests of a restore into an empty cluster.
+const FencedRestores = Trusted
+
 // Release returns the first release that supports a level, or "" if there is none.
 func Release(level int) string { return releases[level] }

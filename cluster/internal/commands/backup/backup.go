@@ -10,6 +10,7 @@ package backup
 import (
 	"context"
 	"log/slog"
+	"sync"
 	"sync/atomic"
 
 	"phonond/cluster/internal/control/health"
@@ -39,7 +40,8 @@ type Commands struct {
 	Tasks     *tasks.Tasks
 	Log       *slog.Logger
 
-	loads loads
+	loads   loads
+	flushes sync.Map // a confirmedFlush by group, which saves each block of a restore two reads
 }
 
 // Libraries parses and compiles a FUNCTION DUMP payload.

@@ -42,7 +42,7 @@ func (c *Commands) open(args [][]byte) resp.Value {
 	if reply := c.checkNotRestoring(args[3:]); reply.IsError() {
 		return reply
 	}
-	return c.Router.Get().RunOne(c.Peers.Ctx, 0, string(args[2]), fsm.OpenBackup)
+	return c.run(string(args[2]), fsm.OpenBackup)
 }
 
 // checkNotRestoring replies with an error while a restore shuts clients out, unless the optional argument is its id.

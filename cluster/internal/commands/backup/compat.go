@@ -2,9 +2,24 @@ package backup
 
 import (
 	"phonond/cluster/internal/control/metadata"
+	"phonond/fsm"
 	"phonond/fsm/system"
 	"phonond/redisproto/feature"
 )
+
+// Up to 0.6.0: old nodes lack the fenced commands of a restore into an empty cluster.
+
+// legacyUnfenced returns the command to send in place of one of those, or "" if the cluster has no such node.
+func legacyUnfenced(s *system.State, command string) string {
+	if s.Features >= feature.FencedRestores {
+		return ""
+	}
+	return map[string]string{
+		fsm.RestoreKeys:      fsm.LoadBackup,
+		fsm.RestoreNodelists: fsm.RestoreReferences,
+		fsm.RestoreFlush:     "flushall",
+	}[command]
+}
 
 // Up to 0.3.0: old nodes that learn a restore's source would copy to a mirror before their replicas are complete.
 

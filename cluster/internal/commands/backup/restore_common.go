@@ -75,14 +75,15 @@ func (c *Commands) capacity(args [][]byte) resp.Value {
 	return okUnless(c.Survey.CheckCapacity(bytes))
 }
 
+func (c *Commands) run(group string, args ...string) resp.Value {
+	return c.Router.Get().RunOne(c.Peers.Ctx, 0, group, args...)
+}
+
 // onAllGroups runs a command in every data group concurrently. It replies OK, or with an error if any group
 // fails.
 func (c *Commands) onAllGroups(args ...string) resp.Value {
-	calls := map[string][]string{}
-	for _, group := range c.State.Load().RegionNames() {
-		calls[group] = args
-	}
-	if reply := c.sumOfGroups(calls); reply.IsError() {
+	run := func(group string) resp.Value { return c.run(group, args...) }
+	if reply := sumOfGroups(c.State.Load().RegionNames(), run); reply.IsError() {
 		return reply
 	}
 	return resp.OK
@@ -91,6 +92,13 @@ func (c *Commands) onAllGroups(args ...string) resp.Value {
 // sendItems runs a command in each group that owns some of the items, with that group's items as the last
 // argument.
 func (c *Commands) sendItems(items []fsm.BackupItem, args ...string) resp.Value {
+	return c.sumOfItems(items, func(group, items string) resp.Value {
+		return c.run(group, append(slices.Clip(args), items)...)
+	})
+}
+
+// sumOfItems is like [sumOfGroups] for the groups that own some of the items. send gets a group's encoded items.
+func (c *Commands) sumOfItems(items []fsm.BackupItem, send func(group, items string) resp.Value) resp.Value {
 	table := c.Table.Load()
 	raw := map[string][]byte{}
 	for _, i := range items {
@@ -100,19 +108,16 @@ func (c *Commands) sendItems(items []fsm.BackupItem, args ...string) resp.Value 
 		group := table.Region(i.Key)
 		raw[group] = append(raw[group], i.Raw...)
 	}
-	calls := map[string][]string{}
-	for group := range raw {
-		calls[group] = append(slices.Clip(args), string(raw[group]))
-	}
-	return c.sumOfGroups(calls)
+	return sumOfGroups(slices.Sorted(maps.Keys(raw)), func(group string) resp.Value {
+		return send(group, string(raw[group]))
+	})
 }
 
-// sumOfGroups runs one command per group concurrently. It replies with the sum of the replies, or with an error
-// if any group fails.
-func (c *Commands) sumOfGroups(calls map[string][]string) resp.Value {
-	run := func(group string) resp.Value { return c.Router.Get().RunOne(c.Peers.Ctx, 0, group, calls[group]...) }
+// sumOfGroups calls run for the groups concurrently. It replies with the sum of the replies, or with an error if any
+// group fails.
+func sumOfGroups(groups []string, run func(group string) resp.Value) resp.Value {
 	total := resp.Int(0)
-	for _, reply := range tasks.Map(slices.Sorted(maps.Keys(calls)), run) {
+	for _, reply := range tasks.Map(groups, run) {
 		if reply.IsError() {
 			return reply
 		}

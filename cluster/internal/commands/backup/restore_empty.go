@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -21,6 +22,9 @@ import (
 
 // stoppedSetting holds the id of the last restore that was stopped before it finished.
 const stoppedSetting = "restore-stopped"
+
+// cancellationSetting identifies the latest CANCEL, which alone may flush the groups and readmit clients.
+const cancellationSetting = "restore-cancellation"
 
 // beginRestore implements PHONON.RESTORE BEGIN id token.
 func (c *Commands) beginRestore(args [][]byte) resp.Value {
@@ -46,7 +50,7 @@ func (c *Commands) beginRestore(args [][]byte) resp.Value {
 		return reply
 	}
 	if old != "" {
-		if reply := c.onAllGroups("flushall"); reply.IsError() {
+		if reply := c.flushGroups(func(s *system.State) bool { return loading(s, id) }); reply.IsError() {
 			return reply
 		}
 	} else if reply := c.requireEmpty(); reply.IsError() {
@@ -103,8 +107,8 @@ func (c *Commands) currentRestore() string { return c.State.Load().Settings[meta
 // stopRestore makes all nodes reject LOAD and END for a restore, and waits until they have stored the blocks
 // that they already accepted. It replies with an error if the restore has completed.
 func (c *Commands) stopRestore(id string) resp.Value {
-	// Do not change RestoreSetting here: PHONON.RESTORE END may already have changed it. Nodes that are down need
-	// not confirm, since they are not loading blocks.
+	// Do not change RestoreSetting here: PHONON.RESTORE END may already have changed it. Nodes that are silent need
+	// not confirm, because [Commands.flushGroups] fences off their blocks.
 	//
 	// The stop marker is written twice. Another node may have run END just before it saw the first write; the
 	// second write waits until this node has the metadata that END wrote.
@@ -255,11 +259,11 @@ func (c *Commands) loadBlock(args [][]byte) resp.Value {
 	// A node list holds the references to a resource. Restoring it may queue the resource's record as a completion, so
 	// the other keys, which include that record, go first.
 	keys, nodelists := fsm.SplitNodelists(items)
-	loaded := c.sendItems(keys, fsm.LoadBackup)
+	loaded := c.loadItems(id, fsm.RestoreKeys, keys)
 	if loaded.IsError() {
 		return loaded
 	}
-	reply := c.sendItems(nodelists, fsm.RestoreReferences)
+	reply := c.loadItems(id, fsm.RestoreNodelists, nodelists)
 	if !reply.IsError() {
 		reply.Int += loaded.Int
 	}
@@ -324,11 +328,45 @@ func (c *Commands) cancelRestore(args [][]byte) resp.Value {
 		return reply
 	}
 	c.awaitRules() // groups reject FLUSHALL while slots are in transit
-	if reply := c.onAllGroups("flushall"); reply.IsError() {
+	return c.undoRestore(id)
+}
+
+var errCancelSuperseded = errors.New(
+	"another restore started while this one was being cancelled, or another cancellation did; see phononctl status")
+
+// undoRestore deletes the keys of a stopped restore, and readmits clients. It supersedes any earlier call, whose flush
+// could otherwise follow the clients' writes.
+func (c *Commands) undoRestore(id string) resp.Value {
+	var cancellation string
+	_, err := c.State.Change(c.Peers.Ctx, func(s *system.State) error {
+		if s.Settings[metadata.RestoreSetting] != id {
+			return errCancelSuperseded
+		}
+		cancellation = strconv.FormatUint(s.Epoch, 10)
+		s.Settings[cancellationSetting] = cancellation
+		return nil
+	})
+	if err != nil {
+		return errReply(err)
+	}
+
+	latest := func(s *system.State) bool {
+		return s.Settings[metadata.RestoreSetting] == id && s.Settings[cancellationSetting] == cancellation
+	}
+	if reply := c.flushGroups(latest); reply.IsError() {
 		return reply
 	}
-	if c.currentRestore() != id {
-		return resp.Err("ERR another restore started while this one was being cancelled; see phononctl status")
+	s, err := c.State.Change(c.Peers.Ctx, func(s *system.State) error {
+		if !latest(s) {
+			return errCancelSuperseded
+		}
+		delete(s.Settings, metadata.RestoreSetting)
+		delete(s.Settings, cancellationSetting)
+		return nil
+	})
+	if err != nil {
+		return errReply(err)
 	}
-	return c.setRestore(id, "")
+	c.State.AwaitAll(c.Peers.Ctx, s.Epoch)
+	return resp.OK
 }

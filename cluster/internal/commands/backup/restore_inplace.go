@@ -56,7 +56,7 @@ func (c *Commands) compare(args [][]byte) resp.Value {
 	if err := legacyCheckInPlace(c.State.Load()); err != nil {
 		return errReply(err)
 	}
-	return c.Router.Get().RunOne(c.Peers.Ctx, 0, string(args[2]), fsm.RestoreCompare, string(args[3]), string(args[4]))
+	return c.run(string(args[2]), fsm.RestoreCompare, string(args[3]), string(args[4]))
 }
 
 // state implements PHONON.RESTORE STATE.

@@ -57,7 +57,7 @@ func (c *Commands) recordSource(s *system.State, id string) error {
 	r.Positions = map[uint32][2]uint64{}
 	for _, group := range s.RegionNames() {
 		// The reply holds the group's epoch and the index of its last applied entry.
-		at := c.Router.Get().RunOne(c.Peers.Ctx, 0, group, "position")
+		at := c.run(group, "position")
 		if at.IsError() {
 			return fmt.Errorf("group %s: %s", group, at.Str)
 		}
