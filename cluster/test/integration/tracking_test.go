@@ -268,9 +268,9 @@ func TestTrackingBoundsStalenessUnderFaults(t *testing.T) {
 				continue
 			}
 			k, w := c.caching(node), c.Client(node)
-			random := rand.New(rand.NewPCG(uint64(i), 1))
 			running.Go(func() {
 				defer k.close()
+				random := rand.New(rand.NewPCG(uint64(i), 1))
 				for !stop.Load() {
 					key := name(random.IntN(keys))
 					now := time.Now()
@@ -289,6 +289,7 @@ func TestTrackingBoundsStalenessUnderFaults(t *testing.T) {
 			})
 			running.Go(func() {
 				defer w.Close()
+				random := rand.New(rand.NewPCG(uint64(i), 2))
 				for !stop.Load() {
 					key := name(random.IntN(keys))
 					v, err := w.Try("INCR", key)
