@@ -93,10 +93,11 @@ func (f *metadataFollower) startRouting(router *route.Router) {
 func (f *metadataFollower) run() {
 	registered := false
 	var seen uint64
+	var seenIn string // a recovery replaces the replica, and may reuse log indexes
 	for f.tasks.Pause(metadataPollInterval, !registered) {
 		if local := f.state.Local(); local != nil {
-			if index, _ := local.Digest(); index != seen {
-				seen = index
+			if index, _ := local.Digest(); index != seen || local.Replica() != seenIn {
+				seen, seenIn = index, local.Replica()
 				f.state.FollowLocal()
 			}
 		} else {
