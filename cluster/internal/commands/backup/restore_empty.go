@@ -1,14 +1,12 @@
 package backup
 
 import (
-	"errors"
 	"fmt"
 	"strconv"
 	"strings"
 	"sync"
 
 	"phonond/cluster/internal/control/metadata"
-	"phonond/cluster/internal/route"
 	"phonond/fsm"
 	"phonond/fsm/system"
 	"phonond/redisproto/command"
@@ -17,14 +15,8 @@ import (
 
 // This file restores a backup into an empty cluster. BEGIN stores the restore's id in [metadata.RestoreSetting], which
 // makes every node reject data commands. LOAD writes the backup's blocks directly into the groups, and END removes the
-// setting. The cluster was empty and clients are shut out, so all keys belong to the restore. CANCEL, or the BEGIN of a
-// rerun, can therefore undo an interrupted restore with FLUSHALL.
-
-// stoppedSetting holds the id of the last restore that was stopped before it finished.
-const stoppedSetting = "restore-stopped"
-
-// cancellationSetting identifies the latest CANCEL, which alone may flush the groups and readmit clients.
-const cancellationSetting = "restore-cancellation"
+// setting. Once BEGIN has found the cluster empty with clients shut out, all keys belong to the restore. CANCEL, or the
+// BEGIN of a rerun, can then undo it with FLUSHALL.
 
 // beginRestore implements PHONON.RESTORE BEGIN id token.
 func (c *Commands) beginRestore(args [][]byte) resp.Value {
@@ -46,23 +38,42 @@ func (c *Commands) beginRestore(args [][]byte) resp.Value {
 		return errAdoptingRules
 	}
 
-	if reply := c.setRestore(old, id); reply.IsError() {
+	s, reply := c.setRestore(old, id)
+	switch {
+	case reply.IsError():
+	case ownsKeys(s):
+		reply = c.flushGroups(func(s *system.State) bool { return loading(s, id) })
+	default:
+		reply = c.confirmEmpty(id)
+	}
+	if reply.IsError() {
 		return reply
 	}
-	if old != "" {
-		if reply := c.flushGroups(func(s *system.State) bool { return loading(s, id) }); reply.IsError() {
-			return reply
-		}
-	} else if reply := c.requireEmpty(); reply.IsError() {
-		// A client may have written after the first emptiness check, before clients were shut out.
+	return c.raiseTokens(strconv.AppendUint(nil, token, 10), afterRestore)
+}
+
+// confirmEmpty makes a restore the owner of all keys. It ends the restore instead if a client has written after the
+// first emptiness check, before clients were shut out.
+func (c *Commands) confirmEmpty(id string) resp.Value {
+	if reply := c.requireEmpty(); reply.IsError() {
 		if other := c.checkLoading(id); other.IsError() {
 			// The keys found were loaded by a newer restore, which has superseded this one.
 			return other
 		}
-		c.setRestore(id, "")
+		c.revertRestore(id, "")
 		return reply
 	}
-	return c.raiseTokens(strconv.AppendUint(nil, token, 10), afterRestore)
+	s, err := c.State.Change(c.Peers.Ctx, func(s *system.State) error {
+		if !loading(s, id) {
+			return errEnded
+		}
+		delete(s.Settings, uncheckedSetting)
+		return nil
+	})
+	if err != nil {
+		return errReply(err)
+	}
+	return c.awaitOrRevert(s, "") // a recovery from a node that missed this would take loaded keys for the clients'
 }
 
 // checkLoad replies with an error if a backup with the given highest fencing token cannot be loaded.
@@ -107,15 +118,19 @@ func (c *Commands) currentRestore() string { return c.State.Load().Settings[meta
 // stopRestore makes all nodes reject LOAD and END for a restore, and waits until they have stored the blocks
 // that they already accepted. It replies with an error if the restore has completed.
 func (c *Commands) stopRestore(id string) resp.Value {
-	// Do not change RestoreSetting here: PHONON.RESTORE END may already have changed it. Nodes that are silent need
-	// not confirm, because [Commands.flushGroups] fences off their blocks.
-	//
-	// The stop marker is written twice. Another node may have run END just before it saw the first write; the
-	// second write waits until this node has the metadata that END wrote.
-	for range 2 {
-		if err := c.State.Share(c.Peers.Ctx, stoppedSetting, id); err != nil {
-			return route.ErrorReply(err)
+	s, err := c.State.Change(c.Peers.Ctx, func(s *system.State) error {
+		if s.Settings[metadata.RestoreSetting] == id { // a delayed marker must not replace that of a later restore
+			s.Settings[stoppedSetting] = id
 		}
+		return nil
+	})
+	if err != nil {
+		return errReply(err)
+	}
+	// Silent nodes need not confirm, because [Commands.flushGroups] fences off their blocks.
+	c.State.AwaitResponsive(c.Peers.Ctx, s.Epoch)
+	if legacyUnfenced(s, fsm.RestoreFlush) != "" {
+		c.State.AwaitResponsive(c.Peers.Ctx, s.Epoch) // only the wait protects against a slow block, so double it
 	}
 	if c.currentRestore() != id {
 		return resp.Err("ERR the previous restore completed before it could be stopped: the cluster holds the keys of its backup")
@@ -123,42 +138,51 @@ func (c *Commands) stopRestore(id string) resp.Value {
 	return resp.OK
 }
 
-// setRestore changes RestoreSetting from the value before to id on all nodes. It uses compare-and-swap, so that
-// of two concurrent restores the later cannot mistake the earlier one's keys for client data. A node that does
-// not confirm may still be serving clients; setRestore then names it in an error reply and reverts the setting,
-// so that the keys of an interrupted restore stay hidden.
-func (c *Commands) setRestore(before, id string) resp.Value {
-	switch missing, err := c.swapSetting(before, id); {
-	case err != nil:
-		return errReply(err)
-	case len(missing) > 0 && id != "":
-		c.swapSetting(id, before)
+// setRestore changes RestoreSetting from the value before to id on all nodes, and returns the new metadata. It uses
+// compare-and-swap, so that of two concurrent restores the later cannot mistake the earlier one's keys for client data.
+func (c *Commands) setRestore(before, id string) (*system.State, resp.Value) {
+	s, err := c.State.Change(c.Peers.Ctx, func(s *system.State) error {
+		switch {
+		case s.Settings[metadata.RestoreSetting] != before, id != "" && s.Settings[inPlaceSetting] != "":
+			return errEnded
+		case id != "" && s.Settings[stoppedSetting] == id:
+			return errEnded
+		case id != "" && s.Migration != nil:
+			return errMoving
+		}
+		putRestore(s, id)
+		return nil
+	})
+	if err != nil {
+		return nil, errReply(err)
+	}
+	return s, c.awaitOrRevert(s, before)
+}
+
+// awaitOrRevert waits until all nodes have applied s. A node that does not confirm may still be serving clients. The
+// reply then names it, and RestoreSetting goes back to before, so that the keys of an interrupted restore stay hidden.
+func (c *Commands) awaitOrRevert(s *system.State, before string) resp.Value {
+	id := s.Settings[metadata.RestoreSetting]
+	if missing := c.State.AwaitAll(c.Peers.Ctx, s.Epoch); len(missing) > 0 && id != "" {
+		c.revertRestore(id, before)
 		return resp.Err("ERR nothing was restored: these nodes have not confirmed that they will reject clients during the restore: " +
 			strings.Join(missing, ", ") + ". Nodes that have just started may need a few seconds: try again")
 	}
 	return resp.OK
 }
 
-// swapSetting changes RestoreSetting from the value before to id, unless another restore has started. It
-// returns the nodes that have not confirmed, which may still be running commands that the new value forbids.
-func (c *Commands) swapSetting(before, id string) (missing []string, err error) {
+// revertRestore undoes the change of RestoreSetting from before to id. If it fails, status shows the restore.
+func (c *Commands) revertRestore(id, before string) {
 	s, err := c.State.Change(c.Peers.Ctx, func(s *system.State) error {
-		switch {
-		case s.Settings[metadata.RestoreSetting] != before, id != "" && s.Settings[inPlaceSetting] != "":
+		if !loading(s, id) { // whoever has stopped the restore also ends it
 			return errEnded
-		case id != "" && s.Migration != nil:
-			return errMoving
-		case id == "":
-			delete(s.Settings, metadata.RestoreSetting)
-		default:
-			settingsOf(s)[metadata.RestoreSetting] = id
 		}
+		putRestore(s, before)
 		return nil
 	})
-	if err != nil {
-		return nil, err
+	if err == nil {
+		c.State.AwaitAll(c.Peers.Ctx, s.Epoch)
 	}
-	return c.State.AwaitAll(c.Peers.Ctx, s.Epoch), nil
 }
 
 // requireEmpty replies with an error if the cluster holds any key.
@@ -181,11 +205,6 @@ func (c *Commands) requireEmpty() resp.Value {
 		}
 	}
 	return resp.OK
-}
-
-// loading reports whether nodes accept the blocks of the restore with this id.
-func loading(s *system.State, id string) bool {
-	return s.Settings[metadata.RestoreSetting] == id && s.Settings[stoppedSetting] != id
 }
 
 // checkLoading replies with an error unless the restore with this id is in progress. phononctl matches on the
@@ -280,89 +299,8 @@ func (c *Commands) endRestore(args [][]byte) resp.Value {
 		if !loading(s, id) {
 			return errEnded
 		}
-		delete(s.Settings, metadata.RestoreSetting)
+		putRestore(s, "")
 		return c.recordSource(s, id)
-	})
-	if err != nil {
-		return errReply(err)
-	}
-	c.State.AwaitAll(c.Peers.Ctx, s.Epoch)
-	return resp.OK
-}
-
-// cancelRestore implements PHONON.RESTORE CANCEL [id].
-func (c *Commands) cancelRestore(args [][]byte) resp.Value {
-	s, err := c.State.Latest(c.Peers.Ctx)
-	if err != nil {
-		return errReply(err)
-	}
-	id := s.Settings[metadata.RestoreSetting]
-	inPlace := inPlaceOf(s.Settings).ID
-	named := ""
-	if len(args) > 2 {
-		named = string(args[2])
-	}
-
-	// Only a restore into an empty cluster may get past this switch, because the code below deletes all keys. phaseHeld
-	// and phaseReplacing mean that release 0.2.1 has left an in-place restore unfinished.
-	namedID := parseRestoreID(named)
-	namesInPlace := named != "" && (namedID == inPlace || wasCommitted(s.Settings, namedID))
-	phase := parseGated(id).phase
-	switch {
-	case inPlace != "" && named == "":
-		return c.cancelInPlace(inPlace)
-	case namesInPlace:
-		return c.cancelInPlace(namedID)
-	case id == "" && inPlace == "":
-		return resp.Err("ERR no restore is under way")
-	case named != "" && named != id:
-		return errReply(errEnded)
-	case phase == phaseHeld:
-		return c.setRestore(id, "")
-	case phase == phaseReplacing:
-		return resp.Err("ERR it is too late to cancel, because keys are already being replaced: " +
-			RestoreAdvice(s.Settings))
-	}
-
-	if reply := c.stopRestore(id); reply.IsError() {
-		return reply
-	}
-	c.awaitRules() // groups reject FLUSHALL while slots are in transit
-	return c.undoRestore(id)
-}
-
-var errCancelSuperseded = errors.New(
-	"another restore started while this one was being cancelled, or another cancellation did; see phononctl status")
-
-// undoRestore deletes the keys of a stopped restore, and readmits clients. It supersedes any earlier call, whose flush
-// could otherwise follow the clients' writes.
-func (c *Commands) undoRestore(id string) resp.Value {
-	var cancellation string
-	_, err := c.State.Change(c.Peers.Ctx, func(s *system.State) error {
-		if s.Settings[metadata.RestoreSetting] != id {
-			return errCancelSuperseded
-		}
-		cancellation = strconv.FormatUint(s.Epoch, 10)
-		s.Settings[cancellationSetting] = cancellation
-		return nil
-	})
-	if err != nil {
-		return errReply(err)
-	}
-
-	latest := func(s *system.State) bool {
-		return s.Settings[metadata.RestoreSetting] == id && s.Settings[cancellationSetting] == cancellation
-	}
-	if reply := c.flushGroups(latest); reply.IsError() {
-		return reply
-	}
-	s, err := c.State.Change(c.Peers.Ctx, func(s *system.State) error {
-		if !latest(s) {
-			return errCancelSuperseded
-		}
-		delete(s.Settings, metadata.RestoreSetting)
-		delete(s.Settings, cancellationSetting)
-		return nil
 	})
 	if err != nil {
 		return errReply(err)

@@ -75,3 +75,43 @@ func TestDelayedRequestOfACancelledRestoreChangesNothing(t *testing.T) {
 		})
 	}
 }
+
+// A client writes just before BEGIN shuts it out, and the node crashes before it notices the key. Status then advises a
+// rerun or a cancellation.
+func TestInterruptedBeginDoesNotClaimTheKeysOfClients(t *testing.T) {
+	t.Parallel()
+	for _, advice := range [][]string{{"PHONON.RESTORE", "CANCEL"}, {"PHONON.RESTORE", "BEGIN", "again", "1"}} {
+		t.Run(advice[1], func(t *testing.T) {
+			clustertest.Run(t, func(t *testing.T, c *clustertest.Cluster) {
+				client := c.Client("solo-2")
+				defer client.Close()
+				c.WaitLevel(client)
+				c.Transfer("system", "solo-2")
+				c.Transfer("solo", "solo-2")
+				c.Net.Latency("solo-1", "solo-2", 10*time.Millisecond)
+				reply := c.Async("solo-1", "PHONON.RESTORE", "BEGIN", "id", "1")
+				time.Sleep(100 * time.Millisecond) // it has found database 0 empty, and is asking for the others
+				client.Do("SET", "k", "client")
+				for client.Do("PHONON.RESTORE", "STATE").Field("id").Str == "" {
+					if len(reply) > 0 {
+						t.Fatalf("BEGIN = %+v before it has shut clients out", <-reply)
+					}
+					time.Sleep(time.Millisecond)
+				}
+				c.Crash("solo-1")
+				c.Start("solo-1")
+				c.WaitReady("solo-1")
+
+				c.Wait("clients to be readmitted", func() bool {
+					if v := client.Do(advice...); advice[1] == "BEGIN" && !v.IsError() {
+						t.Fatal("the rerun has begun, although a client has written")
+					}
+					return !client.Do("GET", "k").IsError()
+				})
+				if v := client.Do("GET", "k"); v.Str != "client" {
+					t.Errorf("GET = %+v, want the client's write", v)
+				}
+			}, clustertest.Region{Name: "solo", Nodes: 3})
+		})
+	}
+}
