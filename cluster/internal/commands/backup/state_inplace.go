@@ -16,6 +16,9 @@ const (
 	// committedSetting holds the id of the last committed in-place restore, to answer retries after it has
 	// finished.
 	committedSetting = "restore-committed"
+	// abortedSetting holds the id of the last in-place restore that was rolled back or superseded. A delayed OPEN must
+	// not revive it: its client would commit it without the blocks that the groups have dropped.
+	abortedSetting = "restore-aborted"
 	// doubtfulSetting holds the id of the last in-place restore that a group's recovery may have undone.
 	doubtfulSetting = "restore-doubtful"
 )
@@ -120,6 +123,8 @@ func startInPlace(settings map[string]string, r inPlaceRestore) error {
 		return errEnded
 	case now.ID == r.ID:
 		return nil
+	case settings[abortedSetting] == r.ID, wasCommitted(settings, r.ID):
+		return errEnded
 	case now.Step == stepCommitted:
 		return errors.New("an earlier restore is still replacing keys: see phononctl status")
 	case closed.phase == phaseLoading:
@@ -128,6 +133,7 @@ func startInPlace(settings map[string]string, r inPlaceRestore) error {
 		return fmt.Errorf("a restore of the keys that begin with %q was interrupted, and some of them are missing: restore these first",
 			closed.prefix)
 	}
+	now.noteAborted(settings)
 	r.Step = stepStaging
 	r.store(settings)
 	return nil
@@ -188,7 +194,15 @@ func clearInPlace(settings map[string]string, recovery uint64) {
 	if r.Step == stepCommitted || parseGated(settings[metadata.RestoreSetting]).phase == phaseHeld {
 		delete(settings, metadata.RestoreSetting)
 	}
+	r.noteAborted(settings)
 	delete(settings, inPlaceSetting)
+}
+
+// noteAborted records the end of r, unless it is committed.
+func (r inPlaceRestore) noteAborted(settings map[string]string) {
+	if r.ID != "" && r.Step != stepCommitted {
+		settings[abortedSetting] = r.ID
+	}
 }
 
 // Keys describes the keys that the restore replaces.

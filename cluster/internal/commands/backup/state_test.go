@@ -88,3 +88,24 @@ func TestCommittedRestoreCannotBeUndoneOrSuperseded(t *testing.T) {
 		t.Errorf("commit retried after completion = %v with settings %v, want nil and no restore", err, settings)
 	}
 }
+
+func TestDelayedOpenDoesNotReviveARestore(t *testing.T) {
+	for name, end := range map[string]func(map[string]string){
+		"rolled back": func(s map[string]string) { clearInPlace(s, 0) },
+		"superseded":  func(s map[string]string) { startInPlace(s, inPlaceRestore{ID: "b"}) },
+		"completed": func(s map[string]string) {
+			markCommitted(s, "a", 0)
+			clearInPlace(s, 0)
+		},
+	} {
+		settings := map[string]string{}
+		open := func() error { return startInPlace(settings, inPlaceRestore{ID: "a"}) }
+		if err := errors.Join(open(), open()); err != nil {
+			t.Fatal(err)
+		}
+		end(settings)
+		if err := open(); !errors.Is(err, errEnded) {
+			t.Errorf("OPEN of a restore that was %s = %v, want errEnded", name, err)
+		}
+	}
+}
