@@ -116,6 +116,25 @@ func TestAPICheckRejectsOnlyIncompatibleChangesOfPublicPackages(t *testing.T) {
 	}
 }
 
+func TestFuzzingFailsUnlessItOnlyRanOutOfTime(t *testing.T) {
+	const deadline = "--- FAIL: FuzzX (30.31s)\n    context deadline exceeded\n"
+	for output, verdict := range map[string]string{
+		deadline: "ok ",
+		deadline + "    Failing input written to testdata/fuzz/FuzzX/1\n": "FAILED ",
+		deadline + "    x_test.go:7: wrong reply\n":                       "FAILED ",
+		"FAIL m [build failed]\n":                                         "FAILED ",
+	} {
+		dir := t.TempDir()
+		writeFiles(t, dir, map[string]string{
+			"p/x_test.go": "func FuzzX(", "output": output, "scripts/go": "#!/bin/sh\ncat output; exit 1\n",
+		})
+		out, err := shell(t, dir, `cp "$SCRIPTS/fuzz.sh" scripts; chmod +x scripts/go; PATH="$PWD/scripts:$PATH" scripts/fuzz.sh`)
+		if !strings.HasPrefix(out, verdict) || (err == nil) != (verdict == "ok ") {
+			t.Errorf("after %q: got %v, want %s:\n%s", output, err, verdict, out)
+		}
+	}
+}
+
 func TestReleaseCheckGoesOnAfterAFailureAndResumes(t *testing.T) {
 	testtool.Need(t, "bash", "git", "make")
 	dir := t.TempDir()
