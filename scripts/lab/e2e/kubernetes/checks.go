@@ -45,7 +45,9 @@ func (s *statefulSet) checkPipedBackup() error {
 	if err := backup.Run(); err != nil {
 		return fmt.Errorf("backup: %w\n%s", err, &log)
 	}
-	restore := s.pods[1].container.Command(s.ctx, "phononctl", "restore", "--replace", "--dry-run", "--save", "/data/before.backup", "-")
+	// The pods lack the memory to stage a second copy of all keys.
+	restore := s.pods[1].container.Command(s.ctx, "phononctl", "restore", "--replace", "--dry-run", "--prefix", "key-0-",
+		"--save", "/data/before.backup", "-")
 	restore.Stdin = &file
 	return proctest.Run(restore)
 }
