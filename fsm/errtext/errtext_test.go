@@ -100,15 +100,17 @@ func TestRewordingKeepsThePrefixAndIsUnambiguous(t *testing.T) {
 
 func TestTextsThatReleasedProgramsMatchAreKept(t *testing.T) {
 	for start, reply := range map[string]resp.Value{
-		"ERR too many generations":                                                    errtext.QueueFull,
-		"ERR this restore has ended":                                                  fsm.ErrRestoreEnded,
-		"ERR this command can be used when":                                           resp.ErrVersionGated,
-		"ERR the group was flushed after this request was prepared":                   fsm.ErrFlushed,
+		"ERR too many generations":          errtext.QueueFull,
+		"ERR this restore has ended":        fsm.ErrRestoreEnded,
+		"ERR this command can be used when": resp.ErrVersionGated,
 		"LOADING phonond restores this key from a backup; phononctl status says more": fsm.ErrRestoring,
 	} {
 		if !strings.HasPrefix(reply.Str, start) {
 			t.Errorf("%q must start with %q", reply.Str, start)
 		}
+	}
+	if want := "ERR the group was flushed after this request was prepared"; fsm.ErrFlushed.Str != want {
+		t.Errorf("%q must be %q, because nodes compare the whole text", fsm.ErrFlushed.Str, want)
 	}
 }
 

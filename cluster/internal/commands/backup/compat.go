@@ -21,6 +21,13 @@ func legacyUnfenced(s *system.State, command string) string {
 	}[command]
 }
 
+// legacyAwaitBlocks waits for the nodes a second time, because without the fence only time protects against a slow block.
+func (c *Commands) legacyAwaitBlocks(s *system.State) {
+	if s.Features < feature.FencedRestores {
+		c.State.AwaitResponsive(c.Peers.Ctx, s.Epoch)
+	}
+}
+
 // Up to 0.3.0: old nodes that learn a restore's source would copy to a mirror before their replicas are complete.
 
 // legacyNoSource reports whether the cluster may have such a node.

@@ -63,10 +63,7 @@ func (c *Commands) confirmEmpty(id string) resp.Value {
 		c.revertRestore(id, "")
 		return reply
 	}
-	s, err := c.State.Change(c.Peers.Ctx, func(s *system.State) error {
-		if !loading(s, id) {
-			return errEnded
-		}
+	s, err := c.changeWhileLoading(id, func(s *system.State) error {
 		delete(s.Settings, uncheckedSetting)
 		return nil
 	})
@@ -129,9 +126,7 @@ func (c *Commands) stopRestore(id string) resp.Value {
 	}
 	// Silent nodes need not confirm, because [Commands.flushGroups] fences off their blocks.
 	c.State.AwaitResponsive(c.Peers.Ctx, s.Epoch)
-	if legacyUnfenced(s, fsm.RestoreFlush) != "" {
-		c.State.AwaitResponsive(c.Peers.Ctx, s.Epoch) // only the wait protects against a slow block, so double it
-	}
+	c.legacyAwaitBlocks(s)
 	if c.currentRestore() != id {
 		return resp.Err("ERR the previous restore completed before it could be stopped: the cluster holds the keys of its backup")
 	}
@@ -172,11 +167,9 @@ func (c *Commands) awaitOrRevert(s *system.State, before string) resp.Value {
 }
 
 // revertRestore undoes the change of RestoreSetting from before to id. If it fails, status shows the restore.
+// A restore that has been stopped is ended by whoever stopped it.
 func (c *Commands) revertRestore(id, before string) {
-	s, err := c.State.Change(c.Peers.Ctx, func(s *system.State) error {
-		if !loading(s, id) { // whoever has stopped the restore also ends it
-			return errEnded
-		}
+	s, err := c.changeWhileLoading(id, func(s *system.State) error {
 		putRestore(s, before)
 		return nil
 	})
@@ -214,6 +207,16 @@ func (c *Commands) checkLoading(id string) resp.Value {
 		return errReply(errEnded)
 	}
 	return resp.OK
+}
+
+// changeWhileLoading changes the metadata, or returns [errEnded] if the restore has been stopped or has ended.
+func (c *Commands) changeWhileLoading(id string, change func(*system.State) error) (*system.State, error) {
+	return c.State.Change(c.Peers.Ctx, func(s *system.State) error {
+		if !loading(s, id) {
+			return errEnded
+		}
+		return change(s)
+	})
 }
 
 // loads counts the restore requests in flight on this node, by restore id. The zero value is ready to use.
@@ -295,10 +298,7 @@ func (c *Commands) endRestore(args [][]byte) resp.Value {
 	if legacyHoldID(args[2]) {
 		return c.endInPlace(parseRestoreID(id))
 	}
-	s, err := c.State.Change(c.Peers.Ctx, func(s *system.State) error {
-		if !loading(s, id) {
-			return errEnded
-		}
+	s, err := c.changeWhileLoading(id, func(s *system.State) error {
 		putRestore(s, "")
 		return c.recordSource(s, id)
 	})

@@ -40,6 +40,9 @@ func (c *Commands) loadItems(id, command string, items []fsm.BackupItem) resp.Va
 func (c *Commands) flushGroups(allowed func(*system.State) bool) resp.Value {
 	s := c.State.Load()
 	if old := legacyUnfenced(s, fsm.RestoreFlush); old != "" {
+		if reply := c.confirm(allowed); reply.IsError() {
+			return reply
+		}
 		return c.onAllGroups(old)
 	}
 	return sumOfGroups(s.RegionNames(), func(group string) resp.Value {
@@ -63,12 +66,20 @@ func (c *Commands) runFenced(
 		if last.IsError() {
 			return last
 		}
-		switch s, err := c.State.Latest(c.Peers.Ctx); {
-		case err != nil:
-			return errReply(err)
-		case !allowed(s):
-			return errReply(errEnded)
+		if reply := c.confirm(allowed); reply.IsError() {
+			return reply
 		}
 		*version = last.Str
 	}
+}
+
+// confirm replies with an error unless a linearizable read of the metadata allows a write.
+func (c *Commands) confirm(allowed func(*system.State) bool) resp.Value {
+	switch s, err := c.State.Latest(c.Peers.Ctx); {
+	case err != nil:
+		return errReply(err)
+	case !allowed(s):
+		return errReply(errEnded)
+	}
+	return resp.OK
 }

@@ -35,11 +35,8 @@ func (c *Commands) restoreRules(client *redisproto.Client, args [][]byte) resp.V
 	}
 
 	var reasons []string
-	_, err := c.State.Change(c.Peers.Ctx, func(s *system.State) error {
-		switch {
-		case !loading(s, id):
-			return errEnded
-		case s.Migration != nil:
+	_, err := c.changeWhileLoading(id, func(s *system.State) error {
+		if s.Migration != nil {
 			return errMoving
 		}
 		reasons = addRules(s, rules, c.HasMirror)
