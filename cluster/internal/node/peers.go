@@ -50,9 +50,7 @@ func (l peerLinks) Dial(ctx context.Context, node string) (net.Conn, error) {
 	return l.mux.Get().DialNode(ctx, node, transport.Link, "")
 }
 
-func (l peerLinks) Heard(node string) bool {
-	return l.mux.Get().DialledBy(node, transport.InboundWindow)
-}
+func (l peerLinks) Down(node string) bool { return l.mux.Get().Down(node) }
 
 // FailedLinks returns this node's failed links, or nil until it is running.
 func (l peerLinks) FailedLinks() []transport.FailedLink {

@@ -277,4 +277,4 @@ func (r *harness) keyIn(region string, n int) string {
 type dialer func(ctx context.Context, node string) (net.Conn, error)
 
 func (d dialer) Dial(ctx context.Context, node string) (net.Conn, error) { return d(ctx, node) }
-func (dialer) Heard(string) bool                                         { return false }
+func (dialer) Down(string) bool                                          { return true }

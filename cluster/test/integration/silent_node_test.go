@@ -210,6 +210,67 @@ func TestSessionOfARestartedNodeIsAdoptedWhileAnotherIsSilent(t *testing.T) {
 	}, twoByTwo...)
 }
 
+// The probe through the silent node has to time out before the crashed one counts as stopped.
+func TestSessionOfACrashedNodeIsAdoptedWhileAnotherIsSilent(t *testing.T) {
+	t.Parallel()
+	withCluster(t, func(t *testing.T, c *Cluster) {
+		owner, next := c.Client("east-2"), c.Client("east-1")
+		defer next.Close()
+		c.WaitLevel(next)
+		c.Transfer("east", "east-1")
+		id := owner.Do("SESSION.OPEN", "600000", "CONN").Str
+		c.Net.Isolate("west-1") // no voter of the group east
+		c.Crash("east-2")
+		next.MustDo("LOCK.ACQUIRE", "k", "me", "0", "SESSION", id)
+	}, twoByTwo...)
+}
+
+func TestNodeBehindARejectingFirewallDoesNotCountAsStopped(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]func(t *testing.T, c *Cluster, asker *Client, reject func()){
+		"session": func(t *testing.T, c *Cluster, asker *Client, reject func()) {
+			owner := c.Client("west-2")
+			defer owner.Close()
+			id := owner.Do("SESSION.OPEN", "600000", "CONN").Str
+			owner.MustDo("LOCK.ACQUIRE", "a", "me", "0", "SESSION", id)
+			reject()
+			c.Wait("the pool's acquisition", func() bool { return !asker.Do("LOCK.ACQUIRE", "b", "me", "0", "SESSION", id).IsError() })
+			asker.Close()
+			time.Sleep(10 * time.Second)
+			if holder := lockOwner(owner, "a"); holder != "me" {
+				t.Errorf("the lock's owner is %q although the session's connection is open", holder)
+			}
+		},
+		"subscriber": func(t *testing.T, c *Cluster, asker *Client, reject func()) {
+			defer c.Subscribe("west-2", "SUBSCRIBE", "jobs").Close()
+			reject()
+			if n := asker.subscribersOf("NUMSUB", "jobs"); n != 1 {
+				t.Errorf("PUBSUB NUMSUB = %d, want 1", n)
+			}
+		},
+		"user": func(t *testing.T, c *Cluster, asker *Client, reject func()) {
+			job := c.login("west-2", "job", "~* +@all")
+			defer job.Close()
+			reject()
+			c.Wait("CLIENT KILL USER to succeed", func() bool { return !asker.Do("CLIENT", "KILL", "USER", "job").IsError() })
+			if _, err := job.Try("PING"); err == nil {
+				t.Error("the user is still connected after CLIENT KILL USER")
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withCluster(t, func(t *testing.T, c *Cluster) {
+				asker := c.Client("east-2")
+				defer asker.Close()
+				c.WaitLevel(asker)
+				c.Transfer("east", "east-1")
+				c.Transfer("west", "west-1")
+				test(t, c, asker, func() { c.Net.Refuse("east-2", "west-2") })
+			}, twoByTwo...)
+		})
+	}
+}
+
 func TestClusterClientsAddUpToTheNumberOfSubscribers(t *testing.T) {
 	t.Parallel()
 	for masters, configure := range map[int]func(*config.Config){

@@ -375,7 +375,7 @@ func TestIdleNodesWithoutSubscribersSendNothing(t *testing.T) {
 type dialer func(ctx context.Context, node string) (net.Conn, error)
 
 func (d dialer) Dial(ctx context.Context, node string) (net.Conn, error) { return d(ctx, node) }
-func (dialer) Heard(string) bool                                         { return false }
+func (dialer) Down(string) bool                                          { return true }
 
 // noReplicas is a running node without replicas.
 type noReplicas struct{}

@@ -82,8 +82,9 @@ func (p *Peers) Call(ctx context.Context, node, method string, in []byte) ([]byt
 var ErrStopped = errors.New("node is not running")
 
 // Ask is like [Peers.Call], for a question about a node's own clients. It retries until ctx is done, or until it is
-// clear that the node is not running: its machine refuses connections, and it has none to this node. A node that is
-// only silent may be paused or partitioned. If that is known, Ask fails at once with [ErrUnreachable].
+// clear that the node is not running: its machine refuses connections, and no other path leads to it or from it. A
+// refusal alone may come from a firewall between the two nodes. A node that is only silent may be paused or
+// partitioned. If that is known, Ask fails at once with [ErrUnreachable].
 func (p *Peers) Ask(ctx context.Context, node, method string, in []byte) ([]byte, error) {
 	for {
 		// A refused dial is repeated, because that is quick, and the node may have started since.
@@ -94,7 +95,7 @@ func (p *Peers) Ask(ctx context.Context, node, method string, in []byte) ([]byte
 		switch {
 		case err == nil, node == p.Self:
 			return out, err
-		case p.Peer(node).refuses() && !p.Links.Heard(node):
+		case p.Peer(node).refuses() && p.Links.Down(node):
 			return nil, ErrStopped
 		case !tasks.Sleep(ctx, redialInterval/2):
 			return nil, err

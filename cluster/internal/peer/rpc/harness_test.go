@@ -192,7 +192,7 @@ func (w *rawConn) roundTrip(kind frameKind, payload []byte) Reply {
 type dialer func(ctx context.Context, node string) (net.Conn, error)
 
 func (d dialer) Dial(ctx context.Context, node string) (net.Conn, error) { return d(ctx, node) }
-func (dialer) Heard(string) bool                                         { return false }
+func (dialer) Down(string) bool                                          { return true }
 
 // eastOnly is a running node with the harness's replica of group east.
 type eastOnly struct{ *harness }

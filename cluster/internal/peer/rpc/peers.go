@@ -51,8 +51,9 @@ type Replicas interface {
 type Links interface {
 	// Dial connects to the RPC service of another node.
 	Dial(ctx context.Context, node string) (net.Conn, error)
-	// Heard reports whether a node has a connection to this one that is open and in use.
-	Heard(node string) bool
+	// Down reports whether the latest probes have reached a node neither directly nor through a relay, and the node has
+	// no connection to this one that is in use.
+	Down(node string) bool
 }
 
 // Metadata is this node's copy of the cluster metadata.

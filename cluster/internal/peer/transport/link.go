@@ -40,6 +40,7 @@ var errRerouted = errors.New("transport: the route has changed")
 type route struct {
 	via        string    // the relay, or direct
 	down       bool      // no path works; the peer is dialled directly, so that it is reached as soon as it is back
+	listening  bool      // the peer is down, but its port accepts connections on some path, so it may only be paused
 	dropsLarge bool      // the direct link drops large packets
 	since      time.Time // when the direct link failed
 	downAt     int64     // the tick at which the check began that found the peer down

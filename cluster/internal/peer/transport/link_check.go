@@ -49,6 +49,7 @@ func (l *link) check(r *route) {
 			current.start(r.via) // the first probe may have failed just before the peer came back
 			current.succeedWithin(max(minLead, other.took))
 		} else if current.first(nil) == nil {
+			next.listening = current.opened || others.opened
 			l.markDown(r, next, current)
 			return
 		}
@@ -160,6 +161,7 @@ type probes struct {
 	results chan answer
 	pending int
 	best    *answer // the first success
+	opened  bool    // a probe has failed after it had connected
 	refused bool    // a probe has failed without hanging
 }
 
@@ -182,6 +184,7 @@ func (p *probes) note(a answer) {
 		p.best = &a
 		return
 	}
+	p.opened = p.opened || a.opened
 	p.refused = p.refused || !a.hung
 	a.close()
 }

@@ -43,6 +43,18 @@ func (m *Mux) FailedLinks() (failed []FailedLink) {
 	return failed
 }
 
+// Down reports whether the latest check has found a node's port open on no path, and the node has no connection to this
+// one that is in use. No path leads to a node that is not a member.
+func (m *Mux) Down(node string) bool {
+	if l := m.link(node); l != nil {
+		if r := l.route.Load(); !r.down || r.listening {
+			l.requestCheck() // the node may have stopped since
+			return false
+		}
+	}
+	return !m.DialledBy(node, InboundWindow)
+}
+
 // DialledBy reports whether an open connection that a node has dialled, on any path, has made progress in the last d.
 func (m *Mux) DialledBy(node string, d time.Duration) bool {
 	return m.heardAt(node) > max(m.ticks.Load()-int64(d/tick), 0)

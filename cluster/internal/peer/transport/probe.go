@@ -21,11 +21,12 @@ const (
 
 // answer is the result of a probe.
 type answer struct {
-	via  string
-	err  error
-	hung bool // the connection was opened, and then timed out
-	took time.Duration
-	conn *conn // still open after a success, unless the peer is of a release without probes
+	via    string
+	err    error
+	opened bool // the peer's port accepted the connection
+	hung   bool // the connection was opened, and then timed out
+	took   time.Duration
+	conn   *conn // still open after a success, unless the peer is of a release without probes
 }
 
 func (a *answer) close() {
@@ -60,6 +61,7 @@ func (l *link) probe(ctx context.Context, via string, timeout time.Duration) ans
 	if err != nil {
 		return a
 	}
+	a.opened = true
 	a.conn, a.err = m.greet(ctx, raw, m.newFlow(), m.preamble(Probe, l.peer))
 	if a.err == nil {
 		a.err = interruptible(ctx, raw, func() error { return requestEcho(a.conn) })

@@ -167,6 +167,22 @@ func TestDeadPeerRefusesAtOnceAndCausesFewDials(t *testing.T) {
 	})
 }
 
+func TestPeerIsNotDownWhileARelayReachesItsPort(t *testing.T) {
+	withMesh(t, nil, func(t *testing.T, m *mesh) {
+		resumes := time.Now().Add(time.Minute)
+		m.hosts["b"].resumes.Store(resumes.UnixNano())
+		m.Refuse("a", "b")
+		down := func() bool { return m.mux["a"].Down("b") }
+		m.await("the probes to fail", 5*time.Second, func() bool { _, failed := m.link(); return down() || failed })
+		if down() {
+			t.Error("a paused peer behind a firewall counts as down")
+		}
+		m.Crash("b")
+		m.await("the crashed peer to count as down", 2*time.Second, down)
+		time.Sleep(time.Until(resumes)) // the paused writes must end before the test does
+	})
+}
+
 func TestLinkThatDropsLargePacketsCountsAsFailed(t *testing.T) {
 	for _, ends := range [][2]string{{"a", "b"}, {"b", "a"}} {
 		withMesh(t, nil, func(t *testing.T, m *mesh) {
