@@ -19,11 +19,11 @@ const (
 	cellUses = 24
 )
 
-// cell is a set of keys that are used together. It has one hash tag under [Everywhere] and one under
-// [Ordinary].
+// cell is a set of keys that are used together. It has two hash tags: one under [Everywhere], and the other usually
+// under [Ordinary].
 type cell struct {
-	everywhere, ordinary string
-	uses                 int
+	everywhere, other string
+	uses              int
 	// split is set when the tags turn out to be in different groups. A transaction then uses only one of them.
 	split atomic.Bool
 }
@@ -35,7 +35,10 @@ func (w *Workload) cell() *cell {
 	i := w.rng.IntN(activeCells)
 	if c := w.active[i]; c == nil || c.uses >= cellUses || c.split.Load() && c.uses >= cellUses/6 {
 		name := fmt.Sprint(w.o.Name, ":", len(w.cells))
-		w.active[i] = &cell{everywhere: Everywhere + name, ordinary: Ordinary + name}
+		w.active[i] = &cell{everywhere: Everywhere + name, other: Ordinary + name}
+		if len(w.cells)%3 == 2 { // write intents are per tag, so only such a cell has transactions that depend on two
+			w.active[i].other = Everywhere + name + ":2"
+		}
 		w.cells = append(w.cells, w.active[i])
 	}
 	w.active[i].uses++
@@ -47,7 +50,7 @@ var stringNames = []string{"a", "b"}
 
 const listName = "list"
 
-func (c *cell) tags() []string { return []string{c.everywhere, c.ordinary} }
+func (c *cell) tags() []string { return []string{c.everywhere, c.other} }
 
 func (c *cell) keys() (keys []key) {
 	for _, tag := range c.tags() {
@@ -94,7 +97,7 @@ type key struct {
 
 func (k key) String() string { return k.name + "{" + k.tag + "}" }
 
-func (k key) isEverywhere() bool { return k.tag == k.cell.everywhere }
+func (k key) isEverywhere() bool { return strings.HasPrefix(k.tag, Everywhere) }
 
 // parse returns the list in a reply. Text that is not a number becomes -1, which the checker reports.
 func (k key) parse(v resp.Value) (list []int) {

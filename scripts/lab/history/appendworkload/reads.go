@@ -24,7 +24,7 @@ func (c *client) read(k key) {
 	default:
 		named := k.tag
 		if !cell.split.Load() {
-			named = pick(c.rng, []string{cell.everywhere, cell.everywhere, cell.ordinary})
+			named = pick(c.rng, []string{cell.everywhere, cell.everywhere, cell.other})
 		}
 		r := single(cell.sort(c.rng, named, k.tag))
 		c.send(r)
