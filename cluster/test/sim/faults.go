@@ -25,6 +25,7 @@ var faultClasses = [][]fault{
 		{"pause", pauseNode},
 		{"links", cutLinks},
 		{"reset", resetStreams},
+		{"lost-reply", loseBlockedReply},
 		{"one-link", cutOneLink},
 		{"snapshot-cut", loseLeaderAfterSnapshot},
 	},
@@ -39,6 +40,7 @@ var faultClasses = [][]fault{
 	{
 		{"disk-stall", stallDisk},
 		{"disk-stall-cut", stallDiskAndPartition},
+		{"late-commit", delayCommit},
 		{"disk-slow", slowDisk},
 		{"disk-fail", failDisk},
 		{"disk-full", fillDisk},
@@ -282,7 +284,7 @@ func outlastProposer(r *run, rng *rand.Rand) bool {
 	others := r.others(victim)
 	from := fmt.Sprintf("{%s}long-cut%d", generator.Tags[0], rng.Uint32())
 	if r.runs(commandsWorkload) { // the workload of queues has its own endless waits
-		defer r.sendChecked(rng, victim, []string{"BLMOVE", from, from + "-moved", "LEFT", "RIGHT", "0"})()
+		defer r.sendChecked(rng, victim, blockingMove(from, "0"))()
 		time.Sleep(time.Second)
 	}
 	r.event("long cut", victim)

@@ -1,7 +1,7 @@
 package defects
 
 // blind lists bugs that were written without knowledge of the simulation's workloads and checkers, to measure how
-// well it detects what it was not designed for.
+// well it detects what it was not designed for. Those with Faults escaped until the simulation got that fault.
 var blind = []Defect{
 	{
 		Name: "keep-alive-while-expiring", What: "a keep-alive is acknowledged while the session's expiry is in flight",
@@ -30,8 +30,9 @@ var blind = []Defect{
 	},
 	{
 		Name: "timeout-in-flight", What: "a blocking call times out although an entry in flight serves it",
-		File:  "cluster/internal/group/waiters/table.go",
-		Edits: []Edit{{"case w.state == stateInFlight:", "case w.state == stateInFlight && is == servable:"}},
+		File:   "cluster/internal/group/waiters/table.go",
+		Edits:  []Edit{{"case w.state == stateInFlight:", "case w.state == stateInFlight && is == servable:"}},
+		Faults: "late-commit", Workload: "commands",
 	},
 	{
 		Name: "effects-without-watch", What: "a transaction with a slow script checks its watched keys only before the script runs",
@@ -53,8 +54,9 @@ var blind = []Defect{
 	},
 	{
 		Name: "wrong-wait-acknowledged", What: "a finished blocking call acknowledges the node's newest one, whose retry then runs again",
-		File:  "cluster/internal/route/wait.go",
-		Edits: []Edit{{"append(b.done, w.Seq)", "append(b.done, ws.next)"}},
+		File:   "cluster/internal/route/wait.go",
+		Edits:  []Edit{{"append(b.done, w.Seq)", "append(b.done, firstWaitSeq+ws.next-1)"}},
+		Faults: "lost-reply", Workload: "commands",
 	},
 	{
 		Name: "missing-key-not-validated", What: "a script's read set omits the keys that did not exist",

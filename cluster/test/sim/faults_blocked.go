@@ -1,0 +1,66 @@
+package sim
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	"phonond/cluster/test/sim/generator"
+	"phonond/cluster/test/simdisk"
+)
+
+// These faults strike between the entry that serves a blocking call and its reply. Random faults rarely hit that window.
+
+// blockedList returns the name of a new list, and the leader of its group. ok is false if there is none, or the run has
+// no witness for the commands.
+func (r *run) blockedList(rng *rand.Rand) (list, leader string, ok bool) {
+	if !r.runs(commandsWorkload) {
+		return "", "", false
+	}
+	tag := generator.Tags[0]
+	leader = r.cluster.Leader(r.witness.Owners[tag])
+	return fmt.Sprintf("{%s}blocked%d", tag, rng.Uint32()), leader, leader != "" && len(r.others(leader)) > 0
+}
+
+func blockingMove(list, seconds string) []string {
+	return []string{"BLMOVE", list, list + "-moved", "LEFT", "RIGHT", seconds}
+}
+
+// delayCommit stalls the followers' disks until a blocking call's timeout has passed. Heartbeats still succeed, so the
+// leader can confirm reads while the entry that serves the call is in flight.
+func delayCommit(r *run, rng *rand.Rand) bool {
+	list, leader, ok := r.blockedList(rng)
+	if !ok {
+		return false
+	}
+	defer r.sendChecked(rng, r.anyNode(rng), blockingMove(list, "0.5"))()
+	time.Sleep(between(rng, 200*time.Millisecond, 500*time.Millisecond))
+	defer r.sendChecked(rng, leader, []string{"RPUSH", list, "first"})()
+	r.onDisks(r.others(leader), diskHangs, between(rng, time.Second, 2*time.Second), (*simdisk.Disk).Stall, (*simdisk.Disk).Resume)
+	return true
+}
+
+// loseBlockedReply drops the reply to a blocking call. Before its node resends the call, it acknowledges an earlier one,
+// and the group must forget only that one's reply.
+func loseBlockedReply(r *run, rng *rand.Rand) bool {
+	list, leader, ok := r.blockedList(rng)
+	if !ok {
+		return false
+	}
+	victim := pick(rng, r.others(leader))
+	step := r.plan.interRegionRTT + 50*time.Millisecond
+	defer r.sendChecked(rng, victim, blockingMove(list, "0.05"))()
+	time.Sleep(20 * time.Millisecond)
+	defer r.sendChecked(rng, victim, blockingMove(list, "0"))()
+	time.Sleep(2 * step)
+
+	r.event("lose a reply", victim)
+	r.cluster.Net.CutOneWay(leader, victim)
+	defer r.cluster.Net.HealOneWay(leader, victim)
+	defer r.sendChecked(rng, leader, []string{"RPUSH", list, "first", "second", "third"})()
+	time.Sleep(step)
+	defer r.sendChecked(rng, victim, blockingMove(list, "0"))() // carries the acknowledgement
+	time.Sleep(step)
+	r.cluster.Net.Reset(leader, victim)
+	return true
+}
