@@ -42,6 +42,17 @@ func (r *run) newWitness() *witness.Witness {
 	})
 }
 
+// newKey returns an unused key for [run.sendChecked], and the leader of its group. ok is false if there is no leader, or
+// the witness checks no commands in this run.
+func (r *run) newKey(rng *rand.Rand) (key, leader string, ok bool) {
+	if !r.runs(commandsWorkload) {
+		return "", "", false
+	}
+	tag := generator.Tags[0]
+	leader = r.cluster.Leader(r.witness.Owners[tag])
+	return fmt.Sprintf("{%s}fault%d", tag, rng.Uint32()), leader, leader != ""
+}
+
 // sendChecked sends a command for database 1 to a node in the background, and has the witness check what becomes of it.
 // The function that it returns disconnects a moment later.
 func (r *run) sendChecked(rng *rand.Rand, node string, command []string) (disconnect func()) {

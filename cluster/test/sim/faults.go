@@ -26,6 +26,7 @@ var faultClasses = [][]fault{
 		{"links", cutLinks},
 		{"reset", resetStreams},
 		{"lost-reply", loseBlockedReply},
+		{"withdrawn-script", withdrawScript},
 		{"one-link", cutOneLink},
 		{"snapshot-cut", loseLeaderAfterSnapshot},
 	},
@@ -35,6 +36,7 @@ var faultClasses = [][]fault{
 		{"bridge", bridge},
 		{"region-cut", partitionRegion},
 		{"long-cut", outlastProposer},
+		{"slow-cut", delayAndPartition},
 	},
 	{{"slow-replies", slowReplies}, {"late-word", staleLeader}, {"storm", degradeNetwork}, {"transfer", transferLeadership}},
 	{
@@ -314,6 +316,20 @@ func slowReplies(r *run, rng *rand.Rand) bool {
 	for _, o := range r.others(victim) {
 		r.cluster.Net.NoDelay(victim, o)
 	}
+	return true
+}
+
+// delayAndPartition delays what a follower receives, and then partitions it. So its last leases arrive late.
+func delayAndPartition(r *run, rng *rand.Rand) bool {
+	victim := r.follower(rng)
+	others := r.others(victim)
+	late := between(rng, 200*time.Millisecond, time.Second)
+	for _, o := range others {
+		r.cluster.Net.Delay(o, victim, late)
+		defer r.cluster.Net.NoDelay(o, victim)
+	}
+	r.nemesis.pause(3 * late)
+	r.partition(rng, []string{victim}, others)
 	return true
 }
 

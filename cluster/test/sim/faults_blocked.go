@@ -1,26 +1,13 @@
 package sim
 
 import (
-	"fmt"
 	"math/rand/v2"
 	"time"
 
-	"phonond/cluster/test/sim/generator"
 	"phonond/cluster/test/simdisk"
 )
 
 // These faults strike between the entry that serves a blocking call and its reply. Random faults rarely hit that window.
-
-// blockedList returns the name of a new list, and the leader of its group. ok is false if there is none, or the run has
-// no witness for the commands.
-func (r *run) blockedList(rng *rand.Rand) (list, leader string, ok bool) {
-	if !r.runs(commandsWorkload) {
-		return "", "", false
-	}
-	tag := generator.Tags[0]
-	leader = r.cluster.Leader(r.witness.Owners[tag])
-	return fmt.Sprintf("{%s}blocked%d", tag, rng.Uint32()), leader, leader != "" && len(r.others(leader)) > 0
-}
 
 func blockingMove(list, seconds string) []string {
 	return []string{"BLMOVE", list, list + "-moved", "LEFT", "RIGHT", seconds}
@@ -29,7 +16,7 @@ func blockingMove(list, seconds string) []string {
 // delayCommit stalls the followers' disks until a blocking call's timeout has passed. Heartbeats still succeed, so the
 // leader can confirm reads while the entry that serves the call is in flight.
 func delayCommit(r *run, rng *rand.Rand) bool {
-	list, leader, ok := r.blockedList(rng)
+	list, leader, ok := r.newKey(rng)
 	if !ok {
 		return false
 	}
@@ -43,7 +30,7 @@ func delayCommit(r *run, rng *rand.Rand) bool {
 // loseBlockedReply drops the reply to a blocking call. Before its node resends the call, it acknowledges an earlier one,
 // and the group must forget only that one's reply.
 func loseBlockedReply(r *run, rng *rand.Rand) bool {
-	list, leader, ok := r.blockedList(rng)
+	list, leader, ok := r.newKey(rng)
 	if !ok {
 		return false
 	}

@@ -405,7 +405,7 @@ var typical = []Defect{
 		Name: "everywhere-late-lease", What: "a replica starts its lease at the response instead of the request",
 		File:   "cluster/internal/group/reads/everywhere.go",
 		Edits:  []Edit{{"e.lease.ApplyGrant(grant, asked)", "e.lease.ApplyGrant(grant, max(asked, e.cfg.Uptime()))"}},
-		Faults: "slow-replies,cut,region-cut", Workload: "order",
+		Faults: "slow-cut", Workload: "order",
 	},
 	{
 		Name: "everywhere-missed-intent", What: "a replica that missed write intents serves reads before it has caught up",

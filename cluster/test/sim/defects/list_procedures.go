@@ -14,7 +14,8 @@ var procedures = []Defect{
 	{
 		Name: "stale-table", What: "a group applies SWAPDB or a flush from a node that has not learned of a migration",
 		File: "fsm/machine_migration.go", Sign: `partly applied|wrong handoff|` + Anomaly,
-		Edits: []Edit{{"ok && known < s.number {", "ok && known < s.number && false {"}},
+		Edits:  []Edit{{"ok && known < s.number {", "ok && known < s.number && false {"}},
+		Faults: "place", Workload: "commands",
 	},
 	{
 		Name: "earlier-attempt-kept", What: "a target opens keys that the lost replicas of a recovered source have sent",
@@ -39,13 +40,15 @@ var procedures = []Defect{
 	{
 		Name: "candidate-keeps-leader", What: "a candidate that has installed a snapshot rejects all others for a lost leader's sake",
 		File: "cluster/internal/group/raftshim/inbox.go", Sign: `no progress with a quorum`,
-		Edits: []Edit{{"b.deliver(heartbeatFor(req), nil) // raft would stay", "// raft would stay"}, {"b.forgetLeaderIfCandidate()\n", "\n"}},
+		Edits:  []Edit{{"b.deliver(heartbeatFor(req), nil) // raft would stay", "// raft would stay"}, {"b.forgetLeaderIfCandidate()\n", "\n"}},
+		Faults: "snapshot-cut",
 	},
 	{
 		Name: "waiter-outlives-proposer", What: "the proposer id of a blocked call expires, and the call is resent",
 		File: "cluster/internal/route/request.go", Sign: `not in FIFO order|` + Anomaly,
-		Edits: []Edit{{"if q.mayRepeatEffect() && !q.ids.deduplicates(", "if false && !q.ids.deduplicates("}},
-		Also:  map[string][]Edit{"cluster/internal/route/wait.go": {{"ids.everRegistered() {", "ids.everRegistered() && false {"}}},
+		Edits:  []Edit{{"if q.mayRepeatEffect() && !q.ids.deduplicates(", "if false && !q.ids.deduplicates("}},
+		Also:   map[string][]Edit{"cluster/internal/route/wait.go": {{"ids.everRegistered() {", "ids.everRegistered() && false {"}}},
+		Faults: "long-cut", Workload: "commands",
 	},
 	{
 		Name: "field-enables-jobs", What: "a hash field that a client can write switches on the behaviour of a later release",
@@ -65,7 +68,8 @@ var procedures = []Defect{
 	{
 		Name: "second-recovery-confirms", What: "a second recovery confirms an aggregator's unconfirmed positions",
 		File: "fsm/coord_agg.go", Sign: `is counted \d+ times`,
-		Edits: []Edit{{"t.endRows(a, t.confirmed(r))", "t.endRows(a, true)"}},
+		Edits:  []Edit{{"t.endRows(a, t.confirmed(r))", "t.endRows(a, true)"}},
+		Faults: "routine", Workload: "aggregates",
 	},
 	{
 		Name: "guard-may-be-behind", What: "a generation is stored in a database that has lost earlier ones",
@@ -104,7 +108,12 @@ var procedures = []Defect{
 	},
 	{
 		Name: "resent-behind-pipeline", What: "a command whose session must be reopened runs after the rest of its pipeline",
-		File:  "cluster/internal/route/pipeline.go",
-		Edits: []Edit{{"case overtaken:", "case overtaken && false:"}},
+		File: "cluster/internal/route/pipeline.go",
+		Edits: []Edit{
+			{"case overtaken:", "case overtaken && false:"},
+			// A prepared sub-session is rarely lost, so the first attempt goes without one.
+			{"if c.Spec.Has(command.SessionAware) {", "if c.Spec.Has(command.SessionAware) && slices.Contains(p.reopened, i) {"},
+		},
+		Workload: "commands",
 	},
 }

@@ -41,7 +41,10 @@ var released = []Defect{
 		Also: map[string][]Edit{
 			"cluster/internal/group/scripts/scripts.go": {{"if r.join(id, done) {", "if false {"}},
 			"cluster/internal/group/scripts/batch.go":   {{"e.Request.Seq); ok {", "e.Request.Seq); ok && e.Retry {"}},
+			// The release did not log a script's messages.
+			"cluster/internal/group/scripts/calls.go": {{"if fits && !s.legacyUnloggedMessages() {", "if fits && false {"}},
 		},
+		Faults: "reset", Workload: "commands",
 	},
 	{
 		Name: "dirty-read", What: "a slow script commits what it read from a rejected script, whose version another write has reused",
@@ -50,6 +53,7 @@ var released = []Defect{
 			{"(r.stateVersion != r.loggedVersion || r.stateVersion == 0)", "r.stateVersion == 0"},
 			{" && !r.unlogged", ""},
 		},
+		Faults: "withdrawn-script", Workload: "commands",
 	},
 	{
 		Name: "stale-timeout", What: "a leader reports timeouts, and WATCH conflicts of scripts, without a ReadIndex round",

@@ -39,6 +39,15 @@ while ARGV[i] do
 end
 return r`
 
+// Eval returns the call of a script that declares a key, runs commands, and returns their replies.
+func Eval(key string, commands ...[]string) []string {
+	call := []string{"EVAL", interpreter, "1", key, "0"}
+	for _, args := range commands {
+		call = append(append(call, strconv.Itoa(len(args))), args...)
+	}
+	return call
+}
+
 // Library must be loaded before the clients start.
 const Library = "#!lua name=mix\nlocal function run(KEYS, ARGV) " + interpreter + ` end
 redis.register_function('fcall', run)

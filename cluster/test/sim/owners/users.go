@@ -19,9 +19,12 @@ const (
 	operatorRules    = "~* &* +@all"
 )
 
+// resourceRules permit a reference only by its resource, and not by the keys that derive from that.
+const resourceRules = "~shop:* &shop:* +@all -@admin -@dangerous"
+
 var (
 	app      = user{name: "app", prefix: "app:", rules: applicationRules}
-	shop     = user{name: "shop", prefix: "shop:", rules: strings.ReplaceAll(applicationRules, "app:", "shop:")}
+	shop     = user{name: "shop", prefix: "shop:", rules: resourceRules}
 	jobs     = user{name: "jobs", prefix: "jobs:", rules: lockClientRules}
 	operator = user{name: "operator", prefix: "operator:", rules: operatorRules}
 	// auditor may send the SESSION commands, and read all keys, but write none.
