@@ -31,7 +31,7 @@ func (r *run) messageKey() string { return "{" + workloadPrefixes[r.plan.workloa
 
 // keepsLinks lists the faults that break no connection between two running nodes.
 var keepsLinks = strings.Fields("crash crash-all crash-at-write move terminate transfer disk-stall disk-slow disk-fail " +
-	"disk-full disk-low wipe place may-restart upgrade-hold wall clock-set memory restore")
+	"disk-full disk-low wipe place may-restart upgrade-hold wall clock-set memory restore late-commit withdrawn-script")
 
 // startMessages starts writers that publish in each way, and a subscriber on each node. The returned function checks
 // them, once the writers have stopped.

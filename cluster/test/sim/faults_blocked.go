@@ -21,8 +21,11 @@ func delayCommit(r *run, rng *rand.Rand) bool {
 		return false
 	}
 	defer r.sendChecked(rng, r.anyNode(rng), blockingMove(list, "0.5"))()
-	time.Sleep(between(rng, 200*time.Millisecond, 500*time.Millisecond))
+	r.nemesis.pause(between(rng, 200*time.Millisecond, 500*time.Millisecond))
 	defer r.sendChecked(rng, leader, []string{"RPUSH", list, "first"})()
+	if !r.nemesis.active() { // undoing this fault could end a persistent one
+		return false
+	}
 	r.onDisks(r.others(leader), diskHangs, between(rng, time.Second, 2*time.Second), (*simdisk.Disk).Stall, (*simdisk.Disk).Resume)
 	return true
 }
@@ -37,17 +40,20 @@ func loseBlockedReply(r *run, rng *rand.Rand) bool {
 	victim := pick(rng, r.others(leader))
 	step := r.plan.interRegionRTT + 50*time.Millisecond
 	defer r.sendChecked(rng, victim, blockingMove(list, "0.05"))()
-	time.Sleep(20 * time.Millisecond)
+	r.nemesis.pause(20 * time.Millisecond)
 	defer r.sendChecked(rng, victim, blockingMove(list, "0"))()
-	time.Sleep(2 * step)
+	r.nemesis.pause(2 * step)
 
+	if !r.nemesis.active() { // undoing this fault could end a persistent one
+		return false
+	}
 	r.event("lose a reply", victim)
 	r.cluster.Net.CutOneWay(leader, victim)
 	defer r.cluster.Net.HealOneWay(leader, victim)
 	defer r.sendChecked(rng, leader, []string{"RPUSH", list, "first", "second", "third"})()
-	time.Sleep(step)
-	defer r.sendChecked(rng, victim, blockingMove(list, "0"))() // carries the acknowledgement
-	time.Sleep(step)
+	r.nemesis.pause(step)
+	defer r.sendChecked(rng, victim, blockingMove(list, "60"))() // carries the acknowledgement
+	r.nemesis.pause(step)
 	r.cluster.Net.Reset(leader, victim)
 	return true
 }
