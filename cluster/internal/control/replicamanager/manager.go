@@ -58,11 +58,12 @@ type Manager struct {
 	Mirror mirrortoredis.Mirror
 
 	node       string
+	region     string
 	priorGrant time.Duration // longest leader lease that this node may have granted before its restart
 	started    time.Duration // the value of Uptime when the manager was created
 
-	mu       tasks.Mutex // serializes opening, closing and replacing replicas; guards identity
-	identity membership.Identity
+	mu       tasks.Mutex         // serializes opening, closing and replacing replicas; guards identity
+	identity membership.Identity // as on disk: see [Manager.changeIdentity]
 	set      atomic.Pointer[replicaSet]
 }
 
@@ -78,6 +79,7 @@ func NewManager(cfg Config, id membership.Identity) *Manager {
 	m := &Manager{
 		Config:     cfg,
 		node:       id.Node,
+		region:     id.Region,
 		identity:   id,
 		priorGrant: time.Duration(id.LeaseGrant) * time.Millisecond,
 		started:    cfg.Uptime(),
@@ -142,7 +144,10 @@ func (m *Manager) Open(g *membership.Genesis, table *atomic.Pointer[route.Table]
 		case current == nil:
 			continue // Run opens it once this node's metadata includes the group
 		case metadata.ReplicaOutdated(state, name, replica) && current.RecoveredFrom != replica:
-			m.identity.Drop(dir) // the group was recovered while this node was down
+			// The group was recovered while this node was down.
+			if err := m.changeIdentity(func(id *membership.Identity) { id.Drop(dir) }); err != nil {
+				return err
+			}
 			continue
 		}
 		spec := *current
@@ -223,7 +228,7 @@ func bootstrapServers(spec system.Group, replica string) (servers []raft.Server)
 
 // Timing returns the Raft timeouts for a local replica of a group with the given home region.
 func (m *Manager) Timing(home string) group.Timing {
-	return group.DefaultTiming().ForVoter(m.Settings.Raft.ElectionTimeout, m.identity.Region == home)
+	return group.DefaultTiming().ForVoter(m.Settings.Raft.ElectionTimeout, m.region == home)
 }
 
 // leaseGrant returns how long the local replicas refuse to vote after granting a leader lease. It is shorter than
@@ -232,15 +237,30 @@ func (m *Manager) leaseGrant() time.Duration {
 	if m.Settings.Reads != config.ReadsLease {
 		return 0
 	}
-	return m.Timing(m.identity.Region).Lease
+	return m.Timing(m.region).Lease
 }
 
 // RecordStart saves the identity file with this run's start count and lease duration. Replicas may grant leader
 // leases only afterwards. An earlier run's longer lease stays on record, as it may outlast another restart.
 func (m *Manager) RecordStart(incarnation uint64) error {
-	m.identity.Incarnation = incarnation
-	m.identity.LeaseGrant = max(m.leaseGrant(), m.priorGrant).Milliseconds()
-	return m.identity.Save(m.Settings.DataDir)
+	return m.changeIdentity(func(id *membership.Identity) {
+		id.Incarnation = incarnation
+		id.LeaseGrant = max(m.leaseGrant(), m.priorGrant).Milliseconds()
+	})
+}
+
+// changeIdentity saves a change, and adopts it only then. If the node acted on an unsaved one, it could delete a replica
+// that its next start requires, or vote with one whose loss it would not notice.
+func (m *Manager) changeIdentity(change func(*membership.Identity)) error {
+	next := m.identity
+	next.Groups = slices.Clone(next.Groups)
+	next.Dropped = slices.Clone(next.Dropped)
+	change(&next)
+	if err := next.Save(m.Settings.DataDir); err != nil {
+		return err
+	}
+	m.identity = next
+	return nil
 }
 
 // Close closes the mirror and all replicas. If the leader leases granted before this process started have
@@ -256,8 +276,7 @@ func (m *Manager) Close() {
 	if m.priorGrant <= m.leaseGrant() || m.Uptime() < m.started+m.priorGrant {
 		return
 	}
-	m.identity.LeaseGrant = m.leaseGrant().Milliseconds()
-	if err := m.identity.Save(m.Settings.DataDir); err != nil {
+	if err := m.changeIdentity(func(id *membership.Identity) { id.LeaseGrant = m.leaseGrant().Milliseconds() }); err != nil {
 		m.Log.Warn("failed to save the node identity; the node will briefly refuse to vote after its next start",
 			"error", err)
 	}

@@ -90,6 +90,20 @@ func TestDataDirKeepsItsLogStoreKind(t *testing.T) {
 	}
 }
 
+func TestReplicaOpensOnlyOnceItIsListedOnDisk(t *testing.T) {
+	dir := t.TempDir()
+	m := newManager(t, dir, zeroUptime)
+	if err := os.Mkdir(filepath.Join(dir, membership.IdentityFile+".tmp"), 0o700); err != nil { // makes each save fail
+		t.Fatal(err)
+	}
+	for attempt := range 2 {
+		if s, err := m.claimStorage("east#4"); err == nil {
+			s.Close()
+			t.Errorf("attempt %d has opened a replica that %s does not list", attempt+1, membership.IdentityFile)
+		}
+	}
+}
+
 // startWith starts a node's manager in a cluster at a feature level, opens the replicas in order, and returns their
 // log stores.
 func startWith(t *testing.T, dir, setting string, level int, replicas ...string) string {

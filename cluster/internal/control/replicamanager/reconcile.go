@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"phonond/cluster/internal/control/health"
+	"phonond/cluster/internal/control/membership"
 	"phonond/cluster/internal/control/metadata"
 	"phonond/cluster/internal/group"
 	"phonond/cluster/internal/placement"
@@ -70,7 +71,7 @@ func (m *Manager) reconcile(groupName string, removedAt map[string]time.Time) {
 		m.recoverFrom(old, func(fsm.State) (*system.Group, []command.Call, error) { return &spec, nil, nil })
 	case old != nil:
 		m.close(old)
-		if err := m.dropRetired(old); err != nil {
+		if err := m.dropRetired(old, ""); err != nil {
 			m.Fatal(err)
 		}
 	case local == nil && wanted && slices.Contains(m.identity.Dropped, placement.ReplicaDir(spec.Name, name)):
@@ -166,17 +167,17 @@ func (m *Manager) removedByLeader(g *group.Group) bool {
 	return leader.Settled && !slices.Contains(leader.Replicas, g.Replica())
 }
 
-// delete closes a replica and deletes its data.
+// delete closes a replica and deletes its data. If that cannot be recorded, the replica stays open, so that
+// [Manager.reconcile] tries again.
 func (m *Manager) delete(g *group.Group) {
-	m.update(func(next *replicaSet) { delete(next.active, g.Name()) })
-	m.stopMirroring(g)
-	m.close(g)
 	dir := placement.ReplicaDir(g.Name(), g.Replica())
-	m.identity.Drop(dir)
-	if err := m.identity.Save(m.Settings.DataDir); err != nil {
+	if err := m.changeIdentity(func(id *membership.Identity) { id.Drop(dir) }); err != nil {
 		m.Log.Error("failed to record the removal of a replica", "group", g.Name(), "error", err)
 		return
 	}
+	m.update(func(next *replicaSet) { delete(next.active, g.Name()) })
+	m.stopMirroring(g)
+	m.close(g)
 	if err := os.RemoveAll(m.path(dir)); err != nil {
 		m.Log.Warn("failed to delete the data of a removed replica", "directory", dir, "error", err)
 	}

@@ -109,8 +109,7 @@ func (m *Manager) recoverFrom(old *group.Group, plan func(fsm.State) (*system.Gr
 		})
 	}
 	if err == nil {
-		m.identity.Add(dir)
-		err = m.dropRetired(old)
+		err = m.dropRetired(old, dir)
 	}
 	if err == nil {
 		err = m.openAssigned(*spec)
@@ -140,10 +139,14 @@ func (m *Manager) recoveryFacts(name string) (facts fsm.Recovery, err error) {
 }
 
 // dropRetired records that a retired replica is closed and must never be reopened. Its data is kept: see
-// [Manager.deleteDropped].
-func (m *Manager) dropRetired(old *group.Group) error {
+// [Manager.deleteDropped]. The same write lists the directory of its successor, unless that is "".
+func (m *Manager) dropRetired(old *group.Group, successor string) error {
 	m.update(func(next *replicaSet) { delete(next.retired, old.Name()) })
-	m.identity.Drop(placement.ReplicaDir(old.Name(), old.Replica()))
 	m.Log.Info("closed a replica that predates its group's recovery", "group", old.Name(), "replica", old.Replica())
-	return m.identity.Save(m.Settings.DataDir)
+	return m.changeIdentity(func(id *membership.Identity) {
+		id.Drop(placement.ReplicaDir(old.Name(), old.Replica()))
+		if successor != "" {
+			id.Add(successor)
+		}
+	})
 }

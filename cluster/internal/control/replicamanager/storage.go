@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"phonond/cluster/config"
+	"phonond/cluster/internal/control/membership"
 	"phonond/cluster/internal/group/storage"
 	"phonond/cluster/internal/placement"
 )
@@ -32,8 +33,7 @@ func (m *Manager) chooseLogStores(level int) error {
 	if m.Settings.LogStore != config.LogStoreAuto || legacyOneLogStore(level) || len(replicas)+len(m.identity.Groups) > 0 {
 		return nil
 	}
-	m.identity.MixedLogStores = true
-	return m.identity.Save(m.Settings.DataDir)
+	return m.changeIdentity(func(id *membership.Identity) { id.MixedLogStores = true })
 }
 
 // logStoreKind returns the log store to use for a replica.
@@ -83,8 +83,7 @@ func (m *Manager) claimStorage(dir string) (*storage.Storage, error) {
 	if err != nil || listed {
 		return s, err
 	}
-	m.identity.Add(dir)
-	if err := m.identity.Save(m.Settings.DataDir); err != nil {
+	if err := m.changeIdentity(func(id *membership.Identity) { id.Add(dir) }); err != nil {
 		return nil, errors.Join(err, s.Close())
 	}
 	return s, nil
