@@ -51,7 +51,8 @@ type metadataFollower struct {
 	gate       *backup.Gate
 	backup     *backup.Commands
 
-	mu tasks.Mutex // serializes the application of new metadata
+	mu      tasks.Mutex   // serializes the application of new metadata
+	unsaved *system.State // the latest metadata, if saving it has failed
 }
 
 func (n *Node) newMetadataFollower() *metadataFollower {
@@ -95,6 +96,7 @@ func (f *metadataFollower) run() {
 	var seen uint64
 	var seenIn string // a recovery replaces the replica, and may reuse log indexes
 	for f.tasks.Pause(metadataPollInterval, !registered) {
+		f.retrySave()
 		if local := f.state.Local(); local != nil {
 			if index, _ := local.Digest(); index != seen || local.Replica() != seenIn {
 				seen, seenIn = index, local.Replica()
@@ -127,7 +129,7 @@ func (f *metadataFollower) Follow(text resp.Value) {
 		}
 		err = f.apply(s)
 		if s.Epoch != old.Epoch || s.RecoveryGen() != old.RecoveryGen() {
-			f.membership.SaveState(s)
+			f.save(s)
 		}
 	}
 	if err != nil {
@@ -135,6 +137,24 @@ func (f *metadataFollower) Follow(text resp.Value) {
 	}
 	if err == nil && membership.IdentityRevoked(s, f.membership.Self()) {
 		f.cfg.Fatal(membership.ErrLeft)
+	}
+}
+
+// save saves the metadata, whose users and routes the next start relies on until it reaches the system group. The caller
+// holds f.mu.
+func (f *metadataFollower) save(s *system.State) {
+	f.unsaved = nil
+	if err := f.membership.SaveState(s); err != nil {
+		f.log.Warn("failed to save the cluster metadata; will retry", "error", err)
+		f.unsaved = s
+	}
+}
+
+func (f *metadataFollower) retrySave() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.unsaved != nil && f.membership.SaveState(f.unsaved) == nil {
+		f.unsaved = nil
 	}
 }
 

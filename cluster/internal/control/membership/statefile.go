@@ -42,12 +42,10 @@ func SavedState(dir string) *system.State {
 	return s
 }
 
-// SaveState saves the metadata to the data directory, unless the disk is full.
-func (m *Membership) SaveState(s *system.State) {
+// SaveState saves the metadata to the data directory. It does not try while the disk is full.
+func (m *Membership) SaveState(s *system.State) error {
 	if m.diskFull() {
-		return
+		return errors.New("the disk is full")
 	}
-	if err := writeJSON(filepath.Join(m.Config.DataDir, stateFile), s); err != nil {
-		m.Log.Warn("failed to save the cluster metadata", "error", err)
-	}
+	return writeJSON(filepath.Join(m.Config.DataDir, stateFile), s)
 }

@@ -62,9 +62,10 @@ type Manager struct {
 	priorGrant time.Duration // longest leader lease that this node may have granted before its restart
 	started    time.Duration // the value of Uptime when the manager was created
 
-	mu       tasks.Mutex         // serializes opening, closing and replacing replicas; guards identity
-	identity membership.Identity // as on disk: see [Manager.changeIdentity]
-	set      atomic.Pointer[replicaSet]
+	mu         tasks.Mutex         // serializes opening, closing and replacing replicas; guards identity and saveFailed
+	identity   membership.Identity // as on disk: see [Manager.changeIdentity]
+	saveFailed bool                // the file may hold a change that identity lacks
+	set        atomic.Pointer[replicaSet]
 }
 
 // replicaSet holds the open replicas by group name. It is immutable, so readers need no lock: see [Manager.update].
@@ -256,11 +257,21 @@ func (m *Manager) changeIdentity(change func(*membership.Identity)) error {
 	next.Groups = slices.Clone(next.Groups)
 	next.Dropped = slices.Clone(next.Dropped)
 	change(&next)
-	if err := next.Save(m.Settings.DataDir); err != nil {
-		return err
+	err := next.Save(m.Settings.DataDir)
+	m.saveFailed = err != nil
+	if err == nil {
+		m.identity = next
 	}
-	m.identity = next
-	return nil
+	return err
+}
+
+// undoFailedSave rewrites the identity file after a failed save, which may have replaced it all the same.
+func (m *Manager) undoFailedSave() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.saveFailed {
+		m.saveFailed = m.identity.Save(m.Settings.DataDir) != nil
+	}
 }
 
 // Close closes the mirror and all replicas. If the leader leases granted before this process started have

@@ -104,6 +104,29 @@ func TestReplicaOpensOnlyOnceItIsListedOnDisk(t *testing.T) {
 	}
 }
 
+func TestSaveThatFailedAfterItsRenameIsUndone(t *testing.T) {
+	dir := t.TempDir()
+	startWith(t, dir, config.LogStoreAuto, feature.Highest, "east")
+	m := newManager(t, dir, zeroUptime)
+	obstacle := filepath.Join(dir, membership.IdentityFile+".tmp")
+	err := m.changeIdentity(func(id *membership.Identity) {
+		id.Drop("east")
+		if err := errors.Join(id.Save(dir), os.Mkdir(obstacle, 0o700)); err != nil {
+			t.Fatal(err)
+		}
+	})
+	if err == nil {
+		t.Fatal("the save has not failed")
+	}
+	if err := os.Remove(obstacle); err != nil {
+		t.Fatal(err)
+	}
+	m.undoFailedSave()
+	if id := newManager(t, dir, zeroUptime).identity; len(id.Groups) != 1 || len(id.Dropped) != 0 {
+		t.Errorf("the next start finds %+v, want the replica that has stayed open", id)
+	}
+}
+
 // startWith starts a node's manager in a cluster at a feature level, opens the replicas in order, and returns their
 // log stores.
 func startWith(t *testing.T, dir, setting string, level int, replicas ...string) string {

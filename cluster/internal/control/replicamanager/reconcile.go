@@ -27,6 +27,7 @@ func (m *Manager) Run() {
 	removedAt := map[string]time.Time{} // when the leader first reported the local replica as removed, by group
 	for m.Tasks.Pause(reconcileInterval, false) {
 		m.RetireOutdated(m.State.Load())
+		m.undoFailedSave()
 		if m.matches(m.State.Load()) {
 			clear(removedAt)
 			m.deleteDropped()

@@ -72,3 +72,25 @@ func TestReplicaIsDeletedOnlyOnceItsRemovalIsRecorded(t *testing.T) {
 		})
 	}, twoByTwo...)
 }
+
+func TestMetadataIsSavedOnceTheDiskAllowsIt(t *testing.T) {
+	t.Parallel()
+	withCluster(t, func(t *testing.T, c *Cluster) {
+		client := c.Client("east-1")
+		defer client.Close()
+		c.WaitLevel(client)
+		time.Sleep(time.Minute) // a later change of the metadata would save it too
+		obstacle := filepath.Join(c.DataDir("west-2"), "state.json.tmp")
+		if err := os.Mkdir(obstacle, 0o700); err != nil {
+			t.Fatal(err)
+		}
+		client.MustDo("ACL", "SETUSER", "latecomer", "on", ">secret")
+		c.Wait("the save to fail", func() bool { return strings.Contains(c.Logs(), "failed to save the cluster metadata") })
+		if err := os.Remove(obstacle); err != nil {
+			t.Fatal(err)
+		}
+		c.Wait("the user to be saved", func() bool {
+			return strings.Contains(membership.SavedState(c.DataDir("west-2")).Encode(), "latecomer")
+		})
+	}, twoByTwo...)
+}
