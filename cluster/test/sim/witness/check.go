@@ -55,11 +55,21 @@ func (w *Witness) executed(o *op, x execution) {
 		// A recovery applies the survivor's uncommitted entries, which the lost replicas may have replaced and repeated.
 	case len(earlier) > 0:
 		w.Report("applied twice: %v is in %v and in %v", o, earlier[0].state, x.state)
+	case o.reply.Kind != resp.None && x.replaced():
+		// Likewise, the lost replicas may have rejected the retry. That reply falls in the loss window.
 	case o.reply.Kind != resp.None:
 		w.Report("applied after its reply: %v got %s, and is in %v", o, show(o.reply), x.state)
 	default:
 		w.checkOrder(o, x)
 	}
+}
+
+// replaced reports whether an entry of a later term was applied before the new state s. Its own entry is then not in the
+// committed log, and only a recovery applies it.
+func (s *state) replaced() bool {
+	return slices.ContainsFunc(s.shadow.states, func(other *state) bool {
+		return other.generation == s.generation && other.Term() > s.Term()
+	})
 }
 
 // check checks the reply of an operation, and returns how it did.
