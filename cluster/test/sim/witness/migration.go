@@ -165,14 +165,18 @@ func (w *Witness) checkAllGroups(o *op) (how string) {
 // checkReachedAllKeys checks that a flush or SWAPDB was applied to the keys of each tag, wherever they were.
 func (w *Witness) checkReachedAllKeys(o *op) {
 	for tag := range w.Owners {
-		if !slices.ContainsFunc(o.parts, func(p *op) bool {
-			return slices.ContainsFunc(p.executions, func(x execution) bool {
-				return w.owns(x.parent, tag) || w.owns(x.state, tag)
-			})
-		}) {
+		if !slices.ContainsFunc(o.parts, func(p *op) bool { return w.reached(p, tag) }) {
 			w.Report("partly applied: %v got %s, but no group applied it while it served {%s}", o, show(o.reply), tag)
 		}
 	}
+}
+
+// reached reports whether a group executed its part of an operation while it served a tag. Beside a script, a part that
+// changes nothing runs only on the fork.
+func (w *Witness) reached(part *op, tag string) bool {
+	logged := func(x execution) bool { return w.owns(x.parent, tag) || w.owns(x.state, tag) }
+	unchanged := func(s *state) bool { return w.owns(s, tag) && slices.ContainsFunc(w.unlogged(part, s), part.got) }
+	return slices.ContainsFunc(part.executions, logged) || part.early && slices.ContainsFunc(w.readable(part, part.sent), unchanged)
 }
 
 // checkListing checks that KEYS lists no key twice, and each that matched throughout.
