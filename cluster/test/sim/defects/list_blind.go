@@ -1,7 +1,7 @@
 package defects
 
 // blind lists bugs that were written without knowledge of the simulation's workloads and checkers, to measure how
-// well it detects what it was not designed for. Those with Faults escaped until the simulation got that fault.
+// well it detects what it was not designed for. Those with Faults do not count: the fault is tailored to them.
 var blind = []Defect{
 	{
 		Name: "keep-alive-while-expiring", What: "a keep-alive is acknowledged while the session's expiry is in flight",
