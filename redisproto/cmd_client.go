@@ -191,6 +191,11 @@ func clientQuery(words ...string) (args [][]byte) {
 	return args
 }
 
+// NeedsAllNodes reports whether the command behind a query of [Backend.QueryNodes] fails if a node is silent.
+func NeedsAllNodes(query [][]byte) bool {
+	return len(query) > 1 && string(query[0]) == "CLIENT" && string(query[1]) == killExcept
+}
+
 // killUserElsewhere completes a CLIENT KILL whose filters name a user, after it has closed some clients of this node. It
 // fails unless every node answers, because the caller takes a reply to mean that the user has no connection left.
 func (c *Client) killUserElsewhere(user string, filters [][]byte, killed int) resp.Value {

@@ -225,6 +225,20 @@ func TestSessionOfACrashedNodeIsAdoptedWhileAnotherIsSilent(t *testing.T) {
 	}, twoByTwo...)
 }
 
+func TestKillingAUserSucceedsRightAfterACrash(t *testing.T) {
+	t.Parallel()
+	withCluster(t, func(t *testing.T, c *Cluster) {
+		admin := c.Client("east-1")
+		defer admin.Close()
+		defer c.login("west-1", "job", "~* +@all").Close()
+		c.Net.Cut("west-1", "east-2") // a probe through this relay has to time out
+		c.Crash("east-2")
+		if killed := admin.Do("CLIENT", "KILL", "USER", "job"); killed.Int != 1 {
+			t.Errorf("CLIENT KILL USER = %s, want 1", flatten(killed))
+		}
+	}, twoByTwo...)
+}
+
 func TestNodeBehindARejectingFirewallDoesNotCountAsStopped(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]func(t *testing.T, c *Cluster, asker *Client, reject func()){

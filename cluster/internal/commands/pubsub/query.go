@@ -15,6 +15,10 @@ import (
 // node that only pauses must keep them; but other programs wait for an answer from each subscriber.
 const omitAfter = 30 * time.Second
 
+// stoppedTimeout is how long a query that needs all nodes waits to learn whether one that refuses connections has
+// stopped. It covers a round of probes that was under way at the crash, and the next.
+const stoppedTimeout = 8 * time.Second
+
 // Query runs a query about clients, such as PUBSUB CHANNELS, on all nodes, and returns the replies, the local one
 // first. silent lists the nodes that may be running, but have not answered. Their tables answer for them if they can.
 func (b *Broker) Query(ctx context.Context, query [][]byte) (answers []resp.Value, silent []string, errReply resp.Value) {
@@ -22,7 +26,11 @@ func (b *Broker) Query(ctx context.Context, query [][]byte) (answers []resp.Valu
 		return nil, nil, resp.Err("TRYAGAIN this node is starting, so the clients of other nodes are unknown")
 	}
 	answers = []resp.Value{b.cfg.Server.Get().HandleQuery(query)}
-	ctx, cancel := context.WithTimeout(ctx, replyTimeout)
+	timeout := replyTimeout
+	if redisproto.NeedsAllNodes(query) {
+		timeout = stoppedTimeout
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	others := b.members()
 	for i, a := range tasks.Map(others, func(p *peer) answer { return b.ask(ctx, p.id, query) }) {
@@ -53,7 +61,7 @@ type answer struct {
 }
 
 func (b *Broker) ask(ctx context.Context, node string, query [][]byte) answer {
-	out, err := b.cfg.Peers.Ask(ctx, node, "pubsub", appendQuery(nil, query))
+	out, err := b.cfg.Peers.Ask(ctx, node, "pubsub", appendQuery(nil, query), replyTimeout)
 	if err != nil {
 		return answer{err: err}
 	}

@@ -81,23 +81,31 @@ func (p *Peers) Call(ctx context.Context, node, method string, in []byte) ([]byt
 // ErrStopped is returned by [Peers.Ask] for a node that is not running.
 var ErrStopped = errors.New("node is not running")
 
-// Ask is like [Peers.Call], for a question about a node's own clients. It retries until ctx is done, or until it is
-// clear that the node is not running: its machine refuses connections, and no other path leads to it or from it. A
-// refusal alone may come from a firewall between the two nodes. A node that is only silent may be paused or
-// partitioned. If that is known, Ask fails at once with [ErrUnreachable].
-func (p *Peers) Ask(ctx context.Context, node, method string, in []byte) ([]byte, error) {
+// Ask is like [Peers.Call], for a question about a node's own clients. It retries until it is clear that the node is not
+// running: its machine refuses connections, and no other path leads to it or from it. A refusal alone may come from a
+// firewall between the two nodes. The probes that tell the difference can take seconds, so only ctx limits that wait.
+//
+// A node that is only silent may be paused or partitioned. Ask waits for it for timeout, or fails at once with
+// [ErrUnreachable] if the silence is already known.
+func (p *Peers) Ask(ctx context.Context, node, method string, in []byte, timeout time.Duration) ([]byte, error) {
+	deadline := time.Now().Add(timeout)
 	for {
 		// A refused dial is repeated, because that is quick, and the node may have started since.
 		if p.Silent(node) && !p.Peer(node).Refused() {
 			return nil, ErrUnreachable
 		}
-		out, err := p.CallOnce(ctx, node, method, in)
+		attempt, cancel := context.WithDeadline(ctx, deadline)
+		out, err := p.CallOnce(attempt, node, method, in)
+		cancel()
 		switch {
 		case err == nil, node == p.Self:
 			return out, err
 		case p.Peer(node).refuses() && p.Links.Down(node):
 			return nil, ErrStopped
-		case !tasks.Sleep(ctx, redialInterval/2):
+		case p.Peer(node).Refused():
+			deadline = time.Now().Add(timeout)
+		}
+		if pause := redialInterval / 2; time.Until(deadline) <= pause || !tasks.Sleep(ctx, pause) {
 			return nil, err
 		}
 	}

@@ -125,7 +125,7 @@ func (s *Sessions) findConnState(ctx context.Context, h head) connState {
 
 func (s *Sessions) askConnState(ctx context.Context, node string, q connQuery) (state connState) {
 	in, _ := json.Marshal(q) // strings always encode
-	out, err := s.ask(ctx, node, in)
+	out, err := s.cfg.Peers.Ask(ctx, node, methodConnState, in, rpc.Timeout)
 	switch {
 	case errors.Is(err, rpc.ErrStopped):
 		return connElsewhere
@@ -133,18 +133,4 @@ func (s *Sessions) askConnState(ctx context.Context, node string, q connQuery) (
 		return connUnknown
 	}
 	return state
-}
-
-// ask waits [rpc.Timeout] for a silent node. It waits longer for one that refuses connections, because the probes that
-// tell a crash from a firewall take several round trips.
-func (s *Sessions) ask(ctx context.Context, node string, query []byte) ([]byte, error) {
-	for {
-		attempt, cancel := context.WithTimeout(ctx, rpc.Timeout)
-		out, err := s.cfg.Peers.Ask(attempt, node, methodConnState, query)
-		timedOut := err != nil && attempt.Err() != nil
-		cancel()
-		if !timedOut || ctx.Err() != nil || !s.cfg.Peers.Peer(node).Refused() {
-			return out, err
-		}
-	}
 }
