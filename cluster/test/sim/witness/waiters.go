@@ -17,7 +17,7 @@ type attempt struct {
 	*request
 	call     *fsm.BlockingCall
 	replica  *Replica
-	term     uint64        // set once the replica, as leader, has applied two entries since
+	term     term          // set once the replica, as leader, has applied two entries since
 	since    time.Duration // when the client began to wait
 	answered time.Duration // 0 until then
 	entries  int
@@ -26,6 +26,17 @@ type attempt struct {
 	ready  time.Duration
 	rounds int
 	index  uint64
+}
+
+// term identifies a leadership, and so a set of queues. Both sides of a recovery count on from the same Raft term.
+type term struct {
+	shadow     *shadow
+	generation int
+	number     uint64
+}
+
+func (s *state) term() term {
+	return term{shadow: s.shadow, generation: s.generation, number: s.Term()}
 }
 
 const (
@@ -112,7 +123,7 @@ func (r *Replica) checkWakeups(s *state, e *oplog.Entry) {
 		}
 		a.entries++
 		if a.entries == 2 {
-			a.term = s.Term()
+			a.term = s.term()
 		}
 		switch {
 		case !s.Ready(a.call) || slices.ContainsFunc(r.rivals(a.call, r.Now()), func(b *attempt) bool { return b != a }):
@@ -142,7 +153,7 @@ func (w *Witness) checkOrder(o *op, x execution) {
 	c := fsm.ParseBlocking(o.calls[0])
 	for _, a := range w.rivals(c, w.Now()) {
 		_, served := x.CachedOutcome(a.ProposerID, a.Seq)
-		if served || a.term != x.Term() || a.replica.shadow != x.shadow || a.sent+wakeWithin > o.sent || a.ops[0] == nil ||
+		if served || a.term != x.term() || a.sent+wakeWithin > o.sent || a.ops[0] == nil ||
 			a.ops[0].sent+timeoutOf(a.Calls[0]) <= w.Now() || x.parent.Holds(c) || x.parent.Holds(a.call) || x.parent.ErrorReply(a.call).IsError() {
 			continue
 		}
