@@ -134,6 +134,12 @@ func makePlan(o Options) (plan, error) {
 		}
 	}
 	p.migration = randomMigrationLimits(suite.Rand(o.Seed, "migration"))
+	if p.routine != nil && slices.Contains(p.workloads, aggregatesWorkload) {
+		// While a routine holds the storers back, the aggregator grows by kilobytes per second. The parts of a value take
+		// a round trip each, so tiny ones would need minutes.
+		p.migration.Chunk = max(p.migration.Chunk, 512)
+		p.migration.Window = max(p.migration.Window, 4*p.migration.Chunk)
+	}
 	p.packedElements = perhaps(suite.Rand(o.Seed, "packed"), 2, 6)
 	p.watchBudget = perhaps[int64](suite.Rand(o.Seed, "watch budget"), 100, 1000)
 	times := suite.Rand(o.Seed, "time constants")
