@@ -29,10 +29,7 @@ func (r *run) newWitness() *witness.Witness {
 		Scripts:      generator.Scripts,
 		Steps:        maxSteps,
 		Staleness:    suite.MaxStaleness + suite.MaxStaleness/50, // clocks drift
-		Migrating: func() bool {
-			s := r.monitor.repairs.state()
-			return s != nil && s.Migration != nil
-		},
+		Migrating:    r.migrating,
 		Route: func(node string, key []byte) string {
 			if n := r.cluster.Node(node); n != nil {
 				return n.Owner(key)

@@ -141,3 +141,9 @@ func (r *run) migrateToUntilStep(rng *rand.Rand, through, prefix, to string, end
 }
 
 func pick[T any](rng *rand.Rand, list []T) T { return list[rng.IntN(len(list))] }
+
+// migrating reports whether the metadata has a migration.
+func (r *run) migrating() bool {
+	s := r.monitor.repairs.state()
+	return s != nil && s.Migration != nil
+}

@@ -116,12 +116,17 @@ func (m *restoreScenario) content() (string, error) {
 			[]string{"LRANGE", m.key("list", i), "0", "-1"},
 			[]string{"HGETALL", m.key("hash", i)})
 	}
+	migrating := m.r.migrating()
 	replies, err := m.send(reads)
 	if err != nil {
 		return "", err
 	}
 	var keys []string
 	for _, v := range replies[0].Elems {
+		i := slices.IndexFunc(reads, func(read []string) bool { return read[1] == v.Str })
+		if migrating && i > 0 && replies[i].Str == "" && len(replies[i].Elems) == 0 {
+			continue // KEYS may list a key that was just deleted in its new group
+		}
 		keys = append(keys, strings.TrimPrefix(v.Str, m.prefix))
 	}
 	slices.Sort(keys)
