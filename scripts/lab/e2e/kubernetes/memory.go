@@ -70,8 +70,14 @@ func fromManifest() (o options, err error) {
 func goMemLimit(limit int) string { return fmt.Sprintf("GOMEMLIMIT=%dMiB", limit*3/4) }
 
 func (o options) run(ctx context.Context, c *proctest.Cluster) error {
-	behind := c.Nodes()[2]
-	if err := o.fill(c.Nodes()[0], "old"); err != nil {
+	first, err := c.Nodes()[0].Leader(ctx, "main", nil)
+	if err != nil {
+		return err
+	}
+	// A leader retains its log for a follower that it has seen recently. So next must not lead while behind runs.
+	followers := c.Others(first)
+	next, behind := followers[0], followers[1]
+	if err := o.fill(first, "old"); err != nil {
 		return err
 	}
 	if _, err := c.AwaitConvergence(ctx); err != nil {
@@ -84,17 +90,16 @@ func (o options) run(ctx context.Context, c *proctest.Cluster) error {
 	if code, _, err := behind.Terminate(ctx); err != nil || code != 0 {
 		return fmt.Errorf("node %s exited with code %d (%v)", behind.ID, code, err)
 	}
-	// Change the leader: the old one would retain its log for a follower that it has seen recently.
-	if err := c.Nodes()[1].TakeLeadership(ctx, "main"); err != nil {
+	if err := next.TakeLeadership(ctx, "main"); err != nil {
 		return err
 	}
-	if _, err := c.Nodes()[0].Call("FLUSHALL"); err != nil {
+	if _, err := first.Call("FLUSHALL"); err != nil {
 		return err
 	}
 	if err := proctest.Until(ctx, func() error { return checkEmpty(c) }); err != nil {
 		return err
 	}
-	if err := o.fill(c.Nodes()[0], "new"); err != nil {
+	if err := o.fill(first, "new"); err != nil {
 		return err
 	}
 	if err := awaitSnapshots(ctx, c.Others(behind)); err != nil {
