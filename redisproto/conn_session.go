@@ -54,10 +54,16 @@ func (c *Client) unsettledSession(call command.Call) string {
 		return ""
 	}
 	id := c.srv.cfg.SessionOf(call)
-	if until := c.sessions.settled[id]; until != nil && until.Err() == nil && c.sessions.settledFor == c.account.perms.Load() {
+	if c.sessions.independent(id) && c.sessions.settledFor == c.account.perms.Load() {
 		return ""
 	}
 	return id
+}
+
+// independent reports whether a session is known to be bound to no other connection.
+func (s *sessionState) independent(id string) bool {
+	until := s.settled[id]
+	return until != nil && until.Err() == nil
 }
 
 // adoptSession makes sure that the client may use the session of a call, and that it does not end with a connection
@@ -68,6 +74,7 @@ func (c *Client) adoptSession(call *command.Call, spent time.Duration) (errReply
 		return errReply
 	}
 	c.inLoop.needsGoroutine = true
+	delete(c.sessions.settled, id)
 	owner, errReply := c.srv.cfg.AdoptSession(command.WithSpent(c.ctx, spent), c, id, call.User())
 	if call.User() != "" && owner != "" { // the client may use this user's session, even if that is not its own
 		call.Client = new(command.Signature(c.addr, c.attrs.name, owner, call.TrackingID()))
@@ -114,12 +121,14 @@ func isDenial(reply resp.Value) bool {
 // may be about to end. spent is how much of its timeout the call has used.
 //
 // It repeats the check of [Client.prepareSession], to which the session's old connection may still have looked open: a
-// connection that waits for a reply does not notice that its client has left.
+// connection that waits for a reply does not notice that its client has left. A change of permissions during the call
+// is no reason to repeat it, because the call has already run.
 func (c *Client) confirmGrant(call command.Call, reply resp.Value, spent time.Duration) resp.Value {
-	if reply.IsError() {
+	if id := c.unsettledSession(call); id == "" || reply.IsError() || c.sessions.independent(id) {
 		return reply
 	}
-	if errReply := c.adoptSession(&call, spent); errReply.IsError() {
+	refused := reply.Kind == resp.NilArray // the session's earlier grants still benefit from an adoption
+	if errReply := c.adoptSession(&call, spent); errReply.IsError() && !refused {
 		return resp.Outage("TIMEOUT the call may be applied, but its session could not be confirmed (" + errReply.Str + ")")
 	}
 	return reply
