@@ -212,7 +212,9 @@ func (w *Witness) unlogged(o *op, s *state) (replies []resp.Value) {
 			if o.exec && i < len(got.Elems) {
 				got = got.Elems[i]
 			}
-			if c.Spec.Strict != nil && c.Spec.Strict(true) != "" && got.IsError() { // the variant only adds an error
+			// The strict variant only adds an error, which precedes the others. An old feature level lacks the variant.
+			strict := got.IsError() && (!w.HoldsUpgrade || got.Str == errtext.NotLock.Str)
+			if strict && c.Spec.Strict != nil && c.Spec.Strict(true) != "" {
 				c.Args = append([][]byte{[]byte(c.Spec.Strict(true))}, c.Args[1:]...)
 			}
 			reply.Elems[i] = r.run(c, got, fsm.Fork.Try)
