@@ -48,6 +48,10 @@ func (r *reference) run(c command.Call, got resp.Value, try func(fsm.Fork, comma
 		return got
 	case c.Spec.RunsScript():
 		return r.script(c, got)
+	case c.Spec.Name == "ref.claim" && len(got.Elems) > 0 && got.Elems[0].Str == "busy":
+		if r.contended(asWaitLast(c), r.op, r.since) {
+			c = claimingNoType(c)
+		}
 	case r.early && strings.Contains(c.Spec.Name, "expire") && len(c.Args) == 4 && c.Args[3][1] == 'T' && got.Kind == resp.Integer:
 		c.Args = c.Args[:3]
 		if got.Int == 0 { // GT and LT compare at the fork's time

@@ -84,6 +84,25 @@ func (w *Witness) contended(c command.Call, own *op, since time.Duration) bool {
 	return c.Spec.Has(command.Blocking) && slices.ContainsFunc(w.rivals(fsm.ParseBlocking(c), since), isOther)
 }
 
+// asWaitLast returns the REF.WAITLAST in whose queue a valid REF.CLAIM would stand.
+func asWaitLast(claim command.Call) command.Call {
+	c := table.Call("ref.waitlast")
+	c.DB, c.Args = claim.DB, append(c.Args, claim.Args[1:5]...)
+	return c
+}
+
+// claimingNoType makes a REF.CLAIM ask for a type that no record has. It then replies as if a waiter had priority.
+func claimingNoType(c command.Call) command.Call {
+	args := slices.Clone(c.Args[:5])
+	for option := range slices.Chunk(c.Args[5:], 2) {
+		if !bytes.EqualFold(option[0], []byte("TYPE")) {
+			args = append(args, option...)
+		}
+	}
+	c.Args = append(args, []byte("TYPE"), []byte("no such type"))
+	return c
+}
+
 // unserved returns the replies that a blocked call can get from s without a log entry, a timeout among them.
 func (w *Witness) unserved(o *op, s *state) (replies []resp.Value) {
 	calls := o.calls
