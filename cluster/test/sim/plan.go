@@ -133,13 +133,13 @@ func makePlan(o Options) (plan, error) {
 			p.everywhere = append(p.everywhere, prefix)
 		}
 	}
-	p.migration = randomMigrationLimits(suite.Rand(o.Seed, "migration"))
+	minChunk := int64(16)
 	if p.routine != nil && slices.Contains(p.workloads, aggregatesWorkload) {
 		// While a routine holds the storers back, the aggregator grows by kilobytes per second. The parts of a value take
 		// a round trip each, so tiny ones would need minutes.
-		p.migration.Chunk = max(p.migration.Chunk, 512)
-		p.migration.Window = max(p.migration.Window, 4*p.migration.Chunk)
+		minChunk = 512
 	}
+	p.migration = randomMigrationLimits(suite.Rand(o.Seed, "migration"), minChunk)
 	p.packedElements = perhaps(suite.Rand(o.Seed, "packed"), 2, 6)
 	p.watchBudget = perhaps[int64](suite.Rand(o.Seed, "watch budget"), 100, 1000)
 	times := suite.Rand(o.Seed, "time constants")
@@ -226,10 +226,10 @@ func randomLimits(rng *rand.Rand) group.Limits {
 
 // randomMigrationLimits usually divides the few keys of a run into many chunks, and keeps several in flight although
 // clients are busy.
-func randomMigrationLimits(rng *rand.Rand) migration.Limits {
+func randomMigrationLimits(rng *rand.Rand, minChunk int64) migration.Limits {
 	l := migration.DefaultLimits()
 	if rng.IntN(5) > 0 {
-		l.Chunk = logUniform[int64](rng, 16, 512)
+		l.Chunk = logUniform(rng, minChunk, 32*minChunk)
 		l.Window = l.Chunk * logUniform[int64](rng, 4, 128)
 	}
 	if rng.IntN(5) > 0 {
