@@ -5,10 +5,12 @@ import (
 	"time"
 
 	"phonond/cluster/config"
+	"phonond/cluster/internal/control/migration"
 	"phonond/cluster/internal/placement"
 	"phonond/cluster/test/sim/aggregation"
 	"phonond/cluster/test/sim/generator"
 	"phonond/fsm"
+	"phonond/fsm/system"
 	"phonond/scripts/lab/history/appendworkload"
 )
 
@@ -146,4 +148,19 @@ func pick[T any](rng *rand.Rand, list []T) T { return list[rng.IntN(len(list))] 
 func (r *run) migrating() bool {
 	s := r.monitor.repairs.state()
 	return s != nil && s.Migration != nil
+}
+
+// moves reports whether the metadata s has a migration that changes the group of a key. s may be nil.
+func moves(s *system.State, key string) bool {
+	if s == nil || s.Migration == nil {
+		return false
+	}
+	owner := func(p system.KeyPlacement) string {
+		table, err := migration.RoutingTable(&system.State{Slots: p.Slots, Rules: p.Rules, Spread: p.Spread}, nil)
+		if err != nil {
+			panic(err) // the nodes route by the same placement
+		}
+		return table.Region([]byte(key))
+	}
+	return owner(s.KeyPlacement()) != owner(s.Migration.Destination())
 }

@@ -116,7 +116,7 @@ func (m *restoreScenario) content() (string, error) {
 			[]string{"LRANGE", m.key("list", i), "0", "-1"},
 			[]string{"HGETALL", m.key("hash", i)})
 	}
-	migrating := m.r.migrating()
+	metadata := m.r.monitor.repairs.state()
 	replies, err := m.send(reads)
 	if err != nil {
 		return "", err
@@ -124,7 +124,7 @@ func (m *restoreScenario) content() (string, error) {
 	var keys []string
 	for _, v := range replies[0].Elems {
 		i := slices.IndexFunc(reads, func(read []string) bool { return read[1] == v.Str })
-		if migrating && i > 0 && replies[i].Str == "" && len(replies[i].Elems) == 0 {
+		if i > 0 && replies[i].Str == "" && len(replies[i].Elems) == 0 && moves(metadata, v.Str) {
 			continue // KEYS may list a key that was just deleted in its new group
 		}
 		keys = append(keys, strings.TrimPrefix(v.Str, m.prefix))
