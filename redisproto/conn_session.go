@@ -127,8 +127,10 @@ func (c *Client) confirmGrant(call command.Call, reply resp.Value, spent time.Du
 	if id := c.unsettledSession(call); id == "" || reply.IsError() || c.sessions.independent(id) {
 		return reply
 	}
-	refused := reply.Kind == resp.NilArray // the session's earlier grants still benefit from an adoption
-	if errReply := c.adoptSession(&call, spent); errReply.IsError() && !refused {
+	errReply := c.adoptSession(&call, spent)
+	// Even nil tells the client that its session has moved, unless none is left to move.
+	nothingAtRisk := reply.Kind == resp.NilArray && errReply.HasPrefix("NOSESSION")
+	if errReply.IsError() && !nothingAtRisk {
 		return resp.Outage("TIMEOUT the call may be applied, but its session could not be confirmed (" + errReply.Str + ")")
 	}
 	return reply

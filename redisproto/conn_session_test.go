@@ -22,25 +22,27 @@ func (b sessionBackend) Specs() []*command.Spec {
 	return specs
 }
 
-func TestSessionThatEndsDuringAWaitFailsOnlyAnUnconfirmedGrant(t *testing.T) {
-	const unconfirmed = "-TIMEOUT the call may be applied, but its session could not be confirmed (NOSESSION ended)\r\n"
+func TestReplyToAWaitWhoseSessionCannotBeConfirmed(t *testing.T) {
+	const unconfirmed = "-TIMEOUT the call may be applied, but its session could not be confirmed "
+	const ended, silent = "NOSESSION ended", "TRYAGAIN silent"
 	grant, refuse := cmd("RPUSH", "q", "x"), cmd("CLIENT", "UNBLOCK", "1")
 	for _, tt := range []struct {
-		name      string
-		settled   bool
-		end, want string
+		name             string
+		settled          bool
+		cause, end, want string
 	}{
-		{"grant", false, grant, unconfirmed},
-		{"no grant", false, refuse, "*-1\r\n"},
-		{"grant in a settled session", true, grant, popped},
+		{"grant", false, ended, grant, unconfirmed + "(" + ended + ")\r\n"},
+		{"grant in a settled session", true, ended, grant, popped},
+		{"no grant", false, ended, refuse, "*-1\r\n"},
+		{"no grant in a session that has not moved", false, silent, refuse, unconfirmed + "(" + silent + ")\r\n"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			var ended, settles atomic.Bool
+			var fails, settles atomic.Bool
 			cfg, m := DefaultConfig(), newMemBackend()
 			cfg.SessionOf = func(command.Call) string { return "s" }
 			cfg.AdoptSession = func(_ context.Context, c *Client, id, _ string) (owner string, errReply resp.Value) {
-				if ended.Load() {
-					return "", resp.Err("NOSESSION ended")
+				if fails.Load() {
+					return "", resp.Err(tt.cause)
 				}
 				if settles.Load() {
 					c.SettleSession(t.Context(), id)
@@ -60,7 +62,7 @@ func TestSessionThatEndsDuringAWaitFailsOnlyAnUnconfirmedGrant(t *testing.T) {
 			waiter.send(cmd("BLPOP", "q", "0"))
 			eventually(t, "the client to wait", func() bool { return m.waits() == 1 })
 			other.exchange(cmd("ACL", "SETUSER", "default", "-scan"), "+OK\r\n")
-			ended.Store(true)
+			fails.Store(true)
 			other.exchange(tt.end, ":1\r\n")
 			waiter.want(tt.want)
 		})
