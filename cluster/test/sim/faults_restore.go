@@ -96,11 +96,12 @@ func (m *restoreScenario) key(kind string, i int) string {
 	return fmt.Sprint(m.prefix, "key:", kind, i)
 }
 
-// send sends commands to a random node. It returns an error if any reply is an error.
+// send sends commands to a random node. It returns an error if any reply is an error, except for WRONGTYPE, which
+// shows the damage to a key.
 func (m *restoreScenario) send(commands [][]string) ([]resp.Value, error) {
 	replies, err := m.r.replies(m.r.anyNode(m.rng), commands)
 	for _, v := range replies {
-		if v.IsError() {
+		if v.IsError() && !v.HasPrefix("WRONGTYPE") {
 			err = errors.Join(err, errors.New(v.Str))
 		}
 	}
