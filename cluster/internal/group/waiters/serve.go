@@ -1,6 +1,7 @@
 package waiters
 
 import (
+	"errors"
 	"slices"
 	"time"
 
@@ -104,8 +105,17 @@ func (s *Service) entryDone(w *waiter, a answer.Answer) {
 		return
 	}
 
-	receiver, recheck := s.table.entryDone(w, unserved(a))
-	if receiver != nil {
+	receiver, recheck, last := s.table.entryDone(w, unserved(a))
+	if a.Err() != nil && !last {
+		// A rejection, as for a full disk, would promise that the call is never applied. Its node resends it instead,
+		// and gets the outcome of the other entries: see [table.replace].
+		a = answer.Failed(groupapi.ErrUncertain)
+	}
+	switch {
+	case receiver == nil:
+	case errors.Is(a.Err(), groupapi.ErrNoSpace):
+		s.reject(receiver, a.Err())
+	default:
 		replies := a.Replies()
 		granted := w.call.Queued && len(replies) > 0 && !replies[0].IsError()
 		if granted {

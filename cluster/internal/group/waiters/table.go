@@ -181,6 +181,9 @@ func (t *table) replace(w *waiter, receiver *attempt, is readiness) followUp {
 		w.wait = receiver
 		w.state = stateInFlight
 		t.enqueue(w)
+		for _, k := range w.keys { // they may have become ready while w was in no queue
+			t.mark(k)
+		}
 	} else {
 		next.replaced = w.wait
 		w.wait = receiver
@@ -282,21 +285,22 @@ func (w *waiter) joinEntry() {
 
 // entryDone records the outcome of an entry that contained a waiter's call. unserved is true if the entry did
 // not serve it. receiver is the attempt to reply to, or nil if the waiter stays queued or already has a reply.
-// recheck is true if other waiters may have become ready.
-func (t *table) entryDone(w *waiter, unserved bool) (receiver *attempt, recheck bool) {
+// recheck is true if other waiters may have become ready. last is true if no other entry can still serve the call.
+func (t *table) entryDone(w *waiter, unserved bool) (receiver *attempt, recheck, last bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	w.inFlight.entries--
+	last = w.inFlight.entries == 0
 	if t.byID[w.id] != w { // the leadership was lost, and all waiters were failed
-		return nil, false
+		return nil, false, last
 	}
 
 	// Several entries in flight may contain the call, and any of them may serve it. So a client that has stopped
 	// waiting times out only with the last one.
-	timedOut := w.wait.Ended && w.inFlight.entries == 0
+	timedOut := w.wait.Ended && last
 	keepsWaiting := unserved && w.state == stateInFlight && !timedOut
 	if keepsWaiting {
-		if w.inFlight.entries == 0 {
+		if last {
 			w.state = stateWaiting
 		}
 		if w.call.Grouped { // the XREADGROUP call's consumer group may have been deleted
@@ -305,7 +309,7 @@ func (t *table) entryDone(w *waiter, unserved bool) (receiver *attempt, recheck 
 		if w.outOfTurn.failing {
 			t.markFailing(w)
 		}
-		return nil, w.call.Grouped || w.outOfTurn.failing
+		return nil, w.call.Grouped || w.outOfTurn.failing, last
 	}
 
 	t.leavePosition(w, unserved)
@@ -319,7 +323,7 @@ func (t *table) entryDone(w *waiter, unserved bool) (receiver *attempt, recheck 
 			}
 		}
 	}
-	return t.remove(w), recheck || unserved || len(t.deferred) > 0
+	return t.remove(w), recheck || unserved || len(t.deferred) > 0, last
 }
 
 // remove takes a waiter out of its queues, and out of the table unless its call is still in flight. It returns

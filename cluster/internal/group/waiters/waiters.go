@@ -146,8 +146,8 @@ func (s *Service) waitToWrite(wait *attempt) {
 		wait.reply(answer.Failed(groupapi.ErrUnknownProposer))
 	case errReply.IsError():
 		s.confirm(func(c answer.Confirmation) { wait.reply(c.Replies(errReply)) })
-	case admitErr != nil: // a later leader may have served an earlier attempt
-		s.confirm(func(c answer.Confirmation) { wait.reply(c.Reject(admitErr)) })
+	case admitErr != nil:
+		s.reject(wait, admitErr)
 	case is == servable:
 		s.addReadyKeys(w.keys...)
 	}
@@ -159,6 +159,11 @@ func (s *Service) waitToWrite(wait *attempt) {
 
 // confirm calls done once it is decided whether the applied state is recent enough to answer a call from it.
 func (s *Service) confirm(done func(answer.Confirmation)) { s.cfg.Reader.Confirm(false, done) }
+
+// reject fails a call for good once the leadership is confirmed. A later leader may have served an earlier attempt.
+func (s *Service) reject(wait *attempt, err error) {
+	s.confirm(func(c answer.Confirmation) { wait.reply(c.Reject(err)) })
+}
 
 // readiness says whether a blocked call can be served.
 type readiness uint8
