@@ -2,6 +2,7 @@ package reads
 
 import (
 	"cmp"
+	"errors"
 	"slices"
 	"sync"
 	"time"
@@ -27,16 +28,27 @@ import (
 // While the disks are full, no entries are written: expired keys stay visible, and time-dependent reads are
 // rejected.
 func (r *Reader) ReadIndex(clock bool, done func(error)) {
-	lead := r.cfg.Lead.Current()
-	if lead == nil {
+	switch lead := r.cfg.Lead.Current(); {
+	case lead == nil:
 		done(groupapi.ErrNotLeader)
-		return
-	}
-	if clock || r.cfg.Peers == nil || r.mustExpireFirst(lead) {
+	case clock || r.cfg.Peers == nil:
 		r.cfg.Queue.AfterNextEntry(done)
-		return
+	case r.mustExpireFirst(lead):
+		r.fallBackToLog(done)
+	default:
+		r.nextRound(func(rs *rounds) { rs.waiting = append(rs.waiting, done) })
 	}
-	r.nextRound(func(rs *rounds) { rs.waiting = append(rs.waiting, done) })
+}
+
+// fallBackToLog confirms a read by the next entry. If the disks are full by then, package route must retry, because a
+// round needs no space. It would take [groupapi.ErrNoSpace] for the rejection of a confirmed leader.
+func (r *Reader) fallBackToLog(done func(error)) {
+	r.cfg.Queue.AfterNextEntry(func(err error) {
+		if errors.Is(err, groupapi.ErrNoSpace) {
+			err = groupapi.ErrNotLeader
+		}
+		done(err)
+	})
 }
 
 // mustExpireFirst reports whether a key is due to expire, and an entry can be written to do that.
@@ -222,12 +234,8 @@ func (r *Reader) endRound(rd *round, confirmed bool) {
 	rd.timer.Stop()
 
 	if !confirmed || r.cfg.Raft.CurrentTerm() != rd.lead.Term {
-		if r.cfg.Admission.DisksFull() != nil {
-			finish(rd.reads, groupapi.ErrNotLeader) // the caller, package route, retries the reads
-			return
-		}
 		for _, done := range rd.reads {
-			r.cfg.Queue.AfterNextEntry(done)
+			r.fallBackToLog(done)
 		}
 		return
 	}

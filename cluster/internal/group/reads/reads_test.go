@@ -23,7 +23,7 @@ type rig struct {
 
 	mu     sync.Mutex // timers poll voters too
 	polled map[string][]func(groupapi.HeartbeatResponse, error)
-	logged int // reads that went through the log
+	logged []func(error) // reads that went through the log
 }
 
 func newRig(grant time.Duration) *rig {
@@ -38,8 +38,8 @@ func newRig(grant time.Duration) *rig {
 	return r
 }
 
-func (r *rig) AfterNextEntry(func(error))     { r.logged++ }
-func (*rig) Read([]command.Call) []resp.Value { return []resp.Value{resp.OK} }
+func (r *rig) AfterNextEntry(done func(error)) { r.logged = append(r.logged, done) }
+func (*rig) Read([]command.Call) []resp.Value  { return []resp.Value{resp.OK} }
 
 func (*rig) CurrentTerm() uint64   { return 1 }
 func (r *rig) CommitIndex() uint64 { return r.commit }
@@ -102,10 +102,34 @@ func TestRoundHedgesAndFallsBackToTheLog(t *testing.T) {
 		r.respond("c", groupapi.HeartbeatResponse{Term: 2})
 		r.respond("b", groupapi.HeartbeatResponse{Term: 1}) // this answers the first round
 		r.respond("b", groupapi.HeartbeatResponse{Term: 2})
-		if len(deposed) != 0 || r.logged != 1 {
-			t.Errorf("%d reads were answered and %d went through the log, want 0 and 1", len(deposed), r.logged)
+		if len(deposed) != 0 || len(r.logged) != 1 {
+			t.Errorf("%d reads were answered and %d went through the log, want 0 and 1", len(deposed), len(r.logged))
 		}
 	})
+}
+
+func TestReadIsRetriedIfDisksFillUpBeforeItsEntry(t *testing.T) {
+	for _, reason := range []string{"expired key", "failed round"} {
+		t.Run(reason, func(t *testing.T) {
+			virtualtime.Test(t, func(t *testing.T) {
+				r := newRig(0)
+				if reason == "expired key" {
+					r.Do("SET k v PX 1")
+					time.Sleep(time.Second)
+				}
+				result := r.read()
+				if reason == "failed round" {
+					r.respond("b", groupapi.HeartbeatResponse{Term: 2})
+					r.respond("c", groupapi.HeartbeatResponse{Term: 2})
+				}
+
+				r.logged[0](groupapi.ErrNoSpace)
+				if err := (<-result).Err; err != groupapi.ErrNotLeader {
+					t.Errorf("error = %v, want %v", err, groupapi.ErrNotLeader)
+				}
+			})
+		})
+	}
 }
 
 func TestLeaseMustOutlastTheRead(t *testing.T) {

@@ -52,7 +52,7 @@ var typical = []Defect{
 		Name: "read-without-barrier", What: "a leader serves reads without a ReadIndex round",
 		Sign:  Anomaly + `|stale cache`,
 		File:  "cluster/internal/group/reads/readindex.go",
-		Edits: []Edit{{"	if clock || ", "	if true {\n		done(nil)\n		return\n	}\n	if clock || "}},
+		Edits: []Edit{{"	case clock || ", "	case true:\n		done(nil)\n	case clock || "}},
 		Chaos: []string{"-short", "-duration=20m", "-nemeses=pause-leader"},
 	},
 	{
