@@ -123,7 +123,7 @@ func (s *Service) entryDone(w *waiter, a answer.Answer) {
 		}
 		receiver.reply(a)
 	}
-	if recheck {
+	if recheck || a.Err() != nil { // a failed call leaves its element or lock to the next waiter
 		s.ServeReadyKeys()
 	}
 }

@@ -6,6 +6,7 @@ import (
 
 	"phonond/cluster/internal/group/answer"
 	"phonond/cluster/internal/group/groupapi"
+	"phonond/cluster/internal/group/leadertest"
 	"phonond/fsm"
 )
 
@@ -50,5 +51,30 @@ func TestCallIsRejectedOnlyOnceNoEntryCanServeIt(t *testing.T) {
 				t.Errorf("error after the last proposal = %v, want %v", got, tt.want)
 			}
 		})
+	}
+}
+
+// countingQueue counts the requests for an entry.
+type countingQueue struct {
+	Queue
+	requested int
+}
+
+func (q *countingQueue) RequestEntry(bool) { q.requested++ }
+
+func TestNextWaiterTakesTheTurnOfARejectedCall(t *testing.T) {
+	l, queue := leadertest.New(fsm.Config{}), &countingQueue{}
+	s := NewService(Config{State: &l.State, Lead: l.Lead, Admission: l.Admission, Queue: queue, Reader: fixedReader{}})
+	pop := fsm.ParseBlocking(leadertest.Call("BLPOP q 0"))
+	first := &groupapi.Wait{ProposerID: leadertest.Proposer, Seq: 1, Call: pop}
+	s.Submit(first, func(answer.Answer) {})
+	s.Submit(&groupapi.Wait{ProposerID: leadertest.Proposer, Seq: 2, Call: pop}, func(answer.Answer) {})
+	l.Do("RPUSH q v")
+	w := s.table.find(first)
+	w.joinEntry()
+
+	s.entryDone(w, answer.Failed(groupapi.ErrNoSpace))
+	if queue.requested != 1 {
+		t.Errorf("%d entries were requested for the second waiter, want 1", queue.requested)
 	}
 }
