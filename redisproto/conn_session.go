@@ -68,11 +68,7 @@ func (s *sessionState) independent(id string) bool {
 
 // adoptSession makes sure that the client may use the session of a call, and that it does not end with a connection
 // that has closed, or returns an error reply. spent is how much of its timeout the call has used.
-func (c *Client) adoptSession(call *command.Call, spent time.Duration) (errReply resp.Value) {
-	id := c.unsettledSession(*call)
-	if id == "" {
-		return errReply
-	}
+func (c *Client) adoptSession(call *command.Call, id string, spent time.Duration) (errReply resp.Value) {
 	c.inLoop.needsGoroutine = true
 	delete(c.sessions.settled, id)
 	owner, errReply := c.srv.cfg.AdoptSession(command.WithSpent(c.ctx, spent), c, id, call.User())
@@ -85,11 +81,12 @@ func (c *Client) adoptSession(call *command.Call, spent time.Duration) (errReply
 // prepareSession adopts the session of a call before it runs, or returns an error reply. A session that has ended is
 // no error here: the call itself reports that. spent counts against the call's timeout.
 func (c *Client) prepareSession(call *command.Call) (spent time.Duration, errReply resp.Value) {
-	if c.unsettledSession(*call) == "" {
+	id := c.unsettledSession(*call)
+	if id == "" {
 		return 0, errReply
 	}
 	began := time.Now()
-	if v := c.adoptSession(call, 0); !v.HasPrefix("NOSESSION") {
+	if v := c.adoptSession(call, id, 0); !v.HasPrefix("NOSESSION") {
 		errReply = v
 	}
 	return time.Since(began), errReply
@@ -124,10 +121,11 @@ func isDenial(reply resp.Value) bool {
 // connection that waits for a reply does not notice that its client has left. A change of permissions during the call
 // is no reason to repeat it, because the call has already run.
 func (c *Client) confirmGrant(call command.Call, reply resp.Value, spent time.Duration) resp.Value {
-	if id := c.unsettledSession(call); id == "" || reply.IsError() || c.sessions.independent(id) {
+	id := c.unsettledSession(call)
+	if id == "" || reply.IsError() || c.sessions.independent(id) {
 		return reply
 	}
-	errReply := c.adoptSession(&call, spent)
+	errReply := c.adoptSession(&call, id, spent)
 	// Even nil tells the client that its session has moved, unless none is left to move.
 	nothingAtRisk := reply.Kind == resp.NilArray && errReply.HasPrefix("NOSESSION")
 	if errReply.IsError() && !nothingAtRisk {
