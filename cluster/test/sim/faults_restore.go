@@ -96,12 +96,11 @@ func (m *restoreScenario) key(kind string, i int) string {
 	return fmt.Sprint(m.prefix, "key:", kind, i)
 }
 
-// send sends commands to a random node. It returns an error if any reply is an error, except for WRONGTYPE, which
-// shows the damage to a key.
-func (m *restoreScenario) send(commands [][]string) ([]resp.Value, error) {
+// send sends commands to a random node. It returns an error if any reply is an error without an allowed prefix.
+func (m *restoreScenario) send(commands [][]string, allowed ...string) ([]resp.Value, error) {
 	replies, err := m.r.replies(m.r.anyNode(m.rng), commands)
 	for _, v := range replies {
-		if v.IsError() && !v.HasPrefix("WRONGTYPE") {
+		if v.IsError() && !slices.ContainsFunc(allowed, v.HasPrefix) {
 			err = errors.Join(err, errors.New(v.Str))
 		}
 	}
@@ -118,7 +117,7 @@ func (m *restoreScenario) content() (string, error) {
 			[]string{"HGETALL", m.key("hash", i)})
 	}
 	metadata := m.r.monitor.repairs.state()
-	replies, err := m.send(reads)
+	replies, err := m.send(reads, "WRONGTYPE") // damage may have changed the type of a key
 	if err != nil {
 		return "", err
 	}
