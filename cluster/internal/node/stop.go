@@ -8,13 +8,31 @@ import (
 	"phonond/cluster/internal/placement"
 )
 
-// leaveTimeout bounds the gossip broadcast that announces a shutdown.
-const leaveTimeout = time.Second
+const (
+	// leaveTimeout bounds the gossip broadcast that announces a shutdown.
+	leaveTimeout = time.Second
+	// closeReserve is the end of the shutdown deadline, in which nothing waits for other nodes. A leader with entries in
+	// flight needs it to step down, and then to close its storage.
+	closeReserve = time.Second
+	// reportReserve precedes closeReserve. It is kept from client commands, for the node's last RPCs.
+	reportReserve = 500 * time.Millisecond
+)
+
+// withReserve returns a context that ends earlier than ctx: by reserve, but by at most a quarter of the time left.
+func withReserve(ctx context.Context, reserve time.Duration) (context.Context, context.CancelFunc) {
+	deadline, ok := ctx.Deadline()
+	if !ok {
+		return context.WithCancel(ctx)
+	}
+	return context.WithDeadline(ctx, deadline.Add(-min(reserve, time.Until(deadline)/4)))
+}
 
 // Stop shuts the node down gracefully: it transfers leadership of its groups, finishes the commands in
 // progress, and closes everything. It returns no later than when ctx is done. The node remains a member of the
 // cluster.
 func (n *Node) Stop(ctx context.Context) {
+	ctx, cancel := withReserve(ctx, closeReserve)
+	defer cancel()
 	if !n.groups.Running() { // no leadership to transfer
 		n.stop(ctx)
 		return
@@ -70,13 +88,6 @@ func (n *Node) stop(ctx context.Context) {
 	n.starting.Wait()
 
 	n.stopClients(ctx)
-	if r := n.late.router.Get(); r != nil {
-		n.broker.Withdraw(ctx)
-		n.membership.ReportFinalPosition(ctx)
-		r.AbortDetached()
-		n.peers.Close()
-		r.Sessions.Close()
-	}
 	n.drain(ctx)
 
 	n.ports.close()
@@ -88,9 +99,6 @@ func (n *Node) stop(ctx context.Context) {
 	n.dir.lock.Close()
 }
 
-// closeReserve is the part of the shutdown deadline reserved for the steps after client commands have finished.
-const closeReserve = time.Second
-
 // stopClients ends all client commands, including blocked ones. It waits for their outcome, so that no element
 // is popped for a client that has been disconnected.
 func (n *Node) stopClients(ctx context.Context) {
@@ -99,19 +107,33 @@ func (n *Node) stopClients(ctx context.Context) {
 		return
 	}
 	n.sentinel.Close() // first, so that the clients ask another node for the master
-	if deadline, ok := ctx.Deadline(); ok {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithDeadline(ctx, deadline.Add(-closeReserve))
-		defer cancel()
-	}
+	ctx, cancel := withReserve(ctx, reportReserve)
+	defer cancel()
 	if r := n.late.router.Get(); r != nil {
 		defer context.AfterFunc(ctx, r.AbortDetached)()
 	}
 	server.Shutdown(ctx)
 }
 
-// drain waits until no entry is in flight. An entry that cannot reach a quorum (for example on full disks)
-// fails only when its leader steps down. So once ctx is done, drain closes the peer connections to force that.
+// stopRPCs sends the node's last reports, and closes the RPC connections.
+func (n *Node) stopRPCs(ctx context.Context) {
+	r := n.late.router.Get()
+	if r == nil {
+		return
+	}
+	var reports sync.WaitGroup // in parallel, because one silent node can hold either until ctx is done
+	reports.Go(func() { n.broker.Withdraw(ctx) })
+	reports.Go(func() { n.membership.ReportFinalPosition(ctx) })
+	reports.Wait()
+
+	r.AbortDetached()
+	n.peers.Close()
+	r.Sessions.Close()
+}
+
+// drain waits until no RPC or entry is in flight. A TLS close can block on a hung peer, and an entry that cannot reach
+// a quorum (for example on full disks) fails only when its leader steps down. So once ctx is done, drain closes the
+// peer sockets, which ends both.
 func (n *Node) drain(ctx context.Context) {
 	closed := make(chan struct{})
 	inTime := context.AfterFunc(ctx, func() {
@@ -120,6 +142,7 @@ func (n *Node) drain(ctx context.Context) {
 			mux.Close()
 		}
 	})
+	n.stopRPCs(ctx)
 	var drains sync.WaitGroup
 	for _, g := range n.replicas.Groups() {
 		drains.Go(g.Drain)

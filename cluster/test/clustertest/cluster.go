@@ -417,9 +417,12 @@ func (c *Cluster) Crash(name string) {
 	n.gossip.Shutdown()
 }
 
+// StopTimeout is the time that phonond gives a node to stop after SIGTERM.
+const StopTimeout = 9 * time.Second
+
 // Stop stops a node as SIGTERM does.
 func (c *Cluster) Stop(name string) {
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), StopTimeout)
 	defer cancel()
 	n := c.nodes[name]
 	n.running.Swap(nil).Stop(ctx)

@@ -14,6 +14,7 @@ import (
 	"phonond/cluster/internal/group/storage"
 	"phonond/cluster/internal/placement"
 	"phonond/cluster/status"
+	"phonond/cluster/test/clustertest"
 	"phonond/cluster/test/simdisk"
 	"phonond/redisproto/resp"
 	"phonond/scripts/harness/virtualtime"
@@ -278,7 +279,7 @@ func TestShutdownDoesNotHangWhenPeerDisksAreFull(t *testing.T) {
 		}
 		began := time.Now()
 		c.Stop(leader)
-		if took := time.Since(began); took > 12*time.Second {
+		if took := time.Since(began); took >= clustertest.StopTimeout {
 			t.Errorf("Stop took too long: %v", took)
 		}
 		writing.Wait()
@@ -301,7 +302,7 @@ func TestShutdownDoesNotHangWhenLeaderIsUnreachable(t *testing.T) {
 		c.PartitionFromPeers(name)
 		began := time.Now()
 		c.Stop(name)
-		if took := time.Since(began); took > 9500*time.Millisecond {
+		if took := time.Since(began); took >= clustertest.StopTimeout {
 			t.Errorf("Stop took too long: %v", took)
 		}
 		waiting.Wait()
