@@ -11,11 +11,10 @@ import (
 const (
 	// leaveTimeout bounds the gossip broadcast that announces a shutdown.
 	leaveTimeout = time.Second
-	// closeReserve is the end of the shutdown deadline, in which nothing waits for other nodes. A leader with entries in
-	// flight needs it to step down, and then to close its storage.
-	closeReserve = time.Second
-	// reportReserve precedes closeReserve. It is kept from client commands, for the node's last RPCs.
+	// reportReserve is the part of the shutdown deadline reserved for the node's last RPCs.
 	reportReserve = 500 * time.Millisecond
+	// closeReserve is the part reserved for closing the storage.
+	closeReserve = 500 * time.Millisecond
 )
 
 // withReserve returns a context that ends earlier than ctx: by reserve, but by at most a quarter of the time left.
@@ -31,12 +30,19 @@ func withReserve(ctx context.Context, reserve time.Duration) (context.Context, c
 // progress, and closes everything. It returns no later than when ctx is done. The node remains a member of the
 // cluster.
 func (n *Node) Stop(ctx context.Context) {
-	ctx, cancel := withReserve(ctx, closeReserve)
+	// After the last wait for other nodes, a leader may need one lease timeout to step down: see [Node.drain].
+	ctx, cancel := withReserve(ctx, n.replicas.Timing("").Lease+closeReserve)
 	defer cancel()
-	if !n.groups.Running() { // no leadership to transfer
-		n.stop(ctx)
-		return
+	if n.groups.Running() {
+		n.handOver(ctx)
 	}
+	n.stop(ctx)
+}
+
+// handOver announces the shutdown, and gives up the node's read leases and leaderships.
+func (n *Node) handOver(ctx context.Context) {
+	ctx, cancel := withReserve(ctx, reportReserve)
+	defer cancel()
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		if err := n.late.gossip.Get().Leave(leaveTimeout); err != nil {
@@ -51,7 +57,6 @@ func (n *Node) Stop(ctx context.Context) {
 		n.transferLeaderships(ctx) // the node may have been elected again meanwhile
 	}
 	wg.Wait()
-	n.stop(ctx)
 }
 
 // transferLeaderships tries to give up the leadership of every group, and reports whether it led a region group.

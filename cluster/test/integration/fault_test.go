@@ -256,8 +256,15 @@ func TestMultiKeyCommandsSpanGroups(t *testing.T) {
 // flight that no quorum can append.
 func TestShutdownDoesNotHangWhenPeerDisksAreFull(t *testing.T) {
 	t.Parallel()
+	for _, election := range []time.Duration{time.Second, 3 * time.Second} {
+		t.Run(election.String(), func(t *testing.T) { stopLeaderOfFullDisks(t, election) })
+	}
+}
+
+func stopLeaderOfFullDisks(t *testing.T, election time.Duration) {
 	virtualtime.Test(t, func(t *testing.T) {
 		c := New(t, Region{"east", 3})
+		c.Configure = func(conf *config.Config) { conf.Raft.ElectionTimeout = election }
 		var withSpace atomic.Pointer[string] // the only node with free disk space; nil if all have some
 		c.Space = func(node string) (free, total uint64, err error) {
 			if only := withSpace.Load(); only != nil && *only != node {
