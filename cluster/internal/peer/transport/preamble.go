@@ -143,8 +143,11 @@ func readPreamble(r io.Reader) (Preamble, error) {
 		if _, err := io.ReadFull(r, name[:1]); err != nil {
 			return p, err
 		}
-		n := int(name[0])
-		if n > maxReplica {
+		n, limit := int(name[0]), pki.MaxName
+		if s == &p.To {
+			limit = maxReplica
+		}
+		if n > limit {
 			return p, fmt.Errorf("%w: name of %d bytes is too long", errPreamble, n)
 		}
 		if _, err := io.ReadFull(r, name[1:1+n]); err != nil {

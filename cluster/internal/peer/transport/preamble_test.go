@@ -4,15 +4,22 @@ import (
 	"bytes"
 	"errors"
 	"io"
+	"math"
 	"strings"
 	"testing"
 
 	"phonond/cluster/identity"
+	"phonond/cluster/internal/placement"
 	"phonond/cluster/shared/pki"
 )
 
 var samplePreamble = Preamble{Service: Raft, Cluster: identity.ClusterID{1, 2, 3}, Epoch: 1<<48 + 5,
 	Group: "us-east-1", From: "node-1", Region: "us-east-1", To: "node-2"}
+
+func longestPreamble() Preamble {
+	name := strings.Repeat("x", pki.MaxName)
+	return Preamble{Service: Raft, Group: name, From: name, Region: name, To: placement.ReplicaName(name, math.MaxUint64)}
+}
 
 func TestPreambleWireFormat(t *testing.T) {
 	const want = "PHND\x01\x01" + "\x01\x02\x03\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00" +
@@ -30,6 +37,13 @@ func TestPreambleWireFormat(t *testing.T) {
 		if _, err := readPreamble(bytes.NewReader(b[:n])); !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) {
 			t.Fatalf("preamble truncated to %d bytes: error = %v, want EOF", n, err)
 		}
+	}
+}
+
+func TestReadPreambleAcceptsLongestNames(t *testing.T) {
+	want := longestPreamble()
+	if got, err := readPreamble(bytes.NewReader(want.append(nil))); got != want || err != nil {
+		t.Fatalf("readPreamble = %+v, %v; want %+v", got, err, want)
 	}
 }
 
@@ -77,15 +91,21 @@ func TestHandshakeRejectionRoundTrips(t *testing.T) {
 }
 
 func FuzzReadPreamble(f *testing.F) {
+	longest := longestPreamble()
+	limit := len(longest.append(nil))
+	tooLong := longest
+	tooLong.Region += "x"
 	f.Add(samplePreamble.append(nil))
+	f.Add(longest.append(nil))
+	f.Add(tooLong.append(nil))
 	f.Add([]byte("GET / HTTP/1.1\r\n"))
 	f.Add([]byte("PHND\x01\x03" + strings.Repeat("\x00", 24) + "\x00\x01a\x01b\x00"))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		r := bytes.NewReader(b)
 		p, err := readPreamble(r)
 		used := b[:len(b)-r.Len()]
-		if len(used) > preambleHead+4*(1+pki.MaxName) {
-			t.Fatalf("read %d bytes", len(used))
+		if len(used) > limit {
+			t.Fatalf("read %d bytes, want at most %d", len(used), limit)
 		}
 		if err == nil && !bytes.Equal(p.append(nil), used) {
 			t.Fatalf("%q was read as %+v", used, p)
