@@ -151,6 +151,7 @@ func FuzzDecodeHeartbeat(f *testing.F) {
 		Space: status.Space{Level: status.SpaceLow, Free: 1 << 30, Room: 7},
 	}))
 	f.Add([]byte{0x80, 0x80})
+	f.Add(binary.AppendUvarint(appendHeartbeat(nil, groupapi.HeartbeatResponse{}), 1<<63)) // a lease grant that overflows
 	f.Fuzz(func(t *testing.T, b []byte) {
 		p, err := decodeHeartbeat(b)
 		if err != nil {

@@ -109,7 +109,7 @@ func decodeHeartbeat(b []byte) (p groupapi.HeartbeatResponse, err error) {
 	if d.Err != nil || p.Space.Level > status.SpaceFull {
 		return groupapi.HeartbeatResponse{}, errFrame
 	}
-	p.LeaseGrant = time.Duration(d.Uvarint()) // optional, like the slow-disk flag after it
+	p.LeaseGrant = max(0, time.Duration(d.Uvarint())) // optional, like the slow-disk flag after it
 	p.Space.Slow = len(d.Rest) > 0
 	return p, nil
 }
