@@ -54,15 +54,17 @@ func (v Value) AppendBinaryParts(b []byte, sink Sink) []byte {
 // [ErrBadValue] for anything that AppendBinary did not write. The memory that it allocates is
 // in proportion to the length of the input.
 func DecodeBinary(b []byte) (Value, []byte, error) {
-	return decode(b, MaxDepth, func(b []byte) string { return string(b) })
+	return decode(b, MaxDepth, 0, func(b []byte) string { return string(b) })
 }
 
 // DecodeShared is like DecodeBinary, but strings alias b, which must not be modified afterwards.
 func DecodeShared(b []byte) (Value, []byte, error) {
-	return decode(b, MaxDepth, func(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) })
+	return decode(b, MaxDepth, 0, func(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) })
 }
 
-func decode(b []byte, depth int, text func([]byte) string) (Value, []byte, error) {
+// decode reads one value. pending is the number of elements that the enclosing values expect after it. Each takes at
+// least a byte, so all levels together cannot allocate more elements than the input has bytes.
+func decode(b []byte, depth, pending int, text func([]byte) string) (Value, []byte, error) {
 	if len(b) == 0 || depth == 0 {
 		return Value{}, nil, ErrBadValue
 	}
@@ -89,7 +91,7 @@ func decode(b []byte, depth int, text func([]byte) string) (Value, []byte, error
 	case Array, Map, Set, Push, Tuples, Entries:
 		paired := v.Kind == Map || v.Kind == Tuples || v.Kind == Entries
 		n, used := binary.Uvarint(b)
-		if !shortest(b, used) || n > uint64(len(b)-used) || paired && n%2 != 0 {
+		if !shortest(b, used) || n > uint64(max(0, len(b)-used-pending)) || paired && n%2 != 0 {
 			return Value{}, nil, ErrBadValue
 		}
 		b = b[used:]
@@ -97,8 +99,10 @@ func decode(b []byte, depth int, text func([]byte) string) (Value, []byte, error
 			v.Elems = make([]Value, 0, min(n, maxPrealloc))
 		}
 		whole := len(b)
+		pending += int(n)
 		for range n {
-			e, rest, err := decode(b, depth-1, text)
+			pending--
+			e, rest, err := decode(b, depth-1, pending, text)
 			if err != nil {
 				return Value{}, nil, err
 			}

@@ -2,8 +2,10 @@ package resp
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"reflect"
+	"runtime"
 	"testing"
 )
 
@@ -59,6 +61,19 @@ func TestDecodeBinaryLimitsNesting(t *testing.T) {
 	v = Value{Kind: Array, Elems: []Value{v}}
 	if _, _, err := DecodeBinary(v.AppendBinary(nil)); err != ErrBadValue {
 		t.Errorf("decode beyond MaxDepth: %v, want ErrBadValue", err)
+	}
+}
+
+func TestDecodeBinaryBoundsAllocationOfNestedArrays(t *testing.T) {
+	// The input has enough elements for one of the arrays.
+	header := binary.AppendUvarint([]byte{byte(Array)}, maxPrealloc)
+	b := append(bytes.Repeat(header, 1000), bytes.Repeat([]byte{byte(Nil)}, maxPrealloc)...)
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	_, _, err := DecodeBinary(b)
+	runtime.ReadMemStats(&after)
+	if used, limit := after.TotalAlloc-before.TotalAlloc, 200*uint64(len(b)); !errors.Is(err, ErrBadValue) || used > limit {
+		t.Errorf("DecodeBinary = %v and allocated %d bytes, want ErrBadValue and at most %d", err, used, limit)
 	}
 }
 
