@@ -143,6 +143,8 @@ func FuzzRestoreDump(f *testing.F) {
 	filledStream(r, "long", rand.New(rand.NewPCG(1, 1)))
 	dump := r.do("DUMP", "long").Str
 	f.Add([]byte(dump[:len(dump)-rdb.TrailerLen]))
+	// A list of 131,998 elements, which LZF compresses to 3 KB.
+	f.Add([]byte("\x12\x01\x02\xc3\x4b\xbd\x80\x00\x04\x07\x43\x00\x01" + strings.Repeat("\xe0\xff\x00", 1000) + "\x01\x01\xff"))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		tryDump(t, b)
 		tryDump(t, sealed(b))
@@ -154,7 +156,13 @@ func tryDump(t *testing.T, b []byte) {
 	h := newMachine(testConfig()).hasher()
 	var e object.Value
 	var err error
-	boundedAlloc(t, len(b), func() { e, err = object.ParseDump(b, h) })
+	// The budget applies to the decompressed size.
+	const lzfMarker, lzfMaxRatio = 0xc3, 88
+	size := len(b)
+	if bytes.IndexByte(b, lzfMarker) >= 0 {
+		size *= lzfMaxRatio
+	}
+	boundedAlloc(t, size, func() { e, err = object.ParseDump(b, h) })
 	if err != nil {
 		return
 	}
