@@ -260,7 +260,7 @@ func (t *txn) endGrant(key []byte, l lock, h *holder.Holder, clean bool) {
 
 func encodeLock(e *codec.Encoder, l *lock) {
 	e.Byte(byte(l.mode))
-	e.Byte(byte(resp.Flag(l.permanent).Int))
+	e.Bool(l.permanent)
 	e.Varint(l.limit)
 	e.Varint(l.delay)
 	e.Varint(l.delayEnd)
@@ -282,7 +282,7 @@ func encodeLock(e *codec.Encoder, l *lock) {
 func decodeLock(d *codec.Decoder) *lock {
 	l := &lock{
 		mode:      mode(d.Byte()),
-		permanent: d.Byte() == 1,
+		permanent: d.Bool(),
 		limit:     d.Varint(),
 		delay:     d.Varint(),
 		delayEnd:  d.Varint(),

@@ -195,7 +195,7 @@ func encodeReceipt(e *codec.Encoder, r *receipt, now int64) {
 	e.Text(r.owner)
 	e.Varint(now - r.at)
 	e.Uvarint(uint64(r.count))
-	e.Byte(byte(resp.Flag(r.last).Int))
+	e.Bool(r.last)
 	e.Varint(r.modifications)
 	e.Uvarint(r.generation)
 	e.Spill()
@@ -208,7 +208,7 @@ func decodeReceipt(d *codec.Decoder, now int64) *receipt {
 		owner:         d.Text(),
 		at:            now - d.Varint(),
 		count:         int(d.Uvarint()),
-		last:          d.Byte() == 1,
+		last:          d.Bool(),
 		modifications: d.Varint(),
 		generation:    d.Uvarint(),
 	}

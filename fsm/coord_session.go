@@ -209,7 +209,7 @@ func encodeSession(e *codec.Encoder, s *sessionState, version byte) {
 	for _, p := range s.subSessions {
 		e.Text(p.group)
 		e.Varint(p.since)
-		e.Byte(byte(resp.Flag(p.opened).Int))
+		e.Bool(p.opened)
 	}
 	if !legacyOmits(version, snapshotOwners) {
 		e.Text(s.user)
@@ -230,7 +230,7 @@ func decodeSession(d *codec.Decoder, version byte) sessionState {
 		incarnation: d.Varint(),
 	}
 	for range d.Repeat {
-		s.subSessions = append(s.subSessions, subSession{group: d.Text(), since: d.Varint(), opened: d.Byte() == 1})
+		s.subSessions = append(s.subSessions, subSession{group: d.Text(), since: d.Varint(), opened: d.Bool()})
 	}
 	if !legacyOmits(version, snapshotOwners) {
 		s.user = d.Text()

@@ -358,7 +358,7 @@ func decodeMigration(d *codec.Decoder, m *machine) *migration {
 func encodeAttempts(e *codec.Encoder, s *migration) {
 	e.Uvarint(uint64(s.released))
 	e.Uvarint(s.recovery)
-	e.Byte(byte(resp.Flag(s.unconfirmed).Int))
+	e.Bool(s.unconfirmed)
 	e.Uvarint(uint64(len(s.attempts)))
 	for _, a := range s.attempts {
 		e.Text(a.from)
@@ -371,7 +371,7 @@ func encodeAttempts(e *codec.Encoder, s *migration) {
 func decodeAttempts(d *codec.Decoder, s *migration) {
 	s.released = int(d.Uvarint())
 	s.recovery = d.Uvarint()
-	s.unconfirmed = d.Byte() == 1
+	s.unconfirmed = d.Bool()
 	for range d.Repeat {
 		s.attempts = append(s.attempts, admitted{
 			from:     d.Text(),
@@ -423,7 +423,10 @@ func decodeRecord(d *codec.Decoder, m *machine) *dict.Item[record] {
 	k := object.Kind(b &^ (lockBit | plainLockBit))
 	key := d.Text()
 	has := extras{expiry: expiry.Time(d.Varint())}
-	e := record{revision: revision(0).at(d.Uvarint()), token: d.Uvarint()}
+	e := record{revision: revision(d.Uvarint()), token: d.Uvarint()}
+	if e.revision&revisionForm != 0 {
+		d.Failf("version of key %q is out of range", key)
+	}
 	if b&lockBit != 0 {
 		has.lock = decodeLock(d)
 	}

@@ -29,6 +29,9 @@ func FuzzRestore(f *testing.F) {
 		f.Add(b[:len(b)-8])
 	}
 	f.Add([]byte("PHSN\x01\x02eu"))
+	// A session whose sub-session has 2 for a boolean. The sections after the sessions are empty.
+	empty, after := snapshotBytes(f, newMachine(testConfig())), make([]byte, 2+command.Databases)
+	f.Add(slices.Concat(empty[:len(empty)-8-len(after)-1], []byte("\x01\x01s\x02"), make([]byte, 8), []byte("\x01\x01g\x00\x02"), after))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		tryRestore(t, b)
 		tryRestore(t, binary.BigEndian.AppendUint64(bytes.Clone(b), xxhash.Sum64(b)))
@@ -183,6 +186,16 @@ func TestRestoreRejectsNonCanonicalSnapshots(t *testing.T) {
 		elements := several(len(list), func(e *codec.Encoder, i int) { e.Text(list[i]); e.Raw(string(rest)) })
 		return slices.Concat([]byte{1}, key("k", kind), elements)
 	}
+	versioned := func(version uint64) []byte {
+		return several(1, func(e *codec.Encoder, _ int) {
+			e.Byte(byte(object.KindString))
+			e.Text("k")
+			e.Varint(0) // expiry
+			e.Uvarint(version)
+			e.Uvarint(0) // token
+			e.Text("v")
+		})
+	}
 	score := make([]byte, 8)
 	none := []byte{0}
 	empty := snapshotBytes(t, newMachine(testConfig()))
@@ -214,6 +227,8 @@ func TestRestoreRejectsNonCanonicalSnapshots(t *testing.T) {
 		{what: "keys", database: keys(in), ok: true},
 		{what: "keys out of order", database: keys(out)},
 		{what: "a key twice", database: keys(twice)},
+		{what: "the highest version", database: versioned(1<<62 - 1), ok: true},
+		{what: "a version that overflows", database: versioned(1 << 62)},
 		{what: "members", database: value(object.KindSet, in), ok: true},
 		{what: "members out of order", database: value(object.KindSet, out)},
 		{what: "a member twice", database: value(object.KindSet, twice)},

@@ -111,13 +111,11 @@ func decodeEverywhere(d *codec.Decoder) (list []everywherePrefix) {
 	return list
 }
 
-func encodeGuarded(e *codec.Encoder, m *machine) { e.Byte(byte(resp.Flag(m.everywhere.guarded).Int)) }
+func encodeGuarded(e *codec.Encoder, m *machine) { e.Bool(m.everywhere.guarded) }
 
 func decodeGuarded(d *codec.Decoder, m *machine) {
-	flag := d.Byte()
-	valid := flag == 0 || (flag == 1 && len(m.everywhere.prefixes) > 0)
-	if d.Err == nil && !valid {
-		d.Failf("invalid guard flag %d with %d read-everywhere prefixes", flag, len(m.everywhere.prefixes))
+	m.everywhere.guarded = d.Bool()
+	if m.everywhere.guarded && len(m.everywhere.prefixes) == 0 {
+		d.Failf("guard flag without a read-everywhere prefix")
 	}
-	m.everywhere.guarded = flag == 1
 }

@@ -331,7 +331,7 @@ func appendWatch(b []byte, name string, r registration) []byte {
 }
 
 func decodeWatch(d *codec.Decoder) (name string, r registration) {
-	name, r = d.Text(), registration{missing: d.Byte() == 1, stamp: d.Uvarint()}
+	name, r = d.Text(), registration{missing: d.Bool(), stamp: d.Uvarint()}
 	if d.Err == nil && (name == "" || name[0] >= command.Databases) {
 		d.Failf("invalid watched key %q", name)
 	}

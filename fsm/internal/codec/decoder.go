@@ -91,6 +91,15 @@ func (d *Decoder) Byte() byte {
 	return 0
 }
 
+// Bool reads a byte that must be 0 or 1.
+func (d *Decoder) Bool() bool {
+	b := d.Byte()
+	if b > 1 {
+		d.Failf("invalid boolean %d", b)
+	}
+	return b == 1
+}
+
 func (d *Decoder) Uint64() uint64 {
 	if b := d.take(8); b != nil {
 		return binary.BigEndian.Uint64(b)

@@ -61,6 +61,15 @@ func (e *Encoder) Uint64(n uint64)  { e.buf = binary.BigEndian.AppendUint64(e.bu
 func (e *Encoder) Uvarint(n uint64) { e.buf = binary.AppendUvarint(e.buf, n) }
 func (e *Encoder) Varint(n int64)   { e.buf = binary.AppendVarint(e.buf, n) }
 
+// Bool writes the byte 0 or 1.
+func (e *Encoder) Bool(b bool) {
+	if b {
+		e.Byte(1)
+	} else {
+		e.Byte(0)
+	}
+}
+
 // Raw writes bytes without a length prefix.
 func (e *Encoder) Raw(s string) {
 	for len(s) > BufferSize {
