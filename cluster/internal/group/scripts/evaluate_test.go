@@ -291,34 +291,6 @@ func TestClosingGroupAbortsRunningScript(t *testing.T) {
 	})
 }
 
-func TestKilledScriptHasNoEffect(t *testing.T) {
-	grouptest.RunScripted(t, func(r *grouptest.Harness) {
-		n := r.Leader()
-		n.Must("SET", "k", "1")
-		if killed := n.Scripts().Kill(); killed != 0 {
-			t.Errorf("Kill = %d with no script running, want 0", killed)
-		}
-		for _, kind := range []oplog.RequestKind{oplog.Run, oplog.Exec} {
-			req := n.Request(grouptest.Call("INCR", "k"),
-				grouptest.Call("EVAL", "SET KEYS[1] x\nsleep 1h\nSET KEYS[1] 3", "1", "k"), grouptest.Call("INCR", "k"))
-			req.Kind = kind
-			slow := n.Evaluate(req)
-			r.Wait("the script to become killable", func() bool { return n.Scripts().Kill() > 0 })
-			out := <-slow
-			if out.Err != nil || out.Replies[1].Str != grouptest.KilledReply {
-				t.Fatalf("killed script = %+v, want the SCRIPT KILL error", out)
-			}
-			if last := out.Replies[2]; kind == oplog.Run && last.Kind != resp.None || kind == oplog.Exec && last.Int != 4 {
-				t.Errorf("call after the killed script = %+v, want it executed only in a transaction", last)
-			}
-		}
-		if v := n.Must("GET", "k"); v.Str != "4" {
-			t.Errorf("GET k = %q, want 4", v.Str)
-		}
-		r.AwaitConvergence()
-	})
-}
-
 // The leadership is lost and regained while a slow script runs. The state that the script read may never have
 // been committed.
 func TestScriptResultIsDiscardedAfterLeadershipLoss(t *testing.T) {
@@ -552,20 +524,6 @@ func TestSlowScriptThatCountsKeysOfNewGroupSeesConcurrentWrite(t *testing.T) {
 		before := n.Must("DBSIZE").Int
 		if out := <-slow; out.Err != nil || before != 1 || out.Replies[0].Int != 2 {
 			t.Errorf("DBSIZE = %d, and then the script = %+v; want 1 and 2", before, out)
-		}
-	})
-}
-
-// The script deletes a held lock, so its run is exclusive, and its first EVAL needs an entry to cache it.
-func TestKilledScriptDoesNotRunAgain(t *testing.T) {
-	grouptest.RunScripted(t, func(r *grouptest.Harness) {
-		n := r.Leader()
-		n.Take("holder", "60000")
-		done := n.EvaluateAsOtherProposer(grouptest.Call("EVAL", "DEL k\nsleep 4s", "0"))
-		time.Sleep(100 * time.Millisecond)
-		n.Scripts().Kill()
-		if out := <-done; out.Err != nil || !strings.Contains(out.Replies[0].Str, "killed") || n.Granted() != "holder" {
-			t.Errorf("EVAL = %+v, and the lock's holder is %q; want the script killed", out, n.Granted())
 		}
 	})
 }

@@ -48,7 +48,7 @@ type Engine interface {
 	// are cached, so only the first call for a script is slow.
 	LockScript(sha, text string) string
 	// Run runs a script, invoking call for each of its commands. user is the ACL user, or "" for an
-	// unrestricted one. If ctx is cancelled, Run returns an error reply with the cause.
+	// unrestricted one. If ctx is cancelled, Run returns an error reply with the cause, unless the script ends first.
 	//
 	// complete is false if cancellation or a limit aborted the script. Its changes are then rolled back.
 	Run(

@@ -257,10 +257,14 @@ func (t *speculation) attempt(s *scriptCalls, run runFunc) resp.Value {
 	}
 
 	reply, complete := run(ctx, s)
-	switch {
-	case context.Cause(ctx) == errScriptMoving, context.Cause(ctx) == errScriptFenced:
-		reply = resp.Err(context.Cause(ctx).Error())
-	case !complete || ctx.Err() != nil:
+	switch cause := context.Cause(ctx); {
+	case cause == errScriptMoving, cause == errScriptFenced:
+		reply = resp.Err(cause.Error())
+	case !complete || cause != nil:
+		if complete {
+			// The cancellation came after the engine's last check. The script's own reply would acknowledge its writes.
+			reply = resp.Err("ERR " + cause.Error())
+		}
 		if t.aborted == nil {
 			t.aborted = map[int]resp.Value{}
 		}
