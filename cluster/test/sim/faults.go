@@ -187,16 +187,22 @@ func links(one, other []string) (list [][2]string) {
 
 // cut cuts links for d, and then heals them in order, with up to gap between two. Clients still reach all nodes.
 func (r *run) cut(rng *rand.Rand, links [][2]string, d, gap time.Duration) {
-	r.event("cut", links)
-	for _, l := range links {
-		r.cluster.Net.CutOneWay(l[0], l[1])
-	}
+	heals := r.cutLinks(links)
 	r.nemesis.pause(d)
 	r.event("heal", links)
-	for _, l := range links {
-		r.cluster.Net.HealOneWay(l[0], l[1])
+	for _, heal := range heals {
+		heal()
 		r.nemesis.pause(between(rng, 0, gap))
 	}
+}
+
+// cutLinks cuts links, and returns for each the function that ends its cut.
+func (r *run) cutLinks(links [][2]string) (heals []func()) {
+	r.event("cut", links)
+	for _, l := range links {
+		heals = append(heals, r.cluster.Net.CutOneWay(l[0], l[1]))
+	}
+	return heals
 }
 
 func shuffled[T any](rng *rand.Rand, list []T) []T {

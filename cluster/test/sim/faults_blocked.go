@@ -44,12 +44,11 @@ func loseBlockedReply(r *run, rng *rand.Rand) bool {
 	defer r.sendChecked(rng, victim, blockingMove(list, "0"))()
 	r.nemesis.pause(2 * step)
 
-	if !r.nemesis.active() { // undoing this fault could end a persistent one
+	if !r.nemesis.active() {
 		return false
 	}
 	r.event("lose a reply", victim)
-	r.cluster.Net.CutOneWay(leader, victim)
-	defer r.cluster.Net.HealOneWay(leader, victim)
+	defer r.cluster.Net.CutOneWay(leader, victim)()
 	defer r.sendChecked(rng, leader, []string{"RPUSH", list, "first", "second", "third"})()
 	r.nemesis.pause(step)
 	defer r.sendChecked(rng, victim, blockingMove(list, "60"))() // carries the acknowledgement

@@ -35,18 +35,24 @@ func (r *run) failLinks(rng *rand.Rand, one, other []string) (heal func()) {
 	}
 	how := shuffled(rng, []struct {
 		name string
-		fail func(from, to string)
+		fail func(from, to string) (undo func())
 	}{{"cut", net.Cut}, {"cut one way", net.CutOneWay}, {"refuse", net.Refuse}, {"drop large packets", net.DropLarge}})[0]
-	each := func(event string, do func(from, to string)) {
-		r.event(event, fmt.Sprint(one, " to ", other))
-		for _, a := range one {
-			for _, b := range other {
-				do(a, b)
-			}
+	on := fmt.Sprint(one, " to ", other)
+	r.event(how.name, on)
+	var heals []func()
+	for _, a := range one {
+		for _, b := range other {
+			heals = append(heals, how.fail(a, b))
 		}
 	}
-	each(how.name, how.fail)
-	return func() { each("heal", net.Heal) }
+	return func() { r.healLinks(on, heals) }
+}
+
+func (r *run) healLinks(on string, heals []func()) {
+	r.event("heal", on)
+	for _, heal := range heals {
+		heal()
+	}
 }
 
 // A firewallRule returns the dialler and the acceptor of the streams that a node's firewall drops.
@@ -81,16 +87,11 @@ func firewall(rule firewallRule) func(*run, *rand.Rand) bool {
 func (r *run) blockDials(node string, rule firewallRule) (heal func()) {
 	from, to := rule(node, "all")
 	r.event("block dials", from+" to "+to)
-	peers := r.others(node)
-	for _, peer := range peers {
-		r.cluster.Net.BlockDials(rule(node, peer))
+	var heals []func()
+	for _, peer := range r.others(node) {
+		heals = append(heals, r.cluster.Net.BlockDials(rule(node, peer)))
 	}
-	return func() {
-		r.event("heal", node)
-		for _, peer := range peers {
-			r.cluster.Net.HealOneWay(rule(node, peer))
-		}
-	}
+	return func() { r.healLinks(node, heals) }
 }
 
 // holdsMetadata reports whether a node has a replica of the current system group on its disk, and so is a member.

@@ -83,10 +83,7 @@ func (r *run) migrateWithoutNode(rng *rand.Rand) {
 	defer r.messages.Disrupt()()
 	stale := r.follower(rng) // a migration does not start while a group has no leader
 	cut := links([]string{stale}, r.others(stale))
-	r.event("cut", cut)
-	for _, l := range cut {
-		r.cluster.Net.CutOneWay(l[0], l[1])
-	}
+	heals := r.cutLinks(cut)
 	if r.runs(commandsWorkload) {
 		command := pick(rng, [][]string{{"FLUSHDB"}, {"SWAPDB", "1", "2"}, {"SWAPDB", "1", "2"}, {"KEYS", "*"}})
 		defer r.sendChecked(rng, stale, command)()
@@ -94,8 +91,8 @@ func (r *run) migrateWithoutNode(rng *rand.Rand) {
 	r.migrateUntilStep(rng, pick(rng, r.others(stale)), 8*time.Second)
 	r.nemesis.pause(between(rng, 0, time.Second))
 	r.event("heal", cut)
-	for _, l := range shuffled(rng, cut) {
-		r.cluster.Net.HealOneWay(l[0], l[1])
+	for _, heal := range shuffled(rng, heals) {
+		heal()
 		r.nemesis.pause(between(rng, 0, 200*time.Millisecond))
 	}
 }

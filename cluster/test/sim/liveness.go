@@ -55,8 +55,7 @@ func (r *run) checkLiveness(rng *rand.Rand, endFaults func()) {
 		default:
 			for i, l := range links([]string{name}, r.others(name)) {
 				if i%2 != kind-2 { // one direction, or both
-					r.cluster.Net.CutOneWay(l[0], l[1])
-					defer r.cluster.Net.HealOneWay(l[0], l[1])
+					defer r.cluster.Net.CutOneWay(l[0], l[1])()
 				}
 			}
 		}

@@ -14,6 +14,9 @@ import (
 
 // fault is a fault kind. inject starts the fault, waits, and ends it; it returns false if the fault was not
 // applicable. Each call gets its own random source.
+//
+// A fault can outlast its episode, and so overlap the check of liveness. Only an exclusive fault may therefore call the
+// network's Heal or HealAll, which end other faults too.
 type fault struct {
 	name   string
 	inject func(r *run, rng *rand.Rand) bool

@@ -49,7 +49,7 @@ func (c *conn) hold() {
 		c.largest = 0
 	}
 	c.badPath = c.badPath && n.multipath[c.link()] != nil
-	c.out.Hold(n.isCut(c.host, c.peer.host) || c.largest > 0 || c.badPath || n.blocked[c.dialled], c.delay())
+	c.out.Hold(n.isCut(c.host, c.peer.host) || c.largest > 0 || c.badPath || n.blocked.has(c.dialled), c.delay())
 }
 
 func (c *conn) Read(b []byte) (int, error) {

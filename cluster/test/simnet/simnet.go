@@ -22,12 +22,13 @@ type Network struct {
 	mu        sync.Mutex
 	hosts     map[string]*Host // by name; a crashed host stays in the map until it is started again
 	lastIP    netip.Addr
-	cut       map[link]bool          // the partitioned links, by the names of their two hosts
-	narrow    map[link]bool          // the links that drop large packets
-	refused   map[link]bool          // the links that a firewall rejects
-	blocked   map[link]bool          // the links on which a firewall drops the streams that the first host dials
+	cut       faultSet               // the partitioned links, by the names of their two hosts
+	narrow    faultSet               // the links that drop large packets
+	refused   faultSet               // the links that a firewall rejects
+	blocked   faultSet               // the links on which a firewall drops the streams that the first host dials
 	multipath map[link]*rand.Rand    // the links on which some streams hang, with the source that chooses them
 	delays    map[link]time.Duration // one-way delays, by the names of two hosts or regions
+	lastFault faultID
 	noise     Noise
 	conns     map[*conn]struct{} // one end of each connection, until both ends are closed
 	changed   chan struct{}      // closed and replaced when links or listeners change
@@ -41,10 +42,10 @@ func New() *Network {
 	return &Network{
 		hosts:     make(map[string]*Host),
 		lastIP:    netip.MustParseAddr("10.0.0.0"),
-		cut:       make(map[link]bool),
-		narrow:    make(map[link]bool),
-		refused:   make(map[link]bool),
-		blocked:   make(map[link]bool),
+		cut:       make(faultSet),
+		narrow:    make(faultSet),
+		refused:   make(faultSet),
+		blocked:   make(faultSet),
 		multipath: make(map[link]*rand.Rand),
 		delays:    make(map[link]time.Duration),
 		conns:     make(map[*conn]struct{}),
@@ -108,71 +109,6 @@ func (n *Network) Crash(name string) {
 		n.dropIfClosed(c)
 	}
 	n.change()
-}
-
-// Cut partitions a from b in both directions. Each is a host, or a region that stands for all its hosts.
-// Neither end is notified: stream data is held until Heal, packets are dropped, and dials block until their
-// context is done.
-func (n *Network) Cut(a, b string) {
-	n.setCut(true, a, b)
-	n.setCut(true, b, a)
-}
-
-// CutOneWay cuts only one direction. Dials block either way, because a handshake needs both.
-func (n *Network) CutOneWay(from, to string) { n.setCut(true, from, to) }
-
-// Isolate partitions a host, or the hosts of a region, from all others.
-func (n *Network) Isolate(name string) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	inside := n.members(name)
-	for _, in := range inside {
-		for _, out := range n.hosts {
-			if !slices.Contains(inside, out) {
-				n.cut[link{from: in.name, to: out.name}] = true
-				n.cut[link{from: out.name, to: in.name}] = true
-			}
-		}
-	}
-	n.holdCut()
-}
-
-// Heal restores both directions between a and b. Held data arrives after the link's latency.
-func (n *Network) Heal(a, b string) {
-	n.setCut(false, a, b)
-	n.setCut(false, b, a)
-}
-
-// HealOneWay restores only one direction.
-func (n *Network) HealOneWay(from, to string) { n.setCut(false, from, to) }
-
-// HealAll heals all links.
-func (n *Network) HealAll() {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	clear(n.cut)
-	clear(n.narrow)
-	clear(n.refused)
-	clear(n.blocked)
-	clear(n.multipath)
-	n.holdCut()
-}
-
-func (n *Network) setCut(cut bool, from, to string) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.forLinks(from, to, func(l link) {
-		if cut {
-			n.cut[l] = true
-			return
-		}
-		delete(n.cut, l)
-		delete(n.narrow, l)
-		delete(n.refused, l)
-		delete(n.blocked, l)
-		delete(n.multipath, l)
-	})
-	n.holdCut()
 }
 
 // Latency sets the round-trip time between two hosts or regions, split evenly between the directions. A value
@@ -274,9 +210,6 @@ func (n *Network) change() {
 	close(n.changed)
 	n.changed = make(chan struct{})
 }
-
-// isCut reports whether the direction from a to b is cut.
-func (n *Network) isCut(a, b *Host) bool { return n.cut[link{from: a.name, to: b.name}] }
 
 // delay returns the delay from a to b for one packet or write.
 func (n *Network) delay(a, b *Host) time.Duration {

@@ -107,6 +107,57 @@ func TestPartitionHoldsStreamDataUntilHealed(t *testing.T) {
 	})
 }
 
+func TestUndoEndsOnlyItsOwnFault(t *testing.T) {
+	faults := map[string]func(*Network, string, string) func(){
+		"Cut":        (*Network).Cut,
+		"CutOneWay":  (*Network).CutOneWay,
+		"Refuse":     (*Network).Refuse,
+		"DropLarge":  (*Network).DropLarge,
+		"BlockDials": (*Network).BlockDials,
+	}
+	for firstName, first := range faults {
+		for secondName, second := range faults {
+			t.Run(firstName+"/"+secondName, func(t *testing.T) {
+				virtualtime.Test(t, func(t *testing.T) {
+					p := newPair(t)
+					undoHealed := first(p.net, "us", "eu")
+					p.net.HealAll()
+					undoFirst, undoSecond := first(p.net, "us", "eu"), second(p.net, "us", "eu")
+					undoHealed()
+					undoFirst()
+					if p.transferLarge(t) == nil {
+						t.Fatal("the link works before its second fault has ended")
+					}
+					undoSecond()
+					if err := p.transferLarge(t); err != nil {
+						t.Fatalf("transfer after both faults have ended: %v", err)
+					}
+				})
+			})
+		}
+	}
+}
+
+// transferLarge sends more than the MTU from us-1 to eu-1, over a new connection.
+func (p *pair) transferLarge(t *testing.T) error {
+	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+	defer cancel()
+	dialer, err := p.us.Dial(ctx, "eu-1:7379")
+	if err != nil {
+		return err
+	}
+	defer dialer.Close()
+	server, err := p.ln.Accept()
+	if err != nil {
+		return err
+	}
+	defer server.Close()
+	send(t, dialer, strings.Repeat("x", mtu+1))
+	server.SetReadDeadline(time.Now().Add(time.Second))
+	_, err = io.ReadFull(server, make([]byte, mtu+1))
+	return err
+}
+
 func TestOneWayPartitionBlocksOneDirectionAndDials(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		p := newPair(t)
