@@ -30,8 +30,8 @@ import (
 const (
 	suiteTimeout = 90 * time.Second
 	checkTimeout = 30 * time.Second
-	// pythonTimeout is for the two hundred tests of the Python package, which take up to eight minutes beside the other suites.
-	pythonTimeout = 16 * time.Minute
+	// pythonTimeout is for the 500 tests of the Python package, which take up to 14 minutes beside the other suites.
+	pythonTimeout = 28 * time.Minute
 )
 
 // suites lists the suites in starting order.
