@@ -109,6 +109,7 @@ if [ "${1-}" = clients ]; then
 	need ruby-sidekiq sidekiq
 	module portalocker
 	need php-cli php
+	need prometheus-redis-exporter prometheus-redis-exporter
 	need haproxy haproxy
 	need gcc cc
 	if ! printf '#include <hiredis/hiredis.h>\nint main(void) { return 0; }' | cc -xc -fsyntax-only - 2>/dev/null; then

@@ -34,10 +34,6 @@ func sentinelAcrossRegions(ctx context.Context, r *report) error {
 			return err
 		}
 		r.ok("all libraries leave a former master in another region, and no acknowledged increment is lost")
-		if _, err := exec.LookPath(exporterProgram); err != nil {
-			fmt.Printf("SKIPPED %s: %s is not installed\n", r.client, exporterProgram)
-			return nil
-		}
 		if err := scrapeSentinel(ctx, t); err != nil {
 			return err
 		}
