@@ -209,6 +209,30 @@ func TestUnreachableLeaderIsNeitherAnElectionNorRecoverable(t *testing.T) {
 	}
 }
 
+// b-1 reaches a quorum directly, but the leader only through two other nodes, and a path has at most one relay.
+//
+//test:long
+func TestLeaderBeyondOneRelayIsReportedAsUnreachable(t *testing.T) {
+	t.Parallel()
+	withRegionGoal(t, 2, 2, 1, asConfigured, func(r faultCluster) {
+		r.Net.Cut("a-1", "b")
+		time.Sleep(reportDelay) // the leader needs these links relayed before it loses the next
+		r.Net.Cut("a-1", "c")
+		time.Sleep(reportDelay)
+		heal := r.Net.Cut("a-2", "b-1")
+		time.Sleep(reportDelay)
+		r.waitStatus("b-1", "the leader is out of reach", func(s admin.Status) bool {
+			return !s.Healthy && warns(s, `^group a cannot be reached: its leader a-1 is unreachable from node b-1`)
+		})
+		r.expectNoRecovery("b-1")
+		r.expectPage("b-1", "/metrics?", `\nphonond_serving 0\n`)
+		r.expectPage("b-2", "/metrics?", `\nphonond_serving 1\n`)
+		heal()
+		time.Sleep(servedWithin)
+		r.expectPage("b-1", "/metrics?", `\nphonond_serving 1\n`)
+	})
+}
+
 // Region a cannot exchange large packets with the others, which then serve without it.
 //
 //test:long
