@@ -310,16 +310,19 @@ func (m manyKeys) Call(args [][]byte) resp.Value {
 	return resp.Strs(names...)
 }
 
+// untimed has the default limits on steps and memory. The limit on time would test the machine, or the race detector.
+var untimed = Limits{Time: time.Hour}
+
 func TestDefaultScriptLimitsAllowDeletingManyKeys(t *testing.T) {
 	deleted := 0
 	script := `for _, k in ipairs(redis.call('keys', ARGV[1])) do redis.call('del', k) end`
-	if reply := runScript(New(Limits{}), manyKeys{deleted: &deleted}, script); reply.IsError() || deleted != 400_000 {
+	if reply := runScript(New(untimed), manyKeys{deleted: &deleted}, script); reply.IsError() || deleted != 400_000 {
 		t.Errorf("script deleted %d keys, want 400000: %s", deleted, reply.Str)
 	}
 }
 
 func TestDefaultScriptLimitsAllowEncodingLargeValues(t *testing.T) {
-	e := New(Limits{})
+	e := New(untimed)
 	for _, script := range []string{
 		`local t = {} for i = 1, 12 do t[i] = string.rep('x', 1e6) end return #cmsgpack.pack(t) > 12e6`,
 		`local t = {} for i = 1, 1e5 do t[i] = string.rep('x', 100) .. i end return #cmsgpack.pack(t) > 10e6`,
