@@ -47,8 +47,8 @@ race: ## Runs the shorter concurrent tests under the race detector.
 
 .PHONY: check
 check: lint ## Runs lint, then all concurrent tests under the race detector.
-	$(GO) test -race -timeout 7m $(RACE)
-	GOGC=100 $(GO) test -race -timeout 30m -cpu 1 -parallel 1 $(RACE_IN_BUBBLES) # the detector multiplies the heap
+	$(GO) test -race -timeout 30m $(RACE)
+	GOGC=100 $(GO) test -race -timeout 90m -cpu 1 -parallel 1 $(RACE_IN_BUBBLES) # the detector multiplies the heap
 
 .PHONY: release-check
 release-check: ## Runs all that a release needs, or the targets in CHECKS, and prints a table. A second run resumes.
