@@ -174,6 +174,14 @@ func (n *Node) Owner(key []byte) string {
 	return ""
 }
 
+// Generation returns a group's recovery generation according to this node, or 0 while the node is starting.
+func (n *Node) Generation(group string) uint64 {
+	if n.state.Load() == nil {
+		return 0
+	}
+	return n.state.Generation(group)
+}
+
 // Leads reports whether this node is the leader of a group and is serving its requests.
 func (n *Node) Leads(name string) bool { return n.groups.leads(name) }
 

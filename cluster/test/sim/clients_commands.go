@@ -36,6 +36,14 @@ func (r *run) newWitness() *witness.Witness {
 			}
 			return ""
 		},
+		LastRecovery: func(node string) (last uint64) {
+			if n := r.cluster.Node(node); n != nil {
+				for _, group := range r.groups()[1:] {
+					last = max(last, n.Generation(group))
+				}
+			}
+			return last
+		},
 	})
 }
 

@@ -40,7 +40,8 @@ type op struct {
 
 	watched               []string
 	watchSent, watchReply time.Duration
-	watchLost             bool // like lost, when WATCH was sent
+	watchLost             bool   // like lost, when WATCH was sent
+	watchRecovery         uint64 // the result of [Config.LastRecovery] then
 
 	sent       time.Duration
 	routes     []string   // for each key, the group to which the node would have sent it then
@@ -174,6 +175,7 @@ func (c *Client) Pipeline(commands [][]string) (sent [][]string, replies []resp.
 // Transaction watches keys, if there are any, calls between, and then sends commands in MULTI and EXEC.
 func (c *Client) Transaction(watched []string, between func(), commands [][]string) (replies []resp.Value, err error) {
 	watchSent, watchLost := c.Witness.Now(), c.Witness.Lost(c.Node)
+	watchRecovery := c.Witness.LastRecovery(c.Node)
 	if len(watched) > 0 {
 		if replies, err = c.Pipe([][]string{append([]string{"WATCH"}, watched...)}); err != nil || replies[0].IsError() {
 			return nil, err
@@ -190,6 +192,7 @@ func (c *Client) Transaction(watched []string, between func(), commands [][]stri
 	o.watchSent = watchSent
 	o.watchReply = watchReply
 	o.watchLost = watchLost
+	o.watchRecovery = watchRecovery
 	replies, err = c.Pipe(slices.Concat([][]string{{"MULTI"}}, commands, [][]string{{"EXEC"}}))
 	c.finish([]*op{o}, replies[min(len(replies), len(commands)+1):])
 	return o.reply.Elems, err

@@ -112,6 +112,11 @@ func (w *Witness) mayAbort(o *op) bool {
 	if trimmedTwice(recent, o.watchSent) {
 		return true
 	}
+	// A node learns of a recovery from the metadata, possibly before the group has a new state. It then forgets
+	// the progress of a migration, so it may route EXEC to another group than WATCH although the key has not moved.
+	if w.LastRecovery(o.client.Node) > o.watchRecovery {
+		return true
+	}
 	recovered := slices.ContainsFunc(recent, func(s *state) bool { return s.generation > 0 })
 	lost := o.lost || o.watchLost
 	for _, name := range o.watched {
