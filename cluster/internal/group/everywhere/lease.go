@@ -84,6 +84,10 @@ func (l *Lease) Allows(now time.Duration, f fsm.Footprint) bool {
 	if l.released || now >= l.until || f.Index < l.minIndex[fsm.AllKeys] {
 		return false
 	}
+	// A read that fails on its arguments looks up no key, but still relies on the group owning its keys.
+	if l.last.Open.Covers(fsm.AllKeys) {
+		return false
+	}
 	// Keys expire without an announcement. Estimate the cluster clock, erring on the late side, and leave any key
 	// that may have expired by then to the leader.
 	horizon := l.clock + (now - l.requestedAt + expiryMargin).Milliseconds()
@@ -91,7 +95,7 @@ func (l *Lease) Allows(now time.Duration, f fsm.Footprint) bool {
 		return false
 	}
 	for _, b := range f.Buckets {
-		if l.last.Open.Covers(b) || f.Index < l.minIndex[b] {
+		if l.last.Open.Has(b) || f.Index < l.minIndex[b] {
 			return false
 		}
 	}

@@ -122,6 +122,17 @@ func TestLocalReadsStayBlockedWhileWriteIsInFlight(t *testing.T) {
 	}
 }
 
+func TestIntentForAllKeysBlocksAReadThatLooksUpNoKey(t *testing.T) {
+	r := newHarness()
+	noKey := fsm.Footprint{Index: 10}
+	before := r.lease.Allows(r.now, noKey)
+	r.ledger.Open(fsm.Buckets{fsm.AllKeys}, func(*Intent, bool) {})
+	r.step(true)
+	if during := r.lease.Allows(r.now, noKey); !before || during {
+		t.Errorf("read allowed before the intent: %t, during it: %t; want true, false", before, during)
+	}
+}
+
 func TestLeadershipLossFailsWritesWaitingForLeaseholders(t *testing.T) {
 	r := newHarness()
 	var outcomes []bool
