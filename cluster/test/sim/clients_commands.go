@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"time"
 
@@ -36,15 +37,23 @@ func (r *run) newWitness() *witness.Witness {
 			}
 			return ""
 		},
-		LastRecovery: func(node string) (last uint64) {
-			if n := r.cluster.Node(node); n != nil {
-				for _, group := range r.groups()[1:] {
-					last = max(last, n.Generation(group))
-				}
-			}
-			return last
-		},
+		FollowRecoveries: r.followRecoveries,
 	})
+}
+
+// followRecoveries implements [witness.Config.FollowRecoveries]. The result stays valid if the node crashes.
+func (r *run) followRecoveries(node string) func() []string {
+	n := r.cluster.Node(node)
+	if n == nil {
+		return func() []string { return nil }
+	}
+	known := map[string]uint64{}
+	for _, group := range r.groups() {
+		known[group] = n.Generation(group)
+	}
+	return func() []string {
+		return slices.DeleteFunc(r.groups(), func(group string) bool { return n.Generation(group) == known[group] })
+	}
 }
 
 // newKey returns an unused key for [run.sendChecked], and the leader of its group. ok is false if there is no leader, or

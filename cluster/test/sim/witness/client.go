@@ -40,8 +40,9 @@ type op struct {
 
 	watched               []string
 	watchSent, watchReply time.Duration
-	watchLost             bool   // like lost, when WATCH was sent
-	watchRecovery         uint64 // the result of [Config.LastRecovery] then
+	watchLost             bool // like lost, when WATCH was sent
+
+	recoveries func() []string // see [Config.FollowRecoveries]; a transaction's begin with its WATCH
 
 	sent       time.Duration
 	routes     []string   // for each key, the group to which the node would have sent it then
@@ -94,7 +95,7 @@ func identity(group string, calls ...command.Call) (id string) {
 // the log. It returns nil if an unfinished operation has the same identity nevertheless.
 func (c *Client) begin(exec bool, commands ...[]string) *op {
 	w := c.Witness
-	o := &op{client: c, exec: exec, lost: w.Lost(c.Node)}
+	o := &op{client: c, exec: exec, lost: w.Lost(c.Node), recoveries: w.FollowRecoveries(c.Node)}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	o.sent = w.Now()
@@ -175,7 +176,7 @@ func (c *Client) Pipeline(commands [][]string) (sent [][]string, replies []resp.
 // Transaction watches keys, if there are any, calls between, and then sends commands in MULTI and EXEC.
 func (c *Client) Transaction(watched []string, between func(), commands [][]string) (replies []resp.Value, err error) {
 	watchSent, watchLost := c.Witness.Now(), c.Witness.Lost(c.Node)
-	watchRecovery := c.Witness.LastRecovery(c.Node)
+	recoveries := c.Witness.FollowRecoveries(c.Node)
 	if len(watched) > 0 {
 		if replies, err = c.Pipe([][]string{append([]string{"WATCH"}, watched...)}); err != nil || replies[0].IsError() {
 			return nil, err
@@ -192,7 +193,7 @@ func (c *Client) Transaction(watched []string, between func(), commands [][]stri
 	o.watchSent = watchSent
 	o.watchReply = watchReply
 	o.watchLost = watchLost
-	o.watchRecovery = watchRecovery
+	o.recoveries = recoveries
 	replies, err = c.Pipe(slices.Concat([][]string{{"MULTI"}}, commands, [][]string{{"EXEC"}}))
 	c.finish([]*op{o}, replies[min(len(replies), len(commands)+1):])
 	return o.reply.Elems, err

@@ -47,11 +47,17 @@ func (o *op) followedKey(at position) bool {
 	}
 	keys := o.keys()
 	for s := at.state; s != nil && (s.until == 0 || s.until >= o.sent); s = s.parent {
-		if slices.ContainsFunc(keys, func(key []byte) bool { return !s.Serves(key) }) {
+		if slices.ContainsFunc(keys, func(key []byte) bool { return !s.Serves(key) || o.forgotMove(s, key) }) {
 			return true
 		}
 	}
 	return false
+}
+
+// forgotMove reports whether the node of o may have gone back to routing a key to the group that it has left for s.
+// A node forgets the progress of a migration when it learns of a recovery.
+func (o *op) forgotMove(s *state, key []byte) bool {
+	return s.Receives(key) && len(o.recoveries()) > 0
 }
 
 func (w *Witness) routesOf(o *op) (groups []string) {

@@ -109,20 +109,19 @@ func trimmedTwice(states []*state, from time.Duration) bool {
 // concerns it. Below feature level 7, it is enough that the key was missing or has migrated.
 func (w *Witness) mayAbort(o *op) bool {
 	db, recent := o.client.DB, w.statesSince(o.watchSent)
-	if trimmedTwice(recent, o.watchSent) {
+	if len(o.watched) > 0 && trimmedTwice(recent, o.watchSent) {
 		return true
 	}
-	// A node learns of a recovery from the metadata, possibly before the group has a new state. It then forgets
-	// the progress of a migration, so it may route EXEC to another group than WATCH although the key has not moved.
-	if w.LastRecovery(o.client.Node) > o.watchRecovery {
-		return true
-	}
-	recovered := slices.ContainsFunc(recent, func(s *state) bool { return s.generation > 0 })
+	learned := o.recoveries() // possibly before these groups have a new state
+	recovered := len(learned) > 0 || slices.ContainsFunc(recent, func(s *state) bool { return s.generation > 0 })
 	lost := o.lost || o.watchLost
 	for _, name := range o.watched {
 		key := []byte(name)
 		owners := w.readable(&op{calls: fsm.Call("GET", name), lost: lost}, o.watchSent)
 		for _, s := range owners {
+			if slices.Contains(learned, s.shadow.name) || o.forgotMove(s, key) {
+				return true
+			}
 			missing := s.Version(db, key) == 0
 			metRecovery := s.generation > 0 && (lost || s.shadow.recovered >= o.watchSent)
 			if metRecovery || missing && w.HoldsUpgrade || missing != (owners[0].Version(db, key) == 0) {

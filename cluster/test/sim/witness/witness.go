@@ -59,8 +59,8 @@ type Config struct {
 	HoldsUpgrade, LacksMemory, LacksDisk bool
 	// Route returns the group that owns a key according to a node, or "" if the node is down.
 	Route func(node string, key []byte) string
-	// LastRecovery returns the number of the latest recovery of a data group that a node knows of, or 0.
-	LastRecovery func(node string) uint64
+	// FollowRecoveries returns a function that lists the groups of whose recovery a node has learned since this call.
+	FollowRecoveries func(node string) func() []string
 }
 
 // Witness observes all replicas of the data groups, and all clients. It is safe for concurrent use.
