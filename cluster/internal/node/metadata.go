@@ -182,14 +182,12 @@ func outdatesLocalReads(old, next *system.State) bool {
 
 // apply applies cluster metadata: key placement, node addresses, users, functions and shared settings.
 func (f *metadataFollower) apply(s *system.State) error {
-	previous := f.table.Load()
 	recovered := metadata.HasNewRecovery(f.state.Load(), s)
-	// The previous table remembers which slots a running migration has moved out of each group. A recovery may have
-	// lost those steps, so that the group serves the slots again. That progress must not be carried over.
+	nextTable := migration.RoutingTable
 	if recovered {
-		previous = nil
+		nextTable = migration.RoutingTableAfterRecovery
 	}
-	table, err := migration.RoutingTable(s, previous)
+	table, err := nextTable(s, f.table.Load())
 	if err != nil {
 		return err
 	}

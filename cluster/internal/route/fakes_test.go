@@ -1,6 +1,8 @@
 package route
 
 import (
+	"sync/atomic"
+
 	"phonond/cluster/internal/group"
 	"phonond/cluster/internal/peer/rpc"
 	"phonond/redisproto/resp"
@@ -19,6 +21,11 @@ type fakeMetadata struct {
 	leaderCandidates func(group string) []string
 	voters           func(group string) []string
 	supports         func(level int) bool
+	begun, finished  atomic.Uint64 // migrations
+}
+
+func (f *fakeMetadata) Migrations() (begun, finished uint64) {
+	return f.begun.Load(), f.finished.Load()
 }
 
 func (f *fakeMetadata) Generation(group string) uint64 { return f.generation(group) }

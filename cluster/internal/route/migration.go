@@ -2,10 +2,12 @@ package route
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"sync/atomic"
 	"time"
 
+	"phonond/cluster/internal/group/groupapi"
 	"phonond/cluster/internal/tasks"
 	"phonond/fsm"
 	"phonond/redisproto/command"
@@ -104,6 +106,13 @@ func (p *Progress) Hold() (release func()) {
 	return func() { p.holds.Add(-1) }
 }
 
+// InheritHolds makes the holds of old apply to p, which must not be in use yet. Either may be nil.
+func (p *Progress) InheritHolds(old *Progress) {
+	if p != nil && old != nil {
+		p.holds = old.holds
+	}
+}
+
 // Held reports whether any [Progress.Hold] on this node is not released yet.
 func (p *Progress) Held() bool { return p != nil && p.holds.Load() > 0 }
 
@@ -200,6 +209,16 @@ func outdated(c command.Call, redirect *fsm.WrongGroup) bool {
 	return ok && known < redirect.Move
 }
 
+// rejectedAfterMigration reports whether err is the final rejection of a request whose keys may have left the group in a
+// migration later than the given one. ErrCancelled is none, because a blocking call on such keys is redirected.
+func (r *Router) rejectedAfterMigration(err error, migration uint64) bool {
+	if _, redirected := errors.AsType[*fsm.WrongGroup](err); redirected {
+		return true
+	}
+	begun, _ := r.cfg.Metadata.Migrations()
+	return begun > migration && (errors.Is(err, groupapi.ErrConflict) || classify(err) == permanent)
+}
+
 // awaitTable returns this node's table once it includes the given migration, or nil if ctx is done first.
 func (r *Router) awaitTable(ctx context.Context, migration uint64) *Table {
 	for ctx.Err() == nil {
@@ -230,10 +249,14 @@ type redirects struct {
 	since    time.Time     // when keys were first found split between groups; taken after the requests, which may be slow
 }
 
-// note records a wrong-group redirect.
-func (d *redirects) note(table *Table, redirect *fsm.WrongGroup) {
-	d.learned = table.progress.Record(redirect) || d.learned
-	d.redirect = true
+// noteRedirect records the redirect that q has got. If the group was recovered since, it may serve the slots again.
+func (p *pipeline) noteRedirect(q *request, redirect *fsm.WrongGroup) {
+	// Load the table first: a node stores a new generation before the table that belongs to it.
+	progress := p.router.cfg.Table.Load().progress
+	if p.router.cfg.Metadata.Generation(q.group) == q.generation && progress.Record(redirect) {
+		p.redirects.learned = true
+	}
+	p.redirects.redirect = true
 }
 
 // splitByMigration reports whether the keys of calls span groups only because of the current migration. If so, it notes

@@ -315,7 +315,7 @@ func (p *pipeline) handleResult(q *request) {
 			p.fail(rest[0], &Error{Group: q.group, Cause: redirect})
 			return
 		}
-		p.redirects.note(p.router.cfg.Table.Load(), redirect)
+		p.noteRedirect(q, redirect)
 		p.retry = append(p.retry, rest...)
 		return
 	}

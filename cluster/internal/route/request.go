@@ -32,7 +32,8 @@ type request struct {
 	body         []byte        // the encoding of the field decoded; nil for reads
 	maybeApplied bool          // some attempt may have been applied
 
-	replies []resp.Value // replies to the first len(replies) calls
+	generation uint64       // the group's recovery generation when it replied
+	replies    []resp.Value // replies to the first len(replies) calls
 	// Why the other calls have no reply: an [Error], a redirect, or nil if the size limit was reached.
 	err error
 }
@@ -101,6 +102,7 @@ func (r *Router) deliver(ctx context.Context, q *request) {
 func (r *Router) retry(ctx context.Context, q *request) ([]resp.Value, error) {
 	firstSent := time.Now()
 	generation := r.cfg.Metadata.Generation(q.group)
+	_, finished := r.cfg.Metadata.Migrations()
 	pace := pacing{backoff: minBackoff}
 	for {
 		r.probeBeforeWait(ctx, q)
@@ -108,14 +110,14 @@ func (r *Router) retry(ctx context.Context, q *request) ([]resp.Value, error) {
 		replies, err := r.await(ctx, q, a)
 
 		result := classify(err)
+		if a.generation != generation && q.mayRepeatEffect() && r.rejectedAfterMigration(err, finished) {
+			// A rejection normally proves that the request was not applied. But the replicas lost in the recovery may
+			// have applied an earlier attempt, and then migrated the changed key. Following a redirect, or a client's
+			// retry of an aborted transaction, would apply the request a second time.
+			return nil, q.uncertain(groupapi.ErrUncertain)
+		}
 		if result == completed {
-			redirectedAfterRecovery := err != nil && a.generation != generation
-			if redirectedAfterRecovery && q.mayRepeatEffect() {
-				// A redirect normally proves that the request was not applied. But the replicas lost in the recovery
-				// may have applied an earlier attempt, and then migrated the changed key. Following the redirect would
-				// apply the request a second time.
-				return nil, q.uncertain(groupapi.ErrUncertain)
-			}
+			q.generation = a.generation
 			r.finishWait(q, replies, err)
 			return replies, err
 		}

@@ -39,6 +39,8 @@ type Metadata interface {
 	Regions() []string
 	// Generation returns the number of a group's last disaster recovery; 0 if it has never been recovered.
 	Generation(group string) uint64
+	// Migrations returns the numbers of the last migration that has begun, and of the last that has finished.
+	Migrations() (begun, finished uint64)
 	// LeaderCandidates returns the nodes with a replica of a group, voters first.
 	LeaderCandidates(group string) []string
 	// Voters returns the nodes with a voting replica of a group.

@@ -77,7 +77,7 @@ func (p *pipeline) handleUnitResult(q *request) {
 	redirect, redirected := errors.AsType[*fsm.WrongGroup](q.err)
 	switch {
 	case redirected:
-		p.redirects.note(p.router.cfg.Table.Load(), redirect)
+		p.noteRedirect(q, redirect)
 		p.retry = append(p.retry, 0)
 	case q.err != nil:
 		p.fail(0, q.err.(*Error))

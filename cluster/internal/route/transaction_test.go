@@ -162,14 +162,14 @@ func TestTransactionAcrossGroupsFailsWithCrossSlot(t *testing.T) {
 		}
 		reply := x.Exec(ctx, watched, calls([]string{"SET", east, "1"}, []string{"PEXPIRE", east, "1000000"}, []string{"TIME"}))
 		if reply.Kind != resp.Array || len(reply.Elems) != 3 {
-			t.Errorf("WATCH across groups = %+v, want CROSSSLOT", reply)
+			t.Errorf("EXEC = %+v, want three replies", reply)
 		}
 		if reply := x.Exec(ctx, watched, nil); reply.Kind != resp.NilArray {
 			t.Errorf("EXEC after a watched key changed = %+v, want a null array", reply)
 		}
 		before := r.nodes["e"].groups["east"].Status().Requests
 		if reply := x.Exec(ctx, nil, calls([]string{"GET", east}, []string{"SORT", east})); len(reply.Elems) != 2 || reply.Elems[0].Str != "1" {
-			t.Errorf("WATCH across groups = %+v, want CROSSSLOT", reply)
+			t.Errorf("read-only EXEC = %+v, want two replies, the first 1", reply)
 		}
 		if now := r.nodes["e"].groups["east"].Status().Requests; now != before {
 			t.Errorf("read-only transaction logged %d requests, want 0", now-before)
@@ -221,7 +221,7 @@ func TestScriptKillReachesOtherNodes(t *testing.T) {
 		go func() { done <- r.nodes["x"].do("EVAL", "sleep 9s", "1", r.keyIn("west", 0)) }()
 		time.Sleep(time.Second)
 		if v := r.nodes["e"].do("SCRIPT", "KILL"); v.Str != "OK" {
-			t.Errorf("WATCH across groups = %+v, want CROSSSLOT", v)
+			t.Errorf("SCRIPT KILL = %+v, want OK", v)
 		}
 		began := time.Now()
 		if v := <-done; !strings.Contains(v.Str, "SCRIPT KILL") || time.Since(began) > time.Second {
@@ -259,7 +259,7 @@ func TestPoppedElementIsNotPushedBackAfterDisasterRecovery(t *testing.T) {
 		e, ctx, key := r.nodes["e"], context.Background(), r.keyIn("east", 0)
 		undo := calls([]string{"LPUSH", key, "element"})[0]
 		if v := e.Undo(ctx, undo); v.Int != 1 {
-			t.Fatalf("WATCH across groups = %+v, want CROSSSLOT", v)
+			t.Fatalf("Undo = %+v, want 1", v)
 		}
 		if _, err := e.runOnce(ctx, &request{group: "east", calls: []command.Call{undo}, pinnedAddress: "east#7"}); !errors.Is(err, groupapi.ErrConflict) {
 			t.Errorf("undo for another recovery generation: %v, want ErrConflict", err)
@@ -293,7 +293,7 @@ func TestSortAndGeoradiusWithoutStoreRunAsReads(t *testing.T) {
 		}
 		r.nodes["e"].do("RPUSH", key, "b", "a")
 		if v := r.nodes["e"].do("SORT", key, "ALPHA"); len(v.Elems) != 2 || v.Elems[0].Str != "a" {
-			t.Errorf("WATCH across groups = %+v, want CROSSSLOT", v)
+			t.Errorf("SORT = %+v, want a and b", v)
 		}
 	})
 }

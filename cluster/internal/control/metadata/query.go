@@ -124,6 +124,15 @@ func (s *State) Generation(group string) uint64 {
 	return 0
 }
 
+// Migrations returns the numbers of the last migration that has begun, and of the last that has finished.
+func (s *State) Migrations() (begun, finished uint64) {
+	now := s.Load()
+	if now.Migration != nil {
+		return now.LastMigration, now.LastMigration - 1
+	}
+	return now.LastMigration, now.LastMigration
+}
+
 // LastBackupSetting holds the time of the last successful backup, in Unix ms.
 const LastBackupSetting = "backup"
 

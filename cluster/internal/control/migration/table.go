@@ -26,6 +26,16 @@ func RoutingTable(s *system.State, now *route.Table) (*route.Table, error) {
 	return table.WithStamps().WithHomes(homes), nil
 }
 
+// RoutingTableAfterRecovery is like [RoutingTable], but forgets which slots have moved. The recovery may have lost those
+// steps, so that their source serves the slots again.
+func RoutingTableAfterRecovery(s *system.State, now *route.Table) (*route.Table, error) {
+	table, err := RoutingTable(s, nil)
+	if err == nil && now != nil {
+		table.Progress().InheritHolds(now.Progress())
+	}
+	return table, err
+}
+
 func placesOf(s *system.State, now *route.Table) (*route.Table, error) {
 	if s.Migration == nil {
 		table, err := newTable(s.Epoch, s.KeyPlacement())
