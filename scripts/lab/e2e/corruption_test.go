@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 
+	"go.etcd.io/bbolt"
+
 	"phonond/scripts/harness/proctest"
 )
 
@@ -121,17 +123,33 @@ func TestBoltLogSurvivesOneCorruptMetaPage(t *testing.T) {
 	t.Parallel()
 	c := start(t, spreadKeys, "--log-store=bolt")
 	node := c.Node("us-east-1-2")
-	for _, from := range []int{0, os.Getpagesize()} {
+	for page := range 2 {
 		checkWritable(t, c.Nodes())
 		must(t, node.Kill())
 		file := filepath.Join(node.DataDir, groupDir+"raft.db")
+		commitToMetaPage(t, file, page)
 		b, err := os.ReadFile(file)
 		must(t, err)
-		must(t, os.WriteFile(file, overwrite(from, os.Getpagesize())(b), 0o600))
+		must(t, os.WriteFile(file, overwrite(page*os.Getpagesize(), os.Getpagesize())(b), 0o600))
 		must(t, node.StartAndWait(within(t, timeout)))
 		checkWritable(t, c.Nodes())
 		awaitConvergence(t, c)
 	}
+}
+
+// commitToMetaPage commits empty transactions until one writes the given meta page. A crash can tear only the page of
+// such a last, unacknowledged transaction. Once another has begun, it reuses data pages that the fallback refers to.
+func commitToMetaPage(t *testing.T, file string, page int) {
+	t.Helper()
+	db, err := bbolt.Open(file, 0o600, &bbolt.Options{NoFreelistSync: true, Timeout: timeout})
+	must(t, err)
+	for written := -1; written != page; {
+		must(t, db.Update(func(tx *bbolt.Tx) error {
+			written = tx.ID() % 2
+			return nil
+		}))
+	}
+	must(t, db.Close())
 }
 
 // fill writes until the node has a snapshot and an entry after it.
