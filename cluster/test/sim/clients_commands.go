@@ -42,17 +42,19 @@ func (r *run) newWitness() *witness.Witness {
 }
 
 // followRecoveries implements [witness.Config.FollowRecoveries]. The result stays valid if the node crashes.
-func (r *run) followRecoveries(node string) func() []string {
+func (r *run) followRecoveries(node string) func() witness.Recoveries {
 	n := r.cluster.Node(node)
 	if n == nil {
-		return func() []string { return nil }
+		return func() witness.Recoveries { return witness.Recoveries{} }
 	}
 	known := map[string]uint64{}
 	for _, group := range r.groups() {
 		known[group] = n.Generation(group)
 	}
-	return func() []string {
-		return slices.DeleteFunc(r.groups(), func(group string) bool { return n.Generation(group) == known[group] })
+	return func() witness.Recoveries {
+		groups := slices.DeleteFunc(r.groups(), func(group string) bool { return n.Generation(group) == known[group] })
+		migrated := func(group string) bool { return r.monitor.repairs.migratedAfter(group, known[group]) }
+		return witness.Recoveries{Groups: groups, Migrated: slices.ContainsFunc(groups, migrated)}
 	}
 }
 

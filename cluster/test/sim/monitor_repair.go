@@ -31,12 +31,23 @@ type repairMonitor struct {
 	overdue map[string]time.Time // when each node's silence last exceeded the delay
 	victim  string               // the only node that is down, while only repairs change the groups
 	several bool                 // whether several nodes have been dead together since all were last alive
+
+	migrating *system.State // the latest metadata that had a migration
 }
 
 func (w *repairMonitor) state() *system.State {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.latest
+}
+
+// migratedAfter reports whether the metadata has had a migration after a recovery ended a group's given generation.
+func (w *repairMonitor) migratedAfter(group string, generation uint64) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.migrating != nil && slices.ContainsFunc(w.migrating.Groups, func(g system.Group) bool {
+		return g.Name == group && g.RecoveryGen > generation
+	})
 }
 
 // mayConcentrate reports whether repair may have given one region a quorum in spite of the survival goal: only two
@@ -97,6 +108,9 @@ func (w *repairMonitor) applied(m fsm.State) {
 		return
 	}
 	w.latest = s
+	if s.Migration != nil {
+		w.migrating = s
+	}
 	dead := metadata.DeadNodes(s)
 	w.several = len(dead) > 1 || (w.several && len(dead) > 0)
 	if old == nil || s.RecoveryGen() != old.RecoveryGen() {

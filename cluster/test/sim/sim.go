@@ -28,7 +28,7 @@
 //   - CLUSTERDOWN, TRYAGAIN, LOADING, EXECABORT and the refusals of scripts are accepted at any time, because they
 //     depend on a node's view. The liveness check bounds them.
 //   - EXEC may abort without a write if a recovery falls between WATCH and EXEC, and a watched key is in that group or
-//     in the latest migration. So it may if a watched key has changed groups in a run with a recovery; the guarantees
+//     in a running migration. So it may if a watched key has changed groups in a run with a recovery; the guarantees
 //     allow both. While an upgrade is held, it may also do so if a watched key is missing or has changed groups. It may
 //     always do so after a SWAPDB or a chunked request, whose keys are unknown, and once a group has trimmed its
 //     watched keys twice since WATCH.

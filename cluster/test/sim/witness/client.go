@@ -42,7 +42,7 @@ type op struct {
 	watchSent, watchReply time.Duration
 	watchLost             bool // like lost, when WATCH was sent
 
-	recoveries func() []string // see [Config.FollowRecoveries]; a transaction's begin with its WATCH
+	recoveries func() Recoveries // see [Config.FollowRecoveries]; a transaction's begin with its WATCH
 
 	sent       time.Duration
 	routes     []string   // for each key, the group to which the node would have sent it then

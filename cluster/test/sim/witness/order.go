@@ -57,7 +57,7 @@ func (o *op) followedKey(at position) bool {
 // forgotMove reports whether the node of o may have gone back to routing a key to the group that it has left for s.
 // A node forgets the progress of a migration when it learns of a recovery.
 func (o *op) forgotMove(s *state, key []byte) bool {
-	return s.Receives(key) && len(o.recoveries()) > 0
+	return s.Receives(key) && o.recoveries().Migrated
 }
 
 func (w *Witness) routesOf(o *op) (groups []string) {

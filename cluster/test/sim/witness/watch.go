@@ -112,7 +112,7 @@ func (w *Witness) mayAbort(o *op) bool {
 	if len(o.watched) > 0 && trimmedTwice(recent, o.watchSent) {
 		return true
 	}
-	learned := o.recoveries() // possibly before these groups have a new state
+	learned := o.recoveries().Groups // possibly before these groups have a new state
 	recovered := len(learned) > 0 || slices.ContainsFunc(recent, func(s *state) bool { return s.generation > 0 })
 	lost := o.lost || o.watchLost
 	for _, name := range o.watched {

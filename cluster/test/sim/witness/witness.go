@@ -59,8 +59,14 @@ type Config struct {
 	HoldsUpgrade, LacksMemory, LacksDisk bool
 	// Route returns the group that owns a key according to a node, or "" if the node is down.
 	Route func(node string, key []byte) string
-	// FollowRecoveries returns a function that lists the groups of whose recovery a node has learned since this call.
-	FollowRecoveries func(node string) func() []string
+	// FollowRecoveries returns a function that describes the recoveries of which a node has learned since this call.
+	FollowRecoveries func(node string) func() Recoveries
+}
+
+// Recoveries is the result of [Config.FollowRecoveries].
+type Recoveries struct {
+	Groups   []string
+	Migrated bool // a migration was running at one of them, or has begun since
 }
 
 // Witness observes all replicas of the data groups, and all clients. It is safe for concurrent use.
