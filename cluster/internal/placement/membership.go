@@ -33,9 +33,10 @@ type Step struct {
 // is thus removed before its replacement is promoted, and a live voter afterwards.
 //
 // leader is the name of the leader's replica, which is never removed or demoted: it must transfer the
-// leadership first.
-func NextStep(leader string, members []status.Member, voters, learners []string) Step {
+// leadership first. returned lists the members that respond although their nodes are marked dead.
+func NextStep(leader string, members []status.Member, voters, learners, returned []string) Step {
 	t := newTransition(leader, members, voters, learners)
+	t.spared = t.sparedVoters(returned)
 	if step, ok := t.demoteDead(); ok {
 		return step
 	}
@@ -64,6 +65,7 @@ type transition struct {
 	voters   []string // the wanted voters
 	learners []string // the wanted learners
 	wanted   []string // both
+	spared   []string // see [transition.sparedVoters]
 
 	voting int // members that vote
 	up     int // members that vote and are up
@@ -95,6 +97,21 @@ func newTransition(leader string, members []status.Member, voters, learners []st
 	return t
 }
 
+// sparedVoters returns the voters that a repair was about to drop, but that have returned. Going from five voters to
+// three would then lower the tolerance, so it waits for the plan that follows when their marks are cleared. Once it has
+// begun, it ends, because four voters tolerate no more than three.
+func (t *transition) sparedVoters(returned []string) (spared []string) {
+	if t.voting != MaxVoters || t.kept < len(t.voters) {
+		return nil
+	}
+	for _, m := range t.members {
+		if m.Voter && slices.Contains(returned, m.Name) && slices.Contains(t.learners, m.Name) {
+			spared = append(spared, m.Name)
+		}
+	}
+	return spared
+}
+
 // demoteDead demotes a dead voter that is to become a learner. It waits until a replacement has caught up, if one is
 // needed, because the dead voter may return in the meantime. But it must precede the promotion: in a group of three, a
 // fourth voter would raise the quorum to three while only two of the current voters are up.
@@ -104,7 +121,7 @@ func (t *transition) demoteDead() (Step, bool) {
 		return Step{}, false
 	}
 	for _, m := range t.members {
-		deadVoter := m.Voter && !m.Up && m.Name != t.leader
+		deadVoter := m.Voter && !m.Up && m.Name != t.leader && !slices.Contains(t.spared, m.Name)
 		becomesLearner := !slices.Contains(t.voters, m.Name) && slices.Contains(t.learners, m.Name)
 		if deadVoter && becomesLearner {
 			return Step{Action: Demote, Name: m.Name}, true
@@ -194,6 +211,9 @@ func (t *transition) retireVoter() (Step, bool) {
 
 		othersUp := t.up - one(m.Up)
 		switch need := quorum(t.voting - 1); {
+		case slices.Contains(t.spared, m.Name):
+			t.block("replica %s has returned before its repair began, and keeps its vote", m.Name)
+		case len(t.spared) > 0 && slices.Contains(t.learners, m.Name): // it was to be dropped along with that one
 		case m.Name == t.leader:
 			t.blockOnTransfer()
 		case othersUp < need:

@@ -40,7 +40,7 @@ func parse(s string) (leader string, members []status.Member) {
 }
 
 func TestNextStepChoosesSafeMembershipChange(t *testing.T) {
-	for _, tt := range []struct{ name, members, voters, learners, want string }{
+	for _, tt := range []struct{ name, members, voters, learners, returned, want string }{
 		{
 			name:     "nothing to do",
 			members:  "a! b c d~",
@@ -172,6 +172,62 @@ func TestNextStepChoosesSafeMembershipChange(t *testing.T) {
 			want:     "demote e",
 		},
 		{
+			name:     "returned voter stops the shrink",
+			members:  "a! b c- d e",
+			voters:   "a b c",
+			learners: "d e",
+			returned: "e",
+			want:     "waits: replica e has returned before its repair began, and keeps its vote",
+		},
+		{
+			name:     "returned voter stops the shrink while it lags",
+			members:  "a! b c d e-",
+			voters:   "a b c",
+			learners: "d e",
+			returned: "e",
+			want:     "waits: replica e has returned before its repair began, and keeps its vote",
+		},
+		{
+			name:     "returned voter stops the shrink as the leader",
+			members:  "a b c d e!",
+			voters:   "a b c",
+			learners: "d e",
+			returned: "e",
+			want:     "waits: replica e has returned before its repair began, and keeps its vote",
+		},
+		{
+			name:     "shrink that has begun ends",
+			members:  "a! b c d~ e",
+			voters:   "a b c",
+			learners: "d e",
+			returned: "e",
+			want:     "demote e",
+		},
+		{
+			name:     "returned voter does not keep a dead one",
+			members:  "a! b c e- d-",
+			voters:   "a b c",
+			learners: "d e",
+			returned: "e",
+			want:     "demote d",
+		},
+		{
+			name:     "returned voter does not delay a removal",
+			members:  "a! b c e d",
+			voters:   "a b c",
+			learners: "e",
+			returned: "e",
+			want:     "remove d",
+		},
+		{
+			name:     "returned voter does not delay a swap",
+			members:  "a! b c d e f~",
+			voters:   "a b c d f",
+			learners: "e",
+			returned: "e",
+			want:     "promote f",
+		},
+		{
 			name:    "fourth voter waits for the fifth",
 			members: "a! b c d~ e~-",
 			voters:  "a b c d e",
@@ -236,7 +292,7 @@ func TestNextStepChoosesSafeMembershipChange(t *testing.T) {
 		},
 	} {
 		leader, members := parse(tt.members)
-		s := NextStep(leader, members, strings.Fields(tt.voters), strings.Fields(tt.learners))
+		s := NextStep(leader, members, strings.Fields(tt.voters), strings.Fields(tt.learners), strings.Fields(tt.returned))
 		got := strings.TrimSpace(string(s.Action) + " " + s.Name)
 		if s.Blocker != "" {
 			got = "waits: " + s.Blocker
@@ -274,7 +330,7 @@ func TestMembershipStepsNeverLoseQuorum(t *testing.T) {
 				members[i].Up = members[i].Name == leader || open(members, members[i].Name) && (calm || rnd.IntN(5) > 0)
 			}
 			before := majorityUp(members)
-			s := NextStep(leader, members, voters, learners)
+			s := NextStep(leader, members, voters, learners, nil)
 			if s.Action == "" {
 				if calm && s.Blocker != "" {
 					t.Fatalf("seed %d: blocked although all members are up: %s", seed, s.Blocker)

@@ -2,6 +2,7 @@ package integration
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -48,6 +49,24 @@ func TestReturnedNodeGetsAVoteWhileAnotherIsDown(t *testing.T) {
 		c.checkServes([]string{"a-2", "b-1", "b-2"})
 		c.Start("a-1")
 		c.Start("c-1")
+	}, 2, 2, 1)
+}
+
+func TestNodeThatReturnsAsItsRepairBeginsKeepsItsVotes(t *testing.T) {
+	t.Parallel()
+	withRepair(t, placement.GoalRegion, nil, func(t *testing.T, c *Cluster) {
+		returned := c.nextLog(logReturned)
+		c.Net.Isolate("b-2")
+		c.Wait("b-2 to be demoted", func() bool { return strings.Contains(c.Logs(), logDemoted) })
+		c.Net.HealAll()
+		began := time.Now()
+		returned()
+		if time.Since(began) >= repairAfter {
+			t.Errorf("the mark was cleared after %v", time.Since(began))
+		}
+		if strings.Contains(c.Logs(), logChanged) {
+			t.Error("a group has changed its members")
+		}
 	}, 2, 2, 1)
 }
 

@@ -116,7 +116,7 @@ func (l *Leader) changeMember(g *group.Group, since uint64) (step placement.Step
 	dead := metadata.DeadNodes(s)
 	rank := func(m status.Member) int { return slices.Index(dead, placement.ReplicaNode(m.Name)) }
 	slices.SortStableFunc(members, func(a, b status.Member) int { return rank(b) - rank(a) })
-	step = placement.NextStep(g.Replica(), members, voters, learners)
+	step = placement.NextStep(g.Replica(), members, voters, learners, returnedMembers(members, g.Peers(), dead))
 	if step.Action == "" {
 		return step, nil
 	}
@@ -124,4 +124,18 @@ func (l *Leader) changeMember(g *group.Group, since uint64) (step placement.Step
 		return placement.Step{Blocker: err.Error()}, nil
 	}
 	return step, err
+}
+
+// returnedMembers returns the members that respond although their nodes are among the dead. The probe alone would miss
+// one that lags, or that returned while the probe was waiting for it.
+func returnedMembers(members []status.Member, peers []status.Peer, dead []string) (names []string) {
+	for _, m := range members {
+		responds := m.Up || slices.ContainsFunc(peers, func(p status.Peer) bool {
+			return p.Replica == m.Name && p.Contact >= 0 && p.Contact <= silenceThreshold
+		})
+		if responds && slices.Contains(dead, placement.ReplicaNode(m.Name)) {
+			names = append(names, m.Name)
+		}
+	}
+	return names
 }

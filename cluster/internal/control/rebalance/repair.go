@@ -298,10 +298,11 @@ func (r *Repairer) markAlive(s *system.State, back []string) error {
 }
 
 // awaitChanges returns an error while a group has not completed a membership change, so that repairs happen one at a
-// time. It does not wait for a change that needs a node that is down, and gives up after another delay.
+// time. It does not wait for a change that needs a node that is down or a new plan, and gives up after another delay.
 func (r *Repairer) awaitChanges(s *system.State, v view) error {
 	for _, g := range s.Groups {
-		if lead, ok := v.leaders[g.Name]; !ok || metadata.MembersMatch(s, g.Name, lead.Members()) || v.stuck(&g) {
+		lead, ok := v.leaders[g.Name]
+		if !ok || metadata.MembersMatch(s, g.Name, lead.Members()) || v.stuck(&g) || v.sparesVoter(&g, metadata.DeadNodes(s)) {
 			continue
 		}
 		if r.pending.IsZero() {

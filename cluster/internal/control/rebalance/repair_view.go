@@ -57,3 +57,12 @@ func (v view) stuck(g *system.Group) bool {
 		return slices.Contains(v.absent, id) && !slices.Contains(lead.Voters, id)
 	})
 }
+
+// sparesVoter reports whether a group's leader holds back the drop of a dead voter, because that node has returned.
+func (v view) sparesVoter(g *system.Group, dead []string) bool {
+	lead := v.leaders[g.Name]
+	shrinks := len(lead.Voters) == placement.MaxVoters && len(g.Voters) < placement.MaxVoters
+	return lead.Changing != "" && shrinks && slices.ContainsFunc(dead, func(id string) bool {
+		return slices.Contains(lead.Voters, id) && slices.Contains(g.Learners, id)
+	})
+}
