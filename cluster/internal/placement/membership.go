@@ -28,15 +28,20 @@ type Step struct {
 	TransferLeadership bool
 }
 
+// DeadVoters lists the voters whose nodes are marked dead, by whether they work again.
+type DeadVoters struct {
+	Down, Returned []string
+}
+
 // NextStep returns the next change that brings members closer to the wanted voters and learners. Raft switches
 // to a new configuration immediately, so NextStep returns only changes after which a quorum is up. A dead voter
 // is thus removed before its replacement is promoted, and a live voter afterwards.
 //
 // leader is the name of the leader's replica, which is never removed or demoted: it must transfer the
-// leadership first. returned lists the members that respond although their nodes are marked dead.
-func NextStep(leader string, members []status.Member, voters, learners, returned []string) Step {
+// leadership first.
+func NextStep(leader string, members []status.Member, voters, learners []string, dead DeadVoters) Step {
 	t := newTransition(leader, members, voters, learners)
-	t.spared = t.sparedVoters(returned)
+	t.spared = t.sparedVoters(dead)
 	if step, ok := t.demoteDead(); ok {
 		return step
 	}
@@ -97,15 +102,17 @@ func newTransition(leader string, members []status.Member, voters, learners []st
 	return t
 }
 
-// sparedVoters returns the voters that a repair was about to drop, but that have returned. Going from five voters to
-// three would then lower the tolerance, so it waits for the plan that follows when their marks are cleared. Once it has
-// begun, it ends, because four voters tolerate no more than three.
-func (t *transition) sparedVoters(returned []string) (spared []string) {
-	if t.voting != MaxVoters || t.kept < len(t.voters) {
+// sparedVoters returns the voters that a repair was about to drop because of one that has returned. Going from five
+// voters to three would then lower the tolerance, so it waits for the plan that follows when the mark is cleared. Once
+// it has begun, it ends, because four voters tolerate no more than three.
+func (t *transition) sparedVoters(dead DeadVoters) []string {
+	becomesLearner := func(name string) bool { return slices.Contains(t.learners, name) }
+	if t.voting != MaxVoters || t.kept < len(t.voters) || !slices.ContainsFunc(dead.Returned, becomesLearner) {
 		return nil
 	}
+	var spared []string
 	for _, m := range t.members {
-		if m.Voter && slices.Contains(returned, m.Name) && slices.Contains(t.learners, m.Name) {
+		if m.Voter && becomesLearner(m.Name) && !slices.Contains(dead.Down, m.Name) {
 			spared = append(spared, m.Name)
 		}
 	}
@@ -212,8 +219,7 @@ func (t *transition) retireVoter() (Step, bool) {
 		othersUp := t.up - one(m.Up)
 		switch need := quorum(t.voting - 1); {
 		case slices.Contains(t.spared, m.Name):
-			t.block("replica %s has returned before its repair began, and keeps its vote", m.Name)
-		case len(t.spared) > 0 && slices.Contains(t.learners, m.Name): // it was to be dropped along with that one
+			t.block("replica %s keeps its vote, because a demoted node has returned", m.Name)
 		case m.Name == t.leader:
 			t.blockOnTransfer()
 		case othersUp < need:

@@ -40,7 +40,9 @@ func parse(s string) (leader string, members []status.Member) {
 }
 
 func TestNextStepChoosesSafeMembershipChange(t *testing.T) {
-	for _, tt := range []struct{ name, members, voters, learners, returned, want string }{
+	const spared = "waits: replica d keeps its vote, because a demoted node has returned; " +
+		"replica e keeps its vote, because a demoted node has returned"
+	for _, tt := range []struct{ name, members, voters, learners, dead, returned, want string }{
 		{
 			name:     "nothing to do",
 			members:  "a! b c d~",
@@ -177,7 +179,7 @@ func TestNextStepChoosesSafeMembershipChange(t *testing.T) {
 			voters:   "a b c",
 			learners: "d e",
 			returned: "e",
-			want:     "waits: replica e has returned before its repair began, and keeps its vote",
+			want:     spared,
 		},
 		{
 			name:     "returned voter stops the shrink while it lags",
@@ -185,7 +187,7 @@ func TestNextStepChoosesSafeMembershipChange(t *testing.T) {
 			voters:   "a b c",
 			learners: "d e",
 			returned: "e",
-			want:     "waits: replica e has returned before its repair began, and keeps its vote",
+			want:     spared,
 		},
 		{
 			name:     "returned voter stops the shrink as the leader",
@@ -193,7 +195,7 @@ func TestNextStepChoosesSafeMembershipChange(t *testing.T) {
 			voters:   "a b c",
 			learners: "d e",
 			returned: "e",
-			want:     "waits: replica e has returned before its repair began, and keeps its vote",
+			want:     spared,
 		},
 		{
 			name:     "shrink that has begun ends",
@@ -208,8 +210,17 @@ func TestNextStepChoosesSafeMembershipChange(t *testing.T) {
 			members:  "a! b c e- d-",
 			voters:   "a b c",
 			learners: "d e",
+			dead:     "d",
 			returned: "e",
 			want:     "demote d",
+		},
+		{
+			name:     "returned voter keeps one that has missed a probe",
+			members:  "a! b c d- e",
+			voters:   "a b c",
+			learners: "d e",
+			returned: "e",
+			want:     spared,
 		},
 		{
 			name:     "returned voter does not delay a removal",
@@ -292,7 +303,8 @@ func TestNextStepChoosesSafeMembershipChange(t *testing.T) {
 		},
 	} {
 		leader, members := parse(tt.members)
-		s := NextStep(leader, members, strings.Fields(tt.voters), strings.Fields(tt.learners), strings.Fields(tt.returned))
+		dead := DeadVoters{Down: strings.Fields(tt.dead), Returned: strings.Fields(tt.returned)}
+		s := NextStep(leader, members, strings.Fields(tt.voters), strings.Fields(tt.learners), dead)
 		got := strings.TrimSpace(string(s.Action) + " " + s.Name)
 		if s.Blocker != "" {
 			got = "waits: " + s.Blocker
@@ -330,7 +342,7 @@ func TestMembershipStepsNeverLoseQuorum(t *testing.T) {
 				members[i].Up = members[i].Name == leader || open(members, members[i].Name) && (calm || rnd.IntN(5) > 0)
 			}
 			before := majorityUp(members)
-			s := NextStep(leader, members, voters, learners, nil)
+			s := NextStep(leader, members, voters, learners, DeadVoters{})
 			if s.Action == "" {
 				if calm && s.Blocker != "" {
 					t.Fatalf("seed %d: blocked although all members are up: %s", seed, s.Blocker)

@@ -93,7 +93,7 @@ func converge(from, to *system.Group, down []string, check func(before, after []
 		return ids
 	}
 	for {
-		before, step := voters(), placement.NextStep("", members, to.Voters, to.Learners, nil)
+		before, step := voters(), placement.NextStep("", members, to.Voters, to.Learners, placement.DeadVoters{})
 		switch i := slices.IndexFunc(members, func(m status.Member) bool { return m.Name == step.Name }); step.Action {
 		case "":
 			return step.Blocker

@@ -111,12 +111,14 @@ func (l *Leader) changeMember(g *group.Group, since uint64) (step placement.Step
 		return step, metadata.ErrStarting
 	}
 	voters, learners := metadata.ReplicaNames(s.Group(g.Name()))
+	began := time.Now()
 	members := g.ProbeMembers(since)
 	// Dead nodes lose their votes first. A live voter that has merely missed this probe may still be needed.
 	dead := metadata.DeadNodes(s)
 	rank := func(m status.Member) int { return slices.Index(dead, placement.ReplicaNode(m.Name)) }
 	slices.SortStableFunc(members, func(a, b status.Member) int { return rank(b) - rank(a) })
-	step = placement.NextStep(g.Replica(), members, voters, learners, returnedMembers(members, g.Peers(), dead))
+	deadVoters := recheckDead(members, dead, g.Peers(), since, time.Since(began))
+	step = placement.NextStep(g.Replica(), members, voters, learners, deadVoters)
 	if step.Action == "" {
 		return step, nil
 	}
@@ -126,16 +128,29 @@ func (l *Leader) changeMember(g *group.Group, since uint64) (step placement.Step
 	return step, err
 }
 
-// returnedMembers returns the members that respond although their nodes are among the dead. The probe alone would miss
-// one that lags, or that returned while the probe was waiting for it.
-func returnedMembers(members []status.Member, peers []status.Peer, dead []string) (names []string) {
-	for _, m := range members {
-		responds := m.Up || slices.ContainsFunc(peers, func(p status.Peer) bool {
-			return p.Replica == m.Name && p.Contact >= 0 && p.Contact <= silenceThreshold
-		})
-		if responds && slices.Contains(dead, placement.ReplicaNode(m.Name)) {
-			names = append(names, m.Name)
+// recheckDead tells which voters on dead nodes have returned, and sets Up in those that have reached index since during
+// the probe. The probe alone would miss them: it may wait for an election timeout, and it reports lag as down.
+func recheckDead(
+	members []status.Member, dead []string, peers []status.Peer, since uint64, probeTook time.Duration,
+) (voters placement.DeadVoters) {
+	for i := range members {
+		m := &members[i]
+		if !m.Voter || !slices.Contains(dead, placement.ReplicaNode(m.Name)) {
+			continue
+		}
+		returned := m.Up
+		for _, p := range peers {
+			// A voter with a full disk responds, but stores nothing.
+			if p.Replica == m.Name && p.Contact >= 0 && p.Contact <= silenceThreshold && p.Space.Level != status.SpaceFull {
+				returned = true
+				m.Up = m.Up || p.Contact <= probeTook && p.Last >= since
+			}
+		}
+		if returned {
+			voters.Returned = append(voters.Returned, m.Name)
+		} else {
+			voters.Down = append(voters.Down, m.Name)
 		}
 	}
-	return names
+	return voters
 }

@@ -63,6 +63,6 @@ func (v view) sparesVoter(g *system.Group, dead []string) bool {
 	lead := v.leaders[g.Name]
 	shrinks := len(lead.Voters) == placement.MaxVoters && len(g.Voters) < placement.MaxVoters
 	return lead.Changing != "" && shrinks && slices.ContainsFunc(dead, func(id string) bool {
-		return slices.Contains(lead.Voters, id) && slices.Contains(g.Learners, id)
+		return slices.Contains(lead.Voters, id) && slices.Contains(g.Learners, id) && !slices.Contains(v.health.Down, id)
 	})
 }
