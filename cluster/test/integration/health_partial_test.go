@@ -215,9 +215,12 @@ func TestUnreachableLeaderIsNeitherAnElectionNorRecoverable(t *testing.T) {
 func TestLeaderBeyondOneRelayIsReportedAsUnreachable(t *testing.T) {
 	t.Parallel()
 	withRegionGoal(t, 2, 2, 1, asConfigured, func(r faultCluster) {
+		// The leader keeps its quorum when it loses region c only if a-2, not c-1, is already relaying to region b.
+		reconnect := r.Net.Cut("b", "c")
 		r.Net.Cut("a-1", "b")
-		time.Sleep(reportDelay) // the leader needs these links relayed before it loses the next
+		time.Sleep(reportDelay)
 		r.Net.Cut("a-1", "c")
+		reconnect()
 		time.Sleep(reportDelay)
 		heal := r.Net.Cut("a-2", "b-1")
 		time.Sleep(reportDelay)
