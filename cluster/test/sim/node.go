@@ -23,7 +23,6 @@ type node struct {
 	allowed      map[fatalReason]bool
 
 	down     atomic.Int32  // the number of faults that require the node to stay down
-	off      atomic.Bool   // true from a crash until the next start
 	dying    atomic.Bool   // true once the process has reported a fatal error
 	spaceCap atomic.Uint64 // if not 0, caps the free space that the node sees
 }

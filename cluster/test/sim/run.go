@@ -168,9 +168,6 @@ func newRun(t *testing.T, o Options, p plan) *run {
 	}
 	r.cluster.Instrument, r.cluster.Migration = r.instrument, func(l *migration.Limits) { *l = p.migration }
 	r.cluster.Storage = func(name, group string) (*storage.Storage, error) {
-		if r.nodes[name].off.Load() { // the node crashed while it was starting
-			return nil, simdisk.ErrGone
-		}
 		return r.nodes[name].disk.Storage(group)
 	}
 	r.cluster.Space = func(name string) (uint64, uint64, error) { return r.nodes[name].space() }
@@ -397,7 +394,7 @@ func (r *run) start(name string) {
 	}
 	n.up = true
 	n.dying.Store(false)
-	n.off.Store(false)
+	n.disk.PowerOn()
 	maps.DeleteFunc(n.allowed, func(why fatalReason, _ bool) bool { return n.activeFaults[why] == 0 })
 	r.event("start", name)
 	defer replay.Enter(replay.Enter(n.process))
@@ -421,7 +418,6 @@ func (r *run) halt(name, event string, end func(*node)) {
 // crash stops a node as a power failure does.
 func (r *run) crash(name string) {
 	r.halt(name, "crash", func(n *node) {
-		n.off.Store(true)
 		n.disk.Crash()
 		r.cluster.Crash(name)
 	})

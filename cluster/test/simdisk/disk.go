@@ -68,6 +68,7 @@ type Disk struct {
 	volumes  map[string]*volume
 	observer Observer
 	closed   bool
+	off      bool // from a power failure until PowerOn
 
 	armed int // the number of writes until the power fails; 0 if not armed
 	when  Tear
@@ -94,11 +95,11 @@ func (d *Disk) Observe(o Observer) {
 }
 
 // Storage opens the storage of a group, as a node does at startup. The group's previous storage must have been
-// closed or lost in a crash.
+// closed or lost in a crash. After a power failure, it returns ErrGone until [Disk.PowerOn].
 func (d *Disk) Storage(name string) (*storage.Storage, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.closed {
+	if d.closed || d.off {
 		return nil, ErrGone
 	}
 	v := d.volumes[name]
@@ -119,7 +120,14 @@ func (d *Disk) Crash() {
 	d.crash(Done)
 }
 
-// Wipe replaces the disk by an empty one. All open storages become unusable.
+// PowerOn ends a power failure. Until then, the goroutines that outlive a crashed node cannot open a storage.
+func (d *Disk) PowerOn() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.off = false
+}
+
+// Wipe cuts the power, and replaces the disk by an empty one.
 func (d *Disk) Wipe() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -136,6 +144,7 @@ func (d *Disk) Wipe() error {
 // crash closes all volumes and discards what a power failure would lose. The Tear decides the fate of the write
 // in progress.
 func (d *Disk) crash(when Tear) {
+	d.off = true
 	d.armed = 0
 	for _, name := range slices.Sorted(maps.Keys(d.volumes)) { // sorted for reproducibility, because each volume's crash draws from rng
 		v := d.volumes[name]

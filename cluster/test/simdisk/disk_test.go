@@ -142,6 +142,7 @@ func newWriter(t testing.TB, kind simdisk.Kind, seed uint64) *writer {
 
 func (w *writer) open() {
 	w.t.Helper()
+	w.disk.PowerOn()
 	s, err := w.disk.Storage("g")
 	if err != nil {
 		w.t.Fatalf("after %d writes: %v", w.writes, err)

@@ -239,6 +239,7 @@ func TestPowerFailureAffectsAllGroups(t *testing.T) {
 		if err := <-ended; err != nil {
 			t.Error(err)
 		}
+		w.disk.PowerOn()
 		if other, err = w.disk.Storage("h"); err != nil {
 			t.Fatal(err)
 		}
@@ -248,6 +249,20 @@ func TestPowerFailureAffectsAllGroups(t *testing.T) {
 		}
 		if last, err := other.Logs.LastIndex(); err != nil || last != 7 {
 			t.Errorf("LastIndex() = %d, %v, want 7", last, err)
+		}
+	})
+}
+
+// A node that crashes while it starts goes on to open its next group, and must not write to it.
+func TestNoStorageOpensUntilThePowerReturns(t *testing.T) {
+	forKinds(t, func(t *testing.T, w *writer) {
+		w.disk.Crash()
+		if _, err := w.disk.Storage("h"); !errors.Is(err, simdisk.ErrGone) {
+			t.Errorf("Storage after a crash = %v, want ErrGone", err)
+		}
+		w.disk.PowerOn()
+		if _, err := w.disk.Storage("h"); err != nil {
+			t.Errorf("Storage after PowerOn = %v", err)
 		}
 	})
 }
@@ -278,6 +293,7 @@ func BenchmarkStart(b *testing.B) {
 			d := newDisk(b, kind, 1)
 			var last uint64
 			for b.Loop() {
+				d.PowerOn()
 				s, err := d.Storage("g")
 				if err != nil {
 					b.Fatal(err)
