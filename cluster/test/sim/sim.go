@@ -77,8 +77,9 @@
 //     acquired something may take it, and its id is not reused. The older feature levels have these faults.
 //   - A handoff is compared without locks and resources, and not if the opening entry has a client's write. Sessions
 //     may end meanwhile, and the checkers of locks and merges cover those keys.
-//   - A lock's queue is checked for order only within a term, and for calls that are half a second apart. A lost wakeup
-//     is not looked for while a call has rivals in its queue, and in a run with migrations only after six seconds.
+//   - A lock's queue is checked for order only among calls that are half a second apart, and only in entries that a
+//     leader has begun after it got the older call. A lost wakeup is not looked for while a call has rivals in its
+//     queue, and in a run with migrations only after six seconds.
 //   - The fields of a reply that only the leader knows, such as a lock's queue and a record's age, are not compared.
 //   - In the workloads of package history, a search for a linearization that follows a recovery may stay undecided: see
 //     docs/develop/testing.md.

@@ -164,6 +164,12 @@ var typical = []Defect{
 		}},
 	},
 	{
+		Name: "newest-waiter-first", What: "a blocked call joins its queue at the front",
+		File: "cluster/internal/group/waiters/queues.go", Sign: `not in FIFO order`,
+		Edits:    []Edit{{"slices.Insert(queue, i, w)", "slices.Insert(queue, 0, w)"}},
+		Workload: "commands",
+	},
+	{
 		Name: "not-offered", What: "a new waiter is not served an element that is already available",
 		File:  "cluster/internal/group/waiters/waiters.go",
 		Edits: []Edit{{"	case is == servable:\n		s.addReadyKeys(w.keys...)\n", "	case is == servable:\n"}},

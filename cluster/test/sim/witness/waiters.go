@@ -2,6 +2,7 @@ package witness
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
 	"strings"
 	"time"
@@ -17,10 +18,10 @@ type attempt struct {
 	*request
 	call     *fsm.BlockingCall
 	replica  *Replica
-	term     term          // set once the replica, as leader, has applied two entries since
+	term     term          // set once the replica, as leader, has applied all entries that it began without the call
 	since    time.Duration // when the client began to wait
 	answered time.Duration // 0 until then
-	entries  int
+	first    uint64        // the first index that the replica has applied since it got the call
 
 	// While the call could be served: since when, the commit round trips since, and the index that ended the last one.
 	ready  time.Duration
@@ -140,8 +141,9 @@ func (r *Replica) checkWakeups(s *state, e *oplog.Entry) {
 		if keys, _ := a.call.Spec.Keys(nil, a.call.Args); r.Migrates || slices.ContainsFunc(keys, new(s.EverywhereKeys()).Contains) {
 			leases = leasesEndWithin
 		}
-		a.entries++
-		if a.entries == 2 {
+		a.first = cmp.Or(a.first, s.Index())
+		// Any number of entries may have been in flight. CheckIndex is what the leader had applied when it built e.
+		if a.term == (term{}) && e.CheckIndex >= a.first {
 			a.term = s.term()
 		}
 		switch {
