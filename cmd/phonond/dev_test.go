@@ -74,12 +74,13 @@ func startDev(t *testing.T, port int, flags ...string) *devProcess {
 // await skips output until a line matches the regular expression.
 func (d *devProcess) await(pattern string) {
 	d.t.Helper()
-	for re := regexp.MustCompile(pattern); d.output.Scan(); {
+	var skipped []string
+	for re := regexp.MustCompile(pattern); d.output.Scan(); skipped = append(skipped, d.output.Text()) {
 		if re.MatchString(d.output.Text()) {
 			return
 		}
 	}
-	d.t.Fatalf("phonond dev exited without printing %q", pattern)
+	d.t.Fatalf("phonond dev exited without printing %q:\n%s", pattern, strings.Join(skipped, "\n"))
 }
 
 // send types a command and waits for a line that matches the regular expression.
