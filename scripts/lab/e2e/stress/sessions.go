@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -102,9 +103,8 @@ func (l ManySessions) Run(ctx context.Context, c *proctest.Cluster) (t SessionsR
 		conns = append(conns, &sessionConn{ManySessions: l, conn: conn, number: i})
 	}
 	began := time.Now()
-	var openErr error
-	t.Opening, err = during(ctx, work, func(ctx context.Context) { openErr = openAll(ctx, conns) })
-	if err := errors.Join(err, openErr); err != nil {
+	t.Opening, err = openAll(ctx, conns, work)
+	if err != nil {
 		return t, err
 	}
 	t.Opened = time.Since(began)
@@ -149,18 +149,26 @@ func (l ManySessions) Run(ctx context.Context, c *proctest.Cluster) (t SessionsR
 	return t, err
 }
 
-// openAll opens the sessions of all connections. Those at the leader can finish more than a TTL before the others, so
-// each goes on sending keep-alives until all have finished.
-func openAll(ctx context.Context, conns []*sessionConn) error {
-	var finished atomic.Int64
-	return proctest.Parallel(len(conns), func(i int) error {
-		err := conns[i].open(ctx)
-		finished.Add(1)
-		for err == nil && finished.Load() < int64(len(conns)) {
-			err = conns[i].keep(ctx, time.Now().Add(retryDelay))
-		}
-		return err
-	})
+// openAll opens the sessions of all connections, and measures the latency of work meanwhile. A connection can finish
+// more than a TTL before the others or the measurement, so each goes on sending keep-alives until the end.
+func openAll(ctx context.Context, conns []*sessionConn, work *proctest.Conn) (Phase, error) {
+	var opening sync.WaitGroup
+	opening.Add(len(conns))
+	var measured atomic.Bool
+	kept := make(chan error)
+	go func() {
+		kept <- proctest.Parallel(len(conns), func(i int) error {
+			err := conns[i].open(ctx)
+			opening.Done()
+			for err == nil && !measured.Load() {
+				err = conns[i].keep(ctx, time.Now().Add(retryDelay))
+			}
+			return err
+		})
+	}()
+	phase, err := during(ctx, work, func(context.Context) { opening.Wait() })
+	measured.Store(true)
+	return phase, errors.Join(err, <-kept)
 }
 
 // keep keeps all sessions alive for l.Keep, and returns the keep-alives sent and the log entries and CPU time
