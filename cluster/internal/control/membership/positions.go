@@ -25,6 +25,8 @@ type nodePosition map[string]group.Position
 type Positions struct {
 	path, identity string // identity is this node's member identity
 
+	saving sync.Mutex // the periodic save can overlap the one at shutdown, and a file must have a single writer
+
 	mu sync.Mutex
 	// known holds the highest Raft log positions of each node by member identity, as reported by that node or
 	// relayed by another.
@@ -174,6 +176,9 @@ func (p *Positions) hasMet(node string) bool {
 
 // save writes the known positions to disk if they have changed.
 func (p *Positions) save() error {
+	p.saving.Lock()
+	defer p.saving.Unlock()
+
 	p.mu.Lock()
 	all := p.copyKnown()
 	unsaved := p.unsaved

@@ -2,9 +2,11 @@ package membership
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 
 	"phonond/cluster/internal/group"
@@ -115,5 +117,30 @@ func TestLogPositionsOfReplacedOrRemovedNodesAreDropped(t *testing.T) {
 	}
 	if all := open(t, dir).all(); len(all) != 1 {
 		t.Errorf("saved positions = %v, want one", all)
+	}
+}
+
+func TestConcurrentSavesLeaveTheLatestPositions(t *testing.T) {
+	const savers, rounds = 4, 10
+	dir := t.TempDir()
+	p := open(t, dir)
+	var wg sync.WaitGroup
+	for saver := range savers {
+		wg.Go(func() {
+			for round := range uint64(rounds) {
+				p.record(positionReport{Identity: fmt.Sprint(saver), Position: nodePosition{"eu": {Index: round + 1}}})
+				if err := p.save(); err != nil {
+					t.Error(err)
+				}
+			}
+		})
+	}
+	wg.Wait()
+
+	saved := open(t, dir).all()
+	for saver := range savers {
+		if got := saved[fmt.Sprint(saver)]["eu"].Index; got != rounds {
+			t.Errorf("the saved index of node %d = %d, want %d", saver, got, rounds)
+		}
 	}
 }
