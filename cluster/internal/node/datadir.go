@@ -39,6 +39,9 @@ func openDataDir(cfg Config) (_ *dataDir, err error) {
 		}
 	}()
 
+	if err := atomicfile.RemoveLeftovers(conf.DataDir, ".json"); err != nil {
+		return nil, err
+	}
 	disk := newSpaceMonitor(cfg)
 	id, err := membership.LoadIdentity(conf.DataDir, conf.Node, conf.Region)
 	if err != nil {

@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"strings"
 	"syscall"
 )
 
@@ -17,12 +18,21 @@ import (
 // temporary file per path.
 const tempSuffix = ".tmp"
 
-// Read returns the contents of a file, and deletes any temporary file left by a crash.
+// Read returns the contents of a file. It may run while the file is being replaced.
 func Read(path string) ([]byte, error) {
-	if err := os.Remove(path + tempSuffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, err
-	}
 	return Open(func() ([]byte, error) { return os.ReadFile(path) })
+}
+
+// RemoveLeftovers deletes the temporary files that a crash has left of the files in dir whose names end in ext. None of
+// them may have a writer meanwhile.
+func RemoveLeftovers(dir, ext string) error {
+	entries, err := Open(func() ([]os.DirEntry, error) { return os.ReadDir(dir) })
+	for _, entry := range entries {
+		if strings.HasSuffix(entry.Name(), ext+tempSuffix) {
+			err = errors.Join(err, os.Remove(filepath.Join(dir, entry.Name())))
+		}
+	}
+	return err
 }
 
 // Replace atomically replaces or creates a file with mode 0600. After an error, the file has either its old or

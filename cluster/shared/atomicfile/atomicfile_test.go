@@ -5,6 +5,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 )
 
@@ -34,13 +35,42 @@ func TestFileReplaceIsAtomic(t *testing.T) {
 		t.Fatal(err)
 	}
 	has("new")
-	// Simulate a crash in the middle of writing the temporary file, with no later write.
-	if err := os.WriteFile(path+tempSuffix, []byte("half"), 0o600); err != nil {
+}
+
+// A check of the configuration reads the files of a running node.
+func TestReadDoesNotDisturbAReplacement(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "f")
+	if err := Replace(path, []byte("old")); err != nil {
 		t.Fatal(err)
 	}
-	has("new")
-	if _, err := os.Stat(path + tempSuffix); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("stat of the temporary file = %v, want ErrNotExist", err)
+	temp, err := os.Create(path + tempSuffix)
+	if err != nil {
+		t.Fatal(err)
+	}
+	err = Commit(temp, func() (string, error) {
+		if got, err := Read(path); err != nil || string(got) != "old" {
+			t.Errorf("Read = %q, %v; want old", got, err)
+		}
+		return path, nil
+	})
+	if err != nil {
+		t.Errorf("Commit = %v", err)
+	}
+}
+
+func TestRemoveLeftoversKeepsOtherFiles(t *testing.T) {
+	dir := t.TempDir()
+	for _, name := range []string{"a.json", "a.json.tmp", "b.json.tmp", "notes.tmp"} {
+		if err := os.WriteFile(filepath.Join(dir, name), nil, 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := RemoveLeftovers(dir, ".json"); err != nil {
+		t.Fatal(err)
+	}
+	left, err := fs.Glob(os.DirFS(dir), "*")
+	if want := []string{"a.json", "notes.tmp"}; err != nil || !slices.Equal(left, want) {
+		t.Errorf("the files are %v, %v; want %v", left, err, want)
 	}
 }
 
