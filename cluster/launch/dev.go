@@ -1,6 +1,7 @@
 package launch
 
 import (
+	"net"
 	"sync"
 	"time"
 
@@ -16,15 +17,34 @@ type (
 )
 
 // StartDev starts a node. disk, unless nil, holds its replicas. delay, unless nil, returns the one-way latency to an
-// address.
-func StartDev(cfg DevConfig, disk *MemoryDisk, delay func(addr string) time.Duration) (*DevNode, error) {
+// address. sentinel, unless nil, is the listener at the node's Sentinel address.
+func StartDev(
+	cfg DevConfig, disk *MemoryDisk, delay func(addr string) time.Duration, sentinel net.Listener,
+) (*DevNode, error) {
 	if disk != nil {
 		cfg.Hooks.Storage = disk.open
 	}
+	cfg.Network = transport.TCP()
 	if delay != nil {
-		cfg.Network = transport.Delay(transport.TCP(), delay)
+		cfg.Network = transport.Delay(cfg.Network, delay)
+	}
+	if sentinel != nil {
+		cfg.Network = preopened{Network: cfg.Network, listener: sentinel}
 	}
 	return node.Start(cfg)
+}
+
+// preopened is a network with one listener that is open already.
+type preopened struct {
+	transport.Network
+	listener net.Listener
+}
+
+func (p preopened) Listen(addr string) (net.Listener, error) {
+	if addr == p.listener.Addr().String() {
+		return p.listener, nil
+	}
+	return p.Network.Listen(addr)
 }
 
 // MemoryDisk stands in for a node's disk. It outlives the node, because a Raft member must not forget its log or its

@@ -45,8 +45,13 @@ func (n *devNode) port() string {
 }
 
 // start starts a node that is down. It returns once the ports are open; d.events reports the outcome.
-func (d *devCluster) start(ctx context.Context, n *devNode) error {
-	d.skipUnusableSentinel(n)
+func (d *devCluster) start(ctx context.Context, n *devNode) (err error) {
+	sentinel := d.listenSentinel(n)
+	defer func() {
+		if err != nil && sentinel != nil {
+			sentinel.Close()
+		}
+	}()
 	if err := n.conf.Validate(); err != nil {
 		return err
 	}
@@ -70,7 +75,7 @@ func (d *devCluster) start(ctx context.Context, n *devNode) error {
 		// Report in a goroutine: the node must not block while a stdin command is being executed.
 		Fatal: func(err error) { go report(err) },
 	}
-	node, err := launch.StartDev(cfg, n.disk, d.delayFrom(n.conf))
+	node, err := launch.StartDev(cfg, n.disk, d.delayFrom(n.conf), sentinel)
 	if err != nil {
 		cancel()
 		return err
@@ -97,21 +102,21 @@ func (d *devCluster) delayFrom(conf *config.Config) func(addr string) time.Durat
 	return func(addr string) time.Duration { return d.latency[[2]string{conf.Region, regionOf[addr]}] / 2 }
 }
 
-// skipUnusableSentinel turns a node's Sentinel port off if it cannot be opened. Most users do not need it, and a
-// Redis Sentinel may be running on the same machine.
-func (d *devCluster) skipUnusableSentinel(n *devNode) {
+// listenSentinel opens a node's Sentinel port, or else turns it off and returns nil. Most users do not need it, and it
+// may be taken by a Redis Sentinel or, if it is an ephemeral port, by any outgoing connection.
+func (d *devCluster) listenSentinel(n *devNode) net.Listener {
 	if n.conf.Sentinel.Listen == config.Off {
-		return
+		return nil
 	}
 	ln, err := net.Listen("tcp", n.conf.Sentinel.Listen)
 	if err == nil {
-		ln.Close()
-		return
+		return ln
 	}
 	fmt.Fprintf(d.stderr, "phonond dev: warning: node %s has no Sentinel port: %v\n", n.conf.Node, err)
 	conf := *n.conf // a node's settings are never modified, not even after it has stopped
 	conf.Sentinel.Listen = config.Off
 	n.conf = &conf
+	return nil
 }
 
 // stop takes the node down, if it is up: abruptly if state is nodeKilled, and gracefully otherwise.
