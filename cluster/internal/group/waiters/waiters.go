@@ -239,9 +239,7 @@ func (s *Service) Count() int { return int(s.table.count.Load()) }
 // otherwise fails with ErrCancelled. End does nothing if the call has been resent since.
 func (s *Service) End(wait *groupapi.Wait) {
 	if wait.Call.Reads {
-		if w := s.table.endReader(wait); w != nil {
-			s.replyToReaders(w.readyOnArrival, w)
-		}
+		s.endRead(wait)
 		return
 	}
 	s.endWait(wait, answer.Confirmation{})

@@ -47,7 +47,8 @@ func (s *Service) readBlocking(c answer.Confirmation, call *fsm.BlockingCall, ar
 }
 
 // replyToReaders runs a ReadIndex round and then replies to the blocked XREAD calls that have data. The others
-// keep waiting unless their clients have stopped. arrive is true for newly arrived calls.
+// keep waiting, even if they end meanwhile: this round is too old to prove a timeout. arrive is true for newly arrived
+// calls.
 func (s *Service) replyToReaders(arrive bool, list ...*waiter) {
 	if len(list) == 0 {
 		return
@@ -55,9 +56,26 @@ func (s *Service) replyToReaders(arrive bool, list ...*waiter) {
 	s.confirm(func(c answer.Confirmation) {
 		for _, w := range list {
 			a := s.readBlocking(c, w.call, arrive)
-			if receiver := s.table.removeReader(w, !unserved(a)); receiver != nil {
+			if unserved(a) {
+				continue
+			}
+			if receiver := s.table.removeReader(w); receiver != nil {
 				receiver.reply(a)
 			}
+		}
+	})
+}
+
+// endRead serves or cancels an XREAD call whose client has stopped waiting, after a ReadIndex round of its own.
+func (s *Service) endRead(wait *groupapi.Wait) {
+	w := s.table.endReader(wait)
+	if w == nil {
+		return
+	}
+	s.confirm(func(c answer.Confirmation) {
+		a := s.readBlocking(c, w.call, w.readyOnArrival)
+		if receiver := s.table.removeEnded(wait); receiver != nil {
+			receiver.reply(a)
 		}
 	})
 }
@@ -87,15 +105,24 @@ func (t *table) ofStream(k applied.Key) (list []*waiter) {
 	return list
 }
 
-// removeReader removes a waiter if it is ready or its client has stopped waiting, and returns the attempt to reply
-// to. It returns nil if the waiter stays, already has a reply, or is in an entry in flight.
-func (t *table) removeReader(w *waiter, ready bool) *attempt {
+// removeReader removes a waiter, and returns the attempt to reply to. It returns nil if the waiter already has a reply,
+// or is in an entry in flight.
+func (t *table) removeReader(w *waiter) *attempt {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if !t.isIdle(w) {
 		return nil
 	}
-	if !ready && !w.wait.Ended {
+	return t.remove(w)
+}
+
+// removeEnded removes the waiter of an XREAD, and returns the attempt to reply to. It returns nil if the call has been
+// resent or already has a reply.
+func (t *table) removeEnded(wait *groupapi.Wait) *attempt {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	w := t.waiterOf(wait)
+	if w == nil {
 		return nil
 	}
 	return t.remove(w)

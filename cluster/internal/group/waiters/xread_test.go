@@ -1,6 +1,7 @@
 package waiters_test
 
 import (
+	"errors"
 	"fmt"
 	"testing"
 	"testing/synctest"
@@ -115,6 +116,35 @@ func TestXReadStaysBlockedUntilNewerEntryArrives(t *testing.T) {
 			t.Errorf("%d waiters remain, want 0", n.Waiters())
 		}
 	})
+}
+
+// The leader may have been deposed between an earlier round and the timeout, and its successor may have added an entry.
+func TestXReadDoesNotTimeOutOnAnEarlierReadIndexRound(t *testing.T) {
+	const oneWay = 50 * time.Millisecond
+	grouptest.Run(t, func(r *grouptest.Harness) {
+		r.Heartbeats = true
+		r.OpenAll()
+		n := r.Leader()
+		n.Must("XADD", "s", "1", "a", "b")
+		for other := range r.Running {
+			r.Net.Delay(n.Node, other, oneWay)
+			r.Net.Delay(other, n.Node, oneWay)
+		}
+
+		// The call is ready when it arrives, which starts a round. The stream is gone when that round ends.
+		deleted := n.Propose(n.Request(grouptest.Call("DEL", "s")))
+		w := n.WaitFor(1, "XREAD", "BLOCK", "100", "STREAMS", "s", "0")
+		grouptest.Must(t, (<-deleted).Err)
+		n.EndWait(w.Wait)
+		ended := time.Now()
+
+		if got := <-w.Got; !errors.Is(got.Err, groupapi.ErrCancelled) {
+			t.Fatalf("the call got %+v, want ErrCancelled", got)
+		}
+		if took, round := time.Since(ended), 4*oneWay; took < round { // the harness dials for each heartbeat
+			t.Errorf("the call was cancelled %v after its timeout, but a round takes %v", took, round)
+		}
+	}, "a", "b", "c")
 }
 
 // Each new stream entry goes to the longest-waiting consumer of each consumer group, even if many consumers of
