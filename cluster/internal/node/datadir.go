@@ -40,7 +40,7 @@ func openDataDir(cfg Config) (_ *dataDir, err error) {
 	}()
 
 	if err := atomicfile.RemoveLeftovers(conf.DataDir, ".json"); err != nil {
-		return nil, err
+		cfg.Log.Warn("failed to remove temporary files", "error", err)
 	}
 	disk := newSpaceMonitor(cfg)
 	id, err := membership.LoadIdentity(conf.DataDir, conf.Node, conf.Region)
