@@ -178,6 +178,8 @@ func Run(t *testing.T, o Options, abort func(Result)) Result {
 		Stable:          r.healed + stableAfter,
 		WakeWithin:      wakeWithin + leaderReturnTrips*r.plan.interRegionRTT,
 		SubSessionDelay: subSessionTrips * r.plan.interRegionRTT,
+		// The workloads never hold as many grants as the default limit.
+		SessionsEndInSteps: r.plan.limits.DrainGrants != 0,
 	}, r.recoveries)
 	if len(report.Violations) > 0 {
 		abort(r.result(report.Violations[0]))

@@ -42,6 +42,9 @@ type CheckOptions struct {
 	// SubSessionDelay is added to WakeWithin for a lock whose session may first have to be opened in the lock's
 	// group.
 	SubSessionDelay time.Duration
+	// SessionsEndInSteps must be set if the ended sessions of a group can hold more grants than one log entry
+	// releases. Otherwise a session must lose its grants in a partition atomically.
+	SessionsEndInSteps bool
 	// Recovered lists the times at which groups lost their quorum and were then recovered. Clients lose the
 	// locks and permits granted before such a time.
 	Recovered []time.Duration

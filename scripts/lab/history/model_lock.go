@@ -35,6 +35,7 @@ type lockModel struct {
 	// After the time in stable, a disconnected client must lose its locks within wakeWithin.
 	stable, wakeWithin time.Duration
 	subSessionDelay    time.Duration   // extra time allowed for opening a session in a lock's group; see [CheckOptions]
+	endInSteps         bool            // an ended session may lose its grants one by one
 	recovered          []time.Duration // when groups were recovered after losing their quorum; see [CheckOptions]
 	sessions           map[string]sessionBounds
 	calls              map[*Op][]lockCall
@@ -54,6 +55,7 @@ func newLockModel(o *CheckOptions, sessions map[string]sessionBounds, ops []*Op)
 		stable:          o.Stable,
 		wakeWithin:      o.WakeWithin,
 		subSessionDelay: o.SubSessionDelay,
+		endInSteps:      o.SessionsEndInSteps,
 		recovered:       o.Recovered,
 		sessions:        sessions,
 		calls:           map[*Op][]lockCall{},
@@ -178,7 +180,7 @@ func (l *lockModel) applyUnknown(s lockState, c *lockCall, op *Op) (fits bool, n
 	case c.action == acquire && own >= 0:
 		return s.maybeReacquired(own, c)
 	case c.action == setNX || c.action == acquire:
-		next, fits = s.lost(Never, s.conflicting(c, own))
+		next, fits = l.lost(&s, Never, s.conflicting(c, own))
 		if fits {
 			next = l.granted(next, c, op, Never)
 		}
@@ -200,7 +202,7 @@ func (l *lockModel) applyAnswered(s lockState, c *lockCall, op *Op, reply resp.V
 	case c.action == setNX && reply.Str != "OK":
 		return isNil(reply) && s.held(c.key, "") > 0, s
 	case c.action == setNX, c.action == getOwner && isNil(reply), c.action == getTTL && reply.Int == -2:
-		next, fits = s.lost(op.Return, s.conflicting(c, own))
+		next, fits = l.lost(&s, op.Return, s.conflicting(c, own))
 		if fits && c.action == setNX {
 			next = l.granted(next, c, op, op.Return)
 		}
@@ -223,7 +225,7 @@ func (l *lockModel) applyAnswered(s lockState, c *lockCall, op *Op, reply resp.V
 		if c.token != 0 && op.Return >= s.holders[own].outdated {
 			return true, l.revoked(s, own)
 		}
-		next, fits = s.lost(op.Return, func(h *lockHolder) bool { return h == &s.holders[own] })
+		next, fits = l.lost(&s, op.Return, func(h *lockHolder) bool { return h == &s.holders[own] })
 		return fits, next
 	case reply.Kind != resp.Integer || own < 0 || !s.holds(own):
 		return false, s
@@ -277,7 +279,7 @@ func (l *lockModel) applyAcquire(s lockState, c *lockCall, own int, op *Op, repl
 	if g.token <= s.token || g.left != c.ttl || g.holds != max(c.permits, 1) || servedLate || tooMany {
 		return false, s
 	}
-	next, fits = s.lost(op.Return, s.conflicting(c, own))
+	next, fits = l.lost(&s, op.Return, s.conflicting(c, own))
 	if fits {
 		next = l.granted(next, c, op, op.Return).withToken(len(next.holders), g.token)
 	}
@@ -288,7 +290,7 @@ func (l *lockModel) applyAcquire(s lockState, c *lockCall, own int, op *Op, repl
 func (l *lockModel) applyDenied(s lockState, c *lockCall, own int, op *Op) (fits bool, next lockState) {
 	next = s
 	if own >= 0 { // a current holder would have been granted the lock again
-		next, fits = s.lost(op.Return, func(h *lockHolder) bool { return h == &s.holders[own] })
+		next, fits = l.lost(&s, op.Return, func(h *lockHolder) bool { return h == &s.holders[own] })
 		if !fits {
 			return false, s
 		}

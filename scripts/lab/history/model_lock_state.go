@@ -149,38 +149,6 @@ func (s *lockState) conflicting(c *lockCall, own int) func(*lockHolder) bool {
 	}
 }
 
-// lost returns the state in which the selected holders have lost their locks by the given time. ok is false if
-// one of them cannot have expired that early. Losing a session-bound lock ends the session and all its other
-// locks. Losing a lock whose reply never reached the client frees all locks of the same acquire.
-func (s *lockState) lost(by time.Duration, which func(*lockHolder) bool) (next lockState, ok bool) {
-	next = *s
-	ended := []string(nil)
-	gone := []string(nil)
-	next.holders = nil
-	for i := range s.holders {
-		h := &s.holders[i]
-		switch {
-		case !which(h):
-			next.holders = append(next.holders, *h)
-			continue
-		case by < h.earliest():
-			return *s, false
-		case h.undelivered && h.renewed:
-		case h.undelivered:
-			gone = append(gone, h.owner)
-		case h.ttl == Never && by < h.outdated:
-			ended = append(ended, h.session)
-		}
-		next.at, next.clock = max(next.at, h.earliest()), max(next.clock, h.earliest())
-	}
-	if ended != nil || gone != nil {
-		next.holders = slices.DeleteFunc(next.holders, func(h lockHolder) bool {
-			return slices.Contains(ended, h.session) || h.undelivered && !h.renewed && slices.Contains(gone, h.owner)
-		})
-	}
-	return next, true
-}
-
 // after returns s, updated with the keys that were locked in the previous state and are free in s. Nothing is
 // tracked until the faults have ended, because until then waiters may wait indefinitely.
 func (s lockState) after(before *lockState, by, stable time.Duration) lockState {
@@ -295,7 +263,7 @@ func (l *lockModel) expected(state any, op *Op) string {
 	s := state.(lockState)
 	c := &l.parse(op)[0]
 	own := s.find(c)
-	_, free := s.lost(op.Return, s.conflicting(c, own))
+	_, free := l.lost(&s, op.Return, s.conflicting(c, own))
 	held := s.held(c.key, "") > 0
 	switch c.action {
 	case setNX:

@@ -1,6 +1,9 @@
 package history
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
 // granted returns the state after acquire c succeeded. The new lock starts after conflicting ones end.
 func (l *lockModel) granted(s lockState, c *lockCall, op *Op, back time.Duration) lockState {
@@ -73,6 +76,39 @@ func (l *lockModel) extended(s lockState, own int, c *lockCall, op *Op, back tim
 	h.until = min(h.until, with.until)
 	h.renewed = true
 	return s.with(own, h)
+}
+
+// lost returns the state in which the selected holders have lost their locks by the given time. ok is false if
+// one of them cannot have expired that early. Losing a session-bound lock ends the session and, unless sessions
+// end in steps, all its other locks. Losing a lock whose reply never reached the client frees all locks of the
+// same acquire.
+func (l *lockModel) lost(s *lockState, by time.Duration, which func(*lockHolder) bool) (next lockState, ok bool) {
+	next = *s
+	ended := []string(nil)
+	gone := []string(nil)
+	next.holders = nil
+	for i := range s.holders {
+		h := &s.holders[i]
+		switch {
+		case !which(h):
+			next.holders = append(next.holders, *h)
+			continue
+		case by < h.earliest():
+			return *s, false
+		case h.undelivered && h.renewed:
+		case h.undelivered:
+			gone = append(gone, h.owner)
+		case h.ttl == Never && by < h.outdated && !l.endInSteps:
+			ended = append(ended, h.session)
+		}
+		next.at, next.clock = max(next.at, h.earliest()), max(next.clock, h.earliest())
+	}
+	if ended != nil || gone != nil {
+		next.holders = slices.DeleteFunc(next.holders, func(h lockHolder) bool {
+			return slices.Contains(ended, h.session) || h.undelivered && !h.renewed && slices.Contains(gone, h.owner)
+		})
+	}
+	return next, true
 }
 
 // taken returns the number of semaphore permits that other clients certainly still held at the given time.

@@ -130,15 +130,15 @@ func (r *refModel) ends(v refView, by time.Duration) []refView {
 	mayDefer := slices.ContainsFunc(v.processes, func(p process) bool {
 		return p.session != "" && r.bounds(p.session).closedBy(by)
 	})
-	for _, session := range v.sessions() {
-		known := r.bounds(session)
+	for _, step := range v.endSteps(r.endInSteps) {
+		known := r.bounds(step.session)
 		if by < known.from {
 			continue
 		}
 		for _, v := range views {
 			due := len(v.left)
 			v = v.clone()
-			v.end(session)
+			v.end(step)
 			v.at = max(v.at, known.from)
 			views = append(views, v)
 			if len(v.left) > due && mayDefer {

@@ -75,15 +75,44 @@ func (v *refView) sessions() (list []string) {
 	return list
 }
 
-// end ends a session and releases everything it holds.
-func (v *refView) end(session string) {
-	v.ended = append(v.ended, session)
-	slices.Sort(v.ended)
-	if v.executor.session == session {
+// endStep is what one log entry releases of an ended session.
+type endStep struct {
+	session    string
+	references []string // the names of the processes
+	claim      bool     // the executor's claim on the completion
+}
+
+// endSteps returns a step for each session, or for each grant that has a session.
+func (v *refView) endSteps(perGrant bool) (steps []endStep) {
+	stepOf := func(session string) *endStep {
+		i := slices.IndexFunc(steps, func(s endStep) bool { return s.session == session })
+		if i < 0 || perGrant {
+			i, steps = len(steps), append(steps, endStep{session: session})
+		}
+		return &steps[i]
+	}
+	for _, p := range v.processes {
+		if p.session != "" {
+			s := stepOf(p.session)
+			s.references = append(s.references, p.name)
+		}
+	}
+	if v.executor.session != "" {
+		stepOf(v.executor.session).claim = true
+	}
+	return steps
+}
+
+// end ends the session of s, and releases the grants that s lists.
+func (v *refView) end(s endStep) {
+	if i, found := slices.BinarySearch(v.ended, s.session); !found {
+		v.ended = slices.Insert(v.ended, i, s.session)
+	}
+	if s.claim {
 		v.executor = executor{}
 	}
 	for i := 0; i < len(v.processes); {
-		if v.processes[i].session != session {
+		if !slices.Contains(s.references, v.processes[i].name) {
 			i++
 		} else if _, _, left := v.drop(i); left {
 			v.left[len(v.left)-1].last = anyone
