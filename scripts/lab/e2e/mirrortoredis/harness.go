@@ -201,12 +201,19 @@ func (l *harness) checkConverged(ctx context.Context) error {
 // maxShown is how many differences are printed.
 const maxShown = 20
 
+func (l *harness) readCluster() (keyspace, error) { return readAll(l.Nodes()[0].Addr(), l.password) }
+
 // compare compares the keys with plain commands.
 func (l *harness) compare() error {
-	cluster, err := readAll(l.Nodes()[0].Addr(), l.password)
+	cluster, err := l.readCluster()
 	if err != nil {
 		return err
 	}
+	return l.compareWith(cluster)
+}
+
+// compareWith compares the targets with the given keys of the cluster.
+func (l *harness) compareWith(cluster keyspace) error {
 	var wrong []string
 	for _, t := range l.targets {
 		found, err := readAll(t.redis.Addr, "")

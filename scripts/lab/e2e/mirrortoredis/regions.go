@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"os/exec"
+	"reflect"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -79,12 +80,16 @@ func runRegions(ctx context.Context, l *harness, short bool) (err error) {
 func (s *scenario) converge(ctx context.Context) error {
 	began := time.Now()
 	var took time.Duration
-	if err := until(ctx, convergeTimeout, func(ctx context.Context) error {
+	var matched keyspace // the cluster's keys when the mirrors first equal them
+	if err := until(ctx, convergeTimeout, func(ctx context.Context) (err error) {
 		if err := s.ctl(ctx, "east-1", "mirror", "verify"); err != nil {
 			return err
 		}
 		took = time.Since(began)
-		return s.compare()
+		if matched, err = s.readCluster(); err != nil {
+			return err
+		}
+		return s.compareWith(matched)
 	}); err != nil {
 		return err
 	}
@@ -101,7 +106,25 @@ func (s *scenario) converge(ctx context.Context) error {
 	}); err != nil {
 		return err
 	}
-	return s.compare() // compare again, since nodes may have gained replicas while converging
+	return s.compareAgain(ctx, matched) // nodes may have gained replicas while converging
+}
+
+// compareAgain checks that the mirrors still equal the cluster. They get time to catch up only if the cluster's keys
+// have changed since they matched: a write that timed out in a partition is applied when TCP retransmits it, which can
+// be long after the partition has healed.
+func (s *scenario) compareAgain(ctx context.Context, matched keyspace) error {
+	return until(ctx, convergeTimeout, func(context.Context) error {
+		differences := s.compare()
+		if differences == nil {
+			return nil
+		}
+		current, err := s.readCluster()
+		if err != nil || reflect.DeepEqual(current, matched) { // no key has a TTL, so equal keys are read alike
+			return proctest.Final(errors.Join(differences, err))
+		}
+		s.logf("the cluster's keys have changed since the clients stopped")
+		return differences
+	})
 }
 
 // until polls cond for at most d, at an interval long enough for cond to run external commands. The deadline also
