@@ -121,10 +121,7 @@ func TestXReadStaysBlockedUntilNewerEntryArrives(t *testing.T) {
 // The leader may have been deposed between an earlier round and the timeout, and its successor may have added an entry.
 func TestXReadDoesNotTimeOutOnAnEarlierReadIndexRound(t *testing.T) {
 	const oneWay = 50 * time.Millisecond
-	grouptest.Run(t, func(r *grouptest.Harness) {
-		r.Heartbeats = true
-		r.OpenAll()
-		n := r.Leader()
+	grouptest.RunWaitTest(t, func(r *grouptest.Harness, n *grouptest.Replica) {
 		n.Must("XADD", "s", "1", "a", "b")
 		for other := range r.Running {
 			r.Net.Delay(n.Node, other, oneWay)
@@ -144,7 +141,7 @@ func TestXReadDoesNotTimeOutOnAnEarlierReadIndexRound(t *testing.T) {
 		if took, round := time.Since(ended), 4*oneWay; took < round { // the harness dials for each heartbeat
 			t.Errorf("the call was cancelled %v after its timeout, but a round takes %v", took, round)
 		}
-	}, "a", "b", "c")
+	})
 }
 
 // Each new stream entry goes to the longest-waiting consumer of each consumer group, even if many consumers of
