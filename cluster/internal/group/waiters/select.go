@@ -120,8 +120,8 @@ type selection struct {
 	t       *table
 	waiters []*waiter
 	bytes   int
-	keys    [][]byte            // a buffer for addWokenBy
-	passed  map[applied.Key]int // how far addAhead has gone in each lock queue, so that it is linear in the waiters
+	keys    [][]byte                  // a buffer for addWokenBy
+	scans   map[applied.Key]queueScan // keeps addAhead linear in the waiters
 }
 
 type proposalsByWaiter map[*waiter]*proposer.Proposal
@@ -226,20 +226,34 @@ func (c *selection) take(w *waiter) {
 	}
 }
 
-// addAhead selects the waiters that stand before w in the lock queue of k, up to the first exclusive one. The state
-// machine knows only the waiters in the entry, so without them, a LOCK.MULTI that heads one of its queues would jump
-// the others. An older call of the same client holds the place for w, as in [Service.waitersAhead].
+// maxAhead limits the exclusive waiters that addAhead selects in a queue, so that one LOCK.MULTI at the end of a long
+// queue does not fill the entry. It can overtake the next waiter only if all of these leave before the entry is applied.
+const maxAhead = 16
+
+// queueScan is how far addAhead has gone in a lock queue.
+type queueScan struct {
+	next      int // the index of the first waiter that it has not looked at
+	exclusive int // how many of those before it are exclusive and selected
+}
+
+// addAhead selects the waiters that stand before w in the lock queue of k. The state machine knows only the waiters in
+// the entry, so without them, a LOCK.MULTI that heads one of its queues would jump the others. The first exclusive
+// waiter is not enough: this entry or one in flight may end its session. An older call of the same client holds the
+// place for w, as in [Service.waitersAhead].
 func (c *selection) addAhead(k applied.Key, w *waiter) {
-	if c.passed == nil {
-		c.passed = map[applied.Key]int{}
+	if c.scans == nil {
+		c.scans = map[applied.Key]queueScan{}
 	}
 	queue := c.t.queued[k]
-	for i := c.passed[k]; i < len(queue) && queue[i].call.Identity != w.call.Identity; i++ {
+	for i := c.scans[k].next; i < len(queue) && queue[i].call.Identity != w.call.Identity && c.scans[k].exclusive < maxAhead; i++ {
 		c.add(queue[i:i+1], 1)
-		if !queue[i].call.Shared && c.has(queue[i]) {
-			return
+		if scan := c.scans[k]; scan.next == i { // add may have scanned further, for another LOCK.MULTI
+			scan.next++
+			if !queue[i].call.Shared && c.has(queue[i]) {
+				scan.exclusive++
+			}
+			c.scans[k] = scan
 		}
-		c.passed[k] = max(c.passed[k], i+1)
 	}
 }
 
