@@ -89,6 +89,8 @@ type Source interface {
 	Now() int64
 	// SinceLeader returns the time since the replica last heard from a leader, or 0 on the leader.
 	SinceLeader() time.Duration
+	// LeaderIndex asks the group's leader for the index of the last command that it has applied.
+	LeaderIndex(ctx context.Context) (uint64, error)
 	// Generation identifies the group's last disaster recovery that the replica has seen; 0 if there was none.
 	Generation() uint64
 	// Outdated reports whether this node knows of a disaster recovery later than the one with the given number.

@@ -1,8 +1,10 @@
 package mirrortoredis
 
 import (
+	"errors"
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -115,6 +117,32 @@ func TestMigrationDoesNotResyncOnEveryStep(t *testing.T) {
 		if s.Resyncs > steps/2 {
 			t.Errorf("group %s resynced %d times in a %d-step migration, want at most half as many", s.Group, s.Resyncs, steps)
 		}
+	}
+}
+
+// A lagging replica equals its copy, although both lack acknowledged writes.
+func TestVerifyWaitsForLaggingReplica(t *testing.T) {
+	t.Parallel()
+	r := newRegion(t)
+	r.expectEqual()
+	before := verifyGroups(t, r.mirror)[0].Keys
+	r.east.c.do(0, "SET", "stays.new", "1")
+	wanted := uint64(len(r.east.c.entries))
+
+	var calls atomic.Uint64
+	r.east.leaderIndex = func() (uint64, error) {
+		n := calls.Add(1)
+		if n == 1 {
+			return 0, errors.New("no leader is known")
+		}
+		return wanted + n - 2, nil // the group stays busy
+	}
+	r.mirror.Verify()
+	await(t, "the leader's answer", func() bool { return calls.Load() == 2 })
+	r.east.follow(0)
+	await(t, "the comparison", func() bool { return !r.mirror.Verified()[0].Running })
+	if c := r.mirror.Verified()[0]; !c.Equal() || c.Keys != before+1 {
+		t.Errorf("comparison = %+v, want %d keys and no differences", c, before+1)
 	}
 }
 

@@ -2,6 +2,7 @@ package mirrortoredis
 
 import (
 	"bytes"
+	"context"
 	"encoding/binary"
 	"log/slog"
 	"slices"
@@ -59,9 +60,10 @@ type replica struct {
 	machine fsm.Machine
 	changes *changefeed.Feed
 
-	generation uint64
-	outdated   []uint64     // the disaster recoveries that the replica's node considers superseded
-	silence    atomic.Int64 // the duration that SinceLeader returns
+	generation  uint64
+	outdated    []uint64               // the disaster recoveries that the replica's node considers superseded
+	silence     atomic.Int64           // the duration that SinceLeader returns
+	leaderIndex func() (uint64, error) // implements LeaderIndex; nil for a replica that is up to date
 }
 
 func (r *replica) Name() string { return r.c.name }
@@ -71,6 +73,13 @@ func (r *replica) Generation() uint64 { return r.generation }
 func (r *replica) Outdated(generation uint64) bool { return slices.Contains(r.outdated, generation) }
 
 func (r *replica) SinceLeader() time.Duration { return time.Duration(r.silence.Load()) }
+
+func (r *replica) LeaderIndex(context.Context) (uint64, error) {
+	if r.leaderIndex == nil {
+		return 0, nil
+	}
+	return r.leaderIndex()
+}
 
 func (r *replica) View(f func(fsm.State)) {
 	r.mu.RLock()

@@ -46,7 +46,7 @@ const (
 	maxExamples  = 20
 	verifyBytes  = 4 << 20          // maximum size of the values read per pipeline
 	verifyRounds = 5                // how often keys that keep changing are rechecked
-	catchUpTime  = 30 * time.Second // how long a comparison waits for the copy to catch up
+	catchUpTime  = 30 * time.Second // how long a comparison waits for the replica, or the copy, to catch up
 )
 
 // verifier compares the target with the keys of one group.
@@ -71,8 +71,8 @@ func (c *copier) verify(ctx context.Context) {
 }
 
 func (c *copier) verifyAll(ctx context.Context) error {
-	if age, reason := c.replicaAge(); age >= staleAfter { // matching a stale replica would prove nothing
-		return errors.New(reason)
+	if err := c.awaitLeaderIndex(ctx); err != nil {
+		return err
 	}
 	conn, err := c.mirror.dial(ctx, c.cursorKey())
 	if err != nil {
@@ -108,6 +108,35 @@ func (c *copier) verifyAll(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// awaitLeaderIndex waits until the replica has applied what its leader has, because matching a stale replica would prove
+// nothing. Contact with the leader is not enough: after a partition, heartbeats resume long before the replica has
+// caught up.
+func (c *copier) awaitLeaderIndex(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, catchUpTime)
+	defer cancel()
+	var wanted, applied uint64
+	for answered := false; ; {
+		if age, reason := c.replicaAge(); age >= staleAfter {
+			return errors.New(reason)
+		}
+		var err error
+		if !answered { // only the first answer counts, or the replica of a busy group might never reach the index
+			wanted, err = c.source.LeaderIndex(ctx)
+			answered = err == nil
+		}
+		c.source.View(func(m fsm.State) { applied = m.Index() })
+		switch {
+		case answered && applied >= wanted:
+			return nil
+		case tasks.Sleep(ctx, heartbeatInterval/4):
+		case answered:
+			return errors.New("the replica on this node is behind its leader: see \"phononctl status\"")
+		default:
+			return fmt.Errorf("cannot tell whether the replica on this node is up to date: %w", err)
+		}
+	}
 }
 
 // withoutNeighbors removes the suspects that belong to another mirror.

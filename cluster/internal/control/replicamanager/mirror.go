@@ -1,12 +1,16 @@
 package replicamanager
 
 import (
+	"context"
+	"errors"
+	"fmt"
 	"sync/atomic"
 	"time"
 
 	"phonond/cluster/internal/control/metadata"
 	"phonond/cluster/internal/group"
 	"phonond/cluster/internal/mirrortoredis"
+	"phonond/cluster/internal/peer/rpc"
 	"phonond/cluster/internal/placement"
 	"phonond/cluster/internal/route"
 )
@@ -55,6 +59,25 @@ func (s mirrorSource) SinceLeader() time.Duration {
 		return d
 	}
 	return time.Since(s.opened)
+}
+
+func (s mirrorSource) LeaderIndex(ctx context.Context) (uint64, error) {
+	leader := s.Leader()
+	if leader == "" {
+		return 0, errors.New("no leader is known")
+	}
+	ctx, cancel := context.WithTimeout(ctx, rpc.Timeout)
+	defer cancel()
+	replicas, err := s.manager.Survey.Node(ctx, leader)
+	if err != nil {
+		return 0, fmt.Errorf("ask leader %s: %w", leader, err)
+	}
+	for _, r := range replicas {
+		if r.Group == s.Name() && r.Serving {
+			return r.Applied, nil
+		}
+	}
+	return 0, fmt.Errorf("%s is not the leader", leader)
 }
 
 // Generation returns the group's recovery generation: the lowest replica number assigned in its latest

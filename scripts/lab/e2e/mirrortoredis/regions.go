@@ -106,25 +106,24 @@ func (s *scenario) converge(ctx context.Context) error {
 	}); err != nil {
 		return err
 	}
-	return s.compareAgain(ctx, matched) // nodes may have gained replicas while converging
+	// Compare again, since nodes may have gained replicas while converging.
+	return until(ctx, convergeTimeout, func(context.Context) error { return s.compareSince(matched) })
 }
 
-// compareAgain checks that the mirrors still equal the cluster. They get time to catch up only if the cluster's keys
-// have changed since they matched: a write that timed out in a partition is applied when TCP retransmits it, which can
-// be long after the partition has healed.
-func (s *scenario) compareAgain(ctx context.Context, matched keyspace) error {
-	return until(ctx, convergeTimeout, func(context.Context) error {
-		differences := s.compare()
-		if differences == nil {
-			return nil
-		}
-		current, err := s.readCluster()
-		if err != nil || reflect.DeepEqual(current, matched) { // no key has a TTL, so equal keys are read alike
-			return proctest.Final(errors.Join(differences, err))
-		}
-		s.logf("the cluster's keys have changed since the clients stopped")
-		return differences
-	})
+// compareSince compares the mirrors with the cluster. A difference is final unless the cluster's keys have changed since
+// they were read as earlier: a write that timed out in a partition is applied when TCP retransmits it, which can be long
+// after the partition has healed.
+func (s *scenario) compareSince(earlier keyspace) error {
+	differences := s.compare()
+	if differences == nil {
+		return nil
+	}
+	current, err := s.readCluster()
+	if err != nil || reflect.DeepEqual(current, earlier) { // no key has a TTL, so equal keys are read alike
+		return proctest.Final(errors.Join(differences, err))
+	}
+	s.logf("the cluster's keys have changed since the clients stopped")
+	return differences
 }
 
 // until polls cond for at most d, at an interval long enough for cond to run external commands. The deadline also

@@ -39,9 +39,10 @@ func (s *scenario) partitioned(ctx context.Context, region string, f func() erro
 	return errors.Join(err, s.network.Restore(partitionOf))
 }
 
-// partition checks that a partitioned mirror reports its lag, and that the alert fires.
+// partition checks that a partitioned mirror reports its lag, that the alert fires, and that "mirror verify" does not
+// pass while the replicas catch up.
 func (s *scenario) partition(ctx context.Context) error {
-	return s.partitioned(ctx, "west", func() error {
+	err := s.partitioned(ctx, "west", func() error {
 		began := time.Now()
 		if err := until(ctx, stepTimeout, func(ctx context.Context) error { return s.alert(ctx, true) }); err != nil {
 			return err
@@ -59,6 +60,19 @@ func (s *scenario) partition(ctx context.Context) error {
 			}
 			return errors.Join(fmt.Errorf("the mirror status of group east does not report a staleness of at least %v: %+v", least, v), err)
 		})
+	})
+	if err != nil {
+		return err
+	}
+	return until(ctx, convergeTimeout, func(ctx context.Context) error {
+		before, err := s.readCluster()
+		if err != nil {
+			return err
+		}
+		if err := s.ctl(ctx, "east-1", "mirror", "verify"); err != nil {
+			return err
+		}
+		return s.compareSince(before)
 	})
 }
 
