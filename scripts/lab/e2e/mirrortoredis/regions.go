@@ -114,13 +114,19 @@ func (s *scenario) converge(ctx context.Context) error {
 // they were read as earlier: a write that timed out in a partition is applied when TCP retransmits it, which can be long
 // after the partition has healed.
 func (s *scenario) compareSince(earlier keyspace) error {
-	differences := s.compare()
+	current, err := s.readCluster()
+	if err != nil {
+		return err
+	}
+	differences := s.compareWith(current)
 	if differences == nil {
 		return nil
 	}
-	current, err := s.readCluster()
-	if err != nil || reflect.DeepEqual(current, earlier) { // no key has a TTL, so equal keys are read alike
-		return proctest.Final(errors.Join(differences, err))
+	if current, err = s.readCluster(); err != nil {
+		return errors.Join(differences, err)
+	}
+	if reflect.DeepEqual(current, earlier) { // no key has a TTL, so equal keys are read alike
+		return proctest.Final(differences)
 	}
 	s.logf("the cluster's keys have changed since the clients stopped")
 	return differences
