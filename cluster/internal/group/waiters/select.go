@@ -33,23 +33,30 @@ func (s *Service) Select(calls, queued []*proposer.Proposal, timestamp int64) []
 	released := s.releasedBy(calls)
 
 	var unused []*proposer.Proposal
+	var postponed []applied.Key // the ready keys that need another entry
 	c := selection{t: t, timestamp: timestamp}
 	defer func() { // after t.mu is released
 		proposer.Fail(unused, errNotProposed)
 		if c.late {
-			s.addReadyKeys(readyKeys...)
+			postponed = readyKeys
 		}
+		s.addReadyKeys(postponed...)
 	}()
 
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.selections++ // a new number deselects all waiters at once: see [selection.has]
+	t.noteEndingSessions(calls)
 	proposals := proposalsByWaiter{}
 	unused = c.takeProposed(queued, proposals)
 	for _, k := range released {
 		c.addQueued(t.queued[k])
 	}
-	for _, k := range readyKeys {
+	for i, k := range readyKeys {
+		if c.full() {
+			postponed = readyKeys[i:]
+			break
+		}
 		c.add(t.pops[k], s.cfg.PerKey)
 		c.addGroups(t.streams[k], s.cfg.PerKey)
 		c.addQueued(t.queued[k])
@@ -108,6 +115,20 @@ func (s *Service) releasedBy(calls []*proposer.Proposal) (released []applied.Key
 	return released
 }
 
+// noteEndingSessions marks the waiters whose sessions the calls may end. It misses a waiter that arrives while the entry
+// is in flight. t.mu must be held.
+func (t *table) noteEndingSessions(calls []*proposer.Proposal) {
+	for _, c := range calls {
+		for i := range c.Calls {
+			if call := &c.Calls[i]; call.Spec.Wakes == command.SessionWaiters {
+				for _, w := range t.bySession[string(call.Args[1])] {
+					w.sessionEnding = true
+				}
+			}
+		}
+	}
+}
+
 // selection collects the waiters for one entry. t.mu must be held until it is complete.
 type selection struct {
 	// timestamp is the entry's time on the cluster clock. Scripts may have run since it was read, and a call for a lock
@@ -120,8 +141,8 @@ type selection struct {
 	t       *table
 	waiters []*waiter
 	bytes   int
-	keys    [][]byte                  // a buffer for addWokenBy
-	scans   map[applied.Key]queueScan // keeps addAhead linear in the waiters
+	keys    [][]byte            // a buffer for addWokenBy
+	passed  map[applied.Key]int // how far addAhead has gone in each lock queue, so that it is linear in the waiters
 }
 
 type proposalsByWaiter map[*waiter]*proposer.Proposal
@@ -226,35 +247,29 @@ func (c *selection) take(w *waiter) {
 	}
 }
 
-// maxAhead limits the exclusive waiters that addAhead selects in a queue, so that one LOCK.MULTI at the end of a long
-// queue does not fill the entry. It can overtake the next waiter only if all of these leave before the entry is applied.
-const maxAhead = 16
-
-// queueScan is how far addAhead has gone in a lock queue.
-type queueScan struct {
-	next      int // the index of the first waiter that it has not looked at
-	exclusive int // how many of those before it are exclusive and selected
-}
-
-// addAhead selects the waiters that stand before w in the lock queue of k. The state machine knows only the waiters in
-// the entry, so without them, a LOCK.MULTI that heads one of its queues would jump the others. The first exclusive
-// waiter is not enough: this entry or one in flight may end its session. An older call of the same client holds the
-// place for w, as in [Service.waitersAhead].
+// addAhead selects the waiters that stand before w in the lock queue of k, up to one that blocks it. The state
+// machine knows only the waiters in the entry, so without them, a LOCK.MULTI that heads one of its queues would jump
+// the others. An older call of the same client holds the place for w, as in [Service.waitersAhead].
 func (c *selection) addAhead(k applied.Key, w *waiter) {
-	if c.scans == nil {
-		c.scans = map[applied.Key]queueScan{}
+	if c.passed == nil {
+		c.passed = map[applied.Key]int{}
 	}
 	queue := c.t.queued[k]
-	for i := c.scans[k].next; i < len(queue) && queue[i].call.Identity != w.call.Identity && c.scans[k].exclusive < maxAhead; i++ {
+	for i := c.passed[k]; i < len(queue) && queue[i].call.Identity != w.call.Identity; i++ {
 		c.add(queue[i:i+1], 1)
-		if scan := c.scans[k]; scan.next == i { // add may have scanned further, for another LOCK.MULTI
-			scan.next++
-			if !queue[i].call.Shared && c.has(queue[i]) {
-				scan.exclusive++
-			}
-			c.scans[k] = scan
+		if c.blocksRest(queue[i:]) {
+			return
 		}
+		c.passed[k] = max(c.passed[k], i+1)
 	}
+}
+
+// blocksRest reports whether the first waiter of queue keeps all others from getting the lock in this entry. It may be
+// gone before that if its session ends, or if an entry in flight has the next waiter, in order to pass the lock on.
+func (c *selection) blocksRest(queue []*waiter) bool {
+	w := queue[0]
+	nextInFlight := len(queue) > 1 && queue[1].state == stateInFlight
+	return !w.call.Shared && c.has(w) && !w.sessionEnding && !nextInFlight
 }
 
 // addGroups selects the first n waiters of each consumer group, since consumer groups read a stream

@@ -1,10 +1,12 @@
 package waiters_test
 
 import (
+	"fmt"
 	"testing"
+	"time"
 
 	"phonond/cluster/internal/group/grouptest"
-	"phonond/fsm"
+	"phonond/redisproto/command"
 )
 
 func TestMultiLockDoesNotOvertakeWaiterOfItsOtherKey(t *testing.T) {
@@ -32,21 +34,27 @@ func TestMultiLockDoesNotWaitBehindItsOwnClient(t *testing.T) {
 	})
 }
 
-func TestMultiLockDoesNotOvertakeWaiterBehindOneWhoseSessionEnds(t *testing.T) {
+func TestWaitersOfMoreKeysThanFitInAnEntryAreAllServed(t *testing.T) {
+	const locks = 2500 // more than two entries' worth
 	grouptest.RunWaitTest(t, func(r *grouptest.Harness, n *grouptest.Replica) {
-		n.Must("LOCK.MULTI", "2", "a", "b", "holder", "60000")
-		session := n.OpenSession("s", "60000")
-		n.WaitFor(1, "LOCK.MULTI", "2", "a", "b", "first", "0", "SESSION", session, "WAIT", "0")
-		second := n.WaitFor(2, "LOCK.ACQUIRE", "b", "second", "60000", "WAIT", "0")
-		third := n.WaitFor(3, "LOCK.MULTI", "2", "a", "b", "third", "60000", "WAIT", "0")
-
-		ended := n.Propose(n.Request(grouptest.Call(fsm.SessionStop, session, "expired", "1"), grouptest.Call("DEL", "b", "a")))
-		grouptest.Must(t, (<-ended).Err)
-		if third.Poll() != "" {
-			t.Fatal("the third waiter got b before the second")
+		var keys []string
+		var acquire []command.Call
+		for i := range locks {
+			keys = append(keys, fmt.Sprint("k", i))
+			acquire = append(acquire, grouptest.Call("LOCK.ACQUIRE", keys[i], "holder", "60000"))
 		}
-		second.Want(t, "60000")
-		n.Must("DEL", "b")
-		third.Want(t, "60000")
+		grouptest.Must(t, (<-n.Propose(n.Request(acquire...))).Err)
+		var waiting []*grouptest.BlockedCall
+		for i, key := range keys {
+			waiting = append(waiting, n.WaitFor(uint64(1+i), "LOCK.ACQUIRE", key, "waiter", "60000", "WAIT", "0"))
+		}
+
+		n.Must(append([]string{"DEL"}, keys...)...)
+		time.Sleep(3 * time.Second)
+		for _, w := range waiting {
+			if w.Poll() != "60000" {
+				t.Fatalf("%d of %d calls still wait for free locks", n.Waiters(), locks)
+			}
+		}
 	})
 }

@@ -27,6 +27,7 @@ type waiter struct {
 
 	arrived        int64 // when the first attempt reached this leader, on the cluster clock
 	readyOnArrival bool  // an XREAD that could be served then, possibly with an error
+	sessionEnding  bool  // an entry has been proposed that may end its session: see [selection.blocksRest]
 
 	state      state
 	wait       *attempt // the latest attempt, which receives the reply
