@@ -31,6 +31,7 @@ func (s *Service) Select(calls, queued []*proposer.Proposal, timestamp int64) []
 	}
 	readyKeys = append(readyKeys, s.expiredBy(timestamp)...)
 	released := s.releasedBy(calls)
+	groups := s.readyGroupsOf(readyKeys)
 
 	var unused []*proposer.Proposal
 	var postponed []applied.Key // the ready keys that need another entry
@@ -58,7 +59,7 @@ func (s *Service) Select(calls, queued []*proposer.Proposal, timestamp int64) []
 			break
 		}
 		c.add(t.pops[k], s.cfg.PerKey)
-		c.addGroups(t.streams[k], s.cfg.PerKey)
+		c.addGroups(groups.among(k, t.streams[k]), s.cfg.PerKey)
 		c.addQueued(t.queued[k])
 	}
 	for _, request := range calls {
@@ -113,6 +114,39 @@ func (s *Service) releasedBy(calls []*proposer.Proposal) (released []applied.Key
 		}
 	}
 	return released
+}
+
+// readyGroups holds, for each stream, the consumer groups with a waiter that the applied state could serve.
+type readyGroups map[applied.Key]map[string]bool
+
+// readyGroupsOf returns the ready groups of the given keys. The waiters of the others are left out of the entry: they
+// could fill it, and would do so again in the next one.
+func (s *Service) readyGroupsOf(keys []applied.Key) (ready readyGroups) {
+	for _, k := range keys {
+		waiting := s.table.ofStream(k)
+		if len(waiting) == 0 {
+			continue
+		}
+		groups := map[string]bool{}
+		m := s.cfg.State.RLock()
+		for _, w := range waiting {
+			if w.call.Grouped && !groups[w.call.Group] && m.Ready(w.call) {
+				groups[w.call.Group] = true
+			}
+		}
+		s.cfg.State.RUnlock()
+		if ready == nil {
+			ready = readyGroups{}
+		}
+		ready[k] = groups
+	}
+	return ready
+}
+
+// among returns the waiters in the queue of stream k that belong to a ready group.
+func (r readyGroups) among(k applied.Key, queue []*waiter) []*waiter {
+	groups := r[k]
+	return slices.DeleteFunc(slices.Clone(queue), func(w *waiter) bool { return !groups[w.call.Group] })
 }
 
 // noteEndingSessions marks the waiters whose sessions the calls may end. It misses a waiter that arrives while the entry
@@ -257,19 +291,20 @@ func (c *selection) addAhead(k applied.Key, w *waiter) {
 	queue := c.t.queued[k]
 	for i := c.passed[k]; i < len(queue) && queue[i].call.Identity != w.call.Identity; i++ {
 		c.add(queue[i:i+1], 1)
-		if c.blocksRest(queue[i:]) {
+		if c.blocksRest(queue, i) {
 			return
 		}
 		c.passed[k] = max(c.passed[k], i+1)
 	}
 }
 
-// blocksRest reports whether the first waiter of queue keeps all others from getting the lock in this entry. It may be
-// gone before that if its session ends, or if an entry in flight has the next waiter, in order to pass the lock on.
-func (c *selection) blocksRest(queue []*waiter) bool {
-	w := queue[0]
-	nextInFlight := len(queue) > 1 && queue[1].state == stateInFlight
-	return !w.call.Shared && c.has(w) && !w.sessionEnding && !nextInFlight
+// blocksRest reports whether waiter i of queue keeps those behind it from getting the lock in this entry. It may be gone
+// before that if its session ends, or if an entry in flight has the next waiter, in order to pass the lock on. The
+// latter counts only at the head: selecting a waiter keeps it in flight, so the entries would grow without bound.
+func (c *selection) blocksRest(queue []*waiter, i int) bool {
+	w := queue[i]
+	passesOn := i == 0 && len(queue) > 1 && queue[1].state == stateInFlight
+	return !w.call.Shared && c.has(w) && !w.sessionEnding && !passesOn
 }
 
 // addGroups selects the first n waiters of each consumer group, since consumer groups read a stream

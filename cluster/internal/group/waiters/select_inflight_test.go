@@ -2,6 +2,7 @@ package waiters
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -63,6 +64,30 @@ func TestMultiLockDoesNotOvertakeWaiterBehindOneThatIsBeingServed(t *testing.T) 
 		younger.want(t)
 		r.commit(r.build("DEL c"))
 		older.want(t, "granted")
+		r.FailAll()
+	})
+}
+
+func TestWaitingMultiLockDoesNotMakePipelinedEntriesGrow(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		const renewA, renewB = "LOCK.ACQUIRE a holder 60000", "LOCK.ACQUIRE b holder 60000"
+		r.Do(renewA)
+		r.Do(renewB)
+		for i := range 100 {
+			r.wait(i, fmt.Sprintf("LOCK.ACQUIRE b owner-%d 60000", i))
+		}
+		r.wait(100, "LOCK.MULTI 2 a b last 60000")
+
+		var inFlight []*proposer.Proposal
+		for _, lines := range slices.Repeat([][]string{{renewA, renewB}, {renewA}, {renewA}, {renewA}}, 20) {
+			next := r.build(lines...)
+			r.commit(inFlight)
+			inFlight = next
+		}
+		if waiters := len(inFlight) - 1; waiters > 3 {
+			t.Errorf("an entry has %d waiters, want the LOCK.MULTI and at most two before it", waiters)
+		}
+		r.commit(inFlight)
 		r.FailAll()
 	})
 }
