@@ -202,35 +202,62 @@ func (w *Witness) readable(o *op, from time.Duration) (states []*state) {
 	return states
 }
 
-// unlogged returns the replies that o can get from s without a log entry. A fork also sees keys expire before the next.
+// unlogged returns the replies that o can get from s without a log entry. A fork has a later clock than s: it sees keys
+// expire before the next entry, and less of the time that remains of a backoff or an aggregator's interval.
 func (w *Witness) unlogged(o *op, s *state) (replies []resp.Value) {
+	// An expiry may be revealed only if the next entry logs it.
+	possible := func(clock int64) bool {
+		return s.NextDeadline() == 0 || clock <= s.NextDeadline() || s.next != nil && clock <= s.next.Clock()
+	}
 	for clock := s.Clock(); ; {
-		r := reference{Witness: w, state: s.Fork(clock, clock+s.Offset()), since: o.sent, op: o, early: o.early}
-		reply := resp.List(make([]resp.Value, len(o.calls))...)
-		for i, c := range o.calls {
-			got := o.reply
-			if o.exec && i < len(got.Elems) {
-				got = got.Elems[i]
-			}
-			// The strict variant only adds an error, which precedes the others. An old feature level lacks the variant.
-			strict := got.IsError() && (!w.HoldsUpgrade || got.Str == errtext.NotLock.Str)
-			if strict && c.Spec.Strict != nil && c.Spec.Strict(true) != "" {
-				c.Args = append([][]byte{[]byte(c.Spec.Strict(true))}, c.Args[1:]...)
-			}
-			reply.Elems[i] = r.run(c, got, fsm.Fork.Try)
-		}
-		if !o.exec {
-			reply = reply.Elems[0]
-		}
-		if len(r.writes)+len(r.messages) > 0 {
-			reply = resp.Status("a log entry")
-		}
+		reply := w.replyAt(o, s, clock)
 		replies = append(replies, reply)
+		if !o.early || o.got(wire(reply)) {
+			return replies
+		}
+		if elapsed := decrease(wire(reply), o.reply); elapsed > 0 && possible(clock+elapsed) {
+			replies = append(replies, w.replyAt(o, s, clock+elapsed))
+		}
 		clock = max(clock, s.NextDeadline()) + 1
-		if !o.early || s.next == nil || s.NextDeadline() == 0 || clock > s.next.Clock() || o.got(wire(reply)) {
+		if s.NextDeadline() == 0 || !possible(clock) {
 			return replies
 		}
 	}
+}
+
+// replyAt returns the reply that o gets without a log entry from a fork of s with the given clock.
+func (w *Witness) replyAt(o *op, s *state, clock int64) resp.Value {
+	r := reference{Witness: w, state: s.Fork(clock, clock+s.Offset()), since: o.sent, op: o, early: o.early}
+	reply := resp.List(make([]resp.Value, len(o.calls))...)
+	for i, c := range o.calls {
+		got := o.reply
+		if o.exec && i < len(got.Elems) {
+			got = got.Elems[i]
+		}
+		// The strict variant only adds an error, which precedes the others. An old feature level lacks the variant.
+		strict := got.IsError() && (!w.HoldsUpgrade || got.Str == errtext.NotLock.Str)
+		if strict && c.Spec.Strict != nil && c.Spec.Strict(true) != "" {
+			c.Args = append([][]byte{[]byte(c.Spec.Strict(true))}, c.Args[1:]...)
+		}
+		reply.Elems[i] = r.run(c, got, fsm.Fork.Try)
+	}
+	switch {
+	case len(r.writes)+len(r.messages) > 0:
+		return resp.Status("a log entry")
+	case !o.exec:
+		return reply.Elems[0]
+	}
+	return reply
+}
+
+// decrease returns by how much the first number that differs is lower in b than in a.
+func decrease(a, b resp.Value) int64 {
+	for i := range min(len(a.Elems), len(b.Elems)) {
+		if d := decrease(a.Elems[i], b.Elems[i]); d != 0 {
+			return d
+		}
+	}
+	return a.Int - b.Int
 }
 
 // joins reports whether the reply of o can be put together from the replies chosen for its first parts, and any of the rest.
