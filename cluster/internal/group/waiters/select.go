@@ -2,6 +2,7 @@ package waiters
 
 import (
 	"errors"
+	"iter"
 	"slices"
 
 	"phonond/cluster/internal/group/applied"
@@ -59,7 +60,8 @@ func (s *Service) Select(calls, queued []*proposer.Proposal, timestamp int64) []
 			break
 		}
 		c.add(t.pops[k], s.cfg.PerKey)
-		c.addGroups(groups.among(k, t.streams[k]), s.cfg.PerKey)
+		idle := func(w *waiter) bool { return !groups[streamGroup{k, w.call.Group}] }
+		c.addGroups(slices.DeleteFunc(slices.Clone(t.streams[k]), idle), s.cfg.PerKey)
 		c.addQueued(t.queued[k])
 	}
 	for _, request := range calls {
@@ -93,72 +95,67 @@ func (s *Service) expiredBy(timestamp int64) (expired []applied.Key) {
 	return expired
 }
 
+// endingSessions yields the IDs of the sessions that the calls may end.
+func endingSessions(calls []*proposer.Proposal) iter.Seq[string] {
+	return func(yield func(string) bool) {
+		for _, c := range calls {
+			for i := range c.Calls {
+				if call := &c.Calls[i]; call.Spec.Wakes == command.SessionWaiters && !yield(string(call.Args[1])) {
+					return
+				}
+			}
+		}
+	}
+}
+
 // releasedBy returns the keys that calls release on behalf of closed sessions, up to [fsm.DrainLimit] locks and
 // other grants. Waiters on any further keys go into the next entry: see [Service.ServeReadyKeys].
 func (s *Service) releasedBy(calls []*proposer.Proposal) (released []applied.Key) {
 	grants := 0
-	for _, c := range calls {
-		for i := range c.Calls {
-			call := &c.Calls[i]
-			if call.Spec.Wakes != command.SessionWaiters {
-				continue
+	for id := range endingSessions(calls) {
+		m := s.cfg.State.RLock()
+		grants += m.SessionKeys(id, fsm.DrainLimit-grants, func(db int, key string) {
+			released = append(released, applied.Key{DB: db, Name: key})
+			if completions, ok := fsm.CompletionsOf(key); ok {
+				released = append(released, applied.Key{DB: db, Name: completions})
 			}
-			m := s.cfg.State.RLock()
-			grants += m.SessionKeys(string(call.Args[1]), fsm.DrainLimit-grants, func(db int, key string) {
-				released = append(released, applied.Key{DB: db, Name: key})
-				if completions, ok := fsm.CompletionsOf(key); ok {
-					released = append(released, applied.Key{DB: db, Name: completions})
-				}
-			})
-			s.cfg.State.RUnlock()
-		}
+		})
+		s.cfg.State.RUnlock()
 	}
 	return released
 }
 
-// readyGroups holds, for each stream, the consumer groups with a waiter that the applied state could serve.
-type readyGroups map[applied.Key]map[string]bool
-
-// readyGroupsOf returns the ready groups of the given keys. The waiters of the others are left out of the entry: they
-// could fill it, and would do so again in the next one.
-func (s *Service) readyGroupsOf(keys []applied.Key) (ready readyGroups) {
-	for _, k := range keys {
-		waiting := s.table.ofStream(k)
-		if len(waiting) == 0 {
-			continue
-		}
-		groups := map[string]bool{}
-		m := s.cfg.State.RLock()
-		for _, w := range waiting {
-			if w.call.Grouped && !groups[w.call.Group] && m.Ready(w.call) {
-				groups[w.call.Group] = true
-			}
-		}
-		s.cfg.State.RUnlock()
-		if ready == nil {
-			ready = readyGroups{}
-		}
-		ready[k] = groups
-	}
-	return ready
+// streamGroup identifies a consumer group.
+type streamGroup struct {
+	stream applied.Key
+	name   string
 }
 
-// among returns the waiters in the queue of stream k that belong to a ready group.
-func (r readyGroups) among(k applied.Key, queue []*waiter) []*waiter {
-	groups := r[k]
-	return slices.DeleteFunc(slices.Clone(queue), func(w *waiter) bool { return !groups[w.call.Group] })
+// readyGroupsOf returns the consumer groups of the given keys that have a waiter which the applied state could serve.
+// The waiters of the others are left out of the entry: they could fill it, and would do so again in the next one.
+func (s *Service) readyGroupsOf(keys []applied.Key) map[streamGroup]bool {
+	if !slices.ContainsFunc(keys, func(k applied.Key) bool { return len(s.table.ofStream(k)) > 0 }) {
+		return nil // without waiting for the state's lock, which a long entry may hold
+	}
+	m := s.cfg.State.RLock()
+	defer s.cfg.State.RUnlock()
+	groups, ready := map[streamGroup]bool{}, memoize(m.Ready)
+	for _, k := range keys {
+		for _, w := range s.table.ofStream(k) {
+			if g := (streamGroup{k, w.call.Group}); w.call.Grouped && !groups[g] && ready(w) {
+				groups[g] = true
+			}
+		}
+	}
+	return groups
 }
 
 // noteEndingSessions marks the waiters whose sessions the calls may end. It misses a waiter that arrives while the entry
 // is in flight. t.mu must be held.
 func (t *table) noteEndingSessions(calls []*proposer.Proposal) {
-	for _, c := range calls {
-		for i := range c.Calls {
-			if call := &c.Calls[i]; call.Spec.Wakes == command.SessionWaiters {
-				for _, w := range t.bySession[string(call.Args[1])] {
-					w.sessionEnding = true
-				}
-			}
+	for id := range endingSessions(calls) {
+		for _, w := range t.bySession[id] {
+			w.sessionEnding = true
 		}
 	}
 }

@@ -113,6 +113,9 @@ func (s *Service) entryDone(w *waiter, a answer.Answer) {
 	}
 	switch {
 	case receiver == nil:
+		if last && unserved(a) {
+			s.markStreamsIfReady(w)
+		}
 	case errors.Is(a.Err(), groupapi.ErrNoSpace):
 		s.reject(receiver, a.Err())
 	default:
@@ -128,6 +131,22 @@ func (s *Service) entryDone(w *waiter, a answer.Answer) {
 	}
 }
 
+// markStreamsIfReady marks all streams of an XREADGROUP that has become ready while it was in flight. On the first one
+// alone, idle consumers could keep it out of every entry. If it is not ready, marking a stream that many consumers share
+// would only make each of them rescan all the others.
+func (s *Service) markStreamsIfReady(w *waiter) {
+	if !w.call.Grouped || len(w.keys) == 1 {
+		return
+	}
+	m := s.cfg.State.RLock()
+	defer s.cfg.State.RUnlock()
+	if m.Ready(w.call) {
+		for _, k := range w.keys {
+			s.KeyChanged(k.DB, k.Name)
+		}
+	}
+}
+
 // ServeReadyKeys finds the marked keys whose waiters can be served, and requests an entry for those waiters. A
 // key is marked when an entry changes it or a waiter leaves its queue.
 func (s *Service) ServeReadyKeys() {
@@ -137,15 +156,14 @@ func (s *Service) ServeReadyKeys() {
 	}
 
 	readyKeys := keys[:0]
-	var readers []*waiter
 	m := s.cfg.State.RLock()
 	holds := memoize(m.Holds)
 	ready := memoize(m.Ready)
 	grantable := func(w *waiter) bool { return w != nil && ready(w) }
+	streams := streamScan{m: m, ready: ready, readable: map[*waiter]bool{}}
 	for _, k := range keys {
 		next := s.table.next(k, holds)
-		readable, needsEntry := s.readableNow(m, k, ready)
-		readers = append(readers, readable...)
+		needsEntry := streams.check(s.table.ofStream(k))
 		if needsEntry || m.Poppable(k.DB, k.Name) || grantable(next) || s.table.anyUrgent(k) {
 			readyKeys = append(readyKeys, k)
 		}
@@ -153,7 +171,7 @@ func (s *Service) ServeReadyKeys() {
 	s.cfg.State.RUnlock()
 
 	s.addReadyKeys(readyKeys...)
-	s.replyToReaders(false, readers...)
+	s.replyToReaders(false, streams.readers...)
 	s.replyToFailing()
 	s.decideDeferred()
 }

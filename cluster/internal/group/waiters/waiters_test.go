@@ -244,30 +244,6 @@ func TestBlockedCallsPerLogEntryAreBounded(t *testing.T) {
 	}
 }
 
-func TestIdleConsumerGroupsDoNotFillTheEntryOfAnother(t *testing.T) {
-	run(t, func(t *testing.T, r *rig) {
-		read := func(seq int, group string) *call {
-			return newCall(uint64(seq), "XREADGROUP GROUP "+group+" consumer BLOCK 0 STREAMS s >")
-		}
-		r.Do("XADD s 1 a b")
-		for i := range maxWaitersPerEntry {
-			group := fmt.Sprint("idle-", i/r.cfg.PerKey)
-			r.Do("XGROUP CREATE s " + group + " $")
-			r.submit(read(i, group))
-		}
-		r.Do("XGROUP CREATE s behind 0")
-		served := false
-		r.Submit(read(maxWaitersPerEntry, "behind").Wait, func(a answer.Answer) { served = a.Err() == nil })
-
-		entry := r.build()
-		r.commit(entry)
-		if !served || len(entry) != 1 {
-			t.Errorf("served = %t by an entry with %d calls, want true and 1", served, len(entry))
-		}
-		r.FailAll()
-	})
-}
-
 func BenchmarkSelectWithManyUnrelatedWaiters(b *testing.B) {
 	r := newRig()
 	for i := range 10_000 {

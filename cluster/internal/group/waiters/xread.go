@@ -80,17 +80,28 @@ func (s *Service) endRead(wait *groupapi.Wait) {
 	})
 }
 
-// readableNow returns the calls blocked on stream k that can be served without a log entry, and reports whether
-// a log entry could serve any of the others.
-func (s *Service) readableNow(m fsm.Machine, k applied.Key, ready func(*waiter) bool) (readable []*waiter, needsEntry bool) {
-	for _, w := range s.table.ofStream(k) {
-		if _, ok := m.ReadNow(w.call, false); ok {
-			readable = append(readable, w)
-		} else if w.call.Grouped && !needsEntry {
-			needsEntry = ready(w)
+// streamScan finds the calls blocked on streams that can be served. It reads for each call once, because a read takes
+// time in proportion to the call's streams.
+type streamScan struct {
+	m        fsm.Machine
+	ready    func(*waiter) bool
+	readable map[*waiter]bool // the result for each call that has been checked
+	readers  []*waiter        // the calls that can be served without a log entry
+}
+
+// check adds the readable waiters of one stream to readers, and reports whether a log entry could serve any of the
+// others.
+func (s *streamScan) check(waiting []*waiter) (needsEntry bool) {
+	for _, w := range waiting {
+		if _, checked := s.readable[w]; !checked {
+			_, s.readable[w] = s.m.ReadNow(w.call, false)
+			if s.readable[w] {
+				s.readers = append(s.readers, w)
+			}
 		}
+		needsEntry = needsEntry || w.call.Grouped && !s.readable[w] && s.ready(w)
 	}
-	return readable, needsEntry
+	return needsEntry
 }
 
 // ofStream returns the XREAD and XREADGROUP calls waiting on k.
