@@ -44,6 +44,8 @@ func clientTracking(c *Client, args [][]byte) resp.Value {
 	if o.noLoop {
 		o.trackingID = fmt.Sprint(c.srv.trackingTable.run, "-", c.id)
 	}
+	c.srv.trackingTable.joining.Add(1)
+	defer c.srv.trackingTable.joining.Add(-1)
 	errReply = c.srv.backend.Track(c.ctx)
 	if errReply.IsError() {
 		return errReply

@@ -33,7 +33,7 @@ func (s *Server) InfoClients() []Field {
 		field("connected_clients", int64(s.ClientCount())),
 		field("maxclients", s.clients.limit.Load()),
 		field("blocked_clients", s.clients.blocked.Load()),
-		field("tracking_clients", s.Tracking()),
+		field("tracking_clients", s.trackingTable.count.Load()),
 	}
 }
 

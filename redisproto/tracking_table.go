@@ -19,6 +19,7 @@ type trackingTable struct {
 	run     string       // random id of this server instance
 	limit   atomic.Int64 // upper bound on the sum of the fields items and long; 0 for no limit
 	count   atomic.Int64 // len(trackers), readable without mu
+	joining atomic.Int64 // the clients that are executing CLIENT TRACKING ON
 
 	mu       sync.Mutex
 	trackers map[int64]*tracker // the tracking clients by client id
@@ -43,8 +44,12 @@ func (t *trackingTable) init(limit int, clients *registry) {
 // keyBytesPerItem is how many bytes of a key name count as one extra entry in the tracking table.
 const keyBytesPerItem = 256
 
-// Tracking returns how many clients track keys.
-func (s *Server) Tracking() int64 { return s.trackingTable.count.Load() }
+// Tracking returns how many clients track keys, plus those that are turning tracking on. It is nonzero from before a
+// client's call of [Backend.Track] until its tracking ends.
+func (s *Server) Tracking() int64 {
+	joining := s.trackingTable.joining.Load() // first, because a client is added to count before it leaves joining
+	return joining + s.trackingTable.count.Load()
+}
 
 // Invalidate sends invalidations for changed keys to the clients that may have cached them. It does not block.
 func (s *Server) Invalidate(changes []command.KeyChange) {

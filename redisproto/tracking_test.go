@@ -1,6 +1,7 @@
 package redisproto
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"regexp"
@@ -324,6 +325,27 @@ func TestTrackingStaysOffIfBackendFails(t *testing.T) {
 	a.exchange(cmd("CLIENT", "GETREDIR"), ":-1\r\n")
 	if srv.Tracking() != 0 {
 		t.Error("tracking is on although the backend failed")
+	}
+}
+
+// trackObserver reports what [Server.Tracking] returns during each call of Track.
+type trackObserver struct {
+	*memBackend
+	tracking chan int64
+}
+
+func (b trackObserver) Track(context.Context) resp.Value {
+	b.tracking <- b.servers[0].Tracking()
+	return resp.Value{}
+}
+
+// A backend stops reporting changes once no client tracks keys. However long Track takes, its client must count.
+func TestClientCountsAsTrackingWhileBackendStarts(t *testing.T) {
+	b := trackObserver{memBackend: newMemBackend(), tracking: make(chan int64, 1)}
+	srv, addr := start(t, DefaultConfig(), b)
+	dial(t, addr).exchange(cmd("CLIENT", "TRACKING", "ON"), "+OK\r\n")
+	if during, after := <-b.tracking, srv.Tracking(); during != 1 || after != 1 {
+		t.Errorf("Tracking() = %d during Track and %d after it, want 1 and 1", during, after)
 	}
 }
 
