@@ -20,6 +20,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"phonond/client/clienttest"
+	"phonond/scripts/harness/proctest"
 	"phonond/scripts/harness/virtualtime"
 )
 
@@ -263,24 +264,12 @@ func TestDevClusterRejectsAmbiguousMirrors(t *testing.T) {
 	}
 }
 
-// freeDevPort returns a value for --port that leaves room for the listeners of three nodes.
+// freeDevPort returns a value for --port. The ports stay reserved until the test ends, also while a node is down.
 func freeDevPort(t *testing.T) int {
-	for port := 23000; port < 31000; port += 10 {
-		var held []net.Listener
-		for i := range 3 {
-			for _, p := range []int{port, port + clusterPorts, port + gossipPorts, port + httpPorts, port + sentinelPorts} {
-				if ln, err := net.Listen("tcp", loopback(p+i)); err == nil {
-					held = append(held, ln)
-				}
-			}
-		}
-		for _, ln := range held {
-			ln.Close()
-		}
-		if len(held) == 15 {
-			return port
-		}
+	port, claim, err := proctest.ReserveDevPorts()
+	if err != nil {
+		t.Fatal(err)
 	}
-	t.Fatal("no free ports")
-	return 0
+	t.Cleanup(func() { claim.Close() })
+	return port
 }

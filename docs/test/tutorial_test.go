@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -149,43 +148,44 @@ func (r *pageRunner) shiftPorts(text string) string {
 
 // startDev starts "phonond dev" on free ports, and returns its output up to "ready".
 func (r *pageRunner) startDev(command string) []string {
-	var log strings.Builder
-	for range 5 { // it exits if one of its ports is taken
-		r.port = 3000 + rand.IntN(3000) // Sentinel's ports, 20000 higher, must lie below the ephemeral ones
-		cmd := r.shell(fmt.Sprint("exec ", command, " --port ", r.port))
-		cmd.Stderr, cmd.WaitDelay = &log, 10*time.Second
-		cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
-		stdin, err := cmd.StdinPipe()
-		if err != nil {
-			r.t.Fatal(err)
-		}
-		stdout, err := cmd.StdoutPipe()
-		if err == nil {
-			err = cmd.Start()
-		}
-		if err != nil {
-			r.t.Fatal(err)
-		}
-		var lines []string
-		for output := bufio.NewScanner(stdout); output.Scan(); {
-			lines = append(lines, output.Text())
-			if output.Text() != "ready" {
-				continue
-			}
-			if all := strings.Join(lines, "\n"); strings.Count(all, " 127.0.0.1:") < strings.Count(all, "redis-cli") { // a Sentinel port is taken
-				cmd.Cancel()
-				break
-			}
-			r.t.Cleanup(func() { cmd.Wait() })
-			r.devInput, r.devOutput = stdin, output
-			if command == "bin/phonond dev" { // the tutorial kills this node as the leader
-				r.run(step{command: "phononctl transfer-leader us-east-1 us-east-1-1"})
-			}
-			return lines
-		}
-		cmd.Wait()
+	port, claim, err := proctest.ReserveDevPorts()
+	if err != nil {
+		r.t.Fatal(err)
 	}
-	r.t.Fatalf("%s did not start:\n%s", command, log.String())
+	r.t.Cleanup(func() { claim.Close() })
+	r.port = port
+
+	var log strings.Builder
+	cmd := r.shell(fmt.Sprint("exec ", command, " --port ", port))
+	cmd.Stderr, cmd.WaitDelay = &log, 10*time.Second
+	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
+	stdin, err := cmd.StdinPipe()
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	stdout, err := cmd.StdoutPipe()
+	if err == nil {
+		err = cmd.Start()
+	}
+	if err != nil {
+		r.t.Fatal(err)
+	}
+
+	var lines []string
+	for output := bufio.NewScanner(stdout); output.Scan(); {
+		lines = append(lines, output.Text())
+		if output.Text() != "ready" {
+			continue
+		}
+		r.t.Cleanup(func() { cmd.Wait() })
+		r.devInput, r.devOutput = stdin, output
+		if command == "bin/phonond dev" { // the tutorial kills this node as the leader
+			r.run(step{command: "phononctl transfer-leader us-east-1 us-east-1-1"})
+		}
+		return lines
+	}
+	err = cmd.Wait()
+	r.t.Fatalf("%s did not start: %v\n%s", command, err, log.String())
 	return nil
 }
 

@@ -59,32 +59,47 @@ def nodes():
 
 def start_cluster(topology):
     """Starts "phonond dev" with two nodes, and returns its process and first port."""
-    port = _free_ports()
     program = os.environ.get("PHONOND", CHECKOUT / "bin" / "phonond")
-    cluster = subprocess.Popen([program, "dev", "--topology", topology, "--port", str(port)],
-                               stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True)
-    atexit.register(cluster.kill)
-    for line in cluster.stdout:
-        if line == "ready\n":
-            break
-    else:
-        raise RuntimeError("phonond dev did not start")
+    port, claim = reserve_ports()
+    with claim:  # a cluster that is ready holds its ports
+        cluster = subprocess.Popen([program, "dev", "--topology", topology, "--port", str(port)],
+                                   stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+        atexit.register(cluster.kill)
+        output = []
+        for line in cluster.stdout:
+            if line == "ready\n":
+                break
+            output.append(line)
+        else:
+            raise RuntimeError(f"phonond dev exited with code {cluster.wait()}:\n{''.join(output)}")
     threading.Thread(target=cluster.stdout.read, daemon=True).start()
     return cluster, port
 
 
-def _free_ports():
-    """Returns a free base port for a two-node cluster."""
-    while True:
-        port = random.randrange(20000, 30000)
+def reserve_ports() -> tuple[int, socket.socket]:
+    """Returns the first port of a block for "phonond dev", and a socket that reserves the block until it is closed.
+
+    It shares its blocks with ReserveDevPorts in scripts/harness/proctest, which explains the numbers.
+    """
+    blocks = range(3000, 3430, 10)
+    for port in random.sample(blocks, len(blocks)):
         try:
-            for offset in 0, 1000, 1567, 2000:  # all ports of "phonond dev"
-                for i in range(2):
-                    with socket.socket() as probe:
-                        probe.bind(("127.0.0.1", port + offset + i))
-            return port
+            claim = socket.create_server(("127.0.0.1", port + 9))
         except OSError:
             continue
+        if all(_is_free(port + node + offset) for node in range(9) for offset in (0, 1000, 1567, 2000, 20000)):
+            return port, claim
+        claim.close()
+    raise RuntimeError("no free ports for phonond dev")
+
+
+def _is_free(port: int) -> bool:
+    try:
+        with socket.create_server(("127.0.0.1", port)), socket.socket(type=socket.SOCK_DGRAM) as udp:
+            udp.bind(("127.0.0.1", port))
+    except OSError:
+        return False
+    return True
 
 
 class Case(unittest.TestCase):

@@ -4,18 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strconv"
-)
-
-// "phonond dev" gets ports from a range that [FreeAddr] does not use.
-const (
-	firstDevPort = 23000
-	devPorts     = 8000
-	devTries     = 5 // attempts to start a cluster, in case its ports are in use
 )
 
 // Dev is a single-process cluster run by "phonond dev".
@@ -28,19 +20,12 @@ type Dev struct {
 func (d *Dev) Addr(at int) string { return loopback(d.port + at) }
 
 // StartDev runs "phonond dev", and waits until it is ready. Its log goes to a file in dir.
-func StartDev(ctx context.Context, program, dir string, flags ...string) (d *Dev, err error) {
-	for range devTries {
-		if d, err = tryDev(ctx, program, dir, flags); err == nil || ctx.Err() != nil {
-			break
-		}
+func StartDev(ctx context.Context, program, dir string, flags ...string) (*Dev, error) {
+	port, claim, err := ReserveDevPorts()
+	if err != nil {
+		return nil, err
 	}
-	return d, err
-}
-
-// tryDev starts the cluster on a random range of ports. It does not check that they are free: phonond exits
-// with an error if one is in use.
-func tryDev(ctx context.Context, program, dir string, flags []string) (*Dev, error) {
-	port := firstDevPort + rand.IntN(devPorts)
+	defer claim.Close() // a cluster that is ready holds its ports
 	log, err := os.Create(filepath.Join(dir, fmt.Sprint("dev-", port, ".log")))
 	if err != nil {
 		return nil, err

@@ -2,18 +2,29 @@ package proctest
 
 import (
 	"errors"
+	"io"
 	"math/rand/v2"
 	"net"
 	"strconv"
 	"sync"
 )
 
-// FreeAddr's port range lies below the kernel's ephemeral ports, and below the range that [StartDev] uses.
+// FreeAddr's port range lies below the kernel's ephemeral ports, and apart from those of [ReserveDevPorts].
 const (
 	firstPort = 11000
 	lastPort  = 22999
 	blockSize = 200
 )
+
+// The blocks of ports for "phonond dev". client/python/tests/harness.py reserves the same blocks in the same way.
+const (
+	firstDevPort = 3000 // keeps Sentinel's ports below the ephemeral ones
+	devBlocks    = 43   // with more, one cluster's gossip ports would be another's HTTP ports
+	devBlockSize = 10   // a listener on the last port reserves the block
+)
+
+// devOffsets are the distances from a node's client port to each of its ports.
+var devOffsets = []int{0, 1000, 1567, 2000, 20000}
 
 // errNoPort is returned if all ports are in use.
 var errNoPort = errors.New("no free port found on 127.0.0.1")
@@ -57,6 +68,35 @@ func claimBlock() error {
 		}
 	}
 	return errNoPort
+}
+
+// ReserveDevPorts returns a value for the --port flag of a "phonond dev" with at most 9 nodes. No other test, in any
+// process, gets one of its ports until claim is closed.
+func ReserveDevPorts() (port int, claim io.Closer, err error) {
+	for _, block := range rand.Perm(devBlocks) {
+		port := firstDevPort + block*devBlockSize
+		claim, err := net.Listen("tcp", loopback(port+devBlockSize-1))
+		if err != nil {
+			continue
+		}
+		if devPortsFree(port) {
+			return port, claim, nil
+		}
+		claim.Close()
+	}
+	return 0, nil, errNoPort
+}
+
+// devPortsFree reports whether the ports of a reserved block are free. Other programs know nothing of the reservation.
+func devPortsFree(port int) bool {
+	for node := range devBlockSize - 1 {
+		for _, offset := range devOffsets {
+			if !free(loopback(port + node + offset)) {
+				return false
+			}
+		}
+	}
+	return true
 }
 
 func loopback(port int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(port)) }
