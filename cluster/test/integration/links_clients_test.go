@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"regexp"
 	"slices"
 	"strconv"
 	"sync"
@@ -23,6 +24,13 @@ const servedWithin = 10 * time.Second
 
 // slowReply is the longest that a command may take on a working path, relayed or not.
 const slowReply = 1500 * time.Millisecond
+
+// transferPause is how long a leadership transfer may delay requests, according to docs/operate/phononctl.md: two
+// election timeouts.
+const transferPause = 2 * time.Second
+
+// transferHome matches the log line with which a leader begins a transfer to its group's home, and captures the time.
+var transferHome = regexp.MustCompile(`time=(\S+) level=INFO msg="transferring leadership back to the home region"`)
 
 var linkRegions = []string{"east", "west", "north"}
 
@@ -101,6 +109,16 @@ func (l *linkClients) excused(began time.Time) bool {
 	return began.Before(l.to) && time.Now().After(l.from) && time.Now().Before(l.to.Add(slowReply))
 }
 
+// delayedByTransfer reports whether a transfer of leadership to its home region explains the latency of an operation
+// that began at the given time, and ends now. A transfer excuses no error.
+func (l *linkClients) delayedByTransfer(began time.Time) bool {
+	return slices.ContainsFunc(transferHome.FindAllStringSubmatch(l.Logs(), -1), func(match []string) bool {
+		start, err := time.Parse(time.RFC3339, match[1])
+		resumed := start.Add(transferPause)
+		return err == nil && start.Sub(began) < slowReply && began.Before(resumed) && time.Since(resumed) < slowReply
+	})
+}
+
 // every repeats an operation on a connection to a node, until it fails without an excuse.
 func (l *linkClients) every(interval time.Duration, node, what string, do func(*Client) error) {
 	client := l.Client(node)
@@ -116,7 +134,7 @@ func (l *linkClients) every(interval time.Duration, node, what string, do func(*
 				continue
 			}
 			took := time.Since(began)
-			if err == nil && took > slowReply {
+			if err == nil && took > slowReply && !l.delayedByTransfer(began) {
 				err = fmt.Errorf("took %v", took)
 			}
 			if err != nil && !l.excused(began) {
