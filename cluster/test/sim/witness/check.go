@@ -205,24 +205,35 @@ func (w *Witness) readable(o *op, from time.Duration) (states []*state) {
 // unlogged returns the replies that o can get from s without a log entry. A fork has a later clock than s: it sees keys
 // expire before the next entry, and less of the time that remains of a backoff or an aggregator's interval.
 func (w *Witness) unlogged(o *op, s *state) (replies []resp.Value) {
-	// An expiry may be revealed only if the next entry logs it.
-	possible := func(clock int64) bool {
-		return s.NextDeadline() == 0 || clock <= s.NextDeadline() || s.next != nil && clock <= s.next.Clock()
-	}
 	for clock := s.Clock(); ; {
 		reply := w.replyAt(o, s, clock)
 		replies = append(replies, reply)
 		if !o.early || o.got(wire(reply)) {
 			return replies
 		}
-		if elapsed := decrease(wire(reply), o.reply); elapsed > 0 && possible(clock+elapsed) {
+		if elapsed := decrease(wire(reply), o.reply); elapsed > 0 && w.mayFork(s, clock+elapsed) {
 			replies = append(replies, w.replyAt(o, s, clock+elapsed))
 		}
 		clock = max(clock, s.NextDeadline()) + 1
-		if s.NextDeadline() == 0 || !possible(clock) {
+		if s.NextDeadline() == 0 || !w.mayFork(s, clock) {
 			return replies
 		}
 	}
+}
+
+// mayFork reports whether a leader can have answered from a fork of s with the given clock.
+func (w *Witness) mayFork(s *state, clock int64) bool {
+	switch next := s.next; {
+	case clock < s.Clock(): // the caller's sum has overflowed
+		return false
+	case next != nil && clock <= next.Clock():
+		return true
+	case next != nil && next.Term() == s.Term() && next.Clock() > s.Clock(): // the same leader stamped it after the fork
+		return false
+	case s.NextDeadline() != 0 && clock > s.NextDeadline(): // an expiry may be revealed only if the next entry logs it
+		return false
+	}
+	return clock-s.Clock() <= w.Now().Milliseconds()
 }
 
 // replyAt returns the reply that o gets without a log entry from a fork of s with the given clock.
