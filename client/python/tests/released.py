@@ -1,5 +1,7 @@
 """The tests of the released packages, which stand for the programs that were written for them."""
 
+import fcntl
+import importlib
 import shutil
 import subprocess
 import sys
@@ -98,3 +100,11 @@ def export(release: str, directory: Path) -> Path:
         path.write_text("".join(IMPORTS.get(line, line) for line in lines))
     shutil.copytree(CHECKOUT / "client" / "python" / "phonond", package / "phonond")
     return package
+
+
+def start_cluster(package: Path) -> None:
+    """Starts a worker's cluster for an exported release. Workers take turns, because old harnesses reserve no ports."""
+    sys.path.insert(0, str(package))
+    with open(package / "tests" / "harness.py") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        importlib.import_module("tests.harness").nodes()

@@ -151,6 +151,8 @@ def main():
         os.nice(10)  # the other suites have time limits
     if options.worker:
         package, claims, release = options.worker
+        if release:
+            released.start_cluster(Path(package))
         return work(Path(package), Path(claims), options.only, released.FAILURES.get(release, {}), options.exhaustive)
     if options.nodes:
         os.environ["PHONOND_NODES"] = " ".join(options.nodes)
