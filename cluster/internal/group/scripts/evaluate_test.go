@@ -14,6 +14,7 @@ import (
 	"phonond/cluster/internal/group"
 	"phonond/cluster/internal/group/groupapi"
 	"phonond/cluster/internal/group/grouptest"
+	"phonond/cluster/internal/group/scripts"
 	"phonond/cluster/status"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
@@ -512,6 +513,43 @@ func TestScriptIsAppliedAtTheFeatureLevelAtWhichItRan(t *testing.T) {
 			}, "v")
 		})
 	}
+}
+
+// A group logs its feature level only with its next entry, so a script may begin at a lower level than the cluster's. A
+// message outside the log could be lost with the leader, or overtake others.
+func TestSlowScriptLogsItsMessagesOnceTheClusterSupportsThat(t *testing.T) {
+	grouptest.Run(t, func(r *grouptest.Harness) {
+		var level, unlogged atomic.Int64
+		level.Store(feature.Messages - 1)
+		r.Configure = func(cfg *group.Config) {
+			cfg.Scripts.Engine, cfg.Features.Level = grouptest.LineScripts{}, func() int { return int(level.Load()) }
+			cfg.Scripts.Publish = func(messages []scripts.Message) { unlogged.Add(int64(len(messages))) }
+			cfg.Scripts.CheckFeatureLevel = func(needed int) (errReply resp.Value) {
+				if needed > int(level.Load()) {
+					return resp.ErrVersionGated
+				}
+				return errReply
+			}
+		}
+		n := r.Open("v")
+		r.Leader()
+		n.Must("SET", "other", "1")
+		publish := func() (took time.Duration) {
+			began := time.Now()
+			if out := n.Eval("sleep 500ms\nPUBLISH c m", "k"); out.Err != nil || out.Replies[0].IsError() {
+				t.Fatalf("the script got %+v", out)
+			}
+			return time.Since(began)
+		}
+
+		if took := publish(); unlogged.Load() != 1 || took >= time.Second {
+			t.Fatalf("during the upgrade: %d messages outside the log after %v, want 1 from a single run", unlogged.Load(), took)
+		}
+		level.Store(feature.Messages)
+		if publish(); unlogged.Load() != 1 {
+			t.Error("after the upgrade, the message is not in the log")
+		}
+	}, "v")
 }
 
 // A request cannot depend on the state version 0, which stands for no dependency.
