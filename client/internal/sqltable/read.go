@@ -1,6 +1,7 @@
 package sqltable
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"database/sql/driver"
@@ -78,15 +79,31 @@ func (l *Layout) lookup(key []any) []any {
 	return parameters
 }
 
-// scan returns the values of a result.
-func scan(row *sql.Row, width int) ([]any, error) {
+// scan runs one of the [queries] for a key, and returns the values of its result.
+func (l *Layout) scan(ctx context.Context, db Database, key row, query string, parameters []any) ([]any, error) {
+	results, err := db.QueryContext(ctx, query, parameters...)
+	if err != nil {
+		return nil, err
+	}
+	defer results.Close()
+	if !results.Next() {
+		return nil, cmp.Or(results.Err(), sql.ErrNoRows)
+	}
+
+	width := 2 + len(l.columns)
 	values := make([]any, 2*width)
 	values, pointers := values[:width], values[width:]
 	for i := range values {
 		pointers[i] = &values[i]
 	}
-	err := row.Scan(pointers...)
-	return values, err
+	if err := results.Scan(pointers...); err != nil {
+		return nil, err
+	}
+	if results.Next() { // PostgreSQL's unique keys do not span child tables
+		return nil, l.unfit("has several rows with the key (%.200s); the likely cause is a table that inherits from it; "+
+			"merge the rows into one", l.keyText(key))
+	}
+	return values, results.Err()
 }
 
 // Guard names a row of the table phonond_aggregators.
@@ -103,7 +120,8 @@ type Snapshot struct {
 }
 
 // Read reads a key's row, and the guard unless that is nil. It returns an [UnfitError] if the columns cannot hold the
-// key, if the row belongs to another key that the database takes for the same, or if it may be hidden.
+// key, if the key has several rows, if the row belongs to another key that the database takes for the same, or if it
+// may be hidden.
 func (l *Layout) Read(ctx context.Context, db *sql.DB, key string, guard *Guard) (s Snapshot, _ error) {
 	parts, err := l.appendKey(nil, key)
 	if err != nil {
@@ -149,10 +167,9 @@ func (l *Layout) Read(ctx context.Context, db *sql.DB, key string, guard *Guard)
 }
 
 func (l *Layout) queryRow(ctx context.Context, db *sql.DB, key row, query string, parameters []any) ([]any, error) {
-	width := 2 + len(l.columns)
 	mayBeHidden := func(values []any) bool { return values[1] == true && values[2] == nil }
 	if !l.dependsOnZone() && !l.dirtyReads {
-		values, err := scan(db.QueryRowContext(ctx, query, parameters...), width)
+		values, err := l.scan(ctx, db, key, query, parameters)
 		if err != nil || !mayBeHidden(values) {
 			return values, err
 		}
@@ -178,7 +195,7 @@ func (l *Layout) queryRow(ctx context.Context, db *sql.DB, key row, query string
 		defer tx.Rollback()
 		reader = tx
 	}
-	values, err := scan(reader.QueryRowContext(ctx, query, parameters...), width)
+	values, err := l.scan(ctx, reader, key, query, parameters)
 	if err == nil && mayBeHidden(values) {
 		err = l.requireVisible(ctx, conn, key)
 	}

@@ -224,6 +224,22 @@ class PostgresTest(Servers, workers.InPostgres):
             got = ["hidden" if "row-level security" in str(each) else each for each in self.live("acme", "zoe", "new")]
             self.assertEqual(got, want, policies)
 
+    def check_key_with_a_second_row_in_a_child_table_stops_storing_and_get(self) -> None:
+        self.create()
+        self.sql("CREATE TABLE archive () INHERITS (t); INSERT INTO archive (k, month, n) VALUES ('a', 1, 100)")
+        try:
+            self.count("a", "b")
+            self.assertEqual(self.live("a", "b"), [101, 1])
+
+            self.sql("INSERT INTO t (k, month, n) VALUES ('a', 1, 5)")
+            self.count("a", "b", error="close: .*several rows.* inherits")
+            twice, once = self.live("a", "b")
+            self.assertRegex(str(twice), "several rows.* inherits")
+            self.assertEqual(once, 2)
+            self.mend("UPDATE ONLY t SET n = n + 101 WHERE k = 'a'; TRUNCATE archive", {"a": 107, "b": 2})
+        finally:
+            self.sql("DROP TABLE archive")  # the next check drops t
+
     def check_new_keys_wait_for_a_privilege_or_a_wider_id(self) -> None:
         for fault, remedy in [
             ("REVOKE INSERT ON t FROM app", "GRANT ALL ON t TO app"),

@@ -1,7 +1,7 @@
 """The statement that reads one row of the application's table, and the settings that all statements on it need."""
 
 from contextlib import contextmanager, suppress
-from typing import Any, Iterator, Optional, Sequence, Tuple
+from typing import Any, Iterator, List, Optional, Sequence, Tuple
 
 from ....exceptions import ConfigError, EncodingError
 from ...runtime.clock import now
@@ -66,11 +66,14 @@ class Table:
             parts = [column.write(part) for column, part in zip(keys, key if isinstance(key, tuple) else (key,))]
             parameters = [self._name, *map(literal, parts)] if self._dialect == POSTGRES else parts
             with mysql_settings(session, self.layout, writes=False):
-                generation, secured, *row = self._select_row(session, guard, parameters)
+                (generation, secured, *row), *others = self._select_rows(session, guard, parameters)
         except Exception as error:
             if is_bad_data(error, self._dialect):
                 raise EncodingError(f"the table {self._name} cannot hold the key {key!r:.100}: {error}") from error
             raise
+        if others:  # PostgreSQL's unique keys do not span child tables
+            raise ConfigError(f"the table {self._name} has several rows with the key {key!r:.100}. The likely cause is "
+                              "a table that inherits from it: merge the rows into one")
         if row[0] is None:
             if secured:
                 require_visible(session, self.layout, parameters[1:])
@@ -85,18 +88,18 @@ class Table:
                     f"other spelling: normalize the keys, or use a binary collation{example}")
         return generation or 0, row[len(keys):]
 
-    def _select_row(self, session: Session, guard: Tuple[int, str], key: Sequence[Any]) -> Tuple[Any, ...]:
+    def _select_rows(self, session: Session, guard: Tuple[int, str], key: Sequence[Any]) -> List[Tuple[Any, ...]]:
         """Without the guard's table, a row counts only if that is still missing afterwards."""
-        row = None
+        rows = None
         while True:
             if self.layout.catalog.dirty_reads:
                 session.execute("COMMIT")
                 session.execute("SET TRANSACTION ISOLATION LEVEL READ COMMITTED")
             try:
-                return session.query(self._select, (*guard, *key))[0]
+                return session.query(self._select, (*guard, *key))
             except Exception as error:
                 if not lacks_table(error, self._dialect):
                     raise
-            if row is not None:
-                return row
-            row = session.query(self._select_unguarded, key)[0]
+            if rows is not None:
+                return rows
+            rows = session.query(self._select_unguarded, key)
