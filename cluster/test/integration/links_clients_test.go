@@ -29,8 +29,9 @@ const slowReply = 1500 * time.Millisecond
 // election timeouts.
 const transferPause = 2 * time.Second
 
-// transferHome matches the log line with which a leader begins a transfer to its group's home, and captures the time.
-var transferHome = regexp.MustCompile(`time=(\S+) level=INFO msg="transferring leadership back to the home region"`)
+// transferHome matches the log line with which a leader begins a transfer to its group's home, and captures the time
+// and the group.
+var transferHome = regexp.MustCompile(`time=(\S+) level=INFO msg="transferring leadership back to the home region".* group=(\S+)`)
 
 var linkRegions = []string{"east", "west", "north"}
 
@@ -88,7 +89,7 @@ func (c *Cluster) startLinkClients(nodes ...string) *linkClients {
 		for _, group := range linkRegions {
 			l.count(node, group)
 		}
-		l.every(2*time.Second, node, "readiness and Sentinel", func(*Client) error { return l.checkLeaders(node) })
+		l.every(2*time.Second, node, anyGroup, "readiness and Sentinel", func(*Client) error { return l.checkLeaders(node) })
 	}
 	l.startWaiters()
 	opened.Wait()
@@ -109,18 +110,24 @@ func (l *linkClients) excused(began time.Time) bool {
 	return began.Before(l.to) && time.Now().After(l.from) && time.Now().Before(l.to.Add(slowReply))
 }
 
-// delayedByTransfer reports whether a transfer of leadership to its home region explains the latency of an operation
-// that began at the given time, and ends now. A transfer excuses no error.
-func (l *linkClients) delayedByTransfer(began time.Time) bool {
+// anyGroup stands for the group of an operation that is not tied to a single one.
+const anyGroup = ""
+
+// delayedByTransfer reports whether a transfer of a group's leadership to its home region explains the latency of an
+// operation that began at the given time, and ends now. A transfer excuses no error.
+func (l *linkClients) delayedByTransfer(group string, began time.Time) bool {
 	return slices.ContainsFunc(transferHome.FindAllStringSubmatch(l.Logs(), -1), func(match []string) bool {
 		start, err := time.Parse(time.RFC3339, match[1])
-		resumed := start.Add(transferPause)
-		return err == nil && start.Sub(began) < slowReply && began.Before(resumed) && time.Since(resumed) < slowReply
+		if err != nil || group != anyGroup && group != match[2] {
+			return false
+		}
+		paused := min(time.Since(start), transferPause) - max(began.Sub(start), 0)
+		return time.Since(began)-paused < slowReply
 	})
 }
 
 // every repeats an operation on a connection to a node, until it fails without an excuse.
-func (l *linkClients) every(interval time.Duration, node, what string, do func(*Client) error) {
+func (l *linkClients) every(interval time.Duration, node, group, what string, do func(*Client) error) {
 	client := l.Client(node)
 	l.work.Go(func() {
 		defer func() { client.Close() }()
@@ -134,7 +141,7 @@ func (l *linkClients) every(interval time.Duration, node, what string, do func(*
 				continue
 			}
 			took := time.Since(began)
-			if err == nil && took > slowReply && !l.delayedByTransfer(began) {
+			if err == nil && took > slowReply && !l.delayedByTransfer(group, began) {
 				err = fmt.Errorf("took %v", took)
 			}
 			if err != nil && !l.excused(began) {
@@ -161,7 +168,7 @@ func replyError(v resp.Value, err error) error {
 // count increments a counter. An increment must be applied once, however often it is resent.
 func (l *linkClients) count(node, group string) {
 	var sent int64
-	l.every(time.Second, node, "INCR in "+group, func(c *Client) error {
+	l.every(time.Second, node, group, "INCR in "+group, func(c *Client) error {
 		sent++
 		v, err := c.Try("INCR", group+":count:"+node)
 		if v.Int > sent {
@@ -182,12 +189,12 @@ func (l *linkClients) holdLocks(node string) {
 			l.t.Errorf("LOCK.ACQUIRE through %s: %v", node, err)
 		}
 	}
-	l.every(ttl/3, node, "SESSION.KEEPALIVE", func(c *Client) error { return replyError(c.Try("SESSION.KEEPALIVE", id)) })
+	l.every(ttl/3, node, anyGroup, "SESSION.KEEPALIVE", func(c *Client) error { return replyError(c.Try("SESSION.KEEPALIVE", id)) })
 }
 
 func (l *linkClients) publish(node string) {
 	n := 0
-	l.every(time.Second/4, node, "PUBLISH", func(c *Client) error {
+	l.every(time.Second/4, node, anyGroup, "PUBLISH", func(c *Client) error {
 		n++
 		began, text := time.Now(), fmt.Sprintf("%s %05d", node, n)
 		err := replyError(c.Try("PUBLISH", "news", text))
