@@ -161,6 +161,7 @@ func oneRegionHasQuorum(voters []string) bool {
 // awaitTolerance waits until the groups have the tolerance that they would have without repair, and the replicas that
 // provide it have caught up.
 func (m *maintenance) awaitTolerance(rng *rand.Rand) {
+	var earlier map[string]uint64
 	for end := time.Now().Add(tolerantWithin); ; time.Sleep(time.Second / 2) {
 		live := m.others(m.down...)
 		if len(m.down) == 0 && m.mayRestartAny(pick(rng, live)) {
@@ -170,7 +171,7 @@ func (m *maintenance) awaitTolerance(rng *rand.Rand) {
 		}
 		err := m.shortfall()
 		for _, name := range live {
-			if err == nil && !m.caughtUp(name) {
+			if err == nil && !m.caughtUp(name, earlier) {
 				err = fmt.Errorf("node %s has not caught up", name)
 			}
 		}
@@ -180,7 +181,19 @@ func (m *maintenance) awaitTolerance(rng *rand.Rand) {
 		case time.Now().After(end):
 			m.monitor.violation("repair has lowered the tolerance while %v are down: %v", m.down, err)
 		}
+		earlier = m.lastIndexes()
 	}
+}
+
+// lastIndexes returns the index of the last log entry of each group that has a leader.
+func (m *maintenance) lastIndexes() map[string]uint64 {
+	indexes := map[string]uint64{}
+	for _, g := range m.unrepaired.Groups {
+		if leader := m.cluster.Leader(g.Name); leader != "" {
+			indexes[g.Name] = m.status(leader, g.Name).LastLog
+		}
+	}
+	return indexes
 }
 
 // mayRestartAny reports whether may-restart, sent to the given node, approves each node. It always approves the one
@@ -198,14 +211,25 @@ func (m *maintenance) mayRestartAny(ask string) bool {
 	return err == nil && len(status.Health) > 0 && !slices.ContainsFunc(m.others(), blocked)
 }
 
-// caughtUp reports whether a node follows the leader of each group in which it votes, and knows the same voters.
-func (m *maintenance) caughtUp(name string) bool {
+// caughtUp reports whether a node follows the leader of each group in which it votes, and knows the same voters. Where
+// a repair is replacing it, it counts as failed until its log has also reached the leader's earlier index.
+func (m *maintenance) caughtUp(name string, earlier map[string]uint64) bool {
 	return !slices.ContainsFunc(m.unrepaired.Groups, func(g system.Group) bool {
 		leader := m.cluster.Leader(g.Name)
 		if leader == "" {
 			return true
 		}
 		voters, s := m.status(leader, g.Name).Voters, m.status(name, g.Name)
-		return slices.Contains(voters, name) && (s.Leader != leader || !slices.Equal(s.Voters, voters))
+		index, known := earlier[g.Name]
+		lags := m.isBeingReplaced(name, g.Name, voters) && (!known || s.LastLog < index)
+		return slices.Contains(voters, name) && (s.Leader != leader || !slices.Equal(s.Voters, voters) || lags)
 	})
+}
+
+// isBeingReplaced reports whether the metadata gives a voter's vote to another node. It is false for a group that only
+// shrinks, which must spare a voter that has returned even if that lags.
+func (m *maintenance) isBeingReplaced(name, group string, voters []string) bool {
+	planned := m.monitor.repairs.state().Group(group).Voters
+	return !slices.Contains(planned, name) &&
+		slices.ContainsFunc(planned, func(other string) bool { return !slices.Contains(voters, other) })
 }
