@@ -153,7 +153,22 @@ func makePlan(o Options) (plan, error) {
 	}) {
 		p.repairAfter = logUniform(rng, 5*time.Second, 15*time.Second) // many outages outlast it
 	}
+	p.allowCatchUp()
 	return p, err
+}
+
+// minCatchUpWindow is how many entries a leader must be able to have in flight to a follower. A run's clients write a
+// few hundred a second, so a distant follower with a smaller window gains little or nothing on the leader.
+const minCatchUpWindow = 128
+
+// allowCatchUp widens the replication window if a fault gives a returned node a time limit to catch up under load.
+func (p *plan) allowCatchUp() {
+	timed := slices.ContainsFunc(p.faults, func(f fault) bool {
+		return f.name == "dead-node" || f.name == "maintenance" || f.name == "may-restart"
+	})
+	if l := &p.limits.Pipeline; timed && l.Messages != 0 && l.Entries != 0 {
+		l.Messages = max(l.Messages, (minCatchUpWindow+l.Entries-1)/l.Entries)
+	}
 }
 
 // anyRoutine, as the only fault kind in [Options], gives every seed a routine.
