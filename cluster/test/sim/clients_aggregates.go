@@ -42,9 +42,7 @@ func (r *run) startAggregates(clients *sync.WaitGroup, firstID int) {
 	}
 	steps = append(steps, w.Getter(rng("getter"), "a", "b", "x", "y"))
 	if sabotaged {
-		goesBack := r.plan.routine != nil && r.plan.routine.recovers || slices.ContainsFunc(r.plan.faults, func(f fault) bool {
-			return f.name == "recover" || f.name == "restore"
-		})
+		goesBack := r.plan.routine != nil && r.plan.routine.recovers || r.plan.hasFault("recover", "restore")
 		steps = append(steps, w.Saboteur(rng("saboteur"), goesBack))
 	}
 	for i, step := range steps {

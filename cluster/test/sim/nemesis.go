@@ -132,7 +132,7 @@ func (r *run) has(kind string) bool {
 	if routine := r.plan.routine; routine != nil && (kind == "place" || kind == "recover" && routine.recovers) {
 		return true
 	}
-	return slices.ContainsFunc(r.plan.faults, func(f fault) bool { return f.name == kind })
+	return r.plan.hasFault(kind)
 }
 
 // operatorTimeout is how long after the last fault an operator may need to finish a procedure. Nodes may still

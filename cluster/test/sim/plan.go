@@ -148,13 +148,16 @@ func makePlan(o Options) (plan, error) {
 	p.minBackoff = perhaps(times, 20*time.Millisecond, time.Second)
 	p.heldLevel = heldLevels[suite.Rand(o.Seed, "held level").IntN(len(heldLevels))]
 	p.faults, err = pickFaults(rng, o.Faults)
-	if rng := suite.Rand(o.Seed, "repair"); rng.IntN(4) > 0 || slices.ContainsFunc(p.faults, func(f fault) bool {
-		return f.name == "dead-node" || f.name == "maintenance"
-	}) {
+	if rng := suite.Rand(o.Seed, "repair"); rng.IntN(4) > 0 || p.hasFault("dead-node", "maintenance") {
 		p.repairAfter = logUniform(rng, 5*time.Second, 15*time.Second) // many outages outlast it
 	}
 	p.allowCatchUp()
 	return p, err
+}
+
+// hasFault reports whether the plan has picked any of the given fault kinds.
+func (p *plan) hasFault(kinds ...string) bool {
+	return slices.ContainsFunc(p.faults, func(f fault) bool { return slices.Contains(kinds, f.name) })
 }
 
 // minCatchUpWindow is how many entries a leader must be able to have in flight to a follower. A run's clients write a
@@ -163,9 +166,7 @@ const minCatchUpWindow = 128
 
 // allowCatchUp widens the replication window if a fault gives a returned node a time limit to catch up under load.
 func (p *plan) allowCatchUp() {
-	timed := slices.ContainsFunc(p.faults, func(f fault) bool {
-		return f.name == "dead-node" || f.name == "maintenance" || f.name == "may-restart"
-	})
+	timed := p.hasFault("dead-node", "maintenance", "may-restart")
 	if l := &p.limits.Pipeline; timed && l.Messages != 0 && l.Entries != 0 {
 		l.Messages = max(l.Messages, (minCatchUpWindow+l.Entries-1)/l.Entries)
 	}
