@@ -22,7 +22,7 @@ func (p *pair) elect(replica uint64) *leader {
 	source := p.pub.Source("east", "pub")
 	source.origin.Replica = replica
 	l := &leader{Outbox: source.Outbox(func() fsm.EventClass { return 0 })}
-	p.pub.cfg.Tasks.Go(func() { l.Run(p.pub.cfg.Tasks.Ctx) })
+	p.pub.cfg.Tasks.Go(func() { l.Run(p.pub.alive) })
 	return l
 }
 
@@ -122,6 +122,40 @@ func TestCursorInARemovedGroupsLogDoesNotSilenceItsSuccessor(t *testing.T) {
 		p.sub.cfg.State.Store(&system.State{Groups: []system.Group{{Name: "east", InitialVoters: []string{"pub#7"}}}})
 		l.apply(published("a", 1))
 		p.await("the message", func() bool { return p.sub.got("a") })
+	})
+}
+
+func TestStoppingLeaderKeepsItsStreams(t *testing.T) {
+	withPair(t, func(p *pair) {
+		p.sub.subscribe("a", 1)
+		l := p.elect(0)
+		p.awaitStream(l)
+		p.pub.cfg.Tasks.Cancel()
+		l.apply(published("nobody", 1))
+		l.apply(published("a", 1))
+		if took := l.awaitDelivery(); took > rtt || !p.sub.got("a") {
+			p.t.Errorf("replied after %v, want at most one RTT; delivered: %v", took, p.sub.got("a"))
+		}
+		time.Sleep(2 * watermarkDelay)
+		before := p.pub.sent.Load()
+		time.Sleep(10 * rtt)
+		if sent := p.pub.sent.Load() - before; sent > 0 {
+			p.t.Errorf("sent %d bytes without a message", sent)
+		}
+	})
+}
+
+func TestLeaderForgetsARemovedNode(t *testing.T) {
+	withPair(t, func(p *pair) {
+		l := p.elect(0)
+		p.awaitStream(l)
+		p.pub.SetNodes([]string{"pub"})
+		l.apply(published("a", 1))
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		if n := len(l.term.destinations); n != 0 {
+			p.t.Errorf("%d streams, want none", n)
+		}
 	})
 }
 

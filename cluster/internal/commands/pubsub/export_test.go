@@ -29,6 +29,7 @@ const rtt = 60 * time.Millisecond
 // testNode is a broker without clients.
 type testNode struct {
 	*Broker
+	alive context.Context // like the replicas of a stopping node, it outlasts the tasks
 	crash func()
 	sent  atomic.Int64 // bytes written to outgoing connections
 
@@ -81,7 +82,9 @@ func (p *pair) start(name string, old bool) *testNode {
 		p.t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	running := &tasks.Tasks{Ctx: ctx}
+	n.alive = ctx
+	running := new(tasks.Tasks)
+	running.Ctx, running.Cancel = context.WithCancel(ctx)
 	peers := rpc.New(rpc.Config{
 		Self: name, Log: slog.New(slog.DiscardHandler), Replicas: noReplicas{},
 		Links: dialer(func(ctx context.Context, to string) (net.Conn, error) {

@@ -164,7 +164,8 @@ func (o *Outbox) flush() (again bool) {
 		}
 	}
 	o.mu.Lock()
-	maps.DeleteFunc(t.destinations, func(p *peer, _ *destination) bool { return p.ctx.Err() != nil })
+	// Not by p.ctx, which also ends when this node begins to stop: each reply would then cause a probe of every node.
+	maps.DeleteFunc(t.destinations, func(p *peer, _ *destination) bool { return o.broker.peer(p.id) != p })
 	o.trim()
 	o.mu.Unlock()
 	o.progress.Signal()
