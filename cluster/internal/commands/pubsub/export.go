@@ -107,7 +107,7 @@ func (b *Broker) awaitStart(ctx context.Context) {
 
 // awaitPeer waits until p has acknowledged version. After the deadline, it waits only for p's lease to expire.
 func (b *Broker) awaitPeer(ctx context.Context, p *peer, version uint64, deadline time.Duration) {
-	for ctx.Err() == nil && p.ctx.Err() == nil {
+	for ctx.Err() == nil {
 		b.mu.Lock()
 		left := p.export.remaining(version, b.cfg.Uptime(), deadline)
 		progress := p.export.progress.Wait()
@@ -119,7 +119,6 @@ func (b *Broker) awaitPeer(ctx context.Context, p *peer, version uint64, deadlin
 		case <-progress:
 		case <-time.After(left):
 		case <-ctx.Done():
-		case <-p.ctx.Done():
 		}
 	}
 }
@@ -174,6 +173,10 @@ func (b *Broker) exportLoop(p *peer) {
 			p.export.wake.wait(p.ctx, time.After(reopenInterval))
 		}
 	}
+	// A stopping node may still confirm subscriptions, and the peer's lease outlives the stream.
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	p.export.setStalled(true)
 }
 
 // runStream opens a stream and sends updates until one fails. It reports whether p received the whole table.

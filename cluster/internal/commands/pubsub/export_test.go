@@ -247,6 +247,18 @@ func TestRestartedNodeHonorsEarlierLease(t *testing.T) {
 	})
 }
 
+func TestStoppingNodeHonorsItsLease(t *testing.T) {
+	withPair(t, func(p *pair) {
+		p.sub.cfg.Tasks.Cancel()
+		if took := p.sub.subscribe("news", 1); took > leaseDuration {
+			p.t.Errorf("the subscription took %v, want at most %v", took, leaseDuration)
+		}
+		if p.withholds("news") {
+			p.t.Error("a message was withheld from a confirmed subscriber")
+		}
+	})
+}
+
 func TestRestartedNodeGetsMessagesAfterRefusedDial(t *testing.T) {
 	withPair(t, func(p *pair) {
 		p.net.Latency("pub", "sub", 0)
