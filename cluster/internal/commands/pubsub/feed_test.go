@@ -99,3 +99,23 @@ func TestFeedSplitsLargeBacklogAcrossPolls(t *testing.T) {
 		t.Error("decodeChanges accepted a malformed reply")
 	}
 }
+
+// A poll that succeeds is repeated without a delay.
+func TestStoppingNodeFailsAPollThatItCannotHold(t *testing.T) {
+	withPair(t, func(p *pair) {
+		poll := func(q changesQuery) (changesReply, error) { return p.sub.invalidator.poll(p.t.Context(), "pub", q) }
+		first, err := poll(changesQuery{})
+		if err != nil {
+			p.t.Fatal(err)
+		}
+		p.pub.cfg.Tasks.Cancel()
+		p.pub.feed.Changed(change("a"), false)
+		last, err := poll(first.changesQuery)
+		if err != nil || !reflect.DeepEqual(last.Keys, change("a")) {
+			p.t.Fatalf("poll = %+v, %v; want key a", last, err)
+		}
+		if idle, err := poll(last.changesQuery); err == nil {
+			p.t.Errorf("idle poll = %+v, want an error", idle)
+		}
+	})
+}

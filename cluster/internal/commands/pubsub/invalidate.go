@@ -176,7 +176,11 @@ func (h *invalidator) serveChanges(in []byte) ([]byte, error) {
 	if err := json.Unmarshal(in, &q); err != nil {
 		return nil, err
 	}
-	return h.feed.poll(h.Tasks.Ctx, q, h.ledGroups).encode(), nil
+	a := h.feed.poll(h.Tasks.Ctx, q, h.ledGroups)
+	if err := h.Tasks.Ctx.Err(); err != nil && a.changesQuery == q {
+		return nil, err // a stopping node holds no poll, and only an error delays the next one
+	}
+	return a.encode(), nil
 }
 
 // ledGroups returns the region groups that this node leads.
