@@ -14,7 +14,7 @@ import (
 
 // Last is the latest release. The commit that raises it is that release; docs/develop/contributing.md describes the
 // procedure.
-const Last = "0.6.0"
+const Last = "0.7.0"
 
 // archive holds the commit's hash, time and tag in a source archive, where "git archive" substitutes them.
 //
