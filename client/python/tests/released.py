@@ -19,7 +19,10 @@ class Failure(NamedTuple):
 
 
 # The releases that have a Python package, and their commits.
-COMMITS = {"0.2.1": "b77a793", "0.3.0": "8da3d6e7", "0.4.0": "ddc11231", "0.5.0": "45607898", "0.6.0": "d31f8470"}
+COMMITS = {
+    "0.2.1": "b77a793", "0.3.0": "8da3d6e7", "0.4.0": "ddc11231", "0.5.0": "45607898", "0.6.0": "d31f8470",
+    "0.7.0": "8ca605e1",
+}
 
 OVERSIZED = {
     "tests.test_cache.CacheTest.test_oversized_payload_raises_and_keeps_the_update_cached": Failure(
@@ -57,6 +60,7 @@ FAILURES: Dict[str, Dict[str, Failure]] = {
         "tests.test_aggregator_table.MariadbTest.test_table": Failure(
             "asserts that a table with another unique key is refused", r"(?s)n BIGINT UNIQUE.*ConfigError not raised"),
     },
+    "0.7.0": {},
 }
 
 # Imports of private names that are gone, and their replacements. A failed import would hide all tests of its module.
@@ -75,7 +79,7 @@ class MissingHistoryError(Exception):
 
 
 def extract(release: str, directory: Path, *paths: str) -> None:
-    """Writes files of a release into a directory."""
+    """Writes files of a release, by default all, into a directory."""
     command = ["git", "archive", COMMITS[release], *paths]
     try:
         archive = subprocess.run(command, cwd=CHECKOUT, capture_output=True, check=True).stdout
@@ -87,9 +91,9 @@ def extract(release: str, directory: Path, *paths: str) -> None:
 
 
 def export(release: str, directory: Path) -> Path:
-    """Writes a release's tests and manual, with today's package, and returns its client/python directory."""
+    """Writes a release with today's package in place of its own, and returns its client/python directory."""
     try:
-        extract(release, directory, "client/python/tests", "docs", "*README.md")
+        extract(release, directory)  # its tests also read its manual, its changelog and its Go sources
     except MissingHistoryError as error:
         sys.exit(str(error))
     package = directory / "client" / "python"
@@ -98,6 +102,7 @@ def export(release: str, directory: Path) -> Path:
     for path in package.glob("tests/**/*.py"):
         lines = path.read_text().splitlines(keepends=True)
         path.write_text("".join(IMPORTS.get(line, line) for line in lines))
+    shutil.rmtree(package / "phonond")
     shutil.copytree(CHECKOUT / "client" / "python" / "phonond", package / "phonond")
     return package
 

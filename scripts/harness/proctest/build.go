@@ -15,7 +15,7 @@ import (
 // releases lists the releases, the oldest first. It has their commits, because a checkout need not have tags.
 var releases = []struct{ number, commit string }{
 	{"0.1.0", "64484a1"}, {"0.2.0", "1ff3b98"}, {"0.2.1", "b77a793"}, {"0.3.0", "8da3d6e7"}, {"0.4.0", "ddc11231"},
-	{"0.5.0", "45607898"}, {"0.6.0", "d31f8470"},
+	{"0.5.0", "45607898"}, {"0.6.0", "d31f8470"}, {"0.7.0", "8ca605e1"},
 }
 
 // Releases returns the numbers of the releases, the oldest first.

@@ -50,6 +50,7 @@ var releases = []release{
 	{"0.4.0", feature.Jobs, strings.NewReplacer()},
 	{"0.5.0", feature.Attempts, strings.NewReplacer()},
 	{"0.6.0", feature.Owners, strings.NewReplacer()},
+	{"0.7.0", feature.Trusted, strings.NewReplacer()},
 }
 
 func TestReleasesApplyLogsAsTodaysCodeDoes(t *testing.T) {
