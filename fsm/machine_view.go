@@ -15,6 +15,7 @@ type view struct {
 	db        int
 	tx        *txn       // set while a log entry is applied, nil for a read that is not in the log
 	local     *localRead // records the keys looked up; set only by [Keys.ReadLocal]
+	meter     *meter     // nil if the command's memory is not counted
 	elapsed   int64      // ms since the last entry: see [view.current]
 }
 
@@ -29,7 +30,7 @@ func (v *view) current() *view {
 		return v
 	}
 	m := v.machine()
-	return &view{untracked: m, db: v.db, elapsed: m.estimatedClock() - m.clock}
+	return &view{untracked: m, db: v.db, meter: v.meter, elapsed: m.estimatedClock() - m.clock}
 }
 
 func (m *machine) estimatedClock() int64 {

@@ -56,6 +56,7 @@ func (s typeView) Value(key []byte) *object.Value {
 func (s typeView) Hasher() dict.Hasher    { return s.v.hasher() }
 func (s typeView) Random() *object.Random { return s.v.random() }
 func (s typeView) WallNow() int64         { return s.v.wallNow() }
+func (s typeView) Charge(bytes int64)     { s.v.charge(bytes) }
 func (s typeView) Pin()                   { s.v.pin() }
 
 func (s typeTx) Edit(c object.Collection) object.Collection { return s.v.tx.editAny(c) }

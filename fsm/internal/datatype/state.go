@@ -20,6 +20,9 @@ type View interface {
 	// Pin records that the outcome of the command depends on the clock. A script's writes are then logged only in the
 	// entry for which it ran.
 	Pin()
+	// Charge accounts for memory that the command is about to allocate, and that is not proportional to its arguments.
+	// It aborts a command that exceeds its limit. The amount must be the same on all replicas.
+	Charge(bytes int64)
 	// LegacyIgnoresSum reports whether AGGREGATE SUM leaves an earlier MIN or MAX in force.
 	LegacyIgnoresSum() bool
 }

@@ -1,0 +1,25 @@
+package fsm
+
+// meter counts the memory that a command allocates, and aborts the command before it exceeds a limit.
+type meter struct {
+	used  int64 // in bytes
+	limit int64 // in bytes; 0 means no limit
+}
+
+// overLimit is the panic by which [view.charge] aborts a command. Whoever sets a limit recovers it.
+type overLimit struct{}
+
+// charge accounts for memory that the command is about to allocate, and that is not proportional to its arguments.
+//
+// Charges decide where a logged request stops, so they must be the same on all replicas. They may depend on the
+// content of a value, but not on whether it is packed or shared.
+func (v *view) charge(bytes int64) {
+	m := v.meter
+	if m == nil {
+		return
+	}
+	m.used += bytes
+	if m.limit != 0 && m.used > m.limit {
+		panic(overLimit{})
+	}
+}
