@@ -78,7 +78,7 @@ func aggInfoCmd(v *view, args [][]byte) resp.Value {
 		fields = append(fields, resp.Str(f.Name), resp.Str(string(f.Operator)))
 	}
 	for _, source := range v.hash(a.part(sourcesPart)).Listed(object.ByName) {
-		sources = append(sources, resp.Str(source.Name), resp.Str(source.Value))
+		sources = v.appendElem(v.appendElem(sources, resp.Str(source.Name)), resp.Str(source.Value))
 	}
 	rows, age := 0, int64(-1)
 	v.eachRecord(a.resource, func(state string) bool { return state != stateDead }, func(row recordRow) bool {

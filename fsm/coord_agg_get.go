@@ -85,7 +85,7 @@ func aggGetCmd(v *view, args [][]byte) resp.Value {
 		for _, i := range columns {
 			cells = append(cells, resp.Str(values[i]))
 		}
-		rows = append(rows, resp.List(cells...))
+		rows = v.appendElem(rows, resp.List(cells...))
 	}
 
 	tags := make([]byte, len(columns))

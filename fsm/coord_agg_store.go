@@ -279,7 +279,7 @@ func (v *view) page(a *aggregator, generation uint64, columns []int, cursor uint
 		return 0, resp.List([]resp.Value{}...)
 	}
 	values := make([]string, len(a.fields))
-	cells := make([]resp.Value, 0, min(h.Len(), limit)*(1+len(columns)))
+	cells := v.newElems(min(h.Len(), limit) * (1 + len(columns)))
 	for rows, size := 0, 0; ; {
 		cursor = h.Scan(v.hasher(), cursor, pageStep, func(key, row string) {
 			rest := aggregate.List(row)

@@ -38,7 +38,7 @@ func lockAuditCmd(v *view, args [][]byte) resp.Value {
 	list := []resp.Value{}
 	for i := len(v.machine().audits) - 1; i >= 0 && int64(len(list)) < count; i-- {
 		a := &v.machine().audits[i]
-		list = append(list, resp.Pairs(
+		list = v.appendElem(list, resp.Pairs(
 			resp.Str("time-ms"), resp.Int64(a.wall),
 			resp.Str("key"), resp.Str(a.key),
 			resp.Str("db"), resp.Int(a.db),

@@ -39,9 +39,9 @@ func (w QueuedCall) wants() (owner, session, what string) {
 
 // lockPairs returns the reply fields common to LOCK.INFO and LOCK.LIST. e is the record of the lock's key.
 func (v *view) lockPairs(e *record, l lock) []resp.Value {
-	holders := make([]resp.Value, 0, l.holders.Len())
+	holders := []resp.Value{}
 	for h := range l.holders.All {
-		holders = append(holders, v.holderPairs(h))
+		holders = v.appendElem(holders, v.holderPairs(h))
 	}
 	return v.lockPairsWith(e, l, holders)
 }
@@ -101,14 +101,14 @@ func (v *view) queue(key []byte) resp.Value {
 	if v.tx != nil || v.machine().cfg.Queue == nil {
 		return resp.NullArray
 	}
-	return describeQueue(v.machine().cfg.Queue(v.db, string(key)))
+	return v.describeQueue(v.machine().cfg.Queue(v.db, string(key)))
 }
 
-func describeQueue(queue []QueuedCall) resp.Value {
+func (v *view) describeQueue(queue []QueuedCall) resp.Value {
 	var list []resp.Value
 	for _, w := range queue {
 		owner, session, wants := w.wants()
-		list = append(list, resp.Pairs(
+		list = v.appendElem(list, resp.Pairs(
 			resp.Str("owner"), resp.Str(owner),
 			resp.Str("mode"), resp.Str(wants),
 			resp.Str("age-ms"), resp.Int64(w.Age),
@@ -205,7 +205,7 @@ func lockListCmd(v *view, args [][]byte) resp.Value {
 		}
 		if l, ok := v.lockIn(&e); ok && f.listed(v, &e, &l) {
 			pairs := append([]resp.Value{resp.Str("key"), resp.Str(name)}, v.lockPairs(&e, l)...)
-			list = append(list, resp.Pairs(append(pairs, resp.Str("queue"), v.queue([]byte(name)))...))
+			list = v.appendElem(list, resp.Pairs(append(pairs, resp.Str("queue"), v.queue([]byte(name)))...))
 		}
 	})
 	return cmdarg.ScanReply(next, list)

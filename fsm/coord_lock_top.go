@@ -82,9 +82,9 @@ func topLocksCmd(v *view, args [][]byte) resp.Value {
 	default:
 		top = v.mostContended(q, cmdarg.Is(args[1], "WAITED"))
 	}
-	list := make([]resp.Value, len(top))
-	for i, r := range top {
-		list[i] = v.describeTop(r, q)
+	list := []resp.Value{}
+	for _, r := range top {
+		list = v.appendElem(list, v.describeTop(r, q))
 	}
 	return resp.List(list...)
 }
@@ -188,7 +188,7 @@ func (v *view) describeTop(r ranked, q topQuery) resp.Value {
 			break
 		}
 		if !q.client.Exact || q.client.Matches(h.Owner, h.Session(), h.Client()) {
-			holders = append(holders, v.holderPairs(h))
+			holders = v.appendElem(holders, v.holderPairs(h))
 		}
 	}
 	var queue []QueuedCall
@@ -203,7 +203,7 @@ func (v *view) describeTop(r ranked, q topQuery) resp.Value {
 		[]resp.Value{resp.Str("rank"), resp.Int64(-r.rank), resp.Str("key"), resp.Str(r.name)},
 		v.lockPairsWith(cmp.Or(v.find(key), &record{}), l, holders),
 		[]resp.Value{
-			resp.Str("queue"), describeQueue(queue[:min(len(queue), q.clients)]),
+			resp.Str("queue"), v.describeQueue(queue[:min(len(queue), q.clients)]),
 			resp.Str("holder-count"), resp.Int(l.holders.Len()), resp.Str("waiter-count"), resp.Int(waiters),
 			resp.Str("total-holds"), resp.Int64(l.holders.Totals().Holds),
 		},

@@ -25,7 +25,7 @@ func lockWaitsCmd(v *view, args [][]byte) resp.Value {
 		var waiters, holders []resp.Value
 		for _, w := range v.machine().cfg.Queue(k.DB, k.Key) {
 			if q, ok := w.Call.Claim.(*claim); ok && w.Age >= age {
-				waiters = append(waiters, resp.Fields(
+				waiters = v.appendElem(waiters, resp.Fields(
 					"owner", q.owner,
 					"session", q.session,
 					"shared", q.shared,
@@ -44,10 +44,10 @@ func lockWaitsCmd(v *view, args [][]byte) resp.Value {
 		}
 		for h := range l.holders.All {
 			if v.heldFor(h) >= age {
-				holders = append(holders, resp.Fields("owner", h.Owner, "session", h.Session(), "holds", h.Holds))
+				holders = v.appendElem(holders, resp.Fields("owner", h.Owner, "session", h.Session(), "holds", h.Holds))
 			}
 		}
-		list = append(list, resp.Fields(
+		list = v.appendElem(list, resp.Fields(
 			"db", k.DB,
 			"key", k.Key,
 			"shared", l.mode == shared,

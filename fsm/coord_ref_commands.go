@@ -439,7 +439,7 @@ func refInfoCmd(v *view, args [][]byte) resp.Value {
 		if found := known.reference(process); found != nil {
 			x = found
 		}
-		processes = append(processes, resp.Pairs(
+		processes = v.appendElem(processes, resp.Pairs(
 			resp.Str("process"), resp.Str(process),
 			resp.Str("session"), resp.Str(x.Session()),
 			resp.Str("token"), resp.Int64(int64(x.Token)),
@@ -454,7 +454,7 @@ func refInfoCmd(v *view, args [][]byte) resp.Value {
 		if i == 0 && executing.holders.Len() > 0 {
 			x = executing.holders.First()
 		}
-		waiting = append(waiting, resp.Pairs(
+		waiting = v.appendElem(waiting, resp.Pairs(
 			resp.Str("generation"), resp.Int64(int64(c.generation)),
 			resp.Str("times-modified"), resp.Int64(c.modifications),
 			resp.Str("last"), resp.Str(c.last),
@@ -486,7 +486,7 @@ func refPendingCmd(v *view, args [][]byte) resp.Value {
 	v.machine().ks[v.db].sessionKeys.each("", func(key string, _ uint64) bool {
 		r := resourceOf(key, completionsSuffix)
 		if int64(len(list)) < count && v.find([]byte(key)) != nil && !v.isAggregator(r) {
-			list = append(list, resp.Str(string(r)))
+			list = v.appendElem(list, resp.Str(string(r)))
 		}
 		return int64(len(list)) < count
 	})
@@ -508,7 +508,7 @@ func refListCmd(v *view, args [][]byte) resp.Value {
 		}
 		if key := resource(r.name).nodelist(); v.find(key) != nil && v.isListed(string(key)) {
 			// The rank is the negated reference count, so that the most referenced resources come first.
-			list = append(list, resp.Fields("resource", r.name, "references", -r.rank))
+			list = v.appendElem(list, resp.Fields("resource", r.name, "references", -r.rank))
 		}
 	}
 	return resp.List(list...)
@@ -526,7 +526,7 @@ func refHoldingsCmd(v *view, args [][]byte) resp.Value {
 	v = v.current()
 	var list []resp.Value
 	add := func(name string, h *holder.Holder) {
-		list = append(list,
+		list = v.appendElem(list,
 			resp.Fields("resource", name, "process", h.Owner, "session", h.Session(), "held-ms", v.heldFor(h)))
 	}
 	mayMatch := client.mayMatch()

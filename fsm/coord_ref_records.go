@@ -199,7 +199,7 @@ func refInspectCmd(v *view, args [][]byte) resp.Value {
 	case count == 0:
 	case generation == nil:
 		v.eachRecord(r, func(string) bool { return true }, func(row recordRow) bool {
-			list = append(list, v.describeRecord(&row))
+			list = v.appendElem(list, v.describeRecord(&row))
 			return int64(len(list)) < count
 		})
 	default:
@@ -267,7 +267,7 @@ func refRecordsCmd(v *view, args [][]byte) resp.Value {
 	list := []resp.Value{}
 	add := func(row recordRow) bool {
 		if q.recordType == nil || *q.recordType == row.recordType {
-			list = append(list, v.describeRecord(&row))
+			list = v.appendElem(list, v.describeRecord(&row))
 		}
 		return int64(len(list)) < q.count
 	}

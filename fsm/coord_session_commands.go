@@ -308,7 +308,7 @@ func sessionOwnsCmd(v *view, args [][]byte) resp.Value {
 			continue
 		}
 		h := e.lock().holders.ByToken(g.token)
-		list = append(list, resp.Pairs(
+		list = v.appendElem(list, resp.Pairs(
 			resp.Str("db"), resp.Int(g.db),
 			resp.Str("key"), resp.Str(g.key),
 			resp.Str("mode"), resp.Str(e.lock().mode.String()),
@@ -334,7 +334,7 @@ func sessionAllCmd(v *view, args [][]byte) resp.Value {
 	list := []resp.Value{resp.Null}
 	next := v.machine().sessions.Scan(cursor, sessionPageSize, func(id string, s sessionState) {
 		if SessionGroup(id) == v.machine().cfg.Group || s.losses > 0 {
-			list = append(list, v.sessionPairs(&s))
+			list = v.appendElem(list, v.sessionPairs(&s))
 		}
 	})
 	list[0] = resp.Str(strconv.FormatUint(next, 10))
@@ -363,11 +363,11 @@ func sessionOldestCmd(v *view, args [][]byte) resp.Value {
 			continue
 		}
 		if s := v.session(r.name); client.Text == "" || client.Matches(s.name, s.id, s.client) {
-			list = append(list, v.sessionPairs(s))
+			list = v.appendElem(list, v.sessionPairs(s))
 		}
 	}
 	for r := range v.machine().sessionRankings.lossy.Scan {
-		list = append(list, v.sessionPairs(v.session(r.name)))
+		list = v.appendElem(list, v.sessionPairs(v.session(r.name)))
 	}
 	return resp.List(list...)
 }

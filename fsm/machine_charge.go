@@ -1,5 +1,10 @@
 package fsm
 
+import (
+	"phonond/fsm/internal/datatype"
+	"phonond/redisproto/resp"
+)
+
 // meter counts the memory that a command allocates, and aborts the command before it exceeds a limit.
 type meter struct {
 	used  int64 // in bytes
@@ -22,4 +27,12 @@ func (v *view) charge(bytes int64) {
 	if m.limit != 0 && m.used > m.limit {
 		panic(overLimit{})
 	}
+}
+
+// newElems is [datatype.NewElems].
+func (v *view) newElems(n int) []resp.Value { return datatype.NewElems(typeView{v}, n) }
+
+// appendElem is [datatype.AppendElem].
+func (v *view) appendElem(list []resp.Value, e resp.Value) []resp.Value {
+	return datatype.AppendElem(typeView{v}, list, e)
 }

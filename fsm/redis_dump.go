@@ -36,7 +36,8 @@ func dumpCmd(v *view, args [][]byte) resp.Value {
 	if e == nil {
 		return resp.Null
 	}
-	return resp.Str(string(e.Dump()))
+	v.charge(e.DumpBytes())
+	return resp.Str(unsafeString(e.Dump()))
 }
 
 // restoreOptions are the options of RESTORE. IDLETIME and FREQ are accepted and ignored.
@@ -83,7 +84,7 @@ func checkBetween(arg []byte, greatest int64, text string) (errReply resp.Value)
 // restoreCmd implements RESTORE key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency].
 func restoreCmd(t *txn, args [][]byte) resp.Value {
 	ttl, _ := numeric.ParseInt(args[2])
-	v, err := object.ParseDump(args[3], t.hasher())
+	v, err := object.ParseDump(args[3], t.hasher(), t.charge)
 	switch {
 	case errors.Is(err, object.ErrDumpChecksum):
 		return errDumpChecksum

@@ -162,12 +162,12 @@ func tryDump(t *testing.T, b []byte) {
 	if bytes.IndexByte(b, lzfMarker) >= 0 {
 		size *= lzfMaxRatio
 	}
-	boundedAlloc(t, size, func() { e, err = object.ParseDump(b, h) })
+	boundedAlloc(t, size, func() { e, err = object.ParseDump(b, h, func(int64) {}) })
 	if err != nil {
 		return
 	}
 	dump := e.Dump()
-	again, err := object.ParseDump(dump, h)
+	again, err := object.ParseDump(dump, h, func(int64) {})
 	if err != nil || !bytes.Equal(again.Dump(), dump) {
 		t.Fatalf("dump %x re-encodes as %x, which does not round-trip: %v", b, dump, err)
 	}

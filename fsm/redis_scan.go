@@ -41,11 +41,15 @@ func keysCmd(v *view, args [][]byte) resp.Value {
 	all := glob.All(pattern)
 	var names []resp.Value
 	if all { // preallocate: regrowing a slice of millions of elements would stall the process
-		names = make([]resp.Value, 0, v.database(v.db).keys.Len())
+		names = v.newElems(v.database(v.db).keys.Len())
 	}
 	for key, e := range v.database(v.db).keys.Each {
-		if !v.expired(&e) && v.isListed(key) && (all || glob.Match(pattern, key)) {
+		switch {
+		case v.expired(&e) || !v.isListed(key):
+		case all:
 			names = append(names, resp.Str(key))
+		case glob.Match(pattern, key):
+			names = v.appendElem(names, resp.Str(key))
 		}
 	}
 	return resp.List(names...)
@@ -67,7 +71,7 @@ func scanCmd(v *view, args [][]byte) resp.Value {
 			return
 		}
 		if o.Matches(key) && (o.Kind == "" || e.Kind().String() == o.Kind) {
-			names = append(names, resp.Str(key))
+			names = v.appendElem(names, resp.Str(key))
 		}
 	})
 	return cmdarg.ScanReply(next, names)

@@ -8,6 +8,7 @@ import (
 
 	"phonond/fsm/internal/cmdarg"
 	"phonond/fsm/internal/cmddef"
+	"phonond/fsm/internal/heapsize"
 	"phonond/fsm/internal/numeric"
 	"phonond/fsm/internal/object"
 	"phonond/redisproto/command"
@@ -169,6 +170,7 @@ func sortCmd(t *txn, args [][]byte) resp.Value {
 	l := object.NewList()
 	for _, e := range sorted.Elems { // a missing value is stored as ""
 		// A value from a small hash is a substring of that hash's buffer, and would keep all of it in memory.
+		t.charge(heapsize.Element + heapsize.Text(e.Str))
 		l.Push(object.Right, strings.Clone(e.Str))
 	}
 	t.replaceObject(o.store, l, "sortstore")
@@ -203,6 +205,7 @@ func (v *view) sort(key []byte, o *sortOptions) (elems []string, errReply resp.V
 		return nil, resp.ErrWrongType
 	}
 
+	v.charge(int64(e.Object().Len()) * stringBytes)
 	elems = make([]string, 0, e.Object().Len())
 	add := func(element string) bool {
 		elems = append(elems, element)
@@ -243,6 +246,12 @@ func (v *view) sort(key []byte, o *sortOptions) (elems []string, errReply resp.V
 	return elems[from:to], errReply
 }
 
+// The sizes of a string header and of a sortItem.
+const (
+	stringBytes   = 16
+	sortItemBytes = 48
+)
+
 // sortItem is an element with its sort key.
 type sortItem struct {
 	element string
@@ -253,6 +262,7 @@ type sortItem struct {
 
 // sortElements sorts elements by their own values, or by the values that the pattern of BY finds.
 func (v *view) sortElements(elems []string, o *sortOptions) ([]string, resp.Value) {
+	v.charge(int64(len(elems)) * sortItemBytes)
 	items := make([]sortItem, len(elems))
 	for i, element := range elems {
 		item := sortItem{element: element, weight: element, found: true}
@@ -300,7 +310,7 @@ func (a sortItem) compare(b sortItem, alpha bool) int {
 // sortReply returns the values of the GET patterns for each element, or the elements if there are
 // no patterns.
 func (v *view) sortReply(elems []string, o *sortOptions) []resp.Value {
-	replies := make([]resp.Value, 0, len(elems)*max(len(o.get), 1))
+	replies := v.newElems(len(elems) * max(len(o.get), 1))
 	for _, element := range elems {
 		if len(o.get) == 0 {
 			replies = append(replies, resp.Str(element))

@@ -93,6 +93,7 @@ func appendCmd(t *txn, args [][]byte) resp.Value {
 	case len(s)+len(args[2]) > MaxString:
 		return resp.ErrStringTooLong
 	}
+	t.charge(int64(len(s))) // also if extend finds spare capacity, in which replicas may differ
 	how := storedWhole
 	if found {
 		how = editedInPlace
@@ -129,7 +130,7 @@ func setrangeCmd(t *txn, args [][]byte) resp.Value {
 	case offset > MaxString-int64(len(part)):
 		return resp.ErrStringTooLong
 	}
-	b := datatype.ZeroExtend(s, int(offset)+len(part))
+	b := datatype.ZeroExtend(typeView{&t.view}, s, int(offset)+len(part))
 	copy(b[offset:], part)
 	t.replaceString(args[1], unsafeString(b), editedInPlace, "setrange")
 	return resp.Int(len(b))

@@ -66,6 +66,7 @@ func lcsCmd(v *view, args [][]byte) resp.Value {
 	case int64(len(a)+1)*int64(len(b)+1) > maxLCSWork:
 		return resp.Err("ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len")
 	}
+	v.charge(4 * int64(len(a)+1) * int64(len(b)+1))
 	t := newLCSTable(a, b)
 	length := resp.Int64(int64(t.at(len(a), len(b))))
 	switch {
@@ -83,7 +84,7 @@ func lcsCmd(v *view, args [][]byte) resp.Value {
 		if o.withMatchLen {
 			pair = append(pair, resp.Int64(m.n))
 		}
-		matches = append(matches, resp.List(pair...))
+		matches = v.appendElem(matches, resp.List(pair...))
 	})
 	return resp.Pairs(resp.Str("matches"), resp.List(matches...), resp.Str("len"), length)
 }

@@ -9,6 +9,28 @@ import (
 type Reader struct {
 	B   []byte // unread input
 	Bad bool
+	// Charge, if not nil, is called before the reader allocates memory that may far exceed its input. It may panic.
+	Charge func(bytes int64)
+}
+
+// Estimates for [Reader.Charge]: a string in a growing slice, and an element of a counted list.
+const (
+	textBytes    = 32
+	countedBytes = 96
+)
+
+func (r *Reader) charge(bytes uint64) {
+	if r.Charge != nil {
+		r.Charge(int64(bytes))
+	}
+}
+
+// collect returns a visitor that appends to list.
+func (r *Reader) collect(list *[]string) func(string) {
+	return func(e string) {
+		r.charge(textBytes)
+		*list = append(*list, e)
+	}
 }
 
 // Bytes returns the next n bytes.
@@ -75,6 +97,7 @@ func (r *Reader) Count() uint64 {
 		r.Bad = true
 		return 0
 	}
+	r.charge(n * countedBytes)
 	return n
 }
 
@@ -107,6 +130,7 @@ func (r *Reader) LZF(b []byte, n uint64) []byte {
 		r.Bad = true
 		return nil
 	}
+	r.charge(2 * n) // the caller makes a string of it
 	out := make([]byte, 0, n)
 	in := Reader{B: b}
 	for len(in.B) > 0 && !in.Bad {
@@ -146,7 +170,7 @@ func (r *Reader) Texts(group int) (list []string) {
 
 // Intset returns the members of an intset.
 func (r *Reader) Intset(s string) (list []string) {
-	r.WalkIntset([]byte(s), func(e string) { list = append(list, e) })
+	r.WalkIntset([]byte(s), r.collect(&list))
 	return list
 }
 
@@ -183,7 +207,7 @@ func (r *Reader) Quicklist() (list []string) {
 
 // Listpack returns the elements of a listpack.
 func (r *Reader) Listpack(s string) (list []string) {
-	r.WalkListpack([]byte(s), func(e string) { list = append(list, e) })
+	r.WalkListpack([]byte(s), r.collect(&list))
 	return list
 }
 

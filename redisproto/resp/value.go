@@ -152,6 +152,18 @@ func Size(values []Value) (n int64) {
 	return n
 }
 
+// ValueBytes is the memory of a [Value] without its string and elements, on 64-bit platforms.
+const ValueBytes = 56
+
+// Count returns the number of values that v consists of, including itself.
+func (v Value) Count() int64 {
+	n := int64(1)
+	for i := range v.Elems {
+		n += v.Elems[i].Count()
+	}
+	return n
+}
+
 // Sink consumes a long encoding in chunks.
 type Sink interface {
 	// Take consumes b and returns the buffer to continue with, which may be b.

@@ -70,7 +70,7 @@ func bitfieldCmd(t Tx, args [][]byte) resp.Value {
 		return readBitfield(s, ops)
 	}
 	// The string grows to its new size even when no operation changes a bit.
-	b := ZeroExtend(s, int(size))
+	b := ZeroExtend(t, s, int(size))
 	replies := make([]resp.Value, len(ops))
 	written := false
 	for i, op := range ops {

@@ -68,7 +68,7 @@ func setbitCmd(t Tx, args [][]byte) resp.Value {
 	if i < len(s) && was == (on == 1) {
 		return resp.Flag(was)
 	}
-	b := ZeroExtend(s, i+1)
+	b := ZeroExtend(t, s, i+1)
 	b[i] &^= mask
 	if on == 1 {
 		b[i] |= mask
@@ -121,7 +121,7 @@ func bitopCmd(t Tx, args [][]byte) resp.Value {
 		return resp.Int(0)
 	}
 
-	result := ZeroExtend(sources[0], longest)
+	result := ZeroExtend(t, sources[0], longest)
 	if combine == nil {
 		for i := range result {
 			result[i] = ^result[i]
@@ -137,7 +137,7 @@ func bitopCmd(t Tx, args [][]byte) resp.Value {
 		}
 	}
 
-	t.ReplaceString(args[2], string(result))
+	t.ReplaceString(args[2], unsafeString(result))
 	t.Notify(object.KindString, "set", args[2])
 	return resp.Int(longest)
 }

@@ -25,6 +25,7 @@
 // The other files serve all types:
 //
 //	state.go            View and Tx
+//	charge.go           allocations that are charged to the command's meter
 //	elements.go         scanning, sampling and removing elements, as in HSCAN, SRANDMEMBER and ZREM
 //	encoding.go         the encoding that Redis would use for a collection
 //	string.go           strings as bitmaps and HyperLogLogs use them, and their maximum length

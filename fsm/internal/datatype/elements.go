@@ -72,6 +72,7 @@ func scanElements[V any](
 		}
 	}
 	if cursor == 0 && (whole || d.Len() <= o.Count) {
+		v.Charge(int64(d.Len()) * elementBytes)
 		for _, n := range d.Listed(order) {
 			show(n.Name, n.Value)
 		}
@@ -148,11 +149,11 @@ func randomElements[V any](v View, d object.Elements[V], want randomOptions, val
 	var elems []resp.Value
 	bytes := 0
 	add := func(n object.Element[V]) {
-		elems = append(elems, resp.Str(n.Name))
+		elems = AppendElem(v, elems, resp.Str(n.Name))
 		bytes += len(n.Name)
 		if want.values {
 			val := value(n.Value)
-			elems = append(elems, val)
+			elems = AppendElem(v, elems, val)
 			bytes += len(val.Str)
 		}
 	}
@@ -168,7 +169,7 @@ func randomElements[V any](v View, d object.Elements[V], want randomOptions, val
 			}
 		}
 	default:
-		for _, n := range d.Sample(r, int(min(want.count, int64(d.Len())))) {
+		for _, n := range sample(v, d, r, want.count) {
 			add(n)
 		}
 	}

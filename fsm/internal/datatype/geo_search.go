@@ -31,12 +31,15 @@ type geoResult struct {
 	distance float64 // meters from the center of the search
 }
 
+// geoResultBytes is the size of a geoResult.
+const geoResultBytes = 48
+
 func geosearchCmd(v View, args [][]byte) resp.Value {
 	q, errReply := parseArea(v, args, 1)
 	if errReply.IsError() {
 		return errReply
 	}
-	return q.reply()
+	return q.reply(v)
 }
 
 // geosearchstoreCmd implements GEOSEARCHSTORE destination source option [option ...].
@@ -59,7 +62,7 @@ func georadiusCmd(parse radiusParser) writeFunc {
 		case errReply.IsError():
 			return errReply
 		case q.store == nil:
-			return q.reply()
+			return q.reply(t)
 		}
 		return storeFound(t, &q, "georadiusstore")
 	}
@@ -71,20 +74,20 @@ func georadiusROCmd(parse radiusParser) readFunc {
 		if errReply.IsError() {
 			return errReply
 		}
-		return q.reply()
+		return q.reply(v)
 	}
 }
 
 // reply runs the search and formats its results.
-func (q *geoSearch) reply() resp.Value {
-	found := q.find()
-	elems := make([]resp.Value, len(found))
+func (q *geoSearch) reply(v View) resp.Value {
+	found := q.find(v)
+	elems := NewElems(v, len(found))[:len(found)]
 	for i, r := range found {
 		elems[i] = resp.Str(r.Name)
 		if !q.withMore() {
 			continue
 		}
-		parts := append(make([]resp.Value, 0, 4), elems[i])
+		parts := append(NewElems(v, 4), elems[i])
 		if q.withDist {
 			parts = append(parts, distanceReply(r.distance/q.unit))
 		}
@@ -92,6 +95,7 @@ func (q *geoSearch) reply() resp.Value {
 			parts = append(parts, resp.Int64(int64(r.Score)))
 		}
 		if q.withCoord {
+			v.Charge(2 * (resp.ValueBytes + numberBytes))
 			parts = append(parts, pointReply(r.point))
 		}
 		elems[i] = resp.List(parts...)
@@ -101,11 +105,11 @@ func (q *geoSearch) reply() resp.Value {
 
 func storeFound(t Tx, q *geoSearch, event string) resp.Value {
 	z := object.NewZSet(t.Hasher())
-	for _, r := range q.find() {
+	for _, r := range q.find(t) {
 		if q.storeDist {
 			r.Score = r.distance / q.unit
 		}
-		z.Set(r.Name, r.Score)
+		addMember(t, z, r.Name, r.Score)
 	}
 	t.ReplaceObject(q.store, z, event)
 	return resp.Int(z.Len())
@@ -113,7 +117,7 @@ func storeFound(t Tx, q *geoSearch, event string) resp.Value {
 
 // find returns the points in the area. A score is a geohash, so a few ranges of scores cover the area. They also cover
 // points outside it, which is why each one is tested. COUNT without ANY implies sorting by distance.
-func (q *geoSearch) find() []geoResult {
+func (q *geoSearch) find(v View) []geoResult {
 	if !q.z.Exists() {
 		return nil
 	}
@@ -126,6 +130,7 @@ func (q *geoSearch) find() []geoResult {
 			}
 			p := geo.At(m.Score)
 			if distance, ok := q.area.Has(p); ok {
+				v.Charge(2 * geoResultBytes) // a slice that grows is copied
 				found = append(found, geoResult{Member: m, point: p, distance: distance})
 			}
 			return true

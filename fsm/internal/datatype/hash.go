@@ -25,7 +25,7 @@ var HashCommands = cmddef.Group("hash",
 		Flags(command.Fast).Since("2.0.0").Complexity("O(log(N))"),
 	read("hmget", -3, 1, with(hmgetCmd), "key field [field ...]", "Returns the values of several fields of a hash.").
 		Flags(command.Fast).Since("2.0.0").Complexity("O(M*log(N))"),
-	read("hgetall", 2, 1, with(hgetallCmd), "key", "Returns all fields and values of a hash.").
+	read("hgetall", 2, 1, withView(hgetallCmd), "key", "Returns all fields and values of a hash.").
 		Since("2.0.0").Complexity("O(N)"),
 	write("hdel", -3, 1, sparingJobs(1, removeElementsCmd[object.Hash]("hdel")), "key field [field ...]",
 		"Deletes fields of a hash, and returns the number deleted.").
@@ -34,9 +34,9 @@ var HashCommands = cmddef.Group("hash",
 		Flags(command.Fast).Since("2.0.0").Access("RO").Complexity("O(log(N))"),
 	read("hlen", 2, 1, with(hlenCmd), "key", "Returns the number of fields in a hash.").
 		Flags(command.Fast).Since("2.0.0").Access("RO").Complexity("O(1)"),
-	read("hkeys", 2, 1, with(hkeysCmd), "key", "Returns the names of all fields of a hash.").
+	read("hkeys", 2, 1, withView(hkeysCmd), "key", "Returns the names of all fields of a hash.").
 		Since("2.0.0").Complexity("O(N)"),
-	read("hvals", 2, 1, with(hvalsCmd), "key", "Returns the values of all fields of a hash.").
+	read("hvals", 2, 1, withView(hvalsCmd), "key", "Returns the values of all fields of a hash.").
 		Since("2.0.0").Complexity("O(N)"),
 	write("hincrby", 4, 1, sparingJobs(2, hincrbyCmd), "key field increment", "Increments an integer field of a hash.").
 		Flags(command.DenyOOM|command.Fast).Since("2.0.0").Complexity("O(log(N))"),
@@ -133,28 +133,34 @@ func hmgetCmd(h object.Hash, args [][]byte) resp.Value {
 	return resp.List(elems...)
 }
 
-func hgetallCmd(h object.Hash, _ [][]byte) resp.Value {
-	return fieldsReply(h, resp.Map, func(elems []resp.Value, name, value string) []resp.Value {
+func hgetallCmd(v View, h object.Hash) resp.Value {
+	return fieldsReply(v, h, resp.Map, func(elems []resp.Value, name, value string) []resp.Value {
 		return append(elems, resp.Str(name), resp.Str(value))
 	})
 }
 
-func hkeysCmd(h object.Hash, _ [][]byte) resp.Value {
-	return fieldsReply(h, resp.Array, func(elems []resp.Value, name, _ string) []resp.Value {
+func hkeysCmd(v View, h object.Hash) resp.Value {
+	return fieldsReply(v, h, resp.Array, func(elems []resp.Value, name, _ string) []resp.Value {
 		return append(elems, resp.Str(name))
 	})
 }
 
-func hvalsCmd(h object.Hash, _ [][]byte) resp.Value {
-	return fieldsReply(h, resp.Array, func(elems []resp.Value, _, value string) []resp.Value {
+func hvalsCmd(v View, h object.Hash) resp.Value {
+	return fieldsReply(v, h, resp.Array, func(elems []resp.Value, _, value string) []resp.Value {
 		return append(elems, resp.Str(value))
 	})
 }
 
 // fieldsReply builds a reply of kind k by calling emit for each field. A hash with few enough fields for Redis's
 // compact encoding is sorted by name, because clients may expect a small hash to have a predictable order.
-func fieldsReply(h object.Hash, k resp.Kind, emit func(elems []resp.Value, name, value string) []resp.Value) resp.Value {
-	reply := resp.Value{Kind: k, Elems: make([]resp.Value, 0, 2*h.Len())}
+func fieldsReply(
+	v View, h object.Hash, k resp.Kind, emit func(elems []resp.Value, name, value string) []resp.Value,
+) resp.Value {
+	n := h.Len()
+	if k == resp.Map {
+		n *= 2
+	}
+	reply := resp.Value{Kind: k, Elems: NewElems(v, n)}
 	switch {
 	case int64(h.Len()) > DefaultEncodingLimits.HashEntries:
 		for name, value := range h.Each {
@@ -190,7 +196,7 @@ func hscanCmd(v View, args [][]byte) resp.Value {
 	}
 	listpack := EncodingOf(h, &DefaultEncodingLimits) == "listpack"
 	appendField := func(elems []resp.Value, name, value string) []resp.Value {
-		return append(elems, resp.Str(name), resp.Str(value))
+		return AppendElem(v, AppendElem(v, elems, resp.Str(name)), resp.Str(value))
 	}
 	return scanElements(v, h.Elements, args, listpack, object.ByName, appendField)
 }

@@ -60,7 +60,7 @@ func pfaddCmd(t Tx, args [][]byte) resp.Value {
 		return errReply
 	}
 	changed := s == nil
-	s = editSketch(s)
+	s = editSketch(t, s)
 	for _, element := range args[2:] {
 		larger, err := s.Add(element)
 		if err != nil {
@@ -75,10 +75,11 @@ func pfaddCmd(t Tx, args [][]byte) resp.Value {
 }
 
 // editSketch returns a writable copy of s, or a new HyperLogLog if s is nil.
-func editSketch(s hyperloglog.Sketch) hyperloglog.Sketch {
+func editSketch(v View, s hyperloglog.Sketch) hyperloglog.Sketch {
 	if s == nil {
 		return hyperloglog.New()
 	}
+	v.Charge(int64(len(s)))
 	return slices.Clone(s)
 }
 
@@ -156,7 +157,7 @@ func pfmergeCmd(t Tx, args [][]byte) resp.Value {
 		return errReply
 	}
 	s, _ := getSketch(t, args[1])
-	s = editSketch(s)
+	s = editSketch(t, s)
 	if dense && s.ToDense() != nil || s.Merge(&values) != nil {
 		return errCorruptSketch
 	}
@@ -179,7 +180,7 @@ func pfdebugCmd(t Tx, args [][]byte) resp.Value {
 	if cmdarg.Is(args[1], "TODENSE") {
 		return resp.Int(1)
 	}
-	return registersOf(s)
+	return registersOf(t, s)
 }
 
 // pfdebugNoOp replies to a PFDEBUG that leaves the value unchanged. As in Redis, GETREG converts a sparse value
@@ -209,20 +210,20 @@ func pfdebugNoOp(v View, args [][]byte) (reply resp.Value, ok bool) {
 		if !s.Dense() {
 			return reply, false
 		}
-		return registersOf(s), true
+		return registersOf(v, s), true
 	}
 	return resp.Err("ERR Unknown PFDEBUG subcommand '" + string(args[1]) + "'"), true
 }
 
 // registersOf replies with the registers of a dense HyperLogLog. Unlike sparse ones, they cannot be corrupt.
-func registersOf(s hyperloglog.Sketch) resp.Value {
+func registersOf(v View, s hyperloglog.Sketch) resp.Value {
 	var values hyperloglog.Values
 	if values.Include(s) != nil {
 		return errCorruptSketch
 	}
-	list := make([]resp.Value, len(values))
-	for i, value := range values {
-		list[i] = resp.Int(int(value))
+	list := NewElems(v, len(values))
+	for _, value := range values {
+		list = append(list, resp.Int(int(value)))
 	}
 	return resp.List(list...)
 }

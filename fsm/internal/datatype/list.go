@@ -128,10 +128,11 @@ func pop(t Tx, name string, args [][]byte, at object.End) resp.Value {
 
 // popElements removes up to count elements from an end of a list that is not empty.
 func popElements(t Tx, key []byte, l object.List, at object.End, count int64) []resp.Value {
+	n := int(min(count, int64(l.Len())))
+	elems := NewElems(t, n)
 	l = edit(t, l)
-	elems := make([]resp.Value, min(count, int64(l.Len())))
-	for i := range elems {
-		elems[i] = resp.Str(l.Pop(at))
+	for range n {
+		elems = append(elems, resp.Str(l.Pop(at)))
 	}
 	t.SetObject(key, l, popEvent(at))
 	return elems
@@ -151,7 +152,7 @@ func lrangeCmd(v View, args [][]byte) resp.Value {
 	if from > to {
 		return resp.EmptyArray
 	}
-	elems := make([]resp.Value, 0, to-from+1)
+	elems := NewElems(v, to-from+1)
 	l.Each(from, func(i int, element string) bool {
 		elems = append(elems, resp.Str(element))
 		return i < to
@@ -211,6 +212,7 @@ func lremCmd(t Tx, args [][]byte) resp.Value {
 	var found []int // positions of the matches, in search order
 	visit := func(i int, e string) bool {
 		if e == element {
+			t.Charge(elementBytes)
 			found = append(found, i)
 		}
 		return limit == 0 || int64(len(found)) < limit
@@ -227,6 +229,7 @@ func lremCmd(t Tx, args [][]byte) resp.Value {
 	if len(found) == 0 {
 		return resp.Int(0)
 	}
+	t.Charge(int64(l.Len()-len(found)) * treeBytes)
 	gone := make(map[int]bool, len(found))
 	for _, i := range found {
 		gone[i] = true
@@ -252,6 +255,7 @@ func linsertCmd(t Tx, args [][]byte) resp.Value {
 	case l.Len() == 0:
 		return resp.Int(0)
 	}
+	t.Charge(int64(l.Len()) * treeBytes)
 	pivot, done := string(args[3]), false
 	r := l.Rebuild(func(_ int, e string, put func(string)) {
 		if done || e != pivot {
@@ -290,6 +294,7 @@ func ltrimCmd(t Tx, args [][]byte) resp.Value {
 	from, to := cmdarg.ClampRange(start, stop, l.Len())
 	// If most elements go, copying the rest is cheaper than popping them.
 	if kept := to - from + 1; kept < l.Len()/2 {
+		t.Charge(int64(max(kept, 0)) * treeBytes)
 		r := object.NewList()
 		l.Each(from, func(i int, element string) bool {
 			if i <= to {
@@ -349,7 +354,7 @@ func lposCmd(v View, args [][]byte) resp.Value {
 	if !ok {
 		return resp.ErrWrongType
 	}
-	found := listPositions(l, string(args[2]), rank, count, maxLen)
+	found := listPositions(v, l, string(args[2]), rank, count, maxLen)
 	switch {
 	case count >= 0:
 		return resp.List(found...)
@@ -362,7 +367,7 @@ func lposCmd(v View, args [][]byte) resp.Value {
 // listPositions returns the positions of an element. It skips the first rank-1 occurrences, and
 // searches from the end if rank is negative. It returns count positions (0 for all, -1 for a single
 // one), and compares at most maxLen elements (0 for all).
-func listPositions(l object.List, element string, rank, count, maxLen int64) (found []resp.Value) {
+func listPositions(v View, l object.List, element string, rank, count, maxLen int64) (found []resp.Value) {
 	each, from, skip := l.Each, 0, rank-1
 	if rank < 0 {
 		each, from, skip = l.EachBack, l.Len()-1, -rank-1
@@ -379,7 +384,7 @@ func listPositions(l object.List, element string, rank, count, maxLen int64) (fo
 			if skip > 0 {
 				skip--
 			} else {
-				found = append(found, resp.Int(i))
+				found = AppendElem(v, found, resp.Int(i))
 			}
 		}
 		looked++

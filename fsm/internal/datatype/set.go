@@ -7,7 +7,6 @@ import (
 
 	"phonond/fsm/internal/cmdarg"
 	"phonond/fsm/internal/cmddef"
-	"phonond/fsm/internal/dict"
 	"phonond/fsm/internal/numeric"
 	"phonond/fsm/internal/object"
 	"phonond/redisproto/command"
@@ -22,7 +21,7 @@ var SetCommands = cmddef.Group("set",
 	write("srem", -3, 1, removeElementsCmd[object.Set]("srem"), "key member [member ...]",
 		"Removes members from a set, and returns the number removed.").
 		Flags(command.Fast).Since("1.0.0").Access("RW delete").Complexity("O(M*log(N))"),
-	read("smembers", 2, 1, with(smembersCmd), "key", "Returns all members of a set.").Since("1.0.0").Complexity("O(N)"),
+	read("smembers", 2, 1, withView(setReply), "key", "Returns all members of a set.").Since("1.0.0").Complexity("O(N)"),
 	read("scard", 2, 1, with(scardCmd), "key", "Returns the number of members in a set.").
 		Flags(command.Fast).Since("1.0.0").Access("RO").Complexity("O(1)"),
 	read("sismember", 3, 1, with(sismemberCmd), "key member", "Reports whether a set has a member.").
@@ -42,21 +41,21 @@ var SetCommands = cmddef.Group("set",
 	write("smove", 4, 1, smoveCmd, "source destination member", "Moves a member to another set.").
 		LastKey(2, 1).Flags(command.Fast).Since("1.0.0").Access("RW access delete", "RW insert").
 		Complexity("O(log(N))"),
-	read("sunion", -2, 1, combineCmd(object.Union), "key [key ...]", "Returns the union of sets.").
+	read("sunion", -2, 1, combineCmd(unite), "key [key ...]", "Returns the union of sets.").
 		LastKey(-1, 1).Since("1.0.0").Complexity("O(N*log(N))"),
-	read("sinter", -2, 1, combineCmd(object.Intersect), "key [key ...]", "Returns the intersection of sets.").
+	read("sinter", -2, 1, combineCmd(intersect), "key [key ...]", "Returns the intersection of sets.").
 		LastKey(-1, 1).Since("1.0.0").Complexity("O(N*log(N))"),
-	read("sdiff", -2, 1, combineCmd(object.Subtract), "key [key ...]",
+	read("sdiff", -2, 1, combineCmd(subtract), "key [key ...]",
 		"Returns the difference between the first set and the others.").
 		LastKey(-1, 1).Since("1.0.0").Complexity("O(N*log(N))"),
-	write("sunionstore", -3, 1, combineStoreCmd(object.Union, "sunionstore"), "destination key [key ...]",
+	write("sunionstore", -3, 1, combineStoreCmd(unite, "sunionstore"), "destination key [key ...]",
 		"Stores the union of sets.").
 		LastKey(-1, 1).Flags(command.DenyOOM).Since("1.0.0").Access("OW update", "RO access").
 		Complexity("O(N*log(N))"),
-	write("sinterstore", -3, 1, combineStoreCmd(object.Intersect, "sinterstore"), "destination key [key ...]",
+	write("sinterstore", -3, 1, combineStoreCmd(intersect, "sinterstore"), "destination key [key ...]",
 		"Stores the intersection of sets.").
 		LastKey(-1, 1).Flags(command.DenyOOM).Since("1.0.0").Access("RW update", "RO access").Complexity("O(N*log(N))"),
-	write("sdiffstore", -3, 1, combineStoreCmd(object.Subtract, "sdiffstore"), "destination key [key ...]",
+	write("sdiffstore", -3, 1, combineStoreCmd(subtract, "sdiffstore"), "destination key [key ...]",
 		"Stores the difference of sets.").
 		LastKey(-1, 1).Flags(command.DenyOOM).Since("1.0.0").Access("OW update", "RO access").
 		Complexity("O(N*log(N))"),
@@ -85,10 +84,9 @@ func saddCmd(t Tx, s object.Set, args [][]byte) resp.Value {
 	return resp.Int(n)
 }
 
-func smembersCmd(s object.Set, _ [][]byte) resp.Value { return setReply(s) }
-
-func setReply(s object.Set) resp.Value {
-	elems := make([]resp.Value, 0, s.Len())
+// setReply implements SMEMBERS key.
+func setReply(v View, s object.Set) resp.Value {
+	elems := NewElems(v, s.Len())
 	if order := memberOrder(s); order != nil {
 		for _, n := range s.Listed(order) {
 			elems = append(elems, resp.Str(n.Name))
@@ -162,11 +160,11 @@ func spopCmd(t Tx, args [][]byte) resp.Value {
 	case s.Len() == 0 || count == 0:
 		return resp.Value{Kind: resp.Set}
 	}
-	nodes := s.Sample(t.Random(), int(min(count, int64(s.Len()))))
+	nodes := sample(t, s.Elements, t.Random(), count)
 	s = edit(t, s)
-	elems := make([]resp.Value, len(nodes))
-	for i, n := range nodes {
-		elems[i] = resp.Str(n.Name)
+	elems := NewElems(t, len(nodes))
+	for _, n := range nodes {
+		elems = append(elems, resp.Str(n.Name))
 		s.Delete([]byte(n.Name))
 	}
 	t.SetObject(args[1], s, "spop")
@@ -224,13 +222,32 @@ func sscanCmd(v View, args [][]byte) resp.Value {
 	}
 	order := memberOrder(s) // nil unless Redis would use the intset encoding
 	appendMember := func(elems []resp.Value, member string, _ struct{}) []resp.Value {
-		return append(elems, resp.Str(member))
+		return AppendElem(v, elems, resp.Str(member))
 	}
 	return scanElements(v, s.Elements, args, order != nil, order, appendMember)
 }
 
 // setOp computes a set from several sets. A missing key counts as an empty set.
-type setOp func(sets []object.Set, h dict.Hasher) object.Set
+type setOp func(v View, sets []object.Set) object.Set
+
+// unite charges for every set in full, because the size of their union is not known in advance.
+func unite(v View, sets []object.Set) object.Set {
+	for _, s := range sets {
+		v.Charge(int64(s.Len()) * treeBytes)
+	}
+	return object.Union(sets, v.Hasher())
+}
+
+func intersect(v View, sets []object.Set) object.Set {
+	smallest := slices.MinFunc(sets, func(a, b object.Set) int { return a.Len() - b.Len() })
+	v.Charge(int64(smallest.Len()) * treeBytes)
+	return object.Intersect(sets, v.Hasher())
+}
+
+func subtract(v View, sets []object.Set) object.Set {
+	v.Charge(int64(sets[0].Len()) * treeBytes)
+	return object.Subtract(sets, v.Hasher())
+}
 
 // combineCmd returns the handler of SUNION|SINTER|SDIFF key [key ...].
 func combineCmd(op setOp) readFunc {
@@ -239,7 +256,7 @@ func combineCmd(op setOp) readFunc {
 		if !ok {
 			return resp.ErrWrongType
 		}
-		return setReply(op(sets, v.Hasher()))
+		return setReply(v, op(v, sets))
 	}
 }
 
@@ -250,7 +267,7 @@ func combineStoreCmd(op setOp, event string) writeFunc {
 		if !ok {
 			return resp.ErrWrongType
 		}
-		result := op(sets, t.Hasher())
+		result := op(t, sets)
 		t.ReplaceObject(args[1], result, event)
 		return resp.Int(result.Len())
 	}

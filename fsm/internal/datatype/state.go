@@ -91,6 +91,16 @@ func with[T object.Object](f func(obj T, args [][]byte) resp.Value) readFunc {
 	}
 }
 
+// withView is like the function [with], but also passes the view to f.
+func withView[T object.Object](f func(v View, obj T) resp.Value) readFunc {
+	return func(v View, args [][]byte) resp.Value {
+		if obj, ok := get[T](v, args[1]); ok {
+			return f(v, obj)
+		}
+		return resp.ErrWrongType
+	}
+}
+
 // withTx is like the function [with], but returns a write command handler.
 func withTx[T object.Object](f func(t Tx, obj T, args [][]byte) resp.Value) writeFunc {
 	return func(t Tx, args [][]byte) resp.Value {

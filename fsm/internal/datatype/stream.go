@@ -331,16 +331,21 @@ func xtrimCmd(t Tx, args [][]byte) resp.Value {
 }
 
 // entryReply formats an entry as its id and a list of field names and values.
-func entryReply(e stream.Entry) resp.Value { return resp.List(idReply(e.ID), resp.Strs(e.Elems()...)) }
+func entryReply(v View, e stream.Entry) resp.Value {
+	elems, bytes := e.Size()
+	const around = 4 // the id, the list, and twice the entry's place in a growing slice
+	v.Charge(int64(around+elems)*resp.ValueBytes + numberBytes + int64(bytes))
+	return resp.List(idReply(e.ID), resp.Strs(e.Elems()...))
+}
 
 // entryReplies returns the replies for up to count entries between two ids.
-func entryReplies(s *stream.Stream, from, to streamid.ID, count int64, back bool) []resp.Value {
+func entryReplies(v View, s *stream.Stream, from, to streamid.ID, count int64, back bool) []resp.Value {
 	list := []resp.Value{}
 	if count <= 0 {
 		return list
 	}
 	add := func(e stream.Entry) bool {
-		list = append(list, entryReply(e))
+		list = append(list, entryReply(v, e))
 		return int64(len(list)) < count
 	}
 	if back {
@@ -389,7 +394,7 @@ func streamRange(v View, args [][]byte, start, end []byte, back bool) resp.Value
 	case count == 0:
 		return resp.NullArray
 	}
-	return resp.List(entryReplies(s, from, to, count, back)...)
+	return resp.List(entryReplies(v, s, from, to, count, back)...)
 }
 
 func parseStreamIDs(args [][]byte) (ids []streamid.ID, ok bool) {

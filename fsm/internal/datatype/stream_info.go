@@ -51,12 +51,12 @@ func xinfoStreamCmd(v View, args [][]byte) resp.Value {
 	}
 	if full {
 		return resp.Pairs(append(pairs,
-			resp.Str("entries"), resp.List(entryReplies(s, streamid.ID{}, streamid.Max, count, false)...),
-			resp.Str("groups"), fullGroupsReply(s, count))...)
+			resp.Str("entries"), resp.List(entryReplies(v, s, streamid.ID{}, streamid.Max, count, false)...),
+			resp.Str("groups"), fullGroupsReply(v, s, count))...)
 	}
 
 	one := func(back bool) resp.Value {
-		if list := entryReplies(s, streamid.ID{}, streamid.Max, 1, back); len(list) > 0 {
+		if list := entryReplies(v, s, streamid.ID{}, streamid.Max, 1, back); len(list) > 0 {
 			return list[0]
 		}
 		return resp.Null
@@ -68,12 +68,12 @@ func xinfoStreamCmd(v View, args [][]byte) resp.Value {
 }
 
 // fullGroupsReply describes the consumer groups for XINFO STREAM FULL, with up to count pending entries per list.
-func fullGroupsReply(s *stream.Stream, count int64) resp.Value {
+func fullGroupsReply(v View, s *stream.Stream, count int64) resp.Value {
 	groups := []resp.Value{}
 	for g := range s.Groups.Scan {
 		pending := []resp.Value{}
 		g.Pending.Scan(func(p stream.PendingEntry) bool {
-			pending = append(pending, resp.List(
+			pending = AppendElem(v, pending, resp.List(
 				idReply(p.ID),
 				resp.Str(p.Consumer),
 				resp.Int64(p.At),
@@ -86,10 +86,10 @@ func fullGroupsReply(s *stream.Stream, count int64) resp.Value {
 			own := []resp.Value{}
 			c.IDs.Scan(func(id streamid.ID) bool {
 				p, _ := g.Find(id)
-				own = append(own, resp.List(idReply(id), resp.Int64(p.At), resp.Int64(p.Count)))
+				own = AppendElem(v, own, resp.List(idReply(id), resp.Int64(p.At), resp.Int64(p.Count)))
 				return int64(len(own)) < count
 			})
-			consumers = append(consumers, resp.Pairs(
+			consumers = AppendElem(v, consumers, resp.Pairs(
 				resp.Str("name"), resp.Str(c.Name),
 				resp.Str("seen-time"), resp.Int64(c.Seen),
 				resp.Str("pel-count"), resp.Int(c.IDs.Len()),
@@ -97,7 +97,7 @@ func fullGroupsReply(s *stream.Stream, count int64) resp.Value {
 			))
 		}
 		read, lag := groupProgress(s, g)
-		groups = append(groups, resp.Pairs(
+		groups = AppendElem(v, groups, resp.Pairs(
 			resp.Str("name"), resp.Str(g.Name),
 			resp.Str("last-delivered-id"), idReply(g.Last),
 			resp.Str("entries-read"), read,
@@ -131,7 +131,7 @@ func xinfoGroupsCmd(v View, args [][]byte) resp.Value {
 	groups := []resp.Value{}
 	for g := range s.Groups.Scan {
 		read, lag := groupProgress(s, g)
-		groups = append(groups, resp.Pairs(
+		groups = AppendElem(v, groups, resp.Pairs(
 			resp.Str("name"), resp.Str(g.Name),
 			resp.Str("consumers"), resp.Int(g.Consumers.Len()),
 			resp.Str("pending"), resp.Int(g.Pending.Len()),
@@ -155,7 +155,7 @@ func xinfoConsumersCmd(v View, args [][]byte) resp.Value {
 	}
 	consumers := []resp.Value{}
 	for c := range g.Consumers.Scan {
-		consumers = append(consumers, resp.Pairs(
+		consumers = AppendElem(v, consumers, resp.Pairs(
 			resp.Str("name"), resp.Str(c.Name),
 			resp.Str("pending"), resp.Int(c.IDs.Len()),
 			resp.Str("idle"), resp.Int64(max(v.WallNow()-c.Seen, 0)),

@@ -125,7 +125,7 @@ func xclaimCmd(t Tx, args [][]byte) resp.Value {
 			p.Count++
 		}
 		g.Deliver(p, to)
-		list = append(list, claimedEntryReply(s, id, o.justID))
+		list = append(list, claimedEntryReply(t, s, id, o.justID))
 	}
 
 	setGroup(t, args[1], s, g, "")
@@ -133,11 +133,12 @@ func xclaimCmd(t Tx, args [][]byte) resp.Value {
 }
 
 // claimedEntryReply returns the reply for an entry that was claimed.
-func claimedEntryReply(s *stream.Stream, id streamid.ID, justID bool) resp.Value {
+func claimedEntryReply(v View, s *stream.Stream, id streamid.ID, justID bool) resp.Value {
 	if justID {
+		v.Charge(2*resp.ValueBytes + numberBytes)
 		return idReply(id)
 	}
-	return entryReplies(s, id, id, 1, false)[0]
+	return entryReplies(v, s, id, id, 1, false)[0]
 }
 
 // autoclaimScanFactor is the number of pending entries that XAUTOCLAIM scans per entry in its COUNT.
@@ -191,7 +192,7 @@ func autoclaim(
 		from, more = p.ID.Next()
 		if !s.Has(p.ID) {
 			g.Ack(p.ID)
-			deleted = append(deleted, idReply(p.ID))
+			deleted = AppendElem(t, deleted, idReply(p.ID))
 			count--
 			continue
 		}
@@ -206,7 +207,7 @@ func autoclaim(
 			p.Count++
 		}
 		g.Deliver(p, to)
-		claimed = append(claimed, claimedEntryReply(s, p.ID, justID))
+		claimed = append(claimed, claimedEntryReply(t, s, p.ID, justID))
 		count--
 	}
 	if to != nil || len(deleted) > 0 {
@@ -293,7 +294,7 @@ func xpendingCmd(v View, args [][]byte) resp.Value {
 	var consumers []resp.Value
 	for c := range g.Consumers.Scan {
 		if n := c.IDs.Len(); n > 0 {
-			consumers = append(consumers, resp.Strs(c.Name, strconv.Itoa(n)))
+			consumers = AppendElem(v, consumers, resp.Strs(c.Name, strconv.Itoa(n)))
 		}
 	}
 	return resp.List(resp.Int(g.Pending.Len()), idReply(first.ID), idReply(last.ID), resp.List(consumers...))
@@ -337,7 +338,7 @@ func listPending(v View, args [][]byte) resp.Value {
 			return false
 		}
 		if idleFor(v, p, minIdle) {
-			list = append(list, resp.List(
+			list = AppendElem(v, list, resp.List(
 				idReply(p.ID),
 				resp.Str(p.Consumer),
 				resp.Int64(p.Idle(v.WallNow())),

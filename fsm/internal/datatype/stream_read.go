@@ -7,6 +7,7 @@ import (
 
 	"phonond/fsm/internal/cmdarg"
 	"phonond/fsm/internal/cmddef"
+	"phonond/fsm/internal/heapsize"
 	"phonond/fsm/internal/numeric"
 	"phonond/fsm/internal/object"
 	"phonond/fsm/internal/stream"
@@ -185,7 +186,7 @@ func XRead(v View, args [][]byte) resp.Value {
 	var found []resp.Value
 	for i, s := range streams {
 		if start, ok := from[i].Next(); ok {
-			if list := entryReplies(s, start, streamid.Max, r.count, false); len(list) > 0 {
+			if list := entryReplies(v, s, start, streamid.Max, r.count, false); len(list) > 0 {
 				found = append(found, resp.Str(string(r.keys[i])), resp.List(list...))
 			}
 		}
@@ -283,9 +284,10 @@ func readGroup(t Tx, key []byte, read *groupRead, r *streamRead) (list []resp.Va
 		s.Each(from, streamid.Max, func(e stream.Entry) bool {
 			g.Advance(s, e.ID)
 			if !r.noAck {
+				t.Charge(heapsize.PendingEntry)
 				g.Deliver(stream.PendingEntry{ID: e.ID, At: t.WallNow(), Count: 1}, c)
 			}
-			list = append(list, entryReply(e))
+			list = append(list, entryReply(t, e))
 			return int64(len(list)) < r.count
 		})
 	}
@@ -300,9 +302,9 @@ func readHistory(
 ) (list []resp.Value) {
 	from, _ := after.Next()
 	c.IDs.Ascend(from, func(id streamid.ID) bool {
-		entry := entryReplies(s, id, id, 1, false)
+		entry := entryReplies(t, s, id, id, 1, false)
 		if len(entry) == 0 {
-			list = append(list, resp.List(idReply(id), resp.NullArray))
+			list = AppendElem(t, list, resp.List(idReply(id), resp.NullArray))
 		} else {
 			p, _ := g.Find(id)
 			p.At = t.WallNow()

@@ -29,12 +29,5 @@ func replaceString(t Tx, key []byte, s, event string) {
 	t.Notify(object.KindString, event, key)
 }
 
-// ZeroExtend returns a copy of s, padded with zeros to at least n bytes.
-func ZeroExtend(s string, n int) []byte {
-	b := make([]byte, max(len(s), n))
-	copy(b, s)
-	return b
-}
-
 // unsafeString returns a string that aliases b, which must not change while the string is in use.
 func unsafeString(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }

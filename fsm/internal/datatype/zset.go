@@ -112,20 +112,21 @@ var ZSetCommands = cmddef.Group("sorted-set",
 )
 
 // zmembersReply returns a reply that lists the members, with their scores if withScores is true.
-func zmembersReply(list []object.Member, withScores bool) resp.Value {
+func zmembersReply(v View, list []object.Member, withScores bool) resp.Value {
 	if !withScores {
-		elems := make([]resp.Value, len(list))
-		for i, m := range list {
-			elems[i] = resp.Str(m.Name)
+		elems := NewElems(v, len(list))
+		for _, m := range list {
+			elems = append(elems, resp.Str(m.Name))
 		}
 		return resp.List(elems...)
 	}
-	return resp.TupleList(zflat(list)...)
+	return resp.TupleList(zflat(v, list)...)
 }
 
 // zflat lists members, each followed by its score.
-func zflat(list []object.Member) []resp.Value {
-	elems := make([]resp.Value, 0, 2*len(list))
+func zflat(v View, list []object.Member) []resp.Value {
+	v.Charge(int64(len(list)) * numberBytes)
+	elems := NewElems(v, 2*len(list))
 	for _, m := range list {
 		elems = append(elems, resp.Str(m.Name), score(m.Score))
 	}
@@ -307,10 +308,11 @@ func zscanCmd(v View, args [][]byte) resp.Value {
 	listpack := EncodingOf(z, &DefaultEncodingLimits) == "listpack"
 	return scanElements(v, z.Scores, args, listpack, object.ScoreOrder,
 		func(elems []resp.Value, name string, f float64) []resp.Value {
+			elems = AppendElem(v, elems, resp.Str(name))
 			if listpack {
-				return append(elems, resp.Str(name), resp.Str(numeric.FormatNumber(f)))
+				return AppendElem(v, elems, resp.Str(numeric.FormatNumber(f)))
 			}
-			return append(elems, resp.Str(name), resp.Str(numeric.FormatScore(f)))
+			return AppendElem(v, elems, resp.Str(numeric.FormatScore(f)))
 		})
 }
 
@@ -345,9 +347,9 @@ func zpop(t Tx, args [][]byte, at object.End) resp.Value {
 	}
 	list := popMembers(t, args[1], z, at, count)
 	if len(args) == 2 {
-		return resp.List(zflat(list)...)
+		return resp.List(zflat(t, list)...)
 	}
-	return zmembersReply(list, true)
+	return zmembersReply(t, list, true)
 }
 
 // popMembers removes up to count members from an end of a sorted set.
@@ -359,7 +361,7 @@ func popMembers(t Tx, key []byte, z object.ZSet, at object.End, count int64) []o
 		within = object.Ranks{From: z.Len() - n, To: z.Len() - 1}
 		event = "zpopmax"
 	}
-	list := z.Members(within, at == object.Right)
+	list := members(t, z, within, at == object.Right)
 	removeMembers(t, key, z, list, event)
 	return list
 }
@@ -376,7 +378,7 @@ func zmpopCmd(t Tx, args [][]byte) resp.Value {
 	}
 	var elems []resp.Value
 	for _, m := range popMembers(t, key, z, p.at, p.count) {
-		elems = append(elems, resp.List(resp.Str(m.Name), score(m.Score)))
+		elems = AppendElem(t, elems, resp.List(resp.Str(m.Name), score(m.Score)))
 	}
 	return resp.List(resp.Str(string(key)), resp.List(elems...))
 }

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"phonond/fsm/internal/cmdarg"
-	"phonond/fsm/internal/dict"
+	"phonond/fsm/internal/heapsize"
 	"phonond/fsm/internal/numeric"
 	"phonond/fsm/internal/object"
 	"phonond/redisproto/resp"
@@ -143,15 +143,17 @@ func (c *zcombination) bySize() []zsource {
 }
 
 // zop is a sorted set operation: union, intersection or difference.
-type zop func(c *zcombination, h dict.Hasher) object.ZSet
+type zop func(v View, c *zcombination) object.ZSet
 
-func zunite(c *zcombination, h dict.Hasher) object.ZSet {
-	sums := object.NewScores(h)
+func zunite(v View, c *zcombination) object.ZSet {
+	sums := object.NewScores(v.Hasher())
 	for _, src := range c.bySize() {
 		for m := range src.each {
 			f := src.weigh(m.Score)
 			if old := sums.Get([]byte(m.Name)); old != nil {
 				f = c.aggregate(old.Val, f)
+			} else {
+				v.Charge(heapsize.ScoredMember + elementBytes)
 			}
 			sums.SetShared(m.Name, f+0) // f+0 turns a score of -0 into 0
 		}
@@ -159,10 +161,10 @@ func zunite(c *zcombination, h dict.Hasher) object.ZSet {
 	return object.ZSetOf(sums)
 }
 
-func zintersect(c *zcombination, h dict.Hasher) object.ZSet {
-	z := object.NewZSet(h)
+func zintersect(v View, c *zcombination) object.ZSet {
+	z := object.NewZSet(v.Hasher())
 	for name, score := range c.eachCommon {
-		z.Set(name, score)
+		addMember(v, z, name, score)
 	}
 	return z
 }
@@ -184,14 +186,14 @@ func (c *zcombination) eachCommon(f func(name string, score float64) bool) {
 	})
 }
 
-func zsubtract(c *zcombination, h dict.Hasher) object.ZSet {
-	z := object.NewZSet(h)
+func zsubtract(v View, c *zcombination) object.ZSet {
+	z := object.NewZSet(v.Hasher())
 	for m := range c.sources[0].each {
 		if !slices.ContainsFunc(c.sources[1:], func(src zsource) bool {
 			_, ok := src.score(m.Name)
 			return ok
 		}) {
-			z.Set(m.Name, m.Score)
+			addMember(v, z, m.Name, m.Score)
 		}
 	}
 	return z
@@ -204,8 +206,8 @@ func zcombineCmd(name string, op zop, weights bool) readFunc {
 		if errReply.IsError() {
 			return errReply
 		}
-		z := op(&c, v.Hasher())
-		return zmembersReply(z.Members(object.Ranks{From: 0, To: z.Len() - 1}, false), c.withScores)
+		z := op(v, &c)
+		return zmembersReply(v, members(v, z, object.Ranks{From: 0, To: z.Len() - 1}, false), c.withScores)
 	}
 }
 
@@ -216,7 +218,7 @@ func zcombineStoreCmd(name string, op zop, weights bool) writeFunc {
 		if errReply.IsError() {
 			return errReply
 		}
-		z := op(&c, t.Hasher())
+		z := op(t, &c)
 		t.ReplaceObject(args[1], z, name)
 		return resp.Int(z.Len())
 	}

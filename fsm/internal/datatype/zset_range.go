@@ -35,7 +35,7 @@ func zrangeCmd(by rangeBy, reverse bool, name string) readFunc {
 		if errReply.IsError() {
 			return errReply
 		}
-		return zmembersReply(list, r.withScores)
+		return zmembersReply(v, list, r.withScores)
 	}
 }
 
@@ -47,7 +47,7 @@ func zrangestoreCmd(t Tx, args [][]byte) resp.Value {
 	}
 	z := object.NewZSet(t.Hasher())
 	for _, m := range list {
-		z.Set(m.Name, m.Score)
+		addMember(t, z, m.Name, m.Score)
 	}
 	t.ReplaceObject(args[1], z, "zrangestore")
 	return resp.Int(z.Len())
@@ -71,7 +71,7 @@ func zrangeMembers(v View, r *zrange, args [][]byte, name string) ([]object.Memb
 	if r.limited {
 		within = within.Page(r.offset, r.count, r.reverse)
 	}
-	return z.Members(within, r.reverse), resp.Value{}
+	return members(v, z, within, r.reverse), resp.Value{}
 }
 
 // parse parses "key start stop [BYSCORE|BYLEX] [REV] [LIMIT offset count] [WITHSCORES]".
@@ -182,7 +182,7 @@ func zremrangeCmd(by rangeBy, event string) writeFunc {
 		if !ok {
 			return resp.ErrWrongType
 		}
-		list := z.Members(find(z), false)
+		list := members(t, z, find(z), false)
 		removeMembers(t, args[1], z, list, event)
 		return resp.Int(len(list))
 	}

@@ -12,6 +12,7 @@ import (
 
 	"phonond/fsm/internal/codec"
 	"phonond/fsm/internal/dict"
+	"phonond/fsm/internal/heapsize"
 	"phonond/fsm/internal/stream"
 	"phonond/fsm/rdb"
 )
@@ -28,6 +29,29 @@ var (
 	errDumpFormat   = errors.New("object: invalid value in a DUMP payload")
 )
 
+// elementBytes is the memory of an element of each kind of collection, without its text.
+var elementBytes = [...]int64{
+	KindList: heapsize.Element, KindSet: heapsize.Member, KindZSet: heapsize.ScoredMember, KindHash: heapsize.Field,
+}
+
+// streamExpansion estimates how many bytes of memory a byte of a stream's encoding can describe.
+const streamExpansion = 32
+
+// DumpBytes estimates the memory that [Value.Dump] needs. Except for a stream, the payload is no longer than that.
+func (v *Value) DumpBytes() int64 {
+	const (
+		header     = 2 + binary.MaxVarintLen64 + dumpTrailer
+		perElement = 8 + binary.MaxVarintLen32 // a length and a score, or two lengths
+	)
+	switch v.Kind() {
+	case KindString:
+		return header + v.Bytes()
+	case KindStream:
+		return 3 * v.Bytes() // the payload is copied as it grows
+	}
+	return header + v.Bytes() - int64(v.Object().Len())*(elementBytes[v.Kind()]-perElement)
+}
+
 // Dump returns the DUMP payload of the value: version, kind, the value as in a snapshot, and checksum. Streams use
 // Redis's RDB format instead.
 func (v *Value) Dump() []byte {
@@ -35,7 +59,7 @@ func (v *Value) Dump() []byte {
 		return s.Dump()
 	}
 	var b bytes.Buffer
-	b.Grow(len(v.Str()) + 2 + binary.MaxVarintLen64 + dumpTrailer) // all of a string's payload
+	b.Grow(int(v.DumpBytes()))
 	e := codec.NewEncoder(&b)
 	e.Byte(DumpVersion)
 	e.Byte(byte(v.Kind()))
@@ -45,14 +69,20 @@ func (v *Value) Dump() []byte {
 }
 
 // ParseDump decodes a DUMP payload from Redis or from any phonond cluster, whose element order may differ.
-// Rejecting invalid input costs time and memory linear in its length.
-func ParseDump(b []byte, h dict.Hasher) (Value, error) {
+// Rejecting invalid input costs time and memory linear in its length. charge is called before that memory is allocated.
+func ParseDump(b []byte, h dict.Hasher, charge func(bytes int64)) (Value, error) {
 	if len(b) > rdb.TrailerLen && rdb.Sealed(b) {
-		return parseRedisDump(b, h)
+		return parseRedisDump(b, h, charge)
 	}
 	n := len(b) - dumpTrailer
 	if n < 2 || b[0] != DumpVersion || binary.BigEndian.Uint64(b[n:]) != xxhash.Sum64(b[:n]) {
 		return Value{}, ErrDumpChecksum
+	}
+	if k := Kind(b[1]); k == KindStream {
+		charge(int64(n) * streamExpansion)
+	} else if k < KindStream {
+		count, _ := binary.Uvarint(b[2:n])
+		charge(int64(min(count, uint64(n))) * elementBytes[k])
 	}
 	d := codec.NewBytesDecoder(b[1:n])
 	v := Decode(d, Kind(d.Byte()), h, false)
@@ -63,10 +93,11 @@ func ParseDump(b []byte, h dict.Hasher) (Value, error) {
 }
 
 // parseRedisDump decodes a DUMP payload of Redis, so that keys can be imported from it.
-func parseRedisDump(b []byte, h dict.Hasher) (v Value, err error) {
-	r := &rdb.Reader{B: b[1 : len(b)-rdb.TrailerLen]}
+func parseRedisDump(b []byte, h dict.Hasher, charge func(bytes int64)) (v Value, err error) {
+	r := &rdb.Reader{B: b[1 : len(b)-rdb.TrailerLen], Charge: charge}
 	fill := func(k Kind, elems []string) {
 		c := newCollection(k, h)
+		charge(int64(len(elems)/textsPerElement(c)) * elementBytes[k])
 		r.Bad = r.Bad || !addTexts(c, elems)
 		v = ValueOf(c)
 	}
@@ -102,13 +133,18 @@ func parseRedisDump(b []byte, h dict.Hasher) (v Value, err error) {
 	return v, nil
 }
 
-// addTexts fills a new collection. It fails if there are no elements, or if one is invalid or occurs twice.
-func addTexts(c Collection, elems []string) bool {
-	step := 2
+// textsPerElement returns how many strings of a Redis dump make up an element of a collection.
+func textsPerElement(c Collection) int {
 	switch c.(type) {
 	case List, Set:
-		step = 1
+		return 1
 	}
+	return 2
+}
+
+// addTexts fills a new collection. It fails if there are no elements, or if one is invalid or occurs twice.
+func addTexts(c Collection, elems []string) bool {
+	step := textsPerElement(c)
 	for e := range slices.Chunk(elems, step) {
 		if len(e) < step {
 			return false

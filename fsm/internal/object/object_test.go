@@ -40,11 +40,12 @@ func eachCollection(t *testing.T, f func(t *testing.T, v Value)) {
 
 func TestDumpLoadsUnderAnotherHashKey(t *testing.T) {
 	eachCollection(t, func(t *testing.T, v Value) {
-		there, err := ParseDump(v.Dump(), dict.Hasher{K0: 1})
+		there, err := ParseDump(v.Dump(), dict.Hasher{K0: 1}, func(int64) {})
 		if err != nil {
 			t.Fatal(err)
 		}
-		if back, err := ParseDump(there.Dump(), hasher); err != nil || !bytes.Equal(back.Dump(), v.Dump()) || back.Bytes() != v.Bytes() {
+		if back, err := ParseDump(there.Dump(), hasher, func(int64) {}); err != nil ||
+			!bytes.Equal(back.Dump(), v.Dump()) || back.Bytes() != v.Bytes() {
 			t.Errorf("the value has changed on its way back: %v", err)
 		}
 	})

@@ -161,6 +161,14 @@ type Entry struct {
 	body  []byte   // encoded values, alternating with field names if own > 0
 }
 
+// Size returns the number of strings that [Entry.Elems] returns, and about how many bytes it copies into them.
+func (e *Entry) Size() (elems, bytes int) {
+	if e.own > 0 {
+		return 2 * e.own, len(e.body)
+	}
+	return 2 * len(e.names), len(e.body)
+}
+
 // Elems returns alternating field names and values.
 func (e *Entry) Elems() []string {
 	r := blockReader{b: e.body}

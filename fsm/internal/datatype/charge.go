@@ -1,0 +1,57 @@
+package datatype
+
+import (
+	"phonond/fsm/internal/heapsize"
+	"phonond/fsm/internal/object"
+	"phonond/redisproto/resp"
+)
+
+// This file has the allocations that commands share, each with its call of [View.Charge].
+
+// Bytes of temporary data, per element.
+const (
+	elementBytes = 32 // an [object.Element] or [object.Member] in a slice
+	treeBytes    = 48 // a place in a new B-tree, for an element whose text is shared with the old one
+	numberBytes  = 24 // a score, a distance or a stream id as text
+)
+
+// NewElems returns an empty list with room for n elements of a reply.
+func NewElems(v View, n int) []resp.Value {
+	v.Charge(int64(n) * resp.ValueBytes)
+	return make([]resp.Value, 0, n)
+}
+
+// AppendElem appends an element to a list whose length is not known in advance. The element's own size must be bounded,
+// or charged already. Its place counts twice, because a slice that grows is copied.
+func AppendElem(v View, list []resp.Value, e resp.Value) []resp.Value {
+	v.Charge((e.Count() + 1) * resp.ValueBytes)
+	return append(list, e)
+}
+
+// ZeroExtend returns a copy of s, padded with zeros to at least n bytes.
+func ZeroExtend(v View, s string, n int) []byte {
+	n = max(len(s), n)
+	v.Charge(int64(n))
+	b := make([]byte, n)
+	copy(b, s)
+	return b
+}
+
+// members is [object.ZSet.Members].
+func members(v View, z object.ZSet, within object.Ranks, reverse bool) []object.Member {
+	v.Charge(int64(within.Len()) * elementBytes)
+	return z.Members(within, reverse)
+}
+
+// sample is [object.Elements.Sample] for at most count elements.
+func sample[V any](v View, d object.Elements[V], r *object.Random, count int64) []object.Element[V] {
+	count = min(count, int64(d.Len()))
+	v.Charge(count * 2 * elementBytes) // the elements, and the set of their positions
+	return d.Sample(r, int(count))
+}
+
+// addMember adds a member to a new sorted set, which copies its name.
+func addMember(v View, z object.ZSet, name string, score float64) {
+	v.Charge(heapsize.ScoredMember + heapsize.Text(name))
+	z.Set(name, score)
+}
