@@ -99,11 +99,12 @@ func (c *Config) generalSettings() []Setting {
 		},
 		{
 			Key:     "max_memory",
-			Default: "0",
+			Default: memoryAuto,
 			Help: "Limit on used_memory, as shown by INFO. Above it, groups led by this node accept only commands " +
 				"that need no more memory (reads, deletes, releases, renewals, expiry) and reject others with OOM. " +
-				"Keys are never evicted. 0 means no limit.",
-			value: size(&c.MaxMemory, 0, 1<<44),
+				"Keys are never evicted. auto is 60 % of the memory of the machine or container, or of GOMEMLIMIT if " +
+				"that is less. 0 means no limit.",
+			value: maxMemory{size(&c.MaxMemory, 0, 1<<44).(scalar[Size]), &c.autoMemory},
 		},
 		{
 			Key: "mirror",

@@ -71,6 +71,7 @@ type devCluster struct {
 
 	stdout, stderr io.Writer
 	nodes          []*devNode
+	size           int // the number of nodes, also before all have started
 	events         chan nodeEvent
 }
 
@@ -224,7 +225,11 @@ func (d *devCluster) run(ctx context.Context, stdin io.Reader) error {
 		}
 		wg.Wait()
 	}()
-	for _, conf := range d.configs(dir) {
+	confs := d.configs(dir)
+	d.size = len(confs)
+	available := limitHeap(logger(confs[0].Log, d.stderr))
+	for _, conf := range confs {
+		conf.FitMemory(available / int64(d.size))
 		n := &devNode{conf: conf}
 		if d.dir == "" {
 			n.disk = new(launch.MemoryDisk)

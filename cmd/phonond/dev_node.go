@@ -68,10 +68,11 @@ func (d *devCluster) start(ctx context.Context, n *devNode) (err error) {
 		}
 	}
 	cfg := launch.DevConfig{
-		Config:   n.conf,
-		Version:  release.Version(version),
-		Log:      logger(n.conf.Log, log),
-		LogLevel: &logLevel,
+		Config:         n.conf,
+		Version:        release.Version(version),
+		Log:            logger(n.conf.Log, log),
+		LogLevel:       &logLevel,
+		NodesInProcess: d.size,
 		// Report in a goroutine: the node must not block while a stdin command is being executed.
 		Fatal: func(err error) { go report(err) },
 	}

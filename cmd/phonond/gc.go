@@ -30,28 +30,65 @@ const (
 // keeps uncollected garbage from getting the process OOM-killed.
 const memoryLimitRatio = 0.75
 
-// gcPercent returns GOGC for a live heap, its size before the current snapshot, and max_memory, all in bytes. The memory
-// up to max_memory is reserved for the node, so garbage may fill it.
+// gcPercent returns GOGC for a live heap, its size before the current snapshot, and [reservedMemory], all in bytes.
 //
 // A snapshot keeps old values alive for some seconds. They take the place of garbage, up to two thirds of it, or they
 // would raise the peak by more than their own size.
-func gcPercent(live, before, maxMemory int64) int {
+func gcPercent(live, before, reserved int64) int {
 	usual := max(freeGarbage, before/100*largeHeapPercent)
-	garbage := float64(max(usual-(live-before), usual/3, maxMemory-live))
+	garbage := float64(max(usual-(live-before), usual/3, reserved-live))
 	return int(min(max(math.Round(100*garbage/float64(max(live, 1))), largeHeapPercent/3), maxGCPercent))
 }
 
-// limitHeap sets the default for GOMEMLIMIT.
-func limitHeap(log *slog.Logger) {
-	memory := memlimit.ApplyFallback(memlimit.FromCgroup, memlimit.FromSystem)
-	if _, err := memlimit.Set(memlimit.WithRatio(memoryLimitRatio), memlimit.WithProvider(memory)); err != nil {
-		log.Warn("cannot determine the available memory, so the heap has no limit; set GOMEMLIMIT", "error", err)
+// limitHeap sets the default for GOMEMLIMIT. It returns the bytes that are available to the process: the least of the
+// machine's memory, the container's and an explicit GOMEMLIMIT, or 0 if none is known.
+func limitHeap(log *slog.Logger) (available int64) {
+	physical := leastMemory(memlimit.FromCgroup, memlimit.FromSystem)
+	if physical > 0 {
+		_, err := memlimit.Set(memlimit.WithRatio(memoryLimitRatio), memlimit.WithProvider(memlimit.Limit(physical)))
+		if err != nil {
+			log.Warn("cannot limit the heap; set GOMEMLIMIT", "error", err)
+		}
 	}
+	available = int64(leastMemory(memlimit.Limit(physical), explicitHeapLimit))
+	if available == 0 {
+		log.Warn("cannot determine the available memory, so the heap has no limit; set GOMEMLIMIT")
+	}
+	return available
+}
+
+// explicitHeapLimit returns the GOMEMLIMIT of the environment.
+func explicitHeapLimit() (uint64, error) {
+	if os.Getenv("GOMEMLIMIT") == "" {
+		return 0, memlimit.ErrNoLimit
+	}
+	return uint64(debug.SetMemoryLimit(-1)), nil
+}
+
+// leastMemory returns the smallest limit that the providers know, or 0 if they know none.
+func leastMemory(providers ...memlimit.Provider) (least uint64) {
+	for _, provider := range providers {
+		limit, err := provider()
+		if err == nil && limit > 0 && limit < math.MaxInt64 && (least == 0 || limit < least) {
+			least = limit
+		}
+	}
+	return least
+}
+
+// reservedMemory returns the bytes that garbage may fill, given the current max_memory and the value of auto, if the
+// node has started with that. An operator who sets max_memory reserves the memory for the node. The default reserves
+// nothing, because the machine may be shared.
+func reservedMemory(maxMemory, auto int64) int64 {
+	if maxMemory == auto {
+		return 0
+	}
+	return maxMemory
 }
 
 // tuneGC calls set with [gcPercent] now and after every collection, until ctx is done. It does nothing if the
-// environment has GOGC. state returns max_memory, and whether a snapshot is being written.
-func tuneGC(ctx context.Context, state func() (maxMemory int64, snapshot bool), set func(percent int) (previous int)) {
+// environment has GOGC. state returns [reservedMemory], and whether a snapshot is being written.
+func tuneGC(ctx context.Context, state func() (reserved int64, snapshot bool), set func(percent int) (previous int)) {
 	if os.Getenv("GOGC") != "" {
 		return
 	}
@@ -67,12 +104,12 @@ func tuneGC(ctx context.Context, state func() (maxMemory int64, snapshot bool), 
 		sample := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
 		metrics.Read(sample)
 		live := int64(sample[0].Value.Uint64())
-		maxMemory, writing := state()
+		reserved, writing := state()
 		if !writing && !wasWriting || live < before {
 			before = live
 		}
 		wasWriting = writing
-		percent := gcPercent(live, before, maxMemory)
+		percent := gcPercent(live, before, reserved)
 		if percent != current { // setting it stops the world
 			set(percent)
 		}

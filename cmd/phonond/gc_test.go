@@ -6,6 +6,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/KimMachineGun/automemlimit/memlimit"
 )
 
 func TestGarbageAllowanceFollowsLiveHeapAndMaxMemory(t *testing.T) {
@@ -48,6 +50,17 @@ func TestCollectorIsTunedAfterEveryCollection(t *testing.T) {
 		runtime.GC()
 	}
 	runtime.KeepAlive(data)
+}
+
+func TestAvailableMemoryIsTheLeastKnownLimit(t *testing.T) {
+	unknown := func() (uint64, error) { return 1, memlimit.ErrNoCgroup }
+	off := memlimit.Limit(math.MaxInt64)
+	if got := leastMemory(unknown, memlimit.Limit(8), memlimit.Limit(4), memlimit.Limit(0), off, memlimit.Limit(6)); got != 4 {
+		t.Errorf("the least of 8, 4 and 6 is %d", got)
+	}
+	if got := leastMemory(unknown, off); got != 0 {
+		t.Errorf("without a limit, %d bytes are available, want 0", got)
+	}
 }
 
 func TestExplicitGOGCIsKept(t *testing.T) {
@@ -115,4 +128,14 @@ func TestHeapThatGrowsDuringSnapshotIsCollectedEarlier(t *testing.T) {
 		runtime.GC()
 	}
 	runtime.KeepAlive(data)
+}
+
+func TestDefaultMaxMemoryReservesNoRoomForGarbage(t *testing.T) {
+	const live, auto = 1 << 30, 16 << 30
+	if got := gcPercent(live, live, reservedMemory(auto, auto)); got != largeHeapPercent {
+		t.Errorf("GOGC = %d with the default, want %d as without a limit", got, largeHeapPercent)
+	}
+	if got := gcPercent(live, live, reservedMemory(8<<30, auto)); got != maxGCPercent {
+		t.Errorf("GOGC = %d after CONFIG SET, want %d", got, maxGCPercent)
+	}
 }

@@ -63,13 +63,17 @@ func runServer(ctx context.Context, args, environ []string, stdout, stderr io.Wr
 
 	secrets := fingerprint(conf)
 	log := logger(conf.Log, stderr)
-	limitHeap(log)
+	available := limitHeap(log)
+	var auto int64 // max_memory, unless the operator has set it
+	if conf.FitMemory(available) {
+		auto = int64(conf.MaxMemory)
+	}
 	var started atomic.Pointer[cluster.Node]
-	tuneGC(ctx, func() (maxMemory int64, snapshot bool) {
+	tuneGC(ctx, func() (reserved int64, snapshot bool) {
 		if node := started.Load(); node != nil {
-			return node.MaxMemory(), node.WritingSnapshot()
+			return reservedMemory(node.MaxMemory(), auto), node.WritingSnapshot()
 		}
-		return int64(conf.MaxMemory), false // the node is loading its snapshots
+		return reservedMemory(int64(conf.MaxMemory), auto), false // the node is loading its snapshots
 	}, debug.SetGCPercent)
 	for _, w := range conf.Warnings() {
 		log.Warn(w)
@@ -102,7 +106,13 @@ func runServer(ctx context.Context, args, environ []string, stdout, stderr io.Wr
 			die(log, conf.DataDir, err)
 		},
 	}
-	nc.LoadConfig = func() (*config.Config, error) { return config.Load(args, environ) }
+	nc.LoadConfig = func() (*config.Config, error) {
+		next, err := config.Load(args, environ)
+		if err == nil {
+			next.FitMemory(available)
+		}
+		return next, err
+	}
 	nc.CheckConfig = func() error {
 		_, err := config.Check(args, environ, func(next *config.Config) ([]string, error) {
 			return nil, launch.CheckIdentity(next)

@@ -76,8 +76,8 @@ regions:
 #max_staleness: 5s
 
 # Above this heap size, the groups that this node leads reject commands that need more
-# memory. 0 means no limit.
-#max_memory: 0
+# memory. auto is 60 % of the memory of the machine or container. 0 means no limit.
+#max_memory: auto
 
 # Per region, a Redis that receives copies of the keys, for readers that know only Redis.
 # All nodes can share this section. If it is set at bootstrap, each group gets two

@@ -61,6 +61,9 @@ type Config struct {
 	Level   int
 
 	Hooks Hooks
+
+	// NodesInProcess is the number of nodes that share the heap, as in "phonond dev". 0 stands for 1.
+	NodesInProcess int
 }
 
 func (cfg Config) withDefaults() Config {

@@ -98,9 +98,8 @@ func (f *configFiles) awaitingRestart() []string {
 	if err != nil { // CheckConfig reports it
 		return nil
 	}
-	running := *f.cfg.Config
-	if int64(next.MaxMemory) == f.memory.Limit.Load() { // CONFIG SET has applied it
-		running.MaxMemory = next.MaxMemory
-	}
-	return running.AwaitingRestart(next)
+	applied := int64(next.MaxMemory) == f.memory.Limit.Load() // by CONFIG SET
+	return slices.DeleteFunc(f.cfg.Config.AwaitingRestart(next), func(key string) bool {
+		return key == "max_memory" && applied
+	})
 }

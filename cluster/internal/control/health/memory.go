@@ -28,6 +28,8 @@ type Memory struct {
 	// Watched returns the bytes that the registrations of watched keys take on this node. It must take no lock of a
 	// group, and may be nil.
 	Watched func() int64
+	// Nodes is the number of nodes in this process, each of which counts an equal share of the heap. 0 stands for 1.
+	Nodes int64
 
 	Limit atomic.Int64 // in bytes; 0 means no limit
 	Peak  atomic.Int64 // the largest heap measured so far
@@ -117,6 +119,8 @@ func (m *Memory) collect() {
 // Used measures the process's memory and updates Peak.
 func (m *Memory) Used() redisproto.Memory {
 	now := redisproto.ReadMemory()
+	now.Heap /= max(m.Nodes, 1)
+	now.Live /= max(m.Nodes, 1)
 	if live := m.injected(); live > 0 {
 		now.Heap = live
 		now.Live = live

@@ -254,7 +254,10 @@ func (g *GroupView) WhyNoLease() string {
 	return why
 }
 
-// NodeWarnings returns a warning for each node that is out of memory, or that pauses or rejects its clients.
+// almostFullPercent is the share of max_memory from which a node's memory is reported.
+const almostFullPercent = 80
+
+// NodeWarnings returns a warning for each node that is short of memory, or that pauses or rejects its clients.
 func NodeWarnings(groups []GroupView) (list []string) {
 	seen := map[string]bool{}
 	for _, g := range groups {
@@ -263,9 +266,14 @@ func NodeWarnings(groups []GroupView) (list []string) {
 				continue
 			}
 			seen[r.Node] = true
-			if r.MemoryFull {
+			switch {
+			case r.MemoryFull:
 				list = append(list, fmt.Sprintf("node %s: its memory is full (%d MiB, max_memory is %d MiB), so any group that it leads "+
 					"rejects writes with OOM: %s, or raise max_memory on all nodes",
+					r.Node, r.MemoryUsed>>20, r.MemoryLimit>>20, memoryRemedy(groups, r.Node)))
+			case r.MemoryLimit > 0 && r.MemoryUsed*100 >= r.MemoryLimit*almostFullPercent:
+				list = append(list, fmt.Sprintf("node %s: its memory is almost full (%d MiB, max_memory is %d MiB), and writes "+
+					"get OOM once it is: %s, or raise max_memory on all nodes",
 					r.Node, r.MemoryUsed>>20, r.MemoryLimit>>20, memoryRemedy(groups, r.Node)))
 			}
 			if r.ClientRefusal != "" {
