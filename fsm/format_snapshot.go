@@ -131,6 +131,15 @@ func Restore(cfg Config, r io.Reader) (Machine, error) { return orError(restore(
 
 func (m *machine) CatchUp(r io.Reader) (Machine, error) { return orError(restore(m.cfg, r, m.clone())) }
 
+func (m *machine) WithoutData() Machine {
+	c := newMachine(m.cfg)
+	c.index, c.term, c.epoch, c.sum.sum = m.index, m.term, m.epoch, m.sum.sum
+	c.counter, c.version = m.counter, m.version
+	c.clock, c.wall, c.slew = m.clock, m.wall, m.slew
+	c.level, c.migration = m.level, m.migration
+	return c
+}
+
 // orError converts the results of restore, so that an error comes with a nil interface.
 func orError(m *machine, err error) (Machine, error) {
 	if err != nil {

@@ -42,6 +42,9 @@ type Machine interface {
 	// CatchUp is like [Restore] for a lagging replica. The new machine shares unchanged keys with this one, so the
 	// two need little more memory than one. This one remains readable, and is unaffected by an error.
 	CatchUp(r io.Reader) (Machine, error)
+	// WithoutData returns a machine with only this one's position, clocks, level and migration. It stands in for a
+	// state that was freed to make room for a snapshot, and must neither run commands nor apply entries.
+	WithoutData() Machine
 
 	// Reader returns, in O(1), the state on which to run the given reads. If they may take long, it returns a
 	// clone and true, and the caller can let Apply continue while it reads.

@@ -5,10 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"runtime"
 	"time"
 
 	"github.com/hashicorp/raft"
 
+	"phonond/cluster/internal/group/applied"
 	"phonond/cluster/internal/group/groupapi"
 	"phonond/fsm"
 )
@@ -28,18 +30,20 @@ func (a *applier) Snapshot() (raft.FSMSnapshot, error) {
 }
 
 // Restore replaces the state with a snapshot: the newest local one at startup, or later one from the leader if
-// this replica lags too far. It keeps the old state if the snapshot cannot be read completely.
+// this replica lags too far.
 func (a *applier) Restore(r io.ReadCloser) error {
 	defer r.Close()
 	start := time.Now()
-	old := a.state.RLock()
-	a.state.RUnlock() // only this goroutine changes the machine, so it may read it without the lock
-	restored, err := old.CatchUp(untilStopped{Reader: r, stopped: a.stopped})
+	restored, err := a.load(r)
 	if err != nil {
-		return fmt.Errorf("snapshot in %s: %w", a.cfg.Storage.Path, err)
+		err = fmt.Errorf("snapshot in %s: %w", a.cfg.Storage.Path, err)
+		if a.state.Unloaded() {
+			a.failUnloaded(err)
+		}
+		return err
 	}
 
-	a.state.Lock()
+	a.state.LockLoaded()
 	defer a.state.Unlock()
 	a.locks.Restored(restored)
 	a.state.Replace(restored)
@@ -58,6 +62,45 @@ func (a *applier) Restore(r io.ReadCloser) error {
 	return nil
 }
 
+// load reads a snapshot into a new machine. If the node has room for two states, it keeps the old one, which stays
+// valid after an error. Otherwise it unloads the old one first.
+func (a *applier) load(r io.Reader) (fsm.Machine, error) {
+	// Only this goroutine changes the machine, so it may read it without the lock.
+	current := func() fsm.Machine {
+		defer a.state.RUnlock()
+		return a.state.RLockPosition()
+	}
+	if a.state.Failed() || a.stopped.Err() != nil {
+		return nil, groupapi.ErrStopped
+	}
+	size := current().Bytes()
+	if size <= a.cfg.SpareBytes() {
+		return current().CatchUp(untilStopped{Reader: r, stopped: a.stopped})
+	}
+
+	a.log.Info("freeing the state to make room for a snapshot", "bytes", size)
+	a.state.Unload()
+	runtime.GC() // otherwise the next collection is due only when the heap has grown further
+	// A shutdown does not interrupt this, because the state's users wait for it.
+	return current().CatchUp(r)
+}
+
+// failUnloaded stops a replica that has no state left. After a restart, it builds one from its disk. The state's users
+// go on waiting until the replica is closed, so that they act on nothing meanwhile.
+func (a *applier) failUnloaded(err error) {
+	if a.state.Fail() {
+		a.state.End(groupapi.ErrStopped)
+		go a.cfg.Fatal(fmt.Errorf("group %s: %w", a.cfg.Name, err))
+	}
+	context.AfterFunc(a.stopped, func() {
+		a.state.LockLoaded()
+		a.state.Unlock()
+	})
+}
+
+// errSuperseded is returned for a snapshot that was being written when its state was unloaded.
+var errSuperseded = errors.New("a snapshot from the leader supersedes it")
+
 // snapshot is a snapshot that is being written.
 type snapshot struct {
 	applier *applier
@@ -65,14 +108,14 @@ type snapshot struct {
 	stall   time.Duration
 }
 
-// Persist writes the snapshot while entries are applied. If the group stops meanwhile, Persist
+// Persist writes the snapshot while entries are applied. If the group stops or unloads its state meanwhile, Persist
 // returns an error.
 func (s *snapshot) Persist(sink raft.SnapshotSink) error {
 	start := time.Now()
 	st := &s.applier.stats
 	st.writingSnapshot.Store(true)
 	defer st.writingSnapshot.Store(false)
-	n, err := s.s.WriteTo(untilStopped{Writer: sink, stopped: s.applier.stopped})
+	n, err := s.s.WriteTo(untilStopped{Writer: whileLoaded{sink, s.applier.state}, stopped: s.applier.stopped})
 	if err != nil {
 		return errors.Join(err, sink.Cancel())
 	}
@@ -112,6 +155,20 @@ func (u untilStopped) Read(b []byte) (int, error) {
 		return 0, groupapi.ErrStopped
 	}
 	return u.Reader.Read(b)
+}
+
+// whileLoaded wraps a snapshot's writer. It fails once the state is unloaded, because the snapshot keeps the old state
+// in memory.
+type whileLoaded struct {
+	io.Writer
+	state *applied.State
+}
+
+func (w whileLoaded) Write(b []byte) (int, error) {
+	if w.state.Unloaded() {
+		return 0, errSuperseded
+	}
+	return w.Writer.Write(b)
 }
 
 // Release implements [raft.FSMSnapshot].

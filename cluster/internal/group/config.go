@@ -73,6 +73,9 @@ type Config struct {
 	// WatchBudget returns the bytes that a generation of watched keys may take while this replica leads: see
 	// [fsm.TrimWatches]. It is called for every entry and must be fast. If it is nil, the budget is [fsm.MaxWatchBytes].
 	WatchBudget func() int64
+	// SpareBytes returns the size of the largest state that the replica can keep beside a snapshot that it installs. It
+	// frees a larger one first. If it is nil, there is always room for both.
+	SpareBytes func() int64
 
 	Features Features
 	Clocks   leadership.Clocks
@@ -89,6 +92,7 @@ func (c Config) withDefaults() Config {
 
 	setDefault(&c.MemoryFull, false)
 	setDefault(&c.WatchBudget, fsm.MaxWatchBytes)
+	setDefault(&c.SpareBytes, math.MaxInt64)
 	setDefault(&c.Space, storage.UnlimitedSpace())
 	setDefault(&c.Features.CanChunk, true)
 	setDefault(&c.Features.CanDrain, true)

@@ -36,8 +36,11 @@ func (l *localReader) Read(calls []command.Call) []resp.Value {
 }
 
 // ReadAt executes read-only calls on this replica's state, and returns that state's log index. It returns 0 if
-// the state is from another epoch, is older than the given index, does not own the keys, or is restoring them.
+// the state is unloaded, from another epoch or older than the given index, does not own the keys, or is restoring them.
 func (g *Group) ReadAt(epoch, least uint64, calls []command.Call) (replies []resp.Value, index uint64) {
+	if g.state.Unloaded() {
+		return nil, 0
+	}
 	g.state.ReadFrom(calls, func(m fsm.State) {
 		stale := m.Epoch() != epoch || m.Index() < least
 		if stale || m.Misrouted(calls) != nil || m.Fenced(calls...) {
@@ -52,19 +55,21 @@ func (g *Group) ReadAt(epoch, least uint64, calls []command.Call) (replies []res
 }
 
 // HasApplied reports whether this replica is in the given epoch and has applied index.
-func (g *Group) HasApplied(epoch, index uint64) (reached bool) {
-	g.View(func(m fsm.State) { reached = m.Epoch() == epoch && m.Index() >= index })
-	return reached
+func (g *Group) HasApplied(epoch, index uint64) bool {
+	m := g.state.RLockPosition()
+	defer g.state.RUnlock()
+	return m.Epoch() == epoch && m.Index() >= index
 }
 
 // KnowsMigration reports whether this replica has seen the key migration with the given number, or a later one.
-func (g *Group) KnowsMigration(number uint64) (knows bool) {
-	g.View(func(m fsm.State) { knows = m.Migration().Number >= number })
-	return knows
+func (g *Group) KnowsMigration(number uint64) bool {
+	m := g.state.RLockPosition()
+	defer g.state.RUnlock()
+	return m.Migration().Number >= number
 }
 
 // View calls f with the current state. f blocks Apply, so it must be fast. It must not retain references into
-// the state, except to parts documented as immutable.
+// the state, except to parts documented as immutable. View waits while a snapshot replaces a state that was freed.
 func (g *Group) View(f func(m fsm.State)) {
 	m := g.state.RLock()
 	defer g.state.RUnlock()
@@ -119,7 +124,7 @@ func (g *Group) Clock() int64 { return g.state.Clock().Logged }
 
 // Digest returns the index of the last applied entry, and the rolling digest after this entry.
 func (g *Group) Digest() (index, digest uint64) {
-	m := g.state.RLock()
+	m := g.state.RLockPosition()
 	defer g.state.RUnlock()
 	return m.Index(), m.Digest()
 }

@@ -41,6 +41,10 @@ func (g *Group) Recover(choose func(fsm.State) (RecoveryTarget, error)) error {
 }
 
 func (g *Group) writeRecovered(choose func(fsm.State) (RecoveryTarget, error)) (err error) {
+	// A replica that has unloaded its state finishes the snapshot even if raft stops, and is then ahead of its log.
+	if index, _ := g.Digest(); index > g.raft.AppliedIndex() {
+		return errors.New("the replica was installing a snapshot")
+	}
 	end, err := g.raft.Position()
 	if err != nil {
 		return err

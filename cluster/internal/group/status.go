@@ -70,7 +70,7 @@ func (g *Group) Status() status.Status {
 		s.Refusal = "the first entry of its term is not applied yet"
 	}
 
-	m := g.state.RLock()
+	m := g.state.RLockPosition()
 	s.Epoch = m.Epoch()
 	s.Applied = m.Index()
 	s.Digest = m.Digest()
@@ -139,7 +139,7 @@ func (g *Group) LockStats() lockstats.Stats { return g.locks.Stats() }
 // Counts returns the numbers of locks and references in this replica's state, and of the sessions whose home is this
 // group.
 func (g *Group) Counts() (stats fsm.Stats, sessions int) {
-	m := g.state.RLock()
+	m := g.state.RLockPosition()
 	defer g.state.RUnlock()
 	return m.Stats(), m.OwnSessions()
 }
@@ -160,7 +160,7 @@ func micros(n *atomic.Int64) time.Duration { return time.Duration(n.Load()) * ti
 // never truncated. ok is false after a failed write, because the disk's contents are then unknown.
 func (g *Group) Position() (p Position, ok bool) {
 	p.Vote = g.raft.CurrentTerm()
-	m := g.state.RLock()
+	m := g.state.RLockPosition()
 	p.Term = m.Term()
 	p.Index = m.Index()
 	g.state.RUnlock()

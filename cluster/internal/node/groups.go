@@ -2,6 +2,7 @@ package node
 
 import (
 	"log/slog"
+	"math"
 	"sync/atomic"
 
 	"phonond/cluster/internal/commands/backup"
@@ -81,6 +82,9 @@ func (o *groupOpener) OpenGroup(conf *group.Config, g *membership.Genesis) (*gro
 	conf.Space = o.disk.Space
 	conf.MemoryFull = o.memory.Full
 	conf.WatchBudget = o.watchBudget
+	if conf.Name != placement.System { // its state is small, and the node cannot do without it
+		conf.SpareBytes = o.spareBytes
+	}
 	if conf.Name != placement.System {
 		conf.Feed = source
 		conf.Outbox = source.Outbox(o.shared.EventClasses)
@@ -102,6 +106,20 @@ func (o *groupOpener) watchBudget() int64 {
 		return fsm.MaxWatchBytes
 	}
 	return o.memory.WatchBudget(len(s.Groups) - 1) // the system group has no watched keys
+}
+
+// spareBytes implements [group.Config.SpareBytes]. The new states may fill max_memory, so the old ones of all groups
+// together get only an eighth on top of it.
+func (o *groupOpener) spareBytes() int64 {
+	limit := o.memory.Limit.Load()
+	if limit == 0 {
+		return math.MaxInt64
+	}
+	dataGroups := 1
+	if s := o.state.Load(); s != nil {
+		dataGroups = max(len(s.Groups)-1, 1)
+	}
+	return limit / 8 / int64(dataGroups)
 }
 
 // setMachine configures the state machine of a group.

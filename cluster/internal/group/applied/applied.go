@@ -15,28 +15,37 @@ import (
 
 // State is a replica's state machine with its lock. The zero value needs [State.Replace] before any other use.
 type State struct {
-	mu       sync.RWMutex // guards machine and clockRef
+	mu       sync.RWMutex // guards machine, clockRef and loaded
 	machine  fsm.Machine
 	clockRef clockRef
+	loaded   chan struct{} // not nil while the machine has no data: see [State.Unload]
 
 	// Copies of what requests need without the lock: see [State.Refresh].
 	nextDeadline atomic.Int64
 	watchBytes   atomic.Int64
 	everywhere   atomic.Pointer[fsm.EverywhereKeys]
 
+	unloaded atomic.Bool // whether loaded is not nil
 	failed   atomic.Bool
 	progress progress
 }
 
-// RLock returns the machine for reading. No entry is applied until RUnlock.
+// RLock returns the machine for reading. No entry is applied until RUnlock. It waits while the state is unloaded.
 func (s *State) RLock() fsm.Machine {
 	s.mu.RLock()
+	if s.loaded != nil {
+		s.awaitLoaded(s.mu.RLocker())
+	}
 	return s.machine
 }
 
-// TryRLock is like RLock, but returns nil while an entry is being applied.
+// TryRLock is like RLock, but returns nil while an entry is being applied, or the state is unloaded.
 func (s *State) TryRLock() fsm.Machine {
 	if !s.mu.TryRLock() {
+		return nil
+	}
+	if s.loaded != nil {
+		s.mu.RUnlock()
 		return nil
 	}
 	return s.machine
@@ -45,9 +54,13 @@ func (s *State) TryRLock() fsm.Machine {
 // RUnlock undoes RLock.
 func (s *State) RUnlock() { s.mu.RUnlock() }
 
-// Lock returns the machine for exclusive use: to apply an entry, or to take a snapshot or a preview.
+// Lock returns the machine for exclusive use: to apply an entry, or to take a snapshot or a preview. It waits while the
+// state is unloaded.
 func (s *State) Lock() fsm.Machine {
 	s.mu.Lock()
+	if s.loaded != nil {
+		s.awaitLoaded(&s.mu)
+	}
 	return s.machine
 }
 

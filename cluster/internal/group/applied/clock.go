@@ -39,7 +39,7 @@ type Clock struct {
 
 // Clock reads the clocks.
 func (s *State) Clock() Clock {
-	m := s.RLock()
+	m := s.RLockPosition()
 	defer s.RUnlock()
 	return Clock{
 		Logged:   m.Clock(),

@@ -49,6 +49,9 @@ func (e *Everywhere) Renew() { tasks.Wake(e.renew) }
 // keys are under a read-everywhere prefix, the replies are linearizable, and the applied index has reached the
 // argument least. It also returns the epoch and index of that state.
 func (e *Everywhere) Read(least uint64, calls []command.Call) (replies []resp.Value, epoch, index uint64, ok bool) {
+	if e.cfg.State.Unloaded() {
+		return nil, 0, 0, false
+	}
 	var f fsm.Footprint
 	e.cfg.State.ReadFrom(calls, func(m fsm.State) {
 		replies, f, ok = m.ReadLocal(calls)
