@@ -181,7 +181,7 @@ drill: lab bin/s3/bin/weed ## Destroys such a cluster, and restores its nightly 
 bin/s3/bin/weed:
 	micromamba create -q -y -p '$(CURDIR)/bin/s3' -c conda-forge rclone seaweedfs
 
-# Example: PODS="-max-memory 1gb -limit 2560"
+# Example: PODS="-max-memory 1200mb -limit 2048"
 .PHONY: pods
 pods: lab ## Checks that full nodes stay within the memory limit of the Kubernetes manifest.
 	exec bin/lab pods $(PODS)

@@ -33,8 +33,8 @@ storage:
 resources:
   cpu: "1"
   memory: 1Gi
-# A size, at most two fifths of resources.memory. 0 means no limit: Kubernetes then kills a node that outgrows its own.
-maxMemory: 400mb
+# A size, at most three fifths of resources.memory. 0 means no limit: Kubernetes then kills a node that outgrows its own.
+maxMemory: 600mb
 
 # Further flags of "phonond server", such as --survival-goal=region.
 flags: []

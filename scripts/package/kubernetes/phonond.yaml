@@ -120,7 +120,7 @@ spec:
             - --resp-close-on-outage=true
             - --sentinel-listen=0.0.0.0:26379
             - --http-listen=0.0.0.0:8379
-            - --max-memory=400mb # at most two fifths of the container's memory limit
+            - --max-memory=600mb # at most three fifths of the container's memory limit
           ports:
             - {name: redis, containerPort: 6379}
             - {name: sentinel, containerPort: 26379}

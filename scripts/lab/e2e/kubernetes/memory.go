@@ -4,18 +4,14 @@
 // model of Kubernetes; it never contacts a real cluster. "make rollout" and "make image" run [Rollout].
 //
 // "make pods" runs [Run], which fills nodes up to the manifest's max_memory and makes one install a snapshot.
-// That is a node's peak, since it briefly holds both the old and the new state, and it must stay within the
-// container's memory limit.
+// It has no room for both the old and the new state, and must stay within the container's memory limit.
 package kubernetes
 
 import (
 	"context"
 	"flag"
 	"fmt"
-	"os"
 	"path/filepath"
-	"regexp"
-	"strconv"
 	"strings"
 	"sync/atomic"
 
@@ -228,24 +224,14 @@ func checkEmpty(c *proctest.Cluster) error {
 // empty is an upper bound on the memory of a node without keys, in bytes.
 const empty = 64 << 20
 
-var peakRSS = regexp.MustCompile(`VmHWM:\s+(\d+) kB`)
-
 // recordPeaks updates peaks with each node's peak resident memory, in MiB.
 func recordPeaks(peaks map[string]int, c *proctest.Cluster) error {
 	for _, n := range c.Nodes() {
-		status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", n.Pid()))
+		peak, err := n.PeakResident()
 		if err != nil {
 			return err
 		}
-		m := peakRSS.FindSubmatch(status)
-		if m == nil {
-			return fmt.Errorf("no VmHWM in /proc/PID/status of %s", n.ID)
-		}
-		kib, err := strconv.Atoi(string(m[1]))
-		if err != nil {
-			return err
-		}
-		peaks[n.ID] = max(peaks[n.ID], kib>>10)
+		peaks[n.ID] = max(peaks[n.ID], int(peak>>20))
 	}
 	return nil
 }

@@ -42,11 +42,11 @@
 {{- /* Why the container cannot hold maxMemory, or nothing if it can. */}}
 {{- define "phonond.memoryExcess" }}
 {{- with include "phonond.wantedMemory" . | fromJson }}
-{{- $most := div (mul .limitBytes 2) 5 }}
+{{- $most := div (mul .limitBytes 3) 5 }}
 {{- if and $most (gt (int64 .maxBytes) $most) -}}
-maxMemory {{ .max }} is more than two fifths of resources.memory {{ .limit }}, so a node that catches up from a snapshot
+maxMemory {{ .max }} is more than three fifths of resources.memory {{ .limit }}, so a full node
 {{- "" }} could be OOM-killed. Lower maxMemory to {{ div $most 1048576 }}mb, or raise resources.memory to
-{{- "" }} {{ divf (mul .maxBytes 5) 2 1048576 | ceil | int64 }}Mi.
+{{- "" }} {{ divf (mul .maxBytes 5) 3 1048576 | ceil | int64 }}Mi.
 {{- end }}
 {{- end }}
 {{- end }}

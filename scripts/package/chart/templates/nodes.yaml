@@ -129,7 +129,7 @@ spec:
             - --resp-close-on-outage=true
             - --sentinel-listen=0.0.0.0:26379
             - --http-listen=0.0.0.0:8379
-            - --max-memory={{ include "phonond.maxMemory" . }} # at most two fifths of the container's memory limit
+            - --max-memory={{ include "phonond.maxMemory" . }} # at most three fifths of the container's memory limit
             {{- range .Values.flags }}
             - {{ quote . }}
             {{- end }}

@@ -17,30 +17,30 @@ test_max_memory_has_the_spellings_of_the_server() {
 	grep -q -e '--max-memory=400000000 ' manifest.yaml || fail "a number does not reach the node as it is"
 }
 
-test_max_memory_is_at_most_two_fifths_of_the_limit() {
+test_max_memory_is_at_most_three_fifths_of_the_limit() {
 	local limit most more
 	while read -r limit most more; do
 		helm template "$chart" --set-string "resources.memory=$limit,maxMemory=$most" >/dev/null
-		refuses 'more than two fifths' template "$chart" --set-string "resources.memory=$limit,maxMemory=$more"
+		refuses 'more than three fifths' template "$chart" --set-string "resources.memory=$limit,maxMemory=$more"
 	done <<-END
-		1Gi 409mb 410mb
-		1000Mi 400mb 419430401
-		2.5Gi 1GiB 1.01gb
-		1G 400m 400mb
-		5e9 2g 2gi
-		1000000000 400000k 400001k
+		1Gi 614mb 615mb
+		1000Mi 600mb 629145601
+		2.5Gi 1.5GiB 1.51gb
+		1G 600m 600mb
+		5e9 3g 3gi
+		1000000000 600000k 600001k
 	END
-	refuses 'Lower maxMemory to 409mb, or raise resources.memory to 10240Mi' template "$chart" --set maxMemory=4gb
-	refuses 'more than two fifths' template "$chart" --set 'flags={--max-memory=4gb}'
+	refuses 'Lower maxMemory to 614mb, or raise resources.memory to 6827Mi' template "$chart" --set maxMemory=4gb
+	refuses 'more than three fifths' template "$chart" --set 'flags={--max-memory=4gb}'
 	refuses '"1gb" is not a quantity' template "$chart" --set resources.memory=1gb
 }
 
 test_a_release_with_too_little_memory_upgrades_unless_it_gets_worse() {
-	apply "$v050/chart" phonond --set maxMemory=512mb
-	apply "$chart" phonond --set maxMemory=512mb
-	grep -q 'Caution: maxMemory 512mb is more than two fifths' notes.txt || fail "the notes do not warn"
-	refuses 'more than two fifths' upgrade phonond "$chart" --set maxMemory=513mb
-	refuses 'more than two fifths' upgrade phonond "$chart" --set maxMemory=512mb,resources.memory=1000Mi
+	apply "$v050/chart" phonond --set maxMemory=768mb
+	apply "$chart" phonond --set maxMemory=768mb
+	grep -q 'Caution: maxMemory 768mb is more than three fifths' notes.txt || fail "the notes do not warn"
+	refuses 'more than three fifths' upgrade phonond "$chart" --set maxMemory=769mb
+	refuses 'more than three fifths' upgrade phonond "$chart" --set maxMemory=768mb,resources.memory=1000Mi
 }
 
 # The schema admits only --name=value, but Helm can be told to skip it.
@@ -48,9 +48,9 @@ test_max_memory_is_checked_in_every_form_of_its_flag() {
 	local flags
 	for flags in --max-memory,4gb -max-memory,4gb -max-memory=4gb --max-memory=1mb,--log-level,warn,--max-memory,4gb; do
 		refuses "does not match pattern '^--'" template "$chart" --set "flags={$flags}"
-		refuses 'maxMemory 4gb is more than two fifths' template "$chart" --set "flags={$flags}" --skip-schema-validation
+		refuses 'maxMemory 4gb is more than three fifths' template "$chart" --set "flags={$flags}" --skip-schema-validation
 	done
 
-	apply "$v050/chart" phonond --set 'flags={--max-memory,512mb}' --skip-schema-validation
-	apply "$chart" phonond --set maxMemory=512mb
+	apply "$v050/chart" phonond --set 'flags={--max-memory,768mb}' --skip-schema-validation
+	apply "$chart" phonond --set maxMemory=768mb
 }

@@ -106,12 +106,12 @@ test_wrong_storage_can_be_corrected() {
 }
 
 test_the_checks_hold_while_the_pods_have_no_statefulset() {
-	apply "$v050/chart" phonond --set maxMemory=512mb
+	apply "$v050/chart" phonond --set maxMemory=768mb
 	serve 3
 	kubectl delete statefulset phonond --cascade=orphan >/dev/null
 	refuses "the cluster's name cannot change" upgrade phonond "$chart" --set cluster=other
 	refuses 'would rename the StatefulSet phonond to other' upgrade phonond "$chart" --set name=other
 	refuses 'cannot shrink from 10Gi to 1Gi' upgrade phonond "$chart" --set storage.size=1Gi
 	refuses 'would delete 2 of 3 pods' upgrade phonond "$chart" "$(sized 1)"
-	apply "$chart" phonond --set maxMemory=512mb,storage.size=20Gi
+	apply "$chart" phonond --set maxMemory=768mb,storage.size=20Gi
 }
