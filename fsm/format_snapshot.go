@@ -417,7 +417,7 @@ func decodeProposers(d *codec.Decoder, m *machine) {
 				}
 				replies = append(replies, v)
 			}
-			o.done.Set(seq, slices.Clip(replies))
+			o.cache(seq, slices.Clip(replies))
 		}
 		if d.Err != nil {
 			return

@@ -23,11 +23,12 @@ const (
 
 // harness applies commands to a machine as a leader would, one command per entry.
 type harness struct {
-	t       testing.TB
-	m       *machine
-	seq     uint64
-	clock   int64
-	checked bool // also run reads through the log, and compare the replies
+	t         testing.TB
+	m         *machine
+	seq       uint64
+	clock     int64
+	allowance oplog.Allowance
+	checked   bool // also run reads through the log, and compare the replies
 }
 
 func newHarness(t testing.TB) *harness {
@@ -37,7 +38,7 @@ func newHarness(t testing.TB) *harness {
 }
 
 func (r *harness) entry(reqs ...oplog.Request) *oplog.Entry {
-	return &oplog.Entry{Epoch: r.m.Epoch(), Term: 1, Stamp: r.clock, Wall: testWall + r.clock, Requests: reqs}
+	return &oplog.Entry{Epoch: r.m.Epoch(), Term: 1, Stamp: r.clock, Wall: testWall + r.clock, Allowance: r.allowance, Requests: reqs}
 }
 
 func (r *harness) apply(reqs ...oplog.Request) []Outcome {

@@ -118,6 +118,9 @@ type machine struct {
 	intents       Buckets // buckets of read-everywhere keys that the current entry may write
 	undeclared    Buckets // if not nil, the last call was rolled back for lack of these intents: see [machine.run]
 	atomic        bool    // a transaction or the effects of a script are being applied: see [machine.run]
+	limits        limits  // of the current call
+	meter         meter   // of the current call
+	refused       Refusal // why the last call was rolled back for its memory: see [machine.run]
 
 	speculative   bool         // this is a clone, whose writes are not part of the log
 	loggedVersion uint64       // on a fork: the last version that a log entry has assigned
@@ -191,7 +194,7 @@ func (m *machine) Apply(index, term uint64, e *oplog.Entry) ([]Outcome, error) {
 	m.released = 0
 	m.intents = nil
 
-	a := applying{machine: m, outcomes: make([]Outcome, len(e.Requests))}
+	a := applying{machine: m, allowance: e.Allowance, outcomes: make([]Outcome, len(e.Requests))}
 	if e.Term != term || e.Epoch != m.epoch {
 		// The term or epoch changed between proposal and commit, so the entry's timestamp and key versions are
 		// meaningless.

@@ -34,8 +34,10 @@ const (
 // applying is the machine plus the temporary state of the entry being applied.
 type applying struct {
 	*machine
-	outcomes []Outcome
-	waiters  []waiter // blocked calls of this entry, in serving order
+	allowance oplog.Allowance
+	worked    int64 // what the entry's calls have charged so far
+	outcomes  []Outcome
+	waiters   []waiter // blocked calls of this entry, in serving order
 	// triedAtVersion is the state version at which all waiters were last tried. They are tried again once it is stale.
 	triedAtVersion uint64
 }
@@ -76,7 +78,7 @@ func (a *applying) request(i int, r *oplog.Request) (err error) {
 		if err := a.checkCommands(r.Calls); err != nil {
 			return err
 		}
-		*out = a.execute(r)
+		*out = a.execute(r, limits{})
 		return nil
 	}
 	return a.executeOnce(i, r)
@@ -128,8 +130,12 @@ func (a *applying) executeOnce(i int, r *oplog.Request) error {
 	case r.Kind == oplog.Wait:
 		a.wait(i, o, r)
 		return nil
+	case r.Kind == oplog.Exec:
+		*out = a.executeTransaction(r, a.limitsFor(o, len(r.Calls)))
+	case r.Kind == oplog.Effects: // the leader has checked the scripts' memory
+		*out = a.execute(r, limits{})
 	default:
-		*out = a.execute(r)
+		*out = a.execute(r, a.limitsFor(o, len(r.Calls)))
 	}
 	if out.Status != Applied {
 		return nil
@@ -158,13 +164,25 @@ func (m *machine) checkCommands(calls []command.Call) error {
 	return nil
 }
 
+// executeTransaction executes a transaction if it fits as a whole.
+func (a *applying) executeTransaction(r *oplog.Request, l limits) Outcome {
+	switch a.checkTransaction(r.Calls, l) {
+	case Postponed:
+		return failAll(r, resp.Value{})
+	case NoMemory:
+		return failAll(r, errtext.TransactionNoMemory)
+	}
+	return a.execute(r, limits{work: WorkLimit(a.allowance), onlyReads: true})
+}
+
 // execute executes the calls of a request. Blocked calls are retried after each call if the request's kind is
 // Run, and otherwise once at the end.
 //
 // A Run request is a pipeline, so it may stop between two calls: the remaining replies stay zero, and the proposer
-// resends those calls. That happens if the replies grow too large, or if a call writes a read-everywhere key that the
-// entry has not declared with a write intent. Transactions and the effects of scripts cannot be split in this way.
-func (a *applying) execute(r *oplog.Request) Outcome {
+// resends those calls. That happens if the replies grow too large, if a call is postponed, or if it writes a
+// read-everywhere key that the entry has not declared with a write intent. Transactions and the effects of scripts
+// cannot be split in this way.
+func (a *applying) execute(r *oplog.Request, l limits) Outcome {
 	if missing := a.missingForRequest(r.Calls); len(missing) > 0 {
 		return Outcome{Status: NoIntent, Missing: missing}
 	}
@@ -185,8 +203,13 @@ func (a *applying) execute(r *oplog.Request) Outcome {
 			a.cfg.Executing(r, i, a.machine)
 		}
 		a.atomic = r.Kind == oplog.Exec || r.Kind == oplog.Effects
-		reply, writes := a.call(&r.Calls[i])
+		cmd := a.table.lookup(r.Calls[i].Args)
+		writes := cmd.Write != nil
+		reply := a.call(cmd, &r.Calls[i], a.callLimits(l, cmd, r.Kind, readBudget))
 		a.atomic = false
+		if a.refused != NotRefused && r.Kind == oplog.Run && (a.refused == Postponed || !writes) {
+			break // a read that is sent again needs no entry
+		}
 		// A call that lacked a write intent was rolled back. If no earlier call has written, the request has had no
 		// effect, and can be retried as a whole.
 		if a.undeclared != nil && !wrote {
@@ -199,6 +222,9 @@ func (a *applying) execute(r *oplog.Request) Outcome {
 
 		if !writes {
 			readBudget -= a.canonical(reply).Size()
+			if a.refused != NotRefused {
+				readBudget = -1
+			}
 			if readBudget < 0 {
 				if r.Kind == oplog.Run {
 					break
@@ -212,7 +238,14 @@ func (a *applying) execute(r *oplog.Request) Outcome {
 				reply = errtext.ReplyDropped
 			}
 		}
-		replies[i] = reply
+		if r.Kind != oplog.Effects { // a script has used these replies already, and all together may be huge
+			replies[i] = reply
+		}
+		if l.contended {
+			l.spend(ReplyMemory(reply))
+		} else if r.Kind == oplog.Run && a.entrySpent() {
+			l.work, l.contended = a.smallRequest(len(r.Calls)-i), true
+		}
 
 		if r.Kind == oplog.Run {
 			a.serve()
@@ -230,15 +263,17 @@ func (a *applying) execute(r *oplog.Request) Outcome {
 
 func (m *machine) writes(c command.Call) bool { return m.table.lookup(c.Args).Write != nil }
 
-// call executes a call and adds it to the digest.
-func (m *machine) call(c *command.Call) (reply resp.Value, writes bool) {
-	cmd := m.table.lookup(c.Args)
-	m.sum.call(c)
-	reply = m.run(cmd, c)
+// call executes a call within limits, and adds it to the digest.
+func (a *applying) call(cmd *commandDef, c *command.Call, l limits) resp.Value {
+	a.sum.call(c)
+	a.limits = l
+	reply := a.run(cmd, c)
+	a.limits = limits{}
+	a.worked += a.meter.used
 	if cmd.Write != nil {
-		m.sum.reply(m.canonical(reply))
+		a.sum.reply(a.canonical(reply))
 	}
-	return reply, cmd.Write != nil
+	return reply
 }
 
 func (m *machine) HasProposer(proposer uint64) bool { return m.proposers[proposer] != nil }

@@ -10,10 +10,13 @@ import (
 // run executes a command. A panic drops the command's changes and yields an error reply on every replica;
 // otherwise all replicas would crash on this entry, again after every restart.
 //
-// run has a second result, m.undeclared, which is valid until the next call. If it is not nil, the command wrote
-// read-everywhere keys in those buckets without a write intent, and its changes were dropped.
+// run has two more results, which are valid until the next call. If either is set, the command's changes were dropped.
+// m.undeclared holds the buckets of read-everywhere keys that it wrote without a write intent, and m.refused says that it
+// exceeded m.limits.
 func (m *machine) run(cmd *commandDef, c *command.Call) (reply resp.Value) {
 	m.undeclared = nil
+	m.refused = NotRefused
+	m.meter = meter{limit: m.limits.workFor(cmd)}
 	if !cmd.ArityOK(len(c.Args)) {
 		return resp.ErrArity(cmd.Name)
 	}
@@ -25,8 +28,13 @@ func (m *machine) run(cmd *commandDef, c *command.Call) (reply resp.Value) {
 	t.reset(m, c.DB)
 	t.client = c.Sender()
 	t.trackingID = c.TrackingID()
+	t.meter = &m.meter
 	defer func() {
-		if p := recover(); p != nil {
+		switch p := recover(); p.(type) {
+		case nil:
+		case overLimit:
+			reply = t.refuse(m.limits.overworked())
+		default:
 			t.finishEdit(false)
 			m.onPanic(cmd.Name, p)
 			reply = resp.ErrInternal
@@ -34,7 +42,11 @@ func (m *machine) run(cmd *commandDef, c *command.Call) (reply resp.Value) {
 	}()
 
 	if cmd.Write == nil {
-		return cmd.Read(&t.view, c.Args)
+		reply = cmd.Read(&t.view, c.Args)
+		if why := t.checkLimits(cmd, reply); why != NotRefused {
+			return t.refuse(why)
+		}
+		return reply
 	}
 	if cmd.Has(command.SessionAware) && t.inForeignSession(c) {
 		return errtext.ForeignSession
@@ -43,6 +55,9 @@ func (m *machine) run(cmd *commandDef, c *command.Call) (reply resp.Value) {
 	// A failed command is committed too, but with nothing left of its changes except the scripts that it has cached.
 	if reply.IsError() && !t.commitsOnError {
 		t.keepScripts()
+	}
+	if why := t.checkLimits(cmd, reply); why != NotRefused {
+		return t.refuse(why)
 	}
 	if m.checksIntents() {
 		m.undeclared = t.missingIntents()
@@ -53,6 +68,13 @@ func (m *machine) run(cmd *commandDef, c *command.Call) (reply resp.Value) {
 	}
 	t.commit()
 	return reply
+}
+
+// refuse drops the changes of a command that has exceeded its limits, and returns its reply.
+func (t *txn) refuse(why Refusal) resp.Value {
+	t.finishEdit(false)
+	t.untracked.refused = why
+	return resp.ErrNoMemory
 }
 
 // commit applies the staged changes to the state and adds them to the digest.

@@ -26,6 +26,8 @@ type proposer struct {
 	acked  uint64 // the proposer has received the replies to all requests with a lower Seq
 	// done caches the replies of executed requests, by Seq.
 	done btree.Map[uint64, []resp.Value]
+	// bytes is the [ReplyMemory] of done.
+	bytes int64
 }
 
 // clone returns a copy in O(1). The copy can be read while o is changed.
@@ -67,18 +69,20 @@ func (o *proposer) ack(seq uint64) {
 	}
 	o.acked = seq
 	for {
-		first, _, ok := o.done.Min()
+		first, replies, ok := o.done.Min()
 		if !ok || first >= seq {
 			return
 		}
 		o.done.PopMin()
+		o.bytes -= ReplyMemory(replies...)
 	}
 }
 
 // forget drops the cached replies of individually acknowledged requests.
 func (o *proposer) forget(seqs []uint64) {
 	for _, seq := range seqs {
-		o.done.Delete(seq)
+		replies, _ := o.done.Delete(seq)
+		o.bytes -= ReplyMemory(replies...)
 	}
 }
 
@@ -92,7 +96,12 @@ func (o *proposer) replies(seq uint64) ([]resp.Value, bool) {
 
 func (o *proposer) finish(seq uint64, replies []resp.Value) {
 	o.maxSeq = max(o.maxSeq, seq)
-	o.done.Set(seq, replies)
+	o.cache(seq, replies)
+}
+
+func (o *proposer) cache(seq uint64, replies []resp.Value) {
+	replaced, _ := o.done.Set(seq, replies)
+	o.bytes += ReplyMemory(replies...) - ReplyMemory(replaced...)
 }
 
 // registerProposer registers a proposer. It is idempotent.

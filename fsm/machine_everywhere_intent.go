@@ -85,13 +85,7 @@ func (m *machine) missingForRequest(calls []command.Call) (missing Buckets) {
 
 // dryRun executes the writes among calls on a copy of the state, and returns the intents that they lack.
 func (m *machine) dryRun(calls []command.Call) (missing Buckets) {
-	c := m.clone()
-	c.detach()
-	c.cfg.OnPanic, c.speculative = nil, false // unlike a fork, the copy must check write intents as the real entry would
-	c.intents = m.intents
-	c.applyingIndex = m.applyingIndex
-	c.entryWall = m.entryWall
-	c.released = m.released
+	c := m.dryCopy()
 	for i := range calls {
 		if cmd := m.table.lookup(calls[i].Args); cmd.Write != nil {
 			c.run(cmd, &calls[i])

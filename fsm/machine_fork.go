@@ -33,6 +33,19 @@ func (m *machine) Preview() Machine {
 	return p
 }
 
+// dryCopy returns a copy on which calls of the current entry run as they would on m, without any outside effect. Unlike
+// a fork, it checks write intents, and makes the same random choices on all replicas.
+func (m *machine) dryCopy() *machine {
+	c := m.clone()
+	c.detach()
+	c.cfg.OnPanic, c.speculative = nil, false
+	c.intents = m.intents
+	c.applyingIndex = m.applyingIndex
+	c.entryWall = m.entryWall
+	c.released = m.released
+	return c
+}
+
 // detach removes a clone's change hooks and gives it its own digest, so that its writes have no outside effect.
 func (m *machine) detach() {
 	m.sum = newDigest()
@@ -65,6 +78,12 @@ func (m *machine) try(c command.Call, scripted bool) resp.Value {
 	m.tx.reset(m, c.DB) // run may return before it does so, and Wrote must not see the previous call
 	return m.run(cmd, &c)
 }
+
+func (m *machine) Limit(a oplog.Allowance, startBytes int64) {
+	m.limits = limits{allowance: a, work: WorkLimit(a), startBytes: max(startBytes, 1)}
+}
+
+func (m *machine) Refused() Refusal { return m.refused }
 
 func (m *machine) Wrote(stateVersion uint64) bool {
 	// A write to a key raises the version. Other changes, such as to a session, show only in the call's transaction.

@@ -110,6 +110,8 @@ type Keys interface {
 	Bytes() int64
 	// WatchBytes returns the part of Bytes that the registrations of watched keys take.
 	WatchBytes() int64
+	// DataBytes returns the rest of Bytes, which an [oplog.Allowance] bounds.
+	DataBytes() int64
 	// WatchesExceed reports whether [TrimWatches] would have an effect with the given budget at the given cluster
 	// clock.
 	WatchesExceed(budget, clock int64) bool
@@ -175,6 +177,8 @@ type Admission interface {
 	HasProposer(proposer uint64) bool
 	// CachedOutcome returns the outcome of an executed request, if its replies are still cached.
 	CachedOutcome(proposer, seq uint64) (out Outcome, ok bool)
+	// ReplyLimit returns the [ReplyMemory] above which a proposer's next request must be postponed, or 0 for none.
+	ReplyLimit(proposer uint64, calls int) int64
 	// EverywhereKeys returns the keys under a read-everywhere prefix.
 	EverywhereKeys() EverywhereKeys
 	// SessionBuckets returns the buckets of the read-everywhere keys that the next log entry would write by
@@ -251,6 +255,11 @@ type Fork interface {
 	Try(c command.Call) resp.Value
 	// TryInScript is like Try for a call made by a script. As in Redis, some replies are then sorted.
 	TryInScript(c command.Call) resp.Value
+	// Limit bounds the memory of the following calls, as an entry with the allowance would. They count as one
+	// transaction, before which [Keys.DataBytes] was startBytes. Copies do not inherit the bound.
+	Limit(a oplog.Allowance, startBytes int64)
+	// Refused reports whether the last call has exceeded that bound, and so changed nothing.
+	Refused() Refusal
 	// Wrote reports whether the last call changed anything. stateVersion is [Position.StateVersion] before it.
 	Wrote(stateVersion uint64) bool
 	// Track records the reads of the following calls in r, which must be empty.

@@ -71,6 +71,7 @@ func TestOnlyReviewedFilesBypassTheReadSet(t *testing.T) {
 		"machine_store_edit.go", "machine_notify.go", "machine_everywhere_intent.go", // affect no reply on a fork
 		"machine_random.go", "redis_object.go", // a fork has its own seed and encoding limits
 		"machine_store_rankings_letters.go", // reads an index of a key that is recorded
+		"machine_allowance.go",              // only rolls a call back
 		"machine_readset_compat.go",         // reads the feature level
 	}
 	files, _ := filepath.Glob("*.go")

@@ -20,9 +20,11 @@ func fitsInPack(length, content int64) bool {
 
 // The weight functions estimate the memory of one item of a dict.
 
-func keyWeight(n *dict.Item[record]) int64 { return n.Val.footprint(n.Key) }
-func scriptWeight(n *dict.Item[savedScript]) int64 {
-	return heapsize.Script + heapsize.Text(n.Key) + heapsize.Text(n.Val.text)
+func keyWeight(n *dict.Item[record]) int64         { return n.Val.footprint(n.Key) }
+func scriptWeight(n *dict.Item[savedScript]) int64 { return scriptBytes(n.Key, n.Val.text) }
+
+func scriptBytes(sha, text string) int64 {
+	return heapsize.Script + heapsize.Text(sha) + heapsize.Text(text)
 }
 
 // bytes estimates the memory of the record, with its key, as MEMORY USAGE replies. It charges every collection as a
@@ -108,8 +110,10 @@ func EstimateMemory(key, kind string, length, content int64, expires bool) int64
 	return n + padding
 }
 
-func (m *machine) Bytes() int64 {
-	n := m.scripts.bySHA.Bytes() + m.sessions.Bytes() + m.draining.Bytes() + m.restoring.bytes() + m.watches.bytes()
+func (m *machine) Bytes() int64 { return m.DataBytes() + m.watches.bytes() }
+
+func (m *machine) DataBytes() int64 {
+	n := m.scripts.bySHA.Bytes() + m.sessions.Bytes() + m.draining.Bytes() + m.restoring.bytes()
 	for i := range m.ks {
 		n += m.ks[i].keys.Bytes()
 	}

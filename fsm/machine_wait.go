@@ -68,7 +68,15 @@ func (a *applying) tryServe(w *waiter) bool {
 	if redirect := a.Misrouted([]command.Call{w.call.Call}); redirect != nil {
 		reply = redirect.Reply()
 	} else {
-		reply, _ = a.call(&c)
+		// Other blocking calls take what exists, or add as much as their arguments. They must keep their order.
+		var l limits
+		if w.call.Grouped {
+			l = a.limitsFor(w.proposer, 1)
+		}
+		reply = a.call(a.table.lookup(c.Args), &c, l)
+		if a.refused == Postponed {
+			reply = resp.Value{}
+		}
 		// The call was rolled back if it wrote a read-everywhere key that the entry has not declared. The outcome tells
 		// the leader which declarations the call needs.
 		if a.undeclared != nil {

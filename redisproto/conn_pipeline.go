@@ -3,8 +3,6 @@ package redisproto
 import (
 	"bytes"
 	"context"
-	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -77,7 +75,7 @@ func (c *Client) dispatch(args [][]byte) {
 		c.reject(e.spec, resp.Err("ERR Replica can't interact with the keyspace"))
 	case longKey(e.spec, args, c.srv.cfg.MaxKey):
 		c.srv.stats.KeyLimit.Add(1)
-		c.reject(e.spec, resp.Err(fmt.Sprintf("ERR key is too long, the limit is %d bytes", c.srv.cfg.MaxKey)))
+		c.reject(e.spec, errLongKey(c.srv.cfg.MaxKey))
 	case c.rejectIfDenied(e, args):
 	case e.spec.TooLong != nil && c.rejectIfTooLong(e, args):
 	case c.legacyReject(e, args):
@@ -189,16 +187,6 @@ func (c *Client) submit(e *entry, args [][]byte) (batched bool) {
 		c.executePending()
 	}
 	return true
-}
-
-// longKey reports whether one of the command's keys is longer than limit.
-func longKey(spec *command.Spec, args [][]byte, limit int) bool {
-	long := func(arg []byte) bool { return len(arg) > limit }
-	if !spec.HasKeys() || !slices.ContainsFunc(args, long) {
-		return false
-	}
-	keys, _ := spec.Keys(nil, args)
-	return slices.ContainsFunc(keys, long)
 }
 
 // reply writes v, or holds it until the pending calls before it have been answered.

@@ -10,6 +10,9 @@ var ReplyDropped = reply("ERR the transaction ran, but this read's reply was dro
 // RepliesTooLong is the reply to each command of a transaction whose replies are too long before its first write.
 var RepliesTooLong = reply("ERR the transaction was not applied: the replies to its reads exceed 16 MiB", "ERR")
 
+// TransactionNoMemory is the reply to each command of a transaction that does not fit in memory.
+var TransactionNoMemory = reply("OOM the transaction was not applied: it needs more memory than is free below 'maxmemory'", "OOM")
+
 // IdleTime is the reply to OBJECT IDLETIME.
 var IdleTime = reply("ERR idle time not tracked: phonond does not record when a key is read", "ERR")
 

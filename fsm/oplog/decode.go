@@ -13,8 +13,9 @@ import (
 func DecodeEntry(b []byte) (*Entry, error) { return (&decoder{b: b}).entry() }
 
 func (d *decoder) entry() (*Entry, error) {
-	if v := d.byte(); d.err == nil && v != EntryVersion {
-		return nil, fmt.Errorf("%w: unsupported format version %d, want %d", ErrEntry, v, EntryVersion)
+	version := d.byte()
+	if d.err == nil && (version < plainVersion || version > EntryVersion) {
+		return nil, fmt.Errorf("%w: unsupported format version %d, want at most %d", ErrEntry, version, EntryVersion)
 	}
 	e := &Entry{
 		Epoch:       d.uvarint(),
@@ -23,6 +24,12 @@ func (d *decoder) entry() (*Entry, error) {
 		Wall:        d.varint(),
 		CheckIndex:  d.uvarint(),
 		CheckDigest: d.uint64(),
+	}
+	if version == EntryVersion {
+		e.Allowance = Allowance{Limit: d.varint(), Room: d.varint(), Reserve: d.varint()}
+		if e.Allowance.Reserve <= 0 {
+			d.fail("an allowance without a reserve")
+		}
 	}
 	e.Requests = decodeSlice(d, minRequest, (*decoder).request)
 	if d.err == nil && len(d.b) > 0 {

@@ -5,11 +5,12 @@
 //
 // The layouts use the notation of docs/develop/formats.md. The golden files in testdata pin them.
 //
-//	version       u8   1
+//	version       u8   1, or from level 10 also 2
 //	epoch, term   uv   the entry is void in any other epoch or Raft term
 //	clock, wall   v    the leader's readings
 //	check index   uv   an earlier entry, or 0
 //	check digest  u64  the leader's digest after that entry
+//	allowance     3 v  only in version 2: limit, room and reserve; see [Allowance]
 //	requests      [request]
 //
 // No bytes may follow the requests. Raft stores the entry followed by its CRC-32C (u32); a mismatch stops the replica.

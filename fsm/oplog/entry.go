@@ -8,8 +8,12 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// EntryVersion is the format version that [Entry.Append] writes: see the package comment.
-const EntryVersion = 1
+// The format versions of entries: see the package comment. [Entry.Append] writes the lowest that fits.
+const (
+	plainVersion = 1
+	// EntryVersion is the highest version. It adds the allowance.
+	EntryVersion = 2
+)
 
 // ErrEntry is returned when a log entry is corrupt or was written by a newer release. The replica must stop:
 // skipping the entry would make its state diverge.
@@ -25,6 +29,7 @@ type Entry struct {
 	// with a different digest has diverged. CheckIndex 0 skips the check.
 	CheckIndex  uint64
 	CheckDigest uint64
+	Allowance   Allowance
 	Requests    []Request
 }
 
@@ -96,13 +101,22 @@ func (e *Entry) AppendEncoded(b []byte, requests ...[]byte) []byte {
 }
 
 func (e *Entry) appendHeader(b []byte, requests int) []byte {
-	b = append(b, EntryVersion)
+	version := byte(plainVersion)
+	if e.Allowance.Limited() {
+		version = EntryVersion
+	}
+	b = append(b, version)
 	b = binary.AppendUvarint(b, e.Epoch)
 	b = binary.AppendUvarint(b, e.Term)
 	b = binary.AppendVarint(b, e.Stamp)
 	b = binary.AppendVarint(b, e.Wall)
 	b = binary.AppendUvarint(b, e.CheckIndex)
 	b = binary.BigEndian.AppendUint64(b, e.CheckDigest)
+	if version == EntryVersion {
+		b = binary.AppendVarint(b, e.Allowance.Limit)
+		b = binary.AppendVarint(b, e.Allowance.Room)
+		b = binary.AppendVarint(b, e.Allowance.Reserve)
+	}
 	return binary.AppendUvarint(b, uint64(requests))
 }
 

@@ -76,8 +76,15 @@ func chunkEntry() *Entry {
 	return e
 }
 
+// limitedEntry returns an entry with the allowance of a node that is above its limit.
+func limitedEntry() *Entry {
+	e := sampleEntry()
+	e.Allowance = Allowance{Limit: 300 << 20, Room: -5000, Reserve: 4 << 20}
+	return e
+}
+
 func TestEntryEncodingRoundTrip(t *testing.T) {
-	for _, want := range []*Entry{sampleEntry(), laterEntry(), chunkEntry()} {
+	for _, want := range []*Entry{sampleEntry(), laterEntry(), chunkEntry(), limitedEntry()} {
 		b := want.Append([]byte("before"))
 		got, err := DecodeEntry(b[len("before"):])
 		if err != nil {
@@ -124,7 +131,7 @@ func TestCorruptEntryIsRejected(t *testing.T) {
 			t.Errorf("%s: error %v, want %v", what, err, ErrEntry)
 		}
 	}
-	for _, e := range []*Entry{sampleEntry(), laterEntry(), chunkEntry()} {
+	for _, e := range []*Entry{sampleEntry(), laterEntry(), chunkEntry(), limitedEntry()} {
 		good := e.Append(nil)
 		for n := range good {
 			if _, err := DecodeEntry(good[:n]); !errors.Is(err, ErrEntry) {
@@ -173,6 +180,7 @@ func TestOversizedCountDoesNotCauseLargeAllocation(t *testing.T) {
 func TestEntriesMatchGoldenFiles(t *testing.T) {
 	for name, e := range map[string]*Entry{
 		"entry-v1.hex": sampleEntry(), "entry-later.hex": laterEntry(), "entry-piece.hex": chunkEntry(),
+		"entry-v2.hex": limitedEntry(),
 	} {
 		want, err := os.ReadFile(filepath.Join("testdata", name))
 		if got := hex.Dump(e.Append(nil)); err != nil || got != string(want) {

@@ -38,6 +38,8 @@
 //   - Level 9, for aggregators: AGG.DEFER; the refused guard and the last deferral in the head, and the latter in the
 //     reply of AGG.GET; the page of AGG.PEEK
 //   - Level 9, for Pub/Sub: "message.put"; broadcasts with positions
+//   - Level 10: log entry 2, with an allowance; large calls are postponed while their proposer has many unacknowledged
+//     replies, or their entry has allocated much
 package feature
 
 // The levels. Their numbers are stored in logs, snapshots and backups.
@@ -51,6 +53,8 @@ const (
 	Attempts = 7 // named attempts, which make a migration safe beside a recovery; aggregators
 	Owners   = 8 // sessions that record their user, and whose commands name their incarnation
 	Trusted  = 9 // the built-in user of the trusted port
+
+	Allowances = 10 // entries that bound the memory of their requests
 
 	// Highest is the highest level that this release supports. It counts the constants above.
 	Highest = iota

@@ -70,6 +70,9 @@ type Config struct {
 	// that may grow the state with [groupapi.ErrNoMemory]. It is called before every request and must be fast. If it is
 	// nil, memory is unlimited.
 	MemoryFull func() bool
+	// Capacity returns this node's memory for the group's data, from which a leader computes the allowances of its
+	// entries. It is called for every request and must be fast. If it is nil, memory is unlimited.
+	Capacity func() groupapi.Capacity
 	// WatchBudget returns the bytes that a generation of watched keys may take while this replica leads: see
 	// [fsm.TrimWatches]. It is called for every entry and must be fast. If it is nil, the budget is [fsm.MaxWatchBytes].
 	WatchBudget func() int64
@@ -91,6 +94,7 @@ func (c Config) withDefaults() Config {
 	c.Limits = c.Limits.withDefaults()
 
 	setDefault(&c.MemoryFull, false)
+	setDefault(&c.Capacity, groupapi.Capacity{})
 	setDefault(&c.WatchBudget, fsm.MaxWatchBytes)
 	setDefault(&c.SpareBytes, math.MaxInt64)
 	setDefault(&c.Space, storage.UnlimitedSpace())

@@ -37,8 +37,10 @@ type Group struct {
 
 	budget    *admission.Budget
 	admission *admission.Controller
-	queue     *proposer.Queue
-	proposer  *proposer.Proposer
+	// reportsWanted makes [Group.poll] ask the other replicas before they are due.
+	reportsWanted chan struct{}
+	queue         *proposer.Queue
+	proposer      *proposer.Proposer
 
 	local      *localReader
 	reader     *reads.Reader

@@ -9,12 +9,13 @@ import (
 	"phonond/cluster/internal/group/groupapi"
 	"phonond/cluster/internal/placement"
 	"phonond/cluster/status"
+	"phonond/redisproto/feature"
 )
 
-// pollInterval is how often the leader asks the voters for their free space.
+// pollInterval is how often the leader asks the other replicas for their free disk space and memory.
 const pollInterval = time.Second
 
-// poll sends heartbeats to the voters while this replica is the leader, to learn their free space and round-trip
+// poll sends heartbeats to the replicas while this replica is the leader, to learn their free space and round-trip
 // times, and trims the watched keys. On every replica, it also samples the end of the log, and preallocates the vote
 // file while there is space, so that the node can still vote on a full disk.
 func (g *Group) poll() {
@@ -24,14 +25,15 @@ func (g *Group) poll() {
 	for {
 		select {
 		case <-t.C:
+		case <-g.reportsWanted:
+			g.pollReplicas()
+			continue
 		case <-g.tasks.Ctx.Done():
 			return
 		}
 
 		g.logEnds.note(g.raft.LastIndex())
-		if g.IsLeader() && g.cfg.Peers != nil {
-			g.pollVoters()
-		}
+		g.pollReplicas()
 		g.admission.Update()
 		g.proposer.TrimWatches()
 
@@ -45,20 +47,28 @@ func (g *Group) poll() {
 	}
 }
 
-// pollVoters sends each other voter a heartbeat, without waiting for the responses.
-func (g *Group) pollVoters() {
-	voters := g.raft.OtherVoters()
-	for _, node := range voters {
-		asked := time.Now()
-		g.cfg.Peers.Heartbeat(node, false, func(p groupapi.HeartbeatResponse, err error) {
+// pollReplicas sends each other replica a heartbeat if this one leads, without waiting for the responses.
+func (g *Group) pollReplicas() {
+	if !g.IsLeader() || g.cfg.Peers == nil {
+		return
+	}
+	for _, s := range g.raft.Servers() {
+		name, asked := string(s.ID), time.Now()
+		if name == g.cfg.Replica {
+			continue
+		}
+		g.cfg.Peers.Heartbeat(name, false, func(p groupapi.HeartbeatResponse, err error) {
 			if err == nil {
-				g.queue.NoteRoundTrip(node, time.Since(asked))
-				g.admission.NoteSpace(node, p.Space)
+				g.queue.NoteRoundTrip(name, time.Since(asked))
+				g.admission.NoteHeartbeat(name, p)
 			}
 		})
 	}
-	g.queue.SizeChunks(voters)
+	g.queue.SizeChunks(g.raft.OtherVoters())
 }
+
+// DataBytes returns the estimated memory of the replica's data. It takes no lock.
+func (g *Group) DataBytes() int64 { return g.state.DataBytes() }
 
 // Heartbeat handles a heartbeat from the leader. If lease is true, the response includes a lease grant if
 // possible.
@@ -72,6 +82,9 @@ func (g *Group) Heartbeat(lease bool) groupapi.HeartbeatResponse {
 	clock := g.state.Clock()
 	p.Clock = clock.Estimate
 	p.Index = clock.Applied
+	if g.cfg.Features.Level() >= feature.Allowances { // the leader may not understand it otherwise
+		p.Capacity = g.cfg.Capacity()
+	}
 	return p
 }
 

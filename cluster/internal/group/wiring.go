@@ -45,16 +45,19 @@ func (g *Group) wireLog() {
 	})
 
 	wakeProposer := make(chan struct{}, 1)
+	g.reportsWanted = make(chan struct{}, 1)
 	g.budget = &admission.Budget{Limit: cfg.Limits.QueueBytes}
 	g.admission = admission.NewController(admission.Config{
-		Replica:      cfg.Replica,
-		State:        &g.state,
-		Lead:         g.lead,
-		Log:          g.log,
-		Raft:         g.raft,
-		Space:        cfg.Space,
-		MemoryFull:   cfg.MemoryFull,
-		LevelChanged: wakeProposer, // keys may have expired while the disks were full
+		Replica:       cfg.Replica,
+		State:         &g.state,
+		Lead:          g.lead,
+		Log:           g.log,
+		Raft:          g.raft,
+		Space:         cfg.Space,
+		MemoryFull:    cfg.MemoryFull,
+		Capacity:      cfg.Capacity,
+		ReportsWanted: g.reportsWanted,
+		LevelChanged:  wakeProposer, // keys may have expired while the disks were full
 	})
 	g.queue = proposer.NewQueue(proposer.QueueConfig{
 		State:         &g.state,

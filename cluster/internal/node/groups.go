@@ -17,6 +17,7 @@ import (
 	"phonond/cluster/internal/control/migration"
 	"phonond/cluster/internal/control/rebalance"
 	"phonond/cluster/internal/group"
+	"phonond/cluster/internal/group/groupapi"
 	"phonond/cluster/internal/group/scripts"
 	"phonond/cluster/internal/group/storage"
 	"phonond/cluster/internal/late"
@@ -39,6 +40,7 @@ type groupOpener struct {
 	table     *atomic.Pointer[route.Table]
 	server    *late.Value[*redisproto.Server]
 	peers     *rpc.Peers
+	groups    *localReplicas
 	disk      *storage.SpaceMonitor
 	memory    *health.Memory
 	clock     *clocksync.Monitor
@@ -60,6 +62,7 @@ func (n *Node) newGroupOpener() *groupOpener {
 		table:     &n.table,
 		server:    &n.late.server,
 		peers:     n.peers,
+		groups:    n.groups,
 		disk:      n.dir.disk,
 		memory:    n.memory,
 		clock:     n.controllers.clock,
@@ -86,6 +89,7 @@ func (o *groupOpener) OpenGroup(conf *group.Config, g *membership.Genesis) (*gro
 		conf.SpareBytes = o.spareBytes
 	}
 	if conf.Name != placement.System {
+		conf.Capacity = o.capacityFor(conf.Name)
 		conf.Feed = source
 		conf.Outbox = source.Outbox(o.shared.EventClasses)
 	}
@@ -96,6 +100,32 @@ func (o *groupOpener) OpenGroup(conf *group.Config, g *membership.Genesis) (*gro
 		hook(conf)
 	}
 	return group.Open(*conf)
+}
+
+// The reserve above max_memory for commands that run on a full node, such as XREADGROUP, is a fraction of it, but at
+// least minReserve bytes.
+const (
+	reserveDivisor = 16
+	minReserve     = 4 << 20
+)
+
+// capacityFor returns [group.Config.Capacity] for a data group. It counts estimated data rather than the heap, which
+// lags by a collection, and in which a follower's passing garbage or buffers would stop the whole group.
+func (o *groupOpener) capacityFor(name string) func() groupapi.Capacity {
+	return func() groupapi.Capacity {
+		limit := o.memory.Limit.Load()
+		if limit == 0 {
+			return groupapi.Capacity{}
+		}
+		c := groupapi.Capacity{Bytes: limit, Reserve: max(limit/reserveDivisor, minReserve), Groups: 1}
+		for other, g := range o.groups.All() {
+			if other != name && other != placement.System {
+				c.Bytes -= g.DataBytes()
+				c.Groups++
+			}
+		}
+		return c
+	}
 }
 
 // watchBudget implements [group.Config.WatchBudget]. During a migration, a group may receive all registrations of
@@ -177,6 +207,9 @@ func (o *groupOpener) scriptHost(name string, publish func([]scripts.Message)) s
 		Stamp:             func(c command.Call) command.Call { return o.table.Load().Stamp(c) },
 		CheckACL: func(user string, args [][]byte) resp.Value {
 			return o.server.Get().CheckScriptCall(user, args)
+		},
+		CheckLengths: func(spec *command.Spec, args [][]byte) resp.Value {
+			return redisproto.CheckLengths(spec, args, int(o.cfg.Config.RESP.MaxKey))
 		},
 		Audit: func(c command.Call, reply resp.Value, denied bool) {
 			o.server.Get().AuditScript(c, reply, denied)

@@ -101,6 +101,7 @@ type pipeline struct {
 	maxReads  int  // limit on the reads per request; 0 for none
 	separate  bool // send each call that may need disk space or memory in its own request
 	redirects redirects
+	backoff   time.Duration // the last pause of [pipeline.pauseIfPostponed]
 }
 
 // run executes the calls in rounds, with one request per group, until each call has its final reply.
@@ -116,6 +117,7 @@ func (p *pipeline) run() []resp.Value {
 		}
 
 		p.deliverAll()
+		p.pauseIfPostponed()
 		for _, q := range p.requests {
 			if p.unit != nil {
 				p.handleUnitResult(q)

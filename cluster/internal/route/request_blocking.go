@@ -74,7 +74,7 @@ func (q *request) reportStall(cause error) {
 // finishWait releases the id of a blocking call that the group has answered or redirected.
 func (r *Router) finishWait(q *request, replies []resp.Value, err error) {
 	if q.wait != nil {
-		replied := err == nil && !replies[0].IsError()
+		replied := err == nil && (len(replies) == 0 || !replies[0].IsError()) // a postponed call was logged
 		r.waitIDs.finish(q.group, q.wait, replied)
 	}
 }

@@ -81,7 +81,7 @@ func (p *pipeline) handleUnitResult(q *request) {
 		p.retry = append(p.retry, 0)
 	case q.err != nil:
 		p.fail(0, q.err.(*Error))
-	case len(q.replies) < len(q.calls): // nothing was executed: an earlier attempt was redirected
+	case len(q.replies) < len(q.calls): // nothing was executed: the request was postponed, or an earlier attempt redirected
 		p.retry = append(p.retry, 0)
 	case len(q.calls) == 1 && q.replies[0].IsError() && p.lostSubsession(0, q.calls[0], q.replies[0]):
 		// The call's session is not open in this group after all. Retry once, which opens it there.
@@ -133,6 +133,8 @@ func (r *Router) Exec(ctx context.Context, watched []command.KeyVersion, calls [
 		return reply
 	case fenced(q):
 		return fsm.ErrRestoring
+	case q.replies[0].Is(errtext.TransactionNoMemory):
+		return resp.ErrNoMemory
 	case q.replies[0].Is(errtext.RepliesTooLong):
 		return errtext.RepliesTooLong // not an array, so that the transaction's PUBLISH does not run either
 	}

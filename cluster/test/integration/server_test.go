@@ -150,6 +150,10 @@ func TestMaxMemoryRejectsOnlyAllocatingCommands(t *testing.T) {
 		far := c.Client("west-2")
 		defer far.Close()
 		for _, want := range []string{"EXECABORT Transaction discarded because of: " + oom, ""} {
+			if want == "" {
+				limit("0")
+				c.Wait("writes to succeed", func() bool { return !cl.Do("SET", "a", "2").IsError() })
+			}
 			far.Do("MULTI")
 			if v := far.Do("SET", "a", "2"); v.Str != "QUEUED" {
 				t.Errorf("SET in MULTI on another node = %+v, want QUEUED", v)
@@ -157,11 +161,6 @@ func TestMaxMemoryRejectsOnlyAllocatingCommands(t *testing.T) {
 			if v := far.Do("EXEC"); v.Str != want {
 				t.Errorf("EXEC at another node: %+v, want %q", v, want)
 			}
-			cl.Do("CONFIG", "SET", "maxmemory", "0")
-		}
-		limit("0")
-		if v := cl.Do("SET", "a", "2"); v.IsError() {
-			t.Errorf("SET without maxmemory = %+v, want OK", v)
 		}
 	}, twoByTwo...)
 }

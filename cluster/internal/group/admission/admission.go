@@ -1,5 +1,6 @@
 // Package admission decides which requests a leader accepts. The [Budget] bounds the memory of pending requests, and
-// the [Controller] checks disk space and the node's memory limit. A rejected request was not applied.
+// the [Controller] checks disk space and memory, and computes the allowances of entries. A rejected request was not
+// applied.
 package admission
 
 import (
@@ -39,16 +40,20 @@ type Config struct {
 	Lead    *leadership.Tracker
 	Log     *slog.Logger
 
-	Space      func() status.Space // the free space on this node's disk
-	MemoryFull func() bool         // whether this node has reached its memory limit
+	Space      func() status.Space      // the free space on this node's disk
+	MemoryFull func() bool              // whether this node has reached its memory limit
+	Capacity   func() groupapi.Capacity // this node's memory for the group
 
+	// ReportsWanted is signalled, without blocking, when the other replicas should report before they are due.
+	ReportsWanted chan<- struct{}
 	// LevelChanged is signalled, without blocking, when the group's space level changes.
 	LevelChanged chan<- struct{}
 }
 
 // Controller rejects writes for which there is no disk space or memory.
 type Controller struct {
-	cfg Config
+	cfg        Config
+	allowances allowances
 
 	mu        sync.Mutex
 	byNode    map[string]reportedSpace              // the voters' latest reports
@@ -68,8 +73,22 @@ func NewController(cfg Config) *Controller {
 	return &Controller{cfg: cfg, byNode: map[string]reportedSpace{}}
 }
 
-// MemoryFull reports whether this node has reached its memory limit.
-func (c *Controller) MemoryFull() bool { return c.cfg.MemoryFull() }
+// MemoryFull reports whether this node's heap, or the data on any replica, has reached its node's memory limit.
+func (c *Controller) MemoryFull() bool { return c.fullReplica() != "" }
+
+func (c *Controller) fullReplica() string {
+	if c.cfg.MemoryFull() {
+		return c.cfg.Replica
+	}
+	_, full := c.leastAllowance()
+	return full
+}
+
+// NoteHeartbeat records what a replica has reported of its disk and memory.
+func (c *Controller) NoteHeartbeat(replica string, p groupapi.HeartbeatResponse) {
+	c.NoteSpace(replica, p.Space)
+	c.noteCapacity(replica, p.Capacity)
+}
 
 // NoteSpace records a voter's disk space report.
 func (c *Controller) NoteSpace(node string, now status.Space) {
@@ -186,8 +205,8 @@ var SampleWrite = (&oplog.Request{Kind: oplog.Run, ProposerID: 1, Seq: 1, Calls:
 // Admit returns an error if there is not enough disk space or memory for an encoded request. Health reports call it
 // with [SampleWrite], so they reflect every check added here.
 func (c *Controller) Admit(request []byte) error {
-	if c.cfg.MemoryFull() && c.grows(request) {
-		return groupapi.ErrNoMemory
+	if full := c.fullReplica(); full != "" && c.grows(request) {
+		return fmt.Errorf("%w on %s", groupapi.ErrNoMemory, placement.ReplicaNode(full))
 	}
 
 	mine := c.cfg.Space()

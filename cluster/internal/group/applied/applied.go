@@ -23,6 +23,7 @@ type State struct {
 	// Copies of what requests need without the lock: see [State.Refresh].
 	nextDeadline atomic.Int64
 	watchBytes   atomic.Int64
+	dataBytes    atomic.Int64
 	everywhere   atomic.Pointer[fsm.EverywhereKeys]
 
 	unloaded atomic.Bool // whether loaded is not nil
@@ -73,11 +74,12 @@ func (s *State) Replace(m fsm.Machine) {
 	s.clockRef = clockRef{arrived: time.Now(), index: m.Index()}
 }
 
-// Refresh updates [State.NextDeadline], [State.WatchBytes] and [State.Everywhere] after the machine has changed, and
-// reports whether there are new everywhere keys. The caller must hold Lock.
+// Refresh updates what the methods without a lock return, such as [State.NextDeadline], after the machine has changed.
+// It reports whether there are new everywhere keys. The caller must hold Lock.
 func (s *State) Refresh() (newEverywhereKeys bool) {
 	s.nextDeadline.Store(s.machine.NextDeadline())
 	s.watchBytes.Store(s.machine.WatchBytes())
+	s.dataBytes.Store(s.machine.DataBytes())
 	switch keys, old := s.machine.EverywhereKeys(), s.everywhere.Load(); {
 	case keys.Empty():
 		if old != nil {
@@ -101,6 +103,9 @@ func (s *State) NextDeadline() int64 { return s.nextDeadline.Load() }
 
 // WatchBytes returns the memory that the registrations of watched keys take. It takes no lock.
 func (s *State) WatchBytes() int64 { return s.watchBytes.Load() }
+
+// DataBytes returns the estimated memory of the rest of the state. It takes no lock.
+func (s *State) DataBytes() int64 { return s.dataBytes.Load() }
 
 // Everywhere returns the keys that replicas may read locally, or nil if there are none. It takes no lock.
 func (s *State) Everywhere() *fsm.EverywhereKeys { return s.everywhere.Load() }

@@ -27,9 +27,9 @@ var (
 	// ErrCancelled is returned for a blocking call that ended without being served. The call has not consumed
 	// anything and never will.
 	ErrCancelled = errors.New("wait cancelled")
-	// ErrNoMemory is returned for a request that may grow the state while the leader is at its memory limit. The
-	// request was not applied.
-	ErrNoMemory = errors.New("the leader's memory is full")
+	// ErrNoMemory is returned for a request that may grow the state while the leader or another replica is at its
+	// memory limit. The request was not applied.
+	ErrNoMemory = errors.New("the memory is full")
 	// ErrNoSpace is wrapped by [NoSpaceError]. The request was not applied.
 	ErrNoSpace = errors.New("no space on disk")
 	// ErrStopped is returned when the group is stopped. Whether the request was applied is unknown.

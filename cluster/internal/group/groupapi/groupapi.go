@@ -81,6 +81,16 @@ type HeartbeatResponse struct {
 	// LeaseGrant is how long the replica promises not to vote for another leader. It is 0 if the leader asked for no
 	// such promise, or the replica could not give one.
 	LeaseGrant time.Duration
+	// Capacity is the memory that the replica's node has for the group.
+	Capacity Capacity
+}
+
+// Capacity is the memory that a node has for the data of one group, in the state machine's estimated bytes. The zero
+// value means no limit.
+type Capacity struct {
+	Bytes   int64 // max_memory less the data of the node's other groups; it may be negative
+	Reserve int64 // what commands that run on a full node may add to all groups together
+	Groups  int64 // the number of data groups on the node, which compete for the room
 }
 
 // Observer records durations in seconds. A Prometheus histogram implements it.

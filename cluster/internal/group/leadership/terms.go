@@ -15,7 +15,6 @@ import (
 	"phonond/cluster/internal/group/groupapi"
 	"phonond/cluster/internal/group/raftshim"
 	"phonond/cluster/internal/tasks"
-	"phonond/cluster/status"
 	"phonond/fsm"
 	"phonond/fsm/oplog"
 )
@@ -32,9 +31,9 @@ type Clocks struct {
 	SyncWallTime func(ctx context.Context)
 }
 
-// SpaceReports collects the free disk space of other replicas: see package admission.
+// SpaceReports collects the free disk space and memory of other replicas: see package admission.
 type SpaceReports interface {
-	NoteSpace(replica string, s status.Space)
+	NoteHeartbeat(replica string, p groupapi.HeartbeatResponse)
 }
 
 // TermsConfig holds the parts of a group that [Terms] uses.
@@ -215,8 +214,8 @@ func (t *Terms) recoverClock() (clock int64, at time.Time) {
 			if err != nil {
 				p = groupapi.HeartbeatResponse{}
 			} else {
-				// Refresh the replica's disk space, whose last report may date from an earlier leadership.
-				t.cfg.Reports.NoteSpace(string(s.ID), p.Space)
+				// Refresh the replica's disk space and memory, whose last report may date from an earlier leadership.
+				t.cfg.Reports.NoteHeartbeat(string(s.ID), p)
 			}
 			responses <- p
 		})

@@ -9,6 +9,7 @@ import (
 
 	"phonond/cluster/internal/group/admission"
 	"phonond/cluster/internal/group/applied"
+	"phonond/cluster/internal/group/groupapi"
 	"phonond/cluster/internal/group/leadership"
 	"phonond/cluster/internal/group/storage"
 	"phonond/cluster/status"
@@ -34,6 +35,7 @@ type Leader struct {
 	Voters     Voters
 	Space      status.Space
 	MemoryFull bool
+	Capacity   groupapi.Capacity
 }
 
 // Voters is a Raft configuration. It implements [admission.Raft].
@@ -53,6 +55,7 @@ func New(cfg fsm.Config) *Leader {
 		Raft:       &l.Voters,
 		Space:      func() status.Space { return l.Space },
 		MemoryFull: func() bool { return l.MemoryFull },
+		Capacity:   func() groupapi.Capacity { return l.Capacity },
 	})
 	cfg.Group = "eu"
 	cfg.Table = Table

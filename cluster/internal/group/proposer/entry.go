@@ -16,6 +16,7 @@ import (
 	"phonond/fsm"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 )
 
 // proposed is an entry that was handed to raft.
@@ -195,6 +196,9 @@ func (p *Proposer) encode(next *NextEntry, calls []*Proposal) []byte {
 	}
 
 	e := oplog.Entry{Term: next.Lead.Term, Stamp: next.Timestamp, Wall: next.Wall}
+	if p.cfg.FeatureLevel() >= feature.Allowances {
+		e.Allowance = p.cfg.Admission.Allowance()
+	}
 	m := p.cfg.State.RLock()
 	e.Epoch = m.Epoch()
 	e.CheckIndex = m.Index()

@@ -41,7 +41,7 @@ const (
 	// beginTermRetry is how long a new leader waits before it retries the first entry of its term.
 	beginTermRetry = 50 * time.Millisecond
 	// entryOverhead is an upper bound on an entry's size without its requests, in bytes.
-	entryOverhead = 96
+	entryOverhead = 128
 )
 
 // Scripts supplies the writes of scripts, which are computed just before their entry is proposed.

@@ -109,6 +109,7 @@ func (b *scriptBatch) fork(next *proposer.NextEntry) {
 	for _, e := range b.requests {
 		t := &execution{scriptRequest: e, lead: next.Lead, after: next.InFlight}
 		t.spec = speculation{runner: b.runner, fork: fork, clock: needsClockEntry}
+		t.replyLimit = state.ReplyLimit(e.Request.ProposerID, len(e.Request.Calls))
 		if out, ok := state.CachedOutcome(e.Request.ProposerID, e.Request.Seq); ok {
 			t.replies = out.Replies
 			t.replayed = true

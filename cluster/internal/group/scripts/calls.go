@@ -43,16 +43,28 @@ type scriptCalls struct {
 	user     string  // the ACL user; "" if unrestricted
 	readOnly bool
 	noMemory bool // reject commands that may need more memory
+	allowOOM bool // see [Flags.AllowOOM]
 	marked   bool // all changes must be attributed to the client, for CLIENT TRACKING NOLOOP
 	// stop aborts the script and rolls its changes back.
 	stop context.CancelCauseFunc
-	// wrote is true after the script's first write. As in Redis, later commands are not rejected for lack of
-	// memory or disk space, so that the script is not left half done.
+	// wrote is true after the script's first write. As in Redis, later commands are not rejected because memory
+	// or disks are full, so that the script is not left half done.
 	wrote bool
 }
 
 // call executes one command of the script on the fork.
 func (s *scriptCalls) call(args [][]byte) resp.Value {
+	if s.refused != fsm.NotRefused { // the engine has yet to notice the cancellation
+		return resp.ErrNoMemory
+	}
+	reply := s.dispatch(args)
+	if s.refused != fsm.NotRefused {
+		s.stop(errRefused)
+	}
+	return reply
+}
+
+func (s *scriptCalls) dispatch(args [][]byte) resp.Value {
 	if s.user != "" && s.runner.cfg.Host.CheckACL != nil {
 		if denied := s.runner.cfg.Host.CheckACL(s.user, args); denied.IsError() {
 			s.runner.audit(command.Call{DB: s.db, Args: args, Client: s.client}, denied, true)
@@ -90,7 +102,10 @@ func (s *scriptCalls) call(args [][]byte) resp.Value {
 		}
 	}
 
-	s.wrote = s.wrote || cmd.Has(command.Write)
+	if !s.wrote && cmd.Has(command.Write) {
+		s.wrote = true
+		s.memory.useReserve = s.allowOOM || !cmd.Has(command.DenyOOM)
+	}
 	reply := s.record(c, s.fork.TryInScript)
 	if cmd.Auditable() {
 		s.noteAudited(c, reply)
@@ -114,10 +129,20 @@ func (s *scriptCalls) checkAllowed(cmd *command.Spec, args [][]byte) resp.Value 
 	case cmd.Has(command.DenyOOM) && s.noMemory && !s.wrote:
 		return resp.ErrNoMemory
 	case cmd.Has(command.Write) && s.size+admission.ArgBytes(args) > maxEffects:
-		s.stop(errEffectsTooLarge)
-		return resp.Err("ERR " + errEffectsTooLarge.Error())
+		return s.abort(errEffectsTooLarge)
+	}
+	if check := s.runner.cfg.Host.CheckLengths; check != nil {
+		if errReply := check(cmd, args); errReply.IsError() {
+			return errReply
+		}
 	}
 	return s.legacyCheckLevel(cmd, args)
+}
+
+// abort stops a script that has exceeded a limit, and returns the reply to its current command.
+func (s *scriptCalls) abort(why error) resp.Value {
+	s.stop(why)
+	return resp.Err("ERR " + why.Error())
 }
 
 // waitTime returns the BLOCK timeout of a stream command in ms, or a negative number for any other call.
@@ -174,7 +199,9 @@ func (s *scriptCalls) local(args [][]byte) resp.Value {
 			return errScriptReadOnly
 		}
 		m := Message{Shard: name == "spublish", Channel: string(args[1]), Payload: string(args[2])}
-		s.publish(m)
+		if err := s.publish(m); err != nil {
+			return s.abort(err)
+		}
 		if s.runner.cfg.Host.Subscribers == nil {
 			return resp.Int(0)
 		}
@@ -187,15 +214,21 @@ func (s *scriptCalls) local(args [][]byte) resp.Value {
 	return forbidden(args)
 }
 
-// publish puts a message among the script's effects. Messages must leave room for the writes, so one that does not fit
-// is sent only by this leader.
-func (s *scriptCalls) publish(m Message) {
-	fits := len(s.messages) == 0 && s.size+len(m.Channel)+len(m.Payload) <= maxEffects/2
-	if fits && !s.legacyUnloggedMessages() {
-		s.add(fsm.PublishCall(s.runner.cfg.Table, m.Shard, m.Channel, m.Payload))
-	} else {
+// publish puts a message among the script's effects, unless it exceeds a limit.
+func (s *scriptCalls) publish(m Message) error {
+	size := len(m.Channel) + len(m.Payload) + messageOverhead
+	switch {
+	case s.published+size > maxMessages:
+		return errTooManyMessages
+	case s.size+size > maxEffects:
+		return errEffectsTooLarge
+	case s.legacyUnloggedMessages():
 		s.messages = append(s.messages, m)
+	default:
+		s.add(fsm.PublishCall(s.runner.cfg.Table, m.Shard, m.Channel, m.Payload))
 	}
+	s.published += size
+	return nil
 }
 
 // forbiddenCommands maps the connection and server commands that Redis forbids in scripts to their arities. As in

@@ -32,6 +32,7 @@ type scriptRequest struct {
 	Done func(answer.Answer)
 
 	tries          int
+	held           int64              // the room that the last run has set aside: see [Runner.release]
 	abortedEarlier map[int]resp.Value // see [speculation.aborted]
 	skipBuiltin    bool               // evaluate the script even if it is a known lock script
 	refreshed      bool               // the node has already refreshed its function libraries for this request
@@ -44,6 +45,7 @@ type scriptRequest struct {
 
 // schedule queues a request with scripts for its first or next run.
 func (r *Runner) schedule(e *scriptRequest) {
+	r.release(e)
 	if r.cfg.Lead.Current() == nil {
 		e.Done(answer.Failed(groupapi.ErrNotLeader))
 		return
@@ -89,12 +91,13 @@ type execution struct {
 	// after is nil unless the scripts saw uncommitted entries. It is closed when those are complete.
 	after <-chan struct{}
 
-	redirect *fsm.WrongGroup // not nil if another group owns some of the keys; nothing has run
-	watched  bool            // a key that the client WATCHed has changed; nothing has run
-	pristine bool            // no earlier script in the batch had changed the copy of the state
-	replayed bool            // an earlier attempt was applied, and replies holds its replies
-	replies  []resp.Value
-	err      error // why the run is void
+	redirect   *fsm.WrongGroup // not nil if another group owns some of the keys; nothing has run
+	watched    bool            // a key that the client WATCHed has changed; nothing has run
+	pristine   bool            // no earlier script in the batch had changed the copy of the state
+	replayed   bool            // an earlier attempt was applied, and replies holds its replies
+	replyLimit int64           // see [fsm.Admission.ReplyLimit]
+	replies    []resp.Value
+	err        error // why the run is void
 }
 
 // try runs a request with scripts on its fork, a private copy of the state, and leaves the result in t.
@@ -128,8 +131,13 @@ func (r *Runner) try(t *execution) {
 	t.spec.ctx = ctx
 	t.spec.running = running
 	t.spec.aborted = t.abortedEarlier
+	t.spec.memory.held = &t.held
 	t.replies = t.spec.executeAll(t.Request.Calls, t.Request.Kind == oplog.Exec)
 	t.abortedEarlier = t.spec.aborted
+	if t.replyLimit != 0 && t.needsEntry() && fsm.ReplyMemory(t.replies...) > t.replyLimit {
+		t.spec.refused = fsm.Postponed
+		t.replies = t.spec.refuseAll(len(t.replies))
+	}
 
 	if r.cfg.Tasks.Ctx.Err() != nil {
 		t.err = groupapi.ErrNotLeader // the script was aborted, and its effects are not proposed
@@ -141,13 +149,14 @@ func (r *Runner) try(t *execution) {
 }
 
 // needsEntry reports whether only the log can answer a request. That includes one that merely publishes, because the
-// log is what deduplicates its messages, and one that may have read an earlier script's uncommitted writes.
+// log is what deduplicates its messages, and one that may have read an earlier script's uncommitted writes. A
+// postponed one is logged for the sake of its acknowledgements.
 func (t *execution) needsEntry() bool {
 	if t.replayed {
 		return false
 	}
 	hasEffects := len(t.spec.effects)+len(t.spec.messages) > 0
-	return hasEffects || t.Retry || !t.pristine
+	return hasEffects || t.Retry || !t.pristine || t.spec.refused == fsm.Postponed
 }
 
 // finishSlow handles the result of a slow script: one that was still running when the proposer stopped waiting for it.

@@ -27,6 +27,8 @@ type Host struct {
 	// CheckACL returns an error reply if user may not run a command from a script. If it is nil, everything is
 	// allowed.
 	CheckACL func(user string, args [][]byte) resp.Value
+	// CheckLengths, if not nil, returns an error reply if a key or name is longer than a client may send it.
+	CheckLengths func(spec *command.Spec, args [][]byte) resp.Value
 	// Audit, if not nil, is called for each administrative or destructive command that a script ran, and for
 	// each command that it was denied. The call identifies the script's client; its Spec may be nil.
 	Audit func(call command.Call, reply resp.Value, denied bool)

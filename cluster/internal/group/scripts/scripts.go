@@ -112,13 +112,11 @@ func (r *Runner) Submit(req oplog.Request, retry bool, done func(answer.Answer))
 		return
 	}
 
-	e := &scriptRequest{
-		Request: req,
-		Retry:   retry,
-		Done: func(a answer.Answer) {
-			r.answerRetries(id, a)
-			done(a)
-		},
+	e := &scriptRequest{Request: req, Retry: retry}
+	e.Done = func(a answer.Answer) {
+		r.release(e)
+		r.answerRetries(id, a)
+		done(a)
 	}
 	// An exclusive command reads state that has no version, such as the counter of fencing tokens. Its result is valid
 	// only in the very next entry, so the proposer must wait for it. A slow run would find that out and be repeated;

@@ -39,6 +39,20 @@ func (lines) Run(_ context.Context, _ string, call func([][]byte) resp.Value, _,
 	return reply, true
 }
 
+// repeated is an engine that runs a script of one line many times, or until an error.
+type repeated struct {
+	lines
+	times int
+}
+
+func (e repeated) Run(_ context.Context, _ string, call func([][]byte) resp.Value, _, text string, _, _ [][]byte) (reply resp.Value, _ bool) {
+	args := leadertest.Call(text).Args
+	for i := 0; i < e.times && !reply.IsError(); i++ {
+		reply = call(args)
+	}
+	return reply, true
+}
+
 // rig is a runner whose proposer is the test.
 type rig struct {
 	*Runner

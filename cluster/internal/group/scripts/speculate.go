@@ -31,7 +31,10 @@ type speculation struct {
 	timeMicros  int64 // the TIME reply for the current call, in Unix µs; 0 until first used
 	inTx        bool  // whether the calls are a MULTI/EXEC transaction
 	replyBudget int64 // bytes left until the replies reach their size limit
-	undone      bool  // a script was rolled back
+	memory      forkMemory
+	refused     fsm.Refusal // why the current call, and the script or transaction that it is part of, is rolled back
+	published   int         // total size of the messages, as [maxMessages] counts it
+	undone      bool        // a script was rolled back
 	running     *runningScript
 	// aborted holds, by call index, the errors of the scripts that were killed or hit a limit, in this run or an
 	// earlier one. They do not run again. index is that of the current call.
@@ -43,10 +46,15 @@ type speculation struct {
 const (
 	maxEffects     = 64 << 20 // maximum total size of the writes of a request's scripts, in bytes
 	maxScriptReply = 16 << 20 // maximum total size of the replies, which the state machine stores for deduplication
+	// maxMessages bounds the messages of a request, which every node buffers for its subscribers. Each counts
+	// messageOverhead bytes beyond its channel and payload.
+	maxMessages     = 32 << 20
+	messageOverhead = 128
 )
 
 var (
 	errEffectsTooLarge = errors.New("script wrote more than 64 MiB and was rolled back; split it into smaller scripts")
+	errTooManyMessages = errors.New("script published more than 32 MiB and was rolled back; split it into smaller scripts")
 	errLongReply       = resp.Err("ERR the script's reply exceeds 16 MiB, so the script was rolled back; return less data")
 	errLongReplies     = resp.Err("ERR this reply was dropped: the replies exceed 16 MiB; other commands ran, so repeat only this one")
 )
@@ -59,6 +67,8 @@ func (t *speculation) executeAll(calls []command.Call, inTx bool) []resp.Value {
 	t.replyBudget = maxScriptReply
 	t.inTx = inTx
 	t.fork.Track(&t.reads)
+	t.memory.start = t.fork.DataBytes()
+	t.memory.unitStart = t.memory.start
 
 	for i, c := range calls {
 		if !inTx {
@@ -66,7 +76,11 @@ func (t *speculation) executeAll(calls []command.Call, inTx bool) []resp.Value {
 				break
 			}
 			t.timeMicros = 0
+			t.memory.unitStart = t.fork.DataBytes()
 		}
+		t.memory.useReserve = false
+		t.limitFork()
+		before := t.savepoint()
 
 		cmd := t.runner.cfg.Table.Lookup(c.Args)
 		c.Spec = cmd
@@ -78,6 +92,15 @@ func (t *speculation) executeAll(calls []command.Call, inTx bool) []resp.Value {
 			replies[i] = t.script(c)
 		default:
 			replies[i] = t.call(c)
+		}
+
+		if t.refused != fsm.NotRefused && inTx {
+			return t.refuseAll(len(calls))
+		}
+		if t.refused != fsm.NotRefused {
+			t.rollBack(before)
+			replies[i] = t.refusalReply()
+			break
 		}
 
 		// The reply of a write is kept whatever its size, because the write has happened. Any other reply that does not
@@ -102,7 +125,18 @@ func (t *speculation) call(c command.Call) resp.Value { return t.record(c, t.for
 func (t *speculation) record(c command.Call, try func(command.Call) resp.Value) resp.Value {
 	t.clock = t.clock || c.Spec.Has(command.Clock)
 	before := t.fork.StateVersion()
+	writes := c.Spec.Has(command.Write)
+	if writes {
+		t.limitFork()
+	}
 	reply := try(c)
+	if why := t.fork.Refused(); why != fsm.NotRefused {
+		t.refused = why
+		return reply
+	}
+	if writes {
+		t.holdGrowth()
+	}
 	if leadership.IsTimeCommand(c) {
 		return t.time(reply)
 	}
@@ -119,7 +153,7 @@ func (t *speculation) record(c command.Call, try func(command.Call) resp.Value) 
 		t.add(t.loadOf([]byte(text)))
 	}
 
-	if !c.Spec.Has(command.Write) || reply.IsError() {
+	if !writes || reply.IsError() {
 		return reply
 	}
 	if t.fork.Wrote(before) || c.Spec.Scripting != command.NoScripting || c.Spec.Name == fsm.Publish {
@@ -142,10 +176,12 @@ func (t *speculation) add(c command.Call) {
 		alike := last.Spec == c.Spec && last.DB == c.DB && last.Client == c.Client
 		keys := len(last.Args) + len(c.Args) - 2 // without the two command names
 		if alike && keys <= maxMergedDelKeys {
+			t.chargeEffect(0, c.Args[1:])
 			last.Args = append(last.Args, c.Args[1:]...)
 			return
 		}
 	}
+	t.chargeEffect(effectCallBytes, c.Args)
 	t.effects = append(t.effects, c)
 }
 
@@ -209,7 +245,9 @@ func (t *speculation) script(c command.Call) resp.Value {
 		return errReply
 	}
 	if !known {
-		t.call(t.loadOf(c.Args[1]))
+		if reply := t.call(t.loadOf(c.Args[1])); t.refused != fsm.NotRefused {
+			return reply
+		}
 	}
 	return t.execute(c, engine.Flags(text), func(ctx context.Context, s *scriptCalls) (resp.Value, bool) {
 		return engine.Run(ctx, s.user, s.call, sha, text, keys, argv)
@@ -232,6 +270,7 @@ func (t *speculation) execute(c command.Call, flags Flags, run runFunc) resp.Val
 		user:        c.User(),
 		readOnly:    readOnlyCall || flags.NoWrites,
 		noMemory:    !flags.AllowOOM && t.runner.cfg.Admission.MemoryFull(),
+		allowOOM:    flags.AllowOOM,
 		marked:      c.TrackingID() != "",
 	}
 	if s.noMemory && flags.Declared && !s.readOnly {
@@ -258,6 +297,7 @@ func (t *speculation) attempt(s *scriptCalls, run runFunc) resp.Value {
 
 	reply, complete := run(ctx, s)
 	switch cause := context.Cause(ctx); {
+	case t.refused != fsm.NotRefused: // executeAll replies
 	case cause == errScriptMoving, cause == errScriptFenced:
 		reply = resp.Err(cause.Error())
 	case !complete || cause != nil:
@@ -284,20 +324,22 @@ func (t *speculation) attempt(s *scriptCalls, run runFunc) resp.Value {
 
 // savepoint is how much a speculation had recorded when a script began.
 type savepoint struct {
-	fork     fsm.Fork
-	effects  int
-	messages int
-	audited  int
-	size     int
+	fork      fsm.Fork
+	effects   int
+	messages  int
+	audited   int
+	size      int
+	published int
 }
 
 func (t *speculation) savepoint() savepoint {
 	return savepoint{
-		fork:     t.fork,
-		effects:  len(t.effects),
-		messages: len(t.messages),
-		audited:  len(t.audited),
-		size:     t.size,
+		fork:      t.fork,
+		effects:   len(t.effects),
+		messages:  len(t.messages),
+		audited:   len(t.audited),
+		size:      t.size,
+		published: t.published,
 	}
 }
 
@@ -309,6 +351,7 @@ func (t *speculation) rollBack(to savepoint) {
 	t.messages = t.messages[:to.messages]
 	t.audited = t.audited[:to.audited]
 	t.size = to.size
+	t.published = to.published
 	t.undone = true
 }
 

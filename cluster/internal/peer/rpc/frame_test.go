@@ -136,8 +136,10 @@ func TestHeartbeatEncodingKeepsOptionalFields(t *testing.T) {
 				Space:      status.Space{Free: 5, Room: 4, Slow: slow},
 				LeaseGrant: grant,
 			}
-			if got, err := decodeHeartbeat(appendHeartbeat(nil, p)); err != nil || got != p {
-				t.Errorf("%+v decodes as %+v, %v", p, got, err)
+			for _, p.Capacity = range []groupapi.Capacity{{}, {Bytes: -5, Reserve: 4 << 20, Groups: 2}} {
+				if got, err := decodeHeartbeat(appendHeartbeat(nil, p)); err != nil || got != p {
+					t.Errorf("%+v decodes as %+v, %v", p, got, err)
+				}
 			}
 		}
 	}

@@ -83,17 +83,26 @@ func (p *Peers) cutReplica(payload []byte) (g Replica, rest []byte, err error) {
 	return g, rest, nil
 }
 
-// appendHeartbeat encodes the reply to a heartbeat. The last two fields are optional, and are recognized by their
-// position. So the lease grant is written even if it is 0 when the slow-disk flag follows it.
+// appendHeartbeat encodes the reply to a heartbeat. The last fields are optional, and are recognized by their
+// position: the lease grant, the slow-disk flag, and from level 10 the capacity. So each is written, even if it is 0,
+// when another follows it.
 func appendHeartbeat(b []byte, p groupapi.HeartbeatResponse) []byte {
 	b = binary.AppendUvarint(binary.AppendUvarint(b, p.Term), p.Index)
 	b = append(binary.AppendVarint(b, p.Clock), byte(p.Space.Level))
 	b = binary.AppendUvarint(binary.AppendUvarint(b, p.Space.Free), p.Space.Room)
-	if p.LeaseGrant > 0 || p.Space.Slow {
+	limited := p.Capacity.Groups > 0
+	if p.LeaseGrant > 0 || p.Space.Slow || limited {
 		b = binary.AppendUvarint(b, uint64(p.LeaseGrant))
 	}
-	if p.Space.Slow { // release 0.2.0 ignores this byte
+	if p.Space.Slow {
 		b = append(b, 1)
+	} else if limited {
+		b = append(b, 0)
+	}
+	if limited {
+		for _, n := range [...]int64{p.Capacity.Bytes, p.Capacity.Reserve, p.Capacity.Groups} {
+			b = binary.AppendUvarint(b, uint64(n))
+		}
 	}
 	return b
 }
@@ -109,7 +118,10 @@ func decodeHeartbeat(b []byte) (p groupapi.HeartbeatResponse, err error) {
 	if d.Err != nil || p.Space.Level > status.SpaceFull {
 		return groupapi.HeartbeatResponse{}, errFrame
 	}
-	p.LeaseGrant = max(0, time.Duration(d.Uvarint())) // optional, like the slow-disk flag after it
-	p.Space.Slow = len(d.Rest) > 0
+	p.LeaseGrant = max(0, time.Duration(d.Uvarint())) // a missing field reads as 0
+	p.Space.Slow = d.Byte() != 0
+	if c := (groupapi.Capacity{Bytes: int64(d.Uvarint()), Reserve: int64(d.Uvarint()), Groups: int64(d.Uvarint())}); c.Groups > 0 {
+		p.Capacity = c
+	}
 	return p, nil
 }

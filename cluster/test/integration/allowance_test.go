@@ -1,0 +1,135 @@
+package integration
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"phonond/cluster/config"
+	"phonond/redisproto/resp"
+)
+
+// setMiB returns a command of a few bytes that creates a string of 1 MiB.
+func setMiB(key string) []string { return []string{"SETBIT", key, "8388607", "1"} }
+
+func setMiBs(prefix string, n int) (commands [][]string) {
+	for i := range n {
+		commands = append(commands, setMiB(fmt.Sprint(prefix, i)))
+	}
+	return commands
+}
+
+// withSmallNodes runs a test on nodes with a max_memory of 10.5 MiB, whose heap never looks full.
+func withSmallNodes(t *testing.T, test func(t *testing.T, c *Cluster), regions ...Region) {
+	const limit = 21 << 19
+	withConfig(t, func(c *config.Config) { c.MaxMemory = 1 << 40 }, func(t *testing.T, c *Cluster) {
+		for _, name := range c.Names() {
+			c.SetMemory(name, 1)
+			admin := c.Client(name)
+			admin.MustDo("CONFIG", "SET", "maxmemory", fmt.Sprint(limit))
+			admin.Close()
+		}
+		test(t, c)
+	}, regions...)
+}
+
+// accepted returns how many writes have succeeded. All others must follow them, and have got OOM.
+func accepted(t *testing.T, replies []resp.Value) int {
+	t.Helper()
+	n := slices.IndexFunc(replies, resp.Value.IsError)
+	if n < 0 || slices.ContainsFunc(replies[n:], func(v resp.Value) bool { return !v.Is(resp.ErrNoMemory) }) {
+		t.Fatalf("got %+v, want some successes and then only OOM", replies)
+	}
+	return n
+}
+
+func TestPipelineGetsTheRepliesOfSingleCommandsAtTheMemoryLimit(t *testing.T) {
+	t.Parallel()
+	withSmallNodes(t, func(t *testing.T, c *Cluster) {
+		for _, name := range c.Names() {
+			cl := c.Client(name)
+			defer cl.Close()
+			if n := accepted(t, cl.Pipeline(setMiBs("k", 100)...)); n != 10 {
+				t.Errorf("%s accepted %d MiB, want 10", name, n)
+			}
+			cl.MustRun("SET small 1", "FLUSHALL")
+
+			tx := cl.Pipeline(slices.Concat([][]string{{"MULTI"}}, setMiBs("k", 100), [][]string{{"EXEC"}})...)
+			if v := tx[len(tx)-1]; !strings.HasPrefix(v.Str, "EXECABORT Transaction discarded because of: OOM") {
+				t.Errorf("EXEC on %s = %+v", name, v)
+			}
+			script := "for i = 1, 100 do redis.pcall('SETBIT', 'k' .. i, 8388607, 1) end"
+			if v := cl.Do("EVAL", script, "0"); !v.Is(resp.ErrNoMemory) {
+				t.Errorf("EVAL on %s = %+v", name, v)
+			}
+			if v := cl.Do("DBSIZE"); v.Int != 0 {
+				t.Errorf("the refused requests have left %d keys", v.Int)
+			}
+		}
+	}, Region{"east", 3})
+}
+
+func TestSmallestReplicaLimitsItsGroup(t *testing.T) {
+	t.Parallel()
+	withSmallNodes(t, func(t *testing.T, c *Cluster) {
+		leader := c.Leader("east")
+		small := c.Names()[(slices.Index(c.Names(), leader)+1)%3]
+		cl, admin := c.Client(leader), c.Client(small)
+		defer cl.Close()
+		defer admin.Close()
+		refusal := func() string { return c.Node(leader).Statuses()[0].Refusal }
+
+		admin.MustDo("CONFIG", "SET", "maxmemory", "100")
+		c.Wait("the leader to name the full node", func() bool { return strings.HasSuffix(refusal(), "full on "+small) })
+		admin.MustDo("CONFIG", "SET", "maxmemory", "3500kb")
+		c.Wait("the leader to accept writes", func() bool { return refusal() == "" })
+		if n := accepted(t, cl.Pipeline(setMiBs("k", 20)...)); n != 3 {
+			t.Errorf("the group accepted %d MiB, want the 3 that fit on %s", n, small)
+		}
+
+		c.Crash(small)
+		c.Wait("the failed node not to count", func() bool { return !cl.Do(setMiB("more")...).IsError() })
+	}, Region{"east", 3})
+}
+
+func TestGroupsShareTheMemoryOfTheirNodes(t *testing.T) {
+	t.Parallel()
+	withSmallNodes(t, func(t *testing.T, c *Cluster) {
+		east, west := c.Client("east-1"), c.Client("west-1")
+		defer east.Close()
+		defer west.Close()
+		c.Place(east, "PREFIX", "w:", "west")
+		c.WaitMigrated(east)
+
+		done := make(chan []resp.Value)
+		go func() { done <- west.Pipeline(setMiBs("w:", 50)...) }()
+		replies := append(east.Pipeline(setMiBs("e:", 50)...), <-done...)
+		written := 0
+		for _, v := range replies {
+			if !v.IsError() {
+				written++
+			} else if !v.Is(resp.ErrNoMemory) {
+				t.Fatal(v.Str)
+			}
+		}
+		// A command needs its size in its group's half of the room.
+		if written < 8 || written > 10 {
+			t.Errorf("the groups accepted %d MiB together, want 8 to 10", written)
+		}
+	}, twoByTwo...)
+}
+
+func TestScriptsObeyTheLimitOnKeys(t *testing.T) {
+	t.Parallel()
+	withCluster(t, func(t *testing.T, c *Cluster) {
+		cl := c.Client("east-1")
+		defer cl.Close()
+		if v := cl.Do("EVAL", "return redis.call('SET', string.rep('k', 65537), 1)", "0"); !strings.HasPrefix(v.Str, "ERR key is too long") {
+			t.Errorf("a script that sets a long key got %+v", v)
+		}
+		if v := cl.Do("DEL", strings.Repeat("k", 65537)); v.IsError() || v.Int != 0 {
+			t.Errorf("DEL of a long key = %+v, want 0", v)
+		}
+	}, Region{"east", 1})
+}

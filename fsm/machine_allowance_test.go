@@ -1,0 +1,244 @@
+package fsm
+
+import (
+	"bytes"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"phonond/fsm/errtext"
+	"phonond/fsm/oplog"
+	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
+	"phonond/redisproto/resp"
+)
+
+const mib = 1 << 20
+
+func newLimitedHarness(t *testing.T) *harness {
+	r := newHarness(t)
+	r.do(SetLevel, strconv.Itoa(feature.Allowances))
+	return r
+}
+
+// allow gives the following entries an allowance, measured now.
+func (r *harness) allow(room, reserve int64) {
+	r.allowance = oplog.Allowance{Limit: r.m.DataBytes() + room, Room: room, Reserve: reserve}
+}
+
+// unacked returns a new request for command lines, which acknowledges nothing.
+func (r *harness) unacked(kind oplog.RequestKind, lines ...string) oplog.Request {
+	r.seq++
+	req := oplog.Request{Kind: kind, ProposerID: testProposer, Seq: r.seq}
+	for _, line := range lines {
+		req.Calls = append(req.Calls, callOf(0, strings.Fields(line)...))
+	}
+	return req
+}
+
+// verdicts returns a letter for each reply: "y" if the call ran, "O" for OOM, and "." if it was postponed.
+func verdicts(replies []resp.Value) (s string) {
+	for _, v := range replies {
+		switch {
+		case v.Kind == resp.None:
+			s += "."
+		case v.HasPrefix("OOM"):
+			s += "O"
+		case v.IsError():
+			s += "(" + v.Str + ")"
+		default:
+			s += "y"
+		}
+	}
+	return s
+}
+
+func (r *harness) expect(want string, kind oplog.RequestKind, lines ...string) []resp.Value {
+	r.t.Helper()
+	replies := r.apply(r.unacked(kind, lines...))[0].Replies
+	if got := verdicts(replies); got != want {
+		r.t.Fatalf("%.200q: got %s, want %s", lines, got, want)
+	}
+	return replies
+}
+
+// setMiB returns a command line of a few bytes that creates a string of 1 MiB.
+func setMiB(key string) string { return "SETRANGE " + key + " " + strconv.Itoa(mib-1) + " x" }
+
+func (r *harness) fill(command, key string, n int) {
+	args := []string{command, key}
+	for i := range n {
+		if command == "ZADD" {
+			args = append(args, "1")
+		}
+		args = append(args, "member"+strconv.Itoa(i))
+	}
+	r.do(args...)
+}
+
+func TestPipelineStopsAtItsAllowanceAndGetsOOMOnlyForWhatDoesNotFitAlone(t *testing.T) {
+	r := newLimitedHarness(t)
+	r.allow(2*mib+mib/2, 1)
+	r.expect("yy..", oplog.Run, setMiB("a"), setMiB("b"), setMiB("c"), "SET small 1")
+	r.expect("..", oplog.Run, setMiB("c"), "SET small 1") // an entry in flight has the same allowance
+
+	r.allow(mib/2, 1)
+	r.expect("Oyyyy", oplog.Run, setMiB("c"), "SET small 1", "GET small", "DEL a", setMiB("d"))
+	wantReply(t, r.do("EXISTS", "a", "c"), resp.Int(0))
+}
+
+func TestEveryWayToGrowIsRolledBack(t *testing.T) {
+	r := newLimitedHarness(t)
+	r.fill("SADD", "set", 2000)
+	r.fill("ZADD", "zset", 2000)
+	r.fill("RPUSH", "list", 2000)
+	r.do(strings.Fields(setMiB("string"))...)
+	dump := r.do("DUMP", "set").Str
+	r.allow(10_000, 1)
+	before := r.m.DataBytes()
+
+	for _, line := range []string{
+		"SETBIT k 8000000 1", "BITFIELD k SET u8 8000000 1", "BITOP NOT k string", "COPY set k", "SUNIONSTORE k set",
+		"ZUNIONSTORE k 1 set", "ZRANGESTORE k zset 0 -1", "SORT list BY nosort GET # GET # STORE k",
+		"SADD set " + strings.Repeat("m", 20_000), "RENAME set " + strings.Repeat("k", 20_000),
+	} {
+		r.expect("O", oplog.Run, line)
+	}
+	wantReply(t, r.do("RESTORE", "k", "0", dump), resp.ErrNoMemory)
+	wantReply(t, r.do("SCARD", "set"), resp.Int(2000))
+	if after := r.m.DataBytes(); after != before {
+		t.Errorf("refused commands have changed the size from %d to %d", before, after)
+	}
+}
+
+func TestCommandIsAbortedBeforeItBuildsAHugeResult(t *testing.T) {
+	r := newLimitedHarness(t)
+	r.fill("RPUSH", "list", 10_000)
+	r.allow(mib, 1)
+	r.expect("O", oplog.Run, "SORT list BY nosort"+strings.Repeat(" GET #", 100_000)+" STORE k") // 56 GB
+}
+
+func TestTransactionFitsWholeOrChangesNothing(t *testing.T) {
+	r := newLimitedHarness(t)
+	r.do("SET", "old", "1")
+	r.allow(2*mib+mib/2, 1)
+	replies := r.expect("OOOO", oplog.Exec, "DEL old", setMiB("a"), setMiB("b"), setMiB("c"))
+	wantReply(t, replies[0], errtext.TransactionNoMemory)
+	wantReply(t, r.do("EXISTS", "old", "a", "b"), resp.Int(1))
+
+	r.expect("yy", oplog.Exec, setMiB("a"), setMiB("b"))
+	r.expect("..", oplog.Exec, "DEL old", setMiB("c")) // it fitted when the room was measured
+	wantReply(t, r.do("EXISTS", "old", "c"), resp.Int(1))
+	r.expect("yy", oplog.Exec, "DEL a", setMiB("c"))
+}
+
+func TestTransactionCannotKeepUnboundedWriteReplies(t *testing.T) {
+	r := newLimitedHarness(t)
+	r.do(strings.Fields(setMiB("a"))...)
+	r.do("RPUSH", "list", strings.Repeat("x", mib))
+	r.allow(100*mib, 1)
+	for _, line := range []string{"GETEX a", "SET a x NX GET", "LMOVE list list LEFT RIGHT"} {
+		r.expect(strings.Repeat("O", 200), oplog.Exec, slices.Repeat([]string{line}, 200)...)
+	}
+}
+
+func TestFullStateStillReleasesDeletesAndDrainsStreams(t *testing.T) {
+	r := newLimitedHarness(t)
+	for range 1000 {
+		r.do("XADD", "stream", "*", "f", "v")
+	}
+	r.do("XGROUP", "CREATE", "stream", "g", "0")
+	r.do("SET", "k", "v")
+	token := strconv.FormatInt(r.do("LOCK.ACQUIRE", "lock", "me", "60000").Elems[0].Int, 10)
+	r.allow(-1000, 10_000)
+	r.expect("Oy", oplog.Run, "SET new v", "XREADGROUP GROUP g c COUNT 10 STREAMS stream >")
+	r.expect("O", oplog.Run, "XREADGROUP GROUP g c STREAMS stream >") // its pending entries exceed the reserve
+	r.expect("O", oplog.Wait, "XREADGROUP GROUP g c BLOCK 0 STREAMS stream >")
+
+	r.allow(-mib, 1)
+	r.expect("yyyyy", oplog.Run, "EXPIRE k 100", "LOCK.RENEW lock "+token+" 60000", "LOCK.RELEASE lock "+token,
+		"XTRIM stream MAXLEN 5", "DEL k")
+}
+
+func TestScriptCacheCannotOutgrowTheReserve(t *testing.T) {
+	r := newLimitedHarness(t)
+	r.allow(-mib, 1)
+	text := "return 1 --" + strings.Repeat("x", freeScriptBytes/2)
+	if v := r.do("SCRIPT", "LOAD", text); v.IsError() {
+		t.Fatalf("the first script of a full node got %s", v.Str)
+	}
+	wantReply(t, r.do("SCRIPT", "LOAD", text+"x"), resp.ErrNoMemory)
+}
+
+// The replies that are kept for retries are bounded without max_memory too, also on a replica that has restarted.
+func TestLargeRepliesWaitUntilEarlierOnesAreAcknowledged(t *testing.T) {
+	r := newLimitedHarness(t)
+	r.do("SETRANGE", "a", strconv.Itoa(3*mib), "x")
+	for range 3 {
+		r.expect("y", oplog.Run, "GETEX a")
+	}
+
+	var snapshot bytes.Buffer
+	if _, err := r.m.Snapshot().WriteTo(&snapshot); err != nil {
+		t.Fatal(err)
+	}
+	restored, err := Restore(testConfig(), &snapshot)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, m := range []*machine{r.m, restored.(*machine)} {
+		r.m = m
+		r.expect("y..", oplog.Run, "INCR n", "GETEX a", "INCR n")
+		r.expect("..", oplog.Exec, "INCR n", "GET a")
+		r.expect("yy", oplog.Exec, "INCR n", "GET n")
+		wantReply(t, r.do("GET", "n"), resp.Str("2"))
+		if m.ReplyLimit(testProposer, 1) == 0 {
+			t.Error("scripts have no limit on their replies")
+		}
+		if v := r.do("GETEX", "a"); len(v.Str) != 3*mib+1 { // it acknowledges the others
+			t.Errorf("GETEX after the acknowledgement = %.100s", show(v))
+		}
+	}
+}
+
+func TestCostlyPipelineYieldsToOtherRequests(t *testing.T) {
+	r := newLimitedHarness(t)
+	r.m.cfg.ReadReplyBytes = 4 << 10 // an entry may allocate 4 MiB
+	costly := slices.Repeat([]string{setMiB("a")}, 8)
+	outcomes := r.apply(r.unacked(oplog.Run, costly...), r.unacked(oplog.Run, costly...), r.unacked(oplog.Run, "SET k v"))
+	for i, want := range []string{"yyyyy...", "........", "y"} {
+		if got := verdicts(outcomes[i].Replies); got != want {
+			t.Errorf("request %d: got %s, want %s", i, got, want)
+		}
+	}
+}
+
+// Nodes of the previous release execute every call, so replicas would diverge otherwise.
+func TestNothingIsPostponedBeforeTheUpgrade(t *testing.T) {
+	r := newHarness(t)
+	r.do(SetLevel, strconv.Itoa(feature.Allowances-1))
+	r.m.cfg.ReadReplyBytes = 64 << 10
+	r.expect(strings.Repeat("y", 70), oplog.Run, slices.Repeat([]string{setMiB("a")}, 70)...)
+	for range 4 {
+		r.expect("y", oplog.Run, "GETEX a")
+	}
+}
+
+// A transaction skips its dry run only if the bound of mayOutgrow holds.
+func TestProportionalCommandsStayWithinTheirBound(t *testing.T) {
+	r := newLimitedHarness(t)
+	r.allow(1<<40, 1)
+	for i := range 3000 { // long enough for packs to become trees, and for a HyperLogLog to become dense
+		n := strconv.Itoa(i)
+		for _, line := range []string{"HSET h " + n + " v", "ZADD z 1 " + n, "RPUSH l " + n, "PFADD p " + n, "XADD s * f " + n} {
+			c := callOf(0, strings.Fields(line)...)
+			before := r.m.DataBytes()
+			r.run(c)
+			a := applying{machine: r.m, allowance: oplog.Allowance{Limit: 2*r.m.DataBytes() - before - 1, Reserve: 1}}
+			if !a.mayOutgrow([]command.Call{c}) {
+				t.Fatalf("%s has added %d bytes, which is more than its bound", line, r.m.DataBytes()-before)
+			}
+		}
+	}
+}
