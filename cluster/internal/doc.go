@@ -9,8 +9,9 @@
 //	group          one replica of a Raft group, with its storage
 //	mirrortoredis  copies keys to an ordinary Redis
 //
-// At the bottom are placement, the pure functions that decide where replicas and keys belong; tasks, which manages
-// the lifetimes of goroutines; and late, which holds the parts that exist only after startup.
+// At the bottom are placement, the pure functions that decide where replicas and keys belong; connlimit, which bounds
+// the connections of a port; tasks, which manages the lifetimes of goroutines; and late, which holds the parts that exist
+// only after startup.
 //
 // A SET passes through redisproto, node, route, peer (unless this node is the leader), group and fsm. What a command does
 // to the data is in fsm, and what it does to the client's connection in redisproto.

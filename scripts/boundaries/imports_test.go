@@ -30,7 +30,8 @@ var allowed = map[string]string{"client/endpoint": "cluster/shared/input"}
 
 // areas lists the folders of cluster/internal from the top down. None may import one that comes before it.
 var areas = []string{
-	"node", "commands", "observe", "control", "route", "peer", "group", "mirrortoredis", "placement", "tasks", "late",
+	"node", "commands", "observe", "control", "route", "peer", "group", "mirrortoredis", "placement",
+	"connlimit", "tasks", "late",
 }
 
 func TestNoPackageHasAForbiddenImport(t *testing.T) {

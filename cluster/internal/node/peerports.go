@@ -4,6 +4,7 @@ import (
 	"log/slog"
 	"sync/atomic"
 
+	"phonond/cluster/internal/control/health"
 	"phonond/cluster/internal/control/membership"
 	"phonond/cluster/internal/late"
 	"phonond/cluster/internal/peer/gossip"
@@ -41,6 +42,7 @@ func (p *peerPorts) muxConfig(node string) transport.Config {
 		TLS:     p.cfg.ClusterTLS,
 		Log:     p.log,
 		Self:    conf.Identity(node),
+		Limits:  transport.Limits{Handshakes: health.MaxHandshakes()},
 	}
 }
 

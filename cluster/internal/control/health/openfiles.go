@@ -19,11 +19,7 @@ const (
 // exhaust the node's file descriptors. The initial limit is resp.max_clients unless RLIMIT_NOFILE is too low for that.
 // If RLIMIT_NOFILE is very low, clients get a quarter of it.
 func MaxClients(conf *config.Config, log *slog.Logger) (initial, highest int) {
-	open := math.MaxInt32
-	var limit syscall.Rlimit // the Go runtime has already raised the soft limit to the hard limit
-	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit); err == nil && uint64(limit.Cur) < math.MaxInt32 {
-		open = int(limit.Cur)
-	}
+	open := openFileLimit()
 	nodes := 0
 	for _, r := range conf.Regions {
 		nodes += len(r.Hosts)
@@ -41,4 +37,16 @@ func MaxClients(conf *config.Config, log *slog.Logger) (initial, highest int) {
 			"resp.max_clients", initial, "maxclients", highest, "open_files", open, "needed", ports*(initial-highest)+open)
 	}
 	return min(initial, highest), highest
+}
+
+// MaxHandshakes returns how many unidentified connections the cluster port may hold: fewer if RLIMIT_NOFILE is low, but
+// enough for all peers to connect at once.
+func MaxHandshakes() int { return min(max(openFileLimit()/16, 32), 256) }
+
+func openFileLimit() int {
+	var limit syscall.Rlimit // the Go runtime has already raised the soft limit to the hard limit
+	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit); err == nil && uint64(limit.Cur) < math.MaxInt32 {
+		return int(limit.Cur)
+	}
+	return math.MaxInt32
 }

@@ -14,6 +14,7 @@ import (
 	"net/http/pprof"
 	"time"
 
+	"phonond/cluster/internal/connlimit"
 	"phonond/cluster/internal/control/health"
 )
 
@@ -74,13 +75,17 @@ const (
 type Server struct {
 	cfg   Config
 	http  http.Server
-	conns connSet
+	conns connlimit.Set
 	alive singleFlight
 }
 
 // New returns a server. [Server.Serve] starts it.
 func New(cfg Config) *Server {
-	s := &Server{cfg: cfg, alive: singleFlight{check: cfg.Alive}}
+	s := &Server{
+		cfg:   cfg,
+		conns: connlimit.Set{Max: maxConns, MinAge: minConnAge},
+		alive: singleFlight{check: cfg.Alive},
+	}
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /livez", s.livez)
 	mux.HandleFunc("GET /servez", probe(cfg.Probes.Serving, "serving"))
@@ -109,7 +114,7 @@ func New(cfg Config) *Server {
 		WriteTimeout:      writeTimeout,
 		HTTP2:             &http.HTTP2Config{MaxConcurrentStreams: maxStreams},
 		ErrorLog:          slog.NewLogLogger(cfg.Log.Handler(), slog.LevelDebug),
-		ConnState:         s.conns.track,
+		ConnState:         s.track,
 	}
 	if cfg.TLS != nil {
 		s.http.TLSConfig = tlsForHTTP(cfg)

@@ -19,6 +19,13 @@ const (
 	acceptPauseMax = time.Second
 )
 
+// minHandshakeAge is how long a handshake is safe from eviction. It is short, so that a peer does not wait long behind
+// idle connections in the listen backlog.
+const minHandshakeAge = 50 * time.Millisecond
+
+// errEvicted fails a handshake whose connection has made room for a newer one.
+var errEvicted = errors.New("too many handshakes")
+
 func (m *Mux) acceptLoop() {
 	pause := acceptPauseMin
 	for {
@@ -38,33 +45,24 @@ func (m *Mux) acceptLoop() {
 			continue
 		}
 		pause = acceptPauseMin
-		if !m.beginHandshake(raw) {
-			m.cfg.Log.Debug("connection closed: too many handshakes", "addr", raw.RemoteAddr())
+		if !m.trackAccepted(raw) {
 			raw.Close()
-			continue
+			return
 		}
-		m.work.Go(func() {
-			defer m.endHandshake()
-			m.handshake(raw)
-		})
+		m.handshakes.Add(raw)
+		m.work.Go(func() { m.handshake(raw) })
 	}
 }
 
-func (m *Mux) beginHandshake(raw net.Conn) bool {
+// trackAccepted records an accepted connection, so that Close closes it. It returns false if the Mux is closed.
+func (m *Mux) trackAccepted(raw net.Conn) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.ctx.Err() != nil || m.handshakes == m.limits.Handshakes {
+	if m.ctx.Err() != nil {
 		return false
 	}
-	m.handshakes++
 	m.open[raw] = struct{}{}
 	return true
-}
-
-func (m *Mux) endHandshake() {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.handshakes--
 }
 
 // handshake checks an accepted connection and passes it to its service.
@@ -72,6 +70,9 @@ func (m *Mux) handshake(raw net.Conn) {
 	c := &conn{Conn: bypassScheduler(raw), raw: raw, mux: m, flow: m.newFlow()}
 	deadline := time.Now().Add(m.limits.Handshake)
 	l, err := m.acceptHandshake(c, deadline)
+	if !m.handshakes.Remove(raw) {
+		err = errEvicted
+	}
 	if err != nil {
 		c.Close()
 		m.logHandshakeFailure(c, err)
@@ -90,6 +91,8 @@ func (m *Mux) logHandshakeFailure(c *conn, err error) {
 	log := m.cfg.Log.With("addr", c.raw.RemoteAddr(), "err", err)
 	switch p := c.peer; {
 	case m.ctx.Err() != nil:
+	case errors.Is(err, errEvicted):
+		log.Debug("connection closed during its handshake")
 	case p.From != "" && (p.Cluster.IsZero() || m.clusterID().IsZero()):
 		// Expected at bootstrap: one side does not know yet that the cluster has been created.
 		log.Debug("connection between nodes refused", "other", p.From, "service", p.Service)

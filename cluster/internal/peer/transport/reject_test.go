@@ -6,6 +6,7 @@ import (
 	"net"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -124,6 +125,42 @@ func TestMalformedPreambleIsRejectedImmediately(t *testing.T) {
 	}
 }
 
+// The host of the idle connections may be the peer's own, as behind a proxy.
+func TestIdleConnectionsAreBoundedAndDoNotShutPeersOut(t *testing.T) {
+	const limit, flood = 20, 100
+	for _, from := range []string{"stranger", "a"} {
+		virtualtime.Test(t, func(t *testing.T) {
+			n := simnet.New()
+			a, b := start(t, n, "a", nil), start(t, n, "b", func(c *transport.Config) { c.Limits.Handshakes = limit })
+			go echo(b.Handle(transport.Link, ""))
+			var open atomic.Int32
+			for range flood {
+				c, err := n.Host(from, "us").Dial(t.Context(), "b:7379")
+				if err != nil {
+					t.Fatal(err)
+				}
+				defer c.Close()
+				open.Add(1)
+				go func() {
+					_, _ = c.Read(make([]byte, 1))
+					open.Add(-1)
+				}()
+			}
+			began := time.Now()
+			c, err := a.DialNode(t.Context(), "b", transport.Link, "")
+			if err != nil || time.Since(began) > time.Second {
+				t.Fatalf("dial behind idle connections from %s: %v after %v", from, err, time.Since(began))
+			}
+			defer c.Close()
+			check(t, c, "hi")
+			synctest.Wait()
+			if got := open.Load(); got > limit {
+				t.Errorf("%d idle connections are open, want at most %d", got, limit)
+			}
+		})
+	}
+}
+
 func TestStalledHandshakesTimeOutAndFreeTheirSlots(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		n := simnet.New()
@@ -142,9 +179,6 @@ func TestStalledHandshakesTimeOutAndFreeTheirSlots(t *testing.T) {
 			slow = append(slow, c)
 		}
 		synctest.Wait()
-		if _, err := a.DialNode(t.Context(), "b", transport.Link, ""); err == nil {
-			t.Fatal("dial succeeded although the handshake limit was reached")
-		}
 		begin := time.Now()
 		for _, c := range slow {
 			if _, err := c.Read(make([]byte, 1)); err != io.EOF {

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"phonond/cluster/identity"
+	"phonond/cluster/internal/connlimit"
 )
 
 // ErrClosed is returned after Close. It also matches net.ErrClosed.
@@ -22,8 +23,8 @@ var ErrClosed = fmt.Errorf("transport: %w", net.ErrClosed)
 
 // Limits bound the resources that other nodes can use. Zero means the default.
 type Limits struct {
-	// Handshakes is the maximum number of concurrent inbound handshakes. Further connections are closed
-	// immediately. Default: 256.
+	// Handshakes is the maximum number of concurrent inbound handshakes. A further connection evicts one: see
+	// [connlimit.Set]. Default: 256.
 	Handshakes int
 	// PerPeer is the maximum number of inbound connections per node. Default: 512, enough for about a hundred
 	// groups with a few connections each.
@@ -72,6 +73,7 @@ type Mux struct {
 	limits     Limits
 	tlsConfigs atomic.Pointer[tlsConfigs] // the current TLS configurations; nil without TLS
 	listener   net.Listener
+	handshakes connlimit.Set // the accepted connections that have not identified themselves
 
 	ctx    context.Context // cancelled by Close
 	cancel context.CancelFunc
@@ -81,12 +83,11 @@ type Mux struct {
 	ticks   atomic.Int64            // see [tick]
 	tunnels atomic.Int64            // the number of connections that this node relays
 
-	mu         sync.Mutex
-	cluster    identity.ClusterID
-	handshakes int
-	services   map[service]*listener
-	open       map[net.Conn]struct{} // all open network connections
-	peers      map[string]int        // the number of accepted connections, by node
+	mu       sync.Mutex
+	cluster  identity.ClusterID
+	services map[service]*listener
+	open     map[net.Conn]struct{} // all open network connections
+	peers    map[string]int        // the number of accepted connections, by node
 }
 
 // service identifies a listener.
@@ -120,6 +121,7 @@ func New(cfg Config) (*Mux, error) {
 		open:     make(map[net.Conn]struct{}),
 		peers:    make(map[string]int),
 	}
+	m.handshakes = connlimit.Set{Max: m.limits.Handshakes, MinAge: minHandshakeAge}
 	if cfg.TLS != nil {
 		if err := m.Renew(cfg.TLS); err != nil {
 			return nil, err
