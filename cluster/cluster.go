@@ -23,6 +23,8 @@ type Config struct {
 	// LogLevel is the minimum level of Log, which CONFIG SET loglevel changes. If nil, that parameter has no
 	// effect.
 	LogLevel *slog.LevelVar
+	// DroppedLogLines returns how many lines Log has lost, for the metrics. It may be nil. Log must never block.
+	DroppedLogLines func() int64
 	// Fatal is called on an unrecoverable error. It should exit the process.
 	Fatal func(error)
 	// CheckConfig rereads the configuration files, and returns an error if the node would not start with them.
@@ -90,6 +92,8 @@ func Start(cfg Config) (*Node, error) {
 		Uptime:      cfg.Uptime,
 		Settle:      cfg.Settle,
 		Level:       cfg.Level,
+
+		DroppedLogLines: cfg.DroppedLogLines,
 	})
 	if err != nil {
 		return nil, err
@@ -104,9 +108,8 @@ func (n *Node) Ready(ctx context.Context) error { return n.node.Ready(ctx) }
 // instead returns nil if that group is readable and writable.
 func (n *Node) ReadyNow(ctx context.Context, name string) error { return n.node.ReadyNow(ctx, name) }
 
-// Alive is the liveness check: it returns nil once the server has answered a PING and every replica has
-// reported its status. If the process is hung, it blocks; the caller is a watchdog. The PING uses an in-memory
-// connection, which needs neither a file descriptor nor a password.
+// Alive is the liveness check: it returns nil once the server has answered a PING, unless a replica is stuck. If the
+// process is hung, it blocks; the caller is a watchdog.
 func (n *Node) Alive() error { return n.node.Alive() }
 
 // Renew loads the certificates, passwords and gossip keys of a reloaded configuration. Other settings and open

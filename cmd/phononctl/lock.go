@@ -163,6 +163,7 @@ func (j *lockJob) run(ctx context.Context) error {
 		Command:     j.child,
 		KillAfter:   j.killAfter,
 		HoldAtLeast: j.holdAtLeast,
+		Warnings:    j.stderr,
 		Open:        j.open,
 	}
 	err := job.Run(ctx)

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log"
 	"os"
 	"slices"
 	"strings"
@@ -14,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"phonond/client"
+	"phonond/cmd/internal/logqueue"
 	"phonond/cmd/phononctl/supervisor"
 )
 
@@ -63,6 +65,12 @@ func (a *app) execute(ctx context.Context, args []string) int {
 	root := a.commands()
 	var err error
 	a.line, err = parseCommandLine(root, args)
+	if pathOf(a.line.command) == lockName { // it must keep its lock and exit on time, whatever reads stderr
+		queue := logqueue.New(a.stderr)
+		defer queue.Flush(logqueue.ExitTimeout)
+		a.stderr = queue
+		log.SetOutput(queue) // for the client's warnings
+	}
 	if err == nil {
 		root.SetArgs(a.line.args())
 		err = root.ExecuteContext(ctx)

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/term"
 
 	"phonond/cluster/shared/cli"
+	"phonond/cmd/internal/logqueue"
 )
 
 // formats are the values of -o.
@@ -29,15 +30,24 @@ type printer struct {
 func newPrinter(w io.Writer, format string) printer {
 	p := printer{w: w, json: format == "json", terminal: isTerminal(w)}
 	if p.terminal && format != "wide" {
-		p.columns, _, _ = term.GetSize(int(w.(*os.File).Fd())) // 0 if the size is unknown
+		p.columns, _, _ = term.GetSize(int(fileOf(w).Fd())) // 0 if the size is unknown
 	}
 	return p
 }
 
 // isTerminal reports whether w is a terminal.
 func isTerminal(w io.Writer) bool {
-	f, ok := w.(*os.File)
-	return ok && term.IsTerminal(int(f.Fd()))
+	f := fileOf(w)
+	return f != nil && term.IsTerminal(int(f.Fd()))
+}
+
+// fileOf returns the file that w writes to, or nil.
+func fileOf(w io.Writer) *os.File {
+	if queue, ok := w.(*logqueue.Queue); ok {
+		w = queue.Unwrap()
+	}
+	f, _ := w.(*os.File)
+	return f
 }
 
 // view writes v as JSON, or as the table that rows returns.

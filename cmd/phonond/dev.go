@@ -21,6 +21,7 @@ import (
 	"phonond/cluster/launch"
 	"phonond/cluster/shared/cli"
 	"phonond/cluster/shared/input"
+	"phonond/cmd/internal/logqueue"
 )
 
 var devHelp = cli.Page{
@@ -69,7 +70,7 @@ type devCluster struct {
 	latency  map[[2]string]time.Duration // round trip between two regions
 	mirrors  map[string]string           // address of the mirror Redis, by region
 
-	stdout, stderr io.Writer
+	stdout, stderr *logqueue.Queue
 	nodes          []*devNode
 	size           int // the number of nodes, also before all have started
 	events         chan nodeEvent
@@ -85,8 +86,8 @@ func runDev(ctx context.Context, args []string, stdin io.Reader, stdout, stderr 
 	d := devCluster{
 		latency: map[[2]string]time.Duration{},
 		mirrors: map[string]string{},
-		stdout:  stdout,
-		stderr:  stderr,
+		stdout:  logqueue.New(stdout),
+		stderr:  logqueue.New(stderr),
 		events:  make(chan nodeEvent),
 	}
 	fs := flag.NewFlagSet("phonond dev", flag.ContinueOnError)
@@ -121,8 +122,11 @@ func runDev(ctx context.Context, args []string, stdin io.Reader, stdout, stderr 
 		return cli.UsageError(stderr, fs.Name(), err)
 	}
 
+	defer d.stderr.Flush(logqueue.ExitTimeout)
+	defer d.stdout.Flush(logqueue.ExitTimeout)
+	processLogger(config.Log{}, d.stderr)
 	if err := d.run(ctx, stdin); err != nil {
-		fmt.Fprintln(stderr, "phonond dev:", err)
+		fmt.Fprintln(d.stderr, "phonond dev:", err)
 		return 1
 	}
 	return 0

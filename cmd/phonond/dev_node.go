@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"io"
 	"net"
 	"time"
 
@@ -57,7 +58,7 @@ func (d *devCluster) start(ctx context.Context, n *devNode) (err error) {
 	}
 
 	running, cancel := context.WithCancel(ctx)
-	log := d.stderr
+	var log io.Writer = d.stderr
 	if !d.verbose {
 		log = quietLog{running: running, Writer: log}
 	}
@@ -75,6 +76,8 @@ func (d *devCluster) start(ctx context.Context, n *devNode) (err error) {
 		NodesInProcess: d.size,
 		// Report in a goroutine: the node must not block while a stdin command is being executed.
 		Fatal: func(err error) { go report(err) },
+
+		DroppedLogLines: d.stderr.Dropped,
 	}
 	node, err := launch.StartDev(cfg, n.disk, d.delayFrom(n.conf), sentinel)
 	if err != nil {

@@ -15,6 +15,7 @@ import (
 
 	"phonond/cluster/config"
 	"phonond/cluster/launch"
+	"phonond/cmd/internal/logqueue"
 	"phonond/fsm"
 )
 
@@ -23,7 +24,7 @@ const dieTimeout = time.Second
 
 // die exits immediately after a fatal error, because the node's replies can no longer be trusted. It tries to
 // write the reason to the data directory.
-func die(log *slog.Logger, dir string, err error) {
+func die(log *slog.Logger, queue *logqueue.Queue, dir string, err error) {
 	time.AfterFunc(dieTimeout, func() { os.Exit(exitCode(err)) })
 	logLevel.Set(slog.LevelError) // warnings about the closed sockets would bury the reason
 	var report sync.WaitGroup
@@ -33,6 +34,7 @@ func die(log *slog.Logger, dir string, err error) {
 	})
 	closeSockets()
 	report.Wait()
+	queue.Flush(dieTimeout)
 	os.Exit(exitCode(err))
 }
 

@@ -12,18 +12,22 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"phonond/cmd/internal/logqueue"
 )
 
-// These environment variables make the test binary call die with a data directory, or closeSockets, instead of
-// running tests.
+// These environment variables make the test binary call die with a data directory, closeSockets or main, instead
+// of running tests.
 const (
 	dieEnv          = "PHONOND_TEST_DIE_IN"
 	closeSocketsEnv = "PHONOND_TEST_HANG_UP"
+	mainEnv         = "TEST_RUN_PHONOND" // phonond would take a name with its prefix for a setting
 )
 
 func TestMain(m *testing.M) {
 	if dir := os.Getenv(dieEnv); dir != "" {
-		die(slog.New(slog.NewTextHandler(os.Stderr, nil)), dir, errors.New("the disk does not answer"))
+		queue := logqueue.New(os.Stderr)
+		die(slog.New(slog.NewTextHandler(queue, nil)), queue, dir, errors.New("the disk does not answer"))
 	}
 	if os.Getenv(closeSocketsEnv) != "" {
 		if err := checkCloseSockets(); err != nil {
@@ -32,6 +36,9 @@ func TestMain(m *testing.M) {
 		}
 		fmt.Println("said after all")
 		os.Exit(0)
+	}
+	if os.Getenv(mainEnv) != "" {
+		main()
 	}
 	os.Exit(m.Run())
 }

@@ -19,6 +19,7 @@ import (
 	"phonond/cluster/config"
 	"phonond/cluster/launch"
 	"phonond/cluster/shared/cli"
+	"phonond/cmd/internal/logqueue"
 	"phonond/cmd/release"
 )
 
@@ -28,6 +29,9 @@ const stopTimeout = 9 * time.Second
 
 // killTimeout is when the process exits even if the stop has not finished, for example because the disk hangs.
 const killTimeout = stopTimeout + 500*time.Millisecond
+
+// killFlushTimeout is how long the process then waits for the log's reader.
+const killFlushTimeout = 250 * time.Millisecond
 
 var serverHelp = cli.Page{
 	Usage: []string{"phonond server --config FILE [flags]"},
@@ -45,6 +49,8 @@ func runServer(ctx context.Context, args, environ []string, stdout, stderr io.Wr
 	sighup := make(chan os.Signal, 1)
 	signal.Notify(sighup, syscall.SIGHUP) // first, or a reload during the start would kill the node
 	defer signal.Stop(sighup)
+	queue := logqueue.New(stderr)
+	defer queue.Flush(logqueue.ExitTimeout)
 
 	args, profileFile := cutHiddenFlag(args, "cpuprofile")
 	args, wallFile := cutHiddenFlag(args, "wall-file")
@@ -57,12 +63,12 @@ func runServer(ctx context.Context, args, environ []string, stdout, stderr io.Wr
 		return 0
 	}
 	if err != nil {
-		fmt.Fprintf(stderr, "phonond: invalid configuration:\n%v\n", err)
+		fmt.Fprintf(queue, "phonond: invalid configuration:\n%v\n", err)
 		return exitCode(err)
 	}
 
 	secrets := fingerprint(conf)
-	log := logger(conf.Log, stderr)
+	log := processLogger(conf.Log, queue)
 	available := limitHeap(log)
 	var auto int64 // max_memory, unless the operator has set it
 	if conf.FitMemory(available) {
@@ -103,9 +109,10 @@ func runServer(ctx context.Context, args, environ []string, stdout, stderr io.Wr
 				leave(err) // stop gracefully: the node's replies are still valid, and clients wait for them
 				return
 			}
-			die(log, conf.DataDir, err)
+			die(log, queue, conf.DataDir, err)
 		},
 	}
+	nc.DroppedLogLines = queue.Dropped
 	nc.LoadConfig = func() (*config.Config, error) {
 		next, err := config.Load(args, environ)
 		if err == nil {
@@ -140,7 +147,7 @@ func runServer(ctx context.Context, args, environ []string, stdout, stderr io.Wr
 		if err := awaitReady(ctx, node.Ready, log); err == nil {
 			log.Info("ready", "node", node.ID(), "resp", node.RESPAddr())
 			supervisor.notify("STATUS=ready")
-			fmt.Fprintln(stdout, "ready")
+			fmt.Fprintln(stdout, "ready") // may block, so it comes last
 		}
 	}()
 	go scavenge(ctx, log, node.Clients)
@@ -154,6 +161,7 @@ func runServer(ctx context.Context, args, environ []string, stdout, stderr io.Wr
 	defer cancel()
 	defer time.AfterFunc(killTimeout, func() {
 		log.Error("graceful stop timed out; exiting anyway, which loses no data")
+		queue.Flush(killFlushTimeout)
 		os.Exit(1)
 	}).Stop()
 	node.Stop(stopping)
@@ -199,24 +207,4 @@ func awaitReady(ctx context.Context, ready func(context.Context) error, log *slo
 		}
 		log.Info("not ready yet", "reason", strings.TrimPrefix(err.Error(), late.Error()+"\n"))
 	}
-}
-
-// logLevel is the minimum level that is logged.
-var logLevel slog.LevelVar
-
-// setLevel sets logLevel from a validated configuration.
-func setLevel(c config.Log) {
-	var level slog.Level
-	if level.UnmarshalText([]byte(c.Level)) == nil {
-		logLevel.Set(level)
-	}
-}
-
-func logger(c config.Log, w io.Writer) *slog.Logger {
-	setLevel(c)
-	opts := &slog.HandlerOptions{Level: &logLevel}
-	if c.Format == "json" {
-		return slog.New(slog.NewJSONHandler(w, opts))
-	}
-	return slog.New(slog.NewTextHandler(w, opts))
 }

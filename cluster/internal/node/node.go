@@ -38,13 +38,14 @@ import (
 
 // Config is the public cluster.Config, which documents the fields, with the addition of Hooks.
 type Config struct {
-	Config      *config.Config
-	Version     string
-	Log         *slog.Logger
-	LogLevel    *slog.LevelVar
-	Fatal       func(error)
-	CheckConfig func() error
-	LoadConfig  func() (*config.Config, error)
+	Config          *config.Config
+	Version         string
+	Log             *slog.Logger
+	LogLevel        *slog.LevelVar
+	DroppedLogLines func() int64
+	Fatal           func(error)
+	CheckConfig     func() error
+	LoadConfig      func() (*config.Config, error)
 
 	ClusterTLS *tls.Config
 	ClientTLS  *tls.Config

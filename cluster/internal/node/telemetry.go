@@ -58,6 +58,7 @@ func (n *Node) newMetrics() *metrics.Metrics {
 		Locks:        n.locks,
 		LocalReads:   n.localReads,
 		Broker:       n.broker,
+		DroppedLogs:  n.cfg.DroppedLogLines,
 	})
 }
 

@@ -266,7 +266,7 @@ func (j *Job) watchChild(
 			poll = time.After(killPause)
 			if len(awaited) > 0 && !warned && time.Since(exitedAt) >= j.KillAfter {
 				warned = true
-				go warnOfSurvivors(j.Key, awaited) // stderr may block
+				j.warnOfSurvivors(awaited)
 			}
 		}
 	}

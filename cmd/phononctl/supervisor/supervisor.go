@@ -14,6 +14,7 @@ package supervisor
 
 import (
 	"context"
+	"io"
 	"os"
 	"time"
 )
@@ -53,6 +54,7 @@ type Job struct {
 	Command     []string      // the program and its arguments
 	KillAfter   time.Duration // from SIGTERM to SIGKILL
 	HoldAtLeast time.Duration // from the command's start
+	Warnings    io.Writer     // must not block
 
 	// Open opens a session. While its keep-alives fail, the session tells onExpiry when it will expire, and it passes
 	// the zero time once they succeed again.

@@ -4,7 +4,6 @@ package supervisor
 
 import (
 	"fmt"
-	"os"
 	"os/signal"
 	"strings"
 	"syscall"
@@ -84,11 +83,10 @@ func (s *survivors) terminate() {
 	}
 }
 
-// warnOfSurvivors says which processes keep a lock.
-func warnOfSurvivors(lock string, pids []int) {
-	// The supervisor is in the background, and the signal that ended the command may have ended stderr's reader too.
-	signal.Ignore(syscall.SIGTTOU, syscall.SIGPIPE)
-	fmt.Fprintf(os.Stderr,
+// warnOfSurvivors says which processes keep the lock.
+func (j *Job) warnOfSurvivors(pids []int) {
+	signal.Ignore(syscall.SIGTTOU) // the supervisor is in the background
+	fmt.Fprintf(j.Warnings,
 		"phononctl: the command has ended, but %s stays locked until its processes exit; to end the wait, kill %s\n",
-		cli.Sanitize(lock), strings.Trim(fmt.Sprint(pids), "[]"))
+		cli.Sanitize(j.Key), strings.Trim(fmt.Sprint(pids), "[]"))
 }

@@ -68,6 +68,9 @@ func (c collector) Collect(to chan<- prometheus.Metric) {
 		out.set(diskFree, float64(space.Free))
 		out.set(diskLevel, float64(space.Level))
 	}
+	if c.DroppedLogs != nil {
+		out.set(logDropped, float64(c.DroppedLogs()))
+	}
 
 	used, limit := c.Memory.Usage()
 	out.set(memoryUsed, float64(used))

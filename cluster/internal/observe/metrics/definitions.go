@@ -183,6 +183,7 @@ var (
 	diskFree    = gauge("disk_free_bytes", "Free space on the disk of data_dir.")
 	diskLevel   = gauge("disk_level", "0 if the disk has enough free space, 1 if it is low, 2 if it is full.")
 	diskSlow    = gauge("disk_slow", "1 if log writes take so long that no group should depend on this disk.")
+	logDropped  = counter("log_lines_dropped_total", "Log lines that were lost because the log's reader had stalled or exited.")
 	memoryUsed  = gauge("memory_used_bytes", "Memory in use, as used_memory in INFO.")
 	memoryLimit = gauge("memory_limit_bytes", "The max_memory setting, or 0 for no limit.")
 	memoryFull  = gauge("memory_full",

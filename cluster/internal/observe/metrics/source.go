@@ -36,6 +36,7 @@ type Source struct {
 	Locks        Locks
 	LocalReads   LocalReads
 	Broker       Broker
+	DroppedLogs  func() int64 // may be nil
 }
 
 func (s Source) restoring() bool {
