@@ -25,7 +25,7 @@ type Status struct {
 	Regions        int    `json:"regions"`
 	Nodes          int    `json:"nodes"`
 	Groups         int    `json:"groups"`
-	Healthy        bool   `json:"healthy"`               // every group is readable and writable
+	Healthy        bool   `json:"healthy"`               // every group is writable, and no replica is stuck
 	LastBackup     int64  `json:"last_backup,omitempty"` // Unix seconds of the last successful backup; 0 if none
 	// During an upgrade, the release to which rollback is still possible.
 	BackTo        string   `json:"back_to,omitempty"`

@@ -54,6 +54,7 @@ type Status struct {
 
 	// Nodes of release 0.2.1 do not send the fields below.
 	Refusal string `json:",omitempty"` // on the leader: why it would reject a write now
+	Stuck   string `json:",omitempty"` // why the replica makes no progress; nodes of release 0.7.0 do not send it
 	// The next four fields describe the node, not the replica.
 	ClientRefusal string `json:",omitempty"` // why the node is pausing or rejecting its own clients
 	MemoryUsed    int64  `json:",omitempty"` // bytes of live heap

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -90,10 +91,14 @@ func regionCount(s admin.Status) string {
 	return fmt.Sprintf("%s (%d witness)", plural(s.Regions+witnesses, "region"), witnesses)
 }
 
-// healthText returns the value of the row "healthy", which only says whether all groups accept writes. A note explains
-// that if the cluster is unhealthy or has warnings. The first word must be "true" or "false", for scripts.
+// healthText returns the value of the row "healthy", which only says whether all groups accept writes and no replica is
+// stuck. A note explains that if the cluster is unhealthy or has warnings. The first word must be "true" or "false", for
+// scripts.
 func healthText(s admin.Status) string {
 	if !s.Healthy {
+		if len(s.Health) > 0 && !slices.ContainsFunc(s.Health, func(g admin.GroupHealth) bool { return !g.Writable }) {
+			return "false (a replica is stuck)"
+		}
 		return "false (not all groups accept writes)"
 	}
 	note := "all groups accept writes, but see " + plural(len(s.Warnings), "warning") + " below"

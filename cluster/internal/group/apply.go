@@ -106,7 +106,9 @@ func (a *applier) execute(m fsm.Machine, l *raft.Log, e *oplog.Entry) (result ap
 	// An entry records the term and the epoch for which it was built. If an election or a change of epoch has come in
 	// between, the state machine ignores its requests.
 	result.Void = e.Term != l.Term || e.Epoch != m.Epoch()
+	a.raft.NoteExecuting(l)
 	result.Outcomes, err = a.applyTraced(m, l, e)
+	a.raft.NoteExecuting(nil)
 	groupapi.ObserveSince(a.cfg.Timers.Apply, began)
 
 	appliedRequests := len(e.Requests) > 0 && !result.Void

@@ -16,6 +16,7 @@
 //	leadership  begins and ends the periods in which this replica serves as leader
 //	lockstats   counts lock events, and wakes the calls that wait for one
 //	applied     holds the state machine, and the lock that guards it
+//	watchdog    notices that the Raft loop or the apply loop is stuck
 //	raftshim    wraps hashicorp/raft
 //
 // The packages answer, everywhere and pacer hold types that the components share. This package itself applies entries

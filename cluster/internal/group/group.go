@@ -18,6 +18,7 @@ import (
 	"phonond/cluster/internal/group/scripts"
 	"phonond/cluster/internal/group/sessions"
 	"phonond/cluster/internal/group/waiters"
+	"phonond/cluster/internal/group/watchdog"
 	"phonond/cluster/internal/tasks"
 )
 
@@ -54,6 +55,7 @@ type Group struct {
 	applier   *applier
 	snapshots *snapshotter
 	members   *membership
+	watchdog  *watchdog.Watchdog
 	logEnds   logEnds
 
 	closed atomic.Bool // set by Close and Recover
@@ -83,6 +85,7 @@ func Open(cfg Config) (*Group, error) {
 	g.tasks.Go(g.snapshots.run)
 	g.tasks.Go(g.poll)
 	g.tasks.Go(g.sessions.Run)
+	g.tasks.Go(func() { g.watchdog.Run(ctx) })
 	g.tasks.Go(func() { g.lease.Maintain(ctx) })
 	g.tasks.Go(func() { g.everywhere.Run(ctx) })
 	if cfg.Outbox != nil {

@@ -62,7 +62,12 @@ func (g *Group) TermWithLeader() uint64 {
 func (g *Group) IsFirstLeader() bool { return g.lead.IsFirstLeader() }
 
 // Leader returns the ID of the node that this replica believes to be the leader, or "".
-func (g *Group) Leader() string { return g.elections.Leader() }
+func (g *Group) Leader() string {
+	if g.Stuck() != nil {
+		return "" // it may have missed an election
+	}
+	return g.elections.Leader()
+}
 
 // LeaderChanged returns a channel that is closed when the results of [Group.Leader] or
 // [Group.IsLeader] may have changed.

@@ -79,6 +79,9 @@ func (g *Group) Heartbeat(lease bool) groupapi.HeartbeatResponse {
 		granted = g.raft.GrantLease(g.cfg.Timing.LeaseGrant)
 	}
 	p := groupapi.HeartbeatResponse{LeaseGrant: granted, Term: g.raft.CurrentTerm(), Space: g.cfg.Space()}
+	if g.Stuck() != nil {
+		return p // waiting for the state would block the connection, which other groups share
+	}
 	clock := g.state.Clock()
 	p.Clock = clock.Estimate
 	p.Index = clock.Applied

@@ -26,6 +26,8 @@ type slowSnapshots struct {
 	raft.SnapshotStore
 	part  time.Duration
 	begun atomic.Int32 // number of snapshots created
+
+	restorePart atomic.Int64 // how long each read takes, in ns
 }
 
 func (s *slowSnapshots) Create(

@@ -59,6 +59,9 @@ func (g *Group) Status() status.Status {
 	if waits := g.members.blocker.Load(); waits != nil {
 		s.Changing = *waits
 	}
+	if err := g.Stuck(); err != nil {
+		s.Stuck = err.Error()
+	}
 
 	lead := g.lead.Current()
 	s.Serving = lead != nil && lead.Term == s.Term
@@ -66,24 +69,26 @@ func (g *Group) Status() status.Status {
 		if err := g.admission.Admit(admission.SampleWrite); err != nil {
 			s.Refusal = err.Error()
 		}
+	} else if s.State == "leader" && s.Stuck != "" {
+		s.Refusal = s.Stuck
 	} else if s.State == "leader" {
 		s.Refusal = "the first entry of its term is not applied yet"
 	}
 
-	m := g.state.RLockPosition()
-	s.Epoch = m.Epoch()
-	s.Applied = m.Index()
-	s.Digest = m.Digest()
-	s.Clock = m.Clock()
-	s.Token = m.LastToken()
-	if s.Serving && m.Restoring().Phase >= fsm.RestoreFenced {
-		s.Refusal = "a restore blocks the keys that it replaces"
-	}
-	s.Bytes = m.Bytes()
-	s.CachedScripts = m.Scripts()
-	s.Sessions = m.OwnSessions()
-	s.Reaped = m.ExpiredKeys()
-	g.state.RUnlock()
+	g.viewUnlessStuck(func(m fsm.Machine) {
+		s.Epoch = m.Epoch()
+		s.Applied = m.Index()
+		s.Digest = m.Digest()
+		s.Clock = m.Clock()
+		s.Token = m.LastToken()
+		if s.Serving && m.Restoring().Phase >= fsm.RestoreFenced {
+			s.Refusal = "a restore blocks the keys that it replaces"
+		}
+		s.Bytes = m.Bytes()
+		s.CachedScripts = m.Scripts()
+		s.Sessions = m.OwnSessions()
+		s.Reaped = m.ExpiredKeys()
+	})
 
 	for _, server := range g.Servers() {
 		s.Replicas = append(s.Replicas, string(server.ID))
@@ -139,9 +144,8 @@ func (g *Group) LockStats() lockstats.Stats { return g.locks.Stats() }
 // Counts returns the numbers of locks and references in this replica's state, and of the sessions whose home is this
 // group.
 func (g *Group) Counts() (stats fsm.Stats, sessions int) {
-	m := g.state.RLockPosition()
-	defer g.state.RUnlock()
-	return m.Stats(), m.OwnSessions()
+	g.viewUnlessStuck(func(m fsm.Machine) { stats, sessions = m.Stats(), m.OwnSessions() })
+	return stats, sessions
 }
 
 // DiskWait returns how long commits have recently waited for this leader's disk alone, and the disk's recent

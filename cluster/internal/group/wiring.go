@@ -22,6 +22,7 @@ func (g *Group) wire() {
 	g.wireRequests()
 	g.wireLeadership()
 	g.wireState()
+	g.wireWatchdog()
 }
 
 // wireLog creates the Raft instance, and the queue of admitted requests in front of it.

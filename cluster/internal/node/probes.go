@@ -12,9 +12,11 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// Alive is the liveness check: it returns nil once the server has answered a PING and every replica has
-// reported its status. If the process is hung, it blocks; the caller is a watchdog. The PING uses an in-memory
-// connection, which needs neither a file descriptor nor a password.
+// Alive is the liveness check: it returns nil once the server has answered a PING, unless a replica is stuck. If the
+// process is hung, it blocks; the caller is a watchdog. The PING uses an in-memory connection, which needs neither a
+// file descriptor nor a password.
+//
+// Alive must not wait for a replica's state. A slow entry locks that on all nodes, and all would be restarted.
 func (n *Node) Alive() error {
 	client, err := n.clients.dialLocal("", "")
 	if err != nil {
@@ -28,8 +30,7 @@ func (n *Node) Alive() error {
 	if _, err := bufio.NewReader(client).ReadString('\n'); err != nil {
 		return err
 	}
-	n.Statuses() // called only because it blocks if a replica hangs
-	return nil
+	return n.probes.Stuck()
 }
 
 // Retire makes the probes report that the node is stopping. The node keeps serving clients until [Node.Stop].

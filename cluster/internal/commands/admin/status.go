@@ -42,7 +42,7 @@ func (c *Commands) status([][]byte) resp.Value {
 	// needed nodes only by group. Clients search all groups, so these nodes are added to the first.
 	groups[0].Health.Needed = slices.Concat(groups[0].Health.Needed, badConfigs, network.SoleRelays(state))
 
-	healthy := !slices.ContainsFunc(groups, func(g health.GroupView) bool { return !g.Health.Writable })
+	healthy := !slices.ContainsFunc(groups, func(g health.GroupView) bool { return !g.Health.Writable || g.Health.Stuck() })
 	goalUnmet := slices.ContainsFunc(groups, func(g health.GroupView) bool {
 		return !g.Health.Survival(state, network).Met
 	})

@@ -143,6 +143,9 @@ func healthWarnings(state *system.State, groups []health.GroupView) (list []stri
 			if r.Behind {
 				list = append(list, fmt.Sprintf("group %s: the replica on node %s %s", g.Name, r.Node, r.Trouble))
 			}
+			if r.Stuck {
+				list = append(list, fmt.Sprintf("group %s: the replica on node %s %s; restart that node", g.Name, r.Node, r.Trouble))
+			}
 		}
 	}
 	if len(degraded) > 0 {

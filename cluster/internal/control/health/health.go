@@ -7,6 +7,7 @@ package health
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -43,6 +44,7 @@ type Replica struct {
 	// Trouble says why the replica does not count towards a write quorum, or is "" if it does.
 	Trouble string
 	Behind  bool // the reason in Trouble is replication lag
+	Stuck   bool // the reason in Trouble is that the replica makes no progress
 	// Risk says why the replica may not sustain the quorum if another one stops. Trouble implies Risk, which is the
 	// text for operators.
 	Risk        string
@@ -98,6 +100,11 @@ func Evaluate(name, leader string, reports []Report) Group {
 	return g
 }
 
+// Stuck reports whether a replica of the group makes no progress.
+func (g *Group) Stuck() bool {
+	return slices.ContainsFunc(g.Replicas, func(r Replica) bool { return r.Stuck })
+}
+
 // RejectWrites marks a writable group as unwritable. It leaves the list of nodes that must not be stopped
 // unchanged, since a restart may be the remedy.
 func (g *Group) RejectWrites(why string) {
@@ -140,6 +147,9 @@ func evaluateReplica(r *Report, lead *status.Status) Replica {
 	}
 	s.unconfirmed = s.down || r.Unreachable
 	switch {
+	case r.Stuck != "":
+		s.Trouble = "is stuck: " + r.Stuck
+		s.Stuck = true
 	case restarting != "":
 		s.Trouble = restarting
 	case s.down:
@@ -161,7 +171,7 @@ func evaluateReplica(r *Report, lead *status.Status) Replica {
 	switch {
 	case r.Unreachable && (s.Trouble == "" || s.down):
 		s.Risk = "is " + r.NodeState
-	case s.down && restarting == "":
+	case s.down && restarting == "" && r.Stuck == "":
 		s.Risk = "has no contact with a leader"
 	}
 	if left := applyLag(&r.Status, lead); s.Risk == "" && left > 0 {

@@ -88,7 +88,18 @@ func (p *Probes) up() error {
 	case !p.Groups.Running():
 		return metadata.ErrStarting
 	}
-	return p.Survey.Gate.Err()
+	return cmp.Or(p.Stuck(), p.Survey.Gate.Err())
+}
+
+// Stuck returns an error if a local replica makes no progress.
+func (p *Probes) Stuck() error {
+	groups := p.Groups.All()
+	for _, name := range slices.Sorted(maps.Keys(groups)) {
+		if err := groups[name].Stuck(); err != nil {
+			return fmt.Errorf("the replica of group %s is stuck: %w", name, err)
+		}
+	}
+	return nil
 }
 
 // Ready returns nil if the node's replicas are caught up, so that another node may be stopped. Given a group name, it

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"io"
 	"slices"
+	"sync/atomic"
 
 	"github.com/hashicorp/raft"
 
@@ -28,6 +29,9 @@ type inbox struct {
 	raft   *raft.Raft
 	header raft.RPCHeader // this replica's header for RPC responses
 	grants *leaseGrants
+
+	activity  *activity
+	withdrawn *atomic.Bool // see [Raft.Withdraw]
 
 	restored      entryID    // the last entry of the snapshot that raft has last restored
 	waiting       []raft.RPC // RPCs that arrived while raft was writing to disk, in order
@@ -175,7 +179,9 @@ func (b *inbox) handle(rpc raft.RPC) {
 			return
 		}
 		b.deliver(heartbeatFor(req), nil) // raft would stay a candidate if the snapshot comes in its current term
-		response = b.deliver(req, rpc.Reader)
+		b.activity.snapshotBytes.Store(req.Size)
+		response = b.deliver(req, receivedData{Reader: rpc.Reader, activity: b.activity})
+		b.activity.snapshotBytes.Store(0)
 		b.installed(req)
 	case *raft.RequestVoteRequest:
 		b.disguiseAsVoter(&req.RPCHeader)

@@ -17,6 +17,10 @@ var errDeposedSender = errors.New("the message mixes the logs of two leaders")
 // admit returns an error for a message that must not reach raft. It trims an AppendEntries request.
 func (b *inbox) admit(message any) error {
 	switch req := message.(type) {
+	case *raft.TimeoutNowRequest:
+		if b.withdrawn.Load() {
+			return errWithdrawn
+		}
 	case *raft.InstallSnapshotRequest:
 		if req.LastLogTerm > req.Term {
 			return errDeposedSender

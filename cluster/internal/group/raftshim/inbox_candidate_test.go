@@ -25,7 +25,7 @@ func (lonelyStream) Dial(raft.ServerAddress, time.Duration) (net.Conn, error) {
 }
 
 // emptyFSM is a state machine without state.
-type emptyFSM struct{ raft.FSM }
+type emptyFSM struct{ raft.ConfigurationStore }
 
 func (emptyFSM) Restore(io.ReadCloser) error { return nil }
 

@@ -93,6 +93,9 @@ func (t transport) RequestPreVote(
 // out to be closed. After a peer restarts, all pooled connections to it are dead, and raft itself would retry
 // only in the next election.
 func (t transport) sendVoteRequest(ask func() error) (err error) {
+	if t.network.withdrawn.Load() {
+		return errWithdrawn
+	}
 	for range pooledConnections + 1 {
 		if err = t.grants.checkExpired(); err != nil {
 			break

@@ -28,6 +28,8 @@ type network struct {
 	open  context.Context // cancelled by Close, which closes all connections
 	Close func() error
 
+	withdrawn atomic.Bool // see [Raft.Withdraw]
+
 	mu   sync.Mutex
 	idle map[raft.ServerID][]*conn
 }

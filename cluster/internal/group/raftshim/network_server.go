@@ -47,6 +47,9 @@ func (n *network) serve(c *conn) {
 			return
 		}
 		rpc.RespChan = response
+		if rpc.Reader != nil {
+			rpc.Reader = &timedReader{Reader: rpc.Reader, conn: c, timeout: n.timeout}
+		}
 		select {
 		case n.rpcs <- rpc:
 		case <-n.open.Done():
@@ -56,6 +59,23 @@ func (n *network) serve(c *conn) {
 			return // the rest of the connection is the snapshot
 		}
 	}
+}
+
+// timedReader reads the data of a snapshot, and fails for good if its sender falls silent. The Raft loop reads that data,
+// so a paused leader would otherwise keep this replica from voting for a successor.
+type timedReader struct {
+	io.Reader
+	conn    *conn
+	timeout time.Duration
+	err     error
+}
+
+func (r *timedReader) Read(b []byte) (n int, err error) {
+	if r.err == nil {
+		_ = r.conn.SetReadDeadline(time.Now().Add(r.timeout)) // if the connection is closed, Read says so
+		n, r.err = r.Reader.Read(b)
+	}
+	return n, r.err
 }
 
 // respond writes the pending responses, and then closes the connection. It always drains pending.

@@ -76,6 +76,7 @@ type Raft struct {
 	asyncLog     *asyncLog
 	retentionLog *retentionLog // the outermost log store
 	grants       leaseGrants
+	activity     activity
 	hangups      chan struct{}
 	reloading    sync.Mutex // serializes [Raft.Reload]
 }
@@ -84,6 +85,7 @@ type Raft struct {
 // state machine, which needs the Raft, before its own constructor returns.
 func New(cfg Config) *Raft {
 	r := &Raft{cfg: cfg, grants: leaseGrants{uptime: cfg.Uptime}, hangups: make(chan struct{}, 1)}
+	r.activity.probes = make(chan struct{}, 1)
 	if cfg.PriorGrant > 0 {
 		r.grants.until = cfg.Uptime() + cfg.PriorGrant
 	}
@@ -98,11 +100,14 @@ func New(cfg Config) *Raft {
 // Start bootstraps the storage if needed and starts the library. Cancelling ctx announces a shutdown:
 // retries stop waiting, and connection errors are logged at debug level. The library panics on some
 // kinds of corrupt storage; Start returns such a panic as an error.
-func (r *Raft) Start(ctx context.Context, conf *raft.Config, fsm raft.FSM, reports SpaceReports) (err error) {
+func (r *Raft) Start(
+	ctx context.Context, conf *raft.Config, fsm raft.ConfigurationStore, reports SpaceReports,
+) (err error) {
 	path := r.cfg.Storage.Path
 	logs := r.retentionLog.stubLog
 	network := newNetwork(r.cfg.Stream, r.cfg.RPCTimeout, r.hangups)
 	r.inbox = newInbox(network.rpcs, r.store, logs, &r.grants)
+	r.inbox.activity, r.inbox.withdrawn = &r.activity, &network.withdrawn
 	r.trans = transport{
 		network:       network,
 		inbox:         r.inbox,
@@ -133,7 +138,7 @@ func (r *Raft) Start(ctx context.Context, conf *raft.Config, fsm raft.FSM, repor
 		Addr:            []byte(conf.LocalID),
 	}
 
-	if err := r.startLibrary(conf, fsm); err != nil {
+	if err := r.startLibrary(conf, observedFSM{fsm: fsm, activity: &r.activity}); err != nil {
 		if unread := r.store.unreadable; unread != nil {
 			return storage.Damaged(path, fmt.Errorf("%w: %w", err, unread))
 		}
@@ -146,6 +151,7 @@ func (r *Raft) Start(ctx context.Context, conf *raft.Config, fsm raft.FSM, repor
 	r.store.raftRunning.Store(true)
 	r.asyncLog.raft.Store(r.Raft)
 	go r.inbox.run(r.Raft, r.header)
+	go r.probe(network.open.Done())
 	go r.asyncLog.writer.Run(network.open.Done())
 	return nil
 }
@@ -292,10 +298,10 @@ func (r *Raft) GrantRemaining() time.Duration { return r.grants.remaining() }
 // Hangups returns a channel that is signalled when an incoming connection closes.
 func (r *Raft) Hangups() <-chan struct{} { return r.hangups }
 
-// Campaign starts an election immediately, as if the leader had sent TimeoutNow. It returns false if this replica is
-// not a voter: raft itself would let it campaign, and win.
+// Campaign starts an election immediately, as if the leader had sent TimeoutNow. It returns false if this replica has
+// withdrawn, or is not a voter: raft itself would let it campaign, and win.
 func (r *Raft) Campaign() bool {
-	if !slices.Contains(r.Voters(), string(r.header.ID)) {
+	if r.trans.network.withdrawn.Load() || !slices.Contains(r.Voters(), string(r.header.ID)) {
 		return false
 	}
 	r.inbox.campaign()

@@ -138,6 +138,16 @@ const stallSteps = 10
 // minDiskThroughput is the write throughput required of a disk, in bytes per second.
 const minDiskThroughput = 4 << 20
 
+// diskTime returns how long a disk may take for the given number of bytes, in whole seconds.
+func diskTime(bytes int64) time.Duration { return time.Duration(bytes/minDiskThroughput) * time.Second }
+
+// busy reports whether a disk operation is in progress.
+func (w *guardedStore) busy() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return len(w.watchdogs) > 0
+}
+
 // armWatchdog starts an operation's next timer. When the last one expires, the node stops. w.mu must be held.
 func (w *guardedStore) armWatchdog(id int, what string, limit time.Duration, steps int) {
 	w.watchdogs[id] = time.AfterFunc(limit/stallSteps, func() {
@@ -162,7 +172,7 @@ func (w *guardedStore) timedBytes(what string, bytes int, f func() error) error 
 	w.mu.Lock()
 	id := w.next
 	w.next++
-	w.armWatchdog(id, what, w.limit+time.Duration(bytes/minDiskThroughput)*time.Second, stallSteps)
+	w.armWatchdog(id, what, w.limit+diskTime(int64(bytes)), stallSteps)
 	w.mu.Unlock()
 	defer func() {
 		w.mu.Lock()

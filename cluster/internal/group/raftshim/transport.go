@@ -17,6 +17,7 @@ import (
 // transport is raft's transport. It differs from the library's in these rules, which hold for single requests and
 // in a [pipeline]:
 //   - Nothing is sent under a term that has ended: see [transport.checkTerm].
+//   - A replica that is stuck sends no heartbeats, entries or vote requests: see [Raft.Withdraw].
 //   - Heartbeats go through raft's main loop. The library's fast path handles them concurrently, so it can
 //     change the term in the middle of the loop's work, and a deposed leader could write an entry with the
 //     new term (hashicorp/raft#695).
@@ -135,6 +136,9 @@ func (t transport) noteResponse(id raft.ServerID, args *raft.AppendEntriesReques
 // Every AppendEntries of raft passes through it. The rules only lower the commit index and drop entries from the
 // end, so the result is a request that the leader could have sent earlier.
 func (t transport) prepare(id raft.ServerID, args *raft.AppendEntriesRequest) (bytes int, err error) {
+	if t.network.withdrawn.Load() {
+		return 0, errWithdrawn
+	}
 	args.LeaderCommitIndex = min(args.LeaderCommitIndex, t.store.commitLimit())
 	t.withholdDemotion(id, args)
 	if bytes, err = t.expandEntries(args); err != nil {
