@@ -44,7 +44,7 @@ var lockCommands = cmddef.Group("lock",
 	read("lock.list", -2, 0, lockListCmd, "cursor [MATCH pattern] [COUNT count] [OLDER milliseconds] [NOTTL]",
 		"Iterates over locks and semaphores with a cursor.").
 		Flags(command.NoScript|command.Clock|command.NeedsEveryKey).Scatter(command.AllGroups).Join(command.Pages).
-		ShowsOwners().Complexity("O(M) a call, O(N) in all"),
+		ShowsOwners().Globs(2).Complexity("O(M) a call, O(N) in all"),
 	write("lock.force", -3, 1, legacyForceCmd, "key token [REASON text]",
 		"Revokes the grant with the given token, and writes an audit record.").
 		Flags(command.NoScript|command.Admin).Precheck(forceNoOp).Signed(alwaysLogsClient).Strict(strictForce).

@@ -6,6 +6,7 @@ import (
 
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
+	"phonond/redisproto/glob"
 	"phonond/redisproto/resp"
 )
 
@@ -90,45 +91,60 @@ func (m *machine) Wrote(stateVersion uint64) bool {
 	return m.version != stateVersion || !reflect.ValueOf(&m.tx.unversionedChanges).Elem().IsZero()
 }
 
-// longReadElements is the number of elements that a read may visit while it blocks Apply.
-const longReadElements = 1000
+const (
+	// longReadElements is the number of elements that a batch of reads may visit while it blocks Apply.
+	longReadElements = 1000
+	// bytesPerElement is the length of a string that takes about as long to process as an element.
+	bytesPerElement = 256
+)
 
 func (m *machine) Reader(calls []command.Call) (from State, cloned bool) {
+	n := 0
 	for i := range calls {
-		if m.isLongRead(&calls[i]) {
+		if n += m.readElements(&calls[i]); n > longReadElements {
 			return m.clone(), true
 		}
 	}
 	return m, false
 }
 
-func (m *machine) isLongRead(c *command.Call) bool {
+// readElements estimates how many elements a read visits. Above longReadElements, the number means only "too many".
+func (m *machine) readElements(c *command.Call) int {
+	const tooMany = longReadElements + 1
 	switch {
 	case len(c.Args) > longReadElements:
-		return true
+		return tooMany
 	case c.Spec.Has(command.Fast):
-		return false
-	case c.Spec.Name == sessionOwns:
-		return len(c.Args) > 1 && m.SessionKeys(string(c.Args[1]), longReadElements+1, nil) > longReadElements
+		return 0
+	case c.Spec.Globs && slices.ContainsFunc(c.Args, func(arg []byte) bool { return !glob.Quick(arg) }):
+		return tooMany // even a few names can be long
+	case c.Spec.Name == "lcs":
+		return tooMany // it takes quadratic time
+	case c.Spec.Name == sessionOwns && len(c.Args) > 1:
+		return m.SessionKeys(string(c.Args[1]), tooMany, nil)
 	case c.Spec.Name == sessionOldest:
-		return m.sessions.Len() > longReadElements
+		return m.sessions.Len()
 	case c.Spec.Name == refRecords:
 		r := &m.ks[c.DB].rankings.records
-		return r.completions+r.deadLetters+r.timers.Len() > longReadElements
+		return r.completions + r.deadLetters + r.timers.Len()
 	case c.Spec.Has(command.EveryKey), c.Spec.Has(command.NeedsEveryKey):
-		return m.ks[c.DB].keys.Len() > longReadElements
+		return m.ks[c.DB].keys.Len()
 	}
 	n, v := 0, view{untracked: m, db: c.DB}
 	var buf [8][]byte
 	keys, _ := c.Spec.Keys(buf[:0], c.Args)
 	for _, key := range keys {
-		if e := v.find(key); e != nil && !e.IsString() {
+		switch e := v.find(key); {
+		case e == nil:
+		case !e.IsString():
 			n += e.Object().Len()
-		} else if e != nil && e.lock() != nil {
+		case e.lock() != nil:
 			n += e.lock().holders.Len()
+		default:
+			n += len(e.Str()) / bytesPerElement
 		}
 	}
-	return n > longReadElements
+	return n
 }
 
 // clone returns an O(1) copy of the state without its proposers. It is safe for concurrent use.

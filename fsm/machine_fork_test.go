@@ -2,7 +2,9 @@ package fsm
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"testing"
 
@@ -138,10 +140,34 @@ func TestLongReadsUseCloneOfState(t *testing.T) {
 	}
 	fill(5)
 	check(false, commands.Call("KEYS", "*"), commands.Call("HGETALL", "h"))
+	r.do("SETBIT", "bits", "8000000", "1")
+	check(true,
+		commands.Call("KEYS", "*e*"), commands.Call("HSCAN", "h", "0", "MATCH", "*1*"),
+		commands.Call("BITCOUNT", "bits"), commands.Call("LCS", "key1", "key2"),
+	)
+	if _, cloned := r.m.Reader(slices.Repeat([]command.Call{commands.Call("HGETALL", "h")}, longReadElements)); !cloned {
+		t.Error("a long pipeline of short reads blocks Apply")
+	}
 	fill(longReadElements)
 	check(true,
 		commands.Call("KEYS", "*"), commands.Call("HGETALL", "h"), commands.Call("LRANGE", "l", "0", "-1"),
 		commands.Call("SCAN", "0", "COUNT", "9999"),
 	)
 	check(false, commands.Call("GET", "key1"), commands.Call("HGET", "h", "1"), commands.Call("LLEN", "l"))
+}
+
+func TestCommandsWithPatternsRefuseCostlyOnes(t *testing.T) {
+	costly := "*" + strings.Repeat("?", 30_000) + "*"
+	for _, spec := range DataCommands().Specs() {
+		if spec.Name != "keys" && !strings.Contains(spec.Syntax, "MATCH pattern") {
+			continue
+		}
+		args := [][]byte{[]byte(spec.Name), []byte(costly)}
+		if spec.Name != "keys" {
+			args = slices.Concat(slices.Repeat(args[:1], -spec.Arity), [][]byte{[]byte("MATCH"), []byte(costly)})
+		}
+		if !spec.Globs || spec.TooLong(args) == "" {
+			t.Errorf("%s accepts a costly pattern", spec.Name)
+		}
+	}
 }

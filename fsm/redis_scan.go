@@ -15,12 +15,12 @@ const CursorBits = dict.HashBits
 
 var scanCommands = cmddef.Group("generic",
 	read("keys", 2, 0, keysCmd, "pattern", "Returns the names of all keys that match a pattern.").
-		Scatter(command.AllGroups).Since("1.0.0").Flags(command.EveryKey).Patterns(keysPattern).
+		Scatter(command.AllGroups).Since("1.0.0").Flags(command.EveryKey).Patterns(keysPattern).Globs(1).
 		Categories("keyspace", "dangerous").Complexity("O(N)"),
 	read("scan", -2, 0, scanCmd, "cursor [MATCH pattern] [COUNT count] [TYPE type]",
 		"Iterates over the keys with a cursor.").
 		Scatter(command.AllGroups).Since("2.8.0").Flags(command.EveryKey).Patterns(scanPatterns).Join(command.Pages).
-		Complexity("O(M) a call, O(N) in all"),
+		Globs(2).Complexity("O(M) a call, O(N) in all"),
 )
 
 func keysPattern(args [][]byte) [][]byte { return args[1:2] }
@@ -37,8 +37,8 @@ func scanPatterns(args [][]byte) (pattern [][]byte) {
 
 // keysCmd implements KEYS pattern.
 func keysCmd(v *view, args [][]byte) resp.Value {
-	pattern := string(args[1])
-	all := glob.All(pattern)
+	pattern := glob.Compile(string(args[1]))
+	all := glob.All(pattern.String())
 	var names []resp.Value
 	if all { // preallocate: regrowing a slice of millions of elements would stall the process
 		names = v.newElems(v.database(v.db).keys.Len())
@@ -48,7 +48,7 @@ func keysCmd(v *view, args [][]byte) resp.Value {
 		case v.expired(&e) || !v.isListed(key):
 		case all:
 			names = append(names, resp.Str(key))
-		case glob.Match(pattern, key):
+		case pattern.Match(key):
 			names = v.appendElem(names, resp.Str(key))
 		}
 	}

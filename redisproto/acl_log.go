@@ -3,6 +3,7 @@ package redisproto
 import (
 	"bytes"
 	"fmt"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -40,8 +41,9 @@ type denial struct {
 func (d *denials) note(n denial) {
 	n.count = 1
 	n.last = time.Now()
-	n.object = n.object[:min(len(n.object), maxDenialText)]
-	n.user = n.user[:min(len(n.user), maxDenialText)]
+	// A substring would keep the whole text alive.
+	n.object = strings.Clone(n.object[:min(len(n.object), maxDenialText)])
+	n.user = strings.Clone(n.user[:min(len(n.user), maxDenialText)])
 	if n.context == "" {
 		n.context = "toplevel"
 	}

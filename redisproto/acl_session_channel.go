@@ -44,6 +44,7 @@ func (c *Client) authorizeSessionChannels(u *acl.User, e *entry, args [][]byte) 
 	for _, id := range ids {
 		owner, errReply := c.srv.cfg.AuthorizeSession(c, id)
 		if errReply.IsError() {
+			c.revokeUnusedGrants(args[1:])
 			return errReply, true
 		}
 		grant := channelGrant{user: u.Name}
@@ -53,6 +54,15 @@ func (c *Client) authorizeSessionChannels(u *acl.User, e *entry, args [][]byte) 
 		c.sessions.channels.Store(SessionChannel+id, grant)
 	}
 	return errReply, len(ids) > 0
+}
+
+// revokeUnusedGrants forgets the permissions for those of the channels to which the client has not subscribed.
+func (c *Client) revokeUnusedGrants(names [][]byte) {
+	for _, name := range names {
+		if !c.box.subs.has(channels, string(name)) {
+			c.sessions.channels.Delete(string(name))
+		}
+	}
 }
 
 // maySubscribe reports whether the client may keep a subscription as user u. Any goroutine may call it.

@@ -204,7 +204,11 @@ func commandList(c *Client, args [][]byte) resp.Value {
 		case "aclcat":
 			keep = func(e *entry) bool { return slices.Contains(e.categories(), strings.ToLower(text)) }
 		case "pattern":
-			keep = func(e *entry) bool { return glob.Match(strings.ToLower(text), e.spec.Name) }
+			if refusal := glob.Refusal(args[4]); refusal != "" {
+				return resp.Err(refusal)
+			}
+			pattern := glob.Compile(strings.ToLower(text))
+			keep = func(e *entry) bool { return pattern.Match(e.spec.Name) }
 		default:
 			return resp.ErrSyntax
 		}

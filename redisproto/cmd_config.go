@@ -22,8 +22,12 @@ func configGet(c *Client, args [][]byte) resp.Value {
 			}
 			continue
 		}
+		if refusal := glob.Refusal(arg); refusal != "" {
+			return resp.Err(refusal)
+		}
+		pattern := glob.Compile(lower)
 		for name, setting := range c.srv.settings {
-			if glob.Match(lower, name) {
+			if pattern.Match(name) {
 				found[name] = setting
 			}
 		}

@@ -64,9 +64,7 @@ func (c *Client) feedMonitors(spec *command.Spec, db int, args [][]byte) {
 		addr = "unix:" + c.laddr
 	}
 	b := fmt.Appendf(nil, "%d.%06d [%d %s]", now.Unix(), now.Nanosecond()/1000, db, addr)
-	for i := range args {
-		b = appendRepr(append(b, ' '), shownArg(spec, args, i))
-	}
+	b = appendArgs(b, spec, args)
 	line := respcodec.AppendReply(nil, resp.Status(string(b)), 2)
 	m := &c.srv.monitors
 	m.mu.RLock()
@@ -76,6 +74,26 @@ func (c *Client) feedMonitors(spec *command.Spec, db int, args [][]byte) {
 			box.send(frame{resp2: line, resp3: line})
 		}
 	}
+}
+
+// maxMonitored limits the bytes of a command that MONITOR shows. Escapes can make its line four times as long.
+const maxMonitored = 256 << 10
+
+// appendArgs appends a command's redacted arguments, and notes what it leaves out as the slow log does.
+func appendArgs(b []byte, spec *command.Spec, args [][]byte) []byte {
+	left := maxMonitored
+	for i := range args {
+		if left <= 0 {
+			return fmt.Appendf(b, ` "... (%d more arguments)"`, len(args)-i)
+		}
+		arg := shownArg(spec, args, i)
+		if more := len(arg) - left; more > 0 {
+			arg = fmt.Appendf(arg[:left:left], "... (%d more bytes)", more)
+		}
+		b = appendRepr(append(b, ' '), arg)
+		left -= len(arg) + 1
+	}
+	return b
 }
 
 // appendRepr appends text in double quotes, with escapes for what is not printable ASCII.

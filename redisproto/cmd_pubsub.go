@@ -5,11 +5,19 @@ import (
 	"slices"
 
 	"phonond/redisproto/command"
+	"phonond/redisproto/glob"
 	"phonond/redisproto/resp"
 )
 
 // maxSubscriptions bounds the subscriptions of one connection.
 const maxSubscriptions = 100_000
+
+// The memory in bytes, apart from its name, that a subscription takes on its client's node, and in a node's table of
+// subscriber counts.
+const (
+	subscriptionOverhead = 384
+	countOverhead        = 96
+)
 
 func pubsubCommands() []Command {
 	rows := []Command{
@@ -60,6 +68,12 @@ func pubsubCommands() []Command {
 	}
 	for i := range rows {
 		rows[i].Group = "pubsub"
+		switch rows[i].Name {
+		case "psubscribe":
+			rows[i].TooLong = func(args [][]byte) string { return glob.Refusal(args[1:]...) }
+		case "publish":
+			rows[i].TooLong = func(args [][]byte) string { return glob.ChannelRefusal(args[1]) }
+		}
 	}
 	return rows
 }
@@ -94,14 +108,18 @@ func subscribe(kind topic, verb string) runFunc {
 		if kind == shards && c.tx.executing {
 			return resp.Err("ERR SSUBSCRIBE isn't allowed for a DENY BLOCKING client")
 		}
-		if c.box.subs.total()+len(args)-1 > c.srv.hub.perClient {
-			return resp.Err("ERR too many subscriptions on this connection; unsubscribe, or use another connection")
+		costs, errReply := c.chargeSubscriptions(kind, args[1:])
+		if errReply.IsError() {
+			c.revokeUnusedGrants(args[1:])
+			return errReply
 		}
-		for _, arg := range args[1:] {
+		for i, arg := range args[1:] {
 			name := string(arg)
 			c.box.hold() // no message may precede the subscription's confirmation
-			if !c.box.subs.has(kind, name) {
-				c.box.subs.set(kind, name, true)
+			if c.box.subs.has(kind, name) {
+				c.releaseSubscribed(costs[i]) // the command may name it twice
+			} else {
+				c.box.subs.add(kind, name, costs[i])
 				c.listen()
 				c.srv.hub.join(kind, name, c)
 				if !c.maySubscribe(c.account.perms.Load(), kind, name) {
@@ -114,16 +132,62 @@ func subscribe(kind topic, verb string) runFunc {
 	}
 }
 
+// chargeSubscriptions charges the client for all the subscriptions that it lacks and returns the cost of each, or
+// charges nothing and returns an error reply.
+func (c *Client) chargeSubscriptions(kind topic, names [][]byte) (costs []int64, errReply resp.Value) {
+	if c.box.subs.total()+len(names) > c.srv.hub.perClient {
+		return nil, resp.Err("ERR too many subscriptions on this connection; unsubscribe, or use another connection")
+	}
+	costs = make([]int64, len(names))
+	nodes, total := c.srv.cfg.Nodes(), int64(0)
+	for i, name := range names {
+		if c.box.subs.has(kind, string(name)) {
+			continue
+		}
+		costs[i] = subscriptionCost(kind, name, nodes)
+		if errReply = c.chargeSubscribed(costs[i]); errReply.IsError() {
+			c.releaseSubscribed(total)
+			return nil, errReply
+		}
+		total += costs[i]
+	}
+	return costs, errReply
+}
+
+// subscriptionCost returns the bytes that a subscription takes on all nodes together. Each node charges its own clients
+// for the copies elsewhere, and that bounds the copies that it keeps for the others.
+func subscriptionCost(kind topic, name []byte, nodes int) int64 {
+	compiled := 0
+	if kind == patterns {
+		compiled = glob.Compile(string(name)).Size()
+	}
+	return int64(subscriptionOverhead + compiled + nodes*(countOverhead+len(name)+compiled))
+}
+
+// chargeSubscribed charges the client for subscriptions or tracking prefixes, or returns an error reply.
+func (c *Client) chargeSubscribed(cost int64) (errReply resp.Value) {
+	if errReply = c.srv.subscribed.take(c.box.subs.charged, cost); !errReply.IsError() {
+		c.box.subs.charged += cost
+	}
+	return errReply
+}
+
+func (c *Client) releaseSubscribed(cost int64) {
+	c.srv.subscribed.release(cost)
+	c.box.subs.charged -= cost
+}
+
 // UNSUBSCRIBE [channel [channel ...]], PUNSUBSCRIBE, SUNSUBSCRIBE
 func unsubscribe(kind topic, verb string) runFunc {
 	return func(c *Client, args [][]byte) resp.Value {
-		names := slices.Sorted(maps.Keys(c.box.subs.names[kind]))
-		if len(args) > 1 {
-			names = names[:0]
-			for _, arg := range args[1:] {
-				names = append(names, string(arg))
-			}
-		} else if len(names) == 0 {
+		var names []string
+		for _, arg := range args[1:] {
+			names = append(names, string(arg))
+		}
+		if len(names) == 0 {
+			names = slices.Sorted(maps.Keys(c.box.subs.names[kind].m))
+		}
+		if len(names) == 0 {
 			c.push(resp.Str(verb), resp.Null, resp.Int(c.box.subs.confirmed(kind)))
 		}
 		for _, name := range names {
@@ -151,14 +215,14 @@ func (c *Client) leave(kind topic, name string) {
 	if c.box.redirects.Load() {
 		c.box.hold() // a RESP2 client must get no invalidation after its last unsubscribe
 	}
-	c.box.subs.set(kind, name, false)
+	c.releaseSubscribed(c.box.subs.remove(kind, name))
 	c.listen()
 }
 
 // leaveAll ends all subscriptions.
 func (c *Client) leaveAll() {
 	for kind, names := range c.box.subs.names {
-		for name := range names {
+		for name := range names.m {
 			c.leave(topic(kind), name)
 		}
 	}

@@ -41,6 +41,10 @@ func clientTracking(c *Client, args [][]byte) resp.Value {
 		}
 		o.prefixes = slices.Compact(slices.Sorted(slices.Values(append(prefixes, old.prefixes...))))
 	}
+	cost := o.cost() - old.cost()
+	if errReply = c.chargeSubscribed(cost); errReply.IsError() {
+		return errReply
+	}
 	if o.noLoop {
 		o.trackingID = fmt.Sprint(c.srv.trackingTable.run, "-", c.id)
 	}
@@ -48,6 +52,7 @@ func clientTracking(c *Client, args [][]byte) resp.Value {
 	defer c.srv.trackingTable.joining.Add(-1)
 	errReply = c.srv.backend.Track(c.ctx)
 	if errReply.IsError() {
+		c.releaseSubscribed(cost)
 		return errReply
 	}
 	if to := c.srv.clients.get(o.redirect); to != nil {
@@ -55,6 +60,14 @@ func clientTracking(c *Client, args [][]byte) resp.Value {
 	}
 	c.track(o)
 	return resp.OK
+}
+
+// cost returns the memory of the prefixes, in bytes.
+func (o *trackOptions) cost() (bytes int64) {
+	for _, prefix := range o.prefixes {
+		bytes += int64(len(prefix) + subscriptionOverhead)
+	}
+	return bytes
 }
 
 // parseTracking reads the options of CLIENT TRACKING.
@@ -152,6 +165,7 @@ func (c *Client) endTracking() {
 		return
 	}
 	c.srv.trackingTable.remove(c.tracked)
+	c.releaseSubscribed(c.tracked.options.Load().cost())
 	c.tracked = nil
 	c.listen()
 }

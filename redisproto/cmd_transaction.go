@@ -14,12 +14,18 @@ import (
 	"phonond/redisproto/respcodec"
 )
 
-// argOverhead approximates the per-argument memory overhead, in bytes.
-const argOverhead = 24
+// The approximate memory in bytes, apart from its text, of an argument, a queued command and a watched key. A command's
+// includes its call and reply during EXEC.
+const (
+	argOverhead     = 24
+	commandOverhead = 160
+	watchOverhead   = 128
+)
 
 var (
 	replyQueued = resp.Status("QUEUED")
 	errAborted  = resp.Err("EXECABORT Transaction discarded because of previous errors.")
+	errTooBig   = resp.Err("ERR the transaction is too big; split it into smaller ones")
 )
 
 // transaction is a connection's state from WATCH or MULTI until EXEC or DISCARD.
@@ -29,7 +35,9 @@ type transaction struct {
 	executing bool // EXEC is writing its reply, which no message may interrupt
 	watched   watches
 	queue     []queuedCommand
-	bytes     int
+	bytes     int // the size of the queued arguments
+	quota     *quota
+	charged   int64         // what queue holds of the quota
 	perms     *acl.User     // the client's permissions at the time of MULTI
 	cause     *command.Call // while executing, the [Message.Cause] of the transaction's messages
 	receivers []int         // while executing, those of each remaining message that the backend has published with the writes
@@ -46,7 +54,8 @@ type queuedCommand struct {
 type watches struct {
 	versions []command.KeyVersion
 	seen     map[watchedKey]struct{}
-	bytes    int
+	bytes    int   // the size of the keys
+	charged  int64 // what they hold of the transaction's quota
 }
 
 type watchedKey struct {
@@ -124,10 +133,16 @@ func watch(c *Client, args [][]byte) resp.Value {
 	case len(c.tx.watched.seen)+len(fresh) > c.srv.cfg.MaxWatched || size > c.srv.cfg.MaxMulti:
 		return resp.Err("ERR too many watched keys on this connection; run EXEC, DISCARD or UNWATCH first")
 	}
-	versions, errReply := c.srv.backend.Watch(c.ctx, c.attrs.db, keys)
-	if errReply.IsError() {
+	cost := int64(2*(size-c.tx.watched.bytes) + len(keys)*watchOverhead) // seen and versions each have the name
+	if errReply := c.tx.quota.take(c.tx.watched.charged, cost); errReply.IsError() {
 		return errReply
 	}
+	versions, errReply := c.srv.backend.Watch(c.ctx, c.attrs.db, keys)
+	if errReply.IsError() {
+		c.tx.quota.release(cost)
+		return errReply
+	}
+	c.tx.watched.charged += cost
 	c.tx.watched.versions = append(c.tx.watched.versions, versions...)
 	c.tx.watched.bytes = size
 	if c.tx.watched.seen == nil {
@@ -140,34 +155,58 @@ func watch(c *Client, args [][]byte) resp.Value {
 
 // UNWATCH
 func unwatch(c *Client, _ [][]byte) resp.Value {
-	c.tx.watched = watches{}
+	c.tx.unwatch()
 	return resp.OK
+}
+
+func (t *transaction) unwatch() {
+	t.quota.release(t.watched.charged)
+	t.watched = watches{}
+}
+
+func (t *transaction) dropQueue() {
+	t.quota.release(t.charged)
+	t.queue, t.charged = nil, 0
 }
 
 // end discards the transaction and the watched keys.
 func (t *transaction) end() {
 	t.open = false
 	t.aborted = false
-	t.watched = watches{}
-	t.queue = nil
+	t.unwatch()
+	t.dropQueue()
 	t.bytes = 0
 	t.perms = nil
 	t.receivers = nil
 	t.length.Store(0)
 }
 
-// enqueue adds a command to the transaction, unless that would exceed a limit.
-func (t *transaction) enqueue(e *entry, args [][]byte, maxBytes, maxCommands int) bool {
+// enqueue adds a command to the client's transaction and answers it, or rejects it if that would exceed a limit.
+func (c *Client) enqueue(e *entry, args [][]byte) {
+	if errReply := c.tx.add(e, args, c.srv.cfg.MaxMulti, c.srv.cfg.MaxMultiCommands); errReply.IsError() {
+		c.tx.dropQueue() // EXEC will fail
+		c.reject(e.spec, errReply)
+		return
+	}
+	c.reply(replyQueued)
+}
+
+func (t *transaction) add(e *entry, args [][]byte, maxBytes, maxCommands int) (errReply resp.Value) {
 	size := 0
 	for _, a := range args {
 		size += len(a) + argOverhead
 	}
 	if t.bytes+size > maxBytes || len(t.queue) >= maxCommands {
-		t.queue, t.bytes = nil, maxBytes // mark the transaction as full, so that later commands are rejected too
-		return false
+		t.bytes = maxBytes // mark the transaction as full, so that later commands are rejected too
+		return errTooBig
 	}
 	t.bytes += size
 	if !t.aborted {
+		cost := int64(size + commandOverhead)
+		if errReply = t.quota.take(t.charged+t.watched.charged, cost); errReply.IsError() {
+			return errReply
+		}
+		t.charged += cost
 		copied := make([][]byte, len(args)) // so that the arguments do not pin the read buffer
 		for i, a := range args {
 			copied[i] = bytes.Clone(a)
@@ -175,7 +214,7 @@ func (t *transaction) enqueue(e *entry, args [][]byte, maxBytes, maxCommands int
 		t.queue = append(t.queue, queuedCommand{entry: e, args: copied})
 	}
 	t.length.Add(1)
-	return true
+	return errReply
 }
 
 // EXEC

@@ -16,6 +16,9 @@ import (
 // Version is the Redis version whose commands the server implements.
 const Version = command.RedisVersion
 
+// DefaultMemory is the [Config.Memory] of a node whose memory has no limit.
+const DefaultMemory = 4 << 30
+
 // ErrBadConfig is returned when a field of [Config] has an invalid value.
 var ErrBadConfig = errors.New("redisproto: bad configuration")
 
@@ -82,6 +85,11 @@ type Config struct {
 	MaxMultiCommands int
 	// MaxWatched limits the keys that a client may watch. Default 10000.
 	MaxWatched int
+	// Memory returns the node's memory for data, in bytes. The limits on all subscriptions, open transactions and
+	// tracked keys are fractions of it. Default [DefaultMemory].
+	Memory func() int64
+	// Nodes returns the number of nodes, each of which keeps a copy of every subscription's name. Default 1.
+	Nodes func() int
 
 	// Settings are additional CONFIG settings, which override built-in ones of the same name. Default none.
 	Settings []Setting
@@ -157,6 +165,8 @@ func DefaultConfig() Config {
 		MaxMulti:          64 << 20,
 		MaxMultiCommands:  1 << 20,
 		MaxWatched:        10000,
+		Memory:            func() int64 { return DefaultMemory },
+		Nodes:             func() int { return 1 },
 		MemoryFull:        func(command.Call) bool { return false },
 		CheckFeatureLevel: func(int) (known resp.Value) { return known },
 		Logger:            slog.New(slog.DiscardHandler),

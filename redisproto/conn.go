@@ -143,6 +143,7 @@ func newClient(s *Server, id int64, conn net.Conn, config *tls.Config) *Client {
 	c.ctx, c.cancel = context.WithCancel(s.life.ctx)
 	c.wire = s.transport.New(c.ctx, conn, config)
 	c.box.wire = c.wire
+	c.tx.quota = &s.queued
 	c.lastActive.Store(c.created.UnixMilli())
 	return c
 }

@@ -85,10 +85,8 @@ func (c *Client) dispatch(args [][]byte) {
 	case !c.inLoop.executes && c.srv.pause.latest.Load() != nil && !c.waitWhilePaused(e.spec):
 	case !queues:
 		c.execute(e, args)
-	case c.tx.enqueue(e, args, c.srv.cfg.MaxMulti, c.srv.cfg.MaxMultiCommands):
-		c.reply(replyQueued)
 	default:
-		c.reject(e.spec, resp.Err("ERR the transaction is too big; split it into smaller ones"))
+		c.enqueue(e, args)
 	}
 }
 

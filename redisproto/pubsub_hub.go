@@ -21,28 +21,34 @@ const (
 
 // subscriptions holds a client's channels, patterns and shard channels.
 type subscriptions struct {
-	names  [topics]map[string]struct{}
-	counts [topics]atomic.Int32 // number of subscriptions of each kind; any goroutine may read them
+	names   [topics]compactMap[string, int64] // what each holds of the quota
+	charged int64                             // what they and the tracking prefixes hold of the quota
+	counts  [topics]atomic.Int32              // number of subscriptions of each kind; any goroutine may read them
 	// unannounced is set while other nodes may not know of a change: see [Client.announce].
 	unannounced bool
 }
 
 func (s *subscriptions) has(kind topic, name string) bool {
-	_, ok := s.names[kind][name]
+	_, ok := s.names[kind].m[name]
 	return ok
 }
 
-// set adds or removes a subscription.
-func (s *subscriptions) set(kind topic, name string, on bool) {
-	switch {
-	case !on:
-		delete(s.names[kind], name)
-	case s.names[kind] == nil:
-		s.names[kind] = map[string]struct{}{name: {}}
-	default:
-		s.names[kind][name] = struct{}{}
-	}
-	s.counts[kind].Store(int32(len(s.names[kind])))
+// add adds a subscription, which holds cost bytes of the quota.
+func (s *subscriptions) add(kind topic, name string, cost int64) {
+	s.names[kind].set(name, cost)
+	s.changed(kind)
+}
+
+// remove removes a subscription, and returns its cost.
+func (s *subscriptions) remove(kind topic, name string) (cost int64) {
+	cost = s.names[kind].m[name]
+	s.names[kind].delete(name)
+	s.changed(kind)
+	return cost
+}
+
+func (s *subscriptions) changed(kind topic) {
+	s.counts[kind].Store(int32(len(s.names[kind].m)))
 	s.unannounced = true
 }
 
@@ -63,7 +69,13 @@ type hub struct {
 	report    func(Topic, int) // gets each new subscriber count; called with mu held, so that they arrive in order
 
 	mu      sync.RWMutex
-	members [topics]map[string]map[*Client]struct{} // the subscribers by channel, pattern or shard channel
+	members [topics]map[string]members // the subscribers by channel, pattern or shard channel
+}
+
+// members are the subscribers of one topic.
+type members struct {
+	clients compactMap[*Client, struct{}]
+	pattern *glob.Pattern // nil unless the topic is a pattern
 }
 
 func (k topic) named(name string) Topic {
@@ -84,24 +96,29 @@ func (h *hub) join(kind topic, name string, c *Client) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.members[kind] == nil {
-		h.members[kind] = map[string]map[*Client]struct{}{}
+		h.members[kind] = map[string]members{}
 	}
-	if h.members[kind][name] == nil {
-		h.members[kind][name] = map[*Client]struct{}{}
+	m := h.members[kind][name]
+	if kind == patterns && m.pattern == nil {
+		m.pattern = glob.Compile(name)
 	}
-	h.members[kind][name][c] = struct{}{}
-	h.report(kind.named(name), len(h.members[kind][name]))
+	m.clients.set(c, struct{}{})
+	h.members[kind][name] = m
+	h.report(kind.named(name), len(m.clients.m))
 }
 
 // leave removes a subscription. No message is delivered for it after leave returns.
 func (h *hub) leave(kind topic, name string, c *Client) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	delete(h.members[kind][name], c)
-	if len(h.members[kind][name]) == 0 {
+	m := h.members[kind][name]
+	m.clients.delete(c)
+	if len(m.clients.m) == 0 {
 		delete(h.members[kind], name)
+	} else {
+		h.members[kind][name] = m
 	}
-	h.report(kind.named(name), len(h.members[kind][name]))
+	h.report(kind.named(name), len(m.clients.m))
 }
 
 // size returns how many channels, patterns or shard channels have subscribers on this node.
@@ -126,13 +143,17 @@ func (h *hub) deliver(m Message) (count int) {
 	defer h.mu.RUnlock()
 	channel := resp.Str(m.Channel)
 	payload := resp.Str(m.Payload)
-	send := func(members map[*Client]struct{}, elems ...resp.Value) {
-		if len(members) == 0 {
-			return
-		}
-		count += len(members)
-		f := newFrame(slices.Clone(elems)...) // a copy, so that elems needs no allocation if there is no subscriber
-		for c := range members {
+	send := func(to members, elems ...resp.Value) {
+		count += len(to.clients.m)
+		var f frame
+		for c := range to.clients.m {
+			// Encode nothing for a client that has exceeded its limit: thousands of its patterns may match.
+			if c.wire.Out.Failed() {
+				continue
+			}
+			if f.resp2 == nil {
+				f = newFrame(slices.Clone(elems)...) // a copy, so that elems needs no allocation if there is no subscriber
+			}
 			// As in Redis, a client's own message precedes the reply to PUBLISH but follows the reply to EXEC.
 			if c == m.from && !c.tx.executing { // Publish has called Deliver, so this is the client's goroutine
 				c.wire.Write(f.in(c.wire.Proto()))
@@ -146,9 +167,9 @@ func (h *hub) deliver(m Message) (count int) {
 		return count
 	}
 	send(h.members[channels][m.Channel], resp.Str("message"), channel, payload)
-	for pattern, members := range h.members[patterns] {
-		if glob.Match(pattern, m.Channel) {
-			send(members, resp.Str("pmessage"), resp.Str(pattern), channel, payload)
+	for name, to := range h.members[patterns] {
+		if to.pattern.Match(m.Channel) {
+			send(to, resp.Str("pmessage"), resp.Str(name), channel, payload)
 		}
 	}
 	return count
@@ -160,7 +181,7 @@ func (h *hub) unauthorizedSubscribers() (list []*Client) {
 	defer h.mu.RUnlock()
 	for kind, byName := range h.members {
 		for name, members := range byName {
-			for c := range members {
+			for c := range members.clients.m {
 				if u := c.account.perms.Load(); u != nil && !c.maySubscribe(u, topic(kind), name) {
 					list = append(list, c)
 				}
@@ -171,7 +192,7 @@ func (h *hub) unauthorizedSubscribers() (list []*Client) {
 }
 
 // Count implements [Subscribers]. h.mu must be held.
-func (h *hub) Count(t Topic) int { return len(h.members[t.kind()][t.Name]) }
+func (h *hub) Count(t Topic) int { return len(h.members[t.kind()][t.Name].clients.m) }
 
 // Topics implements [Subscribers]. h.mu must be held.
 func (h *hub) Topics(yield func(Topic) bool) {

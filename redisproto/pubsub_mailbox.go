@@ -17,6 +17,12 @@ func newFrame(elems ...resp.Value) frame {
 	return frame{resp2: respcodec.AppendReply(nil, v, 2), resp3: respcodec.AppendReply(nil, v, 3)}
 }
 
+// size returns the memory of a queued frame, in bytes.
+func (f frame) size() int64 { return int64(len(f.resp2)+len(f.resp3)) + frameOverhead }
+
+// frameOverhead is the size of a frame in a slice with spare capacity.
+const frameOverhead = 64
+
 func (f frame) in(proto int) []byte {
 	if proto == 2 {
 		return f.resp2
@@ -36,6 +42,7 @@ type mailbox struct {
 	mu      sync.Mutex
 	held    bool    // messages are being held back; only the client's owner writes this, and reads it without mu
 	blocked bool    // a command of the client is blocked
+	closed  bool    // the connection has ended
 	queue   []frame // the messages held back
 	bytes   int64   // size of the queued messages, as encoded in RESP2
 }
@@ -58,7 +65,26 @@ func (b *mailbox) send(f frame) {
 		b.wire.Out.Overflow()
 		return
 	}
-	b.queue = append(b.queue, f)
+	if !b.closed && b.wire.Out.Reserve(f.size()) {
+		b.queue = append(b.queue, f)
+	}
+}
+
+// take removes and returns the held messages. mu must be held.
+func (b *mailbox) take() (held []frame) {
+	held, b.queue, b.bytes = b.queue, nil, 0
+	if len(held) > 0 {
+		b.wire.Out.Unreserve()
+	}
+	return held
+}
+
+// close drops the held messages, and holds no later ones.
+func (b *mailbox) close() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.closed = true
+	b.take()
 }
 
 // hold holds messages back until flush has sent the replies.
@@ -100,13 +126,11 @@ func (b *mailbox) setBlocked(on bool) {
 // would mistake them for replies. mu must be held.
 func (b *mailbox) release() {
 	wanted := b.wire.Proto() > 2 || b.listening()
-	for _, f := range b.queue {
+	for _, f := range b.take() {
 		if wanted {
 			b.wire.Write(f.in(b.wire.Proto()))
 		}
 	}
-	b.queue = nil
-	b.bytes = 0
 	b.held = false
 }
 
@@ -122,10 +146,7 @@ func (b *mailbox) releaseAfter(sendReplies func()) {
 func (b *mailbox) takeHeld() (held []frame) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	held = b.queue
-	b.queue = nil
-	b.bytes = 0
-	return held
+	return b.take()
 }
 
 // holdIfListening holds messages until all received commands have been answered, if any can arrive.

@@ -40,7 +40,9 @@ func TestHeldMessagesFollowTheReplies(t *testing.T) {
 	}{{3, false, "A reply B C "}, {2, true, "a reply b c "}, {2, false, "a reply c "}} {
 		box, out := newMailbox(t)
 		box.wire.SetProto(tt.proto)
-		box.subs.set(channels, "news", tt.subscribed)
+		if tt.subscribed {
+			box.subs.add(channels, "news", 0)
+		}
 		send := func(text string) { box.send(frame{[]byte(text), []byte(strings.ToUpper(text))}) }
 		send("a ")
 		box.hold()

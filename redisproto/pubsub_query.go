@@ -38,8 +38,12 @@ func AnswerPubSub(query [][]byte, node Subscribers) resp.Value {
 	switch what, kind := parseSubcommand(query[0]); what {
 	case "PATTERNS", "CHANNELS":
 		var names []string
+		var pattern *glob.Pattern
+		if len(query) > 1 {
+			pattern = glob.Compile(string(query[1]))
+		}
 		for t := range node.Topics {
-			if t.kind() == kind && (len(query) == 1 || glob.Match(string(query[1]), t.Name)) {
+			if t.kind() == kind && (pattern == nil || pattern.Match(t.Name)) {
 				names = append(names, t.Name)
 			}
 		}
@@ -98,6 +102,9 @@ func (c *Client) listTopics(query ...[]byte) (names []string, errReply resp.Valu
 func pubsubChannels(c *Client, args [][]byte) resp.Value {
 	if len(args) > 3 {
 		return errSubcommand(args)
+	}
+	if refusal := glob.Refusal(args[len(args)-1]); refusal != "" {
+		return resp.Err(refusal)
 	}
 	names, errReply := c.listTopics(args[1:]...)
 	if errReply.IsError() {

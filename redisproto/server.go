@@ -51,6 +51,8 @@ type Server struct {
 	hub           hub
 	monitors      monitors
 	trackingTable trackingTable
+	subscribed    quota // subscriptions and tracking prefixes
+	queued        quota // the commands after MULTI, and watched keys
 
 	stats      stats.Counters
 	meter      *stats.Meter
@@ -144,7 +146,17 @@ func newServer(cfg Config, backend Backend, commands *table) *Server {
 	s.users.init(commands, cfg.Logger)
 	s.hub.report = backend.SetSubscribers
 	s.hub.perClient = maxSubscriptions
-	s.trackingTable.init(cfg.MaxTracked, &s.clients)
+	s.trackingTable.init(cfg.MaxTracked, cfg.memoryShare(trackedFraction, minTracked), &s.clients)
+	s.subscribed = quota{
+		purpose: "subscriptions and tracking prefixes",
+		advice:  "drop some, or use another connection",
+		limit:   cfg.memoryShare(subscriptionsFraction, minSubscriptions),
+	}
+	s.queued = quota{
+		purpose: "queued commands and watched keys",
+		advice:  "split the transaction into smaller ones",
+		limit:   cfg.memoryShare(transactionsFraction, minTransactions),
+	}
 	var specs []*command.Spec
 	for _, e := range commands.all() {
 		specs = append(specs, e.spec)
@@ -223,6 +235,8 @@ func (s *Server) removeClient(c *Client) {
 	c.announce() // does not wait, because c.ctx is cancelled
 	c.setMonitoring(false)
 	c.endTracking()
+	c.tx.end()
+	c.box.close()
 	s.clients.remove(c.id)
 	s.life.wg.Done()
 }

@@ -15,24 +15,27 @@ import (
 // changes, its readers get an invalidation and the entry is dropped until the next read. As in Redis, keys are
 // tracked by name, regardless of database.
 type trackingTable struct {
-	clients *registry    // finds REDIRECT targets
-	run     string       // random id of this server instance
-	limit   atomic.Int64 // upper bound on the sum of the fields items and long; 0 for no limit
-	count   atomic.Int64 // len(trackers), readable without mu
-	joining atomic.Int64 // the clients that are executing CLIENT TRACKING ON
+	clients  *registry    // finds REDIRECT targets
+	run      string       // random id of this server instance
+	limit    atomic.Int64 // upper bound on items; 0 for no limit
+	maxBytes func() int64 // upper bound on the memory of readers
+	count    atomic.Int64 // len(trackers), readable without mu
+	joining  atomic.Int64 // the clients that are executing CLIENT TRACKING ON
 
 	mu       sync.Mutex
 	trackers map[int64]*tracker // the tracking clients by client id
 	// readers maps a key to the sorted ids of the clients that may have cached it. Some may have disconnected.
 	readers map[string][]int64
 	items   int64 // total number of ids in readers
-	long    int64 // extra weight of long key names; see keyBytesPerItem
+	names   int64 // total length of the keys in readers
 	// listeners maps a prefix to the BCAST clients registered for it.
 	listeners map[string]map[*tracker]struct{}
-	longest   int // upper bound on the prefix lengths in listeners
+	lengths   map[int]int // the number of prefixes in listeners, by their length
 }
 
-func (t *trackingTable) init(limit int, clients *registry) {
+func (t *trackingTable) init(limit int, maxBytes func() int64, clients *registry) {
+	t.maxBytes = maxBytes
+	t.lengths = map[int]int{}
 	t.clients = clients
 	t.run = strconv.FormatUint(rand.Uint64(), 36)
 	t.limit.Store(int64(limit))
@@ -41,8 +44,15 @@ func (t *trackingTable) init(limit int, clients *registry) {
 	t.listeners = map[string]map[*tracker]struct{}{}
 }
 
-// keyBytesPerItem is how many bytes of a key name count as one extra entry in the tracking table.
-const keyBytesPerItem = 256
+// The memory in bytes of a key in the tracking table, apart from its name, and of each of its readers.
+const (
+	trackedKeyOverhead = 96
+	readerOverhead     = 16
+)
+
+// maxPending limits the invalidations that [Server.Invalidate] collects before it sends them. Each change may concern
+// every client.
+const maxPending = 64 << 10
 
 // Tracking returns how many clients track keys, plus those that are turning tracking on. It is nonzero from before a
 // client's call of [Backend.Track] until its tracking ends.
@@ -54,15 +64,17 @@ func (s *Server) Tracking() int64 {
 // Invalidate sends invalidations for changed keys to the clients that may have cached them. It does not block.
 func (s *Server) Invalidate(changes []command.KeyChange) {
 	t := &s.trackingTable
-	pending := map[*tracker][]string{}
-	t.mu.Lock()
-	for _, c := range changes {
-		t.takeReaders(c, pending)
-		t.findListeners(c, pending)
-	}
-	t.mu.Unlock()
-	for tr, keys := range pending {
-		tr.invalidate(keys)
+	for some := range slices.Chunk(changes, 1+maxPending/int(1+t.count.Load())) {
+		pending := map[*tracker][]string{}
+		t.mu.Lock()
+		for _, c := range some {
+			t.takeReaders(c, pending)
+			t.findListeners(c, pending)
+		}
+		t.mu.Unlock()
+		for tr, keys := range pending {
+			tr.invalidate(keys)
+		}
 	}
 }
 
@@ -86,7 +98,7 @@ func (t *trackingTable) takeReaders(c command.KeyChange, pending map[*tracker][]
 		return
 	}
 	t.items -= int64(len(ids))
-	t.long -= int64(len(c.Key) / keyBytesPerItem)
+	t.names -= int64(len(c.Key))
 	delete(t.readers, c.Key)
 	for _, id := range ids {
 		tr := t.trackers[id]
@@ -102,10 +114,10 @@ func (t *trackingTable) takeReaders(c command.KeyChange, pending map[*tracker][]
 
 // findListeners adds a changed key to pending for each matching BCAST client. mu must be held.
 func (t *trackingTable) findListeners(c command.KeyChange, pending map[*tracker][]string) {
-	if len(t.listeners) == 0 {
-		return
-	}
-	for n := range min(len(c.Key), t.longest) + 1 {
+	for n := range t.lengths {
+		if n > len(c.Key) {
+			continue
+		}
 		for tr := range t.listeners[c.Key[:n]] {
 			if !tr.isOwnChange(c) && tr.account.mayRead(c.Key) {
 				pending[tr] = append(pending[tr], c.Key)
@@ -136,7 +148,7 @@ func (t *trackingTable) addReader(key string, id int64) {
 	ids := t.readers[key]
 	t.items++
 	if len(ids) == 0 {
-		t.long += int64(len(key) / keyBytesPerItem)
+		t.names += int64(len(key))
 	}
 	at, _ := slices.BinarySearch(ids, id)
 	t.readers[key] = slices.Insert(ids, at, id)
@@ -145,18 +157,22 @@ func (t *trackingTable) addReader(key string, id int64) {
 func (t *trackingTable) forgetReaders() {
 	t.readers = map[string][]int64{}
 	t.items = 0
-	t.long = 0
+	t.names = 0
 }
 
-// evict drops random keys until the table is within its limit. mu must be held.
+// evict drops random keys until the table is within its limits. mu must be held.
 func (t *trackingTable) evict(pending map[*tracker][]string) {
-	limit := t.limit.Load()
-	if limit == 0 || t.items+t.long <= limit {
+	limit, maxBytes := t.limit.Load(), t.maxBytes()
+	fits := func() bool {
+		bytes := t.names + int64(len(t.readers))*trackedKeyOverhead + t.items*readerOverhead
+		return (limit == 0 || t.items <= limit) && bytes <= maxBytes
+	}
+	if fits() {
 		return
 	}
 	for key := range t.readers { // random map order makes the eviction random
 		t.takeReaders(command.KeyChange{Key: key}, pending)
-		if t.items+t.long <= limit {
+		if fits() {
 			return
 		}
 	}
@@ -171,9 +187,9 @@ func (t *trackingTable) add(tr *tracker) {
 	for _, prefix := range tr.options.Load().prefixes {
 		if t.listeners[prefix] == nil {
 			t.listeners[prefix] = map[*tracker]struct{}{}
+			t.lengths[len(prefix)]++
 		}
 		t.listeners[prefix][tr] = struct{}{}
-		t.longest = max(t.longest, len(prefix))
 	}
 }
 
@@ -185,12 +201,13 @@ func (t *trackingTable) remove(tr *tracker) {
 	t.count.Store(int64(len(t.trackers)))
 	for _, prefix := range tr.options.Load().prefixes {
 		delete(t.listeners[prefix], tr)
-		if len(t.listeners[prefix]) == 0 {
-			delete(t.listeners, prefix)
+		if len(t.listeners[prefix]) > 0 {
+			continue
 		}
-	}
-	if len(t.listeners) == 0 {
-		t.longest = 0
+		delete(t.listeners, prefix)
+		if t.lengths[len(prefix)]--; t.lengths[len(prefix)] == 0 {
+			delete(t.lengths, len(prefix))
+		}
 	}
 	if len(t.trackers) == 0 {
 		t.forgetReaders()

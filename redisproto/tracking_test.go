@@ -263,7 +263,7 @@ func TestFullTrackingTableInvalidatesEvictedKeys(t *testing.T) {
 	for i := range 100 {
 		a.send(cmd("GET", fmt.Sprint("key-", i)))
 	}
-	a.send(cmd("GET", strings.Repeat("x", 5*keyBytesPerItem)))
+	a.send(cmd("GET", "last"))
 	told := map[string]bool{}
 	for replies, first := 0, true; replies < 101+1 || len(told) < 101-10; {
 		v, err := respclient.Read(a.Reader)
@@ -285,10 +285,10 @@ func TestFullTrackingTableInvalidatesEvictedKeys(t *testing.T) {
 	}
 	table := &srv.trackingTable
 	table.mu.Lock()
-	keys, items, long := int64(len(table.readers)), table.items, table.long
+	keys, items := int64(len(table.readers)), table.items
 	table.mu.Unlock()
-	if items != keys || items+long > 10 {
-		t.Errorf("tracking table has %d keys and %d items, and long names weigh %d; want a weight of at most 10", keys, items, long)
+	if items != keys || items > 10 {
+		t.Errorf("tracking table has %d keys and %d items, want at most 10", keys, items)
 	}
 	a.Conn.Close()
 	eventually(t, "an empty table", func() bool { keys, items, _ := srv.trackingTable.counts(); return keys+items+srv.Tracking() == 0 })

@@ -21,13 +21,17 @@ type selector struct {
 	commands []string // the command rules, such as "+get", in the order applied
 	allowed  set      // the commands that the command rules allow
 	keys     []keyPattern
-	channels []string // glob patterns of the allowed channels
+	channels glob.List // the allowed channels
 }
 
 type keyPattern struct {
 	access  Access
 	pattern string
+	matcher *glob.Pattern // pattern, compiled by addKeys
 }
+
+// allowsAll reports whether the pattern allows everything on every key.
+func (k keyPattern) allowsAll() bool { return k.access == Read|Write && k.pattern == every }
 
 // every is the glob pattern that matches all keys or channels.
 const every = "*"
@@ -70,14 +74,14 @@ func (s *selector) apply(c *Catalog, rule string) error {
 	case rule[0] == '%':
 		return s.applyAccess(rule[1:])
 	case rule[0] == '&':
-		if slices.Contains(s.channels, every) && rule[1:] != every {
+		if s.hasChannels(every) && rule[1:] != every {
 			return errTopicsClosed
 		}
 		if rule[1:] == every {
 			s.channels = nil
 		}
-		if !slices.Contains(s.channels, rule[1:]) {
-			s.channels = append(s.channels, rule[1:])
+		if !s.hasChannels(rule[1:]) {
+			s.channels = append(s.channels, glob.Compile(rule[1:]))
 		}
 		return nil
 	}
@@ -105,17 +109,17 @@ func (s *selector) applyAccess(rule string) error {
 }
 
 func (s *selector) addKeys(k keyPattern) error {
-	all := keyPattern{access: Read | Write, pattern: every}
-	if slices.Contains(s.keys, all) && k != all {
+	if slices.ContainsFunc(s.keys, keyPattern.allowsAll) && !k.allowsAll() {
 		return errKeysClosed
 	}
-	if k == all {
+	if k.allowsAll() {
 		s.keys = nil
 	}
 	if at := slices.IndexFunc(s.keys, func(old keyPattern) bool { return old.pattern == k.pattern }); at >= 0 {
 		s.keys[at].access |= k.access
 		return nil
 	}
+	k.matcher = glob.Compile(k.pattern)
 	s.keys = append(s.keys, k)
 	return nil
 }
@@ -220,22 +224,22 @@ func (s *selector) mayUse(key Key) bool {
 // recognized only for a pattern that is literal text followed by a star, such as "app:*".
 func (k keyPattern) covers(key Key) bool {
 	if !key.Prefix {
-		return k.pattern == every || glob.Match(k.pattern, key.Name)
+		return k.pattern == every || k.matcher.Match(key.Name)
 	}
 	prefix, open := strings.CutSuffix(k.pattern, every)
 	return open && !strings.ContainsAny(prefix, `*?[\`) && strings.HasPrefix(key.Name, prefix)
 }
 
 func (s *selector) maySubscribe(name string, pattern bool) bool {
-	return slices.ContainsFunc(s.channels, func(p string) bool {
-		switch {
-		case p == every:
-			return true
-		case pattern:
-			return p == name
-		}
-		return glob.Match(p, name)
-	})
+	if pattern {
+		return s.hasChannels(every) || s.hasChannels(name)
+	}
+	return s.hasChannels(every) || s.channels.Match(name)
+}
+
+// hasChannels reports whether the selector has exactly this pattern of channels.
+func (s *selector) hasChannels(pattern string) bool {
+	return slices.ContainsFunc(s.channels, func(p *glob.Pattern) bool { return p.String() == pattern })
 }
 
 // Permissions describes a selector as ACL GETUSER does.
@@ -247,7 +251,7 @@ func (s *selector) permissions() Permissions {
 		keys = append(keys, map[Access]string{Read: "%R~", Write: "%W~", Read | Write: "~"}[k.access]+k.pattern)
 	}
 	for _, p := range s.channels {
-		channels = append(channels, "&"+p)
+		channels = append(channels, "&"+p.String())
 	}
 	commands := s.commands
 	if len(commands) == 0 || commands[0][1:] != "@all" {
@@ -263,7 +267,7 @@ func (s *selector) permissions() Permissions {
 // String returns the rules that recreate the selector.
 func (s *selector) String() string {
 	r := s.permissions()
-	if !slices.Contains(s.channels, every) {
+	if !s.hasChannels(every) {
 		r.Channels = strings.TrimSpace("resetchannels " + r.Channels)
 	}
 	return strings.TrimSpace(r.Keys + " " + r.Channels + " " + r.Commands)

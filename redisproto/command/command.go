@@ -135,9 +135,11 @@ type Spec struct {
 	// Strict, if not nil, names an internal command to run with the same arguments in place of the client's, or
 	// returns "". mayRead is whether the client may GET the first key.
 	Strict func(mayRead bool) string
-	// TooLong, if not nil, returns the error text for a call with an oversized name or metadata, or "". The
+	// TooLong, if not nil, returns the error text for a call with an oversized name, pattern or metadata, or "". The
 	// client's node checks this, because the state machine must still apply longer ones from old logs.
 	TooLong func(args [][]byte) string
+	// Globs is set if the command matches stored names against a glob pattern, which can take long.
+	Globs bool
 	// ShowsOwners is set if the reply contains lock owners, which are key values and so subject to ACLs.
 	ShowsOwners bool
 	// LastChannel is the position of the last shard channel, -1 for the last argument, 0 for

@@ -3,11 +3,25 @@
 package glob
 
 import (
+	"bytes"
 	"fmt"
 	"strings"
+	"sync"
 )
 
-// Match reports whether the whole of s matches pattern. It compares bytes, not characters:
+// Pattern is a compiled pattern. It is safe for concurrent use.
+//
+// Every element except a star matches exactly one byte. So the elements before the first star and after the last have
+// fixed places in a string, and only those in between must be searched for.
+type Pattern struct {
+	text              string
+	prefix            string // the text before the first special character
+	head, inner, tail []element
+	starred           bool
+	masks             func() []uint64 // see [innerMasks]; built on first use
+}
+
+// Compile compiles a pattern, which compares bytes, not characters:
 //
 //	?       one byte
 //	*       any number of bytes, also none
@@ -17,118 +31,132 @@ import (
 //	\x      the byte x itself, also within brackets
 //
 // A bracket that is not closed ends with the pattern. A backslash at the end stands for itself.
+// A client's pattern must first be checked with [Refusal].
+func Compile(text string) *Pattern {
+	p := &Pattern{text: text, prefix: text}
+	if i := strings.IndexAny(text, `*?[\`); i >= 0 {
+		p.prefix = text[:i]
+	}
+	var all []element
+	first, last := 0, 0 // the numbers of elements before the first and the last star
+	for at := len(p.prefix); at < len(text); {
+		if text[at] != '*' {
+			var e element
+			e, at = parseElement(text, at)
+			all = append(all, e)
+			continue
+		}
+		at++
+		last = len(all)
+		if !p.starred {
+			p.starred, first = true, last
+		} else if last > first {
+			all[last-1].beforeStar = true
+		}
+	}
+	if !p.starred {
+		p.head = all
+		return p
+	}
+	p.head, p.inner, p.tail = all[:first], all[first:last], all[last:]
+	if len(p.inner) > 0 {
+		p.masks = sync.OnceValue(func() []uint64 { return innerMasks(p.inner) })
+	}
+	return p
+}
+
+// String returns the text of the pattern.
+func (p *Pattern) String() string { return p.text }
+
+// Match reports whether the whole of s matches the pattern. It reads each byte of s at most once.
 // As in Redis, only the empty pattern matches the empty string, not even "*" does: see [All].
-// Match looks at no more than len(pattern)*(len(s)+1) bytes.
-func Match(pattern, s string) bool {
-	matches, _ := match(pattern, s)
-	return matches
+func (p *Pattern) Match(s string) bool {
+	if s == "" {
+		return p.text == ""
+	}
+	s, ok := strings.CutPrefix(s, p.prefix)
+	spare := len(s) - len(p.head) - len(p.inner) - len(p.tail) // the bytes that stars must match
+	if !ok || spare < 0 || spare > 0 && !p.starred {
+		return false
+	}
+	end := len(s) - len(p.tail)
+	return matchStart(p.head, s) && matchStart(p.tail, s[end:]) &&
+		(len(p.inner) == 0 || p.search(s[len(p.head):end]))
+}
+
+// matchStart reports whether the first bytes of s match the elements.
+func matchStart(elements []element, s string) bool {
+	for i, e := range elements {
+		if !e.matches(s[i]) {
+			return false
+		}
+	}
+	return true
+}
+
+// Limits on the patterns of clients. They bound the memory of a [Pattern], and its time per byte of a string.
+const (
+	maxLength = 64 << 10
+	maxInner  = 512
+)
+
+// Refusal returns the text of an error reply if one of a client's patterns exceeds the limits, and otherwise "".
+func Refusal(patterns ...[]byte) string {
+	for _, pattern := range patterns {
+		switch {
+		case len(pattern) > maxLength:
+			return fmt.Sprintf("ERR the pattern is longer than %d bytes; use a shorter one", maxLength)
+		case len(pattern) > maxInner && len(Compile(string(pattern)).inner) > maxInner:
+			return fmt.Sprintf("ERR the pattern has more than %d characters between its first and last *; "+
+				"use a shorter one", maxInner)
+		}
+	}
+	return ""
+}
+
+// ChannelRefusal is like [Refusal] for the channel of a message, all of which every subscribed pattern may have to read.
+func ChannelRefusal(channel []byte) string {
+	if len(channel) > maxLength {
+		return fmt.Sprintf("ERR the channel's name is longer than %d bytes; use a shorter one", maxLength)
+	}
+	return ""
+}
+
+// Quick reports whether the time to match a pattern is short even for a long string.
+func Quick(pattern []byte) bool {
+	return len(pattern) <= maxInner && bytes.Count(pattern, []byte("*")) <= 1
+}
+
+// Size returns an upper bound on the bytes that a compiled pattern takes in addition to its text.
+func (p *Pattern) Size() int {
+	const (
+		patternBytes = 128
+		elementBytes = 2*16 + 32 // with spare capacity, and a set
+		onceBytes    = 160
+	)
+	size := patternBytes + (len(p.head)+len(p.inner)+len(p.tail))*elementBytes
+	if len(p.inner) > 0 {
+		size += onceBytes + maskRows*8*words(len(p.inner))*9/8 // the allocator rounds up
+	}
+	return size
 }
 
 // All reports whether pattern selects every string, even the empty one. Redis special-cases "*" in this way.
 func All(pattern string) bool { return pattern == "*" }
 
-// Check returns an error if pattern ends inside a bracket or escape. Use it for stored patterns; Match, like
+// Check returns an error if pattern ends inside a bracket or escape. Use it for stored patterns; Compile, like
 // Redis, accepts them.
 func Check(pattern string) error {
 	// An unterminated last element consumes the added bracket, and so extends past the end of pattern.
 	more := pattern + "]"
-	for p := 0; p < len(pattern); {
-		if pattern[p] == '*' {
-			p++
-			continue
-		}
-		next, _ := matchElement(more, p, 0)
+	for at := 0; at < len(pattern); {
+		_, next := parseElement(more, at)
 		if next > len(pattern) {
-			return fmt.Errorf("%q has an unterminated bracket or escape at %q", pattern, pattern[p:])
+			return fmt.Errorf("%q has an unterminated bracket or escape at %q", pattern, pattern[at:])
 		}
-		p = next
+		at = next
 	}
 	return nil
-}
-
-// match implements Match. steps counts the pattern bytes examined, to which the running time is proportional.
-func match(pattern, s string) (matches bool, steps int) {
-	// Every element except a star matches exactly one byte. So after a mismatch it is enough to
-	// let the last star match one more byte. A longer match of an earlier star cannot help: it
-	// leaves fewer bytes for the elements after it.
-	if s == "" {
-		return pattern == "", 0
-	}
-	p, i := 0, 0
-	// afterStar is the position in pattern after the last star, or -1. starEnd is where that star's match ends in s.
-	afterStar, starEnd := -1, 0
-	for i < len(s) {
-		if p < len(pattern) {
-			if pattern[p] == '*' {
-				steps++
-				p++
-				if p == len(pattern) {
-					return true, steps
-				}
-				afterStar, starEnd = p, i
-				continue
-			}
-			next, ok := matchElement(pattern, p, s[i])
-			steps += next - p
-			if ok {
-				p = next
-				i++
-				continue
-			}
-		}
-		if afterStar < 0 {
-			return false, steps
-		}
-		starEnd++
-		p, i = afterStar, starEnd
-	}
-	for p < len(pattern) && pattern[p] == '*' {
-		steps++
-		p++
-	}
-	return p == len(pattern), steps
-}
-
-// matchElement matches c against the element of pattern that starts at p and is not a star. It returns
-// the position of the next element.
-func matchElement(pattern string, p int, c byte) (next int, ok bool) {
-	switch pattern[p] {
-	case '?':
-		return p + 1, true
-	case '[':
-		return matchBracket(pattern, p+1, c)
-	case '\\':
-		if p+1 < len(pattern) {
-			p++
-		}
-	}
-	return p + 1, pattern[p] == c
-}
-
-// matchBracket matches c against the bracket whose content starts at p, and returns the position after
-// the bracket.
-func matchBracket(pattern string, p int, c byte) (next int, ok bool) {
-	negated := p < len(pattern) && pattern[p] == '^'
-	if negated {
-		p++
-	}
-	found := false
-	for p < len(pattern) && pattern[p] != ']' {
-		rest := len(pattern) - p
-		switch {
-		case pattern[p] == '\\' && rest >= 2:
-			found = found || pattern[p+1] == c
-			p += 2
-		case rest >= 3 && pattern[p+1] == '-':
-			low, high := pattern[p], pattern[p+2]
-			found = found || min(low, high) <= c && c <= max(low, high)
-			p += 3
-		default:
-			found = found || pattern[p] == c
-			p++
-		}
-	}
-	return min(p+1, len(pattern)), found != negated
 }
 
 // Quote returns a pattern that matches only s.
@@ -141,4 +169,25 @@ func Quote(s string) string {
 		b.WriteByte(s[i])
 	}
 	return b.String()
+}
+
+// List is a list of patterns.
+type List []*Pattern
+
+// CompileList compiles several patterns.
+func CompileList(texts []string) (list List) {
+	for _, text := range texts {
+		list = append(list, Compile(text))
+	}
+	return list
+}
+
+// Match reports whether s matches one of the patterns.
+func (l List) Match(s string) bool {
+	for _, p := range l {
+		if p.Match(s) {
+			return true
+		}
+	}
+	return false
 }

@@ -2,6 +2,8 @@ package glob
 
 import (
 	"fmt"
+	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -59,36 +61,83 @@ func TestMatchFollowsRedisGlobSyntax(t *testing.T) {
 		{"\xff*\x00", "\xffab\x00", true},
 	}
 	for _, tt := range tests {
-		if got := Match(tt.pattern, tt.s); got != tt.want {
+		if got := Compile(tt.pattern).Match(tt.s); got != tt.want {
 			t.Errorf("Match(%q, %q) = %v, want %v", tt.pattern, tt.s, got, tt.want)
 		}
 	}
 }
 
-func TestMatchAvoidsExponentialBacktracking(t *testing.T) {
-	for _, tt := range []struct{ pattern, s string }{
-		{strings.Repeat("a*", 1000) + "b", strings.Repeat("a", 10000)},
-		{strings.Repeat("*[^b]", 1000) + "b", strings.Repeat("a", 10000)},
-		{"*" + strings.Repeat("a", 5000) + "b", strings.Repeat("a", 10000)},
-		{"*a[" + strings.Repeat("a", 5000) + "]b", strings.Repeat("a", 10000)},
+// A matcher that backtracks takes hours for these.
+func TestMatchTakesLinearTime(t *testing.T) {
+	long := strings.Repeat("a", 4<<20)
+	for _, pattern := range []string{
+		strings.Repeat("a*", 250) + "b*",
+		strings.Repeat("*[^b]", 500) + "b*",
+		"*" + strings.Repeat("a", 60_000) + "b",
+		"*" + strings.Repeat("?", 60_000) + "b",
+		"*a[" + strings.Repeat("a", 60_000) + "]b*",
 	} {
-		ok, steps := match(tt.pattern, tt.s)
-		if most := len(tt.pattern) * (len(tt.s) + 1); ok || steps > most {
-			t.Errorf("%.20q: match = %v after %d steps, want false within %d", tt.pattern, ok, steps, most)
+		if err := Refusal([]byte(pattern)); err != "" {
+			t.Errorf("%.20q: %v", pattern, err)
+		}
+		if p := Compile(pattern); p.Match(long) || !p.Match(long+"b") {
+			t.Errorf("%.20q must match exactly the string that ends with b", pattern)
 		}
 	}
 }
 
-// element is an element of a pattern: a star, or a set of bytes of which it matches one.
-type element struct {
+func TestCostlyPatternsExceedLimits(t *testing.T) {
+	for pattern, ok := range map[string]bool{
+		strings.Repeat("a", maxLength):                true,
+		strings.Repeat("a", maxLength+1):              false,
+		"x*" + strings.Repeat("[ab]", maxInner) + "*": true,
+		"*" + strings.Repeat("?", maxInner+1) + "*":   false,
+		strings.Repeat("*a", maxInner+2):              false,
+	} {
+		if err := Refusal([]byte(pattern)); (err == "") != ok {
+			t.Errorf("Refusal(%.20q) = %v, want accepted: %t", pattern, err, ok)
+		}
+	}
+}
+
+// The patterns span several words of the search's state, and some exceed the limits, as those in old logs may.
+func TestLongPatternsAgreeWithReference(t *testing.T) {
+	rng := rand.New(rand.NewPCG(1, 2))
+	matched := 0
+	const rounds = 300
+	for range rounds {
+		var pattern, s []byte
+		for range rng.IntN(700) {
+			c := "ab"[rng.IntN(2)]
+			s = append(s, c)
+			pattern = append(pattern, []string{"*", "?", "[ab]", "[^c]", string(c), string(c), string(c)}[rng.IntN(7)]...)
+		}
+		for range rng.IntN(6) {
+			s = slices.Insert(s, rng.IntN(len(s)+1), 'c')
+		}
+		got := Compile(string(pattern)).Match(string(s))
+		if got != reference(string(pattern), string(s)) {
+			t.Fatalf("%q against %q = %t", pattern, s, got)
+		}
+		if got {
+			matched++
+		}
+	}
+	if matched < rounds/10 || matched > rounds*9/10 {
+		t.Errorf("%d of %d matched, want a mix", matched, rounds)
+	}
+}
+
+// part is an element of a pattern: a star, or a set of bytes of which it matches one.
+type part struct {
 	star bool
 	set  [256]bool // the bytes that match
 }
 
 // elements is a naive glob parser: it splits pattern into its elements.
-func elements(pattern string) (list []element) {
+func elements(pattern string) (list []part) {
 	for pattern != "" {
-		var e element
+		var e part
 		c := pattern[0]
 		pattern = pattern[1:]
 		switch {
@@ -112,7 +161,7 @@ func elements(pattern string) (list []element) {
 }
 
 // bracket parses the rest of a bracket and returns the pattern after it.
-func (e *element) bracket(pattern string) string {
+func (e *part) bracket(pattern string) string {
 	pattern, negated := strings.CutPrefix(pattern, "^")
 	for pattern != "" && pattern[0] != ']' {
 		n := 1
@@ -136,7 +185,7 @@ func (e *element) bracket(pattern string) string {
 	return strings.TrimPrefix(pattern, "]")
 }
 
-// reference computes [Match] by dynamic programming over the prefixes of s.
+// reference computes [Pattern.Match] by dynamic programming over the prefixes of s.
 func reference(pattern, s string) bool {
 	if s == "" {
 		return pattern == ""
@@ -157,7 +206,7 @@ func reference(pattern, s string) bool {
 	return can[len(s)]
 }
 
-// FuzzMatch checks that Match agrees with reference and stays within its documented complexity.
+// FuzzMatch checks that Match agrees with reference.
 func FuzzMatch(f *testing.F) {
 	for _, seed := range [][2]string{
 		{"*", ""}, {"a*b*c", "aXbXc"}, {"[^a-z]?", "A1"}, {`\[x`, "[x"}, {"[a-", "a"}, {"**a?*", "bba1"}, {"[", "["},
@@ -166,19 +215,17 @@ func FuzzMatch(f *testing.F) {
 		f.Add(seed[0], seed[1])
 	}
 	f.Fuzz(func(t *testing.T, pattern, s string) {
-		got, steps := match(pattern, s)
+		got := Compile(pattern).Match(s)
 		if want := reference(pattern, s); got != want {
 			t.Fatalf("Match(%q, %q) = %v, want %v", pattern, s, got, want)
-		}
-		if most := len(pattern) * (len(s) + 1); steps > most {
-			t.Fatalf("Match(%q, %q) took %d steps, want at most %d", pattern, s, steps, most)
 		}
 	})
 }
 
 func BenchmarkMatch(b *testing.B) {
+	p := Compile("user:*:name")
 	for b.Loop() {
-		Match("user:*:name", "user:1234567:name")
+		p.Match("user:1234567:name")
 	}
 }
 

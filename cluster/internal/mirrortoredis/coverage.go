@@ -33,7 +33,7 @@ func (v *verifier) findUncovered(ctx context.Context, db int) error {
 		})
 
 		for _, key := range payloads {
-			if v.mirror.Wanted(db, key) || matchesAny(v.mirror.filter.exclude, key) {
+			if v.mirror.Wanted(db, key) || v.mirror.filter.exclude.Match(key) {
 				continue
 			}
 			count++
@@ -59,7 +59,7 @@ func (m *mirror) howToCover(db int, key string) string {
 	if _, ok := m.cfg.Target.database(db); !ok {
 		add = append(add, fmt.Sprintf("database %d to databases", db))
 	}
-	if !matchesAny(m.filter.include, key) {
+	if !m.filter.include.Match(key) {
 		add = append(add, fmt.Sprintf("a pattern such as %.200q to include", patternFor(key)))
 	}
 	return "add " + strings.Join(add, ", and ")

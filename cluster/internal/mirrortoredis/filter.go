@@ -2,7 +2,6 @@ package mirrortoredis
 
 import (
 	"regexp"
-	"slices"
 	"strings"
 
 	"phonond/fsm"
@@ -15,15 +14,15 @@ import (
 var DefaultInclude = []string{"*.*"}
 
 // filter selects the keys to copy by name.
-type filter struct{ include, exclude []string }
+type filter struct{ include, exclude glob.List }
+
+func newFilter(include, exclude []string) filter {
+	return filter{include: glob.CompileList(include), exclude: glob.CompileList(exclude)}
+}
 
 // copies reports whether keys with this name are copied.
 func (f filter) copies(key string) bool {
-	return matchesAny(f.include, key) && !matchesAny(f.exclude, key) && !bookkeeping(key)
-}
-
-func matchesAny(patterns []string, key string) bool {
-	return slices.ContainsFunc(patterns, func(pattern string) bool { return glob.Match(pattern, key) })
+	return f.include.Match(key) && !f.exclude.Match(key) && !bookkeeping(key)
 }
 
 // copiesValue reports whether a key that passes the name filter is copied.

@@ -4,8 +4,8 @@ import "testing"
 
 func TestFilterSkipsExcludedAndBookkeepingKeys(t *testing.T) {
 	t.Parallel()
-	payloads := filter{include: DefaultInclude}
-	all := filter{include: []string{"*"}, exclude: []string{"*.tmp"}}
+	payloads := newFilter(DefaultInclude, nil)
+	all := newFilter([]string{"*"}, []string{"*.tmp"})
 	for _, tt := range []struct {
 		key           string
 		payloads, all bool

@@ -206,7 +206,7 @@ func New(cfg Config) (Mirror, error) {
 	logging.Disable() // go-redis would duplicate the node's log on stderr
 	m := &mirror{
 		cfg:                cfg,
-		filter:             filter{include: cfg.Target.Include, exclude: cfg.Target.Exclude},
+		filter:             newFilter(cfg.Target.Include, cfg.Target.Exclude),
 		names:              hostNames(cfg.Target.Addresses),
 		predecessorTimeout: predecessorTimeout,
 	}

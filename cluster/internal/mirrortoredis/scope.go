@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"phonond/redisproto/command"
+	"phonond/redisproto/glob"
 )
 
 // scope is the part of a target that a mirror owns: the keys under its prefix that match its patterns, in some
@@ -43,7 +44,8 @@ func (s scope) String() string {
 
 // covers reports whether a key of the target is in the scope. The key is given without the prefix.
 func (s scope) covers(db int, key string) bool {
-	return slices.Contains(s.Databases, db) && matchesAny(s.Include, key) && !matchesAny(s.Exclude, key)
+	return slices.Contains(s.Databases, db) && glob.CompileList(s.Include).Match(key) &&
+		!glob.CompileList(s.Exclude).Match(key)
 }
 
 // mayOverlap reports whether some key may be in both scopes. It errs towards true.

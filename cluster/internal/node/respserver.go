@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"fmt"
 	"log/slog"
 
@@ -55,6 +56,10 @@ func (n *Node) setTrust(server *redisproto.Server, conf *config.RESP) {
 	}
 }
 
+// memoryScale returns the amount of memory, in bytes, of which the limits on subscriptions, transactions and scripts
+// are fractions.
+func (n *Node) memoryScale() int64 { return cmp.Or(n.MaxMemory(), redisproto.DefaultMemory) }
+
 // respConfig returns the configuration of the Redis server.
 func (n *Node) respConfig() redisproto.Config {
 	conf := n.cfg.Config
@@ -70,6 +75,8 @@ func (n *Node) respConfig() redisproto.Config {
 		Cluster:   n.state,
 	}.Settings()
 
+	rc.Memory = n.memoryScale
+	rc.Nodes = n.broker.Nodes
 	rc.SessionOf = fsm.SessionOf
 	rc.AdoptSession = n.backend.adoptSession
 	rc.AuthorizeSession = n.backend.authorizeSession

@@ -107,6 +107,8 @@ const pageKeys = 1000
 // Copier runs one copy.
 type Copier struct {
 	o       Options
+	match   *glob.Pattern // o.Match, compiled
+	exclude glob.List     // o.Exclude, compiled
 	from    source
 	to      *endpoint
 	cluster *endpoint        // the source if it is a phonond cluster, else nil
@@ -139,7 +141,13 @@ func New(o Options) *Copier {
 	if o.Log == nil {
 		o.Log = func(string) {}
 	}
-	return &Copier{o: o, held: map[int][]string{}, parts: make([]atomic.Int64, o.Workers)}
+	return &Copier{
+		o:       o,
+		match:   glob.Compile(o.Match),
+		exclude: glob.CompileList(o.Exclude),
+		held:    map[int][]string{},
+		parts:   make([]atomic.Int64, o.Workers),
+	}
 }
 
 // Run copies the functions and the keys, and then compares the keys. If it returns an error, the report covers the work
@@ -314,8 +322,8 @@ func (c *Copier) target(db int) int {
 
 // wanted reports whether a key is to be copied.
 func (c *Copier) wanted(key string) bool {
-	fits := func(pattern string) bool { return glob.All(pattern) || glob.Match(pattern, key) }
-	return (c.o.Match == "" || fits(c.o.Match)) && !slices.ContainsFunc(c.o.Exclude, fits)
+	fits := func(pattern *glob.Pattern) bool { return glob.All(pattern.String()) || pattern.Match(key) }
+	return (c.o.Match == "" || fits(c.match)) && !slices.ContainsFunc(c.exclude, fits)
 }
 
 // name formats a key for messages.

@@ -32,17 +32,17 @@ const defaultScanCount = 10
 // ScanOptions are the options of SCAN and similar commands.
 type ScanOptions struct {
 	Count   int
-	match   bool
-	pattern string
-	Kind    string // TYPE option of SCAN; "" for any type
+	pattern *glob.Pattern // nil for all names
+	Kind    string        // TYPE option of SCAN; "" for any type
 }
 
 // Matches reports whether the option MATCH admits a name.
-func (o *ScanOptions) Matches(s string) bool { return !o.match || glob.Match(o.pattern, s) }
+func (o *ScanOptions) Matches(s string) bool { return o.pattern == nil || o.pattern.Match(s) }
 
 // ParseScanOptions parses the arguments after the cursor. Only SCAN itself allows TYPE.
 func ParseScanOptions(args [][]byte, allowType bool) (o ScanOptions, errReply resp.Value) {
 	o.Count = defaultScanCount
+	pattern := "*"
 	for i := 0; i < len(args); i += 2 {
 		if i+1 == len(args) {
 			return o, resp.ErrSyntax
@@ -58,13 +58,15 @@ func ParseScanOptions(args [][]byte, allowType bool) (o ScanOptions, errReply re
 			}
 			o.Count = int(n)
 		case Is(name, "MATCH"):
-			o.pattern = string(arg)
-			o.match = !glob.All(o.pattern)
+			pattern = string(arg)
 		case Is(name, "TYPE") && allowType:
 			o.Kind = string(AppendLower(nil, arg))
 		default:
 			return o, resp.ErrSyntax
 		}
+	}
+	if !glob.All(pattern) {
+		o.pattern = glob.Compile(pattern)
 	}
 	return o, resp.Value{}
 }

@@ -5,6 +5,7 @@ import (
 
 	"phonond/fsm/internal/cmdarg"
 	"phonond/redisproto/command"
+	"phonond/redisproto/glob"
 	"phonond/redisproto/resp"
 )
 
@@ -148,6 +149,12 @@ func (r *Row[V, T]) Strict(f func(mayRead bool) string) *Row[V, T] {
 func (r *Row[V, T]) TooLong(f func(args [][]byte) string) *Row[V, T] {
 	r.Def.TooLong = f
 	return r
+}
+
+// Globs marks a command that has a glob pattern among its arguments from first on, and limits that pattern.
+func (r *Row[V, T]) Globs(first int) *Row[V, T] {
+	r.Def.Globs = true
+	return r.TooLong(func(args [][]byte) string { return glob.Refusal(args[first:]...) })
 }
 
 func (r *Row[V, T]) ShowsOwners() *Row[V, T] {

@@ -47,7 +47,7 @@ var HashCommands = cmddef.Group("hash",
 		Flags(command.Fast).Since("3.2.0").Access("RO").Complexity("O(log(N))"),
 	read("hscan", -3, 1, hscanCmd, "key cursor [MATCH pattern] [COUNT count]",
 		"Iterates over the fields of a hash with a cursor.").
-		Since("2.8.0").Complexity("O(M) a call, O(N) in all"),
+		Since("2.8.0").Globs(3).Complexity("O(M) a call, O(N) in all"),
 	read("hrandfield", -2, 1, hrandfieldCmd, "key [count [WITHVALUES]]", "Returns random fields of a hash.").
 		Flags(command.Random).Since("6.2.0").Complexity("O(M*log(N))"),
 )

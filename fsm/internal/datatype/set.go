@@ -64,7 +64,7 @@ var SetCommands = cmddef.Group("set",
 		NumKeys(1).Since("7.0.0").Complexity("O(N*log(N))"),
 	read("sscan", -3, 1, sscanCmd, "key cursor [MATCH pattern] [COUNT count]",
 		"Iterates over the members of a set with a cursor.").
-		Since("2.8.0").Complexity("O(M) a call, O(N) in all"),
+		Since("2.8.0").Globs(3).Complexity("O(M) a call, O(N) in all"),
 )
 
 // saddCmd implements SADD key member [member ...].

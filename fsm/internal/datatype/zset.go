@@ -43,7 +43,7 @@ var ZSetCommands = cmddef.Group("sorted-set",
 		Flags(command.Fast).Since("2.0.0").Complexity("O(log(N)^2)"),
 	read("zscan", -3, 1, zscanCmd, "key cursor [MATCH pattern] [COUNT count]",
 		"Iterates over the members of a sorted set with a cursor.").
-		Since("2.8.0").Complexity("O(M) a call, O(N) in all"),
+		Since("2.8.0").Globs(3).Complexity("O(M) a call, O(N) in all"),
 	read("zrandmember", -2, 1, zrandmemberCmd, "key [count [WITHSCORES]]", "Returns random members of a sorted set.").
 		Flags(command.Random).Since("6.2.0").Complexity("O(M*log(N))"),
 

@@ -40,6 +40,8 @@ type Queue struct {
 	authenticated, subscriber atomic.Bool  // these select the limits
 	waiting                   atomic.Int64 // current number of queued bytes
 	rest                      atomic.Int64 // size of the replies not yet encoded, while WaitForSpace blocks
+	reserved                  atomic.Int64 // see Reserve
+	failed                    atomic.Bool  // a limit has closed the connection
 
 	mu            sync.Mutex
 	queue         backlog
@@ -160,7 +162,7 @@ func (q *Queue) WaitForSpace(extra, rest int64) {
 }
 
 // held returns the bytes retained because the client has not read them.
-func (q *Queue) held() int64 { return q.waiting.Load() + q.rest.Load() }
+func (q *Queue) held() int64 { return q.waiting.Load() + q.rest.Load() + q.reserved.Load() }
 
 // signalSpace wakes WaitForSpace. q.mu must be held.
 func (q *Queue) signalSpace() {
@@ -219,6 +221,7 @@ func (q *Queue) full(extra int64) bool {
 func (q *Queue) fail(why error, count *atomic.Int64) {
 	if q.err == nil {
 		q.err = why
+		q.failed.Store(true)
 		count.Add(1)
 		q.Conn.Close()
 	}

@@ -27,6 +27,9 @@ const (
 	// maxUpdate is the size in bytes at which an update is split. Each topic counts as its name plus topicCost.
 	maxUpdate = 8 << 20
 	topicCost = 8
+	// maxEnded limits the bytes of ended subscriptions that wait for an update. Each counts as its name plus endedCost.
+	maxEnded  = 4 << 20
+	endedCost = 64
 )
 
 // export sends this node's table to one peer, as a stream of numbered updates with one in flight. Any error ends
@@ -39,6 +42,7 @@ type export struct {
 	wake     signal
 	stream   uint64                   // the id of the open stream; 0 if there is none
 	unsent   map[redisproto.Topic]int // the counts for the next update; nil without a stream
+	ended    int                      // the size of the topics in unsent that have lost their last subscriber
 	acked    uint64                   // the peer has all changes up to this one
 	skipped  uint64                   // Announce gave up on this change; no lease is granted until it is acked
 	leaseEnd time.Duration            // when the peer's lease has expired, by Config.Uptime
@@ -51,6 +55,22 @@ func (e *export) setStalled(stalled bool) {
 	e.progress.Signal()
 }
 
+// record adds a count to the next update. Ended subscriptions are charged to no client, so if too many of them wait for
+// a slow peer, record ends the stream instead.
+func (e *export) record(t redisproto.Topic, count int) {
+	if e.unsent == nil {
+		return
+	}
+	e.unsent[t] = count
+	if count > 0 {
+		return
+	}
+	if e.ended += len(t.Name) + endedCost; e.ended > maxEnded {
+		e.stream, e.unsent = 0, nil
+		tasks.Wake(e.wake)
+	}
+}
+
 // SetSubscribers records the number of this node's subscribers of t, for the next [Broker.Announce].
 func (b *Broker) SetSubscribers(t redisproto.Topic, count int) {
 	b.mu.Lock()
@@ -61,9 +81,7 @@ func (b *Broker) SetSubscribers(t redisproto.Topic, count int) {
 	b.local.set(t, count)
 	b.version++
 	for _, p := range b.members() {
-		if p.export.unsent != nil {
-			p.export.unsent[t] = count
-		}
+		p.export.record(t, count)
 	}
 }
 
@@ -195,15 +213,18 @@ func (b *Broker) runStream(p *peer) (established bool) {
 	}
 	b.mu.Lock()
 	e.stream = u.stream
-	e.unsent = maps.Clone(b.local.channels)
-	maps.Copy(e.unsent, b.local.patterns)
+	e.unsent, e.ended = maps.Clone(b.local.counts), 0
 	e.setStalled(false)
 	b.mu.Unlock()
 	// The first pass sends the whole table, and each later one the counts that have changed.
 	for {
 		b.mu.Lock()
 		counts, version := e.unsent, b.version
-		e.unsent = map[redisproto.Topic]int{}
+		if counts == nil { // see [export.record]
+			b.mu.Unlock()
+			return established
+		}
+		e.unsent, e.ended = map[redisproto.Topic]int{}, 0
 		b.mu.Unlock()
 		size := 0
 		for t, count := range counts {

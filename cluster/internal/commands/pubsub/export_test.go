@@ -190,6 +190,28 @@ func TestOnlyANewSubscriptionWaitsForTheStart(t *testing.T) {
 	})
 }
 
+func TestEndedSubscriptionsDoNotPileUpForSlowPeer(t *testing.T) {
+	withPair(t, func(p *pair) {
+		const nameBytes = 64 << 10
+		for i := range 4 * maxEnded / nameBytes {
+			topic := redisproto.Topic{Name: fmt.Sprintf("%0*d", nameBytes, i)}
+			p.sub.SetSubscribers(topic, 1)
+			p.sub.SetSubscribers(topic, 0)
+		}
+		p.sub.Broker.mu.Lock()
+		unsent := len(p.sub.peer("pub").export.unsent)
+		p.sub.Broker.mu.Unlock()
+		if unsent*nameBytes > maxEnded {
+			t.Errorf("%d ended subscriptions wait for the peer", unsent)
+		}
+		p.sub.subscribe("news", 1)
+		if p.withholds("news") {
+			t.Error("the peer withholds a message for a confirmed subscription")
+		}
+		p.awaitFiltering()
+	})
+}
+
 // TestConfirmedSubscriptionSurvivesFaults injects each fault before, during and after an update, while the
 // publisher's node holds a lease.
 func TestConfirmedSubscriptionSurvivesFaults(t *testing.T) {

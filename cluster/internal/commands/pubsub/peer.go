@@ -64,6 +64,9 @@ func (b *Broker) startPeer(id string) *peer {
 	return p
 }
 
+// Nodes returns the number of nodes, including this one.
+func (b *Broker) Nodes() int { return 1 + len(b.members()) }
+
 // members returns all other nodes.
 func (b *Broker) members() []*peer {
 	if peers := b.peers.Load(); peers != nil {

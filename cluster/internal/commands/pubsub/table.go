@@ -1,56 +1,54 @@
 package pubsub
 
 import (
+	"maps"
+
 	"phonond/redisproto"
 	"phonond/redisproto/glob"
 )
 
 // table holds the subscriber counts of one node.
 type table struct {
-	channels, patterns map[redisproto.Topic]int // channels includes shard channels
+	counts   map[redisproto.Topic]int
+	patterns map[string]*glob.Pattern // the patterns among the topics, compiled
 }
 
 func newTable() table {
-	return table{channels: map[redisproto.Topic]int{}, patterns: map[redisproto.Topic]int{}}
+	return table{counts: map[redisproto.Topic]int{}, patterns: map[string]*glob.Pattern{}}
 }
 
 func (t table) set(topic redisproto.Topic, count int) {
-	m := t.channels
-	if topic.Pattern {
-		m = t.patterns
-	}
 	if count == 0 {
-		delete(m, topic)
+		delete(t.counts, topic)
 	} else {
-		m[topic] = count
+		t.counts[topic] = count
+	}
+	switch {
+	case !topic.Pattern:
+	case count == 0:
+		delete(t.patterns, topic.Name)
+	case t.patterns[topic.Name] == nil:
+		t.patterns[topic.Name] = glob.Compile(topic.Name)
 	}
 }
 
 // Count implements [redisproto.Subscribers].
-func (t table) Count(topic redisproto.Topic) int { return t.channels[topic] + t.patterns[topic] }
+func (t table) Count(topic redisproto.Topic) int { return t.counts[topic] }
 
 // Topics implements [redisproto.Subscribers].
-func (t table) Topics(yield func(redisproto.Topic) bool) {
-	for _, m := range [...]map[redisproto.Topic]int{t.channels, t.patterns} {
-		for topic := range m {
-			if !yield(topic) {
-				return
-			}
-		}
-	}
-}
+func (t table) Topics(yield func(redisproto.Topic) bool) { maps.Keys(t.counts)(yield) }
 
-func (t table) empty() bool { return len(t.channels)+len(t.patterns) == 0 }
+func (t table) empty() bool { return len(t.counts) == 0 }
 
 // count returns the number of receivers of a message, as [redisproto.Server.Deliver] would.
 func (t table) count(shard bool, channel string) int {
-	n := t.channels[redisproto.Topic{Shard: shard, Name: channel}]
+	n := t.counts[redisproto.Topic{Shard: shard, Name: channel}]
 	if shard {
 		return n
 	}
-	for pattern, subscribers := range t.patterns {
-		if glob.Match(pattern.Name, channel) {
-			n += subscribers
+	for name, pattern := range t.patterns {
+		if pattern.Match(channel) {
+			n += t.counts[redisproto.Topic{Pattern: true, Name: name}]
 		}
 	}
 	return n

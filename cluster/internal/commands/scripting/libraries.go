@@ -231,14 +231,17 @@ func (c *Commands) list(_ *redisproto.Client, args [][]byte) resp.Value {
 			return resp.Err("ERR library name argument was not given")
 		default:
 			i++
+			if refusal := glob.Refusal(args[i]); refusal != "" {
+				return resp.Err(refusal)
+			}
 			pattern = strings.ToLower(string(args[i]))
 			named = true
 		}
 	}
 
-	list := []resp.Value{}
+	list, wanted := []resp.Value{}, glob.Compile(pattern)
 	for _, l := range c.State.Load().Libraries {
-		if !glob.Match(pattern, strings.ToLower(l.Name)) {
+		if !wanted.Match(strings.ToLower(l.Name)) {
 			continue
 		}
 		about := []any{"library_name", l.Name, "engine", "LUA", "functions", resp.ListOf(l.Functions, describeFunction)}
