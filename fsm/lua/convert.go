@@ -61,16 +61,16 @@ func (r *run) reply(v vm.Value, depth int) resp.Value {
 
 func (r *run) tableReply(t *vm.Table, depth int) resp.Value {
 	if s, ok := t.Get(errName).Text(); ok {
-		return resp.Err(oneLine(cString(s)))
+		return resp.Err(oneLine(cString(r.copied(s))))
 	}
 	if s, ok := t.Get(okName).Text(); ok {
-		return resp.Status(resp.OneLine(cString(s)))
+		return resp.Status(resp.OneLine(cString(r.copied(s))))
 	}
 	if f, ok := t.Get(doubleName).Number(); ok {
 		return resp.Value{Kind: resp.Double, Str: vm.FormatG(f, 17)}
 	}
 	if s, ok := t.Get(bigName).Text(); ok {
-		return resp.Value{Kind: resp.BigNumber, Str: resp.OneLine(s)}
+		return resp.Value{Kind: resp.BigNumber, Str: resp.OneLine(r.copied(s))}
 	}
 	if v := t.Get(verbatimName).Table(); v != nil {
 		if _, ok := v.Get(formatName).Text(); ok {
@@ -103,6 +103,12 @@ func (r *run) tableReply(t *vm.Table, depth int) resp.Value {
 		}
 		reply.Elems = append(reply.Elems, r.reply(v, depth+1))
 	}
+}
+
+// copied charges for a copy of s in the reply, which may contain the same string many times. It returns s.
+func (r *run) copied(s string) string {
+	r.state.Pin(len(s))
+	return s
 }
 
 // pairList converts elements to a list of pairs.
@@ -241,8 +247,10 @@ func (r *run) describe(err error) (text string, at vm.Position) {
 				text = s
 			}
 		} else {
-			s, _ := r.state.ToString(e.Value).ToText()
-			text = "ERR " + s
+			r.protect(func() { // even this string may exceed the memory limit
+				s, _ := r.state.ToString(e.Value).ToText()
+				text = "ERR " + s
+			})
 		}
 	}
 	return cString(text), at

@@ -26,13 +26,15 @@ type Host interface {
 	Log(level int, message string)
 }
 
-// Limits are the limits of a single script, except Cached. Zero fields get their defaults.
+// Limits are the limits of a single script, except Shared. Zero fields get their defaults.
 type Limits struct {
 	Steps  int64         // syntax tree nodes evaluated; default 50 million, which take a second or two
 	Memory int           // maximum live memory in bytes; default 64 MiB
 	Time   time.Duration // real time, including the commands that the script calls; default 8 s
 	Source int           // bytes of a script's text; default 1 MiB
-	Cached int           // total bytes of the texts of scripts that are kept compiled; default 8 MiB
+	// Shared returns the memory for all scripts, in bytes. A third is for those that are kept compiled, and the rest for
+	// those that run. One script of each kind may exceed it. Default 1 GiB.
+	Shared func() int64
 }
 
 // DefaultLimits are too high to affect a reasonable script, and low enough that no script can harm
@@ -42,24 +44,30 @@ var DefaultLimits = Limits{
 	Memory: 64 << 20,
 	Time:   8 * time.Second, // below the nodes' default reply timeout, so that the client sees the script's error
 	Source: 1 << 20,
-	Cached: 8 << 20,
+	Shared: func() int64 { return 1 << 30 },
 }
 
 func (l Limits) withDefaults() Limits {
+	if l.Shared == nil {
+		l.Shared = DefaultLimits.Shared
+	}
 	return Limits{
 		Steps:  cmp.Or(max(l.Steps, 0), DefaultLimits.Steps),
 		Memory: cmp.Or(max(l.Memory, 0), DefaultLimits.Memory),
 		Time:   cmp.Or(max(l.Time, 0), DefaultLimits.Time),
 		Source: cmp.Or(max(l.Source, 0), DefaultLimits.Source),
-		Cached: cmp.Or(max(l.Cached, 0), DefaultLimits.Cached),
+		Shared: l.Shared,
 	}
 }
 
 // Engine runs scripts, caching compiled scripts and interpreter states. It is safe for concurrent use.
 type Engine struct {
-	limits  Limits
-	runs    sync.Pool // idle *run values, for reuse
-	scripts cache
+	limits    Limits
+	runs      sync.Pool // idle *run values, for reuse
+	scripts   cache
+	gate      gate
+	compiling sync.Mutex    // held while a long text is compiled
+	loading   chan struct{} // has an element while Functions runs, which any number of clients may ask for
 
 	mu   sync.Mutex
 	rand lib.Rand48 // state of math.random, carried over from script to script
@@ -67,9 +75,10 @@ type Engine struct {
 
 // New returns an engine with these limits.
 func New(limits Limits) *Engine {
-	e := &Engine{limits: limits.withDefaults()}
-	e.runs.New = func() any { return newRun() }
-	e.scripts.limit = e.limits.Cached
+	e := &Engine{limits: limits.withDefaults(), loading: make(chan struct{}, 1)}
+	e.runs.New = func() any { return newRun(&e.gate) }
+	e.scripts.limit = func() int { return int(e.limits.Shared() / 3) }
+	e.gate.capacity = func() int { return max(int(e.limits.Shared()*2/3)/e.limits.Memory, 1) }
 	e.rand = lib.Rand48Start
 	return e
 }
@@ -81,12 +90,14 @@ type run struct {
 	host     Host
 	proto    int           // RESP version in which redis.call returns replies (redis.setresp)
 	loading  *registration // collects a library's functions while it loads; otherwise nil
+	gate     *gate
+	entered  bool // the script is inside the gate
 }
 
 func (r *run) Settings() *lib.Settings { return &r.settings }
 
-func newRun() *run {
-	r := &run{state: vm.NewState()}
+func newRun(shared *gate) *run {
+	r := &run{state: vm.NewState(), gate: shared}
 	g := r.state.Globals
 	lib.Base(g)
 	for name, t := range libraries {
@@ -119,7 +130,7 @@ func (e *Engine) Run(
 	}
 	r := e.begin(ctx, host, e.limits.Steps)
 	st := r.state
-	err := st.Protect(func() {
+	err := r.protect(func() {
 		st.SetField(st.Globals, keysName, r.strings(keys))
 		st.SetField(st.Globals, argvName, r.strings(argv))
 		reply = r.first(st.Execute(s.program))
@@ -143,8 +154,14 @@ func (e *Engine) begin(ctx context.Context, host Host, steps int64) *run {
 	r.settings.Rand = e.rand
 	e.mu.Unlock()
 	r.state.Host = r
-	r.state.Begin(ctx, vm.Limits{Steps: steps, Memory: e.limits.Memory, Time: e.limits.Time})
+	r.state.Begin(ctx, vm.Limits{Steps: steps, Memory: e.limits.Memory, Time: e.limits.Time, Gate: r, Small: smallScript})
 	return r
+}
+
+// protect is like [vm.State.Protect]. It leaves the gate even if the host panics.
+func (r *run) protect(f func()) error {
+	defer r.leaveGate()
+	return r.state.Protect(f)
 }
 
 // end returns an interpreter state to the pool.

@@ -100,22 +100,36 @@ func LibraryName(code string) (name string, errReply resp.Value) {
 	return name, errReply
 }
 
-// CompileLibrary compiles a library whose first line [LibraryName] accepts.
+// CompileLibrary compiles a library whose first line [LibraryName] accepts, or finds it in the cache. Libraries share
+// the cache with scripts, under their whole text.
 func (e *Engine) CompileLibrary(code string) (l *Library, errReply resp.Value) {
-	if len(code) > e.limits.Source {
-		return nil, resp.Err("ERR Error compiling function: the library is too long")
+	s := e.cached(code, len(code), func(s *script) {
+		body := code[strings.IndexByte(code, '\n'):]
+		if s.size = vm.CompiledSize(body) + len(code); e.tooLong(code, s.size) {
+			s.errReply = resp.Err("ERR Error compiling function: the library is too long")
+			return
+		}
+		var err error
+		if s.program, err = vm.Compile(libraryName, body); err != nil {
+			s.errReply = resp.Err(oneLine("ERR Error compiling function: " + err.Error()))
+		}
+	})
+	if s.errReply.IsError() {
+		return nil, s.errReply
 	}
-	program, err := vm.Compile(libraryName, code[strings.IndexByte(code, '\n'):])
-	if err != nil {
-		return nil, resp.Err(oneLine("ERR Error compiling function: " + err.Error()))
-	}
-	return &Library{program}, errReply
+	return &Library{s.program}, errReply
 }
 
 // Functions loads a library, and returns the functions that it registers, in the order of their names.
 func (e *Engine) Functions(ctx context.Context, host Host, l *Library) (list []Function, errReply resp.Value) {
+	select {
+	case e.loading <- struct{}{}:
+		defer func() { <-e.loading }()
+	case <-ctx.Done():
+		return nil, resp.Err("ERR Error registering functions: " + context.Cause(ctx).Error())
+	}
 	r := e.begin(ctx, host, maxLoadSteps)
-	err := r.state.Protect(func() { list = r.load(l, true).functions })
+	err := r.protect(func() { list = r.load(l, true).functions })
 	if err != nil {
 		text, _ := r.describe(err)
 		errReply = resp.Err(oneLine("ERR Error registering functions: " + text))
@@ -134,7 +148,7 @@ func (e *Engine) Call(
 ) (reply resp.Value, completed bool) {
 	r := e.begin(ctx, host, e.limits.Steps)
 	st := r.state
-	err := st.Protect(func() {
+	err := r.protect(func() {
 		f := r.load(l, false).callbacks.Get(vm.Const(name))
 		own := st.Globals
 		st.Globals = functionGlobals

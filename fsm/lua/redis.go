@@ -3,6 +3,7 @@ package lua
 import (
 	"crypto/sha1"
 	"encoding/hex"
+	"fmt"
 	"strings"
 
 	"phonond/fsm/lua/internal/lib"
@@ -145,7 +146,13 @@ const (
 func (r *run) raise(text string) { r.state.Throw(vm.TableValue(r.errorTable(text))) }
 
 // arguments converts the arguments of redis.call to a command, or returns an error text.
-func arguments(args []vm.Value) (command [][]byte, errText string) {
+func (r *run) arguments(args []vm.Value) (command [][]byte, errText string) {
+	size := 0
+	for _, v := range args {
+		s, _ := v.Text()
+		size += len(s)
+	}
+	r.state.Charge(size)
 	if len(args) == 0 {
 		return nil, "Please specify at least one argument for this redis lib call"
 	}
@@ -168,14 +175,7 @@ const commandSteps = 50
 
 func (r *run) call(args []vm.Value, raise bool) []vm.Value {
 	st := r.state
-	size := 0
-	for _, v := range args {
-		if s, ok := v.Text(); ok {
-			size += len(s)
-		}
-	}
-	st.Charge(size)
-	command, errText := arguments(args)
+	command, errText := r.arguments(args)
 	if errText != "" {
 		t := r.errorTable(errText)
 		if raise {
@@ -194,7 +194,7 @@ func (r *run) call(args []vm.Value, raise bool) []vm.Value {
 }
 
 func (r *run) aclCheckCmd(args []vm.Value) []vm.Value {
-	command, errText := arguments(args)
+	command, errText := r.arguments(args)
 	if errText != "" {
 		r.raise(errText)
 	}
@@ -245,20 +245,38 @@ func (r *run) log(args []vm.Value) []vm.Value {
 	if level < 0 || level > 3 {
 		r.raise("Invalid debug level.")
 	}
-	var b strings.Builder
-	for i, v := range args[1:] {
-		if s, ok := v.ToText(); ok {
-			if i > 0 {
-				b.WriteByte(' ')
-			}
-			r.state.Charge(len(s))
-			b.WriteString(s)
-		}
-	}
+	message := logMessage(args[1:])
+	r.state.Spend(len(args) + len(message)/vm.ScanBytesPerStep)
 	if r.loading == nil || r.loading.first {
-		r.host.Log(int(level), b.String())
+		r.host.Log(int(level), message)
 	}
 	return r.state.Return()
+}
+
+// maxLogMessage is the length in bytes at which a message of redis.log is truncated.
+const maxLogMessage = 4 << 10
+
+// logMessage joins the strings and numbers among values.
+func logMessage(values []vm.Value) string {
+	var b strings.Builder
+	omitted := 0
+	add := func(s string) {
+		n := min(len(s), maxLogMessage-b.Len())
+		b.WriteString(s[:n])
+		omitted += len(s) - n
+	}
+	for i, v := range values {
+		if s, ok := v.ToText(); ok {
+			if i > 0 {
+				add(" ")
+			}
+			add(s)
+		}
+	}
+	if omitted > 0 {
+		fmt.Fprintf(&b, "... (%d more bytes)", omitted)
+	}
+	return b.String()
 }
 
 // setRepl accepts the arguments that Redis accepts, and ignores them. All effects of a script are

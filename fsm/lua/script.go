@@ -20,10 +20,10 @@ type Flags struct {
 	AllowCrossSlotKey bool
 }
 
-// script is a compiled script, or its compilation error.
+// script is a compiled script or library, or its compilation error.
 type script struct {
-	sha      string
-	size     int
+	key      string // in the cache
+	size     int    // memory, in bytes
 	flags    Flags
 	program  *vm.Proto
 	form     string // normal form of the script: see [vm.NormalForm]
@@ -46,26 +46,45 @@ func (e *Engine) Flags(text string) (flags Flags, errReply resp.Value) {
 }
 
 func (e *Engine) script(sha, text string) *script {
-	if s := e.scripts.get(sha); s != nil {
+	return e.cached(sha, len(text), func(s *script) { e.compile(s, text) })
+}
+
+// longText is the length in bytes from which texts are compiled one at a time. A compiled text can take over a hundred
+// times its length.
+const longText = 16 << 10
+
+// cached returns the script with the given key. If the cache lacks it, compile fills in a new one.
+func (e *Engine) cached(key string, length int, compile func(*script)) *script {
+	s := e.scripts.get(key)
+	if s == nil && length >= longText {
+		e.compiling.Lock()
+		defer e.compiling.Unlock()
+		s = e.scripts.get(key)
+	}
+	if s != nil {
 		return s
 	}
-	s := e.compile(sha, text)
-	if !s.errReply.IsError() {
+	s = &script{key: key}
+	if compile(s); !s.errReply.IsError() {
 		e.scripts.put(s)
 	}
 	return s
 }
 
-func (e *Engine) compile(sha, text string) *script {
-	s := &script{sha: sha, size: len(text)}
+// tooLong reports whether a text with this compiled size exceeds a limit. A low limit on memory does not apply.
+func (e *Engine) tooLong(text string, size int) bool {
+	return len(text) > e.limits.Source || size > max(e.limits.Memory, DefaultLimits.Memory)
+}
+
+func (e *Engine) compile(s *script, text string) {
 	var body string
 	s.flags, body, s.errReply = shebang(text)
 	if s.errReply.IsError() {
-		return s
+		return
 	}
-	if len(text) > e.limits.Source {
+	if s.size = vm.CompiledSize(body); e.tooLong(text, s.size) {
 		s.errReply = resp.Err("ERR Error compiling script (new function): the script is too long")
-		return s
+		return
 	}
 	program, err := vm.Compile(sourceName, body)
 	if err != nil {
@@ -75,7 +94,7 @@ func (e *Engine) compile(sha, text string) *script {
 	if !s.flags.Shebang {
 		s.form = vm.NormalForm(body)
 	}
-	return s
+	s.size += len(s.form) + len(text) - len(body)
 }
 
 // NormalForm returns the script's [vm.NormalForm], or "" if it has none or starts with a shebang line.
@@ -132,16 +151,16 @@ func shebang(text string) (flags Flags, body string, errReply resp.Value) {
 // cache is an LRU cache of compiled scripts.
 type cache struct {
 	mu    sync.Mutex
-	limit int // maximum total bytes of the cached scripts' texts
+	limit func() int // of size
 	size  int
-	bySHA map[string]*list.Element // elements of order, whose values are *script
+	byKey map[string]*list.Element // elements of order, whose values are *script
 	order list.List                // cached scripts, most recently used first
 }
 
-func (c *cache) get(sha string) *script {
+func (c *cache) get(key string) *script {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if el := c.bySHA[sha]; el != nil {
+	if el := c.byKey[key]; el != nil {
 		c.order.MoveToFront(el)
 		return el.Value.(*script)
 	}
@@ -151,21 +170,17 @@ func (c *cache) get(sha string) *script {
 func (c *cache) put(s *script) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.bySHA[s.sha] != nil {
+	if c.byKey[s.key] != nil {
 		return
 	}
-	if c.bySHA == nil {
-		c.bySHA = map[string]*list.Element{}
+	if c.byKey == nil {
+		c.byKey = map[string]*list.Element{}
 	}
-	c.bySHA[s.sha] = c.order.PushFront(s)
-	c.size += s.size + scriptOverhead
-	for c.size > c.limit && c.order.Len() > 1 {
+	c.byKey[s.key] = c.order.PushFront(s)
+	c.size += s.size
+	for c.size > c.limit() && c.order.Len() > 1 {
 		last := c.order.Remove(c.order.Back()).(*script)
-		delete(c.bySHA, last.sha)
-		c.size -= last.size + scriptOverhead
+		delete(c.byKey, last.key)
+		c.size -= last.size
 	}
 }
-
-// scriptOverhead is the memory of a compiled script in addition to the part that is proportional to
-// its text.
-const scriptOverhead = 512

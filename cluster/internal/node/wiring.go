@@ -85,7 +85,7 @@ func newNode(cfg Config, started time.Time, dir *dataDir, creds *credentials, mi
 	n.broker = n.newBroker()
 	n.everywhere = n.newEverywhere()
 	n.localReads = followerread.New(n.everywhere)
-	n.scripts = scripting.New(cfg.Config.Scripts, n.log, &n.late.server, n.state)
+	n.scripts = scripting.New(cfg.Config.Scripts, n.memoryScale, n.log, &n.late.server, n.state)
 	n.backend = n.newBackend()
 
 	// Observing and steering the cluster.

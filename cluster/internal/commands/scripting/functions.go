@@ -4,10 +4,8 @@ import (
 	"context"
 	"slices"
 	"strings"
-	"sync"
 
 	"phonond/cluster/internal/group/scripts"
-	"phonond/fsm/lua"
 	"phonond/fsm/system"
 	"phonond/redisproto/resp"
 )
@@ -17,34 +15,16 @@ type functions map[string]function
 
 type function struct {
 	system.Function
-	library *library
+	code string // of its library
 }
 
-// library is a function library, compiled lazily on its first call.
-type library struct {
-	code    string
-	compile func() (*lua.Library, resp.Value)
-}
-
-// Follow installs the libraries from the cluster metadata. Running calls keep their old function, and unchanged
-// libraries are not recompiled.
+// Follow installs the libraries from the cluster metadata. Running calls keep their old function.
 func (s Scripts) Follow(list []system.Library) {
-	compiled := map[string]*library{}
-	for _, f := range *s.functions.Load() {
-		compiled[f.library.code] = f.library
-	}
 	all := functions{}
 	for _, l := range list {
 		code := string(l.Code)
-		of := compiled[code]
-		if of == nil {
-			of = &library{
-				code:    code,
-				compile: sync.OnceValues(func() (*lua.Library, resp.Value) { return s.CompileLibrary(code) }),
-			}
-		}
 		for _, f := range l.Functions {
-			all[strings.ToLower(f.Name)] = function{Function: f, library: of}
+			all[strings.ToLower(f.Name)] = function{Function: f, code: code}
 		}
 	}
 	s.functions.Store(&all)
@@ -66,11 +46,11 @@ func (s Scripts) Function(name string) (f scripts.Function, ok bool) {
 		Run: func(
 			ctx context.Context, user string, call func([][]byte) resp.Value, keys, argv [][]byte,
 		) (reply resp.Value, whole bool) {
-			l, errReply := known.library.compile()
+			l, errReply := s.CompileLibrary(known.code)
 			if errReply.IsError() {
 				return errReply, true
 			}
-			return s.Call(ctx, host{scripts: s, user: user, call: call}, l, known.Name, keys, argv)
+			return s.Call(ctx, &host{scripts: s, user: user, call: call}, l, known.Name, keys, argv)
 		},
 	}, true
 }
@@ -90,7 +70,7 @@ func (s Scripts) newLibrary(ctx context.Context, name, code string) (l system.Li
 	if errReply.IsError() {
 		return l, errReply
 	}
-	list, errReply := s.Functions(ctx, host{scripts: s}, compiled)
+	list, errReply := s.Functions(ctx, &host{scripts: s}, compiled)
 	l = system.Library{Name: name, Code: []byte(code)}
 	for _, f := range list {
 		l.Functions = append(l.Functions, system.Function(f))

@@ -34,7 +34,7 @@ var lockScriptVariants = []string{
 
 // On random states, each built-in lock script must give the same reply and writes as its Lua source.
 func TestBuiltinLockScriptsMatchInterpreter(t *testing.T) {
-	s := New(config.Scripts{}, slog.New(slog.DiscardHandler), nil, nil)
+	s := New(config.Scripts{}, func() int64 { return 0 }, slog.New(slog.DiscardHandler), nil, nil)
 	empty := fsm.New(fsm.Config{Group: "g", Table: fsm.DataCommands()})
 	who := "somebody"
 	do := func(m fsm.Fork, args ...[]byte) resp.Value {

@@ -22,20 +22,29 @@ import (
 // Scripts runs the scripts and functions of all groups on a node.
 type Scripts struct {
 	*lua.Engine
-	log       *slog.Logger
+	log       *scriptLog
 	functions *atomic.Pointer[functions]
 	server    *late.Value[*redisproto.Server] // checks ACL permissions
 	state     *metadata.State                 // holds the libraries
 }
 
-// New returns a Scripts with no functions; [Scripts.Follow] installs them.
+// minShared keeps the scripts of a tiny node compiled: see [lua.Limits.Shared].
+const minShared = 48 << 20
+
+// New returns a Scripts with no functions; [Scripts.Follow] installs them. memory is like [redisproto.Config.Memory].
 func New(
-	limits config.Scripts, log *slog.Logger, server *late.Value[*redisproto.Server], state *metadata.State,
+	limits config.Scripts, memory func() int64, log *slog.Logger, server *late.Value[*redisproto.Server],
+	state *metadata.State,
 ) Scripts {
-	engine := lua.New(lua.Limits{Time: limits.Time, Steps: int64(limits.Steps), Memory: int(limits.Memory)})
+	engine := lua.New(lua.Limits{
+		Time:   limits.Time,
+		Steps:  int64(limits.Steps),
+		Memory: int(limits.Memory),
+		Shared: func() int64 { return max(memory()/8*3, minShared) },
+	})
 	s := Scripts{
 		Engine:    engine,
-		log:       log,
+		log:       &scriptLog{log: log},
 		functions: new(atomic.Pointer[functions]),
 		server:    server,
 		state:     state,
@@ -73,7 +82,7 @@ func (s Scripts) Flags(text string) scripts.Flags {
 func (s Scripts) Run(
 	ctx context.Context, user string, call func([][]byte) resp.Value, sha, text string, keys, argv [][]byte,
 ) (reply resp.Value, whole bool) {
-	return s.Engine.Run(ctx, host{scripts: s, user: user, call: call}, sha, text, keys, argv)
+	return s.Engine.Run(ctx, &host{scripts: s, user: user, call: call}, sha, text, keys, argv)
 }
 
 // FailScript returns the reply of a script if all of its commands return errReply. It accesses no key.
@@ -87,18 +96,13 @@ type host struct {
 	scripts Scripts
 	user    string // the ACL user; "" for unrestricted access
 	call    func([][]byte) resp.Value
+	logged  int // bytes passed to redis.log
 }
 
-func (h host) Call(args [][]byte) resp.Value { return h.call(args) }
+func (h *host) Call(args [][]byte) resp.Value { return h.call(args) }
 
-func (h host) Allowed(args [][]byte) (allowed, known bool) {
+func (h *host) Allowed(args [][]byte) (allowed, known bool) {
 	return h.scripts.server.Get().MayCall(h.user, args)
 }
 
-// scriptLevels maps the levels of redis.log to slog levels.
-var scriptLevels = [...]slog.Level{slog.LevelDebug, slog.LevelDebug, slog.LevelInfo, slog.LevelWarn}
-
-func (h host) Log(level int, message string) {
-	level = min(max(level, 0), len(scriptLevels)-1)
-	h.scripts.log.Log(context.Background(), scriptLevels[level], "script log message", "message", message)
-}
+func (h *host) Log(level int, message string) { h.scripts.log.write(level, message, &h.logged) }

@@ -3,6 +3,7 @@ package lib
 import (
 	"encoding/binary"
 	"math"
+	"strings"
 
 	"phonond/fsm/lua/internal/vm"
 )
@@ -279,7 +280,8 @@ func (d *msgpackDecoder) value() vm.Value {
 	return vm.Nil
 }
 
-func (d *msgpackDecoder) text(n int) vm.Value { return d.st.NewString(d.take(n)) }
+// text copies its bytes, so that a short string does not keep the whole input in memory.
+func (d *msgpackDecoder) text(n int) vm.Value { return d.st.NewString(strings.Clone(d.take(n))) }
 
 // open creates a table that counts as reachable until done is called.
 func (d *msgpackDecoder) open() (t *vm.Table, done func()) {

@@ -24,7 +24,7 @@ type cell struct {
 
 // Proto is a compiled function.
 type Proto struct {
-	source   string // name of the source, see Compile
+	chunk    *chunk
 	params   int
 	slots    int   // number of registers, which hold the parameters and local variables
 	captured []int // parameters that live in cells

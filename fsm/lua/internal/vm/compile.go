@@ -1,5 +1,7 @@
 package vm
 
+import "strings"
+
 // The compiler converts a syntax tree to Go closures. Each closure evaluates one node, so decisions
 // about the node are made only once.
 
@@ -34,7 +36,17 @@ func (b *block) run(fr *frame) signal {
 
 // Compile compiles a chunk. source is its name in Lua's notation, for instance "@user_script". The
 // error is a [*SyntaxError].
-func Compile(source, text string) (p *Proto, err error) {
+func Compile(source, text string) (*Proto, error) { return compileChunk(&chunk{source: source}, text) }
+
+// chunk is what the functions compiled from one text have in common.
+type chunk struct {
+	source string // name of the source, see Compile
+	// size is the memory of all the functions, if a script has loaded them. It is 0 for a chunk that states share.
+	size int
+	mark uint32
+}
+
+func compileChunk(of *chunk, text string) (p *Proto, err error) {
 	defer func() {
 		if r := recover(); r != nil {
 			e, ok := r.(*SyntaxError)
@@ -44,34 +56,57 @@ func Compile(source, text string) (p *Proto, err error) {
 			err = e
 		}
 	}()
-	return compile(source, parse(chunkName(source), text)), nil
+	return compile(of, parse(chunkName(of.source), text)), nil
 }
 
 // Load compiles a chunk for a running script and charges the script for it.
 func (st *State) Load(source, text string) (Value, error) {
 	st.Spend(len(text))
-	st.Charge(len(text) * compiledBytes)
-	p, err := Compile(source, text)
+	size := CompiledSize(text) + len(source)
+	st.Charge(size)
+	p, err := compileChunk(&chunk{source: strings.Clone(source), size: size}, text)
 	if err != nil {
 		return Nil, err
 	}
 	return Value{ref: &Closure{proto: p, id: st.newID()}}, nil
 }
 
-// compiledBytes is an estimate of the memory of a compiled chunk per byte of its source.
-const compiledBytes = 24
+// The most memory in bytes that a compiled chunk takes per token, not counting commas, and without any token. Usual
+// code takes half as much.
+const (
+	tokenBytes = 192
+	chunkBytes = 512
+)
 
-type compiler struct {
-	source string
-	cost   int64 // number of nodes compiled so far in the current block
-	depth  int   // depth of the current node in the syntax tree
-	most   int   // greatest depth so far, which determines how much Go stack the function needs
+// CompiledSize returns an upper bound on the memory of a compiled text, in bytes.
+func CompiledSize(text string) (size int) {
+	defer func() {
+		r := recover()
+		if _, ok := r.(*SyntaxError); r != nil && !ok { // the parser stops at the same error
+			panic(r)
+		}
+	}()
+	size = chunkBytes + 2*len(text) // the text, and copies of its strings
+	l := lexer{src: text, line: 1}
+	for t := l.next(); t.kind != tokenEOF; t = l.next() {
+		if t.kind != tokenSymbol || t.text != "," {
+			size += tokenBytes
+		}
+	}
+	return size
 }
 
-func compile(source string, f *function) *Proto {
-	c := &compiler{source: source}
+type compiler struct {
+	chunk *chunk
+	cost  int64 // number of nodes compiled so far in the current block
+	depth int   // depth of the current node in the syntax tree
+	most  int   // greatest depth so far, which determines how much Go stack the function needs
+}
+
+func compile(of *chunk, f *function) *Proto {
+	c := &compiler{chunk: of}
 	p := &Proto{
-		source:   source,
+		chunk:    of,
 		params:   len(f.params),
 		vararg:   f.vararg,
 		argTable: -1,

@@ -211,7 +211,7 @@ func (a *arguments) eval(fr *frame) []Value {
 }
 
 func (c *compiler) closure(e *functionExpr) eval {
-	p := compile(c.source, e.f)
+	p := compile(c.chunk, e.f)
 	return func(fr *frame) Value {
 		st := fr.st
 		st.Charge(closureBytes + 8*len(p.upvalues))

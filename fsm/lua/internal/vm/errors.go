@@ -59,7 +59,7 @@ func (st *State) where(level int) Position {
 			if fr.fn == nil || fr.site == nil {
 				return Position{}
 			}
-			return Position{Source: fr.fn.proto.source, Line: fr.site.line}
+			return Position{Source: fr.fn.proto.chunk.source, Line: fr.site.line}
 		}
 		level--
 		// The frames that tail calls have replaced still count as levels, but their positions are lost.

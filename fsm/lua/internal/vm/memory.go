@@ -5,7 +5,7 @@ import "strconv"
 // memory accounts for the memory that a run has allocated. When the total reaches the limit, the VM measures
 // how much is still reachable. Freeing memory is left to Go's garbage collector.
 type memory struct {
-	limit  int
+	limit  int // Limits.Small until the run has entered the gate, and then Limits.Memory
 	used   int // reachable bytes at the last measurement, plus all allocated since
 	pinned int // bytes that libraries hold outside of the stack
 	epoch  uint32
@@ -34,18 +34,25 @@ func (st *State) Charge(n int) {
 // measure computes the reachable memory. It aborts the run unless a quarter of the limit is free, because the
 // next measurement would otherwise follow too soon.
 func (st *State) measure(n int) {
-	if n > st.limit {
+	most := st.limits.Memory
+	if n > most {
 		st.outOfMemory()
 	}
 	live := st.reachable() + st.pinned + n
-	if live > st.limit-st.limit/4 {
+	if live > most-most/4 {
 		st.outOfMemory()
+	}
+	if live > st.limit-st.limit/4 {
+		if err := st.limits.Gate.Enter(st.ctx, st.deadline); err != nil {
+			st.abort(err.Error())
+		}
+		st.limit = most
 	}
 	st.used = live
 }
 
 func (st *State) outOfMemory() {
-	st.abort("script ran out of memory: it exceeded its limit of " + strconv.Itoa(st.limit) + " bytes")
+	st.abort("script ran out of memory: it exceeded its limit of " + strconv.Itoa(st.limits.Memory) + " bytes")
 }
 
 // Pin counts n bytes that a library function holds as reachable. Call it with -n when the function no longer
@@ -120,6 +127,7 @@ func (w *walker) value(v Value) {
 		if x.mark != w.epoch {
 			x.mark = w.epoch
 			w.bytes += closureBytes + len(x.up)*8
+			w.chunk(x.proto.chunk)
 			w.todo = append(w.todo, v)
 		}
 	case *Native:
@@ -134,6 +142,13 @@ func (w *walker) value(v Value) {
 			w.bytes += cellBytes
 			w.todo = append(w.todo, v)
 		}
+	}
+}
+
+func (w *walker) chunk(c *chunk) {
+	if c.size > 0 && c.mark != w.epoch {
+		c.mark = w.epoch
+		w.bytes += c.size
 	}
 }
 

@@ -11,6 +11,15 @@ type Limits struct {
 	Steps  int64         // syntax tree nodes evaluated, plus the work of library functions
 	Memory int           // maximum reachable memory, in bytes
 	Time   time.Duration // maximum running time
+	// Gate, if not nil, must admit a run before it uses more than Small bytes.
+	Gate  Gate
+	Small int
+}
+
+// Gate limits the memory of concurrent runs.
+type Gate interface {
+	// Enter waits until a run may use all its memory. An error aborts the run.
+	Enter(ctx context.Context, deadline time.Time) error
 }
 
 // State runs scripts, one after the other. Only one goroutine may use it.
@@ -77,6 +86,9 @@ func (st *State) Begin(ctx context.Context, limits Limits) {
 	st.left = limits.Steps
 	st.fuel = 0
 	st.memory.reset(limits.Memory)
+	if limits.Gate != nil {
+		st.limit = min(st.limit, limits.Small)
+	}
 }
 
 // Protect calls f, and recovers from an [*Error] that the script raises or an [*Abort], which it returns as
