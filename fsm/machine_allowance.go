@@ -7,7 +7,6 @@ import (
 	"phonond/fsm/internal/heapsize"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -78,12 +77,12 @@ func (a *applying) limitsFor(o *proposer, calls int) limits {
 
 // entrySpent reports whether the entry's calls have allocated so much that further large ones must wait.
 func (a *applying) entrySpent() bool {
-	return a.level >= feature.Allowances && a.worked > entryWorkFactor*a.cfg.ReadReplyBytes
+	return !a.legacyPostponesNothing() && a.worked > entryWorkFactor*a.cfg.ReadReplyBytes
 }
 
 // backlogged reports whether a proposer must acknowledge replies before it gets further large ones.
 func (m *machine) backlogged(o *proposer) bool {
-	return m.level >= feature.Allowances && o != nil && o.bytes > unackedFactor*m.cfg.ReadReplyBytes
+	return !m.legacyPostponesNothing() && o != nil && o.bytes > unackedFactor*m.cfg.ReadReplyBytes
 }
 
 func (m *machine) smallRequest(calls int) int64 {
@@ -111,7 +110,7 @@ func (a *applying) callLimits(l limits, cmd *commandDef, kind oplog.RequestKind,
 	switch {
 	case cmd.Write != nil && l.onlyReads:
 		return limits{}
-	case cmd.Write == nil && a.level >= feature.Allowances && (kind == oplog.Run || readBudget < 0):
+	case cmd.Write == nil && !a.legacyPostponesNothing() && (kind == oplog.Run || readBudget < 0):
 		if most := max(memoryPerByte*readBudget, 1); l.work == 0 || most < l.work {
 			l.work = most
 		}

@@ -12,3 +12,6 @@ func (m *machine) legacyUnlimitedReplies() bool { return m.level < feature.Jobs 
 
 // Up to 0.4.0: a transaction goes on to its first write although the reply to a read was dropped.
 func (m *machine) legacyWritesAfterDroppedReply() bool { return m.level < feature.Attempts }
+
+// Up to 0.7.0: no call is postponed or aborted for its memory.
+func (m *machine) legacyPostponesNothing() bool { return m.level < feature.Allowances }
