@@ -25,7 +25,7 @@ func (r *run) newWitness() *witness.Witness {
 		Owners:       map[string]string{},
 		Migrates:     r.has("place") || r.has("region") || r.has("restore") || r.has("recover"),
 		HoldsUpgrade: r.has("upgrade-hold"),
-		LacksMemory:  r.has("memory"),
+		LacksMemory:  r.has("memory") || r.plan.smallAllowances,
 		LacksDisk:    r.has("disk-full") || r.has("disk-low"),
 		Scripts:      generator.Scripts,
 		Steps:        maxSteps,

@@ -166,15 +166,6 @@ func pauseNode(r *run, rng *rand.Rand) bool {
 	return replay.Exact
 }
 
-// fillMemory makes a node exceed its memory limit.
-func fillMemory(r *run, rng *rand.Rand) bool {
-	name := r.target(rng)
-	r.cluster.SetMemory(name, 1<<50)
-	r.nemesis.pause(outage(rng))
-	r.cluster.SetMemory(name, 1)
-	return true
-}
-
 // links returns both directions of each link between two sets of nodes, as sender and receiver.
 func links(one, other []string) (list [][2]string) {
 	for _, a := range one {

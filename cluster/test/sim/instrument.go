@@ -3,6 +3,7 @@ package sim
 import (
 	"context"
 	"math/rand/v2"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -20,7 +21,8 @@ import (
 
 // instrument gives a replica the plan's thresholds, and connects it to the checkers.
 func (r *run) instrument(c *group.Config) {
-	t := tracer{run: r, group: c.Name, replica: c.Replica, log: c.Storage.Logs}
+	t := tracer{run: r, group: c.Name, replica: c.Replica, log: c.Storage.Logs, size: new(atomic.Int64)}
+	r.limitRoom(c, t.size)
 	c.Limits = r.plan.limits
 	c.Machine.Expiries = r.plan.expiries
 	c.Machine.ReadReplyBytes = r.plan.readReplyBytes
@@ -51,6 +53,7 @@ type tracer struct {
 	group, replica string
 	log            raft.LogStore
 	witness        *witness.Replica
+	size           *atomic.Int64 // of the replica's data
 }
 
 func (t tracer) Submitted(r groupapi.Request) (answered func(error)) {
@@ -79,10 +82,15 @@ func (t tracer) Recovered(s fsm.Snapshot) {
 func (t tracer) Applying(m fsm.Position, e *oplog.Entry, state raft.RaftState, term uint64) (applied func()) {
 	before := witness.Digest{Epoch: m.Epoch(), Sum: m.Digest()}
 	version := m.StateVersion()
+	size := m.(fsm.State).DataBytes()
 	return func() {
 		defer replay.Enter(replay.Enter(0)) // the checkers must take no virtual time
 		leads := state == raft.Leader && term == m.Term()
 		t.run.record("%s applied %s %d, digest %x", t.replica, t.group, m.Index(), m.Digest())
+		t.size.Store(m.(fsm.State).DataBytes())
+		if e.Allowance.Limited() {
+			t.run.checkAllowance(t.group, e, size, t.size.Load())
+		}
 		if state != raft.Shutdown {
 			t.run.monitor.applied(t.group, t.replica, m, term, leads)
 		}

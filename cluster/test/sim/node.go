@@ -22,9 +22,10 @@ type node struct {
 	activeFaults map[fatalReason]int
 	allowed      map[fatalReason]bool
 
-	down     atomic.Int32  // the number of faults that require the node to stay down
-	dying    atomic.Bool   // true once the process has reported a fatal error
-	spaceCap atomic.Uint64 // if not 0, caps the free space that the node sees
+	down     atomic.Int32         // the number of faults that require the node to stay down
+	dying    atomic.Bool          // true once the process has reported a fatal error
+	spaceCap atomic.Uint64        // if not 0, caps the free space that the node sees
+	room     atomic.Pointer[room] // if not nil, replaces the memory that the node has free
 }
 
 // lowSpace is enough free space for a while, but less than a node needs in the long run.

@@ -59,6 +59,8 @@ type plan struct {
 	proposerIdle           time.Duration // these three are 0 for the default, which outlasts a run
 	receiptTTL, minBackoff time.Duration
 
+	smallAllowances bool // see [run.shrinkAllowances]
+
 	scriptTime, syncTime time.Duration // the longest that a script and a write to a healthy disk take
 	yieldOdds, stallOdds uint64        // see [replay.Seed]
 	maxStall             time.Duration
@@ -142,6 +144,7 @@ func makePlan(o Options) (plan, error) {
 	p.migration = randomMigrationLimits(suite.Rand(o.Seed, "migration"), minChunk)
 	p.packedElements = perhaps(suite.Rand(o.Seed, "packed"), 2, 6)
 	p.watchBudget = perhaps[int64](suite.Rand(o.Seed, "watch budget"), 100, 1000)
+	p.smallAllowances = suite.Rand(o.Seed, "allowances").IntN(3) == 0 && slices.Contains(p.workloads, commandsWorkload)
 	times := suite.Rand(o.Seed, "time constants")
 	p.proposerIdle = perhaps(times, 10*time.Second, time.Minute)
 	p.receiptTTL = perhaps(times, 2*time.Second, time.Minute)

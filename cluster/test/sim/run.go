@@ -244,7 +244,9 @@ func (r *run) simulate() {
 		checkMessages = r.startMessages(&clients)
 	}
 	r.startClients(&clients)
+	restoreAllowances := r.shrinkAllowances()
 	r.nemesis.run()
+	restoreAllowances()
 	r.heal()
 	r.healed = r.monitor.now()
 	if !r.runs(commandsWorkload) {

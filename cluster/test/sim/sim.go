@@ -19,6 +19,7 @@
 //
 // The thresholds vary so that a small run reaches code that normally needs much data. Raft's invariants are checked at
 // every disk write and apply. After each episode of faults, a bare quorum must accept writes within a minute.
+// In a third of the runs with generated commands, entries have allowances of a few kilobytes (allowances.go).
 // Migrations must finish, and no repair may reduce the number of failures that a group can survive.
 //
 // # Exemptions

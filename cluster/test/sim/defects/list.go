@@ -144,6 +144,18 @@ var typical = []Defect{
 		}},
 	},
 	{
+		Name: "transaction-ignores-allowance", What: "a transaction runs although it does not fit in memory",
+		File: "fsm/machine_allowance.go", Sign: `allowance exceeded`,
+		Edits:    []Edit{{"if !l.contended && !a.mayOutgrow(calls) {", "if !l.contended {"}},
+		Workload: "commands",
+	},
+	{
+		Name: "postponed-script-is-applied", What: "a refused transaction keeps the writes of its scripts, and is sent again",
+		File:     "cluster/internal/group/scripts/memory.go",
+		Edits:    []Edit{{"t.rollBack(savepoint{fork: t.fork})", "t.undone = true"}},
+		Workload: "commands",
+	},
+	{
 		Name: "script-stops-halfway", What: "a full disk aborts scripts that have already written",
 		File:   "cluster/internal/group/scripts/calls.go",
 		Edits:  []Edit{{"	if cmd.Has(command.DenyOOM) && !s.wrote {", "	if cmd.Has(command.DenyOOM) {"}},

@@ -301,6 +301,8 @@ func (r *Replica) Applied(before Digest, e *oplog.Entry, m fsm.Position, leads b
 	r.latest = s
 	if s == nil {
 		r.Report("group %s diverged at index %d: the digest of replica %s is not the shadow's", r.shadow.name, m.Index(), r.name)
+	} else if size := m.(fsm.State).DataBytes(); size != s.DataBytes() { // allowances would then stop at different calls
+		r.Report("group %s diverged at index %d: replica %s counts %d bytes, the shadow %d", r.shadow.name, m.Index(), r.name, size, s.DataBytes())
 	} else if leads {
 		for old := s.parent; old != nil && old.until == 0; old = old.parent {
 			old.until = r.Now()
@@ -340,6 +342,9 @@ func (r *Replica) apply(parent *state, e *oplog.Entry, at fsm.Position) {
 			continue
 		}
 		replies, _ := fsm.CompletedReplies(out.Replies, false)
+		if len(out.Replies) > 0 && out.Replies[0].Kind == resp.None {
+			r.counts["postponed requests"]++
+		}
 		x := execution{position: position{state: s, order: i << 16}, before: parent}
 		for _, step := range r.shadow.steps {
 			if step.logged.ProposerID == q.ProposerID && step.logged.Seq == q.Seq && step.call < len(replies) {
