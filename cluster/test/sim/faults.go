@@ -23,6 +23,7 @@ var faultClasses = [][]fault{
 	{{"crash", crashSome}, {"crash-all", crashAll}, {"crash-at-write", crashAtWrite}, {"move", moveAll}, {"terminate", terminateSome}},
 	{
 		{"pause", pauseNode},
+		{"stuck-loop", stallLoop},
 		{"links", cutLinks},
 		{"reset", resetStreams},
 		{"lost-reply", loseBlockedReply},

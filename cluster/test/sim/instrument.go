@@ -44,6 +44,8 @@ func (r *run) instrument(c *group.Config) {
 	}
 	c.Tracer = t
 	r.observeOutbox(c)
+	r.nodes[c.Node].raftStall.InRaftLoop(c)
+	r.nodes[c.Node].applyStall.InApplyLoop(c)
 	c.Scripts.Engine = slowScripts{Engine: c.Scripts.Engine, most: r.plan.scriptTime}
 }
 

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"phonond/cluster/test/clustertest"
 	"phonond/cluster/test/simdisk"
 )
 
@@ -14,6 +15,8 @@ type node struct {
 	process  uint8         // see [replay.Enter]
 	syncTime time.Duration // the longest write to the healthy disk
 	disk     *simdisk.Disk
+
+	raftStall, applyStall clustertest.Stall
 
 	mu lock // held while the node starts or stops
 	up bool

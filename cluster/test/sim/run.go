@@ -420,6 +420,7 @@ func (r *run) halt(name, event string, end func(*node)) {
 // crash stops a node as a power failure does.
 func (r *run) crash(name string) {
 	r.halt(name, "crash", func(n *node) {
+		n.endStalls()
 		n.disk.Crash()
 		r.cluster.Crash(name)
 	})
@@ -431,6 +432,7 @@ const killTimeout = 9500 * time.Millisecond
 // stop stops a node as SIGTERM does.
 func (r *run) stop(name string) {
 	r.halt(name, "terminate", func(n *node) {
+		n.endStalls()
 		defer time.AfterFunc(killTimeout, n.disk.Crash).Stop()
 		r.cluster.Stop(name)
 		n.disk.Crash()
