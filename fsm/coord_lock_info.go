@@ -176,6 +176,7 @@ func (f *lockFilter) listed(v *view, e *record, l *lock) bool {
 func (v *view) eachLock(cursor uint64, count int, allKeys bool, f func(name string, e record)) (next uint64) {
 	d := &v.machine().ks[v.db]
 	visit := func(name string, e record) {
+		v.examine(name)
 		if !v.expired(&e) {
 			f(name, e)
 		}

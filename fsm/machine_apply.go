@@ -36,6 +36,7 @@ type applying struct {
 	*machine
 	allowance oplog.Allowance
 	worked    int64 // what the entry's calls have charged so far
+	examined  int64 // what its searches have examined so far
 	outcomes  []Outcome
 	waiters   []waiter // blocked calls of this entry, in serving order
 	// triedAtVersion is the state version at which all waiters were last tried. They are tried again once it is stale.
@@ -166,6 +167,9 @@ func (m *machine) checkCommands(calls []command.Call) error {
 
 // executeTransaction executes a transaction if it fits as a whole.
 func (a *applying) executeTransaction(r *oplog.Request, l limits) Outcome {
+	if a.searchedEnough(0) && a.hasSearch(r.Calls) {
+		return failAll(r, resp.Value{})
+	}
 	switch a.checkTransaction(r.Calls, l) {
 	case Postponed:
 		return failAll(r, resp.Value{})
@@ -188,7 +192,7 @@ func (a *applying) execute(r *oplog.Request, l limits) Outcome {
 	}
 
 	replies := make([]resp.Value, len(r.Calls))
-	wrote := false
+	wrote, examined := false, a.examined
 	readBudget := a.cfg.ReadReplyBytes
 	writeBudget := writeReplyFactor * a.cfg.ReadReplyBytes
 	if r.Kind != oplog.Run && r.Kind != oplog.FromLeader {
@@ -202,8 +206,15 @@ func (a *applying) execute(r *oplog.Request, l limits) Outcome {
 		if a.cfg.Executing != nil {
 			a.cfg.Executing(r, i, a.machine)
 		}
-		a.atomic = r.Kind == oplog.Exec || r.Kind == oplog.Effects
 		cmd := a.table.lookup(r.Calls[i].Args)
+		if cmd.Globs && r.Kind == oplog.Exec && a.searchedEnough(examined) {
+			if !wrote && slices.ContainsFunc(r.Calls[i:], a.writes) { // as for a reply that is too long
+				return failAll(r, errtext.SearchesTooLong)
+			}
+			replies[i] = errtext.SearchDropped
+			continue
+		}
+		a.atomic = r.Kind == oplog.Exec || r.Kind == oplog.Effects
 		writes := cmd.Write != nil
 		reply := a.call(cmd, &r.Calls[i], a.callLimits(l, cmd, r.Kind, readBudget))
 		a.atomic = false
@@ -270,6 +281,7 @@ func (a *applying) call(cmd *commandDef, c *command.Call, l limits) resp.Value {
 	reply := a.run(cmd, c)
 	a.limits = limits{}
 	a.worked += a.meter.used
+	a.examined += a.meter.examined
 	if cmd.Write != nil {
 		a.sum.reply(a.canonical(reply))
 	}

@@ -7,8 +7,9 @@ import (
 
 // meter counts the memory that a command allocates, and aborts the command before it exceeds a limit.
 type meter struct {
-	used  int64 // in bytes
-	limit int64 // in bytes; 0 means no limit
+	used     int64 // in bytes
+	limit    int64 // in bytes; 0 means no limit
+	examined int64 // see [view.examine]
 }
 
 // overLimit is the panic by which [view.charge] aborts a command. Whoever sets a limit recovers it.

@@ -44,6 +44,7 @@ func keysCmd(v *view, args [][]byte) resp.Value {
 		names = v.newElems(v.database(v.db).keys.Len())
 	}
 	for key, e := range v.database(v.db).keys.Each {
+		v.examine(key)
 		switch {
 		case v.expired(&e) || !v.isListed(key):
 		case all:
@@ -67,6 +68,7 @@ func scanCmd(v *view, args [][]byte) resp.Value {
 	}
 	var names []resp.Value
 	next := v.database(v.db).keys.Scan(cursor, o.Count, func(key string, e record) {
+		v.examine(key)
 		if v.expired(&e) || !v.isListed(key) {
 			return
 		}

@@ -10,6 +10,12 @@ var ReplyDropped = reply("ERR the transaction ran, but this read's reply was dro
 // RepliesTooLong is the reply to each command of a transaction whose replies are too long before its first write.
 var RepliesTooLong = reply("ERR the transaction was not applied: the replies to its reads exceed 16 MiB", "ERR")
 
+// SearchDropped replaces the reply to a search, such as KEYS, once those of its transaction have taken too long.
+var SearchDropped = reply("ERR the transaction ran, but not this command: its searches examine too many names; repeat the command alone", "ERR")
+
+// SearchesTooLong is the reply to each command of a transaction whose searches take too long before its first write.
+var SearchesTooLong = reply("ERR the transaction was not applied: its searches examine too many names; run KEYS and scans outside it", "ERR")
+
 // TransactionNoMemory is the reply to each command of a transaction that does not fit in memory.
 var TransactionNoMemory = reply("OOM the transaction was not applied: it needs more memory than is free below 'maxmemory'", "OOM")
 

@@ -218,7 +218,8 @@ func (p *pipeline) dispatch(table *Table, i int) bool {
 
 // add appends c, which is call i, to the request for a group. If it cannot join that request, it and all later calls for the
 // group wait for the next round. Leading reads get a request of their own, because they need no log entry.
-// Reads after a write share the write's request, as long as their replies fit.
+// Reads after a write share the write's request, as long as their replies fit. Searches such as KEYS do not,
+// because in the log they would delay all writes.
 func (p *pipeline) add(name string, i int, c command.Call) {
 	if c.Spec.ReadOnlyVariant != "" {
 		c = p.router.asRead(c)
@@ -238,7 +239,8 @@ func (p *pipeline) add(name string, i int, c command.Call) {
 
 	q := p.requests[at]
 	endsReads := q.readOnly && (writes || len(q.calls) == p.maxReads)
-	if len(q.calls) > 0 && (q.full || alone || endsReads) {
+	endsWrites := !q.readOnly && c.Spec.Globs
+	if len(q.calls) > 0 && (q.full || alone || endsReads || endsWrites) {
 		q.full = true
 		p.retry = append(p.retry, i)
 		return

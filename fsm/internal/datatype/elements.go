@@ -67,6 +67,7 @@ func scanElements[V any](
 	}
 	var elems []resp.Value
 	show := func(name string, val V) {
+		v.Examine(name)
 		if o.Matches(name) {
 			elems = emit(elems, name, val)
 		}

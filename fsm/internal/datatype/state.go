@@ -23,6 +23,8 @@ type View interface {
 	// Charge accounts for memory that the command is about to allocate, and that is not proportional to its arguments.
 	// It aborts a command that exceeds its limit. The amount must be the same on all replicas.
 	Charge(bytes int64)
+	// Examine accounts for the time that a scan spends on a name.
+	Examine(name string)
 	// LegacyIgnoresSum reports whether AGGREGATE SUM leaves an earlier MIN or MAX in force.
 	LegacyIgnoresSum() bool
 }

@@ -1,0 +1,35 @@
+package fsm
+
+import (
+	"slices"
+
+	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
+)
+
+// A search is a command such as KEYS or HSCAN, which may examine millions of names for a short reply. Searches run
+// outside the log, except in a transaction. There they delay all writes on every replica, so they have a limit.
+
+const (
+	// maxExamined is how much the searches of a transaction may examine before its later ones are dropped, and those of
+	// an entry before its later transactions with searches are postponed. It is about 1.5 million short names.
+	maxExamined = 128 << 20
+	// nameCost is what a name counts in addition to its length.
+	nameCost = 64
+)
+
+// examine accounts for a name that a search looks at.
+func (v *view) examine(name string) {
+	if v.meter != nil {
+		v.meter.examined += nameCost + int64(len(name))
+	}
+}
+
+// searchedEnough reports whether the entry's searches have exceeded their limit since they had examined start.
+func (a *applying) searchedEnough(start int64) bool {
+	return a.level >= feature.Allowances && a.examined-start > maxExamined
+}
+
+func (m *machine) hasSearch(calls []command.Call) bool {
+	return slices.ContainsFunc(calls, func(c command.Call) bool { return m.table.lookup(c.Args).Globs })
+}

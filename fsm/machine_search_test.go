@@ -1,0 +1,37 @@
+package fsm
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"phonond/fsm/errtext"
+	"phonond/fsm/oplog"
+	"phonond/redisproto/resp"
+)
+
+func TestSearchesOfTransactionsAreLimited(t *testing.T) {
+	const nameBytes = 4 << 20
+	const fit = maxExamined / nameBytes // the last of them exceeds the limit
+	r := newLimitedHarness(t)
+	r.do("SET", strings.Repeat("k", nameBytes), "v")
+	r.do("HSET", "h", strings.Repeat("f", nameBytes), "v")
+	for _, search := range []string{"KEYS x*", "SCAN 0 MATCH x*", "HSCAN h 0 MATCH x*", "LOCK.LIST 0 MATCH x*"} {
+		exec := func(before string, searches int, after string) oplog.Request {
+			return r.unacked(oplog.Exec, slices.Concat([]string{before}, slices.Repeat([]string{search}, searches), []string{after})...)
+		}
+		r.do("SET", "n", "0")
+		wantReply(t, r.apply(exec("GET n", fit+1, "INCR n"))[0].Replies[0], errtext.SearchesTooLong)
+
+		replies := r.apply(exec("INCR n", fit+1, "INCR n"))[0].Replies
+		if replies[fit].IsError() {
+			t.Errorf("%s within the limit = %q", search, replies[fit].Str)
+		}
+		wantReply(t, resp.List(replies[fit+1:]...), resp.List(errtext.SearchDropped, resp.Int(2)))
+
+		outcomes := r.apply(exec("INCR n", fit, "INCR n"), exec("INCR n", 1, "INCR n"), exec("INCR n", 0, "INCR n"))
+		if got := verdicts(outcomes[1].Replies) + verdicts(outcomes[2].Replies); got != "...yy" {
+			t.Errorf("%s: later transactions of the entry = %s, want only the one with a search postponed", search, got)
+		}
+	}
+}
