@@ -12,8 +12,8 @@ import (
 
 const (
 	// maxExamined is how much the searches of a transaction may examine before its later ones are dropped, and those of
-	// an entry before its later transactions with searches are postponed. It is about 1.5 million short names.
-	maxExamined = 128 << 20
+	// an entry before its later transactions with searches are postponed. It is about 800,000 short names.
+	maxExamined = 64 << 20
 	// nameCost is what a name counts in addition to its length.
 	nameCost = 64
 )

@@ -241,6 +241,13 @@ func (c *Client) announce() {
 // push writes a push message, which CLIENT REPLY OFF does not suppress.
 func (c *Client) push(elems ...resp.Value) { c.write(resp.Value{Kind: resp.Push, Elems: elems}) }
 
+// A message is copied several times on its way, and no budget counts the copies. So a batch of messages ends at
+// largeMessage bytes, and only maxPublishing clients at once publish a message of that size.
+const (
+	largeMessage  = 64 << 10
+	maxPublishing = 2
+)
+
 // PUBLISH channel message, SPUBLISH shardchannel message
 //
 // Consecutive messages of a pipeline go to the backend in one call, unless the client may
@@ -251,8 +258,17 @@ func publish(shard bool) runFunc {
 			c.tx.receivers = receivers[1:]
 			return resp.Int(receivers[0])
 		}
-		if len(c.batch.calls) > 0 {
+		large := len(args[1])+len(args[2]) >= largeMessage
+		if len(c.batch.calls) > 0 || large {
 			c.executePending()
+		}
+		if large {
+			select {
+			case c.srv.publishing <- struct{}{}:
+				defer func() { <-c.srv.publishing }()
+			case <-c.ctx.Done():
+				return resp.Value{}
+			}
 		}
 		c.batch.messages = append(c.batch.messages, Message{
 			Shard:   shard,
@@ -262,7 +278,7 @@ func publish(shard bool) runFunc {
 			from:    c,
 		})
 		c.batch.bytes += len(args[1]) + len(args[2])
-		if c.box.listening() || c.batch.full() {
+		if c.box.listening() || c.batch.full() || c.batch.bytes >= largeMessage {
 			c.executePending()
 		}
 		return resp.Value{}

@@ -1,9 +1,11 @@
 package redisproto
 
 import (
+	"context"
 	"fmt"
 	"runtime"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"phonond/redisproto/resp"
@@ -260,5 +262,43 @@ func TestCostlyPatternsAndChannelsAreRefused(t *testing.T) {
 		if got := p.read().Str; !strings.HasSuffix(got, "use a shorter one") {
 			t.Errorf("%s = %.80q, want a refusal", args[0], got)
 		}
+	}
+}
+
+// slowPublisher is a backend whose Publish waits for large messages until proceed is closed.
+type slowPublisher struct {
+	*memBackend
+	waiting atomic.Int64
+	proceed chan struct{}
+}
+
+func (b *slowPublisher) Publish(ctx context.Context, messages []Message) []int {
+	if len(messages[0].Payload) >= largeMessage {
+		b.waiting.Add(1)
+		<-b.proceed
+	}
+	return b.memBackend.Publish(ctx, messages)
+}
+
+func TestLargeMessagesTakeTurnsAndSmallOnesPass(t *testing.T) {
+	b := &slowPublisher{memBackend: newMemBackend(), proceed: make(chan struct{})}
+	srv, addr := start(t, DefaultConfig(), b)
+	large := cmd("PUBLISH", "a", strings.Repeat("x", largeMessage))
+	var publishers []peer
+	for range 10 {
+		p := dial(t, addr)
+		p.send(large)
+		publishers = append(publishers, p)
+	}
+	eventually(t, "all messages to arrive", func() bool {
+		return srv.stats.InputBytes.Load() == int64(len(publishers)*len(large)) && b.waiting.Load() >= maxPublishing
+	})
+	dial(t, addr).exchange(cmd("PUBLISH", "a", "small"), ":0\r\n")
+	if n := b.waiting.Load(); n != maxPublishing {
+		t.Errorf("%d large messages are being published at once, want %d", n, maxPublishing)
+	}
+	close(b.proceed)
+	for _, p := range publishers {
+		p.want(":0\r\n")
 	}
 }

@@ -49,6 +49,7 @@ type Server struct {
 	anonymous bool    // clients need not authenticate
 
 	hub           hub
+	publishing    chan struct{} // has an element for each client that is publishing a large message
 	monitors      monitors
 	trackingTable trackingTable
 	subscribed    quota // subscriptions and tracking prefixes
@@ -146,6 +147,7 @@ func newServer(cfg Config, backend Backend, commands *table) *Server {
 	s.users.init(commands, cfg.Logger)
 	s.hub.report = backend.SetSubscribers
 	s.hub.perClient = maxSubscriptions
+	s.publishing = make(chan struct{}, maxPublishing)
 	s.trackingTable.init(cfg.MaxTracked, cfg.memoryShare(trackedFraction, minTracked), &s.clients)
 	s.subscribed = quota{
 		purpose: "subscriptions and tracking prefixes",

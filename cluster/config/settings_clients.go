@@ -143,8 +143,9 @@ func (c *Config) respSettings() []Setting {
 		{
 			Key:     "resp.max_tracked",
 			Default: "1000000",
-			Help: "Maximum number of keys tracked for CLIENT TRACKING. A key counts once per client that read it, " +
-				"plus once per 256 bytes of its name. Above the limit, some keys are invalidated. 0 means no limit.",
+			Help: "Maximum number of keys tracked for CLIENT TRACKING. A key counts once per client that read it. " +
+				"Above this limit, or above a sixteenth of max_memory, some keys are invalidated. 0 means no limit " +
+				"on the number.",
 			value: count(&c.RESP.MaxTracked, 0, 1_000_000_000),
 		},
 		{

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -276,5 +277,15 @@ func TestPipelineIsSplitBetweenScriptsAndExclusiveCommands(t *testing.T) {
 		if got := unmixedPrefix(calls(tc.calls...)); got != tc.want {
 			t.Errorf("the first request of %q has %d calls, want %d", tc.calls, got, tc.want)
 		}
+	}
+}
+
+func TestSearchAfterWriteStaysOutOfTheLog(t *testing.T) {
+	p := pipeline{calls: calls([]string{"SET", "k", "v"}, []string{"GET", "k"}, []string{"KEYS", "*"}, []string{"DEL", "k"})}
+	for i, c := range p.calls {
+		p.add("east", i, c)
+	}
+	if !slices.Equal(p.retry, []int{2, 3}) {
+		t.Errorf("calls %v wait for the next round, want KEYS and DEL", p.retry)
 	}
 }

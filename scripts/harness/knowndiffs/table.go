@@ -78,7 +78,7 @@ var Table = []Difference{
 	},
 	{
 		Commands: []string{"monitor"},
-		What:     "Commands that scripts call are not shown.",
+		What:     "Commands that scripts call are not shown. Others are abridged after 256 KiB.",
 		Why:      "MONITOR shows only what this node's clients send, and scripts run on the group's leader.",
 	},
 	{
