@@ -5,6 +5,8 @@ import (
 	"math/rand/v2"
 	"runtime"
 	"testing"
+	"unsafe"
+	"weak"
 
 	"phonond/fsm/internal/heapsize"
 	"phonond/fsm/internal/object"
@@ -206,4 +208,17 @@ func TestMeanTTLSamplesAllExpiringKeys(t *testing.T) {
 	if keys, expires := r.m.DBSize(0); keys != 1000 || expires != 1000 {
 		t.Fatalf("%d keys, %d of which expire, want 1000", keys, expires)
 	}
+}
+
+// A full node accepts no write until the memory of deleted keys is free, so freeing it must not take a further write.
+func TestDeletedValueIsFreedWithoutFurtherCommand(t *testing.T) {
+	r := newHarness(t)
+	r.do("SETRANGE", "k", "100000", "v")
+	value := weak.Make(unsafe.StringData(r.m.Read(r.m.table.Call("GET", "k")).Str))
+	r.do("DEL", "k")
+	runtime.GC()
+	if value.Value() != nil {
+		t.Error("the machine still refers to the deleted value")
+	}
+	runtime.KeepAlive(r)
 }
