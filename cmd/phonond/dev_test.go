@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
 	"os"
 	"os/signal"
@@ -124,6 +125,22 @@ func TestDevClusterKeepsRunningWhenNodeLeaves(t *testing.T) {
 	d.await("^node b-1 has left the cluster$")
 	d.await("^ready$")
 	d.retry("SET", "k", "v")
+}
+
+func TestDevNodesShareTheDefaultMaxMemory(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes several seconds")
+	}
+	d := startDev(t, freeDevPort(t))
+	d.await("^ready$")
+	limits, err := d.client.ConfigGet(t.Context(), "maxmemory").Result()
+	if err != nil {
+		t.Fatal(err)
+	}
+	want := limitHeap(slog.Default()) / 3 >> 20 * 60 / 100 << 20
+	if got := limits["maxmemory"]; got != fmt.Sprint(want) {
+		t.Errorf("maxmemory is %s on one of three nodes, want %d", got, want)
+	}
 }
 
 func TestDevClusterKeepsDataWhenAllNodesRestart(t *testing.T) {
