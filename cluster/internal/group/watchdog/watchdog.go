@@ -3,8 +3,9 @@
 // watchdog per replica. It never stops the process, and takes its verdict back when the loop moves again.
 //
 // Slow work is not stuck. Time is counted in ticks of this process, so a pause or a starved CPU counts for little.
-// Waiting for the disk does not count, since that has a limit of its own. And an entry may take the state machine any
-// time, unless another replica has shown that it is quick. So no entry makes all replicas stuck.
+// Waiting for the disk does not count, since that has a limit of its own. And an entry may take the state machine
+// minutes, unless another replica has shown that it is quick. It gets more after each restart, so one that is merely
+// slow on all replicas is applied in the end.
 package watchdog
 
 import (
@@ -20,6 +21,8 @@ import (
 const (
 	// Limit is how long a loop may make no progress.
 	Limit = 10 * time.Second
+	// EntryLimit is the least time for an entry that no other replica has applied.
+	EntryLimit = 3 * time.Minute
 	// tick is the time between two samples.
 	tick = time.Second
 	// slowdown is how many times longer than another replica this one may take for an entry.
@@ -51,6 +54,8 @@ type Watchdog struct {
 	raft, apply time.Duration // how long each loop has made no progress
 	// entryCost is the most that another replica can have spent on the entry being computed; 0 if none has applied it.
 	entryCost time.Duration
+	// ageAtStart is how old that entry was when this replica began it.
+	ageAtStart time.Duration
 }
 
 // New returns a watchdog, which does nothing until [Watchdog.Run] is called.
@@ -103,10 +108,11 @@ func (w *Watchdog) sample() {
 // then taken no longer than the entry's age. An old entry, as in a replay of the log, therefore gets much time, and more
 // after each restart.
 func (w *Watchdog) measureEntry(now raftshim.Activity) {
+	age := min(time.Since(now.AppendedAt), maxAge)
+	w.ageAtStart = age - w.apply
 	switch {
 	case w.entryCost > 0:
 	case w.elsewhere.Load() >= now.Executing:
-		age := min(time.Since(now.AppendedAt), maxAge)
 		w.entryCost = max(age, w.apply) // the leader's clock may be ahead
 	default:
 		w.cfg.AskApplied(w.noteApplied)
@@ -133,6 +139,8 @@ func (w *Watchdog) judge() error {
 		return fmt.Errorf("its apply loop has made no progress for %v", w.apply)
 	case w.entryCost > 0 && w.apply >= slowdown*w.entryCost:
 		return fmt.Errorf("its apply loop has spent %v on entry %d, which another replica has applied", w.apply, entry)
+	case w.entryCost == 0 && w.apply >= max(EntryLimit, 2*w.ageAtStart):
+		return fmt.Errorf("its apply loop has spent %v on entry %d", w.apply, entry)
 	}
 	return nil
 }

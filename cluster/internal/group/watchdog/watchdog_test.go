@@ -25,21 +25,22 @@ func TestVerdicts(t *testing.T) {
 		want                  string        // "" if the replica is not stuck within ten minutes
 		after                 time.Duration
 	}{
-		"idle":                    {raftMoves: true},
-		"Raft loop blocked":       {want: "Raft loop", after: Limit},
-		"apply loop blocked":      {activity: activity{Applying: true}, raftMoves: true, want: "apply loop", after: Limit},
-		"both blocked":            {activity: activity{Applying: true}, want: "apply loop", after: Limit},
-		"state never unlocked":    {locked: true, raftMoves: true, want: "apply loop", after: Limit},
-		"long replay":             {activity: activity{Applying: true}, applyMoves: true, locked: true},
-		"slow disk or sender":     {activity: activity{Applying: true, AwaitsIO: true}},
-		"Raft loop on slow disk":  {activity: activity{AwaitsIO: true}},
-		"checksum of a snapshot":  {activity: activity{SnapshotTime: time.Minute}, want: "Raft loop", after: Limit + time.Minute},
-		"paused process":          {pause: 3 * time.Minute},
-		"entry slow everywhere":   {activity: computing, elsewhere: never},
-		"entry slow only here":    {activity: computing, want: "entry 7", after: Limit},
-		"entry slower here":       {activity: computing, elsewhere: time.Minute, want: "entry 7", after: slowdown * 61 * time.Second},
-		"slow entry replayed":     {activity: computing, age: 3 * time.Minute},
-		"entry from a fast clock": {activity: computing, age: -time.Hour, want: "entry 7", after: Limit},
+		"idle":                     {raftMoves: true},
+		"Raft loop blocked":        {want: "Raft loop", after: Limit},
+		"apply loop blocked":       {activity: activity{Applying: true}, raftMoves: true, want: "apply loop", after: Limit},
+		"both blocked":             {activity: activity{Applying: true}, want: "apply loop", after: Limit},
+		"state never unlocked":     {locked: true, raftMoves: true, want: "apply loop", after: Limit},
+		"long replay":              {activity: activity{Applying: true}, applyMoves: true, locked: true},
+		"slow disk or sender":      {activity: activity{Applying: true, AwaitsIO: true}},
+		"Raft loop on slow disk":   {activity: activity{AwaitsIO: true}},
+		"checksum of a snapshot":   {activity: activity{SnapshotTime: time.Minute}, want: "Raft loop", after: Limit + time.Minute},
+		"paused process":           {pause: 3 * time.Minute},
+		"entry slow everywhere":    {activity: computing, elsewhere: never, want: "entry 7", after: EntryLimit},
+		"the same after a restart": {activity: computing, elsewhere: never, age: EntryLimit, want: "entry 7", after: 2 * EntryLimit},
+		"entry slow only here":     {activity: computing, want: "entry 7", after: Limit},
+		"entry slower here":        {activity: computing, elsewhere: time.Minute, want: "entry 7", after: slowdown * 61 * time.Second},
+		"slow entry replayed":      {activity: computing, age: 3 * time.Minute},
+		"entry from a fast clock":  {activity: computing, age: -time.Hour, want: "entry 7", after: Limit},
 	} {
 		t.Run(name, func(t *testing.T) {
 			virtualtime.Test(t, func(t *testing.T) {
