@@ -21,5 +21,10 @@ type Features struct {
 	Level func() int
 }
 
+// Up to 0.7.0: old nodes take the capacity in a heartbeat for the flag of a slow disk.
+
+// legacyNoAllowances reports whether the cluster may have such a node.
+func (f *Features) legacyNoAllowances() bool { return f.Level() < feature.Allowances }
+
 // legacyUnnumbered reports whether the broadcasts of the last applied entry must omit positions.
 func legacyUnnumbered(m fsm.State) bool { return m.Level() < feature.Messages }

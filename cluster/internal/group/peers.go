@@ -9,7 +9,6 @@ import (
 	"phonond/cluster/internal/group/groupapi"
 	"phonond/cluster/internal/placement"
 	"phonond/cluster/status"
-	"phonond/redisproto/feature"
 )
 
 // pollInterval is how often the leader asks the other replicas for their free disk space and memory.
@@ -85,7 +84,7 @@ func (g *Group) Heartbeat(lease bool) groupapi.HeartbeatResponse {
 	clock := g.state.Clock()
 	p.Clock = clock.Estimate
 	p.Index = clock.Applied
-	if g.cfg.Features.Level() >= feature.Allowances { // the leader may not understand it otherwise
+	if !g.cfg.Features.legacyNoAllowances() {
 		p.Capacity = g.cfg.Capacity()
 	}
 	return p

@@ -45,7 +45,7 @@ var faultCases = []faultCase{
 		via:    "west-1",
 		fault:  fullMemory("east-1"),
 		reply:  "OOM",
-		why:    "east-1 rejects writes: the leader's memory is full",
+		why:    "east-1 rejects writes: the memory is full on east-1",
 		serves: true,
 	},
 	{

@@ -16,7 +16,6 @@ import (
 	"phonond/fsm"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
-	"phonond/redisproto/feature"
 )
 
 // proposed is an entry that was handed to raft.
@@ -196,7 +195,7 @@ func (p *Proposer) encode(next *NextEntry, calls []*Proposal) []byte {
 	}
 
 	e := oplog.Entry{Term: next.Lead.Term, Stamp: next.Timestamp, Wall: next.Wall}
-	if p.cfg.FeatureLevel() >= feature.Allowances {
+	if !p.legacyNoAllowances() {
 		e.Allowance = p.cfg.Admission.Allowance()
 	}
 	m := p.cfg.State.RLock()
