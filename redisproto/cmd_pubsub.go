@@ -263,12 +263,10 @@ func publish(shard bool) runFunc {
 			c.executePending()
 		}
 		if large {
-			select {
-			case c.srv.publishing <- struct{}{}:
-				defer func() { <-c.srv.publishing }()
-			case <-c.ctx.Done():
-				return resp.Value{}
+			if !c.srv.publishing.await(c.ctx) {
+				return errClosing
 			}
+			defer c.srv.publishing.end()
 		}
 		c.batch.messages = append(c.batch.messages, Message{
 			Shard:   shard,

@@ -72,7 +72,7 @@ func (a *attributes) update(f func()) {
 type batch struct {
 	calls    []command.Call
 	messages []Message // the messages of pipelined PUBLISH commands
-	bytes    int       // total size of the batched arguments
+	bytes    int       // total size of the batched arguments, and of locals
 	locals   []localReply
 	spent    time.Duration // how long the first call has waited for [Client.prepareSession]
 }

@@ -28,6 +28,9 @@ func (c *Client) run(args [][]byte) {
 	c.out.commands++
 	c.box.holdIfListening()
 	c.dispatch(args)
+	if c.batch.full() && !c.inLoop.executes { // the replies that it holds back can fill it too
+		c.executePending()
+	}
 	if c.out.drop.this {
 		c.executePending() // execute now, while CLIENT REPLY still suppresses this command's reply
 		c.out.drop.this = false
@@ -195,6 +198,7 @@ func (c *Client) reply(v resp.Value) {
 		c.write(v)
 	default:
 		c.batch.locals = append(c.batch.locals, localReply{after: c.batch.len(), value: v})
+		c.batch.bytes += int(v.Size()) + resp.ValueBytes
 	}
 }
 

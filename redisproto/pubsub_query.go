@@ -84,6 +84,10 @@ func (c *Client) reportedTopics() func(Topic) bool {
 
 // listTopics returns the topics of a query that have subscribers on any node, sorted.
 func (c *Client) listTopics(query ...[]byte) (names []string, errReply resp.Value) {
+	if !c.srv.listing.await(c.ctx) {
+		return nil, errClosing
+	}
+	defer c.srv.listing.end()
 	answers, _, errReply := c.srv.backend.QueryNodes(c.ctx, query)
 	_, kind := parseSubcommand(query[0])
 	reported := c.reportedTopics()

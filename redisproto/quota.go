@@ -1,6 +1,7 @@
 package redisproto
 
 import (
+	"context"
 	"fmt"
 	"sync/atomic"
 
@@ -62,6 +63,27 @@ func (q *quota) release(n int64) {
 		q.used.Add(-n)
 	}
 }
+
+// maxListings is how many clients at once may list the topics or clients of all nodes, which can take megabytes.
+const maxListings = 8
+
+// turns limits how many clients at once do something whose working memory no budget counts.
+type turns chan struct{}
+
+// await waits for a turn, which the caller must end. It returns false if ctx is done first.
+func (t turns) await(ctx context.Context) bool {
+	select {
+	case t <- struct{}{}:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+func (t turns) end() { <-t }
+
+// errClosing is the reply to a command whose connection closes while it waits for its turn.
+var errClosing = resp.Err("ERR the connection is closing")
 
 // compactMap is a map that returns memory as it shrinks, which Go's maps do not. Without that, a client could keep
 // memory for which it is no longer charged. The zero value is empty.

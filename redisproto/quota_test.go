@@ -3,6 +3,8 @@ package redisproto
 import (
 	"context"
 	"fmt"
+	"io"
+	"net"
 	"runtime"
 	"strings"
 	"sync/atomic"
@@ -300,5 +302,57 @@ func TestLargeMessagesTakeTurnsAndSmallOnesPass(t *testing.T) {
 	close(b.proceed)
 	for _, p := range publishers {
 		p.want(":0\r\n")
+	}
+}
+
+// slowQueries is a backend whose QueryNodes waits until proceed is closed.
+type slowQueries struct{ slowPublisher }
+
+func (b *slowQueries) QueryNodes(ctx context.Context, query [][]byte) ([]resp.Value, []string, resp.Value) {
+	b.waiting.Add(1)
+	<-b.proceed
+	return b.memBackend.QueryNodes(ctx, query)
+}
+
+func TestListingsOfAllNodesTakeTurns(t *testing.T) {
+	b := &slowQueries{slowPublisher{memBackend: newMemBackend(), proceed: make(chan struct{})}}
+	srv, addr := start(t, DefaultConfig(), b)
+	var clients []peer
+	listings := []string{"PUBSUB CHANNELS\r\n", "CLIENT LIST    \r\n"}
+	for i := range 4 * maxListings {
+		p := dial(t, addr)
+		p.send(listings[i%2])
+		clients = append(clients, p)
+	}
+	eventually(t, "all commands to arrive", func() bool {
+		return srv.stats.InputBytes.Load() == int64(len(clients)*len(listings[0])) && b.waiting.Load() >= maxListings
+	})
+	if n := b.waiting.Load(); n != maxListings {
+		t.Errorf("%d listings run at once, want %d", n, maxListings)
+	}
+	close(b.proceed)
+	for _, p := range clients {
+		if v := p.read(); v.IsError() {
+			t.Error(v.Str)
+		}
+	}
+}
+
+func TestLocalRepliesDoNotPileUpBehindAPendingCall(t *testing.T) {
+	srv, _ := start(t, DefaultConfig(), newMemBackend())
+	conn, other := net.Pipe()
+	go io.Copy(io.Discard, other)
+	c := newClient(srv, 1, conn, nil)
+	defer c.Kill()
+	c.forgetUser()
+	c.run([][]byte{[]byte("GET"), []byte("k")})
+	if c.batch.len() != 1 {
+		t.Fatal("GET is not pending")
+	}
+	for range 10 {
+		c.run([][]byte{[]byte("ECHO"), make([]byte, maxCallBytes/4)})
+	}
+	if n := len(c.batch.locals); n > 4 {
+		t.Errorf("%d replies are held back, want at most 4", n)
 	}
 }

@@ -49,7 +49,8 @@ type Server struct {
 	anonymous bool    // clients need not authenticate
 
 	hub           hub
-	publishing    chan struct{} // has an element for each client that is publishing a large message
+	publishing    turns // for large messages
+	listing       turns
 	monitors      monitors
 	trackingTable trackingTable
 	subscribed    quota // subscriptions and tracking prefixes
@@ -147,7 +148,8 @@ func newServer(cfg Config, backend Backend, commands *table) *Server {
 	s.users.init(commands, cfg.Logger)
 	s.hub.report = backend.SetSubscribers
 	s.hub.perClient = maxSubscriptions
-	s.publishing = make(chan struct{}, maxPublishing)
+	s.publishing = make(turns, maxPublishing)
+	s.listing = make(turns, maxListings)
 	s.trackingTable.init(cfg.MaxTracked, cfg.memoryShare(trackedFraction, minTracked), &s.clients)
 	s.subscribed = quota{
 		purpose: "subscriptions and tracking prefixes",
