@@ -146,30 +146,35 @@ func randomElements[V any](v View, d object.Elements[V], want randomOptions, val
 	if want.one {
 		return resp.Str(d.At(r.Next()).Name)
 	}
+	if want.count < -maxRandom {
+		return errRandomTooMany
+	}
 
-	var elems []resp.Value
+	length := max(-want.count, min(want.count, int64(d.Len())))
+	if want.values {
+		v.Charge(length * numberBytes)
+		length *= 2
+	}
+	elems := NewElems(v, int(length))
 	bytes := 0
 	add := func(n object.Element[V]) {
-		elems = AppendElem(v, elems, resp.Str(n.Name))
+		elems = append(elems, resp.Str(n.Name))
 		bytes += len(n.Name)
 		if want.values {
 			val := value(n.Value)
-			elems = AppendElem(v, elems, val)
+			elems = append(elems, val)
 			bytes += len(val.Str)
 		}
 	}
 
-	switch {
-	case want.count < -maxRandom:
-		return errRandomTooMany
-	case want.count < 0:
+	if want.count < 0 {
 		for range -want.count {
 			add(d.At(r.Next()))
 			if bytes > maxRandomBytes {
 				return errRandomTooMany
 			}
 		}
-	default:
+	} else {
 		for _, n := range sample(v, d, r, want.count) {
 			add(n)
 		}
