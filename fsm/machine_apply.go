@@ -118,7 +118,7 @@ func (a *applying) executeOnce(i int, r *oplog.Request) error {
 		return err
 	}
 
-	redirect := cmp.Or(a.Misrouted(r.Calls), a.WatchMigrated(r))
+	redirect := cmp.Or(a.Misrouted(a.legacyTrustPatterns(r.Calls)), a.WatchMigrated(r))
 	switch {
 	case r.Kind == oplog.Effects && (redirect != nil || a.Fenced(r.Calls...)):
 		out.Status = Conflict // the leader reruns the scripts, which then get the error

@@ -15,3 +15,6 @@ func (m *machine) legacyWritesAfterDroppedReply() bool { return m.level < featur
 
 // Up to 0.7.0: no call is postponed or aborted for its memory.
 func (m *machine) legacyPostponesNothing() bool { return m.level < feature.Allowances }
+
+// Up to 0.7.0: an in-place restore rejects a SORT only for the keys that it names, and not for those of its patterns.
+func (m *machine) legacyUnfencedPatterns() bool { return m.level < feature.Patterns }

@@ -112,19 +112,23 @@ func (v *view) isListed(key string) bool {
 	return v.owns([]byte(key)) || v.machine().migratedOut([]byte(key))
 }
 
-// misrouted reports whether a call needs a key that this group does not own. A call for all groups is misrouted if
-// its sender did not know of the latest migration, and a whole-database write also while outgoing keys are in transit.
+// misrouted reports whether a call needs a key that this group does not own. A call that uses keys without naming
+// them is misrouted if its sender did not know of the latest migration, and a whole-database write also while outgoing
+// keys are in transit.
 func (m *machine) misrouted(cmd *commandDef, c *command.Call) bool {
 	s := m.migration
 	if s == nil {
 		return false
 	}
-	// A call such as FLUSHDB reaches each group at a different time. A key that migrates in between could leave its
-	// source before the call gets there, and arrive after its destination has executed the call.
-	if cmd.Scatter == command.AllGroups {
+	// Only the sender has checked where the keys of KEYS or SORT BY are. Those that have left would seem to be missing.
+	if cmd.Scatter == command.AllGroups || cmd.Patterns != nil {
 		if known, ok := c.Migration(); ok && known < s.number {
 			return true
 		}
+	}
+	// A call such as FLUSHDB reaches each group at a different time. A key that migrates in between could leave its
+	// source before the call gets there, and arrive after its destination has executed the call.
+	if cmd.Scatter == command.AllGroups {
 		return cmd.Has(command.Write|command.EveryKey) && (s.closed != s.cleared || s.awaitsAttempt())
 	}
 	var buf [8][]byte

@@ -7,6 +7,7 @@ import (
 
 	"phonond/fsm/errtext"
 	"phonond/fsm/oplog"
+	"phonond/redisproto/command"
 	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
@@ -38,6 +39,29 @@ func TestCallForAllGroupsIsRedirectedIfItsSenderMissedAMigration(t *testing.T) {
 				t.Errorf("%s from a node that knows of migration %d: redirected = %t, want %t", line, known, got, redirected)
 			}
 		}
+	}
+}
+
+// The list stays in its group, and the keys of the pattern have left. 0.7.0 executes such a call if it is in the log.
+func TestSortWithPatternIsRedirectedIfItsSenderMissedAMigration(t *testing.T) {
+	for _, level := range []int{feature.Patterns - 1, feature.Patterns} {
+		r := migratingHarness(t, "eu")
+		r.must(fmt.Sprint(SetLevel, " ", level), "RPUSH ids 1", "SET m1 value")
+		r.must("MOVE.CLOSE 1 5", "MOVE.CLEAR 1 5 0 m1")
+		outdated := func(line string) command.Call { return Call(strings.Fields(line)...)[0].RoutedAfter(0) }
+		redirect := r.m.wrongGroup().Reply()
+
+		wantReply(t, r.m.Read(outdated("SORT_RO ids GET m*")), redirect)
+		if r.m.Misrouted([]command.Call{outdated("SORT ids BY m*")}) == nil {
+			t.Errorf("level %d: a script or a follower may sort by keys that have left", level)
+		}
+		logged, stored := redirect, resp.Int(0)
+		if level < feature.Patterns {
+			logged, stored = resp.Int(1), resp.Int(1)
+		}
+		wantReply(t, r.run(outdated("SORT ids GET m* STORE result"))[0], logged)
+		wantReply(t, r.do("EXISTS", "result"), stored)
+		wantReply(t, r.run(outdated("SORT ids GET other* STORE result").RoutedAfter(1))[0], resp.Int(1))
 	}
 }
 

@@ -299,6 +299,14 @@ func RestoreCovers(prefix, key string) bool {
 
 func (s *stagedRestore) covers(key []byte) bool { return RestoreCovers(s.Prefix, string(key)) }
 
+// mayCover reports whether the restore may replace a key that a pattern of SORT names. It judges by the text before
+// the '*', and takes all auxiliary keys of a covered resource for covered.
+func (s *stagedRestore) mayCover(pattern []byte) bool {
+	head, _, _ := strings.Cut(string(pattern), "*")
+	overlaps := func(prefix string) bool { return strings.HasPrefix(head, prefix) || strings.HasPrefix(prefix, head) }
+	return overlaps(s.Prefix) || overlaps(phononPrefix+s.Prefix)
+}
+
 func (m *machine) Fenced(calls ...command.Call) bool {
 	return m.restoring != nil && slices.ContainsFunc(calls, func(c command.Call) bool {
 		return m.fenced(m.table.lookup(c.Args), &c)
@@ -315,6 +323,8 @@ func (m *machine) fenced(cmd *commandDef, c *command.Call) bool {
 		return false // allow internal reads, such as the key versions for WATCH
 	case cmd.Has(command.EveryKey) && cmd.Scatter == command.AllGroups:
 		return cmd.Write != nil || s.Phase == RestoreApplying // KEYS and SCAN are allowed until keys are being replaced
+	case cmd.Patterns != nil && !m.legacyUnfencedPatterns() && slices.ContainsFunc(cmd.Patterns(c.Args), s.mayCover):
+		return true
 	}
 	var buf [8][]byte
 	keys, _ := cmd.Keys(buf[:0], c.Args)

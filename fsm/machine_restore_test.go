@@ -11,6 +11,7 @@ import (
 	"phonond/fsm/internal/numeric"
 	"phonond/fsm/internal/object"
 	"phonond/fsm/oplog"
+	"phonond/redisproto/feature"
 )
 
 // blocksOf returns the items of a backup, in blocks of about size bytes.
@@ -176,6 +177,28 @@ func TestRestoreRejectsCommandsOnlyOnKeysBeingReplaced(t *testing.T) {
 	r.restoreStep(RestorePrepare, "id")
 	r.restoreStep(RestoreApply, "id")
 	wantReply(t, r.do("KEYS", "*"), ErrRestoring)
+}
+
+func TestRestoreRejectsSortWhosePatternMayNameAKeyBeingReplaced(t *testing.T) {
+	for _, level := range []int{feature.Patterns - 1, feature.Patterns} {
+		r := newHarness(t)
+		r.must(fmt.Sprint(SetLevel, " ", level), "RPUSH ids 1")
+		r.stage("p:", nil)
+		r.restoreStep(RestoreFence, "id")
+		for line, covered := range map[string]bool{
+			"SORT_RO ids GET p:*":                       true,
+			"SORT_RO ids BY p:weight:*->field":          true,
+			"SORT_RO ids GET phonon_p:*.times_modified": true,
+			"SORT ids GET * STORE result":               true,
+			"SORT ids GET other:* STORE result":         false,
+			"SORT_RO ids BY p:unsorted GET #":           false,
+		} {
+			rejected := covered && level >= feature.Patterns
+			if got := r.line(line); equal(got, ErrRestoring) != rejected || !rejected && got.IsError() {
+				t.Errorf("level %d: %s: %s", level, line, show(got))
+			}
+		}
+	}
 }
 
 func TestRestoreNeedsWriteIntentForAllKeysBeforeBlockingClients(t *testing.T) {

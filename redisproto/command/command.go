@@ -335,8 +335,8 @@ func (c *Call) Account() string {
 	return cmp.Or(c.User(), c.signed(3))
 }
 
-// RoutedAfter returns c with the number of the latest migration that its sender knows of. A call without keys needs
-// that, because only its sender knows to which other groups it goes.
+// RoutedAfter returns c with the number of the latest migration that its sender knows of. A call that uses keys without
+// naming them needs that, because only its sender has checked which groups own them.
 func (c Call) RoutedAfter(migration uint64) Call {
 	fields := []string{c.Sender(), c.User(), c.TrackingID(), c.signed(3), strconv.FormatUint(migration, 10)}
 	c.Client = new(strings.Join(fields, "\x00"))

@@ -40,6 +40,7 @@
 //   - Level 9, for Pub/Sub: "message.put"; broadcasts with positions
 //   - Level 10: log entry 2, with an allowance; large calls are postponed while their proposer has many unacknowledged
 //     replies, or their entry has allocated much
+//   - Level 10, for SORT with patterns: its migration number counts in the log; an in-place restore fences it
 package feature
 
 // The levels. Their numbers are stored in logs, snapshots and backups.
@@ -84,6 +85,9 @@ const Messages = Trusted
 
 // FencedRestores makes groups reject the delayed requests of a restore into an empty cluster.
 const FencedRestores = Trusted
+
+// Patterns makes migrations and restores cover the keys that SORT finds by a pattern.
+const Patterns = Allowances
 
 // Release returns the first release that supports a level, or "" if there is none.
 func Release(level int) string { return releases[level] }

@@ -188,19 +188,29 @@ func (t *Table) WithStamps() *Table {
 	return &next
 }
 
-// Stamp adds the number of the latest migration in t to a command on all keys, such as KEYS or FLUSHALL. Other calls
-// are returned unchanged. With an outdated table, such a command could miss a group that has gained keys, and it names
-// no key that would cause a redirect. The number lets a group that knows of a later migration redirect it anyway.
+// Stamp adds the number of the latest migration in t to a call that uses keys without naming them, such as KEYS,
+// FLUSHALL or SORT with a pattern. Other calls are returned unchanged. With an outdated table, such a call could miss
+// keys that have moved to another group, and they would cause no redirect. The number lets a group that knows of a
+// later migration redirect it anyway.
 func (t *Table) Stamp(c command.Call) command.Call {
-	if !t.stamps || !spansKeyspace(c) {
+	if !t.stamps || !usesUnnamedKeys(c) {
 		return c
 	}
 	return c.RoutedAfter(t.latest)
 }
 
-// spansKeyspace reports whether c is about the keys of all groups, as KEYS and FLUSHALL are.
-func spansKeyspace(c command.Call) bool {
-	return c.Spec.Scatter == command.AllGroups && c.Spec.Group != "scripting"
+// Stamp applies [Table.Stamp] to calls that bypass the router, without modifying them. The caller must ask for their
+// [Router.Owner] afterwards, so that the number is not later than the table that has chosen their group.
+func (r *Router) Stamp(calls []command.Call) []command.Call {
+	return r.cfg.Table.Load().stampAll(calls)
+}
+
+// usesUnnamedKeys reports whether c is about the keys of all groups, or finds keys by a pattern.
+func usesUnnamedKeys(c command.Call) bool {
+	if c.Spec.Scatter == command.AllGroups {
+		return c.Spec.Group != "scripting"
+	}
+	return c.Spec.Patterns != nil && len(c.Spec.Patterns(c.Args)) > 0
 }
 
 // outdated reports whether a call was redirected because this node had not learned of a migration.

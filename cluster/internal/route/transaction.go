@@ -62,7 +62,7 @@ func (p *pipeline) dispatchUnit(table *Table) {
 
 // stampAll applies [Table.Stamp] to calls, without modifying them.
 func (t *Table) stampAll(calls []command.Call) []command.Call {
-	if !slices.ContainsFunc(calls, spansKeyspace) {
+	if !slices.ContainsFunc(calls, usesUnnamedKeys) {
 		return calls
 	}
 	stamped := make([]command.Call, len(calls))

@@ -261,13 +261,64 @@ func keysInBackup(t *testing.T, file *bytes.Buffer) int {
 	return counts.Keys
 }
 
+// outlastPartition is needed because a migration takes about seven seconds to start without a node, and a partitioned
+// node gives up after half its timeout.
+func outlastPartition(c *config.Config) { c.RequestTimeout = 30 * time.Second }
+
+// partitionSpareNode partitions a node that no group needs from its peers, so that it misses the next migration.
+func (r *migrationCluster) partitionSpareNode() (stale string) {
+	stale, leader := "west-1", "west-2"
+	if slices.Contains(r.Voters("east"), stale) {
+		stale, leader = leader, stale
+	}
+	r.Transfer("west", leader)
+	r.must("PHONON.PLACE", "RATE", "32kb")
+	client := r.Client(stale)
+	defer client.Close()
+	client.MustDo("SET", "expires", "1", "PX", "1") // the node learns the leader, and registers its proposer id
+	r.PartitionFromPeers(stale)
+	return stale
+}
+
+// The list stays in the east. Its group must not take the keys that have left for missing ones.
+func TestSortWithPatternFromNodeThatMissedAMigration(t *testing.T) {
+	t.Parallel()
+	withMigrationCluster(t, "east-1", func(t *testing.T, r *migrationCluster) {
+		r.each(func(key string) []string { return []string{"SET", key + ":name", key} })
+		r.each(func(key string) []string { return []string{"RPUSH", "ids", strings.TrimPrefix(key, "eu:")} })
+		stale := r.partitionSpareNode()
+		var clients sync.WaitGroup
+		defer clients.Wait()
+		for _, pipeline := range []string{
+			"SORT ids GET eu:*:name",
+			"SORT ids GET eu:*:name STORE names",
+			"MULTI, SORT ids BY eu:*:name ALPHA, EXEC",
+			"INCR counter, SORT_RO ids GET eu:*:name",
+		} {
+			clients.Go(func() {
+				client := r.Client(stale)
+				defer client.Close()
+				var commands [][]string
+				for line := range strings.SplitSeq(pipeline, ",") {
+					commands = append(commands, strings.Fields(line))
+				}
+				reply := client.Pipeline(commands...)[len(commands)-1]
+				if !strings.HasPrefix(reply.Str, "CROSSSLOT") {
+					t.Errorf("%s: got %+v, want CROSSSLOT", pipeline, reply)
+				}
+			})
+		}
+		r.begin()
+		r.Wait("the east to delete keys", func() bool { return r.KeysIn(r.admin, "east") < 2*migrationKeys-2 })
+		r.Net.HealAll()
+	}, outlastPartition)
+}
+
 // A node is partitioned as a migration begins, and then sends its client's command by the old placement.
 //
 //test:long
 func TestCommandForAllKeysFromNodeThatMissedAMigration(t *testing.T) {
 	t.Parallel()
-	// The migration takes about seven seconds to start, and a partitioned node gives up after half its timeout.
-	outlastPartition := func(c *config.Config) { c.RequestTimeout = 30 * time.Second }
 	for line, want := range map[string]struct {
 		reply string
 		keys  int64
@@ -275,16 +326,7 @@ func TestCommandForAllKeysFromNodeThatMissedAMigration(t *testing.T) {
 		t.Run(line, func(t *testing.T) {
 			t.Parallel()
 			withMigrationCluster(t, "east-1", func(t *testing.T, r *migrationCluster) {
-				stale, leader := "west-1", "west-2"
-				if slices.Contains(r.Voters("east"), stale) {
-					stale, leader = leader, stale
-				}
-				r.Transfer("west", leader)
-				r.must("PHONON.PLACE", "RATE", "32kb")
-				client := r.Client(stale)
-				defer client.Close()
-				client.MustDo("SET", "expires", "1", "PX", "1") // the node learns the leader, and registers its proposer id
-				r.PartitionFromPeers(stale)
+				stale := r.partitionSpareNode()
 				pending := r.Async(stale, strings.Fields(line)...)
 				r.begin()
 				r.Net.HealAll()

@@ -54,6 +54,7 @@ type view interface {
 // router is the part of [route.Router] that local reads use.
 type router interface {
 	AsReads(calls []command.Call) []command.Call
+	Stamp(calls []command.Call) []command.Call
 	Owner(c command.Call) (group string, ok bool)
 	Run(ctx context.Context, group string, calls []command.Call) ([]resp.Value, error)
 }
@@ -196,7 +197,7 @@ func (r *Reads) forEachGroup(calls []command.Call, together bool, read groupRead
 	if len(calls) == 0 || !r.node.enabled() {
 		return nil, false
 	}
-	calls = r.router.AsReads(calls)
+	calls = r.router.Stamp(r.router.AsReads(calls))
 	if slices.ContainsFunc(calls, func(c command.Call) bool { return !readableLocally(c.Spec) }) {
 		return nil, false
 	}

@@ -26,6 +26,7 @@ type harness struct {
 	neighborHandler    func(b []byte) ([]byte, error)
 	noReplica          bool // the node has no replica of any group
 	groupPerKey        bool // each key is in a group of its own name
+	patternElsewhere   bool // the patterns of calls can match keys of another group
 	reads              *Reads
 }
 
@@ -40,7 +41,7 @@ func (w *harness) HasApplied(epoch, index uint64) bool {
 }
 
 func (w *harness) ReadAt(epoch, least uint64, calls []command.Call) ([]resp.Value, uint64) {
-	if !w.HasApplied(epoch, least) {
+	if known, ok := calls[0].Migration(); !w.HasApplied(epoch, least) || ok && known < w.heardOf {
 		return nil, 0
 	}
 	w.now += w.paused
@@ -75,6 +76,14 @@ func (w *harness) latestMigration() (uint64, bool)             { return w.move, 
 func (w *harness) AsReads(calls []command.Call) []command.Call { return calls }
 func (w *harness) Lookup([][]byte) *command.Spec               { return get(command.ReadOnly).Spec }
 
+// Stamp takes every call for one that uses keys without naming them.
+func (w *harness) Stamp(calls []command.Call) (stamped []command.Call) {
+	for _, c := range calls {
+		stamped = append(stamped, c.RoutedAfter(w.move))
+	}
+	return stamped
+}
+
 func (w *harness) replica(string) Replica {
 	if w.noReplica {
 		return nil
@@ -86,7 +95,7 @@ func (w *harness) Owner(c command.Call) (string, bool) {
 	if w.groupPerKey {
 		return string(c.Args[1]), true
 	}
-	return "g", true
+	return "g", !w.patternElsewhere
 }
 
 func (w *harness) Call(_ context.Context, _, _ string, b []byte) ([]byte, error) {
@@ -298,4 +307,29 @@ func TestReplicaUnawareOfMigrationIsNotRead(t *testing.T) {
 	look("such a state is not too old yet", false)
 	w.now += w.reads.MaxAge
 	look("a group that was made after the last move", true)
+}
+
+// The neighbor has not learned that a migration has brought the keys of a pattern to the group, so its replica may
+// lack them.
+func TestNeighborServesNoCallThatItTakesToSpanGroups(t *testing.T) {
+	w := newHarness()
+	w.read(t, w.reads.Begin()) // fetches a position that the replica has reached
+	request := readRequest{group: "g", calls: []command.Call{get(command.ReadOnly)}}.append(nil)
+	for _, w.patternElsewhere = range []bool{false, true} {
+		if reply, err := w.reads.serve(request); err != nil || (reply == nil) != w.patternElsewhere {
+			t.Errorf("pattern in another group = %t: reply %q, error %v", w.patternElsewhere, reply, err)
+		}
+	}
+}
+
+// The replica may have deleted keys that the node still expects in its group, and that KEYS or SORT would then miss.
+func TestReplicaIsNotReadByNodeThatMissedItsMigration(t *testing.T) {
+	w := newHarness()
+	c := w.reads.Begin()
+	w.read(t, c) // fetches a position that the replica has reached
+	for _, w.heardOf = range []uint64{0, 1} {
+		if _, local := w.read(t, c); local != (w.heardOf == w.move) {
+			t.Errorf("the replica knows of migration %d, and its node of %d: served locally = %t", w.heardOf, w.move, local)
+		}
+	}
 }

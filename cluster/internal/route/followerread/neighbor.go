@@ -92,7 +92,7 @@ func (r *Reads) serve(b []byte) ([]byte, error) {
 		if q.calls[i].Spec == nil || !readableLocally(q.calls[i].Spec) {
 			return nil, errRequest
 		}
-		if owner, _ := r.router.Owner(q.calls[i]); owner != q.group {
+		if owner, whole := r.router.Owner(q.calls[i]); !whole || owner != q.group {
 			return nil, nil // this node and the caller disagree about a migration
 		}
 	}

@@ -194,6 +194,8 @@ type lateRouter struct{ *late.Value[*route.Router] }
 
 func (l lateRouter) AsReads(calls []command.Call) []command.Call { return l.Get().AsReads(calls) }
 
+func (l lateRouter) Stamp(calls []command.Call) []command.Call { return l.Get().Stamp(calls) }
+
 func (l lateRouter) Owner(c command.Call) (group string, ok bool) { return l.Get().Owner(c) }
 
 func (l lateRouter) Run(ctx context.Context, group string, calls []command.Call) ([]resp.Value, error) {
