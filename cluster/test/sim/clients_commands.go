@@ -91,6 +91,26 @@ func (r *run) sendChecked(rng *rand.Rand, node string, command []string) (discon
 	return func() { time.AfterFunc(3*time.Second, func() { conn.Close() }) }
 }
 
+// connectChecked returns a checked connection to database 1 of a node, or nil.
+func (r *run) connectChecked(rng *rand.Rand, node string) (c *witness.Client, disconnect func()) {
+	conn, err := r.dial(node)
+	if err != nil {
+		return nil, nil
+	}
+	c = &witness.Client{
+		Witness: r.witness,
+		Node:    node,
+		DB:      1,
+		Rand:    rand.New(rand.NewPCG(rng.Uint64(), 0)),
+		Pipe:    timedConn{Client: conn, run: r, limited: true}.Pipe,
+	}
+	if replies, err := c.Pipe([][]string{{"SELECT", "1"}}); err != nil || replies[0].IsError() {
+		conn.Close()
+		return nil, nil
+	}
+	return c, func() { conn.Close() }
+}
+
 // startCommands starts the clients of the generated workload, and a subscriber to their scripts' messages.
 func (r *run) startCommands(clients *sync.WaitGroup) {
 	operator := r.operator(r.cluster.Names()[0])

@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"sync"
-
-	"phonond/cluster/test/sim/witness"
 )
 
 const (
@@ -43,7 +41,7 @@ func (w *longWatches) step() {
 
 // write sets half of the keys, and deletes most of those again, which only a registration can tell EXEC.
 func (w *longWatches) write() {
-	c, disconnect := w.connect()
+	c, disconnect := w.r.connectChecked(w.rng, w.r.anyNode(w.rng))
 	if c == nil {
 		return
 	}
@@ -82,7 +80,7 @@ func (w *longWatches) executeDue() {
 
 // begin starts a transaction that stays open for the next step and skipped more.
 func (w *longWatches) begin(key string, skipped int) {
-	c, disconnect := w.connect()
+	c, disconnect := w.r.connectChecked(w.rng, w.r.anyNode(w.rng))
 	if c == nil {
 		return
 	}
@@ -97,25 +95,4 @@ func (w *longWatches) begin(key string, skipped int) {
 		close(execute)
 		<-done
 	})
-}
-
-// connect returns a checked connection to database 1 of a random node, or nil.
-func (w *longWatches) connect() (c *witness.Client, disconnect func()) {
-	node := w.r.anyNode(w.rng)
-	conn, err := w.r.dial(node)
-	if err != nil {
-		return nil, nil
-	}
-	c = &witness.Client{
-		Witness: w.r.witness,
-		Node:    node,
-		DB:      1,
-		Rand:    rand.New(rand.NewPCG(w.rng.Uint64(), 0)),
-		Pipe:    timedConn{Client: conn, run: w.r, limited: true}.Pipe,
-	}
-	if replies, err := c.Pipe([][]string{{"SELECT", "1"}}); err != nil || replies[0].IsError() {
-		conn.Close()
-		return nil, nil
-	}
-	return c, func() { conn.Close() }
 }

@@ -153,18 +153,22 @@ func terminateSome(r *run, rng *rand.Rand) bool {
 	return true
 }
 
-// pauseNode stops a node for a while, as SIGSTOP does. A third of its goroutines resume late, as if they had been
-// swapped out, so the others act on what was true before the pause.
 func pauseNode(r *run, rng *rand.Rand) bool {
-	n, d := r.nodes[r.target(rng)], min(between(rng, time.Second, 15*time.Second), time.Until(r.nemesis.end))
+	r.nemesis.pause(r.startPause(rng, r.target(rng), between(rng, time.Second, 15*time.Second)))
+	return replay.Exact
+}
+
+// startPause stops a node for up to most, as SIGSTOP does, and returns for how long. A third of its goroutines resume
+// late, as if they had been swapped out, so the others act on what was true before the pause.
+func (r *run) startPause(rng *rand.Rand, node string, most time.Duration) time.Duration {
+	n, d := r.nodes[node], min(most, time.Until(r.nemesis.end))
 	r.event("pause", fmt.Sprint(n.name, " for ", d))
 	resume := logUniform(rng, 200*time.Millisecond, 3*time.Second)
 	r.mu.Lock()
 	r.paused += d + resume
 	r.mu.Unlock()
 	replay.Pause(n.process, int64(d), func() int64 { return int64(rand.IntN(3)/2) * rand.Int64N(int64(resume)) })
-	r.nemesis.pause(d)
-	return replay.Exact
+	return d
 }
 
 // links returns both directions of each link between two sets of nodes, as sender and receiver.

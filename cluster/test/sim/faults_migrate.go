@@ -20,7 +20,11 @@ func migrateKeys(r *run, rng *rand.Rand) bool {
 	regions := r.groups()[1:]
 	// Only a node that has seen no migration may believe that one group has all keys.
 	if first := r.monitor.repairs.state().LastMigration == 0; len(regions) > 1 && (first && rng.IntN(4) > 0 || rng.IntN(3) == 0) {
-		r.migrateWithoutNode(rng)
+		if r.wantsPause(rng) && rng.IntN(3) > 0 {
+			r.migrateBesidePause(rng, func(through string) { r.migrateUntilStep(rng, through, 0) })
+		} else {
+			r.migrateWithoutNode(rng)
+		}
 		return true
 	}
 	done := false
@@ -95,6 +99,52 @@ func (r *run) migrateWithoutNode(rng *rand.Rand) {
 		heal()
 		r.nemesis.pause(between(rng, 0, 200*time.Millisecond))
 	}
+}
+
+// wantsPause reports whether a node should be paused as the next migration begins. That matters most if the migration
+// may separate the generator's tags, because the node then still routes commands that use both.
+func (r *run) wantsPause(rng *rand.Rand) bool {
+	n := r.cluster.Node(r.anyNode(rng))
+	together := n != nil && n.Owner([]byte(generator.Tags[0])) == n.Owner([]byte(generator.Tags[1]))
+	return together && r.runs(commandsWorkload) || rng.IntN(4) == 0
+}
+
+// sortsPerPause is enough for some to overtake the new placement when their node resumes.
+const sortsPerPause = 8
+
+// migrateBesidePause pauses a node while begin starts a migration through another one, and returns when it resumes.
+// It then routes by the old placement the commands that have arrived meanwhile. Some find their keys by a pattern.
+func (r *run) migrateBesidePause(rng *rand.Rand, begin func(through string)) {
+	defer r.messages.Disrupt()()
+	stale := r.follower(rng)
+	resumesSoon := make(chan struct{})
+	if r.runs(commandsWorkload) {
+		for i := range sortsPerPause {
+			sort := sortByPattern(rng, generator.Tags[i%2], generator.Tags[1-i%2]) // either tag may migrate
+			if c, disconnect := r.connectChecked(rng, stale); c != nil {
+				r.nemesis.all.Go(func() {
+					defer disconnect()
+					<-resumesSoon
+					_, _, _ = c.Pipeline([][]string{sort}) // the witness checks the reply
+				})
+			}
+		}
+	}
+	// A migration waits two seconds for a silent node, and then needs a few more to move the first keys.
+	end := time.Now().Add(r.startPause(rng, stale, between(rng, 5*time.Second, 10*time.Second)))
+	// An earlier command could rightly be answered from a state before the migration.
+	time.AfterFunc(time.Until(end)-10*time.Millisecond, func() { close(resumesSoon) })
+	begin(pick(rng, r.others(stale)))
+	r.nemesis.pause(time.Until(end))
+}
+
+// sortByPattern returns a SORT of a key with one tag, which reads keys with the other.
+func sortByPattern(rng *rand.Rand, named, other string) []string {
+	sort := []string{"SORT", "{" + named + "}set0", "ALPHA", pick(rng, []string{"BY", "GET"}), "{" + other + "}string*"}
+	if rng.IntN(2) == 0 {
+		sort = append(sort, "STORE", "{"+named+"}list0")
+	}
+	return sort
 }
 
 // workloadPrefixes holds the prefixes of the workloads' keys.

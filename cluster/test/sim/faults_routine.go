@@ -69,12 +69,18 @@ func repeat(r *run, rng *rand.Rand) bool {
 
 // place sends the keys to their owner, and waits until they are there.
 func (p *repetition) place() {
-	r := p.r
-	r.nemesis.await(func() bool {
-		_, err := r.operator(r.anyNode(p.rng))("PHONON.PLACE", "PREFIX", p.prefix, p.sides[p.owner])
-		return err == nil
-	})
-	r.nemesis.await(func() bool { return r.operator(r.anyNode(p.rng)).NoMigration() == nil })
+	p.r.nemesis.await(func() bool { return p.beginMigration(p.r.anyNode(p.rng)) })
+	p.awaitMigration()
+}
+
+// beginMigration asks a node to send the keys to their owner, and reports whether it has agreed.
+func (p *repetition) beginMigration(through string) bool {
+	_, err := p.r.operator(through)("PHONON.PLACE", "PREFIX", p.prefix, p.sides[p.owner])
+	return err == nil
+}
+
+func (p *repetition) awaitMigration() {
+	p.r.nemesis.await(func() bool { return p.r.operator(p.r.anyNode(p.rng)).NoMigration() == nil })
 }
 
 // between lets the clients use the keys before the next procedure.
@@ -84,11 +90,19 @@ func (p *repetition) between() {
 	p.r.burst(p.rng)
 }
 
-// migrate moves the keys to the other side.
+// migrate moves the keys to the other side. Often a node misses the start.
 func (p *repetition) migrate() {
 	p.between()
 	p.owner = 1 - p.owner
-	p.place()
+	begun := false
+	if p.r.wantsPause(p.rng) {
+		p.r.migrateBesidePause(p.rng, func(through string) { begun = p.beginMigration(through) })
+	}
+	if begun {
+		p.awaitMigration()
+	} else {
+		p.place()
+	}
 }
 
 // recoverOwner loses the region that has the keys.

@@ -55,9 +55,9 @@
 //     recoveries, one may repeat with its write.
 //   - An aggregator's database is accepted only if the cluster never goes back, and if its guard was not overwritten
 //     between a commit and its AGG.DONE.
-//   - While an upgrade is held, no region is lost during a migration. In such a run, handoffs and commands for all
-//     groups are unchecked, and one panic is accepted. The older feature levels have these faults: see
-//     docs/reference/older-releases.md.
+//   - While an upgrade is held, no region is lost during a migration. In such a run, handoffs, commands for all
+//     groups and the group that serves a pattern of SORT are unchecked, and one panic is accepted. The older feature
+//     levels have these faults: see docs/reference/older-releases.md.
 //   - A reply that depends on a random choice or the time, or comes from OBJECT ENCODING, is compared only by its
 //     shape, because the state does not determine it.
 //   - SCAN, RANDOMKEY, LOCK.LIST, SCRIPT EXISTS, SCRIPT KILL and what a node assembles, such as EVENTS, are unchecked.

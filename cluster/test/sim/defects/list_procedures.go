@@ -116,4 +116,9 @@ var procedures = []Defect{
 		},
 		Workload: "commands",
 	},
+	{
+		Name: "stale-pattern", What: "a node that has missed a migration sends SORT to a group that the keys of its pattern have left",
+		File:  "cluster/internal/route/migration.go",
+		Edits: []Edit{{"return c.Spec.Patterns != nil && len(c.Spec.Patterns(c.Args)) > 0", "return false"}},
+	},
 }

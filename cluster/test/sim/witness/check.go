@@ -109,6 +109,8 @@ func (w *Witness) check(o *op) (how string) {
 		switch last := o.follows(x.shadow); {
 		case !o.got(x.reply):
 			wanted = append(wanted, fmt.Sprintf("%s at %v", show(x.reply), x.state))
+		case !w.servesPatterns(o, x):
+			wanted = append(wanted, fmt.Sprintf("a group that serves the keys of its patterns, not %v", x.state))
 		case x.precedes(last):
 			wanted = append(wanted, fmt.Sprintf("a place after the connection's previous command at %v, not %v", last.state, x.state))
 		case len(o.watched) > 0 && w.watchBroken(o, x):

@@ -217,3 +217,16 @@ func (w *Witness) changedGroups(key string, since time.Duration) bool {
 	}
 	return false
 }
+
+// servesPatterns reports whether the group of x has served the keys that o finds by the patterns of SORT, as it must
+// those that o names. Only a pattern with a client's hash tag can match a key.
+func (w *Witness) servesPatterns(o *op, x execution) bool {
+	for _, c := range o.calls {
+		for _, pattern := range fsm.SortPatterns(c.Args) {
+			if tag := route.Tag(pattern); w.Owners[string(tag)] != "" && !x.before.Serves(tag) {
+				return w.HoldsUpgrade
+			}
+		}
+	}
+	return true
+}
