@@ -10,6 +10,7 @@ import (
 	"phonond/fsm/errtext"
 	"phonond/fsm/internal/cmdarg"
 	"phonond/redisproto/feature"
+	"phonond/redisproto/replybudget"
 	"phonond/redisproto/resp"
 )
 
@@ -307,12 +308,12 @@ func TestResourceWithTimerIsNotReadLocally(t *testing.T) {
 	r.track("c:doc", "1", "MAXAGE", "1000")
 	r.do(GuardEverywhere, "c:", "phonon_c:")
 	for _, line := range []string{"GET c:doc", "GET phonon_c:doc.times_modified"} {
-		if _, _, ok := r.m.ReadLocal(parseCalls(line)); ok {
+		if _, _, ok := r.m.ReadLocal(parseCalls(line), replybudget.Claim{}); ok {
 			t.Errorf("%s was served locally, although the timer changes the key without a write intent", line)
 		}
 	}
 	r.idle(1001)
-	if _, _, ok := r.m.ReadLocal(parseCalls("GET c:doc")); !ok {
+	if _, _, ok := r.m.ReadLocal(parseCalls("GET c:doc"), replybudget.Claim{}); !ok {
 		t.Error("the key is not read locally after the timer has fired")
 	}
 }

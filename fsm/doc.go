@@ -21,6 +21,7 @@
 //	machine_table*        the command table; package internal/cmddef declares its rows
 //	machine_view.go       the state as a read command sees it; machine_txn.go is the same for a write command
 //	machine_charge.go     counting the memory that a command allocates
+//	machine_read.go       batches of reads outside the log, within the node's memory for replies
 //	machine_allowance.go  the limits on the memory of logged calls
 //	machine_store*        the keyspace, its indexes and rankings, and its memory (MEMORY USAGE)
 //	machine_fork.go       forks for speculative execution; machine_readset.go records what they read

@@ -259,13 +259,16 @@ func (m *machine) read(v *view, c command.Call) (reply resp.Value) {
 }
 
 func (m *machine) NoOp(c command.Call) (reply resp.Value, ok bool) {
+	return m.noOp(&view{untracked: m, db: c.DB}, c)
+}
+
+func (m *machine) noOp(v *view, c command.Call) (reply resp.Value, ok bool) {
 	cmd := m.table.lookup(c.Args)
 	if cmd == nil || !cmd.ArityOK(len(c.Args)) || m.misrouted(cmd, &c) {
 		return reply, false
 	}
 	ok = true // if the handler panics, the error that recoverPanic sets is the final reply
 	defer m.recoverPanic(cmd, &reply)
-	v := &view{untracked: m, db: c.DB}
 	switch {
 	case m.fenced(cmd, &c):
 		return ErrRestoring, true
@@ -279,9 +282,14 @@ func (m *machine) NoOp(c command.Call) (reply resp.Value, ok bool) {
 	return reply, false
 }
 
-// recoverPanic is deferred to turn a panic in a read command into an error reply.
+// recoverPanic is deferred to turn a panic in a read command into an error reply. A command that has exceeded
+// its meter's limit gets the zero reply.
 func (m *machine) recoverPanic(cmd *commandDef, reply *resp.Value) {
-	if p := recover(); p != nil {
+	switch p := recover(); p.(type) {
+	case nil:
+	case overLimit:
+		*reply = resp.Value{}
+	default:
 		m.onPanic(cmd.Name, p)
 		*reply = resp.ErrInternal
 	}

@@ -7,9 +7,23 @@ import (
 
 // meter counts the memory that a command allocates, and aborts the command before it exceeds a limit.
 type meter struct {
-	used     int64 // in bytes
-	limit    int64 // in bytes; 0 means no limit
 	examined int64 // see [view.examine]
+	used     int64 // in bytes
+	limit    int64 // in bytes; 0 means no limit, unless reading is set
+	// reading is set for calls outside the log, whose limit rises as long as the node has room.
+	reading *reading
+}
+
+// add counts bytes, and reports whether they are within the limit.
+func (m *meter) add(bytes int64) bool {
+	m.used += bytes
+	switch {
+	case m.used <= m.limit:
+		return true
+	case m.reading != nil:
+		return m.reading.raiseLimit()
+	}
+	return m.limit == 0
 }
 
 // overLimit is the panic by which [view.charge] aborts a command. Whoever sets a limit recovers it.
@@ -20,12 +34,7 @@ type overLimit struct{}
 // Charges decide where a logged request stops, so they must be the same on all replicas. They may depend on the
 // content of a value, but not on whether it is packed or shared.
 func (v *view) charge(bytes int64) {
-	m := v.meter
-	if m == nil {
-		return
-	}
-	m.used += bytes
-	if m.limit != 0 && m.used > m.limit {
+	if v.meter != nil && !v.meter.add(bytes) {
 		panic(overLimit{})
 	}
 }

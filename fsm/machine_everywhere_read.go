@@ -4,6 +4,7 @@ import (
 	"phonond/fsm/internal/dict"
 	"phonond/fsm/internal/expiry"
 	"phonond/redisproto/command"
+	"phonond/redisproto/replybudget"
 	"phonond/redisproto/resp"
 )
 
@@ -21,12 +22,11 @@ type localRead struct {
 	ineligible bool // the read touched a key that only the leader may read, or that this group does not own
 }
 
-func (m *machine) ReadLocal(calls []command.Call) (replies []resp.Value, f Footprint, ok bool) {
+func (m *machine) ReadLocal(calls []command.Call, claim replybudget.Claim) (replies []resp.Value, f Footprint, ok bool) {
 	r := &localRead{Footprint: Footprint{Index: m.index}, keys: m.EverywhereKeys()}
 	if !r.keys.guarded {
 		return nil, f, false
 	}
-	replies = make([]resp.Value, len(calls))
 	var buf [8][]byte
 	for i, c := range calls {
 		keys, _ := c.Spec.Keys(buf[:0], c.Args)
@@ -34,12 +34,14 @@ func (m *machine) ReadLocal(calls []command.Call) (replies []resp.Value, f Footp
 		if !namesItsKeys || m.Misrouted(calls[i:i+1]) != nil || m.Fenced(c) {
 			return nil, f, false
 		}
-		replies[i] = m.read(&view{untracked: m, db: c.DB, local: r}, c)
-		if r.ineligible {
-			return nil, f, false
-		}
 	}
-	return replies, r.Footprint, true
+	batch := m.newReading(claim)
+	batch.view.local = r
+	replies = batch.run(calls, func(v *view, c command.Call) (resp.Value, bool) {
+		reply := m.read(v, c)
+		return reply, !r.ineligible
+	})
+	return replies, r.Footprint, !r.ineligible
 }
 
 // record adds a key lookup to the footprint. n is nil if the key does not exist.

@@ -7,6 +7,7 @@ import (
 
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
+	"phonond/redisproto/replybudget"
 	"phonond/redisproto/resp"
 )
 
@@ -101,7 +102,7 @@ func TestReadEverywherePrefixesOfOlderReleaseDoNotRestrictWrites(t *testing.T) {
 	r.do("everywhere.set", "0", "c:")
 	wantReply(t, r.do("SET", "c:a", "1"), resp.OK)
 	c := r.m.EverywhereKeys()
-	if _, _, ok := r.m.ReadLocal(parseCalls("GET c:a")); ok || c.Guards([]string{"c:"}) {
+	if _, _, ok := r.m.ReadLocal(parseCalls("GET c:a"), replybudget.Claim{}); ok || c.Guards([]string{"c:"}) {
 		t.Error("legacy prefix is treated as guarded")
 	}
 }
@@ -116,7 +117,7 @@ func TestWriteIntentCheckSurvivesSnapshot(t *testing.T) {
 
 func TestLocalReadReportsEveryKeyItLookedUp(t *testing.T) {
 	r := guardedHarness(t, "RPUSH c:ids 1", "SET c:name:1 x PX 5000", "SET c:later x PX 9000", "SET plain:1 y")
-	_, f, ok := r.m.ReadLocal(parseCalls("SORT_RO c:ids GET c:name:*", "MGET c:later c:missing"))
+	_, f, ok := r.m.ReadLocal(parseCalls("SORT_RO c:ids GET c:name:*", "MGET c:later c:missing"), replybudget.Claim{})
 	if want := r.bucketsOf("c:ids", "c:name:1", "c:later", "c:missing"); !ok || !slices.Equal(f.Buckets, want) ||
 		f.Deadline != r.clock+5000 {
 		t.Errorf("footprint %+v, %t; want the buckets %v", f, ok, want)
@@ -125,7 +126,7 @@ func TestLocalReadReportsEveryKeyItLookedUp(t *testing.T) {
 		"GET plain:1", "MGET c:later absent", "SORT_RO c:ids GET plain:*", "SORT_RO c:ids BY absent:*", "KEYS c:*",
 		"DBSIZE",
 	} {
-		if _, _, ok := r.m.ReadLocal(parseCalls(line)); ok {
+		if _, _, ok := r.m.ReadLocal(parseCalls(line), replybudget.Claim{}); ok {
 			t.Errorf("%s was served as a local read", line)
 		}
 	}

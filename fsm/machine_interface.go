@@ -6,6 +6,7 @@ import (
 	"phonond/fsm/changefeed"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
+	"phonond/redisproto/replybudget"
 	"phonond/redisproto/resp"
 )
 
@@ -94,9 +95,13 @@ type Keys interface {
 	// Read executes a read-only call on the current state. The caller is responsible for the state being fresh
 	// enough.
 	Read(c command.Call) resp.Value
-	// ReadLocal executes reads on any replica. ok is false unless they touch only this group's read-everywhere keys.
+	// ReadAll is like Read for several calls, whose replies it charges to a claim. It returns nil if no reply fits. If
+	// it stops early, the remaining replies are zero.
+	ReadAll(calls []command.Call, claim replybudget.Claim) []resp.Value
+	// ReadLocal is ReadAll for any replica.
+	// ok is false unless they touch only this group's read-everywhere keys.
 	// The replies are linearizable if the replica's read lease covers f.
-	ReadLocal(calls []command.Call) (replies []resp.Value, f Footprint, ok bool)
+	ReadLocal(calls []command.Call, claim replybudget.Claim) (replies []resp.Value, f Footprint, ok bool)
 	// Version returns a key's version, which increases with every write to it, or 0 if the key does not exist.
 	Version(db int, key []byte) uint64
 	// Unchanged reports whether a watched key still has the version in read.
@@ -164,6 +169,9 @@ type Admission interface {
 	// NoOp is the fast path for calls that would not change the current state: reads, and writes such as SET NX on
 	// an existing key. It returns the call's reply, or ok == false if the call must go through the log.
 	NoOp(c command.Call) (reply resp.Value, ok bool)
+	// NoOps returns the replies to calls if all are no-ops, and the replies take at most limit bytes. Otherwise it
+	// returns nil.
+	NoOps(calls []command.Call, limit int64) []resp.Value
 	// TryLockScript dry-runs an EVAL of one of [LockScripts]. It returns the reply that the call would get in the
 	// current state, and whether it would change anything.
 	TryLockScript(c command.Call) (reply resp.Value, changes bool)
@@ -206,7 +214,11 @@ type Waits interface {
 	// XREAD fails only on its first attempt; afterwards it keeps waiting even if a key changes
 	// type. XREADGROUP fails when its stream or group is deleted. The caller is responsible for the state being
 	// fresh enough.
-	ReadNow(c *BlockingCall, firstAttempt bool) (reply resp.Value, ok bool)
+	//
+	// If the reply would take more than limit bytes, it is zero instead. A limit of 0 means none.
+	ReadNow(c *BlockingCall, firstAttempt bool, limit int64) (reply resp.Value, ok bool)
+	// XReadCall returns the read that answers a blocked XREAD. ok is false if there is none yet.
+	XReadCall(c *BlockingCall, firstAttempt bool) (read command.Call, ok bool)
 	// HasLockEvents reports whether a call of the internal command TOLD can return without waiting for a new event.
 	HasLockEvents(c command.Call) bool
 }

@@ -108,34 +108,35 @@ func (m *machine) Poppable(db int, key string) bool {
 
 // hasNewEntries reports whether XREAD with these arguments would return entries.
 func (v *view) hasNewEntries(args [][]byte) bool {
-	reply := datatype.XRead(typeView{v}, args)
-	return !reply.IsError() && reply.Kind != resp.NilArray
+	return datatype.HasNewEntries(typeView{v}, args)
 }
 
-func (m *machine) ReadNow(c *BlockingCall, firstAttempt bool) (reply resp.Value, ok bool) {
+func (m *machine) ReadNow(c *BlockingCall, firstAttempt bool, limit int64) (reply resp.Value, ok bool) {
 	switch {
 	case c.Grouped:
 		return m.xreadgroupError(c)
 	case c.Reads:
-		return m.tryXRead(c, firstAttempt)
+		return m.tryXRead(c, firstAttempt, limit)
 	}
 	return reply, false // pops and acquisitions write, so they need a log entry
 }
 
-// tryXRead returns the reply to an XREAD. ok is false if the call must keep waiting.
-func (m *machine) tryXRead(c *BlockingCall, firstAttempt bool) (reply resp.Value, ok bool) {
-	if firstAttempt {
-		// A new call reads all its streams. Any reply but "no entries" ends it, an error included.
-		reply = m.Read(c.Call)
-		return reply, reply.Kind != resp.NilArray
+func (m *machine) XReadCall(c *BlockingCall, firstAttempt bool) (read command.Call, ok bool) {
+	if firstAttempt { // a new call reads all its streams
+		return c.Call, true
 	}
+	return m.servable(c, nil) // a call that has blocked reads only the first that has new entries
+}
 
-	// A call that has blocked reads only the first of its streams that has new entries.
-	narrowed, ok := m.servable(c, nil)
+// tryXRead returns the reply to an XREAD. ok is false if the call must keep waiting.
+func (m *machine) tryXRead(c *BlockingCall, firstAttempt bool, limit int64) (reply resp.Value, ok bool) {
+	read, ok := m.XReadCall(c, firstAttempt)
 	if !ok {
 		return reply, false
 	}
-	return m.Read(narrowed), true
+	// Any reply but "no entries" ends the call, an error included. Only entries are charged.
+	reply = m.read(&view{untracked: m, db: c.DB, meter: &meter{limit: limit}}, read)
+	return reply, reply.Kind != resp.NilArray
 }
 
 // xreadgroupError returns the error that ends a blocked XREADGROUP, if there is one. Delivering entries changes the

@@ -9,6 +9,7 @@ import (
 	"phonond/fsm/internal/expiry"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
+	"phonond/redisproto/replybudget"
 	"phonond/redisproto/resp"
 )
 
@@ -157,7 +158,7 @@ func TestLoadedKeysKeepAbsoluteDeadlines(t *testing.T) {
 func TestKeyWithAbsoluteDeadlineIsNotReadLocally(t *testing.T) {
 	r := guardedHarness(t, fmt.Sprint(SetLevel, " ", FirstLoggedLevel), "SET c:absolute v PXAT 1700000011000", "SET c:relative v PX 10000")
 	for key, want := range map[string]bool{"c:absolute": false, "c:relative": true} {
-		if _, _, ok := r.m.ReadLocal([]command.Call{r.callWithSpec("GET " + key)}); ok != want {
+		if _, _, ok := r.m.ReadLocal([]command.Call{r.callWithSpec("GET " + key)}, replybudget.Claim{}); ok != want {
 			t.Errorf("%s is read locally: %v, want %v", key, ok, want)
 		}
 	}

@@ -27,7 +27,8 @@ type Backend interface {
 	// be executed as one batch; latency may differ widely between batch keys. The zero BatchKey is never
 	// batched with others.
 	BatchKey(calls []command.Call) BatchKey
-	// Do executes calls in order and returns one reply for each.
+	// Do executes calls in order and returns one reply for each. It charges them to the [replybudget.Hold] of ctx, as do
+	// Exec and Wait. If that is full, Do may leave calls unexecuted, with zero replies, to be passed again.
 	Do(ctx context.Context, calls []command.Call) []resp.Value
 	// Watch returns the current versions of keys for a later Exec, or an error reply.
 	Watch(ctx context.Context, db int, keys [][]byte) (versions []command.KeyVersion, errReply resp.Value)

@@ -242,6 +242,8 @@ func multiExec(c *Client, _ [][]byte) resp.Value {
 	}
 
 	calls := c.plan(queue)
+	c.hold.Begin(c.srv.cfg.Replies, len(calls))
+	defer c.hold.Release()
 	var replies []resp.Value
 	var took time.Duration // the backend's time per data command
 	if len(calls) > 0 || len(c.tx.watched.versions) > 0 {
@@ -258,6 +260,7 @@ func multiExec(c *Client, _ [][]byte) resp.Value {
 		began := time.Now()
 		messages := c.planMessages(queue, calls)
 		outcome := c.exec(append(calls, messages...))
+		c.hold.Trim()
 		took = time.Since(began) / time.Duration(max(len(calls), 1))
 		c.auditExec(calls, outcome)
 		switch {

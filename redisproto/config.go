@@ -10,6 +10,7 @@ import (
 
 	"phonond/redisproto/command"
 	"phonond/redisproto/internal/clientconn"
+	"phonond/redisproto/replybudget"
 	"phonond/redisproto/resp"
 )
 
@@ -65,12 +66,15 @@ type Config struct {
 	MaxQuery int
 	// MaxInline limits an inline command, in bytes. Default 64 KiB.
 	MaxInline int
-	// MaxOutput is how many bytes of replies may be queued for a client before it is disconnected. Default 32
-	// MiB.
+	// MaxOutput is how many bytes of replies may be queued for a client before its commands have to wait. A client
+	// that gets messages is disconnected instead. Default 32 MiB.
 	MaxOutput int
 	// MaxBuffers limits the bytes of incomplete commands and queued replies across all clients. At the limit, a
 	// connection that needs to grow beyond 128 KiB is closed. Default 128 MiB; 0: no limit.
 	MaxBuffers int
+	// BufferCeiling is the total of those bytes above which 16 KiB replaces the 128 KiB. It counts as at least 5/4 of
+	// MaxBuffers. Default 0: none.
+	BufferCeiling int64
 	// MaxPubSubOutput is MaxOutput for subscribers. Default 32 MiB.
 	MaxPubSubOutput int
 	// A subscriber is also disconnected if more than SoftPubSubOutput bytes stay queued for longer than
@@ -90,6 +94,9 @@ type Config struct {
 	Memory func() int64
 	// Nodes returns the number of nodes, each of which keeps a copy of every subscription's name. Default 1.
 	Nodes func() int
+
+	// Replies is the node's memory for replies that are not yet encoded. Default nil: no limit.
+	Replies *replybudget.Budget
 
 	// Settings are additional CONFIG settings, which override built-in ones of the same name. Default none.
 	Settings []Setting
@@ -223,6 +230,7 @@ func (c *Config) Validate() error {
 // limit sets the initial limits of t. CONFIG SET changes them until the node restarts.
 func (c *Config) limit(t *clientconn.Transport) {
 	l := &t.Limits
+	t.Budget.Ceiling = c.BufferCeiling
 	l.Args = c.MaxArgs
 	l.Inline = c.MaxInline
 	l.WriteTimeout = c.WriteTimeout

@@ -13,6 +13,7 @@ import (
 
 	"phonond/redisproto/command"
 	"phonond/redisproto/internal/clientconn"
+	"phonond/redisproto/replybudget"
 	"phonond/redisproto/resp"
 )
 
@@ -34,6 +35,8 @@ type Client struct {
 	account    account
 	attrs      attributes
 	batch      batch
+	hold       replybudget.Hold    // the memory of the current replies
+	holdCtx    replybudget.Context // ctx with hold
 	out        output
 	tx         transaction
 	box        mailbox
@@ -74,7 +77,11 @@ type batch struct {
 	messages []Message // the messages of pipelined PUBLISH commands
 	bytes    int       // total size of the batched arguments, and of locals
 	locals   []localReply
-	spent    time.Duration // how long the first call has waited for [Client.prepareSession]
+	// replies is nil until the first part has run. It then has a zero value for each call that has not run, or whose
+	// reply is written.
+	replies                []resp.Value
+	written, localsWritten int           // how many of replies and of locals are written
+	spent                  time.Duration // how long the first call has waited for [Client.prepareSession]
 }
 
 // len returns the number of calls, or of messages to publish.
@@ -96,10 +103,13 @@ type output struct {
 	pooled   *[]byte // backing array of buf, from the outputs pool
 	commands int64   // commands run since the last flush, not yet added to [stats.Counters]
 	traffic  int64   // those of them to which bulk work yields
-	unsent   int64   // approximate size of the replies not yet encoded into buf
 	partial  bool    // part of the current reply has been sent
 	overlong bool    // the current reply exceeds the client's output limit
-	drop     dropped
+	failed   bool    // a write has failed
+	// stalled is how long the client has kept others waiting since it had accepted sentAtStall bytes.
+	stalled     time.Duration
+	sentAtStall int64
+	drop        dropped
 }
 
 // dropped records which replies CLIENT REPLY suppresses.
@@ -117,11 +127,10 @@ const adoptAfter = 4
 
 // loopMember is the client's state with respect to the event loop.
 type loopMember struct {
-	loopState                    // the platform-specific part of the state
-	executes        bool         // the event loop is running the client's commands, which must not block
-	needsGoroutine  bool         // since its last flush, the client did something that the event loop cannot serve
-	simplePipelines int          // consecutive pipelines that the event loop could have served
-	longReplies     []resp.Value // replies that the event loop has left for the client's goroutine to write
+	loopState            // the platform-specific part of the state
+	executes        bool // the event loop is running the client's commands, which must not block
+	needsGoroutine  bool // since its last flush, the client did something that the event loop cannot serve
+	simplePipelines int  // consecutive pipelines that the event loop could have served
 }
 
 func newClient(s *Server, id int64, conn net.Conn, config *tls.Config) *Client {
@@ -141,6 +150,7 @@ func newClient(s *Server, id int64, conn net.Conn, config *tls.Config) *Client {
 		}
 	}
 	c.ctx, c.cancel = context.WithCancel(s.life.ctx)
+	c.holdCtx = replybudget.Context{Context: c.ctx, Hold: &c.hold}
 	c.wire = s.transport.New(c.ctx, conn, config)
 	c.box.wire = c.wire
 	c.tx.quota = &s.queued

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"phonond/redisproto/command"
+	"phonond/redisproto/replybudget"
 	"phonond/redisproto/resp"
 	"phonond/redisproto/respcodec"
 )
@@ -122,11 +123,15 @@ func (c *Client) executeBlocking(call command.Call) bool {
 		timeout = max(timeout-spent, time.Millisecond)
 	}
 
+	c.hold.Begin(c.srv.cfg.Replies, 1)
+	defer c.hold.Release()
 	var reply resp.Value
 	served := false
 	cause := c.block(timeout, func(ctx context.Context) {
+		ctx = &replybudget.Context{Context: ctx, Hold: &c.hold}
 		reply, served = c.srv.backend.Wait(command.WithSpent(ctx, overdue()), call, c.stalled)
 	})
+	c.hold.Trim()
 	c.waited = 0
 	if cause == errHalfClosed && served && c.wire.Pipelined() {
 		cause = nil // the client pipelined its commands and half-closed the connection, so it may still read the reply

@@ -19,7 +19,7 @@ func (c *Client) do(calls []command.Call) []resp.Value {
 	if c.localReads.allowStale && len(calls) == 1 { // the attempt may have waited for the leader
 		spent, began = spent+time.Since(began), time.Now()
 	}
-	replies := c.srv.do(command.WithSpent(c.ctx, spent), calls)
+	replies := c.srv.do(command.WithSpent(&c.holdCtx, spent), calls)
 
 	// A call and the checks of its session share one request timeout, of which spent is the part already used. In a
 	// pipeline, the backend's time is not counted: one slow call would leave no time to confirm the locks that the
@@ -28,7 +28,7 @@ func (c *Client) do(calls []command.Call) []resp.Value {
 		spent += time.Since(began)
 	}
 	for i := range min(len(calls), len(replies)) {
-		if calls[i].Spec.Has(command.SessionAware) {
+		if calls[i].Spec.Has(command.SessionAware) && !isUnanswered(replies[i]) {
 			replies[i] = c.confirmGrant(calls[i], replies[i], spent)
 		}
 	}
@@ -48,6 +48,6 @@ func (c *Client) exec(calls []command.Call) resp.Value {
 		return errReply
 	}
 	began := time.Now()
-	outcome := c.srv.backend.Exec(command.WithSpent(c.ctx, spent), c.tx.watched.versions, calls)
+	outcome := c.srv.backend.Exec(command.WithSpent(&c.holdCtx, spent), c.tx.watched.versions, calls)
 	return c.confirmTransaction(calls, outcome, spent+time.Since(began))
 }

@@ -258,17 +258,29 @@ func TestSlowReaderReceivesWholeLongReply(t *testing.T) {
 	}
 }
 
-func TestClientThatNeverReadsIsClosed(t *testing.T) {
+// Like redis-py, the client reads only after its last write. Neither direction fits into the sockets' buffers.
+func TestPipelineAboveTheOutputLimitWaitsForItsClient(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.MaxOutput = 1 << 20
 	srv, addr := start(t, cfg, newMemBackend())
 	p := dial(t, addr)
-	p.exchange(cmd("PING"), "+PONG\r\n")
-	p.send(strings.Repeat(cmd("FILL", "1000000"), 20))
-	eventually(t, "the connection to be closed", func() bool { return srv.ClientCount() == 0 })
-	if n := srv.Stats().OutputLimit.Load(); n != 1 {
-		t.Errorf("statistics count %d connections, which does not match the test's clients", n)
+	const n = 2000
+	text := strings.Repeat("x", 10_000)
+	p.send(strings.Repeat(cmd("ECHO", text)+cmd("FILL", "10000"), n))
+	for range 2 * n {
+		p.want("$10000\r\n" + text + "\r\n")
 	}
+	eventually(t, "the buffers to be freed", func() bool { return srv.ClientBuffers() < 128<<10 })
+}
+
+func TestSubscriberThatNeverReadsIsClosed(t *testing.T) {
+	cfg := DefaultConfig()
+	cfg.MaxPubSubOutput = 1 << 20
+	srv, addr := start(t, cfg, newMemBackend())
+	p := dial(t, addr)
+	p.send(cmd("SUBSCRIBE", "c"))
+	go io.WriteString(p.Conn, strings.Repeat(cmd("PING", strings.Repeat("x", 500_000)), 40))
+	eventually(t, "the connection to be closed", func() bool { return srv.Stats().OutputLimit.Load() == 1 && srv.ClientCount() == 0 })
 }
 
 func TestWriteTimeoutClosesStalledReader(t *testing.T) {
@@ -305,19 +317,19 @@ func TestUnauthenticatedOutputIsBounded(t *testing.T) {
 	}
 }
 
-// A client that never reads holds nearly all of MaxBuffers, and is evicted when another needs memory.
+// A client that never reads holds most of MaxBuffers, and is evicted when another needs memory.
 func TestClientWithLargestBuffersIsEvictedFirst(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.MaxBuffers = 16 << 20
 	srv, addr := start(t, cfg, newMemBackend())
 	mute := dial(t, addr)
-	for asked := int64(0); srv.ClientBuffers() < 14<<20; {
+	for asked := int64(0); srv.ClientBuffers() < 11<<20; {
 		mute.send(strings.Repeat(cmd("FILL", "60000"), 10))
 		asked += 600_000
 		eventually(t, "the replies", func() bool { return srv.Stats().OutputBytes.Load()+srv.ClientBuffers() >= asked })
 	}
 	p := dial(t, addr)
-	p.exchange(cmd("SET", "k", strings.Repeat("x", 3_000_000)), "+OK\r\n")
+	p.exchange(cmd("SET", "k", strings.Repeat("x", 6_000_000)), "+OK\r\n")
 	if n := srv.Stats().Evicted.Load(); n != 1 {
 		t.Errorf("Evicted = %d, want 1", n)
 	}
@@ -338,12 +350,12 @@ func TestClientEvictionDoesNotWaitForSlowReaderThatSentQuit(t *testing.T) {
 		}
 		return p
 	}
-	hold(10 << 20)
-	leaving := hold(3 << 20)
+	hold(8 << 20)
+	leaving := hold(2 << 20)
 	leaving.send(cmd("QUIT"))
 	eventually(t, "the second client to disconnect", func() bool { return srv.ClientCount() == 1 })
 	p := dial(t, addr)
-	p.exchange(cmd("SET", "k", strings.Repeat("x", 5_000_000)), "+OK\r\n")
+	p.exchange(cmd("SET", "k", strings.Repeat("x", 7_000_000)), "+OK\r\n")
 }
 
 // Many clients, each within its own limits, must not exhaust memory with unread replies or incomplete commands.

@@ -12,7 +12,8 @@ import (
 // see the client's own writes.
 type LocalReader interface {
 	// Read serves calls, all from the same state if together is set. Replies may be stale only if the argument
-	// old is true. If ok is false, the [Backend] must serve the calls instead.
+	// old is true. If ok is false, the [Backend] must serve the calls instead. Unless together is set,
+	// Read may leave calls unexecuted, like [Backend.Do].
 	Read(ctx context.Context, calls []command.Call, together, old bool) (replies []resp.Value, ok bool)
 	// SawLatest is called after a data command that Read did not serve. Later reads must be at least that
 	// recent.
@@ -85,11 +86,13 @@ func (r *localReads) sawLatest() {
 func (c *Client) tryLocalRead(calls []command.Call, together bool) (replies []resp.Value, ok bool) {
 	switch {
 	case c.tracked != nil:
-		return nil, false
 	case c.localReads.reader != nil:
-		return c.localReads.reader.Read(c.ctx, calls, together, c.localReads.allowStale)
+		replies, ok = c.localReads.reader.Read(&c.holdCtx, calls, together, c.localReads.allowStale)
 	case c.srv.cfg.ReadLatest != nil:
-		return c.srv.cfg.ReadLatest(c.ctx, calls, together)
+		replies, ok = c.srv.cfg.ReadLatest(&c.holdCtx, calls, together)
 	}
-	return nil, false
+	if !ok {
+		c.hold.Refund(c.hold.Used())
+	}
+	return replies, ok
 }

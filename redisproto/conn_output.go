@@ -54,18 +54,14 @@ func (c *Client) write(v resp.Value) {
 	}
 
 	size := v.Size()
-	// c.out.unsent covers all replies of a batch that are not encoded yet. behind is the size of those after v.
-	behind := max(c.out.unsent-size, 0)
 	// After a subscription change, sending has to wait until the other nodes know of it. Keep buffering, so that a
 	// pipeline of such changes waits only once.
 	if c.box.subs.unannounced && int64(len(c.out.buf))+size < min(maxUnannounced, c.wire.Out.Limit()/2) {
 		c.out.buf = respcodec.AppendReply(c.out.buffer(), v, c.wire.Proto())
-		c.out.unsent = behind
 		return
 	}
 
-	// The encoder passes a long reply to [Client.Take] in chunks. Take reads unsent and overlong, and sets partial.
-	c.out.unsent = max(c.out.unsent, size)
+	// The encoder passes a long reply to [Client.Take] in chunks. Take reads overlong, and sets partial.
 	c.out.partial = false
 	c.out.overlong = size > c.wire.Out.Limit()
 	c.out.buf = respcodec.AppendReplyParts(c.out.buffer(), v, c.wire.Proto(), c)
@@ -79,27 +75,21 @@ func (c *Client) write(v resp.Value) {
 		c.out.buf = c.Take(c.out.buf)
 	default:
 		c.inLoop.needsGoroutine = true
+		c.awaitRoom(int64(len(c.out.buf)))
 		c.send()
 	}
-	c.out.unsent = behind
+	c.out.overlong = false
 }
 
 // maxUnannounced is how many bytes of replies are buffered after a subscription change, because sending them
 // costs a round trip to the other nodes.
 const maxUnannounced = 8 << 20
 
-// maxUnsent caps how much of a long reply's not yet encoded part counts towards a client's buffer usage. Those
-// values are shared with the state machine and take no extra memory.
-const maxUnsent = 32 << 20
-
 // Take implements [resp.Sink] by sending one chunk of a long reply. Messages are held until the reply is
-// complete. If the reply exceeds the output limit, Take blocks until the client has read enough.
+// complete. Take blocks until the client has read enough.
 func (c *Client) Take(b []byte) []byte {
 	c.box.hold()
-	c.out.unsent = max(c.out.unsent-int64(len(b)), 0)
-	if c.out.overlong {
-		c.wire.Out.WaitForSpace(int64(len(b)), min(c.out.unsent, maxUnsent))
-	}
+	c.awaitRoom(int64(len(b)))
 	c.out.buf = b
 	c.inLoop.needsGoroutine = true
 	c.out.partial = true
@@ -114,6 +104,7 @@ func (c *Client) flush() {
 		return
 	}
 	c.announce()
+	c.awaitRoom(int64(len(c.out.buf)))
 	if c.box.held {
 		c.box.releaseAfter(c.send)
 	} else {
@@ -131,7 +122,7 @@ func (c *Client) send() {
 	}
 	c.announce()
 	if _, err := c.wire.Write(c.out.buf); err != nil {
-		c.quit = true
+		c.quit, c.out.failed = true, true
 	}
 	if cap(c.out.buf) <= maxOutput {
 		*c.out.pooled = c.out.buf

@@ -146,7 +146,7 @@ func (c *Client) runLocal(e *entry, args [][]byte) {
 	c.audit(e.spec, c.attrs.db, args, v)
 	c.waited = 0
 	c.feedMonitors(e.spec, c.attrs.db, args)
-	c.reply(c.filterReply(e.spec, args, v))
+	c.replyHeld(c.filterReply(e.spec, args, v))
 	if c.box.monitoring.Load() {
 		c.flush() // a monitor sees each of its own commands right after the reply
 	}
@@ -202,80 +202,53 @@ func (c *Client) reply(v resp.Value) {
 	}
 }
 
+// replyHeld is like reply, for a reply that is not charged to the budget yet, and that the client may be slow to read.
+func (c *Client) replyHeld(v resp.Value) {
+	if bytes := v.Memory(); bytes > longReply && c.batch.len() == 0 {
+		if !c.tx.executing {
+			c.hold.Begin(c.srv.cfg.Replies, 1)
+			defer c.hold.Release()
+		}
+		c.hold.Force(bytes)
+	}
+	c.reply(v)
+}
+
 // executePending executes the pending calls or messages, and writes their replies.
 func (c *Client) executePending() {
 	if c.batch.len() == 0 || c.outage.closing {
 		return
 	}
-	if len(c.batch.messages) > 0 && c.box.listening() && !c.tx.executing {
+	if len(c.batch.calls) > 0 {
+		c.executeCalls()
+		return
+	}
+	if c.box.listening() && !c.tx.executing {
 		c.send() // a message that the client publishes to itself must not arrive before the replies to earlier commands
 	}
-	replies := c.callBackend()
-	c.out.unsent = resp.Size(replies)
-	c.deliver(replies)
+	c.batch.replies = c.publishPending()
+	c.deliver()
 }
 
-// deliver writes the replies to the pending calls or messages, interleaved in order with the held local
-// replies. c.out.unsent must be the size of replies.
-func (c *Client) deliver(replies []resp.Value) {
-	locals := c.batch.locals
-	for i, reply := range replies {
-		for len(locals) > 0 && locals[0].after == i {
-			c.write(locals[0].value)
-			locals = locals[1:]
-		}
-		if !c.out.drop.now() {
-			if i < len(c.batch.calls) {
-				reply = c.filterReply(c.batch.calls[i].Spec, c.batch.calls[i].Args, reply)
-			}
-			c.write(reply)
+// publishPending passes the pending messages to the backend and returns the replies.
+func (c *Client) publishPending() []resp.Value {
+	replies := make([]resp.Value, len(c.batch.messages))
+	counts := c.srv.backend.Publish(c.ctx, c.batch.messages)
+	c.tx.published = true
+	for i := range replies {
+		replies[i] = resp.ErrInternal // the backend did not return one count per message
+		if i < len(counts) {
+			replies[i] = resp.Int(counts[i])
 		}
 	}
-	for _, l := range locals {
-		c.write(l.value)
-	}
-
-	clear(c.batch.calls) // release the arguments
-	clear(c.batch.messages)
-	clear(c.batch.locals)
-	c.batch.calls = c.batch.calls[:0]
-	c.batch.messages = c.batch.messages[:0]
-	c.batch.locals = c.batch.locals[:0]
-	c.batch.bytes = 0
-}
-
-// callBackend passes the pending calls or messages to the backend and returns the replies.
-func (c *Client) callBackend() []resp.Value {
-	if len(c.batch.messages) > 0 {
-		replies := make([]resp.Value, len(c.batch.messages))
-		counts := c.srv.backend.Publish(c.ctx, c.batch.messages)
-		c.tx.published = true
-		for i := range replies {
-			replies[i] = resp.ErrInternal // the backend did not return one count per message
-			if i < len(counts) {
-				replies[i] = resp.Int(counts[i])
-			}
-		}
-		return replies
-	}
-	c.announce()
-	c.lastCmd.Store(c.batch.calls[len(c.batch.calls)-1].Spec)
-	began := time.Now()
-	replies := c.do(c.batch.calls)
-	c.recordCalls(replies, time.Since(began))
 	return replies
 }
 
 // do calls Backend.Do and guarantees exactly one reply per call.
 func (s *Server) do(ctx context.Context, calls []command.Call) []resp.Value {
 	replies := s.backend.Do(ctx, calls)
-	for i := range calls {
-		if i == len(replies) {
-			replies = append(replies, resp.Value{})
-		}
-		if replies[i].Kind == resp.None {
-			replies[i] = resp.ErrInternal // the backend did not return one reply per call
-		}
+	for len(replies) < len(calls) {
+		replies = append(replies, resp.ErrInternal) // the backend did not return one reply per call
 	}
 	return replies[:len(calls)]
 }
@@ -295,15 +268,25 @@ func (c *Client) record(spec *command.Spec, args [][]byte, reply resp.Value, too
 	}
 }
 
-// recordCalls adds the pending calls, which were executed as one batch, to the command statistics.
-func (c *Client) recordCalls(replies []resp.Value, took time.Duration) {
-	for i := range c.batch.calls {
-		call := &c.batch.calls[i]
-		c.record(call.Spec, call.Args, replies[i], took/time.Duration(len(c.batch.calls)))
+// recordCalls adds the executed calls of one batch to the command statistics, and reports whether there are any.
+func (c *Client) recordCalls(calls []command.Call, replies []resp.Value, took time.Duration) bool {
+	executed := 0
+	for i := range replies {
+		if !isUnanswered(replies[i]) {
+			executed++
+		}
+	}
+	for i := range calls {
+		if isUnanswered(replies[i]) {
+			continue
+		}
+		call := &calls[i]
+		c.record(call.Spec, call.Args, replies[i], took/time.Duration(executed))
 		if call.Spec.Auditable() {
 			c.audit(call.Spec, call.DB, call.Args, replies[i])
 		}
 	}
+	return executed > 0
 }
 
 // unknown returns the error for a command that is not in the table. e is the container if only

@@ -27,10 +27,9 @@ func (c *Client) readLoop() (looped bool) {
 		}
 	}()
 
-	// The event loop may have handed the client over with replies that were too long for it to write.
-	if replies := c.inLoop.longReplies; replies != nil {
-		c.inLoop.longReplies = nil
-		c.deliver(replies)
+	// The event loop may have handed the client over with replies that were too long for it, or incomplete.
+	if c.batch.replies != nil {
+		c.executeCalls()
 	}
 
 	for !c.quit {

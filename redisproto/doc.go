@@ -22,7 +22,7 @@
 //  3. crypto/tls's locks of a connection.
 //  4. clientconn.Queue.mu: a client's unsent bytes.
 //  5. registry.mu: the set of clients; a full queue takes it to evict one. The socket's mu in clientconn: its descriptor.
-//     All other locks: those of lifecycle, trackingTable, tracker, denials, slowlog, latencies and package stats.
+//     All other locks: those of replybudget, lifecycle, trackingTable, tracker, denials, slowlog, latencies and package stats.
 //
 // The only method of the backend that is called under a lock is [Backend.SetSubscribers], under hub.mu.
 package redisproto

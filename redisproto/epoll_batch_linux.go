@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"phonond/redisproto/command"
+	"phonond/redisproto/replybudget"
 	"phonond/redisproto/resp"
 )
 
@@ -16,6 +17,8 @@ type loopBatch struct {
 	calls    []command.Call
 	bytes    int
 	history  *batchHistory
+	hold     replybudget.Hold
+	ctx      replybudget.Context // carries hold
 }
 
 // batchHistory describes the latest batch with a key, which the next one probably resembles.
@@ -60,12 +63,15 @@ func (l *eventLoop) newBatch(batchKey BatchKey) *loopBatch {
 
 // do executes the batch, using local reads where possible.
 func (b *loopBatch) do(s *Server) (replies []resp.Value) {
+	b.ctx = replybudget.Context{Context: s.life.ctx, Hold: &b.hold}
 	if !b.batchKey.Local {
-		return s.do(s.life.ctx, b.calls)
+		return s.do(&b.ctx, b.calls)
 	}
-	if replies, ok := s.cfg.ReadLatest(s.life.ctx, b.calls, false); ok {
+	if replies, ok := s.cfg.ReadLatest(&b.ctx, b.calls, false); ok {
 		return replies
 	}
+
+	b.hold.Refund(b.hold.Used())
 
 	// The local replica cannot serve the whole batch. Try each client separately, so that one client's calls do not
 	// send those of all others to the leader.
@@ -73,14 +79,14 @@ func (b *loopBatch) do(s *Server) (replies []resp.Value) {
 	var left []command.Call
 	for i, c := range b.clients {
 		var ok bool
-		local[i], ok = s.cfg.ReadLatest(s.life.ctx, c.batch.calls, false)
+		local[i], ok = s.cfg.ReadLatest(&b.ctx, c.batch.calls, false)
 		if !ok {
 			local[i] = nil
 			left = append(left, c.batch.calls...)
 		}
 	}
 
-	fromLeader := s.do(s.life.ctx, left)
+	fromLeader := s.do(&b.ctx, left)
 	for i, c := range b.clients {
 		if local[i] == nil {
 			n := len(c.batch.calls)
@@ -103,6 +109,8 @@ func (l *eventLoop) execute(b *loopBatch) {
 		}
 	}()
 
+	b.hold.BeginShared(l.srv.cfg.Replies, len(b.calls))
+	defer b.hold.Release()
 	began := time.Now()
 	replies := b.do(l.srv)
 	now := time.Now()
@@ -114,19 +122,18 @@ func (l *eventLoop) execute(b *loopBatch) {
 		c := b.clients[0]
 		n := len(c.batch.calls)
 		c.lastCmd.Store(c.batch.calls[n-1].Spec)
-		c.recordCalls(replies[:n], now.Sub(began))
+		c.recordCalls(c.batch.calls, replies[:n], now.Sub(began))
 		mine := replies[:n:n]
 		replies = replies[n:]
-		c.out.unsent = resp.Size(mine)
-		if c.out.unsent > longReply {
-			// Leave long replies to the client's own goroutine. The event loop cannot wait for the client to
-			// read, and queueing them could exceed the output limit.
-			c.inLoop.longReplies = mine
+		if resp.Size(mine) > longReply || slices.ContainsFunc(mine, isUnanswered) {
+			// The event loop cannot wait for the client to read, nor for the budget.
+			c.continueAlone(mine, &b.hold)
 			b.clients = b.clients[1:]
 			l.handOff(c)
 			continue
 		}
-		c.deliver(mine)
+		c.batch.replies = mine
+		c.deliver()
 		b.clients = b.clients[1:]
 		l.finish(c, now)
 	}
@@ -136,4 +143,15 @@ func (l *eventLoop) execute(b *loopBatch) {
 func (l *eventLoop) finish(c *Client, now time.Time) {
 	c.sendReplies(now)
 	l.release(c)
+}
+
+// continueAlone prepares a client's own goroutine to write its replies from a shared batch, and to run the calls that
+// have none. The replies' charge moves from the batch's hold to the client's.
+func (c *Client) continueAlone(replies []resp.Value, shared *replybudget.Hold) {
+	c.batch.replies = slices.Clone(replies) // the original also keeps the replies of other clients alive
+	bytes := answeredMemory(replies)
+	shared.Refund(bytes)
+	shared.Trim()
+	c.hold.Begin(c.srv.cfg.Replies, len(replies))
+	c.hold.Force(bytes)
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"phonond/redisproto/command"
+	"phonond/redisproto/replybudget"
 	"phonond/redisproto/resp"
 )
 
@@ -197,12 +198,12 @@ func TestReplyLargerThanOutputLimitIsDelivered(t *testing.T) {
 	const size = 15 << 20
 	for served, p := range map[string]peer{"a goroutine": dial(t, addr), "the loop": looped(t, srv, addr)} {
 		p.send(cmd("FILL", strconv.Itoa(size)))
-		eventually(t, "the node to wait for the client", func() bool { return srv.ClientBuffers() > 1<<20 })
+		eventually(t, "the node to wait for the client", func() bool { return srv.ClientBuffers() > 3<<18 })
 		if n, err := io.CopyN(io.Discard, p, size); err != nil {
 			t.Errorf("client served by %s received %d of %d bytes: %v", served, n, size, err)
 		}
 		p.Close()
-		eventually(t, "the memory to be free", func() bool { return srv.ClientBuffers() < 1<<20 })
+		eventually(t, "the memory to be free", func() bool { return srv.ClientBuffers() < 1<<18 })
 	}
 }
 
@@ -290,4 +291,29 @@ func TestEventLoopServesTheTrustedPort(t *testing.T) {
 	p.exchange(cmd("SET", "k", "v"), "+OK\r\n")
 	srv.SetTrust(Trust{})
 	p.wantEnd()
+}
+
+// stingyBackend treats FILL as large: it answers one at a time, and none in a shared batch.
+type stingyBackend struct{ *memBackend }
+
+func (s stingyBackend) Do(ctx context.Context, calls []command.Call) []resp.Value {
+	replies := make([]resp.Value, len(calls))
+	if calls[0].Spec.Name != "fill" {
+		return s.memBackend.Do(ctx, calls)
+	}
+	if hold := replybudget.From(ctx); hold.Next(1).Large == 1 && hold.Charge(1<<20) == nil {
+		copy(replies, s.memBackend.Do(ctx, calls[:1]))
+	}
+	return replies
+}
+
+func TestEventLoopLeavesUnexecutedCallsToTheClient(t *testing.T) {
+	cfg := DefaultConfig()
+	cfg.Replies = replybudget.New(func() replybudget.Limits { return replybudget.LimitsFor(1) }, nil)
+	srv, addr := start(t, cfg, stingyBackend{newMemBackend()})
+	p := looped(t, srv, addr)
+	p.exchange(cmd("FILL", "1")+cmd("PING")+cmd("FILL", "2")+cmd("PING"), "$1\r\nx\r\n+PONG\r\n$2\r\nxx\r\n+PONG\r\n")
+	if u := cfg.Replies.Usage(); u.Taken == 0 || u.Held() != 0 {
+		t.Errorf("usage = %+v, want all that was taken returned", u)
+	}
 }

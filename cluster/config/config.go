@@ -99,8 +99,9 @@ type RESP struct {
 	// PubsubBuffer replaces OutputBuffer for subscribers. Default 32mb.
 	PubsubBuffer Size
 	// MaxBuffers limits the input and output buffers of all clients together, in bytes. 0 means no limit.
-	// Default 128mb.
-	MaxBuffers Size
+	// Default auto.
+	MaxBuffers  Size
+	autoBuffers bool // resp.max_buffers is auto: see [Config.MaxBuffers]
 	// WriteTimeout is how long a client may take to read 64 KiB of its replies. Default 1m.
 	WriteTimeout time.Duration
 	// QueryBuffer is the maximum length of a command, in bytes. Default 63mb.

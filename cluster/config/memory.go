@@ -2,7 +2,7 @@ package config
 
 import "strings"
 
-// memoryAuto is the value of max_memory that follows the available memory.
+// memoryAuto is the value of a size that follows the available memory.
 const memoryAuto = "auto"
 
 // autoMemoryPercent is the share of the available memory that auto stands for. The rest is for clients, requests,
@@ -18,25 +18,36 @@ func (c *Config) FitMemory(available int64) (auto bool) {
 	return c.autoMemory
 }
 
-// maxMemory is the value of max_memory: a size, or auto.
-type maxMemory struct {
-	scalar[Size]
-	auto *bool
+// MaxBuffers returns the limit on the buffers of all clients, in bytes, or 0 if there is none. It must follow FitMemory.
+func (c *Config) MaxBuffers() Size {
+	const least = 64 << 20 // holds the longest command
+	if !c.RESP.autoBuffers || c.MaxMemory == 0 {
+		return c.RESP.MaxBuffers
+	}
+	return min(max(c.MaxMemory/4, least), c.RESP.MaxBuffers)
 }
 
-func (v maxMemory) Set(s string) error {
+// autoSize is the value of a setting that is a size, or auto.
+type autoSize struct {
+	scalar[Size]
+	auto     *bool
+	unfitted Size // what auto stands for while the memory is unknown
+}
+
+func (v autoSize) Set(s string) error {
 	*v.auto = strings.EqualFold(strings.TrimSpace(s), memoryAuto)
 	if *v.auto {
-		s = "0"
+		*v.p = v.unfitted
+		return nil
 	}
 	return v.scalar.Set(s)
 }
 
-func (v maxMemory) String() string {
-	if *v.auto && *v.p == 0 {
+func (v autoSize) String() string {
+	if *v.auto && *v.p == v.unfitted {
 		return memoryAuto
 	}
 	return v.scalar.String()
 }
 
-func (v maxMemory) kind() string { return v.scalar.kind() + ", or " + memoryAuto }
+func (v autoSize) kind() string { return v.scalar.kind() + ", or " + memoryAuto }

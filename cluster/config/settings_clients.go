@@ -97,8 +97,8 @@ func (c *Config) respSettings() []Setting {
 		{
 			Key:     "resp.output_buffer",
 			Default: "32mb",
-			Help: "Limit on a client's unread replies, above which it is disconnected. A single larger reply is " +
-				"streamed as fast as the client reads.",
+			Help: "Limit on a client's unread replies, above which its commands wait until it reads. A client that " +
+				"also gets messages is disconnected instead.",
 			value: size(&c.RESP.OutputBuffer, 1<<20, 1<<30),
 		},
 		{
@@ -110,10 +110,11 @@ func (c *Config) respSettings() []Setting {
 		},
 		{
 			Key:     "resp.max_buffers",
-			Default: "128mb",
+			Default: memoryAuto,
 			Help: "Limit on the input and output buffers of all clients together. Above it, the client with the " +
-				"largest buffers is disconnected, unless they are under 128 KiB. 0 means no limit.",
-			value: size(&c.RESP.MaxBuffers, 0, 1<<40),
+				"largest buffers is disconnected, unless they are small. auto is a quarter of max_memory, but " +
+				"between 64mb and 128mb. 0 means no limit.",
+			value: autoSize{size(&c.RESP.MaxBuffers, 0, 1<<40).(scalar[Size]), &c.RESP.autoBuffers, 128 << 20},
 		},
 		{
 			Key:     "resp.write_timeout",

@@ -104,7 +104,7 @@ func (c *Config) generalSettings() []Setting {
 				"that need no more memory (reads, deletes, releases, renewals, expiry) and reject others with OOM. " +
 				"Keys are never evicted. auto is 60 % of the memory of the machine or container, or of GOMEMLIMIT if " +
 				"that is less. 0 means no limit.",
-			value: maxMemory{size(&c.MaxMemory, 0, 1<<44).(scalar[Size]), &c.autoMemory},
+			value: autoSize{size(&c.MaxMemory, 0, 1<<44).(scalar[Size]), &c.autoMemory, 0},
 		},
 		{
 			Key: "mirror",

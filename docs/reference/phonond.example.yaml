@@ -168,7 +168,7 @@ resp:
   #idle_timeout: 0s
   #output_buffer: 32mb
   #pubsub_buffer: 32mb
-  #max_buffers: 128mb
+  #max_buffers: auto
   #write_timeout: 1m
   #query_buffer: 63mb
   #max_bulk: 16mb

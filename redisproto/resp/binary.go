@@ -3,6 +3,7 @@ package resp
 import (
 	"encoding/binary"
 	"errors"
+	"math/bits"
 	"slices"
 	"unsafe"
 )
@@ -48,6 +49,38 @@ func (v Value) AppendBinaryParts(b []byte, sink Sink) []byte {
 		}
 	}
 	return b
+}
+
+// BinarySize returns an upper bound on the length of the values' binary encoding.
+func BinarySize(values []Value) (n int64) {
+	for i := range values {
+		v := &values[i]
+		number := uint64(len(v.Str)+len(v.Elems)) | uint64(v.Int<<1^v.Int>>63)
+		n += int64(2+bits.Len64(number)/7+len(v.Str)) + BinarySize(v.Elems)
+	}
+	return n
+}
+
+// CountBinary returns how many values, including nested ones, are encoded in b. It allocates nothing, and stops at
+// malformed input.
+func CountBinary(b []byte) (values int64) {
+	for ; len(b) > 0; values++ {
+		kind := Kind(b[0])
+		b = b[1:]
+		if kind == None || kind == Nil || kind == NilArray {
+			continue
+		}
+		n, used := binary.Uvarint(b)
+		if used <= 0 {
+			break
+		}
+		b = b[used:]
+		switch kind {
+		case Simple, Error, Bulk, Double, BigNumber, Verbatim:
+			b = b[min(n, uint64(len(b))):]
+		}
+	}
+	return values
 }
 
 // DecodeBinary decodes one value from b and returns the bytes after it. It returns

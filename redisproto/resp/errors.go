@@ -40,6 +40,9 @@ var (
 	ErrNoAuth        = Err("NOAUTH Authentication required.")
 	ErrCrossSlot     = Err("CROSSSLOT Keys in request don't hash to the same slot")
 	ErrNoMemory      = Err("OOM command not allowed when used memory > 'maxmemory'.")
+	// ErrReplyTooLarge and ErrReplyMemoryBusy answer a read whose reply does not fit into a node's memory for replies.
+	ErrReplyTooLarge   = Err("ERR the reply is too large for the node's memory; read less at a time, or raise max_memory")
+	ErrReplyMemoryBusy = Err("TRYAGAIN the node's memory for replies is in use by other clients; nothing was applied")
 	// ErrVersionGated is the reply to a command that some nodes do not support yet. They would halt on its log
 	// entry.
 	ErrVersionGated = Err("ERR this command can be used when all nodes have been upgraded; phononctl status lists the older ones")

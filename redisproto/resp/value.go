@@ -164,6 +164,21 @@ func (v Value) Count() int64 {
 	return n
 }
 
+// Memory returns the bytes that v takes in memory, with its strings and elements.
+func (v Value) Memory() int64 { return ValueBytes + int64(len(v.Str)) + Memory(v.Elems) }
+
+// Memory returns the bytes that several values take in memory.
+func Memory(values []Value) (n int64) {
+	for i := range values {
+		v := &values[i]
+		n += ValueBytes + int64(len(v.Str))
+		if len(v.Elems) > 0 {
+			n += Memory(v.Elems)
+		}
+	}
+	return n
+}
+
 // Sink consumes a long encoding in chunks.
 type Sink interface {
 	// Take consumes b and returns the buffer to continue with, which may be b.

@@ -265,6 +265,7 @@ type Limits struct {
 	SlowScript    time.Duration // [scripts.Config.SlowAfter]
 	SlowScripts   int64         // [scripts.Config.MaxSlow]
 	DrainGrants   int           // [fsm.DrainLimit]
+	InlineReply   int64         // the memory of a reply that is built without a claim on the budget for replies
 	Pipeline      raftshim.PipelineLimits
 }
 
@@ -275,6 +276,7 @@ func (l Limits) withDefaults() Limits {
 	l.SlowScript = cmp.Or(l.SlowScript, 4*time.Millisecond)
 	l.SlowScripts = cmp.Or(l.SlowScripts, int64(runtime.GOMAXPROCS(0)/2), 1)
 	l.EntryWaiters = cmp.Or(l.EntryWaiters, 64)
+	l.InlineReply = cmp.Or(l.InlineReply, 8<<10)
 	l.DrainGrants = cmp.Or(l.DrainGrants, fsm.DrainLimit)
 	return l
 }

@@ -7,12 +7,15 @@ import (
 	"phonond/cluster/internal/group/lockstats"
 	"phonond/fsm"
 	"phonond/redisproto/command"
+	"phonond/redisproto/replybudget"
 	"phonond/redisproto/resp"
 )
 
 // Read executes read-only calls, in order, on this replica's current state. The caller must ensure that the
 // state is recent enough: see [reads.Reader].
-func (g *Group) Read(calls []command.Call) []resp.Value { return g.local.Read(calls) }
+func (g *Group) Read(calls []command.Call) []resp.Value {
+	return g.local.Read(calls, replybudget.Claim{})
+}
 
 // localReader implements [reads.Local].
 type localReader struct {
@@ -21,23 +24,21 @@ type localReader struct {
 	stopped context.Context
 }
 
-func (l *localReader) Read(calls []command.Call) []resp.Value {
+func (l *localReader) Read(calls []command.Call, claim replybudget.Claim) (replies []resp.Value) {
 	if c := calls[0]; c.Spec.Has(command.Tail) {
 		l.locks.AwaitEvents(l.stopped, l.state, c)
 	}
 
-	replies := make([]resp.Value, len(calls))
-	l.state.ReadFrom(calls, func(m fsm.State) {
-		for i, c := range calls {
-			replies[i] = m.Read(c)
-		}
-	})
+	l.state.ReadFrom(calls, func(m fsm.State) { replies = m.ReadAll(calls, claim) })
 	return replies
 }
 
 // ReadAt executes read-only calls on this replica's state, and returns that state's log index. It returns 0 if
 // the state is unloaded, from another epoch or older than the given index, does not own the keys, or is restoring them.
-func (g *Group) ReadAt(epoch, least uint64, calls []command.Call) (replies []resp.Value, index uint64) {
+// The replies are those of [fsm.Keys.ReadAll].
+func (g *Group) ReadAt(
+	epoch, least uint64, calls []command.Call, claim replybudget.Claim,
+) (replies []resp.Value, index uint64) {
 	if g.state.Unloaded() {
 		return nil, 0
 	}
@@ -46,9 +47,7 @@ func (g *Group) ReadAt(epoch, least uint64, calls []command.Call) (replies []res
 		if stale || m.Misrouted(calls) != nil || m.Fenced(calls...) {
 			return
 		}
-		for _, c := range calls {
-			replies = append(replies, m.Read(c))
-		}
+		replies = m.ReadAll(calls, claim)
 		index = m.Index()
 	})
 	return replies, index
@@ -88,8 +87,9 @@ func (g *Group) Watch(changed func(db int, key string), replaced func()) (stop f
 func (g *Group) ReadEverywhere(
 	least uint64,
 	calls []command.Call,
+	claim replybudget.Claim,
 ) (replies []resp.Value, epoch, index uint64, ok bool) {
-	return g.everywhere.Read(least, calls)
+	return g.everywhere.Read(least, calls, claim)
 }
 
 // ReleaseLease permanently stops local reads: see [reads.Everywhere.Release].

@@ -18,6 +18,7 @@ import (
 	"phonond/cluster/internal/group/grouptest"
 	"phonond/cluster/internal/group/raftshim"
 	"phonond/fsm"
+	"phonond/redisproto/replybudget"
 )
 
 // heldSnapshots holds up the first read from a snapshot until outcome tells whether it succeeds.
@@ -103,7 +104,7 @@ func TestReplicaWithoutRoomFreesItsStateAndServesNothingUntilLoaded(t *testing.T
 		if f.oldData.Value() != nil {
 			t.Error("the old state is still in memory")
 		}
-		if replies, index := f.ReadAt(1, 0, grouptest.OneCall("GET", "k")); index != 0 {
+		if replies, index := f.ReadAt(1, 0, grouptest.OneCall("GET", "k"), replybudget.Claim{}); index != 0 {
 			t.Errorf("ReadAt = %+v without a state", replies)
 		}
 		if p, ok := f.Position(); !ok || p.Index < f.oldIndex || f.Status().Applied != p.Index {
@@ -141,7 +142,7 @@ func TestReplicaWithoutStateStopsIfSnapshotFails(t *testing.T) {
 		grouptest.WantFailure(t, f.Replica, cause, "snapshot")
 		r.Leader().Must("SET", "other", "later")
 		time.Sleep(time.Minute)
-		if _, index := f.ReadAt(1, 0, grouptest.OneCall("GET", "k")); index != 0 || len(viewed) > 0 {
+		if _, index := f.ReadAt(1, 0, grouptest.OneCall("GET", "k"), replybudget.Claim{}); index != 0 || len(viewed) > 0 {
 			t.Error("the replica serves reads without a state")
 		}
 

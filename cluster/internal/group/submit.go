@@ -55,7 +55,7 @@ func (g *Group) dispatch(r groupapi.Request, done func(groupapi.Result)) {
 	reply := func(a answer.Answer) {
 		g.budget.Release(class, size)
 		replies, err := a.Unpack()
-		done(groupapi.Result{Replies: replies, Err: err, Scripted: class == admission.Script})
+		done(groupapi.Result{Replies: replies, Err: err, Scripted: class == admission.Script, Deferred: a.Deferred()})
 	}
 
 	clock := dependsOnClock(r.Calls)
@@ -116,22 +116,17 @@ func (g *Group) submitWrite(r *groupapi.Request, clock bool, done func(answer.An
 }
 
 // noOpReplies returns the replies to calls if none of them would change the state. ok is false otherwise, or if
-// there are no calls.
+// there are no calls. It is also false if the replies are large, so that the limits on logged requests apply.
 func (g *Group) noOpReplies(calls []command.Call) (replies []resp.Value, ok bool) {
 	m := g.state.RLock()
 	defer g.state.RUnlock()
 
-	for i, c := range calls {
-		reply, ok := m.NoOp(c)
-		if !ok {
-			return nil, false
-		}
-		if replies == nil {
-			replies = make([]resp.Value, len(calls))
-		}
-		replies[i] = reply
+	const perCall = 512 // bytes; enough for a refused lock, or any error
+	replies = m.NoOps(calls, g.cfg.Limits.InlineReply+perCall*int64(len(calls)))
+	if replies == nil {
+		return nil, false
 	}
-	return g.lead.ExactTimes(calls, replies, false), replies != nil
+	return g.lead.ExactTimes(calls, replies, false), true
 }
 
 // EndWait ends a blocking call whose client has stopped waiting: see [waiters.Service.End].

@@ -117,13 +117,14 @@ func (g *Group) wireRequests() {
 		DrainGrants: cfg.Limits.DrainGrants,
 	})
 	g.waiters = waiters.NewService(waiters.Config{
-		State:     &g.state,
-		Lead:      g.lead,
-		Admission: g.admission,
-		Queue:     g.queue,
-		Reader:    g.reader,
-		Stats:     g.locks,
-		PerKey:    cfg.Limits.EntryWaiters,
+		State:       &g.state,
+		Lead:        g.lead,
+		Admission:   g.admission,
+		Queue:       g.queue,
+		Reader:      g.reader,
+		Stats:       g.locks,
+		PerKey:      cfg.Limits.EntryWaiters,
+		InlineReply: cfg.Limits.InlineReply,
 	})
 	g.scripts = scripts.NewRunner(scripts.Config{
 		Host:       cfg.Scripts,

@@ -6,6 +6,7 @@ import (
 	"phonond/cluster/internal/control/migration"
 	"phonond/cluster/internal/group"
 	"phonond/cluster/internal/group/storage"
+	"phonond/redisproto/replybudget"
 )
 
 // Hooks replace or adjust the parts of a node. Tests and "phonond dev" set them. Each may be zero.
@@ -17,4 +18,6 @@ type Hooks struct {
 	Migration func(*migration.Limits)
 	// ProposerIdle is the router's ProposerIdle. The hook Group must set the same in the state machines.
 	ProposerIdle time.Duration
+	// ReplyLimits replaces the limits on the memory of replies, which otherwise follow max_memory.
+	ReplyLimits replybudget.Limits
 }

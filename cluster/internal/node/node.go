@@ -34,6 +34,7 @@ import (
 	"phonond/cluster/status"
 	"phonond/fsm"
 	"phonond/fsm/system"
+	"phonond/redisproto/replybudget"
 )
 
 // Config is the public cluster.Config, which documents the fields, with the addition of Hooks.
@@ -99,6 +100,7 @@ type Node struct {
 
 	// The parts, in the order in which newNode constructs them.
 	memory      *health.Memory
+	replies     *replybudget.Budget
 	restoreGate *backup.Gate
 	groups      *localReplicas
 	clocks      *clocksync.Clocks

@@ -22,6 +22,9 @@ func (n *Node) newPeers() *rpc.Peers {
 		Links:    n.links,
 		Metadata: peerMetadata{state: &n.late.state},
 		Log:      n.log,
+
+		Replies:   n.replies,
+		ReplyWait: n.cfg.Config.RequestTimeout / 2,
 	})
 }
 

@@ -15,6 +15,7 @@ import (
 	"phonond/redisproto"
 	"phonond/redisproto/acl"
 	"phonond/redisproto/command"
+	"phonond/redisproto/replybudget"
 )
 
 // maxCommand caps the size of a command regardless of resp.max_bulk, so that its request fits in a 64 MiB
@@ -34,7 +35,8 @@ func respSettings(conf *config.Config, log *slog.Logger) redisproto.Config {
 	rc.MaxPubSubOutput = int(conf.RESP.PubsubBuffer)
 	rc.MaxBulk = int(conf.RESP.MaxBulk)
 	rc.MaxQuery = min(max(int(conf.RESP.QueryBuffer), rc.MaxBulk+commandOverhead), maxCommand)
-	rc.MaxBuffers = int(conf.RESP.MaxBuffers)
+	rc.MaxBuffers = int(conf.MaxBuffers())
+	rc.BufferCeiling = int64(conf.MaxMemory) / 4
 	rc.MaxKey = int(conf.RESP.MaxKey)
 	rc.MaxTracked = conf.RESP.MaxTracked
 	rc.WriteTimeout = conf.RESP.WriteTimeout
@@ -60,6 +62,24 @@ func (n *Node) setTrust(server *redisproto.Server, conf *config.RESP) {
 // are fractions.
 func (n *Node) memoryScale() int64 { return cmp.Or(n.MaxMemory(), redisproto.DefaultMemory) }
 
+func (n *Node) newReplyBudget() *replybudget.Budget {
+	if limits := n.cfg.Hooks.ReplyLimits; limits.Total != 0 {
+		return replybudget.New(func() replybudget.Limits { return limits }, nil)
+	}
+	return replybudget.New(func() replybudget.Limits { return replybudget.LimitsFor(n.memory.Limit.Load()) }, n.memory)
+}
+
+// ReplyUsage returns the usage of the node's memory for replies.
+func (n *Node) ReplyUsage() replybudget.Usage { return n.replies.Usage() }
+
+// clientBuffers returns the bytes in the clients' buffers.
+func (n *Node) clientBuffers() int64 {
+	if server := n.late.server.Get(); server != nil {
+		return server.ClientBuffers()
+	}
+	return 0
+}
+
 // respConfig returns the configuration of the Redis server.
 func (n *Node) respConfig() redisproto.Config {
 	conf := n.cfg.Config
@@ -77,6 +97,7 @@ func (n *Node) respConfig() redisproto.Config {
 
 	rc.Memory = n.memoryScale
 	rc.Nodes = n.broker.Nodes
+	rc.Replies = n.replies
 	rc.SessionOf = fsm.SessionOf
 	rc.AdoptSession = n.backend.adoptSession
 	rc.AuthorizeSession = n.backend.authorizeSession

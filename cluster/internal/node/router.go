@@ -19,6 +19,7 @@ func (n *Node) newRouter() *route.Router {
 		Metadata:     n.state,
 		Commands:     dataCommands,
 		Scripts:      n.scripts,
+		Replies:      n.replies,
 		MayWait:      n.everywhere.WaitsForIntent,
 		Timeout:      n.cfg.Config.RequestTimeout,
 		ProposerIdle: n.cfg.Hooks.ProposerIdle,

@@ -58,6 +58,9 @@ func newNode(cfg Config, started time.Time, dir *dataDir, creds *credentials, mi
 	// What the node knows by itself.
 	n.memory = health.NewMemory(int64(cfg.Config.MaxMemory), cfg.Memory)
 	n.memory.Nodes = int64(cfg.NodesInProcess)
+	n.replies = n.newReplyBudget()
+	n.memory.Replies = n.replies
+	n.memory.Buffers = n.clientBuffers
 	n.restoreGate = backup.NewGate()
 	n.groups = &localReplicas{router: &n.late.router, manager: &n.late.replicas}
 	n.memory.Watched = n.groups.watchBytes

@@ -10,6 +10,7 @@ import (
 	"phonond/cluster/internal/peer/rpc"
 	"phonond/fsm"
 	"phonond/redisproto/command"
+	"phonond/redisproto/replybudget"
 	"phonond/redisproto/resp"
 )
 
@@ -64,6 +65,7 @@ func (r *Router) try(q *request) *attempt {
 			a.wait.Term = r.knownTerm(q.group, g)
 		}
 		a.peer = r.peers.Peer(a.node)
+		req.Claim = r.forwardedClaim(q)
 		a.frame = a.peer.Forward(r.address(q.group), &req, func(got rpc.Reply) { a.reply <- got })
 	}
 	return a
@@ -115,7 +117,7 @@ func (r *Router) handleReply(q *request, a *attempt, got rpc.Reply) ([]resp.Valu
 		r.noteLeader(q, a, got)
 		r.noteTerm(q.group, got.Term)
 	}
-	got.Resolve(q.calls)
+	got.Resolve(q.calls, q.claim)
 	switch {
 	case got.Err != nil:
 		return nil, got.Err
@@ -142,6 +144,7 @@ func (r *Router) noteLeader(q *request, a *attempt, got rpc.Reply) {
 // onlyFromLeader reports whether only a leader replies with err, which is nil for a success.
 func onlyFromLeader(err error) bool {
 	return err == nil ||
+		errors.Is(err, replybudget.ErrNoRoom) ||
 		errors.Is(err, groupapi.ErrUnknownProposer) ||
 		errors.Is(err, groupapi.ErrConflict) ||
 		errors.Is(err, groupapi.ErrCancelled)

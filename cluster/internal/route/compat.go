@@ -7,6 +7,10 @@ import (
 	"phonond/redisproto/feature"
 )
 
+// Up to 0.7.0: an old leader answers all reads of a request, or none.
+
+func (r *Router) legacyWholeReads() bool { return !r.cfg.Metadata.Supports(feature.Allowances) }
+
 // Up to 0.5.0: old nodes lack [methodReplicas].
 
 // legacyUncountedReplicas reports whether the lower bound for WAIT is the reply of those releases: half of the voters.

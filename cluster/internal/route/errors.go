@@ -8,6 +8,7 @@ import (
 	"phonond/cluster/internal/peer/rpc"
 	"phonond/cluster/status"
 	"phonond/fsm"
+	"phonond/redisproto/replybudget"
 	"phonond/redisproto/resp"
 )
 
@@ -70,8 +71,12 @@ const reconnectHint = "-READONLY You can't write against a read only replica"
 func (e *Error) Reply() resp.Value {
 	_, moving := errors.AsType[*fsm.WrongGroup](e.Cause)
 	switch {
+	case errors.Is(e.Cause, replybudget.ErrTooLarge):
+		return resp.ErrReplyTooLarge
+	case errors.Is(e.Cause, replybudget.ErrNoRoom):
+		return resp.ErrReplyMemoryBusy
 	case errors.Is(e.Cause, rpc.ErrTooLarge) && e.Request == 0:
-		return resp.Err(fmt.Sprintf("ERR the replies exceed the %d MiB that nodes can forward; read less at a time, or connect to the leader of group %s",
+		return resp.Err(fmt.Sprintf("ERR the replies exceed the %d MiB that nodes can forward, or the memory of the leader of group %s; read less at a time",
 			rpc.MaxReply>>20, e.Group))
 	case errors.Is(e.Cause, rpc.ErrTooLarge):
 		return resp.Err(fmt.Sprintf("ERR the replies to this pipeline exceed %d MiB and were dropped; group %s did execute the commands",
@@ -167,6 +172,7 @@ var errOutcomes = []struct {
 	{groupapi.ErrCancelled, conflict},
 	{rpc.ErrRejected, permanent},
 	{rpc.ErrTooLarge, permanent},
+	{replybudget.ErrNoRoom, permanent}, // see [Router.retryWithinBudget]
 	{groupapi.ErrNoSpace, permanent},
 	{groupapi.ErrNoMemory, permanent},
 }

@@ -11,6 +11,7 @@ import (
 	"phonond/cluster/internal/route/sessionlease"
 	"phonond/fsm"
 	"phonond/redisproto/command"
+	"phonond/redisproto/replybudget"
 	"phonond/redisproto/resp"
 )
 
@@ -26,7 +27,14 @@ const (
 //
 // Scripts and exclusive commands, such as LOCK.ACQUIRE, go into separate requests. Together, they would hold the log
 // while the scripts run: see [fsm.ReadSet].
-func (r *Router) Do(ctx context.Context, calls []command.Call) (replies []resp.Value) {
+//
+// If ctx has a [replybudget.Hold], the replies are charged to it, and Do stops when it is full or has no room. The calls
+// that it has not executed get zero replies.
+func (r *Router) Do(ctx context.Context, calls []command.Call) []resp.Value {
+	return r.do(ctx, replybudget.From(ctx), calls)
+}
+
+func (r *Router) do(ctx context.Context, hold *replybudget.Hold, calls []command.Call) (replies []resp.Value) {
 	deadline := time.Now().Add(command.Remaining(ctx, r.cfg.Timeout))
 	original := calls
 	r.learnLockScripts(calls)
@@ -35,7 +43,8 @@ func (r *Router) Do(ctx context.Context, calls []command.Call) (replies []resp.V
 	}
 	for {
 		n := unmixedPrefix(calls)
-		part, failed := r.doUntil(ctx, deadline, calls[:n], original[:n])
+		p := pipeline{router: r, hold: hold, calls: calls[:n], original: original[:n]}
+		part := p.runUntil(ctx, deadline)
 		if replies == nil {
 			replies = part
 		} else {
@@ -45,21 +54,21 @@ func (r *Router) Do(ctx context.Context, calls []command.Call) (replies []resp.V
 		if len(calls) == 0 {
 			return replies
 		}
-		if !failed { // each part takes a round trip, so only a lack of progress counts against the timeout
+		if p.mustPause() {
+			return append(replies, make([]resp.Value, len(calls))...)
+		}
+		if len(p.failed) == 0 { // each part takes a round trip, so only a lack of progress counts against the timeout
 			deadline = time.Now().Add(r.cfg.Timeout)
 		}
 	}
 }
 
-// doUntil is [Router.Do] for one part of a pipeline. failed is true if a call got no reply from its group.
-func (r *Router) doUntil(
-	ctx context.Context, deadline time.Time, calls, original []command.Call,
-) (replies []resp.Value, failed bool) {
+// runUntil is [pipeline.run] with a deadline.
+func (p *pipeline) runUntil(ctx context.Context, deadline time.Time) []resp.Value {
 	ctx, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
-	p := pipeline{router: r, ctx: ctx, calls: calls, original: original}
-	replies = p.run()
-	return replies, len(p.failed) > 0
+	p.ctx = ctx
+	return p.run()
 }
 
 // unmixedPrefix returns the length of the longest prefix of calls that lacks either scripts or exclusive commands.
@@ -90,6 +99,10 @@ type pipeline struct {
 	replies     []resp.Value
 	failed      []*Error // the errors of calls that got no reply from their group
 
+	hold      *replybudget.Hold // what the replies are charged to, or nil
+	scattered bool              // the calls are the parts of one command
+	paused    bool              // a read has stopped for lack of memory
+
 	next     int   // index of the first call not yet dispatched
 	retry    []int // dispatched calls without a final reply, in order
 	reopened []int // indexes of the calls that were already retried once after a NOSESSION error
@@ -104,8 +117,8 @@ type pipeline struct {
 	backoff   time.Duration // the last pause of [pipeline.pauseIfPostponed]
 }
 
-// run executes the calls in rounds, with one request per group, until each call has its final reply.
-// [Router.deliver] retries a request under the same id until its outcome is known. Only run resends a call
+// run executes the calls in rounds, with one request per group, until each call has its final reply or it must
+// pause. [Router.deliver] retries a request under the same id until its outcome is known. Only run resends a call
 // under a new id, and only if the call was certainly not applied.
 func (p *pipeline) run() []resp.Value {
 	p.replies = make([]resp.Value, len(p.calls))
@@ -133,6 +146,13 @@ func (p *pipeline) run() []resp.Value {
 			slices.Sort(p.retry)
 			p.awaitMigration()
 		}
+		if unfinished := p.next < len(p.calls) || len(p.retry) > 0; unfinished && p.mustPause() {
+			p.paused = true
+			for _, i := range p.retry {
+				p.replies[i] = resp.Value{}
+			}
+			break
+		}
 	}
 	return p.replies
 }
@@ -154,6 +174,9 @@ func (p *pipeline) fillRound() {
 		}
 		if !p.dispatch(table, i) {
 			p.retry = append(p.retry, i)
+			break
+		}
+		if p.replies[i].Kind != resp.None && p.mustPause() { // a scattered command is answered within a round
 			break
 		}
 		// Each call may need its own request, and rescanning all calls each time is quadratic.
@@ -208,12 +231,13 @@ func (p *pipeline) dispatch(table *Table, i int) bool {
 		return false
 	}
 
-	reply, err := p.router.scatter(p.ctx, table, *c)
+	reply, err := p.router.scatter(p.ctx, p.hold, table, *c)
 	p.replies[i] = reply
 	if err != nil {
 		p.fail(i, err)
 	}
-	return true
+	p.paused = p.replies[i].Kind == resp.None
+	return !p.paused
 }
 
 // add appends c, which is call i, to the request for a group. If it cannot join that request, it and all later calls for the
@@ -229,7 +253,7 @@ func (p *pipeline) add(name string, i int, c command.Call) {
 	at := slices.IndexFunc(p.requests, func(q *request) bool { return q.group == name })
 	if at < 0 {
 		at = len(p.requests)
-		p.requests = append(p.requests, &request{group: name, readOnly: !writes})
+		p.requests = append(p.requests, &request{group: name, readOnly: !writes, claim: p.claimFor()})
 		if i == 0 { // usually this request takes all calls
 			n := min(len(p.calls), maxCalls)
 			p.requests[0].calls = make([]command.Call, 0, n)
@@ -328,6 +352,7 @@ func (p *pipeline) handleResult(q *request) {
 	switch e, _ := q.err.(*Error); {
 	case e == nil: // the remaining replies exceeded the reply size limit
 		p.retry = append(p.retry, rest...)
+		p.paused = p.paused || q.readOnly && p.hold != nil
 	case errors.Is(e, rpc.ErrTooLarge) && q.readOnly && len(rest) > 1: // retry with fewer reads per request
 		p.maxReads = len(rest) / 2
 		p.retry = append(p.retry, rest...)

@@ -12,6 +12,7 @@ import (
 	"phonond/cluster/internal/placement"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
+	"phonond/redisproto/replybudget"
 	"phonond/redisproto/resp"
 )
 
@@ -26,6 +27,10 @@ type request struct {
 	watched       []command.KeyVersion
 	pinnedAddress string // if set, the request fails if the group was recovered since it had this [Router.address]
 	wait          *wait  // set for a blocking call; request_blocking.go has what that changes
+
+	claim replybudget.Claim // what the replies are charged to
+	// awaitsMemory makes a read wait until its replies have room. Otherwise that is up to the caller.
+	awaitsMemory bool
 
 	ids          *requestIDs   // the source of the request id; nil for reads
 	decoded      oplog.Request // the request to send; zero for reads
@@ -43,7 +48,12 @@ type request struct {
 func (r *Router) Run(ctx context.Context, groupName string, calls []command.Call) ([]resp.Value, error) {
 	ctx, cancel := context.WithTimeout(ctx, r.cfg.Timeout)
 	defer cancel()
-	return r.runOnce(ctx, &request{group: groupName, calls: calls, readOnly: readOnly(calls)})
+	q := &request{group: groupName, calls: calls, readOnly: readOnly(calls), awaitsMemory: true}
+	if q.readOnly && groupName != placement.System { // clients can cause large listings, but the metadata must not wait
+		q.claim.Hold = r.cfg.Replies.NewHold(len(calls))
+		defer q.claim.Hold.Release()
+	}
+	return r.runOnce(ctx, q)
 }
 
 // runOnce delivers q and fails unless every call gets a reply.
@@ -95,7 +105,7 @@ func (r *Router) deliver(ctx context.Context, q *request) {
 		}
 		defer q.ids.finish(q.decoded.Seq)
 	}
-	q.replies, q.err = r.retry(ctx, q)
+	q.replies, q.err = r.retryWithinBudget(ctx, q)
 }
 
 // retry makes attempts until the group replies, or until another attempt would be useless or unsafe.

@@ -13,6 +13,7 @@ import (
 	"phonond/cluster/internal/route/sessionlease"
 	"phonond/fsm"
 	"phonond/redisproto/command"
+	"phonond/redisproto/replybudget"
 	"phonond/redisproto/resp"
 )
 
@@ -25,6 +26,7 @@ type Config struct {
 	Metadata Metadata
 	Commands fsm.Table // the commands of region groups
 	Scripts  Scripts
+	Replies  *replybudget.Budget // the node's memory for replies; may be nil
 	// MayWait, if non-nil, reports whether a write may wait for replicas to stop reading its keys locally.
 	MayWait func(c command.Call) bool
 	// Timeout is how long a request is retried. Default 10 s.

@@ -9,6 +9,7 @@ import (
 
 	"phonond/fsm"
 	"phonond/redisproto/command"
+	"phonond/redisproto/replybudget"
 	"phonond/redisproto/resp"
 )
 
@@ -48,8 +49,9 @@ func (p scanPosition) cursor(lower uint64) uint64 {
 	return upper<<fsm.CursorBits | lower
 }
 
-// scan visits the groups in turn until it has COUNT keys or a group returns a partial page.
-func (r *Router) scan(ctx context.Context, c command.Call) resp.Value {
+// scan visits the groups in turn until it has COUNT keys or a group returns a partial page. The reply is zero if
+// hold has no room.
+func (r *Router) scan(ctx context.Context, hold *replybudget.Hold, c command.Call) resp.Value {
 	cursor, ok := fsm.ParseCursor(c.Args[1])
 	if !ok {
 		return resp.ErrInvalidCursor
@@ -59,13 +61,19 @@ func (r *Router) scan(ctx context.Context, c command.Call) resp.Value {
 		cursor = scanPosition{move: table.latestMigration(), again: table.Migrating()}.cursor(0)
 	}
 
-	elems := []resp.Value{}
+	var elems []resp.Value
 	for want := scanCount(c.Args); ; {
-		page := r.scanGroup(ctx, c, cursor)
+		page := r.scanGroup(ctx, hold, c, cursor)
 		if page.Kind != resp.Array || len(page.Elems) != 2 {
 			return page
 		}
-		elems = append(elems, page.Elems[1].Elems...)
+		if keys := page.Elems[1].Elems; len(elems) == 0 {
+			elems = keys
+		} else if hold.Charge(int64(len(elems)+len(keys))*resp.ValueBytes) == nil {
+			elems = slices.Concat(elems, keys)
+		} else {
+			return resp.Value{}
+		}
 		cursor, _ = fsm.ParseCursor([]byte(page.Elems[0].Str))
 		withinGroup := cursor&(1<<fsm.CursorBits-1) != 0
 		if cursor == 0 || len(elems) >= want || withinGroup {
@@ -87,7 +95,7 @@ func scanCount(args [][]byte) int {
 
 // scanGroup fetches one page from the group that cursor points to. It returns an error reply or, like SCAN, a list of
 // the next cursor and the keys.
-func (r *Router) scanGroup(ctx context.Context, c command.Call, cursor uint64) resp.Value {
+func (r *Router) scanGroup(ctx context.Context, hold *replybudget.Hold, c command.Call, cursor uint64) resp.Value {
 	regions := r.cfg.Metadata.Regions()
 	at := parsePosition(cursor)
 	if at.group >= len(regions) {
@@ -95,7 +103,7 @@ func (r *Router) scanGroup(ctx context.Context, c command.Call, cursor uint64) r
 	}
 	args := append([][]byte{}, c.Args...)
 	args[1] = strconv.AppendUint(nil, cursor&(1<<fsm.CursorBits-1), 10)
-	page := r.readPage(ctx, regions[at.group], command.Call{Spec: c.Spec, DB: c.DB, Args: args})
+	page := r.readPage(ctx, hold, regions[at.group], command.Call{Spec: c.Spec, DB: c.DB, Args: args})
 	if page.Kind != resp.Array || len(page.Elems) != 2 {
 		return page
 	}
@@ -110,11 +118,14 @@ func (r *Router) scanGroup(ctx context.Context, c command.Call, cursor uint64) r
 
 // readPage executes one step of a scan in a group. It returns only when this node knows of the group's latest
 // migration, on which the further steps depend.
-func (r *Router) readPage(ctx context.Context, group string, c command.Call) resp.Value {
+func (r *Router) readPage(ctx context.Context, hold *replybudget.Hold, group string, c command.Call) resp.Value {
 	for table := r.cfg.Table.Load(); table != nil; {
-		replies, err := r.runOnce(ctx, &request{group: group, readOnly: true, calls: []command.Call{table.Stamp(c)}})
-		if err == nil {
+		replies, err := r.Read(ctx, group, []command.Call{table.Stamp(c)}, replybudget.Claim{Hold: hold})
+		switch {
+		case len(replies) == 1:
 			return replies[0]
+		case err == nil:
+			return resp.Value{}
 		}
 		redirect, ok := errors.AsType[*fsm.WrongGroup](err)
 		if !ok {

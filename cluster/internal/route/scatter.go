@@ -8,34 +8,41 @@ import (
 
 	"phonond/fsm"
 	"phonond/redisproto/command"
+	"phonond/redisproto/replybudget"
 	"phonond/redisproto/resp"
 )
 
 // scatter executes c on several groups, non-atomically, and merges their replies. Each group gets its own keys,
-// or the whole call. The error is set if a group did not reply.
-func (r *Router) scatter(ctx context.Context, table *Table, c command.Call) (resp.Value, *Error) {
+// or the whole call. The error is set if a group did not reply. The reply is zero if c is a read for which hold has
+// no room.
+func (r *Router) scatter(ctx context.Context, hold *replybudget.Hold, table *Table, c command.Call) (resp.Value, *Error) {
+	if c.Spec.Has(command.Write) { // it must not stop halfway, and has a short reply
+		hold = nil
+	}
 	switch {
 	case c.Spec.Join == command.Pages:
-		return r.scan(ctx, c), nil
+		return r.scan(ctx, hold, c), nil
 	case c.Spec.Scatter == command.SplitKeys:
-		return r.split(ctx, table, c)
+		return r.split(ctx, hold, table, c)
 	case c.Spec.Scripting == command.ForgetScripts:
 		defer r.scripts.Store(nil)
 	}
-	return r.broadcast(ctx, table, c)
+	return r.broadcast(ctx, hold, table, c)
 }
 
 var errSwapMigrating = resp.Err("TRYAGAIN SWAPDB is unavailable while keys migrate; phononctl place --list shows the progress")
 
 // broadcast executes c on all groups that can own keys. If a group knows of a migration that table lacks, it starts
 // over with a later table.
-func (r *Router) broadcast(ctx context.Context, table *Table, c command.Call) (resp.Value, *Error) {
+func (r *Router) broadcast(
+	ctx context.Context, hold *replybudget.Hold, table *Table, c command.Call,
+) (resp.Value, *Error) {
 	swaps, applied := c.Spec.Name == "swapdb", false
 	for {
 		if swaps && table.Migrating() {
 			return errSwapMigrating, nil
 		}
-		reply, err := r.sendPasses(ctx, table, c)
+		reply, err := r.sendPasses(ctx, hold, table, c)
 		if err == nil {
 			return reply, nil
 		}
@@ -56,14 +63,16 @@ func (r *Router) broadcast(ctx context.Context, table *Table, c command.Call) (r
 
 // sendPasses sends c to all groups that can own keys. During a migration, a flush and KEYS take a second pass, because
 // a key may have migrated to a group that had already run the command.
-func (r *Router) sendPasses(ctx context.Context, table *Table, c command.Call) (resp.Value, *Error) {
+func (r *Router) sendPasses(
+	ctx context.Context, hold *replybudget.Hold, table *Table, c command.Call,
+) (resp.Value, *Error) {
 	flushes := c.Spec.Has(command.Write | command.EveryKey)
 	lists := c.Spec.Name == "keys"
 	if flushes && table.Migrating() { // a group rejects the command while any of its keys are in transit
 		defer table.progress.Hold()()
 	}
-	first, err := r.sendToAll(ctx, table, c)
-	if err != nil {
+	first, err := r.sendToAll(ctx, hold, table, c)
+	if err != nil || first == nil {
 		return resp.Value{}, err
 	}
 
@@ -71,10 +80,13 @@ func (r *Router) sendPasses(ctx context.Context, table *Table, c command.Call) (
 	if !needsSecondPass {
 		return join(c.Spec, first), nil
 	}
-	second, err := r.sendToAll(ctx, table, c)
+	second, err := r.sendToAll(ctx, hold, table, c)
 	if err != nil {
 		err.Maybe = flushes // the first pass has already deleted keys
 		return resp.Value{}, err
+	}
+	if second == nil {
+		return resp.Value{}, nil
 	}
 	return withoutDuplicates(join(c.Spec, append(first, second...))), nil
 }
@@ -90,16 +102,24 @@ func withoutDuplicates(reply resp.Value) resp.Value {
 	return reply
 }
 
-// sendToAll sends c concurrently to all groups that can own keys.
-func (r *Router) sendToAll(ctx context.Context, table *Table, c command.Call) ([]resp.Value, *Error) {
+// sendToAll sends c concurrently to all groups that can own keys. It returns nil if hold has no room.
+func (r *Router) sendToAll(
+	ctx context.Context, hold *replybudget.Hold, table *Table, c command.Call,
+) ([]resp.Value, *Error) {
 	groups := table.Owners(r.cfg.Metadata.Regions())
 	p := pipeline{
 		router:      r,
 		ctx:         ctx,
 		calls:       slices.Repeat([]command.Call{table.Stamp(c)}, len(groups)),
 		fixedGroups: groups,
+		hold:        hold,
+		scattered:   true,
 	}
-	return p.run(), p.combinedError(c)
+	replies := p.run()
+	if err := p.combinedError(c); err != nil || !p.mergeable() {
+		return nil, err
+	}
+	return replies, nil
 }
 
 // combinedError returns an error if any group failed to reply to c. For a write, it reports "not applied" only
@@ -141,13 +161,17 @@ func join(spec *command.Spec, replies []resp.Value) resp.Value {
 // total sums integer replies and concatenates arrays. For other kinds it returns the first reply.
 func total(replies []resp.Value) resp.Value {
 	total := replies[0]
+	lists := [][]resp.Value{total.Elems}
 	for _, v := range replies[1:] {
 		switch v.Kind {
 		case resp.Integer:
 			total.Int += v.Int
 		case resp.Array:
-			total.Elems = append(total.Elems[:len(total.Elems):len(total.Elems)], v.Elems...)
+			lists = append(lists, v.Elems)
 		}
+	}
+	if len(lists) > 1 {
+		total.Elems = slices.Concat(lists...)
 	}
 	return total
 }
@@ -169,13 +193,15 @@ func inAll(replies []resp.Value) resp.Value {
 }
 
 // split sends each group its own keys with their arguments, and merges the replies in key order.
-func (r *Router) split(ctx context.Context, table *Table, c command.Call) (resp.Value, *Error) {
+func (r *Router) split(
+	ctx context.Context, hold *replybudget.Hold, table *Table, c command.Call,
+) (resp.Value, *Error) {
 	step := max(c.Spec.KeyStep, 1)
 	if (len(c.Args)-1)%step != 0 {
 		return resp.ErrArity(c.Spec.Name), nil
 	}
 
-	p := pipeline{router: r, ctx: ctx}
+	p := pipeline{router: r, ctx: ctx, hold: hold, scattered: true}
 	parts := map[string]int{} // for each group, the index of its call in p.calls
 	var keys [][]int          // for each group's call, the positions of its keys in c
 	for i := c.Spec.FirstKey; i < len(c.Args); i += step {
@@ -192,7 +218,7 @@ func (r *Router) split(ctx context.Context, table *Table, c command.Call) (resp.
 	}
 
 	replies := p.run()
-	if err := p.combinedError(c); err != nil {
+	if err := p.combinedError(c); err != nil || !p.mergeable() {
 		return resp.Value{}, err
 	}
 	total := join(c.Spec, replies)

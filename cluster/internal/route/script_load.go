@@ -71,7 +71,7 @@ func (r *Router) loadScript(ctx context.Context, text []byte) {
 	load := r.cfg.Commands.Lookup(args)
 	ctx, cancel := context.WithTimeout(ctx, scriptWait)
 	defer cancel()
-	replies, e := r.sendToAll(ctx, r.cfg.Table.Load(), command.Call{Spec: load, Args: args})
+	replies, e := r.sendToAll(ctx, nil, r.cfg.Table.Load(), command.Call{Spec: load, Args: args})
 	if e != nil {
 		r.scriptsAfter.Store(time.Now().Add(scriptPause).UnixMilli())
 		return

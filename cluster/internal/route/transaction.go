@@ -10,6 +10,7 @@ import (
 	"phonond/fsm/errtext"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
+	"phonond/redisproto/replybudget"
 	"phonond/redisproto/resp"
 )
 
@@ -18,6 +19,7 @@ import (
 type unit struct {
 	calls   []command.Call
 	watched []command.KeyVersion
+	hold    *replybudget.Hold // what the replies are charged to, or nil
 	// request builds the request for the group that owns the keys, or returns an early reply instead.
 	request func(group string) (q *request, reply resp.Value)
 	sent    *request // the last request sent
@@ -28,7 +30,7 @@ func (r *Router) doUnit(ctx context.Context, u unit) (q *request, reply resp.Val
 	// A unit needs the same retries and redirects as plain calls, so it runs as a pipeline with one placeholder call,
 	// whose index is 0. The placeholder gets a reply only if the unit fails or is answered early. The group's replies
 	// are in the request, which dispatchUnit leaves in u.sent.
-	p := pipeline{router: r, ctx: ctx, calls: make([]command.Call, 1), unit: &u}
+	p := pipeline{router: r, ctx: ctx, hold: u.hold, calls: make([]command.Call, 1), unit: &u}
 	reply = p.run()[0]
 	if len(p.failed) > 0 {
 		return nil, reply, p.failed[0]
@@ -50,6 +52,7 @@ func (p *pipeline) dispatchUnit(table *Table) {
 		// One group owns all keys. Send the request, unless the unit gives an early reply instead.
 		u.sent, p.replies[0] = u.request(name)
 		if p.replies[0].Kind == resp.None {
+			u.sent.claim.Hold, u.sent.awaitsMemory = p.hold, true
 			u.sent.calls = table.stampAll(u.sent.calls)
 			p.requests = append(p.requests, u.sent)
 		}
@@ -104,6 +107,7 @@ func (r *Router) Exec(ctx context.Context, watched []command.KeyVersion, calls [
 	q, reply, err := r.doUnit(ctx, unit{
 		calls:   calls,
 		watched: watched,
+		hold:    replybudget.From(ctx),
 		request: func(name string) (*request, resp.Value) {
 			address := r.address(name)
 			if slices.ContainsFunc(watched, func(w command.KeyVersion) bool { return !r.canValidate(address, w) }) {

@@ -13,6 +13,7 @@ import (
 	"phonond/fsm"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
+	"phonond/redisproto/replybudget"
 	"phonond/redisproto/resp"
 )
 
@@ -133,7 +134,7 @@ func (r *Router) Wait(ctx context.Context, c command.Call, stalled func(resp.Val
 	withGrace, cancel := r.withGrace(ctx)
 	defer cancel()
 	if ask, ok := r.cfg.Commands.LatestIDs(c); ok { // resolve the stream id $ now, so that retries use the same id
-		ids := r.Do(withGrace, []command.Call{ask})[0]
+		ids := r.do(withGrace, nil, []command.Call{ask})[0]
 		if ids.IsError() {
 			return ids, true
 		}
@@ -143,6 +144,7 @@ func (r *Router) Wait(ctx context.Context, c command.Call, stalled func(resp.Val
 	calls, repeated := []command.Call{c}, false
 	q, reply, err := r.doUnit(withGrace, unit{
 		calls: calls,
+		hold:  replybudget.From(ctx),
 		request: func(name string) (*request, resp.Value) {
 			if errReply := r.Sessions.Prepare(withGrace, calls); errReply.IsError() {
 				return nil, errReply

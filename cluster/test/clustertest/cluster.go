@@ -35,6 +35,7 @@ import (
 	"phonond/cluster/internal/node"
 	"phonond/cluster/internal/placement"
 	"phonond/cluster/test/simnet"
+	"phonond/redisproto/replybudget"
 	"phonond/scripts/harness/testtune"
 )
 
@@ -89,7 +90,9 @@ type Cluster struct {
 	Migration  func(*migration.Limits)
 	// ProposerIdle, unless 0, replaces the time after which groups forget an idle proposer.
 	ProposerIdle time.Duration
-	Fatal        func(node string, err error)
+	// ReplyLimits, unless zero, replaces the limits on each node's memory for replies.
+	ReplyLimits replybudget.Limits
+	Fatal       func(node string, err error)
 }
 
 // Network is the network as seen by one node.
@@ -273,6 +276,7 @@ func (c *Cluster) TryStart(name string) error {
 			Group:        c.adjustGroup,
 			Migration:    c.Migration,
 			ProposerIdle: c.ProposerIdle,
+			ReplyLimits:  c.ReplyLimits,
 		},
 		Space:  c.space(n),
 		Memory: n.memory.Load,

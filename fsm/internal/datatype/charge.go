@@ -22,9 +22,17 @@ func NewElems(v View, n int) []resp.Value {
 }
 
 // AppendElem appends an element to a list whose length is not known in advance. The element's own size must be bounded,
-// or charged already. Its place counts twice, because a slice that grows is copied.
+// or charged already. Its place counts twice, for the list's spare capacity.
 func AppendElem(v View, list []resp.Value, e resp.Value) []resp.Value {
 	v.Charge((e.Count() + 1) * resp.ValueBytes)
+	return appendDoubling(list, e)
+}
+
+// appendDoubling is append for long lists. append grows those by a quarter, which leaves four times their size as garbage.
+func appendDoubling(list []resp.Value, e resp.Value) []resp.Value {
+	if len(list) == cap(list) {
+		list = append(make([]resp.Value, 0, max(2*len(list), 1)), list...)
+	}
 	return append(list, e)
 }
 

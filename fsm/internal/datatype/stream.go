@@ -345,7 +345,7 @@ func entryReplies(v View, s *stream.Stream, from, to streamid.ID, count int64, b
 		return list
 	}
 	add := func(e stream.Entry) bool {
-		list = append(list, entryReply(v, e))
+		list = appendDoubling(list, entryReply(v, e))
 		return int64(len(list)) < count
 	}
 	if back {

@@ -162,11 +162,18 @@ func streamLastCmd(v View, args [][]byte) resp.Value {
 }
 
 // XRead implements XREAD, without blocking.
-func XRead(v View, args [][]byte) resp.Value {
+func XRead(v View, args [][]byte) resp.Value { return xread(v, args, math.MaxInt64) }
+
+// HasNewEntries reports whether XREAD would return entries.
+func HasNewEntries(v View, args [][]byte) bool { return xread(v, args, 1).Kind == resp.Entries }
+
+// xread is XRead for at most limit entries per stream.
+func xread(v View, args [][]byte, limit int64) resp.Value {
 	r, errReply := parseStreamRead(args)
 	if errReply.IsError() {
 		return errReply
 	}
+	r.count = min(r.count, limit)
 	streams := make([]*stream.Stream, len(r.keys))
 	from := make([]streamid.ID, len(r.keys))
 	for i, key := range r.keys {
@@ -287,7 +294,7 @@ func readGroup(t Tx, key []byte, read *groupRead, r *streamRead) (list []resp.Va
 				t.Charge(heapsize.PendingEntry)
 				g.Deliver(stream.PendingEntry{ID: e.ID, At: t.WallNow(), Count: 1}, c)
 			}
-			list = append(list, entryReply(t, e))
+			list = appendDoubling(list, entryReply(t, e))
 			return int64(len(list)) < r.count
 		})
 	}

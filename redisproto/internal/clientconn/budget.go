@@ -9,15 +9,21 @@ import (
 // errBuffersFull is returned when a client needs more buffer memory but the [Budget] is exhausted.
 var errBuffersFull = errors.New("clientconn: total client buffer limit reached")
 
-// bufferShare is how many bytes each client may always use for input, and again for output, even at the global
-// limit. It keeps a slow but live reader from being disconnected because of other clients.
-const bufferShare = 128 << 10
+// A client may use bufferShare bytes for input, and again for output, even at the global limit. That keeps a slow but
+// live reader from being disconnected because of other clients. Thousands of such shares would exhaust a small node, so
+// above [Budget.Ceiling] only minShare remains, which is enough for ordinary commands.
+const (
+	bufferShare = 128 << 10
+	minShare    = 16 << 10
+)
 
 // Budget limits the total memory for incomplete commands and unsent replies. Per-client limits are not enough,
 // because memory would run out if all clients reached them.
 type Budget struct {
 	Limit atomic.Int64 // maximum total in bytes; 0 for no limit
 	Held  atomic.Int64 // bytes in use by all clients
+	// Ceiling is the total above which the clients' shares shrink, or 0 for none. It counts as at least 5/4 of Limit.
+	Ceiling int64
 	// EvictLargest makes room for a client that needs more memory (extra) and would then hold ownBytes. Unless
 	// pending disconnects free enough, it disconnects the client with the largest buffers, if they exceed
 	// ownBytes. It returns how many bytes will be freed soon, and whether that may suffice.
@@ -25,12 +31,16 @@ type Budget struct {
 }
 
 // take adds extra to the bytes in use; a negative value releases memory. ownBytes is the client's resulting
-// input or output total. take fails only if ownBytes exceeds bufferShare and the global total would exceed the
-// limit plus overdraft (at most twice the limit).
+// input or output total. take fails only if ownBytes exceeds the client's share and the global total would exceed
+// the limit plus overdraft (at most twice the limit).
 func (b *Budget) take(ownBytes, extra, overdraft int64) bool {
 	for {
 		limit, held := b.Limit.Load(), b.Held.Load()
-		if extra >= 0 && limit > 0 && ownBytes > bufferShare && held+extra > limit+min(overdraft, limit) {
+		total, share := held+extra-min(overdraft, limit), int64(bufferShare)
+		if b.Ceiling > 0 && total > max(b.Ceiling, limit+limit/4) {
+			share = minShare
+		}
+		if extra >= 0 && limit > 0 && ownBytes > share && total > limit {
 			return false
 		}
 		if b.Held.CompareAndSwap(held, held+extra) {
@@ -99,11 +109,12 @@ func (c *Conn) reserveBuffer(size int64) error {
 // FreeInput drops the read buffer, and returns its memory to the budget.
 func (c *Conn) FreeInput() {
 	c.In.Discard()
+	c.dropAhead()
 	c.t.Budget.Held.Add(-c.held.Swap(0))
 }
 
 // Held returns the memory that is charged to the budget for this connection. Any goroutine may call it.
-func (c *Conn) Held() int64 { return c.held.Load() + c.Out.held() }
+func (c *Conn) Held() int64 { return c.held.Load() + c.aheadHeld.Load() + c.Out.held() }
 
 // Evict records that the connection is about to be closed to free its memory. Any goroutine may call it.
 func (c *Conn) Evict() {

@@ -40,7 +40,8 @@ type Conn struct {
 	held       atomic.Int64 // size of the read buffer, as charged to the [Budget]
 	unanswered int          // bytes read since the last blocking read began; see FillNow
 	timed      bool         // the current read deadline comes from the idle timeout
-	ahead      []byte       // bytes received while a command was blocked; see ReadAhead
+	ahead      inputQueue   // see ReadAhead
+	aheadHeld  atomic.Int64 // its size, as charged to the [Budget]
 	drainBy    atomic.Int64 // the read deadline set by Drain, in Unix nanoseconds; 0 if unset
 }
 
@@ -65,20 +66,15 @@ func (c *Conn) Fill(listening bool) error {
 	}
 	c.unanswered = 0
 	c.limitIdle(listening)
-	if len(c.ahead) > 0 {
-		n := copy(c.In.ReadBuffer(), c.ahead) // ReadBuffer never returns an empty slice, so this makes progress
-		c.In.Advance(n)
-		c.ahead = c.ahead[n:]
-		if len(c.ahead) == 0 {
-			c.ahead = nil
-		}
-		return nil
-	}
 	c.limitInput()
 	room := c.In.ReadBuffer()
 	if err := c.reserveBuffer(int64(c.In.Size())); err != nil {
 		c.In.Discard()
 		return err
+	}
+	if c.ahead.bytes > 0 {
+		c.In.Advance(c.takeAhead(room)) // ReadBuffer never returns an empty slice, so this makes progress
+		return nil
 	}
 	n, err := c.Conn.Read(room)
 	for n == 0 && c.expired(err) && c.Out.held() > 0 { // the client is not idle while it reads a long reply
@@ -118,7 +114,7 @@ const (
 // FillNow reads more of a pipeline if it has already arrived, and reports whether it did. Each part that is executed
 // separately costs a commit, and so a round trip to the quorum. Any error is left for Fill to meet again.
 func (c *Conn) FillNow() bool {
-	if c.unanswered < minPipeline || c.unanswered >= maxPipeline || len(c.ahead) > 0 || c.Draining() {
+	if c.unanswered < minPipeline || c.unanswered >= maxPipeline || c.ahead.bytes > 0 || c.Draining() {
 		return false
 	}
 	room := c.In.ReadBuffer()
@@ -156,7 +152,7 @@ func (c *Conn) readNow(b []byte) (n int, more bool, err error) {
 }
 
 // Pipelined reports whether input has been read that the parser has not returned yet.
-func (c *Conn) Pipelined() bool { return !c.In.Empty() || len(c.ahead) > 0 }
+func (c *Conn) Pipelined() bool { return !c.In.Empty() || c.ahead.bytes > 0 }
 
 // Buffered is like Pipelined, but includes what TLS may hold.
 func (c *Conn) Buffered() bool { return c.Pipelined() || c.tls != nil && c.tls.buffered }
@@ -173,7 +169,7 @@ func (c *Conn) Await() bool {
 }
 
 // HasReadAhead reports whether the next Fill will return what ReadAhead has read, without blocking.
-func (c *Conn) HasReadAhead() bool { return len(c.ahead) > 0 }
+func (c *Conn) HasReadAhead() bool { return c.ahead.bytes > 0 }
 
 // limitIdle applies the idle timeout, if any, to the read deadline.
 func (c *Conn) limitIdle(listening bool) {
@@ -234,48 +230,6 @@ func (c *Conn) Linger() {
 		if _, err := io.CopyN(io.Discard, c.Conn, lingerStep); err != nil {
 			return
 		}
-	}
-}
-
-const (
-	minAhead = 512
-	// maxAhead limits the bytes read from a client while its command is blocked. Beyond that, a disconnect is
-	// noticed only after the command returns.
-	maxAhead = 64 << 10
-)
-
-// ReadAhead reads into c.ahead in the background while a command is blocked, and calls gone if the client
-// disconnects. The caller must call stop, which waits for the goroutine. The idle timeout is suspended
-// meanwhile.
-func (c *Conn) ReadAhead(gone func()) (stop func()) {
-	c.readBy(time.Time{})
-	done := make(chan struct{})
-	c.t.Tasks.Go(func() {
-		defer close(done)
-		for len(c.ahead) < maxAhead {
-			if len(c.ahead) == cap(c.ahead) {
-				grown := make([]byte, len(c.ahead), max(minAhead, 2*cap(c.ahead)))
-				copy(grown, c.ahead)
-				c.ahead = grown
-			}
-			n, err := c.Conn.Read(c.ahead[len(c.ahead):cap(c.ahead)])
-			c.ahead = c.ahead[:len(c.ahead)+n]
-			c.t.Stats.InputBytes.Add(int64(n))
-			if errors.Is(err, os.ErrDeadlineExceeded) {
-				return
-			}
-			if err != nil {
-				gone()
-				return
-			}
-		}
-	})
-	return func() {
-		// Interrupt the read. A concurrent shutdown may replace this deadline by a later one, which is
-		// a fraction of a second away.
-		c.Conn.SetReadDeadline(time.Unix(1, 0))
-		<-done
-		c.readBy(time.Time{})
 	}
 }
 

@@ -114,3 +114,16 @@ func TestReadAheadKeepsInputAndNoticesDisconnect(t *testing.T) {
 		t.Errorf("got %q, %v; want PING", args, err)
 	}
 }
+
+func TestSharesShrinkAboveTheCeiling(t *testing.T) {
+	b := &Budget{Ceiling: 2 << 20}
+	b.Limit.Store(1 << 20)
+	for b.take(bufferShare, bufferShare, 0) {
+		if b.Held.Load() > b.Ceiling {
+			t.Fatalf("full shares hold %d bytes, above the ceiling", b.Held.Load())
+		}
+	}
+	if b.Held.Load() != b.Ceiling || !b.take(minShare, minShare, 0) {
+		t.Errorf("full shares stopped at %d bytes; want the ceiling, and room for a small client", b.Held.Load())
+	}
+}

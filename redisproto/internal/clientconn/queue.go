@@ -37,23 +37,23 @@ type Queue struct {
 	t      *Transport
 	socket *socket // the same as Conn, or nil if the event loop cannot adopt the connection
 
-	authenticated, subscriber atomic.Bool  // these select the limits
-	waiting                   atomic.Int64 // current number of queued bytes
-	rest                      atomic.Int64 // size of the replies not yet encoded, while WaitForSpace blocks
-	reserved                  atomic.Int64 // see Reserve
-	failed                    atomic.Bool  // a limit has closed the connection
+	authenticated, subscriber atomic.Bool   // these select the limits
+	waiting                   atomic.Int64  // current number of queued bytes
+	sent                      atomic.Int64  // the queued bytes that the client has accepted so far
+	progress                  chan struct{} // signalled when waiting has fallen
+	reserved                  atomic.Int64  // see Reserve
+	failed                    atomic.Bool   // a limit has closed the connection
 
 	mu            sync.Mutex
 	queue         backlog
-	sending       bool       // the sending goroutine is running; nothing else may write to Conn
-	space         *sync.Cond // signalled after each send; created by the first waiter
-	queued        bool       // Write queues everything and never blocks
-	detached      bool       // the event loop owns the socket, and Write must not block
-	overSoftSince time.Time  // when the queue exceeded the soft limit
-	closeBy       time.Time  // deadline for sending the queued replies; set by Close
-	draining      bool       // closeBy has been shortened for shutdown
-	halfClose     bool       // CloseWrite was called: shut down the sending side when the queue is empty
-	until         time.Time  // the write deadline that Write has set
+	sending       bool      // the sending goroutine is running; nothing else may write to Conn
+	queued        bool      // Write queues everything and never blocks
+	detached      bool      // the event loop owns the socket, and Write must not block
+	overSoftSince time.Time // when the queue exceeded the soft limit
+	closeBy       time.Time // deadline for sending the queued replies; set by Close
+	draining      bool      // closeBy has been shortened for shutdown
+	halfClose     bool      // CloseWrite was called: shut down the sending side when the queue is empty
+	until         time.Time // the write deadline that Write has set
 	err           error
 }
 
@@ -82,6 +82,9 @@ func (q *Queue) SetSubscriber(on bool) { q.subscriber.Store(on) }
 
 // Len returns how many bytes are queued. Any goroutine may call it.
 func (q *Queue) Len() int64 { return q.waiting.Load() }
+
+// Sent returns how many queued bytes the client has accepted so far.
+func (q *Queue) Sent() int64 { return q.sent.Load() }
 
 // Write sends or queues a copy of b. Errors are sticky.
 func (q *Queue) Write(b []byte) (int, error) {
@@ -134,40 +137,14 @@ func (q *Queue) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// WaitForSpace blocks until the queue has room for extra more bytes or the connection fails. Meanwhile the size
-// of the replies not yet queued (rest) counts towards the client's buffer usage.
-func (q *Queue) WaitForSpace(extra, rest int64) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	full := func() bool { return q.sending && q.err == nil && q.waiting.Load()+extra > q.Limit() }
-	if !full() {
-		return
-	}
-	if q.space == nil {
-		q.space = sync.NewCond(&q.mu)
-	}
-	q.rest.Store(rest)
-	q.t.Budget.Held.Add(rest)
-	defer func() {
-		q.rest.Store(0)
-		q.t.Budget.Held.Add(-rest)
-	}()
-	for full() {
-		if !q.t.Budget.takeOrEvict(q.held(), 0) {
-			q.fail(errBuffersFull, &q.t.Stats.Evicted)
-			return
-		}
-		q.space.Wait()
-	}
-}
-
 // held returns the bytes retained because the client has not read them.
-func (q *Queue) held() int64 { return q.waiting.Load() + q.rest.Load() + q.reserved.Load() }
+func (q *Queue) held() int64 { return q.waiting.Load() + q.reserved.Load() }
 
-// signalSpace wakes WaitForSpace. q.mu must be held.
-func (q *Queue) signalSpace() {
-	if q.space != nil {
-		q.space.Broadcast()
+// signalProgress wakes [Conn.AwaitRoom].
+func (q *Queue) signalProgress() {
+	select {
+	case q.progress <- struct{}{}:
+	default:
 	}
 }
 
@@ -253,8 +230,8 @@ func (q *Queue) send() {
 		if len(batch) == 0 || q.err != nil {
 			batch.free()
 			q.sending = false
-			q.signalSpace()
 			q.t.Budget.Held.Add(-q.waiting.Swap(0))
+			q.signalProgress()
 			q.until = time.Time{}
 			// Close and CloseWrite leave their work to this goroutine while it is sending.
 			last := q.err != nil || !q.closeBy.IsZero()
@@ -269,11 +246,13 @@ func (q *Queue) send() {
 		}
 		q.mu.Unlock()
 		for i, part := range batch {
-			n, err := q.writeSome(part.b[:part.n])
+			n, err := q.writeSome(*part)
 			batch[i : i+1].free() // free each chunk right away, since sending the next may take long
 			q.waiting.Add(-int64(n))
 			q.t.Budget.Held.Add(-int64(n))
 			q.t.Stats.OutputBytes.Add(int64(n))
+			q.sent.Add(int64(n))
+			q.signalProgress()
 			if err != nil {
 				q.mu.Lock()
 				if q.err == nil {
@@ -294,7 +273,6 @@ func (q *Queue) send() {
 // the chunk, and until closeBy for all of them. A shutdown brings closeBy forward, once.
 func (q *Queue) writeSome(b []byte) (int, error) {
 	q.mu.Lock()
-	q.signalSpace()
 	by := time.Now().Add(q.t.Limits.WriteTimeout)
 	if q.waiting.Load() <= q.softLimit() {
 		q.overSoftSince = time.Time{}
@@ -356,36 +334,3 @@ func (q *Queue) CloseWrite() error {
 
 // Abort closes the connection immediately, dropping queued replies. Any goroutine may call it.
 func (q *Queue) Abort() { q.Conn.Close() }
-
-// backlog is a byte queue made of chunks, so that growing it copies nothing.
-type backlog []*chunk
-
-// chunk is a part of a backlog; b[:n] is in use.
-type chunk struct {
-	n int
-	b [writeChunk]byte
-}
-
-var chunkPool = sync.Pool{New: func() any { return new(chunk) }}
-
-// add appends a copy of b and returns the longer backlog.
-func (q backlog) add(b []byte) backlog {
-	for len(b) > 0 {
-		if len(q) == 0 || q[len(q)-1].n == writeChunk {
-			q = append(q, chunkPool.Get().(*chunk))
-		}
-		last := q[len(q)-1]
-		n := copy(last.b[last.n:], b)
-		last.n += n
-		b = b[n:]
-	}
-	return q
-}
-
-// free returns the chunks to the pool.
-func (q backlog) free() {
-	for _, p := range q {
-		p.n = 0
-		chunkPool.Put(p)
-	}
-}

@@ -29,8 +29,8 @@ type secureConn struct {
 type recordSource struct {
 	net.Conn
 	established bool
-	received    *chunk // ciphertext from the socket; nil once it has all been read
-	next        int    // offset of the first unread byte in received
+	received    *[]byte // ciphertext from the socket; nil once it has all been read
+	next        int     // offset of the first unread byte in received
 }
 
 func newSecureConn(conn net.Conn, config *tls.Config) *secureConn {
@@ -91,9 +91,9 @@ func (s *secureConn) decrypt(b []byte) (n int, err error) {
 
 // add stores at most one chunk of ciphertext. All earlier ciphertext must have been read.
 func (r *recordSource) add(ciphertext []byte) {
-	r.received = chunkPool.Get().(*chunk)
+	r.received = largeChunks.Get().(*[]byte)
 	r.next = 0
-	r.received.n = copy(r.received.b[:], ciphertext)
+	*r.received = append(*r.received, ciphertext...)
 }
 
 func (r *recordSource) Read(b []byte) (int, error) {
@@ -103,9 +103,9 @@ func (r *recordSource) Read(b []byte) (int, error) {
 	case r.received == nil:
 		return 0, ErrWouldBlock
 	}
-	n := copy(b, r.received.b[r.next:r.received.n])
+	n := copy(b, (*r.received)[r.next:])
 	r.next += n
-	if r.next == r.received.n {
+	if r.next == len(*r.received) {
 		backlog{r.received}.free()
 		r.received = nil
 	}

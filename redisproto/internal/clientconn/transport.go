@@ -58,7 +58,7 @@ func (t *Transport) New(ctx context.Context, conn net.Conn, config *tls.Config) 
 			Count:    3,
 		})
 	}
-	c := &Conn{t: t, ctx: ctx, Out: Queue{Conn: conn, t: t, socket: newSocket(conn)}}
+	c := &Conn{t: t, ctx: ctx, Out: Queue{Conn: conn, t: t, socket: newSocket(conn), progress: make(chan struct{}, 1)}}
 	if c.Out.socket != nil {
 		c.Out.Conn = c.Out.socket
 	}

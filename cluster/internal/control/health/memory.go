@@ -2,12 +2,14 @@ package health
 
 import (
 	"runtime"
+	"runtime/debug"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"phonond/fsm"
 	"phonond/redisproto"
+	"phonond/redisproto/replybudget"
 )
 
 // A heap measurement is cached for memoryCacheTTL. While the heap exceeds the limit, a garbage collection is
@@ -28,6 +30,9 @@ type Memory struct {
 	// Watched returns the bytes that the registrations of watched keys take on this node. It must take no lock of a
 	// group, and may be nil.
 	Watched func() int64
+	// Replies is the node's memory for replies, and Buffers returns the bytes in its clients' buffers. Each may be nil.
+	Replies *replybudget.Budget
+	Buffers func() int64
 	// Nodes is the number of nodes in this process, each of which counts an equal share of the heap. 0 stands for 1.
 	Nodes int64
 
@@ -35,22 +40,24 @@ type Memory struct {
 	Peak  atomic.Int64 // the largest heap measured so far
 
 	measuredAt atomic.Int64 // time of the last measurement, in Unix ns
-	data       atomic.Int64 // the live heap without the watched keys, as of that measurement
-	watched    watchedHeap
+	data       atomic.Int64 // the live heap without watched keys, replies and buffers, as of that measurement
+	watched    sampledHeap
+	buffers    sampledHeap
+	replies    replyHeap
 	collecting atomic.Bool
 	collected  atomic.Int64 // end of the last forced collection, in Unix ns
 }
 
-// watchedHeap bounds the part of the live heap that watched keys take. The live heap dates from the last collection,
-// so it includes the registrations that were dropped since that collection began, which was after the one before it.
-type watchedHeap struct {
+// sampledHeap bounds the part of the live heap that watched keys or buffers take. The live heap dates from the last
+// collection, so it includes what was dropped since that collection began, which was after the one before it.
+type sampledHeap struct {
 	mu             sync.Mutex
 	live           int64 // the live heap; a change indicates a collection
 	peak, previous int64 // the largest sizes since the last collection, and between the last two
 }
 
-// bound records the current size of the registrations, and returns how much of live they may take.
-func (w *watchedHeap) bound(live, size int64) int64 {
+// bound records the current size of that part, and returns how much of live it may take.
+func (w *sampledHeap) bound(live, size int64) int64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if live != w.live {
@@ -58,6 +65,26 @@ func (w *watchedHeap) bound(live, size int64) int64 {
 	}
 	w.peak = max(w.peak, size)
 	return max(w.peak, w.previous)
+}
+
+// replyHeap bounds the part of the live heap that replies take. A collection counts all that is allocated while it runs
+// as live, so that includes the replies that were sent since it began.
+type replyHeap struct {
+	mu   sync.Mutex
+	live int64 // the live heap; a change indicates a collection
+	// returned holds [replybudget.Usage.Returned] at the latest measurement, and at the last one before each of the last
+	// two collections.
+	returned [3]int64
+}
+
+func (r *replyHeap) bound(live int64, u replybudget.Usage) int64 {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if live != r.live {
+		r.live, r.returned[2], r.returned[1] = live, r.returned[1], r.returned[0]
+	}
+	r.returned[0] = u.Returned
+	return u.Taken - r.returned[2]
 }
 
 // NewMemory returns a Memory with the given limit. measure may be nil.
@@ -70,7 +97,8 @@ func NewMemory(limit int64, measure func() int64) *Memory {
 // Full reports whether the live heap, as of the last garbage collection, exceeds the limit. Leaders call it for
 // every request, so it never waits for a collection, which can take seconds with many keys on busy CPUs.
 //
-// Watched keys do not count, because they give way to data: see [Memory.WatchBudget].
+// Watched keys do not count, because they give way to data: see [Memory.WatchBudget]. Nor do replies and
+// clients' buffers, which have limits of their own: one client's reads must not fail the writes of others.
 func (m *Memory) Full() bool {
 	limit := m.Limit.Load()
 	return limit != 0 && m.measureData(limit) > limit
@@ -87,7 +115,7 @@ func (m *Memory) WatchBudget(groups int) int64 {
 	return min(max(share, minWatchBudget), fsm.MaxWatchBytes)
 }
 
-// measureData returns the live heap without the watched keys.
+// measureData returns the live heap without watched keys, replies and buffers.
 func (m *Memory) measureData(limit int64) int64 {
 	now := time.Now().UnixNano()
 	seen := m.measuredAt.Load()
@@ -98,22 +126,45 @@ func (m *Memory) measureData(limit int64) int64 {
 	// Force a collection when one is due, because the Go runtime does not know about max_memory.
 	due := now-m.collected.Load() >= int64(forcedGCInterval) || used.Heap-used.Live > limit/garbageFraction
 	if used.Heap > limit && due && m.injected() == 0 && m.collecting.CompareAndSwap(false, true) {
-		go m.collect()
+		go func() {
+			m.Collect()
+			m.collecting.Store(false)
+		}()
 	}
 	data := used.Live
 	if m.Watched != nil {
 		data -= m.watched.bound(used.Live, m.Watched())
 	}
+	// Only a bound on the rest is known, so keep the last estimate as far as that allows. A full node then stays full
+	// while it is read.
+	data = max(data-m.transient(used.Live), min(m.data.Load(), data))
 	m.data.Store(data)
 	return data
 }
 
-// collect forces a garbage collection and invalidates the cached measurement.
-func (m *Memory) collect() {
+// transient returns how much of the live heap replies and buffers may take.
+func (m *Memory) transient(live int64) int64 {
+	if m.injected() != 0 {
+		return 0
+	}
+	// Under constant reads, the bound would otherwise hide any growth of the data.
+	bytes := min(m.replies.bound(live, m.Replies.Usage()), 2*m.Replies.Limits().Total)
+	if m.Buffers != nil {
+		bytes += m.buffers.bound(live, m.Buffers())
+	}
+	return bytes
+}
+
+// Crowded reports whether the heap would exceed GOMEMLIMIT if it grew by the given bytes, while max_memory is set.
+func (m *Memory) Crowded(bytes int64) bool {
+	return m.Limit.Load() != 0 && redisproto.ReadMemory().Heap+bytes > debug.SetMemoryLimit(-1)
+}
+
+// Collect forces a garbage collection and invalidates the cached measurement.
+func (m *Memory) Collect() {
 	runtime.GC()
 	m.collected.Store(time.Now().UnixNano())
 	m.measuredAt.Store(0)
-	m.collecting.Store(false)
 }
 
 // Used measures the process's memory and updates Peak.

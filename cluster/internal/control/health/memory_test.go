@@ -5,6 +5,8 @@ import (
 	"runtime/debug"
 	"testing"
 	"time"
+
+	"phonond/redisproto/replybudget"
 )
 
 // held keeps the compiler from optimizing the test's allocations away.
@@ -40,5 +42,34 @@ func TestMemoryLimitIgnoresGarbage(t *testing.T) {
 		if time.Since(began) > time.Minute {
 			t.Fatal("Full() = false with live data above the limit")
 		}
+	}
+}
+
+func TestRepliesNeitherFillNorEmptyTheMemory(t *testing.T) {
+	const size = 32 << 20
+	defer func() { held = nil }()
+	held = nil
+	runtime.GC()
+	m := Memory{Replies: replybudget.New(func() replybudget.Limits { return replybudget.LimitsFor(1) }, nil)}
+	m.Limit.Store(m.Used().Live + size/2)
+	m.fullNow()
+
+	reply := m.Replies.NewHold(1)
+	reply.Force(size)
+	held = make([]byte, size)
+	runtime.GC()
+	reply.Release() // the last collection has still counted it
+	if m.fullNow() {
+		t.Error("Full() = true because of a reply")
+	}
+
+	for began := time.Now(); !m.fullNow(); runtime.GC() { // the same bytes are data now
+		if time.Since(began) > time.Minute {
+			t.Fatal("Full() = false with live data above the limit")
+		}
+	}
+	reply = m.Replies.NewHold(1)
+	if reply.Force(size); !m.fullNow() {
+		t.Error("Full() = false because of a reply that shares its strings with the data")
 	}
 }

@@ -22,9 +22,10 @@ var errNoSource = errors.New("answer has no source")
 
 // Answer is the outcome of one attempt of a request.
 type Answer struct {
-	status  fsm.Status
-	replies []resp.Value
-	err     error
+	status   fsm.Status
+	replies  []resp.Value
+	deferred groupapi.Deferred
+	err      error
 }
 
 // Logged returns the answer that the state machine gave in an applied entry.
@@ -39,6 +40,9 @@ func (a Answer) Status() fsm.Status { return a.status }
 
 // Replies returns one reply per call, if the status is [fsm.Applied] or [fsm.Duplicate].
 func (a Answer) Replies() []resp.Value { return a.replies }
+
+// Deferred returns the read that takes the place of the replies, or nil.
+func (a Answer) Deferred() groupapi.Deferred { return a.deferred }
 
 // Err returns why the attempt failed, or nil if it has a status.
 func (a Answer) Err() error {
@@ -102,6 +106,11 @@ func (c Confirmation) OK() bool { return c.decided && c.err == nil }
 // Replies answers with replies that were read from the confirmed state.
 func (c Confirmation) Replies(replies ...resp.Value) Answer {
 	return c.answer(Answer{status: fsm.Applied, replies: replies})
+}
+
+// Defer answers with a read of the confirmed state, or of a later one.
+func (c Confirmation) Defer(read groupapi.Deferred) Answer {
+	return c.answer(Answer{status: fsm.Applied, deferred: read})
 }
 
 // Conflict answers that a watched key has changed in the confirmed state.

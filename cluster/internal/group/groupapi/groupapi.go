@@ -9,6 +9,7 @@ import (
 	"phonond/fsm"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
+	"phonond/redisproto/replybudget"
 	"phonond/redisproto/resp"
 )
 
@@ -18,6 +19,8 @@ type Request struct {
 	Encoded       []byte // the encoded oplog.Request, copied into the log as is; nil if the request is read-only
 	Retry         bool   // an earlier attempt may have been applied
 	Wait          *Wait  // set for a blocking call; the pointer identifies this attempt when the client stops waiting
+	// Claim limits the replies of a forwarded read. The leader's own reads get theirs in [Result.Resolve].
+	Claim replybudget.Claim
 }
 
 // Wait is one attempt of a blocking call. If its node gets no reply, it resends the call with the same ID, to
@@ -45,16 +48,20 @@ type Result struct {
 	// interpreted as redirects.
 	Scripted bool
 	// Deferred is set instead of Replies for a read that the leader has confirmed, and that awaits [Result.Resolve].
-	Deferred interface {
-		Read(calls []command.Call) ([]resp.Value, error)
-	}
+	Deferred Deferred
+}
+
+// Deferred is a read that the leader has confirmed. Read may be repeated after it has failed with
+// [replybudget.ErrNoRoom]. If it stops early, the remaining replies are zero.
+type Deferred interface {
+	Read(calls []command.Call, claim replybudget.Claim) ([]resp.Value, error)
 }
 
 // Resolve executes a deferred read on the calling goroutine, so that reads run concurrently. It does nothing
 // for other results.
-func (r *Result) Resolve(calls []command.Call) {
+func (r *Result) Resolve(calls []command.Call, claim replybudget.Claim) {
 	if r.Deferred != nil {
-		r.Replies, r.Err = r.Deferred.Read(calls)
+		r.Replies, r.Err = r.Deferred.Read(calls, claim)
 		r.Deferred = nil
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"phonond/fsm"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
+	"phonond/redisproto/replybudget"
 	"phonond/redisproto/resp"
 )
 
@@ -169,7 +170,7 @@ func (r *Replica) QueryAll(calls ...command.Call) groupapi.Result {
 	done := make(chan groupapi.Result, 1)
 	r.Submit(groupapi.Request{Request: oplog.Request{Calls: calls}}, func(got groupapi.Result) { done <- got })
 	res := <-done
-	res.Resolve(calls)
+	res.Resolve(calls, replybudget.Claim{})
 	return res
 }
 

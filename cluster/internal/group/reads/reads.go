@@ -12,6 +12,7 @@ import (
 	"phonond/cluster/internal/group/leadership"
 	"phonond/cluster/internal/group/pacer"
 	"phonond/redisproto/command"
+	"phonond/redisproto/replybudget"
 	"phonond/redisproto/resp"
 )
 
@@ -28,9 +29,9 @@ type Queue interface {
 	AfterNextEntry(done func(error))
 }
 
-// Local executes read-only calls on the applied state, however old that is.
+// Local executes read-only calls on the applied state, however old that is: see [fsm.Keys.ReadAll].
 type Local interface {
-	Read(calls []command.Call) []resp.Value
+	Read(calls []command.Call, claim replybudget.Claim) []resp.Value
 }
 
 // Config holds the parts of a group that a [Reader] uses.
@@ -94,10 +95,14 @@ func (r *confirmedRead) confirmed(err error) {
 
 // Read executes read-only calls. It fails with ErrNotLeader if the lease has expired, because a new leader may
 // have changed the state.
-func (r *confirmedRead) Read(calls []command.Call) ([]resp.Value, error) {
-	replies := r.cfg.Local.Read(calls)
+func (r *confirmedRead) Read(calls []command.Call, claim replybudget.Claim) ([]resp.Value, error) {
+	replies := r.cfg.Local.Read(calls, claim)
 	if r.lead != nil && !r.cfg.Lease.Valid(r.lead) {
+		claim.Hold.Refund(resp.Memory(replies))
 		return nil, groupapi.ErrNotLeader
+	}
+	if len(replies) < len(calls) {
+		return nil, replybudget.ErrNoRoom
 	}
 	if r.clock {
 		replies = r.cfg.Lead.ExactTimes(calls, replies, false)

@@ -10,6 +10,7 @@ import (
 	"phonond/cluster/internal/group/leadertest"
 	"phonond/fsm"
 	"phonond/redisproto/command"
+	"phonond/redisproto/replybudget"
 	"phonond/redisproto/resp"
 	"phonond/scripts/harness/virtualtime"
 )
@@ -38,8 +39,8 @@ func newRig(grant time.Duration) *rig {
 	return r
 }
 
-func (r *rig) AfterNextEntry(done func(error)) { r.logged = append(r.logged, done) }
-func (*rig) Read([]command.Call) []resp.Value  { return []resp.Value{resp.OK} }
+func (r *rig) AfterNextEntry(done func(error))                   { r.logged = append(r.logged, done) }
+func (*rig) Read([]command.Call, replybudget.Claim) []resp.Value { return []resp.Value{resp.OK} }
 
 func (*rig) CurrentTerm() uint64   { return 1 }
 func (r *rig) CommitIndex() uint64 { return r.commit }
@@ -140,9 +141,9 @@ func TestLeaseMustOutlastTheRead(t *testing.T) {
 		time.Sleep(grant / 2)
 		r.respond("b", groupapi.HeartbeatResponse{Term: 1, LeaseGrant: grant})
 		early, late := <-r.read(), <-r.read()
-		early.Resolve(nil)
+		early.Resolve(nil, replybudget.Claim{})
 		time.Sleep(grant/2 - grant/driftDivisor) // the lease counts from the request, and allows for drift
-		late.Resolve(nil)
+		late.Resolve(nil, replybudget.Claim{})
 		if early.Err != nil || late.Err != groupapi.ErrNotLeader {
 			t.Errorf("reads before and after the lease's end = %v and %v, want nil and ErrNotLeader", early.Err, late.Err)
 		}

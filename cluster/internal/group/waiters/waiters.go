@@ -60,6 +60,8 @@ type Config struct {
 	// PerKey is how many of a key's waiters go into an entry when it is unknown how many the entry can serve. If the
 	// key is still ready afterwards, the next entry takes the next waiters.
 	PerKey int
+	// InlineReply is the size in bytes above which the reply to an XREAD is deferred, or 0 for none.
+	InlineReply int64
 }
 
 // Service holds a leader's blocked calls, and serves them. It implements [proposer.Waiters].

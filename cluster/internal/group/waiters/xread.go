@@ -5,11 +5,17 @@ import (
 	"phonond/cluster/internal/group/applied"
 	"phonond/cluster/internal/group/groupapi"
 	"phonond/fsm"
+	"phonond/redisproto/command"
+	"phonond/redisproto/replybudget"
+	"phonond/redisproto/resp"
 )
 
 // Blocked XREAD calls wait in the waiter table like others, but need no log entry because they change nothing.
 // The leader serves them as reads after an entry has changed one of their keys. It does the same for XREADGROUP
 // calls whose stream or consumer group was deleted, which get an error.
+
+// onlyReadiness is the limit on a reply that is not going to be used.
+const onlyReadiness = 1
 
 // waitToRead serves an XREAD call, immediately or once it is ready.
 func (s *Service) waitToRead(wait *attempt) {
@@ -21,7 +27,7 @@ func (s *Service) waitToRead(wait *attempt) {
 
 	added := newWaiter(wait)
 	m := s.cfg.State.RLock()
-	_, added.readyOnArrival = m.ReadNow(wait.Call, true)
+	_, added.readyOnArrival = m.ReadNow(wait.Call, true, onlyReadiness)
 	// As in [Service.waitToWrite], the waiter must be in the table before another entry is applied.
 	next := s.table.add(added, blocked, false)
 	s.cfg.State.RUnlock()
@@ -40,10 +46,33 @@ func (s *Service) waitToRead(wait *attempt) {
 func (s *Service) readBlocking(c answer.Confirmation, call *fsm.BlockingCall, arrive bool) answer.Answer {
 	m := s.cfg.State.RLock()
 	defer s.cfg.State.RUnlock()
-	if reply, ready := m.ReadNow(call, arrive); ready {
-		return c.Replies(reply)
+	reply, ready := m.ReadNow(call, arrive, s.cfg.InlineReply)
+	switch {
+	case !ready:
+		return c.Blocked()
+	case reply.Kind == resp.None:
+		read, _ := m.XReadCall(call, arrive)
+		return c.Defer(&largeRead{state: s.cfg.State, call: read})
 	}
-	return c.Blocked()
+	return c.Replies(reply)
+}
+
+// largeRead is an XREAD whose reply has to wait for memory, because one XADD can wake thousands of calls.
+type largeRead struct {
+	state *applied.State
+	call  command.Call
+}
+
+func (r *largeRead) Read(_ []command.Call, claim replybudget.Claim) (replies []resp.Value, err error) {
+	calls := []command.Call{r.call}
+	r.state.ReadFrom(calls, func(m fsm.State) { replies = m.ReadAll(calls, claim) })
+	switch {
+	case replies == nil:
+		return nil, replybudget.ErrNoRoom
+	case replies[0].Kind != resp.Entries: // the entries are gone, so the call's node must send it again
+		return nil, groupapi.ErrBusy
+	}
+	return replies, nil
 }
 
 // replyToReaders runs a ReadIndex round and then replies to the blocked XREAD calls that have data. The others
@@ -94,7 +123,7 @@ type streamScan struct {
 func (s *streamScan) check(waiting []*waiter) (needsEntry bool) {
 	for _, w := range waiting {
 		if _, checked := s.readable[w]; !checked {
-			_, s.readable[w] = s.m.ReadNow(w.call, false)
+			_, s.readable[w] = s.m.ReadNow(w.call, false, onlyReadiness)
 			if s.readable[w] {
 				s.readers = append(s.readers, w)
 			}

@@ -40,6 +40,9 @@
 //   - 11 reply chunk: for replies above 64 KiB: first the maximum length (u64), then the chunks, interleaved with other
 //     replies. A type 3 frame with the last chunk, or empty, ends it
 //   - 12 everywhere: "group str", "replica str", a lease message
+//   - 13 read part, from feature level 10: "part uv", "large uv", then as 2. The leader stops before a reply that would
+//     take the replies' memory above "part" bytes, unless it is among the first "large" ones, or for which it has no
+//     room. The remaining values are of kind 0
 //
 // A frame from a broken connection can arrive after frames from the new connection. So that the receiver can detect
 // this, the frame ids of waits and broadcasts from one run of a node (one "proposer") keep increasing across

@@ -1,8 +1,11 @@
 package rpc
 
 import (
+	"context"
 	"encoding/binary"
 	"errors"
+	"math"
+	"math/rand/v2"
 	"slices"
 	"strconv"
 	"strings"
@@ -13,6 +16,7 @@ import (
 	"phonond/fsm"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
+	"phonond/redisproto/replybudget"
 	"phonond/redisproto/resp"
 )
 
@@ -37,13 +41,18 @@ func (p *Peer) Forward(address string, r *groupapi.Request, done func(Reply)) (i
 	switch {
 	case r.Wait != nil:
 		kind = frameWait
+	case r.Encoded == nil && r.Claim.Part != 0:
+		kind = frameReadPart
 	case r.Encoded == nil:
 		kind = frameRead
 	case r.Retry:
 		kind = frameRetry
 	}
 
-	return p.send(kind, func(b []byte) []byte {
+	return p.sendFrom(Origin{}, pendingFrame{kind: kind, hold: r.Claim.Hold, done: done}, func(b []byte) []byte {
+		if kind == frameReadPart {
+			b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(r.Claim.Part)), uint64(r.Claim.Large))
+		}
 		if w := r.Wait; w != nil {
 			ended := byte(0)
 			if w.Ended {
@@ -52,7 +61,7 @@ func (p *Peer) Forward(address string, r *groupapi.Request, done func(Reply)) (i
 			b = binary.AppendUvarint(append(b, ended), uint64(max(time.Since(w.Since), 0).Microseconds()))
 		}
 		b = AppendString(b, address)
-		if kind == frameRead {
+		if kind == frameRead || kind == frameReadPart {
 			return oplog.AppendCalls(b, r.Calls)
 		}
 		// The frame has no field for [groupapi.Wait.Term], so the term travels in the request's field Acked, which
@@ -63,12 +72,18 @@ func (p *Peer) Forward(address string, r *groupapi.Request, done func(Reply)) (i
 			return withTerm.Append(b)
 		}
 		return append(b, r.Encoded...)
-	}, done)
+	})
 }
 
 // serveRequest submits a forwarded read or write to the local replica.
 func (p *Peers) serveRequest(f frame, done func(Reply)) {
-	name, g, body, err := p.cutAddress(f.payload)
+	d := Decoder{Rest: f.payload}
+	var claim replybudget.Claim
+	if f.kind == frameReadPart {
+		claim.Part = int64(max(min(d.Uvarint(), uint64(p.Replies.Limits().Part)), 1))
+		claim.Large = int(min(d.Uvarint(), math.MaxInt32))
+	}
+	name, g, body, err := p.cutAddress(d.Rest) // fails if the claim was malformed
 	switch {
 	case err != nil:
 		done(failed(err))
@@ -79,7 +94,7 @@ func (p *Peers) serveRequest(f frame, done func(Reply)) {
 	}
 
 	r := groupapi.Request{Retry: f.kind == frameRetry}
-	if f.kind == frameRead {
+	if f.kind == frameRead || f.kind == frameReadPart {
 		r.Calls, body, err = oplog.DecodeCalls(body)
 	} else {
 		r.Encoded = body
@@ -96,10 +111,7 @@ func (p *Peers) serveRequest(f frame, done func(Reply)) {
 	g.Submit(r, func(res groupapi.Result) {
 		if res.Deferred != nil {
 			// The leader has confirmed the read, but has left its execution to us. This callback must not block.
-			go func(res groupapi.Result) {
-				res.Resolve(calls)
-				done(Reply{Result: res})
-			}(res)
+			go func(read groupapi.Deferred) { done(p.resolve(read, calls, claim)) }(res.Deferred)
 		} else if redirect, ok := errors.AsType[*fsm.WrongGroup](res.Err); ok {
 			// A wrong-group redirect means that no script has run.
 			done(Reply{Result: groupapi.Result{Replies: slices.Repeat([]resp.Value{redirect.Reply()}, len(calls))}})
@@ -107,6 +119,38 @@ func (p *Peers) serveRequest(f frame, done func(Reply)) {
 			done(withLeader(g, res))
 		}
 	})
+}
+
+// resolve executes a read for another node, within the budget for replies. The result holds its part of that.
+func (p *Peers) resolve(read groupapi.Deferred, calls []command.Call, claim replybudget.Claim) Reply {
+	claim.Hold = p.Replies.NewHold(len(calls))
+	replies, err := read.Read(calls, claim)
+	if errors.Is(err, replybudget.ErrNoRoom) && (claim.Part == 0 || claim.Large > 0) {
+		// The other node may have reserved its own budget for this reply, while it serves one of this node's reads. The
+		// timeout ends such a deadlock, and its jitter a repetition.
+		ctx, cancel := context.WithTimeout(p.Ctx, p.ReplyWait/2+rand.N(p.ReplyWait/2+1))
+		defer cancel()
+		for errors.Is(err, replybudget.ErrNoRoom) {
+			if err = claim.Hold.Wait(ctx); err != nil {
+				break
+			}
+			replies, err = read.Read(calls, claim)
+		}
+	}
+	claim.Hold.Trim()
+
+	switch tooLarge := errors.Is(err, replybudget.ErrTooLarge); {
+	case tooLarge && (claim.Part != 0 || len(calls) == 1):
+		replies, err = make([]resp.Value, len(calls)), nil
+		replies[0] = resp.ErrReplyTooLarge
+	case tooLarge:
+		err = ErrTooLarge
+	case errors.Is(err, replybudget.ErrNoRoom) && claim.Part != 0:
+		replies, err = make([]resp.Value, len(calls)), nil
+	case errors.Is(err, replybudget.ErrNoRoom):
+		err = groupapi.ErrBusy
+	}
+	return Reply{Result: groupapi.Result{Replies: replies, Err: err}, hold: claim.Hold}
 }
 
 // withLeader returns the reply for res, with a leader hint if the local replica g is not the leader.

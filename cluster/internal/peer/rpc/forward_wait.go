@@ -9,6 +9,7 @@ import (
 	"phonond/fsm"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
+	"phonond/redisproto/replybudget"
 )
 
 // remoteWaits tracks the blocking calls received over one connection, by frame id.
@@ -101,7 +102,11 @@ func (p *Peers) serveWait(ws *remoteWaits, f frame, done func(Reply)) {
 	ws.add(f.id, remoteWait{group: g, wait: w})
 	g.Submit(groupapi.Request{Wait: w}, func(res groupapi.Result) {
 		ws.remove(f.id)
-		done(withLeader(g, res))
+		if read := res.Deferred; read != nil {
+			go func() { done(p.resolve(read, req.Calls, replybudget.Claim{})) }()
+		} else {
+			done(withLeader(g, res))
+		}
 	})
 }
 

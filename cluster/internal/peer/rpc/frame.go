@@ -29,6 +29,7 @@ const (
 	frameNotify                         // payload: sending node, its run id, notification body
 	frameChunk                          // one chunk of a large reply, which ends with a frameReply; see [largeReplies]
 	frameMessage                        // payload: group, replica, message; see [groupapi.Peers]
+	frameReadPart                       // like frameRead, but the leader may stop early; the payload starts with a [replybudget.Claim]
 )
 
 // maxFrame is the largest payload in bytes. It fits the largest command that a client may send.

@@ -73,8 +73,8 @@ func FuzzDecodeReply(f *testing.F) {
 	f.Add([]byte{0, 0, 0xff, 0xff, 0xff, 0x0f})
 	f.Add([]byte{0, 0xff, 0xff, 0xff, 0x0f})
 	f.Fuzz(func(t *testing.T, b []byte) {
-		a := decodeReply(b)
-		if a.Err == nil && !sameReply(decodeReply(a.Append(nil)), a) {
+		a := decodeReply(b, nil)
+		if a.Err == nil && !sameReply(decodeReply(a.Append(nil), nil), a) {
 			t.Errorf("reply %x (%+v) does not round-trip", b, a)
 		}
 	})
@@ -94,7 +94,7 @@ func sameReply(a, b Reply) bool {
 
 func TestReplyEncodingRoundTrips(t *testing.T) {
 	for _, a := range sampleReplies {
-		if got := decodeReply(a.Append(nil)); !sameReply(got, a) || !errors.Is(got.Err, a.Err) {
+		if got := decodeReply(a.Append(nil), nil); !sameReply(got, a) || !errors.Is(got.Err, a.Err) {
 			t.Errorf("%+v decodes as %+v", a, got)
 		}
 	}
@@ -104,11 +104,11 @@ func TestReplyEncodingRoundTrips(t *testing.T) {
 			t.Errorf("error code %d (%v) is zero or a duplicate", code, err)
 		}
 		seen[err] = true
-		if got := decodeReply(failed(err).Append(nil)); !errors.Is(got.Err, err) {
+		if got := decodeReply(failed(err).Append(nil), nil); !errors.Is(got.Err, err) {
 			t.Errorf("%v decodes as %v", err, got.Err)
 		}
 	}
-	if got := decodeReply(failed(io.EOF).Append(nil)); !errors.Is(got.Err, groupapi.ErrUncertain) {
+	if got := decodeReply(failed(io.EOF).Append(nil), nil); !errors.Is(got.Err, groupapi.ErrUncertain) {
 		t.Errorf("error without a code decodes as %v, want ErrUncertain", got.Err)
 	}
 }
@@ -168,11 +168,11 @@ func FuzzDecodeHeartbeat(f *testing.F) {
 // A decoded NoSpaceError must keep its level and node list, which operators need.
 func TestNoSpaceErrorEncodingRoundTrips(t *testing.T) {
 	sent := &groupapi.NoSpaceError{Level: status.SpaceLow, Where: "e (7 MiB free), f (0 MiB free)"}
-	got, ok := errors.AsType[*groupapi.NoSpaceError](decodeReply(failed(sent).Append(nil)).Err)
+	got, ok := errors.AsType[*groupapi.NoSpaceError](decodeReply(failed(sent).Append(nil), nil).Err)
 	if !ok || *got != *sent {
 		t.Errorf("%+v decodes as %+v", sent, got)
 	}
-	if got := decodeReply([]byte{codeNoSpace, 0, byte(status.SpaceFull) + 1}); !errors.Is(got.Err, groupapi.ErrUncertain) {
+	if got := decodeReply([]byte{codeNoSpace, 0, byte(status.SpaceFull) + 1}, nil); !errors.Is(got.Err, groupapi.ErrUncertain) {
 		t.Errorf("unknown space level decodes as %v, want ErrUncertain", got.Err)
 	}
 	for _, b := range []string{"", "\x03", "\x03\x63\x02", "\x03\x63\x02\x03\x01\x01", "\x03\x63\x02\x01\x80", "\x03\x63\x02\x01\x01"} {

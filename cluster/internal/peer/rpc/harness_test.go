@@ -185,7 +185,7 @@ func (w *rawConn) roundTrip(kind frameKind, payload []byte) Reply {
 	if f.kind != frameReply || f.id != 5 {
 		w.t.Fatalf("got frame %+v, want the reply to frame 5", f)
 	}
-	return decodeReply(f.payload)
+	return decodeReply(f.payload, nil)
 }
 
 // dialer provides links over which no other node is ever heard.

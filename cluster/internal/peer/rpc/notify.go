@@ -43,13 +43,14 @@ func (p *Peers) Notify(node string, origin Origin, body []byte, done func(ack []
 		return
 	}
 
-	peer.sendFrom(origin, frameNotify, func(b []byte) []byte {
-		return append(binary.BigEndian.AppendUint64(AppendString(b, p.Self), p.runID), body...)
-	}, func(r Reply) {
+	acknowledged := func(r Reply) {
 		peer.mu.Lock()
 		peer.unacked -= size
 		peer.mu.Unlock()
 		done(r.data, r.Err)
+	}
+	peer.sendFrom(origin, pendingFrame{kind: frameNotify, done: acknowledged}, func(b []byte) []byte {
+		return append(binary.BigEndian.AppendUint64(AppendString(b, p.Self), p.runID), body...)
 	})
 }
 

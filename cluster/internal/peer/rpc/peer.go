@@ -8,6 +8,7 @@ import (
 
 	"phonond/cluster/internal/group/groupapi"
 	"phonond/cluster/internal/tasks"
+	"phonond/redisproto/replybudget"
 )
 
 // Limits of a peer connection.
@@ -55,7 +56,8 @@ type Peer struct {
 type pendingFrame struct {
 	done       func(Reply)
 	kind       frameKind
-	start, end int // the frame's byte range in the stream, as counted by Peer.queued
+	hold       *replybudget.Hold // what the reply is charged to, or nil
+	start, end int               // the frame's byte range in the stream, as counted by Peer.queued
 }
 
 // clientConn is one connection of a [Peer].
@@ -76,22 +78,22 @@ type clientConn struct {
 // send queues a frame and calls done once with the reply or an error. done must not block. fill appends the
 // payload before send returns. The result is the frame id, or 0 if the frame was not queued.
 func (p *Peer) send(kind frameKind, fill func([]byte) []byte, done func(Reply)) (id uint64) {
-	return p.sendFrom(Origin{}, kind, fill, done)
+	return p.sendFrom(Origin{}, pendingFrame{kind: kind, done: done}, fill)
 }
 
 // sendFrom is like send, and gives a notification its origin.
-func (p *Peer) sendFrom(origin Origin, kind frameKind, fill func([]byte) []byte, done func(Reply)) (id uint64) {
+func (p *Peer) sendFrom(origin Origin, q pendingFrame, fill func([]byte) []byte) (id uint64) {
 	p.mu.Lock()
 	if p.conn == nil && !p.dialing {
 		if time.Since(p.failed) < redialInterval || !p.startDial() {
 			p.mu.Unlock()
-			done(failed(ErrUnreachable))
+			q.done(failed(ErrUnreachable))
 			return 0
 		}
 	}
 	if len(p.out) > maxQueued {
 		p.mu.Unlock()
-		done(failed(groupapi.ErrBusy))
+		q.done(failed(groupapi.ErrBusy))
 		return 0
 	}
 
@@ -105,12 +107,13 @@ func (p *Peer) sendFrom(origin Origin, kind frameKind, fill func([]byte) []byte,
 		p.asked = time.Now()
 	}
 	p.announce()
-	if kind == frameNotify {
+	if q.kind == frameNotify {
 		p.setOrigin(origin)
 	}
-	start := p.queued
-	p.add(kind, id, fill)
-	p.pending[id] = pendingFrame{done: done, kind: kind, start: start, end: p.queued}
+	q.start = p.queued
+	p.add(q.kind, id, fill)
+	q.end = p.queued
+	p.pending[id] = q
 
 	switch c := p.conn; {
 	case c == nil:
@@ -283,7 +286,7 @@ func (p *Peer) read(c *clientConn) {
 		switch {
 		case err != nil:
 		case f.kind == frameChunk:
-			if err = begun.read(r, f.id, n); err == nil {
+			if err = begun.read(r, f.id, n, p.admit); err == nil {
 				continue
 			}
 		default:
@@ -294,11 +297,11 @@ func (p *Peer) read(c *clientConn) {
 			return
 		}
 
-		payload := begun.complete(f)
+		payload, whole := begun.complete(f)
 		// No callback waits for this id. The reply is either empty and answers a ping, or has the metadata with which
 		// the peer announces a recovery: see [Peers.AnnounceRecovery].
 		if f.id == controlID {
-			if metadata := decodeReply(payload).data; len(metadata) > 0 {
+			if metadata := decodeReply(payload, nil).data; len(metadata) > 0 {
 				p.peers.Metadata.ApplyRecovery(metadata)
 			}
 			continue
@@ -310,12 +313,22 @@ func (p *Peer) read(c *clientConn) {
 		p.mu.Unlock()
 		switch {
 		case !ok: // the frame was withdrawn, or has already failed
+		case !whole:
+			q.done(failed(replybudget.ErrNoRoom))
 		case len(payload) > smallReply: // decode in the background, so that later replies are not delayed
-			p.peers.running.Go(func() { q.done(decodeReply(payload)) })
+			p.peers.running.Go(func() { q.done(decodeReply(payload, q.hold)) })
 		default:
-			q.done(decodeReply(payload))
+			q.done(decodeReply(payload, q.hold))
 		}
 	}
+}
+
+// admit charges the buffer for a large reply, and reports whether the reply is awaited and has room.
+func (p *Peer) admit(id uint64, size int64) bool {
+	p.mu.Lock()
+	q, ok := p.pending[id]
+	p.mu.Unlock()
+	return id == controlID || ok && q.hold.Charge(size) == nil
 }
 
 // outbox holds encoded frames that are waiting to be written.

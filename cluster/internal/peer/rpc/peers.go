@@ -9,9 +9,11 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"phonond/cluster/internal/group/groupapi"
 	"phonond/fsm"
+	"phonond/redisproto/replybudget"
 )
 
 // Replica is the local replica of a group, as other nodes use it. Package group documents the methods.
@@ -36,7 +38,10 @@ type Config struct {
 	Replicas Replicas
 	Links    Links
 	Metadata Metadata
-	Log      *slog.Logger
+	// Replies is the node's memory for replies, and may be nil. A forwarded read waits up to ReplyWait for it.
+	Replies   *replybudget.Budget
+	ReplyWait time.Duration
+	Log       *slog.Logger
 }
 
 // Replicas finds the local replicas.

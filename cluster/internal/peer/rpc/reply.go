@@ -6,6 +6,7 @@ import (
 
 	"phonond/cluster/internal/group/groupapi"
 	"phonond/cluster/status"
+	"phonond/redisproto/replybudget"
 	"phonond/redisproto/resp"
 )
 
@@ -47,9 +48,10 @@ const (
 // Reply is the reply to a frame.
 type Reply struct {
 	groupapi.Result
-	Leader string // leader hint from a replying node that is not the leader
-	Term   uint64 // with [groupapi.ErrNotLeader]: the term of that leader, or 0
-	data   []byte // the result of an RPC other than a forwarded request
+	Leader string            // leader hint from a replying node that is not the leader
+	Term   uint64            // with [groupapi.ErrNotLeader]: the term of that leader, or 0
+	data   []byte            // the result of an RPC other than a forwarded request
+	hold   *replybudget.Hold // on the sending node: what the reply is charged to, or nil
 }
 
 func failed(err error) Reply { return Reply{Result: groupapi.Result{Err: err}} }
@@ -68,6 +70,11 @@ const (
 // size returns an upper bound on the encoded size of the reply.
 func (r *Reply) size() int64 {
 	return int64(len(r.data)+len(r.Leader)+64) + resp.Size(r.Replies)
+}
+
+// encodedSize is a tighter bound than size, for the buffer into which a peer receives the reply.
+func (r *Reply) encodedSize() int64 {
+	return int64(len(r.data)+len(r.Leader)+64) + resp.BinarySize(r.Replies)
 }
 
 // Append appends the encoded reply to b.
@@ -127,8 +134,8 @@ func appendReply(b []byte, r Reply, sink resp.Sink) []byte {
 const scriptedMark = 1
 
 // decodeReply is the inverse of [appendReply]. A malformed reply yields [groupapi.ErrUncertain], because its request
-// may have been applied.
-func decodeReply(b []byte) Reply {
+// may have been applied. The values are charged to hold first. If it has no room, the error is [replybudget.ErrNoRoom].
+func decodeReply(b []byte, hold *replybudget.Hold) Reply {
 	d := Decoder{Rest: b}
 	code := d.Byte()
 	r := Reply{Leader: string(d.Bytes())}
@@ -155,6 +162,15 @@ func decodeReply(b []byte) Reply {
 		return failed(groupapi.ErrUncertain)
 	}
 	b = b[used:]
+	if hold != nil {
+		bytes := resp.CountBinary(b) * resp.ValueBytes
+		if len(b) <= smallReply { // a larger buffer was charged before it was received
+			bytes += int64(len(b))
+		}
+		if err := hold.Charge(bytes); err != nil {
+			return failed(err)
+		}
+	}
 	decode := resp.DecodeBinary
 	if len(b) > smallReply {
 		decode = resp.DecodeShared

@@ -49,7 +49,7 @@ func (l *largeReplies) append(b []byte, chunks bool) []byte {
 	if l.next == nil {
 		l.next, l.stop = iter.Pull(first.chunks)
 		return appendFrame(b, frameChunk, first.id, func(b []byte) []byte {
-			return binary.BigEndian.AppendUint64(b, uint64(first.size))
+			return binary.BigEndian.AppendUint64(b, uint64(first.encodedSize()))
 		})
 	}
 	if chunk, more := l.next(); more {
@@ -63,8 +63,16 @@ func (l *largeReplies) append(b []byte, chunks bool) []byte {
 func (l *largeReplies) pop() {
 	l.end()
 	l.size -= l.waiting[0].size
+	l.waiting[0].hold.Release()
 	l.waiting[0] = largeReply{} // release the replies
 	l.waiting = l.waiting[1:]
+}
+
+// drop releases all replies, after the connection has failed.
+func (l *largeReplies) drop() {
+	for len(l.waiting) > 0 {
+		l.pop()
+	}
 }
 
 // end releases the iterator of the reply being sent.
@@ -102,11 +110,11 @@ func (s *chunkSink) pass(b []byte) []byte {
 	return b[:0]
 }
 
-// partialReplies holds the incomplete chunked replies by frame id.
+// partialReplies holds the incomplete chunked replies by frame id. A reply that is being discarded is nil.
 type partialReplies map[uint64][]byte
 
-// read reads a chunk of n bytes. The first chunk of a reply holds only the total size.
-func (p partialReplies) read(r io.Reader, id uint64, n int64) error {
+// read reads a chunk of n bytes. The first chunk of a reply holds only the total size, which admit must accept.
+func (p partialReplies) read(r io.Reader, id uint64, n int64, admit func(id uint64, size int64) bool) error {
 	got, begun := p[id]
 	if !begun {
 		var size [8]byte
@@ -120,8 +128,15 @@ func (p partialReplies) read(r io.Reader, id uint64, n int64) error {
 		if total > maxChunkedReply {
 			return errFrame
 		}
-		p[id] = make([]byte, 0, total)
+		p[id] = nil
+		if admit(id, int64(total)) {
+			p[id] = make([]byte, 0, total)
+		}
 		return nil
+	}
+	if got == nil {
+		_, err := io.CopyN(io.Discard, r, n)
+		return err
 	}
 	end := len(got) + int(n)
 	if end > cap(got) {
@@ -132,12 +147,12 @@ func (p partialReplies) read(r io.Reader, id uint64, n int64) error {
 	return err
 }
 
-// complete returns the full payload of the reply that ends with frame f.
-func (p partialReplies) complete(f frame) []byte {
+// complete returns the full payload of the reply that ends with frame f. ok is false if it was discarded.
+func (p partialReplies) complete(f frame) (payload []byte, ok bool) {
 	got, begun := p[f.id]
 	if !begun {
-		return f.payload
+		return f.payload, true
 	}
 	delete(p, f.id)
-	return append(got, f.payload...)
+	return append(got, f.payload...), got != nil
 }

@@ -37,14 +37,15 @@ func TestSmallReplyOvertakesChunkedReply(t *testing.T) {
 			for ; f.id != 1 || f.kind != frameReply; f = w.receive() {
 				switch {
 				case f.kind == frameChunk:
-					if err := begun.read(bytes.NewReader(f.payload), f.id, int64(len(f.payload))); err != nil {
+					if err := begun.read(bytes.NewReader(f.payload), f.id, int64(len(f.payload)), admitAll); err != nil {
 						t.Fatal(err)
 					}
 				case f.id == 2:
 					overtaken = true
 				}
 			}
-			if a := decodeReply(begun.complete(f)); len(a.Replies) != 1 || len(a.Replies[0].Str) != 5_000_000 {
+			payload, _ := begun.complete(f)
+			if a := decodeReply(payload, nil); len(a.Replies) != 1 || len(a.Replies[0].Str) != 5_000_000 {
 				t.Errorf("%s: large reply is incomplete: %v", tt.name, a.Err)
 			}
 			if overtaken != tt.want {
@@ -117,10 +118,12 @@ func TestChunksWithInvalidSizeAreRejected(t *testing.T) {
 		begun := partialReplies{}
 		var err error
 		for _, p := range chunks {
-			err = begun.read(strings.NewReader(p), 1, int64(len(p)))
+			err = begun.read(strings.NewReader(p), 1, int64(len(p)), admitAll)
 		}
 		if err != errFrame {
 			t.Errorf("%s: error = %v, want errFrame", name, err)
 		}
 	}
 }
+
+func admitAll(uint64, int64) bool { return true }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"phonond/cluster/internal/group/groupapi"
+	"phonond/redisproto/resp"
 )
 
 // Per-connection limits of the server.
@@ -147,7 +148,7 @@ func (s *serverConn) handle(f frame) bool {
 		s.peers.serveMessage(f.payload, done)
 	case frameNotify:
 		s.replyNow(f.id, s.peers.serveNotify(s.origin, f))
-	case frameWrite, frameRead, frameRetry:
+	case frameWrite, frameRead, frameReadPart, frameRetry:
 		s.peers.serveRequest(f, done)
 	case frameWait:
 		s.peers.serveWait(&s.waits, f, done)
@@ -188,15 +189,21 @@ func (s *serverConn) reply(f frame, a Reply) {
 	if s.chunks && (f.kind != frameRead || len(a.Replies) == 1) {
 		limit = maxChunkedReply
 	}
-	switch {
-	case s.err != nil:
-		return
-	case size > limit:
-		s.add(f.id, Reply{Result: groupapi.Result{Err: ErrTooLarge}, Leader: a.Leader})
-	case size <= smallReply:
-		s.add(f.id, a)
-	default:
+	if s.err == nil && size > smallReply && size <= limit {
+		if a.hold == nil { // the reply was not built for this connection, but is kept for it
+			a.hold = s.peers.Replies.NewHold(0)
+			a.hold.Force(int64(len(a.data)) + resp.Memory(a.Replies))
+		}
 		s.large.add(f.id, a, size)
+		s.cond.Broadcast()
+		return
+	}
+
+	defer a.hold.Release()
+	if size > limit {
+		s.add(f.id, Reply{Result: groupapi.Result{Err: ErrTooLarge}, Leader: a.Leader})
+	} else {
+		s.add(f.id, a)
 	}
 	s.cond.Broadcast()
 }
@@ -234,7 +241,7 @@ func (s *serverConn) write() {
 	defer s.Conn.Close() // outside the lock, because a TLS close can block on a hung peer
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	defer s.large.end()
+	defer s.large.drop()
 	for s.err == nil {
 		idle := len(s.out) == 0 && len(s.large.waiting) == 0
 		if s.sending || idle {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"phonond/redisproto/command"
+	"phonond/redisproto/replybudget"
 	"phonond/redisproto/resp"
 )
 
@@ -27,6 +28,7 @@ type Reads struct {
 	router   router
 	peers    caller
 	commands commandTable
+	replies  *replybudget.Budget
 	// background runs f in a goroutine, with a context that is canceled when the node stops.
 	background func(f func(ctx context.Context))
 
@@ -56,7 +58,7 @@ type router interface {
 	AsReads(calls []command.Call) []command.Call
 	Stamp(calls []command.Call) []command.Call
 	Owner(c command.Call) (group string, ok bool)
-	Run(ctx context.Context, group string, calls []command.Call) ([]resp.Value, error)
+	Read(ctx context.Context, group string, calls []command.Call, claim replybudget.Claim) ([]resp.Value, error)
 }
 
 // caller makes RPCs to other nodes.
@@ -72,8 +74,10 @@ type commandTable interface {
 // Replica is the subset of group.Group that this package uses.
 type Replica interface {
 	IsLeader() bool
-	ReadAt(epoch, least uint64, calls []command.Call) (replies []resp.Value, index uint64)
-	ReadEverywhere(least uint64, calls []command.Call) (replies []resp.Value, epoch, index uint64, ok bool)
+	ReadAt(epoch, least uint64, calls []command.Call, claim replybudget.Claim) (replies []resp.Value, index uint64)
+	ReadEverywhere(
+		least uint64, calls []command.Call, claim replybudget.Claim,
+	) (replies []resp.Value, epoch, index uint64, ok bool)
 	HasApplied(epoch, index uint64) bool
 	// KnowsMigration reports whether the replica has seen the given migration or a later one.
 	KnowsMigration(number uint64) bool
@@ -156,14 +160,16 @@ func (c *Client) SawLatest() {
 
 // Read serves calls locally. If ok is false, the caller must route them to the leader. If together is set, all
 // calls read the same state. Unless allowStale is set, only keys under a read-everywhere prefix are served.
+//
+// The replies are charged to the hold of ctx. Unless together is set, Read may stop early, like [route.Router.Do].
 func (c *Client) Read(
 	ctx context.Context, calls []command.Call, together, allowStale bool,
 ) (replies []resp.Value, ok bool) {
 	if !allowStale && !c.reads.Covers(calls) {
 		return nil, false
 	}
-	return c.reads.forEachGroup(calls, together, func(group string, calls []command.Call) ([]resp.Value, bool) {
-		return c.read(ctx, group, calls, allowStale)
+	return c.reads.forEachGroup(ctx, calls, together, func(group string, b batch) ([]resp.Value, bool) {
+		return c.read(ctx, group, b, allowStale)
 	})
 }
 
@@ -172,8 +178,8 @@ func (r *Reads) ReadLatest(ctx context.Context, calls []command.Call, together b
 	if !r.Covers(calls) {
 		return nil, false
 	}
-	return r.forEachGroup(calls, together, func(group string, calls []command.Call) ([]resp.Value, bool) {
-		replies, _, ok := r.readLatest(ctx, group, position{}, calls)
+	return r.forEachGroup(ctx, calls, together, func(group string, b batch) ([]resp.Value, bool) {
+		replies, _, ok := r.readLatest(ctx, group, position{}, b)
 		return replies, ok
 	})
 }
@@ -188,11 +194,20 @@ func (r *Reads) Covers(calls []command.Call) bool {
 	return true
 }
 
-// groupReader serves calls whose keys one group owns. If ok is false, they must go to the leader.
-type groupReader func(group string, calls []command.Call) (replies []resp.Value, ok bool)
+// batch is a run of calls whose keys one group owns, with the memory that their replies may use.
+type batch struct {
+	calls []command.Call
+	claim replybudget.Claim
+}
+
+// groupReader serves a batch. If ok is false, it must go to the leader. The replies for which there is no room are zero
+// or missing.
+type groupReader func(group string, b batch) (replies []resp.Value, ok bool)
 
 // forEachGroup calls read for each run of calls owned by one group, and returns all replies.
-func (r *Reads) forEachGroup(calls []command.Call, together bool, read groupReader) (replies []resp.Value, ok bool) {
+func (r *Reads) forEachGroup(
+	ctx context.Context, calls []command.Call, together bool, read groupReader,
+) (replies []resp.Value, ok bool) {
 	barrier := r.invalidatedAt.Load()
 	if len(calls) == 0 || !r.node.enabled() {
 		return nil, false
@@ -202,6 +217,7 @@ func (r *Reads) forEachGroup(calls []command.Call, together bool, read groupRead
 		return nil, false
 	}
 
+	hold, total := replybudget.From(ctx), len(calls)
 	for len(calls) > 0 {
 		// whole is false if the call's keys span groups.
 		owner, whole := r.router.Owner(calls[0])
@@ -217,11 +233,20 @@ func (r *Reads) forEachGroup(calls []command.Call, together bool, read groupRead
 		if together && n < len(calls) {
 			return nil, false
 		}
-		more, ok := read(owner, calls[:n])
-		if !ok {
+		b := batch{calls: calls[:n], claim: replybudget.Claim{Hold: hold}}
+		if !together {
+			b.claim = hold.Next(1)
+		}
+		more, ok := read(owner, b)
+		stopped := answered(more) < n
+		if !ok || stopped && together {
 			return nil, false
 		}
 		replies = append(replies, more...)
+		if stopped || hold.Full() {
+			replies = append(replies, make([]resp.Value, total-len(replies))...)
+			break
+		}
 		calls = calls[n:]
 	}
 
@@ -229,6 +254,14 @@ func (r *Reads) forEachGroup(calls []command.Call, together bool, read groupRead
 		return nil, false
 	}
 	return replies, true
+}
+
+// answered returns the number of replies before the first zero one.
+func answered(replies []resp.Value) int {
+	if i := slices.IndexFunc(replies, func(v resp.Value) bool { return v.Kind == resp.None }); i >= 0 {
+		return i
+	}
+	return len(replies)
 }
 
 // readableLocally reports whether a follower may serve a command. Time-dependent commands and phonond's own,
@@ -243,12 +276,12 @@ func readableLocally(s *command.Spec) bool {
 // bounded staleness, and finally the leader. Unlike an ordinary read, that last one also fetches the leader's position,
 // which tells when the client can return to the replica.
 func (c *Client) read(
-	ctx context.Context, name string, calls []command.Call, allowStale bool,
+	ctx context.Context, name string, b batch, allowStale bool,
 ) (replies []resp.Value, ok bool) {
 	r, seen := c.reads, c.seen[name]
 	var p position
-	if !allowStale || r.Covers(calls) { // without allowStale, Read has already checked that all keys are read-everywhere
-		if replies, p, ok = r.readLatest(ctx, name, seen, calls); ok {
+	if !allowStale || r.Covers(b.calls) { // without allowStale, Read has already checked that all keys are read-everywhere
+		if replies, p, ok = r.readLatest(ctx, name, seen, b); ok {
 			c.saw(name, p)
 			return replies, true
 		}
@@ -260,21 +293,23 @@ func (c *Client) read(
 	g := r.node.replica(name)
 	switch {
 	case g == nil:
-		replies, p, ok = r.readFromNeighbor(ctx, readRequest{group: name, seen: seen, calls: calls})
+		replies, p, ok = r.readFromNeighbor(ctx, readRequest{group: name, seen: seen, batch: b})
 	case g.IsLeader():
 		return nil, false
 	default:
-		replies, p, ok = r.readLocal(name, g, seen, calls)
+		replies, p, ok = r.readLocal(name, g, seen, b)
 	}
 
 	age := r.Uptime() - p.asked // the process may have been paused during the read
 	if ok && age <= r.MaxAge && c.accepts(seen, p) {
-		r.answered.Add(int64(len(calls)))
-		r.ages.Add(int64(len(calls)) * int64(age))
+		served := int64(answered(replies))
+		r.answered.Add(served)
+		r.ages.Add(served * int64(age))
 		c.saw(name, position{epoch: p.epoch, index: p.index})
 		return replies, true
 	}
-	if replies, p, ok = r.readFromLeader(ctx, name, calls...); ok {
+	b.claim.Hold.Refund(resp.Memory(replies))
+	if replies, p, ok = r.readFromLeader(ctx, name, b); ok {
 		c.saw(name, p)
 	}
 	return replies, ok
@@ -282,22 +317,24 @@ func (c *Client) read(
 
 // readLatest serves linearizable local reads of read-everywhere keys, from a state no older than position seen.
 func (r *Reads) readLatest(
-	ctx context.Context, name string, seen position, calls []command.Call,
+	ctx context.Context, name string, seen position, b batch,
 ) (replies []resp.Value, p position, ok bool) {
 	if g := r.node.replica(name); g == nil {
-		replies, p, ok = r.readFromNeighbor(ctx, readRequest{group: name, seen: seen, latest: true, calls: calls})
+		replies, p, ok = r.readFromNeighbor(ctx, readRequest{group: name, seen: seen, latest: true, batch: b})
 	} else {
-		replies, p, ok = readLatestLocal(g, seen, calls)
+		replies, p, ok = readLatestLocal(g, seen, b)
 	}
 	p.asked = 0 // this position was not reported by the leader: see [Client.saw]
 	if ok {
-		r.latest.Add(int64(len(calls)))
+		r.latest.Add(int64(answered(replies)))
+	} else {
+		b.claim.Hold.Refund(resp.Memory(replies))
 	}
 	return replies, p, ok
 }
 
-func readLatestLocal(g Replica, seen position, calls []command.Call) (replies []resp.Value, p position, ok bool) {
-	replies, p.epoch, p.index, ok = g.ReadEverywhere(seen.index, calls)
+func readLatestLocal(g Replica, seen position, b batch) (replies []resp.Value, p position, ok bool) {
+	replies, p.epoch, p.index, ok = g.ReadEverywhere(seen.index, b.calls, b.claim)
 	return replies, p, ok && p.epoch >= seen.epoch
 }
 
@@ -331,7 +368,7 @@ func (c *Client) saw(name string, p position) {
 // readLocal reads from the local replica, unless its state is too stale or older than seen. The returned
 // position gives the age of the replies.
 func (r *Reads) readLocal(
-	name string, g Replica, seen position, calls []command.Call,
+	name string, g Replica, seen position, b batch,
 ) (replies []resp.Value, p position, ok bool) {
 	p = r.progress(name, g)
 	age := r.Uptime() - p.asked
@@ -347,24 +384,25 @@ func (r *Reads) readLocal(
 	if seen.epoch == p.epoch {
 		least = max(least, seen.index)
 	}
-	replies, p.index = g.ReadAt(p.epoch, least, calls)
+	replies, p.index = g.ReadAt(p.epoch, least, b.calls, b.claim)
 	return replies, p, p.index > 0 // ReadAt returns the index 0 if it cannot serve the calls
 }
 
 // readFromLeader executes calls on the leader and fetches its log position in the same request. The position is the
 // first reply, a list of the epoch and the index.
-func (r *Reads) readFromLeader(
-	ctx context.Context, name string, calls ...command.Call,
-) (replies []resp.Value, p position, ok bool) {
+func (r *Reads) readFromLeader(ctx context.Context, name string, b batch) (replies []resp.Value, p position, ok bool) {
 	p.asked = r.Uptime()
-	replies, err := r.router.Run(ctx, name, append([]command.Call{r.Position}, calls...))
-	if err != nil || len(replies) != len(calls)+1 || len(replies[0].Elems) != 2 {
+	if b.claim.Large > 0 {
+		b.claim.Large++
+	}
+	replies, err := r.router.Read(ctx, name, append([]command.Call{r.Position}, b.calls...), b.claim)
+	if err != nil || len(replies) == 0 || len(replies[0].Elems) != 2 {
 		return nil, p, false
 	}
 	p.epoch = uint64(replies[0].Elems[0].Int)
 	p.index = uint64(replies[0].Elems[1].Int)
 	r.learn(name, p)
-	return replies[1:], p, true
+	return replies[1:], p, len(replies) > 1 // only the leader's own path waits for the leader's memory
 }
 
 // progress returns the latest leader position that the local replica has reached, if any.
@@ -415,7 +453,7 @@ func (r *Reads) refresh(name string) {
 		return
 	}
 	r.background(func(ctx context.Context) {
-		r.readFromLeader(ctx, name)
+		r.readFromLeader(ctx, name, batch{})
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		k.refreshing = false

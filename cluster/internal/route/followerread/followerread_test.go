@@ -9,6 +9,7 @@ import (
 
 	"phonond/fsm"
 	"phonond/redisproto/command"
+	"phonond/redisproto/replybudget"
 	"phonond/redisproto/resp"
 )
 
@@ -40,7 +41,7 @@ func (w *harness) HasApplied(epoch, index uint64) bool {
 	return w.here.epoch == epoch && w.here.index >= index
 }
 
-func (w *harness) ReadAt(epoch, least uint64, calls []command.Call) ([]resp.Value, uint64) {
+func (w *harness) ReadAt(epoch, least uint64, calls []command.Call, _ replybudget.Claim) ([]resp.Value, uint64) {
 	if known, ok := calls[0].Migration(); !w.HasApplied(epoch, least) || ok && known < w.heardOf {
 		return nil, 0
 	}
@@ -49,7 +50,9 @@ func (w *harness) ReadAt(epoch, least uint64, calls []command.Call) ([]resp.Valu
 }
 
 // ReadEverywhere succeeds until the lease expires at w.leased.
-func (w *harness) ReadEverywhere(least uint64, calls []command.Call) (replies []resp.Value, epoch, index uint64, ok bool) {
+func (w *harness) ReadEverywhere(
+	least uint64, calls []command.Call, _ replybudget.Claim,
+) (replies []resp.Value, epoch, index uint64, ok bool) {
 	indexes := slices.Repeat([]resp.Value{resp.Int64(int64(w.here.index))}, len(calls))
 	return indexes, w.here.epoch, w.here.index, w.now < w.leased && w.here.index >= least
 }
@@ -102,7 +105,7 @@ func (w *harness) Call(_ context.Context, _, _ string, b []byte) ([]byte, error)
 	return w.neighborHandler(b)
 }
 
-func (w *harness) Run(_ context.Context, _ string, calls []command.Call) ([]resp.Value, error) {
+func (w *harness) Read(_ context.Context, _ string, calls []command.Call, _ replybudget.Claim) ([]resp.Value, error) {
 	w.asked++
 	if w.partitioned {
 		return nil, errors.New("no leader")

@@ -9,7 +9,7 @@ import (
 
 	"phonond/cluster/internal/peer/rpc"
 	"phonond/fsm/oplog"
-	"phonond/redisproto/command"
+	"phonond/redisproto/replybudget"
 	"phonond/redisproto/resp"
 )
 
@@ -41,7 +41,7 @@ func (r *Reads) readFromNeighbor(ctx context.Context, q readRequest) (replies []
 	if err != nil {
 		return nil, p, false
 	}
-	return parseReply(b, asked, len(q.calls))
+	return parseReply(b, asked, q.batch)
 }
 
 // neighborHealth tracks the recent failures of a neighbor.
@@ -101,16 +101,19 @@ func (r *Reads) serve(b []byte) ([]byte, error) {
 		return nil, nil // the neighbor falls back to the leader
 	}
 
+	// The replies are encoded as a whole, so large ones are left to the leader, which sends them in chunks.
+	q.claim = replybudget.Claim{Hold: r.replies.NewHold(len(q.calls)), Part: r.replies.Limits().Part}
+	defer q.claim.Hold.Release()
 	var replies []resp.Value
 	var p position
 	var ok bool
 	if q.latest {
-		replies, p, ok = readLatestLocal(g, q.seen, q.calls)
+		replies, p, ok = readLatestLocal(g, q.seen, q.batch)
 		p.asked = r.Uptime()
 	} else {
-		replies, p, ok = r.readLocal(q.group, g, q.seen, q.calls)
+		replies, p, ok = r.readLocal(q.group, g, q.seen, q.batch)
 	}
-	if !ok {
+	if !ok || answered(replies) < len(q.calls) {
 		return nil, nil
 	}
 
@@ -130,7 +133,7 @@ type readRequest struct {
 	group  string
 	seen   position
 	latest bool // the keys are under a read-everywhere prefix, and the read must be linearizable
-	calls  []command.Call
+	batch       // only its calls are sent
 }
 
 func (q readRequest) append(b []byte) []byte {
@@ -162,11 +165,14 @@ func parseRequest(b []byte) (q readRequest, err error) {
 // parseReply decodes the reply to a [readRequest] that was sent at uptime asked. It consists of the age of the
 // neighbor's state in ns, its epoch and index, and one value per call. The neighbor sends an age because the uptimes of
 // two nodes are not comparable. Counting it back from when the request was sent can only overestimate the staleness.
-func parseReply(b []byte, asked time.Duration, calls int) (replies []resp.Value, p position, ok bool) {
+func parseReply(b []byte, asked time.Duration, q batch) (replies []resp.Value, p position, ok bool) {
 	d := rpc.Decoder{Rest: b}
 	p = position{asked: asked - time.Duration(d.Uvarint()), epoch: d.Uvarint(), index: d.Uvarint()}
 	b = d.Rest
-	for range calls {
+	if q.claim.Hold.Charge(int64(len(b))+resp.CountBinary(b)*resp.ValueBytes) != nil {
+		return nil, p, false
+	}
+	for range q.calls {
 		v, rest, err := resp.DecodeBinary(b)
 		if err != nil {
 			return nil, p, false

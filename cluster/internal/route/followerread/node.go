@@ -15,6 +15,7 @@ import (
 	"phonond/cluster/internal/tasks"
 	"phonond/fsm/system"
 	"phonond/redisproto/command"
+	"phonond/redisproto/replybudget"
 	"phonond/redisproto/resp"
 )
 
@@ -62,6 +63,7 @@ func New(n *Node) *Reads {
 		router:     lateRouter{n.Router},
 		peers:      n.Peers,
 		commands:   n.Peers.Commands,
+		replies:    n.Peers.Replies,
 		background: n.background,
 	}
 	n.Peers.Register(map[string]rpc.Handler{methodNear: r.serve})
@@ -189,7 +191,7 @@ func (n *Node) neighbors(group string) (nodes []string) {
 
 var errNoRouter = errors.New("the node is starting")
 
-// lateRouter forwards to the node's router. Only Run may be called before the node is running.
+// lateRouter forwards to the node's router. Only Read may be called before the node is running.
 type lateRouter struct{ *late.Value[*route.Router] }
 
 func (l lateRouter) AsReads(calls []command.Call) []command.Call { return l.Get().AsReads(calls) }
@@ -198,10 +200,12 @@ func (l lateRouter) Stamp(calls []command.Call) []command.Call { return l.Get().
 
 func (l lateRouter) Owner(c command.Call) (group string, ok bool) { return l.Get().Owner(c) }
 
-func (l lateRouter) Run(ctx context.Context, group string, calls []command.Call) ([]resp.Value, error) {
+func (l lateRouter) Read(
+	ctx context.Context, group string, calls []command.Call, claim replybudget.Claim,
+) ([]resp.Value, error) {
 	r := l.Get()
 	if r == nil {
 		return nil, errNoRouter
 	}
-	return r.Run(ctx, group, calls)
+	return r.Read(ctx, group, calls, claim)
 }

@@ -120,7 +120,7 @@ func (w *Witness) unserved(o *op, s *state) (replies []resp.Value) {
 	}) {
 		c := fsm.ParseBlocking(call)
 		for _, arrives := range []bool{true, false} {
-			if reply, ok := s.ReadNow(c, arrives); ok {
+			if reply, ok := s.ReadNow(c, arrives, 0); ok {
 				replies = append(replies, reply)
 			}
 		}
