@@ -42,7 +42,7 @@ var released = []Defect{
 			"cluster/internal/group/scripts/scripts.go": {{"if r.join(id, done) {", "if false {"}},
 			"cluster/internal/group/scripts/batch.go":   {{"e.Request.Seq); ok {", "e.Request.Seq); ok && e.Retry {"}},
 			// The release did not log a script's messages.
-			"cluster/internal/group/scripts/calls.go": {{"if fits && !s.legacyUnloggedMessages() {", "if fits && false {"}},
+			"cluster/internal/group/scripts/calls.go": {{"case s.legacyUnloggedMessages():", "case true:"}},
 		},
 		Faults: "reset", Workload: "commands",
 	},
