@@ -317,7 +317,7 @@ func TestReplicaUnawareOfMigrationIsNotRead(t *testing.T) {
 func TestNeighborServesNoCallThatItTakesToSpanGroups(t *testing.T) {
 	w := newHarness()
 	w.read(t, w.reads.Begin()) // fetches a position that the replica has reached
-	request := readRequest{group: "g", calls: []command.Call{get(command.ReadOnly)}}.append(nil)
+	request := readRequest{group: "g", batch: batch{calls: []command.Call{get(command.ReadOnly)}}}.append(nil)
 	for _, w.patternElsewhere = range []bool{false, true} {
 		if reply, err := w.reads.serve(request); err != nil || (reply == nil) != w.patternElsewhere {
 			t.Errorf("pattern in another group = %t: reply %q, error %v", w.patternElsewhere, reply, err)
