@@ -33,7 +33,7 @@ type Limits struct {
 	Time   time.Duration // real time, including the commands that the script calls; default 8 s
 	Source int           // bytes of a script's text; default 1 MiB
 	// Shared returns the memory for all scripts, in bytes. A third is for those that are kept compiled, and the rest for
-	// those that run. One script of each kind may exceed it. Default 1 GiB.
+	// those that run. One script may always run. Default 1 GiB.
 	Shared func() int64
 }
 

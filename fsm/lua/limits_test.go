@@ -237,7 +237,7 @@ func FuzzScript(f *testing.F) {
 	} {
 		f.Add(s)
 	}
-	e := New(Limits{Steps: 100_000, Memory: 4 << 20, Time: time.Second, Shared: func() int64 { return 1 }})
+	e := New(Limits{Steps: 100_000, Memory: 4 << 20, Time: time.Second, Shared: func() int64 { return 3 << 20 }})
 	f.Fuzz(func(t *testing.T, script string) {
 		start := time.Now()
 		respcodec.AppendReply(nil, runScript(e, echo{}, script), 3)

@@ -71,9 +71,9 @@ func (e *Engine) cached(key string, length int, compile func(*script)) *script {
 	return s
 }
 
-// tooLong reports whether a text with this compiled size exceeds a limit. A low limit on memory does not apply.
+// tooLong reports whether a text with this compiled size exceeds a limit. It must fit into the cache.
 func (e *Engine) tooLong(text string, size int) bool {
-	return len(text) > e.limits.Source || size > max(e.limits.Memory, DefaultLimits.Memory)
+	return len(text) > e.limits.Source || size > e.scripts.limit()
 }
 
 func (e *Engine) compile(s *script, text string) {
