@@ -104,3 +104,15 @@ func TestNoOpsWithLargeRepliesAreLeftToTheLog(t *testing.T) {
 		}
 	}
 }
+
+// The leader checks every blocked XREAD after an XADD, while it applies the entry.
+func TestReadinessOfABlockedReadCopiesNoEntry(t *testing.T) {
+	r := newHarness(t)
+	r.do("XADD", "x", "1-1", "f", strings.Repeat("v", 1<<20))
+	c := ParseBlocking(r.callWithSpec("XREAD BLOCK 0 STREAMS x 0"))
+	before := allocated()
+	reply, ready := r.m.ReadNow(c, false, 1)
+	if used := allocated() - before; !ready || reply.Kind != resp.None || used > 64<<10 {
+		t.Errorf("ready = %v with a reply of kind %d, after allocating %d bytes", ready, reply.Kind, used)
+	}
+}

@@ -161,39 +161,54 @@ func streamLastCmd(v View, args [][]byte) resp.Value {
 	return resp.List(ids...)
 }
 
-// XRead implements XREAD, without blocking.
-func XRead(v View, args [][]byte) resp.Value { return xread(v, args, math.MaxInt64) }
+// streamCursor is a stream of an XREAD call, with the id after which the call reads.
+type streamCursor struct {
+	stream *stream.Stream // nil if the key does not exist
+	after  streamid.ID
+}
 
-// HasNewEntries reports whether XREAD would return entries.
-func HasNewEntries(v View, args [][]byte) bool { return xread(v, args, 1).Kind == resp.Entries }
-
-// xread is XRead for at most limit entries per stream.
-func xread(v View, args [][]byte, limit int64) resp.Value {
-	r, errReply := parseStreamRead(args)
+// findCursors parses an XREAD call, and looks up its streams.
+func findCursors(v View, args [][]byte) (r streamRead, cursors []streamCursor, errReply resp.Value) {
+	r, errReply = parseStreamRead(args)
 	if errReply.IsError() {
-		return errReply
+		return r, nil, errReply
 	}
-	r.count = min(r.count, limit)
-	streams := make([]*stream.Stream, len(r.keys))
-	from := make([]streamid.ID, len(r.keys))
+	cursors = make([]streamCursor, len(r.keys))
 	for i, key := range r.keys {
 		s, ok := get[*stream.Stream](v, key)
 		if !ok {
-			return resp.ErrWrongType
+			return r, nil, resp.ErrWrongType
 		}
 		if string(r.ids[i]) == ">" {
-			return resp.Err("ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option.")
+			return r, nil, resp.Err("ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option.")
 		}
-		from[i], ok = parseGroupID(s, r.ids[i])
+		after, ok := parseGroupID(s, r.ids[i])
 		if !ok {
-			return errStreamID
+			return r, nil, errStreamID
 		}
-		streams[i] = s
+		cursors[i] = streamCursor{stream: s, after: after}
+	}
+	return r, cursors, errReply
+}
+
+// HasNewEntries reports whether XREAD would return entries. It reads none.
+func HasNewEntries(v View, args [][]byte) bool {
+	_, cursors, _ := findCursors(v, args)
+	return slices.ContainsFunc(cursors, func(c streamCursor) bool {
+		return c.stream != nil && c.after.Before(c.stream.Newest())
+	})
+}
+
+// XRead implements XREAD, without blocking.
+func XRead(v View, args [][]byte) resp.Value {
+	r, cursors, errReply := findCursors(v, args)
+	if errReply.IsError() {
+		return errReply
 	}
 	var found []resp.Value
-	for i, s := range streams {
-		if start, ok := from[i].Next(); ok {
-			if list := entryReplies(v, s, start, streamid.Max, r.count, false); len(list) > 0 {
+	for i, c := range cursors {
+		if start, ok := c.after.Next(); ok {
+			if list := entryReplies(v, c.stream, start, streamid.Max, r.count, false); len(list) > 0 {
 				found = append(found, resp.Str(string(r.keys[i])), resp.List(list...))
 			}
 		}
