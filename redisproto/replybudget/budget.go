@@ -38,9 +38,6 @@ type Limits struct {
 const (
 	smallHolds = 16
 	freeCalls  = 64
-	// headroom times [Limits.Total] is the free heap that the largest reply may need: for itself, for the garbage from
-	// building it, and because it needs contiguous memory.
-	headroom = 3
 )
 
 // LimitsFor returns the limits of a node with the given max_memory, which is 0 if there is none.
@@ -65,8 +62,8 @@ type Budget struct {
 	small, large lane
 	usage        Usage
 	tickets      uint64 // counts the holds that have waited
-	// garbage is what the large lane has got back while the heap was crowded. It is not granted again before it has been
-	// collected, because replies can be built faster than the collector frees them.
+	// garbage is what the large lane has got back since its last collection. If the heap is crowded, it is not granted
+	// again before the next, because replies can be built faster than the collector frees them.
 	garbage    int64
 	collecting bool
 }
@@ -132,9 +129,18 @@ func (b *Budget) room(l *lane, held int64) int64 {
 	case l == &b.small:
 		return smallHolds*limits.Small - l.used
 	case l.used == held:
-		return limits.Total - l.used - b.garbage
+		return limits.Total - l.used - b.litter()
 	}
-	return limits.Total/2 - l.used - b.garbage
+	return limits.Total/2 - l.used - b.litter()
+}
+
+// litter returns the garbage if it counts as in use: while the heap lacks the room for the largest reply, and for what
+// building that discards.
+func (b *Budget) litter() int64 {
+	if total := b.limits().Total; b.garbage > 0 && b.heap.Crowded(total+total/2) {
+		return b.garbage
+	}
+	return 0
 }
 
 func (b *Budget) take(l *lane, bytes int64) {
@@ -147,25 +153,22 @@ func (b *Budget) give(l *lane, bytes, used int64) {
 	l.used -= bytes
 	b.usage.Returned += bytes
 	if l == &b.large && b.heap != nil {
-		if b.heap.Crowded(headroom * b.limits().Total) {
-			b.garbage += used
-		} else if !b.collecting {
-			b.garbage = 0
-		}
+		b.garbage += used
 	}
 	b.serve(l)
 }
 
 // serve grants reservations in order. An empty lane grants any size, in case the limits have shrunk.
 func (b *Budget) serve(l *lane) {
-	littered := l == &b.large && b.garbage > 0
+	littered := l == &b.large && b.litter() > 0
 	for len(l.queue) > 0 && (l.queue[0].bytes <= b.room(l, 0) || l.used == 0 && !littered) {
 		w := l.queue[0]
 		l.queue = l.queue[1:]
 		b.take(l, w.bytes)
 		close(w.granted)
 	}
-	if littered && len(l.queue) > 0 && !b.collecting {
+	// The replies to writes do not queue, but leave garbage too.
+	if littered && !b.collecting && (len(l.queue) > 0 || b.garbage > b.limits().Total/2) {
 		b.collecting = true
 		go b.collect(b.garbage)
 	}

@@ -125,7 +125,7 @@ func TestCrowdedHeapIsCollectedBeforeItsMemoryIsGrantedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBudget()
 		b.heap = crowdedHeap{}
-		charged(t, b, 600).Release()
+		charged(t, b, 500).Release()
 		began := time.Now()
 		h, done := queued(t.Context(), t, b, 600)
 		if err := <-done; err != nil || time.Since(began) != time.Second {

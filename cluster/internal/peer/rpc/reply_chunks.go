@@ -63,7 +63,7 @@ func (l *largeReplies) append(b []byte, chunks bool) []byte {
 func (l *largeReplies) pop() {
 	l.end()
 	l.size -= l.waiting[0].size
-	l.waiting[0].hold.Release()
+	defer l.waiting[0].hold.Release()
 	l.waiting[0] = largeReply{} // release the replies
 	l.waiting = l.waiting[1:]
 }
