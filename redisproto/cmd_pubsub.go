@@ -242,10 +242,10 @@ func (c *Client) announce() {
 func (c *Client) push(elems ...resp.Value) { c.write(resp.Value{Kind: resp.Push, Elems: elems}) }
 
 // A message is copied several times on its way, and no budget counts the copies. So a batch of messages ends at
-// largeMessage bytes, and only maxPublishing clients at once publish a message of that size.
+// largeMessage bytes, and clients take turns to publish a message of that size.
 const (
 	largeMessage  = 64 << 10
-	maxPublishing = 2
+	maxPublishing = 1
 )
 
 // PUBLISH channel message, SPUBLISH shardchannel message
