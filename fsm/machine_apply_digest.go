@@ -124,8 +124,14 @@ func (d *digest) swapped(a, b int) { d.buf = append(d.buf, digestSwapped, byte(a
 // reply adds the reply of a write command to the digest. The contents of collections are not hashed on each
 // change, so replies are how a divergence in them is detected.
 func (d *digest) reply(v resp.Value) {
-	d.buf = v.AppendBinary(append(d.buf, digestReply))
+	d.buf = v.AppendBinaryParts(append(d.buf, digestReply), d)
 	d.spill()
+}
+
+// Take implements [resp.Sink], so that a long reply is hashed without a copy of its whole.
+func (d *digest) Take(b []byte) []byte {
+	d.h.Write(b)
+	return b[:0]
 }
 
 func (d *digest) request(r *oplog.Request, s Status) {
