@@ -58,12 +58,13 @@ type limits struct {
 	startBytes int64
 }
 
-// WorkLimit returns the memory that one command may allocate under an allowance, or 0 if there is no limit.
+// WorkLimit returns the memory that one command may allocate under an allowance, or 0 if there is no limit. A command
+// gets only half of the room, because it leaves about as much garbage as it is charged for.
 func WorkLimit(a oplog.Allowance) int64 {
 	if !a.Limited() {
 		return 0
 	}
-	return max(a.Room+a.Reserve, 0) + minWork
+	return max(a.Room+a.Reserve, 0)/2 + minWork
 }
 
 // limitsFor returns the limits of a proposer's request with the given number of calls.
