@@ -24,7 +24,7 @@ func (n *Node) newPeers() *rpc.Peers {
 		Log:      n.log,
 
 		Replies:   n.replies,
-		ReplyWait: n.cfg.Config.RequestTimeout / 2,
+		ReplyWait: n.cfg.Config.RequestTimeout / 4, // the rest is for sending the reply
 	})
 }
 
