@@ -230,6 +230,11 @@ alerts: lab ## Injects faults, and checks the alerts of a real Prometheus, and t
 hostile: lab ## Stresses a node with idle connections, clients that never read, and garbage.
 	exec bin/lab hostile $(HOSTILE)
 
+# Example: EXPENSIVE="-only ^hgetall$$"; -short is what "make test-processes" runs.
+.PHONY: expensive
+expensive: lab ## Sends the most expensive small input of every command to nodes with little memory.
+	exec bin/lab expensive $(EXPENSIVE)
+
 # Example: WAITERS="-waiters 1000 -killed 200"
 .PHONY: waiters
 waiters: lab ## Queues 10,000 clients for one lock, and disconnects 2,000 of them.

@@ -23,6 +23,7 @@ import (
 	"phonond/scripts/lab/e2e/console"
 	"phonond/scripts/lab/e2e/deployguide"
 	"phonond/scripts/lab/e2e/exactlyonce"
+	"phonond/scripts/lab/e2e/expensive"
 	"phonond/scripts/lab/e2e/keymigration"
 	"phonond/scripts/lab/e2e/kubernetes"
 	"phonond/scripts/lab/e2e/lifecycle"
@@ -48,6 +49,7 @@ var subcommands = []struct {
 	{"pods", "checks that full nodes stay within the memory limit of the Kubernetes manifest", kubernetes.Run},
 	{"rollout", "creates, updates and scales a cluster as Kubernetes would from the manifest, under load", kubernetes.Rollout},
 	{"hostile", "stresses a node with idle connections, clients that never read, and garbage", stress.Hostile},
+	{"expensive", "sends the most expensive small input of every command to nodes with little memory", expensive.Main},
 	{"waiters", "queues 10,000 clients for one lock", stress.Waiters},
 	{"sessions", "keeps 100,000 sessions in one group, then lets them all expire together", stress.Sessions},
 	{"neighbours", "measures latency while another client runs expensive commands", noisyneighbor.Run},

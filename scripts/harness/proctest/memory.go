@@ -7,11 +7,13 @@ import (
 	"strconv"
 )
 
-// LimitMemory returns an [Options.Host] that stands in for containers of the given size: a node dies if it allocates
-// more, and has the GOMEMLIMIT that it would derive from a container's limit. The limit is stricter than a container's,
-// because it also counts over 100 MiB that are never touched, such as the stacks of threads. It needs Linux.
-func LimitMemory(mib int) func(node, region string) (Host, error) {
-	script := fmt.Sprintf(`ulimit -d %d && GOMEMLIMIT=%dMiB exec "$0" "$@"`, mib<<10, mib*3/4)
+// LimitMemory returns an [Options.Host] that stands in for containers of the given size. A node has the GOMEMLIMIT that
+// it would derive from a container's limit, and dies if it maps more than mappedMiB. It needs Linux.
+//
+// Unlike a container's limit, mappedMiB also counts memory that is not resident: over 100 MiB that are never touched,
+// such as the stacks of threads, and the holes that Go has returned to the system.
+func LimitMemory(containerMiB, mappedMiB int) func(node, region string) (Host, error) {
+	script := fmt.Sprintf(`ulimit -d %d && GOMEMLIMIT=%dMiB exec "$0" "$@"`, mappedMiB<<10, containerMiB*3/4)
 	return func(string, string) (Host, error) { return Host{Enter: []string{"sh", "-c", script}}, nil }
 }
 

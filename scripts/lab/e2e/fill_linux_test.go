@@ -13,7 +13,7 @@ import (
 func TestNodeWithoutSettingsSurvivesFillingUp(t *testing.T) {
 	c := startCluster(t, proctest.Options{
 		Program: program, Dir: t.TempDir(), Regions: []proctest.Region{{Name: "a", Nodes: 1}},
-		Host: proctest.LimitMemory(800),
+		Host: proctest.LimitMemory(800, 800),
 	})
 	node := c.Nodes()[0]
 	conn := dial(t, node.RESP)

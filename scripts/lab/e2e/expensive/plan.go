@@ -1,0 +1,88 @@
+package expensive
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+)
+
+const (
+	// heavyBytes is what the repetitions of an expensive input cost together: more than a node has.
+	heavyBytes = 1 << 30
+	// expensiveBytes is the cost from which an input is expensive.
+	expensiveBytes = 256 << 10
+	// The repetitions of a cheap input, and the fewest of an expensive one.
+	lightRepetitions = 2
+	heavyRepetitions = 8
+)
+
+// burst is one use of an input.
+type burst struct {
+	input
+	mode     mode
+	heavy    bool // the input is repeated until it has cost heavyBytes
+	follower bool // it is sent through a follower instead of the leader
+}
+
+func (b burst) repetitions() int {
+	if b.heavy {
+		return min(max(int(heavyBytes/b.cost), heavyRepetitions), b.mode.most)
+	}
+	return min(lightRepetitions, b.mode.most)
+}
+
+func (b burst) String() string {
+	through := "the leader"
+	if b.follower {
+		through = "a follower"
+	}
+	return fmt.Sprintf("%q (%d KiB), %d times %s through %s", b.input, b.cost>>10, b.repetitions(), b.mode.name, through)
+}
+
+// fullPlan sends each input in every mode through both nodes, and all expensive ones heavily.
+func fullPlan(inputs []input) (plan []burst) {
+	for _, in := range inputs {
+		for _, follower := range []bool{false, true} {
+			plan = append(plan, burst{input: in, mode: alone, follower: follower})
+			for _, m := range modes {
+				plan = append(plan, burst{input: in, mode: m, heavy: in.cost >= expensiveBytes, follower: follower})
+			}
+		}
+	}
+	return plan
+}
+
+// shortPlan sends each input alone through one node. It also sends a cheap one in every mode, and an expensive one
+// lightly in one mode, unless it is oversized. Then each mode gets one heavy read and one heavy write through each
+// node.
+func shortPlan(inputs []input) (plan []burst) {
+	for i, in := range inputs {
+		plan = append(plan, burst{input: in, mode: alone, follower: i%2 == 0})
+		for j, m := range modes {
+			if !in.oversized && (in.cost < expensiveBytes || j == i/2%len(modes)) {
+				plan = append(plan, burst{input: in, mode: m, follower: i%2 == 0})
+			}
+		}
+	}
+
+	// Every replica executes a write, and a transaction twice. The costliest writes fill a node with the fewest calls.
+	for _, heavy := range [][]input{costliest(inputs, false, 2*len(modes)), costliest(inputs, true, 2)} {
+		for i := 0; i < 2*len(modes) && len(heavy) > 0; i++ {
+			plan = append(plan, burst{input: heavy[i%len(heavy)], mode: modes[i/2], heavy: true, follower: i%2 == 0})
+		}
+	}
+	return plan
+}
+
+// costliest returns the most expensive read or write of each of at most n command groups.
+func costliest(inputs []input, writes bool, n int) (list []input) {
+	byCost := slices.SortedStableFunc(slices.Values(inputs), func(a, b input) int { return cmp.Compare(b.cost, a.cost) })
+	groups := map[string]bool{}
+	for _, in := range byCost {
+		if in.writes == writes && !in.oversized && in.cost >= expensiveBytes && !groups[in.command.group] && len(list) < n {
+			groups[in.command.group] = true
+			list = append(list, in)
+		}
+	}
+	return list
+}

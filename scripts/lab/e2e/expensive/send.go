@@ -1,0 +1,88 @@
+package expensive
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"time"
+)
+
+// sendAll carries out a plan, and stops at the first failure.
+func (r *run) sendAll(ctx context.Context, plan []burst) error {
+	for i, b := range plan {
+		err := r.send(b)
+		lastOfInput := i+1 == len(plan) || !slices.Equal(plan[i+1].args, b.args)
+		if err == nil && (lastOfInput || b.cost >= expensiveBytes) {
+			r.restore(b.input)
+		}
+		if err := errors.Join(err, r.fixtures.err, ctx.Err()); err != nil {
+			return fmt.Errorf("%v: %w", b, err)
+		}
+	}
+	return nil
+}
+
+// send sends a burst, and checks the nodes.
+func (r *run) send(b burst) error {
+	var steps [][]string
+	if b.heavy { // otherwise a pop, for example, would be expensive only the first time
+		for _, key := range b.consumes {
+			steps = append(steps, restoreCommand(key))
+		}
+	}
+	node := r.leader
+	if b.follower {
+		node = r.follower
+	}
+	began := time.Now()
+	responses, err := exchange(node.RESP, b.mode.send(append(steps, b.args), r.fixtures.vars, b.repetitions()))
+	peaks, unwell := r.checkNodes()
+	if err := errors.Join(err, unwell); err != nil {
+		return err
+	}
+	first := responses[0]
+	if b.heavy || b.oversized && b.cost >= expensiveBytes {
+		r.Logf("%v: %.40q after %v; peaks %v MiB", b, first.first, time.Since(began).Round(time.Millisecond), peaks)
+	}
+	if b.mode.name == alone.name && !b.oversized && (first.bytes == 0 || !b.command.accepted(first.reply())) {
+		return fmt.Errorf("got %q, but a node must serve it", first.first)
+	}
+	return nil
+}
+
+// crash matches the line with which Go ends a process.
+var crash = regexp.MustCompile(`(?m)^(fatal error|panic): .*`)
+
+// checkNodes returns the peak memory of each node in MiB, and an error if one has exited or exceeded the limit.
+func (r *run) checkNodes() (peaks []int64, _ error) {
+	for _, n := range r.cluster.Nodes() {
+		peak, err := n.PeakResident()
+		if err != nil || !n.Running() {
+			return nil, fmt.Errorf("node %s has exited %q", n.ID, crash.FindString(n.Log()))
+		}
+		if peak > peakLimit {
+			return nil, fmt.Errorf("node %s has used %d MiB, want at most %d", n.ID, peak>>20, peakLimit>>20)
+		}
+		peaks = append(peaks, peak>>20)
+	}
+	return peaks, nil
+}
+
+// restore undoes what an input has done to the fixtures.
+func (r *run) restore(in input) {
+	s := &r.fixtures
+	if in.writes {
+		if slices.Contains(in.args, freshName) || in.command.name == "eval" {
+			s.deleteKeys("*new:*")
+		}
+		s.rebuild(in.args)
+		if in.cost >= expensiveBytes {
+			s.do("SET", "room", "1") // waits until the memory is free
+		}
+	}
+	if in.command.group == "scripting" {
+		r.loadScripts()
+	}
+}
