@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"phonond/redisproto/command"
-	"phonond/redisproto/feature"
 )
 
 // A search is a command such as KEYS or HSCAN, which may examine millions of names for a short reply. Searches run
@@ -27,7 +26,7 @@ func (v *view) examine(name string) {
 
 // searchedEnough reports whether the entry's searches have exceeded their limit since they had examined start.
 func (a *applying) searchedEnough(start int64) bool {
-	return a.level >= feature.Allowances && a.examined-start > maxExamined
+	return !a.legacyPostponesNothing() && a.examined-start > maxExamined
 }
 
 func (m *machine) hasSearch(calls []command.Call) bool {

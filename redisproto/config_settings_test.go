@@ -47,7 +47,7 @@ func TestConfigSetAppliesToOpenConnections(t *testing.T) {
 	old.Conn.Close()
 	eventually(t, "a free client slot", func() bool { return srv.ClientCount() == 1 })
 	slow := dial(t, addr)
-	slow.send(strings.Repeat(cmd("FILL", "4000"), 5000))
+	slow.send(cmd("CLIENT", "TRACKING", "ON") + strings.Repeat(cmd("FILL", "4000"), 5000)) // other clients would wait
 	eventually(t, "the slow reader to be disconnected", func() bool { return srv.Stats().OutputLimit.Load() == 1 })
 	began := time.Now()
 	admin.exchange(startIdleTimeout, "+OK\r\n")

@@ -100,7 +100,7 @@ func oldMember(id string) *fakeMember {
 }
 
 func newMember(id string) *fakeMember {
-	return &fakeMember{id: id, version: "0.7.0", supports: feature.Highest}
+	return &fakeMember{id: id, version: "0.8.0", supports: feature.Highest}
 }
 
 // deadEnd returns the address of a server that closes every connection.
@@ -210,7 +210,7 @@ func TestUpgradeDoesNotGuessWithoutAnUpgradedNode(t *testing.T) {
 		b.announces = address
 		startMembers(t, a, b)
 		for _, args := range []string{"upgrade", "upgrade hold", "upgrade finish"} {
-			stdout := expect(t, "", args+" --addr "+a.Addr, exitFailed, "is unknown", "node b, which runs 0.7.0", cause)
+			stdout := expect(t, "", args+" --addr "+a.Addr, exitFailed, "is unknown", "node b, which runs 0.8.0", cause)
 			if stdout != "" {
 				t.Errorf("%s prints %q", args, stdout)
 			}
@@ -321,7 +321,7 @@ func TestUpgradeSaysThatNoneHasBegun(t *testing.T) {
 
 func TestUpgradeSaysThatVersionsWithTheSameFeaturesAreInterchangeable(t *testing.T) {
 	a, b := newMember("a"), newMember("b")
-	a.level, b.level, b.version = feature.Highest, feature.Highest, "0.7.1"
+	a.level, b.level, b.version = feature.Highest, feature.Highest, "0.8.1"
 	startMembers(t, a, b)
 	expect(t, "", "upgrade --addr "+a.Addr, exitOK, "each node can run any of them")
 

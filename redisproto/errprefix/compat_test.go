@@ -9,7 +9,7 @@ import (
 // A reworded reply would break released tools as well as today's.
 func TestServerKeepsTheWords(t *testing.T) {
 	for prefix, files := range map[Prefix]string{
-		KeyTooLong:       "redisproto/conn_pipeline.go",
+		KeyTooLong:       "redisproto/cmd_lengths.go",
 		NoMirror:         "cluster/internal/commands/admin/cmd_mirror.go",
 		NoCapacity:       "cluster/internal/control/health/survey_capacity.go",
 		NoRestore:        "cluster/internal/commands/backup/restore_cancel.go",

@@ -69,8 +69,8 @@ func TestUpgradeKeepsOldFormatsUntilOperatorFinishesIt(t *testing.T) {
 					t.Errorf("%s: %+v", args, v)
 				}
 			}
-			if v := client.Do("PHONON.UPGRADE", "HOLD"); !strings.Contains(v.Str, "too late to roll back to release 0.6.0") {
-				t.Errorf("PHONON.UPGRADE HOLD = %+v, want \"too late to roll back to release 0.6.0\"", v)
+			if v := client.Do("PHONON.UPGRADE", "HOLD"); !strings.Contains(v.Str, "too late to roll back to release 0.7.0") {
+				t.Errorf("PHONON.UPGRADE HOLD = %+v, want \"too late to roll back to release 0.7.0\"", v)
 			}
 			c.CheckDigests()
 		}, Region{"solo", 3})

@@ -209,7 +209,7 @@ func TestCorruptLogEntryStopsReplica(t *testing.T) {
 				return nil
 			},
 			cause: oplog.ErrEntry,
-			text:  "format version 2",
+			text:  "format version 3",
 		},
 		{
 			name:  "unreadable",

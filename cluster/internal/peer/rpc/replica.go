@@ -53,7 +53,7 @@ func (p *Peers) serveHeartbeat(payload []byte) Reply {
 	if err != nil {
 		return failed(err)
 	}
-	return Reply{data: appendHeartbeat(nil, g.Heartbeat(len(body) > 0))}
+	return Reply{data: appendHeartbeat(make([]byte, 0, usualHeartbeatBytes), g.Heartbeat(len(body) > 0))}
 }
 
 func (p *Peers) serveMessage(payload []byte, done func(Reply)) {
@@ -82,6 +82,9 @@ func (p *Peers) cutReplica(payload []byte) (g Replica, rest []byte, err error) {
 	}
 	return g, rest, nil
 }
+
+// usualHeartbeatBytes holds most replies to a heartbeat, which every linearizable read needs.
+const usualHeartbeatBytes = 48
 
 // appendHeartbeat encodes the reply to a heartbeat. The last fields are optional, and are recognized by their
 // position: the lease grant, the slow-disk flag, and from level 10 the capacity. So each is written, even if it is 0,
