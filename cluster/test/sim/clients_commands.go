@@ -19,18 +19,19 @@ const commandsWorkload = "commands"
 
 func (r *run) newWitness() *witness.Witness {
 	return witness.New(witness.Config{
-		Now:          r.monitor.now,
-		Report:       r.monitor.violation,
-		Lost:         r.monitor.isLost,
-		Owners:       map[string]string{},
-		Migrates:     r.has("place") || r.has("region") || r.has("restore") || r.has("recover"),
-		HoldsUpgrade: r.has("upgrade-hold"),
-		LacksMemory:  r.has("memory") || r.plan.smallAllowances,
-		LacksDisk:    r.has("disk-full") || r.has("disk-low"),
-		Scripts:      generator.Scripts,
-		Steps:        maxSteps,
-		Staleness:    suite.MaxStaleness + suite.MaxStaleness/50, // clocks drift
-		Migrating:    r.migrating,
+		Now:           r.monitor.now,
+		Report:        r.monitor.violation,
+		Lost:          r.monitor.isLost,
+		Owners:        map[string]string{},
+		Migrates:      r.has("place") || r.has("region") || r.has("restore") || r.has("recover"),
+		HoldsUpgrade:  r.has("upgrade-hold"),
+		LacksMemory:   r.has("memory") || r.plan.smallAllowances,
+		LimitsReplies: r.plan.replyLimits.Total != 0,
+		LacksDisk:     r.has("disk-full") || r.has("disk-low"),
+		Scripts:       generator.Scripts,
+		Steps:         maxSteps,
+		Staleness:     suite.MaxStaleness + suite.MaxStaleness/50, // clocks drift
+		Migrating:     r.migrating,
 		Route: func(node string, key []byte) string {
 			if n := r.cluster.Node(node); n != nil {
 				return n.Owner(key)

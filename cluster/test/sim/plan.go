@@ -16,6 +16,7 @@ import (
 	"phonond/cluster/test/clustertest"
 	"phonond/cluster/test/sim/generator"
 	"phonond/cluster/test/simdisk"
+	"phonond/redisproto/replybudget"
 	"phonond/scripts/lab/history/appendworkload"
 	"phonond/scripts/lab/history/suite"
 )
@@ -59,7 +60,8 @@ type plan struct {
 	proposerIdle           time.Duration // these three are 0 for the default, which outlasts a run
 	receiptTTL, minBackoff time.Duration
 
-	smallAllowances bool // see [run.shrinkAllowances]
+	smallAllowances bool               // see [run.shrinkAllowances]
+	replyLimits     replybudget.Limits // zero for the default
 
 	scriptTime, syncTime time.Duration // the longest that a script and a write to a healthy disk take
 	yieldOdds, stallOdds uint64        // see [replay.Seed]
@@ -145,6 +147,10 @@ func makePlan(o Options) (plan, error) {
 	p.packedElements = perhaps(suite.Rand(o.Seed, "packed"), 2, 6)
 	p.watchBudget = perhaps[int64](suite.Rand(o.Seed, "watch budget"), 100, 1000)
 	p.smallAllowances = suite.Rand(o.Seed, "allowances").IntN(3) == 0 && slices.Contains(p.workloads, commandsWorkload)
+	if rng := suite.Rand(o.Seed, "replies"); rng.IntN(2) == 0 {
+		p.replyLimits = randomReplyLimits(rng, slices.Contains(p.workloads, commandsWorkload))
+		p.limits.InlineReply = perhaps[int64](rng, 64, 1024)
+	}
 	times := suite.Rand(o.Seed, "time constants")
 	p.proposerIdle = perhaps(times, 10*time.Second, time.Minute)
 	p.receiptTTL = perhaps(times, 2*time.Second, time.Minute)

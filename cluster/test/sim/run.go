@@ -151,6 +151,7 @@ func newRun(t *testing.T, o Options, p plan) *run {
 	r.cluster = clustertest.NewIn(t, fixedDir(t, "nodes"), p.regions...)
 	r.cluster.Goal = p.goal
 	r.cluster.LeaderReturnDelay = p.leaderReturnDelay
+	r.cluster.ReplyLimits = p.replyLimits
 	r.cluster.ProposerIdle = p.proposerIdle
 	r.cluster.Configure = func(c *config.Config) {
 		clustertest.Trusted(c)
@@ -266,6 +267,10 @@ func (r *run) simulate() {
 	}
 	if r.runs(aggregatesWorkload) {
 		r.checkAggregates()
+	}
+	r.checkRepliesReturned()
+	for _, n := range r.nodes { // so little that the scripts below would wait for ever if earlier ones still held room
+		n.room.Store(&room{bytes: 1 << 10, reserve: 1})
 	}
 	for _, tag := range generator.Tags { // no fault has left the leaders unable to run scripts
 		r.until(func() error {

@@ -19,7 +19,8 @@
 //
 // The thresholds vary so that a small run reaches code that normally needs much data. Raft's invariants are checked at
 // every disk write and apply. After each episode of faults, a bare quorum must accept writes within a minute.
-// In a third of the runs with generated commands, entries have allowances of a few kilobytes (allowances.go).
+// In a third of the runs with generated commands, entries have allowances of a few kilobytes, and in half of all runs
+// the budget for replies is small (memory.go).
 // Migrations must finish, and no repair may reduce the number of failures that a group can survive.
 //
 // # Exemptions
@@ -28,6 +29,7 @@
 //
 //   - CLUSTERDOWN, TRYAGAIN, LOADING, EXECABORT and the refusals of scripts are accepted at any time, because they
 //     depend on a node's view. The liveness check bounds them.
+//   - A read may be refused as too large in a run with a small budget for replies.
 //   - EXEC may abort without a write if a recovery falls between WATCH and EXEC, and a watched key is in that group or
 //     in a running migration. So it may if a watched key has changed groups in a run with a recovery; the guarantees
 //     allow both. While an upgrade is held, it may also do so if a watched key is missing or has changed groups. It may

@@ -325,6 +325,8 @@ func (w *Witness) mayRefuse(o *op) bool {
 	switch prefix, _, _ := strings.Cut(o.reply.Str, " "); {
 	case prefix == "OOM":
 		return w.LacksMemory
+	case o.reply.Is(resp.ErrReplyTooLarge):
+		return w.LimitsReplies
 	case prefix == "MISCONF":
 		return w.LacksDisk
 	case prefix == "CROSSSLOT":

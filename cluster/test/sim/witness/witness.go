@@ -56,7 +56,7 @@ type Config struct {
 	Migrating func() bool                      // reports whether the metadata has a migration, which groups may have yet to begin
 	Lost      func(node string) bool           // reports whether a node may not know of a recovery yet
 	// Which faults the run has. Only they excuse the refusals that they cause.
-	HoldsUpgrade, LacksMemory, LacksDisk bool
+	HoldsUpgrade, LacksMemory, LacksDisk, LimitsReplies bool
 	// Route returns the group that owns a key according to a node, or "" if the node is down.
 	Route func(node string, key []byte) string
 	// FollowRecoveries returns a function that describes the recoveries of which a node has learned since this call.

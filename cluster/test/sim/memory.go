@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"fmt"
 	"math/rand/v2"
 	"strings"
 	"sync/atomic"
@@ -9,6 +10,7 @@ import (
 	"phonond/cluster/internal/group/groupapi"
 	"phonond/fsm"
 	"phonond/fsm/oplog"
+	"phonond/redisproto/replybudget"
 	"phonond/scripts/lab/history/suite"
 )
 
@@ -42,6 +44,33 @@ func (r *run) shrinkAllowances() (restore func()) {
 		for _, n := range r.nodes {
 			n.room.Store(nil)
 		}
+	}
+}
+
+// randomReplyLimits returns a budget in which pipelines run in parts, and reads queue. Only if mayRefuse is set is it too
+// small for some replies.
+func randomReplyLimits(rng *rand.Rand, mayRefuse bool) replybudget.Limits {
+	l := replybudget.Limits{
+		Total: logUniform[int64](rng, 16<<10, 1<<20),
+		Part:  logUniform[int64](rng, 64, 4<<10),
+		Small: logUniform[int64](rng, 64, 2<<10),
+		Free:  perhaps[int64](rng, 64, 1<<10),
+	}
+	if !mayRefuse {
+		l.Total = 256 << 20
+	}
+	return l
+}
+
+// checkRepliesReturned checks that no fault has leaked a part of a node's budget for replies.
+func (r *run) checkRepliesReturned() {
+	for _, name := range r.cluster.Names() {
+		r.until(func() error {
+			if n := r.cluster.Node(name); n != nil && n.ReplyUsage().Held() != 0 {
+				return fmt.Errorf("node %s holds %d bytes for replies, but has no clients", name, n.ReplyUsage().Held())
+			}
+			return nil
+		})
 	}
 }
 
