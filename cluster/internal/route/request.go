@@ -21,9 +21,6 @@ type request struct {
 	group         string
 	calls         []command.Call
 	at            []int // the index of each call in the pipeline
-	full          bool  // no more calls may be added
-	readOnly      bool
-	kind          oplog.RequestKind
 	watched       []command.KeyVersion
 	pinnedAddress string // if set, the request fails if the group was recovered since it had this [Router.address]
 	wait          *wait  // set for a blocking call; request_blocking.go has what that changes
@@ -31,11 +28,14 @@ type request struct {
 	claim replybudget.Claim // what the replies are charged to
 	// awaitsMemory makes a read wait until its replies have room. Otherwise that is up to the caller.
 	awaitsMemory bool
+	full         bool // no more calls may be added
+	readOnly     bool
+	maybeApplied bool // some attempt may have been applied
+	kind         oplog.RequestKind
 
-	ids          *requestIDs   // the source of the request id; nil for reads
-	decoded      oplog.Request // the request to send; zero for reads
-	body         []byte        // the encoding of the field decoded; nil for reads
-	maybeApplied bool          // some attempt may have been applied
+	ids     *requestIDs   // the source of the request id; nil for reads
+	decoded oplog.Request // the request to send; zero for reads
+	body    []byte        // the encoding of the field decoded; nil for reads
 
 	generation uint64       // the group's recovery generation when it replied
 	replies    []resp.Value // replies to the first len(replies) calls
