@@ -52,7 +52,7 @@ func (r *run) shrinkAllowances() (restore func()) {
 func randomReplyLimits(rng *rand.Rand, mayRefuse bool) replybudget.Limits {
 	l := replybudget.Limits{
 		Total: logUniform[int64](rng, 16<<10, 1<<20),
-		Part:  logUniform[int64](rng, 64, 4<<10),
+		Part:  logUniform[int64](rng, 512, 4<<10), // a part takes a round trip, and the checks read 160 keys at once
 		Small: logUniform[int64](rng, 64, 2<<10),
 		Free:  perhaps[int64](rng, 64, 1<<10),
 	}

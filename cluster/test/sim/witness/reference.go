@@ -150,7 +150,8 @@ func (w *Witness) checkOriginal(s *state, q *request, at step, replies []resp.Va
 	for _, m := range r.messages {
 		w.messages[m]++
 	}
-	if at.logged.Kind == oplog.Exec { // the log has the original
+	// The log has the original of a transaction. A built-in script that has exceeded the allowance has no effects.
+	if at.logged.Kind == oplog.Exec || at.logged.Kind == oplog.Run && replies[0].Is(resp.ErrNoMemory) {
 		return true
 	}
 	actual := at.before.Copy()
