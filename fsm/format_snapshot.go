@@ -267,7 +267,7 @@ func encodeProposers(e *codec.Encoder, m *machine) {
 			e.Uvarint(seq)
 			e.Uvarint(uint64(len(replies)))
 			for _, v := range replies {
-				e.Text(string(v.AppendBinary(nil)))
+				encodeReply(e, v)
 			}
 			e.Spill()
 			return e.Err == nil
@@ -397,6 +397,25 @@ func decodeDeletions(d *codec.Decoder, g *deletions) {
 			numbers[i] = d.Uvarint()
 		}
 	}
+}
+
+// encodeReply writes a cached reply as a string, without holding a long one in memory a second time.
+func encodeReply(e *codec.Encoder, v resp.Value) {
+	head := 0
+	tail := v.AppendBinaryParts(nil, sinkFunc(func(part []byte) { head += len(part) }))
+	e.Uvarint(uint64(head + len(tail)))
+	if head > 0 {
+		tail = v.AppendBinaryParts(nil, sinkFunc(func(part []byte) { e.Raw(unsafeString(part)) }))
+	}
+	e.Raw(unsafeString(tail))
+}
+
+// sinkFunc is a [resp.Sink] that must not keep its argument.
+type sinkFunc func(part []byte)
+
+func (f sinkFunc) Take(b []byte) []byte {
+	f(b)
+	return b[:0]
 }
 
 func decodeProposers(d *codec.Decoder, m *machine) {

@@ -31,6 +31,11 @@ const (
 	smallReply = resp.ValueBytes + 8
 	// minWork is the working memory of a command on a full node. It holds the largest replies of a transaction.
 	minWork = 64 << 20
+	// maxWriteReply keeps a cached reply below the length at which a snapshot's reader takes a string for corrupt.
+	maxWriteReply = 448 << 20
+	// maxTransactionCost bounds the [costOf] a transaction's calls, which keep the group from all other work. That is
+	// about two million elements of new collections. One call may exceed it, if only small ones follow.
+	maxTransactionCost = 256 << 20
 	// freeScriptBytes is the size up to which the script cache grows on a full node, so that locks can be released.
 	freeScriptBytes = 1 << 20
 )
@@ -43,6 +48,7 @@ const (
 	NotRefused Refusal = iota
 	Postponed          // it may fit later
 	NoMemory           // it does not fit alone
+	tooCostly          // its transaction has exceeded maxTransactionCost
 )
 
 // limits bound a call, or all calls of a transaction together. The zero value has none.
@@ -70,6 +76,11 @@ func WorkLimit(a oplog.Allowance) int64 {
 // limitsFor returns the limits of a proposer's request with the given number of calls.
 func (a *applying) limitsFor(o *proposer, calls int) limits {
 	l := limits{allowance: a.allowance, work: WorkLimit(a.allowance)}
+	// The replies that are cached for all nodes use up the same memory, until they are acknowledged.
+	if cached := a.cachedBytes(); l.work != 0 && cached > l.work/4 {
+		l.allowance.Limit -= cached
+		l.work, l.contended = max(l.work-cached, a.smallRequest(calls)), true
+	}
 	if a.backlogged(o) || a.entrySpent() {
 		l.work, l.contended = a.smallRequest(calls), true
 	}
@@ -139,8 +150,13 @@ func (l *limits) overworked() Refusal {
 func (t *txn) checkLimits(cmd *commandDef, reply resp.Value) Refusal {
 	m := t.untracked
 	l := &m.limits
-	if work := l.workFor(cmd); work != 0 && (cmd.Write != nil || l.contended) && ReplyMemory(reply) > work {
-		return l.overworked()
+	if cmd.Write != nil || l.contended {
+		switch size, work := ReplyMemory(reply), l.workFor(cmd); {
+		case size > maxWriteReply && !m.legacyPostponesNothing():
+			return NoMemory
+		case work != 0 && size > work:
+			return l.overworked()
+		}
 	}
 	if !l.allowance.Limited() || alwaysFits(cmd) {
 		return NotRefused
@@ -204,18 +220,35 @@ func (a *applying) checkTransaction(calls []command.Call, l limits) Refusal {
 	c := a.dryCopy()
 	c.limits = l
 	c.limits.startBytes = max(a.DataBytes(), 1)
+	cost := int64(0)
 	for i := range calls {
-		// Reads have a budget of their own in a transaction.
-		if cmd := a.table.lookup(calls[i].Args); cmd.Write != nil || l.contended {
-			reply := c.run(cmd, &calls[i])
-			a.worked += c.meter.used
-			if c.refused != NotRefused {
-				return c.refused
-			}
-			c.limits.spend(ReplyMemory(reply))
+		cmd := a.table.lookup(calls[i].Args)
+		if cmd.Write == nil && !l.contended { // reads have a budget of their own in a transaction
+			continue
 		}
+		reply := c.run(cmd, &calls[i])
+		a.worked += c.meter.used
+		switch {
+		case c.refused != NotRefused:
+			return c.refused
+		case cost > maxTransactionCost && c.meter.used > largeCall:
+			return tooCostly
+		}
+		cost += costOf(cmd, c.meter.used)
+		c.limits.spend(ReplyMemory(reply))
 	}
 	return NotRefused
+}
+
+// largeCall is the charge above which a call may not follow once its transaction has exceeded [maxTransactionCost].
+const largeCall = 64 << 10
+
+// costOf estimates the time of a call from its charges. Copying a string is far faster than building a collection.
+func costOf(cmd *commandDef, charged int64) int64 {
+	if cmd.Group == "string" || cmd.Group == "bitmap" || cmd.Group == "hyperloglog" {
+		return charged / 64
+	}
+	return charged
 }
 
 // The most that a command for which [isProportional] holds can add: a fixed amount, as for a HyperLogLog that becomes

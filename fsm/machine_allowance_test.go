@@ -202,6 +202,47 @@ func TestLargeRepliesWaitUntilEarlierOnesAreAcknowledged(t *testing.T) {
 	}
 }
 
+func TestRepliesCachedForOtherNodesUseUpTheMemoryUntilTheyAreAcknowledged(t *testing.T) {
+	r := newLimitedHarness(t)
+	r.do("XADD", "s", "1-1", "f", strings.Repeat("x", mib))
+	r.do("XGROUP", "CREATE", "s", "g", "0")
+	r.do("XREADGROUP", "GROUP", "g", "c", "STREAMS", "s", ">")
+	r.allow(10*mib, 1)
+	history := "XREADGROUP GROUP g c STREAMS" + strings.Repeat(" s", 40) + strings.Repeat(" 0", 40)
+
+	const other = testProposer + 1
+	for _, kind := range []oplog.RequestKind{oplog.Run, oplog.Wait} {
+		ack := oplog.Request{Kind: oplog.RegisterProposer, ProposerID: other}
+		first := r.unacked(kind, history)
+		first.ProposerID = other
+		r.apply(ack, first)
+		r.expect("y.", oplog.Run, "PEXPIRE s 100000", history)
+		r.expect(".", oplog.Run, setMiB("a"))
+
+		if ack.Seq = first.Seq; kind == oplog.Run {
+			ack.Seq, ack.Acked = 0, first.Seq+1
+		}
+		r.apply(ack)
+		r.expect("y", oplog.Run, history)
+		r.do("DEL", "a") // acknowledges that reply
+	}
+}
+
+func TestTransactionThatWouldHoldUpItsGroupIsRefused(t *testing.T) {
+	r := newLimitedHarness(t)
+	r.do("RPUSH", "list", "1")
+	r.fill("RPUSH", "long", 100_000)
+	r.do("SET", "big1", strings.Repeat("x", 10*mib))
+	r.allow(1<<30, 1)
+	copies := slices.Repeat([]string{"SORT list BY nosort GET big* STORE k"}, 30)
+	replies := r.apply(r.unacked(oplog.Exec, copies...))[0].Replies
+	wantReply(t, replies[0], errtext.TransactionTooCostly)
+	wantReply(t, r.do("EXISTS", "k"), resp.Int(0))
+
+	reads := append(slices.Repeat([]string{"SORT_RO long BY nosort LIMIT 0 1"}, 200), "SET k v")
+	wantReply(t, r.apply(r.unacked(oplog.Exec, reads...))[0].Replies[0], errtext.TransactionTooCostly)
+}
+
 func TestCostlyPipelineYieldsToOtherRequests(t *testing.T) {
 	r := newLimitedHarness(t)
 	r.m.cfg.ReadReplyBytes = 4 << 10 // an entry may allocate 4 MiB

@@ -175,6 +175,8 @@ func (a *applying) executeTransaction(r *oplog.Request, l limits) Outcome {
 		return failAll(r, resp.Value{})
 	case NoMemory:
 		return failAll(r, errtext.TransactionNoMemory)
+	case tooCostly:
+		return failAll(r, errtext.TransactionTooCostly)
 	}
 	return a.execute(r, limits{work: WorkLimit(a.allowance), onlyReads: true})
 }
@@ -192,7 +194,7 @@ func (a *applying) execute(r *oplog.Request, l limits) Outcome {
 	}
 
 	replies := make([]resp.Value, len(r.Calls))
-	wrote, examined := false, a.examined
+	wrote, examined, readCost := false, a.examined, int64(0)
 	readBudget := a.cfg.ReadReplyBytes
 	writeBudget := writeReplyFactor * a.cfg.ReadReplyBytes
 	if r.Kind != oplog.Run && r.Kind != oplog.FromLeader {
@@ -233,7 +235,9 @@ func (a *applying) execute(r *oplog.Request, l limits) Outcome {
 
 		if !writes {
 			readBudget -= a.canonical(reply).Size()
-			if a.refused != NotRefused {
+			costly := readCost > maxTransactionCost && a.meter.used > largeCall && !a.legacyPostponesNothing()
+			readCost += costOf(cmd, a.meter.used)
+			if a.refused != NotRefused || costly {
 				readBudget = -1
 			}
 			if readBudget < 0 {
@@ -244,6 +248,9 @@ func (a *applying) execute(r *oplog.Request, l limits) Outcome {
 				// data that it has never seen, as in LRANGE followed by DEL. The whole request therefore fails,
 				// provided that it has not written yet.
 				if !wrote && !a.legacyWritesAfterDroppedReply() && slices.ContainsFunc(r.Calls[i:], a.writes) {
+					if costly {
+						return failAll(r, errtext.TransactionTooCostly)
+					}
 					return failAll(r, errtext.RepliesTooLong)
 				}
 				reply = errtext.ReplyDropped

@@ -104,12 +104,25 @@ func (o *proposer) cache(seq uint64, replies []resp.Value) {
 	o.bytes += ReplyMemory(replies...) - ReplyMemory(replaced...)
 }
 
-// registerProposer registers a proposer. It is idempotent.
+// registerProposer registers a proposer, and drops the replies that the request acknowledges. It is idempotent.
 func (m *machine) registerProposer(r *oplog.Request) {
 	if m.proposers[r.ProposerID] == nil {
 		m.proposers[r.ProposerID] = &proposer{id: r.ProposerID, node: r.Node}
 	}
-	m.proposers[r.ProposerID].seen = m.clock
+	o := m.proposers[r.ProposerID]
+	o.seen = m.clock
+	if !m.legacyPostponesNothing() {
+		o.ack(r.Acked)
+		o.forget([]uint64{r.Seq})
+	}
+}
+
+// cachedBytes returns the memory of the replies that all proposers have yet to acknowledge.
+func (m *machine) cachedBytes() (bytes int64) {
+	for _, o := range m.proposers {
+		bytes += o.bytes
+	}
+	return bytes
 }
 
 // expireIdleProposers drops proposers that have been idle for [ProposerIdleTimeout]. It sweeps at most ten times

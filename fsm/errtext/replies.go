@@ -19,6 +19,9 @@ var SearchesTooLong = reply("ERR the transaction was not applied: its searches e
 // TransactionNoMemory is the reply to each command of a transaction that does not fit in memory.
 var TransactionNoMemory = reply("OOM the transaction was not applied: it needs more memory than is free below 'maxmemory'", "OOM")
 
+// TransactionTooCostly is the reply to each command of a transaction that would hold up its group for too long.
+var TransactionTooCostly = reply("ERR the transaction was not applied: its commands copy or build too much data, and would delay other clients; split it", "ERR")
+
 // IdleTime is the reply to OBJECT IDLETIME.
 var IdleTime = reply("ERR idle time not tracked: phonond does not record when a key is read", "ERR")
 

@@ -29,7 +29,8 @@
 //	seq       uv   the proposer's sequence number in this group, from 1
 //	acked     uv   replies to lower sequence numbers can be dropped
 //
-// A request of kind 2 has only one more field, the node id (str). The other kinds continue with:
+// A request of kind 2 has only one more field, the node id (str). From level 10 its "acked" counts too, and its "seq",
+// unless 0, acknowledges one blocking call. The other kinds continue with:
 //
 //	reads  [db uv, key str, version uv]       keys whose versions must be unchanged
 //	calls  [db uv, client str, args [str]]    client is present if 16 is added to db

@@ -139,7 +139,8 @@ func (r *Router) Exec(ctx context.Context, watched []command.KeyVersion, calls [
 		return fsm.ErrRestoring
 	case q.replies[0].Is(errtext.TransactionNoMemory):
 		return resp.ErrNoMemory
-	case q.replies[0].Is(errtext.RepliesTooLong), q.replies[0].Is(errtext.SearchesTooLong):
+	case q.replies[0].Is(errtext.RepliesTooLong), q.replies[0].Is(errtext.SearchesTooLong),
+		q.replies[0].Is(errtext.TransactionTooCostly):
 		return q.replies[0] // not an array, so that the transaction's PUBLISH does not run either
 	}
 	return resp.List(q.replies...)

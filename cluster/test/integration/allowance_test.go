@@ -120,6 +120,26 @@ func TestGroupsShareTheMemoryOfTheirNodes(t *testing.T) {
 	}, twoByTwo...)
 }
 
+// Every replica keeps the reply to a write until its node acknowledges it, which an idle node must do too.
+func TestLargeRepliesOfIdleNodesDoNotKeepTheMemory(t *testing.T) {
+	t.Parallel()
+	withSmallNodes(t, func(t *testing.T, c *Cluster) {
+		const copies = 40
+		cl := c.Client("east-1")
+		defer cl.Close()
+		cl.MustDo("XADD", "s", "1-1", "f", strings.Repeat("x", 1<<20))
+		cl.MustRun("XGROUP CREATE s g 0", "XREADGROUP GROUP g c STREAMS s >")
+		for i, block := range []string{"", "BLOCK 1000 ", ""} {
+			other := c.Client(c.Names()[i])
+			defer other.Close()
+			history := "XREADGROUP GROUP g c " + block + "STREAMS" + strings.Repeat(" s", copies) + strings.Repeat(" 0", copies)
+			if v := other.Do(strings.Fields(history)...); len(v.Elems) != copies {
+				t.Fatalf("XREADGROUP on %s got %d streams and the error %q", c.Names()[i], len(v.Elems), v.Str)
+			}
+		}
+	}, Region{"east", 3})
+}
+
 func TestScriptsObeyTheLimitOnKeys(t *testing.T) {
 	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
