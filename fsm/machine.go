@@ -19,6 +19,9 @@ import (
 // must stop, because its replies would be wrong.
 var ErrDiverged = errors.New("fsm: this replica's state differs from the leader's")
 
+// ErrCharges is returned for an entry that exceeds [Machine.LimitCharges].
+var ErrCharges = errors.New("fsm: the entry allocates too much")
+
 // Config configures a machine. All function fields are optional.
 type Config struct {
 	Group string    // name of the Raft group; snapshots must match it
@@ -122,6 +125,7 @@ type machine struct {
 	meter         meter   // of the current call
 	refused       Refusal // why the last call was rolled back for its memory: see [machine.run]
 
+	chargesLeft   *int64       // see [Machine.LimitCharges]; shared with dry runs, and nil without a limit
 	speculative   bool         // this is a clone, whose writes are not part of the log
 	loggedVersion uint64       // on a fork: the last version that a log entry has assigned
 	cloning       sync.Mutex   // held by clone, because copying a tree also writes to the original
@@ -210,6 +214,9 @@ func (m *machine) Apply(index, term uint64, e *oplog.Entry) ([]Outcome, error) {
 			if err := a.request(i, &e.Requests[i]); err != nil {
 				return nil, fmt.Errorf("entry %d: %w", index, err)
 			}
+		}
+		if m.chargesLeft != nil && *m.chargesLeft < 0 {
+			return nil, ErrCharges
 		}
 		m.expireIdleProposers()
 	}

@@ -16,7 +16,7 @@ import (
 func (m *machine) run(cmd *commandDef, c *command.Call) (reply resp.Value) {
 	m.undeclared = nil
 	m.refused = NotRefused
-	m.meter = meter{limit: m.limits.workFor(cmd)}
+	m.meter = meter{limit: m.limits.workFor(cmd), shared: m.chargesLeft}
 	if !cmd.ArityOK(len(c.Args)) {
 		return resp.ErrArity(cmd.Name)
 	}

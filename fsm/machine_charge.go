@@ -12,11 +12,17 @@ type meter struct {
 	limit    int64 // in bytes; 0 means no limit, unless reading is set
 	// reading is set for calls outside the log, whose limit rises as long as the node has room.
 	reading *reading
+	shared  *int64 // what is left of [Machine.LimitCharges], or nil
 }
 
 // add counts bytes, and reports whether they are within the limit.
 func (m *meter) add(bytes int64) bool {
 	m.used += bytes
+	if m.shared != nil {
+		if *m.shared -= bytes; *m.shared < 0 {
+			return false
+		}
+	}
 	switch {
 	case m.used <= m.limit:
 		return true

@@ -34,6 +34,8 @@ func (m *machine) Preview() Machine {
 	return p
 }
 
+func (m *machine) LimitCharges(bytes int64) { m.chargesLeft = &bytes }
+
 // dryCopy returns a copy on which calls of the current entry run as they would on m, without any outside effect. Unlike
 // a fork, it checks write intents, and makes the same random choices on all replicas.
 func (m *machine) dryCopy() *machine {
@@ -44,6 +46,7 @@ func (m *machine) dryCopy() *machine {
 	c.applyingIndex = m.applyingIndex
 	c.entryWall = m.entryWall
 	c.released = m.released
+	c.chargesLeft = m.chargesLeft
 	return c
 }
 

@@ -21,8 +21,8 @@ type Machine interface {
 	Expiry
 	Statistics
 
-	// Apply executes an entry and returns the outcomes of its requests, in order. An error wraps [oplog.ErrEntry] or
-	// [ErrDiverged], and the machine must not be used after it.
+	// Apply executes an entry and returns the outcomes of its requests, in order. An error wraps [oplog.ErrEntry],
+	// [ErrDiverged] or [ErrCharges], and the machine must not be used after it.
 	Apply(index, term uint64, e *oplog.Entry) ([]Outcome, error)
 	// TakeEvents returns and clears the events of the last entry, in order, limited to the classes from
 	// [Config.Events]. Events are not replicated state: replaying an entry after a restart emits them again.
@@ -58,6 +58,9 @@ type Machine interface {
 	// exactly the results that the machine will have. That has no outside effect. Its cost does not depend on the
 	// number of keys. It must not run concurrently with any other method.
 	Preview() Machine
+	// LimitCharges bounds the memory that the commands of all further entries may allocate together, beyond what is
+	// proportional to their arguments. Apply then fails with [ErrCharges]. It is meant for a preview.
+	LimitCharges(bytes int64)
 }
 
 // State is read-only access to a [Machine].

@@ -16,6 +16,9 @@ import (
 // previewLifetime is how long a preview is reused. Each change makes it share less memory with the real state.
 const previewLifetime = time.Second
 
+// previewBytes bounds what the commands on a preview may allocate. The real state allocates the same again.
+const previewBytes = 16 << 20
+
 // preview is a copy of the state on which the proposer applies the entries in flight ahead of their commit. Apply
 // is deterministic, so the copy is exactly what the next entry will find, provided that the earlier ones commit.
 // If they do not, that entry is lost or void as well.
@@ -32,7 +35,8 @@ func (v *preview) usable(lead *leadership.Period, appliedIndex uint64) bool {
 	return v.lead == lead && v.Index() >= appliedIndex
 }
 
-// previewState returns the state after all proposed entries, or nil if that is the applied state.
+// previewState returns the state after all proposed entries, or nil if that is the applied state. If the entries need
+// too much memory to apply them twice, it waits for them.
 func (p *Proposer) previewState(lead *leadership.Period) (fsm.Machine, error) {
 	last := p.lastIndex()
 	if last == 0 {
@@ -43,6 +47,7 @@ func (p *Proposer) previewState(lead *leadership.Period) (fsm.Machine, error) {
 	done := m.Index()
 	if done < last && !p.preview.usable(lead, done) {
 		p.preview = preview{Machine: m.Preview(), lead: lead, created: time.Now()}
+		p.preview.LimitCharges(previewBytes)
 	}
 	p.cfg.State.Unlock()
 	if done >= last {
@@ -50,7 +55,11 @@ func (p *Proposer) previewState(lead *leadership.Period) (fsm.Machine, error) {
 	}
 
 	for index := p.preview.Index() + 1; index <= last; index++ {
-		if err := p.previewEntry(index); err != nil {
+		if err := p.previewEntry(index); errors.Is(err, fsm.ErrCharges) {
+			p.preview = preview{}
+			<-p.last.done
+			return nil, nil
+		} else if err != nil {
 			if errors.Is(err, fsm.ErrDiverged) {
 				p.cfg.Log.Error("the preview of uncommitted entries differs from the state; this is a bug in phonond",
 					"error", err)

@@ -89,6 +89,7 @@ func (b *scriptBatch) close() (done []*execution, left []*scriptRequest) {
 	for _, t := range b.unstarted {
 		left = append(left, t.scriptRequest)
 	}
+	b.unstarted = nil // they refer to the fork
 	return b.done, left
 }
 

@@ -102,6 +102,7 @@ type execution struct {
 
 // try runs a request with scripts on its fork, a private copy of the state, and leaves the result in t.
 func (r *Runner) try(t *execution) {
+	defer func() { t.spec.fork = nil }() // what the scripts have built must not stay while their entry builds it again
 	if t.replayed {
 		return
 	}
