@@ -171,12 +171,12 @@ func (c *Client) awaitRoom(n int64) {
 	}
 	c.wire.AwaitRoom(n, func(waited time.Duration) (watch bool) {
 		demand := c.hold.Demand()
-		if sent := c.wire.Out.Sent(); demand.Waiting == 0 || sent >= c.out.sentAtStall+minProgress {
+		if sent := c.wire.Out.Sent(); demand.Waiting == 0 && !demand.Overdrawn || sent >= c.out.sentAtStall+minProgress {
 			c.out.stalled, c.out.sentAtStall = 0, sent
 		}
 		c.out.stalled += waited
 		timeout := min(max(queueDelay/time.Duration(demand.Waiting+1), minStallTimeout), maxStallTimeout)
-		if demand.Overdrawn || demand.Waiting > 0 && c.out.stalled >= timeout {
+		if demand.Overdrawn && c.out.stalled >= minStallTimeout || demand.Waiting > 0 && c.out.stalled >= timeout {
 			c.wire.Evict()
 			c.Kill()
 			return false

@@ -24,7 +24,7 @@ func (c *Config) MaxBuffers() Size {
 	if !c.RESP.autoBuffers || c.MaxMemory == 0 {
 		return c.RESP.MaxBuffers
 	}
-	return min(max(c.MaxMemory/4, least), c.RESP.MaxBuffers)
+	return min(max(c.MaxMemory/2, least), c.RESP.MaxBuffers)
 }
 
 // autoSize is the value of a setting that is a size, or auto.

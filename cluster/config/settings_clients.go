@@ -112,7 +112,7 @@ func (c *Config) respSettings() []Setting {
 			Key:     "resp.max_buffers",
 			Default: memoryAuto,
 			Help: "Limit on the input and output buffers of all clients together. Above it, the client with the " +
-				"largest buffers is disconnected, unless they are small. auto is a quarter of max_memory, but " +
+				"largest buffers is disconnected, unless they are small. auto is half of max_memory, but " +
 				"between 64mb and 128mb. 0 means no limit.",
 			value: autoSize{size(&c.RESP.MaxBuffers, 0, 1<<40).(scalar[Size]), &c.RESP.autoBuffers, 128 << 20},
 		},
