@@ -71,7 +71,7 @@ func checkInvariants(t *testing.T, m *machine) {
 		locks := map[uint64]bool{} // by hash
 		d.keys.Each(func(key string, e record) bool {
 			keys++
-			bytes += e.footprint(key)
+			bytes += e.weight(key)
 			if e.bytes(key) != recount(key, &e) {
 				t.Fatalf("database %d: %q takes %d bytes, but its counters say %d", db, key, recount(key, &e), e.bytes(key))
 			}

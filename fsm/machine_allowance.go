@@ -18,9 +18,9 @@ import (
 const (
 	// unackedFactor gives the size of a proposer's cached replies, 8 MiB, above which its large calls are postponed.
 	unackedFactor = 32
-	// entryWorkFactor gives what the calls of one entry may allocate, 256 MiB, before its large calls are postponed.
+	// entryWorkFactor gives the [costOf] an entry's calls, 16 MiB, above which its further large calls are postponed.
 	// That bounds how long a pipeline delays other clients.
-	entryWorkFactor = 1024
+	entryWorkFactor = 64
 	// smallDivisor gives what a request may allocate and reply, 4 KiB, without counting as large. Each call adds
 	// [smallReply].
 	smallDivisor = 64
@@ -132,10 +132,20 @@ func (a *applying) callLimits(l limits, cmd *commandDef, kind oplog.RequestKind,
 
 // workFor returns the bound on the memory of a command. Internal commands have none: their senders bound them.
 func (l *limits) workFor(cmd *commandDef) int64 {
-	if cmd.Has(command.Internal) {
+	if cmd.Has(command.Internal) || !l.contended && trims(cmd) {
 		return 0
 	}
 	return l.work
+}
+
+// trims reports whether a command only removes elements, with less temporary data than its key has. A full node must
+// run it, however large the key is.
+func trims(cmd *commandDef) bool {
+	switch cmd.Name {
+	case "ltrim", "lrem", "zremrangebyrank", "zremrangebyscore", "zremrangebylex":
+		return true
+	}
+	return false
 }
 
 // overworked returns the refusal of a call that has exceeded [limits.work].
@@ -197,7 +207,7 @@ func (t *txn) growth() (bytes int64) {
 	for i := range t.keys {
 		k := &t.keys[i]
 		if !k.deleted {
-			bytes += k.record.footprint(k.key)
+			bytes += k.record.weight(k.key)
 		}
 		if k.old != nil {
 			bytes -= keyWeight(k.old)
@@ -227,7 +237,7 @@ func (a *applying) checkTransaction(calls []command.Call, l limits) Refusal {
 			continue
 		}
 		reply := c.run(cmd, &calls[i])
-		a.worked += c.meter.used
+		a.worked += costOf(cmd, c.meter.used)
 		switch {
 		case c.refused != NotRefused:
 			return c.refused

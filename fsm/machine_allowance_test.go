@@ -161,6 +161,19 @@ func TestFullStateStillReleasesDeletesAndDrainsStreams(t *testing.T) {
 		"XTRIM stream MAXLEN 5", "DEL k")
 }
 
+func TestFullStateTrimsLargeCollections(t *testing.T) {
+	r := newLimitedHarness(t)
+	for _, line := range []string{"LTRIM list 500 -1", "LREM list 1 member700", "ZREMRANGEBYRANK zset 0 500", "ZREMRANGEBYSCORE zset 1 1"} {
+		r.fill("RPUSH", "list", 1000)
+		r.fill("ZADD", "zset", 1000)
+		c := callOf(0, strings.Fields(line)...)
+		r.m.limits = limits{work: 1000} // stands for a collection that exceeds minWork
+		if v := r.m.run(r.m.table.lookup(c.Args), &c); v.IsError() {
+			t.Errorf("%s got %s", line, v.Str)
+		}
+	}
+}
+
 func TestScriptCacheCannotOutgrowTheReserve(t *testing.T) {
 	r := newLimitedHarness(t)
 	r.allow(-mib, 1)
@@ -212,17 +225,16 @@ func TestRepliesCachedForOtherNodesUseUpTheMemoryUntilTheyAreAcknowledged(t *tes
 
 	const other = testProposer + 1
 	for _, kind := range []oplog.RequestKind{oplog.Run, oplog.Wait} {
-		ack := oplog.Request{Kind: oplog.RegisterProposer, ProposerID: other}
 		first := r.unacked(kind, history)
 		first.ProposerID = other
-		r.apply(ack, first)
+		r.apply(oplog.Request{Kind: oplog.RegisterProposer, ProposerID: other}, first)
 		r.expect("y.", oplog.Run, "PEXPIRE s 100000", history)
 		r.expect(".", oplog.Run, setMiB("a"))
 
-		if ack.Seq = first.Seq; kind == oplog.Run {
-			ack.Seq, ack.Acked = 0, first.Seq+1
+		ack := oplog.Request{Kind: oplog.Acknowledge, ProposerID: other, Done: []uint64{first.Seq}}
+		if late := r.apply(ack, first)[1]; late.Status != Duplicate {
+			t.Errorf("a delayed copy of an acknowledged request has the status %d", late.Status)
 		}
-		r.apply(ack)
 		r.expect("y", oplog.Run, history)
 		r.do("DEL", "a") // acknowledges that reply
 	}
@@ -245,7 +257,7 @@ func TestTransactionThatWouldHoldUpItsGroupIsRefused(t *testing.T) {
 
 func TestCostlyPipelineYieldsToOtherRequests(t *testing.T) {
 	r := newLimitedHarness(t)
-	r.m.cfg.ReadReplyBytes = 4 << 10 // an entry may allocate 4 MiB
+	r.m.cfg.ReadReplyBytes = 1 << 10 // an entry may copy 4 MiB of strings
 	costly := slices.Repeat([]string{setMiB("a")}, 8)
 	outcomes := r.apply(r.unacked(oplog.Run, costly...), r.unacked(oplog.Run, costly...), r.unacked(oplog.Run, "SET k v"))
 	for i, want := range []string{"yyyyy...", "........", "y"} {
@@ -255,12 +267,28 @@ func TestCostlyPipelineYieldsToOtherRequests(t *testing.T) {
 	}
 }
 
+func TestPreviewGivesUpOnEntriesThatAllocateMuch(t *testing.T) {
+	r := newLimitedHarness(t)
+	r.allow(100*mib, 1)
+	for _, kind := range []oplog.RequestKind{oplog.Run, oplog.Exec, oplog.Effects} {
+		p := r.m.Preview()
+		p.LimitCharges(4*mib + mib/2)
+		if _, err := p.Apply(p.Index()+1, 1, r.entry(r.unacked(kind, setMiB("a"), "SET k v"))); err != nil {
+			t.Fatal(err)
+		}
+		large := r.unacked(kind, setMiB("b"), setMiB("c"), setMiB("d"), setMiB("e"), setMiB("f"))
+		if _, err := p.Apply(p.Index()+1, 1, r.entry(large)); err != ErrCharges || p.DataBytes() > 5*mib {
+			t.Errorf("a preview of kind %d has grown to %d bytes, with the error %v", kind, p.DataBytes(), err)
+		}
+	}
+}
+
 // Nodes of the previous release execute every call, so replicas would diverge otherwise.
 func TestNothingIsPostponedBeforeTheUpgrade(t *testing.T) {
 	r := newHarness(t)
 	r.do(SetLevel, strconv.Itoa(feature.Allowances-1))
-	r.m.cfg.ReadReplyBytes = 64 << 10
-	r.expect(strings.Repeat("y", 70), oplog.Run, slices.Repeat([]string{setMiB("a")}, 70)...)
+	r.m.cfg.ReadReplyBytes = 1 << 10
+	r.expect("yyyyyyyy", oplog.Run, slices.Repeat([]string{setMiB("a")}, 8)...)
 	for range 4 {
 		r.expect("y", oplog.Run, "GETEX a")
 	}

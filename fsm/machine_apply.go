@@ -35,7 +35,7 @@ const (
 type applying struct {
 	*machine
 	allowance oplog.Allowance
-	worked    int64 // what the entry's calls have charged so far
+	worked    int64 // the [costOf] the entry's calls so far
 	examined  int64 // what its searches have examined so far
 	outcomes  []Outcome
 	waiters   []waiter // blocked calls of this entry, in serving order
@@ -73,6 +73,10 @@ func (a *applying) request(i int, r *oplog.Request) (err error) {
 	switch r.Kind {
 	case oplog.RegisterProposer:
 		a.registerProposer(r)
+		out.Status = Applied
+		return nil
+	case oplog.Acknowledge:
+		a.acknowledge(r)
 		out.Status = Applied
 		return nil
 	case oplog.FromLeader:
@@ -287,7 +291,7 @@ func (a *applying) call(cmd *commandDef, c *command.Call, l limits) resp.Value {
 	a.limits = l
 	reply := a.run(cmd, c)
 	a.limits = limits{}
-	a.worked += a.meter.used
+	a.worked += costOf(cmd, a.meter.used)
 	a.examined += a.meter.examined
 	if cmd.Write != nil {
 		a.sum.reply(a.canonical(reply))

@@ -104,16 +104,26 @@ func (o *proposer) cache(seq uint64, replies []resp.Value) {
 	o.bytes += ReplyMemory(replies...) - ReplyMemory(replaced...)
 }
 
-// registerProposer registers a proposer, and drops the replies that the request acknowledges. It is idempotent.
+// registerProposer registers a proposer. It is idempotent.
 func (m *machine) registerProposer(r *oplog.Request) {
 	if m.proposers[r.ProposerID] == nil {
 		m.proposers[r.ProposerID] = &proposer{id: r.ProposerID, node: r.Node}
 	}
+	m.proposers[r.ProposerID].seen = m.clock
+}
+
+// acknowledge drops the replies that a proposer has received. A request above [proposer.acked] stays recorded without
+// its replies, or a delayed duplicate would be executed again.
+func (m *machine) acknowledge(r *oplog.Request) {
 	o := m.proposers[r.ProposerID]
-	o.seen = m.clock
-	if !m.legacyPostponesNothing() {
-		o.ack(r.Acked)
-		o.forget([]uint64{r.Seq})
+	if o == nil {
+		return
+	}
+	o.ack(r.Acked)
+	for _, seq := range r.Done {
+		if _, ok := o.replies(seq); ok {
+			o.cache(seq, nil)
+		}
 	}
 }
 

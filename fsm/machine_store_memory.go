@@ -20,7 +20,7 @@ func fitsInPack(length, content int64) bool {
 
 // The weight functions estimate the memory of one item of a dict.
 
-func keyWeight(n *dict.Item[record]) int64         { return n.Val.footprint(n.Key) }
+func keyWeight(n *dict.Item[record]) int64         { return n.Val.weight(n.Key) }
 func scriptWeight(n *dict.Item[savedScript]) int64 { return scriptBytes(n.Key, n.Val.text) }
 
 func scriptBytes(sha, text string) int64 {
@@ -78,6 +78,22 @@ func (e *record) footprint(key string) int64 {
 		return e.bytes(key) - tree + heapsize.Pack + text
 	}
 	return e.bytes(key)
+}
+
+// weight is the part of [machine.DataBytes] that a key takes. It corrects footprint, which decides where stored entries
+// stop, for the elements of large lists and hashes: these take less than it says.
+func (e *record) weight(key string) int64 {
+	n := e.footprint(key)
+	if kind := e.Kind(); kind == object.KindList || kind == object.KindHash {
+		if length := int64(e.Object().Len()); length > packed.MaxEntries {
+			excess := int64(heapsize.FieldExcess)
+			if kind == object.KindList {
+				excess = heapsize.ElementExcess
+			}
+			return n - (length-packed.MaxEntries)*excess
+		}
+	}
+	return n
 }
 
 // EstimateMemory approximates the heap that a key will take. kind is as TYPE replies. The value has length members,

@@ -185,7 +185,7 @@ func (d *decoder) request(r *Request) {
 		r.Node = string(d.bytes())
 	case Chunk:
 		d.chunk(&r.Fragment)
-	case Run, Exec, Effects, Wait, FromLeader:
+	case Run, Exec, Effects, Wait, FromLeader, Acknowledge:
 		r.Reads = decodeSlice(d, minReadVersion, (*decoder).readVersion)
 		r.Calls = d.calls()
 	default:
@@ -195,6 +195,8 @@ func (d *decoder) request(r *Request) {
 	case Effects:
 		r.StateVersion = d.uvarint()
 		r.Replies = decodeSlice(d, minReply, (*decoder).reply)
+	case Acknowledge:
+		r.Done = decodeSlice(d, minNumber, (*decoder).number)
 	case Wait:
 		r.Done = decodeSlice(d, minNumber, (*decoder).number)
 		if d.err == nil && len(r.Calls) != 1 {

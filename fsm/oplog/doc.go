@@ -24,13 +24,12 @@
 //
 // A request has the same encoding in an entry and when a node forwards it to the leader:
 //
-//	kind      u8   1 run, 2 register proposer, 3 exec, 4 effects, 5 wait, 6 leader, 7 chunk
+//	kind      u8   1 run, 2 register proposer, 3 exec, 4 effects, 5 wait, 6 leader, 7 chunk, 8 acknowledge
 //	proposer  u64  identifies one run of a node
 //	seq       uv   the proposer's sequence number in this group, from 1
 //	acked     uv   replies to lower sequence numbers can be dropped
 //
-// A request of kind 2 has only one more field, the node id (str). From level 10 its "acked" counts too, and its "seq",
-// unless 0, acknowledges one blocking call. The other kinds continue with:
+// A request of kind 2 has only one more field, the node id (str). The other kinds continue with:
 //
 //	reads  [db uv, key str, version uv]       keys whose versions must be unchanged
 //	calls  [db uv, client str, args [str]]    client is present if 16 is added to db
@@ -55,6 +54,7 @@
 //   - run, exec: none; exec is a transaction
 //   - effects: "state version uv" (0 if the effects do not depend on it), "replies [value]"; the writes of scripts
 //   - wait: "done [uv]", sequence numbers whose replies can be dropped; one blocking call
+//   - acknowledge: "done [uv]" likewise; no calls, and seq is 0. Needs level 10
 //   - leader: none; proposed by the leader, never forwarded; proposer and seq are 0
 //   - chunk: "total length uv", "offset uv", "data str"; part of a request above 256 KiB; it has that request's
 //     proposer and seq, and "acked" 0. All chunks must be in one term, and the request runs when the last is applied.

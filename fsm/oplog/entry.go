@@ -56,6 +56,8 @@ const (
 	FromLeader RequestKind = 6
 	// Chunk is a fragment of a large request, which is executed once its last chunk is applied.
 	Chunk RequestKind = 7
+	// Acknowledge has no calls. It lets the machine drop the replies below Acked, and those listed in Done.
+	Acknowledge RequestKind = 8
 )
 
 // Request is a batch of calls from one connection. Its id (ProposerID, Seq) makes retries idempotent: the
@@ -75,6 +77,7 @@ type Request struct {
 	Replies []resp.Value
 	// Done replaces Acked in Wait requests: it acknowledges earlier blocking calls individually, by Seq. With a
 	// cumulative Acked, one call that blocks for hours would keep the replies of all later calls cached.
+	// Acknowledge requests have it too.
 	Done []uint64
 
 	// Fragment is the content of a Chunk request, in which all other fields but the id are unset.
@@ -146,7 +149,7 @@ func (r *Request) Append(b []byte) []byte {
 		for _, v := range r.Replies {
 			b = v.AppendBinary(b)
 		}
-	case Wait:
+	case Wait, Acknowledge:
 		b = binary.AppendUvarint(b, uint64(len(r.Done)))
 		for _, seq := range r.Done {
 			b = binary.AppendUvarint(b, seq)

@@ -79,6 +79,7 @@ func chunkEntry() *Entry {
 // limitedEntry returns an entry with the allowance of a node that is above its limit.
 func limitedEntry() *Entry {
 	e := sampleEntry()
+	e.Requests = append(e.Requests, Request{Kind: Acknowledge, ProposerID: 1, Acked: 4, Done: []uint64{6, 300}})
 	e.Allowance = Allowance{Limit: 300 << 20, Room: -5000, Reserve: 4 << 20}
 	return e
 }

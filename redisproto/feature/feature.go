@@ -39,7 +39,7 @@
 //     reply of AGG.GET; the page of AGG.PEEK
 //   - Level 9, for Pub/Sub: "message.put"; broadcasts with positions
 //   - Level 10: log entry 2, with an allowance; large calls are postponed while their proposer has many unacknowledged
-//     replies, or their entry has allocated much; a registration acknowledges replies
+//     replies, or their entry has allocated much; the request "acknowledge"
 //   - Level 10, for SORT with patterns: its migration number counts in the log; an in-place restore fences it
 package feature
 

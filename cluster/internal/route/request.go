@@ -98,7 +98,7 @@ func (r *Router) deliver(ctx context.Context, q *request) {
 		return
 	}
 
-	defer r.acknowledgeIfLarge(q)    // after its id is finished
+	defer r.acknowledgeIfNeeded(q)   // after its id is finished
 	if !q.readOnly && q.ids == nil { // a blocking call already has its id
 		q.err = r.assignID(ctx, q)
 		if q.err != nil {

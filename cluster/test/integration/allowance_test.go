@@ -1,12 +1,15 @@
 package integration
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
 	"testing"
 
 	"phonond/cluster/config"
+	"phonond/cluster/internal/group"
+	"phonond/cluster/internal/group/scripts"
 	"phonond/redisproto/resp"
 )
 
@@ -22,16 +25,12 @@ func setMiBs(prefix string, n int) (commands [][]string) {
 
 // withSmallNodes runs a test on nodes with a max_memory of 10.5 MiB, whose heap never looks full.
 func withSmallNodes(t *testing.T, test func(t *testing.T, c *Cluster), regions ...Region) {
-	const limit = 21 << 19
-	withConfig(t, func(c *config.Config) { c.MaxMemory = 1 << 40 }, func(t *testing.T, c *Cluster) {
+	withSetup(t, func(c *Cluster) {
+		c.Configure = func(c *config.Config) { c.MaxMemory = 21 << 19 }
 		for _, name := range c.Names() {
 			c.SetMemory(name, 1)
-			admin := c.Client(name)
-			admin.MustDo("CONFIG", "SET", "maxmemory", fmt.Sprint(limit))
-			admin.Close()
 		}
-		test(t, c)
-	}, regions...)
+	}, test, regions...)
 }
 
 // accepted returns how many writes have succeeded. All others must follow them, and have got OOM.
@@ -152,4 +151,53 @@ func TestScriptsObeyTheLimitOnKeys(t *testing.T) {
 			t.Errorf("DEL of a long key = %+v, want 0", v)
 		}
 	}, Region{"east", 1})
+}
+
+func TestNodeAboveALoweredLimitStillDrainsItsStreams(t *testing.T) {
+	t.Parallel()
+	withSmallNodes(t, func(t *testing.T, c *Cluster) {
+		cl := c.Client("east-1")
+		defer cl.Close()
+		cl.Pipeline(setMiBs("k", 9)...)
+		cl.MustRun("XADD s * f v", "XGROUP CREATE s g 0", "CONFIG SET maxmemory 1mb", "XREADGROUP GROUP g c STREAMS s >")
+	}, Region{"east", 1})
+}
+
+// An unfinished request keeps its node from acknowledging later ones cumulatively.
+func TestSlowScriptDoesNotPostponeTheLargeRepliesOfItsNode(t *testing.T) {
+	t.Parallel()
+	var finish chan struct{}
+	holdScripts := func(c *Cluster) {
+		finish = make(chan struct{})
+		c.Instrument = func(g *group.Config) { g.Scripts.Engine = heldScripts{g.Scripts.Engine, finish} }
+	}
+	withSetup(t, holdScripts, func(t *testing.T, c *Cluster) {
+		cl := c.Client("east-1")
+		defer cl.Close()
+		cl.MustDo("SET", "k", strings.Repeat("x", 1<<20))
+		script := c.Async("east-1", "EVAL", "return 1", "0")
+		for i := range 30 {
+			if v := cl.Do("GETEX", "k", "EX", "100"); len(v.Str) != 1<<20 {
+				t.Errorf("GETEX %d got %.100s", i, v.Str)
+				break
+			}
+		}
+		close(finish)
+		if v := <-script; v.Int != 1 {
+			t.Errorf("the script got %+v", v)
+		}
+	}, Region{"east", 1})
+}
+
+// heldScripts is an engine whose scripts wait until a channel is closed.
+type heldScripts struct {
+	scripts.Engine
+	until <-chan struct{}
+}
+
+func (h heldScripts) Run(
+	ctx context.Context, user string, call scripts.CallFunc, sha, text string, keys, argv [][]byte,
+) (resp.Value, bool) {
+	<-h.until
+	return h.Engine.Run(ctx, user, call, sha, text, keys, argv)
 }

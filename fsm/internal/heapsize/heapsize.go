@@ -26,6 +26,12 @@ const (
 	PendingEntry   = 96 // a pending stream entry, in the lists of both its group and its consumer
 )
 
+// By how much Field and Element exceed the heap of a large collection.
+const (
+	FieldExcess   = 20
+	ElementExcess = 28
+)
+
 // Heap overhead in bytes of a packed collection.
 const (
 	Pack        = 32 // the header, and what a key takes beyond Key

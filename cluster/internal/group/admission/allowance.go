@@ -24,7 +24,9 @@ const (
 type allowances struct {
 	mu        sync.Mutex
 	byReplica []reportedAllowance
-	held      atomic.Int64 // see [Controller.Hold]
+	// excessBase is the least size of the data since they have exceeded their limit, or 0 if they are within it.
+	excessBase atomic.Int64
+	held       atomic.Int64 // see [Controller.Hold]
 }
 
 // reportedAllowance is the group's share of the room that another replica had at its last report.
@@ -64,9 +66,27 @@ func (c *Controller) noteCapacity(replica string, capacity groupapi.Capacity) {
 func (c *Controller) Allowance() oplog.Allowance {
 	least, _ := c.leastAllowance()
 	if least.Limited() {
+		least.Reserve += c.allowances.excess(c.cfg.State.DataBytes(), least.Limit)
 		least.Limit -= c.allowances.held.Load()
 	}
 	return least
+}
+
+// excess returns by how much the reserve begins above the limit. A limit that was lowered below the data would
+// otherwise leave no reserve, and consumers could not drain their streams.
+func (a *allowances) excess(size, limit int64) int64 {
+	base := a.excessBase.Load()
+	switch {
+	case size <= limit:
+		base = 0
+	case base == 0 || size < base:
+		base = size
+	}
+	a.excessBase.Store(base)
+	if base == 0 {
+		return 0
+	}
+	return base - limit
 }
 
 // leastAllowance returns the least allowance of all replicas, and a replica that has no room, or "".

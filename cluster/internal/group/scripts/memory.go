@@ -71,7 +71,11 @@ func (r *Runner) release(e *scriptRequest) {
 func (t *speculation) chargeEffect(overhead int, args [][]byte) {
 	m := &t.memory
 	m.effects += int64(overhead + effectArgBytes*len(args) + effectCopies*admission.ArgBytes(args))
-	if limit := fsm.WorkLimit(m.allowance); limit != 0 && m.effects+*m.held > limit {
+	switch limit := fsm.WorkLimit(m.allowance); {
+	case limit == 0 || m.effects+*m.held <= limit:
+	case t.index > 0 && !t.inTx: // the call may fit in a request of its own
+		t.refused = fsm.Postponed
+	default:
 		t.refused = fsm.NoMemory
 	}
 }

@@ -1,6 +1,7 @@
 package scripts
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -109,6 +110,21 @@ func TestScriptsLargeReplyWaitsForAcknowledgements(t *testing.T) {
 		}
 		if v := r.eval("INCR n"); v.Int != 2 {
 			t.Errorf("a small script got %+v, want 2", v)
+		}
+	})
+}
+
+func TestPipelinedScriptThatFitsAloneIsSentAgain(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		r.Capacity = groupapi.Capacity{Bytes: 200 * mib, Reserve: 1000, Groups: 1}
+		var scripts []string
+		for key := range strings.SplitSeq("abcdefghijkl", "") {
+			scripts = append(scripts, "SETRANGE "+key+" 16000000 x")
+		}
+		done := r.submit(r.request(oplog.Run, scripts...))
+		r.commit()
+		if replies := (<-done).Replies(); slices.ContainsFunc(replies, resp.Value.IsError) || replies[len(replies)-1].Kind != resp.None {
+			t.Errorf("got %+v, want successes, and no reply to the last script", replies)
 		}
 	})
 }

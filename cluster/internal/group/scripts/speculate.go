@@ -26,7 +26,7 @@ type speculation struct {
 	effects     []command.Call
 	messages    []Message // those that are not among the effects
 	audited     []auditedCall
-	begun       int   // number of writes recorded before the current script started
+	begun       int   // number of writes recorded before the current call started
 	size        int   // total size of the recorded writes, in bytes
 	timeMicros  int64 // the TIME reply for the current call, in Unix µs; 0 until first used
 	inTx        bool  // whether the calls are a MULTI/EXEC transaction
@@ -81,6 +81,7 @@ func (t *speculation) executeAll(calls []command.Call, inTx bool) []resp.Value {
 		t.memory.useReserve = false
 		t.limitFork()
 		before := t.savepoint()
+		t.begun = before.effects
 
 		cmd := t.runner.cfg.Table.Lookup(c.Args)
 		c.Spec = cmd
@@ -290,7 +291,6 @@ func (t *speculation) attempt(s *scriptCalls, run runFunc) resp.Value {
 	s.stop = stop
 
 	before := t.savepoint()
-	t.begun = before.effects
 	if t.inTx { // later calls in the transaction need a copy of the state without the script's changes
 		before.fork = t.fork.Copy()
 	}
