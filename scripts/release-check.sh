@@ -34,6 +34,7 @@ import-versions debian micromamba
 life
 moves
 hostile
+expensive
 waiters
 sessions
 snapshots
