@@ -13,7 +13,7 @@ type Allowance struct {
 }
 
 // Limited reports whether a is a bound.
-func (a Allowance) Limited() bool { return a.Reserve != 0 }
+func (a Allowance) Limited() bool { return a.Reserve > 0 }
 
 // Min returns an allowance that exceeds neither a nor b.
 func (a Allowance) Min(b Allowance) Allowance {

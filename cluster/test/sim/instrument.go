@@ -84,13 +84,14 @@ func (t tracer) Recovered(s fsm.Snapshot) {
 func (t tracer) Applying(m fsm.Position, e *oplog.Entry, state raft.RaftState, term uint64) (applied func()) {
 	before := witness.Digest{Epoch: m.Epoch(), Sum: m.Digest()}
 	version := m.StateVersion()
-	size := m.(fsm.State).DataBytes()
+	size, deadline := m.(fsm.State).DataBytes(), m.(fsm.Expiry).NextDeadline()
 	return func() {
 		defer replay.Enter(replay.Enter(0)) // the checkers must take no virtual time
 		leads := state == raft.Leader && term == m.Term()
 		t.run.record("%s applied %s %d, digest %x", t.replica, t.group, m.Index(), m.Digest())
 		t.size.Store(m.(fsm.State).DataBytes())
-		if e.Allowance.Limited() {
+		// An expiry can add data too, such as the completion of a generation.
+		if expired := deadline != 0 && deadline <= m.Clock(); e.Allowance.Limited() && !expired {
 			t.run.checkAllowance(t.group, e, size, t.size.Load())
 		}
 		if state != raft.Shutdown {

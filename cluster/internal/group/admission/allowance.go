@@ -86,7 +86,7 @@ func (a *allowances) excess(size, limit int64) int64 {
 	if base == 0 {
 		return 0
 	}
-	return base - limit
+	return max(base-limit, 0) // the limit may have risen since
 }
 
 // leastAllowance returns the least allowance of all replicas, and a replica that has no room, or "".
