@@ -54,7 +54,7 @@ func TestCommandsChargeBeforeTheyAllocate(t *testing.T) {
 			args[len(args)-1] = payload
 		}
 		c, fork := callOf(0, args...), r.m.Fork(r.clock, testWall+r.clock).(*machine)
-		fork.limits = limits{work: limit}
+		fork.limits = limits{work: limit, contended: true} // otherwise LTRIM, for example, has no limit
 		before := allocated()
 		reply := fork.Try(c)
 		if used := allocated() - before; fork.refused == NotRefused || used > 4*limit {
