@@ -161,6 +161,8 @@ func makePlan(o Options) (plan, error) {
 		p.repairAfter = logUniform(rng, 5*time.Second, 15*time.Second) // many outages outlast it
 	}
 	p.allowCatchUp()
+	// A small room counts from a replica's own data, so a lagging one seems full. Timed checks need all their writes.
+	p.smallAllowances = p.smallAllowances && !p.hasTimedChecks()
 	return p, err
 }
 
@@ -169,14 +171,16 @@ func (p *plan) hasFault(kinds ...string) bool {
 	return slices.ContainsFunc(p.faults, func(f fault) bool { return slices.Contains(kinds, f.name) })
 }
 
+// hasTimedChecks reports whether a fault gives the cluster a time limit to serve again.
+func (p *plan) hasTimedChecks() bool { return p.hasFault("dead-node", "maintenance", "may-restart") }
+
 // minCatchUpWindow is how many entries a leader must be able to have in flight to a follower. A run's clients write a
 // few hundred a second, so a distant follower with a smaller window gains little or nothing on the leader.
 const minCatchUpWindow = 128
 
 // allowCatchUp widens the replication window if a fault gives a returned node a time limit to catch up under load.
 func (p *plan) allowCatchUp() {
-	timed := p.hasFault("dead-node", "maintenance", "may-restart")
-	if l := &p.limits.Pipeline; timed && l.Messages != 0 && l.Entries != 0 {
+	if l := &p.limits.Pipeline; p.hasTimedChecks() && l.Messages != 0 && l.Entries != 0 {
 		l.Messages = max(l.Messages, (minCatchUpWindow+l.Entries-1)/l.Entries)
 	}
 }
