@@ -17,16 +17,18 @@ const (
 type logCache struct {
 	raft.LogStore
 
-	mu         sync.RWMutex
-	ring       [cachedEntries]*raft.Log // indexed by log index modulo cachedEntries
-	first, end uint64                   // the cache has the entries with first <= index < end
+	mu sync.RWMutex
+	// ring is indexed by log index modulo cachedEntries. It holds copies, because a leader's *raft.Log points into the
+	// entry's future, and would keep its replies alive.
+	ring       [cachedEntries]raft.Log
+	first, end uint64 // the cache has the entries with first <= index < end
 	bytes      int
 }
 
 func (t *logCache) GetLog(index uint64, l *raft.Log) error {
 	t.mu.RLock()
 	if t.first <= index && index < t.end {
-		*l = *t.ring[index%cachedEntries]
+		*l = t.ring[index%cachedEntries]
 		t.mu.RUnlock()
 		return nil
 	}
@@ -51,7 +53,7 @@ func (t *logCache) StoreLogs(ls []*raft.Log) error {
 		if t.end-t.first == cachedEntries {
 			t.drop(t.first, t.first+1)
 		}
-		t.ring[l.Index%cachedEntries] = l
+		t.ring[l.Index%cachedEntries] = *l
 		t.end++
 		t.bytes += len(l.Data)
 		for t.bytes > cachedBytes {
@@ -78,7 +80,7 @@ func (t *logCache) DeleteRange(from, to uint64) error {
 func (t *logCache) drop(from, to uint64) {
 	for i := from; i < to; i++ {
 		t.bytes -= len(t.ring[i%cachedEntries].Data)
-		t.ring[i%cachedEntries] = nil
+		t.ring[i%cachedEntries] = raft.Log{}
 	}
 	switch {
 	case from >= to:

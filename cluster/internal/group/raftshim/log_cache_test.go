@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"errors"
 	"math/rand/v2"
+	"runtime"
 	"testing"
+	"weak"
 
 	"github.com/hashicorp/raft"
 )
@@ -64,12 +66,29 @@ func TestReadsThroughLogCacheMatchUnderlyingLog(t *testing.T) {
 	}
 }
 
+// Raft passes a pointer into the entry's future, which later holds the replies.
+func TestLogCacheDoesNotKeepFuturesAlive(t *testing.T) {
+	cache := &logCache{LogStore: discardLogs{}}
+	entry := &raft.Log{Index: 1}
+	future := weak.Make(entry)
+	must(t, cache.StoreLog(entry))
+	runtime.GC()
+	if future.Value() != nil {
+		t.Error("the cache refers to the caller's entry")
+	}
+	must(t, cache.GetLog(1, new(raft.Log)))
+}
+
+type discardLogs struct{ raft.LogStore }
+
+func (discardLogs) StoreLogs([]*raft.Log) error { return nil }
+
 func TestLogCacheIsBoundedByCountAndBytes(t *testing.T) {
 	for _, size := range []int{0, 1 << 10, 1 << 20, cachedBytes + 1} {
 		cache := &logCache{LogStore: newDisk()}
 		kept := func() (n, bytes int) {
 			for _, l := range cache.ring {
-				if l != nil {
+				if l.Index != 0 {
 					n, bytes = n+1, bytes+len(l.Data)
 				}
 			}
