@@ -171,7 +171,7 @@ func lockEventsCmd(v *view, args [][]byte) resp.Value {
 	for i := uint64(since) + 1; i <= j.last && int64(len(reply)) <= count; i++ {
 		since = int64(i)
 		if e := j.at(i); e.About(v.db, string(args[1])) {
-			reply = append(reply, e.reply())
+			reply = v.appendElem(reply, e.reply())
 		}
 	}
 	reply[0] = resp.Int64(since)

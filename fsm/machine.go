@@ -223,7 +223,7 @@ func (m *machine) Apply(index, term uint64, e *oplog.Entry) ([]Outcome, error) {
 
 	m.index = index
 	m.term = term
-	m.appendBuffers = nil
+	m.appendBuffers = appendBuffers{}
 	m.tx.reset(m, 0) // it refers to what the last command has deleted, and a full node may accept no further one
 	m.sum.end()
 	m.recent[index%recentDigests] = checkpoint{index: index, digest: m.sum.sum}

@@ -2,9 +2,11 @@ package fsm
 
 import (
 	"slices"
+	"strings"
 
 	"phonond/fsm/internal/cmdarg"
 	"phonond/fsm/internal/heapsize"
+	"phonond/fsm/internal/packed"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
@@ -206,6 +208,9 @@ func alwaysFits(cmd *commandDef) bool {
 func (t *txn) growth() (bytes int64) {
 	for i := range t.keys {
 		k := &t.keys[i]
+		if t.flushed[k.db] { // a flush stages only the keys that it leaves in place
+			continue
+		}
 		if !k.deleted {
 			bytes += k.record.weight(k.key)
 		}
@@ -230,35 +235,39 @@ func (a *applying) checkTransaction(calls []command.Call, l limits) Refusal {
 	c := a.dryCopy()
 	c.limits = l
 	c.limits.startBytes = max(a.DataBytes(), 1)
-	cost := int64(0)
+	cost, examined := int64(0), a.examined
 	for i := range calls {
 		cmd := a.table.lookup(calls[i].Args)
 		if cmd.Write == nil && !l.contended { // reads have a budget of their own in a transaction
 			continue
 		}
+		if cmd.Globs && a.searchedEnough(examined) { // the real run drops it too
+			continue
+		}
 		reply := c.run(cmd, &calls[i])
-		a.worked += costOf(cmd, c.meter.used)
+		a.examined += c.meter.examined
+		a.worked += costOf(cmd, c.meter.effort())
 		switch {
 		case c.refused != NotRefused:
 			return c.refused
-		case cost > maxTransactionCost && c.meter.used > largeCall:
+		case cost > maxTransactionCost && c.meter.effort() > largeCall:
 			return tooCostly
 		}
-		cost += costOf(cmd, c.meter.used)
+		cost += costOf(cmd, c.meter.effort())
 		c.limits.spend(ReplyMemory(reply))
 	}
 	return NotRefused
 }
 
-// largeCall is the charge above which a call may not follow once its transaction has exceeded [maxTransactionCost].
+// largeCall is the [meter.effort] above which a call may not follow once its transaction has exceeded [maxTransactionCost].
 const largeCall = 64 << 10
 
-// costOf estimates the time of a call from its charges. Copying a string is far faster than building a collection.
-func costOf(cmd *commandDef, charged int64) int64 {
+// costOf estimates the time of a call from its effort. Copying a string is far faster than building a collection.
+func costOf(cmd *commandDef, effort int64) int64 {
 	if cmd.Group == "string" || cmd.Group == "bitmap" || cmd.Group == "hyperloglog" {
-		return charged / 64
+		return effort / 64
 	}
-	return charged
+	return effort
 }
 
 // The most that a command for which [isProportional] holds can add: a fixed amount, as for a HyperLogLog that becomes
@@ -303,6 +312,26 @@ func isProportional(cmd *commandDef, args [][]byte) bool {
 		return false
 	}
 	return cmd.Has(command.Fast) || cmd.Has(command.Internal)
+}
+
+// detachFromPack copies the strings of a short reply from a collection. They may point into a pack that a later call
+// replaces, and the cached reply would keep all of that alive.
+func detachFromPack(cmd *commandDef, reply *resp.Value) {
+	switch cmd.Group {
+	case "hash", "list", "set", "sorted-set", "geo":
+		if ReplyMemory(*reply) < packed.MaxBytes/2 {
+			cloneStrings(reply)
+		}
+	}
+}
+
+func cloneStrings(v *resp.Value) {
+	if v.Kind == resp.Bulk {
+		v.Str = strings.Clone(v.Str)
+	}
+	for i := range v.Elems {
+		cloneStrings(&v.Elems[i])
+	}
 }
 
 // ReplyMemory estimates the memory of replies. It leaves out the texts of errors, which differ between releases.

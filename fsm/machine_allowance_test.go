@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"bytes"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -20,6 +21,13 @@ func newLimitedHarness(t *testing.T) *harness {
 	r := newHarness(t)
 	r.do(SetLevel, strconv.Itoa(feature.Allowances))
 	return r
+}
+
+func liveHeap() int64 {
+	runtime.GC()
+	var stats runtime.MemStats
+	runtime.ReadMemStats(&stats)
+	return int64(stats.HeapAlloc)
 }
 
 // allow gives the following entries an allowance, measured now.
@@ -253,6 +261,38 @@ func TestTransactionThatWouldHoldUpItsGroupIsRefused(t *testing.T) {
 
 	reads := append(slices.Repeat([]string{"SORT_RO long BY nosort LIMIT 0 1"}, 200), "SET k v")
 	wantReply(t, r.apply(r.unacked(oplog.Exec, reads...))[0].Replies[0], errtext.TransactionTooCostly)
+}
+
+func TestLookupsOfSetAlgebraCountAgainstATransaction(t *testing.T) {
+	r := newLimitedHarness(t)
+	r.fill("SADD", "set", 20_000)
+	r.allow(1<<30, 1)
+	missing := strings.Repeat(" missing", 120) // a lookup there counts in full, but is quick
+	for _, line := range []string{"SDIFFSTORE k set" + missing, "ZDIFFSTORE k 121 set" + missing} {
+		r.expect("yy", oplog.Exec, line, line)
+		wantReply(t, r.apply(r.unacked(oplog.Exec, line, line, line))[0].Replies[0], errtext.TransactionTooCostly)
+	}
+}
+
+func TestCachedRepliesDoNotKeepReplacedPacksAlive(t *testing.T) {
+	r := newLimitedHarness(t)
+	for i := range 30 {
+		r.do("HSET", "h", strconv.Itoa(i), strings.Repeat("v", 55))
+	}
+	const pairs = 5000
+	before := liveHeap()
+	r.apply(r.unacked(oplog.Exec, slices.Repeat([]string{"HINCRBY h n 1", "HGET h n"}, pairs)...))
+	if kept := liveHeap() - before; kept > pairs*500 {
+		t.Errorf("each pair of replies keeps %d bytes", kept/pairs)
+	}
+	runtime.KeepAlive(r)
+}
+
+func TestTransactionOfManyAppendsIsCheap(t *testing.T) {
+	r := newLimitedHarness(t)
+	r.allow(50*mib, 1)
+	part := strings.Repeat("x", 400)
+	r.expect(strings.Repeat("y", 20_000), oplog.Exec, slices.Repeat([]string{"APPEND a " + part, "APPEND b " + part}, 10_000)...)
 }
 
 func TestCostlyPipelineYieldsToOtherRequests(t *testing.T) {

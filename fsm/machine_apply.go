@@ -239,8 +239,8 @@ func (a *applying) execute(r *oplog.Request, l limits) Outcome {
 
 		if !writes {
 			readBudget -= a.canonical(reply).Size()
-			costly := readCost > maxTransactionCost && a.meter.used > largeCall && !a.legacyPostponesNothing()
-			readCost += costOf(cmd, a.meter.used)
+			costly := readCost > maxTransactionCost && a.meter.effort() > largeCall && !a.legacyPostponesNothing()
+			readCost += costOf(cmd, a.meter.effort())
 			if a.refused != NotRefused || costly {
 				readBudget = -1
 			}
@@ -262,6 +262,9 @@ func (a *applying) execute(r *oplog.Request, l limits) Outcome {
 		}
 		if r.Kind != oplog.Effects { // a script has used these replies already, and all together may be huge
 			replies[i] = reply
+			if len(r.Calls) > 1 {
+				detachFromPack(cmd, &replies[i])
+			}
 		}
 		if l.contended {
 			l.spend(ReplyMemory(reply))
@@ -291,7 +294,7 @@ func (a *applying) call(cmd *commandDef, c *command.Call, l limits) resp.Value {
 	a.limits = l
 	reply := a.run(cmd, c)
 	a.limits = limits{}
-	a.worked += costOf(cmd, a.meter.used)
+	a.worked += costOf(cmd, a.meter.effort())
 	a.examined += a.meter.examined
 	if cmd.Write != nil {
 		a.sum.reply(a.canonical(reply))

@@ -8,6 +8,7 @@ import (
 // meter counts the memory that a command allocates, and aborts the command before it exceeds a limit.
 type meter struct {
 	examined int64 // see [view.examine]
+	compared int64 // see [view.compare]
 	used     int64 // in bytes
 	limit    int64 // in bytes; 0 means no limit, unless reading is set
 	// reading is set for calls outside the log, whose limit rises as long as the node has room.
@@ -30,6 +31,19 @@ func (m *meter) add(bytes int64) bool {
 		return m.reading.raiseLimit()
 	}
 	return m.limit == 0
+}
+
+// comparisonCost is the time of a lookup, as the bytes of a collection that could be built meanwhile.
+const comparisonCost = 64
+
+// effort returns the command's charges, plus the equivalent of its comparisons.
+func (m *meter) effort() int64 { return m.used + m.compared*comparisonCost }
+
+// compare accounts for lookups, which take time but no memory.
+func (v *view) compare(n int) {
+	if v.meter != nil {
+		v.meter.compared += int64(n)
+	}
 }
 
 // overLimit is the panic by which [view.charge] aborts a command. Whoever sets a limit recovers it.

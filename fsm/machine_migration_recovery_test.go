@@ -120,6 +120,21 @@ func TestRecoveredTargetRevokesOnlyLocksThatWereInTransit(t *testing.T) {
 	}
 }
 
+func TestKeysThatAFlushLeavesToTheirMigrationNeedNoAllowance(t *testing.T) {
+	from, to := migratingHarness(t, "eu"), migratingHarness(t, "us")
+	from.do("SET", "mine", strings.Repeat("x", 10_000))
+	to.must(fmt.Sprint(SetLevel, " ", feature.Highest))
+	to.do(MoveAttempt, fromEU(0, 0), "0", "10")
+	for block := range from.m.Backup().MigrationBlocks(1<<20, []KeyName{{0, "mine"}}) {
+		wantReply(t, to.do(MoveLoad, fromEU(0, 0), string(block)), resp.Int(1))
+	}
+	to.allow(0, 1)
+	wantReply(t, to.do("FLUSHALL"), resp.OK)
+	if to.m.DataBytes() < 10_000 {
+		t.Error("the flush has deleted the key")
+	}
+}
+
 // Release 0.3.0 knows no jobs, so a client's fields with their names must have no effect below level 6.
 func TestFieldsOfJobsDependOnTheLoggedLevel(t *testing.T) {
 	r := newHarness(t)

@@ -116,3 +116,19 @@ func TestReadinessOfABlockedReadCopiesNoEntry(t *testing.T) {
 		t.Errorf("ready = %v with a reply of kind %d, after allocating %d bytes", ready, reply.Kind, used)
 	}
 }
+
+func TestLockEventsAreChargedWhileTheyAreListed(t *testing.T) {
+	r := newLimitedHarness(t)
+	for i := range 1000 {
+		r.do("LOCK.ACQUIRE", "lock"+strconv.Itoa(i), "owner", "60000")
+	}
+	calls := Call("TOLD", "*", "0", "1000")
+	if v := r.m.Read(calls[0]); len(v.Elems) != 1001 {
+		t.Fatalf("got %d elements, want the cursor and 1000 events", len(v.Elems))
+	}
+	before := allocated()
+	replies := r.m.ReadAll(calls, replybudget.Claim{Part: 32 << 10})
+	if used := allocated() - before; replies != nil || used > 128<<10 {
+		t.Errorf("allocated %d bytes for %d replies, want a refusal", used, len(replies))
+	}
+}

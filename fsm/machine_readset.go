@@ -147,7 +147,9 @@ func (v *view) expired(e *record) bool { return v.untracked.expired(e) }
 func (v *view) inScript() bool { return v.untracked.scripted }
 
 // extend appends to a string. It uses the machine only for spare buffers, which do not affect the result.
-func (t *txn) extend(s string, more []byte) string { return t.untracked.extend(s, more) }
+func (t *txn) extend(s string, more []byte) string {
+	return t.untracked.appendBuffers.extend(&t.view, s, more)
+}
 
 // owns reports whether the group serves a key. A key that it ceases to serve stays listed until it is deleted, and a
 // caller that gets false must consult [view.machine].

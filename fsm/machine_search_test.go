@@ -35,3 +35,14 @@ func TestSearchesOfTransactionsAreLimited(t *testing.T) {
 		}
 	}
 }
+
+func TestDryRunOfATransactionLimitsItsSearchesToo(t *testing.T) {
+	const nameBytes = 4 << 20
+	r := newLimitedHarness(t)
+	r.do("SET", strings.Repeat("k", nameBytes), "v")
+	a := applying{machine: r.m}
+	a.checkTransaction(r.unacked(oplog.Exec, slices.Repeat([]string{"KEYS x*"}, 100)...).Calls, limits{work: mib, contended: true})
+	if a.examined < maxExamined || a.examined > maxExamined+nameBytes {
+		t.Errorf("the dry run has examined %d MiB, want %d", a.examined>>20, maxExamined>>20)
+	}
+}

@@ -58,6 +58,7 @@ func (s typeView) Random() *object.Random { return s.v.random() }
 func (s typeView) WallNow() int64         { return s.v.wallNow() }
 func (s typeView) Charge(bytes int64)     { s.v.charge(bytes) }
 func (s typeView) Examine(name string)    { s.v.examine(name) }
+func (s typeView) Compare(n int)          { s.v.compare(n) }
 func (s typeView) Pin()                   { s.v.pin() }
 
 func (s typeTx) Edit(c object.Collection) object.Collection { return s.v.tx.editAny(c) }

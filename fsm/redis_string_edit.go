@@ -3,6 +3,7 @@ package fsm
 import (
 	"math"
 	"strconv"
+	"strings"
 	"unsafe"
 
 	"phonond/fsm/internal/cmdarg"
@@ -93,7 +94,6 @@ func appendCmd(t *txn, args [][]byte) resp.Value {
 	case len(s)+len(args[2]) > MaxString:
 		return resp.ErrStringTooLong
 	}
-	t.charge(int64(len(s))) // also if extend finds spare capacity, in which replicas may differ
 	how := storedWhole
 	if found {
 		how = editedInPlace
@@ -161,38 +161,54 @@ func getrangeCmd(v *view, args [][]byte) resp.Value {
 	if from > to {
 		return resp.Str("")
 	}
-	return resp.Str(s[from : to+1])
+	part := s[from : to+1]
+	if len(part) < len(s)/2 { // a reply counts only its length, so it must not keep an old value alive
+		v.charge(int64(len(part)))
+		part = strings.Clone(part)
+	}
+	return resp.Str(part)
 }
 
 // appendBuffers tracks the spare capacity behind long strings built by APPEND, so that repeated calls in one
-// entry or script do not copy the string each time. It maps a string's address to all bytes written to that
-// buffer so far.
+// entry or script do not copy the string each time.
 //
 // Earlier strings share the buffer, but their bytes never change. Clones start without buffers, so they copy a
-// string before appending to it.
-type appendBuffers map[*byte][]byte
+// string before appending to it. Charges depend on which strings have a buffer, so that must not depend on capacities,
+// in which replicas may differ.
+type appendBuffers struct {
+	byAddress map[*byte][]byte // all bytes written so far to the buffer at a string's address
+	bytes     int              // their lengths
+}
 
-// minAppendBuffer is the length from which APPEND gives a string spare capacity.
-const minAppendBuffer = 1024
+const (
+	// minAppendBuffer is the length from which APPEND gives a string spare capacity.
+	minAppendBuffer = 1024
+	// maxAppendBuffers bounds [appendBuffers.bytes], because a buffer stays there after its key has been overwritten.
+	maxAppendBuffers = 2 * MaxString
+)
 
-// extend returns s followed by more.
-func (m *machine) extend(s string, more []byte) string {
+// extend returns s followed by more. It charges v if it copies s, except when a buffer grows, which is amortized.
+func (a *appendBuffers) extend(v *view, s string, more []byte) string {
 	if len(s) < minAppendBuffer {
+		v.charge(int64(len(s)))
 		return s + string(more)
 	}
 	at := unsafe.StringData(s)
-	b := m.appendBuffers[at]
+	b := a.byAddress[at]
 	if len(b) == len(s) { // s ends where the buffer ends, so append in place
-		delete(m.appendBuffers, at)
+		delete(a.byAddress, at)
+		a.bytes -= len(b)
 	} else {
+		v.charge(int64(len(s)))
 		b = make([]byte, len(s), len(s)+len(more))
 		copy(b, s)
 	}
 	b = append(b, more...)
-	if m.appendBuffers == nil {
-		m.appendBuffers = appendBuffers{}
+	if a.byAddress == nil || a.bytes+len(b) > maxAppendBuffers {
+		*a = appendBuffers{byAddress: map[*byte][]byte{}}
 	}
-	m.appendBuffers[unsafe.SliceData(b)] = b
+	a.byAddress[unsafe.SliceData(b)] = b
+	a.bytes += len(b)
 	return unsafeString(b)
 }
 

@@ -30,6 +30,24 @@ func TestRepeatedAppendCopiesStringOnce(t *testing.T) {
 	wantReply(t, r.do("GETRANGE", "k", "-12", "-1"), resp.Str("890123456789"))
 }
 
+func TestOverwrittenStringsAreNotKeptAlive(t *testing.T) {
+	for _, args := range [][]string{{"APPEND", "k", "x"}, {"GETRANGE", "k", "0", "1"}} {
+		r := newHarness(t)
+		fork := r.m.Fork(r.clock, testWall+r.clock) // which stays in the middle of an entry
+		before := liveHeap()
+		var replies []resp.Value
+		for range 100 {
+			fork.Try(callOf(0, "SETRANGE", "k", "1000000", "x"))
+			replies = append(replies, fork.Try(callOf(0, args...)))
+		}
+		if kept := liveHeap() - before; kept > maxAppendBuffers+8<<20 {
+			t.Errorf("%s keeps %d MiB alive for a string of 1 MB", args[0], kept>>20)
+		}
+		runtime.KeepAlive(replies)
+		runtime.KeepAlive(fork)
+	}
+}
+
 // Strings that share an append buffer must not see each other's appends.
 func TestAppendDoesNotAffectStringsSharingBuffer(t *testing.T) {
 	r := newHarness(t)

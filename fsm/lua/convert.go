@@ -64,7 +64,7 @@ func (r *run) tableReply(t *vm.Table, depth int) resp.Value {
 		return resp.Err(oneLine(cString(r.copied(s))))
 	}
 	if s, ok := t.Get(okName).Text(); ok {
-		return resp.Status(resp.OneLine(cString(r.copied(s))))
+		return resp.Status(strings.Clone(resp.OneLine(cString(r.copied(s)))))
 	}
 	if f, ok := t.Get(doubleName).Number(); ok {
 		return resp.Value{Kind: resp.Double, Str: vm.FormatG(f, 17)}
@@ -262,5 +262,6 @@ func cString(s string) string {
 	return s
 }
 
-// oneLine removes the line breaks from s, because an error reply cannot contain any.
-func oneLine(s string) string { return resp.OneLine(strings.Trim(s, "\r\n")) }
+// oneLine removes the line breaks from s, because an error reply cannot contain any. It returns a copy, so that a short
+// reply does not keep a long string alive.
+func oneLine(s string) string { return strings.Clone(resp.OneLine(strings.Trim(s, "\r\n"))) }

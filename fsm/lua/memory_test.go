@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"phonond/fsm/lua/internal/vm"
+	"phonond/redisproto/resp"
 	"phonond/scripts/harness/virtualtime"
 )
 
@@ -47,6 +48,20 @@ redis.call('measure')`
 	}
 	if grown > 10<<20 {
 		t.Errorf("60 short strings keep %d bytes", grown)
+	}
+}
+
+func TestShortRepliesDoNotKeepTheirStrings(t *testing.T) {
+	for _, ending := range []string{"return {ok = s}", "return {err = s}", "error({err = s})", "error(s)"} {
+		e, before := New(untimed), liveHeap()
+		var replies []resp.Value
+		for range 30 {
+			replies = append(replies, runScript(e, echo{}, `local s = 'x\0' .. string.rep('y', 1e6) `+ending))
+		}
+		if grown := liveHeap() - before; grown > 10<<20 {
+			t.Errorf("%s: %d replies keep %d bytes", ending, len(replies), grown)
+		}
+		runtime.KeepAlive(replies)
 	}
 }
 

@@ -239,13 +239,18 @@ func unite(v View, sets []object.Set) object.Set {
 }
 
 func intersect(v View, sets []object.Set) object.Set {
-	smallest := slices.MinFunc(sets, func(a, b object.Set) int { return a.Len() - b.Len() })
-	v.Charge(int64(smallest.Len()) * treeBytes)
+	v.Charge(int64(leastLen(sets)) * treeBytes)
+	v.Compare(leastLen(sets) * len(sets))
 	return object.Intersect(sets, v.Hasher())
+}
+
+func leastLen(sets []object.Set) int {
+	return slices.MinFunc(sets, func(a, b object.Set) int { return a.Len() - b.Len() }).Len()
 }
 
 func subtract(v View, sets []object.Set) object.Set {
 	v.Charge(int64(sets[0].Len()) * treeBytes)
+	v.Compare(sets[0].Len() * len(sets))
 	return object.Subtract(sets, v.Hasher())
 }
 
@@ -299,6 +304,7 @@ func sintercardCmd(v View, args [][]byte) resp.Value {
 	if !ok {
 		return resp.ErrWrongType
 	}
+	v.Compare(leastLen(sets) * len(sets))
 	if !slices.ContainsFunc(sets, object.Set.Large) { // merging packs is faster than a lookup per member
 		return resp.Int64(min(int64(object.Intersect(sets, v.Hasher()).Len()), cmp.Or(limit, math.MaxInt64)))
 	}

@@ -1,6 +1,7 @@
 package datatype
 
 import (
+	"iter"
 	"math"
 	"slices"
 
@@ -148,6 +149,7 @@ type zop func(v View, c *zcombination) object.ZSet
 func zunite(v View, c *zcombination) object.ZSet {
 	sums := object.NewScores(v.Hasher())
 	for _, src := range c.bySize() {
+		v.Compare(src.len())
 		for m := range src.each {
 			f := src.weigh(m.Score)
 			if old := sums.Get([]byte(m.Name)); old != nil {
@@ -163,13 +165,18 @@ func zunite(v View, c *zcombination) object.ZSet {
 
 func zintersect(v View, c *zcombination) object.ZSet {
 	z := object.NewZSet(v.Hasher())
-	for name, score := range c.eachCommon {
+	for name, score := range c.common(v) {
 		addMember(v, z, name, score)
 	}
 	return z
 }
 
-// eachCommon calls f for every member that all sources have, until f returns false.
+// common returns the members that all sources have.
+func (c *zcombination) common(v View) iter.Seq2[string, float64] {
+	v.Compare(c.bySize()[0].len() * len(c.sources))
+	return c.eachCommon
+}
+
 func (c *zcombination) eachCommon(f func(name string, score float64) bool) {
 	sources := c.bySize()
 	sources[0].each(func(m object.Member) bool {
@@ -188,6 +195,7 @@ func (c *zcombination) eachCommon(f func(name string, score float64) bool) {
 
 func zsubtract(v View, c *zcombination) object.ZSet {
 	z := object.NewZSet(v.Hasher())
+	v.Compare(c.sources[0].len() * len(c.sources))
 	for m := range c.sources[0].each {
 		if !slices.ContainsFunc(c.sources[1:], func(src zsource) bool {
 			_, ok := src.score(m.Name)
@@ -231,9 +239,10 @@ func zintercardCmd(v View, args [][]byte) resp.Value {
 		return errReply
 	}
 	n := int64(0)
-	c.eachCommon(func(string, float64) bool {
-		n++
-		return n != c.limit
-	})
+	for range c.common(v) {
+		if n++; n == c.limit {
+			break
+		}
+	}
 	return resp.Int64(n)
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"phonond/cluster/internal/group/groupapi"
+	"phonond/cluster/internal/group/leadertest"
 	"phonond/cluster/internal/group/proposer"
 	"phonond/fsm/errtext"
 	"phonond/fsm/oplog"
@@ -125,6 +126,23 @@ func TestPipelinedScriptThatFitsAloneIsSentAgain(t *testing.T) {
 		r.commit()
 		if replies := (<-done).Replies(); slices.ContainsFunc(replies, resp.Value.IsError) || replies[len(replies)-1].Kind != resp.None {
 			t.Errorf("got %+v, want successes, and no reply to the last script", replies)
+		}
+	})
+}
+
+func TestPostponedDelIsNotLoggedWithTheScriptBeforeIt(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		r.Capacity = groupapi.Capacity{Bytes: 20 * mib, Reserve: 1000, Groups: 1}
+		r.Do("MSET a 1 b 1")
+		req := r.request(oplog.Run, "DEL a")
+		req.Calls = append(req.Calls, leadertest.Table.Call("DEL", "b", strings.Repeat("k", 30*mib)))
+		done := r.submit(req)
+		r.commit()
+		if replies := (<-done).Replies(); replies[0].Int != 1 || replies[1].Kind != resp.None {
+			t.Fatalf("got %+v, want 1 and no reply", replies)
+		}
+		if v := r.eval("EXISTS b"); v.Int != 1 {
+			t.Error("the postponed DEL was applied")
 		}
 	})
 }
