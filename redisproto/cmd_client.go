@@ -52,10 +52,6 @@ func clientList(c *Client, args [][]byte) resp.Value {
 	if errReply := f.parseList(args); errReply.IsError() {
 		return errReply
 	}
-	if !c.srv.listing.await(c.ctx) {
-		return errClosing
-	}
-	defer c.srv.listing.end()
 	switch cluster := c.srv.cfg.Mode == "cluster"; {
 	case f.named() && len(c.srv.clients.matching(&f)) == len(f.ids):
 		return verbatim(c.srv.list(&f))

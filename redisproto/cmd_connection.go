@@ -53,7 +53,7 @@ func connCommands() []Command {
 					"LIB-NAME name | LIB-VER version",
 					"Sets the name or version of the client's library."),
 				newCommand("client|info", 2, clientOnly, clientInfo, "6.2.0", "O(1)", "", "Describes this connection."),
-				newCommand("client|list", -2, clientOnly|command.Admin, clientList, "2.4.0", "O(N)",
+				newCommand("client|list", -2, clientOnly|command.Admin, Listing(clientList), "2.4.0", "O(N)",
 					"[TYPE NORMAL|MASTER|REPLICA|PUBSUB] [ID id [id ...]]",
 					"Describes the connections.").
 					Unaudited(),

@@ -165,7 +165,12 @@ func (c *Client) ID() int64 { return c.id }
 func (c *Client) Addr() string { return c.addr }
 
 // Context is cancelled when the connection closes. Any goroutine may call it.
-func (c *Client) Context() context.Context { return c.ctx }
+func (c *Client) Context() context.Context {
+	if c.hold.Demand().Charged { // by the later replies of a transaction, for which a command would wait in vain
+		return replybudget.WithoutWaiting(c.ctx)
+	}
+	return c.ctx
+}
 
 // DB returns the selected database.
 func (c *Client) DB() int { return c.attrs.db }

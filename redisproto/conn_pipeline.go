@@ -210,6 +210,7 @@ func (c *Client) replyHeld(v resp.Value) {
 			defer c.hold.Release()
 		}
 		c.hold.Force(bytes)
+		defer c.hold.Free(bytes)
 	}
 	c.reply(v)
 }

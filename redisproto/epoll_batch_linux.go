@@ -150,8 +150,7 @@ func (l *eventLoop) finish(c *Client, now time.Time) {
 func (c *Client) continueAlone(replies []resp.Value, shared *replybudget.Hold) {
 	c.batch.replies = slices.Clone(replies) // the original also keeps the replies of other clients alive
 	bytes := answeredMemory(replies)
-	shared.Refund(bytes)
-	shared.Trim()
+	shared.Free(bytes)
 	c.hold.Begin(c.srv.cfg.Replies, len(replies))
 	c.hold.Force(bytes)
 }

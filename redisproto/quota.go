@@ -64,8 +64,19 @@ func (q *quota) release(n int64) {
 	}
 }
 
-// maxListings is how many clients at once may list the topics or clients of all nodes, which can take megabytes.
+// maxListings is how many clients at once may collect a list from all nodes or groups, which can take megabytes.
 const maxListings = 8
+
+// Listing returns the handler of a command that collects such a list. Its clients take turns.
+func Listing(run func(*Client, [][]byte) resp.Value) func(*Client, [][]byte) resp.Value {
+	return func(c *Client, args [][]byte) resp.Value {
+		if !c.srv.listing.await(c.ctx) {
+			return errClosing
+		}
+		defer c.srv.listing.end()
+		return run(c, args)
+	}
+}
 
 // turns limits how many clients at once do something whose working memory no budget counts.
 type turns chan struct{}

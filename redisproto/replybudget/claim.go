@@ -26,6 +26,16 @@ func (h *Hold) Next(large int) Claim {
 	return Claim{Hold: h, Part: max(h.partLeft(), 1), Large: large}
 }
 
+// Shared reports whether the hold was opened with [Hold.BeginShared].
+func (h *Hold) Shared() bool {
+	if h == nil {
+		return false
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.shared
+}
+
 // Full reports whether a pipeline must send its replies before it goes on.
 func (h *Hold) Full() bool {
 	if h == nil {

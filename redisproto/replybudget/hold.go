@@ -180,6 +180,12 @@ func (h *Hold) Refund(bytes int64) {
 	h.used = max(h.used-bytes, 0)
 }
 
+// Free undoes charges, and returns their memory.
+func (h *Hold) Free(bytes int64) {
+	h.Refund(bytes)
+	h.Trim()
+}
+
 // Trim returns the memory that is reserved but not charged.
 func (h *Hold) Trim() {
 	if h == nil {
@@ -204,6 +210,13 @@ func (h *Hold) trim() {
 	}
 }
 
+type noWaitKey struct{}
+
+// WithoutWaiting returns a context in which [Hold.Wait] fails at once. It is for a caller that has another hold.
+func WithoutWaiting(ctx context.Context) context.Context {
+	return context.WithValue(ctx, noWaitKey{}, true)
+}
+
 // Wait follows a refused charge. The caller must have dropped the replies that are charged. Wait returns their memory,
 // and blocks until it has reserved more than was refused. It fails with [ErrTooLarge], or with [ErrNoRoom] once ctx is
 // done.
@@ -219,7 +232,7 @@ func (h *Hold) Wait(ctx context.Context) error {
 	switch {
 	case wanted > limits.Total:
 		return ErrTooLarge
-	case ctx.Err() != nil:
+	case ctx.Err() != nil || ctx.Value(noWaitKey{}) != nil:
 		return ErrNoRoom
 	case wanted == 0: // it was another node that had no room
 		return nil

@@ -133,6 +133,35 @@ func TestReplyThatCanNeverFitGetsAnError(t *testing.T) {
 	}, Region{"solo", 3})
 }
 
+// A node answers a command such as EVENTS itself, while it writes the reply to EXEC.
+func TestTransactionDoesNotWaitForTheMemoryOfItsOwnReplies(t *testing.T) {
+	t.Parallel()
+	withSmallReplyBudget(t, func(t *testing.T, c *Cluster) {
+		c.asClient(c.Leader("solo"), func(client *Client) {
+			client.MustDo("SETRANGE", "k", strconv.Itoa(hugeValue-1), "x")
+			for i := range 200 {
+				client.MustDo("LOCK.ACQUIRE", fmt.Sprint("lock", i), strings.Repeat("o", 1000), "600000")
+			}
+			get, events := []string{"GET", "k"}, []string{"EVENTS", "lock*", "FROM", "0", "COUNT", "1000"}
+			exec := func(commands ...[]string) []resp.Value {
+				return client.Pipeline(slices.Concat([][]string{{"MULTI"}}, commands, [][]string{{"EXEC"}})...)[len(commands)+1].Elems
+			}
+
+			began := time.Now()
+			replies := exec(slices.Repeat([][]string{events}, 30)...)
+			if i := slices.IndexFunc(replies, resp.Value.IsError); i >= 0 || len(replies) != 30 {
+				t.Errorf("got %d replies, with an error at %d", len(replies), i)
+			}
+			if replies = exec(events, get); !replies[0].Is(resp.ErrReplyMemoryBusy) || len(replies[1].Str) != hugeValue {
+				t.Errorf("before a reply that takes the whole budget, EVENTS got %.100q", replies[0].Str)
+			}
+			if took := time.Since(began); took > time.Second {
+				t.Errorf("the transactions took %v", took)
+			}
+		})
+	}, Region{"solo", 3})
+}
+
 func TestClientsThatNeverReadLoseTheReplyBudget(t *testing.T) {
 	t.Parallel()
 	withSmallReplyBudget(t, func(t *testing.T, c *Cluster) {
@@ -156,6 +185,31 @@ func TestClientsThatNeverReadLoseTheReplyBudget(t *testing.T) {
 			}
 			for _, m := range append(mute, client) {
 				m.Close()
+			}
+		}
+	}, Region{"solo", 3})
+}
+
+// The replies to writes cannot wait for the budget, so several of them overdraw it.
+func TestClientsThatReadOutlastAnOverdrawnReplyBudget(t *testing.T) {
+	t.Parallel()
+	withSmallReplyBudget(t, func(t *testing.T, c *Cluster) {
+		node := c.Leader("solo")
+		c.asClient(node, func(client *Client) { client.MustDo("SETRANGE", "k", strconv.Itoa(hugeValue-1), "x") })
+		var clients []*Client
+		for range 2 {
+			client := c.Client(node)
+			defer client.Close()
+			client.Send("GETEX", "k", "PERSIST")
+			clients = append(clients, client)
+		}
+		time.Sleep(150 * time.Millisecond) // in virtual time; a client may pause for 250 ms
+		if held := c.Node(node).ReplyUsage().Held(); held <= replyLimits.Total {
+			t.Fatalf("the replies take %d bytes, which the budget has", held)
+		}
+		for i, client := range clients {
+			if v, err := client.Next(); len(v.Str) != hugeValue {
+				t.Errorf("client %d got %.60q and the error %v", i, v.Str, err)
 			}
 		}
 	}, Region{"solo", 3})

@@ -63,7 +63,7 @@ func (c *Commands) All() []redisproto.Command {
 				Syntax:     syntax,
 				Summary:    summary,
 			},
-			Run: run,
+			Run: redisproto.Listing(run),
 		}
 	}
 

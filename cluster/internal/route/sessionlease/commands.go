@@ -32,6 +32,7 @@ func Commands(sessions func() *Sessions) []redisproto.Command {
 		"Describes all sessions, or the oldest, or those with exactly this id, name, address or connection name.",
 		(*Sessions).List)
 	list.Flags |= command.NeedsEveryKey
+	list.Run = redisproto.Listing(list.Run)
 
 	return []redisproto.Command{
 		row("open", -2, "O(1)", "milliseconds [ID text] [NAME text] [META text] [CONN [GRACE milliseconds]]",
