@@ -9,9 +9,7 @@ import (
 
 // Up to 0.7.0: an old leader answers all reads of a request, or none. Old nodes cannot apply acknowledgements.
 
-func (r *Router) legacyWholeReads() bool { return !r.cfg.Metadata.Supports(feature.Allowances) }
-
-func (r *Router) legacyNoAcknowledge() bool { return !r.cfg.Metadata.Supports(feature.Allowances) }
+func (r *Router) legacyUnboundedReplies() bool { return !r.cfg.Metadata.Supports(feature.Allowances) }
 
 // Up to 0.5.0: old nodes lack [methodReplicas].
 

@@ -129,6 +129,7 @@ var (
 	// The errPartial replies are for multi-group commands that only some groups have applied.
 	errPartialMigrating = resp.Err("TIMEOUT partially applied: some keys of this command are being moved to another region, and only the others were changed")
 	errPartialRestoring = resp.Err("TIMEOUT partially applied: some keys of this command are being restored, and only the keys in other regions were changed")
+	errPartialNoMemory  = resp.Err("TIMEOUT partially applied: a region of this command's keys is out of memory, and only the keys in other regions were changed")
 )
 
 // noSpaceReply returns the error reply for a request rejected for lack of disk space. MISCONF is Redis's prefix

@@ -96,6 +96,7 @@ func TestErrorPrefixReflectsRequestOutcome(t *testing.T) {
 					case attempts.Load() > 500:
 						t.Errorf("%s made %d attempts, want at most 500", step.command, attempts.Load())
 					}
+					time.Sleep(11 * time.Second) // the acknowledgement of an uncertain write makes attempts too
 				}
 			})
 		})

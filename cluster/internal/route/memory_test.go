@@ -2,10 +2,15 @@ package route
 
 import (
 	"context"
+	"strconv"
 	"testing"
 
 	"phonond/cluster/internal/group/groupapi"
 	"phonond/cluster/status"
+	"phonond/fsm"
+	"phonond/fsm/oplog"
+	"phonond/redisproto/feature"
+	"phonond/redisproto/replybudget"
 	"phonond/redisproto/resp"
 )
 
@@ -51,4 +56,31 @@ func TestPossiblyAppliedPipelineIsNotPartlyResentAfterOOMError(t *testing.T) {
 			}
 		}
 	}
+}
+
+// The event loop lets each client of such a batch go on alone, so that only one waits.
+func TestBatchOfSeveralClientsStopsAtAPostponedWrite(t *testing.T) {
+	bubble(t, func(r *harness) {
+		r.start("e", "w")
+		n, key := r.nodes["e"], r.keyIn("east", 0)
+		n.RunOne(context.Background(), 0, "east", fsm.SetLevel, strconv.Itoa(feature.Highest))
+		n.do("SETRANGE", key, "9000000", "x")
+		large := []string{"GETEX", key, "PERSIST"}
+		neverAcknowledged := oplog.Request{Kind: oplog.Run, ProposerID: n.proposer, Seq: 1000, Calls: calls(large)}
+		q := &request{
+			group: "east", ids: n.requestIDs("east", n.proposer),
+			calls: neverAcknowledged.Calls, decoded: neverAcknowledged, body: neverAcknowledged.Append(nil),
+		}
+		if _, err := n.retry(context.Background(), q); err != nil {
+			t.Fatal(err)
+		}
+
+		var shared replybudget.Hold
+		shared.BeginShared(replybudget.New(func() replybudget.Limits { return replybudget.LimitsFor(0) }, nil), 3)
+		small := []string{"PEXPIRE", key, "100000"}
+		got := n.Router.do(context.Background(), &shared, calls(small, large, small))
+		if got[0].Int != 1 || got[1].Kind != resp.None || got[2].Kind != resp.None {
+			t.Errorf("got %+v, want a reply only to the first call", got)
+		}
+	})
 }

@@ -2,12 +2,11 @@ package route
 
 import (
 	"cmp"
-	"context"
-	"math/rand/v2"
 	"slices"
 	"time"
 
 	"phonond/cluster/internal/group/groupapi"
+	"phonond/cluster/internal/tasks"
 )
 
 // A group postpones a large write while it lacks the memory for now. It answers without replies, so the calls were not
@@ -20,16 +19,21 @@ func (q *request) postponed() bool {
 }
 
 // pauseIfPostponed backs off after a round in which a request was postponed. If the time runs out meanwhile, the
-// request fails.
+// request fails. A batch of several clients stops instead, so that each goes on alone and waits only for its own calls.
 func (p *pipeline) pauseIfPostponed() {
 	if !slices.ContainsFunc(p.requests, (*request).postponed) {
 		p.backoff = 0
 		return
 	}
+	if p.hold.Shared() {
+		p.paused = true
+		return
+	}
 	p.backoff = min(cmp.Or(2*p.backoff, minBackoff), maxBackoff)
 	deadline, limited := p.ctx.Deadline()
 	// Give up early, because a request that is still in flight at the deadline would have an unknown outcome.
-	if timeLeft := !limited || time.Until(deadline) > giveUpBefore; timeLeft && sleep(p.ctx, p.backoff) {
+	margin := min(5*maxBackoff, p.router.cfg.Timeout/4)
+	if timeLeft := !limited || time.Until(deadline) > margin; timeLeft && tasks.Sleep(p.ctx, jitter(p.backoff)) {
 		return
 	}
 	for _, q := range p.requests {
@@ -37,16 +41,4 @@ func (p *pipeline) pauseIfPostponed() {
 			q.err = &Error{Group: q.group, Cause: groupapi.ErrBusy}
 		}
 	}
-}
-
-// giveUpBefore is how long before its deadline a postponed request fails.
-const giveUpBefore = 5 * maxBackoff
-
-// sleep waits for between half and all of a backoff, and reports whether ctx is still live.
-func sleep(ctx context.Context, backoff time.Duration) bool {
-	select {
-	case <-ctx.Done():
-	case <-time.After(backoff/2 + rand.N(backoff/2)):
-	}
-	return ctx.Err() == nil
 }

@@ -40,7 +40,7 @@ func (r *Router) retryWithinBudget(ctx context.Context, q *request) ([]resp.Valu
 			return replies, err
 		case !errors.Is(err, replybudget.ErrNoRoom):
 			return replies, err
-		case !q.awaitsMemory && q.claim.Part != 0 && len(q.calls) > 1 && r.legacyWholeReads():
+		case !q.awaitsMemory && q.claim.Part != 0 && len(q.calls) > 1 && r.legacyUnboundedReplies():
 			return nil, &Error{Group: q.group, Cause: rpc.ErrTooLarge} // the pipeline tries fewer reads
 		case !q.awaitsMemory:
 			return nil, nil
@@ -61,7 +61,7 @@ func (r *Router) forwardedClaim(q *request) replybudget.Claim {
 	switch {
 	case !q.onlyReads():
 		return replybudget.Claim{}
-	case q.claim.Part != 0 && r.legacyWholeReads():
+	case q.claim.Part != 0 && r.legacyUnboundedReplies():
 		return replybudget.Claim{Hold: q.claim.Hold}
 	}
 	return q.claim

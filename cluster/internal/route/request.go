@@ -62,6 +62,8 @@ func (r *Router) runOnce(ctx context.Context, q *request) ([]resp.Value, error) 
 	switch {
 	case q.err != nil:
 		return nil, q.err
+	case q.postponed():
+		return nil, &Error{Group: q.group, Cause: groupapi.ErrBusy}
 	case len(q.replies) < len(q.calls):
 		return nil, &Error{Group: q.group, Cause: rpc.ErrTooLarge}
 	}
@@ -175,11 +177,14 @@ func (r *Router) prepareRetry(ctx context.Context, q *request, a *attempt, resul
 	pace.justRegistered = false
 	select {
 	case <-ctx.Done():
-	case <-time.After(pace.backoff/2 + rand.N(pace.backoff/2)):
+	case <-time.After(jitter(pace.backoff)):
 	case <-a.changed:
 	}
 	pace.backoff = min(pace.backoff*2, maxBackoff)
 }
+
+// jitter returns between half and all of a backoff.
+func jitter(backoff time.Duration) time.Duration { return backoff/2 + rand.N(backoff/2) }
 
 // assignID assigns a sequence number to q and encodes it.
 func (r *Router) assignID(ctx context.Context, q *request) error {

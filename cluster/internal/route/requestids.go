@@ -24,17 +24,16 @@ type requestIDs struct {
 	// keptFor is how long after sending a request it is safe to retry it. If the group has applied the request, it
 	// keeps the reply for the idle timeout, measured on the cluster clock, which never runs faster than real time.
 	// keptFor is a fifth shorter, which leaves the retry time to reach the log.
-	keptFor       time.Duration
-	mu            sync.Mutex
-	next          uint64          // the last sequence number assigned
-	acked         uint64          // all requests with lower sequence numbers are finished
-	done          map[uint64]bool // the finished requests above acked, and whether an acknowledgement has listed them
-	freed         chan struct{}   // closed when a full window gets a free slot
-	acknowledging chan struct{}   // semaphore, held by [Router.acknowledgeFinished]
-	reported      uint64          // the highest acked that it has sent; guarded by acknowledging
-	registering   chan struct{}   // semaphore, held while the proposer id is being registered
-	registeredAt  time.Time       // time of the last registration; guarded by registering
-	kept          period          // the latest unbroken period in which registrations keep the id from expiring
+	keptFor      time.Duration
+	mu           sync.Mutex
+	next         uint64          // the last sequence number assigned
+	acked        uint64          // all requests with lower sequence numbers are finished
+	done         map[uint64]bool // the finished requests above acked, and whether an acknowledgement has listed them
+	freed        chan struct{}   // closed when a full window gets a free slot
+	backlog      backlog
+	registering  chan struct{} // semaphore, held while the proposer id is being registered
+	registeredAt time.Time     // time of the last registration; guarded by registering
+	kept         period        // the latest unbroken period in which registrations keep the id from expiring
 }
 
 // period is an interval of this node's time.
@@ -43,13 +42,12 @@ type period struct{ from, until time.Time }
 // newRequestIDs returns the ids of a proposer. idle is [Config.ProposerIdle].
 func newRequestIDs(proposer uint64, idle time.Duration) *requestIDs {
 	return &requestIDs{
-		proposer:      proposer,
-		keptFor:       idle - idle/5,
-		acked:         1,
-		done:          map[uint64]bool{},
-		acknowledging: make(chan struct{}, 1),
-		freed:         make(chan struct{}),
-		registering:   make(chan struct{}, 1),
+		proposer:    proposer,
+		keptFor:     idle - idle/5,
+		acked:       1,
+		done:        map[uint64]bool{},
+		freed:       make(chan struct{}),
+		registering: make(chan struct{}, 1),
 	}
 }
 

@@ -144,8 +144,11 @@ func (p *pipeline) combinedError(c command.Call) *Error {
 func join(spec *command.Spec, replies []resp.Value) resp.Value {
 	if i := slices.IndexFunc(replies, resp.Value.IsError); i >= 0 {
 		applied := spec.Has(command.Write) && slices.ContainsFunc(replies, func(v resp.Value) bool { return !v.IsError() })
-		if applied && replies[i].Is(fsm.ErrRestoring) {
+		switch {
+		case applied && replies[i].Is(fsm.ErrRestoring):
 			return errPartialRestoring
+		case applied && replies[i].Is(resp.ErrNoMemory):
+			return errPartialNoMemory
 		}
 		return replies[i]
 	}

@@ -139,6 +139,38 @@ func TestLargeRepliesOfIdleNodesDoNotKeepTheMemory(t *testing.T) {
 	}, Region{"east", 3})
 }
 
+// Each of these replies is small, and a worker that blocks again acknowledges nothing.
+func TestJobsOfIdleWorkersDoNotKeepTheMemory(t *testing.T) {
+	t.Parallel()
+	withSmallNodes(t, func(t *testing.T, c *Cluster) {
+		var jobs []<-chan resp.Value
+		for range 100 {
+			jobs = append(jobs, c.StartWaiter("east-1", "BLPOP", "q", "0"))
+		}
+		cl := c.Client("east-1")
+		defer cl.Close()
+		for _, job := range jobs {
+			cl.MustDo("RPUSH", "q", strings.Repeat("x", 200<<10))
+			<-job
+		}
+		cl.MustDo(setMiB("k")...)
+	}, Region{"east", 1})
+}
+
+func TestWriteThatFitsOnlyOneOfItsGroupsDoesNotGetOOM(t *testing.T) {
+	t.Parallel()
+	withSmallNodes(t, func(t *testing.T, c *Cluster) {
+		cl := c.Client("east-1")
+		defer cl.Close()
+		c.Place(cl, "PREFIX", "w:", "west")
+		c.WaitMigrated(cl)
+		v := cl.Do("MSET", "small", "1", "w:large", strings.Repeat("x", 7<<20))
+		if !strings.HasPrefix(v.Str, "TIMEOUT partially applied") || cl.Do("EXISTS", "small", "w:large").Int != 1 {
+			t.Errorf("MSET = %+v, want it to say that it has set one key", v)
+		}
+	}, twoByTwo...)
+}
+
 func TestScriptsObeyTheLimitOnKeys(t *testing.T) {
 	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
