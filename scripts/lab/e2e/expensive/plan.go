@@ -39,13 +39,17 @@ func (b burst) String() string {
 	return fmt.Sprintf("%q (%d KiB), %d times %s through %s", b.input, b.cost>>10, b.repetitions(), b.mode.name, through)
 }
 
-// fullPlan sends each input in every mode through both nodes, and all expensive ones heavily.
+// fullPlan sends each input in every mode, and all expensive ones heavily. A read goes through both nodes. An expensive
+// write goes through them in turn, because every replica executes it either way.
 func fullPlan(inputs []input) (plan []burst) {
-	for _, in := range inputs {
-		for _, follower := range []bool{false, true} {
+	for i, in := range inputs {
+		heavy := in.cost >= expensiveBytes
+		for j, follower := range []bool{false, true} {
 			plan = append(plan, burst{input: in, mode: alone, follower: follower})
-			for _, m := range modes {
-				plan = append(plan, burst{input: in, mode: m, heavy: in.cost >= expensiveBytes, follower: follower})
+			for k, m := range modes {
+				if !heavy || !in.writes || (i+k)%2 == j {
+					plan = append(plan, burst{input: in, mode: m, heavy: heavy, follower: follower})
+				}
 			}
 		}
 	}

@@ -13,8 +13,9 @@ import (
 func (r *run) sendAll(ctx context.Context, plan []burst) error {
 	for i, b := range plan {
 		err := r.send(b)
-		lastOfInput := i+1 == len(plan) || !slices.Equal(plan[i+1].args, b.args)
-		if err == nil && (lastOfInput || b.cost >= expensiveBytes) {
+		// A burst that is sent alone must succeed, so it needs intact fixtures.
+		needsFixtures := i+1 == len(plan) || plan[i+1].mode.name == alone.name
+		if err == nil && (needsFixtures || b.cost >= expensiveBytes) {
 			r.restore(b.input)
 		}
 		if err := errors.Join(err, r.fixtures.err, ctx.Err()); err != nil {
