@@ -61,6 +61,9 @@ const (
 	Highest = iota
 )
 
+// Lowest is the lowest level at which a cluster serves. Only stored data has lower ones.
+const Lowest = Trusted
+
 // releases holds the first release that supports each level. Only the highest level may lack one.
 var releases = map[int]string{
 	Base:     "0.1.0",
