@@ -53,6 +53,9 @@ type Config struct {
 	autoMemory bool // max_memory is auto
 	// Mirror configures, by region, an external Redis that receives copies of cached values. Default none.
 	Mirror Mirrors
+	// FinishUpgrade lets the node start although its data directory holds an upgrade from release 0.6.0 or older.
+	// Default false.
+	FinishUpgrade bool
 
 	RESP     RESP
 	Sentinel Sentinel

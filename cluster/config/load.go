@@ -159,7 +159,11 @@ func (l *loader) flags(args []string) (found []given, path string, err error) {
 	fs.SetOutput(io.Discard)
 	fs.StringVar(&path, "config", "", "")
 	for key, s := range l.settings {
-		fs.Func(s.Flag(), "", func(text string) error {
+		define := fs.Func
+		if s.bare {
+			define = fs.BoolFunc
+		}
+		define(s.Flag(), "", func(text string) error {
 			found = append(found, given{key: key, where: "--" + s.Flag(), text: text})
 			return nil
 		})

@@ -69,7 +69,7 @@ func TestEverySettingWorksAsFlagEnvAndFileKey(t *testing.T) {
 		"witness_regions": "west", "placement_rules": "eu:=east;x=y:=east",
 		"mirror":    "{east: {addresses: [h1], tls: {enabled: true}, databases: {1: 0}}}",
 		"log.level": "warn", "log.format": "json", "resp.cluster_enabled": "true", "sentinel.replicas": "true",
-		"resp.close_on_outage": "true", "cluster.relay": "false",
+		"resp.close_on_outage": "true", "cluster.relay": "false", "finish_upgrade": "true",
 	}
 	sample := func(s Setting) string {
 		switch kind := s.Kind(); {
@@ -94,7 +94,11 @@ func TestEverySettingWorksAsFlagEnvAndFileKey(t *testing.T) {
 			indent += "  "
 		}
 		file := writeFile(t, filepath.Join(t.TempDir(), "p.yaml"), lines+" '"+text+"'", 0o644)
-		byFlag, _ := Load([]string{"--" + s.Flag(), text}, nil)
+		args := []string{"--" + s.Flag(), text}
+		if s.bare {
+			args = args[:1]
+		}
+		byFlag, _ := Load(args, nil)
 		byEnv, _ := Load(nil, []string{s.Env() + "=" + text})
 		byFile, _ := Load([]string{"--config", file}, nil)
 		if !reflect.DeepEqual(byFlag, byEnv) || !reflect.DeepEqual(byFlag, byFile) {

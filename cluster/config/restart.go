@@ -2,12 +2,12 @@ package config
 
 import "slices"
 
-// notByRestart lists the settings for which a restart is pointless: they apply only at bootstrap, serve only to find
-// the cluster, or are reloaded.
+// notByRestart lists the settings for which a restart is pointless: they apply only at bootstrap or to one start,
+// serve only to find the cluster, or are reloaded.
 var notByRestart = []string{
 	"regions", "witness_regions", "survival_goal", "default_placement", "placement_rules", "resp.users_file",
 	"log.level", "resp.password_file", "gossip.keys_file", "resp.tls.key", "cluster.tls.key", "cluster.tls.ca",
-	"resp.trusted_networks", "resp.trusted_user",
+	"resp.trusted_networks", "resp.trusted_user", "finish_upgrade",
 }
 
 // switchedByRestart lists the settings that a running node can change, but not turn on or off.

@@ -13,6 +13,7 @@ type Setting struct {
 	Help    string // one or two sentences
 
 	value value
+	bare  bool // the flag alone means true
 }
 
 // Flag returns the name of the setting's flag: "resp-tls-cert".

@@ -113,6 +113,14 @@ func (c *Config) generalSettings() []Setting {
 				"line. Every group gets two replicas in each region with a mirror.",
 			value: mirrors(&c.Mirror),
 		},
+		{
+			Key:     "finish_upgrade",
+			Default: "false",
+			Help: "Start although the data directory holds an upgrade from release 0.6.0 or older, and give up " +
+				"rolling it back. The flag needs no value.",
+			value: boolean(&c.FinishUpgrade),
+			bare:  true,
+		},
 	}
 }
 

@@ -72,6 +72,9 @@ regions:
 # How long a node must be down before other nodes take over its votes and replicas, or off.
 #repair_after: 5m
 
+# Start although the data directory holds an upgrade from release 0.6.0 or older, and give up rolling it back.
+#finish_upgrade: false
+
 # The staleness bound for local reads, after READONLY or through resp.replica_listen.
 #max_staleness: 5s
 
