@@ -3,15 +3,13 @@ package fsm
 import (
 	"strings"
 
-	"phonond/fsm/internal/cmdarg"
 	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
-// What old nodes and stored data (their logs) need of aggregators.
+// How stored entries replay on aggregators. "Up to" names the last release whose entries need each piece.
 
-// A sender may learn of a level before the group's leader has logged it. AGG.DEFER and AGG.RESOLVE then reply with
-// errtext.LevelPending.
+// A stored AGG.DEFER or AGG.RESOLVE may precede the entry that logs its level. It then replies errtext.LevelPending.
 
 // Up to 0.4.0: no resource is an aggregator, whatever keys it has.
 func (v *view) legacyNoAggregators() bool { return !v.hasLevel(feature.Attempts) }
@@ -28,26 +26,10 @@ func (v *view) legacyNoGuardRecord() bool { return !v.hasLevel(feature.Owners) }
 // Up to 0.5.0: cells have no recorded types or shapes, and the option TYPES is a syntax error.
 func (v *view) legacyUntyped() bool { return !v.hasLevel(feature.Owners) }
 
-// typesLevel returns the feature level that a call of AGG.ADD or AGG.CLAIM needs, whose option TYPES would be at one of
-// the indexes, before FIELDS.
-func typesLevel(indexes ...int) func([][]byte) int {
-	return func(args [][]byte) int {
-		for _, i := range indexes {
-			switch {
-			case i >= len(args) || cmdarg.Is(args[i], "FIELDS"):
-				return feature.Attempts
-			case cmdarg.Is(args[i], "TYPES"):
-				return feature.Owners
-			}
-		}
-		return feature.Attempts
-	}
-}
-
 // Up to 0.5.0: AGG.ADD numbers its dead letters in the order of the call, and records no key shapes.
 func (v *view) legacyCallOrder() bool { return !v.hasLevel(feature.Owners) }
 
-// Up to 0.6.0: rows cannot be deferred, and replicas drop the deferral and the refused guard from a restored head.
+// Up to 0.6.0: rows cannot be deferred, and a restored head loses its deferral and its refused guard.
 func (v *view) legacyNoDeferrals() bool { return !v.hasLevel(feature.Deferrals) }
 
 // Up to 0.6.0: [guardRecord.refused] is never set.

@@ -2,11 +2,9 @@ package fsm
 
 import (
 	"fmt"
-	"strings"
 	"testing"
 
 	"phonond/fsm/errtext"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -98,18 +96,6 @@ func TestTypesNeedTheNewFeatureLevel(t *testing.T) {
 	old := newViews(t)
 	wantReply(t, old.add("TYPES", "home 1 ann"), resp.ErrSyntax)
 	wantReply(t, old.ask("x", "TYPES"), resp.ErrSyntax)
-	for line, want := range map[string]int{
-		"AGG.ADD views TYPES FIELDS 1 n":                           feature.Owners,
-		"AGG.ADD views SOURCE log 1 2 types FIELDS 1 n":            feature.Owners,
-		"AGG.ADD views FIELDS 1 n home TYPES":                      feature.Attempts,
-		"AGG.CLAIM views x SESSION s EVERY 1 LEAVE TYPES FIELDS 1": feature.Owners,
-		"AGG.CLAIM views x SESSION s EVERY 1 FIELDS 1 TYPES":       feature.Attempts,
-	} {
-		args := callOf(0, strings.Fields(line)...).Args
-		if got := newHarness(t).m.table.lookup(args).CallLevel(args); got != want {
-			t.Errorf("%s needs level %d, want %d", line, got, want)
-		}
-	}
 }
 
 func TestMissingGuardIsAMismatchIfItIsRequired(t *testing.T) {

@@ -354,27 +354,6 @@ func machineWithGuardedAggregator(t *testing.T) *machine {
 	return r.m
 }
 
-func TestBackupOfAnAggregatorNeedsTheLevelOfItsHead(t *testing.T) {
-	for m, want := range map[*machine]int{
-		machineWithAggregator(t):        feature.Attempts,
-		machineWithGuardedAggregator(t): feature.Owners,
-	} {
-		level := 0
-		for _, block := range blocksOf(t, m, 1<<20) {
-			items, err := splitItems([]byte(block))
-			if err != nil {
-				t.Fatal(err)
-			}
-			for _, item := range items {
-				level = max(level, item.Level())
-			}
-		}
-		if level != want {
-			t.Errorf("the backup needs level %d, want %d", level, want)
-		}
-	}
-}
-
 func TestDeletingAnyKeysOfAnAggregatorKeepsItsSourcesExact(t *testing.T) {
 	setup := func() (*guardedViews, []string) {
 		r := newGuardedViews(t)

@@ -93,6 +93,7 @@ func TestHolderStateMatchesPreviousRelease(t *testing.T) {
 				r.m = restored(t, r.m)
 			case 5999:
 				r.m.invalidateGrants(Recovery{})
+				r.m.receipts.evicted = 0 // that release has no receipts
 			}
 		}
 		if got := sum.Sum64(); got != want || most <= digestHolders {

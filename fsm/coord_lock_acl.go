@@ -110,7 +110,7 @@ func clientOption(args [][]byte) (f ClientFilter) {
 }
 
 // FilterReply reports whether the client is among the holders or waiters in a lock description. An exact filter also
-// removes all other clients from the description, because the leader may not have.
+// removes all other clients from the description.
 func (f ClientFilter) FilterReply(l resp.Value) (_ resp.Value, involved bool) {
 	// A lock with a lock record ("native") is never redacted, so the leader's match stands. It could not be repeated
 	// here anyway, because the description may list only some of the holders.

@@ -11,10 +11,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// What old nodes and stored data (their logs) need of locks and fencing tokens.
-
-// Old leaders also ignore the arguments of FOREMOST after the client, and neither redact nor filter their replies.
-// [FilterLocks] covers that on the client's node.
+// How stored entries replay on locks and fencing tokens. "Up to" names the last release whose entries need each piece.
 
 // Up to 0.2.1: LOCK.FORCE is logged under its own name instead of [lockRevoke]. It then revokes any string, and puts
 // its value into the audit record.
@@ -41,10 +38,10 @@ func (v *view) legacyMatchesExpiredReader() bool { return !v.hasLevel(feature.Ow
 // Up to 0.5.0: the name of an expired reader stays the lock's value until the lock next changes.
 func (m *machine) legacyKeepsExpiredReader() bool { return m.level < feature.Owners }
 
-// Up to 0.2.1: nodes propose TOKEN.RAISE instead of [RaiseTokens].
+// Up to 0.2.1: entries have TOKEN.RAISE instead of [RaiseTokens].
 var legacyTokenCommands = cmddef.Group("lock",
 	write("token.raise", 2, 0, raiseInEpochCmd, "token",
-		"Raises the token counter within the group's epoch. Only nodes of release 0.2 propose it.").
+		"Raises the token counter within the group's epoch.").
 		Flags(command.Internal),
 )
 
@@ -64,9 +61,3 @@ func raiseInEpochCmd(t *txn, args [][]byte) resp.Value {
 	}
 	return resp.Int64(int64(max(token, last)))
 }
-
-// legacyNoReceipts reports whether a recovery must leave the receipts alone, because nodes up to 0.2.1 may take part.
-//
-// Up to 0.3.0: nodes cannot raise a counter that has wrapped around, so [Recovery.Wall] must be 0 below level 6. Up to
-// 0.4.0: attempts have no names, so [Recovery.Generation] must be 0 below level 7.
-func (m *machine) legacyNoReceipts(r Recovery) bool { return r.Wall == 0 && m.receipts.empty() }

@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	"phonond/fsm/errtext"
-	"phonond/fsm/internal/object"
 	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
@@ -74,10 +73,8 @@ func TestRecordThatLostReplicasMayHaveStoredTakesNoUpdates(t *testing.T) {
 	r.coalesce("doc", "a")
 	r.coalesce("doc", "b")
 	key := resource("doc").completions()
-	backedUp := r.m.legacyBackupRecord(0, string(key), (&view{untracked: r.m}).find(key))
-	if backedUp.Object().(object.Hash).Has([]byte(coalescingField)) {
-		t.Error("a restored record would take updates")
-	}
+	wantReply(t, r.do("HEXISTS", string(key), coalescingField), resp.Int(1))
+	wantReply(t, loaded(t, r.m, BackupBlock, 0).do("HEXISTS", string(key), coalescingField), resp.Int(0))
 	r.m.BeginEpoch(Recovery{Wall: r.m.wall + 1000})
 	r.coalesce("doc", "c")
 	r.coalesce("doc", "d")
@@ -96,10 +93,12 @@ func TestSplitWithAnyDigestNeverConflicts(t *testing.T) {
 	r.wantRecords("doc", "ready:a open:b")
 }
 
-// A node of 0.4.0 passes unknown arguments on, in a command that it knows.
-func TestMergeArgumentsOfLevelSevenAreInvalidInOlderCommands(t *testing.T) {
+func TestMergeOptionsAreInvalidInTheLogWithoutTheirAlias(t *testing.T) {
 	r := jobsHarness(t)
 	r.join("doc", "a")
+	for _, options := range []string{"MAXAGE 1", "NOCLAIM", "SPLIT", "COALESCE"} {
+		wantReply(t, r.line("REF.MERGE doc a "+digestOf("")+" 1 "+options), resp.ErrSyntax)
+	}
 	wantReply(t, r.do("REF.TRACK", "doc", "a", "", "1", "COALESCE"), resp.ErrSyntax)
 	wantReply(t, r.do("REF.TRACK", "doc", "a", anyDigest, "1", "SPLIT"), errtext.Digest)
 }

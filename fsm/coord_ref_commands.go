@@ -16,7 +16,7 @@ import (
 
 // The REF.* commands, which count references to a shared resource. The first argument is the resource's name R, which
 // is also the key of its payload. Bookkeeping keys such as phonon_R.nodelist are derived from it. Some options of
-// REF.MERGE are logged under the aliases in [legacyRefCommands], which run the same handler.
+// REF.MERGE are logged under aliases, which run the same handler: see [refMergeRewrite].
 var refCommands = cmddef.Group("reference",
 	write("ref.acquire", -3, 1, refAcquireCmd, "resource process [SESSION id]",
 		"Acquires a reference to a resource. Returns the reference count and the generation.").
@@ -35,7 +35,13 @@ var refCommands = cmddef.Group("reference",
 		"resource process digest payload [TYPE name] [COMPLETE] [MAXAGE milliseconds] [NOCLAIM] [SPLIT] [COALESCE]",
 		"Swaps the payload if its digest matches, and releases the reference, exactly once. Returns 'merged' with the reply of REF.RELEASE, 'changed' with the current payload and its type, or 'noref'.").
 		Flags(command.DenyOOM|command.NoScript).MoreKeys(refKeys).NoOp(refMergeNoOp).Signed(alwaysLogsClient).
-		Complexity("O(log(N)+C)"),
+		Rewrite(refMergeRewrite).Complexity("O(log(N)+C)"),
+	write(refTrack, -5, 1, refMergeCmd, "resource process digest payload [option ...]",
+		"Replaces REF.MERGE with MAXAGE, NOCLAIM or SPLIT in the log.").
+		Flags(command.Internal|command.DenyOOM).MoreKeys(refKeys).NoOp(refMergeNoOp).Signed(alwaysLogsClient),
+	write(refCoalesce, -5, 1, refMergeCmd, "resource process digest payload [option ...]",
+		"Replaces REF.MERGE with COALESCE or the digest * in the log.").
+		Flags(command.Internal|command.DenyOOM).MoreKeys(refKeys).NoOp(refMergeNoOp).Signed(alwaysLogsClient),
 	write("ref.waitlast", -5, 1, refWaitLastCmd, "resource process SESSION id [WAIT milliseconds]",
 		"Claims the oldest pending completion, or waits for one. Returns the modification count, the generation, the token and the payload.").
 		Flags(command.DenyOOM|command.NoScript|command.SessionAware).Waits(completionWait).MoreKeys(refKeys).
@@ -164,11 +170,9 @@ func refTouchNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	return resp.NullArray, !has
 }
 
-func hasDefer(args [][]byte) bool { return len(args) == 4 && cmdarg.Is(args[3], "DEFER") }
-
 // refReleaseRewrite logs REF.RELEASE with DEFER as the command REF.DEFER.
 func refReleaseRewrite(args [][]byte) [][]byte {
-	if hasDefer(args) {
+	if len(args) == 4 && cmdarg.Is(args[3], "DEFER") {
 		return [][]byte{[]byte("REF.DEFER"), args[1], args[2]}
 	}
 	return args

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"bytes"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -8,7 +9,6 @@ import (
 	"testing"
 
 	"phonond/fsm/errtext"
-	"phonond/fsm/internal/cmdarg"
 	"phonond/redisproto/feature"
 	"phonond/redisproto/replybudget"
 	"phonond/redisproto/resp"
@@ -82,18 +82,20 @@ func machineWithJobs(t *testing.T) *machine {
 	return r.m
 }
 
-func TestOptionsOfLevelSixAreLoggedUnderAnotherName(t *testing.T) {
-	r := jobsHarness(t)
-	r.join("doc", "a")
-	spec := DataCommands().Call("REF.MERGE").Spec
-	for options, level := range map[string]int{"TYPE split": 5, "COMPLETE": 5, "maxage 1": 6, "TYPE t NOCLAIM": 6, "SPLIT": 6} {
-		c := callOf(0, strings.Fields("REF.MERGE doc a "+digestOf("")+" 1 "+options)...)
-		rewritten := cmdarg.Is(spec.Rewrite(c.Args)[0], "REF.TRACK")
-		if spec.Level(c.Args) != level || rewritten != (level == 6) {
-			t.Errorf("%s: level %d, rewritten %t; want level %d", options, spec.Level(c.Args), rewritten, level)
-		}
-		if got := r.call(c); level == 6 && !equal(got, resp.ErrSyntax) {
-			t.Errorf("%s in the log: %s, want the syntax error of older releases", options, show(got))
+func TestMergeIsLoggedUnderTheFirstNameThatHasItsOptions(t *testing.T) {
+	for args, want := range map[string]string{
+		"00 1 TYPE split":     "REF.MERGE",
+		"00 1 COMPLETE":       "REF.MERGE",
+		"00 1 maxage 1":       refTrack,
+		"00 1 TYPE t NOCLAIM": refTrack,
+		"00 1 SPLIT":          refTrack,
+		"00 1 SPLIT COALESCE": refCoalesce,
+		"* 1 SPLIT":           refCoalesce,
+	} {
+		c := DataCommands().Call(strings.Fields("REF.MERGE doc a " + args)...)
+		logged := c.Spec.Rewrite(c.Args)
+		if string(logged[0]) != want || !slices.EqualFunc(logged[1:], c.Args[1:], bytes.Equal) {
+			t.Errorf("%s is logged as %q, want the name %s", args, logged, want)
 		}
 	}
 }
@@ -371,24 +373,11 @@ func TestDropRemovesRecordInEveryStateButExecuting(t *testing.T) {
 	checkInvariants(t, r.m)
 }
 
-func TestBackupKeepsJobsAndNeedsTheirLevel(t *testing.T) {
-	m := machineWithJobs(t)
-	r := loaded(t, m, 1, 0)
+func TestBackupKeepsJobs(t *testing.T) {
+	r := loaded(t, machineWithJobs(t), 1, 0)
 	r.wantRecords("doc", "backoff:2 queued:3 queued:4 open:7 dead:1")
 	for _, row := range r.do("REF.RECORDS").Elems {
 		wantReply(t, row.Field("type"), resp.Str("sum"))
-	}
-	for m, want := range map[*machine]int{m: 6, machineWithReceipts(t): 0} {
-		level := 0
-		for block := range m.Backup().Blocks(BackupBlock) {
-			items, _ := block.Items()
-			for _, i := range items {
-				level = max(level, i.Level())
-			}
-		}
-		if level != want {
-			t.Errorf("the backup needs level %d, want %d", level, want)
-		}
 	}
 }
 

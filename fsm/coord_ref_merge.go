@@ -40,13 +40,40 @@ type merge struct {
 	recordType string
 	complete   bool
 
-	tracked bool  // the call has MAXAGE, NOCLAIM, SPLIT or COALESCE, so the payload will become a [job]
+	tracked bool  // the call is logged under an alias, so the payload will become a [job]
 	maxAge  int64 // the generation ends after this many ms at the latest
 	noClaim bool  // leave the completion to another call
 	split   bool  // queue the stored payload instead of replacing it
 
 	unconditional bool // the digest is [anyDigest]
 	coalesce      bool // the update may go into a queued completion: see [view.coalescing]
+}
+
+// The aliases under which the log holds REF.MERGE. Stored entries may have the options of an alias under another name.
+// They were rejected then, so they must stay invalid.
+const (
+	refTrack    = "ref.track"    // adds MAXAGE, NOCLAIM and SPLIT
+	refCoalesce = "ref.coalesce" // adds those, COALESCE and [anyDigest]
+)
+
+// refMergeRewrite logs a REF.MERGE under the first name that has all its options.
+func refMergeRewrite(args [][]byte) [][]byte {
+	as := func(name string) [][]byte { return slices.Concat([][]byte{[]byte(name)}, args[1:]) }
+	tracked := false
+	for i := 5; i < len(args); i++ {
+		switch {
+		case cmdarg.Is(args[i], "TYPE"):
+			i++
+		case cmdarg.Is(args[i], "COALESCE"), cmdarg.Is(args[i], "SPLIT") && string(args[3]) == anyDigest:
+			return as(refCoalesce)
+		case cmdarg.Is(args[i], "MAXAGE"), cmdarg.Is(args[i], "NOCLAIM"), cmdarg.Is(args[i], "SPLIT"):
+			tracked = true
+		}
+	}
+	if tracked {
+		return as(refTrack)
+	}
+	return args
 }
 
 // refMergeCmd implements REF.MERGE: see [parseMerge] for its syntax.
@@ -89,15 +116,16 @@ func refMergeNoOp(v *view, args [][]byte) (resp.Value, bool) {
 //
 //	REF.MERGE resource process digest payload [TYPE name] [COMPLETE] [MAXAGE ms] [NOCLAIM] [SPLIT] [COALESCE]
 func parseMerge(args [][]byte) (q merge, errReply resp.Value) {
+	mayCoalesce := cmdarg.Is(args[0], "REF.COALESCE")
 	q = merge{
 		resource: resource(args[1]),
 		owner:    string(args[2]),
 		payload:  args[4],
-		tracked:  legacyTrackingAlias(args[0]),
+		tracked:  mayCoalesce || cmdarg.Is(args[0], "REF.TRACK"),
 		maxAge:   longestMaxAge,
 	}
 
-	q.unconditional = string(args[3]) == anyDigest && !legacyLacksCoalescing(args[0])
+	q.unconditional = string(args[3]) == anyDigest && mayCoalesce
 	if !q.unconditional {
 		var err error
 		q.digest, err = hex.AppendDecode(nil, args[3])
@@ -108,8 +136,6 @@ func parseMerge(args [][]byte) (q merge, errReply resp.Value) {
 
 	for i := 5; i < len(args); i++ {
 		switch {
-		case legacyLacksOption(args[0], args[i]):
-			return q, resp.ErrSyntax
 		case cmdarg.Is(args[i], "COMPLETE"):
 			q.complete = true
 		case cmdarg.Is(args[i], "TYPE") && i+1 < len(args):
@@ -118,19 +144,18 @@ func parseMerge(args [][]byte) (q merge, errReply resp.Value) {
 				return q, errtext.RecordType(maxRecordType)
 			}
 			q.recordType = string(args[i])
-		case cmdarg.Is(args[i], "MAXAGE") && i+1 < len(args):
+		case cmdarg.Is(args[i], "MAXAGE") && q.tracked && i+1 < len(args):
 			i++
-			q.tracked = true
 			q.maxAge, _ = cmdarg.ParseCount(args[i])
 			if q.maxAge < 1 || q.maxAge > longestMaxAge {
 				return q, errtext.MaxAge(longestMaxAge)
 			}
-		case cmdarg.Is(args[i], "NOCLAIM"):
-			q.tracked, q.noClaim = true, true
-		case cmdarg.Is(args[i], "SPLIT"):
-			q.tracked, q.split = true, true
-		case cmdarg.Is(args[i], "COALESCE"):
-			q.tracked, q.coalesce = true, true
+		case cmdarg.Is(args[i], "NOCLAIM") && q.tracked:
+			q.noClaim = true
+		case cmdarg.Is(args[i], "SPLIT") && q.tracked:
+			q.split = true
+		case cmdarg.Is(args[i], "COALESCE") && mayCoalesce:
+			q.coalesce = true
 		default:
 			return q, resp.ErrSyntax
 		}

@@ -53,7 +53,12 @@ func machineWithReceipts(t *testing.T) *machine {
 	r.do("REF.MERGE", "doc", "a", "", "1", "TYPE", "sum")
 	r.clock += 70
 	r.do("REF.MERGE", "other", "c", "", "2")
-	r.stage("user:", blocksOf(t, r.m, BackupBlock))
+	for block := range r.m.Backup().Blocks(BackupBlock) {
+		// The golden file has a backup of its release, which omitted types.
+		untyped, _, _ := block.Only(func(i BackupItem) bool { return string(i.Key) != "phonon_doc.completions" })
+		items, _ := untyped.content()
+		r.stage("user:", []string{string(items)})
+	}
 	r.do(GuardEverywhere, "config:")
 	return r.m
 }
@@ -326,26 +331,45 @@ func TestRefAcquireAfterDeferRestoresValueUnlessOverwritten(t *testing.T) {
 	wantReply(t, r.do("REF.WAITLAST", "doc", "finisher", "SESSION", "d@eu").Elems[3], resp.Str("1"))
 }
 
-func TestBackupOmitsRefMergeTypeAndRefReleaseDeferFields(t *testing.T) {
-	from, to := newHarness(t), newHarness(t)
-	for _, name := range []string{"open", "deferred"} {
+// The backup's cluster may store a deferred payload later. If a reference folded it back, the guard would skip the sum.
+func TestRestoreKeepsTypesAndMakesDeferredCompletionsFinal(t *testing.T) {
+	from := newHarness(t)
+	for _, name := range []string{"doc.open", "doc.deferred"} {
 		from.join(name, "a")
 		from.join(name, "b")
 		from.do("REF.MERGE", name, "a", "", "1", "TYPE", "sum")
 	}
-	from.do("REF.DEFER", "deferred", "b")
-	from.join("empty", "c")
-	from.do("REF.DEFER", "empty", "c")
-	for block := range from.m.Backup().Blocks(BackupBlock) {
-		items, _ := block.content()
-		to.do(LoadBackup, string(items))
+	from.do("REF.DEFER", "doc.deferred", "b")
+	from.join("doc.empty", "c")
+	from.do("REF.DEFER", "doc.empty", "c")
+
+	for name, restore := range map[string]func(to *harness){
+		"into an empty cluster": func(to *harness) {
+			for block := range from.m.Backup().Blocks(BackupBlock) {
+				items, _ := block.Items()
+				keys, nodelists := SplitNodelists(items)
+				to.do(RestoreKeys, "0", string(appendItems(nil, keys)))
+				to.do(RestoreNodelists, "0", string(appendItems(nil, nodelists)))
+			}
+		},
+		"in place": func(to *harness) {
+			to.stage("doc.", blocksOf(t, from.m, BackupBlock))
+			to.applyRestore()
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			to := newHarness(t)
+			to.do(RaiseTokens, tok(from.m.LastToken()))
+			restore(to)
+			for _, name := range []string{"doc.open", "doc.deferred"} {
+				to.join(name, "next")
+				to.wantRecords(name, "ready:1")
+				wantReply(t, to.do("REF.INSPECT", name).Elems[0].Field("type"), resp.Str("sum"))
+			}
+			wantReply(t, to.do("TTL", "phonon_doc.empty.completions"), resp.Int(-1))
+			checkInvariants(t, to.m)
+		})
 	}
-	wantReply(t, to.do("GET", "open"), resp.Str("1"))
-	wantReply(t, to.do("EXISTS", "phonon_open.completions"), resp.Int(0))
-	wantReply(t, to.do("HLEN", "phonon_deferred.completions"), resp.Int(3))
-	wantReply(t, to.do("HLEN", "phonon_empty.completions"), resp.Int(2))
-	wantReply(t, to.do("TTL", "phonon_empty.completions"), resp.Int(-1))
-	wantReply(t, to.do("REF.PENDING"), resp.Strs("deferred", "empty"))
 }
 
 func TestRefListOrdersResourcesByCount(t *testing.T) {

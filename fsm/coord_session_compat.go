@@ -8,11 +8,11 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// What old nodes and stored data (their logs) need of sessions.
+// How stored entries replay on sessions. "Up to" names the last release whose entries need each piece.
 
-// Up to 0.2.1: nodes send SESSION.END instead of [SessionStop]. Up to 0.5.0: they send SESSION.BIND instead of
-// [SessionRebind], and [SessionBound] instead of [SessionHead]. Their sessions have no user, which keeps the digest and
-// the reply of SESSION.PART the same in all releases.
+// Up to 0.2.1: entries have SESSION.END instead of [SessionStop]. Up to 0.5.0: they have SESSION.BIND instead of
+// [SessionRebind], and SESSION.BOUND instead of [SessionHead]. Their sessions have no user, so none enters the digest
+// or the reply of SESSION.PART.
 var legacySessionCommands = cmddef.Group("session",
 	write("session.bind", 3, 0, sessionBindCmd, "id bound", "Binds a session to another connection.").
 		Flags(command.Internal).Precheck(sessionBindNoOp),
@@ -80,8 +80,8 @@ func legacyNoLimit(sub [][]byte) bool { return len(sub) < 2 }
 func (v *view) legacyStopReply() bool { return !v.hasLevel(feature.Attempts) }
 
 // ReleasedPanic is the value with which [txn.releaseAll] reproduces a panic of releases up to 0.4.0. A panic rolls back
-// its command, so replicas of different releases would diverge unless all raise it. It is the only panic that a log
-// below feature level 7 is known to cause.
+// its command, so a stored entry would replay differently without it. It is the only panic that a log below feature
+// level 7 is known to cause.
 const ReleasedPanic = "fsm: session holds a reference whose node list was deleted"
 
 // legacyPanic follows the grants of [txn.releaseAll], and raises [ReleasedPanic].

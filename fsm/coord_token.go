@@ -126,7 +126,7 @@ type Recovery struct {
 	// Known is the highest token that any group is known to have issued. The recovered replica may have missed a
 	// migration that brought keys with higher tokens than its own.
 	Known uint64
-	// Wall is the wall time in Unix ms. coord_lock_compat.go says when it and Generation must be 0.
+	// Wall is the wall time in Unix ms.
 	Wall int64
 	// Generation is the group's new recovery generation.
 	Generation uint64
@@ -168,9 +168,8 @@ func (m *machine) invalidateGrants(r Recovery) {
 	// token is exactly such a first token.
 	m.epoch = max(m.epoch, (token-1)>>tokenBits) + 1
 	m.advanceTokens(token)
-	if !m.legacyNoReceipts(r) {
-		m.receipts.evictUpTo(m.clock) // the receipts of lost merges are lost too
-	}
+	m.receipts.evictUpTo(m.clock) // the receipts of lost merges are lost too
+
 	if m.Restoring().Phase < RestorePrepared { // the recovery may have lost staged blocks, so abort the restore
 		m.restoring = nil
 	}

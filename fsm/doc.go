@@ -58,14 +58,14 @@
 //	format_snapshot.go    writing and reading snapshots, as described below
 //	format_backup*        writing the blocks of a backup, and loading them
 //
-// What old releases need is in the files *_compat.go, and machine_table_compat.go has the feature levels of commands.
-// The other files reach that code through names that begin with "legacy". A reader can take each such predicate to be
+// The files *_compat.go hold what stored entries and snapshots need, and what the replicas of 0.7.0 do at level 9. The
+// other files reach that code through names that begin with "legacy". A reader can take each such predicate to be
 // false.
 //
 // # Snapshots
 //
-// A snapshot is written in the lowest version that can represent the state, so that older nodes can read it during an
-// upgrade. Each version is needed if the state has the following:
+// A snapshot is written in the lowest version that can represent the state, and a reader rejects any other. Each
+// version is needed if the state has the following:
 //
 //   - 2: streams, or has been through any migration
 //   - 3: incomplete chunked requests, or "everywhere" prefixes
@@ -222,11 +222,9 @@
 //   - A holder of "phonon_R.nodelist", the key that lists R's references, ends a generation at the MAXAGE of REF.MERGE.
 //     Its "since" is the time of the generation's first merge, or 0 if the timer only expires references.
 //
-// A backup omits some fields of the completions hash, so that a cluster below level 5 can restore it:
-//
-//   - "deferred" and "coalescing" are always omitted.
-//   - "type" and "G.type" are omitted if the resource has neither a job nor a timer on "phonon_R.nodelist". Restoring a
-//     job or timer needs level 6 anyway.
+// A backup omits the fields "deferred" and "coalescing" of the completions hash, because its cluster may go on to store
+// those completions. Backups of releases up to 0.7.0 also lack "type" and "G.type", unless the resource has a job or a
+// timer.
 //
 // # Aggregators
 //

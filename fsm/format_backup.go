@@ -166,8 +166,8 @@ const (
 //	first item:   kind and flags | database | key | deadline | token | [lock record] | [plain lock] | value
 //	continuation: kind and moreBit | database | key | next part of the value
 func (w *blockWriter) key(db int, key string, v *record) {
-	if !w.migrating {
-		v = w.m.legacyBackupRecord(db, key, v)
+	if !w.migrating && isCompletionsKey(key) {
+		v = w.m.finalCompletions(v)
 		if v == nil {
 			return
 		}
@@ -204,6 +204,33 @@ func (w *blockWriter) key(db int, key string, v *record) {
 		w.end()
 		return !w.stopped
 	})
+}
+
+// finalCompletions returns a phonon_R.completions record as a backup holds it, or nil if nothing is left of it.
+//
+// [deferredField] and [coalescingField] let a completion take further updates, because no executor has seen it. This
+// cluster may execute it after the backup, and the application would then skip those updates, so both are omitted.
+func (m *machine) finalCompletions(e *record) *record {
+	h, _ := e.Object().(object.Hash)
+	deferred := h.Has([]byte(deferredField))
+	if !deferred && !h.Has([]byte(coalescingField)) {
+		return e
+	}
+	kept := object.NewHash(m.hasher())
+	for name, value := range h.Each {
+		if name != deferredField && name != coalescingField {
+			kept.Set(name, value)
+		}
+	}
+	if kept.Len() == 0 {
+		return nil
+	}
+	final := *e
+	final.Value = object.ValueOf(kept)
+	if deferred {
+		final.setExpiry(0)
+	}
+	return &final
 }
 
 // ago converts the cluster clock time at to a negative offset from now, and leaves 0 (unknown) as it is. Groups

@@ -58,39 +58,3 @@ func hasJobs(h object.Hash) bool {
 	}
 	return false
 }
-
-// legacyBackupRecord returns a record as it is backed up, or nil to omit it.
-//
-// Up to 0.2.1: nodes do not know what REF.MERGE TYPE and REF.RELEASE DEFER add to phonon_R.completions, and would treat
-// those fields differently after a restore, so they are stripped. A resource with jobs or a timer keeps its types,
-// because restoring it needs level 6 anyway: see [BackupItem.Level]. Up to 0.4.0: the same goes for [coalescingField].
-func (m *machine) legacyBackupRecord(db int, key string, e *record) *record {
-	if !isCompletionsKey(key) {
-		return e
-	}
-	h, ok := e.Object().(object.Hash)
-	if !ok {
-		return e
-	}
-	keepTypes := hasJobs(h) || (&view{untracked: m, db: db}).timerOf(resourceOf(key, completionsSuffix)) != nil
-	kept := object.NewHash(m.hasher())
-	for name, value := range h.Each {
-		isType := name == typeField || strings.HasSuffix(name, ".type")
-		omitted := name == deferredField || name == coalescingField || (isType && !keepTypes)
-		if !omitted {
-			kept.Set(name, value)
-		}
-	}
-	switch {
-	case kept.Len() == h.Len():
-		return e
-	case kept.Len() == 0:
-		return nil
-	}
-	plain := *e
-	plain.Value = object.ValueOf(kept)
-	if h.Has([]byte(deferredField)) {
-		plain.setExpiry(0)
-	}
-	return &plain
-}

@@ -2,8 +2,8 @@ package fsm
 
 import "slices"
 
-// Up to 0.5.0: nodes cannot read the latest snapshot format, so a snapshot is written in the lowest version that can
-// represent the state. Stored data needs all versions to stay readable.
+// Stored snapshots have any of these versions. A snapshot is written in the lowest one that can represent the state,
+// because 0.7.0 rejects any other.
 
 // The snapshot formats, and what each adds to the one before.
 const (

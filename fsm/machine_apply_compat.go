@@ -2,12 +2,13 @@ package fsm
 
 import "phonond/redisproto/feature"
 
-// What old nodes and stored data (their logs) need of the execution of requests.
+// How the requests of stored entries are executed. "Up to" names the last release whose entries need each piece. Those
+// of 0.7.0 include the entries that any release logs at level 9, beside its replicas.
 
 // Up to 0.3.0: the digest and the limits on replies cover the whole text of an error, in the words of that release.
 func (m *machine) legacyHashesErrorTexts() bool { return m.level < feature.Jobs }
 
-// Up to 0.3.0: the replies to writes have no limit, and all replicas must stop at the same call.
+// Up to 0.3.0: the replies to writes have no limit.
 func (m *machine) legacyUnlimitedReplies() bool { return m.level < feature.Jobs }
 
 // Up to 0.4.0: a transaction goes on to its first write although the reply to a read was dropped.

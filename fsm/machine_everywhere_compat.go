@@ -9,12 +9,12 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// What old nodes and stored data (their logs) need of read-everywhere prefixes.
+// How stored entries replay on read-everywhere prefixes.
 
-// Up to 0.2.1: nodes send EVERYWHERE.SET instead of [GuardEverywhere], and writes need no intents.
+// Up to 0.2.1: entries have EVERYWHERE.SET instead of [GuardEverywhere], and writes need no intents.
 var legacyEverywhereCommands = cmddef.Group("server",
 	write("everywhere.set", -2, 0, everywhereSetCmd, "settled [prefix ...]",
-		"Sets the read-everywhere prefixes without write intents, as release 0.2.1 does.").
+		"Sets the read-everywhere prefixes without write intents.").
 		Flags(command.Internal),
 )
 

@@ -96,7 +96,6 @@ func CompletedReplies(replies []resp.Value, byScripts bool) ([]resp.Value, error
 		case v.Kind == resp.None:
 			return replies[:i], nil
 		case !byScripts && v.Kind == resp.Error && strings.HasPrefix(v.Str, wrongGroupPrefix):
-			// The text may be a script's own error, if its node has not marked it as such.
 			e := new(WrongGroup)
 			if _, err := fmt.Sscan(v.Str[len(wrongGroupPrefix):], &e.Move, &e.Group, &e.Closed); err == nil {
 				return replies[:i], e

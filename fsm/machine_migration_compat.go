@@ -7,17 +7,15 @@ import (
 	"phonond/redisproto/feature"
 )
 
-// What old nodes and stored data (their logs) need of migrations.
-
-// Up to 0.2.1: nodes do not mark the replies of scripts, so [CompletedReplies] must tolerate a malformed redirect. Up
-// to 0.4.0: they expect exactly three fields from MOVE.STATE.
+// How stored entries replay on migrations. "Up to" names the last release whose entries need each piece. Those of 0.7.0
+// include the entries that any release logs at level 9, beside its replicas.
 
 // Up to 0.4.0: attempts have no names and no recovery generations, so [migration.receiving] cannot tell, and reports
 // false.
 func (a Attempt) legacyUnnamed() bool { return a.From == "" }
 
-// legacyAdmitsUnnamed is [migration.admits] for a sender that has not learned of level 7 yet. Once a recovered source
-// has announced an attempt, its command could be from before that recovery.
+// legacyAdmitsUnnamed is [migration.admits] for an unnamed attempt. Once a recovered source has announced an attempt,
+// such a command could be from before that recovery.
 func (s *migration) legacyAdmitsUnnamed() bool {
 	return !slices.ContainsFunc(s.attempts, func(known admitted) bool { return known.source != 0 })
 }

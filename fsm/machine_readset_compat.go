@@ -2,8 +2,8 @@ package fsm
 
 import "phonond/redisproto/feature"
 
-// How commands read the feature level, for the sake of old nodes and stored data (their logs). A predicate that calls
-// hasLevel may pin the command, so it matters where it stands in a condition.
+// How commands read the feature level, so that stored entries replay with the meaning that they had. A predicate that
+// calls hasLevel may pin the command, so it matters where it stands in a condition.
 
 // hasLevel reports whether the log has reached a feature level. The level never falls, but a later entry may find a
 // higher one. The leader puts no writes of scripts into the entry that raises it.

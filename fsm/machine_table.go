@@ -147,7 +147,7 @@ func (t *table) Effect(c command.Call, reply resp.Value) (effect command.Call, o
 
 // DataCommands returns the command table of the data groups, that is, all but the system group.
 var DataCommands = sync.OnceValue(func() Table {
-	t := newTable(
+	return newTable(
 		stringCommands, keyCommands, expireCommands, scanCommands, objectCommands, memoryCommands, serverCommands,
 		adopt(datatype.HashCommands), adopt(datatype.ListCommands), adopt(datatype.SetCommands),
 		adopt(datatype.ZSetCommands), adopt(datatype.GeoCommands),
@@ -161,8 +161,6 @@ var DataCommands = sync.OnceValue(func() Table {
 		everywhereCommands, adopt(datatype.StreamCommands),
 		legacyCommands,
 	)
-	t.legacyGates()
-	return t
 })
 
 // Call returns a one-element batch with a call of a command from [DataCommands].

@@ -7,9 +7,9 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// What old nodes and stored data (their logs) need of WATCH.
+// How stored entries replay on watched keys. "Up to" names the last release whose entries need each piece.
 
-// Up to 0.4.0: nodes send KEYVERSION instead of [Watch]. It returns a key's version, or for a missing key [absentBit]
+// Up to 0.4.0: entries have KEYVERSION instead of [Watch]. It returns a key's version, or for a missing key [absentBit]
 // with the state version.
 var legacyWatchCommands = cmddef.Group("transactions",
 	read("keyversion", -2, 1, keyversionCmd, "key [key ...]", "Returns the versions of keys.").
@@ -43,7 +43,7 @@ func (m *machine) legacyStayedAbsent(read command.KeyVersion) bool {
 	return max(*m.lastDeletion(read.DB, read.Key), m.deletions.byDatabase[read.DB]) <= since
 }
 
-// Up to 0.5.0: nodes lack [TrimWatches].
+// Up to 0.5.0: the log has no [TrimWatches].
 func (m *machine) legacyUntrimmedWatches() bool { return m.level < feature.Owners }
 
 // Up to 0.5.0: SWAPDB does not change the stamp of a key that is not registered.

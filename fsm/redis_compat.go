@@ -1,19 +1,8 @@
 package fsm
 
-import (
-	"phonond/fsm/internal/object"
-	"phonond/redisproto/feature"
-)
+import "phonond/redisproto/feature"
 
-// What old nodes and stored data (their logs) need of Redis's commands.
-
-// Up to 0.1.0: nodes cannot RESTORE a stream.
-func restoreLevel(args [][]byte) int {
-	if len(args) >= 4 && object.IsStreamDump(args[3]) {
-		return feature.Members
-	}
-	return 0
-}
+// How Redis's commands replay in stored entries. "Up to" names the last release whose entries need each piece.
 
 // Up to 0.4.0: the option IFNE is a syntax error.
 func (o *setOptions) legacyUnknown(v *view) bool { return o.ifne && !v.hasLevel(feature.Attempts) }

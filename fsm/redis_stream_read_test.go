@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	"phonond/redisproto/command"
-	"phonond/redisproto/feature"
 )
 
 func (r *harness) callWithSpec(line string) command.Call {
@@ -51,32 +50,16 @@ func TestXReadDollarResolvesToLastID(t *testing.T) {
 	}
 }
 
-// Stream commands must require a newer feature level, and snapshots must keep the first release's format as
-// long as there is no stream.
-func TestStreamsAreVersionGated(t *testing.T) {
+func TestStreamsNeedSnapshotVersion2(t *testing.T) {
 	r := newHarness(t)
 	version := func() byte { return snapshotBytes(t, r.m)[len(snapshotMagic)] }
 	r.do("SET", "text", "v")
 	if version() != 1 {
 		t.Errorf("snapshot version without streams = %d, want 1", version())
 	}
-	text := r.do("DUMP", "text").Str
 	r.do("XADD", "s", "7-1", "a", "b")
 	if version() != 2 {
 		t.Errorf("snapshot version with a stream = %d, want 2", version())
-	}
-	for _, tt := range []struct {
-		args  []string
-		needs bool
-	}{
-		{[]string{"XLEN", "s"}, true}, {[]string{"XGROUP", "CREATE", "s", "g", "0"}, true}, {[]string{"GET", "s"}, false},
-		{[]string{"RESTORE", "k", "0", text}, false},
-		{[]string{"RESTORE", "k", "0", r.do("DUMP", "s").Str}, true},
-		{[]string{"RESTORE", "k", "0", ""}, false},
-	} {
-		if c := r.m.cfg.Table.Call(tt.args...); (c.Spec.Level(c.Args) == feature.Members) != tt.needs {
-			t.Errorf("%.40q: version-gated = %v, want the opposite", tt.args, !tt.needs)
-		}
 	}
 	r.do("DEL", "s")
 	if version() != 1 {

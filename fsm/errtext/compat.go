@@ -7,8 +7,9 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// Up to 0.3.0: replicas hash the whole text of an error into their digest. Old nodes and stored data (their logs)
-// therefore need the texts of those releases, which stand second in each declaration.
+// Below feature level 6, the digest covers the whole text of an error, in the words of 0.3.0, which stand second in
+// each declaration. That applies to the stored entries of releases up to 0.3.0, and to all entries of the group
+// "system", which never logs a level.
 
 // The released texts, by today's text. They are complete after initialization.
 var (

@@ -1,7 +1,7 @@
 package errtext
 
 // Each reply has two texts. Clients get the first, which may be reworded except for its first word. The second is what
-// releases up to 0.3.0 hash into the replicas' digest, and must never change.
+// the digest covers below feature level 6, and must never change: see compat.go.
 
 // ReplyDropped replaces the reply to a read once the replies of its transaction are too long.
 var ReplyDropped = reply("ERR the transaction ran, but this read's reply was dropped: the replies exceed 16 MiB; repeat the read alone",

@@ -7,10 +7,8 @@ import (
 	"phonond/redisproto/feature"
 )
 
-// What old nodes need of the state: it must have no field that they do not know.
-//
-// Up to 0.1.0: nodes lack spread keys, users, functions and migrations. Up to 0.2.0: read-everywhere prefixes. Up to
-// 0.3.0: dead nodes and pinned leaders. Up to 0.4.0: [Rollback.Token], whose writer checks the level.
+// A stored entry whose state has a field above its feature level was rejected, and must be rejected again when it is
+// replayed. The replicas of 0.7.0 apply the same checks.
 
 // legacyValidate checks that the state uses nothing above its feature level.
 func (s *State) legacyValidate() error {
@@ -38,5 +36,5 @@ func (s *State) legacyValidate() error {
 	return nil
 }
 
-// Up to 0.2.1: nodes cannot cancel a migration.
+// Up to 0.2.1: a migration cannot be cancelled.
 func legacyNoRollback(level int) bool { return level < feature.Merge }

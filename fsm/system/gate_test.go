@@ -51,10 +51,10 @@ func readReleased(t *testing.T) released {
 	return r
 }
 
-// level returns the feature level from which all nodes know a key of r.levels.
+// level returns the feature level from which all nodes of a cluster know a key of r.levels.
 func (r released) level(key string) int {
 	if level, ok := r.levels[key]; ok {
-		return level
+		return max(level, feature.Lowest)
 	}
 	return r.last + 1
 }
@@ -72,10 +72,6 @@ func shortestCall(s *command.Spec, more ...string) [][]byte {
 	return bytes.Fields([]byte(strings.Join(append(words, more...), " ")))
 }
 
-// rejectedByState lists the options that the state machine rejects as older releases do, until the log has reached their
-// level. That also covers scripts, whose calls are not rewritten. Package fsm tests each.
-var rejectedByState = map[string]bool{"set IFNE": true, "agg.add TYPES": true, "agg.claim TYPES": true}
-
 // checkGate returns an error if a call of s could reach the log of a node that does not know its command or options.
 func (r released) checkGate(s *command.Spec) error {
 	need, gate := r.level(s.Name), s.Level(shortestCall(s))
@@ -86,11 +82,11 @@ func (r released) checkGate(s *command.Spec) error {
 		return nil
 	case s.Scripting == command.RunFunction: // only its effects are logged
 		return nil
-	case need > feature.Base && gate < need && s.Has(command.Internal):
-		return fmt.Errorf("nodes below feature level %d halt on it: list it in fsm.commandLevels, and send it only if the "+
+	case need > feature.Lowest && gate < need && s.Has(command.Internal):
+		return fmt.Errorf("nodes below feature level %d halt on it: declare its CallLevel, and send it only if the "+
 			"cluster supports that level, which nothing checks for an internal command", need)
-	case need > feature.Base && gate < need:
-		return fmt.Errorf("nodes below feature level %d halt on it, even if it is a read: list it in fsm.commandLevels", need)
+	case need > feature.Lowest && gate < need:
+		return fmt.Errorf("nodes below feature level %d halt on it, even if it is a read: declare its CallLevel", need)
 	case r.level(fmt.Sprint(s.Name, " ", s.Arity)) > need:
 		return errors.New("older nodes have another arity, so they would reply differently and diverge: add a new command instead")
 	}
@@ -102,10 +98,9 @@ func (r released) checkGate(s *command.Spec) error {
 			}
 			return s.Level(args) >= optionNeeds
 		}
-		if optionNeeds > need && !rejectedByState[s.Name+" "+option] && !gated(shortestCall(s, option)) &&
-			!gated(shortestCall(s, option, "1")) {
+		if optionNeeds > need && !gated(shortestCall(s, option)) && !gated(shortestCall(s, option, "1")) {
 			return fmt.Errorf("nodes below feature level %d reject its option %s, and would diverge: return that level for such "+
-				"calls from .level(f), and if it writes, map them to a new internal command with .rewrite(f)", optionNeeds, option)
+				"calls from its CallLevel, and if it writes, map them to a new internal command with its Rewrite", optionNeeds, option)
 		}
 	}
 	return nil
@@ -139,6 +134,16 @@ func TestCommandsThatOlderNodesLackAreGated(t *testing.T) {
 	}
 }
 
+// A replica would halt on a stored entry with a command that has been removed.
+func TestEveryReleasedCommandIsStillKnown(t *testing.T) {
+	for name := range readReleased(t).lines {
+		args := bytes.Split([]byte(name), []byte("|"))
+		if fsm.DataCommands().Lookup(args) == nil && Commands().Lookup(args) == nil {
+			t.Errorf("%s is missing", name)
+		}
+	}
+}
+
 func TestGateCheckFindsEachMistake(t *testing.T) {
 	r := readReleased(t)
 	r.last = feature.Highest - 1 // as if the highest level were unreleased
@@ -154,9 +159,9 @@ func TestGateCheckFindsEachMistake(t *testing.T) {
 		"ungated read":      {command.Spec{Name: "new", Arity: 2}, "halt on it"},
 		"subcommand":        {command.Spec{Name: "script|new", Arity: 2}, "halt on it"},
 		"internal command":  {command.Spec{Name: "new", Arity: 2, Flags: write | command.Internal}, "send it only if"},
-		"released level":    {command.Spec{Name: "new", Arity: 2, Flags: write | command.VersionGated}, "halt on it"},
+		"released level":    {command.Spec{Name: "new", Arity: 2, Flags: write, CallLevel: at(feature.Lowest)}, "halt on it"},
 		"unreachable level": {command.Spec{Name: "new", Arity: 2, CallLevel: at(feature.Highest + 1)}, "declare it in package feature"},
-		"removed gate":      {command.Spec{Name: "xlen", Arity: 2}, "below feature level 3"},
+		"released command":  {command.Spec{Name: "xlen", Arity: 2}, "<nil>"},
 		"other arity":       {command.Spec{Name: "incr", Arity: -2}, "another arity"},
 		"ungated option":    {command.Spec{Name: "set", Arity: -3, Flags: write, Syntax: twice, Rewrite: rename}, "option TWICE"},
 		"logged option": {

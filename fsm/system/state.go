@@ -310,7 +310,7 @@ func putNode(t fsm.StringWriter, args [][]byte) resp.Value {
 }
 
 // changeState implements SYS.CHANGE epoch state, a compare-and-swap of the whole state. It replies with the new
-// epoch, or 0 if epoch is stale. Nodes propose it only when all nodes support it.
+// epoch, or 0 if epoch is stale.
 func changeState(t fsm.StringWriter, args [][]byte) resp.Value {
 	text, _ := t.String(key)
 	old, err := Decode(text)

@@ -125,6 +125,12 @@ func (r *Row[V, T]) Complexity(text string) *Row[V, T] {
 	return r
 }
 
+// CallLevel gates a command or option that nodes at the lowest feature level lack.
+func (r *Row[V, T]) CallLevel(f func(args [][]byte) int) *Row[V, T] {
+	r.Def.CallLevel = f
+	return r
+}
+
 func (r *Row[V, T]) Rewrite(f func(args [][]byte) [][]byte) *Row[V, T] {
 	r.Def.Rewrite = f
 	return r

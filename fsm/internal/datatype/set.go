@@ -239,8 +239,9 @@ func unite(v View, sets []object.Set) object.Set {
 }
 
 func intersect(v View, sets []object.Set) object.Set {
-	v.Charge(int64(leastLen(sets)) * treeBytes)
-	v.Compare(leastLen(sets) * len(sets))
+	least := leastLen(sets)
+	v.Charge(int64(least) * treeBytes)
+	v.Compare(least * len(sets))
 	return object.Intersect(sets, v.Hasher())
 }
 

@@ -171,26 +171,24 @@ func zintersect(v View, c *zcombination) object.ZSet {
 	return z
 }
 
-// common returns the members that all sources have.
+// common returns the members that all sources have, with their combined scores.
 func (c *zcombination) common(v View) iter.Seq2[string, float64] {
-	v.Compare(c.bySize()[0].len() * len(c.sources))
-	return c.eachCommon
-}
-
-func (c *zcombination) eachCommon(f func(name string, score float64) bool) {
 	sources := c.bySize()
-	sources[0].each(func(m object.Member) bool {
-		sum := sources[0].weigh(m.Score)
-		for i := range sources[1:] {
-			src := &sources[1+i]
-			score, ok := src.score(m.Name)
-			if !ok {
-				return true
+	v.Compare(sources[0].len() * len(sources))
+	return func(yield func(name string, score float64) bool) {
+		sources[0].each(func(m object.Member) bool {
+			sum := sources[0].weigh(m.Score)
+			for i := range sources[1:] {
+				src := &sources[1+i]
+				score, ok := src.score(m.Name)
+				if !ok {
+					return true
+				}
+				sum = c.aggregate(sum, src.weight*score) // a NaN makes the sum NaN, as in Redis
 			}
-			sum = c.aggregate(sum, src.weight*score) // a NaN makes the sum NaN, as in Redis
-		}
-		return f(m.Name, sum)
-	})
+			return yield(m.Name, sum)
+		})
+	}
 }
 
 func zsubtract(v View, c *zcombination) object.ZSet {

@@ -166,9 +166,3 @@ func addTexts(c Collection, elems []string) bool {
 	}
 	return len(elems) > 0 && c.Len() == len(elems)/step
 }
-
-// IsStreamDump reports whether a DUMP payload claims to hold a stream.
-func IsStreamDump(b []byte) bool {
-	redis := []byte{rdb.Stream1, rdb.Stream2, rdb.Stream3}
-	return len(b) >= 2 && (slices.Contains(redis, b[0]) || b[0] == DumpVersion && Kind(b[1]) == KindStream)
-}

@@ -1,6 +1,7 @@
 // Package mixedreleases_test applies generated logs with the state machine of a release and with today's, at the
-// release's feature level, and compares digests and replies. A difference would halt nodes during an upgrade, which the
-// simulation cannot show, because all its nodes run today's code.
+// release's feature level, and compares digests and replies. A difference would change what a stored log replays to, and
+// with 0.7.0 it would also halt nodes during an upgrade. The simulation cannot show either, because all its nodes run
+// today's code.
 package mixedreleases_test
 
 import (
@@ -24,7 +25,6 @@ import (
 	"phonond/fsm/errtext"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 	"phonond/scripts/harness/proctest"
 	"phonond/scripts/lab/history/suite"
@@ -37,7 +37,10 @@ var (
 
 const entriesPerLog = 200
 
-// release is one whose nodes can run beside today's.
+// firstLoggedLevel is the first feature level whose releases have [fsm.SetLevel].
+const firstLoggedLevel = 6
+
+// release is one whose entries today's code must replay.
 type release struct {
 	number string
 	level  int
@@ -46,11 +49,11 @@ type release struct {
 }
 
 var releases = []release{
-	{"0.3.0", feature.Merge, strings.NewReplacer(`"phonond/fsm/oplog"`, "", "oplog.", "fsm.")},
-	{"0.4.0", feature.Jobs, strings.NewReplacer()},
-	{"0.5.0", feature.Attempts, strings.NewReplacer()},
-	{"0.6.0", feature.Owners, strings.NewReplacer()},
-	{"0.7.0", feature.Trusted, strings.NewReplacer()},
+	{"0.3.0", 5, strings.NewReplacer(`"phonond/fsm/oplog"`, "", "oplog.", "fsm.")},
+	{"0.4.0", 6, strings.NewReplacer()},
+	{"0.5.0", 7, strings.NewReplacer()},
+	{"0.6.0", 8, strings.NewReplacer()},
+	{"0.7.0", 9, strings.NewReplacer()},
 }
 
 func TestReleasesApplyLogsAsTodaysCodeDoes(t *testing.T) {
@@ -85,8 +88,9 @@ type result struct {
 
 // replica is a process with the state machine of a release.
 type replica struct {
-	in  *gob.Encoder
-	out *gob.Decoder
+	in       *gob.Encoder
+	out      *gob.Decoder
+	commands map[string]bool // the names in the release's table
 }
 
 func startReplica(t *testing.T, r release) replica {
@@ -116,7 +120,9 @@ func startReplica(t *testing.T, r release) replica {
 		must(in.Close())
 		must(cmd.Wait())
 	})
-	return replica{gob.NewEncoder(in), gob.NewDecoder(out)}
+	old := replica{in: gob.NewEncoder(in), out: gob.NewDecoder(out)}
+	must(old.out.Decode(&old.commands))
+	return old
 }
 
 // plan is that of testdata/replay.go.txt.
@@ -167,7 +173,7 @@ func newLog(t *testing.T, r release, seed uint64, old replica) *log {
 
 func pick[T any](rng *rand.Rand, list ...T) T { return list[rng.IntN(len(list))] }
 
-// internalCommand returns a command that nodes send for sessions and migrations.
+// internalCommand returns a command that nodes send for sessions, restores and migrations.
 func (l *log) internalCommand() []string {
 	id, slot := pick(l.rng, sessions...), strconv.Itoa(l.rng.IntN(40))
 	if l.rng.IntN(3) > 0 {
@@ -175,6 +181,9 @@ func (l *log) internalCommand() []string {
 			[]string{"session.put", id, "1000", "name", "", "client", "", "0"},
 			[]string{fsm.SessionRetire, id, "expired", "200", pick(l.rng, "1", "1000")},
 			[]string{fsm.SessionStop, id, pick(l.rng, "", "expired"), pick(l.rng, "1", "200")}, []string{"session.drain", id, "2"})
+	}
+	if l.rng.IntN(10) == 0 {
+		return []string{pick(l.rng, fsm.LoadBackup, fsm.RestoreReferences), l.backupItems()}
 	}
 	number := strconv.FormatUint(max(l.today.Migration().Number+uint64(l.rng.IntN(2)), 1), 10) // the first migration has number 1
 	return pick(l.rng, []string{fsm.MoveLoad, number, l.block()}, []string{"move.begin", number, "plan"},
@@ -191,6 +200,22 @@ func (l *log) block() string {
 	return ""
 }
 
+// backupItems returns some of the group's keys as today's backups hold them.
+func (l *log) backupItems() string {
+	var raw []byte
+	for block := range l.today.Backup().Blocks(fsm.BackupBlock) {
+		items, err := block.Items()
+		if err != nil {
+			l.t.Fatal(err)
+		}
+		for _, item := range items {
+			raw = append(raw, item.Raw...)
+		}
+		break
+	}
+	return string(raw)
+}
+
 // request returns a client's request as a node logs it, and its commands.
 func (l *log) request() (r oplog.Request, sent [][]string) {
 	l.seq++
@@ -204,11 +229,14 @@ func (l *log) request() (r oplog.Request, sent [][]string) {
 	}
 	for _, args := range commands {
 		c := fsm.Call(args...)[0]
-		if c.Spec == nil || c.Spec.RunsScript() || !c.Spec.ArityOK(len(args)) || c.Spec.Level(c.Args) > l.level {
+		if c.Spec == nil || c.Spec.RunsScript() || !c.Spec.ArityOK(len(args)) {
 			continue // a node answers or rejects it, or a leader logs its effects
 		}
 		if c.Spec.Rewrite != nil {
 			c.Args = c.Spec.Rewrite(c.Args)
+		}
+		if !l.old.commands[fsm.DataCommands().Lookup(c.Args).Name] {
+			continue
 		}
 		if c.Spec.Has(command.SessionAware) && l.rng.IntN(2) == 0 { // a session without a user admits restricted ones
 			c.Client = new(command.Signature("client", "", "app", ""))
@@ -231,7 +259,7 @@ func (l *log) appendEntry() (calls int) {
 	}
 	e := oplog.Entry{Epoch: l.today.Epoch(), Term: l.term, Stamp: time.Since(l.began).Milliseconds(), Wall: time.Now().UnixMilli()}
 	e.Requests = []oplog.Request{{Kind: oplog.RegisterProposer, ProposerID: 1}}
-	if l.level >= fsm.FirstLoggedLevel && l.today.Level() == 0 {
+	if l.level >= firstLoggedLevel && l.today.Level() == 0 {
 		e.Requests = append(e.Requests, oplog.Request{Kind: oplog.FromLeader, Calls: fsm.Call(fsm.SetLevel, strconv.Itoa(l.level))})
 	}
 	sent := make([][][]string, len(e.Requests))
