@@ -65,7 +65,7 @@ func (n *Node) newBackend() *backend {
 func (b *backend) Specs() []*command.Spec { return dataCommands.Specs() }
 
 func (b *backend) Loading() (errReply resp.Value, loading bool) {
-	if b.groups.Running() {
+	if b.groups.Running() && !metadata.TooOld(b.state.Load()) {
 		return errReply, false
 	}
 	// Not an outage reply: Redis answers PING with LOADING too, and the text tells an operator what the node waits for.
@@ -76,7 +76,7 @@ func (b *backend) Loading() (errReply resp.Value, loading bool) {
 func (b *backend) serving() (r *route.Router, errReply resp.Value) {
 	r = b.router.Get()
 	switch {
-	case r == nil:
+	case r == nil || metadata.TooOld(b.state.Load()):
 		return nil, b.startup.loading()
 	case b.restoreGate.Load():
 		return nil, backup.ErrRestoring

@@ -25,9 +25,13 @@ func Ignored(conf *config.Config) []string {
 }
 
 // CheckData returns the warnings of [Ignored]. It returns an error if the node would not start because the data
-// directory belongs to another node, log_store does not match it, or a new cluster's initial users are invalid.
+// directory belongs to another node or holds an old upgrade, log_store does not match it, or a new cluster's initial
+// users are invalid.
 func CheckData(conf *config.Config) (warnings []string, err error) {
 	if err := membership.CheckIdentity(conf.DataDir, conf.Node, conf.Region); err != nil {
+		return nil, err
+	}
+	if err := membership.CheckHold(conf, membership.SavedState(conf.DataDir)); err != nil {
 		return nil, err
 	}
 	if conf.LogStore != config.LogStoreAuto {

@@ -11,6 +11,7 @@ import (
 	"phonond/cluster/internal/group/storage"
 	"phonond/cluster/internal/peer/gossip"
 	"phonond/cluster/shared/atomicfile"
+	"phonond/fsm/system"
 )
 
 // dataDir is the locked data directory, with what the node reads from it before it opens any port.
@@ -18,7 +19,8 @@ type dataDir struct {
 	lock      *os.File
 	disk      *storage.SpaceMonitor
 	identity  membership.Identity
-	log       *slog.Logger // adds the node id from identity
+	log       *slog.Logger  // adds the node id from identity
+	saved     *system.State // the metadata of the last run, or nil
 	book      *gossip.AddressBook
 	positions *membership.Positions
 }
@@ -39,6 +41,10 @@ func openDataDir(cfg Config) (_ *dataDir, err error) {
 		}
 	}()
 
+	saved := membership.SavedState(conf.DataDir)
+	if err := membership.CheckHold(conf, saved); err != nil {
+		return nil, err
+	}
 	if err := atomicfile.RemoveLeftovers(conf.DataDir, ".json"); err != nil {
 		cfg.Log.Warn("failed to remove temporary files", "error", err)
 	}
@@ -60,7 +66,7 @@ func openDataDir(cfg Config) (_ *dataDir, err error) {
 	if err != nil {
 		return nil, err
 	}
-	return &dataDir{lock: lock, disk: disk, identity: id, log: log, book: book, positions: positions}, nil
+	return &dataDir{lock: lock, disk: disk, identity: id, log: log, saved: saved, book: book, positions: positions}, nil
 }
 
 func newSpaceMonitor(cfg Config) *storage.SpaceMonitor {

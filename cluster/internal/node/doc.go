@@ -4,19 +4,22 @@
 //
 // # Starting
 //
-// [Start] takes the first four steps and returns; load does steps 1 and 2 for it. finishStart takes the last two in
+// [Start] takes the first four steps and returns; load does steps 1 and 2 for it. finishStart takes the last three in
 // the background, where a failure goes to Config.Fatal and [Node.Ready].
 //
 //  1. openDataDir locks the data directory, and reads the node's identity and what it knows of its peers.
 //  2. newNode constructs the parts in dependency order. It starts nothing.
 //  3. openClientPorts creates the Redis server, and opens the RESP, HTTP and Sentinel ports. Data commands get LOADING
 //     until step 6, but INFO, the probes and the metrics already answer.
-//  4. openPeerPorts records this start on disk, opens the cluster port for handshakes, and starts telemetry. A node
-//     that is already a member also starts gossip. If the disk is full, this step waits for space in the background.
+//  4. openPeerPorts opens the cluster port, refuses peers that are too old, records this start on disk, and starts
+//     telemetry. A node that is already a member also starts gossip. If the disk is full, this step waits for space in
+//     the background.
 //  5. join finds the cluster: the node resumes as a member, is admitted, or bootstraps a new cluster with the other
 //     configured nodes. It starts gossip if step 4 did not, applies the metadata that it has, and opens its replicas.
 //  6. run publishes the router. From that moment the node is running: it routes client commands, and its parts see
 //     the replicas. It then serves RPCs and starts the background loops.
+//  7. control raises metadata that an old release has stored to the lowest feature level, and starts the controllers.
+//     Until then data commands get LOADING, but an operator can already recover the system group.
 //
 // The groups of a running node may still lack leaders. [Node.Ready] waits until it can reach one for every group.
 //

@@ -51,6 +51,9 @@ func (s *startupStatus) loading() resp.Value {
 		return resp.Outage(fmt.Sprintf("LOADING phonond is waiting for free space: the disk of %s is full (%d bytes free)",
 			s.cfg.Config.DataDir, space.Free))
 	}
+	if s.groups.Running() {
+		return resp.Outage("LOADING phonond is upgrading the data of an older release, which needs a quorum of the system group: start the other nodes")
+	}
 	if waits := s.membership.Waits.Load(); waits != nil && len(*waits) > 0 {
 		return resp.Outage("LOADING phonond is waiting to be admitted to its cluster: " + strings.Join(*waits, "; "))
 	}

@@ -46,7 +46,7 @@ func (p *peerPorts) muxConfig(node string) transport.Config {
 	}
 }
 
-// openMux opens the cluster port and starts serving hellos, the handshakes between nodes.
+// openMux opens the cluster port.
 func (p *peerPorts) openMux(m *membership.Membership) error {
 	conf := p.muxConfig(m.Self().ID)
 	conf.Resolve = p.book.Addr
@@ -57,9 +57,6 @@ func (p *peerPorts) openMux(m *membership.Membership) error {
 		return err
 	}
 	p.mux.Set(mux)
-
-	hellos := mux.Handle(transport.Hello, "")
-	m.Tasks.Go(func() { m.ServeHellos(hellos) })
 	return nil
 }
 

@@ -73,12 +73,17 @@ func load(cfg Config) (*Node, error) {
 // openPeerPorts records this start in the identity file, and opens the ports for other nodes. It must follow
 // openClientPorts, which loads the initial ACL users that the peer handshake needs.
 func (n *Node) openPeerPorts() error {
-	if err := n.replicas.RecordStart(n.me().Incarnation); err != nil {
-		return err
-	}
 	if err := n.ports.openMux(n.membership); err != nil {
 		return err
 	}
+	if err := n.membership.CheckPeers(n.tasks.Ctx, n.dir.saved); err != nil {
+		return err
+	}
+	if err := n.replicas.RecordStart(n.me().Incarnation); err != nil {
+		return err
+	}
+	hellos := n.late.mux.Get().Handle(transport.Hello, "")
+	n.tasks.Go(func() { n.membership.ServeHellos(hellos) })
 	if membership.InCluster(n.cfg.Config.DataDir) {
 		if err := n.ports.openGossip(n.me()); err != nil {
 			return err
@@ -101,6 +106,9 @@ func (n *Node) finishStart(err error) {
 	}
 	if err == nil {
 		err = n.run()
+	}
+	if err == nil {
+		err = n.control()
 	}
 	if err != nil && n.tasks.Ctx.Err() == nil {
 		n.failed <- err
@@ -173,17 +181,25 @@ func (n *Node) run() error {
 	n.tasks.Go(func() { n.peers.Serve(links) })
 	n.tasks.Go(func() { router.KeepWaitsRegistered(n.tasks.Ctx) })
 	n.broker.Start()
-	n.controllers.start(&n.tasks)
 
 	n.tasks.Go(n.follower.run)
 	n.tasks.Go(n.probes.Run)
 	n.tasks.Go(n.replicas.Run)
+	n.tasks.Go(n.membership.ReportPositions)
+	n.tasks.Go(n.membership.Rediscover)
+	n.tasks.Go(n.sentinel.Run)
+	return nil
+}
+
+// control starts the tasks that change the cluster, once its feature level allows that.
+func (n *Node) control() error {
+	if err := n.membership.RaiseToLowest(n.tasks.Ctx); err != nil {
+		return err
+	}
+	n.controllers.start(&n.tasks)
 	n.tasks.Go(n.commands.backup.Run)
 	n.tasks.Go(n.everywhere.SyncPrefixes)
 	n.tasks.Go(n.everywhere.KeepRegistered)
-	n.tasks.Go(n.membership.ReportPositions)
-	n.tasks.Go(n.membership.Rediscover)
 	n.tasks.Go(n.membership.CompleteChanges)
-	n.tasks.Go(n.sentinel.Run)
 	return nil
 }

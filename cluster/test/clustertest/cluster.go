@@ -72,7 +72,8 @@ type Cluster struct {
 	// LeaderReturnDelay is how long a voter in a group's home region must be healthy before leadership returns
 	// to it.
 	LeaderReturnDelay time.Duration
-	// Level caps the feature level at which the cluster starts; 0 means this release's level.
+	// Level caps the feature level at which the cluster starts; 0 means this release's level. From below
+	// feature.Lowest, the nodes raise it before they serve.
 	Level int
 	// Goal is the survival goal, "node" by default.
 	Goal placement.Goal

@@ -2,7 +2,6 @@ package integration
 
 import (
 	"fmt"
-	"net/url"
 	"slices"
 	"strings"
 	"testing"
@@ -88,31 +87,6 @@ func TestLockCommandsRevealNoValues(t *testing.T) {
 		}
 		c.CheckDigests()
 	}, Region{"us", 3})
-}
-
-// TestLockCommandsHideStringValuesDuringUpgrade checks that during a rolling upgrade (below feature level 5),
-// when log entries keep their old meaning, lock commands reveal no value and the console deletes no data.
-func TestLockCommandsHideStringValuesDuringUpgrade(t *testing.T) {
-	t.Parallel()
-	withSetup(t, func(c *Cluster) { c.Configure, c.Level = withConsole, 4 }, func(t *testing.T, c *Cluster) {
-		admin := c.Client("us-1")
-		defer admin.Close()
-		admin.Do("PHONON.UPGRADE", "HOLD")
-		locker := c.login("us-1", "locker", "~* +@lock +@connection")
-		defer locker.Close()
-		admin.Do("SET", "data", "s3cret")
-		token := fmt.Sprint(admin.Do("LOCK.ACQUIRE", "next", "worker", "1000").Elems[0].Int - 1)
-		said, _ := c.browse("us-1", "locker", "/lock", url.Values{"key": {"data"}, "token": {token}, "reason": {"why not"}})
-		if !strings.Contains(said, "not a lock") || admin.Do("EXISTS", "data").Int != 1 {
-			t.Errorf("the console force-released a plain string: %s", said)
-		}
-		if v := locker.Do("LOCK.FORCE", "data", token); v.Int != 1 || !replyContains(admin.Do("LOCK.AUDIT"), "s3cret") {
-			t.Errorf("LOCK.FORCE = %v, want the same effect as on older nodes", v)
-		}
-		if v := locker.Do("LOCK.AUDIT"); len(v.Elems) != 1 || replyContains(v, "s3cret") {
-			t.Errorf("LOCK.AUDIT for a user without GET: %v", v)
-		}
-	}, Region{"us", 1})
 }
 
 // TestViewerRoleIsReadOnly tests the ACL rules that the manual gives for a console viewer.

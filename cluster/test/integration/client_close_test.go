@@ -7,31 +7,12 @@ import (
 	"time"
 
 	"phonond/client"
-	"phonond/redisproto/feature"
 )
-
-// withEachFallback runs a test with all commands, and without those that older releases or ACL rules lack. Records do
-// not coalesce.
-func withEachFallback(t *testing.T, test func(t *testing.T, c *Cluster)) {
-	t.Parallel()
-	for _, forbidden := range [][]string{{}, {"-ref.records"}, {"-ref.records", "-ref.claim"}} {
-		t.Run(fmt.Sprint(forbidden), func(t *testing.T) {
-			t.Parallel()
-			atLevel(t, feature.Jobs, func(t *testing.T, c *Cluster) {
-				admin := c.Client("east-1")
-				defer admin.Close()
-				if reply := admin.Do(append([]string{"ACL", "SETUSER", "default"}, forbidden...)...); reply.IsError() {
-					t.Fatal(reply.Str)
-				}
-				test(t, c)
-			})
-		})
-	}
-}
 
 // A short job's Close races with the takeover in its background, and may begin at any step of that.
 func TestCloseStoresAllAbandonedRecordsOfAResource(t *testing.T) {
-	withEachFallback(t, func(t *testing.T, c *Cluster) {
+	t.Parallel()
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		for _, doneLag := range []time.Duration{0, 20 * time.Millisecond} {
 			for delay := time.Duration(0); delay < 40*time.Millisecond; delay += 2 * time.Millisecond {
 				d := slowDatabase(10 * time.Millisecond)
@@ -48,11 +29,12 @@ func TestCloseStoresAllAbandonedRecordsOfAResource(t *testing.T) {
 				job.cl.Close()
 			}
 		}
-	})
+	}, oneNode)
 }
 
 func TestCloseDoesNotWaitForRecordsThatArriveLater(t *testing.T) {
-	withEachFallback(t, func(t *testing.T, c *Cluster) {
+	t.Parallel()
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		const storeTime = 200 * time.Millisecond
 		d := slowDatabase(storeTime)
 		abandonRecords(t, c, d, 1)
@@ -60,7 +42,7 @@ func TestCloseDoesNotWaitForRecordsThatArriveLater(t *testing.T) {
 		defer job.cl.Close()
 		c.Wait("the takeover", func() bool { return d.mostTries() == 1 })
 
-		producer := c.worker(t, &commitTap{}, d.update(false), client.CacheOptions{})
+		producer := c.worker(t, &commitTap{separate: true}, d.update(false), client.CacheOptions{})
 		defer producer.cl.Close()
 		closed := make(chan error, 1)
 		go func() { closed <- job.Close(context.Background()) }()
@@ -76,12 +58,12 @@ func TestCloseDoesNotWaitForRecordsThatArriveLater(t *testing.T) {
 			t.Error(err)
 		}
 		job.waitEmpty(c)
-	})
+	}, oneNode)
 }
 
 // abandonRecords leaves n finished records of one resource in the cluster, which no process has claimed.
 func abandonRecords(t *testing.T, c *Cluster, d *database, n int) {
-	w := c.worker(t, &commitTap{}, d.update(false), client.CacheOptions{})
+	w := c.worker(t, &commitTap{separate: true}, d.update(false), client.CacheOptions{})
 	defer w.cl.Close()
 	_, token := w.queueBehindOther(n)
 	w.p.Close(context.Background())

@@ -60,45 +60,32 @@ func cacheWith[T any](t *testing.T, c *Cluster, u client.Update[T], o client.Cac
 
 func TestOldWorkerNeverDropsNewField(t *testing.T) {
 	t.Parallel()
-	for _, level := range []int{0, 5, 4} {
-		atLevel(t, level, func(t *testing.T, c *Cluster) {
-			ctx := context.Background()
-			for _, customCodec := range []bool{false, true} {
-				d, o := &deploy{}, client.CacheOptions{Type: "stats", MaxAttempts: 1}
-				u := d.v1()
-				if customCodec {
-					u.Encode = func(s statsV1) ([]byte, error) { return json.Marshal(s) }
-					u.Decode = func(b []byte) (s statsV1, err error) { err = json.Unmarshal(b, &s); return s, err }
-				}
-				older, olderClient := cacheWith(t, c, u, o, `{"Day": {"Views": 1}}`)
-				newer, newerClient := cacheWith(t, c, d.v2(), o, `{"Day": {"Views": 10, "Clicks": 5}}`)
-				if err := newer.ExpireAll(ctx); err != nil {
-					t.Fatal(err)
-				}
-				want := int64(11)
-				err := older.ExpireAll(ctx)
-				if level == 0 && (older.Len() != 0 || errors.Is(err, client.ErrDeadLetter)) {
-					t.Errorf("the older worker has not merged: %v", err)
-				}
-				if level != 0 { // without SPLIT, the merge is refused
-					if !errors.Is(err, client.ErrUnknownField) || !errors.Is(err, client.ErrNotApplied) || !strings.Contains(err.Error(), "Day.Clicks") {
-						t.Errorf("level %d: flush = %v, want ErrUnknownField", level, err)
-					}
-					if _, ok, _ := older.Pop(ctx, "a"); !ok {
-						t.Errorf("level %d: the refused update is gone", level)
-					}
-					want = 10
-				}
-				c.Wait("the records to be stored", func() bool { return olderClient.Redis().DBSize(ctx).Val() == 0 })
-				if d.views.Load() != want || d.clicks.Load() != 5 {
-					t.Errorf("level %d, custom codec %t: %d views and %d clicks are stored, want %d and 5",
-						level, customCodec, d.views.Load(), d.clicks.Load(), want)
-				}
-				olderClient.Close()
-				newerClient.Close()
+	withCluster(t, func(t *testing.T, c *Cluster) {
+		ctx := context.Background()
+		for _, customCodec := range []bool{false, true} {
+			d, o := &deploy{}, client.CacheOptions{Type: "stats", MaxAttempts: 1}
+			u := d.v1()
+			if customCodec {
+				u.Encode = func(s statsV1) ([]byte, error) { return json.Marshal(s) }
+				u.Decode = func(b []byte) (s statsV1, err error) { err = json.Unmarshal(b, &s); return s, err }
 			}
-		})
-	}
+			older, olderClient := cacheWith(t, c, u, o, `{"Day": {"Views": 1}}`)
+			newer, newerClient := cacheWith(t, c, d.v2(), o, `{"Day": {"Views": 10, "Clicks": 5}}`)
+			if err := newer.ExpireAll(ctx); err != nil {
+				t.Fatal(err)
+			}
+			if err := older.ExpireAll(ctx); older.Len() != 0 || errors.Is(err, client.ErrDeadLetter) {
+				t.Errorf("the older worker has not merged: %v", err)
+			}
+			c.Wait("the records to be stored", func() bool { return olderClient.Redis().DBSize(ctx).Val() == 0 })
+			if d.views.Load() != 11 || d.clicks.Load() != 5 {
+				t.Errorf("custom codec %t: %d views and %d clicks are stored, want 11 and 5",
+					customCodec, d.views.Load(), d.clicks.Load())
+			}
+			olderClient.Close()
+			newerClient.Close()
+		}
+	}, oneNode)
 }
 
 func TestRetiredFieldIsDropped(t *testing.T) {

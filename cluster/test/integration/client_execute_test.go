@@ -13,7 +13,6 @@ import (
 
 	"phonond/client"
 	"phonond/client/admin"
-	"phonond/redisproto/feature"
 )
 
 // oneNode is the cheapest cluster for tests that let much virtual time pass.
@@ -149,21 +148,6 @@ func (w *worker) records(state string) []admin.RecordInfo {
 	return rows
 }
 
-// atLevel runs a test with a cluster that stays at a feature level; 0 is the current one.
-func atLevel(t *testing.T, level int, test func(t *testing.T, c *Cluster)) {
-	t.Helper()
-	withSetup(t, func(c *Cluster) { c.Level = level }, func(t *testing.T, c *Cluster) {
-		if level != 0 {
-			operator := c.Client("east-1")
-			defer operator.Close()
-			if v := operator.Do("PHONON.UPGRADE", "HOLD"); v.IsError() {
-				t.Fatal(v.Str)
-			}
-		}
-		test(t, c)
-	}, oneNode)
-}
-
 func TestBadRecordBecomesDeadLetterAndStopsNoOthers(t *testing.T) {
 	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
@@ -243,30 +227,28 @@ func TestDefaultAttemptLimitDependsOnOtherRecords(t *testing.T) {
 
 func TestOutageBacksOffAndLosesNothing(t *testing.T) {
 	t.Parallel()
-	for _, level := range []int{0, 5, 4} {
-		atLevel(t, level, func(t *testing.T, c *Cluster) {
-			const n = 40
-			d := newDatabase(isDown)
-			w := c.worker(t, &commitTap{}, d.update(true), quiet(client.CacheOptions{BackgroundReferences: true}))
-			defer w.cl.Close()
-			w.fill("k", n)
-			for began := time.Now(); time.Since(began) < 35*time.Second; { // flushes must not cause extra tries
-				err := w.ExpireAll(context.Background())
-				if !errors.Is(err, client.ErrPending) || !errors.Is(err, errDatabase) ||
-					errors.Is(err, client.ErrUnknownOutcome) || errors.Is(err, client.ErrNotApplied) {
-					t.Fatalf("level %d: flush = %v, want ErrPending with the database's error", level, err)
-				}
+	withCluster(t, func(t *testing.T, c *Cluster) {
+		const n = 40
+		d := newDatabase(isDown)
+		w := c.worker(t, &commitTap{}, d.update(true), quiet(client.CacheOptions{BackgroundReferences: true}))
+		defer w.cl.Close()
+		w.fill("k", n)
+		for began := time.Now(); time.Since(began) < 35*time.Second; { // flushes must not cause extra tries
+			err := w.ExpireAll(context.Background())
+			if !errors.Is(err, client.ErrPending) || !errors.Is(err, errDatabase) ||
+				errors.Is(err, client.ErrUnknownOutcome) || errors.Is(err, client.ErrNotApplied) {
+				t.Fatalf("flush = %v, want ErrPending with the database's error", err)
 			}
-			if d.mostTries() > 10 || w.Len() != 0 {
-				t.Errorf("level %d: a record was tried %d times, and %d updates are unmerged", level, d.mostTries(), w.Len())
-			}
-			d.repair()
-			w.flush()
-			if d.events(t) != n {
-				t.Errorf("level %d: %d of %d events are stored", level, d.events(t), n)
-			}
-		})
-	}
+		}
+		if d.mostTries() > 10 || w.Len() != 0 {
+			t.Errorf("a record was tried %d times, and %d updates are unmerged", d.mostTries(), w.Len())
+		}
+		d.repair()
+		w.flush()
+		if d.events(t) != n {
+			t.Errorf("%d of %d events are stored", d.events(t), n)
+		}
+	}, oneNode)
 }
 
 func TestHungExecuteStopsNeitherMergesNorOtherKeys(t *testing.T) {
@@ -380,7 +362,7 @@ func TestHotRecordIsStoredWithinHardTimeout(t *testing.T) {
 //test:long
 func TestFullQueueOfOneKeyIsBackpressure(t *testing.T) {
 	t.Parallel()
-	atLevel(t, feature.Jobs, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		ctx := context.Background()
 		d := newDatabase(func(_ context.Context, name string) error {
 			if name == "hot" {
@@ -388,7 +370,7 @@ func TestFullQueueOfOneKeyIsBackpressure(t *testing.T) {
 			}
 			return nil
 		})
-		w := c.worker(t, &commitTap{}, d.update(false), quiet(client.CacheOptions{Size: 2, Hard: 5 * time.Second}))
+		w := c.worker(t, &commitTap{separate: true}, d.update(false), quiet(client.CacheOptions{Size: 2, Hard: 5 * time.Second}))
 		defer w.cl.Close()
 		events := 0
 		var err error
@@ -413,7 +395,7 @@ func TestFullQueueOfOneKeyIsBackpressure(t *testing.T) {
 		if writes := int(w.net.writes.Load() - before); writes > events*5/4 {
 			t.Errorf("the flush took %d round trips for %d generations", writes, events)
 		}
-	})
+	}, oneNode)
 }
 
 func TestFullCacheMakesSetWaitAndThenFail(t *testing.T) {
@@ -621,39 +603,11 @@ func TestCallbacksOfRestrictedUserFailBackOffAndTakeOver(t *testing.T) {
 	}, oneNode)
 }
 
-// Each command of feature level 6 has a fallback of its own, and a short job takes over with any of them.
-func TestCacheFallsBackForEachForbiddenCommand(t *testing.T) {
-	t.Parallel()
-	withCluster(t, func(t *testing.T, c *Cluster) {
-		for _, command := range []string{"ref.inspect", "ref.claim", "ref.fail", "ref.records"} {
-			d := newDatabase(isDown)
-			w := c.worker(t, &commitTap{}, d.update(false), quiet(client.CacheOptions{}))
-			w.do("ACL", "SETUSER", "default", "+@all", "-"+command)
-			for i := range 3 {
-				w.set("a", fmt.Sprint(i))
-				if err := w.ExpireAll(context.Background()); !errors.Is(err, errDatabase) || d.mostTries() != i+1 {
-					t.Errorf("without %s: flush %d = %v after %d tries", command, i, err, d.mostTries())
-				}
-			}
-			w.p.Close(context.Background())
-			w.cl.Close()
-			time.Sleep(12 * time.Second) // the third backoff
-			d.repair()
-			job := c.worker(t, &commitTap{}, d.update(false), client.CacheOptions{})
-			if err := job.Close(context.Background()); err != nil || d.events(t) != 3 {
-				t.Errorf("without %s: a short job has stored %d of 3 events: %v", command, d.events(t), err)
-			}
-			job.cl.Close()
-		}
-	}, oneNode)
-}
-
-// Its two records must not coalesce.
 func TestFlushReportsWhatAnotherWorkerDidWithItsRecords(t *testing.T) {
 	t.Parallel()
-	atLevel(t, feature.Jobs, func(t *testing.T, c *Cluster) {
+	withCluster(t, func(t *testing.T, c *Cluster) {
 		d := newDatabase(nil)
-		w := c.worker(t, &commitTap{}, d.update(false), client.CacheOptions{})
+		w := c.worker(t, &commitTap{separate: true}, d.update(false), client.CacheOptions{})
 		defer w.cl.Close()
 		session, token := w.queueBehindOther(2)
 		w.net.down.Store(true) // keep the worker from taking over
@@ -670,7 +624,7 @@ func TestFlushReportsWhatAnotherWorkerDidWithItsRecords(t *testing.T) {
 			t.Errorf("flush = %v, want the dead letter of the first generation", err)
 		}
 		w.flush()
-	})
+	}, oneNode)
 }
 
 // A program may open a cache and a database connection for each job.

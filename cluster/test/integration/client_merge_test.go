@@ -7,7 +7,9 @@ import (
 	"fmt"
 	"maps"
 	"net"
+	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -19,7 +21,7 @@ import (
 
 // commitTap is a client's network that intercepts the request that commits a merge.
 type commitTap struct {
-	released bool          // if true, emulate nodes of a release without REF.MERGE and DEFER
+	separate bool          // if true, records do not coalesce
 	latency  time.Duration // delays each write
 	doneLag  time.Duration // delays the reply to REF.DONE
 	down     atomic.Bool   // while true, no request reaches a node
@@ -47,13 +49,14 @@ func (c tapConn) Write(b []byte) (int, error) {
 	time.Sleep(c.t.latency)
 	c.t.writes.Add(1)
 	c.t.spilled.Add(int64(bytes.Count(b, []byte("NOCLAIM"))))
-	if c.t.released {
-		b = bytes.ReplaceAll(bytes.ReplaceAll(b, []byte("REF.MERGE"), []byte("REF.OTHER")), []byte("DEFER"), []byte("OTHER"))
+	n := len(b)
+	if c.t.separate {
+		b = withoutCoalesce(b)
 	}
-	if bytes.Contains(b, []byte("REF.MERGE")) && bytes.Contains(b, []byte("\r\nTYPE\r\n")) || bytes.Contains(b, []byte("\r\nexec\r\n")) {
+	if bytes.Contains(b, []byte("REF.MERGE")) {
 		if f := c.t.next.Swap(nil); f != nil {
 			if (*f)(func() { c.Conn.Write(b); time.Sleep(500 * time.Millisecond) }) {
-				return len(b), nil
+				return n, nil
 			}
 			c.Close()
 			return 0, errDead
@@ -62,7 +65,21 @@ func (c tapConn) Write(b []byte) (int, error) {
 	if bytes.Contains(b, []byte("REF.DONE")) {
 		defer time.Sleep(c.t.doneLag)
 	}
-	return c.Conn.Write(b)
+	if _, err := c.Conn.Write(b); err != nil {
+		return 0, err
+	}
+	return n, nil
+}
+
+var coalescingMerge = regexp.MustCompile(`(?s)\*(\d+)(\r\n\$9\r\nREF\.MERGE\r\n.*?)\$8\r\nCOALESCE\r\n`)
+
+// withoutCoalesce removes the last argument from the merges in a pipeline.
+func withoutCoalesce(pipeline []byte) []byte {
+	return coalescingMerge.ReplaceAllFunc(pipeline, func(merge []byte) []byte {
+		parts := coalescingMerge.FindSubmatch(merge)
+		args, _ := strconv.Atoi(string(parts[1]))
+		return fmt.Appendf(nil, "*%d%s", args-1, parts[2])
+	})
 }
 
 // worker is a client process with a cache.
@@ -123,8 +140,7 @@ func newStore() (*store, client.Update[record]) {
 }
 
 // TestCacheFlushAppliesEachUpdateOnceUnderFaults flushes a cache under every combination of a lost request, a lost reference
-// to the record and other holders of it, against current and older servers. Updates that the cache gives back
-// are passed to another cache.
+// to the record and other holders of it. Updates that the cache gives back are passed to another cache.
 func TestCacheFlushAppliesEachUpdateOnceUnderFaults(t *testing.T) {
 	t.Parallel()
 	transports := map[string]func(send, fault func()) bool{
@@ -146,10 +162,9 @@ func TestCacheFlushAppliesEachUpdateOnceUnderFaults(t *testing.T) {
 		want := map[string]int{}
 		for how, transport := range transports {
 			for what, fault := range faults {
-				for i := range 4 {
-					released, shared := i&1 != 0, i&2 != 0
-					name := fmt.Sprintf("%s/%s/released=%t/shared=%t", how, what, released, shared)
-					w := c.worker(t, &commitTap{released: released}, u, client.CacheOptions{})
+				for _, shared := range []bool{false, true} {
+					name := fmt.Sprintf("%s/%s/shared=%t", how, what, shared)
+					w := c.worker(t, &commitTap{}, u, client.CacheOptions{})
 					w.set(name, name)
 					want[name] = 1
 					if shared {
@@ -462,33 +477,28 @@ func TestReleaseWithoutCallbackKeepsDataForNextCallback(t *testing.T) {
 	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		ctx := context.Background()
-		for _, released := range []bool{false, true} {
-			cl, p, err := c.processOver((&commitTap{released: released}).wrap, client.ProcessOptions{})
+		cl, p := c.openProcess(client.ProcessOptions{})
+		defer cl.Close()
+		var payloads []string
+		for i := range 6 {
+			r, err := p.Reference(ctx, "doc")
 			if err != nil {
 				t.Fatal(err)
 			}
-			var payloads []string
-			for i := range 6 {
-				r, err := p.Reference(ctx, "doc")
-				if err != nil {
-					t.Fatal(err)
-				}
-				cl.Redis().Append(ctx, "doc", fmt.Sprint(i))
-				var complete client.Complete
-				if i == 5 {
-					complete = func(_ context.Context, done client.Completion) error {
-						payloads = append(payloads, string(done.Payload))
-						return nil
-					}
-				}
-				if last, err := r.Release(ctx, complete); !last || err != nil {
-					t.Fatal(last, err)
+			cl.Redis().Append(ctx, "doc", fmt.Sprint(i))
+			var complete client.Complete
+			if i == 5 {
+				complete = func(_ context.Context, done client.Completion) error {
+					payloads = append(payloads, string(done.Payload))
+					return nil
 				}
 			}
-			if strings.Join(payloads, "") != "012345" || !released && len(payloads) != 1 {
-				t.Errorf("older server = %t: the callback got %q, want 012345", released, payloads)
+			if last, err := r.Release(ctx, complete); !last || err != nil {
+				t.Fatal(last, err)
 			}
-			cl.Close()
+		}
+		if !slices.Equal(payloads, []string{"012345"}) {
+			t.Errorf("the callback got %q, want 012345", payloads)
 		}
 	}, twoByTwo...)
 }
@@ -590,29 +600,6 @@ func TestCacheFlushSucceedsAfterUnencodableUpdateIsPopped(t *testing.T) {
 		w.flush()
 		if stored.got() != "a:1 a:2" {
 			t.Error("the record and the update are not stored one after the other")
-		}
-	}, twoByTwo...)
-}
-
-// TestCacheWorksWithACLOfOlderClient uses ACL rules that forbid REF.MERGE, REF.INFO and the keys that
-// deduplicate merges.
-func TestCacheWorksWithACLOfOlderClient(t *testing.T) {
-	t.Parallel()
-	withCluster(t, func(t *testing.T, c *Cluster) {
-		stored := &recorder{}
-		w := c.worker(t, &commitTap{}, stored.update(), client.CacheOptions{Prefix: "views."})
-		defer w.cl.Close()
-		session := w.do("SESSION.OPEN", 3_600_000)
-		w.do("REF.ACQUIRE", "views.left", "dead", "SESSION", session)
-		w.do("SET", "views.left", `["1"]`)
-		w.do("ACL", "SETUSER", "default", "-ref.merge", "-ref.info")
-		w.do("SESSION.CLOSE", session)
-		w.waitEmpty(c)
-		w.do("ACL", "SETUSER", "default", "resetkeys", "~views.*", "~phonon_views.*")
-		w.set("own", "2")
-		w.flush()
-		if stored.got() != "left:1 own:2" {
-			t.Error("want both records stored, left before own")
 		}
 	}, twoByTwo...)
 }

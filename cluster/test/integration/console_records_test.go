@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"testing"
 	"time"
-
-	"phonond/redisproto/feature"
 )
 
 // The records are in two groups, so that every figure has to be combined.
@@ -76,27 +74,4 @@ func TestStatusWarnsOfRowsThatNoWorkerStores(t *testing.T) {
 		time.Sleep(2 * time.Minute)
 		expectText(t, "the warnings after its death", warnings(), "no worker stores")
 	}, Region{"solo", 1})
-}
-
-func TestRecordFiguresAreAbsentUntilTheUpgradeIsFinished(t *testing.T) {
-	t.Parallel()
-	withSetup(t, func(c *Cluster) {
-		c.Configure = withConsole
-		c.Level = feature.Merge
-	}, func(t *testing.T, c *Cluster) {
-		admin := c.Client("us-1")
-		defer admin.Close()
-		admin.must(t, "PHONON.UPGRADE HOLD", "SET views 1",
-			"REF.ACQUIRE views worker SESSION "+admin.must(t, "SESSION.OPEN 3600000").Str, "REF.RELEASE views worker DEFER")
-		c.login("us-1", "root", "~* &* +@all").Close()
-		metrics, _ := c.browse("us-1", "root", "/metrics", nil)
-		expectText(t, "the metrics", metrics, `phonond_completions{group="us"} 1`, "!phonond_dead_letters", "!phonond_failing", "!phonond_oldest")
-		expectText(t, "LOCK.STATS", fmt.Sprint(admin.must(t, "LOCK.STATS")), "completions", "!dead-letters", "!oldest")
-		expectText(t, "the overview", c.read("us-1", "/"), "Pending completions 1", "Dead letters Needs upgrade")
-		expectText(t, "the records", c.read("us-1", "/records"), "does not track records", "!No records")
-
-		admin.must(t, "PHONON.UPGRADE FINISH")
-		expectText(t, "the overview", c.read("us-1", "/"), "Dead letters 0", "Oldest completion Age not tracked")
-		expectText(t, "the records", c.read("us-1", "/records"), "views", "Ready unknown")
-	}, Region{"us", 1})
 }

@@ -2,11 +2,9 @@ package integration
 
 import (
 	"fmt"
-	"strings"
 	"testing"
 	"time"
 
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -117,25 +115,4 @@ func TestRestrictedUserListsOnlyItsOwnRecords(t *testing.T) {
 			t.Errorf("REF.RECORDS = %+v, want only views:1", v)
 		}
 	}, Region{"solo", 1})
-}
-
-func TestJobsAreRejectedDuringUpgrade(t *testing.T) {
-	t.Parallel()
-	withSetup(t, func(c *Cluster) { c.Level = feature.Merge }, func(t *testing.T, c *Cluster) {
-		client := c.Client("solo-1")
-		defer client.Close()
-		client.MustDo("PHONON.UPGRADE", "HOLD")
-		replies := []resp.Value{client.mergeFirst("doc", "MAXAGE", "1"), client.mergeFirst("doc", "NOCLAIM"), client.mergeFirst("doc", "SPLIT")}
-		for _, line := range []string{
-			"REF.CLAIM doc me SESSION s", "REF.FAIL doc 1 e", "REF.RETRY doc 1", "REF.DROP doc 1", "REF.INSPECT doc",
-			"REF.RECORDS",
-		} {
-			replies = append(replies, client.Do(strings.Fields(line)...))
-		}
-		for i, v := range replies {
-			if !strings.HasPrefix(v.Str, "ERR this command can be used when") {
-				t.Errorf("command %d = %+v, want the error for a feature level", i, v)
-			}
-		}
-	}, Region{"solo", 3})
 }

@@ -117,30 +117,6 @@ func TestRestartDoesNotReopenDeletedReplica(t *testing.T) {
 	}, Region{"east", 3}, Region{"west", 1})
 }
 
-// TestWipedNodeDoesNotBlockUpgrade checks that a node that lost its disk does not hold back the feature level
-// that it needs to rejoin.
-func TestWipedNodeDoesNotBlockUpgrade(t *testing.T) {
-	t.Parallel()
-	for _, remove := range []bool{false, true} {
-		withSetup(t, func(c *Cluster) { c.Level = 1 }, func(t *testing.T, c *Cluster) {
-			client := c.Client("solo-1")
-			defer client.Close()
-			c.Crash("solo-3")
-			c.Wipe("solo-3")
-			if v := client.Do("PHONON.STATUS").Field("features"); v.Int > 1 {
-				t.Fatalf("feature level = %d, want 1", v.Int)
-			}
-			if remove {
-				client.MustDo("PHONON.NODE", "REMOVE", "solo-3", "FORCE")
-			}
-			c.Start("solo-3")
-			c.WaitReady("solo-3")
-			c.Crash("solo-2")
-			c.Wait("writes to succeed with the new replica", func() bool { return client.Do("INCR", "n").Kind == resp.Integer })
-		}, Region{"solo", 3})
-	}
-}
-
 // TestWipedNodeWaitsWhileGroupLacksQuorum checks that a node that starts without its disk does not replace its
 // old member identity while its group has no quorum: the old disk could still restore the quorum.
 func TestWipedNodeWaitsWhileGroupLacksQuorum(t *testing.T) {

@@ -23,7 +23,7 @@ func TestMetadataChangeAtPartitionedLeaderHasUnknownOutcome(t *testing.T) {
 		// Most changes read the metadata first, so vary the start of the partition until it interrupts the write.
 		timedOut := false
 		for attempt := 0; attempt < 40 && !timedOut; attempt++ {
-			withSetup(t, func(c *Cluster) { c.Level = feature.Jobs }, func(t *testing.T, c *Cluster) {
+			withSetup(t, func(c *Cluster) { c.Level = feature.Lowest }, func(t *testing.T, c *Cluster) {
 				leader := c.Leader("system")
 				client := c.Client(leader)
 				defer client.Close()

@@ -324,17 +324,6 @@ func (c *Cluster) voterAndLearner(group string) (voter, learner string) {
 	return voter, learner
 }
 
-func TestRepairWaitsForTheUpgrade(t *testing.T) {
-	t.Parallel()
-	withRepair(t, placement.GoalNode, func(c *Cluster) { c.Level = 5 }, func(t *testing.T, c *Cluster) {
-		waiting := c.nextLog("repair needs the upgrade")
-		dead, _ := c.voterAndLearner("a")
-		c.Crash(dead) // the level cannot rise without it
-		waiting()
-		c.checkNoRepair("at feature level 5")
-	}, 4)
-}
-
 func TestRepairWaitsForDiskSpace(t *testing.T) {
 	t.Parallel()
 	var low atomic.Value

@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"phonond/fsm"
 	"phonond/redisproto/resp"
 )
 
@@ -77,31 +76,6 @@ func TestJoinedNodeHasFunctions(t *testing.T) {
 		if v := joined.Do("FCALL", "f", "0"); v.Int != 7 {
 			t.Errorf("FCALL = %v, want 7", v)
 		}
-	}, Region{"solo", 3})
-}
-
-// TestFunctionLoadIsVersionGated checks that no library is loaded until all nodes have confirmed that their
-// release supports functions.
-func TestFunctionLoadIsVersionGated(t *testing.T) {
-	t.Parallel()
-	withSetup(t, func(c *Cluster) { c.Level = 1 }, func(t *testing.T, c *Cluster) {
-		client := c.Client("solo-1")
-		defer client.Close()
-		c.Net.Isolate("solo-3")
-		for _, step := range []struct{ name, arg, want string }{
-			{"LOAD", library("f", "return 7"), "ERR not all nodes have confirmed that their release supports this"},
-			{"FLUSH", "SYNC", "OK"},
-			{"RESTORE", string(fsm.DumpLibraries(nil)), "OK"},
-		} {
-			if v := client.Do("FUNCTION", step.name, step.arg); !strings.HasPrefix(v.Str, step.want) {
-				t.Errorf("%s: %v", step.name, v)
-			}
-		}
-		if v := client.Do("FCALL", "f", "0"); v.Str != "ERR Function not found" {
-			t.Errorf("FCALL = %v, want ERR Function not found", v)
-		}
-		c.Net.HealAll()
-		c.Wait("FUNCTION LOAD to succeed", func() bool { return client.Do("FUNCTION", "LOAD", library("f", "return 7")).Str == "f" })
 	}, Region{"solo", 3})
 }
 

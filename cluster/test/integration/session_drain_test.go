@@ -8,7 +8,6 @@ import (
 
 	"phonond/cluster/internal/group"
 	"phonond/fsm"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -167,25 +166,4 @@ func TestSessionWithManyLocksIsFullyReleasedUnderFaults(t *testing.T) {
 			}, twoByTwo...)
 		})
 	}
-}
-
-// TestSessionWithManyLocksClosesInOneLogEntryDuringUpgrade checks that during an upgrade a session's locks are all
-// released in one log entry, because the previous release cannot release them in batches.
-func TestSessionWithManyLocksClosesInOneLogEntryDuringUpgrade(t *testing.T) {
-	t.Parallel()
-	withSetup(t, func(c *Cluster) { c.Level = feature.Chunks }, func(t *testing.T, c *Cluster) {
-		admin := c.Client("east-1")
-		defer admin.Close()
-		admin.MustDo("PHONON.UPGRADE", "HOLD")
-		s := c.openLarge("east-1", "CONN")
-		s.owner.Close()
-		c.Wait("the first lock to be released", func() bool { return lockOwner(s.other, largeLock(0)) == "" })
-		if !s.released() {
-			t.Error("the session is draining, want it closed in one entry")
-		}
-		if level := admin.Do("PHONON.STATUS").Field("features").Int; level != feature.Chunks {
-			t.Fatalf("feature level = %d, want it held", level)
-		}
-		s.finish()
-	}, twoByTwo...)
 }

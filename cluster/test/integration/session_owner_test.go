@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -129,29 +128,20 @@ func TestAbandonedKeepAliveLeavesTheSessionWithItsConnection(t *testing.T) {
 	})
 }
 
-// Sessions of a cluster whose upgrade is not finished have no user, so only their keys say who may close them.
 func TestUserMayInspectAndCloseItsSessionWithAReference(t *testing.T) {
 	t.Parallel()
-	for _, level := range []int{feature.Attempts, feature.Owners} {
-		withSetup(t, func(c *Cluster) { c.Level = level }, func(t *testing.T, c *Cluster) {
-			admin := c.Client("east-1")
-			defer admin.Close()
-			admin.Do("PHONON.UPGRADE", "HOLD")
-			owner, other := c.application("east-1", "a"), c.application("east-1", "b")
-			defer owner.Close()
-			defer other.Close()
-			if got := admin.Do("PHONON.STATUS").Field("features").Int; got != int64(level) {
-				t.Fatalf("feature level = %d, want %d", got, level)
-			}
-			id := owner.Do("SESSION.OPEN", "60000").Str
-			owner.MustDo("REF.ACQUIRE", "a:r", "a", "SESSION", id)
-			owner.MustDo("SESSION.INFO", id)
-			wantNoPermission(t, "SESSION.CLOSE", other.Do("SESSION.CLOSE", id))
-			if closed := owner.Do("SESSION.CLOSE", id); closed.Int != 1 {
-				t.Errorf("level %d: SESSION.CLOSE = %s, want 1", level, flatten(closed))
-			}
-		}, twoByTwo...)
-	}
+	withCluster(t, func(t *testing.T, c *Cluster) {
+		owner, other := c.application("east-1", "a"), c.application("east-1", "b")
+		defer owner.Close()
+		defer other.Close()
+		id := owner.Do("SESSION.OPEN", "60000").Str
+		owner.MustDo("REF.ACQUIRE", "a:r", "a", "SESSION", id)
+		owner.MustDo("SESSION.INFO", id)
+		wantNoPermission(t, "SESSION.CLOSE", other.Do("SESSION.CLOSE", id))
+		if closed := owner.Do("SESSION.CLOSE", id); closed.Int != 1 {
+			t.Errorf("SESSION.CLOSE = %s, want 1", flatten(closed))
+		}
+	}, twoByTwo...)
 }
 
 func TestOwnerMaySubscribeToItsSessionWithoutChannelRules(t *testing.T) {

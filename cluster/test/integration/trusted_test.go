@@ -11,7 +11,6 @@ import (
 
 	"phonond/cluster/config"
 	"phonond/cluster/test/clustertest"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 	"phonond/scripts/harness/virtualtime"
 )
@@ -159,20 +158,6 @@ func TestTrustedPortFollowsItsNamedUser(t *testing.T) {
 		if v, err := worker.Try("PING"); err == nil {
 			t.Errorf("the deleted user's connection answers %v", v)
 		}
-	}, trustedRegion)
-}
-
-func TestBuiltInTrustedUserAwaitsTheUpgrade(t *testing.T) {
-	t.Parallel()
-	clustertest.RunWithSetup(t, func(c *clustertest.Cluster) {
-		c.Level, c.Configure = feature.Owners, clustertest.Trusted
-	}, func(t *testing.T, c *clustertest.Cluster) {
-		operator := c.Client("east-1")
-		operator.MustRun("PHONON.UPGRADE HOLD")
-		wantRefusal(t, c, "finish the upgrade, or set resp.trusted_user")
-		operator.MustRun("PHONON.UPGRADE FINISH")
-		c.WaitLevel(operator)
-		wantText(t, trustedClient(t, c, "east-1"), "OK", "EVAL", "return redis.call('SET', 'k', 'v')", "0")
 	}, trustedRegion)
 }
 

@@ -1,78 +1,151 @@
 package integration
 
 import (
+	"bytes"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
+	"phonond/cluster/config"
+	"phonond/cluster/internal/control/membership"
+	"phonond/cluster/test/clustertest"
 	"phonond/redisproto/feature"
+	"phonond/scripts/harness/virtualtime"
 )
 
-// TestUpgradeKeepsOldFormatsUntilOperatorFinishesIt checks that an upgraded cluster writes nothing that its old release
-// cannot read until the operator finishes the upgrade, across leader changes and restarts. Commands that need
-// the new release fail with an error that says how to finish the upgrade.
-func TestUpgradeKeepsOldFormatsUntilOperatorFinishesIt(t *testing.T) {
+func (c *Cluster) level(node string) int {
+	client := c.Client(node)
+	defer client.Close()
+	return int(client.Do("PHONON.UPGRADE", "STATUS").Field("features").Int)
+}
+
+func TestHeldUpgradeOutlastsRestartsAndLeaderChanges(t *testing.T) {
 	t.Parallel()
-	for _, old := range []int{feature.Base, feature.Members, feature.Chunks} {
-		withSetup(t, func(c *Cluster) { c.Level = old }, func(t *testing.T, c *Cluster) {
-			client := c.Client("solo-1")
-			defer client.Close()
-			level := func() int64 { return client.Do("PHONON.STATUS").Field("features").Int }
-			if v := client.Do("PHONON.UPGRADE", "HOLD"); v.IsError() || v.Field("held").Int != 1 || v.Field("back_to").Str == "" {
-				t.Fatalf("PHONON.UPGRADE HOLD = %+v", v)
+	withSetup(t, func(c *Cluster) { c.Level = feature.Lowest }, func(t *testing.T, c *Cluster) {
+		client := c.Client("solo-1")
+		defer client.Close()
+		if v := client.Do("PHONON.UPGRADE", "HOLD"); v.Field("held").Int != 1 || v.Field("back_to").Str != "0.7.0" {
+			t.Fatalf("PHONON.UPGRADE HOLD = %+v", v)
+		}
+		c.Crash("solo-2")
+		c.Configure = func(conf *config.Config) { conf.FinishUpgrade = true } // which concerns only older upgrades
+		c.Start("solo-2")
+		c.WaitReady("solo-2")
+		for _, node := range c.Names() {
+			c.Transfer("system", node)
+			time.Sleep(10 * time.Second) // the leader would raise the level by now
+		}
+		if level := c.level("solo-1"); level != feature.Lowest {
+			t.Fatalf("feature level = %d, want it unchanged", level)
+		}
+
+		client.MustDo("PHONON.UPGRADE", "FINISH")
+		c.WaitLevel(client)
+		if v := client.Do("PHONON.UPGRADE", "STATUS"); v.IsError() || v.Field("held").Int != 0 || v.Field("back_to").Str != "" {
+			t.Errorf("PHONON.UPGRADE STATUS = %+v", v)
+		}
+		if v := client.Do("PHONON.UPGRADE", "HOLD"); !strings.Contains(v.Str, "too late to roll back to release 0.7.0") {
+			t.Errorf("PHONON.UPGRADE HOLD = %+v, want it to be too late", v)
+		}
+		c.CheckDigests()
+	}, Region{"solo", 3})
+}
+
+// withOldMetadata runs a test with three stopped nodes, which were bootstrapped below the lowest level and have run for
+// a time.
+func withOldMetadata(t *testing.T, ran time.Duration, test func(t *testing.T, c *Cluster)) {
+	t.Helper()
+	virtualtime.Test(t, func(t *testing.T) {
+		c := &Cluster{Cluster: clustertest.New(t, clustertest.Region{Name: "solo", Nodes: 3}), t: t}
+		defer c.Close()
+		c.Level = feature.Lowest - 1
+		c.Net.Latency("solo", "solo", 20*time.Millisecond)
+		for _, node := range c.Names() {
+			c.Start(node)
+		}
+		for _, node := range c.Names() {
+			c.Wait("the bootstrap", func() bool { return membership.InCluster(c.DataDir(node)) })
+		}
+		time.Sleep(ran)
+		for _, node := range c.Names() {
+			c.Crash(node)
+		}
+		test(t, c)
+	})
+}
+
+func TestOldMetadataRisesWithAQuorum(t *testing.T) {
+	t.Parallel()
+	withOldMetadata(t, 0, func(t *testing.T, c *Cluster) {
+		c.Start("solo-1")
+		time.Sleep(10 * time.Second)
+		client := c.Client("solo-1")
+		defer client.Close()
+		for _, line := range []string{"PING", "GET k", "SET k v", "EVAL return(1) 1 k"} {
+			if v := client.Do(strings.Fields(line)...); !strings.HasPrefix(v.Str, "LOADING phonond is upgrading") {
+				t.Errorf("without a quorum, %s = %+v", line, v)
 			}
-			time.Sleep(time.Minute) // give the leader time to raise the feature level by mistake
-			c.Crash("solo-2")
+		}
+
+		c.Start("solo-2")
+		c.WaitReady("solo-1", "solo-2")
+		client.MustDo("SET", "k", "v")
+		time.Sleep(10 * time.Second)
+		if level := c.level("solo-1"); level != feature.Lowest {
+			t.Errorf("with a node down, the feature level is %d, want %d", level, feature.Lowest)
+		}
+		c.Start("solo-3")
+		c.WaitLevel(client)
+		c.CheckDigests()
+	})
+}
+
+//test:long
+func TestOldMetadataRisesAfterACrashAtAnyStep(t *testing.T) {
+	t.Parallel()
+	for ran := time.Duration(0); ran < 3*time.Second; ran += 70 * time.Millisecond {
+		withOldMetadata(t, ran, func(t *testing.T, c *Cluster) {
 			c.Start("solo-2")
-			c.WaitReady("solo-2")
-			for _, node := range []string{"solo-2", "solo-3"} {
-				client.Do("PHONON.TRANSFER-LEADER", "system", node)
-				time.Sleep(10 * time.Second)
-			}
-			if level() != int64(old) {
-				t.Fatalf("feature level = %d, want it unchanged", level())
-			}
-			merges := [][]string{{"REF.MERGE", "r", "p", "", "payload"}, {"REF.RELEASE", "r", "p", "DEFER"}}
-			for _, args := range merges {
-				if v := client.Do(args...); !v.IsError() || !strings.Contains(v.Str, "phononctl upgrade finish") {
-					t.Errorf("%s: %+v", args, v)
-				}
-			}
-			if old < feature.Members {
-				for _, command := range []string{
-					"PFADD k a", "EVAL return{redis.call('PFADD',KEYS[1],'a')} 1 k", "CLIENT TRACKING ON",
-					"PHONON.NODE LEAVE solo-3 FORCE", "PHONON.RAISE-TOKENS 1000000", "PHONON.RESTORE BEGIN id 1",
-					"ACL SETUSER app on >x",
-				} {
-					if v := client.Do(strings.Fields(command)...); !v.IsError() || !strings.Contains(v.Str, "phononctl upgrade finish") {
-						t.Errorf("%s: %+v", command, v)
-					}
-				}
-				c.Crash("solo-3")
-				c.Wipe("solo-3")
-				c.Start("solo-3")
-				c.Wait("the wiped node to log that it waits for the upgrade", func() bool {
-					return strings.Contains(c.Logs(), "phononctl upgrade finish")
-				})
-			}
-			client.Do("PHONON.UPGRADE", "FINISH")
-			c.Wait("the upgrade to finish", func() bool { return level() == feature.Highest })
-			if v := client.Do("PHONON.UPGRADE", "STATUS"); v.IsError() || v.Field("held").Int != 0 || v.Field("back_to").Str != "" {
-				t.Errorf("PHONON.UPGRADE STATUS = %+v", v)
-			}
-			c.WaitReady("solo-3")
-			if v := client.Do("PFADD", "k", "a"); v.Int != 1 {
-				t.Errorf("PFADD = %+v, want 1", v)
-			}
-			for _, args := range merges {
-				if v := client.Do(args...); v.IsError() {
-					t.Errorf("%s: %+v", args, v)
-				}
-			}
-			if v := client.Do("PHONON.UPGRADE", "HOLD"); !strings.Contains(v.Str, "too late to roll back to release 0.7.0") {
-				t.Errorf("PHONON.UPGRADE HOLD = %+v, want \"too late to roll back to release 0.7.0\"", v)
-			}
+			c.Start("solo-3")
+			c.WaitReady("solo-2", "solo-3")
+			client := c.Client("solo-2")
+			defer client.Close()
+			client.MustDo("SET", "k", "v")
+			c.Start("solo-1")
+			c.WaitLevel(client)
 			c.CheckDigests()
-		}, Region{"solo", 3})
+		})
 	}
+}
+
+func TestHeldOldUpgradeIsRefusedUntilItIsGivenUp(t *testing.T) {
+	t.Parallel()
+	withOldMetadata(t, 0, func(t *testing.T, c *Cluster) {
+		for _, node := range c.Names() {
+			path := filepath.Join(c.DataDir(node), "cluster.json")
+			text, err := os.ReadFile(path)
+			if err == nil {
+				held := []byte(`"settings": {"upgrade-held": "yes"}, "features"`)
+				err = os.WriteFile(path, bytes.Replace(text, []byte(`"features"`), held, 1), 0o600)
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		if err := c.TryStart("solo-1"); err == nil || !strings.Contains(err.Error(), "--finish-upgrade") {
+			t.Fatalf("the node starts with the error %v, want a refusal", err)
+		}
+
+		c.Configure = func(conf *config.Config) { conf.FinishUpgrade = true }
+		c.StartAll()
+		client := c.Client("solo-1")
+		defer client.Close()
+		c.WaitLevel(client)
+		c.Crash("solo-2")
+		c.Configure = nil
+		c.Start("solo-2")
+		c.WaitReady("solo-2")
+	})
 }

@@ -8,7 +8,6 @@ import (
 
 	"phonond/cluster/config"
 	"phonond/cluster/status"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -39,21 +38,19 @@ func followersOf(c *Cluster, group string) (list []string) {
 
 func TestWAITCountsAllReplicasThroughAnyNode(t *testing.T) {
 	t.Parallel()
-	for _, level := range []int{feature.Attempts, feature.Highest} {
-		withSetup(t, func(c *Cluster) { c.Level = level }, func(t *testing.T, c *Cluster) {
-			for _, node := range c.Names() {
-				cl := c.Client(node)
-				defer cl.Close()
-				wantReplicas(t, cl, 2, 2) // without writes
-				cl.MustDo("SET", "k", node)
-				wantReplicas(t, cl, 2, 2)
-				expect(t, []resp.Value{cl.Do("WAIT", "2", "0")}, "2")
-				cl.MustDo("MULTI")
-				cl.MustDo("WAIT", "3", "0")
-				expect(t, []resp.Value{cl.Do("EXEC")}, "[2]")
-			}
-		}, Region{"east", 3})
-	}
+	withCluster(t, func(t *testing.T, c *Cluster) {
+		for _, node := range c.Names() {
+			cl := c.Client(node)
+			defer cl.Close()
+			wantReplicas(t, cl, 2, 2) // without writes
+			cl.MustDo("SET", "k", node)
+			wantReplicas(t, cl, 2, 2)
+			expect(t, []resp.Value{cl.Do("WAIT", "2", "0")}, "2")
+			cl.MustDo("MULTI")
+			cl.MustDo("WAIT", "3", "0")
+			expect(t, []resp.Value{cl.Do("EXEC")}, "[2]")
+		}
+	}, Region{"east", 3})
 }
 
 func TestWAITOmitsAReplicaUntilItHasCaughtUp(t *testing.T) {

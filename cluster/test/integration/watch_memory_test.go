@@ -5,7 +5,6 @@ import (
 	"strings"
 	"testing"
 
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -29,18 +28,16 @@ func stateBytes(c *Cluster, node string) int64 {
 
 func TestWatchedKeysNeverCauseOOM(t *testing.T) {
 	t.Parallel()
-	for _, level := range []int{feature.Attempts, feature.Highest} {
-		withSetup(t, func(c *Cluster) { c.Level, c.Configure = level, limitMemory }, func(t *testing.T, c *Cluster) {
-			leader := c.Leader("east")
-			cl := c.Client(leader)
-			defer cl.Close()
-			watchAndUnwatch(cl, 2)
-			c.SetMemory(leader, memoryLimit+4<<20)
-			c.Wait("data to fill the memory", func() bool { return cl.Do("SET", "k", "v").Str == resp.ErrNoMemory.Str })
-			c.SetMemory(leader, memoryLimit+1<<20)
-			c.Wait("a write beside the watched keys", func() bool { return cl.Do("SET", "k", "v").Str == "OK" })
-		}, Region{"east", 1})
-	}
+	withSetup(t, func(c *Cluster) { c.Configure = limitMemory }, func(t *testing.T, c *Cluster) {
+		leader := c.Leader("east")
+		cl := c.Client(leader)
+		defer cl.Close()
+		watchAndUnwatch(cl, 2)
+		c.SetMemory(leader, memoryLimit+4<<20)
+		c.Wait("data to fill the memory", func() bool { return cl.Do("SET", "k", "v").Str == resp.ErrNoMemory.Str })
+		c.SetMemory(leader, memoryLimit+1<<20)
+		c.Wait("a write beside the watched keys", func() bool { return cl.Do("SET", "k", "v").Str == "OK" })
+	}, Region{"east", 1})
 }
 
 func TestWatchedKeysGiveWayToData(t *testing.T) {

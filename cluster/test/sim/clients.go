@@ -64,7 +64,7 @@ func (r *run) newSuite() *suite.Suite {
 		Producers:      1,
 		CacheReaders:   2,
 		AppendInterval: interval,
-		RenewWithSet:   !r.has("upgrade-hold"),
+		RenewWithSet:   true,
 	})
 }
 
@@ -237,10 +237,10 @@ const dialTimeout = 3 * time.Second
 
 type dialer func(node string) (*clustertest.Client, error)
 
-// dialerOf returns how a client connects. Every third one uses the trusted port, once the feature level allows that.
+// dialerOf returns how a client connects. Every third one uses the trusted port.
 func (r *run) dialerOf(client int) dialer {
 	return func(node string) (*clustertest.Client, error) {
-		if client%3 != 2 || !r.upgraded() {
+		if client%3 != 2 {
 			return r.dial(node)
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), dialTimeout)

@@ -38,7 +38,7 @@ func (r *run) startAggregates(clients *sync.WaitGroup, firstID int) {
 	}
 	sabotaged := rng("database").IntN(2) == 0
 	for _, name := range []string{"s1", "s2", "s3"} {
-		steps = append(steps, w.Storer(rng(name), name, name == "s3" && !sabotaged))
+		steps = append(steps, w.Storer(rng(name), name))
 	}
 	steps = append(steps, w.Getter(rng("getter"), "a", "b", "x", "y"))
 	if sabotaged {
@@ -72,7 +72,7 @@ func (r *run) aggregateThrough(rng *rand.Rand, node string) {
 	}
 	defer conn.Close()
 	do := oneByOne(timedConn{Client: conn, run: r, limited: true})
-	read, store := r.aggregates.Reader(rng, "a"), r.aggregates.Storer(rng, fmt.Sprint("s", rng.Uint32()), false)
+	read, store := r.aggregates.Reader(rng, "a"), r.aggregates.Storer(rng, fmt.Sprint("s", rng.Uint32()))
 	for end := time.Now().Add(5 * time.Second); time.Now().Before(end) && read(do) == nil && store(do) == nil; {
 		time.Sleep(between(rng, 10*time.Millisecond, 300*time.Millisecond))
 	}
@@ -111,7 +111,7 @@ func (m *restoreScenario) restoreAggregator() bool {
 	return true
 }
 
-// hasAggregator reports whether the backup has the aggregator, which cannot be declared before an upgrade has finished.
+// hasAggregator reports whether the backup has the aggregator, which may not have been declared yet.
 func (m *restoreScenario) hasAggregator() (found bool) {
 	err := backup.Read(bytes.NewReader(m.file.Bytes()), func(backup.Group) {}, func(b fsm.Block) error {
 		items, err := b.Items()

@@ -27,7 +27,6 @@ func (r *run) startOwners(clients *sync.WaitGroup) {
 		Tags:     r.ownerTags(),
 		Think:    r.think,
 		Stop:     r.clientsCtx.Done(),
-		Upgraded: r.upgraded,
 		Migrates: r.has("place") || r.has("region") || r.has("recover"),
 		Dial: func(node string) (suite.Conn, error) {
 			conn, err := r.dial(node)

@@ -48,9 +48,7 @@ func (r *run) recoverFrom(rng *rand.Rand, loss regionLoss) bool {
 		return false
 	}
 	defer done()
-	if !r.nemesis.await(func() bool {
-		return r.allReady() == nil && r.caughtUp() && (r.upgraded() || r.operator(r.cluster.Names()[0]).NoMigration() == nil)
-	}) {
+	if !r.nemesis.await(func() bool { return r.allReady() == nil && r.caughtUp() }) {
 		return false
 	}
 	in := r.inRegion(loss.region)
@@ -122,7 +120,7 @@ func (r *run) beforeLoss(rng *rand.Rand, survivors []string, migrate func()) (la
 		r.hold(laggards)
 		r.endAll(laggards, r.crash)
 	}
-	if r.upgraded() && migrate != nil {
+	if migrate != nil {
 		migrate()
 	} else if laggards != nil {
 		r.nemesis.pause(between(rng, 0, maxSurvivorLag))

@@ -18,17 +18,6 @@ type upgrade struct {
 	done atomic.Bool // true once the cluster has reached the new feature level
 }
 
-// heldLevels are the feature levels of the releases that the nodes may be upgraded from: 0.2.0 and later.
-var heldLevels = func() (levels []int) {
-	for level := feature.Members; level < feature.Highest; level++ {
-		levels = append(levels, level)
-	}
-	return levels
-}()
-
-// upgraded reports whether the cluster has this release's feature level.
-func (r *run) upgraded() bool { return !r.upgrade.held.Load() || r.upgrade.done.Load() }
-
 // holdUpgrade pins the cluster at its old feature level, unless the upgrade has already finished.
 func (r *run) holdUpgrade() {
 	client := r.cluster.Client(r.cluster.Names()[0])
@@ -41,18 +30,12 @@ func (r *run) holdUpgrade() {
 
 // finishUpgrade checks that no leader has raised the pinned feature level, and then raises it.
 func (r *run) finishUpgrade() {
-	defer r.messages.Excuse()()
-	defer r.messages.Unorder()()
 	rng := suite.Rand(r.seed, "upgrade")
 	r.nemesis.pause(time.Duration(rng.Int64N(int64(r.plan.faultPhase))))
 
 	v, err := r.reply(r.anyNode(rng), "PHONON.UPGRADE", "STATUS")
-	if err == nil && !v.IsError() && v.Field("features").Int != int64(r.plan.heldLevel) {
+	if err == nil && !v.IsError() && v.Field("features").Int != feature.Lowest {
 		r.monitor.violation("a held upgrade finished on its own: %+v", v)
-	}
-	v, err = r.reply(r.anyNode(rng), "REF.MERGE", "probe", "probe", "", "", "MAXAGE", "1")
-	if err == nil && !v.IsError() && r.plan.heldLevel < feature.Jobs {
-		r.monitor.violation("REF.MERGE with MAXAGE was accepted during a held upgrade: %+v", v)
 	}
 
 	err = r.retry(rng, func() error {

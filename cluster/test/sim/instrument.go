@@ -29,9 +29,7 @@ func (r *run) instrument(c *group.Config) {
 	c.Machine.PackedElements = r.plan.packedElements // the witness keeps the default, so it checks each form against the other
 	c.Machine.ReceiptTTL, c.Machine.MinBackoff = r.plan.receiptTTL.Milliseconds(), r.plan.minBackoff.Milliseconds()
 	c.Machine.OnPanic = func(command string, p any) {
-		if !r.has("upgrade-hold") || p != fsm.ReleasedPanic {
-			r.monitor.violation("command %s panicked on %s: %v", command, c.Node, p)
-		}
+		r.monitor.violation("command %s panicked on %s: %v", command, c.Node, p)
 	}
 	if r.runs(commandsWorkload) && c.Name != placement.System {
 		t.witness = r.witness.Replica(c, func(agrees func(voter string) bool) bool {

@@ -16,6 +16,7 @@ import (
 	"phonond/cluster/test/clustertest"
 	"phonond/cluster/test/sim/generator"
 	"phonond/cluster/test/simdisk"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/replybudget"
 	"phonond/scripts/lab/history/appendworkload"
 	"phonond/scripts/lab/history/suite"
@@ -46,7 +47,7 @@ type plan struct {
 	concurrent             int           // how many faults may overlap
 	routine                *routine      // nil in most runs
 	regionOutage           time.Duration // the longest that a lost region stays away after the recovery
-	heldLevel              int           // the feature level at which the fault "upgrade-hold" starts the cluster
+	firstLevel             int           // the level of the first metadata with "upgrade-hold"; it may have to rise
 	limits                 group.Limits
 	migration              migration.Limits
 	leaderReturnDelay      time.Duration
@@ -155,7 +156,7 @@ func makePlan(o Options) (plan, error) {
 	p.proposerIdle = perhaps(times, 10*time.Second, time.Minute)
 	p.receiptTTL = perhaps(times, 2*time.Second, time.Minute)
 	p.minBackoff = perhaps(times, 20*time.Millisecond, time.Second)
-	p.heldLevel = heldLevels[suite.Rand(o.Seed, "held level").IntN(len(heldLevels))]
+	p.firstLevel = feature.Lowest - suite.Rand(o.Seed, "first level").IntN(2)
 	p.faults, err = pickFaults(rng, o.Faults)
 	if rng := suite.Rand(o.Seed, "repair"); rng.IntN(4) > 0 || p.hasFault("dead-node", "maintenance") {
 		p.repairAfter = logUniform(rng, 5*time.Second, 15*time.Second) // many outages outlast it

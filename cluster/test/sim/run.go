@@ -158,10 +158,8 @@ func newRun(t *testing.T, o Options, p plan) *run {
 		c.DefaultPlacement = p.keys
 		c.Reads = p.reads
 		c.RepairAfter = p.repairAfter
-		if !r.has("upgrade-hold") || p.heldLevel >= feature.Chunks { // older releases lack read-everywhere rules
-			for _, prefix := range p.everywhere {
-				c.PlacementRules = append(c.PlacementRules, config.Rule{Prefix: prefix, Region: placement.Everywhere})
-			}
+		for _, prefix := range p.everywhere {
+			c.PlacementRules = append(c.PlacementRules, config.Rule{Prefix: prefix, Region: placement.Everywhere})
 		}
 		c.Scripts.Steps = maxSteps
 		c.MaxStaleness = suite.MaxStaleness
@@ -195,7 +193,7 @@ func newRun(t *testing.T, o Options, p plan) *run {
 		}
 	}
 	if r.has("upgrade-hold") {
-		r.cluster.Level = p.heldLevel
+		r.cluster.Level = p.firstLevel
 	}
 	r.nemesis, r.suite, r.witness = newNemesis(r), r.newSuite(), r.newWitness()
 	r.aggregates = aggregation.New(r.monitor.now, r.monitor.violation)
@@ -338,7 +336,7 @@ func (r *run) heal() {
 	r.recovery = time.Since(start)
 }
 
-// waitLevel waits until the cluster has reached this release's feature level, which membership changes need.
+// waitLevel waits until the cluster has reached this release's feature level.
 func (r *run) waitLevel() {
 	client := r.cluster.Client(r.cluster.Names()[0])
 	defer client.Close()

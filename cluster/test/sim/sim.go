@@ -32,12 +32,10 @@
 //   - A read may be refused as too large in a run with a small budget for replies.
 //   - EXEC may abort without a write if a recovery falls between WATCH and EXEC, and a watched key is in that group or
 //     in a running migration. So it may if a watched key has changed groups in a run with a recovery; the guarantees
-//     allow both. While an upgrade is held, it may also do so if a watched key is missing or has changed groups. It may
-//     always do so after a SWAPDB or a chunked request, whose keys are unknown, and once a group has trimmed its
-//     watched keys twice since WATCH.
+//     allow both. It may always do so after a SWAPDB or a chunked request, whose keys are unknown, and once a group has
+//     trimmed its watched keys twice since WATCH.
 //   - EXEC may overlook a watched key that one entry creates and deletes, because versions do not show that. If the key
-//     has migrated or has its old version again, it may also overlook a write that a recovery may have lost, and in a
-//     run that holds an upgrade any write.
+//     has migrated or has its old version again, it may also overlook a write that a recovery may have lost.
 //   - A write that a recovery may have lost may be applied again, or although it was rejected. A connection's commands
 //     are not ordered across a recovery, nor are those of a pipeline on different tags if one follows a migration.
 //   - A flush may be applied repeatedly in a run with migrations, and during one DBSIZE is unchecked and KEYS is not
@@ -50,16 +48,15 @@
 //   - A recovery, the deletion of an aggregator's keys, a rollback of its database or a replay may lose or repeat its
 //     dead letters, deferred rows and events without a source: see docs/operate/repair-aggregators.md. The rows that
 //     were set aside before it are then unchecked, and later live totals may miss events.
-//   - A write's message may be lost during a recovery or a held upgrade, and for ten seconds after it. So it may if a
-//     replica becomes leader that has started or installed a snapshot since the write. While links may be down, it may
-//     be lost if the subscriber has got no message yet, or gets no later one within 29 s. In a run with migrations or
-//     recoveries, the order of messages is unchecked, and only subscribers that last until the end must get all. With
-//     recoveries, one may repeat with its write.
+//   - A write's message may be lost during a recovery, and for ten seconds after it. So it may if a replica becomes
+//     leader that has started or installed a snapshot since the write. While links may be down, it may be lost if the
+//     subscriber has got no message yet, or gets no later one within 29 s. In a run with migrations or recoveries, the
+//     order of messages is unchecked, and only subscribers that last until the end must get all. With recoveries, one
+//     may repeat with its write.
 //   - An aggregator's database is accepted only if the cluster never goes back, and if its guard was not overwritten
 //     between a commit and its AGG.DONE.
-//   - While an upgrade is held, no region is lost during a migration. In such a run, handoffs, commands for all
-//     groups and the group that serves a pattern of SORT are unchecked, and one panic is accepted. The older feature
-//     levels have these faults: see docs/reference/older-releases.md.
+//   - In a run that holds an upgrade, the group that serves a pattern of SORT is unchecked. Level 9 has that fault: see
+//     docs/operate/upgrades.md.
 //   - A reply that depends on a random choice or the time, or comes from OBJECT ENCODING, is compared only by its
 //     shape, because the state does not determine it.
 //   - SCAN, RANDOMKEY, LOCK.LIST, SCRIPT EXISTS, SCRIPT KILL and what a node assembles, such as EVENTS, are unchecked.
@@ -75,9 +72,7 @@
 //     docs/reference/guarantee-details.md.
 //   - In a run with migrations, an id is reused only after SESSION.CLOSE has succeeded outside one. Otherwise the next
 //     session could inherit a grant, as docs/reference/guarantee-details.md says.
-//   - The rules of package owners are suspended for the ids that were in use during a recovery. For a session from
-//     before an upgrade, only SESSION.CLOSE and SESSION.INFO are tried without permission, any connection that has
-//     acquired something may take it, and its id is not reused. The older feature levels have these faults.
+//   - The rules of package owners are suspended for the ids that were in use during a recovery.
 //   - A handoff is compared without locks and resources, and not if the opening entry has a client's write. Sessions
 //     may end meanwhile, and the checkers of locks and merges cover those keys.
 //   - A lock's queue is checked for order only among calls that are half a second apart, and only in entries that a

@@ -22,44 +22,26 @@ const (
 	admitTimeout = 2500 * time.Millisecond
 )
 
-// admit handles the handshake h of a node with an empty data directory, and fills in the reply a. It rejects
-// the node if another process with its id is running, because the two would keep revoking each other's
-// identity. It returns false if the cluster's feature level does not allow membership changes.
-//
-// If all nodes support a sufficient level, admit raises it first. The joining node cannot serve RPCs yet, so
-// its level is taken from h. This lets a cluster that lost a disk before an upgrade still replace the node.
-func (m *Membership) admit(a *hello, h hello) bool {
-	node := h.Node
+// admit handles the handshake of a node with an empty data directory, and fills in the reply a. It rejects the node if
+// another process with its id is running, because the two would keep revoking each other's identity.
+func (m *Membership) admit(a *hello, node system.Node) {
 	if !m.Groups.Running() {
 		a.Wait = metadata.ErrStarting.Error()
-		return true
+		return
 	}
 	ctx, cancel := context.WithTimeout(m.Tasks.Ctx, admitTimeout)
 	defer cancel()
 	state, err := m.State.Latest(ctx)
 	if err != nil {
 		a.Wait = err.Error()
-		return true
+		return
 	}
 	lost, free := m.replaceable(ctx, a, state, node)
 	if !free {
-		return true
-	}
-
-	level := state.Features
-	if legacyFixedMembers(level) {
-		level = min(h.Features, m.Supported(node.ID))
-		if legacyFixedMembers(level) {
-			return false
-		}
-		if metadata.UpgradeHeld(state) {
-			a.Wait = metadata.ErrUpgradeHeld.Error()
-			return true
-		}
+		return
 	}
 
 	state, err = m.State.Change(ctx, func(s *system.State) error {
-		metadata.RaiseFeatureLevel(s, level)
 		switch old := s.Node(node.ID); {
 		case old == nil:
 			return metadata.AddNode(s, node, m.Config.Mirror.Has)
@@ -79,7 +61,6 @@ func (m *Membership) admit(a *hello, h hello) bool {
 		m.Log.Info("admitted a node with an empty data directory", "other", node.ID)
 		a.Genesis = m.Genesis.Load().forNode(state, node.ID)
 	}
-	return true
 }
 
 // replaceable returns the identity of a joining node's previous data directory, or "" for a new node. If that

@@ -127,10 +127,16 @@ func (m *Membership) greetAll(ctx context.Context) (replies []hello, missing []s
 	for _, r := range m.Config.Regions {
 		for _, addr := range r.Hosts {
 			wg.Go(func() {
-				h, err := m.Greet(ctx, addr)
+				var h hello
+				err := m.askRelease(ctx, addr)
+				if err == nil {
+					h, err = m.Greet(ctx, addr)
+				}
 				mu.Lock()
 				defer mu.Unlock()
 				switch {
+				case errors.Is(err, errTooOld):
+					replies = append(replies, hello{Rejected: err.Error()})
 				case err != nil:
 					missing = append(missing, addr+m.whyMissing(err))
 				case h.Node.Region != r.Name:
@@ -161,7 +167,7 @@ func waitReasons(replies []hello) (waits []string) {
 // decide returns the bootstrap record of the cluster to join or create, or nil to repeat the handshakes.
 func (m *Membership) decide(replies []hello, missing []string) (*Genesis, error) {
 	nodes := map[string]system.Node{}
-	features := cmp.Or(m.Level, feature.Highest)
+	features := cmp.Or(m.Level, feature.Highest) // lowered to what all nodes support
 	for _, a := range replies {
 		if a.Rejected != "" {
 			return nil, fmt.Errorf("%w: %s", errRejected, a.Rejected)
@@ -202,7 +208,6 @@ func (m *Membership) decide(replies []hello, missing []string) (*Genesis, error)
 		m.Log.Warn(w)
 	}
 	m.Log.Info("bootstrapped cluster", "name", g.State.Name, "id", g.State.ID, "nodes", len(list), "goal", g.State.Goal)
-	// Start at the feature level that all nodes support, or new commands would be rejected for a few seconds.
-	g.State.Features = max(g.State.Features, features)
+	g.State.Features = features
 	return g, nil
 }

@@ -3,7 +3,6 @@ package membership
 import (
 	"cmp"
 	"crypto/sha256"
-	"encoding/hex"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -15,37 +14,7 @@ import (
 	"phonond/fsm/system"
 )
 
-// settingsHash returns a hash that is equal on all nodes that would bootstrap the same cluster.
-func (m *Membership) settingsHash() string {
-	c := m.Config
-	// Keep the hash equal to that of release 0.1.0, which always spreads keys: omit the default placement if
-	// keys are spread, or if only one region can own keys.
-	var byDefault config.Placement
-	if c.DefaultPlacement != config.PlacementSpread && len(c.Homes()) > 1 {
-		byDefault = config.PlacementPrimary
-	}
-	b, err := json.Marshal(struct {
-		Name, Regions, Witnesses, Goal, Rules, Mirrors any
-		Default                                        config.Placement  `json:",omitempty"`
-		Users                                          map[string]string `json:",omitempty"`
-	}{
-		Name:      c.Cluster.Name,
-		Regions:   c.Regions,
-		Witnesses: c.WitnessRegions,
-		Goal:      c.SurvivalGoal,
-		Rules:     c.PlacementRules,
-		Mirrors:   c.Mirror.Regions(),
-		Default:   byDefault,
-		Users:     m.Users.Get(),
-	})
-	if err != nil {
-		panic(err) // this type always encodes
-	}
-	sum := sha256.Sum256(b)
-	return hex.EncodeToString(sum[:8])
-}
-
-// bootstrapSettings returns the settings behind settingsHash as text, by name.
+// bootstrapSettings returns the settings that must be equal on all nodes at bootstrap, as text, by name.
 func (m *Membership) bootstrapSettings() map[string]string {
 	c := m.Config
 	return map[string]string{
@@ -60,15 +29,11 @@ func (m *Membership) bootstrapSettings() map[string]string {
 	}
 }
 
-// differences lists the settings on which two nodes differ. Release 0.1.0 does not send its settings, so for
-// such a node all names are listed.
+// differences lists the settings on which two nodes differ.
 func differences(a, b hello) string {
 	var list []string
 	for _, name := range slices.Sorted(maps.Keys(b.Settings)) {
-		switch here, told := a.Settings[name]; {
-		case !told:
-			list = append(list, name)
-		case here != b.Settings[name]:
+		if here := a.Settings[name]; here != b.Settings[name] {
 			list = append(list, fmt.Sprintf("%s (%s on %s, %s on %s)",
 				name, here, a.Node.ID, b.Settings[name], b.Node.ID))
 		}

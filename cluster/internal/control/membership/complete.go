@@ -41,7 +41,7 @@ func (m *Membership) CompleteChanges() {
 // RaiseLevel raises the feature level to the highest one that all nodes support.
 func (m *Membership) RaiseLevel() {
 	level := m.Supported("")
-	if level < feature.Members || level <= m.State.Load().Features {
+	if level <= m.State.Load().Features {
 		return
 	}
 	s, err := m.State.Change(m.Tasks.Ctx, func(s *system.State) error {

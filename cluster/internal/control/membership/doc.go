@@ -9,12 +9,12 @@
 // each a u32 length of at most 1 MiB and JSON:
 //
 //   - node: the sender's id, region, identity, incarnation, addresses and version
-//   - plan, settings: the bootstrap settings, as a checksum and by name (0.1.0: only "plan")
-//   - features: the highest supported feature level (absent in 0.1.0)
+//   - settings: the bootstrap settings by name
+//   - features: the highest supported feature level; a node below [feature.Lowest] is rejected; a node below [feature.Lowest] is rejected
 //   - cluster: the cluster id, if any
 //   - life, epoch: the recovery generation ("born") and the "epoch" of the sender's system state
 //   - positions: as in positions.json
-//   - clock: reply: the node's clock reading (absent in older releases)
+//   - clock: reply: the node's clock reading
 //   - latest: reply: the system state, if the caller's is older
 //   - genesis: reply to a member: cluster.json
 //   - wait, refused: reply: why the caller is not yet a member, or is rejected

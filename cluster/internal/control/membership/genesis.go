@@ -43,7 +43,7 @@ func Bootstrap(
 	rand.Read(seed[:]) // never fails
 	g = &Genesis{
 		State: system.State{
-			Features:  feature.Base,
+			Features:  feature.Lowest,
 			Name:      conf.Cluster.Name,
 			ID:        randomHex(16),
 			Epoch:     1,
@@ -59,7 +59,6 @@ func Bootstrap(
 	placeKeys(&g.State, conf)
 	if len(users) > 0 {
 		g.State.Users = users
-		g.State.Features = max(g.State.Features, feature.Members)
 	}
 	for _, p := range plan.Groups {
 		g.State.Groups = append(g.State.Groups, system.Group{
@@ -73,8 +72,7 @@ func Bootstrap(
 	return g, plan.Warnings(), nil
 }
 
-// placeKeys sets the key placement of a new cluster. Placing all keys in the primary region takes a single slot
-// range, which every release understands.
+// placeKeys sets the key placement of a new cluster.
 func placeKeys(s *system.State, conf *config.Config) {
 	regions := conf.Homes()
 	s.Slots = metadata.SlotRanges(regions[:1])
@@ -89,14 +87,9 @@ func placeKeys(s *system.State, conf *config.Config) {
 		s.Rules = append(s.Rules, system.Rule(r))
 		if r.Region == "" {
 			s.Spread = metadata.SlotRanges(regions)
-			s.Features = max(s.Features, feature.Spread)
 		}
 	}
 	slices.Sort(s.Everywhere)
-	// Older releases reject read-everywhere rules in the configuration, so require a higher level.
-	if len(s.Everywhere) > 0 {
-		s.Features = feature.Chunks
-	}
 }
 
 // clusterID decodes the cluster id for package transport.

@@ -10,7 +10,6 @@ import (
 	"phonond/cluster/internal/control/migration"
 	"phonond/cluster/internal/placement"
 	"phonond/fsm/system"
-	"phonond/redisproto/feature"
 )
 
 // regionOf returns the group that owns key according to s.
@@ -80,31 +79,26 @@ func TestRegionWithRedisMirrorGetsTwoReplicasAtBootstrap(t *testing.T) {
 
 func TestBootstrapAppliesConfiguredKeyPlacement(t *testing.T) {
 	for name, tt := range map[string]struct {
-		by       config.Placement
-		rules    config.Rules
-		features int
-		where    map[string]string
+		by    config.Placement
+		rules config.Rules
+		where map[string]string
 	}{
 		"nothing set": {
-			by:       "",
-			features: feature.Base,
-			where:    map[string]string{"foo": "east", "bar": "east"},
+			by:    "",
+			where: map[string]string{"foo": "east", "bar": "east"},
 		},
 		"a region": {
-			by:       "",
-			rules:    config.Rules{{Prefix: "eu:", Region: "west"}},
-			features: feature.Base,
-			where:    map[string]string{"foo": "east", "eu:1": "west"},
+			by:    "",
+			rules: config.Rules{{Prefix: "eu:", Region: "west"}},
+			where: map[string]string{"foo": "east", "eu:1": "west"},
 		},
 		"spread": {
-			by:       config.PlacementSpread,
-			features: feature.Base,
-			where:    map[string]string{"foo": "west", "bar": "east"},
+			by:    config.PlacementSpread,
+			where: map[string]string{"foo": "west", "bar": "east"},
 		},
 		"some spread": {
-			by:       "",
-			rules:    config.Rules{{Prefix: "b"}, {Prefix: "f"}},
-			features: feature.Spread,
+			by:    "",
+			rules: config.Rules{{Prefix: "b"}, {Prefix: "f"}},
 			where: map[string]string{
 				"foo":            "west",
 				"bar":            "east",
@@ -120,9 +114,6 @@ func TestBootstrapAppliesConfiguredKeyPlacement(t *testing.T) {
 		}
 		if _, err := system.Decode(g.State.Encode()); err != nil {
 			t.Errorf("%s: %v", name, err)
-		}
-		if g.State.Features != tt.features {
-			t.Errorf("%s: feature level = %d, want %d", name, g.State.Features, tt.features)
 		}
 		for key, want := range tt.where {
 			if got := regionOf(t, &g.State, key); got != want {

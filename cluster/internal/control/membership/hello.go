@@ -22,11 +22,9 @@ import (
 // one, and the callee replies with its own.
 type hello struct {
 	Node system.Node `json:"node"`
-	// Plan is a hash of the settings that all nodes must share at bootstrap.
-	Plan string `json:"plan"`
-	// Settings holds those settings as text, by name. Release 0.1.0 does not send it.
+	// Settings holds the settings that all nodes must share at bootstrap, as text by name.
 	Settings map[string]string `json:"settings,omitempty"`
-	// Features is the highest feature level that the node supports. Release 0.1.0 does not send it.
+	// Features is the highest feature level that the node supports.
 	Features int `json:"features,omitempty"`
 	// Cluster is the id of the node's cluster, or "" if it has none.
 	Cluster string `json:"cluster,omitempty"`
@@ -36,7 +34,7 @@ type hello struct {
 	Latest *system.State `json:"latest,omitempty"`
 	// Positions holds the last known Raft log positions and votes of each node, by member identity.
 	Positions map[string]nodePosition `json:"positions,omitempty"`
-	// Clock is the replying node's clock reading, set only in replies. Older releases do not send it.
+	// Clock is the replying node's clock reading, set only in replies.
 	Clock *clocksync.Report `json:"clock,omitempty"`
 	// Genesis is the cluster's bootstrap record, set only in a reply to a member.
 	Genesis *Genesis `json:"genesis,omitempty"`
@@ -82,6 +80,18 @@ func readHello(r io.Reader) (h hello, err error) {
 
 // Greet sends a hello to the node at addr and returns its reply.
 func (m *Membership) Greet(ctx context.Context, addr string) (hello, error) {
+	h, err := m.exchange(ctx, addr, m.hello())
+	if err == nil {
+		err = checkRelease(h)
+	}
+	if err == nil {
+		m.onHello(h)
+	}
+	return h, err
+}
+
+// exchange sends a hello, and returns the reply after recording its clock reading.
+func (m *Membership) exchange(ctx context.Context, addr string, own hello) (hello, error) {
 	ctx, cancel := context.WithTimeout(ctx, helloTimeout)
 	defer cancel()
 	c, err := m.Mux.Get().Dial(ctx, addr, "", transport.Hello, "")
@@ -93,15 +103,12 @@ func (m *Membership) Greet(ctx context.Context, addr string) (hello, error) {
 	c.SetDeadline(deadline)
 
 	asked := m.Uptime()
-	if err := writeHello(c, m.hello()); err != nil {
+	if err := writeHello(c, own); err != nil {
 		return hello{}, err
 	}
 	h, err := readHello(c)
-	if err == nil {
-		if h.Clock != nil {
-			m.Clocks.Record(h.Node.ID, *h.Clock, asked)
-		}
-		m.onHello(h)
+	if err == nil && h.Clock != nil {
+		m.Clocks.Record(h.Node.ID, *h.Clock, asked)
 	}
 	return h, err
 }
@@ -130,7 +137,9 @@ func (m *Membership) ServeHellos(ln net.Listener) {
 			if peer, ok := transport.Peer(c); !ok || peer.From != h.Node.ID {
 				return // the hello claims a different node id than the connection
 			}
-			m.onHello(h)
+			if checkRelease(h) == nil { // an old node never counts as met, so it gets no Raft messages
+				m.onHello(h)
+			}
 			a := m.reply(h)
 			clock := m.Clock.Read()
 			a.Clock = &clock
@@ -142,7 +151,6 @@ func (m *Membership) ServeHellos(ln net.Listener) {
 func (m *Membership) hello() hello {
 	h := hello{
 		Node:      m.Self(),
-		Plan:      m.settingsHash(),
 		Settings:  m.bootstrapSettings(),
 		Features:  feature.Highest,
 		Positions: m.Positions.all(),
@@ -159,11 +167,17 @@ func (m *Membership) hello() hello {
 // reply returns the reply to another node's hello.
 func (m *Membership) reply(h hello) hello {
 	a := m.hello()
+	if err := checkRelease(h); err != nil {
+		a.Rejected = err.Error()
+		if h.Cluster == a.Cluster {
+			a.Latest = m.State.Load() // its level stops a member, which would only log the rejection
+		}
+		return a
+	}
 	g := m.Genesis.Load()
 	// Without a cluster, this node can only check that both would bootstrap the same one.
 	if g == nil {
-		// The hashes also differ if rules or regions are merely reordered, so compare the settings too.
-		if h.Plan != a.Plan && !maps.Equal(h.Settings, a.Settings) {
+		if !maps.Equal(h.Settings, a.Settings) {
 			a.Rejected = fmt.Sprintf("node %s has different settings: %s must be equal on all nodes at bootstrap",
 				a.Node.ID, differences(h, a))
 		}
@@ -183,12 +197,11 @@ func (m *Membership) reply(h hello) hello {
 		state = latest
 	}
 
-	name, told := h.Settings["cluster.name"]
-	switch {
+	switch name := h.Settings["cluster.name"]; {
 	case h.Cluster != "" && h.Cluster != a.Cluster:
 		a.Rejected = fmt.Sprintf("node %s belongs to cluster %s, node %s to cluster %s: one of them has the data directory of another cluster",
 			h.Node.ID, h.Cluster, a.Node.ID, a.Cluster)
-	case h.Cluster == "" && told && name != g.State.Name:
+	case h.Cluster == "" && name != g.State.Name:
 		a.Rejected = fmt.Sprintf("cluster.name of node %s says %s, but node %s belongs to cluster %s: correct cluster.name, or the addresses in regions",
 			h.Node.ID, name, a.Node.ID, g.State.Name)
 	case IdentityRevoked(state, h.Node):
@@ -201,7 +214,8 @@ func (m *Membership) reply(h hello) hello {
 		if a.Genesis == nil {
 			a.Wait = "this node does not have the bootstrap configuration; ask another one"
 		}
-	case h.Cluster == "" && m.admit(&a, h): // admit has filled in the reply
+	case h.Cluster == "":
+		m.admit(&a, h.Node)
 	case state.Node(h.Node.ID) == nil:
 		a.Rejected = fmt.Sprintf("cluster %s (%s) was bootstrapped without node %s",
 			g.State.Name, g.State.ID, h.Node.ID)
@@ -256,6 +270,9 @@ func (m *Membership) Rediscover() {
 func rejection(reply hello, err error) string {
 	if errors.Is(err, transport.ErrWrongCluster) {
 		return "it belongs to another cluster: correct its address in regions; or, if this node is to join that cluster, remove its data_dir"
+	}
+	if errors.Is(err, errTooOld) {
+		return err.Error()
 	}
 	if reply.Cluster == "" {
 		return "" // it is about to join this cluster, so its complaints about bootstrap settings are irrelevant

@@ -2,10 +2,8 @@ package membership
 
 import (
 	"bytes"
-	"crypto/sha256"
+	"cmp"
 	"encoding/binary"
-	"encoding/hex"
-	"encoding/json"
 	"errors"
 	"log/slog"
 	"maps"
@@ -165,17 +163,16 @@ func TestStartingNodeBootstrapsJoinsOrRetriesByPeerReplies(t *testing.T) {
 	}
 }
 
-// Only a node of release 0.1.0, which reports no feature level, keeps a new cluster at the base level.
 func TestBootstrapUsesLowestSupportedFeatureLevel(t *testing.T) {
 	n := newMembership(t, testNode("e1", "east"))
-	for oldest, want := range map[int]int{0: feature.Base, feature.Highest: feature.Highest} {
+	for _, oldest := range []int{feature.Lowest, feature.Highest} {
 		replies := []hello{{Node: three[0], Features: feature.Highest}, {Node: three[1], Features: oldest}, {Node: three[2], Features: feature.Highest}}
 		g, err := n.decide(replies, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if g.State.Features != want {
-			t.Errorf("with a node of level %d, initial feature level = %d, want %d", oldest, g.State.Features, want)
+		if g.State.Features != oldest {
+			t.Errorf("with a node of level %d, initial feature level = %d", oldest, g.State.Features)
 		}
 	}
 }
@@ -183,7 +180,7 @@ func TestBootstrapUsesLowestSupportedFeatureLevel(t *testing.T) {
 func TestPeerHandshakeAcceptsOnlyClusterMembers(t *testing.T) {
 	first := newMembership(t, testNode("e1", "east"))
 	cluster := testGenesis(t)
-	mark, spreading := first.settingsHash(), first.bootstrapSettings()
+	same, spreading := first.bootstrapSettings(), first.bootstrapSettings()
 	spreading["default_placement"] = "spread"
 	for _, tc := range []struct {
 		name    string
@@ -194,32 +191,34 @@ func TestPeerHandshakeAcceptsOnlyClusterMembers(t *testing.T) {
 	}{
 		{
 			name: "before the cluster",
-			ask:  hello{Node: three[1], Plan: mark},
+			ask:  hello{Node: three[1], Settings: same},
 		},
 		{
 			name:    "other settings",
-			ask:     hello{Node: three[1], Plan: "x", Settings: spreading},
+			ask:     hello{Node: three[1], Settings: spreading},
 			refused: "node e1 has different settings: default_placement (spread on e2, primary on e1) must be equal on all nodes",
 		},
 		{
-			name: "the same in another order",
-			ask:  hello{Node: three[1], Plan: "x", Settings: first.bootstrapSettings()},
+			name:    "too old, before the cluster",
+			ask:     hello{Node: three[1], Settings: same, Features: feature.Lowest - 1},
+			refused: "upgrade the cluster to release 0.7.0 first",
 		},
 		{
-			name:    "other settings, 0.1.0",
-			ask:     hello{Node: three[1], Plan: "x"},
-			refused: "has different settings: cluster.name, default_placement, mirror, placement_rules, regions,",
+			name:    "a member that is too old",
+			cluster: true,
+			ask:     hello{Node: three[1], Cluster: cluster.State.ID, Features: feature.Lowest - 1},
+			refused: "upgrade the cluster to release 0.7.0 first",
 		},
 		{
 			name:    "a member",
 			cluster: true,
-			ask:     hello{Node: three[1], Plan: mark},
+			ask:     hello{Node: three[1], Settings: same},
 			genesis: true,
 		},
 		{
 			name:    "settings changed since",
 			cluster: true,
-			ask:     hello{Node: three[1], Plan: "x"},
+			ask:     hello{Node: three[1], Settings: spreading},
 			genesis: true,
 		},
 		{
@@ -256,6 +255,7 @@ func TestPeerHandshakeAcceptsOnlyClusterMembers(t *testing.T) {
 			if tc.cluster {
 				n.Genesis.Store(cluster)
 			}
+			tc.ask.Features = cmp.Or(tc.ask.Features, feature.Lowest)
 			a := n.reply(tc.ask)
 			if (a.Rejected == "") != (tc.refused == "") || !strings.Contains(a.Rejected, tc.refused) {
 				t.Errorf("Rejected = %q, want %q", a.Rejected, tc.refused)
@@ -296,10 +296,10 @@ func TestBootstrapSettingsIgnoreRuleOrder(t *testing.T) {
 	}
 }
 
-func TestSettingsHashCoversEveryBootstrapSetting(t *testing.T) {
-	same := newMembership(t, testNode("w1", "west")).settingsHash()
-	if got := newMembership(t, testNode("e1", "east")).settingsHash(); got != same {
-		t.Error("nodes of one cluster have different hashes")
+func TestHelloCoversEveryBootstrapSetting(t *testing.T) {
+	same := newMembership(t, testNode("w1", "west")).bootstrapSettings()
+	if got := newMembership(t, testNode("e1", "east")).bootstrapSettings(); !maps.Equal(got, same) {
+		t.Error("nodes of one cluster have different settings")
 	}
 	for name, change := range map[string]func(c *config.Config){
 		"name":      func(c *config.Config) { c.Cluster.Name = "other" },
@@ -312,21 +312,20 @@ func TestSettingsHashCoversEveryBootstrapSetting(t *testing.T) {
 	} {
 		n := newMembership(t, testNode("e1", "east"))
 		change(n.Config)
-		if n.settingsHash() == same {
-			t.Errorf("changing %s does not change the hash", name)
+		if maps.Equal(n.bootstrapSettings(), same) {
+			t.Errorf("changing %s goes unnoticed", name)
 		}
 	}
 	n := newMembership(t, testNode("e1", "east"))
 	n.Config.DataDir = "/elsewhere"
-	if n.settingsHash() != same {
-		t.Error("changing the data directory changes the hash")
+	if !maps.Equal(n.bootstrapSettings(), same) {
+		t.Error("the data directory counts as a bootstrap setting")
 	}
 }
 
 func TestPeerHandshakeRoundTripsAndRejectsMalformedInput(t *testing.T) {
 	h := hello{
 		Node:     three[0],
-		Plan:     "p",
 		Cluster:  "c",
 		Rejected: "r",
 		Genesis:  &Genesis{State: system.State{Name: "n"}, Seed: [2]uint64{1 << 63, 2}},
@@ -404,34 +403,8 @@ func TestLateJoinerDoesNotSendBootstrapRecordToFoundingMember(t *testing.T) {
 	}
 	n := newMembership(t, testNode("w1", "west"))
 	n.Genesis.Store(joined)
-	if a := n.reply(hello{Node: three[1]}); a.Genesis != nil || !strings.Contains(a.Wait, "ask another one") {
+	if a := n.reply(newMembership(t, three[1]).hello()); a.Genesis != nil || !strings.Contains(a.Wait, "ask another one") {
 		t.Errorf("reply to a founding member = %+v, want Wait and no genesis", a)
-	}
-}
-
-// Nodes that disagree on key placement must not bootstrap a cluster together. Nodes of release 0.1.0 are
-// compatible with nodes that spread keys.
-func TestBootstrapSettingsHashDependsOnDefaultKeyPlacement(t *testing.T) {
-	mark := func(by config.Placement, regions int) string {
-		n := newMembership(t, testNode("e1", "east"))
-		n.Config.DefaultPlacement, n.Config.Regions = by, n.Config.Regions[:regions]
-		return n.settingsHash()
-	}
-	released := func(regions int) string {
-		c := newMembership(t, testNode("e1", "east")).Config
-		b, err := json.Marshal(struct{ Name, Regions, Witnesses, Goal, Rules, Mirrors any }{
-			c.Cluster.Name, c.Regions[:regions], c.WitnessRegions, c.SurvivalGoal, c.PlacementRules, c.Mirror.Regions()})
-		if err != nil {
-			t.Fatal(err)
-		}
-		sum := sha256.Sum256(b)
-		return hex.EncodeToString(sum[:8])
-	}
-	if mark("", 2) != mark(config.PlacementPrimary, 2) || mark("", 2) == mark(config.PlacementSpread, 2) {
-		t.Error("an unset default_placement must hash like primary, and unlike spread")
-	}
-	if mark(config.PlacementSpread, 2) != released(2) || mark("", 1) != released(1) || mark("", 2) == released(2) {
-		t.Error("the hash must match that of 0.1.0 exactly when the placement is the same")
 	}
 }
 

@@ -28,7 +28,7 @@ import (
 // Membership is one node's side of the membership protocol.
 type Membership struct {
 	Config *config.Config
-	// Level caps the feature level of a new cluster; 0 means this release's highest.
+	// Level caps the feature level of a new cluster, for tests; 0 means this release's highest.
 	Level int
 	// Users are the initial ACL users if this node bootstraps a cluster.
 	Users  *late.Value[map[string]string]

@@ -39,6 +39,15 @@ func (m *Membership) onHello(h hello) {
 func (m *Membership) ExchangeAllPositions(g *Genesis) {
 	ctx, cancel := context.WithTimeout(m.Tasks.Ctx, exchangeTimeout)
 	defer cancel()
+	var wg sync.WaitGroup
+	for _, addr := range m.peerAddrs(&g.State) {
+		wg.Go(func() { _, _ = m.Greet(ctx, addr) })
+	}
+	wg.Wait()
+}
+
+// peerAddrs returns the addresses of the other configured nodes and of the other members of s.
+func (m *Membership) peerAddrs(s *system.State) []string {
 	addrs := map[string]bool{}
 	for _, r := range m.Config.Regions {
 		for _, addr := range r.Hosts {
@@ -46,18 +55,13 @@ func (m *Membership) ExchangeAllPositions(g *Genesis) {
 		}
 	}
 	// Add the members' last known addresses, which may differ from the configured ones.
-	for _, node := range g.State.Nodes {
+	for _, node := range s.Nodes {
 		if addr, ok := m.Book.Addr(node.ID); ok {
 			addrs[addr] = true
 		}
 	}
 	delete(addrs, m.Self().ClusterAddr)
-
-	var wg sync.WaitGroup
-	for addr := range addrs {
-		wg.Go(func() { _, _ = m.Greet(ctx, addr) })
-	}
-	wg.Wait()
+	return slices.Sorted(maps.Keys(addrs))
 }
 
 // ExchangePositions ensures that the given peer has sent its record of this node's log positions since this

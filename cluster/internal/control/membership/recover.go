@@ -182,6 +182,7 @@ func (r *SystemRecovery) Plan(
 ) (*system.State, []command.Call, error) {
 	next, last, err := latestOf(replica, known)
 	if err == nil {
+		metadata.RaiseToLowest(next)
 		err = metadata.RecoverGroup(next, placement.System, r.Replica, r.Up, mirrors)
 	}
 	if err != nil {

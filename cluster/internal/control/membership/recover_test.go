@@ -13,7 +13,7 @@ import (
 func TestSystemGroupRecoveryUsesNewestKnownMetadata(t *testing.T) {
 	at := func(epoch, generation uint64, voters ...string) *system.State {
 		s := &system.State{
-			Features:   feature.Members,
+			Features:   feature.Highest,
 			Name:       "test",
 			ID:         strings.Repeat("ab", 16),
 			Epoch:      epoch,

@@ -127,8 +127,8 @@ func (s *State) Change(ctx context.Context, change func(now *system.State) error
 		if now.Encode() == before {
 			return now, nil
 		}
-		if err := legacyCheckChanges(now); err != nil {
-			return nil, err
+		if TooOld(now) {
+			return nil, ErrStarting
 		}
 
 		// SYS.CHANGE replies with the new epoch, or with 0 if another change came first. The loop then starts over.
@@ -158,9 +158,6 @@ func (s *State) ChangeOrPreview(
 		}
 		if err = change(before, now); err != nil {
 			return err
-		}
-		if early := legacyCheckChanges(now); early != nil && now.Encode() != before.Encode() {
-			return early
 		}
 		after, err = system.Decode(now.Encode())
 		if dry && err == nil {

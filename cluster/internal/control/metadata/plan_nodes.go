@@ -22,7 +22,7 @@ import (
 type HasMirror func(region string) bool
 
 // ErrRejected is wrapped by errors that reject a harmful change and explain what to do. Its text must not
-// change, because older nodes strip that text from the errors they receive.
+// change, because nodes of other releases strip that text from the errors they receive.
 var ErrRejected = errors.New("refused")
 
 func reject(format string, args ...any) error {

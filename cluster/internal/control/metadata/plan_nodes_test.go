@@ -23,7 +23,7 @@ func node(id string) system.Node {
 // region.
 func newState(t *testing.T, ids ...string) *system.State {
 	t.Helper()
-	s := &system.State{Features: feature.Members, Name: "test", ID: strings.Repeat("ab", 16), Epoch: 1, Goal: "node"}
+	s := &system.State{Features: feature.Highest, Name: "test", ID: strings.Repeat("ab", 16), Epoch: 1, Goal: "node"}
 	var regions []string
 	for _, id := range ids {
 		s.Nodes = append(s.Nodes, node(id))

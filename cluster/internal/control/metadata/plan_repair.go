@@ -17,8 +17,6 @@ import (
 func RepairSuspended(s *system.State) string {
 	recovered, _ := recovering(s)
 	switch {
-	case legacyNoRepair(s):
-		return "repair needs the upgrade to be finished on all nodes"
 	case s.Settings[MembersPaused] != "":
 		return "membership changes are paused: phononctl node resume"
 	case Restoring(s.Settings):

@@ -11,7 +11,6 @@ import (
 	"phonond/cluster/internal/placement"
 	"phonond/cluster/status"
 	"phonond/fsm/system"
-	"phonond/redisproto/feature"
 )
 
 // shaped returns a cluster with the given numbers of nodes in the regions a, b, c and so on, or nil if they cannot
@@ -25,7 +24,7 @@ func shaped(t *testing.T, goal placement.Goal, shape ...int) *system.State {
 		}
 	}
 	s := newState(t, ids...)
-	s.Features, s.Goal = feature.Repair, string(goal)
+	s.Goal = string(goal)
 	if plan(s, noMirrors, s.RegionNames()...) != nil {
 		return nil
 	}
@@ -474,7 +473,6 @@ func TestRepairOutlookSaysWhyNot(t *testing.T) {
 		down, want string
 		change     func(s *system.State)
 	}{
-		{"a1", "upgrade", func(s *system.State) { s.Features = feature.Merge }},
 		{"a1", "paused", func(s *system.State) { s.Settings = map[string]string{MembersPaused: "yes"} }},
 		{"a1", "restore", func(s *system.State) { s.Settings = map[string]string{InPlaceRestoreSetting: "1"} }},
 		{"a1", "recovery", func(s *system.State) { s.Group("a").RecoveredFrom = "a2" }},

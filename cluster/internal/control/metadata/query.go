@@ -56,7 +56,7 @@ func ReplicaNames(g *system.Group) (voters, learners []string) {
 // MembersMatch reports whether a group's Raft configuration matches its assignment in s.
 func MembersMatch(s *system.State, group string, members []status.Member) bool {
 	spec := s.Group(group)
-	if legacyFixedMembers(s) || spec == nil {
+	if spec == nil {
 		return true
 	}
 	voters, learners := ReplicaNames(spec)

@@ -11,7 +11,7 @@ import (
 )
 
 // UpgradeHeldSetting is non-empty after "phononctl upgrade hold": the feature level is then not raised, so
-// nodes can roll back. Every release stores it, but only those with [feature.Chunks] honor it.
+// nodes can roll back.
 const UpgradeHeldSetting = "upgrade-held"
 
 // RollbackRelease returns the oldest release that the nodes can roll back to, or "" if they cannot.
@@ -35,11 +35,21 @@ func RaiseFeatureLevel(s *system.State, level int) {
 	}
 }
 
-// FeatureLevels maps each node to the highest feature level that it supports. Nodes that are unreachable or run
-// release 0.1.0 are missing.
+// TooOld reports whether an old release has stored s, and it has yet to be raised to [feature.Lowest].
+func TooOld(s *system.State) bool { return s != nil && s.Features < feature.Lowest }
+
+// RaiseToLowest raises metadata from below [feature.Lowest] to that level, and ends its hold.
+func RaiseToLowest(s *system.State) {
+	if TooOld(s) {
+		s.Features = feature.Lowest
+		delete(s.Settings, UpgradeHeldSetting)
+	}
+}
+
+// FeatureLevels maps each node to the highest feature level that it supports. Unreachable nodes are missing.
 type FeatureLevels map[string]int
 
-// Supported returns the highest level that all nodes support, ignoring the node named lost, if any.
+// Supported returns the highest level that all nodes support.
 func (l FeatureLevels) Supported(s *system.State, lost string) int {
 	lowest := feature.Highest
 	for _, node := range s.Nodes {
@@ -57,21 +67,12 @@ func (l FeatureLevels) Behind(s *system.State) []string {
 
 // CheckHold returns an error if "phononctl upgrade hold" could not keep a rollback possible.
 func (l FeatureLevels) CheckHold(s *system.State) error {
+	if TooOld(s) {
+		return ErrStarting
+	}
 	if s.Features >= feature.Highest {
 		return fmt.Errorf("it is too late to roll back to release %s: the cluster already uses features of newer releases. Next time, hold the upgrade as soon as the first node runs the new release",
 			feature.Release(feature.Highest-1))
-	}
-
-	// These nodes ignore "upgrade hold": as leaders of the system group, they would raise the feature level.
-	var unaware []string
-	for _, node := range s.Nodes {
-		if level := l[node.ID]; level > s.Features && level < feature.Chunks {
-			unaware = append(unaware, node.ID)
-		}
-	}
-	if len(unaware) > 0 {
-		return fmt.Errorf("these nodes run an intermediate release that cannot hold an upgrade: upgrade them first: %s",
-			strings.Join(unaware, ", "))
 	}
 	return nil
 }
@@ -100,10 +101,7 @@ func (l FeatureLevels) Warning(s *system.State) string {
 		return ""
 	}
 	behind := strings.Join(l.Behind(s), ", ")
-	missing := "the newest release's features are disabled"
-	if s.Features < feature.Members {
-		missing = "members cannot be changed and backups cannot be restored"
-	}
+	const missing = "the newest release's features are disabled"
 
 	if behind != "" {
 		warning := "these nodes run an older release or are unreachable, so " + missing + ": " + behind

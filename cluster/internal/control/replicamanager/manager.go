@@ -120,7 +120,7 @@ func (m *Manager) Open(g *membership.Genesis, table *atomic.Pointer[route.Table]
 		}
 	}
 
-	if err := m.chooseLogStores(g.State.Features); err != nil {
+	if err := m.chooseLogStores(); err != nil {
 		return err
 	}
 	m.Membership.ExchangeAllPositions(g)

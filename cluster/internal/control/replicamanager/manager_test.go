@@ -12,7 +12,6 @@ import (
 	"phonond/cluster/config"
 	"phonond/cluster/internal/control/membership"
 	"phonond/cluster/internal/group/storage"
-	"phonond/redisproto/feature"
 )
 
 // newManager returns the manager of a node that starts with the data directory dir.
@@ -106,7 +105,7 @@ func TestReplicaOpensOnlyOnceItIsListedOnDisk(t *testing.T) {
 
 func TestSaveThatFailedAfterItsRenameIsUndone(t *testing.T) {
 	dir := t.TempDir()
-	startWith(t, dir, config.LogStoreAuto, feature.Highest, "east")
+	startWith(t, dir, config.LogStoreAuto, "east")
 	m := newManager(t, dir, zeroUptime)
 	obstacle := filepath.Join(dir, membership.IdentityFile+".tmp")
 	err := m.changeIdentity(func(id *membership.Identity) {
@@ -129,11 +128,11 @@ func TestSaveThatFailedAfterItsRenameIsUndone(t *testing.T) {
 
 // startWith starts a node's manager in a cluster at a feature level, opens the replicas in order, and returns their
 // log stores.
-func startWith(t *testing.T, dir, setting string, level int, replicas ...string) string {
+func startWith(t *testing.T, dir, setting string, replicas ...string) string {
 	t.Helper()
 	m := newManager(t, dir, zeroUptime)
 	m.Settings.LogStore = setting
-	if err := m.chooseLogStores(level); err != nil {
+	if err := m.chooseLogStores(); err != nil {
 		t.Fatal(err)
 	}
 	var kinds []string
@@ -153,19 +152,16 @@ func startWith(t *testing.T, dir, setting string, level int, replicas ...string)
 func TestLaterReplicasUseTheStoresOfTheFirstStart(t *testing.T) {
 	for name, tt := range map[string]struct {
 		setting string
-		level   int
 		want    string // for the system group, and for a data group
 	}{
-		"default":              {config.LogStoreAuto, feature.Highest, "bolt wal"},
-		"unfinished upgrade":   {config.LogStoreAuto, feature.Members, "bolt wal"},
-		"may go back to 0.1.0": {config.LogStoreAuto, feature.Spread, "wal wal"},
-		"bolt":                 {"bolt", feature.Highest, "bolt bolt"},
-		"wal":                  {"wal", feature.Highest, "wal wal"},
+		"default": {config.LogStoreAuto, "bolt wal"},
+		"bolt":    {"bolt", "bolt bolt"},
+		"wal":     {"wal", "wal wal"},
 	} {
 		for _, first := range []string{"system", "east"} {
 			dir := t.TempDir()
-			startWith(t, dir, tt.setting, tt.level, first)
-			got := startWith(t, dir, config.LogStoreAuto, feature.Highest, "system", "east", "system#4", "west#5")
+			startWith(t, dir, tt.setting, first)
+			got := startWith(t, dir, config.LogStoreAuto, "system", "east", "system#4", "west#5")
 			if want := tt.want + " " + tt.want; got != want {
 				t.Errorf("%s, starting with %s: log stores = %s, want %s", name, first, got, want)
 			}
@@ -175,13 +171,13 @@ func TestLaterReplicasUseTheStoresOfTheFirstStart(t *testing.T) {
 
 func TestMixedLogStoresOutlastARollback(t *testing.T) {
 	dir := t.TempDir()
-	startWith(t, dir, config.LogStoreAuto, feature.Highest, "system", "east")
+	startWith(t, dir, config.LogStoreAuto, "system", "east")
 	old := newManager(t, dir, zeroUptime).identity
 	old.MixedLogStores = false // an older release rewrites the file without it
 	if err := old.Save(dir); err != nil {
 		t.Fatal(err)
 	}
-	if got, want := startWith(t, dir, config.LogStoreAuto, feature.Highest, "west#4", "system#5"), "wal bolt"; got != want {
+	if got, want := startWith(t, dir, config.LogStoreAuto, "west#4", "system#5"), "wal bolt"; got != want {
 		t.Errorf("log stores = %s, want %s", got, want)
 	}
 }

@@ -98,9 +98,6 @@ func (m *Manager) reconcile(groupName string, removedAt map[string]time.Time) {
 
 // matches reports whether this node hosts exactly the replicas that s assigns to it.
 func (m *Manager) matches(s *system.State) bool {
-	if legacyFixedMembers(s) {
-		return true
-	}
 	set := m.set.Load()
 	for _, spec := range s.Groups {
 		want, have := "", ""

@@ -59,9 +59,6 @@ func (m *Manager) recoverSystem(q membership.SystemRecovery) error {
 	if old == nil || old.Replica() != q.Replica {
 		return errors.New("another operator has just recovered the system group")
 	}
-	if err := legacyCheckRecovery(m.State.Load()); err != nil {
-		return err
-	}
 	text := old.Read(metadata.Call("SYS.STATE"))[0].Str
 	if text == "" { // the replica started without a leader and has not applied its log yet
 		text = m.State.Load().Encode()
@@ -128,12 +125,8 @@ func (m *Manager) recoveryFacts(name string) (facts fsm.Recovery, err error) {
 	}
 	facts.Known = m.Survey.LastToken()
 	s := m.State.Load()
-	if !legacyNoWallTime(s) {
-		facts.Wall = time.Now().UnixMilli()
-	}
-	if !legacyNoGeneration(s) {
-		facts.Generation = s.Group(name).RecoveryGen
-	}
+	facts.Wall = time.Now().UnixMilli()
+	facts.Generation = s.Group(name).RecoveryGen
 	facts.Migration, err = migration.Latest(s)
 	return facts, err
 }

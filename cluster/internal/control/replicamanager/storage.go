@@ -26,11 +26,10 @@ func (m *Manager) openStorage(dir string) (*storage.Storage, error) {
 	return storage.OpenWAL(m.path(dir), m.Log)
 }
 
-// chooseLogStores decides whether a new data directory keeps the system group in raft-boltdb. level is the cluster's
-// feature level.
-func (m *Manager) chooseLogStores(level int) error {
+// chooseLogStores decides whether a new data directory keeps the system group in raft-boltdb.
+func (m *Manager) chooseLogStores() error {
 	replicas, _ := os.ReadDir(m.path("")) // a new data directory lacks this one
-	if m.Settings.LogStore != config.LogStoreAuto || legacyOneLogStore(level) || len(replicas)+len(m.identity.Groups) > 0 {
+	if m.Settings.LogStore != config.LogStoreAuto || len(replicas)+len(m.identity.Groups) > 0 {
 		return nil
 	}
 	return m.changeIdentity(func(id *membership.Identity) { id.MixedLogStores = true })
@@ -49,7 +48,7 @@ func (m *Manager) logStoreKind(dir string) string {
 		return MixedLogStore(dir)
 	}
 
-	// An older release drops MixedLogStores from the identity file, so prefer a replica of the same sort as the model.
+	// A rollback to 0.5.0 or older has dropped MixedLogStores from the identity file, so prefer a replica of the same sort as the model.
 	kind := storage.KindWAL
 	for _, other := range m.identity.Groups {
 		switch found := storage.KindOf(m.path(other)); {

@@ -37,7 +37,4 @@
 // preamble, it sends one more u8: 0 connected, 1 denied, 2 destination unreachable, 3 destination refused the
 // connection. After 0 it copies bytes both ways, and the dialer starts over with TLS and a preamble for the
 // destination.
-//
-// Releases up to 0.3.0 know neither probes nor relays, and reject their preambles with reply 1. That rejection still
-// shows that the link works, so it counts as the answer to a probe.
 package transport

@@ -32,7 +32,6 @@ type testHost struct {
 	*simnet.Host
 	dials   atomic.Int64
 	resumes atomic.Int64 // in Unix nanoseconds: until then, accepted connections get no answer
-	old     atomic.Bool  // the node knows only the services of release 0.3.0; without TLS only
 	blocked atomic.Value // an address to which new connections hang
 }
 
@@ -63,15 +62,6 @@ func (l testListener) Accept() (net.Conn, error) {
 type testConn struct {
 	net.Conn
 	host *testHost
-}
-
-func (c testConn) Read(b []byte) (int, error) {
-	const afterMagic = 26 // the fixed part of a preamble, whose second byte is the service
-	n, err := c.Conn.Read(b)
-	if c.host.old.Load() && len(b) == afterMagic && transport.Service(b[1]) > transport.Hello {
-		b[1] = 0xff
-	}
-	return n, err
 }
 
 func (c testConn) Write(b []byte) (int, error) {

@@ -65,8 +65,8 @@ func (l *link) probe(ctx context.Context, via string, timeout time.Duration) ans
 	a.conn, a.err = m.greet(ctx, raw, m.newFlow(), m.preamble(Probe, l.peer))
 	if a.err == nil {
 		a.err = interruptible(ctx, raw, func() error { return requestEcho(a.conn) })
-	} else if errors.Is(a.err, ErrBadPreamble) || errors.Is(a.err, ErrBusy) {
-		a.err = nil // the peer has answered; older releases do so with ErrBadPreamble
+	} else if errors.Is(a.err, ErrBusy) {
+		a.err = nil // the peer has answered
 	}
 	a.took = time.Since(began)
 	a.hung = errors.Is(a.err, context.DeadlineExceeded)

@@ -278,19 +278,6 @@ func TestRelayedConnectionChecksItsDestination(t *testing.T) {
 	})
 }
 
-func TestOlderNodeIsRelayedToButDoesNotRelay(t *testing.T) {
-	withMesh(t, func(c *transport.Config) { c.TLS = nil }, func(t *testing.T, m *mesh) {
-		m.hosts["b"].old.Store(true)
-		m.hosts["near"].old.Store(true)
-		k := m.talk(10)
-		m.Cut("a", "b")
-		m.awaitReplies(k, 5*time.Second)
-		m.expectVia("far")
-		m.HealAll()
-		m.await("the direct link", 20*time.Second, func() bool { _, failed := m.link(); return !failed })
-	})
-}
-
 func TestIdleTunnelIsClosedAfterTheLinkReturns(t *testing.T) {
 	withMesh(t, nil, func(t *testing.T, m *mesh) {
 		m.Cut("a", "b")

@@ -47,12 +47,10 @@ type Workload struct {
 	undeclared bool
 	unstored   bool // see [Workload.HoldStorers]
 
-	// checksGuard and olderLevel tell that AGG.CHECK has succeeded, and that it was refused during an upgrade. The
-	// cluster cannot notice that a database has lost what was stored at an older level.
-	checksGuard, olderLevel bool
-	sabotages               int             // see [Workload.Saboteur]
-	losesData               bool            // they may lose stored rows
-	mismatches              []time.Duration // those before the first sabotage
+	checksGuard bool            // AGG.CHECK has succeeded
+	sabotages   int             // see [Workload.Saboteur]
+	losesData   bool            // they may lose stored rows
+	mismatches  []time.Duration // those before the first sabotage
 }
 
 // Loss is a period in which the cluster may have discarded what it has acknowledged.
@@ -110,9 +108,7 @@ func (w *Workload) HoldStorers(held bool) {
 
 // expectedErrors are the prefixes of the error replies that a correct client can get, besides those of an unavailable
 // cluster.
-var expectedErrors = []string{"NOAGGREGATOR ", "UNCONFIRMED ", "NOCLAIM ", "NOSESSION ", "MISMATCH ", needsUpgrade}
-
-const needsUpgrade = "ERR this command can be used when "
+var expectedErrors = []string{"NOAGGREGATOR ", "UNCONFIRMED ", "NOCLAIM ", "NOSESSION ", "MISMATCH "}
 
 // send sends a command without holding w.mu, and declares the aggregator if it is missing. ok is true for a reply other
 // than an error.

@@ -54,7 +54,7 @@ func (w *Workload) Saboteur(rng *rand.Rand, goesBack bool) func(Do) error {
 	return func(Do) error {
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		if !w.checksGuard || w.olderLevel || w.now() < next {
+		if !w.checksGuard || w.now() < next {
 			return nil
 		}
 		next = w.now() + time.Duration(rng.Int64N(int64(12*time.Second)))

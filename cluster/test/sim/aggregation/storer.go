@@ -33,18 +33,14 @@ type storer struct {
 	renewAt  time.Duration
 	attempt  *attempt
 	flawless bool // it neither dies nor fails, and its database rejects no row
-	released bool // it compares the guard itself, as the clients of 0.5.0 do
 	idle     bool // the cluster has reported that nothing waits to be stored
-
-	cannotDefer bool // the cluster's feature level was too low
 }
 
 const sessionTTL = 3 * time.Second
 
 // Storer returns the step function of a client that stores generations, and retries dead letters as an operator would.
-// With released, it does not use AGG.CHECK, and so must not run beside a [Workload.Saboteur].
-func (w *Workload) Storer(rng *rand.Rand, name string, released bool) func(Do) error {
-	s := &storer{Workload: w, rng: rng, name: name, released: released}
+func (w *Workload) Storer(rng *rand.Rand, name string) func(Do) error {
+	s := &storer{Workload: w, rng: rng, name: name}
 	return func(do Do) error {
 		w.mu.Lock()
 		defer w.mu.Unlock()
@@ -147,21 +143,15 @@ func (s *storer) store(do Do) error {
 }
 
 // check compares the guard, which is locked.
-func (s *storer) check(do Do) (err error) {
+func (s *storer) check(do Do) error {
 	a := s.attempt
 	guard, positions := s.db.generation, s.db.positions
-	verdict := resp.Err(needsUpgrade)
-	if !s.released {
-		verdict, _, _, err = s.send(do, "AGG.CHECK", Name, fmt.Sprint(guard), a.token, positions)
-		s.checksGuard = s.checksGuard || verdict.Str == "store"
-		s.olderLevel = s.olderLevel || strings.HasPrefix(verdict.Str, needsUpgrade)
-	}
-	unchecked := strings.HasPrefix(verdict.Str, needsUpgrade)
+	verdict, _, _, err := s.send(do, "AGG.CHECK", Name, fmt.Sprint(guard), a.token, positions)
 	switch {
-	case verdict.Str == "stored", unchecked && guard >= a.claim[1].Int:
+	case verdict.Str == "stored":
 		a.done = []string{"AGG.DONE", Name, a.token, positions}
-	case verdict.Str == "store", unchecked:
-		a.checked = true
+	case verdict.Str == "store":
+		a.checked, s.checksGuard = true, true
 	case verdict.Str == "missing", strings.HasPrefix(verdict.Str, "MISMATCH "):
 		s.endAttempt()
 		s.send(do, "REF.FAIL", Name, a.token, verdict.Str) // a broken connection fails the next command too
@@ -178,7 +168,7 @@ func (s *storer) checkIdle(do Do) (matches bool, err error) {
 	if verdict.Str == "missing" && s.sabotages > 0 {
 		return false, s.resolve(do, 0)
 	}
-	return verdict.Str == "store" || strings.HasPrefix(verdict.Str, needsUpgrade), err
+	return verdict.Str == "store", err
 }
 
 func (s *storer) read(do Do) error {
@@ -197,7 +187,7 @@ func (s *storer) read(do Do) error {
 		for i := range n {
 			n[i], _ = strconv.ParseInt(cells[1+i].Str, 10, 64)
 		}
-		if key := cells[0].Str; (strings.HasSuffix(key, "3") || s.defers(key)) && s.unlucky(2) {
+		if key := cells[0].Str; (strings.HasSuffix(key, "3") || defers(key)) && s.unlucky(2) {
 			a.rejected = append(a.rejected, key)
 		} else {
 			a.rows[key] = row{n: n[0], low: n[1], high: n[2], latest: n[3]}
@@ -207,22 +197,19 @@ func (s *storer) read(do Do) error {
 }
 
 // defers reports whether it is the table's fault if the database rejects a key.
-func (s *storer) defers(key string) bool {
-	return strings.HasSuffix(key, "5") && !s.released && !s.cannotDefer
-}
+func defers(key string) bool { return strings.HasSuffix(key, "5") }
 
 func (s *storer) reject(do Do) error {
 	a := s.attempt
 	key := a.rejected[0]
 	first, args := s.rejected, []string{"AGG.REJECT", Name, a.token, key, "rejected"}
-	if s.defers(key) {
+	if defers(key) {
 		first, args = s.deferred, []string{"AGG.DEFER", Name, a.token, "no partition", key}
 	}
 	if _, ok := first[key]; !ok {
 		first[key] = s.now()
 	}
-	v, _, ok, err := s.send(do, args...)
-	s.cannotDefer = s.cannotDefer || strings.HasPrefix(v.Str, needsUpgrade)
+	_, _, ok, err := s.send(do, args...)
 	a.rejected = a.rejected[1:]
 	if !ok {
 		s.endAttempt()

@@ -56,9 +56,6 @@ func (a *application) acquire(s *session, c *conn, q acquisition) bool {
 	c.used = true
 	s.keys, s.acquirers = append(s.keys, q.key), append(s.acquirers, c)
 	s.acquiring, s.shared = true, s.shared || q.foreign
-	if !a.upgraded { // older feature levels let an acquisition take the session from an open connection
-		s.request(c)
-	}
 	r := a.send(c, q)
 	s.spent = s.spent || r.unknown
 	if !a.succeeded(s, r) || len(r.Elems) == 0 {

@@ -29,7 +29,6 @@ type application struct {
 	rng        *rand.Rand
 	background sync.WaitGroup
 	serial     int
-	upgraded   bool    // the lineage has started after the upgrade
 	pool       []*conn // of the session's owner; they outlast a session
 	formers    []*conn // the pool of the user who had the id before
 	target     *session
@@ -112,9 +111,7 @@ func (a *application) pooled(s *session) *conn {
 
 // useID runs sessions with the same id, for as long as each is known to have ended.
 func (a *application) useID() {
-	a.upgraded = a.Upgraded()
 	l := &lineage{name: a.unique(), region: pick(a.rng, a.Regions...), since: a.Now()}
-	l.spent = !a.upgraded // older feature levels cannot reuse an id safely
 	owner := pick(a.rng, tenants...)
 	for s := a.open(l, owner); s != nil; s = a.open(l, owner) {
 		a.target = s
@@ -220,9 +217,8 @@ func (a *application) use(s *session) (ended bool) {
 		a.rely(s)
 		return a.close(s)
 	}
-	steps := []func(*session){a.acquirePooled, a.acquirePooled, a.query, a.reconnect, a.reconnect}
-	if a.upgraded {
-		steps = append(steps, a.share, a.askAsColleague, a.openAsStranger)
+	steps := []func(*session){
+		a.acquirePooled, a.acquirePooled, a.query, a.reconnect, a.reconnect, a.share, a.askAsColleague, a.openAsStranger,
 	}
 	for n := 1 + a.rng.IntN(5); n > 0 && !s.over && !a.stopped(); n-- {
 		pick(a.rng, steps...)(s)
@@ -248,7 +244,7 @@ func (a *application) query(s *session) {
 		if a.succeeded(s, r) && (len(r.Elems) != 1 || !s.isDescribedBy(r.Elems[0])) {
 			a.mustHaveEnded(s, endedEarly, r)
 		}
-	case kind == 1 && a.upgraded:
+	case kind == 1:
 		c := a.dialAny(s.owner)
 		defer c.close()
 		a.succeeded(s, a.do(c, "SUBSCRIBE", "__session__:"+s.id))

@@ -74,10 +74,10 @@ func (a *application) dial(u user, node string) *conn {
 		c.Conn, c.broken = nil, true
 		return c
 	}
-	login := []string{"AUTH", u.name, password(a.upgraded)}
+	login := []string{"AUTH", u.name, password}
 	r := a.pipe(c, []string{"SELECT", database}, login)
-	if r.is("WRONGPASS") { // the upgrade has finished, or a recovery has lost the user
-		r = a.pipe(c, u.definition(a.upgraded), login)
+	if r.is("WRONGPASS") { // a recovery has lost the user
+		r = a.pipe(c, u.definition(), login)
 	}
 	if !r.ok() {
 		c.close()

@@ -29,10 +29,6 @@ func (a *application) intrude(s *session) {
 	}
 	defer c.close() // which ends a session that has been bound to it
 
-	if !a.upgraded {
-		a.intrudeBeforeUpgrade(s, c)
-		return
-	}
 	var r result
 	switch kind := a.rng.IntN(8); {
 	case kind < 2 && c.user != auditor:
@@ -50,13 +46,6 @@ func (a *application) intrude(s *session) {
 		a.sleep(time.Second / 4)
 		r = a.do(c, "SESSION.CLOSE", s.id)
 		a.checkForbidden(s, r, !s.contested)
-	}
-}
-
-// intrudeBeforeUpgrade sends one of the commands that older feature levels check, if the session holds a key.
-func (a *application) intrudeBeforeUpgrade(s *session, c *conn) {
-	if len(s.grants) > 0 && c.user != auditor {
-		a.checkForbidden(s, a.do(c, pick(a.rng, "SESSION.CLOSE", "SESSION.INFO"), s.id), false)
 	}
 }
 

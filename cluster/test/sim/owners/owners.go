@@ -35,8 +35,6 @@ type Config struct {
 	// Think pauses a client for up to the given time.
 	Think func(rng *rand.Rand, most time.Duration)
 	Stop  <-chan struct{} // closed when the clients must stop
-	// Upgraded reports whether the cluster has reached the feature level at which sessions have a user.
-	Upgraded func() bool
 	// Migration returns the number of the latest migration, and whether that is still running.
 	Migration func() (number uint64, running bool)
 	Migrates  bool // keys may migrate during the run

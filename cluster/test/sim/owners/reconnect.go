@@ -64,12 +64,10 @@ func (a *application) rebind(s *session, c *conn) {
 	r := a.do(c, args...)
 	s.spent = s.spent || r.unknown
 	// If the session had ended, SESSION.OPEN opens another one, which lacks the grants.
-	if mayBeNew := reopens && (r.unknown || !s.lastsUntil(r.returned)()); mayBeNew || !a.upgraded {
+	if reopens && (r.unknown || !s.lastsUntil(r.returned)()) {
 		s.pin()
 	}
-	if a.upgraded { // at older feature levels, even a rejected command may have changed the binding
-		finish(r)
-	}
+	finish(r)
 	if !reopens {
 		a.checkKeepAlive(s, r)
 	} else if a.succeeded(s, r) && r.Str != s.id {

@@ -48,24 +48,17 @@ func (u user) otherTenants() []user {
 	return slices.DeleteFunc(slices.Clone(tenants), func(other user) bool { return other == u })
 }
 
-// password returns the users' password. They get a second one after the upgrade. Users and the feature level are part
-// of the same metadata, so a node that accepts that password knows of the upgrade.
-func password(upgraded bool) string {
-	if upgraded {
-		return "after-upgrade"
-	}
-	return "before-upgrade"
-}
+const password = "secret"
 
-// definition returns the command that creates the user, or adds a password to it.
-func (u user) definition(upgraded bool) []string {
-	return append([]string{"ACL", "SETUSER", u.name, "on", ">" + password(upgraded)}, strings.Fields(u.rules)...)
+// definition returns the command that creates the user.
+func (u user) definition() []string {
+	return append([]string{"ACL", "SETUSER", u.name, "on", ">" + password}, strings.Fields(u.rules)...)
 }
 
 // Users returns the commands that create all users. A client that finds its user missing creates it itself.
 func (w *Workload) Users() (commands [][]string) {
 	for _, u := range []user{app, shop, jobs, app.colleague(), shop.colleague(), jobs.colleague(), operator, auditor} {
-		commands = append(commands, u.definition(w.Upgraded()))
+		commands = append(commands, u.definition())
 	}
 	return commands
 }

@@ -247,9 +247,8 @@ func (w *Witness) replyAt(o *op, s *state, clock int64) resp.Value {
 		if o.exec && i < len(got.Elems) {
 			got = got.Elems[i]
 		}
-		// The strict variant only adds an error, which precedes the others. An old feature level lacks the variant.
-		strict := got.IsError() && (!w.HoldsUpgrade || got.Str == errtext.NotLock.Str)
-		if strict && c.Spec.Strict != nil && c.Spec.Strict(true) != "" {
+		// The strict variant only adds an error, which precedes the others.
+		if got.IsError() && c.Spec.Strict != nil && c.Spec.Strict(true) != "" {
 			c.Args = append([][]byte{[]byte(c.Spec.Strict(true))}, c.Args[1:]...)
 		}
 		reply.Elems[i] = r.run(c, got, fsm.Fork.Try)
@@ -331,8 +330,6 @@ func (w *Witness) mayRefuse(o *op) bool {
 		return w.LacksDisk
 	case prefix == "CROSSSLOT":
 		return o.maySpanGroups()
-	case strings.HasPrefix(o.reply.Str, "ERR this command can be used when"):
-		return w.HoldsUpgrade
 	}
 	return true
 }

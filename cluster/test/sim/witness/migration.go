@@ -24,7 +24,7 @@ func (w *Witness) owns(s *state, tag string) bool {
 
 // checkHandoffs checks that a target opens exactly what its source has closed. e has led to s.
 func (r *Replica) checkHandoffs(s *state, e *oplog.Entry) {
-	if s.Migration().Number == 0 || r.HoldsUpgrade {
+	if s.Migration().Number == 0 {
 		return
 	}
 	for tag := range r.Owners {
@@ -144,7 +144,7 @@ func (w *Witness) atRest(o *op) bool {
 func (w *Witness) checkAllGroups(o *op) (how string) {
 	spec := o.calls[0].Spec
 	switch {
-	case o.reply.IsError() || !spec.Has(command.EveryKey) || w.HoldsUpgrade:
+	case o.reply.IsError() || !spec.Has(command.EveryKey):
 		return "unchecked"
 	case spec.Has(command.Write):
 		w.checkReachedAllKeys(o)

@@ -37,7 +37,7 @@ type reference struct {
 // rejection matches the errors that depend on a node rather than on the state, and promise that nothing was applied.
 var rejection = regexp.MustCompile(`^(CLUSTERDOWN|TRYAGAIN|LOADING|MISCONF|OOM|CROSSSLOT|EXECABORT|` +
 	`ERR (the reply is too large|Script killed|Script attempted to access a non local|` +
-	`this command can be used when|script exceeded its limit of \d+s))`)
+	`script exceeded its limit of \d+s))`)
 
 func rejected(v resp.Value) bool { return v.IsError() && rejection.MatchString(v.Str) }
 

@@ -71,7 +71,7 @@ func (w *Witness) watchBroken(o *op, x execution) bool {
 		migrated = migrated || w.changedGroups(key, o.watchSent)
 		for _, s := range w.statesSince(o.watchReply) {
 			between := o.watchReply < s.since && s.since < x.since
-			if !between || w.HoldsUpgrade || !s.wrote(db, []byte(key)) {
+			if !between || !s.wrote(db, []byte(key)) {
 				continue
 			}
 			if !s.superseded() && !x.superseded() || x.descendsFrom(s) {
@@ -106,7 +106,7 @@ func trimmedTwice(states []*state, from time.Duration) bool {
 }
 
 // mayAbort reports whether a watched key may have been written, has expired or has lost its registration, or a recovery
-// concerns it. Below feature level 7, it is enough that the key was missing or has migrated.
+// concerns it.
 func (w *Witness) mayAbort(o *op) bool {
 	db, recent := o.client.DB, w.statesSince(o.watchSent)
 	if len(o.watched) > 0 && trimmedTwice(recent, o.watchSent) {
@@ -124,7 +124,7 @@ func (w *Witness) mayAbort(o *op) bool {
 			}
 			missing := s.Version(db, key) == 0
 			metRecovery := s.generation > 0 && (lost || s.shadow.recovered >= o.watchSent)
-			if metRecovery || missing && w.HoldsUpgrade || missing != (owners[0].Version(db, key) == 0) {
+			if metRecovery || missing != (owners[0].Version(db, key) == 0) {
 				return true
 			}
 		}
@@ -133,7 +133,7 @@ func (w *Witness) mayAbort(o *op) bool {
 		}) {
 			return true
 		}
-		if (recovered || w.HoldsUpgrade) && w.changedGroups(name, o.watchSent) {
+		if recovered && w.changedGroups(name, o.watchSent) {
 			return true
 		}
 	}

@@ -23,7 +23,7 @@
 //   - The target of a migration opens exactly the keys that its source has closed. A flush or SWAPDB reaches every key,
 //     and KEYS lists each once.
 //   - A waiter that can be served is served. No lock command overtakes one that has waited for half a second.
-//   - A refusal must have applied nothing. OOM, MISCONF, CROSSSLOT and a missing feature level also need a cause among
+//   - A refusal must have applied nothing. OOM, MISCONF and CROSSSLOT also need a cause among
 //     the run's faults or the command's keys.
 package witness
 

@@ -1,0 +1,110 @@
+package membership
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"phonond/cluster/config"
+	"phonond/cluster/internal/control/metadata"
+	"phonond/cluster/internal/tasks"
+	"phonond/fsm/system"
+	"phonond/redisproto/feature"
+)
+
+// This file keeps a cluster from running below [feature.Lowest]. Stored metadata may have a lower level. The nodes then
+// raise it with a quorum, which ends any rollback, so they first make sure that nobody counts on one (ADR 63).
+
+// errTooOld is returned for a peer that does not support [feature.Lowest].
+var errTooOld = fmt.Errorf("upgrade the cluster to release %s first, and finish that upgrade; or stop all nodes, and then start them with the new release",
+	feature.Release(feature.Lowest))
+
+// checkRelease returns an error if the sender of a hello is too old.
+func checkRelease(h hello) error {
+	if h.Features >= feature.Lowest {
+		return nil
+	}
+	return fmt.Errorf("node %s runs version %s, which cannot run beside releases after %s: %w",
+		h.Node.ID, h.Node.Version, feature.Release(feature.Lowest), errTooOld)
+}
+
+// askRelease is [checkRelease] for the node at addr. It claims another cluster, because an old node would admit this one.
+func (m *Membership) askRelease(ctx context.Context, addr string) error {
+	h := m.hello()
+	h.Cluster = "none"
+	reply, err := m.exchange(ctx, addr, h)
+	if err != nil {
+		return err
+	}
+	return checkRelease(reply)
+}
+
+// CheckPeers returns an error if s, which may be nil, is below [feature.Lowest] and one of its nodes answers that is too
+// old. It changes nothing on either side.
+func (m *Membership) CheckPeers(ctx context.Context, s *system.State) error {
+	if !metadata.TooOld(s) {
+		return nil
+	}
+	for _, err := range tasks.Map(m.peerAddrs(s), func(addr string) error { return m.askRelease(ctx, addr) }) {
+		if errors.Is(err, errTooOld) {
+			return err
+		}
+	}
+	return nil
+}
+
+var errHeld = fmt.Errorf("the cluster holds an upgrade from a release before %s, and this release would prevent the rollback: "+
+	`finish the upgrade with the previous binary and "phononctl upgrade finish", or give up the rollback by starting each node once with --finish-upgrade`,
+	feature.Release(feature.Lowest))
+
+// CheckHold returns an error if s, which may be nil, holds an upgrade below [feature.Lowest] that conf does not give up.
+func CheckHold(conf *config.Config, s *system.State) error {
+	if metadata.TooOld(s) && metadata.UpgradeHeld(s) && !conf.FinishUpgrade {
+		return errHeld
+	}
+	return nil
+}
+
+// raiseInterval is how often a node tries to raise the level to [feature.Lowest].
+const raiseInterval = 200 * time.Millisecond
+
+// RaiseToLowest blocks until this node's metadata has reached [feature.Lowest], or ctx is done. It fails like
+// [Membership.CheckPeers] and [CheckHold], because an old node may have started since, and the saved metadata may
+// predate a hold.
+func (m *Membership) RaiseToLowest(ctx context.Context) error {
+	for metadata.TooOld(m.State.Load()) {
+		if _, err := m.State.Refresh(ctx); err == nil { // there is a quorum, so the check is not outdated by a long wait
+			if err := m.raiseToLowest(ctx); err != nil {
+				return err
+			}
+		}
+		if metadata.TooOld(m.State.Load()) && !tasks.Sleep(ctx, raiseInterval) {
+			return ctx.Err()
+		}
+	}
+	return nil
+}
+
+// raiseToLowest makes one attempt, and returns only the errors that rule out another.
+func (m *Membership) raiseToLowest(ctx context.Context) error {
+	if err := m.CheckPeers(ctx, m.State.Load()); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, metadata.FollowTimeout)
+	defer cancel()
+	_, err := m.State.Change(ctx, func(s *system.State) error {
+		if err := CheckHold(m.Config, s); err != nil {
+			return err
+		}
+		metadata.RaiseToLowest(s)
+		return nil
+	})
+	switch {
+	case errors.Is(err, errHeld):
+		return err
+	case err == nil:
+		m.Log.Info("raised the feature level; nodes can no longer roll back to older releases", "level", feature.Lowest)
+	}
+	return nil
+}
