@@ -89,7 +89,7 @@ func (a *applier) apply(l *raft.Log) (result applied.Result, err error) {
 
 	a.feed.flush(a.cfg.Feed)
 	a.refresh()
-	a.entry = Applied{Index: l.Index, Numbered: !legacyUnnumbered(m), Events: m.TakeEvents()}
+	a.entry = Applied{Index: l.Index, Events: m.TakeEvents()}
 	a.locks.Follow(m, a.lead.Led(l.Term))
 
 	a.stats.bytes.Add(int64(size))

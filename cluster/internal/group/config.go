@@ -80,11 +80,14 @@ type Config struct {
 	// frees a larger one first. If it is nil, there is always room for both.
 	SpareBytes func() int64
 
-	Features Features
-	Clocks   leadership.Clocks
-	Timers   Timers
-	Tracer   Tracer // nil outside the simulation
-	Log      *slog.Logger
+	// FeatureLevel returns the cluster's feature level, which the leader logs with [fsm.SetLevel]. A leader serves only
+	// once its log has reached feature.Lowest. It is nil for the system group, whose log has no level and no tokens.
+	FeatureLevel func() int
+
+	Clocks leadership.Clocks
+	Timers Timers
+	Tracer Tracer // nil outside the simulation
+	Log    *slog.Logger
 }
 
 // withDefaults replaces the optional fields that are unset.
@@ -98,10 +101,6 @@ func (c Config) withDefaults() Config {
 	setDefault(&c.WatchBudget, fsm.MaxWatchBytes)
 	setDefault(&c.SpareBytes, math.MaxInt64)
 	setDefault(&c.Space, storage.UnlimitedSpace())
-	setDefault(&c.Features.CanChunk, true)
-	setDefault(&c.Features.CanDrain, true)
-	setDefault(&c.Features.CanRaiseTokens, false)
-	setDefault(&c.Features.Level, 0)
 	if c.Clocks.Uptime == nil {
 		c.Clocks.Uptime = func() time.Duration { return time.Since(started) }
 	}
@@ -112,6 +111,14 @@ func setDefault[T any](f *func() T, result T) {
 	if *f == nil {
 		*f = func() T { return result }
 	}
+}
+
+// featureLevel returns the level to log, or 0 if the group logs none.
+func (c *Config) featureLevel() int {
+	if c.FeatureLevel == nil {
+		return 0
+	}
+	return c.FeatureLevel()
 }
 
 func (c *Config) raftConfig() *raft.Config {
@@ -155,10 +162,9 @@ type Outbox interface {
 
 // Applied describes an entry to an [Outbox].
 type Applied struct {
-	Index    uint64
-	Term     uint64 // the entry's, if this replica has proposed it and knows of no later term; otherwise 0
-	Numbered bool   // its messages are broadcast with their positions
-	Events   []fsm.Event
+	Index  uint64
+	Term   uint64 // the entry's, if this replica has proposed it and knows of no later term; otherwise 0
+	Events []fsm.Event
 }
 
 // Feed receives the keys that change while this replica is the leader, so that client-side caches can be

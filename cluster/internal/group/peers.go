@@ -84,7 +84,7 @@ func (g *Group) Heartbeat(lease bool) groupapi.HeartbeatResponse {
 	clock := g.state.Clock()
 	p.Clock = clock.Estimate
 	p.Index = clock.Applied
-	if !g.cfg.Features.legacyNoAllowances() {
+	if !g.cfg.legacyNoAllowances() {
 		p.Capacity = g.cfg.Capacity()
 	}
 	return p

@@ -7,6 +7,7 @@ import (
 	"phonond/cluster/internal/group/lockstats"
 	"phonond/fsm"
 	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/replybudget"
 	"phonond/redisproto/resp"
 )
@@ -34,8 +35,8 @@ func (l *localReader) Read(calls []command.Call, claim replybudget.Claim) (repli
 }
 
 // ReadAt executes read-only calls on this replica's state, and returns that state's log index. It returns 0 if
-// the state is unloaded, from another epoch or older than the given index, does not own the keys, or is restoring them.
-// The replies are those of [fsm.Keys.ReadAll].
+// the state is unloaded, from another epoch, older than the given index or below [feature.Lowest], does not own the
+// keys, or is restoring them. The replies are those of [fsm.Keys.ReadAll].
 func (g *Group) ReadAt(
 	epoch, least uint64, calls []command.Call, claim replybudget.Claim,
 ) (replies []resp.Value, index uint64) {
@@ -43,7 +44,7 @@ func (g *Group) ReadAt(
 		return nil, 0
 	}
 	g.state.ReadFrom(calls, func(m fsm.State) {
-		stale := m.Epoch() != epoch || m.Index() < least
+		stale := m.Epoch() != epoch || m.Index() < least || m.Level() < feature.Lowest
 		if stale || m.Misrouted(calls) != nil || m.Fenced(calls...) {
 			return
 		}

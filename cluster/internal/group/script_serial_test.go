@@ -23,8 +23,7 @@ import (
 
 // The commands of this test, one per line. SESSION and PROCESS stand for names of the current case.
 const (
-	serialSetup = `level.set 7
-		FLUSHALL
+	serialSetup = `FLUSHALL
 		SCRIPT LOAD INNER
 		session.put SESSION 60000 name meta client bound 0
 		SET string 1

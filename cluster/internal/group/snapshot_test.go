@@ -167,6 +167,7 @@ func TestDivergedReplicaStops(t *testing.T) {
 	grouptest.Run(t, func(r *grouptest.Harness) {
 		odd := ""
 		r.Configure = func(c *group.Config) {
+			withoutLevel(c) // the table has no other command
 			c.Machine.Table = fsm.NewTable(fsm.ExternalCommand{
 				Spec: command.Spec{Name: "whoami", Arity: 1, Flags: command.Write},
 				Write: func(fsm.StringWriter, [][]byte) resp.Value {

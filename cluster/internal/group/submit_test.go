@@ -14,7 +14,6 @@ import (
 	"phonond/cluster/internal/group"
 	"phonond/cluster/internal/group/groupapi"
 	"phonond/cluster/internal/group/grouptest"
-	"phonond/cluster/internal/group/scripts"
 	"phonond/cluster/status"
 	"phonond/fsm"
 	"phonond/fsm/oplog"
@@ -62,7 +61,8 @@ func TestRetriedScriptIsAppliedAndPublishedOnce(t *testing.T) {
 				published := 0
 				r.Configure = func(cfg *group.Config) {
 					cfg.Scripts.Engine = grouptest.LineScripts{}
-					cfg.Scripts.Publish = func(m []scripts.Message) { published += len(m) }
+					cfg.Machine.Events = func() fsm.EventClass { return fsm.EventPublished }
+					cfg.Outbox = grouptest.LeadersEvents(func(events []fsm.Event) { published += len(events) })
 				}
 				n := r.Open("v")
 				r.Leader().Must("SCRIPT", "LOAD", script)

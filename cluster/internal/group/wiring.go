@@ -65,7 +65,6 @@ func (g *Group) wireLog() {
 		Lead:          g.lead,
 		Admission:     g.admission,
 		Wake:          wakeProposer,
-		CanChunk:      cfg.Features.CanChunk,
 		EntryBytes:    cfg.Limits.EntryBytes,
 		EntryRequests: cfg.Limits.EntryRequests,
 	})
@@ -113,7 +112,6 @@ func (g *Group) wireRequests() {
 		Tasks:       &g.tasks,
 		Table:       cfg.Machine.Table,
 		Queue:       g.queue,
-		CanDrain:    cfg.Features.CanDrain,
 		DrainGrants: cfg.Limits.DrainGrants,
 	})
 	g.waiters = waiters.NewService(waiters.Config{
@@ -147,17 +145,17 @@ func (g *Group) wireRequests() {
 func (g *Group) wireLeadership() {
 	cfg := &g.cfg
 	g.terms = leadership.NewTerms(leadership.TermsConfig{
-		Replica:        cfg.Replica,
-		Raft:           g.raft,
-		Peers:          cfg.Peers,
-		State:          &g.state,
-		Lead:           g.lead,
-		Tasks:          &g.tasks,
-		Log:            g.log,
-		Clocks:         cfg.Clocks,
-		PollTimeout:    cfg.Timing.pollTimeout(),
-		CanRaiseTokens: cfg.Features.CanRaiseTokens,
-		Reports:        g.admission,
+		Replica:      cfg.Replica,
+		Raft:         g.raft,
+		Peers:        cfg.Peers,
+		State:        &g.state,
+		Lead:         g.lead,
+		Tasks:        &g.tasks,
+		Log:          g.log,
+		Clocks:       cfg.Clocks,
+		PollTimeout:  cfg.Timing.pollTimeout(),
+		FeatureLevel: cfg.FeatureLevel,
+		Reports:      g.admission,
 	})
 	g.elections = leadership.NewElections(leadership.ElectionsConfig{
 		Node:          cfg.Node,
@@ -183,7 +181,7 @@ func (g *Group) wireLeadership() {
 		Tasks:        &g.tasks,
 		Log:          g.log,
 		Clocks:       cfg.Clocks,
-		FeatureLevel: cfg.Features.Level,
+		FeatureLevel: cfg.featureLevel,
 		WatchBudget:  cfg.WatchBudget,
 		CommitTime:   cfg.Timers.Commit,
 		ManyWaiters:  cfg.Limits.EntryWaiters,

@@ -2,8 +2,6 @@ package node
 
 import (
 	"phonond/cluster/internal/control/metadata"
-	"phonond/cluster/internal/group"
-	"phonond/cluster/internal/placement"
 	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
@@ -30,19 +28,6 @@ var errUpgradeHeld = resp.Err("ERR this command can be used when the upgrade is 
 
 // legacyUnloggedMessages reports whether a transaction must publish outside its entry.
 func (b *backend) legacyUnloggedMessages() bool { return !b.state.Supports(feature.Messages) }
-
-// features returns what a group's leader may assume of the other nodes.
-func (o *groupOpener) features(name string) group.Features {
-	features := group.Features{
-		CanDrain: func() bool { return o.state.Supports(feature.Merge) },
-		CanChunk: func() bool { return o.state.Supports(feature.Chunks) },
-	}
-	if name != placement.System {
-		features.CanRaiseTokens = func() bool { return o.state.Supports(feature.Members) }
-		features.Level = func() int { return o.state.Load().Features }
-	}
-	return features
-}
 
 // Up to 0.1.0: old nodes do not support CLIENT TRACKING.
 

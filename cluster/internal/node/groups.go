@@ -78,24 +78,22 @@ func (n *Node) newGroupOpener() *groupOpener {
 
 // OpenGroup adds the node's services to the Raft group configuration from package replicamanager, and opens the group.
 func (o *groupOpener) OpenGroup(conf *group.Config, g *membership.Genesis) (*group.Group, error) {
-	source := o.broker.Source(conf.Name, conf.Replica)
 	o.setMachine(&conf.Machine, conf.Name, g.Seed)
 	conf.Limits = o.limits(len(g.State.Groups))
 	conf.Timers = o.telemetry.timers(conf.Name, &o.disk.Writes)
 	conf.Space = o.disk.Space
 	conf.MemoryFull = o.memory.Full
 	conf.WatchBudget = o.watchBudget
-	if conf.Name != placement.System { // its state is small, and the node cannot do without it
-		conf.SpareBytes = o.spareBytes
-	}
 	if conf.Name != placement.System {
+		conf.FeatureLevel = func() int { return o.state.Load().Features }
+		conf.SpareBytes = o.spareBytes // the system group's state is small, and the node cannot do without it
 		conf.Capacity = o.capacityFor(conf.Name)
+		source := o.broker.Source(conf.Name, conf.Replica)
 		conf.Feed = source
 		conf.Outbox = source.Outbox(o.shared.EventClasses)
 	}
 	o.setElections(conf)
-	conf.Scripts = o.scriptHost(conf.Name, source.Publish)
-	conf.Features = o.features(conf.Name)
+	conf.Scripts = o.scriptHost(conf.Name)
 	if hook := o.cfg.Hooks.Group; hook != nil {
 		hook(conf)
 	}
@@ -197,10 +195,9 @@ func (o *groupOpener) setElections(conf *group.Config) {
 }
 
 // scriptHost returns how a group's leader runs scripts and checks their commands.
-func (o *groupOpener) scriptHost(name string, publish func([]scripts.Message)) scripts.Host {
+func (o *groupOpener) scriptHost(name string) scripts.Host {
 	return scripts.Host{
 		Engine:            o.scripts,
-		Publish:           publish,
 		Subscribers:       o.broker.Subscribers,
 		CheckFeatureLevel: o.backend.checkFeatureLevel,
 		WrongGroup:        func(c *command.Call) string { return o.table.Load().WrongGroup(name, c) },

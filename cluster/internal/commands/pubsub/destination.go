@@ -44,7 +44,7 @@ func (b *Broker) noteReturn(p *peer, restarted bool) {
 func (o *Outbox) probe(p *peer) {
 	silent := o.broker.cfg.Peers.Silent(p.id)
 	o.mu.Lock()
-	if o.term == nil || !o.numbered {
+	if o.term == nil {
 		o.mu.Unlock()
 		return
 	}
@@ -53,11 +53,11 @@ func (o *Outbox) probe(p *peer) {
 	o.mu.Unlock()
 	o.notify(p, d, appendNumbered(nil, stream{origin: o.origin, after: from}), func() {
 		// A cursor beyond this log may be in that of a removed group, and becomes void once the node learns of this one.
-		if d.acked.after(from) && d.acked.index > o.applied.Load() {
+		if d.acked.after(from) && d.acked.index > o.applied {
 			d.acked = from
 		}
 		d.streaming, d.passed, d.sent = true, d.acked, d.acked
-		o.watermark.Store(true)
+		o.watermark = true
 		tasks.Wake(o.wake)
 	})
 }

@@ -32,7 +32,7 @@ func published(channel string, size int) fsm.Event {
 
 func (l *leader) apply(events ...fsm.Event) {
 	l.index++
-	l.Applied(group.Applied{Index: l.index, Term: 1, Numbered: true, Events: events})
+	l.Applied(group.Applied{Index: l.index, Term: 1, Events: events})
 }
 
 func (l *leader) awaitDelivery() (took time.Duration) {
@@ -165,7 +165,7 @@ func withBacklog(at position) (*Outbox, *destination) {
 	o := &Outbox{Source: Source{broker: new(Broker)}, term: &term{destinations: map[*peer]*destination{{}: d}}}
 	o.backlog.floor = 1
 	o.backlog.add(2, []fsm.Event{published("a", 1)}, 0, 0)
-	o.applied.Store(2)
+	o.applied = 2
 	return o, d
 }
 

@@ -48,7 +48,7 @@ func withPair(t *testing.T, test func(*pair)) {
 	virtualtime.Test(t, func(t *testing.T) {
 		p := &pair{t: t, net: simnet.New()}
 		p.net.Latency("pub", "sub", rtt)
-		p.pub, p.sub = p.start("pub", false), p.start("sub", false)
+		p.pub, p.sub = p.start("pub"), p.start("sub")
 		defer func() {
 			p.pub.crash()
 			p.sub.crash()
@@ -73,9 +73,7 @@ func (c countingConn) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
-// start starts a node. An old one only receives broadcasts, like a release without tables, and reports 7
-// subscribers for each message.
-func (p *pair) start(name string, old bool) *testNode {
+func (p *pair) start(name string) *testNode {
 	n, host, began := &testNode{}, p.net.Host(name, ""), time.Now()
 	ln, err := host.Listen(name + ":7379")
 	if err != nil {
@@ -92,32 +90,27 @@ func (p *pair) start(name string, old bool) *testNode {
 			return countingConn{c, &n.sent}, err
 		}),
 	})
-	if !old {
-		server := new(late.Value[*redisproto.Server])
-		server.Set(new(redisproto.Server))
-		n.Broker = New(Config{
-			Peers:  peers,
-			Groups: leadsNothing{},
-			State:  new(metadata.State),
-			Tasks:  running,
-			Uptime: func() time.Duration { return time.Since(began) },
-			Server: server,
-		})
-		n.SetNodes([]string{"pub", "sub"})
-		n.Start()
-	}
+	server := new(late.Value[*redisproto.Server])
+	server.Set(new(redisproto.Server))
+	n.Broker = New(Config{
+		Peers:  peers,
+		Groups: leadsNothing{},
+		State:  new(metadata.State),
+		Tasks:  running,
+		Uptime: func() time.Duration { return time.Since(began) },
+		Server: server,
+	})
+	n.SetNodes([]string{"pub", "sub"})
+	n.Start()
 	peers.RegisterNotify(func(in []byte) ([]byte, error) {
 		if isNumbered(in) {
 			return n.receiveStream(in)
 		}
-		messages, err := decodeMessages(in)
+		messages, _ := decodeMessages(in) // receive returns the error
 		n.mu.Lock()
 		defer n.mu.Unlock()
 		for _, m := range messages {
 			n.received = append(n.received, m.Channel)
-		}
-		if old {
-			return appendCounts(nil, slices.Repeat([]int{7}, len(messages))), err
 		}
 		return n.receive(in)
 	})
@@ -153,7 +146,7 @@ func (p *pair) withholds(channel string) bool {
 	peer, lost := p.pub.peer("sub"), p.pub.lost.Load()
 	synctest.Wait()
 	inFlight := peer.inFlight.Load()
-	Source{broker: p.pub.Broker}.broadcast([]redisproto.Message{{Channel: channel}})
+	p.pub.send(rpc.Origin{}, []redisproto.Message{{Channel: channel}})
 	return peer.inFlight.Load() == inFlight && p.pub.lost.Load() == lost
 }
 
@@ -222,7 +215,7 @@ func TestConfirmedSubscriptionSurvivesFaults(t *testing.T) {
 		"reset":             func(p *pair) { p.net.Reset("pub", "sub") },
 		"reset and cut":     func(p *pair) { p.net.Cut("pub", "sub"); p.net.Reset("pub", "sub") },
 		"slow link":         func(p *pair) { p.net.Delay("sub", "pub", 1500*time.Millisecond) },
-		"publisher restart": func(p *pair) { p.pub.crash(); p.pub = p.start("pub", false) },
+		"publisher restart": func(p *pair) { p.pub.crash(); p.pub = p.start("pub") },
 	}
 	for name, fault := range faults {
 		for _, at := range []time.Duration{0, rtt / 4, 3 * rtt / 4, 5 * rtt / 4} {
@@ -260,7 +253,7 @@ func TestRestartedNodeHonorsEarlierLease(t *testing.T) {
 	withPair(t, func(p *pair) {
 		p.sub.subscribe("gone", 1)
 		p.sub.crash()
-		p.sub = p.start("sub", false)
+		p.sub = p.start("sub")
 		p.sub.cfg.Peers.Close() // every RPC fails at once
 		p.sub.subscribe("news", 1)
 		if p.withholds("news") {
@@ -290,7 +283,7 @@ func TestRestartedNodeGetsMessagesAfterRefusedDial(t *testing.T) {
 			synctest.Wait()
 			return p.pub.cfg.Peers.Peer("sub").RedialDelay() > 0
 		})
-		p.sub = p.start("sub", false)
+		p.sub = p.start("sub")
 		p.sub.subscribe("news", 1)
 		p.pub.publish("news", "")
 		p.await("the message", func() bool { return p.sub.got("news") })
@@ -330,29 +323,6 @@ func TestUpdatesOutOfSequenceAreRejected(t *testing.T) {
 	}
 }
 
-func TestOldNodeGetsAllMessagesAndIsCounted(t *testing.T) {
-	withPair(t, func(p *pair) {
-		p.sub.subscribe("news", 1)
-		p.sub.crash()
-		p.sub = p.start("sub", true)
-		p.await("the old node's count", func() bool { return p.pub.publish("news", "") == 7 })
-		for i := range 10 {
-			channel := fmt.Sprint("c", i)
-			if n := p.pub.publish(channel, ""); n != 7 || !p.sub.got(channel) {
-				p.t.Errorf("publish = %d, delivered = %v; want 7, true", n, p.sub.got(channel))
-			}
-			time.Sleep(watchInterval / 3)
-		}
-		p.pub.subscribe("first", 1) // finds that the node takes no updates
-		if took := p.pub.subscribe("news", 1); took > 0 {
-			p.t.Errorf("a subscription waited %v for the old node", took)
-		}
-		p.sub.crash()
-		p.sub = p.start("sub", false)
-		p.awaitFiltering()
-	})
-}
-
 func TestFastPublisherIsSlowedDown(t *testing.T) {
 	withPair(t, func(p *pair) {
 		p.sub.subscribe("news", 1)
@@ -385,7 +355,7 @@ func TestLargeTable(t *testing.T) {
 			p.t.Errorf("one subscription cost %d bytes", p.sub.sent.Load()-before)
 		}
 		p.pub.crash()
-		p.pub = p.start("pub", false)
+		p.pub = p.start("pub")
 		p.awaitFiltering()
 		for i := range n {
 			if p.pub.Subscribers(scripts.Message{Channel: channel(i)}) != 1 {

@@ -100,7 +100,7 @@ func decodeCounts(b []byte, messages int) ([]int, error) {
 	return counts, d.End()
 }
 
-// The RPC methods that share subscriber counts. A node of an older release fails them.
+// The RPC methods that share subscriber counts.
 const (
 	methodUpdate = "subscribers"
 	methodLease  = "subscribers-lease"

@@ -190,7 +190,7 @@ func (b *Broker) renewLease(p *peer) (watch bool) {
 	if errors.Is(err, groupapi.ErrUncertain) { // a broken connection does not mean that the node is dead
 		reply, err = b.cfg.Peers.Call(ctx, p.id, methodLease, request)
 	}
-	p.unresponsive.Store(!b.cfg.Peers.Peer(p.id).Alive()) // an older release fails the request, but is alive
+	p.unresponsive.Store(!b.cfg.Peers.Peer(p.id).Alive())
 	if err == nil {
 		b.noteReturn(p, false)
 	}

@@ -7,7 +7,6 @@ import (
 	"math"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"phonond/cluster/internal/group"
@@ -25,17 +24,19 @@ const watermarkDelay = 100 * time.Millisecond
 // only what continues its cursor, so it gets each message once, even while a deposed leader still sends.
 type Outbox struct {
 	Source
-	channels  func() fsm.EventClass
-	wake      signal
-	applied   atomic.Uint64   // the backlog has the events up to this index
-	watermark atomic.Bool     // one is due
-	progress  tasks.Broadcast // messages were sent or acknowledged
-	sending   sync.Mutex      // held from taking messages until they are sent; acquired before mu
+	channels func() fsm.EventClass
+	wake     signal
+	progress tasks.Broadcast // messages were sent or acknowledged
 
-	mu       sync.Mutex
-	backlog  backlog
-	term     *term // nil unless this replica sends; only the applier writes this field and the next
-	numbered bool  // all nodes know positions
+	// sending admits one flush at a time, the applier's or that of Run, so that messages leave in order.
+	sending sync.Mutex
+
+	// mu guards the fields below. It is acquired after sending, and is not held while messages are sent.
+	mu        sync.Mutex
+	backlog   backlog
+	applied   uint64 // the backlog has the events up to this index
+	watermark bool   // one is due
+	term      *term  // nil unless this replica sends
 }
 
 // term is how far a leader has sent its messages. Outbox.mu guards it.
@@ -54,19 +55,12 @@ func (s Source) Outbox(channels func() fsm.EventClass) *Outbox {
 
 // Applied implements [group.Outbox]. A client's messages are sent before its reply, and mere events in the background.
 func (o *Outbox) Applied(e group.Applied) {
-	sameTerm := o.term == nil && e.Term == 0 || o.term != nil && o.term.number == e.Term
-	if !sameTerm || e.Numbered != o.numbered {
+	if e.Term != o.termNumber() {
 		o.flush()
 		o.begin(e)
 	}
-	if len(e.Events) > 0 {
-		o.mu.Lock()
-		o.backlog.add(e.Index, e.Events, o.channels(), o.broker.cfg.Uptime())
-		o.trim()
-		o.mu.Unlock()
-	}
-	o.applied.Store(e.Index)
-	if len(e.Events) > 0 && o.term != nil {
+	o.add(e)
+	if len(e.Events) > 0 && e.Term != 0 {
 		if slices.ContainsFunc(e.Events, func(e fsm.Event) bool { return e.Class&fsm.EventPublished != 0 }) {
 			o.flush()
 		}
@@ -74,21 +68,44 @@ func (o *Outbox) Applied(e group.Applied) {
 	}
 }
 
+// termNumber returns the term in which this replica sends, or 0.
+func (o *Outbox) termNumber() uint64 {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.term == nil {
+		return 0
+	}
+	return o.term.number
+}
+
+// add puts the events of an entry into the backlog.
+func (o *Outbox) add(e group.Applied) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.applied = e.Index
+	if len(e.Events) > 0 {
+		o.backlog.add(e.Index, e.Events, o.channels(), o.broker.cfg.Uptime())
+		o.trim()
+	}
+}
+
+// end returns the position up to which the backlog has the events.
+func (o *Outbox) end() position {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return endOf(o.applied)
+}
+
 // begin starts or stops sending, from an entry on.
 func (o *Outbox) begin(e group.Applied) {
 	var t *term
 	if e.Term != 0 {
-		t = &term{number: e.Term, delivered: endOf(e.Index - 1), destinations: map[*peer]*destination{}}
-		if e.Numbered {
-			t.delivered = o.broker.deliver(stream{origin: o.origin, after: t.delivered})
-		}
+		cursor := o.broker.deliver(stream{origin: o.origin, after: endOf(e.Index - 1)})
+		t = &term{number: e.Term, delivered: cursor, destinations: map[*peer]*destination{}}
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if !o.numbered { // what was sent without a position must not be sent again
-		o.backlog = backlog{floor: o.backlog.floor}
-	}
-	o.term, o.numbered = t, e.Numbered
+	o.term = t
 	tasks.Wake(o.wake)
 }
 
@@ -125,7 +142,7 @@ func (o *Outbox) Run(ctx context.Context) {
 		case <-o.wake:
 		case <-delay:
 			delay = nil
-			o.watermark.Store(true)
+			o.requestWatermark()
 		}
 		if again := o.flush(); again && delay == nil {
 			delay = time.After(watermarkDelay)
@@ -133,12 +150,30 @@ func (o *Outbox) Run(ctx context.Context) {
 	}
 }
 
+// requestWatermark makes the next flush move all cursors to the last applied entry.
+func (o *Outbox) requestWatermark() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.watermark = true
+}
+
+// takeWatermark returns the position of the watermark that is due, or the zero position.
+func (o *Outbox) takeWatermark() position {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if !o.watermark {
+		return position{}
+	}
+	o.watermark = false
+	return endOf(o.applied)
+}
+
 // flush sends what it can. It reports whether a watermark must follow.
 func (o *Outbox) flush() (again bool) {
 	o.sending.Lock()
 	defer o.sending.Unlock()
 	o.mu.Lock()
-	t, numbered := o.term, o.numbered
+	t := o.term
 	o.mu.Unlock()
 	switch {
 	case t == nil || o.replaced():
@@ -147,21 +182,12 @@ func (o *Outbox) flush() (again bool) {
 		return true
 	}
 
-	upTo := position{}
-	if o.watermark.Swap(false) && numbered {
-		upTo = endOf(o.applied.Load())
-	}
-	if numbered {
-		for _, p := range o.broker.members() {
-			again = o.sendTo(t, p, upTo) || again
-		}
+	upTo := o.takeWatermark()
+	for _, p := range o.broker.members() {
+		again = o.sendTo(t, p, upTo) || again
 	}
 	for after, parts := range o.batches(t, &t.delivered, upTo) {
-		if numbered {
-			o.broker.deliver(stream{origin: o.origin, after: after, parts: parts})
-		} else {
-			o.broadcast(messagesOf(parts))
-		}
+		o.broker.deliver(stream{origin: o.origin, after: after, parts: parts})
 	}
 	o.mu.Lock()
 	// Not by p.ctx, which also ends when this node begins to stop: each reply would then cause a probe of every node.
@@ -178,7 +204,7 @@ func (o *Outbox) flush() (again bool) {
 func (o *Outbox) batches(t *term, at *position, upTo position) iter.Seq2[position, []part] {
 	return func(yield func(position, []part) bool) {
 		// Later entries are left to the next call, so that the other nodes get their turn.
-		for end := endOf(o.applied.Load()); end.after(*at); {
+		for end := o.end(); end.after(*at); {
 			o.mu.Lock()
 			after, entries, floor, current := *at, o.backlog.after(*at), o.backlog.floor, o.term == t
 			o.mu.Unlock()
@@ -225,7 +251,7 @@ func (b *Broker) allOutboxes() []*Outbox {
 // for which a replica that replays its log would derive events under the new setting.
 func (b *Broker) EventsChanged() {
 	for _, o := range b.allOutboxes() {
-		o.watermark.Store(true)
+		o.requestWatermark()
 		tasks.Wake(o.wake)
 	}
 }

@@ -2,10 +2,8 @@ package pubsub
 
 import (
 	"phonond/cluster/internal/group"
-	"phonond/cluster/internal/group/scripts"
 	"phonond/cluster/internal/peer/rpc"
 	"phonond/cluster/internal/placement"
-	"phonond/redisproto"
 	"phonond/redisproto/command"
 )
 
@@ -24,23 +22,6 @@ func (b *Broker) Source(group, replica string) Source {
 }
 
 func (s Source) replaced() bool { return s.broker.cfg.Peers.Replaced(s.origin) }
-
-// broadcast is like [Broker.Publish], but never waits.
-func (s Source) broadcast(messages []redisproto.Message) {
-	if !s.replaced() {
-		s.broker.send(s.origin, messages)
-		s.broker.cfg.Server.Get().Deliver(messages)
-	}
-}
-
-// Publish broadcasts the messages of a script that are not in its entry.
-func (s Source) Publish(messages []scripts.Message) {
-	sent := make([]redisproto.Message, len(messages))
-	for i, m := range messages {
-		sent[i] = redisproto.Message{Shard: m.Shard, Channel: m.Channel, Payload: m.Payload}
-	}
-	s.broadcast(sent)
-}
 
 // HasSubscribers implements [group.Feed].
 func (s Source) HasSubscribers() bool { return s.broker.feed.HasSubscribers() }

@@ -30,13 +30,6 @@ type part struct {
 	size     int // of their events; only the sender knows it
 }
 
-func messagesOf(parts []part) (messages []redisproto.Message) {
-	for _, p := range parts {
-		messages = append(messages, p.messages...)
-	}
-	return messages
-}
-
 // stream is a piece of what an [Outbox] sends. Without parts, it only asks for the cursor.
 type stream struct {
 	origin rpc.Origin

@@ -117,9 +117,6 @@ func (s *State) Guarded() bool {
 }
 
 // Predict returns the hash buckets of the everywhere (locally readable) keys that calls will probably change.
-//
-// Below feature level 5, predicting a write also makes it wait until the read leases granted by a leader of an
-// older release have expired.
 func (s *State) Predict(calls []command.Call) fsm.Buckets {
 	c := s.Everywhere()
 	if c == nil {

@@ -253,13 +253,12 @@ func TestLeaseMessagesRoundTrip(t *testing.T) {
 		}
 	}
 	for name, b := range map[string][]byte{
-		"a report message of release 0.2.1": {0x81, 0x01, 1, 20},
-		"a news message of release 0.2.1":   {1, 2, 20, 2, 19},
-		"half a bucket":                     append(a.Append(nil), 0),
-		"unsorted buckets":                  append(a.Append(nil), 0, 1),
-		"too long a lease":                  Grant{LeaseDuration + 1, 0, a}.Append(nil),
-		"a grant alone":                     {marker, kindGrant, 1, 1},
-		"nothing":                           nil,
+		"no marker":        append([]byte{1}, a.Append(nil)[1:]...),
+		"half a bucket":    append(a.Append(nil), 0),
+		"unsorted buckets": append(a.Append(nil), 0, 1),
+		"too long a lease": Grant{LeaseDuration + 1, 0, a}.Append(nil),
+		"a grant alone":    {marker, kindGrant, 1, 1},
+		"nothing":          nil,
 	} {
 		if m, err := Parse(b); err == nil {
 			t.Errorf("%s parses as %+v, want an error", name, m)

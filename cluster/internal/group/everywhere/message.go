@@ -32,7 +32,7 @@ type Grant struct {
 	Announcement
 }
 
-// marker is the first byte of every message. Messages of release 0.2.1 never start with it, and are rejected.
+// marker is the first byte of every message.
 const marker = 0
 
 const (

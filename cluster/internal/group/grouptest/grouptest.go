@@ -16,6 +16,7 @@ import (
 	"phonond/cluster/internal/group/leadership"
 	"phonond/cluster/test/simnet"
 	"phonond/fsm"
+	"phonond/redisproto/feature"
 	"phonond/scripts/harness/virtualtime"
 )
 
@@ -86,16 +87,17 @@ func (h *Harness) TryOpen(name string) (*Replica, error) {
 	h.proposers++
 	n := &Replica{Harness: h, Node: name, ProposerID: h.proposers}
 	cfg := group.Config{
-		Name:    "eu",
-		Node:    name,
-		Servers: h.Servers,
-		Stream:  h.Listen(name),
-		Storage: h.Disks[name].storage(),
-		Machine: fsm.Config{Group: "eu", Seed: [2]uint64{1, 2}, Table: fsm.DataCommands()},
-		Timing:  group.DefaultTiming(),
-		Limits:  group.DefaultLimits(),
-		Log:     slog.New(slog.DiscardHandler),
-		Clocks:  leadership.Clocks{WallTime: func(int64) int64 { return time.Now().UnixMilli() }},
+		Name:         "eu",
+		Node:         name,
+		Servers:      h.Servers,
+		Stream:       h.Listen(name),
+		Storage:      h.Disks[name].storage(),
+		Machine:      fsm.Config{Group: "eu", Seed: [2]uint64{1, 2}, Table: fsm.DataCommands()},
+		Timing:       group.DefaultTiming(),
+		Limits:       group.DefaultLimits(),
+		Log:          slog.New(slog.DiscardHandler),
+		Clocks:       leadership.Clocks{WallTime: func(int64) int64 { return time.Now().UnixMilli() }},
+		FeatureLevel: func() int { return feature.Highest },
 		Fatal: func(err error) {
 			n.mu.Lock()
 			defer n.mu.Unlock()

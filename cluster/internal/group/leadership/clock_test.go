@@ -11,6 +11,7 @@ import (
 
 	"phonond/cluster/internal/group/applied"
 	"phonond/cluster/internal/group/grouptest"
+	"phonond/cluster/internal/group/leadership"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/resp"
 )
@@ -122,7 +123,7 @@ func checkClock(r *grouptest.Harness) {
 			r.T.Errorf("entry %d: the clock ran ahead of a grant by %d ms", i, early)
 			return
 		}
-		if len(e.Requests) > 0 {
+		if len(e.Requests) > 0 && !leadership.OpensTerm(l.Data) {
 			least = min(least, clock-e.Wall)
 			grants++
 		}

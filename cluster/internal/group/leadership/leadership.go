@@ -1,6 +1,7 @@
 // Package leadership decides when a replica serves requests as leader. Winning raft's election is not enough: [Terms]
-// first brings the state and the clocks up to date, and then begins a [Period]. The other components of the group
-// get that from the [Tracker]. [Elections] follows the group's leader, and campaigns early if its process has exited.
+// first brings the state, its feature level and the clocks up to date, and then begins a [Period]. The other components
+// of the group get that from the [Tracker]. [Elections] follows the group's leader, and campaigns early if its process
+// has exited.
 package leadership
 
 import (

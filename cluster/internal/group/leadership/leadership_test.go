@@ -60,8 +60,10 @@ func TestTimeReplyFollowsLargeBackwardClockStep(t *testing.T) {
 	}
 }
 
-func TestOnlyFirstEntryOfTermMayBeWrittenToFullDisk(t *testing.T) {
+func TestOnlyFirstEntriesOfTermMayBeWrittenToFullDisk(t *testing.T) {
 	encode := func(e oplog.Entry) []byte { return applied.AppendChecksum(e.Append(nil)) }
+	level := []oplog.Request{{Kind: oplog.FromLeader, Calls: fsm.Call(fsm.SetLevel, "9")}}
+	expiry := []oplog.Request{{Kind: oplog.FromLeader, Calls: fsm.Call(fsm.SessionDrain, "s@eu", "1")}}
 	for name, data := range map[string][]byte{
 		"first entry": encode(oplog.Entry{Term: 7, Stamp: 1 << 40, Wall: 1 << 40, Epoch: 3}),
 		"tick":        encode(oplog.Entry{Term: 7, CheckIndex: 1 << 30, CheckDigest: 1 << 60}),
@@ -71,9 +73,11 @@ func TestOnlyFirstEntryOfTermMayBeWrittenToFullDisk(t *testing.T) {
 			Seq:        1,
 			Calls:      fsm.Call("DEL", "k"),
 		}}}),
+		"level":   encode(oplog.Entry{Term: 7, Requests: level}),
+		"expiry":  encode(oplog.Entry{Term: 7, CheckIndex: 1 << 30, Requests: expiry}),
 		"corrupt": []byte("x"),
 	} {
-		if got, want := OpensTerm(data), name == "first entry"; got != want {
+		if got, want := OpensTerm(data), name == "first entry" || name == "level"; got != want {
 			t.Errorf("OpensTerm(%s) = %v, want %v", name, got, want)
 		}
 	}

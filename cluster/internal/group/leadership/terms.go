@@ -3,6 +3,7 @@ package leadership
 import (
 	"context"
 	"log/slog"
+	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -17,7 +18,12 @@ import (
 	"phonond/cluster/internal/tasks"
 	"phonond/fsm"
 	"phonond/fsm/oplog"
+	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 )
+
+// levelPoll is how often a leader that waits for the cluster's feature level checks it.
+const levelPoll = 10 * time.Millisecond
 
 // Clocks are the clocks of a replica's node.
 type Clocks struct {
@@ -48,8 +54,8 @@ type TermsConfig struct {
 	Clocks  Clocks
 	// PollTimeout is how long a new leader waits for the clock readings of other nodes.
 	PollTimeout time.Duration
-	// CanRaiseTokens reports whether the leader may log [fsm.RaiseTokens].
-	CanRaiseTokens func() bool
+	// FeatureLevel returns the cluster's feature level. If it is nil, the leader logs no level and raises no tokens.
+	FeatureLevel func() int
 	// Reports receives the free disk space of the replicas that a new leader polls.
 	Reports SpaceReports
 }
@@ -92,7 +98,7 @@ func (t *Terms) Begin() {
 		t.cfg.Lead.Begin(p)
 		// A failure of the replica, or the loss of the leadership, ends the current period. If either happened just
 		// before p became current, it found nothing to end, so p must be ended here.
-		if t.cfg.State.Failed() || t.cfg.Raft.State() != raft.Leader || t.cfg.Raft.CurrentTerm() != p.Term {
+		if t.cfg.State.Failed() || !t.leads(p.Term) {
 			t.cfg.Lead.End(p)
 			return
 		}
@@ -101,8 +107,13 @@ func (t *Terms) Begin() {
 	})
 }
 
+// leads reports whether raft considers this replica the leader of a term.
+func (t *Terms) leads(term uint64) bool {
+	return t.cfg.Raft.State() == raft.Leader && t.cfg.Raft.CurrentTerm() == term
+}
+
 // prepare commits the first entry of a term, after which this replica has every acknowledged write. It then recovers
-// the clocks. It returns nil if the leadership was lost meanwhile.
+// the clocks, and initializes the state. It returns nil if the leadership was lost meanwhile.
 func (t *Terms) prepare() *Period {
 	// After the whole group has restarted, the log is not applied yet, and one of its entries may raise the epoch. A
 	// first entry that was built before that would carry the old epoch, and be ignored. The term would then lose its
@@ -115,12 +126,16 @@ func (t *Terms) prepare() *Period {
 	if !ok {
 		return nil
 	}
+	level, ok := t.awaitLevel(term)
+	if !ok {
+		return nil
+	}
 
 	var wallTimeSync sync.WaitGroup
 	wallTimeSync.Go(t.syncWallTime)
 	clock, start := t.recoverClock()
 	wallTimeSync.Wait() // only the term's first timestamped entry may make the wall time jump forward
-	if !t.raiseFirstToken(term) {
+	if !t.initialize(term, level) {
 		return nil
 	}
 
@@ -153,28 +168,58 @@ func (t *Terms) commit(term uint64, requests ...oplog.Request) (index uint64, ok
 	return f.Index(), ok && !result.Void
 }
 
-// OpensTerm reports whether data encodes the first entry of a term, which is written even to a full disk.
+// OpensTerm reports whether data encodes an entry that a leader commits before it serves. Those are written even to a
+// full disk, so that the group can serve reads.
 //
-// Entries that only advance the clock have no requests either. But the proposer gives those a digest to check, which
+// The proposer's entries may have no requests of clients either. But it gives them a digest to check, which
 // [Terms.commit] does not.
 func OpensTerm(data []byte) bool {
 	e, err := applied.DecodeChecked(data)
-	return err == nil && len(e.Requests) == 0 && e.CheckIndex == 0
+	fromProposer := func(r oplog.Request) bool { return r.Kind != oplog.FromLeader }
+	return err == nil && e.CheckIndex == 0 && !slices.ContainsFunc(e.Requests, fromProposer)
 }
 
-// raiseFirstToken raises the token counter of a new group, before the group serves any request. It returns false if
-// the leadership was lost meanwhile.
-func (t *Terms) raiseFirstToken(term uint64) bool {
+// awaitLevel returns the feature level that the leader must log before it serves, or 0 if the log has reached
+// [feature.Lowest]. ok is false if the leadership was lost meanwhile.
+//
+// It waits until the cluster has reached that level. Before that, the release that wrote the log may yet have to
+// replay it.
+func (t *Terms) awaitLevel(term uint64) (level int, ok bool) {
+	logged := t.cfg.State.RLock().Level()
+	t.cfg.State.RUnlock()
+	if t.cfg.FeatureLevel == nil || logged >= feature.Lowest {
+		return 0, true
+	}
+	for {
+		if level := t.cfg.FeatureLevel(); level >= feature.Lowest {
+			return level, true
+		}
+		if !t.cfg.Tasks.Pause(levelPoll, false) || !t.leads(term) {
+			return 0, false
+		}
+	}
+}
+
+// initialize commits what a data group's state must have before it serves: a feature level, unless that is 0, and
+// the first token of a new group. It returns false if the leadership was lost meanwhile.
+func (t *Terms) initialize(term uint64, level int) bool {
+	if t.cfg.FeatureLevel == nil {
+		return true
+	}
+	var calls []command.Call
+	if level != 0 {
+		calls = fsm.Call(fsm.SetLevel, strconv.Itoa(level))
+	}
 	m := t.cfg.State.RLock()
 	token, unused := fsm.FirstToken(m, t.cfg.Clocks.WallTime(m.Clock()+m.Offset()))
 	t.cfg.State.RUnlock()
-	if !unused || !t.cfg.CanRaiseTokens() {
+	if unused {
+		calls = append(calls, fsm.Call(fsm.RaiseTokens, strconv.FormatUint(token, 10))...)
+	}
+	if len(calls) == 0 {
 		return true
 	}
-	_, ok := t.commit(term, oplog.Request{
-		Kind:  oplog.FromLeader,
-		Calls: fsm.Call(fsm.RaiseTokens, strconv.FormatUint(token, 10)),
-	})
+	_, ok := t.commit(term, oplog.Request{Kind: oplog.FromLeader, Calls: calls})
 	return ok
 }
 

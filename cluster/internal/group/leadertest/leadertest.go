@@ -4,6 +4,7 @@ package leadertest
 
 import (
 	"log/slog"
+	"strconv"
 	"strings"
 	"time"
 
@@ -16,6 +17,7 @@ import (
 	"phonond/fsm"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -44,7 +46,8 @@ type Voters []string
 // Voters returns the names of the voters.
 func (v *Voters) Voters() []string { return *v }
 
-// New returns the leader "a" of group "eu", with unlimited space. cfg holds the state machine's callbacks.
+// New returns the leader "a" of group "eu", at the highest feature level and with unlimited space. cfg holds the state
+// machine's callbacks.
 func New(cfg fsm.Config) *Leader {
 	l := &Leader{Lead: leadership.NewTracker(unobserved{}), Voters: []string{"a"}, Space: storage.UnlimitedSpace()}
 	l.Admission = admission.NewController(admission.Config{
@@ -61,6 +64,7 @@ func New(cfg fsm.Config) *Leader {
 	cfg.Table = Table
 	l.State.Replace(fsm.New(cfg))
 	l.Lead.Begin(&leadership.Period{Term: 1, Clock: 1, Start: time.Now()})
+	l.Do(fsm.SetLevel + " " + strconv.Itoa(feature.Highest))
 	l.Apply((&oplog.Request{Kind: oplog.RegisterProposer, ProposerID: Proposer, Node: "a"}).Append(nil))
 	return l
 }

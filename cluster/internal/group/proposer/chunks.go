@@ -32,7 +32,7 @@ func (q *Queue) chunkSize() int { return max(int(q.chunkTarget.Load()), q.cfg.En
 
 // needsChunks reports whether a request is to be split over several entries.
 func (q *Queue) needsChunks(c *Proposal) bool {
-	return len(c.Request) > q.cfg.EntryBytes && c.Waiter == nil && !q.legacyNoChunks()
+	return len(c.Request) > q.cfg.EntryBytes && c.Waiter == nil
 }
 
 // NoteRoundTrip records how long a heartbeat to a voter took. The estimate drops immediately but rises slowly, because

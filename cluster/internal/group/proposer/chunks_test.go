@@ -8,7 +8,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"phonond/cluster/internal/group"
 	"phonond/cluster/internal/group/groupapi"
 	"phonond/cluster/internal/group/grouptest"
 	"phonond/cluster/internal/group/proposer"
@@ -66,19 +65,6 @@ func TestChunkedRequestDoesNotBlockSmallRequests(t *testing.T) {
 			t.Errorf("largest entry has %d bytes, want at most one chunk and one batch", most)
 		}
 	}, "a", "b", "c")
-}
-
-// Requests stay whole during a rolling upgrade, because older releases cannot decode chunks.
-func TestRequestIsNotChunkedUntilAllNodesSupportIt(t *testing.T) {
-	grouptest.Run(t, func(r *grouptest.Harness) {
-		r.Configure = func(c *group.Config) { c.Features.CanChunk = func() bool { return false } }
-		r.OpenAll()
-		n := r.Leader()
-		n.Must("SET", "large", large)
-		if most := longestEntry(n); most < len(large) {
-			t.Errorf("largest entry has %d bytes, want the unchunked request", most)
-		}
-	}, "a")
 }
 
 // A partly chunked request is not applied when its leader is lost, and can be retried on the next leader.

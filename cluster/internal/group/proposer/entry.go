@@ -66,7 +66,7 @@ func (p *Proposer) send(due bool) bool {
 		writes, scriptReads = batch.Run(next)
 	}
 
-	level := p.levelToLog(logged, writes, calls) // 0, except in a new group and at the end of an upgrade
+	level := p.levelToLog(logged) // 0, except at the end of an upgrade
 	if next.rerunAfterUpgrade(writes, logged, level) {
 		writes = nil
 		due = true

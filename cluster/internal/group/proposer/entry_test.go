@@ -1,7 +1,6 @@
 package proposer
 
 import (
-	"bytes"
 	"fmt"
 	"testing"
 
@@ -10,8 +9,6 @@ import (
 	"phonond/cluster/internal/group/applied"
 	"phonond/cluster/internal/group/groupapi"
 	"phonond/cluster/internal/group/raftshim"
-	"phonond/fsm"
-	"phonond/redisproto/feature"
 )
 
 // future is a [raft.ApplyFuture] that has completed.
@@ -38,18 +35,6 @@ func TestOutcomeIsUncertainUnlessEntryIsKnownToBeVoid(t *testing.T) {
 	} {
 		if got := outcome(tt.f); got != tt.want {
 			t.Errorf("%s: outcome = %v, want %v", name, got, tt.want)
-		}
-	}
-}
-
-// A job must not be logged below its level, at which its fields have no meaning.
-func TestEntryRaisesTheLevelThatItsCallsNeed(t *testing.T) {
-	p := New(Config{State: new(applied.State), FeatureLevel: func() int { return feature.Merge }})
-	for name, raises := range map[string]bool{"REF.DONE": false, "REF.RETRY": true} {
-		e := &proposed{calls: []*Proposal{{Calls: fsm.Call(name, "resource", "1")}}}
-		p.addLeaderCommands(e, p.levelToLog(0, nil, e.calls))
-		if raised := bytes.Contains(e.calls[0].Request, []byte(fsm.SetLevel)); raised != raises {
-			t.Errorf("an entry with %s raises the level: %t", name, raised)
 		}
 	}
 }

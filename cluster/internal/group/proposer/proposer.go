@@ -99,7 +99,7 @@ type Config struct {
 	Log       *slog.Logger
 	Clocks    leadership.Clocks
 
-	// FeatureLevel returns the level to log with [fsm.SetLevel].
+	// FeatureLevel returns the level to log with [fsm.SetLevel], or 0 if the group logs none.
 	FeatureLevel func() int
 	// WatchBudget returns the argument of [fsm.TrimWatches].
 	WatchBudget func() int64

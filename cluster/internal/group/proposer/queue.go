@@ -32,9 +32,7 @@ type QueueConfig struct {
 	Lead      *leadership.Tracker
 	Admission *admission.Controller
 	// Wake is signalled when the proposer has work. Its capacity must be 1.
-	Wake chan struct{}
-	// CanChunk reports whether all nodes support requests split over several entries.
-	CanChunk                  func() bool
+	Wake                      chan struct{}
 	EntryBytes, EntryRequests int // the bounds of one entry
 }
 

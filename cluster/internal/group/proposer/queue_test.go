@@ -15,12 +15,12 @@ import (
 
 const entryRequests = 4096
 
-// newQueue returns a queue that does not chunk requests, and its leadership.
+// newQueue returns a queue and its leadership.
 func newQueue() (*Queue, *leadership.Period) {
 	l := leadertest.New(fsm.Config{})
 	return NewQueue(QueueConfig{
 		State: &l.State, Lead: l.Lead, Admission: l.Admission, Wake: make(chan struct{}, 1),
-		CanChunk: func() bool { return false }, EntryBytes: MaxEntryBytes, EntryRequests: entryRequests,
+		EntryBytes: MaxEntryBytes, EntryRequests: entryRequests,
 	}), l.Lead.Current()
 }
 
@@ -75,7 +75,9 @@ func TestEntrySizeAndRequestCountAreBounded(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			q, lead := newQueue()
 			for range tc.calls {
-				q.Propose(lead, sized(tc.size, new([]error)), nil)
+				p := sized(tc.size, new([]error))
+				p.Waiter = struct{}{} // a blocking call is never chunked
+				q.Propose(lead, p, nil)
 			}
 			left := tc.calls
 			for first := true; left > 0; first = false {

@@ -1,22 +1,15 @@
 package proposer
 
-import "phonond/fsm"
-
 // A group's state machine learns of an upgrade from its log, so that all replicas change their behavior at one entry.
 
-// levelToLog returns the feature level that an entry with the given requests must raise the group to, or 0. logged is
-// the level in the applied state. The raise is repeated in every entry until one of them is applied, so that no command
-// runs at the old level in the meantime. Levels below [fsm.FirstLoggedLevel] are never logged, because their releases
-// lack the command.
-func (p *Proposer) levelToLog(logged int, writes, calls []*Proposal) int {
-	level := p.cfg.FeatureLevel()
-	if level != 0 && logged < fsm.FirstLoggedLevel { // a call's sender may have learned of that level before this node
-		level = max(level, neededLevel(writes), neededLevel(calls))
+// levelToLog returns the feature level that the next entry must raise the group to, or 0. logged is the level in the
+// applied state. The raise is repeated in every entry until one of them is applied, so that no command runs at the old
+// level in the meantime.
+func (p *Proposer) levelToLog(logged int) int {
+	if level := p.cfg.FeatureLevel(); level > logged {
+		return level
 	}
-	if level < fsm.FirstLoggedLevel || level <= logged {
-		return 0
-	}
-	return level
+	return 0
 }
 
 // rerunAfterUpgrade reports whether the entry raises the feature level above that at which its scripts ran. At the new
@@ -38,14 +31,4 @@ func (next *NextEntry) level(logged int) int {
 		return next.Preview.Level()
 	}
 	return logged
-}
-
-// neededLevel returns the highest feature level that any of the calls requires.
-func neededLevel(requests []*Proposal) (level int) {
-	for _, r := range requests {
-		for _, c := range r.Calls {
-			level = max(level, c.Spec.Level(c.Args))
-		}
-	}
-	return level
 }

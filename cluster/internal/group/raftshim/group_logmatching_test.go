@@ -20,7 +20,7 @@ var trials = flag.Int("trials", 8, "trials of the tests that depend on goroutine
 func TestDeposedLeaderCannotCorruptLearnerLog(t *testing.T) {
 	defer func() { raftshim.SkipTermCheck = false }()
 	for _, raftshim.SkipTermCheck = range []bool{false, true} {
-		t.Run(fmt.Sprint("old sender ", raftshim.SkipTermCheck), func(t *testing.T) {
+		t.Run(fmt.Sprint("unchecked sender ", raftshim.SkipTermCheck), func(t *testing.T) {
 			for trial := range *trials {
 				grouptest.Run(t, func(r *grouptest.Harness) { deposeLeaderWithBacklog(r, 120+trial%30) }, "a", "b", "c", "l")
 			}

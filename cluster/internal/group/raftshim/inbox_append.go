@@ -38,8 +38,8 @@ func (b *inbox) admit(message any) error {
 }
 
 // checkTerms returns an error unless the terms of a request's entries never decrease, and do not exceed the request's
-// own. That holds for every leader's log. A deposed leader of release 0.3.0 or earlier violates it when it sends its
-// successor's entries: see [transport.checkTerm].
+// own. That holds for every leader's log. A deposed leader would violate it by sending its successor's entries,
+// which [transport.checkTerm] prevents on its side.
 func checkTerms(req *raft.AppendEntriesRequest) error {
 	term := req.PrevLogTerm
 	for _, l := range req.Entries {

@@ -154,8 +154,8 @@ func (t transport) prepare(id raft.ServerID, args *raft.AppendEntriesRequest) (b
 // errTermEnded fails a message that raft has built for a term that has ended.
 var errTermEnded = errors.New("not sending a message of an earlier term")
 
-// SkipTermCheck makes senders behave like those of release 0.3.0, which send under any term. Only tests set it,
-// while no replica runs, to show that receivers protect themselves.
+// SkipTermCheck makes senders send under any term. Only tests set it, while no replica runs, to show that receivers
+// protect themselves.
 var SkipTermCheck bool
 
 // checkTerm returns an error unless term is this replica's current term. It must be called after the message's

@@ -14,6 +14,7 @@ import (
 	"phonond/cluster/internal/tasks"
 	"phonond/fsm"
 	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/replybudget"
 	"phonond/redisproto/resp"
 )
@@ -47,8 +48,8 @@ func NewEverywhere(cfg EverywhereConfig) *Everywhere {
 func (e *Everywhere) Renew() { tasks.Wake(e.renew) }
 
 // Read serves read-only calls from this replica's state, even on a follower. ok is false unless all
-// keys are under a read-everywhere prefix, the replies are linearizable, and the applied index has reached the
-// argument least. It also returns the epoch and index of that state.
+// keys are under a read-everywhere prefix, the replies are linearizable, the applied index has reached the
+// argument least, and the logged level [feature.Lowest]. It also returns the epoch and index of that state.
 func (e *Everywhere) Read(
 	least uint64, calls []command.Call, claim replybudget.Claim,
 ) (replies []resp.Value, epoch, index uint64, ok bool) {
@@ -57,8 +58,10 @@ func (e *Everywhere) Read(
 	}
 	var f fsm.Footprint
 	e.cfg.State.ReadFrom(calls, func(m fsm.State) {
-		replies, f, ok = m.ReadLocal(calls, claim)
-		epoch = m.Epoch()
+		if m.Level() >= feature.Lowest {
+			replies, f, ok = m.ReadLocal(calls, claim)
+			epoch = m.Epoch()
+		}
 	})
 	return replies, epoch, f.Index, ok && f.Index >= least && e.lease.Allows(e.cfg.Uptime(), f)
 }

@@ -73,7 +73,7 @@ func TestReadWaitsForItsOwnRoundAndTheCommitIndex(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		r := newRig(0)
 		first := r.read()
-		r.commit = 2
+		r.commit = r.State.Clock().Applied + 1
 		second := r.read()
 		r.respond("b", groupapi.HeartbeatResponse{Term: 1})
 		if len(first) != 1 || len(second) != 0 {

@@ -136,7 +136,10 @@ func (s *scriptCalls) checkAllowed(cmd *command.Spec, args [][]byte) resp.Value 
 			return errReply
 		}
 	}
-	return s.legacyCheckLevel(cmd, args)
+	if level, check := cmd.Level(args), s.runner.cfg.Host.CheckFeatureLevel; level > 0 && check != nil {
+		return check(level)
+	}
+	return resp.Value{}
 }
 
 // abort stops a script that has exceeded a limit, and returns the reply to its current command.
@@ -222,11 +225,8 @@ func (s *scriptCalls) publish(m Message) error {
 		return errTooManyMessages
 	case s.size+size > maxEffects:
 		return errEffectsTooLarge
-	case s.legacyUnloggedMessages():
-		s.messages = append(s.messages, m)
-	default:
-		s.add(fsm.PublishCall(s.runner.cfg.Table, m.Shard, m.Channel, m.Payload))
 	}
+	s.add(fsm.PublishCall(s.runner.cfg.Table, m.Shard, m.Channel, m.Payload))
 	s.published += size
 	return nil
 }

@@ -156,8 +156,7 @@ func (t *execution) needsEntry() bool {
 	if t.replayed {
 		return false
 	}
-	hasEffects := len(t.spec.effects)+len(t.spec.messages) > 0
-	return hasEffects || t.Retry || !t.pristine || t.spec.refused == fsm.Postponed
+	return len(t.spec.effects) > 0 || t.Retry || !t.pristine || t.spec.refused == fsm.Postponed
 }
 
 // finishSlow handles the result of a slow script: one that was still running when the proposer stopped waiting for it.
@@ -235,9 +234,6 @@ func (t *execution) finishWrite(a answer.Answer) {
 	case conflict && !t.watched && t.tries < maxAttempts:
 		t.spec.runner.evaluateAgain(t.scriptRequest)
 	default:
-		if a.Status() == fsm.Applied && len(t.spec.messages) > 0 && t.spec.runner.cfg.Host.Publish != nil {
-			t.spec.runner.cfg.Host.Publish(t.spec.messages)
-		}
 		t.spec.auditCalls(a)
 		t.Done(a)
 	}

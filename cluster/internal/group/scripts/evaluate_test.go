@@ -14,7 +14,6 @@ import (
 	"phonond/cluster/internal/group"
 	"phonond/cluster/internal/group/groupapi"
 	"phonond/cluster/internal/group/grouptest"
-	"phonond/cluster/internal/group/scripts"
 	"phonond/cluster/status"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
@@ -327,31 +326,6 @@ func TestScriptResultIsDiscardedAfterLeadershipLoss(t *testing.T) {
 	}
 }
 
-// A node of an older release would stop on an unknown command in the log.
-func TestScriptCannotCallNewCommandUntilAllNodesSupportIt(t *testing.T) {
-	grouptest.Run(t, func(r *grouptest.Harness) {
-		var all atomic.Bool
-		r.Configure = func(cfg *group.Config) {
-			cfg.Scripts.Engine, cfg.Scripts.CheckFeatureLevel = grouptest.LineScripts{}, func(int) (rejection resp.Value) {
-				if !all.Load() {
-					rejection = resp.ErrVersionGated
-				}
-				return rejection
-			}
-		}
-		n := r.Open("v")
-		r.Leader()
-		n.Must("SET", "other", "v") // a first write registers the proposer ID, which scripts require
-		if out := n.Eval("PFADD KEYS[1] a", "k"); out.Err != nil || out.Replies[0].Str != resp.ErrVersionGated.Str {
-			t.Errorf("PFADD before all nodes support it = %+v, want a feature level error", out)
-		}
-		all.Store(true)
-		if out := n.Eval("PFADD KEYS[1] a", "k"); out.Err != nil || out.Replies[0].Int != 1 {
-			t.Errorf("PFADD once all nodes support it = %+v, want 1", out)
-		}
-	}, "v")
-}
-
 func TestScriptFlagsDecideWhatRunsAtMemoryLimit(t *testing.T) {
 	grouptest.Run(t, func(r *grouptest.Harness) {
 		var full atomic.Bool
@@ -480,74 +454,28 @@ func TestScriptSucceedsAfterSwapDBInSameRequest(t *testing.T) {
 	})
 }
 
-// From feature level 7, HSET refuses the fields of jobs. A script must not be told that it has written one, unless it has.
-func TestScriptIsAppliedAtTheFeatureLevelAtWhichItRan(t *testing.T) {
-	const key, write = "phonon_r.completions", "SET other 2\nHSET KEYS[1] 1.dead x"
-	for name, run := range map[string]func(n *grouptest.Replica, raise func()) grouptest.Result{
-		"in the entry that raises the level": func(n *grouptest.Replica, raise func()) grouptest.Result {
-			raise()
-			return n.Eval(write, key)
-		},
-		"in a later entry": func(n *grouptest.Replica, raise func()) grouptest.Result {
-			slow := n.EvaluateAsOtherProposer(grouptest.Call("EVAL", "sleep 500ms\n"+write, "1", key))
-			time.Sleep(100 * time.Millisecond)
-			raise()
-			n.Must("SET", "raises", "1")
-			return <-slow
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			grouptest.Run(t, func(r *grouptest.Harness) {
-				var level atomic.Int64
-				level.Store(feature.Jobs)
-				r.Configure = func(cfg *group.Config) {
-					cfg.Scripts.Engine, cfg.Features.Level = grouptest.LineScripts{}, func() int { return int(level.Load()) }
-				}
-				n := r.Open("v")
-				r.Leader()
-				n.Must("SET", "other", "1")
-				out := run(n, func() { level.Store(feature.Attempts) })
-				if stored := n.Must("HLEN", key).Int; out.Err != nil || !out.Replies[0].IsError() || stored != 0 {
-					t.Errorf("the script got %+v, and %d fields are stored; want the refusal of level 7, and none", out, stored)
-				}
-			}, "v")
-		})
-	}
-}
-
-// A group logs its feature level only with its next entry, so a script may begin at a lower level than the cluster's. A
-// message outside the log could be lost with the leader, or overtake others.
-func TestSlowScriptLogsItsMessagesOnceTheClusterSupportsThat(t *testing.T) {
+// At the new level, the state machine could refuse a write that the script saw succeed.
+func TestScriptRunsAgainAfterTheEntryThatRaisesTheLevel(t *testing.T) {
 	grouptest.Run(t, func(r *grouptest.Harness) {
-		var level, unlogged atomic.Int64
-		level.Store(feature.Messages - 1)
+		var level, runs atomic.Int64
+		level.Store(feature.Lowest)
 		r.Configure = func(cfg *group.Config) {
-			cfg.Scripts.Engine, cfg.Features.Level = grouptest.LineScripts{}, func() int { return int(level.Load()) }
-			cfg.Scripts.Publish = func(messages []scripts.Message) { unlogged.Add(int64(len(messages))) }
-			cfg.Scripts.CheckFeatureLevel = func(needed int) (errReply resp.Value) {
-				if needed > int(level.Load()) {
-					return resp.ErrVersionGated
-				}
+			cfg.FeatureLevel = func() int { return int(level.Load()) }
+			cfg.Scripts.Engine = grouptest.LineScripts{}
+			cfg.Scripts.CheckLengths = func(*command.Spec, [][]byte) (errReply resp.Value) {
+				runs.Add(1)
 				return errReply
 			}
 		}
 		n := r.Open("v")
 		r.Leader()
 		n.Must("SET", "other", "1")
-		publish := func() (took time.Duration) {
-			began := time.Now()
-			if out := n.Eval("sleep 500ms\nPUBLISH c m", "k"); out.Err != nil || out.Replies[0].IsError() {
-				t.Fatalf("the script got %+v", out)
-			}
-			return time.Since(began)
+		level.Store(feature.Lowest + 1)
+		if out := n.Eval("INCR KEYS[1]", "k"); out.Err != nil || out.Replies[0].Int != 1 || runs.Load() != 2 {
+			t.Errorf("the script got %+v after %d runs, want 1 after 2", out, runs.Load())
 		}
-
-		if took := publish(); unlogged.Load() != 1 || took >= time.Second {
-			t.Fatalf("during the upgrade: %d messages outside the log after %v, want 1 from a single run", unlogged.Load(), took)
-		}
-		level.Store(feature.Messages)
-		if publish(); unlogged.Load() != 1 {
-			t.Error("after the upgrade, the message is not in the log")
+		if got := n.Machine().Level(); got != feature.Lowest+1 {
+			t.Errorf("the logged level is %d, want %d", got, feature.Lowest+1)
 		}
 	}, "v")
 }

@@ -18,9 +18,6 @@ type Host struct {
 	// routing table. If the group knows of a later migration, WrongGroup has judged the call by an outdated table, and
 	// the group rejects it.
 	Stamp func(c command.Call) command.Call
-	// Publish, if not nil, is called with those of a script's messages that are not in its entry, in order, after
-	// the script's request has succeeded. Publish must not block.
-	Publish func([]Message)
 	// Subscribers, if not nil, returns how many clients would receive a message, which is the reply to a
 	// script's PUBLISH. It must not block.
 	Subscribers func(Message) int
@@ -32,8 +29,8 @@ type Host struct {
 	// Audit, if not nil, is called for each administrative or destructive command that a script ran, and for
 	// each command that it was denied. The call identifies the script's client; its Spec may be nil.
 	Audit func(call command.Call, reply resp.Value, denied bool)
-	// CheckFeatureLevel returns an error reply if a script calls a version-gated command whose feature level
-	// some nodes do not support. If it is nil, all levels are supported.
+	// CheckFeatureLevel returns an error reply if the cluster has not reached the feature level that a script's
+	// command needs. If it is nil, all levels are supported.
 	CheckFeatureLevel func(level int) resp.Value
 }
 

@@ -84,8 +84,6 @@ func TestScriptsEffectsCountAgainstTheMemory(t *testing.T) {
 
 func TestScriptThatPublishesTooMuchIsRolledBack(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
-		r.Do("LEVEL.SET 10")
-		r.cfg.Host.Publish = func([]Message) { t.Error("messages have bypassed the log") }
 		r.cfg.Host.Engine = repeated{times: 1 << 30}
 		for _, payload := range []string{"x", strings.Repeat("x", 100<<10)} {
 			done := r.submit(r.request(oplog.Run, "PUBLISH c "+payload))
@@ -103,7 +101,6 @@ func TestScriptThatPublishesTooMuchIsRolledBack(t *testing.T) {
 
 func TestScriptsLargeReplyWaitsForAcknowledgements(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
-		r.Do("LEVEL.SET 10")
 		r.Do("SETRANGE big 9000000 x")
 		const script = "INCR n\nGET big"
 		if first, second := r.eval(script), r.eval(script); first.Kind != resp.Bulk || second.Kind != resp.None {

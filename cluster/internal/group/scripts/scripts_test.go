@@ -17,6 +17,7 @@ import (
 	"phonond/fsm"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 	"phonond/scripts/harness/virtualtime"
 )
@@ -111,6 +112,36 @@ func (r *rig) eval(text string) resp.Value {
 	done := r.submit(r.request(oplog.Run, text))
 	r.commit()
 	return (<-done).Replies()[0]
+}
+
+// gatedTable is a table in which every command needs the highest feature level.
+type gatedTable struct{ fsm.Table }
+
+func (t gatedTable) Lookup(args [][]byte) *command.Spec {
+	spec := *t.Table.Lookup(args)
+	spec.CallLevel = func([][]byte) int { return feature.Highest }
+	return &spec
+}
+
+// A node of an older release would stop on an unknown command in the log.
+func TestScriptCannotCallNewCommandUntilAllNodesSupportIt(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		level := feature.Highest - 1
+		r.cfg.Table = gatedTable{r.cfg.Table}
+		r.cfg.Host.CheckFeatureLevel = func(needed int) (errReply resp.Value) {
+			if needed > level {
+				return resp.ErrVersionGated
+			}
+			return errReply
+		}
+		if v := r.eval("INCR k"); v.Str != resp.ErrVersionGated.Str {
+			t.Errorf("before all nodes support the command, the script got %+v, want a feature level error", v)
+		}
+		level = feature.Highest
+		if v := r.eval("INCR k"); v.Int != 1 {
+			t.Errorf("once all nodes support the command, the script got %+v, want 1", v)
+		}
+	})
 }
 
 func TestScriptRejectsForbiddenAndInvalidCommands(t *testing.T) {

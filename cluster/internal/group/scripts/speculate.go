@@ -24,7 +24,6 @@ type speculation struct {
 	reads       fsm.ReadSet
 	clock       bool // whether the replies depend on the current time
 	effects     []command.Call
-	messages    []Message // those that are not among the effects
 	audited     []auditedCall
 	begun       int   // number of writes recorded before the current call started
 	size        int   // total size of the recorded writes, in bytes
@@ -326,7 +325,6 @@ func (t *speculation) attempt(s *scriptCalls, run runFunc) resp.Value {
 type savepoint struct {
 	fork      fsm.Fork
 	effects   int
-	messages  int
 	audited   int
 	size      int
 	published int
@@ -336,7 +334,6 @@ func (t *speculation) savepoint() savepoint {
 	return savepoint{
 		fork:      t.fork,
 		effects:   len(t.effects),
-		messages:  len(t.messages),
 		audited:   len(t.audited),
 		size:      t.size,
 		published: t.published,
@@ -348,7 +345,6 @@ func (t *speculation) savepoint() savepoint {
 func (t *speculation) rollBack(to savepoint) {
 	t.fork = to.fork
 	t.effects = t.effects[:to.effects]
-	t.messages = t.messages[:to.messages]
 	t.audited = t.audited[:to.audited]
 	t.size = to.size
 	t.published = to.published

@@ -46,9 +46,6 @@ func (e *Expirer) splitEverywhere(ids []string) (plain, everywhereIDs []string, 
 
 // stopSessions proposes closing sessions and waits for the outcome.
 func (e *Expirer) stopSessions(lead *leadership.Period, ids []string, buckets fsm.Buckets) {
-	for len(ids) > 0 && e.legacyExpiry() {
-		ids = e.legacyStop(lead, ids, buckets)
-	}
 	if len(ids) > 0 && e.proposeExpiry(lead, buckets, ids) != nil {
 		e.failed(ids)
 	}
@@ -88,30 +85,24 @@ func (e *Expirer) drainSessions(cursor *uint64) (drained bool, err error) {
 	if len(ids) == 0 {
 		return false, nil
 	}
-	err = e.proposeForSessions(lead, nil, fsm.SessionDrain, ids, e.drainLimit())
+	err = e.proposeDrain(lead, nil, ids)
 	return err == nil, err
 }
 
 // drainEverywhere is like drainSessions for locks on locally readable keys. It then wakes the session expirer.
 func (e *Expirer) drainEverywhere(lead *leadership.Period, ids []string, buckets fsm.Buckets) {
-	if e.proposeForSessions(lead, buckets, fsm.SessionDrain, ids, e.drainLimit()) != nil {
+	if e.proposeDrain(lead, buckets, ids) != nil {
 		e.cfg.Tasks.Pause(expirerMaxSleep, false)
 	}
 	e.drainingEverywhere.Store(false)
 	e.Wake()
 }
 
-// proposeForSessions proposes one request with a call for each session.
-func (e *Expirer) proposeForSessions(
-	lead *leadership.Period,
-	buckets fsm.Buckets,
-	name string,
-	ids []string,
-	args ...string,
-) error {
+// proposeDrain proposes one request that releases some locks of each session.
+func (e *Expirer) proposeDrain(lead *leadership.Period, buckets fsm.Buckets, ids []string) error {
 	var calls []command.Call
 	for _, id := range ids {
-		calls = append(calls, e.cfg.Table.Call(append([]string{name, id}, args...)...))
+		calls = append(calls, e.cfg.Table.Call(fsm.SessionDrain, id, e.drainLimit()))
 	}
 	return e.propose(lead, buckets, calls)
 }

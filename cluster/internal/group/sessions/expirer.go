@@ -32,9 +32,8 @@ type Config struct {
 	Tasks *tasks.Tasks
 	Table fsm.Table
 	Queue Queue
-	// CanDrain reports whether all nodes can release a session's locks over several entries ([fsm.SessionStop]).
-	CanDrain    func() bool
-	DrainGrants int // how many grants one entry then releases
+	// DrainGrants is how many grants of closed sessions one entry releases.
+	DrainGrants int
 }
 
 // Expirer tracks the keep-alives of a leader's sessions, and proposes their expiry.

@@ -77,7 +77,7 @@ func TestFailedExpiryIsProposedAgain(t *testing.T) {
 		running, began := &tasks.Tasks{Ctx: t.Context()}, time.Now()
 		proposed := make(chan time.Duration, 3)
 		e = NewExpirer(Config{
-			State: &l.State, Lead: l.Lead, Tasks: running, Table: leadertest.Table, CanDrain: func() bool { return true }, DrainGrants: 10,
+			State: &l.State, Lead: l.Lead, Tasks: running, Table: leadertest.Table, DrainGrants: 10,
 			Queue: queueFunc(func(p *proposer.Proposal) {
 				proposed <- time.Since(began)
 				if len(proposed) == 1 {
@@ -108,10 +108,9 @@ func TestExpirySparesALaterSessionWithTheSameID(t *testing.T) {
 		running := &tasks.Tasks{Ctx: t.Context()}
 		proposed := make(chan *proposer.Proposal)
 		e = NewExpirer(Config{
-			State: &l.State, Lead: l.Lead, Tasks: running, Table: leadertest.Table, CanDrain: func() bool { return true }, DrainGrants: 10,
+			State: &l.State, Lead: l.Lead, Tasks: running, Table: leadertest.Table, DrainGrants: 10,
 			Queue: queueFunc(func(p *proposer.Proposal) { proposed <- p }),
 		})
-		l.Do("LEVEL.SET 7")
 		l.Do("SESSION.PUT s@eu 5000 name meta client bound 0")
 		e.Begin(l.Lead.Current())
 		running.Go(e.Run)

@@ -7,7 +7,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"phonond/cluster/internal/group"
 	"phonond/cluster/internal/group/grouptest"
 	"phonond/fsm"
 	"phonond/redisproto/resp"
@@ -74,25 +73,19 @@ func lockMany(n *grouptest.Replica, id, prefix string, locks int) {
 	}
 }
 
-// Sessions that expire together release their locks over several entries. Below feature level 5, an entry must
-// release all of a session's locks.
 func TestExpiredSessionsReleaseManyLocksOverSeveralEntries(t *testing.T) {
-	for drains, entries := range map[bool]uint64{false: 4, true: 3} {
-		grouptest.Run(t, func(r *grouptest.Harness) {
-			r.Configure = func(cfg *group.Config) { cfg.Features.CanDrain = func() bool { return drains } }
-			r.OpenAll()
-			n := r.Leader()
-			for i := range 4 {
-				lockMany(n, n.OpenSession(fmt.Sprint("s-", i), "5000"), fmt.Sprint("k-", i), fsm.DrainLimit/2+1)
-			}
-			index, _ := n.Digest()
-			time.Sleep(6 * time.Second)
-			if now, _ := n.Digest(); now-index != entries || openSessions(n) != 0 || n.Must("DBSIZE").Int != 0 {
-				t.Errorf("CanDrain = %v: wrote %d entries and left %d sessions; want 3 entries (4 without draining) and nothing left",
-					drains, now-index, openSessions(n))
-			}
-		}, "a", "b", "c")
-	}
+	grouptest.Run(t, func(r *grouptest.Harness) {
+		r.OpenAll()
+		n := r.Leader()
+		for i := range 4 {
+			lockMany(n, n.OpenSession(fmt.Sprint("s-", i), "5000"), fmt.Sprint("k-", i), fsm.DrainLimit/2+1)
+		}
+		index, _ := n.Digest()
+		time.Sleep(6 * time.Second)
+		if now, _ := n.Digest(); now-index != 3 || openSessions(n) != 0 || n.Must("DBSIZE").Int != 0 {
+			t.Errorf("wrote %d entries and left %d sessions; want 3 entries and nothing left", now-index, openSessions(n))
+		}
+	}, "a", "b", "c")
 }
 
 // The entry that closes a session grants its locks to the next waiters. A waiter whose own session has closed
