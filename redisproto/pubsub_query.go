@@ -82,12 +82,9 @@ func (c *Client) reportedTopics() func(Topic) bool {
 	return func(Topic) bool { return !toReplica }
 }
 
-// listTopics returns the topics of a query that have subscribers on any node, sorted.
+// listTopics returns the topics of a query that have subscribers on any node, sorted. Its command must be a
+// [Listing].
 func (c *Client) listTopics(query ...[]byte) (names []string, errReply resp.Value) {
-	if !c.srv.listing.await(c.ctx) {
-		return nil, errClosing
-	}
-	defer c.srv.listing.end()
 	answers, _, errReply := c.srv.backend.QueryNodes(c.ctx, query)
 	_, kind := parseSubcommand(query[0])
 	reported := c.reportedTopics()

@@ -89,12 +89,12 @@ func (r *registry) drain(by time.Time) {
 
 // evictLargest disconnects the client with the largest buffers if needed; see [clientconn.Budget.EvictLargest].
 func (r *registry) evictLargest(b *clientconn.Budget, ownBytes, extra int64) (soon int64, enough bool) {
-	var most *Client
+	var largest *Client // of the clients that hold more than the caller
+	largestBytes := ownBytes
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	// soon is the memory that closing connections are about to free. Some of them have left the registry already, so it
-	// is computed as the total less what the live clients hold. The same loop finds the largest client that holds more
-	// than the caller, and leaves its size in ownBytes.
+	// is computed as the total less what the live clients hold.
 	soon = b.Held.Load()
 	missing := soon + extra - b.Limit.Load()
 	for _, c := range r.byID {
@@ -103,16 +103,16 @@ func (r *registry) evictLargest(b *clientconn.Budget, ownBytes, extra int64) (so
 		}
 		n := c.wire.Held()
 		soon -= n
-		if n > ownBytes {
-			most, ownBytes = c, n
+		if n > largestBytes {
+			largest, largestBytes = c, n
 		}
 	}
-	if missing <= soon || most == nil {
+	if missing <= soon || largest == nil {
 		return soon, missing <= max(soon, 0)
 	}
-	most.wire.Evict()
-	go most.Kill() // asynchronous, because the caller may hold the lock of another client's reply queue
-	return soon + ownBytes, true
+	largest.wire.Evict()
+	go largest.Kill() // asynchronous, because the caller may hold the lock of another client's reply queue
+	return soon + largestBytes, true
 }
 
 // SetNode sets the node number (0 to NodeNumbers-1) that is embedded in new client ids, and seeds their counter
