@@ -104,7 +104,7 @@ func (s *Server) AuditScript(call command.Call, reply resp.Value, denied bool) {
 	entry := AuditEntry{User: call.Account(), DB: call.DB, Within: "script"}
 	entry.Client, _, _ = strings.Cut(call.Sender(), " ")
 	// A call without a user name comes from the default user.
-	if entry.User == "" && !s.legacyNoAccounts() {
+	if entry.User == "" {
 		entry.User = defaultUser
 	}
 	outcome := AuditDenied

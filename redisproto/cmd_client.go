@@ -67,21 +67,13 @@ func clientList(c *Client, args [][]byte) resp.Value {
 // listEverywhere executes CLIENT LIST on all nodes that answer.
 func (c *Client) listEverywhere(args [][]byte) resp.Value {
 	answers, _, errReply := c.srv.backend.QueryNodes(c.ctx, args)
-	if unfiltered := len(args) == 2; unfiltered && legacyRejected(answers) {
-		answers = c.legacyListByType(args)
-	}
 	if errReply.IsError() {
 		return errReply
 	}
-	return joinLists(answers)
-}
-
-// joinLists joins the nodes' replies to CLIENT LIST.
-func joinLists(answers []resp.Value) resp.Value {
 	var text strings.Builder
 	for _, answer := range answers {
 		if answer.IsError() {
-			return resp.Err("ERR a node runs a release that cannot list its clients; finish the upgrade")
+			return answer
 		}
 		text.WriteString(answer.Str)
 	}
@@ -147,7 +139,7 @@ func clientKill(c *Client, args [][]byte) resp.Value {
 
 	killed := c.srv.kill(&f, c)
 	if f.user != "" && !f.named() {
-		return c.killUserElsewhere(f.user, args[2:], killed)
+		return c.killUserElsewhere(args[2:], killed)
 	}
 	if f.named() && len(c.srv.clients.matching(&clientFilter{ids: f.ids, addr: f.addr})) == 0 {
 		elsewhere := c.countElsewhere(query)
@@ -183,14 +175,6 @@ func sum(answers []resp.Value) (n int) {
 	return n
 }
 
-// clientQuery returns the arguments of a CLIENT command.
-func clientQuery(words ...string) (args [][]byte) {
-	for _, word := range append([]string{"CLIENT"}, words...) {
-		args = append(args, []byte(word))
-	}
-	return args
-}
-
 // NeedsAllNodes reports whether the command behind a query of [Backend.QueryNodes] fails if a node is silent.
 func NeedsAllNodes(query [][]byte) bool {
 	return len(query) > 1 && string(query[0]) == "CLIENT" && string(query[1]) == killExcept
@@ -198,17 +182,10 @@ func NeedsAllNodes(query [][]byte) bool {
 
 // killUserElsewhere completes a CLIENT KILL whose filters name a user, after it has closed some clients of this node. It
 // fails unless every node answers, because the caller takes a reply to mean that the user has no connection left.
-func (c *Client) killUserElsewhere(user string, filters [][]byte, killed int) resp.Value {
-	answers, silent, errReply := c.srv.backend.QueryNodes(c.ctx, append(clientQuery(killExcept, strconv.FormatInt(c.id, 10)), filters...))
+func (c *Client) killUserElsewhere(filters [][]byte, killed int) resp.Value {
+	query := [][]byte{[]byte("CLIENT"), []byte(killExcept), strconv.AppendInt(nil, c.id, 10)}
+	answers, silent, errReply := c.srv.backend.QueryNodes(c.ctx, append(query, filters...))
 	killed += sum(answers)
-
-	if legacyRejected(answers) {
-		n, failure := c.legacyKillByID(user, filters)
-		killed += n
-		if failure.IsError() {
-			errReply = failure
-		}
-	}
 
 	switch {
 	case errReply.IsError():

@@ -356,10 +356,7 @@ func (c *Client) planMessages(queue []queuedCommand, calls []command.Call) (mess
 			return nil
 		case name == "publish", name == "spublish":
 			m := Message{Shard: name == "spublish", Channel: string(cmd.args[1]), Payload: string(cmd.args[2])}
-			call, n, ok := c.srv.cfg.LogMessage(m)
-			if !ok {
-				return nil
-			}
+			call, n := c.srv.cfg.LogMessage(m)
 			messages, receivers = append(messages, call), append(receivers, n)
 		}
 	}

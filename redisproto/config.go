@@ -109,8 +109,8 @@ type Config struct {
 	// those of [LocalReader.Read].
 	ReadLatest func(ctx context.Context, calls []command.Call, together bool) (replies []resp.Value, ok bool)
 	// LogMessage, if not nil, returns the call with which a transaction publishes a message together with its writes,
-	// and the number of its receivers. ok is false if the backend cannot do that.
-	LogMessage func(Message) (call command.Call, receivers int, ok bool)
+	// and the number of its receivers.
+	LogMessage func(Message) (call command.Call, receivers int)
 	// FlushMessages waits until the messages of earlier calls of [Backend.Publish] have arrived. LogMessage requires it.
 	FlushMessages func(context.Context)
 	// Master, if not nil, makes the connections of a [ReadOnlyListener] present themselves as a replica of the

@@ -10,7 +10,7 @@ func (c *Client) call(e *entry, db int, args [][]byte) command.Call {
 	}
 	if e.spec.Strict != nil {
 		mayRead := c.MayUseAll() || c.mayGet(string(args[1]))
-		if name := e.spec.Strict(mayRead); name != "" && !c.srv.legacyNoStrict() {
+		if name := e.spec.Strict(mayRead); name != "" {
 			call.Args = append([][]byte{[]byte(name)}, args[1:]...)
 		}
 	}
@@ -32,12 +32,12 @@ func (c *Client) call(e *entry, db int, args [][]byte) command.Call {
 // permission checks or the audit log.
 func (c *Client) signature(spec *command.Spec, trackingID string) string {
 	u := c.account.perms.Load()
-	ownSessionsOnly := spec.Has(command.SessionAware) && !c.MayUseAllKeys() && !c.srv.legacyOwnerless()
+	ownSessionsOnly := spec.Has(command.SessionAware) && !c.MayUseAllKeys()
 	if ownSessionsOnly || spec.RunsScript() && !u.Unlimited() {
 		return command.Signature(c.addr, c.attrs.name, u.Name, trackingID)
 	}
 	signature := command.Signature(c.addr, c.attrs.name, "", trackingID)
-	if spec.RunsScript() && u.Name != defaultUser && !c.srv.legacyNoAccounts() {
+	if spec.RunsScript() && u.Name != defaultUser {
 		return command.WithAccount(signature, u.Name)
 	}
 	return signature

@@ -81,7 +81,7 @@ func (c *Client) dispatch(args [][]byte) {
 		c.reject(e.spec, errLongKey(c.srv.cfg.MaxKey))
 	case c.rejectIfDenied(e, args):
 	case e.spec.TooLong != nil && c.rejectIfTooLong(e, args):
-	case c.legacyReject(e, args):
+	case e.spec.CallLevel != nil && c.rejectIfTooNew(e, args):
 	case queues && e.spec.Has(command.DenyOOM) &&
 		c.srv.cfg.MemoryFull(command.Call{Spec: e.spec, DB: c.attrs.db, Args: args}):
 		c.reject(e.spec, resp.ErrNoMemory)
@@ -100,6 +100,19 @@ func (c *Client) rejectIfTooLong(e *entry, args [][]byte) bool {
 		c.reject(e.spec, resp.Err(errReply))
 	}
 	return errReply != ""
+}
+
+// rejectIfTooNew rejects a call whose feature level the cluster has not reached, and reports whether it did.
+func (c *Client) rejectIfTooNew(e *entry, args [][]byte) bool {
+	level := e.spec.Level(args)
+	if level == 0 {
+		return false
+	}
+	errReply := c.srv.cfg.CheckFeatureLevel(level)
+	if errReply.IsError() {
+		c.reject(e.spec, errReply)
+	}
+	return errReply.IsError()
 }
 
 // reject answers a command with an error instead of executing it. Inside MULTI that makes EXEC fail; a rejected

@@ -6,10 +6,11 @@ import (
 	"testing"
 
 	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
-// versionGatedBackend is a backend whose GET is version-gated.
+// versionGatedBackend is a backend whose GET needs the highest feature level.
 type versionGatedBackend struct{ *memBackend }
 
 func (b versionGatedBackend) Specs() []*command.Spec {
@@ -17,7 +18,7 @@ func (b versionGatedBackend) Specs() []*command.Spec {
 	for i, s := range specs {
 		if s.Name == "get" {
 			recent := *s
-			recent.Flags |= command.VersionGated
+			recent.CallLevel = func([][]byte) int { return feature.Highest }
 			specs[i] = &recent
 		}
 	}

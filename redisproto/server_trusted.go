@@ -56,8 +56,6 @@ func (s *Server) TrustedRefusal() error {
 		return fmt.Errorf("resp.trusted_user names the user %s, who does not exist; create it with ACL SETUSER", name)
 	case !u.On:
 		return fmt.Errorf("resp.trusted_user names the user %s, which is disabled; switch it on with ACL SETUSER", name)
-	case name == command.TrustedUser && s.legacyNoTrustedUser():
-		return errTrustedNeedsUpgrade
 	}
 	return nil
 }

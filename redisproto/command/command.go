@@ -39,7 +39,6 @@ const (
 	PubSub                           // is a Pub/Sub command
 	LostIsZero                       // replies 0 if the client has lost its lock, permits or reference
 	LostIsNil                        // replies nil if the client has lost its lock, permits or reference
-	VersionGated                     // see [Spec.Level]
 	NoMulti                          // not allowed in a transaction
 	NeedsEveryKey                    // requires permission for all keys, since it uses keys that it does not name
 	Random                           // chooses elements at random

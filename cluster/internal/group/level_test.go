@@ -163,7 +163,7 @@ func TestAllowancesAndCapacitiesWaitForTheirLevel(t *testing.T) {
 		grouptest.Run(t, func(r *grouptest.Harness) {
 			r.Configure = func(cfg *group.Config) {
 				cfg.FeatureLevel = func() int { return level }
-				cfg.Capacity = func() groupapi.Capacity { return groupapi.Capacity{Bytes: 1 << 30, Reserve: 1 << 20, Groups: 1} }
+				cfg.Capacity = func() groupapi.Capacity { return groupapi.Capacity{Bytes: 1 << 30, Groups: 1} }
 			}
 			r.OpenAll()
 			n := r.Leader()
@@ -172,7 +172,7 @@ func TestAllowancesAndCapacitiesWaitForTheirLevel(t *testing.T) {
 			allowance := entries[len(entries)-1].Allowance != oplog.Allowance{}
 			capacity := n.Heartbeat(false).Capacity != groupapi.Capacity{}
 			if want := level == feature.Allowances; allowance != want || capacity != want {
-				t.Errorf("at level %d, an entry has an allowance: %t, and a heartbeat a capacity: %t", level, allowance, capacity)
+				t.Errorf("level %d: allowance logged: %t, capacity reported: %t", level, allowance, capacity)
 			}
 		}, "a")
 	}

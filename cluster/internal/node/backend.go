@@ -84,6 +84,25 @@ func (b *backend) serving() (r *route.Router, errReply resp.Value) {
 	return r, errReply
 }
 
+// checkFeatureLevel returns an error reply if a client or script command needs a higher feature level than the
+// cluster's. A starting node does not have the level yet, so it asks the client to retry.
+func (b *backend) checkFeatureLevel(level int) (errReply resp.Value) {
+	switch {
+	case b.state.Supports(level):
+		return errReply
+	case !b.groups.Running():
+		return b.startup.loading()
+	case metadata.UpgradeHeld(b.state.Load()):
+		return errUpgradeHeld
+	}
+	return resp.ErrVersionGated
+}
+
+// errUpgradeHeld rejects a new command while an operator keeps the cluster able to roll back (phononctl upgrade
+// hold). Clients match on its first words.
+var errUpgradeHeld = resp.Err("ERR this command can be used when the upgrade is finished; it is on hold, " +
+	"so run phononctl upgrade finish")
+
 // BatchKey tells the Redis server which clients' calls it may combine into one batch: those with equal keys. A batch is
 // answered as a whole, so a slow call would delay the others. Writes that may wait for replicas to stop reading their
 // keys locally therefore get the zero key, and are not combined. Reads that this region can serve are kept apart from
@@ -151,9 +170,6 @@ func (b *backend) Track(ctx context.Context) resp.Value {
 	if r == nil {
 		return errReply
 	}
-	if refusal := b.legacyCheckTracking(); refusal.IsError() {
-		return refusal
-	}
 	b.broker.Track(ctx, r.LacksQuorum)
 	return errReply
 }
@@ -205,9 +221,9 @@ func (b *backend) Publish(ctx context.Context, messages []redisproto.Message) []
 }
 
 // logMessage implements [redisproto.Config.LogMessage].
-func (b *backend) logMessage(m redisproto.Message) (call command.Call, receivers int, ok bool) {
+func (b *backend) logMessage(m redisproto.Message) (call command.Call, receivers int) {
 	receivers = b.broker.Subscribers(scripts.Message{Shard: m.Shard, Channel: m.Channel})
-	return fsm.PublishCall(dataCommands, m.Shard, m.Channel, m.Payload), receivers, !b.legacyUnloggedMessages()
+	return fsm.PublishCall(dataCommands, m.Shard, m.Channel, m.Payload), receivers
 }
 
 // origin returns the group that has just executed cause, with the number of its last recovery. cause is a command of

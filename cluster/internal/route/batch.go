@@ -32,7 +32,7 @@ func (r *Router) BatchKey(calls []command.Call) (group string, kind Kind) {
 		if r.mayShareRequest(c) {
 			name, whole = r.owner(table, c)
 		}
-		k := r.kindOf(c, name)
+		k := kindOf(c)
 		differs := i > 0 && (name != group || k != kind)
 		if !whole || k == Unbatched || differs {
 			return "", Unbatched
@@ -59,13 +59,10 @@ func (r *Router) runsBuiltin(c *command.Call) bool {
 	return c.Spec.Scripting == command.RunSHA || r.scriptLoaded(c.Args[1])
 }
 
-// kindOf returns the kind of c, whose keys the given group owns.
-func (r *Router) kindOf(c *command.Call, group string) Kind {
+// kindOf returns the kind of c.
+func kindOf(c *command.Call) Kind {
 	switch {
 	case c.Spec.Has(command.Write):
-		if r.legacyMayDropReply(c, group) {
-			return Unbatched
-		}
 		return Writes
 	case !c.Spec.Has(command.Fast) && !quickReads[c.Spec.Name]:
 		return Unbatched

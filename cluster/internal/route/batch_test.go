@@ -8,11 +8,10 @@ import (
 
 	"phonond/fsm"
 	"phonond/redisproto/command"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
-// Node x has no replica. Older releases know neither the rewritten scripts nor the limit on replies.
+// Node x has no replica.
 func TestNodeWithoutLeaderBatchesLockScriptsAndPops(t *testing.T) {
 	bubble(t, func(r *harness) {
 		r.start("e", "w", "x")
@@ -24,33 +23,26 @@ func TestNodeWithoutLeaderBatchesLockScriptsAndPops(t *testing.T) {
 			x.do("EVAL", text, "1", key, "me")
 		}
 		for _, tt := range []struct {
-			args          []string
-			older, newest Kind
+			args []string
+			want Kind
 		}{
-			{[]string{"SET", key, "me", "NX"}, Writes, Writes},
-			{[]string{"INCR", key}, Writes, Writes},
-			{[]string{"LPOP", key}, Unbatched, Writes},
-			{[]string{"EVAL", release, "1", key, "me"}, Unbatched, Writes},
-			{[]string{"EVALSHA", fsm.ScriptSHA([]byte(release)), "1", key, "me"}, Unbatched, Writes},
-			{[]string{"EVAL", builtin, "1", key, "me"}, Writes, Writes},
-			{[]string{"EVALSHA", fsm.ScriptSHA([]byte(builtin)), "1", key, "me"}, Writes, Writes},
-			{[]string{"EVAL", fsm.LockScripts()[0], "1", key, "me", "1000"}, Unbatched, Unbatched}, // the other group lacks it
-			{[]string{"EVAL", release, "1", key}, Unbatched, Unbatched},
-			{[]string{"EVAL", fsm.ScriptSHA([]byte(release)), "1", key, "me"}, Unbatched, Unbatched},
-			{[]string{"EVAL_RO", release, "1", key, "me"}, Unbatched, Unbatched},
-			{[]string{"FCALL", release, "1", key, "me"}, Unbatched, Unbatched},
-			{[]string{"EVAL", other, "1", key, "me"}, Unbatched, Unbatched},
+			{[]string{"SET", key, "me", "NX"}, Writes},
+			{[]string{"INCR", key}, Writes},
+			{[]string{"LPOP", key}, Writes},
+			{[]string{"EVAL", release, "1", key, "me"}, Writes},
+			{[]string{"EVALSHA", fsm.ScriptSHA([]byte(release)), "1", key, "me"}, Writes},
+			{[]string{"EVAL", builtin, "1", key, "me"}, Writes},
+			{[]string{"EVALSHA", fsm.ScriptSHA([]byte(builtin)), "1", key, "me"}, Writes},
+			{[]string{"EVAL", fsm.LockScripts()[0], "1", key, "me", "1000"}, Unbatched}, // the other group lacks it
+			{[]string{"EVAL", release, "1", key}, Unbatched},
+			{[]string{"EVAL", fsm.ScriptSHA([]byte(release)), "1", key, "me"}, Unbatched},
+			{[]string{"EVAL_RO", release, "1", key, "me"}, Unbatched},
+			{[]string{"FCALL", release, "1", key, "me"}, Unbatched},
+			{[]string{"EVAL", other, "1", key, "me"}, Unbatched},
 		} {
-			for level, want := range map[int]Kind{feature.Merge: tt.older, feature.Jobs: tt.newest} {
-				metadataOf(x.cfg).supports = func(needed int) bool { return needed <= level }
-				if _, got := x.BatchKey(calls(tt.args)); got != want {
-					t.Errorf("level %d: the kind of %.45q is %d, want %d", level, tt.args, got, want)
-				}
+			if _, got := x.BatchKey(calls(tt.args)); got != tt.want {
+				t.Errorf("the kind of %.45q is %d, want %d", tt.args, got, tt.want)
 			}
-		}
-		metadataOf(x.cfg).supports = func(needed int) bool { return needed < feature.Jobs }
-		if known := x.withBuiltins(calls([]string{"EVAL", release, "1", key, "me"})); known != nil {
-			t.Errorf("a script was rewritten to %q, which older nodes cannot apply", known[0].Args)
 		}
 	})
 }

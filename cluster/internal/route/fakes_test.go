@@ -20,7 +20,7 @@ type fakeMetadata struct {
 	generation       func(group string) uint64
 	leaderCandidates func(group string) []string
 	voters           func(group string) []string
-	supports         func(level int) bool
+	level            int           // the cluster's feature level
 	begun, finished  atomic.Uint64 // migrations
 }
 
@@ -34,7 +34,7 @@ func (f *fakeMetadata) LeaderCandidates(group string) []string { return f.leader
 
 func (f *fakeMetadata) Voters(group string) []string { return f.voters(group) }
 
-func (f *fakeMetadata) Supports(level int) bool { return f.supports(level) }
+func (f *fakeMetadata) Supports(level int) bool { return level <= f.level }
 
 func (*fakeMetadata) Regions() []string { return []string{"east", "west"} }
 

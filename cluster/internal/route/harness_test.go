@@ -26,6 +26,7 @@ import (
 	"phonond/cluster/test/simnet"
 	"phonond/fsm"
 	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 	"phonond/scripts/harness/virtualtime"
 )
@@ -39,6 +40,8 @@ type harness struct {
 	table      atomic.Pointer[Table]
 	level      atomic.Uint32 // the disk space level that every node reports
 	memoryFull atomic.Bool   // whether all nodes are out of memory
+	// featureLevel is that of the nodes that start afterwards.
+	featureLevel int
 	// wrap, if non-nil, wraps each dialed connection.
 	wrap func(from string, c net.Conn) net.Conn
 }
@@ -69,6 +72,7 @@ func bubble(t *testing.T, test func(r *harness)) {
 
 func newHarness(t testing.TB) *harness {
 	r := &harness{t: t, net: simnet.New(), nodes: map[string]*node{}, leads: map[string]string{"east": "e", "west": "w"}}
+	r.featureLevel = feature.Highest
 	table, err := NewTable(1, ranges("east", "west"), nil, nil)
 	if err != nil {
 		t.Fatal(err)
@@ -132,7 +136,7 @@ func (r *harness) config(name string, groups map[string]*group.Group) Config {
 			leaderCandidates: members,
 			voters:           members,
 			generation:       func(string) uint64 { return 0 },
-			supports:         func(int) bool { return true },
+			level:            r.featureLevel,
 		},
 		Commands: dataTable,
 		Scripts:  &fakeScripts{compile: oneLine{}.Compile, lockScript: func(_, _ string) string { return "" }},
@@ -167,10 +171,11 @@ func (r *harness) group(host *simnet.Host, name string) *group.Group {
 		Space: func() status.Space {
 			return status.Space{Level: status.SpaceLevel(r.level.Load()), Free: 7 << 20, Room: 6 << 20}
 		},
-		MemoryFull: r.memoryFull.Load,
-		Scripts:    scripts.Host{Engine: oneLine{}, WrongGroup: func(c *command.Call) string { return r.table.Load().WrongGroup(name, c) }},
-		Peers:      struct{ groupapi.Peers }{}, // enables ReadIndex; its methods are never called, since there are no other replicas
-		Fatal:      func(err error) { r.t.Errorf("group %s: %v", name, err) },
+		MemoryFull:   r.memoryFull.Load,
+		FeatureLevel: func() int { return r.featureLevel },
+		Scripts:      scripts.Host{Engine: oneLine{}, WrongGroup: func(c *command.Call) string { return r.table.Load().WrongGroup(name, c) }},
+		Peers:        struct{ groupapi.Peers }{}, // enables ReadIndex; its methods are never called, since there are no other replicas
+		Fatal:        func(err error) { r.t.Errorf("group %s: %v", name, err) },
 	})
 	if err != nil {
 		r.t.Fatal(err)
@@ -233,7 +238,7 @@ func (r *harness) fakeNode(name string, answer func(kind byte) (payload []byte, 
 					}
 					io.CopyN(io.Discard, c, int64(binary.BigEndian.Uint32(head))-9)
 					if head[4] == framePing && head[3] > 9 {
-						continue // the first ping only announces support for chunked replies
+						continue // the greeting
 					}
 					payload, ok := answer(head[4])
 					if !ok {

@@ -2,12 +2,11 @@ package route
 
 import (
 	"context"
-	"strconv"
 	"testing"
+	"time"
 
 	"phonond/cluster/internal/group/groupapi"
 	"phonond/cluster/status"
-	"phonond/fsm"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/feature"
 	"phonond/redisproto/replybudget"
@@ -63,7 +62,6 @@ func TestBatchOfSeveralClientsStopsAtAPostponedWrite(t *testing.T) {
 	bubble(t, func(r *harness) {
 		r.start("e", "w")
 		n, key := r.nodes["e"], r.keyIn("east", 0)
-		n.RunOne(context.Background(), 0, "east", fsm.SetLevel, strconv.Itoa(feature.Highest))
 		n.do("SETRANGE", key, "9000000", "x")
 		large := []string{"GETEX", key, "PERSIST"}
 		neverAcknowledged := oplog.Request{Kind: oplog.Run, ProposerID: n.proposer, Seq: 1000, Calls: calls(large)}
@@ -83,4 +81,24 @@ func TestBatchOfSeveralClientsStopsAtAPostponedWrite(t *testing.T) {
 			t.Errorf("got %+v, want a reply only to the first call", got)
 		}
 	})
+}
+
+// Release 0.7.0 would halt on an acknowledgement in the log.
+func TestLargeReplyIsAcknowledgedOnlyFromItsFeatureLevelOn(t *testing.T) {
+	for level, want := range map[int]int64{feature.Allowances - 1: 1, feature.Allowances: 2} {
+		bubble(t, func(r *harness) {
+			r.featureLevel = level
+			r.start("e", "w", "x")
+			x, east, key := r.nodes["x"], r.nodes["e"].groups["east"], r.keyIn("east", 0)
+			x.do("SETRANGE", key, "1000000", "x")
+			before := east.Status().Requests
+			if v := x.do("GETDEL", key); len(v.Str) != 1000001 {
+				r.t.Fatalf("level %d: GETDEL = %.50q", level, v.Str)
+			}
+			time.Sleep(time.Second)
+			if got := east.Status().Requests - before; got != want {
+				r.t.Errorf("level %d: %d requests were logged, want %d", level, got, want)
+			}
+		})
+	}
 }

@@ -95,8 +95,6 @@ func (r *Router) assuredReplicas(g command.WrittenGroup) int {
 	switch {
 	case r.recoveredSince(g):
 		return 0
-	case r.legacyUncountedReplicas():
-		return voters / 2
 	case local == nil:
 		// Asking the leader would make WAIT depend on every region that a pooled connection has ever written to. The
 		// result allows for one voter that has yet to join.

@@ -11,19 +11,16 @@ import (
 	"phonond/cluster/internal/placement"
 	"phonond/fsm"
 	"phonond/redisproto/command"
-	"phonond/redisproto/feature"
 )
 
-// heldMetadata describes groups of three voters, some of which may run release 0.5.0.
-type heldMetadata struct {
+// threeVoters describes groups of three voters.
+type threeVoters struct {
 	Metadata
 	generations map[string]uint64
-	upgraded    bool
 }
 
-func (m heldMetadata) Generation(name string) uint64 { return m.generations[name] }
-func (heldMetadata) Voters(string) []string          { return []string{"a", "b", "c"} }
-func (m heldMetadata) Supports(level int) bool       { return m.upgraded || level <= feature.Attempts }
+func (m threeVoters) Generation(name string) uint64 { return m.generations[name] }
+func (threeVoters) Voters(string) []string          { return []string{"a", "b", "c"} }
 
 type withoutReplicas struct{ group.Local }
 
@@ -39,7 +36,7 @@ func writeNoter(t testing.TB, generations map[string]uint64) *Router {
 	r := &Router{cfg: Config{
 		Table:    new(atomic.Pointer[Table]),
 		Groups:   withoutReplicas{},
-		Metadata: heldMetadata{generations: generations},
+		Metadata: threeVoters{generations: generations},
 		Commands: fsm.DataCommands(),
 	}}
 	r.cfg.Table.Store(table)
@@ -92,7 +89,6 @@ func TestNoReplicaCountsForAWriteThatARecoveryMayHaveLost(t *testing.T) {
 
 func TestQuorumCountsWithoutAReplicaOrAPeer(t *testing.T) {
 	r := writeNoter(t, nil)
-	r.cfg.Metadata = heldMetadata{upgraded: true}
 	var written command.Written
 	noteWrite(r, &written, "DEL k w:k")
 	if got := r.AssuredReplicas(written); got != 1 {

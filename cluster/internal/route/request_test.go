@@ -67,6 +67,7 @@ func TestConcurrentRequestsRegisterProposerOnce(t *testing.T) {
 	bubble(t, func(r *harness) {
 		r.start("e", "x")
 		r.net.Latency("e", "x", 2*time.Millisecond)
+		before := r.nodes["e"].groups["east"].Status().Requests
 		var wg sync.WaitGroup
 		for range 100 {
 			wg.Go(func() {
@@ -77,10 +78,10 @@ func TestConcurrentRequestsRegisterProposerOnce(t *testing.T) {
 		}
 		wg.Wait()
 		// Each request takes at most one rejected and one applied attempt, and the proposer registers once.
-		if n := r.nodes["e"].groups["east"].Status().Requests; n > 100+1+100 || n < 101 {
+		if n := r.nodes["e"].groups["east"].Status().Requests - before; n > 100+1+100 || n < 101 {
 			t.Errorf("100 first commands took %d requests, want 101 to 201", n)
 		}
-		before := r.nodes["e"].groups["east"].Status().Requests
+		before = r.nodes["e"].groups["east"].Status().Requests
 		r.nodes["x"].do("INCR", r.keyIn("east", 0))
 		if n := r.nodes["e"].groups["east"].Status().Requests - before; n != 1 {
 			t.Errorf("the next command took %d requests, want 1", n)
@@ -191,21 +192,6 @@ func TestScriptErrorIsNotMistakenForRedirect(t *testing.T) {
 			if v := n.do("GET", key); v.Str != "1" {
 				t.Errorf("via %s: script ran %s times, want 1", via, v.Str)
 			}
-		}
-	})
-}
-
-// Release 0.2 does not mark the replies of scripts. An error that merely starts like a redirect must reach the
-// client.
-func TestScriptErrorFromOldLeaderIsNotMistakenForRedirect(t *testing.T) {
-	bubble(t, func(r *harness) {
-		const text = "ELSEWHERE is better"
-		r.fakeNode("e", func(byte) ([]byte, bool) {
-			return okReply(resp.Err(text)), true
-		})
-		r.start("x")
-		if v := r.nodes["x"].do("EVALSHA", fsm.ScriptSHA(nil), "1", r.keyIn("east", 0)); v.Str != text {
-			t.Errorf("unexpected reply %+v", v)
 		}
 	})
 }

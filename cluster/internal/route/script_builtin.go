@@ -134,8 +134,7 @@ func (r *Router) builtinFor(c *command.Call) *lockScript {
 		return nil
 	}
 	s := r.lockScripts.find(c)
-	as := r.runAs[c.Spec.Scripting]
-	if s == nil || !r.cfg.Metadata.Supports(as.Spec.Level(as.Args)) || !fsm.LockScriptAccepts(s.builtin, c.Args) {
+	if s == nil || !fsm.LockScriptAccepts(s.builtin, c.Args) {
 		return nil
 	}
 	return s

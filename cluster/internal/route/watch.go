@@ -17,11 +17,7 @@ const keyVersion = "keyversion"
 // The group registers the keys as watched, and returns a stamp for each: a version that stays valid if the key migrates
 // to another group.
 func (r *Router) Watch(ctx context.Context, db int, keys [][]byte) ([]command.KeyVersion, resp.Value) {
-	name := fsm.Watch
-	if r.legacyWatch() {
-		name = keyVersion
-	}
-	calls := []command.Call{r.callOn(name, db, keys...)}
+	calls := []command.Call{r.callOn(fsm.Watch, db, keys...)}
 	ctx, cancel := context.WithTimeout(ctx, r.cfg.Timeout)
 	defer cancel()
 
@@ -30,7 +26,7 @@ func (r *Router) Watch(ctx context.Context, db int, keys [][]byte) ([]command.Ke
 		calls: calls,
 		request: func(name string) (*request, resp.Value) {
 			address = r.address(name)
-			return &request{group: name, calls: calls, readOnly: readOnly(calls)}, resp.Value{}
+			return &request{group: name, calls: calls}, resp.Value{}
 		},
 	})
 	// Clients cannot see whether a key is registered, so an unknown outcome is reported as a plain failure.

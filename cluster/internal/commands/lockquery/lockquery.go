@@ -162,12 +162,13 @@ func (q *topQuery) set(option string, value []byte) (ok bool) {
 	return false
 }
 
-// request returns the internal read that asks a group for its first count locks.
-func (q *topQuery) request(count int) []string {
+// request returns the internal read that asks a group for its first locks.
+func (q *topQuery) request() []string {
+	count := strconv.Itoa(q.count)
 	if q.by == "" {
-		return []string{"hottest", strconv.Itoa(count)}
+		return []string{"hottest", count}
 	}
-	return append([]string{"foremost", q.by, strconv.Itoa(count), q.name, strconv.Itoa(q.clients), q.match}, q.key...)
+	return append([]string{"foremost", q.by, count, q.name, strconv.Itoa(q.clients), q.match}, q.key...)
 }
 
 // topLocks implements LOCK.TOP.
@@ -176,17 +177,11 @@ func (c *Commands) topLocks(client *redisproto.Client, args [][]byte) resp.Value
 	if !ok {
 		return resp.ErrSyntax
 	}
-	replies, errReply := c.askOwners(client.Context(), client.DB(), q.request(q.count)...)
+	replies, errReply := c.askOwners(client.Context(), client.DB(), q.request()...)
 	if errReply.IsError() {
 		return errReply
 	}
 	all := concat(replies)
-
-	if q.legacyUnfiltered(all) {
-		if all, errReply = c.legacyTop(client, &q); errReply.IsError() {
-			return errReply
-		}
-	}
 
 	rank := "waited-ms"
 	if q.by != "" {

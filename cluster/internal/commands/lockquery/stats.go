@@ -10,9 +10,8 @@ import (
 
 // statsFields are the fields of a database in LOCK.STATS.
 var statsFields = []struct {
-	name    string
-	age     bool // the groups' values are combined by maximum, not by sum
-	records bool // known only if the groups track records
+	name string
+	age  bool // the groups' values are combined by maximum, not by sum
 }{
 	{name: "keys"},
 	{name: "locks"},
@@ -20,10 +19,10 @@ var statsFields = []struct {
 	{name: "resources"},
 	{name: "references"},
 	{name: "completions"},
-	{name: "dead-letters", records: true},
-	{name: "failing", records: true},
-	{name: "oldest-record-ms", age: true, records: true},
-	{name: "oldest-completion-ms", age: true, records: true},
+	{name: "dead-letters"},
+	{name: "failing"},
+	{name: "oldest-record-ms", age: true},
+	{name: "oldest-completion-ms", age: true},
 }
 
 // lockStats implements LOCK.STATS.
@@ -32,12 +31,11 @@ func (c *Commands) lockStats(client *redisproto.Client, _ [][]byte) resp.Value {
 	if errReply.IsError() {
 		return errReply
 	}
-	return combineStats(replies, !c.legacyUntrackedRecords())
+	return combineStats(replies)
 }
 
-// combineStats combines the groups' replies to LOCK.COUNTS. A field that is not known for every group is omitted,
-// so that it cannot be mistaken for zero.
-func combineStats(replies []resp.Value, tracksRecords bool) resp.Value {
+// combineStats combines the groups' replies to LOCK.COUNTS.
+func combineStats(replies []resp.Value) resp.Value {
 	sessions := int64(0)
 	byDB := map[int64][]resp.Value{}
 	for _, reply := range replies {
@@ -53,19 +51,15 @@ func combineStats(replies []resp.Value, tracksRecords bool) resp.Value {
 		fields := []any{"db", db}
 		for _, f := range statsFields {
 			total := int64(0)
-			known := tracksRecords || !f.records
 			for _, counts := range byDB[db] {
 				v := counts.Field(f.name)
-				known = known && v.Kind == resp.Integer
 				if f.age {
 					total = max(total, v.Int)
 				} else {
 					total += v.Int
 				}
 			}
-			if known {
-				fields = append(fields, f.name, total)
-			}
+			fields = append(fields, f.name, total)
 		}
 		databases = append(databases, resp.Fields(fields...))
 	}

@@ -7,29 +7,16 @@ import (
 	"phonond/redisproto/resp"
 )
 
-func TestLockStatsSumsCountsAndOmitsWhatIsUnknown(t *testing.T) {
-	reply := func(sessions int, fields ...any) resp.Value {
-		return resp.Fields("sessions", sessions, "databases", resp.List(resp.Fields(append([]any{"db", 2}, fields...)...)))
+func TestLockStatsSumsCountsAndTakesTheHighestAges(t *testing.T) {
+	reply := func(sessions, count, oldestRecord, oldestCompletion int) resp.Value {
+		return resp.Fields("sessions", sessions, "databases", resp.List(resp.Fields(
+			"db", 2, "keys", count, "locks", 2*count, "waiters", 3*count, "resources", 4*count, "references", 5*count,
+			"completions", 6*count, "dead-letters", 7*count, "failing", 8*count,
+			"oldest-record-ms", oldestRecord, "oldest-completion-ms", oldestCompletion,
+		)))
 	}
-	east := reply(1, "keys", 1, "dead-letters", 2, "failing", 1, "oldest-record-ms", 900, "oldest-completion-ms", 10)
-	west := reply(1, "keys", 2, "dead-letters", 3, "failing", 1, "oldest-record-ms", 100, "oldest-completion-ms", 70)
-	older := reply(1, "keys", 2)
-	for name, tt := range map[string]struct {
-		replies []resp.Value
-		tracks  bool
-		want    resp.Value
-	}{
-		"upgraded": {
-			[]resp.Value{east, west},
-			true,
-			reply(2, "keys", 3, "dead-letters", 5, "failing", 2, "oldest-record-ms", 900, "oldest-completion-ms", 70),
-		},
-		"upgrade held":       {[]resp.Value{east, west}, false, reply(2, "keys", 3)},
-		"older leader first": {[]resp.Value{older, east}, true, reply(2, "keys", 3)},
-		"older leader last":  {[]resp.Value{east, older}, true, reply(2, "keys", 3)},
-	} {
-		if got := combineStats(tt.replies, tt.tracks); !reflect.DeepEqual(got, tt.want) {
-			t.Errorf("%s: got %v, want %v", name, got, tt.want)
-		}
+	got := combineStats([]resp.Value{reply(1, 1, 900, 10), reply(1, 2, 100, 70)})
+	if want := reply(2, 3, 900, 70); !reflect.DeepEqual(got, want) {
+		t.Errorf("got %v, want %v", got, want)
 	}
 }

@@ -118,7 +118,6 @@ func (r replyError) Error() string { return r.reply.Str }
 func (c *Commands) change(
 	ctx context.Context, change func(list []system.Library) ([]system.Library, resp.Value),
 ) (errReply resp.Value) {
-	level := c.legacyLevel()
 	s, err := c.State.Change(ctx, func(s *system.State) error {
 		list, errReply := change(s.Libraries)
 		switch size := system.LibrariesSize(list); {
@@ -129,7 +128,6 @@ func (c *Commands) change(
 				size, system.MaxLibraries))}
 		case len(list) > 0 || len(s.Libraries) > 0:
 			s.Libraries = list
-			metadata.RaiseFeatureLevel(s, level)
 		}
 		return nil
 	})

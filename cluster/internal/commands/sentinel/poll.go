@@ -17,7 +17,7 @@ const (
 	methodPoll = "sentinel.poll"
 	// pollHold is how long a node holds a poll if its leaderships do not change.
 	pollHold = 500 * time.Millisecond
-	// pollRetry is the delay after a poll that failed or could not be held.
+	// pollRetry is the delay after a poll that failed.
 	pollRetry = 250 * time.Millisecond
 )
 
@@ -33,23 +33,20 @@ func (e epoch) before(other epoch) bool {
 
 // poll is the request of methodPoll.
 type poll struct {
-	Known map[string]epoch `json:"known"` // Leads of the last report; nil asks for an immediate reply
-	// Releases up to 0.3.0 neither send nor read the other fields.
-	From     string          `json:"from,omitempty"`
-	Reached  map[string]bool `json:"reached,omitempty"`  // whether the sender can connect to client ports, by node
-	Referred []string        `json:"referred,omitempty"` // the groups for which it has sent clients to the receiver
+	Known    map[string]epoch `json:"known"` // Leads of the last report; nil asks for an immediate reply
+	From     string           `json:"from,omitempty"`
+	Reached  map[string]bool  `json:"reached,omitempty"`  // whether the sender can connect to client ports, by node
+	Referred []string         `json:"referred,omitempty"` // the groups for which it has sent clients to the receiver
 }
 
 // report is a node's reply to a poll.
 type report struct {
-	node     string
-	partial  bool             // only Leads is known
-	Leads    map[string]epoch `json:"leads"`              // by group; never nil
-	Sentinel string           `json:"sentinel,omitempty"` // the address of its Sentinel port
-	Replica  string           `json:"replica,omitempty"`  // the address at which it presents itself as a replica
-	// Releases up to 0.3.0 neither send nor read the other fields.
-	Substitute string   `json:"substitute,omitempty"` // the node to name instead of this one
-	Down       []string `json:"down,omitempty"`       // the groups whose masters its sentinel reports as down
+	node       string
+	Leads      map[string]epoch `json:"leads"`                // by group; never nil
+	Sentinel   string           `json:"sentinel,omitempty"`   // the address of its Sentinel port
+	Replica    string           `json:"replica,omitempty"`    // the address at which it presents itself as a replica
+	Substitute string           `json:"substitute,omitempty"` // the node to name instead of this one
+	Down       []string         `json:"down,omitempty"`       // the groups whose masters its sentinel reports as down
 }
 
 // Handlers returns the RPC handlers, which nodes without a Sentinel port need too.
@@ -62,10 +59,8 @@ func (s *Sentinel) LeaderChanged() { s.reportChanged.Signal() }
 
 func (s *Sentinel) servePoll(p poll) (report, error) {
 	changed := s.reportChanged.Wait()
-	if p.From != "" {
-		s.received.add(s.Peers.Self, p.Referred...)
-		s.updateSubstitute(p)
-	}
+	s.received.add(s.Peers.Self, p.Referred...)
+	s.updateSubstitute(p)
 	if p.Known != nil && maps.Equal(p.Known, s.leads()) {
 		select {
 		case <-changed:
@@ -139,7 +134,7 @@ func (s *Sentinel) pollNode(ctx context.Context, node string, reports chan<- rep
 			Reached:  s.probes.resultsFor(node, last.Substitute != ""),
 			Referred: s.sent.take(node),
 		}
-		r, held, err := s.fetch(ctx, node, p)
+		r, err := s.fetch(ctx, node, p)
 		s.claims.set(node, r.Leads)
 		last = r
 		r.node = node
@@ -155,7 +150,7 @@ func (s *Sentinel) pollNode(ctx context.Context, node string, reports chan<- rep
 			case <-ctx.Done():
 			}
 		}
-		if !held {
+		if err != nil {
 			s.Tasks.Pause(pollRetry, false)
 		} else if s.mayRest(r) && s.claims.rest(ctx, s.State.Load().Groups) {
 			last.Leads = nil // the node need not hold the next poll
@@ -168,13 +163,9 @@ func (s *Sentinel) mayRest(r report) bool {
 	return len(r.Leads) == 0 && r.node != s.Peers.Self && s.Settings.Raft.ElectionTimeout >= minRestElection
 }
 
-// fetch polls a node once. held is false if the next poll must be delayed, because the node would not hold it.
-func (s *Sentinel) fetch(ctx context.Context, node string, p poll) (r report, held bool, err error) {
+// fetch polls a node once.
+func (s *Sentinel) fetch(ctx context.Context, node string, p poll) (report, error) {
 	ctx, cancel := context.WithTimeout(ctx, pollHold+rpc.Timeout)
 	defer cancel()
-	r, err = rpc.CallJSON[report](ctx, s.Peers, node, methodPoll, p)
-	if legacyLacksPoll(err) {
-		return s.legacyFetch(ctx, node)
-	}
-	return r, err == nil, err
+	return rpc.CallJSON[report](ctx, s.Peers, node, methodPoll, p)
 }

@@ -61,11 +61,9 @@ func (t *tracker) observe(r report, now time.Time) {
 	t.discountStall(now)
 	p := t.peers[r.node]
 	p.heard = now
-	if !r.partial {
-		p.sentinel = r.Sentinel
-		p.replica = r.Replica
-		p.down = r.Down
-	}
+	p.sentinel = r.Sentinel
+	p.replica = r.Replica
+	p.down = r.Down
 	t.peers[r.node] = p
 	for group, e := range r.Leads {
 		old := t.leaders[group]

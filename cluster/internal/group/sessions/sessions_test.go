@@ -83,7 +83,7 @@ func TestExpiredSessionsReleaseManyLocksOverSeveralEntries(t *testing.T) {
 		index, _ := n.Digest()
 		time.Sleep(6 * time.Second)
 		if now, _ := n.Digest(); now-index != 3 || openSessions(n) != 0 || n.Must("DBSIZE").Int != 0 {
-			t.Errorf("wrote %d entries and left %d sessions; want 3 entries and nothing left", now-index, openSessions(n))
+			t.Errorf("wrote %d entries and left %d sessions; want 3 and nothing left", now-index, openSessions(n))
 		}
 	}, "a", "b", "c")
 }

@@ -24,16 +24,15 @@
 //   - 2 read: "group", calls as in a request
 //   - 3 reply: see below
 //   - 4 call: "method str", then its argument
-//   - 5 ping: nothing, or u8 1 if the sender accepts type 11; with id 0, also a control message
+//   - 5 ping: nothing; with id 0, also a control message
 //   - 6 retry: as 1, when an earlier attempt may have been applied
-//   - 7 heartbeat: "group str", "replica str" (absent in 0.1.0), then u8 1 to request a lease grant
+//   - 7 heartbeat: "group str", "replica str", then u8 1 to request a lease grant
 //   - 8 wait: "timed out u8", "waited uv" (µs), "group", a wait request; answered when served or cancelled. Here the
 //     request's field "acked" carries a term instead: the latest in which the sender knew of a leader, and at least 1.
-//     The leader of a later term replies with error 1 (not the leader). Releases up to 0.3.0 send 0, and ignore the
-//     field
+//     The leader of a later term replies with error 1 (not the leader).
 //   - 9 cancel: nothing; cancels the wait with this id, and has no reply
-//   - 10 broadcast: "node str", "proposer u64", "[kind u8, channel str, payload str]"; kind 1 is a shard channel. From
-//     feature level 9, an empty list may be followed by the messages of a group's entries: "group str", the sender's
+//   - 10 broadcast: "node str", "proposer u64", "[kind u8, channel str, payload str]"; kind 1 is a shard channel. An
+//     empty list may be followed by the messages of a group's entries: "group str", the sender's
 //     replica "number uv", the position at which its previous broadcast has ended, and then to the end a position and
 //     a list of messages. A position is "entry uv" and "part uv", which is 2^31-1 for an entry's last. The reply is the
 //     position up to which the node has delivered
@@ -52,8 +51,9 @@
 // # Control and lease messages
 //
 // A control message is the payload of a ping with id 0, and consists of a kind and its fields. It is handled before any
-// later frame. Releases up to 0.3.0 ignore all control messages, and later ones ignore the kinds that they do not know.
+// later frame. A node ignores the kinds that it does not know.
 //
+//   - 1 greeting: the first frame of a connection. Without it, release 0.7.0 sends no frames of type 11
 //   - 2 recovery: the system state from which the sender learned of its latest recovery. It is sent once per connection
 //     and recovery, before the next request. The node that answers requests on the connection sends its own state as
 //     the trailing data of a reply with id 0
@@ -62,8 +62,7 @@
 //     connection. A broadcast from a replaced replica is rejected with error 7
 //
 // A lease message, the end of a frame of type 12, manages a replica's lease for reading "everywhere" keys (ADR 33). It
-// is a zero byte followed by a kind and uv fields. The lease messages of 0.2.1 start with another byte, and are
-// rejected.
+// is a zero byte followed by a kind and uv fields.
 //
 //   - 1 request, 2 release: the holder's random id, then its replica's name
 //   - 3 intents: the term's first entry, the term, the announcement number, the entry up to which closed intents wrote,
@@ -101,8 +100,7 @@
 //     "replica" addresses; the "substitute", a node to which sentinels should refer clients while this node's client
 //     port is unreachable; and the groups that its sentinel reports as "down". It waits up to 0.5 s while "leads"
 //     equals the argument "known". The caller, "from", also passes which nodes' client ports it has "reached", and the
-//     groups for which it has "referred" clients to the node. Releases up to 0.3.0 use only the fields "known", "leads"
-//     and the addresses
+//     groups for which it has "referred" clients to the node.
 //   - changes: asks for changed keys, and waits up to one second for some. Its arguments "feed" and "after" are the
 //     feed and the position from the last reply, initially 0. Returns one list: the feed, the next position, 1 if any
 //     key may have changed, the groups led, and the changed keys, each with its writer's mark or an empty string
@@ -116,9 +114,9 @@
 //   - for a request with scripts, the byte 1, which says that no value is a redirect (see below);
 //   - for a heartbeat, "term uv", "applied uv", "clock v", "disk level u8" (0 ok, 1 low, 2 full), "free uv", and
 //     "bytes until full uv". If a lease is granted or the disk is very slow, "lease uv" follows (ns, 0 for none). If
-//     the disk is very slow, the byte 1 follows that; 0.2.0 ignores it;
+//     the disk is very slow, the byte 1 follows that;
 //   - for a broadcast, each message's subscriber count (uv);
-//   - for error 1 (not the leader), optionally the "term uv" of the node in "leader", which 0.3.0 ignores;
+//   - for error 1 (not the leader), optionally the "term uv" of the node in "leader";
 //   - for error 10 (no disk space), the disk level (u8) and the names of the nodes that lack space.
 //
 // The error gives the request's outcome:

@@ -65,7 +65,7 @@ func (p *Peer) Forward(address string, r *groupapi.Request, done func(Reply)) (i
 			return oplog.AppendCalls(b, r.Calls)
 		}
 		// The frame has no field for [groupapi.Wait.Term], so the term travels in the request's field Acked, which
-		// blocking calls do not use otherwise. Older releases, which do not check the term, ignore that field.
+		// blocking calls do not use otherwise.
 		if w := r.Wait; w != nil && w.Term != 0 {
 			withTerm := r.Request
 			withTerm.Acked = w.Term

@@ -21,7 +21,7 @@ const (
 	frameRead                           // payload: group address, encoded calls
 	frameReply                          // payload: error code, leader hint, replies
 	frameCall                           // payload: method name, argument
-	framePing                           // payload: empty, acceptsChunks, or see [serverConn.control]; the reply is empty
+	framePing                           // payload: empty, or see [serverConn.control]; the reply is empty
 	frameRetry                          // like frameWrite, but an earlier attempt may have been applied
 	frameHeartbeat                      // payload: group, replica, lease flag; the reply has term, clock and disk space
 	frameWait                           // payload: ended flag, µs waited, group address, encoded blocking call

@@ -22,9 +22,9 @@ func (p *Peer) startDial() bool {
 	return true
 }
 
-// addGreeting queues the first frame of a connection, which must announce support for chunked replies.
+// addGreeting queues the first frame of a connection. Up to 0.7.0: a node sends chunked replies only after it.
 func (p *Peer) addGreeting() {
-	p.add(framePing, controlID, func(b []byte) []byte { return append(b, acceptsChunks...) })
+	p.add(framePing, controlID, func(b []byte) []byte { return append(b, controlGreeting) })
 }
 
 func (p *Peer) connect() {

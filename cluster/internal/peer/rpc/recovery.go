@@ -10,13 +10,14 @@ import "encoding/binary"
 //   - A reply to a frame that was sent before the node knew is not used: see [Peers.Call] and [Peer.Forward].
 //   - A frame that names a replaced generation, as its [GroupAddress] or its [Origin], is rejected.
 //
-// Announcements and origins travel as pings and replies with id 0, which releases up to 0.3.0 ignore.
+// Announcements and origins travel as pings and replies with id 0.
 
 // controlID is the frame id of the pings and replies that change the state of a connection. No request has it.
 const controlID = 0
 
-// The first byte of the payload of a ping with controlID. See also acceptsChunks.
+// The first byte of the payload of a ping with controlID.
 const (
+	controlGreeting = 1 // see [Peer.addGreeting]
 	controlRecovery = 2 // followed by the sender's metadata
 	controlOrigin   = 3 // followed by the Origin of the next notifications
 )

@@ -65,14 +65,13 @@ func (p *Peers) serveMessage(payload []byte, done func(Reply)) {
 	g.HandleLeaseMessage(message, func(b []byte, err error) { done(Reply{Result: groupapi.Result{Err: err}, data: b}) })
 }
 
-// cutReplica returns the local replica that payload addresses, and the rest of payload. Release 0.1.0 omits the
-// replica name: its replicas are all named after their nodes.
+// cutReplica returns the local replica that payload addresses, and the rest of payload.
 func (p *Peers) cutReplica(payload []byte) (g Replica, rest []byte, err error) {
 	name, rest, err := cutString(payload)
-	replica := p.Self
-	if err == nil && len(rest) > 0 {
-		replica, rest, err = cutString(rest)
+	if err != nil {
+		return nil, nil, ErrRejected
 	}
+	replica, rest, err := cutString(rest)
 	if err != nil {
 		return nil, nil, ErrRejected
 	}

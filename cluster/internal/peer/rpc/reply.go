@@ -60,10 +60,9 @@ func failed(err error) Reply { return Reply{Result: groupapi.Result{Err: err}} }
 const maxPrealloc = 4096
 
 const (
-	// MaxReply is the size limit of an unchunked reply; it leaves a margin below maxFrame for the encoding. It
-	// also limits the reply to a batch of reads, which the caller can retry one by one.
+	// MaxReply is the size limit of the reply to a batch of reads, which the caller can retry one by one.
 	MaxReply = 64 << 20
-	// maxChunkedReply is the size limit of a chunked reply.
+	// maxChunkedReply is the size limit of any other reply.
 	maxChunkedReply = 512 << 20
 )
 
@@ -129,8 +128,7 @@ func appendReply(b []byte, r Reply, sink resp.Sink) []byte {
 	return resp.AppendText(b, r.data, sink)
 }
 
-// scriptedMark follows the replies of a request that ran scripts. Releases before 0.3.0 neither send nor read
-// it.
+// scriptedMark follows the replies of a request that ran scripts.
 const scriptedMark = 1
 
 // decodeReply is the inverse of [appendReply]. A malformed reply yields [groupapi.ErrUncertain], because its request

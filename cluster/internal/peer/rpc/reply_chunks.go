@@ -14,10 +14,6 @@ const (
 	maxQueuedLarge = 1 << 30
 )
 
-// acceptsChunks is the ping payload that announces support for chunked replies. Release 0.1.0 neither sends nor
-// reads it.
-var acceptsChunks = []byte{1}
-
 // largeReplies is the queue of replies that are sent in chunks, one reply at a time.
 type largeReplies struct {
 	waiting []largeReply // waiting[0] is being sent
@@ -38,14 +34,9 @@ func (l *largeReplies) add(id uint64, r Reply, size int64) {
 }
 
 // append appends the next frame to b. A chunked reply consists of a frameChunk with an upper bound on its size, further
-// ones with the data, and an empty frameReply. A peer that does not support chunks gets the whole reply at once.
-func (l *largeReplies) append(b []byte, chunks bool) []byte {
+// ones with the data, and an empty frameReply.
+func (l *largeReplies) append(b []byte) []byte {
 	first := &l.waiting[0]
-	if !chunks {
-		b = appendFrame(b, frameReply, first.id, first.Append)
-		l.pop()
-		return b
-	}
 	if l.next == nil {
 		l.next, l.stop = iter.Pull(first.chunks)
 		return appendFrame(b, frameChunk, first.id, func(b []byte) []byte {

@@ -22,36 +22,28 @@ func readOf(group string, args ...string) []byte {
 func TestSmallReplyOvertakesChunkedReply(t *testing.T) {
 	bubble(t, func(r *harness) {
 		r.write("SET", "text", strings.Repeat("0123456789", 500_000))
-		for _, tt := range []struct {
-			name string
-			ping []byte
-			want bool
-		}{{"a peer that supports chunks", acceptsChunks, true}, {"a node of release 0.1.0", nil, false}} {
-			w := r.dial()
-			w.send(framePing, 0, tt.ping)
-			w.receive()
-			w.send(frameRead, 1, readOf("east", "GET", "text"))
-			f, begun, overtaken := w.receive(), partialReplies{}, false
-			w.send(frameRead, 2, readOf("east", "STRLEN", "text"))
-			synctest.Wait() // the small reply is queued while the large one is stalled
-			for ; f.id != 1 || f.kind != frameReply; f = w.receive() {
-				switch {
-				case f.kind == frameChunk:
-					if err := begun.read(bytes.NewReader(f.payload), f.id, int64(len(f.payload)), admitAll); err != nil {
-						t.Fatal(err)
-					}
-				case f.id == 2:
-					overtaken = true
+		w := r.dial()
+		defer w.Close()
+		w.send(frameRead, 1, readOf("east", "GET", "text"))
+		f, begun, overtaken := w.receive(), partialReplies{}, false
+		w.send(frameRead, 2, readOf("east", "STRLEN", "text"))
+		synctest.Wait() // the small reply is queued while the large one is stalled
+		for ; f.id != 1 || f.kind != frameReply; f = w.receive() {
+			switch {
+			case f.kind == frameChunk:
+				if err := begun.read(bytes.NewReader(f.payload), f.id, int64(len(f.payload)), admitAll); err != nil {
+					t.Fatal(err)
 				}
+			case f.id == 2:
+				overtaken = true
 			}
-			payload, _ := begun.complete(f)
-			if a := decodeReply(payload, nil); len(a.Replies) != 1 || len(a.Replies[0].Str) != 5_000_000 {
-				t.Errorf("%s: large reply is incomplete: %v", tt.name, a.Err)
-			}
-			if overtaken != tt.want {
-				t.Errorf("%s: small reply arrived first = %v, want the opposite", tt.name, overtaken)
-			}
-			w.Close()
+		}
+		payload, _ := begun.complete(f)
+		if a := decodeReply(payload, nil); len(a.Replies) != 1 || len(a.Replies[0].Str) != 5_000_000 {
+			t.Errorf("large reply is incomplete: %v", a.Err)
+		}
+		if !overtaken {
+			t.Error("the small reply arrived after the large one")
 		}
 	})
 }
@@ -76,7 +68,7 @@ func TestReplyWithManySmallValuesIsSentInChunks(t *testing.T) {
 // TestSmallRepliesDoNotStarveChunkedReply keeps eight small replies queued at all times.
 func TestSmallRepliesDoNotStarveChunkedReply(t *testing.T) {
 	here, there := net.Pipe()
-	s := &serverConn{Conn: there, peers: New(Config{}), chunks: true}
+	s := &serverConn{Conn: there, peers: New(Config{})}
 	s.cond = sync.NewCond(&s.mu)
 	var writing sync.WaitGroup
 	writing.Go(s.write)

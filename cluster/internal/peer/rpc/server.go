@@ -2,7 +2,6 @@ package rpc
 
 import (
 	"bufio"
-	"bytes"
 	"cmp"
 	"errors"
 	"net"
@@ -68,7 +67,6 @@ type serverConn struct {
 	outbox                // the replies to write
 	large      largeReplies
 	announced  *announcement // the last announcement queued
-	chunks     bool          // the peer supports chunked replies
 	sending    bool          // a goroutine is writing replies
 	err        error
 	progressed time.Time // when the peer last accepted a full chunk
@@ -136,9 +134,7 @@ func (s *serverConn) handle(f frame) bool {
 	done := func(a Reply) { s.reply(f, a) }
 	switch f.kind {
 	case framePing:
-		if bytes.Equal(f.payload, acceptsChunks) {
-			s.acceptChunks()
-		} else if f.id == controlID { // a withdrawn request is also a ping, with any payload
+		if f.id == controlID { // a withdrawn request is also a ping, with any payload
 			s.control(f.payload)
 		}
 		s.replyNow(f.id, Reply{})
@@ -171,22 +167,16 @@ func (s *serverConn) handle(f frame) bool {
 	return s.err == nil
 }
 
-func (s *serverConn) acceptChunks() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.chunks = true
-}
-
 // reply queues the reply to frame f.
 func (s *serverConn) reply(f frame, a Reply) {
 	size := a.size()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.announce()
-	// A batch of several reads keeps the lower limit even if the peer supports chunks, because the peer can repeat the
-	// reads in smaller batches. It cannot do that with a write or a single read.
+	// A batch of several reads has a lower limit, because the peer can repeat the reads in smaller batches. It
+	// cannot do that with a write or a single read.
 	limit := int64(MaxReply)
-	if s.chunks && (f.kind != frameRead || len(a.Replies) == 1) {
+	if f.kind != frameRead || len(a.Replies) == 1 {
 		limit = maxChunkedReply
 	}
 	if s.err == nil && size > smallReply && size <= limit {
@@ -249,7 +239,7 @@ func (s *serverConn) write() {
 			continue
 		}
 		if len(s.large.waiting) > 0 { // one chunk per batch of small replies, so that neither starves
-			s.out = s.large.append(s.out, s.chunks)
+			s.out = s.large.append(s.out)
 		}
 		s.send()
 	}

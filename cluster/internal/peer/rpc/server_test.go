@@ -144,8 +144,14 @@ func TestMalformedForwardedRequestsAreRejected(t *testing.T) {
 			{
 				name:    "a heartbeat for an unknown group",
 				kind:    frameHeartbeat,
-				payload: named("north", nil),
+				payload: named("north", AppendString(nil, "e")),
 				want:    ErrNoReplica,
+			},
+			{
+				name:    "a heartbeat without a replica",
+				kind:    frameHeartbeat,
+				payload: named("east", nil),
+				want:    ErrRejected,
 			},
 			{
 				name:    "a truncated heartbeat",
@@ -253,7 +259,7 @@ func TestBlockingCallsOfSilentPeerAreCanceled(t *testing.T) {
 				t.Fatalf("%d waiters while the peer reads a large reply, want 1", n)
 			}
 		}
-		for range 5 { // nodes of earlier releases ping only this often
+		for range 5 { // a late ping is no silence
 			w.send(framePing, 0, nil)
 			time.Sleep(2 * pingInterval)
 			if n := r.east.Waiters(); n != 1 {

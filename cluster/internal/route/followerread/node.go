@@ -38,8 +38,6 @@ type Metadata interface {
 	Load() *system.State
 	// Latest returns the metadata by a linearizable read.
 	Latest(ctx context.Context) (*system.State, error)
-	// Supports reports whether the cluster has reached a feature level.
-	Supports(level int) bool
 }
 
 // Gate shuts clients out while a backup is restored. Err returns nil while it is open.
@@ -76,7 +74,7 @@ func (n *Node) background(f func(ctx context.Context)) {
 
 // enabled reports whether local reads are possible: the replicas are open, and no restore is running.
 func (n *Node) enabled() bool {
-	return n.Groups.Running() && n.Gate.Err() == nil && !n.legacyNoPositions()
+	return n.Groups.Running() && n.Gate.Err() == nil
 }
 
 // replica returns the local replica of a group, or nil.
@@ -99,7 +97,7 @@ func (n *Node) latestMigration() (number uint64, underWay bool) {
 // readEverywhere reports whether all keys of c are under a read-everywhere prefix.
 func (n *Node) readEverywhere(c *command.Call) bool {
 	covered, all := n.countEverywhereKeys(c)
-	return covered > 0 && covered == all && !n.legacyNoIntents()
+	return covered > 0 && covered == all
 }
 
 // WaitsForIntent reports whether c is a write that may have to notify the replicas that read locally: it names
@@ -148,7 +146,7 @@ func (n *Node) countEverywhereKeys(c *command.Call) (covered, all int) {
 func (n *Node) SyncPrefixes() {
 	for n.Tasks.Pause(pollInterval, false) {
 		for name, g := range n.Groups.All() {
-			if name != placement.System && g.IsLeader() && !n.legacyNoIntents() {
+			if name != placement.System && g.IsLeader() {
 				n.syncPrefixesOf(name, g)
 			}
 		}

@@ -24,7 +24,7 @@ func (s *Sessions) takeOver(ctx context.Context, c Conn, h head) resp.Value {
 		return reply
 	}
 	h.ttl = reply.Elems[0].Int
-	if !s.legacyOwnerless() && s.ownBinding(c, current) != nil && !isAdopted(current.bound) && current.grace == h.grace {
+	if s.ownBinding(c, current) != nil && !isAdopted(current.bound) && current.grace == h.grace {
 		return reply
 	}
 	if errReply := s.bindExplicitly(ctx, c, h); errReply.IsError() {
@@ -68,24 +68,18 @@ func (s *Sessions) ownBinding(c Conn, h head) *binding {
 
 // rebind binds a session to c, unless its binding differs from that in h.
 func (s *Sessions) rebind(ctx context.Context, c Conn, h head, how origin) (replaced bool, errReply resp.Value) {
-	if h.legacy() {
-		how = legacyOrigin
-	}
 	b := s.bindings.add(c, h.id, how)
 	if b == nil {
 		return false, errBound
 	}
 	args := []string{fsm.SessionRebind, h.id, strconv.FormatInt(h.incarnation, 10), h.bound, b.name, strconv.FormatInt(h.grace, 10)}
-	if h.legacy() {
-		args = legacyBind(b)
-	}
 	switch reply := s.do(ctx, fsm.SessionGroup(h.id), args...); {
 	case reply.Kind == resp.Integer:
 		h.grace = reply.Int
 		s.keep(c, b, h)
-		s.bindings.dropReplaced(b, h.bound)
+		s.bindings.drop(s.bindings.find(h.id, h.bound))
 		return true, errReply
-	case isUnknown(reply) && !h.legacy(): // if it is applied, the old connection stops keeping the session alive
+	case isUnknown(reply): // if it is applied, the old connection stops keeping the session alive
 		s.keep(c, b, h)
 		return false, reply
 	case reply.IsError():

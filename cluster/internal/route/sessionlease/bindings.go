@@ -31,7 +31,7 @@ const (
 
 func isAdopted(name string) bool { return strings.Contains(name, string(adopted)+"@") }
 
-// nodeOf returns the node of a binding, or "" if its name has none.
+// nodeOf returns the node of a binding, or "" if its name has none, as in a session that release 0.5.0 has bound.
 func nodeOf(name string) string {
 	_, node, _ := strings.Cut(name, "@")
 	return node
@@ -47,9 +47,9 @@ type bindings struct {
 	run  string // a random id of this process, with which the names start
 
 	mu        sync.Mutex
-	last      int64                 // the number of the latest binding
-	bySession map[string][]*binding // oldest first
-	count     map[int64]int         // by connection id
+	last      int64 // the number of the latest binding
+	bySession map[string][]*binding
+	count     map[int64]int // by connection id
 }
 
 func newBindings(ctx context.Context, node string) *bindings {
@@ -65,11 +65,8 @@ func (l *bindings) add(c Conn, session string, how origin) *binding {
 		return nil
 	}
 	l.last++
-	number := l.last
-	if how == legacyOrigin {
-		number = c.ID()
-	}
-	b := &binding{name: fmt.Sprint(l.run, "-", number, how, "@", l.node), session: session, connID: c.ID(), conn: c.Context()}
+	name := fmt.Sprint(l.run, "-", l.last, how, "@", l.node)
+	b := &binding{name: name, session: session, connID: c.ID(), conn: c.Context()}
 	b.ctx, b.cancel = context.WithCancel(l.ctx)
 	l.bySession[session] = append(l.bySession[session], b)
 	l.count[b.connID]++
@@ -94,28 +91,11 @@ func (l *bindings) drop(b *binding) {
 	}
 }
 
-// of returns the bindings of a session, oldest first.
-func (l *bindings) of(session string) []*binding {
+// find returns the binding of a session with the given name, or nil.
+func (l *bindings) find(session, name string) *binding {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return slices.Clone(l.bySession[session])
-}
-
-// dropReplaced drops the older bindings of b's session that have its name, or the given one.
-func (l *bindings) dropReplaced(b *binding, name string) {
-	for _, old := range l.of(b.session) {
-		if old == b {
-			return
-		}
-		if old.name == name || old.name == b.name {
-			l.drop(old)
-		}
-	}
-}
-
-// find returns the latest binding of a session with the given name, or nil.
-func (l *bindings) find(session, name string) *binding {
-	for _, b := range slices.Backward(l.of(session)) {
+	for _, b := range l.bySession[session] {
 		if b.name == name {
 			return b
 		}

@@ -28,13 +28,13 @@ func (s *Sessions) CloseSession(c Conn, args [][]byte) resp.Value {
 	reply, draining := resp.Int(0), []string(nil)
 	switch h, errReply := s.authorize(ctx, c, id); {
 	case !errReply.IsError():
-		reply, draining = s.closeEverywhere(ctx, h, "")
+		reply, draining = s.closeEverywhere(ctx, h, "", "")
 		if !reply.IsError() || isUnknown(reply) { // the client has given the session up, so let it expire
 			s.bindings.drop(s.bindings.find(id, h.bound))
 		}
 	case !Lost(errReply):
 		return errReply
-	case !s.legacyNoDrain() && s.do(ctx, home, "session.draining", id).Int == 1:
+	case s.do(ctx, home, "session.draining", id).Int == 1:
 		draining = []string{home}
 	}
 	for _, group := range draining {
@@ -45,16 +45,16 @@ func (s *Sessions) CloseSession(c Conn, args [][]byte) resp.Value {
 	return reply
 }
 
-// closeEverywhere closes a session in all groups; if bound is given, only if that is still its binding.
+// closeEverywhere closes a session in all groups; if bound is not empty, only if that is still its binding.
 // The group in which it was opened goes first, so that it cannot spread to further groups. reply is the reply
 // to SESSION.CLOSE. draining lists the groups whose leaders still have locks to release.
 func (s *Sessions) closeEverywhere(
-	ctx context.Context, h head, reason string, bound ...string,
+	ctx context.Context, h head, reason, bound string,
 ) (reply resp.Value, draining []string) {
 	home := fsm.SessionGroup(h.id)
 	var session closeResult
-	if len(bound) > 0 { // the name of a binding is unique, so it implies the incarnation
-		session = s.closeIn(ctx, home, h.id, reason, bound...)
+	if bound != "" { // the name of a binding is unique, so it implies the incarnation
+		session = parseStop(s.do(ctx, home, fsm.SessionStop, h.id, reason, drainLimit, bound))
 	} else {
 		session = s.closeIncarnation(ctx, home, h.id, reason, h.incarnation)
 	}
@@ -76,9 +76,6 @@ func (s *Sessions) closeEverywhere(
 // CloseSubsession closes the sub-session that an ended session has left in a group, as if its client had crashed. It
 // returns an error reply on failure.
 func (s *Sessions) CloseSubsession(ctx context.Context, id, group, reason string) (errReply resp.Value) {
-	if s.legacyOwnerless() {
-		return s.closeIn(ctx, group, id, reason).reply
-	}
 	// A client may have reused the id. A sub-session exists only after its session, so read it first: if the home
 	// group then has another incarnation or none, its session has ended.
 	sub, errReply := parseHead(id, s.do(ctx, group, fsm.SessionHead, id))
@@ -104,24 +101,12 @@ type closeResult struct {
 	reply       resp.Value // 1 if it was closed, 0 if not, or an error
 	draining    bool       // locks remain to be released
 	subsessions []string   // the other groups in which it is open
-	incarnation int64      // 0 without subsessions, or if unknown
+	incarnation int64      // 0 without subsessions
 }
 
 // closeIncarnation closes a session in one group, unless a client has opened a later one with the same id meanwhile.
-// The incarnation 0 is unknown, and stands for any.
 func (s *Sessions) closeIncarnation(ctx context.Context, group, id, reason string, incarnation int64) closeResult {
-	if incarnation == 0 {
-		return s.closeIn(ctx, group, id, reason)
-	}
 	return parseStop(s.do(ctx, group, fsm.SessionRetire, id, reason, drainLimit, strconv.FormatInt(incarnation, 10)))
-}
-
-// closeIn closes a session in one group.
-func (s *Sessions) closeIn(ctx context.Context, group, id, reason string, bound ...string) closeResult {
-	if s.legacyNoDrain() {
-		return s.legacyEnd(ctx, group, id, reason, bound...)
-	}
-	return parseStop(s.do(ctx, group, append([]string{fsm.SessionStop, id, reason, drainLimit}, bound...)...))
 }
 
 // parseStop parses a reply of SESSION.STOP: closed draining [group ... [incarnation]].

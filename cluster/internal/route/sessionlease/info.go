@@ -52,9 +52,10 @@ func (s *Sessions) describe(ctx context.Context, h head) resp.Value {
 
 // describeIn returns the reply of SESSION.SHOW in one group, and the session's grants there.
 func (s *Sessions) describeIn(ctx context.Context, group string, h head) (shown resp.Value, owns []resp.Value, errReply resp.Value) {
-	calls := []command.Call{s.cfg.Commands.Call("session.show", h.id), s.cfg.Commands.Call("session.owns", h.id)}
-	if h.incarnation != 0 {
-		calls = append(calls, s.cfg.Commands.Call(fsm.SessionHead, h.id))
+	calls := []command.Call{
+		s.cfg.Commands.Call("session.show", h.id),
+		s.cfg.Commands.Call("session.owns", h.id),
+		s.cfg.Commands.Call(fsm.SessionHead, h.id),
 	}
 	replies, err := s.cfg.Router.Run(ctx, group, calls) // one request, so that the reads see the same state
 	if err != nil {
@@ -63,10 +64,9 @@ func (s *Sessions) describeIn(ctx context.Context, group string, h head) (shown 
 	if i := slices.IndexFunc(replies, resp.Value.IsError); i >= 0 {
 		return shown, nil, replies[i]
 	}
-	if h.incarnation != 0 { // the group may have an earlier or a later session with this id
-		if found, _ := parseHead(h.id, replies[2]); found.incarnation != h.incarnation {
-			return shown, nil, errtext.NoSession
-		}
+	// The group may have an earlier or a later session with this id.
+	if found, _ := parseHead(h.id, replies[2]); found.incarnation != h.incarnation {
+		return shown, nil, errtext.NoSession
 	}
 	return replies[0], replies[1].Elems, errReply
 }

@@ -21,7 +21,7 @@ func (s *Sessions) KeepAlive(c Conn, args [][]byte) resp.Value {
 	defer cancel()
 
 	h := head{id: string(args[1])}
-	if withConn || !s.legacyOwnerless() && !c.MayUseAllKeys() {
+	if withConn || !c.MayUseAllKeys() {
 		var errReply resp.Value
 		if h, errReply = s.authorizeUse(ctx, c, h.id, c.User()); errReply.IsError() {
 			return errReply
@@ -60,7 +60,7 @@ func (s *Sessions) keepAlive(ctx context.Context, h head) (current head, reply r
 			continue // the session is still being opened in this group
 		}
 		if Lost(v) { // a session that has expired in one group is lost in all
-			s.closeEverywhere(ctx, current, "a sub-session has expired")
+			s.closeEverywhere(ctx, current, "a sub-session has expired", "")
 			return current, errtext.NoSession
 		}
 		if v.IsError() || len(v.Elems) < 2 {
@@ -74,9 +74,6 @@ func (s *Sessions) keepAlive(ctx context.Context, h head) (current head, reply r
 // renew renews a session in one group, and returns the reply of SESSION.ALIVE. current is the session's head in that
 // group. It is h after an error.
 func (s *Sessions) renew(ctx context.Context, group string, h head) (current head, reply resp.Value) {
-	if s.legacyOwnerless() {
-		return h, s.legacyRenew(ctx, group, h.id)
-	}
 	reply = s.do(ctx, group, fsm.SessionRenew, h.id, strconv.FormatInt(h.incarnation, 10))
 	if reply.IsError() {
 		return h, reply

@@ -17,7 +17,7 @@ import (
 // Each group reports the sessions that were opened in it, and also its sub-sessions that have lost a grant. A
 // sub-session stands for a session of another group, so it is not listed: its losses are added to that session's.
 func (s *Sessions) List(c Conn, args [][]byte) resp.Value {
-	count, client, ok := parseListOptions(args[1:])
+	count, holder, ok := parseListOptions(args[1:])
 	if !ok {
 		return resp.ErrSyntax
 	}
@@ -32,19 +32,17 @@ func (s *Sessions) List(c Conn, args [][]byte) resp.Value {
 		}
 		var v resp.Value
 		if len(args) > 1 {
-			v = s.do(ctx, g, "session.oldest", strconv.Itoa(count), client.Text)
-		}
-		if len(args) == 1 || legacyLacksOldest(ctx, v) {
+			v = s.do(ctx, g, "session.oldest", strconv.Itoa(count), holder)
+		} else {
 			v = s.listAll(ctx, g)
 		}
 		if v.IsError() {
 			return v
 		}
 		for _, shown := range v.Elems {
-			switch id := shown.Field("id").Str; {
-			case fsm.SessionGroup(id) != g:
+			if id := shown.Field("id").Str; fsm.SessionGroup(id) != g {
 				subsessions[id] = append(subsessions[id], shown)
-			case client.Text == "" || client.Matches(shown.Field("name").Str, id, shown.Field("client").Str):
+			} else {
 				list = append(list, shown)
 			}
 		}
@@ -64,22 +62,22 @@ func (s *Sessions) List(c Conn, args [][]byte) resp.Value {
 	return resp.List(list...)
 }
 
-func parseListOptions(args [][]byte) (count int, client fsm.ClientFilter, ok bool) {
+func parseListOptions(args [][]byte) (count int, holder string, ok bool) {
 	count = math.MaxInt32
 	for ; len(args) >= 2; args = args[2:] {
 		switch option, value := strings.ToUpper(string(args[0])), string(args[1]); {
 		case option == "HOLDER" && value != "":
-			client = fsm.ClientFilter{Text: value, Exact: true}
+			holder = value
 		case option == "COUNT":
 			var err error
 			if count, err = strconv.Atoi(value); err != nil || count < 0 {
-				return 0, client, false
+				return 0, "", false
 			}
 		default:
-			return 0, client, false
+			return 0, "", false
 		}
 	}
-	return count, client, len(args) == 0
+	return count, holder, len(args) == 0
 }
 
 // listAll returns a group's sessions, and its sub-sessions that have lost a grant.

@@ -106,32 +106,26 @@ func (s *Sessions) Open(c Conn, args [][]byte) resp.Value {
 // create opens a new session. The reply is an integer if the session is open already.
 func (s *Sessions) create(ctx context.Context, c Conn, id string, o openArgs) resp.Value {
 	h := head{id: id, ttl: o.ttl, grace: o.grace}
-	name, how, user := fsm.SessionCreate, explicit, []string{c.User()}
-	if s.legacyOwnerless() {
-		name, how, user = legacyPut, legacyOrigin, nil
-	}
 	var b *binding
 	if o.conn {
-		if b = s.bindings.add(c, id, how); b == nil {
+		if b = s.bindings.add(c, id, explicit); b == nil {
 			return errBound
 		}
 		h.bound = b.name
 	}
-	args := []string{name, id, strconv.FormatInt(o.ttl, 10), o.name, o.meta, Describe(c), h.bound, strconv.FormatInt(o.grace, 10)}
-	reply := s.put(ctx, s.cfg.Home, append(args, user...)...)
+	ttl, grace := strconv.FormatInt(o.ttl, 10), strconv.FormatInt(o.grace, 10)
+	reply := s.put(ctx, s.cfg.Home, fsm.SessionCreate, id, ttl, o.name, o.meta, Describe(c), h.bound, grace, c.User())
 	if len(reply.Elems) > 0 {
 		h.incarnation = reply.Elems[0].Int
 	}
 
-	// SESSION.CREATE leaves an open session unchanged.
-	switch unchanged := reply.IsError() || reply.Kind == resp.Integer && name != legacyPut; {
-	case unchanged:
+	switch {
+	case reply.IsError(), reply.Kind == resp.Integer: // SESSION.CREATE leaves an open session unchanged
 		s.bindings.drop(b)
 	case o.conn:
 		s.keep(c, b, h)
-		s.bindings.dropReplaced(b, b.name)
 		c.SettleSession(b.ctx, id)
-	case reply.Kind != resp.Integer:
+	default:
 		c.SettleSession(s.cfg.Detached, id)
 	}
 	return reply
@@ -143,7 +137,7 @@ func (s *Sessions) reopen(ctx context.Context, c Conn, id string, o openArgs) re
 	switch {
 	case errReply.IsError():
 		return errReply
-	case h.ttl != o.ttl && !h.legacy():
+	case h.ttl != o.ttl:
 		return errtext.OtherTTL
 	case o.conn:
 		h.grace = o.grace

@@ -13,7 +13,7 @@ import (
 type head struct {
 	id          string
 	incarnation int64
-	user        string // "" if the session has none
+	user        string // "" if the session has none, because release 0.5.0 or older has opened it
 	bound       string // the name of its [binding], or ""
 	ttl, grace  int64  // in ms
 }
@@ -32,9 +32,6 @@ func (s *Sessions) head(ctx context.Context, id string) (h head, errReply resp.V
 	home, ok := s.groupOf(id)
 	if !ok {
 		return head{id: id}, errtext.NoSession
-	}
-	if s.legacyOwnerless() {
-		return s.legacyHead(ctx, home, id)
 	}
 	return parseHead(id, s.do(ctx, home, fsm.SessionHead, id))
 }

@@ -12,9 +12,7 @@ import (
 
 	"phonond/cluster/internal/group/leadertest"
 	"phonond/fsm"
-	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 	"phonond/scripts/harness/virtualtime"
 )
@@ -36,9 +34,6 @@ func withRig(t *testing.T, test func(r *rig)) {
 		r := &rig{t: t, before: map[string]func(){}, after: map[string]func(){}, down: map[string]bool{}}
 		r.groups = map[string]*leadertest.Leader{"east": leadertest.New(fsm.Config{}), "west": leadertest.New(fsm.Config{})}
 		r.Sessions = newSessions(t, r.run)
-		r.cfg.Metadata = upgraded{}
-		r.in("east", "LEVEL.SET 8")
-		r.in("west", "LEVEL.SET 8")
 		test(r)
 	})
 }
@@ -52,8 +47,7 @@ func (r *rig) run(_ context.Context, group string, c command.Call) (resp.Value, 
 	if r.down[step] {
 		return resp.Value{}, errors.New("no quorum")
 	}
-	request := oplog.Request{Kind: oplog.FromLeader, Calls: []command.Call{c}}
-	return r.groups[group].Apply(request.Append(nil))[0].Replies[0], nil
+	return apply(r.groups[group], c), nil
 }
 
 func (r *rig) fire(hooks map[string]func(), step string) {
@@ -168,33 +162,56 @@ func TestAbandonedKeepAliveDoesNotTakeTheSessionBack(t *testing.T) {
 	}
 }
 
-// level7 is the metadata of a cluster whose upgrade from 0.5.0 is not finished.
-type level7 struct{ twoRegions }
-
-func (level7) Supports(level int) bool { return level < feature.Owners }
-
-func TestRepeatedBindingDuringAnUpgradeGivesAPoolNoChance(t *testing.T) {
+func TestRepeatedBindingChangesNothing(t *testing.T) {
 	withRig(t, func(r *rig) {
-		r.cfg.Metadata = level7{}
 		owner, _ := r.connect("app")
-		pooled, closePool := r.connect("app")
 		r.send(owner, "OPEN 9000 ID s CONN", "")
-		bound := r.in("east", "SESSION.BOUND s@east").Str
-		acquire := func() {
-			r.Adopt(r.t.Context(), pooled, "s@east", "")
-			if got := r.in("east", "SESSION.BOUND s@east").Str; got != bound {
-				r.t.Errorf("the binding has changed from %s to %s", bound, got)
-			}
-		}
-		for _, line := range []string{"OPEN 9000 ID s CONN", "KEEPALIVE s@east CONN"} {
-			r.before["east session.bind"], r.after["east session.bind"] = acquire, acquire
-			r.send(owner, line, "")
-		}
-		closePool()
+		r.down["east session.rebind"] = true
+		r.send(owner, "OPEN 9000 ID s CONN", "")
+		r.send(owner, "KEEPALIVE s@east CONN", "")
 		r.wantOpen(true)
-		if n := len(r.bindings.of("s@east")); n != 1 {
-			r.t.Errorf("the node has %d bindings, want 1", n)
-		}
+	})
+}
+
+// Release 0.5.0 has opened the session, and bound it to a connection of a process that has exited since.
+func TestSessionWithoutUserKeepsWorking(t *testing.T) {
+	for name, end := range map[string]func(r *rig, c Conn, hangUp func()){
+		"closed":       func(r *rig, c Conn, _ func()) { r.send(c, "CLOSE s@east", "") },
+		"disconnected": func(_ *rig, _ Conn, hangUp func()) { hangUp() },
+	} {
+		t.Run(name, func(t *testing.T) {
+			withRig(t, func(r *rig) {
+				r.in("east", "SESSION.PUT s@east 9000 name meta client 0123456789abcdef-7 0")
+				owner, hangUp := r.connect("app")
+				other, _ := r.connect("other")
+				r.send(owner, "KEEPALIVE s@east CONN", "")
+				r.lockInWest("app:lock")
+				r.send(owner, "OPEN 9000 ID s", "")
+				r.send(other, "CLOSE s@east", "NOPERM")
+				r.wantOpen(true)
+				sub, errReply := parseHead("s@east", r.in("west", "SESSION.HEAD s@east"))
+				if errReply.IsError() || sub.user != "" {
+					r.t.Errorf("the sub-session is %+v, want one without a user", sub)
+				}
+
+				end(r, owner, hangUp)
+				r.wantOpen(false)
+				if r.in("west", "EXISTS app:lock").Int != 0 {
+					r.t.Error("the session's lock has outlived it")
+				}
+			})
+		})
+	}
+}
+
+// Once the session is closed in its own group, a "not applied" error would be wrong.
+func TestSessionClosedInOnlySomeGroupsReturnsTimeout(t *testing.T) {
+	withRig(t, func(r *rig) {
+		owner, _ := r.connect("app")
+		r.send(owner, "OPEN 9000 ID s", "")
+		r.lockInWest("app:lock")
+		r.down["west session.retire"] = true
+		r.send(owner, "CLOSE s@east", "TIMEOUT")
 	})
 }
 

@@ -50,8 +50,6 @@ type Router interface {
 type Metadata interface {
 	// Regions returns the names of the region groups.
 	Regions() []string
-	// Supports reports whether the cluster has reached a feature level.
-	Supports(level int) bool
 }
 
 // Conn is a client connection.

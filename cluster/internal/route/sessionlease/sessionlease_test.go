@@ -1,9 +1,7 @@
 package sessionlease
 
 import (
-	"bytes"
 	"context"
-	"errors"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -14,6 +12,7 @@ import (
 	"phonond/cluster/internal/peer/rpc"
 	"phonond/fsm"
 	"phonond/fsm/errtext"
+	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
 	"phonond/scripts/harness/virtualtime"
@@ -38,11 +37,10 @@ func (c testConn) MayUse(key string) bool              { return strings.HasPrefi
 func (c testConn) MayUseAllKeys() bool                 { return c.prefix == "" }
 func (testConn) DenySession(string)                    {}
 
-// twoRegions is the metadata of a cluster at the lowest feature level.
+// twoRegions is the metadata of a cluster with the groups east and west.
 type twoRegions struct{}
 
 func (twoRegions) Regions() []string { return []string{"east", "west"} }
-func (twoRegions) Supports(int) bool { return false }
 
 // fakeRouter runs calls one by one, and places all keys in west.
 type fakeRouter func(ctx context.Context, group string, c command.Call) (resp.Value, error)
@@ -74,19 +72,34 @@ func newSessions(t *testing.T, run func(ctx context.Context, group string, c com
 	return s
 }
 
+// apply applies a call in a group.
+func apply(group *leadertest.Leader, c command.Call) resp.Value {
+	request := oplog.Request{Kind: oplog.FromLeader, Calls: []command.Call{c}}
+	return group.Apply(request.Append(nil))[0].Replies[0]
+}
+
+// someHead is a reply of SESSION.HEAD.
+var someHead = resp.List(resp.Int(7), resp.Str(""), resp.Str(""), resp.Int(5000), resp.Int(0))
+
+// renewed returns a reply of SESSION.RENEW. Each sub-session is a list of its group, and whether it is open.
+func renewed(subsessions ...resp.Value) resp.Value {
+	return resp.List(someHead, resp.List(append([]resp.Value{resp.Int(5000), resp.Int(0)}, subsessions...)...))
+}
+
 // A keep-alive must reach a group in which the session is still being opened: the client may soon lock a key
 // there.
 func TestKeepAliveReachesGroupInWhichSessionIsBeingOpened(t *testing.T) {
 	for name, there := range map[string]bool{"there already": true, "not there yet": false} {
 		asked := 0
 		s := newSessions(t, func(_ context.Context, group string, c command.Call) (resp.Value, error) {
-			v := resp.List(resp.Int(5000), resp.Int(0))
 			if group == "east" {
-				v.Elems = append(v.Elems, resp.List(resp.Str("west"), resp.Int(0)))
-			} else if asked++; !there {
-				v = errtext.NoSession
+				return renewed(resp.List(resp.Str("west"), resp.Int(0))), nil
 			}
-			return v, nil
+			asked++
+			if !there {
+				return errtext.NoSession, nil
+			}
+			return renewed(), nil
 		})
 		v := s.KeepAlive(testConn{ctx: t.Context()}, [][]byte{nil, []byte("s@east")})
 		if asked != 1 || len(v.Elems) != 2 {
@@ -95,32 +108,19 @@ func TestKeepAliveReachesGroupInWhichSessionIsBeingOpened(t *testing.T) {
 	}
 }
 
-// Once the session is closed in its own group, a "not applied" error would be wrong.
-func TestSessionClosedInOnlySomeGroupsReturnsTimeout(t *testing.T) {
-	s := newSessions(t, func(_ context.Context, group string, _ command.Call) (resp.Value, error) {
-		if group == "west" {
-			return resp.Value{}, errors.New("no leader")
-		}
-		return resp.Strs("west"), nil
-	})
-	if v := s.CloseSession(testConn{ctx: t.Context()}, [][]byte{nil, []byte("s@east")}); !strings.HasPrefix(v.Str, "TIMEOUT ") {
-		t.Errorf("SESSION.CLOSE = %+v, want TIMEOUT", v)
-	}
-}
-
 // The GRACE period may be longer than the session's TTL.
 func TestSessionOutlivesConnectionForGracePeriod(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		var heard, ended time.Time
+		east := leadertest.New(fsm.Config{})
 		s := newSessions(t, func(_ context.Context, _ string, c command.Call) (resp.Value, error) {
 			switch c.Spec.Name {
-			case "session.alive":
+			case fsm.SessionRenew:
 				heard = time.Now()
-				return resp.List(resp.Int(1000), resp.Int(0)), nil
-			case "session.end":
+			case fsm.SessionStop:
 				ended = time.Now()
 			}
-			return resp.OK, nil
+			return apply(east, c), nil
 		})
 		conn, hangUp := context.WithCancel(t.Context())
 		s.Open(testConn{ctx: conn}, [][]byte{nil, []byte("1000"), []byte("CONN"), []byte("GRACE"), []byte("10000")})
@@ -138,13 +138,16 @@ func TestSessionOutlivesConnectionForGracePeriod(t *testing.T) {
 // The timeout applies to the whole command, not to each group that it contacts.
 func TestSessionCommandTimeoutSpansAllGroups(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		s := newSessions(t, func(ctx context.Context, group string, _ command.Call) (resp.Value, error) {
+		s := newSessions(t, func(ctx context.Context, _ string, c command.Call) (resp.Value, error) {
 			select {
 			case <-ctx.Done():
 				return resp.Value{}, ctx.Err()
 			case <-time.After(6 * time.Second):
 			}
-			return resp.List(resp.Int(5000), resp.Int(0), resp.List(resp.Str("west"), resp.Int(1))), nil
+			if c.Spec.Name == fsm.SessionHead {
+				return someHead, nil
+			}
+			return renewed(resp.List(resp.Str("west"), resp.Int(1))), nil
 		})
 		for name, ask := range map[string]func(Conn, [][]byte) resp.Value{"keepalive": s.KeepAlive, "close": s.CloseSession} {
 			began := time.Now()
@@ -167,6 +170,7 @@ func TestSessionStaysAliveInOtherGroupWhileItsOwnGroupIsLeaderless(t *testing.T)
 			switch {
 			case group == "west":
 				heard.Store(new(time.Now()))
+				return renewed(), nil
 			case len(c.Args) == 3: // the first SESSION.PART announces that the session is about to be opened in west
 				return resp.List(resp.Int64(ttl.Milliseconds()), resp.Str(""), resp.Str(""), resp.Str(""), resp.Int(7)), nil
 			default:
@@ -191,30 +195,22 @@ func TestSessionStaysAliveInOtherGroupWhileItsOwnGroupIsLeaderless(t *testing.T)
 	})
 }
 
-// upgraded is the metadata of a cluster at the highest feature level.
-type upgraded struct{ twoRegions }
-
-func (upgraded) Supports(int) bool { return true }
-
 // A client can reuse an id as soon as the session is closed in its own group.
 func TestCloseSparesTheSubsessionOfALaterSession(t *testing.T) {
 	for born, wantLocks := range map[string]int64{"2": 0, "9": 1} {
 		east, west := leadertest.New(fsm.Config{}), leadertest.New(fsm.Config{})
-		east.Do("LEVEL.SET 7")
 		east.Do("SESSION.PUT s@east 5000 - - - - 0 2")
 		east.Do("SESSION.PART s@east west")
 		west.Do("SESSION.PUT s@east 5000 - - - - 0 " + born)
 		west.Do("LOCK.ACQUIRE k me 60000 SESSION s@east")
 		s := newSessions(t, func(_ context.Context, group string, c command.Call) (resp.Value, error) {
-			line := string(bytes.Join(c.Args, []byte(" ")))
 			if group == "east" {
-				return east.Do(line), nil
+				return apply(east, c), nil
 			}
-			return west.Do(line), nil
+			return apply(west, c), nil
 		})
-		s.cfg.Metadata = upgraded{}
 
-		reply, _ := s.closeEverywhere(t.Context(), head{id: "s@east"}, "disconnected")
+		reply, _ := s.closeEverywhere(t.Context(), head{id: "s@east", incarnation: 2}, "disconnected", "")
 		if locks := west.Do("EXISTS k").Int; reply.Int != 1 || locks != wantLocks {
 			t.Errorf("closing incarnation 2 = %v, and leaves %d locks of incarnation %s, want %d", reply, locks, born, wantLocks)
 		}

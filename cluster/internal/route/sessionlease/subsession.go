@@ -2,6 +2,7 @@ package sessionlease
 
 import (
 	"context"
+	"slices"
 	"strconv"
 	"time"
 
@@ -145,14 +146,7 @@ func (s *Sessions) openSubsession(id, home, group string, info []resp.Value) (er
 	defer cancel()
 	ttl := time.Duration(info[0].Int) * time.Millisecond
 	created := strconv.FormatInt(info[4].Int, 10)
-	// The arguments "" and "0" say that the sub-session is bound to no connection, and has no grace period.
-	put := []string{fsm.SessionCreate, id, strconv.FormatInt(info[0].Int, 10), info[1].Str, info[2].Str, info[3].Str, "", "0"}
-	if legacyPart(info) {
-		put = s.legacyPutSubsession(put[1:], created)
-	} else {
-		put = append(put, info[5].Str, created, drainLimit)
-	}
-
+	put := subsessionCommand(id, info)
 	for slow := true; slow; { // if opening was slow, the session may already have expired in that group
 		began := time.Now()
 		reply := s.put(ctx, group, put...)
@@ -182,6 +176,17 @@ func (s *Sessions) openSubsession(id, home, group string, info []resp.Value) (er
 			return unprepared(reply, group)
 		}
 	}
+}
+
+// subsessionCommand returns the command that opens a sub-session. info is the home group's reply to SESSION.PART.
+func subsessionCommand(id string, info []resp.Value) []string {
+	// The arguments "" and "0" say that the sub-session is bound to no connection, and has no grace period.
+	session := []string{id, strconv.FormatInt(info[0].Int, 10), info[1].Str, info[2].Str, info[3].Str, "", "0"}
+	sub := []string{strconv.FormatInt(info[4].Int, 10), drainLimit}
+	if hasUser := len(info) > 5; !hasUser {
+		return slices.Concat([]string{"session.put"}, session, sub)
+	}
+	return slices.Concat([]string{fsm.SessionCreate}, session, []string{info[5].Str}, sub)
 }
 
 // unprepared returns the reply to a call whose session could not be opened or bound in a group. It turns TIMEOUT into
