@@ -109,7 +109,7 @@ type Aggregator[K comparable, V any] struct {
 	storer  *storer[K, V] // nil if the process only adds
 	guard   *guard        // nil without a DB
 	table   *table        // nil without a Table
-	// incarnation is the aggregator's when the sources were last known to be intact, or nil.
+	// incarnation is the aggregator's when the sources were last known to be intact; nil before the first source.
 	incarnation atomic.Pointer[int64]
 	changed     atomic.Bool // the incarnation has changed, and the sources have not been compared since
 	unchecked   atomic.Bool // the cluster has not answered the last check of the sources

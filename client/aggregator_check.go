@@ -75,14 +75,13 @@ func (s *storer[K, V]) suspectsGuard(ctx context.Context) bool {
 	return err == nil && verdict == verdictSuspect
 }
 
-// check has the cluster judge a locked guard, with or without a claim's token and the guard's positions. The verdict is
-// "" if the cluster cannot.
+// check has the cluster judge a locked guard, with or without a claim's token and the guard's positions.
 func (s *storer[K, V]) check(ctx context.Context, tx *guardedTx, claimed ...any) (verdict string, _ error) {
 	args := append([]any{max(tx.generation, -tx.generation)}, claimed...)
 	if s.table != nil && tx.generation == 0 { // Get would find the database behind, so a missing guard is a mismatch
 		args[0] = "NONE"
 	}
-	reply, err := s.cluster.callOptional(ctx, "AGG.CHECK", args...)
+	reply, err := s.cluster.call(ctx, "AGG.CHECK", args...)
 	if redis.HasErrorPrefix(err, "MISMATCH") {
 		return "", markedError{error: err, mark: ErrMismatch}
 	}
@@ -146,8 +145,6 @@ func (a *rowsAttempt[K, V]) isStored(ctx context.Context, tx *guardedTx) (bool, 
 		return false, err
 	case verdict == verdictStore, verdict == verdictMissing, verdict == verdictStored:
 		return verdict == verdictStored, nil
-	case verdict == "": // AGG.CHECK is unavailable, as to a user who lacks the permission
-		return a.legacyIsStored(tx), nil
 	}
 	return false, wire.ErrBadReply
 }

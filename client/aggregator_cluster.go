@@ -4,9 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -28,8 +26,7 @@ type aggregatorCluster struct {
 	// reported those positions. It is set if this process stores, or has declared the aggregator before.
 	confirm atomic.Bool
 
-	forbidden sync.Map              // the names of the optional commands that the user may not run
-	failure   atomic.Pointer[error] // why this process's last attempt to store has failed, or nil
+	failure atomic.Pointer[error] // why this process's last attempt to store has failed, or nil
 }
 
 // declare makes one attempt to declare the aggregator, unless that is done.
@@ -47,8 +44,6 @@ func (a *aggregatorCluster) declare(ctx context.Context) error {
 
 	_, err := a.c.doCancelable(ctx, args...)
 	switch {
-	case wire.LegacyLacksCommand(err):
-		return legacyDeclareError(err)
 	case isUnavailable(err), redis.HasErrorPrefix(err, "OOM"):
 		return withOutcome(ErrNotApplied, err)
 	case err != nil:
@@ -94,37 +89,6 @@ func (a *aggregatorCluster) call(ctx context.Context, name string, args ...any) 
 	return reply, a.explain(ctx, err)
 }
 
-// callOptional is like call for a command that the aggregator can do without. If the user may not run it, callOptional
-// returns neither a reply nor an error, and does not send it again, because each refusal is an entry of ACL LOG.
-func (a *aggregatorCluster) callOptional(ctx context.Context, name string, args ...any) (any, error) {
-	if _, forbidden := a.forbidden.Load(name); forbidden {
-		return nil, nil
-	}
-	reply, err := a.call(ctx, name, args...)
-	switch {
-	case errors.Is(err, ErrConfig): // the declaration has failed, not the command
-	case redis.HasErrorPrefix(err, "NOPERM"):
-		a.forbidden.Store(name, true)
-		if name == "AGG.CHECK" {
-			a.warnUnchecked()
-		}
-		return nil, nil
-	case legacyLacksOptional(err):
-		return nil, nil
-	}
-	return reply, err
-}
-
-// warnedUnchecked has the names of the aggregators for which this process has logged that AGG.CHECK is forbidden.
-var warnedUnchecked sync.Map
-
-func (a *aggregatorCluster) warnUnchecked() {
-	if _, warned := warnedUnchecked.Swap(a.schema.name, true); !warned {
-		slog.Warn("phonond: this user may not run AGG.CHECK, so a database that is behind the cluster would go "+
-			"unnoticed; grant +agg.check, and restart the process", "name", a.schema.name)
-	}
-}
-
 // position returns a source's position, and its cell.
 func (a *aggregatorCluster) position(ctx context.Context, source string) (at Position, cell string, err error) {
 	cell, err = wire.Text(a.call(ctx, "AGG.POSITION", source))
@@ -137,14 +101,9 @@ func (a *aggregatorCluster) position(ctx context.Context, source string) (at Pos
 	return at, cell, err
 }
 
-// incarnation returns a number that changes whenever the sources' positions may have gone back, or nil if the cluster
-// does not tell.
-func (a *aggregatorCluster) incarnation(ctx context.Context) (*int64, error) {
-	reply, err := a.callOptional(ctx, "AGG.INCARNATION")
-	if n, ok := reply.(int64); ok {
-		return &n, nil
-	}
-	return nil, err
+// incarnation returns a number that changes whenever the sources' positions may have gone back.
+func (a *aggregatorCluster) incarnation(ctx context.Context) (int64, error) {
+	return wire.Number(a.call(ctx, "AGG.INCARNATION"))
 }
 
 // inspectTime is how long explain waits for the cluster.
@@ -165,15 +124,12 @@ func (a *aggregatorCluster) explain(ctx context.Context, err error) error {
 		return err
 	}
 
-	if _, forbidden := a.forbidden.Load("REF.INSPECT"); forbidden || errors.Is(ctx.Err(), context.Canceled) {
+	if errors.Is(ctx.Err(), context.Canceled) {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), inspectTime)
 	defer cancel()
-	records, refusal := a.c.Admin().ResourceRecords(ctx, a.schema.name, 0)
-	if redis.HasErrorPrefix(refusal, "NOPERM") {
-		a.forbidden.Store("REF.INSPECT", true)
-	}
+	records, _ := a.c.Admin().ResourceRecords(ctx, a.schema.name, 0) // without them, err merely lacks its cause
 	for _, r := range records {
 		if r.State != admin.RecordDead && r.Error != "" {
 			return fmt.Errorf(format, err, r.Error)

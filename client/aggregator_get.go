@@ -95,9 +95,6 @@ func generationOf(row []any) int64 {
 
 func (a *aggregatorCluster) unstored(ctx context.Context, key string) (u unstored, _ error) {
 	reply, err := wire.As[[]any](a.call(ctx, "AGG.GET", append([]any{key}, a.schema.fields...)...))
-	if wire.LegacyLacksCommand(err) {
-		return u, legacyGetError(err)
-	}
 	if redis.HasErrorPrefix(err, "KEYTYPE") {
 		return u, fmt.Errorf("%w: %w", ErrConfig, err)
 	}

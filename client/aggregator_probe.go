@@ -149,7 +149,7 @@ func (p *prober[K, V]) isolate(ctx context.Context) error {
 // findControl looks for a row that can be stored. It also tries rows of the open generation, so that a generation with
 // only bad rows does not block the later ones.
 func (p *prober[K, V]) findControl(ctx context.Context, page []readRow[K, V]) error {
-	reply, err := p.cluster.callOptional(ctx, "AGG.PEEK", p.cluster.schema.fields...)
+	reply, err := p.cluster.call(ctx, "AGG.PEEK", p.cluster.schema.fields...)
 	if err != nil {
 		return err
 	}

@@ -131,9 +131,8 @@ func (a *rowsAttempt[K, V]) storeControlled(ctx context.Context) (positions stri
 
 // requireControl returns the error of the generation's first row, unless some row succeeds.
 func (a *rowsAttempt[K, V]) requireControl(ctx context.Context) error {
-	// If the later rows cannot be tried, a generation with one bad row must not hold them up for good.
-	later, err := a.cluster.callOptional(ctx, "AGG.PEEK", a.cluster.schema.fields...)
-	if later == nil {
+	later, err := a.cluster.call(ctx, "AGG.PEEK", a.cluster.schema.fields...)
+	if err != nil {
 		return err
 	}
 	page := a.readPage(ctx, "0")
@@ -207,7 +206,7 @@ func (a *rowsAttempt[K, V]) setAside(ctx context.Context, tx *guardedTx) error {
 	return nil
 }
 
-// deferRows defers the rejected rows for which the table is at fault. If the cluster cannot, they stay rejected.
+// deferRows defers the rejected rows for which the table is at fault.
 func (a *rowsAttempt[K, V]) deferRows(ctx context.Context) error {
 	waits := func(r rejection) bool { return isTablesFault(r.err) }
 	first := slices.IndexFunc(a.rejected, waits)
@@ -225,7 +224,7 @@ func (a *rowsAttempt[K, V]) deferRows(ctx context.Context) error {
 	for some := range slices.Chunk(keys, deferredRows) {
 		a.deadline.Reset(a.o.StoreTimeout)
 		args := append([]any{a.token, errorCell(reason)}, some...)
-		if reply, err := a.cluster.callOptional(ctx, "AGG.DEFER", args...); reply == nil {
+		if _, err := a.cluster.call(ctx, "AGG.DEFER", args...); err != nil {
 			return err
 		}
 	}

@@ -407,8 +407,6 @@ func (s *sender[K]) send(ctx context.Context, due []sending[K]) (failure error) 
 			s.refuse(d.chain, r.err)
 		case errors.Is(r.err, ErrConfig):
 			failure = r.err
-		case wire.LegacyLacksOption(r.err):
-			failure = legacyTypesError(r.err)
 		case isUnavailable(r.err) && !errors.Is(r.err, redis.ErrClosed):
 			failure = r.err
 		default:
@@ -430,7 +428,7 @@ func (s *sender[K]) command(d sending[K]) []any {
 	}
 	args := make([]any, 0, 7+len(schema.fields)+len(b.keys)+len(b.values))
 	args = append(args, "AGG.ADD", schema.name, kind, d.name, d.previous, b.position.cell())
-	if b.needsTypes(schema) {
+	if b.needsTypes(schema) { // the option costs the cluster another pass over the rows
 		args = append(args, "TYPES")
 	}
 	return b.appendCells(append(args, schema.fields...), schema)

@@ -119,7 +119,7 @@ func (a *Aggregator[K, V]) resume(ctx context.Context, name string, asked bool) 
 		if err != nil {
 			return at, err
 		}
-		a.incarnation.CompareAndSwap(nil, incarnation)
+		a.incarnation.CompareAndSwap(nil, &incarnation)
 	}
 	at, cell, err := a.cluster.position(ctx, name)
 	if err != nil {
@@ -163,12 +163,12 @@ func (a *Aggregator[K, V]) checkSources(ctx context.Context) error {
 		return nil
 	}
 
-	current, err := a.currentIncarnation(ctx)
-	a.incarnation.CompareAndSwap(nil, current) // the first one that the cluster reports is no change
-	if current != nil && *current != *a.incarnation.Load() {
+	last := *a.incarnation.Load() // it was set before the first source
+	current, err := a.currentIncarnation(ctx, last)
+	if err == nil && current != last {
 		a.changed.Store(true)
 		if err = a.compareSources(ctx); err == nil {
-			a.incarnation.Store(current)
+			a.incarnation.Store(&current)
 			a.changed.Store(false)
 		}
 	}
@@ -178,9 +178,9 @@ func (a *Aggregator[K, V]) checkSources(ctx context.Context) error {
 	return nil
 }
 
-// currentIncarnation returns nil if the cluster does not tell it. The events are durable, so an outage is no error,
+// currentIncarnation returns last if the cluster does not answer. The events are durable, so an outage is no error,
 // unless the aggregator is known to have changed.
-func (a *Aggregator[K, V]) currentIncarnation(ctx context.Context) (*int64, error) {
+func (a *Aggregator[K, V]) currentIncarnation(ctx context.Context, last int64) (int64, error) {
 	if a.changed.Load() {
 		return a.cluster.incarnation(ctx)
 	}
@@ -197,7 +197,7 @@ func (a *Aggregator[K, V]) currentIncarnation(ctx context.Context) (*int64, erro
 		slog.Warn("phonond: the events are flushed, but the cluster does not answer whether the aggregator was deleted "+
 			"or replayed since", "name", a.cluster.schema.name, "error", err)
 	}
-	return nil, nil
+	return last, nil
 }
 
 // compareSources marks the sources whose position in the cluster is before the acknowledged one.

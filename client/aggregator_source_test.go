@@ -106,19 +106,6 @@ func TestNewAggregatorDoesNotWaitForAClusterThatHangs(t *testing.T) {
 	}
 }
 
-func TestSourcesWorkWithAClusterThatHasNoIncarnations(t *testing.T) {
-	node := clienttest.Start(t, map[string]any{
-		"AGG.DECLARE":     clienttest.Status("OK"),
-		"AGG.INCARNATION": clienttest.Error("ERR unknown command 'AGG.INCARNATION'"),
-		"AGG.POSITION":    nil,
-		"AGG.ADD":         []any{1, "7"},
-	})
-	a := newReader(t, clientWith(t, client.Config{Addrs: []string{node.Addr}}), "views")
-	if err := errors.Join(readAt(t, a, "7"), a.Close(t.Context())); err != nil {
-		t.Error(err)
-	}
-}
-
 // startReader returns a reader that has flushed position 7 to a node which does not know that source afterwards. The
 // node answers AGG.INCARNATION with the value last passed to reply.
 func startReader(t *testing.T, first any) (_ *client.Aggregator[string, visit], reply func(any)) {
@@ -146,11 +133,10 @@ func TestFlushedReaderDoesNotWaitForAClusterThatHangs(t *testing.T) {
 	l.Want(t, "deleted or replayed", 1)
 }
 
-func TestFirstIncarnationAfterAnUpgradeIsNoChange(t *testing.T) {
-	a, reply := startReader(t, clienttest.Error("ERR unknown command 'AGG.INCARNATION'"))
-	reply(1)
+func TestFlushComparesTheSourcesOnlyIfTheIncarnationHasChanged(t *testing.T) {
+	a, reply := startReader(t, 1)
 	if err := a.Flush(t.Context()); err != nil {
-		t.Errorf("after the upgrade: %v", err)
+		t.Errorf("without a change: %v", err)
 	}
 	reply(2)
 	if err := a.Flush(t.Context()); !errors.Is(err, client.ErrSourceLost) {

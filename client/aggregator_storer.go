@@ -48,13 +48,12 @@ type storer[K comparable, V any] struct {
 	running atomic.Int32 // the attempts that have not returned
 
 	start      startCheck // guarded by turn
-	typed      bool       // claims have the option TYPES; guarded by turn
 	probing    probeSchedule
 	refused    atomic.Int64 // the generation whose rows were all rejected
 	failedKeys sync.Map     // the cells of the keys that have failed, and still wait in the cluster
-	// These keep a lasting condition from being logged at each attempt.
-	warnedMissing, warnedAhead atomic.Bool
-	use                        storeUse
+	// warnedMissing keeps a missing guard from being logged at each attempt.
+	warnedMissing atomic.Bool
+	use           storeUse
 }
 
 // rowsClaim is a reply to AGG.CLAIM.
@@ -160,11 +159,11 @@ func (s *storer[K, V]) leaveOnce(ctx context.Context) (err error) {
 func (s *storer[K, V]) storeUntilConfirmed(ctx context.Context) error {
 	before, err := s.cluster.incarnation(ctx)
 	for round := 0; err == nil && round <= maxLostClaims; round++ {
-		if err = s.storeRest(ctx); err != nil || before == nil {
+		if err = s.storeRest(ctx); err != nil {
 			break
 		}
-		after, _ := s.cluster.incarnation(ctx) // the rows are stored, so a failure is no reason for ErrPending
-		if after == nil || *after == *before {
+		after, failure := s.cluster.incarnation(ctx)
+		if failure != nil || after == before { // the rows are stored, so a failure is no reason for ErrPending
 			break
 		}
 		before = after
@@ -226,9 +225,7 @@ func (s *storer[K, V]) claim(ctx context.Context) (claim rowsClaim, err error) {
 	if s.left.Load() {
 		options = append(options, "LEAVE")
 	}
-	if s.typed {
-		options = append(options, "TYPES")
-	}
+	options = append(options, "TYPES")
 	reply, err := wire.As[[]any](s.cluster.c.retryWithTimeout(ctx, func(ctx context.Context) (any, error) {
 		session := s.process.ID()
 		args := []any{"AGG.CLAIM", s.cluster.schema.name, s.owner, "SESSION", session}
@@ -240,10 +237,6 @@ func (s *storer[K, V]) claim(ctx context.Context) (claim rowsClaim, err error) {
 		}
 		return r.value, r.err
 	}))
-	if redis.HasErrorPrefix(err, "NOTYPES") && !s.typed { // only a cluster that says this knows the option
-		s.typed = true
-		return s.claim(ctx)
-	}
 	if err != nil {
 		return claim, err
 	}

@@ -160,15 +160,15 @@ func TestNewAggregatorExplainsWhatItRefuses(t *testing.T) {
 		N string `aggregate:"sum"`
 	}
 	c, name := clientWith(t, client.Config{}), rand.Text()
-	oldNode := clienttest.Start(t, map[string]any{"AGG.DECLARE": clienttest.Error("ERR unknown command 'AGG.DECLARE'")})
-	old := clientWith(t, client.Config{Addrs: []string{oldNode.Addr}})
+	node := clienttest.Start(t, map[string]any{"AGG.DECLARE": clienttest.Error("ERR unknown command 'AGG.DECLARE'")})
+	lacking := clientWith(t, client.Config{Addrs: []string{node.Addr}})
 	check(declare[visit](t, c, name))
 	for want, err := range map[string]error{
 		"operator sum, not max": declare[peak](t, c, name),
 		"must be a struct":      declare[int64](t, c, name),
 		"with a tag":            declare[struct{ N int64 }](t, c, name),
 		"must be an int":        declare[textSum](t, c, name),
-		"0.5.0":                 declare[visit](t, old, name),
+		"command 'AGG.DECLARE'": declare[visit](t, lacking, name),
 	} {
 		if !errors.Is(err, client.ErrConfig) || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want ErrConfig with %q", err, want)

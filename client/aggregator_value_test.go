@@ -186,24 +186,6 @@ func TestNewAggregatorRefusesTypesAndTablesThatCannotWork(t *testing.T) {
 	})
 }
 
-func TestOldClusterIsNamedForNewTypesAndGet(t *testing.T) {
-	const early = "ERR this command can be used when all nodes are upgraded"
-	for add, get := range map[string]string{"ERR syntax error": "ERR unknown command 'AGG.GET'", early: early} {
-		node := clienttest.Start(t, map[string]any{
-			"AGG.DECLARE": clienttest.Status("OK"), "AGG.ADD": clienttest.Error(add), "AGG.GET": clienttest.Error(get),
-		})
-		ctx, c := t.Context(), clientWith(t, client.Config{Addrs: []string{node.Addr}})
-		a := must(client.NewAggregator(ctx, c, "views", client.AggregatorOptions[uuid, calls]{
-			DB: &sql.DB{}, Table: "t", Key: []string{"k"}, NoStore: true, OnError: func(error) {},
-		}))
-		_, _, err := a.Get(ctx, uuid{})
-		check(a.Add(ctx, uuid{}, calls{1}))
-		wantErrors(t, client.ErrConfig, map[string]error{
-			"Get needs phonond 0.6.0": err, "decimals need phonond 0.6.0": a.Flush(ctx),
-		})
-	}
-}
-
 func TestBatchWithoutANewTypeIsSentWithoutTypes(t *testing.T) {
 	node := clienttest.Start(t, map[string]any{"AGG.DECLARE": clienttest.Status("OK"), "AGG.ADD": []any{1, "1"}})
 	ctx, c := t.Context(), clientWith(t, client.Config{Addrs: []string{node.Addr}})

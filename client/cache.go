@@ -145,7 +145,7 @@ const (
 // handler returns the description of the cache's executor.
 func (c *Cache[T]) handler() handler {
 	h := handler{
-		selector:    selector{types: []string{c.recordType, ""}, shares: c.shares, legacy: c.legacyAccepts},
+		selector:    selector{types: []string{c.recordType, ""}, shares: c.shares},
 		prefix:      c.o.Prefix,
 		wants:       c.owns,
 		decode:      c.decode,

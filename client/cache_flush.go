@@ -171,8 +171,8 @@ func (c *Cache[T]) expire(
 // lendValues makes the values of ctx visible to the calls of [Update.Execute] for the records that w waits for,
 // although those calls run in the executor's goroutines. earlier is as for [Cache.expire], or nil.
 //
-// Released programs rely on this in Expire, ExpireAll, Pop and Close, unless their cache uses MergeAll, ExecuteBatch,
-// BackgroundReferences, ExecuteTimeout or MaxAttempts.
+// That applies to Expire, ExpireAll, Pop and Close, unless the cache uses MergeAll, ExecuteBatch, BackgroundReferences,
+// ExecuteTimeout or MaxAttempts.
 func (c *Cache[T]) lendValues(ctx context.Context, w *watcher, entries []*cached[T], earlier func() []generationID) {
 	if c.detached.Load() {
 		return
@@ -316,13 +316,14 @@ func (c *Cache[T]) mergeFrozen(
 			doubt:      e.doubt,
 			split:      e.split,
 		}
-		merges[i].encode = func(stored []byte, storedType string, canSplit bool) ([]byte, bool, error) {
-			return c.encode(e, stored, storedType, canSplit)
+		merges[i].encode = func(stored []byte, storedType string) ([]byte, bool, error) {
+			return c.encode(e, stored, storedType)
 		}
 	}
 	stalled = c.p.mergeAll(ctx, merges)
 
-	ended = c.p.splitGenerations(ctx, merges)
+	ended, err := c.p.splitGenerations(ctx, merges)
+	c.x.reportRefusal("list the records that a merge has finished", err)
 	var claims []*job
 	spilled := false // a record was left unclaimed for lack of room
 	for _, m := range merges {

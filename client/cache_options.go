@@ -89,7 +89,8 @@ type CacheOptions struct {
 	Hard time.Duration
 	// OnError is called when merging a record fails in the background, and whenever storing one fails. Both are
 	// retried, unless the error wraps [ErrDeadLetter]. The name is empty if the process ends while updates are
-	// cached. It may be called concurrently. Default: log a warning with [slog].
+	// cached, or if the cluster refuses a command of the background work, as for a missing permission. It may be called
+	// concurrently. Default: log a warning with [slog].
 	OnError func(name string, err error)
 
 	// BackgroundReferences keeps I/O out of [Cache.Set]. References are acquired in pipelines, and the least recently

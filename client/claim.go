@@ -27,7 +27,6 @@ type selector struct {
 	types []string
 	// shares reports whether a completion of a type not in types may be executed to reach one behind it.
 	shares func(recordType string) bool
-	legacy legacySelector
 }
 
 // sharesOnly reports whether a type is not selected, but may be executed to reach a completion behind it.
@@ -109,11 +108,6 @@ func (p *Process) claimAll(ctx context.Context, requests []claimRequest, sel sel
 		}
 	}
 
-	if p.c.legacyLacksClaim() {
-		p.legacyClaimAll(ctx, s, requests, results, open, sel)
-		return results
-	}
-
 	send := func(indexes []int, types func(i int) []string) {
 		who := make([]claimant, len(indexes))
 		commands := make([][]any, len(indexes))
@@ -139,8 +133,6 @@ func (p *Process) claimAll(ctx context.Context, requests []claimRequest, sel sel
 		}
 	}
 	send(shared, func(i int) []string { return []string{results[i].recordType} })
-
-	p.legacyRetryClaims(ctx, s, requests, results, open, sel)
 	return results
 }
 

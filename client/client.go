@@ -101,7 +101,6 @@ type Client struct {
 	// configForbidden is set once CONFIG GET was denied, because each further attempt would add to ACL LOG.
 	configForbidden atomic.Bool
 	window          window
-	legacy          legacySupport
 }
 
 // New returns a client, which connects on first use. Errors wrap [ErrConfig].

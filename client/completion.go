@@ -91,7 +91,7 @@ func (p *Process) completeUntil(ctx context.Context, q claimRequest, next *job, 
 			case o.dead && o.Generation >= q.until:
 				return fmt.Errorf("%w: %w", ErrDeadLetter, o.err)
 			case o.err != nil && !o.dead:
-				return o.err
+				return o.failure()
 			case o.reportErr != nil && o.next == nil:
 				return o.unreported()
 			case o.Generation >= q.until:

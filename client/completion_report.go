@@ -40,6 +40,14 @@ func (o *outcome) unreported() error {
 	return fmt.Errorf("executed, but it may be executed again: %w", o.reportErr)
 }
 
+// failure returns the error for an execution that has failed. It also tells if the cluster has refused the report.
+func (o *outcome) failure() error {
+	if o.reportErr == nil || isTransient(o.reportErr) {
+		return o.err
+	}
+	return fmt.Errorf("%w; the cluster refuses to count the attempt: %w", o.err, o.reportErr)
+}
+
 // command returns the command that reports the outcome.
 func (o *outcome) command() []any {
 	token := wire.Uint(o.Token)
@@ -77,27 +85,21 @@ func (p *Process) report(ctx context.Context, all []*outcome, sel selector) {
 	for i, o := range all {
 		commands[i] = o.command()
 	}
-	p.c.legacyReplaceFails(commands)
 	replies := p.sendReports(later, all, commands, sel)
 
-	var legacyRefused []*outcome
 	for i, o := range all {
 		r := replies[i]
-		if p.c.legacyFailRefused(commands[i], r.err) {
-			legacyRefused = append(legacyRefused, o)
-			continue
-		}
 		o.unregister()
-		if isUnavailable(r.err) {
-			p.scheduleOrphanScan() // the scan gives up the claim, so that a process handles the payload again
-		}
 		if !errors.Is(r.err, redis.Nil) {
 			o.reportErr = r.err
+		}
+		failed := o.err != nil && !o.yield
+		if isUnavailable(r.err) || failed && o.reportErr != nil {
+			p.scheduleOrphanScan() // the scan gives up the claim, so that a process handles the payload again
 		}
 
 		// REF.FAIL replies with "backoff" or "dead", the number of attempts, and the backoff in ms.
 		list, _ := r.value.([]any)
-		failed := o.err != nil && !o.yield
 		switch {
 		case !failed:
 			if !o.yield {
@@ -115,7 +117,6 @@ func (p *Process) report(ctx context.Context, all []*outcome, sel selector) {
 			})
 		}
 	}
-	p.report(ctx, legacyRefused, sel)
 }
 
 // sendReports sends commands[i] for all[i] until it is answered, and returns the replies. The claims for
@@ -124,7 +125,7 @@ func (p *Process) sendReports(ctx context.Context, all []*outcome, commands [][]
 	var chained []*outcome
 	var who []claimant
 	first := commands
-	if s := p.current(); s.lease.Err() == nil && !p.c.legacyLacksClaim() {
+	if s := p.current(); s.lease.Err() == nil {
 		for _, o := range all {
 			if o.chain {
 				w := p.newClaimant(s)
@@ -141,9 +142,8 @@ func (p *Process) sendReports(ctx context.Context, all []*outcome, commands [][]
 	replies := p.c.pipeline(ctx, first)
 	p.c.window.observe(replies)
 	for n, o := range chained {
-		r := p.claimReply(who[n], o.Resource, replies[len(all)+n])
-		p.c.legacyClaimRefused(r.err) // called only to remember a refusal
-		o.next = r.claim
+		// After an error, the next claim that is asked for on its own fails too, and reports it.
+		o.next = p.claimReply(who[n], o.Resource, replies[len(all)+n]).claim
 	}
 
 	var unanswered []int

@@ -87,5 +87,5 @@
 // # Redis commands and administration
 //
 // [Client.Do] sends any command, and [Client.Redis] has the API of go-redis. [Client.Admin] inspects and operates the
-// cluster: see package [admin]. The aliases of its names in this package are deprecated.
+// cluster: see package [admin].
 package client

@@ -82,6 +82,7 @@ type executor struct {
 
 	tracked  tracker
 	watchers map[*watcher]struct{}
+	refused  time.Time // when a refusal was last reported
 }
 
 // newExecutor returns an executor that takes over completions until the process ends, or it is replaced.
@@ -106,7 +107,6 @@ func (p *Process) newExecutor(h handler, policy *retryPolicy) *executor {
 	// An executor without types comes from OnCompletion, and must leave alone what the existing executors handle.
 	if x.types == nil {
 		earlier = slices.Clone(p.executors)
-		x.legacy = legacyLeaveTo(earlier)
 	}
 	p.executors = append(p.executors, x)
 	p.replaceRetired(x.types)
@@ -175,8 +175,8 @@ func (x *executor) merged(reserved int, ended []generationID, claims []*job, spi
 	for _, id := range ended {
 		x.tracked.add(id)
 	}
-	for i, c := range claims {
-		x.admit(c, !legacyUnreserved(i, reserved))
+	for _, c := range claims {
+		x.admit(c)
 	}
 	if spilled {
 		signal(x.rescan)
@@ -232,7 +232,7 @@ func (x *executor) claim(ctx context.Context, requests []claimRequest, force boo
 			decrement(x.active, send[n].resource)
 		}
 		if r.claim != nil {
-			x.admit(r.claim, true)
+			x.admit(r.claim)
 		} else if !send[n].verify {
 			// A watcher that found the resource active waits for an event, even if nothing was claimed.
 			x.publish(event{generationID: generationID{resource: send[n].resource}})
@@ -243,22 +243,20 @@ func (x *executor) claim(ctx context.Context, requests []claimRequest, force boo
 	return results
 }
 
-// admit takes responsibility for a claim. Unless it fits, the claim is given up. x.mu must be held.
-func (x *executor) admit(c *job, fits bool) {
+// admit takes responsibility for a claim. x.mu must be held.
+func (x *executor) admit(c *job) {
 	x.held++
 	x.heldBytes += len(c.Payload)
 	x.active[c.Resource]++
-	if c.crashes >= suspectCrashes {
+	suspect := c.crashes >= suspectCrashes
+	if suspect {
 		x.suspects++
-		if x.suspects > 1 {
-			x.p.delays.set(c.Resource, delay{until: time.Now().Add(takeoverEvery)})
-			fits = false
-		}
 	}
 	switch {
-	case !fits:
+	case suspect && x.suspects > 1:
+		x.p.delays.set(c.Resource, delay{until: time.Now().Add(takeoverEvery)})
 		x.reports = append(x.reports, &outcome{job: c, yield: true})
-	case c.crashes >= suspectCrashes || x.active[c.Resource] > 1:
+	case suspect || x.active[c.Resource] > 1:
 		// A suspect runs alone. So does a second claim of a resource, since a batch must have distinct names: the first
 		// claim may still be queued here after the cluster has revoked it.
 		x.parts = append(x.parts, []*job{c})
@@ -362,8 +360,8 @@ func (x *executor) release(o *outcome) event {
 		x.suspects--
 	}
 	if o.next != nil {
-		x.admit(o.next, true)
-	} else if o.dead || o.chain && x.p.c.legacyLacksClaim() {
+		x.admit(o.next)
+	} else if o.dead {
 		signal(x.rescan) // another completion may have become ready
 	}
 
@@ -377,7 +375,7 @@ func (x *executor) release(o *outcome) event {
 		x.tracked.remove(e.generationID)
 	case o.yield:
 	case o.err != nil:
-		e.err = o.err
+		e.err = o.failure()
 	default:
 		e.err = o.unreported()
 	}

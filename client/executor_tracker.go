@@ -81,8 +81,7 @@ func (x *executor) untrack(id generationID) {
 }
 
 // checkTracked periodically asks the cluster about the tracked generations. It forgets those that other processes have
-// stored, and claims those that are ready. For a user who may not list completions, this is the only way in which
-// failed records are retried in the background.
+// stored, and claims those that are ready.
 //
 // It runs until the process ends, or until the executor has been replaced and tracks nothing.
 func (x *executor) checkTracked() {
@@ -128,8 +127,8 @@ func (w *watcher) awaitUntracked(ctx context.Context, oldest time.Time) failures
 			if row.State == admin.RecordOpen || tooRecent || earlierDeadLetter {
 				continue
 			}
-			w.add([]generationID{{resource: row.Resource, generation: row.Generation}}, legacyListed(row))
-			found = found || !legacyListed(row)
+			w.add([]generationID{{resource: row.Resource, generation: row.Generation}}, false)
+			found = true
 		}
 
 		if failed := w.wait(ctx); len(failed) > 0 {

@@ -141,17 +141,8 @@ func (p *Process) requestGrant(
 // waitForGrant sends an acquire command with WAIT and blocks until it is granted. If the connection breaks, it
 // resends the command through another node.
 func (p *Process) waitForGrant(ctx context.Context, args ...any) (any, error) {
-	wait := func() (any, error) {
-		blocking := append(slices.Clip(args), "WAIT", 0)
-		return p.noteUnknownOutcome(p.c.wait(ctx, blocking...))
-	}
-	v, err := wait()
-	if !isUnavailable(err) {
-		return v, err
-	}
-
-	resend := func(ctx context.Context) (any, error) { return retry(ctx, wait) }
-	return p.legacyAlsoPoll(ctx, resend, args)
+	blocking := append(slices.Clip(args), "WAIT", 0)
+	return retry(ctx, func() (any, error) { return p.noteUnknownOutcome(p.c.wait(ctx, blocking...)) })
 }
 
 // startTTL schedules the local expiry of the grant, one TTL after the acquire request was sent. If the request had

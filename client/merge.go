@@ -44,8 +44,7 @@ const (
 // doubt records, across flushes, that a merge may have been applied. The zero value means it certainly was not.
 type doubt struct {
 	// since is when the first attempt that may have been applied was sent, in the time of [Client.now].
-	since  time.Time
-	legacy legacyDialect // of that attempt
+	since time.Time
 }
 
 func (d doubt) exists() bool { return !d.since.IsZero() }
@@ -57,8 +56,8 @@ type merge struct {
 	due        time.Time // when the record's generation must end
 	noClaim    bool      // the executor has no room for the record
 	// encode returns the record with the update merged into it. stored is nil if there is no record. If stored
-	// cannot be decoded without loss and canSplit is set, encode returns the update alone, and sets split.
-	encode func(stored []byte, storedType string, canSplit bool) (payload []byte, split bool, err error)
+	// cannot be decoded without loss, encode returns the update alone, and sets split.
+	encode func(stored []byte, storedType string) (payload []byte, split bool, err error)
 
 	state   mergeState
 	doubt   doubt
@@ -81,7 +80,6 @@ type merge struct {
 type mergeReceipt struct {
 	completion      Completion // it has a token if the merge has won the claim
 	endedGeneration bool
-	legacy          legacyDialect // of the attempt that got the reply
 }
 
 // finished reports whether the state is final.
@@ -181,7 +179,6 @@ func (p *Process) mergeAll(ctx context.Context, merges []*merge) (err error) {
 			m.err = m.failure(err, p.Err())
 		}
 	}
-	p.c.legacyDeleteReceipts(ctx, merges)
 	return err
 }
 
@@ -263,22 +260,11 @@ func (p *Process) sendMerges(ctx context.Context, merges []*merge) {
 			ready = append(ready, m)
 		}
 	}
-	if len(ready) == 0 {
-		return
-	}
-
-	supported, err := p.c.legacyProbeDialect(ctx, ready[0].ref.resource)
-	if err != nil {
-		for _, m := range ready {
-			m.fail(err)
-		}
-		return
-	}
 
 	var batch []attempt
 	size := 0
 	for _, m := range ready {
-		a := attempt{merge: m, complete: !time.Now().Before(m.due), legacy: p.c.legacyDialectFor(m, supported)}
+		a := attempt{merge: m, complete: !time.Now().Before(m.due)}
 		if err := p.c.encodeAttempt(ctx, &a); err != nil {
 			m.fail(err)
 			continue
@@ -294,8 +280,9 @@ func (p *Process) sendMerges(ctx context.Context, merges []*merge) {
 }
 
 // splitGenerations returns the generations that successful merges with SPLIT have ended, and that are not stored yet.
-// The reply names only the update's own generation, so this takes those since the reference was acquired.
-func (p *Process) splitGenerations(ctx context.Context, merges []*merge) (ended []generationID) {
+// The reply names only the update's own generation, so this takes those since the reference was acquired. After an
+// error, some may be missing.
+func (p *Process) splitGenerations(ctx context.Context, merges []*merge) (ended []generationID, failure error) {
 	var splits []*merge
 	var commands [][]any
 	for _, m := range merges {
@@ -310,7 +297,8 @@ func (p *Process) splitGenerations(ctx context.Context, merges []*merge) (ended 
 		mergedInto := splits[i].receipt.completion.Generation
 		rows, err := wire.Decode[[]admin.RecordInfo](r.value, r.err)
 		if err != nil {
-			// Without the list, fall back on the two ends of the range.
+			failure = err
+			// The two ends of the range are known without the list.
 			rows = []admin.RecordInfo{{Generation: acquiredIn}, {Generation: mergedInto - 1}}
 		}
 		for _, row := range rows {
@@ -319,5 +307,5 @@ func (p *Process) splitGenerations(ctx context.Context, merges []*merge) (ended 
 			}
 		}
 	}
-	return ended
+	return ended, failure
 }

@@ -21,7 +21,6 @@ type attempt struct {
 	complete bool // the generation is due, and ends with this merge
 	splits   bool // the payload is the update alone, and starts a record of its own
 	risky    bool // the payload may be too large, which closes the connection, so it is sent in its own pipeline
-	legacy   legacyDialect
 }
 
 // canJoin reports whether the attempt may be sent with a batch whose payloads have size bytes.
@@ -29,7 +28,7 @@ func (a attempt) canJoin(batch []attempt, size int) bool {
 	if len(batch) == 0 {
 		return true
 	}
-	if a.risky || batch[0].risky || a.legacyEmulated() != batch[0].legacyEmulated() {
+	if a.risky || batch[0].risky {
 		return false
 	}
 	return size+len(a.payload) <= maxPipelineBytes
@@ -37,19 +36,18 @@ func (a attempt) canJoin(batch []attempt, size int) bool {
 
 // encodeAttempt sets an attempt's payload. An update that cannot join the stored record starts a record of its own.
 func (c *Client) encodeAttempt(ctx context.Context, a *attempt) (err error) {
-	canSplit := !a.legacyLacksSplit()
-	a.payload, a.splits, err = a.encode(a.stored, a.storedType, canSplit)
+	a.payload, a.splits, err = a.encode(a.stored, a.storedType)
 	if err != nil {
 		return err
 	}
 	a.risky, err = c.checkSize(ctx, len(a.payload))
-	tooLarge := errors.Is(err, ErrRecord) && canSplit && a.stored != nil
-	starving := err == nil && a.starves() && !a.legacyLacksWildcard()
+	tooLarge := errors.Is(err, ErrRecord) && a.stored != nil
+	starving := err == nil && a.starves()
 	if !tooLarge && !starving {
 		return err
 	}
 
-	a.payload, _, err = a.encode(nil, "", false)
+	a.payload, _, err = a.encode(nil, "")
 	if err != nil {
 		return err
 	}
@@ -65,7 +63,7 @@ func (a attempt) command() []any {
 	// The digest "*" matches any record. A split does not depend on the stored record, so it uses "*", and cannot lose
 	// another race.
 	expected := "*"
-	if !a.splits || a.legacyLacksWildcard() {
+	if !a.splits {
 		expected = digest(a.stored)
 	}
 	args := make([]any, 0, 13)
@@ -80,17 +78,11 @@ func (a attempt) command() []any {
 	if a.splits {
 		args = append(args, "SPLIT")
 	}
-	args = append(args, "COALESCE")
-	return a.legacyTrimOptions(args)
+	return append(args, "COALESCE")
 }
 
 // sendAttempts sends a batch of merges in one pipeline, and records their outcomes.
 func (p *Process) sendAttempts(ctx context.Context, batch []attempt) {
-	if len(batch) > 0 && batch[0].legacyEmulated() {
-		p.legacySendAttempts(ctx, batch)
-		return
-	}
-
 	sent := p.c.now()
 	commands := make([][]any, len(batch))
 	for i, a := range batch {
@@ -111,20 +103,16 @@ func (p *Process) recordResult(a attempt, r result, sent time.Time) {
 	if err == nil {
 		err = p.recordReply(a, r.value, sent)
 	}
-
-	switch {
-	case err == nil:
+	if err == nil {
 		m.err = nil
-		p.c.legacyNoteAccepted(a.legacy)
-	case p.c.legacyDialectRefused(a.legacy, err):
-		m.fail(fmt.Errorf("%w: %w", ErrNotApplied, err))
-	default:
-		mayBeApplied := errors.Is(err, ErrUnknownOutcome) || errors.Is(err, wire.ErrBadReply)
-		if mayBeApplied && !m.doubt.exists() {
-			m.doubt = doubt{since: sent, legacy: a.legacy}
-		}
-		m.fail(err)
+		return
 	}
+
+	mayBeApplied := errors.Is(err, ErrUnknownOutcome) || errors.Is(err, wire.ErrBadReply)
+	if mayBeApplied && !m.doubt.exists() {
+		m.doubt = doubt{since: sent}
+	}
+	m.fail(err)
 }
 
 // recordReply records the reply to an attempt, which is one of these lists:
@@ -142,7 +130,7 @@ func (p *Process) recordReply(a attempt, reply any, sent time.Time) error {
 			return err
 		}
 		m.state = mergeApplied
-		m.receipt = mergeReceipt{completion: completion, endedGeneration: last, legacy: a.legacy}
+		m.receipt = mergeReceipt{completion: completion, endedGeneration: last}
 		return nil
 	case len(list) >= 3 && list[0] == "changed":
 		storedType, _ := list[2].(string)

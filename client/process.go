@@ -70,7 +70,6 @@ type Process struct {
 	renewNow, confirmed chan struct{}
 	listening           sync.Once
 	forbiddenPause      time.Duration // [forbiddenPause], except in tests
-	warned              sync.Once     // limits [Process.warnRefused] to one warning
 	delays              delayTable
 	callbacks           retryPolicy // for each [Complete]
 

@@ -139,9 +139,7 @@ func (c *codec[T]) adopt(update T) (T, error) {
 
 // encode implements merge.encode for an entry: it merges the entry's update into the stored record, and encodes the
 // result. If split is true, the payload is the update alone.
-func (c *Cache[T]) encode(
-	e *cached[T], stored []byte, storedType string, canSplit bool,
-) (payload []byte, split bool, err error) {
+func (c *Cache[T]) encode(e *cached[T], stored []byte, storedType string) (payload []byte, split bool, err error) {
 	record := e.record
 	switch {
 	case stored == nil:
@@ -155,7 +153,7 @@ func (c *Cache[T]) encode(
 				record = c.u.Merge(before, record)
 				return nil
 			})
-		} else if canSplit && (!c.isForeign(storedType) || errors.Is(err, ErrUnknownField)) {
+		} else if !c.isForeign(storedType) || errors.Is(err, ErrUnknownField) {
 			// The stored record is corrupt, or has a field that this program would drop. It is left as it is, and the
 			// update starts a new record. An undecodable record of another type remains an error.
 			split = true

@@ -113,20 +113,6 @@ func TestCacheTypeNameIncludesGoTypeAndKeyPrefix(t *testing.T) {
 	}
 }
 
-func TestMergeDeduplicationKeyHasHashTagOfMergedKey(t *testing.T) {
-	for resource, want := range map[string]string{
-		"a.b":   "phonon_{a.b}.receipt.o",
-		"a{b}c": "phonon_a{b}c.receipt.o",
-		"a{b":   "phonon_{a{b}.receipt.o",
-		"a}b":   "",
-		"a{}b":  "",
-	} {
-		if got := (&Reference{resource: resource, owner: "o"}).receiptKey(); got != want {
-			t.Errorf("got %s, want %s", got, want)
-		}
-	}
-}
-
 func TestCopyOfRecordSharesNoMemory(t *testing.T) {
 	type part struct{ List []int }
 	type count *int

@@ -221,9 +221,6 @@ func (r *Reference) claimOf(c Completion, recordType string) *job {
 // abandon releases a reference. If it was the last, another process must store the resource's payload.
 func (p *Process) abandon(ctx context.Context, resource, owner string) (c Completion, last bool, err error) {
 	c, last, err = p.dereference(ctx, resource, owner, "DEFER")
-	if wire.LegacyLacksOption(err) {
-		c, last, err = p.legacyAbandon(ctx, resource, owner)
-	}
 	if c.Token != 0 { // an earlier release by this owner may have won a claim, which it will not execute
 		if _, err := p.c.doRetrying(ctx, "REF.YIELD", resource, wire.Uint(c.Token)); isUnavailable(err) {
 			p.scheduleOrphanScan()

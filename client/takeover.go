@@ -2,12 +2,11 @@ package client
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 	"maps"
 	"slices"
 	"time"
-
-	"github.com/redis/go-redis/v9"
 
 	"phonond/client/admin"
 	"phonond/client/internal/wire"
@@ -27,6 +26,8 @@ const (
 	// session TTL it lists up to fullListing.
 	shortListing = 1000
 	fullListing  = 100_000
+	// refusalInterval is how often an executor reports a lasting refusal.
+	refusalInterval = time.Minute
 )
 
 // OnCompletion calls f for each [Completion] that no process is handling, for example after a crash, if wants
@@ -51,11 +52,9 @@ func (x *executor) takeOverLoop(earlier []*executor) {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	listedFully := time.Now()
-	requested := true
 	for {
 		x.mu.Lock()
 		x.dispatch() // gives up the queue of a stalled executor
-		waiting := x.tracked.size > 0
 		x.mu.Unlock()
 
 		count := shortListing
@@ -63,28 +62,19 @@ func (x *executor) takeOverLoop(earlier []*executor) {
 			count = fullListing
 			listedFully = time.Now()
 		}
-		routine := !requested && !waiting && count != fullListing
-		if !x.legacySkipsPoll(routine) {
-			rows, err := x.list(x.p.ctx, count, admin.RecordReady)
-			x.p.warnRefused(err)
-			if x.types == nil {
-				rows = slices.DeleteFunc(rows, func(row admin.RecordInfo) bool {
-					return slices.ContainsFunc(earlier, func(e *executor) bool {
-						return e.handles(row) && (e.types == nil || !legacyListed(row))
-					})
-				})
-			}
-			if x.takeOver(rows) {
-				signal(x.rescan)
-			}
+		rows, err := x.list(x.p.ctx, count, admin.RecordReady)
+		x.reportRefusal("list the abandoned records", err)
+		rows = slices.DeleteFunc(rows, func(row admin.RecordInfo) bool {
+			return slices.ContainsFunc(earlier, func(e *executor) bool { return e.handles(row) })
+		})
+		if x.takeOver(rows) {
+			signal(x.rescan)
 		}
 
 		timer.Reset(jitter(min(takeoverEvery, x.p.o.TTL/2)))
 		select {
 		case <-x.rescan:
-			requested = true
 		case <-timer.C:
-			requested = false
 		case <-x.polling.Done():
 		}
 		if x.polling.Err() != nil {
@@ -100,17 +90,6 @@ func (x *executor) handles(row admin.RecordInfo) bool {
 
 // list returns the executor's records in the given states; "" stands for all.
 func (x *executor) list(ctx context.Context, count int, states ...string) (rows []admin.RecordInfo, err error) {
-	if x.p.c.legacyLacksRecords() {
-		return x.legacyList(ctx)
-	}
-	rows, err = x.listRecords(ctx, count, states)
-	if x.p.c.legacyRecordsRefused(err) {
-		return x.legacyList(ctx)
-	}
-	return slices.DeleteFunc(rows, func(row admin.RecordInfo) bool { return !x.handles(row) }), err
-}
-
-func (x *executor) listRecords(ctx context.Context, count int, states []string) (rows []admin.RecordInfo, err error) {
 	var commands [][]any
 	for _, state := range states {
 		args := wire.WithOptional([]any{"REF.RECORDS", "COUNT", count, "PREFIX", x.prefix}, "STATE", state)
@@ -129,7 +108,7 @@ func (x *executor) listRecords(ctx context.Context, count int, states []string) 
 		}
 		rows = append(rows, part...)
 	}
-	return rows, nil
+	return slices.DeleteFunc(rows, func(row admin.RecordInfo) bool { return !x.handles(row) }), nil
 }
 
 // takeOver claims listed records as room allows, for up to takeoverEvery. It reports whether it has won any.
@@ -159,7 +138,7 @@ func (x *executor) takeOver(rows []admin.RecordInfo) (won bool) {
 		}
 		requests = append(requests, takeFirst(&ordinary, room-len(requests))...)
 		for _, r := range x.claim(x.p.ctx, requests, false) {
-			x.p.warnRefused(r.err)
+			x.reportRefusal("claim an abandoned record", r.err)
 			won = won || r.claim != nil
 		}
 		if len(requests) > 0 {
@@ -183,7 +162,7 @@ func (w *watcher) leftovers(ctx context.Context) (all []generationID) {
 	x := w.x
 	// A record is queued, then ready, and then claimed. Looking in that order cannot miss one that moves on.
 	rows, err := x.list(ctx, fullListing, admin.RecordQueued, admin.RecordReady)
-	x.p.warnRefused(err)
+	x.reportRefusal("list the abandoned records", err)
 	for _, row := range rows {
 		all = append(all, generationID{resource: row.Resource, generation: row.Generation})
 	}
@@ -200,38 +179,25 @@ func (w *watcher) leftovers(ctx context.Context) (all []generationID) {
 // lastGenerations returns the last finished record of each resource. If that is unknown, generation 1 stands in, which
 // makes a watcher wait for the current claim only. With no bound, it would wait forever for a busy resource.
 func (x *executor) lastGenerations(ctx context.Context, resources []string) (all []generationID) {
+	type referenceInfo struct {
+		Completions []struct {
+			Generation uint64 `json:"generation"`
+		} `json:"completions"`
+	}
 	var commands [][]any
 	for _, resource := range resources {
 		commands = append(commands, []any{"REF.INFO", resource})
 	}
 	for i, reply := range x.p.c.pipeline(ctx, commands) {
 		id := generationID{resource: resources[i], generation: 1}
-		pending, _ := parsePending(reply)
-		for _, c := range pending {
+		info, err := wire.Decode[referenceInfo](reply.value, reply.err)
+		x.reportRefusal("list the records of a resource", err)
+		for _, c := range info.Completions {
 			id.generation = max(id.generation, c.Generation)
 		}
 		all = append(all, id)
 	}
 	return all
-}
-
-// pendingCompletion is a resource's final payload that waits to be stored, as REF.INFO describes it.
-type pendingCompletion struct {
-	Generation uint64 `json:"generation"`
-	Executor   string `json:"executor"`
-	Type       string `json:"type"`
-}
-
-// parsePending returns the completions in a reply to REF.INFO.
-func parsePending(r result) ([]pendingCompletion, error) {
-	// If the user may not run REF.INFO, assume one completion without a type.
-	if redis.HasErrorPrefix(r.err, "NOPERM") {
-		return make([]pendingCompletion, 1), nil
-	}
-	info, err := wire.Decode[struct {
-		Completions []pendingCompletion `json:"completions"`
-	}](r.value, r.err)
-	return info.Completions, err
 }
 
 // retire notes that the executor's cache is closed.
@@ -258,9 +224,16 @@ func (p *Process) replaceRetired(types []string) {
 	}
 }
 
-// warnRefused logs the first permanent error, such as a missing permission.
-func (p *Process) warnRefused(err error) {
-	if err != nil && !isTransient(err) {
-		p.warned.Do(func() { slog.Warn("phonond: cannot take over the completions of other processes", "error", err) })
+// reportRefusal passes an error of background work to onError if no retry can cure it, as with a missing permission.
+// x.mu must not be held.
+func (x *executor) reportRefusal(action string, err error) {
+	if err == nil || isTransient(err) {
+		return
+	}
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if time.Since(x.refused) >= refusalInterval {
+		x.refused = time.Now()
+		go x.onError(x.prefix, fmt.Errorf("cannot %s: %w", action, err)) // onError may close the cache or the process
 	}
 }

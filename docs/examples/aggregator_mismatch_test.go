@@ -6,6 +6,7 @@ import (
 	"context"
 	"database/sql"
 	"errors"
+	"fmt"
 	"regexp"
 	"testing"
 	"time"
@@ -177,38 +178,43 @@ func TestLossOfTheAggregatorDuringTheLastCommitLosesNoSource(t *testing.T) {
 	d.wantViews(t, 2)
 }
 
-func TestUserWithoutTheCheckStoresAndIsWarnedOfAGuardThatIsAhead(t *testing.T) {
-	d, l, ctx, admin := newPostgres(t), logtest.Capture(t), t.Context(), connect(t, 0).Redis()
-	check(t, admin.Do(ctx, "ACL", "SETUSER", d.name, "on", ">secret", "~*", "&*", "+@all", "-agg.check", "-agg.incarnation").Err())
-	c, err := client.New(client.Config{Addrs: []string{node.Addr()}, Username: d.name, Password: "secret"})
-	check(t, err)
-	defer c.Close()
-	a, err := client.NewAggregator(ctx, c, d.name, client.AggregatorOptions[string, count]{DB: d.DB, Store: d.store, Every: time.Millisecond})
-	check(t, err)
-	for i := range int64(3) {
-		check(t, a.AddFrom(ctx, "log", client.Offset(i), "/", count{1}))
-		check(t, a.Flush(ctx))
-		if i == 0 {
-			until(t, func() error { return equal(totals(t, d.DB)["/"], 1) })
-		}
-	}
-	until(t, func() error { return equal(totals(t, d.DB)["/"], 3) })
-	check(t, equal(l.Count("ahead of the cluster"), 0))
-	d.exec(t, "UPDATE phonond_aggregators SET generation = generation + 1000000000")
-	check(t, a.AddFrom(ctx, "log", client.Offset(3), "/", count{1}))
-	check(t, a.Close(ctx))
-	check(t, equal(l.Count("ahead of the cluster"), 1))
-	check(t, equal(l.Count("grant +agg.check"), 1))
+func TestWorkerWithoutAPermissionNamesItAndLosesNoRow(t *testing.T) {
+	for command, tc := range map[string]struct {
+		open  func(*testing.T) *database
+		setup []string // makes the database refuse the page "bad", so that a worker needs the command
+		mend  string
+	}{
+		"agg.check":       {open: newPostgres},
+		"agg.incarnation": {open: newPostgres},
+		"agg.peek":        {open: newPostgres, setup: raise("P0004"), mend: "DROP TRIGGER refuse ON views"},
+		"agg.defer": {
+			open:  newMariaDB,
+			setup: []string{"ALTER TABLE views PARTITION BY RANGE COLUMNS (page) (PARTITION p VALUES LESS THAN ('b'))"},
+			mend:  "ALTER TABLE views REMOVE PARTITIONING",
+		},
+	} {
+		t.Run(command, func(t *testing.T) {
+			d, ctx := tc.open(t), t.Context()
+			d.exec(t, tc.setup...)
+			check(t, connect(t, 0).Redis().ACLSetUser(ctx, d.name, "on", ">secret", "~*", "+@all", "-"+command).Err())
+			c, err := client.New(client.Config{Addrs: []string{node.Addr()}, Username: d.name, Password: "secret"})
+			check(t, err)
+			defer c.Close()
+			a, err := client.NewAggregator(ctx, c, d.name, client.AggregatorOptions[string, count]{
+				DB: d.DB, Store: d.store, Every: time.Hour, TTL: time.Second, OnError: func(error) {},
+			})
+			check(t, err)
+			check(t, errors.Join(a.Add(ctx, "a", count{1}), a.Add(ctx, "bad", count{1})))
+			wantError(t, a.Close(ctx), client.ErrPending, "NOPERM .*'"+command+"'")
+			d.wantWaiting(t, 2, 0)
 
-	entries, err := admin.ACLLog(ctx, 100).Result()
-	check(t, err)
-	refusals := int64(0)
-	for _, e := range entries {
-		if e.Username == d.name {
-			refusals += e.Count
-		}
+			if tc.mend != "" {
+				d.exec(t, tc.mend)
+			}
+			check(t, d.start(t, time.Hour, d.store).Close(ctx))
+			check(t, equal(fmt.Sprint(totals(t, d.DB)), "map[a:1 bad:1]"))
+		})
 	}
-	check(t, equal(refusals, 2)) // one for each command
 }
 
 func TestSourceThatANewAggregatorHasCountedAgainIsAMismatch(t *testing.T) {
