@@ -11,14 +11,8 @@ import (
 	"phonond/redisproto/resp"
 )
 
-func newDeferringViews(t *testing.T) *guardedViews {
-	r := newGuardedViews(t)
-	r.m.level = feature.Deferrals
-	return r
-}
-
 func TestDeferredRowCountsAndFailsVisiblyUntilItIsStored(t *testing.T) {
-	r := newDeferringViews(t)
+	r := newGuardedViews(t)
 	r.add("", "home 1 ann late 2 ann")
 	before := int64(0)
 	for round := int64(1); round <= 3; round++ {
@@ -47,7 +41,7 @@ func TestDeferredRowCountsAndFailsVisiblyUntilItIsStored(t *testing.T) {
 }
 
 func TestDeferredRowBringsBackNoOlderLastValue(t *testing.T) {
-	r := newDeferringViews(t)
+	r := newGuardedViews(t)
 	r.add("", "open 1 ann queued 1 ann")
 	token := r.claimRows()
 	r.add("", "queued 2 bob")
@@ -60,7 +54,7 @@ func TestDeferredRowBringsBackNoOlderLastValue(t *testing.T) {
 
 func TestDeferredRowKeepsItsTypes(t *testing.T) {
 	const key = "\x00D2026-12-31"
-	r := newDeferringViews(t)
+	r := newGuardedViews(t)
 	r.add("TYPES", key+" 1 ann")
 	r.idle(1000)
 	token := fmt.Sprint(r.ask("x", "TYPES").Elems[3].Int)
@@ -71,7 +65,7 @@ func TestDeferredRowKeepsItsTypes(t *testing.T) {
 
 func TestPeekShowsEveryRowWithinAFewAttempts(t *testing.T) {
 	for rows, attempts := range map[int]int{3: 1, 500: 1, 2 * pageRows: 10} {
-		r := newDeferringViews(t)
+		r := newGuardedViews(t)
 		r.m.cfg.ReadReplyBytes = 16 << 20 // the harness reads through the log
 		r.add("", "bad 1 ann")
 		token := r.claimRows()
@@ -96,7 +90,8 @@ func TestPeekShowsEveryRowWithinAFewAttempts(t *testing.T) {
 
 // machineWithDeferredRow returns a machine with each kind of state that feature level 9 adds to an aggregator.
 func machineWithDeferredRow(t *testing.T) *machine {
-	r := newDeferringViews(t)
+	r := guardedViewsAtLevel(t, feature.Owners)
+	r.setLevel(feature.Deferrals)
 	r.add("", "late 1 ann")
 	token := r.claimRows()
 	r.must("AGG.DEFER views "+token+" why late", "AGG.DONE views "+token)
@@ -105,9 +100,9 @@ func machineWithDeferredRow(t *testing.T) *machine {
 	return r.m
 }
 
-// A backup may bring such a head to a cluster that still has nodes of 0.6.0.
-func TestHeadLosesTheItemsOfLevel9BelowThatLevel(t *testing.T) {
-	r := newDeferringViews(t)
+// A stored entry of level 8 may have restored such a head from a backup.
+func TestReplayBelowLevel9DropsTheDeferralFromAHead(t *testing.T) {
+	r := newGuardedViews(t)
 	r.add("", "late 1 ann")
 	token := r.claimRows()
 	r.must("AGG.DEFER views " + token + " why late")
@@ -116,11 +111,11 @@ func TestHeadLosesTheItemsOfLevel9BelowThatLevel(t *testing.T) {
 	if !hasDeferral() {
 		t.Fatal("the head lacks the deferral")
 	}
-	r.m.level = feature.Owners
+	r.setLevel(feature.Owners)
 	wantReply(t, r.line("AGG.DEFER views "+token+" why late"), errtext.LevelPending)
 	r.must("AGG.DONE views " + token)
 	if hasDeferral() {
-		t.Error("the head keeps the deferral, which replicas of 0.6.0 drop")
+		t.Error("the head keeps the deferral, which 0.6.0 drops")
 	}
 	r.wantStored("late 1 ann")
 }

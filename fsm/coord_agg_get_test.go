@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"phonond/fsm/errtext"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -92,8 +93,8 @@ func TestRowWithMixedTypesBecomesAReadableDeadLetter(t *testing.T) {
 	}
 }
 
-func TestTypesNeedTheNewFeatureLevel(t *testing.T) {
-	old := newViews(t)
+func TestReplayBelowLevel8RejectsTypes(t *testing.T) {
+	old := declareViews(harnessAtLevel(t, feature.Attempts))
 	wantReply(t, old.add("TYPES", "home 1 ann"), resp.ErrSyntax)
 	wantReply(t, old.ask("x", "TYPES"), resp.ErrSyntax)
 }

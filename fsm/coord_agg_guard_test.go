@@ -25,9 +25,10 @@ type guardedTable struct {
 	positions    string
 }
 
-func newGuardedViews(t *testing.T) *guardedViews {
-	r := &guardedViews{viewsHarness: viewsHarness{newHarness(t)}}
-	r.m.level = feature.Owners
+func newGuardedViews(t *testing.T) *guardedViews { return guardedViewsAtLevel(t, feature.Highest) }
+
+func guardedViewsAtLevel(t *testing.T, level int) *guardedViews {
+	r := &guardedViews{viewsHarness: viewsHarness{harnessAtLevel(t, level)}}
 	r.settle()
 	return r
 }
@@ -199,13 +200,12 @@ func TestMismatchOutlastsARecovery(t *testing.T) {
 }
 
 func TestMismatchOutlastsAFailedConnectionAfterARecovery(t *testing.T) {
-	for _, refusedAt := range []int{feature.Owners, feature.Deferrals} {
-		r := newGuardedViews(t)
-		r.m.level = refusedAt
+	for _, refusedAt := range []int{feature.Owners, feature.Highest} {
+		r := guardedViewsAtLevel(t, refusedAt)
 		r.db.guard += 1 << 20
 		r.add("", "home 5 ann")
 		r.wantSettled("another cluster", 0)
-		r.m.level = feature.Deferrals
+		r.setLevel(feature.Highest)
 		r.m.BeginEpoch(Recovery{Wall: r.m.wall + 1})
 		r.wantSettled("another cluster", 0)
 
@@ -219,7 +219,7 @@ func TestMismatchOutlastsAFailedConnectionAfterARecovery(t *testing.T) {
 
 func TestRightDatabaseIsAcceptedAfterARecoveryAndAWrongOne(t *testing.T) {
 	for cause, guard := range map[string]int64{"is behind": 1, "another cluster": 1 << 62} {
-		r := newDeferringViews(t)
+		r := newGuardedViews(t)
 		r.readUpTo(10)
 		r.wantSettled("store", 10)
 		r.readUpTo(20)
@@ -323,8 +323,8 @@ func TestRestoredAggregatorForgetsTheSourcesThatTheGuardLacks(t *testing.T) {
 	r.wantSettled("store", 10)
 }
 
-func TestAggregatorOfTheOlderLevelGetsAGuardRecord(t *testing.T) {
-	r := &guardedViews{viewsHarness: newViews(t)}
+func TestAggregatorOfLevel7GetsAGuardRecord(t *testing.T) {
+	r := &guardedViews{viewsHarness: declareViews(harnessAtLevel(t, feature.Attempts))}
 	r.from("", "10", "home 10 ann")
 	claim := r.claimRows()
 	head := r.must("GET views.aggregator.head{views}").Str
@@ -332,7 +332,7 @@ func TestAggregatorOfTheOlderLevelGetsAGuardRecord(t *testing.T) {
 		t.Fatalf("below feature level 8, the head is %q, want it to end with the fields", head)
 	}
 	wantReply(t, r.line("AGG.RESOLVE views ACCEPT"), errtext.LevelPending)
-	r.m.level = feature.Owners
+	r.setLevel(feature.Highest)
 	r.db = guardedTable{guard: r.must("REF.INSPECT views").Elems[0].Field("generation").Int - 1}
 	backup := r.db
 	r.must("REF.YIELD views " + claim)
@@ -344,7 +344,7 @@ func TestAggregatorOfTheOlderLevelGetsAGuardRecord(t *testing.T) {
 
 // machineWithGuardedAggregator returns a machine with each kind of state that feature level 8 adds to an aggregator.
 func machineWithGuardedAggregator(t *testing.T) *machine {
-	r := newGuardedViews(t)
+	r := guardedViewsAtLevel(t, feature.Owners)
 	r.readUpTo(10)
 	r.wantSettled("store", 10)
 	r.add("TYPES", "home 1 ann \x00(4:acme12:\x00D2026-12-31 \x00d0.25 \x00t2026-12-31T03:00:00.000000")
@@ -421,9 +421,8 @@ func TestOperatorsCannotHideALostPart(t *testing.T) {
 }
 
 func TestRetryOfAnOpenRecordNeedsTheAggregatorsNodeList(t *testing.T) {
-	for level, want := range map[int]resp.Value{feature.Attempts: resp.ErrInternal, feature.Owners: errtext.NoAggregator} {
-		r := newViews(t)
-		r.m.level = level
+	for level, want := range map[int]resp.Value{feature.Attempts: resp.ErrInternal, feature.Highest: errtext.NoAggregator} {
+		r := declareViews(harnessAtLevel(t, level))
 		r.m.cfg.OnPanic = func(command string, p any) { t.Errorf("level %d: %s panicked: %v", level, command, p) }
 		r.add("", "home 1 ann")
 		open := fmt.Sprint(r.must("REF.INSPECT views").Elems[0].Field("generation").Int)

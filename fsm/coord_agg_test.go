@@ -16,9 +16,10 @@ import (
 // viewsHarness is a group with the aggregator "views", whose field n is a sum and whose field who keeps the last value.
 type viewsHarness struct{ *harness }
 
-func newViews(t testing.TB) viewsHarness {
-	r := viewsHarness{newHarness(t)}
-	r.m.level = feature.Attempts
+func newViews(t testing.TB) viewsHarness { return declareViews(newHarness(t)) }
+
+func declareViews(group *harness) viewsHarness {
+	r := viewsHarness{group}
 	r.must("AGG.DECLARE views n SUM who last CONFIRM")
 	r.do("AGG.DONE", "views", fmt.Sprint(r.ask("x").Elems[3].Int), "")
 	return r
@@ -153,7 +154,7 @@ func TestOnlyTheLastWorkerToLeaveEndsAGenerationEarly(t *testing.T) {
 	r.add("", "home 1 ann")
 	wantOutcome(t, r.ask("x", "LEAVE"), "wait")
 	wantOutcome(t, r.ask("last", "LEAVE"), "wait")
-	r.do("SESSION.END", "dies@eu", "its time is over")
+	r.endSession("dies@eu", "its time is over")
 	wantOutcome(t, r.ask("last", "LEAVE"), "claimed")
 }
 
@@ -163,7 +164,7 @@ func TestGenerationOfDeadWorkersNeverBecomesADeadLetter(t *testing.T) {
 	for range 2 * maxCrashes {
 		token := r.claimRows()
 		wantOutcome(t, r.ask("other"), "wait")
-		r.do("SESSION.END", "x@eu", "its time is over")
+		r.endSession("x@eu", "its time is over")
 		wantReply(t, r.line("AGG.REJECT views "+token+" home late"), errtext.NoClaim)
 	}
 	r.wantStored("home 1 ann")
@@ -184,7 +185,7 @@ func TestRejectedRowsOfAKeyShareOneDeadLetterWithTheLatestValue(t *testing.T) {
 		token := r.claimRows()
 		wantReply(t, r.must("AGG.REJECT views "+token+" bad refused"), resp.Int(1))
 		wantReply(t, r.must("AGG.REJECT views "+token+" bad refused"), resp.Int(0))
-		r.do("SESSION.END", "x@eu", "its time is over")
+		r.endSession("x@eu", "its time is over")
 		r.wantStored("good 1 " + who)
 	}
 	r.add("", "bad 1 eve")
@@ -218,7 +219,7 @@ func TestOverflowingRowBecomesADeadLetterAlone(t *testing.T) {
 	if want := `{"key":"huge","values":{"n":9223372036854775807,"who":"bob"}}`; !slices.Equal(payloads, []string{want}) {
 		t.Fatalf("the dead letters are %q, want %s", payloads, want)
 	}
-	r.must("REF.DROP views "+letters[0], "SESSION.END x@eu over", "AGG.FORGET views")
+	r.must("REF.DROP views "+letters[0], "SESSION.STOP x@eu over 9", "AGG.FORGET views")
 	wantReply(t, r.do("DBSIZE"), resp.Int(0))
 }
 
@@ -275,7 +276,6 @@ func TestPositionsFollowTheDatabaseAfterTheClusterHasGoneBack(t *testing.T) {
 		},
 		"restore into a new cluster": func(r viewsHarness) viewsHarness {
 			fresh := viewsHarness{newHarness(t)}
-			fresh.m.level = feature.Attempts
 			fresh.do(RaiseTokens, fmt.Sprint(r.m.LastToken()+100))
 			for _, command := range []string{LoadBackup, RestoreReferences} {
 				for _, b := range blocksOf(t, r.m, 1) {
@@ -392,7 +392,7 @@ func TestClientsOfReferencesCannotTakeAnAggregatorsRows(t *testing.T) {
 	wantOutcome(t, r.claim("views"), "none")
 	r.must("AGG.DECLARE views n sum")
 	r.ask("x")
-	r.do("SESSION.END", "x@eu", "its time is over")
+	r.endSession("x@eu", "its time is over")
 	wantOutcome(t, r.claim("views"), "none")
 	wantReply(t, r.line("REF.WAITLAST views x SESSION x@eu"), resp.NullArray)
 	wantReply(t, r.line("REF.PENDING"), resp.List())
@@ -464,7 +464,7 @@ func TestPlainCommandsOnTheKeysOfAggregatorsBreakNoReplica(t *testing.T) {
 // machineWithAggregator returns a machine with each kind of state that an aggregator has, and with a
 // completion that takes further updates.
 func machineWithAggregator(t *testing.T) *machine {
-	r := newViews(t)
+	r := declareViews(harnessAtLevel(t, feature.Attempts))
 	r.from("", "17-0", "home 1 ann bad 0.5 bob")
 	r.must("AGG.REJECT views " + r.claimRows() + " bad refused")
 	r.do("AGG.ADD", "views", "WRITER", "w", "", "1", "FIELDS", "1", "n", "news", "2")
@@ -477,7 +477,6 @@ func machineWithAggregator(t *testing.T) *machine {
 func BenchmarkAggAdd(b *testing.B) {
 	const rows = 16384
 	r, zipf := newViews(b), rand.NewZipf(rand.New(rand.NewPCG(1, 1)), 1.01, 1000, 100_000)
-	r.m.level = feature.Owners
 	args := []string{"AGG.ADD", "views", "FIELDS", "1", "n"}
 	for range rows {
 		args = append(args, fmt.Sprint("/page/", zipf.Uint64()), "1")

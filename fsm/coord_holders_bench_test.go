@@ -131,7 +131,7 @@ func sessionWithReferences(t testing.TB, n, total int) *harness {
 
 // sessionEnds are the two ways to end the session s@eu: in one entry (below feature level 5), or incrementally.
 var sessionEnds = map[string]func(r *harness){
-	"at-once": func(r *harness) { r.must(endSession) },
+	"at-once": func(r *harness) { r.must("SESSION.END s@eu expired") },
 	"spread": func(r *harness) {
 		for left := r.must(fmt.Sprint("SESSION.STOP s@eu expired ", DrainLimit)).Elems[1]; left.Int == 1; {
 			left = r.must(fmt.Sprint("SESSION.DRAIN s@eu ", DrainLimit))

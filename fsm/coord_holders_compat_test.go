@@ -9,15 +9,16 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"phonond/fsm/errtext"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
 // The test replays a random log with up to hundreds of holders per key. Replies, digests, events, snapshots and
-// backups must match the checksums from release 0.2.1, whose nodes may share a group with this release.
-func TestHolderStateMatchesPreviousRelease(t *testing.T) {
+// backups must match the checksums from release 0.2.1.
+func TestReplayOfHoldersMatchesTheirRelease(t *testing.T) {
 	for seed, want := range []uint64{0x891e96b4edc0c41c, 0x356354036f7cc9f6, 0xb354c5fcaf481c89} {
 		rnd := rand.New(rand.NewPCG(uint64(seed), 57))
-		r, sum := newHarness(t), xxhash.New()
+		r, sum := harnessAtLevel(t, unlogged), xxhash.New()
 		var tokens []int64
 		most := 0
 		for step := range 8000 {
@@ -102,15 +103,15 @@ func TestHolderStateMatchesPreviousRelease(t *testing.T) {
 	}
 }
 
-// Released versions fail to end a session if a client has deleted one of its references from the hash
-// phonon_R.nodelist, and releasing another one then deletes the hash. Replicas must reproduce that failure.
-func TestSessionEndAfterHDelOfReferenceFailsAsInPreviousRelease(t *testing.T) {
-	runSteps(t, []any{
+// Releases up to 0.4.0 fail to end a session if a client has deleted one of its references from the hash
+// phonon_R.nodelist, and releasing another one then deletes the hash. A replay must reproduce that failure.
+func TestReplayBelowLevel7FailsToEndASessionWithADeletedReference(t *testing.T) {
+	harnessAtLevel(t, feature.Jobs).runSteps([]any{
 		open, "+OK",
 		"REF.ACQUIRE R a SESSION s@eu", "*2 :1 :#2",
 		"REF.ACQUIRE R b SESSION s@eu", "*2 :2 :#2",
 		"HDEL phonon_R.nodelist b", ":1",
-		endSession, "-" + resp.ErrInternal.Str,
+		"SESSION.END s@eu expired", "-" + resp.ErrInternal.Str,
 		"REF.COUNT R", ":1",
 	})
 }

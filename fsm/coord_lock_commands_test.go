@@ -5,7 +5,7 @@ import (
 )
 
 func TestLockMultiIsAllOrNothing(t *testing.T) {
-	runSteps(t, []any{
+	newHarness(t).runSteps([]any{
 		"LOCK.MULTI 2 a b me 1000", "*3 :#1 :1000 :1",
 		"LOCK.CHECK a #1", ":1",
 		"LOCK.CHECK b #1", ":1",
@@ -31,7 +31,7 @@ func TestLockMultiIsAllOrNothing(t *testing.T) {
 // LOCK.UNDO and REF.UNDO release a grant whose client disconnected before the reply, unless another call has
 // returned the same grant meanwhile.
 func TestLockAndRefUndoReleaseGrantUnlessReacquired(t *testing.T) {
-	runSteps(t, []any{
+	newHarness(t).runSteps([]any{
 		open, "+OK",
 		"LOCK.ACQUIRE k me 1000", "*3 :#1 :1000 :1",
 		"LOCK.UNDO k #1", ":0",
@@ -57,7 +57,7 @@ func TestLockAndRefUndoReleaseGrantUnlessReacquired(t *testing.T) {
 		"LOCK.UNDO s #5", ":0",
 		"SEM.CHECK s #5", ":0",
 		"REF.ACQUIRE R p SESSION s@eu", "*2 :1 :#7",
-		endSession, "*0",
+		endSession, stopped,
 		openOther, "+OK",
 		"REF.WAITLAST R q SESSION o@eu", "*4 :0 :#7 :#10 _",
 		"REF.WAITLAST R q SESSION o@eu", "*4 :0 :#7 :#10 _",
@@ -143,11 +143,11 @@ func TestSemaphoreAcquireRenewAndRelease(t *testing.T) {
 			"SEM.ACQUIRE s a 0 LIMIT 2 SESSION s@eu", "*3 :#1 :-1 :1",
 			"SEM.ACQUIRE s b 0 SESSION s@eu", "*3 :#2 :-1 :1",
 			"SEM.ACQUIRE s c 10", "_",
-			endSession, "*0",
+			endSession, stopped,
 			"EXISTS s", ":0",
 			"SEM.ACQUIRE s c 10 LIMIT 2", "*3 :#3 :10 :1",
 		}},
 	} {
-		t.Run(tt.name, func(t *testing.T) { runSteps(t, tt.steps) })
+		t.Run(tt.name, func(t *testing.T) { newHarness(t).runSteps(tt.steps) })
 	}
 }

@@ -10,19 +10,13 @@ import (
 	"phonond/redisproto/resp"
 )
 
-func harnessAtLevel(t *testing.T, level int) *harness {
-	r := newHarness(t)
-	r.must(fmt.Sprint(SetLevel, " ", level))
-	return r
-}
-
 func TestSettingALockToItsOwnerRenewsIt(t *testing.T) {
 	for renewal, ttl := range map[string]int64{
 		"SET k me PX 9000": 9000, "SET k me XX PX 9000": 9000, "SET k me IFEQ me PX 9000": 9000, "PSETEX k 9000 me": 9000,
 		"SET k me KEEPTTL": 5000, "SET k me": -1, "GETSET k me": -1, "MSET k me": -1,
 	} {
 		t.Run(renewal, func(t *testing.T) {
-			r := harnessAtLevel(t, feature.Attempts)
+			r := newHarness(t)
 			r.must("SESSION.PUT s@eu 60000 me - cli - 0")
 			token := r.must("LOCK.ACQUIRE k me 5000 SESSION s@eu DELAY 1000").Elems[0].Int
 			r.must(renewal)
@@ -37,7 +31,7 @@ func TestSettingALockToItsOwnerRenewsIt(t *testing.T) {
 }
 
 func TestSettingALockRevokesItForAnotherValueOrBelowLevel7(t *testing.T) {
-	for value, level := range map[string]int{"other": feature.Attempts, "me": feature.Jobs} {
+	for value, level := range map[string]int{"other": feature.Highest, "me": feature.Jobs} {
 		r := harnessAtLevel(t, level)
 		token := r.must("LOCK.ACQUIRE k me 5000").Elems[0].Int
 		r.must("SET k " + value + " PX 9000")
@@ -55,9 +49,8 @@ func (r *harness) grantTTLs() (ttls []int64) {
 	return ttls
 }
 
-// withReaders returns a harness in which a holds the shared lock k for 5 s, and b for 60 s.
-func withReaders(t *testing.T, level int) *harness {
-	r := harnessAtLevel(t, level)
+// withReaders lets a hold the shared lock k for 5 s, and b for 60 s.
+func withReaders(r *harness) *harness {
 	r.must("LOCK.ACQUIRE k a 5000 SHARED")
 	r.must("LOCK.ACQUIRE k b 60000 SHARED")
 	return r
@@ -70,7 +63,7 @@ func TestSettingASharedLockRenewsOnlyTheNamedReader(t *testing.T) {
 		"SET k b IFEQ b PX 1000": {5000, 60000},
 		"SET k stranger PX 1000": nil, "SET k stranger PXAT 1": nil,
 	} {
-		r := withReaders(t, feature.Owners)
+		r := withReaders(newHarness(t))
 		r.must(renewal)
 		if got := r.grantTTLs(); !slices.Equal(got, want) {
 			t.Errorf("after %s: TTLs = %v, want %v", renewal, got, want)
@@ -80,7 +73,7 @@ func TestSettingASharedLockRenewsOnlyTheNamedReader(t *testing.T) {
 
 func TestSettingAReaderWithoutAnExpiryKeepsItsTTL(t *testing.T) {
 	for _, line := range []string{"SET k a", "GETSET k a", "MSET k a"} {
-		r := harnessAtLevel(t, feature.Owners)
+		r := newHarness(t)
 		r.must("LOCK.ACQUIRE k a 5000 SHARED")
 		r.must(line)
 		r.must("LOCK.ACQUIRE k b 60000 SHARED")
@@ -94,7 +87,7 @@ func TestSettingAReaderWithoutAnExpiryKeepsItsTTL(t *testing.T) {
 
 func TestExpireShortensTheOnlyGrantOfASharedLockOrSemaphoreOnlyAtLevel7(t *testing.T) {
 	for _, acquire := range []string{"LOCK.ACQUIRE k b 60000 SHARED", "SEM.ACQUIRE k b 60000 LIMIT 2"} {
-		for level, want := range map[int]int64{feature.Attempts: 300, feature.Owners: 60000} {
+		for level, want := range map[int]int64{feature.Attempts: 300, feature.Owners: 60000, feature.Highest: 60000} {
 			for _, line := range []string{"PEXPIRE k 300", "GETEX k PX 300"} {
 				r := harnessAtLevel(t, level)
 				r.must(acquire)
@@ -108,7 +101,7 @@ func TestExpireShortensTheOnlyGrantOfASharedLockOrSemaphoreOnlyAtLevel7(t *testi
 }
 
 func TestUnconditionalSetOfAnExpiredReaderOverwritesTheLock(t *testing.T) {
-	r := withReaders(t, feature.Owners)
+	r := withReaders(newHarness(t))
 	r.clock += 5001
 	wantReply(t, r.line("SET k a XX PX 300"), resp.OK)
 	wantReply(t, r.line("GET k"), resp.Str("a"))
@@ -118,7 +111,7 @@ func TestUnconditionalSetOfAnExpiredReaderOverwritesTheLock(t *testing.T) {
 }
 
 func TestConditionalSetOfAnExpiredReaderKeepsTheOthers(t *testing.T) {
-	r := withReaders(t, feature.Owners)
+	r := withReaders(newHarness(t))
 	r.clock += 5001
 	wantReply(t, r.line("SET k a IFEQ a PX 1000"), resp.Null)
 	if got := r.grantTTLs(); len(got) == 0 || got[len(got)-1] < 50000 {
@@ -128,7 +121,7 @@ func TestConditionalSetOfAnExpiredReaderKeepsTheOthers(t *testing.T) {
 }
 
 func TestSettingANameWithSeveralGrantsShortensNone(t *testing.T) {
-	r := withReaders(t, feature.Owners)
+	r := withReaders(newHarness(t))
 	r.must("SESSION.PUT s@eu 60000 me - cli - 0")
 	r.must("LOCK.ACQUIRE k a 30000 SHARED SESSION s@eu")
 	r.must("SET k a XX PX 9000")
@@ -143,7 +136,7 @@ func TestExpireShortensNoGrantOfSeveralHolders(t *testing.T) {
 			"PEXPIRE k 1000": {5000, 60000, -1}, "EXPIRE k 9": {9000, 60000, -1}, "GETEX k PX 9000": {9000, 60000, -1},
 			"PEXPIRE k 0": nil,
 		} {
-			r := harnessAtLevel(t, feature.Owners)
+			r := newHarness(t)
 			r.must("SESSION.PUT s@eu 60000 me - cli - 0")
 			for _, grant := range []string{"a 5000", "b 60000", "c 0 SESSION s@eu"} {
 				r.must(fmt.Sprintf(acquire, grant))
@@ -162,7 +155,7 @@ func TestExtendScriptsShortenNoOtherReadersGrant(t *testing.T) {
 		if !strings.Contains(script.calls, "get") || !strings.Contains(script.calls, "pexpire") {
 			continue
 		}
-		r := withReaders(t, feature.Owners)
+		r := withReaders(newHarness(t))
 		wantReply(t, r.do("EVAL", text, "1", "k", "a", "9000", "1"), resp.Int(1))
 		if got := r.grantTTLs(); len(got) != 2 || got[0] < 9000 || got[1] < 60000 {
 			t.Errorf("%s: TTLs = %v, want at least 9000 and 60000", script.name, got)
@@ -170,12 +163,12 @@ func TestExtendScriptsShortenNoOtherReadersGrant(t *testing.T) {
 	}
 }
 
-func TestRenewalChangesEveryReaderAtLevel7(t *testing.T) {
+func TestReplayBelowLevel8RenewsEveryReader(t *testing.T) {
 	for renewal, want := range map[string][]int64{
 		"SET k a XX PX 1000": {1000, 1000}, "PEXPIRE k 1000": {1000, 1000},
 		"SET k b XX PX 1000": nil, "SET k a PXAT 1": nil,
 	} {
-		r := withReaders(t, feature.Attempts)
+		r := withReaders(harnessAtLevel(t, feature.Attempts))
 		r.must(renewal)
 		if got := r.grantTTLs(); !slices.Equal(got, want) {
 			t.Errorf("after %s: TTLs = %v, want %v", renewal, got, want)
@@ -184,8 +177,7 @@ func TestRenewalChangesEveryReaderAtLevel7(t *testing.T) {
 }
 
 func TestSetIfNotEqual(t *testing.T) {
-	wantReply(t, harnessAtLevel(t, feature.Jobs).line("SET k a IFNE b"), resp.ErrSyntax)
-	r := harnessAtLevel(t, feature.Attempts)
+	r := newHarness(t)
 	r.must("RPUSH list a")
 	for _, step := range []struct {
 		line string

@@ -85,7 +85,7 @@ func TestRankingsFindEveryClientByEachName(t *testing.T) {
 			as(i, "REF.ACQUIRE", key, owner, "SESSION", session(i))
 		}
 	}
-	as(0, "SESSION.END", session(0), "")
+	as(0, SessionStop, session(0), "", "1000")
 	for i := range clients {
 		for _, name := range append(strings.Fields(sender(i)), fmt.Sprint("owner-", i), session(i), sender(i)) {
 			count := func(args ...string) int { return len(r.m.Read(callOf(0, args...)).Elems) }

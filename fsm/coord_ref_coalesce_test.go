@@ -6,15 +6,8 @@ import (
 	"testing"
 
 	"phonond/fsm/errtext"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
-
-func coalescingHarness(t *testing.T) *harness {
-	r := newHarness(t)
-	r.m.level = feature.Attempts
-	return r
-}
 
 // coalesce appends an event to a resource's record as a client does, and returns the reply.
 func (r *harness) coalesce(resource, event string) resp.Value {
@@ -35,7 +28,7 @@ func (r *harness) storeOldest(resource string) {
 }
 
 func TestUpdatesBehindAnUnstoredRecordCoalesce(t *testing.T) {
-	r := coalescingHarness(t)
+	r := newHarness(t)
 	r.coalesce("doc", "a")
 	r.coalesce("doc", "b")
 	r.join("doc", "stays")
@@ -58,7 +51,7 @@ func TestUpdatesBehindAnUnstoredRecordCoalesce(t *testing.T) {
 }
 
 func TestUpdateCoalescesOnlyIntoTheNewestRecordOfItsType(t *testing.T) {
-	r := coalescingHarness(t)
+	r := newHarness(t)
 	r.coalesce("doc", "a")
 	r.coalesce("doc", "b")
 	r.track("doc", "c", "NOCLAIM")
@@ -69,7 +62,7 @@ func TestUpdateCoalescesOnlyIntoTheNewestRecordOfItsType(t *testing.T) {
 }
 
 func TestRecordThatLostReplicasMayHaveStoredTakesNoUpdates(t *testing.T) {
-	r := coalescingHarness(t)
+	r := newHarness(t)
 	r.coalesce("doc", "a")
 	r.coalesce("doc", "b")
 	key := resource("doc").completions()
@@ -83,7 +76,7 @@ func TestRecordThatLostReplicasMayHaveStoredTakesNoUpdates(t *testing.T) {
 }
 
 func TestSplitWithAnyDigestNeverConflicts(t *testing.T) {
-	r := coalescingHarness(t)
+	r := newHarness(t)
 	r.join("doc", "stays")
 	for _, owner := range []string{"a", "b"} {
 		r.join("doc", owner)
@@ -94,17 +87,17 @@ func TestSplitWithAnyDigestNeverConflicts(t *testing.T) {
 }
 
 func TestMergeOptionsAreInvalidInTheLogWithoutTheirAlias(t *testing.T) {
-	r := jobsHarness(t)
+	r := newHarness(t)
 	r.join("doc", "a")
 	for _, options := range []string{"MAXAGE 1", "NOCLAIM", "SPLIT", "COALESCE"} {
-		wantReply(t, r.line("REF.MERGE doc a "+digestOf("")+" 1 "+options), resp.ErrSyntax)
+		wantReply(t, r.run(parseCalls("REF.MERGE doc a " + digestOf("") + " 1 " + options)...)[0], resp.ErrSyntax)
 	}
 	wantReply(t, r.do("REF.TRACK", "doc", "a", "", "1", "COALESCE"), resp.ErrSyntax)
 	wantReply(t, r.do("REF.TRACK", "doc", "a", anyDigest, "1", "SPLIT"), errtext.Digest)
 }
 
 func TestPollFindsReadyRecordsWithoutVisitingOtherApplications(t *testing.T) {
-	r := coalescingHarness(t)
+	r := newHarness(t)
 	for i := range defaultRecordCount + 1 {
 		r.track(fmt.Sprint("blog.", i), "1", "TYPE", "post", "NOCLAIM")
 	}

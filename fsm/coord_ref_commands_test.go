@@ -59,7 +59,7 @@ func TestRefCommandsCountReferencesAndHandOverFinalPayload(t *testing.T) {
 			"REF.ACQUIRE R p SESSION s@eu", "*2 :1 :#2",
 			"SET R payload", "+OK",
 			"REF.WAITLAST R q SESSION o@eu", "_",
-			endSession, "*0",
+			endSession, stopped,
 			"EXISTS R phonon_R.nodelist phonon_R.refcount", ":0",
 			"REF.PENDING", "*1 $1 R",
 			"REF.WAITLAST R q SESSION s@eu", nosession,
@@ -78,7 +78,7 @@ func TestRefCommandsCountReferencesAndHandOverFinalPayload(t *testing.T) {
 			"SET R two", "+OK",
 			"REF.RELEASE R q", "*6 :0 :1 :0 :#8 _ _",
 			"REF.WAITLAST R q SESSION o@eu", "_",
-			endSession, "*0",
+			endSession, stopped,
 			"REF.DONE R #6", ":0",
 			"REF.WAITLAST R q SESSION o@eu", "*4 :0 :#2 :#11 $3 one",
 			"REF.DONE R #11", ":1",
@@ -110,7 +110,7 @@ func TestRefCommandsCountReferencesAndHandOverFinalPayload(t *testing.T) {
 			"REF.ACQUIRE R p SESSION s@eu", "*2 :1 :#2",
 			"HSET phonon_R.nodelist py 1", ":1",
 			"INCRBY phonon_R.refcount 1", ":2",
-			endSession, "*0",
+			endSession, stopped,
 			"REF.COUNT R", ":1",
 			"GET phonon_R.refcount", "$1 1",
 			"REF.PENDING", "*0",
@@ -124,7 +124,7 @@ func TestRefCommandsCountReferencesAndHandOverFinalPayload(t *testing.T) {
 			"DEL R phonon_R.nodelist phonon_R.times_modified", ":1",
 			"SESSION.ALIVE s@eu", "*2 :5000 :1",
 			"REF.COUNT R", ":0",
-			endSession, "*0",
+			endSession, stopped,
 			"REF.PENDING", "*1 $1 Q",
 		}},
 		{"a reference that another client removed", []any{
@@ -132,7 +132,7 @@ func TestRefCommandsCountReferencesAndHandOverFinalPayload(t *testing.T) {
 			"REF.ACQUIRE R p SESSION s@eu", "*2 :1 :#2",
 			"HSET phonon_R.nodelist py 1", ":1",
 			"HDEL phonon_R.nodelist p", ":1",
-			endSession, "*0",
+			endSession, stopped,
 			"REF.COUNT R", ":1",
 			"HSET phonon_R.nodelist p 1", ":1",
 			"HDEL phonon_R.nodelist py", ":1",
@@ -145,9 +145,9 @@ func TestRefCommandsCountReferencesAndHandOverFinalPayload(t *testing.T) {
 			openOther, "+OK",
 			"REF.ACQUIRE R p SESSION s@eu", "*2 :1 :#2",
 			"REF.ACQUIRE R p SESSION o@eu", "*2 :1 :#2",
-			endSession, "*0",
+			endSession, stopped,
 			"REF.COUNT R", ":1",
-			"SESSION.END o@eu expired", "*0",
+			"SESSION.STOP o@eu expired 9", stopped,
 			"REF.COUNT R", ":0",
 			"REF.PENDING", "*1 $1 R",
 		}},
@@ -165,7 +165,7 @@ func TestRefCommandsCountReferencesAndHandOverFinalPayload(t *testing.T) {
 			"REF.PENDING COUNT x", "-ERR value is not an integer or out of range",
 		}},
 	} {
-		t.Run(tt.name, func(t *testing.T) { runSteps(t, tt.steps) })
+		t.Run(tt.name, func(t *testing.T) { newHarness(t).runSteps(tt.steps) })
 	}
 }
 
@@ -179,7 +179,7 @@ func TestRefAcquireFailsIfTooManyPayloadsArePending(t *testing.T) {
 			wantReply(t, v, errtext.QueueFull)
 			break
 		}
-		r.do("SESSION.END", "s@eu", "expired")
+		r.endSession("s@eu", "expired")
 	}
 	if n != maxCompletions/2 {
 		t.Fatalf("limit reached at %d completions, want maxCompletions/2", n)

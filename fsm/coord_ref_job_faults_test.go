@@ -15,13 +15,13 @@ func TestTimerPostponedDuringMigrationKeepsNodeListValid(t *testing.T) {
 	from.m.migration.plan, to.m.migration.plan = everyKeyMoves{}, everyKeyMoves{}
 	from.do("REF.ACQUIRE", "doc", "phonon")
 	from.track("doc", "1", "MAXAGE", "10")
-	to.do(RaiseTokens, fmt.Sprint(from.restoreStep("MOVE.CLOSE", "1", "10")))
+	to.do(RaiseTokens, fmt.Sprint(from.restoreStep("MOVE.CLOSE", firstAttempt, "10")))
 	from.idle(11)
 	keys := []KeyName{{0, "phonon_doc.nodelist"}, {0, "doc"}, {0, "phonon_doc.completions"}}
 	for block := range from.m.Backup().MigrationBlocks(BackupBlock, keys) {
-		to.restoreStep(MoveLoad, "1", string(block))
+		to.restoreStep(MoveLoad, firstAttempt, string(block))
 	}
-	to.restoreStep("MOVE.OPEN", "1", "eu", "10")
+	to.restoreStep("MOVE.OPEN", firstAttempt, "eu", "10")
 	to.do("SESSION.PUT", "next@us", "5000", "next", "", "client", "", "0")
 	to.do("REF.ACQUIRE", "doc", "next", "SESSION", "next@us")
 	var snapshot bytes.Buffer
@@ -34,7 +34,7 @@ func TestTimerPostponedDuringMigrationKeepsNodeListValid(t *testing.T) {
 }
 
 func TestProcessNamedLikeTheTimerDoesNotRemoveIt(t *testing.T) {
-	r := jobsHarness(t)
+	r := newHarness(t)
 	r.join("doc", "stays")
 	r.track("doc", "1", "MAXAGE", "1000")
 	r.do("REF.ACQUIRE", "doc", timerOwner)
@@ -50,12 +50,12 @@ func TestInPlaceRestoreKeepsDeadLetters(t *testing.T) {
 		"ready in the backup":     func(r *harness) { r.track("page", "1", "NOCLAIM") },
 	} {
 		t.Run(name, func(t *testing.T) {
-			r, d := jobsHarness(t), &viewsDatabase{}
+			r, d := newHarness(t), &viewsDatabase{}
 			beforeBackup(r)
 			blocks := blocksOf(t, r.m, 1)
 			if r.m.Stats().Completions == 0 {
 				r.track("page", "1", "NOCLAIM")
-				r.do("SESSION.END", "stays@eu", "")
+				r.endSession("stays@eu", "")
 			}
 			r.failOldest("page", "MAXATTEMPTS", "1")
 			r.track("page", "10", "NOCLAIM")
@@ -74,9 +74,9 @@ func TestInPlaceRestoreKeepsDeadLetters(t *testing.T) {
 
 // A worker that dies before it has merged leaves a completion that has no age.
 func TestJobBehindUntrackedCompletionIsReportedAsLate(t *testing.T) {
-	r := jobsHarness(t)
+	r := newHarness(t)
 	r.join("doc", "dies")
-	r.do("SESSION.END", "dies@eu", "its time is over")
+	r.endSession("dies@eu", "its time is over")
 	r.track("doc", "1")
 	r.idle(1000)
 	r.track("doc", "2")
@@ -89,7 +89,7 @@ func TestJobBehindUntrackedCompletionIsReportedAsLate(t *testing.T) {
 
 // A read that follows a write in a pipeline shares its log entry, and its reply is part of the replicated state.
 func TestLoggedRefInspectIgnoresTheLocalClock(t *testing.T) {
-	leader, follower := jobsHarness(t), jobsHarness(t)
+	leader, follower := newHarness(t), newHarness(t)
 	leader.m.cfg.Now = func() int64 { return leader.clock + 7 }
 	for _, r := range []*harness{leader, follower} {
 		r.track("doc", "1")
@@ -101,7 +101,7 @@ func TestLoggedRefInspectIgnoresTheLocalClock(t *testing.T) {
 }
 
 func TestLongListOfRecordsDoesNotBlockApply(t *testing.T) {
-	r := jobsHarness(t)
+	r := newHarness(t)
 	for i := range longReadElements + 2 {
 		if _, cloned := r.m.Reader(parseCalls("REF.RECORDS TYPE other")); cloned != (i > longReadElements) {
 			t.Fatalf("%d records: cloned = %t", i, cloned)
@@ -135,7 +135,7 @@ func TestPlainCommandsOnTheKeysOfJobsBreakNoReplica(t *testing.T) {
 		"1.times_modified",
 	}
 	for seed := range uint64(100) {
-		rnd, r := rand.New(rand.NewPCG(seed, 72)), jobsHarness(t)
+		rnd, r := rand.New(rand.NewPCG(seed, 72)), newHarness(t)
 		r.m.cfg.OnPanic = func(name string, p any) { t.Errorf("seed %d: %s panics: %v", seed, name, p) }
 		pick := func(list ...string) string { return list[rnd.IntN(len(list))] }
 		for i := range 100 {

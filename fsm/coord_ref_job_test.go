@@ -14,14 +14,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// jobsHarness returns a group whose log has reached feature level 6.
-func jobsHarness(t *testing.T) *harness {
-	r := newHarness(t)
-	r.m.level = feature.Jobs
-	return r
-}
-
-// track merges a payload into a resource that has none, with options of feature level 6, and returns the reply.
+// track merges a payload into a resource that has none, as a job, and returns the reply.
 func (r *harness) track(resource, payload string, options ...string) resp.Value {
 	r.t.Helper()
 	owner := fmt.Sprint("w", r.m.Index())
@@ -66,7 +59,7 @@ func (r *harness) wantRecords(resource, want string) (generations []string) {
 
 // machineWithJobs has a record in every state.
 func machineWithJobs(t *testing.T) *machine {
-	r := jobsHarness(t)
+	r := harnessAtLevel(t, feature.Jobs)
 	r.track("doc", "1", "NOCLAIM")
 	r.failOldest("doc", "MAXATTEMPTS", "1")
 	r.track("doc", "2", "NOCLAIM")
@@ -78,7 +71,7 @@ func machineWithJobs(t *testing.T) *machine {
 	r.track("third", "6", "NOCLAIM")
 	r.m.BeginEpoch(Recovery{Wall: r.m.wall + 1000})
 	r.track("doc", "7", "MAXAGE", "60000")
-	r.m.level = 0 // a leader of 0.4.0 can log a job before it logs the level
+	r.setLevel(unlogged) // a leader of 0.4.0 can log a job before it logs the level
 	return r.m
 }
 
@@ -101,7 +94,7 @@ func TestMergeIsLoggedUnderTheFirstNameThatHasItsOptions(t *testing.T) {
 }
 
 func TestFailedJobBacksOffForAllClients(t *testing.T) {
-	r := jobsHarness(t)
+	r := newHarness(t)
 	r.track("doc", "1", "NOCLAIM")
 	began, inFirstMinute := r.clock, 0
 	for i, least := range []int64{1000, 3000, 9000, 27_000, 30_000, 30_000} {
@@ -131,7 +124,7 @@ func TestFailedJobBacksOffForAllClients(t *testing.T) {
 }
 
 func TestDeadLetterUnblocksItsKeyAndIsStoredOnceAfterRetry(t *testing.T) {
-	r, d := jobsHarness(t), &viewsDatabase{}
+	r, d := newHarness(t), &viewsDatabase{}
 	letter := fmt.Sprint(r.track("page", "1", "NOCLAIM").Elems[4].Int)
 	r.track("page", "10")
 	wantOutcome(t, r.failOldest("page", "MAXATTEMPTS", "1"), "dead")
@@ -148,7 +141,7 @@ func TestDeadLetterUnblocksItsKeyAndIsStoredOnceAfterRetry(t *testing.T) {
 	wantReply(t, r.do("REF.RETRY", "page", letter), resp.Null)
 	d.drain(r)
 	r.do("REF.RELEASE", "page", "stays", "COMPLETE")
-	r.do("SESSION.END", "stays@eu", "")
+	r.endSession("stays@eu", "")
 	d.drain(r)
 	if d.views != 111 || r.do("DBSIZE").Int != 0 {
 		t.Errorf("%d views, want 111; keys %s", d.views, show(r.do("KEYS", "*")))
@@ -156,7 +149,7 @@ func TestDeadLetterUnblocksItsKeyAndIsStoredOnceAfterRetry(t *testing.T) {
 }
 
 func TestDeadLettersDoNotFillTheQueue(t *testing.T) {
-	r := jobsHarness(t)
+	r := newHarness(t)
 	for range maxQueued + 1 {
 		r.track("doc", "1", "NOCLAIM")
 		r.failOldest("doc", "MAXATTEMPTS", "1")
@@ -173,31 +166,29 @@ func TestDeadLettersDoNotFillTheQueue(t *testing.T) {
 }
 
 func TestRecordThatKillsItsExecutorsBecomesDeadLetter(t *testing.T) {
-	r := jobsHarness(t)
+	r := newHarness(t)
 	r.track("doc", "1", "NOCLAIM")
-	r.claim("doc")
-	r.do("SESSION.END", "x@eu", "") // a clean shutdown is not the record's fault
 	for crashes := range int64(maxCrashes) {
 		if v := r.claim("doc"); v.Elems[0].Str != "claimed" || v.Elems[7].Int != crashes {
 			t.Fatalf("after %d crashes: %s", crashes, show(v))
 		}
-		r.do("SESSION.END", "x@eu", "its time is over")
+		r.endSession("x@eu", []string{"its time is over", ""}[crashes%2]) // a clean shutdown counts too
 	}
 	r.wantRecords("doc", "dead:1")
 }
 
 func TestJobErrorIsTruncatedBetweenCharacters(t *testing.T) {
-	r := jobsHarness(t)
+	r := newHarness(t)
 	token := r.track("doc", "1").Elems[5].Int
 	r.do("REF.FAIL", "doc", fmt.Sprint(token), strings.Repeat("€", 1000))
 	wantReply(t, r.do("REF.INSPECT", "doc").Elems[0].Field("error"), resp.Str(strings.Repeat("€", maxJobError/3)))
 }
 
 func TestClaimChecksTypeAndGeneration(t *testing.T) {
-	r := jobsHarness(t)
+	r := newHarness(t)
 	wantOutcome(t, r.claim("doc"), "none")
 	r.join("doc", "dies")
-	r.do("SESSION.END", "dies@eu", "its time is over") // leaves a completion without a payload or type
+	r.endSession("dies@eu", "its time is over") // leaves a completion without a payload or type
 	generation := r.track("doc", "1").Elems[4].Int
 	wantOutcome(t, r.claim("doc", "UNTIL", "1"), "none")
 	wantOutcome(t, r.claim("doc", "TYPE", "other"), "busy")
@@ -215,7 +206,7 @@ func TestClaimChecksTypeAndGeneration(t *testing.T) {
 }
 
 func TestMaxAgeEndsGenerationWithoutAnotherMerge(t *testing.T) {
-	r := jobsHarness(t)
+	r := newHarness(t)
 	first := r.join("doc", "stays")
 	r.track("doc", "1", "MAXAGE", "5000")
 	r.idle(100)
@@ -253,7 +244,7 @@ func TestMaxAgeSurvivesOtherChangesOfTheResource(t *testing.T) {
 		"backup": func(r *harness) { *r = *loaded(t, r.m, 1, 0) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := jobsHarness(t)
+			r := newHarness(t)
 			r.join("doc", "stays")
 			r.track("doc", "1", "MAXAGE", "1000")
 			meanwhile(r)
@@ -265,7 +256,7 @@ func TestMaxAgeSurvivesOtherChangesOfTheResource(t *testing.T) {
 }
 
 func TestMaxAgeWaitsForPhononsLock(t *testing.T) {
-	r := jobsHarness(t)
+	r := newHarness(t)
 	r.join("doc", "stays")
 	r.track("doc", "1", "MAXAGE", "10")
 	r.do("SET", "doc.lock", "phonon")
@@ -281,7 +272,6 @@ func TestMaxAgeWaitsForPhononsLock(t *testing.T) {
 func TestMaxAgeWaitsUntilMigratedKeysAreComplete(t *testing.T) {
 	from, to := migratingHarness(t, "eu"), migratingHarness(t, "us")
 	from.clock, to.clock = 1000, 50
-	from.m.level, to.m.level = feature.Jobs, feature.Jobs
 	from.m.migration = nil // the test's plan separates a resource's keys, so they are written before it applies
 	from.do("REF.ACQUIRE", "mine", "phonon")
 	from.track("mine", "1", "MAXAGE", "1000")
@@ -290,10 +280,10 @@ func TestMaxAgeWaitsUntilMigratedKeysAreComplete(t *testing.T) {
 	to.m.migration.plan = everyKeyMoves{}
 	to.do(RaiseTokens, tok(from.m.LastToken()))
 	for block := range from.m.Backup().MigrationBlocks(1, keys) {
-		to.restoreStep(MoveLoad, "1", string(block))
+		to.restoreStep(MoveLoad, firstAttempt, string(block))
 		to.idle(1000)
 	}
-	to.restoreStep("MOVE.OPEN", "1", "eu", "10")
+	to.restoreStep("MOVE.OPEN", firstAttempt, "eu", "10")
 	to.wantRecords("mine", "open:1")
 	to.idle(timerRetry + 1)
 	to.wantRecords("mine", "ready:1")
@@ -305,7 +295,7 @@ type everyKeyMoves struct{}
 func (everyKeyMoves) Of([]byte) (from, to string, slot int) { return "eu", "us", 1 }
 
 func TestResourceWithTimerIsNotReadLocally(t *testing.T) {
-	r := jobsHarness(t)
+	r := newHarness(t)
 	r.join("c:doc", "stays")
 	r.track("c:doc", "1", "MAXAGE", "1000")
 	r.do(GuardEverywhere, "c:", "phonon_c:")
@@ -326,14 +316,14 @@ func TestReferencesThatPhononLeftBehindExpire(t *testing.T) {
 		r.do("INCR", "phonon_doc.refcount")
 	}
 	t.Run("at a merge", func(t *testing.T) {
-		r := jobsHarness(t)
+		r := newHarness(t)
 		leave(r)
 		r.idle(staleReferenceAge)
 		r.track("doc", "1")
 		r.wantRecords("doc", "executing:1")
 	})
 	t.Run("without another merge", func(t *testing.T) {
-		r := jobsHarness(t)
+		r := newHarness(t)
 		leave(r)
 		r.track("doc", "1", "MAXAGE", "1000")
 		r.idle(1001)
@@ -349,7 +339,7 @@ func TestReferencesThatPhononLeftBehindExpire(t *testing.T) {
 }
 
 func TestSplitQueuesStoredPayloadUnchanged(t *testing.T) {
-	r := jobsHarness(t)
+	r := newHarness(t)
 	r.join("doc", "stays")
 	r.track("doc", "new fields", "MAXAGE", "1000")
 	r.track("doc", "old fields", "SPLIT", "MAXAGE", "2000")
@@ -358,8 +348,9 @@ func TestSplitQueuesStoredPayloadUnchanged(t *testing.T) {
 }
 
 func TestDropRemovesRecordInEveryStateButExecuting(t *testing.T) {
-	r := jobsHarness(t)
+	r := newHarness(t)
 	r.m, r.seq = machineWithJobs(t), 1000
+	r.setLevel(feature.Highest)
 	generations := r.wantRecords("doc", "backoff:2 queued:3 queued:4 open:7 dead:1")
 	wantReply(t, r.do("REF.DROP", "doc", generations[1]), resp.Int(1))
 	r.wantRecords("doc", "backoff:2 queued:4 open:7 dead:1")
@@ -388,11 +379,11 @@ func TestGuardStoresUpdatesMergedAfterRecovery(t *testing.T) {
 		"empty":    func(*harness) {},
 		"deferred": func(r *harness) { r.do("SET", "page", "1"); r.do("REF.DEFER", "page", "stays") },
 	} {
-		r, d := jobsHarness(t), &viewsDatabase{}
+		r, d := newHarness(t), &viewsDatabase{}
 		r.join("page", "stays")
 		before(r)
 		survivor := restored(t, r.m)
-		r.do("SESSION.END", "stays@eu", "its time is over")
+		r.endSession("stays@eu", "its time is over")
 		d.drain(r)
 		stored := d.views
 
@@ -401,8 +392,8 @@ func TestGuardStoresUpdatesMergedAfterRecovery(t *testing.T) {
 		r.idle(1000)
 		r.join("page", "next")
 		r.do("INCRBY", "page", "100")
-		r.do("SESSION.END", "stays@eu", "its time is over")
-		r.do("SESSION.END", "next@eu", "its time is over")
+		r.endSession("stays@eu", "its time is over")
+		r.endSession("next@eu", "its time is over")
 		d.drain(r)
 		if d.views != stored+100 {
 			t.Errorf("%s: %d views, want %d", name, d.views, stored+100)
@@ -411,7 +402,7 @@ func TestGuardStoresUpdatesMergedAfterRecovery(t *testing.T) {
 }
 
 func TestRecoveryDoesNotVouchForLostMerges(t *testing.T) {
-	r := jobsHarness(t)
+	r := newHarness(t)
 	r.m.BeginEpoch(Recovery{Wall: r.m.wall + 1000})
 	r.idle(100)
 	wantReply(t, r.do("REF.MERGE", "doc", "a", "", "1"), noref(99))
@@ -423,7 +414,7 @@ func TestRecoveryDoesNotVouchForLostMerges(t *testing.T) {
 //test:long
 func TestEveryEventIsStoredOnceOrDropped(t *testing.T) {
 	for seed := range uint64(30) {
-		rnd, r := rand.New(rand.NewPCG(seed, 72)), jobsHarness(t)
+		rnd, r := rand.New(rand.NewPCG(seed, 72)), newHarness(t)
 		settled, guard, events := map[string]int{}, int64(0), 0
 		settle := func(payload string) {
 			for event := range strings.FieldsSeq(payload) {
@@ -442,7 +433,7 @@ func TestEveryEventIsStoredOnceOrDropped(t *testing.T) {
 			}
 			switch {
 			case outcome == 0:
-				r.do("SESSION.END", "x@eu", "")
+				r.endSession("x@eu", "")
 			case outcome < 3 || v.Elems[1].Int <= guard:
 				r.do("REF.DONE", "doc", token)
 			default:
@@ -464,7 +455,7 @@ func TestEveryEventIsStoredOnceOrDropped(t *testing.T) {
 			case op < 8:
 				r.join("doc", "stays")
 			case op == 8:
-				r.do("SESSION.END", "stays@eu", []string{"", "its time is over"}[rnd.IntN(2)])
+				r.endSession("stays@eu", []string{"", "its time is over"}[rnd.IntN(2)])
 			case op < 14:
 				execute(rnd.IntN(6))
 			case op < 16:

@@ -46,7 +46,7 @@ func wantOutcome(t testing.TB, got resp.Value, want string) {
 func noref(window int64) resp.Value { return resp.List(resp.Str("noref"), resp.Int64(window)) }
 
 func machineWithReceipts(t *testing.T) *machine {
-	r := newHarness(t)
+	r := harnessAtLevel(t, unlogged)
 	r.join("doc", "a")
 	r.join("doc", "b")
 	r.join("other", "c")
@@ -100,14 +100,14 @@ func TestRefMergeCompleteReturnsPayloadDespiteOtherReferences(t *testing.T) {
 	wantReply(t, r.do("REF.INFO", "doc").Field("completions").Elems[0].Field("type"), resp.Str("first"))
 	r.do("REF.DONE", "doc", strconv.FormatInt(v.Elems[5].Int, 10))
 	wantReply(t, r.do("REF.PENDING"), resp.List())
-	r.do("SESSION.END", "c@eu", "its time is over")
+	r.endSession("c@eu", "its time is over")
 	wantReply(t, r.do("REF.INFO", "doc").Field("completions").Elems[0].Field("type"), resp.Str("second"))
 }
 
 func TestRefMergeRetryIsIdempotent(t *testing.T) {
 	for name, meanwhile := range map[string]func(r *harness){
 		"nothing":           func(*harness) {},
-		"session ends":      func(r *harness) { r.do("SESSION.END", "a@eu", "its time is over") },
+		"session ends":      func(r *harness) { r.endSession("a@eu", "its time is over") },
 		"node list deleted": func(r *harness) { r.do("DEL", "phonon_doc.nodelist") },
 		"FLUSHALL":          func(r *harness) { r.do("FLUSHALL") },
 		"snapshot":          func(r *harness) { r.m = restored(r.t, r.m) },
@@ -137,14 +137,14 @@ func TestRefMergeRetryOmitsTokenAfterSessionEnds(t *testing.T) {
 	r.join("doc", "a")
 	first := r.do("REF.MERGE", "doc", "a", "", "1")
 	wantReply(t, r.do("REF.MERGE", "doc", "a", "", "1"), first)
-	r.do("SESSION.END", "a@eu", "its time is over")
+	r.endSession("a@eu", "its time is over")
 	wantReply(t, r.do("REF.MERGE", "doc", "a", "", "1"), resp.List(append(first.Elems[:5:5], resp.Null, resp.Null)...))
 }
 
 func TestRefMergeWithoutReferenceStoresNothing(t *testing.T) {
 	r := newHarness(t)
 	r.join("doc", "a")
-	r.do("SESSION.END", "a@eu", "its time is over")
+	r.endSession("a@eu", "its time is over")
 	wantReply(t, r.do("REF.MERGE", "doc", "a", "", "1"), noref(receiptTTL))
 	wantReply(t, r.do("GET", "doc"), resp.Null)
 }
@@ -180,14 +180,14 @@ func TestRefMergeDeduplicationRecordsExpire(t *testing.T) {
 	r := newHarness(t)
 	r.join("doc", "a")
 	r.do("REF.MERGE", "doc", "a", "", "1")
-	if v := r.m.legacySnapshotVersion(); v != 4 {
-		t.Errorf("snapshot version with a receipt = %d, want 4", v)
+	if r.m.receipts.empty() {
+		t.Error("the merge has left no receipt")
 	}
 	r.idle(receiptTTL + 1)
 	wantReply(t, r.do("REF.MERGE", "doc", "a", "", "1"), noref(receiptTTL))
 	r.join("doc", "a")
-	if v := r.m.legacySnapshotVersion(); v != 1 || r.m.receipts.bytes != 0 {
-		t.Errorf("after expiry: snapshot version %d, %d receipt bytes; want 1 and 0", v, r.m.receipts.bytes)
+	if !r.m.receipts.empty() || r.m.receipts.bytes != 0 {
+		t.Errorf("after expiry: %d receipts of %d bytes, want none", r.m.receipts.len(), r.m.receipts.bytes)
 	}
 }
 
@@ -243,14 +243,15 @@ func TestRefMergeDeduplicationRecordsMigrateWithKeys(t *testing.T) {
 		r.m.cfg.ParsePlan = func(string) (MigrationPlan, error) { return resourcePlan{}, nil }
 		r.do("MOVE.BEGIN", "1", "all to us")
 	}
-	from.do("MOVE.CLOSE", "1", "1")
+	to.do(MoveAttempt, firstAttempt, "0", "0")
+	from.do("MOVE.CLOSE", firstAttempt, "1")
 	var keys []KeyName
 	from.m.Backup().EachOutgoing(func(k KeyName, _ string, _ int, _ int64) bool { keys = append(keys, k); return true })
 	for chunk := range from.m.Backup().ReceiptChunks(100, keys) {
-		wantReply(t, to.do(MoveReceipts, "1", chunk), resp.OK)
-		wantReply(t, to.do(MoveReceipts, "1", chunk[:len(chunk)-1]), errtext.Migration)
+		wantReply(t, to.do(MoveReceipts, firstAttempt, chunk), resp.OK)
+		wantReply(t, to.do(MoveReceipts, firstAttempt, chunk[:len(chunk)-1]), errtext.Migration)
 	}
-	to.do("MOVE.OPEN", "1", "eu", "1")
+	to.do("MOVE.OPEN", firstAttempt, "eu", "1")
 	for i, args := range retries {
 		wantReply(t, to.do(args...), want[i])
 	}
@@ -260,7 +261,7 @@ func TestMigrationSendsNoDeduplicationDataIfRefMergeIsUnused(t *testing.T) {
 	r := newHarness(t)
 	r.join("doc", "a")
 	for chunk := range r.m.Backup().ReceiptChunks(100, []KeyName{{0, "phonon_doc.nodelist"}}) {
-		t.Errorf("got chunk %q, want none: older releases cannot apply it", chunk)
+		t.Errorf("got chunk %q, want none", chunk)
 	}
 }
 
@@ -283,11 +284,11 @@ func TestRepeatedRefReleaseDeferLeavesNoBacklog(t *testing.T) {
 	wantReply(t, r.do("DBSIZE"), resp.Int(0))
 }
 
-// Older nodes log REF.RELEASE DEFER unchanged and then reject it as a syntax error; so must this release.
+// Releases up to 0.2.1 logged REF.RELEASE DEFER unchanged, and then rejected it.
 func TestRefReleaseDeferInRaftLogIsSyntaxError(t *testing.T) {
 	r := newHarness(t)
 	r.join("doc", "a")
-	wantReply(t, r.do("REF.RELEASE", "doc", "a", "DEFER"), resp.ErrSyntax)
+	wantReply(t, r.run(callOf(0, "REF.RELEASE", "doc", "a", "DEFER"))[0], resp.ErrSyntax)
 	wantReply(t, r.do("REF.COUNT", "doc"), resp.Int(1))
 }
 

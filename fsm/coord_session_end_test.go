@@ -28,7 +28,7 @@ func TestEndedSessionReleasesLocksOverSeveralLogEntries(t *testing.T) {
 			"EXISTS a b c", ":2",
 			"SESSION.DRAINING s@eu", ":1",
 			"SESSION.STOP s@eu again 9", "*2 :0 :1",
-			endSession, ":0",
+			"SESSION.END s@eu expired", ":0",
 			"SESSION.DRAIN s@eu 1", ":1",
 			"EXISTS a b c", ":1",
 			"SESSION.DRAIN s@eu 1", ":0",
@@ -47,7 +47,7 @@ func TestEndedSessionReleasesLocksOverSeveralLogEntries(t *testing.T) {
 			"SESSION.STOP s@eu '' 1", "*2 :1 :1",
 			"SESSION.ALIVE s@eu", nosession,
 			"SESSION.PART s@eu us", nosession,
-			"SESSION.BIND s@eu conn", nosession,
+			"SESSION.REBIND s@eu 0 - conn 0", nosession,
 			"LOCK.ACQUIRE c me 0 SESSION s@eu", nosession,
 			"REF.ACQUIRE R me SESSION s@eu", nosession,
 			"REF.WAITLAST R me SESSION s@eu", nosession,
@@ -74,7 +74,7 @@ func TestEndedSessionReleasesLocksOverSeveralLogEntries(t *testing.T) {
 		"bound": {
 			"SESSION.STOP s@eu gone 9 other", "*2 :0 :0",
 			"SESSION.PART s@eu us", "*5 :5000 $2 me $1 - $3 cli :#1",
-			"SESSION.STOP s@eu gone 9 -", "*3 :1 :0 $2 us",
+			"SESSION.STOP s@eu gone 9 -", "*4 :1 :0 $2 us :#1",
 		},
 		"keys are deleted": {
 			"SESSION.STOP s@eu '' 1", "*2 :1 :1",
@@ -88,7 +88,7 @@ func TestEndedSessionReleasesLocksOverSeveralLogEntries(t *testing.T) {
 			"SESSION.ALIVE s@eu", "*2 :5000 :0",
 		},
 	} {
-		t.Run(name, func(t *testing.T) { runSteps(t, slices.Concat(threeLocks, steps)) })
+		t.Run(name, func(t *testing.T) { newHarness(t).runSteps(slices.Concat(threeLocks, steps)) })
 	}
 }
 
@@ -139,8 +139,8 @@ func TestEndingSessionsShareLockReleaseLimitPerLogEntry(t *testing.T) {
 		wantReply(t, r.do("REF.COUNT", "R"), resp.Int(200-100*i))
 		checkInvariants(t, r.m)
 	}
-	if ids, _ := r.m.Draining(0, 10); len(ids) > 0 || r.m.legacySnapshotVersion() != 1 {
-		t.Errorf("draining sessions %v, snapshot version %d; want none and 1", ids, r.m.legacySnapshotVersion())
+	if ids, _ := r.m.Draining(0, 10); len(ids) > 0 {
+		t.Errorf("draining sessions %v, want none", ids)
 	}
 }
 
@@ -186,16 +186,17 @@ func TestBackupKeepsUnreleasedLocksOfEndedSession(t *testing.T) {
 func TestLocksMigratedWhileSessionEndsAreReleased(t *testing.T) {
 	from, to := migratingHarness(t, "eu"), migratingHarness(t, "us")
 	from.must(open, "LOCK.MULTI 3 m-1 m-2 stays me 0 SESSION s@eu")
-	to.must("MOVE.OPEN 1 eu 3")
+	to.restoreStep("MOVE.OPEN", firstAttempt, "eu", "3")
 	to.must(open, "LOCK.MULTI 2 m1 m2 me 0 SESSION s@eu", "SESSION.STOP s@eu expired 0")
-	from.must("SESSION.STOP s@eu expired 0", "MOVE.CLOSE 1 4")
+	from.must("SESSION.STOP s@eu expired 0")
+	from.restoreStep("MOVE.CLOSE", firstAttempt, "4")
 	wantReply(t, from.must("SESSION.DRAIN s@eu 1"), resp.Int(0))
 	wantReply(t, from.do("EXISTS", "stays"), resp.Int(0))
 	for block := range from.m.Backup().MigrationBlocks(BackupBlock, []KeyName{{0, "m-1"}, {0, "m-2"}}) {
-		wantReply(t, to.do(MoveLoad, "1", string(block)), resp.Int(2))
+		wantReply(t, to.do(MoveLoad, firstAttempt, string(block)), resp.Int(2))
 	}
 	locks := strings.Fields("EXISTS m1 m2 m-1 m-2")
-	to.must("MOVE.OPEN 1 eu 4")
+	to.restoreStep("MOVE.OPEN", firstAttempt, "eu", "4")
 	wantReply(t, to.do(locks...), resp.Int(4))
 	wantReply(t, to.must("SESSION.DRAIN s@eu 4"), resp.Int(0))
 	wantReply(t, to.do(locks...), resp.Int(0))

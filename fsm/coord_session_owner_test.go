@@ -12,7 +12,7 @@ import (
 
 // machineWithSessionOwners returns a group with a session that has a user, and one from before the upgrade.
 func machineWithSessionOwners(t *testing.T) *machine {
-	r := migratingHarness(t, "eu")
+	r := migratingAtLevel(t, "eu", unlogged)
 	r.must("SESSION.PUT old@eu 5000 name meta client - 0", "SESSION.CREATE new@eu 5000 name meta client binding 100 app")
 	return r.m
 }
@@ -21,7 +21,7 @@ func TestSessionsOfEarlierSnapshotsHaveNoUser(t *testing.T) {
 	r := newHarness(t)
 	r.must("SESSION.PUT old@eu 5000 name meta client - 0")
 	if version := r.m.legacySnapshotVersion(); version >= snapshotOwners {
-		t.Errorf("snapshot version = %d, which release 0.5.0 cannot read", version)
+		t.Errorf("snapshot version = %d, want one without users", version)
 	}
 	r.m = restored(t, r.m)
 	r.must("SESSION.CREATE new@eu 5000 name meta client - 0 app")
@@ -64,7 +64,7 @@ func TestAcquisitionInAnotherUsersSessionIsRejected(t *testing.T) {
 	} {
 		for user, rejected := range map[string]bool{"other": true, "app": false, "": false} {
 			r := newHarness(t)
-			r.must("LEVEL.SET 8", "AGG.DECLARE a n sum", "SESSION.CREATE s@eu 5000 - - - - 0 app")
+			r.must("AGG.DECLARE a n sum", "SESSION.CREATE s@eu 5000 - - - - 0 app")
 			c := callOf(0, strings.Fields(line)...)
 			c.Client = new(command.Signature("addr", "", user, ""))
 			if reply, _ := r.m.NoOp(c); equal(reply, errtext.ForeignSession) != rejected {

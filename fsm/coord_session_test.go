@@ -25,9 +25,9 @@ func brief(v resp.Value) string {
 
 // runSteps runs a scenario. A step is a command followed by its expected reply, or a number of ms to advance
 // the clock. #n stands for the machine's n-th token.
-func runSteps(t *testing.T, steps []any) {
+func (r *harness) runSteps(steps []any) {
+	t := r.t.(*testing.T)
 	t.Helper()
-	r := newHarness(t)
 	r.checked = true
 	number := regexp.MustCompile(`#\d+`)
 	for i := 0; i < len(steps); i++ {
@@ -61,8 +61,18 @@ const (
 	nosession  = "-NOSESSION no such session, or it has expired or been closed; open a new one with SESSION.OPEN"
 	open       = "SESSION.PUT s@eu 5000 me - cli - 0"
 	openOther  = "SESSION.PUT o@eu 5000 you - cli - 0"
-	endSession = "SESSION.END s@eu expired"
+	endSession = "SESSION.STOP s@eu expired 1000"
+	stopped    = "*2 :1 :0" // the session has ended, and no grants remain
+	notStopped = "*2 :0 :0"
 )
+
+// endSession ends a session and releases its grants, uncleanly if there is a reason.
+func (r *harness) endSession(id, reason string) {
+	r.t.Helper()
+	for left := r.do(SessionStop, id, reason, fmt.Sprint(DrainLimit)).Elems[1]; left.Int == 1; {
+		left = r.do(SessionDrain, id, fmt.Sprint(DrainLimit))
+	}
+}
 
 func TestSessionLifecycle(t *testing.T) {
 	for _, tt := range []struct {
@@ -78,8 +88,8 @@ func TestSessionLifecycle(t *testing.T) {
 			"SESSION.ALIVE o@eu", nosession,
 			"SESSION.PUT s@eu 10 - - - - 0", "-ERR syntax error",
 			"SESSION.PUT s 5000 - - - - 0", "-ERR syntax error",
-			"SESSION.END s@eu -", "*0",
-			"SESSION.END s@eu -", ":0",
+			endSession, stopped,
+			endSession, notStopped,
 			"SESSION.ALIVE s@eu", nosession,
 		}},
 		{"end releases its locks", []any{
@@ -89,7 +99,7 @@ func TestSessionLifecycle(t *testing.T) {
 			"LOCK.ACQUIRE m me 1000", "*3 :#3 :1000 :1",
 			"LOCK.ACQUIRE k you 10", "_",
 			"GET k", "$2 me",
-			endSession, "*0",
+			endSession, stopped,
 			"LOCK.CHECK k #1", ":0",
 			"EXISTS k l m", ":1",
 			"LOCK.ACQUIRE k you 10", "*3 :#4 :10 :1",
@@ -101,7 +111,7 @@ func TestSessionLifecycle(t *testing.T) {
 			"LOCK.ACQUIRE k me 0 SHARED SESSION s@eu", "*3 :#1 :-1 :1",
 			"LOCK.ACQUIRE k you 5000 SHARED", "*3 :#2 :5000 :1",
 			"PTTL k", ":-1",
-			endSession, "*0",
+			endSession, stopped,
 			"PTTL k", ":5000",
 			"GET k", "$3 you",
 			"LOCK.CHECK k #2", ":1",
@@ -111,8 +121,8 @@ func TestSessionLifecycle(t *testing.T) {
 			openOther, "+OK",
 			"LOCK.ACQUIRE k me 0 DELAY 300 SESSION s@eu", "*3 :#1 :-1 :1",
 			"LOCK.ACQUIRE l you 0 DELAY 300 SESSION o@eu", "*3 :#2 :-1 :1",
-			endSession, "*0",
-			"SESSION.END o@eu ''", "*0",
+			endSession, stopped,
+			"SESSION.STOP o@eu '' 9", stopped,
 			"LOCK.ACQUIRE l he 10", "*3 :#3 :10 :1",
 			"LOCK.ACQUIRE k he 10", "_",
 			301,
@@ -146,7 +156,7 @@ func TestSessionLifecycle(t *testing.T) {
 			"SESSION.ALIVE s@eu", "*2 :5000 :3",
 			"FLUSHALL", "+OK",
 			"SESSION.ALIVE s@eu", "*2 :5000 :4",
-			endSession, "*0",
+			endSession, stopped,
 		}},
 		{"an audit trail", []any{
 			"LOCK.ACQUIRE k me 100", "*3 :#1 :100 :1",
@@ -173,31 +183,26 @@ func TestSessionLifecycle(t *testing.T) {
 			"SESSION.PART o@eu as", nosession,
 		}},
 		{"bound to a connection", []any{
-			"SESSION.PUT s@eu 5000 me - cli c1 200", "+OK",
-			"SESSION.BIND s@eu c2", ":200",
-			"SESSION.BIND s@eu c2", ":200",
-			"SESSION.END s@eu gone c1", ":0",
-			"SESSION.END s@eu gone c2", "*0",
-			"SESSION.BIND s@eu c2", nosession,
-			"SESSION.PUT s@eu 5000 me - cli c1 200", "+OK",
-			"SESSION.PUT s@eu 5000 me - cli c2 200", ":0",
-			"SESSION.END s@eu gone c1", ":0",
-			"SESSION.END s@eu gone c2", "*0",
+			"SESSION.CREATE s@eu 5000 me - cli c1 200 app", "*1 :#1",
+			"SESSION.REBIND s@eu #1 c1 c2 200", ":200",
+			"SESSION.STOP s@eu gone 9 c1", notStopped,
+			"SESSION.STOP s@eu gone 9 c2", stopped,
+			"SESSION.REBIND s@eu #1 c2 c3 200", nosession,
 		}},
 		{"sub-session of an earlier incarnation", []any{
-			"SESSION.PUT s@us 5000 me - cli '' 0 7", "+OK",
+			"SESSION.PUT s@us 5000 me - cli '' 0 7 9", "+OK",
 			"LOCK.ACQUIRE k me 0 SESSION s@us", "*3 :#1 :-1 :1",
-			"SESSION.PUT s@us 5000 me - cli '' 0 7", ":0",
+			"SESSION.PUT s@us 5000 me - cli '' 0 7 9", ":0",
 			"LOCK.CHECK k #1", ":1",
-			"SESSION.PUT s@us 6000 me - cli '' 0 8", "+OK",
+			"SESSION.PUT s@us 6000 me - cli '' 0 8 9", "+OK",
 			"EXISTS k", ":0",
 			"SESSION.ALIVE s@us", "*2 :6000 :0",
 			"LOCK.ACQUIRE k me 0 SESSION s@us", "*3 :#2 :-1 :1",
-			"SESSION.PUT s@us 5000 me - cli '' 0 7", nosession,
+			"SESSION.PUT s@us 5000 me - cli '' 0 7 9", nosession,
 			"LOCK.CHECK k #2", ":1", // a delayed call for the earlier session with this id has no effect
 		}},
 	} {
-		t.Run(tt.name, func(t *testing.T) { runSteps(t, tt.steps) })
+		t.Run(tt.name, func(t *testing.T) { newHarness(t).runSteps(tt.steps) })
 	}
 }
 

@@ -9,9 +9,9 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// Nodes of release 0.2 propose TOKEN.RAISE, so every release must apply it in the same way.
-func TestTokenRaiseCommandBehavesAsInOlderReleases(t *testing.T) {
-	runSteps(t, []any{
+// The stored entries of release 0.2 have TOKEN.RAISE.
+func TestReplayOfTokenRaise(t *testing.T) {
+	harnessAtLevel(t, unlogged).runSteps([]any{
 		"LOCK.ACQUIRE a me 5000", "*3 :#1 :5000 :1",
 		"TOKEN.RAISE #500", ":#500",
 		"LOCK.ACQUIRE b me 5000", "*3 :#501 :5000 :1",

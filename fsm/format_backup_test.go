@@ -11,8 +11,8 @@ import (
 
 	"phonond/fsm/changefeed"
 	"phonond/fsm/internal/object"
-	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -56,7 +56,7 @@ func populatedHarness(t *testing.T) *harness {
 	return r
 }
 
-// addStreams adds streams, which the first release does not support.
+// addStreams adds streams.
 func addStreams(r *harness) {
 	r.do("XGROUP", "CREATE", "bare", "group", "0", "MKSTREAM")
 	for i := range 300 {
@@ -77,8 +77,7 @@ func addStreams(r *harness) {
 func loaded(t *testing.T, m *machine, size int, ms int64) *harness {
 	c := testConfig()
 	c.Group, c.Seed = "us", [2]uint64{3, 4}
-	r := &harness{t: t, m: newMachine(c), clock: 70}
-	r.apply(oplog.Request{Kind: oplog.RegisterProposer, ProposerID: testProposer, Node: "n1"})
+	r := harnessWith(t, c, feature.Highest, 70)
 	if reply := r.do(RaiseTokens, fmt.Sprint(m.LastToken())); reply.IsError() {
 		t.Fatal(reply.Str)
 	}
@@ -182,7 +181,7 @@ func TestLoadedBackupKeepsLocksForRemainingTTL(t *testing.T) {
 		if s.TTL != 5000 || SessionGroup(s.ID) != "us" {
 			t.Errorf("restored session = %+v, want TTL 5000 in group us", s)
 		}
-		wantReply(t, to.do("SESSION.END", s.ID, "expired"), resp.List())
+		wantReply(t, to.do(SessionStop, s.ID, "expired", "9"), resp.List(resp.Int(1), resp.Int(0)))
 		return true
 	})
 	for _, tt := range [][2]string{

@@ -12,12 +12,13 @@ import (
 	"testing"
 
 	"phonond/fsm/oplog"
+	"phonond/redisproto/feature"
 )
 
 // FuzzDecodeEntry feeds arbitrary bytes to DecodeEntry. It must either reject them with bounded allocation, or
 // return an entry that round-trips and that a machine applies or rejects without a panic.
 func FuzzDecodeEntry(f *testing.F) {
-	for _, name := range []string{"entry-v1.hex", "entry-later.hex", "entry-piece.hex"} {
+	for _, name := range []string{"entry-v1.hex", "entry-v2.hex", "entry-later.hex", "entry-piece.hex"} {
 		f.Add(undump(f, filepath.Join("oplog", "testdata", name)))
 	}
 	for _, b := range randomLog(rand.New(rand.NewPCG(1, 1)), 5) {
@@ -42,6 +43,7 @@ func FuzzDecodeEntry(f *testing.F) {
 		cfg.Table = table
 		cfg.OnPanic = func(command string, panicked any) { t.Errorf("%s panicked: %v", command, panicked) }
 		m := newMachine(cfg)
+		m.level = feature.Highest
 		if _, err := m.Apply(1, e.Term, e); err != nil && !errors.Is(err, oplog.ErrEntry) {
 			t.Fatal(err)
 		}

@@ -12,6 +12,7 @@ import (
 	"phonond/fsm/internal/object"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -75,7 +76,7 @@ func TestSnapshotInstallSharesUnchangedKeysWithOldState(t *testing.T) {
 	}
 }
 
-// randomLog returns random encoded entries.
+// randomLog returns random encoded entries. Its first tenth has no feature level, and the rest has the highest.
 func randomLog(rnd *rand.Rand, entries int) [][]byte {
 	var log [][]byte
 	seq, clock := uint64(0), int64(1000)
@@ -85,8 +86,11 @@ func randomLog(rnd *rand.Rand, entries int) [][]byte {
 		if i == 0 {
 			e.Requests = append(e.Requests, oplog.Request{Kind: oplog.RegisterProposer, ProposerID: testProposer, Node: "n"})
 		}
-		if i == entries/3 {
-			e.Requests = append(e.Requests, oplog.Request{Kind: oplog.FromLeader, Calls: Call(SetLevel, fmt.Sprint(FirstLoggedLevel))})
+		if i == entries/10 {
+			e.Requests = append(e.Requests, levelRequest(feature.Highest))
+		}
+		if i >= entries/10 {
+			e.Allowance = ampleAllowance(feature.Highest)
 		}
 		for range 1 + rnd.IntN(8) {
 			seq++
@@ -119,7 +123,10 @@ func randomCall(rnd chooser) command.Call {
 			all = randomForms
 		}
 		c := callOf(rnd.IntN(3), randomArgs(rnd, all[rnd.IntN(len(all))])...)
-		if DataCommands().Lookup(c.Args) != nil {
+		if spec := DataCommands().Lookup(c.Args); spec != nil {
+			if spec.ArityOK(len(c.Args)) {
+				c.Args = loggedArgs(spec, c.Args)
+			}
 			return c
 		}
 	}
@@ -206,7 +213,7 @@ func TestSnapshotIsStableDuringApply(t *testing.T) {
 // sampleMachine returns a machine with a key of every type, a key with a deadline, a script, and a proposer
 // with replies.
 func sampleMachine(t testing.TB) *machine {
-	r := newHarness(t)
+	r := harnessAtLevel(t, unlogged)
 	for _, args := range [][]string{
 		{"SET", "string", "value"}, {"SET", "lock", "owner", "PX", "30000"}, {"HSET", "hash", "f", "v", "g", "w"},
 		{"RPUSH", "list", "a", "b"}, {"SADD", "set", "m", "n"}, {"ZADD", "zset", "1.5", "m", "-inf", "n"},

@@ -2,11 +2,13 @@ package fsm
 
 import (
 	"fmt"
+	"strconv"
 	"strings"
 	"testing"
 
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 	"phonond/redisproto/respcodec"
 )
@@ -31,10 +33,38 @@ type harness struct {
 	checked   bool // also run reads through the log, and compare the replies
 }
 
-func newHarness(t testing.TB) *harness {
-	r := &harness{t: t, m: newMachine(testConfig()), clock: 1000}
+// newHarness returns a group at the highest feature level.
+func newHarness(t testing.TB) *harness { return harnessAtLevel(t, feature.Highest) }
+
+// unlogged is the level of a log without [SetLevel], as releases up to 0.3.0 wrote it.
+const unlogged = 0
+
+// harnessAtLevel returns a group that replays the entries of the release with the given feature level.
+func harnessAtLevel(t testing.TB, level int) *harness {
+	return harnessWith(t, testConfig(), level, 1000)
+}
+
+func harnessWith(t testing.TB, cfg Config, level int, clock int64) *harness {
+	r := &harness{t: t, m: newMachine(cfg), clock: clock}
+	r.setLevel(level)
 	r.apply(oplog.Request{Kind: oplog.RegisterProposer, ProposerID: testProposer, Node: "n1"})
 	return r
+}
+
+// setLevel puts the group at a feature level. It logs no entry, so that indexes and tokens are the same at all levels.
+func (r *harness) setLevel(level int) { r.m.level, r.allowance = level, ampleAllowance(level) }
+
+// ampleAllowance returns what a leader with plenty of memory puts into the entries of a feature level.
+func ampleAllowance(level int) oplog.Allowance {
+	if level < feature.Allowances {
+		return oplog.Allowance{}
+	}
+	return oplog.Allowance{Limit: 1 << 40, Room: 1 << 40, Reserve: 1 << 30}
+}
+
+// levelRequest returns the request with which a leader logs a feature level.
+func levelRequest(level int) oplog.Request {
+	return oplog.Request{Kind: oplog.FromLeader, Calls: Call(SetLevel, strconv.Itoa(level))}
 }
 
 func (r *harness) entry(reqs ...oplog.Request) *oplog.Entry {
@@ -80,6 +110,12 @@ func (r *harness) call(c command.Call) resp.Value {
 		return r.unknown(c)
 	case !cmd.ArityOK(len(c.Args)):
 		return resp.ErrArity(cmd.Name)
+	}
+	if r.m.level >= feature.Lowest {
+		c.Args = loggedArgs(&cmd.Spec, c.Args)
+		cmd = r.m.table.lookup(c.Args)
+	}
+	switch {
 	case cmd.Read != nil && r.checked && !nondeterministic[cmd.Name]:
 		reply := r.m.Read(c)
 		if logged := r.run(c)[0]; !equal(logged, reply) {
@@ -96,6 +132,17 @@ func (r *harness) call(c command.Call) resp.Value {
 		r.t.Fatalf("%s: NoOp replied %v, but the logged call replied %v or changed the state", printable(c.Args), fast, reply)
 	}
 	return reply
+}
+
+// loggedArgs returns a call as a node passes it on, if its client may read all keys.
+func loggedArgs(spec *command.Spec, args [][]byte) [][]byte {
+	if spec.Rewrite != nil {
+		args = spec.Rewrite(args)
+	}
+	if spec.Strict != nil && spec.Strict(true) != "" {
+		args = append([][]byte{[]byte(spec.Strict(true))}, args[1:]...)
+	}
+	return args
 }
 
 // unknown returns the server's reply to a command that is not in the table.

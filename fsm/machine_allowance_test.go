@@ -17,12 +17,6 @@ import (
 
 const mib = 1 << 20
 
-func newLimitedHarness(t *testing.T) *harness {
-	r := newHarness(t)
-	r.do(SetLevel, strconv.Itoa(feature.Allowances))
-	return r
-}
-
 func liveHeap() int64 {
 	runtime.GC()
 	var stats runtime.MemStats
@@ -86,7 +80,7 @@ func (r *harness) fill(command, key string, n int) {
 }
 
 func TestPipelineStopsAtItsAllowanceAndGetsOOMOnlyForWhatDoesNotFitAlone(t *testing.T) {
-	r := newLimitedHarness(t)
+	r := newHarness(t)
 	r.allow(2*mib+mib/2, 1)
 	r.expect("yy..", oplog.Run, setMiB("a"), setMiB("b"), setMiB("c"), "SET small 1")
 	r.expect("..", oplog.Run, setMiB("c"), "SET small 1") // an entry in flight has the same allowance
@@ -97,7 +91,7 @@ func TestPipelineStopsAtItsAllowanceAndGetsOOMOnlyForWhatDoesNotFitAlone(t *test
 }
 
 func TestEveryWayToGrowIsRolledBack(t *testing.T) {
-	r := newLimitedHarness(t)
+	r := newHarness(t)
 	r.fill("SADD", "set", 2000)
 	r.fill("ZADD", "zset", 2000)
 	r.fill("RPUSH", "list", 2000)
@@ -121,14 +115,14 @@ func TestEveryWayToGrowIsRolledBack(t *testing.T) {
 }
 
 func TestCommandIsAbortedBeforeItBuildsAHugeResult(t *testing.T) {
-	r := newLimitedHarness(t)
+	r := newHarness(t)
 	r.fill("RPUSH", "list", 10_000)
 	r.allow(mib, 1)
 	r.expect("O", oplog.Run, "SORT list BY nosort"+strings.Repeat(" GET #", 100_000)+" STORE k") // 56 GB
 }
 
 func TestTransactionFitsWholeOrChangesNothing(t *testing.T) {
-	r := newLimitedHarness(t)
+	r := newHarness(t)
 	r.do("SET", "old", "1")
 	r.allow(2*mib+mib/2, 1)
 	replies := r.expect("OOOO", oplog.Exec, "DEL old", setMiB("a"), setMiB("b"), setMiB("c"))
@@ -142,7 +136,7 @@ func TestTransactionFitsWholeOrChangesNothing(t *testing.T) {
 }
 
 func TestTransactionCannotKeepUnboundedWriteReplies(t *testing.T) {
-	r := newLimitedHarness(t)
+	r := newHarness(t)
 	r.do(strings.Fields(setMiB("a"))...)
 	r.do("RPUSH", "list", strings.Repeat("x", mib))
 	r.allow(100*mib, 1)
@@ -152,7 +146,7 @@ func TestTransactionCannotKeepUnboundedWriteReplies(t *testing.T) {
 }
 
 func TestFullStateStillReleasesDeletesAndDrainsStreams(t *testing.T) {
-	r := newLimitedHarness(t)
+	r := newHarness(t)
 	for range 1000 {
 		r.do("XADD", "stream", "*", "f", "v")
 	}
@@ -170,7 +164,7 @@ func TestFullStateStillReleasesDeletesAndDrainsStreams(t *testing.T) {
 }
 
 func TestFullStateTrimsLargeCollections(t *testing.T) {
-	r := newLimitedHarness(t)
+	r := newHarness(t)
 	for _, line := range []string{"LTRIM list 500 -1", "LREM list 1 member700", "ZREMRANGEBYRANK zset 0 500", "ZREMRANGEBYSCORE zset 1 1"} {
 		r.fill("RPUSH", "list", 1000)
 		r.fill("ZADD", "zset", 1000)
@@ -183,7 +177,7 @@ func TestFullStateTrimsLargeCollections(t *testing.T) {
 }
 
 func TestScriptCacheCannotOutgrowTheReserve(t *testing.T) {
-	r := newLimitedHarness(t)
+	r := newHarness(t)
 	r.allow(-mib, 1)
 	text := "return 1 --" + strings.Repeat("x", freeScriptBytes/2)
 	if v := r.do("SCRIPT", "LOAD", text); v.IsError() {
@@ -194,7 +188,7 @@ func TestScriptCacheCannotOutgrowTheReserve(t *testing.T) {
 
 // The replies that are kept for retries are bounded without max_memory too, also on a replica that has restarted.
 func TestLargeRepliesWaitUntilEarlierOnesAreAcknowledged(t *testing.T) {
-	r := newLimitedHarness(t)
+	r := newHarness(t)
 	r.do("SETRANGE", "a", strconv.Itoa(3*mib), "x")
 	for range 3 {
 		r.expect("y", oplog.Run, "GETEX a")
@@ -224,7 +218,7 @@ func TestLargeRepliesWaitUntilEarlierOnesAreAcknowledged(t *testing.T) {
 }
 
 func TestRepliesCachedForOtherNodesUseUpTheMemoryUntilTheyAreAcknowledged(t *testing.T) {
-	r := newLimitedHarness(t)
+	r := newHarness(t)
 	r.do("XADD", "s", "1-1", "f", strings.Repeat("x", mib))
 	r.do("XGROUP", "CREATE", "s", "g", "0")
 	r.do("XREADGROUP", "GROUP", "g", "c", "STREAMS", "s", ">")
@@ -249,7 +243,7 @@ func TestRepliesCachedForOtherNodesUseUpTheMemoryUntilTheyAreAcknowledged(t *tes
 }
 
 func TestTransactionThatWouldHoldUpItsGroupIsRefused(t *testing.T) {
-	r := newLimitedHarness(t)
+	r := newHarness(t)
 	r.do("RPUSH", "list", "1")
 	r.fill("RPUSH", "long", 100_000)
 	r.do("SET", "big1", strings.Repeat("x", 10*mib))
@@ -264,7 +258,7 @@ func TestTransactionThatWouldHoldUpItsGroupIsRefused(t *testing.T) {
 }
 
 func TestLookupsOfSetAlgebraCountAgainstATransaction(t *testing.T) {
-	r := newLimitedHarness(t)
+	r := newHarness(t)
 	r.fill("SADD", "set", 20_000)
 	r.allow(1<<30, 1)
 	missing := strings.Repeat(" missing", 120) // a lookup there counts in full, but is quick
@@ -275,7 +269,7 @@ func TestLookupsOfSetAlgebraCountAgainstATransaction(t *testing.T) {
 }
 
 func TestCachedRepliesDoNotKeepReplacedPacksAlive(t *testing.T) {
-	r := newLimitedHarness(t)
+	r := newHarness(t)
 	for i := range 30 {
 		r.do("HSET", "h", strconv.Itoa(i), strings.Repeat("v", 55))
 	}
@@ -289,14 +283,14 @@ func TestCachedRepliesDoNotKeepReplacedPacksAlive(t *testing.T) {
 }
 
 func TestTransactionOfManyAppendsIsCheap(t *testing.T) {
-	r := newLimitedHarness(t)
+	r := newHarness(t)
 	r.allow(50*mib, 1)
 	part := strings.Repeat("x", 400)
 	r.expect(strings.Repeat("y", 20_000), oplog.Exec, slices.Repeat([]string{"APPEND a " + part, "APPEND b " + part}, 10_000)...)
 }
 
 func TestCostlyPipelineYieldsToOtherRequests(t *testing.T) {
-	r := newLimitedHarness(t)
+	r := newHarness(t)
 	r.m.cfg.ReadReplyBytes = 1 << 10 // an entry may copy 4 MiB of strings
 	costly := slices.Repeat([]string{setMiB("a")}, 8)
 	outcomes := r.apply(r.unacked(oplog.Run, costly...), r.unacked(oplog.Run, costly...), r.unacked(oplog.Run, "SET k v"))
@@ -308,7 +302,7 @@ func TestCostlyPipelineYieldsToOtherRequests(t *testing.T) {
 }
 
 func TestPreviewGivesUpOnEntriesThatAllocateMuch(t *testing.T) {
-	r := newLimitedHarness(t)
+	r := newHarness(t)
 	r.allow(100*mib, 1)
 	for _, kind := range []oplog.RequestKind{oplog.Run, oplog.Exec, oplog.Effects} {
 		p := r.m.Preview()
@@ -323,10 +317,9 @@ func TestPreviewGivesUpOnEntriesThatAllocateMuch(t *testing.T) {
 	}
 }
 
-// Nodes of the previous release execute every call, so replicas would diverge otherwise.
-func TestNothingIsPostponedBeforeTheUpgrade(t *testing.T) {
-	r := newHarness(t)
-	r.do(SetLevel, strconv.Itoa(feature.Allowances-1))
+// 0.7.0 executes every call, so replicas would diverge otherwise.
+func TestReplayBelowLevel10PostponesNothing(t *testing.T) {
+	r := harnessAtLevel(t, feature.Allowances-1)
 	r.m.cfg.ReadReplyBytes = 1 << 10
 	r.expect("yyyyyyyy", oplog.Run, slices.Repeat([]string{setMiB("a")}, 8)...)
 	for range 4 {
@@ -336,7 +329,7 @@ func TestNothingIsPostponedBeforeTheUpgrade(t *testing.T) {
 
 // A transaction skips its dry run only if the bound of mayOutgrow holds.
 func TestProportionalCommandsStayWithinTheirBound(t *testing.T) {
-	r := newLimitedHarness(t)
+	r := newHarness(t)
 	r.allow(1<<40, 1)
 	for i := range 3000 { // long enough for packs to become trees, and for a HyperLogLog to become dense
 		n := strconv.Itoa(i)

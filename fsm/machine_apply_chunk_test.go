@@ -29,7 +29,7 @@ func inChunks(size int, seq uint64, calls ...command.Call) (chunks []oplog.Reque
 
 // machineWithChunks returns a machine that has applied the first two chunks of a request.
 func machineWithChunks(t *testing.T) *machine {
-	r := newHarness(t)
+	r := harnessAtLevel(t, unlogged)
 	r.do("SET", "k", "v")
 	r.do("everywhere.set", "0", "flags:")
 	r.do("everywhere.set", "0", "config:")

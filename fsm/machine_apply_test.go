@@ -9,7 +9,6 @@ import (
 	"phonond/fsm/errtext"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 	"phonond/redisproto/respcodec"
 )
@@ -78,7 +77,7 @@ func TestExecConflictsWithInFlightWrites(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			r := newHarness(t)
-			watched := command.KeyVersion{Key: []byte("k"), Version: uint64(r.do("KEYVERSION", "k").Elems[0].Int)}
+			watched := r.watch("k")
 			for _, line := range tt.before {
 				r.do(strings.Fields(line)...)
 			}
@@ -95,8 +94,8 @@ func TestExecConflictsWithInFlightWrites(t *testing.T) {
 func TestExecLimitsReplySize(t *testing.T) {
 	r := newHarness(t)
 	r.do("SET", "k", strings.Repeat("x", 1<<20))
-	exec := r.next(oplog.Exec)
-	for range 40 {
+	exec := r.next(oplog.Exec, "SET begun yes") // a transaction that has not written yet would fail as a whole
+	for range 39 {
 		exec.Calls = append(exec.Calls, callOf(0, "GET", "k"))
 	}
 	exec.Calls = append(exec.Calls, callOf(0, "SET", "done", "yes"))
@@ -300,7 +299,6 @@ func TestScriptCacheEvictsOldestFirst(t *testing.T) {
 
 func TestExecThatCannotReturnItsReadsDeletesNothing(t *testing.T) {
 	r := newHarness(t)
-	r.must(fmt.Sprint(SetLevel, " ", feature.Attempts))
 	r.do("SET", "k", strings.Repeat("x", 9<<20))
 	replies := r.apply(r.next(oplog.Exec, "GET k", "GET k", "DEL k"))[0].Replies
 	wantReply(t, resp.List(replies...), resp.List(errtext.RepliesTooLong, errtext.RepliesTooLong, errtext.RepliesTooLong))

@@ -97,8 +97,8 @@ func TestBlockedCallOnReadEverywhereKeyWaitsForWriteIntent(t *testing.T) {
 }
 
 // Read-everywhere prefixes set by release 0.2.1 must not restrict writes, and must not allow local reads.
-func TestReadEverywherePrefixesOfOlderReleaseDoNotRestrictWrites(t *testing.T) {
-	r := newHarness(t)
+func TestReplayOfEverywhereSetDoesNotRestrictWrites(t *testing.T) {
+	r := harnessAtLevel(t, unlogged)
 	r.do("everywhere.set", "0", "c:")
 	wantReply(t, r.do("SET", "c:a", "1"), resp.OK)
 	c := r.m.EverywhereKeys()

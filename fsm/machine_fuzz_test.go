@@ -7,6 +7,7 @@ import (
 
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -29,15 +30,25 @@ type fuzzStep struct {
 type logWriter struct {
 	*tape
 	m     *machine
+	level int // the feature level of the leaders
 	term  uint64
 	stamp int64
 	seq   [3]uint64 // sequence number of each proposer's last request
 	steps []fuzzStep
 }
 
+// newLogWriter returns a writer of a log that mostly begins at the highest feature level, and otherwise may rise to it.
+func newLogWriter(program []byte, cfg Config) *logWriter {
+	w := &logWriter{tape: &tape{program}, m: newMachine(cfg), level: feature.Highest, term: 1, stamp: 1000}
+	if w.oneIn(4) {
+		w.level = pick(w, feature.Lowest, feature.Owners, feature.Attempts, feature.Jobs, unlogged)
+	}
+	return w
+}
+
 // entry generates the next entry. It varies the proposers (known or unknown), the requests (new, duplicate,
 // late, early, acknowledged), the timestamp (still, advancing, jumping, going back), the term and epoch
-// (current or stale), and whether the entry carries a digest to check.
+// (current or stale), the allowance (ample, scarce or exceeded), and whether the entry carries a digest to check.
 func (w *logWriter) entry() *oplog.Entry {
 	w.stamp += pick[int64](w, 0, 1, 150, 1000, 30_000, -400, ProposerIdleTimeout+1)
 	if w.oneIn(8) {
@@ -57,6 +68,16 @@ func (w *logWriter) entry() *oplog.Entry {
 		i := n - 1 - w.IntN(n)
 		e.CheckIndex, e.CheckDigest = uint64(i+1), w.steps[i].digest
 	}
+	if w.oneIn(32) {
+		w.level = feature.Highest
+	}
+	if w.m.level < w.level {
+		e.Requests = append(e.Requests, levelRequest(w.level))
+	}
+	if e.Allowance = ampleAllowance(w.level); e.Allowance.Limited() && w.oneIn(8) {
+		room := pick[int64](w, 300, 0, -300)
+		e.Allowance = oplog.Allowance{Limit: max(w.m.DataBytes()+room, 0), Room: room, Reserve: 300}
+	}
 	for range 1 + w.IntN(3) {
 		e.Requests = append(e.Requests, w.request())
 	}
@@ -72,6 +93,9 @@ func (w *logWriter) request() oplog.Request {
 			w.seq[i]++
 		}
 		return r
+	}
+	if w.level >= feature.Allowances && w.oneIn(16) {
+		return oplog.Request{Kind: oplog.Acknowledge, ProposerID: r.ProposerID, Acked: r.Seq}
 	}
 	switch w.IntN(8) {
 	case 6: // resend an earlier request
@@ -197,7 +221,7 @@ func FuzzMachines(f *testing.F) {
 	f.Fuzz(func(t *testing.T, program []byte, at, lag uint8) {
 		cfg := cfg
 		cfg.OnPanic = func(command string, panicked any) { t.Errorf("%s panicked: %v", command, panicked) }
-		w := &logWriter{tape: &tape{program}, m: newMachine(cfg), term: 1, stamp: 1000}
+		w := newLogWriter(program, cfg)
 		w.write(t)
 		taken := int(at) % (len(w.steps) + 1)
 		writing := min(taken+int(lag)%8, len(w.steps))

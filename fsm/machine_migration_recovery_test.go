@@ -22,7 +22,7 @@ func fromEU(source, target uint64) string { return Attempt{1, "eu", source, targ
 
 // machineWithAttempts returns a recovered group that has admitted an attempt, and has not confirmed its own.
 func machineWithAttempts(t *testing.T) *machine {
-	r := migratingHarness(t, "eu")
+	r := migratingAtLevel(t, "eu", unlogged)
 	r.must(fmt.Sprint(SetLevel, " ", feature.Attempts))
 	r.recoverDuringMigration(9)
 	wantReply(t, r.do(MoveAttempt, Attempt{1, "us", 4, 9}.String(), "2", "5"), resp.Int(2))
@@ -45,8 +45,8 @@ func TestCallForAllGroupsIsRedirectedIfItsSenderMissedAMigration(t *testing.T) {
 // The list stays in its group, and the keys of the pattern have left. 0.7.0 executes such a call if it is in the log.
 func TestSortWithPatternIsRedirectedIfItsSenderMissedAMigration(t *testing.T) {
 	for _, level := range []int{feature.Patterns - 1, feature.Patterns} {
-		r := migratingHarness(t, "eu")
-		r.must(fmt.Sprint(SetLevel, " ", level), "RPUSH ids 1", "SET m1 value")
+		r := migratingAtLevel(t, "eu", level)
+		r.must("RPUSH ids 1", "SET m1 value")
 		r.must("MOVE.CLOSE 1 5", "MOVE.CLEAR 1 5 0 m1")
 		outdated := func(line string) command.Call { return Call(strings.Fields(line)...)[0].RoutedAfter(0) }
 		redirect := r.m.wrongGroup().Reply()
@@ -66,7 +66,7 @@ func TestSortWithPatternIsRedirectedIfItsSenderMissedAMigration(t *testing.T) {
 }
 
 func TestTargetDropsReceiptsOfARecoveredSource(t *testing.T) {
-	from, to := migratingHarness(t, "eu"), migratingHarness(t, "us")
+	from, to := migratingHarness(t, "eu"), migratingAtLevel(t, "us", feature.Highest)
 	from.join("doc", "a")
 	wantOutcome(t, from.do("REF.MERGE", "doc", "a", "", "1"), "merged")
 	to.m.migration.plan = searchPlan("move") // unlike testPlan, it keeps the keys of a resource together
@@ -86,7 +86,7 @@ func TestTargetDropsReceiptsOfARecoveredSource(t *testing.T) {
 }
 
 func TestTargetDropsKeysThatWereLoadedBeforeAttemptsHadNames(t *testing.T) {
-	from, to := migratingHarness(t, "eu"), migratingHarness(t, "us")
+	from, to := migratingHarness(t, "eu"), migratingAtLevel(t, "us", feature.Highest)
 	from.do("SET", "mine", "old")
 	for block := range from.m.Backup().MigrationBlocks(1000, []KeyName{{0, "mine"}}) {
 		wantReply(t, to.do(MoveLoad, "1", string(block)), resp.Int(1))
@@ -98,7 +98,7 @@ func TestTargetDropsKeysThatWereLoadedBeforeAttemptsHadNames(t *testing.T) {
 
 // Only the keys that the source had closed can have been served by the target's lost replicas.
 func TestRecoveredTargetRevokesOnlyLocksThatWereInTransit(t *testing.T) {
-	from, to := migratingHarness(t, "eu"), migratingHarness(t, "us")
+	from, to := migratingHarness(t, "eu"), migratingAtLevel(t, "us", feature.Highest)
 	session := "SESSION.PUT s@eu 5000 me - cli - 0"
 	from.must(session)
 	tokens := map[string]string{}
@@ -121,9 +121,8 @@ func TestRecoveredTargetRevokesOnlyLocksThatWereInTransit(t *testing.T) {
 }
 
 func TestKeysThatAFlushLeavesToTheirMigrationNeedNoAllowance(t *testing.T) {
-	from, to := migratingHarness(t, "eu"), migratingHarness(t, "us")
+	from, to := migratingHarness(t, "eu"), migratingAtLevel(t, "us", feature.Highest)
 	from.do("SET", "mine", strings.Repeat("x", 10_000))
-	to.must(fmt.Sprint(SetLevel, " ", feature.Highest))
 	to.do(MoveAttempt, fromEU(0, 0), "0", "10")
 	for block := range from.m.Backup().MigrationBlocks(1<<20, []KeyName{{0, "mine"}}) {
 		wantReply(t, to.do(MoveLoad, fromEU(0, 0), string(block)), resp.Int(1))
@@ -136,15 +135,17 @@ func TestKeysThatAFlushLeavesToTheirMigrationNeedNoAllowance(t *testing.T) {
 }
 
 // Release 0.3.0 knows no jobs, so a client's fields with their names must have no effect below level 6.
-func TestFieldsOfJobsDependOnTheLoggedLevel(t *testing.T) {
-	r := newHarness(t)
+func TestReplayBelowLevel6IgnoresTheFieldsOfJobs(t *testing.T) {
+	r := harnessAtLevel(t, unlogged)
 	r.must("HSET phonon_doc.completions queue 7 dead 1")
 	r.join("doc", "a")
 	released := r.do("REF.RELEASE", "doc", "a").Elems
 	wantReply(t, r.do("HGET", "phonon_doc.completions", "queue"), resp.Str("7"))
 	wantReply(t, r.do("REF.DONE", "doc", fmt.Sprint(released[4].Int)), resp.Int(1))
+}
 
-	r.must(fmt.Sprint(SetLevel, " ", feature.Attempts))
+func TestHashCommandsRejectTheFieldsOfJobs(t *testing.T) {
+	r := newHarness(t)
 	for _, line := range []string{
 		"HSET ? x 1 queue 1", "HMSET ? dead 1", "HSETNX ? 5.job 1", "HDEL ? x 5.dead", "HINCRBY ? dead 1",
 		"HINCRBYFLOAT ? dead 1",
@@ -152,13 +153,13 @@ func TestFieldsOfJobsDependOnTheLoggedLevel(t *testing.T) {
 		wantReply(t, r.do(strings.Fields(strings.Replace(line, "?", "phonon_doc.completions", 1))...), errtext.JobField)
 		r.must(strings.Replace(line, "?", "jobs", 1))
 	}
-	r.must("HSET phonon_doc.completions note queue", "HDEL phonon_doc.completions queue", "DEL phonon_doc.completions")
+	r.must("HSET phonon_doc.completions note queue", "DEL phonon_doc.completions")
 }
 
 func TestMaxAgeHoldsForAFullNodeList(t *testing.T) {
 	for _, merger := range []string{"0", "without a session"} {
 		r := newHarness(t)
-		r.must(fmt.Sprint(SetLevel, " ", feature.Attempts), "SESSION.PUT s@eu 5000 me - cli - 0")
+		r.must("SESSION.PUT s@eu 5000 me - cli - 0")
 		var joins []string
 		for i := range maxHolders {
 			joins = append(joins, fmt.Sprint("REF.ACQUIRE doc ", i, " SESSION s@eu"))
@@ -175,7 +176,7 @@ func TestMaxAgeHoldsForAFullNodeList(t *testing.T) {
 
 func TestSessionEndsAlthoughAClientHasDeletedItsReference(t *testing.T) {
 	r := newHarness(t)
-	r.must(fmt.Sprint(SetLevel, " ", feature.Attempts), "SESSION.PUT s@eu 5000 me - cli - 0")
+	r.must("SESSION.PUT s@eu 5000 me - cli - 0")
 	r.must("REF.ACQUIRE doc a SESSION s@eu", "REF.ACQUIRE doc b SESSION s@eu", "HDEL phonon_doc.nodelist b")
 	out := r.apply(oplog.Request{Kind: oplog.FromLeader, Calls: Call(SessionStop, "s@eu", "expired", "100")})
 	if reply := out[0].Replies[0]; reply.IsError() || r.m.SessionCount() != 0 {

@@ -192,7 +192,7 @@ func newWorld(t *testing.T) *world {
 		cfg.Group, cfg.ParsePlan = name, func(text string) (MigrationPlan, error) { return searchPlan(text), nil }
 		cfg.OnPanic = func(command string, p any) { t.Fatalf("%s panicked: %v", command, p) }
 		w.machines[g], w.owned[g] = newMachine(cfg), true
-		w.must(g, SetLevel, strconv.Itoa(feature.Attempts))
+		w.must(g, SetLevel, strconv.Itoa(feature.Highest))
 		w.must(g, "SESSION.PUT", "s@eu", "3600000", "s", "", "client", "", "0")
 	}
 	for _, process := range []string{"idle", "also idle"} { // so that the node list outlasts generations, and has several parts
@@ -247,7 +247,7 @@ func (w *world) apply(g int, args ...string) resp.Value {
 		w.machines[g], w.owned[g] = w.machines[g].Preview().(*machine), true
 	}
 	m := w.machines[g]
-	e := &oplog.Entry{Epoch: m.Epoch(), Term: 1, Stamp: w.clock, Wall: testWall + w.clock}
+	e := &oplog.Entry{Epoch: m.Epoch(), Term: 1, Stamp: w.clock, Wall: testWall + w.clock, Allowance: ampleAllowance(m.level)}
 	if args != nil {
 		e.Requests = []oplog.Request{{Kind: oplog.FromLeader, Calls: Call(args...)}}
 	}

@@ -11,6 +11,7 @@ import (
 	"phonond/fsm/internal/codec"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -35,12 +36,22 @@ func migrationConfig() Config {
 	return c
 }
 
-// migratingHarness returns a group in which a migration has started.
+// migratingHarness returns a group in which a migration from group eu has started.
 func migratingHarness(t *testing.T, group string) *harness {
+	r := migratingAtLevel(t, group, feature.Highest)
+	if group != "eu" {
+		r.restoreStep(MoveAttempt, firstAttempt, "0", "0")
+	}
+	return r
+}
+
+// firstAttempt names the first attempt of group eu in migration 1.
+var firstAttempt = fromEU(0, 0)
+
+func migratingAtLevel(t *testing.T, group string, level int) *harness {
 	c := migrationConfig()
 	c.Group = group
-	r := &harness{t: t, m: newMachine(c)}
-	r.apply(oplog.Request{Kind: oplog.RegisterProposer, ProposerID: testProposer, Node: "n1"})
+	r := harnessWith(t, c, level, 0)
 	if v := r.do("MOVE.BEGIN", "1", "m to us"); v.Str != "OK" {
 		t.Fatalf("MOVE.BEGIN = %+v, want OK", v)
 	}
@@ -48,7 +59,7 @@ func migratingHarness(t *testing.T, group string) *harness {
 }
 
 func migratedMachine(t *testing.T) *machine {
-	r := migratingHarness(t, testConfig().Group)
+	r := migratingAtLevel(t, testConfig().Group, unlogged)
 	r.do("MOVE.CLOSE", "1", "5")
 	r.do("MOVE.CLEAR", "1", "4", "0")
 	r.do("MOVE.OPEN", "1", "us", "3")
@@ -73,7 +84,7 @@ func TestMigrationTransfersKeysAndLocks(t *testing.T) {
 	from.do("SESSION.PUT", "s@eu", "5000", "me", "-", "cli", "-", "0")
 	from.do("LOCK.ACQUIRE", "m-session", "me", "0", "SESSION", "s@eu")
 	token := from.do("LOCK.ACQUIRE", "m-shared", "me", "60000", "SHARED").Elems[0].Int
-	watched := from.do("KEYVERSION", "mine").Elems[0].Int
+	watched := from.watch("mine")
 
 	is := func(r *harness, want string, args ...string) {
 		t.Helper()
@@ -83,12 +94,12 @@ func TestMigrationTransfersKeysAndLocks(t *testing.T) {
 	}
 	is(to, "ELSEWHERE 1 us 0", "GET", "mine")
 	from.clock += 20_000
-	highest := from.do("MOVE.CLOSE", "1", "10").Int
+	highest := from.do("MOVE.CLOSE", firstAttempt, "10").Int
 	is(from, "ELSEWHERE 1 eu 10", "GET", "mine")
 	is(from, "ELSEWHERE 1 eu 10", "SET", "mine", "late")
 	is(from, "ELSEWHERE 1 eu 10", "FLUSHALL")
 	is(from, "2", "GET", "stays")
-	if from.m.Unchanged(command.KeyVersion{Key: []byte("mine"), Version: uint64(watched)}) {
+	if from.m.Unchanged(watched) {
 		t.Error("WATCH treats a migrated key as unchanged")
 	}
 
@@ -105,7 +116,7 @@ func TestMigrationTransfersKeysAndLocks(t *testing.T) {
 	}
 	load := func() {
 		for block := range content.MigrationBlocks(64, keys) {
-			if v := to.do(MoveLoad, "1", string(block)); v.IsError() {
+			if v := to.do(MoveLoad, firstAttempt, string(block)); v.IsError() {
 				t.Fatalf("MOVE.LOAD failed: %+v", v)
 			}
 		}
@@ -116,7 +127,7 @@ func TestMigrationTransfersKeysAndLocks(t *testing.T) {
 		t.Errorf("KEYS lists keys that are still in transit: %+v", v)
 	}
 	is(to, "OK", "MOVE.TOKENS", fmt.Sprint(highest))
-	is(to, "OK", "MOVE.OPEN", "1", "eu", "10")
+	is(to, "OK", "MOVE.OPEN", firstAttempt, "eu", "10")
 	is(to, "1", "GET", "mine")
 	is(to, "", "GET", "m-session") // the holder's session is not open in the destination, so its lock was released
 	is(to, "OK", "SET", "mine", "newer")
@@ -132,8 +143,8 @@ func TestMigrationTransfersKeysAndLocks(t *testing.T) {
 		t.Errorf("token %+v is not above %d", v, highest)
 	}
 
-	from.do("MOVE.CLEAR", "1", "0", "0", "mine", "m-long", "m-lock", "m-session", "m-shared", "stays")
-	is(from, "OK", "MOVE.CLEAR", "1", "10", "0")
+	from.do("MOVE.CLEAR", firstAttempt, "0", "0", "mine", "m-long", "m-lock", "m-session", "m-shared", "stays")
+	is(from, "OK", "MOVE.CLEAR", firstAttempt, "10", "0")
 	if v := from.do("DBSIZE"); v.Int != 1 {
 		t.Errorf("DBSIZE of the source = %d, want 1", v.Int)
 	}
@@ -148,7 +159,7 @@ func TestMigrationRedirectsBlockedCalls(t *testing.T) {
 	call := callOf(0, "BLPOP", "m-list", "0")
 	out := r.apply(
 		oplog.Request{Kind: oplog.Wait, ProposerID: testProposer, Seq: 100, Calls: []command.Call{call}},
-		oplog.Request{Kind: oplog.Run, ProposerID: testProposer, Seq: 101, Calls: []command.Call{callOf(0, "MOVE.CLOSE", "1", "100")}},
+		oplog.Request{Kind: oplog.Run, ProposerID: testProposer, Seq: 101, Calls: []command.Call{callOf(0, "MOVE.CLOSE", firstAttempt, "100")}},
 	)
 	if out[0].Status != Applied || !strings.HasPrefix(out[0].Replies[0].Str, "ELSEWHERE ") {
 		t.Errorf("outcome of the blocked call = %+v, want a wrong-group redirect", out[0])
@@ -176,8 +187,8 @@ func TestWrongGroupRedirectIsParsedFromErrorReply(t *testing.T) {
 // After MOVE.HALT, a group must reject the migration's commands and keep serving the same keys.
 func TestHaltedMigrationRejectsLateCommands(t *testing.T) {
 	from, to := migratingHarness(t, "eu"), migratingHarness(t, "us")
-	from.do("MOVE.CLOSE", "1", "10")
-	to.do("MOVE.OPEN", "1", "eu", "5")
+	from.do("MOVE.CLOSE", firstAttempt, "10")
+	to.do("MOVE.OPEN", firstAttempt, "eu", "5")
 	for range 2 { // send the command twice, as a new leader would
 		from.do(MoveHalt, "2", "m to us")
 		if v := to.do(MoveHalt, "2", "m to us"); len(v.Elems) != 2 || v.Elems[0].Str != "eu" || v.Elems[1].Int != 5 {
@@ -185,9 +196,9 @@ func TestHaltedMigrationRejectsLateCommands(t *testing.T) {
 		}
 	}
 	for _, late := range []resp.Value{
-		from.do("MOVE.CLOSE", "1", "20"),
-		from.do("MOVE.CLEAR", "1", "10", "0"),
-		to.do("MOVE.OPEN", "1", "eu", "10"),
+		from.do("MOVE.CLOSE", firstAttempt, "20"),
+		from.do("MOVE.CLEAR", firstAttempt, "10", "0"),
+		to.do("MOVE.OPEN", firstAttempt, "eu", "10"),
 		to.do(MoveHalt, "1", "m to us"),
 	} {
 		if late.Str != errtext.Migration.Str {
@@ -214,7 +225,7 @@ func TestOutOfMemoryGroupAdmitsSessionOfMigratedLock(t *testing.T) {
 		t.Error("Grows = false for a new session")
 	}
 	for block := range from.m.Backup().MigrationBlocks(64, []KeyName{{0, "m-lock"}}) {
-		to.do(MoveLoad, "1", string(block))
+		to.do(MoveLoad, firstAttempt, string(block))
 	}
 	if to.m.Grows(DataCommands().Call(put...)) {
 		t.Error("Grows = true for the session of a migrated lock")
@@ -242,8 +253,7 @@ func BenchmarkMigration(b *testing.B) {
 	for _, group := range []string{"eu", "us"} {
 		c := migrationConfig()
 		c.Group = group
-		harnesses[group] = &harness{t: b, m: newMachine(c)}
-		harnesses[group].apply(oplog.Request{Kind: oplog.RegisterProposer, ProposerID: testProposer, Node: "n1"})
+		harnesses[group] = harnessWith(b, c, feature.Highest, 0)
 	}
 	from, to := harnesses["eu"], harnesses["us"]
 	for i := 0; i < all; {
@@ -257,7 +267,8 @@ func BenchmarkMigration(b *testing.B) {
 	for _, r := range harnesses {
 		r.do("MOVE.BEGIN", "1", "m to us")
 	}
-	from.do("MOVE.CLOSE", "1", "100")
+	to.do(MoveAttempt, firstAttempt, "0", "0")
+	from.do("MOVE.CLOSE", firstAttempt, "100")
 	content := from.m.Backup()
 	chunks, blocks := make([][]KeyName, all/piece), make([]string, all/piece)
 	for i := range all {
@@ -280,15 +291,15 @@ func BenchmarkMigration(b *testing.B) {
 		for range content.MigrationBlocks(BackupBlock, chunks[i]) {
 		}
 	})
-	run("load", func(i int) { to.do(MoveLoad, "1", blocks[i]) })
+	run("load", func(i int) { to.do(MoveLoad, firstAttempt, blocks[i]) })
 	run("load and clear", func(i int) {
-		to.do(MoveLoad, "1", blocks[i])
-		args := []string{"MOVE.CLEAR", "1", "0", "0"}
+		to.do(MoveLoad, firstAttempt, blocks[i])
+		args := []string{"MOVE.CLEAR", firstAttempt, "0", "0"}
 		for _, k := range chunks[i] {
 			args = append(args, k.Key)
 		}
 		from.do(args...)
-		from.do(MoveLoad, "1", blocks[i])
+		from.do(MoveLoad, firstAttempt, blocks[i])
 	})
 }
 
@@ -298,7 +309,7 @@ func TestWaiterOfMigratedKeyGetsNoErrorFromItsFormerGroup(t *testing.T) {
 	if v := r.m.ErrorReply(c); !v.IsError() {
 		t.Fatalf("before the migration: %+v, want an error for the missing semaphore", v)
 	}
-	r.do("MOVE.CLOSE", "1", "10")
+	r.do("MOVE.CLOSE", firstAttempt, "10")
 	if v := r.m.ErrorReply(c); v.IsError() || !r.m.Ready(c) {
 		t.Errorf("after the migration: %+v, want the call to be ready for its redirect", v)
 	}
@@ -324,10 +335,10 @@ func TestInterleavedPartsCannotCorruptAMigratingValue(t *testing.T) {
 				sender = 1 - sender
 			}
 			if n := next[sender]; n < len(parts) {
-				reply = to.do(append([]string{MovePart, "1", "0", "mine", parts[n]}, version[sender]...)...)
+				reply = to.do(append([]string{MovePart, firstAttempt, "0", "mine", parts[n]}, version[sender]...)...)
 				version[sender] = []string{fmt.Sprint(reply.Int)}
 			} else if n == len(parts) {
-				reply = to.do("MOVE.OPEN", "1", "eu", "10", "0", "mine", version[sender][0])
+				reply = to.do("MOVE.OPEN", firstAttempt, "eu", "10", "0", "mine", version[sender][0])
 			}
 			next[sender]++
 			if reply.IsError() {

@@ -171,7 +171,8 @@ func formatValue(i changefeed.Image) string {
 
 // indirectWrites are calls that change keys which are not among their arguments.
 var indirectWrites = []string{
-	"SESSION.PUT s@eu 1000 n m c b 0", "SESSION.PUT t@eu 1000 n m c b 0", "SESSION.END s@eu x", "SESSION.END t@eu x",
+	"SESSION.PUT s@eu 1000 n m c b 0", "SESSION.PUT t@eu 1000 n m c b 0",
+	"SESSION.STOP s@eu x 9", "SESSION.STOP t@eu x 1", "SESSION.DRAIN t@eu 1",
 	"LOCK.ACQUIRE a me 300 SESSION s@eu", "LOCK.ACQUIRE b me 300 SHARED", "LOCK.ACQUIRE b you 700 SHARED SESSION t@eu",
 	"SEM.ACQUIRE c me 500 LIMIT 3",
 	"SEM.ACQUIRE c you 900 LIMIT 3 SESSION s@eu",
@@ -191,7 +192,7 @@ func FuzzChanges(f *testing.F) {
 		changes.MinKept = 0
 		cfg := testConfig()
 		cfg.Changes = changes
-		w := &logWriter{tape: &tape{program}, m: newMachine(cfg), term: 1, stamp: 1000}
+		w := newLogWriter(program, cfg)
 		c := &copier{t: t, m: w.m, changes: changes, target: newHarness(t), at: map[dbKey]string{}}
 		for w.more() {
 			e := w.entry()

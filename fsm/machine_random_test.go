@@ -4,11 +4,13 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+
+	"phonond/redisproto/feature"
 )
 
 // withMembers returns a harness with a set "s" of 500 members. Every call applies the same log.
-func withMembers(t *testing.T) *harness {
-	r, args := newHarness(t), []string{"SADD", "s"}
+func withMembers(t *testing.T, level int) *harness {
+	r, args := harnessAtLevel(t, level), []string{"SADD", "s"}
 	for i := range 500 {
 		args = append(args, fmt.Sprint(i))
 	}
@@ -19,7 +21,7 @@ func withMembers(t *testing.T) *harness {
 // Replicas with identical state, such as one before and after a restart, must not return the same random
 // members.
 func TestSRandMemberDiffersBetweenReplicas(t *testing.T) {
-	a, b := withMembers(t), withMembers(t)
+	a, b := withMembers(t, feature.Highest), withMembers(t, feature.Highest)
 	call := a.m.cfg.Table.Call("SRANDMEMBER", "s", "-10")
 	if got := show(a.m.Read(call)); got == show(b.m.Read(call)) {
 		t.Errorf("both replicas returned the same random members %s", got)
@@ -27,8 +29,8 @@ func TestSRandMemberDiffersBetweenReplicas(t *testing.T) {
 }
 
 // The expected members are those that release 0.2.1 picks for this log.
-func TestLoggedRandomChoicesMatchPreviousRelease(t *testing.T) {
-	r := withMembers(t)
+func TestReplayMakesTheRandomChoicesOfItsRelease(t *testing.T) {
+	r := withMembers(t, unlogged)
 	read, pop := r.m.cfg.Table.Call("SRANDMEMBER", "s"), r.m.cfg.Table.Call("SPOP", "s")
 	r.m.Read(read)
 	r.m.Fork(r.clock, testWall).Try(pop)

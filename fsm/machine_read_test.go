@@ -118,7 +118,7 @@ func TestReadinessOfABlockedReadCopiesNoEntry(t *testing.T) {
 }
 
 func TestLockEventsAreChargedWhileTheyAreListed(t *testing.T) {
-	r := newLimitedHarness(t)
+	r := newHarness(t)
 	for i := range 1000 {
 		r.do("LOCK.ACQUIRE", "lock"+strconv.Itoa(i), "owner", "60000")
 	}

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"phonond/fsm/oplog"
+	"phonond/redisproto/feature"
 )
 
 func TestReadSetRecordsWhatCommandsAccess(t *testing.T) {
@@ -42,7 +43,9 @@ func TestReadSetRecordsWhatCommandsAccess(t *testing.T) {
 			Call("XGROUP", "CREATE", "jobs", "g", "0"),
 			Call("XREADGROUP", "GROUP", "g", "c", "STREAMS", "jobs", ">"),
 		)
-		entry := &oplog.Entry{Epoch: 1, Term: 1, Requests: []oplog.Request{{Kind: oplog.FromLeader, Calls: setup}}}
+		entry := &oplog.Entry{Epoch: 1, Term: 1, Requests: []oplog.Request{
+			levelRequest(feature.Highest), {Kind: oplog.FromLeader, Calls: setup},
+		}}
 		if _, err := m.Apply(1, 1, entry); err != nil {
 			t.Fatal(err)
 		}

@@ -181,8 +181,8 @@ func TestRestoreRejectsCommandsOnlyOnKeysBeingReplaced(t *testing.T) {
 
 func TestRestoreRejectsSortWhosePatternMayNameAKeyBeingReplaced(t *testing.T) {
 	for _, level := range []int{feature.Patterns - 1, feature.Patterns} {
-		r := newHarness(t)
-		r.must(fmt.Sprint(SetLevel, " ", level), "RPUSH ids 1")
+		r := harnessAtLevel(t, level)
+		r.must("RPUSH ids 1")
 		r.stage("p:", nil)
 		r.restoreStep(RestoreFence, "id")
 		for line, covered := range map[string]bool{
@@ -229,7 +229,7 @@ func (d *viewsDatabase) drain(r *harness) {
 }
 
 func TestRestoredPayloadIsProcessedExactlyOnce(t *testing.T) {
-	end := func(r *harness, owner string) { r.restoreStep("SESSION.END", owner+"@eu", "") }
+	end := func(r *harness, owner string) { r.endSession(owner+"@eu", "") }
 	for name, c := range map[string]struct {
 		since func(r *harness, d *viewsDatabase)
 		want  int64
@@ -257,7 +257,7 @@ func TestRestoredPayloadIsProcessedExactlyOnce(t *testing.T) {
 			r.join("page", "b")
 			r.must("INCRBY page 100")
 			end(r, "b")
-			r.do("SESSION.END", "a@eu", "")
+			r.endSession("a@eu", "")
 			want := c.want
 			if name == "lost by FLUSHALL" && prefix == "phonon_" {
 				want-- // the payload key is outside the restored prefix
@@ -288,7 +288,9 @@ func TestRestoreIntoNewClusterKeepsReferencesAndCountsDataOnce(t *testing.T) {
 		if got := r.join("page", "b"); got <= generation || r.do("REF.COUNT", "page").Int != 2 {
 			t.Errorf("got generation %d, want above %d; got %s references, want 2", got, generation, show(r.do("REF.COUNT", "page")))
 		}
-		r.must("INCRBY page 100", "SESSION.END b@eu expired", "SESSION.END "+restoredSession("a@eu")+"@eu expired")
+		r.must("INCRBY page 100")
+		r.endSession("b@eu", "expired")
+		r.endSession(restoredSession("a@eu")+"@eu", "expired")
 		d.drain(r)
 		if d.views != 101 {
 			t.Errorf("%d views, want 101", d.views)

@@ -13,7 +13,7 @@ import (
 func TestSearchesOfTransactionsAreLimited(t *testing.T) {
 	const nameBytes = 4 << 20
 	const fit = maxExamined / nameBytes // the last of them exceeds the limit
-	r := newLimitedHarness(t)
+	r := newHarness(t)
 	r.do("SET", strings.Repeat("k", nameBytes), "v")
 	r.do("HSET", "h", strings.Repeat("f", nameBytes), "v")
 	for _, search := range []string{"KEYS x*", "SCAN 0 MATCH x*", "HSCAN h 0 MATCH x*", "LOCK.LIST 0 MATCH x*"} {
@@ -38,7 +38,7 @@ func TestSearchesOfTransactionsAreLimited(t *testing.T) {
 
 func TestDryRunOfATransactionLimitsItsSearchesToo(t *testing.T) {
 	const nameBytes = 4 << 20
-	r := newLimitedHarness(t)
+	r := newHarness(t)
 	r.do("SET", strings.Repeat("k", nameBytes), "v")
 	a := applying{machine: r.m}
 	a.checkTransaction(r.unacked(oplog.Exec, slices.Repeat([]string{"KEYS x*"}, 100)...).Calls, limits{work: mib, contended: true})

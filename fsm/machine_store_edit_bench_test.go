@@ -10,7 +10,6 @@ import (
 
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
-	"phonond/redisproto/feature"
 )
 
 // largeWrites are the commands that write many elements of one collection, or many keys.
@@ -34,7 +33,6 @@ func BenchmarkLargeCollection(b *testing.B) {
 			b.Run(fmt.Sprint(w.start[0], "/", size), func(b *testing.B) {
 				defer debug.SetGCPercent(debug.SetGCPercent(200)) // as on a node with memory to spare
 				r := newHarness(b)
-				r.m.level = feature.Owners
 				r.do("AGG.DECLARE", "a", "n", "sum")
 				rnd := rand.New(rand.NewPCG(1, 2))
 				measure := func(phase string, n int, choose func(i int) int) {

@@ -16,6 +16,7 @@ import (
 	"phonond/fsm/internal/object"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -165,6 +166,7 @@ func newEditHarness(t *testing.T, seed uint64) *editHarness {
 	for _, current := range []**machine{&r.m, &r.copies} { // [editHarness.share] may replace a machine
 		changes, n := changefeed.New(func(int, string) bool { return true }, 1000), 0
 		changes.MinKept = 0
+		(*current).level = feature.Highest
 		(*current).cfg.Changes = changes
 		(*current).cfg.Changed = func(int, string, string) {
 			m := *current

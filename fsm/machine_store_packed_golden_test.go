@@ -8,10 +8,10 @@ import (
 	"phonond/scripts/harness/collections"
 )
 
-// The sums come from a release that stores every collection in B-trees. Its replicas must agree with this one's on
-// every logged reply, random choice, cursor, memory estimate and snapshot.
+// The sums come from a release that stores every collection in B-trees. Its log must replay with the same
+// replies, random choices, cursors, memory estimates and snapshots.
 func TestCollectionsMatchReleasesWithoutPacks(t *testing.T) {
-	r, w, all := newHarness(t), collections.New("", 1), xxhash.New()
+	r, w, all := harnessAtLevel(t, unlogged), collections.New("", 1), xxhash.New()
 	for n := range 8000 {
 		all.Write(r.run(callOf(0, w.Next()...))[0].AppendBinary(nil))
 		if n%100 == 0 {

@@ -30,7 +30,7 @@ func (r *harness) listedLetters() (generations []int64) {
 }
 
 func TestListingAFewDeadLettersCostsTheSameAmongMany(t *testing.T) {
-	r := jobsHarness(t)
+	r := newHarness(t)
 	allocated := func(args ...string) uint64 {
 		call := callOf(0, args...)
 		least := ^uint64(0)
@@ -58,7 +58,7 @@ func TestListingAFewDeadLettersCostsTheSameAmongMany(t *testing.T) {
 }
 
 func TestDeadLettersAreListedInOrderAsTheyComeAndGo(t *testing.T) {
-	r := jobsHarness(t)
+	r := newHarness(t)
 	rng := rand.New(rand.NewPCG(1, 2))
 	var want []int64
 	check := func(when string) {

@@ -318,10 +318,8 @@ func TestFailedCommandAppliesNothing(t *testing.T) {
 	cfg.Table = newTable(stringCommands, scriptCommands, failingCommands)
 	var reported []string
 	cfg.OnPanic = func(name string, _ any) { reported = append(reported, name) }
-	a, b := newHarness(t), newHarness(t)
-	a.m, b.m = newMachine(cfg), newMachine(cfg)
+	a, b := harnessWith(t, cfg, feature.Highest, 1000), harnessWith(t, cfg, feature.Highest, 1000)
 	for _, r := range []*harness{a, b} {
-		r.apply(oplog.Request{Kind: oplog.RegisterProposer, ProposerID: testProposer, Node: "n1"})
 		r.do("SET", "k", "v")
 		version, sum := r.m.version, r.m.Snapshot().Sum()
 		wantReply(t, r.do("PANICS", "k"), resp.ErrInternal)
@@ -405,11 +403,11 @@ func TestStateDoesNotAliasEntryBuffer(t *testing.T) {
 	}
 }
 
-// The write that exceeds the limit keeps its reply. Older releases have no limit, so it depends on the log's level.
+// The write that exceeds the limit keeps its reply. Entries below level 6 have no limit.
 func TestPipelineStopsAfterWriteReplyLimit(t *testing.T) {
-	for level, want := range map[int]int{0: 3, feature.Jobs: 2} {
-		r := newHarness(t)
-		r.m.cfg.ReadReplyBytes, r.m.level = 1000, level
+	for level, want := range map[int]int{unlogged: 3, feature.Jobs: 2, feature.Highest: 2} {
+		r := harnessAtLevel(t, level)
+		r.m.cfg.ReadReplyBytes = 1000
 		element := strings.Repeat("v", writeReplyFactor*1000/2)
 		r.do("RPUSH", "list", element, element, element)
 		replies, _ := CompletedReplies(r.run(callOf(0, "LPOP", "list"), callOf(0, "LPOP", "list"), callOf(0, "LPOP", "list")), false)

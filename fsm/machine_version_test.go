@@ -4,10 +4,12 @@ import (
 	"testing"
 
 	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 )
 
-// A transaction that watches a missing key must fail if the key was created and deleted in the meantime.
-func TestWatchDetectsKeyCreatedAndDeleted(t *testing.T) {
+// A stored transaction that watches a missing key by its KEYVERSION must fail if the key was created and deleted in
+// the meantime.
+func TestReplayBelowLevel7DetectsAWatchedKeyThatWasCreatedAndDeleted(t *testing.T) {
 	for _, tt := range []struct {
 		name  string
 		calls []command.Call
@@ -30,7 +32,7 @@ func TestWatchDetectsKeyCreatedAndDeleted(t *testing.T) {
 		{"other databases swapped", []command.Call{callOf(2, "SET", "k", "v"), callOf(0, "SWAPDB", "2", "3")}, true},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			r := newHarness(t)
+			r := harnessAtLevel(t, feature.Jobs)
 			r.do("SET", "third", "v")
 			watched := command.KeyVersion{Key: []byte("k"), Version: uint64(r.do("KEYVERSION", "k").Elems[0].Int)}
 			r.run(tt.calls...)

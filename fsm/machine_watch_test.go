@@ -126,13 +126,13 @@ func TestRegistrationLastsForOneToTwoGenerations(t *testing.T) {
 
 func TestShrunkBudgetDropsRegistrationsAfterAGracePeriod(t *testing.T) {
 	const budget = 1000
-	r := newHarness(t)
+	r := harnessAtLevel(t, feature.Attempts)
 	r.do(Watch, strings.Repeat("x", 10*budget))
 	open := r.watch("open")
 	if r.m.WatchesExceed(budget, r.m.clock) {
 		t.Error("a trim is due below its feature level")
 	}
-	r.must(fmt.Sprint(SetLevel, " ", feature.Owners))
+	r.setLevel(feature.Highest)
 	trim := func(due bool) {
 		t.Helper()
 		r.must("DEL other") // advances the cluster clock
@@ -158,7 +158,7 @@ func TestShrunkBudgetDropsRegistrationsAfterAGracePeriod(t *testing.T) {
 
 func TestSwapsAbortAWatchWhoseRegistrationWasDropped(t *testing.T) {
 	r := newHarness(t)
-	r.must(fmt.Sprint(SetLevel, " ", feature.Owners), "SET k v")
+	r.must("SET k v")
 	watched := r.watch("k")
 	r.must(TrimWatches+" 1", Watch+" other", TrimWatches+" 1")
 	r.wantUnchanged(watched, true)
@@ -168,19 +168,19 @@ func TestSwapsAbortAWatchWhoseRegistrationWasDropped(t *testing.T) {
 
 // migrateAll moves all outgoing keys, with the commands that a leader would propose.
 func migrateAll(from, to *harness) {
-	from.must(fmt.Sprint("MOVE.CLOSE 1 ", AllSlots))
+	from.restoreStep("MOVE.CLOSE", firstAttempt, fmt.Sprint(AllSlots))
 	content, keys := from.m.Backup(), []KeyName{}
 	content.EachOutgoing(func(k KeyName, _ string, _ int, _ int64) bool {
 		keys = append(keys, k)
 		return true
 	})
 	for _, chunk := range content.WatchChunks(10, keys) {
-		wantReply(to.t, to.do(MoveWatches, "1", chunk), resp.OK)
+		wantReply(to.t, to.do(MoveWatches, firstAttempt, chunk), resp.OK)
 	}
 	for block := range content.MigrationBlocks(1000, keys) {
-		to.do(MoveLoad, "1", string(block))
+		to.do(MoveLoad, firstAttempt, string(block))
 	}
-	to.must(fmt.Sprint("MOVE.OPEN 1 eu ", AllSlots))
+	to.restoreStep("MOVE.OPEN", firstAttempt, "eu", fmt.Sprint(AllSlots))
 }
 
 func TestStampFollowsAMigratingKey(t *testing.T) {

@@ -353,7 +353,7 @@ func randomArgs(rnd chooser, form string) []string {
 func TestRandomCommandRepliesMatchRedis(t *testing.T) {
 	for proto, seed := range map[int]uint64{2: 1, 3: 2} {
 		t.Run(fmt.Sprintf("RESP%d", proto), func(t *testing.T) {
-			r := raiseLevel(newHarness(t))
+			r := newHarness(t)
 			redis := connect(t, proctest.RunRedis(t), proto)
 			rnd := rand.New(rand.NewPCG(seed, 0))
 			bad := 0
@@ -414,6 +414,9 @@ func equivalent(args []string, got, want resp.Value) bool {
 			return strings.HasPrefix(want.Str, "ERR One or more scores")
 		}
 	case "object":
+		if want.Kind == resp.Integer && strings.EqualFold(args[1], "IDLETIME") { // a documented difference
+			return strings.HasPrefix(got.Str, "ERR idle time not tracked")
+		}
 		// The encoding depends on how a value was created, and Redis shares small integers, so compare only the
 		// reply type.
 		if want.Kind == resp.Bulk || want.Kind == resp.Integer {

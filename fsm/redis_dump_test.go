@@ -13,8 +13,8 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"phonond/fsm/internal/object"
-	"phonond/fsm/oplog"
 	"phonond/fsm/rdb"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -39,11 +39,9 @@ func (r *harness) line(line string) resp.Value {
 }
 
 func TestDumpRestoreRoundTrip(t *testing.T) {
-	from, to := newHarness(t), newHarness(t)
 	cfg := testConfig()
 	cfg.Seed = [2]uint64{3, 4} // another cluster, with a different hash order
-	to.m = newMachine(cfg)
-	to.apply(oplog.Request{Kind: oplog.RegisterProposer, ProposerID: testProposer, Node: "n1"})
+	from, to := newHarness(t), harnessWith(t, cfg, feature.Highest, 1000)
 	for _, s := range dumpSamples {
 		from.line(s.make)
 		dump := from.do("DUMP", s.key).Str

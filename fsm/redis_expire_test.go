@@ -9,14 +9,10 @@ import (
 	"phonond/fsm/internal/expiry"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/replybudget"
 	"phonond/redisproto/resp"
 )
-
-func raiseLevel(r *harness) *harness {
-	r.must(fmt.Sprint(SetLevel, " ", FirstLoggedLevel))
-	return r
-}
 
 // resume applies the first timestamped entry after the whole group was down for ms, which the cluster clock has lost.
 func (r *harness) resume(ms int64) {
@@ -29,7 +25,8 @@ func (r *harness) resume(ms int64) {
 }
 
 func machineWithAbsoluteDeadline(t *testing.T) *machine {
-	r := raiseLevel(newHarness(t))
+	r := harnessAtLevel(t, unlogged)
+	r.must(fmt.Sprint(SetLevel, " ", feature.Jobs))
 	r.must("SET absolute v PXAT 1700000060000", "SET relative v PX 60000")
 	return r.m
 }
@@ -53,7 +50,7 @@ func TestDowntimeCountsOnlyForAbsoluteDeadlines(t *testing.T) {
 		"SET k me NX PXAT $ms; LOCK.RENEW k 281474976710657 10000": false,
 	} {
 		t.Run(setup, func(t *testing.T) {
-			r := raiseLevel(newHarness(t))
+			r := newHarness(t)
 			r.must(strings.Split(strings.NewReplacer("$ms", fmt.Sprint(at), "$s", fmt.Sprint(at/1000)).Replace(setup), ";")...)
 			restored, err := restore(r.m.cfg, bytes.NewReader(snapshotBytes(t, r.m)), nil)
 			if err != nil {
@@ -77,9 +74,8 @@ func TestDowntimeCountsOnlyForAbsoluteDeadlines(t *testing.T) {
 	}
 }
 
-// Replicas of older releases apply the same log until the level is raised.
-func TestUnixTimeBecomesTTLBelowLoggedLevel(t *testing.T) {
-	r := newHarness(t)
+func TestReplayBelowLevel6TurnsUnixTimeIntoTTL(t *testing.T) {
+	r := harnessAtLevel(t, unlogged)
 	r.must(fmt.Sprint("SET k v PXAT ", testWall+11_000))
 	if got := r.m.ks[0].keys.Get([]byte("k")).Val.expiry(); got != expiry.At(11_000) || r.m.legacySnapshotVersion() != 1 {
 		t.Errorf("expiry %d in snapshot version %d, want 11000 in version 1", got, r.m.legacySnapshotVersion())
@@ -87,7 +83,7 @@ func TestUnixTimeBecomesTTLBelowLoggedLevel(t *testing.T) {
 }
 
 func TestReadsWaitForFirstWallTimeOfTerm(t *testing.T) {
-	r := raiseLevel(newHarness(t))
+	r := newHarness(t)
 	r.must(fmt.Sprint("SET k v PXAT ", testWall+11_000))
 	first := &oplog.Entry{Epoch: r.m.Epoch(), Term: 2, Stamp: r.clock, Wall: testWall + 60_000}
 	if _, err := r.m.Apply(r.m.Index()+1, 2, first); err != nil {
@@ -103,7 +99,7 @@ func TestReadsWaitForFirstWallTimeOfTerm(t *testing.T) {
 }
 
 func TestWallTimeStepBackRevivesNoKey(t *testing.T) {
-	r := raiseLevel(newHarness(t))
+	r := newHarness(t)
 	r.m.cfg.Expiries = 1
 	for _, key := range []string{"a", "b", "c", "d"} {
 		r.must(fmt.Sprint("SET ", key, " v PXAT ", testWall+11_000))
@@ -120,11 +116,11 @@ func TestWallTimeStepBackRevivesNoKey(t *testing.T) {
 }
 
 func TestLoadedKeysKeepAbsoluteDeadlines(t *testing.T) {
-	from := raiseLevel(newHarness(t))
+	from := newHarness(t)
 	from.must("SET absolute v PXAT 1700000011000", "SET nonce v NX PXAT 1700000011000", "SET relative v PX 10000", "SET lock v NX PX 10000")
 	keys := []KeyName{{0, "absolute"}, {0, "nonce"}, {0, "relative"}, {0, "lock"}}
 	for migrating, want := range map[bool]string{true: "lock relative", false: "lock"} {
-		to, blocks := raiseLevel(newHarness(t)), from.m.Backup().Blocks(BackupBlock)
+		to, blocks := newHarness(t), from.m.Backup().Blocks(BackupBlock)
 		if migrating {
 			blocks = from.m.Backup().MigrationBlocks(BackupBlock, keys)
 		}
@@ -156,7 +152,7 @@ func TestLoadedKeysKeepAbsoluteDeadlines(t *testing.T) {
 }
 
 func TestKeyWithAbsoluteDeadlineIsNotReadLocally(t *testing.T) {
-	r := guardedHarness(t, fmt.Sprint(SetLevel, " ", FirstLoggedLevel), "SET c:absolute v PXAT 1700000011000", "SET c:relative v PX 10000")
+	r := guardedHarness(t, "SET c:absolute v PXAT 1700000011000", "SET c:relative v PX 10000")
 	for key, want := range map[string]bool{"c:absolute": false, "c:relative": true} {
 		if _, _, ok := r.m.ReadLocal([]command.Call{r.callWithSpec("GET " + key)}, replybudget.Claim{}); ok != want {
 			t.Errorf("%s is read locally: %v, want %v", key, ok, want)

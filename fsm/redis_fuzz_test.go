@@ -36,7 +36,7 @@ func FuzzCommands(f *testing.F) {
 		if err != nil {
 			t.Fatalf("%q: %v", commands, err)
 		}
-		r := raiseLevel(newHarness(t))
+		r := newHarness(t)
 		for i, args := range commands {
 			r.clock = time.Now().UnixMilli() - testWall // keep the wall time in step with Redis
 			n := len(nonBlocking(args))

@@ -10,8 +10,8 @@ import (
 
 func TestObjectHelpDescribesIdletimeOfItsFeatureLevel(t *testing.T) {
 	for level, want := range map[int]string{
-		feature.Jobs:     "    Return 0: accesses are not recorded.",
-		feature.Attempts: "    Return an error: accesses are not recorded.",
+		feature.Jobs:    "    Return 0: accesses are not recorded.",
+		feature.Highest: "    Return an error: accesses are not recorded.",
 	} {
 		help := harnessAtLevel(t, level).must("OBJECT HELP").Elems
 		i := slices.IndexFunc(help, func(line resp.Value) bool { return line.Str == "IDLETIME <key>" })

@@ -51,7 +51,7 @@ func TestXReadDollarResolvesToLastID(t *testing.T) {
 }
 
 func TestStreamsNeedSnapshotVersion2(t *testing.T) {
-	r := newHarness(t)
+	r := harnessAtLevel(t, unlogged)
 	version := func() byte { return snapshotBytes(t, r.m)[len(snapshotMagic)] }
 	r.do("SET", "text", "v")
 	if version() != 1 {

@@ -20,7 +20,7 @@ import (
 // sample returns a state with one element of each kind.
 func sample() *State {
 	return &State{
-		Features: 1, Name: "prod", ID: strings.Repeat("ab", 16), Epoch: 3, Goal: "region",
+		Features: feature.Highest, Name: "prod", ID: strings.Repeat("ab", 16), Epoch: 3, Goal: "region",
 		Regions: []Region{{Name: "east", Epoch: 1}, {Name: "west", Epoch: 2}}, Witnesses: []string{"north"},
 		Nodes: []Node{
 			{ID: "e1", Region: "east", Identity: "s1", Incarnation: 1, ClusterAddr: "127.0.0.1:1"},
@@ -65,7 +65,7 @@ func TestDecodeReadsGoldenStateWithMigrationRollback(t *testing.T) {
 	}
 	s.Features = feature.Chunks
 	if _, err := Decode(s.Encode()); err == nil {
-		t.Error("Decode accepted a rollback at feature level 4, whose nodes would ignore it")
+		t.Error("Decode accepted a rollback at feature level 4")
 	}
 }
 
@@ -307,7 +307,27 @@ func TestFunctionLibrariesAreValidatedAndPreserved(t *testing.T) {
 	}
 }
 
-// An older replica would drop these fields, and its digest would diverge.
+// A stored entry with such a state was rejected, and must be again.
+func TestReplayRejectsFieldsAboveTheLevelOfTheirState(t *testing.T) {
+	for name, tt := range map[string]struct {
+		level int
+		add   func(*State)
+	}{
+		"spread":     {feature.Spread, func(s *State) { s.Spread = s.Slots }},
+		"migration":  {feature.Members, func(s *State) { s.LastMigration = 1 }},
+		"everywhere": {feature.Chunks, func(s *State) { s.Everywhere = []string{"c:"} }},
+	} {
+		for _, level := range []int{tt.level - 1, tt.level} {
+			s := sample()
+			s.Features = level
+			tt.add(s)
+			if _, err := Decode(s.Encode()); (err == nil) != (level == tt.level) {
+				t.Errorf("%s at level %d: error %v", name, level, err)
+			}
+		}
+	}
+}
+
 func TestDeadNodesAndPinsNeedTheirFeatureLevel(t *testing.T) {
 	for _, level := range []int{feature.Merge, feature.Repair} {
 		dead, pinned := sample(), sample()
