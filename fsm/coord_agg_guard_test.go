@@ -421,7 +421,10 @@ func TestOperatorsCannotHideALostPart(t *testing.T) {
 }
 
 func TestRetryOfAnOpenRecordNeedsTheAggregatorsNodeList(t *testing.T) {
-	for level, want := range map[int]resp.Value{feature.Attempts: resp.ErrInternal, feature.Highest: errtext.NoAggregator} {
+	for level, want := range map[int]resp.Value{
+		feature.Attempts: resp.ErrInternal,
+		feature.Highest:  errtext.NoAggregator,
+	} {
 		r := declareViews(harnessAtLevel(t, level))
 		r.m.cfg.OnPanic = func(command string, p any) { t.Errorf("level %d: %s panicked: %v", level, command, p) }
 		r.add("", "home 1 ann")

@@ -247,7 +247,8 @@ func (w *world) apply(g int, args ...string) resp.Value {
 		w.machines[g], w.owned[g] = w.machines[g].Preview().(*machine), true
 	}
 	m := w.machines[g]
-	e := &oplog.Entry{Epoch: m.Epoch(), Term: 1, Stamp: w.clock, Wall: testWall + w.clock, Allowance: ampleAllowance(m.level)}
+	e := &oplog.Entry{Epoch: m.Epoch(), Term: 1, Stamp: w.clock, Wall: testWall + w.clock}
+	e.Allowance = ampleAllowance(m.level)
 	if args != nil {
 		e.Requests = []oplog.Request{{Kind: oplog.FromLeader, Calls: Call(args...)}}
 	}

@@ -159,7 +159,7 @@ func TestMigrationRedirectsBlockedCalls(t *testing.T) {
 	call := callOf(0, "BLPOP", "m-list", "0")
 	out := r.apply(
 		oplog.Request{Kind: oplog.Wait, ProposerID: testProposer, Seq: 100, Calls: []command.Call{call}},
-		oplog.Request{Kind: oplog.Run, ProposerID: testProposer, Seq: 101, Calls: []command.Call{callOf(0, "MOVE.CLOSE", firstAttempt, "100")}},
+		oplog.Request{Kind: oplog.Run, ProposerID: testProposer, Seq: 101, Calls: Call("MOVE.CLOSE", firstAttempt, "100")},
 	)
 	if out[0].Status != Applied || !strings.HasPrefix(out[0].Replies[0].Str, "ELSEWHERE ") {
 		t.Errorf("outcome of the blocked call = %+v, want a wrong-group redirect", out[0])

@@ -178,7 +178,8 @@ var levelChanges = []struct {
 			views := &guardedViews{viewsHarness: declareViews(r), db: guardedTable{guard: 1 << 62}}
 			views.add("", "home 5 ann")
 			views.wantSettled("another cluster", 0)
-			return resp.Flag(strings.Contains(r.must("GET views.aggregator.head{views}").Str, fmt.Sprint(views.db.guard)))
+			head := r.must("GET views.aggregator.head{views}").Str
+			return resp.Flag(strings.Contains(head, fmt.Sprint(views.db.guard)))
 		},
 		before: resp.Int(0), after: resp.Int(1),
 	},
@@ -194,7 +195,16 @@ func TestReplayKeepsTheMeaningOfEachLevel(t *testing.T) {
 	}
 }
 
-func TestReplayOfCommandsThatNoNodeSendsAnyMore(t *testing.T) {
+func TestReplayOfLockForceRevokesAnyStringAndAuditsItsValue(t *testing.T) {
+	r := harnessAtLevel(t, unlogged)
+	r.must("SET k secret")
+	token := tok(r.m.LastToken())
+	wantReply(t, r.do(lockRevoke, "k", token), errtext.NotLock)
+	wantReply(t, r.do("LOCK.FORCE", "k", token), resp.Int(1))
+	wantReply(t, r.do("LOCK.AUDIT").Elems[0].Field("owner"), resp.Str("secret"))
+}
+
+func TestReplayOfEarlierSessionCommands(t *testing.T) {
 	for name, steps := range map[string][]any{
 		"SESSION.END": {
 			open, "+OK",
@@ -224,11 +234,6 @@ func TestReplayOfCommandsThatNoNodeSendsAnyMore(t *testing.T) {
 			"SESSION.PUT s@us 5000 me - cli '' 0 7", "+OK",
 			"LOCK.ACQUIRE k me 0 SESSION s@us", "*3 :#1 :-1 :1",
 			"SESSION.PUT s@us 6000 me - cli '' 0 8", "+OK",
-			"EXISTS k", ":0",
-		},
-		"LOCK.FORCE of a plain string": {
-			"SET k v", "+OK",
-			"LOCK.FORCE k #1", ":1",
 			"EXISTS k", ":0",
 		},
 	} {

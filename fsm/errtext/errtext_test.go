@@ -77,7 +77,7 @@ func TestUndeclaredErrorsKeepTheirReleasedTexts(t *testing.T) {
 	for line := range strings.Lines(read(t, "testdata/literals-0.3.0.txt")) {
 		line = strings.TrimSpace(line)
 		if !literals[line] {
-			t.Errorf("%s is gone from the source, but older releases hash it. To reword the error, declare it in "+
+			t.Errorf("%s is gone from the source, but entries below level 6 hash it. To reword the error, declare it in "+
 				"fsm/errtext/replies.go with its released text, and only then delete it from literals-0.3.0.txt", line)
 		}
 	}

@@ -100,7 +100,8 @@ func (r released) checkGate(s *command.Spec) error {
 		}
 		if optionNeeds > need && !gated(shortestCall(s, option)) && !gated(shortestCall(s, option, "1")) {
 			return fmt.Errorf("nodes below feature level %d reject its option %s, and would diverge: return that level for such "+
-				"calls from its CallLevel, and if it writes, map them to a new internal command with its Rewrite", optionNeeds, option)
+				"calls from its CallLevel, and if it writes, map them to a new internal command with its Rewrite",
+				optionNeeds, option)
 		}
 	}
 	return nil
@@ -159,7 +160,7 @@ func TestGateCheckFindsEachMistake(t *testing.T) {
 		"ungated read":      {command.Spec{Name: "new", Arity: 2}, "halt on it"},
 		"subcommand":        {command.Spec{Name: "script|new", Arity: 2}, "halt on it"},
 		"internal command":  {command.Spec{Name: "new", Arity: 2, Flags: write | command.Internal}, "send it only if"},
-		"released level":    {command.Spec{Name: "new", Arity: 2, Flags: write, CallLevel: at(feature.Lowest)}, "halt on it"},
+		"released level":    {command.Spec{Name: "new", Arity: 2, CallLevel: at(feature.Lowest)}, "halt on it"},
 		"unreachable level": {command.Spec{Name: "new", Arity: 2, CallLevel: at(feature.Highest + 1)}, "declare it in package feature"},
 		"released command":  {command.Spec{Name: "xlen", Arity: 2}, "<nil>"},
 		"other arity":       {command.Spec{Name: "incr", Arity: -2}, "another arity"},
