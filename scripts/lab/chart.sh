@@ -37,10 +37,12 @@ manifest | diff -u "$plain/phonond.yaml" - || fail 'the manifest differs from th
 alerts | diff -u "$chart/files/alerts.yaml" - || fail "the chart's alerts are outdated: run make chart CHART=-update"
 helm lint --quiet --strict "$chart"
 
-# The chart of 0.5.0 neither checks maxMemory nor restricts the mounted keys. That of 0.6.0 has a shared budget.
-v050=$dir/0.5.0 v060=$dir/0.6.0
+# What the charts before 0.7.0 have installed outlives upgrades: that of 0.5.0 neither checks maxMemory nor restricts
+# the mounted keys, and that of 0.6.0 creates a shared budget, and accepts a change of the nodes' identity.
+v050=$dir/0.5.0 v060=$dir/0.6.0 v070=$dir/0.7.0
 git archive --prefix 0.5.0/ 45607898:scripts/package | tar -x -C "$dir"
 git archive --prefix 0.6.0/ 970ec9a3:scripts/package | tar -x -C "$dir"
+git archive --prefix 0.7.0/ 8ca605e1:scripts/package | tar -x -C "$dir"
 cd "$dir"
 start_kubernetes
 

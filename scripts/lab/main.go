@@ -41,7 +41,7 @@ var subcommands = []struct {
 	{"mirror", "injects faults into clusters and their Redis mirrors, and compares the two", mirrortoredis.Run},
 	{"life", "replaces every node of a cluster, then its region, while clients hold locks", lifecycle.Run},
 	{"moves", "migrates a million keys to another region while clients use them", keymigration.Run},
-	{"upgrade", "upgrades clusters of each release to this version, node by node", upgrade.Run},
+	{"upgrade", "upgrades clusters of the supported releases to this version, node by node", upgrade.Run},
 	{"updates", "injects faults into workers, databases and nodes; checks that each update is stored once", exactlyonce.Run},
 	{"deploy", "runs the commands of the deployment guide in network namespaces", deployguide.Run},
 	{"drill", "destroys a cluster, and restores its nightly backup from a bucket", deployguide.Drill},

@@ -1,6 +1,6 @@
 #!/bin/sh
 # Tests the output of "make packages": installs the Debian package on a clean system, runs a node, and purges the package;
-# upgrades from release 0.2.0 through the packages of later commits; and runs the archive.
+# upgrades from release 0.7.0 through the packages of later commits; and runs the archive.
 # It needs root and Debian. Each system has its own network namespace.
 # Run it from the repository's root: [VERSION=1.2.3] scripts/package/try.sh [ROOT], where
 # ROOT is a directory with a clean Debian, which is copied.
@@ -65,12 +65,12 @@ if diff "$work/before" "$work/after" | grep '^[<>]' | grep -v -e ' ./var/lib/pho
 fi
 
 echo "== upgrades"
-# packages builds 1.deb to 4.deb from release 0.2.0, a later commit, the next release, and a commit after that.
+# packages builds 1.deb to 4.deb from release 0.7.0, a later commit, the next release, and a commit after that.
 packages() (
 	unset VERSION
 	export GOFLAGS="${GOFLAGS-} -trimpath" # lets the commits share the build cache
 	pack() {
-		scripts/package/build.sh "$@" >/dev/null
+		scripts/package/build.sh >/dev/null
 		mv bin/phonond_*.deb "$work/debian/tmp/$deb.deb"
 		deb=$((deb + 1))
 	}
@@ -79,8 +79,8 @@ packages() (
 	cd "$work/source"
 	git config user.name try.sh
 	git config user.email try.sh@localhost
-	git checkout -q 1ff3b98
-	pack 1ff3b98
+	git checkout -q 8ca605e1
+	pack
 	git checkout -q -
 	git commit -q --allow-empty -m "a change"
 	pack
@@ -91,7 +91,7 @@ packages() (
 	git commit -q --allow-empty -m "a change"
 	pack
 )
-if git cat-file -e 1ff3b98 2>/dev/null; then
+if git cat-file -e 8ca605e1 2>/dev/null; then
 	packages
 	# With -y, apt-get refuses to go back to an older version.
 	inside "$work/debian" 0:0 'for deb in 1 2 3 4; do
@@ -100,7 +100,7 @@ if git cat-file -e 1ff3b98 2>/dev/null; then
 		dpkg-query --show phonond
 	done'
 else
-	echo "skipped: this checkout does not have commit 1ff3b98 (release 0.2.0)"
+	echo "skipped: this checkout does not have commit 8ca605e1 (release 0.7.0)"
 fi
 
 echo "== archive"

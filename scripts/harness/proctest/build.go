@@ -26,7 +26,16 @@ func Releases() (numbers []string) {
 	return numbers
 }
 
-// Export writes the files of a release, such as 0.3.0, or of any commit to dir, which it creates.
+// OldestPeer is the oldest release that works beside the current version, as a node or as a client.
+const OldestPeer = "0.7.0"
+
+// Peers returns the releases from [OldestPeer] on, the oldest first.
+func Peers() []string {
+	all := Releases()
+	return all[slices.Index(all, OldestPeer):]
+}
+
+// Export writes the files of a release, such as 0.7.0, or of any commit to dir, which it creates.
 func Export(ctx context.Context, version, dir string) error {
 	commit := version
 	if i := slices.Index(Releases(), strings.TrimPrefix(version, "v")); i >= 0 {

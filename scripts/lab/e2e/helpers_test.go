@@ -41,6 +41,14 @@ func startRegions(t *testing.T, regions []proctest.Region, flags ...string) *pro
 
 func startCluster(t *testing.T, o proctest.Options) *proctest.Cluster {
 	t.Helper()
+	c := newCluster(t, o)
+	must(t, c.Start(within(t, timeout)))
+	return c
+}
+
+// newCluster prepares a cluster that is stopped when the test ends. It starts no node.
+func newCluster(t *testing.T, o proctest.Options) *proctest.Cluster {
+	t.Helper()
 	c, err := proctest.New(o)
 	must(t, err)
 	t.Cleanup(func() {
@@ -58,7 +66,6 @@ func startCluster(t *testing.T, o proctest.Options) *proctest.Cluster {
 			t.Log(c.Logs())
 		}
 	})
-	must(t, c.Start(within(t, timeout)))
 	return c
 }
 

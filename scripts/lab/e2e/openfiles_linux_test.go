@@ -14,15 +14,18 @@ import (
 // TestNodeKeepsWritingAtFileDescriptorLimit checks that a node with a low limit on open files accepts fewer
 // clients, and that it still writes its log, in either store, and its snapshots when no descriptor is left.
 func TestNodeKeepsWritingAtFileDescriptorLimit(t *testing.T) {
-	o := proctest.GoldenCluster(program, t.TempDir())
-	o.Config += "  interval: 1s\n" // appended to the snapshot settings: take a snapshot every second
-	host := o.Host
-	o.Host = func(node, region string) (proctest.Host, error) {
-		h, err := host(node, region)
-		h.Enter = []string{"sh", "-c", `ulimit -n 256; exec "$0" "$@"`}
-		return h, err
-	}
-	c := startCluster(t, o)
+	c := startCluster(t, proctest.Options{
+		Program: program,
+		Dir:     t.TempDir(),
+		Regions: []proctest.Region{{Name: "east", Nodes: 1}, {Name: "west", Nodes: 1}},
+		Config:  "disk:\n  reserve: 0\nsnapshot:\n  entries: 64\n  interval: 1s\n",
+		Host: func(_, region string) (proctest.Host, error) {
+			return proctest.Host{
+				Enter: []string{"sh", "-c", `ulimit -n 256; exec "$0" "$@"`},
+				Flags: []string{"--log-store", map[string]string{"east": "bolt", "west": "wal"}[region]},
+			}, nil
+		},
+	})
 	var conns []*proctest.Conn
 	for _, n := range c.Nodes() {
 		if !strings.Contains(n.Log(), "maxclients has been reduced") {

@@ -19,7 +19,7 @@ import (
 func TestReplayedClientTrafficGetsSameRepliesAsOnRedis(t *testing.T) {
 	c := start(t, spreadKeys)
 	node := c.Nodes()[2]
-	paths := recordings(t)
+	paths := phononRecordings(t)
 	for _, path := range paths {
 		t.Run(filepath.Base(path), func(t *testing.T) { t.Logf("%d replies are equal", replay(t, node, path)) })
 	}
@@ -45,8 +45,8 @@ func TestReplayedClientTrafficGetsSameRepliesAsOnRedis(t *testing.T) {
 	awaitConvergence(t, c)
 }
 
-// recordings returns the paths of the recorded conversations.
-func recordings(t *testing.T) []string {
+// phononRecordings returns the paths of the recorded conversations.
+func phononRecordings(t *testing.T) []string {
 	t.Helper()
 	dir := os.Getenv("PHONOND_VECTORS")
 	if dir == "" {

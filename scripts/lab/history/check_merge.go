@@ -145,11 +145,11 @@ func (m *mergeChecker) read(op *Op) {
 			m.claimed(v.Elems[4].Int, v.Elems[5].Int, payloadRead{payload: v.Elems[6].Str, op: op})
 		case status == "changed":
 			m.unfinished(payloadRead{payload: v.Elems[1].Str, op: op})
-		case status == "" && op.Outcome == Answered && !notEnabled(v):
+		case status == "" && op.Outcome == Answered:
 			m.fail("REF.MERGE has an invalid reply", op)
 		}
 	case "REF.RELEASE":
-		if op.Outcome == Answered && v.IsError() && !notEnabled(v) {
+		if op.Outcome == Answered && v.IsError() {
 			m.fail("REF.RELEASE has an invalid reply", op)
 		}
 	case "REF.WAITLAST":
@@ -177,11 +177,6 @@ func (m *mergeChecker) read(op *Op) {
 			}
 		}
 	}
-}
-
-// notEnabled reports whether v rejects a command because the cluster's feature level is too low.
-func notEnabled(v resp.Value) bool {
-	return v.IsError() && strings.HasPrefix(v.Str, "ERR this command can be used when ")
 }
 
 func (m *mergeChecker) unfinished(p payloadRead) {

@@ -92,8 +92,6 @@ func TestCheckerDetectsLostOrDuplicatedMergedEvents(t *testing.T) {
 		{name: "a wrong receipt", violation: "a retry gets another reply", text: `
 			1 10-11 REF.MERGE R a - e1 = [merged 1 0 1 5 nil nil]
 			1 20-21 REF.MERGE R a - e1 = [merged 1 0 1 7 nil nil]`},
-		{name: "below feature level 5", text: `
-			1 10-11 REF.MERGE R a - e1 = ERR this command can be used when the upgrade has ended` + nothingLeft},
 		{name: "another error", violation: "invalid reply", text: `
 			1 10-11 REF.MERGE R a - e1 = ERR syntax error`},
 		{name: "lost by a recovery", recovered: true, text: `

@@ -15,7 +15,7 @@ import (
 // LockWorkload generates clients that open sessions and acquire locks, permits and references on a few keys
 // with one hash tag. [lockModel], [refModel] and [sessionBounds] state the guarantees.
 type LockWorkload struct {
-	// RenewWithSet makes readers also renew their locks with SET, which needs feature level 8 throughout.
+	// RenewWithSet makes readers also renew their locks with SET.
 	RenewWithSet bool
 
 	name string

@@ -228,7 +228,6 @@ func (c *Merger) observeMerge(u *update, v resp.Value, outcome Outcome, began ti
 		}
 		return
 	}
-	u.coalesces = u.coalesces && !notEnabled(v)
 	switch mergeStatus(v) { // error replies match no case: they say nothing about earlier attempts
 	case "merged":
 		c.remove(u)

@@ -36,7 +36,7 @@ try() {
 # may_restart POD succeeds if all other nodes answer and allow the restart. Kubernetes notices a node that is down only after up to a minute.
 may_restart() {
 	for other in $(echo "$pods" | awk -v pod="$1" '$1 != pod { print $1 }'); do
-		if ! try exec "$other" -- /phononctl node may-restart "$1"; then # it is not in the PATH of the image of release 0.3.0
+		if ! try exec "$other" -- /phononctl node may-restart "$1"; then
 			why="$other: $why"
 			return 1
 		fi

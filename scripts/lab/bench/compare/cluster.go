@@ -4,7 +4,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -59,8 +58,7 @@ func startCluster(ctx context.Context, b build, how setup, dir, profiles string)
 	return t, nil
 }
 
-// startClusters starts a cluster of each build in a directory below parent. It leaves out a build of -beside that
-// cannot be set up with init.
+// startClusters starts a cluster of each build in a directory below parent.
 func startClusters(ctx context.Context, o options, builds []build, how setup, parent string) (all []*testCluster, err error) {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
@@ -70,10 +68,6 @@ func startClusters(ctx context.Context, o options, builds []build, how setup, pa
 			name = tlsPrefix + name
 		}
 		t, err := startCluster(ctx, b, how, filepath.Join(parent, name), o.profile)
-		if errors.Is(err, errNoInit) && i > 0 {
-			fmt.Fprintf(os.Stderr, "%s is not measured with TLS: %v\n", b.name, err)
-			continue
-		}
 		if err != nil {
 			stopClusters(all)
 			return nil, fmt.Errorf("%s: %w", b.name, err)

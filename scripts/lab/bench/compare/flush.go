@@ -91,7 +91,7 @@ func printFlushes(ctx context.Context, flushers []flusher, flush merging.Flush, 
 		for i, f := range flushers {
 			cost, err := f.measure(ctx, flush, 0)
 			near[i] = append(near[i], cost)
-			if err == nil && cost.RoundTrips <= flushedEntries { // 0.2.1 does not pipeline, and would take an hour
+			if err == nil {
 				cost, err = f.measure(ctx, flush, roundTrip)
 				far[i] = append(far[i], cost)
 			}
@@ -117,9 +117,6 @@ func (f flusher) measure(ctx context.Context, flush merging.Flush, latency time.
 
 // medianCost returns the two cells of the measurement with the median time.
 func medianCost(costs []merging.Cost) string {
-	if len(costs) == 0 {
-		return "|"
-	}
 	slices.SortFunc(costs, func(a, b merging.Cost) int { return cmp.Compare(a.Time, b.Time) })
 	median := costs[len(costs)/2]
 	return fmt.Sprintf("%d | %.2f", median.RoundTrips, median.Time.Seconds())

@@ -49,9 +49,6 @@ func readCredentials(dir string) (*credentials, error) {
 	return c, errors.Join(err1, err2)
 }
 
-// errNoInit is returned if "phonond init" fails, as it does in releases without that command.
-var errNoInit = errors.New("phonond init failed")
-
 // hostSuffix makes a host name of a node's id. init accepts no loopback addresses, and does not resolve names.
 const hostSuffix = ".invalid"
 
@@ -63,7 +60,7 @@ func newInitCluster(ctx context.Context, o proctest.Options) (*proctest.Cluster,
 	}
 	dir := filepath.Join(o.Dir, "init")
 	if err := proctest.Run(exec.CommandContext(ctx, o.Program, "init", "--dir", dir, region+"="+strings.Join(hosts, ","))); err != nil {
-		return nil, nil, fmt.Errorf("%w: %w", errNoInit, err)
+		return nil, nil, err
 	}
 	secrets, err := readCredentials(dir)
 	if err != nil {

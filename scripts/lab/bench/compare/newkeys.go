@@ -86,15 +86,12 @@ func buildKeyWorkers(ctx context.Context, dir, release string) (all []keyWorkers
 		if err != nil {
 			return all, err
 		}
-		options := "options.go"
 		if version == "" {
 			workers = filepath.Join(v.Source(), "scripts/lab/bench/newkeys")
-		} else if _, err := os.Stat(filepath.Join(v.Source(), "scripts/lab/bench/newkeys", options)); err != nil {
-			options = "released.go" // the release lacks the options for many keys
 		}
 		all = append(all, keyWorkers{version, v.Source(), filepath.Join(dir, "worker"), filepath.Join(workers, "worker.py")})
 		cmd := exec.CommandContext(ctx, "go", "build", "-buildvcs=false", "-o", all[i].program,
-			filepath.Join(workers, "main.go"), filepath.Join(workers, options))
+			filepath.Join(workers, "main.go"))
 		cmd.Dir, cmd.Env = v.Source(), append(os.Environ(), "GOWORK=off")
 		if err := proctest.Run(cmd); err != nil {
 			return all, err

@@ -107,7 +107,7 @@ func (o options) wanColumns(lines []wanLine) (columns []wanColumn) {
 }
 
 // compareWAN prints a table for each round trip. Only one cluster runs at a time. A line that fails
-// does not end the run, since an older release may be unable to serve it.
+// does not end the run.
 func (s *servers) compareWAN(ctx context.Context, o options) error {
 	lines := o.wanLines()
 	var failures []error

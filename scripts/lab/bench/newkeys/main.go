@@ -2,7 +2,7 @@
 // each on a new key, and then it flushes. It prints the events per second until the cache was full, and until all
 // were stored.
 //
-// With released.go in place of options.go, it builds against the client of a release.
+// It also builds against the client of a release.
 package main
 
 import (
@@ -18,6 +18,13 @@ import (
 )
 
 var stored atomic.Int64
+
+func count(_ context.Context, records []client.Record[int64]) error {
+	for _, r := range records {
+		stored.Add(r.Value)
+	}
+	return nil
+}
 
 func check(err error) {
 	if err != nil {
@@ -37,9 +44,8 @@ func main() {
 	p, err := c.OpenProcess(ctx, client.ProcessOptions{})
 	check(err)
 	defer p.Close(ctx)
-	u := client.Update[int64]{Merge: func(a, b int64) int64 { return a + b }}
-	o := client.CacheOptions{Prefix: *collection + "."}
-	configure(&u, &o)
+	u := client.Update[int64]{Merge: func(a, b int64) int64 { return a + b }, ExecuteBatch: count}
+	o := client.CacheOptions{Prefix: *collection + ".", BackgroundReferences: true, BatchSize: 100}
 	cache, err := client.NewCache(p, u, o)
 	check(err)
 	check(cache.Set(ctx, "connect", 0))

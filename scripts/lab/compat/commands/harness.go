@@ -81,11 +81,7 @@ func (l *harness) startDev(ctx context.Context, name, program, dir, topology str
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
 	l.processes = append(l.processes, d.Process)
-	s, err := newServer(name, d.Addr(at))
-	if err == nil {
-		err = s.awaitStreams(ctx)
-	}
-	return s, err
+	return newServer(name, d.Addr(at))
 }
 
 // close stops all servers.

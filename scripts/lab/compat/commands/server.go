@@ -1,12 +1,9 @@
 package commands
 
 import (
-	"context"
 	"fmt"
 	"regexp"
 	"strconv"
-
-	"phonond/scripts/harness/proctest"
 )
 
 // server is one of the compared servers.
@@ -36,17 +33,6 @@ func newServer(name, addr string) (*server, error) {
 		s.nodes = append(s.nodes, c)
 	}
 	return s, nil
-}
-
-// awaitStreams waits until the cluster's feature level enables streams.
-func (s *server) awaitStreams(ctx context.Context) error {
-	return proctest.Until(ctx, func() error {
-		v, err := s.ctl.do("XLEN", "x")
-		if err == nil && v.IsError() {
-			return fmt.Errorf("%s does not support streams", s.name)
-		}
-		return proctest.Final(err)
-	})
 }
 
 var (

@@ -45,7 +45,7 @@ func TestUpdateScriptFailsInsteadOfWaitingForEver(t *testing.T) {
 			output: "command terminated with exit code 127",
 			want:   atOnce,
 		},
-		{name: "old phononctl", fails: "exec", code: "2", output: "unknown command", want: atOnce},
+		{name: "a usage error", fails: "exec", code: "2", output: "unknown command", want: atOnce},
 		{
 			name:   "exec is forbidden",
 			fails:  "exec",

@@ -74,18 +74,8 @@ func (r *rolling) running(program string) (ids []string) {
 // checkAnswers checks that phononctl tells the truth about the upgrade through every node.
 func (r *rolling) checkAnswers(ctx context.Context) error {
 	var want progress
-	switch upgraded := r.running(r.to); {
-	case len(upgraded) == 0 && r.oldLevel < feature.Chunks: // no node has PHONON.UPGRADE
-		return nil
-	case len(upgraded) > 0 && !r.ended && r.oldLevel < feature.Highest:
+	if len(r.running(r.to)) > 0 && !r.ended && r.oldLevel < feature.Highest {
 		want = progress{BackTo: feature.Release(int(r.oldLevel)), Held: r.held, Behind: r.running(r.from)}
-		if r.oldLevel == 0 { // these releases do not report their level
-			v, err := r.cluster.Node(upgraded[0]).Call("PHONON.UPGRADE", "STATUS")
-			if err != nil {
-				return err
-			}
-			want.BackTo = feature.Release(int(v.Field("features").Int))
-		}
 	}
 	return proctest.Within(ctx, settleTime, func() error {
 		var views []string
@@ -126,10 +116,10 @@ func (r *rolling) checkProgress(ctx context.Context, n *proctest.Node, want prog
 // viewThrough describes what "phononctl members" and "phononctl node may-restart" print through a node.
 func (r *rolling) viewThrough(ctx context.Context, n *proctest.Node) (string, error) {
 	members, err := ask[[]struct{ ID, Status, Version string }](ctx, r, n, "members")
-	view := fmt.Sprint(members)
-	if err != nil || r.oldLevel < feature.Jobs { // older nodes know fewer obstacles to a restart
-		return view, err
+	if err != nil {
+		return "", err
 	}
+	view := fmt.Sprint(members)
 	for _, m := range members {
 		out, err := r.phononctl(ctx, n, "node", "may-restart", m.ID)
 		var verdict struct {

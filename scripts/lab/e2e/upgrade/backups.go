@@ -8,25 +8,15 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
-	"phonond/redisproto/feature"
 	"phonond/scripts/harness/proctest"
 )
-
-// noBackups matches what phononctl must say if the node that it asks, or a leader, runs release 0.1.0.
-var noBackups = regexp.MustCompile(`release 0\.1\.0, which has no backups|` +
-	`the leader of group \w+ does not support this command; it may run an older release`)
-
-// hasBackups reports whether the old release has PHONON.BACKUP.
-func (r *rolling) hasBackups() bool { return r.oldLevel > feature.Base }
 
 // checkBackups takes a backup with the current phononctl through a node of each version, and checks it.
 func (r *rolling) checkBackups(ctx context.Context, when string) error {
 	nodes := r.cluster.Nodes()
-	anyOld := slices.ContainsFunc(nodes, func(n *proctest.Node) bool { return n.Program == r.from })
 	for _, program := range []string{r.from, r.to} {
 		i := slices.IndexFunc(nodes, func(n *proctest.Node) bool { return n.Program == program })
 		if i < 0 {
@@ -34,14 +24,10 @@ func (r *rolling) checkBackups(ctx context.Context, when string) error {
 		}
 		what := fmt.Sprintf("backup %s, through %s", when, nodes[i].ID)
 		keys, err := r.checkBackup(ctx, nodes[i])
-		switch {
-		case err == nil:
-			fmt.Printf("%d nodes: %s: %d keys restored\n", len(nodes), what, keys)
-		case anyOld && !r.hasBackups() && noBackups.MatchString(err.Error()):
-			fmt.Printf("%d nodes: %s: refused, because the old release has no backups\n", len(nodes), what)
-		default:
+		if err != nil {
 			return fmt.Errorf("%s: %w", what, err)
 		}
+		fmt.Printf("%d nodes: %s: %d keys restored\n", len(nodes), what, keys)
 	}
 	return nil
 }

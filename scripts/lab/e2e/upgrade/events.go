@@ -22,7 +22,7 @@ const (
 )
 
 // events is a workload in which the Go client's write-back caches store numbered events. It runs through the
-// whole upgrade, starting on the fallback protocol for old servers and ending on REF.MERGE.
+// whole upgrade.
 type events struct {
 	clients   []*client.Client
 	processes []*client.Process

@@ -16,15 +16,6 @@ import (
 	"phonond/scripts/harness/proctest"
 )
 
-// firstMirrored is the oldest release whose upgrade runs with a mirror.
-const firstMirrored = "0.5.0"
-
-// hasMirror reports whether the upgrade from a release, a commit or a binary runs with a mirror.
-func hasMirror(from string) bool {
-	releases := proctest.Releases()
-	return !slices.Contains(releases[:slices.Index(releases, firstMirrored)], strings.TrimPrefix(from, "v"))
-}
-
 // mirroredPatterns select the keys of database 0 that are mirrored: those of [mirror.write], and the counters.
 var mirroredPatterns = []string{"in-*:mirrored:*", "load*"}
 
@@ -288,11 +279,8 @@ func compareCopies(copies, want map[string]string) error {
 	return nil
 }
 
-// checkMirror is [mirror.check], if the cluster has a mirror.
+// checkMirror is [mirror.check] through the first node.
 func (r *rolling) checkMirror(ctx context.Context) error {
-	if r.mirror == nil {
-		return nil
-	}
 	return r.mirror.check(ctx, r.cluster.Nodes()[0])
 }
 

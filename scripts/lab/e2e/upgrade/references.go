@@ -3,11 +3,8 @@ package upgrade
 import (
 	"crypto/sha256"
 	"fmt"
-	"slices"
 	"strconv"
-	"strings"
 
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 	"phonond/scripts/harness/proctest"
 )
@@ -103,52 +100,7 @@ func (c *openResources) begin(s *script) {
 	s.do("SESSION.CLOSE", closed)
 }
 
-// checkRejected checks that a node rejects the commands above a feature level, and that they have no effect.
-func (c *openResources) checkRejected(s *script, level int64) {
-	merge := cmd("REF.MERGE", referenced, "first", oldDigest, "too early")
-	tracked := slices.Concat(merge, cmd("MAXAGE", "1"))
-	var gated [][]string
-	if level < feature.Attempts {
-		gated = append(gated, slices.Concat(tracked, cmd("COALESCE")))
-	}
-	if level < feature.Jobs {
-		gated = append(gated,
-			tracked,
-			cmd("REF.FAIL", executing, c.token, "too early"),
-			cmd("REF.CLAIM", abandoned, "third", "SESSION", c.session))
-	}
-	if level < feature.Merge {
-		gated = append(gated, merge, cmd("REF.RELEASE", referenced, "second", "DEFER"))
-	}
-	for _, args := range gated {
-		for _, commands := range [][][]string{{args}, {cmd("MULTI"), args, cmd("EXEC")}} {
-			replies, err := s.conn.Pipe(commands)
-			if err == nil && !hasRejection(replies) {
-				err = fmt.Errorf("%q is not rejected before the upgrade has finished: %+v", commands, replies)
-			}
-			if s.err == nil {
-				s.err = err
-			}
-		}
-	}
-	s.expect(cmd("REF.COUNT", referenced), 2)
-	s.expect(cmd("GET", referenced), oldPayload)
-}
-
-// hasRejection reports whether the replies contain an error that makes clients switch to their fallback
-// protocol.
-func hasRejection(replies []resp.Value) bool {
-	for _, v := range replies {
-		for _, prefix := range []string{"ERR unknown command", "ERR syntax error", "ERR this command can be used when"} {
-			if v.IsError() && strings.HasPrefix(v.Str, prefix) || hasRejection(v.Elems) {
-				return true
-			}
-		}
-	}
-	return false
-}
-
-// finish releases the resources after the upgrade, using the commands of feature levels 5 and 6.
+// finish releases the resources after the upgrade.
 func (c *openResources) finish(s *script) {
 	const newPayload = oldPayload + ", and by the new one"
 	generation := c.generations[referenced]

@@ -30,14 +30,14 @@ type rolling struct {
 	rounds        int // how many rounds of commands were sent
 	collections   *collections.Workload
 	cluster       *proctest.Cluster
-	mirror        *mirror // nil if the cluster has none
+	mirror        *mirror
 	loads         []*proctest.Load
 	events        *events
 	serial        *serializable
 	openResources openResources
 	token         string   // the fencing token of a lock that is held during the whole upgrade
 	markers       []string // keys that were written for the backups; the value of each is its name
-	oldLevel      int64    // the feature level of the old release; 0 if it has none
+	oldLevel      int64    // the feature level of the old release
 	ended         bool     // the upgrade has finished, so the cluster may use the new feature level
 }
 
@@ -55,7 +55,10 @@ func (r *rolling) upgrade(ctx context.Context) error {
 		return err
 	}
 	r.token = strconv.FormatInt(v.Elems[0].Int, 10)
-	if v, err = r.cluster.Nodes()[0].Call("PHONON.UPGRADE", "STATUS"); err != nil && !strings.Contains(v.Str, "unknown command") {
+	if err := r.cluster.Nodes()[0].AwaitLatestFeatures(ctx); err != nil {
+		return err
+	}
+	if v, err = r.cluster.Nodes()[0].Call("PHONON.UPGRADE", "STATUS"); err != nil {
 		return err
 	}
 	r.oldLevel = v.Field("features").Int
@@ -69,11 +72,10 @@ func (r *rolling) upgrade(ctx context.Context) error {
 	}
 	defer r.events.close()
 	r.serial = &serializable{
-		cluster:  r.cluster,
-		old:      r.from,
-		staleOld: r.oldLevel == feature.Chunks,
-		witness:  r.topology.witness,
-		began:    time.Now(),
+		cluster: r.cluster,
+		old:     r.from,
+		witness: r.topology.witness,
+		began:   time.Now(),
 	}
 	if err := r.serial.place(ctx); err != nil {
 		return err
@@ -112,11 +114,6 @@ func (r *rolling) upgrade(ctx context.Context) error {
 			return fmt.Errorf("node %s %s: %w", s.node.ID, what, err)
 		}
 		fmt.Printf("%d nodes: %s %s, %v\n", len(nodes), s.node.ID, what, time.Since(began).Round(time.Millisecond))
-		if i == 0 {
-			if err := errors.Join(checkFeatureGated(s.node), r.checkTrustedPort(ctx, s.node)); err != nil {
-				return err
-			}
-		}
 		if i == 0 && r.hold {
 			if err := r.holdThroughOldNode(ctx); err != nil {
 				return err
@@ -135,7 +132,7 @@ func (r *rolling) upgrade(ctx context.Context) error {
 		return err
 	}
 	if r.oldLevel == feature.Highest { // no format has changed, so a node can still be downgraded
-		if err := r.restart(ctx, nodes[0], r.from, func() {}); err != nil {
+		if err := r.restart(ctx, nodes[0], r.from); err != nil {
 			return err
 		}
 		fmt.Printf("%d nodes: %s downgraded after the upgrade, which has no new feature level\n", len(nodes), nodes[0].ID)
@@ -163,7 +160,7 @@ func (r *rolling) finish(ctx context.Context) error {
 	defer cancel()
 	nodes := r.cluster.Nodes()
 	r.ended = true
-	err := r.underLoad(ctx, func(func()) error {
+	err := r.underLoad(ctx, func() error {
 		if r.hold {
 			if err := r.changeHold(ctx, nodes[0], "finish"); err != nil {
 				return err
@@ -184,11 +181,9 @@ func (r *rolling) finish(ctx context.Context) error {
 	return r.serial.summarize()
 }
 
-// underLoad runs f under the cache and list-append workloads. f calls its argument when it swaps a binary.
-func (r *rolling) underLoad(ctx context.Context, f func(switched func()) error) error {
-	return r.serial.during(ctx, func(switched func()) error {
-		return r.events.during(ctx, func() error { return f(switched) })
-	})
+// underLoad runs f under the cache and list-append workloads.
+func (r *rolling) underLoad(ctx context.Context, f func() error) error {
+	return r.serial.during(ctx, func() error { return r.events.during(ctx, f) })
 }
 
 // awaitEnd waits until all nodes are at the new feature level, and every region serves local reads.
@@ -198,22 +193,7 @@ func (r *rolling) awaitEnd(ctx context.Context) error {
 			return err
 		}
 	}
-	return r.serial.place(ctx)
-}
-
-// checkFeatureGated returns an error if an upgraded node accepts a level 4 feature while the cluster is below
-// that level.
-func checkFeatureGated(n *proctest.Node) error {
-	if v, err := proctest.Call(n.RESP, "PHONON.UPGRADE", "STATUS"); err != nil || v.Field("features").Int >= feature.Chunks {
-		return err
-	}
-	switch _, err := proctest.Call(n.RESP, "PHONON.PLACE", "PREFIX", "config:", "everywhere"); {
-	case err == nil:
-		return fmt.Errorf("node %s accepted an everywhere rule that older nodes do not support", n.ID)
-	case !strings.Contains(err.Error(), "release"): // the error must give the reason
-		return err
-	}
-	return nil
+	return r.serial.awaitLocalReads(ctx)
 }
 
 // checkDowngradeFails downgrades a node after the feature level has risen. The old binary must exit with an
@@ -248,8 +228,8 @@ func (r *rolling) checkDowngradeFails(ctx context.Context, n *proctest.Node) err
 func (r *rolling) step(ctx context.Context, n *proctest.Node, program, backup string) error {
 	ctx, cancel := context.WithTimeout(ctx, stepTime)
 	defer cancel()
-	err := r.underLoad(ctx, func(switched func()) error {
-		if err := r.restart(ctx, n, program, switched); err != nil || !r.ended {
+	err := r.underLoad(ctx, func() error {
+		if err := r.restart(ctx, n, program); err != nil || !r.ended {
 			return err
 		}
 		return r.awaitEnd(ctx) // wait here, so that the feature level rises under load
@@ -263,9 +243,8 @@ func (r *rolling) step(ctx context.Context, n *proctest.Node, program, backup st
 	return r.rotateLeaders(ctx, backup)
 }
 
-// restart stops a node and starts it with another binary, under a counter workload on the other nodes. The
-// callback runs while the node is down.
-func (r *rolling) restart(ctx context.Context, n *proctest.Node, program string, switched func()) error {
+// restart stops a node and starts it with another binary, under a counter workload on the other nodes.
+func (r *rolling) restart(ctx context.Context, n *proctest.Node, program string) error {
 	addrs := proctest.Addrs(r.cluster.Others(n))
 	load, err := proctest.StartLoad(proctest.LoadOptions{
 		Name:    fmt.Sprintf("load%d", len(r.loads)),
@@ -285,7 +264,6 @@ func (r *rolling) restart(ctx context.Context, n *proctest.Node, program string,
 			return errors.Join(fmt.Errorf("node exited with code %d", code), err)
 		}
 		n.Program = program
-		switched()
 		if err := n.StartAndWait(ctx); err != nil {
 			return err
 		}
@@ -318,7 +296,7 @@ func (r *rolling) rotateLeaders(ctx context.Context, backup string) error {
 		if len(leaders) == 0 {
 			continue
 		}
-		if err := r.serial.during(ctx, func(func()) error { return transferLeadership(ctx, leaders) }); err != nil {
+		if err := r.serial.during(ctx, func() error { return transferLeadership(ctx, leaders) }); err != nil {
 			return err
 		}
 		if backup != noBackup {
@@ -331,9 +309,6 @@ func (r *rolling) rotateLeaders(ctx context.Context, backup string) error {
 				return err
 			}
 		}
-		if err := r.checkVersionGate(); err != nil {
-			return err
-		}
 		if _, err := r.cluster.AwaitConvergence(ctx); err != nil {
 			return err
 		}
@@ -345,20 +320,6 @@ func (r *rolling) rotateLeaders(ctx context.Context, backup string) error {
 func transferLeadership(ctx context.Context, leaders map[string]*proctest.Node) error {
 	for group, n := range leaders {
 		if err := n.TakeLeadership(ctx, group); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// checkVersionGate checks that every node rejects the new REF commands before the upgrade has finished. An old
-// node does not recognize REF.RELEASE DEFER, and forwards it to a leader of either version.
-func (r *rolling) checkVersionGate() error {
-	if r.ended || r.oldLevel >= feature.Highest {
-		return nil
-	}
-	for _, n := range r.cluster.Nodes() {
-		if err := runScript(n, func(s *script) { r.openResources.checkRejected(s, r.oldLevel) }); err != nil {
 			return err
 		}
 	}

@@ -12,10 +12,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 	"phonond/scripts/harness/proctest"
-	"phonond/scripts/lab/history"
 	"phonond/scripts/lab/history/appendworkload"
 )
 
@@ -33,12 +31,10 @@ const (
 //
 // Replicas can only be compared while idle, so each disruption has its own workload and history.
 type serializable struct {
-	cluster  *proctest.Cluster
-	old      string // path of the old release's binary
-	staleOld bool   // the old release is 0.2.1, which exposes a write before all replicas have it, so its reads are exempt
-	witness  string // the witness region, which does not report its local reads
-	placed   bool   // the read-everywhere rule has been set for the workload's keys
-	began    time.Time
+	cluster *proctest.Cluster
+	old     string // path of the old release's binary
+	witness string // the witness region, which does not report its local reads
+	began   time.Time
 
 	histories int
 	total     appendworkload.Report // totals over the histories recorded while some node ran the old release
@@ -46,23 +42,10 @@ type serializable struct {
 
 func (s *serializable) now() time.Duration { return time.Since(s.began) }
 
-// place enables local reads in every region for the workload's keys, if the cluster supports that, and waits
-// until they work.
+// place enables local reads in every region for the workload's keys, and waits until they work.
 func (s *serializable) place(ctx context.Context) error {
-	n := s.cluster.Nodes()[0]
-	if !s.placed {
-		v, err := n.Call("PHONON.UPGRADE", "STATUS")
-		if err != nil && !strings.Contains(v.Str, "unknown command") {
-			return err
-		}
-		if v.Field("features").Int < feature.Chunks {
-			fmt.Printf("%d nodes: the release has no everywhere rule, so the prefix gets it after the upgrade\n", len(s.cluster.Nodes()))
-			return nil
-		}
-		if _, err := n.Call("PHONON.PLACE", "PREFIX", appendworkload.Everywhere, "everywhere"); err != nil {
-			return err
-		}
-		s.placed = true
+	if _, err := s.cluster.Nodes()[0].Call("PHONON.PLACE", "PREFIX", appendworkload.Everywhere, "everywhere"); err != nil {
+		return err
 	}
 	return s.awaitLocalReads(ctx)
 }
@@ -110,9 +93,8 @@ func (c countingConn) Pipe(commands [][]string) ([]resp.Value, error) {
 	return replies, err
 }
 
-// during runs the list-append workload through all nodes before, during and after f, and checks its history. If
-// f switches a node's binary, it must call switched while that node is down.
-func (s *serializable) during(ctx context.Context, f func(switched func()) error) error {
+// during runs the list-append workload through all nodes before, during and after f, and checks its history.
+func (s *serializable) during(ctx context.Context, f func() error) error {
 	var ids []string
 	wasOld := map[string]bool{}
 	for _, n := range s.cluster.Nodes() {
@@ -146,10 +128,9 @@ func (s *serializable) during(ctx context.Context, f func(switched func()) error
 	working, stop := context.WithCancel(ctx)
 	var running sync.WaitGroup
 	running.Go(func() { w.Run(working) })
-	switchedAt := history.Never
 	err := progress()
 	if err == nil {
-		err = f(func() { switchedAt = s.now() })
+		err = f()
 	}
 	if err == nil {
 		err = progress()
@@ -165,9 +146,7 @@ func (s *serializable) during(ctx context.Context, f func(switched func()) error
 		return err
 	}
 
-	report := w.Check(appendworkload.CheckOptions{SkipReads: func(node string, call, ret time.Duration) bool {
-		return s.staleOld && (wasOld[node] && call <= switchedAt || s.cluster.Node(node).Program == s.old && ret >= switchedAt)
-	}})
+	report := w.Check(appendworkload.CheckOptions{})
 	if len(report.Violations) > 0 {
 		return fmt.Errorf("history is not strictly serializable (nodes that started on the old release: %v):\n%s",
 			wasOld, strings.Join(report.Violations, "\n"))

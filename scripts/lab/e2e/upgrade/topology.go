@@ -15,7 +15,7 @@ type topology struct {
 	witness string // the witness region, if any; the survival goal is then "region"
 	hold    bool   // delay the new feature level (PHONON.UPGRADE HOLD), and downgrade a node after all are upgraded
 
-	mirrorPrefix string // the prefix of the copies, if the cluster has a mirror
+	mirrorPrefix string // the prefix of the mirror's copies
 }
 
 var topologies = []topology{

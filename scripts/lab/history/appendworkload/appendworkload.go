@@ -18,7 +18,7 @@
 //	})
 //	w.Run(ctx)               // during the faults; returns when ctx is done and no request is in flight
 //	err := w.ReadAll(node)   // when the cluster has healed
-//	report := w.Check(appendworkload.CheckOptions{Recoveries: recoveries, SkipReads: ranOldRelease})
+//	report := w.Check(appendworkload.CheckOptions{Recoveries: recoveries})
 //
 // Fail on report.Violations. The workload cannot see which replica served a read, so also fail if the metric
 // phonond_everywhere_reads_total has not increased.

@@ -3,7 +3,6 @@ package appendworkload
 import (
 	"slices"
 	"strings"
-	"time"
 
 	"phonond/scripts/lab/history"
 	"phonond/scripts/lab/history/serial"
@@ -13,9 +12,6 @@ import (
 type CheckOptions struct {
 	// Recoveries lists the forced recoveries during the run.
 	Recoveries []history.Recovery
-	// SkipReads reports whether to ignore the reads of a request sent through node at call and answered at ret,
-	// for example because the node ran an old release. Its writes still count. If nil, all reads are checked.
-	SkipReads func(node string, call, ret time.Duration) bool
 }
 
 // Report is the result of a check.
@@ -41,9 +37,6 @@ func (w *Workload) Check(o CheckOptions) Report {
 	}
 	var txns []*serial.Txn
 	for _, t := range w.txns {
-		if t.Outcome == history.Answered && o.SkipReads != nil && o.SkipReads(t.Node, t.Call, t.Return) {
-			t.dropReads(func(string) bool { return true })
-		}
 		report.count(t)
 		txns = append(txns, &t.Txn)
 	}

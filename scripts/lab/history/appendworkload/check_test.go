@@ -157,13 +157,3 @@ func TestCheckerAllowsLostWritesOnlyInRecoveryLossWindow(t *testing.T) {
 		}
 	}
 }
-
-func TestCheckerStillChecksWritesWhenReadsAreSkipped(t *testing.T) {
-	options := CheckOptions{SkipReads: func(node string, _, _ time.Duration) bool { return node == "old" }}
-	for reader, want := range map[string]int{"old": 0, "new": 1} {
-		w := &Workload{txns: []*txn{at(1, "old", add("x", 1)), at(2, reader, read("x"))}}
-		if got := w.Check(options).Violations; len(got) != want {
-			t.Errorf("stale read through the %s node: violations %q, want %d", reader, got, want)
-		}
-	}
-}

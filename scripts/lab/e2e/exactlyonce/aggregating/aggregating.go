@@ -36,7 +36,7 @@ type lab struct {
 	program  *rig.Program
 	ctl      string                       // the path of phononctl
 	servers  map[string]server            // by engine
-	buildOld func() (*rig.Program, error) // builds the workers of [oldRelease], once
+	buildOld func() (*rig.Program, error) // builds the workers of [proctest.OldestPeer], once
 }
 
 // parallel is how many trials run at a time.

@@ -97,23 +97,18 @@ func (t *trial) devBeside(ctx context.Context) error {
 	return err
 }
 
-// oldRelease is the last release whose workers do not have the cluster check the guard.
-const oldRelease = "0.5.0"
-
-const oldLabel = "old-"
-
 func buildOldWorkers(ctx context.Context, dir string) (*rig.Program, error) {
-	old, err := rig.OpenVersion(ctx, oldRelease, filepath.Join(dir, oldRelease))
+	old, err := rig.OpenVersion(ctx, proctest.OldestPeer, filepath.Join(dir, proctest.OldestPeer))
 	if err != nil {
 		return nil, err
 	}
-	return old.BuildWorkerIn(ctx, "e2e/aggregating/worker") // where that release has it
+	return old.BuildWorker(ctx)
 }
 
 // oldWorkersFirst has the workers of an old release create the guard, and store in it.
 func (t *trial) oldWorkersFirst(ctx context.Context) (err error) {
 	s := t.setup()
-	s.label = oldLabel
+	s.label = "old-"
 	s.program, err = t.buildOld()
 	if err != nil {
 		return err
@@ -129,20 +124,14 @@ func (t *trial) oldWorkersFirst(ctx context.Context) (err error) {
 	return t.startOwnWorkers(ctx)
 }
 
-// restartOldWorkers starts the workers of [trial.oldWorkersFirst] beside the current ones.
-func (t *trial) restartOldWorkers() ([]*worker, error) {
-	old := t.started[:len(rig.Clients)]
-	t.workers = t.started
-	return old, proctest.Parallel(len(old), func(i int) error { return old[i].start() })
-}
-
 // mixedReleases starts the old workers again beside the current ones. Each is killed between its commit and AGG.DONE,
 // and a worker of the other release finds that generation stored.
 func (t *trial) mixedReleases(ctx context.Context) error {
 	defer t.sole.Store(nil)
 	current := t.workers
-	old, err := t.restartOldWorkers()
-	if err != nil {
+	old := t.started[:len(rig.Clients)]
+	t.workers = t.started
+	if err := proctest.Parallel(len(old), func(i int) error { return old[i].start() }); err != nil {
 		return err
 	}
 	for i := range rig.Clients {

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"strconv"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -157,7 +156,7 @@ func (r *readers) read(process *responder) error {
 	faulty := began <= duringFaults && ended >= duringFaults
 	unknown := errors.Join(err1, err2)
 	switch {
-	case errors.Is(err, errCall) && faulty && (t.disturbsReaders() || t.mixesKeys && strings.Contains(err.Error(), "KEYTYPE")):
+	case errors.Is(err, errCall) && faulty && t.disturbsReaders():
 		r.failures++
 		return nil
 	case err != nil:

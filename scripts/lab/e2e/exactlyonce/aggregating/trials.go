@@ -44,7 +44,6 @@ type kind struct {
 	mismatches            bool // the database does not match for a while, although nothing is lost
 	ownServer, ownCluster bool // the scenario stops the servers
 	losesState            bool // events without a source and dead letters are lost, as in a recovery or a replay
-	mixesKeys             bool // keys of another type are added, during which get refuses with KEYTYPE
 }
 
 // disturbsReaders reports whether get may fail during the scenario. A fault of another worker is no reason for that.
@@ -90,12 +89,5 @@ var trials = []kind{
 	{name: "dev-accept", on: tables, scenario: devBetween("--accept", "-events", "0"), mismatches: true},
 	{name: "dev-beside", on: tables, scenario: (*trial).devBeside, losesState: true},
 	{name: "release", on: postgresBoth, begin: (*trial).oldWorkersFirst, scenario: (*trial).mixedReleases},
-	{
-		name:      "release+types",
-		on:        postgresOnly,
-		begin:     (*trial).oldWorkersFirst,
-		scenario:  (*trial).withholdTypes,
-		mixesKeys: true,
-	},
 	{name: "types", on: servers, short: postgresOnly, scenario: (*trial).shareTypes, standalone: true}, // SQLite has no decimals
 }

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"math/big"
 	"slices"
-	"strings"
 	"time"
 
 	"phonond/scripts/lab/e2e/exactlyonce/rig"
@@ -129,70 +128,4 @@ func (t *trial) storeMeters(ctx context.Context, client string, want []*usage) e
 		err = fmt.Errorf("the table has %q, want %q", got, want)
 	}
 	return err
-}
-
-// newTypes are rows that the old release cannot decode: a key and a total as cells, and the key in the table.
-var newTypes = []struct{ key, total, stored string }{
-	{"\x00u0a1b2c3d-0000-4000-8000-00000000000e", "7", "0a1b2c3d-0000-4000-8000-00000000000e"},
-	{"decimal", "\x00d7", "decimal"},
-}
-
-// withholdTypes adds rows of new types while only a worker of the old release may claim. It must store nothing, and a
-// current worker must then store the row.
-func (t *trial) withholdTypes(ctx context.Context) error {
-	if err := t.db.exec(ctx, "ALTER TABLE totals ALTER total TYPE numeric"); err != nil {
-		return err
-	}
-	old, err := t.restartOldWorkers()
-	if err != nil {
-		return err
-	}
-	for i, row := range newTypes {
-		for k, w := range old {
-			if err := t.withhold(ctx, w, i*len(old)+k, row.key, row.total); err != nil {
-				return fmt.Errorf("%s, with the key %q: %w", w, row.key, err)
-			}
-		}
-		totals, err := t.db.totals(ctx)
-		if got, n := totals[row.stored], int64(len(old)); err != nil || got.N != n || got.Total != 7*n {
-			return errors.Join(err, fmt.Errorf("the key %s is %+v, want %d events of 7", row.stored, got, n))
-		}
-	}
-	return nil
-}
-
-// withhold adds one row. before is the number of those that it has added.
-func (t *trial) withhold(ctx context.Context, old *worker, before int, key, total string) error {
-	defer t.sole.Store(nil)
-	t.sole.Store(old)
-	if err := t.awaitProgress(ctx); err != nil {
-		return err
-	}
-	t.markLogsRead()
-	previous := ""
-	if before > 0 {
-		previous = fmt.Sprint(before)
-	}
-	if _, err := t.Call("AGG.ADD", t.name, "WRITER", "types", previous, fmt.Sprint(before+1), "TYPES",
-		"FIELDS", "2", "n", "total", key, "1", total); err != nil {
-		return err
-	}
-	position, err := t.position(ctx)
-	if err != nil {
-		return err
-	}
-	if err := t.Await(ctx, func() error {
-		if !strings.Contains(old.unread(), "NOTYPES") {
-			return errors.New("it does not report NOTYPES")
-		}
-		return nil
-	}); err != nil {
-		return err
-	}
-	// The source's later events are in the row's generation, or after it.
-	if t.db.has(ctx, position+sourceKeys) == nil {
-		return errors.New("it has stored the row's generation")
-	}
-	t.sole.Store(nil)
-	return t.awaitStored(ctx, position+sourceKeys)
 }

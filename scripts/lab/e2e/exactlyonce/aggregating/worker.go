@@ -85,15 +85,13 @@ func (w *worker) start() (err error) {
 	r := &run{key: fmt.Sprint(w, "-", len(w.runs))}
 	cmd := t.command(w.setup, w.client, w.proxy.Addr())
 	cmd.Args = append(cmd.Args, "-key", r.key)
-	if w.label != oldLabel {
-		r.tally = fmt.Sprint(w.log.File.Name(), ".", len(w.runs))
-		if err := os.WriteFile(r.tally, nil, 0o600); err != nil {
-			return err
-		}
-		cmd.Args = append(cmd.Args, "-role", "aggregating", "-tally", r.tally)
-		if t.variant == withStore {
-			cmd.Args = append(cmd.Args, "-callback")
-		}
+	r.tally = fmt.Sprint(w.log.File.Name(), ".", len(w.runs))
+	if err := os.WriteFile(r.tally, nil, 0o600); err != nil {
+		return err
+	}
+	cmd.Args = append(cmd.Args, "-role", "aggregating", "-tally", r.tally)
+	if t.variant == withStore {
+		cmd.Args = append(cmd.Args, "-callback")
 	}
 	if w.label == "" {
 		t.mu.Lock()

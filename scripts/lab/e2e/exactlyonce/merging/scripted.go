@@ -24,31 +24,29 @@ var scriptedRecords = []string{alone, shared, changed, contended, queued}
 
 // The protocol steps of a client: the common ones, those of either REF.MERGE or MULTI, and optional ones.
 var (
-	commonSteps = []step{{stepAcquire, alone}, {stepWait, queued}, {stepStore, changed}, {stepDone, changed}}
-	mergeSteps  = []step{
+	requiredSteps = []step{
+		{stepAcquire, alone},
+		{stepWait, queued},
+		{stepStore, changed},
+		{stepDone, changed},
 		{stepMerge, alone},
 		{stepMerge, shared},
 		{stepMerge, changed},
 		{stepRemerge, changed},
 		{stepRemerge, contended},
 	}
-	transactionSteps = []step{{stepWatch, changed}, {stepExec, alone}, {stepExec, shared}, {stepExec, changed}, {stepExec, contended}}
-	optionalSteps    = []step{{stepProbe, ""}, {stepInspect, queued}, {stepReceipt, shared}}
+	optionalSteps = []step{{stepProbe, ""}, {stepInspect, queued}}
 )
 
 // pointsOf returns the points at which to inject faults, given those that a victim has reached without a fault.
 func pointsOf(reached map[point]bool) (points []point, _ error) {
 	taken := func(s step) bool { return reached[point{step: s, after: true}] }
-	steps := slices.Concat(commonSteps, transactionSteps)
-	if slices.ContainsFunc(mergeSteps, taken) {
-		steps = slices.Concat(commonSteps, mergeSteps)
-	}
-	for _, s := range steps {
+	for _, s := range requiredSteps {
 		if !taken(s) {
 			return nil, fmt.Errorf("the victim worker never reached step %s for record %s", s.name, s.record)
 		}
 	}
-	for _, s := range slices.Concat(steps, optionalSteps) {
+	for _, s := range slices.Concat(requiredSteps, optionalSteps) {
 		if taken(s) {
 			points = append(points, point{step: s, after: false}, point{step: s, after: true})
 		}

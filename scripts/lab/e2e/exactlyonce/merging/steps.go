@@ -4,7 +4,6 @@ package merging
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 
 	"phonond/redisproto/resp"
@@ -15,14 +14,11 @@ import (
 // The steps by which a client's cache merges an update into the cluster, and stores the result.
 const (
 	stepAcquire = "acquire"
-	stepProbe   = "probe"   // REF.MERGE without an update, to learn whether the cluster has the command
+	stepProbe   = "probe"   // REF.MERGE without an update, by which a client of 0.7.0 tests for the command
 	stepMerge   = "merge"   // REF.MERGE that expects no earlier update of the record
 	stepRemerge = "remerge" // REF.MERGE retried after the reply "changed", which returns another client's update
-	stepWatch   = "watch"   // fallback without REF.MERGE: WATCH and read the record's earlier updates
-	stepExec    = "exec"    // fallback without REF.MERGE: commit the update with EXEC
-	stepReceipt = "receipt" // fallback without REF.MERGE: delete the key that proves that EXEC ran
 	stepInspect = "inspect" // REF.INFO, to look for a result that still has to be stored
-	stepWait    = "wait"    // REF.CLAIM, or REF.WAITLAST without it, to claim a result that still has to be stored
+	stepWait    = "wait"    // REF.CLAIM, to claim a result that still has to be stored
 	stepStore   = "store"   // the worker's write of the final record to the test's fake database
 	stepDone    = "done"
 )
@@ -71,15 +67,9 @@ func (m message) point(prefix string) (p point, ok bool) {
 		if m.Args[3] != "" {
 			p.name = stepRemerge
 		}
-	case "WATCH":
-		p.name = stepWatch
-	case "EXEC":
-		p.name = stepExec
-	case "DEL", "UNLINK":
-		p.name = stepReceipt
 	case "REF.INFO":
 		p.name = stepInspect
-	case "REF.CLAIM", "REF.WAITLAST":
+	case "REF.CLAIM":
 		p.name = stepWait
 	case "REF.DONE":
 		p.name = stepDone
@@ -87,20 +77,16 @@ func (m message) point(prefix string) (p point, ok bool) {
 		return p, false
 	}
 	_, p.record, ok = strings.Cut(key, prefix)
-	p.record, _, _ = strings.Cut(p.record, "}") // this key has the resource's name in braces, as its hash tag
 	return p, ok
 }
 
 // String returns a request with its reply, for traces.
 func (m message) String() string {
-	var commands []string
-	for _, args := range slices.Concat(m.Multi, [][]string{m.Args}) {
-		commands = append(commands, strings.Join(args, " "))
-	}
+	request := strings.Join(m.Args, " ")
 	if m.Reply == nil {
-		return strings.Join(commands, "; ")
+		return request
 	}
-	return strings.Join(commands, "; ") + " -> " + format(*m.Reply)
+	return request + " -> " + format(*m.Reply)
 }
 
 func format(v resp.Value) string {
@@ -124,11 +110,6 @@ func (m message) write() (resource, payload string) {
 	if m.Args[0] == "REF.MERGE" && len(m.Args) > 4 {
 		return m.Args[1], m.Args[4]
 	}
-	for _, args := range m.Multi {
-		if args[0] == "SET" && len(args) > 2 && ledger.IDPattern.MatchString(args[2]) {
-			return args[1], args[2]
-		}
-	}
 	return "", ""
 }
 
@@ -140,10 +121,7 @@ func (m message) merges() bool {
 
 // merged returns the IDs of the test updates (events) whose write the reply acknowledges.
 func (m message) merged() []string {
-	if m.Reply == nil || m.Reply.Kind != resp.Array || len(m.Reply.Elems) == 0 {
-		return nil
-	}
-	if m.Args[0] == "REF.MERGE" && m.Reply.Elems[0].Str != "merged" {
+	if m.Reply == nil || len(m.Reply.Elems) == 0 || m.Reply.Elems[0].Str != "merged" {
 		return nil
 	}
 	_, payload := m.write()

@@ -3,7 +3,6 @@
 package merging
 
 import (
-	"slices"
 	"strings"
 	"testing"
 
@@ -12,11 +11,8 @@ import (
 
 func TestProxiedCommandsMapToFaultInjectionPoints(t *testing.T) {
 	merged, changed := resp.List(resp.Str("merged")), resp.List(resp.Str("changed"), resp.Str(`["#7"]`))
-	committed, aborted := resp.List(resp.Str("OK")), resp.NullArray
 	merge := []string{"REF.MERGE", "c.a", "owner", "", `["#1"]`}
 	remerge := []string{"REF.MERGE", "c.a", "owner", "digest", `["#7","#1"]`}
-	exec := []string{"EXEC"}
-	multi := [][]string{{"MULTI"}, {"SET", "c.a", `["#1"]`}, {"SET", "phonon_{c.a}.receipt.owner", "1"}}
 	for _, tt := range []struct {
 		m             message
 		point, merged string
@@ -26,9 +22,6 @@ func TestProxiedCommandsMapToFaultInjectionPoints(t *testing.T) {
 		{m: message{Args: merge, Reply: &changed}, point: "after-merge-a"},
 		{m: message{Args: remerge, Reply: &merged}, point: "after-remerge-a", merged: "#7 #1"},
 		{m: message{Args: []string{"REF.MERGE", "any", "owner", "", ""}}, point: "before-probe"},
-		{m: message{Args: exec, Multi: multi, Reply: &committed}, point: "after-exec-a", merged: "#1"},
-		{m: message{Args: exec, Multi: multi, Reply: &aborted}, point: "after-exec-a"},
-		{m: message{Args: []string{"DEL", "phonon_{c.a}.receipt.owner"}}, point: "before-receipt-a"},
 		{m: message{Args: []string{"REF.DONE", "other.a", "1"}}},
 		{m: message{Args: []string{"PING"}}},
 	} {
@@ -43,20 +36,18 @@ func TestProxiedCommandsMapToFaultInjectionPoints(t *testing.T) {
 }
 
 func TestFaultMatrixRequiresEveryProtocolStep(t *testing.T) {
-	for _, protocol := range [][]step{mergeSteps, transactionSteps} {
-		steps, reached := slices.Concat(commonSteps, protocol), map[point]bool{}
-		for _, s := range steps {
-			reached[point{s, true}] = true
+	steps, reached := requiredSteps, map[point]bool{}
+	for _, s := range steps {
+		reached[point{s, true}] = true
+	}
+	if points, err := pointsOf(reached); err != nil || len(points) != 2*len(steps) {
+		t.Errorf("points = %v, %v; want two for each of %v", points, err, steps)
+	}
+	for _, s := range steps {
+		delete(reached, point{s, true})
+		if _, err := pointsOf(reached); err == nil {
+			t.Errorf("no error without the step %v", s)
 		}
-		if points, err := pointsOf(reached); err != nil || len(points) != 2*len(steps) {
-			t.Errorf("points = %v, %v; want two for each of %v", points, err, steps)
-		}
-		for _, s := range steps {
-			delete(reached, point{s, true})
-			if _, err := pointsOf(reached); err == nil {
-				t.Errorf("no error without the step %v", s)
-			}
-			reached[point{s, true}] = true
-		}
+		reached[point{s, true}] = true
 	}
 }

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"os"
 	"slices"
-	"strings"
 	"time"
 
 	"phonond/redisproto/resp"
@@ -17,8 +16,7 @@ import (
 // Region is the only region, and the name of the group that has the data.
 const Region = "lab"
 
-// startCluster starts three nodes. It waits until they use their latest features, so that clients do not switch
-// protocols during a trial.
+// startCluster starts three nodes, and waits until they use their latest features.
 func (r *Rig) startCluster(ctx context.Context) (*proctest.Cluster, error) {
 	ctx, cancel := context.WithTimeout(ctx, proctest.Timeout)
 	defer cancel()
@@ -34,17 +32,10 @@ func (r *Rig) startCluster(ctx context.Context) (*proctest.Cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := proctest.Parallel(3, func(i int) error { return awaitFeatures(ctx, c.Nodes()[i]) }); err != nil {
+	if err := proctest.Parallel(3, func(i int) error { return c.Nodes()[i].AwaitLatestFeatures(ctx) }); err != nil {
 		return nil, errors.Join(err, c.Close())
 	}
 	return c, nil
-}
-
-func awaitFeatures(ctx context.Context, n *proctest.Node) error {
-	if reply, _ := n.Call("PHONON.UPGRADE", "STATUS"); strings.HasPrefix(reply.Str, "ERR unknown command") {
-		return nil // releases before 0.2.1 have no feature levels
-	}
-	return n.AwaitLatestFeatures(ctx)
 }
 
 // Call sends a command to a running node.

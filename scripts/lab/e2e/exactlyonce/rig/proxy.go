@@ -19,7 +19,6 @@ import (
 // Message is a request on its way to a node, or the reply to it on its way back.
 type Message struct {
 	Args    []string    // the request's arguments, with the command name in upper case
-	Multi   [][]string  // for EXEC, the commands of the transaction
 	Reply   *resp.Value // the node's reply; nil if the message is a request
 	Relayed time.Time   // for a reply, when its request went to the node
 	Link    *Link
@@ -154,7 +153,6 @@ func (p *Proxy) serve(conn net.Conn) {
 func (p *Proxy) relayRequests(l *Link) {
 	out := bufio.NewWriterSize(l.node, bufferSize)
 	flush := func() { out.Flush() } // ignore the error: relayReplies detects a broken connection
-	var multi [][]string
 	for in := newFrames(l.worker, flush); ; {
 		v, raw, err := in.next()
 		if err != nil || len(v.Elems) == 0 {
@@ -165,12 +163,6 @@ func (p *Proxy) relayRequests(l *Link) {
 			m.Args = append(m.Args, arg.Str)
 		}
 		m.Args[0] = strings.ToUpper(m.Args[0])
-		switch {
-		case m.Args[0] == "EXEC":
-			m.Multi, multi = multi, nil
-		case m.Args[0] == "MULTI" || multi != nil:
-			multi = append(multi, m.Args)
-		}
 		if pause := p.hooks.Inspect(m); pause != nil {
 			flush()
 			pause()

@@ -76,12 +76,6 @@ func (r *Rig) run(ctx context.Context, w Workload) (err error) {
 	return w.Run(ctx, r)
 }
 
-// Skip reports a selected trial that cannot run.
-func (r *Rig) Skip(name, reason string) {
-	r.selected.Add(1)
-	fmt.Printf("skip %s: %s\n", name, reason)
-}
-
 // Each calls trial(0) to trial(n-1), starting them in order and at most parallel at a time. It returns their errors.
 func (r *Rig) Each(n, parallel int, trial func(i int) error) error {
 	r.selected.Add(int64(n))

@@ -81,13 +81,8 @@ type Program struct {
 
 // BuildWorker builds the version's own worker.
 func (v *Version) BuildWorker(ctx context.Context) (*Program, error) {
-	return v.BuildWorkerIn(ctx, workerDir, "-tags=libsqlite3")
-}
-
-// BuildWorkerIn is for a release that has its worker in another directory of the lab. flags are build flags.
-func (v *Version) BuildWorkerIn(ctx context.Context, dir string, flags ...string) (*Program, error) {
-	p := v.program("worker", filepath.Join(v.source, lab, dir))
-	return p, proctest.BuildFrom(ctx, filepath.Join(v.source, lab), "./"+dir, p.binary, flags...)
+	p := v.program("worker", filepath.Join(v.source, lab, workerDir))
+	return p, proctest.BuildFrom(ctx, filepath.Join(v.source, lab), "./"+workerDir, p.binary, "-tags=libsqlite3")
 }
 
 // BuildPortableWorker builds one role of this checkout's worker with the version's clients. The role's file must need

@@ -106,8 +106,7 @@ func (t *trial) outage(ctx context.Context) error {
 	}
 	worst, attempts := t.attempts.mostAttempts()
 	t.Notef("at most %d attempts a minute", attempts)
-	// Without the servers' help, each worker backs off on its own.
-	if limit := attemptsPerMinute; attempts < 2 || attempts > limit && (t.jobs || attempts > limit*len(t.flags)) {
+	if limit := attemptsPerMinute; attempts < 2 || attempts > limit {
 		return fmt.Errorf("generation %s of %s was tried %d times in a minute, want 2 to %d",
 			worst.generation, worst.resource, attempts, limit)
 	}
@@ -168,9 +167,6 @@ const threadSlack = 40
 
 // awaitFailedAttempt waits until the cluster shows an error for one of the fleet's records.
 func (t *trial) awaitFailedAttempt(ctx context.Context, f *fleet) error {
-	if !t.jobs {
-		return nil
-	}
 	return t.Await(ctx, func() error {
 		records, err := t.Call("REF.RECORDS", "PREFIX", f.resource(""))
 		for _, r := range records.Elems {

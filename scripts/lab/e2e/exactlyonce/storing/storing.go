@@ -33,7 +33,6 @@ var Workload = rig.Workload{
 type lab struct {
 	program  *rig.Program
 	postgres *proctest.Postgres
-	jobs     bool // whether the servers keep attempts, backoff and dead letters, as the released ones do not
 }
 
 func plan(o rig.Options) (selected []*trial) {
@@ -62,10 +61,6 @@ func run(ctx context.Context, r *rig.Rig) error {
 	defer l.postgres.Close()
 	var scenarios []rig.Scenario
 	for _, t := range plan(r.Options) {
-		if t.needsJobs && !l.jobs {
-			r.Skip("storing/"+t.name, "the servers are too old")
-			continue
-		}
 		t.lab = l
 		scenarios = append(scenarios, rig.Scenario{
 			Name:       "storing/" + t.name + ", " + strings.Join(t.clients, " "),
@@ -81,11 +76,7 @@ func startLab(ctx context.Context, r *rig.Rig) (*lab, error) {
 	if err != nil {
 		return nil, err
 	}
-	reply, err := r.Shared.Nodes()[0].Call("REF.INSPECT", "probe", "COUNT", "0")
-	if err != nil && !strings.HasPrefix(reply.Str, "ERR unknown command") {
-		return nil, err
-	}
-	l := &lab{program: program, jobs: err == nil}
+	l := &lab{program: program}
 	ctx, cancel := context.WithTimeout(ctx, proctest.Timeout)
 	defer cancel()
 	l.postgres, err = proctest.StartPostgres(ctx)

@@ -151,13 +151,11 @@ func (t *trial) awaitStored(ctx context.Context) error {
 // records returns the rows of REF.RECORDS for the trial's keys.
 func (t *trial) records() (records []resp.Value, err error) {
 	for _, f := range t.fleets {
-		if t.jobs {
-			reply, err := t.Call("REF.RECORDS", "PREFIX", f.resource(""))
-			if err != nil {
-				return nil, err
-			}
-			records = append(records, reply.Elems...)
+		reply, err := t.Call("REF.RECORDS", "PREFIX", f.resource(""))
+		if err != nil {
+			return nil, err
 		}
+		records = append(records, reply.Elems...)
 	}
 	return records, nil
 }

@@ -15,7 +15,6 @@ type kind struct {
 
 	ownPostgres, ownCluster bool // the scenario stops the servers
 	metered                 bool // the workers' traffic is counted
-	needsJobs               bool // released servers cannot pass
 }
 
 var (
@@ -29,18 +28,11 @@ var trials = []kind{
 	{name: "slow", scenario: (*trial).slow, flags: plain},
 	{name: "outage", scenario: (*trial).outage, flags: []string{padded, padded}, ownPostgres: true},
 	{name: "hung", scenario: (*trial).hung, flags: []string{hasty, hasty}, ownPostgres: true},
-	{
-		name:        "backlog",
-		scenario:    (*trial).backlog,
-		flags:       []string{""},
-		ownPostgres: true,
-		metered:     true,
-		needsJobs:   true,
-	},
+	{name: "backlog", scenario: (*trial).backlog, flags: []string{""}, ownPostgres: true, metered: true},
 	{name: "late", scenario: (*trial).lateCommit, flags: []string{hasty, hasty}},
-	{name: "rejected", scenario: (*trial).rejected, flags: plain, needsJobs: true},
-	{name: "hot", scenario: (*trial).hot, flags: []string{hotFlag, hotFlag, hotFlag}, needsJobs: true},
-	{name: "fields", scenario: (*trial).fields, flags: []string{"", "-clicks", "-clicks"}, needsJobs: true},
-	{name: "recovery", scenario: (*trial).recovery, flags: plain, ownCluster: true, needsJobs: true},
-	{name: "rebuilt", scenario: (*trial).rebuilt, flags: plain, ownCluster: true, needsJobs: true},
+	{name: "rejected", scenario: (*trial).rejected, flags: plain},
+	{name: "hot", scenario: (*trial).hot, flags: []string{hotFlag, hotFlag, hotFlag}},
+	{name: "fields", scenario: (*trial).fields, flags: []string{"", "-clicks", "-clicks"}},
+	{name: "recovery", scenario: (*trial).recovery, flags: plain, ownCluster: true},
+	{name: "rebuilt", scenario: (*trial).rebuilt, flags: plain, ownCluster: true},
 }

@@ -1,7 +1,7 @@
 // Command worker is the Go application of all workloads, and worker.py the Python one. The flag -role selects what it
 // does. Each workload documents its role's protocol.
 //
-// This file and merging.go also build without the others, with the client of any release since 0.2.1. So they use only
+// This file and merging.go also build without the others, with the client of any release since 0.7.0. So they use only
 // that release's API, and each file registers its own roles.
 package main
 

@@ -4,7 +4,6 @@ import (
 	"context"
 	"flag"
 	"fmt"
-	"iter"
 	"log"
 	"os"
 	"os/signal"
@@ -154,15 +153,10 @@ func (w *merger) recover(ctx context.Context) error {
 	return nil
 }
 
-// undecided reports whether the cache has updates of unknown outcome. Released clients cannot report them.
+// undecided reports whether the cache has updates of unknown outcome.
 func (w *merger) undecided() bool {
-	type teller interface {
-		Unknown() iter.Seq2[string, []string]
-	}
-	if c, ok := any(w.cache).(teller); ok {
-		for range c.Unknown() {
-			return true
-		}
+	for range w.cache.Unknown() {
+		return true
 	}
 	return false
 }

@@ -1,8 +1,8 @@
 # Tests of installations, and of the values that reach the pods and the Service.
 
-test_the_manifest_replaces_that_of_0_5_0() {
+test_the_manifest_replaces_that_of_0_7_0() {
 	NS=$namespace eval "$(sed -n 's/^# *\(HOSTS=.*\|phonond cert .*\)/\1/p' "$plain/kustomization.yaml")" >/dev/null
-	for files in "$v050/kubernetes" "$plain"; do
+	for files in "$v070/kubernetes" "$plain"; do
 		cp "$files"/*.yaml .
 		kubectl apply --warnings-as-errors -k . >/dev/null
 	done

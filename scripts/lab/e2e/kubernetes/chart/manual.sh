@@ -86,11 +86,11 @@ test_the_manual_enlarges_the_disks_without_a_restart_and_uninstalls() {
 	expect pvc '{.items}' '[]'
 }
 
-test_the_manual_upgrades_from_0_6_0_and_rolls_back() {
+test_the_manual_upgrades_from_0_7_0_and_rolls_back() {
 	local images
 	start_workers
 	edit_values Install
-	apply "$v060/chart" phonond -f values.yaml
+	apply "$v070/chart" phonond -f values.yaml
 	run_notes
 	images=$(nodes pods ..image)
 

@@ -16,7 +16,7 @@ follow_refusal() {
 }
 
 test_a_region_does_not_shrink_before_its_nodes_have_left() {
-	apply "$v060/chart" phonond "$(sized 5)"
+	apply "$v070/chart" phonond "$(sized 5)"
 	serve 5
 	refuses 'would delete 4 of 5 pods at once' upgrade phonond "$chart" "$(sized 1)"
 	refuses 'phonond-4, which is still serving. Have it leave first: see "Shrink a region"' upgrade phonond "$chart" "$(sized 4)"
@@ -38,7 +38,7 @@ test_a_size_that_never_served_can_be_corrected() {
 }
 
 test_the_nodes_keep_their_identity() {
-	apply "$v060/chart" phonond
+	apply "$v070/chart" phonond
 	serve 3
 	for value in cluster=other 'flags={--cluster-name=other}'; do
 		refuses "the cluster's name cannot change from prod to other" upgrade phonond "$chart" --set "$value"
@@ -60,9 +60,9 @@ test_a_wrong_identity_can_be_corrected() {
 }
 
 test_an_installed_region_is_not_dropped() {
-	add_region "$v060/chart" main
-	add_region "$v060/chart" west
-	apply "$v060/chart" main -f regions.yaml
+	add_region "$v070/chart" main
+	add_region "$v070/chart" west
+	apply "$v070/chart" main -f regions.yaml
 	refuses 'regions omits west, which is still installed' upgrade main "$chart" --set image=next
 	kubectl delete statefulset phonond-west --cascade=orphan >/dev/null
 	refuses 'regions omits west, which is still installed' upgrade main "$chart" --set image=next
@@ -81,7 +81,7 @@ test_a_subchart_keeps_the_name_of_its_cluster() {
 }
 
 test_a_change_of_storage_names_its_procedure() {
-	apply "$v060/chart" phonond
+	apply "$v070/chart" phonond
 	serve 3
 	refuses 'see "Enlarge the disks"' upgrade phonond "$chart" --set storage.size=20Gi
 	refuses 'cannot shrink from 10Gi to 10G' upgrade phonond "$chart" --set storage.size=10G
