@@ -142,7 +142,8 @@ func (p *Process) requestGrant(
 // resends the command through another node.
 func (p *Process) waitForGrant(ctx context.Context, args ...any) (any, error) {
 	blocking := append(slices.Clip(args), "WAIT", 0)
-	return retry(ctx, func() (any, error) { return p.noteUnknownOutcome(p.c.wait(ctx, blocking...)) })
+	v, err := retry(ctx, func() (any, error) { return p.noteUnknownOutcome(p.c.wait(ctx, blocking...)) })
+	return v, endedBy(ctx, err)
 }
 
 // startTTL schedules the local expiry of the grant, one TTL after the acquire request was sent. If the request had

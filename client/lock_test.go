@@ -37,6 +37,26 @@ func TestWithLockTakesOptions(t *testing.T) {
 	}
 }
 
+func TestCancelledWaitReturnsTheErrorOfItsContext(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	node := clienttest.Start(t, map[string]any{
+		"SESSION.OPEN":  "session",
+		"SESSION.CLOSE": 1,
+		"LOCK.ACQUIRE": func(args []string) any {
+			if !slices.Contains(args, "WAIT") {
+				return nil
+			}
+			cancel()
+			return clienttest.Never{}
+		},
+	})
+	p := process(t, open(t, Config{Addrs: []string{node.Addr}}), ProcessOptions{})
+	if _, err := p.Lock(ctx, "k", LockOptions{}); err != context.Canceled {
+		t.Errorf("Lock = %v, want only context.Canceled", err)
+	}
+}
+
 // subscriptionsUntil holds a lock on a fake node until that has received a command n times, and returns how often it
 // has received SUBSCRIBE.
 func subscriptionsUntil(t *testing.T, command string, n int, forbiddenPause time.Duration, replies map[string]any) int {
