@@ -77,6 +77,8 @@ case "${1-}" in python | clients)
 	need uwsgi-core uwsgi
 	[ -e /usr/lib/uwsgi/plugins/python3_plugin.so ] || packages="$packages uwsgi-plugin-python3"
 	module celery rq django sqlalchemy psycopg2 confluent_kafka jedi
+	module pytest pytest_subtests pytest_timeout
+	/usr/bin/python3 -c 'import xdist' 2>/dev/null || packages="$packages python3-pytest-xdist"
 	;;
 esac
 if [ "${1-}" = updates ]; then

@@ -1,7 +1,7 @@
 # The targets of the lab, included by the Makefile and listed by "make help-lab".
 #
 # Most run a subcommand of bin/lab, and pass it the flags in a variable named after the target:
-# make upgrade UPGRADE="-from 0.3.0". "make upgrade UPGRADE=-help" lists the flags.
+# make upgrade UPGRADE=-short. "make upgrade UPGRADE=-help" lists the flags.
 
 .PHONY: lab
 lab:
@@ -81,13 +81,13 @@ fuzz: ## Runs each fuzz target for FUZZTIME.
 ## End-to-end scenarios:
 
 .PHONY: upgrade
-upgrade: lab ## Runs a rolling upgrade from each release to this version, under load.
+upgrade: lab ## Runs a rolling upgrade from 0.7.0 to this version, under load.
 	exec bin/lab upgrade $(UPGRADE)
 
 UPDATES_WORKERS = $(addprefix $(CURDIR)/scripts/lab/,e2e/exactlyonce/worker \
 	bench/newkeys/worker.py bench/aggregate/worker.py e2e/snippets/testdata/count_under_lock.py)
 
-# Examples: UPDATES="-servers 0.2.1", UPDATES="-only aggregating", UPDATES="-only go/storing/outage"
+# Examples: UPDATES="-servers 0.7.0", UPDATES="-only aggregating", UPDATES="-only go/storing/outage"
 .PHONY: updates
 updates: updates-tools lab ## Injects faults into merges, databases and the cluster, and checks that each update is stored once.
 	cd client/python && for worker in $(UPDATES_WORKERS); do /usr/bin/mypy $$worker || exit; done && /usr/bin/python3 -m flake8 $(UPDATES_WORKERS)
@@ -97,12 +97,16 @@ updates: updates-tools lab ## Injects faults into merges, databases and the clus
 updates-tools:
 	@scripts/install-tools.sh updates
 
-# Modules or classes in client/python/tests, without "test_aggregator_". TABLES=-short makes up five tables for each
+# Most tests wait more than they compute, so more workers than cores still help. Each worker starts its own cluster.
+PYTEST_FLAGS = -q -n 3
+PYTEST_PACKAGES = pytest pytest-timeout pytest-xdist
+
+# Files in client/python/tests, without "test_aggregator_". TABLES=-short makes up five tables for each
 # database in place of 500, and leaves out the second list.
-TABLES_SHORT = $(foreach module,property proof pools,$(addprefix $(module).,MysqlTest PostgresTest SqliteTest))
-TABLES_LONG = $(if $(filter -short,$(TABLES)),,table databases table_drivers changelog)
-# Runs tests (2) with a Python (1).
-TEST_TABLES = cd client/python && printf 'tests.test_aggregator_%s\n' $(2) | xargs -n 1 -P 3 $(1) -m unittest --buffer
+TABLES_SHORT = property.py proof.py pools.py
+TABLES_LONG = $(if $(filter -short,$(TABLES)),,table.py databases.py table_drivers.py)
+# Runs tests (2) with a Python (1). A class stays in one worker, because its tests may share a database server.
+TEST_TABLES = cd client/python && $(1) -m pytest $(PYTEST_FLAGS) --dist loadscope $(addprefix tests/test_aggregator_,$(2))
 
 .PHONY: tables
 tables: export PHONOND_GO_WORKER = $(CURDIR)/bin/tables
@@ -111,11 +115,11 @@ tables: build tables-tools ## Tests both clients' aggregators on made-up tables,
 	$(GO) build -C scripts/lab -tags libsqlite3 -o ../../bin/ ./e2e/tables
 	export PHONOND_DATABASES='$(CURDIR)/bin/databases' && \
 		$(call TEST_TABLES,../../bin/drivers/bin/python,$(TABLES_SHORT) $(TABLES_LONG))
-	$(call TEST_TABLES,/usr/bin/python3,property.MysqlTest proof.MysqlTest) # MariaDB
+	$(call TEST_TABLES,/usr/bin/python3,property.py::MysqlTest proof.py::MysqlTest) # MariaDB
 
 # conda-forge has no aiomysql for a current Python. Debian's is pure Python.
 .PHONY: tables-tools
-tables-tools: updates-tools bin/databases/bin/mysqld bin/drivers/bin/mypy
+tables-tools: updates-tools bin/databases/bin/mysqld bin/drivers/bin/pytest
 	@scripts/install-tools.sh python
 	@cp -R /usr/lib/python3/dist-packages/aiomysql "$$(bin/drivers/bin/python -c 'import site; print(site.getsitepackages()[0])')"
 
@@ -123,9 +127,10 @@ tables-tools: updates-tools bin/databases/bin/mysqld bin/drivers/bin/mypy
 bin/databases/bin/mysqld:
 	micromamba create -q -y -p '$(CURDIR)/bin/databases' -c conda-forge postgresql mysql-server
 
-bin/drivers/bin/mypy:
+bin/drivers/bin/pytest:
 	micromamba create -q -y -p '$(CURDIR)/bin/drivers' -c conda-forge 'python>=3.13' redis-py django sqlalchemy greenlet \
-		psycopg psycopg-pool psycopg2 asyncpg pg8000 mysql-connector-python mysqlclient pymysql aiosqlite mypy
+		psycopg psycopg-pool psycopg2 asyncpg pg8000 mysql-connector-python mysqlclient pymysql aiosqlite mypy \
+		$(PYTEST_PACKAGES)
 
 .PHONY: snippets-tools
 snippets-tools:
@@ -202,11 +207,11 @@ bin/kubernetes/bin/helm:
 NEWEST_ARCHIVE = "$$(ls -t bin/phonond-*-linux-*.tar.gz | head -1)"
 
 .PHONY: image
-image: image-tools lab ## Runs compose.yaml and the rollout in the image of the static archive, from the manifest of 0.3.0. Needs root.
+image: image-tools lab ## Runs compose.yaml and the rollout in the image of the static archive, from the manifest of 0.7.0. Needs root.
 	@scripts/install-tools.sh packages
 	scripts/package/build.sh
 	bin/lab compose -archive $(NEWEST_ARCHIVE)
-	exec bin/lab rollout -archive $(NEWEST_ARCHIVE) -from 0.3.0 -data 16 $(IMAGE)
+	exec bin/lab rollout -archive $(NEWEST_ARCHIVE) -from 0.7.0 -data 16 $(IMAGE)
 
 .PHONY: image-tools
 image-tools:
@@ -274,33 +279,29 @@ bin/arq/bin/arq:
 bin/redis-py/bin/celery:
 	micromamba create -q -y -p '$(CURDIR)/bin/redis-py' -c conda-forge redis-py celery
 
+# Example: PYTHON_TESTS="-k lock -n 0"
 .PHONY: python
 python: build ## Lints and tests the Python package. "make clients" includes this.
 	@scripts/install-tools.sh python
-	/usr/bin/python3 client/python/tests/run.py $(PYTHON_TESTS)
+	cd client/python && /usr/bin/python3 -m pytest $(PYTEST_FLAGS) --dist loadgroup $(PYTHON_TESTS)
 
 # Compiled drivers lag behind the newest Python, so "make tables" runs the tests that need them.
 # PYTHON_NEWEST=-short leaves out the second list.
 NEWEST_SHORT = client urls surface lock asyncio session
 NEWEST_LONG = $(if $(filter -short,$(PYTHON_NEWEST)),,merge cache jobs aggregator aggregator_losses aggregator_rejections \
-	aggregator_types edge_cases imports job_states names nodes outage phonon phonon_examples pickles progress reference \
-	retries update users versions)
+	aggregator_types edge_cases golden imports job_states names nodes outage permissions phonon phonon_examples pickles \
+	progress reference retries update users versions)
 
 .PHONY: python-newest
-python-newest: build bin/newest-python/bin/python bin/drivers/bin/mypy ## Tests the Python package with the newest Python, redis-py and mypy. Needs micromamba.
-	cd client/python && printf 'tests.test_%s\n' $(NEWEST_LONG) $(NEWEST_SHORT) | \
-		xargs -n 1 -P 3 ../../bin/newest-python/bin/python -m unittest --buffer
-	cd client/python && ../../bin/drivers/bin/python -m unittest tests.test_types
+python-newest: build bin/newest-python/bin/pytest bin/drivers/bin/pytest ## Tests the Python package with the newest Python, redis-py and mypy. Needs micromamba.
+	cd client/python && ../../bin/newest-python/bin/python -m pytest $(PYTEST_FLAGS) --dist loadgroup \
+		$(patsubst %,tests/test_%.py,$(NEWEST_LONG) $(NEWEST_SHORT))
+	cd client/python && ../../bin/drivers/bin/python -m pytest -q tests/test_types.py
 
 # Remove bin/newest-python to get newer versions.
-bin/newest-python/bin/python:
-	micromamba create -q -y -p '$(CURDIR)/bin/newest-python' -c conda-forge 'python>=3.15' redis-py jedi aiosqlite
-
-# Example: PYTHON_TESTS="0.2.1 -only lock"
-.PHONY: python-released
-python-released: build ## Runs the tests of each released Python package against today's. Needs git history.
-	@scripts/install-tools.sh python
-	/usr/bin/python3 client/python/tests/run.py -released $(PYTHON_TESTS)
+bin/newest-python/bin/pytest:
+	micromamba create -q -y -p '$(CURDIR)/bin/newest-python' -c conda-forge 'python>=3.15' redis-py jedi aiosqlite \
+		$(PYTEST_PACKAGES)
 
 ## Benchmarks:
 

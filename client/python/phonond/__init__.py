@@ -27,10 +27,9 @@ Start with Process for locks and elections, and with Aggregator to count events 
     asynclock    the asyncio versions of Lock and Semaphore
     exceptions   the exception classes
     version      the package's version
-    _compat      the names that older releases have for what is in _internal
 """
 
-from . import _compat, fields, registry
+from . import fields, registry
 from .aggregator import Aggregator
 from .cache import LruCache
 from .client import Client
@@ -58,5 +57,3 @@ __all__ = [
     "PermanentError", "PhononError", "Process", "ReentrantCallError", "Reference", "Semaphore", "SessionLostError",
     "SourceLostError", "TTL", "TooLargeError", "UnknownOutcomeError", "Update", "configure", "fields", "registry",
 ]
-
-_compat.install()

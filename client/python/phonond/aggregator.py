@@ -7,7 +7,7 @@ import time
 from contextlib import suppress
 from decimal import Decimal
 from typing import (
-    Any, Callable, Dict, Iterable, List, Literal, Mapping, Optional, Sequence, Tuple, TypeVar, Union, overload)
+    Any, Callable, Dict, Generic, Iterable, List, Literal, Mapping, Optional, Sequence, Tuple, TypeVar, Union, overload)
 
 import redis
 
@@ -25,19 +25,17 @@ from ._internal.aggregation.table.totals import Totals
 from ._internal.runtime import forks
 from ._internal.runtime.clock import now
 from ._internal.runtime.coroutines import Loop
-from ._internal.runtime.surface import Generic
 from ._internal.sessions import exits
-from ._internal.transport.pool import pool_of
 from .connections import ClientLike
 from .exceptions import ClosedError, ConfigError, NotAppliedError, PhononError, TooLargeError, UnknownOutcomeError
 
 logger = logging.getLogger("phonond")
 
 # How often add checks whether a full queue has room, in seconds.
-ROOM_INTERVAL = 0.005
+_ROOM_INTERVAL = 0.005
 
 # The sender is woken for the first event in its queue, and when this many have accumulated.
-WAKE_EVENTS = 20_000
+_WAKE_EVENTS = 20_000
 
 Number = Union[int, float, Decimal]
 Connect = Optional[Callable[[], Any]]
@@ -147,7 +145,7 @@ class Aggregator(Generic[V]):
             if column in fields:
                 raise ConfigError(f"{column!r} cannot be both a field and a column of the key")
         target = self._table if self._table and store is None else own_store
-        self._cluster = Cluster(pool_of(self.client), self._schema, target is not None, on_error)
+        self._cluster = Cluster(self.client._pool, self._schema, target is not None, on_error)
         self._connect = connect
         self._destination = None if target is None else Destination(connect, target, every, store_timeout, ttl)
         self._loop: Loop = None
@@ -219,7 +217,7 @@ class Aggregator(Generic[V]):
             forks.check()
             sender = self._sender
             waiting = len(sender.queue)
-            usual = waiting % WAKE_EVENTS and waiting < sender.capacity and not self._closed
+            usual = waiting % _WAKE_EVENTS and waiting < sender.capacity and not self._closed
             if usual and type(count) is int and -MAX_COUNT < count < MAX_COUNT:
                 if source is None:
                     if position is None:
@@ -280,7 +278,7 @@ class Aggregator(Generic[V]):
 
         if size:
             sender.queued_bytes += size
-        if not waiting % WAKE_EVENTS or self._closed:
+        if not waiting % _WAKE_EVENTS or self._closed:
             sender.background.wake()
 
     def _append_from(self, name: str, position: Any, rows: Rows, size: int) -> None:
@@ -295,7 +293,7 @@ class Aggregator(Generic[V]):
     def _wait_for_room(self) -> None:
         end = now() + self.client.timeout
         while not self._sender.has_room(end):
-            time.sleep(ROOM_INTERVAL)
+            time.sleep(_ROOM_INTERVAL)
             self._sender.background.help()
 
     def get(self, key: Key) -> Optional[Dict[str, V]]:

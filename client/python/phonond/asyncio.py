@@ -9,15 +9,16 @@ import asyncio
 import logging
 import weakref
 from typing import (
-    Any, Callable, Dict, Generator, Iterable, List, Literal, Mapping, Optional, Sequence, Tuple, Union, overload)
+    Any, Callable, Dict, Generator, Generic, Iterable, List, Literal, Mapping, Optional, Sequence, Tuple, TypeVar,
+    Union, overload)
 
-from . import _compat, aggregator, cache, election, process, reference
+from . import aggregator, cache, election, process, reference
 from ._internal.aggregation.cells import Key, Value
 from ._internal.aggregation.positions import Position
+from ._internal.runtime import threads
 from ._internal.runtime.clock import now
 from ._internal.runtime.coroutines import running_loop
-from ._internal.runtime.surface import Generic, documented_as, undocumented
-from ._internal.runtime.threads import after_detached, call
+from ._internal.runtime.threads import after_detached
 from ._internal.transport.pool import LONGEST_PAUSE
 from .aggregator import Columns, Connect, Number, OnError, Store, V
 from .asynclock import Holder, Lock, Semaphore
@@ -34,7 +35,16 @@ __all__ = [
 logger = logging.getLogger("phonond")
 
 # A set that needs no thread lets other tasks run at least this often, in seconds.
-YIELD_INTERVAL = 0.002
+_YIELD_INTERVAL = 0.002
+
+T = TypeVar("T")
+
+
+async def call(f: Callable[..., T], *args: Any, undo: Optional[Callable[[T], object]] = None) -> T:
+    """Calls a function in a thread. If the task is cancelled meanwhile, the function still runs to completion, and undo
+    is called with its result.
+    """
+    return await threads.call(f, *args, undo=undo)
 
 
 class Reference:
@@ -102,14 +112,14 @@ class Reference:
 
     async def release(self, complete: Optional[Complete] = None) -> bool:
         """Releases the reference, and returns whether it was the last one: see phonond.Reference.release."""
-        return await call(self._reference.release, complete, adds_updates=True)
+        return await threads.call(self._reference.release, complete, adds_updates=True)
 
     async def dereference(
         self, callback: Optional[Callable[..., object]] = None, args: Optional[Sequence[Any]] = None,
         kwargs: Optional[Mapping[str, Any]] = None,
     ) -> bool:
         """See phonond.Reference.dereference."""
-        return await call(self._reference.dereference, callback, args, kwargs, adds_updates=True)
+        return await threads.call(self._reference.dereference, callback, args, kwargs, adds_updates=True)
 
     async def refresh_session(self) -> None:
         """Marks the reference as still in use."""
@@ -122,7 +132,7 @@ class Reference:
 async def end_session(update: Update, force: bool = False) -> None:
     """Calls update.end_session, or update.force_expiry if force is set, without blocking the loop."""
     update._process._session.loop = asyncio.get_running_loop()
-    await call(lambda: update.force_expiry() if force else update.end_session(), adds_updates=True)
+    await threads.call(lambda: update.force_expiry() if force else update.end_session(), adds_updates=True)
 
 
 class LruCache:
@@ -167,8 +177,8 @@ class LruCache:
         val._process._session.loop = asyncio.get_running_loop()
         added = self._sync._set_without_waiting(key, val)
         if added is None:
-            return await call(self._sync.set, key, val, adds_updates=True, bounded=True)
-        if now() - self._yielded > YIELD_INTERVAL:
+            return await threads.call(self._sync.set, key, val, adds_updates=True, bounded=True)
+        if now() - self._yielded > _YIELD_INTERVAL:
             await asyncio.sleep(0)
             self._yielded = now()
         return added
@@ -216,9 +226,14 @@ class Aggregator(Generic[V]):
         client: ClientLike = ..., store_timeout: float = ..., ttl: float = ..., on_error: OnError = ...,
     ) -> None: ...
 
-    @documented_as(aggregator.Aggregator.__init__)
-    def __init__(self, name: str, fields: Mapping[str, str], **options: Any) -> None:
-        self._sync = _LazyAggregator(name, fields, **options)
+    def __init__(
+        self, name: str, fields: Mapping[str, str], *, connect: Connect = None, table: Optional[str] = None,
+        key: Columns = None, store: Store = None, every: float = 10.0, client: ClientLike = None,
+        store_timeout: float = 60.0, ttl: float = 10.0, on_error: OnError = None,
+    ) -> None:
+        self._sync = _LazyAggregator(
+            name, fields, connect=connect, table=table, key=key, store=store, every=every, client=client,
+            store_timeout=store_timeout, ttl=ttl, on_error=on_error)
         self._yielded = 0.0
         self._turn: Optional[Tuple[asyncio.AbstractEventLoop, asyncio.Lock]] = None
 
@@ -246,11 +261,11 @@ class Aggregator(Generic[V]):
             await call(sync._open)
         if source is not None and source not in sync._sources:
             await call(sync._sources.resume, source)
-        if now() - self._yielded > YIELD_INTERVAL:
+        if now() - self._yielded > _YIELD_INTERVAL:
             await asyncio.sleep(0)
             self._yielded = now()
         while not sync._sender.has_room(end):
-            await asyncio.sleep(aggregator.ROOM_INTERVAL)
+            await asyncio.sleep(aggregator._ROOM_INTERVAL)
 
     async def add(
         self, key: Key, values: Mapping[str, Value], *, source: Optional[str] = None, position: Any = None,
@@ -268,7 +283,7 @@ class Aggregator(Generic[V]):
         self._sync._loop = asyncio.get_running_loop()
         if not self._sync._started:
             await call(self._sync._open)
-        return await call(self._sync.get, key, bounded=True)
+        return await threads.call(self._sync.get, key, bounded=True)
 
     async def position(self, source: str) -> Optional[Position]:
         await self._prepare(None)
@@ -321,22 +336,14 @@ class Process:
 
     AlreadyLocked = process.Process.AlreadyLocked
 
-    @overload
     def __init__(
-        self, client: ClientLike = ..., *, name: Optional[str] = ..., ttl: Optional[float] = ..., meta: str = ...,
-        on_lost: Optional[Callable[[PhononError], object]] = ..., on_jeopardy: Optional[Callable[[bool], object]] = ...,
-        recover_failed_processes: bool = ...,
-    ) -> None: ...
-
-    @overload  # phonon's form
-    def __init__(
-        self, client: Union[ClientLike, float] = ..., host: Optional[str] = ..., *, name: Optional[str] = ...,
-        ttl: Optional[float] = ..., **options: Any,
-    ) -> None: ...
-
-    @documented_as(process.Process.__init__)
-    def __init__(self, *args: Any, **options: Any) -> None:
-        self.sync = process.Process(*args, **options)
+        self, client: Union[ClientLike, float] = None, host: Optional[str] = None, *, name: Optional[str] = None,
+        ttl: Optional[float] = None, meta: str = "", on_lost: Optional[Callable[[PhononError], object]] = None,
+        on_jeopardy: Optional[Callable[[bool], object]] = None, recover_failed_processes: bool = True, **options: Any,
+    ) -> None:
+        self.sync = process.Process(
+            client, host, name=name, ttl=ttl, meta=meta, on_lost=on_lost, on_jeopardy=on_jeopardy,
+            recover_failed_processes=recover_failed_processes, **options)
         self.sync._facade = weakref.ref(self)
         self._bound()
 
@@ -370,7 +377,6 @@ class Process:
 
     stop = close
 
-    @undocumented("block")
     def lock(
         self, name: str, *more: Any, ttl: Optional[float] = None, shared: bool = False, delay: float = 0.0,
         meta: str = "", blocking: bool = True, blocking_timeout: Optional[float] = None, block: bool = True,
@@ -408,6 +414,3 @@ class Process:
     async def take_over(self, sample: Update) -> None:
         """Starts to execute the orphaned records of an update's class: see phonond.Process.take_over."""
         await call(self._bound().take_over, sample)
-
-
-_compat.install_asyncio()

@@ -6,7 +6,6 @@ from types import TracebackType
 from typing import Any, Dict, Optional, Type, TypeVar
 
 from . import lock
-from ._internal.runtime.surface import Aliased
 from ._internal.runtime.threads import call
 from ._internal.sessions import grant
 from .exceptions import LostError, PhononError
@@ -27,7 +26,7 @@ def _task() -> Any:
         return None
 
 
-class Holder(Aliased):
+class Holder:
     """The base class of Lock and Semaphore, for use in async with. Tasks can share it; each gets its own grant.
 
     If the grant is lost, the task inside async with is cancelled, and async with raises LostError.

@@ -26,10 +26,10 @@ __all__ = ["CacheError", "LruCache"]
 logger = logging.getLogger("phonond")
 
 # A full cache evicts this fraction of its entries (at least one) in a single pipeline.
-EVICTION_FRACTION = 0.01
+_EVICTION_FRACTION = 0.01
 
 # While evictions lag or fail, a cache grows to twice its max_entries, or to this size if that is more.
-SMALLEST_LIMIT = 100
+_SMALLEST_LIMIT = 100
 
 
 class LruCache:
@@ -60,7 +60,7 @@ class LruCache:
         self._mu = threading.RLock()  # never held during user callbacks or network calls
         self._entries: "OrderedDict[Any, Delivery]" = OrderedDict()
         self._given_up: List[Delivery] = []
-        # Updates removed by force_expiry. Code written for phonon or earlier releases still changes and expires them.
+        # Updates removed by force_expiry. Code written for phonon still changes and expires them.
         self._forced: "OrderedDict[Any, Optional[Update]]" = OrderedDict()
         self._outboxes: "weakref.WeakSet[outbox.Outbox]" = weakref.WeakSet()
         self._upkeep = Upkeep(self)
@@ -177,7 +177,7 @@ class LruCache:
 
     def _reason_to_wait(self, val: Update) -> Optional[str]:
         """Returns why the cache cannot take a new key, if so."""
-        if len(self._entries) >= max(2 * self.max_entries, SMALLEST_LIMIT):
+        if len(self._entries) >= max(2 * self.max_entries, _SMALLEST_LIMIT):
             return "the cache is full, and its updates cannot be merged"
         process = val._process
         if not process._scheduler.overloaded():
@@ -309,7 +309,7 @@ class LruCache:
 
     def _victims(self, surplus: int, skip: Collection[Delivery] = ()) -> List[Delivery]:
         """Returns the entries to evict next."""
-        headroom = max(1, int(self.max_entries * EVICTION_FRACTION))
+        headroom = max(1, int(self.max_entries * _EVICTION_FRACTION))
         count = min(max(surplus + headroom, 1), merging.BATCH)
         with self._mu:
             oldest = list(islice(self._entries.values(), count + len(skip)))

@@ -12,15 +12,16 @@ from redis.retry import Retry
 
 from ._internal.runtime import forks
 from ._internal.transport import targets
+from ._internal.transport.commands import Settings
 from ._internal.transport.methods import RedisMethods
 from ._internal.transport.names import RESOLVE_TIME
 from ._internal.transport.nodes import DEFAULT_PORT, Address, Nodes
-from ._internal.transport.pool import Pool, pool_of
+from ._internal.transport.pool import Pool
 from ._internal.transport.targets import Hosts
 from .exceptions import ConfigError
 
 # Maximum number of idle connections in the pool.
-MAX_IDLE_CONNECTIONS = 10
+_MAX_IDLE_CONNECTIONS = 10
 
 # TCP keepalive detects within a minute that a silent connection was dropped although its node responds, as by a
 # firewall or a reboot. The usual default is two hours. Platforms have different subsets of these options.
@@ -73,9 +74,6 @@ class Client(RedisMethods):
     :param options: other connection options of redis-py, such as ssl_ca_certs, ssl_certfile and ssl_keyfile
     """
 
-    db: int
-    timeout: float
-
     def __init__(
         self, hosts: Hosts = "localhost", *, region: Optional[str] = None, port: Optional[int] = None,
         db: Optional[int] = None, username: Optional[str] = None, password: Optional[str] = None,
@@ -91,7 +89,7 @@ class Client(RedisMethods):
         if options.get("socket_timeout") is None:  # an unlimited handshake would never fail over
             options.pop("socket_timeout", None)
 
-        self._class = SSLConnection if options.pop("ssl", False) else Connection
+        kind = SSLConnection if options.pop("ssl", False) else Connection
         settings: Dict[str, Any] = {
             "db": 0,
             "socket_connect_timeout": connect_timeout,
@@ -101,18 +99,19 @@ class Client(RedisMethods):
             "retry": Retry(NoBackoff(), 0),
             **options,
         }
-        if _accepts_option(self._class, "protocol"):  # older redis-py versions lack the option and always use RESP2
+        if _accepts_option(kind, "protocol"):  # older redis-py versions lack the option and always use RESP2
             settings["protocol"] = 2
 
         try:
-            self._class(**settings)  # validates the options without connecting
+            kind(**settings)  # validates the options without connecting
         except (TypeError, redis.RedisError) as error:
             raise ConfigError(f"invalid option: {error}") from error
 
-        Pool.__init__(
-            pool_of(self), nodes=nodes, dial=functools.partial(_dial, self._class), options=settings, timeout=timeout,
+        pool = Pool(
+            nodes=nodes, dial=functools.partial(_dial, kind), options=settings, timeout=timeout,
             reply_timeout=reply_timeout, pipeline_timeout=max(reply_timeout, options.get("socket_timeout", 0)),
-            max_idle=MAX_IDLE_CONNECTIONS)
+            max_idle=_MAX_IDLE_CONNECTIONS)
+        super().__init__(pool, Settings(connection_class=kind, **settings))
 
     @classmethod
     def from_url(cls, url: str, **options: Any) -> "Client":
@@ -120,7 +119,21 @@ class Client(RedisMethods):
         return cls(url, **options)
 
     def __repr__(self) -> str:
-        return f"<phonond.Client {','.join(sorted(map(str, pool_of(self)._nodes.order())))} db={self.db}>"
+        return f"<phonond.Client {','.join(sorted(map(str, self._pool._nodes.order())))} db={self.db}>"
+
+    @property
+    def db(self) -> int:
+        """The database number."""
+        return self._pool.db
+
+    @property
+    def timeout(self) -> float:
+        """The total timeout of a command including retries, in seconds."""
+        return self._pool.timeout
+
+    @timeout.setter
+    def timeout(self, seconds: float) -> None:
+        self._pool.timeout = seconds
 
     @property
     def client(self) -> "Client":
@@ -135,11 +148,11 @@ class Client(RedisMethods):
 
     def close(self) -> None:
         """Closes the connections. Close every Process that uses the client first."""
-        Pool.close(pool_of(self))
+        self._pool.close()
 
     def execute(self, *args: Any) -> Any:
         """Sends a command without retrying, and returns the reply.
 
         NotAppliedError means that the command had no effect; UnknownOutcomeError, that it may have been applied.
         """
-        return Pool.execute(pool_of(self), *args)
+        return self._pool.execute(*args)

@@ -3,18 +3,17 @@
 import logging
 import os
 import warnings
-from typing import Any, List, Optional, Union, overload
+from typing import Any, List, Optional, Union
 
-from ._internal.runtime.surface import undocumented
 from ._internal.transport import targets
-from ._internal.transport.targets import Hosts as Hosts
+from ._internal.transport.targets import Hosts
 from .client import Client
 from .exceptions import ConfigError
 
 logger = logging.getLogger("phonond")
 
 # phonon uses this database rather than 0.
-PHONON_DB = 1
+_PHONON_DB = 1
 
 _DATABASE_WARNING = (
     "phonond uses database 1 by default here, as phonon does, but other clients use database 0, and locks in different "
@@ -28,22 +27,6 @@ connection: Optional[Client] = None  # set by configure
 _warned = False
 
 
-@overload
-def configure(
-    hosts: Hosts, *, region: Optional[str] = ..., db: int = ..., username: Optional[str] = ...,
-    password: Optional[str] = ..., connect_timeout: float = ..., reply_timeout: float = ..., timeout: float = ...,
-    **options: Any,
-) -> Client: ...
-
-
-@overload  # phonon's form
-def configure(
-    hosts: Optional[Hosts] = ..., quorum_size: Optional[int] = ..., shard_size: Optional[int] = ...,
-    shards: Optional[int] = ..., log_level: Optional[int] = ..., **options: Any,
-) -> Client: ...
-
-
-@undocumented("quorum_size", "shard_size", "shards", "log_level", "config")
 def configure(
     hosts: Optional[Hosts] = None, quorum_size: Optional[int] = None, shard_size: Optional[int] = None,
     shards: Optional[int] = None, log_level: Optional[int] = None, *, config: Optional[Hosts] = None,
@@ -55,6 +38,9 @@ def configure(
         phonond.configure("phonond-cluster/clients/client")  # as written by phonond init
 
     With plain addresses in place of a URL or a directory, db defaults to 1 rather than 0, with a warning.
+
+    The other named arguments are phonon's: config stands for hosts, log_level sets the level of the logger "phonond",
+    and quorum_size, shard_size and shards are ignored.
     """
     global connection
     if log_level is not None:
@@ -68,7 +54,7 @@ def _new_client(hosts: Hosts, **options: Any) -> Client:
     global _warned
     if "db" in options or targets.has_settings(hosts):
         return Client(hosts, **options)
-    created = Client(hosts, db=PHONON_DB, **options)
+    created = Client(hosts, db=_PHONON_DB, **options)
     if not _warned:
         _warned = True
         try:
@@ -81,7 +67,7 @@ def _new_client(hosts: Hosts, **options: Any) -> Client:
 def _resolve(given: ClientLike, **options: Any) -> Client:
     """Returns the client that a Process or an Aggregator is to use."""
     if given is None:
-        return client(**options)
+        return _default_client(**options)
     if isinstance(given, (str, os.PathLike)):
         if not targets.has_settings(given):
             raise ConfigError("client must be a Client, a URL such as redis://HOST:6379, or a client directory's path")
@@ -93,7 +79,7 @@ def _resolve(given: ClientLike, **options: Any) -> Client:
     return given
 
 
-def client(**options: Any) -> Client:
+def _default_client(**options: Any) -> Client:
     """Returns a new client if options are given, else the default client, which is localhost unless configured."""
     if options:
         if connection is not None and "host" not in options and "port" not in options:

@@ -6,7 +6,6 @@ from types import TracebackType
 from typing import Any, List, Optional, Tuple, Type
 
 from ._internal.runtime.clock import milliseconds
-from ._internal.runtime.surface import Aliased
 from ._internal.sessions import grant
 from ._internal.sessions.session import Session
 from .exceptions import ConfigError, LostError, NotAcquiredError, PhononError
@@ -14,7 +13,7 @@ from .exceptions import ConfigError, LostError, NotAcquiredError, PhononError
 logger = logging.getLogger("phonond")
 
 
-class Holder(Aliased):
+class Holder:
     """The base class of Lock and Semaphore. Threads can share an instance; each thread has its own grants."""
 
     _any_thread = False  # whether a thread may release another thread's grant

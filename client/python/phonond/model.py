@@ -12,7 +12,7 @@ from .update import AsyncProcess, Update
 M = TypeVar("M", bound="Model")
 
 # A model with the default TTL completes after this many seconds, even if it is still changing.
-HARD_SESSION = 3600.0
+_HARD_SESSION = 3600.0
 
 
 class Model(Update):
@@ -49,7 +49,7 @@ class Model(Update):
         self._id = self.id
         self._diff_totals: Dict[str, Any] = {}  # the total subtracted so far, per Diff field
         self._on_complete_args: Any = (), {}  # args and kwargs
-        self._begin(process, True, HARD_SESSION if self.TTL is Model.TTL else 2 * self.TTL, self.TTL)
+        self._begin(process, True, _HARD_SESSION if self.TTL is Model.TTL else 2 * self.TTL, self.TTL)
 
     id: Any
 

@@ -3,16 +3,14 @@
 import threading
 import uuid
 import weakref
-from typing import Any, Callable, List, Optional, Protocol, Sequence, Union, overload
+from typing import Any, Callable, List, Optional, Protocol, Sequence, Union
 
 from . import connections
 from ._internal.jobs.scheduler import Scheduler
 from ._internal.records.kinds import Kind
 from ._internal.records.records import Classes
-from ._internal.runtime.surface import undocumented
 from ._internal.sessions import exits
 from ._internal.sessions.session import DEFAULT_TTL, LONGEST_TTL, SHORTEST_TTL, Session
-from ._internal.transport.pool import pool_of
 from ._internal.updates.outbox import Outbox, report_jobs
 from ._internal.updates.takeover import Takeover
 from .client import Client
@@ -25,7 +23,7 @@ from .reference import Reference, _set_default_process
 from .semaphore import Semaphore
 
 # phonon considers a process dead after this many missed heartbeats.
-MISSED_HEARTBEATS = 5
+_MISSED_HEARTBEATS = 5
 
 
 class _Sample(Protocol):
@@ -37,7 +35,7 @@ class _Sample(Protocol):
 def _ttl_for(heartbeat_interval: Optional[float]) -> float:
     if heartbeat_interval is None:
         return DEFAULT_TTL
-    return min(max(MISSED_HEARTBEATS * heartbeat_interval, SHORTEST_TTL), LONGEST_TTL)
+    return min(max(_MISSED_HEARTBEATS * heartbeat_interval, SHORTEST_TTL), LONGEST_TTL)
 
 
 def _abandon(session: Session) -> None:
@@ -62,24 +60,13 @@ class Process:
     :param on_jeopardy: called with True when no keepalive has succeeded for half of the TTL, and with False when one
         succeeds again
     :param recover_failed_processes: whether to execute records that other processes left behind
+
+    The other arguments are phonon's. host or hosts, with the options of Client, create a client. heartbeat_interval
+    stands for a fifth of ttl. process_ttl and session_length are ignored.
     """
 
     AlreadyLocked = NotAcquiredError
 
-    @overload
-    def __init__(
-        self, client: ClientLike = ..., *, name: Optional[str] = ..., ttl: Optional[float] = ..., meta: str = ...,
-        on_lost: Optional[Callable[[PhononError], object]] = ..., on_jeopardy: Optional[Callable[[bool], object]] = ...,
-        recover_failed_processes: bool = ...,
-    ) -> None: ...
-
-    @overload  # phonon's form
-    def __init__(
-        self, client: Union[ClientLike, float] = ..., host: Optional[str] = ..., *, name: Optional[str] = ...,
-        ttl: Optional[float] = ..., **options: Any,
-    ) -> None: ...
-
-    @undocumented("host", "hosts", "heartbeat_interval", "process_ttl", "session_length")
     def __init__(
         self, client: Union[ClientLike, float] = None, host: Optional[str] = None, *,
         hosts: Optional[Sequence[str]] = None, name: Optional[str] = None, ttl: Optional[float] = None, meta: str = "",
@@ -98,8 +85,8 @@ class Process:
         self.client: Client = connections._resolve(client, **options)
         self.process_ttl = process_ttl
         self.session_length = session_length
-        self.heartbeat_interval = heartbeat_interval or ttl / MISSED_HEARTBEATS
-        self._session = Session(pool_of(self.client), name or uuid.uuid4().hex, ttl, meta, on_lost, on_jeopardy)
+        self.heartbeat_interval = heartbeat_interval or ttl / _MISSED_HEARTBEATS
+        self._session = Session(self.client._pool, name or uuid.uuid4().hex, ttl, meta, on_lost, on_jeopardy)
         self._session.owner = weak = weakref.ref(self)
         self._facade: Callable[[], Any] = lambda: None  # returns the phonond.asyncio.Process that wraps this one
 
@@ -163,7 +150,6 @@ class Process:
     def __exit__(self, *exc: object) -> None:
         self.close()
 
-    @undocumented("block")
     def lock(
         self, name: str, *more: Any, ttl: Optional[float] = None, shared: bool = False, delay: float = 0.0,
         meta: str = "", blocking: bool = True, blocking_timeout: Optional[float] = None, block: bool = True,
@@ -178,6 +164,7 @@ class Process:
         :param meta: free text shown to operators
         :param blocking: whether to wait for the lock. If false, with raises NotAcquiredError when the lock is held.
         :param blocking_timeout: how long to wait, in seconds. Default: forever
+        :param block: phonon's name for blocking
         """
         if len(more) == 1 and isinstance(more[0], bool):  # phonon's lock(name, block)
             block, more = more[0], ()
@@ -240,7 +227,7 @@ _default: Optional[Process] = None
 _default_mu = threading.RLock()
 
 
-def default_process() -> Process:
+def _default_process() -> Process:
     """Returns the Process for updates and references that are created without one."""
     global _default
     with _default_mu:
@@ -249,4 +236,4 @@ def default_process() -> Process:
         return _default
 
 
-_set_default_process(lambda: default_process())  # looked up at each call, so that a test can patch it
+_set_default_process(_default_process)

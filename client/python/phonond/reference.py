@@ -3,10 +3,8 @@
 import logging
 from typing import Any, Callable, List, Mapping, Optional, Sequence, Union
 
-from ._internal.jobs import compat
 from ._internal.jobs.job import Handler, Job, Purpose, Select, callback_handler
 from ._internal.records import records
-from ._internal.runtime.surface import Aliased
 from ._internal.sessions.grant import name_of
 from ._internal.sessions.lease import Held
 from ._internal.sessions.owners import new_owner
@@ -28,7 +26,7 @@ def _set_default_process(provider: Callable[[], SessionOwner]) -> None:
     _default_process = provider
 
 
-class Reference(Aliased):
+class Reference:
     """A reference to a resource. Create it with Process.reference.
 
     The cluster counts the references of all processes, including phonon's clients and the Go client. The key named
@@ -78,7 +76,7 @@ class Reference(Aliased):
 
     def _take(self) -> None:
         """Acquires the reference. It is idempotent while the reference exists."""
-        checked(acquire_all(self._session, [self]))
+        checked(_acquire_references(self._session, [self]))
 
     def __enter__(self) -> "Reference":
         return self
@@ -166,10 +164,9 @@ class Reference(Aliased):
             lease = self._held.lease if self._held else None
             select_older = select or (lambda kind: _DISCARD_IF_EMPTY)
             job = Job.after_release(Purpose.REFERENCE, self.resource, self.owner, reply, lease, select_older, own)
-            if job is not None:
-                has_work = select is not None or job.task is not None
-                if has_work or compat.backlogged(self._session, self.resource):
-                    self._finish(job, wait)
+            # A forced completion is not deferred, so empty ones would accumulate behind an older one.
+            if job is not None and (select is not None or job.task is not None or self.force_expiry):
+                self._finish(job, wait)
             clean = True
             return job is not None
         finally:
@@ -187,10 +184,7 @@ class Reference(Aliased):
             return client.persist(*command, "COMPLETE")
         # Defer only if there is a payload or an older completion; otherwise finish the completion immediately.
         if defer and client.persist("EXISTS", self.resource, f"phonon_{self.resource}.completions"):
-            reply, = client.persist_all([(*command, "DEFER")])
-            if compat.lacks_defer(reply):
-                return client.persist(*command)
-            return checked([reply])[0]
+            return client.persist(*command, "DEFER")
         return client.persist(*command)
 
     def _finish(self, job: Job, wait: bool) -> None:
@@ -251,7 +245,7 @@ def _discard_if_empty(done: Completion) -> None:
 _DISCARD_IF_EMPTY = callback_handler(_discard_if_empty)
 
 
-def acquire_all(session: Session, references: Sequence[Reference]) -> List[Optional[Exception]]:
+def _acquire_references(session: Session, references: Sequence[Reference]) -> List[Optional[Exception]]:
     """Acquires references in one pipeline, and returns the error reply for each, or None."""
     if not references:
         return []

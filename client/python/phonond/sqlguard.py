@@ -52,10 +52,6 @@ U = TypeVar("U", bound=Update)
 _Row = Tuple[int, str, int]  # a database, a resource and a generation
 
 
-def __dir__() -> List[str]:
-    return __all__
-
-
 class _Dialect(NamedTuple):
     placeholder: str
     sqlite: bool

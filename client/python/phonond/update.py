@@ -6,28 +6,26 @@ from functools import partial
 from numbers import Real
 from pickle import PickleError
 from types import MethodType
-from typing import (
-    Any, Collection, Dict, Iterable, List, Optional, Protocol, Sequence, Tuple, Type, TypeVar, Union, overload)
+from typing import Any, Collection, Dict, Iterable, List, Optional, Protocol, Sequence, Tuple, Type, TypeVar, Union
 
 from ._internal.jobs.job import Handler
 from ._internal.records import documents, payloads, pickles, records
 from ._internal.records.kinds import BATCH_SIZE, Kind
 from ._internal.runtime import forks
 from ._internal.runtime.clock import milliseconds, now
-from ._internal.runtime.surface import undocumented
 from ._internal.transport import commands
 from ._internal.updates import differences, merging, outbox
 from ._internal.updates.delivery import Delivery, Goal, Outcome
 from .completion import EXECUTE_TIMEOUT, Completion
 from .exceptions import ClosedError, ConfigError, EncodingError, LostError, UnknownOutcomeError
-from .process import Process, default_process as default_process
+from .process import Process, _default_process
 from .reference import Reference
 
 # The defaults of hard_session and soft_session, in seconds.
 TTL = 1800.0
 
 # The highest MAXAGE that is sent, in seconds, because hard_session may be infinite.
-LONGEST_AGE = 1e9
+_LONGEST_AGE = 1e9
 
 # The attributes that this package sets on an update, and also has after a takeover.
 _INTERNAL = payloads.IDENTITY | {
@@ -60,6 +58,9 @@ class Update:
         with it
     :param hard_session: seconds after which the record is executed even if other references remain
     :param soft_session: seconds without a change after which the update is flushed from the cache
+
+    The other arguments are phonon's. database and spec are attributes for execute, and block says whether to wait for
+    the lock of a pickled record.
     """
 
     # Whether records are pickles, for compatibility with phonon's Python 2 clients, rather than JSON.
@@ -94,31 +95,17 @@ class Update:
     _remainder: Optional[Tuple["Update", Dict[str, Any]]] = None  # the change since force_expiry, and the state with it
     _cached_kind: Optional[Kind] = None
 
-    @overload
     def __init__(
-        self, process: Union[Process, AsyncProcess, None] = ..., _id: object = ..., *, collection: str = ...,
-        doc: object = ..., init_cache: bool = ..., hard_session: float = ..., soft_session: float = ...,
-    ) -> None: ...
-
-    @overload  # phonon's form
-    def __init__(
-        self, process: Union[Process, AsyncProcess, None] = ..., _id: object = ..., database: str = ...,
-        collection: str = ..., spec: Optional[Dict[str, Any]] = ..., doc: object = ..., init_cache: bool = ...,
-        block: bool = ..., hard_session: float = ..., soft_session: float = ...,
-    ) -> None: ...
-
-    @undocumented("database", "spec", "block")
-    def __init__(
-        self, process: Union[Process, AsyncProcess, None] = None, _id: Any = None, database: str = "test",
-        collection: str = "test", spec: Optional[Dict[str, Any]] = None, doc: Any = None, init_cache: bool = False,
+        self, process: Union[Process, AsyncProcess, None] = None, _id: object = None, database: str = "test",
+        collection: str = "test", spec: Optional[Dict[str, Any]] = None, doc: object = None, init_cache: bool = False,
         block: bool = True, hard_session: float = TTL, soft_session: float = TTL / 2,
     ) -> None:
         self.database = database
         self.collection = collection
         self.spec = spec
-        self.doc = {} if doc is None else doc
+        self.doc: Any = {} if doc is None else doc
         self.init_cache = init_cache
-        self._id = _id
+        self._id: Any = _id
         self._begin(process, block, hard_session, soft_session)
         if init_cache:
             try:
@@ -139,7 +126,7 @@ class Update:
         self._kind()  # reports invalid options
         self.hard_session = hard_session
         self.soft_session = soft_session
-        self._given_process = given = process or default_process()
+        self._given_process = given = process or _default_process()
         self._process = given if isinstance(given, Process) else given.sync
         self._block = block
         self._pid = os.getpid()
@@ -404,7 +391,7 @@ class Update:
 
     def _max_age_ms(self) -> int:
         left = self.hard_session - (now() - self._began)
-        seconds = max(min(LONGEST_AGE, left), 0)
+        seconds = max(min(_LONGEST_AGE, left), 0)
         return max(milliseconds(seconds), 1)
 
     def _complete_option(self) -> List[str]:

@@ -35,6 +35,11 @@ class EventsCase(Case):
         """Returns a subclass of Events with a record type of its own, so that no other test takes its records over."""
         return type("Events", (Events,), {"phonond_type": f"{uuid.uuid4().hex}.Events", **attributes})
 
+    def untyped(self, kind: Any) -> Any:
+        """Has a class write records without a type, as other clients and old releases do."""
+        kind._kind().type_option = ()
+        return kind
+
     def orphan(self, kind: Any, _id: Any) -> None:
         """Leaves a record that is ready and has no executor."""
         update = self.event(self.process(), kind=kind, _id=_id)
@@ -68,10 +73,9 @@ class EventsCase(Case):
         self.assertEqual((info[b"count"], info[b"completions"]), (0, []), note)
         self.assertIsNone(self.client.execute("GET", self.resource(_id)), note)
 
-    def proxied(self, released: bool = False, timeout: float = 15, decode_responses: bool = False,
-                **options: Any) -> Tuple[CommandProxy, Any]:
-        """Returns a proxy and a process that connects through it. released emulates a server without REF.MERGE."""
-        proxy = CommandProxy(nodes()[0], released)
+    def proxied(self, timeout: float = 15, decode_responses: bool = False, **options: Any) -> Tuple[CommandProxy, Any]:
+        """Returns a proxy and a process that connects through it."""
+        proxy = CommandProxy(nodes()[0])
         self.addCleanup(proxy.close)
         client = phonond.Client(proxy.address, db=1, timeout=timeout, decode_responses=decode_responses, **self.login)
         self.addCleanup(client.close)

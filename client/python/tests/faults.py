@@ -15,25 +15,19 @@ import phonond
 
 Command = List[bytes]
 
-JOB_COMMANDS = {b"REF.CLAIM", b"REF.FAIL", b"REF.INSPECT", b"REF.RECORDS"}
-
 
 class CommandProxy:
-    """A proxy to a node that can drop a request or its reply, and emulate a release without REF.MERGE."""
+    """A proxy to a node that can drop a request or its reply, or reply with an error."""
 
-    def __init__(self, node: str, released: bool = False) -> None:
+    def __init__(self, node: str) -> None:
         host, port = node.rsplit(":", 1)
         self._target = host, int(port)
         self._listener = socket.create_server(("127.0.0.1", 0))
         self.address = "127.0.0.1:%d" % self._listener.getsockname()[1]
-        self.released = released
-        self.without_jobs = released  # emulates a release whose completions are not jobs
-        self.without_coalescing = False
         self.seen: List[Command] = []
         self.errors: Dict[Tuple[bytes, ...], str] = {}  # error replies, by command and optionally its first argument
         self.unanswered: Set[bytes] = set()  # commands to discard
         self.down = False  # closes each connection at its next command
-        self.denied: Set[bytes] = set()  # commands to reject as unknown
         self.replace: Dict[bytes, bytes] = {}  # substitutions applied to replies
         self._fault: Optional[Tuple[bool, Callable[[], object]]] = None
         threading.Thread(target=self._accept, daemon=True).start()
@@ -65,15 +59,7 @@ class CommandProxy:
                     continue
                 if error := self.errors.get(tuple(command[:2])) or self.errors.get((command[0],)):
                     command = [b"EVAL", b"return {err = ARGV[1]}", b"0", error.encode()]
-                elif command[0] in self.denied or self.released and command[0] == b"REF.MERGE" or (
-                        self.without_jobs and command[0] in JOB_COMMANDS):
-                    command = [b"UNKNOWN." + command[0]]
-                elif self.without_jobs and command[0] == b"REF.MERGE" and b"MAXAGE" in command[5:]:
-                    command.append(b"UNKNOWN")
-                elif (self.released and command[-1] == b"DEFER"
-                      or self.without_coalescing and command[-1] == b"COALESCE"):
-                    command[-1] = b"UNKNOWN"
-                if self._fault and (command[0] == b"EXEC" or command[0] == b"REF.MERGE" and command[4]):
+                if self._fault and command[0] == b"REF.MERGE" and command[4]:
                     (forward, then), self._fault = self._fault, None
                     muted.set()
                     if forward:

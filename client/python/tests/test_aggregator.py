@@ -16,11 +16,9 @@ from unittest import mock
 import aiosqlite
 import phonond
 import phonond.asyncio
-import redis
 from phonond._internal.aggregation import sender, writer
 from phonond._internal.sessions import exits
 from phonond._internal.transport import replies
-from phonond._internal.transport.link import Link
 
 from .harness import Case, Proxy, nodes, until
 
@@ -132,10 +130,6 @@ class AggregatorTest(AggregatorCase):
         self.assertRaises(phonond.PendingError, old.close)
         self.storer({"bytes": "sum", "n": "sum"}).close()
         self.assertEqual(self.totals(), {"home": 1})
-
-    def test_old_server_is_told_apart(self) -> None:
-        with mock.patch.object(Link, "call", side_effect=redis.ResponseError("unknown command 'AGG.DECLARE'")):
-            self.assertRaisesRegex(phonond.ConfigError, r"0\.5\.0", self.adder)
 
     def test_second_reader_of_a_source_is_told_and_can_resume(self) -> None:
         with self.storer() as first, self.adder() as second:

@@ -8,14 +8,12 @@ import socket
 import sqlite3
 import threading
 import time
-from typing import Any, Callable, List
+from typing import Any, List
 from unittest import mock
 
 import phonond
 import phonond.asyncio
-import redis
 from phonond._internal.aggregation import sources, storer
-from phonond._internal.aggregation.cluster import Cluster
 
 from .harness import TIMEOUT, Proxy, nodes, until
 from .test_aggregator import AggregatorCase
@@ -121,31 +119,6 @@ class GuardTest(LossCase):
         self.assertRegex(failed, "could not be compared.*unable to open")
         self.assertRegex(hung, "could not be compared.*in time")
 
-    def test_cluster_that_cannot_check_the_guard_stores_as_before(self) -> None:
-        send = Cluster.pipeline
-        refused: List[str] = []
-
-        def refusing(error: Exception) -> Callable[..., Any]:
-            def pipeline(cluster: Cluster, commands: List[Any]) -> List[Any]:
-                if commands[0][0] not in ("AGG.CHECK", "AGG.INCARNATION", "AGG.PEEK"):
-                    return send(cluster, commands)
-                refused.append(commands[0][0])
-                return [error]
-            return pipeline
-
-        with mock.patch.object(Cluster, "pipeline", refusing(redis.exceptions.NoPermissionError("no permissions"))):
-            self.count(10)
-        self.assertEqual(sorted(refused), ["AGG.CHECK", "AGG.INCARNATION"])
-        with mock.patch.object(Cluster, "pipeline", refusing(redis.exceptions.NoPermissionError("no permissions"))):
-            self.count(11)
-        self.assertIn("Grant +agg.check", self.warnings.pop())
-        with mock.patch.object(Cluster, "pipeline", refusing(redis.ResponseError("unknown command"))):
-            self.count(20)
-            self.assertEqual((self.totals(), self.warnings), ({"home": 20}, []))
-            self.sql("UPDATE phonond_aggregators SET generation = generation + (1 << 50)")
-            self.count(30)
-        self.assertEqual((self.totals(), len(self.warnings)), ({"home": 20}, 1))
-
 
 class SourcesTest(LossCase):
     def delete_aggregator(self) -> None:
@@ -186,18 +159,6 @@ class SourcesTest(LossCase):
         self.assertLess(time.monotonic() - began, TIMEOUT / 2)
         [warning] = self.warnings
         self.assertIn("deleted or replayed", warning)
-
-    def test_first_incarnation_after_an_upgrade_is_no_change(self) -> None:
-        self.count(1)
-        with self.adder() as views:
-            with mock.patch.object(Cluster, "call_if_supported", return_value=None):
-                self.read(views, 2)
-                views.flush()
-            self.client.execute("AGG.FORGET", self.name, "log")
-            views.flush()
-            self.client.execute("AGG.RESOLVE", self.name, "REPLAY")
-            self.storer().close()
-            self.assertRaises(phonond.SourceLostError, views.flush)
 
     def test_loss_of_stored_events_is_no_error(self) -> None:
         self.count(10)
@@ -250,7 +211,8 @@ class SourcesTest(LossCase):
         with self.adder() as views:
             self.read(views, 1)
             views.flush()
-            self.client.persist_all([("AGG.ADD", self.name, "SOURCE", i, "", 1, "FIELDS", 1, "n") for i in range(9999)])
+            self.client._pool.persist_all(
+                [("AGG.ADD", self.name, "SOURCE", i, "", 1, "FIELDS", 1, "n") for i in range(9999)])
             views.add("extra", {"n": 1}, source="extra", position=0)
             self.read(views, 2, start=1)
             self.assertEqual(views.position("log"), 1)

@@ -12,10 +12,12 @@ from unittest import mock
 
 from phonond._internal.aggregation.table.totals import Totals
 
-from . import released, workers
+from . import workers
 from .databases import ORACLE
-from .harness import nodes, until
+from .harness import CHECKOUT, nodes, until
 from .test_aggregator_table import HOUR
+
+LAST_RELEASE = "8ca605e1"  # 0.7.0
 
 
 class EachDatabase:
@@ -175,10 +177,10 @@ class SqliteTest(EachDatabase, workers.InSqlite):
 
     def test_workers_of_the_last_release_share_the_table_and_the_guard(self) -> None:
         directory = Path(self.enterContext(tempfile.TemporaryDirectory()))
-        try:
-            released.extract("0.6.0", directory, "client/python/phonond")
-        except released.MissingHistoryError as error:
-            self.skipTest(str(error))
+        archive = subprocess.run(["git", "archive", LAST_RELEASE, "client/python"], cwd=CHECKOUT, capture_output=True)
+        if archive.returncode:
+            self.skipTest(f"needs the git history: {archive.stderr.decode()}")
+        subprocess.run(["tar", "-x", "-C", directory], input=archive.stdout, check=True)
         self.create(self.ID)
         program = f"""import phonond, sqlite3
 with phonond.Aggregator({self.name!r}, {workers.FIELDS}, client=phonond.Client({nodes()}, db=1), table="t",

@@ -10,6 +10,7 @@ from typing import Any, Dict, List, NamedTuple
 from unittest import mock
 from uuid import UUID
 
+import pytest
 from phonond._internal.aggregation.table.merger import Merger
 
 from . import workers
@@ -37,6 +38,7 @@ class Fault(NamedTuple):
 
 
 class EachDatabase:
+    @pytest.mark.timeout(600 + 30 * len(SEEDS))
     def test_made_up_tables_are_exact_or_an_error_names_the_cause(self: Any) -> None:
         for seed in SEEDS:
             for worker in self.workers:

@@ -80,7 +80,7 @@ class TableCase(AggregatorCase):
         self.assertEqual(self.errors, [])
 
     def assert_refused(self, columns: str, key: Any, value: Any, error: str, operator: str = "last") -> None:
-        with self.subTest(columns, key=key, value=value):
+        with self.subTest(columns, key=repr(key), value=repr(value)):
             self.anew(columns)
             with self.adder({"v": operator}) as other:  # it does not know the table, so add refuses nothing
                 other.add(key, {"v": value})

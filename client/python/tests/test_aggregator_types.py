@@ -9,9 +9,7 @@ from unittest import mock
 from zoneinfo import ZoneInfo
 
 import phonond
-import redis
 from phonond._internal.aggregation import sender
-from phonond._internal.transport.link import Link
 
 from .test_aggregator import AggregatorCase
 
@@ -128,22 +126,3 @@ class TypesTest(AggregatorCase):
             self.assertRaisesRegex(phonond.ConfigError, error, self.adder, **{**table, **options})
         with self.storer() as views:
             self.assertRaisesRegex(phonond.ConfigError, "get needs", views.get, "home")
-
-    def test_old_server_gets_no_new_option_for_old_types_and_is_named_otherwise(self) -> None:
-        pipeline = Link.pipeline
-
-        def old(link: Link, commands: Any, *args: Any, **options: Any) -> List[Any]:
-            if "TYPES" in commands[0]:
-                return [redis.ResponseError("syntax error")] * len(commands)
-            if commands[0][0] in ("AGG.GET", "AGG.CHECK"):
-                return [redis.ResponseError("unknown command")]
-            return pipeline(link, commands, *args, **options)
-        with mock.patch.object(Link, "pipeline", old):
-            with self.storer(store=None, table="views", key="page") as views:
-                views.add("home", {"n": 1})
-                self.assertRaisesRegex(phonond.ConfigError, r"get needs phonond 0\.6\.0", views.get, "home")
-            self.assertEqual(self.totals(), {"home": 1})
-            adder = self.adder()
-            adder.add(AWARE, {"n": 1})
-            self.assertRaisesRegex(phonond.ConfigError, r"times and Decimals need phonond 0\.6\.0", adder.flush)
-        self.addCleanup(adder._sender.stop)

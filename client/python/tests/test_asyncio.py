@@ -141,7 +141,7 @@ class AsyncioTest(EventsCase, unittest.IsolatedAsyncioTestCase):
         kind = self.kind(background_references=True, execute_batch=classmethod(execute_batch))
         cache, count = LruCache(max_entries=20), 0
         await cache.set("x", self.event(self.p, kind=kind))
-        with mock.patch("phonond.asyncio.call", side_effect=AssertionError("set used a thread")):
+        with mock.patch("phonond._internal.runtime.threads.call", side_effect=AssertionError("set used a thread")):
             await cache.set("y", self.event(self.p, kind=kind, _id="y"))
         while not self.docs():
             count += 1
@@ -176,10 +176,9 @@ class AsyncioTest(EventsCase, unittest.IsolatedAsyncioTestCase):
         self.assertEqual(self.docs(), [{"next": 1}, {"n": 1}])
 
     async def test_asyncio_classes_match_the_blocking_api(self) -> None:
-        internal = {"get", "refused", "take", "over", "prepared"}
         for name in "Election", "Lock", "LruCache", "Process", "Reference", "Semaphore":
             public = {each for each in dir(getattr(phonond, name)) if not each.startswith("_")}
-            self.assertEqual(public - internal - set(dir(getattr(phonond.asyncio, name))), set(), name)
+            self.assertEqual(public - set(dir(getattr(phonond.asyncio, name))), set(), name)
         lock = self.p.lock(self.name)
         async with lock:
             lock.check()

@@ -137,13 +137,18 @@ class CacheTest(EventsCase):
         until(lambda: self.stored() == {"n": 1}, "the record")
 
     def test_orphaned_record_is_executed_only_by_its_own_class(self) -> None:
-        for released in False, True:
+        for typed in True, False:
+            def kind(module: str, fails: bool) -> Any:
+                made = app(module, fails, stored)
+                if not typed:  # only the name in the payload tells such records apart
+                    made.__name__ = module.title()
+                return made if typed else self.untyped(made)
             stored: List[Any] = []
-            ads, billing = self.proxied(released, ttl=1)[1], self.proxied(released)[1]
-            name, marker = f"{self.name}.{released}", f"{self.name}.marker"
-            app("ads", False, stored)(ads, 1, collection=name + "ads").end_session()
+            ads, billing = self.process(ttl=1), self.process()
+            name, marker = f"{self.name}.{typed}", f"{self.name}.marker"
+            kind("ads", False)(ads, 1, collection=name + "ads").end_session()
             with self.assertRaises(OSError):
-                app("billing", True, stored)(billing, 7, collection=name, doc={"cents": 5}).end_session()
+                kind("billing", True)(billing, 7, collection=name, doc={"cents": 5}).end_session()
             billing.close()
             polls: List[Any] = []
             ads.on_completion(marker, polls.append)
@@ -153,8 +158,8 @@ class CacheTest(EventsCase):
                 until(lambda: len(polls) == n, "a poll for completions")
             ads.close()
             self.assertEqual(stored, [("ads", {})])
-            with self.proxied(released, ttl=1)[1] as survivor:
-                app("billing", False, stored)(survivor, 8, collection=name).end_session()
+            with self.process(ttl=1) as survivor:
+                kind("billing", False)(survivor, 8, collection=name).end_session()
                 until(lambda: ("billing", {"cents": 5}) in stored, "the record")
 
     def test_main_script_and_multiprocessing_workers_share_a_record_type(self) -> None:
@@ -182,7 +187,7 @@ class CacheTest(EventsCase):
         more = [Point(1, (2,)), Color.RED, Point, datetime.datetime(2020, 1, 2, tzinfo=zoneinfo.ZoneInfo("UTC"))]
         for kind, values in (Events, VALUES + more), (PickledEvents, VALUES):
             for value in values:
-                with self.subTest(kind=kind.__name__, value=value):
+                with self.subTest(kind=kind.__name__, value=repr(value)):
                     self.event(process, kind=kind, doc={"v": value}).end_session()
                     self.assertEqual(repr(self.docs()[-1]), repr({"v": value}))
 
@@ -220,22 +225,11 @@ class CacheTest(EventsCase):
         self.event(self.process(), 7, Numbers).end_session()
         self.assertEqual(self.docs(), [{7: 3}])
 
-    def test_corrupt_record_keeps_the_update_cached_on_an_older_server(self) -> None:
-        cache, update = phonond.LruCache(), self.event(self.proxied(released=True)[1])
-        cache.set("x", update)
-        for garbage in "{not json", "no pickle":
-            self.client.execute("SET", self.resource(), garbage)
-            self.assertRaises(phonond.EncodingError, cache.expire_all)
-            self.assertEqual((cache.items(), self.client.get(self.resource())), ([("x", update)], garbage.encode()))
-        self.client.execute("DEL", self.resource())
-        cache.expire_all()
-        self.assertEqual(self.stored(), {"n": 1})
-
     def test_oversized_payload_raises_and_keeps_the_update_cached(self) -> None:
         proxy, process = self.proxied()
         cache = phonond.LruCache()
-        for denied in {b"CONFIG"}, set():
-            proxy.denied = denied
+        for errors in {(b"CONFIG",): "ERR not now"}, {}:
+            proxy.errors = errors
             with self.assertRaisesRegex(phonond.TooLargeError, "max_bulk"):
                 cache.set("x", self.event(process, "x" * (17 << 20)))
         cache.set("x", self.event(process, "a" * (9 << 20)))

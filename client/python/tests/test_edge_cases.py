@@ -8,7 +8,6 @@ from typing import List
 
 import phonond
 import phonond.asyncio
-from phonond._internal.updates import compat
 
 from .events import Events, EventsCase
 from .harness import TIMEOUT, until
@@ -31,19 +30,10 @@ class EdgesTest(EventsCase):
                 self.event(self.process(), **{option: None})
 
     def test_updates_work_with_decode_responses(self) -> None:
-        for released in False, True:
-            process = self.proxied(released, decode_responses=True)[1]
-            self.event(process, "é", init_cache=True).end_session()
-            process.close()
-        self.assertEqual(self.docs(), [{"é": 1}] * 2)
-
-    def test_fallback_merges_a_name_that_cannot_be_hash_tagged(self) -> None:
-        process = self.proxied(released=True)[1]
-        update = self.event(process, _id="c}d")
-        self.assertEqual(compat.receipt(update.ref), "")
-        update.end_session()
+        process = self.proxied(decode_responses=True)[1]
+        self.event(process, "é", init_cache=True).end_session()
         process.close()
-        self.assertEqual(self.docs(), [{"n": 1}])
+        self.assertEqual(self.docs(), [{"é": 1}])
 
     def test_force_expiry_before_set_counts_once(self) -> None:
         cache, update = phonond.LruCache(), self.event(self.process())

@@ -34,8 +34,7 @@ def new_job(purpose: Purpose) -> Job:
 class JobStatesTest(unittest.TestCase):
     def setUp(self) -> None:
         self.session = mock.Mock()
-        support = mock.Mock(available=lambda resource: True, rejects=lambda reply: False)
-        self.claimer = Claimer(self.session, support, Retries())
+        self.claimer = Claimer(self.session, Retries())
 
     def claim(self, job: Job, reply: Any) -> None:
         self.session.acquire_all.side_effect = [([reply], mock.Mock())]
@@ -73,6 +72,7 @@ class JobStatesTest(unittest.TestCase):
             (Verdict.STORED, 0, State.ACTIVE),
             (Verdict.FAILED, DEAD, State.FINISHED),
             (Verdict.FAILED, BACKOFF, State.ACTIVE),
+            (Verdict.FAILED, None, State.ACTIVE),  # the claim has ended
         ]:
             for generation, want in (LAST - 1, State.ACTIVE), (LAST, at_last):
                 job = new_job(Purpose.MERGE)

@@ -13,7 +13,6 @@ from unittest import mock
 import phonond
 from phonond import cache as cache_module
 from phonond._internal.jobs import executor, scheduler
-from phonond._internal.updates.takeover import Takeover
 
 from .events import Events, EventsCase, executed
 from .harness import TIMEOUT, nodes, until
@@ -90,36 +89,6 @@ class JobsTest(EventsCase):
         with mock.patch.object(type(process._session), "wait_limit", 0.3):
             self.event(process, kind=kind).end_session()
         self.assert_nothing_left()
-
-    def test_older_servers_get_a_local_backoff(self) -> None:
-        for released in False, True:
-            attempts: List[float] = []
-
-            def execute(update: Any) -> None:
-                attempts.append(time.monotonic())
-                if len(attempts) == 1:
-                    raise OSError("the database is down")
-            proxy, process = self.proxied(released, ttl=1)
-            proxy.without_jobs = True
-            update = self.event(process, kind=self.kind(execute=execute))
-            self.assertRaises(OSError, update.end_session)
-            update.end_session()
-            self.assertGreater(attempts[1] - attempts[0], 0.9)
-            self.assert_nothing_left()
-            process.close()
-
-    def test_each_forbidden_command_has_a_fallback(self) -> None:
-        for command in b"REF.CLAIM", b"REF.FAIL", b"REF.RECORDS", b"REF.INSPECT":
-            with self.subTest(command):
-                self.name = "test." + uuid.uuid4().hex
-                kind = self.kind(execute=lambda update: Events.execute(update) if update.doc["n"] else 1 / 0)
-                self.orphan(kind, "orphan")
-                proxy, process = self.proxied()
-                proxy.denied = {command}
-                self.assertRaises(ZeroDivisionError, self.event(process, kind=kind, doc={"n": 0}).end_session)
-                self.assertNotEqual(self.records()[0]["state"], b"executing")
-                process.close()
-                self.assertEqual(self.stored(), {"n": 1})
 
     def test_flush_cost_is_linear_in_the_waiting_generations(self) -> None:
         kind = self.hanging()
@@ -255,15 +224,6 @@ class JobsTest(EventsCase):
             self.orphan(kind, "orphan")
         self.assertEqual(self.stored(), {"own": 1, "n": 1})
 
-    def test_short_job_without_ref_records_takes_over_just_after_a_background_poll(self) -> None:
-        def refuse_and_poll(takeover: Takeover, *_: Any) -> None:
-            takeover._legacy._due = float("inf")
-        kind = self.kind()
-        with mock.patch.object(Takeover, "_list", refuse_and_poll), self.process() as process:
-            self.event(process, "own", kind).end_session()
-            self.orphan(kind, "orphan")
-        self.assertEqual(self.stored(), {"own": 1, "n": 1})
-
     def test_record_is_claimed_and_executed_alone_after_two_crashes(self) -> None:
         batches = []
 
@@ -360,9 +320,10 @@ class JobsTest(EventsCase):
     def test_background_references_need_no_io_in_set(self) -> None:
         kind, cache = self.kind(background_references=True), phonond.LruCache(max_entries=1200)
         process = self.process()
-        link = self.client.borrow
+        pool = self.client._pool
+        link = pool.borrow
         threads = set()
-        with mock.patch.object(self.client, "borrow", lambda *a: threads.add(threading.get_ident()) or link(*a)):
+        with mock.patch.object(pool, "borrow", lambda *a: threads.add(threading.get_ident()) or link(*a)):
             for i in range(3000):
                 cache.set(i % 2500, self.event(process, kind=kind, _id=i % 2500))
                 self.assertLessEqual(len(cache), 2400)
@@ -371,7 +332,7 @@ class JobsTest(EventsCase):
         cache.expire_all()
         self.assertEqual((self.stored(), len(cache)), ({"n": 3000}, 0))
 
-    @mock.patch.object(cache_module, "SMALLEST_LIMIT", 1)
+    @mock.patch.object(cache_module, "_SMALLEST_LIMIT", 1)
     def test_full_cache_that_cannot_merge_rejects_new_keys(self) -> None:
         kind, cache = self.kind(background_references=True), phonond.LruCache(max_entries=5)
         proxy, process = self.proxied(timeout=0.3, ttl=1)

@@ -41,7 +41,7 @@ class LockTest(Case):
             pass
 
     def test_lock_interoperates_with_redis_py_lock(self):
-        host, port = self.client._nodes.order()[0]
+        host, port = self.client._pool._nodes.order()[0]
         with redis.Redis(host, port, db=1) as plain, self.process() as process:
             theirs = plain.lock(self.name, timeout=30)
             with process.lock(self.name) as lock:

@@ -9,6 +9,7 @@ from typing import Any
 from unittest import mock
 
 import phonond
+import pytest
 
 from .events import Events, EventsCase, PickledEvents
 from .faults import Interrupter, round_trips
@@ -51,39 +52,37 @@ class MergeTest(EventsCase):
 
     def test_lost_request_or_reply_is_merged_once(self) -> None:
         other = self.process()
-        for released in False, True:
-            proxy, process = self.proxied(released)
-            for applied, shared, fault in itertools.product((False, True), (False, True), ("", "session", "nodelist")):
-                with self.subTest(released=released, applied=applied, shared=shared, fault=fault):
-                    self.rename()
-                    cache, theirs = phonond.LruCache(), self.event(other, "theirs")
-                    if shared:
-                        theirs.ref
-                    cache.set("x", self.event(process, "ours"))
-                    cut = []
+        proxy, process = self.proxied()
+        for applied, shared, fault in itertools.product((False, True), (False, True), ("", "session", "nodelist")):
+            with self.subTest(applied=applied, shared=shared, fault=fault):
+                self.rename()
+                cache, theirs = phonond.LruCache(), self.event(other, "theirs")
+                if shared:
+                    theirs.ref
+                cache.set("x", self.event(process, "ours"))
+                cut = []
 
-                    def then() -> None:
-                        if applied:
-                            self.await_merge()
-                        if fault == "session":
-                            self.end_session_of(process)
-                        elif fault == "nodelist":
-                            self.client.execute("DEL", f"phonon_{self.resource()}.nodelist")
-                        cut.append(True)
-                    proxy.lose_merge(applied, then)
-                    cache.expire_all()
-                    theirs.end_session()
-                    self.assertEqual((cut, len(cache)), ([True], 0))
-                    self.assertEqual(self.stored(), {"ours": 1, "theirs": 1})
-                    self.assertEqual(sum(doc.get("ours", 0) for doc in self.docs()), 1)
-                    self.assert_nothing_left()
-                    self.assertEqual(self.client.execute("KEYS", f"*{self.name}*.receipt.*"), [])
+                def then() -> None:
+                    if applied:
+                        self.await_merge()
+                    if fault == "session":
+                        self.end_session_of(process)
+                    elif fault == "nodelist":
+                        self.client.execute("DEL", f"phonon_{self.resource()}.nodelist")
+                    cut.append(True)
+                proxy.lose_merge(applied, then)
+                cache.expire_all()
+                theirs.end_session()
+                self.assertEqual((cut, len(cache)), ([True], 0))
+                self.assertEqual(self.stored(), {"ours": 1, "theirs": 1})
+                self.assertEqual(sum(doc.get("ours", 0) for doc in self.docs()), 1)
+                self.assert_nothing_left()
 
     def test_update_is_merged_once_if_the_session_expires_mid_merge(self) -> None:
-        for released, mode in itertools.product((False, True), ("alone", "shared", "init")):
-            with self.subTest(released=released, mode=mode):
+        for mode in "alone", "shared", "init":
+            with self.subTest(mode=mode):
                 self.rename()
-                process, ends = self.proxied(released)[1], [True]
+                process, ends = self.process(), [True]
 
                 class Stalls(Events):
                     def encode(update) -> bytes:
@@ -114,21 +113,19 @@ class MergeTest(EventsCase):
         self.assert_nothing_left()
 
     def test_unknown_outcome_freezes_the_update_until_the_cluster_answers(self) -> None:
-        for released in False, True:
-            self.rename()
-            proxy, process = self.proxied(released, timeout=0.5)
-            cache, update = phonond.LruCache(), self.event(process, "first")
-            cache.set("x", update)
-            proxy.lose_merge(True, lambda: (self.await_merge(), setattr(proxy, "down", True)))
-            self.assertRaises(phonond.UnknownOutcomeError, cache.expire_all)
-            self.assertEqual((cache.items(), cache.unknown()), ([], [("x", update)]))
-            self.assertRaises(phonond.UnknownOutcomeError, cache.pop, "x")
-            second = self.event(process, "second")
-            self.assertRaises(phonond.UnknownOutcomeError, cache.set, "x", second)
-            proxy.down = False
-            cache.set("x", second)
-            cache.expire_all()
-            self.assertEqual((self.stored(), cache.unknown()), ({"first": 1, "second": 1}, []))
+        proxy, process = self.proxied(timeout=0.5)
+        cache, update = phonond.LruCache(), self.event(process, "first")
+        cache.set("x", update)
+        proxy.lose_merge(True, lambda: (self.await_merge(), setattr(proxy, "down", True)))
+        self.assertRaises(phonond.UnknownOutcomeError, cache.expire_all)
+        self.assertEqual((cache.items(), cache.unknown()), ([], [("x", update)]))
+        self.assertRaises(phonond.UnknownOutcomeError, cache.pop, "x")
+        second = self.event(process, "second")
+        self.assertRaises(phonond.UnknownOutcomeError, cache.set, "x", second)
+        proxy.down = False
+        cache.set("x", second)
+        cache.expire_all()
+        self.assertEqual((self.stored(), cache.unknown()), ({"first": 1, "second": 1}, []))
 
     def test_expired_receipt_is_reported_and_not_resent(self) -> None:
         proxy, process = self.proxied()
@@ -185,11 +182,13 @@ class MergeTest(EventsCase):
             if not interrupter.place:
                 return self.assertGreater(len(interrupter.places), 200)
 
+    @pytest.mark.exhaustive
     def test_interrupt_anywhere_is_merged_once(self) -> None:
         self.interrupt_everywhere(self.process(ttl=600), lambda cache: interrupt())
 
-    def test_interrupt_anywhere_in_init_cache_and_the_fallback_is_merged_once(self) -> None:
-        self.interrupt_everywhere(self.proxied(True, ttl=600)[1], lambda cache: interrupt(), early=True)
+    @pytest.mark.exhaustive
+    def test_interrupt_anywhere_in_init_cache_is_merged_once(self) -> None:
+        self.interrupt_everywhere(self.process(ttl=600), lambda cache: interrupt(), early=True)
 
     def test_close_inside_execute_raises_and_the_record_is_retried(self) -> None:
         process, attempts = self.process(), []
@@ -205,6 +204,7 @@ class MergeTest(EventsCase):
         self.assertEqual(self.docs(), [{"n": 1}])
         self.assert_nothing_left()
 
+    @pytest.mark.exhaustive
     def test_flush_in_a_signal_handler_flushes_or_raises(self) -> None:
         flushed = []
 

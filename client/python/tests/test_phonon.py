@@ -20,17 +20,17 @@ class OwnPickle(Events):
 
 class PhononTest(EventsCase):
     def test_dereference_without_callback_completes_the_generation(self) -> None:
-        for process in self.process(), self.proxied(released=True)[1]:
-            for _ in range(5):
-                reference = process.create_reference(self.name)
-                self.assertIsNone(self.client.execute("GET", self.name))
-                with reference.lock():
-                    self.client.execute("SET", self.name, "record")
-                    self.assertTrue(reference.dereference())
-            self.assertEqual(self.info(self.name)[b"completions"], [])
-            calls: List[int] = []
-            process.create_reference(self.name).dereference(calls.append, args=(1,))
-            self.assertEqual(calls, [1])
+        process = self.process()
+        for _ in range(5):
+            reference = process.create_reference(self.name)
+            self.assertIsNone(self.client.execute("GET", self.name))
+            with reference.lock():
+                self.client.execute("SET", self.name, "record")
+                self.assertTrue(reference.dereference())
+        self.assertEqual(self.info(self.name)[b"completions"], [])
+        calls: List[int] = []
+        process.create_reference(self.name).dereference(calls.append, args=(1,))
+        self.assertEqual(calls, [1])
 
     def test_dereference_callback_runs_once_after_holders_have_stopped(self) -> None:
         for _ in range(3):
@@ -41,12 +41,12 @@ class PhononTest(EventsCase):
         self.assertEqual(calls, [1])
 
     def test_dereference_without_callback_keeps_an_update_record(self) -> None:
-        for n, process in enumerate((self.process(), self.proxied(released=True)[1]), 1):
-            reference = process.create_reference(self.resource())
-            self.event(process, "first").end_session()
-            self.assertTrue(reference.dereference())
-            self.event(process, "second").end_session()
-            self.assertEqual(self.stored(), {"first": n, "second": n})
+        process = self.process()
+        reference = process.create_reference(self.resource())
+        self.event(process, "first").end_session()
+        self.assertTrue(reference.dereference())
+        self.event(process, "second").end_session()
+        self.assertEqual(self.stored(), {"first": 1, "second": 1})
 
     def test_phonon_1_style_update_caches_json_and_merges_dicts(self) -> None:
         seen: List[Any] = []

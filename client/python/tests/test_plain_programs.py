@@ -1,4 +1,4 @@
-"""Tests programs that use none of the options for batches and background threads, as those for phonon and 0.3.0."""
+"""Tests programs that use none of the options for batches and background threads, as those for phonon."""
 
 import contextvars
 import sqlite3

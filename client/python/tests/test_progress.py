@@ -75,14 +75,6 @@ class ProgressTest(EventsCase):
         self.event(process, kind=kind).end_session()
         self.assertEqual(self.docs(), [{"n": 1}, {"n": 4}])
 
-    def test_cluster_that_does_not_coalesce_still_merges(self) -> None:
-        proxy, process = self.proxied()
-        proxy.without_coalescing = True
-        for _ in range(2):
-            self.event(process).end_session()
-        self.assertEqual(self.docs(), [{"n": 1}] * 2)
-        self.assertEqual([b"COALESCE" in each for each in proxy.commands(b"REF.MERGE")[-2:]], [False, False])
-
     def test_close_stops_waiting_at_its_timeout_and_counts_the_running_attempt(self) -> None:
         release = threading.Event()
         self.addCleanup(release.set)

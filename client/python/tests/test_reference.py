@@ -3,7 +3,6 @@
 import uuid
 
 import phonond
-from phonond.reference import MAX_PENDING
 from phonond._internal.transport.replies import mapping
 
 from .events import EventsCase
@@ -47,12 +46,13 @@ class ReferenceTest(EventsCase):
         self.assertEqual([each.payload for each in done], [b"xxx"])
 
     def test_unhandled_completions_do_not_accumulate(self):
-        for process in self.process(), self.proxied(released=True)[1]:
+        process = self.process()
+        for forced in False, True:
             owner, session = uuid.uuid4().hex, self.client.execute("SESSION.OPEN", 60000)
             self.client.execute("REF.ACQUIRE", self.name, owner, "SESSION", session)
             self.client.execute("REF.RELEASE", self.name, owner)
             self.client.execute("SESSION.CLOSE", session)  # the executor dies
-            for _ in range(MAX_PENDING + 10):
-                with process.reference(self.name):
-                    pass
-            self.assertLess(self.waiting(), MAX_PENDING)
+            for _ in range(20):
+                with process.reference(self.name) as reference:
+                    reference.force_expiry = forced
+            self.assertLessEqual(self.waiting(), 2, forced)

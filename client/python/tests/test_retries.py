@@ -133,7 +133,7 @@ class RetriesTest(EventsCase):
         process.take_over(kind(process, collection=self.name))
         until(lambda: self.stored() == {"n": 1}, "the takeover")
 
-    def test_record_that_a_user_may_only_read_does_not_disable_jobs(self) -> None:
+    def test_record_that_a_user_may_only_read_stops_no_other(self) -> None:
         kind = self.kind(execute=mock.Mock(side_effect=phonond.PermanentError))
         user = uuid.uuid4().hex
         self.client.execute("ACL", "SETUSER", user, "on", ">secret", "+@all", "-@admin", "&*", "%R~*",

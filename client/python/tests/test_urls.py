@@ -32,9 +32,9 @@ WAYS: List[Callable[..., phonond.Client]] = [
 
 def settings(client: phonond.Client) -> Dict[str, Any]:
     """Returns what a client connects with, in the form of the shared cases."""
-    options = {**client._options, "ssl": client._class.__name__ == "SSLConnection"}
+    options = {**client._pool._options, "ssl": client.connection_pool.connection_class.__name__ == "SSLConnection"}
     found = {name: options[option] for name, option in OPTIONS.items() if options.get(option)}
-    return {"addrs": sorted(map(str, client._nodes.order())), **found}
+    return {"addrs": sorted(map(str, client._pool._nodes.order())), **found}
 
 
 class FilesTest(unittest.TestCase):
@@ -65,7 +65,7 @@ class FilesTest(unittest.TestCase):
             url = case.pop("url")
             given = {OPTIONS[name]: value for name, value in case.pop("given", {}).items()}
             for way in WAYS:
-                with self.subTest(url=url, given=given, way=way):
+                with self.subTest(url=url, given=repr(given), way=repr(way)):
                     if "error" in case:
                         self.assert_refused(case["error"], lambda: way(url, **given))
                     else:
@@ -96,7 +96,7 @@ class FilesTest(unittest.TestCase):
             for way in WAYS:
                 for directory in "clients/client", "\ufeffclients/client\r\n", self.files:
                     client = way(directory, region="west")
-                    self.assertEqual((settings(client), client._nodes.order()[0].host), (want, "b.invalid"))
+                    self.assertEqual((settings(client), client._pool._nodes.order()[0].host), (want, "b.invalid"))
             for path, text in texts.items():
                 path.write_text(text)
 

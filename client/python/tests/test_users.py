@@ -24,8 +24,8 @@ def rules_of(role: str) -> List[str]:
     return list(rules.replace("PASSWORD", PASSWORD).split())
 
 
-class Restricted(Case):
-    """Fails a test whose user is denied anything, on any node."""
+class User(Case):
+    """Runs the code under test as a new user with the rules of a role."""
 
     role = ""
 
@@ -33,8 +33,6 @@ class Restricted(Case):
         self.user = uuid.uuid4().hex
         self.client.execute("ACL", "SETUSER", self.user, *rules_of(self.role))
         self.addCleanup(self.client.execute, "ACL", "DELUSER", self.user)
-        self.expected_denials: List[Any] = []
-        self.addCleanup(lambda: self.assertEqual(self.denials(), self.expected_denials))
         return {"username": self.user, "password": PASSWORD}
 
     def denials(self) -> List[Any]:
@@ -47,6 +45,16 @@ class Restricted(Case):
         return [(replies.text(each["object"]), each["count"])
                 for each in entries if replies.text(each["username"]) == self.user]
 
+
+class Restricted(User):
+    """Fails a test whose user is denied anything, on any node."""
+
+    def create_user(self) -> Dict[str, str]:
+        login = super().create_user()
+        self.expected_denials: List[Any] = []
+        self.addCleanup(lambda: self.assertEqual(self.denials(), self.expected_denials))
+        return login
+
     def assert_forced_lock_is_noticed_before_the_next_keepalive(self) -> None:
         lock = self.process(ttl=30 * TIMEOUT).lock(self.name)
         for _ in range(2):  # the session's first keepalive could notice the first
@@ -58,11 +66,6 @@ class Restricted(Case):
 
 class Application(Restricted):
     role, prefix = "an application", "app:"
-
-    def proxied(self, released: bool = False, **options: Any) -> Any:
-        if released:
-            self.skipTest("with release 0.2.1 or older, a worker needs access to more keys")
-        return super().proxied(**options)
 
 
 class LockClientTest(Restricted, test_lock.LockTest):
@@ -93,7 +96,7 @@ class ApplicationUpdateTest(Application, test_update.UpdateTest):
 
     def test_application_asks_only_once_for_the_size_limit(self) -> None:
         for size in 2 << 20, 3 << 20:
-            self.app.check_size(self.name, size)
+            self.app._pool.check_size(self.name, size)
         self.expected_denials = [("config|get", 1)]
 
 
@@ -108,36 +111,13 @@ class ApplicationAggregatorTest(Application, test_aggregator.AggregatorTest):
 
 
 class SubscriptionTest(EventsCase):
-    def subscriptions(self, error: str) -> Any:
-        """Returns a proxy that has rejected the SUBSCRIBE of a session with an error, and a lock of that session."""
+    def test_failed_subscription_is_repeated(self) -> None:
         proxy, process = self.proxied(ttl=3)
-        proxy.errors[(b"SUBSCRIBE",)] = error
+        proxy.errors[(b"SUBSCRIBE",)] = "ERR not now"
         lock = process.lock(self.name)
         lock.acquire()
-        until(lambda: proxy.commands(b"SUBSCRIBE"), "the subscription")
-        return proxy, lock
-
-    def test_forbidden_subscription_is_not_repeated_soon(self) -> None:
-        proxy, lock = self.subscriptions("NOPERM this user has no permissions to access one of the channels")
-        until(lambda: proxy.commands(b"SESSION.KEEPALIVE"), "a keepalive")
-        for link in lock._session.lease().links:
-            link.close()
-        until(lambda: len(proxy.commands(b"SESSION.KEEPALIVE")) > 3, "keepalives on a new connection")
-        self.assertEqual(len(proxy.commands(b"SUBSCRIBE")), 1)
-        self.client.execute("LOCK.FORCE", self.name, lock.token)
-        until(lambda: lock.lost, "the loss")
-
-    def test_failed_subscription_is_repeated(self) -> None:
-        proxy, lock = self.subscriptions("ERR not now")
         until(lambda: len(proxy.commands(b"SUBSCRIBE")) > 1, "another attempt")
         self.assertFalse(lock.lost)
-
-    def test_forbidden_subscription_succeeds_once_it_is_allowed(self) -> None:
-        with mock.patch.object(subscription, "FORBIDDEN_INTERVAL", 0.1):
-            proxy, lock = self.subscriptions("NOPERM this user has no permissions to access one of the channels")
-            proxy.errors.clear()
-            channel = "__session__:" + lock._session.lease().id
-            until(lambda: self.client.execute("PUBSUB", "NUMSUB", channel)[1], "the subscription")
 
     def test_subscriptions_that_time_out_leave_time_for_keepalives(self) -> None:
         with mock.patch.object(subscription, "RETRY_INTERVAL", 0.01):  # shorter than an attempt

@@ -1,4 +1,4 @@
-"""Tests that records survive other versions of a class, and that programs for earlier releases keep working."""
+"""Tests that records survive other versions of a class, and those of other classes."""
 
 import json
 from decimal import Decimal
@@ -115,9 +115,9 @@ class VersionsTest(EventsCase):
         self.assertEqual((self.rows, row["state"], row["bytes"]), ([{"n": 1, "clicks": None}], b"dead", 9))
 
     def test_different_classes_never_merge(self) -> None:
-        views, payments = self.kind(), type("Payments", (Events,), {})
-        for _id, released in ("typed", False), ("untyped", True):
-            process, cache = self.proxied(released)[1], phonond.LruCache()
+        payments = type("Payments", (Events,), {})
+        for _id, views in ("typed", self.kind()), ("untyped", self.untyped(self.kind())):
+            process, cache = self.process(), phonond.LruCache()
             cache.set("x", self.event(process, "cents", payments, _id))
             self.assertRaisesRegex(phonond.EncodingError, "Payments", cache.set, "x", self.event(process, kind=views))
             self.event(process, "views", views, _id).end_session()
@@ -127,10 +127,10 @@ class VersionsTest(EventsCase):
         self.assertEqual(self.docs(), [{"views": 1}] * 2)
 
     def test_untyped_older_record_of_another_class_is_not_executed(self) -> None:
-        payments = type("Payments", (Events,), {"execute": lambda update: 1 / 0})
-        with self.proxied(released=True)[1] as process, self.assertRaises(ZeroDivisionError):
+        payments = self.untyped(type("Payments", (Events,), {"execute": lambda update: 1 / 0}))
+        with self.process() as process, self.assertRaises(ZeroDivisionError):
             self.event(process, "cents", payments).end_session()
-        self.assertRaises(phonond.PendingError, self.event(self.proxied(True, timeout=0.3, ttl=1)[1]).end_session)
+        self.assertRaises(phonond.PendingError, self.event(self.proxied(timeout=0.3, ttl=1)[1]).end_session)
         self.assertEqual(self.docs(), [])
 
     def test_init_cache_never_gives_merge_or_execute_a_cleared_update(self) -> None:
@@ -176,6 +176,6 @@ class VersionsTest(EventsCase):
 
     def test_pipelines_are_packed_as_by_redis_py(self) -> None:
         commands = [("CONFIG GET", "é", b"\r\n", 7, -1.5, memoryview(b"x"), "y" * 9000), (b"PING",)] * 20
-        with self.client.link() as link:
+        with self.client._pool.link() as link:
             self.assertEqual(b"".join(packing.pack(link._connection, commands)),
                              b"".join(link._connection.pack_commands(commands)))

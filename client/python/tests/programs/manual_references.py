@@ -26,8 +26,8 @@ def write_record_to_database(done):
     write(directory, done.resource, done.generation, json.loads(done.payload or "{}"))
 
 
-def update_record(service, field):
-    client = service.session.client
+def update_record(field):
+    client = p1.client
     record = json.loads(client.execute("GET", resource) or "{}")
     record[field] = record.get(field, 0) + 1
     client.execute("SET", resource, json.dumps(record))
@@ -36,7 +36,7 @@ def update_record(service, field):
 def work(service, field):
     try:
         with service.lock():
-            update_record(service, field)
+            update_record(field)
             print(field, service.count() >= 1)
             service.release(write_record_to_database)
     except Process.AlreadyLocked:

@@ -76,8 +76,29 @@ func useHiredis(ctx context.Context, r *report) error {
 func (r *report) phononPython() string { return filepath.Join(r.programs, "../../../../client/python") }
 
 // usePhononPython runs the tests of the package, and checks its types and style.
+//
+// The exhaustive tests do not depend on the topology, so they run beside the others, on a cluster of their own. They
+// are niced, because the other suites have time limits.
 func usePhononPython(ctx context.Context, r *report) error {
-	return r.execute(ctx, "/usr/bin/python3", filepath.Join(r.phononPython(), "tests/run.py"))
+	exhaustive := make(chan error, 1)
+	go func() { exhaustive <- r.pytest(ctx, "exhaustive", nil, "nice", "/usr/bin/python3") }()
+	return errors.Join(r.pytest(ctx, "not exhaustive", r.nodes, "/usr/bin/python3"), <-exhaustive)
+}
+
+// pytest runs the package's tests that match a marker expression. Without nodes, they start a cluster.
+func (r *report) pytest(ctx context.Context, markers string, nodes []string, python ...string) error {
+	cmd := exec.CommandContext(ctx, python[0], append(python[1:], "-m", "pytest", "-v", "-m", markers)...)
+	cmd.Dir = r.phononPython()
+	cmd.Env = append(os.Environ(), "PHONOND_NODES="+strings.Join(nodes, " "))
+	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) } // the last test that pytest names hangs
+	cmd.WaitDelay = checkTimeout
+	out, err := cmd.CombinedOutput() // its unfinished lines would mix with those of the other suites
+	fmt.Printf("%s", out)
+	if err != nil {
+		return errors.Join(fmt.Errorf("pytest -m %q: %w", markers, err), ctx.Err())
+	}
+	r.ok("the tests that are " + markers)
+	return nil
 }
 
 // phononProgram returns the command for one of the Python package's test programs.

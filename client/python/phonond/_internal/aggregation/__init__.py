@@ -6,7 +6,6 @@ Both halves:
     kinds       the types of keys and values, and which may be mixed
     cells       their encoding in the AGG commands
     cluster     declares the aggregator, and sends its commands
-    compat      what old nodes need
 
 Adding:
 

@@ -13,9 +13,6 @@ Value = Union[Part, float, Decimal, None]
 # The cell of a value that a row does not have. Any other cell that starts with it has a type tag as its second byte.
 ABSENT = b"\0"
 
-# The types that the cluster accepts only with the option TYPES.
-TAGGED = frozenset((Decimal, datetime, date, UUID, tuple))
-
 # The most characters of a decimal in plain notation.
 MAX_DECIMAL = 100
 

@@ -1,7 +1,7 @@
 """Sends an aggregator's commands."""
 
 import logging
-from typing import Any, Callable, List, Optional, Sequence, Set
+from typing import Any, Callable, List, Optional, Sequence
 
 import redis
 
@@ -11,16 +11,12 @@ from ..runtime.claims import Latch
 from ..runtime.clock import Backoff
 from ..transport.link import Command, checked
 from ..transport.pool import Pool
-from . import compat
 from .rows import Schema
 
 logger = logging.getLogger("phonond")
 
 # How long a process that starts or exits waits for a node to answer at all, in seconds.
 CONTACT_TIME = 1.0
-
-# The names of the aggregators for which this process has logged that AGG.CHECK is forbidden.
-_warned_unchecked: Set[str] = set()
 
 
 def is_reply(error: object, prefix: str) -> bool:
@@ -41,7 +37,6 @@ class Cluster:
         self._on_error = on_error
         self.reached = False  # whether a declaration has ever succeeded
         self._declared = False
-        self._forbidden: Set[str] = set()  # each further attempt would add to ACL LOG
         # Whether the database may be ahead of a cluster that does not know the aggregator, so that it has to confirm
         # the sources' positions.
         self._confirm = stores
@@ -84,7 +79,6 @@ class Cluster:
             with self.client.link(within) as link:
                 link.call("AGG.DECLARE", self.schema.resource, *self.schema.declaration, *options)
         except redis.ResponseError as error:
-            compat.require_aggregators(error)
             if is_full(error):
                 raise NotAppliedError(str(error)) from error
             raise ConfigError(f"cannot declare the aggregator {self.schema.name}: {error}") from error
@@ -109,25 +103,6 @@ class Cluster:
                 final = isinstance(error, redis.ResponseError) and not is_reply(error, "NOAGGREGATOR")
                 if final or not backoff.sleep():
                     raise
-
-    def call_if_supported(self, name: str, *args: Any, within: Optional[float] = None) -> Any:
-        """Like call, for a command that the aggregator can do without. Returns None if the user may not send it."""
-        if name in self._forbidden:
-            return None
-        try:
-            return self.call(name, *args, within=within)
-        except redis.ResponseError as error:
-            if compat.lacks_optional(error):
-                return None
-            if not isinstance(error, redis.exceptions.NoPermissionError):
-                raise
-            self._forbidden.add(name)
-            if name == "AGG.CHECK" and self.schema.name not in _warned_unchecked:
-                _warned_unchecked.add(self.schema.name)
-                logger.warning(
-                    "this user may not run AGG.CHECK, so it would go unnoticed if the database of the aggregator "
-                    "%s is behind the cluster. Grant +agg.check, and restart the process", self.schema.name)
-            return None
 
     def report(self, error: Exception) -> None:
         """Reports an error that has occurred in the background."""

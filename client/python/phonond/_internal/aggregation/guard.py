@@ -7,7 +7,6 @@ from typing import NamedTuple, Optional
 import redis
 
 from ...exceptions import MismatchError
-from . import compat
 from .cluster import Cluster, is_reply
 
 logger = logging.getLogger("phonond")
@@ -35,14 +34,10 @@ class Guard:
         self._cluster = cluster
         self._required = required
         self._warned_missing = False
-        self._legacy = compat.UncheckedGuard(cluster.schema.name)
 
     def covers(self, claim: Claim, generation: int, positions: bytes) -> bool:
         """Whether the database holds the claimed generation already. It raises MismatchError for the wrong database."""
-        verdict = self._check(generation, claim.token, positions)
-        if verdict is None:  # AGG.CHECK is unavailable, as to a user who lacks the permission
-            return self._legacy.covers(generation, claim.oldest, claim.fence, confirmed=claim.positions is not None)
-        return verdict == b"stored"
+        return self._check(generation, claim.token, positions) == b"stored"
 
     def check_at_start(self, generation: int) -> None:
         """If the guard is suspect, the cluster queues an empty generation, whose attempt gets the verdict."""
@@ -53,11 +48,10 @@ class Guard:
         self.checked = True
         self._warned_missing = False
 
-    def _check(self, generation: int, *claimed: object) -> Optional[bytes]:
-        """Returns None if the cluster cannot judge the guard."""
+    def _check(self, generation: int, *claimed: object) -> bytes:
         guard = "NONE" if self._required and not generation else generation
         try:
-            verdict: Optional[bytes] = self._cluster.call_if_supported("AGG.CHECK", guard, *claimed)
+            verdict: bytes = self._cluster.call("AGG.CHECK", guard, *claimed)
         except redis.ResponseError as error:
             if is_reply(error, "MISMATCH"):
                 raise MismatchError(str(error)) from error

@@ -9,7 +9,7 @@ from typing import Any, Dict, List, Mapping, NamedTuple, Optional, Sequence, Tup
 from ...exceptions import ConfigError, EncodingError, TooLargeError
 from ..runtime.clock import now
 from . import cells
-from .cells import ABSENT, EXACT, MAX_DECIMAL, TAGGED, Key, Value
+from .cells import ABSENT, EXACT, MAX_DECIMAL, Key, Value
 from .kinds import BYTES, DECIMAL, FLOAT, INTEGER, NUMBERS, PARTS, TEXT, TIMES, Kinds, Seen, classify
 
 Row = Dict[str, Any]
@@ -235,17 +235,15 @@ class Schema:
             return None
         return tuple(merged)
 
-    def to_cells(self, keys: Sequence[Key], rows: Sequence[Values]) -> Tuple[List[bytes], bool]:
-        """Returns the arguments of AGG.ADD for rows, and whether they need the option TYPES."""
+    def to_cells(self, keys: Sequence[Key], rows: Sequence[Values]) -> List[bytes]:
+        """Returns the arguments of AGG.ADD for rows."""
         width = 1 + len(self.operators)
         encoded = [ABSENT] * (width * len(keys))
         encoded[::width] = cells.encode_all(keys)
-        types = set(map(type, keys))
         for i, operator in enumerate(self.operators):
             values = list(map(itemgetter(i), rows))
             encoded[1 + i::width] = cells.encode_all(values) if operator == "last" else cells.encode_operands(values)
-            types.update(map(type, values))
-        return encoded, not types.isdisjoint(TAGGED)
+        return encoded
 
     def from_cells(self, reply: List[bytes]) -> Page:
         """Returns the rows in a reply to AGG.READ or AGG.PEEK."""

@@ -15,9 +15,8 @@ from ...exceptions import (
 from ..runtime.background import Background
 from ..runtime.claims import Latch
 from ..runtime.clock import now
-from ..transport.compat import is_source_limit
 from ..transport.pool import FIRST_PAUSE, LONGEST_PAUSE
-from . import compat
+from ..transport.replies import is_source_limit
 from .cells import Key
 from .cluster import Cluster, is_full, is_reply
 from .positions import position_of
@@ -87,7 +86,6 @@ class Batch:
         # These are set when the batch is sealed.
         self.count = 0
         self.cells: List[bytes] = []
-        self.typed = False  # whether the cells need the option TYPES
         self.position = b""
         self.doubtful_since: Optional[float] = None  # when it was first sent without a definite reply
         self.ended = 0  # its number among the batches that have ended
@@ -313,7 +311,7 @@ class Sender:
         keys += batch.counts
         rows += zip(batch.counts.values())
         batch.count = len(keys)
-        batch.cells, batch.typed = self._cluster.schema.to_cells(keys, rows)
+        batch.cells = self._cluster.schema.to_cells(keys, rows)
         batch.rows = {}
         batch.overflowed = []
         batch.counts = {}
@@ -355,7 +353,7 @@ class Sender:
                 if room < 0 and batch is not chain.sealed[0]:
                     break
                 commands.append(("AGG.ADD", schema.resource, chain.kind, chain.name, previous, batch.position,
-                                 *(["TYPES"] if batch.typed else []), *schema.columns, *batch.cells))
+                                 "TYPES", *schema.columns, *batch.cells))
                 sent.append((chain, batch, batch is chain.sealed[0]))
                 previous = batch.position
 
@@ -374,7 +372,7 @@ class Sender:
             if is_source_limit(reply):
                 self._refuse(chain, reply)
             elif isinstance(reply, Exception):
-                failure = _classified(reply, batch.typed)
+                failure = _classified(reply)
             elif not batch.ended:
                 self._observe(chain, reply[1] or b"", first)
         self._note_attempt(failure)
@@ -468,11 +466,11 @@ class Sender:
         self._writer.acknowledged_at = now()
 
 
-def _classified(error: Exception, typed: bool) -> Exception:
+def _classified(error: Exception) -> Exception:
     """Returns a ConfigError for a refusal that will not end by itself."""
     passes = is_full(error) or is_reply(error, "UNCONFIRMED") or is_reply(error, "NOAGGREGATOR")
     if isinstance(error, PhononError) or passes:
         return error
-    refusal = compat.types_error(error, typed) or ConfigError(f"the cluster refuses the events: {error}")
+    refusal = ConfigError(f"the cluster refuses the events: {error}")
     refusal.__cause__ = error
     return refusal

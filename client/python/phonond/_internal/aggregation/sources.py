@@ -78,7 +78,7 @@ class Sources(Dict[str, Source]):
         super().__init__()
         self._cluster = cluster
         self._failure = failure
-        self._incarnation: Optional[int] = None  # one from before the positions were read, if the cluster tells it
+        self._incarnation: Optional[int] = None  # one from before the positions were read
         self._changed = False  # whether the incarnation has changed, and the sources have not been compared since
         self._unchecked = False  # whether the cluster has not answered the last check
 
@@ -94,7 +94,7 @@ class Sources(Dict[str, Source]):
         """Returns a source at its position in the cluster. Its events must have been flushed."""
         encoded = label("a source", name)
         if not self:
-            incarnation = self._cluster.call_if_supported("AGG.INCARNATION")
+            incarnation = self._cluster.call("AGG.INCARNATION")
             if self._incarnation is None:  # another thread may have been faster
                 self._incarnation = incarnation
         cell = self._read_position(encoded, self._cluster.client.timeout)
@@ -132,8 +132,6 @@ class Sources(Dict[str, Source]):
         if not chains:
             return
         incarnation = self._current_incarnation(left)
-        if self._incarnation is None:  # the first one that the cluster reports is no change
-            self._incarnation = incarnation
         if incarnation is None or incarnation == self._incarnation:
             return
         self._changed = True
@@ -163,15 +161,15 @@ class Sources(Dict[str, Source]):
                 return None
         return self._ask(left())
 
-    def _ask(self, within: float) -> Optional[int]:
-        incarnation: Optional[int] = self._cluster.call_if_supported("AGG.INCARNATION", within=within)
+    def _ask(self, within: float) -> int:
+        incarnation: int = self._cluster.call("AGG.INCARNATION", within=within)
         self._unchecked = False
         return incarnation
 
-    def _ask_promptly(self, within: float) -> Optional[int]:
+    def _ask_promptly(self, within: float) -> int:
         """Uses a thread, because within limits only the retries, and not the wait for a node that hangs."""
         ended = Latch()
-        outcome: List[Union[int, None, Exception]] = []
+        outcome: List[Union[int, Exception]] = []
 
         def run() -> None:
             try:
@@ -207,7 +205,7 @@ class Sources(Dict[str, Source]):
 
     def _failure_of_others(self) -> str:
         with suppress(PhononError, redis.RedisError):
-            for record in map(replies.mapping, self._cluster.call_if_supported("REF.INSPECT", within=0) or []):
+            for record in map(replies.mapping, self._cluster.call("REF.INSPECT", within=0)):
                 if record["error"] and record["state"] != b"dead":
                     return replies.text(record["error"])
         return ""

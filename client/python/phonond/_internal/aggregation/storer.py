@@ -18,6 +18,7 @@ from ..runtime.clock import jitter, milliseconds, now
 from ..runtime.coroutines import Loop
 from ..sessions.session import Session
 from ..transport.link import checked
+from ..transport.replies import is_forbidden
 from .cells import decode
 from .cluster import Cluster, is_reply
 from .guard import Claim, Guard
@@ -75,14 +76,13 @@ class Storer:
         self._history = History(cluster)
         self._check_at = 0.0  # when the start check is due. It is 0 before the first, and infinite during one
         self._check_failure = "the database has not answered in time"  # why the start check has not succeeded
-        self._unsuitable = ""  # what the start check has reported about the table
+        self._check_reported = ""  # the error that the start check has reported
         self._process = "aggregator/" + uuid.uuid4().hex  # a full cluster still opens a session with such a name
         self._session = Session(cluster.client, self._process, destination.ttl, cluster.schema.name, None, None)
         self._session.remember(self._process)
         self._storing = threading.Lock()  # a second claim of this process would void the first
         self._overdue: List[_Attempt] = []
         self._leaving = False
-        self._types: List[str] = []  # the option TYPES, once the cluster has asked for it
         self._pending: Optional[PendingError] = None  # why leave has failed
 
     def abandon(self) -> None:
@@ -179,12 +179,8 @@ class Storer:
             lease = self._session.lease()
             try:
                 reply = self._cluster.call(
-                    "AGG.CLAIM", self._process, "SESSION", lease.id, *options, *self._types,
-                    *self._cluster.schema.columns)
+                    "AGG.CLAIM", self._process, "SESSION", lease.id, *options, "TYPES", *self._cluster.schema.columns)
             except redis.ResponseError as error:
-                if is_reply(error, "NOTYPES") and not self._types:
-                    self._types = ["TYPES"]
-                    continue
                 if not is_reply(error, "NOSESSION"):
                     raise
                 lease.end(SessionLostError(f"session expired or closed: {error}"))
@@ -211,8 +207,9 @@ class Storer:
             except BaseException as error:  # no rows depend on it, and their attempts report the cause
                 self._check_failure = f"{type(error).__name__}: {error}"
                 logger.info("cannot check the guard of the aggregator %s: %r", self._cluster.schema.name, error)
-                if isinstance(error, ConfigError) and not callable(self._destination.target):
-                    self._report_unsuitable(error)
+                unsuitable = isinstance(error, ConfigError) and not callable(self._destination.target)
+                if isinstance(error, Exception) and (unsuitable or is_forbidden(error)):
+                    self._report_check(error)
             finally:
                 self._check_at = now() + CHECK_INTERVAL
                 ended.set()
@@ -222,10 +219,10 @@ class Storer:
             return False
         return ended.wait(max(min(CHECK_TIME, end - now()), 0)) and self._guard.checked
 
-    def _report_unsuitable(self, error: ConfigError) -> None:
-        """Reports at the start that the table does not suit, rather than after the first interval."""
-        if str(error) != self._unsuitable:
-            self._unsuitable = str(error)
+    def _report_check(self, error: Exception) -> None:
+        """Reports an unsuitable table or a missing permission at the start, rather than after the first interval."""
+        if str(error) != self._check_reported:
+            self._check_reported = str(error)
             self._cluster.report(error)
 
     def _store(self, claim: Claim, end: float) -> None:
@@ -347,7 +344,7 @@ class _Attempt:
             self._report(rejections)
 
     def defer(self, rejections: Rejections) -> None:
-        """Moves rows to the next generation. If the cluster cannot, they become dead letters."""
+        """Moves rows to the next generation."""
         if not rejections:
             return
         key, error = rejections[0]
@@ -356,8 +353,7 @@ class _Attempt:
         for start in range(0, len(rejections), DEFERRED_ROWS):
             keys = [key for key, _ in rejections[start:start + DEFERRED_ROWS]]
             self.renew()
-            if self._cluster.call_if_supported("AGG.DEFER", self.claim.token, _sendable(text), *keys) is None:
-                return self.reject(rejections[start:])
+            self._cluster.call("AGG.DEFER", self.claim.token, _sendable(text), *keys)
         report = PendingError(text)
         report.__cause__ = error
         self._cluster.report(report)

@@ -152,8 +152,7 @@ class Writer:
                 self._history.refused = self._attempt.claim.oldest
                 self._transaction.rollback()
         first = self._first_page()[:1]
-        # If the later rows cannot be tried, a generation with one bad row must not hold them up for good.
-        if first and self._peek() is not None and (error := self._probe(first)):
+        if first and (error := self._probe(first)):
             if not self._find_control() and not self._untried_row_succeeds():
                 raise error
         self._verified = True
@@ -161,7 +160,7 @@ class Writer:
 
     def _untried_row_succeeds(self) -> bool:
         self._begin()
-        later = self._cluster.schema.from_cells(self._peek() or [])
+        later = self._peek()
         with suppress(UnexplainedError):  # the next attempt's sample may find one
             for page in itertools.chain(self._attempt.pages(), [later]):
                 untried = self._without_culprits([row for row in page if row[0] not in self._history.rejected])
@@ -316,16 +315,17 @@ class Writer:
         yield from own
 
         failed = {row[0] for row in own}
-        later = self._cluster.schema.from_cells(self._peek() or [])
+        later = self._peek()
         random.shuffle(later)
         yield from sorted(later, key=lambda row: row[0] in failed)[:CONTROLS - len(own)]
 
     def _first_page(self) -> Page:
         return self._without_culprits(next((page for page in self._attempt.pages() if page), []))
 
-    def _peek(self) -> Any:
-        """Returns the cells of some rows of the open generation, or None if the cluster does not show them."""
-        return self._cluster.call_if_supported("AGG.PEEK", *self._cluster.schema.columns)
+    def _peek(self) -> Page:
+        """Returns some rows of the open generation."""
+        schema = self._cluster.schema
+        return schema.from_cells(self._cluster.call("AGG.PEEK", *schema.columns))
 
     def _probe(self, rows: Page) -> Optional[Exception]:
         """Returns the error that a transaction with these rows would have."""

@@ -9,5 +9,4 @@ a callback. Reference, the outbox and the takeover hand jobs to the Scheduler. P
     executor   the queue and the threads that run handlers: how many, and what happens when they hang
     runs       one call of a handler, and the bisection of a failed batch
     retries    after how many attempts a record becomes a dead letter
-    compat     what old nodes need
 """

@@ -7,17 +7,16 @@ from contextlib import suppress
 from typing import Any, List, Optional, Tuple
 
 from ...completion import Completion
-from ...exceptions import DeadLetterError, PermanentError
+from ...exceptions import DeadLetterError, PendingError
 from ..runtime.clock import now
 from ..sessions.lease import Lease
 from ..sessions.session import Session
 from ..transport import replies
 from ..transport.link import Command
-from . import compat
 from .job import SUSPECT_CRASHES, Job, Purpose, Task, Verdict
 from .retries import Retries, UnknownFieldError
 
-# The cluster's backoff schedule, in seconds. A process applies it by itself where the cluster does not.
+# The successive delays, in seconds, before a process claims a record again for which the cluster has no backoff.
 DELAYS = (1.0, 3.0, 9.0, 27.0, 30.0)
 
 # How many resources a process remembers such a delay for.
@@ -37,11 +36,10 @@ FIRST_POLL, LONGEST_POLL, LONGEST_FLUSH_POLL = 0.002, 5.0, 0.1
 class Claimer:
     """Its methods take jobs whose mutexes the caller holds. They raise cluster-wide errors."""
 
-    def __init__(self, session: Session, legacy: compat.JobSupport, retries: Retries) -> None:
+    def __init__(self, session: Session, retries: Retries) -> None:
         self._session = session
         self._retries = retries
         self._delays: "OrderedDict[str, Tuple[int, float]]" = OrderedDict()  # the count and the end, by resource
-        self._legacy = legacy
 
     def delayed_until(self, resource: str) -> float:
         """Returns the time before which this process must not claim a completion of the resource."""
@@ -59,14 +57,7 @@ class Claimer:
     def exchange(self, ended: List[Job], wanting: List[Job]) -> None:
         """Reports the results of the ended jobs' tasks, and then claims a completion for each wanting job."""
         tasks = [(job, job.task) for job in ended if job.task is not None]
-        if compat.lacks_jobs(self._legacy, tasks, wanting):
-            self._exchange(tasks, [], retries=None)
-            compat.claim(self._session, wanting, compat.Steps(self._announce, self._refused, _wait, _begin))
-            return
-        self._exchange(tasks, wanting, self._retries)
-
-    def _exchange(self, tasks: List[Tuple[Job, Task]], wanting: List[Job], retries: Optional[Retries]) -> None:
-        reports = [_report(job, task, retries) for job, task in tasks]
+        reports = [_report(job, task, self._retries) for job, task in tasks]
         if wanting:
             self._announce(wanting)
             found, lease = self._session.acquire_all(lambda lease: reports + [_claim(job, lease) for job in wanting])
@@ -74,8 +65,8 @@ class Claimer:
             found = self._session.client.persist_all(reports)
             lease = None
 
-        for (job, task), command, reply in zip(tasks, reports, found):
-            self._reported(job, task, command[0] == "REF.FAIL", reply)
+        for (job, task), reply in zip(tasks, found):
+            self._reported(job, task, reply)
         if lease is not None:
             for job, reply in zip(wanting, found[len(reports):]):
                 self._claimed(job, lease, reply)
@@ -85,12 +76,11 @@ class Claimer:
             self._session.remember(job.owner)
             job.begin_claim()
 
-    def _reported(self, job: Job, task: Task, counted: bool, reply: Any) -> None:
+    def _reported(self, job: Job, task: Task, reply: Any) -> None:
         verdict, error, _ = task.results[0]
         if isinstance(reply, Exception):
-            if not (counted and self._legacy.rejects(reply)):  # otherwise the next step sends REF.YIELD
-                job.fail(reply)
-                job.due = now() + LONGEST_POLL
+            job.fail(_refusal(job, reply, error))
+            job.due = now() + LONGEST_POLL
             return
 
         if verdict is Verdict.STORED:
@@ -103,7 +93,7 @@ class Claimer:
         elif verdict is Verdict.DECLINED:
             self._declined(job, task)
         elif error is not None:
-            self._failed(job, task, error, reply if counted else None)
+            self._failed(job, task, error, reply if verdict is Verdict.FAILED else None)
         job.task = None
 
     def _declined(self, job: Job, task: Task) -> None:
@@ -117,6 +107,7 @@ class Claimer:
             job.finish()
 
     def _failed(self, job: Job, task: Task, error: BaseException, reply: Any) -> None:
+        """:param reply: that to REF.FAIL, or None if the attempt was cancelled, or its claim had ended"""
         if reply is not None and replies.text(reply[0]) == "dead":
             self._delays.pop(job.resource, None)
             dead = _dead_letter(job, task.done.generation, describe(error))
@@ -132,7 +123,7 @@ class Claimer:
             return
 
         if reply is None:
-            until = self._delay(job.resource, DELAYS[-1] if isinstance(error, PermanentError) else None)
+            until = self._delay(job.resource)
         elif isinstance(error, UnknownFieldError):
             until = self._delay(job.resource, reply[2] / 1000 + HEAD_START)
         else:
@@ -148,8 +139,7 @@ class Claimer:
 
     def _claimed(self, job: Job, lease: Lease, reply: Any) -> None:
         if isinstance(reply, Exception):
-            if not self._legacy.rejects(reply):
-                self._refused(job, reply)
+            self._refused(job, reply)
         elif (status := replies.text(reply[0])) == "claimed":
             _, generation, token, modified, payload, kind, attempts, crashes = reply
             done = Completion(job.resource, generation, modified, payload, token)
@@ -166,20 +156,29 @@ class Claimer:
         job.end_claim()
 
     def _refused(self, job: Job, reply: Exception) -> None:
-        job.fail(reply)
+        job.fail(_refusal(job, reply))
         job.due = now() + LONGEST_POLL
         if job.purpose is Purpose.TAKEOVER:
             self._delay(job.resource)  # the takeover finds it again at each poll
             job.finish()
 
 
-def _report(job: Job, task: Task, retries: Optional[Retries]) -> Command:
-    """:param retries: None if the cluster does not count attempts"""
+def _refusal(job: Job, reply: Exception, failure: Optional[BaseException] = None) -> Exception:
+    """Returns the error for a refused claim or report. failure is the handler's error, if that was being reported."""
+    if not replies.is_forbidden(reply):
+        return reply
+    after = "" if failure is None else f", after the attempt had failed with {describe(failure)}"
+    error = PendingError(f"{job.resource} is safe in the cluster, but may not be stored yet: {reply}{after}")
+    error.__cause__ = reply
+    return error
+
+
+def _report(job: Job, task: Task, retries: Retries) -> Command:
     verdict, error, _ = task.results[0]
     if verdict is Verdict.STORED:
         job.executed = task.done.generation
         return b"REF.DONE", job.resource, task.done.token
-    if verdict is not Verdict.FAILED or retries is None:
+    if verdict is not Verdict.FAILED:
         return "REF.YIELD", job.resource, task.done.token
     assert error is not None
     return "REF.FAIL", job.resource, task.done.token, describe(error).encode(), "MAXATTEMPTS", retries.limit(task)
@@ -204,7 +203,7 @@ def _begin(job: Job, task: Task) -> None:
     job.task = task
 
 
-def _wait(job: Job, generation: int, state: str, kind: str = "", retry: float = 0, error: str = "") -> None:
+def _wait(job: Job, generation: int, state: str, kind: str, retry: float, error: str) -> None:
     """Records that the oldest completion cannot be claimed."""
     if generation != job.head:
         job.head, job.pause, job.steps = generation, 0.0, job.steps + bool(job.head)

@@ -20,8 +20,7 @@ import enum
 import os
 from typing import Any, Callable, List, NamedTuple, Optional, Protocol, Tuple
 
-from ... import completion
-from ...completion import Complete, Completion
+from ...completion import EXECUTE_TIMEOUT, Complete, Completion
 from ..runtime.claims import Claim, Mutex
 from ..runtime.clock import now
 from ..sessions.lease import Lease
@@ -37,7 +36,7 @@ class Policy:
     def __init__(self, store: Callable[[List[Any]], object]) -> None:
         self.store = store  # takes up to batch_size results of Handler.load
         self.batch_size = 1
-        self.timeout: Optional[float] = completion.EXECUTE_TIMEOUT
+        self.timeout: Optional[float] = EXECUTE_TIMEOUT
         self.max_attempts: Optional[int] = None
         self.in_caller = False  # whether an explicit flush calls store in its own thread, as phonon does
         self.stored_at = float("-inf")  # when store last succeeded

@@ -21,7 +21,6 @@ from ..runtime.coroutines import running_loop
 from ..sessions.session import Session
 from ..transport.link import TRANSIENT
 from . import runs
-from . import compat
 from .claiming import LONGEST_POLL, Claimer
 from .executor import CAPACITY, Executor
 from .job import Job, Purpose, State, Task, Verdict, Watch
@@ -70,7 +69,6 @@ class Scheduler:
     def __init__(self, session: Session, report: Callable[[JobFailures], None]) -> None:
         self._session = session
         self.report = report
-        self.support = compat.JobSupport(session.client)
         self.detached = False  # whether flushes leave all handlers to the executor's threads
         self.deadline = float("inf")  # when close stops waiting for jobs
         self._reset()
@@ -83,7 +81,7 @@ class Scheduler:
         self._thread = Background("jobs", self._work)
         self._closing = False
         self._retries = Retries()
-        self.claimer = Claimer(self._session, self.support, self._retries)
+        self.claimer = Claimer(self._session, self._retries)
         self.executor = Executor(self._session, self._on_idle)
         self.spilled = 0  # how many jobs were left to the takeover
 

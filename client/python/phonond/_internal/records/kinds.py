@@ -6,8 +6,7 @@ import logging
 from numbers import Real
 from typing import Any, Dict, FrozenSet, Iterator, List, Optional, Protocol, Sequence, Set, Tuple, Type
 
-from ...completion import EXECUTE_TIMEOUT
-from ...completion import Completion
+from ...completion import EXECUTE_TIMEOUT, Completion
 from ...exceptions import ConfigError
 from ...fields import Field
 from ..jobs.job import Policy
@@ -75,7 +74,7 @@ class Kind:
         self._read_options()
 
     def _read_options(self) -> None:
-        """Reads the options whose names a program for an earlier release may use for its own attributes."""
+        """Reads the options whose names a class for phonon may use for its own attributes."""
         cls = self.cls
         policy = self.policy
         timeout = _option(cls, "execute_timeout", EXECUTE_TIMEOUT)

@@ -40,9 +40,6 @@ class Classes:
     def add(self, kind: Kind, prefix: str) -> None:
         self._used[kind.type, prefix] = kind
 
-    def may_have(self, resource: str) -> bool:
-        return any(resource.startswith(prefix) for _, prefix in list(self._used))
-
     def queries(self) -> Tuple[List[Query], List[Query]]:
         """Returns the queries for records of these types, and those for untyped and ambiguous records."""
         used = list(self._used)

@@ -7,5 +7,4 @@
     coroutines  runs the coroutines that the application's callbacks return
     forks       notices a fork, and resets objects in the child
     pools       turns the SIGTERM of multiprocessing's Pool.terminate into a normal exit
-    surface     what dir and help show
 """

@@ -13,7 +13,6 @@ from . import forks
 from .background import Signal
 from .claims import Latch
 from .coroutines import in_callback
-from .surface import undocumented
 
 logger = logging.getLogger("phonond")
 
@@ -106,13 +105,14 @@ async def after_detached(f: Callable[..., T], *args: Any) -> T:
     return await call(run)
 
 
-@undocumented("adds_updates", "bounded")
 async def call(
     f: Callable[..., T], *args: Any, undo: Optional[Callable[[T], object]] = None, adds_updates: bool = False,
-    bounded: bool = False,  # whether the call may be queued behind other bounded calls
+    bounded: bool = False,
 ) -> T:
-    """Calls a function in a thread. If the task is cancelled meanwhile, the function still runs to completion, and undo
-    is called with its result.
+    """Implements phonond.asyncio.call.
+
+    :param adds_updates: whether after_detached must wait for the call if its task is cancelled
+    :param bounded: whether the call may be queued behind other bounded calls
     """
     forks.check()
     loop = asyncio.get_running_loop()

@@ -294,7 +294,7 @@ class Session:
                     elif subscriber.poll(max(min(POLL_INTERVAL, due - now()), 0.001)):
                         self._wake = True
                 except (PhononError, redis.RedisError) as error:
-                    logger.info("session %s was not renewed: %s", lease.id, error)
+                    logger.log(replies.log_level(error), "session %s was not renewed: %s", lease.id, error)
                     control = self._if_open(control)
                     subscriber = self._if_open(subscriber)
                     due = now()

@@ -13,9 +13,6 @@ logger = logging.getLogger("phonond")
 # How long to wait after a failed SUBSCRIBE, in seconds.
 RETRY_INTERVAL = 1.0
 
-# The same after a forbidden one. Each attempt adds to ACL LOG, but the ban may be lifted.
-FORBIDDEN_INTERVAL = 300.0
-
 
 class Subscription:
     """Decides when to subscribe to a session's channel. Without the subscription, the next keepalive finds a loss."""
@@ -39,6 +36,4 @@ class Subscription:
             self._due = math.inf
         except redis.ResponseError as error:
             logger.info("cannot subscribe to %s: %s", self._channel, error)
-            if isinstance(error, redis.exceptions.NoPermissionError):
-                self._due = now() + jitter(FORBIDDEN_INTERVAL)
         return True

@@ -11,10 +11,9 @@
     names          notices that a host name has moved
     blocking       how long a command such as BLPOP asks the server to block
     packing        encodes pipelines in RESP
-    replies        converts replies to Python values
+    replies        converts replies to Python values, and recognizes error replies
     commands       redis-py's methods, such as get and set
-    methods        adds them to Client, with types
+    methods        their types
     pipelines      redis-py's pipelines and transactions
     subscriptions  redis-py's Pub/Sub and monitors
-    compat         recognizes the error replies that have no prefix of their own
 """

@@ -27,11 +27,14 @@ _capture = _Capture()
 
 
 class Commands(redis.Redis):  # type: ignore[misc]
-    """Sends commands through a Client."""
+    """Sends commands through a Pool, in place of redis-py's connections."""
 
-    def __init__(self, client: Pool, settings: Settings) -> None:
+    def __init__(self, pool: Pool, settings: Settings) -> None:
         super().__init__(connection_pool=settings)
-        self._client = client
+        self._pool = pool
+
+    def __del__(self) -> None:
+        """Leaves the pool open, unlike redis-py: the session of a garbage-collected Process needs it to close."""
 
     def execute_command(self, *args: Any, **options: Any) -> Any:
         if capturing() and args[0] in ("SET", "SETEX", "PSETEX") and args[1] == _capture.key:
@@ -40,20 +43,20 @@ class Commands(redis.Redis):  # type: ignore[misc]
         if EMPTY_RESPONSE in options:
             return options[EMPTY_RESPONSE]
         if NEVER_DECODE in options:
-            with self._client.link() as link:
+            with self._pool.link() as link:
                 [reply] = checked(link.pipeline([args], binary=[0]))
         else:
-            reply = self._client.execute(*args)
+            reply = self._pool.execute(*args)
         return convert(self.response_callbacks, (args, options), reply)
 
     def pipeline(self, transaction: bool = True, shard_hint: Any = None) -> Pipeline:
-        return Pipeline(self._client, self.connection_pool, self.response_callbacks, transaction, shard_hint)
+        return Pipeline(self._pool, self.connection_pool, self.response_callbacks, transaction, shard_hint)
 
     def pubsub(self, **options: Any) -> PubSub:
-        return PubSub(self._client, self.connection_pool, **options)
+        return PubSub(self._pool, self.connection_pool, **options)
 
     def monitor(self) -> Monitor:
-        return Monitor(self._client, self.connection_pool.get_encoder())
+        return Monitor(self._pool, self.connection_pool.get_encoder())
 
 
 def capture(key: str, write: Callable[[], object]) -> Optional[bytes]:

@@ -75,10 +75,6 @@ class Link:
         limit = self._timeout if within is None else min(self._timeout, max(within, 0.001))
         return checked(self.pipeline([args], limit, waits=waits))[0]
 
-    def calls(self, *commands: Command) -> List[Any]:
-        """Pipelines commands and returns their replies, or raises the first error."""
-        return checked(self.pipeline(commands))
-
     def pipeline(
         self, commands: Sequence[Command], timeout: Optional[float] = None, *, waits: float = 0.0,
         binary: Container[int] = (),

@@ -8,7 +8,9 @@ from typing import Any, Union, overload
 
 from redis.lock import Lock
 
+from .commands import Settings
 from .pipelines import Pipeline
+from .pool import Pool
 from .subscriptions import Monitor, PubSub
 
 Text = Union[bytes, str]  # str with decode_responses
@@ -20,6 +22,9 @@ Duration = Union[int, timedelta]
 Moment = Union[int, datetime]
 
 class RedisMethods:
+    _pool: Pool
+
+    def __init__(self, pool: Pool, settings: Settings) -> None: ...
     def execute_command(self, *args: Value, **options: Any) -> Any: ...
     def pipeline(self, transaction: bool = ..., shard_hint: None = ...) -> Pipeline: ...
     def transaction(self, func: Callable[[Pipeline], Any], *watches: Key, **kwargs: Any) -> Any: ...

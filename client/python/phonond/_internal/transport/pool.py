@@ -4,7 +4,7 @@ import threading
 import time
 import weakref
 from contextlib import contextmanager
-from typing import Any, Callable, Dict, Iterator, List, Optional, Sequence, Tuple, cast
+from typing import Any, Callable, Dict, Iterator, List, Optional, Sequence, Tuple
 
 import redis
 from redis.connection import Connection
@@ -24,7 +24,7 @@ SMALLEST_ARGUMENT_LIMIT = 64 << 10
 
 
 class Pool:
-    """The base of Client that the package uses, and that users do not see. It is thread-safe.
+    """The part of a Client that the package itself uses. It is thread-safe.
 
     :param dial: connects to a node with redis-py's connection options
     """
@@ -37,7 +37,6 @@ class Pool:
         self.timeout = timeout
         self.reply_timeout = reply_timeout
         self.pipeline_timeout = pipeline_timeout
-        self.has_merge = False  # whether REF.MERGE has succeeded; a cluster never drops support for it
         self.accepted_size = SMALLEST_ARGUMENT_LIMIT
         self._nodes = nodes
         self._dial = dial
@@ -74,13 +73,12 @@ class Pool:
         with self.link() as link:
             return link.call(*args)
 
-    def persist(self, name: str, first: Any, *rest: Any, waits: float = 0.0, within: Optional[float] = None) -> Any:
+    def persist(self, *args: Any, waits: float = 0.0, within: Optional[float] = None) -> Any:
         """Sends a command, retrying on other nodes until one replies.
 
-        Use it only for commands that are safe to apply twice, or late. It needs an argument, because a single word is
-        a key to Client.persist.
+        Use it only for commands that are safe to apply twice, or late.
         """
-        return self.attempts(name, first, *rest, waits=waits, within=within)[0]
+        return self.attempts(*args, waits=waits, within=within)[0]
 
     def attempts(self, *args: Any, waits: float = 0.0, within: Optional[float] = None) -> Tuple[Any, int]:
         """Like persist, but also returns how many attempts may have reached a node."""
@@ -151,7 +149,7 @@ class Pool:
             try:
                 self.persist("PING", bytes(size), within=self.reply_timeout)
             except (redis.ResponseError, UnknownOutcomeError) as error:
-                self.attempts("PING")  # raises if the cause is an outage rather than the size
+                self.persist("PING")  # raises if the cause is an outage rather than the size
                 raise TooLargeError(f"{key} has {size} bytes, which exceeds the nodes' resp.max_bulk") from error
             limit = size
 
@@ -266,8 +264,3 @@ class Pool:
             self._idle = [link for link in self._idle if link.address != address]
         for link in left:
             link.close()
-
-
-def pool_of(client: object) -> Pool:
-    """Returns a Client as the Pool that it is. Its stub omits that base."""
-    return cast(Pool, client)

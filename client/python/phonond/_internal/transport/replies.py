@@ -1,6 +1,9 @@
-"""Converts RESP replies to Python values."""
+"""Converts RESP replies to Python values, and recognizes error replies."""
 
+import logging
 from typing import Any, Dict, List, Optional, Union
+
+import redis
 
 from ...exceptions import PhononError
 
@@ -32,3 +35,28 @@ def mapping(reply: Any) -> Dict[str, Any]:
     if not isinstance(reply, dict):
         raise PhononError(f"unexpected reply {reply!r}: is this a phonond node?")
     return {text(name).replace("-", "_"): value for name, value in reply.items()}
+
+
+def is_queue_full(error: object) -> bool:
+    """Whether a command was rejected because the resource's queue of completions is full."""
+    return _begins(error, "too many generations")
+
+
+def is_source_limit(error: object) -> bool:
+    """Whether AGG.ADD was rejected because the aggregator has no room for another source."""
+    return _begins(error, "too many sources")
+
+
+def _begins(error: object, words: str) -> bool:
+    """Recognizes a reply that has no prefix but ERR, which redis-py strips."""
+    return isinstance(error, redis.ResponseError) and str(error).startswith(words)
+
+
+def is_forbidden(error: object) -> bool:
+    """Whether the user's ACL rules forbid a command. The error names the permission."""
+    return isinstance(error, redis.exceptions.NoPermissionError)
+
+
+def log_level(error: Exception) -> int:
+    """Returns the level for an error after which a background thread retries. No retry mends a missing permission."""
+    return logging.ERROR if is_forbidden(error) else logging.INFO

@@ -10,5 +10,4 @@ scheduler. Upkeep and Takeover start such work in the background.
     differences  what an application has changed in an update after force_expiry
     upkeep       the background threads of an LruCache, which flush expired and surplus updates
     takeover     polls for the records that other processes have left behind
-    compat       what old nodes need
 """

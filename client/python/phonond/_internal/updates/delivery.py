@@ -112,7 +112,6 @@ class Delivery:
         self.split = False  # whether the last attempt had the option SPLIT
         # The earliest time at which an attempt with unknown outcome may have been applied; None if there is none.
         self.in_doubt_since: Optional[float] = None
-        self.legacy_emulated = False  # whether the attempt used compat.transact
         self.merge_only = False  # set while a flush that does not wait for execute calls an overridden end_session
 
         # The result

@@ -10,15 +10,13 @@ from typing import Any, Dict, List, NamedTuple, Optional, Sequence, Tuple
 
 from ...exceptions import (
     BackPressureError, NotAcquiredError, NotAppliedError, ReentrantCallError, TooLargeError, UnknownOutcomeError)
-from ...reference import acquire_all
-from ..jobs.scheduler import Scheduler
+from ...reference import _acquire_references
+from ..jobs.executor import Executor
 from ..records import payloads
 from ..runtime.clock import Backoff, now, valid_for
 from ..sessions.session import Session
 from ..transport import replies
-from ..transport.compat import is_queue_full
 from ..transport.link import TRANSIENT, Command
-from . import compat
 from .delivery import Delivery, Failures, Outcome
 from .recordlocks import locked
 
@@ -65,10 +63,10 @@ def acquire(session: Session, deliveries: Sequence[Delivery]) -> None:
 
 def _acquire_all(session: Session, deliveries: Sequence[Delivery]) -> List[Optional[Exception]]:
     """Returns the error of each acquisition. It renames the resources whose keys span groups."""
-    errors = dict(zip(deliveries, acquire_all(session, [each.prepare() for each in deliveries])))
+    errors = dict(zip(deliveries, _acquire_references(session, [each.prepare() for each in deliveries])))
     renamed = [each for each, error in errors.items() if _spans_groups(error) and each.escape()]
     if renamed:
-        errors.update(zip(renamed, acquire_all(session, [each.prepare() for each in renamed])))
+        errors.update(zip(renamed, _acquire_references(session, [each.prepare() for each in renamed])))
     return [errors[each] for each in deliveries]
 
 
@@ -82,10 +80,9 @@ class Batch:
     Errors that affect one delivery are recorded in failures. Cluster-wide errors are raised.
     """
 
-    def __init__(self, session: Session, scheduler: Scheduler, failures: Failures) -> None:
+    def __init__(self, session: Session, executor: Executor, failures: Failures) -> None:
         self._session = session
-        self._legacy = compat.Dialect(session.client, scheduler.support)
-        self._executor = scheduler.executor
+        self._executor = executor
         self._client = session.client
         self._failures = failures
         self._stored: Dict[Delivery, _Stored] = {}
@@ -146,7 +143,6 @@ class Batch:
         if not deliveries:
             return
         self._acquire(deliveries)
-        self._legacy.probe(deliveries[0].resource)
 
         pipeline: List[Tuple[Delivery, Command]] = []
         size = 0
@@ -158,8 +154,6 @@ class Batch:
             if each.empty:
                 release = ("REF.RELEASE", each.resource, each.prepare().owner, *each.update._complete_option())
                 pipeline.append((each, release))
-            elif self._legacy.emulates(each):
-                compat.transact(self._client, each, self._payload, _freeze, self._handle)
             elif command := self._command(each, may_claim=room > 0):
                 pipeline.append((each, command))
                 size += len(command[4])
@@ -175,31 +169,26 @@ class Batch:
         """Returns the REF.MERGE for a delivery, or None after recording a failure."""
         update = delivery.update
         stored, kind, _ = self._stored.get(delivery, _NO_RECORD)
-        coalesces = not _has_phonon_encoding(update) and not self._legacy.lacks_coalesce()
-        unconditional = coalesces and not self._legacy.lacks_wildcard()  # whether a split may skip the comparison
+        coalesces = not _has_phonon_encoding(update)  # then a split may also skip the comparison
 
         split = False
         payload = self._payload(delivery, stored, kind)
-        if payload is not None and unconditional and self._starves(delivery):
+        if payload is not None and coalesces and self._starves(delivery):
             payload = self._payload(delivery, None)
             split = True
 
         if payload is None:
-            if self._legacy.lacks_options or not self._succeeds_alone(delivery, stored):
+            if not self._succeeds_alone(delivery, stored):
                 return None
             logger.warning("starting a new generation: %s", self._failures.pop(delivery))
             payload = delivery.encoded
             split = True
         delivery.split = split or delivery.split and delivery.frozen
 
-        digest = "*" if split and unconditional else _digest(stored)
+        digest = "*" if split and coalesces else _digest(stored)
         command: List[Any] = [
             b"REF.MERGE", delivery.resource, delivery.prepare().owner, digest, payload,
-            *update._kind().type_option, *update._complete_option()]
-        if self._legacy.lacks_options:
-            return tuple(command)
-
-        command += b"MAXAGE", update._max_age_ms()
+            *update._kind().type_option, *update._complete_option(), b"MAXAGE", update._max_age_ms()]
         if not may_claim:
             command.append(b"NOCLAIM")
         if split:
@@ -254,10 +243,10 @@ class Batch:
 
         if isinstance(found[-1], UnknownOutcomeError):
             self._window = max(self._window // 4, 1)
-        for (each, command), before, reply in zip(pipeline, earlier, found):
+        for (each, _), before, reply in zip(pipeline, earlier, found):
             if each.empty and not isinstance(reply, Exception):
                 reply = ["merged", *(reply or ())]
-            self._handle(each, before, sent, self._legacy.note_reply(command, reply))
+            self._handle(each, before, sent, reply)
 
     def _handle(self, delivery: Delivery, before: Optional[float], sent: float, reply: Any) -> None:
         """Records the reply to an attempt. before is the delivery's in_doubt_since before that attempt."""
@@ -289,7 +278,7 @@ class Batch:
     def _handle_error(self, delivery: Delivery, before: Optional[float], error: Exception) -> None:
         if not isinstance(error, UnknownOutcomeError):
             delivery.in_doubt_since = before  # an error reply says nothing about earlier attempts
-        if isinstance(error, TRANSIENT) or compat.needs_older_protocol(error):
+        if isinstance(error, TRANSIENT):
             self._transient = error
         else:
             self._failures[delivery] = _typed(delivery, error)
@@ -314,20 +303,19 @@ def _digest(stored: Optional[bytes]) -> str:
     return "" if stored is None else hashlib.sha256(stored).hexdigest()
 
 
-def _freeze(delivery: Delivery, sent: float, legacy_emulated: bool = False) -> Optional[float]:
+def _freeze(delivery: Delivery, sent: float) -> Optional[float]:
     """Records an attempt before it is sent, and returns the previous in_doubt_since."""
     before = delivery.in_doubt_since
     delivery.outbox.activate(delivery)
     delivery.prepare()._missing = False
     if before is None:
-        delivery.legacy_emulated = legacy_emulated
         delivery.in_doubt_since = sent
     return before
 
 
 def _typed(delivery: Delivery, reply: Exception) -> Exception:
     """Converts the refusal of a backlogged resource to a BackPressureError, unless the update may be merged."""
-    if not is_queue_full(reply) or delivery.frozen:
+    if not replies.is_queue_full(reply) or delivery.frozen:
         return reply
     error = BackPressureError(f"{delivery.resource} takes no updates until its older records are stored: {reply}")
     error.__cause__ = reply

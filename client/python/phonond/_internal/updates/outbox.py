@@ -18,7 +18,7 @@ from ..runtime.clock import Backoff, now
 from ..sessions import exits
 from ..sessions.session import Session
 from ..transport.link import TRANSIENT
-from . import compat, merging
+from . import merging
 from .delivery import Change, Delivery, Failures, Goal, Outcome, Sender
 from .merging import BATCH
 from .takeover import Takeover
@@ -192,7 +192,7 @@ class Outbox:
             try:
                 if mine and self.session.closed:
                     raise ClosedError("the process is closed")
-                merging.Batch(self.session, self.scheduler, failures).run(mine)
+                merging.Batch(self.session, self.scheduler.executor, failures).run(mine)
             finally:
                 for each in batch:
                     if each.outcome is not None:
@@ -213,9 +213,10 @@ class Outbox:
             pid = os.getpid()
             mine = [each for each in mine if not each.finished and not each.acquiring and each.pid == pid]
             self._release([each for each in mine if each.outcome is Outcome.WITHDRAWN and not each.released], failures)
-            self._end_references(mine)
 
             for each in mine:
+                if each.reference is not None:
+                    each.reference._over()
                 if each.job is not None and (earlier := self.scheduler.deduplicate(each.job)) is not each.job:
                     each.known_failures = earlier.failures
                     each.job = earlier
@@ -223,13 +224,6 @@ class Outbox:
             self.scheduler.add([each.job for each in mine if each.job is not None], watch)
             for each in mine:
                 self._forget(each)
-
-    def _end_references(self, deliveries: List[Delivery]) -> None:
-        """Marks references as released."""
-        for each in deliveries:
-            if each.reference is not None:
-                each.reference._over()
-        compat.delete_receipts(self.session.client, deliveries)
 
     def _release(self, withdrawn: List[Delivery], failures: Failures) -> None:
         held = [(each, each.reference) for each in withdrawn if each.reference is not None]

@@ -19,7 +19,6 @@ from ..sessions.owners import new_owner
 from ..sessions.session import Session
 from ..transport import replies
 from ..transport.link import checked
-from . import compat
 from .delivery import Change, Delivery
 
 logger = logging.getLogger("phonond")
@@ -33,8 +32,8 @@ PAGE = 1000
 # A closing process begins to execute other processes' records for at most this many seconds.
 CLOSING_TIME = 5.0
 
-# The type of each record, if it is known, and its number of crashes, by resource.
-_Records = Dict[str, Tuple[Optional[str], int]]
+# The type of each record, and its number of crashes, by resource.
+_Records = Dict[str, Tuple[str, int]]
 
 
 class Deliveries(Protocol):
@@ -67,7 +66,7 @@ class Takeover:
         self._outbox = outbox
         self._callbacks: List[_Callback] = []
         self._started = self._stopped = False
-        self._legacy = compat.Listing(session, scheduler.support)
+        self._failure = ""  # why the polls fail, as last logged
 
     def add(self, prefix: str, wants: Callable[[str], bool], complete: Complete) -> None:
         self._callbacks.append(_Callback(prefix, wants, complete, callback_handler(complete)))
@@ -92,10 +91,11 @@ class Takeover:
             try:
                 self._resume()
                 polling = not self._stopped and self._scheduler.executor.room()
-                if polling and self._round(now() + INTERVAL, routine=True):
+                if polling and self._round(now() + INTERVAL):
                     pause = 0.0
+                self._failure = ""
             except (PhononError, redis.RedisError) as error:
-                logger.info("failed to poll for completions: %s", error)
+                self._note_failure(error)
             except Exception:
                 logger.exception("failed to poll for completions")
 
@@ -105,8 +105,13 @@ class Takeover:
                 self._session.lease()  # starts this thread's successor
                 return
             except (PhononError, redis.RedisError) as error:
-                logger.info("failed to open a new session: %s", error)
+                logger.log(replies.log_level(error), "failed to open a new session: %s", error)
                 backoff.sleep()
+
+    def _note_failure(self, error: Exception) -> None:
+        if str(error) != self._failure:
+            self._failure = str(error)
+            logger.log(replies.log_level(error), "failed to poll for the records of other processes: %s", error)
 
     def _resume(self) -> None:
         outbox = self._outbox()
@@ -123,7 +128,7 @@ class Takeover:
             self._round(end)
             self._finish(self._adopted(), end)
         except (PhononError, redis.RedisError) as error:
-            logger.info("failed to poll for completions: %s", error)
+            self._note_failure(error)
 
     def collect(self) -> Optional[PendingError]:
         """Executes the records that the scheduler has spilled. Returns an error if one may not be stored."""
@@ -146,21 +151,18 @@ class Takeover:
 
     def _any_in_backoff(self) -> bool:
         """Whether a record of this process's classes waits for a retry."""
-        if self._legacy.lacks_records():
-            return False
         exact, _ = self._classes.queries()
-        return any(self._list("backoff", exact, 1) or ())
+        return bool(self._list("backoff", exact, 1))
 
     def _adopted(self) -> List[Job]:
         return [job for job in self._scheduler.jobs() if job.purpose is Purpose.TAKEOVER]
 
-    def _round(self, until: float, flushing: bool = False, routine: bool = False) -> int:
+    def _round(self, until: float, flushing: bool = False) -> int:
         """Executes orphaned completions, and returns how many. After until, their jobs continue in the background.
 
         :param flushing: whether a flush waits for them, and for those that the background has taken over already
-        :param routine: whether it is a periodic poll, which may be skipped
         """
-        found = self._orphans(routine)
+        found = self._orphans()
         together = [job for job in found if not job.alone] + (self._adopted() if flushing else [])
         self._finish(together, until, flushing)
         # A crash counts against every claim of the session, so a record that may have caused one is claimed alone.
@@ -180,18 +182,15 @@ class Takeover:
         self._scheduler.report({job: job.error for job in jobs if job.error is not None})
         return bool(failures)
 
-    def _ready(self, routine: bool) -> Optional[_Records]:
+    def _ready(self) -> _Records:
         """Lists the records that nobody has claimed."""
         exact, loose = self._classes.queries()
         exact += dict.fromkeys(Query(each.prefix, None) for each in list(self._callbacks))
-        rows = self._list("ready", exact + loose, PAGE)
-        if rows is None:
-            return self._legacy.pending(routine, INTERVAL)
-        return rows
+        return self._list("ready", exact + loose, PAGE)
 
-    def _orphans(self, routine: bool) -> List[Job]:
+    def _orphans(self) -> List[Job]:
         """Returns a new job for each ready record that this process can execute and is not working on."""
-        rows = self._ready(routine)
+        rows = self._ready()
         outbox = self._outbox()
         if not rows or outbox is None:
             return []
@@ -207,29 +206,20 @@ class Takeover:
                 own[resource].due = 0.0
             elif resource not in merging and self._scheduler.claimer.delayed_until(resource) <= at:
                 select = partial(self._select, resource, updates.get(resource))
-                wanted = self._may_want(resource) if kind is None else select(kind) is not None
-                if wanted:
+                if select(kind) is not None:
                     job = Job(Purpose.TAKEOVER, resource, new_owner(self._session.name), select)
-                    job.types = (kind or "",)
+                    job.types = (kind,)
                     job.alone = crashes >= SUSPECT_CRASHES
                     jobs.append(job)
         return jobs
 
-    def _may_want(self, resource: str) -> bool:
-        return self._classes.may_have(resource) or self.callback(resource) is not None
-
-    def _list(self, state: str, queries: Sequence[Query], count: int) -> Optional[_Records]:
-        """Returns the matching records, or None without REF.RECORDS."""
-        if self._legacy.lacks_records():
-            return None
+    def _list(self, state: str, queries: Sequence[Query], count: int) -> _Records:
         commands = []
         for each in queries:
             of_type = ("TYPE", each.type) if each.type else ()
             commands.append(("REF.RECORDS", "STATE", state, "PREFIX", each.prefix, *of_type, "COUNT", count))
 
         found = self._session.client.persist_all(commands)
-        if self._legacy.rejects(found):
-            return None
         rows = [replies.mapping(row) for reply in checked(found) for row in reply]
         return {replies.text(row["resource"]): (replies.text(row["type"]), row["crashes"]) for row in rows}
 

@@ -1,4 +1,4 @@
-"""The options, and what the roles share. It uses only the API of release 0.2.1."""
+"""The options, and what the roles share. It uses only the API of release 0.7.0."""
 
 import argparse
 import asyncio

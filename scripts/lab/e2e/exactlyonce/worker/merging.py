@@ -1,4 +1,4 @@
-"""Collects events in a cache, as the manual describes. It uses only the API of release 0.2.1."""
+"""Collects events in a cache, as the manual describes. It uses only the API of release 0.7.0."""
 
 import asyncio
 import itertools

@@ -14,7 +14,6 @@ import redis
 from ....exceptions import ConfigError, MismatchError, NotAppliedError
 from ...runtime.clock import now
 from ...runtime.coroutines import Loop
-from .. import compat
 from ..cells import EXACT, Key, encode
 from ..cluster import Cluster, is_reply
 from ..rows import Row
@@ -98,7 +97,6 @@ class Totals:
         try:
             reply: List[Any] = self._cluster.call("AGG.GET", cell, *self._schema.columns)
         except redis.ResponseError as error:
-            compat.require_get(error)
             if is_reply(error, "KEYTYPE"):
                 raise ConfigError(str(error)) from error
             raise
