@@ -25,7 +25,7 @@ type AggregatorInfo struct {
 // Aggregator describes an aggregator. It returns [redis.Nil] if there is none with this name.
 func (a Admin) Aggregator(ctx context.Context, name string) (AggregatorInfo, error) {
 	info, err := readAs[AggregatorInfo](ctx, a.conn, "AGG.INFO", name)
-	if redis.HasErrorPrefix(err, "NOAGGREGATOR") || wire.LegacyLacksCommand(err) {
+	if redis.HasErrorPrefix(err, "NOAGGREGATOR") {
 		err = redis.Nil
 	}
 	info.Name = name

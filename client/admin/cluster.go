@@ -169,7 +169,7 @@ type Clocks struct {
 // NodeClock is the offset of a node's clock from the median.
 type NodeClock struct {
 	Node    string `json:"node"`
-	Known   bool   `json:"known"`    // false if the node is unreachable or its release does not report its clock
+	Known   bool   `json:"known"`    // false if the node is unreachable
 	AheadMs int64  `json:"ahead_ms"` // offset from the median; negative if the clock is behind
 	ErrorMs int64  `json:"error_ms"` // uncertainty of AheadMs
 	Wrong   bool   `json:"wrong"`

@@ -8,8 +8,6 @@ import (
 	"sync"
 
 	"github.com/redis/go-redis/v9"
-
-	"phonond/client/internal/wire"
 )
 
 // Databases is the number of databases of a cluster, unless its settings allow fewer.
@@ -40,7 +38,6 @@ type DatabaseStats struct {
 	References  int64 `json:"references"`
 	Completions int64 `json:"completions"` // final payloads that are not stored yet
 
-	// The fields below are -1 until the cluster tracks records: see [ErrNoRecordSupport].
 	DeadLetters int64 `json:"dead_letters"`
 	Failing     int64 `json:"failing"` // resources whose oldest completion has failed at least once
 	// OldestRecordMs is the time since the first merge of the oldest record that is neither stored nor a dead letter.
@@ -49,14 +46,9 @@ type DatabaseStats struct {
 	OldestCompletionMs int64 `json:"oldest_completion_ms"`
 }
 
-// Stats counts the sessions, locks and references of all databases. It needs release 0.3.0.
+// Stats counts the sessions, locks and references of all databases.
 func (a Admin) Stats(ctx context.Context) (Stats, error) {
-	v, err := a.conn.Read(ctx, "LOCK.STATS")
-	s, err := wire.Decode[Stats](v, err)
-	if err != nil {
-		return s, err
-	}
-	return legacyMarkUntracked(s, v)
+	return readAs[Stats](ctx, a.conn, "LOCK.STATS")
 }
 
 // InAllDatabases calls list for each database that may have keys, concurrently, and concatenates the results in the

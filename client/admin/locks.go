@@ -231,7 +231,7 @@ const (
 	MostWanted    = "WANTED" // most waiters first
 )
 
-// TopQuery selects locks for [Admin.TopLocks]. Holder, Key and MaxClients need release 0.3.0.
+// TopQuery selects locks for [Admin.TopLocks].
 type TopQuery struct {
 	By     string // LongestHeld, LongestWaited or MostWanted
 	Count  int
@@ -256,9 +256,7 @@ func (a Admin) TopLocks(ctx context.Context, q TopQuery) ([]LockInfo, error) {
 
 	list, err := readAs[[]LockInfo](ctx, a.conn, args...)
 	for i := range list {
-		l := &list[i]
-		l.DB = a.DB()
-		l.legacyFillCounts()
+		list[i].DB = a.DB()
 	}
 	return list, err
 }
@@ -289,7 +287,7 @@ func (a Admin) Sessions(ctx context.Context) ([]SessionInfo, error) {
 }
 
 // OldestSessions lists up to count sessions, oldest first. If holder is not empty, it must be a session's whole id,
-// name, address or connection name. It needs release 0.3.0.
+// name, address or connection name.
 func (a Admin) OldestSessions(ctx context.Context, count int, holder string) ([]SessionInfo, error) {
 	return readAs[[]SessionInfo](ctx, a.conn, wire.WithOptional([]any{"SESSION.LIST", "COUNT", count}, "HOLDER", holder)...)
 }
@@ -328,7 +326,6 @@ type HeldReference struct {
 }
 
 // HeldReferences lists up to count references of the process, session, address or connection with exactly this name.
-// It needs release 0.3.0.
 func (a Admin) HeldReferences(ctx context.Context, name string, count int) ([]HeldReference, error) {
 	list, err := readAs[[]HeldReference](ctx, a.conn, "REF.HELD", name, count)
 	for i := range list {
@@ -366,7 +363,7 @@ type BlockedWait struct {
 	Queued         bool   `json:"queued"` // the blocker does not hold the lock, but is ahead in its queue
 }
 
-// Deadlocks lists the deadlocks of all databases. It needs release 0.3.0.
+// Deadlocks lists the deadlocks of all databases.
 func (a Admin) Deadlocks(ctx context.Context) ([]Deadlock, error) {
 	return readAs[[]Deadlock](ctx, a.conn, "LOCK.DEADLOCKS")
 }

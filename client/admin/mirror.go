@@ -45,7 +45,7 @@ type MirrorComparison struct {
 	Error     string   `json:"error"` // why the comparison ended early
 	TookMs    int64    `json:"took_ms"`
 	// Uncovered counts the resources in use (REF.ACQUIRE) whose payload key the mirror's settings miss, other
-	// than those excluded on purpose. Release 0.2.1 and earlier report 0.
+	// than those excluded on purpose.
 	Uncovered         uint64   `json:"uncovered"`
 	UncoveredExamples []string `json:"uncovered_examples"` // examples of the keys counted in Uncovered, with advice
 }

@@ -3,7 +3,6 @@ package admin
 import (
 	"cmp"
 	"context"
-	"errors"
 	"math"
 	"slices"
 
@@ -11,10 +10,6 @@ import (
 
 	"phonond/client/internal/wire"
 )
-
-// ErrNoRecordSupport is returned by the record calls of [Admin] until the cluster has finished its upgrade to a
-// release that tracks records. [Admin.SomePending] and [Admin.References] work with every release.
-var ErrNoRecordSupport = errors.New("the cluster does not track records until all nodes are upgraded")
 
 // The states of a record.
 const (
@@ -76,8 +71,8 @@ const (
 )
 
 // Records lists the records of a's database in the order of [CompareRecords]. If more than f.Count match, it prefers
-// completions to open records, and those to dead letters. It omits the open records of clients that predate record
-// tracking, and resources that the user may not read, although these count toward f.Count.
+// completions to open records, and those to dead letters. It omits open records whose age is not tracked, and resources
+// that the user may not read, although these count toward f.Count.
 func (a Admin) Records(ctx context.Context, f RecordFilter) ([]RecordInfo, error) {
 	count := recordCount(f.Count)
 	args := wire.WithOptional([]any{"REF.RECORDS", "COUNT", count}, "STATE", f.State)
@@ -120,7 +115,7 @@ func (a Admin) FailingRecords(ctx context.Context, f RecordFilter) ([]RecordInfo
 func (a Admin) countFailing(ctx context.Context) int {
 	stats, err := a.Stats(ctx)
 	i := slices.IndexFunc(stats.Databases, func(d DatabaseStats) bool { return d.DB == a.DB() })
-	if err != nil || i < 0 || stats.Databases[i].Failing < 0 {
+	if err != nil || i < 0 {
 		return AllRecords
 	}
 	return int(stats.Databases[i].Failing)
@@ -136,7 +131,7 @@ func (a Admin) ResourceRecords(ctx context.Context, resource string, count int) 
 func (a Admin) Record(ctx context.Context, resource string, generation uint64) (r RecordInfo, _ error) {
 	rows, err := wire.As[[]any](a.conn.Read(ctx, "REF.INSPECT", resource, "GENERATION", wire.Uint(generation)))
 	if err != nil {
-		return r, legacyRecordError(err)
+		return r, err
 	}
 	if len(rows) == 0 {
 		return r, redis.Nil
@@ -157,14 +152,14 @@ func (a Admin) Record(ctx context.Context, resource string, generation uint64) (
 // [redis.Nil] if there is no such record.
 func (a Admin) RetryRecord(ctx context.Context, resource string, generation uint64) (uint64, error) {
 	n, err := wire.Number(a.conn.Do(ctx, "REF.RETRY", resource, wire.Uint(generation)))
-	return uint64(n), legacyRecordError(err)
+	return uint64(n), err
 }
 
 // DropRecord deletes a record for good, without storing it. It returns false if there is no such record, and an
 // error with the prefix BUSY while a worker executes it.
 func (a Admin) DropRecord(ctx context.Context, resource string, generation uint64) (bool, error) {
 	n, err := wire.Number(a.conn.Do(ctx, "REF.DROP", resource, wire.Uint(generation)))
-	return n == 1, legacyRecordError(err)
+	return n == 1, err
 }
 
 // RetryRecords is like [Admin.RetryRecord] for records of a's database, in one pipeline. It returns an error for
@@ -185,7 +180,6 @@ func (a Admin) changeRecords(ctx context.Context, command string, records []Reco
 	}
 	replies, errs := a.conn.Pipeline(ctx, commands)
 	for i, err := range errs {
-		errs[i] = legacyRecordError(err)
 		if err == nil && (replies[i] == nil || replies[i] == int64(0)) {
 			errs[i] = redis.Nil
 		}
@@ -196,7 +190,7 @@ func (a Admin) changeRecords(ctx context.Context, command string, records []Reco
 func (a Admin) readRecords(ctx context.Context, args ...any) ([]RecordInfo, error) {
 	list, err := readAs[[]RecordInfo](ctx, a.conn, args...)
 	if err != nil {
-		return nil, legacyRecordError(err)
+		return nil, err
 	}
 	for i := range list {
 		list[i].DB = a.DB()

@@ -1,7 +1,6 @@
 package admin_test
 
 import (
-	"errors"
 	"slices"
 	"strconv"
 	"testing"
@@ -97,26 +96,5 @@ func TestFailingRecordsAreFoundInABacklog(t *testing.T) {
 		if got := node.Received(); slices.Contains(got, "REF.RECORDS COUNT 128 STATE ready") != wholeList {
 			t.Errorf("with LOCK.STATS %v, the node received %q", stats, got)
 		}
-	}
-}
-
-func TestOlderClusterHasUnknownRecordsRatherThanNone(t *testing.T) {
-	node := clienttest.Start(t, map[string]any{"LOCK.STATS": m{"databases", l{
-		m{"db", 0, "completions", 3},
-		m{"db", 1, "dead-letters", 0, "failing", 1, "oldest-record-ms", 2, "oldest-completion-ms", 3},
-	}}})
-	a := open(t, client.Config{Addrs: []string{node.Addr}}).Admin()
-	stats, err := a.Stats(t.Context())
-	check(t, err, stats.Databases, []admin.DatabaseStats{
-		{Completions: 3, DeadLetters: -1, Failing: -1, OldestRecordMs: -1, OldestCompletionMs: -1},
-		{
-			DB:                 1,
-			Failing:            1,
-			OldestRecordMs:     2,
-			OldestCompletionMs: 3,
-		},
-	})
-	if _, err := a.Records(t.Context(), admin.RecordFilter{}); !errors.Is(err, admin.ErrNoRecordSupport) {
-		t.Errorf("Records = %v, want ErrNoRecordSupport", err)
 	}
 }

@@ -15,8 +15,7 @@ type Status struct {
 	Version   string `json:"version"`
 	Goal      string `json:"goal"`
 	// DefaultPlacement is the placement of keys that match no rule: "primary" (the first region) or "spread"
-	// (all regions). PlacementRules has the form PREFIX=REGION;PREFIX=REGION. Release 0.1.0 reports neither,
-	// and always spreads keys.
+	// (all regions). PlacementRules has the form PREFIX=REGION;PREFIX=REGION.
 	DefaultPlacement string `json:"default_placement,omitempty"`
 	PlacementRules   string `json:"placement_rules,omitempty"`
 	// Comma-separated regions that only vote; not counted in Regions.
@@ -31,10 +30,8 @@ type Status struct {
 	BackTo        string   `json:"back_to,omitempty"`
 	MembersPaused bool     `json:"members_paused,omitempty"` // automatic membership changes are paused
 	Warnings      []string `json:"warnings"`
-	// Health has the health of each group. Release 0.2.0 and earlier do not report it.
+	// Health has the health of each group.
 	Health []GroupHealth `json:"health,omitempty"`
-
-	// Release 0.3.0 and earlier do not report the fields below.
 
 	// GoalUnmet is true if a group has no write quorum, or would lose it in a failure that the survival goal covers.
 	GoalUnmet    bool          `json:"goal_unmet,omitempty"`
@@ -133,7 +130,7 @@ func (s Status) Needs(node string) (why []string) {
 func (s Status) RestartObstacles(node string, maxDown int) []string {
 	why := s.Needs(node)
 	var others []string
-	for _, n := range s.legacyUnreadyNodes() {
+	for _, n := range s.UnreadyNodes {
 		switch {
 		case n.Node == node && n.Down:
 			return why

@@ -7,9 +7,6 @@ import (
 
 func TestRestartObstaclesCountOtherUnreadyNodes(t *testing.T) {
 	unready := func(nodes ...UnreadyNode) Status { return Status{UnreadyNodes: nodes} }
-	older := func(trouble string) Status {
-		return Status{Health: []GroupHealth{{Replicas: []ReplicaHealth{{Node: "a"}, {Node: "b", Trouble: trouble}}}}}
-	}
 	down, lags := UnreadyNode{Node: "b", Why: "does not answer", Down: true}, UnreadyNode{Node: "c", Why: "lags"}
 	for name, tt := range map[string]struct {
 		status  Status
@@ -49,17 +46,6 @@ func TestRestartObstaclesCountOtherUnreadyNodes(t *testing.T) {
 			node:    "c",
 			maxDown: 1,
 			want:    "2 nodes would be down at once: b does not answer",
-		},
-		"0.3.0, another is down": {
-			status:  older(down.Why),
-			node:    "a",
-			maxDown: 1,
-			want:    "2 nodes would be down at once: b does not answer",
-		},
-		"0.3.0, a disk is low": {
-			status:  older("has a low disk"),
-			node:    "a",
-			maxDown: 1,
 		},
 	} {
 		if got := strings.Join(tt.status.RestartObstacles(tt.node, tt.maxDown), "; "); got != tt.want {

@@ -46,13 +46,12 @@ type Status struct {
 
 	LastContact time.Duration // time since the leader's last message; -1 if there was none, 0 on the leader itself
 
-	// Nodes of release 0.2.0 do not send the fields below.
+	// Progress.
 	Recent        uint64 `json:",omitempty"` // the last log index a few seconds ago
 	Done          uint64 `json:",omitempty"` // index of the last applied entry of any type
 	Peers         []Peer `json:",omitempty"` // on the leader: the progress of the other replicas
 	CachedScripts int    `json:",omitempty"` // number of scripts in the script cache
 
-	// Nodes of release 0.2.1 do not send the fields below.
 	Refusal string `json:",omitempty"` // on the leader: why it would reject a write now
 	Stuck   string `json:",omitempty"` // why the replica makes no progress; nodes of release 0.7.0 do not send it
 	// The next four fields describe the node, not the replica.
@@ -61,7 +60,6 @@ type Status struct {
 	MemoryLimit   int64  `json:",omitempty"` // the max_memory setting in bytes; 0 for no limit
 	MemoryFull    bool   `json:",omitempty"` // as leader, the replica rejects writes that need memory
 
-	// Nodes of release 0.6.0 do not send the field below.
 	Sessions int `json:",omitempty"` // open sessions whose home is this group
 
 	// Statistics.

@@ -9,8 +9,8 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"phonond/client"
-	"phonond/client/admin"
 	"phonond/redisproto/errprefix"
+	"phonond/redisproto/resp"
 )
 
 // report prints an error and returns the exit code.
@@ -69,7 +69,7 @@ func advice(err error) string {
 		return "Connect by a name in the node's certificate, or pass such a name with --sni."
 	case errors.As(err, &dial) && slices.ContainsFunc(dial.Attempts, isDenied):
 		return "The node accepts only local clients until it has a password: run phononctl there, or set resp.password."
-	case errors.Is(err, client.ErrNotApplied) && legacyHasNoCluster(err):
+	case errors.Is(err, client.ErrNotApplied) && strings.Contains(err.Error(), resp.NoClusterYet):
 		return "Nothing was done: try again. A new cluster waits until all of its nodes are up; " +
 			"this node's log names those that are missing."
 	case errors.As(err, &dial) && defaultsUnreadable():
@@ -85,10 +85,8 @@ func advice(err error) string {
 		return "Give the password in PHONONCTL_PASSWORD, with --password-file, or after the colon of USER:PASSWORD@ in a URL."
 	case redis.HasErrorPrefix(err, "NOPERM"):
 		return "Use --user to select a user with permission for administrative commands."
-	case errors.Is(err, admin.ErrNoRecordSupport):
-		return `Until then, "phononctl references --pending" lists the completions that no worker executes.`
 	case errprefix.UnknownCommand.Matches(err):
-		return "The server at this address is not phonond, or runs an older version."
+		return "The server at this address is not phonond, or runs an older release: use the phononctl of that release."
 	case errors.Is(err, client.ErrUnknownOutcome):
 		return checkAdvice("groups")
 	case errors.Is(err, client.ErrNotApplied):

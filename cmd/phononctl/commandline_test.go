@@ -55,8 +55,6 @@ func TestCommandLinesOfFirstReleaseStillWork(t *testing.T) {
 		{"sessions", exitOK, "SESSION.LIST"},
 		{"sessions close 1f", exitOK, "SESSION.CLOSE 1f"},
 		{"sessions end 1f", exitUsage, ""},
-		{"refs", exitOK, "REF.PENDING COUNT 2147483647"},
-		{"refs res", exitOK, "REF.INFO res"},
 		{"mirror status", exitOK, "PHONON.MIRROR STATUS"},
 		{"mirror status us-west-1", exitFailed, "PHONON.MIRROR STATUS us-west-1"},
 		{"mirror resync us-east-1", exitOK, "PHONON.MIRROR RESYNC us-east-1"},

@@ -54,7 +54,6 @@ func TestShellCompletionQueriesCluster(t *testing.T) {
 		"lock force job-1 ":           "281474976710658\tworker\\n7",
 		"lock info job$(":             "",
 		"references im":               "images",
-		"refs im":                     "images",
 		"sessions close ":             "1f\timporter 2f",
 		"members ":                    "",
 		"--password guess digest sys": "",

@@ -25,5 +25,5 @@
 //   - advice.go: printing an error, the hint after it, and the exit code
 //   - help.go: the layout of help pages; completion.go: shell completion
 //   - output.go: tables and JSON; output_fit.go: fitting a table to the terminal; format.go: times, counts and notes
-//   - progress.go: the progress bar; confirm.go: prompts; compat.go: what old releases need
+//   - progress.go: the progress bar; confirm.go: prompts
 package main

@@ -14,7 +14,6 @@ import (
 
 	"phonond/cluster/shared/cli"
 	"phonond/cmd/internal/transfer"
-	"phonond/redisproto/errprefix"
 )
 
 var importHelp = topic{
@@ -53,8 +52,8 @@ func (a *app) importKeys() *cobra.Command {
 }
 
 // importRecord checks the cluster's capacity for an import, and registers the import there until it completes,
-// so that status can print the command that resumes it. Both are best effort: older releases support neither,
-// and the user may lack permission.
+// so that status can print the command that resumes it. Both are best effort, because the user of an import
+// needs no administrative permissions.
 type importRecord struct {
 	a      *app
 	flags  copyFlags
@@ -97,7 +96,7 @@ func (r *importRecord) checkCapacity(ctx context.Context, growth []transfer.Grow
 		reply, _ := errors.AsType[redis.Error](err)
 		return errors.New(strings.TrimPrefix(reply.Error(), "OOM ") +
 			". The sizes are estimated from a sample of the keys; --force imports anyway")
-	case err != nil && !errprefix.UnknownCommand.Matches(err):
+	case err != nil:
 		r.say("The capacity of the cluster was not checked: " + err.Error())
 	}
 	return nil
@@ -106,7 +105,7 @@ func (r *importRecord) checkCapacity(ctx context.Context, growth []transfer.Grow
 func (r *importRecord) store(ctx context.Context) {
 	err := r.do(ctx, "BEGIN", r.source, r.flags.importArgs())
 	r.stored = err == nil || r.stored
-	if err != nil && !errprefix.UnknownCommand.Matches(err) {
+	if err != nil {
 		r.say("\"phononctl status\" may not show this import: " + err.Error())
 	}
 }

@@ -145,7 +145,7 @@ func (f *lockFlags) checkTimes() error {
 		f.killAfter = min(f.killAfter, f.ttl/3)
 	case !f.given("ttl"):
 		f.ttl = max(f.ttl, 3*f.killAfter)
-	default: // both flags are given: raise the TTL rather than fail, because release 0.1.0 accepted any pair
+	default: // both flags are given: raise the TTL rather than fail
 		f.ttl = max(f.ttl, 2*f.killAfter)
 	}
 	if f.ttl > client.MaxSessionTTL {

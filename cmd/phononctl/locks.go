@@ -93,7 +93,7 @@ func lockRows(l admin.LockInfo, ofClient bool) (rows [][]string) {
 	return rows
 }
 
-// reportDeadlocks writes to standard error, so that the list stays parsable. That older releases cannot tell is
+// reportDeadlocks writes to standard error, so that the list stays parsable. A failure to list them is
 // worth a warning only if a listed lock is contended.
 func (a *app) reportDeadlocks(ctx context.Context, contended bool) {
 	deadlocks, err := a.client.Admin().Deadlocks(ctx)

@@ -38,13 +38,13 @@ func TestListingCommandsSortOldestOrLargestFirst(t *testing.T) {
 	})
 	key := regexp.MustCompile(`\bk\d\b`)
 	for args, want := range map[string]string{
-		"locks":        "k1 k2 k3 k4 k5",
-		"members":      "k1 k2 k3",
-		"sessions":     "k1 k2 k3",
-		"refs":         "k1 k2",
-		"references":   "k1 k2 k3",
-		"references x": "k1 k2",
-		"lock audit":   "k1 k2",
+		"locks":                "k1 k2 k3 k4 k5",
+		"members":              "k1 k2 k3",
+		"sessions":             "k1 k2 k3",
+		"references --pending": "k1 k2",
+		"references":           "k1 k2 k3",
+		"references x":         "k1 k2",
+		"lock audit":           "k1 k2",
 	} {
 		for _, format := range []string{"table", "json"} {
 			_, stdout, stderr := run(append([]string{"--addr", node.Addr, "-o", format}, strings.Fields(args)...)...)
@@ -99,22 +99,6 @@ func TestReferencesSaysWhenItsListIsCut(t *testing.T) {
 			if code != exitOK || rows != want || strings.Contains(stderr, "--limit 0 lists all") != (want < len(all)) {
 				t.Errorf("%q as %s: exit code %d, %d rows, want %d\n%s", args, format, code, rows, want, stderr)
 			}
-		}
-	}
-}
-
-func TestRefsIsAnOlderNameOfReferences(t *testing.T) {
-	node := clienttest.Start(t, map[string]any{
-		"LOCK.STATS":     m{},
-		"REF.PENDING":    l{"views"},
-		"REF.INFO views": m{"processes", l{m{"process", "views-worker"}}},
-	})
-	t.Setenv("PHONONCTL_ADDR", node.Addr)
-	for old, current := range map[string]string{"refs": "references --pending", "refs views": "references views"} {
-		_, want, _ := run(strings.Fields(current)...)
-		if code, got, stderr := run(strings.Fields(old)...); code != exitOK || got != want ||
-			!strings.Contains(got, "views") || stderr != "" {
-			t.Errorf("%s: exit code %d\n%s%s\n%s prints:\n%s", old, code, got, stderr, current, want)
 		}
 	}
 }

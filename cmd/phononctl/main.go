@@ -106,7 +106,7 @@ func (a *app) commands() *cobra.Command {
 	root.PersistentFlags().BoolP("help", "h", false, "describe the command; -h HOST names a node instead")
 	root.RegisterFlagCompletionFunc("output", cobra.FixedCompletions(formats, cobra.ShellCompDirectiveNoFileComp))
 
-	root.AddCommand(flagsCommand(), a.refs()) // the first help page omits these
+	root.AddCommand(flagsCommand()) // the first help page omits it
 	groups := a.commandGroups(root)
 	for _, group := range groups {
 		root.AddCommand(group.commands...)

@@ -160,7 +160,7 @@ var operations = []operation{
 		name:        "upgrade",
 		regions:     topology(2, 2, 2),
 		goal:        config.GoalRegion,
-		level:       feature.Chunks,
+		level:       feature.Lowest,
 		first:       "east-1",
 		target:      "west-1",
 		otherRegion: "west",

@@ -65,8 +65,8 @@ func (a *app) members() *cobra.Command {
 	return withHelp(c, membersHelp)
 }
 
-// nodeStates returns a function that names the state of a node that did not respond. Release 0.3.0 reports no
-// states, and the user may lack the permission to read them: all that is known then is that the node is unreachable.
+// nodeStates returns a function that names the state of a node that did not respond. If the status cannot be read,
+// all that is known is that the node is unreachable.
 func (a *app) nodeStates(ctx context.Context) func(node string) string {
 	read := sync.OnceValues(func() (admin.Status, error) { return a.client.Admin().Status(ctx) })
 	return func(node string) string {

@@ -81,10 +81,6 @@ func (a *app) mayRestart() *cobra.Command {
 var (
 	// errNoNode is returned for an unknown node. It ends --wait.
 	errNoNode = errors.New("unknown node")
-	// errOldRelease is returned if the queried node is too old to report group health. During an upgrade, other
-	// nodes may report it.
-	errOldRelease = errors.New(
-		"it runs an older release that does not report group health; use --addr to query an upgraded node")
 	// errMinority is returned if the queried node may be on the minority side of a partition, so that the nodes
 	// it cannot reach may form a quorum.
 	errMinority = errors.New("it reaches neither that node nor a quorum of its group; use --addr to query another node")
@@ -100,7 +96,7 @@ func (a *app) pollRestart(ctx context.Context, node string, maxDown int, wait bo
 			// If the queried node cannot give a verdict, ask the next one, until each address has had a turn.
 			for range strings.Split(a.addr, ",") {
 				next, err = mayRestart(ctx, a.client.Admin(), node, maxDown)
-				if !errors.Is(err, errOldRelease) && !errors.Is(err, errMinority) {
+				if !errors.Is(err, errMinority) {
 					return err
 				}
 				if err := a.rotateAddrs(); err != nil {
@@ -166,23 +162,15 @@ func mayRestart(ctx context.Context, api admin.Admin, node string, maxDown int) 
 	switch {
 	case err != nil:
 		return answer, err
-	case len(status.Health) == 0:
-		return answer, fmt.Errorf("queried node %s, but %w", status.Node, errOldRelease)
+	case len(status.Health) == 0: // that must not pass for a lack of obstacles
+		return answer, fmt.Errorf("node %s does not report the health of its groups", status.Node)
 	}
 
 	answer.Why = append(answer.Why, status.RestartObstacles(node, maxDown)...)
-	// A status without obstacles is checked twice more. The queried node may be cut off from a quorum that depends on
-	// node, and the status of an older release may not yet show that another node has stopped.
+	// Even without obstacles, the queried node may be partitioned from a quorum that depends on node.
 	mayServeElsewhere := func(g admin.GroupHealth) bool { return mayBeMajority(g, node) }
 	if len(answer.Why) == 0 && slices.ContainsFunc(status.Health, mayServeElsewhere) {
 		return answer, fmt.Errorf("queried node %s, but %w", status.Node, errMinority)
-	}
-	if len(answer.Why) == 0 {
-		groups, err := api.Groups(ctx)
-		if err != nil {
-			return answer, err
-		}
-		answer.Why = append(answer.Why, legacyUnready(status, groups, node).RestartObstacles(node, maxDown)...)
 	}
 
 	answer.May = len(answer.Why) == 0
@@ -213,7 +201,7 @@ func mayBeMajority(g admin.GroupHealth, node string) bool {
 	for _, r := range g.Replicas {
 		if r.Voter {
 			voters = append(voters, r.Node)
-			if legacyIsUnreachable(r.Trouble) {
+			if r.Trouble == "does not answer" {
 				unreachable = append(unreachable, r.Node)
 			}
 		}

@@ -57,7 +57,7 @@ func TestManualsCommandsHoldAndFinishAnUpgrade(t *testing.T) {
 		t.Fatalf("the manual has the commands %q, want three", commands)
 	}
 	upgrading := fiveVoters
-	upgrading.level = feature.Chunks
+	upgrading.level = feature.Lowest
 	withMatrixHarness(t, upgrading, func(s *matrixHarness) {
 		hold := strings.Fields(commands[0][1])
 		show := strings.Fields(commands[1][1])

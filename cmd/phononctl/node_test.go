@@ -69,7 +69,6 @@ Node use1-a is leaving. Shut it down once "phononctl members" stops listing it; 
 
 // restartable holds the replies of a fake cluster that would lose quorum without use1-b.
 var restartable = map[string]any{
-	"PHONON.GROUPS":  l{},
 	"PHONON.MEMBERS": l{m{"id", "use1-a"}, m{"id", "use1-b"}},
 	"PHONON.STATUS": m{
 		"node", "use1-a",
@@ -77,17 +76,23 @@ var restartable = map[string]any{
 	},
 }
 
-func TestMayRestartOutputAndExitCodes(t *testing.T) {
-	older := map[string]any{"PHONON.MEMBERS": restartable["PHONON.MEMBERS"], "PHONON.STATUS": m{"node", "use1-a"}}
+// partitionedNode returns the replies of a node that reaches no other.
+func partitionedNode() map[string]any {
 	unreachable := func(node string) m { return m{"node", node, "voter", 1, "trouble", "does not answer"} }
 	minority := l{m{"node", "use1-a", "voter", 1}, unreachable("use1-b"), unreachable("use1-c")}
-	partitioned := map[string]any{
+	return map[string]any{
 		"PHONON.MEMBERS": restartable["PHONON.MEMBERS"],
 		"PHONON.STATUS":  m{"node", "use1-a", "health", l{m{"group", "system", "replicas", minority}}},
 	}
-	// For a second after a node has stopped, release 0.3.0 shows that only in its groups.
-	justStopped := maps.Clone(restartable)
-	justStopped["PHONON.GROUPS"] = l{m{"group", "system", "replicas", l{m{"node", "use1-c", "state", "unreachable"}}}}
+}
+
+func TestMayRestartOutputAndExitCodes(t *testing.T) {
+	noHealth := map[string]any{"PHONON.MEMBERS": restartable["PHONON.MEMBERS"], "PHONON.STATUS": m{"node", "use1-a"}}
+	oneDown := maps.Clone(restartable)
+	oneDown["PHONON.STATUS"] = m{
+		"health", l{m{"group", "system"}},
+		"unready_nodes", l{m{"node", "use1-c", "why", "is unreachable"}},
+	}
 	for _, tt := range []struct {
 		args           string
 		node           map[string]any
@@ -108,19 +113,19 @@ func TestMayRestartOutputAndExitCodes(t *testing.T) {
 		},
 		{
 			args:   "use1-a",
-			node:   justStopped,
+			node:   oneDown,
 			code:   exitFailed,
 			stdout: "no: 2 nodes would be down at once: use1-c is unreachable\n",
 		},
-		{args: "use1-a --max-down 2", node: justStopped, code: exitOK, stdout: "yes: "},
+		{args: "use1-a --max-down 2", node: oneDown, code: exitOK, stdout: "yes: "},
 		{
 			args:   "use1-x --wait",
 			node:   restartable,
 			code:   exitUnknown,
 			stderr: `unknown node "use1-x": the nodes are use1-a, use1-b`,
 		},
-		{args: "use1-b", node: partitioned, code: exitUnknown, stderr: "neither that node nor a quorum"},
-		{args: "use1-a", node: older, code: exitUnknown, stderr: "it runs an older release"},
+		{args: "use1-b", node: partitionedNode(), code: exitUnknown, stderr: "neither that node nor a quorum"},
+		{args: "use1-a", node: noHealth, code: exitUnknown, stderr: "does not report the health"},
 		{args: "use1-a --wait --timeout 10ms", code: exitUnknown, stderr: "node: "},
 		{node: restartable, code: exitUsage, stderr: "usage: phononctl node "},
 	} {
@@ -134,14 +139,9 @@ func TestMayRestartOutputAndExitCodes(t *testing.T) {
 	}
 }
 
-// The first address runs an older release, so the second one is queried.
-func TestMayRestartCommandQueriesNextNodeIfFirstRunsOlderRelease(t *testing.T) {
-	older := clienttest.Start(t, map[string]any{
-		"PHONON.MEMBERS": restartable["PHONON.MEMBERS"],
-		"PHONON.STATUS":  m{"node", "use1-a"},
-	})
-	code, stdout, stderr := run("--addr", older.Addr+","+clienttest.Start(t, restartable).Addr, "node", "may-restart",
-		"use1-b")
+func TestMayRestartQueriesTheNextNodeIfTheFirstIsPartitioned(t *testing.T) {
+	addrs := clienttest.Start(t, partitionedNode()).Addr + "," + clienttest.Start(t, restartable).Addr
+	code, stdout, stderr := run("--addr", addrs, "node", "may-restart", "use1-b")
 	if code != exitFailed || !strings.HasPrefix(stdout, "no: group system") || stderr != "" {
 		t.Errorf("exit code %d\n%s\n%s", code, stdout, stderr)
 	}
@@ -215,8 +215,7 @@ func TestTransferLeaderSaysWhetherTheLeaderIsPinned(t *testing.T) {
 	}).Addr
 	for name, want := range map[string]string{
 		"a": "It is pinned until you run \"phononctl transfer-leader a\".\n",
-		"b": "It is not pinned, so leadership will return to region b. A pin needs a finished upgrade, " +
-			"and a quorum in group system.\n",
+		"b": "It is not pinned, so leadership will return to region b. A pin needs a quorum in group system.\n",
 		"c": "",
 		"d": "Leadership will return to node b-1, which is still pinned. " +
 			"Repeat the command once group system has a quorum.\n",

@@ -260,8 +260,8 @@ func TestNarrowTablesKeepKeysAndIDsWhole(t *testing.T) {
 			`prefix "eu:": eu-west-1`, `prefix "x=y:": spread`,
 			`"phononctl node leave ap-southeast-2-node-11 --cancel"`,
 		},
-		"refs":          {longKey, "references --pending"},
-		"-o wide locks": {longSession, "[2001:db8:85a3::8a2e:370:7334]:51604 importer"},
+		"references --pending": {longKey},
+		"-o wide locks":        {longSession, "[2001:db8:85a3::8a2e:370:7334]:51604 importer"},
 	} {
 		got := runOnTerminal(t, 80, strings.Fields("--addr "+node.Addr+" "+args)...)
 		for _, want := range wants {

@@ -74,21 +74,6 @@ func TestRecordsRejectsAmbiguousCommandLines(t *testing.T) {
 	}
 }
 
-func TestRecordsSaysThatTheClusterNeedsAnUpgrade(t *testing.T) {
-	gated := clienttest.Error("ERR this command can be used when all nodes run a release that has it")
-	for _, replies := range []map[string]any{{}, {"REF.RECORDS": gated, "REF.INSPECT": gated}} {
-		fakeRecords(t, replies)
-		for _, args := range []string{
-			"records", "records --failing", "records list views", "records show views", "records retry --all",
-			"records drop views 7",
-		} {
-			if stdout := expect(t, "", args, exitFailed, "until all nodes are upgraded", "references --pending"); stdout != "" {
-				t.Errorf("%s prints %q", args, stdout)
-			}
-		}
-	}
-}
-
 // The fake node lists the same dead letters however often they are retried.
 func TestRetryAllTriesEachDeadLetterOnceAndInOrder(t *testing.T) {
 	var dead l

@@ -48,13 +48,6 @@ func (a *app) references() *cobra.Command {
 	return withHelp(c, referencesHelp)
 }
 
-var refsHelp = topic{
-	summary: "Older name of references",
-	about: `This is the older name of "phononctl references". Without RESOURCE, it implies --pending, for ` +
-		`one database.`,
-	examples: []string{"List the pending completions of database 0", "phononctl refs"},
-}
-
 var pendingTable = table{
 	{name: "RESOURCE"},
 	{name: "DB"},
@@ -66,19 +59,11 @@ type pendingResource struct {
 	DB       int    `json:"db"`
 }
 
-func (a *app) pending(ctx context.Context) ([]pendingResource, error) {
-	return inDatabases(ctx, a, func(db admin.Admin) ([]pendingResource, error) {
-		names, err := db.SomePending(ctx, admin.AllRecords)
-		list := make([]pendingResource, len(names))
-		for i, name := range names {
-			list[i] = pendingResource{Resource: name, DB: db.DB()}
-		}
-		return list, err
-	})
-}
-
 func (a *app) listPending(ctx context.Context) error {
-	list, err := a.pending(ctx)
+	list, err := inDatabases(ctx, a, func(db admin.Admin) ([]pendingResource, error) {
+		names, err := db.SomePending(ctx, admin.AllRecords)
+		return mapSlice(names, func(name string) pendingResource { return pendingResource{name, db.DB()} }), err
+	})
 	if err != nil {
 		return err
 	}

@@ -21,7 +21,7 @@ var commandSuggestions = map[string]string{
 	"leave": "node leave", "decommission": "node leave", "drain": "node leave", "forget": "node remove",
 	"snapshot": "backup", "save": "backup", "bgsave": "backup",
 	"lease": "sessions", "leases": "sessions", "unlock": "lock force",
-	"dead-letters": "records", "dlq": "records", "jobs": "records",
+	"dead-letters": "records", "dlq": "records", "jobs": "records", "refs": "references",
 }
 
 // flagSuggestions maps flag names from Consul, etcd, redis-cli and CockroachDB to ours.

@@ -55,7 +55,7 @@ func (a *app) transferLeader() *cobra.Command {
 			lines = append(lines, "Leadership will return to region "+g.HomeRegion+". To prevent that, name the node.")
 		default:
 			lines = append(lines, "It is not pinned, so leadership will return to region "+g.HomeRegion+". "+
-				"A pin needs a finished upgrade, and a quorum in group system.")
+				"A pin needs a quorum in group system.")
 		}
 		return a.out.message(result, lines...)
 	})

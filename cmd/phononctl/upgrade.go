@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"phonond/client/admin"
+	"phonond/cmd/phononctl/backup"
 	"phonond/redisproto/feature"
 )
 
@@ -63,8 +64,8 @@ func (a *app) runUpgrade(ctx context.Context, verb string) error {
 	defer node.client.Close()
 
 	switch {
-	case node.supports == 0:
-		return errors.New("no node runs a release with this command yet: upgrade one node first")
+	case node.supports < feature.Lowest:
+		return backup.ErrOldRelease
 	case verb == upgradeHold && node.awaitsUpgrade():
 		return errors.New("no upgrade is in progress: hold it as soon as the first node runs the new release")
 	}

@@ -17,7 +17,7 @@ const optionalWait = client.DefaultDialTimeout
 // inquiry says which nodes to ask about an upgrade, and when to stop waiting for them.
 type inquiry struct {
 	announced []string // addresses to ask besides those of --addr
-	// identify, if set, fills in a report's status. It is slow while any node of the cluster hangs.
+	// identify fills in a report's status. It is slow while any node of the cluster hangs.
 	identify func(context.Context, *upgradeReport) error
 	// suffice reports whether the caller can act on some reports, of which there is at least one.
 	suffice func([]*upgradeReport) bool
@@ -120,11 +120,9 @@ func (q inquiry) isComplete(reports []*upgradeReport, pending map[string]*upgrad
 func (q inquiry) ask(ctx context.Context, addr string, r upgradeReport, answers chan<- answer) {
 	// Both queries wait for the nodes that hang, so they run at once.
 	identified, done := r, make(chan error, 1)
-	if q.identify != nil {
-		go func() { done <- q.identify(ctx, &identified) }()
-	}
+	go func() { done <- q.identify(ctx, &identified) }()
 	err := r.readLevels(ctx)
-	if err == nil && q.identify != nil {
+	if err == nil {
 		answers <- answer{addr: addr, report: r}
 		err = <-done
 		r.status = identified.status

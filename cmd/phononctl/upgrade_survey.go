@@ -15,7 +15,6 @@ import (
 
 	"phonond/client"
 	"phonond/client/admin"
-	"phonond/redisproto/errprefix"
 	"phonond/redisproto/feature"
 )
 
@@ -32,7 +31,7 @@ type upgradeReport struct {
 	status     admin.Status
 
 	level    int // the cluster's feature level
-	supports int // the node's highest feature level, or 0 if its release lacks PHONON.UPGRADE
+	supports int // the node's highest feature level
 	progress admin.Upgrade
 	mixed    bool // another node runs another version
 }
@@ -68,10 +67,8 @@ func (a *app) viewCluster(ctx context.Context) (v clusterView, err error) {
 // such a node that cannot be asked, a warning says so.
 func (a *app) withUpgrade(ctx context.Context, v clusterView) admin.Status {
 	s := v.status
-	isOld := versionNumbers(s.Version) != nil && compareVersions(s.Version, feature.Release(feature.Highest-1)) <= 0
-	if v.membersErr != nil && isOld {
-		s.Warnings = append(s.Warnings, fmt.Sprintf("%v: this node runs %s, and the others cannot be listed: %v",
-			errUpgradeUnknown, s.Version, v.membersErr))
+	if v.membersErr != nil {
+		a.notify("phononctl: only this node was asked about an upgrade: %v", v.membersErr)
 	}
 	mayBeNewer := func(m admin.Member) bool {
 		return m.Version != s.Version && compareVersions(m.Version, s.Version) >= 0
@@ -87,44 +84,23 @@ func (a *app) withUpgrade(ctx context.Context, v clusterView) admin.Status {
 	defer newest.client.Close()
 
 	s.BackTo = newest.progress.BackTo
-	if i := slices.IndexFunc(newest.status.Warnings, legacyIsAboutUpgrade); i >= 0 {
-		s.Warnings = append(slices.DeleteFunc(s.Warnings, legacyIsAboutUpgrade), newest.status.Warnings[i])
+	if i := slices.IndexFunc(newest.status.Warnings, isAboutUpgrade); i >= 0 {
+		s.Warnings = append(slices.DeleteFunc(s.Warnings, isAboutUpgrade), newest.status.Warnings[i])
 	}
 	return s
+}
+
+func isAboutUpgrade(warning string) bool {
+	return strings.HasPrefix(warning, "these nodes run an older release")
 }
 
 // findNewest returns the report of a node that runs the cluster's newest release. The caller must close its client.
 func (a *app) findNewest(ctx context.Context) (*upgradeReport, error) {
 	v, err := a.viewCluster(ctx)
-	switch err = cmp.Or(err, v.membersErr); {
-	case redis.HasErrorPrefix(err, "NOPERM"):
-		return a.findCurrent(ctx, err)
-	case err != nil:
+	if err := cmp.Or(err, v.membersErr); err != nil {
 		return nil, err
 	}
 	return a.surveyUpgrade(ctx, v)
-}
-
-// findCurrent is findNewest for a user who may not look at the other nodes. It accepts only a node of --addr that has
-// all features of phononctl's release.
-func (a *app) findCurrent(ctx context.Context, denied error) (*upgradeReport, error) {
-	isCurrent := func(r *upgradeReport) bool { return r.supports >= feature.Highest }
-	reports, failures, err := a.askNodes(ctx, inquiry{
-		suffice: func(reports []*upgradeReport) bool { return slices.ContainsFunc(reports, isCurrent) },
-	})
-	if err != nil {
-		return nil, err
-	}
-	best := keepBest(reports)
-	if best == nil {
-		return nil, errors.Join(failures.sorted()...)
-	}
-	if !isCurrent(best) {
-		best.client.Close()
-		return nil, fmt.Errorf("%w: only an upgraded node knows it, and this user may not search for one: %w",
-			errUpgradeUnknown, denied)
-	}
-	return best, nil
 }
 
 // surveyUpgrade asks the nodes, and returns the report of the one that knows most. The caller must close its client.
@@ -196,7 +172,7 @@ func (v clusterView) mayKnowMore(reports []*upgradeReport) []admin.Member {
 // readLevels fills in the reply of PHONON.UPGRADE STATUS, whose feature levels [admin.Upgrade] omits.
 func (r *upgradeReport) readLevels(ctx context.Context) error {
 	cmd := redis.NewMapStringInterfaceCmd(ctx, "PHONON.UPGRADE", upgradeStatus)
-	if err := r.client.Redis().Process(ctx, cmd); err != nil && !errprefix.UnknownCommand.Matches(err) {
+	if err := r.client.Redis().Process(ctx, cmd); err != nil {
 		return err
 	}
 	reply := cmd.Val()
@@ -246,7 +222,7 @@ func compareVersions(x, y string) int {
 }
 
 // versionNumbers returns the numbers of a version, the most significant first. A build precedes the release that it
-// names. Releases before 0.2.1 have only a commit hash, which yields no numbers.
+// names. Any other version, such as a commit hash, yields no numbers.
 func versionNumbers(version string) []int {
 	m := versionPattern.FindStringSubmatch(version)
 	if m == nil {

@@ -16,7 +16,9 @@ import (
 
 func TestUpgradePrintsRollbackStatus(t *testing.T) {
 	progress := func(back string, held bool, behind ...any) m {
-		return m{"features", 3, "newest", feature.Highest, "back_to", back, "held", held, "behind", l(behind)}
+		return m{
+			"features", feature.Lowest, "newest", feature.Highest, "back_to", back, "held", held, "behind", l(behind),
+		}
 	}
 	for _, tt := range []struct {
 		args  string
@@ -26,27 +28,27 @@ func TestUpgradePrintsRollbackStatus(t *testing.T) {
 	}{
 		{
 			args:  "upgrade",
-			reply: progress("0.2.0", false, "use1-b"),
+			reply: progress("0.7.0", false, "use1-b"),
 			code:  exitOK,
-			want: `Nodes can still be rolled back to release 0.2.0.
+			want: `Nodes can still be rolled back to release 0.7.0.
 These nodes run an older release or are unreachable: use1-b.
 When all nodes are upgraded, the upgrade is finalized automatically. "phononctl upgrade hold" keeps rollback possible.
 `,
 		},
 		{
 			args:  "upgrade hold",
-			reply: progress("0.2.0", true, "use1-b", "use1-c"),
+			reply: progress("0.7.0", true, "use1-b", "use1-c"),
 			code:  exitOK,
-			want: `Nodes can still be rolled back to release 0.2.0.
+			want: `Nodes can still be rolled back to release 0.7.0.
 These nodes run an older release or are unreachable: use1-b, use1-c.
 The upgrade is on hold. When all nodes are upgraded, finalize it with "phononctl upgrade finish".
 `,
 		},
 		{
 			args:  "upgrade",
-			reply: progress("0.2.0", true),
+			reply: progress("0.7.0", true),
 			code:  exitOK,
-			want: "Nodes can still be rolled back to release 0.2.0.\n" +
+			want: "Nodes can still be rolled back to release 0.7.0.\n" +
 				"The upgrade is on hold. Finalize it with \"phononctl upgrade finish\".\n",
 		},
 		{
@@ -57,21 +59,27 @@ The upgrade is on hold. When all nodes are upgraded, finalize it with "phononctl
 		},
 		{
 			args:  "upgrade -o json",
-			reply: progress("0.2.0", true),
+			reply: progress("0.7.0", true),
 			code:  exitOK,
-			want:  "{\n  \"back_to\": \"0.2.0\",\n  \"held\": true,\n  \"behind\": []\n}\n",
+			want:  "{\n  \"back_to\": \"0.7.0\",\n  \"held\": true,\n  \"behind\": []\n}\n",
 		},
 		{
 			args:  "upgrade hold",
-			reply: clienttest.Error("ERR it is too late to go back to release 0.2.0"),
+			reply: clienttest.Error("ERR it is too late to go back to release 0.7.0"),
 			code:  exitFailed,
-			want:  "too late to go back to release 0.2.0",
+			want:  "too late to go back to release 0.7.0",
 		},
 		{
 			args:  "upgrade hold",
 			reply: clienttest.Error("ERR unknown command 'PHONON.UPGRADE', with args beginning with: 'HOLD'"),
 			code:  exitFailed,
-			want:  "upgrade one node first",
+			want:  "use the phononctl of that release",
+		},
+		{
+			args:  "upgrade",
+			reply: m{"features", feature.Lowest - 1, "newest", feature.Lowest - 1},
+			code:  exitFailed,
+			want:  "use the phononctl of that release, or of 0.7.0",
 		},
 		{args: "upgrade stop", reply: nil, code: exitUsage, want: "usage: phononctl upgrade"},
 	} {
@@ -81,10 +89,10 @@ The upgrade is on hold. When all nodes are upgraded, finalize it with "phononctl
 	}
 }
 
-// fakeMember is a node of a cluster that has the features of release 0.5.0, unless level says otherwise.
+// fakeMember is a node of a cluster that has the features of release 0.7.0, unless level says otherwise.
 type fakeMember struct {
 	id, version string
-	supports    int    // the highest feature level of its release; 0 if that lacks PHONON.UPGRADE
+	supports    int    // the highest feature level of its release
 	level       int    // the cluster's feature level, as it believes
 	announces   string // its announced address, if that is not its own; the test must listen there
 	cluster     string
@@ -96,7 +104,7 @@ type fakeMember struct {
 }
 
 func oldMember(id string) *fakeMember {
-	return &fakeMember{id: id, version: "0.5.0", supports: feature.Attempts}
+	return &fakeMember{id: id, version: "0.7.0", supports: feature.Lowest}
 }
 
 func newMember(id string) *fakeMember {
@@ -121,7 +129,7 @@ func startMembers(t *testing.T, nodes ...*fakeMember) {
 	var held atomic.Bool
 	var members atomic.Value
 	for _, n := range nodes {
-		level := cmp.Or(n.level, feature.Attempts)
+		level := cmp.Or(n.level, feature.Lowest)
 		backTo, behind, warnings := "", l{}, l{}
 		if level < n.supports {
 			backTo = feature.Release(level)
@@ -146,11 +154,8 @@ func startMembers(t *testing.T, nodes ...*fakeMember) {
 					"behind", behind,
 				}
 			},
-			n.denies:  clienttest.Error("NOPERM this user may not run that"),
+			n.denies:  clienttest.Error("NOPERM this user may not run " + n.denies),
 			n.ignores: clienttest.Never{},
-		}
-		if n.supports == 0 {
-			delete(replies, "PHONON.UPGRADE")
 		}
 		n.Node = clienttest.Start(t, replies, clienttest.Password(n.password))
 	}
@@ -167,20 +172,19 @@ func (n *fakeMember) changes() []string {
 }
 
 func TestUpgradeGivesTheSameAnswerThroughEveryNode(t *testing.T) {
-	a, ancient, c := oldMember("a"), &fakeMember{id: "b", version: "1ff3b98"}, newMember("c")
-	startMembers(t, a, ancient, c)
+	a, c := oldMember("a"), newMember("c")
+	startMembers(t, a, c)
 	for _, tt := range []struct{ args, want string }{
-		{"upgrade", "Nodes can still be rolled back to release 0.5.0."},
+		{"upgrade", "Nodes can still be rolled back to release 0.7.0."},
 		{"upgrade hold", "The upgrade is on hold."},
 		{"upgrade -o json", `"held": true`},
 		{"upgrade finish", "The upgrade has not finished yet."},
 	} {
 		want := expect(t, "", tt.args+" --addr "+c.Addr, exitOK, tt.want)
 		expectRun(t, a.Addr, tt.args, exitOK, want)
-		expectRun(t, ancient.Addr, tt.args, exitOK, want)
 	}
-	if got := slices.Concat(a.changes(), ancient.changes()); len(got) > 0 {
-		t.Errorf("old nodes received %q", got)
+	if got := a.changes(); len(got) > 0 {
+		t.Errorf("the old node received %q", got)
 	}
 }
 
@@ -262,15 +266,15 @@ func TestInquiryMayUseMostButNotAllOfTheRemainingTime(t *testing.T) {
 }
 
 func TestInquiryWaitsOnlyForASlowNodeThatKnowsMore(t *testing.T) {
-	fast := upgradeReport{supports: feature.Highest, level: feature.Attempts}
+	fast := upgradeReport{supports: feature.Highest, level: feature.Lowest}
 	for name, tt := range map[string]struct {
 		slow    upgradeReport
 		reports int
 	}{
 		"a higher level":       {upgradeReport{supports: feature.Highest, level: feature.Highest}, 2},
-		"the same, but --addr": {upgradeReport{supports: feature.Highest, level: feature.Attempts, preference: 1}, 2},
+		"the same, but --addr": {upgradeReport{supports: feature.Highest, level: feature.Lowest, preference: 1}, 2},
 		"the same":             {fast, 1},
-		"an older release":     {upgradeReport{supports: feature.Attempts, level: feature.Attempts, preference: 1}, 1},
+		"an older release":     {upgradeReport{supports: feature.Lowest, level: feature.Lowest, preference: 1}, 1},
 	} {
 		q := inquiry{suffice: func([]*upgradeReport) bool { return true }}
 		answers, waiting, done := make(chan answer), make(chan time.Time), make(chan []*upgradeReport)
@@ -315,7 +319,7 @@ func TestUpgradeSaysThatNoneHasBegun(t *testing.T) {
 	a, b := oldMember("a"), oldMember("b")
 	b.announces = deadEnd(t)
 	startMembers(t, a, b)
-	expect(t, "", "upgrade --addr "+a.Addr, exitOK, "No upgrade is in progress", "release 0.5.0")
+	expect(t, "", "upgrade --addr "+a.Addr, exitOK, "No upgrade is in progress", "release 0.7.0")
 	expect(t, "", "upgrade hold --addr "+a.Addr, exitFailed, "no upgrade is in progress")
 }
 
@@ -330,15 +334,24 @@ func TestUpgradeSaysThatVersionsWithTheSameFeaturesAreInterchangeable(t *testing
 	expect(t, "", "upgrade --addr "+a.Addr, exitOK, "each node can run any of them")
 }
 
-func TestUpgradeOfAUserWhoMayNotListNodesTrustsOnlyAnUpgradedOne(t *testing.T) {
-	a, b := oldMember("a"), newMember("b")
-	a.denies, b.denies = "PHONON.MEMBERS", "PHONON.MEMBERS"
-	startMembers(t, a, b)
-	expect(t, "", "upgrade hold --addr "+a.Addr, exitFailed, "nothing was done", "is unknown")
-	expect(t, "", "upgrade hold --addr "+a.Addr+","+b.Addr, exitOK, "on hold")
-	expect(t, "", "status -o wide --addr "+a.Addr, exitOK, "healthy", "the state of the upgrade is unknown")
-	if stdout := expect(t, "", "status -o wide --addr "+b.Addr, exitOK, "healthy"); strings.Contains(stdout, "unknown") {
-		t.Errorf("through an upgraded node, status prints:\n%s", stdout)
+func TestUpgradeNeedsThePermissionToListNodes(t *testing.T) {
+	a := newMember("a")
+	a.denies = "PHONON.MEMBERS"
+	startMembers(t, a)
+	expect(t, "", "upgrade hold --addr "+a.Addr, exitFailed, "NOPERM", "PHONON.MEMBERS")
+	if got := a.changes(); len(got) > 0 {
+		t.Errorf("the node received %q", got)
+	}
+	expect(t, "", "status --addr "+a.Addr, exitOK, "healthy", "only this node was asked", "PHONON.MEMBERS")
+}
+
+func TestBackupOfAnUnsupportedReleaseSaysWhichPhononctlToUse(t *testing.T) {
+	for version, reply := range map[string]any{
+		"0.6.0":   m{},
+		"1ff3b98": clienttest.Error("ERR unknown subcommand 'BEGIN'"),
+	} {
+		node := clienttest.Start(t, map[string]any{"PHONON.STATUS": m{"version", version}, "PHONON.BACKUP": reply})
+		expectRun(t, node.Addr, "backup "+t.TempDir()+"/file", exitFailed, "use the phononctl of that release")
 	}
 }
 
@@ -361,7 +374,7 @@ func TestStatusShowsTheUpgradeThroughEveryNode(t *testing.T) {
 	a, b := oldMember("a"), newMember("b")
 	startMembers(t, a, b)
 	for _, n := range []*fakeMember{a, b} {
-		stdout := expect(t, "", "status --addr "+n.Addr, exitOK, n.version, "can still be rolled back to release 0.5.0")
+		stdout := expect(t, "", "status --addr "+n.Addr, exitOK, n.version, "can still be rolled back to release 0.7.0")
 		if strings.Count(stdout, "run an older release") != 1 {
 			t.Errorf("through node %s, want one warning about the upgrade:\n%s", n.id, stdout)
 		}
@@ -372,7 +385,7 @@ func TestStatusAsksAMemberWhoseVersionHasNoNumber(t *testing.T) {
 	a, b := oldMember("a"), newMember("b")
 	b.version = "nightly"
 	startMembers(t, a, b)
-	expect(t, "", "status --addr "+a.Addr, exitOK, "can still be rolled back to release 0.5.0")
+	expect(t, "", "status --addr "+a.Addr, exitOK, "can still be rolled back to release 0.7.0")
 
 	b.announces = deadEnd(t)
 	startMembers(t, a, b)

@@ -2,7 +2,7 @@ package mirrortoredis
 
 import "slices"
 
-// Up to 0.2.1: nodes skip string keys named phonon_<UUID>, so the copies that they have stored are incomplete.
+// Up to 0.2.1: stored cursors stand for copies that lack the string keys named phonon_<UUID>.
 
 // legacySuffix changes the checksum of settings that select such keys, which causes a resync.
 func (t *Target) legacySuffix() string {
@@ -12,5 +12,5 @@ func (t *Target) legacySuffix() string {
 	return ""
 }
 
-// legacySelection is [Target.selection] as those releases compute it.
+// legacySelection is [Target.selection] as such a cursor has it.
 func (t *Target) legacySelection(missingDBs []int) string { return t.checksum(missingDBs, "") }

@@ -69,6 +69,6 @@
 //   - swapped: "1" from a SWAPDB in the target until the end of the next resync, which deletes nothing; if it finds a
 //     key to delete, it sets "choice" to "void" and empties "scope"
 //
-// Releases up to 0.2.1 ignore the fields from "choice" on, 0.3.0 those from "origin" on, and 0.4.0 and 0.5.0 those from
-// "scope" on.
+// The cursors of releases up to 0.2.1 lack the fields from "choice" on, those of 0.3.0 from "origin" on, and those of
+// 0.4.0 and 0.5.0 from "scope" on.
 package mirrortoredis

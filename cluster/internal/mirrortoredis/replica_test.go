@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"log/slog"
 	"slices"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -17,6 +18,7 @@ import (
 	"phonond/fsm/changefeed"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -37,11 +39,16 @@ func newCluster(t *testing.T) *cluster {
 	return &cluster{t: t, name: "east", epoch: 1, began: time.Now().Add(-time.Second), term: 1}
 }
 
-// do appends an entry with one command for database db.
+// do appends an entry with one command for database db. The first entry also sets the feature level.
 func (c *cluster) do(db int, args ...string) {
 	call := command.Call{DB: db}
 	for _, a := range args {
 		call.Args = append(call.Args, []byte(a))
+	}
+	requests := []oplog.Request{{Kind: oplog.FromLeader, Calls: []command.Call{call}}}
+	if len(c.entries) == 0 {
+		level := fsm.Call(fsm.SetLevel, strconv.Itoa(feature.Highest))
+		requests = slices.Insert(requests, 0, oplog.Request{Kind: oplog.FromLeader, Calls: level})
 	}
 	now := time.Now()
 	c.entries = append(c.entries, &oplog.Entry{
@@ -49,7 +56,7 @@ func (c *cluster) do(db int, args ...string) {
 		Term:     c.term,
 		Stamp:    now.Sub(c.began).Milliseconds(),
 		Wall:     now.UnixMilli() + c.ahead,
-		Requests: []oplog.Request{{Kind: oplog.FromLeader, Calls: []command.Call{call}}},
+		Requests: requests,
 	})
 }
 
@@ -144,7 +151,7 @@ func (r *replica) follow(upTo int) (last []resp.Value) {
 		if err != nil {
 			r.c.t.Fatal(err)
 		}
-		last = out[0].Replies
+		last = out[len(out)-1].Replies
 	}
 }
 

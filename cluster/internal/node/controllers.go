@@ -1,7 +1,6 @@
 package node
 
 import (
-	"phonond/cluster/internal/commands/admin"
 	"phonond/cluster/internal/control/clocksync"
 	"phonond/cluster/internal/control/migration"
 	"phonond/cluster/internal/control/rebalance"
@@ -49,7 +48,6 @@ func (n *Node) newClockMonitor() *clocksync.Monitor {
 		Uptime:  n.cfg.Uptime,
 		Local:   n.localClock,
 		Greeter: n.membership,
-		Survey:  n.survey,
 		State:   n.state,
 	}
 }
@@ -104,16 +102,15 @@ func (n *Node) newMigrator() *migration.Migrator {
 		hook(&limits)
 	}
 	return &migration.Migrator{
-		Log:      n.log,
-		Tasks:    &n.tasks,
-		State:    n.state,
-		Table:    &n.table,
-		Peers:    n.peers,
-		Survey:   n.survey,
-		Router:   &n.late.router,
-		Groups:   n.groups,
-		Server:   &n.late.server,
-		Limits:   limits,
-		OnFinish: func() { admin.AnnounceMigration(n.peers) },
+		Log:    n.log,
+		Tasks:  &n.tasks,
+		State:  n.state,
+		Table:  &n.table,
+		Peers:  n.peers,
+		Survey: n.survey,
+		Router: &n.late.router,
+		Groups: n.groups,
+		Server: &n.late.server,
+		Limits: limits,
 	}
 }

@@ -70,7 +70,7 @@ func (r *reporter) Report() health.NodeReport {
 		Relays:    r.cfg.Config.Cluster.Relay,
 		Unready:   r.probes.Get().Unready(),
 		Passwords: health.PasswordDigests(r.state.Load().ID, r.credentials.Load().resp.Passwords()),
-		Mirror:    new(r.cfg.Config.Mirror.Has(r.cfg.Config.Region)),
+		Mirror:    r.cfg.Config.Mirror.Has(r.cfg.Config.Region),
 		Trusted:   r.trustedPort(),
 	}
 }

@@ -98,10 +98,8 @@ func TestPacerFollowsClientsWithoutWaitingForSamples(t *testing.T) {
 
 func TestOnlyTransientErrorsAreRetried(t *testing.T) {
 	for text, want := range map[string]int{
-		"ERR unknown command 'PHONON.IMPORT'": 1,
-		"ERR unknown subcommand 'TRAFFIC'":    1,
-		"NOPERM no permissions":               1,
-		"connection refused":                  3,
+		"NOPERM no permissions": 1,
+		"connection refused":    3,
 	} {
 		virtualtime.Test(t, func(t *testing.T) {
 			asked := 0

@@ -8,12 +8,12 @@ import (
 	"phonond/redisproto/errprefix"
 )
 
-// RemoteRate returns a RateFunc that sends the subcommand TRAFFIC of command through do. If the node's release lacks
-// the subcommand, or the user the permission, the work runs at full speed.
+// RemoteRate returns a RateFunc that sends the subcommand TRAFFIC of command through do. If the user lacks the
+// permission, the work runs at full speed.
 func RemoteRate(do func(context.Context, ...any) (any, error), command string) RateFunc {
 	return func(ctx context.Context) (int64, error) {
 		reply, err := do(ctx, command, "TRAFFIC")
-		if errprefix.UnknownCommand.Matches(err) || errprefix.UnknownSubcommand.Matches(err) || errprefix.Denied.Matches(err) {
+		if errprefix.Denied.Matches(err) {
 			return 0, errors.ErrUnsupported // asking again would flood the error statistics and the audit log
 		}
 		rate, _ := reply.(int64)

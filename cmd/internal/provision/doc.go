@@ -8,8 +8,7 @@
 // the regions. Each node has "id", "region", "hosts" (peers dial the first), "port" (omitted if 6379), and optionally
 // "client_address" and "sentinel_address".
 //
-// "init" rejects unknown versions and fields. Release 0.3.0 rejects the two address fields, and "backup.*" settings.
-// testdata/cluster-v1.json is the golden file.
+// "init" rejects unknown versions and fields. testdata/cluster-v1.json is the golden file.
 //
 // secrets.json lets "phonond install" tell which copy of a secret is newer. It lies beside cluster.json, and in each
 // node's directory. It has "version" (1) and "files", which lists for each secret the SHA-256 of every content that it

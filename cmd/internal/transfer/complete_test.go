@@ -223,7 +223,7 @@ func (s scenario) serverGaps() {
 		"2 127.0.0.1:3@4 master - 0 0 2 connected 100-16383\n3 127.0.0.1:5@6 slave 2 0 0 2 connected\n"
 	for want, replies := range map[string]map[string]any{
 		"a group is down": {
-			"INFO":   "phonond_version:0.3.0\r\n# Keyspace\r\n",
+			"INFO":   "phonond_version:0.7.0\r\n# Keyspace\r\n",
 			"DBSIZE": clienttest.Error("ERR a group is down"),
 		},
 		"is still loading":            {"INFO": "loading:1\r\n# Keyspace\r\n"},

@@ -12,7 +12,6 @@ import (
 
 	"phonond/client/admin"
 	"phonond/fsm"
-	"phonond/redisproto/errprefix"
 )
 
 // This file handles phonond-specific state: session-held locks and references, and fencing tokens.
@@ -26,7 +25,7 @@ const (
 )
 
 // errReply is returned for a reply of an unexpected form.
-var errReply = errors.New("has an unexpected format: upgrade phononctl to that cluster's release")
+var errReply = errors.New("has an unexpected format: use the phononctl of that cluster's release")
 
 // record converts a reply of alternating names and values into a map.
 func record(reply any) map[string]any {
@@ -159,9 +158,6 @@ func (c *Copier) raiseTokens(ctx context.Context) error {
 	}
 
 	err = c.to.db(0).Do(ctx, "phonon.raise-tokens", strconv.FormatInt(token, 10)).Err()
-	if errprefix.UnknownCommand.Matches(err) {
-		err = fmt.Errorf("the release of %s lacks PHONON.RAISE-TOKENS: upgrade all its nodes first", c.to.Name)
-	}
 	if err != nil {
 		return fmt.Errorf("cannot raise the fencing tokens of %s above %d, the last token of %s: %w",
 			c.to.Name, token, c.cluster.Name, err)
@@ -182,10 +178,7 @@ func (m *endpoint) lastToken(ctx context.Context) (last int64, err error) {
 		}
 		token, ok := region["token"].(int64)
 		if !ok {
-			slots, _ := region["slots"].(string)
-			if token, err = m.legacyLastToken(ctx, slots); err != nil {
-				return 0, err
-			}
+			return 0, fmt.Errorf("the reply to PHONON.REGIONS %w", errReply)
 		}
 		last = max(last, token)
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"regexp"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -16,6 +17,7 @@ import (
 	"phonond/cluster/shared/bulk"
 	"phonond/cmd/internal/poll"
 	"phonond/fsm"
+	"phonond/redisproto/errprefix"
 )
 
 // Progress is the progress of a Job.
@@ -99,6 +101,13 @@ var errUnexpected = errors.New("unexpected reply format from the node")
 // ErrUnavailable is returned by [Job.Create] if a group that owns keys is unavailable, unless [Job.Partial] is set.
 var ErrUnavailable = errors.New("no leader can be reached")
 
+// ErrOldRelease is returned if a node's release is one that phononctl does not support.
+var ErrOldRelease = errors.New(
+	"the cluster runs release 0.6.0 or older: use the phononctl of that release, or of 0.7.0")
+
+// oldVersion matches the versions of those releases.
+var oldVersion = regexp.MustCompile(`^v?0\.[1-6]\.`)
+
 // keepAliveEvery is how often a backup touches its snapshots. Nodes free them after a minute.
 const keepAliveEvery = 10 * time.Second
 
@@ -126,6 +135,9 @@ func (j *Job) Create(ctx context.Context, w io.Writer) (s Summary, err error) {
 	if err != nil {
 		return s, err
 	}
+	if oldVersion.MatchString(status.Version) {
+		return s, ErrOldRelease
+	}
 	j.reached.Store(true)
 	s.Header = Header{
 		Cluster:   status.Cluster,
@@ -134,22 +146,20 @@ func (j *Job) Create(ctx context.Context, w io.Writer) (s Summary, err error) {
 		TimeMs:    began.UnixMilli(),
 	}
 
-	v, err := j.retry(ctx, j.backupCommand("BEGIN")) // opens the snapshots of all groups
-	if err == nil {
-		err = j.create(ctx, w, &s, replyMap(v))
-	} else {
-		err = j.legacyCreate(ctx, w, &s, err)
+	begin := []any{"PHONON.BACKUP", "BEGIN"} // opens the snapshots of all groups
+	if j.closedBy != "" {
+		begin = append(begin, j.closedBy)
 	}
+	v, err := j.retry(ctx, begin)
+	switch {
+	case errprefix.UnknownCommand.Matches(err), errprefix.UnknownSubcommand.Matches(err):
+		return s, ErrOldRelease // the first releases have no version number
+	case err != nil:
+		return s, err
+	}
+	err = j.create(ctx, w, &s, replyMap(v))
 	s.TookMs = time.Since(began).Milliseconds()
 	return s, err
-}
-
-// backupCommand returns a subcommand of PHONON.BACKUP that takes an optional restore id.
-func (j *Job) backupCommand(args ...any) []any {
-	if j.closedBy != "" {
-		args = append(args, j.closedBy)
-	}
-	return append([]any{"PHONON.BACKUP"}, args...)
 }
 
 // create writes the backup that a reply to PHONON.BACKUP BEGIN describes.
@@ -181,20 +191,7 @@ func (j *Job) create(ctx context.Context, w io.Writer, s *Summary, reply map[str
 	s.setMetadata(m)
 
 	defer j.keepAlive(ctx, waiting...)()
-	return j.write(ctx, w, fileVersion, s, func(out *writer) error {
-		for ; len(waiting) > 0; waiting = waiting[1:] {
-			if err := j.copyGroup(ctx, out, s, waiting[0]); err != nil {
-				return err
-			}
-			j.close(ctx, waiting[0])
-		}
-		return out.jsonPart(partMetadata, m)
-	})
-}
-
-// write writes the header, the functions, whatever body writes, and the end marker.
-func (j *Job) write(ctx context.Context, w io.Writer, version byte, s *Summary, body func(*writer) error) error {
-	out, err := newWriter(w, version, s.Header)
+	out, err := newWriter(w, s.Header)
 	if err != nil {
 		return err
 	}
@@ -202,7 +199,13 @@ func (j *Job) write(ctx context.Context, w io.Writer, version byte, s *Summary, 
 	if err != nil {
 		return err
 	}
-	if err := body(out); err != nil {
+	for ; len(waiting) > 0; waiting = waiting[1:] {
+		if err := j.copyGroup(ctx, out, s, waiting[0]); err != nil {
+			return err
+		}
+		j.close(ctx, waiting[0])
+	}
+	if err := out.jsonPart(partMetadata, m); err != nil {
 		return err
 	}
 	err = out.end()
@@ -275,7 +278,7 @@ func (j *Job) close(ctx context.Context, readers ...groupReader) {
 	}
 }
 
-// parseReader decodes a reply to PHONON.BACKUP OPEN.
+// parseReader decodes a group of the reply to PHONON.BACKUP BEGIN.
 func parseReader(reply any) (g groupReader) {
 	m := replyMap(reply)
 	token, _ := m["token"].(int64)

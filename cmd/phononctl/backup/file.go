@@ -17,7 +17,7 @@ import (
 
 const magic = "PHBK"
 
-// fileVersion is the newest format version. Version 1 has no metadata, and is never partial.
+// fileVersion is the format that is written. Version 1 is still read: it has no metadata, and is never partial.
 const fileVersion = 2
 
 // ErrFile is returned for a file that is truncated, corrupt or not a backup.
@@ -87,9 +87,9 @@ type writer struct {
 	n   int64
 }
 
-func newWriter(out io.Writer, version byte, h Header) (*writer, error) {
+func newWriter(out io.Writer, h Header) (*writer, error) {
 	w := &writer{w: bufio.NewWriterSize(out, 1<<20), sum: xxhash.New()}
-	w.write(append([]byte(magic), version))
+	w.write(append([]byte(magic), fileVersion))
 	return w, w.json(h)
 }
 

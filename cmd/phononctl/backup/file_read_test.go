@@ -11,7 +11,7 @@ import (
 // A full TMPDIR, for example, must not be blamed on the backup.
 func TestReadErrorIsNotReportedAsCorruption(t *testing.T) {
 	var file bytes.Buffer
-	w, err := newWriter(&file, fileVersion, Header{})
+	w, err := newWriter(&file, Header{})
 	if err := errors.Join(err, w.end()); err != nil {
 		t.Fatal(err)
 	}

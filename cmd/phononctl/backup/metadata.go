@@ -158,8 +158,6 @@ func (j *Job) restoreRules(ctx context.Context, id string, rules []admin.Place, 
 	switch {
 	case denied(err):
 		reasons = slices.Repeat([]string{err.Error()}, len(rules))
-	case errprefix.UnknownSubcommand.Matches(err):
-		reasons = slices.Repeat([]string{"the node runs an older release: use phononctl place"}, len(rules))
 	case err != nil:
 		return false, err
 	case len(reasons) != len(rules):

@@ -112,9 +112,7 @@ func (r *replacement) check(ctx context.Context) (err error) {
 	if err == nil {
 		err = r.compare(ctx)
 	}
-	if errprefix.UnknownSubcommand.Matches(err) {
-		return errors.New("the node runs an older release: upgrade the cluster, or use the phononctl of its release")
-	} else if err != nil {
+	if err != nil {
 		return err
 	}
 

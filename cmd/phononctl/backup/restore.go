@@ -144,11 +144,15 @@ func (j *Job) Restore(ctx context.Context, file io.ReadSeeker) (r Restored, begu
 
 // measure verifies a backup and estimates the capacity that it needs. The plan is nil if capacity cannot be checked.
 func (j *Job) measure(ctx context.Context, file io.Reader) (s Summary, p *plan, err error) {
-	var state State
-	if _, err = j.step(ctx, "CAPACITY"); err == nil { // older releases lack CAPACITY; BEGIN reports any other error
-		state, err = j.State(ctx)
+	// Any running node answers CAPACITY, so a wrong address fails here. STATE needs a leader, and is retried.
+	if _, err := j.step(ctx, "CAPACITY"); err != nil {
+		return s, nil, err
 	}
-	if err != nil || state.ID != "" { // keys from an interrupted restore would count as used capacity
+	state, err := j.State(ctx)
+	if err != nil {
+		return s, nil, err
+	}
+	if state.ID != "" { // keys from an interrupted restore would count as used capacity
 		s, err = j.Verify(ctx, file)
 		return s, nil, err
 	}
@@ -213,8 +217,7 @@ func (j *Job) load(ctx context.Context, file io.ReadSeeker, id string, r *Restor
 	return functions, nil
 }
 
-// sendSource tells the cluster whose backup it is restoring, so that it can take over that cluster's mirrors. With an
-// older node, or a user who lacks the permission, the restore goes ahead and the mirrors stay refused.
+// sendSource tells the cluster whose backup it is restoring, so that it can take over that cluster's mirrors.
 func (j *Job) sendSource(ctx context.Context, id string, h Header) error {
 	if h.ClusterID == "" {
 		return nil
@@ -223,8 +226,6 @@ func (j *Job) sendSource(ctx context.Context, id string, h Header) error {
 	if len(h.Missing) > 0 {
 		args = append(args, "PARTIAL")
 	}
-	if _, err := j.step(ctx, args...); !errprefix.UnknownSubcommand.Matches(err) && !denied(err) {
-		return err
-	}
-	return nil
+	_, err := j.step(ctx, args...)
+	return err
 }

@@ -11,7 +11,7 @@ import (
 func TestVerifyRejectsFencingTokenTooHighToRestore(t *testing.T) {
 	for token, refused := range map[uint64]bool{1: false, 300<<48 + 1: false, 1<<63 - 1: true} {
 		var file bytes.Buffer
-		out, err := newWriter(&file, fileVersion, Header{})
+		out, err := newWriter(&file, Header{})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -43,8 +43,6 @@ func (j *Job) retry(ctx context.Context, args []any) (any, error) {
 
 // groups returns the names of the groups that can own keys, including those of removed regions. A region that has
 // become a witness is listed both for its group and as a witness, so skipping witnesses omits no group.
-//
-// PHONON.GROUPS would need a permission that the manual does not grant to the user who makes backups.
 func (j *Job) groups(ctx context.Context) (names []string, err error) {
 	regions, err := j.Client.Regions(ctx)
 	for _, r := range regions {

@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -33,8 +32,9 @@ func (c *Commands) clock(args [][]byte) resp.Value {
 		return c.listClocks(f)
 	}
 
-	if err := c.checkSetTime(f); err != nil {
-		return resp.Err("ERR the time cannot be set: " + err.Error())
+	if !f.Agreed {
+		return resp.Err("ERR the time cannot be set: the nodes' clocks disagree and no majority agrees on the time: " +
+			"synchronize them with NTP first")
 	}
 	var done []resp.Value
 	for _, g := range f.Groups {
@@ -70,17 +70,6 @@ func (c *Commands) correctTime(g clocksync.Group, dry bool) resp.Value {
 		c.Log.Info("an operator set the cluster wall time", "group", g.Name, "by", by)
 	}
 	return resp.Fields("group", g.Name, "moved_ms", by.Milliseconds(), "expiring_keys", expires.Int)
-}
-
-// checkSetTime returns an error if the groups' wall time cannot be set from the nodes' clocks.
-func (c *Commands) checkSetTime(f *clocksync.Comparison) error {
-	if err := c.Survey.CheckSetTime(); err != nil {
-		return err
-	}
-	if !f.Agreed {
-		return errors.New("the nodes' clocks disagree and no majority agrees on the time: synchronize them with NTP first")
-	}
-	return nil
 }
 
 // expiring counts a group's keys that have a TTL.

@@ -144,7 +144,7 @@ func (c *Commands) importWarnings(state *system.State, groups []health.GroupView
 	}
 
 	for _, name := range names {
-		line := redactImport(state.Settings[name]) // an older release may have stored a password
+		line := redactImport(state.Settings[name]) // a record that an earlier release stored may have a password
 		text := fmt.Sprintf(
 			"an import is not complete, so keys may be missing; %s, \"phononctl import %s\" continues it", when, line)
 		if systemHasLeader(groups) {

@@ -212,7 +212,7 @@ func (c *Commands) history(args [][]byte) resp.Value {
 	for _, node := range c.Membership.Nodes() {
 		h, known := histories[node.ID]
 		if !known {
-			continue // the node has been down for as long as this one remembers, or runs an older release
+			continue // the node has been down for as long as this one remembers
 		}
 		series := resp.ListOf(h.Series, func(s history.Series) resp.Value {
 			return resp.Fields("what", s.What, "group", s.Group, "values", resp.ListOf(s.Values, resp.Int64))

@@ -18,8 +18,8 @@ import (
 type mirrorRequest struct {
 	Do     string `json:"do"`     // "resync", "verify", or "" for status only
 	Region string `json:"region"` // the region whose nodes act; "" for all
-	// Moved marks a resync requested because keys have migrated. Current nodes skip such a request, since they
-	// detect migrations themselves. Release 0.2.1 and older ignore the field and resync.
+	// Up to 0.7.0: nodes request a resync with Moved after each migration. It is skipped, because mirrors detect
+	// migrations themselves.
 	Moved bool `json:"moved,omitempty"`
 }
 
@@ -46,7 +46,7 @@ func (c *Commands) handleMirror(q mirrorRequest) mirrorReply {
 	return mirrorReply{Mirror: true, Copies: m.Status(), Compared: m.Verified()}
 }
 
-// queryMirrors calls all nodes. Nodes that do not respond, or predate the RPC, are missing from the result.
+// queryMirrors calls all nodes. Nodes that do not respond are missing from the result.
 func queryMirrors(peers *rpc.Peers, q mirrorRequest) map[string]mirrorReply {
 	return rpc.CallAllJSON[mirrorReply](peers, "mirror", q)
 }

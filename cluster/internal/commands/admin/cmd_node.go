@@ -69,7 +69,6 @@ func membersOf(groups []health.GroupView) map[string]metadata.Members {
 // removeNode implements PHONON.NODE REMOVE node [FORCE] [DRYRUN].
 func (c *Commands) removeNode(args [][]byte) resp.Value {
 	id := string(args[2])
-	level := c.legacyLevelWithout(id)
 
 	// If the node is already leaving, the operator has accepted the lower fault tolerance. That does not cover a group
 	// that may need the node's data to elect a leader, which always takes FORCE.
@@ -88,7 +87,6 @@ func (c *Commands) removeNode(args [][]byte) resp.Value {
 					metadata.ErrRejected, group, id)
 			}
 		}
-		metadata.RaiseFeatureLevel(s, level)
 		return metadata.RemoveNode(s, id, c.HasMirror)
 	})
 }

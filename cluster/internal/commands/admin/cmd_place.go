@@ -68,9 +68,6 @@ func (c *Commands) setReadScope(options [][]byte, prefix, where string) resp.Val
 		return resp.ErrSyntax
 	}
 	_, after, err := c.State.ChangeOrPreview(c.Peers.Ctx, dry, func(_, s *system.State) error {
-		if err := legacyCheckEverywhere(s); err != nil {
-			return err
-		}
 		return metadata.SetReadScope(s, prefix, where)
 	})
 	if err != nil {
@@ -97,9 +94,6 @@ func (c *Commands) place(options [][]byte, change func(s *system.State) error) r
 			return errors.New("a backup is being restored: wait until it is complete")
 		}
 		if err := change(s); err != nil || s.LastMigration == before.LastMigration {
-			return err
-		}
-		if err := legacyCheckChanges(s); err != nil {
 			return err
 		}
 		ctx, cancel := context.WithTimeout(c.Peers.Ctx, changeTimeout)
@@ -149,9 +143,6 @@ func (c *Commands) limitMigrations(args [][]byte) resp.Value {
 	rate, ok := input.Rate(string(args[2]))
 	if !ok || rate > 0 && rate < minMigrationRate {
 		return resp.Err("ERR invalid rate: must be unlimited, or a size per second of at least 1kb, such as 10mb")
-	}
-	if err := legacyCheckRate(c.latest()); err != nil {
-		return changeFailed(err)
 	}
 	return c.set(metadata.MigrationRate, strconv.FormatInt(rate, 10))(args)
 }

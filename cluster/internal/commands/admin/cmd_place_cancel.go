@@ -20,10 +20,7 @@ func (c *Commands) cancelMigration(args [][]byte) resp.Value {
 		return resp.ErrSyntax
 	}
 	before, after, err := c.State.ChangeOrPreview(c.Peers.Ctx, dry, func(_, s *system.State) error {
-		if err := metadata.CancelMigration(s, c.HasMirror); err != nil {
-			return err
-		}
-		return legacyCheckCancel(s)
+		return metadata.CancelMigration(s, c.HasMirror)
 	})
 	if err != nil {
 		return changeFailed(err)
@@ -81,12 +78,9 @@ func (c *Commands) migrationWarnings(state *system.State, groups []health.GroupV
 	if state.Migration == nil {
 		return nil
 	}
-	what, back := "the key migration", ""
-	switch {
-	case state.Migration.Rollback != nil:
-		what = "the rollback of the cancelled key migration"
-	case legacyCheckCancel(state) == nil:
-		back = `; "phononctl place --cancel" moves the keys back`
+	what, back := "the key migration", `; "phononctl place --cancel" moves the keys back`
+	if state.Migration.Rollback != nil {
+		what, back = "the rollback of the cancelled key migration", ""
 	}
 
 	if why := blockingGroups(groups); why != "" {

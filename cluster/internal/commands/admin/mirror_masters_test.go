@@ -24,7 +24,7 @@ func TestStatusWarnsOfMirrorWithSeveralMasters(t *testing.T) {
 	}{
 		"one master":                {a: writes("x", "1"), b: writes("x", "1")},
 		"one master with two names": {a: writes("x", "1"), b: writes("y", "1")},
-		"a node of an old release":  {a: writes("x", ""), b: writes("x", "1")},
+		"an unknown run id":         {a: writes("x", ""), b: writes("x", "1")},
 		"an idle master":            {a: writes("x", "1"), b: writes("x", "1", "y"), want: "not to the master y"},
 		"two masters with one name": {a: writes("x", "1"), b: writes("x", "2"), want: "split between two masters"},
 	} {

@@ -17,8 +17,7 @@ import (
 // standbyWarnings reports the nodes that a mirror depends on or cannot use, each with its remedy. regions lists those
 // that have a mirror.
 func standbyWarnings(
-	state *system.State, groups []health.GroupView, reports health.NodeReports, regions []string,
-	replies map[string]mirrorReply,
+	state *system.State, groups []health.GroupView, regions []string, replies map[string]mirrorReply,
 ) (list []string) {
 	mirrors := func(region string) bool {
 		return slices.Contains(regions, region) && withoutReplicas(state, region) == ""
@@ -29,15 +28,14 @@ func standbyWarnings(
 		}
 	}
 	for _, sole := range metadata.SoleCopiers(state, mirrors) {
-		list = append(list, fmt.Sprintf("%v; %s", sole, standbyOutlook(state, groups, reports, mirrors, sole.Node)))
+		list = append(list, fmt.Sprintf("%v; %s", sole, standbyOutlook(state, groups, mirrors, sole.Node)))
 	}
 	return list
 }
 
 // standbyOutlook says whether repair will give a node the standbys that it lacks, or else what to do.
 func standbyOutlook(
-	state *system.State, groups []health.GroupView, reports health.NodeReports, mirrors metadata.HasMirror,
-	sole placement.Node,
+	state *system.State, groups []health.GroupView, mirrors metadata.HasMirror, sole placement.Node,
 ) string {
 	others := slices.DeleteFunc(slices.Clone(state.Nodes), func(n system.Node) bool {
 		return n.Region != sole.Region || n.ID == sole.ID || n.Leaving
@@ -48,12 +46,6 @@ func standbyOutlook(
 	if why := metadata.RepairSuspended(state); why != "" {
 		return "a standby is due, but " + why
 	}
-	i := slices.IndexFunc(groups, func(g health.GroupView) bool { return g.Name == placement.System })
-	decider := groups[i].Leader
-	if report, ok := reports[decider]; ok && report.Starting == "" && report.Mirror == nil {
-		return fmt.Sprintf("a standby is due, but the release of node %s, which leads group system, adds none: upgrade it",
-			decider)
-	}
 
 	after := *state
 	unfit, err := health.AddStandbys(&after, groups, mirrors)
@@ -61,7 +53,7 @@ func standbyOutlook(
 		return "a standby is due, but " + metadata.Reason(err)
 	}
 	stays := func(c placement.SoleCopier) bool { return c.ID == sole.ID }
-	if decider != "" && !slices.ContainsFunc(metadata.SoleCopiers(&after, mirrors), stays) {
+	if systemHasLeader(groups) && !slices.ContainsFunc(metadata.SoleCopiers(&after, mirrors), stays) {
 		return "repair is about to add a standby"
 	}
 	var reasons []string

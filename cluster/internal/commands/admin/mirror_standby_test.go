@@ -1,28 +1,11 @@
 package admin
 
 import (
-	"strings"
 	"testing"
 
-	"phonond/cluster/internal/control/health"
 	"phonond/cluster/internal/mirrortoredis"
-	"phonond/cluster/internal/placement"
 	"phonond/fsm/system"
-	"phonond/redisproto/feature"
 )
-
-func TestNoStandbyIsPromisedWhileAnOlderReleaseLeads(t *testing.T) {
-	state := &system.State{
-		Features: feature.Repair,
-		Nodes:    []system.Node{{ID: "a1", Region: "a"}, {ID: "b1", Region: "b"}, {ID: "b2", Region: "b"}},
-	}
-	groups := []health.GroupView{{Name: placement.System, Leader: "a1"}}
-	mirrors := func(string) bool { return true }
-	got := standbyOutlook(state, groups, health.NodeReports{"a1": {}}, mirrors, placement.Node{ID: "b1", Region: "b"})
-	if !strings.Contains(got, "node a1") || !strings.HasSuffix(got, "upgrade it") {
-		t.Errorf("standbyOutlook() = %q, want the advice to upgrade a1", got)
-	}
-}
 
 func TestTakeoverIsPromisedOnlyIfAStandbyIsReady(t *testing.T) {
 	standby := func(group string, state mirrortoredis.State, err string) mirrorReply {

@@ -53,7 +53,7 @@ func (c *Commands) status([][]byte) resp.Value {
 		c.clockWarnings(),
 		mirrorWarnings(mirrors),
 		masterWarnings(state, mirrors),
-		standbyWarnings(state, groups, reports, c.mirrored(mirrors), mirrors),
+		standbyWarnings(state, groups, c.mirrored(mirrors), mirrors),
 		files,
 		c.upgradeWarnings(state, groups),
 	)
@@ -197,7 +197,7 @@ func (c *Commands) configProblem() string {
 	return ""
 }
 
-// badConfigs returns the nodes that would fail to restart with their current files. Older releases are not checked.
+// badConfigs returns the nodes that would fail to restart with their current files.
 func (c *Commands) badConfigs() (list []health.NeededNode) {
 	if c.CheckConfig == nil { // a dev cluster runs in one process without configuration files
 		return nil

@@ -31,7 +31,7 @@ func systemHasLeader(groups []health.GroupView) bool {
 // even with FORCE.
 func simulate(state *system.State, groups []health.GroupView, change func(*system.State) error) *system.State {
 	after, err := system.Decode(state.Encode())
-	if err != nil || !systemHasLeader(groups) || legacyCheckChanges(state) != nil {
+	if err != nil || !systemHasLeader(groups) {
 		return nil
 	}
 	metadata.AdoptMembers(after, membersOf(groups))
@@ -97,9 +97,6 @@ func (c *Commands) removeAdvice(state *system.State, groups []health.GroupView, 
 		return "remove it when all groups have a leader"
 	}
 	command := "phononctl node remove " + node.ID
-	if legacyCheckChanges(state) != nil {
-		return "remove it when the other nodes are upgraded: " + command
-	}
 	after := simulate(state, groups, func(s *system.State) error {
 		return metadata.RemoveNode(s, node.ID, c.HasMirror)
 	})

@@ -43,9 +43,6 @@ func (c *Commands) localRecords() map[string]recordCounts {
 // queryRecords returns the counts by node and group. It asks the nodes directly: a read through the router would
 // delay the status while a group has no leader.
 func (c *Commands) queryRecords() map[string]map[string]recordCounts {
-	if c.legacyUntrackedRecords() {
-		return nil
-	}
 	return rpc.CallAllJSON[map[string]recordCounts](c.Peers, "records", nil)
 }
 

@@ -62,8 +62,8 @@ const (
 	closeReader
 )
 
-// readerRequest is the request of the "backup" RPC. Nodes of earlier releases send and expect no field for the
-// operation, so only the three constructors below and [readerRequest.operation] know how the fields imply it.
+// readerRequest is the request of the "backup" RPC. It has no field for the operation, so only the three constructors
+// below and [readerRequest.operation] know how the fields imply it.
 type readerRequest struct {
 	Reader string          `json:"reader"`
 	Number int             `json:"number"`        // the block to read, from 1

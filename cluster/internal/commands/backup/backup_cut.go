@@ -3,6 +3,7 @@ package backup
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"maps"
 	"reflect"
 	"slices"
@@ -33,11 +34,9 @@ const (
 )
 
 var (
-	// phononctl matches on the first words of errOlderLeader.
-	errOlderLeader = resp.Err("ERR a leader runs an older release; back up each group separately with PHONON.BACKUP OPEN")
-	errNoCut       = resp.Err("TRYAGAIN cannot take a consistent backup: keys kept moving between regions; retry after the migration")
-	errStale       = resp.Err("TRYAGAIN this node has not learned the latest key placement yet; retry shortly")
-	errAllDown     = resp.Err("ERR this node cannot reach the leader of any group: try another node, and see phononctl status")
+	errNoCut   = resp.Err("TRYAGAIN cannot take a consistent backup: keys kept moving between regions; retry after the migration")
+	errStale   = resp.Err("TRYAGAIN this node has not learned the latest key placement yet; retry shortly")
+	errAllDown = resp.Err("ERR this node cannot reach the leader of any group: try another node, and see phononctl status")
 )
 
 // cut opens snapshots of the available groups that together hold each key once, even during a migration (ADR 47).
@@ -106,8 +105,8 @@ func (c *cut) round(ctx context.Context) (opened []snapshot, failure resp.Value)
 			failure = reply
 		default:
 			s := snapshot{reply: reply}
-			if json.Unmarshal([]byte(s.reply.Field("ownership").Str), &s.Ownership) != nil {
-				failure = errOlderLeader
+			if err := json.Unmarshal([]byte(s.reply.Field("ownership").Str), &s.Ownership); err != nil {
+				failure = errReply(fmt.Errorf("decode the ownership of group %s: %w", names[i], err))
 			}
 			opened = append(opened, s)
 		}

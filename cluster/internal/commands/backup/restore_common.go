@@ -8,7 +8,6 @@ import (
 	"strconv"
 	"strings"
 
-	"phonond/cluster/internal/control/metadata"
 	"phonond/cluster/internal/route"
 	"phonond/cluster/internal/tasks"
 	"phonond/fsm"
@@ -89,22 +88,11 @@ func (c *Commands) onAllGroups(args ...string) resp.Value {
 	return resp.OK
 }
 
-// sendItems runs a command in each group that owns some of the items, with that group's items as the last
-// argument.
-func (c *Commands) sendItems(items []fsm.BackupItem, args ...string) resp.Value {
-	return c.sumOfItems(items, func(group, items string) resp.Value {
-		return c.run(group, append(slices.Clip(args), items)...)
-	})
-}
-
 // sumOfItems is like [sumOfGroups] for the groups that own some of the items. send gets a group's encoded items.
 func (c *Commands) sumOfItems(items []fsm.BackupItem, send func(group, items string) resp.Value) resp.Value {
 	table := c.Table.Load()
 	raw := map[string][]byte{}
 	for _, i := range items {
-		if err := metadata.CheckFeatureLevel(c.State.Load(), i.Level()); err != nil {
-			return resp.Err("ERR the backup has records that cannot be restored during this upgrade: " + err.Error())
-		}
 		group := table.Region(i.Key)
 		raw[group] = append(raw[group], i.Raw...)
 	}

@@ -84,9 +84,6 @@ func (c *Commands) checkLoad(token uint64) resp.Value {
 	if s.Migration != nil && s.Settings[metadata.RestoreSetting] == "" {
 		return errReply(errMoving)
 	}
-	if err := legacyCheckRestore(s); err != nil {
-		return resp.Err("ERR a backup cannot be restored during this upgrade: " + err.Error())
-	}
 	return resp.OK
 }
 
@@ -126,7 +123,6 @@ func (c *Commands) stopRestore(id string) resp.Value {
 	}
 	// Silent nodes need not confirm, because [Commands.flushGroups] fences off their blocks.
 	c.State.AwaitResponsive(c.Peers.Ctx, s.Epoch)
-	c.legacyAwaitBlocks(s)
 	if c.currentRestore() != id {
 		return resp.Err("ERR the previous restore completed before it could be stopped: the cluster holds the keys of its backup")
 	}
@@ -259,9 +255,6 @@ func (c *Commands) HasStaleLoads(s *system.State) bool {
 // loadBlock implements PHONON.RESTORE LOAD id block.
 func (c *Commands) loadBlock(args [][]byte) resp.Value {
 	id := string(args[2])
-	if legacyHoldID(args[2]) {
-		return c.stageBlock(parseRestoreID(id), "0", args[3])
-	}
 	defer c.loads.begin(id)() // count the request before checking the restore id, so that HasStaleLoads cannot miss it
 	if reply := c.checkLoading(id); reply.IsError() {
 		return reply
@@ -273,9 +266,6 @@ func (c *Commands) loadBlock(args [][]byte) resp.Value {
 	items, err := fsm.Block(args[3]).Items()
 	if err != nil {
 		return resp.Err("ERR " + err.Error())
-	}
-	if legacyNoReferences(c.State.Load()) {
-		return c.sendItems(items, fsm.LoadBackup)
 	}
 
 	// A node list holds the references to a resource. Restoring it may queue the resource's record as a completion, so
@@ -295,9 +285,6 @@ func (c *Commands) loadBlock(args [][]byte) resp.Value {
 // endRestore implements PHONON.RESTORE END id. It readmits clients, unless the restore was stopped.
 func (c *Commands) endRestore(args [][]byte) resp.Value {
 	id := string(args[2])
-	if legacyHoldID(args[2]) {
-		return c.endInPlace(parseRestoreID(id))
-	}
 	s, err := c.changeWhileLoading(id, func(s *system.State) error {
 		putRestore(s, "")
 		return c.recordSource(s, id)

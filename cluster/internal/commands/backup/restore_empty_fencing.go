@@ -20,9 +20,6 @@ type confirmedFlush struct{ restore, version string }
 
 // loadItems stores items with [fsm.RestoreKeys] or [fsm.RestoreNodelists], unless the restore has been stopped.
 func (c *Commands) loadItems(id, command string, items []fsm.BackupItem) resp.Value {
-	if old := legacyUnfenced(c.State.Load(), command); old != "" {
-		return c.sendItems(items, old)
-	}
 	allowed := func(s *system.State) bool { return loading(s, id) }
 	return c.sumOfItems(items, func(group, items string) resp.Value {
 		cached, _ := c.flushes.Load(group)
@@ -38,14 +35,7 @@ func (c *Commands) loadItems(id, command string, items []fsm.BackupItem) resp.Va
 
 // flushGroups deletes all keys if the metadata allows it, and fences off the requests that are in flight.
 func (c *Commands) flushGroups(allowed func(*system.State) bool) resp.Value {
-	s := c.State.Load()
-	if old := legacyUnfenced(s, fsm.RestoreFlush); old != "" {
-		if reply := c.confirm(allowed); reply.IsError() {
-			return reply
-		}
-		return c.onAllGroups(old)
-	}
-	return sumOfGroups(s.RegionNames(), func(group string) resp.Value {
+	return sumOfGroups(c.State.Load().RegionNames(), func(group string) resp.Value {
 		return c.runFenced(group, new(string), allowed, fsm.RestoreFlush)
 	})
 }

@@ -8,13 +8,14 @@ import (
 	"phonond/cluster/test/clustertest"
 	"phonond/fsm"
 	"phonond/fsm/oplog"
-	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 )
 
 // blockAfter returns a backup of the keys that a command creates.
 func blockAfter(t *testing.T, args ...string) (block string) {
 	m := fsm.New(fsm.Config{Table: fsm.DataCommands()})
-	request := oplog.Request{Kind: oplog.FromLeader, Calls: []command.Call{fsm.DataCommands().Call(args...)}}
+	calls := append(fsm.Call(fsm.SetLevel, fmt.Sprint(feature.Highest)), fsm.Call(args...)...)
+	request := oplog.Request{Kind: oplog.FromLeader, Calls: calls}
 	if _, err := m.Apply(1, 1, &oplog.Entry{Epoch: m.Epoch(), Term: 1, Requests: []oplog.Request{request}}); err != nil {
 		t.Fatal(err)
 	}

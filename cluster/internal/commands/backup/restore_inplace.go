@@ -2,7 +2,6 @@ package backup
 
 import (
 	"errors"
-	"fmt"
 	"strconv"
 
 	"phonond/cluster/internal/control/metadata"
@@ -21,9 +20,6 @@ import (
 
 // begin records an in-place restore in s, if the cluster can accept one.
 func begin(s *system.State, r inPlaceRestore) error {
-	if err := legacyCheckInPlace(s); err != nil {
-		return fmt.Errorf("a backup cannot be restored in place during an upgrade: %w", err)
-	}
 	if s.Migration != nil {
 		return errMoving
 	}
@@ -53,9 +49,6 @@ func (c *Commands) compare(args [][]byte) resp.Value {
 	if reply := c.unknownRegion(args[2]); reply.IsError() {
 		return reply
 	}
-	if err := legacyCheckInPlace(c.State.Load()); err != nil {
-		return errReply(err)
-	}
 	return c.run(string(args[2]), fsm.RestoreCompare, string(args[3]), string(args[4]))
 }
 
@@ -79,10 +72,7 @@ func (c *Commands) state([][]byte) resp.Value {
 
 // openRestore implements PHONON.RESTORE OPEN id prefix.
 func (c *Commands) openRestore(args [][]byte) resp.Value {
-	return c.beginInPlace(inPlaceRestore{ID: string(args[2]), Prefix: string(args[3]), Renewals: 1})
-}
-
-func (c *Commands) beginInPlace(r inPlaceRestore) resp.Value {
+	r := inPlaceRestore{ID: string(args[2]), Prefix: string(args[3]), Renewals: 1}
 	s, err := c.State.Change(c.Peers.Ctx, func(s *system.State) error { return begin(s, r) })
 	if err != nil {
 		return errReply(err)
@@ -93,25 +83,23 @@ func (c *Commands) beginInPlace(r inPlaceRestore) resp.Value {
 // renew implements PHONON.RESTORE RENEW id.
 func (c *Commands) renew(args [][]byte) resp.Value { return c.step(renewLease, string(args[2])) }
 
-// stage implements PHONON.RESTORE STAGE id number block.
+// stage implements PHONON.RESTORE STAGE id number block. It sends the block's items to the groups that own them, which
+// recognize a retry by its number.
 func (c *Commands) stage(args [][]byte) resp.Value {
-	if n, err := strconv.ParseUint(string(args[3]), 10, 64); err != nil || n == 0 {
+	id, number := string(args[2]), string(args[3])
+	if n, err := strconv.ParseUint(number, 10, 64); err != nil || n == 0 {
 		return resp.ErrNotInteger
 	}
-	return c.stageBlock(string(args[2]), string(args[3]), args[4])
-}
-
-// stageBlock sends a block's items to the groups that own them. A group recognizes a retry by the block's number. The
-// number "0" turns that off, for a client that does not number its blocks.
-func (c *Commands) stageBlock(id, number string, block fsm.Block) resp.Value {
 	if reply := c.checkInPlace(id); reply.IsError() {
 		return reply
 	}
-	items, err := block.Items()
+	items, err := fsm.Block(args[4]).Items()
 	if err != nil {
 		return errReply(err)
 	}
-	return c.sendItems(items, fsm.RestoreStage, id, number)
+	return c.sumOfItems(items, func(group, items string) resp.Value {
+		return c.run(group, fsm.RestoreStage, id, number, items)
+	})
 }
 
 // checkInPlace replies with an error unless the in-place restore with this id is in progress. OK also implies
@@ -158,7 +146,7 @@ func (c *Commands) commit(args [][]byte) resp.Value {
 // replaces the cluster's function libraries.
 func (c *Commands) commitInPlace(id string, token []byte, libraries []system.Library) resp.Value {
 	prepared := c.step(markFenced, id)
-	if !prepared.IsError() && token != nil {
+	if !prepared.IsError() {
 		prepared = c.raiseTokens(token, afterRestore)
 	}
 	if !prepared.IsError() {

@@ -121,12 +121,12 @@ type leaseWatch struct {
 	since time.Time
 }
 
-// expired reports whether r has a lease, and has not changed for longer than [Lease]. Each renewal changes r.Renewals,
+// expired reports whether r is a restore that has not changed for longer than [Lease]. Each renewal changes r.Renewals,
 // so the lease can be timed on this node's clock alone.
 func (w *leaseWatch) expired(r inPlaceRestore) bool {
 	if r != w.last {
 		w.last = r
 		w.since = time.Now()
 	}
-	return r.Renewals > 0 && time.Since(w.since) > Lease
+	return r.ID != "" && time.Since(w.since) > Lease
 }

@@ -20,8 +20,6 @@ import (
 	"phonond/cluster/test/backuptest"
 	"phonond/cluster/test/clustertest"
 	"phonond/cmd/phononctl/backup"
-	"phonond/fsm"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 	"phonond/scripts/harness/virtualtime"
 )
@@ -352,7 +350,7 @@ func TestPartlyAppliedWriteDuringRestoreReturnsTimeout(t *testing.T) {
 		admin := c.Client("east-1")
 		defer admin.Close()
 		c.WaitLevel(admin)
-		admin.Do("PHONON.RESTORE", "HOLD", "id", "key-")
+		admin.MustRun("PHONON.RESTORE OPEN id key-", "PHONON.RESTORE FENCE id")
 		if v := admin.Do("MSET", "key-1", "x", "w:1", "x"); !strings.HasPrefix(v.Str, "TIMEOUT ") || admin.Do("GET", "w:1").Str != "x" {
 			t.Errorf("MSET: %+v", v)
 		}
@@ -435,55 +433,6 @@ func (c watchedConn) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
-// TestRestoreInPlaceSupportsOlderPhononctl sends the commands that phononctl of release 0.2.1 sends.
-func TestRestoreInPlaceSupportsOlderPhononctl(t *testing.T) {
-	t.Parallel()
-	withBackup(t, 10, func(t *testing.T, c *clustertest.Cluster, admin *clustertest.Client, file []byte) {
-		admin.Do("FLUSHALL")
-		admin.Do("SET", "key-new", "1")
-		step := func(args ...string) resp.Value {
-			v := admin.Do(append([]string{"PHONON.RESTORE"}, args...)...)
-			if v.IsError() {
-				t.Fatalf("%s: %s", args[0], v.Str)
-			}
-			return v
-		}
-		for _, last := range []string{"CANCEL", "END"} {
-			id := step("REPLACE", step("HOLD", last, "key-").Str, "1").Str
-			time.Sleep(2 * restore.Lease)
-			deleted, stored := step("DELETE", id, "0", "key-new").Int, int64(0)
-			if err := backup.Read(bytes.NewReader(file), func(backup.Group) {}, func(b fsm.Block) error {
-				stored += step("LOAD", id, string(b)).Int
-				return nil
-			}); err != nil {
-				t.Fatal(err)
-			}
-			step(last, id)
-			if keys := admin.Do("DBSIZE").Int; deleted != 1 || stored != 60 || keys != map[string]int64{"CANCEL": 1, "END": 60}[last] {
-				t.Errorf("%s: %d deleted, %d stored, %d keys", last, deleted, stored, keys)
-			}
-		}
-	})
-}
-
-func TestRestoreInPlaceIsRejectedDuringUpgrade(t *testing.T) {
-	t.Parallel()
-	for _, level := range []int{feature.Members, feature.Chunks} {
-		clustertest.RunWithSetup(t, func(c *clustertest.Cluster) { c.Level = level }, func(t *testing.T, c *clustertest.Cluster) {
-			admin := c.Client("solo-1")
-			defer admin.Close()
-			admin.MustDo("PHONON.UPGRADE", "HOLD")
-			file, _ := backuptest.Take(c, "solo-1")
-			_, _, err := (&inPlaceRestore{Cluster: c, file: file}).run("solo-1")
-			if err == nil ||
-				!strings.HasPrefix(err.Error(), "ERR a backup cannot be restored in place during an upgrade: ") ||
-				!strings.Contains(err.Error(), "phononctl upgrade finish") {
-				t.Errorf("Replace at feature level %d = %v, want a version-gate error", level, err)
-			}
-		}, clustertest.Region{Name: "solo", Nodes: 3})
-	}
-}
-
 // TestConcurrentRestoresInPlace checks that at least one restore succeeds and leaves the backup's keys.
 //
 //test:long
@@ -532,25 +481,6 @@ func TestRestoreInPlaceDryRunChangesNothing(t *testing.T) {
 			}
 		}
 	})
-}
-
-func TestRestoreEndDoesNotReportCompletionIfTheNodeStops(t *testing.T) {
-	t.Parallel()
-	clustertest.Run(t, func(t *testing.T, c *clustertest.Cluster) {
-		admin := c.Client("solo-1")
-		defer admin.Close()
-		c.WaitLevel(admin)
-		// The node completes restores at each whole second, which must not fall between END and the stop.
-		time.Sleep(time.Until(time.Now().Truncate(time.Second).Add(1300 * time.Millisecond)))
-		id := admin.Do("PHONON.RESTORE", "HOLD", "id", "key-").Str
-		reply := make(chan resp.Value, 1)
-		go func() { reply <- admin.Do("PHONON.RESTORE", "END", id) }()
-		time.Sleep(50 * time.Millisecond) // in virtual time: END has committed, and waits for its first poll
-		c.Stop("solo-1")
-		if v := <-reply; !strings.HasPrefix(v.Str, "TIMEOUT the restore is committed") {
-			t.Errorf("END = %q, want TIMEOUT", v.Str)
-		}
-	}, clustertest.Region{Name: "solo", Nodes: 1})
 }
 
 func TestRestoreInPlaceTakesSmallStepsOnlyBesideClients(t *testing.T) {

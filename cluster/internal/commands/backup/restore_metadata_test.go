@@ -95,24 +95,34 @@ func TestRestoreSkipsWhatItMayNotOrCannotApply(t *testing.T) {
 		old.MustRun("CONFIG SET notify-keyspace-events Ex")
 		root := jobAs(from, "east-1", "root", "~* &* +@all")
 		defer root.Client.Close()
-		const saver = "%R~* +@connection +phonon.backup +phonon.status +phonon.regions +phonon.place|list +function|dump +acl|list" // as in the manual
-		for _, denied := range []string{"-acl", "-phonon.backup|begin"} {
-			j := jobAs(from, "east-1", "saver", saver+" "+denied)
-			var file bytes.Buffer
-			if s, err := j.Create(t.Context(), &file); err != nil || len(s.Warnings) != 1 || strings.Contains(file.String(), "#"+acl.HashPassword("pw")) ||
-				strings.Contains(file.String(), acl.HashPassword(clustertest.Password)) {
-				t.Errorf("backup with %s = %+v, %v; want a warning and no hashes", denied, s, err)
-			}
-			j.Client.Close()
+		const saver = "%R~* +@connection +phonon.backup +phonon.status +phonon.place|list +function|dump +acl|list" // as in the manual
+		j := jobAs(from, "east-1", "saver", saver+" -acl")
+		defer j.Client.Close()
+		var file bytes.Buffer
+		s, err := j.Create(t.Context(), &file)
+		if err != nil || len(s.Warnings) != 1 || strings.Contains(file.String(), "#"+acl.HashPassword("pw")) ||
+			strings.Contains(file.String(), acl.HashPassword(clustertest.Password)) {
+			t.Errorf("backup without ACL LIST = %+v, %v; want a warning and no hashes", s, err)
+		}
+		file.Reset()
+		old.MustRun("ACL SETUSER saver -phonon.backup|begin")
+		_, err = j.Create(t.Context(), &file)
+		if err == nil || !strings.Contains(err.Error(), "'phonon.backup|begin'") || file.Len() > 0 {
+			t.Errorf("backup without BEGIN wrote %d bytes: %v; want an error that names the permission", file.Len(), err)
 		}
 		old.MustRun("ACL DELUSER saver", "ACL SETUSER default off >weak -@all")
-		var file bytes.Buffer
 		if _, err := root.Create(t.Context(), &file); err != nil {
 			t.Fatal(err)
 		}
 
 		loader := jobAs(to, "solo-1", "loader", "+@connection +phonon.restore +phonon.place|list +acl|list +acl|whoami")
 		defer loader.Client.Close()
+		fresh.MustRun("ACL SETUSER loader -phonon.restore|source")
+		_, _, err = loader.Restore(t.Context(), bytes.NewReader(file.Bytes()))
+		if err == nil || !strings.Contains(err.Error(), "'phonon.restore|source'") {
+			t.Errorf("restore without SOURCE: %v; want an error that names the permission", err)
+		}
+		fresh.MustRun("ACL SETUSER loader +phonon.restore")
 		r, _, err := loader.Restore(t.Context(), bytes.NewReader(file.Bytes()))
 		if err != nil {
 			t.Fatal(err)

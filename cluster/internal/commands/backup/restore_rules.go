@@ -106,7 +106,7 @@ func addRule(s *system.State, prefix, where string, mirrors metadata.HasMirror) 
 	case everywhere && slices.Contains(s.Everywhere, prefix):
 		return nil
 	case everywhere:
-		return errors.Join(legacyCheckEverywhere(s), metadata.SetReadScope(s, prefix, where))
+		return metadata.SetReadScope(s, prefix, where)
 	case hasRule, alreadySpread:
 		return nil
 	case s.Settings[metadata.MigrationPaused] != "":

@@ -39,7 +39,7 @@ func (c *Commands) source(args [][]byte) resp.Value {
 		if r.ID == "" || !inProgress {
 			return errEnded
 		}
-		if r.Cluster != s.ID && !legacyNoSource(s) {
+		if r.Cluster != s.ID {
 			s.Settings[sourceSetting] = r.String()
 		}
 		return nil

@@ -15,8 +15,7 @@ type restorePhase int
 const (
 	phaseNone    restorePhase = iota
 	phaseLoading              // the backup is being loaded into an empty cluster
-	// Only release 0.2.1 enters the next two phases, for its in-place restores. A cluster may still be in one
-	// after an upgrade.
+	// Up to 0.2.1: stored metadata may be in one of the next two phases of that release's in-place restores.
 	phaseHeld      // clients are shut out, but no key has changed yet
 	phaseReplacing // keys are being replaced, so some with the restored prefix may be missing
 )

@@ -46,7 +46,7 @@ const (
 type inPlaceRestore struct {
 	Step     Step // "" if there is no restore
 	ID       string
-	Renewals uint64 // number of lease renewals; 0 if the restore has no lease
+	Renewals uint64 // number of lease renewals
 	Recovery uint64 // the highest recovery generation of any group at the start, to detect later recoveries
 	Prefix   string
 }

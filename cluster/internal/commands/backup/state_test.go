@@ -5,6 +5,7 @@ import (
 	"math"
 	"strings"
 	"testing"
+	"time"
 
 	"phonond/cluster/internal/control/metadata"
 )
@@ -22,6 +23,18 @@ func TestInPlaceRestoreEncodingRoundTrips(t *testing.T) {
 	const stored = `fenced ABC 7 3 "user:"`
 	if got := inPlaceOf(map[string]string{inPlaceSetting: stored}); got != (inPlaceRestore{stepFenced, "ABC", 7, 3, "user:"}) {
 		t.Errorf("%s decodes as %+v", stored, got)
+	}
+}
+
+// The phononctl of 0.2.1 began its restores without a lease, and no client can complete one.
+func TestStoredRestoreWithoutRenewalsExpires(t *testing.T) {
+	r := parseInPlace(`fenced ABC 0 0 "user:"`)
+	w := leaseWatch{last: r, since: time.Now().Add(-Lease - time.Second)}
+	if !w.expired(r) {
+		t.Error("the restore blocks its keys for good")
+	}
+	if new(leaseWatch).expired(inPlaceRestore{}) {
+		t.Error("a lease expires without a restore")
 	}
 }
 

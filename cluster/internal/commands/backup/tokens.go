@@ -44,8 +44,5 @@ func (c *Commands) raiseTokens(token []byte, floor func(uint64) (uint64, error))
 	if n, err = floor(n); err != nil {
 		return resp.Err("ERR " + err.Error())
 	}
-	if err := legacyCheckRestore(c.State.Load()); err != nil {
-		return resp.Err("ERR fencing tokens cannot be raised during this upgrade: " + err.Error())
-	}
 	return c.onAllGroups(fsm.RaiseTokens, strconv.FormatUint(n, 10))
 }

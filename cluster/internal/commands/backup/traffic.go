@@ -17,7 +17,7 @@ const TrafficSummary = "Returns how many commands on keys the clients of all nod
 const trafficTimeout = 400 * time.Millisecond
 
 // Traffic implements the subcommand TRAFFIC: the commands per second to which bulk work yields. It omits the clients of
-// nodes that do not answer or run an older release.
+// nodes that do not answer.
 func (c *Commands) Traffic([][]byte) resp.Value {
 	rates := rpc.CallAll(c.Peers, func(ctx context.Context, node string) (int64, error) {
 		ctx, cancel := context.WithTimeout(ctx, trafficTimeout)

@@ -177,7 +177,7 @@ func (p Params) encoding() (list []redisproto.Setting) {
 	for i, param := range p.Shared.encoding.params() {
 		shared := param.Setting
 		shared.Set = func(value string) (func(context.Context) error, error) {
-			// Store the limit as a plain number, because older releases do not parse all unit suffixes.
+			// Store the limit as a plain number, so that its meaning does not depend on how units are parsed.
 			scratch := new(encodingLimits).params()[i]
 			parse, err := scratch.Set(value)
 			if err != nil {

@@ -126,7 +126,6 @@ func TestLoggedWallTimeJumpsOnlyIfMostClocksAgree(t *testing.T) {
 	}
 }
 
-// Dead nodes and nodes of an older release do not report their clocks.
 func TestSilentNodesDoNotCountTowardClockMajority(t *testing.T) {
 	w := newHarness(0, 0, time.Hour, 0)
 	w.silent["a-2"], w.silent["a-4"] = true, true

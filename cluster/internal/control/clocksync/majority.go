@@ -62,7 +62,7 @@ type Comparison struct {
 // Clock is the wall clock of a node, compared with the median of all.
 type Clock struct {
 	Node  string
-	Known bool // false if the node does not answer, or runs a release that does not report its clock
+	Known bool // false if the node does not answer
 	Ahead time.Duration
 	Error time.Duration // error bound of Ahead
 	Wrong bool          // the deviation exceeds MaxSkew plus Error

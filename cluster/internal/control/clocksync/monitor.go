@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"phonond/cluster/internal/control/health"
 	"phonond/cluster/internal/control/metadata"
 	"phonond/cluster/internal/peer/rpc"
 	"phonond/cluster/internal/placement"
@@ -30,7 +29,6 @@ type Monitor struct {
 	Uptime  func() time.Duration
 	Local   *Reader
 	Greeter Greeter
-	Survey  *health.Survey
 	State   *metadata.State
 }
 
@@ -119,7 +117,7 @@ func (m *Monitor) advanceLagging() {
 	now, known := m.Clocks.Now()
 	for name, at := range m.Local.groupTimes {
 		lag := time.UnixMilli(now).Sub(at)
-		if !known || lag <= MaxSkew || m.Survey.CheckSetTime() != nil {
+		if !known || lag <= MaxSkew {
 			continue
 		}
 		if _, err := m.SetTime(name); err == nil {

@@ -28,7 +28,7 @@ func (f *Comparison) Warnings() map[string]string {
 			warnings[subject] = fmt.Sprintf("group %s: its wall time is %s the majority of nodes; to preview a correction, run phononctl clock set --dry-run",
 				g.Name, ahead(g.Ahead))
 		default:
-			warnings[subject] = fmt.Sprintf("group %s: its wall time is %s the majority of nodes; it will be stepped forward once all nodes respond and run this release",
+			warnings[subject] = fmt.Sprintf("group %s: its wall time is %s the majority of nodes; it will be stepped forward automatically",
 				g.Name, ahead(g.Ahead))
 		}
 	}

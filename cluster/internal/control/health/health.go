@@ -22,7 +22,7 @@ const (
 	shortContactTimeout = time.Second
 )
 
-// noAnswer is the [Replica.Trouble] of a replica that is down or unreachable. Released clients compare with this text.
+// noAnswer is the [Replica.Trouble] of a replica that is down or unreachable. phononctl compares with this text.
 const noAnswer = "does not answer"
 
 // Report is what a [Survey] has learned about one replica.
@@ -92,7 +92,7 @@ func Evaluate(name, leader string, reports []Report) Group {
 		g.Writable = false
 		g.Why = "it has no leader"
 	case lead == nil:
-	case lead.Space.Level != status.SpaceOK: // older releases do not report why they reject writes
+	case lead.Space.Level != status.SpaceOK:
 		g.RejectWrites(fmt.Sprintf("the disk of its leader %s is %s", leader, lead.Space.Level))
 	case lead.Refusal != "":
 		g.RejectWrites(fmt.Sprintf("%s rejects writes: %s", leader, lead.Refusal))
@@ -174,7 +174,7 @@ func evaluateReplica(r *Report, lead *status.Status) Replica {
 	case s.down && restarting == "" && r.Stuck == "":
 		s.Risk = "has no contact with a leader"
 	}
-	if left := applyLag(&r.Status, lead); s.Risk == "" && left > 0 {
+	if left := applyLag(r, lead); s.Risk == "" && left > 0 {
 		s.Risk = fmt.Sprintf("has yet to apply %d entries", left)
 	}
 	if s.Risk == "" && slow {
@@ -223,21 +223,16 @@ func peer(lead *status.Status, node string) (found *status.Peer) {
 }
 
 // recentIndex returns the log index that a replica must have reached to count as caught up.
-func recentIndex(lead *status.Status) uint64 {
-	if lead.Recent == 0 {
-		return lead.LastLog - min(lead.LastLog, legacyMaxLag)
-	}
-	return min(lead.Recent, lead.LastLog)
-}
+func recentIndex(lead *status.Status) uint64 { return min(lead.Recent, lead.LastLog) }
 
 // applyLag returns how many of the entries that the leader had committed a few seconds ago the replica has not
 // applied.
-func applyLag(s, lead *status.Status) uint64 {
-	if lead == nil || legacyNoIndexes(s) {
+func applyLag(r *Report, lead *status.Status) uint64 {
+	if lead == nil || !r.Reported {
 		return 0
 	}
 	due := min(recentIndex(lead), lead.Commit)
-	return due - min(s.Done, due)
+	return due - min(r.Done, due)
 }
 
 // checkQuorum determines whether a quorum can store entries, and which nodes it cannot do without.

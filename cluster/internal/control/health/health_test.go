@@ -19,14 +19,11 @@ type scenario struct {
 	reports []Report
 }
 
-// healthyGroup returns a group of three healthy voters and a learner. With older, the leader runs a release that does
-// not report its peers.
-func healthyGroup(older bool) *scenario {
+// healthyGroup returns a group of three healthy voters and a learner.
+func healthyGroup() *scenario {
 	s := &scenario{leader: "a"}
 	lead := status.Status{Group: "g", Node: "a", State: "leader", LastLog: leaderLog, Commit: leaderLog, Voters: []string{"a", "b", "c"}}
-	if !older {
-		lead.Recent, lead.Done = recentLog, leaderLog
-	}
+	lead.Recent, lead.Done = recentLog, leaderLog
 	for _, node := range []string{"a", "b", "c", "learner"} {
 		r := Report{
 			Node:     node,
@@ -36,7 +33,7 @@ func healthyGroup(older bool) *scenario {
 		}
 		if node == "a" {
 			r.Status = lead
-		} else if !older {
+		} else {
 			r.Done = leaderLog - 1
 			s.reports[0].Peers = append(s.reports[0].Peers, status.Peer{
 				Node:    node,
@@ -274,25 +271,23 @@ func TestEvaluateGroupHealthUnderFailures(t *testing.T) {
 			says:   "it has no leader",
 		},
 	} {
-		for _, older := range []bool{false, true} {
-			s := healthyGroup(older)
-			tt.setup(s)
-			g := Evaluate("g", s.leader, s.reports)
-			can, needed, texts := "", []string{}, g.Why
-			if g.Readable {
-				can = "read"
-			}
-			if g.Writable {
-				can += " write"
-			}
-			for _, n := range g.Needed {
-				needed, texts = append(needed, n.Node), texts+"; "+n.Why
-			}
-			if can != tt.can || g.Spare != tt.spare || strings.Join(needed, " ") != tt.needed ||
-				!strings.Contains(texts, tt.says) || g.Writable != (g.Why == "") {
-				t.Errorf("%s (older leader %v): got %q, spare %d, needed %v, reasons %q; want %q, %d, [%s], %q",
-					tt.name, older, can, g.Spare, needed, texts, tt.can, tt.spare, tt.needed, tt.says)
-			}
+		s := healthyGroup()
+		tt.setup(s)
+		g := Evaluate("g", s.leader, s.reports)
+		can, needed, texts := "", []string{}, g.Why
+		if g.Readable {
+			can = "read"
+		}
+		if g.Writable {
+			can += " write"
+		}
+		for _, n := range g.Needed {
+			needed, texts = append(needed, n.Node), texts+"; "+n.Why
+		}
+		if can != tt.can || g.Spare != tt.spare || strings.Join(needed, " ") != tt.needed ||
+			!strings.Contains(texts, tt.says) || g.Writable != (g.Why == "") {
+			t.Errorf("%s: got %q, spare %d, needed %v, reasons %q; want %q, %d, [%s], %q",
+				tt.name, can, g.Spare, needed, texts, tt.can, tt.spare, tt.needed, tt.says)
 		}
 	}
 }
@@ -398,7 +393,7 @@ func TestGroupHealthTrustsLeaderOverReplicaReports(t *testing.T) {
 			says:   "b has no contact with a leader",
 		},
 	} {
-		s := healthyGroup(false)
+		s := healthyGroup()
 		tt.setup(s)
 		g := Evaluate("g", "a", s.reports)
 		var needed []string
@@ -420,7 +415,7 @@ func TestGroupHealthFromLeaderAloneMatchesQueryingAllReplicas(t *testing.T) {
 		"one is full":              func(s *scenario) { s.fills("b", status.SpaceFull) },
 		"one is full, one is down": func(s *scenario) { s.fills("b", status.SpaceFull); s.dies("c") },
 	} {
-		s := healthyGroup(false)
+		s := healthyGroup()
 		setup(s)
 		all, alone := Evaluate("g", "a", s.reports), EvaluateAtLeader(&s.reports[0].Status)
 		why := strings.ReplaceAll(alone.Why, "has no contact with a leader", "is down") // the leader alone cannot tell
@@ -433,7 +428,7 @@ func TestGroupHealthFromLeaderAloneMatchesQueryingAllReplicas(t *testing.T) {
 // A group with one or two voters needs all of them.
 func TestGroupsBelowThreeVotersNeedEveryVoter(t *testing.T) {
 	for _, voters := range []int{1, 2} {
-		s := healthyGroup(false)
+		s := healthyGroup()
 		s.reports = s.reports[:voters]
 		s.reports[0].Peers = s.reports[0].Peers[:voters-1]
 		g := Evaluate("g", "a", s.reports)

@@ -22,14 +22,15 @@ type NodeReport struct {
 	Unready string `json:"unready,omitempty"`
 	// Passwords holds the [PasswordDigests] of resp.password. It is empty without a password, and nil if unknown.
 	Passwords []string `json:"passwords"`
-	// Mirror is whether the node's configuration gives its region a mirror. Release 0.5.0 and older leave it nil.
-	Mirror  *bool       `json:"mirror,omitempty"`
+	// Mirror is whether the node's configuration gives its region a mirror.
+	// Up to 0.7.0: nodes take a report that omits it for one of a release that adds no standbys.
+	Mirror  bool        `json:"mirror"`
 	Trusted TrustedPort `json:"trusted,omitzero"`
 	// Starting is what the node waits for before it opens its replicas. If it is set, the other fields are not.
 	Starting string `json:"-"`
 }
 
-// NodeReports holds the reports by node. Nodes that are down or run release 0.3.0 or older have none.
+// NodeReports holds the reports by node. Nodes that are down have none.
 type NodeReports map[string]NodeReport
 
 // ReportOf returns the report of one node.

@@ -23,7 +23,7 @@ func TestNodeIsDownOnlyIfAMajorityHearsNothingFromIt(t *testing.T) {
 	}
 }
 
-// Released clients recognize a node that is down by this text.
+// phononctl recognizes a node that is down by this text.
 func TestTroubleKeepsItsReleasedText(t *testing.T) {
 	r := evaluateReplica(new(absent("a", true, status.NodeDown)), nil)
 	if r.Trouble != "does not answer" || r.Risk != "is down" {

@@ -12,42 +12,36 @@ func TestReadinessRanksLocalReplicaProblemsBySeverity(t *testing.T) {
 		name, node string
 		setup      func(s *scenario)
 		want       Severity
-		older      Severity // the expected severity under a leader of release 0.2.0, which reports less
 	}{
 		{
 			name:  "all healthy",
 			node:  "b",
 			setup: func(*scenario) {},
 			want:  Healthy,
-			older: Healthy,
 		},
 		{
 			name:  "the leader itself",
 			node:  "a",
 			setup: func(*scenario) {},
 			want:  Healthy,
-			older: Healthy,
 		},
 		{
 			name:  "a voter lags",
 			node:  "b",
 			setup: func(s *scenario) { s.lags("b", 2300) },
 			want:  Lagging,
-			older: Lagging,
 		},
 		{
 			name:  "a learner lags",
 			node:  "learner",
 			setup: func(s *scenario) { s.lags("learner", 2300) },
 			want:  Syncing,
-			older: Syncing,
 		},
 		{
 			name:  "another node lags",
 			node:  "b",
 			setup: func(s *scenario) { s.lags("c", 2300) },
 			want:  Healthy,
-			older: Healthy,
 		},
 		{
 			name: "the log is not executed yet",
@@ -55,29 +49,25 @@ func TestReadinessRanksLocalReplicaProblemsBySeverity(t *testing.T) {
 			setup: func(s *scenario) {
 				s.on("b", func(r *Report) { r.Done = 7 }, func(*status.Peer) {})
 			},
-			want:  Lagging,
-			older: Lagging,
+			want: Lagging,
 		},
 		{
 			name:  "its disk is full",
 			node:  "b",
 			setup: func(s *scenario) { s.fills("b", status.SpaceFull) },
 			want:  DiskImpaired,
-			older: DiskImpaired,
 		},
 		{
 			name:  "the leader's own disk is full",
 			node:  "a",
 			setup: func(s *scenario) { s.fills("a", status.SpaceFull) },
 			want:  DiskImpaired,
-			older: DiskImpaired,
 		},
 		{
 			name:  "another node's disk is full",
 			node:  "c",
 			setup: func(s *scenario) { s.fills("b", status.SpaceFull) },
 			want:  Healthy,
-			older: Healthy,
 		},
 		{
 			name: "its disk is full, and another node is down",
@@ -86,8 +76,7 @@ func TestReadinessRanksLocalReplicaProblemsBySeverity(t *testing.T) {
 				s.fills("b", status.SpaceFull)
 				s.dies("c")
 			},
-			want:  DiskImpaired,
-			older: DiskImpaired,
+			want: DiskImpaired,
 		},
 		{
 			name: "most disks are full",
@@ -96,53 +85,46 @@ func TestReadinessRanksLocalReplicaProblemsBySeverity(t *testing.T) {
 				s.fills("b", status.SpaceFull)
 				s.fills("c", status.SpaceFull)
 			},
-			want:  Healthy,
-			older: DiskImpaired,
+			want: Healthy,
 		},
 		{
 			name:  "its disk is slow",
 			node:  "b",
 			setup: func(s *scenario) { s.slows("b") },
 			want:  DiskImpaired,
-			older: DiskImpaired,
 		},
 		{
 			name:  "another node's disk is slow",
 			node:  "c",
 			setup: func(s *scenario) { s.slows("b") },
 			want:  Healthy,
-			older: Healthy,
 		},
 		{
 			name:  "most disks are slow",
 			node:  "b",
 			setup: func(s *scenario) { s.slows("b", "c") },
 			want:  Healthy,
-			older: DiskImpaired,
 		},
 		{
 			name:  "there is no leader",
 			node:  "b",
 			setup: func(s *scenario) { s.dies("a") },
 			want:  Unknown,
-			older: Unknown,
 		},
 	} {
-		for older, want := range map[bool]Severity{false: tt.want, true: tt.older} {
-			s := healthyGroup(older)
-			tt.setup(s)
-			var here, lead *status.Status
-			for i := range s.reports {
-				if s.reports[i].Node == tt.node {
-					here = &s.reports[i].Status
-				}
+		s := healthyGroup()
+		tt.setup(s)
+		var here, lead *status.Status
+		for i := range s.reports {
+			if s.reports[i].Node == tt.node {
+				here = &s.reports[i].Status
 			}
-			if s.leader != "" {
-				lead = &s.reports[0].Status
-			}
-			if f := CheckLocal(here, lead); f.Severity != want {
-				t.Errorf("%s (older leader %v): CheckLocal = %+v, want severity %d", tt.name, older, f, want)
-			}
+		}
+		if s.leader != "" {
+			lead = &s.reports[0].Status
+		}
+		if f := CheckLocal(here, lead); f.Severity != tt.want {
+			t.Errorf("%s: CheckLocal = %+v, want severity %d", tt.name, f, tt.want)
 		}
 	}
 }

@@ -39,7 +39,7 @@ func ServeStartup(ln net.Listener, waitsFor func() string) {
 	}
 }
 
-// AskStartup returns what a starting node is waiting for, or "" if it is running, down, or of an older release.
+// AskStartup returns what a starting node is waiting for, or "" if it is running or down.
 func AskStartup(ctx context.Context, mux *transport.Mux, node string) string {
 	c, err := mux.DialNode(ctx, node, transport.Hello, startupService)
 	if err != nil {

@@ -71,8 +71,6 @@ func (s *Survey) Handlers() map[string]rpc.Handler {
 		"status": rpc.JSON(func(struct{}) ([]status.Status, error) { return s.Local.Statuses(), nil }),
 		// returns this node's failed links, and whether it is ready
 		"node": rpc.JSON(func(struct{}) (NodeReport, error) { return s.Local.Report(), nil }),
-		// fails if this node does not support the named command
-		"knows": func(name []byte) ([]byte, error) { return nil, knows(name) },
 	}
 }
 

@@ -62,7 +62,7 @@ func diskHeadroom(s status.Space) int64 {
 	if s.Level != status.SpaceOK {
 		return 0
 	}
-	return int64(cmp.Or(s.Headroom, s.Room)) // older releases report only Room
+	return int64(cmp.Or(s.Headroom, s.Room)) // a disk that is not monitored has only Room
 }
 
 func size(bytes int64) string {

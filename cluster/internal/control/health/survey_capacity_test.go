@@ -32,7 +32,7 @@ func TestCheckCapacityReportsMemoryAndDiskShortfalls(t *testing.T) {
 			status.Status{Space: status.Space{Level: status.SpaceLow, Room: 500 * mib}},
 			"n1 needs 90.0 MiB of disk space and has 0 KiB above disk.low",
 		},
-		"older release without Headroom": {status.Status{Space: status.Space{Room: 500 * mib}}, ""},
+		"disk is not monitored": {status.Status{Space: status.Space{Room: 500 * mib}}, ""},
 	} {
 		a, b, other := c.node, c.node, status.Status{Group: "c", Space: status.Space{Level: status.SpaceFull}}
 		a.Group, b.Group = "a", "b"

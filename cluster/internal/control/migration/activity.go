@@ -45,7 +45,7 @@ const (
 // followActivity keeps m.activity current while this node may have keys to migrate.
 func (m *Migrator) followActivity() {
 	for m.Tasks.Pause(activityPollInterval, false) {
-		if s := m.State.Load(); s.Migration == nil || legacyUnpaced(s) || !m.leadsDataGroup() {
+		if s := m.State.Load(); s.Migration == nil || !m.leadsDataGroup() {
 			continue
 		}
 		for _, node := range m.Peers.Nodes() {

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"phonond/cluster/test/clustertest"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -244,28 +243,6 @@ func TestCancelMigrationFinishesOnceLostTargetIsRecovered(t *testing.T) {
 		r.Recover(r.admin, "west")
 		r.awaitRollback()
 	})
-}
-
-// TestCancelMigrationIsRejectedDuringUpgrade checks that CANCEL is rejected during an upgrade, because the previous
-// release does not support rollbacks.
-func TestCancelMigrationIsRejectedDuringUpgrade(t *testing.T) {
-	t.Parallel()
-	clustertest.RunWithSetup(t, func(c *clustertest.Cluster) { c.Level = feature.Chunks }, func(t *testing.T, c *clustertest.Cluster) {
-		r := &migrationCluster{Cluster: c, admin: c.Client("east-1")}
-		defer r.admin.Close()
-		r.must("PHONON.UPGRADE", "HOLD")
-		r.must("PHONON.PLACE", "PAUSE")
-		r.must("PHONON.PLACE", "PREFIX", "eu:", "west")
-		if v := r.admin.Do("PHONON.PLACE", "CANCEL"); !strings.Contains(v.Str, "phononctl upgrade finish") {
-			t.Errorf("PHONON.PLACE CANCEL = %+v, want \"phononctl upgrade finish\"", v)
-		}
-		if w := r.awaitWarning("is paused"); strings.Contains(w, "--cancel") {
-			t.Error(w)
-		}
-		r.must("PHONON.UPGRADE", "FINISH")
-		r.must("PHONON.PLACE", "CANCEL")
-		c.WaitMigrated(r.admin)
-	}, twoByTwo...)
 }
 
 // TestMigrationStallsOnFullDisks checks that full disks stall a migration and its rollback, that the rollback

@@ -63,9 +63,6 @@ func (m *Migrator) sizesFrom(ctx context.Context, s *system.State, from string) 
 			return sizes, nil
 		}
 	}
-	if legacyNoSizes(s) {
-		return nil, nil
-	}
 	return nil, fmt.Errorf("timed out waiting for the leader of group %s to measure its keys: try again", from)
 }
 

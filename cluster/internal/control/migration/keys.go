@@ -25,7 +25,7 @@ type outgoingKeys struct {
 
 	mu       sync.Mutex
 	changed  map[int]map[fsm.KeyName]string // keys changed since the last scan, by slot, with their destination groups
-	replaced bool                           // set if changed is incomplete, because of a snapshot or SWAPDB
+	replaced bool                           // set if changed is incomplete, because of a snapshot
 }
 
 type outgoingKey struct {
@@ -53,8 +53,7 @@ func (o *outgoingKeys) onChange(db int, key string) {
 	o.changed[slot][fsm.KeyName{DB: db, Key: key}] = to
 }
 
-// onReplace is called when any key may have changed: this node has lost leadership and installs a snapshot, or two
-// databases were swapped. Only a node of 0.4.0 or older that has not learned of the migration gets SWAPDB through.
+// onReplace is called when any key may have changed: this node has lost leadership and installs a snapshot.
 func (o *outgoingKeys) onReplace() {
 	o.mu.Lock()
 	defer o.mu.Unlock()

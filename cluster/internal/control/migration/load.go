@@ -105,7 +105,7 @@ func (l *load) sendKeys(batch []fsm.KeyName) (requests int, err error) {
 	size := partFactor * l.m.Limits.Chunk
 	first := batch[0]
 	args := []string{fsm.MoveLoad, l.m.attempt(l.to)}
-	inParts := l.state.Size(first) > size && !l.m.legacyWholeValues()
+	inParts := l.state.Size(first) > size
 	if inParts {
 		args = []string{fsm.MovePart, l.m.attempt(l.to), strconv.Itoa(first.DB), first.Key}
 	}

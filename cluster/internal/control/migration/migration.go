@@ -21,6 +21,7 @@ type migration struct {
 	text string // the encoded migrationPlan
 	// generations holds the recovery generation of each data group that has ever been recovered. Commands carry those
 	// of their source and target, so that a group can reject a sender that has missed a recovery: see [fsm.Attempt].
+	// It is nil in [migration.resolve], which is part of no attempt.
 	generations map[string]uint64
 	// returning is set while a cancelled migration moves keys back. That waits neither for capacity nor for
 	// copies in other regions, or a migration stuck on either could not be cancelled.
@@ -141,23 +142,15 @@ func (m *migration) migrateChunks() (failure error) {
 
 // mayContinue reports whether this node should work on a chunk. A pause does not stop one that is closed already.
 func (m *migration) mayContinue(closed bool) bool {
-	s := m.State.Load()
-	if m.legacyOutdated(s) {
-		return false
-	}
-	inCharge := m.from.IsLeader() && s.LastMigration == m.move && m.Tasks.Ctx.Err() == nil
+	inCharge := m.from.IsLeader() && m.State.Load().LastMigration == m.move && m.Tasks.Ctx.Err() == nil
 	return inCharge && (closed || !m.paused())
 }
 
 // conditions returns what limits the migration's pace at present.
 func (m *migration) conditions() conditions {
-	s := m.State.Load()
-	if legacyUnpaced(s) {
-		return conditions{load: 1, held: true}
-	}
 	a := m.activity.summary(m.move)
 	c := conditions{load: 1, held: a.held}
-	if limit := metadata.MigrationRateLimit(s); limit > 0 {
+	if limit := metadata.MigrationRateLimit(m.State.Load()); limit > 0 {
 		c.rate = max(limit/int64(max(a.sources, 1)), 1)
 	}
 	if a.known {

@@ -42,17 +42,16 @@ import (
 // Migrator moves keys out of the groups that this node leads, slot by slot, after an operator has changed their
 // placement. Every step is idempotent, so a new leader resumes from the progress recorded in the group's state.
 type Migrator struct {
-	Log      *slog.Logger
-	Tasks    *tasks.Tasks
-	State    *metadata.State
-	Table    *atomic.Pointer[route.Table]
-	Peers    *rpc.Peers
-	Survey   *health.Survey
-	Router   *late.Value[*route.Router]
-	Groups   group.Local
-	OnFinish func() // called when a migration has finished
-	Server   *late.Value[*redisproto.Server]
-	Limits   Limits
+	Log    *slog.Logger
+	Tasks  *tasks.Tasks
+	State  *metadata.State
+	Table  *atomic.Pointer[route.Table]
+	Peers  *rpc.Peers
+	Survey *health.Survey
+	Router *late.Value[*route.Router]
+	Groups group.Local
+	Server *late.Value[*redisproto.Server]
+	Limits Limits
 
 	stalls    sync.Map // group name to [stall], for groups whose last attempt on this node failed
 	estimates sync.Map // group name to [estimate], for groups whose keys this node is migrating
@@ -146,7 +145,6 @@ func (m *Migrator) advance(s *system.State) (err error) {
 		return err
 	}
 	m.Log.Info("migration finished", "move", s.Migration.Number, "cancelled", s.Migration.Rollback != nil)
-	m.OnFinish()
 	return nil
 }
 

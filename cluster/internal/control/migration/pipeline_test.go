@@ -11,8 +11,6 @@ import (
 	"phonond/cluster/internal/group"
 	"phonond/cluster/internal/placement"
 	"phonond/cluster/test/clustertest"
-	"phonond/fsm"
-	"phonond/redisproto/feature"
 )
 
 // The tests in this file scale chunks and data down by the same factor, so that they need little CPU.
@@ -52,11 +50,7 @@ func withBulkCluster(t *testing.T, bytes int, yield bool, prepare func(*clustert
 	}, func(t *testing.T, c *clustertest.Cluster) {
 		r := &bulkCluster{&migrationCluster{Cluster: c, admin: c.Client("east-2")}, map[string]string{}, chunks}
 		defer r.admin.Close()
-		if c.Level == 0 {
-			c.WaitLevel(r.admin)
-		} else {
-			r.must("PHONON.UPGRADE", "HOLD")
-		}
+		c.WaitLevel(r.admin)
 		r.Transfer("east", "east-1")
 		r.Transfer("west", "west-1")
 		r.store("bulk", bytes/bulkKeyBytes, bulkKeyBytes-100)
@@ -282,31 +276,6 @@ func TestNodeResumesOneSourceWhileItMigratesAnother(t *testing.T) {
 		if after := r.KeysIn(r.admin, "west"); after > before-5 {
 			t.Errorf("the west had %d keys, and %d ten seconds later", before, after)
 		}
-	})
-}
-
-// TestMigrationDuringUpgradeNeedsNothingNew checks that it sends only what the previous release could apply and resume.
-//
-//test:long
-func TestMigrationDuringUpgradeNeedsNothingNew(t *testing.T) {
-	t.Parallel()
-	older := func(c *clustertest.Cluster) {
-		c.Level = feature.Merge
-		c.Net.Latency("east", "west", 0) // so that it starts in time to hold the upgrade
-		c.Net.Latency("east", "north", 0)
-		c.Net.Latency("west", "north", 0)
-	}
-	withBulkCluster(t, smallWindow/2, false, older, func(t *testing.T, r *bulkCluster) {
-		r.store("large", 2, 12*smallChunk)
-		if v := r.admin.Do("PHONON.PLACE", "RATE", "1mb"); !strings.Contains(v.Str, "phononctl upgrade finish") {
-			t.Errorf("PHONON.PLACE RATE = %+v, want a rejection", v)
-		}
-		r.Place(r.admin, "PREFIX", "eu:", "west")
-		r.expectSingleChunks()
-		if r.chunks.stats().parts > 0 {
-			t.Errorf("%s was logged", fsm.MovePart)
-		}
-		r.checkValues()
 	})
 }
 

@@ -44,9 +44,6 @@ func finalPlan(s *system.State) string {
 
 // recoveryGenerations returns the value of [migration.generations].
 func recoveryGenerations(s *system.State) map[string]uint64 {
-	if legacyUnnamedAttempts(s) {
-		return nil
-	}
 	generations := map[string]uint64{}
 	for _, g := range s.Groups {
 		if g.Name != placement.System && g.RecoveryGen != 0 {
@@ -72,9 +69,6 @@ func (m *migration) attempt(to string) string {
 // beginAttempt has all targets admit this attempt, and tells the source how far they have opened its keys.
 func (m *migration) beginAttempt() error {
 	source := m.from.Name()
-	if m.generations == nil {
-		return nil
-	}
 	// If a recovery has superseded the local replica, its stale keys must not be sent under the new generation, which
 	// the targets would accept.
 	if metadata.ReplicaOutdated(m.State.Load(), source, m.from.Replica()) {

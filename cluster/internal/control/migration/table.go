@@ -20,9 +20,6 @@ func RoutingTable(s *system.State, now *route.Table) (*route.Table, error) {
 	for _, g := range s.Groups {
 		homes[g.Name] = g.Home
 	}
-	if legacyUnnamedAttempts(s) {
-		return table.WithHomes(homes), nil
-	}
 	return table.WithStamps().WithHomes(homes), nil
 }
 

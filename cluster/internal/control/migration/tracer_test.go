@@ -22,7 +22,6 @@ type chunkTracer struct {
 
 type chunkStats struct {
 	total, inFlight, most int           // chunks: all so far, those in flight now, and the most at a time
-	parts                 int           // how often a part of a large value was applied
 	longest               time.Duration // from closing a chunk's slots until they were open
 }
 
@@ -64,8 +63,6 @@ func (t replicaTracer) Applying(_ fsm.Position, e *oplog.Entry, state raft.RaftS
 func (t replicaTracer) note(args [][]byte) {
 	slot := func(i int) int { n, _ := strconv.Atoi(string(args[i])); return n }
 	switch string(args[0]) {
-	case fsm.MovePart:
-		t.parts++
 	case "move.close":
 		t.chunks = slices.DeleteFunc(t.chunks, func(c tracedChunk) bool { return c.move != string(args[1]) })
 		if slot(2) < fsm.AllSlots { // groups without outgoing keys close all slots at once

@@ -105,9 +105,6 @@ func atHome(s *system.State, g *system.Group, id string) bool {
 
 // changePin lets change set a group's pin, and logs a failure.
 func (l *Leader) changePin(name string, change func(*system.State, *system.Group)) {
-	if l.legacyNoPins() {
-		return
-	}
 	ctx, cancel := context.WithTimeout(l.Tasks.Ctx, pinTimeout)
 	defer cancel()
 	_, err := l.State.Change(ctx, func(s *system.State) error {

@@ -111,7 +111,7 @@ func (l *Leader) replicasOn(node string) ([]status.Status, error) {
 func (l *Leader) dialsQuorum(node string, voters []string) bool {
 	ctx, cancel := context.WithTimeout(l.Tasks.Ctx, rpc.Timeout)
 	defer cancel()
-	report, _ := l.Survey.ReportOf(ctx, node) // release 0.3.0 has no report
+	report, _ := l.Survey.ReportOf(ctx, node) // without a report, no link is known to have failed
 	reached := slices.DeleteFunc(slices.Clone(voters), func(id string) bool { return report.DownFor(id) > 0 })
 	return 2*len(reached) > len(voters)
 }

@@ -127,7 +127,7 @@ func (r *Repairer) check(peers []status.Peer) error {
 		held = cmp.Or(held, err)
 	}
 
-	if len(suspects) > 0 && !legacyNoRepair(s) {
+	if len(suspects) > 0 {
 		r.askPeers(suspects)
 	}
 	// Many silent nodes suggest a partition or a regional outage. Mark none of them, and restart their delay.

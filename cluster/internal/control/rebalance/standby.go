@@ -147,7 +147,7 @@ func (a *Standbys) ask(nodes map[string]run) map[run]bool {
 	})
 	answers := map[run]bool{}
 	for id, report := range reports {
-		answers[nodes[id]] = report.Mirror != nil && *report.Mirror
+		answers[nodes[id]] = report.Mirror
 	}
 	return answers
 }

@@ -34,7 +34,7 @@ func (a *Trail) Record(e redisproto.AuditEntry) {
 		return
 	}
 	attrs := []any{"user", e.User, "client", e.Client, "command", e.Command, "db", e.DB, "outcome", e.Outcome}
-	// Describe the whole entry in Event.What, because older releases ignore the other fields.
+	// Describe the whole entry in Event.What, which the console shows.
 	what := e.Command
 	if e.DB != 0 {
 		what += fmt.Sprintf(" (database %d)", e.DB)

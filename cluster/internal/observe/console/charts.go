@@ -86,7 +86,7 @@ type chart struct {
 	Unit    string   `json:"unit"`
 	By      string   `json:"by"` // node or group
 	Lines   []line   `json:"lines"`
-	Missing []string `json:"missing,omitempty"` // the nodes without a CPU or disk figure, which release 0.3.0 lacks
+	Missing []string `json:"missing,omitempty"` // the nodes without a CPU or disk figure
 }
 
 type line struct {

@@ -252,18 +252,7 @@ func TestRecordFiguresCoverAllDatabases(t *testing.T) {
 		l{"db", 0, "dead-letters", 40, "failing", 30, "oldest-record-ms", 7000, "oldest-completion-ms", 2000},
 		l{"db", 1, "dead-letters", 2, "failing", 1, "oldest-record-ms", 5000, "oldest-completion-ms", 4000},
 	}}
-	get(t, open(t, replies), "/", "with 1 deadlock and 42 dead letters:", "<strong>42<", "<strong>31<", "<strong>7 s<", "<strong>4 s<", "!"+needsUpgrade)
-}
-
-func TestRecordsAreUnknownBeforeTheUpgrade(t *testing.T) {
-	replies := cluster()
-	replies["LOCK.STATS"] = l{"databases", l{l{"db", 0, "completions", 3}}}
-	replies["REF.RECORDS"] = clienttest.Error("ERR this command can be used when all nodes run a release that has it")
-	c := open(t, replies)
-	if n := strings.Count(get(t, c, "/", "!dead letter"), needsUpgrade); n != 4 {
-		t.Errorf("%d figures need the upgrade, want 4", n)
-	}
-	get(t, c, "/records", "does not track records until all nodes are upgraded", `!class="empty"`)
+	get(t, open(t, replies), "/", "with 1 deadlock and 42 dead letters:", "<strong>42<", "<strong>31<", "<strong>7 s<", "<strong>4 s<")
 }
 
 func TestVerdictReflectsGroupHealth(t *testing.T) {
@@ -309,7 +298,7 @@ func TestChartLinesHaveDistinctStylesAndFollowLeaders(t *testing.T) {
 	}
 }
 
-// Node a-1 reports all resources, and b-1 only its memory, as release 0.3.0 does.
+// Node a-1 reports all resources, and b-1 only its memory.
 func TestResourcesAreShownOrSaidToBeMissing(t *testing.T) {
 	series := func(what string, v int) l { return l{"what", what, "values", l(slices.Repeat(l{v}, 100))} }
 	history := func(node string, series ...any) l {

@@ -56,10 +56,6 @@ func (o overview) Figures() []figure {
 		if of != nil {
 			n = o.total(of, sum)
 		}
-		if n < 0 {
-			f.Note = needsUpgrade
-			return f
-		}
 		f.Value = count(n)
 		if of != nil && o.Places.Err == nil && o.Places.value.MovedPercent != 100 { // keys in transit count twice
 			f.Note = "or fewer"
@@ -73,8 +69,6 @@ func (o overview) Figures() []figure {
 		switch ms := o.total(of, largest); {
 		case o.Stats.Err != nil:
 			f.Note = unknownNote(o.Stats.Err)
-		case ms < 0:
-			f.Note = needsUpgrade
 		case ms == 0 && o.total(completions, sum) > 0: // their clients do not have the cluster track ages
 			f.Note = "Age not tracked"
 		default:
@@ -125,18 +119,12 @@ func (o overview) UsesRecords() bool {
 	})
 }
 
-// needsUpgrade replaces a figure that the cluster does not track yet.
-const needsUpgrade = "Needs upgrade"
-
 func completions(d admin.DatabaseStats) int64 { return d.Completions }
 func deadLetters(d admin.DatabaseStats) int64 { return d.DeadLetters }
 
-// total combines a value of all databases. It returns -1 if one is unknown.
+// total combines a value of all databases.
 func (o overview) total(of func(admin.DatabaseStats) int64, combine func(a, b int64) int64) (n int64) {
 	for _, d := range o.Stats.value.Databases {
-		if of(d) < 0 {
-			return -1
-		}
 		n = combine(n, of(d))
 	}
 	return n

@@ -17,7 +17,6 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"phonond/client"
-	"phonond/client/admin"
 	"phonond/cluster/shared/cli"
 )
 
@@ -186,9 +185,6 @@ func denied(err error) bool { return redis.HasErrorPrefix(err, "NOPERM") }
 func reason(err error) string {
 	if refused, ok := errors.AsType[notApplied](err); ok {
 		err = refused.error
-	}
-	if errors.Is(err, admin.ErrNoRecordSupport) {
-		return admin.ErrNoRecordSupport.Error()
 	}
 	if reply, ok := errors.AsType[redis.Error](err); ok {
 		text, _, _ := strings.Cut(reply.Error(), ", the request was not applied") // the rest is advice to Redis clients

@@ -103,7 +103,7 @@ func events(all []admin.NodeHistory, node string) (other, audit []admin.Event) {
 	for _, e := range list {
 		switch {
 		case node != "" && e.Node != node:
-		case e.Who != "" || e.Outcome != "": // older releases set Who but not Outcome
+		case e.Outcome != "":
 			audit = append(audit, e)
 		default:
 			other = append(other, e)

@@ -11,7 +11,6 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"phonond/client"
 	"phonond/client/admin"
 )
 
@@ -231,15 +230,6 @@ func forceLock(r *request) (string, error) {
 	}
 	if strings.TrimSpace(why) == "" {
 		return "", refuse("a reason is required for the audit log")
-	}
-
-	// Until an upgrade is finished, LOCK.FORCE deletes any string, so check first. The user may lack permission for
-	// LOCK.INFO.
-	switch _, err := db.Lock(r.ctx, key); {
-	case holdsData(err):
-		return "", refuse("this key holds data, not a lock")
-	case errors.Is(err, client.ErrNotApplied), errors.Is(err, client.ErrUnknownOutcome):
-		return "", notApplied{err}
 	}
 
 	taken, err := db.ForceLock(r.ctx, key, token, why)

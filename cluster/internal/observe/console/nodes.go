@@ -174,7 +174,7 @@ func readLeave(r *request) (any, error) {
 	v, err := r.client.Do(r.ctx, "PHONON.NODE", "LEAVE", d.Node, "DRYRUN")
 	list, _ := v.([]any)
 	for _, line := range list {
-		if text := fmt.Sprint(line); legacyIsRefusal(text) {
+		if text := fmt.Sprint(line); isRefusal(text) {
 			d.Refusal = strings.TrimSuffix(text, ". Use --force to proceed anyway")
 		} else {
 			d.Moves = append(d.Moves, text)

@@ -155,7 +155,7 @@ type finding struct{ Class, Text, Link, LinkText string }
 func (o overview) Findings() (list []finding) {
 	explained := map[string]bool{} // the groups whose outage a warning describes
 	for _, text := range o.Status.Warnings {
-		w := legacyWarning(text)
+		w := parseWarning(text)
 		f := finding{Class: "warn", Text: text}
 		switch {
 		case w.degraded && len(o.nodesIn(status.NodeUp)) < len(o.Members):

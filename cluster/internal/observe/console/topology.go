@@ -56,7 +56,7 @@ func (t topology) nodesIn(state string) (ids []string) {
 // starting returns the warning that says what a starting node waits for, or "".
 func (t topology) starting(id string) string {
 	for _, text := range t.Status.Warnings {
-		if w := legacyWarning(text); w.node == id && w.starting {
+		if w := parseWarning(text); w.node == id && w.starting {
 			return text
 		}
 	}

@@ -171,12 +171,10 @@ func (s *Sampler) sampleGroup(v map[Name]int64, name string, g *group.Group) {
 	set("lock-waiters", int64(counts.Waiters))
 	set("references", int64(counts.References))
 	set("completions", int64(counts.Completions))
-	if !s.legacyUntrackedRecords() {
-		set("dead-letters", int64(counts.DeadLetters))
-		set("failing", int64(counts.Failing))
-		set("oldest-record", counts.OldestRecord*microsPerMilli)
-		set("oldest-completion", counts.OldestCompletion*microsPerMilli)
-	}
+	set("dead-letters", int64(counts.DeadLetters))
+	set("failing", int64(counts.Failing))
+	set("oldest-record", counts.OldestRecord*microsPerMilli)
+	set("oldest-completion", counts.OldestCompletion*microsPerMilli)
 	set("lock-wait-p99", s.takeLockWait(name, g.LockStats().Wait))
 }
 

@@ -47,7 +47,7 @@ func (c collector) Collect(to chan<- prometheus.Metric) {
 
 	var tally lockstats.Stats
 	for name, g := range c.Groups.All() {
-		out.group(name, g, c.State.Load(), closed, !c.legacyUntrackedRecords())
+		out.group(name, g, c.State.Load(), closed)
 		tally.Add(g.LockStats())
 	}
 	out.locks(&tally)
@@ -167,7 +167,7 @@ func (s sink) server(server *redisproto.Server) {
 }
 
 // group sends the metrics of a local replica. closed is non-nil while a restore shuts clients out.
-func (s sink) group(name string, g *group.Group, state *system.State, closed error, tracksRecords bool) {
+func (s sink) group(name string, g *group.Group, state *system.State, closed error) {
 	v := g.Status()
 	s.set(leads, boolValue(v.Serving), name)
 	s.set(hasLeader, boolValue(v.Leader != ""), name)
@@ -207,12 +207,10 @@ func (s sink) group(name string, g *group.Group, state *system.State, closed err
 		s.set(longestLock, float64(c.Longest)/1000, name)
 		s.set(references, float64(c.References), name)
 		s.set(completions, float64(c.Completions), name)
-		if tracksRecords {
-			s.set(oldestRecord, float64(c.OldestRecord)/1000, name)
-			s.set(oldestCompletion, float64(c.OldestCompletion)/1000, name)
-			s.set(failingResources, float64(c.Failing), name)
-			s.set(deadLetters, float64(c.DeadLetters), name)
-		}
+		s.set(oldestRecord, float64(c.OldestRecord)/1000, name)
+		s.set(oldestCompletion, float64(c.OldestCompletion)/1000, name)
+		s.set(failingResources, float64(c.Failing), name)
+		s.set(deadLetters, float64(c.DeadLetters), name)
 	}
 }
 

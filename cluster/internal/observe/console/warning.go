@@ -2,8 +2,8 @@ package console
 
 import "strings"
 
-// Up to 0.6.0: clients expect the warnings of PHONON.STATUS, and the lines of a dry run, as plain text. The console
-// reads the same replies, and chooses only links and colours by them.
+// The warnings of PHONON.STATUS, and the lines of a dry run, are plain text. The console chooses only links and colours
+// by their words.
 
 // warning is what the text of a warning is about.
 type warning struct {
@@ -12,7 +12,7 @@ type warning struct {
 	records, failingRecords, deadLetters bool
 }
 
-func legacyWarning(text string) warning {
+func parseWarning(text string) warning {
 	kind, rest, _ := strings.Cut(text, " ")
 	name, rest, _ := strings.Cut(rest, " ")
 	w := warning{
@@ -32,4 +32,4 @@ func legacyWarning(text string) warning {
 	return w
 }
 
-func legacyIsRefusal(line string) bool { return strings.HasPrefix(line, "this would be refused") }
+func isRefusal(line string) bool { return strings.HasPrefix(line, "this would be refused") }

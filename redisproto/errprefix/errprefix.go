@@ -1,6 +1,6 @@
 // Package errprefix names the error replies that have no code of their own, but that our tools must tell apart.
 //
-// Up to 0.6.0: nodes send, and clients expect, ERR and these words. Do not add to them: give a new error a code.
+// Released tools match these words too. Do not add to them: give a new error a code.
 package errprefix
 
 import (
@@ -11,7 +11,7 @@ import (
 // Prefix is the beginning of an error reply.
 type Prefix string
 
-// Redis has these too. The unknown ones can mean that a node's release lacks something.
+// Redis has these too.
 const (
 	Denied            Prefix = "NOPERM"
 	UnknownCommand    Prefix = "ERR unknown command"
@@ -26,7 +26,6 @@ const (
 	NoMirror         Prefix = "ERR no region has a mirror"
 	NoCapacity       Prefix = "ERR not enough capacity"
 	NoRestore        Prefix = "ERR no restore is under way"
-	OlderLeader      Prefix = "ERR a leader runs an older release"
 	RestoreCommitted Prefix = "ERR the restore is committed"
 	RestoreEnded     Prefix = "ERR this restore has ended"
 )

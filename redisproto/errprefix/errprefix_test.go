@@ -13,7 +13,6 @@ func TestServerKeepsTheWords(t *testing.T) {
 		NoMirror:         "cluster/internal/commands/admin/cmd_mirror.go",
 		NoCapacity:       "cluster/internal/control/health/survey_capacity.go",
 		NoRestore:        "cluster/internal/commands/backup/restore_cancel.go",
-		OlderLeader:      "cluster/internal/commands/backup/backup_cut.go",
 		RestoreCommitted: "cluster/internal/commands/backup/restore_inplace.go",
 		RestoreEnded:     "cluster/internal/commands/backup/state_inplace.go fsm/machine_restore.go",
 	} {
