@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -88,7 +89,7 @@ func readFile(path string) ([]byte, error) {
 	if err == nil && len(b) > maxFile {
 		err = fmt.Errorf("%s is longer than %d bytes", path, maxFile)
 	}
-	return input.Text(b), err
+	return input.Text(b), cmp.Or(err, input.CheckText(path, b))
 }
 
 // readSecret reads a file that must not be world-accessible. Group access is allowed, because service managers

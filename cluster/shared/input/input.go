@@ -6,36 +6,32 @@ package input
 
 import (
 	"bytes"
-	"encoding/binary"
+	"fmt"
 	"log/slog"
 	"net"
 	"regexp"
 	"strconv"
 	"strings"
 	"time"
-	"unicode/utf16"
+
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 )
 
-// Text strips a byte order mark from file contents, and converts UTF-16 to UTF-8. Windows editors write both.
+// Text strips a byte order mark from file contents, and converts UTF-16 to UTF-8. Windows editors write both. Invalid
+// UTF-16 becomes U+FFFD: see [CheckText]. All other bytes are unchanged.
 func Text(b []byte) []byte {
-	if text, marked := bytes.CutPrefix(b, []byte("\xef\xbb\xbf")); marked {
-		return text
-	}
-	var order binary.ByteOrder
-	switch {
-	case bytes.HasPrefix(b, []byte("\xff\xfe")):
-		order = binary.LittleEndian
-	case bytes.HasPrefix(b, []byte("\xfe\xff")):
-		order = binary.BigEndian
-	default:
-		return b
-	}
+	text, _, _ := transform.Bytes(unicode.BOMOverride(transform.Nop), b) // the decoders replace, and never fail
+	return text
+}
 
-	units := make([]uint16, 0, len(b)/2)
-	for i := 2; i+1 < len(b); i += 2 {
-		units = append(units, order.Uint16(b[i:]))
+// CheckText returns an error if [Text] would replace a part of a file. In a file that may hold passwords, the
+// replacement could become one.
+func CheckText(path string, b []byte) error {
+	if replacement := []byte("\ufffd"); bytes.Count(Text(b), replacement) > bytes.Count(b, replacement) {
+		return fmt.Errorf("%s has invalid UTF-16: save it as UTF-8", path)
 	}
-	return []byte(string(utf16.Decode(units)))
+	return nil
 }
 
 // Compact lowercases a quantity and removes its spaces: "10 MB" becomes "10mb".

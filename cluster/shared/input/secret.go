@@ -26,6 +26,9 @@ var lineEnds = strings.NewReplacer("\r\n", "\n", "\r", "\n")
 // lines and lines that start with # are skipped. A file without secrets is an error, lest it disable
 // authentication. The warnings flag ambiguous lines. No message contains any part of a line.
 func Secrets(path string, data []byte) (secrets []Secret, warnings []string, err error) {
+	if err := CheckText(path, data); err != nil {
+		return nil, nil, err
+	}
 	comment := 0
 	for i, raw := range strings.Split(lineEnds.Replace(string(Text(data))), "\n") {
 		text := strings.TrimSpace(raw)
