@@ -14,6 +14,8 @@ import (
 	"net/http/pprof"
 	"time"
 
+	"golang.org/x/sync/singleflight"
+
 	"phonond/cluster/internal/connlimit"
 	"phonond/cluster/internal/control/health"
 )
@@ -76,7 +78,7 @@ type Server struct {
 	cfg   Config
 	http  http.Server
 	conns connlimit.Set
-	alive singleFlight
+	alive singleflight.Group // probes share a check, so that a hung process does not accumulate goroutines
 }
 
 // New returns a server. [Server.Serve] starts it.
@@ -84,7 +86,6 @@ func New(cfg Config) *Server {
 	s := &Server{
 		cfg:   cfg,
 		conns: connlimit.Set{Max: maxConns, MinAge: minConnAge},
-		alive: singleFlight{check: cfg.Alive},
 	}
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /livez", s.livez)
@@ -158,7 +159,12 @@ func (s *Server) Close() error { return s.http.Close() }
 func (s *Server) livez(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), probeTimeout)
 	defer cancel()
-	writeProbeResult(w, s.alive.wait(ctx), "alive")
+	select {
+	case result := <-s.alive.DoChan("", func() (any, error) { return nil, s.cfg.Alive() }):
+		writeProbeResult(w, result.Err, "alive")
+	case <-ctx.Done():
+		writeProbeResult(w, fmt.Errorf("liveness check timed out: %w", ctx.Err()), "alive")
+	}
 }
 
 // targets lists the nodes for Prometheus's HTTP service discovery.
