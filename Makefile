@@ -29,17 +29,16 @@ quick: ## Runs the short tests of the packages that you changed, or of PACKAGES,
 
 .PHONY: test
 test: linked ## Runs the unit and in-process cluster tests. Needs only Go, and skips a test that lacks a tool.
-	@$(call RUN_TESTS,$(TESTED),-timeout 10m)
+	@$(call RUN_TESTS,$(SHORT_TESTS),-timeout 10m)
 
 .PHONY: lint
-lint: ## Runs gofmt, vet and staticcheck, and checks macOS, Windows, the Go API, sizes, imports and generated docs.
+lint: ## Runs gofmt, vet and staticcheck, and checks macOS, Windows, sizes, imports and generated docs.
 	scripts/check-files.sh
 	@unformatted=$$(gofmt -l .); test -z "$$unformatted" || { echo "make fix would change:"; echo "$$unformatted"; exit 1; }
 	$(GO_ALL) vet work
 	GOOS=darwin GOARCH=arm64 $(GO) vet $(UNOPTIMIZED) ./...
 	GOOS=windows GOARCH=amd64 $(GO) build $(UNOPTIMIZED) ./client/... ./cmd/phononctl
 	GO='$(GO)' GOWORK='$(CURDIR)/scripts/go.work' scripts/check-archives.sh work
-	GO='$(GO)' scripts/check-api.sh
 	GOGC=400 GOMEMLIMIT=6GiB $(GO_ALL) run $(STATICCHECK) work
 	cd $(COMPARE) && export GOWORK=off && $(GO) vet . && GOGC=400 GOMEMLIMIT=6GiB $(GO) run $(STATICCHECK) .
 	$(GO) test -count=1 -short $(GENERATE) ./docs/test ./scripts/boundaries

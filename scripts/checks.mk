@@ -4,7 +4,7 @@
 
 .PHONY: test-long
 test-long: linked ## Runs what "make test" leaves out: the long scenarios, and the tests of the lab's tools.
-	@$(call RUN_TESTS,-long $(TESTED))
+	@$(call RUN_TESTS,$(LONG_TESTS))
 	@$(GO_ALL) test $(GO_TESTFLAGS) $(TESTFLAGS) $(LAB_TESTED)
 
 ROUNDS = 5
@@ -12,7 +12,7 @@ ROUNDS = 5
 .PHONY: test-seeds
 test-seeds: SEED ?= $$(date +%s)
 test-seeds: linked ## Runs the tests of "make test" ROUNDS times, with seeds that have never been run.
-	@$(call RUN_TESTS,$(TESTED),-count=$(ROUNDS) -timeout=$(ROUNDS)0m)
+	@$(call RUN_TESTS,$(SHORT_TESTS),-count=$(ROUNDS) -timeout=$(ROUNDS)0m)
 
 .PHONY: test-processes
 test-processes: tools image-tools updates-tools snippets-tools linked ## Runs the end-to-end tests, which start real processes and take minutes. Installs their tools.

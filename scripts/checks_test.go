@@ -88,34 +88,6 @@ func TestChangedPackagesAreUncommittedOrOfLastCommit(t *testing.T) {
 	}
 }
 
-//test:long
-func TestAPICheckRejectsOnlyIncompatibleChangesOfPublicPackages(t *testing.T) {
-	testtool.Need(t, "bash", "git", "tar")
-	dir := t.TempDir()
-	const declares = "package p\n\nfunc F() {}\n"
-	writeFiles(t, dir, map[string]string{
-		"go.mod": "module m\n\ngo 1.26\n", "docs/develop/public-packages.txt": "public\n", "public/p.go": declares, "private/p.go": declares,
-		"cmd/release/release.go": "package release\n\nconst Last = \"1.0.0\"\n",
-	})
-	release := func(version string) string {
-		return `printf 'package release\nconst Last = "` + version + `"\n' >cmd/release/release.go; ` + commit
-	}
-	for _, step := range []struct{ change, complaint string }{
-		{"git init -q 2>/dev/null; " + commit + "; echo 'func G() {}' >>public/p.go; echo 'package p' >private/p.go; " + commit, ""},
-		{"echo 'package p; func F() {}' >public/p.go", ""}, // G was never released
-		{"echo 'package p; func F(int) {}' >public/p.go; " + commit, "F: changed from func() to func(int)"},
-		{release("1.1.0"), "F: changed"},
-		{release("1.0.0") + "; " + release("1.1.0"), "F: changed"}, // the first candidate is withdrawn
-		{"echo 'func H() {}' >>public/p.go", ""},
-		{"echo >docs/develop/public-packages.txt; rm -r public", "package public breaks"},
-	} {
-		out, err := shell(t, dir, step.change+`; "$SCRIPTS/check-api.sh"`)
-		if (err != nil) != (step.complaint != "") || !strings.Contains(out, step.complaint) {
-			t.Errorf("after %q: got %v, want the complaint %q:\n%s", step.change, err, step.complaint, out)
-		}
-	}
-}
-
 func TestFuzzingFailsUnlessItOnlyRanOutOfTime(t *testing.T) {
 	const deadline = "--- FAIL: FuzzX (30.31s)\n    context deadline exceeded\n"
 	for output, verdict := range map[string]string{

@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 )
@@ -28,6 +29,26 @@ func TestMakeInstallHonorsPrefixAndDestdir(t *testing.T) {
 	for _, name := range []string{"phonond", "phononctl"} {
 		if got := run(t, filepath.Join(destdir, "opt/phonond/bin", name), "version"); !strings.Contains(got, "1.2.3") {
 			t.Errorf("%s version = %q, want 1.2.3", name, got)
+		}
+	}
+}
+
+//test:long
+func TestMakeTestSelectsTestsAndReportsFailures(t *testing.T) {
+	for _, tt := range []struct{ args, want string }{
+		{"test", `its reason.*\n4 passed, 0 failed, 1 skipped\n$`},
+		{"test-long TESTFLAGS=-v LAB_TESTED=./scripts/testdata/suite", `PASS: \w+IsLong.*\n1 passed, 0 failed`},
+		{"test TESTFLAGS=-run=IsLong", `\n1 passed, 0 failed, 0 skipped\n$`},
+		{"test SEED=7", `FailsWithSeed7.*wrong value.*\n3 passed, 1 failed, 1 skipped\n.*make failed`},
+		{
+			"test SEED=8 TESTFLAGS='-parallel=2 -timeout=2s'",
+			`timed out.*suite_test.go:\d+.*FAIL: \S+ TestSampleThatHangsWithSeed8 .*last words.*make failed`,
+		},
+	} {
+		line := "make -s -o linked TESTED=./scripts/testdata/suite SEED= " + tt.args + " || echo make failed"
+		out := run(t, "sh", "-c", line)
+		if !regexp.MustCompile("(?s)" + tt.want).MatchString(out) {
+			t.Errorf("make %s: want %s in:\n%s", tt.args, tt.want, out)
 		}
 	}
 }

@@ -46,9 +46,24 @@ GO_TESTFLAGS = -count=1 -vet=off -timeout 30m -p $$((2 * $$(getconf _NPROCESSORS
 TESTFLAGS =
 # Prints the flag for the runtime in which SEED decides a run in virtual time.
 OVERLAY = $(GO) run ./scripts/harness/replay/mkoverlay
-# Runs packages (1) with flags (2). The race detector needs the stock runtime.
+# A test is long if the last line of its doc comment is "//test:long". go test selects by name in all packages, so a
+# test that shares its name with a long one is long too.
+GREP_TESTS = grep -r --include='*_test.go' --exclude-dir=bin --exclude-dir=.git
+LONG_NAMES = $(shell $(GREP_TESTS) -h -A1 '^//test:long$$' . | awk -F '[ ()]' '/^func/ { print $$2 }' | paste -sd '|' -)
+LONG_DIRS = $(dir $(shell $(GREP_TESTS) -lwE '^func ($(LONG_NAMES))' .))
+LONG_TESTED = $(filter $(patsubst ./%/,\%/%,$(LONG_DIRS)),$(shell $(GO_ALL) list $(TESTED)))
+# With -run or -skip in TESTFLAGS, the user selects among all tests.
+SELECTED = $(filter -run -run=% -skip -skip=%,$(TESTFLAGS))
+SHORT_TESTS = $(if $(SELECTED),,-skip '^($(LONG_NAMES))$$') $(TESTED)
+LONG_TESTS = $(if $(SELECTED),$(TESTED),-run '^($(LONG_NAMES))$$' $(LONG_TESTED))
+# gotestsum's own summary does not count the tests that passed. It counts a package that crashes as one more failure.
+PRINT_TOTALS = sh -c "n=$$((TESTS_TOTAL - TESTS_FAILED - TESTS_SKIPPED)); \
+	echo $$((n > 0 ? n : 0)) passed, $$TESTS_FAILED failed, $$TESTS_SKIPPED skipped"
+GOTESTSUM = GOWORK=off $(GO) tool -modfile=scripts/tools.mod gotestsum --post-run-command '$(PRINT_TOTALS)' \
+	--format $(if $(filter -v -bench -bench=%,$(TESTFLAGS)),standard-verbose,standard-quiet)
+# Runs tests (1) with flags (2). The race detector needs the stock runtime.
 RUN_TESTS = overlay=$(if $(filter -race -race=true,$(TESTFLAGS) $(GOFLAGS)),,$$($(OVERLAY))) && TEST_SEED=$(SEED) \
-	$(GO_ALL) run ./scripts/runtests $(1) -- $$overlay $(GO_TESTFLAGS) $(2) $(TESTFLAGS)
+	$(GOTESTSUM) --raw-command -- env $(GO_ALL) test -json $(1) $$overlay $(GO_TESTFLAGS) $(2) $(TESTFLAGS)
 
 # "make quick" tests PACKAGES. It only compiles those in which nearly every test is slow, and runs their SMOKE tests.
 PACKAGES ?= $(shell scripts/changed-packages.sh 2>/dev/null || echo unknown)
