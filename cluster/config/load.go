@@ -1,14 +1,12 @@
 package config
 
 import (
+	"cmp"
 	"errors"
-	"flag"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 
-	"phonond/cluster/shared/cli"
 	"phonond/cluster/shared/input"
 )
 
@@ -77,23 +75,26 @@ func problemsOf(key string, err error) Problems {
 	return found.withPrefix(key)
 }
 
-// Load reads and validates a node's configuration. Flags in args override PHONOND_ variables in environ (as
-// from os.Environ), which override the file, which overrides the defaults. --config or PHONOND_CONFIG names the
-// file. The error is flag.ErrHelp if args request help (see [Usage]), and [Problems] otherwise.
-//
-// Unknown variables are not errors, because Kubernetes sets PHONOND_SERVICE_HOST and others for a service named
-// phonond. [Config.Warnings] lists the remaining unknown variables.
+// Load is [Flags.Load] for the flags in args.
 func Load(args, environ []string) (*Config, error) {
-	c := Default()
-	l := loader{c: c, settings: tableOf(c.settings())}
-	flags, path, err := l.flags(args)
+	flags, err := parseFlags(args)
 	if err != nil {
 		return nil, err
 	}
+	return flags.Load(environ)
+}
+
+// Load reads and validates a node's configuration. The flags override PHONOND_ variables in environ (as from
+// os.Environ), which override the file, which overrides the defaults. --config or PHONOND_CONFIG names the file. The
+// error is [Problems].
+//
+// Unknown variables are not errors, because Kubernetes sets PHONOND_SERVICE_HOST and others for a service named
+// phonond. [Config.Warnings] lists the remaining unknown variables.
+func (f *Flags) Load(environ []string) (*Config, error) {
+	c := Default()
+	l := loader{c: c, settings: tableOf(c.settings())}
 	env, envPath := l.environment(environ)
-	if path == "" {
-		path = envPath
-	}
+	path := cmp.Or(f.path, envPath)
 
 	if path != "" {
 		data, err := readFile(path)
@@ -112,7 +113,7 @@ func Load(args, environ []string) (*Config, error) {
 				given.where, given.key, path))
 		}
 	}
-	for _, given := range slices.Concat(env, flags) {
+	for _, given := range slices.Concat(env, f.given) {
 		err := l.settings[given.key].value.Set(given.text)
 		l.record(given.key, given.where, hintTrailingPeriod(given.text, err))
 	}
@@ -153,36 +154,6 @@ func (l *loader) record(key, where string, err error) {
 	}
 }
 
-// flags parses the command line. It applies nothing, because the file must be applied first.
-func (l *loader) flags(args []string) (found []given, path string, err error) {
-	fs := flag.NewFlagSet("", flag.ContinueOnError)
-	fs.SetOutput(io.Discard)
-	fs.StringVar(&path, "config", "", "")
-	for key, s := range l.settings {
-		define := fs.Func
-		if s.bare {
-			define = fs.BoolFunc
-		}
-		define(s.Flag(), "", func(text string) error {
-			found = append(found, given{key: key, where: "--" + s.Flag(), text: text})
-			return nil
-		})
-	}
-
-	switch err := fs.Parse(args); {
-	case errors.Is(err, flag.ErrHelp):
-		return nil, "", err
-	case err != nil:
-		return nil, "", Problems{{Where: "command line", Text: err.Error()}}
-	case fs.NArg() > 0:
-		return nil, "", Problems{{
-			Where: "command line",
-			Text:  fmt.Sprintf("%q is not a flag: write --NAME VALUE", fs.Arg(0)),
-		}}
-	}
-	return found, path, nil
-}
-
 // environment returns the settings in environ, and the path of the configuration file.
 func (l *loader) environment(environ []string) (found []given, path string) {
 	keys := map[string]string{}
@@ -212,28 +183,4 @@ func (l *loader) environment(environ []string) (found []given, path string) {
 func fromKubernetes(variable string) bool {
 	return strings.Contains(variable, "_SERVICE_HOST") || strings.Contains(variable, "_SERVICE_PORT") ||
 		strings.HasSuffix(variable, "_PORT") || strings.Contains(variable, "_PORT_")
-}
-
-var configFlag = cli.Item{Term: "--config FILE", Text: "The configuration file; also PHONOND_CONFIG."}
-
-// Usage writes a description of all flags.
-func Usage(w io.Writer) error {
-	describe := func(name string, s Setting) cli.Item {
-		text := s.Help + " (" + s.Kind()
-		if s.Default != "" {
-			text += "; default: " + s.Default
-		}
-		return cli.Item{Term: name, Text: text + ")"}
-	}
-
-	flags := []cli.Item{configFlag}
-	var mirror []cli.Item
-	for _, s := range Settings() {
-		flags = append(flags, describe("--"+s.Flag(), s))
-	}
-	for _, s := range new(Mirror).settings() {
-		mirror = append(mirror, describe(s.Key, s))
-	}
-	_, err := fmt.Fprint(w, cli.List(flags), "\nMirror settings, per region:\n", cli.List(mirror))
-	return err
 }

@@ -2,7 +2,6 @@ package config
 
 import (
 	"errors"
-	"flag"
 	"fmt"
 	"log/slog"
 	"os"
@@ -226,8 +225,7 @@ func TestLoadRejectsMalformedFiles(t *testing.T) {
 
 func TestLoadRejectsInvalidFlags(t *testing.T) {
 	for _, tt := range []struct{ args, wantText string }{
-		{"--lisen x", "flag provided but not defined: -lisen"},
-		{"server", `"server" is not a flag`},
+		{"--lisen x", "unknown flag: --lisen"},
 		{"--request-timeout soon", `--request-timeout: request_timeout: "soon" is not a duration`},
 		{"--regions east", `"east" is not REGION=HOST,HOST`},
 		{"--placement-rules east", `"east" is not PREFIX=REGION`},
@@ -235,9 +233,6 @@ func TestLoadRejectsInvalidFlags(t *testing.T) {
 		if _, err := Load(strings.Fields(tt.args), nil); err == nil || !strings.Contains(err.Error(), tt.wantText) {
 			t.Errorf("%s: got %v, want an error containing %q", tt.args, err, tt.wantText)
 		}
-	}
-	if _, err := Load([]string{"--help"}, nil); !errors.Is(err, flag.ErrHelp) {
-		t.Errorf("--help: %v", err)
 	}
 	_, err := Load(nil, []string{"PHONOND_REQUEST_TIMEOUT=soon"})
 	if err == nil || !strings.Contains(err.Error(), "PHONOND_REQUEST_TIMEOUT: request_timeout") {

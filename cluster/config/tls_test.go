@@ -10,6 +10,7 @@ import (
 	"crypto/x509/pkix"
 	"encoding/pem"
 	"errors"
+	"io"
 	"log/slog"
 	"math/big"
 	"net"
@@ -304,52 +305,46 @@ cluster:
 		stdout, stderr string
 	}{
 		{
-			args:   "check --config " + file,
+			args:   "--config " + file,
 			code:   0,
 			stdout: "OK\n",
 			stderr: "warning: assuming that regions lists every node: ",
 		},
 		{
-			args:   "check --config " + file + " --node n2 --resp-tls-cert /nowhere --resp-tls-key /nowhere",
+			args:   "--config " + file + " --node n2 --resp-tls-cert /nowhere --resp-tls-key /nowhere",
 			code:   1,
 			stderr: "this node is phonond://phonond/east/n2\nresp.tls: ",
 		},
 		{
-			args:   "check --config " + file + " --resp-password-file /nowhere --resp-tls-cert /nowhere --resp-tls-key /nowhere",
+			args:   "--config " + file + " --resp-password-file /nowhere --resp-tls-cert /nowhere --resp-tls-key /nowhere",
 			code:   1,
 			stderr: "resp.password_file: stat /nowhere: no such file or directory\nresp.tls: open /nowhere",
 		},
 		{
-			args:   "check --config " + file + " --region west --log-level loud",
+			args:   "--config " + file + " --region west --log-level loud",
 			code:   1,
 			stderr: `log.level: "loud" is not debug or info or warn or error` + "\nregion: west is not in regions",
 		},
-		{
-			args:   "check --help",
-			code:   0,
-			stdout: "Usage: phonond config check",
-		},
-		{
-			args:   "--help",
-			code:   0,
-			stdout: "Usage: phonond config check",
-		},
-		{
-			code:   2,
-			stderr: "Usage: phonond config check",
-		},
-		{
-			args:   "chek",
-			code:   2,
-			stderr: "Usage: phonond config check",
-		},
 	} {
 		var stdout, stderr bytes.Buffer
-		if code := Command(strings.Fields(tt.args), nil, &stdout, &stderr, func(*Config) ([]string, error) { return nil, nil }); code != tt.code {
+		if code := report(t, tt.args, &stdout, &stderr); code != tt.code {
 			t.Errorf("%s: exit code %d", tt.args, code)
 		}
 		if !strings.Contains(stdout.String(), tt.stdout) || !strings.Contains(stderr.String(), tt.stderr) {
 			t.Errorf("config %s: stdout:\n%s\nstderr:\n%s", tt.args, stdout.String(), stderr.String())
 		}
 	}
+}
+
+// report runs "phonond config check", and returns its exit code.
+func report(t *testing.T, args string, stdout, stderr io.Writer) int {
+	t.Helper()
+	flags, err := parseFlags(strings.Fields(args))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if !flags.Report(nil, stdout, stderr, nil) {
+		return 1
+	}
+	return 0
 }

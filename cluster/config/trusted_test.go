@@ -48,7 +48,8 @@ func TestConfigCheckShowsOrRefusesTheTrustedPort(t *testing.T) {
 	} {
 		writeFile(t, "node.yaml", "region: east\nregions: {east: [127.0.0.1]}\ndata_dir: data\nresp: {"+tt.resp+"}\n", 0o600)
 		var out strings.Builder
-		if code := Command([]string{"check", "--config", "node.yaml"}, nil, &out, &out, nil); code != tt.code || !strings.Contains(out.String(), tt.want) {
+		code := report(t, "--config node.yaml", &out, &out)
+		if code != tt.code || !strings.Contains(out.String(), tt.want) {
 			t.Errorf("%s gives %d, %q; want %d, %q", tt.resp, code, out.String(), tt.code, tt.want)
 		}
 	}

@@ -242,12 +242,7 @@ func (r *backupHarness) interceptRequest(word string, f func(cancel func()), arg
 	})
 	var out, complaints bytes.Buffer
 	a := &app{stdout: &out, stderr: &complaints}
-	root := a.commands()
-	line, err := parseCommandLine(root, append([]string{"--addr", addr}, args...))
-	mustSucceed(r.T, err)
-	a.line = line
-	root.SetArgs(line.args())
-	return a.report(root.ExecuteContext(ctx)), complaints.String()
+	return a.execute(ctx, append([]string{"--addr", addr}, args...)), complaints.String()
 }
 
 // proxy starts a proxy to the node that calls see before forwarding each request.

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -9,198 +10,92 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"phonond/cmd/internal/cmdline"
 	"phonond/cmd/phononctl/supervisor"
 )
 
-// commandLine is a parsed command line. phononctl has its own parser because cobra rejects forms that it must
-// accept: single-dash long flags (-ttl 3s), flags before the command name, and flags of other commands.
+// commandLine is what phononctl keeps of its command line, beside the values of the flags.
 type commandLine struct {
-	raw         []string       // unparsed arguments of a shell completion request
-	command     *cobra.Command // the root if no command is named
-	positional  []string       // arguments after the command name
-	flags       []string       // the given flags, each as --NAME=VALUE
-	unusedFlags []string       // given flags that this command does not have
-	child       []string       // the command to run under a lock: the words after --, or after "lock NAME"; nil if absent
-	dashes      bool           // the line contains --
+	command *cobra.Command // the root if no command is named
+	args    []string       // the whole line up to --
+	dashes  bool           // the line contains --
+
+	// For "lock NAME -- CMD":
+	names []string // the words before CMD, of which there should be one
+	child []string // CMD and its arguments
 }
 
-// parseCommandLine parses args. On error, the result holds what was parsed before it.
-func parseCommandLine(root *cobra.Command, args []string) (l commandLine, err error) {
-	l.command = root
-	if len(args) > 0 && (args[0] == cobra.ShellCompRequestCmd || args[0] == cobra.ShellCompNoDescRequestCmd) {
-		l.raw = args
-		return l, nil
-	}
-	if len(args) == 1 && args[0] == "--version" {
-		args = []string{"version"}
-	}
+// prepare gives args to cobra, and notes which command they name.
+func (l *commandLine) prepare(root *cobra.Command, args []string) {
+	root.SetArgs(append([]string{}, args...)) // for nil, cobra would read os.Args
+	l.command, _, _ = root.Find(args)         // it cannot fail, because the root accepts any arguments
+	l.args = args
 	if i := slices.Index(args, "--"); i >= 0 {
-		l.child = args[i+1:]
-		l.dashes = true
-		args = args[:i]
+		l.args, l.dashes = args[:i], true
 	}
-
-	given, err := l.scan(args, flagsOf(root))
-	wantsHelp := errors.Is(err, pflag.ErrHelp)
-	if len(l.positional) > 0 && l.positional[0] == "help" {
-		l.positional = l.positional[1:]
-		err = nil
-		wantsHelp = true
-	}
-	l.findCommand()
-	// The name of a resource may start with a dash. So for the subcommands of records, the words after -- are
-	// arguments, and not a command to run.
-	if strings.HasPrefix(pathOf(l.command), recordsName+" ") {
-		l.positional = append(l.positional, l.child...)
-		l.child = nil
-	}
-	switch {
-	case l.command == root && len(l.positional) > 0:
-		return l, usageError{unknownCommandError(root, l.positional[0])}
-	case err != nil && !wantsHelp:
-		return l, usageError{err}
-	case wantsHelp:
-		l.flags = []string{"--help"}
-		l.positional = nil
-		return l, nil
-	}
-
-	given, err = translateRedisFlags(l.command, given)
-	if err != nil {
-		return l, usageError{err}
-	}
-	for _, g := range given {
-		if l.command.Flag(g.Name) == nil {
-			l.unusedFlags = append(l.unusedFlags, g.Name)
-			continue
-		}
-		l.flags = append(l.flags, "--"+g.Name+"="+g.value)
-	}
-	return l, nil
-}
-
-type givenFlag struct {
-	*pflag.Flag
-	value string
-}
-
-// scan separates positional arguments from flags, stopping at the first error or help flag.
-func (l *commandLine) scan(args []string, flags map[string]*pflag.Flag) (given []givenFlag, err error) {
-	for len(args) > 0 {
-		arg := args[0]
-		args = args[1:]
-		if len(arg) < 2 || arg[0] != '-' {
-			if l.child == nil && l.namesLock() {
-				l.child = append([]string{arg}, args...)
-				return given, nil
-			}
-			l.positional = append(l.positional, arg)
-			continue
-		}
-
-		name, value, hasValue := strings.Cut(strings.TrimPrefix(arg[1:], "-"), "=")
-		f := l.flag(name, flags)
-		// -h is both the flag for help and redis-cli's flag for the host. It asks for help only at the end of the line.
-		// Anywhere else, the help's exit code 0 would hide that the command did not run.
-		endsLine := !hasValue && len(args) == 0 && !l.dashes
-		if r := redisFlag(name); r != nil && arg[1] != '-' && (r != hostFlag || !endsLine) {
-			f = r
-		}
-		switch {
-		case name == "" || name[0] == '-':
-			return nil, fmt.Errorf("bad flag syntax: %s", arg)
-		case f == nil:
-			return nil, unknownFlagError(l.resolve().command, name)
-		case f.Name == "help":
-			return nil, pflag.ErrHelp
-		case hasValue:
-		case f.NoOptDefVal != "": // a flag that needs no value, such as a boolean
-			value = f.NoOptDefVal
-		case len(args) == 0:
-			return nil, fmt.Errorf("flag needs an argument: -%s", name)
-		default:
-			value, args = args[0], args[1:]
-		}
-		given = append(given, givenFlag{Flag: f, value: value})
-	}
-	return given, nil
-}
-
-// resolve returns a copy of l with the command resolved from the arguments scanned so far.
-func (l *commandLine) resolve() commandLine {
-	so := commandLine{command: l.command, positional: l.positional}
-	so.findCommand()
-	return so
-}
-
-// namesLock reports whether the arguments so far are "lock NAME". As with flock(1), the rest is the command to
-// run.
-func (l *commandLine) namesLock() bool {
-	so := l.resolve()
-	return so.command.Name() == lockName && len(so.positional) == 1
-}
-
-// flag looks up a flag in the command resolved so far, and then in all other commands.
-func (l *commandLine) flag(name string, all map[string]*pflag.Flag) *pflag.Flag {
-	if f := l.resolve().command.Flag(name); f != nil {
-		return f
-	}
-	return all[name]
-}
-
-// findCommand consumes leading positional arguments that name subcommands.
-func (l *commandLine) findCommand() {
-	for len(l.positional) > 0 {
-		if l.child != nil && l.command.Name() == lockName {
-			return // "lock info -- CMD" takes a lock named info
-		}
-		i := slices.IndexFunc(l.command.Commands(), func(c *cobra.Command) bool { return c.Name() == l.positional[0] })
-		if i < 0 {
-			return
-		}
-		l.command = l.command.Commands()[i]
-		l.positional = l.positional[1:]
+	if pathOf(l.command) == lockName {
+		l.command.Flags().SetInterspersed(false) // not earlier, or the shell would not complete the flags after NAME
 	}
 }
 
-// args returns the command line in the form that cobra expects.
-func (l commandLine) args() []string {
-	if l.raw != nil {
-		return l.raw
+// lockArgs splits the arguments of lock. Parsing has stopped at NAME, and goes on up to CMD, whose flags are its own.
+func (l *commandLine) lockArgs(c *cobra.Command, args []string) error {
+	if len(args) == 0 || c.ArgsLenAtDash() == 0 {
+		return usageOf(c, args)
 	}
-	return slices.Concat(strings.Fields(pathOf(l.command)), l.flags, []string{"--"}, l.positional)
+	l.names = args[:1]
+	if err := c.ParseFlags(args[1:]); err != nil {
+		return flagError(c, err)
+	}
+	if c.Flags().Changed("help") {
+		return pflag.ErrHelp
+	}
+	l.child = c.Flags().Args()
+	if i := slices.Index(l.child, "--"); i >= 0 && c.ArgsLenAtDash() < 0 {
+		l.names, l.child = slices.Concat(l.names, l.child[:i]), l.child[i+1:]
+	}
+	return nil
 }
 
 // usageCode returns the exit code for a usage error. If the line may be a "lock NAME -- CMD", that is
 // supervisor.ExitInternal, because 2 could be mistaken for CMD's exit code.
-func (l commandLine) usageCode() int {
-	isLock := l.command.Name() == lockName && (l.child != nil || len(l.positional) > 0)
-	if isLock || !l.command.HasParent() && l.child != nil {
+func (l *commandLine) usageCode() int {
+	name, _, _ := strings.Cut(pathOf(l.command), " ")
+	if l.names != nil || l.dashes && (name == lockName || name == "") {
 		return supervisor.ExitInternal
 	}
 	return exitUsage
 }
 
-// flagsOf returns the flags of a command and its subcommands, by name and shorthand. On a name clash, the flag
-// that takes a value wins.
-func flagsOf(c *cobra.Command) map[string]*pflag.Flag {
-	flags := map[string]*pflag.Flag{}
-	add := func(f *pflag.Flag) {
-		flags[f.Name] = f
-		if f.Shorthand != "" {
-			flags[f.Shorthand] = f
-		}
+// flagError converts an error in the flags of c.
+func flagError(c *cobra.Command, err error) error {
+	if missing, ok := errors.AsType[*pflag.ValueRequiredError](err); ok && missing.GetSpecifiedName() == "h" {
+		return pflag.ErrHelp // -h ends the line, and so names no host
 	}
-	for _, sub := range c.Commands() {
-		for name, f := range flagsOf(sub) {
-			if flags[name] == nil || f.NoOptDefVal == "" {
-				flags[name] = f
-			}
-		}
+	if unknown, ok := errors.AsType[*pflag.NotExistError](err); ok {
+		name, _, _ := strings.Cut(cmp.Or(unknown.GetSpecifiedShortnames(), unknown.GetSpecifiedName()), "=")
+		return usageError{unknownFlagError(c, name, cmdline.Redact(err))}
 	}
-	c.Flags().VisitAll(add)
-	c.PersistentFlags().VisitAll(add)
-	return flags
+	if invalid, ok := errors.AsType[*pflag.InvalidValueError](err); ok && invalid.GetFlag().Shorthand != "" {
+		return usageError{invalid.Unwrap()} // without the value, which may be the end of -password=VALUE
+	}
+	return usageError{cmdline.Redact(err)}
+}
+
+// shortValue is the value of a flag with a shorthand. It refuses to be joined to the shorthand, because pflag would
+// take -addr=HOST for the password "ddr=HOST", and the command would go to the default address.
+type shortValue struct {
+	pflag.Value
+	shorthand string
+	line      *commandLine
+}
+
+func (v shortValue) Set(s string) error {
+	if s != "" && slices.Contains(v.line.args, "-"+v.shorthand+s) {
+		return fmt.Errorf("unknown flag that begins with -%s: write two dashes before a long flag, or -%[1]s VALUE",
+			v.shorthand)
+	}
+	return v.Value.Set(s)
 }
 
 // argCount validates the number of positional arguments.

@@ -1,81 +1,50 @@
 package main
 
 import (
+	"cmp"
 	"errors"
-	"fmt"
 	"net"
-	"slices"
 	"strconv"
 	"strings"
 
-	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
-
-	"phonond/cluster/shared/cli"
 )
 
-// The connection flags of redis-cli. cobra never sees them, because -h is also its flag for help.
-var (
-	hostFlag     = &pflag.Flag{Name: "h"}
-	portFlag     = &pflag.Flag{Name: "p"}
-	passwordFlag = &pflag.Flag{Name: "a"}
-)
+// redisFlags holds -h and -p, which name a node as in redis-cli.
+type redisFlags struct{ host, port string }
 
-var redisFlags = cli.Section{
-	Title: "As in redis-cli",
-	Items: []cli.Item{
-		{Term: "-h HOST, -p PORT", Text: "same as --addr HOST:PORT"},
-		{Term: "-a PASSWORD", Text: "same as --password"},
-	},
+func (r *redisFlags) flags(fs *pflag.FlagSet) {
+	fs.FuncP("host", "h", "`HOST` of a node, as in redis-cli; instead of --addr", func(s string) error {
+		if s == "" || s[0] == '-' {
+			return errors.New("-h needs a host, as in redis-cli; for help, use --help")
+		}
+		r.host = s
+		return nil
+	})
+	fs.FuncP("port", "p", "`PORT` of a node, as in redis-cli; instead of --addr", func(s string) error {
+		if !isPort(s) {
+			return errors.New("-p needs a port, as in redis-cli")
+		}
+		r.port = s
+		return nil
+	})
 }
 
-// redisFlag returns the flag of redis-cli with the given letter, or nil.
-func redisFlag(letter string) *pflag.Flag {
-	return map[string]*pflag.Flag{"h": hostFlag, "p": portFlag, "a": passwordFlag}[letter]
-}
-
-// translateRedisFlags replaces -h and -p with --addr, and -a with --password.
-func translateRedisFlags(c *cobra.Command, given []givenFlag) (translated []givenFlag, err error) {
-	host := defaultHost
-	port := ""
-	found := false
-	for _, g := range given {
-		switch g.Flag {
-		case hostFlag:
-			host = g.value
-			found = true
-			if host == "" || host[0] == '-' {
-				return nil, errors.New("-h needs a host, as in redis-cli; for help, use --help")
-			}
-			if !c.HasParent() {
-				return nil, fmt.Errorf("missing command: as in redis-cli, -h %s names a host", host)
-			}
-		case portFlag:
-			port = g.value
-			found = true
-			if !isPort(port) {
-				return nil, fmt.Errorf("-p %s: want a port, as in redis-cli", port)
-			}
-		case passwordFlag:
-			translated = append(translated, givenFlag{Flag: c.Flag("password"), value: g.value})
-		default:
-			translated = append(translated, g)
-		}
+// applyRedisFlags makes -h and -p the address.
+func (a *app) applyRedisFlags(fs *pflag.FlagSet) error {
+	host := cmp.Or(a.redis.host, defaultHost)
+	switch _, _, err := net.SplitHostPort(host); {
+	case a.redis == redisFlags{}:
+	case fs.Changed("addr"):
+		return errors.New("use --addr HOST:PORT, or -h HOST and -p PORT, not both")
+	case a.redis.port == "":
+		a.addr = host
+	case err == nil || strings.Contains(host, ","):
+		return errors.New("with -p, -h takes one host without a port; --addr takes HOST:PORT,HOST:PORT")
+	default:
+		a.addr = net.JoinHostPort(strings.Trim(host, "[]"), a.redis.port)
 	}
-	if !found {
-		return translated, nil
-	}
-
-	if slices.ContainsFunc(given, func(g givenFlag) bool { return g.Name == "addr" }) {
-		return nil, errors.New("use --addr HOST:PORT, or -h HOST and -p PORT, not both")
-	}
-	if port != "" {
-		if _, _, err := net.SplitHostPort(host); err == nil || strings.Contains(host, ",") {
-			return nil, errors.New("with -p, -h takes one host without a port; --addr takes HOST:PORT,HOST:PORT")
-		}
-		host = net.JoinHostPort(strings.Trim(host, "[]"), port)
-	}
-	return append(translated, givenFlag{Flag: c.Flag("addr"), value: host}), nil
+	return nil
 }
 
 func isPort(s string) bool {

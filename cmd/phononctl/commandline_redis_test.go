@@ -38,9 +38,8 @@ func TestAddressesDefaultToTheRedisPort(t *testing.T) {
 		"-p 7":                "127.0.0.1:7",
 	} {
 		a := &app{}
-		line, err := parseCommandLine(a.commands(), strings.Fields("status --config none "+args))
-		mustSucceed(t, err)
-		mustSucceed(t, line.command.ParseFlags(line.flags))
+		mustSucceed(t, a.parse(strings.Fields("status --config none "+args)))
+		mustSucceed(t, a.applyRedisFlags(a.line.command.Flags()))
 		if cfg, err := a.config(); err != nil || !slices.Equal(cfg.Addrs, strings.Fields(want)) {
 			t.Errorf("%s: addresses %q, %v; want %s", args, cfg.Addrs, err, want)
 		}
@@ -59,7 +58,16 @@ func TestOtherHabitsGetAHintAndFail(t *testing.T) {
 		{"-u redis://:secret@a:1 status", exitUsage, "did you mean --addr URL?"},
 		{"redis://:secret@a:1 status", exitUsage, "did you mean --addr URL?"},
 		{"--addr 6380 status", exitUsage, "did you mean -p 6380?"},
-		{"-p status", exitUsage, "want a port"},
+		{"-p status", exitUsage, "needs a port"},
+		{"status -addr=127.0.0.1:1", exitUsage, "two dashes"},
+		{"status -addr=127.0.0.1:1 -a secret", exitUsage, "two dashes"},
+		{"-auth secret status", exitUsage, "two dashes"},
+		{"-password=secret status", exitUsage, "two dashes"},
+		{"status -help", exitUsage, "two dashes"},
+		{"status -user=secret", exitUsage, "did you mean --user?"},
+		{"status --pasword=secret", exitUsage, "did you mean --password?"},
+		{"status ---password=secret", exitUsage, "bad flag syntax"},
+		{"status -redis://:secret@a:1", exitUsage, "did you mean --addr URL?"},
 		{"-h a:1 -p 2 status", exitUsage, "without a port"},
 		{"-h a --addr b status", exitUsage, "not both"},
 		{"GET k", exitUsage, "redis-cli"},
@@ -70,11 +78,14 @@ func TestOtherHabitsGetAHintAndFail(t *testing.T) {
 		{"-h status", exitUsage, "-h status names a host"},
 		{"-h lock nightly -- job", supervisor.ExitInternal, "unknown command"},
 		{"-h --tls lock nightly -- job", supervisor.ExitInternal, "-h needs a host"},
-		{"lock nightly -h -- job", supervisor.ExitInternal, "needs an argument"},
+		{"lock nightly -h -- job", supervisor.ExitInternal, "-h needs a host"},
+		// The lock's name is one.
+		{"lock -- nice job", supervisor.ExitInternal, "usage: phononctl lock NAME"},
 
 		{"lock release date", supervisor.ExitInternal, "phononctl lock force KEY TOKEN"},
 		{"lock Unlock --try date", supervisor.ExitInternal, "phononctl lock force KEY TOKEN"},
 		{"lock status date", supervisor.ExitInternal, "phononctl lock info KEY"},
+		{"lock info -- date", supervisor.ExitInternal, "info is a subcommand"},
 		{"lock list", supervisor.ExitInternal, "phononctl locks"},
 		{"lock acquire nightly -- date", supervisor.ExitInternal, "holds a lock while CMD runs"},
 	} {

@@ -6,13 +6,21 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/spf13/cobra"
+
 	"phonond/client/clienttest"
 	"phonond/cmd/phononctl/supervisor"
 )
 
-// Command lines accepted by the first release must keep working, with flags before or after the command, and
-// with one dash or two.
-func TestCommandLinesOfFirstReleaseStillWork(t *testing.T) {
+// parse parses and validates a command line, without running its command.
+func (a *app) parse(args []string) error {
+	root := a.commands()
+	a.line.prepare(root, args)
+	a.line.command.RunE = func(*cobra.Command, []string) error { return nil }
+	return root.Execute()
+}
+
+func TestFlagsMayPrecedeOrFollowTheCommand(t *testing.T) {
 	for _, tt := range []struct {
 		args string
 		code int
@@ -21,26 +29,25 @@ func TestCommandLinesOfFirstReleaseStillWork(t *testing.T) {
 		{"members", exitOK, "PHONON.MEMBERS"},
 		{"members -o json", exitOK, "PHONON.MEMBERS"},
 		{"-o=json members", exitOK, "PHONON.MEMBERS"},
-		{"--o json members", exitOK, "PHONON.MEMBERS"},
+		{"--output json members", exitOK, "PHONON.MEMBERS"},
 		{"members --tls=false", exitOK, "PHONON.MEMBERS"},
-		{"-tls=0 -timeout 5s -user default members", exitOK, "PHONON.MEMBERS"},
+		{"--tls --tls=0 --timeout 5s --user default members", exitOK, "PHONON.MEMBERS"},
 		{"members --", exitOK, "PHONON.MEMBERS"},
-		{"members --ttl 3s", exitOK, "PHONON.MEMBERS"},
-		{"--try members --limit 0x10 -from x", exitOK, "PHONON.MEMBERS"},
+		{"members --ttl 3s", exitUsage, ""},
 		{"members -- true", exitUsage, ""},
 		{"regions", exitOK, "PHONON.REGIONS"},
 		{"groups", exitOK, "PHONON.GROUPS"},
 		{"digest -o table us-east-1", exitOK, "PHONON.DIGEST us-east-1"},
 		{"transfer-leader --timeout 9s system -o json usw1-a", exitOK, "PHONON.TRANSFER-LEADER system usw1-a"},
 		{"locks", exitOK, "LOCK.LIST 0 COUNT 20000"},
-		{"-older 5m locks --match a* -no-ttl", exitOK, "LOCK.LIST 0 COUNT 20000 MATCH a* OLDER 300000 NOTTL"},
+		{"--older 5m locks --match a* --no-ttl", exitOK, "LOCK.LIST 0 COUNT 20000 MATCH a* OLDER 300000 NOTTL"},
 		{"locks a", exitUsage, ""},
 		{"lock info nightly", exitOK, "LOCK.INFO nightly"},
 		{"lock -o json info nightly", exitOK, "LOCK.INFO nightly"},
 		{"lock info", exitUsage, ""},
 		{"lock info a b", exitUsage, ""},
 		{"lock force job 7", exitOK, "LOCK.FORCE job 7 REASON "},
-		{"-reason tests lock force job 7", exitOK, "LOCK.FORCE job 7 REASON tests"},
+		{"--reason tests lock force job 7", exitOK, "LOCK.FORCE job 7 REASON tests"},
 		{"lock force job 7 --reason=a=b", exitOK, "LOCK.FORCE job 7 REASON a=b"},
 		{"lock force job x", exitFailed, ""},
 		{"lock force job", exitUsage, ""},
@@ -50,26 +57,25 @@ func TestCommandLinesOfFirstReleaseStillWork(t *testing.T) {
 		{"lock job", supervisor.ExitInternal, ""},
 		{"lock --bogus job -- true", supervisor.ExitInternal, ""},
 		{"--bogus lock job", exitUsage, ""},
-		{"lock info -timeout x job", exitUsage, ""},
-		{"lock info --limit 0 -- true", supervisor.ExitInternal, ""}, // a lock may be named info
+		{"lock info --timeout x job", exitUsage, ""},
+		{"lock info --limit 0 -- true", supervisor.ExitInternal, ""},
 		{"sessions", exitOK, "SESSION.LIST"},
 		{"sessions close 1f", exitOK, "SESSION.CLOSE 1f"},
 		{"sessions end 1f", exitUsage, ""},
 		{"mirror status", exitOK, "PHONON.MIRROR STATUS"},
 		{"mirror status us-west-1", exitFailed, "PHONON.MIRROR STATUS us-west-1"},
 		{"mirror resync us-east-1", exitOK, "PHONON.MIRROR RESYNC us-east-1"},
-		{"mirror verify -timeout=5s", exitOK, "PHONON.MIRROR VERIFIED"},
+		{"mirror verify --timeout=5s", exitOK, "PHONON.MIRROR VERIFIED"},
 		{"import", exitUsage, ""},
 		{"import more --from x", exitUsage, ""},
-		{"export -to redis://a -db 1 -db 1:0 -exclude a -exclude b -parallel 0", exitUsage, ""},
+		{"export --to redis://a --db 1 --db 1:0 --exclude a --exclude b --parallel 0", exitUsage, ""},
 		{"version", exitOK, ""},
 		{"--version", exitOK, ""},
 		{"help", exitOK, ""},
 		{"help members", exitOK, ""},
 		{"help lock info", exitOK, ""},
 		{"--help", exitOK, ""},
-		{"-help", exitOK, ""},
-		{"--h", exitOK, ""},
+		{"lock job -h", exitOK, ""},
 		{"lock -h", exitOK, ""},
 		{"lock job --help -- true", exitOK, ""},
 		{"mirror status --help", exitOK, ""},
@@ -91,8 +97,6 @@ func TestCommandLinesOfFirstReleaseStillWork(t *testing.T) {
 			"LOCK.AUDIT":                     l{},
 			"SESSION.LIST":                   l{},
 			"SESSION.CLOSE":                  1,
-			"REF.PENDING":                    l{},
-			"REF.INFO":                       m{},
 			"LOCK.STATS":                     m{},
 			"PHONON.DIGEST":                  l{},
 			"PHONON.MIRROR RESYNC us-east-1": clienttest.Status("OK"),
@@ -131,6 +135,7 @@ func TestHelpAndCompletionShowOnlyCommandFlags(t *testing.T) {
 		{"__complete lo", "locks", "members"},
 		{"__complete mirror ver", "verify", "status"},
 		{"__complete locks --m", "--match", "--meta"},
+		{"__complete lock nightly --tr", "--try", "--ttl"},
 		{"__complete members -o t", "table", "--addr"},
 		{"completion bash", "__start_phononctl", "#compdef"},
 		{"completion zsh", "#compdef phononctl", "__start_phononctl"},
@@ -153,11 +158,12 @@ func TestLockAcceptsCommandWithoutDoubleDash(t *testing.T) {
 		{"lock --try nightly --ttl 3s ls --ttl 5s", "nightly", "ls --ttl 5s"},
 		{"lock nightly -- ls -l", "nightly", "ls -l"},
 		{"lock nightly git checkout -- file", "nightly git checkout", "file"}, // rejected later, because the -- is ambiguous
-		{"lock info job", "job", ""},
-		{"lock force job 7", "job 7", ""},
+		{"-p 22 lock nightly --try -- ssh -p22 -h --help -- x", "nightly", "ssh -p22 -h --help -- x"},
+		{"lock nightly info -a", "nightly", "info -a"},
 	} {
-		line, err := parseCommandLine((&app{}).commands(), strings.Fields(c.args))
-		if words, child := strings.Join(line.positional, " "), strings.Join(line.child, " "); err != nil ||
+		a := new(app)
+		err := a.parse(strings.Fields(c.args))
+		if words, child := strings.Join(a.line.names, " "), strings.Join(a.line.child, " "); err != nil ||
 			words != c.words || child != c.child {
 			t.Errorf("%s: words %q, command %q, %v", c.args, words, child, err)
 		}

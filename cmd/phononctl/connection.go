@@ -51,7 +51,7 @@ func (o *connection) flags(fs *pflag.FlagSet) {
 		"client `DIRECTORY` written by \"phonond init\", or none (env PHONONCTL_CONFIG); default on a node: "+
 			"/etc/phonond")
 	fs.StringVar(&o.user, "user", input.Getenv("PHONONCTL_USER"), "ACL user `NAME` (env PHONONCTL_USER)")
-	fs.StringVar(&o.password, "password", "",
+	fs.StringVarP(&o.password, "password", "a", "",
 		"the user's `PASSWORD`; visible in the process list, so prefer env PHONONCTL_PASSWORD")
 	fs.StringVar(&o.passwordFile, "password-file", input.Getenv("PHONONCTL_PASSWORD_FILE"),
 		"`FILE` containing the password, in the same format as on a node (env PHONONCTL_PASSWORD_FILE)")

@@ -12,6 +12,7 @@ import (
 
 	"phonond/client"
 	"phonond/client/clienttest"
+	"phonond/cmd/internal/cmdline"
 	"phonond/cmd/internal/provision"
 	"phonond/scripts/harness/urlcases"
 )
@@ -19,10 +20,9 @@ import (
 // connectionOf returns what a command line would connect with.
 func connectionOf(t *testing.T, args ...string) (urlcases.Result, error) {
 	a := &app{stdout: io.Discard, stderr: io.Discard}
-	line, err := parseCommandLine(a.commands(), args)
-	mustSucceed(t, err)
-	mustSucceed(t, line.command.ParseFlags(line.flags))
-	if err := a.connect(line.command); err != nil {
+	c, flags, _ := a.commands().Find(args)
+	mustSucceed(t, c.ParseFlags(flags))
+	if err := a.connect(c); err != nil {
 		return urlcases.Result{}, err
 	}
 	defer a.client.Close()
@@ -111,7 +111,7 @@ func TestURLAndDirectoryConnectWithTheFilesOfInit(t *testing.T) {
 	addr := ln.Addr().String()
 	var out strings.Builder
 	args := []string{"--dir", "made", "--set", "resp.tls.client_ca=/etc/phonond/clients-ca.crt", "east=" + addr}
-	if provision.Init(args, &out, &out, nil) != 0 {
+	if cmdline.Execute(t.Context(), provision.InitCommand(nil), args, &out, &out) != 0 {
 		t.Fatal(out.String())
 	}
 	const dir = "made/clients/client"

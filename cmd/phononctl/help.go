@@ -114,7 +114,7 @@ var flagsHelp = topic{
 func flagsCommand() *cobra.Command {
 	c := withHelp(&cobra.Command{Use: flagsTopic}, flagsHelp)
 	c.SetHelpFunc(func(c *cobra.Command, _ []string) {
-		page := flagsHelp.page(c, flagSection(c.Root().PersistentFlags()), redisFlags)
+		page := flagsHelp.page(c, flagSection(c.Root().PersistentFlags()))
 		page.Footer = ""
 		fmt.Fprint(c.OutOrStdout(), page)
 	})
@@ -132,5 +132,12 @@ func helpCommand(root *cobra.Command) *cobra.Command {
 	c, _, _ := root.Find([]string{"help"})
 	root.RemoveCommand(c)
 	c.Use = "help [COMMAND]"
+	c.RunE = func(_ *cobra.Command, words []string) error {
+		named, rest, _ := root.Find(words)
+		if named == root && len(rest) > 0 {
+			return usageError{unknownCommandError(root, rest[0])}
+		}
+		return named.Help()
+	}
 	return withHelp(c, helpHelp)
 }

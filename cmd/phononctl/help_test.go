@@ -52,17 +52,11 @@ func TestEveryHelpPageHasASentenceAndExamplesThatParse(t *testing.T) {
 			args := mapSlice(regexp.MustCompile(`"[^"]*"|\S+`).FindAllString(example[1], -1), func(word string) string {
 				return strings.Trim(word, `"'`)
 			})
-			line, err := parseCommandLine((&app{}).commands(), args)
-			if err == nil {
-				err = line.command.ParseFlags(line.flags)
-			}
-			if err == nil && path != "help" {
-				err = line.command.ValidateArgs(line.positional)
-			}
-			related := strings.HasPrefix(pathOf(line.command), path) || path == flagsTopic || path == "help"
-			if err != nil || line.unusedFlags != nil || !related {
-				t.Errorf("help %s: %s: %v; it runs %q and ignores %q",
-					path, example[0], err, pathOf(line.command), line.unusedFlags)
+			a := new(app)
+			err := a.parse(args)
+			runs := pathOf(a.line.command)
+			if related := strings.HasPrefix(runs, path) || path == flagsTopic; err != nil || !related {
+				t.Errorf("help %s: %s: %v; it runs %q", path, example[0], err, runs)
 			}
 		}
 	}

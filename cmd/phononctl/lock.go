@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"os"
 	"strings"
 	"time"
@@ -40,13 +39,13 @@ var lockHelp = topic{
 }
 
 func (a *app) lock() *cobra.Command {
-	c := &cobra.Command{Use: "lock NAME -- CMD | info KEY | force KEY TOKEN | audit", Args: argCount(1, math.MaxInt)}
+	c := &cobra.Command{Use: "lock NAME -- CMD | info KEY | force KEY TOKEN | audit", Args: a.line.lockArgs}
 	j := lockJob{app: a, lockFlags: newLockFlags(c.Flags())}
-	c.RunE = a.untimed(func(ctx context.Context, words []string) error {
-		if err := j.check(words, a.line.child, a.line.dashes); err != nil {
+	c.RunE = a.untimed(func(ctx context.Context, _ []string) error {
+		if err := j.check(a.line.names, a.line.child, a.line.dashes); err != nil {
 			return exitCode{code: supervisor.ExitInternal, text: err.Error()}
 		}
-		j.name = words[0]
+		j.name = a.line.names[0]
 		j.child = a.line.child
 		return j.run(ctx)
 	})

@@ -3,7 +3,9 @@
 package main
 
 import (
+	"os"
 	"os/exec"
+	"path/filepath"
 	"syscall"
 	"testing"
 
@@ -14,6 +16,8 @@ import (
 func TestLockKeepsItsExitCodesWhateverReadsStderr(t *testing.T) {
 	t.Parallel()
 	r := newLockHarness(t)
+	quoted := filepath.Join(r.dir, "password")
+	mustSucceed(t, os.WriteFile(quoted, []byte(`"any"`), 0o600))
 	for _, reader := range []string{"stalled", "exited"} {
 		t.Run(reader, func(t *testing.T) {
 			t.Parallel()
@@ -40,7 +44,7 @@ func TestLockKeepsItsExitCodesWhateverReadsStderr(t *testing.T) {
 			// A shell cannot be killed by a signal that was ignored when it started.
 			want("a command that gets SIGPIPE", start("--", "sh", "-c", "kill -PIPE $$"), 128+int(syscall.SIGPIPE))
 
-			holder := start("--prefix=x", "--", "sleep", "600") // it warns of the flag before it takes the lock
+			holder := start("--password-file", quoted, "--", "sleep", "600") // it warns before it takes the lock
 			r.until("the holder", func() bool { return len(r.info(reader).Holders) == 1 })
 			invalid := start("--ttl", "soon", "--", "true")
 			want("a lock that is not free", start("--try", "--", "true"), supervisor.ExitTimeout)

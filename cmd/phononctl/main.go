@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"log"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/redis/go-redis/v9/logging"
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"phonond/client"
 	"phonond/cmd/internal/logqueue"
@@ -42,6 +42,7 @@ func (e usageError) Unwrap() error { return e.error }
 // app is the state shared by all commands.
 type app struct {
 	connection
+	redis  redisFlags
 	format string // the value of -o
 	db     database
 
@@ -63,19 +64,14 @@ func Run(args []string, stdout, stderr io.Writer) int {
 // execute runs a command line and returns its exit code.
 func (a *app) execute(ctx context.Context, args []string) int {
 	root := a.commands()
-	var err error
-	a.line, err = parseCommandLine(root, args)
+	a.line.prepare(root, args)
 	if pathOf(a.line.command) == lockName { // it must keep its lock and exit on time, whatever reads stderr
 		queue := logqueue.New(a.stderr)
 		defer queue.Flush(logqueue.ExitTimeout)
 		a.stderr = queue
 		log.SetOutput(queue) // for the client's warnings
 	}
-	if err == nil {
-		root.SetArgs(a.line.args())
-		err = root.ExecuteContext(ctx)
-	}
-	return a.report(err)
+	return a.report(root.ExecuteContext(ctx))
 }
 
 // commandGroups lists the commands, in the order of the first help page.
@@ -95,15 +91,23 @@ func (a *app) commandGroups(root *cobra.Command) []commandGroup {
 
 // commands builds the command tree.
 func (a *app) commands() *cobra.Command {
-	root := &cobra.Command{Use: "phononctl", SilenceErrors: true, SilenceUsage: true}
+	root := &cobra.Command{Use: "phononctl", Args: cobra.ArbitraryArgs, SilenceErrors: true, SilenceUsage: true}
 	root.SetOut(a.stdout)
 	root.SetErr(a.stderr)
-	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return usageError{err} })
+	root.SetFlagErrorFunc(flagError)
+	root.Flags().SetInterspersed(false) // report an unknown command, and not its flags
+	showVersion := root.Flags().Bool("version", false, "same as the command version")
 
 	a.connection.flags(root.PersistentFlags())
+	a.redis.flags(root.PersistentFlags())
 	root.PersistentFlags().StringVarP(&a.format, "output", "o", "table",
 		"`FORMAT` of the output: table, wide for tables that are not fitted to the terminal, or json")
-	root.PersistentFlags().BoolP("help", "h", false, "describe the command; -h HOST names a node instead")
+	root.PersistentFlags().Bool("help", false, "describe the command; so does -h at the end of the line")
+	root.PersistentFlags().VisitAll(func(f *pflag.Flag) {
+		if f.Shorthand != "" {
+			f.Value = shortValue{Value: f.Value, shorthand: f.Shorthand, line: &a.line}
+		}
+	})
 	root.RegisterFlagCompletionFunc("output", cobra.FixedCompletions(formats, cobra.ShellCompDirectiveNoFileComp))
 
 	root.AddCommand(flagsCommand()) // the first help page omits it
@@ -112,7 +116,15 @@ func (a *app) commands() *cobra.Command {
 		root.AddCommand(group.commands...)
 	}
 	root.SetHelpFunc(func(*cobra.Command, []string) { fmt.Fprint(a.stdout, firstPage(root, groups)) })
-	root.RunE = func(*cobra.Command, []string) error {
+	root.RunE = func(_ *cobra.Command, words []string) error {
+		switch {
+		case len(words) > 0:
+			return usageError{unknownCommandError(root, words[0])}
+		case *showVersion:
+			return a.version().RunE(root, nil)
+		case a.redis.host != "":
+			return usageError{fmt.Errorf("missing command: as in redis-cli, -h %s names a host", a.redis.host)}
+		}
 		fmt.Fprint(a.stderr, firstPage(root, groups))
 		return exitCode{code: exitUsage}
 	}
@@ -147,10 +159,13 @@ func (a *app) withTimeout(ctx context.Context, ask func(context.Context) error) 
 	return ask(ctx)
 }
 
-// connect creates the client, and warns about flags that the command ignores.
+// connect creates the client.
 func (a *app) connect(c *cobra.Command) error {
-	if len(a.line.child) > 0 && c.Name() != lockName {
-		return errors.New("only lock runs a command: remove -- and the arguments after it")
+	if strings.HasPrefix(pathOf(c), lockName+" ") && a.line.dashes { // it may be meant as "lock NAME -- CMD"
+		return fmt.Errorf("%s is a subcommand, and runs no command: remove --, or give the lock another name", c.Name())
+	}
+	if err := a.applyRedisFlags(c.Flags()); err != nil {
+		return err
 	}
 	cfg, err := a.config()
 	if err != nil {
@@ -174,13 +189,6 @@ func (a *app) connect(c *cobra.Command) error {
 	if !supervisor.IsCurrentProcess() { // in the lock supervisor, the parent has already printed the warnings
 		for _, w := range a.connection.warnings {
 			a.notify("phononctl: warning: %s", w)
-		}
-		for _, name := range a.line.unusedFlags {
-			if c.Annotations[mutatesAnnotation] != "" && slices.Contains([]string{"dry-run", "cancel", "force"}, name) {
-				// Ignoring --dry-run, --cancel or --force could do what the user did not intend.
-				return fmt.Errorf("%s has no --%s, and nothing was done", pathOf(c), name)
-			}
-			a.notify("phononctl: %s ignores --%s", pathOf(c), name)
 		}
 	}
 	return nil

@@ -279,11 +279,11 @@ func TestUsageErrorsAndHelpOutput(t *testing.T) {
 		"transfer-leader":                    "usage: phononctl transfer-leader GROUP [NODE]",
 		"transfer-leader a b c":              "usage: phononctl transfer-leader GROUP [NODE]",
 		"-o yaml members":                    "-o yaml: must be table, wide or json",
-		"members --colour":                   "flag provided but not defined: -colour\n",
-		"locks --json":                       "flag provided but not defined: -json; did you mean -o json?\n",
+		"members --colour":                   "unknown flag: --colour\n",
+		"locks --json":                       "unknown flag: --json; did you mean -o json?\n",
 		"-json locks":                        "did you mean -o json?\n",
-		"members --port 6379":                "did you mean --addr HOST:PORT?\n",
-		"members -x":                         "flag provided but not defined: -x\n",
+		"members --endpoints a":              "did you mean --addr HOST:PORT?\n",
+		"members -x":                         "unknown shorthand flag: 'x' in -x\n",
 		"locks --oldr 5m":                    "did you mean --older?\n",
 		"locks --pass x":                     "did you mean --password or --password-file?\n",
 		"--adr a:1 members":                  "did you mean --addr?\n",
@@ -331,9 +331,8 @@ func TestUsageErrorsAndHelpOutput(t *testing.T) {
 		}
 	}
 	for word, path := range commandSuggestions {
-		line := commandLine{command: (&app{}).commands(), positional: strings.Fields(path)}
-		line.findCommand()
-		if _, _, stderr := run(word); pathOf(line.command) != path || !strings.Contains(stderr, "did you mean "+path+"?\n") {
+		c, _, _ := new(app).commands().Find(strings.Fields(path))
+		if _, _, stderr := run(word); pathOf(c) != path || !strings.Contains(stderr, "did you mean "+path+"?\n") {
 			t.Errorf("%s: want the suggestion %s, got %s", word, path, stderr)
 		}
 	}
@@ -369,15 +368,6 @@ func TestInvalidURLErrorHidesPassword(t *testing.T) {
 			strings.Contains(stderr, "word@") || strings.Contains(stderr, "pass#") {
 			t.Errorf("%s: exit code %d\n%s", url, code, stderr)
 		}
-	}
-}
-
-// A flag of another command has no effect, so phononctl prints a warning.
-func TestFlagBelongingToAnotherCommandPrintsWarning(t *testing.T) {
-	node := clienttest.Start(t, cluster)
-	code, stdout, stderr := run("--addr", node.Addr+", "+node.Addr, "members", "--limit", "3")
-	if code != exitOK || stdout == "" || stderr != "phononctl: members ignores --limit\n" {
-		t.Errorf("exit code %d\n%s\n%s", code, stdout, stderr)
 	}
 }
 

@@ -53,7 +53,7 @@ Node use1-a is leaving. Shut it down once "phononctl members" stops listing it; 
 		{"remove use1-d --dry-run -o json", exitOK, "{\n  \"node\": \"use1-d\",\n  \"dry_run\": true,\n  \"moves\": []\n}\n"},
 		{"pause", exitOK, "Replica changes are paused until you run \"phononctl node resume\".\n"},
 		{"pause -o json", exitOK, "{\n  \"paused\": true\n}\n"},
-		{"pause --dry-run", exitUsage, "node pause has no --dry-run, and nothing was done"},
+		{"pause --dry-run", exitUsage, "unknown flag: --dry-run"},
 		{"resume", exitOK, "Replica changes are resumed; \"phononctl status\" shows the progress.\n"},
 		{"leave use1-b", exitFailed, "Use --force to proceed anyway"},
 		{"leave use1-x", exitFailed, `there is no node "use1-x"; the nodes are use1-a, use1-b`},

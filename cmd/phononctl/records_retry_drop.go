@@ -35,8 +35,6 @@ func (a *app) changeRecords(verb string, change recordChange) *cobra.Command {
 		switch err := checkFilter(c); {
 		case err != nil:
 			return err
-		case len(a.line.unusedFlags) > 0: // it may be meant as a filter
-			return usageError{fmt.Errorf("%s has no --%s, and nothing was done", pathOf(c), a.line.unusedFlags[0])}
 		case *all && len(args) > 0, !*all && !namesOne:
 			return usageError{errors.New("name either RESOURCE and GENERATION, or --all with optional --type and --prefix")}
 		}

@@ -55,17 +55,17 @@ func TestRecordsRejectsAmbiguousCommandLines(t *testing.T) {
 		"records retry":                          "either RESOURCE and GENERATION",
 		"records retry views":                    "either RESOURCE and GENERATION",
 		"records retry views 7 --all":            "either RESOURCE and GENERATION",
-		"records retry --all --state backoff":    "has no --state",
+		"records retry --all --state backoff":    "unknown flag: --state",
 		"records drop views 0 --yes":             "invalid generation",
 		"records drop views 7 --prefix v":        "either RESOURCE and GENERATION",
 		"records drop --all --yes --prefix=":     "--prefix must not be empty",
 		"records drop --all --yes --type=":       "--type must not be empty",
-		"records drop --all --yes --match views": "has no --match",
+		"records drop --all --yes --match views": "unknown flag: --match",
 		"tokens --above=":                        "decimal digits",
 		"tokens --above -1":                      "decimal digits",
 		"tokens --above 9223372036854775808":     "decimal digits",
 		"tokens --above 17984976000000070":       "add --force",
-		"tokens --above 7 --dry-run":             "nothing was done",
+		"tokens --above 7 --dry-run":             "unknown flag: --dry-run",
 	} {
 		expect(t, "yes\n", args, exitUsage, want)
 	}

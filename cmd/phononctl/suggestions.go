@@ -30,9 +30,7 @@ var flagSuggestions = map[string]string{
 	"yaml":      "-o json",
 	"format":    "-o json",
 	"endpoints": "--addr HOST:PORT",
-	"host":      "--addr HOST:PORT",
 	"http-addr": "--addr HOST:PORT",
-	"port":      "--addr HOST:PORT",
 	"n":         "--db NUMBER",
 	"u":         urlSuggestion,
 	"uri":       urlSuggestion,
@@ -82,7 +80,8 @@ func lockVerbHint(name string) string {
 	return ""
 }
 
-func unknownFlagError(c *cobra.Command, name string) error {
+// unknownFlagError adds a suggestion to the error for an unknown flag.
+func unknownFlagError(c *cobra.Command, name string, err error) error {
 	if endpoint.KindOf(name) == endpoint.KindURL { // name ends at the first =, which may be inside the password
 		return withSuggestion("a URL is not a flag", urlSuggestion, nil)
 	}
@@ -97,7 +96,7 @@ func unknownFlagError(c *cobra.Command, name string) error {
 	if len(name) > 1 { // a single letter would match every flag that starts with it
 		near = flags.SuggestionsFor("--" + name)
 	}
-	return withSuggestion("flag provided but not defined: -"+name, flagSuggestions[strings.ToLower(name)], near)
+	return withSuggestion(err.Error(), flagSuggestions[strings.ToLower(name)], near)
 }
 
 // withSuggestion returns an error that asks "did you mean" known or, if that is "", the names in near.

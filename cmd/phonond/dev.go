@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"net"
@@ -17,30 +16,30 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/spf13/cobra"
+
 	"phonond/cluster/config"
 	"phonond/cluster/launch"
 	"phonond/cluster/shared/cli"
 	"phonond/cluster/shared/input"
+	"phonond/cmd/internal/cmdline"
 	"phonond/cmd/internal/logqueue"
 )
 
-var devHelp = cli.Page{
-	Usage: []string{"phonond dev [flags]"},
-	About: "Run a whole cluster in this process, on loopback, until ctrl-C. It keeps running if standard input " +
-		"is closed.",
-	Sections: []cli.Section{{Title: "Type while it runs", Items: devCommands}},
-	Examples: []cli.Example{
-		{Comment: "Run four nodes in two regions", Command: "phonond dev"},
-		{
-			Comment: "Simulate the distance between two regions",
-			Command: "phonond dev --topology east=3,west=2 --latency east:west=70ms",
-		},
-		{
-			Comment: "Keep the data, and mirror payloads to a Redis",
-			Command: "phonond dev --dir data --mirror 127.0.0.1:6400",
-		},
-	},
-}
+const devHelp = `Run a whole cluster in this process, on loopback, until ctrl-C. It keeps running
+if standard input is closed.
+
+Type while it runs:
+` + devCommands
+
+const devExamples = `  # Run four nodes in two regions
+  $ phonond dev
+
+  # Simulate the distance between two regions
+  $ phonond dev --topology east=3,west=2 --latency east:west=70ms
+
+  # Keep the data, and mirror payloads to a Redis
+  $ phonond dev --dir data --mirror 127.0.0.1:6400`
 
 // Node i listens for RESP on port+i. Its other ports have the same offsets from that as the default ports.
 const (
@@ -81,16 +80,20 @@ type devRegion struct {
 	nodes int
 }
 
-// runDev runs a whole cluster until ctx is done.
-func runDev(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
+func devCommand() *cobra.Command {
 	d := devCluster{
 		latency: map[[2]string]time.Duration{},
 		mirrors: map[string]string{},
-		stdout:  logqueue.New(stdout),
-		stderr:  logqueue.New(stderr),
 		events:  make(chan nodeEvent),
 	}
-	fs := flag.NewFlagSet("phonond dev", flag.ContinueOnError)
+	c := &cobra.Command{
+		Use:     "dev",
+		Short:   "Run a whole cluster on this machine, to try it out",
+		Long:    devHelp,
+		Example: devExamples,
+		Args:    onlyFlags,
+	}
+	fs := c.Flags()
 	topology := fs.String("topology", "us-east-1=2,us-west-1=2", "regions and their node counts, as `REGION=N,...`")
 	fs.IntVar(&d.port, "port", 6379,
 		"client `PORT` of the first node; node i uses PORT+i, and that plus 1000 for peers, 1567 for gossip, 2000 "+
@@ -100,7 +103,8 @@ func runDev(ctx context.Context, args []string, stdin io.Reader, stdout, stderr 
 	fs.StringVar(&d.keys, "default-placement", "",
 		"`MODE` for keys without a rule: primary keeps them in the first region, and spread distributes them over "+
 			"all (default: as stored in --dir, or primary)")
-	fs.Var(&d.rules, "placement-rules", "`RULES` that give key prefixes a region, such as eu:=eu-west-1;jobs:=spread")
+	fs.Func("placement-rules", "`RULES` that give key prefixes a region, such as eu:=eu-west-1;jobs:=spread",
+		d.rules.Set)
 	fs.StringVar(&d.reads, "reads", config.ReadsQuorum, "how a leader confirms its leadership for reads: `quorum|lease`")
 	fs.BoolVar(&d.closing, "close-on-outage", true,
 		"disconnect a Redis client whose command finds no quorum, as a cluster made by init does; =false replies "+
@@ -111,25 +115,22 @@ func runDev(ctx context.Context, args []string, stdin io.Reader, stdout, stderr 
 		"`HOST:PORT` of a Redis that the first region copies records to, or REGION=HOST:PORT; may be repeated",
 		d.setMirror)
 
-	rest, code, exit := cli.Parse(fs, devHelp, args, stdout, stderr)
-	if exit {
-		return code
+	c.RunE = func(c *cobra.Command, _ []string) error {
+		if err := d.setTopology(*topology); err != nil {
+			return cmdline.UsageError{Err: err}
+		}
+		d.stdout = logqueue.New(c.OutOrStdout())
+		d.stderr = logqueue.New(c.ErrOrStderr())
+		defer d.stderr.Flush(logqueue.ExitTimeout)
+		defer d.stdout.Flush(logqueue.ExitTimeout)
+		processLogger(config.Log{}, d.stderr)
+		if err := d.run(c.Context(), c.InOrStdin()); err != nil {
+			fmt.Fprintln(d.stderr, "phonond dev:", err) // through the queue, because stderr may block
+			return cmdline.ExitCode(1)
+		}
+		return nil
 	}
-	if len(rest) > 0 {
-		return cli.UsageError(stderr, fs.Name(), fmt.Errorf("unexpected argument %q", rest[0]))
-	}
-	if err := d.setTopology(*topology); err != nil {
-		return cli.UsageError(stderr, fs.Name(), err)
-	}
-
-	defer d.stderr.Flush(logqueue.ExitTimeout)
-	defer d.stdout.Flush(logqueue.ExitTimeout)
-	processLogger(config.Log{}, d.stderr)
-	if err := d.run(ctx, stdin); err != nil {
-		fmt.Fprintln(d.stderr, "phonond dev:", err)
-		return 1
-	}
-	return 0
+	return c
 }
 
 // setTopology parses "us-east-1=2,us-west-1=2".

@@ -10,19 +10,15 @@ import (
 	"strings"
 	"syscall"
 	"time"
-
-	"phonond/cluster/shared/cli"
 )
 
 const devBanner = `type "kill NODE", "stop NODE", "start NODE", "nodes" or "help"; ctrl-C exits`
 
-var devCommands = []cli.Item{
-	{Term: "kill NODE", Text: "crash a node; the groups that it leads elect new leaders"},
-	{Term: "stop NODE", Text: "stop a node gracefully, after a leadership transfer"},
-	{Term: "start NODE", Text: "restart a killed or stopped node, with its data"},
-	{Term: "nodes", Text: "list the nodes, their state and the groups they lead"},
-	{Term: "help", Text: "list these commands"},
-}
+const devCommands = `  kill NODE   crash a node; the groups that it leads elect new leaders
+  stop NODE   stop a node gracefully, after a leadership transfer
+  start NODE  restart a killed or stopped node, with its data
+  nodes       list the nodes, their state and the groups they lead
+  help        list these commands`
 
 // execute runs one command line from standard input.
 func (d *devCluster) execute(ctx context.Context, line string) error {
@@ -39,7 +35,7 @@ func (d *devCluster) execute(ctx context.Context, line string) error {
 			return fmt.Errorf("%s takes no arguments", command)
 		}
 		if command == "help" {
-			fmt.Fprint(d.stdout, cli.List(devCommands))
+			fmt.Fprintln(d.stdout, devCommands)
 		} else {
 			d.printNodes()
 		}

@@ -21,6 +21,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"phonond/client/clienttest"
+	"phonond/cmd/internal/cmdline"
 	"phonond/scripts/harness/proctest"
 	"phonond/scripts/harness/virtualtime"
 )
@@ -289,4 +290,11 @@ func freeDevPort(t *testing.T) int {
 	}
 	t.Cleanup(func() { claim.Close() })
 	return port
+}
+
+// runDev runs "phonond dev", and returns its exit code.
+func runDev(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
+	root := rootCommand(nil)
+	root.SetIn(stdin)
+	return cmdline.Execute(ctx, root, append([]string{"dev"}, args...), stdout, stderr)
 }

@@ -10,11 +10,9 @@ import (
 
 func TestEveryHelpPageHasASentenceAndExamplesThatParse(t *testing.T) {
 	t.Chdir(t.TempDir())
-	lines := []string{"--help"}
-	for _, group := range commands(t.Context(), nil, io.Discard, io.Discard) {
-		for _, c := range group.commands {
-			lines = append(lines, c.name+" --help", "help "+c.name)
-		}
+	lines := []string{"", "--help", "-h", "config check --help"}
+	for _, c := range rootCommand(nil).Commands() {
+		lines = append(lines, c.Name()+" --help", "help "+c.Name())
 	}
 	for _, line := range lines {
 		var page, stderr strings.Builder

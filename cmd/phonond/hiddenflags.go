@@ -9,24 +9,6 @@ import (
 	"time"
 )
 
-// cutHiddenFlag removes --NAME FILE from args and returns FILE. It serves flags such as --cpuprofile, which are
-// not settings and not listed by --help.
-func cutHiddenFlag(args []string, name string) (rest []string, file string) {
-	for i := 0; i < len(args); i++ {
-		flag, value, inOne := strings.Cut(args[i], "=")
-		switch {
-		case flag != "--"+name && flag != "-"+name:
-			rest = append(rest, args[i])
-		case inOne:
-			file = value
-		case i+1 < len(args):
-			i++
-			file = args[i]
-		}
-	}
-	return rest, file
-}
-
 // profile writes a CPU profile to file until stop is called. It does nothing if file is empty.
 func profile(file string) (stop func() error, err error) {
 	if file == "" {

@@ -9,8 +9,6 @@ import (
 	"strings"
 	"testing"
 
-	"phonond/cluster"
-	"phonond/cmd/internal/provision"
 	"phonond/scripts/harness/proctest"
 )
 
@@ -24,7 +22,7 @@ func initWith(t *testing.T, name, text string, args ...string) (dir string, code
 		t.Fatal(err)
 	}
 	var out strings.Builder
-	code = provision.Init(append(args, "--dir", dir, "east=a.example.com"), &out, &out, cluster.CheckNew)
+	code = run(t.Context(), append([]string{"init", "--dir", dir, "east=a.example.com"}, args...), nil, &out, &out)
 	return dir, code, out.String()
 }
 

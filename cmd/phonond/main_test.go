@@ -3,28 +3,44 @@ package main
 import (
 	"os"
 	"path/filepath"
-	"phonond/cmd/release"
-	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"phonond/cmd/release"
 	"phonond/scripts/harness/virtualtime"
 )
 
-func TestCutHiddenFlagRemovesFlagAndValue(t *testing.T) {
-	for _, test := range []struct {
-		args, rest []string
-		file       string
+func TestInvalidCommandLineFailsWithoutEchoingSecrets(t *testing.T) {
+	t.Chdir(t.TempDir())
+	for _, tt := range []struct {
+		args string
+		code int
+		text string
 	}{
-		{[]string{"--config", "f"}, []string{"--config", "f"}, ""},
-		{[]string{"--config", "f", "--cpuprofile", "p", "--node", "n"}, []string{"--config", "f", "--node", "n"}, "p"},
-		{[]string{"--cpuprofile=p", "--config=f"}, []string{"--config=f"}, "p"},
-		{[]string{"-cpuprofile", "p"}, nil, "p"},
+		{"serve", 2, `unknown command "serve"`},
+		{"--config f", 2, "unknown flag: --config"},
+		{"server --resp-pasword=secret", exitPermanent, "unknown flag: --resp-pasword"},
+		{"server -resp-password=secret", exitPermanent, "-resp-password"},
+		{"server -resp-password secret", exitPermanent, "-resp-password"},
+		{"server ---resp-password=secret", exitPermanent, "bad flag syntax"},
+		{"server -http-listen=off", exitPermanent, "unknown shorthand flag"},
+		{"server --config", exitPermanent, "needs an argument"},
+		{"server file", exitPermanent, `"file" is not a flag`},
+		{"config", 2, `"check"`},
+		{"config chek", 2, `"check"`},
+		{"config check --lisen x", 1, "unknown flag: --lisen"},
+		{"config check --cluster-relay false --finish-upgrade", 1, "region: is not set"},
+		{"dev --port x", 2, "--port"},
+		{"init --set", 2, "needs an argument"},
+		{"cert", 2, "no nodes given"},
+		{"install", 2, "one node directory"},
 	} {
-		rest, file := cutHiddenFlag(test.args, "cpuprofile")
-		if !slices.Equal(rest, test.rest) || file != test.file {
-			t.Errorf("cutHiddenFlag(%q) = %q, %q", test.args, rest, file)
+		var stdout, stderr strings.Builder
+		code := run(t.Context(), strings.Fields(tt.args), nil, &stdout, &stderr)
+		if text := stderr.String(); code != tt.code || stdout.Len() > 0 || !strings.Contains(text, tt.text) ||
+			strings.Contains(text, "secret") {
+			t.Errorf("%s: exit code %d, want %d and %q\n%s%s", tt.args, code, tt.code, tt.text, &stdout, text)
 		}
 	}
 }

@@ -3,22 +3,24 @@ package main
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"log/slog"
 	"os"
 	"os/signal"
 	"runtime/debug"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"syscall"
 	"time"
 
+	"github.com/spf13/cobra"
+
 	"phonond/cluster"
 	"phonond/cluster/config"
 	"phonond/cluster/launch"
-	"phonond/cluster/shared/cli"
+	"phonond/cmd/internal/cmdline"
 	"phonond/cmd/internal/logqueue"
 	"phonond/cmd/release"
 )
@@ -33,35 +35,63 @@ const killTimeout = stopTimeout + 500*time.Millisecond
 // killFlushTimeout is how long the process then waits for the log's reader.
 const killFlushTimeout = 250 * time.Millisecond
 
-var serverHelp = cli.Page{
-	Usage: []string{"phonond server --config FILE [flags]"},
-	About: "Run one node of a cluster, until SIGTERM or ctrl-C.\n" +
-		"Each setting of the file is also a flag and an environment variable: log.level is --log-level and " +
-		"PHONOND_LOG_LEVEL. Flags override variables, which override the file.",
-	Examples: []cli.Example{
-		{Comment: "Run a node", Command: "phonond server --config /etc/phonond/phonond.yaml"},
-		{Comment: "Override a setting of the file", Command: "phonond server --config phonond.yaml --log-level debug"},
-	},
+const serverHelp = `Run one node of a cluster, until SIGTERM or ctrl-C.
+
+Each setting of the file is also a flag and an environment variable: log.level
+is --log-level and PHONOND_LOG_LEVEL. Flags override variables, which override
+the file. docs/reference/configuration.md also lists the settings of a mirror.`
+
+const serverExamples = `  # Run a node
+  $ phonond server --config /etc/phonond/phonond.yaml
+
+  # Override a setting of the file
+  $ phonond server --config phonond.yaml --log-level debug`
+
+// serverOptions holds the flags of "phonond server".
+type serverOptions struct {
+	settings              *config.Flags
+	profileFile, wallFile string
 }
 
-// runServer runs one node.
-func runServer(ctx context.Context, args, environ []string, stdout, stderr io.Writer) int {
+func serverCommand(environ []string) *cobra.Command {
+	c := &cobra.Command{
+		Use:         "server --config FILE",
+		Short:       "Run one node of a cluster",
+		Long:        serverHelp,
+		Example:     serverExamples,
+		Args:        onlyFlags,
+		Annotations: map[string]string{cmdline.UsageCode: strconv.Itoa(exitPermanent)},
+	}
+	fs := c.Flags()
+	fs.SortFlags = false
+	o := serverOptions{settings: config.AddFlags(fs)}
+	fs.StringVar(&o.profileFile, "cpuprofile", "", "`FILE` for a CPU profile")
+	fs.StringVar(&o.wallFile, "wall-file", "", "`FILE` with an offset for the wall clock")
+	fs.MarkHidden("cpuprofile")
+	fs.MarkHidden("wall-file")
+	c.RunE = func(c *cobra.Command, _ []string) error {
+		return cmdline.ExitCode(runServer(c.Context(), o, environ, c.OutOrStdout(), c.ErrOrStderr()))
+	}
+	return c
+}
+
+// onlyFlags rejects positional arguments.
+func onlyFlags(_ *cobra.Command, args []string) error {
+	if len(args) > 0 {
+		return fmt.Errorf("%q is not a flag: write --NAME VALUE", args[0])
+	}
+	return nil
+}
+
+// runServer runs one node, and returns the exit code.
+func runServer(ctx context.Context, o serverOptions, environ []string, stdout, stderr io.Writer) int {
 	sighup := make(chan os.Signal, 1)
 	signal.Notify(sighup, syscall.SIGHUP) // first, or a reload during the start would kill the node
 	defer signal.Stop(sighup)
 	queue := logqueue.New(stderr)
 	defer queue.Flush(logqueue.ExitTimeout)
 
-	args, profileFile := cutHiddenFlag(args, "cpuprofile")
-	args, wallFile := cutHiddenFlag(args, "wall-file")
-	conf, err := config.Load(args, environ)
-	if errors.Is(err, flag.ErrHelp) {
-		fmt.Fprint(stdout, serverHelp, "\nFlags:\n")
-		if err := config.Usage(stdout); err != nil {
-			return 1
-		}
-		return 0
-	}
+	conf, err := o.settings.Load(environ)
 	if err != nil {
 		fmt.Fprintf(queue, "phonond: invalid configuration:\n%v\n", err)
 		return exitCode(err)
@@ -85,7 +115,7 @@ func runServer(ctx context.Context, args, environ []string, stdout, stderr io.Wr
 		log.Warn(w)
 	}
 
-	stopProfile, err := profile(profileFile)
+	stopProfile, err := profile(o.profileFile)
 	if err != nil {
 		log.Error("cannot write the CPU profile", "error", err)
 		return 1
@@ -103,7 +133,7 @@ func runServer(ctx context.Context, args, environ []string, stdout, stderr io.Wr
 		Version:  release.Version(version),
 		Log:      log,
 		LogLevel: &logLevel,
-		Wall:     wall(wallFile),
+		Wall:     wall(o.wallFile),
 		Fatal: func(err error) {
 			if errors.Is(err, launch.ErrLeft) {
 				leave(err) // stop gracefully: the node's replies are still valid, and clients wait for them
@@ -114,14 +144,14 @@ func runServer(ctx context.Context, args, environ []string, stdout, stderr io.Wr
 	}
 	nc.DroppedLogLines = queue.Dropped
 	nc.LoadConfig = func() (*config.Config, error) {
-		next, err := config.Load(args, environ)
+		next, err := o.settings.Load(environ)
 		if err == nil {
 			next.FitMemory(available)
 		}
 		return next, err
 	}
 	nc.CheckConfig = func() error {
-		_, err := config.Check(args, environ, func(next *config.Config) ([]string, error) {
+		_, _, err := o.settings.Check(environ, func(next *config.Config) ([]string, error) {
 			return nil, launch.CheckIdentity(next)
 		})
 		return err

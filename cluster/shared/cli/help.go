@@ -1,18 +1,15 @@
 package cli
 
 import (
-	"errors"
-	"flag"
 	"fmt"
-	"io"
 	"strings"
 )
 
 // Columns is the width of help pages.
 const Columns = 80
 
-// Page is a help page. scripts/package/manual.sh turns the pages into manual pages, and finds the subcommands in
-// the sections whose title ends in "commands".
+// Page is a help page of phononctl. scripts/package/manual.sh turns the pages into manual pages, and finds the
+// subcommands in the sections whose title ends in "commands".
 type Page struct {
 	Usage    []string // synopses, each beginning with the program's name
 	About    string   // paragraphs, one per line
@@ -78,9 +75,6 @@ func termWidth(sections ...Section) (widest int) {
 	return widest
 }
 
-// List formats items as the body of a section.
-func List(items []Item) string { return list(items, termWidth(Section{Items: items})) }
-
 func list(items []Item, termWidth int) string {
 	var b strings.Builder
 	indent := termWidth + 4
@@ -102,38 +96,4 @@ func Flag(name, argument, usage, byDefault string) Item {
 		usage += " (default: " + byDefault + ")"
 	}
 	return Item{Term: strings.TrimSpace(name + " " + argument), Text: usage}
-}
-
-// Parse parses flags, which may be mixed with positional arguments, and returns the latter. If args ask for help,
-// it prints the page with the flags; if they are invalid, the error. In both cases exit is true, and the caller
-// exits with code.
-func Parse(
-	flags *flag.FlagSet, page Page, args []string, stdout, stderr io.Writer,
-) (positional []string, code int, exit bool) {
-	flags.SetOutput(io.Discard)
-	for {
-		switch err := flags.Parse(args); {
-		case errors.Is(err, flag.ErrHelp):
-			own := Section{Title: "Flags"}
-			flags.VisitAll(func(f *flag.Flag) {
-				argument, usage := flag.UnquoteUsage(f)
-				own.Items = append(own.Items, Flag("--"+f.Name, argument, usage, f.DefValue))
-			})
-			page.Sections = append([]Section{own}, page.Sections...)
-			fmt.Fprint(stdout, page)
-			return nil, 0, true
-		case err != nil:
-			return nil, UsageError(stderr, flags.Name(), err), true
-		case flags.NArg() == 0:
-			return positional, 0, false
-		}
-		positional = append(positional, flags.Arg(0))
-		args = flags.Args()[1:]
-	}
-}
-
-// UsageError reports an invalid command line of a command such as "phonond dev", and returns the exit code.
-func UsageError(stderr io.Writer, command string, err error) int {
-	fmt.Fprintf(stderr, "%s: %v\nRun \"%s --help\" for usage.\n", command, err, command)
-	return 2
 }

@@ -1,4 +1,4 @@
-// Package cli formats the help pages and terminal text of phonond and phononctl, so that both read alike.
+// Package cli formats terminal text for phonond and phononctl, and the help pages of phononctl.
 package cli
 
 import (

@@ -4,37 +4,36 @@ import (
 	"crypto/rand"
 	"encoding/base64"
 	"errors"
-	"flag"
 	"fmt"
-	"io"
 	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/spf13/cobra"
+
 	"phonond/cluster/identity"
 	"phonond/cluster/shared/atomicfile"
-	"phonond/cluster/shared/cli"
 	"phonond/cluster/shared/pki"
+	"phonond/cmd/internal/cmdline"
 )
 
-var certHelp = cli.Page{
-	Usage: []string{"phonond cert [flags] REGION/NODE[=HOST[,HOST...]] ..."},
-	About: "Generate the CAs, certificates, gossip key and password of a cluster. \"phonond init\" does the same, " +
-		"and also writes the configuration files.\n" +
-		"HOST is a name or address that clients use to reach the node, and defaults to the node's name. Each node " +
-		"gets a directory: copy its files to /etc/phonond on that node.\n" +
-		"Keep the output directory. A rerun keeps the CAs, gossip key and password, and issues new certificates for " +
-		"the listed nodes: use it to add nodes and to renew certificates. A renewed certificate keeps its " +
-		"cluster name and hosts.",
-	Examples: []cli.Example{
-		{
-			Comment: "Issue certificates for three nodes",
-			Command: "phonond cert --cluster prod east/a=10.0.0.1 east/b=10.0.0.2 west/c=10.1.0.1",
-		},
-		{Comment: "Renew one node's certificates", Command: "phonond cert east/a"},
-	},
-}
+const certHelp = `Generate the CAs, certificates, gossip key and password of a cluster. "phonond
+init" does the same, and also writes the configuration files.
+
+HOST is a name or address that clients use to reach the node, and defaults to
+the node's name. Each node gets a directory: copy its files to /etc/phonond on
+that node.
+
+Keep the output directory. A rerun keeps the CAs, gossip key and password, and
+issues new certificates for the listed nodes: use it to add nodes and to renew
+certificates. A renewed certificate keeps its cluster name and hosts.`
+
+const certExamples = `  # Issue certificates for three nodes
+  $ phonond cert --cluster prod east/a=10.0.0.1 east/b=10.0.0.2 west/c=10.1.0.1
+
+  # Renew one node's certificates
+  $ phonond cert east/a`
 
 const (
 	day        = 24 * time.Hour
@@ -92,10 +91,16 @@ type node struct {
 	SentinelAddress string `json:"sentinel_address,omitempty"`
 }
 
-// Cert runs "phonond cert", and returns its exit code.
-func Cert(args []string, stdout, stderr io.Writer) int {
+// CertCommand returns "phonond cert".
+func CertCommand() *cobra.Command {
 	var m certGenerator
-	flags := flag.NewFlagSet("phonond cert", flag.ContinueOnError)
+	c := &cobra.Command{
+		Use:     "cert [flags] REGION/NODE[=HOST[,HOST...]] ...",
+		Short:   "Generate only the certificates, keys and password",
+		Long:    certHelp,
+		Example: certExamples,
+	}
+	flags := c.Flags()
 	flags.StringVar(&m.dir, "dir", "phonond-certs", "`DIRECTORY` for the files")
 	flags.StringVar(&m.cluster, "cluster", "",
 		"cluster `NAME`, as in cluster.name (default: taken from existing certificates, or phonond)")
@@ -105,11 +110,12 @@ func Cert(args []string, stdout, stderr io.Writer) int {
 	replaceFlag(flags, &m.replace)
 	clients := flags.String("clients", defaultClient, "`NAMES` of clients that get a certificate, such as billing,reports")
 
-	return execute(flags, certHelp, args, stdout, stderr, func(args []string) error {
+	c.RunE = func(c *cobra.Command, args []string) error {
+		stdout, stderr := c.OutOrStdout(), c.ErrOrStderr()
 		m.clients = splitList(*clients)
 		nodes, err := parseCertNodes(args)
 		if err != nil {
-			return usageError{err}
+			return cmdline.UsageError{Err: err}
 		}
 		if err := m.prepare(nodes, stdout); err != nil {
 			return err
@@ -129,7 +135,8 @@ func Cert(args []string, stdout, stderr io.Writer) int {
 		fmt.Fprintf(stdout, "The certificates expire on %s. Keep %s safe: it contains the CA keys.\n",
 			end.Format(time.DateOnly), m.dir)
 		return nil
-	})
+	}
+	return c
 }
 
 // parseCertNodes parses arguments of the form REGION/NODE=HOST,HOST.

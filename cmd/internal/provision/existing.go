@@ -15,6 +15,7 @@ import (
 	"phonond/cluster/identity"
 	"phonond/cluster/shared/input"
 	"phonond/cluster/shared/pki"
+	"phonond/cmd/internal/cmdline"
 )
 
 // prepare checks the request against the certificates already in the directory, so that none is replaced by one
@@ -43,7 +44,7 @@ func (m *certGenerator) prepare(nodes []node, notes io.Writer) error {
 			m.dir, strings.Join(clusters, " and "))
 	}
 	if err := m.checkOptions(); err != nil {
-		return usageError{err}
+		return cmdline.UsageError{Err: err}
 	}
 
 	if len(issued) > 0 && !m.force {

@@ -14,6 +14,7 @@ import (
 
 	"phonond/cluster/shared/atomicfile"
 	"phonond/cluster/shared/input"
+	"phonond/cmd/internal/cmdline"
 )
 
 const (
@@ -153,7 +154,7 @@ func secretsIn(dir string) ([]string, error) {
 func (h history) checkReplace(names []string) error {
 	for _, name := range names {
 		if h[name] == nil {
-			return usageError{fmt.Errorf("--replace: there is no secret file %s", name)}
+			return cmdline.UsageError{Err: fmt.Errorf("--replace: there is no secret file %s", name)}
 		}
 	}
 	return nil

@@ -3,7 +3,6 @@ package provision
 import (
 	"cmp"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"os"
@@ -12,36 +11,40 @@ import (
 	"strings"
 	"time"
 
+	"github.com/spf13/cobra"
+
 	"phonond/cluster/config"
 	"phonond/cluster/shared/atomicfile"
-	"phonond/cluster/shared/cli"
 	"phonond/cluster/shared/pki"
+	"phonond/cmd/internal/cmdline"
 )
 
-var initHelp = cli.Page{
-	Usage: []string{"phonond init [flags] [REGION=HOST,HOST ...]"},
-	About: "Write a directory for each node of a cluster, with its configuration, certificates and secrets, and one " +
-		"for clients. Copy a node's directory to its machine, and run \"phonond install\" there.\n" +
-		"An argument may also be the dict passed to phonon.configure, in Python or JSON, such as {\"us-east-1\": " +
-		"[\"host1\", \"host2:6380\"]}, or a file that contains it. A port is the client port. A node's id is " +
-		"the first label of its host name; REGION/NODE=HOST,NAME,... sets another id, and additional names that " +
-		"clients use to reach the node.\n" +
-		"The directory stores all input, so rerun the command to add nodes or change settings. Every run renews the " +
-		"certificates, and keeps the CAs, the gossip key and the password. To rotate one of those, edit its " +
-		"file at the top of the directory first.",
-	Examples: []cli.Example{
-		{
-			Comment: "Set up three nodes in two regions",
-			Command: "phonond init east=a.example.com,b.example.com west=c.example.com",
-		},
-		{Comment: "Change a setting of all nodes", Command: "phonond init --set max_memory=4gb"},
-		{Comment: "Replace the lost machine of node a", Command: "phonond init east/a=new.example.com"},
-		{
-			Comment: "Upload each nightly backup",
-			Command: `phonond init --set 'backup.upload=aws s3 cp "$1" s3://backups/'`,
-		},
-	},
-}
+const initHelp = `Write a directory for each node of a cluster, with its configuration,
+certificates and secrets, and one for clients. Copy a node's directory to its
+machine, and run "phonond install" there.
+
+An argument may also be the dict passed to phonon.configure, in Python or JSON,
+such as {"us-east-1": ["host1", "host2:6380"]}, or a file that contains it. A
+port is the client port. A node's id is the first label of its host name;
+REGION/NODE=HOST,NAME,... sets another id, and additional names that clients use
+to reach the node.
+
+The directory stores all input, so rerun the command to add nodes or change
+settings. Every run renews the certificates, and keeps the CAs, the gossip key
+and the password. To rotate one of those, edit its file at the top of the
+directory first.`
+
+const initExamples = `  # Set up three nodes in two regions
+  $ phonond init east=a.example.com,b.example.com west=c.example.com
+
+  # Change a setting of all nodes
+  $ phonond init --set max_memory=4gb
+
+  # Replace the lost machine of node a
+  $ phonond init east/a=new.example.com
+
+  # Upload each nightly backup
+  $ phonond init --set 'backup.upload=aws s3 cp "$1" s3://backups/'`
 
 // extraDir holds operator-supplied files to copy to every node, such as resp.users_file.
 const extraDir = "extra"
@@ -57,10 +60,16 @@ type initOptions struct {
 	checkNew                    config.DataCheck
 }
 
-// Init runs "phonond init", and returns its exit code. checkNew validates a node as that of a new cluster.
-func Init(args []string, stdout, stderr io.Writer, checkNew config.DataCheck) int {
+// InitCommand returns "phonond init". checkNew validates a node as that of a new cluster.
+func InitCommand(checkNew config.DataCheck) *cobra.Command {
 	o := initOptions{checkNew: checkNew}
-	flags := flag.NewFlagSet("phonond init", flag.ContinueOnError)
+	c := &cobra.Command{
+		Use:     "init [flags] [REGION=HOST,HOST ...]",
+		Short:   "Generate configuration and certificates for all nodes and clients",
+		Long:    initHelp,
+		Example: initExamples,
+	}
+	flags := c.Flags()
 	flags.StringVar(&o.dir, "dir", "phonond-cluster", "`DIRECTORY` for the files")
 	flags.StringVar(&o.cluster, "cluster", "", "the cluster's `NAME` (default: phonond)")
 	flags.IntVar(&o.days, "days", 0, "certificate validity, as a `NUMBER` of days (default: 365)")
@@ -68,12 +77,7 @@ func Init(args []string, stdout, stderr io.Writer, checkNew config.DataCheck) in
 	flags.BoolVar(&o.renewCA, "renew-ca", false, renewCAUsage)
 	replaceFlag(flags, &o.replace)
 
-	repeated := func(to *[]string, name, usage string) {
-		flags.Func(name, usage, func(s string) error {
-			*to = append(*to, s)
-			return nil
-		})
-	}
+	repeated := func(to *[]string, name, usage string) { flags.StringArrayVar(to, name, nil, usage) }
 	repeated(&o.nodes, "regions", "`NODES` as REGION=HOST,HOST;REGION=HOST, or in any other form allowed for arguments")
 	repeated(&o.set, "set",
 		"`SETTING=VALUE` for all nodes, such as max_memory=4gb; may be repeated. An empty value removes the setting")
@@ -84,15 +88,16 @@ func Init(args []string, stdout, stderr io.Writer, checkNew config.DataCheck) in
 	repeated(&o.remove, "remove", "forget a `NODE` that has left the cluster, and delete its directory")
 	repeated(&o.clients, "clients", "`NAMES` of additional clients that get a directory, such as billing,reports")
 
-	return execute(flags, initHelp, args, stdout, stderr, func(args []string) error {
+	c.RunE = func(c *cobra.Command, args []string) error {
 		o.nodes = append(o.nodes, args...)
 		var report strings.Builder // printed only if the run succeeds
-		err := o.run(&report, stderr)
+		err := o.run(&report, c.ErrOrStderr())
 		if err == nil {
-			fmt.Fprint(stdout, report.String())
+			fmt.Fprint(c.OutOrStdout(), report.String())
 		}
 		return err
-	})
+	}
+	return c
 }
 
 // run generates all files in a staging directory, validates them as a node would, and only then replaces the
@@ -118,10 +123,10 @@ func (o *initOptions) run(report, stderr io.Writer) (err error) {
 	oldRegions := p.regions()
 	listed, err := o.listedNodes()
 	if err != nil {
-		return usageError{err}
+		return cmdline.UsageError{Err: err}
 	}
 	if err := o.apply(p, listed, report); err != nil {
-		return usageError{err}
+		return cmdline.UsageError{Err: err}
 	}
 
 	m := certGenerator{

@@ -45,7 +45,7 @@ func tree(t *testing.T, dir string) map[string]string {
 
 func runInit(dir, args string) (code int, output string) {
 	var out strings.Builder
-	return Init(append(strings.Fields(args), "--dir", dir), &out, &out, nil), out.String()
+	return execute(InitCommand(nil), append(strings.Fields(args), "--dir", dir), &out), out.String()
 }
 
 // mustInit runs init, and returns the files of the directory.
@@ -265,7 +265,8 @@ func TestInitRecoversFromCrashWhileReplacingFiles(t *testing.T) {
 func TestInitReusesFilesFromCertCommand(t *testing.T) {
 	dir := testtune.MemoryDir(t)
 	var out strings.Builder
-	if Cert([]string{"--dir", dir, "--cluster", "prod", "east/a=a.example.com,redis.example.com"}, &out, &out) != 0 {
+	args := []string{"--dir", dir, "--cluster", "prod", "east/a=a.example.com,redis.example.com"}
+	if execute(CertCommand(), args, &out) != 0 {
 		t.Fatal(out.String())
 	}
 	before := tree(t, dir)

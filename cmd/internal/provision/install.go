@@ -3,7 +3,6 @@ package provision
 import (
 	"bytes"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"io/fs"
@@ -15,22 +14,23 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/spf13/cobra"
+
 	"phonond/cluster/config"
 	"phonond/cluster/shared/atomicfile"
-	"phonond/cluster/shared/cli"
 	"phonond/cluster/shared/pki"
+	"phonond/cmd/internal/cmdline"
 )
 
-var installHelp = cli.Page{
-	Usage: []string{"phonond install [flags] DIRECTORY"},
-	About: "Install a node directory written by \"phonond init\" on this machine, as root.\n" +
-		"It validates the files, copies them to /etc/phonond for the user phonond, and enables and starts the " +
-		"systemd unit and the backup timer. A running node reloads its certificates and secrets. An installed " +
-		"secret is replaced only by a later version of it.",
-	Examples: []cli.Example{
-		{Comment: "Install and start the node a", Command: "sudo phonond install phonond-cluster/nodes/a"},
-	},
-}
+const installHelp = `Install a node directory written by "phonond init" on this machine, as root.
+
+It validates the files, copies them to /etc/phonond for the user phonond, and
+enables and starts the systemd unit and the backup timer. A running node reloads
+its certificates and secrets. An installed secret is replaced only by a later
+version of it.`
+
+const installExamples = `  # Install and start the node a
+  $ sudo phonond install phonond-cluster/nodes/a`
 
 // service is the name of the systemd unit, and of the user and group that run it.
 const service = "phonond"
@@ -44,18 +44,25 @@ type installer struct {
 	existing config.DataCheck
 }
 
-// Install runs "phonond install", and returns its exit code.
-func Install(args []string, stdout, stderr io.Writer, existing config.DataCheck) int {
+// InstallCommand returns "phonond install".
+func InstallCommand(existing config.DataCheck) *cobra.Command {
 	in := installer{to: installDir, existing: existing}
-	flags := flag.NewFlagSet("phonond install", flag.ContinueOnError)
+	c := &cobra.Command{
+		Use:     "install [flags] DIRECTORY",
+		Short:   "Install a node's files on this machine, and start the node",
+		Long:    installHelp,
+		Example: installExamples,
+	}
+	flags := c.Flags()
 	flags.BoolVar(&in.force, "force", false,
 		"overwrite files from another node or CA, newer certificates, and an edited configuration")
 	replaceFlag(flags, &in.replace)
 	noStart := flags.Bool("no-start", false, "only copy the files; use this with a supervisor other than systemd")
 
-	return execute(flags, installHelp, args, stdout, stderr, func(args []string) error {
+	c.RunE = func(c *cobra.Command, args []string) error {
+		stdout, stderr := c.OutOrStdout(), c.ErrOrStderr()
 		if len(args) != 1 {
-			return usageError{errors.New("want exactly one node directory")}
+			return cmdline.UsageError{Err: errors.New("want exactly one node directory")}
 		}
 		if os.Geteuid() != 0 {
 			return errors.New("only root can install a node: use sudo")
@@ -79,7 +86,8 @@ func Install(args []string, stdout, stderr io.Writer, existing config.DataCheck)
 		}
 		fmt.Fprintln(stdout, `The node is running. "phononctl status" shows the cluster once all its initial nodes are up.`)
 		return enableBackupTimer(in.to)
-	})
+	}
+	return c
 }
 
 func systemctl(args ...string) error {

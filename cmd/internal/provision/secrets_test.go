@@ -233,7 +233,7 @@ func TestCertKeepsRotatedCopyAndUpdatesTheOthers(t *testing.T) {
 	dir := testtune.MemoryDir(t)
 	cert := func(args ...string) map[string]string {
 		var out strings.Builder
-		if Cert(append(args, "--dir", dir), &out, &out) != 0 {
+		if execute(CertCommand(), append(args, "--dir", dir), &out) != 0 {
 			t.Fatal(out.String())
 		}
 		return tree(t, dir)

@@ -2,53 +2,22 @@ package config
 
 import (
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"slices"
 	"time"
-
-	"phonond/cluster/shared/cli"
 )
-
-var commandHelp = cli.Page{
-	Usage: []string{"phonond config check --config FILE [flags]"},
-	About: "Check a node's configuration, certificates and data directory, and report all errors. It starts " +
-		"nothing. The exit code is 1 if the node would not start.\n" +
-		`It reads the file, PHONOND_ variables and flags as "phonond server" would; "phonond server --help" lists ` +
-		`the flags.`,
-	Sections: []cli.Section{{Title: "Flags", Items: []cli.Item{configFlag}}},
-	Examples: []cli.Example{
-		{
-			Comment: "Check a file before you restart the node",
-			Command: "phonond config check --config /etc/phonond/phonond.yaml",
-		},
-	},
-}
 
 // DataCheck compares a configuration with its data directory. It returns a warning for each setting that the
 // existing cluster ignores, and an error if the node would not start.
 type DataCheck func(*Config) (ignored []string, err error)
 
-// Command runs "phonond config" and returns the exit code: 0 for a valid configuration, 1 for an invalid one, 2
-// for a usage error.
-func Command(args, environ []string, stdout, stderr io.Writer, existing DataCheck) int {
-	switch {
-	case len(args) > 0 && args[0] == "check":
-		args = args[1:]
-	case len(args) == 0 || !slices.Contains([]string{"--help", "-help", "-h"}, args[0]):
-		fmt.Fprint(stderr, commandHelp)
-		return 2
-	}
-
-	c, warnings, err := loadAndCheck(args, environ, existing)
-	if errors.Is(err, flag.ErrHelp) {
-		fmt.Fprint(stdout, commandHelp)
-		return 0
-	}
+// Report prints the result of "phonond config check", and reports whether the configuration is valid.
+func (f *Flags) Report(environ []string, stdout, stderr io.Writer, existing DataCheck) bool {
+	c, warnings, err := f.Check(environ, existing)
 	if err != nil {
 		fmt.Fprintln(stderr, err)
-		return 1
+		return false
 	}
 
 	for _, w := range warnings {
@@ -58,17 +27,22 @@ func Command(args, environ []string, stdout, stderr io.Writer, existing DataChec
 		fmt.Fprintln(stdout, c.RESP.describeTrusted())
 	}
 	fmt.Fprintln(stdout, "OK")
-	return 0
+	return true
 }
 
-// Check is like [Load], but also validates the certificates and, unless existing is nil, the data directory.
+// Check is [Flags.Check] for the flags in args.
 func Check(args, environ []string, existing DataCheck) (warnings []string, err error) {
-	_, warnings, err = loadAndCheck(args, environ, existing)
+	flags, err := parseFlags(args)
+	if err != nil {
+		return nil, err
+	}
+	_, warnings, err = flags.Check(environ, existing)
 	return warnings, err
 }
 
-func loadAndCheck(args, environ []string, existing DataCheck) (c *Config, warnings []string, err error) {
-	c, err = Load(args, environ)
+// Check is like [Flags.Load], but also validates the certificates and, unless existing is nil, the data directory.
+func (f *Flags) Check(environ []string, existing DataCheck) (c *Config, warnings []string, err error) {
+	c, err = f.Load(environ)
 	// With invalid settings, a valid certificate could appear to belong to another node.
 	if c != nil && c.Validate() == nil {
 		var found Problems
