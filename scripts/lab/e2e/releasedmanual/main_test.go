@@ -26,7 +26,8 @@ const (
 
 // fromRelease lists the files and directories in which the release replaces the checkout.
 var fromRelease = []string{
-	"README.md", "client/python/README.md", "docs/start", "docs/use", "docs/operate", "docs/reference", "docs/monitoring",
+	"README.md", "client/python/README.md", "docs/start", "docs/use", "docs/operate", "docs/reference",
+	"docs/monitoring",
 
 	"docs/examples/README.md", "docs/examples/schema.sql", "docs/examples/consumer", "docs/examples/counter",
 	"docs/examples/lock", "docs/examples/metering", "docs/examples/python",
@@ -91,7 +92,7 @@ func assemble(ctx context.Context) error {
 
 // copyCheckout copies the files that git does not ignore to tree, with their uncommitted changes.
 func copyCheckout(ctx context.Context) error {
-	list := exec.CommandContext(ctx, "git", "-C", checkout, "ls-files", "-z", "--cached", "--others", "--exclude-standard")
+	list := exec.CommandContext(ctx, "git", "-C", checkout, "ls-files", "-z", "-co", "--exclude-standard")
 	paths, err := list.Output()
 	if err != nil {
 		return fmt.Errorf("%s: %w", list, err)

@@ -33,7 +33,9 @@ var goTests = map[string][]string{
 		"TestDocumentedMirrorSettingsCoverAllClientKeyFormats", "TestManualsRestartLoopTakesDownOneNodeAtATime",
 		"TestManualsCommandsHoldAndFinishAnUpgrade",
 	},
-	"cluster/test/integration": {"TestLockTestsPassAsTheManualsLockClient", "TestClientTestsPassAsTheManualsApplication"},
+	"cluster/test/integration": {
+		"TestLockTestsPassAsTheManualsLockClient", "TestClientTestsPassAsTheManualsApplication",
+	},
 }
 
 func TestGoProgramsAndCommandLinesRun(t *testing.T) {
