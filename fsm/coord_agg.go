@@ -112,7 +112,7 @@ func (v *view) head(r resource) *aggregator {
 	if e == nil {
 		return &aggregator{resource: r}
 	}
-	a, _ := decodeHead(aggregate.List(e.Str()), !v.legacyShortHead())
+	a := decodeHead(aggregate.List(e.Str()), !v.legacyShortHead())
 	a.resource = r
 	if v.legacyNoDeferrals() {
 		a.refused, a.deferral = 0, 0
@@ -120,9 +120,8 @@ func (v *view) head(r resource) *aggregator {
 	return a
 }
 
-// decodeHead is the inverse of [aggregator.encode]. It looks for the items after the fields only if mayBeLong is set,
-// and reports whether it has found them.
-func decodeHead(list aggregate.List, mayBeLong bool) (a *aggregator, long bool) {
+// decodeHead is the inverse of [aggregator.encode]. It looks for the items after the fields only if mayBeLong is set.
+func decodeHead(list aggregate.List, mayBeLong bool) *aggregator {
 	next := func() (item string) {
 		item, list = list.Next()
 		return item
@@ -131,7 +130,7 @@ func decodeHead(list aggregate.List, mayBeLong bool) (a *aggregator, long bool) 
 		n, _ := strconv.ParseUint(next(), 10, 64)
 		return n
 	}
-	a = &aggregator{generation: number(), used: fieldSet(next()), begun: next() == "true", checked: next() == "true"}
+	a := &aggregator{generation: number(), used: fieldSet(next()), begun: next() == "true", checked: next() == "true"}
 	for list != "" {
 		name := next()
 		if name == "" && mayBeLong {
@@ -146,14 +145,14 @@ func decodeHead(list aggregate.List, mayBeLong bool) (a *aggregator, long bool) 
 			if list != "" {
 				a.refused, a.deferral = number(), number()
 			}
-			return a, true
+			return a
 		}
 		if len(a.fields) == maxFields {
 			break
 		}
 		a.fields = append(a.fields, aggregate.Field{Name: name, Operator: aggregate.Operator(next())})
 	}
-	return a, false
+	return a
 }
 
 func (t *txn) putHead(a *aggregator) { t.setString(a.part(headPart), a.encode(), 0) }

@@ -39,7 +39,7 @@ func FilterLocks(name string, args [][]byte, reply resp.Value, mayRead func(key 
 			if !ok || client.Text == "" {
 				return l, ok
 			}
-			return client.FilterReply(l) // filter again after redaction, or the option could probe hidden values
+			return client.filterReply(l) // filter again after redaction, or the option could probe hidden values
 		})
 	case refRecords:
 		return filterList(reply, func(row resp.Value) (resp.Value, bool) {
@@ -100,18 +100,18 @@ func withField(pairs resp.Value, name string, v resp.Value) resp.Value {
 }
 
 // clientOption returns the option CLIENT or HOLDER of a valid call of LOCK.TOP.
-func clientOption(args [][]byte) (f ClientFilter) {
+func clientOption(args [][]byte) (f clientFilter) {
 	for i := 1; i+1 < len(args); i += 2 {
 		if cmdarg.Is(args[i], "CLIENT") || cmdarg.Is(args[i], "HOLDER") {
-			f = ClientFilter{Text: string(args[i+1]), Exact: cmdarg.Is(args[i], "HOLDER")}
+			f = clientFilter{Text: string(args[i+1]), Exact: cmdarg.Is(args[i], "HOLDER")}
 		}
 	}
 	return f
 }
 
-// FilterReply reports whether the client is among the holders or waiters in a lock description. An exact filter also
+// filterReply reports whether the client is among the holders or waiters in a lock description. An exact filter also
 // removes all other clients from the description.
-func (f ClientFilter) FilterReply(l resp.Value) (_ resp.Value, involved bool) {
+func (f clientFilter) filterReply(l resp.Value) (_ resp.Value, involved bool) {
 	// A lock with a lock record ("native") is never redacted, so the leader's match stands. It could not be repeated
 	// here anyway, because the description may list only some of the holders.
 	if !f.Exact && l.Field("native").Int == 1 {
@@ -119,7 +119,7 @@ func (f ClientFilter) FilterReply(l resp.Value) (_ resp.Value, involved bool) {
 	}
 	for _, field := range []string{"holders", "queue"} {
 		own := filterList(l.Field(field), func(c resp.Value) (resp.Value, bool) {
-			return c, f.Matches(c.Field("owner").Str, c.Field("session").Str, c.Field("client").Str)
+			return c, f.matches(c.Field("owner").Str, c.Field("session").Str, c.Field("client").Str)
 		})
 		involved = involved || len(own.Elems) > 0
 		if f.Exact {

@@ -10,15 +10,15 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// ClientFilter selects the holders and waiters of a client. The zero value selects all.
-type ClientFilter struct {
+// clientFilter selects the holders and waiters of a client. The zero value selects all.
+type clientFilter struct {
 	Text string
 	// Exact requires Text to be the whole owner, session id, address or connection name, instead of a part.
 	Exact bool
 }
 
-// Matches reports whether the filter selects a client. sender is its address and connection name.
-func (f ClientFilter) Matches(owner, session, sender string) bool {
+// matches reports whether the filter selects a client. sender is its address and connection name.
+func (f clientFilter) matches(owner, session, sender string) bool {
 	if !f.Exact {
 		return strings.Contains(owner, f.Text) || strings.Contains(session, f.Text) || strings.Contains(sender, f.Text)
 	}
@@ -32,15 +32,15 @@ func (f ClientFilter) Matches(owner, session, sender string) bool {
 	return addr == f.Text || name == f.Text
 }
 
-func (f ClientFilter) matchesWaiter(w QueuedCall) bool {
+func (f clientFilter) matchesWaiter(w QueuedCall) bool {
 	owner, session, _ := w.wants()
-	return f.Matches(owner, session, w.Call.Sender())
+	return f.matches(owner, session, w.Call.Sender())
 }
 
 // topQuery holds the arguments of FOREMOST.
 type topQuery struct {
 	count   int
-	client  ClientFilter
+	client  clientFilter
 	key     []byte // if not nil, only this lock
 	clients int    // the most holders, and the most waiters, to describe per lock
 }
@@ -133,16 +133,16 @@ func (v *view) longestHeld(q topQuery) (top []ranked) {
 	return top
 }
 
-func (v *view) heldBy(e *record, f ClientFilter) bool {
+func (v *view) heldBy(e *record, f clientFilter) bool {
 	if e == nil {
 		return false
 	}
 	if e.lock() == nil {
 		h := e.plainHolder()
-		return f.Matches(h.Owner, h.Session(), h.Client())
+		return f.matches(h.Owner, h.Session(), h.Client())
 	}
 	for h := range e.lock().withoutExpired(v).holders.All {
-		if f.Matches(h.Owner, h.Session(), h.Client()) {
+		if f.matches(h.Owner, h.Session(), h.Client()) {
 			return true
 		}
 	}
@@ -187,7 +187,7 @@ func (v *view) describeTop(r ranked, q topQuery) resp.Value {
 		if len(holders) == q.clients {
 			break
 		}
-		if !q.client.Exact || q.client.Matches(h.Owner, h.Session(), h.Client()) {
+		if !q.client.Exact || q.client.matches(h.Owner, h.Session(), h.Client()) {
 			holders = v.appendElem(holders, v.holderPairs(h))
 		}
 	}

@@ -522,7 +522,7 @@ func refListCmd(v *view, args [][]byte) resp.Value {
 //
 //	REF.HOLDINGS client count
 func refHoldingsCmd(v *view, args [][]byte) resp.Value {
-	client := ClientFilter{Text: string(args[1]), Exact: true}
+	client := clientFilter{Text: string(args[1]), Exact: true}
 	count, ok := cmdarg.ParseCount(args[2])
 	if !ok {
 		return resp.ErrNotInteger
@@ -547,7 +547,7 @@ func refHoldingsCmd(v *view, args [][]byte) resp.Value {
 		}
 		inSessions := v.lockOfMode(key, references)
 		for h := range inSessions.holders.All {
-			if h.Until == 0 && client.Matches(h.Owner, h.Session(), h.Client()) { // a holder that expires is the timer
+			if h.Until == 0 && client.matches(h.Owner, h.Session(), h.Client()) { // a holder that expires is the timer
 				add(r.name, h)
 			}
 		}

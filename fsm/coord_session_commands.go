@@ -352,7 +352,7 @@ func sessionOldestCmd(v *view, args [][]byte) resp.Value {
 		return resp.ErrNotInteger
 	}
 	v = v.current()
-	client := ClientFilter{Text: string(args[2]), Exact: true}
+	client := clientFilter{Text: string(args[2]), Exact: true}
 	mayMatch := client.mayMatch()
 	var list []resp.Value
 	for r := range v.machine().sessionRankings.own.Scan {
@@ -362,7 +362,7 @@ func sessionOldestCmd(v *view, args [][]byte) resp.Value {
 		if !mayMatch(r.clients) {
 			continue
 		}
-		if s := v.session(r.name); client.Text == "" || client.Matches(s.name, s.id, s.client) {
+		if s := v.session(r.name); client.Text == "" || client.matches(s.name, s.id, s.client) {
 			list = v.appendElem(list, v.sessionPairs(s))
 		}
 	}

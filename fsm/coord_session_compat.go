@@ -19,7 +19,7 @@ var legacySessionCommands = cmddef.Group("session",
 	write("session.end", -3, 0, sessionEndCmd, "id reason [bound]",
 		"Ends a session, uncleanly if reason is not empty. With bound, only if it is still bound to that connection. Replies with the groups of its sub-sessions, or 0 if it did not end the session.").
 		Flags(command.Internal).Precheck(sessionEndNoOp).Wakes(command.SessionWaiters),
-	read(SessionBound, 2, 0, sessionBoundCmd, "id",
+	read("session.bound", 2, 0, sessionBoundCmd, "id",
 		"Returns the name of the connection to which a session is bound, or an empty string.").
 		Flags(command.Internal),
 )
@@ -42,9 +42,6 @@ func sessionBindNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	}
 	return resp.Int64(s.grace), s.bound == string(args[2])
 }
-
-// SessionBound is the command that returns a session's connection.
-const SessionBound = "session.bound"
 
 // sessionBoundCmd implements SESSION.BOUND id.
 func sessionBoundCmd(v *view, args [][]byte) resp.Value {
@@ -79,12 +76,12 @@ func legacyNoLimit(sub [][]byte) bool { return len(sub) < 2 }
 // Up to 0.4.0: the reply of SESSION.STOP lacks the incarnation.
 func (v *view) legacyStopReply() bool { return !v.hasLevel(feature.Attempts) }
 
-// ReleasedPanic is the value with which [txn.releaseAll] reproduces a panic of releases up to 0.4.0. A panic rolls back
+// releasedPanic is the value with which [txn.releaseAll] reproduces a panic of releases up to 0.4.0. A panic rolls back
 // its command, so a stored entry would replay differently without it. It is the only panic that a log below feature
 // level 7 is known to cause.
-const ReleasedPanic = "fsm: session holds a reference whose node list was deleted"
+const releasedPanic = "fsm: session holds a reference whose node list was deleted"
 
-// legacyPanic follows the grants of [txn.releaseAll], and raises [ReleasedPanic].
+// legacyPanic follows the grants of [txn.releaseAll], and raises [releasedPanic].
 //
 // Up to 0.4.0: a replica panics if the session has several references in a node list, and a client has deleted the hash
 // field of one, so that releasing the one before it has emptied and deleted the hash.
@@ -98,6 +95,6 @@ func (p *legacyPanic) check(t *txn, g grant, key []byte) {
 	if !p.begun || g.db != p.last.db || g.key != p.last.key {
 		*p = legacyPanic{begun: true, last: g, nodelist: t.lockOfMode(key, references)}
 	} else if p.nodelist.holders.ByToken(g.token) != nil && t.find(key) == nil && !t.hasLevel(feature.Attempts) {
-		panic(ReleasedPanic)
+		panic(releasedPanic)
 	}
 }

@@ -10,15 +10,7 @@ import (
 // How stored entries replay on migrations. "Up to" names the last release whose entries need each piece. Those of 0.7.0
 // include the entries that any release logs at level 9, beside its replicas.
 
-// Up to 0.4.0: attempts have no names and no recovery generations, so [migration.receiving] cannot tell, and reports
-// false.
-func (a Attempt) legacyUnnamed() bool { return a.From == "" }
-
-// legacyAdmitsUnnamed is [migration.admits] for an unnamed attempt. Once a recovered source has announced an attempt,
-// such a command could be from before that recovery.
-func (s *migration) legacyAdmitsUnnamed() bool {
-	return !slices.ContainsFunc(s.attempts, func(known admitted) bool { return known.source != 0 })
-}
+// Up to 0.4.0: all attempts are [Attempt.unnamed], so [migration.receiving] cannot tell, and reports false.
 
 // Up to 0.4.0: an expiring grant or timer changes the version of a key in transit.
 func (m *machine) legacyVersionsInTransit() bool { return m.level < feature.Attempts }

@@ -27,14 +27,18 @@ import (
 // The migration commands name theirs, so that none takes effect in a state that its sender has not seen.
 type Attempt struct {
 	Number uint64 // of the migration
-	From   string // the source group, unless [Attempt.legacyUnnamed]
+	From   string // the source group, unless [Attempt.unnamed]
 	// The recovery generations of the source, and of the group that gets the command.
 	Source, Target uint64
 }
 
+// unnamed reports whether a has only its number. So do the commands that delete the leftovers of a settled migration,
+// which belong to no attempt.
+func (a Attempt) unnamed() bool { return a.From == "" }
+
 // String returns the first argument of the attempt's commands.
 func (a Attempt) String() string {
-	if a.legacyUnnamed() {
+	if a.unnamed() {
 		return strconv.FormatUint(a.Number, 10)
 	}
 	return fmt.Sprintf("%d %d %d %s", a.Number, a.Source, a.Target, a.From)
@@ -84,8 +88,8 @@ func (s *migration) admits(group string, a Attempt) bool {
 	switch {
 	case a.Number != s.number || a.Target < s.recovery:
 		return false
-	case a.legacyUnnamed():
-		return s.legacyAdmitsUnnamed()
+	case a.unnamed(): // once a recovered source has announced an attempt, the command could be from before that recovery
+		return !slices.ContainsFunc(s.attempts, func(known admitted) bool { return known.source != 0 })
 	case a.From == group:
 		return true
 	}

@@ -36,7 +36,7 @@ func senderNames(sender string) nameSet {
 }
 
 // mayMatch returns a test that holds for the names of every client that f selects, and for a few others.
-func (f ClientFilter) mayMatch() func(nameSet) bool {
+func (f clientFilter) mayMatch() func(nameSet) bool {
 	// The text may be a single name, or an address and a connection name, which a set holds separately. A Bloom filter
 	// cannot find substrings, so without Exact both sets stay empty, and every entry passes.
 	var whole, parts nameSet

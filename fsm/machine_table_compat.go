@@ -4,6 +4,4 @@ import "slices"
 
 // legacyCommands are the internal commands that only stored entries contain. A replica halts on a logged command that
 // it does not know, and even reads are logged, so none can be removed.
-var legacyCommands = slices.Concat(
-	legacySessionCommands, legacyTokenCommands, legacyWatchCommands, legacyEverywhereCommands,
-)
+var legacyCommands = slices.Concat(legacySessionCommands, legacyTokenCommands, legacyEverywhereCommands)

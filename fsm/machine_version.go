@@ -18,7 +18,26 @@ var versionCommands = cmddef.Group("transactions",
 		LastKey(-1, 1).Flags(command.Internal).Precheck(watchNoOp),
 	write(TrimWatches, 2, 0, trimWatchesCmd, "budget", "Drops the oldest registrations of watched keys.").
 		Flags(command.Internal),
+	read("keyversion", -2, 1, keyversionCmd, "key [key ...]", "Returns the versions of keys without registering them.").
+		LastKey(-1, 1).Flags(command.Internal),
 )
+
+// keyversionCmd implements KEYVERSION key [key ...].
+func keyversionCmd(v *view, args [][]byte) resp.Value {
+	versions := make([]resp.Value, len(args)-1)
+	for i, key := range args[1:] {
+		versions[i] = resp.Int64(int64(v.machine().watchedVersion(v.db, key)))
+	}
+	return resp.List(versions...)
+}
+
+// watchedVersion returns a key's version, or for a missing key [absentBit] with the state version.
+func (m *machine) watchedVersion(db int, key []byte) uint64 {
+	if version := m.Version(db, key); version != 0 {
+		return version
+	}
+	return absentBit | m.version
+}
 
 func (m *machine) Version(db int, key []byte) uint64 {
 	if e := (&view{untracked: m}).findIn(db, key); e != nil {

@@ -37,9 +37,6 @@ var (
 
 const entriesPerLog = 200
 
-// firstLoggedLevel is the first feature level whose releases have [fsm.SetLevel].
-const firstLoggedLevel = 6
-
 // release is one whose entries today's code must replay.
 type release struct {
 	number string
@@ -259,7 +256,7 @@ func (l *log) appendEntry() (calls int) {
 	}
 	e := oplog.Entry{Epoch: l.today.Epoch(), Term: l.term, Stamp: time.Since(l.began).Milliseconds(), Wall: time.Now().UnixMilli()}
 	e.Requests = []oplog.Request{{Kind: oplog.RegisterProposer, ProposerID: 1}}
-	if l.level >= firstLoggedLevel && l.today.Level() == 0 {
+	if l.level >= fsm.FirstLoggedLevel && l.today.Level() == 0 {
 		e.Requests = append(e.Requests, oplog.Request{Kind: oplog.FromLeader, Calls: fsm.Call(fsm.SetLevel, strconv.Itoa(l.level))})
 	}
 	sent := make([][][]string, len(e.Requests))
