@@ -64,7 +64,6 @@ func (r *run) newSuite() *suite.Suite {
 		Producers:      1,
 		CacheReaders:   2,
 		AppendInterval: interval,
-		RenewWithSet:   true,
 	})
 }
 

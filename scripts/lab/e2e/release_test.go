@@ -120,6 +120,30 @@ func TestDataDirectoriesOfReleasesOpen(t *testing.T) {
 	running.Wait()
 }
 
+// Without a quorum the feature level cannot rise, so the recovery must work before that.
+func TestOneDataDirectoryOfAnOldReleaseRecoversItsCluster(t *testing.T) {
+	t.Parallel()
+	r := recordings[slices.IndexFunc(recordings, func(r recording) bool { return r.name == "0.5.0" })]
+	n := r.unpack(t, program).Node("west-1")
+	must(t, n.Start())
+	until(t, "the node to wait for a quorum", func() error {
+		if _, err := n.Call("GET", "in_log:string"); err == nil || !strings.Contains(err.Error(), "needs a quorum") {
+			return fmt.Errorf("GET gives the error %v", err)
+		}
+		return nil
+	})
+
+	conn := dial(t, n.RESP)
+	for _, group := range []string{"system", "east", "west"} {
+		recoverGroup(t, conn, group)
+	}
+	must(t, n.Ready(within(t, timeout)))
+	// A recovery revokes locks, and ends open records.
+	reads, _ := r.exchanges(t)
+	ofPlainData := regexp.MustCompile(`^(SELECT|ZRANGE|LRANGE|SMEMBERS|XRANGE|GET "\w+:string")`)
+	checkReplies(t, n, slices.DeleteFunc(reads, func(e exchange) bool { return !ofPlainData.MatchString(e.Command) }))
+}
+
 func (r recording) check(t *testing.T, ctl string) {
 	reads, writes := r.exchanges(t)
 	c := r.unpack(t, program)

@@ -15,9 +15,8 @@ import (
 // released, or lost with its session. One process per generation, the executor, performs the completion;
 // generations complete one at a time, oldest first. The executor gets a token and passes it to REF.DONE.
 //
-// From feature level 5 on, a completion left by SESSION.CLOSE is deferred: the next reference with a session
-// dissolves it, unless a process executes it first. The model allows both behaviours, because a history does
-// not show the feature level.
+// A completion left by SESSION.CLOSE is deferred: the next reference with a session dissolves it, unless a process
+// executes it first. The model also allows it not to be, because the session may have expired before it was closed.
 //
 // A recovery gives an open generation a higher number.
 //

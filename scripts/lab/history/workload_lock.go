@@ -15,9 +15,6 @@ import (
 // LockWorkload generates clients that open sessions and acquire locks, permits and references on a few keys
 // with one hash tag. [lockModel], [refModel] and [sessionBounds] state the guarantees.
 type LockWorkload struct {
-	// RenewWithSet makes readers also renew their locks with SET.
-	RenewWithSet bool
-
 	name string
 	seed uint64
 
@@ -172,7 +169,7 @@ func (c *LockClient) millis(low, high time.Duration) string {
 func (c *LockClient) use(h heldGrant) []string {
 	dialect := h.claim[0][:len(h.claim[0])-len("ACQUIRE")]
 	key := h.claim[1]
-	if c.w.RenewWithSet && h.isPlainReader() && c.rng.IntN(2) == 0 {
+	if h.isPlainReader() && c.rng.IntN(2) == 0 {
 		return c.renewWithSet(h)
 	}
 	switch c.rng.IntN(8) {
@@ -195,7 +192,7 @@ func (c *LockClient) renewWithSet(h heldGrant) []string {
 // planSecondReader may make the client join a new reader with a long TTL, and then renew the first. Chance alone rarely
 // brings a renewal and two readers together.
 func (c *LockClient) planSecondReader(first heldGrant) {
-	if c.w.RenewWithSet && first.isPlainReader() && len(c.planned) == 0 && c.rng.IntN(2) == 0 {
+	if first.isPlainReader() && len(c.planned) == 0 && c.rng.IntN(2) == 0 {
 		ttl := strconv.FormatInt(maxLockTTL.Milliseconds(), 10)
 		c.planned = [][]string{cmd("LOCK.ACQUIRE", first.claim[1], c.name(), ttl, "SHARED"), c.renewWithSet(first)}
 	}

@@ -71,8 +71,6 @@ type Options struct {
 	KVClients, Producers, CacheReaders int
 	// AppendInterval is the mean time between two scenarios of the list-append workload.
 	AppendInterval time.Duration
-	// RenewWithSet sets [history.LockWorkload.RenewWithSet].
-	RenewWithSet bool
 }
 
 // Suite is one instance of every workload, with its own keys and history. The caller runs
@@ -146,7 +144,6 @@ func (s *Suite) addRecordedActors(prefix string) {
 		}
 	}
 	locks := history.NewLockWorkload(Rand(s.o.Seed, "claims"), prefix+"claims")
-	locks.RenewWithSet = s.o.RenewWithSet
 	for range lockClients {
 		blocking(LockClient, locks.Client(s.nextID()).Step)
 	}
