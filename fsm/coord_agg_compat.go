@@ -3,6 +3,7 @@ package fsm
 import (
 	"strings"
 
+	"phonond/fsm/internal/oldlevel"
 	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
@@ -12,22 +13,22 @@ import (
 // A stored AGG.DEFER or AGG.RESOLVE may precede the entry that logs its level. It then replies errtext.LevelPending.
 
 // Up to 0.4.0: no resource is an aggregator, whatever keys it has.
-func (v *view) legacyNoAggregators() bool { return !v.hasLevel(feature.Attempts) }
+func (v *view) legacyNoAggregators() bool { return !v.hasLevel(oldlevel.Attempts) }
 
 // Up to 0.5.0: a head ends after its fields, so it has no incarnation, parts, guard record or key shapes.
-func (v *view) legacyShortHead() bool { return !v.hasLevel(feature.Owners) }
+func (v *view) legacyShortHead() bool { return !v.hasLevel(oldlevel.Owners) }
 
 // Up to 0.5.0: the head does not list the parts, and an aggregator that has lost one goes on without it.
-func (v *view) legacyUncheckedParts() bool { return !v.hasLevel(feature.Owners) }
+func (v *view) legacyUncheckedParts() bool { return !v.hasLevel(oldlevel.Owners) }
 
 // Up to 0.5.0: there is no [guardRecord] and no [storedPart], and a new guard does not get the positions at once.
-func (v *view) legacyNoGuardRecord() bool { return !v.hasLevel(feature.Owners) }
+func (v *view) legacyNoGuardRecord() bool { return !v.hasLevel(oldlevel.Owners) }
 
 // Up to 0.5.0: cells have no recorded types or shapes, and the option TYPES is a syntax error.
-func (v *view) legacyUntyped() bool { return !v.hasLevel(feature.Owners) }
+func (v *view) legacyUntyped() bool { return !v.hasLevel(oldlevel.Owners) }
 
 // Up to 0.5.0: AGG.ADD numbers its dead letters in the order of the call, and records no key shapes.
-func (v *view) legacyCallOrder() bool { return !v.hasLevel(feature.Owners) }
+func (v *view) legacyCallOrder() bool { return !v.hasLevel(oldlevel.Owners) }
 
 // Up to 0.6.0: rows cannot be deferred, and a restored head loses its deferral and its refused guard.
 func (v *view) legacyNoDeferrals() bool { return !v.hasLevel(feature.Deferrals) }

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"phonond/fsm/errtext"
+	"phonond/fsm/internal/oldlevel"
 	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
@@ -90,7 +91,7 @@ func TestPeekShowsEveryRowWithinAFewAttempts(t *testing.T) {
 
 // machineWithDeferredRow returns a machine with each kind of state that feature level 9 adds to an aggregator.
 func machineWithDeferredRow(t *testing.T) *machine {
-	r := guardedViewsAtLevel(t, feature.Owners)
+	r := guardedViewsAtLevel(t, oldlevel.Owners)
 	r.setLevel(feature.Deferrals)
 	r.add("", "late 1 ann")
 	token := r.claimRows()
@@ -111,7 +112,7 @@ func TestReplayBelowLevel9DropsTheDeferralFromAHead(t *testing.T) {
 	if !hasDeferral() {
 		t.Fatal("the head lacks the deferral")
 	}
-	r.setLevel(feature.Owners)
+	r.setLevel(oldlevel.Owners)
 	wantReply(t, r.line("AGG.DEFER views "+token+" why late"), errtext.LevelPending)
 	r.must("AGG.DONE views " + token)
 	if hasDeferral() {

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"phonond/fsm/errtext"
-	"phonond/redisproto/feature"
+	"phonond/fsm/internal/oldlevel"
 	"phonond/redisproto/resp"
 )
 
@@ -94,7 +94,7 @@ func TestRowWithMixedTypesBecomesAReadableDeadLetter(t *testing.T) {
 }
 
 func TestReplayBelowLevel8RejectsTypes(t *testing.T) {
-	old := declareViews(harnessAtLevel(t, feature.Attempts))
+	old := declareViews(harnessAtLevel(t, oldlevel.Attempts))
 	wantReply(t, old.add("TYPES", "home 1 ann"), resp.ErrSyntax)
 	wantReply(t, old.ask("x", "TYPES"), resp.ErrSyntax)
 }

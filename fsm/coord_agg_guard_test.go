@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"phonond/fsm/errtext"
+	"phonond/fsm/internal/oldlevel"
 	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
@@ -200,7 +201,7 @@ func TestMismatchOutlastsARecovery(t *testing.T) {
 }
 
 func TestMismatchOutlastsAFailedConnectionAfterARecovery(t *testing.T) {
-	for _, refusedAt := range []int{feature.Owners, feature.Highest} {
+	for _, refusedAt := range []int{oldlevel.Owners, feature.Highest} {
 		r := guardedViewsAtLevel(t, refusedAt)
 		r.db.guard += 1 << 20
 		r.add("", "home 5 ann")
@@ -324,7 +325,7 @@ func TestRestoredAggregatorForgetsTheSourcesThatTheGuardLacks(t *testing.T) {
 }
 
 func TestAggregatorOfLevel7GetsAGuardRecord(t *testing.T) {
-	r := &guardedViews{viewsHarness: declareViews(harnessAtLevel(t, feature.Attempts))}
+	r := &guardedViews{viewsHarness: declareViews(harnessAtLevel(t, oldlevel.Attempts))}
 	r.from("", "10", "home 10 ann")
 	claim := r.claimRows()
 	head := r.must("GET views.aggregator.head{views}").Str
@@ -344,7 +345,7 @@ func TestAggregatorOfLevel7GetsAGuardRecord(t *testing.T) {
 
 // machineWithGuardedAggregator returns a machine with each kind of state that feature level 8 adds to an aggregator.
 func machineWithGuardedAggregator(t *testing.T) *machine {
-	r := guardedViewsAtLevel(t, feature.Owners)
+	r := guardedViewsAtLevel(t, oldlevel.Owners)
 	r.readUpTo(10)
 	r.wantSettled("store", 10)
 	r.add("TYPES", "home 1 ann \x00(4:acme12:\x00D2026-12-31 \x00d0.25 \x00t2026-12-31T03:00:00.000000")
@@ -422,8 +423,8 @@ func TestOperatorsCannotHideALostPart(t *testing.T) {
 
 func TestRetryOfAnOpenRecordNeedsTheAggregatorsNodeList(t *testing.T) {
 	for level, want := range map[int]resp.Value{
-		feature.Attempts: resp.ErrInternal,
-		feature.Highest:  errtext.NoAggregator,
+		oldlevel.Attempts: resp.ErrInternal,
+		feature.Highest:   errtext.NoAggregator,
 	} {
 		r := declareViews(harnessAtLevel(t, level))
 		r.m.cfg.OnPanic = func(command string, p any) { t.Errorf("level %d: %s panicked: %v", level, command, p) }

@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"phonond/fsm/errtext"
+	"phonond/fsm/internal/oldlevel"
 	"phonond/redisproto/command"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -464,7 +464,7 @@ func TestPlainCommandsOnTheKeysOfAggregatorsBreakNoReplica(t *testing.T) {
 // machineWithAggregator returns a machine with each kind of state that an aggregator has, and with a
 // completion that takes further updates.
 func machineWithAggregator(t *testing.T) *machine {
-	r := declareViews(harnessAtLevel(t, feature.Attempts))
+	r := declareViews(harnessAtLevel(t, oldlevel.Attempts))
 	r.from("", "17-0", "home 1 ann bad 0.5 bob")
 	r.must("AGG.REJECT views " + r.claimRows() + " bad refused")
 	r.do("AGG.ADD", "views", "WRITER", "w", "", "1", "FIELDS", "1", "n", "news", "2")

@@ -9,7 +9,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"phonond/fsm/errtext"
-	"phonond/redisproto/feature"
+	"phonond/fsm/internal/oldlevel"
 	"phonond/redisproto/resp"
 )
 
@@ -106,7 +106,7 @@ func TestReplayOfHoldersMatchesTheirRelease(t *testing.T) {
 // Releases up to 0.4.0 fail to end a session if a client has deleted one of its references from the hash
 // phonon_R.nodelist, and releasing another one then deletes the hash. A replay must reproduce that failure.
 func TestReplayBelowLevel7FailsToEndASessionWithADeletedReference(t *testing.T) {
-	harnessAtLevel(t, feature.Jobs).runSteps([]any{
+	harnessAtLevel(t, oldlevel.Jobs).runSteps([]any{
 		open, "+OK",
 		"REF.ACQUIRE R a SESSION s@eu", "*2 :1 :#2",
 		"REF.ACQUIRE R b SESSION s@eu", "*2 :2 :#2",

@@ -6,8 +6,8 @@ import (
 	"phonond/fsm/errtext"
 	"phonond/fsm/internal/cmddef"
 	"phonond/fsm/internal/holder"
+	"phonond/fsm/internal/oldlevel"
 	"phonond/redisproto/command"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -24,19 +24,19 @@ func legacyForceCmd(t *txn, args [][]byte) resp.Value {
 // Up to 0.4.0: always. Up to 0.5.0: unless owner is the oldest holder, which is the one that GET shows.
 func (v *view) legacySetRemovesLock(oldest *holder.Holder, owner string) bool {
 	if oldest.Owner == owner {
-		return !v.hasLevel(feature.Attempts)
+		return !v.hasLevel(oldlevel.Attempts)
 	}
-	return !v.hasLevel(feature.Owners)
+	return !v.hasLevel(oldlevel.Owners)
 }
 
 // Up to 0.5.0: a command on the key of a shared lock or a semaphore sets the expiry of all its grants.
-func (v *view) legacySharedExpiry() bool { return !v.hasLevel(feature.Owners) }
+func (v *view) legacySharedExpiry() bool { return !v.hasLevel(oldlevel.Owners) }
 
 // Up to 0.5.0: the name of an expired reader passes a comparison with the lock's value.
-func (v *view) legacyMatchesExpiredReader() bool { return !v.hasLevel(feature.Owners) }
+func (v *view) legacyMatchesExpiredReader() bool { return !v.hasLevel(oldlevel.Owners) }
 
 // Up to 0.5.0: the name of an expired reader stays the lock's value until the lock next changes.
-func (m *machine) legacyKeepsExpiredReader() bool { return m.level < feature.Owners }
+func (m *machine) legacyKeepsExpiredReader() bool { return m.level < oldlevel.Owners }
 
 // Up to 0.2.1: entries have TOKEN.RAISE instead of [RaiseTokens].
 var legacyTokenCommands = cmddef.Group("lock",

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"phonond/fsm/internal/oldlevel"
 	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
@@ -31,7 +32,7 @@ func TestSettingALockToItsOwnerRenewsIt(t *testing.T) {
 }
 
 func TestSettingALockRevokesItForAnotherValueOrBelowLevel7(t *testing.T) {
-	for value, level := range map[string]int{"other": feature.Highest, "me": feature.Jobs} {
+	for value, level := range map[string]int{"other": feature.Highest, "me": oldlevel.Jobs} {
 		r := harnessAtLevel(t, level)
 		token := r.must("LOCK.ACQUIRE k me 5000").Elems[0].Int
 		r.must("SET k " + value + " PX 9000")
@@ -87,7 +88,7 @@ func TestSettingAReaderWithoutAnExpiryKeepsItsTTL(t *testing.T) {
 
 func TestExpireShortensTheOnlyGrantOfASharedLockOrSemaphoreOnlyAtLevel7(t *testing.T) {
 	for _, acquire := range []string{"LOCK.ACQUIRE k b 60000 SHARED", "SEM.ACQUIRE k b 60000 LIMIT 2"} {
-		for level, want := range map[int]int64{feature.Attempts: 300, feature.Owners: 60000, feature.Highest: 60000} {
+		for level, want := range map[int]int64{oldlevel.Attempts: 300, oldlevel.Owners: 60000, feature.Highest: 60000} {
 			for _, line := range []string{"PEXPIRE k 300", "GETEX k PX 300"} {
 				r := harnessAtLevel(t, level)
 				r.must(acquire)
@@ -168,7 +169,7 @@ func TestReplayBelowLevel8RenewsEveryReader(t *testing.T) {
 		"SET k a XX PX 1000": {1000, 1000}, "PEXPIRE k 1000": {1000, 1000},
 		"SET k b XX PX 1000": nil, "SET k a PXAT 1": nil,
 	} {
-		r := withReaders(harnessAtLevel(t, feature.Attempts))
+		r := withReaders(harnessAtLevel(t, oldlevel.Attempts))
 		r.must(renewal)
 		if got := r.grantTTLs(); !slices.Equal(got, want) {
 			t.Errorf("after %s: TTLs = %v, want %v", renewal, got, want)

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"phonond/fsm/errtext"
+	"phonond/fsm/internal/oldlevel"
 	"phonond/redisproto/feature"
 	"phonond/redisproto/replybudget"
 	"phonond/redisproto/resp"
@@ -59,7 +60,7 @@ func (r *harness) wantRecords(resource, want string) (generations []string) {
 
 // machineWithJobs has a record in every state.
 func machineWithJobs(t *testing.T) *machine {
-	r := harnessAtLevel(t, feature.Jobs)
+	r := harnessAtLevel(t, oldlevel.Jobs)
 	r.track("doc", "1", "NOCLAIM")
 	r.failOldest("doc", "MAXATTEMPTS", "1")
 	r.track("doc", "2", "NOCLAIM")

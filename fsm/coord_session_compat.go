@@ -3,8 +3,8 @@ package fsm
 import (
 	"phonond/fsm/errtext"
 	"phonond/fsm/internal/cmddef"
+	"phonond/fsm/internal/oldlevel"
 	"phonond/redisproto/command"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -74,7 +74,7 @@ func (t *txn) legacyEndSession(s sessionState, reason string) {
 func legacyNoLimit(sub [][]byte) bool { return len(sub) < 2 }
 
 // Up to 0.4.0: the reply of SESSION.STOP lacks the incarnation.
-func (v *view) legacyStopReply() bool { return !v.hasLevel(feature.Attempts) }
+func (v *view) legacyStopReply() bool { return !v.hasLevel(oldlevel.Attempts) }
 
 // releasedPanic is the value with which [txn.releaseAll] reproduces a panic of releases up to 0.4.0. A panic rolls back
 // its command, so a stored entry would replay differently without it. It is the only panic that a log below feature
@@ -94,7 +94,7 @@ type legacyPanic struct {
 func (p *legacyPanic) check(t *txn, g grant, key []byte) {
 	if !p.begun || g.db != p.last.db || g.key != p.last.key {
 		*p = legacyPanic{begun: true, last: g, nodelist: t.lockOfMode(key, references)}
-	} else if p.nodelist.holders.ByToken(g.token) != nil && t.find(key) == nil && !t.hasLevel(feature.Attempts) {
+	} else if p.nodelist.holders.ByToken(g.token) != nil && t.find(key) == nil && !t.hasLevel(oldlevel.Attempts) {
 		panic(releasedPanic)
 	}
 }

@@ -2,8 +2,8 @@ package fsm
 
 import (
 	"phonond/fsm/internal/cmddef"
+	"phonond/fsm/internal/oldlevel"
 	"phonond/redisproto/command"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -12,7 +12,7 @@ import (
 // feature level, from [FirstLoggedLevel] on.
 
 // FirstLoggedLevel is the first feature level that supports [SetLevel].
-const FirstLoggedLevel = feature.Jobs
+const FirstLoggedLevel = oldlevel.Jobs
 
 // SetLevel is the command that raises a group's feature level.
 const SetLevel = "level.set"

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"testing"
 
+	"phonond/fsm/internal/oldlevel"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/feature"
@@ -41,7 +42,7 @@ type logWriter struct {
 func newLogWriter(program []byte, cfg Config) *logWriter {
 	w := &logWriter{tape: &tape{program}, m: newMachine(cfg), level: feature.Highest, term: 1, stamp: 1000}
 	if w.oneIn(4) {
-		w.level = pick(w, feature.Lowest, feature.Owners, feature.Attempts, feature.Jobs, unlogged)
+		w.level = pick(w, feature.Lowest, oldlevel.Owners, oldlevel.Attempts, oldlevel.Jobs, unlogged)
 	}
 	return w
 }

@@ -3,6 +3,7 @@ package fsm
 import (
 	"slices"
 
+	"phonond/fsm/internal/oldlevel"
 	"phonond/redisproto/command"
 	"phonond/redisproto/feature"
 )
@@ -13,7 +14,7 @@ import (
 // Up to 0.4.0: all attempts are [Attempt.unnamed], so [migration.receiving] cannot tell, and reports false.
 
 // Up to 0.4.0: an expiring grant or timer changes the version of a key in transit.
-func (m *machine) legacyVersionsInTransit() bool { return m.level < feature.Attempts }
+func (m *machine) legacyVersionsInTransit() bool { return m.level < oldlevel.Attempts }
 
 // Up to 0.7.0: replicas ignore the migration number of a SORT with patterns.
 

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"phonond/fsm/errtext"
+	"phonond/fsm/internal/oldlevel"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/feature"
@@ -23,7 +24,7 @@ func fromEU(source, target uint64) string { return Attempt{1, "eu", source, targ
 // machineWithAttempts returns a recovered group that has admitted an attempt, and has not confirmed its own.
 func machineWithAttempts(t *testing.T) *machine {
 	r := migratingAtLevel(t, "eu", unlogged)
-	r.must(fmt.Sprint(SetLevel, " ", feature.Attempts))
+	r.must(fmt.Sprint(SetLevel, " ", oldlevel.Attempts))
 	r.recoverDuringMigration(9)
 	wantReply(t, r.do(MoveAttempt, Attempt{1, "us", 4, 9}.String(), "2", "5"), resp.Int(2))
 	r.must("SET existing v", Watch+" existing absent")

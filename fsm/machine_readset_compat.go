@@ -1,6 +1,6 @@
 package fsm
 
-import "phonond/redisproto/feature"
+import "phonond/fsm/internal/oldlevel"
 
 // How commands read the feature level, so that stored entries replay with the meaning that they had. A predicate that
 // calls hasLevel may pin the command, so it matters where it stands in a condition.
@@ -16,4 +16,4 @@ func (v *view) hasLevel(level int) bool {
 
 // Up to 0.3.0: a Unix time is converted to the cluster clock. Both forms give the same replies until the wall time is
 // corrected, so this pins nothing.
-func (v *view) legacyRelativeDeadlines() bool { return v.untracked.level < feature.Jobs }
+func (v *view) legacyRelativeDeadlines() bool { return v.untracked.level < oldlevel.Jobs }

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"phonond/fsm/errtext"
+	"phonond/fsm/internal/oldlevel"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
@@ -20,12 +21,12 @@ var levelChanges = []struct {
 	before, after resp.Value
 }{
 	{
-		name: "SET has IFNE", level: feature.Attempts,
+		name: "SET has IFNE", level: oldlevel.Attempts,
 		run:    func(r *harness) resp.Value { return r.line("SET k a IFNE b") },
 		before: resp.ErrSyntax, after: resp.OK,
 	},
 	{
-		name: "OBJECT IDLETIME fails", level: feature.Attempts,
+		name: "OBJECT IDLETIME fails", level: oldlevel.Attempts,
 		run: func(r *harness) resp.Value {
 			r.must("SET k v")
 			return resp.Flag(r.run(callOf(0, "OBJECT", "IDLETIME", "k"))[0].IsError())
@@ -33,7 +34,7 @@ var levelChanges = []struct {
 		before: resp.Int(0), after: resp.Int(1),
 	},
 	{
-		name: "a transaction that cannot return its reads deletes nothing", level: feature.Attempts,
+		name: "a transaction that cannot return its reads deletes nothing", level: oldlevel.Attempts,
 		run: func(r *harness) resp.Value {
 			r.do("SET", "k", strings.Repeat("x", 9<<20))
 			return r.apply(r.next(oplog.Exec, "GET k", "GET k", "DEL k"))[0].Replies[2]
@@ -41,7 +42,7 @@ var levelChanges = []struct {
 		before: resp.Int(1), after: errtext.RepliesTooLong,
 	},
 	{
-		name: "SESSION.STOP replies with the incarnation", level: feature.Attempts,
+		name: "SESSION.STOP replies with the incarnation", level: oldlevel.Attempts,
 		run: func(r *harness) resp.Value {
 			r.must(open, "SESSION.PART s@eu us")
 			return resp.Str(brief(r.line(endSession)))
@@ -49,12 +50,12 @@ var levelChanges = []struct {
 		before: resp.Str("*3 :1 :0 $2 us"), after: resp.Str("*4 :1 :0 $2 us :#1"),
 	},
 	{
-		name: "hash commands reject the fields of jobs", level: feature.Attempts,
+		name: "hash commands reject the fields of jobs", level: oldlevel.Attempts,
 		run:    func(r *harness) resp.Value { return r.line("HSET phonon_doc.completions dead 1") },
 		before: resp.Int(1), after: errtext.JobField,
 	},
 	{
-		name: "closing an executor's session counts as an attempt", level: feature.Attempts,
+		name: "closing an executor's session counts as an attempt", level: oldlevel.Attempts,
 		run: func(r *harness) resp.Value {
 			r.track("doc", "1", "NOCLAIM")
 			r.claim("doc")
@@ -64,7 +65,7 @@ var levelChanges = []struct {
 		before: resp.Int(0), after: resp.Int(1),
 	},
 	{
-		name: "a merge adds a timer to a node list that was full", level: feature.Attempts,
+		name: "a merge adds a timer to a node list that was full", level: oldlevel.Attempts,
 		run: func(r *harness) resp.Value {
 			joins := []string{open}
 			for i := range maxHolders {
@@ -77,7 +78,7 @@ var levelChanges = []struct {
 		before: resp.Int(0), after: resp.Int(1),
 	},
 	{
-		name: "updates coalesce", level: feature.Attempts,
+		name: "updates coalesce", level: oldlevel.Attempts,
 		run: func(r *harness) resp.Value {
 			r.coalesce("doc", "a")
 			r.coalesce("doc", "b")
@@ -86,7 +87,7 @@ var levelChanges = []struct {
 		before: resp.Int(0), after: resp.Int(1),
 	},
 	{
-		name: "a head makes a resource an aggregator", level: feature.Attempts,
+		name: "a head makes a resource an aggregator", level: oldlevel.Attempts,
 		run: func(r *harness) resp.Value {
 			r.must("SET doc.aggregator.head{doc} x")
 			return resp.Flag(equal(r.line("REF.ACQUIRE doc me"), errtext.IsAggregator))
@@ -94,7 +95,7 @@ var levelChanges = []struct {
 		before: resp.Int(0), after: resp.Int(1),
 	},
 	{
-		name: "a key in transit keeps its version when a grant expires", level: feature.Attempts,
+		name: "a key in transit keeps its version when a grant expires", level: oldlevel.Attempts,
 		run: func(r *harness) resp.Value {
 			r.m.cfg.ParsePlan = migrationConfig().ParsePlan
 			r.must("LOCK.ACQUIRE mine a 100 SHARED", "LOCK.ACQUIRE mine b 60000 SHARED")
@@ -107,7 +108,7 @@ var levelChanges = []struct {
 		before: resp.Int(0), after: resp.Int(1),
 	},
 	{
-		name: "an expired reader's name does not stay a lock's value", level: feature.Owners,
+		name: "an expired reader's name does not stay a lock's value", level: oldlevel.Owners,
 		run: func(r *harness) resp.Value {
 			withReaders(r).idle(5001)
 			return r.line("GET k")
@@ -115,7 +116,7 @@ var levelChanges = []struct {
 		before: resp.Str("a"), after: resp.Str("b"),
 	},
 	{
-		name: "an expired reader's name does not pass IFEQ before it is swept", level: feature.Owners,
+		name: "an expired reader's name does not pass IFEQ before it is swept", level: oldlevel.Owners,
 		run: func(r *harness) resp.Value {
 			withReaders(r).m.cfg.Expiries = 0
 			r.idle(5001)
@@ -124,7 +125,7 @@ var levelChanges = []struct {
 		before: resp.OK, after: resp.Null,
 	},
 	{
-		name: "SWAPDB changes the stamp of a key that is not registered", level: feature.Owners,
+		name: "SWAPDB changes the stamp of a key that is not registered", level: oldlevel.Owners,
 		run: func(r *harness) resp.Value {
 			r.must("SET k v")
 			watched := r.watch("k")
@@ -134,7 +135,7 @@ var levelChanges = []struct {
 		before: resp.Int(1), after: resp.Int(0),
 	},
 	{
-		name: "an aggregator notices a lost part", level: feature.Owners,
+		name: "an aggregator notices a lost part", level: oldlevel.Owners,
 		run: func(r *harness) resp.Value {
 			views := declareViews(r)
 			views.from("", "1", "home 1 ann")
@@ -144,7 +145,7 @@ var levelChanges = []struct {
 		before: resp.Null, after: errtext.NoAggregator,
 	},
 	{
-		name: "the dead letters of one call are not numbered in its order", level: feature.Owners,
+		name: "the dead letters of one call are not numbered in its order", level: oldlevel.Owners,
 		run: func(r *harness) resp.Value {
 			const keys = "abcdefgh"
 			views, rows, order := declareViews(r), "", ""

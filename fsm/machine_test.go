@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"phonond/fsm/internal/cmddef"
+	"phonond/fsm/internal/oldlevel"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/feature"
@@ -405,7 +406,7 @@ func TestStateDoesNotAliasEntryBuffer(t *testing.T) {
 
 // The write that exceeds the limit keeps its reply. Entries below level 6 have no limit.
 func TestPipelineStopsAfterWriteReplyLimit(t *testing.T) {
-	for level, want := range map[int]int{unlogged: 3, feature.Jobs: 2, feature.Highest: 2} {
+	for level, want := range map[int]int{unlogged: 3, oldlevel.Jobs: 2, feature.Highest: 2} {
 		r := harnessAtLevel(t, level)
 		r.m.cfg.ReadReplyBytes = 1000
 		element := strings.Repeat("v", writeReplyFactor*1000/2)

@@ -3,8 +3,8 @@ package fsm
 import (
 	"testing"
 
+	"phonond/fsm/internal/oldlevel"
 	"phonond/redisproto/command"
-	"phonond/redisproto/feature"
 )
 
 // A stored transaction that watches a missing key by its KEYVERSION must fail if the key was created and deleted in
@@ -32,7 +32,7 @@ func TestReplayBelowLevel7DetectsAWatchedKeyThatWasCreatedAndDeleted(t *testing.
 		{"other databases swapped", []command.Call{callOf(2, "SET", "k", "v"), callOf(0, "SWAPDB", "2", "3")}, true},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			r := harnessAtLevel(t, feature.Jobs)
+			r := harnessAtLevel(t, oldlevel.Jobs)
 			r.do("SET", "third", "v")
 			watched := command.KeyVersion{Key: []byte("k"), Version: uint64(r.do("KEYVERSION", "k").Elems[0].Int)}
 			r.run(tt.calls...)

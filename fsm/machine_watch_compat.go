@@ -1,8 +1,8 @@
 package fsm
 
 import (
+	"phonond/fsm/internal/oldlevel"
 	"phonond/redisproto/command"
-	"phonond/redisproto/feature"
 )
 
 // How stored entries replay on watched keys. "Up to" names the last release whose entries need each piece.
@@ -20,7 +20,7 @@ func (m *machine) legacyStayedAbsent(read command.KeyVersion) bool {
 }
 
 // Up to 0.5.0: the log has no [TrimWatches].
-func (m *machine) legacyUntrimmedWatches() bool { return m.level < feature.Owners }
+func (m *machine) legacyUntrimmedWatches() bool { return m.level < oldlevel.Owners }
 
 // Up to 0.5.0: SWAPDB does not change the stamp of a key that is not registered.
-func (m *machine) legacySwapKeepsStamps() bool { return m.level < feature.Owners }
+func (m *machine) legacySwapKeepsStamps() bool { return m.level < oldlevel.Owners }

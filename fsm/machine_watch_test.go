@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"phonond/fsm/internal/oldlevel"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/feature"
@@ -126,7 +127,7 @@ func TestRegistrationLastsForOneToTwoGenerations(t *testing.T) {
 
 func TestShrunkBudgetDropsRegistrationsAfterAGracePeriod(t *testing.T) {
 	const budget = 1000
-	r := harnessAtLevel(t, feature.Attempts)
+	r := harnessAtLevel(t, oldlevel.Attempts)
 	r.do(Watch, strings.Repeat("x", 10*budget))
 	open := r.watch("open")
 	if r.m.WatchesExceed(budget, r.m.clock) {

@@ -7,9 +7,9 @@ import (
 	"testing"
 
 	"phonond/fsm/internal/expiry"
+	"phonond/fsm/internal/oldlevel"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/replybudget"
 	"phonond/redisproto/resp"
 )
@@ -26,7 +26,7 @@ func (r *harness) resume(ms int64) {
 
 func machineWithAbsoluteDeadline(t *testing.T) *machine {
 	r := harnessAtLevel(t, unlogged)
-	r.must(fmt.Sprint(SetLevel, " ", feature.Jobs))
+	r.must(fmt.Sprint(SetLevel, " ", oldlevel.Jobs))
 	r.must("SET absolute v PXAT 1700000060000", "SET relative v PX 60000")
 	return r.m
 }

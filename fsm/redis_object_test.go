@@ -4,13 +4,14 @@ import (
 	"slices"
 	"testing"
 
+	"phonond/fsm/internal/oldlevel"
 	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
 func TestObjectHelpDescribesIdletimeOfItsFeatureLevel(t *testing.T) {
 	for level, want := range map[int]string{
-		feature.Jobs:    "    Return 0: accesses are not recorded.",
+		oldlevel.Jobs:   "    Return 0: accesses are not recorded.",
 		feature.Highest: "    Return an error: accesses are not recorded.",
 	} {
 		help := harnessAtLevel(t, level).must("OBJECT HELP").Elems

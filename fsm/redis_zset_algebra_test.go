@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"phonond/fsm/internal/object"
+	"phonond/fsm/internal/oldlevel"
 	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
@@ -43,7 +44,7 @@ func TestLargeZUnionStoreIsSortedAndWritable(t *testing.T) {
 }
 
 func TestAggregateSumOverridesAnEarlierAggregateFromLevel7(t *testing.T) {
-	for level, want := range map[int]string{feature.Jobs: "2", feature.Attempts: "4", feature.Highest: "4"} {
+	for level, want := range map[int]string{oldlevel.Jobs: "2", oldlevel.Attempts: "4", feature.Highest: "4"} {
 		r := harnessAtLevel(t, level)
 		r.must("ZADD z 2 m")
 		for _, line := range []string{

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"phonond/fsm"
+	"phonond/fsm/internal/oldlevel"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/feature"
@@ -63,7 +64,7 @@ func TestDecodeReadsGoldenStateWithMigrationRollback(t *testing.T) {
 	if err != nil || s.Encode()+"\n" != string(text) || s.Migration.RollbackStep() != RollbackReturn {
 		t.Fatalf("round trip (error %v): %s decoded as %+v", err, text, s)
 	}
-	s.Features = feature.Chunks
+	s.Features = oldlevel.Chunks
 	if _, err := Decode(s.Encode()); err == nil {
 		t.Error("Decode accepted a rollback at feature level 4")
 	}
@@ -287,14 +288,14 @@ func TestFunctionLibrariesAreValidatedAndPreserved(t *testing.T) {
 		level     int
 		ok        bool
 	}{
-		{[]Library{one}, feature.Members, true},
-		{[]Library{one}, feature.Spread, false},
-		{[]Library{one, one}, feature.Members, false},
-		{[]Library{one, {Name: "two", Functions: []Function{{Name: "h"}}}}, feature.Members, true},
-		{[]Library{one, {Name: "two", Functions: []Function{{Name: "F"}}}}, feature.Members, false},
-		{[]Library{{Name: ""}}, feature.Members, false},
-		{[]Library{{Name: "big", Code: make([]byte, MaxLibraries-1000)}}, feature.Members, true},
-		{[]Library{{Name: "big", Code: make([]byte, MaxLibraries)}}, feature.Members, false},
+		{[]Library{one}, oldlevel.Members, true},
+		{[]Library{one}, oldlevel.Spread, false},
+		{[]Library{one, one}, oldlevel.Members, false},
+		{[]Library{one, {Name: "two", Functions: []Function{{Name: "h"}}}}, oldlevel.Members, true},
+		{[]Library{one, {Name: "two", Functions: []Function{{Name: "F"}}}}, oldlevel.Members, false},
+		{[]Library{{Name: ""}}, oldlevel.Members, false},
+		{[]Library{{Name: "big", Code: make([]byte, MaxLibraries-1000)}}, oldlevel.Members, true},
+		{[]Library{{Name: "big", Code: make([]byte, MaxLibraries)}}, oldlevel.Members, false},
 	} {
 		s := sample()
 		s.Libraries, s.Features = tt.libraries, tt.level
@@ -313,9 +314,9 @@ func TestReplayRejectsFieldsAboveTheLevelOfTheirState(t *testing.T) {
 		level int
 		add   func(*State)
 	}{
-		"spread":     {feature.Spread, func(s *State) { s.Spread = s.Slots }},
-		"migration":  {feature.Members, func(s *State) { s.LastMigration = 1 }},
-		"everywhere": {feature.Chunks, func(s *State) { s.Everywhere = []string{"c:"} }},
+		"spread":     {oldlevel.Spread, func(s *State) { s.Spread = s.Slots }},
+		"migration":  {oldlevel.Members, func(s *State) { s.LastMigration = 1 }},
+		"everywhere": {oldlevel.Chunks, func(s *State) { s.Everywhere = []string{"c:"} }},
 	} {
 		for _, level := range []int{tt.level - 1, tt.level} {
 			s := sample()
@@ -329,12 +330,12 @@ func TestReplayRejectsFieldsAboveTheLevelOfTheirState(t *testing.T) {
 }
 
 func TestDeadNodesAndPinsNeedTheirFeatureLevel(t *testing.T) {
-	for _, level := range []int{feature.Merge, feature.Repair} {
+	for _, level := range []int{oldlevel.Merge, oldlevel.Jobs} {
 		dead, pinned := sample(), sample()
 		dead.Nodes[0].Dead, pinned.Groups[0].Pinned = true, "w1"
 		for _, s := range []*State{dead, pinned} {
 			s.Features = level
-			if _, err := Decode(s.Encode()); (err == nil) != (level == feature.Repair) {
+			if _, err := Decode(s.Encode()); (err == nil) != (level == oldlevel.Jobs) {
 				t.Errorf("Decode(%s): error %v", s.Encode(), err)
 			}
 		}

@@ -4,7 +4,7 @@ import "testing"
 
 // Without the release, operators would be told that an upgrade from this level cannot be rolled back.
 func TestEveryLevelBelowTheHighestHasARelease(t *testing.T) {
-	for level := Base; level < Highest; level++ {
+	for level := Lowest; level < Highest; level++ {
 		if Release(level) == "" {
 			t.Errorf("level %d has no release", level)
 		}

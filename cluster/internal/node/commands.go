@@ -64,13 +64,12 @@ func (b *backend) requireRunning(list []redisproto.Command) []redisproto.Command
 
 func (n *Node) newFunctionCommands() *scripting.Commands {
 	return &scripting.Commands{
-		Scripts:    n.scripts,
-		State:      n.state,
-		Peers:      n.peers,
-		Router:     &n.late.router,
-		Groups:     n.groups,
-		Membership: n.membership,
-		Memory:     n.memory,
+		Scripts: n.scripts,
+		State:   n.state,
+		Peers:   n.peers,
+		Router:  &n.late.router,
+		Groups:  n.groups,
+		Memory:  n.memory,
 	}
 }
 

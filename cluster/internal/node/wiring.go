@@ -209,7 +209,6 @@ func (n *Node) newSentinel() *sentinel.Sentinel {
 		Tasks:      &n.tasks,
 		Peers:      n.peers,
 		State:      n.state,
-		Survey:     n.survey,
 		Groups:     n.groups,
 		Membership: n.membership,
 		Leadership: n.controllers.leader,

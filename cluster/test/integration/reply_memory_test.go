@@ -266,7 +266,7 @@ func TestReplyBudgetIsReturnedAfterFailoversAndDisconnects(t *testing.T) {
 // Until an upgrade has finished, leaders are not asked to stop early.
 func TestLongPipelineOfReadsSucceedsBeforeTheUpgradeHasFinished(t *testing.T) {
 	t.Parallel()
-	prepare := func(c *Cluster) { c.ReplyLimits, c.Level = replyLimits, feature.Trusted }
+	prepare := func(c *Cluster) { c.ReplyLimits, c.Level = replyLimits, feature.Lowest }
 	withSetup(t, prepare, func(t *testing.T, c *Cluster) {
 		c.asClient(c.leaderAndFollower()[1], func(client *Client) {
 			client.MustDo("SET", "k", strings.Repeat("v", largeValue))

@@ -15,17 +15,13 @@ func TestFormatsPageListsTheFeatureLevels(t *testing.T) {
 	}
 	table, _, _ = strings.Cut(table, "\n\n")
 	rows := strings.Split(table, "\n")[2:] // without the header and its rule
-	if want := feature.Highest - feature.Base; len(rows) != want {
+	if want := feature.Highest - 1; len(rows) != want {
 		t.Fatalf("docs/develop/formats.md lists %d feature levels above the base level, want %d", len(rows), want)
 	}
 
-	for i, row := range rows {
-		level := feature.Base + 1 + i
-		want := fmt.Sprintf("| %d | |", level)
-		// The table names a release only beside its highest level.
-		if release := feature.Release(level); release != feature.Release(level+1) {
-			want = fmt.Sprintf("| %d | %s |", level, release)
-		}
+	for level := feature.Lowest; level <= feature.Highest; level++ {
+		row := rows[level-2]
+		want := strings.ReplaceAll(fmt.Sprintf("| %d | %s |", level, feature.Release(level)), "  ", " ")
 		if !strings.HasPrefix(row, want) {
 			t.Errorf("docs/develop/formats.md has the row %.40q, which should start with %q", row, want)
 		}

@@ -24,6 +24,7 @@ import (
 	"phonond/cluster/internal/group/leadership"
 	"phonond/cluster/internal/group/storage"
 	"phonond/fsm"
+	"phonond/redisproto/feature"
 )
 
 // options holds the command-line flags.
@@ -148,16 +149,17 @@ func open(dir string) (*group.Group, error) {
 	limits.SnapshotEntries = 1 << 40
 	limits.SnapshotBytes = 1 << 50
 	return group.Open(group.Config{
-		Name:    "bench",
-		Node:    "n1",
-		Storage: storage,
-		Stream:  noPeers{ln},
-		Servers: []raft.Server{{ID: "n1", Address: "n1"}},
-		Machine: fsm.Config{Group: "bench", Seed: [2]uint64{1, 2}, Table: fsm.DataCommands()},
-		Timing:  group.DefaultTiming().ForVoter(100*time.Millisecond, true),
-		Limits:  limits,
-		Log:     log,
-		Clocks:  leadership.Clocks{WallTime: func(int64) int64 { return time.Now().UnixMilli() }},
+		Name:         "bench",
+		Node:         "n1",
+		Storage:      storage,
+		Stream:       noPeers{ln},
+		Servers:      []raft.Server{{ID: "n1", Address: "n1"}},
+		Machine:      fsm.Config{Group: "bench", Seed: [2]uint64{1, 2}, Table: fsm.DataCommands()},
+		Timing:       group.DefaultTiming().ForVoter(100*time.Millisecond, true),
+		Limits:       limits,
+		Log:          log,
+		Clocks:       leadership.Clocks{WallTime: func(int64) int64 { return time.Now().UnixMilli() }},
+		FeatureLevel: func() int { return feature.Highest },
 		Fatal: func(err error) {
 			fmt.Fprintln(os.Stderr, "snapshotbench:", err)
 			os.Exit(1)

@@ -13,17 +13,11 @@ import (
 )
 
 // upgradeStatus implements PHONON.UPGRADE STATUS.
-func (c *Commands) upgradeStatus([][]byte) resp.Value { return c.describeUpgrade(nil) }
-
-// describeUpgrade queries the nodes' levels only if they are not given, because each query waits for a node that hangs.
-func (c *Commands) describeUpgrade(levels metadata.FeatureLevels) resp.Value {
+func (c *Commands) upgradeStatus([][]byte) resp.Value {
 	s := c.State.Load()
 	var behind []string
 	if s.Features < feature.Highest {
-		if levels == nil {
-			levels = c.Membership.Levels()
-		}
-		behind = levels.Behind(s)
+		behind = c.Membership.Levels().Behind(s)
 	}
 	return resp.Fields(
 		"features", s.Features,
@@ -38,21 +32,20 @@ func (c *Commands) describeUpgrade(levels metadata.FeatureLevels) resp.Value {
 func (c *Commands) holdUpgrade([][]byte) resp.Value {
 	ctx, cancel := context.WithTimeout(c.Peers.Ctx, changeTimeout)
 	defer cancel()
-	levels := c.Membership.Levels()
-	if err := c.setHold(ctx, levels); err != nil {
+	if err := c.setHold(ctx); err != nil {
 		return changeFailed(err)
 	}
-	return c.describeUpgrade(levels)
+	return c.upgradeStatus(nil)
 }
 
 // setHold records the hold, unless it is too late for one.
-func (c *Commands) setHold(ctx context.Context, levels metadata.FeatureLevels) error {
+func (c *Commands) setHold(ctx context.Context) error {
 	check := func() error {
 		s, err := c.State.Latest(ctx)
 		if err != nil {
 			return err
 		}
-		return levels.CheckHold(s)
+		return metadata.CheckHold(s)
 	}
 
 	if err := check(); err != nil {

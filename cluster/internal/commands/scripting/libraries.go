@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"phonond/cluster/internal/control/health"
-	"phonond/cluster/internal/control/membership"
 	"phonond/cluster/internal/control/metadata"
 	"phonond/cluster/internal/group"
 	"phonond/cluster/internal/group/scripts"
@@ -27,13 +26,12 @@ import (
 
 // Commands implements the FUNCTION commands. They are called only after the node has started.
 type Commands struct {
-	Scripts    Scripts
-	State      *metadata.State
-	Peers      *rpc.Peers
-	Router     *late.Value[*route.Router]
-	Groups     group.Local
-	Membership *membership.Membership
-	Memory     *health.Memory
+	Scripts Scripts
+	State   *metadata.State
+	Peers   *rpc.Peers
+	Router  *late.Value[*route.Router]
+	Groups  group.Local
+	Memory  *health.Memory
 }
 
 // Command returns the FUNCTION command with its subcommands. FCALL is a data command and belongs to package

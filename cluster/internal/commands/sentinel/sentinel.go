@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"phonond/cluster/config"
-	"phonond/cluster/internal/control/health"
 	"phonond/cluster/internal/control/membership"
 	"phonond/cluster/internal/control/metadata"
 	"phonond/cluster/internal/group"
@@ -45,7 +44,6 @@ type Config struct {
 	Tasks      *tasks.Tasks
 	Peers      *rpc.Peers
 	State      *metadata.State
-	Survey     *health.Survey
 	Groups     group.Local
 	Membership *membership.Membership
 	Leadership Leadership

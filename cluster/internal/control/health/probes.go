@@ -85,7 +85,7 @@ func (p *Probes) up() error {
 	switch {
 	case p.stopping.Load() || p.Tasks.Ctx.Err() != nil:
 		return ErrStopping
-	case !p.Groups.Running():
+	case !p.Groups.Running() || metadata.TooOld(p.Survey.State.Load()):
 		return metadata.ErrStarting
 	}
 	return cmp.Or(p.Stuck(), p.Survey.Gate.Err())

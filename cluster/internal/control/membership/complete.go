@@ -40,7 +40,7 @@ func (m *Membership) CompleteChanges() {
 
 // RaiseLevel raises the feature level to the highest one that all nodes support.
 func (m *Membership) RaiseLevel() {
-	level := m.Supported("")
+	level := m.Levels().Supported(m.State.Load())
 	if level <= m.State.Load().Features {
 		return
 	}
@@ -54,11 +54,6 @@ func (m *Membership) RaiseLevel() {
 	case s.Features >= level: // the level stays lower if an operator has just put the upgrade on hold
 		m.Log.Info("raised the feature level; nodes can no longer roll back to older releases", "level", level)
 	}
-}
-
-// Supported returns the highest feature level that all nodes support, ignoring the node named lost, if any.
-func (m *Membership) Supported(lost string) int {
-	return m.Levels(lost).Supported(m.State.Load(), lost)
 }
 
 // Levels queries the feature level that each node supports, skipping the lost ones.

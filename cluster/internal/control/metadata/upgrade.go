@@ -1,7 +1,6 @@
 package metadata
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -50,12 +49,10 @@ func RaiseToLowest(s *system.State) {
 type FeatureLevels map[string]int
 
 // Supported returns the highest level that all nodes support.
-func (l FeatureLevels) Supported(s *system.State, lost string) int {
+func (l FeatureLevels) Supported(s *system.State) int {
 	lowest := feature.Highest
 	for _, node := range s.Nodes {
-		if node.ID != lost {
-			lowest = min(lowest, l[node.ID])
-		}
+		lowest = min(lowest, l[node.ID])
 	}
 	return lowest
 }
@@ -66,7 +63,7 @@ func (l FeatureLevels) Behind(s *system.State) []string {
 }
 
 // CheckHold returns an error if "phononctl upgrade hold" could not keep a rollback possible.
-func (l FeatureLevels) CheckHold(s *system.State) error {
+func CheckHold(s *system.State) error {
 	if TooOld(s) {
 		return ErrStarting
 	}
@@ -75,24 +72,6 @@ func (l FeatureLevels) CheckHold(s *system.State) error {
 			feature.Release(feature.Highest-1))
 	}
 	return nil
-}
-
-// ErrUpgradeHeld is returned if a change needs a higher feature level while the upgrade is held.
-var ErrUpgradeHeld = errors.New("this would prevent a rollback, and the upgrade is on hold to allow one; run phononctl upgrade finish first")
-
-// errLevel is returned if the cluster's feature level is too low. That includes a few seconds after an upgrade,
-// until the nodes have exchanged their levels.
-var errLevel = errors.New("not all nodes have confirmed that their release supports this: try again in a few seconds; if this persists, phononctl status lists the nodes that run an older release or are unreachable")
-
-// CheckFeatureLevel returns an error if the cluster's feature level is below level.
-func CheckFeatureLevel(s *system.State, level int) error {
-	switch {
-	case s.Features >= level:
-		return nil
-	case UpgradeHeld(s):
-		return ErrUpgradeHeld
-	}
-	return errLevel
 }
 
 // Warning describes an upgrade in progress for PHONON.STATUS, or returns "".

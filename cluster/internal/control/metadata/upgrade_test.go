@@ -85,10 +85,10 @@ func TestFeatureLevelAtEachUpgradeStage(t *testing.T) {
 			if w := tt.levels.Warning(s); (w == "") != (tt.warning == "") || !strings.Contains(w, tt.warning) {
 				t.Errorf("Warning = %q, want %q", w, tt.warning)
 			}
-			if err := tt.levels.CheckHold(s); (err == nil) != (tt.hold == "") || err != nil && !strings.Contains(err.Error(), tt.hold) {
+			if err := CheckHold(s); (err == nil) != (tt.hold == "") || err != nil && !strings.Contains(err.Error(), tt.hold) {
 				t.Errorf("CheckHold = %v, want %q", err, tt.hold)
 			}
-			RaiseFeatureLevel(s, tt.levels.Supported(s, ""))
+			RaiseFeatureLevel(s, tt.levels.Supported(s))
 			if s.Features != tt.raised {
 				t.Errorf("feature level = %d, want %d", s.Features, tt.raised)
 			}

@@ -84,7 +84,6 @@
 //   - backup: fetch a block
 //   - traffic: the number of commands in the last second to which bulk work yields
 //   - position: report "seat", "reach" (as in positions.json), "life" and "epoch"
-//   - knows: fails if the node does not support a logged command
 //   - kill-scripts: stop long scripts; the reply is empty if there are none
 //   - end, rescue: "end" reports where a replica's log ends; "rescue" recovers "system" from that replica
 //   - pubsub: the arguments of PUBSUB as str; returns one value

@@ -53,7 +53,7 @@ var procedures = []Defect{
 	{
 		Name: "field-enables-jobs", What: "a hash field that a client can write switches on the behaviour of a later release",
 		File: "fsm/coord_ref_compat.go", Sign: `the digests differ`, Test: mixedReleases,
-		Edits: []Edit{{"{ return !v.hasLevel(feature.Jobs) }", "{ return false }"}},
+		Edits: []Edit{{"{ return !v.hasLevel(oldlevel.Jobs) }", "{ return false }"}},
 	},
 	{
 		Name: "timer-in-transit", What: "a timer changes the version of a key that is being sent in parts",
@@ -99,7 +99,7 @@ var procedures = []Defect{
 	{
 		Name: "message-not-resent", What: "a new leader does not send the messages that its predecessor has left",
 		File: "cluster/internal/commands/pubsub/outbox.go", Workload: "locks", Faults: "crash,transfer", Sign: `message lost`,
-		Edits: []Edit{{"if !o.numbered { // what was sent", "if true { // what was sent"}},
+		Edits: []Edit{{"\to.term = t\n", "\to.term, o.backlog = t, backlog{floor: o.backlog.floor}\n"}},
 	},
 	{
 		Name: "message-doubled", What: "a node delivers a message again that two leaders send, or one leader twice",

@@ -32,17 +32,14 @@ var released = []Defect{
 		},
 	},
 	{
-		Name: "retry-in-batch", What: "a retried script runs beside its first attempt, and conflicts with it or publishes again",
+		Name: "retry-in-batch", What: "a retried script runs beside its first attempt, and conflicts with it",
 		File: "cluster/internal/group/scripts/evaluate.go",
 		Edits: []Edit{
 			{"if t.replayed {\n\t\treturn false", "if t.replayed || t.watched {\n\t\treturn false"},
-			{"if a.Status() == fsm.Applied && len(", "if (a.Status() == fsm.Applied || a.Status() == fsm.Duplicate) && len("},
 		},
 		Also: map[string][]Edit{
 			"cluster/internal/group/scripts/scripts.go": {{"if r.join(id, done) {", "if false {"}},
 			"cluster/internal/group/scripts/batch.go":   {{"e.Request.Seq); ok {", "e.Request.Seq); ok && e.Retry {"}},
-			// The release did not log a script's messages.
-			"cluster/internal/group/scripts/calls.go": {{"case s.legacyUnloggedMessages():", "case true:"}},
 		},
 		Faults: "reset", Workload: "commands",
 	},
