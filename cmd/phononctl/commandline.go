@@ -33,6 +33,10 @@ func (l *commandLine) prepare(root *cobra.Command, args []string) {
 	if i := slices.Index(args, "--"); i >= 0 {
 		l.args, l.dashes = args[:i], true
 	}
+	if lock := l.command.Parent(); l.dashes && lock != nil && pathOf(lock) == lockName {
+		lock.RemoveCommand(l.command) // "lock audit -- CMD" takes a lock named audit
+		l.command = lock
+	}
 	if pathOf(l.command) == lockName {
 		l.command.Flags().SetInterspersed(false) // not earlier, or the shell would not complete the flags after NAME
 	}

@@ -85,7 +85,6 @@ func TestOtherHabitsGetAHintAndFail(t *testing.T) {
 		{"lock release date", supervisor.ExitInternal, "phononctl lock force KEY TOKEN"},
 		{"lock Unlock --try date", supervisor.ExitInternal, "phononctl lock force KEY TOKEN"},
 		{"lock status date", supervisor.ExitInternal, "phononctl lock info KEY"},
-		{"lock info -- date", supervisor.ExitInternal, "info is a subcommand"},
 		{"lock list", supervisor.ExitInternal, "phononctl locks"},
 		{"lock acquire nightly -- date", supervisor.ExitInternal, "holds a lock while CMD runs"},
 	} {

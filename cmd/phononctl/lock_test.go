@@ -277,3 +277,13 @@ func TestLockRunsItsCommandWithHostFlag(t *testing.T) {
 		t.Errorf("exit code %d\n%s", cmd.ProcessState.ExitCode(), out)
 	}
 }
+
+func TestLockMayBeNamedAsASubcommand(t *testing.T) {
+	r := newLockHarness(t)
+	for _, name := range []string{"info", "force", "audit"} {
+		cmd := exec.Command(r.program, "--addr", r.addr, "lock", name, "--try", "--", "sh", "-c", "echo ran; exit 7")
+		if out, _ := cmd.CombinedOutput(); string(out) != "ran\n" || cmd.ProcessState.ExitCode() != 7 {
+			t.Errorf("%s: exit code %d\n%s", name, cmd.ProcessState.ExitCode(), out)
+		}
+	}
+}

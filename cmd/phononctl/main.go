@@ -161,9 +161,6 @@ func (a *app) withTimeout(ctx context.Context, ask func(context.Context) error) 
 
 // connect creates the client.
 func (a *app) connect(c *cobra.Command) error {
-	if strings.HasPrefix(pathOf(c), lockName+" ") && a.line.dashes { // it may be meant as "lock NAME -- CMD"
-		return fmt.Errorf("%s is a subcommand, and runs no command: remove --, or give the lock another name", c.Name())
-	}
 	if err := a.applyRedisFlags(c.Flags()); err != nil {
 		return err
 	}
