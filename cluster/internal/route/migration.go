@@ -181,19 +181,12 @@ func (t *Table) Region(key []byte) string {
 	return from
 }
 
-// WithStamps returns a copy of t whose [Table.Stamp] has an effect.
-func (t *Table) WithStamps() *Table {
-	next := *t
-	next.stamps = true
-	return &next
-}
-
 // Stamp adds the number of the latest migration in t to a call that uses keys without naming them, such as KEYS,
 // FLUSHALL or SORT with a pattern. Other calls are returned unchanged. With an outdated table, such a call could miss
 // keys that have moved to another group, and they would cause no redirect. The number lets a group that knows of a
 // later migration redirect it anyway.
 func (t *Table) Stamp(c command.Call) command.Call {
-	if !t.stamps || !usesUnnamedKeys(c) {
+	if !usesUnnamedKeys(c) {
 		return c
 	}
 	return c.RoutedAfter(t.latest)

@@ -117,7 +117,6 @@ type Table struct {
 	migration *Places
 	progress  *Progress // progress of the running migration; nil if there is none
 	latest    uint64    // the number of the latest migration, running or finished
-	stamps    bool      // calls such as KEYS carry latest, to detect an outdated table: see [Table.Stamp]
 
 	homes map[string]string // by group: the region where its leader should run, for error messages; defaults to its name
 }

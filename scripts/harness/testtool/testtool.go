@@ -7,7 +7,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"testing"
 )
 
@@ -50,14 +49,4 @@ func SocketPath(t testing.TB) string {
 	}
 	t.Cleanup(func() { os.RemoveAll(dir) })
 	return filepath.Join(dir, "socket")
-}
-
-var reason = regexp.MustCompile(`missing tool: ([^;\n]+);`)
-
-// Named returns the tool that [Missing] has named in a test's output, or "".
-func Named(output string) string {
-	if m := reason.FindStringSubmatch(output); m != nil {
-		return m[1]
-	}
-	return ""
 }

@@ -20,7 +20,7 @@ func RoutingTable(s *system.State, now *route.Table) (*route.Table, error) {
 	for _, g := range s.Groups {
 		homes[g.Name] = g.Home
 	}
-	return table.WithStamps().WithHomes(homes), nil
+	return table.WithHomes(homes), nil
 }
 
 // RoutingTableAfterRecovery is like [RoutingTable], but forgets which slots have moved. The recovery may have lost those
