@@ -3,7 +3,7 @@ package fsm
 import "slices"
 
 // Stored snapshots have any of these versions. A snapshot is written in the lowest one that can represent the state,
-// because 0.7.0 rejects any other.
+// because releases up to 0.7.0 reject any other.
 
 // The snapshot formats, and what each adds to the one before.
 const (

@@ -17,7 +17,7 @@ packages debian
 lint-packages debian
 try-packages debian root
 published
-python-released debian history
+manual-released debian history
 python-newest history micromamba
 compat debian
 clients debian root micromamba

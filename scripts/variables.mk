@@ -25,16 +25,18 @@ export GOFLAGS
 GO_ALL = GOWORK='$(CURDIR)/scripts/go.work' $(GO)
 
 # Packages whose tests run clusters of real processes and take minutes: "make test-processes".
-# "make test" and "make test-long" share all other packages except PLANTED and PUBLISHED, which have their own targets.
+# "make test" and "make test-long" share all other packages except those in APART, which have their own targets.
 PROCESSES = ./scripts/lab/e2e ./cmd/internal/transfer ./scripts/lab/compat/commands $(KUBERNETES) ./docs/examples \
 	./scripts/lab/e2e/snippets
 KUBERNETES = ./scripts/lab/e2e/kubernetes
 PLANTED = ./cluster/test/sim/mutationtest
 PUBLISHED = ./scripts/publishmodule/installtest
+RELEASED_MANUAL = ./scripts/lab/e2e/releasedmanual
+APART = $(PLANTED) $(PUBLISHED) $(RELEASED_MANUAL)
 # The module of "make bench", which is outside the workspace.
 COMPARE = ./scripts/lab/bench/compare
 # Lists those other packages that match a pattern.
-OTHERS = $(filter-out $(patsubst ./%,\%/%,$(PROCESSES) $(PLANTED) $(PUBLISHED)),$(or $(shell $(GO_ALL) list $(1)),$(error go list found no packages)))
+OTHERS = $(filter-out $(patsubst ./%,\%/%,$(PROCESSES) $(APART)),$(or $(shell $(GO_ALL) list $(1)),$(error go list found no packages)))
 # The lab's own tests are left to "make test-long", which saves "make test" from compiling the lab.
 LAB_TESTED = $(call OTHERS,./scripts/lab/... ./cluster/test/sim/...)
 TESTED = $(LONGEST) $(filter-out $(LAB_TESTED),$(call OTHERS,work))
@@ -67,7 +69,7 @@ RUN_TESTS = overlay=$(if $(filter -race -race=true,$(TESTFLAGS) $(GOFLAGS)),,$$(
 
 # "make quick" tests PACKAGES. It only compiles those in which nearly every test is slow, and runs their SMOKE tests.
 PACKAGES ?= $(shell scripts/changed-packages.sh 2>/dev/null || echo unknown)
-SLOW = $(PROCESSES) $(PLANTED) $(PUBLISHED) ./cluster/test/integration ./cluster/test/sim \
+SLOW = $(PROCESSES) $(APART) ./cluster/test/integration ./cluster/test/sim \
 	./cluster/internal/commands/backup ./cluster/internal/control/migration
 QUICK = $(filter-out $(SLOW) $(COMPARE),$(PACKAGES))
 SMOKE = ^Test(EveryNodeServesEveryKey|IncrementsSurviveLeaderCrashes)$$

@@ -48,8 +48,10 @@ func TestOnlyAtomicfileRenamesFilesAndCreatesDirectories(t *testing.T) {
 }
 
 func TestOldReleasesAreServedOnlyInListedFiles(t *testing.T) {
-	// These negotiate, store, raise or show the feature level itself.
-	upgrades := regexp.MustCompile(`upgrade|/control/membership/|^fsm/(machine_apply_level|system/state)\.go$`)
+	// These negotiate, store, raise, await or show the feature level itself.
+	upgrades := regexp.MustCompile(`upgrade|/control/membership/|^fsm/(machine_apply_level|system/state)\.go$|` +
+		`/group/(leadership/terms|read|reads/everywhere|\w+test/\w+)\.go$`)
+	usesLevels := regexp.MustCompile(`/(redisproto/feature|fsm/internal/oldlevel)"`)
 	namesRelease := regexp.MustCompile(`[Uu]p to \d+\.\d+\.\d+`)
 	page, err := os.ReadFile(root + "/docs/develop/compatibility.md")
 	if err != nil {
@@ -62,7 +64,7 @@ func TestOldReleasesAreServedOnlyInListedFiles(t *testing.T) {
 			if !namesRelease.MatchString(text) || !strings.Contains(string(page), "../"+name+")") {
 				t.Errorf("%s must say up to which release it is needed, and be listed in compatibility.md", name)
 			}
-		case strings.Contains(text, `/redisproto/feature"`) && !upgrades.MatchString(name):
+		case usesLevels.MatchString(text) && !upgrades.MatchString(name):
 			t.Errorf("%s uses feature levels: move that to a compat file", name)
 		}
 	}

@@ -303,6 +303,11 @@ bin/newest-python/bin/pytest:
 	micromamba create -q -y -p '$(CURDIR)/bin/newest-python' -c conda-forge 'python>=3.15' redis-py jedi aiosqlite \
 		$(PYTEST_PACKAGES)
 
+.PHONY: manual-released
+manual-released: tools updates-tools snippets-tools ## Runs the programs and command lines of the manual of 0.7.0 against today's. Needs git history.
+	@scripts/install-tools.sh python
+	$(GO_ALL) test -count=1 -vet=off -timeout 20m $(TESTFLAGS) $(RELEASED_MANUAL)
+
 ## Benchmarks:
 
 # Example: BENCHFLAGS="-work pair -beside /path/to/another/phonond"
