@@ -149,10 +149,3 @@ class Client(RedisMethods):
     def close(self) -> None:
         """Closes the connections. Close every Process that uses the client first."""
         self._pool.close()
-
-    def execute(self, *args: Any) -> Any:
-        """Sends a command without retrying, and returns the reply.
-
-        NotAppliedError means that the command had no effect; UnknownOutcomeError, that it may have been applied.
-        """
-        return self._pool.execute(*args)

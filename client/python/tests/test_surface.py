@@ -6,6 +6,7 @@ import inspect
 import re
 import unittest
 from typing import Dict, Set
+from unittest import mock
 
 import jedi
 import redis
@@ -51,6 +52,14 @@ class SurfaceTest(Case):
             blocking = inspect.signature(getattr(phonond, name).__init__).parameters
             for each in inspect.signature(getattr(phonond.asyncio, name).__init__).parameters.values():
                 self.assertEqual(each, blocking[each.name], name)
+
+    def test_borrowed_pool_dials_nothing(self) -> None:
+        with self.assertRaises(phonond.ConfigError):
+            self.client.connection_pool.make_connection()
+
+    def test_commands_go_through_an_overridden_execute(self) -> None:
+        with mock.patch.object(self.client, "execute", return_value=b"mocked"):
+            self.assertEqual(self.client.get(self.name), b"mocked")
 
     def test_persist_removes_the_ttl(self) -> None:
         for key in self.name, "time":

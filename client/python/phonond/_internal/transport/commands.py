@@ -1,10 +1,11 @@
 """redis-py's methods, such as get and set, for a Client."""
 
 import threading
-from typing import Any, Callable, Optional
+from typing import Any, Callable, NoReturn, Optional
 
 import redis
 
+from ...exceptions import ConfigError
 from .link import checked
 from .pipelines import EMPTY_RESPONSE, NEVER_DECODE, Pipeline, convert
 from .pool import Pool
@@ -16,6 +17,10 @@ class Settings(redis.ConnectionPool):  # type: ignore[misc]
 
     def __repr__(self) -> str:
         return "phonond"  # that of some versions has the password, and is part of a pipeline's
+
+    def make_connection(self) -> NoReturn:
+        """Refuses, because the connection would take the cluster's password to redis-py's default address."""
+        raise ConfigError("the connection_pool of a phonond.Client has no connections; use the client itself")
 
 
 class _Capture(threading.local):
@@ -36,6 +41,13 @@ class Commands(redis.Redis):  # type: ignore[misc]
     def __del__(self) -> None:
         """Leaves the pool open, unlike redis-py: the session of a garbage-collected Process needs it to close."""
 
+    def execute(self, *args: Any) -> Any:
+        """Sends a command without retrying, and returns the reply.
+
+        NotAppliedError means that the command had no effect; UnknownOutcomeError, that it may have been applied.
+        """
+        return self._pool.execute(*args)
+
     def execute_command(self, *args: Any, **options: Any) -> Any:
         if capturing() and args[0] in ("SET", "SETEX", "PSETEX") and args[1] == _capture.key:
             _capture.value = self.connection_pool.get_encoder().encode(args[2 if args[0] == "SET" else 3])
@@ -46,7 +58,7 @@ class Commands(redis.Redis):  # type: ignore[misc]
             with self._pool.link() as link:
                 [reply] = checked(link.pipeline([args], binary=[0]))
         else:
-            reply = self._pool.execute(*args)
+            reply = self.execute(*args)
         return convert(self.response_callbacks, (args, options), reply)
 
     def pipeline(self, transaction: bool = True, shard_hint: Any = None) -> Pipeline:
