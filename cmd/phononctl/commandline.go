@@ -64,8 +64,8 @@ func (l *commandLine) lockArgs(c *cobra.Command, args []string) error {
 // usageCode returns the exit code for a usage error. If the line may be a "lock NAME -- CMD", that is
 // supervisor.ExitInternal, because 2 could be mistaken for CMD's exit code.
 func (l *commandLine) usageCode() int {
-	name, _, _ := strings.Cut(pathOf(l.command), " ")
-	if l.names != nil || l.dashes && (name == lockName || name == "") {
+	path := pathOf(l.command)
+	if path == lockName && (l.dashes || l.args[len(l.args)-1] != lockName) || path == "" && l.dashes {
 		return supervisor.ExitInternal
 	}
 	return exitUsage
@@ -95,7 +95,8 @@ type shortValue struct {
 }
 
 func (v shortValue) Set(s string) error {
-	if s != "" && slices.Contains(v.line.args, "-"+v.shorthand+s) {
+	// If the value also stands alone, the joined word belongs to the CMD of a lock.
+	if s != "" && slices.Contains(v.line.args, "-"+v.shorthand+s) && !slices.Contains(v.line.args, s) {
 		return fmt.Errorf("unknown flag that begins with -%s: write two dashes before a long flag, or -%[1]s VALUE",
 			v.shorthand)
 	}

@@ -56,6 +56,8 @@ func TestFlagsMayPrecedeOrFollowTheCommand(t *testing.T) {
 		{"lock", exitUsage, ""},
 		{"lock job", supervisor.ExitInternal, ""},
 		{"lock --bogus job -- true", supervisor.ExitInternal, ""},
+		{"lock --wait 5 job true", supervisor.ExitInternal, ""},
+		{"lock -ttl 3s job true", supervisor.ExitInternal, ""},
 		{"--bogus lock job", exitUsage, ""},
 		{"lock info --timeout x job", exitUsage, ""},
 		{"lock info --limit 0 -- true", supervisor.ExitInternal, ""},

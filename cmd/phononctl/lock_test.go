@@ -278,6 +278,15 @@ func TestLockRunsItsCommandWithHostFlag(t *testing.T) {
 	}
 }
 
+func TestLockLeavesItsCommandAFlagLikeItsOwn(t *testing.T) {
+	r := newLockHarness(t)
+	host, port, _ := net.SplitHostPort(r.addr)
+	out, err := exec.Command(r.program, "-h", host, "-p", port, "lock", "job", "echo", "-p"+port).CombinedOutput()
+	if err != nil || string(out) != "-p"+port+"\n" {
+		t.Errorf("%v\n%s", err, out)
+	}
+}
+
 func TestLockMayBeNamedAsASubcommand(t *testing.T) {
 	r := newLockHarness(t)
 	for _, name := range []string{"info", "force", "audit"} {
