@@ -88,7 +88,7 @@ func (us *users) init(t *table, log *slog.Logger) {
 	for _, e := range t.all() {
 		commands = append(commands, acl.Command{Name: e.spec.Name, Categories: e.categories()})
 	}
-	us.catalog = acl.NewCatalog(commands, categoryNames, command.IsMissing)
+	us.catalog = acl.NewCatalog(commands, categoryNames, isAbsent)
 	us.log = log
 	for _, e := range t.all() {
 		e.id = us.catalog.ID(e.spec.Name)

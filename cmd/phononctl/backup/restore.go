@@ -115,6 +115,9 @@ func (j *Job) Restore(ctx context.Context, file io.ReadSeeker) (r Restored, begu
 	if _, err := j.Client.Do(ctx, "PHONON.RESTORE", "BEGIN", id, r.token(began)); err != nil {
 		return r, errors.Is(err, client.ErrUnknownOutcome), err
 	}
+	if err := j.sendSource(ctx, id, r.Header); err != nil {
+		return r, !errprefix.RestoreEnded.Matches(err) && j.cancel(ctx, id) != nil, err
+	}
 	if len(rules) > 0 {
 		if err := j.placeAndCheck(ctx, file, id, rules, p, &r.Applied); err != nil {
 			ended := errprefix.RestoreEnded.Matches(err)
@@ -126,9 +129,6 @@ func (j *Job) Restore(ctx context.Context, file io.ReadSeeker) (r Restored, begu
 	}
 
 	functions, err := j.load(ctx, file, id, &r)
-	if err == nil {
-		err = j.sendSource(ctx, id, r.Header)
-	}
 	if err == nil && functions != nil { // load functions after the keys, so that a canceled restore leaves no functions
 		_, err = j.Client.Do(ctx, "FUNCTION", "RESTORE", functions, "FLUSH")
 	}
@@ -227,5 +227,8 @@ func (j *Job) sendSource(ctx context.Context, id string, h Header) error {
 		args = append(args, "PARTIAL")
 	}
 	_, err := j.step(ctx, args...)
+	if errprefix.UnknownSubcommand.Matches(err) {
+		return ErrOldRelease
+	}
 	return err
 }

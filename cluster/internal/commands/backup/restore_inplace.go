@@ -72,7 +72,7 @@ func (c *Commands) state([][]byte) resp.Value {
 
 // openRestore implements PHONON.RESTORE OPEN id prefix.
 func (c *Commands) openRestore(args [][]byte) resp.Value {
-	r := inPlaceRestore{ID: string(args[2]), Prefix: string(args[3]), Renewals: 1}
+	r := inPlaceRestore{ID: string(args[2]), Prefix: string(args[3]), Renewals: 1} // 0.7.0 takes 0 for no lease
 	s, err := c.State.Change(c.Peers.Ctx, func(s *system.State) error { return begin(s, r) })
 	if err != nil {
 		return errReply(err)

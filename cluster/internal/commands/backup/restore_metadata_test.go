@@ -110,6 +110,7 @@ func TestRestoreSkipsWhatItMayNotOrCannotApply(t *testing.T) {
 		if err == nil || !strings.Contains(err.Error(), "'phonon.backup|begin'") || file.Len() > 0 {
 			t.Errorf("backup without BEGIN wrote %d bytes: %v; want an error that names the permission", file.Len(), err)
 		}
+		old.MustRun("ACL SETUSER saver -phonon.restore|delete (+@all -phonon.restore|hold)") // as 0.7.0 could store
 		old.MustRun("ACL DELUSER saver", "ACL SETUSER default off >weak -@all")
 		if _, err := root.Create(t.Context(), &file); err != nil {
 			t.Fatal(err)
@@ -122,7 +123,7 @@ func TestRestoreSkipsWhatItMayNotOrCannotApply(t *testing.T) {
 		if err == nil || !strings.Contains(err.Error(), "'phonon.restore|source'") {
 			t.Errorf("restore without SOURCE: %v; want an error that names the permission", err)
 		}
-		fresh.MustRun("ACL SETUSER loader +phonon.restore")
+		fresh.MustRun("DBSIZE", "ACL SETUSER loader +phonon.restore") // the restore has not shut clients out
 		r, _, err := loader.Restore(t.Context(), bytes.NewReader(file.Bytes()))
 		if err != nil {
 			t.Fatal(err)
