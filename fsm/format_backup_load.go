@@ -26,16 +26,10 @@ import (
 // OpenBackup is the command that starts a backup. It is read-only, so only the leader executes it.
 const OpenBackup = "backup.open"
 
-// LoadBackup is the command that stores backup items.
-const LoadBackup = "backup.load"
-
 var backupCommands = cmddef.Group("server",
 	read(OpenBackup, 1, 0, openBackupCmd, "",
 		"Takes a backup of the group, keeps it until it is read, and replies with how to fetch it.").
 		Flags(command.Internal|command.Clock),
-	write(LoadBackup, 2, 0, loadBackupCmd, "items",
-		"Stores the keys of a backup, and opens the sessions of their holders. Replies with the number of keys.").
-		Flags(command.Internal|command.DenyOOM),
 )
 
 func openBackupCmd(v *view, _ [][]byte) resp.Value {
@@ -59,7 +53,7 @@ type BackupItem struct {
 	Lock bool   // the key is a lock, a semaphore, or a hash that the REF.* commands maintain
 	Held bool   // the key is a lock of any kind: Lock is set, or it is a SET NX string with a TTL
 	Ends int64  // absolute expiry in Unix ms; 0 if there is none, or if it is a remaining TTL
-	Raw  []byte // the encoded item; [LoadBackup] accepts any concatenation of them
+	Raw  []byte // the encoded item; [RestoreKeys] accepts any concatenation of them
 }
 
 // Expired reports whether the key has expired at now (Unix ms). Expired keys are not loaded.
@@ -312,7 +306,7 @@ func decodeBackupItem(d *codec.Decoder, h dict.Hasher) (i backupItem) {
 	return i
 }
 
-// loadBackupCmd implements BACKUP.LOAD items.
+// loadBackupCmd stores the backup items in its first argument.
 func loadBackupCmd(t *txn, args [][]byte) resp.Value {
 	return t.load(args[1], func(string) bool { return true }, false)
 }

@@ -60,15 +60,14 @@ func (m *machine) Restoring() RestoreState {
 
 // The restore commands.
 const (
-	RestoreBegin      = "restore.begin"
-	RestoreStage      = "restore.stage"
-	RestoreFence      = "restore.fence"
-	RestorePrepare    = "restore.prepare"
-	RestoreApply      = "restore.apply"
-	RestoreAbort      = "restore.abort"
-	RestoreID         = "restore.id"
-	RestoreCompare    = "restore.compare"
-	RestoreReferences = "restore.references"
+	RestoreBegin   = "restore.begin"
+	RestoreStage   = "restore.stage"
+	RestoreFence   = "restore.fence"
+	RestorePrepare = "restore.prepare"
+	RestoreApply   = "restore.apply"
+	RestoreAbort   = "restore.abort"
+	RestoreID      = "restore.id"
+	RestoreCompare = "restore.compare"
 )
 
 // Only the commands that add data are rejected when memory or disk space is short, so a restore can always be
@@ -95,9 +94,6 @@ var restoreCommands = cmddef.Group("server",
 	read(RestoreCompare, 3, 0, restoreCompareCmd, "prefix cursor",
 		"Counts a page of the keys that an in-place restore would delete, and lists those that are held.").
 		Flags(command.Internal),
-	write(RestoreReferences, 2, 0, restoreReferencesCmd, "items",
-		"Stores node lists of a backup with new generations. Replies with the number of keys.").
-		Flags(command.Internal|command.DenyOOM),
 )
 
 // ErrRestoreEnded is the reply to a command of a restore that was cancelled or superseded. phononctl matches on

@@ -275,8 +275,6 @@ func (t *txn) completeRestored(r resource, nodelist *record, modifications int64
 
 // restoreReferencesCmd loads the hashes of reference holders (node lists) into an empty cluster. The references
 // stay valid under a new generation id, as after REF.RELEASE COMPLETE: see [txn.restoreReferences] for why.
-//
-//	RESTORE.REFERENCES items
 func restoreReferencesCmd(t *txn, args [][]byte) resp.Value {
 	items, err := splitItems(args[1])
 	if err != nil {

@@ -10,7 +10,7 @@
 //
 //   - node: the sender's id, region, identity, incarnation, addresses and version
 //   - settings: the bootstrap settings by name
-//   - features: the highest supported feature level; a node below [feature.Lowest] is rejected; a node below [feature.Lowest] is rejected
+//   - features: the highest supported feature level; a node below [feature.Lowest] is rejected
 //   - cluster: the cluster id, if any
 //   - life, epoch: the recovery generation ("born") and the "epoch" of the sender's system state
 //   - positions: as in positions.json

@@ -40,8 +40,8 @@ func (m *Membership) askRelease(ctx context.Context, addr string) error {
 	return checkRelease(reply)
 }
 
-// CheckPeers returns an error if s, which may be nil, is below [feature.Lowest] and one of its nodes answers that is too
-// old. It changes nothing on either side.
+// CheckPeers returns an error if s, which may be nil, is below [feature.Lowest], and a peer that is too old is
+// running. It writes nothing to the data directory.
 func (m *Membership) CheckPeers(ctx context.Context, s *system.State) error {
 	if !metadata.TooOld(s) {
 		return nil
