@@ -15,7 +15,10 @@ var sessions = []Defect{
 		Name: "pool-steals-session",
 		What: "an acquisition adopts a session that its owner has just bound to a new connection",
 		File: sessionlease + "bind.go", Sign: endedEarly,
-		Edits: []Edit{{"if h.legacy() {\n\t\targs =", "if how != explicit {\n\t\targs ="}},
+		Edits: []Edit{{
+			"strconv.FormatInt(h.grace, 10)}\n",
+			"strconv.FormatInt(h.grace, 10)}\nif how != explicit {\nargs = []string{`session.bind`, h.id, b.name}\n}\n",
+		}},
 	},
 	{
 		Name: "reference-forbids-session",
