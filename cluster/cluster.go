@@ -4,15 +4,10 @@ import (
 	"context"
 	"crypto/tls"
 	"log/slog"
-	"net"
-	"net/netip"
 	"time"
-
-	"github.com/hashicorp/memberlist"
 
 	"phonond/cluster/config"
 	"phonond/cluster/internal/node"
-	"phonond/cluster/status"
 )
 
 // Config configures a [Node].
@@ -38,30 +33,8 @@ type Config struct {
 	ClientTLS  *tls.Config
 	GossipKeys [][]byte
 
-	// Network opens the listeners and connections. Default: TCP.
-	Network Network
-	// Gossip replaces the gossip sockets, and Lookup the DNS resolver, in tests.
-	Gossip memberlist.Transport
-	Lookup func(ctx context.Context, host string) ([]netip.Addr, error)
 	// Wall is the wall clock. Default: [time.Now].
 	Wall func() time.Time
-	// Space returns the free and total bytes of the disk. Default: the data directory's file system.
-	Space func() (free, total uint64, err error)
-	// Memory lets tests fake the size of the live heap. If it is nil or returns 0, the real heap is measured.
-	Memory func() int64
-	// Uptime is a monotonic clock that keeps running while the machine is suspended. Tests replace it.
-	Uptime func() time.Duration
-	// Settle is how long a voter in a group's home region must stay healthy before leadership is transferred
-	// back to it. Default: 30 s.
-	Settle time.Duration
-	// Level caps the feature level of a new cluster. Upgrade tests lower it. Default: the highest.
-	Level int
-}
-
-// Network opens all TCP connections of a node. Addresses have the form host:port.
-type Network interface {
-	Listen(addr string) (net.Listener, error)
-	Dial(ctx context.Context, addr string) (net.Conn, error)
 }
 
 // Node is one process of the cluster.
@@ -83,15 +56,7 @@ func Start(cfg Config) (*Node, error) {
 		ClusterTLS:  cfg.ClusterTLS,
 		ClientTLS:   cfg.ClientTLS,
 		GossipKeys:  cfg.GossipKeys,
-		Network:     cfg.Network,
-		Gossip:      cfg.Gossip,
-		Lookup:      cfg.Lookup,
 		Wall:        cfg.Wall,
-		Space:       cfg.Space,
-		Memory:      cfg.Memory,
-		Uptime:      cfg.Uptime,
-		Settle:      cfg.Settle,
-		Level:       cfg.Level,
 
 		DroppedLogLines: cfg.DroppedLogLines,
 	})
@@ -103,10 +68,6 @@ func Start(cfg Config) (*Node, error) {
 
 // Ready blocks until this node can reach a leader of every group. If startup failed, it returns that error.
 func (n *Node) Ready(ctx context.Context) error { return n.node.Ready(ctx) }
-
-// ReadyNow returns nil if the node's replicas are caught up, so that another node may be stopped. Given a group name, it
-// instead returns nil if that group is readable and writable.
-func (n *Node) ReadyNow(ctx context.Context, name string) error { return n.node.ReadyNow(ctx, name) }
 
 // Alive is the liveness check: it returns nil once the server has answered a PING, unless a replica is stuck. If the
 // process is hung, it blocks; the caller is a watchdog.
@@ -124,9 +85,6 @@ func (n *Node) Retire() { n.node.Retire() }
 // cluster.
 func (n *Node) Stop(ctx context.Context) { n.node.Stop(ctx) }
 
-// Kill stops the node immediately, as in a crash. Commands and entries in flight are abandoned.
-func (n *Node) Kill() { n.node.Kill() }
-
 // ID returns the node's id.
 func (n *Node) ID() string { return n.node.ID() }
 
@@ -142,26 +100,9 @@ func (n *Node) MaxMemory() int64 { return n.node.MaxMemory() }
 // WritingSnapshot reports whether a replica on this node is writing a snapshot, which keeps old values in memory.
 func (n *Node) WritingSnapshot() bool { return n.node.WritingSnapshot() }
 
-// Owner returns the group to which this node would send a command on key, or "" while the node is starting.
-func (n *Node) Owner(key []byte) string { return n.node.Owner(key) }
-
-// Leads reports whether this node is the leader of a group and is serving its requests.
-func (n *Node) Leads(name string) bool { return n.node.Leads(name) }
-
-// Statuses returns the status of each local replica, sorted by group name.
-func (n *Node) Statuses() []status.Status { return n.node.Statuses() }
-
-// Time returns the wall-clock time that a group's replicas share. ok is false unless this node leads the group
-// and that time has been set.
-func (n *Node) Time(group string) (at time.Time, ok bool) { return n.node.Time(group) }
-
-// CheckData returns the warnings of [Ignored]. It returns an error if the node would not start because the data
-// directory belongs to another node, log_store does not match it, or a new cluster's initial users are invalid.
+// CheckData returns a warning for each setting that has no effect because the cluster was bootstrapped with another
+// value. It returns an error if the node would not start with its data directory, or with a new cluster's users.
 func CheckData(conf *config.Config) (warnings []string, err error) { return node.CheckData(conf) }
 
 // CheckNew is like [CheckData] for a node without a data directory.
 func CheckNew(conf *config.Config) (warnings []string, err error) { return node.CheckNew(conf) }
-
-// Ignored returns a warning for each setting that has no effect because the cluster was bootstrapped with
-// another value. It reads the cluster's values from the data directory.
-func Ignored(conf *config.Config) []string { return node.Ignored(conf) }

@@ -23,7 +23,7 @@ test-processes: tools image-tools updates-tools snippets-tools linked ## Runs th
 # with more the detector itself crashes occasionally (golang/go#78156).
 RACE_SHORT = ./cluster/internal/mirrortoredis ./client/... ./redisproto/... ./cluster/internal/control/membership
 RACE_SHORT_IN_BUBBLES = ./cluster/internal/group/... ./cluster/internal/route ./cluster/internal/route/sessionlease ./cluster/internal/peer/... \
-	./cluster ./cluster/internal/node ./cluster/internal/commands/pubsub ./cluster/internal/control/replicamanager ./cluster/shared/bulk
+	./cluster/internal/node ./cluster/internal/commands/pubsub ./cluster/internal/control/replicamanager ./cluster/shared/bulk
 RACE = $(RACE_SHORT) ./fsm/...
 RACE_IN_BUBBLES = ./cluster/test/integration ./cluster/internal/commands/admin ./cluster/internal/commands/backup \
 	./cluster/internal/control/migration ./cluster/test/simnet/... ./cluster/test/simdisk $(RACE_SHORT_IN_BUBBLES)

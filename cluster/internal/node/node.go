@@ -37,7 +37,7 @@ import (
 	"phonond/redisproto/replybudget"
 )
 
-// Config is the public cluster.Config, which documents the fields, with the addition of Hooks.
+// Config is the public cluster.Config, which documents the first fields, and from Network on what tests replace.
 type Config struct {
 	Config          *config.Config
 	Version         string
@@ -52,15 +52,24 @@ type Config struct {
 	ClientTLS  *tls.Config
 	GossipKeys [][]byte
 
+	Wall func() time.Time
+
+	// Network opens the listeners and connections. Default: TCP.
 	Network transport.Network
-	Gossip  memberlist.Transport
-	Lookup  func(ctx context.Context, host string) ([]netip.Addr, error)
-	Wall    func() time.Time
-	Space   func() (free, total uint64, err error)
-	Memory  func() int64
-	Uptime  func() time.Duration
-	Settle  time.Duration
-	Level   int
+	// Gossip replaces the gossip sockets, and Lookup the DNS resolver.
+	Gossip memberlist.Transport
+	Lookup func(ctx context.Context, host string) ([]netip.Addr, error)
+	// Space returns the free and total bytes of the disk. Default: the data directory's file system.
+	Space func() (free, total uint64, err error)
+	// Memory fakes the size of the live heap. If it is nil or returns 0, the real heap is measured.
+	Memory func() int64
+	// Uptime is a monotonic clock that keeps running while the machine is suspended.
+	Uptime func() time.Duration
+	// Settle is how long a voter in a group's home region must stay healthy before leadership is transferred
+	// back to it. Default: 30 s.
+	Settle time.Duration
+	// Level caps the feature level of a new cluster. Default: the highest.
+	Level int
 
 	Hooks Hooks
 

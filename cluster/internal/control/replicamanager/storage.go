@@ -48,7 +48,8 @@ func (m *Manager) logStoreKind(dir string) string {
 		return MixedLogStore(dir)
 	}
 
-	// A rollback to 0.5.0 or older has dropped MixedLogStores from the identity file, so prefer a replica of the same sort as the model.
+	// A rollback to 0.5.0 or older has dropped MixedLogStores from the identity file, so prefer a replica of the
+	// same sort as the model.
 	kind := storage.KindWAL
 	for _, other := range m.identity.Groups {
 		switch found := storage.KindOf(m.path(other)); {
