@@ -65,7 +65,7 @@ func (n *Node) newBackend() *backend {
 func (b *backend) Specs() []*command.Spec { return dataCommands.Specs() }
 
 func (b *backend) Loading() (errReply resp.Value, loading bool) {
-	if b.groups.Running() && !metadata.TooOld(b.state.Load()) {
+	if b.groups.Running() {
 		return errReply, false
 	}
 	// Not an outage reply: Redis answers PING with LOADING too, and the text tells an operator what the node waits for.

@@ -4,7 +4,7 @@
 //
 // # Starting
 //
-// [Start] takes the first four steps and returns; load does steps 1 and 2 for it. finishStart takes the last three in
+// [Start] takes the first four steps and returns; load does steps 1 and 2 for it. finishStart takes the last two in
 // the background, where a failure goes to Config.Fatal and [Node.Ready].
 //
 //  1. openDataDir locks the data directory, and reads the node's identity and what it knows of its peers.
@@ -18,8 +18,8 @@
 //     configured nodes. It starts gossip if step 4 did not, applies the metadata that it has, and opens its replicas.
 //  6. run publishes the router. From that moment the node is running: it routes client commands, and its parts see
 //     the replicas. It then serves RPCs and starts the background loops.
-//  7. control raises metadata that an old release has stored to the lowest feature level, and starts the controllers.
-//     Until then data commands get LOADING, but an operator can already recover the system group.
+//     If an old release has stored the metadata, data commands get LOADING and the controllers wait until a quorum has
+//     raised its feature level. An operator can already recover the system group.
 //
 // The groups of a running node may still lack leaders. [Node.Ready] waits until it can reach one for every group.
 //

@@ -6,6 +6,7 @@ import (
 
 	"phonond/cluster/internal/control/health"
 	"phonond/cluster/internal/control/membership"
+	"phonond/cluster/internal/control/metadata"
 	"phonond/cluster/internal/group/storage"
 	"phonond/cluster/internal/peer/transport"
 	"phonond/cluster/status"
@@ -52,7 +53,7 @@ func (s *startupStatus) loading() resp.Value {
 			s.cfg.Config.DataDir, space.Free))
 	}
 	if s.groups.Running() {
-		return resp.Outage("LOADING phonond is upgrading the data of an older release, which needs a quorum of the system group: start the other nodes")
+		return resp.Outage("LOADING " + metadata.ErrTooOld.Error())
 	}
 	if waits := s.membership.Waits.Load(); waits != nil && len(*waits) > 0 {
 		return resp.Outage("LOADING phonond is waiting to be admitted to its cluster: " + strings.Join(*waits, "; "))

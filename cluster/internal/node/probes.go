@@ -66,8 +66,11 @@ func (n *Node) checkLeaders(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if text.Kind != resp.Bulk || metadata.TooOld(n.state.Load()) {
-		return metadata.ErrStarting // the system group has a leader but no usable metadata yet
+	if text.Kind != resp.Bulk {
+		return metadata.ErrStarting // the system group has a leader but no metadata yet
+	}
+	if metadata.TooOld(n.state.Load()) {
+		return metadata.ErrTooOld
 	}
 	for _, name := range n.state.Regions() {
 		if err := n.state.Ping(ctx, name); err != nil {

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"phonond/cluster/internal/control/membership"
+	"phonond/cluster/internal/control/metadata"
 	"phonond/cluster/internal/peer/transport"
 	"phonond/cluster/status"
 )
@@ -107,9 +108,6 @@ func (n *Node) finishStart(err error) {
 	if err == nil {
 		err = n.run()
 	}
-	if err == nil {
-		err = n.control()
-	}
 	if err != nil && n.tasks.Ctx.Err() == nil {
 		n.failed <- err
 		n.cfg.Fatal(err)
@@ -165,17 +163,34 @@ func (n *Node) adoptIncarnation(g *membership.Genesis) error {
 
 // run starts serving clients and peers, and starts the background tasks.
 func (n *Node) run() error {
-	// The port is bound before the node can report that it is ready, and served only once no command gets LOADING.
+	// The trusted port is bound before the node can report that it is ready, and served only once no command gets
+	// LOADING. Raising old metadata can take long, and the port's clients try another node only if it is closed.
+	tooOld := metadata.TooOld(n.state.Load())
+	if tooOld {
+		n.route()
+		if err := n.membership.RaiseToLowest(n.tasks.Ctx); err != nil {
+			return err
+		}
+	}
 	trusted, err := n.clients.listenTrusted(&n.cfg.Config.RESP)
 	if err != nil {
 		return err
 	}
-	n.registerHandlers()
-	router := n.newRouter()
-	n.follower.startRouting(router)
+	if !tooOld {
+		n.route()
+	}
 	if trusted != nil {
 		n.clients.serve(n.late.server.Get(), trusted, nil)
 	}
+	n.control()
+	return nil
+}
+
+// route publishes the router, serves RPCs, and starts the tasks that follow the cluster.
+func (n *Node) route() {
+	n.registerHandlers()
+	router := n.newRouter()
+	n.follower.startRouting(router)
 
 	links := n.late.mux.Get().Handle(transport.Link, "")
 	n.tasks.Go(func() { n.peers.Serve(links) })
@@ -188,18 +203,13 @@ func (n *Node) run() error {
 	n.tasks.Go(n.membership.ReportPositions)
 	n.tasks.Go(n.membership.Rediscover)
 	n.tasks.Go(n.sentinel.Run)
-	return nil
 }
 
-// control starts the tasks that change the cluster, once its feature level allows that.
-func (n *Node) control() error {
-	if err := n.membership.RaiseToLowest(n.tasks.Ctx); err != nil {
-		return err
-	}
+// control starts the tasks that change the cluster.
+func (n *Node) control() {
 	n.controllers.start(&n.tasks)
 	n.tasks.Go(n.commands.backup.Run)
 	n.tasks.Go(n.everywhere.SyncPrefixes)
 	n.tasks.Go(n.everywhere.KeepRegistered)
 	n.tasks.Go(n.membership.CompleteChanges)
-	return nil
 }

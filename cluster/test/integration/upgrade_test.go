@@ -79,11 +79,15 @@ func withOldMetadata(t *testing.T, ran time.Duration, test func(t *testing.T, c 
 func TestOldMetadataRisesWithAQuorum(t *testing.T) {
 	t.Parallel()
 	withOldMetadata(t, 0, func(t *testing.T, c *Cluster) {
+		c.Configure = clustertest.Trusted
 		c.Start("solo-1")
 		time.Sleep(10 * time.Second)
+		if _, err := c.DialTrusted(t.Context(), "solo-1"); err == nil {
+			t.Error("without a quorum, the trusted port is open")
+		}
 		client := c.Client("solo-1")
 		defer client.Close()
-		for _, line := range []string{"PING", "GET k", "SET k v", "EVAL return(1) 1 k"} {
+		for _, line := range []string{"GET k", "SET k v", "EVAL return(1) 1 k"} {
 			if v := client.Do(strings.Fields(line)...); !strings.HasPrefix(v.Str, "LOADING phonond is upgrading") {
 				t.Errorf("without a quorum, %s = %+v", line, v)
 			}
@@ -93,6 +97,7 @@ func TestOldMetadataRisesWithAQuorum(t *testing.T) {
 		c.WaitReady("solo-1", "solo-2")
 		client.MustDo("SET", "k", "v")
 		time.Sleep(10 * time.Second)
+		wantText(t, trustedClient(t, c.Cluster, "solo-1"), "v", "GET", "k")
 		if level := c.level("solo-1"); level != feature.Lowest {
 			t.Errorf("with a node down, the feature level is %d, want %d", level, feature.Lowest)
 		}

@@ -124,7 +124,8 @@ func TestDataDirectoriesOfReleasesOpen(t *testing.T) {
 func TestOneDataDirectoryOfAnOldReleaseRecoversItsCluster(t *testing.T) {
 	t.Parallel()
 	r := recordings[slices.IndexFunc(recordings, func(r recording) bool { return r.name == "0.5.0" })]
-	n := r.unpack(t, program).Node("west-1")
+	c := r.unpack(t, program)
+	n := c.Node("west-1")
 	must(t, n.Start())
 	until(t, "the node to wait for a quorum", func() error {
 		if _, err := n.Call("GET", "in_log:string"); err == nil || !strings.Contains(err.Error(), "needs a quorum") {
@@ -133,10 +134,12 @@ func TestOneDataDirectoryOfAnOldReleaseRecoversItsCluster(t *testing.T) {
 		return nil
 	})
 
+	ctl, err := proctest.BuildPhononctl(t.Context(), t.TempDir())
+	must(t, err)
+	runPhononctl(t, ctl, c, "--addr", n.RESP, "recover", "system", "--yes")
 	conn := dial(t, n.RESP)
-	for _, group := range []string{"system", "east", "west"} {
-		recoverGroup(t, conn, group)
-	}
+	recoverGroup(t, conn, "east")
+	recoverGroup(t, conn, "west")
 	must(t, n.Ready(within(t, timeout)))
 	// A recovery revokes locks, and ends open records.
 	reads, _ := r.exchanges(t)

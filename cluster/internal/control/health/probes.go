@@ -85,8 +85,10 @@ func (p *Probes) up() error {
 	switch {
 	case p.stopping.Load() || p.Tasks.Ctx.Err() != nil:
 		return ErrStopping
-	case !p.Groups.Running() || metadata.TooOld(p.Survey.State.Load()):
+	case !p.Groups.Running():
 		return metadata.ErrStarting
+	case metadata.TooOld(p.Survey.State.Load()):
+		return metadata.ErrTooOld
 	}
 	return cmp.Or(p.Stuck(), p.Survey.Gate.Err())
 }

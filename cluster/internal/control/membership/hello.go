@@ -271,9 +271,6 @@ func rejection(reply hello, err error) string {
 	if errors.Is(err, transport.ErrWrongCluster) {
 		return "it belongs to another cluster: correct its address in regions; or, if this node is to join that cluster, remove its data_dir"
 	}
-	if errors.Is(err, errTooOld) {
-		return err.Error()
-	}
 	if reply.Cluster == "" {
 		return "" // it is about to join this cluster, so its complaints about bootstrap settings are irrelevant
 	}

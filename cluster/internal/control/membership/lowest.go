@@ -54,8 +54,8 @@ func (m *Membership) CheckPeers(ctx context.Context, s *system.State) error {
 	return nil
 }
 
-var errHeld = fmt.Errorf("the cluster holds an upgrade from a release before %s, and this release would prevent the rollback: "+
-	`finish the upgrade with the previous binary and "phononctl upgrade finish", or give up the rollback by starting each node once with --finish-upgrade`,
+var errHeld = fmt.Errorf("this node's metadata holds an upgrade from a release before %s, and this release would prevent the rollback: "+
+	`start the node with its previous binary, and run "phononctl upgrade finish"; or, to give up the rollback or if the hold has ended since, start it once with --finish-upgrade`,
 	feature.Release(feature.Lowest))
 
 // CheckHold returns an error if s, which may be nil, holds an upgrade below [feature.Lowest] that conf does not give up.
@@ -67,17 +67,15 @@ func CheckHold(conf *config.Config, s *system.State) error {
 }
 
 // raiseInterval is how often a node tries to raise the level to [feature.Lowest].
-const raiseInterval = 200 * time.Millisecond
+const raiseInterval = 500 * time.Millisecond
 
 // RaiseToLowest blocks until this node's metadata has reached [feature.Lowest], or ctx is done. It fails like
 // [Membership.CheckPeers] and [CheckHold], because an old node may have started since, and the saved metadata may
 // predate a hold.
 func (m *Membership) RaiseToLowest(ctx context.Context) error {
 	for metadata.TooOld(m.State.Load()) {
-		if _, err := m.State.Refresh(ctx); err == nil { // there is a quorum, so the check is not outdated by a long wait
-			if err := m.raiseToLowest(ctx); err != nil {
-				return err
-			}
+		if err := m.raiseToLowest(ctx); err != nil {
+			return err
 		}
 		if metadata.TooOld(m.State.Load()) && !tasks.Sleep(ctx, raiseInterval) {
 			return ctx.Err()
@@ -88,7 +86,8 @@ func (m *Membership) RaiseToLowest(ctx context.Context) error {
 
 // raiseToLowest makes one attempt, and returns only the errors that rule out another.
 func (m *Membership) raiseToLowest(ctx context.Context) error {
-	if err := m.CheckPeers(ctx, m.State.Load()); err != nil {
+	_, noQuorum := m.State.Refresh(ctx) // first, so that a long wait does not outdate the check
+	if err := m.CheckPeers(ctx, m.State.Load()); err != nil || noQuorum != nil || !metadata.TooOld(m.State.Load()) {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, metadata.FollowTimeout)

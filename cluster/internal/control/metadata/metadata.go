@@ -128,7 +128,7 @@ func (s *State) Change(ctx context.Context, change func(now *system.State) error
 			return now, nil
 		}
 		if TooOld(now) {
-			return nil, ErrStarting
+			return nil, ErrTooOld
 		}
 
 		// SYS.CHANGE replies with the new epoch, or with 0 if another change came first. The loop then starts over.

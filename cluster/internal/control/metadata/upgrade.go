@@ -7,6 +7,7 @@ import (
 
 	"phonond/fsm/system"
 	"phonond/redisproto/feature"
+	"phonond/redisproto/resp"
 )
 
 // UpgradeHeldSetting is non-empty after "phononctl upgrade hold": the feature level is then not raised, so
@@ -37,6 +38,10 @@ func RaiseFeatureLevel(s *system.State, level int) {
 // TooOld reports whether an old release has stored s, and it has yet to be raised to [feature.Lowest].
 func TooOld(s *system.State) bool { return s != nil && s.Features < feature.Lowest }
 
+// ErrTooOld is returned while the metadata is [TooOld].
+var ErrTooOld = resp.NewPrefixed("LOADING", "phonond is upgrading the data of an older release, which needs a quorum of the "+
+	"system group: start the other nodes or, if they are lost, run phononctl recover system")
+
 // RaiseToLowest raises metadata from below [feature.Lowest] to that level, and ends its hold.
 func RaiseToLowest(s *system.State) {
 	if TooOld(s) {
@@ -65,7 +70,7 @@ func (l FeatureLevels) Behind(s *system.State) []string {
 // CheckHold returns an error if "phononctl upgrade hold" could not keep a rollback possible.
 func CheckHold(s *system.State) error {
 	if TooOld(s) {
-		return ErrStarting
+		return ErrTooOld
 	}
 	if s.Features >= feature.Highest {
 		return fmt.Errorf("it is too late to roll back to release %s: the cluster already uses features of newer releases. Next time, hold the upgrade as soon as the first node runs the new release",
