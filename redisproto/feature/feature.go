@@ -20,24 +20,24 @@ package feature
 
 // The levels. Their numbers are stored in logs, snapshots and backups.
 const (
-	// Lowest is the lowest level at which a cluster serves. Only stored data has lower ones.
-	Lowest = iota + 9
+	// Deferrals enables an aggregator's deferred rows, and its record of a refused guard.
+	Deferrals = iota + 9
 	// Allowances enables entries that bound the memory of their requests.
 	Allowances
 
 	// Highest is the highest level that this release supports: that of the constant above.
-	Highest = Lowest + iota - 1
+	Highest = Deferrals + iota - 1
 )
 
-// Deferrals enables an aggregator's deferred rows, and its record of a refused guard.
-const Deferrals = Lowest
+// Lowest is the lowest level at which a cluster serves. Only stored data has lower ones.
+const Lowest = Deferrals
 
 // Patterns makes migrations and restores cover the keys that SORT finds by a pattern.
 const Patterns = Allowances
 
 // releases holds the first release that supports each level. Only the highest level may lack one.
 var releases = map[int]string{
-	Lowest: "0.7.0",
+	Deferrals: "0.7.0",
 }
 
 // Release returns the first release that supports a level from [Lowest] on, or "" if there is none.
