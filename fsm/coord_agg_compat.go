@@ -36,6 +36,9 @@ func (v *view) legacyNoDeferrals() bool { return !v.hasLevel(feature.Deferrals) 
 // Up to 0.6.0: [guardRecord.refused] is never set.
 func (v *view) legacyNoRefusalRecord() bool { return !v.hasLevel(feature.Deferrals) }
 
+// Up to 0.7.0: an aggregator has no destination, fingerprints or ledger of deferred rows.
+func (v *view) legacyUnbound() bool { return !v.hasLevel(feature.Bindings) }
+
 // legacyRefusal reports whether the last attempt failed because its guard was refused.
 //
 // Up to 0.6.0: the text of that error is the only record of a refusal.

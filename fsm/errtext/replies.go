@@ -142,6 +142,7 @@ var (
 	GuardMissing    = format("MISMATCH the database is behind: it has no guard, but generation %v was stored; it is new, or was emptied. "+missingAdvice, "MISMATCH")
 	GuardForeign    = format("MISMATCH the database was written by another cluster: its guard is at generation %v, which this cluster has not stored. "+resolveAdvice, "MISMATCH")
 	GuardHasSource  = format("MISMATCH the database was written by another cluster, or before the aggregator was deleted: it has events of the source %v, which was then read from its start. "+resolveAdvice, "MISMATCH")
+	Lineage         = reply("ERR the call does not name its cluster", "ERR")
 	NotAggregator   = reply("WRONGTYPE a resource with this name has references or records; give the aggregator another name", "WRONGTYPE")
 	IsAggregator    = reply("WRONGTYPE the resource is an aggregator; use the AGG commands", "WRONGTYPE")
 	AggregatorInUse = reply("BUSY the aggregator has records or workers; stop the workers, and store or drop the records", "BUSY")

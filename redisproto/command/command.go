@@ -42,6 +42,7 @@ const (
 	NoMulti                          // not allowed in a transaction
 	NeedsEveryKey                    // requires permission for all keys, since it uses keys that it does not name
 	Random                           // chooses elements at random
+	Lineage                          // the client's node appends the cluster's identity to the arguments
 )
 
 // Scatter is the strategy for a command whose keys span groups.

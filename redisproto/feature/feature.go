@@ -35,6 +35,9 @@ const Lowest = Deferrals
 // Patterns makes migrations and restores cover the keys that SORT finds by a pattern.
 const Patterns = Allowances
 
+// Bindings makes a guard name its cluster, table and sources, and the cluster know its guards.
+const Bindings = Allowances
+
 // releases holds the first release that supports each level. Only the highest level may lack one.
 var releases = map[int]string{
 	Deferrals: "0.7.0",
