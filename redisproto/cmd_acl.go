@@ -250,7 +250,7 @@ func aclDryRun(c *Client, args [][]byte) resp.Value {
 		return resp.Err("ERR User " + quoted(args[2]) + " not found")
 	case !ok:
 		return resp.Err("ERR Command " + quoted(args[3]) + " not found")
-	case !e.spec.ArityOK(len(args) - 3):
+	case !e.spec.ClientArityOK(len(args) - 3):
 		return resp.ErrArity(e.spec.Name)
 	}
 	switch why, what := c.srv.table.check(u, e, args[3:]); why {

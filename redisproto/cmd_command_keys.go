@@ -126,7 +126,7 @@ func (t *table) keysOf(args [][]byte) (spec *command.Spec, keys [][]byte, errRep
 		return nil, nil, resp.Err("ERR Invalid command specified")
 	case !e.spec.HasKeys():
 		return nil, nil, resp.Err("ERR The command has no key arguments")
-	case !e.spec.ArityOK(len(args)):
+	case !e.spec.ClientArityOK(len(args)):
 		return nil, nil, resp.Err("ERR Invalid number of arguments specified for command")
 	}
 	keys, _ = e.spec.Keys(nil, args)

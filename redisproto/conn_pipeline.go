@@ -61,7 +61,7 @@ func (c *Client) dispatch(args [][]byte) {
 	case !ok:
 		c.srv.stats.UnknownCommands.Add(1)
 		c.reject(nil, unknown(e, args))
-	case !e.spec.ArityOK(len(args)):
+	case !e.spec.ClientArityOK(len(args)):
 		if e.spec.Name == "exec" {
 			// Monitors see an invalid EXEC, because it still discards the transaction.
 			c.feedMonitors(e.spec, c.attrs.db, args)

@@ -21,6 +21,7 @@ type (
 func StartDev(
 	cfg DevConfig, disk *MemoryDisk, delay func(addr string) time.Duration, sentinel net.Listener,
 ) (*DevNode, error) {
+	cfg.Dev = true
 	if disk != nil {
 		cfg.Hooks.Storage = disk.open
 	}

@@ -191,8 +191,14 @@ func (s *Spec) RunsScript() bool {
 // HasKeys reports whether the positions of keys are known.
 func (s *Spec) HasKeys() bool { return s.FirstKey > 0 || s.NumKeys > 0 || s.KeywordKeys != nil }
 
-// ArityOK reports whether the command accepts n arguments, including its name.
+// ArityOK reports whether the command accepts n arguments, including its name. Those of a [Lineage] command may include
+// the one that the node appends.
 func (s *Spec) ArityOK(n int) bool {
+	return s.ClientArityOK(n) || s.Has(Lineage) && s.ClientArityOK(n-1)
+}
+
+// ClientArityOK reports whether a client may send the command with n arguments, including its name.
+func (s *Spec) ClientArityOK(n int) bool {
 	if s.Arity >= 0 {
 		return n == s.Arity
 	}

@@ -39,6 +39,7 @@ type backend struct {
 	broker     *pubsub.Broker
 	// restoreGate rejects clients' data commands while a backup is restored into an empty cluster.
 	restoreGate *backup.Gate
+	lineage     *lineageCalls
 
 	table   *atomic.Pointer[route.Table]
 	router  *late.Value[*route.Router] // empty until the node is running
@@ -56,6 +57,7 @@ func (n *Node) newBackend() *backend {
 		everywhere:  n.everywhere,
 		broker:      n.broker,
 		restoreGate: n.restoreGate,
+		lineage:     &lineageCalls{state: n.state},
 		table:       &n.table,
 		router:      &n.late.router,
 		fencing:     &n.fencing,
@@ -126,7 +128,12 @@ func (b *backend) Do(ctx context.Context, calls []command.Call) []resp.Value {
 	if r == nil {
 		return slices.Repeat([]resp.Value{errReply}, len(calls))
 	}
-	replies := r.Do(ctx, calls)
+	var replies []resp.Value
+	if slices.ContainsFunc(calls, needsLineage) {
+		replies = b.lineage.do(ctx, r, calls)
+	} else {
+		replies = r.Do(ctx, calls)
+	}
 	b.fencing.Observe(calls, replies)
 	return replies
 }

@@ -49,6 +49,7 @@ type metadataFollower struct {
 	localReads *followerread.Reads
 	broker     *pubsub.Broker
 	gate       *backup.Gate
+	lineage    *lineageCalls
 	backup     *backup.Commands
 
 	mu      tasks.Mutex   // serializes the application of new metadata
@@ -76,6 +77,7 @@ func (n *Node) newMetadataFollower() *metadataFollower {
 		localReads: n.localReads,
 		broker:     n.broker,
 		gate:       n.restoreGate,
+		lineage:    n.backend.lineage,
 		backup:     n.commands.backup,
 	}
 }
@@ -159,10 +161,10 @@ func (f *metadataFollower) retrySave() {
 }
 
 // Busy delays this node's confirmation of a metadata change while requests that the change forbids are running:
-// PHONON.RESTORE LOAD of a stopped restore, or any client request once a restore has shut clients out. They could
-// otherwise race with the restore's next step, such as a FLUSHALL.
+// PHONON.RESTORE LOAD of a stopped restore, a call with the identity that a restore changes, or any client request once
+// a restore has shut clients out. They could otherwise race with the restore's next step, such as a FLUSHALL.
 func (f *metadataFollower) Busy(s *system.State) bool {
-	if f.backup.HasStaleLoads(s) {
+	if f.backup.HasStaleLoads(s) || f.lineage.busy(s) {
 		return true
 	}
 	clientsShutOut := s.Settings[metadata.RestoreSetting] != ""

@@ -75,6 +75,8 @@ type Config struct {
 
 	// NodesInProcess is the number of nodes that share the heap, as in "phonond dev". 0 stands for 1.
 	NodesInProcess int
+	// Dev is set for the nodes of "phonond dev": see [metadata.State.Identity].
+	Dev bool
 }
 
 func (cfg Config) withDefaults() Config {

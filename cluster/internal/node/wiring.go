@@ -127,6 +127,7 @@ func (n *Node) newState() *metadata.State {
 		Groups:   n.groups,
 		Peers:    n.peers,
 		Log:      n.log,
+		Dev:      n.cfg.Dev,
 	}
 }
 

@@ -181,6 +181,9 @@ func (j *Job) create(ctx context.Context, w io.Writer, s *Summary, reply map[str
 	}
 
 	s.OriginID, _ = reply["origin"].(string)
+	if lineage, _ := reply["lineage"].(string); lineage != s.origin() {
+		s.LineageID = lineage
+	}
 	token, _ := reply["token"].(int64)
 	s.Token = uint64(token)
 	s.Warnings = stringList(reply["warnings"])

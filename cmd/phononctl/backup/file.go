@@ -3,6 +3,7 @@ package backup
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"encoding/json"
 	"errors"
@@ -34,6 +35,8 @@ type Header struct {
 	TimeMs    int64  `json:"time_ms"` // when the backup began, in Unix ms
 	// OriginID is the id of the first cluster in the chain of restores that led to this one, if any.
 	OriginID string `json:"origin_id,omitempty"`
+	// LineageID is the cluster's lineage (see package lineage), if that differs from [Header.origin].
+	LineageID string `json:"lineage_id,omitempty"`
 	// Missing lists the groups with keys that the backup lacks. It is empty unless the backup is partial.
 	Missing []Missing `json:"missing,omitempty"`
 	// Token is the highest fencing token that any reachable replica knew. It is set if a group was unavailable.
@@ -49,6 +52,9 @@ type Missing struct {
 }
 
 func (m Missing) String() string { return "group " + m.Group + " (" + strings.Join(m.Keys, ", ") + ")" }
+
+// origin returns the id of the first cluster in the chain of complete restores, which may be the backup's own.
+func (h Header) origin() string { return cmp.Or(h.OriginID, h.ClusterID) }
 
 // Lacks names the missing groups and their keys.
 func (h Header) Lacks() string {

@@ -217,12 +217,15 @@ func (j *Job) load(ctx context.Context, file io.ReadSeeker, id string, r *Restor
 	return functions, nil
 }
 
-// sendSource tells the cluster whose backup it is restoring, so that it can take over that cluster's mirrors.
+// sendSource tells the cluster whose backup it is restoring, so that it takes over that one's mirrors and guards.
 func (j *Job) sendSource(ctx context.Context, id string, h Header) error {
 	if h.ClusterID == "" {
 		return nil
 	}
-	args := []any{"SOURCE", id, h.ClusterID, cmp.Or(h.OriginID, h.ClusterID)}
+	args := []any{"SOURCE", id, h.ClusterID, h.origin()}
+	if h.LineageID != "" {
+		args = append(args, "LINEAGE", h.LineageID)
+	}
 	if len(h.Missing) > 0 {
 		args = append(args, "PARTIAL")
 	}

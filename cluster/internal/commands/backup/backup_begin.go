@@ -62,6 +62,7 @@ func (c *Commands) beginBackup(client *redisproto.Client, args [][]byte) resp.Va
 			"the backup has no users, because user %q lacked the permission +acl|list", client.User()))
 	}
 	return resp.Fields("groups", groups, "missing", resp.List(missing...), "token", token, "origin", origin(s),
+		"lineage", c.State.Identity(s).Lineage,
 		"users", mapReply(users), "settings", mapReply(settings.Stored(s.Settings)), "warnings", resp.Strs(warnings...))
 }
 

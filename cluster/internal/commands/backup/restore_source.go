@@ -10,7 +10,7 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// This file records which cluster's backup was restored, so that its mirrors can be taken over (ADR 48).
+// This file records which cluster's backup was restored, so that its mirrors and guards can be taken over (ADR 48).
 // That cluster may itself have been restored from another. The first cluster in such a chain is called the origin.
 
 // sourceSetting holds the [metadata.Restored] of a restore that has not completed.
@@ -19,22 +19,22 @@ const sourceSetting = "restore-source"
 // maxClusterID limits the length of the ids that a backup names.
 const maxClusterID = 64
 
-// source implements PHONON.RESTORE SOURCE id cluster-id origin-id [PARTIAL].
+// source implements PHONON.RESTORE SOURCE id cluster-id origin-id [LINEAGE id] [PARTIAL].
 func (c *Commands) source(args [][]byte) resp.Value {
-	r := metadata.Restored{
-		ID:      string(args[2]),
-		Cluster: string(args[3]),
-		Origin:  string(args[4]),
-		Partial: len(args) > 5,
+	r := metadata.Restored{ID: string(args[2]), Cluster: string(args[3]), Origin: string(args[4])}
+	options := args[5:]
+	if len(options) >= 2 && strings.EqualFold(string(options[0]), "LINEAGE") {
+		r.Lineage, options = string(options[1]), options[2:]
 	}
+	r.Partial = len(options) > 0
 	switch {
-	case len(args) > 6 || r.Partial && !strings.EqualFold(string(args[5]), "PARTIAL"):
+	case len(options) > 1 || r.Partial && !strings.EqualFold(string(options[0]), "PARTIAL"):
 		return resp.ErrSyntax
-	case r.Cluster == "" || r.Origin == "" || max(len(r.Cluster), len(r.Origin)) > maxClusterID:
+	case r.Cluster == "" || r.Origin == "" || max(len(r.Cluster), len(r.Origin), len(r.Lineage)) > maxClusterID:
 		return resp.Err("ERR invalid backup: the IDs of the clusters that it comes from must be 1 to 64 bytes long")
 	}
 
-	_, err := c.State.Change(c.Peers.Ctx, func(s *system.State) error {
+	s, err := c.State.Change(c.Peers.Ctx, func(s *system.State) error {
 		inProgress := loading(s, r.ID) || inPlaceOf(s.Settings).ID == r.ID
 		if r.ID == "" || !inProgress {
 			return errEnded
@@ -44,7 +44,19 @@ func (c *Commands) source(args [][]byte) resp.Value {
 		}
 		return nil
 	})
+	if err == nil && LineageMayChange(s) {
+		c.State.AwaitResponsive(c.Peers.Ctx, s.Epoch)
+	}
 	return okUnless(err)
+}
+
+// LineageMayChange reports whether a restore is in progress that may change [metadata.State.Identity].
+func LineageMayChange(s *system.State) bool {
+	if s.Settings[metadata.RestoreSetting] != "" {
+		return true
+	}
+	id := inPlaceOf(s.Settings).ID
+	return id != "" && metadata.ParseRestored(s.Settings[sourceSetting]).ID == id
 }
 
 // recordSource publishes the source of a restore, in the metadata change that completes it.

@@ -37,6 +37,7 @@ type State struct {
 	Groups   group.Local
 	Peers    *rpc.Peers
 	Log      *slog.Logger
+	Dev      bool // the node is one of "phonond dev"
 
 	awaiting tasks.Mutex // serializes AwaitAll
 }

@@ -1,9 +1,11 @@
 package metadata
 
 import (
+	"cmp"
 	"encoding/json"
 	"hash/crc32"
 
+	"phonond/fsm/lineage"
 	"phonond/fsm/system"
 )
 
@@ -15,6 +17,9 @@ type Restored struct {
 	ID      string `json:"id"`      // the restore's id
 	Cluster string `json:"cluster"` // id of the backup's cluster
 	Origin  string `json:"origin"`  // id of the first cluster in the chain of restores
+	// Lineage is set if it differs from Origin. That is so if an earlier restore in the chain was partial, which ends the
+	// chain for mirrors but not for guards, or if the chain starts at "phonond dev".
+	Lineage string `json:"lineage,omitempty"`
 	Partial bool   `json:"partial,omitempty"`
 	TimeMs  int64  `json:"time_ms,omitempty"` // when the restore completed, in Unix ms
 	// Positions holds each group's epoch and log index at that time, by [PositionKey].
@@ -39,3 +44,13 @@ func (r Restored) String() string {
 
 // LastRestored returns the value of [RestoredSetting].
 func LastRestored(s *system.State) Restored { return ParseRestored(s.Settings[RestoredSetting]) }
+
+// Identity returns what the cluster with the metadata now is to the guards in applications' databases. That of
+// "phonond dev" is fixed: it goes on with yesterday's tables, and no backup makes it the successor of a real cluster.
+func (s *State) Identity(now *system.State) lineage.Cluster {
+	if s.Dev {
+		return lineage.Cluster{ID: lineage.Dev, Lineage: lineage.Dev}
+	}
+	r := LastRestored(now)
+	return lineage.Cluster{ID: now.ID, Lineage: cmp.Or(r.Lineage, r.Origin, now.ID), Restored: r.TimeMs}
+}
