@@ -39,6 +39,9 @@ func (v *view) legacyNoRefusalRecord() bool { return !v.hasLevel(feature.Deferra
 // Up to 0.7.0: an aggregator has no destination, fingerprints or ledger of deferred rows.
 func (v *view) legacyUnbound() bool { return !v.hasLevel(feature.Bindings) }
 
+// Up to 0.7.0: AGG.GET leaves out dead letters, of which only a key's newest is indexed, and other spellings of a key.
+func (v *view) legacyUncountedLetters() bool { return !v.hasLevel(feature.Bindings) }
+
 // legacyRefusal reports whether the last attempt failed because its guard was refused.
 //
 // Up to 0.6.0: the text of that error is the only record of a refusal.

@@ -32,25 +32,40 @@ type deadRows struct {
 	// letters is the hash phonon_R.completions, in which the names of a dead letter's fields start with its generation
 	// (the prefix). index maps a row's key to the prefix of its newest dead letter.
 	letters, index object.Hash
+	added          []string    // the keys of the rows that were set aside
+	older          [][2]string // new entries for the [olderPart]
 }
 
 func (t *txn) editDeadRows(a *aggregator, change func(*deadRows)) {
+	d := deadRows{t: t, fields: a.fields}
 	t.editCompletions(a.resource, "hset", func(letters object.Hash) {
 		t.editHash(a.part(deadPart), func(index object.Hash) {
-			change(&deadRows{t: t, fields: a.fields, letters: letters, index: index})
+			d.letters, d.index = letters, index
+			change(&d)
 		})
 	})
+	if len(d.added) > 0 {
+		t.linkLetters(a.resource, d.older)
+		t.noteMove(a.resource)
+	}
 }
 
 // find returns the newest dead letter with a key, as the prefix of its fields and its row.
 func (d *deadRows) find(key []byte) (prefix string, row aggregate.List, ok bool) {
-	prefix, ok = d.index.Get(key)
-	if !ok || !d.letters.Has([]byte(prefix+deadSuffix)) {
-		return "", "", false
+	if prefix, ok = d.index.Get(key); ok {
+		row, ok = letterRow(d.letters, prefix)
 	}
-	payload, _ := d.letters.Get([]byte(prefix + ".payload"))
+	return prefix, row, ok
+}
+
+// letterRow returns the row of a dead letter in the hash phonon_R.completions, and whether that has it.
+func letterRow(letters object.Hash, prefix string) (row aggregate.List, ok bool) {
+	if !letters.Has([]byte(prefix + deadSuffix)) {
+		return "", false
+	}
+	payload, _ := letters.Get([]byte(prefix + ".payload"))
 	_, row = aggregate.List(payload).Next()
-	return prefix, row, true
+	return row, true
 }
 
 func (d *deadRows) put(prefix, key string, row aggregate.List) {
@@ -88,6 +103,7 @@ func (d *deadRows) update(dead []deadRow, newer rowSeq) {
 // add merges a row into the newest dead letter of its key. It starts a letter if there is none, or if the two cannot
 // be merged.
 func (d *deadRows) add(dead deadRow) {
+	d.added = append(d.added, dead.key)
 	values := d.fields.Values(dead.row)
 	prefix, old, joins := d.find([]byte(dead.key))
 	merged, conflict := d.fields.Merge(nil, old, values)
@@ -95,7 +111,11 @@ func (d *deadRows) add(dead deadRow) {
 		merged, _ = d.fields.Merge(nil, "", values)
 	}
 	if !joins || conflict != "" {
+		previous := prefix
 		prefix = strconv.FormatUint(d.t.newToken(), 10)
+		if joins {
+			d.older = append(d.older, [2]string{prefix, previous})
+		}
 		d.index.Set(dead.key, prefix)
 		countDeadLetters(d.letters, 1)
 		d.letters.Set(prefix+deadSuffix, "0")
@@ -108,17 +128,11 @@ func (d *deadRows) add(dead deadRow) {
 	d.put(prefix, dead.key, aggregate.List(merged))
 }
 
-func (t *txn) unindexDeadRow(r resource, letter completion) {
-	key := []byte(deadRowOf(letter).key)
-	if newest, _ := t.hash(r.part(deadPart)).Get(key); newest == letter.prefix {
-		t.editHash(r.part(deadPart), func(h object.Hash) { h.Delete(key) })
-	}
-}
-
 // retryRow adds a dead letter's row to the open generation, and returns that generation.
 func (t *txn) retryRow(r resource, letter completion) uint64 {
 	a, d := t.head(r), deadRowOf(letter)
 	t.unindexDeadRow(r, letter)
+	t.noteMove(r)
 	t.editCompletions(r, "hdel", func(h object.Hash) { t.removeDeadLetter(h, letter.prefix) })
 	row := func(yield func([]byte, []string) bool) { yield([]byte(d.key), a.fields.Values(d.row)) }
 	if !t.legacyUntyped() {

@@ -1,6 +1,9 @@
 package fsm
 
 import (
+	"slices"
+	"strconv"
+
 	"phonond/fsm/errtext"
 	"phonond/fsm/internal/aggregate"
 	"phonond/redisproto/resp"
@@ -49,18 +52,20 @@ func (v *view) checkShape(a *aggregator, key []byte) (errReply resp.Value) {
 
 // aggGetCmd implements AGG.GET aggregator row FIELDS numfields field [field ...]. The reply is:
 //
-//	stored open-generation tags [[generation value ...] ...] uncompared [deferral]
+//	stored open-generation tags rows uncompared moved letters
 //
-// The list has the unstored rows with the key, oldest first. The client then reads the table's row and the guard in
-// one snapshot, and adds the rows of the generations above the guard. Generations may be stored between the two reads,
-// which only moves rows into the table, so none is missed or counted twice. In the other order, a generation could leave
-// the cluster unseen.
+// rows lists the unstored rows with the key, and letters its dead letters, each as [generation value ...] and oldest
+// first. The client then reads the table's row and the guard in one snapshot, and adds the rows of the generations above
+// the guard, and then all letters, which have the newest values of the operator last. Generations may be stored between
+// the two reads, which only moves rows into the table, so none is missed or counted twice. In the other order, a
+// generation could leave the cluster unseen.
 //
 // The guard matches if it is at least stored, and below the open generation of this reply or of a later one. It
 // must not be between 0 and uncompared either: see [view.uncompared].
 //
-// A row that the guard covers may have been deferred rather than stored. The client then asks again, and starts over if
-// deferral has changed.
+// A row that the guard covers may have been deferred or set aside rather than stored, and if the guard covers the open
+// generation, a letter may have been retried and stored. In both cases the client asks again, and starts over if moved
+// has changed.
 func aggGetCmd(v *view, args [][]byte) resp.Value {
 	a, errReply := v.aggregator(args[1])
 	if errReply.IsError() {
@@ -70,37 +75,73 @@ func aggGetCmd(v *view, args [][]byte) resp.Value {
 	if errReply.IsError() {
 		return errReply
 	}
-	if errReply := v.checkShape(a, args[2]); errReply.IsError() {
+	key := args[2]
+	if errReply := v.checkShape(a, key); errReply.IsError() {
 		return errReply
-	}
-
-	rows := []resp.Value{}
-	for _, c := range append(v.completions(a.resource), completion{generation: a.generation}) {
-		row, found := v.hash(a.rows(c.generation)).Get(args[2])
-		if !found {
-			continue
-		}
-		values := a.fields.Values(aggregate.List(row))
-		cells := []resp.Value{resp.Int64(int64(c.generation))}
-		for _, i := range columns {
-			cells = append(cells, resp.Str(values[i]))
-		}
-		rows = v.appendElem(rows, resp.List(cells...))
 	}
 
 	tags := make([]byte, len(columns))
 	for n, i := range columns {
 		tags[n] = max(a.fields[i].Tag, ' ')
 	}
+	q := totalQuery{aggregator: a, columns: columns, generations: v.generationsOf(a)}
 	reply := []resp.Value{
 		resp.Int64(int64(a.stored)),
 		resp.Int64(int64(a.generation)),
 		resp.Str(string(tags)),
-		resp.List(rows...),
+		q.unstoredRows(v, key),
 		resp.Int64(int64(v.uncompared(a))),
 	}
-	if a.deferral != 0 {
+	switch {
+	case !v.legacyUncountedLetters():
+		reply = append(reply, resp.Int64(int64(v.lastMove(a))), q.letters(v, key))
+	case a.deferral != 0:
 		reply = append(reply, resp.Int64(int64(a.deferral)))
 	}
 	return resp.List(reply...)
+}
+
+// generationsOf returns the queued generations, oldest first, and then the open one.
+func (v *view) generationsOf(a *aggregator) (generations []uint64) {
+	for _, c := range v.completions(a.resource) {
+		generations = append(generations, c.generation)
+	}
+	return append(generations, a.generation)
+}
+
+// totalQuery looks up what AGG.GET returns for a key.
+type totalQuery struct {
+	*aggregator
+	columns     []int
+	generations []uint64
+}
+
+func (q *totalQuery) unstoredRows(v *view, key []byte) resp.Value {
+	rows := []resp.Value{}
+	for _, generation := range q.generations {
+		if row, found := v.hash(q.rows(generation)).Get(key); found {
+			rows = v.appendElem(rows, q.cells(v, generation, aggregate.List(row)))
+		}
+	}
+	return resp.List(rows...)
+}
+
+func (q *totalQuery) letters(v *view, key []byte) resp.Value {
+	rows, queue := []resp.Value{}, v.hash(q.completions())
+	for _, prefix := range slices.Backward(v.lettersOf(q.resource, key)) {
+		if row, found := letterRow(queue, prefix); found {
+			generation, _ := strconv.ParseUint(prefix, 10, 64)
+			rows = v.appendElem(rows, q.cells(v, generation, row))
+		}
+	}
+	return resp.List(rows...)
+}
+
+func (q *totalQuery) cells(v *view, generation uint64, row aggregate.List) resp.Value {
+	values := q.fields.Values(row)
+	cells := append(v.newElems(1+len(q.columns)), resp.Int64(int64(generation)))
+	for _, i := range q.columns {
+		cells = append(cells, resp.Str(values[i]))
+	}
+	return resp.List(cells...)
 }

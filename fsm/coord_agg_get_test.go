@@ -26,7 +26,8 @@ func TestGetListsTheUnstoredRowsOfAKeyOldestFirst(t *testing.T) {
 		resp.List(claimed, resp.Str("ann"), resp.Str("1")),
 		resp.List(open, resp.Str("bob"), resp.Str("2")),
 	)
-	wantReply(t, r.must("AGG.GET views home FIELDS 2 who n"), resp.List(stored, open, resp.Str("  "), rows, resp.Int(0)))
+	wantReply(t, resp.List(r.must("AGG.GET views home FIELDS 2 who n").Elems[:5]...),
+		resp.List(stored, open, resp.Str("  "), rows, resp.Int(0)))
 	wantReply(t, r.must("AGG.GET views bad FIELDS 1 n").Elems[3], resp.Strs())
 	r.must("AGG.DONE views " + token)
 	reply := r.must("AGG.GET views news FIELDS 1 n").Elems

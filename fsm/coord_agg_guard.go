@@ -256,7 +256,7 @@ func aggResolveCmd(t *txn, args [][]byte) resp.Value {
 	case replay: // a dead letter's events may be read again, and would then count twice
 		t.dropUnstored(a)
 		t.delete(r.completions())
-		t.delete(r.part(deadPart))
+		t.deleteLetterLists(r)
 		t.delete(r.part(storedPart))
 		t.restartSources(a, nil)
 	case !t.hasCompletion(r): // the waiver must not wait for a later mismatch

@@ -48,7 +48,7 @@ func (r resource) hasTag() bool {
 	return found && strings.IndexByte(rest, '}') > 0
 }
 
-var partName = regexp.MustCompile(`^(head|sources|writers|dead|stored|rows\.\d+)`)
+var partName = regexp.MustCompile(`^(head|sources|writers|dead|older|moved|stored|rows\.\d+)`)
 
 // AggregatorOf returns the aggregator that a key is a part of. ok is false for any other key, and for the keys that
 // [ResourceOf] knows.
@@ -84,6 +84,7 @@ func (t *txn) deleteParts(r resource) {
 	for _, part := range [...]string{headPart, sourcesPart, writersPart, deadPart} {
 		t.delete(r.part(part))
 	}
+	t.deleteLookups(r)
 	if !t.legacyNoGuardRecord() {
 		t.delete(r.part(storedPart))
 	}
