@@ -15,6 +15,7 @@ from .kinds import BYTES, DECIMAL, FLOAT, INTEGER, NUMBERS, PARTS, TEXT, TIMES, 
 Row = Dict[str, Any]
 # One value for each field, or None if a row lacks it. Unlike lists, such tuples cost the garbage collector nothing.
 Values = Tuple[Any, ...]
+Rows = Tuple[Tuple[Key, Values], ...]  # those of one event
 Page = List[Tuple[Any, ...]]  # each row is the cell of its key, the key, and the values, in which an absent sum is 0
 
 MIN_INTEGER, MAX_INTEGER = -2 ** 63, 2 ** 63 - 1

@@ -2,7 +2,7 @@
 
 import logging
 from contextlib import suppress
-from typing import Callable, Dict, List, Optional, Union
+from typing import Callable, Dict, List, NamedTuple, Optional, Union
 
 import redis
 
@@ -12,7 +12,8 @@ from ..runtime.claims import Latch
 from ..runtime.clock import Backoff, now
 from ..transport import replies
 from .cluster import CONTACT_TIME, Cluster, is_reply
-from .positions import parse_position, position_of
+from .positions import Position, parse_position, position_of
+from .registry import Registry
 from .rows import MAX_INTEGER, label
 from .sender import GROUP_ADVICE, Chain, Event, Rows, rows_of
 
@@ -68,6 +69,14 @@ class Source:
         self.contested = self.inherited = False
 
 
+class Listed(NamedTuple):
+    """A source that the cluster knows."""
+
+    name: str
+    position: Optional[Position]  # None if it has begun, but nothing is counted
+    head: List[Position]  # the positions of its first events
+
+
 class Sources(Dict[str, Source]):
     """The sources that this process has used, by name.
 
@@ -78,6 +87,7 @@ class Sources(Dict[str, Source]):
         super().__init__()
         self._cluster = cluster
         self._failure = failure
+        self._registry = Registry(cluster, failure)
         self._incarnation: Optional[int] = None  # one from before the positions were read
         self._changed = False  # whether the incarnation has changed, and the sources have not been compared since
         self._unchecked = False  # whether the cluster has not answered the last check
@@ -89,6 +99,11 @@ class Sources(Dict[str, Source]):
             self[name] = new = Source(self._cluster.schema.name, Chain("SOURCE", old.chain.name, position, old.counted))
             new.located = old.located
             new.inherited = True
+
+    def list(self) -> List[Listed]:
+        """Returns all of the aggregator's sources in the cluster, by name."""
+        return [Listed(entry.name.decode("utf-8", "surrogateescape"), entry.position,
+                       [position_of(sample.order) for sample in entry.head]) for entry in self._registry.read_all()]
 
     def resume(self, name: str) -> Source:
         """Returns a source at its position in the cluster. Its events must have been flushed."""

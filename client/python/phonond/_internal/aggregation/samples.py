@@ -1,0 +1,65 @@
+"""Recognizes a source by samples of its events: the hashes of the keys of its first events, and of its last one.
+
+The cluster stores the samples, so the Go client must agree. client/testdata/samples.json has the cases for both.
+"""
+
+import math
+import zlib
+from typing import Iterable, List, NamedTuple, Sequence
+
+from .cells import encode
+from .positions import parse_position, position_of
+from .rows import Rows
+
+# How many of a source's first events are sampled.
+HEAD_EVENTS = 8
+
+
+def hash_of(rows: Rows) -> bytes:
+    """Values are left out, so that a source can be read again after a field was added."""
+    return b"%08x" % (sum(map(zlib.crc32, {encode(key) for key, _ in rows})) % 2 ** 32)
+
+
+class Sample(NamedTuple):
+    order: int
+    hash: bytes
+
+
+def format_samples(samples: Iterable[Sample]) -> bytes:
+    return b",".join(b"%b:%b" % (str(position_of(each.order)).encode(), each.hash) for each in samples)
+
+
+def parse_samples(text: bytes) -> List[Sample]:
+    pairs = (each.rpartition(b":") for each in text.split(b",") if each)
+    return [Sample(parse_position(position), digest) for position, _, digest in pairs]
+
+
+class Comparison:
+    """Compares the events that a reader brings again with the samples of those that were counted.
+
+    Byte offsets of another file rarely meet a sample, so samples that the reader steps over count against it. A few of
+    them prove nothing, because Kafka compacts a topic.
+    """
+
+    def __init__(self, head: Sequence[Sample], tail: Sequence[Sample]) -> None:
+        self.next: float = -math.inf  # an event before this position needs no call of agrees
+        self._left = sorted(dict([*head, *tail]).items(), reverse=True)
+        self._checkpoints = {part[-1].order for part in (head, tail) if part}
+        self._started = False
+        self._balance = 0  # the samples that have matched, less those that were stepped over
+
+    def agrees(self, order: int, rows: Rows) -> bool:
+        """Takes the reader's next event, and returns whether the source may still be the one that was counted."""
+        while self._left and self._left[-1][0] <= order:
+            sampled, expected = self._left.pop()
+            if sampled == order:
+                if hash_of(rows) != expected:
+                    return False
+                self._balance += 1
+            elif self._started:  # a reader may start anywhere, as after Kafka has dropped the first events
+                self._balance -= 1
+            if sampled in self._checkpoints and self._balance < 0:
+                return False
+        self._started = True
+        self.next = self._left[-1][0] if self._left else math.inf
+        return True
