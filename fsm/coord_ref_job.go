@@ -204,6 +204,10 @@ func (t *txn) fail(r resource, a attempt) (j job, delay int64, dead bool) {
 	c, _ := t.oldestCompletion(r)
 	h, _ := get[object.Hash](&t.view, key)
 	j = t.trackedJob(h, c.prefix)
+	// The attempts during a mismatch were not the record's fault, so they do not count once it has ended.
+	if isMismatch(j.err) && !isMismatch(a.err) && !t.isAggregator(r) && !t.legacyUnbound() {
+		j.attempts = j.crashes
+	}
 	j.attempts = j.attempts + 1
 	j.err = truncate(a.err, maxJobError)
 	if a.crashed {

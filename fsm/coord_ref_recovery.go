@@ -33,6 +33,7 @@ func (t *txn) endOpenGeneration(r resource) {
 		return
 	}
 	t.endCoalescing(r)
+	t.revokeAcceptance(r)
 	waiting, isHash := get[object.Hash](&t.view, r.completions())
 	if !isHash {
 		return

@@ -222,9 +222,9 @@
 //   - A holder of "phonon_R.nodelist", the key that lists R's references, ends a generation at the MAXAGE of REF.MERGE.
 //     Its "since" is the time of the generation's first merge, or 0 if the timer only expires references.
 //
-// A backup omits the fields "deferred" and "coalescing" of the completions hash, because its cluster may go on to store
-// those completions. Backups of releases up to 0.7.0 also lack "type" and "G.type", unless the resource has a job or a
-// timer.
+// A backup omits the fields "deferred", "coalescing" and "accepted" of the completions hash, because its cluster may go
+// on to store those completions. Backups of releases up to 0.7.0 also lack "type" and "G.type", unless the resource has
+// a job or a timer.
 //
 // # Aggregators
 //

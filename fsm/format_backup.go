@@ -210,15 +210,16 @@ func (w *blockWriter) key(db int, key string, v *record) {
 //
 // [deferredField] and [coalescingField] let a completion take further updates, because no executor has seen it. This
 // cluster may execute it after the backup, and the application would then skip those updates, so both are omitted.
+// So is [acceptedField].
 func (m *machine) finalCompletions(e *record) *record {
 	h, _ := e.Object().(object.Hash)
 	deferred := h.Has([]byte(deferredField))
-	if !deferred && !h.Has([]byte(coalescingField)) {
+	if !deferred && !h.Has([]byte(coalescingField)) && !h.Has([]byte(acceptedField)) {
 		return e
 	}
 	kept := object.NewHash(m.hasher())
 	for name, value := range h.Each {
-		if name != deferredField && name != coalescingField {
+		if name != deferredField && name != coalescingField && name != acceptedField {
 			kept.Set(name, value)
 		}
 	}

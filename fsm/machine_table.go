@@ -155,7 +155,7 @@ var DataCommands = sync.OnceValue(func() Table {
 		adopt(datatype.BitmapCommands), adopt(datatype.HyperLogLogCommands),
 		lcsCommands, sortCommands, swapdbCommands, dumpCommands, adopt(datatype.BlockingCommands), compareCommands,
 		lockCommands, semCommands, refCommands, jobCommands, aggregatorCommands, sessionCommands, sessionOwnerCommands,
-		journalCommands,
+		guardCommands, journalCommands,
 		tokenCommands, timeCommands, levelCommands, publishCommands, backupCommands, restoreCommands,
 		emptyRestoreCommands, migrationCommands,
 		everywhereCommands, adopt(datatype.StreamCommands),

@@ -125,6 +125,18 @@ var (
 		"ERR node ${1} has been started again since")
 )
 
+// acceptAdvice takes a resource's name.
+const acceptAdvice = `The record waits in the cluster. Connect the worker to the right cluster and database; or, if this cluster is to write this table, run "phononctl records resolve %v --accept"`
+
+// The table of sqlguard. Only the prefix of these replies is ever hashed.
+var (
+	TableForeign   = format("MISMATCH the table phonond_generations belongs to the cluster %v, and this is the cluster %v. "+acceptAdvice, "MISMATCH")
+	TableTaken     = format("MISMATCH the table phonond_generations was last written by the cluster %v, and this is the cluster %v, which has the same origin but was not restored after that write. "+acceptAdvice, "MISMATCH")
+	TableAhead     = format("MISMATCH the table phonond_generations is at generation %v, but the cluster %v has only reached %v: another cluster has written it, or a recovery has replaced these nodes. "+acceptAdvice, "MISMATCH")
+	PossiblyStored = format(`UNCERTAIN possibly stored: the guard is at the later generation %v, as after a restore or a recovery. If the database lacks this record, store it with "phononctl records retry"; otherwise use "phononctl records drop"`, "UNCERTAIN")
+	Marks          = reply("ERR the table phonond_generations has an invalid row with db = -1; delete that row", "ERR")
+)
+
 // resolveAdvice takes an aggregator's name.
 const resolveAdvice = `The rows wait in the cluster. If sources still have all events, run "phononctl records resolve %v --replay" to count them again; otherwise use --accept to go on from the database as it is`
 

@@ -55,7 +55,7 @@ func trustedWarnings(c *clustertest.Cluster) (text string) {
 
 // operatorCommands are administrative, although they are in neither @admin nor @dangerous.
 var operatorCommands = strings.Fields(`function|load function|delete function|flush function|restore function|kill
-	script|flush script|kill ref.drop ref.retry agg.forget agg.resolve`)
+	script|flush script|kill ref.drop ref.retry ref.resolve agg.forget agg.resolve`)
 
 // leafCommands returns the entries of COMMAND, with each container replaced by its subcommands.
 func leafCommands(entries []resp.Value) (leaves []resp.Value) {

@@ -1,0 +1,233 @@
+package fsm
+
+import (
+	"fmt"
+	"maps"
+	"strings"
+	"testing"
+
+	"phonond/fsm/errtext"
+	"phonond/fsm/lineage"
+	"phonond/redisproto/resp"
+)
+
+// guardTable is a database that workers write with sqlguard.
+type guardTable struct {
+	guards, marks map[string]int64
+	stored        []string
+}
+
+func newGuardTable() *guardTable {
+	return &guardTable{guards: map[string]int64{}, marks: map[string]int64{}}
+}
+
+// guardedCluster is a cluster of one group.
+type guardedCluster struct {
+	*harness
+	identity lineage.Cluster
+}
+
+func newGuardedCluster(t *testing.T, id string) guardedCluster {
+	return guardedCluster{newHarness(t), lineage.Cluster{ID: id, Lineage: id}}
+}
+
+// restoredAs returns another cluster, into which a backup of c is restored now.
+func (c guardedCluster) restoredAs(t *testing.T, id string) guardedCluster {
+	r := loaded(t, c.m, BackupBlock, 0)
+	r.idle(max(c.clock-r.clock, 0) + 1)
+	r.do(RaiseTokens, fmt.Sprint(c.m.LastToken()+1000))
+	return guardedCluster{r, lineage.Cluster{ID: id, Lineage: c.identity.Lineage, Restored: r.m.wall}}
+}
+
+// transact is a worker's transaction. It returns the reply of REF.GUARD.
+func (c guardedCluster) transact(d *guardTable, resource string, generation int64, payload string) resp.Value {
+	var marks []string
+	for name, value := range d.marks {
+		marks = append(marks, fmt.Sprint(name, " ", value))
+	}
+	v := c.do("REF.GUARD", resource, fmt.Sprint(generation), fmt.Sprint(d.guards[resource]), strings.Join(marks, " "),
+		c.identity.String())
+	if v.IsError() {
+		return v
+	}
+	if v.Elems[0].Str == verdictStore {
+		d.guards[resource] = generation
+		d.stored = append(d.stored, payload)
+	}
+	for due := v.Elems[1].Elems; len(due) > 0; due = due[2:] {
+		d.marks[due[0].Str] = max(d.marks[due[0].Str], due[1].Int)
+	}
+	return v
+}
+
+// attempt executes a resource's oldest record. want is the start of the verdict or error.
+func (c guardedCluster) attempt(d *guardTable, resource, want string) {
+	c.t.Helper()
+	claimed := c.claim(resource)
+	wantOutcome(c.t, claimed, "claimed")
+	token := fmt.Sprint(claimed.Elems[2].Int)
+	v := c.transact(d, resource, claimed.Elems[1].Int, claimed.Elems[4].Str)
+	switch text, uncertain := strings.CutPrefix(v.Str, "UNCERTAIN "); {
+	case !v.IsError():
+		wantOutcome(c.t, v, want)
+		c.do("REF.DONE", resource, token)
+	case !strings.HasPrefix(v.Str, want):
+		c.t.Fatalf("got %s, want %s", v.Str, want)
+	case uncertain:
+		c.do("REF.FAIL", resource, token, text, "MAXATTEMPTS", "1")
+	default:
+		c.do("REF.FAIL", resource, token, text)
+	}
+}
+
+// flush queues a record, and attempts it.
+func (c guardedCluster) flush(d *guardTable, resource, payload, want string) {
+	c.t.Helper()
+	c.track(resource, payload, "NOCLAIM")
+	c.attempt(d, resource, want)
+}
+
+func (d *guardTable) want(t *testing.T, stored string) {
+	t.Helper()
+	if got := strings.Join(d.stored, " "); got != stored {
+		t.Errorf("the table has %q, want %q", got, stored)
+	}
+}
+
+const (
+	tableForeign = "MISMATCH the table phonond_generations belongs to the cluster "
+	tableTaken   = "MISMATCH the table phonond_generations was last written by the cluster "
+	tableAhead   = "MISMATCH the table phonond_generations is at generation "
+)
+
+func TestGuardTableRefusesAnotherLineageUntilItIsAccepted(t *testing.T) {
+	d, production, test := newGuardTable(), newGuardedCluster(t, "production"), newGuardedCluster(t, "test")
+	production.flush(d, "a", "1", "store")
+	test.flush(d, "b", "2", tableForeign+"production, and this is the cluster test")
+	test.wantRecords("b", "backoff:2")
+	production.flush(d, "a", "3", "store")
+
+	wantReply(t, production.do("REF.RESOLVE", "a"), resp.Null)
+	test.do("REF.RESOLVE", "b")
+	test.attempt(d, "b", "store")
+	wantReply(t, test.do("EXISTS", string(resource("b").completions())), resp.Int(0))
+	test.flush(d, "c", "4", "store")
+	production.flush(d, "a", "5", "store")
+	test.restoredAs(t, "successor").flush(d, "c", "6", "store")
+	d.want(t, "1 3 2 4 5 6")
+}
+
+func TestGuardTableHasOneWriterPerLineage(t *testing.T) {
+	d, old := newGuardTable(), newGuardedCluster(t, "old")
+	old.flush(d, "a", "1", "store")
+	practice := old.restoredAs(t, "practice")
+	old.idle(2 * markRefresh)
+	old.flush(d, "a", "2", "store")
+	practice.flush(d, "b", "3", tableTaken+"old")
+
+	successor := old.restoredAs(t, "successor")
+	successor.flush(d, "a", "4", "store")
+	old.flush(d, "c", "5", tableTaken+"successor")
+
+	old.do("REF.RESOLVE", "c") // although its clock is behind the successor's
+	old.attempt(d, "c", "store")
+	old.flush(d, "c", "6", "store")
+	successor.flush(d, "a", "7", tableTaken+"old")
+	d.want(t, "1 2 4 5 6")
+}
+
+func TestGuardTableRefusesTheSideThatARecoveryHasReplaced(t *testing.T) {
+	d, returned, recovered := newGuardTable(), newGuardedCluster(t, "one"), newGuardedCluster(t, "one")
+	returned.flush(d, "a", "1", "store")
+	recovered.m.BeginEpoch(Recovery{Wall: recovered.m.wall + 1000})
+	recovered.flush(d, "a", "2", "store")
+	returned.flush(d, "a", "3", tableAhead)
+	returned.flush(d, "unwritten", "4", tableAhead)
+	d.want(t, "1 2")
+}
+
+func TestAcceptingATableThatIsAheadRaisesTheTokens(t *testing.T) {
+	d, c := newGuardTable(), newGuardedCluster(t, "one")
+	ahead := int64(max(c.m.LastToken(), tokenAt(c.m.wall)) + 1e9)
+	d.guards["a"], d.guards["b"], d.guards["absurd"] = ahead, ahead-1, maxStartToken+1
+	c.flush(d, "a", "1", tableAhead)
+	c.track("a", "2", "NOCLAIM")
+
+	generation := c.do("REF.RESOLVE", "a").Int
+	wantOutcome(t, c.transact(d, "a", generation, "1"), "store") // and the worker dies
+	c.attempt(d, "a", "stored")
+	c.attempt(d, "a", "store")
+	c.flush(d, "b", "3", "store")
+
+	c.flush(d, "absurd", "4", tableAhead)
+	c.do("REF.RESOLVE", "absurd")
+	c.attempt(d, "absurd", "store")
+	d.want(t, "1 2 3 4")
+	if last := c.m.LastToken(); last > uint64(ahead)+1000 {
+		t.Errorf("the tokens are at %d, want just above %d", last, ahead)
+	}
+}
+
+func TestRecordBelowItsGuardIsSkippedOnlyIfItHasLeftTheCluster(t *testing.T) {
+	d, old := newGuardTable(), newGuardedCluster(t, "old")
+	old.track("a", "1", "NOCLAIM")
+	old.track("a", "2", "NOCLAIM")
+	first := old.do("REF.INSPECT", "a").Elems[0].Field("generation").Int
+	restored := old.restoredAs(t, "restored")
+	old.attempt(d, "a", "store")
+	old.attempt(d, "a", "store")
+	wantOutcome(t, old.transact(d, "a", first, "zombie"), "stored")
+
+	restored.attempt(d, "a", "UNCERTAIN possibly stored")
+	wantReply(t, restored.do("REF.RESOLVE", "a"), resp.Null)
+	restored.attempt(d, "a", "stored")
+	restored.wantRecords("a", "dead:1")
+	wantReply(t, restored.transact(d, "a", first, "zombie"), errtext.PossiblyStored(d.guards["a"]))
+	restored.do("REF.RETRY", "a", fmt.Sprint(first))
+	restored.attempt(d, "a", "store")
+	d.want(t, "1 2 1")
+}
+
+func TestGuardMarksAreSeldomWritten(t *testing.T) {
+	d, c := newGuardTable(), newGuardedCluster(t, "one")
+	c.flush(d, "a", "1", "store")
+	first, index := maps.Clone(d.marks), c.m.version
+	wantReply(t, c.transact(d, "b", 1, "2"), resp.List(resp.Str("store"), resp.List()))
+	if c.m.version != index {
+		t.Error("REF.GUARD has changed a key")
+	}
+	c.idle(markRefresh)
+	c.flush(d, "a", "3", "store")
+	first["write/one/one"] = c.m.wall
+	if !maps.Equal(d.marks, first) || len(first) != 2 {
+		t.Errorf("the marks are %v, want %v", d.marks, first)
+	}
+
+	d.marks["later/kind"] = 1
+	c.flush(d, "a", "4", "store")
+	d.marks["two words"] = 1
+	wantReply(t, c.transact(d, "b", 2, "5"), errtext.Marks)
+}
+
+func TestAcceptanceOutlastsNeitherABackupNorARecovery(t *testing.T) {
+	d, c := newGuardTable(), newGuardedCluster(t, "test")
+	newGuardedCluster(t, "production").flush(d, "a", "1", "store")
+	c.flush(d, "b", "2", tableForeign)
+	c.do("REF.RESOLVE", "b")
+	c.restoredAs(t, "copy").attempt(d, "b", tableForeign)
+	c.m.BeginEpoch(Recovery{Wall: c.m.wall + 1000})
+	c.attempt(d, "b", tableForeign)
+}
+
+func TestAttemptsDuringAMismatchDoNotCountTowardADeadLetter(t *testing.T) {
+	d, c := newGuardTable(), newGuardedCluster(t, "test")
+	newGuardedCluster(t, "production").flush(d, "a", "1", "store")
+	c.track("b", "2", "NOCLAIM")
+	for range 3 {
+		c.attempt(d, "b", tableForeign)
+		c.idle(2 * maxBackoff)
+	}
+	wantOutcome(t, c.failOldest("b", "MAXATTEMPTS", "2"), "backoff")
+	c.idle(2 * maxBackoff)
+	wantOutcome(t, c.failOldest("b", "MAXATTEMPTS", "2"), "dead")
+}
