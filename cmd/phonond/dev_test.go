@@ -22,6 +22,7 @@ import (
 
 	"phonond/client/clienttest"
 	"phonond/cmd/internal/cmdline"
+	"phonond/fsm/lineage"
 	"phonond/scripts/harness/proctest"
 	"phonond/scripts/harness/virtualtime"
 )
@@ -104,6 +105,14 @@ func (d *devProcess) retry(args ...any) any {
 		if errors.Is(err, redis.Nil) || time.Now().After(deadline) {
 			d.t.Fatalf("%v: %v", args, err)
 		}
+	}
+}
+
+func TestDevClusterHasTheLineageOfAllOthers(t *testing.T) {
+	d := startDev(t, freeDevPort(t), "--topology", "a=1")
+	d.await("^ready$")
+	if reply, _ := d.retry("PHONON.BACKUP", "BEGIN").(map[any]any); reply["lineage"] != lineage.Dev {
+		t.Errorf("a backup begins with %v, want the lineage %s", reply, lineage.Dev)
 	}
 }
 
