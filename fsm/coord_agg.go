@@ -221,12 +221,14 @@ func (t *txn) openGeneration(a *aggregator) {
 type generationNote struct {
 	used      fieldSet
 	positions string // those of all sources when the generation ended, as a URL query; empty if they are unconfirmed
+	// fingerprints goes with positions: see [view.fingerprints]. It is absent if no source has one.
+	fingerprints aggregate.List
 }
 
 func noteOf(c completion) generationNote {
 	used, list := aggregate.List(c.payload.Str).Next()
-	positions, _ := list.Next()
-	return generationNote{used: fieldSet(used), positions: positions}
+	positions, fingerprints := list.Next()
+	return generationNote{used: fieldSet(used), positions: positions, fingerprints: fingerprints}
 }
 
 // endRows queues the open generation of an aggregator, even if it is empty. If confirmed is not set, the generation's
@@ -241,13 +243,13 @@ func (t *txn) endRows(a *aggregator, confirmed bool) {
 	}
 	c.job = job{merged: cmp.Or(t.firstMerge(t.timerOf(a.resource)), t.wallNow()), ended: t.wallNow()}
 	c.job.err = unconfirmedNote
-	positions := ""
+	positions, fingerprints := "", aggregate.List("")
 	if confirmed {
 		c.last = ""
 		c.job.err = ""
-		positions = t.positions(a.resource)
+		positions, fingerprints = t.positions(a.resource), t.fingerprints(a.resource)
 	}
-	c.payload = resp.Str(string(aggregate.Join(string(a.used), positions)))
+	c.payload = resp.Str(string(aggregate.Join(string(a.used), positions) + fingerprints))
 	t.editCompletions(a.resource, "hset", func(h object.Hash) { t.addCompletion(h, c) })
 	t.openGeneration(a)
 }
@@ -332,6 +334,7 @@ func (t *txn) dropRows(row *recordRow) (errReply resp.Value) {
 		a.offered = 0 // it was that of this generation
 		t.putHead(a)
 	}
+	t.pruneLedger(t.head(r), row.generation)
 	switch hadRows := t.delete(r.rows(row.generation)); {
 	case row.state == stateOpen:
 		t.openGeneration(t.head(r))

@@ -11,6 +11,7 @@ import (
 	"phonond/fsm/internal/cmdarg"
 	"phonond/fsm/internal/dict"
 	"phonond/fsm/internal/object"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -161,10 +162,11 @@ type addition struct {
 	// part is the hash that holds the position: sourcesPart, writersPart, or "" for an unconditional call.
 	part                       string
 	source, previous, position string
-	typed                      bool     // TYPES: cells may have the types of [aggregate.Tag]
-	columns                    []int    // the index of the field of each value in a row
-	cells                      [][]byte // the key and the values of each row
-	order                      rowOrder // nil, or the result of [addition.sortByHash]
+	samples                    aggregate.Fingerprint // SAMPLES: those of the batch
+	typed                      bool                  // TYPES: cells may have the types of [aggregate.Tag]
+	columns                    []int                 // the index of the field of each value in a row
+	cells                      [][]byte              // the key and the values of each row
+	order                      rowOrder              // nil, or the result of [addition.sortByHash]
 }
 
 func aggAddCmd(t *txn, args [][]byte) resp.Value {
@@ -190,6 +192,7 @@ func aggAddCmd(t *txn, args [][]byte) resp.Value {
 	case sourcesPart:
 		t.begin(q.aggregator)
 		t.editHash(q.aggregator.part(sourcesPart), func(h object.Hash) { h.Set(q.source, q.position) })
+		t.noteSamples(&q)
 	case writersPart:
 		t.editHash(q.aggregator.part(writersPart), func(h object.Hash) { t.advanceWriter(h, q.source, q.position) })
 	}
@@ -198,7 +201,8 @@ func aggAddCmd(t *txn, args [][]byte) resp.Value {
 
 // parseAddition parses:
 //
-//	AGG.ADD aggregator [SOURCE|WRITER name previous position] [TYPES] FIELDS numfields field ... [row value ... ...]
+//	AGG.ADD aggregator [SOURCE|WRITER name previous position [SAMPLES head tail]] [TYPES]
+//	FIELDS numfields field ... [row value ... ...]
 func parseAddition(v *view, args [][]byte) (q addition, errReply resp.Value) {
 	q.aggregator, errReply = v.aggregator(args[1])
 	if errReply.IsError() {
@@ -221,6 +225,15 @@ func parseAddition(v *view, args [][]byte) (q addition, errReply resp.Value) {
 			return q, errtext.SamePosition
 		}
 	}
+	if cmdarg.Is(args[0], aggSampled) && q.part == sourcesPart && len(rest) > 3 && cmdarg.Is(rest[0], "SAMPLES") {
+		var ok bool
+		if q.samples, ok = aggregate.ParseSamples(string(rest[1]), q.position+":"+string(rest[2])); !ok {
+			return q, errtext.Samples(aggregate.HeadSamples)
+		} else if v.legacyUnbound() {
+			return q, errtext.LevelPending
+		}
+		rest = rest[3:]
+	}
 	q.typed, rest = cutTypes(v, rest)
 	q.columns, q.cells, errReply = q.parseColumns(rest)
 	if errReply.IsError() {
@@ -233,6 +246,25 @@ func parseAddition(v *view, args [][]byte) (q addition, errReply resp.Value) {
 		return q, errtext.TooManyRows(maxAddedRows)
 	}
 	return q, errReply
+}
+
+// aggSampled replaces AGG.ADD with SAMPLES in the log.
+const aggSampled = "agg.sampled"
+
+// aggAddLevel returns the feature level that a call of AGG.ADD needs. Its options end at FIELDS.
+func aggAddLevel(args [][]byte) int {
+	sampled := len(args) > 6 && cmdarg.Is(args[6], "SAMPLES") && !cmdarg.Is(args[2], "FIELDS") && !cmdarg.Is(args[2], "TYPES")
+	if sampled {
+		return feature.Bindings
+	}
+	return 0
+}
+
+func aggAddRewrite(args [][]byte) [][]byte {
+	if aggAddLevel(args) == 0 {
+		return args
+	}
+	return slices.Concat([][]byte{[]byte(aggSampled)}, args[1:])
 }
 
 // cutTypes removes the option TYPES from the start of args.

@@ -5,6 +5,7 @@ import (
 	"phonond/fsm/internal/cmddef"
 	"phonond/fsm/internal/object"
 	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -14,9 +15,24 @@ var aggregatorCommands = aggregatorGroup(
 		"Creates an aggregator, or adds fields to it. Fails if a field has another operator.").
 		Grows(aggDeclareGrows).Precheck(aggDeclareNoOp).Complexity("O(F^2)"),
 	write("agg.add", -5, 1, listingParts(aggAddCmd),
-		"aggregator [SOURCE source previous position|WRITER writer previous position] [TYPES] FIELDS numfields field [field ...] [row value [value ...] ...]",
+		"aggregator [SOURCE source previous position [SAMPLES head tail]|WRITER writer previous position] [TYPES] FIELDS numfields field [field ...] [row value [value ...] ...]",
 		"Merges rows into the open generation, unless the source or writer is not at the previous position. Returns whether it did, and the position.").
-		Flags(command.DenyOOM).Complexity("O(R*log(N))"),
+		Flags(command.DenyOOM).CallLevel(aggAddLevel).Rewrite(aggAddRewrite).Complexity("O(R*log(N))"),
+	write(aggSampled, -5, 1, listingParts(aggAddCmd), "aggregator option [option ...]",
+		"Replaces AGG.ADD with SAMPLES in the log.").
+		Flags(command.Internal|command.DenyOOM).CallLevel(bindingsLevel),
+	write("agg.bind", 3, 1, aggBindCmd, "aggregator target",
+		"Records where a worker stores the aggregator: 'table:NAME', 'store' or 'unguarded'. Returns the number that marks the bindings of that table.").
+		CallLevel(bindingsLevel).Complexity("O(1)"),
+	read("agg.sources", -2, 1, aggSourcesCmd, "aggregator [source]",
+		"Returns the name, the position and the samples of one source, or of all.").
+		CallLevel(bindingsLevel).Complexity("O(S*log(S))"),
+	write("agg.begin", 4, 1, aggBeginCmd, "aggregator source position",
+		"Records where a reader begins. Fails if it skips events of the source.").
+		CallLevel(bindingsLevel).Complexity("O(1)"),
+	write("agg.differs", 4, 1, aggDiffersCmd, "aggregator source position",
+		"Records that a reader has found other events in a source than its samples. Always returns the error for that.").
+		Flags(command.NoMulti).CallLevel(bindingsLevel).Complexity("O(1)"),
 	read("agg.get", -6, 1, aggGetCmd, "aggregator row FIELDS numfields field [field ...]",
 		"Returns the bounds of the guard, the fields' type tags, and the unstored rows with a key, by generation.").
 		Complexity("O(log(N))"),
@@ -37,6 +53,9 @@ var aggregatorCommands = aggregatorGroup(
 	write("agg.check", -3, 1, listingParts(aggCheckCmd), "aggregator guard|NONE [token [positions]]",
 		"Compares the guard in the database with the cluster's record. Returns 'store', 'stored', 'missing' or 'suspect'.").
 		Precheck(aggCheckNoOp).Complexity("O(1)"),
+	write("agg.guard", -6, 1, listingParts(aggGuardCmd), "aggregator token target guard positions [binding ...]",
+		"Like AGG.CHECK, but also compares the guard's cluster, table and sources. Returns the verdict, and the positions and the binding to write.").
+		Flags(command.Lineage|command.NoMulti).CallLevel(bindingsLevel).Complexity("O(S*log(S))"),
 	read("agg.peek", -5, 1, aggPeekCmd, "aggregator FIELDS numfields field [field ...]",
 		"Returns a page of the open generation's rows, which differs after each failed attempt.").
 		Flags(command.NoMulti).Complexity("O(R)"),
@@ -59,6 +78,8 @@ var aggregatorCommands = aggregatorGroup(
 		"Goes on from a database whose guard does not match. REPLAY drops the unstored rows, and takes the guard's positions.").
 		Audit(command.AuditAlways).ShowArgs().Complexity("O(1)"),
 )
+
+func bindingsLevel([][]byte) int { return feature.Bindings }
 
 func aggregatorGroup(rows ...*commandRow) []commandDef {
 	for _, r := range rows {
@@ -85,7 +106,7 @@ func aggInfoCmd(v *view, args [][]byte) resp.Value {
 		rows, age = rows+v.hash(a.rows(row.generation)).Len(), max(age, v.current().ageOf(&row))
 		return true
 	})
-	return resp.Fields(
+	info := resp.Fields(
 		"fields", resp.Pairs(fields...),
 		"rows", rows,
 		"age-ms", age,
@@ -94,6 +115,16 @@ func aggInfoCmd(v *view, args [][]byte) resp.Value {
 		"confirmed", v.confirmed(a.resource),
 		"sources", resp.Pairs(sources...),
 	)
+	if v.legacyUnbound() {
+		return info
+	}
+	refused := v.refusal(a.resource)
+	bound := resp.Fields(
+		"destination", string(v.destination(a.resource).destination),
+		"refusal", refused.reply.Str,
+		"refused-destination", string(refused.destination),
+	)
+	return resp.Pairs(append(info.Elems, bound.Elems...)...)
 }
 
 // aggIncarnationCmd implements AGG.INCARNATION aggregator.
@@ -121,7 +152,7 @@ func aggForgetCmd(t *txn, args [][]byte) resp.Value {
 			t.editHash(a.part(sourcesPart), func(h object.Hash) { h.Delete(args[2]) })
 			t.begin(a) // the database must forget it too, or a recovery would bring it back
 		}
-		return resp.Flag(found)
+		return resp.Flag(t.forgetFingerprint(a.resource, string(args[2])) || found)
 	}
 
 	oldest, _ := t.unstored(a)

@@ -25,32 +25,19 @@ func aggDeferCmd(t *txn, args [][]byte) resp.Value {
 		return errtext.LevelPending
 	}
 
-	var found [][]byte
-	var values [][]string
-	later := append(t.completions(a.resource)[1:], completion{generation: a.generation})
+	var found []aggregate.Deferral
 	for _, key := range keys {
 		if row, ok := t.hash(a.rows(c.generation)).Get(key); ok {
-			found = append(found, key)
-			values = append(values, t.withoutSuperseded(a, later, key, aggregate.List(strings.Clone(row))))
+			found = append(found, aggregate.Deferral{From: c.generation, Key: string(key), Row: aggregate.List(strings.Clone(row))})
 			t.editHash(a.rows(c.generation), func(h object.Hash) { h.Delete(key) })
 		}
 	}
 	if len(found) == 0 {
 		return resp.Int(0)
 	}
-
-	rows := func(yield func([]byte, []string) bool) {
-		for i, key := range found {
-			if !yield(key, values[i]) {
-				return
-			}
-		}
+	if errReply := t.moveToOpen(a, found, t.completions(a.resource)[1:]); errReply.IsError() {
+		return errReply
 	}
-	a.deferral = t.newToken()
-	t.putHead(a)
-	t.noteTypes(a, rows)
-	t.noteShapes(a, rows)
-	t.addRows(a, rows, nil)
 	c.job.err = truncate(string(args[3]), maxJobError)
 	t.editCompletions(a.resource, "hset", func(h object.Hash) { h.Set(c.prefix+jobSuffix, c.job.encode()) })
 	return resp.Int(len(found))

@@ -61,6 +61,7 @@ func parseGuardCheck(v *view, args [][]byte) (q guardCheck, errReply resp.Value)
 		return q, resp.ErrNotInteger
 	}
 	q.guard = uint64(guard)
+	q.required = q.required || v.isGuarded(resource(args[1]))
 	if len(args) == 3 {
 		q.aggregator, errReply = v.aggregator(args[1])
 		return q, errReply
@@ -184,19 +185,23 @@ func aggCheckNoOp(v *view, args [][]byte) (resp.Value, bool) {
 func aggCheckCmd(t *txn, args [][]byte) resp.Value {
 	q, _ := parseGuardCheck(&t.view, args)
 	verdict := q.verdict(&t.view)
+	t.actOnVerdict(&q, verdict)
+	return verdict
+}
+
+func (t *txn) actOnVerdict(q *guardCheck, verdict resp.Value) {
 	switch {
 	case q.recordsRefusal(&t.view, verdict):
 		q.refused = q.guard
 		t.putHead(q.aggregator)
 		t.commitsOnError = true
-	case verdict.Str == verdictSuspect: // the attempt to store it fails, which status and the alerts report
-		t.endRows(q.aggregator, true)
+	case verdict.Str == verdictSuspect && !t.hasCompletion(q.resource):
+		t.endRows(q.aggregator, true) // the attempt to store it fails, which status and the alerts report
 	case q.replacesPositions(&t.view, verdict.Str):
 		t.delete(q.part(sourcesPart))
-	default:
-		t.learnPositions(&q)
+	case verdict.Str == verdictStore && len(q.positions) > 0:
+		t.learnPositions(q)
 	}
-	return verdict
 }
 
 // learnPositions takes the positions of the sources that only the guard knows. The claimed generation overwrites them
@@ -263,6 +268,9 @@ func aggResolveCmd(t *txn, args [][]byte) resp.Value {
 		t.endRows(a, true)
 	case executing.executor() == nil:
 		t.putCompletions(r, t.hash(r.completions()), lock{mode: completions}, "hset") // ends a backoff
+	}
+	if !t.legacyUnbound() {
+		t.adopt(a, replay)
 	}
 	return resp.OK
 }

@@ -26,6 +26,11 @@ const (
 	// storedPart is a string with the positions at the end of the last stored generation, as a URL query. It stands in
 	// for the guard of an aggregator that has none.
 	storedPart = "stored"
+
+	destinationPart  = "destination"  // a string: see [destinationRecord]
+	refusalPart      = "refusal"      // a string with a TTL: see [refusal]
+	fingerprintsPart = "fingerprints" // a hash from each source to its [aggregate.Fingerprint]
+	ledgerPart       = "ledger"       // a hash of the deferred rows: see [txn.recordDeferrals]
 )
 
 const partInfix = ".aggregator."
@@ -48,7 +53,7 @@ func (r resource) hasTag() bool {
 	return found && strings.IndexByte(rest, '}') > 0
 }
 
-var partName = regexp.MustCompile(`^(head|sources|writers|dead|older|moved|stored|rows\.\d+)`)
+var partName = regexp.MustCompile(`^(head|sources|writers|dead|older|moved|stored|destination|refusal|fingerprints|ledger|rows\.\d+)`)
 
 // AggregatorOf returns the aggregator that a key is a part of. ok is false for any other key, and for the keys that
 // [ResourceOf] knows.
@@ -73,6 +78,16 @@ func (v *view) hash(key []byte) object.Hash {
 	return h
 }
 
+// listPart returns the n items of a part that is a string with a list. They are empty if it has another content.
+func (v *view) listPart(r resource, part string, n int) []string {
+	if e := v.plainString(r.part(part)); e != nil {
+		if items := aggregate.List(e.Str()).Items(); len(items) == n {
+			return items
+		}
+	}
+	return make([]string, n)
+}
+
 // editHash changes one of an aggregator's hashes.
 func (t *txn) editHash(key []byte, change func(object.Hash)) {
 	h := edit(t, t.hash(key))
@@ -87,6 +102,17 @@ func (t *txn) deleteParts(r resource) {
 	t.deleteLookups(r)
 	if !t.legacyNoGuardRecord() {
 		t.delete(r.part(storedPart))
+	}
+	t.deleteBoundParts(r, destinationPart, refusalPart, fingerprintsPart, ledgerPart)
+}
+
+// deleteBoundParts deletes parts that exist only from feature.Bindings on.
+func (t *txn) deleteBoundParts(r resource, parts ...string) {
+	if t.legacyUnbound() {
+		return
+	}
+	for _, part := range parts {
+		t.delete(r.part(part))
 	}
 }
 
@@ -129,6 +155,9 @@ func (t *txn) listParts(r resource) {
 	}
 	a := t.head(r)
 	names := []string{sourcesPart, queuePart, rowsPart(a.generation)}
+	if !t.legacyUnbound() {
+		names = append(names, ledgerPart)
+	}
 	t.eachGeneration(t.hash(r.completions()), func(generation uint64, _ string) bool {
 		names = append(names, rowsPart(generation))
 		return true
@@ -163,6 +192,7 @@ func (t *txn) dropUnstored(a *aggregator) {
 		t.dropCompletion(a.resource, c.prefix, lock{mode: completions})
 	}
 	t.delete(a.rows(a.generation))
+	t.deleteBoundParts(a.resource, ledgerPart)
 	a.offered = 0
 	t.openGeneration(a)
 }
@@ -174,6 +204,7 @@ func (t *txn) dropUnstored(a *aggregator) {
 // positions.
 func (t *txn) restartSources(a *aggregator, positions url.Values) {
 	t.delete(a.part(sourcesPart))
+	t.deleteBoundParts(a.resource, fingerprintsPart)
 	t.setPositions(a, positions)
 	t.reincarnate(a)
 	t.endRows(a, false)

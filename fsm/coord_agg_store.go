@@ -382,6 +382,7 @@ func aggDoneCmd(t *txn, args [][]byte) resp.Value {
 		t.noteStored(a, c)
 	}
 	t.delete(a.rows(c.generation))
+	t.pruneLedger(a, c.generation)
 	refDoneCmd(t, args)
 	t.requeueDeferred(a, c.job)
 	return resp.OK

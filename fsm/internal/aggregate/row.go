@@ -278,3 +278,13 @@ func (l List) Next() (item string, rest List) {
 	end := used + int(length)
 	return string(l[used:end]), l[end:]
 }
+
+// Items returns all items of the list.
+func (l List) Items() (items []string) {
+	for l != "" {
+		var item string
+		item, l = l.Next()
+		items = append(items, item)
+	}
+	return items
+}

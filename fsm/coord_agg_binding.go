@@ -1,0 +1,258 @@
+package fsm
+
+import (
+	"maps"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"phonond/fsm/errtext"
+	"phonond/fsm/internal/aggregate"
+	"phonond/fsm/internal/cmdarg"
+	"phonond/fsm/internal/object"
+	"phonond/fsm/lineage"
+	"phonond/redisproto/resp"
+)
+
+// Beside the guard, the database holds its binding, which names the cluster, the table and the sources: see ADR 64.
+
+// bindingCheck holds the arguments of AGG.GUARD.
+type bindingCheck struct {
+	guardCheck
+	cluster lineage.Cluster
+	record  destinationRecord
+	// next is the binding that the worker will write. own is the one in the database, or nil. others are those of the
+	// aggregators that may add to the same columns.
+	next, own *aggregate.Binding
+	others    []*aggregate.Binding
+	counted   url.Values // the positions in the guard
+}
+
+// aggGuardCmd implements AGG.GUARD. With the verdict "store", the reply has what the worker must write with the rows:
+//
+//	verdict positions binding
+func aggGuardCmd(t *txn, args [][]byte) resp.Value {
+	q, errReply := parseBindingCheck(&t.view, args)
+	if errReply.IsError() {
+		return errReply
+	}
+	if errReply := t.bind(q.aggregator, q.next.Destination); errReply.IsError() {
+		return errReply
+	}
+	q.record = t.destination(q.resource)
+	q.record.reached = true
+
+	verdict := t.judgeBinding(&q)
+	t.putDestination(q.resource, q.record)
+	t.commitsOnError = true
+	if verdict.IsError() {
+		return verdict
+	}
+	if q.claimed != nil && q.own != nil && !t.confirmed(q.resource) {
+		if errReply := t.recoverDeferred(q.aggregator, q.own, q.guard); errReply.IsError() {
+			return errReply
+		}
+	}
+	if q.claimed != nil && q.claimed.last == unconfirmedMark {
+		t.putFingerprints(q.resource, q.next.Sources)
+	}
+	if q.claimed == nil || verdict.Str != verdictStore {
+		return resp.List(verdict, resp.Str(""), resp.Str(""))
+	}
+	return t.storeReply(&q)
+}
+
+// parseBindingCheck parses AGG.GUARD aggregator token destination guard positions [binding ...] cluster.
+func parseBindingCheck(v *view, args [][]byte) (q bindingCheck, errReply resp.Value) {
+	cluster, named := lineage.Parse(string(args[len(args)-1]))
+	guard, isCount := cmdarg.ParseCount(args[4])
+	q.aggregator, errReply = v.boundAggregator(args[1])
+	switch {
+	case errReply.IsError():
+		return q, errReply
+	case !named || len(args) < 7:
+		return q, errtext.Lineage
+	case !isCount:
+		return q, resp.ErrNotInteger
+	case aggregate.Destination(args[3]) == aggregate.Unguarded:
+		return q, errtext.Destination
+	}
+	q.cluster, q.guard, q.required = cluster, uint64(guard), true
+
+	var err error
+	if q.counted, err = url.ParseQuery(string(args[5])); err != nil {
+		return q, errtext.Positions
+	}
+	if string(args[2]) != "0" {
+		_, c, errReply, ok := v.claimedRows(args)
+		if !ok {
+			return q, errReply
+		}
+		q.claimed = &c
+		if q.guard < v.uncompared(q.aggregator) {
+			q.positions = q.counted
+		}
+	}
+
+	q.next = &aggregate.Binding{
+		Writer:      lineage.Writer{ID: cluster.ID, Lineage: cluster.Lineage, Time: v.wallNow()},
+		DB:          v.db,
+		Name:        string(q.resource),
+		Destination: aggregate.Destination(args[3]),
+		Fields:      q.fields,
+	}
+	for _, text := range args[6 : len(args)-1] {
+		switch b, ok := aggregate.DecodeBinding(string(text)); {
+		case !ok:
+			return q, errtext.Binding
+		case b.ID() == q.next.ID() && q.guard != 0: // a binding without its guard was left by a rebuild of the table
+			q.own, q.next.Beside = b, b.Beside
+		case b.ID() != q.next.ID() && b.SharesColumns(q.next):
+			q.others = append(q.others, b)
+		}
+	}
+	return q, errReply
+}
+
+// resolved reports whether an operator has accepted the database for the claimed generation, whatever its binding says.
+func (q *bindingCheck) resolved() bool {
+	return q.claimed != nil && q.claimed.generation < q.record.resolvedUntil
+}
+
+// judgeBinding returns the verdict on the guard and its binding, and fills in the sources of the next binding.
+func (t *txn) judgeBinding(q *bindingCheck) resp.Value {
+	verdict := q.ownerMismatch(&t.view)
+	switch {
+	case verdict.IsError() && q.claimed == nil:
+		verdict = resp.Str(verdictSuspect)
+	case verdict.IsError():
+		q.record.rival = ""
+		return verdict
+	case q.resolved() && q.own != nil && q.own.Fence == q.guard && q.own.Writer.Lineage != q.cluster.Lineage:
+		verdict = resp.Str(verdictStore) // the guard has none of this cluster's generations, whatever its number
+	default:
+		verdict = q.verdict(&t.view)
+	}
+
+	if q.claimed != nil {
+		q.next.Sources = q.sourcesAfter(&t.view)
+		if q.resolved() && q.record.rival != "" {
+			q.resolveRival()
+		} else {
+			q.record.rival = ""
+		}
+		if rival, source := q.findRival(); rival != nil && verdict.Str == verdictStore {
+			q.record.rival, q.record.resolvedUntil = rival.ID(), 0
+			return errtext.CountedByOther(strconv.Quote(source), rival.Destination, resource(rival.Name).shellWord(),
+				rival.DB, q.shellWord(), q.next.DB, q.shellWord())
+		}
+	}
+	t.actOnVerdict(&q.guardCheck, verdict)
+	return verdict
+}
+
+// ownerMismatch returns an error if the binding names another cluster or another table.
+func (q *bindingCheck) ownerMismatch(v *view) (errReply resp.Value) {
+	switch b := q.own; {
+	case b == nil, q.resolved():
+	case b.Fence != q.guard && q.guard == q.stored && v.confirmed(q.resource):
+		// This cluster has written the guard since, through a worker that knows no bindings.
+	case !q.cluster.Succeeds(b.Writer):
+		written := time.UnixMilli(b.Writer.Time).UTC().Format(time.RFC3339)
+		return errtext.OtherCluster(b.Writer.ID, written, q.cluster.ID, q.shellWord())
+	case b.Destination.Conflicts(q.next.Destination):
+		return errtext.OtherTable(b.Destination, q.next.Destination, q.shellWord())
+	}
+	return errReply
+}
+
+// sourcesAfter returns the sources as the guard will have them once the claimed generation is stored.
+func (q *bindingCheck) sourcesAfter(v *view) map[string]aggregate.Source {
+	sources := map[string]aggregate.Source{}
+	if q.claimed.last != unconfirmedMark {
+		note := noteOf(*q.claimed)
+		positions, _ := url.ParseQuery(note.positions)
+		fingerprints := map[string]aggregate.Fingerprint{}
+		for pair := range slices.Chunk(note.fingerprints.Items(), 2) {
+			fingerprints[pair[0]] = aggregate.DecodeFingerprint(pair[len(pair)-1])
+		}
+		for name := range positions {
+			sources[name] = aggregate.Source{Position: positions.Get(name), Fingerprint: fingerprints[name]}
+		}
+		return sources
+	}
+
+	for name := range q.counted {
+		s := aggregate.Source{Position: q.counted.Get(name), Fingerprint: v.fingerprint(q.resource, name)}
+		if q.own != nil && (q.own.Fence == q.guard || s.Tail == "") {
+			s.Fingerprint = q.own.Sources[name].Fingerprint
+		}
+		s.Fingerprint = s.At(s.Position)
+		sources[name] = s
+	}
+	return sources
+}
+
+// findRival returns another aggregator that has stored events of a source which the claimed generation has too.
+func (q *bindingCheck) findRival() (rival *aggregate.Binding, source string) {
+	if q.claimed.last == unconfirmedMark { // it has no events of sources
+		return nil, ""
+	}
+	for _, other := range q.others {
+		if slices.Contains(q.next.Beside, other.ID()) || slices.Contains(other.Beside, q.next.ID()) {
+			continue
+		}
+		for _, name := range slices.Sorted(maps.Keys(other.Sources)) {
+			ours, theirs, counted := q.next.Sources[name], other.Sources[name], q.counted.Get(name)
+			advances := ours.Position != "" && ours.Position != counted
+			overlaps := counted == "" || aggregate.Before(counted, theirs.Position)
+			if advances && overlaps && !ours.Contradicts(theirs.Fingerprint) {
+				return other, name
+			}
+		}
+	}
+	return nil, ""
+}
+
+// resolveRival continues from the rival's positions after a replay. Otherwise it counts beside all rivals from now on.
+func (q *bindingCheck) resolveRival() {
+	if !q.record.replayed {
+		for rival, _ := q.findRival(); rival != nil; rival, _ = q.findRival() {
+			q.next.Beside = append(q.next.Beside, rival.ID())
+		}
+		return
+	}
+	i := slices.IndexFunc(q.others, func(b *aggregate.Binding) bool { return b.ID() == q.record.rival })
+	if i < 0 {
+		return
+	}
+	for name, theirs := range q.others[i].Sources {
+		if ours, known := q.next.Sources[name]; !known || aggregate.Before(ours.Position, theirs.Position) {
+			q.next.Sources[name] = theirs
+		}
+	}
+}
+
+// putFingerprints replaces those of the given sources.
+func (t *txn) putFingerprints(r resource, sources map[string]aggregate.Source) {
+	t.editHash(r.part(fingerprintsPart), func(h object.Hash) {
+		for _, name := range slices.Sorted(maps.Keys(sources)) {
+			h.Set(name, sources[name].Encode())
+		}
+	})
+}
+
+// storeReply completes the next binding, and returns the reply that lets the worker store the claimed generation.
+func (t *txn) storeReply(q *bindingCheck) resp.Value {
+	b := q.next
+	b.Fence, b.Fields = t.fence(q.aggregator), q.fields
+	b.Deferred = t.deferrals(q.resource, func(to uint64) bool { return to > q.claimed.generation })
+	slices.SortFunc(b.Deferred, func(x, y aggregate.Deferral) int { return strings.Compare(deferralName(x), deferralName(y)) })
+	positions := url.Values{}
+	for name, s := range b.Sources {
+		positions.Set(name, s.Position)
+	}
+	return resp.List(resp.Str(verdictStore), resp.Str(positions.Encode()), resp.Str(b.Encode()))
+}

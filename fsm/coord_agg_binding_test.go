@@ -1,0 +1,457 @@
+package fsm
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"phonond/fsm/errtext"
+	"phonond/fsm/internal/aggregate"
+	"phonond/fsm/lineage"
+	"phonond/redisproto/feature"
+	"phonond/redisproto/resp"
+)
+
+// boundDatabase has the guards of several aggregators, and one table of totals.
+type boundDatabase struct {
+	guards   map[string]guardedTable
+	bindings map[string]string
+	totals   map[string]int64
+	deferred string // the key that the table cannot take
+}
+
+func newBoundDatabase() *boundDatabase {
+	return &boundDatabase{guards: map[string]guardedTable{}, bindings: map[string]string{}, totals: map[string]int64{}}
+}
+
+// boundWorker stores an aggregator with AGG.GUARD.
+type boundWorker struct {
+	*harness
+	db                *boundDatabase
+	name, destination string
+	cluster           lineage.Cluster
+}
+
+func newBoundWorker(t *testing.T) *boundWorker {
+	w := &boundWorker{newHarness(t), newBoundDatabase(), "views", "table:main.views", lineage.Cluster{ID: "a", Lineage: "a"}}
+	w.wantStored()
+	return w
+}
+
+// inCluster returns a worker of a new cluster, which is younger than the worker's, with the same database.
+func (w *boundWorker) inCluster(cluster lineage.Cluster) *boundWorker {
+	other := *w
+	other.harness, other.cluster = harnessWith(w.t, testConfig(), feature.Highest, w.clock+1000), cluster
+	other.must(fmt.Sprint(RaiseTokens, " ", w.m.LastToken()+1<<20))
+	return &other
+}
+
+// backup returns a function that restores the present state into a successor of the worker's cluster.
+func (w *boundWorker) backup() (restore func(id string) *boundWorker) {
+	state := restored(w.t, w.m)
+	return func(id string) *boundWorker {
+		other := *w
+		other.harness = &harness{t: w.t, m: restored(w.t, state), seq: w.seq, clock: w.clock + 1000, allowance: w.allowance}
+		other.cluster = lineage.Cluster{ID: id, Lineage: w.cluster.Lineage, Restored: testWall + w.clock}
+		other.m.BeginEpoch(Recovery{Known: w.m.LastToken()})
+		return &other
+	}
+}
+
+// attempt stores one generation, and returns the verdict. It is empty if nothing waits.
+func (w *boundWorker) attempt() resp.Value {
+	w.t.Helper()
+	w.must("AGG.DECLARE " + w.name + " n sum CONFIRM")
+	if reply := w.do("AGG.BIND", w.name, w.destination); reply.IsError() {
+		return reply
+	}
+	w.idle(1000)
+	w.do("SESSION.PUT", "x@eu", "5000", "x", "", "client", "", "0")
+	claim := w.must("AGG.CLAIM " + w.name + " x SESSION x@eu EVERY 1000 FIELDS 1 n").Elems
+	if claim[0].Str != "claimed" {
+		return resp.Value{}
+	}
+
+	token, guard := fmt.Sprint(claim[3].Int), w.db.guards[w.name]
+	check := slices.Concat([]string{"AGG.GUARD", w.name, token, w.destination, fmt.Sprint(guard.guard), guard.positions},
+		slices.Sorted(maps.Values(w.db.bindings)), []string{w.cluster.String()})
+	reply := w.do(check...)
+	if reply.IsError() {
+		w.do("REF.FAIL", w.name, token, reply.Str)
+		return reply
+	}
+	if reply.Elems[0].Str == verdictStore {
+		for row := range slices.Chunk(w.must("AGG.READ "+w.name+" "+token+" 0 FIELDS 1 n").Elems[1].Elems, 2) {
+			n, _ := strconv.ParseInt(row[1].Str, 10, 64)
+			if key := row[0].Str; key == w.db.deferred {
+				w.must("AGG.DEFER " + w.name + " " + token + " no-partition " + key)
+			} else {
+				w.db.totals[key] += n
+			}
+		}
+		reply = w.do(check...)
+		guard = guardedTable{guard: claim[5].Int, positions: reply.Elems[1].Str}
+		w.db.guards[w.name], w.db.bindings[w.name] = guard, reply.Elems[2].Str
+	}
+	wantReply(w.t, w.do("AGG.DONE", w.name, token, guard.positions), resp.OK)
+	checkInvariants(w.t.(*testing.T), w.m)
+	return reply.Elems[0]
+}
+
+// settle makes more attempts than the queue has generations, and returns the first error.
+func (w *boundWorker) settle() (errText string) {
+	w.t.Helper()
+	for range 5 {
+		if verdict := w.attempt(); verdict.IsError() {
+			return verdict.Str
+		}
+	}
+	return ""
+}
+
+// wantStored settles, and compares the table, whose rows are such as "home=3".
+func (w *boundWorker) wantStored(totals ...string) {
+	w.t.Helper()
+	if errText := w.settle(); errText != "" {
+		w.t.Fatal(errText)
+	}
+	w.wantTotals(totals...)
+}
+
+func (w *boundWorker) wantTotals(totals ...string) {
+	w.t.Helper()
+	var got []string
+	for _, key := range slices.Sorted(maps.Keys(w.db.totals)) {
+		got = append(got, fmt.Sprint(key, "=", w.db.totals[key]))
+	}
+	if !slices.Equal(got, totals) {
+		w.t.Fatalf("the table has %q, want %q", got, totals)
+	}
+}
+
+func (w *boundWorker) wantRefused(parts ...string) {
+	w.t.Helper()
+	before := maps.Clone(w.db.totals)
+	wantMismatch(w.t, resp.Err(w.settle()), parts...)
+	if !maps.Equal(w.db.totals, before) {
+		w.t.Fatalf("the table has changed from %v to %v", before, w.db.totals)
+	}
+}
+
+func wantMismatch(t testing.TB, reply resp.Value, parts ...string) {
+	t.Helper()
+	for _, part := range append(parts, "MISMATCH ") {
+		if !strings.Contains(reply.Str, part) {
+			t.Fatalf("got %s, want an error with %q", show(reply), part)
+		}
+	}
+}
+
+// readLog counts the source "log" on from its position. Its events have the given keys, and the positions from 1.
+func (w *boundWorker) readLog(keys ...string) {
+	w.t.Helper()
+	previous := w.must("AGG.POSITION " + w.name + " log").Str
+	from, _ := strconv.Atoi(previous)
+	if from >= len(keys) {
+		return
+	}
+	var head, rows []string
+	for i, key := range keys[from:] {
+		head, rows = append(head, fmt.Sprintf("%d:%08x", from+i+1, key[0])), append(rows, key, "1")
+	}
+	add := []string{"AGG.ADD", w.name, "SOURCE", "log", previous, fmt.Sprint(len(keys)), "SAMPLES",
+		strings.Join(head[:min(len(head), aggregate.HeadSamples)], ","), fmt.Sprintf("%08x", keys[len(keys)-1][0]), "FIELDS", "1", "n"}
+	wantReply(w.t, w.do(append(add, rows...)...), addedReply(true, fmt.Sprint(len(keys))))
+}
+
+func (w *boundWorker) wantSource(position, head, tail string) {
+	w.t.Helper()
+	wantReply(w.t, w.must("AGG.SOURCES "+w.name),
+		resp.List(resp.List(resp.Str("log"), positionReply(position), resp.Str(head), resp.Str(tail))))
+}
+
+func TestGuardRefusesAnotherClusterUntilItIsAdopted(t *testing.T) {
+	w := newBoundWorker(t)
+	w.readLog("a")
+	w.wantStored("a=1")
+
+	other := w.inCluster(lineage.Cluster{ID: "b", Lineage: "b"})
+	other.must("AGG.DECLARE views n sum CONFIRM")
+	other.must("AGG.ADD views FIELDS 1 n b 5")
+	other.wantRefused("the cluster a,", "this one is b", `"phononctl records resolve views --accept"`)
+	w.readLog("a", "a")
+	w.wantStored("a=2")
+
+	other.must("AGG.RESOLVE views ACCEPT")
+	other.wantStored("a=2", "b=5")
+	other.wantSource("2", "1:00000061,2:00000061", "2:00000061")
+	w.readLog("a", "a", "a")
+	w.wantRefused("the cluster b,")
+}
+
+func TestDevelopmentClusterGoesOnFromTheLastOne(t *testing.T) {
+	dev := lineage.Cluster{ID: lineage.Dev, Lineage: lineage.Dev}
+	w := &boundWorker{newHarness(t), newBoundDatabase(), "views", "table:views", dev}
+	w.wantStored()
+	w.readLog("a")
+	w.wantStored("a=1")
+
+	w = w.inCluster(dev)
+	w.wantStored("a=1")
+	w.readLog("a", "b")
+	w.wantStored("a=1", "b=1")
+}
+
+func TestRestoredClusterTakesOverOnlyAGuardThatNobodyHasWrittenSince(t *testing.T) {
+	w := newBoundWorker(t)
+	w.readLog("a")
+	restore := w.backup()
+	w.readLog("a", "a")
+	w.wantStored("a=2")
+
+	practice := restore("practice")
+	w.readLog("a", "a", "a")
+	w.wantStored("a=3")
+	practice.wantRefused("the cluster a,")
+
+	successor := restore("successor")
+	successor.wantStored("a=3")
+	successor.readLog("a", "a", "a", "b")
+	successor.wantStored("a=3", "b=1")
+}
+
+func TestOneResolutionAdoptsAGuardThatHasTheQueuedRows(t *testing.T) {
+	w := newBoundWorker(t)
+	w.readLog("a")
+	successor := w.backup()("successor")
+	w.wantStored("a=1")
+
+	successor.wantRefused("the cluster a,")
+	successor.must("AGG.RESOLVE views ACCEPT")
+	successor.wantStored("a=1")
+}
+
+func TestWorkerWithAnotherDestinationIsRefused(t *testing.T) {
+	for destination, refused := range map[string]bool{
+		"table:VIEWS": false, "store": false, "table:blog": true, "table:other.views": true, "unguarded": true,
+	} {
+		w := newBoundWorker(t)
+		reply := w.do("AGG.BIND", "views", destination)
+		info := w.must("AGG.INFO views")
+		if reply.IsError() != refused || info.Field("refusal").Str != reply.Str || info.Field("destination").Str != w.destination {
+			t.Errorf("%s: got %s, and then %s", destination, show(reply), show(info))
+		}
+	}
+}
+
+func TestResolutionAdoptsARenamedTable(t *testing.T) {
+	w := newBoundWorker(t)
+	w.readLog("a", "b")
+	w.destination = "table:main.pages"
+	w.wantRefused("main.views", "main.pages", `"phononctl records resolve views --accept"`)
+	w.idle(refusalTTL + 1)
+	w.must("AGG.RESOLVE views ACCEPT")
+	w.wantRefused("main.pages") // that refusal had expired
+
+	w.must("AGG.RESOLVE views ACCEPT")
+	w.wantStored("a=1", "b=1")
+	w.destination = "table:main.views"
+	w.wantRefused("main.pages")
+}
+
+func TestGuardOfAnotherTableIsRefusedByANewCluster(t *testing.T) {
+	w := newBoundWorker(t)
+	w.readLog("a")
+	w.wantStored("a=1")
+	w = w.inCluster(w.cluster)
+	w.destination = "table:main.pages"
+	w.wantRefused("the guard covers the table main.views", "main.pages")
+}
+
+func TestMisspelledTableCanBeCorrected(t *testing.T) {
+	r := newHarness(t)
+	r.must("AGG.DECLARE views n sum CONFIRM")
+	r.must("AGG.BIND views table:veiws")
+	wantMismatch(t, r.do("AGG.BIND", "views", "table:views"))
+
+	r.do("SESSION.PUT", "x@eu", "5000", "x", "", "client", "", "0")
+	token := r.must("AGG.CLAIM views x SESSION x@eu EVERY 1000 LEAVE FIELDS 1 n").Elems[3].Int
+	r.must(fmt.Sprint("REF.FAIL views ", token, " no-such-table"))
+	r.must("AGG.BIND views table:views")
+	wantReply(t, r.must("AGG.INFO views").Field("refusal"), resp.Str(""))
+}
+
+func TestDatabaseWithoutTheGuardTakesNoRows(t *testing.T) {
+	w := newBoundWorker(t)
+	w.readLog("a")
+	test := *w
+	test.db, test.destination = newBoundDatabase(), "store"
+	test.wantRefused("it has no guard")
+
+	w.idle(1000)
+	token := w.must("AGG.CLAIM views x SESSION x@eu EVERY 1000 FIELDS 1 n").Elems[3].Int
+	wantMismatch(t, w.do("AGG.CHECK", "views", "0", fmt.Sprint(token)), "it has no guard")
+	w.wantStored("a=1")
+}
+
+func TestSecondAggregatorDoesNotCountASourceIntoTheSameTable(t *testing.T) {
+	for way, want := range map[string]string{"REPLAY": "a=3", "ACCEPT": "a=5"} {
+		w := newBoundWorker(t)
+		w.readLog("a", "a")
+		w.wantStored("a=2")
+
+		renamed := *w
+		renamed.name = "pages"
+		renamed.wantStored("a=2")
+		renamed.readLog("a", "a", "a")
+		renamed.wantRefused(`the source "log"`, "aggregator views of database 0", `"phononctl records resolve pages --replay"`)
+		renamed.must("AGG.RESOLVE pages " + way)
+		renamed.settle()
+		renamed.readLog("a", "a", "a")
+		renamed.wantStored(want)
+
+		w.readLog("a", "a", "a")
+		if way == "REPLAY" {
+			w.wantRefused("aggregator pages")
+		} else {
+			w.wantStored("a=6")
+		}
+	}
+}
+
+func TestAggregatorsShareASourceIfTheirKeysOrTablesDiffer(t *testing.T) {
+	w := newBoundWorker(t)
+	w.readLog("a")
+	w.wantStored("a=1")
+	w.name = "totals"
+	w.wantStored("a=1")
+	w.readLog("t")
+	w.wantStored("a=1", "t=1")
+	w.name, w.destination = "daily", "table:main.daily"
+	w.wantStored("a=1", "t=1")
+	w.readLog("a")
+	w.wantStored("a=2", "t=1")
+}
+
+func TestDeferredRowsSurviveWhateverTheStoredRowsSurvive(t *testing.T) {
+	log := []string{"a", "late", "late", "a", "late"}
+	for backupAt := range 5 {
+		for _, mendedFirst := range []bool{false, true} {
+			w := newBoundWorker(t)
+			w.db.deferred = "late"
+			var restore func(string) *boundWorker
+			for i, step := range []func(){
+				func() { w.readLog(log[:3]...) },
+				func() { w.attempt() },
+				func() { w.readLog(log...) },
+				func() { w.attempt() },
+				func() { w.settle() },
+			} {
+				if i == backupAt {
+					restore = w.backup()
+				}
+				step()
+			}
+			if mendedFirst {
+				w.db.deferred = ""
+				w.wantStored("a=2", "late=3")
+			}
+
+			first := restore("first")
+			first.attempt()
+			first.attempt()
+			w.clock = first.clock
+			second := restore("second")
+			second.m.BeginEpoch(Recovery{Known: first.m.LastToken()})
+			second.db.deferred = ""
+			second.settle()
+			second.readLog(log...)
+			second.wantStored("a=2", "late=3")
+			if second.m.tx.reset(second.m, 0); second.m.tx.hasPart("views", ledgerPart) {
+				t.Error("the ledger outlasts its rows")
+			}
+		}
+	}
+}
+
+func TestDeferredRowsSurviveAReplayAndARebuiltCluster(t *testing.T) {
+	for _, rebuilt := range []bool{false, true} {
+		w := newBoundWorker(t)
+		w.db.deferred = "late"
+		w.readLog("a", "late")
+		w.wantStored("a=1")
+		if rebuilt {
+			w = w.inCluster(lineage.Cluster{ID: "b", Lineage: "b"})
+			w.wantRefused()
+		}
+		w.must("AGG.RESOLVE views REPLAY")
+		w.db.deferred = ""
+		w.wantStored("a=1", "late=1")
+	}
+}
+
+func TestDeferralBeyondTheLimitHoldsUpAllRows(t *testing.T) {
+	r := newViews(t)
+	var keys []string
+	for i := range maxDeferredBytes/maxCell + 1 {
+		keys = append(keys, fmt.Sprint(i))
+		r.do("AGG.ADD", "views", "FIELDS", "1", "who", keys[i], strings.Repeat("x", maxCell))
+	}
+	token := r.claimRows()
+	wantReply(t, r.do(append([]string{"AGG.DEFER", "views", token, "error"}, keys[2:]...)...), resp.Int(len(keys)-2))
+	wantReply(t, r.do("AGG.DEFER", "views", token, "error", keys[0], keys[1]), errtext.TooManyDeferred(8))
+	if rows, _ := r.read(token); len(rows) != 2 {
+		t.Errorf("%d rows are left in the generation, want 2", len(rows))
+	}
+}
+
+func TestFingerprintHasTheFirstEventsAndTheLast(t *testing.T) {
+	w := newBoundWorker(t)
+	log := strings.Split("abcdefghij", "")
+	w.readLog(log[:2]...)
+	restore := w.backup()
+	w.readLog(log...)
+	const head = "1:00000061,2:00000062,3:00000063,4:00000064,5:00000065,6:00000066,7:00000067,8:00000068"
+	w.wantSource("10", head, "10:0000006a")
+
+	w.settle()
+	successor := restore("successor")
+	successor.settle()
+	successor.wantSource("10", head, "10:0000006a")
+
+	wantMismatch(t, w.do("AGG.DIFFERS", "views", "log", "1"), "up to position 10", `"phononctl records forget views log"`)
+	w.must("AGG.FORGET views log")
+	wantReply(t, w.must("AGG.INFO views").Field("refusal"), resp.Str(""))
+	w.readLog("z")
+	w.wantSource("1", "1:0000007a", "1:0000007a")
+}
+
+func TestReaderThatSkipsEventsIsRefused(t *testing.T) {
+	w := newBoundWorker(t)
+	w.must("AGG.BEGIN views log 1")
+	w.wantSource("", "", "")
+	wantMismatch(t, w.do("AGG.BEGIN", "views", "log", "2"), "began at position 1", "starts at 2")
+	w.must("AGG.BEGIN views log 1")
+
+	w.readLog("a", "b")
+	w.must("AGG.BEGIN views log 3")
+	refusal := w.do("AGG.BEGIN", "views", "log", "4")
+	wantMismatch(t, refusal, "up to position 2", "starts at 4")
+	wantReply(t, w.must("AGG.INFO views").Field("refusal"), resp.Str(refusal.Str))
+
+	w.must("AGG.BEGIN views stream 5-0")
+	wantMismatch(t, w.do("AGG.BEGIN", "views", "stream", "5-1"))
+	wantReply(t, w.must("AGG.FORGET views stream"), resp.Int(1))
+	w.must("AGG.BEGIN views stream 5-1")
+}
+
+func TestDamagedBindingIsRefused(t *testing.T) {
+	w := newBoundWorker(t)
+	binding := w.db.bindings["views"]
+	for _, damaged := range []string{"", "2" + binding[1:], binding[:len(binding)-8]} {
+		wantReply(t, w.do("AGG.GUARD", "views", "0", "store", "1", "", damaged, w.cluster.String()), errtext.Binding)
+	}
+}

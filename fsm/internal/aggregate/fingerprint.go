@@ -1,0 +1,117 @@
+package aggregate
+
+import (
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"phonond/fsm/streamid"
+)
+
+// Before reports whether position a precedes b. It is false unless both are integers, or both are stream ids.
+func Before(a, b string) bool {
+	if x, err := strconv.ParseInt(a, 10, 64); err == nil {
+		y, err := strconv.ParseInt(b, 10, 64)
+		return err == nil && x < y
+	}
+	x, ok := streamid.Parse([]byte(a), 0)
+	y, otherOK := streamid.Parse([]byte(b), 0)
+	return ok && otherOK && strings.Contains(b, "-") && x.Before(y)
+}
+
+// Skips reports whether there may be events between two positions.
+func Skips(counted, next string) bool {
+	n, err := strconv.ParseInt(counted, 10, 64)
+	return Before(counted, next) && (err != nil || next != strconv.FormatInt(n+1, 10))
+}
+
+// HeadSamples is how many of a source's first events its fingerprint has.
+const HeadSamples = 8
+
+// Sample is "position:hash", where hash is the client's hash of that event's keys.
+type Sample string
+
+var sampleForm = regexp.MustCompile(`^(-?\d{1,19}|\d{1,20}-\d{1,20}):[0-9a-f]{8}$`)
+
+func (s Sample) position() string {
+	position, _, _ := strings.Cut(string(s), ":")
+	return position
+}
+
+// Fingerprint lets a reader tell a source from another that has the same name and positions.
+type Fingerprint struct {
+	Head []Sample // of the first events, which are consecutive
+	Tail Sample   // of the last event counted, or empty
+	// Start is where the first reader began. It is empty once an event is counted.
+	Start string
+}
+
+// ParseSamples returns the fingerprint with the samples in head, which are separated by commas, and tail.
+func ParseSamples(head, tail string) (f Fingerprint, ok bool) {
+	f.Tail = Sample(tail)
+	if head != "" {
+		for _, s := range strings.SplitN(head, ",", HeadSamples) {
+			f.Head = append(f.Head, Sample(s))
+		}
+	}
+	invalid := func(s Sample) bool { return !sampleForm.MatchString(string(s)) }
+	if slices.ContainsFunc(f.Head, invalid) || tail != "" && invalid(f.Tail) {
+		return Fingerprint{}, false
+	}
+	return f, true
+}
+
+// HeadText returns the first argument of [ParseSamples].
+func (f Fingerprint) HeadText() string {
+	head := make([]string, len(f.Head))
+	for i, s := range f.Head {
+		head[i] = string(s)
+	}
+	return strings.Join(head, ",")
+}
+
+// Encode returns the list (head, tail, start).
+func (f Fingerprint) Encode() string { return string(Join(f.HeadText(), string(f.Tail), f.Start)) }
+
+// DecodeFingerprint is the inverse of [Fingerprint.Encode]. It returns the zero value for any other text.
+func DecodeFingerprint(text string) (f Fingerprint) {
+	if items := List(text).Items(); len(items) == 3 {
+		f, _ = ParseSamples(items[0], items[1])
+		f.Start = items[2]
+	}
+	return f
+}
+
+// At returns the fingerprint of the source when it is at a position, or at none.
+func (f Fingerprint) At(position string) Fingerprint {
+	if position == "" {
+		return Fingerprint{Start: f.Start}
+	}
+	later := func(s Sample) bool { return s.position() != position && !Before(s.position(), position) }
+	at := Fingerprint{Head: slices.DeleteFunc(slices.Clone(f.Head), later)}
+	if !later(f.Tail) {
+		at.Tail = f.Tail
+	}
+	return at
+}
+
+// Extended returns the fingerprint after a batch that follows the position previous.
+func (f Fingerprint) Extended(previous string, batch Fingerprint) Fingerprint {
+	head := f.At(previous).Head
+	if n := len(head); n == 0 || head[n-1].position() == previous {
+		head = append(head, batch.Head...)
+	}
+	return Fingerprint{Head: head[:min(len(head), HeadSamples)], Tail: batch.Tail}
+}
+
+// Contradicts reports whether the two sources have different keys at some position.
+func (f Fingerprint) Contradicts(other Fingerprint) bool {
+	for _, s := range append(slices.Clip(f.Head), f.Tail) {
+		differs := func(o Sample) bool { return o != s && o.position() == s.position() }
+		if slices.ContainsFunc(other.Head, differs) || differs(other.Tail) {
+			return true
+		}
+	}
+	return false
+}
