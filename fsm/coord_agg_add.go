@@ -225,7 +225,7 @@ func parseAddition(v *view, args [][]byte) (q addition, errReply resp.Value) {
 			return q, errtext.SamePosition
 		}
 	}
-	if cmdarg.Is(args[0], aggSampled) && q.part == sourcesPart && len(rest) > 3 && cmdarg.Is(rest[0], "SAMPLES") {
+	if string(args[0]) == aggSampled && q.part == sourcesPart && len(rest) > 3 && cmdarg.Is(rest[0], "SAMPLES") {
 		var ok bool
 		if q.samples, ok = aggregate.ParseSamples(string(rest[1]), q.position+":"+string(rest[2])); !ok {
 			return q, errtext.Samples(aggregate.HeadSamples)
