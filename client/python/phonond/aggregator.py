@@ -16,9 +16,11 @@ from ._internal.aggregation.cells import Key, Value
 from ._internal.aggregation.cluster import Cluster
 from ._internal.aggregation.kinds import Seen
 from ._internal.aggregation.positions import Position, order_of, position_of
-from ._internal.aggregation.rows import MAX_INTEGER, SHORT, Row, Schema
-from ._internal.aggregation.sender import BATCH_BYTES, MAX_COUNT, Rows, Sender
+from ._internal.aggregation.reader import block, refuse_to_block
+from ._internal.aggregation.rows import MAX_INTEGER, SHORT, Row, Rows, Schema
+from ._internal.aggregation.sender import BATCH_BYTES, MAX_COUNT, Sender
 from ._internal.aggregation.sources import Sources
+from ._internal.aggregation.sql import table_destination
 from ._internal.aggregation.storer import Destination, Storer
 from ._internal.aggregation.table.layout import parse_options
 from ._internal.aggregation.table.totals import Totals
@@ -70,6 +72,9 @@ class Aggregator(Generic[V]):
     would round is refused, as is any float for a decimal column with a scale. If this process has stored or called get
     within the last minute, add itself raises ValueError for a Decimal with more digits than its column holds.
 
+    All workers of an aggregator must store it in the same place. If the cluster knows another table, or another kind of
+    store, the constructor raises MismatchError. If the cluster is down then, flush and close do, and the events wait.
+
     The totals are read back before the commit. If a trigger has changed one, the rows wait too. Rows that lack a
     partition or an automatic id wait while the others are stored, and are reported to on_error as a PendingError.
 
@@ -101,7 +106,7 @@ class Aggregator(Generic[V]):
     :param on_error: called with the errors that occur in the background. By default, they are logged
     """
 
-    _opens_later = False  # whether the constructor must not block
+    _in_event_loop = False  # whether the constructor and add must not block
 
     @overload
     def __init__(
@@ -145,15 +150,19 @@ class Aggregator(Generic[V]):
             if column in fields:
                 raise ConfigError(f"{column!r} cannot be both a field and a column of the key")
         target = self._table if self._table and store is None else own_store
-        self._cluster = Cluster(self.client._pool, self._schema, target is not None, on_error)
+        bound_to = None if own_store is None else "unguarded" if connect is None else "store"
+        if self._table:
+            bound_to = table_destination(self._table)
+        self._cluster = Cluster(self.client._pool, self._schema, target is not None, bound_to, on_error)
         self._connect = connect
         self._destination = None if target is None else Destination(connect, target, every, store_timeout, ttl)
         self._loop: Loop = None
-        self._sources = Sources(self._cluster, lambda: self._storer.failure if self._storer else "")
+        self._sources = Sources(self._cluster, lambda: self._storer.failure if self._storer else "",
+                                refuse_to_block if self._in_event_loop else block)
         self._closed = False
         self._forked()
         forks.watch(self)
-        if not self._opens_later:
+        if not self._in_event_loop:
             self._open()
 
     def _open(self) -> None:
@@ -206,6 +215,10 @@ class Aggregator(Generic[V]):
         While too many events are unsent, it waits for the client's timeout, and then raises BackPressureError. A
         source's events are sent once a second.
 
+        It raises MismatchError if a source's counted events come again with other keys, as those of a rotated file do,
+        or if its first event skips others although position was not called. So does each further add from that source,
+        until position is called.
+
         :param source: the name of the input, such as a file or a partition. Only one thread may add from each
         :param position: the event's place in the source: an integer or a stream id, which must increase. The event is
             ignored if it is counted already
@@ -223,7 +236,7 @@ class Aggregator(Generic[V]):
                     if position is None:
                         sender.queue.append((None, None, key, count))
                         return sender.background.wake() if self._closed else None
-                elif (known := self._sources.get(source)) and known.last and type(position) is int:
+                elif (known := self._sources.get(source)) and known.steady and type(position) is int:
                     if known.counted < position <= MAX_INTEGER and known.chain.lost is None:  # type: ignore[operator]
                         event = known.chain, position, key, count
                         sender.queue.append(event)
@@ -288,6 +301,7 @@ class Aggregator(Generic[V]):
         if source.is_new(order, rows):
             self._sender.queue.append(event)
             source.counted = order
+            source.steady = True
         source.last = event
 
     def _wait_for_room(self) -> None:
@@ -320,7 +334,8 @@ class Aggregator(Generic[V]):
     def position(self, source: str) -> Optional[Position]:
         """Flushes, and returns the position of a source's last counted event, or None if the source is new.
 
-        Read the source on from there. That also ends a SourceLostError, unless this call is the first to raise it.
+        Read the source on from there. That also ends a MismatchError of add, and a SourceLostError unless this call is
+        the first to raise it.
         """
         self._start()
         if source in self._sources:
@@ -348,7 +363,7 @@ class Aggregator(Generic[V]):
         """Flushes, and waits until the rows are stored, or left to another worker that stores them.
 
         A PendingError means that the rows are safe in the cluster, but not stored yet. It is a MismatchError if the
-        database is behind the cluster, or was written by another one.
+        database is behind the cluster, was written by another one, or is not where the aggregator is stored.
 
         It may wait up to ttl for the other workers. on_error must not wait for it.
         """

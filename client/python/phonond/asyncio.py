@@ -6,15 +6,18 @@ unless they are coroutine functions, which run in the loop. With background_refe
 """
 
 import asyncio
+import itertools
 import logging
 import weakref
 from typing import (
-    Any, Callable, Dict, Generator, Generic, Iterable, List, Literal, Mapping, Optional, Sequence, Tuple, TypeVar,
-    Union, overload)
+    Any, Callable, Dict, Generator, Generic, Iterable, Iterator, List, Literal, Mapping, Optional, Sequence, Tuple,
+    TypeVar, Union, overload)
 
 from . import aggregator, cache, election, process, reference
 from ._internal.aggregation.cells import Key, Value
 from ._internal.aggregation.positions import Position
+from ._internal.aggregation.reader import WouldBlock
+from ._internal.aggregation.sender import BATCH_ROWS
 from ._internal.runtime import threads
 from ._internal.runtime.clock import now
 from ._internal.runtime.coroutines import running_loop
@@ -203,7 +206,7 @@ class LruCache:
 
 
 class _LazyAggregator(aggregator.Aggregator[Any]):
-    _opens_later = True
+    _in_event_loop = True
 
 
 class Aggregator(Generic[V]):
@@ -238,25 +241,17 @@ class Aggregator(Generic[V]):
         self._turn: Optional[Tuple[asyncio.AbstractEventLoop, asyncio.Lock]] = None
 
     async def __aenter__(self) -> "Aggregator[V]":
-        await self._prepare(None)
+        await self._prepare()
         return self
 
     async def __aexit__(self, kind: object, *_: object) -> None:
         await call(self._sync.__exit__, kind)
 
-    async def _prepare(self, source: Optional[str]) -> None:
-        """Does whatever would make the blocking add wait. The tasks that add from sources return in call order."""
-        self._sync._loop = loop = asyncio.get_running_loop()
-        end = now() + self._sync.client.timeout
-        if source is None:
-            return await self._make_ready(None, end)
-        if self._turn is None or self._turn[0] is not loop:
-            self._turn = loop, asyncio.Lock()
-        async with self._turn[1]:
-            await self._make_ready(source, end)
-
-    async def _make_ready(self, source: Optional[str], end: float) -> None:
+    async def _prepare(self, source: Optional[str] = None, end: Optional[float] = None) -> None:
+        """Does whatever would make the blocking add wait, as far as that does not depend on the event."""
         sync = self._sync
+        sync._loop = asyncio.get_running_loop()
+        end = end or now() + sync.client.timeout
         if not sync._started:
             await call(sync._open)
         if source is not None and source not in sync._sources:
@@ -267,17 +262,38 @@ class Aggregator(Generic[V]):
         while not sync._sender.has_room(end):
             await asyncio.sleep(aggregator._ROOM_INTERVAL)
 
+    async def _add_from(self, source: str, position: Any, add: Callable[..., None], *event: Any) -> None:
+        """The tasks that add from sources return in call order."""
+        loop = asyncio.get_running_loop()
+        end = now() + self._sync.client.timeout
+        if self._turn is None or self._turn[0] is not loop:
+            self._turn = loop, asyncio.Lock()
+        async with self._turn[1]:
+            while True:
+                await self._prepare(source, end)
+                try:
+                    return add(*event, source=source, position=position)
+                except WouldBlock as blocked:
+                    step = blocked.step
+                await call(step)
+
     async def add(
         self, key: Key, values: Mapping[str, Value], *, source: Optional[str] = None, position: Any = None,
     ) -> None:
-        await self._prepare(source)
-        self._sync.add(key, values, source=source, position=position)
+        if source is not None:
+            return await self._add_from(source, position, self._sync.add, key, values)
+        await self._prepare()
+        self._sync.add(key, values, position=position)
 
     async def add_many(
         self, rows: Iterable[Tuple[Key, Mapping[str, Value]]], *, source: Optional[str] = None, position: Any = None,
     ) -> None:
-        await self._prepare(source)
-        self._sync.add_many(rows, source=source, position=position)
+        if source is not None:
+            if isinstance(rows, Iterator):  # it may be read twice. One row too many suffices for TooLargeError
+                rows = list(itertools.islice(rows, BATCH_ROWS + 1))
+            return await self._add_from(source, position, self._sync.add_many, rows)
+        await self._prepare()
+        self._sync.add_many(rows, position=position)
 
     async def get(self, key: Key) -> Optional[Dict[str, V]]:
         self._sync._loop = asyncio.get_running_loop()
@@ -286,7 +302,7 @@ class Aggregator(Generic[V]):
         return await threads.call(self._sync.get, key, bounded=True)
 
     async def position(self, source: str) -> Optional[Position]:
-        await self._prepare(None)
+        await self._prepare()
         return await call(self._sync.position, source)
 
     async def flush(self, timeout: Optional[float] = None) -> None:

@@ -62,9 +62,9 @@ class PendingError(PhononError):
 
 
 class MismatchError(PendingError):
-    """An aggregator's database is behind the cluster, or was written by another cluster, so nothing is stored in it.
+    """A database, a table or a source is not the one that the cluster knows. Nothing is stored or lost meanwhile.
 
-    The rows are safe in the cluster. Storing goes on once the database matches, or after 'phononctl records resolve'.
+    The message names both sides, and the phononctl command that resolves it. If add raises it, the event is not added.
     """
 
 

@@ -5,12 +5,15 @@ Both halves:
     rows        the schema: checks events, and merges rows by sum, min, max and last
     kinds       the types of keys and values, and which may be mixed
     cells       their encoding in the AGG commands
-    cluster     declares the aggregator, and sends its commands
+    cluster     declares the aggregator, binds it to its destination, and sends its commands
 
 Adding:
 
     sender      combines events into batches, and sends each once; batch limits and back pressure
-    sources     each source's position, repeated events, and lost sources
+    sources     the sources that a process uses, and whether the cluster still has their events
+    reader      checks each event of a source: its order, whether it is counted, and whether it skips others
+    samples     recognizes a source by the keys of some of its events
+    registry    the cluster's record of the sources
     positions   parses and orders positions
 
 Storing:
@@ -19,7 +22,7 @@ Storing:
     writer      writes a generation, retries, and finds the rows that the database rejects
     sql         the transaction, and the guard's table, which makes a generation count once
     settings    its timeouts, durability and isolation
-    guard       asks the cluster whether the guard is where it should be
+    guard       asks the cluster whether the guard is its own, and where it should be
     table       the SQL for the application's table, if there is no store function
     connection  gets and closes database connections
     session     runs a statement on any driver

@@ -5,7 +5,7 @@ from typing import Any, Callable, List, Optional, Sequence
 
 import redis
 
-from ...exceptions import ConfigError, NotAppliedError, UnknownOutcomeError
+from ...exceptions import ConfigError, MismatchError, NotAppliedError, UnknownOutcomeError
 from ..runtime.background import start_thread
 from ..runtime.claims import Latch
 from ..runtime.clock import Backoff
@@ -27,13 +27,17 @@ class Cluster:
     """The cluster, as one aggregator uses it.
 
     :param stores: whether this process stores the aggregator
+    :param destination: where it expects the rows to be stored, as AGG.BIND takes it, or None if it only adds
     """
 
     def __init__(
-        self, client: Pool, schema: Schema, stores: bool, on_error: Optional[Callable[[Exception], object]],
+        self, client: Pool, schema: Schema, stores: bool, destination: Optional[str],
+        on_error: Optional[Callable[[Exception], object]],
     ) -> None:
         self.client = client
         self.schema = schema
+        self.binding_key = 0  # selects the bindings in the guard's table. It is known once reached is set
+        self._destination = destination
         self._on_error = on_error
         self.reached = False  # whether a declaration has ever succeeded
         self._declared = False
@@ -71,18 +75,25 @@ class Cluster:
             raise errors[0]
 
     def declare(self, within: Optional[float] = None) -> None:
-        """Declares the aggregator, unless that is done. It makes one attempt."""
+        """Declares and binds the aggregator, unless that is done. It makes one attempt."""
         if self._declared:
             return
         options = ["CONFIRM"] if self._confirm else []
         try:
             with self.client.link(within) as link:
                 link.call("AGG.DECLARE", self.schema.resource, *self.schema.declaration, *options)
+                if self._destination is not None:
+                    self.binding_key = link.call("AGG.BIND", self.schema.resource, self._destination)
         except redis.ResponseError as error:
-            if is_full(error):
+            if is_full(error) or is_reply(error, "NOAGGREGATOR"):
                 raise NotAppliedError(str(error)) from error
+            _raise_refusal(error)
             raise ConfigError(f"cannot declare the aggregator {self.schema.name}: {error}") from error
         self.reached = self._declared = self._confirm = True
+
+    def check_binding(self) -> None:
+        """Raises MismatchError if the aggregator has been given another destination since it was declared."""
+        self.call("AGG.BIND", self._destination)
 
     def pipeline(self, commands: Sequence[Command]) -> List[Any]:
         """Sends commands once, and returns a reply or an exception for each. If it raises, nothing was sent."""
@@ -100,6 +111,7 @@ class Cluster:
             try:
                 return checked(self.pipeline([(name, self.schema.resource, *args)]))[0]
             except (NotAppliedError, UnknownOutcomeError, redis.ResponseError) as error:
+                _raise_refusal(error)
                 final = isinstance(error, redis.ResponseError) and not is_reply(error, "NOAGGREGATOR")
                 if final or not backoff.sleep():
                     raise
@@ -113,6 +125,15 @@ class Cluster:
             self._on_error(error)
         except (Exception, SystemExit):  # which would only end this thread
             logger.exception("on_error of the aggregator %s failed", self.schema.name)
+
+
+def _raise_refusal(error: Exception) -> None:
+    """Raises this package's exception for a reply that only an operator can change."""
+    if is_reply(error, "MISMATCH"):
+        raise MismatchError(str(error)) from error
+    if is_reply(error, "unknown command"):
+        raise ConfigError(
+            f"the cluster is older than this client, so finish the upgrade of the nodes first: {error}") from error
 
 
 def is_full(error: object) -> bool:

@@ -1,15 +1,8 @@
-"""Asks the cluster whether the database's guard is where the cluster has left it."""
+"""Asks the cluster whether the database's guard is its own, and where it has left it."""
 
-import logging
-import shlex
-from typing import NamedTuple, Optional
+from typing import List, NamedTuple, Optional
 
-import redis
-
-from ...exceptions import MismatchError
-from .cluster import Cluster, is_reply
-
-logger = logging.getLogger("phonond")
+from .cluster import Cluster
 
 
 class Claim(NamedTuple):
@@ -23,46 +16,43 @@ class Claim(NamedTuple):
     delay: float = 0.0  # until the oldest generation is due, or 0 if that is unknown
 
 
+class GuardRows(NamedTuple):
+    """What the database says, while the guard is locked."""
+
+    destination: str  # as AGG.GUARD takes it
+    generation: int  # 0 in a new row, and negative while a transaction writes that generation
+    positions: bytes
+    bindings: List[bytes]  # those of this aggregator, and of others with its destination
+
+
+class Permit(NamedTuple):
+    """What the transaction that stores a generation must write besides its rows."""
+
+    positions: bytes
+    binding: bytes
+
+
 class Guard:
-    """One process's view of the guard. Its methods take the guard's generation, and need the guard to be locked.
+    """One process's view of the guard. Its methods need the guard to be locked."""
 
-    :param required: whether a missing guard is a mismatch, as it is for get
-    """
-
-    def __init__(self, cluster: Cluster, required: bool) -> None:
+    def __init__(self, cluster: Cluster) -> None:
         self.checked = False  # whether the cluster has seen the guard since this process started
         self._cluster = cluster
-        self._required = required
-        self._warned_missing = False
 
-    def covers(self, claim: Claim, generation: int, positions: bytes) -> bool:
-        """Whether the database holds the claimed generation already. It raises MismatchError for the wrong database."""
-        return self._check(generation, claim.token, positions) == b"stored"
+    def permit(self, claim: Claim, rows: GuardRows) -> Optional[Permit]:
+        """Returns None if the database holds the claimed generation. It raises MismatchError for the wrong database."""
+        verdict, positions, binding = self._ask(claim.token, rows)
+        return None if verdict == b"stored" else Permit(positions, binding)
 
-    def check_at_start(self, generation: int) -> None:
+    def check_at_start(self, rows: GuardRows) -> None:
         """If the guard is suspect, the cluster queues an empty generation, whose attempt gets the verdict."""
-        self._check(generation)
+        self._ask(0, rows)
         self.checked = True
 
     def note_stored(self) -> None:
         self.checked = True
-        self._warned_missing = False
 
-    def _check(self, generation: int, *claimed: object) -> bytes:
-        guard = "NONE" if self._required and not generation else generation
-        try:
-            verdict: bytes = self._cluster.call("AGG.CHECK", guard, *claimed)
-        except redis.ResponseError as error:
-            if is_reply(error, "MISMATCH"):
-                raise MismatchError(str(error)) from error
-            raise
-
-        if verdict == b"missing" and not self._warned_missing:
-            self._warned_missing = True
-            name = self._cluster.schema.name
-            logger.warning(
-                "the guard of the aggregator %s is missing, so the database is new or was emptied. Earlier events are "
-                "not counted again. To rebuild the table, stop the workers, empty the table, delete the aggregator's "
-                "row in phonond_aggregators, and run \"phononctl records resolve %s --replay\"",
-                name, shlex.quote(name))
-        return verdict
+    def _ask(self, token: int, rows: GuardRows) -> List[bytes]:
+        reply: List[bytes] = self._cluster.call(
+            "AGG.GUARD", token, rows.destination, abs(rows.generation), rows.positions, *rows.bindings)
+        return reply

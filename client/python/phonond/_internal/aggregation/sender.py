@@ -11,7 +11,8 @@ from typing import Any, Deque, Dict, List, Optional, Tuple, Union
 import redis
 
 from ...exceptions import (
-    BackPressureError, ClosedError, ConfigError, NotAppliedError, PhononError, SourceLostError, UnknownOutcomeError)
+    BackPressureError, ClosedError, ConfigError, MismatchError, NotAppliedError, PhononError, SourceLostError,
+    UnknownOutcomeError)
 from ..runtime.background import Background
 from ..runtime.claims import Latch
 from ..runtime.clock import now
@@ -20,7 +21,8 @@ from ..transport.replies import is_source_limit
 from .cells import Key
 from .cluster import Cluster, is_full, is_reply
 from .positions import position_of
-from .rows import Values
+from .rows import Rows, Values
+from .samples import HEAD_EVENTS, Sample, format_samples, hash_of
 
 # Events are combined for this many seconds before they are sent. A process that dies loses a writer's unsent events,
 # whereas those of a source are read again.
@@ -45,6 +47,9 @@ PIPELINED_BATCHES = 2
 # The cluster forgets a writer after an hour. A writer's id is relied on for this many seconds.
 WRITER_TIME = 55 * 60
 
+# The failures that no retry ends, so that flush raises them at once. The events stay.
+_REFUSALS = ConfigError, ClosedError, MismatchError
+
 GROUP_ADVICE = "The consumers of one group get different entries, so each needs a source of its own"
 
 
@@ -57,6 +62,7 @@ class Chain:
         self.acknowledged = acknowledged  # the position in the cluster, as far as is known
         self.acknowledged_at = now()
         self.order = order  # that of the last event that the sender has taken
+        self.unsampled = HEAD_EVENTS if kind == "SOURCE" else 0  # how many further events belong to the head
         self.open: Optional[Batch] = None
         self.sealed: Deque[Batch] = deque()
         self.lost: Optional[PhononError] = None  # why the source's events are discarded
@@ -81,10 +87,13 @@ class Batch:
         self.rows: Dict[Key, Values] = {}
         self.overflowed: List[Tuple[Key, Values]] = []  # earlier rows, into which the next event did not fit
         self.counts: Dict[str, int] = {}  # further rows, from the events that are counts
+        self.head: List[Sample] = []  # of those events that are among the first of a source
+        self.last: Optional[Event] = None  # a source's newest event
         self.size = 0
         self.due = now() + linger
         # These are set when the batch is sealed.
         self.count = 0
+        self.samples: Tuple[Union[str, bytes], ...] = ()  # the option SAMPLES
         self.cells: List[bytes] = []
         self.position = b""
         self.doubtful_since: Optional[float] = None  # when it was first sent without a definite reply
@@ -103,8 +112,6 @@ class Flush:
         self.error: Optional[PhononError] = None
 
 
-Rows = Tuple[Tuple[Key, Values], ...]
-
 # The chain and the position's order, or twice None for this process's writer. Then the size of long cells and the rows,
 # or, in a count, a short key and an integer for the only field.
 Event = Tuple[Optional[Chain], Any, Any, Any]
@@ -113,6 +120,19 @@ Event = Tuple[Optional[Chain], Any, Any, Any]
 def rows_of(event: Event) -> Rows:
     rows: Rows = ((event[2], (event[3],)),) if type(event[3]) is int else event[3]
     return rows
+
+
+def source_limit_error(aggregator: str, source: bytes, reply: Exception) -> ConfigError:
+    error = ConfigError(
+        f"the cluster refuses the source {source.decode()} of {aggregator}, whose events are not counted: {reply}. "
+        "Delete finished sources with 'phononctl records forget', then call position, and read on from there")
+    error.__cause__ = reply
+    return error
+
+
+def _sample(chain: Chain, batch: Batch, event: Event) -> None:
+    chain.unsampled -= 1
+    batch.head.append(Sample(event[1], hash_of(rows_of(event))))
 
 
 def _new_writer() -> Chain:
@@ -251,6 +271,9 @@ class Sender:
                     self._bytes += size
                 if order is not None:
                     chain.order = order
+                    batch.last = event
+                    if chain.unsampled:
+                        _sample(chain, batch, event)
                 if grown and (batch.open_rows() >= self.batch_rows or batch.size >= BATCH_BYTES):
                     self._seal(chain)
 
@@ -275,7 +298,8 @@ class Sender:
         counts = batch.counts
         before = len(counts)
         last = queue[0][1] - 1 if source else last
-        most = min(most, self.batch_rows - batch.open_rows())
+        most = 1 if chain.unsampled else min(most, self.batch_rows - batch.open_rows())
+        newest: Any = None
         for taken in range(most):
             event = queue[0]
             if type(event) is not tuple:
@@ -287,12 +311,16 @@ class Sender:
                 if order <= last:
                     break
                 last = order
+                newest = event
             counts[key] = counts.get(key, 0) + count
             queue.popleft()
         else:
             taken = most
 
         chain.order = last
+        batch.last = newest
+        if newest and chain.unsampled:
+            _sample(chain, batch, newest)
         self._rows += len(counts) - before
         if batch.open_rows() >= self.batch_rows:
             self._seal(chain)
@@ -312,6 +340,9 @@ class Sender:
         rows += zip(batch.counts.values())
         batch.count = len(keys)
         batch.cells = self._cluster.schema.to_cells(keys, rows)
+        if batch.last is not None:
+            batch.samples = "SAMPLES", format_samples(batch.head), hash_of(rows_of(batch.last))
+        batch.last = None
         batch.rows = {}
         batch.overflowed = []
         batch.counts = {}
@@ -326,9 +357,11 @@ class Sender:
                 self._seal(chain)
             mark.batches.extend(chain.sealed)
         self._flushes.append(mark)
+        if isinstance(self.failure, _REFUSALS):  # an operator may have resolved it since the last attempt
+            self._retry_at = 0.0
 
     def _end_flushes(self) -> None:
-        refused = self.failure if isinstance(self.failure, (ConfigError, ClosedError)) else None
+        refused = self.failure if isinstance(self.failure, _REFUSALS) else None
         for mark in list(self._flushes):
             if all(batch.ended for batch in mark.batches):
                 mark.error, self._dropped = self._dropped, None
@@ -353,7 +386,7 @@ class Sender:
                 if room < 0 and batch is not chain.sealed[0]:
                     break
                 commands.append(("AGG.ADD", schema.resource, chain.kind, chain.name, previous, batch.position,
-                                 "TYPES", *schema.columns, *batch.cells))
+                                 *batch.samples, "TYPES", *schema.columns, *batch.cells))
                 sent.append((chain, batch, batch is chain.sealed[0]))
                 previous = batch.position
 
@@ -421,11 +454,7 @@ class Sender:
 
     def _refuse(self, chain: Chain, reply: Exception) -> None:
         """Discards the events of a source that the cluster has no room for, so that they hold up no others."""
-        name = self._cluster.schema.name
-        chain.lost = ConfigError(
-            f"the cluster refuses the source {chain.name.decode()} of {name}, whose events are not counted: {reply}. "
-            "Delete finished sources with 'phononctl records forget', then call position, and read on from there")
-        chain.lost.__cause__ = reply
+        chain.lost = source_limit_error(self._cluster.schema.name, chain.name, reply)
         self._discard(chain)
         self._cluster.report(chain.lost)
 

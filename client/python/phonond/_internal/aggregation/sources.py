@@ -1,72 +1,22 @@
 """The application's side of an aggregator's sources: their positions, and whether the cluster still has them."""
 
 import logging
-from contextlib import suppress
 from typing import Callable, Dict, List, NamedTuple, Optional, Union
 
 import redis
 
-from ...exceptions import NotAppliedError, PhononError, SourceLostError, UnknownOutcomeError
+from ...exceptions import MismatchError, NotAppliedError, SourceLostError, UnknownOutcomeError
 from ..runtime.background import start_thread
 from ..runtime.claims import Latch
-from ..runtime.clock import Backoff, now
-from ..transport import replies
-from .cluster import CONTACT_TIME, Cluster, is_reply
+from ..runtime.clock import now
+from .cluster import CONTACT_TIME, Cluster
 from .positions import Position, parse_position, position_of
+from .reader import Blocking, Reader
 from .registry import Registry
-from .rows import MAX_INTEGER, label
-from .sender import GROUP_ADVICE, Chain, Event, Rows, rows_of
+from .rows import label
+from .sender import Chain
 
 logger = logging.getLogger("phonond")
-
-
-class Source:
-    def __init__(self, aggregator: str, chain: Chain) -> None:
-        self.chain = chain
-        self.counted = chain.order  # events up to this position are counted, or in the queue
-        self.last: Optional[Event] = None  # the previous event
-        self.located = False  # whether the application has asked for the position, or added an event
-        self.contested = False  # whether the application has just resumed after a SourceLostError
-        self.inherited = False  # whether only the parent process has used it
-        self._aggregator = aggregator
-
-    def is_new(self, order: int, rows: Rows) -> bool:
-        """Checks an event's position, and returns whether the event is not counted yet."""
-        if self.chain.lost is not None:
-            self.chain.told = True
-            raise self.chain.lost.with_traceback(None)
-
-        if self.last is not None and order <= self.last[1]:
-            if order == self.last[1] and rows == rows_of(self.last):  # the same event again
-                return False
-            advice = "To read the source again, as after a rebalance, call position first"
-            if order == self.last[1]:
-                advice = "For an event with several keys, use add_many"
-            raise ValueError(f"the positions of {self.chain.name.decode()} must increase, but {position_of(order)} "
-                             f"follows {position_of(self.last[1])}. {advice}")
-
-        if self.counted is not None and (order > MAX_INTEGER) != (self.counted > MAX_INTEGER):
-            raise ValueError(f"{self.chain.name.decode()} is at {position_of(self.counted)!r}, and "
-                             f"{position_of(order)!r} is of another kind")
-        if self.last is None:
-            self._check_first(order)
-        return self.counted is None or order > self.counted
-
-    def _check_first(self, order: int) -> None:
-        """Warns of a reader that does not go on from the position. Stream ids have gaps, so those tell nothing."""
-        name = self.chain.name.decode()
-        counted = self.counted
-        if counted is not None and not self.located and counted + 1 < order <= MAX_INTEGER:
-            logger.warning(
-                "the source %s of the aggregator %s is at position %d, but this process starts at %d, so up to %d "
-                "events are skipped. Call position, and read on from there", name, self._aggregator, counted, order,
-                order - counted - 1)
-        elif counted is not None and self.contested and MAX_INTEGER < order < counted:
-            logger.warning(
-                "the entry %s of the source %s is ignored, because another reader has moved the aggregator %s to "
-                "position %s. %s", position_of(order), name, self._aggregator, position_of(counted), GROUP_ADVICE)
-        self.located = True
-        self.contested = self.inherited = False
 
 
 class Listed(NamedTuple):
@@ -77,17 +27,18 @@ class Listed(NamedTuple):
     head: List[Position]  # the positions of its first events
 
 
-class Sources(Dict[str, Source]):
+class Sources(Dict[str, Reader]):
     """The sources that this process has used, by name.
 
     :param failure: returns why this process fails to store, or ""
+    :param blocking: makes the calls that a reader needs while it checks an event
     """
 
-    def __init__(self, cluster: Cluster, failure: Callable[[], str]) -> None:
+    def __init__(self, cluster: Cluster, failure: Callable[[], str], blocking: Blocking) -> None:
         super().__init__()
         self._cluster = cluster
-        self._failure = failure
         self._registry = Registry(cluster, failure)
+        self._blocking = blocking
         self._incarnation: Optional[int] = None  # one from before the positions were read
         self._changed = False  # whether the incarnation has changed, and the sources have not been compared since
         self._unchecked = False  # whether the cluster has not answered the last check
@@ -96,35 +47,37 @@ class Sources(Dict[str, Source]):
         """After a fork: a child continues a source only from where the parent's events end."""
         for name, old in list(self.items()):
             position = b"" if old.counted is None else str(position_of(old.counted)).encode()
-            self[name] = new = Source(self._cluster.schema.name, Chain("SOURCE", old.chain.name, position, old.counted))
+            chain = Chain("SOURCE", old.chain.name, position, old.counted)
+            self[name] = new = Reader(self._registry, self._blocking, chain, None)
             new.located = old.located
-            new.inherited = True
+            if isinstance(old.chain.lost, MismatchError):  # the child would take the other source for its parent's
+                chain.lost, chain.told = old.chain.lost, True
 
     def list(self) -> List[Listed]:
         """Returns all of the aggregator's sources in the cluster, by name."""
         return [Listed(entry.name.decode("utf-8", "surrogateescape"), entry.position,
                        [position_of(sample.order) for sample in entry.head]) for entry in self._registry.read_all()]
 
-    def resume(self, name: str) -> Source:
+    def resume(self, name: str) -> Reader:
         """Returns a source at its position in the cluster. Its events must have been flushed."""
         encoded = label("a source", name)
         if not self:
             incarnation = self._cluster.call("AGG.INCARNATION")
             if self._incarnation is None:  # another thread may have been faster
                 self._incarnation = incarnation
-        cell = self._read_position(encoded, self._cluster.client.timeout)
+        entry = self._registry.read(encoded)
+        cell, order = entry.cell, entry.order
         known = self.get(name)
-        order = parse_position(cell) if cell else None
         if known is not None:
             if known.chain.lost is None and known.chain.acknowledged == cell:
-                known.last = None
+                known.restart(entry)
                 return known
             rewound = known.counted is not None and (order is None or order < known.counted)
             if known.chain.lost is None and rewound:
                 known.chain.lose(self._cluster.schema.name, cell)
             known.chain.tell()  # a caller that only reports its progress would skip the lost events
 
-        source = Source(self._cluster.schema.name, Chain("SOURCE", encoded, cell, order))
+        source = Reader(self._registry, self._blocking, Chain("SOURCE", encoded, cell, order), entry)
         source.contested = known is not None and isinstance(known.chain.lost, SourceLostError)
         self[name] = source
         return source
@@ -152,7 +105,7 @@ class Sources(Dict[str, Source]):
         self._changed = True
         for chain in chains:
             acknowledged = parse_position(chain.acknowledged)  # read first, because the sender may advance both
-            cell = self._read_position(chain.name, left())
+            cell = self._registry.read(chain.name, left()).cell
             if chain.lost is None and (not cell or parse_position(cell) < acknowledged):
                 chain.lose(self._cluster.schema.name, cell)
         self._incarnation = incarnation
@@ -201,26 +154,3 @@ class Sources(Dict[str, Source]):
         if isinstance(outcome[0], Exception):
             raise outcome[0]
         return outcome[0]
-
-    def _read_position(self, name: bytes, within: float) -> bytes:
-        """Returns a source's position in the cluster, which is empty for a new source."""
-        backoff = Backoff(within, first=0.01, longest=0.2)
-        while True:
-            try:
-                return self._cluster.call("AGG.POSITION", name, within=within) or b""
-            except redis.ResponseError as error:
-                if not is_reply(error, "UNCONFIRMED"):
-                    raise
-                if not backoff.sleep():
-                    failure = self._failure() or self._failure_of_others()
-                    raise NotAppliedError(
-                        f"the position of {name.decode()} is unknown until a worker that stores "
-                        f"{self._cluster.schema.name} has reached the database" + (failure and f": {failure}"),
-                    ) from error
-
-    def _failure_of_others(self) -> str:
-        with suppress(PhononError, redis.RedisError):
-            for record in map(replies.mapping, self._cluster.call("REF.INSPECT", within=0)):
-                if record["error"] and record["state"] != b"dead":
-                    return replies.text(record["error"])
-        return ""

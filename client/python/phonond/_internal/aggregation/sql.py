@@ -1,7 +1,8 @@
 """Stores one generation of an aggregator in one transaction of PostgreSQL, SQLite or MySQL.
 
-The guard is one row per aggregator, with the last stored generation and the positions of the sources at its end. The Go
-client uses the same table.
+The guard is one row per aggregator, with the last stored generation and the positions of the sources at its end. A
+second row, with a negative db, is its binding, in which the cluster records whose guard it is and what it covers. The
+Go client uses the same table.
 """
 
 import inspect
@@ -15,9 +16,10 @@ from ...exceptions import ConfigError, PermanentError
 from . import settings
 from .drivers import MYSQL, POSTGRES, SQLITE, is_named
 from .errors import Scope, is_conflict, is_duplicate, lacks_table, scope_of
+from .guard import GuardRows, Permit
 from .rows import Page, Row, Schema
 from .session import Session
-from .table.catalog import Name
+from .table.catalog import Name, resolved_name
 from .table.layout import Layout, read_layout
 from .table.merger import Merger
 from .table.statements import is_stale
@@ -32,6 +34,7 @@ _INSERT = "INSERT INTO phonond_aggregators (db, name, generation, positions) VAL
 _LOCK = _INSERT + "ON CONFLICT (db, name) DO UPDATE SET generation = phonond_aggregators.generation"
 _LOCK_MYSQL = _INSERT + "ON DUPLICATE KEY UPDATE generation = generation"
 _READ = "SELECT generation, positions FROM phonond_aggregators WHERE db = ? AND name = ?"
+_READ_BINDINGS = "SELECT positions FROM phonond_aggregators WHERE db < 0 AND (generation = ? OR db = ? AND name = ?)"
 _WRITE = "UPDATE phonond_aggregators SET generation = ?, positions = ? WHERE db = ? AND name = ?"
 
 # A subtransaction gets an id of its own, and locks it, when it first writes.
@@ -63,6 +66,14 @@ if hasattr(os, "register_at_fork"):
     os.register_at_fork(before=_before_fork, after_in_parent=_after_fork_in_parent, after_in_child=_after_fork_in_child)
 
 
+def table_destination(name: Name) -> str:
+    return "table:" + ".".join(name)
+
+
+def _bytes(cell: Any) -> bytes:
+    return cell.encode() if isinstance(cell, str) else bytes(cell)
+
+
 class UnexplainedError(Exception):
     """The transaction has failed, and a row may be the cause."""
 
@@ -74,10 +85,13 @@ class UnexplainedError(Exception):
 class Transaction:
     """A new connection's transaction. After a rollback, it can begin again.
 
+    :param binding_key: the reply to AGG.BIND
     :param wait: its timeout is also how long the database waits for a statement or for this process
     """
 
-    def __init__(self, connect: Callable[[], Any], db: int, schema: Schema, target: Target, wait: Waiter) -> None:
+    def __init__(
+        self, connect: Callable[[], Any], db: int, schema: Schema, target: Target, binding_key: int, wait: Waiter,
+    ) -> None:
         self.positions = b""  # those of the sources, in the guard
         self.used = not callable(target)  # whether the last call of store has used the transaction
         self._session = Session(connect, wait)
@@ -85,6 +99,9 @@ class Transaction:
         self._dialect = self._session.dialect
         self._django = self._session.owner.django
         self._row = (db, schema.name)
+        self._binding_row = (-1 - db, schema.name)
+        self._binding_key = binding_key
+        self._destination = "store"
         self._schema = schema
         self._target = target
         self._layout: Optional[Layout] = None
@@ -94,8 +111,8 @@ class Transaction:
         self._held: Optional[Any] = None
         self._commit_failed = False
 
-    def begin(self) -> int:
-        """Locks the guard, checks the table, and returns the guard's generation, which is 0 in a new row."""
+    def begin(self) -> GuardRows:
+        """Locks and reads the guard, and checks the table."""
         if self._session.driver == "asyncpg" and callable(self._target):
             raise ConfigError("asyncpg has no cursor for store: pass table and key instead")
         if self._dialect == SQLITE and self._held is None:
@@ -108,14 +125,16 @@ class Transaction:
         self._lock_or_create()
         lock = " FOR UPDATE" if self._dialect == MYSQL else ""
         [(generation, positions)] = self._session.query(_READ + lock, self._row)
-        self.positions = positions.encode() if isinstance(positions, str) else bytes(positions)
+        self.positions = _bytes(positions)
+        bindings = self._session.query(_READ_BINDINGS, (self._binding_key, *self._binding_row))
         if not callable(self._target):
             self._inspect(self._target)
-        return int(generation)
+        return GuardRows(self._destination, int(generation), self.positions, [_bytes(each) for each, in bindings])
 
     def _inspect(self, name: Name) -> None:
         if self._layout is None or is_stale(self._layout):
             self._layout = read_layout(self._session, name, self._schema)
+            self._destination = table_destination(resolved_name(self._session, name))
         if self._dialect == SQLITE:
             settings.require_journal(self._session, self._layout.catalog.schema)
         self._merger = Merger(self._session, self._layout)
@@ -155,7 +174,11 @@ class Transaction:
 
     def _lock(self) -> None:
         settings.begin(self._session, read_committed=not callable(self._target))  # a store may rely on its own level
-        self._session.execute(_LOCK_MYSQL if self._dialect == MYSQL else _LOCK, self._row)
+        self._lock_row(self._row)
+
+    def _lock_row(self, row: Tuple[int, str]) -> None:
+        """It inserts the row if that is missing."""
+        self._session.execute(_LOCK_MYSQL if self._dialect == MYSQL else _LOCK, row)
 
     def set_guard(self, generation: int) -> None:
         self._session.execute(_WRITE, (generation, self.positions.decode(), *self._row))
@@ -276,10 +299,10 @@ class Transaction:
     def _violations(self) -> "Counter[Tuple[Any, ...]]":
         return Counter(self._session.query("PRAGMA foreign_key_check"))
 
-    def commit(self, fence: int, positions: Optional[bytes]) -> None:
-        """If positions is None, they stay as they are."""
-        if positions is not None:
-            self.positions = positions
+    def commit(self, fence: int, permit: Permit) -> None:
+        self._lock_row(self._binding_row)
+        self._session.execute(_WRITE, (self._binding_key, permit.binding.decode(), *self._binding_row))
+        self.positions = permit.positions
         self.set_guard(fence)
         try:
             self._session.end("COMMIT")

@@ -60,7 +60,8 @@ class Destination(NamedTuple):
 
     def transaction(self, cluster: Cluster, wait: Waiter) -> "closing[Transaction]":
         assert self.connect is not None
-        return closing(Transaction(self.connect, cluster.client.db, cluster.schema, self.target, wait))
+        return closing(
+            Transaction(self.connect, cluster.client.db, cluster.schema, self.target, cluster.binding_key, wait))
 
 
 class Storer:
@@ -72,7 +73,7 @@ class Storer:
         self._cluster = cluster
         self._destination = destination
         self._loop = loop
-        self._guard = Guard(cluster, required=not callable(destination.target))
+        self._guard = Guard(cluster)
         self._history = History(cluster)
         self._check_at = 0.0  # when the start check is due. It is 0 before the first, and infinite during one
         self._check_failure = "the database has not answered in time"  # why the start check has not succeeded
@@ -203,7 +204,7 @@ class Storer:
             try:
                 with closing(Waiter(self._loop(), self._destination.timeout)) as wait:
                     with self._destination.transaction(self._cluster, wait) as transaction:
-                        self._guard.check_at_start(abs(transaction.begin()))
+                        self._guard.check_at_start(transaction.begin())
             except BaseException as error:  # no rows depend on it, and their attempts report the cause
                 self._check_failure = f"{type(error).__name__}: {error}"
                 logger.info("cannot check the guard of the aggregator %s: %r", self._cluster.schema.name, error)
@@ -297,6 +298,7 @@ class _Attempt:
         The order is that of the keys' cells, because an idempotency key must stand for the same rows in every release.
         """
         cluster = self._cluster
+        cluster.check_binding()
         store = self._destination.target
         prefix = f"{cluster.client.db}:{cluster.schema.name}:{self.claim.oldest}"
 

@@ -14,7 +14,7 @@ from ...exceptions import ConfigError, PermanentError
 from ..runtime.clock import now
 from .cluster import Cluster
 from .errors import Scope, unwrapped
-from .guard import Claim, Guard
+from .guard import Claim, Guard, GuardRows, Permit
 from .rows import Page, in_key_order
 from .sql import Transaction, UnexplainedError
 
@@ -183,26 +183,32 @@ class Writer:
                 raise error
             repeated = True
 
-    def _begin(self) -> None:
+    def _begin(self) -> Tuple[GuardRows, Permit]:
         self._attempt.renew()
         claim = self._attempt.claim
-        generation = self._transaction.begin()
-        if generation == -claim.oldest:
+        guard = self._transaction.begin()
+        if guard.generation == -claim.oldest:
             raise ConfigError(
                 f"generation {claim.oldest} may be partly stored: either a store has committed the transaction, as DDL "
                 "does, or phonond_aggregators had an engine that cannot roll back. Remove any such commit. Then drop "
                 "that generation with 'phononctl records drop', or, to store all of it, set the generation in "
                 f"phonond_aggregators to {claim.oldest - 1}")
-        if self._guard.covers(claim, abs(generation), self._transaction.positions):
-            raise _AlreadyStored
+        permit = self._permit(guard)
         self._transaction.set_guard(-claim.oldest)  # until the commit has seen all rows
+        return guard, permit
+
+    def _permit(self, guard: GuardRows) -> Permit:
+        permit = self._guard.permit(self._attempt.claim, guard)
+        if permit is None:
+            raise _AlreadyStored
+        return permit
 
     def _commit(self) -> Optional[Exception]:
         """Stores the generation in one transaction, or returns an error that a row may have caused.
 
         It reads the rows only while the guard is locked, so that no other attempt is about to reject one of them.
         """
-        self._begin()
+        guard, permit = self._begin()
         self._doubtful = []
         try:
             rejections: Rejections = []
@@ -213,7 +219,9 @@ class Writer:
                     self._set_aside(rejections)
                     rejections = []
             self._set_aside(rejections)  # after the commit, a retry would skip them
-            self._transaction.commit(self._attempt.claim.fence, self._attempt.claim.positions)
+            if self._deferred:  # the positions pass these rows, so the binding must hold them
+                permit = self._permit(guard)
+            self._transaction.commit(self._attempt.claim.fence, permit)
         except UnexplainedError as failure:
             self._transaction.rollback()
             return failure.error

@@ -31,6 +31,17 @@ def read_catalog(session: Session, name: Name) -> Catalog:
     return {POSTGRES: _read_postgres, MYSQL: _read_mysql, SQLITE: _read_sqlite}[session.dialect](session, name)
 
 
+def resolved_name(session: Session, name: Name) -> Name:
+    """Returns one name for all ways to spell an existing table. In MySQL, it omits the connection's database."""
+    if session.dialect == MYSQL:
+        return name[1:] if _query_mysql(session, "SELECT DATABASE()") == [name[:-1]] else name
+    if len(name) > 1:
+        return name
+    if session.dialect == POSTGRES:
+        return session.query(_POSTGRES_SCHEMA, [qualified(name, POSTGRES)])[0] + name
+    return session.query(_SQLITE_SCHEMA, name)[0] + name
+
+
 def _grouped(rows: Sequence[Tuple[Any, ...]]) -> Dict[Any, Dict[str, Any]]:
     """Groups rows of an index, a column and a detail."""
     indexes: Dict[Any, Dict[str, Any]] = {}
@@ -39,6 +50,9 @@ def _grouped(rows: Sequence[Tuple[Any, ...]]) -> Dict[Any, Dict[str, Any]]:
     return indexes
 
 
+_POSTGRES_SCHEMA = """
+    SELECT nspname::text FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
+    WHERE c.oid = to_regclass(?::text)"""
 _POSTGRES_COLUMNS = """
     SELECT a.attname::text AS name, format_type(a.atttypid, a.atttypmod) AS declared, base.typname::text AS base,
         format_type(base.oid, -1) AS unlimited, greatest(a.atttypmod, t.typtypmod) AS modifier,
