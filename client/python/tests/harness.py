@@ -25,6 +25,7 @@ import phonond
 HERE = Path(__file__).parent
 PACKAGE = HERE.parent
 CHECKOUT = PACKAGE.parent.parent
+PHONOND = Path(os.environ.get("PHONOND", CHECKOUT / "bin" / "phonond"))
 
 # How long a test waits for an expected event, in seconds. It is generous because machines may be busy.
 TIMEOUT = 120
@@ -59,10 +60,9 @@ def nodes():
 
 def start_cluster(topology):
     """Starts "phonond dev" with two nodes, and returns its process and first port."""
-    program = os.environ.get("PHONOND", CHECKOUT / "bin" / "phonond")
     port, claim = reserve_ports()
     with claim:  # a cluster that is ready holds its ports
-        cluster = subprocess.Popen([program, "dev", "--topology", topology, "--port", str(port)],
+        cluster = subprocess.Popen([PHONOND, "dev", "--topology", topology, "--port", str(port)],
                                    stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
         atexit.register(cluster.kill)
         output = []

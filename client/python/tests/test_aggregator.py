@@ -61,6 +61,10 @@ class AggregatorCase(Case):
     def storer(self, fields: Any = None, **options: Any) -> phonond.Aggregator:
         return self.adder(fields, **{"connect": self.connect, "store": self.store, "every": 3600, "ttl": 1, **options})
 
+    def noted_refusal(self) -> str:
+        """Returns the refusal that status shows."""
+        return replies.text(replies.mapping(self.client.execute("AGG.INFO", self.name))["refusal"])
+
     def records(self, state: str) -> List[Dict[str, Any]]:
         rows = self.client.execute("REF.RECORDS", "PREFIX", self.name, "STATE", state)
         return [replies.mapping(row) for row in rows]
@@ -78,7 +82,7 @@ class AggregatorTest(AggregatorCase):
                 views.flush()
             self.assertEqual(views.position("log"), 7)
         self.assertEqual((self.totals(), self.writes), ({"home": 8}, {"home": 1}))
-        self.assertEqual(len(self.sql("SELECT * FROM phonond_aggregators")), 1)
+        self.assertEqual(len(self.sql("SELECT * FROM phonond_aggregators WHERE db >= 0")), 1)
 
     def test_keys_and_values_keep_their_types(self) -> None:
         class Page(str, enum.Enum):

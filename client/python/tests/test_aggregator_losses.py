@@ -68,7 +68,7 @@ class GuardTest(LossCase):
 
     def test_guard_of_another_cluster_is_a_mismatch(self) -> None:
         self.count(10)
-        self.sql("UPDATE phonond_aggregators SET generation = generation + (1 << 50)")
+        self.sql("UPDATE phonond_aggregators SET generation = generation + (1 << 50) WHERE db >= 0")
         self.assertRaisesRegex(phonond.MismatchError, "another cluster", self.count, 20)
         self.assertEqual(self.totals(), {"home": 10})
 
@@ -89,23 +89,17 @@ class GuardTest(LossCase):
         self.roll_database_back()
         self.assertRaises(phonond.MismatchError, asyncio.run, run())
 
-    def test_missing_guard_is_one_warning(self) -> None:
+    def test_missing_guard_is_a_mismatch_whose_command_quotes_the_name(self) -> None:
+        self.name += " page $views"
         self.count(10)
         self.sql("DROP TABLE phonond_aggregators")
-        with self.storer() as views:
-            until(lambda: self.warnings)
-            self.read(views, 20)
-        [warning] = self.warnings
-        self.assertIn(f"phononctl records resolve {self.name} --replay", warning)
+        with self.assertRaises(phonond.MismatchError) as raised:
+            self.count(20)
+        self.assertIn(f"phononctl records resolve '{self.name}'", str(raised.exception))
+        self.assertEqual(self.totals(), {"home": 10})
+        self.client.execute("AGG.RESOLVE", self.name, "ACCEPT")
+        self.count(20)
         self.assertEqual(self.totals(), {"home": 20})
-
-    def test_command_in_the_warning_of_a_missing_guard_quotes_the_name(self) -> None:
-        self.name += " page $views"
-        self.count(1)
-        self.sql("DROP TABLE phonond_aggregators")
-        self.count(2)
-        [warning] = self.warnings
-        self.assertIn(f"run \"phononctl records resolve '{self.name}' --replay\"", warning)
 
     def test_start_check_that_fails_or_hangs_is_only_a_warning(self) -> None:
         self.count(1)
@@ -168,26 +162,16 @@ class SourcesTest(LossCase):
             views.flush()
         self.assertEqual(self.totals(), {"home": 10})
 
-    def test_reader_that_skips_events_without_asking_is_warned_once(self) -> None:
-        self.count(10)
+    def test_reader_that_goes_back_is_told_to_ask_for_the_position(self) -> None:
         with self.adder() as views:
-            self.read(views, 12, start=10)
-            self.read(views, 21, start=20)
-        with self.adder() as views:
-            views.position("log")
-            self.read(views, 31, start=30)
-        self.assertEqual(self.warnings, [])
-        with self.adder() as views:
-            self.read(views, 41, start=40)
-            self.read(views, 51, start=50)
-            self.assertRaisesRegex(ValueError, "rebalance, call position first$", self.read, views, 46, start=45)
-        [warning] = self.warnings
-        self.assertRegex(warning, "position 30.* up to 9 events")
+            self.read(views, 10)
+            self.assertRaisesRegex(ValueError, "rebalance, call position first$", self.read, views, 6, start=5)
 
     def test_consumers_of_a_group_under_one_source_are_warned(self) -> None:
         with self.adder() as first, self.adder() as second:
             second.add("home", {"n": 1}, source="log", position="1-0")
             second.flush()
+            first.position("log")
             first.add("home", {"n": 1}, source="log", position="4-0")
             first.flush()
             second.add("home", {"n": 1}, source="log", position="2-0")
@@ -213,11 +197,11 @@ class SourcesTest(LossCase):
             views.flush()
             self.client._pool.persist_all(
                 [("AGG.ADD", self.name, "SOURCE", i, "", 1, "FIELDS", 1, "n") for i in range(9999)])
-            views.add("extra", {"n": 1}, source="extra", position=0)
+            for position in range(2):
+                with self.assertRaisesRegex(phonond.ConfigError, "source extra .* 'phononctl records forget'"):
+                    views.add("extra", {"n": 1}, source="extra", position=position)
             self.read(views, 2, start=1)
             self.assertEqual(views.position("log"), 1)
-            with self.assertRaisesRegex(phonond.ConfigError, "source extra .* 'phononctl records forget'"):
-                views.add("extra", {"n": 1}, source="extra", position=1)
             views.add("home", {"n": 1})
             views.flush()
             self.client.execute("AGG.FORGET", self.name, 0)

@@ -114,8 +114,8 @@ class AggregatorsTest(Forbidden, AggregatorCase):
             until(self.totals, "the rows")
         self.assertEqual(self.totals(), dict.fromkeys(keys, 1))
 
-    def test_rows_wait_without_agg_check(self) -> None:
-        self.assert_rows_wait("agg.check", ["home"])
+    def test_rows_wait_without_agg_guard(self) -> None:
+        self.assert_rows_wait("agg.guard", ["home"])
 
     def test_rows_wait_without_agg_peek(self) -> None:
         self.assert_rows_wait("agg.peek", ["home"], sqlite3.IntegrityError("frozen"))
@@ -123,17 +123,30 @@ class AggregatorsTest(Forbidden, AggregatorCase):
     def test_rows_wait_without_agg_defer(self) -> None:
         self.assert_rows_wait("agg.defer", ["home", "late"], TableError("no partition"))
 
-    def test_idle_worker_reports_that_it_lacks_agg_check(self) -> None:
+    def test_idle_worker_reports_that_it_lacks_agg_guard(self) -> None:
         self.storer().close()  # a new aggregator begins with a generation to store
-        self.allow("-agg.check")
+        self.allow("-agg.guard")
         with self.storer():
-            self.assertIn("'agg.check'", str(until(lambda: self.errors, "the report")[0]))
+            self.assertIn("'agg.guard'", str(until(lambda: self.errors, "the report")[0]))
 
-    def test_event_of_a_source_is_refused_without_agg_incarnation(self) -> None:
-        self.allow("-agg.incarnation")
+    def test_worker_does_not_start_without_agg_bind(self) -> None:
+        self.allow("-agg.bind")
+        self.assertRaisesRegex(phonond.ConfigError, "'agg.bind'", self.storer)
+
+    def test_event_of_a_source_is_refused_without_a_command_that_it_needs(self) -> None:
+        for command in "agg.incarnation", "agg.sources", "agg.begin":
+            self.allow("-" + command)
+            with self.storer() as views:
+                with self.assertRaisesRegex(redis.exceptions.NoPermissionError, f"'{command}'"):
+                    views.add("home", {"n": 1}, source=command, position=1)
+                self.allow("+" + command)
+                views.add("home", {"n": 1}, source=command, position=1)
+        self.assertEqual(self.totals(), {"home": 3})
+
+    def test_other_source_is_refused_also_without_agg_differs(self) -> None:
+        self.allow("-agg.differs")
         with self.storer() as views:
-            with self.assertRaisesRegex(redis.exceptions.NoPermissionError, "'agg.incarnation'"):
-                views.add("home", {"n": 1}, source="log", position=1)
-            self.allow("+agg.incarnation")
-            views.add("home", {"n": 1}, source="log", position=1)
-        self.assertEqual(self.totals(), {"home": 1})
+            views.add("monday", {"n": 1}, source="the log", position=1)
+            views.position("the log")
+            with self.assertRaisesRegex(phonond.MismatchError, f"phononctl records forget {self.name} 'the log'"):
+                views.add("tuesday", {"n": 1}, source="the log", position=1)

@@ -64,6 +64,6 @@ with phonond.Aggregator("views", {"n": "sum"}, connect=lambda: psycopg.connect(o
         try:
             with closing(Consumer(properties)) as consumer:
                 consume(consumer)
-        except phonond.PhononError as error:  # SourceLostError, or the cluster is unavailable
+        except phonond.PhononError as error:  # a lost or refused source, or the cluster is unavailable
             logging.warning("joining the group again, to resume from the positions: %s", error)
             time.sleep(1)

@@ -11,6 +11,7 @@ from ..runtime.claims import Latch
 from ..runtime.clock import Backoff
 from ..transport.link import Command, checked
 from ..transport.pool import Pool
+from ..transport.replies import is_too_old
 from .rows import Schema
 
 logger = logging.getLogger("phonond")
@@ -131,7 +132,7 @@ def _raise_refusal(error: Exception) -> None:
     """Raises this package's exception for a reply that only an operator can change."""
     if is_reply(error, "MISMATCH"):
         raise MismatchError(str(error)) from error
-    if is_reply(error, "unknown command"):
+    if is_too_old(error):
         raise ConfigError(
             f"the cluster is older than this client, so finish the upgrade of the nodes first: {error}") from error
 

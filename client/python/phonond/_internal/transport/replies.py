@@ -43,8 +43,13 @@ def is_queue_full(error: object) -> bool:
 
 
 def is_source_limit(error: object) -> bool:
-    """Whether AGG.ADD was rejected because the aggregator has no room for another source."""
+    """Whether AGG.ADD or AGG.BEGIN was rejected because the aggregator has no room for another source."""
     return _begins(error, "too many sources")
+
+
+def is_too_old(error: object) -> bool:
+    """Whether a command was rejected because some or all of the nodes run an older release."""
+    return _begins(error, "unknown command") or _begins(error, "this command can be used when all nodes")
 
 
 def _begins(error: object, words: str) -> bool:
