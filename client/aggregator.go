@@ -18,16 +18,21 @@ import (
 // process writes it to the database.
 //
 // A source is an input that can be read again, such as a file. The cluster keeps the position of its last counted
-// event, and applies a batch only if it continues from there. That makes each event count once.
+// event, and applies a batch only if it continues from there. That makes each event count once. Samples of the events
+// show whether a source is still the same input.
 
 // ErrSourceLost is returned when an aggregator's source is not where this process left it, usually because another
 // process reads it too. Its unsent events were discarded. Call [Aggregator.Position], and read on from there.
 var ErrSourceLost = errors.New("client: source lost")
 
-// ErrMismatch means that an aggregator's database is behind the cluster, or was written by another cluster. Nothing is
-// stored, and the rows wait in the cluster, until the database matches or an operator runs the command that the error
-// names.
-var ErrMismatch = errors.New("client: the database does not match the cluster")
+// ErrMismatch means that something is not what an aggregator has used before:
+//
+//   - The database is behind the cluster, or was written by another cluster or aggregator. The rows wait in the cluster.
+//   - This process names another table than the others. It sends no event.
+//   - A source has other events than those that were counted, or its reader skips some. The event is not added.
+//
+// Nothing is stored or lost. The error names both sides, and the command that resolves it.
+var ErrMismatch = errors.New("client: mismatch")
 
 // declareTime is how long NewAggregator waits for the cluster, so that a program starts while that is down.
 const declareTime = time.Second
@@ -45,7 +50,8 @@ type AggregatorOptions[K comparable, V any] struct {
 	DB *sql.DB
 	// Table names a table of DB, or "schema.table", into which the aggregator merges its rows. It has a column for each
 	// field, and a unique key on exactly the columns of Key. While it does not fit, the rows wait in the cluster, and an
-	// error that wraps [ErrConfig] shows a statement that would. A row that lacks a field leaves that column alone.
+	// error that wraps [ErrConfig] shows a statement that would. A row that lacks a field leaves that column alone. An
+	// aggregator has one table: a process that names another gets [ErrMismatch].
 	//
 	// The totals are read back before the commit. If a trigger has changed one, the rows wait too. Rows that lack a
 	// partition or an automatic id wait while the others are stored, and are reported to OnError as [ErrPending].
@@ -121,8 +127,11 @@ type Aggregator[K comparable, V any] struct {
 }
 
 // NewAggregator declares an aggregator, and starts to store it if o says how. It returns an error that wraps [ErrConfig]
-// if another process has declared a field with another operator, or if the cluster's release is too old. If the cluster
-// does not reply within a second, the declaration is repeated in the background.
+// if another process has declared a field with another operator, or if the cluster's release is too old. It returns
+// [ErrMismatch] if another process has named another Table, or if only one of the two has StoreOnce.
+//
+// If the cluster does not reply within a second, the declaration is repeated in the background. While that is refused,
+// the events stay in this process, and [Aggregator.Flush] returns the error.
 func NewAggregator[K comparable, V any](
 	ctx context.Context, c *Client, name string, o AggregatorOptions[K, V],
 ) (*Aggregator[K, V], error) {
@@ -131,7 +140,7 @@ func NewAggregator[K comparable, V any](
 		return nil, err
 	}
 
-	a := &Aggregator[K, V]{cluster: &aggregatorCluster{c: c, schema: s, report: o.OnError}}
+	a := &Aggregator[K, V]{cluster: &aggregatorCluster{c: c, schema: s, report: o.OnError, destination: o.destination()}}
 	a.fields = reflect.ValueOf(&a.current).Elem()
 	if o.DB != nil {
 		a.guard = &guard{db: o.DB, number: c.options.DB, name: name, timeout: o.StoreTimeout}
@@ -179,6 +188,19 @@ func (o *AggregatorOptions[K, V]) complete(name string) error {
 	return nil
 }
 
+// destination returns the argument of AGG.BIND, or "" for a process that only adds.
+func (o *AggregatorOptions[K, V]) destination() string {
+	switch {
+	case o.Table != "":
+		return tableDestination + o.Table
+	case o.Store != nil:
+		return storeDestination
+	case o.StoreOnce != nil:
+		return unguardedDestination
+	}
+	return ""
+}
+
 // Add adds an event's values to a key. The event is lost if the process dies within about a quarter of a second, before
 // it is sent: see [Aggregator.Flush] and [Aggregator.AddFrom].
 //
@@ -193,7 +215,12 @@ func (a *Aggregator[K, V]) Add(ctx context.Context, key K, values V) error {
 // AddFrom is like [Aggregator.Add] for an event that can be read again from a source, such as a file or a partition. The
 // event is ignored if it is counted already. The positions of a source must increase.
 //
-// Start reading after [Aggregator.Position], or from the beginning. Events that the reader skips are never counted.
+// Start reading after [Aggregator.Position], or from the beginning. AddFrom returns [ErrMismatch] if a reader starts
+// further on without having called Position, or if it brings other keys than those that were counted at a source's
+// first positions or at its last, as a rotated file does. So a key must not depend on when the event is read. Each
+// further event of that source then gets the same error, until Position is called.
+//
+// A reader's first event may wait up to [Config.Timeout] for the cluster.
 func (a *Aggregator[K, V]) AddFrom(ctx context.Context, source string, at Position, key K, values V) error {
 	return a.AddManyFrom(ctx, source, at, Row[K, V]{Key: key, Values: values})
 }
@@ -206,10 +233,17 @@ func (a *Aggregator[K, V]) AddManyFrom(ctx context.Context, source string, at Po
 		if doubt != "" {
 			slog.Warn("phonond: "+doubt, "name", a.cluster.schema.name, "source", source)
 		}
-		if !errors.Is(err, errNewSource) {
-			return err
+		switch {
+		case err == nil:
+			return nil
+		case errors.Is(err, errNewSource):
+			_, err = a.resume(ctx, source, false)
+		case errors.Is(err, errNotAdmitted):
+			err = a.admit(ctx, source, at)
+		case errors.Is(err, errDiffers):
+			err = a.refuseDifferent(ctx, source, at)
 		}
-		if _, err := a.resume(ctx, source, false); err != nil {
+		if err != nil {
 			return err
 		}
 	}
@@ -247,7 +281,7 @@ func (a *Aggregator[K, V]) setEvent(e *rowsEvent[K], rows ...Row[K, V]) error {
 }
 
 // Position flushes, and returns the position of a source's last counted event. Read the source on from there. That also
-// ends [ErrSourceLost], unless this call is the first to return it.
+// ends the source's [ErrMismatch], and its [ErrSourceLost] unless this call is the first to return it.
 func (a *Aggregator[K, V]) Position(ctx context.Context, source string) (Position, error) {
 	if err := a.sender.flush(ctx); err != nil {
 		return Position{}, err
@@ -257,7 +291,7 @@ func (a *Aggregator[K, V]) Position(ctx context.Context, source string) (Positio
 
 // Flush returns when everything that was added is durable in the cluster. If it makes no progress for
 // [Config.Timeout], it returns [ErrUnknownOutcome]. The events are still being sent: flush again, and do not add them
-// again.
+// again. It also wraps [ErrMismatch] if this process names another table than the others.
 //
 // It returns [ErrSourceLost], once, for each source whose events the cluster has dropped, even if they were flushed
 // before. Likewise it returns [ErrConfig] for a source that the cluster refuses. All other events are then durable.

@@ -52,8 +52,7 @@ func (a *rowsAttempt[K, V]) run(ctx context.Context) error {
 	for _, key := range a.deferred {
 		a.failedKeys.Store(key, true)
 	}
-	// The cluster needs the database's positions only if the claim came without any, as after a recovery.
-	if a.positions != nil {
+	if !a.unconfirmed {
 		positions = ""
 	}
 	return a.done(ctx, positions)
@@ -97,16 +96,23 @@ func (a *rowsAttempt[K, V]) storeGuarded(ctx context.Context) (positions string,
 		return "", err
 	}
 
-	if a.positions != nil {
-		tx.positions = *a.positions
+	if len(a.deferred) > 0 { // the binding must hold these rows, because the positions move past their events
+		if _, err := a.judge(ctx, tx); err != nil {
+			return "", err
+		}
 	}
-	return tx.positions, tx.commit(ctx, a.fence)
+	return tx.next.positions, tx.commit(ctx, a.fence)
 }
 
 // storeUnguarded stores the generation with StoreOnce. An idempotency key must stand for the same rows in every
 // attempt, so the rows are read in full and sorted. For the same reason AGG.REJECT, which removes a row from the
 // generation, is sent only at the end, in one transaction with AGG.DONE.
 func (a *rowsAttempt[K, V]) storeUnguarded(ctx context.Context) error {
+	// No guard would show that the other workers have been given a database meanwhile.
+	if _, err := a.cluster.call(ctx, "AGG.BIND", unguardedDestination); err != nil {
+		return err
+	}
+
 	var all []readRow[K, V]
 	err := a.eachPage(ctx, func(page []readRow[K, V]) error {
 		a.rejectUnfit(page)

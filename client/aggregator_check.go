@@ -1,26 +1,24 @@
 package client
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
-	"log/slog"
 	"strings"
 	"sync/atomic"
 	"time"
-
-	"github.com/redis/go-redis/v9"
 
 	"phonond/client/internal/wire"
 )
 
 // The database may not be the one that the cluster has last written: it may be restored, replaced, or shared with
-// another cluster. Only the cluster knows which generation the guard must have, so it judges the guard with AGG.CHECK.
+// another cluster or aggregator. Only the cluster knows what the guard and the bindings must say, so it judges them.
 
-// The replies of AGG.CHECK.
+// The verdicts of AGG.GUARD, besides the error MISMATCH.
 const (
 	verdictStore   = "store"
 	verdictStored  = "stored"
-	verdictMissing = "missing" // like verdictStore, with a warning
 	verdictSuspect = "suspect" // the cluster has queued an empty generation, whose attempt gets the verdict
 )
 
@@ -36,7 +34,7 @@ const (
 type startCheck struct {
 	done     bool
 	failure  error // of the last check
-	reported bool  // that the table does not fit
+	reported bool  // that the table does not fit or match
 	next     time.Time
 	running  atomic.Int32
 }
@@ -50,22 +48,22 @@ func (s *storer[K, V]) suspectsGuard(ctx context.Context) bool {
 	defer cancel()
 	var verdict string
 	err := detach(ctx, &s.start.running, func(ctx context.Context) error {
-		tx, err := s.guard.begin(ctx)
+		tx, err := s.guard.begin(ctx, s.cluster.bindingKey.Load())
 		if err != nil {
 			return err
 		}
 		defer tx.close(ctx)
 		if s.table != nil {
-			if _, err := s.table.inspect(ctx, tx, tx.dialect); err != nil {
+			if _, err := s.table.resolve(ctx, tx, nil); err != nil {
 				return err
 			}
 		}
-		verdict, err = s.check(ctx, tx)
+		verdict, err = s.check(ctx, tx, 0)
 		return err
 	})
 	// Any other failure is only a warning of Close: no row is waiting, and the attempt to store one checks the
 	// guard too.
-	if isUnfit(err) && !s.start.reported {
+	if (isUnfit(err) || errors.Is(err, ErrMismatch)) && !s.start.reported {
 		s.start.reported = true
 		go s.cluster.report(err) // the callback may close the aggregator
 	}
@@ -75,35 +73,30 @@ func (s *storer[K, V]) suspectsGuard(ctx context.Context) bool {
 	return err == nil && verdict == verdictSuspect
 }
 
-// check has the cluster judge a locked guard, with or without a claim's token and the guard's positions.
-func (s *storer[K, V]) check(ctx context.Context, tx *guardedTx, claimed ...any) (verdict string, _ error) {
-	args := append([]any{max(tx.generation, -tx.generation)}, claimed...)
-	if s.table != nil && tx.generation == 0 { // Get would find the database behind, so a missing guard is a mismatch
-		args[0] = "NONE"
+// check has the cluster judge a locked guard, and notes what the transaction must commit. token is the claim's, or 0.
+func (s *storer[K, V]) check(ctx context.Context, tx *guardedTx, token int64) (verdict string, _ error) {
+	args := append([]any{token, tx.destination, max(tx.generation, -tx.generation), tx.positions}, tx.bindings...)
+	reply, err := wire.Decode[[]string](s.cluster.call(ctx, "AGG.GUARD", args...))
+	if err != nil || len(reply) < 3 {
+		return "", cmp.Or(err, wire.ErrBadReply)
 	}
-	reply, err := s.cluster.call(ctx, "AGG.CHECK", args...)
-	if redis.HasErrorPrefix(err, "MISMATCH") {
-		return "", markedError{error: err, mark: ErrMismatch}
-	}
-	verdict, _ = reply.(string)
-	if name := s.cluster.schema.name; verdict == verdictMissing && !s.warnedMissing.Swap(true) {
-		slog.Warn("phonond: the database is new or was emptied, and earlier events are not counted again; to rebuild "+
-			"the table, stop the workers, empty the table, delete the aggregator's row in phonond_aggregators, and run "+
-			"\""+resolveCommand(name)+" --replay\"", "name", name)
-	}
-	return verdict, err
+	tx.next.positions, tx.next.binding = reply[1], reply[2]
+	return reply[0], nil
 }
 
-// resolveCommand returns the command that resolves an aggregator's mismatch, quoted for a POSIX shell.
-func resolveCommand(name string) string {
+// resolveCommand returns the command that resolves an aggregator's mismatch.
+func resolveCommand(name string) string { return "phononctl records resolve " + shellWord(name) }
+
+// shellWord quotes a name for a POSIX shell.
+func shellWord(name string) string {
 	special := func(r rune) bool {
 		alphanumeric := 'a' <= r && r <= 'z' || 'A' <= r && r <= 'Z' || '0' <= r && r <= '9'
 		return !alphanumeric && !strings.ContainsRune("_-.:/@%+=,", r)
 	}
 	if strings.ContainsFunc(name, special) {
-		name = "'" + strings.ReplaceAll(name, "'", `'\''`) + "'"
+		return "'" + strings.ReplaceAll(name, "'", `'\''`) + "'"
 	}
-	return "phononctl records resolve " + name
+	return name
 }
 
 // begin locks the guard, and reports whether the generation is stored already.
@@ -113,13 +106,19 @@ func resolveCommand(name string) string {
 // only after a premature commit.
 func (a *rowsAttempt[K, V]) begin(ctx context.Context) (_ *guardedTx, stored bool, _ error) {
 	a.deadline.Reset(a.o.StoreTimeout)
-	tx, err := a.guard.begin(ctx)
+	tx, err := a.guard.begin(ctx, a.cluster.bindingKey.Load())
 	if err != nil {
 		return nil, false, err
 	}
-	stored, err = a.isStored(ctx, tx)
+	// Each attempt reads the catalog anew, because a column that was altered might round its values without an error.
+	if a.table != nil {
+		a.layout, err = a.table.resolve(ctx, tx, a.layout)
+	}
+	if err == nil {
+		stored, err = a.judge(ctx, tx)
+	}
 	if err == nil && !stored {
-		err = tx.record(ctx, -a.oldest)
+		err = tx.record(ctx, -a.oldest, tx.positions)
 	}
 	if err == nil && !stored && a.table != nil {
 		err = a.prepareTable(ctx, tx)
@@ -131,7 +130,8 @@ func (a *rowsAttempt[K, V]) begin(ctx context.Context) (_ *guardedTx, stored boo
 	return tx, stored, nil
 }
 
-func (a *rowsAttempt[K, V]) isStored(ctx context.Context, tx *guardedTx) (bool, error) {
+// judge has the cluster judge the guard for the claimed generation.
+func (a *rowsAttempt[K, V]) judge(ctx context.Context, tx *guardedTx) (stored bool, _ error) {
 	if tx.generation == -a.oldest {
 		return false, fmt.Errorf(
 			"%w: generation %d may be partly stored: either a Store has committed the transaction, as DDL does, or "+
@@ -139,11 +139,11 @@ func (a *rowsAttempt[K, V]) isStored(ctx context.Context, tx *guardedTx) (bool, 
 				"generation with \"phononctl records drop\", or, to store all of it, set the generation in "+
 				"phonond_aggregators to %d", ErrConfig, a.oldest, a.oldest-1)
 	}
-	verdict, err := a.check(ctx, tx, a.token, tx.positions)
+	verdict, err := a.check(ctx, tx, a.token)
 	switch {
 	case err != nil:
 		return false, err
-	case verdict == verdictStore, verdict == verdictMissing, verdict == verdictStored:
+	case verdict == verdictStore, verdict == verdictStored:
 		return verdict == verdictStored, nil
 	}
 	return false, wire.ErrBadReply

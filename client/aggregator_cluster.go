@@ -14,11 +14,23 @@ import (
 	"phonond/client/internal/wire"
 )
 
+// The destinations of an aggregator.
+const (
+	tableDestination     = "table:" // followed by the table's name
+	storeDestination     = "store"
+	unguardedDestination = "unguarded"
+)
+
 // aggregatorCluster sends the commands of one aggregator.
 type aggregatorCluster struct {
 	c      *Client
 	schema *schema
 	report func(error)
+	// destination says where this process stores or reads the rows, as AGG.BIND takes it. It is empty if the process only
+	// adds. The cluster refuses a process whose destination is not that of the others.
+	destination string
+	// bindingKey is the reply to AGG.BIND, which selects the related rows of the guard's table.
+	bindingKey atomic.Int64
 
 	declared atomic.Bool
 	// confirm adds CONFIRM to the declaration. A cluster that does not know the aggregator may have lost it, so that
@@ -29,7 +41,7 @@ type aggregatorCluster struct {
 	failure atomic.Pointer[error] // why this process's last attempt to store has failed, or nil
 }
 
-// declare makes one attempt to declare the aggregator, unless that is done.
+// declare makes one attempt to declare the aggregator and its destination, unless that is done.
 func (a *aggregatorCluster) declare(ctx context.Context) error {
 	if a.declared.Load() {
 		return nil
@@ -43,9 +55,17 @@ func (a *aggregatorCluster) declare(ctx context.Context) error {
 	}
 
 	_, err := a.c.doCancelable(ctx, args...)
-	switch {
-	case isUnavailable(err), redis.HasErrorPrefix(err, "OOM"):
+	if err == nil && a.destination != "" {
+		var key int64
+		if key, err = wire.Number(a.c.doCancelable(ctx, "AGG.BIND", a.schema.name, a.destination)); err == nil {
+			a.bindingKey.Store(key)
+		}
+	}
+	switch err = classifyAggregatorError(err); {
+	case isUnavailable(err):
 		return withOutcome(ErrNotApplied, err)
+	case errors.Is(err, ErrMismatch), errors.Is(err, ErrConfig):
+		return err
 	case err != nil:
 		return fmt.Errorf("%w: cannot declare the aggregator %s: %w", ErrConfig, a.schema.name, err)
 	}
@@ -54,23 +74,35 @@ func (a *aggregatorCluster) declare(ctx context.Context) error {
 	return nil
 }
 
-// pipeline sends commands once, after declaring the aggregator if necessary. It wraps temporary refusals in
-// [ErrNotApplied], so that callers retry them.
+// pipeline sends commands once, after declaring the aggregator if necessary.
 func (a *aggregatorCluster) pipeline(ctx context.Context, commands [][]any) []result {
 	if err := a.declare(ctx); err != nil {
 		return slices.Repeat([]result{{err: err}}, len(commands))
 	}
 	results := a.c.pipeline(ctx, commands)
 	for i, r := range results {
-		missing := redis.HasErrorPrefix(r.err, "NOAGGREGATOR")
-		if missing { // the cluster has lost it
+		if redis.HasErrorPrefix(r.err, "NOAGGREGATOR") { // the cluster has lost it
 			a.declared.Store(false)
 		}
-		if missing || redis.HasErrorPrefix(r.err, "UNCONFIRMED") || redis.HasErrorPrefix(r.err, "OOM") {
-			results[i].err = fmt.Errorf("%w: %w", ErrNotApplied, r.err)
-		}
+		results[i].err = classifyAggregatorError(r.err)
 	}
 	return results
+}
+
+// classifyAggregatorError gives an error reply its kind. A temporary refusal is [ErrNotApplied], so that callers retry.
+func classifyAggregatorError(err error) error {
+	is := func(prefix string) bool { return redis.HasErrorPrefix(err, prefix) }
+	switch {
+	case err == nil:
+	case is("NOAGGREGATOR"), is("UNCONFIRMED"), is("OOM"):
+		return fmt.Errorf("%w: %w", ErrNotApplied, err)
+	case is("MISMATCH"):
+		return markedError{error: err, mark: ErrMismatch}
+	case is("unknown command"):
+		return fmt.Errorf("%w: the cluster's release is too old for this client; finish the upgrade of the nodes first: %w",
+			ErrConfig, err)
+	}
+	return err
 }
 
 // call sends an idempotent command about the aggregator until the cluster replies, for up to [Config.Timeout].
@@ -87,18 +119,6 @@ func (a *aggregatorCluster) call(ctx context.Context, name string, args ...any) 
 		return r.value, r.err
 	})
 	return reply, a.explain(ctx, err)
-}
-
-// position returns a source's position, and its cell.
-func (a *aggregatorCluster) position(ctx context.Context, source string) (at Position, cell string, err error) {
-	cell, err = wire.Text(a.call(ctx, "AGG.POSITION", source))
-	if errors.Is(err, redis.Nil) {
-		return at, "", nil
-	}
-	if err == nil {
-		at, err = ParsePosition(cell)
-	}
-	return at, cell, err
 }
 
 // incarnation returns a number that changes whenever the sources' positions may have gone back.

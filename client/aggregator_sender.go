@@ -49,6 +49,7 @@ type chain[K comparable] struct {
 	open           *batch[K]   // the batch that takes new events, or nil
 	sealed         []*batch[K] // the batches that are ready to be sent, oldest first
 	lost           error       // set once the cluster has refused a source, or reported an unexpected position
+	sampler        sampler[K]  // not used by the writer
 }
 
 func (c *chain[K]) lose(aggregator, position string) {
@@ -63,6 +64,8 @@ type batch[K comparable] struct {
 	merged   int       // the rows of events that were merged into an earlier one
 	began    time.Time
 	position Position // where the chain is after this batch
+	// head and tail are the samples of a source's sealed batch, as AGG.ADD takes them.
+	head, tail string
 	// doubtfulSince is when it was first sent without a definite reply, in the time of [Client.now].
 	doubtfulSince time.Time
 	ended         bool // acknowledged or discarded
@@ -199,7 +202,13 @@ func (s *sender[K]) add(c *chain[K], e *rowsEvent[K], at Position) {
 		s.bytes += e.size
 	}
 
-	b.position = at
+	if c != s.writer {
+		b.position = at
+		c.sampler.lastKeys = e.keys
+		if c.sampler.taken < headSamples {
+			c.sampler.addToHead(schema.key, at, e.keys)
+		}
+	}
 	limit := s.batchRows
 	if b.merged >= (denseRatio-1)*len(b.keys) {
 		limit = s.denseRows
@@ -233,6 +242,8 @@ func (s *sender[K]) seal(c *chain[K]) {
 	if c == s.writer {
 		s.written++
 		b.position = Offset(s.written)
+	} else {
+		b.head, b.tail = c.sampler.endBatch(s.cluster.schema.key)
 	}
 	if len(b.keys) >= s.batchRows {
 		clear(b.index)
@@ -276,7 +287,7 @@ func (s *sender[K]) drain(ctx context.Context) (err error) {
 		s.await(ctx, func() bool {
 			// Waiting is pointless if the cluster refuses the events. But the cause of an old refusal may have been
 			// fixed, so only an attempt that has ended during this flush counts. Each attempt replaces s.changed.
-			refused := s.changed != before && errors.Is(s.failure, ErrConfig)
+			refused := s.changed != before && needsOperator(s.failure)
 			return refused || slices.ContainsFunc(awaited, ended)
 		})
 		awaited = slices.DeleteFunc(awaited, ended)
@@ -287,6 +298,9 @@ func (s *sender[K]) drain(ctx context.Context) (err error) {
 	}
 	return nil
 }
+
+// needsOperator reports whether the cluster will go on refusing the events until something is changed.
+func needsOperator(err error) bool { return errors.Is(err, ErrConfig) || errors.Is(err, ErrMismatch) }
 
 func (s *sender[K]) refuseEvents() {
 	s.mu.Lock()
@@ -405,7 +419,7 @@ func (s *sender[K]) send(ctx context.Context, due []sending[K]) (failure error) 
 		case r.err == nil: // an earlier reply has ended the batch
 		case wire.IsSourceLimit(r.err):
 			s.refuse(d.chain, r.err)
-		case errors.Is(r.err, ErrConfig):
+		case needsOperator(r.err):
 			failure = r.err
 		case isUnavailable(r.err) && !errors.Is(r.err, redis.ErrClosed):
 			failure = r.err
@@ -426,8 +440,11 @@ func (s *sender[K]) command(d sending[K]) []any {
 	if d.chain == s.writer {
 		kind = "WRITER"
 	}
-	args := make([]any, 0, 7+len(schema.fields)+len(b.keys)+len(b.values))
+	args := make([]any, 0, 10+len(schema.fields)+len(b.keys)+len(b.values))
 	args = append(args, "AGG.ADD", schema.name, kind, d.name, d.previous, b.position.cell())
+	if d.chain != s.writer {
+		args = append(args, "SAMPLES", b.head, b.tail)
+	}
 	if b.needsTypes(schema) { // the option costs the cluster another pass over the rows
 		args = append(args, "TYPES")
 	}
@@ -461,12 +478,15 @@ func (s *sender[K]) observe(d sending[K], position string) {
 // and fill the buffer that all sources share. s.mu must be held.
 func (s *sender[K]) refuse(c *chain[K], refusal error) {
 	if c.lost == nil {
-		c.lost = fmt.Errorf("%w: the events of the source %s are not counted: %w; run \"phononctl records forget\" for "+
-			"finished sources of %s, then call Position, and read on from there",
-			ErrConfig, c.name, refusal, s.cluster.schema.name)
+		c.lost = sourceLimitError(s.cluster.schema.name, c.name, refusal)
 		go s.cluster.report(c.lost) // the callback may add events
 	}
 	s.discard(c)
+}
+
+func sourceLimitError(aggregator, source string, refusal error) error {
+	return fmt.Errorf("%w: the events of the source %s are not counted: %w; run \"phononctl records forget\" for "+
+		"finished sources of %s, then call Position, and read on from there", ErrConfig, source, refusal, aggregator)
 }
 
 // discard drops all batches of a chain. s.mu must be held.

@@ -7,6 +7,8 @@ import (
 	"log/slog"
 	"slices"
 	"time"
+
+	"phonond/client/internal/wire"
 )
 
 const (
@@ -16,37 +18,54 @@ const (
 	incarnationTime = time.Second
 )
 
-// errNewSource is returned by [sender.addFrom] until the source's position has been read from the cluster.
-var errNewSource = errors.New("client: the source has not been resumed")
+// These results of [sender.addFrom] name the call to the cluster that is due. It is made without the mutex.
+var (
+	errNewSource   = errors.New("client: the source has not been resumed")
+	errNotAdmitted = errors.New("client: the reader's first event has not been admitted")
+	errDiffers     = errors.New("client: the event differs from the counted one")
+)
 
 // source is what this process knows about one source. After a restart, the application may replay events that are
 // counted already. These are ignored, so last can be behind counted.
 type source[K comparable] struct {
 	chain   *chain[K] // the batches that the cluster has not acknowledged
 	counted Position  // events up to this position are counted, or in a batch
-	last    Position  // the position of the previous event, even if that was ignored
 	event   rowsEvent[K]
-	told    bool // ErrSourceLost has been returned to the application
+	told    bool // the chain's error has been returned to the application
+	reader
 
 	// These serve [source.doubt].
-	asked   bool     // the application has called Position
-	begun   bool     // it has passed an event since the position was read
 	warned  bool     // a doubt has been logged
 	reached Position // the previous event before the source was lost, if it was
+}
+
+// reader is what the application has done with a source since its position was read.
+type reader struct {
+	asked      bool     // it has called Position
+	admitted   Position // where the cluster has let it begin
+	last       Position // the position of the previous event, even if that was ignored
+	comparison comparison
 }
 
 // coveredBy reports whether the cluster, being at the given position, has all events that this process has counted.
 func (s *source[K]) coveredBy(at Position) bool { return !at.before(s.counted) }
 
-// doubt returns a warning if the first event after the position was read suggests that the reader has not resumed from
-// there. It is no error, because positions need not be consecutive.
+// needsAdmission reports whether the cluster must agree to a reader's first event. It records where a new source
+// begins, so that no later reader skips the events of one that has died before it has sent them. Positions need not be
+// consecutive, so a reader that has asked where to go on is trusted.
+func (s *source[K]) needsAdmission(first Position) bool {
+	if first == s.admitted || !first.after(s.counted) {
+		return false
+	}
+	consecutive := first.kind == offsetPosition && first.offset-1 == s.counted.offset
+	return s.counted.IsZero() || !s.asked && !consecutive
+}
+
+// doubt returns a warning if the first event after a loss suggests that the reader has asked for the position, but not
+// resumed from there. It is no error, because positions need not be consecutive.
 func (s *source[K]) doubt(first Position) string {
-	switch {
-	case !s.asked && s.counted.kind == offsetPosition && first.after(s.counted) && first.offset-1 > s.counted.offset:
-		return fmt.Sprintf("the source is at position %v, but its first event is at %v, so up to %d events may be "+
-			"skipped; call Position, and read on from there", s.counted, first, uint64(first.offset-s.counted.offset-1))
-	case s.reached.IsZero() || first.kind != s.reached.kind || !first.after(s.reached):
-	case s.counted.before(s.reached) || !first.after(s.counted):
+	goesOn := !s.reached.IsZero() && first.kind == s.reached.kind && first.after(s.reached)
+	if goesOn && (s.counted.before(s.reached) || !first.after(s.counted)) {
 		return fmt.Sprintf("the source was lost at %v and is at position %v, but its reader goes on at %v, so events "+
 			"may be skipped; read on from Position, and give each consumer of a stream's group its own source",
 			s.reached, s.counted, first)
@@ -89,11 +108,20 @@ func (s *sender[K]) addFrom(ctx context.Context, name string, at Position, fill 
 			ErrRecord, src.chain.name, at, src.last)
 	}
 
-	if !src.begun && !src.warned {
+	first := src.last.IsZero()
+	if first && src.needsAdmission(at) {
+		return "", errNotAdmitted
+	}
+	if src.comparison.reaches(at) {
+		event := eventSample{position: at, hash: hashKeys(s.cluster.schema.key, s.event.keys)}
+		if !src.comparison.accepts(event, first) {
+			return "", errDiffers
+		}
+	}
+	if first && !src.warned {
 		doubt = src.doubt(at)
 		src.warned = doubt != ""
 	}
-	src.begun = true
 	if at.after(src.counted) {
 		s.add(src.chain, &s.event, at)
 		src.counted = at
@@ -102,6 +130,47 @@ func (s *sender[K]) addFrom(ctx context.Context, name string, at Position, fill 
 	// The source keeps this event to recognize a repetition. Swapping the buffers avoids a copy.
 	src.event, s.event = s.event, src.event
 	return doubt, nil
+}
+
+// admit asks the cluster whether a reader may begin at a position.
+func (a *Aggregator[K, V]) admit(ctx context.Context, name string, first Position) error {
+	switch _, err := a.cluster.call(ctx, "AGG.BEGIN", name, first.cell()); {
+	case wire.IsSourceLimit(err):
+		return a.sender.refuseReader(name, sourceLimitError(a.cluster.schema.name, name, err))
+	case isUnavailable(err):
+		return withOutcome(ErrNotApplied, err)
+	case errors.Is(err, ErrMismatch):
+		return a.sender.refuseReader(name, err)
+	case err != nil:
+		return err
+	}
+	a.sender.mu.Lock()
+	defer a.sender.mu.Unlock()
+	a.sender.sources[name].admitted = first
+	return nil
+}
+
+// refuseDifferent refuses a reader whose events are not those that were counted. The cluster shows that in its status,
+// and words the error.
+func (a *Aggregator[K, V]) refuseDifferent(ctx context.Context, name string, at Position) error {
+	aggregator := a.cluster.schema.name
+	refusal := a.sender.refuseReader(name, fmt.Errorf("%w: the source %q of %s has other events up to position %v than "+
+		"those that were counted; if it has started again, run \"phononctl records forget %s %s\"",
+		ErrMismatch, name, aggregator, at, shellWord(aggregator), shellWord(name)))
+	if _, err := a.cluster.call(ctx, "AGG.DIFFERS", name, at.cell()); errors.Is(err, ErrMismatch) && !isUnavailable(err) {
+		return a.sender.refuseReader(name, err)
+	}
+	return refusal
+}
+
+// refuseReader makes each event of a source fail with refusal, until its position is read again. It returns refusal.
+func (s *sender[K]) refuseReader(name string, refusal error) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	src := s.sources[name]
+	src.chain.lost, src.told = refusal, true
+	src.reader = reader{}
+	return refusal
 }
 
 // resume asks the cluster for a source's position, and returns where the application must read on. If the process's own
@@ -121,27 +190,40 @@ func (a *Aggregator[K, V]) resume(ctx context.Context, name string, asked bool) 
 		}
 		a.incarnation.CompareAndSwap(nil, &incarnation)
 	}
-	at, cell, err := a.cluster.position(ctx, name)
+	state, err := a.cluster.source(ctx, name)
 	if err != nil {
 		return at, err
 	}
-	return a.sender.resume(name, at, cell, asked)
+	return a.sender.resume(state, asked)
 }
 
-// resume reconciles a source with its position in the cluster, whose encoding is cell. See [Aggregator.resume].
-func (s *sender[K]) resume(name string, at Position, cell string, asked bool) (Position, error) {
+// resume reconciles a source with its state in the cluster. See [Aggregator.resume].
+func (s *sender[K]) resume(state sourceState, asked bool) (Position, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	fresh := &source[K]{chain: &chain[K]{name: name, acknowledged: cell}, counted: at, asked: asked}
-	switch src := s.sources[name]; {
+	at, cell := state.position, state.position.cell()
+	fresh := &source[K]{
+		chain:   &chain[K]{name: state.name, acknowledged: cell},
+		counted: at,
+		reader:  reader{asked: asked, comparison: newComparison(state)},
+	}
+	switch src := s.sources[state.name]; {
 	case src == nil:
+	case !asked: // another goroutine has resumed it meanwhile
+		return src.counted, nil
 	case src.told: // the application knows of the loss
 		fresh.reached = src.last
 		fresh.warned = src.warned
 	case src.chain.lost == nil && src.chain.acknowledged == cell:
 		// The cluster is where this process left it. The application may rewind, so any position may come next.
-		src.last = Position{}
-		src.asked = src.asked || asked
+		if !src.last.IsZero() {
+			src.reached = Position{}
+		}
+		if src.chain.open != nil { // another goroutine has added since the flush
+			s.seal(src.chain)
+		}
+		src.reader = fresh.reader
+		src.chain.sampler.taken = 0
 		return src.counted, nil
 	case src.chain.lost == nil && src.coveredBy(at): // another reader is ahead
 		fresh.warned = src.warned
@@ -152,7 +234,7 @@ func (s *sender[K]) resume(name string, at Position, cell string, asked bool) (P
 		}
 		return Position{}, src.chain.lost
 	}
-	s.sources[name] = fresh
+	s.sources[state.name] = fresh
 	return at, nil
 }
 
@@ -203,12 +285,12 @@ func (a *Aggregator[K, V]) currentIncarnation(ctx context.Context, last int64) (
 // compareSources marks the sources whose position in the cluster is before the acknowledged one.
 func (a *Aggregator[K, V]) compareSources(ctx context.Context) error {
 	for c, want := range a.sender.acknowledgedPositions() {
-		at, cell, err := a.cluster.position(ctx, c.name)
+		state, err := a.cluster.source(ctx, c.name)
 		if err != nil {
 			return err
 		}
-		if at.before(want) {
-			a.sender.loseSource(c, cell)
+		if state.position.before(want) {
+			a.sender.loseSource(c, state.position.cell())
 		}
 	}
 	return nil

@@ -3,8 +3,6 @@ package client
 import (
 	"cmp"
 	"context"
-	"strconv"
-	"strings"
 
 	"phonond/client/internal/wire"
 )
@@ -17,15 +15,18 @@ type sourceState struct {
 	tail     []eventSample // of its last sampled event, or empty
 }
 
-// eventSample identifies the event at a position.
-type eventSample struct {
-	position Position
-	hash     uint32
-}
-
 // listSources returns all sources that the cluster knows, by name. It waits while their positions are unconfirmed.
 func (a *Aggregator[K, V]) listSources(ctx context.Context) ([]sourceState, error) {
 	return parseSources(a.cluster.call(ctx, "AGG.SOURCES"))
+}
+
+// source returns the state of one source, which is empty if the cluster does not know it.
+func (a *aggregatorCluster) source(ctx context.Context, name string) (sourceState, error) {
+	states, err := parseSources(a.call(ctx, "AGG.SOURCES", name))
+	if len(states) == 0 {
+		return sourceState{name: name}, err
+	}
+	return states[0], nil
 }
 
 // parseSources parses a reply of AGG.SOURCES, which has a list for each source: name, position or nil, head, tail.
@@ -52,21 +53,4 @@ func parseSources(reply any, err error) ([]sourceState, error) {
 		}
 	}
 	return states, nil
-}
-
-// parseSamples parses "position:hash,position:hash", or "".
-func parseSamples(text string) (samples []eventSample, _ error) {
-	if text == "" {
-		return nil, nil
-	}
-	for one := range strings.SplitSeq(text, ",") {
-		position, digits, _ := strings.Cut(one, ":")
-		at, positionErr := ParsePosition(position)
-		hash, hashErr := strconv.ParseUint(digits, 16, 32)
-		if positionErr != nil || hashErr != nil {
-			return nil, wire.ErrBadReply
-		}
-		samples = append(samples, eventSample{position: at, hash: uint32(hash)})
-	}
-	return samples, nil
 }

@@ -29,30 +29,40 @@ func readAt(t *testing.T, a *client.Aggregator[string, visit], positions ...stri
 	return a.Flush(t.Context())
 }
 
-func TestReaderThatSkipsEventsIsWarnedUnlessItHasAskedForThePosition(t *testing.T) {
-	c, name, l := clientWith(t, client.Config{}), rand.Text(), logtest.Capture(t)
-	check(readAt(t, newReader(t, c, name), "5"))       // a new source may begin anywhere
-	check(readAt(t, newReader(t, c, name), "6", "9"))  // resumed
-	check(readAt(t, newReader(t, c, name), "0", "20")) // read from the beginning
-	asked := newReader(t, c, name)
-	must(asked.Position(t.Context(), "log"))
-	check(readAt(t, asked, "30"))
-	l.Want(t, "skipped", 0)
-	check(readAt(t, newReader(t, c, name), "41", "50"))
-	l.Want(t, "position 30, but its first event is at 41, so up to 10 events may be skipped", 1)
+func TestReaderThatSkipsEventsIsRefusedUntilItAsksForThePosition(t *testing.T) {
+	ctx, c, name := t.Context(), clientWith(t, client.Config{}), rand.Text()
+	check(readAt(t, newReader(t, c, name), "5"))            // a new source may begin anywhere
+	check(readAt(t, newReader(t, c, name), "6", "9"))       // resumed
+	check(readAt(t, newReader(t, c, name), "5", "6", "20")) // read from the beginning
+
+	a := newReader(t, c, name)
+	for _, at := range []string{"31", "21"} { // the refusal sticks
+		if err := readAt(t, a, at); !isMismatch(err, "up to position 20, but this reader starts at 31") {
+			t.Errorf("at %s, got %v", at, err)
+		}
+	}
+	check(errors.Join(a.AddFrom(ctx, "other", client.Offset(31), "home", visit{N: 1}), a.Flush(ctx)))
+	if at := must(a.Position(ctx, "log")); at != client.Offset(20) {
+		t.Errorf("the source is at %v", at)
+	}
+	check(readAt(t, a, "31"))
 }
 
-func TestConsumersThatShareASourceAreWarned(t *testing.T) {
+func TestConsumerThatSharesASourceIsRefusedUnlessItResumes(t *testing.T) {
 	for want, next := range map[int][]string{1: {"3-0", "5-0"}, 0: {"5-0"}} { // going on, and resuming
 		c, name, l := clientWith(t, client.Config{}), rand.Text(), logtest.Capture(t)
 		first := newReader(t, c, name)
 		check(readAt(t, first, "1-0"))
-		check(readAt(t, newReader(t, c, name), "4-0"))
+		second := newReader(t, c, name)
+		must(second.Position(t.Context(), "log"))
+		check(readAt(t, second, "4-0"))
 		if err := readAt(t, first, "2-0"); !errors.Is(err, client.ErrSourceLost) {
 			t.Fatalf("the first consumer got %v", err)
 		}
 		must(first.Position(t.Context(), "log"))
-		check(readAt(t, first, next...))
+		if err := readAt(t, first, next...); (want == 1) != isMismatch(err, "other events") {
+			t.Errorf("after %v, got %v", next, err)
+		}
 		l.Want(t, "its own source", want)
 	}
 }
@@ -64,7 +74,7 @@ func TestPositionThatGoesBackAdvisesToCallPosition(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 	must(a.Position(t.Context(), "log"))
-	check(readAt(t, a, "3", "6"))
+	check(readAt(t, a, "3", "5", "6"))
 }
 
 func TestSourceAboveTheLimitFailsAlone(t *testing.T) {
@@ -78,8 +88,7 @@ func TestSourceAboveTheLimitFailsAlone(t *testing.T) {
 	must(others.Exec(ctx))
 
 	addExtra := func() error { return a.AddFrom(ctx, "extra", client.Offset(1), "extra", visit{N: 1}) }
-	check(addExtra())
-	for _, err := range []error{readAt(t, a, "2"), addExtra()} {
+	for _, err := range []error{addExtra(), addExtra()} {
 		if !errors.Is(err, client.ErrConfig) || !strings.Contains(err.Error(), "records forget") {
 			t.Errorf("got %v, want the remedy", err)
 		}
@@ -114,7 +123,8 @@ func startReader(t *testing.T, first any) (_ *client.Aggregator[string, visit], 
 	node := clienttest.Start(t, map[string]any{
 		"AGG.DECLARE":     clienttest.Status("OK"),
 		"AGG.INCARNATION": func([]string) any { return *incarnation.Load() },
-		"AGG.POSITION":    nil,
+		"AGG.SOURCES":     []any{},
+		"AGG.BEGIN":       clienttest.Status("OK"),
 		"AGG.ADD":         []any{1, "7"},
 	})
 	a := newReader(t, clientWith(t, client.Config{Addrs: []string{node.Addr}, Timeout: time.Minute}), "views")

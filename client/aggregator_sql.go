@@ -17,6 +17,9 @@ import (
 //
 // The guard makes storing idempotent. The transaction that writes a generation's rows also locks and advances the
 // guard, so a second attempt waits for the first, and then sees whether it has committed.
+//
+// A second row, the binding, says which cluster and table the guard belongs to, and holds the deferred rows. Only the
+// cluster reads its text. Its db is -1 - db, and its generation is a key that the aggregators of one table share.
 type guard struct {
 	db      *sql.DB
 	number  int // of the Redis database
@@ -42,6 +45,13 @@ const (
 	lockMySQLGuard = insertGuard + `ON DUPLICATE KEY UPDATE generation = generation`
 	readGuard      = `SELECT generation, positions FROM phonond_aggregators WHERE db = ? AND name = ?`
 	writeGuard     = `UPDATE phonond_aggregators SET generation = ?, positions = ? WHERE db = ? AND name = ?`
+
+	readBindings  = `SELECT positions FROM phonond_aggregators WHERE db < 0 AND (generation = ? OR db = ? AND name = ?)`
+	insertBinding = `INSERT INTO phonond_aggregators (db, name, generation, positions) VALUES (?, ?, ?, ?) `
+	writeBinding  = insertBinding +
+		`ON CONFLICT (db, name) DO UPDATE SET generation = excluded.generation, positions = excluded.positions`
+	writeMySQLBinding = insertBinding +
+		`ON DUPLICATE KEY UPDATE generation = VALUES(generation), positions = VALUES(positions)`
 )
 
 // guardedTx is the transaction that stores one generation.
@@ -56,11 +66,16 @@ type guardedTx struct {
 	// The guard's row, as it was when it was locked. The generation of a new row is 0.
 	generation int64
 	positions  string
+
+	destination string // as AGG.GUARD takes it
+	bindingKey  int64
+	bindings    []any                               // the aggregator's own, and those with its key
+	next        struct{ positions, binding string } // what AGG.GUARD has said to commit
 }
 
-// begin locks and reads the guard.
-func (g *guard) begin(ctx context.Context) (_ *guardedTx, err error) {
-	tx := &guardedTx{guard: g}
+// begin locks the guard, and reads it with the bindings.
+func (g *guard) begin(ctx context.Context, bindingKey int64) (_ *guardedTx, err error) {
+	tx := &guardedTx{guard: g, destination: storeDestination, bindingKey: bindingKey}
 	tx.conn, err = g.db.Conn(ctx)
 	if err != nil {
 		return nil, err
@@ -83,14 +98,37 @@ func (g *guard) begin(ctx context.Context) (_ *guardedTx, err error) {
 		return nil, err
 	}
 
-	read := tx.sql(readGuard)
+	if err := tx.read(ctx); err != nil {
+		return nil, fmt.Errorf("read the table phonond_aggregators: %w", err)
+	}
+	return tx, nil
+}
+
+// bindingNumber returns the value of the column db in the binding.
+func (g *guard) bindingNumber() int { return -1 - g.number }
+
+func (tx *guardedTx) read(ctx context.Context) error {
+	g, read := tx.guard, tx.sql(readGuard)
 	if tx.dialect == mysql {
 		read += " FOR UPDATE"
 	}
 	if err := tx.QueryRowContext(ctx, read, g.number, g.name).Scan(&tx.generation, &tx.positions); err != nil {
-		return nil, fmt.Errorf("read the table phonond_aggregators: %w", err)
+		return err
 	}
-	return tx, nil
+
+	rows, err := tx.QueryContext(ctx, tx.sql(readBindings), tx.bindingKey, g.bindingNumber(), g.name)
+	if err != nil {
+		return err
+	}
+	defer rows.Close()
+	for rows.Next() {
+		var binding string
+		if err := rows.Scan(&binding); err != nil {
+			return err
+		}
+		tx.bindings = append(tx.bindings, binding)
+	}
+	return rows.Err()
 }
 
 func (g *guard) findDialect(ctx context.Context, conn sqltable.Database) (sqltable.Dialect, error) {
@@ -176,15 +214,22 @@ func (tx *guardedTx) sql(statement string) string {
 	return statement
 }
 
-func (tx *guardedTx) record(ctx context.Context, generation int64) error {
-	_, err := tx.ExecContext(ctx, tx.sql(writeGuard), generation, tx.positions, tx.guard.number, tx.guard.name)
+func (tx *guardedTx) record(ctx context.Context, generation int64, positions string) error {
+	_, err := tx.ExecContext(ctx, tx.sql(writeGuard), generation, positions, tx.guard.number, tx.guard.name)
 	return err
 }
 
 // commit advances the guard to fence, and commits. All generations up to that number then count as stored.
 func (tx *guardedTx) commit(ctx context.Context, fence int64) error {
-	if err := tx.record(ctx, fence); err != nil {
+	if err := tx.record(ctx, fence, tx.next.positions); err != nil {
 		return err
+	}
+	g, write := tx.guard, writeBinding
+	if tx.dialect == mysql {
+		write = writeMySQLBinding
+	}
+	if _, err := tx.ExecContext(ctx, tx.sql(write), g.bindingNumber(), g.name, tx.bindingKey, tx.next.binding); err != nil {
+		return fmt.Errorf("write the binding in phonond_aggregators: %w", err)
 	}
 	if err := tx.Commit(); err != nil {
 		return markedError{error: fmt.Errorf("commit: %w", err), mark: errCommit}

@@ -51,9 +51,7 @@ type storer[K comparable, V any] struct {
 	probing    probeSchedule
 	refused    atomic.Int64 // the generation whose rows were all rejected
 	failedKeys sync.Map     // the cells of the keys that have failed, and still wait in the cluster
-	// warnedMissing keeps a missing guard from being logged at each attempt.
-	warnedMissing atomic.Bool
-	use           storeUse
+	use        storeUse
 }
 
 // rowsClaim is a reply to AGG.CLAIM.
@@ -61,9 +59,9 @@ type rowsClaim struct {
 	oldest, newest int64         // the unstored generations, or 0
 	delay          time.Duration // until the oldest is due, or 0 if that is unknown
 	token          int64         // if it is not 0, this worker must store the oldest generation
-	// positions holds the sources' positions at the end of the generation. It is nil if the cluster may be behind the
-	// database, as after a recovery. AGG.DONE must then report the database's positions.
-	positions *string
+	// unconfirmed means that the cluster's positions may be behind the database's, as after a recovery. AGG.DONE must then
+	// report those.
+	unconfirmed bool
 	// fence is the number that the database records as stored: the last one before the next generation.
 	fence int64
 }
@@ -144,6 +142,8 @@ func (s *storer[K, V]) leaveOnce(ctx context.Context) (err error) {
 	if err = s.storeUntilConfirmed(ctx); err != nil {
 		err = fmt.Errorf("%w: the rows of %s are safe in the cluster, but not stored yet: %w",
 			ErrPending, s.cluster.schema.name, causeError{err})
+	} else if !s.start.done && errors.Is(s.start.failure, ErrMismatch) {
+		err = s.start.failure
 	} else if !s.start.done && s.start.failure != nil {
 		slog.Warn("phonond: the guard in phonond_aggregators could not be compared with the cluster, so a database "+
 			"that is behind would go unnoticed", "name", s.cluster.schema.name, "error", s.start.failure)
@@ -258,11 +258,9 @@ func parseRowsClaim(reply []any) (claim rowsClaim, _ error) {
 	case len(reply) < 6 || reply[0] != "claimed":
 		return claim, wire.ErrBadReply
 	}
-	claim = rowsClaim{oldest: number(1), newest: number(2), token: number(3), fence: number(5)}
-	if positions, ok := reply[4].(string); ok {
-		claim.positions = &positions
-	}
-	return claim, nil
+	return rowsClaim{
+		oldest: number(1), newest: number(2), token: number(3), unconfirmed: reply[4] == nil, fence: number(5),
+	}, nil
 }
 
 // store stores a claimed generation.
@@ -276,7 +274,6 @@ func (s *storer[K, V]) store(ctx context.Context, claim rowsClaim) error {
 	err := detach(limited, &s.running, a.run)
 	if err == nil {
 		s.start.done = true
-		s.warnedMissing.Store(false)
 		s.probing.reset()
 		s.cluster.failure.Store(nil)
 		return nil

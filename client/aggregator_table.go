@@ -103,14 +103,21 @@ func markUnfit(err error) error {
 	return err
 }
 
-// prepareTable readies a transaction for writing the table. Each attempt reads the catalog anew, because a column that
-// was altered meanwhile might round its values without an error.
-func (a *rowsAttempt[K, V]) prepareTable(ctx context.Context, tx *guardedTx) (err error) {
-	if !a.table.isFresh(a.layout) {
-		if a.layout, err = a.table.inspect(ctx, tx, tx.dialect); err != nil {
-			return err
+// resolve names the table in the transaction's destination. It reads the catalog, unless the layout is fresh, and
+// returns the layout to use.
+func (t *table) resolve(ctx context.Context, tx *guardedTx, layout *sqltable.Layout) (_ *sqltable.Layout, err error) {
+	if !t.isFresh(layout) {
+		if layout, err = t.inspect(ctx, tx, tx.dialect); err != nil {
+			return nil, err
 		}
 	}
+	name, err := layout.ResolvedName(ctx, tx)
+	tx.destination = tableDestination + name
+	return layout, err
+}
+
+// prepareTable readies a transaction for writing the table.
+func (a *rowsAttempt[K, V]) prepareTable(ctx context.Context, tx *guardedTx) (err error) {
 	tx.merger = a.layout.Merger(tx)
 	if tx.dialect == sqlite {
 		return markUnfit(sqltable.CheckJournal(ctx, tx, a.layout.Schema))

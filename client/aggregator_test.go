@@ -176,6 +176,17 @@ func TestNewAggregatorExplainsWhatItRefuses(t *testing.T) {
 	}
 }
 
+func TestOlderClusterIsNamedAsTheCause(t *testing.T) {
+	node := clienttest.Start(t, map[string]any{"AGG.DECLARE": clienttest.Status("OK"), "AGG.INCARNATION": 1})
+	c := clientWith(t, client.Config{Addrs: []string{node.Addr}})
+	_, storing := client.NewAggregator(t.Context(), c, "views", new(table[string]).options())
+	for _, err := range []error{storing, readAt(t, newReader(t, c, "views"), "1")} {
+		if !errors.Is(err, client.ErrConfig) || !strings.Contains(err.Error(), "finish the upgrade of the nodes first") {
+			t.Errorf("got %v", err)
+		}
+	}
+}
+
 func TestPositionDoesNotHideLostEvents(t *testing.T) {
 	ctx, c, name := t.Context(), clientWith(t, client.Config{}), rand.Text()
 	first := must(client.NewAggregator(ctx, c, name, client.AggregatorOptions[string, visit]{}))
@@ -189,7 +200,7 @@ func TestPositionDoesNotHideLostEvents(t *testing.T) {
 	}
 	must(second.Position(ctx, "log"))
 	check(errors.Join(first.AddFrom(ctx, "log", client.Offset(1), "home", visit{N: 1}), first.Flush(ctx)))
-	check(second.AddFrom(ctx, "log", client.Offset(2), "home", visit{N: 1}))
+	check(second.AddFrom(ctx, "log", client.Offset(0), "home", visit{N: 1}))
 	wantLostThenAt(second, client.Offset(1))
 	must(c.Admin().ForgetSource(ctx, name, "log"))
 	wantLostThenAt(first, client.Position{})

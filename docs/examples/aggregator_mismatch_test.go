@@ -62,7 +62,7 @@ func TestDatabaseThatIsBehindStopsTheStoringUntilAReplay(t *testing.T) {
 func TestDatabaseOfAnotherClusterStopsTheStoringUntilItIsAccepted(t *testing.T) {
 	inEachDatabase(t, func(t *testing.T, d *database) {
 		check(t, d.read(t, 10))
-		d.exec(t, "UPDATE phonond_aggregators SET generation = generation + 1000000000")
+		d.exec(t, "UPDATE phonond_aggregators SET generation = generation + 1000000000 WHERE db = 0")
 		wantMismatch(t, d.read(t, 20), "another cluster")
 		d.wantViews(t, 10)
 		d.wantWaiting(t, 1, 0)
@@ -76,44 +76,43 @@ func TestDatabaseOfAnotherClusterStopsTheStoringUntilItIsAccepted(t *testing.T) 
 func TestWorkerReportsAMismatchAndGoesOnOnceTheDatabaseMatches(t *testing.T) {
 	d := newPostgres(t)
 	check(t, d.read(t, 1))
-	d.exec(t, "UPDATE phonond_aggregators SET generation = generation + 1000000000")
+	d.exec(t, "UPDATE phonond_aggregators SET generation = generation + 1000000000 WHERE db = 0")
 	w := d.start(t, time.Millisecond, d.store)
 	w.add("/")
 	until(t, func() error { return equal(len(w.reported(client.ErrMismatch)), 1) })
-	d.exec(t, "UPDATE phonond_aggregators SET generation = generation - 1000000000")
+	d.exec(t, "UPDATE phonond_aggregators SET generation = generation - 1000000000 WHERE db = 0")
 	check(t, w.Close(t.Context()))
 	d.wantViews(t, 2)
 }
 
-func TestEmptiedDatabaseIsAWarningAndCanBeRebuilt(t *testing.T) {
-	d, l := newPostgres(t), logtest.Capture(t)
-	warning := "records resolve " + d.name + " --replay"
+func TestEmptiedDatabaseStopsTheStoringAndCanBeRebuilt(t *testing.T) {
+	d := newPostgres(t)
 	check(t, d.read(t, 10))
-	check(t, equal(l.Count(warning), 0))
-	for i, events := range []int64{10, 15} { // found by the start check, and by an attempt
+	for _, events := range []int64{10, 15} { // found by the start check, and by an attempt
 		d.exec(t, "DELETE FROM views", "DROP TABLE phonond_aggregators")
+		err := d.read(t, events)
+		wantMismatch(t, err, "guard")
+		d.wantViews(t, 0)
+		d.obey(t, err, "--replay")
 		check(t, d.read(t, events))
-		d.wantViews(t, events-10)
-		check(t, equal(l.Count(warning), i+1))
+		d.wantViews(t, events)
 	}
-	d.exec(t, "DELETE FROM views", "DELETE FROM phonond_aggregators")
-	d.resolve(t, "REPLAY")
-	check(t, d.read(t, 15))
-	d.wantViews(t, 15)
 }
 
 func TestSuggestedCommandsQuoteTheName(t *testing.T) {
-	d, l := newPostgres(t), logtest.Capture(t)
+	d := newPostgres(t)
 	command := "phononctl records resolve '" + d.name + " page $views'"
 	d.name += " page $views"
 	check(t, d.read(t, 1))
 	d.exec(t, "DROP TABLE phonond_aggregators")
+	err := d.read(t, 2)
+	wantMismatch(t, err, regexp.QuoteMeta(command))
+	d.obey(t, err, "--accept")
 	check(t, d.read(t, 2))
-	check(t, equal(l.Count(command+" --replay"), 1))
 
 	a := startTable(t, d, inViews, noStore)
 	for _, generation := range []string{"1", "9000000000000000000"} {
-		d.exec(t, "UPDATE phonond_aggregators SET generation = "+generation)
+		d.exec(t, "UPDATE phonond_aggregators SET generation = "+generation+" WHERE db = 0")
 		_, _, err := a.Get(t.Context(), "/")
 		wantError(t, err, client.ErrMismatch, regexp.QuoteMeta(command))
 	}
@@ -184,7 +183,7 @@ func TestWorkerWithoutAPermissionNamesItAndLosesNoRow(t *testing.T) {
 		setup []string // makes the database refuse the page "bad", so that a worker needs the command
 		mend  string
 	}{
-		"agg.check":       {open: newPostgres},
+		"agg.guard":       {open: newPostgres},
 		"agg.incarnation": {open: newPostgres},
 		"agg.peek":        {open: newPostgres, setup: raise("P0004"), mend: "DROP TRIGGER refuse ON views"},
 		"agg.defer": {

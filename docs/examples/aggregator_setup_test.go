@@ -3,6 +3,7 @@
 package examples
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"database/sql"
@@ -47,6 +48,9 @@ type database struct {
 	kind, source, upsert string
 	name                 string // of the aggregator
 	storeTimeout         time.Duration
+	// These say where its workers connect. By default, that is the first database of the shared node.
+	addr   string
+	number int
 }
 
 const upsert = "INSERT INTO views VALUES ($1, $2) ON CONFLICT (page) DO UPDATE SET n = views.n + excluded.n"
@@ -156,6 +160,19 @@ func (d *database) store(ctx context.Context, tx *sql.Tx, rows []row) error {
 	return d.write(ctx, tx, rows)
 }
 
+func (d *database) config() client.Config {
+	return client.Config{Addrs: []string{cmp.Or(d.addr, node.Addr())}, DB: d.number}
+}
+
+func (d *database) connect(t *testing.T) *client.Client { return connectWith(t, d.config()) }
+
+func connectWith(t *testing.T, config client.Config) *client.Client {
+	c, err := client.New(config)
+	check(t, err)
+	t.Cleanup(func() { c.Close() })
+	return c
+}
+
 // worker is an aggregator that stores in a database, and keeps the errors that it reports.
 type worker struct {
 	*client.Aggregator[string, count]
@@ -167,7 +184,7 @@ type worker struct {
 func (d *database) start(t *testing.T, every time.Duration, store storeFunc) *worker {
 	w := &worker{t: t}
 	var err error
-	w.Aggregator, err = client.NewAggregator(t.Context(), connect(t, 0), d.name, client.AggregatorOptions[string, count]{
+	w.Aggregator, err = client.NewAggregator(t.Context(), d.connect(t), d.name, client.AggregatorOptions[string, count]{
 		DB: d.DB, Store: store, Every: every, TTL: time.Second, StoreTimeout: d.storeTimeout,
 		OnError: func(err error) {
 			w.mu.Lock()
@@ -213,7 +230,7 @@ func (d *database) read(t *testing.T, events int64) error {
 // wantWaiting checks what the cluster holds.
 func (d *database) wantWaiting(t *testing.T, rows, deadLetters int64) {
 	t.Helper()
-	info, err := connect(t, 0).Admin().Aggregator(t.Context(), d.name)
+	info, err := d.connect(t).Admin().Aggregator(t.Context(), d.name)
 	if err != nil || info.Rows != rows || info.DeadLetters != deadLetters {
 		t.Fatalf("%+v, %v; want %d rows and %d dead letters", info, err, rows, deadLetters)
 	}
