@@ -68,6 +68,7 @@ var snippets = map[string]map[string]int{
 	"use/import.md":              {bySnippets: 3},
 	"use/lock-command.md":        {bySnippets: 2},
 	"use/locks.md":               {byPython: 2},
+	"use/logs.md":                {byPython: 1},
 	"use/phonon.md":              {bySnippets: 3},
 	"use/port-phonon.md":         {byPython: 1},
 	"use/python.md":              {byPython: 3, bySnippets: 1, byPackages: 1},

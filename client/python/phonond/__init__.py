@@ -22,7 +22,7 @@ Start with Process for locks and elections, and with Aggregator to count events 
     fields       the field types of Model, such as Sum, and how each merges
     registry     the process-wide cache of models
     sqlguard     stores the record of an Update once in PostgreSQL or SQLite
-    aggregator   Aggregator: its options, add, get, flush and close
+    aggregator   Aggregator: its options, add, get, read_log, flush and close
     asyncio      the asyncio versions of Process, Reference, LruCache, Aggregator and Election
     asynclock    the asyncio versions of Lock and Semaphore
     exceptions   the exception classes
@@ -30,6 +30,7 @@ Start with Process for locks and elections, and with Aggregator to count events 
 """
 
 from . import fields, registry
+from ._internal.aggregation.logs.reader import LogLine
 from .aggregator import Aggregator
 from .cache import LruCache
 from .client import Client
@@ -52,8 +53,9 @@ PHONON_NAMESPACE = "phonon"
 
 __all__ = [
     "Aggregator", "AlreadyLocked", "BackPressureError", "Client", "ClosedError", "Completion", "ConfigError",
-    "ConflictFreeUpdate", "DeadLetterError", "DisRefError", "Election", "EncodingError", "Lock", "LostError",
-    "LruCache", "MismatchError", "Model", "NotAcquiredError", "NotAppliedError", "PHONON_NAMESPACE", "PendingError",
-    "PermanentError", "PhononError", "Process", "ReentrantCallError", "Reference", "Semaphore", "SessionLostError",
-    "SourceLostError", "TTL", "TooLargeError", "UnknownOutcomeError", "Update", "configure", "fields", "registry",
+    "ConflictFreeUpdate", "DeadLetterError", "DisRefError", "Election", "EncodingError", "Lock", "LogLine",
+    "LostError", "LruCache", "MismatchError", "Model", "NotAcquiredError", "NotAppliedError", "PHONON_NAMESPACE",
+    "PendingError", "PermanentError", "PhononError", "Process", "ReentrantCallError", "Reference", "Semaphore",
+    "SessionLostError", "SourceLostError", "TTL", "TooLargeError", "UnknownOutcomeError", "Update", "configure",
+    "fields", "registry",
 ]

@@ -2,12 +2,15 @@
 
 import logging
 import math
+import os
 import sys
 import time
 from contextlib import suppress
 from decimal import Decimal
+from itertools import chain
 from typing import (
-    Any, Callable, Dict, Generic, Iterable, List, Literal, Mapping, Optional, Sequence, Tuple, TypeVar, Union, overload)
+    Any, Callable, Dict, Generic, Iterable, Iterator, List, Literal, Mapping, Optional, Sequence, Tuple, TypeVar, Union,
+    overload)
 
 import redis
 
@@ -15,11 +18,12 @@ from . import connections
 from ._internal.aggregation.cells import Key, Value
 from ._internal.aggregation.cluster import Cluster
 from ._internal.aggregation.kinds import Seen
+from ._internal.aggregation.logs.reader import LogLine, LogReader
 from ._internal.aggregation.positions import Position, order_of, position_of
-from ._internal.aggregation.reader import block, refuse_to_block
+from ._internal.aggregation.reader import WouldBlock, block, refuse_to_block
 from ._internal.aggregation.rows import MAX_INTEGER, SHORT, Row, Rows, Schema
 from ._internal.aggregation.sender import BATCH_BYTES, MAX_COUNT, Sender
-from ._internal.aggregation.sources import Sources
+from ._internal.aggregation.sources import Listed, Sources
 from ._internal.aggregation.sql import table_destination
 from ._internal.aggregation.storer import Destination, Storer
 from ._internal.aggregation.table.layout import parse_options
@@ -44,6 +48,7 @@ Connect = Optional[Callable[[], Any]]
 Columns = Union[str, Sequence[str], None]
 Store = Union[Callable[[Any, List[Row]], object], Literal[False], None]
 OnError = Optional[Callable[[Exception], object]]
+Path = Union[str, "os.PathLike[str]"]
 
 # The type of the totals that get returns.
 if sys.version_info >= (3, 13):
@@ -345,6 +350,23 @@ class Aggregator(Generic[V]):
         resumed.inherited = False
         return None if resumed.counted is None else position_of(resumed.counted)
 
+    def read_log(self, path: Path) -> Iterator[LogLine]:
+        """Yields the lines of a log that are not counted yet, up to its present end. Call it again for more.
+
+            for line in views.read_log("access.log"):
+                views.add(line.text, {"n": 1}, source=line.source, position=line.position)
+
+        The log includes its rotated files, such as access.log.1 and access.log-20270101.gz, oldest first. A file is
+        known by its content. An unfinished last line waits. Invalid UTF-8 is replaced.
+
+        It raises ConfigError for a rotated file that it cannot decompress, TooLargeError for a line of more than 16
+        MiB, and FileNotFoundError if the log has no file.
+        """
+        return chain.from_iterable(self._log_blocks(path))
+
+    def _log_blocks(self, path: Path) -> Iterator[List[LogLine]]:
+        return LogReader(_Ledger(self), os.fspath(path)).blocks()
+
     def flush(self, timeout: Optional[float] = None) -> None:
         """Returns when everything that was added is durable in the cluster.
 
@@ -405,3 +427,34 @@ class Aggregator(Generic[V]):
 
     def _unsent(self) -> bool:
         return self._sender.unsent()
+
+
+class _Ledger:
+    """An aggregator, as a LogReader uses it."""
+
+    def __init__(self, aggregator: Aggregator[Any]) -> None:
+        self._aggregator = aggregator
+
+    def sources(self) -> List[Listed]:
+        self._flush()
+        return self._aggregator._sources.list()
+
+    def resume(self, source: str) -> Optional[Position]:
+        self._flush()
+        return self._aggregator.position(source)
+
+    def added(self, source: str) -> int:
+        return self._aggregator._sources[source].counted or 0
+
+    def mark(self, source: str, position: int) -> None:
+        while True:
+            try:
+                return self._aggregator.add_many((), source=source, position=position)
+            except WouldBlock as blocked:  # the asyncio version reads in a thread, which may block
+                step = blocked.step
+            step()
+
+    def _flush(self) -> None:
+        self._aggregator._start()
+        if self._aggregator._unsent():
+            self._aggregator._sender.flush(None)

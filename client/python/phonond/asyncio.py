@@ -10,11 +10,12 @@ import itertools
 import logging
 import weakref
 from typing import (
-    Any, Callable, Dict, Generator, Generic, Iterable, Iterator, List, Literal, Mapping, Optional, Sequence, Tuple,
-    TypeVar, Union, overload)
+    Any, AsyncIterator, Callable, Dict, Generator, Generic, Iterable, Iterator, List, Literal, Mapping, Optional,
+    Sequence, Tuple, TypeVar, Union, overload)
 
 from . import aggregator, cache, election, process, reference
 from ._internal.aggregation.cells import Key, Value
+from ._internal.aggregation.logs.reader import LogLine
 from ._internal.aggregation.positions import Position
 from ._internal.aggregation.reader import WouldBlock
 from ._internal.aggregation.sender import BATCH_ROWS
@@ -23,7 +24,7 @@ from ._internal.runtime.clock import now
 from ._internal.runtime.coroutines import running_loop
 from ._internal.runtime.threads import after_detached
 from ._internal.transport.pool import LONGEST_PAUSE
-from .aggregator import Columns, Connect, Number, OnError, Store, V
+from .aggregator import Columns, Connect, Number, OnError, Path, Store, V
 from .asynclock import Holder, Lock, Semaphore
 from .client import Client
 from .completion import Complete
@@ -304,6 +305,14 @@ class Aggregator(Generic[V]):
     async def position(self, source: str) -> Optional[Position]:
         await self._prepare()
         return await call(self._sync.position, source)
+
+    async def read_log(self, path: Path) -> AsyncIterator[LogLine]:
+        """Use it in async for. The files are read in a thread."""
+        await self._prepare()
+        blocks = self._sync._log_blocks(path)
+        while block := await call(lambda: next(blocks, None)):
+            for line in block:
+                yield line
 
     async def flush(self, timeout: Optional[float] = None) -> None:
         await call(self._sync.flush, timeout)

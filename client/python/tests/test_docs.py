@@ -7,8 +7,6 @@ import itertools
 import os
 import pickle
 import re
-import runpy
-import shutil
 import socket
 import sqlite3
 import subprocess
@@ -181,42 +179,17 @@ class DocsTest(Case):
         self.assertIn("LostError: a later holder", failure.exception.stderr)
         self.assertEqual(db.execute("SELECT summary FROM report").fetchall(), [("later",)])
 
-    def test_example_counts_each_line_of_a_rotated_log_once(self) -> None:
-        count = runpy.run_path(str(EXAMPLES / "python/rotating_log.py"))["count"]
-        log, rotated = self.directory / "access.log", self.directory / "access.log.1"
+    def test_loop_in_the_manual_counts_each_line_of_a_rotated_log_once(self) -> None:
+        [block] = code_blocks("docs/use/logs.md")
+        log = self.directory / "access.log"
         totals: Counter[str] = Counter()
-
-        def append(text: str) -> None:
-            with log.open("a") as file:
-                file.write(text)
-
-        def copy_and_truncate(text: str) -> None:
-            shutil.copy(log, rotated)
-            log.write_text(text)
-
-        def run(after_add: Callable[[str], object] = lambda page: None) -> None:
-            def add(page: str, *args: Any, **options: Any) -> None:
-                views.add(page, *args, **options)
-                after_add(page)
-            with phonond.Aggregator(self.name, {"n": "sum"}, client=self.app,
-                                    store=lambda _, rows: totals.update({r["key"]: r["n"] for r in rows})) as views:
-                for path in rotated, log:
-                    count(SimpleNamespace(position=views.position, add=add), path)
-
-        rotated.touch()
-        for part in "10:00 /fi", "rst\n10:01 /sec", "ond\n":
-            append(part)
-            run()
-        append("10:02 /before-rename\n")
-        log.rename(rotated)
-        append("10:03 /renamed\n")
-        run()
-        append("10:04 /before-copy\n")
-        copy_and_truncate("10:05 /truncated\n")
-        run(lambda page: page == "/truncated" and copy_and_truncate("10:06 /while-reading\n10:07 /longer\n"))
-        run()
-        pages = "/first /second /before-rename /renamed /before-copy /truncated /while-reading /longer"
-        self.assertEqual(totals, Counter(pages.split()))
+        with phonond.Aggregator(self.name, {"n": "sum"}, client=self.app,
+                                store=lambda _, rows: totals.update({r["key"]: r["n"] for r in rows})) as views:
+            for page, lines in ("/monday", 1000), ("/tuesday", 1200):
+                log.write_text(f"{page}\n" * lines)
+                exec(block.replace("access.log", str(log)), {"views": views})
+                log.rename(f"{log}.1")
+        self.assertEqual(totals, {"/monday": 1000, "/tuesday": 1200})
 
     def test_examples_in_the_manual_run(self):
         blocks = code_blocks("docs/use/python.md") + code_blocks("docs/reference/python.md")

@@ -15,6 +15,7 @@ Adding:
     samples     recognizes a source by the keys of some of its events
     registry    the cluster's record of the sources
     positions   parses and orders positions
+    logs        reads log files as sources, across rotations
 
 Storing:
 

@@ -1,0 +1,231 @@
+// Package logfile reads a log and its rotated files on from what an aggregator has counted. The client's ReadLog calls
+// it. It keeps no state outside the cluster, and never writes a file.
+//
+// The Python client gives the same sources and positions: client/testdata/logs.json has the cases of both.
+package logfile
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"slices"
+	"time"
+)
+
+const (
+	// A call starts again if the log is rotated meanwhile. After maxPasses, it leaves the rest to the next call.
+	maxPasses = 20
+	// missingPause precedes another pass if the log has no file.
+	missingPause = 50 * time.Millisecond
+)
+
+var (
+	// ErrUnreadable is returned for a file that is damaged, not regular, or in another compression than gzip.
+	ErrUnreadable = errors.New("cannot read the log")
+	// ErrLongLine is returned for a line that exceeds the limit.
+	ErrLongLine = errors.New("line too long")
+	// ErrChanged means that a file or a source is no longer what it was when the file was recognized. It starts another
+	// pass.
+	ErrChanged = errors.New("the log has changed")
+
+	errStopped = errors.New("the program wants no more lines")
+)
+
+// Line is a complete line, without its ending.
+type Line struct {
+	Text     string
+	Source   string
+	Position int64
+}
+
+// Listed is a source that the cluster knows.
+type Listed struct {
+	Name     string
+	Position int64   // 0 if nothing is counted
+	Head     []int64 // the positions of its first events
+}
+
+// Ledger is what the reader needs of an aggregator.
+type Ledger interface {
+	// Sources flushes, and lists the cluster's sources.
+	Sources(ctx context.Context) ([]Listed, error)
+	// Resume flushes, and returns a source's position in the cluster, or [ErrChanged] if its events were lost.
+	Resume(ctx context.Context, source string) (position int64, counted bool, err error)
+	// Added returns the position up to which a resumed source is counted, or queued in this process.
+	Added(source string) int64
+	// Mark adds an event without rows.
+	Mark(ctx context.Context, source string, position int64) error
+}
+
+// reader serves one call of Read.
+type reader struct {
+	ledger Ledger
+	path   string
+	yield  func(Line) bool
+	runs   []run // one for each resumed source, in the order of reading
+}
+
+// run is a source's latest lines, which follow start.
+type run struct {
+	source *source
+	start  int64
+}
+
+// Read yields the lines of a log that are not counted yet, until yield returns false.
+func Read(ctx context.Context, ledger Ledger, path string, yield func(Line) bool) error {
+	r := &reader{ledger: ledger, path: path, yield: yield}
+	err := r.pass(ctx)
+	for n := 1; n < maxPasses && (errors.Is(err, ErrChanged) || errors.Is(err, fs.ErrNotExist)); n++ {
+		if errors.Is(err, fs.ErrNotExist) {
+			time.Sleep(missingPause)
+		}
+		err = r.pass(ctx)
+	}
+	switch {
+	case err == nil, errors.Is(err, ErrChanged):
+		return r.markPassedFiles(ctx)
+	case errors.Is(err, errStopped):
+		return nil
+	}
+	return err
+}
+
+func (r *reader) pass(ctx context.Context) error {
+	listed, err := r.ledger.Sources(ctx) // first, so that the files have all that it counts
+	if err != nil {
+		return err
+	}
+	files, err := listFiles(r.path)
+	if err != nil {
+		return err
+	}
+	known := newRecognizer(r.path, files, listed, r.runs)
+	if err := checkCompressions(ctx, files, known); err != nil {
+		return err
+	}
+	for _, f := range files {
+		if !f.readable() {
+			continue
+		}
+		err := withContent(ctx, f, func(c *content) error { return r.readFile(ctx, c, known) })
+		if err != nil && !(errors.Is(err, ErrUnreadable) && f.beingCompressed(files)) {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r *reader) readFile(ctx context.Context, c *content, known *recognizer) error {
+	if finished := known.finished(c); finished != nil {
+		known.passed(c.file, finished)
+		return nil
+	}
+	m, err := known.recognize(c)
+	if err != nil || m == nil {
+		return err
+	}
+	if m.continues {
+		if err := r.yieldLines(ctx, c, m.source); err != nil {
+			return err
+		}
+	}
+	known.passed(c.file, m.source)
+
+	// Only what the cluster has counted gets a receipt: the program may yet fail to add what was yielded.
+	if c.fingerprint != "" && r.runOf(m.source) < 0 {
+		return r.resumeAt(ctx, m.source.receipt(c), 0)
+	}
+	return nil
+}
+
+func (r *reader) yieldLines(ctx context.Context, c *content, s *source) error {
+	name, start := s.name(), s.position
+	for {
+		texts, positions, err := c.linesAfter(s.position)
+		if err != nil || len(texts) == 0 {
+			return err
+		}
+		if s.position == start {
+			if err := r.beginRun(ctx, s); err != nil {
+				return err
+			}
+		}
+		s.advance(positions)
+		for i, text := range texts {
+			if !r.yield(Line{Text: text, Source: name, Position: positions[i]}) {
+				return errStopped
+			}
+		}
+	}
+}
+
+func (r *reader) runOf(s *source) int {
+	return slices.IndexFunc(r.runs, func(each run) bool { return each.source == s })
+}
+
+func (r *reader) beginRun(ctx context.Context, s *source) error {
+	if i := r.runOf(s); i >= 0 {
+		r.runs = slices.Delete(r.runs, i, i+1)
+	} else if err := r.resumeAt(ctx, s.name(), s.position); err != nil {
+		return err
+	}
+	r.runs = append(r.runs, run{source: s, start: s.position})
+	return nil
+}
+
+// resumeAt begins a new source at 0. So it may be continued by any file and any program that find it there.
+func (r *reader) resumeAt(ctx context.Context, name string, expected int64) error {
+	position, counted, err := r.ledger.Resume(ctx, name)
+	switch {
+	case err != nil:
+		return err
+	case position != expected:
+		return ErrChanged
+	case !counted:
+		return r.ledger.Mark(ctx, name, 0)
+	}
+	return nil
+}
+
+// markPassedFiles keeps the last lines of rotated files from coming again in each call, if the program adds nothing for
+// them. A program may collect lines before it adds them. So it has passed a file only once it has added a later line.
+func (r *reader) markPassedFiles(ctx context.Context) error {
+	passed := false
+	for _, each := range slices.Backward(r.runs) {
+		name, end := each.source.name(), each.source.position
+		added := r.ledger.Added(name)
+		if passed && added < end {
+			if err := r.ledger.Mark(ctx, name, end); err != nil {
+				return err
+			}
+		}
+		passed = passed || added > each.start
+	}
+	return nil
+}
+
+// checkCompressions refuses to pass a file that cannot be read, unless an earlier call has read the log beyond it.
+func checkCompressions(ctx context.Context, files []file, known *recognizer) error {
+	for i, f := range slices.Backward(files) {
+		if f.readable() || f.beingCompressed(files) {
+			continue
+		}
+		for _, later := range slices.Backward(files[i:]) {
+			if !later.readable() {
+				continue
+			}
+			counted := false
+			err := withContent(ctx, later, func(c *content) (err error) {
+				counted, err = known.isCounted(c)
+				return err
+			})
+			if err != nil || counted {
+				return err
+			}
+		}
+		return fmt.Errorf("%w: %s may have lines that are not counted, but only gzip can be read; decompress it, or "+
+			"move it away, and rotate with gzip or with delaycompress", ErrUnreadable, f.path)
+	}
+	return nil
+}

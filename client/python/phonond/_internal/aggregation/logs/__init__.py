@@ -1,0 +1,9 @@
+"""Reads a log and its rotated files on from what an aggregator has counted. It keeps no state outside the cluster.
+
+The Go client gives the same sources and positions: client/testdata/logs.json has the cases of both.
+
+    rotation     finds a log's files, and orders them
+    content      reads one file, and computes the positions of its lines
+    recognition  tells by a file's content which source it is
+    reader       one call of read_log
+"""

@@ -1,0 +1,145 @@
+"""One call of read_log."""
+
+import errno
+import os
+import time
+from contextlib import suppress
+from itertools import repeat
+from typing import Dict, Iterator, List, NamedTuple, Optional, Protocol
+
+from ....exceptions import ConfigError, SourceLostError
+from ..positions import Position
+from ..sources import Listed
+from .content import Changed, Content, Damaged, open_content
+from .recognition import Recognizer, Source
+from .rotation import File, is_being_compressed, list_files
+
+# A call starts again if the log is rotated meanwhile. After this many passes, it leaves the rest to the next call.
+_MAX_PASSES = 20
+
+# The pause before another pass if the log has no file, in seconds.
+_MISSING_PAUSE = 0.05
+
+
+class LogLine(NamedTuple):
+    """A line of a log, without its line ending. Pass its source and its position to add."""
+
+    text: str
+    source: str
+    position: int
+
+
+class Ledger(Protocol):
+    """What the reader needs of an aggregator."""
+
+    def sources(self) -> List[Listed]:
+        """Flushes, and lists the cluster's sources."""
+
+    def resume(self, source: str) -> Optional[Position]:
+        """Flushes, and returns a source's position in the cluster."""
+
+    def added(self, source: str) -> int:
+        """Returns the position up to which a resumed source is counted, or queued in this process."""
+
+    def mark(self, source: str, position: int) -> None:
+        """Adds an event without rows."""
+
+
+class LogReader:
+    def __init__(self, ledger: Ledger, path: str) -> None:
+        self._ledger = ledger
+        self._path = path
+        self._resumed: Dict[str, Source] = {}
+        self._starts: Dict[str, int] = {}  # in the order of reading, the position before each source's latest lines
+
+    def blocks(self) -> Iterator[List[LogLine]]:
+        for _ in range(_MAX_PASSES):
+            listed = self._ledger.sources()  # first, so that the files have all that it counts
+            files = list_files(self._path)
+            if not files:
+                time.sleep(_MISSING_PAUSE)
+                continue
+            with suppress(Changed):
+                yield from self._read_files(files, listed)
+                break
+        if not files:
+            raise FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT), self._path)
+        self._mark_passed_files()
+
+    def _read_files(self, files: List[File], listed: List[Listed]) -> Iterator[List[LogLine]]:
+        readable = list(filter(_is_readable, files))
+        recognizer = Recognizer(self._path, readable, listed, self._resumed.values())
+        _check_compressions(files, recognizer)
+        for file in readable:
+            try:
+                with open_content(file) as content:
+                    yield from self._read_file(content, recognizer)
+            except Damaged:
+                if not is_being_compressed(file, files):
+                    raise
+
+    def _read_file(self, content: Content, recognizer: Recognizer) -> Iterator[List[LogLine]]:
+        if finished := recognizer.finished(content):
+            return recognizer.passed(content.file, finished)
+        match = recognizer.recognize(content)
+        if match is None:
+            return
+        source = match.source
+        start = source.position
+        for texts, positions in content.lines(start) if match.continues else ():
+            if source.position == start:
+                self._resume(source)
+                self._starts.pop(source.name, None)
+                self._starts[source.name] = start
+            source.advance(positions)
+            yield list(map(LogLine._make, zip(texts, repeat(source.name), positions)))
+        recognizer.passed(content.file, source)
+
+        # Only what the cluster has counted gets a receipt: the program may yet fail to add what was yielded.
+        if content.fingerprint and source.name not in self._resumed:
+            self._resume_at(source.receipt(content), 0)
+
+    def _resume(self, source: Source) -> None:
+        if source.name not in self._resumed:
+            self._resume_at(source.name, source.position)
+            self._resumed[source.name] = source
+
+    def _resume_at(self, name: str, expected: int) -> None:
+        """A source begins at 0. So it may be continued by any file and any program that find it there."""
+        try:
+            position = self._ledger.resume(name)
+        except SourceLostError:
+            raise Changed from None
+        if (position or 0) != expected:
+            raise Changed
+        if position is None:
+            self._ledger.mark(name, 0)
+
+    def _mark_passed_files(self) -> None:
+        """Keeps the last lines of rotated files from coming again in each call, if the program adds nothing for them.
+
+        A program may collect lines before it adds them. So it has passed a file only once it has added a later line.
+        """
+        passed = False
+        for name, start in reversed(self._starts.items()):
+            added, end = self._ledger.added(name), self._resumed[name].position
+            if passed and added < end:
+                self._ledger.mark(name, end)
+            passed = passed or added > start
+
+
+def _is_readable(file: File) -> bool:
+    return file.compression in ("", ".gz")
+
+
+def _check_compressions(files: List[File], recognizer: Recognizer) -> None:
+    """Refuses to pass a file that it cannot read, unless an earlier call has read the log beyond it."""
+    unreadable = [i for i, file in enumerate(files) if not _is_readable(file) and not is_being_compressed(file, files)]
+    if not unreadable:
+        return
+    for later in filter(_is_readable, reversed(files[unreadable[-1]:])):
+        with open_content(later) as content:
+            if recognizer.is_counted(content):
+                return
+    raise ConfigError(f"{files[unreadable[-1]].path} may have lines that are not counted, but only gzip can be read. "
+                      "Decompress it, or move it away, and rotate with gzip or with delaycompress")
