@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -132,6 +133,7 @@ func (p *Process) complete(ctx context.Context, c *job, f Complete, until uint64
 		case inner.Err() != nil || c.lease.Err() != nil: // f was cancelled, which is not the record's fault
 			o.yield = true
 		default:
+			o.err = cmp.Or(refusalIn(o.err, c), o.err)
 			o.maxAttempts = p.callbacks.noteFailed(c, o.err)
 		}
 		p.report(ctx, []*outcome{o}, selector{})

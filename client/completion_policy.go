@@ -3,6 +3,7 @@ package client
 import (
 	"errors"
 	"maps"
+	"math"
 	"sync"
 	"time"
 )
@@ -65,6 +66,8 @@ func (r *retryPolicy) noteFailed(c *job, err error) int {
 		return max(r.maxAttempts, attemptsDuringOutage)
 	case errors.Is(err, errPermanent):
 		return 1
+	case errors.Is(err, ErrMismatch):
+		return math.MaxInt
 	case r.maxAttempts > 0:
 		return r.maxAttempts
 	case r.strike(generationID{resource: c.Resource, generation: c.Generation}) >= minStrikes:

@@ -102,6 +102,26 @@ func (x *executor) failAlone(failed []*job, err error) {
 	}
 }
 
+// failRefused reports whether err, the error of a call, names records that the guard has refused. If so, it finishes
+// their claims, and queues the rest of the batch again.
+func (x *executor) failRefused(batch []*job, err error) bool {
+	var refused []*outcome
+	var rest []*job
+	for _, c := range batch {
+		if own := refusalIn(err, c); own != nil {
+			refused = append(refused, &outcome{job: c, err: own, maxAttempts: x.policy.noteFailed(c, own)})
+		} else {
+			rest = append(rest, c)
+		}
+	}
+	if len(refused) == 0 {
+		return false
+	}
+	x.requeue(rest, len(batch))
+	x.finish(refused)
+	return true
+}
+
 func outcomesOf(batch []*job, model outcome) []*outcome {
 	all := make([]*outcome, len(batch))
 	for i, c := range batch {
@@ -113,7 +133,8 @@ func outcomesOf(batch []*job, model outcome) []*outcome {
 }
 
 // try makes at most one call for a batch. If that fails, it returns the call's claims and error. It finishes all
-// other claims. The records are decoded for each call, since a failed call may have modified them.
+// other claims, or queues them again. The records are decoded for each call, since a failed call may have modified
+// them.
 func (x *executor) try(batch []*job) (failed []*job, err error) {
 	var finished []*outcome
 	defer func() { x.finish(finished) }()
@@ -150,6 +171,9 @@ func (x *executor) try(batch []*job) (failed []*job, err error) {
 	if err == nil {
 		x.policy.noteStored()
 	} else if ready[0].lease.Err() == nil {
+		if x.failRefused(ready, err) {
+			return nil, nil
+		}
 		return ready, err
 	}
 	// The call has either succeeded, or failed after its lease ended. Such a failure is not the records' fault, so

@@ -206,6 +206,9 @@ func (w *watcher) giveUp(t *target, cause error) {
 	}
 	if t.lastError != "" && t.err == nil {
 		cause = fmt.Errorf("%w; the last attempt failed: %s", cause, t.lastError)
+		if isMismatchText(t.lastError) {
+			cause = markedError{error: cause, mark: ErrMismatch}
+		}
 	}
 	w.failed = append(w.failed, failure{resource: t.resource, err: pendingError(cause)})
 }

@@ -25,7 +25,7 @@ import (
 //   - store: it writes the record, and sets the row to the record's generation, even if that lowers it.
 //   - stored: it skips the record.
 //   - With either, it inserts the returned marks, or raises them to the returned values, last in the transaction.
-//   - MISMATCH: it rolls back, and passes the error to REF.FAIL without MAXATTEMPTS. The record waits.
+//   - MISMATCH: it rolls back, and passes the error to REF.FAIL with no limit on attempts. The record waits.
 //   - UNCERTAIN: it rolls back, and passes the rest of the error, which starts with "possibly stored", to REF.FAIL with
 //     MAXATTEMPTS 1. The record becomes a dead letter.
 //

@@ -3,7 +3,7 @@
 //
 // The guard is a table with the last stored generation of each resource. It is apart from the application's
 // tables, because generations are ordered only within one resource of one Redis database, and several resources
-// may write one row. The Python package uses the same table.
+// may write one row. Further rows say which cluster the table belongs to. The Python package uses the same table.
 package sqlguard
 
 import (
@@ -13,7 +13,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
-	"log/slog"
+	"maps"
 	"slices"
 	"strings"
 	"unicode/utf8"
@@ -21,7 +21,7 @@ import (
 	"phonond/client"
 )
 
-// Schema creates the guard's table. Clusters that use the same keys must not share it.
+// Schema creates the guard's table.
 const Schema = `CREATE TABLE IF NOT EXISTS phonond_generations (
     db         INTEGER NOT NULL,
     resource   TEXT    NOT NULL,
@@ -37,70 +37,119 @@ WHERE phonond_generations.generation < excluded.generation`
 
 const find = "SELECT generation FROM phonond_generations WHERE db = $1 AND resource = $2"
 
+const reset = "UPDATE phonond_generations SET generation = $1 WHERE db = $2 AND resource = $3"
+
+// marksDB is the db of the marks: rows that say which clusters write the table. Only the cluster interprets them.
+const marksDB = -1
+
+const findMarks = "SELECT resource, generation FROM phonond_generations WHERE db = -1"
+
 // Store calls write for each record that is not stored yet, all in one new transaction, and commits. After an
-// error it rolls back. c is the client of the cache's process. Call it from [client.Update.ExecuteBatch].
+// error it rolls back. c is the client of the cache's process. Call it from [client.Update.ExecuteBatch], and return
+// its error.
 //
-// It logs a warning if it skips a record because a later generation is stored, which may be another cluster's.
+// If the table is another cluster's, it stores nothing and returns [client.ErrMismatch], and the records wait in the
+// cluster. A record that may have been stored before a restore or a recovery becomes a dead letter.
 func Store[T any](ctx context.Context, c *client.Client, db *sql.DB, records []client.Record[T],
 	write func(context.Context, *sql.Tx, client.Record[T]) error,
-) error {
-	var postgres bool
+) (err error) {
+	t := table{db: c.Redis().Options().DB}
 	if slices.ContainsFunc(records, func(r client.Record[T]) bool { return !isPlain(r.Resource) }) {
-		var err error
-		if postgres, err = isPostgres(ctx, db); err != nil {
+		if t.postgres, err = isPostgres(ctx, db); err != nil {
 			return err
 		}
 	}
+	if t.tx, err = db.BeginTx(ctx, nil); err != nil {
+		return err
+	}
+	defer t.tx.Rollback()
 
-	tx, err := db.BeginTx(ctx, nil)
+	// Concurrent batches lock rows in the same order, and so do not deadlock.
+	records = slices.SortedFunc(slices.Values(records), func(a, b client.Record[T]) int {
+		return cmp.Or(cmp.Compare(a.Resource, b.Resource), cmp.Compare(a.Generation, b.Generation))
+	})
+	names := make([]string, len(records))
+	rows := make([]client.GuardRow, len(records))
+	for i, r := range records {
+		rows[i].Completion = r.Completion
+		if names[i], rows[i].Guard, err = t.lock(ctx, r.Completion); err != nil {
+			return fmt.Errorf("record the generation of %s: %w", r.Resource, err)
+		}
+	}
+	marks, err := t.marks(ctx)
+	if err != nil {
+		return fmt.Errorf("read the guard's marks: %w", err)
+	}
+	verdict, err := c.CheckGuard(ctx, rows, marks)
 	if err != nil {
 		return err
 	}
-	defer tx.Rollback()
 
-	warned := false
-	// Concurrent batches lock rows in the same order, and so do not deadlock.
-	byResource := func(a, b client.Record[T]) int { return cmp.Compare(a.Resource, b.Resource) }
-	for _, r := range slices.SortedFunc(slices.Values(records), byResource) {
-		number, name := c.Redis().Options().DB, r.Resource
-		if postgres && !isPlain(name) {
-			if name, err = rowName(ctx, tx, number, name); err != nil {
-				return err
+	for i, r := range records {
+		if !verdict.Store[i] {
+			continue
+		}
+		if rows[i].Guard != 0 { // an operator has accepted the record, although the guard is ahead
+			if _, err := t.tx.ExecContext(ctx, reset, int64(r.Generation), t.db, names[i]); err != nil {
+				return fmt.Errorf("record the generation of %s: %w", r.Resource, err)
 			}
 		}
-
-		result, err := tx.ExecContext(ctx, advance, number, name, int64(r.Generation))
-		if err != nil {
-			return fmt.Errorf("record the generation of %s: %w", r.Resource, err)
-		}
-		changed, err := result.RowsAffected()
-		switch {
-		case err != nil:
-		case changed < 0:
-			err = errors.New("the driver does not count changed rows, so the guard cannot tell what is stored")
-		case changed > 0:
-			err = write(ctx, tx, r)
-		case !warned:
-			warned, err = warnIfAhead(ctx, tx, number, name, r.Completion)
-		}
-		if err != nil {
+		if err := write(ctx, t.tx, r); err != nil {
 			return err
 		}
 	}
-	return tx.Commit()
+	// All of a cluster's transactions share the marks, so these are locked last.
+	for _, name := range slices.Sorted(maps.Keys(verdict.Marks)) {
+		if _, err := t.tx.ExecContext(ctx, advance, marksDB, name, verdict.Marks[name]); err != nil {
+			return fmt.Errorf("write the guard's marks: %w", err)
+		}
+	}
+	return t.tx.Commit()
 }
 
-// warnIfAhead logs a warning if the guard's row is past a skipped record. A plain repeat finds its own generation. A
-// later one is no error, because it also follows a takeover, a recovery or a restore.
-func warnIfAhead(ctx context.Context, tx *sql.Tx, db int, row string, c client.Completion) (warned bool, _ error) {
-	var stored int64
-	if err := tx.QueryRowContext(ctx, find, db, row).Scan(&stored); err != nil || stored <= int64(c.Generation) {
-		return false, err
+// table is the guard's table within one transaction.
+type table struct {
+	tx       *sql.Tx
+	db       int  // the number of the Redis database
+	postgres bool // set only if a resource is not plain
+}
+
+// lock locks a record's row, and advances it if it is lower. It returns the row's name, and its generation unless it
+// was lower.
+func (t table) lock(ctx context.Context, c client.Completion) (name string, guard uint64, err error) {
+	if name, err = t.rowName(ctx, c.Resource); err != nil {
+		return "", 0, err
 	}
-	slog.Warn("phonond: a record is skipped, because phonond_generations has a later generation; unless this follows a "+
-		"takeover, recovery or restore, another cluster has written that table, and records are being lost",
-		"resource", c.Resource, "generation", c.Generation, "guard", stored)
-	return true, nil
+	result, err := t.tx.ExecContext(ctx, advance, t.db, name, int64(c.Generation))
+	if err != nil {
+		return "", 0, err
+	}
+	switch changed, err := result.RowsAffected(); {
+	case err != nil, changed > 0:
+		return name, 0, err
+	case changed < 0:
+		return "", 0, errors.New("the driver does not count changed rows, so the guard cannot tell what is stored")
+	}
+	err = t.tx.QueryRowContext(ctx, find, t.db, name).Scan(&guard)
+	return name, guard, err
+}
+
+func (t table) marks(ctx context.Context) (map[string]int64, error) {
+	rows, err := t.tx.QueryContext(ctx, findMarks)
+	if err != nil {
+		return nil, err
+	}
+	defer rows.Close()
+	marks := map[string]int64{}
+	for rows.Next() {
+		var name string
+		var value int64
+		if err := rows.Scan(&name, &value); err != nil {
+			return nil, err
+		}
+		marks[name] = value
+	}
+	return marks, rows.Err()
 }
 
 // longestResource is the length in bytes above which PostgreSQL's index may refuse a resource.
@@ -123,11 +172,14 @@ func isPostgres(ctx context.Context, db *sql.DB) (bool, error) {
 	return true, err
 }
 
-// rowName returns a digest for a resource that is not plain, as the Python package does. A long resource that has a
-// row under its own name keeps that.
-func rowName(ctx context.Context, tx *sql.Tx, db int, resource string) (string, error) {
+// rowName returns a digest for a resource that PostgreSQL may refuse, as the Python package does. A long resource that
+// has a row under its own name keeps that.
+func (t table) rowName(ctx context.Context, resource string) (string, error) {
+	if !t.postgres || isPlain(resource) {
+		return resource, nil
+	}
 	if isText(resource) {
-		err := tx.QueryRowContext(ctx, find, db, resource).Scan(new(int64))
+		err := t.tx.QueryRowContext(ctx, find, t.db, resource).Scan(new(int64))
 		if !errors.Is(err, sql.ErrNoRows) {
 			return resource, err
 		}

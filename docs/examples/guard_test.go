@@ -15,13 +15,12 @@ import (
 
 	"phonond/client"
 	"phonond/client/sqlguard"
-	"phonond/scripts/harness/logtest"
 )
 
 // The tests of package sqlguard are in this module, which has the drivers.
 
-// generation has the size of real generations.
-const generation = 1_800_000_000_000_000
+// generation has the size of real generations, and is below those of any new cluster.
+const generation = 1_700_000_000_000_000
 
 func views(resource string, generation uint64) []client.Record[int] {
 	return []client.Record[int]{{Name: "ann", Completion: client.Completion{Resource: resource, Generation: generation}, Value: 1}}
@@ -101,19 +100,18 @@ func TestSecondExecutorFollowsTheOutcomeOfAHungOne(t *testing.T) {
 func TestGuardAgainstADatabaseThatHasChanged(t *testing.T) {
 	// Two generations are stored before the change. Then the second is executed again, and a third follows.
 	for name, tc := range map[string]struct {
-		change   string
-		total    int64
-		warnings int
+		change string
+		total  int64
 	}{
 		"unchanged":          {change: "SELECT 1", total: 3},
 		"empty or replaced":  {change: "TRUNCATE views, phonond_generations", total: 2},
 		"rolled back":        {change: "UPDATE views SET n = 1; UPDATE phonond_generations SET generation = generation - 1", total: 3},
 		"rolled back by two": {change: "UPDATE views SET n = 0; UPDATE phonond_generations SET generation = generation - 2", total: 2},
 		"without its guard":  {change: "TRUNCATE phonond_generations", total: 4},
-		"ahead or shared":    {change: "UPDATE phonond_generations SET generation = generation + 1000000", total: 2, warnings: 2},
+		"without its marks":  {change: "DELETE FROM phonond_generations WHERE db = -1", total: 3},
 	} {
 		t.Run(name, func(t *testing.T) {
-			d, c, l := newPostgres(t), connect(t, 0), logtest.Capture(t)
+			d, c := newPostgres(t), connect(t, 0)
 			store := func(n uint64) { check(t, sqlguard.Store(t.Context(), c, d.DB, views("web.ann", generation+n), add)) }
 			store(1)
 			store(2)
@@ -121,7 +119,6 @@ func TestGuardAgainstADatabaseThatHasChanged(t *testing.T) {
 			store(2)
 			store(3)
 			wantTotal(t, d.DB, "at the end", tc.total)
-			check(t, equal(l.Count("another cluster"), tc.warnings))
 		})
 	}
 }

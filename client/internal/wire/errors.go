@@ -9,3 +9,9 @@ func IsQueueFull(err error) bool { return redis.HasErrorPrefix(err, "too many ge
 
 // IsSourceLimit reports whether AGG.ADD was rejected because the aggregator has no room for another source.
 func IsSourceLimit(err error) bool { return redis.HasErrorPrefix(err, "too many sources") }
+
+// IsTooOld reports whether a call was rejected because some or all of the nodes run an older release.
+func IsTooOld(err error) bool {
+	return redis.HasErrorPrefix(err, "unknown command") ||
+		redis.HasErrorPrefix(err, "this command can be used when")
+}

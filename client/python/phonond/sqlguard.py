@@ -2,25 +2,26 @@
 
 The guard is a table with the last stored generation of each resource. It is apart from the application's tables,
 because generations are ordered only within one resource of one Redis database, and several resources may write one row.
-The Go client uses the same table.
+Further rows say which cluster the table belongs to. The Go client uses the same table.
 """
 
 import asyncio
 import hashlib
 import inspect
-import logging
 import sys
 from contextlib import closing, contextmanager, suppress
-from typing import Any, Awaitable, Callable, Generator, Iterable, Iterator, List, NamedTuple, Tuple, TypeVar
+from typing import (
+    Any, Awaitable, Callable, Dict, Generator, Iterable, Iterator, List, Mapping, NamedTuple, Tuple, TypeVar)
 
+from ._internal.jobs import guards
+from ._internal.runtime import threads
+from ._internal.transport import replies
 from .exceptions import ConfigError
 from .update import Update
 
 __all__ = ["SCHEMA", "store", "store_async"]
 
-logger = logging.getLogger("phonond")
-
-# Creates the guard's table. Clusters that use the same keys must not share it.
+# Creates the guard's table.
 SCHEMA = """CREATE TABLE IF NOT EXISTS phonond_generations (
     db         INTEGER NOT NULL,
     resource   TEXT    NOT NULL,
@@ -34,8 +35,12 @@ _ADVANCE = """INSERT INTO phonond_generations (db, resource, generation) VALUES 
 ON CONFLICT (db, resource) DO UPDATE SET generation = excluded.generation
 WHERE phonond_generations.generation < excluded.generation"""
 
-_FIND = "SELECT 1 FROM phonond_generations WHERE db = ? AND resource = ?"
-_FIND_LATER = _FIND + " AND generation > ?"
+_FIND = "SELECT generation FROM phonond_generations WHERE db = ? AND resource = ?"
+_RESET = "UPDATE phonond_generations SET generation = ? WHERE db = ? AND resource = ?"
+
+# The db of the marks: rows that say which clusters write the table. Only the cluster interprets them.
+_MARKS_DB = -1
+_FIND_MARKS = "SELECT resource || ' ' || generation FROM phonond_generations WHERE db = -1"
 
 # PostgreSQL's index may refuse a longer resource, in bytes. The guard then uses a digest, as the Go client does.
 _LONGEST_RESOURCE = 2680
@@ -49,7 +54,6 @@ _CHECK = "SELECT 1"
 _ROLLBACK_TIME = 5.0
 
 U = TypeVar("U", bound=Update)
-_Row = Tuple[int, str, int]  # a database, a resource and a generation
 
 
 class _Dialect(NamedTuple):
@@ -63,31 +67,20 @@ class _Dialect(NamedTuple):
 def store(connection: Any, updates: Iterable[U], write: Callable[[Any, U], object]) -> None:
     """Calls write(cursor, update) for each record that is not stored yet, and commits. After an error it rolls back.
 
-    Call it from execute_batch, or from execute with [self].
+    Call it from execute_batch, or from execute with [self], and let its exceptions propagate.
 
-    It refuses a connection in autocommit mode, or inside Django's atomic(). It logs a warning if it skips a record
-    because a later generation is stored, which may be another cluster's.
+    If the table is another cluster's, it stores nothing and raises MismatchError, and the records wait in the cluster.
+    A record that may have been stored before a restore or a recovery becomes a dead letter.
+
+    It refuses a connection in autocommit mode, or inside Django's atomic().
 
     :param connection: a connection of DB-API (as of psycopg or sqlite3), Django or SQLAlchemy, that nothing else uses
         meanwhile. The cursor is always DB-API's.
     """
     with _transaction(connection) as (dialect, raw), closing(raw.cursor()) as guard, closing(raw.cursor()) as cursor:
-        warned = False
-        for row, update in _rows(updates):
-            if not dialect.sqlite and (digest := _digest(row)) != row:
-                if _is_text(row[1]):
-                    guard.execute(dialect.sql(_FIND), row[:2])
-                row = row if _is_text(row[1]) and guard.fetchone() is not None else digest
-            guard.execute(_advance(dialect), row)
-            changed = _changed(guard) if dialect.sqlite else guard.fetchone() is not None
-            if changed and inspect.iscoroutine(result := write(cursor, update)):
-                result.close()
-                raise ConfigError("write is a coroutine function: use store_async")
-            if not changed and not warned:
-                guard.execute(dialect.sql(_FIND_LATER), row)
-                warned = _warn_if_later(guard.fetchone(), update)
-        guard.execute(_CHECK)
-        guard.fetchone()
+        steps = _store(_Table(dialect, guard, _call), updates, lambda update: _call(write, cursor, update), _call)
+        with suppress(StopIteration):
+            steps.send(None)  # _call never suspends, so this runs to the end
 
 
 async def store_async(connection: Any, updates: Iterable[U], write: Callable[[Any, U], Awaitable[object]]) -> None:
@@ -95,21 +88,7 @@ async def store_async(connection: Any, updates: Iterable[U], write: Callable[[An
     dialect = _dialect(connection)
     try:
         async with connection.cursor() as guard, connection.cursor() as cursor:
-            warned = False
-            for row, update in _rows(updates):
-                if not dialect.sqlite and (digest := _digest(row)) != row:
-                    if _is_text(row[1]):
-                        await guard.execute(dialect.sql(_FIND), row[:2])
-                    row = row if _is_text(row[1]) and await guard.fetchone() is not None else digest
-                await guard.execute(_advance(dialect), row)
-                changed = _changed(guard) if dialect.sqlite else await guard.fetchone() is not None
-                if changed:
-                    await write(cursor, update)
-                elif not warned:
-                    await guard.execute(dialect.sql(_FIND_LATER), row)
-                    warned = _warn_if_later(await guard.fetchone(), update)
-            await guard.execute(_CHECK)
-            await guard.fetchone()
+            await _store(_Table(dialect, guard, _await), updates, lambda update: write(cursor, update), threads.call)
         await connection.commit()
     except BaseException:  # also a cancellation, or the next call would commit the guard without the write
         try:
@@ -118,6 +97,86 @@ async def store_async(connection: Any, updates: Iterable[U], write: Callable[[An
             with suppress(Exception):
                 await connection.close()
         raise
+
+
+async def _call(f: Callable[..., Any], *args: Any) -> Any:
+    result = f(*args)
+    if inspect.iscoroutine(result):
+        result.close()
+        raise ConfigError("write is a coroutine function: use store_async")
+    return result
+
+
+async def _await(f: Callable[..., Any], *args: Any) -> Any:
+    return await f(*args)
+
+
+class _Table:
+    """The guard's table within one transaction.
+
+    :param call: calls a method of the cursor
+    """
+
+    def __init__(self, dialect: _Dialect, cursor: Any, call: Callable[..., Awaitable[Any]]) -> None:
+        self._dialect = dialect
+        self._cursor = cursor
+        self._call = call
+
+    async def execute(self, statement: str, *values: object) -> None:
+        await self._call(self._cursor.execute, self._dialect.sql(statement), values)
+
+    async def column(self, query: str, *values: object) -> List[Any]:
+        """Returns the only column of a query, whatever row factory the application has chosen."""
+        await self.execute(query, *values)
+        return [_only_value(row) for row in await self._call(self._cursor.fetchall)]
+
+    async def row_name(self, db: int, resource: str) -> str:
+        """Returns a name that the database accepts. A long resource that has a row under its own name keeps that."""
+        if self._dialect.sqlite:
+            return resource
+        encoded = resource.encode("utf-8", "surrogateescape")
+        if _is_text(resource) and (len(encoded) <= _LONGEST_RESOURCE or await self.column(_FIND, db, resource)):
+            return resource
+        return "sha256:" + hashlib.sha256(encoded).hexdigest()
+
+    async def lock(self, db: int, name: str, generation: int) -> int:
+        """Locks a row, and advances it if it is lower. Returns its generation, or 0 if it was lower."""
+        if self._dialect.sqlite:  # it has no RETURNING before 3.35
+            await self.execute(_ADVANCE, db, name, generation)
+            advanced = _changed(self._cursor)
+        else:  # psycopg has no rowcount in pipeline mode
+            advanced = bool(await self.column(_ADVANCE + " RETURNING 1", db, name, generation))
+        return 0 if advanced else int((await self.column(_FIND, db, name))[0])
+
+
+async def _store(
+    table: _Table, updates: Iterable[U], write: Callable[[U], Awaitable[object]], ask: Callable[..., Awaitable[Any]],
+) -> None:
+    """Implements store and store_async, apart from the end of the transaction.
+
+    :param ask: calls a function that waits for the cluster
+    """
+    records = _in_locking_order(updates)
+    names, rows = [], []
+    for update in records:
+        client = update._process.client
+        names.append(await table.row_name(client.db, update.resource_id))
+        guard = await table.lock(client.db, names[-1], update.generation)
+        rows.append(guards.Row(client._pool, update.resource_id, update.generation, guard))
+
+    marks = [replies.text(mark) for mark in await table.column(_FIND_MARKS)]
+    verdicts: List[bool]
+    due: Dict[str, int]
+    verdicts, due = await ask(guards.check, rows, marks)
+
+    for update, name, row, unstored in zip(records, names, rows, verdicts):
+        if unstored:
+            if row.guard:  # an operator has accepted the record, although the guard is ahead
+                await table.execute(_RESET, row.generation, row.pool.db, name)
+            await write(update)
+    for name, value in sorted(due.items()):  # all of a cluster's transactions share the marks, so these are locked last
+        await table.execute(_ADVANCE, _MARKS_DB, name, value)
+    await table.column(_CHECK)
 
 
 @contextmanager
@@ -173,27 +232,16 @@ def _dialect(connection: Any) -> _Dialect:
     return _Dialect(_PLACEHOLDERS[style], hasattr(sys.modules[driver], "sqlite_version"))
 
 
-def _advance(dialect: _Dialect) -> str:
-    """Returns the guard's statement. psycopg has no rowcount in pipeline mode, and SQLite no RETURNING before 3.35."""
-    return dialect.sql(_ADVANCE) + ("" if dialect.sqlite else " RETURNING 1")
-
-
 def _changed(cursor: Any) -> bool:
     if cursor.rowcount < 0:
         raise ConfigError("the driver does not count changed rows, so the guard cannot tell what is stored")
     return bool(cursor.rowcount)
 
 
-def _warn_if_later(later: object, update: Update) -> bool:
-    """Logs a warning if _FIND_LATER has found a row for a skipped record, and returns whether it has.
-
-    A plain repeat finds its own generation. A later one is no error: it also follows a takeover, recovery or restore.
-    """
-    if later is not None:
-        logger.warning("generation %d of %s is skipped, because phonond_generations has a later generation; unless "
-                       "this follows a takeover, recovery or restore, another cluster has written that table, and "
-                       "records are being lost", update.generation, update.resource_id)
-    return later is not None
+def _only_value(row: Any) -> Any:
+    if isinstance(row, (int, str, bytes)):
+        return row
+    return next(iter(row.values() if isinstance(row, Mapping) else row))
 
 
 def _is_text(resource: str) -> bool:
@@ -201,19 +249,10 @@ def _is_text(resource: str) -> bool:
     return "\0" not in resource and resource.encode("utf-8", "ignore").decode() == resource
 
 
-def _digest(row: _Row) -> _Row:
-    """Returns a row that PostgreSQL accepts. A long resource that has a row under its own name must keep that."""
-    db, resource, generation = row
-    encoded = resource.encode("utf-8", "surrogateescape")
-    if len(encoded) <= _LONGEST_RESOURCE and _is_text(resource):
-        return row
-    return db, "sha256:" + hashlib.sha256(encoded).hexdigest(), generation
-
-
-def _rows(updates: Iterable[U]) -> List[Tuple[_Row, U]]:
-    """Returns the guard's rows, sorted so that concurrent batches lock them in the same order and do not deadlock."""
-    rows = [((update._process.client.db, update.resource_id, update.generation), update) for update in updates]
-    for (_, resource, generation), _ in rows:
-        if not generation:
-            raise ConfigError(f"{resource} has no generation: store it from execute or execute_batch")
-    return sorted(rows, key=lambda pair: pair[0])
+def _in_locking_order(updates: Iterable[U]) -> List[U]:
+    """Sorts the records, so that concurrent batches lock their rows in the same order and do not deadlock."""
+    records = sorted(updates, key=lambda update: (update._process.client.db, update.resource_id, update.generation))
+    for update in records:
+        if not update.generation:
+            raise ConfigError(f"{update.resource_id} has no generation: store it from execute or execute_batch")
+    return records

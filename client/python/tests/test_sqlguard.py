@@ -43,7 +43,7 @@ class GuardTest(Case):
         with self.connect() as db:
             return dict(db.execute("SELECT * FROM views"))
 
-    def record(self, name, n, generation=1_800_000_000_000_000):
+    def record(self, name, n, generation=1_700_000_000_000_000):
         update = self.Views(self.process(), _id=name, collection=self.name, doc={"n": n})
         update.generation = generation
         return update
@@ -66,17 +66,25 @@ class GuardTest(Case):
             sqlguard.store(db, [self.record("bob", 2)], add)
         self.assertEqual(self.views(), {"bob": 2})
 
-    def test_guard_that_is_ahead_is_a_warning_for_each_batch_but_a_repeat_is_none(self):
+    def test_repeat_and_late_executor_are_skipped_silently(self):
         async def store_async(batch):
             async with aiosqlite.connect(self.path) as db:
                 await sqlguard.store_async(db, batch, add)
 
-        with self.connect() as db, self.assertLogs("phonond", "WARNING") as logs:
+        with self.connect() as db:
             for store in lambda batch: sqlguard.store(db, batch, add), lambda batch: asyncio.run(store_async(batch)):
                 for generation in 9, 9, 8:
                     store([self.record("ann", 1, generation), self.record("bob", 1, generation)])
-        self.assertEqual(["generation 8 " in line and "another cluster" in line for line in logs.output], [True, True])
         self.assertEqual(self.views(), {"ann": 1, "bob": 1})
+
+    def test_row_factory_of_the_application_does_not_matter(self):
+        factories = sqlite3.Row, lambda cursor, row: {"column": row[0]}, lambda cursor, row: row[0]
+        with self.connect() as db:
+            db.text_factory = bytes
+            for generation, db.row_factory in enumerate(factories, 1):
+                for _ in range(2):
+                    sqlguard.store(db, [self.record("ann", 1, generation)], add)
+        self.assertEqual(self.views(), {"ann": 3})
 
     def test_guard_that_was_rolled_back_or_deleted_stores_a_repeat_again(self):
         with self.connect() as db:

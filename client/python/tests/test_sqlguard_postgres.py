@@ -79,6 +79,24 @@ class PostgresTest(Case):
         asyncio.run(main())
         self.assertEqual(self.take_total(), len(IDS))
 
+    def use_a_role_that_cannot_delete_and_has_rows_as_dicts(self) -> None:
+        self.db.execute("CREATE ROLE worker; GRANT SELECT, INSERT, UPDATE ON phonond_generations, views TO worker")
+        self.db.execute("DELETE FROM phonond_generations")
+        with psycopg.connect(**self.address, options="-c role=worker", row_factory=psycopg.rows.dict_row) as connection:
+            self.check("role", connection)
+
+    def use_the_table_of_another_cluster(self) -> None:
+        async def store_async() -> None:
+            async with await psycopg.AsyncConnection.connect(**self.address) as connection, connection.pipeline():
+                await sqlguard.store_async(connection, self.records("ann"), add)
+
+        self.db.execute("TRUNCATE phonond_generations; INSERT INTO phonond_generations VALUES (-1, 'write/x/x', 1)")
+        self.assertRaises(phonond.MismatchError, asyncio.run, store_async())
+        with psycopg.connect(**self.address) as connection, connection.pipeline():
+            self.assertRaises(phonond.MismatchError, sqlguard.store, connection, self.records("ann"), add)
+        self.assertEqual(self.db.execute("DELETE FROM phonond_generations").rowcount, 1)
+        self.assertEqual(self.take_total(), 0)
+
     def use_psycopg2(self) -> None:
         with closing(psycopg2.connect(**self.address)) as connection:
             self.check("psycopg2", connection)

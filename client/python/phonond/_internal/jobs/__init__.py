@@ -8,5 +8,6 @@ a callback. Reference, the outbox and the takeover hand jobs to the Scheduler. P
     claiming   REF.CLAIM, REF.DONE and REF.FAIL, what their replies do to a job, polling and the local backoff
     executor   the queue and the threads that run handlers: how many, and what happens when they hang
     runs       one call of a handler, and the bisection of a failed batch
+    guards     REF.GUARD, by which the cluster tells sqlguard what to store, and the records that it refuses
     retries    after how many attempts a record becomes a dead letter
 """

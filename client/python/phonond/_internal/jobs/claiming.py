@@ -7,12 +7,13 @@ from contextlib import suppress
 from typing import Any, List, Optional, Tuple
 
 from ...completion import Completion
-from ...exceptions import DeadLetterError, PendingError
+from ...exceptions import DeadLetterError, MismatchError, PendingError
 from ..runtime.clock import now
 from ..sessions.lease import Lease
 from ..sessions.session import Session
 from ..transport import replies
 from ..transport.link import Command
+from .guards import MISMATCH, is_refusal
 from .job import SUSPECT_CRASHES, Job, Purpose, Task, Verdict
 from .retries import Retries, UnknownFieldError
 
@@ -131,6 +132,7 @@ class Claimer:
 
         job.due = job.retry_at = until
         job.fail(error)
+        job.mismatch = isinstance(error, MismatchError)
         job.wait_reason = f"the last attempt failed with {describe(error)}"
         if job.purpose is Purpose.TAKEOVER:
             job.finish()
@@ -185,8 +187,8 @@ def _report(job: Job, task: Task, retries: Retries) -> Command:
 
 
 def describe(error: BaseException) -> str:
-    """Returns the class and the message of any exception, as valid UTF-8."""
-    text = traceback.format_exception_only(type(error), error)[0].strip()
+    """Returns the class and the message of any exception, as valid UTF-8. A guard's refusal has no class."""
+    text = str(error) if is_refusal(error) else traceback.format_exception_only(type(error), error)[0].strip()
     return text.encode("utf-8", "backslashreplace")[:LONGEST_ERROR].decode("utf-8", "ignore")
 
 
@@ -200,6 +202,7 @@ def _begin(job: Job, task: Task) -> None:
     if task.done.generation == job.executed:  # the claim was lost before the acknowledgement
         task.finish(Verdict.STORED)
     job.retry_at = 0.0
+    job.mismatch = False
     job.task = task
 
 
@@ -221,6 +224,7 @@ def _wait(job: Job, generation: int, state: str, kind: str, retry: float, error:
     job.pause = min(max(2 * job.pause, FIRST_POLL), longest)
     job.retry_at = now() + retry if state == "backoff" else 0.0
     job.due = job.retry_at or now() + job.pause
+    job.mismatch = state == "backoff" and error.startswith(MISMATCH)
     if foreign:
         job.wait_reason = f"an older record has the type {kind!r}"
     elif state == "backoff":

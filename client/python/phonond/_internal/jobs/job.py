@@ -174,6 +174,7 @@ class Job:
     # Waiting
     watch: Optional[Watch] = None
     wait_reason = "no executor is free"  # for PendingError
+    mismatch = False  # whether the reason is that the guard has refused the last attempt, in any process
     due = 0.0  # no claim before this time
     pause = 0.0  # the last polling interval
     retry_at = 0.0  # when the backoff of the oldest completion ends

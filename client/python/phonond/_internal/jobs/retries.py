@@ -4,12 +4,16 @@ from collections import OrderedDict
 from contextlib import suppress
 from typing import Any, Dict, FrozenSet, Tuple
 
-from ...exceptions import PendingError, PermanentError
+from ...exceptions import MismatchError, PendingError, PermanentError
 from ..runtime.clock import now
+from .guards import UncheckedError
 from .job import Execution, Policy, Task
 
 # The defaults of max_attempts. The higher one lasts about a day, so that an outage makes no dead letters.
 ATTEMPTS_WHILE_WORKING, ATTEMPTS_IN_OUTAGE = 10, 2880
+
+# The limit for a record whose guard table does not match. It waits for an operator, however long that takes.
+UNLIMITED_ATTEMPTS = 2**63 - 1
 
 # A stored record proves for this many seconds that the database works.
 WORKING_TIME = 60.0
@@ -29,6 +33,10 @@ _Record = Tuple[str, int]  # a resource and a generation
 
 class UnknownFieldError(PendingError):
     """A record has a field that this version of the program would not store."""
+
+
+# Errors that are not the record's fault.
+_NOT_THE_RECORDS = UnknownFieldError, UncheckedError
 
 
 class Retries:
@@ -63,8 +71,10 @@ class Retries:
         assert task.handler is not None
         policy = task.handler.policy
         _, error, at = task.results[0]
+        if isinstance(error, MismatchError):
+            return UNLIMITED_ATTEMPTS
         # An overdue call may yet store the record, and the retry of a dead letter would store it again.
-        if task.inconclusive or isinstance(error, UnknownFieldError) or self.overdue(task.done.resource):
+        if task.inconclusive or isinstance(error, _NOT_THE_RECORDS) or self.overdue(task.done.resource):
             return max(policy.max_attempts or 0, ATTEMPTS_IN_OUTAGE)
         if isinstance(error, PermanentError):
             return 1

@@ -12,6 +12,7 @@ from ..runtime.claims import Claim
 from ..runtime.clock import now
 from ..runtime.coroutines import resolve
 from ..sessions.session import Session
+from .guards import refusal_in
 from .job import Task, Verdict
 from .retries import may_be_last
 
@@ -83,6 +84,7 @@ class Run:
         error = self._attempt(items)
         if error is None:
             return
+        items = _open(items)
         if len(items) > 1 and not isinstance(error, PermanentError) and not _cancelled(error):
             random.shuffle(items)  # the same bad records must not pass for an outage every time
             if not any(self._probe(item) for item in items[:PROBES]):
@@ -108,7 +110,21 @@ class Run:
         return task, loaded
 
     def _attempt(self, items: List[_Item]) -> Optional[BaseException]:
-        """Stores the items that have no result yet. Returns the handler's exception, if any."""
+        """Stores the items that have no result yet, except those that the guard refuses. Returns any other error."""
+        error = self._call(items)
+        while error is not None and self._fail_refused(items, error):
+            error = self._call(self._reload(items))
+        return error
+
+    def _fail_refused(self, items: List[_Item], error: BaseException) -> bool:
+        """Fails the items that the guard has refused, and returns whether there were any."""
+        refused = [(item, own) for item in _open(items) if (own := refusal_in(error, item[0].done)) is not None]
+        for item, own in refused:
+            self._fail([item], own)
+        return bool(refused)
+
+    def _call(self, items: List[_Item]) -> Optional[BaseException]:
+        """Calls the handler with the items that have no result yet. Returns its exception, if any."""
         items = _open(items)
         if not items:
             return None

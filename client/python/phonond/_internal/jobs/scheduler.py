@@ -12,7 +12,8 @@ from typing import Callable, Dict, List, Optional, Sequence, Set
 
 import redis
 
-from ...exceptions import DeadLetterError, PendingError, PhononError, ReentrantCallError, UnknownOutcomeError
+from ...exceptions import (
+    DeadLetterError, MismatchError, PendingError, PhononError, ReentrantCallError, UnknownOutcomeError)
 from ..runtime import forks
 from ..runtime.background import Background, Signal
 from ..runtime.claims import Claim
@@ -502,7 +503,8 @@ def _awaited(jobs: List[Job], failures: JobFailures, known: Dict[Job, int], late
 
 
 def _pending(job: Job) -> PendingError:
-    return PendingError(f"{job.resource} is merged and safe in the cluster, but not stored yet: {job.wait_reason}")
+    kind = MismatchError if job.mismatch else PendingError
+    return kind(f"{job.resource} is merged and safe in the cluster, but not stored yet: {job.wait_reason}")
 
 
 def unconfirmed(resource: str, error: Exception) -> Exception:

@@ -49,7 +49,7 @@ def is_source_limit(error: object) -> bool:
 
 def is_too_old(error: object) -> bool:
     """Whether a command was rejected because some or all of the nodes run an older release."""
-    return _begins(error, "unknown command") or _begins(error, "this command can be used when all nodes")
+    return _begins(error, "unknown command") or _begins(error, "this command can be used when")
 
 
 def _begins(error: object, words: str) -> bool:
