@@ -123,6 +123,7 @@ func aggInfoCmd(v *view, args [][]byte) resp.Value {
 		"destination", string(v.destination(a.resource).destination),
 		"refusal", refused.reply.Str,
 		"refused-destination", string(refused.destination),
+		"refused-source", refused.source,
 	)
 	return resp.Pairs(append(info.Elems, bound.Elems...)...)
 }

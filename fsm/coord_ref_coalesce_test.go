@@ -116,7 +116,7 @@ func TestPollFindsReadyRecordsWithoutVisitingOtherApplications(t *testing.T) {
 		for _, row := range r.do(args...).Elems {
 			got = append(got, row.Field("resource").Str)
 		}
-		q, _ := parseRecordQuery(callOf(0, args...).Args)
+		q, _ := parseRecordQuery(callOf(0, args...).Args, recordStates)
 		visited, ok := r.m.ks[0].rankings.records.readyIndex.candidates(&q, defaultRecordCount)
 		if strings.Join(got, " ") != want || !ok || len(visited) != len(got) {
 			t.Errorf("%s: %q from %d candidates (%t), want %q", options, got, len(visited), ok, want)

@@ -222,7 +222,7 @@ type recordQuery struct {
 }
 
 // parseRecordQuery parses REF.RECORDS [STATE state] [TYPE name] [PREFIX prefix] [COUNT count].
-func parseRecordQuery(args [][]byte) (q recordQuery, errReply resp.Value) {
+func parseRecordQuery(args [][]byte, states []string) (q recordQuery, errReply resp.Value) {
 	q.count = defaultRecordCount
 	for i := 1; i < len(args); i += 2 {
 		if i+1 == len(args) {
@@ -232,8 +232,8 @@ func parseRecordQuery(args [][]byte) (q recordQuery, errReply resp.Value) {
 		switch value := string(args[i+1]); {
 		case cmdarg.Is(args[i], "STATE"):
 			q.state = strings.ToLower(value)
-			if !slices.Contains(recordStates, q.state) {
-				return q, errtext.RecordState(strings.Join(recordStates, ", "))
+			if !slices.Contains(states, q.state) {
+				return q, errtext.RecordState(strings.Join(states, ", "))
 			}
 		case cmdarg.Is(args[i], "TYPE"):
 			q.recordType = &value
@@ -259,9 +259,16 @@ func (q *recordQuery) wants(state string) bool { return q.state == "" || q.state
 // Workers poll with STATE ready. Those records have indexes of their own, so that a poll need not skip all the records
 // that back off while the workers' database is down.
 func refRecordsCmd(v *view, args [][]byte) resp.Value {
-	q, errReply := parseRecordQuery(args)
+	states := recordStates
+	if !v.legacyUnbound() {
+		states = append(slices.Clip(states), stateRefused)
+	}
+	q, errReply := parseRecordQuery(args, states)
 	if errReply.IsError() {
 		return errReply
+	}
+	if q.state == stateRefused {
+		return v.listRefusals(&q)
 	}
 	rankings := &v.machine().ks[v.db].rankings.records
 	list := []resp.Value{}

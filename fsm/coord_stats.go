@@ -18,7 +18,8 @@ type Stats struct {
 	Completions int // final payloads of resources that are not stored yet
 
 	DeadLetters int
-	Failing     int // resources whose oldest completion has failed at least once
+	Failing     int // resources whose oldest completion has failed at least once, or that have a [refusal]
+	Mismatched  int // those of Failing that wait for an operator to resolve a mismatch
 	// OldestRecord is the time in ms since the first merge of the oldest record that is neither stored nor a dead
 	// letter. OldestCompletion is the time since the oldest completion was queued. Both cover only tracked records: see
 	// [job].
@@ -39,6 +40,7 @@ func (m *machine) Stats() (sum Stats) {
 			Completions:      sum.Completions + s.Completions,
 			DeadLetters:      sum.DeadLetters + s.DeadLetters,
 			Failing:          sum.Failing + s.Failing,
+			Mismatched:       sum.Mismatched + s.Mismatched,
 			OldestRecord:     max(sum.OldestRecord, s.OldestRecord),
 			OldestCompletion: max(sum.OldestCompletion, s.OldestCompletion),
 			OldestUnattended: max(sum.OldestUnattended, s.OldestUnattended),

@@ -73,6 +73,8 @@ func (r *rankings) replace(key string, old, e *record) {
 		r.records.replaceTimer(string(name), old, e)
 	} else if strings.HasSuffix(key, completionsSuffix) && strings.HasPrefix(key, phononPrefix) {
 		r.records.replaceBacklog(string(resourceOf(key, completionsSuffix)), old, e)
+	} else if name, ok := aggregatorOfRefusal(key); ok {
+		rerank(r.records.refusals, name, 0, old != nil, 0, e != nil)
 	}
 }
 

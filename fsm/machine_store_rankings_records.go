@@ -19,14 +19,15 @@ type recordRankings struct {
 	// unattended is like timers, for the aggregators whose open generation has begun, and that no worker stores.
 	unattended *cowtree.Sorted[ranked]
 	// The others rank a resource by a wall time in its oldest pending job.
-	pending *cowtree.Sorted[ranked] // by job.merged
-	queued  *cowtree.Sorted[ranked] // by job.ended
-	ready   *cowtree.Sorted[ranked] // like pending, but only if that completion can be claimed
-	dead    *cowtree.Sorted[ranked] // resources with dead letters, by name
+	pending  *cowtree.Sorted[ranked] // by job.merged
+	queued   *cowtree.Sorted[ranked] // by job.ended
+	ready    *cowtree.Sorted[ranked] // like pending, but only if that completion can be claimed
+	dead     *cowtree.Sorted[ranked] // resources with dead letters, by name
+	refusals *cowtree.Sorted[ranked] // aggregators with a [refusalPart], by name
 
 	readyIndex readyIndex // the entries of ready
 
-	completions, deadLetters, failing int
+	completions, deadLetters, failing, mismatched int
 }
 
 // rankUntracked is the rank of a record whose age is unknown.
@@ -37,6 +38,7 @@ type backlog struct {
 	pending, dead  int          // numbers of completions and of dead letters
 	merged, ended  int64        // times of the oldest pending [job], or rankUntracked
 	ready, failing bool         // the oldest completion can be claimed; the oldest job has failed before
+	mismatched     bool         // it is failing, and its last attempt was refused as a mismatch
 	class          readyClass   // of the oldest completion, if that is ready
 	letters        *letterIndex // nil unless [hasLetterIndex]
 }
@@ -50,6 +52,7 @@ func newRecordRankings(h dict.Hasher) recordRankings {
 		queued:     newRanking(),
 		ready:      newRanking(),
 		dead:       newRanking(),
+		refusals:   newRanking(),
 		readyIndex: newReadyIndex(),
 	}
 }
@@ -63,6 +66,7 @@ func (r recordRankings) clone() recordRankings {
 	r.queued = r.queued.Copy()
 	r.ready = r.ready.Copy()
 	r.dead = r.dead.Copy()
+	r.refusals = r.refusals.Copy()
 	return r
 }
 
@@ -133,6 +137,7 @@ func backlogOf(e *record) (b backlog) {
 		b.merged = j.merged
 		b.ended = j.ended
 		b.failing = j.attempts > 0
+		b.mismatched = b.failing && isMismatch(j.err)
 	}
 	return b
 }
@@ -183,6 +188,12 @@ func (r *recordRankings) replaceBacklog(name string, old, e *record) {
 	if is.failing {
 		r.failing++
 	}
+	if was.mismatched {
+		r.mismatched--
+	}
+	if is.mismatched {
+		r.mismatched++
+	}
 }
 
 // count fills in the fields of s that describe records. now is the cluster clock, and now+offset the wall time.
@@ -195,7 +206,19 @@ func (r *recordRankings) count(s *Stats, now, offset int64) {
 	}
 	s.Completions = r.completions
 	s.DeadLetters = r.deadLetters
-	s.Failing = r.failing
+	s.Failing, s.Mismatched = r.failing, r.mismatched
+	for e := range r.refusals.Scan { // an aggregator whose record fails too counts once
+		var b backlog
+		if known := r.backlogs.Get([]byte(e.name)); known != nil {
+			b = known.Val
+		}
+		if !b.failing {
+			s.Failing++
+		}
+		if !b.mismatched {
+			s.Mismatched++
+		}
+	}
 	s.OldestRecord = max(age(r.timers, now), age(r.pending, now+offset))
 	s.OldestUnattended = age(r.unattended, now)
 	s.OldestCompletion = age(r.queued, now+offset)

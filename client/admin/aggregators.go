@@ -20,6 +20,15 @@ type AggregatorInfo struct {
 	// Confirmed is false while the sources wait for a worker to compare their positions with the database's.
 	Confirmed bool              `json:"confirmed"`
 	Sources   map[string]string `json:"sources"` // the position of each source
+	// Destination is where the workers store: "table:NAME", "store" for a function with a guard, "unguarded" for one
+	// without, or "" if no worker has said so yet.
+	Destination string `json:"destination"`
+	// Refusal is the error with which a worker or a source was refused in the last 15 minutes, or "". A generation that
+	// does not match its guard has the error in its record instead: see [RecordInfo.Mismatch].
+	Refusal string `json:"refusal"`
+	// RefusedDestination is the destination that a resolution adopts, and RefusedSource the source of Refusal, or "".
+	RefusedDestination string `json:"refused_destination"`
+	RefusedSource      string `json:"refused_source"`
 }
 
 // Aggregator describes an aggregator. It returns [redis.Nil] if there is none with this name.

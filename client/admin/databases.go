@@ -39,7 +39,7 @@ type DatabaseStats struct {
 	Completions int64 `json:"completions"` // final payloads that are not stored yet
 
 	DeadLetters int64 `json:"dead_letters"`
-	Failing     int64 `json:"failing"` // resources whose oldest completion has failed at least once
+	Failing     int64 `json:"failing"` // resources whose oldest completion has failed, or that have a refusal
 	// OldestRecordMs is the time since the first merge of the oldest record that is neither stored nor a dead letter.
 	OldestRecordMs int64 `json:"oldest_record_ms"`
 	// OldestCompletionMs is the time since the generation of the oldest completion ended.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"math"
 	"slices"
+	"strings"
 
 	"github.com/redis/go-redis/v9"
 
@@ -19,6 +20,9 @@ const (
 	RecordExecuting = "executing" // claimed by a worker
 	RecordBackoff   = "backoff"   // failed, and waiting for its next attempt
 	RecordDead      = "dead"      // a dead letter, which only an operator retries
+	// RecordRefused is no record, but an aggregator's recent refusal of a worker or a source: see
+	// [AggregatorInfo.Refusal]. It has the generation 0, and is listed only if it is asked for.
+	RecordRefused = "refused"
 )
 
 // RecordTypeAggregator is the type of an aggregator's records.
@@ -46,10 +50,29 @@ type RecordInfo struct {
 	Payload []byte `json:"-"`
 }
 
-// CompareRecords orders records by descending age, for [slices.SortFunc]. Those of unknown age come last.
+// Mismatch reports whether the record waits for an operator, because its worker's database or source does not match
+// the cluster.
+func (r RecordInfo) Mismatch() bool {
+	return r.State != RecordDead && r.Attempts > 0 && strings.HasPrefix(r.Error, "MISMATCH ")
+}
+
+// PossiblyStored reports whether the record is a dead letter that its database may hold already, because a restore or
+// a recovery has brought it back. A retry would then store it twice.
+func (r RecordInfo) PossiblyStored() bool {
+	return r.State == RecordDead && strings.HasPrefix(r.Error, "possibly stored")
+}
+
+// CompareRecords orders records by descending age, for [slices.SortFunc]. Refusals come first, and records of unknown
+// age last.
 func CompareRecords(x, y RecordInfo) int {
+	age := func(r RecordInfo) int64 {
+		if r.State == RecordRefused {
+			return math.MaxInt64
+		}
+		return r.AgeMs
+	}
 	return cmp.Or(
-		cmp.Compare(y.AgeMs, x.AgeMs),
+		cmp.Compare(age(y), age(x)),
 		cmp.Compare(x.Resource, y.Resource),
 		cmp.Compare(x.DB, y.DB),
 		cmp.Compare(x.Generation, y.Generation))
@@ -81,10 +104,15 @@ func (a Admin) Records(ctx context.Context, f RecordFilter) ([]RecordInfo, error
 	return oldestRecords(list, count), err
 }
 
-// FailingRecords is like [Admin.Records], but lists only the records that have failed and will be tried again.
+// FailingRecords is like [Admin.Records], but lists only the records that have failed and will be tried again,
+// and the aggregators' refusals.
 func (a Admin) FailingRecords(ctx context.Context, f RecordFilter) ([]RecordInfo, error) {
 	count := recordCount(f.Count)
 	existing := a.countFailing(ctx)
+	refusals, err := a.refusals(ctx, f)
+	if err != nil {
+		return nil, err
+	}
 	all := []RecordInfo{}
 	// The states are read in the order in which a record passes them, so one that moves on is seen again.
 	for _, state := range []string{RecordBackoff, RecordReady, RecordExecuting} {
@@ -107,7 +135,20 @@ func (a Admin) FailingRecords(ctx context.Context, f RecordFilter) ([]RecordInfo
 			page.Count = min(page.Count, AllRecords/8) * 8
 		}
 	}
-	return oldestRecords(all, count), nil
+	return oldestRecords(append(all, refusals...), count), nil
+}
+
+// refusals lists the rows of the state [RecordRefused] that f selects.
+func (a Admin) refusals(ctx context.Context, f RecordFilter) ([]RecordInfo, error) {
+	if f.State != "" && f.State != RecordRefused {
+		return nil, nil
+	}
+	f.State = RecordRefused
+	list, err := a.Records(ctx, f)
+	if redis.HasErrorPrefix(err, "STATE must be") { // there are no refusals until the upgrade has finished
+		return nil, nil
+	}
+	return list, err
 }
 
 // countFailing returns the number of failing records in a's database, or [AllRecords] if that is unknown, as it is to

@@ -73,6 +73,17 @@ func TestAdminDecodesRecords(t *testing.T) {
 	}
 }
 
+func TestFailingRecordsAreListedBeforeTheUpgradeHasFinished(t *testing.T) {
+	node := clienttest.Start(t, map[string]any{
+		"REF.RECORDS COUNT 2 STATE refused": clienttest.Error("ERR STATE must be one of open, queued"),
+		"REF.RECORDS COUNT 2 STATE backoff": l{m{"resource", "r", "generation", 9, "attempts", 1}},
+		"REF.RECORDS":                       l{},
+	})
+	a := open(t, client.Config{Addrs: []string{node.Addr}}).Admin()
+	list, err := a.FailingRecords(t.Context(), admin.RecordFilter{Count: 2})
+	check(t, err, list, []admin.RecordInfo{{Resource: "r", Generation: 9, Attempts: 1}})
+}
+
 // The search goes past older records that have not failed, but ends once it has as many as LOCK.STATS counts.
 func TestFailingRecordsAreFoundInABacklog(t *testing.T) {
 	ready := make(l, 100)

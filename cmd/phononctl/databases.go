@@ -123,6 +123,38 @@ func find[T any](
 	return values[dbs[0]], true, nil
 }
 
+// findPreferring is like [find], but without --db it first looks for the only database whose value is preferred. The
+// cluster's errors advise commands without --db, which must not act on a namesake in database 0.
+func findPreferring[T any](
+	ctx context.Context, a *app, name string, prefer func(T) bool, read func(admin.Admin) (v T, found bool, err error),
+) (v T, found bool, err error) {
+	if a.db.given {
+		return find(ctx, a, name, read)
+	}
+	var values [admin.Databases]T
+	dbs, err := admin.InAllDatabases(ctx, a.client.Admin(), func(db admin.Admin) (dbs []int, _ error) {
+		v, found, err := read(db)
+		if found && prefer(v) {
+			values[db.DB()], dbs = v, []int{db.DB()}
+		}
+		if holdsOtherData(err) {
+			err = nil
+		}
+		return dbs, err
+	})
+	switch {
+	case err != nil && !errors.Is(err, admin.ErrSelectDenied):
+		return v, false, err
+	case len(dbs) == 0:
+		return find(ctx, a, name, read)
+	case len(dbs) > 1:
+		return v, false, fmt.Errorf("%s has a mismatch in the databases %v: choose one with --db", cli.Escape(name), dbs)
+	case dbs[0] != 0:
+		a.notify("phononctl: the mismatch of %s is in database %d", cli.Escape(name), dbs[0])
+	}
+	return values[dbs[0]], true, nil
+}
+
 // viewByDatabase is like [printer.view] for a table whose last column is the database. That column is omitted if
 // all rows are of database 0, as in the output that released programs parse.
 func (p printer) viewByDatabase(v any, t table, rows [][]string) error {

@@ -25,6 +25,7 @@ var recordStates = []string{
 	admin.RecordExecuting,
 	admin.RecordBackoff,
 	admin.RecordDead,
+	admin.RecordRefused,
 }
 
 var recordsHelp = topic{
@@ -33,7 +34,8 @@ var recordsHelp = topic{
 		"record's first merge.\n" +
 		"A record is open while updates are merged into it. It is then queued behind older generations, ready " +
 		"for a worker, and executing. After a failure it is in backoff, or dead: a dead letter waits until " +
-		"you retry or drop it.",
+		"you retry or drop it. --failing also lists, as refused, the aggregators that have refused a worker or a " +
+		"source in the last 15 minutes.",
 	usage: []string{"records [flags]", "records COMMAND"},
 	examples: []string{
 		"List the dead letters with their errors", "phononctl records --state dead",
@@ -59,7 +61,7 @@ func (a *app) records() *cobra.Command {
 	list.ValidArgsFunction = a.completer(recordNames)
 	c.AddCommand(
 		withHelp(list, recordsListHelp), a.showRecord(), a.retryRecords(), a.dropRecords(),
-		a.showAggregator(), a.forgetSource(), a.resolveAggregator(),
+		a.showAggregator(), a.forgetSource(), a.resolveMismatch(),
 	)
 	return withHelp(c, recordsHelp)
 }
@@ -128,13 +130,23 @@ func (a *app) listRecords(c *cobra.Command) *cobra.Command {
 		if len(args) == 0 { // one resource's records stay in the order of execution
 			slices.SortFunc(list, admin.CompareRecords)
 		}
-		err = a.printRecords(list[:min(most, len(list))])
+		shown := list[:min(most, len(list))]
+		err = a.printRecords(shown)
+		a.adviseOnMismatch(shown)
 		if len(list) > most {
 			a.notify("phononctl: the list is cut after %s; --limit 0 lists all", plural(most, "record"))
 		}
 		return err
 	})
 	return c
+}
+
+// adviseOnMismatch names the command that explains the first mismatch in a list, whose table may have cut the error.
+func (a *app) adviseOnMismatch(list []admin.RecordInfo) {
+	if i := slices.IndexFunc(list, admin.RecordInfo.Mismatch); i >= 0 && !a.out.json {
+		a.notify("phononctl: \"phononctl records resolve --db %d %s\" explains the mismatch, and changes nothing",
+			list[i].DB, resourceArgument(list[i].Resource))
+	}
 }
 
 // recordsOf lists a resource's records. A database that uses the name for other data has none.

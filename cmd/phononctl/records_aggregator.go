@@ -17,14 +17,12 @@ import (
 	"phonond/cluster/shared/cli"
 )
 
-// findAggregator reads the aggregator with a name: see [find].
-func (a *app) findAggregator(ctx context.Context, name string) (admin.AggregatorInfo, error) {
-	info, found, err := find(ctx, a, name, func(db admin.Admin) (admin.AggregatorInfo, bool, error) {
-		info, err := db.Aggregator(ctx, name)
-		if errors.Is(err, redis.Nil) {
-			return info, false, nil
-		}
-		return info, err == nil, err
+// findAggregator reads the aggregator with a name: see [findPreferring].
+func (a *app) findAggregator(
+	ctx context.Context, name string, prefer func(admin.AggregatorInfo) bool,
+) (admin.AggregatorInfo, error) {
+	info, found, err := findPreferring(ctx, a, name, prefer, func(db admin.Admin) (admin.AggregatorInfo, bool, error) {
+		return readAggregator(ctx, db, name)
 	})
 	if err == nil && !found {
 		err = fmt.Errorf("there is no aggregator %s", cli.Escape(name))
@@ -32,11 +30,19 @@ func (a *app) findAggregator(ctx context.Context, name string) (admin.Aggregator
 	return info, err
 }
 
+func readAggregator(ctx context.Context, db admin.Admin, name string) (_ admin.AggregatorInfo, found bool, _ error) {
+	info, err := db.Aggregator(ctx, name)
+	if errors.Is(err, redis.Nil) {
+		return info, false, nil
+	}
+	return info, err == nil, err
+}
+
 var recordsAggregatorHelp = topic{
 	summary: "Show an aggregator's backlog and sources",
-	about: "Show an aggregator's fields, the rows that wait to be stored and their age, its dead letters, and " +
-		"the position of each source. Each of its dead letters is one row, which you can retry or drop like any " +
-		"record.",
+	about: "Show an aggregator's fields, the rows that wait to be stored and their age, its dead letters, its " +
+		"destination, its last refusal of a worker or a source, and the position of each source. Each of its dead " +
+		"letters is one row, which you can retry or drop like any record.",
 	examples: []string{
 		"See how far each source has been counted", "phononctl records aggregator views",
 	},
@@ -46,7 +52,7 @@ func (a *app) showAggregator() *cobra.Command {
 	c := &cobra.Command{Use: "aggregator NAME", Args: argCount(1, 1)}
 	a.db.flag(c.Flags(), findsDatabase)
 	c.RunE = a.timed(func(ctx context.Context, args []string) error {
-		info, err := a.findAggregator(ctx, args[0])
+		info, err := a.findAggregator(ctx, args[0], func(info admin.AggregatorInfo) bool { return info.Refusal != "" })
 		if err != nil {
 			return err
 		}
@@ -74,6 +80,12 @@ func aggregatorFields(info admin.AggregatorInfo) [][]string {
 		{"age", cmp.Or(ago(info.AgeMs), "-")},
 		{"dead letters", strconv.FormatInt(info.DeadLetters, 10)},
 		{"storing workers", strconv.FormatInt(info.Workers, 10)},
+	}
+	if info.Destination != "" {
+		rows = append(rows, []string{"destination", cli.Escape(info.Destination)})
+	}
+	if info.Refusal != "" {
+		rows = append(rows, []string{"refusal", cli.Escape(info.Refusal)})
 	}
 	for _, source := range slices.Sorted(maps.Keys(info.Sources)) {
 		rows = append(rows, []string{"source", cli.Escape(source) + " at " + cli.Escape(info.Sources[source])})

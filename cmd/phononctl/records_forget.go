@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -13,9 +14,9 @@ import (
 var recordsForgetHelp = topic{
 	summary: "Delete the position of an aggregator's source",
 	about: "Delete the position of a source that is finished, or that starts again from its beginning. Its " +
-		"events that are counted stay counted.",
+		"events that are counted stay counted. This also ends a refusal of the source.",
 	examples: []string{
-		"Forget a log file that was rotated", "phononctl records forget views access.log",
+		"Count a refused source from its start", "phononctl records forget views orders",
 	},
 }
 
@@ -36,7 +37,9 @@ func (a *app) forgetSource() *cobra.Command {
 func (a *app) runForgetSource(ctx context.Context, aggregator, source string, confirmed bool) error {
 	var info admin.AggregatorInfo
 	err := a.withTimeout(ctx, func(ctx context.Context) (err error) {
-		info, err = a.findAggregator(ctx, aggregator)
+		info, err = a.findAggregator(ctx, aggregator, func(info admin.AggregatorInfo) bool {
+			return info.RefusedSource == source
+		})
 		return err
 	})
 	if err != nil {
@@ -45,11 +48,7 @@ func (a *app) runForgetSource(ctx context.Context, aggregator, source string, co
 
 	escapedSource := cli.Escape(source)
 	position, known := info.Sources[source]
-	switch {
-	case !known:
-		return fmt.Errorf("%s has no source %s: \"phononctl records aggregator %s\" lists its sources",
-			cli.Escape(info.Name), escapedSource, resourceArgument(info.Name))
-	case !confirmed:
+	if known && !confirmed { // a source that has only begun has no event that could count twice
 		a.notify("If a worker of database %d reads %s again, its events up to %s count a second time.",
 			info.DB, escapedSource, cli.Escape(position))
 		if err := a.confirm("Type yes to forget it: "); err != nil {
@@ -58,11 +57,15 @@ func (a *app) runForgetSource(ctx context.Context, aggregator, source string, co
 	}
 
 	return a.withTimeout(ctx, func(ctx context.Context) error {
-		if _, err := a.client.Admin().In(info.DB).ForgetSource(ctx, info.Name, source); err != nil {
+		switch found, err := a.client.Admin().In(info.DB).ForgetSource(ctx, info.Name, source); {
+		case err != nil:
 			return err
+		case !found && !known && info.RefusedSource != source:
+			return fmt.Errorf("%s has no source %s: \"phononctl records aggregator %s\" lists its sources",
+				cli.Escape(info.Name), escapedSource, resourceArgument(info.Name))
 		}
 		result := map[string]any{"aggregator": info.Name, "db": info.DB, "source": source, "position": position}
-		text := fmt.Sprintf("Forgot %s in database %d, which was at %s.", escapedSource, info.DB, cli.Escape(position))
+		text := fmt.Sprintf("Forgot %s in database %d, which was at %s.", escapedSource, info.DB, cli.Escape(cmp.Or(position, "its start")))
 		return a.out.message(result, text)
 	})
 }

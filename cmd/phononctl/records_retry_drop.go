@@ -18,6 +18,8 @@ import (
 type recordChange struct {
 	one func(ctx context.Context, r admin.RecordInfo) error
 	all func(ctx context.Context, dead []admin.RecordInfo) error
+	// narrow, unless nil, removes the dead letters that --all must not change.
+	narrow func(dead []admin.RecordInfo) []admin.RecordInfo
 }
 
 // changeRecords builds a command that finds the records that its arguments and flags select, and applies change.
@@ -51,6 +53,9 @@ func (a *app) changeRecords(verb string, change recordChange) *cobra.Command {
 			}
 			return err
 		})
+		if *all && change.narrow != nil {
+			list = change.narrow(list)
+		}
 		switch {
 		case err != nil:
 			return err
@@ -74,7 +79,8 @@ var recordsRetryHelp = topic{
 	about: "Have a worker execute a record as soon as possible. A dead letter is queued again with a new " +
 		"generation, a backoff ends, and an open record ends its generation.\n" +
 		retryCaveat + "\n" +
-		"--all retries each dead letter once. It does not wait for the workers.",
+		"--all retries each dead letter once, except those whose error starts with \"possibly stored\". It does not " +
+		"wait for the workers.",
 	usage: []string{"records retry RESOURCE GENERATION", "records retry --all [--type NAME] [--prefix TEXT]"},
 	examples: []string{
 		"Retry one record", "phononctl records retry Views.home 1766199761000042",
@@ -92,11 +98,15 @@ func (a *app) retryRecords() *cobra.Command {
 	}
 	c := a.changeRecords("retry", recordChange{
 		one: func(ctx context.Context, r admin.RecordInfo) error {
+			if r.PossiblyStored() {
+				a.notify("A restore or a recovery has brought back %s, so your database probably has it.", describeRecord(r))
+			}
 			if err := confirm(r); err != nil {
 				return err
 			}
 			return a.retryRecord(ctx, r)
 		},
+		narrow: a.withoutPossiblyStored,
 		all: func(ctx context.Context, dead []admin.RecordInfo) error {
 			if err := confirm(dead...); err != nil {
 				return err
@@ -107,6 +117,18 @@ func (a *app) retryRecords() *cobra.Command {
 	c.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")
 	c.ValidArgsFunction = a.completer(recordNames, generations)
 	return withHelp(c, recordsRetryHelp)
+}
+
+// withoutPossiblyStored removes the dead letters that a retry may well store twice, and says so.
+func (a *app) withoutPossiblyStored(dead []admin.RecordInfo) []admin.RecordInfo {
+	total := len(dead)
+	dead = slices.DeleteFunc(dead, admin.RecordInfo.PossiblyStored)
+	if len(dead) < total {
+		a.notify(`phononctl: skipping %s marked "possibly stored", which "phononctl records --state dead" lists. `+
+			`Retry each that your database lacks with "phononctl records retry RESOURCE GENERATION", and drop the others`,
+			plural(total-len(dead), "dead letter"))
+	}
+	return dead
 }
 
 var recordsDropHelp = topic{

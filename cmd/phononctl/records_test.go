@@ -246,11 +246,12 @@ func TestRecordsShowsAnAggregatorAndForgetsItsSource(t *testing.T) {
 			"fields", m{"n", "sum"}, "rows", 1200, "age-ms", 4000, "dead-letters", 1, "workers", 2, "confirmed", 0,
 			"sources", m{"log", "17-0"},
 		},
-		"AGG.INFO":    clienttest.Error("NOAGGREGATOR no such aggregator"),
-		"AGG.FORGET":  1,
-		"REF.RECORDS": l{dead},
-		"REF.INSPECT": l{dead},
-		"REF.RETRY":   9,
+		"AGG.INFO":             clienttest.Error("NOAGGREGATOR no such aggregator"),
+		"AGG.FORGET views log": 1,
+		"AGG.FORGET":           0,
+		"REF.RECORDS":          l{dead},
+		"REF.INSPECT":          l{dead},
+		"REF.RETRY":            9,
 	})
 	expect(t, "", "records aggregator views", 0, "fields n (sum) rows waiting 1200", "source log at 17-0",
 		"the sources wait")
@@ -267,6 +268,7 @@ func TestRecordsResolveSaysWhatEachWayCostsFirst(t *testing.T) {
 	fakeRecords(t, map[string]any{
 		"AGG.INFO views":           m{"rows", 1200, "dead-letters", 1},
 		"AGG.INFO":                 clienttest.Error("NOAGGREGATOR no such aggregator"),
+		"REF.INSPECT":              l{},
 		"AGG.RESOLVE views REPLAY": "OK",
 		"AGG.RESOLVE views ACCEPT": "OK",
 	})

@@ -19,6 +19,7 @@ const lateWorker = time.Minute
 // recordCounts is what a leader reports about the records of its group.
 type recordCounts struct {
 	DeadLetters, Failing int
+	Mismatched           int // among Failing
 	OldestCompletion     time.Duration
 	OldestUnattended     time.Duration
 }
@@ -32,6 +33,7 @@ func (c *Commands) localRecords() map[string]recordCounts {
 			counts[name] = recordCounts{
 				DeadLetters:      s.DeadLetters,
 				Failing:          s.Failing,
+				Mismatched:       s.Mismatched,
 				OldestCompletion: time.Duration(s.OldestCompletion) * time.Millisecond,
 				OldestUnattended: time.Duration(s.OldestUnattended) * time.Millisecond,
 			}
@@ -54,6 +56,7 @@ func recordWarnings(groups []health.GroupView, replies map[string]map[string]rec
 		n := replies[g.Leader][g.Name]
 		all.DeadLetters += n.DeadLetters
 		all.Failing += n.Failing
+		all.Mismatched += n.Mismatched
 		all.OldestCompletion = max(all.OldestCompletion, n.OldestCompletion)
 		all.OldestUnattended = max(all.OldestUnattended, n.OldestUnattended)
 	}
@@ -70,10 +73,15 @@ func recordWarnings(groups []health.GroupView, replies map[string]map[string]rec
 			`a retried record is stored after newer ones, and twice if a failed attempt has committed`,
 			count(all.DeadLetters, "dead letter")))
 	}
-	if all.Failing > 0 {
+	if all.Mismatched > 0 {
+		list = append(list, fmt.Sprintf(`a mismatch holds up %s: a worker's database, table or source is not the one `+
+			`that the cluster knows; "phononctl records --failing" shows the errors, which name the cure`,
+			count(all.Mismatched, "resource")))
+	}
+	if all.Failing > all.Mismatched {
 		list = append(list, fmt.Sprintf(
 			`workers fail to store the records of %s, and keep trying: "phononctl records --failing" shows the errors`,
-			count(all.Failing, "resource")))
+			count(all.Failing-all.Mismatched, "resource")))
 	}
 	if all.OldestCompletion > lateCompletion {
 		list = append(list, fmt.Sprintf(`a completion has waited %v to be stored: "phononctl records" lists the oldest records first; `+

@@ -125,6 +125,28 @@ var samplePages = map[string][]string{
 	"/hour":                                      {"1,234", "Audit log"},
 }
 
+func TestRecordsPageShowsRefusalsAndPossiblyStoredRecords(t *testing.T) {
+	refusal := "MISMATCH " + strings.Repeat("long ", 100) + xssPayload + " the cure"
+	dead := l{"resource", "home", "generation", 7, "state", "dead", "error", "possibly stored: the guard is later"}
+	c := open(t, map[string]any{
+		"PHONON.STATUS": cluster()["PHONON.STATUS"],
+		"LOCK.STATS":    l{},
+		"REF.INSPECT":   l{dead},
+		"REF.RECORDS": func(args []string) any {
+			switch args[len(args)-1] {
+			case "refused":
+				return l{l{"resource", "views", "state", "refused", "attempts", 1, "error", refusal}}
+			case "dead":
+				return l{dead}
+			}
+			return l{}
+		},
+	})
+	get(t, c, "/records?state=failing", "Refused<", "the cure", "/resource?", "!generation=0", "!"+xssPayload)
+	get(t, c, "/records?state=dead", "Possibly stored<")
+	get(t, c, "/record?name=home&generation=7", "phononctl records drop home 7", "!After fixing")
+}
+
 func TestPagesShowNodeRepliesAndEscapeHTML(t *testing.T) {
 	c := open(t, cluster())
 	tested := map[string]bool{}

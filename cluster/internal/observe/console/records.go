@@ -31,7 +31,7 @@ var recordViews = []recordView{
 	{
 		Name:  failingView,
 		Text:  "Failing",
-		About: "Failed at least once, and will be tried again",
+		About: "Failed at least once and will be tried again, or refused in the last 15 minutes",
 		Empty: "No failing records",
 	},
 	{
@@ -138,7 +138,12 @@ func readRecord(r *request) (any, error) {
 func recordBadge(r admin.RecordInfo) badge {
 	switch r.State {
 	case admin.RecordDead:
+		if r.PossiblyStored() {
+			return badge{Class: "bad", Text: "Possibly stored"}
+		}
 		return badge{Class: "bad", Text: "Dead letter"}
+	case admin.RecordRefused:
+		return badge{Class: "bad", Text: "Refused"}
 	case admin.RecordBackoff:
 		return badge{Class: "warn", Text: "Backoff"}
 	case admin.RecordExecuting:

@@ -166,7 +166,7 @@ var (
 	oldestCompletion = gauge("oldest_completion_seconds",
 		"On the leader: how long the oldest completion has waited to be stored since its generation ended.", "group")
 	failingResources = gauge("failing_resources",
-		"On the leader: resources whose oldest completion has failed at least once, and will be tried again.", "group")
+		"On the leader: resources whose oldest completion has failed at least once, and aggregators that have refused a worker or a source in the last 15 minutes.", "group")
 	deadLetters = gauge("dead_letters",
 		"On the leader: records that are not stored until an operator retries them.", "group")
 

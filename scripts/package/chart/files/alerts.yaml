@@ -330,7 +330,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.phonond_cluster }}: Workers keep failing to store records of group {{ $labels.group }}"
-          action: "phononctl records --failing shows the errors. Check the database that the workers write to."
+          action: "phononctl records --failing shows the errors. A MISMATCH names its cure. Otherwise check the database that the workers write to."
 
       - alert: PhonondCompletionLate
         expr: |

@@ -1,0 +1,83 @@
+package main
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"phonond/cluster/shared/cli"
+)
+
+// costs explains each way to resolve a mismatch. An empty text does not apply.
+type costs struct {
+	// both is what either way does.
+	both, replay, accept string
+}
+
+// guardCause is a reason for which a guard refuses an aggregator's generation.
+type guardCause struct {
+	sign string // a part of the cluster's error
+	costs
+}
+
+const (
+	replayFromGuard = "Sources count again from the guard's positions, so they must still have those events. Without a " +
+		"guard they count from their start, which is twice unless the table is empty."
+	acceptAsItIs = "Events that the database has lost stay lost, and those that another cluster has stored there stay " +
+		"counted. If the guard was overwritten in the moment after a commit, that commit's rows count twice."
+)
+
+var guardCauses = []guardCause{
+	{"written by another cluster", costs{
+		both: "Either way, this cluster takes the guard over, as a rebuilt cluster should. The other cluster is " +
+			"refused from then on, so do not go on if it is still in use.",
+		replay: replayFromGuard,
+		accept: "Events that both clusters have counted then count twice.",
+	}},
+	{"it has no guard", costs{
+		both: "Either way, the aggregator adopts the database in which a worker next stores, and the previous one is " +
+			"refused from then on. Stop any worker that uses a wrong database first.",
+		replay: "Sources count again from their start, so they must still have all events. That is twice unless the " +
+			"table is empty.",
+		accept: "What was stored in the previous database is not copied.",
+	}},
+	{"the guard covers", costs{
+		both:   "Either way, the guard covers the workers' table from then on, as it should after a rename. No totals are copied.",
+		replay: replayFromGuard,
+		accept: "That is exact if the table was only renamed.",
+	}},
+	{"would count twice by", costs{
+		replay: "This aggregator replaces the other one, as after a change of its name or database number: sources " +
+			"go on from the other's positions, so they must still have the later events. Stop the other's workers first.",
+		accept: "Both aggregators count the source from then on, so each event that both have read counts twice.",
+	}},
+}
+
+func (m mismatch) costs() costs {
+	if m.aggregator == nil {
+		return costs{accept: fmt.Sprintf("--accept stores the waiting record of %s, twice if the other cluster has "+
+			"stored it too. It admits this cluster to the table phonond_generations for all resources, so do not go on "+
+			"if this is a test cluster or a practice restore, or if its workers use the wrong database. If the table is "+
+			"ahead, the group's fencing tokens are raised above it. None of this can be undone.", cli.Escape(m.name))}
+	}
+
+	info := m.aggregator
+	c := costs{replay: replayFromGuard, accept: acceptAsItIs}
+	if i := slices.IndexFunc(guardCauses, func(c guardCause) bool { return strings.Contains(m.failure, c.sign) }); i >= 0 {
+		c = guardCauses[i].costs
+	}
+	if info.RefusedDestination != "" {
+		c.both = strings.TrimSpace(fmt.Sprintf("Either way, the aggregator adopts the destination %s in place of %s, "+
+			"whose workers are refused from then on. No totals are copied. %s",
+			cli.Escape(info.RefusedDestination), cli.Escape(info.Destination), c.both))
+	}
+	rows := plural(info.Rows, "waiting row")
+	c.replay = fmt.Sprintf("--replay drops %s and %s. %s Events without a source that the database lacks are lost, "+
+		"and so are the dead letters of events that are not read again.", rows, plural(info.DeadLetters, "dead letter"), c.replay)
+	c.accept = fmt.Sprintf("--accept stores %s in the database as it is. %s", rows, c.accept)
+	if !info.Confirmed {
+		c.accept += " If the cluster was recovered or restored, the database may have these rows and later events, " +
+			"which then count twice."
+	}
+	return c
+}
