@@ -253,8 +253,8 @@ const aggSampled = "agg.sampled"
 
 // aggAddLevel returns the feature level that a call of AGG.ADD needs. Its options end at FIELDS.
 func aggAddLevel(args [][]byte) int {
-	sampled := len(args) > 6 && cmdarg.Is(args[6], "SAMPLES") && !cmdarg.Is(args[2], "FIELDS") && !cmdarg.Is(args[2], "TYPES")
-	if sampled {
+	hasSource := !cmdarg.Is(args[2], "FIELDS") && !cmdarg.Is(args[2], "TYPES")
+	if hasSource && cmdarg.Is(args[min(6, len(args)-1)], "SAMPLES") {
 		return feature.Bindings
 	}
 	return 0

@@ -45,7 +45,8 @@ func (v *view) legacyUncountedLetters() bool { return !v.hasLevel(feature.Bindin
 // legacyRefusal reports whether the last attempt failed because its guard was refused.
 //
 // Up to 0.6.0: the text of that error is the only record of a refusal.
-// TestMismatchOutlastsAFailedConnectionAfterARecovery ties these words to the reply.
+// TestMismatchOutlastsAFailedConnectionAfterARecovery ties these words to the reply. errtext.OtherCluster must not
+// begin with them, because its guard may have the claimed generation.
 func (q *guardCheck) legacyRefusal(v *view) bool {
 	refusal := "MISMATCH "
 	if v.hasLevel(feature.Deferrals) {
