@@ -276,6 +276,7 @@ func (v *view) confirmed(r resource) bool {
 // Its id is new, so once it is stored, the guard also stops workers that still hold a lost generation.
 func (t *txn) recoverAggregator(r resource) {
 	defer t.listParts(r)
+	t.relistLetters(r) // a restore may have kept the letters, and replaced their lists
 	a := t.head(r)
 	_, newest := t.unstored(a)
 	switch {
@@ -335,7 +336,7 @@ func (t *txn) dropRows(row *recordRow) (errReply resp.Value) {
 		t.putHead(a)
 	}
 	t.pruneLedger(t.head(r), row.generation)
-	switch hadRows := t.delete(r.rows(row.generation)); {
+	switch hadRows := t.deleteKeyed(r, rowsPart(row.generation)); {
 	case row.state == stateOpen:
 		t.openGeneration(t.head(r))
 	case row.state == stateDead:

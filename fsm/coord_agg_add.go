@@ -480,6 +480,7 @@ func (t *txn) addRows(a *aggregator, rows rowSeq, order rowOrder) {
 
 	if len(merged) > 0 { // there was at least one row
 		t.begin(a)
+		t.indexRows(a, rows)
 	}
 	if used != a.used {
 		a.used = used

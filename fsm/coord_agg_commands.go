@@ -34,8 +34,11 @@ var aggregatorCommands = aggregatorGroup(
 		"Records that a reader has found other events in a source than its samples. Always returns the error for that.").
 		Flags(command.NoMulti).CallLevel(bindingsLevel).Complexity("O(1)"),
 	read("agg.get", -6, 1, aggGetCmd, "aggregator row FIELDS numfields field [field ...]",
-		"Returns the bounds of the guard, the fields' type tags, and the unstored rows with a key, by generation.").
+		"Returns the bounds of the guard, the fields' type tags, and the unstored rows and dead letters with a key or a similar one.").
 		Complexity("O(log(N))"),
+	write("agg.index", 3, 1, aggIndexCmd, "aggregator fold",
+		"Sets which keys AGG.GET takes for similar, and indexes a page of them. Returns 1 if all were indexed, or else 0.").
+		Flags(command.DenyOOM).CallLevel(bindingsLevel).Complexity("O(R*log(N))"),
 	read("agg.position", 3, 1, aggPositionCmd, "aggregator source",
 		"Returns the position of a source, or nil if it is new.").
 		Complexity("O(1)"),

@@ -2,7 +2,9 @@ package fsm
 
 import (
 	"encoding/json"
+	"slices"
 	"strconv"
+	"strings"
 
 	"phonond/fsm/internal/aggregate"
 	"phonond/fsm/internal/object"
@@ -46,6 +48,7 @@ func (t *txn) editDeadRows(a *aggregator, change func(*deadRows)) {
 	})
 	if len(d.added) > 0 {
 		t.linkLetters(a.resource, d.older)
+		t.indexKeys(a.resource, deadPart, slices.Values(d.added))
 		t.noteMove(a.resource)
 	}
 }
@@ -111,7 +114,7 @@ func (d *deadRows) add(dead deadRow) {
 		merged, _ = d.fields.Merge(nil, "", values)
 	}
 	if !joins || conflict != "" {
-		previous := prefix
+		previous := strings.Clone(prefix)
 		prefix = strconv.FormatUint(d.t.newToken(), 10)
 		if joins {
 			d.older = append(d.older, [2]string{prefix, previous})

@@ -29,7 +29,7 @@ func aggDeferCmd(t *txn, args [][]byte) resp.Value {
 	for _, key := range keys {
 		if row, ok := t.hash(a.rows(c.generation)).Get(key); ok {
 			found = append(found, aggregate.Deferral{From: c.generation, Key: string(key), Row: aggregate.List(strings.Clone(row))})
-			t.editHash(a.rows(c.generation), func(h object.Hash) { h.Delete(key) })
+			t.removeKey(a.resource, rowsPart(c.generation), key)
 		}
 	}
 	if len(found) == 0 {

@@ -52,7 +52,7 @@ func (v *view) checkShape(a *aggregator, key []byte) (errReply resp.Value) {
 
 // aggGetCmd implements AGG.GET aggregator row FIELDS numfields field [field ...]. The reply is:
 //
-//	stored open-generation tags rows uncompared moved letters
+//	stored open-generation tags rows uncompared moved letters fold [[row rows letters] ...]
 //
 // rows lists the unstored rows with the key, and letters its dead letters, each as [generation value ...] and oldest
 // first. The client then reads the table's row and the guard in one snapshot, and adds the rows of the generations above
@@ -66,6 +66,10 @@ func (v *view) checkShape(a *aggregator, key []byte) (errReply resp.Value) {
 // A row that the guard covers may have been deferred or set aside rather than stored, and if the guard covers the open
 // generation, a letter may have been retried and stored. In both cases the client asks again, and starts over if moved
 // has changed.
+//
+// The last list has the other keys that the fold takes for similar, or is nil if they are too many. The client counts
+// those that its database takes for the same. If fold is nil, or not the one that the table needs, the reply may lack
+// rows or letters, and the client calls AGG.INDEX first.
 func aggGetCmd(v *view, args [][]byte) resp.Value {
 	a, errReply := v.aggregator(args[1])
 	if errReply.IsError() {
@@ -95,6 +99,8 @@ func aggGetCmd(v *view, args [][]byte) resp.Value {
 	switch {
 	case !v.legacyUncountedLetters():
 		reply = append(reply, resp.Int64(int64(v.lastMove(a))), q.letters(v, key))
+		fold, similar := q.similar(v, key)
+		reply = append(reply, fold, similar)
 	case a.deferral != 0:
 		reply = append(reply, resp.Int64(int64(a.deferral)))
 	}
@@ -135,6 +141,29 @@ func (q *totalQuery) letters(v *view, key []byte) resp.Value {
 		}
 	}
 	return resp.List(rows...)
+}
+
+// similar returns the last two elements of the reply.
+func (q *totalQuery) similar(v *view, key []byte) (fold, list resp.Value) {
+	f, _ := v.foldOf(q.resource)
+	parts := keyedParts(q.generations)
+	switch {
+	case !v.listsAllLetters(q.resource):
+		return resp.Null, resp.Strs()
+	case f == "":
+		return resp.Str(""), resp.Strs()
+	case slices.ContainsFunc(parts, func(part string) bool { return !v.isIndexed(q.resource, part) }):
+		return resp.Null, resp.Strs()
+	}
+	keys, ok := v.spellings(q.resource, parts, f, unsafeString(key))
+	if !ok {
+		return resp.Str(string(f)), resp.Null
+	}
+	others := v.newElems(len(keys))
+	for _, other := range keys {
+		others = append(others, resp.List(resp.Str(other), q.unstoredRows(v, []byte(other)), q.letters(v, []byte(other))))
+	}
+	return resp.Str(string(f)), resp.List(others...)
 }
 
 func (q *totalQuery) cells(v *view, generation uint64, row aggregate.List) resp.Value {

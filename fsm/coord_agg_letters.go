@@ -3,7 +3,9 @@ package fsm
 import (
 	"slices"
 	"strconv"
+	"strings"
 
+	"phonond/fsm/internal/aggregate"
 	"phonond/fsm/internal/object"
 )
 
@@ -74,16 +76,55 @@ func (t *txn) unindexDeadRow(r resource, letter completion) {
 		part, link = olderPart, list[i-1]
 	}
 	if i == len(list)-1 {
-		t.editHash(r.part(part), func(h object.Hash) { h.Delete([]byte(link)) })
+		t.removeKey(r, part, []byte(link))
 		return
 	}
 	t.editHash(r.part(part), func(h object.Hash) { h.Set(link, list[i+1]) })
 	t.editHash(r.part(olderPart), func(h object.Hash) { h.Delete([]byte(letter.prefix)) })
 }
 
+// listsAllLetters reports whether each dead letter is in a list. That is not so if a client has deleted a part, or if a
+// key had several letters before the [olderPart] existed.
+func (v *view) listsAllLetters(r resource) bool {
+	return v.hash(r.part(deadPart)).Len()+v.hash(r.part(olderPart)).Len() == deadLetters(v.hash(r.completions()))
+}
+
+// relistLetters builds the lists anew from the dead letters.
+func (t *txn) relistLetters(r resource) {
+	if t.legacyUncountedLetters() {
+		return
+	}
+	t.deleteLetterLists(r)
+	letters := t.hash(r.completions())
+	if deadLetters(letters) == 0 {
+		return
+	}
+	var generations []uint64
+	eachWithSuffix(letters, deadSuffix, func(generation uint64, _ string) bool {
+		generations = append(generations, generation)
+		return true
+	})
+	slices.Sort(generations)
+
+	var older [][2]string
+	t.editHash(r.part(deadPart), func(newest object.Hash) {
+		for _, generation := range generations {
+			prefix := strconv.FormatUint(generation, 10)
+			payload, _ := letters.Get([]byte(prefix + ".payload"))
+			key, _ := aggregate.List(payload).Next()
+			t.charge(indexEntryBytes + int64(len(key)))
+			if previous, ok := newest.Get([]byte(key)); ok {
+				older = append(older, [2]string{prefix, strings.Clone(previous)})
+			}
+			newest.Set(key, prefix)
+		}
+	})
+	t.linkLetters(r, older)
+}
+
 // deleteLetterLists deletes what leads from keys to their dead letters.
 func (t *txn) deleteLetterLists(r resource) {
-	t.delete(r.part(deadPart))
+	t.deleteKeyed(r, deadPart)
 	if !t.legacyUncountedLetters() {
 		t.delete(r.part(olderPart))
 	}
@@ -94,5 +135,6 @@ func (t *txn) deleteLookups(r resource) {
 	if !t.legacyUncountedLetters() {
 		t.deleteLetterLists(r)
 		t.delete(r.part(movedPart))
+		t.delete(r.part(foldPart))
 	}
 }

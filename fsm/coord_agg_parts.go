@@ -53,7 +53,8 @@ func (r resource) hasTag() bool {
 	return found && strings.IndexByte(rest, '}') > 0
 }
 
-var partName = regexp.MustCompile(`^(head|sources|writers|dead|older|moved|stored|destination|refusal|fingerprints|ledger|rows\.\d+)`)
+var partName = regexp.MustCompile(`^(head|sources|writers|dead|older|moved|stored|destination|refusal|fingerprints|ledger|` +
+	`fold|index\.dead|(index\.)?rows\.\d+)`)
 
 // AggregatorOf returns the aggregator that a key is a part of. ok is false for any other key, and for the keys that
 // [ResourceOf] knows.
@@ -188,10 +189,10 @@ func listingParts(cmd func(*txn, [][]byte) resp.Value) func(*txn, [][]byte) resp
 // dropUnstored deletes all generations that are not stored, even a claimed one.
 func (t *txn) dropUnstored(a *aggregator) {
 	for _, c := range t.completions(a.resource) {
-		t.delete(a.rows(c.generation))
+		t.deleteKeyed(a.resource, rowsPart(c.generation))
 		t.dropCompletion(a.resource, c.prefix, lock{mode: completions})
 	}
-	t.delete(a.rows(a.generation))
+	t.deleteKeyed(a.resource, rowsPart(a.generation))
 	t.deleteBoundParts(a.resource, ledgerPart)
 	a.offered = 0
 	t.openGeneration(a)

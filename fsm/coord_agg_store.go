@@ -10,7 +10,6 @@ import (
 	"phonond/fsm/errtext"
 	"phonond/fsm/internal/aggregate"
 	"phonond/fsm/internal/cmdarg"
-	"phonond/fsm/internal/object"
 	"phonond/redisproto/resp"
 )
 
@@ -338,7 +337,7 @@ func aggRejectCmd(t *txn, args [][]byte) resp.Value {
 		return resp.Int(0)
 	}
 	d := deadRow{key: string(key), row: aggregate.List(strings.Clone(row)), err: string(args[4])}
-	t.editHash(a.rows(c.generation), func(h object.Hash) { h.Delete(key) })
+	t.removeKey(a.resource, rowsPart(c.generation), key)
 	// Later generations, including the open one, may have newer values for the row's fields with the operator "last".
 	// The dead letter takes those, so that retrying it cannot bring back older ones.
 	later := append(t.completions(a.resource)[1:], completion{generation: a.generation})
@@ -381,7 +380,7 @@ func aggDoneCmd(t *txn, args [][]byte) resp.Value {
 	if !t.legacyNoGuardRecord() {
 		t.noteStored(a, c)
 	}
-	t.delete(a.rows(c.generation))
+	t.deleteKeyed(a.resource, rowsPart(c.generation))
 	t.pruneLedger(a, c.generation)
 	refDoneCmd(t, args)
 	t.requeueDeferred(a, c.job)

@@ -46,6 +46,7 @@ var values = map[string]string{
 	"aggregator/position":                  "1 2 3",
 	"aggregator/positions":                 "a=1",
 	"aggregator/guard":                     "0 1 9223372036854775807",
+	"aggregator/fold":                      `u u * ""`,
 	"aggregator/error":                     "rejected",
 	"number":                               "1 -3 0.5 9223372036854775807 \x00d1.25 \x00D2026-12-31",
 	"payload":                              "a b",

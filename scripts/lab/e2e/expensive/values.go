@@ -76,6 +76,7 @@ var placeholders = byName(map[string]string{
 	"digest":                              "@digest",
 	"state":                               "open",
 	"aggregator/token":                    "@aggregator-token",
+	"aggregator/fold":                     "u",
 	"aggregator/field":                    "n",
 	"aggregator/source aggregator/writer": "@new",
 	"previous":                            "@empty",
