@@ -3,8 +3,10 @@ package client
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"reflect"
+	"slices"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -20,21 +22,39 @@ import (
 
 // unstored is a reply to AGG.GET.
 type unstored struct {
-	stored, open int64   // the guard must be at least stored, and less than open
-	uncompared   int64   // a guard between 0 and this is that of an earlier aggregator
-	deferral     int64   // changes whenever rows are deferred
-	rows         [][]any // oldest first: a generation, then the cell of each field
+	stored, open int64 // the guard must be at least stored, and less than open
+	uncompared   int64 // a guard between 0 and this is that of an earlier aggregator
+	moved        int64 // changes whenever a row is deferred, set aside or retried
+	fold         any   // the string by which similar keys were found, or nil if the cluster's index is incomplete
+	crowded      bool  // there are too many similar keys to list
+	byKey        map[string]pendingRows
+}
+
+// pendingRows are not in the table. Each is a generation, and then the cell of each field. The oldest is first.
+type pendingRows struct{ rows, letters [][]any }
+
+// of returns the rows of several keys. Within a generation, they are in the order in which they will be stored.
+func (u *unstored) of(keys []string) (all pendingRows) {
+	slices.SortFunc(keys, func(a, b string) int { return cmp.Compare(cell.Order(a), cell.Order(b)) })
+	for _, key := range keys {
+		all.rows = append(all.rows, u.byKey[key].rows...)
+		all.letters = append(all.letters, u.byKey[key].letters...)
+	}
+	byGeneration := func(a, b []any) int { return cmp.Compare(generationOf(a), generationOf(b)) }
+	slices.SortStableFunc(all.rows, byGeneration)
+	slices.SortStableFunc(all.letters, byGeneration)
+	return all
 }
 
 // Get returns a key's total, and whether the key has one: its row in [AggregatorOptions.Table], merged with the rows
-// that are not stored yet. That includes each event that this process has added, or another has flushed, before the
-// call. It includes none twice, and no dead letter.
+// that are not stored yet, and with its dead letters. That includes each event that this process has added, or another
+// has flushed, before the call, under any spelling that the table takes for the key. It includes none twice.
 //
 // A field for which no event had a value is nil if it is a pointer, and otherwise its zero value; a sum is always set.
 // Times are in UTC. Get waits up to [Config.Timeout] each for this process's unsent events, the cluster and the
 // database. It returns [ErrMismatch] if these two do not match, and [ErrConfig] if the table does not fit, if
 // row-level security may hide the row, or while unstored rows have keys of other types, such as 42 and "42", which may
-// name one row.
+// name one row. It returns [ErrRecord] if the values cannot be merged, as when a sum overflows.
 func (a *Aggregator[K, V]) Get(ctx context.Context, key K) (total V, found bool, _ error) {
 	if a.table == nil {
 		return total, false, fmt.Errorf("%w: Get needs the option Table", ErrConfig)
@@ -49,43 +69,58 @@ func (a *Aggregator[K, V]) Get(ctx context.Context, key K) (total V, found bool,
 	}
 
 	pending, snapshot, err := a.readBoth(ctx, encoded)
-	if err != nil {
-		return total, false, err
+	if err == nil {
+		found, err = a.cluster.schema.total(reflect.ValueOf(&total).Elem(), snapshot, pending)
 	}
-	values, err := a.cluster.schema.total(snapshot, pending.rows)
-	for i, v := range values {
-		if c := &a.cluster.schema.columns[i]; v.present || c.operator == sumOperator {
-			if !c.store(c.field(reflect.ValueOf(&total).Elem()), v) {
-				return *new(V), false, fmt.Errorf("%w: the total of %s does not fit into an int", ErrRecord, c.name)
-			}
-		}
+	if err == nil {
+		return total, found, nil
 	}
-	return total, values != nil, err
+	if len(pending.letters) > 0 && (errors.Is(err, ErrRecord) || isUnfit(err)) {
+		err = fmt.Errorf("%w; the total includes the dead letter %d: see \"phononctl records\", and retry or drop it",
+			err, generationOf(pending.letters[len(pending.letters)-1]))
+	}
+	return *new(V), false, err
 }
 
 // readBoth returns the cluster's answer and the table's, which together have each event once.
-func (a *Aggregator[K, V]) readBoth(ctx context.Context, key string) (u unstored, s sqltable.Snapshot, err error) {
-	if u, err = a.cluster.unstored(ctx, key); err != nil {
-		return u, s, err
-	}
-	for end := time.Now().Add(a.cluster.c.timeout); time.Now().Before(end); {
-		if s, err = a.readTable(ctx, key); err != nil {
-			return u, s, err
+func (a *Aggregator[K, V]) readBoth(ctx context.Context, key string) (p pendingRows, s sqltable.Snapshot, _ error) {
+	name := a.cluster.schema.name
+	u, err := a.cluster.unstored(ctx, key)
+	for end := time.Now().Add(a.cluster.c.timeout); err == nil; {
+		var answer tableAnswer
+		if answer, err = a.readTable(ctx, key, u); err != nil {
+			return u.byKey[key], s, err
 		}
-		// Since the cluster's reply, the open generation may have been stored, and a row deferred rather than stored.
-		later, covered := u, len(u.rows) > 0 && generationOf(u.rows[0]) <= s.Generation
+		p, s = u.of(answer.spellings), answer.Snapshot
+		if u.fold != answer.fold {
+			if err = a.cluster.index(ctx, answer.fold, end); err == nil {
+				u, err = a.cluster.unstored(ctx, key)
+			}
+			continue
+		}
+		if u.crowded {
+			return p, s, fmt.Errorf("%w: %s has too many unstored keys that the table %s may take for this one; give "+
+				"the key's columns a text type with a binary collation, or one that is not for a particular language, or "+
+				"store more often", ErrConfig, name, a.table.Name)
+		}
+
+		// Since the cluster's reply, a row may have been deferred or set aside rather than stored. The open generation may
+		// have been stored too, with a dead letter that was retried.
+		later, covered := u, len(p.rows) > 0 && generationOf(p.rows[0]) <= s.Generation
 		if covered || s.Generation >= u.open {
 			if later, err = a.cluster.unstored(ctx, key); err != nil {
-				return u, s, err
+				break
 			}
 		}
-		if err := a.checkGuard(s.Generation, u, later.open); err != nil || !covered || later.deferral == u.deferral {
-			return u, s, err
+		if err := a.checkGuard(s.Generation, u, later.open); err != nil || later.moved == u.moved {
+			return p, s, err
 		}
-		u = later
+		if u = later; !time.Now().Before(end) {
+			err = fmt.Errorf("%w: rows of %s were deferred, set aside or retried during each attempt to read a total",
+				ErrNotApplied, name)
+		}
 	}
-	return u, s, fmt.Errorf("%w: rows of %s were deferred during each attempt to read a total",
-		ErrNotApplied, a.cluster.schema.name)
+	return pendingRows{}, s, err
 }
 
 func generationOf(row []any) int64 {
@@ -98,71 +133,55 @@ func (a *aggregatorCluster) unstored(ctx context.Context, key string) (u unstore
 	if redis.HasErrorPrefix(err, "KEYTYPE") {
 		return u, fmt.Errorf("%w: %w", ErrConfig, err)
 	}
-	if err != nil || len(reply) < 5 {
-		return u, cmp.Or(err, wire.ErrBadReply)
+	const elements = 9
+	switch {
+	case err != nil:
+		return u, err
+	case len(reply) < elements:
+		return u, fmt.Errorf("%w: the cluster does not report dead letters to Get; finish the upgrade of the nodes first",
+			ErrConfig)
 	}
 	u.stored, _ = reply[0].(int64)
 	u.open, _ = reply[1].(int64)
 	u.uncompared, _ = reply[4].(int64)
-	if len(reply) > 5 {
-		u.deferral, _ = reply[5].(int64)
-	}
-	rows, _ := reply[3].([]any)
-	for _, row := range rows {
-		cells, _ := row.([]any)
-		if len(cells) != 1+len(a.schema.columns) {
+	u.moved, _ = reply[5].(int64)
+	u.fold, u.crowded = reply[7], reply[8] == nil
+	similar, _ := reply[8].([]any)
+	u.byKey = make(map[string]pendingRows, 1+len(similar))
+	for _, element := range append(similar, []any{key, reply[3], reply[6]}) {
+		spelling, _ := element.([]any)
+		if len(spelling) < 3 {
 			return u, wire.ErrBadReply
 		}
-		u.rows = append(u.rows, cells)
+		name, _ := spelling[0].(string)
+		rows, rowsOK := a.parseRows(spelling[1])
+		letters, lettersOK := a.parseRows(spelling[2])
+		if !rowsOK || !lettersOK {
+			return u, wire.ErrBadReply
+		}
+		u.byKey[name] = pendingRows{rows: rows, letters: letters}
 	}
 	return u, nil
 }
 
-// readTable reads a key's row and the guard. After a failure, it tries once more with a fresh look at the catalog, which
-// also names the cause if the table has changed.
-func (a *Aggregator[K, V]) readTable(ctx context.Context, key string) (s sqltable.Snapshot, _ error) {
-	ctx, cancel := context.WithTimeout(ctx, a.cluster.c.timeout)
-	defer cancel()
-	if layout := a.table.known.Load(); a.table.isFresh(layout) {
-		if s, err := a.guard.snapshot(ctx, layout, key); err == nil {
-			return s, nil
-		}
+func (a *aggregatorCluster) parseRows(reply any) (rows [][]any, ok bool) {
+	list, ok := reply.([]any)
+	for _, row := range list {
+		cells, _ := row.([]any)
+		ok = ok && len(cells) == 1+len(a.schema.columns)
+		rows = append(rows, cells)
 	}
-
-	dialect, err := a.guard.findDialect(ctx, a.guard.db)
-	var layout *sqltable.Layout
-	if err == nil {
-		layout, err = a.table.inspect(ctx, a.guard.db, dialect)
-	}
-	if err == nil {
-		s, err = a.guard.snapshot(ctx, layout, key)
-		if isListed(err, badDataErrors) {
-			err = fmt.Errorf("%w: the table %s cannot hold the key: %w", ErrRecord, a.table.Name, err)
-		}
-		err = markUnfit(advisePooler(err))
-	}
-	if err != nil {
-		return s, fmt.Errorf("get a total of %s: %w", a.cluster.schema.name, err)
-	}
-	return s, nil
+	return rows, ok
 }
 
-// snapshot reads a key's row together with the guard, whose table does not exist before the first worker has created it.
-func (g *guard) snapshot(ctx context.Context, layout *sqltable.Layout, key string) (sqltable.Snapshot, error) {
-	row := &sqltable.Guard{DB: g.number, Name: g.name}
-	s, err := layout.Read(ctx, g.db, key, row)
-	if err == nil || !lacksTable(err) {
-		return s, err
+// index has the cluster index its keys by a fold. If that takes until end, the next call continues it.
+func (a *aggregatorCluster) index(ctx context.Context, fold string, end time.Time) error {
+	for time.Now().Before(end) {
+		if done, err := wire.Number(a.call(ctx, "AGG.INDEX", fold)); err != nil || done == 1 {
+			return err
+		}
 	}
-	// A row that is read alone has no generation in it only if the guard's table is still missing afterwards.
-	alone, err := layout.Read(ctx, g.db, key, nil)
-	if err != nil {
-		return s, err
-	}
-	if s, err = layout.Read(ctx, g.db, key, row); err != nil && lacksTable(err) {
-		return alone, nil
-	}
-	return s, err
+	return fmt.Errorf("%w: the cluster is still indexing the keys of %s; try again", ErrNotApplied, a.schema.name)
 }
 
 // checkGuard returns an error unless the table has exactly the cluster's generations up to guard.
@@ -185,10 +204,21 @@ func (a *Aggregator[K, V]) checkGuard(guard int64, u unstored, open int64) error
 	return nil
 }
 
-// total merges a table's row with the rows of later generations. It returns nil if there are none.
-func (s *schema) total(snapshot sqltable.Snapshot, rows [][]any) ([]value, error) {
+// total sets the fields of a struct to a key's total, and reports whether it has one.
+func (s *schema) total(into reflect.Value, snapshot sqltable.Snapshot, pending pendingRows) (found bool, _ error) {
+	rows := slices.DeleteFunc(pending.rows, func(row []any) bool { return generationOf(row) <= snapshot.Generation })
+	values, err := s.mergeAll(snapshot, append(rows, pending.letters...)) // the letters have the newest last values
+	for i, v := range values {
+		if c := &s.columns[i]; (v.present || c.operator == sumOperator) && !c.store(c.field(into), v) {
+			return false, fmt.Errorf("%w: the total of %s does not fit into an int", ErrRecord, c.name)
+		}
+	}
+	return values != nil, err
+}
+
+// mergeAll merges a table's row with further rows. It returns nil if there are none.
+func (s *schema) mergeAll(snapshot sqltable.Snapshot, rows [][]any) ([]value, error) {
 	total, next := make([]value, len(s.columns)), make([]value, len(s.columns))
-	found := snapshot.Fields != nil
 	for i, field := range snapshot.Fields {
 		if !field.Valid {
 			continue
@@ -200,10 +230,6 @@ func (s *schema) total(snapshot sqltable.Snapshot, rows [][]any) ([]value, error
 	}
 
 	for _, row := range rows {
-		if generationOf(row) <= snapshot.Generation {
-			continue
-		}
-		found = true
 		clear(next)
 		for i := range s.columns {
 			c := &s.columns[i]
@@ -219,7 +245,7 @@ func (s *schema) total(snapshot sqltable.Snapshot, rows [][]any) ([]value, error
 			return nil, fmt.Errorf("%w: a total of %s overflows", ErrRecord, s.name)
 		}
 	}
-	if !found {
+	if snapshot.Fields == nil && len(rows) == 0 {
 		return nil, nil
 	}
 	return total, nil

@@ -61,7 +61,7 @@ type guardedTx struct {
 	conn      *sql.Conn
 	dialect   sqltable.Dialect
 	isolation sql.IsolationLevel
-	restore   string           // the statement that undoes the settings of the session, or ""
+	restore   []string         // the statements that undo the settings of the session
 	merger    *sqltable.Merger // nil without a table
 	// The guard's row, as it was when it was locked. The generation of a new row is 0.
 	generation int64
@@ -95,6 +95,9 @@ func (g *guard) begin(ctx context.Context, bindingKey int64) (_ *guardedTx, err 
 		return nil, markUnfit(err)
 	}
 	if err := tx.lockOrCreate(ctx); err != nil {
+		return nil, err
+	}
+	if err := tx.checkStoreCommit(ctx); err != nil {
 		return nil, err
 	}
 
@@ -131,23 +134,15 @@ func (tx *guardedTx) read(ctx context.Context) error {
 	return rows.Err()
 }
 
-func (g *guard) findDialect(ctx context.Context, conn sqltable.Database) (sqltable.Dialect, error) {
+func (g *guard) findDialect(ctx context.Context, db sqltable.Transactor) (sqltable.Dialect, error) {
 	if known := g.dialect.Load(); known != 0 {
 		return sqltable.Dialect(known), nil
 	}
-	var version string
-	err := conn.QueryRowContext(ctx, "SELECT version()").Scan(&version)
-	switch {
-	case err != nil && conn.QueryRowContext(ctx, "SELECT sqlite_version()").Scan(&version) != nil:
-		return 0, err
-	case err != nil:
-		g.dialect.Store(int32(sqlite))
-	case strings.Contains(version, "PostgreSQL"):
-		g.dialect.Store(int32(postgres))
-	default:
-		g.dialect.Store(int32(mysql))
+	dialect, err := sqltable.FindDialect(ctx, db)
+	if err == nil {
+		g.dialect.Store(int32(dialect))
 	}
-	return sqltable.Dialect(g.dialect.Load()), nil
+	return dialect, err
 }
 
 // lock begins the transaction.
@@ -247,8 +242,6 @@ func (tx *guardedTx) rollback() {
 // rolls back.
 func (tx *guardedTx) close(ctx context.Context) {
 	tx.rollback()
-	if tx.restore != "" {
-		sqltable.Restore(ctx, tx.conn, tx.restore)
-	}
+	sqltable.Restore(ctx, tx.conn, tx.restore...)
 	tx.conn.Close()
 }

@@ -13,10 +13,11 @@ import (
 // This file gives the guard's transaction the durability and isolation that it needs, whatever the pool's defaults are.
 
 // prepare does what is only possible before the transaction begins.
-func (tx *guardedTx) prepare(ctx context.Context) error {
+func (tx *guardedTx) prepare(ctx context.Context) (err error) {
 	switch tx.dialect {
 	case sqlite:
-		return tx.prepareSQLite(ctx)
+		tx.restore, err = sqltable.PrepareSQLite(ctx, tx.conn)
+		return err
 	case mysql:
 		return tx.prepareMySQL(ctx)
 	}
@@ -24,22 +25,20 @@ func (tx *guardedTx) prepare(ctx context.Context) error {
 	return nil
 }
 
-func (tx *guardedTx) prepareSQLite(ctx context.Context) error {
-	if err := sqltable.CheckJournal(ctx, tx.conn, "main"); err != nil {
-		return err
+// checkStoreCommit refuses a connection on which SQLite might commit only a part of the guard and of what a Store writes.
+func (tx *guardedTx) checkStoreCommit(ctx context.Context) error {
+	if hasTable := tx.guard.isolation != sql.LevelDefault; hasTable || tx.dialect != sqlite {
+		return nil
 	}
-	const full = 2
-	var synchronous int
-	if err := tx.conn.QueryRowContext(ctx, "PRAGMA synchronous").Scan(&synchronous); err != nil || synchronous >= full {
-		return err
-	}
-	tx.restore = fmt.Sprint("PRAGMA synchronous = ", synchronous)
-	_, err := tx.conn.ExecContext(ctx, fmt.Sprint("PRAGMA synchronous = ", full))
-	return err
+	return markUnfit(sqltable.CheckCommit(ctx, tx, ""))
 }
 
 func (tx *guardedTx) prepareMySQL(ctx context.Context) error {
-	tx.restore = "SET SESSION wait_timeout = DEFAULT"
+	var timeout int64
+	if err := tx.conn.QueryRowContext(ctx, "SELECT @@wait_timeout").Scan(&timeout); err != nil {
+		return err
+	}
+	tx.restore = append(tx.restore, fmt.Sprint("SET SESSION wait_timeout = ", timeout))
 	guards := sqltable.Table{Name: "phonond_aggregators"}
 	if err := guards.CheckEngine(ctx, tx.conn); isUnfit(err) {
 		if _, refusal := tx.conn.ExecContext(ctx, "ALTER TABLE phonond_aggregators ENGINE = InnoDB"); refusal != nil {

@@ -120,12 +120,12 @@ func (t *table) resolve(ctx context.Context, tx *guardedTx, layout *sqltable.Lay
 func (a *rowsAttempt[K, V]) prepareTable(ctx context.Context, tx *guardedTx) (err error) {
 	tx.merger = a.layout.Merger(tx)
 	if tx.dialect == sqlite {
-		return markUnfit(sqltable.CheckJournal(ctx, tx, a.layout.Schema))
+		return markUnfit(sqltable.CheckCommit(ctx, tx, a.layout.Schema))
 	}
 	enter, leave := a.layout.Session()
 	if enter != "" {
 		if _, err = tx.ExecContext(ctx, "SET "+enter); err == nil {
-			tx.restore += ", " + leave
+			tx.restore = append(tx.restore, "SET "+leave)
 		}
 	}
 	return err

@@ -3,12 +3,14 @@
 package examples
 
 import (
+	"context"
 	"fmt"
 	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 
 	"phonond/client"
@@ -68,6 +70,29 @@ func TestAggregatorWorksBehindPgBouncerInEachModeOfPgxThatDoes(t *testing.T) {
 		var timeout string // the next client of the connection must not inherit the guard's settings
 		check(t, d.QueryRow("SHOW statement_timeout").Scan(&timeout))
 		check(t, equal(timeout, "0"))
+	}
+}
+
+// In the mode describe_exec, pgx parses and executes in separate round trips, as lib/pq does.
+func TestGetRunsNoStatementOfAnotherClientOfPgBouncer(t *testing.T) {
+	d := newPostgres(t)
+	startTable(t, d, inViews).add("/", count{1}).close()
+	source := strings.Replace(d.source, postgres.Addr, startPgBouncer(t), 1) + "&default_query_exec_mode="
+	other := open(t, "pgx", source+"exec", "SELECT 1")
+	ctx, stop := context.WithCancel(t.Context())
+	var interfering sync.WaitGroup
+	defer interfering.Wait()
+	defer stop()
+	interfering.Go(func() {
+		for ctx.Err() == nil {
+			other.Exec("SELECT $1::int", 1)
+		}
+	})
+
+	d.DB = open(t, "pgx", source+"describe_exec", "SELECT 1")
+	reader := startTable(t, d, inViews, noStore[string, count]).close()
+	for range 50 {
+		reader.want("/", count{1})
 	}
 }
 

@@ -158,7 +158,9 @@ func TestKeyOrSumThatWouldBeCutOffIsADeadLetter(t *testing.T) {
 			most.N = math.MaxInt32
 		}
 		start().add(full, most).close()
-		start().add(full, count{1}).add(good, count{1}).close().want(full, most).want(good, count{1})
+		start().add(full, count{1}).add(good, count{1}).close().want(good, count{1})
+		_, _, err := start().close().Get(t.Context(), full)
+		wantError(t, err, client.ErrRecord, "overflows.*phononctl records")
 		d.wantWaiting(t, 0, 1)
 		if d.kind == "sqlite" { // its columns have no length
 			check(t, equal(strings.Contains(fmt.Sprint(reported), `64 bits in "n"`), true))
@@ -171,7 +173,7 @@ func TestKeyOrSumThatWouldBeCutOffIsADeadLetter(t *testing.T) {
 	})
 }
 
-func TestKeysThatAreEqualForTheDatabaseAreMergedAndGetRefusesThem(t *testing.T) {
+func TestKeysThatAreEqualForTheDatabaseAreMerged(t *testing.T) {
 	inEachDatabase(t, func(t *testing.T, d *database) {
 		d.exec(t, d.pick(
 			"CREATE TABLE totals (k char(5) PRIMARY KEY, n bigint)",
@@ -179,9 +181,7 @@ func TestKeysThatAreEqualForTheDatabaseAreMergedAndGetRefusesThem(t *testing.T) 
 			"CREATE TABLE totals (k VARCHAR(5) PRIMARY KEY, n BIGINT)"))
 		a := startTable[string, count](t, d).add("a", count{1}).add("a ", count{2}).add("b", count{4}).close()
 		d.wantWaiting(t, 0, 0)
-		a.want("a", count{3})
-		_, _, err := a.Get(t.Context(), "a ")
-		wantError(t, err, client.ErrConfig, `"a" in the column k, which its collation`)
+		a.want("a", count{3}).want("a ", count{3})
 	})
 }
 

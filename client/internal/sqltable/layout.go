@@ -15,6 +15,7 @@ type Layout struct {
 	dialect Dialect
 	columns []*column // the parts of the key, then the fields
 	queries queries
+	fold    string
 	readAt  time.Time
 
 	exactCollation string // the one to suggest, in MySQL
@@ -64,6 +65,9 @@ func (t *Table) Inspect(ctx context.Context, db Database, d Dialect) (*Layout, e
 		return nil, err
 	}
 	if err := l.matchIndexes(indexes); err != nil {
+		return nil, err
+	}
+	if err := l.findFold(ctx, db); err != nil {
 		return nil, err
 	}
 	l.queries = l.newQueries()

@@ -2,7 +2,6 @@ package sqltable
 
 import (
 	"context"
-	"database/sql"
 	"errors"
 	"fmt"
 	"strings"
@@ -21,7 +20,7 @@ type policy struct {
 
 // requireVisible returns an [UnfitError] unless row-level security would show any row with a key, whatever its other
 // columns hold.
-func (l *Layout) requireVisible(ctx context.Context, conn *sql.Conn, key row) error {
+func (l *Layout) requireVisible(ctx context.Context, conn Database, key row) error {
 	var policies []policy
 	var p policy
 	c := catalog{db: conn, dialect: Postgres, table: l.table}
@@ -48,7 +47,7 @@ func (l *Layout) requireVisible(ctx context.Context, conn *sql.Conn, key row) er
 	return nil
 }
 
-func (l *Layout) admits(ctx context.Context, conn *sql.Conn, p policy, key row) (admits bool, _ error) {
+func (l *Layout) admits(ctx context.Context, conn Database, p policy, key row) (admits bool, _ error) {
 	if strings.Contains(p.condition, p.table+".*") { // it depends on the whole row
 		return false, nil
 	}

@@ -120,9 +120,8 @@ type Snapshot struct {
 }
 
 // Read reads a key's row, and the guard unless that is nil. It returns an [UnfitError] if the columns cannot hold the
-// key, if the key has several rows, if the row belongs to another key that the database takes for the same, or if it
-// may be hidden.
-func (l *Layout) Read(ctx context.Context, db *sql.DB, key string, guard *Guard) (s Snapshot, _ error) {
+// key, if the key has several rows, or if its row may be hidden. db must be a [Reader].
+func (l *Layout) Read(ctx context.Context, db Database, key string, guard *Guard) (s Snapshot, _ error) {
 	parts, err := l.appendKey(nil, key)
 	if err != nil {
 		return s, err
@@ -145,18 +144,6 @@ func (l *Layout) Read(ctx context.Context, db *sql.DB, key string, guard *Guard)
 	if values[0] == nil {
 		return s, nil
 	}
-	for i, c := range l.key() {
-		isSpelled := c.takesText() || c.class == bytesClass || c.class == uuidClass || c.class == otherClass
-		if have, want := plainText(values[i]), plainText(parts[i]); isSpelled && have != want {
-			remedy := "a binary collation"
-			if l.dialect == MySQL {
-				remedy += ", such as " + l.exactCollation
-			}
-			return s, l.unfit("has %.100q in the column %s, which its collation or type takes for %.100q, so the total "+
-				"would lack the unstored rows of one of them; spell each key in one way, or use %s",
-				have, c.Name, want, remedy)
-		}
-	}
 	s.Fields = make([]sql.NullString, len(l.table.Fields))
 	for i, value := range values[len(parts):] {
 		if value != nil {
@@ -166,16 +153,21 @@ func (l *Layout) Read(ctx context.Context, db *sql.DB, key string, guard *Guard)
 	return s, nil
 }
 
-func (l *Layout) queryRow(ctx context.Context, db *sql.DB, key row, query string, parameters []any) ([]any, error) {
-	mayBeHidden := func(values []any) bool { return values[1] == true && values[2] == nil }
-	if !l.dependsOnZone() && !l.dirtyReads {
-		values, err := l.scan(ctx, db, key, query, parameters)
-		if err != nil || !mayBeHidden(values) {
-			return values, err
-		}
+func (l *Layout) queryRow(ctx context.Context, db Database, key row, query string, parameters []any) ([]any, error) {
+	pool, isPool := db.(*sql.DB)
+	if isPool && (l.dependsOnZone() || l.dirtyReads) {
+		return l.queryMySQL(ctx, pool, key, query, parameters)
 	}
+	values, err := l.scan(ctx, db, key, query, parameters)
+	if err == nil && values[1] == true && values[2] == nil { // PostgreSQL's row-level security may hide the row
+		err = l.requireVisible(ctx, db, key)
+	}
+	return values, err
+}
 
-	conn, err := db.Conn(ctx) // settings and policies are those of one connection
+// queryMySQL runs a query with the settings that it needs.
+func (l *Layout) queryMySQL(ctx context.Context, pool *sql.DB, key row, query string, parameters []any) ([]any, error) {
+	conn, err := pool.Conn(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -195,16 +187,15 @@ func (l *Layout) queryRow(ctx context.Context, db *sql.DB, key row, query string
 		defer tx.Rollback()
 		reader = tx
 	}
-	values, err := l.scan(ctx, reader, key, query, parameters)
-	if err == nil && mayBeHidden(values) {
-		err = l.requireVisible(ctx, conn, key)
-	}
-	return values, err
+	return l.scan(ctx, reader, key, query, parameters)
 }
 
-// Restore runs a statement that undoes a session's settings. If that fails, it keeps the connection out of the pool.
-func Restore(ctx context.Context, conn *sql.Conn, statement string) {
-	if _, err := conn.ExecContext(ctx, statement); err != nil {
-		conn.Raw(func(any) error { return driver.ErrBadConn })
+// Restore runs statements that undo a session's settings. If one fails, it keeps the connection out of the pool.
+func Restore(ctx context.Context, conn *sql.Conn, statements ...string) {
+	for _, statement := range statements {
+		if _, err := conn.ExecContext(ctx, statement); err != nil {
+			conn.Raw(func(any) error { return driver.ErrBadConn })
+			return
+		}
 	}
 }

@@ -110,14 +110,3 @@ func (l *Layout) checkSQLite(ctx context.Context, c catalog) error {
 	}
 	return nil
 }
-
-// CheckJournal returns an [UnfitError] if a connection of SQLite cannot roll back what it writes to a schema.
-func CheckJournal(ctx context.Context, db Database, schema string) error {
-	var mode string
-	err := db.QueryRowContext(ctx, "PRAGMA "+SQLite.quote(schema)+".journal_mode").Scan(&mode)
-	if mode == "off" {
-		return UnfitError("SQLite cannot roll back with journal_mode=OFF, so rows would count twice; " +
-			"use another mode, such as WAL")
-	}
-	return err
-}

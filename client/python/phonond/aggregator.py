@@ -319,7 +319,8 @@ class Aggregator(Generic[V]):
         """Returns a key's current total, as a dict of the fields, or None if the key is unknown. It needs table.
 
         The total is the table's row merged with the rows that are not stored yet. It includes this process's events,
-        which it flushes first, and all that others have flushed. Dead letters do not count.
+        which it flushes first, and all that others have flushed, under any spelling that the table takes for the key.
+        Dead letters count too. If their values cannot be merged or held by their columns, it raises for that key.
 
         It raises MismatchError if the database is behind the cluster or was written by another one, and NotAppliedError
         if the database fails, or does not answer within the client's timeout. Up to 8 connections stay open between

@@ -196,15 +196,15 @@ class EachDatabase:
         with self.table() as views:
             views.add_many([("a", {"n": 1}), ("half", {"n": 0.5}), ("full", {"n": 1}), ("1", {"n": 1})])
         self.assertEqual((self.totals(), len(self.records("dead"))), ({"a": 1, "1": 2, "full": 2 ** 63 - 1}, 3))
-        self.assertIsNone(self.table(store=False).get("half"))
+        self.assertRaisesRegex(phonond.ConfigError, "phononctl records", self.table(store=False).get, "half")
 
-    def check_keys_that_the_database_takes_as_equal_are_merged_and_get_says_so(self: Any) -> None:
+    def check_keys_that_the_database_takes_as_equal_are_merged(self: Any) -> None:
         self.anew(self.CASELESS + ", n BIGINT")
         with self.table(table="t", key="k") as views:
             views.add_many([("Ann", {"n": 1}), ("ann", {"n": 2})])
         reader = self.table(table="t", key="k", store=False)
         self.assertEqual(reader.get("Ann"), {"n": 3})
-        self.assertRaisesRegex(phonond.ConfigError, "collation", reader.get, "ann")
+        self.assertEqual(reader.get("ann"), {"n": 3})
 
     def check_total_lies_between_the_events_flushed_before_and_those_added_by_its_end(self: Any) -> None:
         added, flushed = [0, 0], [0, 0]

@@ -34,6 +34,7 @@ class Session:
         self.owner = Connection(connect, wait, reads)
         self.connection = self.owner.driver
         self.wait = wait
+        self._reads = reads
         self._cursor: Any = None
         self.owner.defer(self._close_cursor)  # after the statements that restore settings
         try:
@@ -83,7 +84,9 @@ class Session:
 
     def end(self, statement: str) -> None:
         """Ends the transaction with COMMIT or ROLLBACK."""
-        if not self.autocommits():
+        if self.driver == "pg8000":  # its methods take several round trips, even outside a transaction: see query
+            self.execute(statement)
+        elif not self.autocommits():
             self.wait(self.connection.commit() if statement == "COMMIT" else self.connection.rollback())
         elif statement == "COMMIT" or getattr(self.connection, "in_transaction", True):
             self.execute(statement)
@@ -103,6 +106,17 @@ class Session:
 
     def query(self, statement: str, parameters: Sequence[Any] = ()) -> List[Tuple[Any, ...]]:
         """The columns need different names, because a connection may return its rows as dicts."""
+        if self.driver != "pg8000" or not parameters or not self._reads:
+            return self._query(statement, parameters)
+        # pg8000 parses, binds and executes in separate round trips. Outside a transaction, PgBouncer may send each to
+        # another server connection, whose unnamed statement is another client's.
+        self.execute("BEGIN")
+        try:
+            return self._query(statement, parameters)
+        finally:
+            self.execute("ROLLBACK")
+
+    def _query(self, statement: str, parameters: Sequence[Any]) -> List[Tuple[Any, ...]]:
         if self.driver == "asyncpg":
             statement = _for_driver(statement, self.driver) if parameters else statement
             rows = self.wait(self.connection.fetch(statement, *parameters))

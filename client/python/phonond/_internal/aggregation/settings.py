@@ -2,17 +2,16 @@
 
 from ...exceptions import ConfigError
 from ..runtime.clock import milliseconds
+from . import journals
 from .drivers import MYSQL, POSTGRES, SQLITE
 from .session import Session
 from .table.catalog import mysql_variable, nontransactional_engine
-
-_SQLITE_FULL = 2
 
 
 def prepare(session: Session) -> None:
     """Does what is only possible before a connection's first transaction."""
     if session.dialect == SQLITE:
-        _prepare_sqlite(session)
+        journals.prepare(session)
     elif session.dialect == MYSQL:
         _prepare_mysql(session)
 
@@ -27,21 +26,6 @@ def _prepare_mysql(session: Session) -> None:
         except Exception as error:
             raise ConfigError(f"the table phonond_aggregators has the engine {engine}, which cannot roll back, and "
                               f"cannot be converted: {error}. This would fit: {statement}") from error
-
-
-def _prepare_sqlite(session: Session) -> None:
-    require_journal(session, "main")
-    [(synchronous,)] = session.query("PRAGMA synchronous")
-    if synchronous < _SQLITE_FULL and not session.connection.in_transaction:  # SQLite refuses it in a transaction
-        session.execute(f"PRAGMA synchronous = {_SQLITE_FULL}")
-        session.owner.defer(session.connection.execute, f"PRAGMA synchronous = {synchronous}")
-
-
-def require_journal(session: Session, schema: str) -> None:
-    """:param schema: the quoted name of a database of SQLite"""
-    if session.query(f"PRAGMA {schema}.journal_mode")[0][0] in ("off", b"off"):
-        raise ConfigError("SQLite cannot roll back with journal_mode=OFF, so rows would count twice: use another mode, "
-                          "such as WAL")
 
 
 def begin(session: Session, read_committed: bool) -> None:

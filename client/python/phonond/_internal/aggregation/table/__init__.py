@@ -7,6 +7,7 @@
     batch       passes many rows to one statement
     statements  the query for one row
     policies    whether row-level security may hide that row
+    spellings   which other keys the table takes for the same
     totals      Aggregator.get: merges the stored row with the unstored ones
     readers     the threads and connections that get reads with
 """

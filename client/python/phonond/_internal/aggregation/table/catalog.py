@@ -39,7 +39,7 @@ def resolved_name(session: Session, name: Name) -> Name:
         return name
     if session.dialect == POSTGRES:
         return session.query(_POSTGRES_SCHEMA, [qualified(name, POSTGRES)])[0] + name
-    return session.query(_SQLITE_SCHEMA, name)[0] + name
+    return (sqlite_schema(session, name[0]), *name)
 
 
 def _grouped(rows: Sequence[Tuple[Any, ...]]) -> Dict[Any, Dict[str, Any]]:
@@ -187,6 +187,11 @@ _SQLITE_SCHEMA = """
 _SQLITE_REPLACES = re.compile(r"\bON\s+CONFLICT\s+(REPLACE|IGNORE)\b", re.IGNORECASE)
 
 
+def sqlite_schema(session: Session, table: str) -> Any:
+    """Returns the name of the database in which SQLite finds a table."""
+    return session.query(_SQLITE_SCHEMA, [table])[0][0]
+
+
 def _read_sqlite(session: Session, name: Name) -> Catalog:
     table, schema = name[-1], name[0] if len(name) > 1 else None
     rows = session.query('SELECT name, type, "notnull", dflt_value, pk FROM pragma_table_info(?, ?)', (table, schema))
@@ -203,7 +208,7 @@ def _read_sqlite(session: Session, name: Name) -> Catalog:
         has_default = default is not None or each == rowid
         columns.append(Column(SQLITE, each, declared or "any", kind, not required, has_default))
 
-    home = quote(schema or session.query(_SQLITE_SCHEMA, [table])[0][0], SQLITE)
+    home = quote(schema or sqlite_schema(session, table), SQLITE)
     definitions = session.query(f"SELECT sql FROM {home}.sqlite_master WHERE name = ? COLLATE NOCASE", [table])
     return Catalog(columns, keys if rowid is None else [*keys, {rowid: "="}], schema=home,
                    replaces=any(_SQLITE_REPLACES.search(sql) for sql, in definitions))

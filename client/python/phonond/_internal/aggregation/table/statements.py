@@ -10,7 +10,7 @@ from ..drivers import MYSQL, POSTGRES
 from ..errors import is_bad_data, lacks_table
 from ..session import Session
 from .batch import literal
-from .columns import Type, exact_collation
+from .columns import Type
 from .layout import Layout
 from .policies import require_visible
 
@@ -78,14 +78,6 @@ class Table:
             if secured:
                 require_visible(session, self.layout, parameters[1:])
             return generation or 0, None
-
-        for column, wanted, found in zip(keys, parts, row):
-            if column.type in (Type.TEXT, Type.UUID, Type.ANY, Type.NUMERIC) and found != wanted:
-                example = f", such as {exact_collation(column.mariadb)}" if self._dialect == MYSQL else ""
-                raise ConfigError(
-                    f"the table {self._name} has {found!r:.100} in place of the key {wanted!r:.100}, because the "
-                    f"collation of {column.quoted} takes them as equal. A total would miss the unstored events of the "
-                    f"other spelling: normalize the keys, or use a binary collation{example}")
         return generation or 0, row[len(keys):]
 
     def _select_rows(self, session: Session, guard: Tuple[int, str], key: Sequence[Any]) -> List[Tuple[Any, ...]]:
