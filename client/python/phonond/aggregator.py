@@ -77,8 +77,8 @@ class Aggregator(Generic[V]):
     would round is refused, as is any float for a decimal column with a scale. If this process has stored or called get
     within the last minute, add itself raises ValueError for a Decimal with more digits than its column holds.
 
-    All workers of an aggregator must store it in the same place. If the cluster knows another table, or another kind of
-    store, the constructor raises MismatchError. If the cluster is down then, flush and close do, and the events wait.
+    All workers of an aggregator must store it in the same place. If others name another table, or only some have
+    connect, the constructor raises MismatchError. If the cluster is down then, flush and close do, and the events wait.
 
     The totals are read back before the commit. If a trigger has changed one, the rows wait too. Rows that lack a
     partition or an automatic id wait while the others are stored, and are reported to on_error as a PendingError.

@@ -364,7 +364,9 @@ class SqliteTest(EachDatabase, TableCase):
         self.assertEqual(reader.get("42"), {"n": 1})
 
     def check_start_reports_an_unsuitable_table(self) -> None:
-        self.table().close()
+        self.anew("page TEXT PRIMARY KEY, n INTEGER")
+        self.table(table="t").close()
+        self.sql("DROP TABLE t")
         self.table(table="t").close()
         [error] = self.errors
         self.assertIsInstance(error, phonond.ConfigError)
