@@ -9,9 +9,10 @@ import asyncio
 import hashlib
 import inspect
 import sys
-from contextlib import closing, contextmanager, suppress
+from contextlib import ExitStack, closing, contextmanager, suppress
 from typing import (
     Any, Awaitable, Callable, Dict, Generator, Iterable, Iterator, List, Mapping, NamedTuple, Tuple, TypeVar)
+from urllib.parse import quote
 
 from ._internal.jobs import guards
 from ._internal.runtime import threads
@@ -77,8 +78,10 @@ def store(connection: Any, updates: Iterable[U], write: Callable[[Any, U], objec
     :param connection: a connection of DB-API (as of psycopg or sqlite3), Django or SQLAlchemy, that nothing else uses
         meanwhile. The cursor is always DB-API's.
     """
-    with _transaction(connection) as (dialect, raw), closing(raw.cursor()) as guard, closing(raw.cursor()) as cursor:
-        steps = _store(_Table(dialect, guard, _call), updates, lambda update: _call(write, cursor, update), _call)
+    with _transaction(connection) as (dialect, raw), ExitStack() as stack:
+        cursor, queries, commands = [stack.enter_context(closing(raw.cursor())) for _ in range(3)]
+        table = _Table(dialect, queries, commands, _call)
+        steps = _store(table, updates, lambda update: _call(write, cursor, update), _call)
         with suppress(StopIteration):
             steps.send(None)  # _call never suspends, so this runs to the end
 
@@ -87,8 +90,9 @@ async def store_async(connection: Any, updates: Iterable[U], write: Callable[[An
     """Like store, for psycopg's AsyncConnection or aiosqlite. If a rollback fails, it closes the connection."""
     dialect = _dialect(connection)
     try:
-        async with connection.cursor() as guard, connection.cursor() as cursor:
-            await _store(_Table(dialect, guard, _await), updates, lambda update: write(cursor, update), threads.call)
+        async with connection.cursor() as cursor, connection.cursor() as queries, connection.cursor() as commands:
+            table = _Table(dialect, queries, commands, _await)
+            await _store(table, updates, lambda update: write(cursor, update), threads.call)
         await connection.commit()
     except BaseException:  # also a cancellation, or the next call would commit the guard without the write
         try:
@@ -114,21 +118,24 @@ async def _await(f: Callable[..., Any], *args: Any) -> Any:
 class _Table:
     """The guard's table within one transaction.
 
-    :param call: calls a method of the cursor
+    Queries have a cursor of their own: in pipeline mode, they would otherwise fetch the results of other statements.
+
+    :param call: calls a method of a cursor
     """
 
-    def __init__(self, dialect: _Dialect, cursor: Any, call: Callable[..., Awaitable[Any]]) -> None:
+    def __init__(self, dialect: _Dialect, queries: Any, commands: Any, call: Callable[..., Awaitable[Any]]) -> None:
         self._dialect = dialect
-        self._cursor = cursor
+        self._queries = queries
+        self._commands = commands
         self._call = call
 
     async def execute(self, statement: str, *values: object) -> None:
-        await self._call(self._cursor.execute, self._dialect.sql(statement), values)
+        await self._call(self._commands.execute, self._dialect.sql(statement), values)
 
     async def column(self, query: str, *values: object) -> List[Any]:
         """Returns the only column of a query, whatever row factory the application has chosen."""
-        await self.execute(query, *values)
-        return [_only_value(row) for row in await self._call(self._cursor.fetchall)]
+        await self._call(self._queries.execute, self._dialect.sql(query), values)
+        return [_only_value(row) for row in await self._call(self._queries.fetchall)]
 
     async def row_name(self, db: int, resource: str) -> str:
         """Returns a name that the database accepts. A long resource that has a row under its own name keeps that."""
@@ -143,10 +150,19 @@ class _Table:
         """Locks a row, and advances it if it is lower. Returns its generation, or 0 if it was lower."""
         if self._dialect.sqlite:  # it has no RETURNING before 3.35
             await self.execute(_ADVANCE, db, name, generation)
-            advanced = _changed(self._cursor)
+            advanced = _changed(self._commands)
         else:  # psycopg has no rowcount in pipeline mode
             advanced = bool(await self.column(_ADVANCE + " RETURNING 1", db, name, generation))
         return 0 if advanced else int((await self.column(_FIND, db, name))[0])
+
+    async def raise_mark(self, name: str, value: int) -> None:
+        if self._dialect.sqlite:
+            return await self.execute(_ADVANCE, _MARKS_DB, name, value)
+        # Under REPEATABLE READ, PostgreSQL refuses the write if a concurrent transaction has just made it, which serves
+        # as well. A savepoint could not be rolled back in pipeline mode. A block takes no parameters.
+        statement = _ADVANCE.replace("?, ?, ?", f"{_MARKS_DB}, '{quote(name, safe='/%+')}', {value:d}")
+        block = f"DO $$ BEGIN {statement}; EXCEPTION WHEN serialization_failure THEN NULL; END $$"
+        await self._call(self._commands.execute, block)
 
 
 async def _store(
@@ -175,16 +191,13 @@ async def _store(
                 await table.execute(_RESET, row.generation, row.pool.db, name)
             await write(update)
     for name, value in sorted(due.items()):  # all of a cluster's transactions share the marks, so these are locked last
-        await table.execute(_ADVANCE, _MARKS_DB, name, value)
+        await table.raise_mark(name, value)
     await table.column(_CHECK)
 
 
 @contextmanager
 def _transaction(connection: Any) -> Iterator[Tuple[_Dialect, Any]]:
-    """Yields what makes cursors, and then commits.
-
-    The guard needs a cursor of its own: in pipeline mode, it would otherwise fetch the results of write.
-    """
+    """Yields what makes cursors, and then commits."""
     if hasattr(connection, "in_atomic_block"):
         yield from _django_transaction(connection)
         return

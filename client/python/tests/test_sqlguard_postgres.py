@@ -73,6 +73,7 @@ class PostgresTest(Case):
     def use_psycopg_async(self) -> None:
         async def main() -> None:
             records = self.records(*IDS)
+            self.db.execute("DELETE FROM phonond_generations")  # so that it writes the marks
             async with await psycopg.AsyncConnection.connect(**self.address) as connection, connection.pipeline():
                 for _ in range(2):
                     await sqlguard.store_async(connection, records, add)
@@ -84,6 +85,19 @@ class PostgresTest(Case):
         self.db.execute("DELETE FROM phonond_generations")
         with psycopg.connect(**self.address, options="-c role=worker", row_factory=psycopg.rows.dict_row) as connection:
             self.check("role", connection)
+
+    def use_repeatable_read_while_another_worker_writes_the_marks(self) -> None:
+        def write(cursor: Any, update: Any) -> None:
+            self.db.execute("UPDATE phonond_generations SET generation = generation + 1 WHERE db = -1")
+            add(cursor, update)
+
+        with psycopg.connect(**self.address) as connection:
+            connection.isolation_level = psycopg.IsolationLevel.REPEATABLE_READ
+            sqlguard.store(connection, self.records("ann"), add)
+            self.db.execute("UPDATE phonond_generations SET generation = 1 WHERE db = -1")
+            with connection.pipeline():
+                sqlguard.store(connection, self.records("ann"), write)
+        self.assertEqual(self.take_total(), 2)
 
     def use_the_table_of_another_cluster(self) -> None:
         async def store_async() -> None:
