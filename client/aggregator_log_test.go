@@ -72,6 +72,10 @@ func (s logStep) run(t *testing.T, c *client.Client, name, directory string) {
 		check(os.Remove(path))
 	case "forget":
 		check(c.Redis().Do(t.Context(), "AGG.FORGET", name, s.Source).Err())
+	case "add":
+		views := must(client.NewAggregator(t.Context(), c, name, client.AggregatorOptions[string, visit]{}))
+		check(views.AddManyFrom(t.Context(), s.Source, client.Offset(0)))
+		check(views.Close(t.Context()))
 	case "sources":
 		var names []string
 		for _, source := range must(c.Redis().Do(t.Context(), "AGG.SOURCES", name).Slice()) {

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"path/filepath"
 	"slices"
 	"time"
 )
@@ -23,6 +24,8 @@ const (
 var (
 	// ErrUnreadable is returned for a file that is damaged, not regular, or in another compression than gzip.
 	ErrUnreadable = errors.New("cannot read the log")
+	// ErrOtherReader is returned if a source has the log's own name.
+	ErrOtherReader = errors.New("the log has another reader")
 	// ErrLongLine is returned for a line that exceeds the limit.
 	ErrLongLine = errors.New("line too long")
 	// ErrChanged means that a file or a source is no longer what it was when the file was recognized. It starts another
@@ -95,6 +98,13 @@ func (r *reader) pass(ctx context.Context) error {
 	listed, err := r.ledger.Sources(ctx) // first, so that the files have all that it counts
 	if err != nil {
 		return err
+	}
+	// The positions of a program that has read the log by itself do not tell which lines it has counted.
+	for _, each := range listed {
+		if each.Name == r.path || each.Name == filepath.Base(r.path) {
+			return fmt.Errorf("%w: lines of %s are counted under the source %s, and would count again; move the counted "+
+				"files away, and delete that source with \"phononctl records forget\"", ErrOtherReader, r.path, each.Name)
+		}
 	}
 	files, err := listFiles(r.path)
 	if err != nil {

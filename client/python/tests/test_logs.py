@@ -67,6 +67,9 @@ class LogTest(Case):
     def run_step(self, name: str, directory: Path, step: Dict[str, Any]) -> None:
         if step["do"] == "forget":
             self.client.execute("AGG.FORGET", name, step["source"])
+        elif step["do"] == "add":
+            with phonond.Aggregator(name, {"n": "sum"}, client=self.app) as views:
+                views.add_many([], source=step["source"], position=0)
         elif step["do"] == "sources":
             self.assertEqual([each[0].decode() for each in self.client.execute("AGG.SOURCES", name)], step["names"])
         elif step["do"] != "read":

@@ -55,6 +55,7 @@ class LogReader:
     def blocks(self) -> Iterator[List[LogLine]]:
         for _ in range(_MAX_PASSES):
             listed = self._ledger.sources()  # first, so that the files have all that it counts
+            _check_other_readers(self._path, listed)
             files = list_files(self._path)
             if not files:
                 time.sleep(_MISSING_PAUSE)
@@ -126,6 +127,14 @@ class LogReader:
             if passed and added < end:
                 self._ledger.mark(name, end)
             passed = passed or added > start
+
+
+def _check_other_readers(path: str, listed: List[Listed]) -> None:
+    """The positions of a program that has read the log by itself do not tell which lines it has counted."""
+    for name, _, _ in listed:
+        if name in (path, os.path.basename(path)):
+            raise ConfigError(f"lines of {path} are counted under the source {name}, and would count again. Move the "
+                              "counted files away, and delete that source with 'phononctl records forget'")
 
 
 def _is_readable(file: File) -> bool:
