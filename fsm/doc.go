@@ -239,7 +239,17 @@
 //   - writers: a hash with, for each writer, a list of its position and its expiry in Unix ms
 //   - dead: a hash with the generation of each key's newest dead letter
 //
-// Its completions have the type "aggregator". A generation's payload is a list of the used fields and the sources'
-// positions, as a URL query. If "G.last" is "(unconfirmed)", the generation has no positions. A dead letter's payload
-// is a list of its key and values.
+// Level 10 adds these:
+//
+//   - destination: a string that holds a list: the destination; whether a worker has reached it; the aggregator that
+//     has counted the same source; the generation up to which a mismatch is resolved, and whether by a replay
+//   - refusal: a string with a TTL that holds a list: an error, and the refused destination or source
+//   - fingerprints: a hash with a list for each source: the samples of its first events, that of its last, and the
+//     position at which it began if none is counted
+//   - ledger: a hash with a list for each deferred row, named "GENERATION:KEY": the generation that it has moved to, and
+//     its values. The empty name has the size of the rows that the next binding holds
+//
+// Its completions have the type "aggregator". A generation's payload is a list of the used fields, the sources'
+// positions as a URL query, and from level 10 each source's name and fingerprint. If "G.last" is "(unconfirmed)", the
+// generation has no positions. A dead letter's payload is a list of its key and values.
 package fsm

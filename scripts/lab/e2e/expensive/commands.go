@@ -28,8 +28,11 @@ var disruptive = regexp.MustCompile(`^(shutdown|debug|replicaof|slaveof|client\|
 // arguments.
 var refusals = map[string]string{
 	"acl|load":       "no ACL file",
+	"agg.begin":      "UNCONFIRMED",
+	"agg.differs":    "UNCONFIRMED",
 	"agg.forget":     "BUSY",
 	"agg.position":   "UNCONFIRMED",
+	"agg.sources":    "UNCONFIRMED",
 	"client|caching": "tracking mode",
 	"cluster|nodes":  "cluster support disabled",
 	"config|rewrite": "without a config file",

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"phonond/fsm"
+	"phonond/fsm/lineage"
 	"phonond/redisproto/command"
 	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
@@ -190,6 +191,9 @@ func newModel(size int) (*model, error) {
 // measure is a [measureFunc]. Nothing else in the process may allocate much meanwhile.
 func (m *model) measure(in input) input {
 	state, call := m.state.Copy(), table.Call(m.vars.resolve(in.args, 0)...)
+	if call.Spec.Has(command.Lineage) { // as a node does
+		call.Args = append(call.Args, []byte(lineage.Cluster{ID: lineage.Dev, Lineage: lineage.Dev}.String()))
+	}
 	before := allocated()
 	reply := state.Try(call)
 	in.cost = allocated() - before + reply.Size() + max(state.Bytes()-m.state.Bytes(), 0)
