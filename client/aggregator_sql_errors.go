@@ -35,7 +35,7 @@ var (
 		states: []string{"21000", "22", "23", "44", "54", "P0001"},
 		mysql: []int64{
 			1048, 1062, 1264, 1265, 1267, 1270, 1271, 1292, 1300, 1365, 1366, 1367, 1369, 1406, 1411, 1416, 1441, 1451,
-			1452, 1586, 1644, 1690, 1977, 3819, 4025,
+			1452, 1586, 1644, 1690, 1977, 3140, 3141, 3157, 3819, 4025,
 		},
 		sqlite: []int64{18, 19, 20},
 	}
@@ -149,10 +149,10 @@ func isIDOverflow(err error, written []sqltable.Column) bool {
 
 // concernsRow reports whether an error of Store is known to be caused by some row.
 func concernsRow(err error) bool {
-	if errors.Is(err, errPermanent) || isTablesFault(err) {
+	if errors.Is(err, errPermanent) || isTablesFault(err) || isUnfit(err) {
 		return true
 	}
-	if e, ok := findDatabaseError(err); ok || isUnfit(err) || isDifference(err) {
+	if e, ok := findDatabaseError(err); ok || isDifference(err) {
 		return e.is(rowErrors)
 	}
 	// pgx and database/sql check the range of an integer before they send it.

@@ -103,7 +103,7 @@ PYTEST_PACKAGES = pytest pytest-timeout pytest-xdist
 
 # Files in client/python/tests, without "test_aggregator_". TABLES=-short makes up five tables for each
 # database in place of 500, and leaves out the second list.
-TABLES_SHORT = property.py proof.py pools.py
+TABLES_SHORT = columns.py property.py proof.py pools.py
 TABLES_LONG = $(if $(filter -short,$(TABLES)),,table.py databases.py table_drivers.py)
 # Runs tests (2) with a Python (1). A class stays in one worker, because its tests may share a database server.
 TEST_TABLES = cd client/python && $(1) -m pytest $(PYTEST_FLAGS) --dist loadscope $(addprefix tests/test_aggregator_,$(2))
@@ -115,7 +115,7 @@ tables: build tables-tools ## Tests both clients' aggregators on made-up tables,
 	$(GO) build -C scripts/lab -tags libsqlite3 -o ../../bin/ ./e2e/tables
 	export PHONOND_DATABASES='$(CURDIR)/bin/databases' && \
 		$(call TEST_TABLES,../../bin/drivers/bin/python,$(TABLES_SHORT) $(TABLES_LONG))
-	$(call TEST_TABLES,/usr/bin/python3,property.py::MysqlTest proof.py::MysqlTest) # MariaDB
+	$(call TEST_TABLES,/usr/bin/python3,columns.py::MysqlTest property.py::MysqlTest proof.py::MysqlTest) # MariaDB
 
 # conda-forge has no aiomysql for a current Python. Debian's is pure Python.
 .PHONY: tables-tools

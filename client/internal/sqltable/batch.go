@@ -17,6 +17,10 @@ const (
 	statementBytes      = 1 << 19
 )
 
+// mysqlParameter is how many characters Oracle's MySQL expects of a parameter whose type it has to guess. A derived
+// table cuts off the rest without an error.
+const mysqlParameter = 16383
+
 // row has a parameter for each column.
 type row = []any
 
@@ -41,31 +45,57 @@ func (l *Layout) fitting(rows []row) (n int) {
 
 // derivedTable returns the query of u, in parentheses, and its parameters.
 func (l *Layout) derivedTable(columns []*column, rows []row) (query string, parameters []any) {
-	if l.dialect == Postgres { // the number in the text gives even a prepared statement a plan for that many rows
-		unnested := list(columns, func(i int, c *column) string {
-			return fmt.Sprintf("unnest($%d::text::%s[]) AS c%d", i+1, c.elementType(), i)
-		})
-		return fmt.Sprintf("(SELECT generate_series(0, %d) AS i, %s)", len(rows)-1, unnested), arrays(rows)
+	switch l.dialect {
+	case Postgres:
+		return postgresRows(columns, rows)
+	case SQLite:
+		return sqliteRows(columns, rows)
 	}
+	return mysqlRows(columns, rows)
+}
 
+// postgresRows has the number of rows in its text, which gives even a prepared statement a plan for that many.
+func postgresRows(columns []*column, rows []row) (query string, parameters []any) {
+	unnested := list(columns, func(i int, c *column) string {
+		return fmt.Sprintf("unnest($%d::text::%s[]) AS c%d", i+1, c.elementType(), i)
+	})
+	return fmt.Sprintf("(SELECT generate_series(0, %d) AS i, %s)", len(rows)-1, unnested), arrays(rows)
+}
+
+func sqliteRows(columns []*column, rows []row) (query string, parameters []any) {
 	marks := strings.Repeat(", ?", len(columns))
-	if l.dialect == SQLite {
-		return fmt.Sprintf("(SELECT column1 AS i, %s FROM (VALUES %s))",
-			list(columns, func(i int, _ *column) string { return fmt.Sprintf("column%d AS c%d", i+2, i) }),
-			list(rows, func(i int, _ row) string { return "(" + strconv.Itoa(i) + marks + ")" })), slices.Concat(rows...)
+	return fmt.Sprintf("(SELECT column1 AS i, %s FROM (VALUES %s))",
+		list(columns, func(i int, _ *column) string { return fmt.Sprintf("column%d AS c%d", i+2, i) }),
+		list(rows, func(i int, _ row) string { return "(" + strconv.Itoa(i) + marks + ")" })), slices.Concat(rows...)
+}
+
+// mysqlRows passes only text, because a union would convert values of different types.
+func mysqlRows(columns []*column, rows []row) (query string, parameters []any) {
+	parameters = slices.Concat(rows...)
+	longest := make([]int, len(columns))
+	for i, parameter := range parameters {
+		if parameter == nil {
+			continue
+		}
+		var text string
+		if bytes, ok := parameter.([]byte); ok {
+			text = hex.EncodeToString(bytes)
+		} else {
+			text = fmt.Sprint(parameter)
+		}
+		parameters[i] = text
+		longest[i%len(columns)] = max(longest[i%len(columns)], len(text))
 	}
 
-	selects := []string{"0 AS i, " + list(columns, func(i int, _ *column) string { return fmt.Sprint("? AS c", i) })}
+	selects := []string{"0 AS i, " + list(longest, func(i, length int) string {
+		if length > mysqlParameter { // the first row widens the whole column
+			return fmt.Sprintf("CAST(? AS CHAR(%d)) AS c%d", length, i)
+		}
+		return fmt.Sprint("? AS c", i)
+	})}
+	marks := strings.Repeat(", ?", len(columns))
 	for i := 1; i < len(rows); i++ {
 		selects = append(selects, strconv.Itoa(i)+marks)
-	}
-	parameters = slices.Concat(rows...)
-	for i, parameter := range parameters { // a union would convert values of different types
-		if bytes, ok := parameter.([]byte); ok {
-			parameters[i] = hex.EncodeToString(bytes)
-		} else if parameter != nil {
-			parameters[i] = fmt.Sprint(parameter)
-		}
 	}
 	return "(SELECT " + strings.Join(selects, " UNION ALL SELECT ") + ")", parameters
 }
@@ -123,7 +153,7 @@ func (c *column) given(index int) string {
 	case c.dialect == SQLite:
 	case c.baseType == "bpchar":
 		return value + "::bpchar"
-	case c.class == otherClass, c.baseType == "citext", c.baseType == "char":
+	case c.class == otherClass, c.baseType == "citext", c.countsBytes: // the proof shows whether this has cut it
 		return value + "::" + c.typeName
 	}
 	return value
@@ -136,8 +166,10 @@ func (c *column) fromText(value string) string {
 		return fmt.Sprintf("CONVERT(%s USING %s) COLLATE %s", value, c.charset, c.collation)
 	case c.charset != "":
 		return "CONVERT(" + value + " USING utf8mb4) COLLATE utf8mb4_bin"
-	case c.baseType == "time":
+	case c.syntax == clockSyntax:
 		return "CAST(" + value + " AS TIME(6))"
+	case c.syntax == jsonSyntax, c.syntax == respelledSyntax: // a column of u that has only NULL may be binary
+		return "CAST(CONVERT(" + value + " USING utf8mb4) AS " + c.baseType + ")"
 	}
 	switch c.class {
 	case integerClass, decimalClass:

@@ -35,27 +35,41 @@ var classes = map[string]class{
 	"numeric": decimalClass, "decimal": decimalClass,
 	"float8": floatClass, "double": floatClass, "float4": singleClass, "float": singleClass,
 	"text": textClass, "varchar": textClass, "bpchar": textClass, "citext": textClass, "char": textClass,
-	"tinytext": textClass, "mediumtext": textClass, "longtext": textClass,
+	"name": textClass, "tinytext": textClass, "mediumtext": textClass, "longtext": textClass,
 	"bytea": bytesClass, "binary": bytesClass, "varbinary": bytesClass, "tinyblob": bytesClass, "blob": bytesClass,
 	"mediumblob": bytesClass, "longblob": bytesClass,
 	"uuid": uuidClass, "date": dateClass,
 	"datetime": localClass, "timestamp": localClass, "timestamptz": instantClass,
 }
 
+// postgresLengths has the internal types that cut off what exceeds so many bytes. The catalog has no length for them.
+var postgresLengths = map[string]int{"name": 63, "char": 1}
+
 // definition is a column as the catalog describes it.
 type definition struct {
 	name     string
 	typeName string // as a statement spells it
 	baseType string // without a length or a domain
-	class    class
-	length   int // the most characters or bytes, or -1
-	scale    int // the digits after the point of a decimal or a time, or -1 for any number
-	digits   int // all digits of a decimal, or 0 for any number
+	length   int    // the most characters or bytes, or -1
+	scale    int    // the digits after the point of a decimal or a time, or -1 for any number
 	notNull  bool
 	optional bool // an INSERT may leave it out
 	moves    bool // it has MySQL's ON UPDATE CURRENT_TIMESTAMP
 	// These are those of MySQL's text.
 	charset, collation string
+
+	derived
+}
+
+// derived is what follows from the rest of a [definition].
+type derived struct {
+	class       class
+	syntax      syntax
+	labels      []string // those of MySQL's ENUM or SET
+	digits      int      // all digits of a decimal, or 0 for any number
+	zeros       int      // how many digits before the point a decimal with a negative scale rounds away
+	countsBytes bool     // the length of text is that of its UTF-8
+	trims       bool     // trailing spaces mean nothing to it, as with CHAR
 }
 
 // index is a unique index.
@@ -66,7 +80,7 @@ type index struct {
 	whole       bool     // it covers all rows and the whole of its columns, and is checked at once
 }
 
-// The queries for the columns return the members of [definition], except class and digits. Those for the indexes
+// The queries for the columns return the members of [definition], except [derived]. Those for the indexes
 // return a row for each of their columns: the index, the column, its comparison, and whether the index is whole as far
 // as that row tells.
 const (
@@ -76,7 +90,7 @@ const (
   UNION ALL
     SELECT attnum, typbasetype, greatest(modifier, typtypmod), required OR typnotnull, defaulted OR typdefault IS NOT NULL
     FROM typed JOIN pg_type ON pg_type.oid = type WHERE typtype = 'd')
-SELECT attname::text, format_type(type, modifier), typname::text,
+SELECT attname::text, format_type(type, modifier), CASE typtype WHEN 'e' THEN 'enum' ELSE typname::text END,
     CASE WHEN typname IN ('varchar', 'bpchar') AND modifier >= 4 THEN modifier - 4 ELSE -1 END,
     CASE WHEN typname = 'numeric' AND modifier >= 4 THEN (modifier - 4) & 2047 ELSE modifier END,
     required, defaulted OR NOT required, false, '', ''
@@ -96,7 +110,8 @@ WHERE indrelid = to_regclass($1) AND indisunique`
 	mysqlTable   = ` WHERE table_schema = COALESCE(?, DATABASE()) AND table_name = ?`
 	mysqlColumns = `SELECT column_name, column_type, data_type, COALESCE(character_maximum_length, -1),
     COALESCE(CAST(COALESCE(numeric_scale, datetime_precision) AS SIGNED), -1), is_nullable = 'NO',
-    is_nullable = 'YES' OR column_default IS NOT NULL OR extra LIKE '%auto_increment%' OR extra LIKE '%GENERATED%',
+    is_nullable = 'YES' OR column_default IS NOT NULL OR extra LIKE '%auto_increment%' OR extra LIKE '%GENERATED%'
+        OR data_type = 'enum',
     extra LIKE '%on update%', COALESCE(character_set_name, ''), COALESCE(collation_name, '')
 FROM information_schema.columns` + mysqlTable + ` ORDER BY ordinal_position`
 	mysqlIndexes = `SELECT index_name, COALESCE(column_name, ''), '=', sub_part IS NULL
@@ -187,7 +202,7 @@ func (c catalog) exactCollation(ctx context.Context) (string, error) {
 
 func (d *definition) classify(dialect Dialect) {
 	d.baseType = strings.ToLower(d.baseType)
-	d.class = classes[d.baseType]
+	d.derived = derived{class: classes[d.baseType]}
 	switch {
 	case dialect == SQLite:
 		d.class = sqliteClass(d.baseType)
@@ -195,12 +210,17 @@ func (d *definition) classify(dialect Dialect) {
 		d.class = instantClass
 	case dialect == MySQL && d.class == floatClass && d.scale >= 0: // DOUBLE(10, 2)
 		d.class = singleClass
-	case dialect == Postgres && d.baseType == "char": // an internal type of one byte
-		d.length = 1
-	case d.class == decimalClass && d.scale >= 1024: // a negative scale, which rounds to tens or more
-		d.class = otherClass
+	case dialect == Postgres && postgresLengths[d.baseType] > 0:
+		d.length, d.countsBytes = postgresLengths[d.baseType], true
+	case d.baseType == "char", d.baseType == "bpchar":
+		d.trims = true
+	case strings.HasSuffix(d.baseType, "text"):
+		d.countsBytes = strings.HasPrefix(d.charset, "utf8")
+	case d.class == decimalClass && d.scale >= 1024: // negative, in 11 bits
+		d.scale, d.zeros = 0, 2048-d.scale
+	case d.class == otherClass:
+		d.readSyntax(dialect)
 	}
-	d.digits = 0
 	if d.class == decimalClass && d.scale >= 0 {
 		fmt.Sscanf(d.typeName, d.baseType+"(%d", &d.digits)
 	}

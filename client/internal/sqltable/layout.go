@@ -138,6 +138,9 @@ func (l *Layout) matchIndexes(indexes []index) error {
 	}
 	for _, c := range l.key() {
 		c.comparison = indexes[i].comparisons[slices.Index(indexes[i].columns, c.name)]
+		if d == Postgres && c.baseType == "enum" { // its operators take no domain
+			c.comparison = "::" + c.typeName + " " + c.comparison
+		}
 	}
 	l.HasRivalKey = slices.ContainsFunc(indexes, func(x index) bool {
 		return !x.whole || !coversKey(x) && slices.ContainsFunc(x.columns, func(name string) bool { return named(l.columns, name) })

@@ -13,8 +13,8 @@ const sampleRows = 1000
 
 // Merger merges rows into the table in one transaction, and has the table prove the result: see ADR 60.
 //
-// It locks the rows that exist, and asks what each total should become. It updates those rows, inserts only the others,
-// and reads all of them back.
+// It locks the rows that exist, and asks what their totals should become. It updates those rows, inserts only the
+// others, and reads all of them back.
 type Merger struct {
 	*Layout
 	tx     Database
@@ -47,8 +47,11 @@ func (m *Merger) Merge(ctx context.Context, cells [][]string) (err error) {
 		}
 		rows[i] = parameters[i*len(m.columns):]
 	}
-	if m.uniform && min(m.proved, len(rows)) >= sampleRows && !slices.ContainsFunc(rows, m.lacksRequired) {
+	if min(m.proved, len(rows)) >= sampleRows && !m.needsEachRow() && !slices.ContainsFunc(rows, m.lacksRequired) {
 		return m.writeUnproved(ctx, rows)
+	}
+	if m.dialect == Postgres && slices.ContainsFunc(m.columns, func(c *column) bool { return c.class == floatClass }) {
+		_, err = m.tx.ExecContext(ctx, "SET LOCAL extra_float_digits = 3") // a session may be set to round what it reads
 	}
 
 	for len(rows) > 0 && err == nil {
@@ -90,7 +93,7 @@ func (m *Merger) writeProved(ctx context.Context, rows []row) (left []row, _ err
 	if err != nil {
 		return nil, err
 	}
-	var old, fresh, written, expected []row
+	var old, fresh, written, before []row
 	taken := map[string]bool{} // by the key as the table spells it
 	for i, r := range rows {
 		if found[i][0] == nil {
@@ -102,7 +105,7 @@ func (m *Merger) writeProved(ctx context.Context, rows []row) (left []row, _ err
 			taken[key] = true
 			old = append(old, r)
 		}
-		written, expected = append(written, r), append(expected, found[i])
+		written, before = append(written, r), append(before, found[i])
 	}
 
 	if err := m.update(ctx, old); err != nil {
@@ -111,7 +114,7 @@ func (m *Merger) writeProved(ctx context.Context, rows []row) (left []row, _ err
 	if err := m.insert(ctx, fresh); err != nil {
 		return nil, InsertError{Key: m.keyText(fresh[0]), Err: err}
 	}
-	return left, m.prove(ctx, written, expected)
+	return left, m.prove(ctx, written, before)
 }
 
 func (m *Merger) update(ctx context.Context, rows []row) error {

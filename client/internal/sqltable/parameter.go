@@ -48,6 +48,8 @@ func (l *Layout) cannotHold(c *column, tag cell.Tag, body string) error {
 	case tag == cell.Float && c.class == decimalClass:
 		return l.unfit("has the column %s of type %s, which cannot hold floats exactly; add a Decimal, or %s",
 			c.Name, c.typeName, remedy)
+	case tag == cell.Text && c.syntax.remedy() != "":
+		remedy = c.syntax.remedy()
 	case c.length >= 0 && len(body) > c.length:
 		remedy = "use a longer type"
 	}
@@ -70,7 +72,7 @@ func (c *column) parameter(tag cell.Tag, body string) any {
 	case cell.Float:
 		return c.floatParameter(body)
 	case cell.Decimal:
-		if _, ok := cell.ParseDecimal(body); ok && c.class == decimalClass && c.holdsFraction(body) {
+		if _, ok := cell.ParseDecimal(body); ok && c.class == decimalClass && c.holdsUnrounded(body) {
 			return body
 		}
 	case cell.Instant, cell.Local:
@@ -90,9 +92,10 @@ func (c *column) takesText() bool {
 	return c.class == textClass || c.class == anyClass || c.class == affinityClass
 }
 
-func (c *column) holdsFraction(decimal string) bool {
-	_, fraction, _ := strings.Cut(cell.TrimZeros(decimal), ".")
-	return c.scale < 0 || len(fraction) <= c.scale
+func (c *column) holdsUnrounded(decimal string) bool {
+	whole, fraction, _ := strings.Cut(cell.TrimZeros(decimal), ".")
+	rounded := whole[max(len(whole)-c.zeros, 0):]
+	return (c.scale < 0 || len(fraction) <= c.scale) && strings.Trim(rounded, "-0") == ""
 }
 
 // CheckDigits returns an error if the column of a field is of a decimal type with fewer digits than a decimal has.
@@ -102,7 +105,7 @@ func (l *Layout) CheckDigits(field int, decimal string) error {
 		return nil
 	}
 	whole, _, _ := strings.Cut(strings.TrimLeft(decimal, "-0"), ".")
-	if c.holdsFraction(decimal) && len(whole) <= max(c.digits-c.scale, 0) {
+	if c.holdsUnrounded(decimal) && len(whole) <= max(c.digits-c.scale+c.zeros, 0) {
 		return nil
 	}
 	return fmt.Errorf("the value of %s, %s, has more digits than its column of type %s; round it, or widen the column",
@@ -110,7 +113,7 @@ func (l *Layout) CheckDigits(field int, decimal string) error {
 }
 
 func (c *column) stringParameter(text string) any {
-	if c.length >= 0 && len(text) > c.length && utf8.RuneCountInString(text) > c.length {
+	if c.length >= 0 && len(text) > c.length && (c.countsBytes || utf8.RuneCountInString(text) > c.length) {
 		return nil
 	}
 	return text
@@ -127,7 +130,7 @@ func (c *column) bytesParameter(bytes string) any {
 // losesSpaces reports whether MySQL drops a key's trailing spaces, and then takes it for another key.
 func (c *column) losesSpaces() bool {
 	noPad := strings.Contains(c.collation, "_0900_") || strings.Contains(c.collation, "_nopad_")
-	return noPad && c.isKey() && c.baseType == "char"
+	return noPad && c.isKey() && c.trims
 }
 
 func (c *column) textParameter(text string) any {
@@ -135,8 +138,10 @@ func (c *column) textParameter(text string) any {
 		return nil
 	}
 	switch c.class {
-	case textClass, anyClass, uuidClass, otherClass:
+	case textClass, anyClass, uuidClass:
 		return c.stringParameter(text)
+	case otherClass:
+		return c.parsedParameter(text)
 	case bytesClass:
 		return c.bytesParameter(text)
 	case dateClass:
@@ -145,7 +150,7 @@ func (c *column) textParameter(text string) any {
 		}
 	case integerClass, decimalClass, affinityClass:
 		if n, err := strconv.ParseInt(text, 10, 64); err == nil && strconv.FormatInt(n, 10) == text {
-			return n
+			return c.integerParameter(text)
 		}
 		if c.class == affinityClass && !isLikeNumber(text) {
 			return text
@@ -161,7 +166,9 @@ func isLikeNumber(text string) bool {
 }
 
 func (c *column) integerParameter(digits string) any {
-	const exactInFloat = 1 << 53
+	if c.zeros > 0 && !c.holdsUnrounded(digits) {
+		return nil
+	}
 	n, err := strconv.ParseInt(digits, 10, 64)
 	switch c.class {
 	case textClass:
@@ -169,8 +176,8 @@ func (c *column) integerParameter(digits string) any {
 			return c.stringParameter(digits)
 		}
 	case floatClass:
-		if err == nil && -exactInFloat <= n && n <= exactInFloat {
-			return n
+		if f := float64(n); err == nil && f < math.MaxInt64 && int64(f) == n {
+			return f
 		}
 	case integerClass, decimalClass, anyClass, affinityClass:
 		if err == nil {
@@ -193,11 +200,23 @@ func (c *column) floatParameter(text string) any {
 	case c.class == floatClass, c.class == anyClass, c.class == affinityClass:
 		return f
 	case c.class == textClass && !c.isNumeric():
-		return c.stringParameter(strconv.FormatFloat(f, 'g', -1, 64))
+		return c.stringParameter(floatText(f))
 	case c.class == decimalClass && c.scale < 0: // even if a float fits a scale, a sum such as 0.1 + 0.2 does not
 		return strconv.FormatFloat(f, 'f', -1, 64)
 	}
 	return nil
+}
+
+// floatText spells a float as Python does, so that a column of text gets the same from both clients.
+func floatText(f float64) string {
+	if size := math.Abs(f); size >= 1e16 || 0 < size && size < 1e-4 {
+		return strconv.FormatFloat(f, 'e', -1, 64)
+	}
+	text := strconv.FormatFloat(f, 'f', -1, 64)
+	if !strings.Contains(text, ".") {
+		text += ".0"
+	}
+	return text
 }
 
 // timeParameter cuts off the digits of a value that the column lacks, because a database that rounds would store a time

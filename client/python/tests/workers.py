@@ -92,12 +92,12 @@ class WorkersCase(TableCase):
         program = os.environ.get("PHONOND_GO_WORKER")
         self.workers = [PythonWorker(self), *([GoWorker(self, program)] if program else [])]
 
-    def create(self, *more: str, key: str = "VARCHAR(20)", options: str = "") -> None:
+    def create(self, *more: str, key: str = "VARCHAR(20)", who: str = "VARCHAR(20)", options: str = "") -> None:
         """Goes on with another aggregator, and a new table with further columns and constraints."""
         self.anew()
         self.settings = {}
         columns = [f"k {key} NOT NULL", "month INT NOT NULL", "n BIGINT NOT NULL", "x DOUBLE PRECISION",
-                   f"seen {self.AWARE}", "who VARCHAR(20)", *more, "UNIQUE (k, month)"]
+                   f"seen {self.AWARE}", f"who {who}", *more, "UNIQUE (k, month)"]
         self.sql(f"CREATE TABLE t ({', '.join(columns)}) {options}")
 
     def add(self, rows: Sequence[Tuple[Key, Dict[str, Any]]]) -> None:

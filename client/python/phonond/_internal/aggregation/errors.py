@@ -16,7 +16,7 @@ from .drivers import MYSQL, POSTGRES, SQLITE, is_named
 _ROW_STATES = "21000", "22", "23", "44", "54", "P0001"
 _ROW_NUMBERS = {
     1022, 1048, 1062, 1169, 1216, 1217, 1369, 1451, 1452, 1586, 1644, 3819, 4025,  # constraints and triggers
-    1263, 1264, 1265, 1292, 1365, 1366, 1367, 1406, 1441, 1690,  # invalid values
+    1263, 1264, 1265, 1292, 1365, 1366, 1367, 1406, 1441, 1690, 3140, 3141, 3157,  # invalid values
     1267, 1270, 1271, 1300, 1977, 3854, 3988,  # text that the column's character set lacks
 }
 
@@ -68,10 +68,8 @@ class TableError(ConfigError):
 
 def scope_of(error: BaseException, dialect: str) -> Scope:
     error = unwrapped(error)
-    if isinstance(error, (PermanentError, ArithmeticError, UnicodeError)):
+    if isinstance(error, (PermanentError, UnfitError, ArithmeticError, UnicodeError)):
         return Scope.ROW
-    if isinstance(error, UnfitError):
-        return Scope.UNKNOWN
     if isinstance(error, TableError):
         return Scope.TABLE
     if isinstance(error, _GENERAL_TYPES):

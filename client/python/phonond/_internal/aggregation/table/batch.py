@@ -5,6 +5,7 @@ from typing import Any, Iterator, List, Sequence, Tuple
 
 from ..drivers import MYSQL, POSTGRES, SQLITE
 from .columns import Column, Type
+from .syntax import Syntax
 
 # The most parameters in one statement, and about the most characters. MySQL's packets may be limited to 4 MB.
 PARAMETERS, CHARACTERS = 999, 250_000
@@ -46,7 +47,8 @@ def derived_table(columns: Sequence[Column], rows: Rows) -> Tuple[str, List[Any]
     """Returns the query of u, in parentheses, and its parameters."""
     dialect = columns[0].dialect
     if dialect == POSTGRES:  # the number in the text gives even a prepared statement a plan for that many rows
-        arrays = ", ".join(f"unnest(?::text::{column.cast}[]) AS c{i}" for i, column in enumerate(columns))
+        types = ("text" if column.type is Type.OTHER else column.cast for column in columns)
+        arrays = ", ".join(f"unnest(?::text::{each}[]) AS c{i}" for i, each in enumerate(types))
         return f"(SELECT generate_series(1, {len(rows)}) AS i, {arrays})", list(map(_array, zip(*rows)))
 
     values = itertools.chain.from_iterable(rows)
@@ -65,13 +67,19 @@ def derived_table(columns: Sequence[Column], rows: Rows) -> Tuple[str, List[Any]
 def value_of(column: Column, index: int) -> str:
     """Returns the expression for a column of u. In MySQL, that may be text, with which it would compute as floats."""
     value = f"u.c{index}"
+    if column.dialect == POSTGRES and column.type is Type.OTHER:  # the proof shows whether its limits have cut it
+        return f"{value}::{column.declared}"
     if column.dialect != MYSQL:
         return value
     if column.collation:  # the index serves only its own collation, and a field's text must reach its column unchanged
         charset, collation = (column.charset, column.collation) if column.is_key else ("utf8mb4", "utf8mb4_bin")
         return f"CONVERT({value} USING {charset}) COLLATE {collation}"
-    if column.declared.partition("(")[0] == "time":
+    if column.syntax is Syntax.CLOCK:
         return f"CAST({value} AS TIME(6))"
+    if column.syntax is Syntax.JSON:  # a column of u that has only NULL is binary, which JSON refuses
+        return f"CAST(CONVERT({value} USING utf8mb4) AS JSON)"
+    if column.syntax is Syntax.RESPELLED:
+        return f"CAST(CONVERT({value} USING utf8mb4) AS {column.declared})"
     number, time = f"CAST({value} AS DECIMAL(65, {column.scale or 0}))", f"CAST({value} AS DATETIME(6))"
     return {
         Type.INTEGER: number, Type.DECIMAL: number, Type.FLOAT: f"({value} + 0e0)", Type.BYTES: f"UNHEX({value})",

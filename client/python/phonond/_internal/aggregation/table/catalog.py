@@ -6,6 +6,7 @@ from typing import Any, Dict, List, NamedTuple, Optional, Sequence, Tuple
 from ..drivers import MYSQL, POSTGRES, SQLITE
 from ..session import Session
 from .columns import Column, Type, quote
+from .syntax import Syntax, labels_of, syntax_of
 
 Name = Tuple[str, ...]  # that of the schema, if it is given, and that of the table
 
@@ -53,14 +54,18 @@ def _grouped(rows: Sequence[Tuple[Any, ...]]) -> Dict[Any, Dict[str, Any]]:
 _POSTGRES_SCHEMA = """
     SELECT nspname::text FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
     WHERE c.oid = to_regclass(?::text)"""
+# A domain may be over another, so it is followed down to its base type.
 _POSTGRES_COLUMNS = """
-    SELECT a.attname::text AS name, format_type(a.atttypid, a.atttypmod) AS declared, base.typname::text AS base,
-        format_type(base.oid, -1) AS unlimited, greatest(a.atttypmod, t.typtypmod) AS modifier,
-        a.attnotnull OR t.typnotnull AS required,
-        a.atthasdef OR a.attidentity <> '' OR t.typdefault IS NOT NULL AS has_default
-    FROM pg_attribute a JOIN pg_type t ON t.oid = a.atttypid
-        JOIN pg_type base ON base.oid = CASE t.typtype WHEN 'd' THEN t.typbasetype ELSE t.oid END
-    WHERE a.attrelid = to_regclass(?::text) AND a.attnum > 0 AND NOT a.attisdropped ORDER BY a.attnum"""
+    WITH RECURSIVE typed(number, name, type, modifier, required, has_default) AS (
+        SELECT attnum, attname, atttypid, atttypmod, attnotnull, atthasdef OR attidentity <> '' FROM pg_attribute
+        WHERE attrelid = to_regclass(?::text) AND attnum > 0 AND NOT attisdropped
+        UNION ALL SELECT number, name, typbasetype, greatest(modifier, typtypmod), required OR typnotnull,
+            has_default OR typdefault IS NOT NULL
+        FROM typed JOIN pg_type t ON t.oid = type WHERE typtype = 'd')
+    SELECT name::text, format_type(type, modifier) AS declared,
+        CASE typtype WHEN 'e' THEN 'enum' ELSE typname::text END AS base, format_type(type, -1) AS unlimited, modifier,
+        required, has_default
+    FROM typed JOIN pg_type t ON t.oid = type WHERE typtype <> 'd' ORDER BY number"""
 _POSTGRES_KEYS = """
     SELECT indexrelid::bigint AS id,
         CASE WHEN indimmediate AND indisvalid AND indpred IS NULL THEN attname::text END AS name,
@@ -86,9 +91,12 @@ _POSTGRES_UNIFORM = _POSTGRES_TREE + """
     FROM tree JOIN pg_class c ON c.oid = id"""
 _POSTGRES_TYPES = {
     **dict.fromkeys(("int2", "int4", "int8"), Type.INTEGER), "float4": Type.SINGLE, "float8": Type.FLOAT,
-    **dict.fromkeys(("text", "varchar", "bpchar", "citext"), Type.TEXT), "numeric": Type.DECIMAL, "bytea": Type.BYTES,
+    **dict.fromkeys(("text", "varchar", "bpchar", "citext", "name", "char"), Type.TEXT),
+    "numeric": Type.DECIMAL, "bytea": Type.BYTES,
     "uuid": Type.UUID, "date": Type.DATE, "timestamp": Type.TIME, "timestamptz": Type.INSTANT,
 }
+# These internal types cut off what exceeds so many bytes, and the catalog has no length for them.
+_POSTGRES_LENGTHS = {"name": 63, "char": 1}
 
 
 def _read_postgres(session: Session, name: Name) -> Catalog:
@@ -96,8 +104,12 @@ def _read_postgres(session: Session, name: Name) -> Catalog:
     columns = []
     for each, declared, base, cast, modifier, required, has_default in session.query(_POSTGRES_COLUMNS, table):
         column = Column(POSTGRES, each, declared, _POSTGRES_TYPES.get(base, Type.OTHER), not required, has_default)
-        column.cast = cast
-        if modifier >= 0 and column.type is Type.TEXT:
+        column.cast, column.trims, column.is_enum = cast, base == "bpchar", base == "enum"
+        if column.type is Type.OTHER:
+            column.syntax = syntax_of(POSTGRES, base, limited=modifier >= 0)
+        if base in _POSTGRES_LENGTHS:
+            column.length, column.counts_bytes = _POSTGRES_LENGTHS[base], True
+        elif modifier >= 0 and column.type is Type.TEXT:
             column.length = modifier - 4
         elif modifier >= 0 and column.type is Type.DECIMAL:
             column.scale = ((modifier - 4) & 0x7ff ^ 0x400) - 0x400  # the low 11 bits, with a sign
@@ -153,7 +165,11 @@ def _read_mysql(session: Session, name: Name) -> Catalog:
         has_default = default is not None or "auto_increment" in extra or "GENERATED" in extra or base == "enum"
         column = Column(MYSQL, each, declared, _MYSQL_TYPES.get(base, Type.OTHER), nullable == "YES", has_default)
         column.length = length if column.type in (Type.TEXT, Type.BYTES) else None
-        column.padded = base == "binary"
+        column.counts_bytes = base.endswith("text") and charset.startswith("utf8")
+        column.padded, column.trims = base == "binary", base == "char"
+        if column.type is Type.OTHER:
+            column.syntax = syntax_of(MYSQL, base)
+            column.labels = labels_of(declared) if column.syntax in (Syntax.ENUM, Syntax.SET) else ()
         column.scale = scale
         column.precision = precision if column.type is Type.DECIMAL else None
         column.charset, column.collation = charset or "", collation or ""

@@ -5,13 +5,14 @@ import re
 from dataclasses import dataclass
 from datetime import date, datetime, timezone
 from decimal import Decimal
-from typing import Any, Optional, Sequence
+from typing import Any, Optional, Sequence, Tuple
 from uuid import UUID
 
 from ..cells import EXACT
 from ..drivers import MYSQL, POSTGRES, SQLITE
 from ..errors import UnfitError
 from ..kinds import AWARE, BYTES, DATE, DECIMAL, FLOAT, IDENTIFIER, INTEGER, NAIVE, TEXT, TIMES, classify
+from .syntax import Syntax, is_label, is_year, spell_clock, spell_set
 
 # The types that hold each kind, in PostgreSQL, MySQL and SQLite.
 _FITTING = {
@@ -29,7 +30,6 @@ _FITTING = {
 _INTEGER = re.compile(r"0|-?[1-9][0-9]{0,18}")
 _NUMBER = re.compile(r"\s*[-+]?(\d+\.?\d*|\.\d+)(e[-+]?\d+)?\s*", re.ASCII | re.IGNORECASE)
 _NO_PAD = re.compile("_0900_|_nopad_")
-_DATE = re.compile(r"\d{4}-\d\d-\d\d", re.ASCII)
 
 
 def exact_collation(mariadb: bool) -> str:
@@ -44,6 +44,13 @@ def fitting_type(kind: str, dialect: str, mariadb: bool) -> str:
 def quote(name: str, dialect: str) -> str:
     mark = "`" if dialect == MYSQL else '"'
     return mark + name.replace(mark, 2 * mark) + mark
+
+
+def _is_date(text: str) -> bool:
+    try:
+        return date.fromisoformat(text).isoformat() == text
+    except ValueError:
+        return False
 
 
 class Type(enum.Enum):
@@ -71,11 +78,16 @@ class Column:
     nullable: bool
     has_default: bool
     length: Optional[int] = None  # the most characters or bytes
+    counts_bytes: bool = False  # whether the length of text is that of its UTF-8
+    trims: bool = False  # whether trailing spaces mean nothing to it, as with CHAR
+    syntax: Optional[Syntax] = None  # how the database parses it, if its type is OTHER or depends on the session
+    labels: Tuple[str, ...] = ()  # those of MySQL's ENUM or SET
     padded: bool = False  # whether the database fills shorter bytes up to the length
     scale: Optional[int] = None  # the fractional digits of a decimal or a time, if they are limited
     precision: Optional[int] = None  # all digits of a decimal, if they are limited
     mariadb: bool = False
     cast: str = ""  # PostgreSQL's type without its limits, to which a cast would round or truncate
+    is_enum: bool = False  # whether it is one of PostgreSQL
     comparison: str = "="  # how the unique key compares it, which alone can use the index
     collation: str = ""  # MySQL's
     charset: str = ""  # MySQL's
@@ -98,7 +110,7 @@ class Column:
         if types == {int} and self.type in (Type.INTEGER, Type.ANY, Type.NUMERIC):
             return values
         if types == {str} and self.type in (Type.TEXT, Type.ANY) and not self._loses_spaces():
-            if self.length is None or max(map(len, values)) <= self.length:
+            if self.length is None or max(map(self._length_of if self.counts_bytes else len, values)) <= self.length:
                 return values
         return list(map(self.write, values))
 
@@ -119,8 +131,9 @@ class Column:
             written = self._write_number(value) if kind else None
 
         if written is not None and self.length is not None:
-            if len(written) > self.length or self.padded and len(written) < self.length:
-                raise self._unfit(f"{kind} of length {len(written)}", "change its length")
+            length = self._length_of(written)
+            if length > self.length or self.padded and length < self.length:
+                raise self._unfit(f"{kind} of length {length}", "use a type of that length")
         if written is not None:
             return written
         if kind is DECIMAL and self.dialect == SQLITE:
@@ -129,6 +142,15 @@ class Column:
         if kind is FLOAT and self.type is Type.DECIMAL:
             raise self._unfit(kind, f"add a Decimal, or use a column of type {fitting}")
         raise self._unfit(kind or "a tuple", f"use a column of type {fitting}")
+
+    def _length_of(self, written: Any) -> int:
+        return len(written.encode() if self.counts_bytes else written)
+
+    def changes(self, written: Any, found: Any) -> UnfitError:
+        """Returns the error for a value that was read back as another, or as None if its key has found no row."""
+        result = "another key" if found is None and self.is_key else f"{found!r:.100}"
+        return self._unfit(f"{written!r:.100}, which it stores as {result}",
+                           "spell it as the database does, or use a column of text")
 
     def _unfit(self, what: str, remedy: str) -> UnfitError:
         return UnfitError(f"the column {self.quoted} of type {self.declared} cannot hold {what}: {remedy}")
@@ -156,23 +178,42 @@ class Column:
 
     def _loses_spaces(self) -> bool:
         """Whether MySQL drops a key's trailing spaces, and then takes it for another key."""
-        return self.is_key and self.declared.startswith("char") and bool(_NO_PAD.search(self.collation))
+        return self.is_key and self.trims and bool(_NO_PAD.search(self.collation))
 
     def _write_text(self, text: str) -> Any:
         if text.endswith(" ") and self._loses_spaces():
             raise self._unfit("text that ends with a space", "use VARCHAR")
+        has_affinity = self.type is Type.NUMERIC or self.type is Type.TIME and self.dialect == SQLITE
         if self.type in (Type.INTEGER, Type.DECIMAL, Type.NUMERIC) and _INTEGER.fullmatch(text):
-            return int(text)
-        if self.type is Type.NUMERIC:
+            return self._write_number(int(text))
+        if has_affinity:
             return None if _NUMBER.fullmatch(text) else text
         if self.type is Type.DATE:
-            return text if _DATE.fullmatch(text) else None
+            return text if _is_date(text) else None
         if self.type is Type.BYTES:
             return text.encode()
-        return text if self.type in (Type.TEXT, Type.ANY, Type.UUID, Type.OTHER) else None
+        if self.type is Type.OTHER:
+            return self._write_parsed(text)
+        return text if self.type in (Type.TEXT, Type.ANY, Type.UUID) else None
+
+    def _write_parsed(self, text: str) -> str:
+        written: Optional[str] = text
+        remedy = "use one of its labels"
+        if self.syntax is Syntax.ENUM and not is_label(text, self.labels):
+            written = None
+        elif self.syntax is Syntax.SET:
+            written = spell_set(text, self.labels)
+        elif self.syntax is Syntax.YEAR and not is_year(text):
+            written, remedy = None, "write a year with four digits"
+        elif self.syntax is Syntax.CLOCK:
+            written = spell_clock(text, self.dialect, self.scale, self.is_key)
+            remedy = "write a time as HH:MM:SS, with no more fractional digits than the column has"
+        if written is None:
+            raise self._unfit(f"{text!r:.100}", remedy)
+        return written
 
     def _write_uuid(self, value: UUID) -> Any:
-        if self.type is Type.BYTES and self.length == 16:
+        if self.type is Type.BYTES:
             return value.bytes
         if self.type is Type.TEXT and (self.length == 32 or self.django and self.declared.lower() == "char(32)"):
             return value.hex

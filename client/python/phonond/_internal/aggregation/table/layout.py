@@ -10,6 +10,7 @@ from ..rows import Digits, Schema, label
 from ..session import Session
 from .catalog import Catalog, Name, qualified, read_catalog
 from .columns import Column, Type, fitting_type, quote
+from .syntax import Syntax
 
 _NUMBERS = {Type.INTEGER, Type.FLOAT, Type.DECIMAL, Type.ANY, Type.NUMERIC}
 _ORDERED = _NUMBERS | {Type.DATE, Type.TIME, Type.INSTANT}
@@ -63,7 +64,7 @@ def read_layout(session: Session, name: Name, schema: Schema) -> Layout:
         column.django = True
         column.zone = django and django.zone
         if column.zone is None and column.type is Type.INSTANT and session.dialect == POSTGRES:
-            column.type = Type.TIME  # Django's naive times are in the session's zone
+            column.type, column.syntax = Type.TIME, Syntax.RESPELLED  # Django's naive times are in the session's zone
     return layout
 
 
@@ -123,7 +124,7 @@ class _Check:
             suits = column.type in _NUMBERS
         else:  # in SQLite, times are text
             suits = operator == "last" or column.type in _ORDERED or self._dialect == SQLITE
-        if not suits or column.cast.endswith("[]"):
+        if not suits:
             raise self._error(f"has the column {column.quoted} of type {column.declared}, which does not suit "
                               f"{operator or 'a key'}", self._change_type(name, self._type(name)))
         column.operator = operator
@@ -137,7 +138,8 @@ class _Check:
             raise self._error(f"has no unique key on exactly ({self._key}) that is neither partial nor deferrable",
                               f"CREATE UNIQUE INDEX {index} ON {self._table} ({self._key})")
         for column in keys:
-            column.comparison = comparisons[column.name]
+            # The operators of PostgreSQL's enums take no domain.
+            column.comparison = (f"::{column.cast} " if column.is_enum else "") + comparisons[column.name]
 
     def _type(self, name: str) -> str:
         """Returns a type for what this process has added, or else for text in the key, and for integers in a field."""

@@ -1,12 +1,11 @@
 """Merges rows into the application's table, and has the table prove the result: see ADR 60.
 
-It locks the rows that exist, and asks what each total should become. It updates those rows, inserts only the others,
+It locks the rows that exist, and asks what their totals should become. It updates those rows, inserts only the others,
 and reads all of them back.
 """
 
 import itertools
 import json
-from decimal import Decimal
 from operator import itemgetter
 from typing import Any, Dict, List, Sequence, Tuple
 
@@ -15,7 +14,7 @@ from ..drivers import MYSQL, POSTGRES, SQLITE
 from ..errors import TableError, UnfitError, is_duplicate, is_id_overflow
 from ..rows import Page
 from ..session import Session
-from . import batch
+from . import batch, proof
 from .batch import Rows
 from .columns import Column, Type
 from .layout import Layout
@@ -33,9 +32,11 @@ class Merger:
         self._layout = layout
         self._columns = layout.keys + layout.fields
         self._match = batch.match(layout.keys)
-        self._stored = ["t." + column.quoted for column in layout.fields]
         self._merged = [
             _merged(column, batch.value_of(column, i)) for i, column in enumerate(layout.fields, len(layout.keys))]
+        self._foreseen = ["t." + column.quoted for column in layout.keys]
+        self._foreseen += map(proof.foreseen, layout.fields, self._merged)
+        self._stored = [proof.read_back(column, batch.value_of(column, i)) for i, column in enumerate(self._columns)]
         self._proved = 0
 
     def write(self, page: Page) -> None:
@@ -44,8 +45,10 @@ class Merger:
         columns = [column.write_all(values) for column, values in zip(self._columns, [*self._split(keys), *fields])]
         rows = list(zip(*columns))
         complete = all(column.nullable or None not in values for column, values in zip(self._columns, columns))
-        if self._layout.catalog.uniform and complete and min(self._proved, len(rows)) >= SAMPLE_ROWS:
+        if complete and min(self._proved, len(rows)) >= SAMPLE_ROWS and not proof.needs_each_row(self._layout):
             return self._write_unproved(rows)
+        if self._dialect == POSTGRES and any(column.type is Type.FLOAT for column in self._columns):
+            self._session.execute("SET LOCAL extra_float_digits = 3")  # a session may be set to round what it reads
         try:
             with mysql_settings(self._session, self._layout, writes=True):
                 for some in batch.batches(self._dialect, rows):
@@ -81,31 +84,29 @@ class Merger:
         """Returns the rows that it has left, because an earlier one has the same row of the table."""
         width = len(self._layout.keys)
         old: Dict[Tuple[Any, ...], Tuple[Any, ...]] = {}  # by the key as the table spells it
-        new, written, expected, left = [], [], [], []
-        for row, found in zip(rows, self._select(rows, self._merged, lock=True)):
+        new, written, before, left = [], [], [], []
+        for row, found in zip(rows, self._select(self._columns, rows, self._foreseen, lock=True)):
             if found[0] is None:
                 new.append(row)
             elif old.setdefault(found[:width], row) is not row:
                 left.append(row)
                 continue
             written.append(row)
-            expected.append(found)
+            before.append(found)
 
         if old:
             self._update(list(old.values()))
         if new:
             self._insert(new)
-        for row, want, got in zip(written, expected, self._select(written, self._stored, lock=False)):
-            if got[0] is None or got[width:] != want[width:]:
-                self._compare(row, want, got)
+        after = self._select(self._layout.keys, [row[:width] for row in written], self._stored, lock=False)
+        proof.prove(self._layout, written, before, after)
         return left
 
-    def _select(self, rows: Rows, fields: List[str], lock: bool) -> Rows:
-        """For each row, it returns its key in the table, or NULLs, and an expression for each field."""
-        u, parameters = batch.derived_table(self._columns, rows)
+    def _select(self, given: List[Column], rows: Rows, expressions: List[str], lock: bool) -> Rows:
+        """For each row, it returns an expression for each column. Those of the key are NULL if the table has no row."""
+        u, parameters = batch.derived_table(given, rows)
         table = self._layout.table
-        expressions = ["t." + column.quoted for column in self._layout.keys] + fields
-        selected = ["u.i", *map(Column.selected, self._columns, expressions)]
+        selected = ["u.i", *map(proof.selected, self._columns, expressions)]
         if self._dialect == POSTGRES:  # LATERAL locks in the rows' order, and drivers read JSON faster than many rows
             arrays = ", ".join(f"json_agg({each})::text AS c{i}" for i, each in enumerate(selected))
             [texts] = self._session.query(
@@ -124,7 +125,7 @@ class Merger:
             raise ConfigError(f"the database has returned only {len(found)} results for {len(rows)} keys")
         if len(found) > len(rows):
             twice = next(i for i, row in enumerate(found) if row[0] == found[i + 1][0])
-            raise self._difference(rows[twice], "has several rows", "a table that inherits from it")
+            raise proof.difference(self._layout, rows[twice], "has several rows", "a table that inherits from it")
         return [row[1:] for row in found]
 
     def _update(self, rows: Rows) -> None:
@@ -165,10 +166,11 @@ class Merger:
             rivalled = self._layout.has_rival_key and self._dialect != MYSQL
             overflow = is_id_overflow(error, self._dialect, (column.name for column in self._columns))
             if is_duplicate(error, self._dialect) and not rivalled or overflow:
+                key = proof.key_text(self._layout, rows[0])
                 raise TableError(
-                    f"the table {self._layout.table} takes no new row for the key {self._key(rows[0])}: {error}. The "
-                    "likely cause is another unique key, an automatic id that has run out, a trigger that changes the "
-                    "key, or a policy that hides its row") from error
+                    f"the table {self._layout.table} takes no new row for the key {key}: {error}. The likely cause is "
+                    "another unique key, an automatic id that has run out, a trigger that changes the key, or a "
+                    "policy that hides its row") from error
             raise
 
     def _insert_into(self, columns: List[Column], rows: Rows) -> None:
@@ -184,39 +186,9 @@ class Merger:
         values = ", ".join(batch.value_of(column, i) for i, column in enumerate(columns))
         return f"INSERT INTO {self._layout.table} ({_names(columns)}) SELECT {values} FROM {u} AS u"
 
-    def _compare(self, row: Sequence[Any], want: Sequence[Any], got: Sequence[Any]) -> None:
-        """Raises unless two results of _select differ only in their spelling, or in the defaults of a new row."""
-        fields = list(zip(self._columns, want, got))[len(self._layout.keys):]
-        if got[0] is None:
-            totals = ", ".join(f"{column.quoted} = {wanted!s:.100}" for column, wanted, _ in fields)
-            raise self._difference(row, f"should have {totals}, but has no row", "a trigger that changes the key or "
-                                   "skips the row, or a policy that hides it")
-        for column, wanted, found in fields:
-            if not (want[0] is None and wanted is None or _is_same(column, wanted, found)):
-                raise self._difference(row, f"should have {column.quoted} = {wanted!s:.100}, but has {found!s:.100}",
-                                       "a trigger or rule that changes the column or skips the row")
-
-    def _difference(self, row: Sequence[Any], problem: str, cause: str) -> ConfigError:
-        return ConfigError(f"the table {self._layout.table} does not keep what is written: the key {self._key(row)} "
-                           f"{problem}. The likely cause is {cause}. The rows wait until the table is mended")
-
-    def _key(self, row: Sequence[Any]) -> str:
-        return "(" + ", ".join(f"{part!r:.100}" for part in row[:len(self._layout.keys)]) + ")"
-
 
 def _names(columns: Sequence[Column]) -> str:
     return ", ".join(column.quoted for column in columns)
-
-
-def _is_same(column: Column, wanted: Any, found: Any) -> bool:
-    if wanted == found or wanted is None or found is None:
-        return bool(wanted == found)
-    if column.type is Type.DECIMAL:
-        return Decimal(wanted) == Decimal(found)
-    if column.type is Type.TEXT and column.dialect == MYSQL:  # CHAR drops trailing spaces
-        return bool(wanted.rstrip() == found.rstrip())
-    # The expected value of a type such as JSON or time(0) is not spelled or rounded as the column does it.
-    return column.type is Type.OTHER and (column.dialect == MYSQL or column.scale is not None)
 
 
 def _merged(column: Column, new: str) -> str:
