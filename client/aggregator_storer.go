@@ -139,6 +139,9 @@ func (s *storer[K, V]) leaveOnce(ctx context.Context) (err error) {
 	stop := context.AfterFunc(ctx, s.cancel)
 	s.turn <- struct{}{}
 	stop()
+	if errors.Is(s.start.failure, ErrMismatch) { // it may be resolved by now, so the check is due again
+		s.start.next = time.Time{}
+	}
 	if err = s.storeUntilConfirmed(ctx); err != nil {
 		err = fmt.Errorf("%w: the rows of %s are safe in the cluster, but not stored yet: %w",
 			ErrPending, s.cluster.schema.name, causeError{err})

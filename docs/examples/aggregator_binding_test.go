@@ -141,10 +141,19 @@ func TestTableOfTheSameNameInAnotherSchemaIsRefused(t *testing.T) {
 	check(t, p.add(t, pages[:10]))
 	tenant := p
 	tenant.DB = open(t, "pgx", p.source+"&search_path=tenant,public", "CREATE SCHEMA tenant; "+schema(t))
+	wantError(t, tenant.add(t, nil), client.ErrMismatch, `tenant\.views`) // found by the start check
 	wantMismatch(t, tenant.add(t, pages[10:]), `tenant\.views`)
 	tenant.wantCounted(t)
 	check(t, p.add(t, nil))
 	p.wantCounted(t, pages)
+
+	o, reports := tenant.options(), make(chan error, 10)
+	o.OnError = func(err error) { reports <- err }
+	a, err := client.NewAggregator(t.Context(), p.connect(t), p.name, o)
+	check(t, err)
+	until(t, func() error { return equal(len(reports), 1) })
+	p.obey(t, <-reports, "--accept")
+	check(t, a.Close(t.Context()))
 }
 
 func TestSecondAggregatorOfASourceAndTableIsRefused(t *testing.T) {
