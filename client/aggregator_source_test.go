@@ -93,7 +93,7 @@ func TestSourceAboveTheLimitFailsAlone(t *testing.T) {
 			t.Errorf("got %v, want the remedy", err)
 		}
 	}
-	check(errors.Join(a.Add(ctx, "home", visit{N: 1}), readAt(t, a, "3")))
+	check(errors.Join(a.Add(ctx, "home", visit{N: 1}), readAt(t, a, "2", "3")))
 
 	must(c.Admin().ForgetSource(ctx, name, "0"))
 	must(a.Position(ctx, "extra"))
