@@ -281,6 +281,7 @@ class Servers:
             self.sql("DELETE FROM counts")
             self.sql("DELETE FROM phonond_aggregators")
 
+
 class PostgresTest(Servers, DeferredCase, PostgresCase):
     SCHEMA = "public"
 
