@@ -65,7 +65,8 @@ func (a *app) runForgetSource(ctx context.Context, aggregator, source string, co
 				cli.Escape(info.Name), escapedSource, resourceArgument(info.Name))
 		}
 		result := map[string]any{"aggregator": info.Name, "db": info.DB, "source": source, "position": position}
-		text := fmt.Sprintf("Forgot %s in database %d, which was at %s.", escapedSource, info.DB, cli.Escape(cmp.Or(position, "its start")))
+		text := fmt.Sprintf("Forgot %s in database %d, which was at %s.",
+			escapedSource, info.DB, cli.Escape(cmp.Or(position, "its start")))
 		return a.out.message(result, text)
 	})
 }

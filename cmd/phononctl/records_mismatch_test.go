@@ -129,7 +129,8 @@ func (w worker) follow(text string, wants ...string) (stdout string) {
 func (w worker) wantShown(name, text string) {
 	w.Helper()
 	status := expect(w.T, "", "status", exitOK, "a mismatch holds up 1 resource", "!workers fail to store")
-	w.follow(advisedCommand.FindString(status[strings.Index(status, "a mismatch"):]), name, text, `"phononctl records resolve --db`)
+	_, warning, _ := strings.Cut(strings.Join(strings.Fields(status), " "), "a mismatch")
+	w.follow(advisedCommand.FindString(warning), name, text, `"phononctl records resolve --db`)
 }
 
 func TestOperatorResolvesEachMismatchAsAdvised(t *testing.T) {

@@ -42,7 +42,8 @@ var guardCauses = []guardCause{
 		accept: "What was stored in the previous database is not copied.",
 	}},
 	{"the guard covers", costs{
-		both:   "Either way, the guard covers the workers' table from then on, as it should after a rename. No totals are copied.",
+		both: "Either way, the guard covers the workers' table from then on, as it should after a rename. " +
+			"No totals are copied.",
 		replay: replayFromGuard,
 		accept: "That is exact if the table was only renamed.",
 	}},
@@ -73,7 +74,8 @@ func (m mismatch) costs() costs {
 	}
 	rows := plural(info.Rows, "waiting row")
 	c.replay = fmt.Sprintf("--replay drops %s and %s. %s Events without a source that the database lacks are lost, "+
-		"and so are the dead letters of events that are not read again.", rows, plural(info.DeadLetters, "dead letter"), c.replay)
+		"and so are the dead letters of events that are not read again.",
+		rows, plural(info.DeadLetters, "dead letter"), c.replay)
 	c.accept = fmt.Sprintf("--accept stores %s in the database as it is. %s", rows, c.accept)
 	if !info.Confirmed {
 		c.accept += " If the cluster was recovered or restored, the database may have these rows and later events, " +
