@@ -20,25 +20,31 @@ import (
 const aggregatesWorkload = "aggregates"
 
 // These name, in [Result.Witnessed], the events that were found counted exactly once, the live totals that were
-// checked in full, and the changes of the database behind the cluster's back.
+// checked in full, the updates that sqlguard has stored, and the changes of the database behind the cluster's back.
 const (
 	aggregatedEvents = "aggregated"
 	liveTotals       = "live totals"
+	guardedUpdates   = "guarded updates"
 	databaseFaults   = "database faults"
 )
 
-// startAggregates starts two readers of one source, one of another, two writers, three storers and a reader of
-// live totals. In half of the runs, the database is rolled back or replaced now and then.
+// startAggregates starts two readers of one source, one of another, two writers, three storers, a reader of
+// live totals, and two workers with records. In half of the runs, the database is rolled back or replaced now and then.
+// In a quarter, one reader and one storer are of 0.7.0.
 func (r *run) startAggregates(clients *sync.WaitGroup, firstID int) {
 	rng := func(name string) *rand.Rand { return suite.Rand(r.seed, "aggregates "+name) }
 	w := r.aggregates
-	steps := []func(aggregation.Do) error{w.Reader(rng("a1"), "a"), w.Reader(rng("a2"), "a"), w.Reader(rng("b"), "b")}
+	mixed := r.has("upgrade-hold") || rng("releases").IntN(4) == 0
+	steps := []func(aggregation.Do) error{
+		w.Reader(rng("a1"), "a", mixed), w.Reader(rng("a2"), "a", false), w.Reader(rng("b"), "b", false),
+		w.RecordWorker(rng("r1"), "r1"), w.RecordWorker(rng("r2"), "r2"),
+	}
 	for _, name := range []string{"x", "y"} {
 		steps = append(steps, w.Writer(rng(name), name))
 	}
 	sabotaged := rng("database").IntN(2) == 0
 	for _, name := range []string{"s1", "s2", "s3"} {
-		steps = append(steps, w.Storer(rng(name), name))
+		steps = append(steps, w.Storer(rng(name), name, mixed && name == "s1"))
 	}
 	steps = append(steps, w.Getter(rng("getter"), "a", "b", "x", "y"))
 	if sabotaged {
@@ -63,8 +69,8 @@ func oneByOne(conn suite.Conn) aggregation.Do {
 	}
 }
 
-// aggregateThrough runs a new reader and a new storer on one node for a few seconds. On the lost side of a partition,
-// they take the database ahead of the survivors. The other clients soon end up waiting on the side without a quorum.
+// aggregateThrough runs a new reader, storer and record worker on one node for a few seconds. On the lost side of a
+// partition, they take the database ahead of the survivors. The other clients soon end up waiting on the side without a quorum.
 func (r *run) aggregateThrough(rng *rand.Rand, node string) {
 	conn, err := r.dial(node)
 	if err != nil {
@@ -72,8 +78,12 @@ func (r *run) aggregateThrough(rng *rand.Rand, node string) {
 	}
 	defer conn.Close()
 	do := oneByOne(timedConn{Client: conn, run: r, limited: true})
-	read, store := r.aggregates.Reader(rng, "a"), r.aggregates.Storer(rng, fmt.Sprint("s", rng.Uint32()))
-	for end := time.Now().Add(5 * time.Second); time.Now().Before(end) && read(do) == nil && store(do) == nil; {
+	w, name := r.aggregates, fmt.Sprint("s", rng.Uint32())
+	read, store, record := w.Reader(rng, "a", false), w.Storer(rng, name, false), w.RecordWorker(rng, name+"r")
+	for end := time.Now().Add(5 * time.Second); time.Now().Before(end); {
+		if read(do) != nil || store(do) != nil || record(do) != nil || record(do) != nil {
+			return
+		}
 		time.Sleep(between(rng, 10*time.Millisecond, 300*time.Millisecond))
 	}
 }
@@ -90,6 +100,7 @@ func (r *run) checkAggregates() {
 	})
 	r.aggregated = r.aggregates.Check(positions)
 	r.liveTotals = r.aggregates.CheckReadings()
+	r.guardedUpdates = r.aggregates.CheckRecords()
 }
 
 // restoreAggregator restores a backup in place while the aggregator is in use. Usually it has been deleted first.

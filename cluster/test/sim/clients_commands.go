@@ -10,6 +10,7 @@ import (
 
 	"phonond/cluster/test/sim/generator"
 	"phonond/cluster/test/sim/witness"
+	"phonond/fsm/lineage"
 	"phonond/redisproto/resp"
 	"phonond/scripts/lab/history/suite"
 )
@@ -121,7 +122,10 @@ func (r *run) startCommands(clients *sync.WaitGroup) {
 			r.witness.Owners[generator.Tags[i]] = g.Str
 		}
 		_, loadErr := operator("FUNCTION", "LOAD", "REPLACE", generator.Library)
-		return err == nil && loadErr == nil
+		status, statusErr := operator("PHONON.STATUS")
+		id := status.Field("cluster_id").Str
+		r.witness.Cluster = lineage.Cluster{ID: id, Lineage: id}
+		return err == nil && loadErr == nil && statusErr == nil
 	})
 	checksOtherKeys := r.has("recover") || r.has("restore") || r.has("disk-stall-cut") || r.runsOwners()
 	g := generator.New(r.seed, checksOtherKeys)

@@ -96,10 +96,11 @@ type run struct {
 	upgrade       upgrade
 	localReads    int // lower bound on reads served by a local replica; see countLocalReads
 
-	aggregates *aggregation.Workload
-	aggregated int              // see [aggregatedEvents]
-	liveTotals int              // see [liveTotals]
-	owners     *owners.Workload // nil unless [run.runsOwners]
+	aggregates     *aggregation.Workload
+	aggregated     int              // see [aggregatedEvents]
+	guardedUpdates int              // see [guardedUpdates]
+	liveTotals     int              // see [liveTotals]
+	owners         *owners.Workload // nil unless [run.runsOwners]
 
 	messages         *messages.History
 	requiredMessages int // see [requiredMessages]

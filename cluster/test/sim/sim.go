@@ -46,8 +46,8 @@
 //     lost node that has not rejoined. Such a node may serve stale reads, and lost writes may be announced. Locks may
 //     be revoked in any group.
 //   - A recovery, the deletion of an aggregator's keys, a rollback of its database or a replay may lose or repeat its
-//     dead letters, deferred rows and events without a source: see docs/operate/repair-aggregators.md. The rows that
-//     were set aside before it are then unchecked, and later live totals may miss events.
+//     dead letters and events without a source: see docs/operate/repair-aggregators.md. So it may its deferred rows if
+//     a worker of 0.7.0 has written the guard. Such rows are then unchecked, and later live totals may miss events.
 //   - A write's message may be lost during a recovery, and for ten seconds after it. So it may if a replica becomes
 //     leader that has started or installed a snapshot since the write. While links may be down, it may be lost if the
 //     subscriber has got no message yet, or gets no later one within 29 s. In a run with migrations or recoveries, the
@@ -187,6 +187,7 @@ func Run(t *testing.T, o Options, abort func(Result)) Result {
 	res.Witnessed[aggregatedEvents] = r.aggregated
 	res.Witnessed[requiredMessages] = r.requiredMessages
 	res.Witnessed[liveTotals] = r.liveTotals
+	res.Witnessed[guardedUpdates] = r.guardedUpdates
 	res.Witnessed[databaseFaults] = r.aggregates.Sabotages()
 	if r.owners != nil {
 		maps.Copy(res.Witnessed, r.owners.Counts())

@@ -31,6 +31,11 @@ var routingErrors = []struct {
 	{"ERR max number of clients", Rejected},
 }
 
+// IsGated reports whether a command was refused because an upgrade has not finished.
+func IsGated(v resp.Value) bool {
+	return v.IsError() && strings.HasPrefix(v.Str, "ERR this command can be used when")
+}
+
 // Classify returns the outcome of an operation from its reply v, or from err if there was no reply. A go-redis
 // error that carries an error reply counts as a reply. Any other error means an unknown outcome, unless it
 // wraps [ErrNotSent] or is a dial error. The client must not retry: the error of the last attempt says nothing

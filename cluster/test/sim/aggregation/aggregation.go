@@ -3,6 +3,8 @@
 //
 // A key collects eventsPerKey consecutive events of one source or writer. Each event adds 1 to its own hexadecimal digit
 // of the key's sum, so the sum tells how often each was counted.
+//
+// Further clients store the records of references behind the same kind of guard: see records.go.
 package aggregation
 
 import (
@@ -51,6 +53,13 @@ type Workload struct {
 	sabotages   int             // see [Workload.Saboteur]
 	losesData   bool            // they may lose stored rows
 	mismatches  []time.Duration // those before the first sabotage
+	resolved    bool            // AGG.RESOLVE has been sent
+	// unboundAt is when the guard was last written without its binding, as by a worker of 0.7.0, or 0. The binding may
+	// then lack deferred rows.
+	unboundAt time.Duration
+
+	records   recordTable
+	uncertain []time.Duration // when REF.GUARD has replied that a record is possibly stored
 }
 
 // Loss is a period in which the cluster may have discarded what it has acknowledged.
@@ -67,6 +76,7 @@ func New(now func() time.Duration, violation func(format string, args ...any)) *
 		now:       now,
 		violation: violation,
 		db:        database{tables: emptyTables(), backup: emptyTables()},
+		records:   recordTable{guards: map[string]int64{}, marks: map[string]int64{}, stored: map[string]int{}, merged: map[string]Loss{}},
 		sources:   map[string]acknowledgement{},
 		sent:      map[string]int{},
 		deferred:  map[string]time.Duration{},
@@ -120,7 +130,7 @@ func (w *Workload) send(do Do, args ...string) (v resp.Value, outcome history.Ou
 	if outcome != history.Answered || !v.IsError() {
 		return v, outcome, outcome == history.Answered, err
 	}
-	if !slices.ContainsFunc(expectedErrors, func(prefix string) bool { return strings.HasPrefix(v.Str, prefix) }) {
+	if !history.IsGated(v) && !slices.ContainsFunc(expectedErrors, func(prefix string) bool { return strings.HasPrefix(v.Str, prefix) }) {
 		w.violation("%.200q got %s", args, v.Str)
 	}
 	if strings.HasPrefix(v.Str, "NOAGGREGATOR ") && !w.undeclared {
@@ -135,10 +145,13 @@ func keyOf(origin string, event int) string {
 
 func digitOf(event int) int { return 4 * ((event - 1) % eventsPerKey) }
 
+// sampleOf returns the sample of a source's event.
+func sampleOf(event int) string { return fmt.Sprintf("%d:%08x", event, event) }
+
 // addCall returns the AGG.ADD of the events after from, up to and including to.
-func (w *Workload) addCall(kind, name, origin, previous string, from, to int) []string {
+func (w *Workload) addCall(kind, name, origin, previous string, from, to int, options ...string) []string {
 	w.sent[origin] = max(w.sent[origin], to)
-	args := slices.Concat([]string{"AGG.ADD", Name, kind, name, previous, strconv.Itoa(to)}, columns)
+	args := slices.Concat([]string{"AGG.ADD", Name, kind, name, previous, strconv.Itoa(to)}, options, columns)
 	for event := from + 1; event <= to; event++ {
 		number := strconv.Itoa(event)
 		args = append(args, keyOf(origin, event), fmt.Sprint(int64(1)<<digitOf(event)), number, number, number)

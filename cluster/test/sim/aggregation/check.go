@@ -52,7 +52,7 @@ func (w *Workload) Check(positions map[string]int) (exact int) {
 	defer w.mu.Unlock()
 	count := func(origin string, event int, least, most int64) {
 		key := keyOf(origin, event)
-		if w.setAsideAtLoss(key) {
+		if w.setAsideAtLoss(key, history.Never) {
 			return
 		}
 		switch times := w.db.rows[key].n >> digitOf(event) & 15; {
@@ -103,13 +103,15 @@ func (w *Workload) Check(positions map[string]int) (exact int) {
 	return exact
 }
 
-// setAsideAtLoss reports whether a loss can have met a key's dead letter or deferred row, and dropped or repeated it.
-func (w *Workload) setAsideAtLoss(key string) bool {
+// setAsideAtLoss reports whether a loss before a time can have dropped or repeated a key's dead letter, or its deferred
+// row if the guard has been written without its binding.
+func (w *Workload) setAsideAtLoss(key string, until time.Duration) bool {
 	at, ok := w.rejected[key]
 	if !ok {
 		at, ok = w.deferred[key]
+		ok = ok && w.unboundAt >= at
 	}
-	return ok && w.mayBeLost(at, history.Never)
+	return ok && w.mayBeLost(at, until)
 }
 
 // mayBeLost reports whether a loss can have affected a write between two times.
@@ -122,7 +124,7 @@ func (w *Workload) checkOperators(source string, position int) {
 	for first := 1; first <= position; first += eventsPerKey {
 		key := keyOf(source, first)
 		last := int64(min(first+eventsPerKey-1, position))
-		if w.setAsideAtLoss(key) {
+		if w.setAsideAtLoss(key, history.Never) {
 			continue
 		}
 		got := w.db.rows[key]

@@ -2,8 +2,10 @@ package aggregation
 
 import (
 	"cmp"
+	"encoding/base64"
 	"maps"
 	"math/rand/v2"
+	"strings"
 	"time"
 )
 
@@ -22,6 +24,8 @@ type tables struct {
 	rows       map[string]row
 	generation int64
 	positions  string
+	binding    string
+	foreign    bool // the binding is another cluster's
 }
 
 func (t tables) clone() tables {
@@ -59,14 +63,19 @@ func (w *Workload) Saboteur(rng *rand.Rand, goesBack bool) func(Do) error {
 		}
 		next = w.now() + time.Duration(rng.Int64N(int64(12*time.Second)))
 		db := &w.db
-		switch n := rng.IntN(8); {
+		switch n := rng.IntN(10); {
+		case n == 9 && !goesBack:
+			w.records.takeTable()
+			return nil
 		case n < 3:
 			db.backup = db.clone()
 			return nil
 		case !w.losesData && db.unreported: // accepting the database would repeat that generation, as documented
 			return nil
+		case n >= 8 && db.binding != "" && !db.foreign:
+			db.binding, db.foreign = ofAnotherCluster(db.binding), true
 		case n == 3 || !w.losesData:
-			db.generation = foreignGeneration + rng.Int64N(1000)
+			db.generation, w.unboundAt = foreignGeneration+rng.Int64N(1000), w.now()
 		case n == 4:
 			db.tables = emptyTables()
 			w.losses = append(w.losses, Loss{Until: w.now()})
@@ -80,13 +89,22 @@ func (w *Workload) Saboteur(rng *rand.Rand, goesBack bool) func(Do) error {
 	}
 }
 
+// ofAnotherCluster changes the first two items of a binding, which are the cluster's id and its lineage.
+func ofAnotherCluster(binding string) string {
+	version, text, _ := strings.Cut(binding, ":")
+	list, _ := base64.StdEncoding.DecodeString(text)
+	list[1], list[2+list[0]] = '#', '#'
+	return version + ":" + base64.StdEncoding.EncodeToString(list)
+}
+
 // resolve does what the error of a mismatch tells an operator to do.
-func (w *Workload) resolve(do Do, guard int64) error {
+func (w *Workload) resolve(do Do) error {
 	if w.sabotages == 0 { // only abandoned replicas may see a mismatch, which nobody resolves
 		w.mismatches = append(w.mismatches, w.now())
 		return nil
 	}
-	if guard >= foreignGeneration && !w.losesData {
+	w.resolved = true
+	if !w.losesData {
 		_, _, _, err := w.send(do, "AGG.RESOLVE", Name, "ACCEPT")
 		return err
 	}

@@ -12,10 +12,11 @@ import (
 
 // reading is the live total of a key, as a client has computed it.
 type reading struct {
-	origin       string
-	first        int // the key's first event
-	total        int64
-	began, ended time.Duration
+	origin        string
+	first         int // the key's first event
+	total         int64
+	countsLetters bool
+	began, ended  time.Duration
 	// The source's events up to these were acknowledged before the call, and sent by its end.
 	acknowledged, sent int
 }
@@ -62,10 +63,17 @@ func (w *Workload) finishReading(do Do, r reading, reply []resp.Value) error {
 		}
 	}
 
+	if r.countsLetters = len(reply) > 6; r.countsLetters {
+		for _, letter := range reply[6].Elems {
+			n, _ := strconv.ParseInt(letter.Elems[1].Str, 10, 64)
+			r.total += n
+		}
+	}
+
 	open := reply[1].Int
 	if covered || guard >= open {
 		later, _, ok, err := w.send(do, r.command()...)
-		if !ok || covered && deferralOf(later.Elems) != deferralOf(reply) {
+		if !ok || lastMove(later.Elems) != lastMove(reply) {
 			return err
 		}
 		open = later.Elems[1].Int
@@ -80,7 +88,7 @@ func (w *Workload) finishReading(do Do, r reading, reply []resp.Value) error {
 	return nil
 }
 
-func deferralOf(reply []resp.Value) int64 {
+func lastMove(reply []resp.Value) int64 {
 	if len(reply) > 5 {
 		return reply[5].Int
 	}
@@ -93,14 +101,10 @@ func (w *Workload) CheckReadings() (complete int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, r := range w.readings {
-		// A dead letter does not count, and a loss can repeat it.
-		if at, rejected := w.rejected[r.key()]; rejected && at <= r.ended {
+		if _, rejected := w.rejected[r.key()]; rejected && !r.countsLetters || w.setAsideAtLoss(r.key(), r.ended) {
 			continue
 		}
 		lossless := !w.mayBeLost(0, r.ended)
-		if at, deferred := w.deferred[r.key()]; deferred && w.mayBeLost(at, r.ended) {
-			continue
-		}
 		for event := r.first; event < r.first+eventsPerKey; event++ {
 			least, most := w.boundsOf(r, event)
 			if !lossless {

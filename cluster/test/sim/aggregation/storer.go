@@ -1,6 +1,7 @@
 package aggregation
 
 import (
+	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -19,8 +20,9 @@ type attempt struct {
 	rows     map[string]row
 	rejected []string // the keys that the cluster has not been told of yet
 	locked   bool
-	checked  bool     // the guard is compared, and lacks the generation
-	done     []string // the command that ends the attempt, once that is due
+	checked  bool         // the guard is compared, and lacks the generation
+	guard    []resp.Value // the last reply to AGG.GUARD
+	done     []string     // the command that ends the attempt, once that is due
 }
 
 // storer is a client that stores generations.
@@ -32,6 +34,7 @@ type storer struct {
 	session  string
 	renewAt  time.Duration
 	attempt  *attempt
+	old      bool // it sends the commands of 0.7.0
 	flawless bool // it neither dies nor fails, and its database rejects no row
 	idle     bool // the cluster has reported that nothing waits to be stored
 }
@@ -39,8 +42,9 @@ type storer struct {
 const sessionTTL = 3 * time.Second
 
 // Storer returns the step function of a client that stores generations, and retries dead letters as an operator would.
-func (w *Workload) Storer(rng *rand.Rand, name string) func(Do) error {
-	s := &storer{Workload: w, rng: rng, name: name}
+// One that is old sends the commands of 0.7.0.
+func (w *Workload) Storer(rng *rand.Rand, name string, old bool) func(Do) error {
+	s := &storer{Workload: w, rng: rng, name: name, old: old}
 	return func(do Do) error {
 		w.mu.Lock()
 		defer w.mu.Unlock()
@@ -142,33 +146,62 @@ func (s *storer) store(do Do) error {
 	return nil
 }
 
+// verdict asks the cluster about the guard. token is empty at the start of a worker.
+func (s *storer) verdict(do Do, token string) (verdict string, reply []resp.Value, err error) {
+	db := s.db.tables
+	args := []string{"AGG.GUARD", Name, cmp.Or(token, "0"), "table:views", fmt.Sprint(db.generation), db.positions}
+	switch {
+	case s.old && token == "":
+		args = []string{"AGG.CHECK", Name, fmt.Sprint(db.generation)}
+	case s.old:
+		args = []string{"AGG.CHECK", Name, fmt.Sprint(db.generation), token, db.positions}
+	case db.binding != "":
+		args = append(args, db.binding)
+	}
+	v, _, _, err := s.send(do, args...)
+	if len(v.Elems) == 0 {
+		return v.Str, nil, err
+	}
+	verdict = v.Elems[0].Str
+	if db.foreign && !s.resolved && s.unboundAt == 0 && verdict != "suspect" {
+		s.violation("another cluster's guard gets the verdict %s", verdict)
+	}
+	return verdict, v.Elems, err
+}
+
 // check compares the guard, which is locked.
 func (s *storer) check(do Do) error {
-	a := s.attempt
-	guard, positions := s.db.generation, s.db.positions
-	verdict, _, _, err := s.send(do, "AGG.CHECK", Name, fmt.Sprint(guard), a.token, positions)
+	a, positions := s.attempt, s.db.positions
+	verdict, reply, err := s.verdict(do, a.token)
 	switch {
-	case verdict.Str == "stored":
+	case verdict == "stored":
 		a.done = []string{"AGG.DONE", Name, a.token, positions}
-	case verdict.Str == "store":
-		a.checked, s.checksGuard = true, true
-	case verdict.Str == "missing", strings.HasPrefix(verdict.Str, "MISMATCH "):
+	case verdict == "store":
+		a.checked, s.checksGuard, a.guard = true, true, reply
+	case verdict == "missing", strings.HasPrefix(verdict, "MISMATCH "):
 		s.endAttempt()
-		s.send(do, "REF.FAIL", Name, a.token, verdict.Str) // a broken connection fails the next command too
-		return s.resolve(do, guard)
+		s.send(do, "REF.FAIL", Name, a.token, verdict) // a broken connection fails the next command too
+		return s.resolve(do)
 	default:
 		s.endAttempt()
 	}
 	return err
 }
 
-// checkIdle makes the check of a worker that starts while nothing waits. It reports whether the guard matches.
+// checkIdle makes the checks of a worker that starts while nothing waits. It reports whether the guard matches.
 func (s *storer) checkIdle(do Do) (matches bool, err error) {
-	verdict, _, _, err := s.send(do, "AGG.CHECK", Name, fmt.Sprint(s.db.generation))
-	if verdict.Str == "missing" && s.sabotages > 0 {
-		return false, s.resolve(do, 0)
+	if !s.old {
+		if v, _, _, err := s.send(do, "AGG.BIND", Name, "table:VIEWS"); strings.HasPrefix(v.Str, "MISMATCH ") {
+			s.violation("the aggregator's own table is refused: %s", v.Str)
+		} else if err != nil {
+			return false, err
+		}
 	}
-	return verdict.Str == "store", err
+	verdict, _, err := s.verdict(do, "")
+	if verdict == "missing" && s.sabotages > 0 {
+		return false, s.resolve(do)
+	}
+	return verdict == "store", err
 }
 
 func (s *storer) read(do Do) error {
@@ -204,6 +237,7 @@ func (s *storer) reject(do Do) error {
 	key := a.rejected[0]
 	first, args := s.rejected, []string{"AGG.REJECT", Name, a.token, key, "rejected"}
 	if defers(key) {
+		a.checked = s.old // the binding must have the row
 		first, args = s.deferred, []string{"AGG.DEFER", Name, a.token, "no partition", key}
 	}
 	if _, ok := first[key]; !ok {
@@ -222,8 +256,10 @@ func (s *storer) commit() {
 	for key, r := range a.rows {
 		db.upsert(key, r)
 	}
-	if positions := a.claim[4]; positions.Kind == resp.Bulk {
-		db.positions = positions.Str
+	if !s.old {
+		db.positions, db.binding, db.foreign = a.guard[1].Str, a.guard[2].Str, false
+	} else if s.unboundAt = s.now(); a.claim[4].Kind == resp.Bulk {
+		db.positions = a.claim[4].Str
 	}
 	db.generation = a.claim[5].Int
 	db.lockedBy = nil

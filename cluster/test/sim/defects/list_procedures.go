@@ -84,7 +84,17 @@ var procedures = []Defect{
 	{
 		Name: "get-misses-queued", What: "a live total lacks the generations that wait to be stored",
 		File: "fsm/coord_agg_get.go", Workload: "aggregates", Sign: `the live total of`,
-		Edits: []Edit{{"append(v.completions(a.resource), ", "append(v.completions(a.resource)[:0], "}},
+		Edits: []Edit{{"range v.completions(a.resource) {", "range v.completions(a.resource)[:0] {"}},
+	},
+	{
+		Name: "deferred-row-lost", What: "a recovery, restore or replay loses the deferred rows that the guard has",
+		File: "fsm/coord_agg_ledger.go", Workload: "aggregates", Sign: `is counted 0 times`,
+		Edits: []Edit{{"if len(lost) == 0 {", "if true {"}},
+	},
+	{
+		Name: "foreign-guard-taken", What: "a cluster writes an aggregator's guard that belongs to another",
+		File: "fsm/coord_agg_binding.go", Workload: "aggregates", Sign: `another cluster's guard`,
+		Edits: []Edit{{"case !q.cluster.Succeeds(b.Writer):", "case false:"}},
 	},
 	{
 		Name: "stale-deferred-row", What: "a deferred row overwrites a later value of a field with the operator last",

@@ -47,6 +47,12 @@ var values = map[string]string{
 	"aggregator/positions":                 "a=1",
 	"aggregator/guard":                     "0 1 9223372036854775807",
 	"aggregator/fold":                      `u u * ""`,
+	"aggregator/target":                    "table:a table:a table:b store unguarded",
+	"aggregator/head":                      `"" 1:0000000a 1:0000000a,2:0000000b`,
+	"aggregator/tail":                      "0000000a 0000000b",
+	"aggregator/binding":                   "1:",
+	"reference/guard":                      "0 1 9223372036854775807",
+	"reference/marks":                      `""`,
 	"aggregator/error":                     "rejected",
 	"number":                               "1 -3 0.5 9223372036854775807 \x00d1.25 \x00D2026-12-31",
 	"payload":                              "a b",
@@ -182,7 +188,7 @@ func (c *Client) key(spec *command.Spec) string {
 var resourceKeys = []string{
 	"phonon_%s.completions", "phonon_%s.completions", "phonon_%s.nodelist", "phonon_%s.nodelist",
 	"phonon_%s.refcount", "phonon_%s.times_modified", "%s", "%s.lock", "%s.aggregator.head",
-	"%s.aggregator.sources",
+	"%s.aggregator.sources", "%s.aggregator.destination", "%s.aggregator.fingerprints", "%s.aggregator.ledger",
 }
 
 // resourceField returns a field that has a meaning in the hashes among [resourceKeys].

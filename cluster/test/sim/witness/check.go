@@ -16,6 +16,7 @@ import (
 	"phonond/fsm/errtext"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
+	"phonond/scripts/lab/history"
 )
 
 // position is a place in the order of a group's operations: within the entry that led to a state, or after it.
@@ -326,6 +327,8 @@ func (w *Witness) mayRefuse(o *op) bool {
 		return w.LacksMemory
 	case o.reply.Is(resp.ErrReplyTooLarge):
 		return w.LimitsReplies
+	case history.IsGated(o.reply):
+		return w.HoldsUpgrade
 	case prefix == "MISCONF":
 		return w.LacksDisk
 	case prefix == "CROSSSLOT":

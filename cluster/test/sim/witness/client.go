@@ -110,6 +110,9 @@ func (c *Client) begin(exec bool, commands ...[]string) *op {
 		if call.Spec.Rewrite != nil {
 			call.Args = call.Spec.Rewrite(call.Args)
 		}
+		if call.Spec.Has(command.Lineage) {
+			call.Args = append(call.Args, []byte(w.Cluster.String()))
+		}
 		o.calls = append(o.calls, call)
 	}
 	o.routes, o.migrating = w.routesOf(o), w.Migrates && w.Migrating()

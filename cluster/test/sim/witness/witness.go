@@ -38,6 +38,7 @@ import (
 	"phonond/cluster/internal/group"
 	"phonond/cluster/internal/group/groupapi"
 	"phonond/fsm"
+	"phonond/fsm/lineage"
 	"phonond/fsm/lua"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
@@ -55,6 +56,7 @@ type Config struct {
 	Migrates  bool                             // keys may migrate, and their placement rules change
 	Migrating func() bool                      // reports whether the metadata has a migration, which groups may have yet to begin
 	Lost      func(node string) bool           // reports whether a node may not know of a recovery yet
+	Cluster   lineage.Cluster                  // what the nodes append to the calls that need it
 	// Which faults the run has. Only they excuse the refusals that they cause.
 	HoldsUpgrade, LacksMemory, LacksDisk, LimitsReplies bool
 	// Route returns the group that owns a key according to a node, or "" if the node is down.
