@@ -87,6 +87,7 @@ var placeholders = byName(map[string]string{
 	"marks":                               "@empty",
 	"previous":                            "@empty",
 	"operator":                            "sum",
+	"marks":                               "@empty",
 	"guard":                               "0",
 
 	// The node's own commands.

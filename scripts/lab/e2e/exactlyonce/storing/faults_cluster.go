@@ -4,6 +4,9 @@ package storing
 
 import (
 	"context"
+	"errors"
+	"fmt"
+	"strings"
 	"time"
 
 	"phonond/scripts/harness/proctest"
@@ -67,6 +70,9 @@ func (t *trial) recovery(ctx context.Context) error {
 	if err := t.feed(ctx, t.duration(5*time.Second), "open", "lost"); err != nil {
 		return err
 	}
+	if err := t.dropPossiblyStored(ctx); err != nil {
+		return err
+	}
 	if err := t.awaitStored(ctx); err != nil {
 		return err
 	}
@@ -75,8 +81,28 @@ func (t *trial) recovery(ctx context.Context) error {
 	return err
 }
 
+// dropPossiblyStored waits until no record is left. It drops those that a recovery has brought back, as an operator does
+// who finds them in the database. If one was not stored, its events are missing in the end.
+func (t *trial) dropPossiblyStored(ctx context.Context) error {
+	return t.Await(ctx, func() error {
+		records, err := t.records()
+		if err != nil || len(records) == 0 {
+			return err
+		}
+		for _, r := range records {
+			if r.Field("state").Str == "dead" && strings.HasPrefix(r.Field("error").Str, "possibly stored") {
+				if _, err := t.Call("REF.DROP", r.Field("resource").Str, fmt.Sprint(r.Field("generation").Int)); err != nil {
+					return err
+				}
+			}
+		}
+		return fmt.Errorf("%d records remain, such as %s", len(records), describe(records[0]))
+	})
+}
+
 // rebuilt replaces the cluster with an empty one at the same addresses. The workers keep running, with events in
-// their caches, and the database keeps the old cluster's generations.
+// their caches, and the database keeps the old cluster's generations. The guard refuses the new cluster until an
+// operator accepts it.
 func (t *trial) rebuilt(ctx context.Context) error {
 	if err := t.feed(ctx, t.duration(5*time.Second), "cached"); err != nil {
 		return err
@@ -90,5 +116,25 @@ func (t *trial) rebuilt(ctx context.Context) error {
 	if err := t.RebuildCluster(ctx); err != nil {
 		return err
 	}
+	if err := t.feed(ctx, 0, "cached"); err != nil {
+		return err
+	}
+	if err := t.acceptTable(ctx); err != nil {
+		return err
+	}
 	return t.feed(ctx, t.duration(5*time.Second), "cached")
+}
+
+// acceptTable waits for a record that the guard has refused, and resolves that one.
+func (t *trial) acceptTable(ctx context.Context) error {
+	return t.Await(ctx, func() error {
+		records, err := t.records()
+		for _, r := range records {
+			if strings.HasPrefix(r.Field("error").Str, "MISMATCH ") {
+				_, err := t.Call("REF.RESOLVE", r.Field("resource").Str)
+				return err
+			}
+		}
+		return errors.Join(err, errors.New("the guard has refused no record of the new cluster"))
+	})
 }
