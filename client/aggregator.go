@@ -31,6 +31,8 @@ var ErrSourceLost = errors.New("client: source lost")
 //   - This process names another table than the others. It sends no event.
 //   - A source has other events than those that were counted, or its reader skips some. The event is not added.
 //
+// A [Cache] returns it, with [ErrPending], if the table of package sqlguard is another cluster's.
+//
 // Nothing is stored or lost. The error names both sides, and the command that resolves it.
 var ErrMismatch = errors.New("client: mismatch")
 

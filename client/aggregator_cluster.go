@@ -98,7 +98,7 @@ func classifyAggregatorError(err error) error {
 		return fmt.Errorf("%w: %w", ErrNotApplied, err)
 	case is("MISMATCH"):
 		return markedError{error: err, mark: ErrMismatch}
-	case is("unknown command"):
+	case wire.IsTooOld(err):
 		return fmt.Errorf("%w: the cluster's release is too old for this client; finish the upgrade of the nodes first: %w",
 			ErrConfig, err)
 	}

@@ -100,7 +100,7 @@ func Store[T any](ctx context.Context, c *client.Client, db *sql.DB, records []c
 	}
 	// All of a cluster's transactions share the marks, so these are locked last.
 	for _, name := range slices.Sorted(maps.Keys(verdict.Marks)) {
-		if _, err := t.tx.ExecContext(ctx, advance, marksDB, name, verdict.Marks[name]); err != nil {
+		if err := t.raiseMark(ctx, name, verdict.Marks[name]); err != nil {
 			return fmt.Errorf("write the guard's marks: %w", err)
 		}
 	}
@@ -151,6 +151,22 @@ func (t table) marks(ctx context.Context) (map[string]int64, error) {
 	}
 	return marks, rows.Err()
 }
+
+// raiseMark writes a mark. Under REPEATABLE READ, PostgreSQL refuses that if a concurrent transaction has just written
+// it, which serves as well.
+func (t table) raiseMark(ctx context.Context, name string, value int64) error {
+	if _, err := t.tx.ExecContext(ctx, "SAVEPOINT phonond_mark"); err != nil {
+		return err
+	}
+	_, err := t.tx.ExecContext(ctx, advance, marksDB, name, value)
+	var state interface{ SQLState() string }
+	if errors.As(err, &state) && state.SQLState() == serializationFailure {
+		_, err = t.tx.ExecContext(ctx, "ROLLBACK TO phonond_mark")
+	}
+	return err
+}
+
+const serializationFailure = "40001"
 
 // longestResource is the length in bytes above which PostgreSQL's index may refuse a resource.
 const longestResource = 2680

@@ -54,8 +54,11 @@ func (c guardedCluster) phononctl(args ...string) {
 
 // flushWith runs a worker that adds 1 to each name, and returns the error of its flush. It allows only one attempt.
 func flushWith(t *testing.T, c *client.Client, execute func(context.Context, []client.Record[int]) error, names ...string) error {
-	p, err := c.OpenProcess(t.Context(), client.ProcessOptions{})
-	check(t, err)
+	var p *client.Process
+	until(t, func() (err error) { // the cluster may be starting or recovering
+		p, err = c.OpenProcess(t.Context(), client.ProcessOptions{})
+		return err
+	})
 	defer p.Close(t.Context())
 	update := client.Update[int]{Merge: func(a, b int) int { return a + b }, ExecuteBatch: execute}
 	cache, err := client.NewCache(p, update, client.CacheOptions{Prefix: "guarded.", MaxAttempts: 1})
@@ -207,12 +210,16 @@ func TestGuardFollowsARestartAMigrationAndARecovery(t *testing.T) {
 	check(t, c.flush(worker, "ann"))
 
 	check(t, west.Kill())
-	for _, group := range []string{"system", "west"} {
-		until(t, func() error {
-			_, err := east.Recover(group)
-			return err
-		})
-	}
+	until(t, func() error { // a group may still name its lost leader, so only a write shows that it is recovered
+		for _, group := range []string{"system", "east", "west"} {
+			if _, err := east.Recover(group); err != nil {
+				return err
+			}
+		}
+		_, inEast := east.Call("SET", "written", "1")
+		_, inWest := east.Call("SET", "guarded.written", "1")
+		return errors.Join(inEast, inWest)
+	})
 	check(t, c.flush(worker, "ann"))
 	wantTotal(t, db, "at the end", 4)
 }

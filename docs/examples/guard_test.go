@@ -97,6 +97,20 @@ func TestSecondExecutorFollowsTheOutcomeOfAHungOne(t *testing.T) {
 	}
 }
 
+func TestMarksCauseNoConflictUnderRepeatableRead(t *testing.T) {
+	url, other := newDatabase(t)
+	db, c := open(t, "pgx", url+"&default_transaction_isolation=repeatable%20read", "SELECT 1"), connect(t, 0)
+	check(t, sqlguard.Store(t.Context(), c, db, views("web.ann", generation), add))
+	_, err := other.Exec("UPDATE phonond_generations SET generation = 1 WHERE db = -1") // so they are due
+	check(t, err)
+	next := views("web.ann", generation+1)
+	check(t, sqlguard.Store(t.Context(), c, db, next, func(ctx context.Context, tx *sql.Tx, r client.Record[int]) error {
+		_, err := other.Exec("UPDATE phonond_generations SET generation = 2 WHERE db = -1")
+		return errors.Join(err, add(ctx, tx, r))
+	}))
+	wantTotal(t, db, "at the end", 2)
+}
+
 func TestGuardAgainstADatabaseThatHasChanged(t *testing.T) {
 	// Two generations are stored before the change. Then the second is executed again, and a third follows.
 	for name, tc := range map[string]struct {
