@@ -215,7 +215,9 @@ func TestEachBatchHasItsShareOfTheHeadAndItsLastEvent(t *testing.T) {
 	for i := range 8 {
 		head = append(head, fmt.Sprint(i, ":", hash(i)))
 	}
-	want := []string{strings.Join(head[:6], ",") + " " + hash(5), strings.Join(head[6:], ",") + " " + hash(9), " " + hash(11)}
+	want := []string{
+		strings.Join(head[:6], ",") + " " + hash(5), strings.Join(head[6:], ",") + " " + hash(9), " " + hash(11),
+	}
 	if got := n.samples(); !slices.Equal(got, want) {
 		t.Errorf("sent the samples %q, want %q", got, want)
 	}
