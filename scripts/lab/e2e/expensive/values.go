@@ -84,7 +84,6 @@ var placeholders = byName(map[string]string{
 	"aggregator/tail":                     "00000000",
 	"aggregator/positions":                "@empty",
 	"aggregator/binding":                  "1:",
-	"marks":                               "@empty",
 	"previous":                            "@empty",
 	"operator":                            "sum",
 	"marks":                               "@empty",
