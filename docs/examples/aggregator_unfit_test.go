@@ -159,16 +159,24 @@ func TestKeyOrSumThatWouldBeCutOffIsADeadLetter(t *testing.T) {
 		}
 		start().add(full, most).close()
 		start().add(full, count{1}).add(good, count{1}).close().want(good, count{1})
-		_, _, err := start().close().Get(t.Context(), full)
-		wantError(t, err, client.ErrRecord, "overflows.*phononctl records")
+		if reader := start().close(); d.kind == "mariadb" { // the total exceeds only the column
+			reader.want(full, count{most.N + 1})
+		} else {
+			_, _, err := reader.Get(t.Context(), full)
+			wantError(t, err, client.ErrRecord, "overflows.*phononctl records")
+		}
 		d.wantWaiting(t, 0, 1)
 		if d.kind == "sqlite" { // its columns have no length
 			check(t, equal(strings.Contains(fmt.Sprint(reported), `64 bits in "n"`), true))
 			return
 		}
 
+		total := count{2}
+		if d.kind == "mariadb" { // its collation ignores trailing spaces, so that dead letter counts for the key
+			total.N++
+		}
 		start().add(key{"ééé ", noon}, count{1}).add(key{"ééé", noon.Add(time.Millisecond)}, count{1}).
-			add(good, count{1}).close().want(good, count{2})
+			add(good, count{1}).close().want(good, total)
 		d.wantWaiting(t, 0, 3)
 	})
 }
