@@ -17,8 +17,8 @@ import (
 )
 
 // Get asks the cluster for a key's unstored rows, and then reads the table's row and the guard in one statement. A
-// generation that is stored between the two is in both answers, and the guard tells which those are. In the other order,
-// it would be in neither.
+// generation that is stored between the two is in both answers, and the guard tells which those are. In the other
+// order, it would be in neither.
 
 // unstored is a reply to AGG.GET.
 type unstored struct {

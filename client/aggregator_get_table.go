@@ -17,8 +17,8 @@ type tableAnswer struct {
 	spellings []string // the key, and those of the similar ones that the table takes for it
 }
 
-// readTable reads a key's row and the guard. After a failure, it tries once more with a fresh look at the catalog, which
-// also names the cause if the table has changed.
+// readTable reads a key's row and the guard. After a failure, it tries once more with a fresh look at the catalog,
+// which also names the cause if the table has changed.
 func (a *Aggregator[K, V]) readTable(ctx context.Context, key string, u unstored) (answer tableAnswer, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, a.cluster.c.timeout)
 	defer cancel()
@@ -88,7 +88,8 @@ func (q *tableQuery) answer(ctx context.Context, u unstored) (t tableAnswer, err
 	return t, nil
 }
 
-// spellings returns those of the other keys that the table takes for the key. One that it cannot hold is not among them.
+// spellings returns those of the other keys that the table takes for the key. One that it cannot hold is not among
+// them.
 func (q *tableQuery) spellings(ctx context.Context, others []string) ([]string, error) {
 	same, err := q.layout.Spellings(ctx, q.db, q.key, others)
 	switch {
@@ -104,7 +105,8 @@ func (q *tableQuery) spellings(ctx context.Context, others []string) ([]string, 
 	return append(same, rest...), err
 }
 
-// snapshot reads a key's row together with the guard, whose table does not exist before the first worker has created it.
+// snapshot reads a key's row together with the guard, whose table does not exist before the first worker has created
+// it.
 func (q *tableQuery) snapshot(ctx context.Context) (sqltable.Snapshot, error) {
 	s, err := q.layout.Read(ctx, q.db, q.key, q.guard)
 	if err == nil || !lacksTable(err) {

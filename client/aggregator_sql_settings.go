@@ -25,7 +25,8 @@ func (tx *guardedTx) prepare(ctx context.Context) (err error) {
 	return nil
 }
 
-// checkStoreCommit refuses a connection on which SQLite might commit only a part of the guard and of what a Store writes.
+// checkStoreCommit refuses a connection on which SQLite might commit only a part of the guard and of what a Store
+// writes.
 func (tx *guardedTx) checkStoreCommit(ctx context.Context) error {
 	if hasTable := tx.guard.isolation != sql.LevelDefault; hasTable || tx.dialect != sqlite {
 		return nil

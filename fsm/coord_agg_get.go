@@ -55,10 +55,10 @@ func (v *view) checkShape(a *aggregator, key []byte) (errReply resp.Value) {
 //	stored open-generation tags rows uncompared moved letters fold [[row rows letters] ...]
 //
 // rows lists the unstored rows with the key, and letters its dead letters, each as [generation value ...] and oldest
-// first. The client then reads the table's row and the guard in one snapshot, and adds the rows of the generations above
-// the guard, and then all letters, which have the newest values of the operator last. Generations may be stored between
-// the two reads, which only moves rows into the table, so none is missed or counted twice. In the other order, a
-// generation could leave the cluster unseen.
+// first. The client then reads the table's row and the guard in one snapshot, and adds the rows of the generations
+// above the guard, and then all letters, which have the newest values of the operator last. Generations may be stored
+// between the two reads, which only moves rows into the table, so none is missed or counted twice. In the other order,
+// a generation could leave the cluster unseen.
 //
 // The guard matches if it is at least stored, and below the open generation of this reply or of a later one. It
 // must not be between 0 and uncompared either: see [view.uncompared].

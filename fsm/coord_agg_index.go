@@ -12,8 +12,8 @@ import (
 )
 
 // A table may take several spellings for one key, such as "a" and "A", and a live total must count them all. Only the
-// database knows which are equal, and only readers know the table. So a reader gives the aggregator an [aggregate.Fold],
-// by which the cluster finds the candidates. An aggregator without one has no indexes.
+// database knows which are equal, and only readers know the table. So a reader gives the aggregator an
+// [aggregate.Fold], by which the cluster finds the candidates. An aggregator without one has no indexes.
 //
 // Each hash whose fields are keys, which is that of a generation's rows or the [deadPart], then has an index: a sorted
 // set of its keys, scored by their classes. An index never has other keys, so it is complete if it is as large.

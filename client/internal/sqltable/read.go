@@ -9,8 +9,8 @@ import (
 	"strings"
 )
 
-// queries read the row of one key. Their one result starts with the guard's generation, which is NULL in the second, and
-// with whether row-level security applies.
+// queries read the row of one key. Their one result starts with the guard's generation, which is NULL in the second,
+// and with whether row-level security applies.
 type queries struct{ guarded, unguarded string }
 
 func (l *Layout) newQueries() (q queries) {

@@ -13,9 +13,9 @@ import (
 	"phonond/client/internal/cell"
 )
 
-// A table may take several spellings for one key, such as "a" and "A". The cluster finds the candidates by a fold, which
-// has a letter for each part of the key, and the database decides which of them are equal. The Python package must choose
-// the same letters, because an aggregator has one fold.
+// A table may take several spellings for one key, such as "a" and "A". The cluster finds the candidates by a fold,
+// which has a letter for each part of the key, and the database decides which of them are equal. The Python package
+// must choose the same letters, because an aggregator has one fold.
 
 // The letters of a fold: see AGG.INDEX.
 const (

@@ -10,8 +10,8 @@ import (
 // Fold says which keys a table may take for the same. It has one of the letters below for each part of a key, and
 // concerns only the parts that are text.
 //
-// It is coarse: keys that the table takes for the same have the same [Fold.Class], but so have some others, and only the
-// database can tell them apart. Classes are stored, so a letter's meaning must never change.
+// It is coarse: keys that the table takes for the same have the same [Fold.Class], but so have some others, and only
+// the database can tell them apart. Classes are stored, so a letter's meaning must never change.
 type Fold string
 
 const (

@@ -14,12 +14,12 @@ import (
 // foldRules replaces characters, so that texts become identical if any of these takes them for equal:
 //
 //   - ICU's root collation, in the versions 72 and 78, at any strength, and Unicode's mapping to lower case;
-//   - the collations 0900, uca1400, unicode_520, unicode and general of MySQL 9.6 and MariaDB 10.11, and latin1_swedish,
-//     latin1_general and ascii_general.
+//   - the collations 0900, uca1400, unicode_520, unicode and general of MySQL 9.6 and MariaDB 10.11, and
+//     latin1_swedish, latin1_general and ascii_general.
 //
 // It was solved from the primary weights that those give each character. Where they disagree, it drops or merges
-// characters: "ß" is "s" in one and "ss" in another, so "s" is dropped. So are spaces, the characters that a contraction
-// reorders or absorbs, and those that Unicode 17 has not assigned.
+// characters: "ß" is "s" in one and "ss" in another, so "s" is dropped. So are spaces, the characters that a
+// contraction reorders or absorbs, and those that Unicode 17 has not assigned.
 //
 // Each rule is "replacement=characters". The former has code points joined by "+", and the latter code points or ranges
 // joined by ",". The file is frozen, unlike the tables of the package unicode, which change with Go's version.
