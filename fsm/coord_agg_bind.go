@@ -15,6 +15,7 @@ import (
 type destinationRecord struct {
 	destination aggregate.Destination // empty until a worker names one
 	reached     bool                  // a worker has found the destination, so its name has no typing error
+	exact       bool                  // destination is a table, as the database names it
 	// rival is the [aggregate.Binding.ID] of the aggregator that has counted the same source, if that is why the last
 	// attempt was refused.
 	rival string
@@ -24,14 +25,15 @@ type destinationRecord struct {
 }
 
 func (v *view) destination(r resource) destinationRecord {
-	items := v.listPart(r, destinationPart, 5)
-	until, _ := strconv.ParseUint(items[3], 10, 64)
+	items := v.listPart(r, destinationPart, 6)
+	until, _ := strconv.ParseUint(items[4], 10, 64)
 	return destinationRecord{
 		destination:   aggregate.Destination(items[0]),
 		reached:       items[1] == "true",
-		rival:         items[2],
+		exact:         items[2] == "true",
+		rival:         items[3],
 		resolvedUntil: until,
-		replayed:      items[4] == "true",
+		replayed:      items[5] == "true",
 	}
 }
 
@@ -39,7 +41,7 @@ func (t *txn) putDestination(r resource, d destinationRecord) {
 	if d == t.destination(r) {
 		return
 	}
-	list := aggregate.Join(string(d.destination), strconv.FormatBool(d.reached), d.rival,
+	list := aggregate.Join(string(d.destination), strconv.FormatBool(d.reached), strconv.FormatBool(d.exact), d.rival,
 		strconv.FormatUint(d.resolvedUntil, 10), strconv.FormatBool(d.replayed))
 	t.setString(r.part(destinationPart), string(list), 0)
 }
@@ -65,30 +67,34 @@ func aggBindCmd(t *txn, args [][]byte) resp.Value {
 		return errReply
 	}
 	destination := aggregate.Destination(args[2])
-	if errReply := t.bind(a, destination); errReply.IsError() {
+	if errReply := t.bind(a, destination, false); errReply.IsError() {
 		return errReply
 	}
 	return resp.Int64(destination.Key(string(a.resource)))
 }
 
-// bind records a worker's destination, or refuses it.
-func (t *txn) bind(a *aggregator, destination aggregate.Destination) (errReply resp.Value) {
-	d := t.destination(a.resource)
-	switch {
-	case !destination.Valid() || len(destination) > 2*maxLabel:
+// bind records a worker's destination, or refuses it. reached says whether the worker has found it in the database.
+func (t *txn) bind(a *aggregator, destination aggregate.Destination, reached bool) (errReply resp.Value) {
+	if !destination.Valid() || len(destination) > 2*maxLabel {
 		return errtext.Destination
-	case d.destination != "" && !d.destination.Conflicts(destination):
-		d.destination = d.destination.Refined(destination)
-	case d.destination == "" || !d.reached && t.isGivenUp(a):
+	}
+	d := t.destination(a.resource)
+	exact := reached && destination.IsTable()
+	conflicts := d.destination.SurelyConflicts(destination) || d.exact && exact && d.destination.Conflicts(destination)
+	switch {
+	case d.destination == "" || conflicts && !d.reached && t.isGivenUp(a):
 		d.destination = destination
 		if t.refusal(a.resource).destination == destination {
 			t.delete(a.part(refusalPart))
 		}
-	default:
+	case conflicts:
 		errReply = errtext.OtherDestination(a.shellWord(), d.destination, destination, a.shellWord())
 		return t.recordRefusal(a.resource, refusal{reply: errReply, destination: destination})
+	case exact, !d.destination.IsTable(): // the worker's says more
+		d.destination = destination
 	}
-	d.reached = d.reached || destination == aggregate.Unguarded
+	d.reached = d.reached || reached || destination == aggregate.Unguarded
+	d.exact = d.exact || exact
 	t.putDestination(a.resource, d)
 	return errReply
 }
@@ -129,7 +135,7 @@ func (t *txn) recordRefusal(r resource, f refusal) resp.Value {
 func (t *txn) adopt(a *aggregator, replayed bool) {
 	d := t.destination(a.resource)
 	if refused := t.refusal(a.resource).destination; refused != "" {
-		d.destination, d.reached = refused, refused == aggregate.Unguarded
+		d.destination, d.reached, d.exact = refused, refused == aggregate.Unguarded, false
 	}
 	d.resolvedUntil, d.replayed = a.generation, replayed
 	t.putDestination(a.resource, d)

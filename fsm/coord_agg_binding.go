@@ -38,11 +38,10 @@ func aggGuardCmd(t *txn, args [][]byte) resp.Value {
 	if errReply.IsError() {
 		return errReply
 	}
-	if errReply := t.bind(q.aggregator, q.next.Destination); errReply.IsError() {
+	if errReply := t.bind(q.aggregator, q.next.Destination, true); errReply.IsError() {
 		return errReply
 	}
 	q.record = t.destination(q.resource)
-	q.record.reached = true
 
 	verdict := t.judgeBinding(&q)
 	t.putDestination(q.resource, q.record)

@@ -84,7 +84,7 @@ func (w *boundWorker) attempt() resp.Value {
 		return reply
 	}
 	if reply.Elems[0].Str == verdictStore {
-		for row := range slices.Chunk(w.must("AGG.READ "+w.name+" "+token+" 0 FIELDS 1 n").Elems[1].Elems, 2) {
+		for row := range slices.Chunk(w.must("AGG.READ " + w.name + " " + token + " 0 FIELDS 1 n").Elems[1].Elems, 2) {
 			n, _ := strconv.ParseInt(row[1].Str, 10, 64)
 			if key := row[0].Str; key == w.db.deferred {
 				w.must("AGG.DEFER " + w.name + " " + token + " no-partition " + key)
@@ -245,6 +245,14 @@ func TestWorkerWithAnotherDestinationIsRefused(t *testing.T) {
 			t.Errorf("%s: got %s, and then %s", destination, show(reply), show(info))
 		}
 	}
+}
+
+func TestTableInTheDefaultSchemaDiffersFromOneInAnother(t *testing.T) {
+	w := &boundWorker{newHarness(t), newBoundDatabase(), "views", "table:views", lineage.Cluster{ID: "a", Lineage: "a"}}
+	w.wantStored()
+	w.readLog("a")
+	w.destination = "table:staging.views"
+	w.wantRefused("in the table views,", "staging.views")
 }
 
 func TestResolutionAdoptsARenamedTable(t *testing.T) {

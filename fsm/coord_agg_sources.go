@@ -102,7 +102,7 @@ func aggBeginCmd(t *txn, args [][]byte) resp.Value {
 	counted, start := t.position(r, source), t.fingerprint(r, source).Start
 	switch known := max(t.hash(r.part(sourcesPart)).Len(), t.hash(r.part(fingerprintsPart)).Len()); {
 	case aggregate.Skips(counted, first):
-		errReply = errtext.SkipsEvents(strconv.Quote(source), counted, first)
+		errReply = errtext.SkipsEvents(strconv.Quote(source), counted, first, r.shellWord(), resource(source).shellWord())
 	case counted != "":
 		return resp.OK
 	case aggregate.Before(start, first):

@@ -4,6 +4,7 @@ import asyncio
 import os
 import shutil
 import sqlite3
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any, Dict, List, Optional
 
 import phonond
@@ -281,16 +282,32 @@ class Servers:
             self.sql("DELETE FROM counts")
             self.sql("DELETE FROM phonond_aggregators")
 
-
-class PostgresTest(Servers, DeferredCase, PostgresCase):
-    SCHEMA = "public"
-
     def test_table_of_the_same_name_in_another_schema_is_refused(self) -> None:
         self.sql("CREATE SCHEMA staging")
+        self.addCleanup(self.sql, "DROP SCHEMA staging")
+        self.addCleanup(self.sql, "DROP TABLE staging.counts")
         self.create("staging.counts")
         self.count(10)
         self.refusal("staging.counts", 20, table="staging.counts")
         self.assertEqual(self.sql("SELECT * FROM staging.counts"), [])
+
+
+class PostgresTest(Servers, DeferredCase, PostgresCase):
+    SCHEMA = "public"
+
+    def test_only_one_of_two_aggregators_stores_a_source_at_the_same_moment(self) -> None:
+        self.count(0)
+        first = self.table()
+        self.name += ".new"
+        aggregators = first, self.table()
+        for views in aggregators:
+            views.add("home", {"n": 1}, source="log", position=0)
+        with ThreadPoolExecutor() as pool, self.connect() as holder:
+            holder.execute("INSERT INTO counts VALUES ('home', 0)")
+            closing = [pool.submit(views.close) for views in aggregators]
+            until(lambda: self.sql("SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock'") == [(2,)])
+        self.assertEqual({type(each.exception()) for each in closing}, {type(None), phonond.MismatchError})
+        self.assertEqual(self.totals(), {"home": 1})
 
     def test_deferred_rows_survive_a_restore_for_a_user_who_may_only_select_insert_and_update(self) -> None:
         self.sql("""DROP TABLE counts;

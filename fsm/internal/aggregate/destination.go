@@ -18,9 +18,10 @@ const (
 )
 
 // Valid reports whether d has one of the forms of a destination.
-func (d Destination) Valid() bool { return d == Store || d == Unguarded || d.isTable() }
+func (d Destination) Valid() bool { return d == Store || d == Unguarded || d.IsTable() }
 
-func (d Destination) isTable() bool {
+// IsTable reports whether the destination is a table.
+func (d Destination) IsTable() bool {
 	return len(d) > len(tablePrefix) && strings.HasPrefix(string(d), tablePrefix)
 }
 
@@ -38,35 +39,38 @@ func (d Destination) table() (schema, name string) {
 	return "", string(lower)
 }
 
-// SameTable reports whether both destinations are tables, and may be the same one.
+// SameTable reports whether both destinations are the same table. Their names must be resolved by the database, after
+// which only a table in MySQL's default database lacks a schema.
 func (d Destination) SameTable(other Destination) bool {
-	if !d.isTable() || !other.isTable() {
+	if !d.IsTable() || !other.IsTable() {
 		return false
 	}
 	schema, name := d.table()
 	otherSchema, otherName := other.table()
-	return name == otherName && (schema == otherSchema || schema == "" || otherSchema == "")
+	return name == otherName && schema == otherSchema
 }
 
-// Conflicts reports whether workers with the two destinations would split an aggregator's rows. A function may write
-// the table that another worker names.
+// Conflicts reports whether workers with two resolved destinations would split an aggregator's rows. A function may
+// write the table that another worker names.
 func (d Destination) Conflicts(other Destination) bool {
-	return (d == Unguarded) != (other == Unguarded) || d.isTable() && other.isTable() && !d.SameTable(other)
+	return (d == Unguarded) != (other == Unguarded) || d.IsTable() && other.IsTable() && !d.SameTable(other)
 }
 
-// Refined returns whichever of two destinations without a conflict says more.
-func (d Destination) Refined(other Destination) Destination {
-	if other.isTable() && (!d.isTable() || len(other) > len(d)) {
-		return other
+// SurelyConflicts is like Conflicts for names as users spell them, which may leave out any schema.
+func (d Destination) SurelyConflicts(other Destination) bool {
+	if !d.IsTable() || !other.IsTable() {
+		return d.Conflicts(other)
 	}
-	return d
+	schema, name := d.table()
+	otherSchema, otherName := other.table()
+	return name != otherName || schema != otherSchema && schema != "" && otherSchema != ""
 }
 
 // Key returns a number that is the same for all aggregators that may write one table. What a function writes is
 // unknown, so that is taken to depend on the aggregator's name.
 func (d Destination) Key(aggregator string) int64 {
 	name := aggregator
-	if d.isTable() {
+	if d.IsTable() {
 		_, name = d.table()
 	}
 	return int64(crc32.ChecksumIEEE([]byte(name)))
@@ -75,7 +79,7 @@ func (d Destination) Key(aggregator string) int64 {
 // String describes the destination in an error.
 func (d Destination) String() string {
 	switch {
-	case d.isTable():
+	case d.IsTable():
 		return "the table " + string(d[len(tablePrefix):])
 	case d == Store:
 		return "a function with a guard"
