@@ -96,7 +96,13 @@ func (a *rowsAttempt[K, V]) storeGuarded(ctx context.Context) (positions string,
 		return "", err
 	}
 
-	if len(a.deferred) > 0 { // the binding must hold these rows, because the positions move past their events
+	// The positions pass deferred rows, so the binding must hold them. And another aggregator may have stored the same
+	// source meanwhile: the locks on the table's rows have waited for its commit.
+	changed, err := tx.readBindings(ctx)
+	if err != nil {
+		return "", err
+	}
+	if changed || len(a.deferred) > 0 {
 		if _, err := a.judge(ctx, tx); err != nil {
 			return "", err
 		}

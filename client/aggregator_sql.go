@@ -4,6 +4,7 @@ import (
 	"context"
 	"database/sql"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -118,20 +119,27 @@ func (tx *guardedTx) read(ctx context.Context) error {
 	if err := tx.QueryRowContext(ctx, read, g.number, g.name).Scan(&tx.generation, &tx.positions); err != nil {
 		return err
 	}
+	_, err := tx.readBindings(ctx)
+	return err
+}
 
-	rows, err := tx.QueryContext(ctx, tx.sql(readBindings), tx.bindingKey, g.bindingNumber(), g.name)
+// readBindings reports whether the bindings differ from those that it has read before.
+func (tx *guardedTx) readBindings(ctx context.Context) (changed bool, _ error) {
+	rows, err := tx.QueryContext(ctx, tx.sql(readBindings), tx.bindingKey, tx.guard.bindingNumber(), tx.guard.name)
 	if err != nil {
-		return err
+		return false, err
 	}
 	defer rows.Close()
+	before := tx.bindings
+	tx.bindings = nil
 	for rows.Next() {
 		var binding string
 		if err := rows.Scan(&binding); err != nil {
-			return err
+			return false, err
 		}
 		tx.bindings = append(tx.bindings, binding)
 	}
-	return rows.Err()
+	return !slices.Equal(tx.bindings, before), rows.Err()
 }
 
 func (g *guard) findDialect(ctx context.Context, db sqltable.Transactor) (sqltable.Dialect, error) {

@@ -178,6 +178,31 @@ func TestSecondAggregatorOfASourceAndTableIsRefused(t *testing.T) {
 	}
 }
 
+func TestOnlyOneOfTwoAggregatorsStoresASourceAtTheSameMoment(t *testing.T) {
+	first, lines := newProgram(newPostgres(t)), slices.Repeat([]string{"/"}, 10)
+	second := first
+	second.name += ".new"
+	check(t, first.add(t, nil))
+	holder, err := first.DB.Begin()
+	check(t, err)
+	defer holder.Rollback()
+	_, err = holder.Exec("INSERT INTO views VALUES ('/', 0)")
+	check(t, err)
+
+	results := make(chan error, 2)
+	for _, p := range []program{first, second} {
+		go func() { results <- p.count(t, lines, 0) }()
+	}
+	until(t, func() error {
+		const query = "SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND datname = current_database()"
+		var waiting int
+		return errors.Join(first.DB.QueryRow(query).Scan(&waiting), equal(waiting, 2))
+	})
+	check(t, holder.Commit())
+	wantError(t, errors.Join(<-results, <-results), client.ErrMismatch, "would count twice")
+	first.wantCounted(t, lines)
+}
+
 func TestSecondAggregatorThatIsAcceptedCountsBesideTheFirst(t *testing.T) {
 	first, lines := newProgram(newSQLite(t)), logOf("/", 20)
 	second := first

@@ -126,12 +126,15 @@ class Transaction:
         lock = " FOR UPDATE" if self._dialect == MYSQL else ""
         [(generation, positions)] = self._session.query(_READ + lock, self._row)
         self.positions = _bytes(positions)
-        bindings = self._session.query(_READ_BINDINGS, (self._binding_key, *self._binding_row))
         if not callable(self._target):
             self._inspect(self._target)
         elif self._dialect == SQLITE:
             journals.check_commit(self._session, None)
-        return GuardRows(self._destination, int(generation), self.positions, [_bytes(each) for each, in bindings])
+        return GuardRows(self._destination, int(generation), self.positions, self.bindings())
+
+    def bindings(self) -> List[bytes]:
+        rows = self._session.query(_READ_BINDINGS, (self._binding_key, *self._binding_row))
+        return sorted(_bytes(each) for each, in rows)
 
     def _inspect(self, name: Name) -> None:
         if self._layout is None or is_stale(self._layout):

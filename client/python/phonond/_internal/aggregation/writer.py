@@ -219,8 +219,11 @@ class Writer:
                     self._set_aside(rejections)
                     rejections = []
             self._set_aside(rejections)  # after the commit, a retry would skip them
-            if self._deferred:  # the positions pass these rows, so the binding must hold them
-                permit = self._permit(guard)
+            # The positions pass deferred rows, so the binding must hold them. And another aggregator may have stored
+            # the same source meanwhile: the locks on the table's rows have waited for its commit.
+            latest = guard._replace(bindings=self._transaction.bindings())
+            if self._deferred or latest != guard:
+                permit = self._permit(latest)
             self._transaction.commit(self._attempt.claim.fence, permit)
         except UnexplainedError as failure:
             self._transaction.rollback()
