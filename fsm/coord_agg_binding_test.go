@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -462,4 +463,24 @@ func TestDamagedBindingIsRefused(t *testing.T) {
 	for _, damaged := range []string{"", "2" + binding[1:], binding[:len(binding)-8]} {
 		wantReply(t, w.do("AGG.GUARD", "views", "0", "store", "1", "", damaged, w.cluster.String()), errtext.Binding)
 	}
+}
+
+// machineWithBindings has each part that level 10 adds to an aggregator. Two further keys hold what a database does: a
+// binding, and sqlguard's marks.
+func machineWithBindings(t *testing.T) *machine {
+	w := &boundWorker{harnessAtLevel(t, feature.Bindings), newBoundDatabase(), "views", "table:main.views", lineage.Cluster{ID: "b", Lineage: "a"}}
+	w.wantStored()
+	w.db.deferred = "late"
+	w.readLog("a", "late")
+	w.attempt()
+	w.must("AGG.INDEX views u", "AGG.INDEX views u", "AGG.BEGIN views stream 5-0")
+	for range 3 { // each overflow makes a dead letter
+		w.must("AGG.ADD views FIELDS 1 n big 9223372036854775807")
+	}
+	w.do("AGG.BIND", "views", "unguarded")
+	w.do("SET", "binding", w.db.bindings["views"])
+	for _, mark := range w.do("REF.GUARD", "ann", "1", "0", "", w.cluster.String()).Elems[1].Elems {
+		w.do("RPUSH", "marks", cmp.Or(mark.Str, fmt.Sprint(mark.Int)))
+	}
+	return w.m
 }

@@ -249,6 +249,10 @@
 //     position at which it began if none is counted
 //   - ledger: a hash with a list for each deferred row, named "GENERATION:KEY": the generation that it has moved to, and
 //     its values. The empty name has the size of the rows that the next binding holds
+//   - older: a hash with the generation of each dead letter's predecessor for the same key
+//   - moved: a string with a token from the last time that a row moved to or from the dead letters
+//   - fold: a string that holds a list: the fold of AGG.INDEX, and its cursor
+//   - index.dead, index.rows.G: sorted sets of the keys in those parts, scored by their classes under the fold
 //
 // Its completions have the type "aggregator". A generation's payload is a list of the used fields, the sources'
 // positions as a URL query, and from level 10 each source's name and fingerprint. If "G.last" is "(unconfirmed)", the

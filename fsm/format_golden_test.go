@@ -53,17 +53,18 @@ func FuzzDecodeEntry(f *testing.F) {
 // The golden files were written by releases. Every later release must be able to read their snapshots.
 func TestSnapshotsMatchGoldenFiles(t *testing.T) {
 	for name, m := range map[string]*machine{
-		"snapshot-v1.hex":             sampleMachine(t),
-		"snapshot-v2.hex":             migratedMachine(t),
-		"snapshot-v3.hex":             machineWithChunks(t),
-		"snapshot-v4.hex":             machineWithReceipts(t),
-		"snapshot-v4-jobs.hex":        machineWithJobs(t),
-		"snapshot-v5.hex":             machineWithAbsoluteDeadline(t),
-		"snapshot-v6.hex":             machineWithAttempts(t),
-		"snapshot-v7.hex":             machineWithSessionOwners(t),
-		"snapshot-level7-records.hex": machineWithAggregator(t),
-		"snapshot-level8-records.hex": machineWithGuardedAggregator(t),
-		"snapshot-level9-records.hex": machineWithDeferredRow(t),
+		"snapshot-v1.hex":              sampleMachine(t),
+		"snapshot-v2.hex":              migratedMachine(t),
+		"snapshot-v3.hex":              machineWithChunks(t),
+		"snapshot-v4.hex":              machineWithReceipts(t),
+		"snapshot-v4-jobs.hex":         machineWithJobs(t),
+		"snapshot-v5.hex":              machineWithAbsoluteDeadline(t),
+		"snapshot-v6.hex":              machineWithAttempts(t),
+		"snapshot-v7.hex":              machineWithSessionOwners(t),
+		"snapshot-level7-records.hex":  machineWithAggregator(t),
+		"snapshot-level8-records.hex":  machineWithGuardedAggregator(t),
+		"snapshot-level9-records.hex":  machineWithDeferredRow(t),
+		"snapshot-level10-records.hex": machineWithBindings(t),
 	} {
 		path, got := filepath.Join("testdata", name), hex.Dump(snapshotBytes(t, m))
 		if *update {
