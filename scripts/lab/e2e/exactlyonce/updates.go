@@ -11,6 +11,7 @@
 //	merging      caches, with a fault of a worker at each step of the merge protocol; also for released clients
 //	storing      caches that write to PostgreSQL, with faults of the database and the cluster
 //	aggregating  aggregators that write to PostgreSQL, MariaDB and SQLite, with faults of all three kinds
+//	mixing       a test of its own, which uses the rig's workers: wrong clusters, databases, tables, names and files
 //
 // A new fault goes into a workload's table: merging/faults.go, storing/trials.go or aggregating/trials.go. The flags
 // are in updates.go.
@@ -23,6 +24,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"sync"
 	"time"
 
 	"phonond/scripts/harness/proctest"
@@ -40,7 +42,6 @@ func Run(ctx context.Context, args []string) (err error) {
 	fs := flag.NewFlagSet("updates", flag.ContinueOnError)
 	clients := fs.String("clients", "", "the `release, commit or directory` of the clients; "+
 		"default: this checkout, the only one for which storing and aggregating run")
-	servers := fs.String("servers", "", "the `release, commit or directory` of the servers; default: this checkout")
 	only := fs.String("only", "", "run what matches this `regexp`; "+
 		"names are like go/kill/after-merge-alone, python/random, asyncio/storing/outage and aggregating/kill/sqlite")
 	fs.BoolVar(&o.Short, "short", false, "run a sample of the experiments, and each trial briefly with one client")
@@ -66,21 +67,19 @@ func Run(ctx context.Context, args []string) (err error) {
 	if err != nil {
 		return err
 	}
-	version, err := rig.OpenVersion(ctx, *servers, filepath.Join(o.Dir, "servers"))
+	o.Server, err = proctest.Build(ctx, o.Dir)
 	if err != nil {
 		return err
 	}
-	o.Server, err = version.BuildServer(ctx)
+	o.Ctl, err = proctest.BuildPhononctl(ctx, o.Dir)
 	if err != nil {
 		return err
 	}
+	o.OldWorker = sync.OnceValues(func() (*rig.Program, error) { return rig.BuildOldWorker(ctx, filepath.Join(o.Dir, "old")) })
 
 	workloads := []rig.Workload{m.Workload()}
 	if *clients == "" {
-		workloads = append(workloads, storing.Workload)
-	}
-	if *clients == "" && *servers == "" {
-		workloads = append(workloads, aggregating.Workload)
+		workloads = append(workloads, storing.Workload, aggregating.Workload)
 	}
 	began := time.Now()
 	err = rig.Run(ctx, o, workloads...)

@@ -17,10 +17,8 @@ package aggregating
 import (
 	"context"
 	"slices"
-	"sync"
 	"time"
 
-	"phonond/scripts/harness/proctest"
 	"phonond/scripts/lab/e2e/exactlyonce/rig"
 )
 
@@ -33,10 +31,8 @@ var Workload = rig.Workload{
 
 // lab is what all trials share.
 type lab struct {
-	program  *rig.Program
-	ctl      string                       // the path of phononctl
-	servers  map[string]server            // by engine
-	buildOld func() (*rig.Program, error) // builds the workers of [proctest.OldestPeer], once
+	program *rig.Program
+	servers map[string]server // by engine
 }
 
 // parallel is how many trials run at a time.
@@ -58,12 +54,7 @@ func plan(o rig.Options) (selected []*trial) {
 
 func runTrials(ctx context.Context, r *rig.Rig) (err error) {
 	l := &lab{servers: map[string]server{}}
-	l.buildOld = sync.OnceValues(func() (*rig.Program, error) { return buildOldWorkers(ctx, r.Dir) })
 	l.program, err = r.Clients.BuildWorker(ctx)
-	if err != nil {
-		return err
-	}
-	l.ctl, err = proctest.BuildPhononctl(ctx, r.Dir)
 	if err != nil {
 		return err
 	}

@@ -123,8 +123,7 @@ func (t *trial) refuseUnguarded(ctx context.Context, option string) error {
 	return t.refuseAndResolve(ctx, unguarded, contents, option)
 }
 
-// emptied restarts the server without its data. Workers with a table refuse to store. Those with a store function warn
-// and go on. Either way, the table is rebuilt as they advise.
+// emptied restarts the server without its data. The workers refuse to store, and the table is rebuilt as they advise.
 func (t *trial) emptied(ctx context.Context) error {
 	empty, err := t.newServer(ctx)
 	if err != nil {
@@ -134,30 +133,7 @@ func (t *trial) emptied(ctx context.Context) error {
 	if err := t.db.replaceWith(ctx, empty); err != nil {
 		return err
 	}
-	if t.variant != withStore {
-		return t.refuseUnguarded(ctx, "--replay")
-	}
-	report, err := t.awaitReport(ctx, missing, t.workers...)
-	if err != nil {
-		return err
-	}
-	position, err := t.position(ctx)
-	if err := errors.Join(err, t.quitWorkers(ctx)); err != nil {
-		return err
-	}
-	if err := t.db.exec(ctx, "DELETE FROM totals; DELETE FROM phonond_aggregators"); err != nil {
-		return err
-	}
-	if err := errors.Join(t.resolve(ctx, report, "--replay"), t.eachWorker((*worker).start)); err != nil {
-		return err
-	}
-	// The replay runs at the source's pace, so it takes as long as the trial has. The timeout is for each step.
-	for step := int64(1000); step < position; step += 1000 {
-		if err := t.awaitStored(ctx, step); err != nil {
-			return err
-		}
-	}
-	return t.awaitStored(ctx, position)
+	return t.refuseUnguarded(ctx, "--replay")
 }
 
 // replaced brings up another cluster's database at the same address, which that cluster has written during the outage.
@@ -175,33 +151,23 @@ func (t *trial) replaced(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return t.refuseAndResolve(ctx, foreign, contents, "--replay")
+	report, err := t.awaitRefusal(ctx, foreign, contents)
+	if err != nil {
+		return err
+	}
+	return t.resolveWith(ctx, report, "--replay") // the error offers only --accept, which does without the lost events
 }
 
-// loseGuard returns a scenario that deletes the guard, but not the totals. With a table, each worker must refuse
-// to store. With a store function, each must warn, and go on.
+// loseGuard returns a scenario that deletes the guard, but not the totals. Each worker must refuse to store.
 func loseGuard(statement string) func(*trial, context.Context) error {
 	return func(t *trial, ctx context.Context) error {
-		defer t.sole.Store(nil)
 		lose := func(ctx context.Context, _ *injection) error {
 			t.markLogsRead()
 			return t.db.exec(ctx, statement)
 		}
-		if t.variant != withStore {
-			if err := t.inject(ctx, t.workers[0], point{command: "AGG.DONE", after: true}, []action{lose}); err != nil {
-				return err
-			}
-			return t.refuseUnguarded(ctx, "--accept")
+		if err := t.inject(ctx, t.workers[0], point{command: "AGG.DONE", after: true}, []action{lose}); err != nil {
+			return err
 		}
-		for _, w := range t.workers {
-			t.sole.Store(w)
-			if err := t.inject(ctx, w, point{command: "AGG.DONE", after: true}, []action{lose}); err != nil {
-				return fmt.Errorf("%s: %w", w.client, err)
-			}
-			if _, err := t.awaitReport(ctx, missing, w); err != nil {
-				return fmt.Errorf("%s: %w", w.client, err)
-			}
-		}
-		return nil
+		return t.refuseUnguarded(ctx, "--accept")
 	}
 }

@@ -16,7 +16,7 @@ import (
 // deletes each subset of it.
 var (
 	vitalParts = []string{".head", ".sources", ".rows.", ".completions", ".nodelist"}
-	otherParts = []string{".writers", ".dead", ".refcount"}
+	otherParts = []string{".writers", ".dead", ".refcount", ".destination", ".fingerprints"}
 )
 
 // deleteParts deletes keys of the aggregator while a worker stores a generation, before or after its commit.

@@ -6,22 +6,21 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
 
 	"phonond/scripts/harness/proctest"
 	"phonond/scripts/lab/e2e/exactlyonce/rig"
 )
 
-// In these scenarios, the workers of a second cluster or of another release write the database too.
+// In these scenarios, the workers of a second cluster or of another release use the database too.
 
 // withDev runs a worker of each client on a new "phonond dev", as a developer who tries the application would.
-func (t *trial) withDev(ctx context.Context, db database, flags []string, use func([]*worker) error) error {
+func (t *trial) withDev(ctx context.Context, db database, use func([]*worker) error) error {
 	dev, err := proctest.StartDev(ctx, t.Server, t.Dir, "--topology", "dev=1")
 	if err != nil {
 		return err
 	}
 	defer dev.Stop()
-	s := setup{program: t.program, label: "dev-", nodes: []string{dev.Addr(0)}, db: db, flags: flags}
+	s := setup{program: t.program, label: "dev-", nodes: []string{dev.Addr(0)}, db: db}
 	workers, err := t.startWorkers(s)
 	for _, w := range workers {
 		defer w.kill()
@@ -34,8 +33,8 @@ func (t *trial) withDev(ctx context.Context, db database, flags []string, use fu
 }
 
 // tryDev has a second cluster store some events in a database, and stop.
-func (t *trial) tryDev(ctx context.Context, db database, flags ...string) error {
-	return t.withDev(ctx, db, flags, func(workers []*worker) error { return flushAndQuit(ctx, workers) })
+func (t *trial) tryDev(ctx context.Context, db database) error {
+	return t.withDev(ctx, db, func(workers []*worker) error { return flushAndQuit(ctx, workers) })
 }
 
 func flushAndQuit(ctx context.Context, workers []*worker) error {
@@ -45,17 +44,18 @@ func flushAndQuit(ctx context.Context, workers []*worker) error {
 	return proctest.Parallel(len(workers), func(i int) error { return workers[i].quit(ctx) })
 }
 
-// devFirst has a second cluster use the database before the trial's cluster has the aggregator. The second one is
-// younger, so its generations are higher. For the opposite order, see [trial.rebuilt].
+// devFirst has "phonond dev" use the database twice before the trial's cluster has the aggregator. Its second run must
+// not be refused. It is younger than the trial's cluster, so its generations are higher. For the opposite order, see
+// [trial.rebuilt].
 func (t *trial) devFirst(ctx context.Context) error {
-	if err := t.tryDev(ctx, t.db); err != nil {
+	if err := errors.Join(t.tryDev(ctx, t.db), t.tryDev(ctx, t.db)); err != nil {
 		return err
 	}
 	contents, err := t.db.contents(ctx)
 	if err := errors.Join(err, t.startOwnWorkers(ctx)); err != nil {
 		return err
 	}
-	return t.refuseAndResolve(ctx, foreign, contents, "--replay")
+	return t.refuseAndResolve(ctx, foreign, contents, "--accept")
 }
 
 // undisturbed fails if a worker has asked for a command, other than one that was run.
@@ -66,50 +66,46 @@ func (t *trial) undisturbed(context.Context) error {
 	return nil
 }
 
-// devBetween returns a scenario in which a second cluster uses the database while the workers are stopped. flags are
-// for its workers.
-func devBetween(option string, flags ...string) func(*trial, context.Context) error {
-	return func(t *trial, ctx context.Context) error {
-		if err := t.quitWorkers(ctx); err != nil {
-			return err
-		}
-		if err := t.tryDev(ctx, t.db, flags...); err != nil {
-			return err
-		}
-		contents, err := t.db.contents(ctx)
-		if err := errors.Join(err, t.eachWorker((*worker).start)); err != nil {
-			return err
-		}
-		return t.refuseAndResolve(ctx, foreign, contents, option)
+// devBetween has a second cluster try the database while the workers are stopped.
+func (t *trial) devBetween(ctx context.Context) error {
+	if err := t.do(ctx, (*trial).quitWorkers, (*trial).refuseDev); err != nil {
+		return err
 	}
+	return errors.Join(t.eachWorker((*worker).start), t.awaitProgress(ctx), t.undisturbed(ctx))
 }
 
-// devBeside runs a second cluster at the same time, until the workers of one of the two refuse to store.
+// devBeside has a second cluster try the database while the workers run.
 func (t *trial) devBeside(ctx context.Context) error {
-	if err := t.withDev(ctx, t.db, nil, func(others []*worker) error {
-		_, err := t.awaitReport(ctx, "MISMATCH", append(others, t.workers...)...)
-		return err
-	}); err != nil {
-		return err
-	}
-	replays, err := t.settle(ctx)
-	t.Notef("%d replays", replays)
-	return err
+	return t.do(ctx, (*trial).refuseDev, (*trial).awaitProgress, (*trial).undisturbed)
 }
 
-func buildOldWorkers(ctx context.Context, dir string) (*rig.Program, error) {
-	old, err := rig.OpenVersion(ctx, proctest.OldestPeer, filepath.Join(dir, proctest.OldestPeer))
-	if err != nil {
-		return nil, err
-	}
-	return old.BuildWorker(ctx)
+// refuseDev expects each worker of a second cluster to refuse the database, and to store none of its own events.
+func (t *trial) refuseDev(ctx context.Context) error {
+	own := t.started
+	defer t.sole.Store(nil)
+	return t.withDev(ctx, t.db, func(workers []*worker) error {
+		t.started = own
+		for _, w := range workers {
+			t.sole.Store(w)
+			if _, err := t.awaitReport(ctx, foreign, w); err != nil {
+				return fmt.Errorf("%s: %w", w, err)
+			}
+		}
+		totals, err := t.db.totals(ctx)
+		for _, w := range workers {
+			if got, stored := totals[w.current().key]; stored {
+				err = errors.Join(err, fmt.Errorf("%s has stored %+v", w, got))
+			}
+		}
+		return err
+	})
 }
 
 // oldWorkersFirst has the workers of an old release create the guard, and store in it.
 func (t *trial) oldWorkersFirst(ctx context.Context) (err error) {
 	s := t.setup()
 	s.label = "old-"
-	s.program, err = t.buildOld()
+	s.program, err = t.OldWorker()
 	if err != nil {
 		return err
 	}

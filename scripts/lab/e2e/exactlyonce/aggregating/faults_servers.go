@@ -178,16 +178,27 @@ func (t *trial) recovery(ctx context.Context) error {
 	return err
 }
 
-// rebuilt replaces the cluster with an empty one at the same addresses. Only the database knows the source's position.
+// rebuilt replaces the cluster with an empty one at the same addresses, which the operator must admit to the guard. Only
+// the database knows the source's position.
 func (t *trial) rebuilt(ctx context.Context) error {
 	t.earlyEnds += 2
-	return t.RebuildCluster(ctx)
+	if err := t.RebuildCluster(ctx); err != nil {
+		return err
+	}
+	if _, err := t.awaitReport(ctx, foreign, t.workers...); err != nil { // the old cluster's last transaction is over
+		return err
+	}
+	contents, err := t.db.contents(ctx)
+	if err != nil {
+		return err
+	}
+	return t.refuseAndResolve(ctx, foreign, contents, "--accept")
 }
 
 // restored restores a new cluster from a backup that lacks generations which the database has stored.
 func (t *trial) restored(ctx context.Context) error {
 	backup := filepath.Join(t.Cluster.Dir(), "backup")
-	if _, err := t.phononctl(ctx, "backup", backup); err != nil {
+	if _, err := t.Phononctl(ctx, "backup", backup); err != nil {
 		return err
 	}
 	if err := errors.Join(t.awaitProgress(ctx), t.awaitProgress(ctx), t.eachWorker((*worker).kill)); err != nil {
@@ -204,9 +215,10 @@ func (t *trial) restored(ctx context.Context) error {
 func (t *trial) restoreIntoNewCluster(ctx context.Context, backup string) error {
 	t.readers.reading.Lock()
 	defer t.readers.reading.Unlock()
-	if err := t.rebuilt(ctx); err != nil {
+	t.earlyEnds += 2
+	if err := t.RebuildCluster(ctx); err != nil {
 		return err
 	}
-	_, err := t.phononctl(ctx, "restore", backup)
+	_, err := t.Phononctl(ctx, "restore", backup)
 	return err
 }

@@ -26,7 +26,7 @@ type injection struct {
 type action func(context.Context, *injection) error
 
 // The commit lies between AGG.REJECT and AGG.DONE.
-var commands = []string{"AGG.ADD", "AGG.CLAIM", "AGG.CHECK", "AGG.READ", "AGG.REJECT", "AGG.DONE"}
+var commands = []string{"AGG.ADD", "AGG.CLAIM", "AGG.GUARD", "AGG.READ", "AGG.REJECT", "AGG.DONE"}
 
 // atEachPoint returns a scenario that injects a fault before and after each command of each worker.
 func atEachPoint(actions ...action) func(*trial, context.Context) error {

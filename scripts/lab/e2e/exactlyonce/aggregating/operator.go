@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os/exec"
 	"regexp"
 	"slices"
 	"strings"
@@ -16,21 +15,11 @@ import (
 const (
 	behind    = "is behind"
 	foreign   = "was written by another cluster"
-	missing   = "is new or was emptied" // a warning
 	unguarded = "it has no guard"
 )
 
-// advice matches the command that such an error names.
-var advice = regexp.MustCompile(`phononctl (records resolve \S+ --replay)`)
-
-func (t *trial) phononctl(ctx context.Context, args ...string) (string, error) {
-	common := []string{"--config", "none", "--addr", t.Cluster.Nodes()[0].Addr()}
-	out, err := exec.CommandContext(ctx, t.ctl, append(common, args...)...).CombinedOutput()
-	if err != nil {
-		err = fmt.Errorf("phononctl %s: %w\n%s", strings.Join(args, " "), err, out)
-	}
-	return string(out), err
-}
+// advice matches the command that such an error names, without its option.
+var advice = regexp.MustCompile(`phononctl (records resolve \S+) --(?:replay|accept)`)
 
 // awaitReport waits until one of the workers logs a line that contains text and names a command.
 func (t *trial) awaitReport(ctx context.Context, text string, workers ...*worker) (line string, _ error) {
@@ -85,11 +74,11 @@ func (t *trial) awaitRefusal(ctx context.Context, cause, contents string) (repor
 // checkStatus fails unless status warns, and the command that it names shows the aggregator with the cause.
 func (t *trial) checkStatus(ctx context.Context, cause string) error {
 	const command = "records --failing"
-	status, err := t.phononctl(ctx, "status")
+	status, err := t.Phononctl(ctx, "status")
 	if err != nil || !strings.Contains(status, "phononctl "+command) {
 		return errors.Join(err, fmt.Errorf("status does not warn:\n%s", status))
 	}
-	records, err := t.phononctl(ctx, strings.Fields(command)...)
+	records, err := t.Phononctl(ctx, strings.Fields(command)...)
 	for line := range strings.Lines(records) {
 		if slices.Contains(strings.Fields(line), t.name) && strings.Contains(line, cause) {
 			return err
@@ -103,8 +92,11 @@ func (t *trial) resolve(ctx context.Context, report, option string) error {
 	if !strings.Contains(report, option) {
 		return fmt.Errorf("the report does not offer %s: %s", option, report)
 	}
-	command := strings.Replace(advice.FindStringSubmatch(report)[1], "--replay", option, 1)
-	_, err := t.phononctl(ctx, strings.Fields(command+" --yes")...)
+	return t.resolveWith(ctx, report, option)
+}
+
+func (t *trial) resolveWith(ctx context.Context, report, option string) error {
+	_, err := t.Phononctl(ctx, append(strings.Fields(advice.FindStringSubmatch(report)[1]), option, "--yes")...)
 	t.markLogsRead()
 	t.earlyEnds += 2
 	return err

@@ -3,6 +3,7 @@
 package aggregating
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -124,12 +125,15 @@ func (r *readers) pick(ofSource bool) counter {
 		run := runs[len(runs)-1-rand.IntN(min(len(runs), recentRuns))]
 		return counter{run.key, 1, 1, func() (int64, error) { return run.flushed.Load(), nil }, run.added}
 	}
-	key := 1 + rand.Int64N(sourceKeys-1) // not the rejected one, because dead letters do not count
+	key := rand.Int64N(sourceKeys)
+	if r.trial.losesState { // the dead letters of the rejected key may be lost
+		key = 1 + rand.Int64N(sourceKeys-1)
+	}
 	counted := func() (int64, error) {
 		position, err := r.position()
 		return expected(key, position).N, err
 	}
-	return counter{fmt.Sprint(key), key, sourceKeys, counted, counted}
+	return counter{fmt.Sprint(key), cmp.Or(key, sourceKeys), sourceKeys, counted, counted}
 }
 
 // position asks the first node that answers, because the scenario starts and stops them meanwhile.

@@ -85,9 +85,8 @@ var trials = []kind{
 	{name: "guard-row", on: all, scenario: loseGuard("DELETE FROM phonond_aggregators"), mismatches: true},
 	{name: "guard-table", on: all, scenario: loseGuard("DROP TABLE phonond_aggregators"), mismatches: true},
 	{name: "dev-before", on: tables, begin: (*trial).devFirst, scenario: (*trial).undisturbed, losesState: true},
-	{name: "dev-after", on: all, short: postgresOnly, scenario: devBetween("--replay"), losesState: true},
-	{name: "dev-accept", on: tables, scenario: devBetween("--accept", "-events", "0"), mismatches: true},
-	{name: "dev-beside", on: tables, scenario: (*trial).devBeside, losesState: true},
-	{name: "release", on: postgresBoth, begin: (*trial).oldWorkersFirst, scenario: (*trial).mixedReleases},
+	{name: "dev-after", on: all, short: postgresOnly, scenario: (*trial).devBetween},
+	{name: "dev-beside", on: tables, scenario: (*trial).devBeside},
+	{name: "release", on: all, begin: (*trial).oldWorkersFirst, scenario: (*trial).mixedReleases},
 	{name: "types", on: servers, short: postgresOnly, scenario: (*trial).shareTypes, standalone: true}, // SQLite has no decimals
 }

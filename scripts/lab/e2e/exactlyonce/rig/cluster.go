@@ -5,8 +5,11 @@ package rig
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
+	"os/exec"
 	"slices"
+	"strings"
 	"time"
 
 	"phonond/redisproto/resp"
@@ -42,6 +45,21 @@ func (r *Rig) startCluster(ctx context.Context) (*proctest.Cluster, error) {
 func (t *Trial) Call(args ...string) (resp.Value, error) {
 	nodes := t.Cluster.Nodes()
 	return nodes[max(0, slices.IndexFunc(nodes, (*proctest.Node).Running))].Call(args...)
+}
+
+// Phononctl runs a command against the first node, and returns its output.
+func (t *Trial) Phononctl(ctx context.Context, args ...string) (string, error) {
+	return Phononctl(ctx, t.Ctl, t.Cluster.Nodes()[0], args...)
+}
+
+// Phononctl runs a command of the given program against a node, and returns its output.
+func Phononctl(ctx context.Context, program string, n *proctest.Node, args ...string) (string, error) {
+	common := []string{"--config", "none", "--addr", n.Addr()}
+	out, err := exec.CommandContext(ctx, program, append(common, args...)...).CombinedOutput()
+	if err != nil {
+		err = fmt.Errorf("phononctl %s: %w\n%s", strings.Join(args, " "), err, out)
+	}
+	return string(out), err
 }
 
 // RebuildCluster replaces the trial's own cluster with an empty one at the same addresses.

@@ -68,6 +68,12 @@ type Link struct {
 // Disconnect closes the connection on the worker's side only, so a paused request is still delivered.
 func (l *Link) Disconnect() { l.worker.Close() }
 
+// Sever closes the connection, so a paused request is lost.
+func (l *Link) Sever() {
+	l.severed.Store(true)
+	l.worker.Close()
+}
+
 // drainTimeout bounds the wait for replies to the writes of a worker that has disconnected. It exceeds a node's
 // request timeout.
 const drainTimeout = 20 * time.Second
@@ -107,8 +113,7 @@ func (p *Proxy) Cut(node string) {
 	defer p.mu.Unlock()
 	for l := range p.links {
 		if node == "" || l.node.RemoteAddr().String() == node {
-			l.severed.Store(true)
-			l.worker.Close()
+			l.Sever()
 		}
 	}
 }

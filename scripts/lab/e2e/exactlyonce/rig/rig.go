@@ -4,7 +4,7 @@
 //
 //	rig.go      the options, what a workload is, and the order in which trials run
 //	trial.go    one trial: its line of output, its workers and their logs, and waiting for a condition
-//	cluster.go  starts, rebuilds and recovers clusters
+//	cluster.go  starts, rebuilds and recovers clusters, and runs phononctl
 //	version.go  builds servers and workers from this checkout or from a release
 //	worker.go   a worker's process, and the lines that it reads and prints
 //	proxy.go    pauses, drops, delays and counts the messages between a worker and the nodes
@@ -26,10 +26,14 @@ import (
 type Options struct {
 	Clients *Version
 	Server  string         // path of phonond
+	Ctl     string         // path of phononctl
 	Dir     string         // an existing directory for binaries and data
 	Only    *regexp.Regexp // matches names such as go/kill/after-merge-alone and aggregating/kill/sqlite
 	Short   bool           // fewer trials or clients, and short faults
 	Timeout time.Duration  // after this time a call or a worker counts as hung, and an event as lost
+
+	// OldWorker builds the worker of [proctest.OldestPeer] when it is first called.
+	OldWorker func() (*Program, error)
 }
 
 // Workload is a way to get events into a database, with the faults that it must survive.

@@ -93,6 +93,15 @@ func (v *Version) BuildPortableWorker(ctx context.Context, role string) (*Progra
 	return p, proctest.BuildFrom(ctx, v.source, filepath.Join(dir, role+".go"), p.binary, filepath.Join(dir, "main.go"))
 }
 
+// BuildOldWorker builds the worker of [proctest.OldestPeer] in dir, which it creates.
+func BuildOldWorker(ctx context.Context, dir string) (*Program, error) {
+	old, err := OpenVersion(ctx, proctest.OldestPeer, dir)
+	if err != nil {
+		return nil, err
+	}
+	return old.BuildWorker(ctx)
+}
+
 func (v *Version) program(name, dir string) *Program {
 	return &Program{
 		binary:     filepath.Join(v.dir, name),

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 	"strings"
 	"time"
 
@@ -81,28 +82,27 @@ func (t *trial) recovery(ctx context.Context) error {
 	return err
 }
 
-// dropPossiblyStored waits until no record is left. It drops those that a recovery has brought back, as an operator does
-// who finds them in the database. If one was not stored, its events are missing in the end.
+// dropPossiblyStored waits until no record is left, and drops those that sqlguard has set aside as possibly stored. The
+// database had all acknowledged events before the failure, so the ledger shows if one of them was needed.
 func (t *trial) dropPossiblyStored(ctx context.Context) error {
 	return t.Await(ctx, func() error {
 		records, err := t.records()
-		if err != nil || len(records) == 0 {
-			return err
-		}
 		for _, r := range records {
-			if r.Field("state").Str == "dead" && strings.HasPrefix(r.Field("error").Str, "possibly stored") {
-				if _, err := t.Call("REF.DROP", r.Field("resource").Str, fmt.Sprint(r.Field("generation").Int)); err != nil {
-					return err
-				}
+			if r.Field("state").Str != "dead" || !strings.Contains(r.Field("error").Str, "possibly stored") {
+				err = errors.Join(err, errors.New("a record remains: "+describe(r)))
+				continue
 			}
+			generation := fmt.Sprint(r.Field("generation").Int)
+			_, dropErr := t.Phononctl(ctx, "records", "drop", r.Field("resource").Str, generation, "--yes")
+			err = errors.Join(err, dropErr)
 		}
-		return fmt.Errorf("%d records remain, such as %s", len(records), describe(records[0]))
+		return err
 	})
 }
 
 // rebuilt replaces the cluster with an empty one at the same addresses. The workers keep running, with events in
-// their caches, and the database keeps the old cluster's generations. The guard refuses the new cluster until an
-// operator accepts it.
+// their caches, and the database keeps the old cluster's generations. So nothing is stored until the operator has run
+// the command in the error.
 func (t *trial) rebuilt(ctx context.Context) error {
 	if err := t.feed(ctx, t.duration(5*time.Second), "cached"); err != nil {
 		return err
@@ -113,28 +113,37 @@ func (t *trial) rebuilt(ctx context.Context) error {
 	if err := t.eachFleet(func(f *fleet) error { return f.workers[0].hold(ctx, "cached") }); err != nil {
 		return err
 	}
-	if err := t.RebuildCluster(ctx); err != nil {
+	before, err := t.rows(ctx)
+	if err := errors.Join(err, t.RebuildCluster(ctx)); err != nil {
 		return err
 	}
-	if err := t.feed(ctx, 0, "cached"); err != nil {
+	if err := t.feed(ctx, t.duration(5*time.Second), "cached"); err != nil {
 		return err
 	}
-	if err := t.acceptTable(ctx); err != nil {
+	command, err := t.awaitAdvice(ctx)
+	if err != nil {
 		return err
 	}
-	return t.feed(ctx, t.duration(5*time.Second), "cached")
+	if rows, err := t.rows(ctx); err != nil || len(rows) != len(before) {
+		return errors.Join(err, fmt.Errorf("the table had %d rows, and has %d despite the mismatch", len(before), len(rows)))
+	}
+	_, err = t.Phononctl(ctx, append(command, "--yes")...)
+	return err
 }
 
-// acceptTable waits for a record that the guard has refused, and resolves that one.
-func (t *trial) acceptTable(ctx context.Context) error {
-	return t.Await(ctx, func() error {
+var advice = regexp.MustCompile(`^MISMATCH .* "phononctl (records resolve [^"]+)"`)
+
+// awaitAdvice waits until a record is refused, and returns the command that its error names.
+func (t *trial) awaitAdvice(ctx context.Context) (command []string, _ error) {
+	err := t.Await(ctx, func() error {
 		records, err := t.records()
 		for _, r := range records {
-			if strings.HasPrefix(r.Field("error").Str, "MISMATCH ") {
-				_, err := t.Call("REF.RESOLVE", r.Field("resource").Str)
-				return err
+			if match := advice.FindStringSubmatch(r.Field("error").Str); match != nil {
+				command = strings.Fields(match[1])
+				return nil
 			}
 		}
-		return errors.Join(err, errors.New("the guard has refused no record of the new cluster"))
+		return errors.Join(err, errors.New("no record has a mismatch that names a command"))
 	})
+	return command, err
 }

@@ -4,6 +4,7 @@ package storing
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -94,4 +95,31 @@ func (t *trial) fields(ctx context.Context) error {
 	return t.eachFleet(func(f *fleet) error {
 		return t.Await(ctx, func() error { return f.workers[0].must(ctx, "flush") })
 	})
+}
+
+// mixedReleases lets the workers of an old release write the guards. Current ones then join them, and all store the same
+// resources: in turn, and then as they come.
+func (t *trial) mixedReleases(ctx context.Context) error {
+	if err := errors.Join(t.feed(ctx, time.Second, "common"), t.awaitStored(ctx)); err != nil {
+		return err
+	}
+	if err := t.eachFleet(func(f *fleet) error {
+		old := f.workers[0]
+		if err := t.startWorker(t.program, f, ""); err != nil {
+			return err
+		}
+		current := f.workers[len(f.workers)-1]
+		if err := current.awaitReply(ctx, "start", "ok"); err != nil {
+			return err
+		}
+		for _, w := range []*worker{current, old, current, old} {
+			if err := errors.Join(w.set(ctx, "common"), w.must(ctx, "flush"), w.merge(ctx)); err != nil {
+				return err
+			}
+		}
+		return nil
+	}); err != nil {
+		return err
+	}
+	return t.feed(ctx, t.duration(10*time.Second), "common")
 }

@@ -37,6 +37,9 @@ type lab struct {
 
 func plan(o rig.Options) (selected []*trial) {
 	for i, k := range trials {
+		if k.oldWorkers && o.Short && o.Only.String() == "" {
+			continue
+		}
 		t := &trial{kind: k}
 		for _, client := range rig.Clients {
 			if o.Only.MatchString(client + "/storing/" + k.name) {

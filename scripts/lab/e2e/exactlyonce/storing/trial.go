@@ -56,11 +56,17 @@ func (t *trial) run(ctx context.Context, base *rig.Trial) (err error) {
 	if err := t.createDatabase(starting); err != nil {
 		return err
 	}
+	program := t.program
+	if t.oldWorkers {
+		if program, err = t.OldWorker(); err != nil {
+			return err
+		}
+	}
 	for _, client := range t.clients {
 		f := &fleet{client: client, collection: t.name + "-" + client}
 		t.fleets = append(t.fleets, f)
 		for _, flags := range t.flags {
-			if err := t.startWorker(f, flags); err != nil {
+			if err := t.startWorker(program, f, flags); err != nil {
 				return err
 			}
 		}

@@ -15,6 +15,7 @@ type kind struct {
 
 	ownPostgres, ownCluster bool // the scenario stops the servers
 	metered                 bool // the workers' traffic is counted
+	oldWorkers              bool // the fleets start with the oldest supported release, so it is no part of a short run
 }
 
 var (
@@ -35,4 +36,5 @@ var trials = []kind{
 	{name: "fields", scenario: (*trial).fields, flags: []string{"", "-clicks", "-clicks"}},
 	{name: "recovery", scenario: (*trial).recovery, flags: plain, ownCluster: true},
 	{name: "rebuilt", scenario: (*trial).rebuilt, flags: plain, ownCluster: true},
+	{name: "release", scenario: (*trial).mixedReleases, flags: plain, oldWorkers: true},
 }

@@ -22,8 +22,8 @@ import (
 //	usage               reply with the bytes of live memory, and the number of threads or goroutines
 //	quit                close the cache and the process, and exit
 //
-// At startup and after each command it prints "ok", or "error" with "pending", "dead" or "other" and a text.
-// Whenever it is asked to store records, it prints "try RESOURCE GENERATION ...".
+// At startup and after each command it prints "ok", or "error" with "pending", "mismatch", "dead" or "other" and a
+// text. Whenever it is asked to store records, it prints "try RESOURCE GENERATION ...".
 type worker struct {
 	*rig.Worker
 	trial  *trial
@@ -35,7 +35,7 @@ type worker struct {
 	commands atomic.Int64 // REF.* commands
 }
 
-func (t *trial) startWorker(f *fleet, flags string) error {
+func (t *trial) startWorker(program *rig.Program, f *fleet, flags string) error {
 	w := &worker{trial: t, fleet: f}
 	log, err := t.NewLog(fmt.Sprint(f.client, "-", len(f.workers)))
 	if err != nil {
@@ -52,7 +52,7 @@ func (t *trial) startWorker(f *fleet, flags string) error {
 		t.Cleanup(w.proxy.Close)
 		addrs = []string{w.proxy.Addr()}
 	}
-	cmd := t.program.Command(f.client,
+	cmd := program.Command(f.client,
 		"-role", "storing",
 		"-addr", strings.Join(addrs, ","),
 		"-name", f.collection,

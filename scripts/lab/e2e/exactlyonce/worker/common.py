@@ -5,13 +5,15 @@ import asyncio
 import logging
 import os
 import time
-from typing import Any, Callable, List, Tuple
+from typing import Any, Callable, List, Tuple, Type
 
 import phonond
 
 parser = argparse.ArgumentParser()
 parser.add_argument("-client", choices=["python", "asyncio"])
-parser.add_argument("-role", choices=["merging", "storing", "aggregating", "read", "meter"], required=True)
+parser.add_argument(
+    "-role", choices=["merging", "storing", "aggregating", "read", "meter", "counting", "recording"], required=True)
+parser.add_argument("-db", type=int, default=0, help="the number of the cluster's database")
 parser.add_argument("-addr", type=lambda text: text.split(","), help="nodes, separated by commas")
 parser.add_argument("-name", help="the aggregator, or the collection of the records")
 parser.add_argument("-database", help="the URL of PostgreSQL, mysql:SOCKET/NAME or sqlite:PATH")
@@ -29,6 +31,7 @@ group.add_argument("-clicks", action="store_true", help="put every other event i
 group = parser.add_argument_group("aggregators")
 group.add_argument("-stores", action="store_true", help="a meter stores")
 group.add_argument("-callback", action="store_true", help="use store instead of table")
+group.add_argument("-table", help="the table of the roles counting and recording")
 group.add_argument("-key", help="the key of this process's own events")
 group.add_argument("-tally", help="a file whose size counts this process's own events")
 group.add_argument("-every", type=float, default=1, help="the interval, in seconds")
@@ -49,6 +52,18 @@ def on_this_loop() -> Run:
 def say(*words: object) -> None:
     """Writes a line with one system call, so that neither a thread nor a signal handler can split it."""
     os.write(1, (" ".join(map(str, words)) + "\n").encode())
+
+
+def say_error(error: Exception, *pending: Type[Exception]) -> None:
+    """:param pending: further exceptions that leave a record in the cluster"""
+    kind = "other"
+    if isinstance(error, phonond.MismatchError):
+        kind = "mismatch"
+    elif isinstance(error, phonond.DeadLetterError):
+        kind = "dead"
+    elif isinstance(error, (phonond.PendingError, *pending)):
+        kind = "pending"
+    say("error", kind, f"{type(error).__name__}:", *str(error).split())
 
 
 def pairs(words: List[str]) -> List[Tuple[str, str]]:

@@ -180,10 +180,12 @@ func reply(err error) {
 	case err == nil:
 		fmt.Println("ok")
 		return
+	case errors.Is(err, client.ErrMismatch):
+		kind = "mismatch"
 	case errors.Is(err, client.ErrDeadLetter):
 		kind = "dead"
 	case errors.Is(err, client.ErrPending):
 		kind = "pending"
 	}
-	fmt.Printf("error %s %.1000q\n", kind, err)
+	fmt.Printf("error %s %.2000s\n", kind, strings.ReplaceAll(err.Error(), "\n", " "))
 }

@@ -15,7 +15,7 @@ import psycopg
 from phonond import sqlguard
 from phonond._internal.jobs import scheduler
 
-from common import Run, on_this_loop, options, pairs, retry, say
+from common import Run, on_this_loop, options, pairs, retry, say, say_error
 
 INSERT = "INSERT INTO events (resource, event) SELECT %s, unnest(%s::text[])"
 events = itertools.count()
@@ -110,12 +110,8 @@ def serve(kind: Callable[..., Events], process: Any, cache: Any, run: Run) -> No
             else:
                 run({"merge": cache.merge_all, "flush": cache.expire_all, "quit": process.close}[command]())
             say("ok")
-        except phonond.DeadLetterError as error:
-            say("error dead", repr(error))
-        except (phonond.PendingError, psycopg.Error) as error:  # a flush also raises the exception of execute
-            say("error pending", repr(error))
         except Exception as error:
-            say("error other", repr(error))
+            say_error(error, psycopg.Error)  # a flush also raises the exception of execute
 
 
 async def serve_async(client: phonond.Client) -> None:
