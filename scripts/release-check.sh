@@ -43,7 +43,8 @@ neighbours debian
 bench debian
 performance debian
 tables debian micromamba
-updates debian
+updates debian history
+mixups debian
 upgrade debian history
 operations
 mirror debian root micromamba

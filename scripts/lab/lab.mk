@@ -60,7 +60,7 @@ DEFECTS ?= .
 
 .PHONY: planted
 planted: ## Plants known defects in the code, and counts the seeds needed to find each.
-	$(GO_ALL) test -count=1 -timeout 24h -v $(PLANTED) -planted '$(DEFECTS)'
+	$(GO_ALL) test -count=1 -timeout 24h -v $(PLANTED) -run PlantedDefects -planted '$(DEFECTS)'
 
 # Example: TORTURE="-duration 10m -topology a=2,b=2,c=1"
 .PHONY: torture
@@ -87,11 +87,19 @@ upgrade: lab ## Runs a rolling upgrade from 0.7.0 to this version, under load.
 UPDATES_WORKERS = $(addprefix $(CURDIR)/scripts/lab/,e2e/exactlyonce/worker \
 	bench/newkeys/worker.py bench/aggregate/worker.py e2e/snippets/testdata/count_under_lock.py)
 
-# Examples: UPDATES="-servers 0.7.0", UPDATES="-only aggregating", UPDATES="-only go/storing/outage"
+# Examples: UPDATES="-clients 0.7.0", UPDATES="-only aggregating", UPDATES="-only go/storing/outage"
 .PHONY: updates
 updates: updates-tools lab ## Injects faults into merges, databases and the cluster, and checks that each update is stored once.
 	cd client/python && for worker in $(UPDATES_WORKERS); do /usr/bin/mypy $$worker || exit; done && /usr/bin/python3 -m flake8 $(UPDATES_WORKERS)
 	exec bin/lab updates $(UPDATES)
+
+# MIXUPS="-first 7" repeats a seed. DEFECTS selects the checks to switch off.
+MIXUPS ?= -seeds 10
+
+.PHONY: mixups
+mixups: updates-tools ## Mixes up clusters, databases, tables, names and files. Then verifies that the test fails without each check.
+	$(GO_ALL) test -count=1 -vet=off -timeout 1h $(MIXING) $(MIXUPS)
+	$(GO_ALL) test -count=1 -vet=off -timeout 1h -v $(PLANTED) -run MixUps -planted '$(DEFECTS)'
 
 .PHONY: updates-tools
 updates-tools:

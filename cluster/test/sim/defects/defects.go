@@ -15,7 +15,7 @@ import (
 	"strings"
 )
 
-// All lists the defects.
+// All lists the defects of "make planted".
 var All = slices.Concat(typical, released, procedures, sessions, locks, blind)
 
 // Defect is a mutation of the source code, applied through a build overlay.

@@ -25,7 +25,8 @@ import (
 // it.
 func TestDefectEditsApplyAndTypeCheck(t *testing.T) {
 	packages := map[string]bool{}
-	for _, d := range All {
+	all := slices.Concat(All, Guards)
+	for _, d := range all {
 		packages[proctest.Package(path.Dir(d.File))] = true
 		for name := range d.Also {
 			packages[proctest.Package(path.Dir(name))] = true
@@ -34,7 +35,7 @@ func TestDefectEditsApplyAndTypeCheck(t *testing.T) {
 	listed := list(t, slices.Collect(maps.Keys(packages))...)
 	fset := token.NewFileSet()
 	imports := importer.ForCompiler(fset, "gc", func(path string) (io.ReadCloser, error) { return os.Open(listed[path].Export) })
-	planted, err := Plant("../../../..", All)
+	planted, err := Plant("../../../..", all)
 	if err != nil {
 		t.Fatal(err)
 	}

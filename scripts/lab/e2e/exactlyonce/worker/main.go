@@ -18,8 +18,9 @@ import (
 )
 
 var (
-	role     = flag.String("role", "", "merging, storing, aggregating, read or meter")
+	role     = flag.String("role", "", "merging, storing, aggregating, read, meter, counting or recording")
 	addr     = flag.String("addr", "", "nodes, separated by commas")
+	redisDB  = flag.Int("db", 0, "the number of the cluster's database")
 	name     = flag.String("name", "", "the aggregator, or the collection of the records")
 	database = flag.String("database", "", "the URL of PostgreSQL, mysql:SOCKET/NAME or sqlite:PATH")
 	ttl      = flag.Float64("ttl", 10, "the TTL of a cache's session, in seconds")
@@ -35,7 +36,7 @@ func main() {
 	if !ok {
 		log.Fatalf("unknown role %q: see -help", *role)
 	}
-	c, err := client.New(client.Config{Addrs: strings.Split(*addr, ",")})
+	c, err := client.New(client.Config{Addrs: strings.Split(*addr, ","), DB: *redisDB})
 	check(err)
 	run(context.Background(), c)
 }

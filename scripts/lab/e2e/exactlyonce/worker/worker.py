@@ -5,4 +5,5 @@ from importlib import import_module
 from common import options
 
 # Only the role's module is imported, because the others need drivers, and APIs that released packages lack.
-import_module("respond" if options.role in ("read", "meter") else options.role).main()
+MODULES = {"read": "respond", "meter": "respond", "counting": "mixing", "recording": "mixing"}
+import_module(MODULES.get(options.role, options.role)).main()
