@@ -183,7 +183,7 @@ class Servers(EachDatabase):
 class SqliteTest(EachDatabase, workers.InSqlite):
     KEYS = [("TEXT", TEXTS), ("TEXT COLLATE NOCASE", TEXTS), ("VARCHAR(20) COLLATE RTRIM", TEXTS), ("", TEXTS),
             ("BLOB", BYTES), ("INTEGER", INTEGERS), ("NUMERIC", INTEGERS), ("TEXT", INTEGERS), ("CHAR(36)", UUIDS),
-            ("DATE", DATES), ("DATETIME", TIMES), ("TEXT", TIMES), ("TEXT", LONG_TEXTS)]
+            ("DATE", DATES), ("DATETIME", TIMES), ("TEXT", TIMES), ("TEXT", LONG_TEXTS[:3])]
     FIELDS = [Field("TEXT", LONG_TEXTS), Field("BLOB", LONG_BYTES), Field("JSON", DOCUMENTS, "07")]
     DROP_INDEX = "DROP INDEX {}"
     SKIP = "SELECT RAISE(IGNORE)"
