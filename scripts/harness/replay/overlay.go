@@ -26,6 +26,12 @@ func init() {
 	IdleOnMutexes = runtime.ReplayIdleOnMutexes
 }`
 
+// The maps whose keys have 32 or 64 bits inline their hash function.
+const (
+	inlinedHash  = "if memHashAESImplemented && UseAeshash {"
+	replayedHash = "if k := key; true { hash = m.replayHash(typ, abi.NoEscape(unsafe.Pointer(&k)), m.seed) } else @"
+)
+
 // edits patch the standard library. An anchor must occur exactly count times in its file, so that a Go release which
 // moves it is noticed. In a replacement, @ stands for the anchor.
 var edits = []struct {
@@ -48,7 +54,8 @@ var edits = []struct {
 	{"math/rand/rand.go", 1, "runtime_rand runtime.rand", "runtime_rand runtime.replayRand"},
 	{"math/rand/v2/rand.go", 1, "runtime_rand runtime.rand", "runtime_rand runtime.replayRand"},
 	{"os/tempfile.go", 1, "runtime_rand runtime.rand", "runtime_rand runtime.replayUnseeded"},
-	{"runtime/rand.go", 1, "mp.cheaprand = rand()", "mp.cheaprand = seed[0]"},
+	{"runtime/rand.go", 1, "mp.cheaprand = uint32(rand())", "mp.cheaprand = uint32(seed[0])"},
+	{"runtime/rand.go", 1, "mp.cheaprand64 = rand()", "mp.cheaprand64 = seed[1]"},
 	{"runtime/proc.go", 1, "fn := main_main", "replay.outside.Store(uint64(nanotime())); @"},
 	{"crypto/internal/fips140/drbg/rand.go", 1, "func Read(b []byte) {", "@ if runtime.ReplayRead(b) { return }"},
 	{"crypto/internal/fips140/drbg/rand.go", 1, "import (", `@ "runtime"`},
@@ -68,9 +75,9 @@ var edits = []struct {
 	{"unique/handle.go", 1, "import (", `@ "sync"`},
 	{"internal/runtime/maps/map.go", 5, "typ.Hasher(", "m.replayHash(typ, "},
 	{"internal/runtime/maps/table.go", 4, "typ.Hasher(key, m.", "m.replayHash(typ, key, m."},
-	{"internal/runtime/maps/runtime.go", 3, "typ.Hasher(", "m.replayHash(typ, "},
-	{"internal/runtime/maps/runtime_fast32.go", 4, "typ.Hasher(", "m.replayHash(typ, "},
-	{"internal/runtime/maps/runtime_fast64.go", 4, "typ.Hasher(", "m.replayHash(typ, "},
+	{"internal/runtime/maps/runtime.go", 2, "typ.Hasher(", "m.replayHash(typ, "},
+	{"internal/runtime/maps/runtime_fast32.go", 3, inlinedHash, replayedHash},
+	{"internal/runtime/maps/runtime_fast64.go", 3, inlinedHash, replayedHash},
 	// Goroutines yield, stall and pause.
 	{"runtime/runtime2.go", 1, "valgrindStackID uintptr", "@; replayProcess uint8; replayLocks int32"},
 	{"runtime/proc.go", 1, "newg.bubble = callergp.bubble", "@; newg.replayProcess, newg.replayLocks = callergp.replayProcess, 0"},
