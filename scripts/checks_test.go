@@ -1,6 +1,7 @@
 package scripts_test
 
 import (
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -50,7 +51,7 @@ func TestArchiveCheckNamesPackagesAboveTheirLimit(t *testing.T) {
 	const embeds = "package p\n\nimport _ \"embed\"\n\n//go:embed data\nvar Data string\n"
 	dir, data := t.TempDir(), strings.Repeat("x", 11_000_000)
 	writeFiles(t, dir, map[string]string{
-		"go.mod": "module m\n\ngo 1.26\n", "small/p.go": "package p\n", "broken/p.go": "package p\n\nvar _ = undefined\n",
+		"go.mod": "module m\n\ngo 1.27\n", "small/p.go": "package p\n", "broken/p.go": "package p\n\nvar _ = undefined\n",
 		"large/p.go": embeds, "large/data": data, "fsm/p.go": embeds, "fsm/data": data,
 	})
 	if out, err := shell(t, dir, `"$SCRIPTS/check-archives.sh" ./small ./fsm`); err != nil {
@@ -88,21 +89,13 @@ func TestChangedPackagesAreUncommittedOrOfLastCommit(t *testing.T) {
 	}
 }
 
-func TestFuzzingFailsUnlessItOnlyRanOutOfTime(t *testing.T) {
-	const deadline = "--- FAIL: FuzzX (30.31s)\n    context deadline exceeded\n"
-	for output, verdict := range map[string]string{
-		deadline: "ok ",
-		deadline + "    Failing input written to testdata/fuzz/FuzzX/1\n": "FAILED ",
-		deadline + "    x_test.go:7: wrong reply\n":                       "FAILED ",
-		"FAIL m [build failed]\n":                                         "FAILED ",
-	} {
+func TestFuzzingFailsIfATargetDoes(t *testing.T) {
+	for code, verdict := range []string{"ok ", "FAILED "} {
 		dir := t.TempDir()
-		writeFiles(t, dir, map[string]string{
-			"p/x_test.go": "func FuzzX(", "output": output, "scripts/go": "#!/bin/sh\ncat output; exit 1\n",
-		})
+		writeFiles(t, dir, map[string]string{"p/x_test.go": "func FuzzX(", "scripts/go": fmt.Sprintln("#!/bin/sh\nexit", code)})
 		out, err := shell(t, dir, `cp "$SCRIPTS/fuzz.sh" scripts; chmod +x scripts/go; PATH="$PWD/scripts:$PATH" scripts/fuzz.sh`)
-		if !strings.HasPrefix(out, verdict) || (err == nil) != (verdict == "ok ") {
-			t.Errorf("after %q: got %v, want %s:\n%s", output, err, verdict, out)
+		if !strings.HasPrefix(out, verdict) || (err == nil) != (code == 0) {
+			t.Errorf("after exit code %d: got %v, want %s:\n%s", code, err, verdict, out)
 		}
 	}
 }

@@ -27,12 +27,6 @@ finish() {
 trap finish EXIT
 trap 'exit 130' INT TERM
 
-# Go 1.26 can report the end of -fuzztime as a failure (golang/go#75804). A target's own messages name a file and a
-# line, and a finding is saved.
-only_out_of_time() {
-	grep -qx '    context deadline exceeded' "$work/log" && ! grep -qE 'Failing input|\.go:[0-9]' "$work/log"
-}
-
 targets=$(grep -rEo '^func Fuzz[[:alnum:]_]+' --include='*_test.go' . |
 	sed -E 's|/[^/]*_test.go:func | |' | sort | grep -E -- "$pattern") || {
 	echo "fuzz: no target matches $pattern" >&2
@@ -45,7 +39,7 @@ while read -r package target; do
 	# Limit the minimization of interesting inputs, which occupies all workers. A failing input is
 	# minimized too, and saved in testdata.
 	go test -run '^$' -fuzz "^$target\$" -fuzztime "$duration" -fuzzminimizetime 200x "$package" \
-		>"$work/log" 2>&1 </dev/null || only_out_of_time || verdict=FAILED
+		>"$work/log" 2>&1 </dev/null || verdict=FAILED
 	figures=$(sed -nE 's/.*(execs: [0-9]+).*(new interesting: [0-9]+).*/\1, \2/p' "$work/log" | tail -1)
 	printf '%-6s %-20s %-22s %s, %d s\n' "$verdict" "$package" "$target" "${figures:-execs: 0}" $(($(date +%s) - start))
 	if [ "$verdict" != ok ]; then

@@ -114,10 +114,10 @@ func TestPublishBranchNameIsValidGitRef(t *testing.T) {
 
 // The files of a test module before and after it is renamed from phonond to git.example.net/~me/hub.
 var before, after = map[string]string{
-	"go.mod": "module phonond\n\ngo 1.26.0\n",
+	"go.mod": "module phonond\n\ngo 1.27.0\n",
 	"lab/go.mod": `module phonond/lab
 
-go 1.26.0
+go 1.27.0
 
 replace phonond => ../
 
@@ -152,10 +152,10 @@ make module MODULE=git.example.org/team/phonond
 `,
 	"data": "\x00phonond/client",
 }, map[string]string{
-	"go.mod": "module git.example.net/~me/hub\n\ngo 1.26.0\n",
+	"go.mod": "module git.example.net/~me/hub\n\ngo 1.27.0\n",
 	"lab/go.mod": `module git.example.net/~me/hub/lab
 
-go 1.26.0
+go 1.27.0
 
 replace git.example.net/~me/hub => ../
 
