@@ -65,7 +65,7 @@ func (d *deployment) click(n int) {
 	})
 }
 
-// The totals must be exact, although two consumers read one stream and are killed, and a file is read twice.
+// The totals must be exact, although two consumers read one stream and are killed, and a log is rotated.
 func TestExamplesCountEachViewOnce(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -88,13 +88,18 @@ func TestExamplesCountEachViewOnce(t *testing.T) {
 	check(t, survivor.Kill())
 	d.start(consumer) // it stores what a counter leaves, while the dead consumers count as workers
 
-	log := ""
-	for range 2 {
-		log += d.page() + "\n" + d.page() + "\n"
+	log := filepath.Join(dir, "access.log")
+	count := func(text string) {
+		check(t, os.WriteFile(log, []byte(text), 0o600))
 		counter := d.command(filepath.Join(dir, "counter"))
-		counter.Stdin = strings.NewReader(log + "/half-writ")
+		counter.Args = append(counter.Args, log)
 		check(t, counter.Run())
 	}
+	lines := d.page() + "\n" + d.page() + "\n"
+	count(lines + "/half-writ")
+	check(t, os.WriteFile(log+".1", []byte(lines+d.page()+"\n"), 0o600))
+	d.want["/rotated"]++
+	count("/rotated\n")
 	until(t, func() error {
 		if got := totals(t, db); !maps.Equal(got, d.want) {
 			return fmt.Errorf("totals = %v\nwant %v", got, d.want)

@@ -1,15 +1,12 @@
-// Command counter counts the pages that its input lists, one per line. See ../README.md.
+// Command counter counts the pages that a log lists, one per line. See ../README.md.
 package main
 
 import (
-	"bufio"
 	"context"
 	"database/sql"
 	"errors"
-	"io"
 	"log"
 	"os"
-	"strings"
 
 	_ "github.com/jackc/pgx/v5/stdlib"
 
@@ -17,12 +14,15 @@ import (
 )
 
 func main() {
-	if err := run(context.Background()); err != nil {
+	if len(os.Args) != 2 {
+		log.Fatal("usage: counter LOG")
+	}
+	if err := run(context.Background(), os.Args[1]); err != nil {
 		log.Fatal(err)
 	}
 }
 
-func run(ctx context.Context) error {
+func run(ctx context.Context, path string) error {
 	c, err := client.New(client.Config{URL: "redis://" + os.Getenv("NODES")})
 	if err != nil {
 		return err
@@ -35,7 +35,7 @@ func run(ctx context.Context) error {
 	}
 	defer db.Close()
 
-	return count(ctx, c, db, os.Stdin)
+	return count(ctx, c, db, path)
 }
 
 // views has the aggregator's fields. Each tag names a column and its operator.
@@ -43,8 +43,8 @@ type views struct {
 	N int64 `aggregate:"n,sum"`
 }
 
-// count adds the pages that access.log lists to the table views. Each line counts once, however often it is read.
-func count(ctx context.Context, c *client.Client, db *sql.DB, accessLog io.Reader) (err error) {
+// count adds the pages that a log lists to the table views. Each line counts once, even if the log is rotated.
+func count(ctx context.Context, c *client.Client, db *sql.DB, path string) (err error) {
 	counter, err := client.NewAggregator(ctx, c, "views", client.AggregatorOptions[string, views]{
 		DB:    db,
 		Table: "views",
@@ -55,18 +55,13 @@ func count(ctx context.Context, c *client.Client, db *sql.DB, accessLog io.Reade
 	}
 	defer func() { err = errors.Join(err, counter.Close(ctx)) }()
 
-	lines := bufio.NewReader(accessLog)
-	for number := int64(0); ; number++ {
-		line, err := lines.ReadString('\n')
-		if errors.Is(err, io.EOF) {
-			return nil // a line without its end is still being written, so the next run counts it
-		}
+	for line, err := range counter.ReadLog(ctx, path) {
 		if err != nil {
 			return err
 		}
-		page := strings.TrimSpace(line)
-		if err := counter.AddFrom(ctx, "access.log", client.Offset(number), page, views{N: 1}); err != nil {
+		if err := counter.AddFrom(ctx, line.Source, line.Position, line.Text, views{N: 1}); err != nil {
 			return err
 		}
 	}
+	return nil
 }
