@@ -31,7 +31,7 @@ func (tx *guardedTx) checkStoreCommit(ctx context.Context) error {
 	if hasTable := tx.guard.isolation != sql.LevelDefault; hasTable || tx.dialect != sqlite {
 		return nil
 	}
-	return markUnfit(sqltable.CheckCommit(ctx, tx, ""))
+	return markUnfit(sqltable.CheckCommit(ctx, tx, "phonond_aggregators", ""))
 }
 
 func (tx *guardedTx) prepareMySQL(ctx context.Context) error {
@@ -69,7 +69,7 @@ func (tx *guardedTx) settings() []string {
 			"SET LOCAL statement_timeout = " + timeout,
 			"SET LOCAL idle_in_transaction_session_timeout = " + timeout,
 			"SET CONSTRAINTS ALL IMMEDIATE", // at the commit, a violation would name no row
-			"SELECT set_config('synchronous_commit', 'on', true) WHERE current_setting('synchronous_commit') = 'off'",
+			sqltable.DurableCommit,
 		}
 	case mysql:
 		return []string{fmt.Sprint("SET SESSION wait_timeout = ", int64(tx.guard.timeout.Seconds())+1)}

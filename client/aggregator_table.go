@@ -120,7 +120,7 @@ func (t *table) resolve(ctx context.Context, tx *guardedTx, layout *sqltable.Lay
 func (a *rowsAttempt[K, V]) prepareTable(ctx context.Context, tx *guardedTx) (err error) {
 	tx.merger = a.layout.Merger(tx)
 	if tx.dialect == sqlite {
-		return markUnfit(sqltable.CheckCommit(ctx, tx, a.layout.Schema))
+		return markUnfit(sqltable.CheckCommit(ctx, tx, "phonond_aggregators", a.layout.Schema))
 	}
 	enter, leave := a.layout.Session()
 	if enter != "" {

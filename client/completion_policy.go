@@ -6,6 +6,8 @@ import (
 	"math"
 	"sync"
 	"time"
+
+	"phonond/client/internal/sqltable"
 )
 
 // The default limits on a record's attempts. The higher one lasts about a day, so that an outage of the database
@@ -61,7 +63,10 @@ func (r *retryPolicy) batchLimit() int {
 
 // noteFailed records that a claim has failed alone, and returns its MAXATTEMPTS.
 func (r *retryPolicy) noteFailed(c *job, err error) int {
+	_, unsafeJournal := errors.AsType[sqltable.JournalError](err)
 	switch {
+	case unsafeJournal:
+		return math.MaxInt
 	case errors.Is(err, errUnsuitable):
 		return max(r.maxAttempts, attemptsDuringOutage)
 	case errors.Is(err, errPermanent):

@@ -19,6 +19,7 @@ import (
 	"unicode/utf8"
 
 	"phonond/client"
+	"phonond/client/internal/sqltable"
 )
 
 // Schema creates the guard's table.
@@ -50,20 +51,26 @@ const findMarks = "SELECT resource, generation FROM phonond_generations WHERE db
 //
 // If the table is another cluster's, it stores nothing and returns [client.ErrMismatch], and the records wait in the
 // cluster. A record that may have been stored before a restore or a recovery becomes a dead letter.
+//
+// The commit is durable, whatever the pool's settings are. If SQLite could commit only a part of it, Store returns
+// [client.ErrConfig], and the records wait.
 func Store[T any](ctx context.Context, c *client.Client, db *sql.DB, records []client.Record[T],
 	write func(context.Context, *sql.Tx, client.Record[T]) error,
-) (err error) {
-	t := table{db: c.Redis().Options().DB}
-	if slices.ContainsFunc(records, func(r client.Record[T]) bool { return !isPlain(r.Resource) }) {
-		if t.postgres, err = isPostgres(ctx, db); err != nil {
-			return err
-		}
-	}
-	if t.tx, err = db.BeginTx(ctx, nil); err != nil {
+) error {
+	dialect, err := dialectOf(ctx, db)
+	if err != nil {
 		return err
 	}
-	defer t.tx.Rollback()
+	return transact(ctx, db, dialect, func(tx *sql.Tx) error {
+		t := table{tx: tx, db: c.Redis().Options().DB, postgres: dialect != sqltable.SQLite}
+		return store(ctx, c, t, records, write)
+	})
+}
 
+// store implements Store within its transaction.
+func store[T any](ctx context.Context, c *client.Client, t table, records []client.Record[T],
+	write func(context.Context, *sql.Tx, client.Record[T]) error,
+) (err error) {
 	// Concurrent batches lock rows in the same order, and so do not deadlock.
 	records = slices.SortedFunc(slices.Values(records), func(a, b client.Record[T]) int {
 		return cmp.Or(cmp.Compare(a.Resource, b.Resource), cmp.Compare(a.Generation, b.Generation))
@@ -104,14 +111,14 @@ func Store[T any](ctx context.Context, c *client.Client, db *sql.DB, records []c
 			return fmt.Errorf("write the guard's marks: %w", err)
 		}
 	}
-	return t.tx.Commit()
+	return nil
 }
 
 // table is the guard's table within one transaction.
 type table struct {
 	tx       *sql.Tx
-	db       int  // the number of the Redis database
-	postgres bool // set only if a resource is not plain
+	db       int // the number of the Redis database
+	postgres bool
 }
 
 // lock locks a record's row, and advances it if it is lower. It returns the row's name, and its generation unless it
@@ -135,7 +142,11 @@ func (t table) lock(ctx context.Context, c client.Completion) (name string, guar
 }
 
 func (t table) marks(ctx context.Context) (map[string]int64, error) {
-	rows, err := t.tx.QueryContext(ctx, findMarks)
+	query := findMarks
+	if t.postgres {
+		query += durableCommit
+	}
+	rows, err := t.tx.QueryContext(ctx, query)
 	if err != nil {
 		return nil, err
 	}
@@ -177,16 +188,6 @@ func isText(resource string) bool {
 
 // isPlain reports whether PostgreSQL certainly accepts a resource in the guard's table.
 func isPlain(resource string) bool { return len(resource) <= longestResource && isText(resource) }
-
-// isPostgres tells PostgreSQL from SQLite, which accepts any resource.
-func isPostgres(ctx context.Context, db *sql.DB) (bool, error) {
-	var version string
-	err := db.QueryRowContext(ctx, "SELECT version()").Scan(&version)
-	if err != nil && db.QueryRowContext(ctx, "SELECT sqlite_version()").Scan(&version) == nil {
-		return false, nil
-	}
-	return true, err
-}
 
 // rowName returns a digest for a resource that PostgreSQL may refuse, as the Python package does. A long resource that
 // has a row under its own name keeps that.

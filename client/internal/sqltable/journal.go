@@ -10,6 +10,12 @@ import (
 // A connection of SQLite can have several databases, each with its own file and settings. The guard's transaction must
 // be atomic and durable in all that it writes.
 
+// JournalError is the [UnfitError] of a connection on which SQLite might commit only a part of a transaction.
+type JournalError string
+
+func (e JournalError) Error() string { return string(e) }
+func (e JournalError) Unwrap() error { return UnfitError(e) }
+
 // file is one of a connection's databases.
 type file struct {
 	schema  string
@@ -44,10 +50,10 @@ func (f file) pragma(name string) string { return "PRAGMA " + SQLite.quote(f.sch
 func (f file) checkJournal() error {
 	switch {
 	case f.journal == "off":
-		return UnfitError("SQLite cannot roll back with journal_mode=OFF, so rows would count twice; " +
+		return JournalError("SQLite cannot roll back with journal_mode=OFF, so rows would count twice; " +
 			"use another mode, such as WAL")
 	case f.journal == "memory" && f.onDisk:
-		return UnfitError("SQLite cannot roll back after a crash with journal_mode=MEMORY, so rows would be lost or " +
+		return JournalError("SQLite cannot roll back after a crash with journal_mode=MEMORY, so rows would be lost or " +
 			"count twice; use another mode, such as WAL")
 	}
 	return nil
@@ -76,15 +82,16 @@ func PrepareSQLite(ctx context.Context, conn Database) (restore []string, _ erro
 	return restore, all[0].checkJournal()
 }
 
-// CheckCommit returns an [UnfitError] unless SQLite commits the guard atomically with what is written to a schema. If
-// that is "", it checks each file that the transaction can write. After an error, the transaction must roll back.
-func CheckCommit(ctx context.Context, tx Database, schema string) error {
+// CheckCommit returns a [JournalError] unless SQLite commits a guard's table atomically with what is written to a
+// schema. If that is "", it checks each file that the transaction can write. After an error, the transaction must roll
+// back.
+func CheckCommit(ctx context.Context, tx Database, table, schema string) error {
 	all, err := files(ctx, tx)
 	if err != nil {
 		return err
 	}
 	var guardSchema string
-	if err := tx.QueryRowContext(ctx, sqliteSchema, nil, "phonond_aggregators").Scan(&guardSchema); err != nil {
+	if err := tx.QueryRowContext(ctx, sqliteSchema, nil, table).Scan(&guardSchema); err != nil {
 		return err
 	}
 	find := func(schema string) file {
@@ -99,10 +106,10 @@ func CheckCommit(ctx context.Context, tx Database, schema string) error {
 		return err
 	}
 	if schema != "" {
-		return checkTogether(main, guard, find(schema), "")
+		return checkTogether(table, main, guard, find(schema), "")
 	}
 	for _, f := range all {
-		err := checkTogether(main, guard, f, "; if Store only reads it, attach it as 'file:PATH?mode=ro'")
+		err := checkTogether(table, main, guard, f, "; if it is only read, attach it as 'file:PATH?mode=ro'")
 		if err != nil && f.onDisk && f.isWritable(ctx, tx) {
 			return err
 		}
@@ -112,16 +119,16 @@ func CheckCommit(ctx context.Context, tx Database, schema string) error {
 
 // checkTogether checks that two databases commit atomically. That takes a super-journal beside the main one, which
 // covers only rollback journals.
-func checkTogether(main, guard, other file, advice string) error {
+func checkTogether(table string, main, guard, other file, advice string) error {
 	if err := other.checkJournal(); err != nil || other == guard {
 		return err
 	}
 	if main.onDisk && guard.onDisk && other.onDisk && guard.journal != "wal" && other.journal != "wal" {
 		return nil
 	}
-	return UnfitError(fmt.Sprintf("SQLite cannot commit the database %s atomically with phonond_aggregators in %s, so a "+
-		"crash would lose rows or count them twice; keep the tables in one file, or connect to a file and give both "+
-		"journal_mode=DELETE%s", other.schema, guard.schema, advice))
+	return JournalError(fmt.Sprintf("SQLite cannot commit the database %s atomically with %s in %s, so a crash would "+
+		"lose rows or count them twice; keep the tables in one file, or connect to a file and give both "+
+		"journal_mode=DELETE%s", other.schema, table, guard.schema, advice))
 }
 
 // isWritable tries a write that changes nothing, because no statement tells how a database was attached.

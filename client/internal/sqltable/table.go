@@ -25,6 +25,10 @@ const (
 	MySQL
 )
 
+// DurableCommit makes PostgreSQL's current transaction durable, and keeps any setting that is so already.
+const DurableCommit = `SELECT set_config('synchronous_commit', 'on', true)
+WHERE current_setting('synchronous_commit') = 'off'`
+
 // Database is a pool, a connection or a transaction.
 type Database interface {
 	ExecContext(context.Context, string, ...any) (sql.Result, error)

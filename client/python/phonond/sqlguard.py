@@ -15,7 +15,9 @@ from typing import (
 from urllib.parse import quote
 
 from ._internal.jobs import guards
+from ._internal.jobs.journals import Journals
 from ._internal.runtime import threads
+from ._internal.runtime.coroutines import run_blocking
 from ._internal.transport import replies
 from .exceptions import ConfigError
 from .update import Update
@@ -48,8 +50,13 @@ _LONGEST_RESOURCE = 2680
 
 _PLACEHOLDERS = {"qmark": "?", "format": "%s", "pyformat": "%s"}
 
-# Fails if write has caught an error of PostgreSQL, after which COMMIT would roll back and report success.
-_CHECK = "SELECT 1"
+# The cluster forgets a record once it is committed, so the commit must be durable. This also fails if write has caught
+# an error of PostgreSQL, after which COMMIT would roll back and report success.
+_FINISH_POSTGRES = """
+    SELECT set_config('synchronous_commit', 'on', true) WHERE current_setting('synchronous_commit') = 'off'"""
+
+# Takes SQLite's write lock, and changes nothing. After a read, SQLite would not wait for that lock.
+_LOCK_SQLITE = "UPDATE phonond_generations SET generation = generation WHERE 0"
 
 # How long store_async waits for a rollback, in seconds. The call may have been cancelled because the database hangs.
 _ROLLBACK_TIME = 5.0
@@ -73,30 +80,38 @@ def store(connection: Any, updates: Iterable[U], write: Callable[[Any, U], objec
     If the table is another cluster's, it stores nothing and raises MismatchError, and the records wait in the cluster.
     A record that may have been stored before a restore or a recovery becomes a dead letter.
 
-    It refuses a connection in autocommit mode, or inside Django's atomic().
+    It refuses a connection in autocommit mode, or inside Django's atomic(). The commit is durable, whatever the
+    connection's settings are. If SQLite could commit only a part of it, it raises ConfigError, and the records wait.
 
     :param connection: a connection of DB-API (as of psycopg or sqlite3), Django or SQLAlchemy, that nothing else uses
         meanwhile. The cursor is always DB-API's.
     """
-    with _transaction(connection) as (dialect, raw), ExitStack() as stack:
+    with _transaction(connection) as (dialect, raw, durability), ExitStack() as stack:
         cursor, queries, commands = [stack.enter_context(closing(raw.cursor())) for _ in range(3)]
         table = _Table(dialect, queries, commands, _call)
-        steps = _store(table, updates, lambda update: _call(write, cursor, update), _call)
-        with suppress(StopIteration):
-            steps.send(None)  # _call never suspends, so this runs to the end
+        run_blocking(_store(table, durability, updates, lambda update: _call(write, cursor, update), _call))
 
 
 async def store_async(connection: Any, updates: Iterable[U], write: Callable[[Any, U], Awaitable[object]]) -> None:
     """Like store, for psycopg's AsyncConnection or aiosqlite. If a rollback fails, it closes the connection."""
     dialect = _dialect(connection)
+    durability = _durability(dialect, connection, _await)
+
+    async def roll_back() -> None:
+        await connection.rollback()
+        await durability.restore()
+
     try:
+        await durability.prepare()
         async with connection.cursor() as cursor, connection.cursor() as queries, connection.cursor() as commands:
             table = _Table(dialect, queries, commands, _await)
-            await _store(table, updates, lambda update: write(cursor, update), threads.call)
+            await _store(table, durability, updates, lambda update: write(cursor, update), threads.call)
         await connection.commit()
+        await durability.after_commit()
+        await durability.restore()
     except BaseException:  # also a cancellation, or the next call would commit the guard without the write
         try:
-            await asyncio.wait_for(connection.rollback(), _ROLLBACK_TIME)
+            await asyncio.wait_for(roll_back(), _ROLLBACK_TIME)
         except BaseException:  # the first error says why
             with suppress(Exception):
                 await connection.close()
@@ -165,14 +180,71 @@ class _Table:
         await self._call(self._commands.execute, block)
 
 
+class _Durability:
+    """The steps that make one transaction atomic and durable, in the order of their calls. A database needs some."""
+
+    async def prepare(self) -> None:
+        pass
+
+    async def before_writes(self, table: _Table) -> None:
+        pass
+
+    async def before_commit(self, table: _Table) -> None:
+        pass
+
+    async def after_commit(self) -> None:
+        pass
+
+    async def restore(self) -> None:
+        """Is also called after a rollback."""
+
+
+class _PostgresDurability(_Durability):
+    async def before_commit(self, table: _Table) -> None:
+        await table.column(_FINISH_POSTGRES)
+
+
+class _SQLiteDurability(_Durability):
+    """If the application has begun the transaction, SQLite cannot change its settings, so a second commit follows."""
+
+    def __init__(self, connection: Any, call: Callable[..., Awaitable[Any]]) -> None:
+        async def column(statement: str, *values: object) -> List[Any]:
+            cursor = await call(connection.execute, statement, values)
+            return [_only_value(row) for row in await call(cursor.fetchall)]
+
+        self._journals = Journals(connection, column)
+        self._begun = connection.in_transaction
+
+    async def prepare(self) -> None:
+        if not self._begun:
+            await self._journals.make_durable()
+
+    async def before_writes(self, table: _Table) -> None:
+        await table.execute(_LOCK_SQLITE)
+        await self._journals.check_commit("phonond_generations")
+
+    async def after_commit(self) -> None:
+        if self._begun:
+            await self._journals.sync()
+
+    async def restore(self) -> None:
+        await self._journals.restore()
+
+
+def _durability(dialect: _Dialect, connection: Any, call: Callable[..., Awaitable[Any]]) -> _Durability:
+    return _SQLiteDurability(connection, call) if dialect.sqlite else _PostgresDurability()
+
+
 async def _store(
-    table: _Table, updates: Iterable[U], write: Callable[[U], Awaitable[object]], ask: Callable[..., Awaitable[Any]],
+    table: _Table, durability: _Durability, updates: Iterable[U], write: Callable[[U], Awaitable[object]],
+    ask: Callable[..., Awaitable[Any]],
 ) -> None:
     """Implements store and store_async, apart from the end of the transaction.
 
     :param ask: calls a function that waits for the cluster
     """
     records = _in_locking_order(updates)
+    await durability.before_writes(table)
     names, rows = [], []
     for update in records:
         client = update._process.client
@@ -192,11 +264,11 @@ async def _store(
             await write(update)
     for name, value in sorted(due.items()):  # all of a cluster's transactions share the marks, so these are locked last
         await table.raise_mark(name, value)
-    await table.column(_CHECK)
+    await durability.before_commit(table)
 
 
 @contextmanager
-def _transaction(connection: Any) -> Iterator[Tuple[_Dialect, Any]]:
+def _transaction(connection: Any) -> Iterator[Tuple[_Dialect, Any, _Durability]]:
     """Yields what makes cursors, and then commits."""
     if hasattr(connection, "in_atomic_block"):
         yield from _django_transaction(connection)
@@ -207,24 +279,42 @@ def _transaction(connection: Any) -> Iterator[Tuple[_Dialect, Any]]:
         transaction = connection.get_transaction() or connection.begin()
         connection = connection.connection
 
-    dialect = _dialect(getattr(connection, "dbapi_connection", connection))
+    driver = getattr(connection, "dbapi_connection", connection)
+    dialect = _dialect(driver)
     if inspect.iscoroutinefunction(connection.commit):
         raise ConfigError("the connection is asynchronous: use store_async")
 
-    try:
-        yield dialect, connection
-        transaction.commit()
-    except BaseException:  # otherwise the next call would commit the guard without the write
-        with suppress(Exception):  # the connection is broken, and the first error says why
-            transaction.rollback()
-        raise
+    with _durable(dialect, driver) as durability:
+        try:
+            run_blocking(durability.prepare())
+            yield dialect, connection, durability
+            transaction.commit()
+        except BaseException:  # otherwise the next call would commit the guard without the write
+            with suppress(Exception):  # the connection is broken, and the first error says why
+                transaction.rollback()
+            raise
 
 
-def _django_transaction(connection: Any) -> Generator[Tuple[_Dialect, Any], None, None]:
+def _django_transaction(connection: Any) -> Generator[Tuple[_Dialect, Any, _Durability], None, None]:
     if connection.in_atomic_block or not connection.get_autocommit():
         raise ConfigError("the guard cannot commit inside Django's atomic(): flush outside it, or set execute_timeout")
-    with sys.modules["django.db.transaction"].atomic(using=connection.alias):
-        yield _Dialect("%s", connection.vendor == "sqlite"), connection
+    dialect = _Dialect("%s", connection.vendor == "sqlite")
+    with _durable(dialect, connection.connection) as durability:
+        run_blocking(durability.prepare())
+        with sys.modules["django.db.transaction"].atomic(using=connection.alias):
+            yield dialect, connection, durability
+
+
+@contextmanager
+def _durable(dialect: _Dialect, driver: Any) -> Iterator[_Durability]:
+    """Encloses a blocking transaction, and takes the steps that follow its end."""
+    durability = _durability(dialect, driver, _call)
+    try:
+        yield durability
+        run_blocking(durability.after_commit())
+    finally:
+        with suppress(Exception):  # the connection is broken, which does not change the outcome
+            run_blocking(durability.restore())
 
 
 def _dialect(connection: Any) -> _Dialect:

@@ -1,6 +1,8 @@
 """Tests the guard with SQLite."""
 
 import asyncio
+import itertools
+import re
 import sqlite3
 import sys
 import tempfile
@@ -128,6 +130,81 @@ class GuardTest(Case):
             sqlguard.store(db, [self.record("ann", 1)], add)
         asyncio.run(main())
         self.assertEqual(self.views(), {"ann": 1})
+
+    def store_after(self, statements, write, asynchronous=False, generation=1, **options):
+        """Stores a record on a connection that has run statements. Returns its synchronous afterwards."""
+        async def store_async():
+            async with aiosqlite.connect(self.path, uri=True, **options) as db:
+                for statement in statements:
+                    await db.execute_fetchall(statement)
+                await sqlguard.store_async(db, batch, write)
+                return (await db.execute_fetchall("PRAGMA synchronous"))[0][0]
+
+        batch = [self.record("ann", 1, generation)]
+        if asynchronous:
+            return asyncio.run(store_async())
+        with self.connect(uri=True, **options) as db:
+            for statement in statements:
+                db.execute(statement)
+            sqlguard.store(db, batch, write)
+            return db.execute("PRAGMA synchronous").fetchone()[0]
+
+    def test_connection_that_could_commit_a_part_is_refused(self):
+        attach = f"ATTACH '{self.path}.other' AS other"
+        for pragma, error in [
+            ("other.journal_mode = WAL", "atomically with phonond_generations"),
+            ("main.journal_mode = WAL", "atomically with phonond_generations"),
+            ("main.journal_mode = MEMORY", "journal_mode=MEMORY"),
+            ("main.journal_mode = OFF", "journal_mode=OFF"),
+            ("other.journal_mode = OFF", "journal_mode=OFF"),
+        ]:
+            for asynchronous, begin in itertools.product((False, True), ([], ["BEGIN"])):
+                statements = [attach, "PRAGMA journal_mode = DELETE", f"PRAGMA {pragma}", *begin]
+                with self.subTest(statements), self.assertRaisesRegex(phonond.ConfigError, error):
+                    self.store_after(statements, add, asynchronous)
+        self.store_after([attach], add)
+        self.assertEqual(self.views(), {"ann": 1})
+
+    def test_wal_is_accepted_alone_and_with_a_file_that_is_only_read(self):
+        self.store_after(["PRAGMA journal_mode = WAL"], add)
+        with closing(sqlite3.connect(self.path + ".other")) as db:
+            db.execute("CREATE TABLE names (id)")
+        attach = f"ATTACH 'file:{self.path}.other?mode=ro' AS other"
+        self.store_after([attach], add, generation=2)
+        self.store_after([attach, "BEGIN"], add, generation=3)
+        self.assertEqual(self.views(), {"ann": 3})
+
+    def test_database_in_memory_is_accepted(self):
+        with closing(sqlite3.connect(":memory:")) as db:
+            db.executescript(sqlguard.SCHEMA + "; CREATE TABLE views (id PRIMARY KEY, n)")
+            sqlguard.store(db, [self.record("ann", 1)], add)
+            self.assertEqual(db.execute("SELECT * FROM views").fetchall(), [("ann", 1)])
+
+    def test_last_commit_is_durable_and_the_connection_keeps_its_setting(self):
+        trace = []
+
+        class Traced(sqlite3.Connection):
+            def __init__(self, *args, **options):
+                super().__init__(*args, **options)
+                self.set_trace_callback(trace.append)
+
+        for generation, (asynchronous, begin) in enumerate(itertools.product((False, True), ([], ["BEGIN"])), 1):
+            trace.clear()
+            statements = ["PRAGMA main.synchronous = 1", *begin]
+            self.assertEqual(self.store_after(statements, add, asynchronous, generation, factory=Traced), 1)
+            steps = re.findall(r"synchronous = \d|INSERT INTO views|user_version =|COMMIT", "\n".join(trace))
+            write = "user_version =" if begin else "INSERT INTO views"
+            self.assertEqual(steps[-4:], ["synchronous = 3", write, "COMMIT", "synchronous = 1"])
+        self.assertEqual(self.views(), {"ann": 4})
+
+    def test_transaction_that_has_begun_shares_the_outcome_of_the_batch(self):
+        for options in [{}, {"autocommit": False}] if sys.version_info >= (3, 12) else [{}]:
+            with self.connect(**options) as db:
+                db.execute("INSERT INTO views VALUES ('failed', 1)")
+                self.assertRaises(sqlite3.IntegrityError, sqlguard.store, db, [self.record("ann", -1)], add)
+                db.execute("REPLACE INTO views VALUES ('own', 1)")
+                sqlguard.store(db, [self.record("ann", 1)], add)
+            self.assertEqual(self.views(), {"ann": 1, "own": 1})
 
     def test_misuse_is_refused(self):
         with self.connect(isolation_level=None) as db, self.assertRaisesRegex(phonond.ConfigError, "autocommit"):

@@ -93,6 +93,17 @@ class ClustersTest(Case):
         cache.expire_all()
         self.assertEqual(self.stored(), ["ann", "ann", "bob"])
 
+    def test_record_waits_while_sqlite_cannot_commit_atomically(self):
+        def connect(*args, connect=sqlite3.connect, **options):
+            db = connect(*args, **options)
+            db.execute("PRAGMA journal_mode = MEMORY")
+            return db
+
+        with mock.patch.object(sqlite3, "connect", connect):
+            self.assertRaisesRegex(phonond.ConfigError, "journal_mode=MEMORY", self.flush, self.worker(), "ann")
+            self.assertEqual([row["state"] == b"dead" for row in self.records()], [False])
+        until(lambda: self.stored() == ["ann"])
+
     def test_flush_behind_a_record_that_another_worker_has_found_refused_is_a_mismatch(self):
         first = self.worker()
         self.flush(first, "ann")

@@ -111,6 +111,19 @@ class PostgresTest(Case):
         self.assertEqual(self.db.execute("DELETE FROM phonond_generations").rowcount, 1)
         self.assertEqual(self.take_total(), 0)
 
+    def use_synchronous_commit(self) -> None:
+        self.db.execute("""
+            CREATE TABLE commits (setting text);
+            CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+                UPDATE commits SET setting = current_setting('synchronous_commit'); RETURN NULL; END $$;
+            CREATE CONSTRAINT TRIGGER note AFTER INSERT ON commits INITIALLY DEFERRED
+                FOR EACH ROW EXECUTE FUNCTION note()""")
+        for own, at_commit in ("off", "on"), ("remote_apply", "remote_apply"):
+            with psycopg.connect(**self.address, options=f"-c synchronous_commit={own}") as db:
+                sqlguard.store(db, self.records("ann"), lambda cursor, _: cursor.execute("INSERT INTO commits SELECT"))
+                self.assertEqual(db.execute("DELETE FROM commits RETURNING *").fetchall(), [(at_commit,)])
+                self.assertEqual(db.execute("SHOW synchronous_commit").fetchall(), [(own,)])
+
     def use_psycopg2(self) -> None:
         with closing(psycopg2.connect(**self.address)) as connection:
             self.check("psycopg2", connection)

@@ -1,8 +1,11 @@
 """Gives the guard's transaction the durability and isolation that it needs, whatever the connection's defaults are."""
 
+from typing import Any, List, Optional
+
 from ...exceptions import ConfigError
+from ..jobs.journals import Journals
 from ..runtime.clock import milliseconds
-from . import journals
+from ..runtime.coroutines import run_blocking
 from .drivers import MYSQL, POSTGRES, SQLITE
 from .session import Session
 from .table.catalog import mysql_variable, nontransactional_engine
@@ -11,9 +14,22 @@ from .table.catalog import mysql_variable, nontransactional_engine
 def prepare(session: Session) -> None:
     """Does what is only possible before a connection's first transaction."""
     if session.dialect == SQLITE:
-        journals.prepare(session)
+        journals = _journals(session)
+        session.owner.defer(lambda: run_blocking(journals.restore()))
+        run_blocking(journals.make_durable())
     elif session.dialect == MYSQL:
         _prepare_mysql(session)
+
+
+def check_sqlite_commit(session: Session, schema: Optional[str]) -> None:
+    """See Journals.check_commit."""
+    run_blocking(_journals(session).check_commit("phonond_aggregators", schema))
+
+
+def _journals(session: Session) -> Journals:
+    async def column(statement: str, *values: object) -> List[Any]:
+        return [row[0] for row in session.query(statement, values)]
+    return Journals(session.connection, column)
 
 
 def _prepare_mysql(session: Session) -> None:

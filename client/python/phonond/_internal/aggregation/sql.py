@@ -13,7 +13,7 @@ from contextlib import nullcontext, suppress
 from typing import Any, Callable, List, Optional, Tuple, Union
 
 from ...exceptions import ConfigError, PermanentError
-from . import journals, settings
+from . import settings
 from .drivers import MYSQL, POSTGRES, SQLITE, is_named
 from .errors import Scope, is_conflict, is_duplicate, lacks_table, scope_of
 from .guard import GuardRows, Permit
@@ -129,7 +129,7 @@ class Transaction:
         if not callable(self._target):
             self._inspect(self._target)
         elif self._dialect == SQLITE:
-            journals.check_commit(self._session, None)
+            settings.check_sqlite_commit(self._session, None)
         return GuardRows(self._destination, int(generation), self.positions, self.bindings())
 
     def bindings(self) -> List[bytes]:
@@ -141,7 +141,7 @@ class Transaction:
             self._layout = read_layout(self._session, name, self._schema)
             self._destination = table_destination(resolved_name(self._session, name))
         if self._dialect == SQLITE:
-            journals.check_commit(self._session, self._layout.catalog.schema)
+            settings.check_sqlite_commit(self._session, self._layout.catalog.schema)
         self._merger = Merger(self._session, self._layout)
 
     def scope_of(self, error: Exception) -> Scope:

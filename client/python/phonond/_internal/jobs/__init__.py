@@ -9,5 +9,6 @@ a callback. Reference, the outbox and the takeover hand jobs to the Scheduler. P
     executor   the queue and the threads that run handlers: how many, and what happens when they hang
     runs       one call of a handler, and the bisection of a failed batch
     guards     REF.GUARD, by which the cluster tells sqlguard what to store, and the records that it refuses
+    journals   makes a guard's transaction atomic and durable in SQLite, for sqlguard and for aggregators
     retries    after how many attempts a record becomes a dead letter
 """

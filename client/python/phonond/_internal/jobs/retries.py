@@ -8,6 +8,7 @@ from ...exceptions import MismatchError, PendingError, PermanentError
 from ..runtime.clock import now
 from .guards import UncheckedError
 from .job import Execution, Policy, Task
+from .journals import JournalError
 
 # The defaults of max_attempts. The higher one lasts about a day, so that an outage makes no dead letters.
 ATTEMPTS_WHILE_WORKING, ATTEMPTS_IN_OUTAGE = 10, 2880
@@ -71,7 +72,7 @@ class Retries:
         assert task.handler is not None
         policy = task.handler.policy
         _, error, at = task.results[0]
-        if isinstance(error, MismatchError):
+        if isinstance(error, (MismatchError, JournalError)):
             return UNLIMITED_ATTEMPTS
         # An overdue call may yet store the record, and the retry of a dead letter would store it again.
         if task.inconclusive or isinstance(error, _NOT_THE_RECORDS) or self.overdue(task.done.resource):

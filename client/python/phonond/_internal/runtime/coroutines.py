@@ -3,8 +3,9 @@
 import asyncio
 import concurrent.futures
 import inspect
+from contextlib import suppress
 from contextvars import ContextVar
-from typing import Any, Awaitable, Callable, Optional
+from typing import Any, Awaitable, Callable, Coroutine, Optional
 
 Loop = Optional[asyncio.AbstractEventLoop]
 
@@ -20,6 +21,13 @@ def running_loop() -> Loop:
         return asyncio.get_running_loop()
     except RuntimeError:
         return None
+
+
+def run_blocking(coroutine: Coroutine[Any, Any, None]) -> None:
+    """Runs a coroutine that never suspends, because all that it awaits blocks instead. It needs no event loop."""
+    with suppress(StopIteration):
+        coroutine.send(None)
+        raise RuntimeError("the coroutine has suspended")
 
 
 class _StoppedError(concurrent.futures.CancelledError, RuntimeError):

@@ -3,6 +3,7 @@
 import re
 from typing import Any, Dict, List, NamedTuple, Optional, Sequence, Tuple
 
+from ...jobs.journals import FIND_SCHEMA
 from ..drivers import MYSQL, POSTGRES, SQLITE
 from ..session import Session
 from .columns import Column, Type, quote
@@ -198,14 +199,12 @@ _SQLITE_KEYS = """
     FROM pragma_index_list(?, ?) i, pragma_index_xinfo(i.name, ?) c
     WHERE i."unique" AND c."key" = 1"""
 # SQLite looks for a table in the database temp first, which has the number 1.
-_SQLITE_SCHEMA = """
-    SELECT d.name FROM pragma_database_list d CROSS JOIN pragma_table_info(?, d.name) ORDER BY d.seq <> 1, d.seq"""
 _SQLITE_REPLACES = re.compile(r"\bON\s+CONFLICT\s+(REPLACE|IGNORE)\b", re.IGNORECASE)
 
 
 def sqlite_schema(session: Session, table: str) -> Any:
     """Returns the name of the database in which SQLite finds a table."""
-    return session.query(_SQLITE_SCHEMA, [table])[0][0]
+    return session.query(FIND_SCHEMA, [table])[0][0]
 
 
 def _read_sqlite(session: Session, name: Name) -> Catalog:

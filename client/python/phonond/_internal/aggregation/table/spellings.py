@@ -15,7 +15,7 @@ from ..session import Session
 from .columns import Column, Type
 
 # The letters of a fold: see AGG.INDEX.
-_EXACT, _UNICODE, _BMP, _NUMBER, _ADDRESS, _ANY = "=ubna*"
+_EXACT, _UNICODE, _BMP, _NUMBER, _ADDRESS, _ANY = "=", "u", "b", "n", "a", "*"
 
 # The collations that the cluster's folds cover.
 _MYSQL_EXACT = re.compile(r"_(0900|nopad)_bin$")
