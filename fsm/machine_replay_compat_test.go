@@ -149,7 +149,7 @@ var levelChanges = []struct {
 		run: func(r *harness) resp.Value {
 			const keys = "abcdefgh"
 			views, rows, order := declareViews(r), "", ""
-			for _, key := range strings.Split(keys, "") {
+			for key := range strings.SplitSeq(keys, "") {
 				rows += key + " 9223372036854775807 ann " + key + " 1 ann "
 			}
 			views.add("", rows)

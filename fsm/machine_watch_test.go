@@ -188,7 +188,7 @@ func TestStampFollowsAMigratingKey(t *testing.T) {
 	from, to := migratingHarness(t, "eu"), migratingHarness(t, "us")
 	from.must("SET m-kept v", "SET m-before v", "SET m-after v")
 	watched := map[string]command.KeyVersion{}
-	for _, key := range strings.Fields("m-kept m-before m-after m-missing m-missing-before m-missing-after") {
+	for key := range strings.FieldsSeq("m-kept m-before m-after m-missing m-missing-before m-missing-after") {
 		watched[key] = from.watch(key)
 	}
 	from.must("SET m-before v", "SET m-missing-before v", "DEL m-missing-before")

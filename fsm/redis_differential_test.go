@@ -313,7 +313,7 @@ var unorderedReplies = map[string]int{
 
 func randomArgs(rnd chooser, form string) []string {
 	var args []string
-	for _, word := range strings.Fields(form) {
+	for word := range strings.FieldsSeq(form) {
 		if strings.HasPrefix(word, "(") {
 			if rnd.IntN(2) == 0 {
 				continue

@@ -190,7 +190,7 @@ func TestClientListFieldsMatchRedis(t *testing.T) {
 		_, text, _ := strings.Cut(converse(t, addr, script), "id=")
 		line, _, _ := strings.Cut("id="+text, "\n")
 		var names []string
-		for _, f := range strings.Fields(line) {
+		for f := range strings.FieldsSeq(line) {
 			name, _, _ := strings.Cut(f, "=")
 			names = append(names, name)
 		}

@@ -120,8 +120,7 @@ func (f *Flags) Load(environ []string) (*Config, error) {
 
 	l.c.Normalize()
 	l.problems = append(l.problems, l.c.readSecrets()...)
-	var found Problems
-	if errors.As(l.c.Validate(), &found) {
+	if found, ok := errors.AsType[Problems](l.c.Validate()); ok {
 		for _, p := range found {
 			// A setting that failed to parse still has its default. Do not report it twice.
 			if !slices.ContainsFunc(l.problems, func(q Problem) bool { return q.Key == p.Key }) {

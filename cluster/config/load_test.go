@@ -165,8 +165,7 @@ gossip:
   keys: 5, 6
 witness_regions: {a: b}
 `)
-	var problems Problems
-	if !errors.As(err, &problems) {
+	if _, ok := errors.AsType[Problems](err); !ok {
 		t.Fatalf("Load returned %v, want Problems", err)
 	}
 	for _, want := range []string{

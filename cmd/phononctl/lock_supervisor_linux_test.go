@@ -38,7 +38,7 @@ func (r *lockHarness) startProcessTree(start func(script string)) (pids []int) {
 	mustSucceed(r.t, os.WriteFile(script, []byte(processTree), 0o600))
 	start("DIR=" + r.dir + " " + r.program + " --addr " + r.addr + " lock family --ttl 6s --kill-after 500ms -- sh " + script)
 	r.until("the family", func() bool { return len(strings.Fields(r.readWords("pids"))) == 4 })
-	for _, word := range strings.Fields(r.readWords("pids")) {
+	for word := range strings.FieldsSeq(r.readWords("pids")) {
 		pid, err := strconv.Atoi(word)
 		mustSucceed(r.t, err)
 		r.t.Cleanup(func() {

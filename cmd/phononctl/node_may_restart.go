@@ -94,7 +94,7 @@ func (a *app) pollRestart(ctx context.Context, node string, maxDown int, wait bo
 		var next restartResult
 		asked := a.withTimeout(ctx, func(ctx context.Context) (err error) {
 			// If the queried node cannot give a verdict, ask the next one, until each address has had a turn.
-			for range strings.Split(a.addr, ",") {
+			for range strings.SplitSeq(a.addr, ",") {
 				next, err = mayRestart(ctx, a.client.Admin(), node, maxDown)
 				if !errors.Is(err, errMinority) {
 					return err

@@ -69,12 +69,12 @@ func regionRows(regions []admin.Region) (rows [][]string) {
 		})
 	}
 	for _, r := range regions {
-		for _, prefix := range strings.Fields(r.Wanted) {
+		for prefix := range strings.FieldsSeq(r.Wanted) {
 			hint := fmt.Sprintf("Keys that start with %q are used mostly from %s; consider: phononctl place %s %s",
 				prefix, r.Name, cli.ShellQuote(prefix), r.Name)
 			rows = append(rows, []string{hint})
 		}
-		for _, prefix := range strings.Fields(r.WantedEverywhere) {
+		for prefix := range strings.FieldsSeq(r.WantedEverywhere) {
 			hint := fmt.Sprintf("Keys that start with %q are read remotely far more often than written; "+
 				"consider: phononctl place %s everywhere", prefix, cli.ShellQuote(prefix))
 			rows = append(rows, []string{hint})

@@ -145,7 +145,7 @@ func (u *User) addSelector(rules string) error {
 		return errTooMany
 	}
 	s := selector{allowed: u.catalog.none()}
-	for _, rule := range strings.Fields(rules) {
+	for rule := range strings.FieldsSeq(rules) {
 		if strings.HasSuffix(rule, ")") { // when the rule is read back, the ")" would end the selector
 			return errSyntax
 		}

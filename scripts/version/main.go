@@ -112,7 +112,7 @@ func isRelease(last string) (bool, error) {
 	if err != nil || parents == "" {
 		return false, err
 	}
-	for _, parent := range strings.Fields(parents) {
+	for parent := range strings.FieldsSeq(parents) {
 		// The commit that first added the constant release.Last is not a release.
 		if before, err := lastRelease(parent); err != nil || slices.Compare(numbers(before), numbers(last)) >= 0 {
 			return false, nil

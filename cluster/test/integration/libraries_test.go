@@ -19,7 +19,7 @@ func TestWatchFollowsAKeyThatMigratesAndReturns(t *testing.T) {
 		c.WaitLevel(admin)
 		for _, regions := range [][]string{{"west"}, {"east", "west"}} {
 			watchers := map[string]*Client{}
-			for _, key := range strings.Fields("eu:kept eu:written eu:missing eu:missing-written") {
+			for key := range strings.FieldsSeq("eu:kept eu:written eu:missing eu:missing-written") {
 				admin.MustDo("SET", key, "v")
 				if strings.HasPrefix(key, "eu:missing") {
 					admin.MustDo("DEL", key)

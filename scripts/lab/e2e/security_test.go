@@ -78,7 +78,7 @@ func TestClientNamesAreEscapedInPagesMetricsAndLogs(t *testing.T) {
 		}
 	}
 	_, metrics := get(t, node, "/metrics")
-	for _, line := range strings.Split(strings.TrimSpace(metrics), "\n") {
+	for line := range strings.SplitSeq(strings.TrimSpace(metrics), "\n") {
 		begins := func(prefix string) bool { return strings.HasPrefix(line, prefix) }
 		if !slices.ContainsFunc([]string{"# ", "phonond_", "go_", "process_", "promhttp_"}, begins) {
 			t.Errorf("injected line in the metrics: %q", line)

@@ -247,7 +247,7 @@ func TestRestoreInPlaceBlocksOnlyItsPrefix(t *testing.T) {
 				"SESSION.OPEN|5000":                            false,
 			} {
 				var v resp.Value
-				for _, call := range strings.Split(command, ";") {
+				for call := range strings.SplitSeq(command, ";") {
 					v = admin.Do(strings.Split(call, "|")...)
 				}
 				if strings.HasPrefix(v.Str, "LOADING") != blocked || v.IsError() != blocked {

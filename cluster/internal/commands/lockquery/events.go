@@ -73,7 +73,7 @@ func (q *eventsQuery) start(from string, groups []string) (errReply resp.Value) 
 	if from == first {
 		return errReply
 	}
-	for _, part := range strings.Split(from, ",") {
+	for part := range strings.SplitSeq(from, ",") {
 		g, index, ok := strings.Cut(part, ":")
 		if _, err := strconv.ParseUint(index, 10, 63); !ok || err != nil {
 			return resp.Err("ERR invalid cursor: FROM must be 0, $, or the cursor of an earlier reply")

@@ -195,7 +195,7 @@ func TestEveryKindOfLockReleaseServesNextWaiter(t *testing.T) {
 				case "":
 				default:
 					var args []string
-					for _, a := range strings.Fields(how) {
+					for a := range strings.FieldsSeq(how) {
 						if a == "TOKEN" {
 							a = token
 						}

@@ -18,7 +18,7 @@ func TestChooseAddrPrefersPrivateOverPublic(t *testing.T) {
 		"127.0.0.1/8 ::1/128 fe80::1/64 169.254.1.1/16 nonsense/": "",
 	} {
 		var list []net.Addr
-		for _, a := range strings.Fields(addrs) {
+		for a := range strings.FieldsSeq(addrs) {
 			list = append(list, named(a))
 		}
 		got, err := chooseAddr(list)

@@ -103,8 +103,8 @@ func (c *Client) expand(spec *command.Spec) []string {
 		})
 	}
 	args := strings.Split(spec.Name, "|")
-	words := strings.Fields(syntax)
-	for _, word := range words {
+	words := strings.FieldsSeq(syntax)
+	for word := range words {
 		word = pick(c.rng, strings.Split(word, "|"))
 		if word == "numkeys" {
 			word = strconv.Itoa(strings.Count(syntax, " key"))

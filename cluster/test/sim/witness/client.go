@@ -3,6 +3,7 @@ package witness
 import (
 	"bytes"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -129,9 +130,7 @@ func (c *Client) begin(exec bool, commands ...[]string) *op {
 			return nil
 		}
 	}
-	for id, p := range ids {
-		w.ops[id] = p
-	}
+	maps.Copy(w.ops, ids)
 	return o
 }
 

@@ -2,6 +2,7 @@ package lib
 
 import (
 	"math"
+	"slices"
 	"strconv"
 
 	"phonond/fsm/lua/internal/vm"
@@ -98,10 +99,8 @@ func switchArg(st *vm.State, args []vm.Value, n int, otherwise string, words ...
 		otherwise = strconv.FormatBool(b)
 	} else if !v.IsNil() {
 		s := text(st, args, n)
-		for _, w := range append(words, "off", "on") {
-			if s == w {
-				return s
-			}
+		if slices.Contains(append(words, "off", "on"), s) {
+			return s
 		}
 		st.ArgError(n, "invalid option '"+s+"'")
 	}

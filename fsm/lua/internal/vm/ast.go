@@ -9,7 +9,7 @@ type variable struct {
 
 // Expression nodes of the syntax tree.
 type (
-	expression interface{}
+	expression any
 
 	constExpr  struct{ v Value }
 	varargExpr struct{}
@@ -79,7 +79,7 @@ type function struct {
 
 // Statement nodes of the syntax tree.
 type (
-	statement interface{}
+	statement any
 
 	localStmt struct {
 		vars   []*variable

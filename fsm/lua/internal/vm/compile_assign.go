@@ -1,5 +1,7 @@
 package vm
 
+import "slices"
+
 func (c *compiler) assign(s *assignStmt) exec {
 	if len(s.targets) == 1 && len(s.values) == 1 {
 		return c.assignOne(s)
@@ -38,8 +40,8 @@ func (c *compiler) assign(s *assignStmt) exec {
 			}
 		}
 		vs := values(fr)
-		for i := len(targets) - 1; i >= 0; i-- {
-			targets[i].set(fr, places[2*i], places[2*i+1], vs[i])
+		for i, target := range slices.Backward(targets) {
+			target.set(fr, places[2*i], places[2*i+1], vs[i])
 		}
 		st.stack.release(m)
 		return proceed

@@ -26,7 +26,7 @@ type token struct {
 
 var reserved = func() map[string]bool {
 	words := map[string]bool{}
-	for _, w := range strings.Fields("and break do else elseif end false for function if in local nil not or repeat return then true until while") {
+	for w := range strings.FieldsSeq("and break do else elseif end false for function if in local nil not or repeat return then true until while") {
 		words[w] = true
 	}
 	return words

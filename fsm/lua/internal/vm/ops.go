@@ -3,6 +3,7 @@ package vm
 import (
 	"fmt"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -309,8 +310,8 @@ func (st *State) concat(vs []Value, at []*site) Value {
 			st.Spend(size / BulkBytesPerStep)
 			var b strings.Builder
 			b.Grow(size)
-			for i := len(texts) - 1; i >= 0; i-- {
-				b.WriteString(texts[i])
+			for _, text := range slices.Backward(texts) {
+				b.WriteString(text)
 			}
 			vs[from] = Value{ref: &String{s: b.String()}}
 			n = from + 1

@@ -1,5 +1,7 @@
 package vm
 
+import "slices"
+
 // Limits of the reference Lua implementation. They also bound the recursion of the parser and the compiler.
 const (
 	maxLevels   = 200
@@ -139,9 +141,9 @@ func (p *parser) resolve(name string, line int) expression {
 }
 
 func (f *function) local(name string) *variable {
-	for i := len(f.active) - 1; i >= 0; i-- {
-		if f.active[i].name == name {
-			return f.active[i]
+	for _, v := range slices.Backward(f.active) {
+		if v.name == name {
+			return v
 		}
 	}
 	return nil

@@ -58,7 +58,7 @@ func checkPermissions(node *proctest.Node) error {
 			user := fmt.Sprintf("reader-%d-%t", i, may)
 			rule := []string{"ACL", "SETUSER", user, "on", ">" + guestPassword, "~*", "&*", "+ping"}
 			if may {
-				for _, c := range strings.Fields(r.commands) {
+				for c := range strings.FieldsSeq(r.commands) {
 					rule = append(rule, "+"+c)
 				}
 			}

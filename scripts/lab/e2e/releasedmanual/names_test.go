@@ -91,7 +91,7 @@ func pythonNames(t *testing.T, root string) map[string]bool {
 	output, err := cmd.Output()
 	check(t, err)
 	names := map[string]bool{}
-	for _, name := range strings.Fields(string(output)) {
+	for name := range strings.FieldsSeq(string(output)) {
 		names[name] = true
 	}
 	return names
