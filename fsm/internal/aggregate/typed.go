@@ -6,7 +6,10 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+	"unicode"
 	"unicode/utf8"
+
+	"golang.org/x/text/unicode/rangetable"
 )
 
 // A key or value that starts with a NUL byte has a type tag as its second byte. Workers of release 0.5 know none of
@@ -161,12 +164,29 @@ func tupleText(cell string) string {
 		}
 		part = TypedText(part)
 		if part == "" || strings.ContainsAny(part, `,()"`) { // it would not be clear where the part ends
-			part = strconv.Quote(part)
+			part = quote(part)
 		}
 		parts = append(parts, part)
 		rest = after
 	}
 	return "(" + strings.Join(parts, ", ") + ")"
+}
+
+// quotedAsIs has the characters that [quote] may leave unescaped.
+var quotedAsIs = rangetable.Assigned("15.0.0")
+
+// quote is [strconv.Quote] with a fixed version of Unicode. The digest covers replies, so they must not depend on the
+// version of Go that has built a replica.
+func quote(text string) string {
+	var b strings.Builder
+	for _, r := range strconv.Quote(text) {
+		if unicode.Is(quotedAsIs, r) {
+			b.WriteRune(r)
+		} else {
+			b.WriteString(strings.Trim(strconv.QuoteRuneToASCII(r), "'"))
+		}
+	}
+	return b.String()
 }
 
 // cutPart splits off the first of a tuple's parts.

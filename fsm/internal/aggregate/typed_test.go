@@ -96,3 +96,11 @@ func TestTypedCellsAreShownReadably(t *testing.T) {
 		}
 	}
 }
+
+func TestTextOfATupleDoesNotDependOnTheVersionOfUnicode(t *testing.T) {
+	const part = "\U0001FAE8,\U0001FAE9" // of Unicode 15 and 16
+	want := "(\"\U0001FAE8,\\U0001fae9\", a)"
+	if got := TypedText("\x00(9:" + part + "1:a"); got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}
