@@ -176,7 +176,7 @@ func TestMirrorPasswordWithoutTLSWarns(t *testing.T) {
 		"{west: {addresses: [h1], password_file: /only/in/west}}":                           "in the clear",
 		"{west: {addresses: [h1], password: hunter2, tls: {enabled: true}}}":                "",
 		"{west: {addresses: ['127.0.0.1:1', 'localhost:2', '[::1]:3'], password: hunter2}}": "",
-		"{west: {addresses: [h1]}}": "",
+		"{west: {addresses: [h1]}}":                                                         "",
 	} {
 		c, err := loadText(t, twoRegions, "--mirror", mirror)
 		if err != nil {

@@ -30,11 +30,11 @@ func TestOnlyPermanentErrorsPreventRestart(t *testing.T) {
 func TestInvalidSettingPreventsRestartButMissingFileDoesNot(t *testing.T) {
 	t.Chdir(t.TempDir())
 	for flags, want := range map[string]int{
-		"--log-level=wrong":                          78,
-		"--region=wrong":                             78,
-		"--config=wrong":                             1,
-		"--resp-password-file=wrong":                 1,
-		"--resp-tls-cert=wrong --resp-tls-key=wrong": 1,
+		"--log-level=wrong":                                       78,
+		"--region=wrong":                                          78,
+		"--config=wrong":                                          1,
+		"--resp-password-file=wrong":                              1,
+		"--resp-tls-cert=wrong --resp-tls-key=wrong":              1,
 		"--gossip-keys-file=wrong --gossip-listen=192.0.2.1:7946": 1, // also reported as a lack of keys
 	} {
 		var out strings.Builder

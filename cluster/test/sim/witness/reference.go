@@ -16,9 +16,9 @@ import (
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
-	"phonond/scripts/lab/history"
 	"phonond/redisproto/respcodec"
 	"phonond/scripts/harness/respclient"
+	"phonond/scripts/lab/history"
 )
 
 var table = fsm.DataCommands()
@@ -40,7 +40,9 @@ var rejection = regexp.MustCompile(`^(CLUSTERDOWN|TRYAGAIN|LOADING|MISCONF|OOM|C
 	`ERR (the reply is too large|Script killed|Script attempted to access a non local|` +
 	`script exceeded its limit of \d+s))`)
 
-func rejected(v resp.Value) bool { return v.IsError() && rejection.MatchString(v.Str) || history.IsGated(v) }
+func rejected(v resp.Value) bool {
+	return v.IsError() && rejection.MatchString(v.Str) || history.IsGated(v)
+}
 
 // run returns the reply that c should get. got is the one that it did get.
 func (r *reference) run(c command.Call, got resp.Value, try func(fsm.Fork, command.Call) resp.Value) resp.Value {
