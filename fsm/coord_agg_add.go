@@ -11,7 +11,6 @@ import (
 	"phonond/fsm/internal/cmdarg"
 	"phonond/fsm/internal/dict"
 	"phonond/fsm/internal/object"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -246,25 +245,6 @@ func parseAddition(v *view, args [][]byte) (q addition, errReply resp.Value) {
 		return q, errtext.TooManyRows(maxAddedRows)
 	}
 	return q, errReply
-}
-
-// aggSampled replaces AGG.ADD with SAMPLES in the log.
-const aggSampled = "agg.sampled"
-
-// aggAddLevel returns the feature level that a call of AGG.ADD needs. Its options end at FIELDS.
-func aggAddLevel(args [][]byte) int {
-	hasSource := !cmdarg.Is(args[2], "FIELDS") && !cmdarg.Is(args[2], "TYPES")
-	if hasSource && cmdarg.Is(args[min(6, len(args)-1)], "SAMPLES") {
-		return feature.Bindings
-	}
-	return 0
-}
-
-func aggAddRewrite(args [][]byte) [][]byte {
-	if aggAddLevel(args) == 0 {
-		return args
-	}
-	return slices.Concat([][]byte{[]byte(aggSampled)}, args[1:])
 }
 
 // cutTypes removes the option TYPES from the start of args.

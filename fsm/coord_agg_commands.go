@@ -5,7 +5,6 @@ import (
 	"phonond/fsm/internal/cmddef"
 	"phonond/fsm/internal/object"
 	"phonond/redisproto/command"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -81,8 +80,6 @@ var aggregatorCommands = aggregatorGroup(
 		"Goes on from a database whose guard does not match. REPLAY drops the unstored rows, and takes the guard's positions.").
 		Audit(command.AuditAlways).ShowArgs().Complexity("O(1)"),
 )
-
-func bindingsLevel([][]byte) int { return feature.Bindings }
 
 func aggregatorGroup(rows ...*commandRow) []commandDef {
 	for _, r := range rows {

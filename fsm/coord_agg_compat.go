@@ -1,8 +1,10 @@
 package fsm
 
 import (
+	"slices"
 	"strings"
 
+	"phonond/fsm/internal/cmdarg"
 	"phonond/fsm/internal/oldlevel"
 	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
@@ -62,4 +64,26 @@ func (v *view) legacyPeek(a *aggregator, columns []int) resp.Value {
 	const peekRows = 100
 	_, cells := v.page(a, a.generation, columns, 0, peekRows)
 	return cells
+}
+
+// Up to 0.7.0: nodes lack the commands for bound guards.
+func bindingsLevel([][]byte) int { return feature.Bindings }
+
+// Up to 0.7.0: nodes reject the option SAMPLES of AGG.ADD, so such calls are logged under this name.
+const aggSampled = "agg.sampled"
+
+// aggAddLevel returns the feature level that a call of AGG.ADD needs. Its options end at FIELDS.
+func aggAddLevel(args [][]byte) int {
+	hasSource := !cmdarg.Is(args[2], "FIELDS") && !cmdarg.Is(args[2], "TYPES")
+	if hasSource && cmdarg.Is(args[min(6, len(args)-1)], "SAMPLES") {
+		return feature.Bindings
+	}
+	return 0
+}
+
+func aggAddRewrite(args [][]byte) [][]byte {
+	if aggAddLevel(args) == 0 {
+		return args
+	}
+	return slices.Concat([][]byte{[]byte(aggSampled)}, args[1:])
 }

@@ -9,7 +9,6 @@ import (
 	"phonond/fsm/internal/object"
 	"phonond/fsm/lineage"
 	"phonond/redisproto/command"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -39,14 +38,12 @@ var guardCommands = cmddef.Group("reference",
 	write("ref.guard", 5, 1, refGuardCmd, "resource generation guard marks",
 		"Compares a guard table with the cluster's state. Returns 'store' or 'stored', and the marks to write.").
 		Flags(command.Lineage|command.NoScript|command.NoMulti).MoreKeys(refKeys).Precheck(refGuardNoOp).
-		CallLevel(needsGuardMarks).Complexity("O(C)"),
+		CallLevel(bindingsLevel).Complexity("O(C)"),
 	write("ref.resolve", 2, 1, refResolveCmd, "resource",
 		"Lets a record be stored although its guard table does not match. Returns its generation, or nil if none was refused.").
 		Flags(command.NoScript).MoreKeys(refKeys).Audit(command.AuditAlways).ShowArgs().
-		CallLevel(needsGuardMarks).Complexity("O(C)"),
+		CallLevel(bindingsLevel).Complexity("O(C)"),
 )
-
-func needsGuardMarks([][]byte) int { return feature.Bindings }
 
 // acceptedField, in phonon_R.completions, holds the generation that REF.RESOLVE has accepted. Recoveries and backups
 // remove it, because the record may be stored after the state that they go back to.

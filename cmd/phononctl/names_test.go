@@ -21,7 +21,8 @@ func TestMessagesKeepANameWithANewlineOnOneLine(t *testing.T) {
 		}
 	}
 	fakeRecords(t, map[string]any{
-		"REF.INSPECT": l{}, "AGG.INFO": m{"rows", 1}, "LOCK.INFO": nil, "LOCK.FORCE": 0, "SESSION.CLOSE": 0,
+		"REF.INSPECT": l{}, "AGG.INFO": m{"rows", 1}, "AGG.FORGET": 0,
+		"LOCK.INFO": nil, "LOCK.FORCE": 0, "SESSION.CLOSE": 0,
 	})
 	check("records show NAME", "records show NAME x", "records retry NAME 7", "records drop NAME 7",
 		"records forget NAME source", "lock info NAME", "lock info NAME --db 1", "lock force NAME 7",

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"phonond/cluster/shared/atomicfile"
 	"phonond/scripts/harness/proctest"
 	"phonond/scripts/lab/e2e/exactlyonce/rig"
 )
@@ -17,11 +18,11 @@ func (r *run) rotateLog(s *site) {
 	a := pick(r, s.apps)
 	r.writeLog(a)
 	if _, err := os.Stat(a.log + ".1"); err == nil {
-		r.must(os.Rename(a.log+".1", a.log+".2"))
+		r.must(atomicfile.Rename(a.log+".1", a.log+".2"))
 	}
 	if r.coin() {
 		r.notef("rename %s", a.log)
-		r.must(os.Rename(a.log, a.log+".1"))
+		r.must(atomicfile.Rename(a.log, a.log+".1"))
 	} else {
 		r.notef("copy and truncate %s", a.log)
 		text, err := os.ReadFile(a.log)
