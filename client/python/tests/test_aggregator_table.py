@@ -433,6 +433,7 @@ class PostgresTest(Servers, PostgresCase):
             connection = psycopg.connect(**self.address, autocommit=True)
             connection.execute("CREATE TEMPORARY TABLE counts (page text PRIMARY KEY, n bigint)")
             return connection
+        self.anew()
         self.assertRaisesRegex(phonond.ConfigError, "is temporary", self.table(store=False, connect=connect).get, "a")
 
     def check_get_notices_an_altered_key_column(self) -> None:

@@ -14,10 +14,11 @@ from .harness import CHECKOUT, PACKAGE, code_blocks
 # Their examples are for other libraries, or need ones without types.
 FOREIGN = "django.md", "phonon.md", "port-phonon.md", "redis-locks.md"
 
-# What the fragments of python.md leave to the reader.
+# What the fragments in the manual leave to the reader.
 CONTEXT = """import phonond
 process: phonond.Process
 orders: list[str]
+views: phonond.Aggregator[int]
 def store(order: str, fence: int) -> None: ...
 def finish(done: phonond.Completion) -> None: ...
 async def work() -> None: ...

@@ -36,7 +36,7 @@ var Guards = []Defect{
 	{
 		Name: "recorded-table", What: "the cluster lets an aggregator's workers name different tables",
 		File: "fsm/coord_agg_bind.go", Sign: "other table",
-		Edits: []Edit{{"!d.destination.Conflicts(destination)", "true"}},
+		Edits: []Edit{{"case conflicts:", "case false:"}},
 	},
 	{
 		Name: "recorded-guard", What: "a function of the application stores in a database that lacks its guard",
