@@ -16,7 +16,7 @@ import (
 
 // The limits of an aggregator. Replies depend on them, so they must be the same on all replicas.
 const (
-	maxFields  = 255
+	maxFields  = aggregate.MaxFields
 	maxSources = 10_000 // each generation carries their positions
 	// maxAddedRows bounds the time for which one call holds up its group.
 	maxAddedRows = 1 << 15

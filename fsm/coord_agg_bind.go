@@ -22,10 +22,11 @@ type destinationRecord struct {
 	// An operator has resolved a mismatch for the generations below resolvedUntil, with or without a replay.
 	resolvedUntil uint64
 	replayed      bool
+	replaced      []string // the [aggregate.Binding.Version] of each aggregator whose positions this one has taken over
 }
 
 func (v *view) destination(r resource) destinationRecord {
-	items := v.listPart(r, destinationPart, 6)
+	items := v.listPart(r, destinationPart, 7)
 	until, _ := strconv.ParseUint(items[4], 10, 64)
 	return destinationRecord{
 		destination:   aggregate.Destination(items[0]),
@@ -34,16 +35,16 @@ func (v *view) destination(r resource) destinationRecord {
 		rival:         items[3],
 		resolvedUntil: until,
 		replayed:      items[5] == "true",
+		replaced:      aggregate.List(items[6]).Items(),
 	}
 }
 
 func (t *txn) putDestination(r resource, d destinationRecord) {
-	if d == t.destination(r) {
-		return
+	list := string(aggregate.Join(string(d.destination), strconv.FormatBool(d.reached), strconv.FormatBool(d.exact), d.rival,
+		strconv.FormatUint(d.resolvedUntil, 10), strconv.FormatBool(d.replayed), string(aggregate.Join(d.replaced...))))
+	if old := t.plainString(r.part(destinationPart)); old == nil || old.Str() != list {
+		t.setString(r.part(destinationPart), list, 0)
 	}
-	list := aggregate.Join(string(d.destination), strconv.FormatBool(d.reached), strconv.FormatBool(d.exact), d.rival,
-		strconv.FormatUint(d.resolvedUntil, 10), strconv.FormatBool(d.replayed))
-	t.setString(r.part(destinationPart), string(list), 0)
 }
 
 // isGuarded reports whether a worker has said that an aggregator has a guard.
@@ -99,10 +100,11 @@ func (t *txn) bind(a *aggregator, destination aggregate.Destination, reached boo
 	return errReply
 }
 
-// isGivenUp reports whether all workers have failed to store an aggregator, and left.
+// isGivenUp reports whether all workers have left an aggregator, and have either failed to store it or had nothing to.
 func (v *view) isGivenUp(a *aggregator) bool {
 	c, _ := v.oldestCompletion(a.resource)
-	return c.job.attempts > 0 && v.hash(a.nodelist()).Len() == 1 // only the aggregator's own reference is left
+	oldest, _ := v.unstored(a)
+	return (oldest == 0 || c.job.attempts > 0) && v.hash(a.nodelist()).Len() == 1 // only its own reference is left
 }
 
 // refusal is a mismatch that no record's job shows, because it concerns a worker or a source. It is the content of an

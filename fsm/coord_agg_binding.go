@@ -1,10 +1,10 @@
 package fsm
 
 import (
+	"cmp"
 	"maps"
 	"net/url"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -24,7 +24,7 @@ type bindingCheck struct {
 	cluster lineage.Cluster
 	record  destinationRecord
 	// next is the binding that the worker will write. own is the one in the database, or nil. others are those of the
-	// aggregators that may add to the same columns.
+	// aggregators that may be rivals, the latest writer first.
 	next, own *aggregate.Binding
 	others    []*aggregate.Binding
 	counted   url.Values // the positions in the guard
@@ -43,19 +43,25 @@ func aggGuardCmd(t *txn, args [][]byte) resp.Value {
 	}
 	q.record = t.destination(q.resource)
 
+	// The binding may know more than a cluster that has gone back, or that has never stored the aggregator.
+	learns := q.claimed != nil && (q.stored == 0 || !t.confirmed(q.resource))
+
 	verdict := t.judgeBinding(&q)
 	t.putDestination(q.resource, q.record)
 	t.commitsOnError = true
 	if verdict.IsError() {
+		if t.refusal(q.resource).destination != "" { // an operator who resolves this mismatch must not adopt that one
+			t.delete(q.part(refusalPart))
+		}
 		return verdict
 	}
-	if q.claimed != nil && q.own != nil && !t.confirmed(q.resource) {
+	if learns && q.own != nil {
 		if errReply := t.recoverDeferred(q.aggregator, q.own, q.guard); errReply.IsError() {
 			return errReply
 		}
 	}
-	if q.claimed != nil && q.claimed.last == unconfirmedMark {
-		t.putFingerprints(q.resource, q.next.Sources)
+	if learns {
+		t.learnFingerprints(&q)
 	}
 	if q.claimed == nil || verdict.Str != verdictStore {
 		return resp.List(verdict, resp.Str(""), resp.Str(""))
@@ -102,17 +108,31 @@ func parseBindingCheck(v *view, args [][]byte) (q bindingCheck, errReply resp.Va
 		Destination: aggregate.Destination(args[3]),
 		Fields:      q.fields,
 	}
-	for _, text := range args[6 : len(args)-1] {
-		switch b, ok := aggregate.DecodeBinding(string(text)); {
-		case !ok:
-			return q, errtext.Binding
-		case b.ID() == q.next.ID() && q.guard != 0: // a binding without its guard was left by a rebuild of the table
-			q.own, q.next.Beside = b, b.Beside
-		case b.ID() != q.next.ID() && b.SharesColumns(q.next):
-			q.others = append(q.others, b)
+	return q, q.parseBindings(args[6 : len(args)-1])
+}
+
+func (q *bindingCheck) parseBindings(args [][]byte) (errReply resp.Value) {
+	byID := map[string]*aggregate.Binding{}
+	for _, text := range args {
+		if b, ok := aggregate.DecodeBinding(string(text)); ok {
+			byID[b.ID()] = b
+		} else if b, ok = aggregate.DecodeGuard(string(text), q.next); !ok {
+			return errtext.Binding
+		} else if byID[b.ID()] == nil && b.ID() != q.next.ID() {
+			byID[b.ID()] = b
 		}
 	}
-	return q, errReply
+	if own := byID[q.next.ID()]; own != nil && q.guard != 0 { // a binding without its guard was left by a rebuild
+		q.own, q.next.Beside = own, own.Beside
+	}
+	for _, id := range slices.Sorted(maps.Keys(byID)) {
+		if q.mayBeRival(byID[id]) {
+			q.others = append(q.others, byID[id])
+		}
+	}
+	// The latest writer has the positions of its predecessors too.
+	slices.SortStableFunc(q.others, func(x, y *aggregate.Binding) int { return cmp.Compare(y.Writer.Time, x.Writer.Time) })
+	return errReply
 }
 
 // resolved reports whether an operator has accepted the database for the claimed generation, whatever its binding says.
@@ -129,23 +149,20 @@ func (t *txn) judgeBinding(q *bindingCheck) resp.Value {
 	case verdict.IsError():
 		q.record.rival = ""
 		return verdict
-	case q.resolved() && q.own != nil && q.own.Fence == q.guard && q.own.Writer.Lineage != q.cluster.Lineage:
+	case q.resolved() && q.stored == 0 && q.own != nil && q.own.Fence == q.guard && q.own.Writer.Lineage != q.cluster.Lineage:
 		verdict = resp.Str(verdictStore) // the guard has none of this cluster's generations, whatever its number
+	case q.claimed == nil && q.own == nil && q.guard != 0:
+		verdict = resp.Str(verdictSuspect) // an empty generation writes the binding, before another cluster does
 	default:
 		verdict = q.verdict(&t.view)
 	}
 
 	if q.claimed != nil {
 		q.next.Sources = q.sourcesAfter(&t.view)
-		if q.resolved() && q.record.rival != "" {
-			q.resolveRival()
-		} else {
-			q.record.rival = ""
-		}
-		if rival, source := q.findRival(); rival != nil && verdict.Str == verdictStore {
-			q.record.rival, q.record.resolvedUntil = rival.ID(), 0
-			return errtext.CountedByOther(strconv.Quote(source), rival.Destination, resource(rival.Name).shellWord(),
-				rival.DB, q.shellWord(), q.next.DB, q.shellWord())
+	}
+	if q.claimed != nil && verdict.Str == verdictStore {
+		if errReply := q.judgeRivals(); errReply.IsError() {
+			return errReply
 		}
 	}
 	t.actOnVerdict(&q.guardCheck, verdict)
@@ -194,49 +211,17 @@ func (q *bindingCheck) sourcesAfter(v *view) map[string]aggregate.Source {
 	return sources
 }
 
-// findRival returns another aggregator that has stored events of a source which the claimed generation has too.
-func (q *bindingCheck) findRival() (rival *aggregate.Binding, source string) {
-	if q.claimed.last == unconfirmedMark { // it has no events of sources
-		return nil, ""
-	}
-	for _, other := range q.others {
-		if slices.Contains(q.next.Beside, other.ID()) || slices.Contains(other.Beside, q.next.ID()) {
-			continue
+// learnFingerprints takes those of the sources whose positions the cluster takes from the guard.
+func (t *txn) learnFingerprints(q *bindingCheck) {
+	sources := q.next.Sources
+	if q.claimed.last != unconfirmedMark { // see [txn.learnPositions]
+		if q.own == nil || q.own.Fence != q.guard {
+			return
 		}
-		for _, name := range slices.Sorted(maps.Keys(other.Sources)) {
-			ours, theirs, counted := q.next.Sources[name], other.Sources[name], q.counted.Get(name)
-			advances := ours.Position != "" && ours.Position != counted
-			overlaps := counted == "" || aggregate.Before(counted, theirs.Position)
-			if advances && overlaps && !ours.Contradicts(theirs.Fingerprint) {
-				return other, name
-			}
-		}
+		sources = maps.Clone(q.own.Sources)
+		maps.DeleteFunc(sources, func(name string, s aggregate.Source) bool { return t.position(q.resource, name) != s.Position })
 	}
-	return nil, ""
-}
-
-// resolveRival continues from the rival's positions after a replay. Otherwise it counts beside all rivals from now on.
-func (q *bindingCheck) resolveRival() {
-	if !q.record.replayed {
-		for rival, _ := q.findRival(); rival != nil; rival, _ = q.findRival() {
-			q.next.Beside = append(q.next.Beside, rival.ID())
-		}
-		return
-	}
-	i := slices.IndexFunc(q.others, func(b *aggregate.Binding) bool { return b.ID() == q.record.rival })
-	if i < 0 {
-		return
-	}
-	for name, theirs := range q.others[i].Sources {
-		if ours, known := q.next.Sources[name]; !known || aggregate.Before(ours.Position, theirs.Position) {
-			q.next.Sources[name] = theirs
-		}
-	}
-}
-
-// putFingerprints replaces those of the given sources.
-func (t *txn) putFingerprints(r resource, sources map[string]aggregate.Source) {
-	t.editHash(r.part(fingerprintsPart), func(h object.Hash) {
+	t.editHash(q.part(fingerprintsPart), func(h object.Hash) {
 		for _, name := range slices.Sorted(maps.Keys(sources)) {
 			h.Set(name, sources[name].Encode())
 		}
@@ -246,7 +231,8 @@ func (t *txn) putFingerprints(r resource, sources map[string]aggregate.Source) {
 // storeReply completes the next binding, and returns the reply that lets the worker store the claimed generation.
 func (t *txn) storeReply(q *bindingCheck) resp.Value {
 	b := q.next
-	b.Fence, b.Fields = t.fence(q.aggregator), q.fields
+	b.Fence = t.fence(q.aggregator)
+	b.Fields = q.fields // recovered rows may have added some
 	b.Deferred = t.deferrals(q.resource, func(to uint64) bool { return to > q.claimed.generation })
 	slices.SortFunc(b.Deferred, func(x, y aggregate.Deferral) int { return strings.Compare(deferralName(x), deferralName(y)) })
 	positions := url.Values{}

@@ -291,6 +291,8 @@ func TestMisspelledTableCanBeCorrected(t *testing.T) {
 	r.must(fmt.Sprint("REF.FAIL views ", token, " no-such-table"))
 	r.must("AGG.BIND views table:views")
 	wantReply(t, r.must("AGG.INFO views").Field("refusal"), resp.Str(""))
+
+	r.must("AGG.DECLARE idle n sum", "AGG.BIND idle table:veiws", "AGG.BIND idle table:views")
 }
 
 func TestDatabaseWithoutTheGuardTakesNoRows(t *testing.T) {
@@ -329,6 +331,132 @@ func TestSecondAggregatorDoesNotCountASourceIntoTheSameTable(t *testing.T) {
 			w.wantStored("a=6")
 		}
 	}
+}
+
+// renamed returns a worker of another aggregator that has been refused for reading the same log.
+func (w *boundWorker) renamed(name string, log ...string) *boundWorker {
+	w.t.Helper()
+	other := *w
+	other.name = name
+	other.settle()
+	other.readLog(log...)
+	other.wantRefused("aggregator " + w.name + " of database 0")
+	return &other
+}
+
+func TestRenamedAggregatorRebuildsItsTable(t *testing.T) {
+	log := []string{"a", "a", "a"}
+	w := newBoundWorker(t)
+	w.readLog(log[:2]...)
+	w.wantStored("a=2")
+	for _, name := range []string{"second", "third"} {
+		w = w.renamed(name, log...)
+		w.must("AGG.RESOLVE " + name + " REPLAY")
+		w.settle()
+		w.readLog(log...)
+		w.wantStored("a=3")
+	}
+
+	clear(w.db.totals)
+	delete(w.db.guards, w.name)
+	delete(w.db.bindings, w.name)
+	w.must("AGG.RESOLVE third REPLAY")
+	w.wantStored()
+	w.readLog(log...)
+	w.wantStored("a=3")
+}
+
+func TestAggregatorIsNotReplacedWhileItHasDeferredRows(t *testing.T) {
+	w := newBoundWorker(t)
+	w.db.deferred = "late"
+	w.readLog("a", "late")
+	w.wantStored("a=1")
+	w = w.renamed("pages", "a", "late")
+	w.must("AGG.RESOLVE pages REPLAY")
+	w.settle()
+	w.readLog("a", "late")
+	w.wantRefused("1 deferred rows")
+}
+
+func TestLogIsRecognizedUnderAnotherName(t *testing.T) {
+	w := newBoundWorker(t)
+	add := func(source, line string) {
+		w.settle()
+		samples := "0:00000000," + line + ":00000061"
+		w.do("AGG.ADD", w.name, "SOURCE", source, "", line, "SAMPLES", samples, "00000061", "FIELDS", "1", "n", "a", "1")
+	}
+	add("access.log:0123456789abcdef:1", "9000001")
+	w.wantStored("a=1")
+	w.name = "other-file"
+	add("access.log:0123456789abcdef:1", "9000002")
+	w.wantStored("a=2")
+	w.name = "same-file"
+	add("link:0123456789abcdef:2", "9000001")
+	w.wantRefused("aggregator views")
+}
+
+func TestGuardWithoutABindingGetsOneAtFirstContact(t *testing.T) {
+	w := newBoundWorker(t)
+	guard := fmt.Sprint(w.db.guards["views"].guard)
+	clear(w.db.bindings)
+	wantOutcome(t, w.do("AGG.GUARD", "views", "0", w.destination, guard, "", w.cluster.String()), verdictSuspect)
+	w.wantStored()
+	w.inCluster(lineage.Cluster{ID: "b", Lineage: "b"}).wantRefused("the cluster a,")
+}
+
+func TestGuardWithoutABindingInAnotherDatabaseNumberIsARival(t *testing.T) {
+	w := newBoundWorker(t)
+	w.db.bindings["namesake"] = "0:1:log=2"
+	w.readLog("a", "a", "a")
+	w.wantRefused("aggregator views of database 1")
+	w.must("AGG.RESOLVE views REPLAY")
+	w.settle()
+	w.readLog("a", "a", "a")
+	w.wantStored("a=1")
+}
+
+func TestResolutionOfTheDatabaseAdoptsNoMisspelledTable(t *testing.T) {
+	w := newBoundWorker(t)
+	wantMismatch(t, w.do("AGG.BIND", "views", "table:veiws"))
+	w.db = newBoundDatabase()
+	w.readLog("a")
+	w.wantRefused("it has no guard")
+	w.must("AGG.RESOLVE views ACCEPT")
+	w.wantStored("a=1")
+}
+
+func TestRowsOfABackupFromAnotherLineageAreNotStoredAgain(t *testing.T) {
+	w := newBoundWorker(t)
+	w.readLog("a")
+	other := w.backup()("other")
+	other.cluster.Lineage = "other" // as after a restore of a prefix
+	w.wantStored("a=1")
+	other.wantRefused("the cluster a,")
+	other.must("AGG.RESOLVE views ACCEPT")
+	other.wantStored("a=1")
+}
+
+func TestNewClusterLearnsTheBindingAfterASourceHasAdvanced(t *testing.T) {
+	w := newBoundWorker(t)
+	w.db.deferred = "late"
+	w.readLog("a", "late")
+	w.wantStored("a=1")
+
+	w = w.inCluster(w.cluster)
+	w.must("AGG.DECLARE views n sum")
+	w.do("AGG.ADD", "views", "SOURCE", "other", "", "1", "FIELDS", "1", "n", "b", "1")
+	w.db.deferred = ""
+	w.wantStored("a=1", "b=1", "late=1")
+	wantReply(t, w.must("AGG.SOURCES views log").Elems[0].Elems[3], resp.Str("2:0000006c"))
+}
+
+func TestDeletedFingerprintsComeBackFromTheBinding(t *testing.T) {
+	w := newBoundWorker(t)
+	w.readLog("a")
+	w.wantStored("a=1")
+	w.must("DEL views.aggregator.fingerprints{views}")
+	w.wantStored("a=1")
+	w.wantSource("1", "1:00000061", "1:00000061")
 }
 
 func TestAggregatorsShareASourceIfTheirKeysOrTablesDiffer(t *testing.T) {
@@ -460,7 +588,9 @@ func TestReaderThatSkipsEventsIsRefused(t *testing.T) {
 func TestDamagedBindingIsRefused(t *testing.T) {
 	w := newBoundWorker(t)
 	binding := w.db.bindings["views"]
-	for _, damaged := range []string{"", "2" + binding[1:], binding[:len(binding)-8]} {
+	field := aggregate.Field{Name: "n", Operator: aggregate.Sum}
+	repeated := aggregate.Binding{Destination: aggregate.Store, Fields: aggregate.Fields{field, field}}
+	for _, damaged := range []string{"", "2" + binding[1:], binding[:len(binding)-8], repeated.Encode()} {
 		wantReply(t, w.do("AGG.GUARD", "views", "0", "store", "1", "", damaged, w.cluster.String()), errtext.Binding)
 	}
 }

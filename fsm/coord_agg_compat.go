@@ -38,11 +38,9 @@ func (v *view) legacyNoDeferrals() bool { return !v.hasLevel(feature.Deferrals) 
 // Up to 0.6.0: [guardRecord.refused] is never set.
 func (v *view) legacyNoRefusalRecord() bool { return !v.hasLevel(feature.Deferrals) }
 
-// Up to 0.7.0: an aggregator has no destination, fingerprints or ledger of deferred rows.
+// Up to 0.7.0: an aggregator has no destination, fingerprints, ledger of deferred rows or indexes, and AGG.GET lacks
+// the dead letters.
 func (v *view) legacyUnbound() bool { return !v.hasLevel(feature.Bindings) }
-
-// Up to 0.7.0: AGG.GET leaves out dead letters, of which only a key's newest is indexed, and other spellings of a key.
-func (v *view) legacyUncountedLetters() bool { return !v.hasLevel(feature.Bindings) }
 
 // legacyRefusal reports whether the last attempt failed because its guard was refused.
 //

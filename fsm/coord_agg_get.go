@@ -97,7 +97,7 @@ func aggGetCmd(v *view, args [][]byte) resp.Value {
 		resp.Int64(int64(v.uncompared(a))),
 	}
 	switch {
-	case !v.legacyUncountedLetters():
+	case !v.legacyUnbound():
 		reply = append(reply, resp.Int64(int64(v.lastMove(a))), q.letters(v, key))
 		fold, similar := q.similar(v, key)
 		reply = append(reply, fold, similar)

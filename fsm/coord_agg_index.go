@@ -24,7 +24,7 @@ const (
 )
 
 func (v *view) foldOf(r resource) (_ aggregate.Fold, cursor uint64) {
-	if v.legacyUncountedLetters() {
+	if v.legacyUnbound() {
 		return "", 0
 	}
 	e := v.plainString(r.part(foldPart))
@@ -97,7 +97,7 @@ func (t *txn) removeKey(r resource, part string, key []byte) {
 
 // deleteKeyed deletes a part with its index, and reports whether the part existed.
 func (t *txn) deleteKeyed(r resource, part string) bool {
-	if !t.legacyUncountedLetters() {
+	if !t.legacyUnbound() {
 		t.delete(r.part(indexPrefix + part))
 	}
 	return t.delete(r.part(part))
@@ -137,7 +137,7 @@ func aggIndexCmd(t *txn, args [][]byte) resp.Value {
 		return errReply
 	case !valid:
 		return resp.ErrSyntax
-	case t.legacyUncountedLetters():
+	case t.legacyUnbound():
 		return errtext.LevelPending
 	}
 

@@ -105,6 +105,11 @@ func (t *txn) recoverDeferred(a *aggregator, b *aggregate.Binding, guard uint64)
 		return errReply
 	}
 
+	columns := make([]int, len(b.Fields))
+	for i, f := range b.Fields {
+		columns[i] = a.fields.Index(f.Name)
+	}
+
 	// The newest go first, so that their values for the operator last supersede the others.
 	slices.SortStableFunc(lost, func(x, y aggregate.Deferral) int { return cmp.Compare(y.From, x.From) })
 	for len(lost) > 0 {
@@ -115,7 +120,7 @@ func (t *txn) recoverDeferred(a *aggregator, b *aggregate.Binding, guard uint64)
 		for i, d := range lost[:n] {
 			values := a.fields.Values("")
 			for j, value := range b.Fields.Values(d.Row) {
-				values[a.fields.Index(b.Fields[j].Name)] = value
+				values[columns[j]] = value
 			}
 			lost[i].Row = aggregate.Join(values...)
 		}

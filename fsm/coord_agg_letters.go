@@ -21,7 +21,7 @@ const (
 
 // noteMove tells readers of live totals that a row has moved between a generation and the dead letters.
 func (t *txn) noteMove(r resource) {
-	if !t.legacyUncountedLetters() {
+	if !t.legacyUnbound() {
 		t.setString(r.part(movedPart), strconv.FormatUint(t.newToken(), 10), 0)
 	}
 }
@@ -50,7 +50,7 @@ func (v *view) lettersOf(r resource, key []byte) (prefixes []string) {
 
 // linkLetters adds pairs of a letter and its predecessor to the [olderPart].
 func (t *txn) linkLetters(r resource, pairs [][2]string) {
-	if len(pairs) == 0 || t.legacyUncountedLetters() {
+	if len(pairs) == 0 || t.legacyUnbound() {
 		return
 	}
 	t.editHash(r.part(olderPart), func(h object.Hash) {
@@ -64,7 +64,7 @@ func (t *txn) linkLetters(r resource, pairs [][2]string) {
 func (t *txn) unindexDeadRow(r resource, letter completion) {
 	key := []byte(deadRowOf(letter).key)
 	list := t.lettersOf(r, key)
-	if t.legacyUncountedLetters() {
+	if t.legacyUnbound() {
 		list = list[:min(len(list), 1)]
 	}
 	i := slices.Index(list, letter.prefix)
@@ -91,7 +91,7 @@ func (v *view) listsAllLetters(r resource) bool {
 
 // relistLetters builds the lists anew from the dead letters.
 func (t *txn) relistLetters(r resource) {
-	if t.legacyUncountedLetters() {
+	if t.legacyUnbound() {
 		return
 	}
 	t.deleteLetterLists(r)
@@ -125,14 +125,14 @@ func (t *txn) relistLetters(r resource) {
 // deleteLetterLists deletes what leads from keys to their dead letters.
 func (t *txn) deleteLetterLists(r resource) {
 	t.deleteKeyed(r, deadPart)
-	if !t.legacyUncountedLetters() {
+	if !t.legacyUnbound() {
 		t.delete(r.part(olderPart))
 	}
 }
 
 // deleteLookups deletes the parts that only AGG.GET needs.
 func (t *txn) deleteLookups(r resource) {
-	if !t.legacyUncountedLetters() {
+	if !t.legacyUnbound() {
 		t.deleteLetterLists(r)
 		t.delete(r.part(movedPart))
 		t.delete(r.part(foldPart))

@@ -157,7 +157,7 @@ func (t *txn) listParts(r resource) {
 	a := t.head(r)
 	names := []string{sourcesPart, queuePart, rowsPart(a.generation)}
 	if !t.legacyUnbound() {
-		names = append(names, ledgerPart)
+		names = append(names, ledgerPart, fingerprintsPart)
 	}
 	t.eachGeneration(t.hash(r.completions()), func(generation uint64, _ string) bool {
 		names = append(names, rowsPart(generation))

@@ -382,6 +382,7 @@ func aggDoneCmd(t *txn, args [][]byte) resp.Value {
 	}
 	t.deleteKeyed(a.resource, rowsPart(c.generation))
 	t.pruneLedger(a, c.generation)
+	t.forgetRival(a.resource)
 	refDoneCmd(t, args)
 	t.requeueDeferred(a, c.job)
 	return resp.OK

@@ -243,7 +243,7 @@
 //
 //   - destination: a string that holds a list: the destination; whether a worker has reached it; whether the database
 //     has named it; the aggregator that has counted the same source; the generation up to which a mismatch is resolved,
-//     and whether by a replay
+//     and whether by a replay; a list of the aggregators that it has replaced
 //   - refusal: a string with a TTL that holds a list: an error, and the refused destination or source
 //   - fingerprints: a hash with a list for each source: the samples of its first events, that of its last, and the
 //     position at which it began if none is counted

@@ -237,6 +237,7 @@ func (w worker) otherDBNumber() {
 	w.follow(text, "go on from the other's positions", "Resolved views in database 3")
 	w.mustStore("views", "table:views", second)
 	expect(w.T, "", "records aggregator views --db 3", exitOK, "source log at 5")
+	expect(w.T, "", "records resolve views --replay --yes", exitFailed, "databases [0 3], and has no mismatch")
 }
 
 func (w worker) foreignGuardTable() {

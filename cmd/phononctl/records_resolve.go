@@ -67,7 +67,7 @@ var recordsResolveHelp = topic{
 		"shows the mismatch, and what each way costs.\n" +
 		"NAME is an aggregator, or a resource whose record sqlguard has refused. Only an aggregator has --replay.\n" +
 		"To rebuild a table from its sources, stop the storing workers, empty the table, delete the " +
-		"aggregator's row in phonond_aggregators, and use --replay.",
+		"aggregator's rows in phonond_aggregators, and use --replay.",
 	examples: []string{
 		"See the mismatch, and what each way costs", "phononctl records resolve views",
 		"Count the sources again from where the database is", "phononctl records resolve views --replay",
@@ -91,7 +91,9 @@ func (a *app) resolveMismatch() *cobra.Command {
 		}
 		var m mismatch
 		err := a.withTimeout(ctx, func(ctx context.Context) (err error) {
-			m, err = a.findMismatch(ctx, args[0])
+			if m, err = a.findMismatch(ctx, args[0]); err == nil && *replay && len(m.errors()) == 0 {
+				err = a.requireOnlyAggregator(ctx, m.name)
+			}
 			return err
 		})
 		switch {
@@ -103,6 +105,9 @@ func (a *app) resolveMismatch() *cobra.Command {
 			return a.runResolve(ctx, m, "replay", m.costs().replay, *yes)
 		case *accept && m.sourceAdvice() != "" && m.aggregator.Confirmed:
 			return errors.New("nothing was changed, because --accept would not help. " + m.sourceAdvice())
+		case *accept && len(m.errors()) == 0:
+			return fmt.Errorf("nothing was changed, because %s has no mismatch, and the next database would go unchecked: "+
+				"start a worker that stores it, and resolve what that reports", cli.Escape(m.name))
 		case *accept:
 			return a.runResolve(ctx, m, "accept", m.costs().accept, *yes)
 		}
@@ -121,6 +126,23 @@ func (a *app) findMismatch(ctx context.Context, name string) (mismatch, error) {
 		err = fmt.Errorf("there is no aggregator %s, and no record of that name with a mismatch", cli.Escape(name))
 	}
 	return m, err
+}
+
+// requireOnlyAggregator keeps an advised command that is repeated from dropping the rows of a healthy namesake.
+func (a *app) requireOnlyAggregator(ctx context.Context, name string) error {
+	if a.db.given {
+		return nil
+	}
+	dbs, _ := admin.InAllDatabases(ctx, a.client.Admin(), func(db admin.Admin) (dbs []int, _ error) {
+		if _, found, _ := readAggregator(ctx, db, name); found {
+			dbs = []int{db.DB()}
+		}
+		return dbs, nil
+	})
+	if len(dbs) > 1 {
+		return fmt.Errorf("%s is in the databases %v, and has no mismatch: choose one with --db", cli.Escape(name), dbs)
+	}
+	return nil
 }
 
 // printResolutions shows a mismatch, and says what each resolution would cost.

@@ -69,7 +69,8 @@ func (m mismatch) costs() costs {
 	}
 	if info.RefusedDestination != "" {
 		c.both = strings.TrimSpace(fmt.Sprintf("Either way, the aggregator adopts the destination %s in place of %s, "+
-			"whose workers are refused from then on. No totals are copied. %s",
+			"whose workers are refused from then on. No totals are copied, and counted events do not count again unless you "+
+			"first delete the aggregator's rows in phonond_aggregators. %s",
 			cli.Escape(info.RefusedDestination), cli.Escape(info.Destination), c.both))
 	}
 	rows := plural(info.Rows, "waiting row")

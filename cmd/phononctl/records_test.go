@@ -270,7 +270,6 @@ func TestRecordsResolveSaysWhatEachWayCostsFirst(t *testing.T) {
 		"AGG.INFO":                 clienttest.Error("NOAGGREGATOR no such aggregator"),
 		"REF.INSPECT":              l{},
 		"AGG.RESOLVE views REPLAY": "OK",
-		"AGG.RESOLVE views ACCEPT": "OK",
 	})
 	const replay, accept = "--replay drops 1200 waiting rows and 1 dead letter", "--accept stores 1200 waiting rows"
 	expect(t, "", "records resolve views", exitOK, replay, accept, "Nothing has changed", "!Resolved")
@@ -278,10 +277,10 @@ func TestRecordsResolveSaysWhatEachWayCostsFirst(t *testing.T) {
 	expect(t, "", "records resolve views -o json", exitOK, `"replay": "`+replay, `"accept": "`+accept, "!resolution")
 	expect(t, "", "records resolve views --replay --accept", exitUsage, "exclude each other")
 	expect(t, "", "records resolve other --accept --yes", exitFailed, "no aggregator other")
-	expect(t, "no\n", "records resolve views --replay", exitFailed, replay, "!Resolved")
-	expect(t, "yes\n", "records resolve views --replay", exitOK, replay, "Resolved views in database 0",
+	expect(t, "no\n", "records resolve views --replay --db 0", exitFailed, replay, "!Resolved")
+	expect(t, "yes\n", "records resolve views --replay --db 0", exitOK, replay, "Resolved views in database 0",
 		"run finished ones again")
-	expect(t, "", "records resolve views --accept --yes", exitOK, accept, "stores the waiting rows")
+	expect(t, "", "records resolve views --accept --yes", exitFailed, "has no mismatch")
 }
 
 func TestRecordsListsAnErrorOnOneLine(t *testing.T) {

@@ -3,6 +3,8 @@ package aggregate
 import (
 	"encoding/base64"
 	"maps"
+	"net/url"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -32,6 +34,24 @@ type Source struct {
 	Fingerprint
 }
 
+// logName matches the name of a source of the clients' log reader, and the hash of its first line.
+var logName = regexp.MustCompile(`:([0-9a-f]{16}):\d+$`)
+
+// Content returns what identifies a source with a name. That of a log's file depends on how a reader came to it, but its
+// positions have checksums. So such a file is known by its first line and its first positions.
+func (s Source) Content(name string) string {
+	if match := logName.FindStringSubmatch(name); match != nil && len(s.Head) > 1 {
+		return match[1] + " " + s.HeadText()
+	}
+	return name
+}
+
+// MayBe reports whether a source with a name may be the same as another with that name or that [Source.Content].
+func (s Source) MayBe(name string, other Source) bool {
+	common := min(len(s.Head), len(other.Head))
+	return !s.Contradicts(other.Fingerprint) && (!logName.MatchString(name) || slices.Equal(s.Head[:common], other.Head[:common]))
+}
+
 // Deferral is a row that was moved from one generation to a later one, because the table could not take it.
 type Deferral struct {
 	From, To uint64
@@ -41,6 +61,19 @@ type Deferral struct {
 
 // ID returns the aggregator's database and name.
 func (b *Binding) ID() string { return strconv.Itoa(b.DB) + ":" + b.Name }
+
+// Version returns the ID with a number that changes whenever the aggregator stores.
+func (b *Binding) Version() string { return strconv.FormatUint(b.Fence, 10) + ":" + b.ID() }
+
+// Covers reports whether the other aggregator has counted only events of sources that this one has counted too.
+func (b *Binding) Covers(other *Binding) bool {
+	for name, theirs := range other.Sources {
+		if ours, known := b.Sources[name]; !known || Before(ours.Position, theirs.Position) {
+			return false
+		}
+	}
+	return true
+}
 
 // SharesColumns reports whether two aggregators may add to the same column.
 func (b *Binding) SharesColumns(other *Binding) bool {
@@ -76,6 +109,20 @@ func (b *Binding) Encode() string {
 	return bindingVersion + base64.StdEncoding.EncodeToString([]byte(list))
 }
 
+// DecodeGuard parses "0:DB:POSITIONS", by which a worker passes the guard of a namesake in another database. That guard
+// may lack a binding, so it is taken to cover the same columns as own.
+func DecodeGuard(text string, own *Binding) (b *Binding, ok bool) {
+	text, ok = strings.CutPrefix(text, "0:")
+	number, query, _ := strings.Cut(text, ":")
+	db, err := strconv.Atoi(number)
+	positions, queryErr := url.ParseQuery(query)
+	b = &Binding{DB: db, Name: own.Name, Destination: own.Destination, Fields: own.Fields, Sources: map[string]Source{}}
+	for name := range positions {
+		b.Sources[name] = Source{Position: positions.Get(name)}
+	}
+	return b, ok && err == nil && queryErr == nil
+}
+
 // DecodeBinding is the inverse of [Binding.Encode]. The values of the deferred rows are valid for their fields.
 func DecodeBinding(text string) (b *Binding, ok bool) {
 	text, ok = strings.CutPrefix(text, bindingVersion)
@@ -106,7 +153,9 @@ func DecodeBinding(text string) (b *Binding, ok bool) {
 	}
 	for _, f := range tuples(items[7], 2) {
 		op, known := ParseOperator(f[1])
-		ok = ok && known && f[0] != ""
+		if !known || f[0] == "" || len(b.Fields) == MaxFields || b.Fields.Index(f[0]) >= 0 {
+			return nil, false
+		}
 		b.Fields = append(b.Fields, Field{Name: f[0], Operator: op})
 	}
 	for _, s := range tuples(items[9], 3) {

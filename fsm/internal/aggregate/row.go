@@ -54,6 +54,9 @@ const (
 	Mixed    Conflict = "%s has values of types that cannot be merged, such as a decimal and a float, or a time with and without a zone"
 )
 
+// MaxFields is the most fields that an aggregator can have.
+const MaxFields = 255
+
 // Fields are the columns of an aggregator, in the order of their declaration.
 type Fields []Field
 

@@ -30,7 +30,7 @@ var Guards = []Defect{
 	},
 	{
 		Name: "second-aggregator", What: "a second aggregator counts a source into the same table",
-		File: "fsm/coord_agg_binding.go", Sign: "other name",
+		File: "fsm/coord_agg_rivals.go", Sign: "other name",
 		Edits: []Edit{{"advances && overlaps", "false && advances && overlaps"}},
 	},
 	{

@@ -81,8 +81,10 @@ func (r *run) renameTable(s *site) {
 	conn, err := s.cluster.node().Dial()
 	r.must(err)
 	defer conn.Close()
-	_, err = conn.MustPipe([][]string{{"SELECT", strconv.Itoa(a.db)}, {"AGG.FORGET", a.name}})
-	r.must(err)
+	r.await(func() error { // until the session of a killed worker has ended
+		_, err := conn.MustPipe([][]string{{"SELECT", strconv.Itoa(a.db)}, {"AGG.FORGET", a.name}})
+		return err
+	})
 
 	r.sql(s.database, fmt.Sprintf("ALTER TABLE %s RENAME TO %s", a.table, name))
 	s.database.tables[name] = s.database.tables[a.table]
