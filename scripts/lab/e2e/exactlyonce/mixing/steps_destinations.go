@@ -78,6 +78,7 @@ func (r *run) nameOtherTable(s *site) {
 // renameTable renames a table that only the guard remembers, because the aggregator was deleted.
 func (r *run) renameTable(s *site) {
 	a, name := s.apps[0], r.newName("counts")
+	r.count(a) // a recovery may have left a generation in the queue
 	conn, err := s.cluster.node().Dial()
 	r.must(err)
 	defer conn.Close()
