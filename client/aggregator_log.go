@@ -31,8 +31,9 @@ type LogLine struct {
 // The log includes its rotated files, such as access.log.1 and access.log-20270101.gz, oldest first. A file is known by
 // its content. An unfinished last line waits.
 //
-// An error ends the sequence. It wraps [ErrConfig] for a rotated file that cannot be decompressed, and if a source has the
-// log's name, [ErrRecord] for a line of more than 16 MiB, and [io/fs.ErrNotExist] if the log has no file.
+// An error ends the sequence. It wraps [ErrConfig] for a rotated file that cannot be decompressed, and if a program has
+// counted the log under its own source names, [ErrRecord] for a line of more than 16 MiB, and [io/fs.ErrNotExist] if
+// the log has no file.
 func (a *Aggregator[K, V]) ReadLog(ctx context.Context, path string) iter.Seq2[LogLine, error] {
 	return func(yield func(LogLine, error) bool) {
 		err := logfile.Read(ctx, logLedger[K, V]{a}, path, func(line logfile.Line) bool {

@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"phonond/client"
 )
@@ -57,6 +58,7 @@ func (s logStep) run(t *testing.T, c *client.Client, name, directory string) {
 		check(os.WriteFile(path, append(must(os.ReadFile(path)), content...), 0o600))
 	case "rename":
 		check(os.Rename(path, to))
+		time.Sleep(20 * time.Millisecond) // for the clock of the file system
 	case "copy":
 		check(os.WriteFile(to, must(os.ReadFile(path)), 0o600))
 	case "link":
@@ -67,6 +69,7 @@ func (s logStep) run(t *testing.T, c *client.Client, name, directory string) {
 		must(z.Write(must(os.ReadFile(path))))
 		check(z.Close())
 		check(os.WriteFile(path+".gz", compressed.Bytes(), 0o600))
+		check(os.Chtimes(path+".gz", time.Time{}, must(os.Stat(path)).ModTime()))
 		check(os.Remove(path))
 	case "remove":
 		check(os.Remove(path))

@@ -45,11 +45,13 @@ type content struct {
 	file file
 	// stored ends where the file did when it was opened. So a fast writer cannot keep a call from ending.
 	stored *io.SectionReader
+	stream *os.File
 	// A compressed file has these. Its offsets are those of the original.
 	original    *inflater
 	fingerprint string
 
-	beginning []byte // at least the first line, once that is read
+	first     int64  // the offset of the first line, once that is read
+	beginning []byte // from there, at least that line
 }
 
 // withContent opens a file for use. It returns [ErrChanged] if another file has taken the name since it was listed.
@@ -69,7 +71,7 @@ func withContent(ctx context.Context, f file, use func(*content) error) error {
 		return ErrChanged
 	}
 
-	c := &content{ctx: ctx, file: f, stored: io.NewSectionReader(stream, 0, info.Size())}
+	c := &content{ctx: ctx, file: f, stream: stream, stored: io.NewSectionReader(stream, 0, info.Size())}
 	if f.compression() != "" {
 		end, err := c.read(max(0, info.Size()-window), window) // has the CRC-32 and the length of the original
 		if err != nil {
@@ -103,14 +105,46 @@ func (c *content) size() (int64, error) {
 
 // firstLine returns the first line with its ending, or nothing if it is unfinished.
 func (c *content) firstLine() (line []byte, err error) {
-	c.beginning, err = c.readLines(0, 0)
-	return c.beginning[:bytes.IndexByte(c.beginning, '\n')+1], err
+	c.beginning, err = c.read(0, blockSize)
+	if err == nil && bytes.HasPrefix(c.beginning, []byte{0}) {
+		c.first, err = c.skipZeros()
+	}
+	if err == nil && (c.first > 0 || bytes.IndexByte(c.beginning, '\n') < 0) {
+		c.beginning, err = c.readLines(c.first, 0)
+	}
+	for line := range bytes.Lines(c.completeLines(c.beginning)) {
+		return line, err
+	}
+	return nil, err
+}
+
+// skipZeros passes what a writer without O_APPEND leaves in a truncated file: a zero for each byte that it has written.
+func (c *content) skipZeros() (offset int64, _ error) {
+	if c.original == nil {
+		offset = holeSize(c.stream, c.stored.Size())
+	}
+	for {
+		data, err := c.read(offset, blockSize)
+		if err != nil || len(data) == 0 || bytes.Count(data, []byte{0}) < len(data) {
+			return offset + int64(len(data)-len(bytes.TrimLeft(data, "\x00"))), err
+		}
+		offset += int64(len(data))
+	}
+}
+
+// completeLines cuts an unfinished line from what readLines has read. Data without a line ending is the file's end.
+func (c *content) completeLines(data []byte) []byte {
+	end := bytes.LastIndexByte(data, '\n') + 1
+	if end == 0 && c.file.final {
+		return data
+	}
+	return data[:end]
 }
 
 // positionAt returns false if the file ends before the offset.
 func (c *content) positionAt(offset int64) (position int64, ok bool, err error) {
 	start := max(0, offset-window)
-	if offset <= int64(len(c.beginning)) {
+	if c.first == 0 && offset <= int64(len(c.beginning)) {
 		return positionOf(offset, c.beginning[start:offset]), true, nil
 	}
 	before, err := c.read(start, offset-start)
@@ -139,13 +173,11 @@ func (c *content) agreesWith(other *content) (bool, error) {
 	return ours == theirs, err
 }
 
-func (c *content) hasLineAfter(position int64) (bool, error) {
-	data, err := c.readLines(offsetOf(position), 0)
-	return bytes.IndexByte(data, '\n') >= 0, err
-}
-
 // linesAfter returns the next block of complete lines after a position.
 func (c *content) linesAfter(position int64) (texts []string, positions []int64, err error) {
+	if position == 0 {
+		position = positionOf(c.first, make([]byte, min(c.first, window)))
+	}
 	offset := offsetOf(position)
 	known := min(offset, window)
 	start := offset - known
@@ -161,17 +193,20 @@ func (c *content) linesAfter(position int64) (texts []string, positions []int64,
 	}
 
 	end := known
-	for line := range bytes.Lines(data[known:]) {
+	for line := range bytes.Lines(c.completeLines(data[known:])) {
 		text, complete := bytes.CutSuffix(line, []byte("\n"))
-		if !complete {
-			break
+		if complete {
+			text = bytes.TrimSuffix(text, []byte("\r"))
 		}
-		if start+end == 0 { // a writer without O_APPEND leaves zeros in a file that was truncated
-			text = bytes.TrimPrefix(bytes.TrimLeft(text, "\x00"), []byte("\ufeff"))
+		if start+end == c.first {
+			text = bytes.TrimPrefix(text, []byte("\ufeff"))
 		}
 		end += int64(len(line))
-		texts = append(texts, decode(bytes.TrimSuffix(text, []byte("\r"))))
+		texts = append(texts, decode(text))
 		positions = append(positions, positionOf(start+end, data[max(0, end-window):end]))
+	}
+	if len(texts) > 0 && offset > c.first && data[known-1] != '\n' { // the rest of a line that is counted
+		return c.linesAfter(positions[0])
 	}
 	return texts, positions, nil
 }
@@ -197,7 +232,7 @@ func (c *content) confirm(start int64, data []byte) error {
 	if err := c.expect(start, data); err != nil {
 		return err
 	}
-	return c.expect(0, c.beginning[:min(len(c.beginning), window)])
+	return c.expect(c.first, c.beginning[:min(len(c.beginning), window)])
 }
 
 func (c *content) expect(offset int64, want []byte) error {

@@ -24,7 +24,7 @@ const (
 var (
 	// ErrUnreadable is returned for a file that is damaged, not regular, or in another compression than gzip.
 	ErrUnreadable = errors.New("cannot read the log")
-	// ErrOtherReader is returned if a source has the log's own name.
+	// ErrOtherReader is returned if a program has counted lines of the log under a source name of its own.
 	ErrOtherReader = errors.New("the log has another reader")
 	// ErrLongLine is returned for a line that exceeds the limit.
 	ErrLongLine = errors.New("line too long")
@@ -99,15 +99,11 @@ func (r *reader) pass(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// The positions of a program that has read the log by itself do not tell which lines it has counted.
-	for _, each := range listed {
-		if each.Name == r.path || each.Name == filepath.Base(r.path) {
-			return fmt.Errorf("%w: lines of %s are counted under the source %s, and would count again; move the counted "+
-				"files away, and delete that source with \"phononctl records forget\"", ErrOtherReader, r.path, each.Name)
-		}
-	}
 	files, err := listFiles(r.path)
 	if err != nil {
+		return err
+	}
+	if err := checkOtherReaders(r.path, files, listed); err != nil {
 		return err
 	}
 	known := newRecognizer(r.path, files, listed, r.runs)
@@ -119,7 +115,9 @@ func (r *reader) pass(ctx context.Context) error {
 			continue
 		}
 		err := withContent(ctx, f, func(c *content) error { return r.readFile(ctx, c, known) })
-		if err != nil && !(errors.Is(err, ErrUnreadable) && f.beingCompressed(files)) {
+		incomplete := errors.Is(err, ErrUnreadable) && f.beingCompressed(files)
+		forbidden := errors.Is(err, fs.ErrPermission) && f.stray
+		if err != nil && !incomplete && !forbidden {
 			return err
 		}
 	}
@@ -143,10 +141,14 @@ func (r *reader) readFile(ctx context.Context, c *content, known *recognizer) er
 	known.passed(c.file, m.source)
 
 	// Only what the cluster has counted gets a receipt: the program may yet fail to add what was yielded.
-	if c.fingerprint != "" && r.runOf(m.source) < 0 {
-		return r.resumeAt(ctx, m.source.receipt(c), 0)
+	if c.fingerprint == "" || r.runOf(m.source) >= 0 {
+		return nil
 	}
-	return nil
+	receipt, err := m.source.receipt(c)
+	if err != nil {
+		return err
+	}
+	return r.resumeAt(ctx, receipt, 0)
 }
 
 func (r *reader) yieldLines(ctx context.Context, c *content, s *source) error {
@@ -211,6 +213,22 @@ func (r *reader) markPassedFiles(ctx context.Context) error {
 			}
 		}
 		passed = passed || added > each.start
+	}
+	return nil
+}
+
+// checkOtherReaders compares base names, because a program may have spelled the path in any way.
+func checkOtherReaders(path string, files []file, listed []Listed) error {
+	names := map[string]bool{filepath.Base(path): true}
+	for _, f := range files {
+		if !f.stray {
+			names[filepath.Base(f.path)] = true
+		}
+	}
+	for _, each := range listed {
+		if _, base := filepath.Split(each.Name); names[base] {
+			return otherReaderError(path, each.Name)
+		}
 	}
 	return nil
 }

@@ -175,6 +175,7 @@ func (w *world) change(between func()) {
 	case 1:
 		old := w.makeRoom()
 		content := must(os.ReadFile(w.log))
+		const page = 4096
 		write(old, content[:page*w.IntN(len(content)/page+1)])
 		between()
 		write(old, content)
@@ -275,6 +276,32 @@ func TestLinesOfARefilledFileNeverGetItsOldSource(t *testing.T) {
 	}))
 	if !slices.Equal(renamed, []bool{true, true}) {
 		t.Errorf("whether the new lines have another source = %v, want twice true", renamed)
+	}
+}
+
+func TestZerosOfAnyLengthAreSkipped(t *testing.T) {
+	path, l := filepath.Join(t.TempDir(), "access.log"), newLedger()
+	write(path+".1.gz", compressed(append(make([]byte, 17<<20), "/a\n"...)))
+	write(path, nil)
+	check(os.Truncate(path, 1<<40)) // too much to read
+	var got []string
+	for _, text := range []string{"/b\n", "/c\n"} {
+		appendTo(path, text)
+		check(Read(t.Context(), l, path, func(line Line) bool {
+			got = append(got, line.Text)
+			return l.add(line)
+		}))
+	}
+	if want := []string{"/a", "/b", "/c"}; !slices.Equal(got, want) {
+		t.Errorf("lines = %q, want %q", got, want)
+	}
+}
+
+func TestDatabaseWithASimilarNameIsNotOpened(t *testing.T) {
+	for suffix, want := range map[string]bool{".db": false, ".sqlite3-wal": false, ".old": true} {
+		if _, got := parseName("access.log", "access.log"+suffix); got != want {
+			t.Errorf("whether access.log%s is listed = %v, want %v", suffix, got, want)
+		}
 	}
 }
 

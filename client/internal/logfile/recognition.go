@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io/fs"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -12,12 +13,13 @@ import (
 
 // A file is recognized by its content. Names and inodes are reused, so they tell nothing.
 //
-// A source is called BASE:HASH:NUMBER. BASE is the log's name, and is only for people. HASH is that of the first line, and
-// NUMBER keeps apart the files that share it. A source called BASE:HASH:NUMBER:gz-FINGERPRINT-POSITION counts nothing. It
-// is a receipt: it says that a compressed file has no line after that position, and need not be decompressed again.
+// A source is called BASE:HASH:NUMBER. BASE is the name of the log that met the file first. HASH is that of the first
+// line, and NUMBER keeps apart the files that share it. A source called BASE:HASH:NUMBER:gz-FINGERPRINT-POSITION counts
+// nothing. It is a receipt: a compressed file has no line after that position, and need not be decompressed again.
 var (
 	sourceName  = regexp.MustCompile(`^([\w.-]*):([0-9a-f]{16}):(\d{1,9})$`)
 	receiptName = regexp.MustCompile(`^(.*):gz-([0-9a-f]{16})-(\d{1,19})$`)
+	foreignName = regexp.MustCompile(`^.*:([0-9a-f]{16})$`) // a program's own name for a file, by its first line
 	baseByte    = regexp.MustCompile(`[\w.-]`)
 )
 
@@ -25,8 +27,6 @@ const (
 	maxBase = 128
 	// The cluster keeps a source's first eight events, of which the reader adds one.
 	headLines = 7
-	// A file is copied at least a page at a time, so a smaller one is not a copy in progress.
-	page = 4096
 )
 
 type source struct {
@@ -38,9 +38,17 @@ type source struct {
 
 func (s *source) name() string { return fmt.Sprintf("%s:%s:%d", s.base, s.hash, s.number) }
 
-func (s *source) receipt(c *content) string {
-	return fmt.Sprintf("%s:gz-%s-%d", s.name(), c.fingerprint, s.position)
+func (s *source) receipt(c *content) (string, error) {
+	fingerprint := c.fingerprint
+	size, err := c.size()
+	if !c.file.final && size > offsetOf(s.position) {
+		fingerprint = provisional(c)
+	}
+	return fmt.Sprintf("%s:gz-%s-%d", s.name(), fingerprint, s.position), err
 }
+
+// provisional is the fingerprint in a receipt that holds only until the file is final, because its last line waits.
+func provisional(c *content) string { return digest([]byte(c.fingerprint)) }
 
 func (s *source) advance(positions []int64) {
 	if s.position == 0 || len(s.head) > 0 && s.position == s.head[len(s.head)-1] {
@@ -56,19 +64,12 @@ type match struct {
 	proof     int64 // the last of the source's positions that the file has
 }
 
-// strength orders matches by the offset of their proof, and then prefers one that continues.
-func (m *match) strength() int64 {
-	if m.continues {
-		return 2*offsetOf(m.proof) + 1
-	}
-	return 2 * offsetOf(m.proof)
-}
-
 // recognizer serves one pass over the files of a log, oldest first.
 type recognizer struct {
 	base     string
 	byHash   map[string][]*source
 	files    []file
+	foreign  map[string]string  // by hash, the names that a program has chosen
 	receipts map[string]*source // by fingerprint
 	byPath   map[string]*source // those that were passed
 	previous map[string]*source // by hash, the last one that was passed
@@ -89,13 +90,16 @@ func newRecognizer(path string, files []file, listed []Listed, own []run) *recog
 	}
 
 	r := &recognizer{
-		base: baseOf(path), files: files, byHash: map[string][]*source{},
+		base: baseOf(path), files: files, byHash: map[string][]*source{}, foreign: map[string]string{},
 		receipts: map[string]*source{}, byPath: map[string]*source{}, previous: map[string]*source{},
 	}
 	for _, s := range sources {
 		r.byHash[s.hash] = append(r.byHash[s.hash], s)
 	}
 	for _, each := range listed {
+		if parts := foreignName.FindStringSubmatch(each.Name); parts != nil {
+			r.foreign[parts[1]] = each.Name
+		}
 		if parts := receiptName.FindStringSubmatch(each.Name); parts != nil {
 			position, _ := strconv.ParseInt(parts[3], 10, 64)
 			if s := sources[parts[1]]; s != nil && s.position >= position {
@@ -117,7 +121,12 @@ func baseOf(path string) string {
 }
 
 // finished returns the source of a compressed file that has a receipt, or nil.
-func (r *recognizer) finished(c *content) *source { return r.receipts[c.fingerprint] }
+func (r *recognizer) finished(c *content) *source {
+	if s := r.receipts[c.fingerprint]; s != nil || c.file.final {
+		return s
+	}
+	return r.receipts[provisional(c)]
+}
 
 func (r *recognizer) passed(f file, s *source) { r.byPath[f.path], r.previous[s.hash] = s, s }
 
@@ -131,16 +140,26 @@ func (r *recognizer) isCounted(c *content) (bool, error) {
 		return false, err
 	}
 	m, err := r.bestMatch(c, digest(first))
-	return m != nil && offsetOf(m.proof) > int64(len(first)), err
+	return m != nil && offsetOf(m.proof) > c.first+int64(len(first)), err
 }
 
-// recognize returns a file's source, which may be a new one, or nil if it has no complete line.
+// recognize returns a file's source, which may be a new one, or nil if it has no complete line, or is not ours.
 func (r *recognizer) recognize(c *content) (*match, error) {
+	if c.file.stray {
+		m, err := r.recognizeStray(c)
+		if skippable(c.file, err) {
+			return nil, nil
+		}
+		return m, err
+	}
 	first, err := c.firstLine()
 	if err != nil || len(first) == 0 {
 		return nil, err
 	}
 	hash := digest(first)
+	if name, ok := r.foreign[hash]; ok {
+		return nil, otherReaderError(c.file.path, name)
+	}
 	if m, err := r.bestMatch(c, hash); m != nil || err != nil {
 		return m, err
 	}
@@ -156,6 +175,32 @@ func (r *recognizer) recognize(c *content) (*match, error) {
 	return &match{source: fresh, continues: true}, nil
 }
 
+// recognizeStray only continues a source of this log. Another log may do so too, if only a header is counted.
+func (r *recognizer) recognizeStray(c *content) (*match, error) {
+	first, err := c.firstLine()
+	if err != nil || len(first) == 0 {
+		return nil, err
+	}
+	m, err := r.bestMatch(c, digest(first))
+	if err != nil || m == nil || !m.continues || m.proof == 0 || m.source.base != r.base {
+		return nil, err
+	}
+	if more, err := c.read(offsetOf(m.proof), 1); err != nil || len(more) == 0 {
+		return m, err
+	}
+	contested, err := anyOther(c, r.files, func(other *content) (bool, error) {
+		if too, err := continues(other, m.source); err != nil || !too || !other.file.stray {
+			return too, err
+		}
+		agrees, err := c.agreesWith(other)
+		return !agrees, err
+	})
+	if contested {
+		return nil, nil
+	}
+	return m, err
+}
+
 func (r *recognizer) bestMatch(c *content, hash string) (*match, error) {
 	// In this order, a compressed file is read only forwards.
 	slices.SortFunc(r.byHash[hash], func(a, b *source) int { return cmp.Compare(a.position, b.position) })
@@ -168,18 +213,68 @@ func (r *recognizer) bestMatch(c *content, hash string) (*match, error) {
 		}
 	}
 	slices.SortFunc(matches, func(a, b *match) int {
-		return cmp.Or(cmp.Compare(b.strength(), a.strength()),
+		return cmp.Or(cmp.Compare(offsetOf(b.proof), offsetOf(a.proof)), falseFirst(!a.continues, !b.continues),
+			falseFirst(len(r.owners(c, a.source)) > 0, len(r.owners(c, b.source)) > 0),
 			cmp.Compare(a.source.number, b.source.number), cmp.Compare(a.source.base, b.source.base))
 	})
 	for _, m := range matches {
-		if m.continues {
-			return m, nil
-		}
-		if copied, err := r.isCopy(c, m); err != nil || copied {
+		if fits, err := r.fits(c, m); err != nil || fits {
 			return m, err
 		}
 	}
 	return nil, nil
+}
+
+func (r *recognizer) fits(c *content, m *match) (bool, error) {
+	switch {
+	case c.file.rotated && m.continues:
+		return true, nil
+	case c.file.rotated:
+		return r.isCopy(c, m)
+	case !m.continues: // a file does not shrink
+		return false, nil
+	}
+	// If the source's file has another name now, the current one only begins with the same lines.
+	replaced := slices.DeleteFunc(r.owners(c, m.source), func(f file) bool { return !f.replaced || f.stray })
+	renamed, err := anyOther(c, replaced, func(other *content) (bool, error) { return continues(other, m.source) })
+	return !renamed, err
+}
+
+// owners returns the earlier files of a source, except for the same one in another compression.
+func (r *recognizer) owners(c *content, s *source) []file {
+	return slices.DeleteFunc(slices.Clone(r.files), func(f file) bool {
+		return r.byPath[f.path] != s || f.stem() == c.file.stem()
+	})
+}
+
+// anyOther reports whether one of the files, other than c, passes a test.
+func anyOther(c *content, files []file, test func(*content) (bool, error)) (bool, error) {
+	for _, f := range files {
+		if f.path == c.file.path || !f.readable() {
+			continue
+		}
+		passes := false
+		err := withContent(c.ctx, f, func(other *content) (err error) {
+			passes, err = test(other)
+			return err
+		})
+		if !skippable(f, err) && (err != nil || passes) {
+			return err == nil, err
+		}
+	}
+	return false, nil
+}
+
+// skippable reports whether an error is no reason to fail at a file that is only compared. A stray may be anything.
+func skippable(f file, err error) bool {
+	return errors.Is(err, ErrUnreadable) || f.stray && (errors.Is(err, ErrLongLine) || errors.Is(err, fs.ErrPermission))
+}
+
+// otherReaderError refuses to go on, because the positions of a program that has read the log by itself do not tell
+// which lines it has counted.
+func otherReaderError(path, source string) error {
+	return fmt.Errorf("%w: lines of %s are counted under the source %s, and would count again; move the counted files "+
+		"to another directory, and delete that source with \"phononctl records forget\"", ErrOtherReader, path, source)
 }
 
 // compare returns nil if the file differs at one of the source's positions.
@@ -199,46 +294,29 @@ func compare(c *content, s *source) (*match, error) {
 	return m, nil
 }
 
-// isCopy decides about a file that ends before a source's position, and has its first lines as far as they fit. A
-// rotation by copy and truncate leaves such a file if lines were counted between its two steps.
+// isCopy decides about a rotated file that ends before a source's position, and has its first lines as far as they fit.
+// A rotation by copy and truncate leaves such a file if lines were counted between its two steps.
 func (r *recognizer) isCopy(c *content, m *match) (bool, error) {
 	s := m.source
-	switch {
-	case len(s.head) > 0 && m.proof == 0: // if it is a copy, the program adds nothing for its lines
+	if len(s.head) > 0 && m.proof == 0 { // if it is a copy, the program adds nothing for its lines
 		return false, nil
-	case c.file.rotated:
-	case len(s.head) == 0: // the cluster has only the position, from a guard
-		return false, nil
-	case m.proof != s.head[len(s.head)-1]:
-		size, err := c.size()
-		if err != nil {
-			return false, err
+	}
+	agrees := false
+	found, err := anyOther(c, r.files, func(other *content) (belongs bool, err error) {
+		if belongs, err = r.belongsTo(other, s); err == nil && belongs {
+			agrees, err = c.agreesWith(other)
 		}
-		if size < page {
-			if shorter, err := c.hasLineAfter(m.proof); err != nil || shorter { // a shorter line in place of the next one
-				return false, err
-			}
-		}
+		return belongs, err
+	})
+	if err != nil || found {
+		return agrees, err
 	}
 
-	for _, f := range r.files {
-		if f.path == c.file.path || !f.readable() {
-			continue
-		}
-		var belongs, agrees bool
-		err := withContent(c.ctx, f, func(other *content) (err error) {
-			if belongs, err = r.belongsTo(other, s); err == nil && belongs {
-				agrees, err = c.agreesWith(other)
-			}
-			return err
-		})
-		if !errors.Is(err, ErrUnreadable) && (err != nil || belongs) {
-			return agrees, err
-		}
+	// The source's file is gone, or is another log's. Lines that the previous file has too, such as a banner, prove
+	// nothing for a source from before that one.
+	if s.base != r.base {
+		return false, nil
 	}
-
-	// The source's file is gone. Lines that the previous file has too, such as a banner, prove nothing for a source from
-	// before that one.
 	previous := r.previous[s.hash]
 	if previous == nil || s.base == previous.base && s.number > previous.number {
 		return true, nil
@@ -250,6 +328,10 @@ func (r *recognizer) belongsTo(c *content, s *source) (bool, error) {
 	if known := cmp.Or(r.byPath[c.file.path], r.finished(c)); known != nil {
 		return known == s, nil
 	}
+	return continues(c, s)
+}
+
+func continues(c *content, s *source) (bool, error) {
 	first, err := c.firstLine()
 	if err != nil || digest(first) != s.hash {
 		return false, err

@@ -3,8 +3,10 @@
 import asyncio
 import gzip
 import json
+import os
 import tempfile
 import threading
+import time
 from collections import Counter
 from itertools import islice
 from pathlib import Path
@@ -34,6 +36,7 @@ def change(directory: Path, step: Dict[str, Any]) -> None:
             file.write(content)
     elif step["do"] == "rename":
         path.rename(to)
+        time.sleep(0.02)  # for the clock of the file system
     elif step["do"] == "copy":
         to.write_bytes(path.read_bytes())
     elif step["do"] == "link":
@@ -41,6 +44,7 @@ def change(directory: Path, step: Dict[str, Any]) -> None:
     else:
         if step["do"] == "gzip":
             Path(f"{path}.gz").write_bytes(gzip.compress(path.read_bytes()))
+            os.utime(f"{path}.gz", ns=(0, path.stat().st_mtime_ns))
         path.unlink()
 
 

@@ -15,6 +15,7 @@ from unittest import mock
 from phonond import LogLine
 from phonond._internal.aggregation.logs.content import Compressed, Content
 from phonond._internal.aggregation.logs.reader import LogReader
+from phonond._internal.aggregation.logs.rotation import list_files
 from phonond._internal.aggregation.sources import Listed
 
 SEEDS = int(os.environ.get("LOG_SEEDS", 40))
@@ -197,6 +198,24 @@ class LogPropertyTest(unittest.TestCase):
                 mock.patch.object(Content, "read", autospec=True, side_effect=Content.read) as read:
             self.assertEqual(list(ledger.read(log)), [])
         self.assertLess(sum(call.args[2] for call in read.call_args_list), len(text) // 4)
+
+    def test_zeros_of_any_length_are_skipped(self) -> None:
+        log, ledger = self.directory() / "access.log", Ledger()
+        Path(f"{log}.1.gz").write_bytes(gzip.compress(bytes(17 << 20) + b"/a\n", 1))
+        with log.open("wb", buffering=0) as file:
+            file.seek(1 << 36)
+            with mock.patch.object(Content, "read", autospec=True, side_effect=Content.read) as read:
+                for line in b"/b\n", b"/c\n":
+                    file.write(line)
+                    ledger.count(log)
+        self.assertEqual(ledger.totals(), Counter(["/a", "/b", "/c"]))
+        self.assertLess(read.call_count, 100)
+
+    def test_database_with_a_similar_name_is_not_opened(self) -> None:
+        log = self.directory() / "access.log"
+        for suffix in "", ".db", ".sqlite3-wal", ".old":
+            Path(f"{log}{suffix}").touch()
+        self.assertEqual([Path(file.path).name for file in list_files(str(log))], ["access.log.old", "access.log"])
 
     def test_lines_of_a_refilled_file_never_get_its_old_source(self) -> None:
         log, ledger = self.directory() / "access.log", Ledger()

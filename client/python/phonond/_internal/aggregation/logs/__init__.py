@@ -2,6 +2,7 @@
 
 The Go client gives the same sources and positions: client/testdata/logs.json has the cases of both.
 
+    system       what only some systems tell about a file
     rotation     finds a log's files, and orders them
     content      reads one file, and computes the positions of its lines
     recognition  tells by a file's content which source it is

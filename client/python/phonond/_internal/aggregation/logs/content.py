@@ -14,6 +14,7 @@ from typing import BinaryIO, Iterator, List, Optional, Tuple
 
 from ....exceptions import ConfigError, TooLargeError
 from .rotation import File
+from .system import hole_size
 
 WINDOW = 1024
 _SCALE = 1_000_000
@@ -41,7 +42,7 @@ def _position(offset: int, window: bytes) -> int:
     return offset * _SCALE + zlib.crc32(window) % _SCALE
 
 
-def _digest(data: bytes) -> str:
+def digest(data: bytes) -> str:
     return hashlib.sha256(data).hexdigest()[:16]
 
 
@@ -66,7 +67,8 @@ class Content:
         self._stream = stream
         self._size = os.fstat(stream.fileno()).st_size
         self.fingerprint = ""  # identifies a file that cannot change
-        self._beginning = b""  # at least the first line, once that is read
+        self._first = 0  # the offset of the first line, once that is read
+        self._beginning = b""  # from there, at least that line
 
     def size(self) -> int:
         """Returns the size when the file was opened. So a fast writer cannot keep a call from ending."""
@@ -77,15 +79,27 @@ class Content:
         return self._stream.read(max(0, min(size, self._size - offset)))
 
     def first_line(self) -> Optional[Tuple[str, int]]:
-        """Returns the hash and the length of the first line, or None if that is unfinished."""
-        self._beginning = self._read_lines(0, 0)
-        length = self._beginning.find(b"\n") + 1
-        return (_digest(self._beginning[:length]), length) if length else None
+        """Returns the hash and the end of the first line, or None if that is unfinished."""
+        self._beginning = self.read(0, _BLOCK)
+        if self._beginning.startswith(b"\0"):
+            self._first = self._skip_zeros()
+        if self._first or b"\n" not in self._beginning:
+            self._beginning = self._read_lines(self._first, 0)
+        length = self._beginning.find(b"\n") + 1 or (len(self._beginning) if self.file.final else 0)
+        return (digest(self._beginning[:length]), self._first + length) if length else None
+
+    def _skip_zeros(self) -> int:
+        """A writer without O_APPEND leaves as many zeros in a truncated file as it has ever written bytes."""
+        offset = 0 if self.file.compression else hole_size(self._stream, self._size)
+        while (data := self.read(offset, _BLOCK)) and data.count(0) == len(data):
+            offset += len(data)
+        return offset + len(data) - len(data.lstrip(b"\0"))
 
     def position_at(self, offset: int) -> Optional[int]:
         """Returns None if the file ends before the offset."""
         start = max(0, offset - WINDOW)
-        window = self._beginning[start:offset] if offset <= len(self._beginning) else self.read(start, offset - start)
+        cached = not self._first and offset <= len(self._beginning)
+        window = self._beginning[start:offset] if cached else self.read(start, offset - start)
         return _position(offset, window) if len(window) == offset - start else None
 
     def agrees_with(self, other: "Content") -> bool:
@@ -95,12 +109,10 @@ class Content:
             size = other.size()
         return self.position_at(size) == other.position_at(size)
 
-    def has_line_after(self, position: int) -> bool:
-        return b"\n" in self._read_lines(offset_of(position), 0)
-
     def lines(self, position: int) -> Iterator[Tuple[List[str], List[int]]]:
         """Yields the texts and the positions of the complete lines after a position, a block at a time."""
         crc32 = zlib.crc32
+        position = position or _position(self._first, bytes(min(self._first, WINDOW)))
         while True:
             offset = offset_of(position)
             known = min(offset, WINDOW)
@@ -109,18 +121,25 @@ class Content:
             if _position(offset, data[:known]) != position or not self._still_has(start, data):
                 raise Changed
             block = data[known:data.rfind(b"\n") + 1]
+            if not block and self.file.final:
+                block = data[known:]
             if not block:
                 return
 
-            ends = accumulate([len(line) + 1 for line in block.split(b"\n")[:-1]], initial=known)
+            lengths = [len(line) + 1 for line in block.split(b"\n")[:-1]] or [len(block)]
+            ends = accumulate(lengths, initial=known)
             next(ends)
             # This is _position, without the cost of a call for each line.
             positions = [(start + end) * _SCALE + crc32(data[end - WINDOW if end > WINDOW else 0:end]) % _SCALE
                          for end in ends]
-            if offset == 0:  # a writer without O_APPEND leaves zeros in a file that was truncated
-                block = block.lstrip(b"\0").removeprefix(_BOM)
-            yield block.decode(errors="replace").replace("\r\n", "\n").split("\n")[:-1], positions
             position = positions[-1]
+            if offset == self._first:
+                block = block.removeprefix(_BOM)
+            texts = block.decode(errors="replace").replace("\r\n", "\n").split("\n")[:len(positions)]
+            if offset > self._first and data[known - 1:known] != b"\n":  # the rest of a line that is counted
+                del texts[0], positions[0]
+            if texts:
+                yield texts, positions
 
     def _read_lines(self, start: int, known: int) -> bytes:
         """Reads from start, until a line ends after the known bytes, or the file ends."""
@@ -137,7 +156,7 @@ class Content:
     def _still_has(self, start: int, data: bytes) -> bool:
         """Whether data is from the file that was recognized, and not in part from what has refilled it."""
         beginning = self._beginning[:WINDOW]
-        return self.read(start, len(data)) == data and self.read(0, len(beginning)) == beginning
+        return self.read(start, len(data)) == data and self.read(self._first, len(beginning)) == beginning
 
 
 class Compressed(Content):
@@ -146,7 +165,7 @@ class Compressed(Content):
     def __init__(self, file: File, stream: BinaryIO) -> None:
         super().__init__(file, stream)
         end = super().read(max(0, self._size - WINDOW), WINDOW)  # has the CRC-32 and the length of the original
-        self.fingerprint = _digest(b"%d:%b" % (self._size, end))
+        self.fingerprint = digest(b"%d:%b" % (self._size, end))
         stream.seek(0)
         self._original = gzip.GzipFile(fileobj=stream, mode="rb")
         self._recent = b""  # what was read last, because going back means starting again

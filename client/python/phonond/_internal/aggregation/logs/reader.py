@@ -11,7 +11,7 @@ from ....exceptions import ConfigError, SourceLostError
 from ..positions import Position
 from ..sources import Listed
 from .content import Changed, Content, Damaged, open_content
-from .recognition import Recognizer, Source
+from .recognition import Recognizer, Source, other_reader_error
 from .rotation import File, is_being_compressed, list_files
 
 # A call starts again if the log is rotated meanwhile. After this many passes, it leaves the rest to the next call.
@@ -55,11 +55,11 @@ class LogReader:
     def blocks(self) -> Iterator[List[LogLine]]:
         for _ in range(_MAX_PASSES):
             listed = self._ledger.sources()  # first, so that the files have all that it counts
-            _check_other_readers(self._path, listed)
             files = list_files(self._path)
             if not files:
                 time.sleep(_MISSING_PAUSE)
                 continue
+            _check_other_readers(self._path, files, listed)
             with suppress(Changed):
                 yield from self._read_files(files, listed)
                 break
@@ -68,7 +68,7 @@ class LogReader:
         self._mark_passed_files()
 
     def _read_files(self, files: List[File], listed: List[Listed]) -> Iterator[List[LogLine]]:
-        readable = list(filter(_is_readable, files))
+        readable = [file for file in files if file.readable]
         recognizer = Recognizer(self._path, readable, listed, self._resumed.values())
         _check_compressions(files, recognizer)
         for file in readable:
@@ -129,24 +129,20 @@ class LogReader:
             passed = passed or added > start
 
 
-def _check_other_readers(path: str, listed: List[Listed]) -> None:
-    """The positions of a program that has read the log by itself do not tell which lines it has counted."""
+def _check_other_readers(path: str, files: List[File], listed: List[Listed]) -> None:
+    """A program may have spelled the path in any way."""
+    names = {os.path.basename(each) for each in (path, *(file.path for file in files if not file.stray))}
     for name, _, _ in listed:
-        if name in (path, os.path.basename(path)):
-            raise ConfigError(f"lines of {path} are counted under the source {name}, and would count again. Move the "
-                              "counted files away, and delete that source with 'phononctl records forget'")
-
-
-def _is_readable(file: File) -> bool:
-    return file.compression in ("", ".gz")
+        if os.path.basename(name) in names:
+            raise other_reader_error(path, name)
 
 
 def _check_compressions(files: List[File], recognizer: Recognizer) -> None:
     """Refuses to pass a file that it cannot read, unless an earlier call has read the log beyond it."""
-    unreadable = [i for i, file in enumerate(files) if not _is_readable(file) and not is_being_compressed(file, files)]
+    unreadable = [i for i, file in enumerate(files) if not file.readable and not is_being_compressed(file, files)]
     if not unreadable:
         return
-    for later in filter(_is_readable, reversed(files[unreadable[-1]:])):
+    for later in (file for file in reversed(files[unreadable[-1]:]) if file.readable):
         with open_content(later) as content:
             if recognizer.is_counted(content):
                 return

@@ -1,29 +1,28 @@
 """Tells by a file's content which source it is. Names and inodes are reused, so they tell nothing.
 
-A source is called BASE:HASH:NUMBER. BASE is the log's name, and is only for people. HASH is that of the first line, and
-NUMBER keeps apart the files that share it. A source called BASE:HASH:NUMBER:gz-FINGERPRINT-POSITION counts nothing. It
-is a receipt: it says that a compressed file has no line after that position, and need not be decompressed again.
+A source is called BASE:HASH:NUMBER. BASE is the name of the log that met the file first. HASH is that of the first
+line, and NUMBER keeps apart the files that share it. A source called BASE:HASH:NUMBER:gz-FINGERPRINT-POSITION counts
+nothing. It is a receipt: a compressed file has no line after that position, and need not be decompressed again.
 """
 
 import os
 import re
-from contextlib import suppress
+from contextlib import contextmanager
 from dataclasses import dataclass, field
-from typing import Dict, Iterable, List, NamedTuple, Optional
+from typing import Dict, Iterable, Iterator, List, NamedTuple, Optional
 
+from ....exceptions import ConfigError, TooLargeError
 from ..sources import Listed
-from .content import Content, Damaged, offset_of, open_content
+from .content import Content, Damaged, digest, offset_of, open_content
 from .rotation import File
 
 _NAME = re.compile(r"([\w.-]*):([0-9a-f]{16}):(\d{1,9})", re.ASCII)
 _RECEIPT = re.compile(r"(.*):gz-([0-9a-f]{16})-(\d{1,19})", re.ASCII)
+_FOREIGN = re.compile(r".*:([0-9a-f]{16})")  # a program's own name for a file, by its first line
 _MAX_BASE = 128
 
 # The cluster keeps a source's first eight events, of which the reader adds one.
 _HEAD_LINES = 7
-
-# A file is copied at least this many bytes at a time, so a smaller one is not a copy in progress.
-_PAGE = 4096
 
 
 @dataclass
@@ -39,7 +38,8 @@ class Source:
         return f"{self.base}:{self.hash}:{self.number}"
 
     def receipt(self, content: Content) -> str:
-        return f"{self.name}:gz-{content.fingerprint}-{self.position}"
+        waits = not content.file.final and content.size() > offset_of(self.position)
+        return f"{self.name}:gz-{_provisional(content) if waits else content.fingerprint}-{self.position}"
 
     def advance(self, positions: List[int]) -> None:
         if self.position == (self.head[-1] if self.head else 0):
@@ -66,6 +66,7 @@ class Recognizer:
         self._files = files
         self._passed: Dict[str, Source] = {}  # by path
         self._previous: Dict[str, Source] = {}  # by hash, the last one that was passed
+        self._foreign = {parts[1]: name for name, _, _ in listed if (parts := _FOREIGN.fullmatch(name))}
         sources = {}
         for name, position, head in listed:
             if (parts := _NAME.fullmatch(name)) and not isinstance(position, str):
@@ -83,7 +84,8 @@ class Recognizer:
 
     def finished(self, content: Content) -> Optional[Source]:
         """Returns the source of a compressed file that has a receipt."""
-        return self._receipts.get(content.fingerprint)
+        source = self._receipts.get(content.fingerprint)
+        return source if source or content.file.final else self._receipts.get(_provisional(content))
 
     def is_counted(self, content: Content) -> bool:
         """Whether more of a file is counted than its first line, which other files may share."""
@@ -94,10 +96,16 @@ class Recognizer:
         return bool(first and match and offset_of(match.proof) > first[1])
 
     def recognize(self, content: Content) -> Optional[Match]:
-        """Returns a file's source, which may be a new one, or None if it has no complete line."""
+        """Returns a file's source, which may be a new one, or None if it has no complete line, or is not ours."""
+        if content.file.stray:
+            with _skipping_unreadable(content.file):
+                return self._recognize_stray(content)
+            return None
         first = content.first_line()
         if first is None:
             return None
+        if first[0] in self._foreign:
+            raise other_reader_error(content.file.path, self._foreign[first[0]])
         match = self._best_match(content, first[0])
         if match is None:
             # Concurrent readers choose the same name, so that the cluster lets only one of them count.
@@ -110,35 +118,66 @@ class Recognizer:
     def passed(self, file: File, source: Source) -> None:
         self._passed[file.path] = self._previous[source.hash] = source
 
+    def _recognize_stray(self, content: Content) -> Optional[Match]:
+        """A stray only continues a source of this log. Another log may do so too, if only a header is counted."""
+        first = content.first_line()
+        match = first and self._best_match(content, first[0])
+        if not match or not match.continues or not match.proof or match.source.base != self._base:
+            return None
+        if content.read(offset_of(match.proof), 1):
+            for file in self._others(content):
+                with _skipping_unreadable(file), open_content(file) as other:
+                    if _continues(other, match.source) and not (file.stray and content.agrees_with(other)):
+                        return None
+        return match
+
     def _best_match(self, content: Content, line_hash: str) -> Optional[Match]:
         # In this order, a compressed file is read only forwards.
         candidates = sorted(self._by_hash.get(line_hash, []), key=lambda each: each.position)
         matches = [match for source in candidates if (match := _compare(content, source))]
-        matches.sort(key=lambda m: (-offset_of(m.proof), not m.continues, m.source.number, m.source.base))
-        return next((each for each in matches if each.continues or self._is_copy(content, each)), None)
+        matches.sort(key=lambda m: (-offset_of(m.proof), not m.continues, bool(self._owners(content, m.source)),
+                                    m.source.number, m.source.base))
+        for match in matches:
+            if content.file.rotated:
+                if match.continues or self._is_copy(content, match):
+                    return match
+            elif match.continues and not self._was_renamed(content, match.source):  # a file does not shrink
+                return match
+        return None
+
+    def _others(self, content: Content) -> List[File]:
+        return [file for file in self._files if file.path != content.file.path]
+
+    def _owners(self, content: Content, source: Source) -> List[File]:
+        """Returns the earlier files of a source, except for the same one in another compression."""
+        return [file for file in self._files
+                if self._passed.get(file.path) is source and file.stem != content.file.stem]
+
+    def _was_renamed(self, current: Content, source: Source) -> bool:
+        """Whether a source's file has another name now, so that the current one only begins with the same lines."""
+        for file in self._owners(current, source):
+            if file.replaced and not file.stray:
+                with _skipping_unreadable(file), open_content(file) as other:
+                    if _continues(other, source):
+                        return True
+        return False
 
     def _is_copy(self, content: Content, match: Match) -> bool:
-        """Decides about a file that ends before a source's position, and has its first lines as far as they fit.
-
-        A rotation by copy and truncate leaves such a file if lines were counted between its two steps.
+        """Decides about a rotated file that ends before a source's position, and has its first lines as far as they
+        fit. A rotation by copy and truncate leaves such a file if lines were counted between its two steps.
         """
         source, _, proof = match
-        rotated = content.file.rotated
         if source.head and not proof:  # if it is a copy, the program adds nothing for its lines
             return False
-        if not source.head and not rotated:  # the cluster has only the position, from a guard
+        for file in self._others(content):
+            with _skipping_unreadable(file), open_content(file) as other:
+                if self._belongs_to(other, source):
+                    return content.agrees_with(other)
+
+        # The source's file is gone, or is another log's. Lines that the previous file has too, such as a banner, prove
+        # nothing for a source from before that one.
+        if source.base != self._base:
             return False
-        if not rotated and proof != source.head[-1] and content.size() < _PAGE and content.has_line_after(proof):
-            return False  # it has a shorter line in place of the next one
-
-        for file in self._files:
-            if file is not content.file:
-                with suppress(Damaged), open_content(file) as other:
-                    if self._belongs_to(other, source):
-                        return content.agrees_with(other)
-
-        # The source's file is gone. Lines that the previous file has too, such as a banner, prove nothing for a source
-        # from before that one.
         previous = self._previous.get(source.hash)
         if previous is None or source.base == previous.base and source.number > previous.number:
             return True
@@ -147,9 +186,36 @@ class Recognizer:
     def _belongs_to(self, content: Content, source: Source) -> bool:
         if known := self._passed.get(content.file.path) or self.finished(content):
             return known is source
-        first = content.first_line()
-        match = _compare(content, source) if first and first[0] == source.hash else None
-        return match is not None and match.continues
+        return _continues(content, source)
+
+
+def other_reader_error(path: str, source: str) -> ConfigError:
+    """The positions of a program that has read the log by itself do not tell which lines it has counted."""
+    return ConfigError(f"lines of {path} are counted under the source {source}, and would count again. Move the "
+                       "counted files to another directory, and delete that source with 'phononctl records forget'")
+
+
+@contextmanager
+def _skipping_unreadable(file: File) -> Iterator[None]:
+    """Skips a file that is only compared. A stray may be anything."""
+    try:
+        yield
+    except Damaged:
+        pass
+    except TooLargeError:
+        if not file.stray:
+            raise
+
+
+def _provisional(content: Content) -> str:
+    """The fingerprint in a receipt that holds only until the file is final, because its last line waits."""
+    return digest(content.fingerprint.encode())
+
+
+def _continues(content: Content, source: Source) -> bool:
+    first = content.first_line()
+    match = _compare(content, source) if first and first[0] == source.hash else None
+    return match is not None and match.continues
 
 
 def _compare(content: Content, source: Source) -> Optional[Match]:
