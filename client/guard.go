@@ -27,7 +27,8 @@ type GuardVerdict struct {
 }
 
 // CheckGuard asks the cluster which records a transaction must store. Package sqlguard calls it, after it has locked the
-// records' rows. marks are the rows that say which clusters write the table.
+// records' rows. marks are the rows that say which clusters write the table, and
+// "empty" if the table had no rows at all before that.
 //
 // After an error, the transaction must roll back, and [Update.ExecuteBatch] must return that error, wrapped or not. The
 // cache then knows which records were refused, and executes the others again.

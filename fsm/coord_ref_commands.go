@@ -362,8 +362,11 @@ func refDoneCmd(t *txn, args [][]byte) resp.Value {
 	r := resource(args[1])
 	key := r.completions()
 	l := t.lockOfMode(key, completions)
-	t.addLockEvent(lockReleased, key, l.holders.First(), "done")
 	done, _ := t.oldestCompletion(r)
+	if t.settleGuarded(r, done, l.holders.First()) {
+		return resp.Int(1)
+	}
+	t.addLockEvent(lockReleased, key, l.holders.First(), "done")
 	t.dropCompletion(r, strconv.FormatUint(done.generation, 10), lock{mode: completions})
 	return resp.Int(1)
 }

@@ -15,7 +15,7 @@ import (
 
 // The hash phonon_R.completions holds the final payloads of resource R that wait to be stored, each in the
 // fields GENERATION.times_modified, .last, .payload and .type. It may also have the two fields below, those of a [job],
-// [coalescingField] and [acceptedField].
+// [coalescingField] and the [guardFields].
 const (
 	// typeField holds the TYPE that REF.MERGE gave to the unfinished payload, which is still under the
 	// resource's key. A hash with only this field has no lock record, and REF.PENDING omits it.
@@ -90,8 +90,10 @@ func (t *txn) deleteGeneration(h object.Hash, prefix string) {
 	if marked, _ := h.Get([]byte(coalescingField)); marked == prefix && !t.legacyNoCoalescing() {
 		h.Delete([]byte(coalescingField))
 	}
-	if accepted, _ := h.Get([]byte(acceptedField)); accepted == prefix && !t.legacyUnbound() {
-		h.Delete([]byte(acceptedField))
+	for _, field := range guardFields {
+		if _, about := guardField(h, field, prefix); about && !t.legacyUnbound() {
+			h.Delete([]byte(field))
+		}
 	}
 	t.setQueued(h, prefix, false)
 }

@@ -1,11 +1,13 @@
 package fsm
 
 import (
+	"slices"
 	"strconv"
 	"strings"
 
 	"phonond/fsm/errtext"
 	"phonond/fsm/internal/cmddef"
+	"phonond/fsm/internal/holder"
 	"phonond/fsm/internal/object"
 	"phonond/fsm/lineage"
 	"phonond/redisproto/command"
@@ -32,8 +34,9 @@ import (
 //
 //	REF.RESOLVE resource  ->  the generation of the accepted record, or nil
 //
-// It applies only to an oldest completion whose last attempt has failed with a MISMATCH. That record is then stored
-// unless its own generation is in the guard, and the marks that are written with it admit the cluster for all resources.
+// It applies only to an oldest completion whose last attempt has failed with a MISMATCH. The marks that are written at
+// its next attempt take the table over for all resources. If that record is possibly stored, an error would roll them
+// back. So it gets "stored", and REF.DONE makes it a dead letter.
 var guardCommands = cmddef.Group("reference",
 	write("ref.guard", 5, 1, refGuardCmd, "resource generation guard marks",
 		"Compares a guard table with the cluster's state. Returns 'store' or 'stored', and the marks to write.").
@@ -45,9 +48,28 @@ var guardCommands = cmddef.Group("reference",
 		CallLevel(bindingsLevel).Complexity("O(C)"),
 )
 
-// acceptedField, in phonon_R.completions, holds the generation that REF.RESOLVE has accepted. Recoveries and backups
-// remove it, because the record may be stored after the state that they go back to.
-const acceptedField = "accepted"
+// These fields of phonon_R.completions each start with the generation that they are about. Recoveries and backups
+// remove them, because the record may be stored after the state that they go back to.
+const (
+	// acceptedField holds the generation that REF.RESOLVE has accepted.
+	acceptedField = "accepted"
+	// checkedField holds "GENERATION DOUBTED": REF.GUARD has let this cluster commit the generation, and with it marks
+	// that give this [tableMarks.doubted]. While they still do, an equal guard is the cluster's own. The field is written
+	// only if that matters, or if REF.DONE must add to the [guardedTypes].
+	checkedField = "checked"
+	// uncertainField holds "GENERATION GUARD" for an accepted record that is possibly stored.
+	uncertainField = "uncertain"
+)
+
+var guardFields = []string{acceptedField, checkedField, uncertainField}
+
+// guardField returns the number that one of the [guardFields] has for a generation, and whether it is about that one.
+func guardField(h object.Hash, field, generation string) (n uint64, ok bool) {
+	text, _ := h.Get([]byte(field))
+	about, number, _ := strings.Cut(text, " ")
+	n, _ = strconv.ParseUint(number, 10, 64)
+	return n, about == generation
+}
 
 func isMismatch(errorText string) bool { return strings.HasPrefix(errorText, "MISMATCH ") }
 
@@ -57,7 +79,10 @@ type recordCheck struct {
 	generation, guard uint64
 	marks             tableMarks
 	lastToken         uint64
-	accepted          bool
+	record            recordRow
+	queued            bool // the record is a completion or a dead letter, and so has not been reported as stored
+	checked           bool // see [checkedField]
+	accepted          bool // and the table does not show that yet
 }
 
 func parseRecordCheck(v *view, args [][]byte) (q recordCheck, errReply resp.Value) {
@@ -76,9 +101,18 @@ func parseRecordCheck(v *view, args [][]byte) (q recordCheck, errReply resp.Valu
 		return q, errtext.Marks
 	}
 	h, errReply := v.recordsOf(q.resource)
-	accepted, _ := h.Get([]byte(acceptedField))
-	q.accepted = accepted == string(args[2])
+	if errReply.IsError() {
+		return q, errReply
+	}
 	q.lastToken = v.machine().LastToken()
+	q.record = v.findRecord(q.resource, q.generation)
+	q.queued = q.record.state != "" && q.record.state != stateOpen
+	if q.queued {
+		doubted, checked := guardField(h, checkedField, q.record.prefix)
+		_, accepted := guardField(h, acceptedField, q.record.prefix)
+		q.checked = checked && doubted == q.marks.doubted
+		q.accepted = accepted && !q.checked
+	}
 	return q, errReply
 }
 
@@ -99,41 +133,97 @@ func (v *view) recordsOf(r resource) (h object.Hash, errReply resp.Value) {
 // highest returns the highest token that the table attributes to the group.
 func (q *recordCheck) highest() uint64 { return max(q.guard, q.marks.token) }
 
-// refusal returns the error for a record that can be neither stored nor skipped.
-func (q *recordCheck) refusal(v *view) (errReply resp.Value, refused bool) {
+// mismatch returns the error for a table that this cluster must not write.
+func (q *recordCheck) mismatch(v *view) (errReply resp.Value) {
 	cluster := q.marks.cluster
 	switch other, foreign := q.marks.foreignWriter(); {
 	case q.accepted:
-		return errReply, false
 	case foreign && other.Lineage != cluster.Lineage:
-		return errtext.TableForeign(other.ID, cluster.ID, q.resource.shellWord()), true
+		if q.marks.displacedBy(other) {
+			return errtext.TableDisplaced(other.ID, cluster.ID, q.resource.shellWord())
+		}
+		return errtext.TableForeign(other.ID, cluster.ID, q.resource.shellWord())
 	case foreign:
-		return errtext.TableTaken(other.ID, cluster.ID, q.resource.shellWord()), true
+		return errtext.TableTaken(other.ID, cluster.ID, q.resource.shellWord())
 	case q.highest() > q.lastToken:
-		return errtext.TableAhead(q.highest(), cluster.ID, q.lastToken, q.resource.shellWord()), true
+		return errtext.TableAhead(q.highest(), cluster.ID, q.lastToken, q.resource.shellWord())
+	case q.marks.empty() && q.queued:
+		g, known := v.machine().guardedTypes.find(v.db, q.record.recordType)
+		if claim := q.record.holder; known && (claim == nil || claim.Token > g.since) {
+			return errtext.TableEmpty(cluster.ID, q.resource.shellWord())
+		}
+	}
+	return errReply
+}
+
+// overridesGuard reports whether an accepted record is stored although its guard is higher. That is so if the guard
+// cannot be about the same records.
+func (q *recordCheck) overridesGuard() bool {
+	return q.accepted && q.guard > q.generation && (!q.marks.writtenByLineage() || plausible(q.guard) == 0)
+}
+
+// uncertain reports whether the guard leaves open if the database has all of the record.
+func (q *recordCheck) uncertain() bool {
+	switch {
+	case q.record.state == "", q.guard < q.generation, q.overridesGuard():
+		return false
 	// Completions are stored in order. So a later one can be in the guard only if this one has left the queue, or if the
 	// cluster has gone back to a state in which it had not.
-	case q.guard > q.generation && v.findRecord(q.resource, q.generation).state != "":
-		return errtext.PossiblyStored(q.guard), true
+	case q.guard > q.generation:
+		return true
 	}
-	return errReply, false
+	// Another cluster may have stored the generation from a backup, while this one went on merging into it.
+	return q.accepted || q.generation <= q.marks.doubted && !q.checked
 }
 
-func (q *recordCheck) verdict(v *view) resp.Value {
-	if errReply, refused := q.refusal(v); refused {
-		return errReply
-	}
-	verdict := verdictStore
-	if q.guard == q.generation || q.guard > q.generation && !q.accepted {
-		verdict = verdictStored
-	}
-	return resp.List(resp.Str(verdict), resp.List(q.marks.due(q.lastToken, v.wallNow(), q.accepted)...))
+// ruling is the outcome of REF.GUARD.
+type ruling struct {
+	reply     resp.Value
+	lastToken uint64 // the group's tokens must be raised to this
+	field     string // the one of the [guardFields] that must be set, or ""
+	number    uint64 // for that field
 }
 
-// raisesTokens reports whether the group must pass the table's tokens, or its other resources would still be refused.
-// A number that no cluster can have issued must not use up the tokens.
-func (q *recordCheck) raisesTokens() bool {
-	return q.accepted && q.lastToken < q.highest() && q.highest() <= maxStartToken
+func (q *recordCheck) rule(v *view) ruling {
+	if errReply := q.mismatch(v); errReply.IsError() {
+		return ruling{reply: errReply}
+	}
+	uncertain := q.uncertain()
+	if uncertain && !q.accepted {
+		return ruling{reply: errtext.PossiblyStored(q.guard)}
+	}
+	verdict := verdictStored
+	if q.guard < q.generation || q.overridesGuard() {
+		verdict = verdictStore
+	}
+
+	var due dueMarks
+	doubted := q.marks.doubted
+	if q.accepted {
+		// The wall time covers the other groups' generations, and the guards that the cluster has not seen.
+		now := tokenAt(min(v.wallNow(), latestWall))
+		doubted = max(doubted+1, now, q.lastToken, plausible(q.guard), q.marks.anyToken)
+		due = q.marks.takeOver(doubted)
+	}
+	copied := plausible(uint64(q.marks.values[q.marks.copyName()]))
+	restored := tokenAt(min(q.marks.cluster.Restored, latestWall))
+	if verdict == verdictStore && q.generation <= restored && copied < restored {
+		copied = restored
+		due.add(q.marks.copyName(), int64(copied))
+	}
+
+	// The group passes both bounds, so that its later generations are beyond doubt.
+	r := ruling{lastToken: max(q.lastToken, doubted, copied)}
+	due = append(due, q.marks.routine(r.lastToken, v.wallNow(), q.accepted)...)
+	r.reply = resp.List(resp.Str(verdict), resp.List(due...))
+	_, known := v.machine().guardedTypes.find(v.db, q.record.recordType)
+	switch {
+	case uncertain:
+		r.field, r.number = uncertainField, q.guard
+	case q.queued && !q.checked && (q.generation <= doubted || !known) && verdict == verdictStore:
+		r.field, r.number = checkedField, doubted
+	}
+	return r
 }
 
 func refGuardNoOp(v *view, args [][]byte) (resp.Value, bool) {
@@ -141,16 +231,40 @@ func refGuardNoOp(v *view, args [][]byte) (resp.Value, bool) {
 	if errReply.IsError() {
 		return errReply, true
 	}
-	return q.verdict(v), !q.raisesTokens()
+	r := q.rule(v)
+	return r.reply, r.lastToken <= q.lastToken && r.field == ""
 }
 
-// refGuardCmd implements REF.GUARD for an accepted record whose table is ahead of the group. The wall time covers the
-// guards of the other resources, which the cluster has not seen.
+// refGuardCmd implements REF.GUARD for the few calls that change the state.
 func refGuardCmd(t *txn, args [][]byte) resp.Value {
 	q, _ := parseRecordCheck(&t.view, args)
-	q.lastToken = max(q.highest(), tokenAt(min(t.wallNow(), latestWall)))
-	t.minToken = q.lastToken
-	return q.verdict(&t.view)
+	r := q.rule(&t.view)
+	t.minToken = r.lastToken
+	if r.field != "" {
+		t.editCompletions(q.resource, "hset", func(h object.Hash) {
+			h.Delete([]byte(uncertainField)) // it may be from another table
+			h.Set(r.field, q.record.prefix+" "+strconv.FormatUint(r.number, 10))
+		})
+	}
+	return r.reply
+}
+
+// settleGuarded does what REF.GUARD has left for the REF.DONE of c, which shows that the worker has committed. It reports
+// whether c has become a dead letter.
+func (t *txn) settleGuarded(r resource, c completion, executor *holder.Holder) (dead bool) {
+	if t.legacyUnbound() {
+		return false
+	}
+	h, _ := get[object.Hash](&t.view, r.completions())
+	if guard, uncertain := guardField(h, uncertainField, c.prefix); uncertain {
+		_, text, _ := strings.Cut(errtext.PossiblyStored(guard).Str, " ")
+		t.fail(r, attempt{executor: executor, err: text, maxAttempts: 1})
+		return true
+	}
+	if _, checked := guardField(h, checkedField, c.prefix); checked {
+		t.rememberGuarded(c.recordType)
+	}
+	return false
 }
 
 // refResolveCmd implements REF.RESOLVE resource.
@@ -172,13 +286,22 @@ func refResolveCmd(t *txn, args [][]byte) resp.Value {
 	h = edit(t, h)
 	h.Set(c.prefix+jobSuffix, c.job.encode())
 	h.Set(acceptedField, strconv.FormatUint(c.generation, 10))
+	h.Delete([]byte(checkedField))
 	t.putCompletions(r, h, l, "hset")
 	return resp.Int64(int64(c.generation))
 }
 
-// revokeAcceptance undoes REF.RESOLVE.
-func (t *txn) revokeAcceptance(r resource) {
-	if h, _ := get[object.Hash](&t.view, r.completions()); h.Has([]byte(acceptedField)) && !t.legacyUnbound() {
-		t.editCompletions(r, "hdel", func(h object.Hash) { h.Delete([]byte(acceptedField)) })
+func hasGuardFields(h object.Hash) bool {
+	return slices.ContainsFunc(guardFields, func(field string) bool { return h.Has([]byte(field)) })
+}
+
+// dropGuardFields deletes a resource's [guardFields].
+func (t *txn) dropGuardFields(r resource) {
+	if h, _ := get[object.Hash](&t.view, r.completions()); hasGuardFields(h) && !t.legacyUnbound() {
+		t.editCompletions(r, "hdel", func(h object.Hash) {
+			for _, field := range guardFields {
+				h.Delete([]byte(field))
+			}
+		})
 	}
 }

@@ -1,7 +1,9 @@
 package fsm
 
 import (
+	"maps"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -14,12 +16,22 @@ import (
 //
 //	write/CLUSTER/LINEAGE        the time of the cluster's last write, in Unix ms
 //	token/CLUSTER/GROUP/EPOCH    the group's last token at its first write in that epoch
+//	admit/LINEAGE/OTHER          1: an operator has let LINEAGE write the table although OTHER has written it
+//	takeover/LINEAGE             a token above the generations that had begun when an operator last accepted the table
+//	copy/LINEAGE/CLUSTER         a token above the generations that the cluster has from a backup, once it has stored one
 //
 // A recovery begins an epoch whose tokens are far above those of the lost replicas. If these return, the second kind
 // shows them that they were replaced, although they have the same cluster id.
+//
+// The last two kinds bound the generations of which another cluster may have stored a copy that lacks later updates.
 const (
-	writeMark = "write"
-	tokenMark = "token"
+	writeMark    = "write"
+	tokenMark    = "token"
+	admitMark    = "admit"
+	takeoverMark = "takeover"
+	copyMark     = "copy"
+	// emptyMark is no row. A worker adds it if the table had no rows at all before its transaction.
+	emptyMark = "empty"
 )
 
 // markRefresh is how old, in ms, the time of the last write may get. All transactions of a cluster share that row, so
@@ -29,13 +41,13 @@ const markRefresh = 1000
 // tableMarks is what the marks of a table mean to one group.
 type tableMarks struct {
 	cluster   lineage.Cluster
-	others    []lineage.Writer
-	lastWrite int64 // that of cluster, or 0 if it has never written the table
-	writeName string
-	hasWrite  bool   // there is a mark named writeName. A restore can give a cluster another lineage, and so another name
-	token     uint64 // the highest in the group's marks
-	tokenName string // that of the group's current epoch
-	hasToken  bool   // there is a mark named tokenName
+	values    map[string]int64
+	others    []lineage.Writer // by id, each with its latest lineage: a restore can give a cluster another
+	lastWrite int64            // that of cluster, or 0 if it has never written the table
+	tokenName string           // that of the group's current epoch
+	token     uint64           // the highest in the group's marks
+	anyToken  uint64           // the highest in those of any cluster
+	doubted   uint64           // up to this generation, an equal guard may be another cluster's
 }
 
 func markName(parts ...string) string {
@@ -48,11 +60,9 @@ func markName(parts ...string) string {
 // parseMarks parses "name value name value ...". It ignores the kinds of marks that a later release may add.
 func parseMarks(text string, cluster lineage.Cluster, group string, epoch uint64) (m tableMarks, ok bool) {
 	groupPrefix := markName(tokenMark, cluster.ID, group, "")
-	m = tableMarks{
-		cluster:   cluster,
-		writeName: markName(writeMark, cluster.ID, cluster.Lineage),
-		tokenName: groupPrefix + strconv.FormatUint(epoch, 10),
-	}
+	m = tableMarks{cluster: cluster, values: map[string]int64{}, tokenName: groupPrefix + strconv.FormatUint(epoch, 10)}
+	takeover, copyPrefix, ownCopy := m.takeoverName(), markName(copyMark, cluster.Lineage, ""), m.copyName()
+	writers := map[string]lineage.Writer{}
 	for text != "" {
 		var name, number string
 		name, text, _ = strings.Cut(text, " ")
@@ -61,63 +71,125 @@ func parseMarks(text string, cluster lineage.Cluster, group string, epoch uint64
 		if !ok {
 			return m, false
 		}
+		m.values[name] = value
 		if strings.HasPrefix(name, groupPrefix) {
 			m.token = max(m.token, uint64(value))
-			m.hasToken = m.hasToken || name == m.tokenName
-		} else if writer, is := strings.CutPrefix(name, writeMark+"/"); is {
-			m.addWriter(writer, value)
-			m.hasWrite = m.hasWrite || name == m.writeName
 		}
+		switch kind, rest, _ := strings.Cut(name, "/"); {
+		case kind == writeMark:
+			if w := parseWriter(rest, value); w.Time >= writers[w.ID].Time {
+				writers[w.ID] = w
+			}
+		case kind == tokenMark:
+			m.anyToken = max(m.anyToken, plausible(uint64(value)))
+		case name == takeover, strings.HasPrefix(name, copyPrefix) && name != ownCopy:
+			m.doubted = max(m.doubted, plausible(uint64(value)))
+		}
+	}
+	m.lastWrite = writers[cluster.ID].Time
+	delete(writers, cluster.ID)
+	for _, id := range slices.Sorted(maps.Keys(writers)) {
+		m.others = append(m.others, writers[id])
 	}
 	return m, true
 }
 
-func (m *tableMarks) addWriter(name string, time int64) {
+// plausible returns 0 for a number that no cluster can have issued, which must not use up the tokens.
+func plausible(token uint64) uint64 {
+	if token > maxStartToken {
+		return 0
+	}
+	return token
+}
+
+func parseWriter(name string, time int64) lineage.Writer {
 	id, ancestor, _ := strings.Cut(name, "/")
 	w := lineage.Writer{Time: time}
 	w.ID, _ = url.QueryUnescape(id)
 	w.Lineage, _ = url.QueryUnescape(ancestor)
-	if w.ID == m.cluster.ID {
-		m.lastWrite = max(m.lastWrite, time)
-	} else {
-		m.others = append(m.others, w)
-	}
+	return w
 }
 
-// foreignWriter returns a cluster whose writes keep this one out of the table.
+func (m *tableMarks) takeoverName() string { return markName(takeoverMark, m.cluster.Lineage) }
+
+func (m *tableMarks) copyName() string { return markName(copyMark, m.cluster.Lineage, m.cluster.ID) }
+
+func (m *tableMarks) has(name string) bool {
+	_, ok := m.values[name]
+	return ok
+}
+
+// empty reports whether nobody has written the table, not even a worker of 0.7.0.
+func (m *tableMarks) empty() bool { return m.has(emptyMark) && len(m.values) == 1 }
+
+func (m *tableMarks) isKin(w lineage.Writer) bool { return w.Lineage == m.cluster.Lineage }
+
+// writtenByLineage reports whether this cluster, or another of its lineage, has written the table.
+func (m *tableMarks) writtenByLineage() bool {
+	return m.lastWrite != 0 || slices.ContainsFunc(m.others, m.isKin)
+}
+
+// displacedBy reports whether an operator has let the lineage of w take the table over from this one.
+func (m *tableMarks) displacedBy(w lineage.Writer) bool {
+	return m.has(markName(admitMark, w.Lineage, m.cluster.Lineage))
+}
+
+// excludedBy reports whether the writes of another cluster keep this one out of the table.
 //
-// Within a lineage, one cluster writes at a time. Clusters of different lineages share the table once an operator has
-// admitted them, and a successor inherits that.
-func (m *tableMarks) foreignWriter() (w lineage.Writer, found bool) {
-	admitted := m.lastWrite != 0 || len(m.others) == 0
-	for _, other := range m.others {
-		switch {
-		case m.cluster.Succeeds(other):
-			admitted = true
-		case other.Lineage == m.cluster.Lineage && other.Time > m.lastWrite:
-			return other, true
-		case other.Time >= w.Time:
-			w = other
-		}
+// Within a lineage, one cluster writes at a time. A lineage must be admitted beside each other one. So one acceptance
+// shuts out the earlier writers, and two lineages share the table once both are accepted. A successor inherits that.
+func (m *tableMarks) excludedBy(w lineage.Writer) bool {
+	if m.isKin(w) {
+		return !m.cluster.Succeeds(w) && w.Time > m.lastWrite
 	}
-	return w, !admitted
+	return !m.has(markName(admitMark, m.cluster.Lineage, w.Lineage))
 }
 
-// due returns the names and values of the marks that a transaction must write. If an operator has accepted the table,
-// they make this cluster its latest writer, whatever the others' clocks have said.
-func (m *tableMarks) due(lastToken uint64, now int64, accepted bool) (marks []resp.Value) {
-	if accepted || !m.hasToken {
-		marks = append(marks, resp.Str(m.tokenName), resp.Int64(int64(lastToken)))
-	}
-	if accepted {
-		for _, other := range m.others {
-			if other.Lineage == m.cluster.Lineage {
-				now = max(now, other.Time+1)
-			}
+// foreignWriter returns the latest writer that keeps this cluster out. One that has displaced it comes first, because
+// an operator must know that accepting the table would share it with that one.
+func (m *tableMarks) foreignWriter() (w lineage.Writer, found bool) {
+	for _, other := range m.others {
+		if !m.excludedBy(other) {
+			continue
+		}
+		displaced := m.displacedBy(other)
+		if !found || displaced && !m.displacedBy(w) || displaced == m.displacedBy(w) && other.Time > w.Time {
+			w, found = other, true
 		}
 	}
-	if accepted || !m.hasWrite || now-m.lastWrite >= markRefresh {
-		marks = append(marks, resp.Str(m.writeName), resp.Int64(now))
+	return w, found
+}
+
+// dueMarks lists the names and values of the marks that a transaction must write.
+type dueMarks []resp.Value
+
+func (d *dueMarks) add(name string, value int64) { *d = append(*d, resp.Str(name), resp.Int64(value)) }
+
+// takeOver returns the marks that admit this cluster beside all other lineages. token is above all generations.
+func (m *tableMarks) takeOver(token uint64) (due dueMarks) {
+	due.add(m.takeoverName(), int64(token))
+	for _, other := range m.others {
+		if !m.isKin(other) {
+			due.add(markName(admitMark, m.cluster.Lineage, other.Lineage), 1)
+		}
 	}
-	return marks
+	return due
+}
+
+// routine returns the marks of the cluster's own writes that are due. If an operator has accepted the table, they make
+// this cluster the latest writer of its lineage, whatever the others' clocks have said.
+func (m *tableMarks) routine(lastToken uint64, now int64, accepted bool) (due dueMarks) {
+	if accepted || !m.has(m.tokenName) {
+		due.add(m.tokenName, int64(lastToken))
+	}
+	for _, other := range m.others {
+		if accepted && m.isKin(other) {
+			now = max(now, other.Time+1)
+		}
+	}
+	name := markName(writeMark, m.cluster.ID, m.cluster.Lineage)
+	if accepted || !m.has(name) || now-m.lastWrite >= markRefresh {
+		due.add(name, now)
+	}
+	return due
 }

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"bytes"
 	"fmt"
 	"maps"
 	"strings"
@@ -8,6 +9,7 @@ import (
 
 	"phonond/fsm/errtext"
 	"phonond/fsm/lineage"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -44,6 +46,9 @@ func (c guardedCluster) transact(d *guardTable, resource string, generation int6
 	var marks []string
 	for name, value := range d.marks {
 		marks = append(marks, fmt.Sprint(name, " ", value))
+	}
+	if len(d.guards)+len(d.marks) == 0 {
+		marks = []string{"empty 1"}
 	}
 	v := c.do("REF.GUARD", resource, fmt.Sprint(generation), fmt.Sprint(d.guards[resource]), strings.Join(marks, " "),
 		c.identity.String())
@@ -97,6 +102,8 @@ func (d *guardTable) want(t *testing.T, stored string) {
 const (
 	tableForeign = "MISMATCH the table phonond_generations belongs to the cluster "
 	tableTaken   = "MISMATCH the table phonond_generations was last written by the cluster "
+	tableLost    = "MISMATCH the table phonond_generations was taken over by the cluster "
+	tableEmpty   = "MISMATCH the table phonond_generations is empty"
 	tableAhead   = "MISMATCH the table phonond_generations is at generation "
 )
 
@@ -112,9 +119,14 @@ func TestGuardTableRefusesAnotherLineageUntilItIsAccepted(t *testing.T) {
 	test.attempt(d, "b", "store")
 	wantReply(t, test.do("EXISTS", string(resource("b").completions())), resp.Int(0))
 	test.flush(d, "c", "4", "store")
-	production.flush(d, "a", "5", "store")
-	test.restoredAs(t, "successor").flush(d, "c", "6", "store")
-	d.want(t, "1 3 2 4 5 6")
+	production.flush(d, "a", "5", tableLost+"test")
+
+	production.do("REF.RESOLVE", "a") // both are accepted, so they share the table
+	production.attempt(d, "a", "store")
+	test.flush(d, "c", "6", "store")
+	test.restoredAs(t, "successor").flush(d, "c", "7", "store")
+	production.flush(d, "a", "8", "store")
+	d.want(t, "1 3 2 4 5 6 7 8")
 }
 
 func TestGuardTableHasOneWriterPerLineage(t *testing.T) {
@@ -230,4 +242,117 @@ func TestAttemptsDuringAMismatchDoNotCountTowardADeadLetter(t *testing.T) {
 	wantOutcome(t, c.failOldest("b", "MAXATTEMPTS", "2"), "backoff")
 	c.idle(2 * maxBackoff)
 	wantOutcome(t, c.failOldest("b", "MAXATTEMPTS", "2"), "dead")
+}
+
+// accept resolves the mismatch of a resource's oldest record, and attempts it.
+func (c guardedCluster) accept(d *guardTable, resource, want string) {
+	c.t.Helper()
+	c.do("REF.RESOLVE", resource)
+	c.attempt(d, resource, want)
+}
+
+func (c guardedCluster) oldest(resource string) int64 {
+	return c.do("REF.INSPECT", resource).Elems[0].Field("generation").Int
+}
+
+func TestEqualGuardProvesNothingAfterATakeover(t *testing.T) {
+	d, production := newGuardTable(), newGuardedCluster(t, "production")
+	for _, resource := range []string{"a", "b", "c"} {
+		production.track(resource, resource, "NOCLAIM")
+	}
+	practice := production.restoredAs(t, "practice")
+	practice.attempt(d, "a", "store")
+	practice.attempt(d, "b", "store")
+
+	production.attempt(d, "a", tableTaken)
+	production.accept(d, "a", "stored")
+	production.wantRecords("a", "dead:a")
+	if err := production.do("REF.INSPECT", "a").Elems[0].Field("error").Str; !strings.HasPrefix(err, "possibly stored") {
+		t.Errorf("the dead letter has the error %q", err)
+	}
+	production.attempt(d, "b", "UNCERTAIN possibly stored")
+
+	production.track("later", "later", "NOCLAIM")
+	for _, resource := range []string{"c", "later"} { // the cluster's own retries
+		wantOutcome(t, production.transact(d, resource, production.oldest(resource), resource), "store")
+		production.attempt(d, resource, "stored")
+		wantReply(t, production.do("EXISTS", "phonon_"+resource+".completions"), resp.Int(0))
+	}
+	d.want(t, "a b c later")
+}
+
+func TestEqualGuardProvesNothingIfAnotherRestoreHasWrittenIt(t *testing.T) {
+	d, old := newGuardTable(), newGuardedCluster(t, "old")
+	old.track("a", "1", "NOCLAIM")
+	old.restoredAs(t, "first").attempt(d, "a", "store")
+	old.idle(markRefresh)
+	old.restoredAs(t, "second").attempt(d, "a", "UNCERTAIN possibly stored")
+}
+
+func TestAcceptanceWithinALineageStoresNothingTwice(t *testing.T) {
+	d, old := newGuardTable(), newGuardedCluster(t, "old")
+	old.track("a", "1", "NOCLAIM")
+	old.track("a", "2", "NOCLAIM")
+	restored := old.restoredAs(t, "restored")
+	old.idle(markRefresh)
+	old.attempt(d, "a", "store")
+	old.attempt(d, "a", "store")
+	old.flush(d, "a", "3", "store")
+
+	restored.attempt(d, "a", tableTaken)
+	restored.accept(d, "a", "stored")
+	restored.attempt(d, "a", "UNCERTAIN possibly stored")
+	restored.flush(d, "a", "4", "store")
+	old.flush(d, "b", "5", tableTaken)
+	d.want(t, "1 2 3 4")
+}
+
+func TestEmptyTableIsRefusedOnceTheTypeHasAnother(t *testing.T) {
+	d, test, c := newGuardTable(), newGuardTable(), newGuardedCluster(t, "one")
+	c.track("a", "1", "NOCLAIM")
+	wantOutcome(t, c.transact(newGuardTable(), "a", c.oldest("a"), "1"), "store") // and it rolls back
+	c.track("concurrent", "2", "NOCLAIM")
+	claim := c.claim("concurrent")
+	c.attempt(d, "a", "store")
+	wantOutcome(t, c.transact(newGuardTable(), "concurrent", claim.Elems[1].Int, "2"), "store") // it has read earlier
+
+	restarted, err := restore(c.m.cfg, bytes.NewReader(snapshotBytes(t, c.m)), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.m = restarted
+	c.flush(test, "a", "3", tableEmpty)
+	c.track("typed", "4", "NOCLAIM", "TYPE", "second")
+	c.attempt(newGuardTable(), "typed", "store")
+	adopted := newGuardTable()
+	adopted.guards["b"] = 1
+	c.flush(adopted, "b", "5", "store")
+
+	c.accept(test, "a", "store")
+	c.flush(test, "b", "6", "store")
+	c.flush(d, "b", "7", "store")
+	test.want(t, "3 6")
+
+	c.do("FLUSHDB")
+	if len(c.m.guardedTypes) > 0 {
+		t.Errorf("FLUSHDB has left %v", c.m.guardedTypes)
+	}
+}
+
+func TestGuardedTypesAreBounded(t *testing.T) {
+	d, c := newGuardTable(), newGuardedCluster(t, "one")
+	for i := range maxGuardedTypes + 1 {
+		c.track("a", "1", "NOCLAIM", "TYPE", fmt.Sprint(i))
+		c.attempt(d, "a", "store")
+	}
+	if _, oldest := c.m.guardedTypes.find(0, "0"); oldest || len(c.m.guardedTypes) != maxGuardedTypes {
+		t.Errorf("the group has %d types, and the oldest: %v", len(c.m.guardedTypes), oldest)
+	}
+}
+
+func machineWithGuardedType(t *testing.T) *machine {
+	c := guardedCluster{harnessAtLevel(t, feature.Bindings), lineage.Cluster{ID: "b", Lineage: "a"}}
+	c.track("a", "1", "NOCLAIM", "TYPE", "views")
+	c.attempt(newGuardTable(), "a", "store")
+	return c.m
 }

@@ -33,7 +33,7 @@ func (t *txn) endOpenGeneration(r resource) {
 		return
 	}
 	t.endCoalescing(r)
-	t.revokeAcceptance(r)
+	t.dropGuardFields(r)
 	waiting, isHash := get[object.Hash](&t.view, r.completions())
 	if !isHash {
 		return

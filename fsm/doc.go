@@ -74,6 +74,7 @@
 //   - 5: a feature level, which it gets from the logged call "level.set"
 //   - 6: a migration with a named attempt, or one during which the group was recovered; or watched keys
 //   - 7: a session that records its user
+//   - 8: a type of records that sqlguard has stored
 //
 // The layouts use the notation of docs/develop/formats.md. The files testdata/snapshot-v*.hex pin them.
 //
@@ -129,6 +130,9 @@
 //	watched        2 [db u8 and key as one str, missing u8, stamp uv]   the current generation, then the previous,
 //	                          in hash order; stamp 0 stands for a hash of the key's version
 //	since          v          clock at which the current generation began; absent if no key is watched
+//	-- from version 8
+//	guarded types  [db u8, type u64, since uv]   oldest first, at most 256; the xxHash64 of a type that sqlguard has
+//	                          stored, and the last token at the first time
 //	-- all versions
 //	checksum       u64        xxHash64 of all preceding bytes; nothing may follow
 //
@@ -222,9 +226,9 @@
 //   - A holder of "phonon_R.nodelist", the key that lists R's references, ends a generation at the MAXAGE of REF.MERGE.
 //     Its "since" is the time of the generation's first merge, or 0 if the timer only expires references.
 //
-// A backup omits the fields "deferred", "coalescing" and "accepted" of the completions hash, because its cluster may go
-// on to store those completions. Backups of releases up to 0.7.0 also lack "type" and "G.type", unless the resource has
-// a job or a timer.
+// A backup omits the fields "deferred", "coalescing", "accepted", "checked" and "uncertain" of the completions hash,
+// because its cluster may go on to store those completions. Backups of releases up to 0.7.0 also lack "type" and
+// "G.type", unless the resource has a job or a timer.
 //
 // # Aggregators
 //

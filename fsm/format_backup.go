@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"iter"
+	"slices"
 
 	"github.com/cespare/xxhash/v2"
 
@@ -210,16 +211,16 @@ func (w *blockWriter) key(db int, key string, v *record) {
 //
 // [deferredField] and [coalescingField] let a completion take further updates, because no executor has seen it. This
 // cluster may execute it after the backup, and the application would then skip those updates, so both are omitted.
-// So is [acceptedField].
+// So are the [guardFields].
 func (m *machine) finalCompletions(e *record) *record {
 	h, _ := e.Object().(object.Hash)
 	deferred := h.Has([]byte(deferredField))
-	if !deferred && !h.Has([]byte(coalescingField)) && !h.Has([]byte(acceptedField)) {
+	if !deferred && !h.Has([]byte(coalescingField)) && !hasGuardFields(h) {
 		return e
 	}
 	kept := object.NewHash(m.hasher())
 	for name, value := range h.Each {
-		if name != deferredField && name != coalescingField && name != acceptedField {
+		if name != deferredField && name != coalescingField && !slices.Contains(guardFields, name) {
 			kept.Set(name, value)
 		}
 	}

@@ -61,6 +61,7 @@ func TestSnapshotsMatchGoldenFiles(t *testing.T) {
 		"snapshot-v5.hex":              machineWithAbsoluteDeadline(t),
 		"snapshot-v6.hex":              machineWithAttempts(t),
 		"snapshot-v7.hex":              machineWithSessionOwners(t),
+		"snapshot-v8.hex":              machineWithGuardedType(t),
 		"snapshot-level7-records.hex":  machineWithAggregator(t),
 		"snapshot-level8-records.hex":  machineWithGuardedAggregator(t),
 		"snapshot-level9-records.hex":  machineWithDeferredRow(t),

@@ -16,7 +16,7 @@ import (
 )
 
 // SnapshotVersion is the latest snapshot format: see the package comment.
-const SnapshotVersion = 7
+const SnapshotVersion = 8
 
 const snapshotMagic = "PHSN"
 
@@ -115,6 +115,10 @@ func (s *snapshot) encodeTail(e *codec.Encoder, version byte) {
 		encodeAttempts(e, s.m.migration)
 	}
 	encodeWatches(e, &s.m.watches)
+	if legacyOmits(version, snapshotGuarded) {
+		return
+	}
+	encodeGuardedTypes(e, s.m.guardedTypes)
 }
 
 func (s *snapshot) Sum() uint64 {
@@ -226,6 +230,10 @@ func decodeTail(d *codec.Decoder, m *machine, version byte) {
 		decodeAttempts(d, m.migration)
 	}
 	decodeWatches(d, &m.watches)
+	if legacyOmits(version, snapshotGuarded) {
+		return
+	}
+	m.guardedTypes = decodeGuardedTypes(d)
 }
 
 func encodeHeader(e *codec.Encoder, m *machine, version byte) {

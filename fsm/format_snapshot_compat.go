@@ -14,6 +14,7 @@ const (
 	snapshotLevel     = 5 // the feature level
 	snapshotAttempts  = 6 // migration attempts and watched keys
 	snapshotOwners    = 7 // the users of sessions
+	snapshotGuarded   = 8 // the types of records that sqlguard has stored
 )
 
 // legacyOmits reports whether a version lacks the fields that the version since has added.
@@ -21,6 +22,9 @@ func legacyOmits(version, since byte) bool { return version < since }
 
 // legacySnapshotVersion returns the lowest format version that can represent the state.
 func (m *machine) legacySnapshotVersion() byte {
+	if len(m.guardedTypes) > 0 {
+		return snapshotGuarded
+	}
 	if m.hasSessionUsers() {
 		return snapshotOwners
 	}

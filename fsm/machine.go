@@ -91,6 +91,7 @@ type machine struct {
 	draining        *dict.Dict[string] // end reasons of ended sessions that still have grants: see [txn.stopSession]
 	receipts        receipts           // records of applied REF.MERGE calls, which make retries idempotent
 	watches         watches            // the keys that clients have watched recently
+	guardedTypes    guardedTypes       // the types of records that sqlguard has stored
 	journal         *journal
 	audits          []audit        // records of LOCK.FORCE, oldest first
 	migration       *migration     // state of the latest key migration; nil before the first
@@ -318,6 +319,7 @@ func (m *machine) flushDB(db int) {
 		m.databasesChanged(db)
 	}
 	m.flushWatches(db)
+	m.guardedTypes = m.guardedTypes.without(db)
 	m.ks[db] = newDatabase(m.hasher())
 	m.sum.flushed(db)
 	if m.cfg.Swapped != nil {

@@ -120,6 +120,9 @@ func (t *txn) commit() {
 	if t.everywhere != nil {
 		m.everywhere = *t.everywhere
 	}
+	if t.guardedTypes != nil {
+		m.guardedTypes = t.guardedTypes
+	}
 	if t.intents != nil {
 		m.intents = t.intents
 	}

@@ -165,6 +165,7 @@ func (m *machine) clone() *machine {
 		sessionRankings: m.sessionRankings.clone(),
 		journal:         newJournal(m.journal.last),
 		audits:          m.audits,
+		guardedTypes:    m.guardedTypes,
 		epoch:           m.epoch,
 		counter:         m.counter,
 		version:         m.version,

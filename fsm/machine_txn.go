@@ -48,6 +48,8 @@ type unversionedChanges struct {
 	quiet      bool           // suppress change notifications for deleted keys
 	minToken   uint64         // fencing tokens issued after this command must exceed minToken
 
+	guardedTypes guardedTypes // the new list; nil if unchanged
+
 	watchBudget int64 // the argument of [TrimWatches], or 0
 	watches     []stagedWatch
 	unwatched   func(key []byte) bool // selects the keys whose WATCH registrations are dropped; nil if none

@@ -57,7 +57,7 @@ func (r RecordInfo) Mismatch() bool {
 }
 
 // PossiblyStored reports whether the record is a dead letter that its database may hold already, because a restore or
-// a recovery has brought it back. A retry would then store it twice.
+// a recovery has brought it back, or another cluster has stored it, perhaps in part. A retry would store that twice.
 func (r RecordInfo) PossiblyStored() bool {
 	return r.State == RecordDead && strings.HasPrefix(r.Error, "possibly stored")
 }

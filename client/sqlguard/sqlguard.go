@@ -45,12 +45,19 @@ const marksDB = -1
 
 const findMarks = "SELECT resource, generation FROM phonond_generations WHERE db = -1"
 
+// emptyMark is passed with the marks if the table had no rows, which the cluster cannot tell from those alone: a table
+// of 0.7.0 has no marks either.
+const emptyMark = "empty"
+
+const findNone = "SELECT NOT EXISTS (SELECT 1 FROM phonond_generations)"
+
 // Store calls write for each record that is not stored yet, all in one new transaction, and commits. After an
 // error it rolls back. c is the client of the cache's process. Call it from [client.Update.ExecuteBatch], and return
 // its error.
 //
-// If the table is another cluster's, it stores nothing and returns [client.ErrMismatch], and the records wait in the
-// cluster. A record that may have been stored before a restore or a recovery becomes a dead letter.
+// If the table is another cluster's, or is empty although the records' type was stored before, it stores nothing and
+// returns [client.ErrMismatch], and the records wait in the cluster. A record that may have been stored before a restore
+// or a recovery becomes a dead letter.
 //
 // The commit is durable, whatever the pool's settings are. If SQLite could commit only a part of it, Store returns
 // [client.ErrConfig], and the records wait.
@@ -75,6 +82,10 @@ func store[T any](ctx context.Context, c *client.Client, t table, records []clie
 	records = slices.SortedFunc(slices.Values(records), func(a, b client.Record[T]) int {
 		return cmp.Or(cmp.Compare(a.Resource, b.Resource), cmp.Compare(a.Generation, b.Generation))
 	})
+	var empty bool
+	if err := t.tx.QueryRowContext(ctx, findNone).Scan(&empty); err != nil { // before the locks insert rows
+		return fmt.Errorf("read the guard: %w", err)
+	}
 	names := make([]string, len(records))
 	rows := make([]client.GuardRow, len(records))
 	for i, r := range records {
@@ -86,6 +97,9 @@ func store[T any](ctx context.Context, c *client.Client, t table, records []clie
 	marks, err := t.marks(ctx)
 	if err != nil {
 		return fmt.Errorf("read the guard's marks: %w", err)
+	}
+	if empty {
+		marks[emptyMark] = 1
 	}
 	verdict, err := c.CheckGuard(ctx, rows, marks)
 	if err != nil {

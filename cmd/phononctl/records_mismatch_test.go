@@ -261,6 +261,17 @@ func (w worker) foreignGuardTable() {
 			w.Errorf("database %s after the resolution: %s", db, v.Str)
 		}
 	}
+
+	own := w.do("REF.GUARD", "r", "1", "0", "").Elems[1].Elems
+	write := own[len(own)-2].Str
+	displaced := marks + " admit/other/" + write[strings.LastIndex(write, "/")+1:] + " 1"
+	costs := map[string]string{marks: "takes the table", displaced: "shares the table", "empty 1": "Nothing is copied"}
+	for marks, cost := range costs {
+		resource := "views." + strings.Fields(cost)[0]
+		w.merge(resource)
+		w.follow(w.refused(w.storeRecord(resource, marks, false)), cost)
+		w.storeRecord(resource, marks, false)
+	}
 }
 
 func (w worker) possiblyStored() {

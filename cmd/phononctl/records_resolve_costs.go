@@ -54,19 +54,38 @@ var guardCauses = []guardCause{
 	}},
 }
 
+const takesTableOver = "This cluster takes the table phonond_generations over for all resources. Its earlier writers " +
+	"are refused from then on, unless they already share it with this cluster."
+
+// tableCauses are the reasons for which sqlguard's table refuses a record, if accepting it does more or less than
+// takesTableOver says.
+var tableCauses = []guardCause{
+	{"was taken over by", costs{accept: "This cluster then shares the table phonond_generations, for all resources, " +
+		"with the cluster that has taken it over: that one is not shut out, and they must use different keys. Any " +
+		"other earlier writer is refused from then on, unless it already shares the table with this cluster."}},
+	{"phonond_generations is empty", costs{accept: "This admits the database in which a worker next stores the record, for all " +
+		"resources, so stop any worker that uses a wrong one first. Nothing is copied, and the previous database " +
+		"stays admitted."}},
+}
+
+// costsOf returns the costs of the cause that the error shows, or otherwise.
+func (m mismatch) costsOf(causes []guardCause, otherwise costs) costs {
+	if i := slices.IndexFunc(causes, func(c guardCause) bool { return strings.Contains(m.failure, c.sign) }); i >= 0 {
+		return causes[i].costs
+	}
+	return otherwise
+}
+
 func (m mismatch) costs() costs {
 	if m.aggregator == nil {
-		return costs{accept: fmt.Sprintf("--accept stores the waiting record of %s, twice if the other cluster has "+
-			"stored it too. It admits this cluster to the table phonond_generations for all resources, so do not go on "+
-			"if this is a test cluster or a practice restore, or if its workers use the wrong database. If the table is "+
-			"ahead, the group's fencing tokens are raised above it. None of this can be undone.", cli.Escape(m.name))}
+		return costs{accept: fmt.Sprintf("--accept stores the waiting record of %s, or makes it a dead letter if it is "+
+			"possibly stored. %s Do not go on if this is a test cluster or a practice restore, or if its workers use the "+
+			"wrong database. The group's fencing tokens are raised above the table's. None of this can be undone.",
+			cli.Escape(m.name), m.costsOf(tableCauses, costs{accept: takesTableOver}).accept)}
 	}
 
 	info := m.aggregator
-	c := costs{replay: replayFromGuard, accept: acceptAsItIs}
-	if i := slices.IndexFunc(guardCauses, func(c guardCause) bool { return strings.Contains(m.failure, c.sign) }); i >= 0 {
-		c = guardCauses[i].costs
-	}
+	c := m.costsOf(guardCauses, costs{replay: replayFromGuard, accept: acceptAsItIs})
 	if info.RefusedDestination != "" {
 		c.both = strings.TrimSpace(fmt.Sprintf("Either way, the aggregator adopts the destination %s in place of %s, "+
 			"whose workers are refused from then on. No totals are copied, and counted events do not count again unless you "+

@@ -99,7 +99,7 @@ func (a *app) retryRecords() *cobra.Command {
 	c := a.changeRecords("retry", recordChange{
 		one: func(ctx context.Context, r admin.RecordInfo) error {
 			if r.PossiblyStored() {
-				a.notify("A restore or a recovery has brought back %s, so your database probably has it.", describeRecord(r))
+				a.notify("The guard has reached %s, so your database probably has it, or a part of it.", describeRecord(r))
 			}
 			if err := confirm(r); err != nil {
 				return err

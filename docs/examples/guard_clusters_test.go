@@ -142,12 +142,31 @@ func TestSecondClusterIsRefusedUntilItIsAccepted(t *testing.T) {
 	check(t, test.flush(db, "ann"))
 	wantTotal(t, db, "after it", 4)
 
-	// The clusters now use the same key. The one with the lower generations is refused, and loses nothing.
-	wantError(t, production.flush(db, "ann"), client.ErrMismatch, "is at generation")
-	_, err = production.Admin().AcceptGuardTable(t.Context(), "guarded.ann")
+	// The earlier writer is shut out, and loses nothing. Once it is accepted too, they share the table.
+	wantError(t, production.flush(db, "bob"), client.ErrMismatch, "was taken over by")
+	_, err = production.Admin().AcceptGuardTable(t.Context(), "guarded.bob")
 	check(t, err)
-	check(t, production.flush(db, "ann"))
-	wantTotal(t, db, "at the end", 6)
+	check(t, production.flush(db, "bob"))
+	check(t, test.flush(db, "ann"))
+	check(t, equal(fmt.Sprint(totals(t, db)), "map[ann:5 bob:2]"))
+}
+
+func TestEmptyTableIsRefusedOnceTheTypeHasAnother(t *testing.T) {
+	_, db := newDatabase(t)
+	_, empty := newDatabase(t)
+	_, old := newDatabase(t)
+	c := startGuardedCluster(t, "east")
+	check(t, c.flush(db, "ann"))
+
+	_, err := old.Exec("INSERT INTO phonond_generations VALUES (0, 'guarded.ann', 1)") // as 0.7.0 has left it
+	check(t, err)
+	check(t, c.flush(old, "ann"))
+
+	wantError(t, c.flush(empty, "ann"), client.ErrMismatch, "is empty")
+	_, err = c.Admin().AcceptGuardTable(t.Context(), "guarded.ann")
+	check(t, err)
+	check(t, c.flush(empty, "ann"))
+	wantTotal(t, empty, "after the operator's decision", 2)
 }
 
 func TestRestoredClusterGoesOnAndKeepsWhatMayBeStored(t *testing.T) {

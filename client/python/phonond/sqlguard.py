@@ -45,6 +45,10 @@ _RESET = "UPDATE phonond_generations SET generation = ? WHERE db = ? AND resourc
 _MARKS_DB = -1
 _FIND_MARKS = "SELECT resource || ' ' || generation FROM phonond_generations WHERE db = -1"
 
+# Returns a further mark if the table has no rows, which the cluster cannot tell from the marks alone: a table of 0.7.0
+# has none either.
+_FIND_NONE = "SELECT 'empty 1' WHERE NOT EXISTS (SELECT 1 FROM phonond_generations)"
+
 # PostgreSQL's index may refuse a longer resource, in bytes. The guard then uses a digest, as the Go client does.
 _LONGEST_RESOURCE = 2680
 
@@ -77,8 +81,9 @@ def store(connection: Any, updates: Iterable[U], write: Callable[[Any, U], objec
 
     Call it from execute_batch, or from execute with [self], and let its exceptions propagate.
 
-    If the table is another cluster's, it stores nothing and raises MismatchError, and the records wait in the cluster.
-    A record that may have been stored before a restore or a recovery becomes a dead letter.
+    If the table is another cluster's, or is empty although the records' type was stored before, it stores nothing and
+    raises MismatchError, and the records wait in the cluster. A record that may have been stored before a restore or a
+    recovery becomes a dead letter.
 
     It refuses a connection in autocommit mode, or inside Django's atomic(). The commit is durable, whatever the
     connection's settings are. If SQLite could commit only a part of it, it raises ConfigError, and the records wait.
@@ -245,6 +250,7 @@ async def _store(
     """
     records = _in_locking_order(updates)
     await durability.before_writes(table)
+    empty = await table.column(_FIND_NONE)  # before the locks insert rows
     names, rows = [], []
     for update in records:
         client = update._process.client
@@ -252,7 +258,7 @@ async def _store(
         guard = await table.lock(client.db, names[-1], update.generation)
         rows.append(guards.Row(client._pool, update.resource_id, update.generation, guard))
 
-    marks = [replies.text(mark) for mark in await table.column(_FIND_MARKS)]
+    marks = [replies.text(mark) for mark in empty + await table.column(_FIND_MARKS)]
     verdicts: List[bool]
     due: Dict[str, int]
     verdicts, due = await ask(guards.check, rows, marks)

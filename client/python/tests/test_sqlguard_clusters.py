@@ -37,6 +37,7 @@ class ClustersTest(Case):
             """Records whose id starts with "other" go to the other database."""
 
             max_attempts = 1
+            phonond_type = self.name
 
             def merge(self, other):
                 pass
@@ -81,6 +82,7 @@ class ClustersTest(Case):
         process, cache = self.worker(), phonond.LruCache()
         self.flush(process, "ann")
         self.sql(OTHER_CLUSTER)
+        self.sql("INSERT INTO phonond_generations VALUES (1, 'from 0.7.0', 1)", "other")
         others = [f"other{i}" for i in range(10)]
         with self.assertRaisesRegex(phonond.MismatchError, "production.*dev.*phononctl records resolve .* --accept"):
             self.flush(process, "ann", "bob", *others, cache=cache)
@@ -92,6 +94,16 @@ class ClustersTest(Case):
         until(lambda: not self.records())
         cache.expire_all()
         self.assertEqual(self.stored(), ["ann", "ann", "bob"])
+
+    def test_empty_table_of_a_type_that_has_another_is_refused_until_it_is_accepted(self):
+        process = self.worker()
+        self.flush(process, "ann")
+        self.assertRaisesRegex(phonond.MismatchError, "is empty", self.flush, process, "other")
+        self.assertEqual(self.sql("SELECT resource FROM phonond_generations", "other"), [])
+        self.client.execute("REF.RESOLVE", self.records()[0]["resource"])
+        until(lambda: not self.records())
+        self.flush(process, "bob", "other2")
+        self.assertEqual((self.stored(), self.stored("other")), (["ann", "bob"], ["other", "other2"]))
 
     def test_record_waits_while_sqlite_cannot_commit_atomically(self):
         def connect(*args, connect=sqlite3.connect, **options):

@@ -128,6 +128,9 @@ func (c *recordWorker) check(resource string, generation, token int64, events []
 		for _, name := range slices.Sorted(maps.Keys(table.marks)) {
 			marks = append(marks, name, strconv.FormatInt(table.marks[name], 10))
 		}
+		if len(table.guards)+len(table.marks) == 0 {
+			marks = []string{"empty", "1"}
+		}
 		guard, foreign, began := table.guards[resource], table.foreign, c.now()
 		v, err := c.call(do, "REF.GUARD", resource, generation, guard, strings.Join(marks, " "))
 		switch {
@@ -186,7 +189,7 @@ func (t *recordTable) takeTable() {
 }
 
 // CheckRecords checks that no event of a record is stored twice, and that records were possibly stored only after a
-// loss. It returns the number of events that are stored.
+// loss or a takeover. It returns the number of events that are stored.
 func (w *Workload) CheckRecords() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -197,7 +200,7 @@ func (w *Workload) CheckRecords() int {
 		}
 	}
 	for _, at := range w.uncertain {
-		if !w.mayBeLost(0, at) {
+		if !w.mayBeLost(0, at) && !w.records.sabotaged {
 			w.violation("at %v, a record was possibly stored, although the cluster had not gone back", at)
 		}
 	}

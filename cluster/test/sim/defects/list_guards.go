@@ -89,6 +89,6 @@ var Guards = []Defect{
 	{
 		Name: "possibly-stored", What: "sqlguard silently skips a restored record that is below its guard",
 		File: "fsm/coord_ref_guard.go", Sign: "restored record",
-		Edits: []Edit{{`v.findRecord(q.resource, q.generation).state != ""`, "false"}},
+		Edits: []Edit{{`case q.record.state == "", q.guard < q.generation,`, "case q.guard != q.generation,"}},
 	},
 }
