@@ -249,8 +249,8 @@ func refGuardCmd(t *txn, args [][]byte) resp.Value {
 	return r.reply
 }
 
-// settleGuarded does what REF.GUARD has left for the REF.DONE of c, which shows that the worker has committed. It reports
-// whether c has become a dead letter.
+// settleGuarded does what REF.GUARD has left for the REF.DONE of c, which shows that the worker has committed. It
+// reports whether c has become a dead letter.
 func (t *txn) settleGuarded(r resource, c completion, executor *holder.Holder) (dead bool) {
 	if t.legacyUnbound() {
 		return false
