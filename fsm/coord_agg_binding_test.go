@@ -566,6 +566,32 @@ func TestFingerprintHasTheFirstEventsAndTheLast(t *testing.T) {
 	w.wantSource("1", "1:0000007a", "1:0000007a")
 }
 
+func TestSecondReadingAddsOnlyTheSamplesThatAreMissing(t *testing.T) {
+	w := newBoundWorker(t)
+	sample := func(changed int, position, head, tail string) {
+		t.Helper()
+		wantReply(t, w.do("AGG.SAMPLE", "views", "log", position, head, tail), resp.Int(changed))
+	}
+	sample(0, "3", "3:00000063", "00000063") // nothing is counted
+	w.do("AGG.ADD", "views", "SOURCE", "log", "", "3", "FIELDS", "1", "n", "a", "3")
+	sample(0, "4", "3:00000063", "00000064")
+	sample(1, "3", "2:00000062", "")
+	w.wantSource("3", "2:00000062", "")
+	sample(1, "3", "3:00000063", "00000063")
+	w.wantSource("3", "2:00000062", "3:00000063")
+
+	w.settle()
+	restore := w.backup()
+	sample(0, "3", "1:0000007a,2:0000007a", "00000063") // another file
+	sample(1, "1", "1:00000061", "00000061")
+	sample(0, "3", "1:00000061,2:00000062,3:00000063", "00000063")
+	wantReply(t, w.do("AGG.SAMPLE", "views", "log", "3", "1", ""), errtext.Samples(aggregate.HeadSamples))
+	w.settle()
+	successor := restore("successor")
+	successor.settle()
+	successor.wantSource("3", "1:00000061,2:00000062", "3:00000063")
+}
+
 func TestReaderThatSkipsEventsIsRefused(t *testing.T) {
 	w := newBoundWorker(t)
 	w.must("AGG.BEGIN views log 1")

@@ -32,6 +32,9 @@ var aggregatorCommands = aggregatorGroup(
 	write("agg.differs", 4, 1, aggDiffersCmd, "aggregator source position",
 		"Records that a reader has found other events in a source than its samples. Always returns the error for that.").
 		Flags(command.NoMulti).CallLevel(bindingsLevel).Complexity("O(1)"),
+	write("agg.sample", 6, 1, listingParts(aggSampleCmd), "aggregator source position head tail",
+		"Adds the samples that a source lacks, from a reader that has read it again up to a counted position. Returns 1, or 0 if nothing has changed.").
+		Flags(command.DenyOOM).CallLevel(bindingsLevel).Complexity("O(1)"),
 	read("agg.get", -6, 1, aggGetCmd, "aggregator row FIELDS numfields field [field ...]",
 		"Returns the bounds of the guard, the fields' type tags, and the unstored rows and dead letters with a key or a similar one.").
 		Complexity("O(log(N))"),

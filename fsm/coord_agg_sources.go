@@ -127,6 +127,34 @@ func aggDiffersCmd(t *txn, args [][]byte) resp.Value {
 	return t.recordRefusal(a.resource, refusal{reply: errReply, source: source})
 }
 
+// aggSampleCmd implements AGG.SAMPLE aggregator source position head tail. It serves the sources that were begun without
+// samples.
+func aggSampleCmd(t *txn, args [][]byte) resp.Value {
+	a, source, position, errReply := parseReader(&t.view, args)
+	if errReply.IsError() {
+		return errReply
+	}
+	tail := string(args[5])
+	if tail != "" {
+		tail = position + ":" + tail
+	}
+	reread, ok := aggregate.ParseSamples(string(args[4]), tail)
+	if !ok {
+		return errtext.Samples(aggregate.HeadSamples)
+	}
+
+	counted := t.position(a.resource, source)
+	known := t.fingerprint(a.resource, source).At(counted)
+	next := known.Supplemented(reread.At(position))
+	isCounted := position == counted || aggregate.Before(position, counted)
+	if !isCounted || known.Contradicts(reread) || next.Encode() == known.Encode() {
+		return resp.Int(0)
+	}
+	t.putFingerprint(a.resource, source, next)
+	t.begin(a) // the binding must get them too, or a recovery would lose them
+	return resp.Int(1)
+}
+
 // noteSamples records a batch that has advanced its source.
 func (t *txn) noteSamples(q *addition) {
 	switch r := q.aggregator.resource; {

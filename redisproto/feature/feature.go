@@ -16,9 +16,9 @@
 //   - Level 10: log entry 2, with an allowance; large calls are postponed while their proposer has many unacknowledged
 //     replies, or their entry has allocated much; the request "acknowledge"
 //   - Level 10, for SORT with patterns: its migration number counts in the log; an in-place restore fences it
-//   - Level 10, for guards: AGG.BIND, AGG.GUARD, AGG.SOURCES, AGG.BEGIN, AGG.DIFFERS, AGG.INDEX, SAMPLES in AGG.ADD,
-//     REF.GUARD and REF.RESOLVE; dead letters and similar keys in AGG.GET; the ledger of deferred rows; refusals in
-//     REF.RECORDS
+//   - Level 10, for guards: AGG.BIND, AGG.GUARD, AGG.SOURCES, AGG.BEGIN, AGG.DIFFERS, AGG.SAMPLE, AGG.INDEX, SAMPLES in
+//     AGG.ADD, REF.GUARD and REF.RESOLVE; dead letters and similar keys in AGG.GET; the ledger of deferred rows;
+//     refusals in REF.RECORDS
 package feature
 
 // The levels. Their numbers are stored in logs, snapshots and backups.

@@ -105,6 +105,20 @@ func (f Fingerprint) Extended(previous string, batch Fingerprint) Fingerprint {
 	return Fingerprint{Head: head[:min(len(head), HeadSamples)], Tail: batch.Tail}
 }
 
+// Supplemented returns the fingerprint with those samples of a second reading that precede its head or follow its tail.
+func (f Fingerprint) Supplemented(reread Fingerprint) Fingerprint {
+	if len(reread.Head) > 0 && (len(f.Head) == 0 || Before(reread.Head[0].position(), f.Head[0].position())) {
+		last := reread.Head[len(reread.Head)-1].position()
+		covered := func(s Sample) bool { return !Before(last, s.position()) }
+		head := slices.Concat(reread.Head, slices.DeleteFunc(slices.Clone(f.Head), covered))
+		f.Head = head[:min(len(head), HeadSamples)]
+	}
+	if f.Tail == "" || Before(f.Tail.position(), reread.Tail.position()) {
+		f.Tail = reread.Tail
+	}
+	return f
+}
+
 // Contradicts reports whether the two sources have different keys at some position.
 func (f Fingerprint) Contradicts(other Fingerprint) bool {
 	for _, s := range append(slices.Clip(f.Head), f.Tail) {

@@ -32,6 +32,7 @@ var refusals = map[string]string{
 	"agg.differs":    "UNCONFIRMED",
 	"agg.forget":     "BUSY",
 	"agg.position":   "UNCONFIRMED",
+	"agg.sample":     "UNCONFIRMED",
 	"agg.sources":    "UNCONFIRMED",
 	"client|caching": "tracking mode",
 	"cluster|nodes":  "cluster support disabled",
