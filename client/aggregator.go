@@ -155,6 +155,10 @@ func NewAggregator[K comparable, V any](
 	}
 	stores := o.DB != nil && !o.NoStore || o.StoreOnce != nil
 	a.cluster.confirm.Store(stores)
+	if stores {
+		a.cluster.verdicts.asks = make(chan chan struct{})
+		a.cluster.verdicts.stopped = make(chan struct{})
+	}
 	limited, cancel := context.WithTimeout(ctx, declareTime)
 	defer cancel()
 	if err := a.cluster.declare(limited); err != nil && (!isUnavailable(err) || ctx.Err() != nil) {
@@ -222,7 +226,8 @@ func (a *Aggregator[K, V]) Add(ctx context.Context, key K, values V) error {
 // first positions or at its last, as a rotated file does. So a key must not depend on when the event is read. Each
 // further event of that source then gets the same error, until Position is called.
 //
-// A reader's first event may wait up to [Config.Timeout] for the cluster.
+// A reader's first event may wait up to [Config.Timeout] for the cluster. So may, once, the last counted event of a
+// source that release 0.7.0 began.
 func (a *Aggregator[K, V]) AddFrom(ctx context.Context, source string, at Position, key K, values V) error {
 	return a.AddManyFrom(ctx, source, at, Row[K, V]{Key: key, Values: values})
 }
@@ -244,6 +249,8 @@ func (a *Aggregator[K, V]) AddManyFrom(ctx context.Context, source string, at Po
 			err = a.admit(ctx, source, at)
 		case errors.Is(err, errDiffers):
 			err = a.refuseDifferent(ctx, source, at)
+		case errors.Is(err, errUnsampled):
+			err = a.sendSupplement(ctx, source)
 		}
 		if err != nil {
 			return err

@@ -67,6 +67,10 @@ func (s *storer[K, V]) suspectsGuard(ctx context.Context) bool {
 		s.start.reported = true
 		go s.cluster.report(err) // the callback may close the aggregator
 	}
+	s.cluster.verdicts.noteError(err, 0)
+	if err == nil && verdict == verdictStore {
+		s.cluster.verdicts.noteMatch(0)
+	}
 	s.start.done = err == nil
 	s.start.failure = err
 	s.start.next = time.Now().Add(startCheckInterval)

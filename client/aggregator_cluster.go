@@ -6,11 +6,9 @@ import (
 	"fmt"
 	"slices"
 	"sync/atomic"
-	"time"
 
 	"github.com/redis/go-redis/v9"
 
-	"phonond/client/admin"
 	"phonond/client/internal/wire"
 )
 
@@ -38,7 +36,7 @@ type aggregatorCluster struct {
 	// reported those positions. It is set if this process stores, or has declared the aggregator before.
 	confirm atomic.Bool
 
-	failure atomic.Pointer[error] // why this process's last attempt to store has failed, or nil
+	verdicts verdicts
 }
 
 // declare makes one attempt to declare the aggregator and its destination, unless that is done.
@@ -108,52 +106,26 @@ func classifyAggregatorError(err error) error {
 // call sends an idempotent command about the aggregator until the cluster replies, for up to [Config.Timeout].
 func (a *aggregatorCluster) call(ctx context.Context, name string, args ...any) (any, error) {
 	command := append([]any{name, a.schema.name}, args...)
-	var unconfirmed error
+	var unconfirmed, refusal error
 	reply, err := a.c.retryWithTimeout(ctx, func(ctx context.Context) (any, error) {
 		r := a.pipeline(ctx, [][]any{command})[0]
 		if redis.HasErrorPrefix(r.err, "UNCONFIRMED") {
 			unconfirmed = r.err
+			if refusal = a.verdicts.refused(ctx); refusal != nil { // waiting is pointless
+				return nil, nil
+			}
 		} else if unconfirmed != nil && isUnavailable(r.err) && ctx.Err() != nil {
 			return nil, unconfirmed // it says more than the deadline, which has cut off the last try
 		}
 		return r.value, r.err
 	})
+	if refusal != nil {
+		return nil, withOutcome(ErrNotApplied, refusal)
+	}
 	return reply, a.explain(ctx, err)
 }
 
 // incarnation returns a number that changes whenever the sources' positions may have gone back.
 func (a *aggregatorCluster) incarnation(ctx context.Context) (int64, error) {
 	return wire.Number(a.call(ctx, "AGG.INCARNATION"))
-}
-
-// inspectTime is how long explain waits for the cluster.
-const inspectTime = time.Second
-
-// explain adds the cause to the error of a call that has waited in vain for the sources' positions to be confirmed: why
-// this process, or else another one, fails to store.
-func (a *aggregatorCluster) explain(ctx context.Context, err error) error {
-	if !redis.HasErrorPrefix(err, "UNCONFIRMED") {
-		return err
-	}
-	const format = "%w; the last attempt to store has failed: %v"
-	if own := a.failure.Load(); own != nil {
-		err = fmt.Errorf(format, err, *own)
-		if errors.Is(*own, ErrMismatch) {
-			return markedError{error: err, mark: ErrMismatch}
-		}
-		return err
-	}
-
-	if errors.Is(ctx.Err(), context.Canceled) {
-		return err
-	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), inspectTime)
-	defer cancel()
-	records, _ := a.c.Admin().ResourceRecords(ctx, a.schema.name, 0) // without them, err merely lacks its cause
-	for _, r := range records {
-		if r.State != admin.RecordDead && r.Error != "" {
-			return fmt.Errorf(format, err, r.Error)
-		}
-	}
-	return err
 }

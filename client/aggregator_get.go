@@ -20,6 +20,9 @@ import (
 // generation that is stored between the two is in both answers, and the guard tells which those are. In the other
 // order, it would be in neither.
 
+// verdictInterval is how often Get asks while it waits for the storer's first verdict.
+const verdictInterval = 200 * time.Millisecond
+
 // unstored is a reply to AGG.GET.
 type unstored struct {
 	stored, open int64 // the guard must be at least stored, and less than open
@@ -52,9 +55,10 @@ func (u *unstored) of(keys []string) (all pendingRows) {
 //
 // A field for which no event had a value is nil if it is a pointer, and otherwise its zero value; a sum is always set.
 // Times are in UTC. Get waits up to [Config.Timeout] each for this process's unsent events, the cluster and the
-// database. It returns [ErrMismatch] if these two do not match, and [ErrConfig] if the table does not fit, if
-// row-level security may hide the row, or while unstored rows have keys of other types, such as 42 and "42", which may
-// name one row. It returns [ErrRecord] if the values cannot be merged, as when a sum overflows.
+// database. It returns [ErrMismatch] if these two do not match, or while that keeps this process from storing. It
+// returns [ErrConfig] if the table does not fit, if row-level security may hide the row, or while unstored rows have keys
+// of other types, such as 42 and "42", which may name one row. It returns [ErrRecord] if the values cannot be merged, as
+// when a sum overflows.
 func (a *Aggregator[K, V]) Get(ctx context.Context, key K) (total V, found bool, _ error) {
 	if a.table == nil {
 		return total, false, fmt.Errorf("%w: Get needs the option Table", ErrConfig)
@@ -69,6 +73,10 @@ func (a *Aggregator[K, V]) Get(ctx context.Context, key K) (total V, found bool,
 	}
 
 	pending, snapshot, err := a.readBoth(ctx, encoded)
+	if errors.Is(err, ErrMismatch) && a.storer != nil { // after a resolution, the guard matches once the storer has run
+		a.cluster.verdicts.hurry(ctx)
+		pending, snapshot, err = a.readBoth(ctx, encoded)
+	}
 	if err == nil {
 		found, err = a.cluster.schema.total(reflect.ValueOf(&total).Elem(), snapshot, pending)
 	}
@@ -112,8 +120,18 @@ func (a *Aggregator[K, V]) readBoth(ctx context.Context, key string) (p pendingR
 				break
 			}
 		}
-		if err := a.checkGuard(s.Generation, u, later.open); err != nil || later.moved == u.moved {
+		if err := cmp.Or(a.checkGuard(s.Generation, u, later.open), a.cluster.verdicts.refused(ctx)); err != nil {
 			return p, s, err
+		}
+		// While the cluster has stored nothing, only the binding tells whose guard this is, and only a storer reads that.
+		if u.stored == 0 && s.Generation > 0 && a.cluster.verdicts.awaited() {
+			if err = a.awaitVerdict(ctx, end); err == nil {
+				u, err = a.cluster.unstored(ctx, key)
+			}
+			continue
+		}
+		if later.moved == u.moved {
+			return p, s, nil
 		}
 		if u = later; !time.Now().Before(end) {
 			err = fmt.Errorf("%w: rows of %s were deferred, set aside or retried during each attempt to read a total",
@@ -121,6 +139,18 @@ func (a *Aggregator[K, V]) readBoth(ctx context.Context, key string) (p pendingR
 		}
 	}
 	return pendingRows{}, s, err
+}
+
+// awaitVerdict waits a little for the storer's first verdict. From end on, it fails if there is none.
+func (a *Aggregator[K, V]) awaitVerdict(ctx context.Context, end time.Time) error {
+	v := &a.cluster.verdicts
+	v.hurry(ctx)
+	if !v.awaited() || v.refusal.Load() != nil || time.Now().Before(end) && pause(ctx, verdictInterval) {
+		return nil
+	}
+	return a.cluster.withStoreFailure(ctx, endedBy(ctx, fmt.Errorf(
+		"%w: the totals are unknown until a worker that stores %s has checked the database's guard",
+		ErrNotApplied, a.cluster.schema.name)))
 }
 
 func generationOf(row []any) int64 {

@@ -125,3 +125,43 @@ func (c *comparison) accepts(event eventSample, first bool) bool {
 	}
 	return true
 }
+
+// supplement holds the samples that the cluster lacks if a source was begun by a client that took none. A reader that
+// brings counted events from before the head takes them, and sends them once it has reached the counted position.
+type supplement struct {
+	counted   Position // zero if there is nothing to send
+	knownFrom Position // where the cluster's head begins, or zero
+	head      []string
+	last      Position // of the head
+	tail      string   // the hash of the event at counted, if the reader has one
+}
+
+func newSupplement(state sourceState) supplement {
+	s := supplement{counted: state.position}
+	if len(state.head) > 0 {
+		s.knownFrom = state.head[0].position
+	}
+	return s
+}
+
+// beginAt drops the supplement unless the reader's first event is one that it is for.
+func (s *supplement) beginAt(first Position) {
+	if first.after(s.counted) || !s.knownFrom.IsZero() && !first.before(s.knownFrom) {
+		*s = supplement{}
+	}
+}
+
+// wants reports whether an event is to be sampled.
+func (s *supplement) wants(at Position) bool {
+	return at == s.counted || at.before(s.counted) && len(s.head) < headSamples
+}
+
+// take may get the same event again.
+func (s *supplement) take(event eventSample) {
+	if len(s.head) < headSamples && event.position != s.last {
+		s.head, s.last = append(s.head, event.String()), event.position
+	}
+	if event.position == s.counted {
+		s.tail = fmt.Sprintf("%08x", event.hash)
+	}
+}

@@ -27,6 +27,7 @@ type sampleCases struct {
 	Readers []struct {
 		Name, Position, Head, Tail, Refused string
 		Events                              [][2]string
+		Supplement                          []string
 	}
 	Begins []struct {
 		Position, First string
@@ -56,6 +57,7 @@ func startSourceNode(t *testing.T, position, head, tail string) sourceNode {
 		"AGG.SOURCES":     sources,
 		"AGG.BEGIN":       clienttest.Status("OK"),
 		"AGG.DIFFERS":     clienttest.Error("MISMATCH the cluster's words"),
+		"AGG.SAMPLE":      1,
 		"AGG.ADD":         func(args []string) any { return []any{1, args[5]} },
 	})}
 }
@@ -166,6 +168,13 @@ func TestReaderIsComparedWithTheSamplesAsInPython(t *testing.T) {
 			}
 			if got := n.calls("AGG.DIFFERS"); !slices.Equal(got, want) || refused && len(n.calls("AGG.ADD")) > 0 {
 				t.Errorf("sent %q", n.Received())
+			}
+			want = nil
+			if tc.Supplement != nil {
+				want = []string{"AGG.SAMPLE views log " + tc.Position + " " + strings.Join(tc.Supplement, " ")}
+			}
+			if got := n.calls("AGG.SAMPLE"); !slices.Equal(got, want) {
+				t.Errorf("sent %q, want %q", got, want)
 			}
 		})
 	}

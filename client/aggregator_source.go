@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"strings"
 	"time"
 
 	"phonond/client/internal/wire"
@@ -23,6 +24,7 @@ var (
 	errNewSource   = errors.New("client: the source has not been resumed")
 	errNotAdmitted = errors.New("client: the reader's first event has not been admitted")
 	errDiffers     = errors.New("client: the event differs from the counted one")
+	errUnsampled   = errors.New("client: the cluster lacks samples that the reader has taken")
 )
 
 // source is what this process knows about one source. After a restart, the application may replay events that are
@@ -45,6 +47,7 @@ type reader struct {
 	admitted   Position // where the cluster has let it begin
 	last       Position // the position of the previous event, even if that was ignored
 	comparison comparison
+	supplement supplement
 }
 
 // coveredBy reports whether the cluster, being at the given position, has all events that this process has counted.
@@ -112,10 +115,18 @@ func (s *sender[K]) addFrom(ctx context.Context, name string, at Position, fill 
 	if first && src.needsAdmission(at) {
 		return "", errNotAdmitted
 	}
-	if src.comparison.reaches(at) {
-		event := eventSample{position: at, hash: hashKeys(s.cluster.schema.key, s.event.keys)}
-		if !src.comparison.accepts(event, first) {
-			return "", errDiffers
+	if first {
+		src.supplement.beginAt(at)
+	}
+	if src.comparison.reaches(at) && !src.comparison.accepts(s.sample(at), first) {
+		return "", errDiffers
+	}
+	if !src.supplement.counted.IsZero() {
+		if src.supplement.wants(at) {
+			src.supplement.take(s.sample(at))
+		}
+		if !at.before(src.supplement.counted) {
+			return "", errUnsampled
 		}
 	}
 	if first && !src.warned {
@@ -130,6 +141,32 @@ func (s *sender[K]) addFrom(ctx context.Context, name string, at Position, fill 
 	// The source keeps this event to recognize a repetition. Swapping the buffers avoids a copy.
 	src.event, s.event = s.event, src.event
 	return doubt, nil
+}
+
+// sample returns that of the event that is being added. s.mu must be held.
+func (s *sender[K]) sample(at Position) eventSample {
+	return eventSample{position: at, hash: hashKeys(s.cluster.schema.key, s.event.keys)}
+}
+
+// sendSupplement gives the cluster the samples that it lacks.
+func (a *Aggregator[K, V]) sendSupplement(ctx context.Context, name string) error {
+	a.sender.mu.Lock()
+	src := a.sender.sources[name]
+	s := src.supplement
+	a.sender.mu.Unlock()
+	if len(s.head) == 0 { // another goroutine has read the position meanwhile
+		return nil
+	}
+	switch _, err := a.cluster.call(ctx, "AGG.SAMPLE", name, s.counted.cell(), strings.Join(s.head, ","), s.tail); {
+	case isUnavailable(err):
+		return withOutcome(ErrNotApplied, err)
+	case err != nil:
+		return err
+	}
+	a.sender.mu.Lock()
+	defer a.sender.mu.Unlock()
+	src.supplement = supplement{}
+	return nil
 }
 
 // admit asks the cluster whether a reader may begin at a position.
@@ -205,7 +242,7 @@ func (s *sender[K]) resume(state sourceState, asked bool) (Position, error) {
 	fresh := &source[K]{
 		chain:   &chain[K]{name: state.name, acknowledged: cell},
 		counted: at,
-		reader:  reader{asked: asked, comparison: newComparison(state)},
+		reader:  reader{asked: asked, comparison: newComparison(state), supplement: newSupplement(state)},
 	}
 	switch src := s.sources[state.name]; {
 	case src == nil:

@@ -47,7 +47,7 @@ const (
 	readGuard      = `SELECT generation, positions FROM phonond_aggregators WHERE db = ? AND name = ?`
 	writeGuard     = `UPDATE phonond_aggregators SET generation = ?, positions = ? WHERE db = ? AND name = ?`
 
-	readBindings  = `SELECT positions FROM phonond_aggregators WHERE db < 0 AND (generation = ? OR db = ? AND name = ?)`
+	readBindings  = `SELECT db, positions FROM phonond_aggregators WHERE db < 0 AND generation = ? OR name = ?`
 	insertBinding = `INSERT INTO phonond_aggregators (db, name, generation, positions) VALUES (?, ?, ?, ?) `
 	writeBinding  = insertBinding +
 		`ON CONFLICT (db, name) DO UPDATE SET generation = excluded.generation, positions = excluded.positions`
@@ -70,7 +70,7 @@ type guardedTx struct {
 
 	destination string // as AGG.GUARD takes it
 	bindingKey  int64
-	bindings    []any                               // the aggregator's own, and those with its key
+	bindings    []any                               // those with the aggregator's name or key
 	next        struct{ positions, binding string } // what AGG.GUARD has said to commit
 }
 
@@ -125,7 +125,7 @@ func (tx *guardedTx) read(ctx context.Context) error {
 
 // readBindings reports whether the bindings differ from those that it has read before.
 func (tx *guardedTx) readBindings(ctx context.Context) (changed bool, _ error) {
-	rows, err := tx.QueryContext(ctx, tx.sql(readBindings), tx.bindingKey, tx.guard.bindingNumber(), tx.guard.name)
+	rows, err := tx.QueryContext(ctx, tx.sql(readBindings), tx.bindingKey, tx.guard.name)
 	if err != nil {
 		return false, err
 	}
@@ -133,11 +133,16 @@ func (tx *guardedTx) readBindings(ctx context.Context) (changed bool, _ error) {
 	before := tx.bindings
 	tx.bindings = nil
 	for rows.Next() {
-		var binding string
-		if err := rows.Scan(&binding); err != nil {
+		var number int
+		var text string
+		switch err := rows.Scan(&number, &text); {
+		case err != nil:
 			return false, err
+		case number < 0:
+			tx.bindings = append(tx.bindings, text)
+		case number != tx.guard.number: // a namesake's guard, which has no binding if an old client has written it
+			tx.bindings = append(tx.bindings, fmt.Sprintf("0:%d:%s", number, text))
 		}
-		tx.bindings = append(tx.bindings, binding)
 	}
 	return !slices.Equal(tx.bindings, before), rows.Err()
 }

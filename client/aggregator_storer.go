@@ -85,6 +85,7 @@ func newStorer[K comparable, V any](
 	s.turn <- struct{}{}
 	go func() {
 		defer func() { <-s.turn }()
+		defer close(s.cluster.verdicts.stopped)
 		defer context.AfterFunc(s.cluster.c.open, s.cancel)()
 		s.run(ctx)
 	}()
@@ -93,21 +94,29 @@ func newStorer[K comparable, V any](
 
 func (s *storer[K, V]) run(ctx context.Context) {
 	reported := "" // the last reported error, so that a lasting failure is reported once
+	verdicts := &s.cluster.verdicts
+	var asked chan struct{} // if it is not nil, a caller waits for this round
 	for !s.left.Load() && ctx.Err() == nil {
 		claim, err := s.claim(ctx)
 		wait := min(cmp.Or(claim.delay, s.o.Every), jitter(claimInterval))
 		switch {
 		case err != nil:
-			s.cluster.failure.Store(new(err))
+			verdicts.failure.Store(new(err))
 		case claim.token != 0:
 			if err = s.store(ctx, claim); err == nil {
 				wait = 0
 			}
-		case claim.oldest == 0:
-			s.cluster.failure.Store(nil)
-			if s.suspectsGuard(ctx) {
-				wait = 0
+		case claim.oldest == 0 || asked != nil:
+			if claim.oldest == 0 {
+				verdicts.failure.Store(nil)
 			}
+			if s.suspectsGuard(ctx) {
+				continue
+			}
+		}
+		if asked != nil {
+			close(asked)
+			asked = nil
 		}
 
 		switch {
@@ -119,6 +128,7 @@ func (s *storer[K, V]) run(ctx context.Context) {
 		}
 		select {
 		case <-time.After(wait):
+		case asked = <-verdicts.asks:
 		case <-s.leaving:
 		case <-ctx.Done():
 		}
@@ -243,7 +253,10 @@ func (s *storer[K, V]) claim(ctx context.Context) (claim rowsClaim, err error) {
 	if err != nil {
 		return claim, err
 	}
-	return parseRowsClaim(reply)
+	if claim, err = parseRowsClaim(reply); err == nil {
+		s.cluster.verdicts.noteOldest(claim.oldest)
+	}
+	return claim, err
 }
 
 // parseRowsClaim parses a reply of AGG.CLAIM, which is one of these lists:
@@ -278,10 +291,12 @@ func (s *storer[K, V]) store(ctx context.Context, claim rowsClaim) error {
 	if err == nil {
 		s.start.done = true
 		s.probing.reset()
-		s.cluster.failure.Store(nil)
+		s.cluster.verdicts.failure.Store(nil)
+		s.cluster.verdicts.noteMatch(claim.oldest)
 		return nil
 	}
-	s.cluster.failure.Store(&err)
+	s.cluster.verdicts.failure.Store(&err)
+	s.cluster.verdicts.noteError(err, claim.oldest)
 	// An error of REF.FAIL is ignored, because this worker's next AGG.CLAIM replaces the claim anyway.
 	s.cluster.c.doCancelable(ctx, "REF.FAIL", s.cluster.schema.name, claim.token, errorCell(err))
 	return fmt.Errorf("store generation %d: %w", claim.oldest, err)

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"phonond/client"
 	"phonond/scripts/harness/proctest"
@@ -35,6 +36,120 @@ func TestSecondClusterWritesNothingUntilItIsAccepted(t *testing.T) {
 		check(t, staging.add(t, nil))
 		wantMismatch(t, production.add(t, real), "another cluster")
 		production.wantCounted(t, real, test)
+	}
+}
+
+func TestSecondClusterRefusesPositionAndGetAtOnceUntilItIsAccepted(t *testing.T) {
+	t.Parallel()
+	ctx, p, lines := t.Context(), newProgram(newSQLite(t)), slices.Repeat([]string{"/"}, 10)
+	check(t, p.count(t, lines, 0))
+	p.addr = startCluster(t)
+	a, began := p.open(t), time.Now()
+	_, _, err := a.Get(ctx, "/")
+	wantError(t, err, client.ErrMismatch, "another cluster")
+	_, err = a.Position(ctx, "log")
+	wantError(t, err, client.ErrMismatch, "another cluster")
+	if took := time.Since(began); took > client.DefaultTimeout/2 {
+		t.Errorf("the refusals took %v", took)
+	}
+
+	config := p.config()
+	config.Timeout = time.Second
+	adder, err := client.NewAggregator(ctx, connectWith(t, config), p.name, options{})
+	check(t, err)
+	_, err = adder.Position(ctx, "log")
+	wantError(t, err, client.ErrMismatch, "another cluster")
+
+	check(t, p.connect(t).Redis().Do(ctx, "AGG.RESOLVE", p.name, "ACCEPT").Err())
+	at, err := a.Position(ctx, "log")
+	check(t, errors.Join(err, equal(at, client.Offset(9))))
+	total, _, err := a.Get(ctx, "/")
+	check(t, errors.Join(err, equal(total, count{10}), a.Close(ctx)))
+}
+
+func TestGetHasTheGuardCheckedAlthoughNoRowsAreDue(t *testing.T) {
+	t.Parallel()
+	ctx, p := t.Context(), newProgram(newSQLite(t))
+	check(t, p.add(t, []string{"/"}))
+	p.addr = startCluster(t)
+	adder, err := client.NewAggregator(ctx, p.connect(t), p.name, options{})
+	check(t, err)
+	check(t, errors.Join(adder.Add(ctx, "/", count{1000}), adder.Close(ctx)))
+	_, _, err = p.open(t).Get(ctx, "/")
+	wantError(t, err, client.ErrMismatch, "another cluster")
+}
+
+func TestGetFailsWhileTheOwnWorkerIsRefused(t *testing.T) {
+	ctx, p, lines := t.Context(), newProgram(newSQLite(t)), logOf("/", 10)
+	check(t, p.count(t, lines, 0))
+	o, reports := p.options(), make(chan error, 10)
+	o.Every, o.OnError = 50*time.Millisecond, func(err error) { reports <- err }
+	a, err := client.NewAggregator(ctx, p.connect(t), p.name+".new", o)
+	check(t, err)
+	check(t, errors.Join(feed(ctx, a, lines, 0), a.Flush(ctx)))
+	wantError(t, <-reports, client.ErrMismatch, "would count twice")
+	_, _, err = a.Get(ctx, lines[0])
+	wantError(t, err, client.ErrMismatch, "would count twice")
+}
+
+func TestGetGoesOnAsSoonAsAGuardThatIsAheadIsAccepted(t *testing.T) {
+	ctx, p := t.Context(), newProgram(newSQLite(t))
+	a := p.open(t)
+	_, err := a.Position(ctx, "log")
+	check(t, err)
+	p.exec(t, "UPDATE phonond_aggregators SET generation = generation + 1000000000 WHERE db = 0")
+	_, _, err = a.Get(ctx, "/")
+	wantError(t, err, client.ErrMismatch, "another cluster")
+	p.resolve(t, "ACCEPT")
+	_, _, err = a.Get(ctx, "/")
+	check(t, errors.Join(err, a.Close(ctx)))
+}
+
+func TestOldMismatchDoesNotRefuseACorrectedProgram(t *testing.T) {
+	t.Parallel()
+	wrong, right, lines := newProgram(newSQLite(t)), newProgram(newSQLite(t)), logOf("/", 10)
+	check(t, wrong.count(t, lines, 0))
+	wrong.addr = startCluster(t)
+	wantError(t, wrong.count(t, lines, 0), client.ErrMismatch, "another cluster")
+	right.addr, right.name = wrong.addr, wrong.name
+	check(t, right.count(t, lines, 0))
+	right.wantCounted(t, lines)
+}
+
+func TestGuardWithoutABindingGetsOneFromAWorkerWithoutEvents(t *testing.T) {
+	t.Parallel()
+	p, lines := newProgram(newSQLite(t)), logOf("/", 10)
+	check(t, p.add(t, lines))
+	p.exec(t, "DELETE FROM phonond_aggregators WHERE db < 0")
+	check(t, p.add(t, nil))
+	p.addr = startCluster(t)
+	wantMismatch(t, p.add(t, lines), "another cluster")
+	p.wantCounted(t, lines)
+}
+
+func TestGuardWithoutABindingUnderAnotherNumberCountsNoSourceTwice(t *testing.T) {
+	inEachDatabase(t, func(t *testing.T, d *database) {
+		p, lines := newProgram(d), logOf("/", 30)
+		check(t, p.count(t, lines[:20], 0))
+		p.exec(t, "DELETE FROM phonond_aggregators WHERE db < 0")
+		p.number = 3
+		err := p.count(t, lines, 0)
+		wantError(t, err, client.ErrMismatch, "log")
+		p.wantCounted(t, lines[:20])
+		p.obey(t, err, "--replay")
+		check(t, p.count(t, lines, 0))
+		p.wantCounted(t, lines)
+	})
+}
+
+func TestSourceThatWasBegunWithoutSamplesIsKnownOnceItIsReadAgain(t *testing.T) {
+	ctx := t.Context()
+	for _, end := range []int{20, 25} { // without a fingerprint, and with one that starts in the middle
+		p, lines := newProgram(newSQLite(t)), logOf("/monday", end)
+		check(t, p.add(t, nil))
+		check(t, p.connect(t).Redis().Do(ctx, "AGG.ADD", p.name, "SOURCE", "log", "", 19, "FIELDS", 1, "n").Err())
+		check(t, errors.Join(p.count(t, lines, 20), p.count(t, lines, 0)))
+		wantError(t, p.count(t, logOf("/tuesday", 15), 0), client.ErrMismatch, "records forget")
 	}
 }
 
@@ -294,6 +409,9 @@ func TestDevelopmentClusterGoesOnWithYesterdaysTable(t *testing.T) {
 		t.Cleanup(dev.Stop)
 		for _, p := range programs {
 			p.addr = dev.Addr(0)
+			a := p.open(t)
+			_, found, err := a.Get(t.Context(), lines[0])
+			check(t, errors.Join(err, equal(found, end > 10), a.Close(t.Context())))
 			check(t, p.count(t, lines[:end], 0))
 			p.wantCounted(t, lines[:end])
 		}

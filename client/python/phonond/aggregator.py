@@ -28,6 +28,7 @@ from ._internal.aggregation.sql import table_destination
 from ._internal.aggregation.storer import Destination, Storer
 from ._internal.aggregation.table.layout import parse_options
 from ._internal.aggregation.table.totals import Totals
+from ._internal.aggregation.verdicts import Verdicts
 from ._internal.runtime import forks
 from ._internal.runtime.clock import now
 from ._internal.runtime.coroutines import Loop
@@ -162,7 +163,7 @@ class Aggregator(Generic[V]):
         self._connect = connect
         self._destination = None if target is None else Destination(connect, target, every, store_timeout, ttl)
         self._loop: Loop = None
-        self._sources = Sources(self._cluster, lambda: self._storer.failure if self._storer else "",
+        self._sources = Sources(self._cluster, lambda: self._verdicts,
                                 refuse_to_block if self._in_event_loop else block)
         self._closed = False
         self._forked()
@@ -183,7 +184,9 @@ class Aggregator(Generic[V]):
         self._sender = Sender(self._cluster)
         destination = self._destination
         self._storer: Optional[Storer] = destination and Storer(self._cluster, destination, lambda: self._loop)
-        self._totals = Totals(self._cluster, self._connect, self._table) if self._connect and self._table else None
+        self._verdicts: Verdicts = self._storer.verdicts if self._storer else Verdicts(self._cluster, None)
+        connect, table = self._connect, self._table
+        self._totals = Totals(self._cluster, connect, table, self._verdicts) if connect and table else None
         self._started = False
         self._sources.inherit()
 
@@ -322,9 +325,9 @@ class Aggregator(Generic[V]):
         which it flushes first, and all that others have flushed, under any spelling that the table takes for the key.
         Dead letters count too. If their values cannot be merged or held by their columns, it raises for that key.
 
-        It raises MismatchError if the database is behind the cluster or was written by another one, and NotAppliedError
-        if the database fails, or does not answer within the client's timeout. Up to 8 connections stay open between
-        calls, unless connect takes them from a pool.
+        It raises MismatchError if the database is behind the cluster or was written by another one, or while a mismatch
+        keeps this process from storing. It raises NotAppliedError if the database fails, or does not answer within the
+        client's timeout. Up to 8 connections stay open between calls, unless connect takes them from a pool.
 
         It raises ConfigError while unstored rows have keys of other types, such as 42 and "42", which may name one row,
         and if row-level security may hide the key's row.

@@ -6,6 +6,7 @@ import subprocess
 import tempfile
 import unittest
 from pathlib import Path
+from typing import Any
 
 import phonond
 
@@ -58,8 +59,8 @@ class OwnCluster:
         self._process.kill()
         self._process.wait()
 
-    def connect(self, db: int = 0) -> phonond.Client:
-        client = phonond.Client(self.address, db=db)
+    def connect(self, db: int = 0, **options: Any) -> phonond.Client:
+        client = phonond.Client(self.address, db=db, **options)
         self._case.addCleanup(client.close)
         return client
 

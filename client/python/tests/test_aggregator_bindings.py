@@ -4,6 +4,7 @@ import asyncio
 import os
 import shutil
 import sqlite3
+import time
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, Dict, List, Optional
 
@@ -157,8 +158,26 @@ class DatabaseTest(BindingCase):
         self.assertEqual(self.totals(), {"home": 20})
         self.assertEqual(self.sql("SELECT db, name FROM phonond_aggregators WHERE db < 0"), [(-2, self.name)])
 
+    def test_guard_without_a_binding_gets_one_from_a_worker_without_events(self) -> None:
+        self.count(10)
+        self.sql("DELETE FROM phonond_aggregators WHERE db < 0")
+        self.count(0)
+        self.refusal("another cluster", 1000, None, client=OwnCluster(self).connect(db=1))
+        self.assertEqual(self.totals(), {"home": 10})
+
 
 class SecondAggregatorTest(BindingCase):
+    def test_guard_without_a_binding_in_another_database_of_the_cluster_counts_no_source_twice(self) -> None:
+        moved = phonond.Client(nodes(), db=0)
+        self.addCleanup(moved.close)
+        self.count(10)
+        self.sql("DELETE FROM phonond_aggregators WHERE db < 0")
+        error = self.refusal("log", 15, client=moved)
+        self.assertEqual(self.totals(), {"home": 10})
+        follow_advice(nodes()[0], error)
+        self.count(15, client=moved)
+        self.assertEqual(self.totals(), {"home": 15})
+
     def test_renamed_aggregator_is_refused_until_it_continues_the_old_one(self) -> None:
         self.check_renamed_aggregator_is_refused_until_it_continues_the_old_one()
 
@@ -171,6 +190,16 @@ class SecondAggregatorTest(BindingCase):
         follow_advice(nodes()[0], error)
         self.count(15, client=moved)
         self.assertEqual(self.totals(), {"home": 15})
+
+    def test_get_raises_while_the_own_worker_is_refused(self) -> None:
+        self.count(10)
+        self.name += ".new"
+        views = self.table(every=0.05)
+        views.add("home", {"n": 1}, source="log", position=0)
+        views.flush()
+        until(lambda: self.errors, "the refusal")
+        self.assertRaisesRegex(phonond.MismatchError, "would count twice", views.get, "home")
+        self.assertRaises(phonond.MismatchError, views.close)
 
     def test_aggregator_that_is_accepted_counts_beside_the_other_for_good(self) -> None:
         self.count(10)
@@ -202,6 +231,47 @@ class ClusterTest(BindingCase):
     def test_second_cluster_is_refused_and_the_first_goes_on(self) -> None:
         self.check_second_cluster_is_refused_and_the_first_goes_on()
 
+    def test_position_and_get_raise_the_mismatch_of_the_own_worker_at_once_until_it_is_resolved(self) -> None:
+        self.count(10)
+        other = OwnCluster(self)
+        client = other.connect(db=1)
+        with self.table(client=client, every=3600) as views:
+            began = time.monotonic()
+            self.assertRaisesRegex(phonond.MismatchError, "another cluster", views.get, "home")
+            self.assertRaisesRegex(phonond.MismatchError, "another cluster", views.position, "log")
+            self.assertLess(time.monotonic() - began, client.timeout / 2)
+            with self.adder(client=other.connect(db=1, timeout=0.5)) as adder:
+                self.assertRaisesRegex(phonond.MismatchError, "another cluster", adder.position, "log")
+
+            other.connect(db=1).execute("AGG.RESOLVE", self.name, "ACCEPT")
+            self.assertEqual((views.position("log"), views.get("home")), (9, {"n": 10}))
+
+    def test_get_has_the_guard_checked_although_no_rows_are_due(self) -> None:
+        self.count(10)
+        client = OwnCluster(self).connect(db=1)
+        with self.adder(client=client) as adder:
+            adder.add("home", {"n": 1000})
+        views = self.table(client=client, every=3600)
+        self.assertRaisesRegex(phonond.MismatchError, "another cluster", views.get, "home")
+        self.assertRaises(phonond.MismatchError, views.close)
+
+    def test_get_goes_on_as_soon_as_a_guard_that_is_ahead_is_accepted(self) -> None:
+        with self.table(every=3600) as views:
+            views.position("log")
+            self.sql("UPDATE phonond_aggregators SET generation = generation + (1 << 50) WHERE db >= 0")
+            self.assertRaisesRegex(phonond.MismatchError, "^(?!.*replica).*another cluster", views.get, "home")
+            self.client.execute("AGG.RESOLVE", self.name, "ACCEPT")
+            self.assertIsNone(views.get("home"))
+
+    def test_old_mismatch_does_not_refuse_a_corrected_program(self) -> None:
+        self.count(10)
+        client = OwnCluster(self).connect(db=1)
+        self.refusal("another cluster", 10, client=client)
+        self.sql("DELETE FROM counts")
+        self.sql("DROP TABLE phonond_aggregators")
+        self.count(5, client=client)
+        self.assertEqual(self.totals(), {"home": 5})
+
     def test_dev_cluster_is_refused_by_the_table_of_a_real_one(self) -> None:
         real = OwnCluster(self).connect(db=1)
         self.count(10, None, client=real, **self.own_store())
@@ -211,7 +281,10 @@ class ClusterTest(BindingCase):
 
     def test_new_dev_cluster_continues_the_table_of_an_earlier_one(self) -> None:
         self.count(10)
-        self.count(15, client=OwnCluster(self, dev=True).connect(db=1))
+        client = OwnCluster(self, dev=True).connect(db=1)
+        with self.table(client=client) as views:
+            self.assertEqual(views.get("home"), {"n": 10})
+        self.count(15, client=client)
         self.assertEqual((self.totals(), self.errors), ({"home": 15}, []))
 
     def test_restarted_and_restored_cluster_goes_on(self) -> None:

@@ -17,7 +17,7 @@ from phonond._internal.aggregation.cluster import Cluster
 from phonond._internal.aggregation.positions import parse_position
 from phonond._internal.aggregation.reader import Reader, block
 from phonond._internal.aggregation.registry import Entry
-from phonond._internal.aggregation.samples import hash_of, parse_samples
+from phonond._internal.aggregation.samples import format_samples, hash_of, parse_samples
 
 from .clusters import follow_advice
 from .faults import CommandProxy, round_trips
@@ -73,6 +73,9 @@ class SharedCasesTest(unittest.TestCase):
                     break
                 reader.last = reader.chain, order, 0, rows
             self.assertEqual(refused, case["refused"], case["name"])
+            sent = [[format_samples(each.head).decode(), each.tail.decode()]
+                    for (_, each), _ in self.registry.supplement.call_args_list]
+            self.assertEqual(sent, [case["supplement"]] if "supplement" in case else [], case["name"])
 
     def test_begins(self) -> None:
         for case in CASES["begins"]:
@@ -141,6 +144,15 @@ class OtherSourceTest(SourceCase):
         self.count(lines("tuesday", 120))
         self.count(lines("tuesday", 120))
         self.assertEqual(self.totals(), {"monday": 100, "tuesday": 120})
+
+    def test_log_that_was_begun_without_samples_is_known_once_it_is_read_again(self) -> None:
+        for resumed, rotated in (0, 120), (10, 90):  # without a fingerprint, and with one that starts in the middle
+            self.name += ".next"
+            self.count([])
+            self.client.execute("AGG.ADD", self.name, "SOURCE", "log", "", 99, "FIELDS", 1, "n", "monday", 100)
+            self.count(lines("monday", 100, 100 + resumed))
+            self.count(lines("monday", 100 + resumed))
+            self.refusal(lines("tuesday", rotated))
 
     def test_log_with_the_same_header_is_refused_at_its_last_counted_event(self) -> None:
         self.count([*lines("header", 10), *lines("monday", 10, 100)])
@@ -270,6 +282,16 @@ class RightProgramsTest(SourceCase):
 
 
 class AsyncioTest(SourceCase):
+    def test_log_that_was_begun_without_samples_gets_each_once(self) -> None:
+        async def read() -> None:
+            async with phonond.asyncio.Aggregator(self.name, {"n": "sum"}, client=self.app) as views:
+                for position in range(2):
+                    await views.add("home", {"n": 1}, source="log", position=position)
+        self.count([])
+        self.client.execute("AGG.ADD", self.name, "SOURCE", "log", "", 1, "FIELDS", 1, "n", "home", 2)
+        asyncio.run(read())
+        self.assertEqual(self.adder()._sources.list(), [("log", 1, [0, 1])])
+
     def test_checks_of_a_source_run_outside_the_loop(self) -> None:
         threads: Dict[str, List[threading.Thread]] = {}
         call = Cluster.call

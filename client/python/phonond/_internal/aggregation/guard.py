@@ -22,7 +22,7 @@ class GuardRows(NamedTuple):
     destination: str  # as AGG.GUARD takes it
     generation: int  # 0 in a new row, and negative while a transaction writes that generation
     positions: bytes
-    bindings: List[bytes]  # those of this aggregator, and of others with its destination
+    bindings: List[bytes]  # those of this aggregator, and of others with its name or its destination
 
 
 class Permit(NamedTuple):
@@ -44,10 +44,11 @@ class Guard:
         verdict, positions, binding = self._ask(claim.token, rows)
         return None if verdict == b"stored" else Permit(positions, binding)
 
-    def check_at_start(self, rows: GuardRows) -> None:
-        """If the guard is suspect, the cluster queues an empty generation, whose attempt gets the verdict."""
-        self._ask(0, rows)
+    def check_at_start(self, rows: GuardRows) -> bool:
+        """Returns whether the guard matches. If not, the attempt at a queued generation gets the verdict."""
+        verdict = self._ask(0, rows)[0]
         self.checked = True
+        return verdict == b"store"
 
     def note_stored(self) -> None:
         self.checked = True

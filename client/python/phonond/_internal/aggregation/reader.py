@@ -9,10 +9,11 @@ import redis
 
 from ...exceptions import MismatchError, PhononError
 from ..transport.replies import is_source_limit
+from .cluster import is_reply
 from .positions import position_of
 from .registry import Entry, Registry
 from .rows import MAX_INTEGER, Rows
-from .samples import Comparison
+from .samples import Comparison, Supplement
 from .sender import GROUP_ADVICE, Chain, Event, rows_of, source_limit_error
 
 logger = logging.getLogger("phonond")
@@ -60,6 +61,8 @@ class Reader:
         self._begun = False  # whether the cluster has accepted the position of the first event
         self._compared = entry is not None  # whether the comparison has the cluster's samples
         self._comparison = Comparison(entry.head, entry.tail) if entry else Comparison([], [])
+        counted = entry.order if entry else None
+        self._supplement = Supplement(counted, entry.head) if entry and counted is not None else None
 
     def is_new(self, order: int, rows: Rows) -> bool:
         """Checks an event, and returns whether it is not counted yet."""
@@ -83,6 +86,8 @@ class Reader:
             self._check_first(order)
         if order >= self._comparison.next and not self._comparison.agrees(order, rows):
             self._refuse_other_source(order)
+        if self._supplement is not None and self._supplement.is_complete_with(order, rows):
+            self._blocking(partial(self._send, self._supplement))
         return self.counted is None or order > self.counted
 
     def _check_first(self, order: int) -> None:
@@ -98,16 +103,24 @@ class Reader:
                 "the entry %s of the source %s is ignored, because another reader has moved the aggregator %s to "
                 "position %s. %s", position_of(order), self.chain.name.decode(), self._registry.aggregator,
                 position_of(counted), GROUP_ADVICE)
+        if self._supplement is not None and not self._supplement.can_begin_at(order):
+            self._supplement = None
         self.located = True
         self.contested = self.inherited = False
 
     def _read_samples(self) -> None:
         self.restart(self._registry.read(self.chain.name))
 
+    def _send(self, supplement: Supplement) -> None:
+        self._registry.supplement(self.chain.name, supplement)
+        self._supplement = None
+
     def _begin(self, order: int) -> None:
         try:
             self._registry.begin(self.chain.name, order)
         except MismatchError as error:
+            if is_reply(error.__cause__, "UNCONFIRMED"):  # it concerns the database, and ends with its resolution
+                raise
             raise self._stop(error)
         except redis.ResponseError as error:
             if is_source_limit(error):

@@ -1,16 +1,15 @@
 """Reads the cluster's record of an aggregator's sources, and tells the cluster where a reader starts or differs."""
 
-from contextlib import suppress
 from typing import Any, Callable, List, NamedTuple, Optional
 
 import redis
 
-from ...exceptions import MismatchError, NotAppliedError, PhononError
+from ...exceptions import MismatchError, PhononError
 from ..runtime.clock import Backoff
-from ..transport import replies
 from .cluster import Cluster, is_reply
 from .positions import Position, parse_position, position_of
-from .samples import Sample, parse_samples
+from .samples import Sample, Supplement, format_samples, parse_samples
+from .verdicts import Verdicts
 
 
 class Entry(NamedTuple):
@@ -33,13 +32,13 @@ class Entry(NamedTuple):
 class Registry:
     """Each call waits while the positions are unconfirmed.
 
-    :param failure: returns why this process fails to store, or ""
+    :param verdicts: returns those of the current process
     """
 
-    def __init__(self, cluster: Cluster, failure: Callable[[], str]) -> None:
+    def __init__(self, cluster: Cluster, verdicts: Callable[[], Verdicts]) -> None:
         self.aggregator = cluster.schema.name
         self._cluster = cluster
-        self._failure = failure
+        self._verdicts = verdicts
 
     def read(self, name: bytes, within: Optional[float] = None) -> Entry:
         reply = self._call(f"the position of {name.decode()} is", "AGG.SOURCES", name, within=within)
@@ -51,6 +50,10 @@ class Registry:
     def begin(self, name: bytes, order: int) -> None:
         """Raises MismatchError if a reader that starts at this position would skip events."""
         self._call(f"the position of {name.decode()} is", "AGG.BEGIN", name, position_of(order))
+
+    def supplement(self, name: bytes, samples: Supplement) -> None:
+        self._call(f"the position of {name.decode()} is", "AGG.SAMPLE", name, position_of(samples.counted),
+                   format_samples(samples.head), samples.tail)
 
     def report_difference(self, name: bytes, order: int) -> Optional[MismatchError]:
         """Has status show that a source is not the one that was counted, and returns the cluster's refusal, if any."""
@@ -68,18 +71,10 @@ class Registry:
             except redis.ResponseError as error:
                 if not is_reply(error, "UNCONFIRMED"):
                     raise
+                if refusal := self._verdicts().refused():
+                    raise refusal from error
                 if not backoff.sleep():
-                    failure = self._failure() or self._failure_of_others()
-                    raise NotAppliedError(
-                        f"{subject} unknown until a worker that stores {self.aggregator} has reached the database"
-                        + (failure and f": {failure}")) from error
-
-    def _failure_of_others(self) -> str:
-        with suppress(PhononError, redis.RedisError):
-            for record in map(replies.mapping, self._cluster.call("REF.INSPECT", within=0)):
-                if record["error"] and record["state"] != b"dead":
-                    return replies.text(record["error"])
-        return ""
+                    raise self._verdicts().explain(subject) from error
 
 
 def _entry(name: bytes, position: Optional[bytes], head: bytes, tail: bytes) -> Entry:

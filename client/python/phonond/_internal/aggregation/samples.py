@@ -63,3 +63,28 @@ class Comparison:
         self._started = True
         self.next = self._left[-1][0] if self._left else math.inf
         return True
+
+
+class Supplement:
+    """The samples that the cluster lacks if a source was begun by a client that took none.
+
+    :param counted: the source's position in the cluster
+    :param known: the head that the cluster has
+    """
+
+    def __init__(self, counted: int, known: Sequence[Sample]) -> None:
+        self.counted = counted
+        self.head: List[Sample] = []
+        self.tail = b""  # the hash of the event at counted, if the reader has one
+        self._known = known
+
+    def can_begin_at(self, first: int) -> bool:
+        return first < self._known[0].order if self._known else first <= self.counted
+
+    def is_complete_with(self, order: int, rows: Rows) -> bool:
+        """Takes the reader's next event, or the same one again."""
+        if order <= self.counted and len(self.head) < HEAD_EVENTS and not (self.head and self.head[-1].order == order):
+            self.head.append(Sample(order, hash_of(rows)))
+        if order == self.counted:
+            self.tail = hash_of(rows)
+        return order >= self.counted

@@ -15,6 +15,7 @@ from .reader import Blocking, Reader
 from .registry import Registry
 from .rows import label
 from .sender import Chain
+from .verdicts import Verdicts
 
 logger = logging.getLogger("phonond")
 
@@ -30,14 +31,14 @@ class Listed(NamedTuple):
 class Sources(Dict[str, Reader]):
     """The sources that this process has used, by name.
 
-    :param failure: returns why this process fails to store, or ""
+    :param verdicts: returns those of the current process
     :param blocking: makes the calls that a reader needs while it checks an event
     """
 
-    def __init__(self, cluster: Cluster, failure: Callable[[], str], blocking: Blocking) -> None:
+    def __init__(self, cluster: Cluster, verdicts: Callable[[], Verdicts], blocking: Blocking) -> None:
         super().__init__()
         self._cluster = cluster
-        self._registry = Registry(cluster, failure)
+        self._registry = Registry(cluster, verdicts)
         self._blocking = blocking
         self._incarnation: Optional[int] = None  # one from before the positions were read
         self._changed = False  # whether the incarnation has changed, and the sources have not been compared since

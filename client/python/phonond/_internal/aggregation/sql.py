@@ -34,7 +34,7 @@ _INSERT = "INSERT INTO phonond_aggregators (db, name, generation, positions) VAL
 _LOCK = _INSERT + "ON CONFLICT (db, name) DO UPDATE SET generation = phonond_aggregators.generation"
 _LOCK_MYSQL = _INSERT + "ON DUPLICATE KEY UPDATE generation = generation"
 _READ = "SELECT generation, positions FROM phonond_aggregators WHERE db = ? AND name = ?"
-_READ_BINDINGS = "SELECT positions FROM phonond_aggregators WHERE db < 0 AND (generation = ? OR db = ? AND name = ?)"
+_READ_BINDINGS = "SELECT db, positions FROM phonond_aggregators WHERE db < 0 AND generation = ? OR name = ?"
 _WRITE = "UPDATE phonond_aggregators SET generation = ?, positions = ? WHERE db = ? AND name = ?"
 
 # A subtransaction gets an id of its own, and locks it, when it first writes.
@@ -133,8 +133,10 @@ class Transaction:
         return GuardRows(self._destination, int(generation), self.positions, self.bindings())
 
     def bindings(self) -> List[bytes]:
-        rows = self._session.query(_READ_BINDINGS, (self._binding_key, *self._binding_row))
-        return sorted(_bytes(each) for each, in rows)
+        """They include the guards of namesakes, which have no binding if an old client has written them."""
+        own, name = self._row
+        rows = self._session.query(_READ_BINDINGS, (self._binding_key, name))
+        return sorted(_bytes(text) if db < 0 else b"0:%d:%b" % (db, _bytes(text)) for db, text in rows if db != own)
 
     def _inspect(self, name: Name) -> None:
         if self._layout is None or is_stale(self._layout):

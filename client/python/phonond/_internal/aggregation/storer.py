@@ -24,6 +24,7 @@ from .cluster import Cluster, is_reply
 from .guard import Claim, Guard
 from .rows import Page
 from .sql import Target, Transaction
+from .verdicts import Verdicts
 from .waiter import Waiter
 from .writer import History, Rejections, Writer, bisect
 
@@ -69,7 +70,7 @@ class Storer:
 
     def __init__(self, cluster: Cluster, destination: Destination, loop: Callable[[], Loop]) -> None:
         self.background = Background("aggregator storer", self._step)
-        self.failure = ""  # why storing fails, as last reported
+        self.verdicts = Verdicts(cluster, self.background.wake)
         self._cluster = cluster
         self._destination = destination
         self._loop = loop
@@ -153,7 +154,7 @@ class Storer:
 
     def _step(self) -> Optional[float]:
         try:
-            with self._storing:
+            with self.verdicts.round() as asked, self._storing:
                 if self._leaving:
                     return None
                 self._overdue = [each for each in self._overdue if not each.ended.wait(0)]
@@ -162,16 +163,16 @@ class Storer:
                 claim = self._claim()
                 if claim.token:
                     self._store(claim, float("inf"))
-                elif not claim.oldest and now() >= self._check_at and self._check_guard(float("inf")):
+                elif (asked or not claim.oldest) and now() >= self._check_at and self._check_guard(float("inf")):
                     return 0.0
         except (PhononError, redis.RedisError) as error:
-            if str(error) != self.failure:
+            if str(error) != self.verdicts.failure:
                 self._cluster.report(error)
-            self.failure = str(error)
+            self.verdicts.failure = str(error)
             return min(self._destination.every, POLL_INTERVAL)
 
         if claim.token or not claim.oldest:
-            self.failure = ""
+            self.verdicts.failure = ""
         return 0.0 if claim.token else min(claim.delay or self._destination.every, jitter(POLL_INTERVAL))
 
     def _claim(self) -> Claim:
@@ -187,6 +188,7 @@ class Storer:
                 lease.end(SessionLostError(f"session expired or closed: {error}"))
                 continue
 
+            self.verdicts.note_oldest(reply[1])
             if reply[0] == b"claimed":
                 return Claim(*reply[1:6])
             return Claim(oldest=reply[1], newest=reply[2], delay=reply[3] / 1000)
@@ -204,8 +206,10 @@ class Storer:
             try:
                 with closing(Waiter(self._loop(), self._destination.timeout)) as wait:
                     with self._destination.transaction(self._cluster, wait) as transaction:
-                        self._guard.check_at_start(transaction.begin())
+                        if self._guard.check_at_start(transaction.begin()):
+                            self.verdicts.note_match(0)
             except BaseException as error:  # no rows depend on it, and their attempts report the cause
+                self.verdicts.note_error(error, 0)
                 self._check_failure = f"{type(error).__name__}: {error}"
                 logger.info("cannot check the guard of the aggregator %s: %r", self._cluster.schema.name, error)
                 unsuitable = isinstance(error, ConfigError) and not callable(self._destination.target)
@@ -240,8 +244,9 @@ class Storer:
                 self._overdue.append(attempt)
                 break
         if attempt.error is None:
-            return
+            return self.verdicts.note_match(claim.oldest)
 
+        self.verdicts.note_error(attempt.error, claim.oldest)
         mismatch = isinstance(attempt.error, MismatchError)
         text = str(attempt.error) if mismatch else f"{type(attempt.error).__name__}: {attempt.error}"
         with suppress(PhononError, redis.RedisError):  # the next claim replaces this one anyway

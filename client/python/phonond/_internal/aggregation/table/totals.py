@@ -7,6 +7,7 @@ rather than stored, or its dead letter retried and stored, so the cluster is the
 
 import math
 import shlex
+import time
 from decimal import Decimal
 from operator import itemgetter
 from typing import Any, Callable, List, NamedTuple, Optional, Sequence, Tuple
@@ -21,12 +22,16 @@ from ..cluster import Cluster, is_reply
 from ..errors import UnfitError
 from ..rows import Row
 from ..session import Session
+from ..verdicts import Verdicts
 from .catalog import Name
 from .columns import Column
 from .layout import read_layout
 from .readers import Readers
 from .spellings import Spellings
 from .statements import Table, is_stale
+
+# How often get asks while it waits for the storer's first verdict, in seconds.
+_VERDICT_INTERVAL = 0.2
 
 _Rows = List[List[Any]]  # oldest first: a generation, then the cell of each field
 
@@ -66,8 +71,9 @@ class _Answer(NamedTuple):
 class Totals:
     """After a fork, create a new one."""
 
-    def __init__(self, cluster: Cluster, connect: Callable[[], Any], name: Name) -> None:
+    def __init__(self, cluster: Cluster, connect: Callable[[], Any], name: Name, verdicts: Verdicts) -> None:
         self._cluster = cluster
+        self._verdicts = verdicts
         self._schema = cluster.schema
         self._name = name
         self._readers = Readers(connect, cluster.client.timeout)
@@ -77,6 +83,15 @@ class Totals:
         self._readers.close()
 
     def get(self, key: Key, loop: Loop) -> Optional[Row]:
+        try:
+            return self._get(key, loop)
+        except MismatchError:
+            if not self._verdicts.stores:
+                raise
+        self._verdicts.hurry()  # after a resolution, the guard matches once the storer has run
+        return self._get(key, loop)
+
+    def _get(self, key: Key, loop: Loop) -> Optional[Row]:
         cell = encode(key)
         end = now() + self._cluster.client.timeout
         reply = self._ask(cell)
@@ -101,12 +116,29 @@ class Totals:
             later = self._ask(cell) if covered or guard >= reply.open_generation else reply
             if guard >= later.open_generation:
                 raise self._mismatch(f"was written by another cluster: this one has not stored its guard's {guard}")
+            if refusal := self._verdicts.refused():
+                raise refusal
+            # While the cluster has stored nothing, only the binding tells whose guard this is. A storer reads that.
+            if guard and not reply.lowest and self._verdicts.awaited:
+                self._await_verdict(end)
+                reply = self._ask(cell)
+                continue
             if later.moved == reply.moved:
                 return self._total(answer, [row for row in rows if row[0] > guard], letters, reply.tags.decode())
             if now() >= end:
                 raise NotAppliedError(f"rows of {self._schema.name} were deferred, set aside or retried during each "
                                       "attempt to read a total")
             reply = later
+
+    def _await_verdict(self, end: float) -> None:
+        """Waits a little for the storer's first verdict. From the end on, it raises if there is none."""
+        self._verdicts.hurry()
+        if refusal := self._verdicts.refused():
+            raise refusal
+        if self._verdicts.awaited:
+            if now() >= end:
+                raise self._verdicts.explain("the totals are")
+            time.sleep(_VERDICT_INTERVAL)
 
     def _read(self, key: Key, cell: bytes, reply: _Unstored, loop: Loop) -> _Answer:
         def read(session: Session) -> _Answer:
@@ -150,7 +182,8 @@ class Totals:
         if guard < 0:
             raise self._mismatch(f"holds a part of generation {-guard}, because a store has committed too early")
         if guard < lowest:
-            raise self._mismatch(f"is behind the cluster: its guard is at {guard}, but {lowest} was stored")
+            raise self._mismatch(f"is behind the cluster: its guard is at {guard}, but {lowest} was stored, so it may "
+                                 "be a replica that lags")
 
     def _ask(self, cell: bytes) -> _Unstored:
         try:
@@ -165,8 +198,8 @@ class Totals:
 
     def _mismatch(self, problem: str) -> MismatchError:
         name = self._schema.name
-        return MismatchError(f"the database of {name} {problem}. Connect to the right one, not to a replica that "
-                             f'lags, or see "phononctl records resolve {shlex.quote(name)}"')
+        return MismatchError(f"the database of {name} {problem}. Connect to the right one, or see "
+                             f'"phononctl records resolve {shlex.quote(name)}"')
 
     def _merge(
         self, table: Table, stored: Optional[Sequence[Any]], unstored: List[List[bytes]], tags: str,
