@@ -11,7 +11,7 @@ import (
 func TestRefusalIsListedOnRequestAndCountedUntilItExpires(t *testing.T) {
 	r := newHarness(t)
 	r.do("AGG.DECLARE", "views", "n", "sum")
-	r.do("AGG.BIND", "views", "table:a")
+	r.do("AGG.BIND", "views", "unguarded")
 	r.do("AGG.BIND", "views", "table:b")
 	refused := r.do("AGG.BIND", "views", "table:c")
 	wantCounts := func(want int) {

@@ -177,13 +177,21 @@ func (t table) marks(ctx context.Context) (map[string]int64, error) {
 	return marks, rows.Err()
 }
 
-// raiseMark writes a mark. Under REPEATABLE READ, PostgreSQL refuses that if a concurrent transaction has just written
-// it, which serves as well.
+// raiseUnlockedMark does not wait for a transaction that is writing the same mark, whose commit may hang.
+var raiseUnlockedMark = strings.Replace(advance, "VALUES ($1, $2, $3)", `SELECT $1::integer, $2::text, $3::bigint
+WHERE pg_try_advisory_xact_lock('phonond_generations'::regclass::integer, hashtext($2))`, 1)
+
+// raiseMark writes a mark, unless a concurrent transaction does, which serves as well. Under REPEATABLE READ,
+// PostgreSQL reports one that has just committed as an error.
 func (t table) raiseMark(ctx context.Context, name string, value int64) error {
+	if !t.postgres {
+		_, err := t.tx.ExecContext(ctx, advance, marksDB, name, value)
+		return err
+	}
 	if _, err := t.tx.ExecContext(ctx, "SAVEPOINT phonond_mark"); err != nil {
 		return err
 	}
-	_, err := t.tx.ExecContext(ctx, advance, marksDB, name, value)
+	_, err := t.tx.ExecContext(ctx, raiseUnlockedMark, marksDB, name, value)
 	var state interface{ SQLState() string }
 	if errors.As(err, &state) && state.SQLState() == serializationFailure {
 		_, err = t.tx.ExecContext(ctx, "ROLLBACK TO phonond_mark")

@@ -178,9 +178,12 @@ class _Table:
     async def raise_mark(self, name: str, value: int) -> None:
         if self._dialect.sqlite:
             return await self.execute(_ADVANCE, _MARKS_DB, name, value)
-        # Under REPEATABLE READ, PostgreSQL refuses the write if a concurrent transaction has just made it, which serves
-        # as well. A savepoint could not be rolled back in pipeline mode. A block takes no parameters.
-        statement = _ADVANCE.replace("?, ?, ?", f"{_MARKS_DB}, '{quote(name, safe='/%+')}', {value:d}")
+        # A concurrent transaction that writes the mark serves as well. Its commit may hang, so this one does not wait.
+        # Under REPEATABLE READ, PostgreSQL reports one that has just committed as an error, and a savepoint could not
+        # be rolled back in pipeline mode. A block takes no parameters.
+        literal = f"'{quote(name, safe='/%+')}'"
+        unlocked = f"pg_try_advisory_xact_lock('phonond_generations'::regclass::integer, hashtext({literal}))"
+        statement = _ADVANCE.replace("VALUES (?, ?, ?)", f"SELECT {_MARKS_DB}, {literal}, {value:d} WHERE {unlocked}")
         block = f"DO $$ BEGIN {statement}; EXCEPTION WHEN serialization_failure THEN NULL; END $$"
         await self._call(self._commands.execute, block)
 
