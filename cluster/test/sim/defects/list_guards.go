@@ -46,7 +46,7 @@ var Guards = []Defect{
 	{
 		Name: "source-head", What: "readers get no samples of a source's first events",
 		File: "fsm/coord_agg_sources.go", Sign: "other file",
-		Edits: []Edit{{"resp.Str(f.HeadText())", `resp.Str("")`}},
+		Edits: []Edit{{"source := resp.List(", "if name[0] == 'f' { f.Head = nil }; source := resp.List("}}, // not a log's
 	},
 	{
 		Name: "source-tail", What: "readers get no sample of a source's last event",
