@@ -73,10 +73,10 @@ func (m mariaDB) copy(ctx context.Context, from, to string) error {
 		CREATE TABLE %[2]s.phonond_aggregators LIKE %[1]s.phonond_aggregators`, from, to)), m.restore(ctx, to, from))
 }
 
-// restore locks both guards first, which keeps the workers out until it commits.
+// restore locks both guards first, as the workers do, which keeps them out until it commits.
 func (m mariaDB) restore(ctx context.Context, name, from string) error {
 	return m.exec(ctx, name, fmt.Sprintf(`BEGIN;
-		UPDATE phonond_aggregators SET generation = 0;
+		UPDATE phonond_aggregators SET generation = 0 WHERE db >= 0;
 		REPLACE INTO phonond_aggregators SELECT * FROM %[1]s.phonond_aggregators;
 		DELETE FROM totals;
 		INSERT INTO totals SELECT * FROM %[1]s.totals;

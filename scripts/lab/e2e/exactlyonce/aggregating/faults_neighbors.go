@@ -55,7 +55,11 @@ func (t *trial) devFirst(ctx context.Context) error {
 	if err := errors.Join(err, t.startOwnWorkers(ctx)); err != nil {
 		return err
 	}
-	return t.refuseAndResolve(ctx, foreign, contents, "--accept")
+	if err := t.refuseAndResolve(ctx, foreign, contents, "--accept"); err != nil {
+		return err
+	}
+	defer t.markLogsRead() // a worker reports its refusal until that generation is stored
+	return t.awaitProgress(ctx)
 }
 
 // undisturbed fails if a worker has asked for a command, other than one that was run.
