@@ -297,6 +297,8 @@ func (m *machine) recoverPanic(cmd *commandDef, reply *resp.Value) {
 	case nil:
 	case overLimit:
 		*reply = resp.Value{}
+	case tooManyLookups:
+		*reply = errtext.TooManyLookups
 	default:
 		m.onPanic(cmd.Name, p)
 		*reply = resp.ErrInternal

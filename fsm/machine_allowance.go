@@ -20,8 +20,8 @@ import (
 const (
 	// unackedFactor gives the size of a proposer's cached replies, 8 MiB, above which its large calls are postponed.
 	unackedFactor = 32
-	// entryWorkFactor gives the [costOf] an entry's calls, 16 MiB, above which its further large calls are postponed.
-	// That bounds how long a pipeline delays other clients.
+	// entryWorkFactor gives the [meter.cost] of an entry's calls, 16 MiB, above which its further large calls are
+	// postponed. That bounds how long a pipeline delays other clients.
 	entryWorkFactor = 64
 	// smallDivisor gives what a request may allocate and reply, 4 KiB, without counting as large. Each call adds
 	// [smallReply].
@@ -35,8 +35,8 @@ const (
 	minWork = 64 << 20
 	// maxWriteReply keeps a cached reply below the length at which a snapshot's reader takes a string for corrupt.
 	maxWriteReply = 448 << 20
-	// maxTransactionCost bounds the [costOf] a transaction's calls, which keep the group from all other work. That is
-	// about two million elements of new collections. One call may exceed it, if only small ones follow.
+	// maxTransactionCost bounds the [meter.cost] of a transaction's calls, which keep the group from all other work. That
+	// is about two million elements of new collections. One call may exceed it, if only small ones follow.
 	maxTransactionCost = 256 << 20
 	// freeScriptBytes is the size up to which the script cache grows on a full node, so that locks can be released.
 	freeScriptBytes = 1 << 20
@@ -60,6 +60,8 @@ type limits struct {
 	work int64
 	// contended means that work is what a small request may use, because others have taken their turn first.
 	contended bool
+	// timed means that lookups count against work too, as they do if it is contended.
+	timed bool
 	// onlyReads exempts writes, because [applying.checkTransaction] has admitted them.
 	onlyReads bool
 	// startBytes is the size of the data before a transaction. It is 0 for a single call.
@@ -89,7 +91,7 @@ func (a *applying) limitsFor(o *proposer, calls int) limits {
 	return l
 }
 
-// entrySpent reports whether the entry's calls have allocated so much that further large ones must wait.
+// entrySpent reports whether the entry's calls have done so much that further large ones must wait.
 func (a *applying) entrySpent() bool {
 	return !a.legacyPostponesNothing() && a.worked > entryWorkFactor*a.cfg.ReadReplyBytes
 }
@@ -110,7 +112,7 @@ func (m *machine) ReplyLimit(proposer uint64, calls int) int64 {
 	return m.smallRequest(calls)
 }
 
-// spend deducts the memory of a reply that the request keeps.
+// spend deducts what a call of the request has used.
 func (l *limits) spend(bytes int64) {
 	if l.work != 0 {
 		l.work = max(l.work-bytes, 1)
@@ -125,10 +127,17 @@ func (a *applying) callLimits(l limits, cmd *commandDef, kind oplog.RequestKind,
 	case cmd.Write != nil && l.onlyReads:
 		return limits{}
 	case cmd.Write == nil && !a.legacyPostponesNothing() && (kind == oplog.Run || readBudget < 0):
-		if most := max(memoryPerByte*readBudget, 1); l.work == 0 || most < l.work {
-			l.work = most
-		}
+		return l.atMost(max(memoryPerByte*readBudget, 1))
 	}
+	return l
+}
+
+// atMost returns the limits of a read that is worth only the given [meter.effort].
+func (l limits) atMost(effort int64) limits {
+	if l.work == 0 || effort < l.work {
+		l.work = effort
+	}
+	l.timed = true
 	return l
 }
 
@@ -246,29 +255,24 @@ func (a *applying) checkTransaction(calls []command.Call, l limits) Refusal {
 		}
 		reply := c.run(cmd, &calls[i])
 		a.examined += c.meter.examined
-		a.worked += costOf(cmd, c.meter.effort())
+		a.worked += c.meter.cost(cmd)
 		switch {
 		case c.refused != NotRefused:
 			return c.refused
 		case cost > maxTransactionCost && c.meter.effort() > largeCall:
 			return tooCostly
 		}
-		cost += costOf(cmd, c.meter.effort())
+		cost += c.meter.cost(cmd)
 		c.limits.spend(ReplyMemory(reply))
+		if l.contended {
+			c.limits.spend(c.meter.cost(cmd))
+		}
 	}
 	return NotRefused
 }
 
 // largeCall is the [meter.effort] above which a call may not follow once its transaction has exceeded [maxTransactionCost].
 const largeCall = 64 << 10
-
-// costOf estimates the time of a call from its effort. Copying a string is far faster than building a collection.
-func costOf(cmd *commandDef, effort int64) int64 {
-	if cmd.Group == "string" || cmd.Group == "bitmap" || cmd.Group == "hyperloglog" {
-		return effort / 64
-	}
-	return effort
-}
 
 // The most that a command for which [isProportional] holds can add: a fixed amount, as for a HyperLogLog that becomes
 // dense, and a multiple of each argument with its overhead.

@@ -12,6 +12,7 @@ import (
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/feature"
+	"phonond/redisproto/replybudget"
 	"phonond/redisproto/resp"
 )
 
@@ -299,6 +300,80 @@ func TestCostlyPipelineYieldsToOtherRequests(t *testing.T) {
 			t.Errorf("request %d: got %s, want %s", i, got, want)
 		}
 	}
+}
+
+// harnessWithLongScans has values on which each of longScans takes several thousand lookups, and allocates little.
+func harnessWithLongScans(t *testing.T) *harness {
+	r := harnessWithLargeValues(t, 5000)
+	r.fill("ZADD", "other", 5000)
+	r.fill("RPUSH", "long", 100_000)
+	r.do("SETBIT", "zeros", "4000000", "0")
+	r.do("PFADD", "hll", "a")
+	r.do("PFDEBUG", "TODENSE", "hll")
+	r.do("ZADD", "far", "1", "none")
+	return r
+}
+
+var longScans = []string{
+	"ZINTERCARD 2 z s", "ZINTERSTORE d 2 z s", "ZDIFFSTORE d 2 other other", "SINTERCARD 2 s s2",
+	"ZINTERCARD 2 z s LIMIT 1", "LPOS long none", "LREM long 0 none", "BITCOUNT zeros", "BITPOS zeros 1",
+	"BITOP OR d" + strings.Repeat(" a", 400), "PFCOUNT" + strings.Repeat(" hll", 30),
+	"GEOSEARCH z FROMLONLAT 1.1 1.5 BYBOX 1 200 km", "XPENDING x g IDLE 100000000 - + 1",
+}
+
+func TestScansThatAllocateNothingYieldToOtherRequests(t *testing.T) {
+	r := harnessWithLongScans(t)
+	r.m.cfg.ReadReplyBytes = 4 << 10 // an entry may make 4096 lookups
+	for _, line := range longScans {
+		pipeline := append([]string{"SET k v"}, slices.Repeat([]string{line}, 4)...)
+		outcomes := r.apply(r.unacked(oplog.Run, pipeline...), r.unacked(oplog.Run, "SET k v", "BITCOUNT k"))
+		if got := verdicts(outcomes[0].Replies); got != "yy..." && got != "y...." {
+			t.Errorf("%.50s: got %s, want all but one postponed", line, got)
+		}
+		if got := verdicts(outcomes[1].Replies); got != "yy" {
+			t.Errorf("%.50s: the small request after it got %s", line, got)
+		}
+	}
+}
+
+func TestSmallScansOfAContendedRequestAddUp(t *testing.T) {
+	r := harnessWithLongScans(t)
+	r.m.cfg.ReadReplyBytes = 4 << 10
+	scans := slices.Repeat([]string{"ZDIFFSTORE d 2 far far", "LREM l 0 none"}, 500) // each is below the request's share
+	outcomes := r.apply(r.unacked(oplog.Run, "LREM long 0 none"), r.unacked(oplog.Run, scans...))
+	if ran := strings.Count(verdicts(outcomes[1].Replies), "y"); ran == 0 || ran > 10 {
+		t.Errorf("%d calls ran, want a few", ran)
+	}
+}
+
+func TestTransactionSkipsLargeReadsOnceItHasScannedEnough(t *testing.T) {
+	r := newHarness(t)
+	r.fill("ZADD", "z", 20_000)
+	costly := "ZDIFF 121 z z" + strings.Repeat(" missing", 119)
+	replies := r.apply(r.unacked(oplog.Exec, "SET k v", costly, costly, costly, "ZCARD z"))[0].Replies
+	wantReply(t, replies[2], resp.List())
+	wantReply(t, replies[3], errtext.ReadDropped)
+	wantReply(t, replies[4], resp.Int(20_000))
+}
+
+func TestIntersectionsWithALimitCountOnlyWhatTheyVisit(t *testing.T) {
+	r := newHarness(t)
+	r.fill("SADD", "s", 20_000)
+	r.fill("ZADD", "z", 20_000)
+	for _, line := range []string{"SINTERCARD 2 s s LIMIT 1", "ZINTERCARD 2 z z LIMIT 1"} {
+		r.expect(strings.Repeat("y", 201), oplog.Exec, append(slices.Repeat([]string{line}, 200), "SET k v")...)
+	}
+}
+
+func TestCommandWithTooManyLookupsIsRefused(t *testing.T) {
+	r := newHarness(t)
+	r.fill("ZADD", "z", 20_000)
+	r.do("SET", "d", "v")
+	keys := slices.Repeat([]string{"z"}, 2000)
+	wantReply(t, r.do(append([]string{"ZUNIONSTORE", "d", "2000"}, keys...)...), errtext.TooManyLookups)
+	wantReply(t, r.do("GET", "d"), resp.Str("v"))
+	read := parseCalls("ZINTERCARD 2000 " + strings.Join(keys, " "))
+	wantReply(t, r.m.ReadAll(read, replybudget.Claim{})[0], errtext.TooManyLookups)
 }
 
 func TestPreviewGivesUpOnEntriesThatAllocateMuch(t *testing.T) {

@@ -35,7 +35,7 @@ const (
 type applying struct {
 	*machine
 	allowance oplog.Allowance
-	worked    int64 // the [costOf] the entry's calls so far
+	worked    int64 // the [meter.cost] of the entry's calls so far
 	examined  int64 // what its searches have examined so far
 	outcomes  []Outcome
 	waiters   []waiter // blocked calls of this entry, in serving order
@@ -222,7 +222,12 @@ func (a *applying) execute(r *oplog.Request, l limits) Outcome {
 		}
 		a.atomic = r.Kind == oplog.Exec || r.Kind == oplog.Effects
 		writes := cmd.Write != nil
-		reply := a.call(cmd, &r.Calls[i], a.callLimits(l, cmd, r.Kind, readBudget))
+		bounds := a.callLimits(l, cmd, r.Kind, readBudget)
+		onlySmall := !writes && readBudget >= 0 && readCost > maxTransactionCost && !a.legacyPostponesNothing()
+		if onlySmall {
+			bounds = bounds.atMost(largeCall)
+		}
+		reply := a.call(cmd, &r.Calls[i], bounds)
 		a.atomic = false
 		if a.refused != NotRefused && r.Kind == oplog.Run && (a.refused == Postponed || !writes) {
 			break // a read that is sent again needs no entry
@@ -238,26 +243,27 @@ func (a *applying) execute(r *oplog.Request, l limits) Outcome {
 		wrote = wrote || writes
 
 		if !writes {
+			readCost += a.meter.cost(cmd)
+			costly := onlySmall && a.refused != NotRefused
 			readBudget -= a.canonical(reply).Size()
-			costly := readCost > maxTransactionCost && a.meter.effort() > largeCall && !a.legacyPostponesNothing()
-			readCost += costOf(cmd, a.meter.effort())
-			if a.refused != NotRefused || costly {
+			if a.refused != NotRefused && !costly {
 				readBudget = -1
 			}
-			if readBudget < 0 {
-				if r.Kind == oplog.Run {
-					break
+			if readBudget < 0 && r.Kind == oplog.Run {
+				break
+			}
+			// Any other request cannot be split, so the client will not get this reply. Later writes might then delete
+			// data that it has never seen, as in LRANGE followed by DEL. The whole request therefore fails, provided
+			// that it has not written yet.
+			if costly || readBudget < 0 {
+				dropped, failure := errtext.ReplyDropped, errtext.RepliesTooLong
+				if costly {
+					dropped, failure = errtext.ReadDropped, errtext.TransactionTooCostly
 				}
-				// The request cannot be split, so the client will not get this reply. Later writes might then delete
-				// data that it has never seen, as in LRANGE followed by DEL. The whole request therefore fails,
-				// provided that it has not written yet.
 				if !wrote && !a.legacyWritesAfterDroppedReply() && slices.ContainsFunc(r.Calls[i:], a.writes) {
-					if costly {
-						return failAll(r, errtext.TransactionTooCostly)
-					}
-					return failAll(r, errtext.RepliesTooLong)
+					return failAll(r, failure)
 				}
-				reply = errtext.ReplyDropped
+				reply = dropped
 			}
 		}
 		if r.Kind != oplog.Effects { // a script has used these replies already, and all together may be huge
@@ -267,7 +273,7 @@ func (a *applying) execute(r *oplog.Request, l limits) Outcome {
 			}
 		}
 		if l.contended {
-			l.spend(ReplyMemory(reply))
+			l.spend(ReplyMemory(reply) + a.meter.cost(cmd))
 		} else if r.Kind == oplog.Run && a.entrySpent() {
 			l.work, l.contended = a.smallRequest(len(r.Calls)-i), true
 		}
@@ -294,7 +300,7 @@ func (a *applying) call(cmd *commandDef, c *command.Call, l limits) resp.Value {
 	a.limits = l
 	reply := a.run(cmd, c)
 	a.limits = limits{}
-	a.worked += costOf(cmd, a.meter.effort())
+	a.worked += a.meter.cost(cmd)
 	a.examined += a.meter.examined
 	if cmd.Write != nil {
 		a.sum.reply(a.canonical(reply))

@@ -16,7 +16,7 @@ import (
 func (m *machine) run(cmd *commandDef, c *command.Call) (reply resp.Value) {
 	m.undeclared = nil
 	m.refused = NotRefused
-	m.meter = meter{limit: m.limits.workFor(cmd), shared: m.chargesLeft}
+	m.meter = meter{limit: m.limits.workFor(cmd), timed: m.limits.timed || m.limits.contended, shared: m.chargesLeft}
 	if !cmd.ArityOK(len(c.Args)) {
 		return resp.ErrArity(cmd.Name)
 	}
@@ -34,6 +34,9 @@ func (m *machine) run(cmd *commandDef, c *command.Call) (reply resp.Value) {
 		case nil:
 		case overLimit:
 			reply = t.refuse(m.limits.overworked())
+		case tooManyLookups:
+			t.finishEdit(false)
+			reply = errtext.TooManyLookups
 		default:
 			t.finishEdit(false)
 			m.onPanic(cmd.Name, p)

@@ -20,5 +20,8 @@ func (m *machine) legacyWritesAfterDroppedReply() bool { return m.level < oldlev
 // Up to 0.7.0: no call is postponed or aborted for its memory.
 func (m *machine) legacyPostponesNothing() bool { return m.level < feature.Allowances }
 
+// Up to 0.7.0: a command may make any number of lookups.
+func (v *view) legacyUnlimitedLookups() bool { return !v.hasLevel(feature.Allowances) }
+
 // Up to 0.7.0: an in-place restore rejects a SORT only for the keys that it names, and not for those of its patterns.
 func (m *machine) legacyUnfencedPatterns() bool { return m.level < feature.Patterns }

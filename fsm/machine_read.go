@@ -15,7 +15,13 @@ type reading struct {
 	claim   replybudget.Claim
 	granted int64 // what the claim's hold has granted so far
 	ceiling int64 // the most that the batch may use up to the current call, or 0 for no limit
+	effort  int64 // the time that the batch has taken, in the unit of [meter.effort]
+	hasTurn bool
 }
+
+// quickReadFactor times [Config.ReadReplyBytes], 512 KiB, is the effort above which a batch needs a turn on a CPU. That
+// is about a millisecond.
+const quickReadFactor = 2
 
 // minSpare is the least that a reading asks for beyond its need, so that most batches ask only once.
 const minSpare = 4 << 10
@@ -51,6 +57,22 @@ func (r *reading) raiseLimit() bool {
 	return true
 }
 
+// spend accounts for the time of what the batch is about to do, and reports whether it may go on. r is nil in the log.
+func (r *reading) spend(effort int64) bool {
+	if r == nil {
+		return true
+	}
+	r.effort += effort
+	switch {
+	case r.ceiling != 0 && r.effort > r.ceiling:
+		return false
+	case r.hasTurn || r.effort <= quickReadFactor*r.view.untracked.cfg.ReadReplyBytes:
+		return true
+	}
+	r.hasTurn = r.claim.Hold.TakeTurn()
+	return r.hasTurn
+}
+
 // run returns what execute replies to each call. It returns nil if execute fails, or if the replies do not fit. If the
 // claim lets it stop early, the calls that do not fit get zero replies instead. Only the result remains charged.
 //
@@ -60,6 +82,9 @@ func (r *reading) run(calls []command.Call, execute func(*view, command.Call) (r
 	kept := int64(0)
 	defer func() {
 		r.claim.Hold.Refund(r.granted - kept)
+		if r.hasTurn && r.claim.Large > 0 { // otherwise the batch may be a part of one command, whose others need it too
+			r.claim.Hold.EndTurn()
+		}
 		*r = reading{}
 		readings.Put(r)
 	}()
@@ -67,7 +92,7 @@ func (r *reading) run(calls []command.Call, execute func(*view, command.Call) (r
 		if i == r.claim.Large {
 			r.ceiling, r.meter.limit = r.claim.Part, 0
 		}
-		r.view.db = c.DB
+		r.view.db, r.meter.compared = c.DB, 0
 		reply, ok := execute(&r.view, c)
 
 		r.meter.used = kept // temporary data is garbage by now

@@ -93,6 +93,32 @@ func TestBatchOfReadsStopsAtItsClaim(t *testing.T) {
 	}
 }
 
+func TestSlowReadNeedsATurn(t *testing.T) {
+	r := harnessWithLongScans(t)
+	r.m.cfg.ReadReplyBytes = 4 << 10
+	budget := replybudget.New(func() replybudget.Limits { return replybudget.Limits{Total: 1 << 30, Turns: 1} }, nil)
+	other := budget.NewHold(1)
+	answers := func(line string) bool {
+		hold := budget.NewHold(1)
+		defer hold.Release()
+		return r.m.ReadAll(parseCalls(line), hold.Next(1)) != nil
+	}
+	for _, line := range []string{"ZINTERCARD 2 z s", "XRANGE x - +", "KEYS *none*"} {
+		if !other.TakeTurn() || answers(line) || !answers("LRANGE l 0 9") {
+			t.Errorf("while another read had the turn, %s ran, or a quick read did not", line)
+		}
+		if other.EndTurn(); !answers(line) {
+			t.Errorf("%s did not get the free turn", line)
+		}
+	}
+}
+
+func TestNoOpsWithLongScansAreLeftToTheLog(t *testing.T) {
+	if harnessWithLongScans(t).m.NoOps(parseCalls("SETNX a v", "BITCOUNT zeros"), 1000) != nil {
+		t.Error("a long scan ran while no entry could be applied")
+	}
+}
+
 func TestNoOpsWithLargeRepliesAreLeftToTheLog(t *testing.T) {
 	r := harnessWithLargeValues(t, 100)
 	if r.m.NoOps(parseCalls("SETNX a v", "HLEN h"), 1000) == nil {

@@ -19,8 +19,11 @@ const (
 
 // examine accounts for a name that a search looks at.
 func (v *view) examine(name string) {
-	if v.meter != nil {
-		v.meter.examined += nameCost + int64(len(name))
+	if m, cost := v.meter, nameCost+int64(len(name)); m != nil {
+		m.examined += cost
+		if !m.reading.spend(cost) {
+			panic(overLimit{})
+		}
 	}
 }
 

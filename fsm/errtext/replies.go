@@ -20,7 +20,13 @@ var SearchesTooLong = reply("ERR the transaction was not applied: its searches e
 var TransactionNoMemory = reply("OOM the transaction was not applied: it needs more memory than is free below 'maxmemory'", "OOM")
 
 // TransactionTooCostly is the reply to each command of a transaction that would hold up its group for too long.
-var TransactionTooCostly = reply("ERR the transaction was not applied: its commands copy or build too much data, and would delay other clients; split it", "ERR")
+var TransactionTooCostly = reply("ERR the transaction was not applied: its commands scan or build too much data, and would delay other clients; split it", "ERR")
+
+// ReadDropped replaces the reply to a large read once those of its transaction have taken too long.
+var ReadDropped = reply("ERR the transaction ran, but not this command: its reads scan or build too much data; repeat the command alone", "ERR")
+
+// TooManyLookups is the reply to a command that would hold up its group for too long.
+var TooManyLookups = reply("ERR the command would make over 32 million lookups, and delay other clients; name fewer keys at a time", "ERR")
 
 // IdleTime is the reply to OBJECT IDLETIME.
 var IdleTime = reply("ERR idle time not tracked: phonond does not record when a key is read", "ERR")

@@ -5,11 +5,16 @@
 // Charging never blocks. If there is no room, the read is abandoned, which is safe because it has changed nothing. Its
 // hold then gives up its memory, waits for a reservation, and the read runs again. The reply to a write cannot be
 // abandoned, so it may overdraw the budget: the state machine limits those replies.
+//
+// A slow read also needs a turn on a CPU, for which it queues in the same way. Hundreds at once would keep Raft's
+// goroutines from running, and depose the leader.
 package replybudget
 
 import (
+	"cmp"
 	"errors"
 	"math"
+	"runtime"
 	"sync"
 )
 
@@ -20,7 +25,7 @@ var (
 	ErrTooLarge = errors.New("the reply exceeds the memory for replies")
 )
 
-// Limits are the sizes of a [Budget], in bytes.
+// Limits are the sizes of a [Budget], in bytes except for Turns.
 type Limits struct {
 	// Total bounds a large hold, and so the largest reply. Several together get half as much, which leaves room for
 	// their garbage.
@@ -33,12 +38,17 @@ type Limits struct {
 	// Free is what a hold may use without being charged, plus 1/freeCalls of that for each call. The limits on
 	// connections and their input bound the sum.
 	Free int64
+	// Turns is the number of slow reads that may run at once, or 0 for any.
+	Turns int64
 }
 
 const (
 	smallHolds = 16
 	freeCalls  = 64
 )
+
+// turns is twice the number of CPUs, because a read that has waited for its turn must first be confirmed again.
+var turns = 2 * int64(runtime.GOMAXPROCS(0))
 
 // LimitsFor returns the limits of a node with the given max_memory, which is 0 if there is none.
 func LimitsFor(maxMemory int64) Limits {
@@ -50,7 +60,7 @@ func LimitsFor(maxMemory int64) Limits {
 	if maxMemory == 0 {
 		total = math.MaxInt64 / 4
 	}
-	return Limits{Total: total, Part: min(total/32, 8<<20), Small: min(total/256, 8<<20), Free: 8 << 10}
+	return Limits{Total: total, Part: min(total/32, 8<<20), Small: min(total/256, 8<<20), Free: 8 << 10, Turns: turns}
 }
 
 // Budget is a node's memory for replies. A nil Budget has no limit.
@@ -60,6 +70,7 @@ type Budget struct {
 
 	mu           sync.Mutex
 	small, large lane
+	cpus         lane // a turn counts as one byte
 	usage        Usage
 	tickets      uint64 // counts the holds that have waited
 	// garbage is what the large lane has got back since its last collection. If the heap is crowded, it is not granted
@@ -116,7 +127,7 @@ func (b *Budget) Usage() Usage {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	u := b.usage
-	u.Waiting = len(b.small.queue) + len(b.large.queue)
+	u.Waiting = len(b.small.queue) + len(b.large.queue) + len(b.cpus.queue)
 	return u
 }
 
@@ -126,6 +137,8 @@ func (b *Budget) Usage() Usage {
 func (b *Budget) room(l *lane, held int64) int64 {
 	limits := b.limits()
 	switch {
+	case l == &b.cpus:
+		return cmp.Or(limits.Turns, math.MaxInt64) - l.used
 	case l == &b.small:
 		return smallHolds*limits.Small - l.used
 	case l.used == held:

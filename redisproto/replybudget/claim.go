@@ -5,8 +5,8 @@ import "context"
 // Claim says what a batch of reads may use. The zero Claim has no limit.
 type Claim struct {
 	Hold *Hold
-	// Part, unless 0, lets the batch stop early, before a reply that would take it above that many bytes, or for which
-	// Hold has no room. Otherwise all calls get replies, or none.
+	// Part, unless 0, lets the batch stop early: before a reply that would take it above that many bytes, or above the
+	// time to build them, or for which Hold has no room or turn. Otherwise all calls get replies, or none.
 	Part int64
 	// Large is the number of leading calls that are exempt from Part, so that a pipeline always advances.
 	Large int

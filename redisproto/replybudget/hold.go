@@ -22,6 +22,8 @@ type Hold struct {
 	lane   *lane  // where held is charged
 	held   int64  // at least used-free
 	kept   int64  // see Restart; charged to the small lane
+	slow   bool   // a read has asked for a turn, and may do so again
+	turn   bool   // see TakeTurn
 }
 
 // NewHold returns an open hold for a number of calls, or nil if b is nil.
@@ -55,7 +57,7 @@ func (h *Hold) Release() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.restart(0)
-	h.budget, h.ticket = nil, 0
+	h.budget, h.ticket, h.slow = nil, 0, false
 }
 
 // Restart returns all memory but kept bytes. Those belong to replies that cannot be sent before some that are still
@@ -64,7 +66,7 @@ func (h *Hold) Restart(kept int64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.restart(kept)
-	h.ticket = 0
+	h.ticket, h.slow = 0, false
 }
 
 func (h *Hold) restart(kept int64) {
@@ -186,7 +188,7 @@ func (h *Hold) Free(bytes int64) {
 	h.Trim()
 }
 
-// Trim returns the memory that is reserved but not charged.
+// Trim returns the memory that is reserved but not charged, and ends the turn.
 func (h *Hold) Trim() {
 	if h == nil {
 		return
@@ -197,6 +199,7 @@ func (h *Hold) Trim() {
 }
 
 func (h *Hold) trim() {
+	h.endTurn()
 	surplus, dropped := h.held-max(h.used-h.free, 0), h.peak-h.used
 	h.peak = h.used
 	if surplus <= 0 {
@@ -212,26 +215,28 @@ func (h *Hold) trim() {
 
 type noWaitKey struct{}
 
-// WithoutWaiting returns a context in which [Hold.Wait] fails at once. It is for a caller that has another hold.
+// WithoutWaiting returns a context in which [Hold.Wait] gets no memory. It is for a caller that has another hold.
 func WithoutWaiting(ctx context.Context) context.Context {
 	return context.WithValue(ctx, noWaitKey{}, true)
 }
 
 // Wait follows a refused charge. The caller must have dropped the replies that are charged. Wait returns their memory,
 // and blocks until it has reserved more than was refused. It fails with [ErrTooLarge], or with [ErrNoRoom] once ctx is
-// done.
+// done. For a slow read, it then waits for a turn. A hold that has a turn never waits, so that cannot deadlock.
 //
 // A read learns its size only as it runs. So the reservation is twice the size so far, which at most doubles the work.
 // A large one is at least an eighth of the budget, or many reads would start at once, and all run out halfway.
 func (h *Hold) Wait(ctx context.Context) error {
 	h.mu.Lock()
-	b, wanted, kept, ticket := h.budget, h.wanted, h.kept, h.ticket
+	b, wanted, kept, ticket, slow := h.budget, h.wanted, h.kept, h.ticket, h.slow
 	h.restart(kept)
 	h.mu.Unlock()
 	limits := b.Limits()
 	switch {
 	case wanted > limits.Total:
 		return ErrTooLarge
+	case wanted == 0 && slow:
+		return h.awaitTurn(ctx, b, ticket)
 	case ctx.Err() != nil || ctx.Value(noWaitKey{}) != nil:
 		return ErrNoRoom
 	case wanted == 0: // it was another node that had no room
@@ -247,9 +252,12 @@ func (h *Hold) Wait(ctx context.Context) error {
 	}
 
 	h.mu.Lock()
-	defer h.mu.Unlock()
 	h.restart(kept) // a late reply may have been charged meanwhile
 	h.lane, h.held, h.ticket = l, w.bytes, w.ticket
+	h.mu.Unlock()
+	if slow {
+		return h.awaitTurn(ctx, b, w.ticket)
+	}
 	return nil
 }
 

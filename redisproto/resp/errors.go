@@ -42,7 +42,7 @@ var (
 	ErrNoMemory      = Err("OOM command not allowed when used memory > 'maxmemory'.")
 	// ErrReplyTooLarge and ErrReplyMemoryBusy answer a read whose reply does not fit into a node's memory for replies.
 	ErrReplyTooLarge   = Err("ERR the reply is too large for the node's memory; read less at a time, or raise max_memory")
-	ErrReplyMemoryBusy = Err("TRYAGAIN the node's memory for replies is in use by other clients; nothing was applied")
+	ErrReplyMemoryBusy = Err("TRYAGAIN other clients' large reads use the node's memory or CPUs; nothing was applied")
 	// ErrVersionGated is the reply to a command that some nodes do not support yet. They would halt on its log
 	// entry.
 	ErrVersionGated = Err("ERR this command can be used when all nodes have been upgraded; phononctl status lists the older ones")

@@ -17,7 +17,7 @@ import (
 )
 
 // replyLimits leave room for one reply of hugeValue bytes, or for a few of largeValue.
-var replyLimits = replybudget.Limits{Total: 4 << 20, Part: 256 << 10, Small: 16 << 10, Free: 1 << 10}
+var replyLimits = replybudget.Limits{Total: 4 << 20, Part: 256 << 10, Small: 16 << 10, Free: 1 << 10, Turns: 1}
 
 const largeValue, hugeValue = 200 << 10, 3 << 20
 

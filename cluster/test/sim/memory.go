@@ -55,6 +55,7 @@ func randomReplyLimits(rng *rand.Rand, mayRefuse bool) replybudget.Limits {
 		Part:  logUniform[int64](rng, 512, 4<<10), // a part takes a round trip, and the checks read 160 keys at once
 		Small: logUniform[int64](rng, 64, 2<<10),
 		Free:  perhaps[int64](rng, 64, 1<<10),
+		Turns: 1,
 	}
 	if !mayRefuse {
 		l.Total = 256 << 20

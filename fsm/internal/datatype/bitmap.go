@@ -121,6 +121,7 @@ func bitopCmd(t Tx, args [][]byte) resp.Value {
 		return resp.Int(0)
 	}
 
+	t.Compare(len(sources) * (longest / bytesPerLookup))
 	result := ZeroExtend(t, sources[0], longest)
 	if combine == nil {
 		for i := range result {
@@ -208,6 +209,7 @@ func bitcountCmd(v View, args [][]byte) resp.Value {
 	default:
 		return resp.ErrSyntax
 	}
+	v.Compare(int(max(within.to-within.from, 0) / bitsPerByte / bytesPerLookup))
 	return resp.Int(countBits(s, within))
 }
 
@@ -255,7 +257,7 @@ func bitposCmd(v View, args [][]byte) resp.Value {
 	case within.from > within.to:
 		return resp.Int(-1)
 	}
-	at := findBit(s, within, bit == 1)
+	at := findBit(v, s, within, bit == 1)
 	if at < 0 && bit == 0 && endless {
 		at = int64(len(s)) * 8 // the first clear bit is the one just past the end of the string
 	}
@@ -294,12 +296,15 @@ func parseBitposRange(args [][]byte, n int) (r bitRange, endless bool, errReply 
 
 // findBit returns the position of the first bit of a range that is set, or clear if set is false.
 // It returns -1 if there is none.
-func findBit(s string, r bitRange, set bool) int64 {
+func findBit(v View, s string, r bitRange, set bool) int64 {
 	flip := byte(0xff)
 	if set {
 		flip = 0
 	}
 	for i := r.from >> 3; i <= r.to>>3; i++ {
+		if i%bytesPerLookup == bytesPerLookup-1 {
+			v.Compare(1)
+		}
 		if b := (s[i] ^ flip) & r.mask(i); b != 0 {
 			return i*8 + int64(bits.LeadingZeros8(b))
 		}

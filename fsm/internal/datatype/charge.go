@@ -3,10 +3,11 @@ package datatype
 import (
 	"phonond/fsm/internal/heapsize"
 	"phonond/fsm/internal/object"
+	"phonond/fsm/internal/packed"
 	"phonond/redisproto/resp"
 )
 
-// This file has the allocations that commands share, each with its call of [View.Charge].
+// This file has the allocations and scans that commands share, each with its call of [View.Charge] or [View.Compare].
 
 // Bytes of temporary data, per element.
 const (
@@ -14,6 +15,30 @@ const (
 	treeBytes    = 48 // a place in a new B-tree, for an element whose text is shared with the old one
 	numberBytes  = 24 // a score, a distance or a stream id as text
 )
+
+// What can be scanned in the time of one lookup: see [View.Compare].
+const (
+	elementsPerLookup = 16
+	bytesPerLookup    = 64
+)
+
+// scanned accounts for a scan of a list that has just reached its nth element.
+func scanned(v View, n int64) {
+	if n%elementsPerLookup == 0 {
+		v.Compare(1)
+	}
+}
+
+// compareMembers accounts for looking up the members of the smallest source in all sources. It returns the lookups that
+// must still be counted for each member, because a limit may end the search early. That depends on the order of the
+// members, which is the same on all replicas only if they are too many for a pack.
+func compareMembers(v View, members, sources int, limit int64) (each int) {
+	if limit != 0 && members > packed.MaxEntries {
+		return sources
+	}
+	v.Compare(members * sources)
+	return 0
+}
 
 // NewElems returns an empty list with room for n elements of a reply.
 func NewElems(v View, n int) []resp.Value {

@@ -128,6 +128,7 @@ func (q *geoSearch) find(v View) []geoResult {
 			if full() || m.Score >= scores.High {
 				return false
 			}
+			v.Compare(1)
 			p := geo.At(m.Score)
 			if distance, ok := q.area.Has(p); ok {
 				v.Charge(2 * geoResultBytes) // a slice that grows is copied

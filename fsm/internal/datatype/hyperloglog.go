@@ -137,6 +137,7 @@ func pfcountCmd(v View, args [][]byte) resp.Value {
 func unionSketches(v View, keys [][]byte) (values hyperloglog.Values, dense bool, errReply resp.Value) {
 	for _, key := range keys {
 		s, errReply := getSketch(v, key)
+		v.Compare(len(s) / bytesPerLookup)
 		switch {
 		case errReply.IsError():
 			return values, false, errReply

@@ -210,7 +210,10 @@ func lremCmd(t Tx, args [][]byte) resp.Value {
 	}
 	element, limit := string(args[3]), count
 	var found []int // positions of the matches, in search order
+	looked := int64(0)
 	visit := func(i int, e string) bool {
+		looked++
+		scanned(t, looked)
 		if e == element {
 			t.Charge(elementBytes)
 			found = append(found, i)
@@ -388,6 +391,7 @@ func listPositions(v View, l object.List, element string, rank, count, maxLen in
 			}
 		}
 		looked++
+		scanned(v, looked)
 		return (count == 0 || int64(len(found)) < count) && (maxLen == 0 || looked < maxLen)
 	})
 	return found

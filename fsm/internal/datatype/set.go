@@ -305,14 +305,17 @@ func sintercardCmd(v View, args [][]byte) resp.Value {
 	if !ok {
 		return resp.ErrWrongType
 	}
-	v.Compare(leastLen(sets) * len(sets))
+	each := compareMembers(v, leastLen(sets), len(sets), limit)
 	if !slices.ContainsFunc(sets, object.Set.Large) { // merging packs is faster than a lookup per member
 		return resp.Int64(min(int64(object.Intersect(sets, v.Hasher()).Len()), cmp.Or(limit, math.MaxInt64)))
 	}
 	n := int64(0)
-	object.EachCommon(sets, func(string) bool {
-		n++
-		return n != limit
+	object.EachOfSmallest(sets, func(common bool) bool {
+		v.Compare(each)
+		if common {
+			n++
+		}
+		return !common || n != limit
 	})
 	return resp.Int64(n)
 }

@@ -25,7 +25,8 @@ type View interface {
 	Charge(bytes int64)
 	// Examine accounts for the time that a scan spends on a name.
 	Examine(name string)
-	// Compare accounts for the time that set algebra spends on at most n lookups. n must not depend on encodings.
+	// Compare accounts for the time of at most n lookups, or of a scan that takes as long. It aborts a command that
+	// exceeds its limit. n must not depend on encodings.
 	Compare(n int)
 	// LegacyIgnoresSum reports whether AGGREGATE SUM leaves an earlier MIN or MAX in force.
 	LegacyIgnoresSum() bool

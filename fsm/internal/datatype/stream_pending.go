@@ -292,6 +292,7 @@ func xpendingCmd(v View, args [][]byte) resp.Value {
 	}
 	last, _ := g.Pending.Max()
 	var consumers []resp.Value
+	v.Compare(g.Consumers.Len() / elementsPerLookup)
 	for c := range g.Consumers.Scan {
 		if n := c.IDs.Len(); n > 0 {
 			consumers = AppendElem(v, consumers, resp.Strs(c.Name, strconv.Itoa(n)))
@@ -337,6 +338,7 @@ func listPending(v View, args [][]byte) resp.Value {
 		if to.Before(p.ID) || int64(len(list)) >= count {
 			return false
 		}
+		v.Compare(1)
 		if idleFor(v, p, minIdle) {
 			list = AppendElem(v, list, resp.List(
 				idReply(p.ID),

@@ -148,8 +148,10 @@ type zop func(v View, c *zcombination) object.ZSet
 
 func zunite(v View, c *zcombination) object.ZSet {
 	sums := object.NewScores(v.Hasher())
+	for _, src := range c.sources {
+		v.Compare(src.len()) // all in advance, so that a refusal is quick
+	}
 	for _, src := range c.bySize() {
-		v.Compare(src.len())
 		for m := range src.each {
 			f := src.weigh(m.Score)
 			if old := sums.Get([]byte(m.Name)); old != nil {
@@ -174,9 +176,10 @@ func zintersect(v View, c *zcombination) object.ZSet {
 // common returns the members that all sources have, with their combined scores.
 func (c *zcombination) common(v View) iter.Seq2[string, float64] {
 	sources := c.bySize()
-	v.Compare(sources[0].len() * len(sources))
+	each := compareMembers(v, sources[0].len(), len(sources), c.limit)
 	return func(yield func(name string, score float64) bool) {
 		sources[0].each(func(m object.Member) bool {
+			v.Compare(each)
 			sum := sources[0].weigh(m.Score)
 			for i := range sources[1:] {
 				src := &sources[1+i]

@@ -124,12 +124,11 @@ func bySize(sets []Set) []Set {
 	return sets
 }
 
-// EachCommon calls f for each member that all sets have, until f returns false. It visits the
-// members of the smallest set.
-func EachCommon(sets []Set, f func(member string) bool) {
+// EachOfSmallest tells f for each member of the smallest set whether all sets have it, until f returns false.
+func EachOfSmallest(sets []Set, f func(common bool) bool) {
 	sets = bySize(sets)
 	for member := range sets[0].Each {
-		if !slices.ContainsFunc(sets[1:], func(s Set) bool { return !s.Has([]byte(member)) }) && !f(member) {
+		if !f(!slices.ContainsFunc(sets[1:], func(s Set) bool { return !s.Has([]byte(member)) })) {
 			return
 		}
 	}
