@@ -11,7 +11,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"syscall"
 	"time"
 
@@ -82,7 +81,10 @@ func (m *Membership) findCluster(ctx context.Context) (*Genesis, error) {
 func (m *Membership) awaitCluster(ctx context.Context, path string) (*Genesis, error) {
 	var logged time.Time
 	for {
-		replies, missing := m.greetAll(ctx)
+		replies, missing, err := m.greetAll(ctx)
+		if err != nil {
+			return nil, err
+		}
 		g, err := m.decide(replies, missing)
 		if err != nil {
 			return nil, err
@@ -120,38 +122,52 @@ func (m *Membership) whyMissing(err error) string {
 	return ""
 }
 
-// greetAll greets all configured nodes concurrently. missing lists the addresses that did not respond.
-func (m *Membership) greetAll(ctx context.Context) (replies []hello, missing []string) {
-	var wg sync.WaitGroup
-	var mu sync.Mutex
+// greeting is a joining node's handshake with one configured address.
+type greeting struct {
+	region, addr string
+	reply        hello
+	err          error
+}
+
+// greetAll greets all configured nodes concurrently. missing lists the addresses that did not respond. It fails if this
+// release must not join their cluster. Any node may admit this one, so it greets none until it has checked them all.
+func (m *Membership) greetAll(ctx context.Context) (replies []hello, missing []string, err error) {
+	var all []greeting
 	for _, r := range m.Config.Regions {
 		for _, addr := range r.Hosts {
-			wg.Go(func() {
-				var h hello
-				err := m.askRelease(ctx, addr)
-				if err == nil {
-					h, err = m.Greet(ctx, addr)
-				}
-				mu.Lock()
-				defer mu.Unlock()
-				switch {
-				case errors.Is(err, errTooOld):
-					replies = append(replies, hello{Rejected: err.Error()})
-				case err != nil:
-					missing = append(missing, addr+m.whyMissing(err))
-				case h.Node.Region != r.Name:
-					why := fmt.Sprintf("%s is listed in region %s, but its node %s is in region %s",
-						addr, r.Name, h.Node.ID, h.Node.Region)
-					replies = append(replies, hello{Rejected: why})
-				default:
-					replies = append(replies, h)
-				}
-			})
+			all = append(all, greeting{region: r.Name, addr: addr})
 		}
 	}
-	wg.Wait()
+	all = tasks.Map(all, func(g greeting) greeting {
+		g.reply, g.err = m.askBeforeJoining(ctx, g.addr)
+		return g
+	})
+	for _, g := range all {
+		if errors.Is(g.err, errTooOld) || errors.Is(g.err, ErrHeld) {
+			return nil, nil, g.err
+		}
+	}
+
+	all = tasks.Map(all, func(g greeting) greeting {
+		if g.err == nil && g.reply.Wait == "" {
+			g.reply, g.err = m.Greet(ctx, g.addr)
+		}
+		return g
+	})
+	for _, g := range all {
+		switch {
+		case g.err != nil:
+			missing = append(missing, g.addr+m.whyMissing(g.err))
+		case g.reply.Node.Region != g.region:
+			why := fmt.Sprintf("%s is listed in region %s, but its node %s is in region %s",
+				g.addr, g.region, g.reply.Node.ID, g.reply.Node.Region)
+			replies = append(replies, hello{Rejected: why})
+		default:
+			replies = append(replies, g.reply)
+		}
+	}
 	slices.Sort(missing)
-	return replies, missing
+	return replies, missing, nil
 }
 
 // waitReasons returns why an existing cluster has not admitted this node yet.

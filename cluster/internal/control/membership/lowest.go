@@ -29,15 +29,33 @@ func checkRelease(h hello) error {
 		h.Node.ID, h.Node.Version, feature.Release(feature.Lowest), errTooOld)
 }
 
-// askRelease is [checkRelease] for the node at addr. It claims another cluster, because an old node would admit this one.
-func (m *Membership) askRelease(ctx context.Context, addr string) error {
+// askRelease returns the hello of the node at addr, and fails like [checkRelease]. It claims another cluster, because
+// an old node would admit this one.
+func (m *Membership) askRelease(ctx context.Context, addr string) (hello, error) {
 	h := m.hello()
 	h.Cluster = "none"
 	reply, err := m.exchange(ctx, addr, h)
 	if err != nil {
-		return err
+		return hello{}, err
 	}
-	return checkRelease(reply)
+	return reply, checkRelease(reply)
+}
+
+// askBeforeJoining returns an error if the node at addr is too old, or if its cluster fails [CheckHold]. If the reply
+// has Wait set, the node cannot tell yet. The question never gets this node admitted.
+func (m *Membership) askBeforeJoining(ctx context.Context, addr string) (hello, error) {
+	reply, err := m.askRelease(ctx, addr)
+	if err != nil || reply.Cluster == "" || reply.Features > feature.Lowest { // a later release never keeps such a hold
+		return reply, err
+	}
+	// A node sends its metadata to a caller that names its cluster, and admits only one that names none.
+	h := m.hello()
+	h.Cluster = reply.Cluster
+	reply, err = m.exchange(ctx, addr, h)
+	if err == nil && reply.Wait == "" && CheckHold(m.Config, reply.Latest) != nil {
+		err = errClusterHeld
+	}
+	return reply, err
 }
 
 // CheckPeers returns an error if s, which may be nil, is below [feature.Lowest], and a peer that is too old is
@@ -46,7 +64,11 @@ func (m *Membership) CheckPeers(ctx context.Context, s *system.State) error {
 	if !metadata.TooOld(s) {
 		return nil
 	}
-	for _, err := range tasks.Map(m.peerAddrs(s), func(addr string) error { return m.askRelease(ctx, addr) }) {
+	errs := tasks.Map(m.peerAddrs(s), func(addr string) error {
+		_, err := m.askRelease(ctx, addr)
+		return err
+	})
+	for _, err := range errs {
 		if errors.Is(err, errTooOld) {
 			return err
 		}
@@ -54,14 +76,23 @@ func (m *Membership) CheckPeers(ctx context.Context, s *system.State) error {
 	return nil
 }
 
-var errHeld = fmt.Errorf("this node's metadata holds an upgrade from a release before %s, and this release would prevent the rollback: "+
-	`start the node with its previous binary, and run "phononctl upgrade finish"; or, to give up the rollback or if the hold has ended since, start it once with --finish-upgrade`,
+// ErrHeld is wrapped by the errors for a held upgrade below [feature.Lowest].
+var ErrHeld = fmt.Errorf("holds an upgrade from a release before %s, and this release would prevent the rollback",
 	feature.Release(feature.Lowest))
+
+// The errors for a member, and for a node that has yet to join.
+var (
+	errMetadataHeld = fmt.Errorf("this node's metadata %w: start the node with its previous binary, and run "+
+		`"phononctl upgrade finish"; or, to give up the rollback or if the hold has ended since, start it once with `+
+		"--finish-upgrade", ErrHeld)
+	errClusterHeld = fmt.Errorf("this node has not joined, because the cluster %w; run this node with release %s, "+
+		`or first run "phononctl upgrade finish"`, ErrHeld, feature.Release(feature.Lowest))
+)
 
 // CheckHold returns an error if s, which may be nil, holds an upgrade below [feature.Lowest] that conf does not give up.
 func CheckHold(conf *config.Config, s *system.State) error {
 	if metadata.TooOld(s) && metadata.UpgradeHeld(s) && !conf.FinishUpgrade {
-		return errHeld
+		return errMetadataHeld
 	}
 	return nil
 }
@@ -100,7 +131,7 @@ func (m *Membership) raiseToLowest(ctx context.Context) error {
 		return nil
 	})
 	switch {
-	case errors.Is(err, errHeld):
+	case errors.Is(err, ErrHeld):
 		return err
 	case err == nil:
 		m.Log.Info("raised the feature level; nodes can no longer roll back to older releases", "level", feature.Lowest)
