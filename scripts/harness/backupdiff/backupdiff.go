@@ -7,12 +7,14 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strconv"
 	"strings"
 
 	"phonond/cmd/phononctl/backup"
 	"phonond/fsm"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -42,6 +44,10 @@ func Read(file io.Reader) (*Content, error) {
 	c := &Content{keys: map[name]entry{}}
 	// A fixed seed makes DUMP list a hash's fields in the same order for both backups.
 	m := fsm.New(fsm.Config{Group: "content", Table: table})
+	if err := apply(m, 0, fsm.SetLevel, strconv.Itoa(feature.Highest)); err != nil {
+		return nil, err
+	}
+	lastFlush := m.Read(table.Call(fsm.RestoreLastFlush)).Str
 	begin := func(g backup.Group) {
 		c.Token = max(c.Token, g.Token)
 		if c.TimeMs == 0 {
@@ -58,26 +64,27 @@ func Read(file io.Reader) (*Content, error) {
 			c.keys[name{db: i.DB, key: string(i.Key)}] = entry{}
 			raw = append(raw, i.Raw...)
 		}
-		e := oplog.Entry{
-			Epoch: m.Epoch(),
-			Term:  1,
-			Stamp: 1,
-			Wall:  c.TimeMs,
-			Requests: []oplog.Request{{
-				Kind:  oplog.FromLeader,
-				Calls: []command.Call{table.Call(fsm.LoadBackup, string(raw))},
-			}},
-		}
-		done, err := m.Apply(m.Index()+1, 1, &e)
-		if err == nil && done[0].Replies[0].IsError() {
-			err = errors.New(done[0].Replies[0].Str)
-		}
-		return err
+		return apply(m, c.TimeMs, fsm.RestoreKeys, lastFlush, string(raw))
 	})
 	for n := range c.keys {
 		c.keys[n] = inspect(m, n)
 	}
 	return c, err
+}
+
+// apply applies a command as the next log entry, at the given Unix time in ms.
+func apply(m fsm.Machine, wall int64, args ...string) error {
+	done, err := m.Apply(m.Index()+1, 1, &oplog.Entry{
+		Epoch:    m.Epoch(),
+		Term:     1,
+		Stamp:    1,
+		Wall:     wall,
+		Requests: []oplog.Request{{Kind: oplog.FromLeader, Calls: []command.Call{table.Call(args...)}}},
+	})
+	if err == nil && done[0].Replies[0].IsError() {
+		err = errors.New(done[0].Replies[0].Str)
+	}
+	return err
 }
 
 func inspect(m fsm.Machine, n name) (e entry) {

@@ -65,6 +65,7 @@ func newServer(seed uint64, d defect) *server {
 		lua:    lua.New(lua.Limits{}),
 	}
 	s.rebuild(nil)
+	s.apply(highestLevel(s.table))
 	s.apply(oplog.Request{Kind: oplog.RegisterProposer, ProposerID: 1, Node: "n"})
 	for _, args := range Setup() {
 		s.run(args)

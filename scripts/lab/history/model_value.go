@@ -2,11 +2,13 @@ package history
 
 import (
 	"slices"
+	"strconv"
 	"strings"
 
 	"phonond/fsm"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -62,9 +64,16 @@ func wordSet(words string) map[string]bool {
 	return set
 }
 
+// highestLevel returns the request that makes a new state machine behave like that of today's nodes.
+func highestLevel(table fsm.Table) oplog.Request {
+	call := table.Call(fsm.SetLevel, strconv.Itoa(feature.Highest))
+	return oplog.Request{Kind: oplog.FromLeader, Calls: []command.Call{call}}
+}
+
 func newValueModel(table fsm.Table, keys []string) *valueModel {
 	v := &valueModel{table: table, done: map[transition]result{}}
 	v.m = fsm.New(fsm.Config{Group: "model", Table: table})
+	v.apply(highestLevel(table))
 	v.apply(oplog.Request{Kind: oplog.RegisterProposer, ProposerID: modelProposer, Node: "model"})
 	for _, k := range slices.Sorted(slices.Values(keys)) {
 		v.keys = append(v.keys, []byte(k))

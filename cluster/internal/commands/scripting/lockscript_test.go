@@ -11,7 +11,9 @@ import (
 
 	"phonond/cluster/config"
 	"phonond/fsm"
+	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 	"phonond/redisproto/respcodec"
 )
@@ -36,6 +38,10 @@ var lockScriptVariants = []string{
 func TestBuiltinLockScriptsMatchInterpreter(t *testing.T) {
 	s := New(config.Scripts{}, func() int64 { return 0 }, slog.New(slog.DiscardHandler), nil, nil)
 	empty := fsm.New(fsm.Config{Group: "g", Table: fsm.DataCommands()})
+	level := []oplog.Request{{Kind: oplog.FromLeader, Calls: fsm.Call(fsm.SetLevel, fmt.Sprint(feature.Highest))}}
+	if _, err := empty.Apply(1, 1, &oplog.Entry{Epoch: empty.Epoch(), Term: 1, Requests: level}); err != nil {
+		t.Fatal(err)
+	}
 	who := "somebody"
 	do := func(m fsm.Fork, args ...[]byte) resp.Value {
 		c := command.Call{Args: args}
