@@ -9,6 +9,7 @@ import (
 
 // The errors with which a node ends its membership, or refuses its data directory.
 var (
+	ErrHeld           = membership.ErrHeld
 	ErrLeft           = membership.ErrLeft
 	ErrReplaced       = membership.ErrReplaced
 	ErrStaleDirectory = membership.ErrStaleDirectory

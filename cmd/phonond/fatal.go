@@ -81,9 +81,12 @@ func openFiles() (list []int) {
 // RestartPreventExitStatus in scripts/phonond.service.
 const exitPermanent = 78
 
-// permanentErrors mean that the data directory must not serve again. Errors of the disk are not among them, nor
-// are other rejections by peers, which end when the peer is corrected.
-var permanentErrors = []error{launch.ErrLeft, launch.ErrReplaced, launch.ErrStaleDirectory, fsm.ErrDiverged}
+// permanentErrors mean that the data directory must not serve again, or that the operator must decide on a held
+// upgrade. Errors of the disk are not among them, nor are other rejections by peers, which end when the peer is
+// corrected.
+var permanentErrors = []error{
+	launch.ErrLeft, launch.ErrReplaced, launch.ErrStaleDirectory, launch.ErrHeld, fsm.ErrDiverged,
+}
 
 // exitCode returns the exit code of a node that stops because of err. In doubt it is 1, because a needless restart
 // costs less than a node that stays down.

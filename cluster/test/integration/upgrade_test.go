@@ -2,6 +2,7 @@ package integration
 
 import (
 	"bytes"
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -139,7 +140,8 @@ func TestHeldOldUpgradeIsRefusedUntilItIsGivenUp(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if err := c.TryStart("solo-1"); err == nil || !strings.Contains(err.Error(), "--finish-upgrade") {
+		if err := c.TryStart("solo-1"); !errors.Is(err, membership.ErrHeld) ||
+			!strings.Contains(err.Error(), "--finish-upgrade") {
 			t.Fatalf("the node starts with the error %v, want a refusal", err)
 		}
 
