@@ -49,7 +49,7 @@ func (l *commandLine) lockArgs(c *cobra.Command, args []string) error {
 	}
 	l.names = args[:1]
 	if err := c.ParseFlags(args[1:]); err != nil {
-		return flagError(c, err)
+		return l.flagError(c, err)
 	}
 	if c.Flags().Changed("help") {
 		return pflag.ErrHelp
@@ -72,18 +72,40 @@ func (l *commandLine) usageCode() int {
 }
 
 // flagError converts an error in the flags of c.
-func flagError(c *cobra.Command, err error) error {
+func (l *commandLine) flagError(c *cobra.Command, err error) error {
 	if missing, ok := errors.AsType[*pflag.ValueRequiredError](err); ok && missing.GetSpecifiedName() == "h" {
 		return pflag.ErrHelp // -h ends the line, and so names no host
 	}
 	if unknown, ok := errors.AsType[*pflag.NotExistError](err); ok {
 		name, _, _ := strings.Cut(cmp.Or(unknown.GetSpecifiedShortnames(), unknown.GetSpecifiedName()), "=")
+		if meant := l.commandAfterFlag(c.Root(), name); meant != nil {
+			l.command = meant // it decides the exit code
+			return usageError{fmt.Errorf("--%s comes before its command; put it after %q", name, pathOf(meant))}
+		}
 		return usageError{unknownFlagError(c, name, cmdline.Redact(err))}
 	}
 	if invalid, ok := errors.AsType[*pflag.InvalidValueError](err); ok && invalid.GetFlag().Shorthand != "" {
 		return usageError{invalid.Unwrap()} // without the value, which may be the end of -password=VALUE
 	}
 	return usageError{cmdline.Redact(err)}
+}
+
+// commandAfterFlag returns the command that has the named flag but follows it, or nil. Cobra misses the command after
+// a boolean flag, because it takes the next word for the flag's value.
+func (l *commandLine) commandAfterFlag(root *cobra.Command, name string) *cobra.Command {
+	at := slices.Index(l.args, "--"+name)
+	if at < 0 {
+		return nil
+	}
+	if earlier, _, _ := root.Find(l.args[:at]); earlier != root {
+		return nil
+	}
+	for i := at + 1; i < len(l.args); i++ {
+		if c, _, _ := root.Find(l.args[i:]); c != root && c.Flags().Lookup(name) != nil {
+			return c
+		}
+	}
+	return nil
 }
 
 // shortValue is the value of a flag with a shorthand. It refuses to be joined to the shorthand, because pflag would

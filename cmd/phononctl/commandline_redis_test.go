@@ -82,6 +82,12 @@ func TestOtherHabitsGetAHintAndFail(t *testing.T) {
 		// The lock's name is one.
 		{"lock -- nice job", supervisor.ExitInternal, "usage: phononctl lock NAME"},
 
+		{"--timeout 5s --try lock n echo hi", supervisor.ExitInternal, `put it after "lock"`},
+		{"--try --ttl 3s lock n -- echo hi", supervisor.ExitInternal, `put it after "lock"`},
+		{"--try lock members echo hi", supervisor.ExitInternal, `put it after "lock"`},
+		{"--no-ttl locks", exitUsage, `put it after "locks"`},
+		{"lock --no-ttl locks date", supervisor.ExitInternal, "unknown flag: --no-ttl"},
+
 		{"lock release date", supervisor.ExitInternal, "phononctl lock force KEY TOKEN"},
 		{"lock Unlock --try date", supervisor.ExitInternal, "phononctl lock force KEY TOKEN"},
 		{"lock status date", supervisor.ExitInternal, "phononctl lock info KEY"},

@@ -94,7 +94,7 @@ func (a *app) commands() *cobra.Command {
 	root := &cobra.Command{Use: "phononctl", Args: cobra.ArbitraryArgs, SilenceErrors: true, SilenceUsage: true}
 	root.SetOut(a.stdout)
 	root.SetErr(a.stderr)
-	root.SetFlagErrorFunc(flagError)
+	root.SetFlagErrorFunc(a.line.flagError)
 	root.Flags().SetInterspersed(false) // report an unknown command, and not its flags
 	showVersion := root.Flags().Bool("version", false, "same as the command version")
 
