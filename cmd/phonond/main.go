@@ -30,7 +30,19 @@ func main() {
 // run runs a command until it finishes or ctx is done. It returns the exit code: 0 for success, 1 for failure,
 // 2 for a usage error, and exitPermanent for a node that should not be restarted.
 func run(ctx context.Context, args, environ []string, stdout, stderr io.Writer) int {
-	return cmdline.Execute(ctx, rootCommand(environ), args, stdout, stderr)
+	root := rootCommand(environ)
+	rejectUnknownHelpTopics(root)
+	return cmdline.Execute(ctx, root, args, stdout, stderr)
+}
+
+// rejectUnknownHelpTopics makes help for an unknown command a usage error. With cobra's default, it succeeds.
+func rejectUnknownHelpTopics(root *cobra.Command) {
+	root.InitDefaultHelpCmd()
+	help, _, _ := root.Find([]string{"help"})
+	help.Args = func(_ *cobra.Command, words []string) error {
+		_, _, err := root.Find(words)
+		return err
+	}
 }
 
 const rootHelp = `Run a replicated coordination service that speaks the Redis protocol.

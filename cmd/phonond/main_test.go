@@ -19,6 +19,7 @@ func TestInvalidCommandLineFailsWithoutEchoingSecrets(t *testing.T) {
 		text string
 	}{
 		{"serve", 2, `unknown command "serve"`},
+		{"help nosuch", 2, `unknown command "nosuch"`},
 		{"--config f", 2, "unknown flag: --config"},
 		{"server --resp-pasword=secret", exitPermanent, "unknown flag: --resp-pasword"},
 		{"server -resp-password=secret", exitPermanent, "-resp-password"},
