@@ -26,7 +26,7 @@ type answer struct {
 	opened bool // the peer's port accepted the connection
 	hung   bool // the connection was opened, and then timed out
 	took   time.Duration
-	conn   *conn // still open after a success, unless the peer is of a release without probes
+	conn   *conn // still open after a success, unless the peer was too busy to take the probe
 }
 
 func (a *answer) close() {
