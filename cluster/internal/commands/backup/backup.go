@@ -64,7 +64,7 @@ func (c *Commands) All() []redisproto.Command {
 				nil)),
 			row("phonon.backup|open", -3, "O(1)", "region [restore-id]",
 				"Opens an in-memory snapshot of a region's group. Returns a reader name and a summary of the snapshot.",
-				c.open).ShowArgs(),
+				c.legacyOpen).ShowArgs(),
 			row("phonon.backup|read", 4, "O(N)", "reader number",
 				"Returns a block of keys, numbered from 1, or nil after the last block.",
 				c.read).AuditIfDenied(),

@@ -34,17 +34,6 @@ func (c *Commands) OpenReader(b fsm.Backup) resp.Value {
 	)
 }
 
-// open implements PHONON.BACKUP OPEN region [restore-id].
-func (c *Commands) open(args [][]byte) resp.Value {
-	if reply := c.unknownRegion(args[2]); reply.IsError() {
-		return reply
-	}
-	if reply := c.checkNotRestoring(args[3:]); reply.IsError() {
-		return reply
-	}
-	return c.run(string(args[2]), fsm.OpenBackup)
-}
-
 // checkNotRestoring replies with an error while a restore shuts clients out, unless the optional argument is its id.
 func (c *Commands) checkNotRestoring(optional [][]byte) resp.Value {
 	if id := c.currentRestore(); id != "" && (len(optional) == 0 || string(optional[0]) != id) {

@@ -49,7 +49,7 @@ type cut struct {
 
 // snapshot is a group's open reader.
 type snapshot struct {
-	reply resp.Value // as of PHONON.BACKUP OPEN
+	reply resp.Value // from [Commands.OpenReader]
 	fsm.Ownership
 }
 
