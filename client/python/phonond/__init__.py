@@ -15,7 +15,7 @@ Start with Process for locks and elections, and with Aggregator to count events 
     semaphore    Semaphore
     election     Election
     reference    Reference: acquiring and releasing a counted reference
-    completion   Completion, which a handler receives, and the default execute_timeout
+    completion   Completion, which a handler receives, and NotMineError, with which it declines
     update       Update: its class options, and the methods that an application overrides
     cache        LruCache: set, eviction, back pressure and expire
     model        Model, an Update with declared fields

@@ -4,9 +4,6 @@ from typing import Callable, NamedTuple, Optional
 
 from .exceptions import PhononError
 
-# The default deadline of a handler, in seconds. It is far above any healthy database call.
-EXECUTE_TIMEOUT = 600.0
-
 
 class Completion(NamedTuple):
     """The work to do after the last reference of a generation was released.

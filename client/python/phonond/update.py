@@ -8,7 +8,7 @@ from pickle import PickleError
 from types import MethodType
 from typing import Any, Collection, Dict, Iterable, List, Optional, Protocol, Sequence, Tuple, Type, TypeVar, Union
 
-from ._internal.jobs.job import Handler
+from ._internal.jobs.job import EXECUTE_TIMEOUT, Handler
 from ._internal.records import documents, payloads, pickles, records
 from ._internal.records.kinds import BATCH_SIZE, Kind
 from ._internal.runtime import forks
@@ -16,7 +16,7 @@ from ._internal.runtime.clock import milliseconds, now
 from ._internal.transport import commands
 from ._internal.updates import differences, merging, outbox
 from ._internal.updates.delivery import Delivery, Goal, Outcome
-from .completion import EXECUTE_TIMEOUT, Completion
+from .completion import Completion
 from .exceptions import ClosedError, ConfigError, EncodingError, LostError, UnknownOutcomeError
 from .process import Process, _default_process
 from .reference import Reference
@@ -37,6 +37,8 @@ T = TypeVar("T", bound="Update")
 
 
 class AsyncProcess(Protocol):
+    """A phonond.asyncio.Process, which this module cannot import without a cycle."""
+
     sync: Process
 
 

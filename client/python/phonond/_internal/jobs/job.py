@@ -20,7 +20,7 @@ import enum
 import os
 from typing import Any, Callable, List, NamedTuple, Optional, Protocol, Tuple
 
-from ...completion import EXECUTE_TIMEOUT, Complete, Completion
+from ...completion import Complete, Completion
 from ..runtime.claims import Claim, Mutex
 from ..runtime.clock import now
 from ..sessions.lease import Lease
@@ -28,6 +28,9 @@ from ..sessions.lease import Lease
 # From this many crashes, a record is claimed and executed alone. A crash counts against every claim of the session, so
 # a single one is usually a killed worker's, whose thousands of records must not be taken over one by one.
 SUSPECT_CRASHES = 2
+
+# The default deadline of a handler, in seconds. It is far above any healthy database call.
+EXECUTE_TIMEOUT = 600.0
 
 
 class Policy:

@@ -6,10 +6,10 @@ import logging
 from numbers import Real
 from typing import Any, Dict, FrozenSet, Iterator, List, Optional, Protocol, Sequence, Set, Tuple, Type
 
-from ...completion import EXECUTE_TIMEOUT, Completion
+from ...completion import Completion
 from ...exceptions import ConfigError
 from ...fields import Field
-from ..jobs.job import Policy
+from ..jobs.job import EXECUTE_TIMEOUT, Policy
 
 logger = logging.getLogger("phonond")
 
