@@ -14,6 +14,7 @@ Adding:
     reader      checks each event of a source: its order, whether it is counted, and whether it skips others
     samples     recognizes a source by the keys of some of its events
     registry    the cluster's record of the sources
+    verdicts    what the cluster has said to the storer about its database, which decides whether a reader waits
     positions   parses and orders positions
     logs        reads log files as sources, across rotations
 
