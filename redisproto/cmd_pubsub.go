@@ -269,14 +269,7 @@ func publish(shard bool) runFunc {
 			}
 			defer c.srv.publishing.end()
 		}
-		c.batch.messages = append(c.batch.messages, Message{
-			Shard:   shard,
-			Channel: string(args[1]),
-			Payload: string(args[2]),
-			Cause:   c.tx.cause,
-			from:    c,
-		})
-		c.batch.bytes += len(args[1]) + len(args[2])
+		c.addMessage(shard, args)
 		if c.box.listening() || c.batch.full() || c.batch.bytes >= largeMessage {
 			c.executePending()
 		}

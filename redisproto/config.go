@@ -69,8 +69,9 @@ type Config struct {
 	// MaxOutput is how many bytes of replies may be queued for a client before its commands have to wait. A client
 	// that gets messages is disconnected instead. Default 32 MiB.
 	MaxOutput int
-	// MaxBuffers limits the bytes of incomplete commands and queued replies across all clients. At the limit, a
-	// connection that needs to grow beyond 128 KiB is closed. Default 128 MiB; 0: no limit.
+	// MaxBuffers limits the bytes of incomplete commands, batches and queued replies across all clients. Near the
+	// limit, batches get smaller. At it, a connection that needs to grow beyond 128 KiB is closed. Default 128 MiB; 0:
+	// no limit.
 	MaxBuffers int
 	// BufferCeiling is the total of those bytes above which 16 KiB replaces the 128 KiB. It counts as at least 5/4 of
 	// MaxBuffers. Default 0: none.

@@ -14,7 +14,6 @@ import (
 	"phonond/redisproto/command"
 	"phonond/redisproto/internal/clientconn"
 	"phonond/redisproto/replybudget"
-	"phonond/redisproto/resp"
 )
 
 // Client is a connection and its state. Its owner, which is its own goroutine or the event loop, uses it and calls
@@ -69,32 +68,6 @@ func (a *attributes) update(f func()) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	f()
-}
-
-// batch holds pipelined commands not yet passed to the backend: either calls or messages, never both.
-type batch struct {
-	calls    []command.Call
-	messages []Message // the messages of pipelined PUBLISH commands
-	bytes    int       // total size of the batched arguments, and of locals
-	locals   []localReply
-	// replies is nil until the first part has run. It then has a zero value for each call that has not run, or whose
-	// reply is written.
-	replies                []resp.Value
-	written, localsWritten int           // how many of replies and of locals are written
-	spent                  time.Duration // how long the first call has waited for [Client.prepareSession]
-}
-
-// len returns the number of calls, or of messages to publish.
-func (b *batch) len() int { return len(b.calls) + len(b.messages) }
-
-// full reports whether the batch must be executed before it grows further.
-func (b *batch) full() bool { return b.len() >= maxCalls || b.bytes >= maxCallBytes }
-
-// localReply is the reply to a locally executed command, held until the batched commands before it have
-// replied.
-type localReply struct {
-	after int // number of batched calls or messages that precede this reply
-	value resp.Value
 }
 
 // output holds unsent replies.

@@ -38,7 +38,7 @@ func (c *Client) executeCalls() {
 		c.hold.Restart(answeredMemory(b.replies))
 		c.awaitRoom(min(c.srv.cfg.Replies.Limits().Part, c.wire.Out.Limit()/2))
 		if c.out.failed || c.outage.closing || c.ctx.Err() != nil {
-			b.reset() // nobody would get the replies
+			c.resetBatch() // nobody would get the replies
 			return
 		}
 		since = time.Now()
@@ -82,7 +82,8 @@ func (c *Client) awaitBudget(deadline time.Time) {
 }
 
 // unanswered returns the calls that have no reply.
-func (b *batch) unanswered() (calls []command.Call) {
+func (b *batch) unanswered() []command.Call {
+	calls := make([]command.Call, 0, len(b.calls)-b.written)
 	for i := b.written; i < len(b.calls); i++ {
 		if b.replies[i].Kind == resp.None {
 			calls = append(calls, b.calls[i])
@@ -127,7 +128,7 @@ func (c *Client) deliver() {
 		}
 		i := b.written
 		if i == b.len() {
-			b.reset()
+			c.resetBatch()
 			return
 		}
 		reply := b.replies[i]
@@ -143,14 +144,6 @@ func (c *Client) deliver() {
 		}
 		c.write(reply)
 	}
-}
-
-// reset empties the batch, and releases its arguments.
-func (b *batch) reset() {
-	clear(b.calls)
-	clear(b.messages)
-	clear(b.locals)
-	*b = batch{calls: b.calls[:0], messages: b.messages[:0], locals: b.locals[:0]}
 }
 
 // While others wait for the memory of a client's replies, the client must read minProgress bytes per stall timeout. That
@@ -169,6 +162,7 @@ func (c *Client) awaitRoom(n int64) {
 	if !mayWait || c.wire.HasRoom(n) || c.wire.Out.Detached() { // the event loop must not block
 		return
 	}
+	defer c.wire.ChargeUnsent(int64(cap(c.out.buf)))()
 	c.wire.AwaitRoom(n, func(waited time.Duration) (watch bool) {
 		demand := c.hold.Demand()
 		if sent := c.wire.Out.Sent(); demand.Waiting == 0 && !demand.Overdrawn || sent >= c.out.sentAtStall+minProgress {

@@ -28,7 +28,7 @@ func (c *Client) run(args [][]byte) {
 	c.out.commands++
 	c.box.holdIfListening()
 	c.dispatch(args)
-	if c.batch.full() && !c.inLoop.executes { // the replies that it holds back can fill it too
+	if c.batch.full() && !c.inLoop.executes {
 		c.executePending()
 	}
 	if c.out.drop.this {
@@ -193,13 +193,7 @@ func (c *Client) submit(e *entry, args [][]byte) (batched bool) {
 		c.batch.spent = spent
 	}
 
-	c.batch.calls = append(c.batch.calls, call)
-	for _, a := range args {
-		c.batch.bytes += len(a)
-	}
-	if c.batch.full() {
-		c.executePending()
-	}
+	c.addCall(call)
 	return true
 }
 
@@ -210,8 +204,7 @@ func (c *Client) reply(v resp.Value) {
 	case c.batch.len() == 0:
 		c.write(v)
 	default:
-		c.batch.locals = append(c.batch.locals, localReply{after: c.batch.len(), value: v})
-		c.batch.bytes += int(v.Size()) + resp.ValueBytes
+		c.addLocal(v)
 	}
 }
 

@@ -121,7 +121,12 @@ func (l *eventLoop) receive(c *Client) (batchKey BatchKey, received bool) {
 
 	var buf [8][][]byte
 	commands, simple := l.parseSimple(c, buf[:0])
-	if !simple || more {
+	cost := 0
+	for _, args := range commands {
+		cost += callCost(args)
+	}
+	// The event loop cannot split a pipeline into several batches, so all of it must have room.
+	if !simple || more || !c.reserveBatch(cost) {
 		// No command has run yet, so the client's goroutine can parse the same input from its start.
 		c.wire.In.Rewind()
 		l.handOff(c)
@@ -138,6 +143,7 @@ func (l *eventLoop) receive(c *Client) (batchKey BatchKey, received bool) {
 	}
 	c.inLoop.executes = false
 	if c.batch.len() == 0 {
+		c.resetBatch()
 		l.finish(c, time.Now())
 		return batchKey, true
 	}

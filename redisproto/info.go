@@ -37,7 +37,7 @@ func (s *Server) InfoClients() []Field {
 	}
 }
 
-// ClientBuffers returns the memory that incomplete commands and queued replies of all clients
+// ClientBuffers returns the memory that incomplete commands, batches and queued replies of all clients
 // take, in bytes. [Config.MaxBuffers] is its limit.
 func (s *Server) ClientBuffers() int64 { return s.transport.Budget.Held.Load() }
 

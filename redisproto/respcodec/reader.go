@@ -40,23 +40,51 @@ type Reader struct {
 
 // ReadBuffer returns the slice to read into. The caller then reports the byte count to Advance.
 func (r *Reader) ReadBuffer() []byte {
-	r.want = max(r.want, minRead)
-	begun := r.buf[r.start:]
-	// Replace the buffer if it has too little room, or if a long command has left it oversized. Callers may retain
-	// earlier arguments, so the incomplete command (begun) is copied to a new buffer, not to the front of this one.
-	if cap(r.buf)-len(r.buf) < r.want || len(begun) == 0 && cap(r.buf) > 2*maxRead {
-		size := 2 * len(begun)
-		if r.missing > 0 && r.size >= 0 { // the argument's size is known: grow no more than it needs
-			if whole := r.pos - r.start + r.size + len("\r\n"); whole <= maxGrowth*len(begun) {
-				size = max(whole, len(begun)*5/4) // grow by at least 25%, since more arguments may follow
-			}
-		}
-		r.buf = append(make([]byte, 0, r.want+max(r.want, size, len(begun))), begun...)
-		r.pos -= r.start
-		r.start = 0
+	// Callers may retain earlier arguments, so the incomplete command is copied to a new buffer, not to the front of
+	// this one.
+	if size, replaces := r.nextBuffer(); replaces {
+		r.moveTo(make([]byte, 0, size))
 	}
 	return r.buf[len(r.buf):cap(r.buf)]
 }
+
+// nextBuffer returns the capacity of the buffer for the next read, and whether that is a new one.
+func (r *Reader) nextBuffer() (size int, replaces bool) {
+	r.want = max(r.want, minRead)
+	begun := len(r.buf) - r.start
+	// Keep the buffer unless it has too little room, or a long command has left it oversized.
+	if cap(r.buf)-len(r.buf) >= r.want && (begun > 0 || cap(r.buf) <= 2*maxRead) {
+		return cap(r.buf), false
+	}
+	size = 2 * begun
+	if r.missing > 0 && r.size >= 0 { // the argument's size is known: grow no more than it needs
+		if whole := r.pos - r.start + r.size + len("\r\n"); whole <= maxGrowth*begun {
+			size = max(whole, begun*5/4) // grow by at least 25%, since more arguments may follow
+		}
+	}
+	return r.want + max(r.want, size, begun), true
+}
+
+// moveTo copies the input that Next has not returned to an empty buffer, and goes on with that.
+func (r *Reader) moveTo(buf []byte) {
+	r.buf = append(buf, r.buf[r.start:]...)
+	r.pos -= r.start
+	r.start = 0
+}
+
+// Need returns the bytes that the reader takes after the next ReadBuffer, and whether that replaces the buffer. They
+// include a long list of arguments that the next read may complete, which can be four times as large as its text.
+func (r *Reader) Need() (size int, replaces bool) {
+	const longList, shortestArg, argBytes = 1024, len("$0\r\n\r\n"), 24
+	size, replaces = r.nextBuffer()
+	if r.missing > 0 && r.count > longList {
+		size += min(r.count, size/shortestArg) * argBytes
+	}
+	return size, replaces
+}
+
+// ReadLess returns to the smallest read size.
+func (r *Reader) ReadLess() { r.want = minRead }
 
 // Advance records that n bytes were read into ReadBuffer.
 func (r *Reader) Advance(n int) {
@@ -67,9 +95,6 @@ func (r *Reader) Advance(n int) {
 	}
 	r.buf = r.buf[:len(r.buf)+n]
 }
-
-// Size returns the capacity of the read buffer, in bytes.
-func (r *Reader) Size() int { return cap(r.buf) }
 
 // Reset sets the reader's input, which the caller must not modify later. No partial command may be buffered.
 func (r *Reader) Reset(bytes []byte) {

@@ -254,8 +254,8 @@ func TestReaderReleasesLargeBuffers(t *testing.T) {
 			}
 		}
 		p.ReadBuffer()
-		if p.Size() > 2*maxRead {
-			t.Fatalf("reader keeps a buffer of %d bytes, want at most 2*maxRead", p.Size())
+		if cap(p.buf) > 2*maxRead {
+			t.Fatalf("reader keeps a buffer of %d bytes, want at most 2*maxRead", cap(p.buf))
 		}
 	}
 }

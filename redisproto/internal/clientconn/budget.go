@@ -17,8 +17,8 @@ const (
 	minShare    = 16 << 10
 )
 
-// Budget limits the total memory for incomplete commands and unsent replies. Per-client limits are not enough,
-// because memory would run out if all clients reached them.
+// Budget limits the total memory for incomplete commands, batches of pending ones, and unsent replies. Per-client
+// limits are not enough, because memory would run out if all clients reached them.
 type Budget struct {
 	Limit atomic.Int64 // maximum total in bytes; 0 for no limit
 	Held  atomic.Int64 // bytes in use by all clients
@@ -28,6 +28,58 @@ type Budget struct {
 	// pending disconnects free enough, it disconnects the client with the largest buffers, if they exceed
 	// ownBytes. It returns how many bytes will be freed soon, and whether that may suffice.
 	EvictLargest func(b *Budget, ownBytes, extra int64) (soon int64, enough bool)
+
+	batches atomic.Int64 // the part of Held that batches use
+}
+
+// tight reports whether extra bytes would leave less than an eighth of the limit. That rest is kept for input and
+// output that cannot do with less, and so would evict a client.
+func (b *Budget) tight(extra int64) bool {
+	limit := b.Limit.Load()
+	return limit > 0 && b.Held.Load()+extra > limit-limit/8
+}
+
+// mayBatch reports whether batches may grow by extra bytes. They get a quarter of the limit, which is more than a node
+// executes at a time, so that stalled pipelines leave room for large commands and replies.
+func (b *Budget) mayBatch(extra int64) bool {
+	limit := b.Limit.Load()
+	return limit == 0 || b.batches.Load()+extra <= limit/4 && !b.tight(extra)
+}
+
+// ReserveBatch charges the budget for commands that are parsed and not answered yet, until FreeBatch. It neither waits
+// nor evicts: if there is no room, it returns false, and the caller answers the commands that it has.
+func (c *Conn) ReserveBatch(n int64) bool {
+	if c.batchHeld.Load()+n > minShare && !c.t.Budget.mayBatch(n) {
+		return false
+	}
+	c.t.Budget.Held.Add(n)
+	c.addToBatch(n)
+	return true
+}
+
+// addToBatch assigns memory that is already charged to the connection's batch.
+func (c *Conn) addToBatch(n int64) {
+	c.t.Budget.batches.Add(n)
+	c.batchHeld.Add(n)
+}
+
+// FreeBatch returns the memory of the connection's batch to the budget.
+func (c *Conn) FreeBatch() {
+	if n := c.batchHeld.Load(); n > 0 {
+		c.addToBatch(-n)
+		c.t.Budget.Held.Add(-n)
+	}
+}
+
+// ChargeUnsent counts a buffer of replies that has to wait for room in the queue, until free is called. It cannot fail,
+// because the buffer exists.
+func (c *Conn) ChargeUnsent(n int64) (free func()) {
+	c.t.Budget.Held.Add(n)
+	c.unsentHeld.Add(n)
+	return func() {
+		c.unsentHeld.Add(-n)
+		c.t.Budget.Held.Add(-n)
+	}
 }
 
 // take adds extra to the bytes in use; a negative value releases memory. ownBytes is the client's resulting
@@ -106,15 +158,54 @@ func (c *Conn) reserveBuffer(size int64) error {
 	return nil
 }
 
-// FreeInput drops the read buffer, and returns its memory to the budget.
+// readBuffer returns the slice to read into, once the budget has room for it.
+func (c *Conn) readBuffer() ([]byte, error) {
+	if c.t.Budget.tight(0) {
+		c.In.ReadLess() // stay within the smallest share, so as not to be evicted
+	}
+	size, _ := c.In.Need()
+	if err := c.reserveBuffer(int64(size)); err != nil {
+		c.In.Discard()
+		return nil, err
+	}
+	return c.In.ReadBuffer(), nil
+}
+
+// reserveMoreInput is like reserveBuffer while the connection has a batch, whose arguments keep a replaced buffer
+// alive. It neither waits nor evicts, and reports whether there is room.
+func (c *Conn) reserveMoreInput() bool {
+	need, replaces := c.In.Need()
+	size, old := int64(need), c.held.Load()
+	more := size - old
+	if replaces {
+		more = size
+	}
+	if more <= 0 {
+		return true
+	}
+	if !c.t.Budget.mayBatch(more) {
+		return false
+	}
+	c.t.Budget.Held.Add(more)
+	c.held.Store(size)
+	if replaces {
+		c.addToBatch(old)
+	}
+	return true
+}
+
+// FreeInput drops the read buffer, and returns its memory and that of the batch to the budget.
 func (c *Conn) FreeInput() {
 	c.In.Discard()
+	c.FreeBatch()
 	c.dropAhead()
 	c.t.Budget.Held.Add(-c.held.Swap(0))
 }
 
 // Held returns the memory that is charged to the budget for this connection. Any goroutine may call it.
-func (c *Conn) Held() int64 { return c.held.Load() + c.aheadHeld.Load() + c.Out.held() }
+func (c *Conn) Held() int64 {
+	return c.held.Load() + c.aheadHeld.Load() + c.batchHeld.Load() + c.unsentHeld.Load() + c.Out.held()
+}
 
 // Evict records that the connection is about to be closed to free its memory. Any goroutine may call it.
 func (c *Conn) Evict() {

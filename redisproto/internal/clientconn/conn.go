@@ -42,6 +42,8 @@ type Conn struct {
 	timed      bool         // the current read deadline comes from the idle timeout
 	ahead      inputQueue   // see ReadAhead
 	aheadHeld  atomic.Int64 // its size, as charged to the [Budget]
+	batchHeld  atomic.Int64 // see ReserveBatch
+	unsentHeld atomic.Int64 // see ChargeUnsent
 	drainBy    atomic.Int64 // the read deadline set by Drain, in Unix nanoseconds; 0 if unset
 }
 
@@ -67,9 +69,8 @@ func (c *Conn) Fill(listening bool) error {
 	c.unanswered = 0
 	c.limitIdle(listening)
 	c.limitInput()
-	room := c.In.ReadBuffer()
-	if err := c.reserveBuffer(int64(c.In.Size())); err != nil {
-		c.In.Discard()
+	room, err := c.readBuffer()
+	if err != nil {
 		return err
 	}
 	if c.ahead.bytes > 0 {
@@ -117,13 +118,10 @@ func (c *Conn) FillNow() bool {
 	if c.unanswered < minPipeline || c.unanswered >= maxPipeline || c.ahead.bytes > 0 || c.Draining() {
 		return false
 	}
-	room := c.In.ReadBuffer()
-	size := int64(c.In.Size())
-	if !c.t.Budget.take(size, size-c.held.Load(), 0) {
+	if !c.reserveMoreInput() {
 		return false
 	}
-	c.held.Store(size)
-	n, _, _ := c.readNow(room)
+	n, _, _ := c.readNow(c.In.ReadBuffer())
 	if n > 0 {
 		c.advance(n)
 	}
