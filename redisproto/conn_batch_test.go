@@ -47,6 +47,27 @@ func TestPendingCallsAreChargedAndShrinkInsteadOfEvicting(t *testing.T) {
 	}
 }
 
+func TestIdleConnectionKeepsLittleAfterALongPipeline(t *testing.T) {
+	const clients = 50
+	for name, commands := range map[string]struct{ send, want string }{
+		"calls":         {cmd("GET", "k"), "$-1\r\n"},
+		"messages":      {cmd("PUBLISH", "c", "m"), ":0\r\n"},
+		"local replies": {cmd("GET", "k") + cmd("PING"), "$-1\r\n+PONG\r\n"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			_, addr := start(t, DefaultConfig(), newMemBackend())
+			before := liveHeap()
+			var last peer
+			for range clients {
+				last = dial(t, addr)
+				last.exchange(strings.Repeat(commands.send, maxCalls)+"PI", strings.Repeat(commands.want, maxCalls))
+			}
+			eventually(t, "the memory to be freed", func() bool { return liveHeap()-before < clients*idleBytes })
+			last.exchange("NG\r\n", "+PONG\r\n")
+		})
+	}
+}
+
 func TestLongListOfArgumentsIsChargedBeforeItIsAllocated(t *testing.T) {
 	const args = 100_000
 	srv, addr := start(t, DefaultConfig(), newMemBackend())

@@ -86,6 +86,12 @@ func (r *Reader) Need() (size int, replaces bool) {
 // ReadLess returns to the smallest read size.
 func (r *Reader) ReadLess() { r.want = minRead }
 
+// Oversized reports whether the buffer is larger than short commands need, and holds little that Next has not returned.
+func (r *Reader) Oversized() bool { return cap(r.buf) > 2*minRead && len(r.buf)-r.start <= minRead/2 }
+
+// Compact lets go of the buffer, and keeps a copy of the input that Next has not returned.
+func (r *Reader) Compact() { r.moveTo(nil) }
+
 // Advance records that n bytes were read into ReadBuffer.
 func (r *Reader) Advance(n int) {
 	if len(r.buf)+n == cap(r.buf) { // the read filled the buffer, so more input may be waiting

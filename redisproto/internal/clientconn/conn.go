@@ -67,7 +67,6 @@ func (c *Conn) Fill(listening bool) error {
 		}
 	}
 	c.unanswered = 0
-	c.limitIdle(listening)
 	c.limitInput()
 	room, err := c.readBuffer()
 	if err != nil {
@@ -77,6 +76,17 @@ func (c *Conn) Fill(listening bool) error {
 		c.In.Advance(c.takeAhead(room)) // ReadBuffer never returns an empty slice, so this makes progress
 		return nil
 	}
+	if c.In.Oversized() {
+		if c.readSoon(room) {
+			return nil
+		}
+		c.In.ReadLess()
+		c.In.Compact()
+		if room, err = c.readBuffer(); err != nil {
+			return err
+		}
+	}
+	c.limitIdle(listening)
 	n, err := c.Conn.Read(room)
 	for n == 0 && c.expired(err) && c.Out.held() > 0 { // the client is not idle while it reads a long reply
 		c.limitIdle(listening)
@@ -90,6 +100,21 @@ func (c *Conn) Fill(listening bool) error {
 	}
 	c.advance(n)
 	return nil // an error that came with bytes is returned again by the next Read
+}
+
+// shrinkAfter is how long a connection keeps a large read buffer for its next pipeline.
+const shrinkAfter = 250 * time.Millisecond
+
+// readSoon waits up to shrinkAfter for input, and reports whether it has read any. Any other error is left for the next
+// read to meet again.
+func (c *Conn) readSoon(room []byte) bool {
+	c.readBy(time.Now().Add(shrinkAfter))
+	n, _ := c.Conn.Read(room)
+	c.readBy(time.Time{})
+	if n > 0 {
+		c.advance(n)
+	}
+	return n > 0
 }
 
 // limitInput passes the current size limits to the parser.
@@ -163,6 +188,10 @@ func (c *Conn) Unread() bool { return c.tls == nil && c.Out.socket.unread() }
 // cannot wait.
 func (c *Conn) Await() bool {
 	c.limitIdle(true)
+	if c.In.Oversized() { // the wait may be long, and Fill takes a new buffer
+		c.In.Compact()
+		c.t.Budget.Held.Add(-c.held.Swap(0))
+	}
 	return c.tls == nil && c.Out.socket.await()
 }
 
