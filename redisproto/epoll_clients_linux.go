@@ -1,6 +1,7 @@
 package redisproto
 
 import (
+	"slices"
 	"sync/atomic"
 	"time"
 )
@@ -89,8 +90,27 @@ func (l *eventLoop) handOff(c *Client) {
 	if c.inLoop.timer != nil {
 		c.inLoop.timer.Stop()
 	}
+	c.copyInput()
 	c.wire.Attach()
 	go l.srv.serve(c)
+}
+
+// copyInput gives a client its own copy of what it has in the event loop's read buffer. The client may go on to block
+// for a long time, and a single argument would keep all of that buffer alive.
+func (c *Client) copyInput() {
+	c.wire.In.Compact()
+	count, size := 0, 0
+	for _, call := range c.batch.calls {
+		count, size = count+len(call.Args), size+textBytes(call.Args)
+	}
+	lists, text := make([][]byte, 0, count), make([]byte, 0, size)
+	for i, call := range c.batch.calls {
+		for _, arg := range call.Args {
+			text = append(text, arg...)
+			lists, text = append(lists, slices.Clip(text)), text[len(text):]
+		}
+		c.batch.calls[i].Args, lists = slices.Clip(lists), lists[len(lists):]
+	}
 }
 
 // wake moves an idle client to its own goroutine, to notice a kill or shutdown. Any goroutine may call it.

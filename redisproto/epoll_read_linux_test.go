@@ -1,9 +1,12 @@
 package redisproto
 
 import (
+	"fmt"
+	"net"
 	"testing"
 
 	"phonond/redisproto/command"
+	"phonond/redisproto/respcodec"
 )
 
 func TestEventLoopAwaitsAllClientsOnlyIfManyHaveWrittenRecently(t *testing.T) {
@@ -28,5 +31,27 @@ func TestEventLoopAwaitsAllClientsOnlyIfManyHaveWrittenRecently(t *testing.T) {
 		if got := l.awaitedClients(); got != tt.want {
 			t.Errorf("%s: the loop awaits %d of %d clients, want %d", tt.name, got, tt.active, tt.want)
 		}
+	}
+}
+
+func TestClientThatLeavesTheEventLoopDoesNotKeepItsReadBuffer(t *testing.T) {
+	srv, _ := start(t, DefaultConfig(), newMemBackend())
+	conn, _ := net.Pipe()
+	c := newClient(srv, 1, conn, nil)
+	defer c.Kill()
+	c.forgetUser()
+	c.wire.In.Limits = respcodec.Limits{Bulk: 100, Args: 100, Query: 100}
+	shared := []byte(cmd("SET", "a", "") + cmd("GET", "b") + cmd("BLPOP", "c", "0"))
+	c.wire.In.Reset(shared)
+	for range 2 {
+		args, _ := c.wire.In.Next()
+		c.run(args)
+	}
+	c.copyInput()
+	clear(shared)
+	rest, err := c.wire.In.Next()
+	got := fmt.Sprintf("%s %s %s", c.batch.calls[0].Args, c.batch.calls[1].Args, rest)
+	if want := "[SET a ] [GET b] [BLPOP c 0]"; got != want || err != nil {
+		t.Errorf("the client has %q (%v), want %q", got, err, want)
 	}
 }
