@@ -218,6 +218,12 @@ func errReply(err error) []byte { return rpc.Reply{Result: groupapi.Result{Err: 
 // breaks the connection.
 func (r *harness) fakeNode(name string, answer func(kind byte) (payload []byte, ok bool)) {
 	r.t.Helper()
+	r.fakeNodeWithInput(name, func(kind byte, _ []byte) ([]byte, bool) { return answer(kind) })
+}
+
+// fakeNodeWithInput is like fakeNode, but answer also gets the payload of each frame.
+func (r *harness) fakeNodeWithInput(name string, answer func(kind byte, input []byte) (payload []byte, ok bool)) {
+	r.t.Helper()
 	ln, err := r.net.Host(name, "").Listen(addr(name))
 	if err != nil {
 		r.t.Fatal(err)
@@ -236,11 +242,12 @@ func (r *harness) fakeNode(name string, answer func(kind byte) (payload []byte, 
 					if _, err := io.ReadFull(c, head); err != nil {
 						return
 					}
-					io.CopyN(io.Discard, c, int64(binary.BigEndian.Uint32(head))-9)
+					input := make([]byte, binary.BigEndian.Uint32(head)-9)
+					io.ReadFull(c, input)
 					if head[4] == framePing && head[3] > 9 {
 						continue // the greeting
 					}
-					payload, ok := answer(head[4])
+					payload, ok := answer(head[4], input)
 					if !ok {
 						return
 					}

@@ -21,12 +21,19 @@ const (
 	maxBytes = 256 << 10
 )
 
+// maxSharedTime is how long a batch of several clients goes on with further rounds. After that each client goes on
+// alone, so that the slow pipeline of one does not hold back the replies to the others.
+const maxSharedTime = 100 * time.Millisecond
+
 // Do sends calls to the groups that own their keys and returns one reply per call. Calls for one group execute
 // in order; different groups run concurrently. A call whose keys span groups is a barrier: it starts after all
 // earlier calls and finishes before all later ones.
 //
 // Scripts and exclusive commands, such as LOCK.ACQUIRE, go into separate requests. Together, they would hold the log
 // while the scripts run: see [fsm.ReadSet].
+//
+// Only a lack of progress counts against the timeout, so a pipeline gets the replies that its calls would get one by
+// one.
 //
 // If ctx has a [replybudget.Hold], the replies are charged to it, and Do stops when it is full or has no room. The calls
 // that it has not executed get zero replies.
@@ -57,19 +64,31 @@ func (r *Router) do(ctx context.Context, hold *replybudget.Hold, calls []command
 		if p.mustPause() {
 			return append(replies, make([]resp.Value, len(calls))...)
 		}
-		if len(p.failed) == 0 { // each part takes a round trip, so only a lack of progress counts against the timeout
+		if deadline, _ = p.ctx.Deadline(); len(p.failed) == 0 {
 			deadline = time.Now().Add(r.cfg.Timeout)
 		}
 	}
 }
 
-// runUntil is [pipeline.run] with a deadline.
+// runUntil is [pipeline.run] with a deadline, which progress renews.
 func (p *pipeline) runUntil(ctx context.Context, deadline time.Time) []resp.Value {
-	ctx, cancel := context.WithDeadline(ctx, deadline)
-	defer cancel()
-	p.ctx = ctx
+	p.caller, p.began = ctx, time.Now()
+	p.ctx, p.cancel = context.WithDeadline(ctx, deadline)
+	defer func() { p.cancel() }()
 	return p.run()
 }
+
+// noteProgress gives the remaining calls a new timeout, after others were answered. No request may be in flight.
+func (p *pipeline) noteProgress() {
+	if p.caller == nil {
+		return
+	}
+	p.cancel()
+	p.ctx, p.cancel = context.WithTimeout(p.caller, p.router.cfg.Timeout)
+	p.paused = p.paused || p.hold.Shared() && time.Since(p.began) > maxSharedTime
+}
+
+func (p *pipeline) unfinished() bool { return p.next < len(p.calls) || len(p.retry) > 0 }
 
 // unmixedPrefix returns the length of the longest prefix of calls that lacks either scripts or exclusive commands.
 func unmixedPrefix(calls []command.Call) int {
@@ -99,6 +118,11 @@ type pipeline struct {
 	replies     []resp.Value
 	failed      []*Error // the errors of calls that got no reply from their group
 
+	// These are set by [pipeline.runUntil]. Other pipelines stand for one command, and keep their deadline.
+	caller context.Context // ctx without its deadline
+	cancel context.CancelFunc
+	began  time.Time
+
 	hold      *replybudget.Hold // what the replies are charged to, or nil
 	scattered bool              // the calls are the parts of one command
 	paused    bool              // a read has stopped for lack of memory
@@ -122,7 +146,7 @@ type pipeline struct {
 // under a new id, and only if the call was certainly not applied.
 func (p *pipeline) run() []resp.Value {
 	p.replies = make([]resp.Value, len(p.calls))
-	for p.next < len(p.calls) || len(p.retry) > 0 {
+	for p.unfinished() {
 		if p.unit != nil {
 			p.dispatchUnit(p.router.cfg.Table.Load())
 		} else {
@@ -130,13 +154,18 @@ func (p *pipeline) run() []resp.Value {
 		}
 
 		p.deliverAll()
-		p.pauseIfPostponed()
+		answered, failed := p.answered(), len(p.failed)
+		p.pauseIfPostponed(answered > 0)
 		for _, q := range p.requests {
 			if p.unit != nil {
 				p.handleUnitResult(q)
 			} else {
 				p.handleResult(q)
 			}
+		}
+		// A group that does not answer must not cost another timeout for each round in which another group does.
+		if answered > 0 && len(p.failed) == failed && p.unfinished() {
+			p.noteProgress()
 		}
 
 		p.requests = p.requests[:0]
@@ -146,7 +175,7 @@ func (p *pipeline) run() []resp.Value {
 			slices.Sort(p.retry)
 			p.awaitMigration()
 		}
-		if unfinished := p.next < len(p.calls) || len(p.retry) > 0; unfinished && p.mustPause() {
+		if p.unfinished() && p.mustPause() {
 			p.paused = true
 			for _, i := range p.retry {
 				p.replies[i] = resp.Value{}
@@ -155,6 +184,14 @@ func (p *pipeline) run() []resp.Value {
 		}
 	}
 	return p.replies
+}
+
+// answered returns the number of replies in the current round.
+func (p *pipeline) answered() (n int) {
+	for _, q := range p.requests {
+		n += len(q.replies)
+	}
+	return n
 }
 
 // fillRound builds the requests of a round, stopping at the first call that must wait for earlier ones.
@@ -236,8 +273,13 @@ func (p *pipeline) dispatch(table *Table, i int) bool {
 	if err != nil {
 		p.fail(i, err)
 	}
-	p.paused = p.replies[i].Kind == resp.None
-	return !p.paused
+	if p.paused = p.replies[i].Kind == resp.None; p.paused {
+		return false
+	}
+	if err == nil && i+1 < len(p.calls) {
+		p.noteProgress()
+	}
+	return true
 }
 
 // add appends c, which is call i, to the request for a group. If it cannot join that request, it and all later calls for the
@@ -317,8 +359,9 @@ func (p *pipeline) deliverAll() {
 	if len(p.requests) > 1 {
 		var others sync.WaitGroup
 		defer others.Wait()
+		router, ctx := p.router, p.ctx // capturing p would move every pipeline to the heap
 		for _, q := range p.requests[1:] {
-			others.Go(func() { p.router.deliver(p.ctx, q) })
+			others.Go(func() { router.deliver(ctx, q) })
 		}
 	}
 	p.router.deliver(p.ctx, p.requests[0])

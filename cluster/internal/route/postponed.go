@@ -18,15 +18,19 @@ func (q *request) postponed() bool {
 	return !q.readOnly && q.err == nil && len(q.replies) == 0 && len(q.calls) > 0
 }
 
-// pauseIfPostponed backs off after a round in which a request was postponed. If the time runs out meanwhile, the
-// request fails. A batch of several clients stops instead, so that each goes on alone and waits only for its own calls.
-func (p *pipeline) pauseIfPostponed() {
+// pauseIfPostponed backs off after a round in which a request was postponed, unless another one has advanced. If the
+// time runs out meanwhile, the request fails. A batch of several clients stops instead, so that each goes on alone and
+// waits only for its own calls.
+func (p *pipeline) pauseIfPostponed(advanced bool) {
 	if !slices.ContainsFunc(p.requests, (*request).postponed) {
 		p.backoff = 0
 		return
 	}
 	if p.hold.Shared() {
 		p.paused = true
+		return
+	}
+	if advanced {
 		return
 	}
 	p.backoff = min(cmp.Or(2*p.backoff, minBackoff), maxBackoff)
