@@ -135,6 +135,7 @@ type pipeline struct {
 	requests  []*request // the requests that are sent concurrently (a round): at most one per group
 	size      int        // number of calls in requests
 	bytes     int
+	window    int  // limit on the calls per round; 0 for none: see [pipeline.adaptWindow]
 	maxReads  int  // limit on the reads per request; 0 for none
 	separate  bool // send each call that may need disk space or memory in its own request
 	redirects redirects
@@ -155,6 +156,7 @@ func (p *pipeline) run() []resp.Value {
 
 		p.deliverAll()
 		answered, failed := p.answered(), len(p.failed)
+		p.adaptWindow(answered)
 		p.pauseIfPostponed(answered > 0)
 		for _, q := range p.requests {
 			if p.unit != nil {
@@ -199,7 +201,7 @@ func (p *pipeline) fillRound() {
 	table := p.router.cfg.Table.Load().frozen()
 	again := p.retry
 	p.retry = nil
-	for p.size < maxCalls && p.bytes < maxBytes {
+	for p.size < p.roundCalls() && p.bytes < maxBytes {
 		i := p.next
 		switch {
 		case len(again) > 0:
@@ -297,7 +299,7 @@ func (p *pipeline) add(name string, i int, c command.Call) {
 		at = len(p.requests)
 		p.requests = append(p.requests, &request{group: name, readOnly: !writes, claim: p.claimFor()})
 		if i == 0 { // usually this request takes all calls
-			n := min(len(p.calls), maxCalls)
+			n := min(len(p.calls), p.roundCalls())
 			p.requests[0].calls = make([]command.Call, 0, n)
 			p.requests[0].at = make([]int, 0, n)
 		}

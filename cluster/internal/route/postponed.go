@@ -18,6 +18,29 @@ func (q *request) postponed() bool {
 	return !q.readOnly && q.err == nil && len(q.replies) == 0 && len(q.calls) > 0
 }
 
+// A group may also answer only the first calls of a request. The rest has then gone through its log for nothing, and
+// would again in each round, which is quadratic. So from then on, a round takes windowFactor times as many calls as the
+// last one answered, and at least minWindow.
+const (
+	windowFactor = 4
+	minWindow    = 32
+)
+
+// cutShort reports whether the group has left calls of q for another request.
+func (q *request) cutShort() bool {
+	return !q.readOnly && q.err == nil && len(q.replies) < len(q.calls)
+}
+
+// adaptWindow sets the size of the next round from the number of calls that this one has answered.
+func (p *pipeline) adaptWindow(answered int) {
+	if p.window > 0 || slices.ContainsFunc(p.requests, (*request).cutShort) {
+		p.window = min(max(windowFactor*answered, minWindow), maxCalls)
+	}
+}
+
+// roundCalls returns the most calls that a round may send.
+func (p *pipeline) roundCalls() int { return cmp.Or(p.window, maxCalls) }
+
 // pauseIfPostponed backs off after a round in which a request was postponed, unless another one has advanced. If the
 // time runs out meanwhile, the request fails. A batch of several clients stops instead, so that each goes on alone and
 // waits only for its own calls.

@@ -3,7 +3,9 @@ package route
 import (
 	"bytes"
 	"context"
+	"net"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -101,6 +103,31 @@ func TestSlowBatchOfSeveralClientsStops(t *testing.T) {
 		shared.BeginShared(replybudget.New(func() replybudget.Limits { return replybudget.LimitsFor(0) }, nil), 10)
 		if got, _ := r.repeatCommand(&shared, 10, "INCR", r.keyIn("east", 0)); got != 1 {
 			r.t.Errorf("%d calls were answered, want 1", got)
+		}
+	})
+}
+
+// meteredConn counts the bytes that are written to it.
+type meteredConn struct {
+	net.Conn
+	written *atomic.Int64
+}
+
+func (c meteredConn) Write(b []byte) (int, error) {
+	c.written.Add(int64(len(b)))
+	return c.Conn.Write(b)
+}
+
+func TestPipelineThatAdvancesSlowlyIsNotResentWhole(t *testing.T) {
+	const n, callBytes = 2000, 32
+	bubble(t, func(r *harness) {
+		var written atomic.Int64
+		r.wrap = func(_ string, c net.Conn) net.Conn { return meteredConn{c, &written} }
+		r.slowGroup("e", time.Millisecond)
+		r.start("x")
+		got, _ := r.repeatCommand(nil, n, "INCR", r.keyIn("east", 0))
+		if most := int64(n * minWindow * callBytes); got != n || written.Load() > most {
+			r.t.Errorf("%d calls succeeded with %d bytes sent, want %d with at most %d", got, written.Load(), n, most)
 		}
 	})
 }
