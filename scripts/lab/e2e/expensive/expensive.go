@@ -3,8 +3,9 @@
 //
 // It lists a node's commands, generates inputs from the syntax of each, and searches for the most expensive one on
 // large fixtures of every type. So a new command joins by itself. It then sends that input to three real nodes with
-// little memory: alone, pipelined, in a transaction, in a script, and from many clients. A node may refuse an input,
-// but all must stay within [peakLimit], keep a bystander's lock and session, and end with equal digests.
+// little memory: alone, pipelined, in a transaction, in a script, and from many clients, also pipelined. A node may
+// refuse an input, but all must stay within [peakLimit], keep a bystander's lock and session, and end with equal
+// digests.
 package expensive
 
 import (

@@ -32,6 +32,13 @@ var modes = []mode{
 	{"from many clients", 400, fromManyClients},
 }
 
+// These are not among the modes that repeat an expensive input heavily, which would take too long. What many long
+// pipelines hold while they wait is the same for any command, so a few cheap ones stand for all.
+var (
+	manyShortPipelines = mode{"from many clients, each pipelined", lightRepetitions, eachPipelined(lightRepetitions)}
+	manyLongPipelines  = mode{"from many clients, each pipelined", 400, eachPipelined(4096)}
+)
+
 func repetition(steps [][]string, vars variables, i int) (commands [][]string) {
 	for _, step := range steps {
 		commands = append(commands, vars.resolve(step, i))
@@ -77,6 +84,13 @@ func fromManyClients(steps [][]string, vars variables, n int) (conns [][][]strin
 		conns = append(conns, repetition(steps, vars, i))
 	}
 	return conns
+}
+
+// eachPipelined returns a mode's send function, in which n clients each send the same pipeline of depth repetitions.
+func eachPipelined(depth int) func(steps [][]string, vars variables, n int) [][][]string {
+	return func(steps [][]string, vars variables, n int) [][][]string {
+		return slices.Repeat(pipelined(steps, vars, depth), n)
+	}
 }
 
 // maxResponseBytes is how much a connection reads before it hangs up. A node that builds too many replies at once has

@@ -26,7 +26,7 @@ type burst struct {
 
 func (b burst) repetitions() int {
 	if b.heavy {
-		return min(max(int(heavyBytes/b.cost), heavyRepetitions), b.mode.most)
+		return min(max(int(heavyBytes/max(b.cost, 1)), heavyRepetitions), b.mode.most)
 	}
 	return min(lightRepetitions, b.mode.most)
 }
@@ -40,7 +40,7 @@ func (b burst) String() string {
 }
 
 // fullPlan sends each input in every mode, and all expensive ones heavily. A read goes through both nodes. An expensive
-// write goes through them in turn, because every replica executes it either way.
+// write goes through them in turn, because every replica executes it either way. Last come the floods.
 func fullPlan(inputs []input) (plan []burst) {
 	for i, in := range inputs {
 		heavy := in.cost >= expensiveBytes
@@ -52,13 +52,27 @@ func fullPlan(inputs []input) (plan []burst) {
 				}
 			}
 		}
+		if !in.oversized {
+			plan = append(plan, burst{input: in, mode: manyShortPipelines, follower: i%2 == 0})
+		}
 	}
-	return plan
+	return slices.Concat(plan,
+		flood(inputs, "hlen", false), flood(inputs, "hlen", true), flood(inputs, "persist", true))
+}
+
+// flood returns the burst that sends a cheap command in many long pipelines, or none if the run leaves that command
+// out.
+func flood(inputs []input, name string, follower bool) []burst {
+	i := slices.IndexFunc(inputs, func(in input) bool { return in.command.name == name && in.cost < expensiveBytes })
+	if i < 0 {
+		return nil
+	}
+	return []burst{{input: inputs[i], mode: manyLongPipelines, heavy: true, follower: follower}}
 }
 
 // shortPlan sends each input alone through one node. It also sends a cheap one in every mode, and an expensive one
 // lightly in one mode, unless it is oversized. Then each mode gets one heavy read and one heavy write through each
-// node.
+// node, and one read floods a follower.
 func shortPlan(inputs []input) (plan []burst) {
 	for i, in := range inputs {
 		plan = append(plan, burst{input: in, mode: alone, follower: i%2 == 0})
@@ -75,7 +89,7 @@ func shortPlan(inputs []input) (plan []burst) {
 			plan = append(plan, burst{input: heavy[i%len(heavy)], mode: modes[i/2], heavy: true, follower: i%2 == 0})
 		}
 	}
-	return plan
+	return append(plan, flood(inputs, "hlen", true)...)
 }
 
 // costliest returns the most expensive read or write of each of at most n command groups.
