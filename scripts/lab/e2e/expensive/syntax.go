@@ -18,7 +18,7 @@ type element struct {
 
 var (
 	// unambiguous adds what the notation of redis.io leaves to the reader.
-	unambiguous = strings.NewReplacer("M|KM|FT|MI", "unit", "NX|XX|IFEQ", "NX | XX | IFEQ")
+	unambiguous = strings.NewReplacer("M|KM|FT|MI", "unit", "NX|XX|IFEQ", "NX | XX | IFEQ", "]|", "] | ")
 	token       = regexp.MustCompile(`[\[\]()]|[^\s\[\]()]+`)
 )
 
