@@ -147,9 +147,10 @@ func (q *recordCheck) mismatch(v *view) (errReply resp.Value) {
 		return errtext.TableTaken(other.ID, cluster.ID, q.resource.shellWord())
 	case q.highest() > q.lastToken:
 		return errtext.TableAhead(q.highest(), cluster.ID, q.lastToken, q.resource.shellWord())
-	case q.marks.empty() && q.queued:
+	case q.queued:
 		g, known := v.machine().guardedTypes.find(v.db, q.record.recordType)
-		if claim := q.record.holder; known && (claim == nil || claim.Token > g.since) {
+		isNew := q.marks.empty() || q.marks.bornAfter(g.time)
+		if claim := q.record.holder; known && isNew && (claim == nil || claim.Token > g.since) {
 			return errtext.TableEmpty(cluster.ID, q.resource.shellWord())
 		}
 	}
@@ -211,16 +212,22 @@ func (q *recordCheck) rule(v *view) ruling {
 		copied = restored
 		due.add(q.marks.copyName(), int64(copied))
 	}
+	// The present time might be too late: another transaction may have filled the table since this one found it empty.
+	if q.marks.empty() && q.queued && !q.accepted {
+		due.add(q.marks.birthName, q.record.job.ended)
+	}
 
 	// The group passes both bounds, so that its later generations are beyond doubt.
 	r := ruling{lastToken: max(q.lastToken, doubted, copied)}
 	due = append(due, q.marks.routine(r.lastToken, v.wallNow(), q.accepted)...)
 	r.reply = resp.List(resp.Str(verdict), resp.List(due...))
 	_, known := v.machine().guardedTypes.find(v.db, q.record.recordType)
+	// A clock that is behind must not date a type before its own table.
+	learns := !known && !q.marks.bornAfter(q.record.job.ended)
 	switch {
 	case uncertain:
 		r.field, r.number = uncertainField, q.guard
-	case q.queued && !q.checked && (q.generation <= doubted || !known) && verdict == verdictStore:
+	case q.queued && !q.checked && (q.generation <= doubted || learns) && verdict == verdictStore:
 		r.field, r.number = checkedField, doubted
 	}
 	return r
@@ -262,7 +269,7 @@ func (t *txn) settleGuarded(r resource, c completion, executor *holder.Holder) (
 		return true
 	}
 	if _, checked := guardField(h, checkedField, c.prefix); checked {
-		t.rememberGuarded(c.recordType)
+		t.rememberGuarded(c.recordType, max(t.wallNow(), c.job.ended))
 	}
 	return false
 }

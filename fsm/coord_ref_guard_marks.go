@@ -19,17 +19,22 @@ import (
 //	admit/LINEAGE/OTHER          1: an operator has let LINEAGE write the table although OTHER has written it
 //	takeover/LINEAGE             a token above the generations that had begun when an operator last accepted the table
 //	copy/LINEAGE/CLUSTER         a token above the generations that the cluster has from a backup, once it has stored one
+//	birth/CLUSTER/GROUP          when a record was queued that the group has stored in the empty table, in Unix ms
 //
 // A recovery begins an epoch whose tokens are far above those of the lost replicas. If these return, the second kind
 // shows them that they were replaced, although they have the same cluster id.
 //
-// The last two kinds bound the generations of which another cluster may have stored a copy that lacks later updates.
+// takeover and copy bound the generations of which another cluster may have stored a copy that lacks later updates.
+//
+// Only the earliest birth counts, and a table without one is taken to be old. So no right worker is refused if a birth
+// is lost, as when a worker skips a mark that a concurrent transaction is writing, and that one rolls back.
 const (
 	writeMark    = "write"
 	tokenMark    = "token"
 	admitMark    = "admit"
 	takeoverMark = "takeover"
 	copyMark     = "copy"
+	birthMark    = "birth"
 	// emptyMark is no row. A worker adds it if the table had no rows at all before its transaction.
 	emptyMark = "empty"
 )
@@ -45,6 +50,8 @@ type tableMarks struct {
 	others    []lineage.Writer // by id, each with its latest lineage: a restore can give a cluster another
 	lastWrite int64            // that of cluster, or 0 if it has never written the table
 	tokenName string           // that of the group's current epoch
+	birthName string           // that of the group
+	birth     int64            // the earliest, or 0
 	token     uint64           // the highest in the group's marks
 	anyToken  uint64           // the highest in those of any cluster
 	doubted   uint64           // up to this generation, an equal guard may be another cluster's
@@ -61,6 +68,7 @@ func markName(parts ...string) string {
 func parseMarks(text string, cluster lineage.Cluster, group string, epoch uint64) (m tableMarks, ok bool) {
 	groupPrefix := markName(tokenMark, cluster.ID, group, "")
 	m = tableMarks{cluster: cluster, values: map[string]int64{}, tokenName: groupPrefix + strconv.FormatUint(epoch, 10)}
+	m.birthName = markName(birthMark, cluster.ID, group)
 	takeover, copyPrefix, ownCopy := m.takeoverName(), markName(copyMark, cluster.Lineage, ""), m.copyName()
 	writers := map[string]lineage.Writer{}
 	for text != "" {
@@ -80,6 +88,8 @@ func parseMarks(text string, cluster lineage.Cluster, group string, epoch uint64
 			if w := parseWriter(rest, value); w.Time >= writers[w.ID].Time {
 				writers[w.ID] = w
 			}
+		case kind == birthMark && (m.birth == 0 || value < m.birth):
+			m.birth = value
 		case kind == tokenMark:
 			m.anyToken = max(m.anyToken, plausible(uint64(value)))
 		case name == takeover, strings.HasPrefix(name, copyPrefix) && name != ownCopy:
@@ -121,6 +131,13 @@ func (m *tableMarks) has(name string) bool {
 
 // empty reports whether nobody has written the table, not even a worker of 0.7.0.
 func (m *tableMarks) empty() bool { return m.has(emptyMark) && len(m.values) == 1 }
+
+// clockMargin is how far, in ms, the clocks of the groups that write a table's first rows may differ.
+const clockMargin = 1000
+
+// bornAfter reports whether the table still had no rows at a time. That says nothing against it once an operator has
+// accepted it, or a predecessor has stored a backup's records in it.
+func (m *tableMarks) bornAfter(time int64) bool { return m.doubted == 0 && m.birth > time+clockMargin }
 
 func (m *tableMarks) isKin(w lineage.Writer) bool { return w.Lineage == m.cluster.Lineage }
 

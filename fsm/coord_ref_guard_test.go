@@ -211,7 +211,7 @@ func TestGuardMarksAreSeldomWritten(t *testing.T) {
 	c.idle(markRefresh)
 	c.flush(d, "a", "3", "store")
 	first["write/one/one"] = c.m.wall
-	if !maps.Equal(d.marks, first) || len(first) != 2 {
+	if !maps.Equal(d.marks, first) || len(first) != 3 {
 		t.Errorf("the marks are %v, want %v", d.marks, first)
 	}
 
@@ -336,6 +336,92 @@ func TestEmptyTableIsRefusedOnceTheTypeHasAnother(t *testing.T) {
 	c.do("FLUSHDB")
 	if len(c.m.guardedTypes) > 0 {
 		t.Errorf("FLUSHDB has left %v", c.m.guardedTypes)
+	}
+}
+
+// flushType is like flush for a record with a type, which is also its resource and its payload.
+func (c guardedCluster) flushType(d *guardTable, recordType, want string) {
+	c.t.Helper()
+	c.track(recordType, recordType, "NOCLAIM", "TYPE", recordType)
+	c.attempt(d, recordType, want)
+}
+
+// otherGroup returns another group of the cluster, whose clock is ahead by so many ms.
+func (c guardedCluster) otherGroup(ahead int64) guardedCluster {
+	config := testConfig()
+	config.Group = "other"
+	return guardedCluster{harnessWith(c.t, config, feature.Highest, c.clock+ahead), c.identity}
+}
+
+func TestTableThatBeganWithANewTypeIsRefusedForOlderOnes(t *testing.T) {
+	for _, sameGroup := range []bool{true, false} {
+		d, test, c := newGuardTable(), newGuardTable(), newGuardedCluster(t, "one")
+		c.flushType(d, "views", "store")
+		c.idle(2 * clockMargin)
+		first := c
+		if !sameGroup {
+			first = c.otherGroup(0)
+		}
+		first.flushType(test, "feature", "store")
+		c.m = restored(t, c.m)
+		c.flushType(test, "later", "store")
+		c.flushType(test, "views", tableEmpty)
+		test.want(t, "feature later")
+
+		c.accept(test, "views", "store")
+		c.flushType(test, "views", "store")
+		c.flushType(d, "views", "store")
+		c.flushType(d, "later", "store")
+	}
+}
+
+func TestTableIsNeverTooNewForItsOwnTypes(t *testing.T) {
+	for name, begin := range map[string]func(c guardedCluster, d *guardTable){
+		"a slow transaction has found it empty too": func(c guardedCluster, d *guardTable) {
+			c.track("slow", "1", "NOCLAIM")
+			claim, seen := c.claim("slow"), newGuardTable()
+			c.flushType(d, "views", "store")
+			c.idle(2 * clockMargin)
+			wantOutcome(t, c.transact(seen, "slow", claim.Elems[1].Int, "1"), "store")
+			for mark, value := range seen.marks {
+				d.marks[mark] = max(d.marks[mark], value)
+			}
+		},
+		"its marks were left to a transaction that rolled back": func(c guardedCluster, d *guardTable) {
+			other := newGuardTable()
+			c.otherGroup(clockMargin/2).flushType(other, "feature", "store")
+			c.flushType(d, "views", "store")
+			d.marks = other.marks
+		},
+		"a group with a fast clock has begun it": func(c guardedCluster, d *guardTable) {
+			c.otherGroup(60_000).flushType(d, "feature", "store")
+		},
+		"a group with a fast clock has found it empty too": func(c guardedCluster, d *guardTable) {
+			other := newGuardTable()
+			c.otherGroup(60_000).flushType(other, "feature", "store")
+			c.flushType(d, "views", "store")
+			maps.Copy(d.marks, other.marks)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			d, c := newGuardTable(), newGuardedCluster(t, "one")
+			begin(c, d)
+			thrice := func(c guardedCluster) {
+				for range 3 {
+					c.flushType(d, "views", "store")
+					c.idle(2 * clockMargin)
+				}
+			}
+			thrice(c)
+			c.m.BeginEpoch(Recovery{Wall: c.m.wall + 1000})
+			thrice(c)
+			target := c.otherGroup(120_000) // of a migration
+			target.do(RaiseTokens, fmt.Sprint(c.m.LastToken()))
+			thrice(target)
+			c.do(RaiseTokens, fmt.Sprint(target.m.LastToken()))
+			c.idle(240_000)
+			thrice(c.restoredAs(t, "successor"))
+		})
 	}
 }
 

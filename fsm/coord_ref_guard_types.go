@@ -10,11 +10,12 @@ import (
 )
 
 // guardedType says that the group has stored a record of one type behind sqlguard. The type then has a table, so an
-// empty one is in another database, such as a test's.
+// empty one, or one that got its first rows later, is in another database, such as a test's.
 type guardedType struct {
 	db    int
 	name  uint64 // a hash, because clients choose the length
 	since uint64 // the group's last token at the time. An earlier claim may have read the table while it was empty
+	time  int64  // in Unix ms
 }
 
 // guardedTypes is immutable, and has the oldest first. Backups and migrations do not carry it: the next stored record
@@ -36,11 +37,12 @@ func (list guardedTypes) without(db int) guardedTypes {
 }
 
 // rememberGuarded adds a type of the selected database, in place of the oldest if there are too many.
-func (t *txn) rememberGuarded(recordType string) {
+func (t *txn) rememberGuarded(recordType string, time int64) {
 	m := t.machine()
 	if _, known := m.guardedTypes.find(t.db, recordType); !known {
 		kept := m.guardedTypes[max(len(m.guardedTypes)+1-maxGuardedTypes, 0):]
-		t.guardedTypes = append(slices.Clip(kept), guardedType{t.db, xxhash.Sum64String(recordType), m.LastToken()})
+		added := guardedType{db: t.db, name: xxhash.Sum64String(recordType), since: m.LastToken(), time: time}
+		t.guardedTypes = append(slices.Clip(kept), added)
 	}
 }
 
@@ -50,12 +52,13 @@ func encodeGuardedTypes(e *codec.Encoder, list guardedTypes) {
 		e.Byte(byte(g.db))
 		e.Uint64(g.name)
 		e.Uvarint(g.since)
+		e.Varint(g.time)
 	}
 }
 
 func decodeGuardedTypes(d *codec.Decoder) (list guardedTypes) {
 	for range d.Repeat {
-		g := guardedType{db: int(d.Byte()), name: d.Uint64(), since: d.Uvarint()}
+		g := guardedType{db: int(d.Byte()), name: d.Uint64(), since: d.Uvarint(), time: d.Varint()}
 		if list = append(list, g); g.db >= command.Databases || len(list) > maxGuardedTypes {
 			d.Failf("invalid guarded type")
 		}

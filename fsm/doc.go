@@ -131,8 +131,8 @@
 //	                          in hash order; stamp 0 stands for a hash of the key's version
 //	since          v          clock at which the current generation began; absent if no key is watched
 //	-- from version 8
-//	guarded types  [db u8, type u64, since uv]   oldest first, at most 256; the xxHash64 of a type that sqlguard has
-//	                          stored, and the last token at the first time
+//	guarded types  [db u8, type u64, since uv, time v]   oldest first, at most 256; the xxHash64 of a type that
+//	                          sqlguard has stored, and the last token and the wall time at the first time
 //	-- all versions
 //	checksum       u64        xxHash64 of all preceding bytes; nothing may follow
 //

@@ -55,9 +55,9 @@ const findNone = "SELECT NOT EXISTS (SELECT 1 FROM phonond_generations)"
 // error it rolls back. c is the client of the cache's process. Call it from [client.Update.ExecuteBatch], and return
 // its error.
 //
-// If the table is another cluster's, or is empty although the records' type was stored before, it stores nothing and
-// returns [client.ErrMismatch], and the records wait in the cluster. A record that may have been stored before a restore
-// or a recovery becomes a dead letter.
+// If the table is another cluster's, or had no rows yet when the records' type was first stored, it stores nothing and
+// returns [client.ErrMismatch], and the records wait in the cluster. A record that may have been stored before a
+// restore or a recovery becomes a dead letter.
 //
 // The commit is durable, whatever the pool's settings are. If SQLite could commit only a part of it, Store returns
 // [client.ErrConfig], and the records wait.

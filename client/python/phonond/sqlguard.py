@@ -81,9 +81,9 @@ def store(connection: Any, updates: Iterable[U], write: Callable[[Any, U], objec
 
     Call it from execute_batch, or from execute with [self], and let its exceptions propagate.
 
-    If the table is another cluster's, or is empty although the records' type was stored before, it stores nothing and
-    raises MismatchError, and the records wait in the cluster. A record that may have been stored before a restore or a
-    recovery becomes a dead letter.
+    If the table is another cluster's, or had no rows yet when the records' type was first stored, it stores nothing
+    and raises MismatchError, and the records wait in the cluster. A record that may have been stored before a restore
+    or a recovery becomes a dead letter.
 
     It refuses a connection in autocommit mode, or inside Django's atomic(). The commit is durable, whatever the
     connection's settings are. If SQLite could commit only a part of it, it raises ConfigError, and the records wait.
