@@ -224,7 +224,8 @@ func (a *Aggregator[K, V]) Add(ctx context.Context, key K, values V) error {
 // Start reading after [Aggregator.Position], or from the beginning. AddFrom returns [ErrMismatch] if a reader starts
 // further on without having called Position, or if it brings other keys than those that were counted at a source's
 // first positions or at its last, as a rotated file does. So a key must not depend on when the event is read. Each
-// further event of that source then gets the same error, until Position is called.
+// further event of that source then gets the same error, until Position is called. So it does once the cluster has
+// refused a batch that skips the event at which another reader has begun, as after a rebalance.
 //
 // A reader's first event may wait up to [Config.Timeout] for the cluster. So may, once, the last counted event of a
 // source that release 0.7.0 began.
@@ -290,7 +291,7 @@ func (a *Aggregator[K, V]) setEvent(e *rowsEvent[K], rows ...Row[K, V]) error {
 }
 
 // Position flushes, and returns the position of a source's last counted event. Read the source on from there. That also
-// ends the source's [ErrMismatch], and its [ErrSourceLost] unless this call is the first to return it.
+// ends the source's [ErrMismatch] or [ErrSourceLost], unless this call is the first to return it.
 func (a *Aggregator[K, V]) Position(ctx context.Context, source string) (Position, error) {
 	if err := a.sender.flush(ctx); err != nil {
 		return Position{}, err
@@ -303,8 +304,9 @@ func (a *Aggregator[K, V]) Position(ctx context.Context, source string) (Positio
 // again. It also wraps [ErrMismatch] if this process names another table than the others.
 //
 // It returns [ErrSourceLost], once, for each source whose events the cluster has dropped, even if they were flushed
-// before. Likewise it returns [ErrConfig] for a source that the cluster refuses. All other events are then durable.
-// If they are durable already, and the cluster does not answer within a second, it logs a warning and succeeds.
+// before. Likewise it returns [ErrConfig] or [ErrMismatch] for a source that the cluster refuses. All other events are
+// then durable. If they are durable already, and the cluster does not answer within a second, it logs a warning and
+// succeeds.
 func (a *Aggregator[K, V]) Flush(ctx context.Context) error {
 	if err := a.sender.flush(ctx); err != nil {
 		return err

@@ -19,6 +19,9 @@ const (
 	unguardedDestination = "unguarded"
 )
 
+// errUndeclared marks the error of a declaration, in place of the replies to the commands that it has held up.
+var errUndeclared = errors.New("client: the aggregator is not declared")
+
 // aggregatorCluster sends the commands of one aggregator.
 type aggregatorCluster struct {
 	c      *Client
@@ -75,7 +78,7 @@ func (a *aggregatorCluster) declare(ctx context.Context) error {
 // pipeline sends commands once, after declaring the aggregator if necessary.
 func (a *aggregatorCluster) pipeline(ctx context.Context, commands [][]any) []result {
 	if err := a.declare(ctx); err != nil {
-		return slices.Repeat([]result{{err: err}}, len(commands))
+		return slices.Repeat([]result{{err: markedError{error: err, mark: errUndeclared}}}, len(commands))
 	}
 	results := a.c.pipeline(ctx, commands)
 	for i, r := range results {

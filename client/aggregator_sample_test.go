@@ -207,7 +207,7 @@ func TestReaderAnnouncesItsFirstEventAsInPython(t *testing.T) {
 	}
 }
 
-func TestEachBatchHasItsShareOfTheHeadAndItsLastEvent(t *testing.T) {
+func TestEachBatchHasItsShareOfTheHeadAndItsFirstAndLastEvents(t *testing.T) {
 	ctx, n := t.Context(), startSourceNode(t, "", "", "")
 	a := connectTo[string](t, n)
 	hash := func(i int) string { return fmt.Sprintf("%08x", crc32.ChecksumIEEE(fmt.Append(nil, "k", i))) }
@@ -225,7 +225,9 @@ func TestEachBatchHasItsShareOfTheHeadAndItsLastEvent(t *testing.T) {
 		head = append(head, fmt.Sprint(i, ":", hash(i)))
 	}
 	want := []string{
-		strings.Join(head[:6], ",") + " " + hash(5), strings.Join(head[6:], ",") + " " + hash(9), " " + hash(11),
+		strings.Join(head[:6], ",") + " " + hash(5),
+		strings.Join(head[6:], ",") + " " + hash(9),
+		"10:" + hash(10) + " " + hash(11),
 	}
 	if got := n.samples(); !slices.Equal(got, want) {
 		t.Errorf("sent the samples %q, want %q", got, want)

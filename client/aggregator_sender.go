@@ -205,7 +205,7 @@ func (s *sender[K]) add(c *chain[K], e *rowsEvent[K], at Position) {
 	if c != s.writer {
 		b.position = at
 		c.sampler.lastKeys = e.keys
-		if c.sampler.taken < headSamples {
+		if c.sampler.taken < headSamples || len(c.sampler.head) == 0 { // the cluster checks where each batch begins
 			c.sampler.addToHead(schema.key, at, e.keys)
 		}
 	}
@@ -418,6 +418,8 @@ func (s *sender[K]) send(ctx context.Context, due []sending[K]) (failure error) 
 			s.observe(d, position)
 		case r.err == nil: // an earlier reply has ended the batch
 		case wire.IsSourceLimit(r.err):
+			s.refuse(d.chain, sourceLimitError(s.cluster.schema.name, d.name, r.err))
+		case errors.Is(r.err, ErrMismatch) && !errors.Is(r.err, errUndeclared):
 			s.refuse(d.chain, r.err)
 		case needsOperator(r.err):
 			failure = r.err
@@ -474,11 +476,11 @@ func (s *sender[K]) observe(d sending[K], position string) {
 	}
 }
 
-// refuse ends a source that the cluster has no room for. Its batches are discarded, or they would hold up every flush,
-// and fill the buffer that all sources share. s.mu must be held.
+// refuse ends a source that skips events, or that the cluster has no room for. Its batches are discarded, or they would
+// hold up every flush, and fill the buffer that all sources share. s.mu must be held.
 func (s *sender[K]) refuse(c *chain[K], refusal error) {
 	if c.lost == nil {
-		c.lost = sourceLimitError(s.cluster.schema.name, c.name, refusal)
+		c.lost = refusal
 		go s.cluster.report(c.lost) // the callback may add events
 	}
 	s.discard(c)

@@ -53,15 +53,14 @@ type reader struct {
 // coveredBy reports whether the cluster, being at the given position, has all events that this process has counted.
 func (s *source[K]) coveredBy(at Position) bool { return !at.before(s.counted) }
 
-// needsAdmission reports whether the cluster must agree to a reader's first event. It records where a new source
-// begins, so that no later reader skips the events of one that has died before it has sent them. Positions need not be
+// needsAdmission reports whether the cluster must agree to a reader's first event. It records where the reader
+// begins, so that no other one skips the events of one that has died before it has sent them. Positions need not be
 // consecutive, so a reader that has asked where to go on is trusted.
 func (s *source[K]) needsAdmission(first Position) bool {
 	if first == s.admitted || !first.after(s.counted) {
 		return false
 	}
-	consecutive := first.kind == offsetPosition && first.offset-1 == s.counted.offset
-	return s.counted.IsZero() || !s.asked && !consecutive
+	return s.counted.IsZero() || !s.asked
 }
 
 // doubt returns a warning if the first event after a loss suggests that the reader has asked for the position, but not

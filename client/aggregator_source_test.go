@@ -48,6 +48,26 @@ func TestReaderThatSkipsEventsIsRefusedUntilItAsksForThePosition(t *testing.T) {
 	check(readAt(t, a, "31"))
 }
 
+func TestReaderThatSkipsTheUnsentEventsOfAnotherIsRefusedUntilItAsksForThePosition(t *testing.T) {
+	ctx, c, name := t.Context(), clientWith(t, client.Config{}), rand.Text()
+	a := newReader(t, c, name)
+	check(readAt(t, a, "1", "2", "3", "4", "5", "6", "7", "8", "9"))
+	dying := clientWith(t, client.Config{})
+	check(newReader(t, dying, name).AddFrom(ctx, "log", client.Offset(10), "home", visit{N: 1}))
+	dying.Close()
+
+	check(a.Add(ctx, "other", visit{N: 1}))
+	for _, at := range []string{"20", "21"} { // the refusal sticks
+		if err := readAt(t, a, at); !isMismatch(err, "begun at position 10") {
+			t.Errorf("at %s, got %v", at, err)
+		}
+	}
+	if at := must(a.Position(ctx, "log")); at != client.Offset(9) {
+		t.Errorf("the source is at %v", at)
+	}
+	check(readAt(t, a, "10", "20"))
+}
+
 func TestConsumerThatSharesASourceIsRefusedUnlessItResumes(t *testing.T) {
 	for want, next := range map[int][]string{1: {"3-0", "5-0"}, 0: {"5-0"}} { // going on, and resuming
 		c, name, l := clientWith(t, client.Config{}), rand.Text(), logtest.Capture(t)

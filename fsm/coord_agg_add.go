@@ -179,6 +179,9 @@ func aggAddCmd(t *txn, args [][]byte) resp.Value {
 	if errReply := q.checkCells(); errReply.IsError() {
 		return errReply
 	}
+	if errReply := t.refuseGap(&q); errReply.IsError() {
+		return errReply
+	}
 	if q.typed {
 		t.noteTypes(q.aggregator, q.eachRow)
 	}

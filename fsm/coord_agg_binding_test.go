@@ -611,6 +611,35 @@ func TestReaderThatSkipsEventsIsRefused(t *testing.T) {
 	w.must("AGG.BEGIN views stream 5-1")
 }
 
+func TestBatchThatSkipsWhereAnotherReaderBeganIsRefused(t *testing.T) {
+	w := newBoundWorker(t)
+	add := func(previous, position string, options ...string) resp.Value {
+		call := []string{"AGG.ADD", "views", "SOURCE", "log", previous, position}
+		return w.do(slices.Concat(call, options, []string{"FIELDS", "1", "n", "z", "1"})...)
+	}
+	addSampled := func(previous, position string) resp.Value {
+		return add(previous, position, "SAMPLES", position+":0000007a", "0000007a")
+	}
+	w.must("AGG.BEGIN views log 1")
+	wantMismatch(t, addSampled("", "2"), "begun at position 1")
+
+	add("", "1")
+	w.readLog("a", "b")
+	w.must("AGG.BEGIN views log 3", "AGG.BEGIN views log 2", "AGG.SAMPLE views log 1 1:00000061 00000061")
+	refusal := addSampled("2", "5")
+	wantMismatch(t, refusal, "begun at position 3", "goes on at 5", `"phononctl records forget views log"`)
+	wantReply(t, w.must("AGG.INFO views").Field("refusal"), resp.Str(refusal.Str))
+	w.wantSource("2", "1:00000061,2:00000062", "2:00000062")
+
+	w.readLog("a", "b", "c")
+	wantReply(t, w.must("AGG.INFO views").Field("refusal"), resp.Str(""))
+	wantReply(t, addSampled("3", "5"), addedReply(true, "5")) // positions need not be consecutive
+	w.must("AGG.BEGIN views log 6")
+	wantReply(t, add("5", "7"), addedReply(true, "7")) // from a worker of 0.7.0
+	wantReply(t, addSampled("7", "9"), addedReply(true, "9"))
+	w.wantStored("b=1", "c=1", "z=4")
+}
+
 func TestDamagedBindingIsRefused(t *testing.T) {
 	w := newBoundWorker(t)
 	binding := w.db.bindings["views"]

@@ -103,6 +103,11 @@ func aggBeginCmd(t *txn, args [][]byte) resp.Value {
 	switch known := max(t.hash(r.part(sourcesPart)).Len(), t.hash(r.part(fingerprintsPart)).Len()); {
 	case aggregate.Skips(counted, first):
 		errReply = errtext.SkipsEvents(strconv.Quote(source), counted, first, r.shellWord(), resource(source).shellWord())
+	case aggregate.Before(counted, first):
+		f := t.fingerprint(r, source)
+		f.Start = first
+		t.putFingerprint(r, source, f)
+		return resp.OK
 	case counted != "":
 		return resp.OK
 	case aggregate.Before(start, first):
@@ -114,6 +119,22 @@ func aggBeginCmd(t *txn, args [][]byte) resp.Value {
 		return resp.OK
 	}
 	return t.recordRefusal(r, refusal{reply: errReply, source: source})
+}
+
+// refuseGap returns an error for a batch that skips the event at which another reader has begun. That reader may have
+// died before it sent any, while this one was given the source back without asking for its position.
+func (t *txn) refuseGap(q *addition) (errReply resp.Value) {
+	if len(q.samples.Head) == 0 {
+		return errReply
+	}
+	r := q.aggregator.resource
+	f := t.fingerprint(r, q.source)
+	if first := q.samples.Head[0].Position(); aggregate.Before(f.At(q.previous).Start, first) {
+		errReply = errtext.SkipsReader(strconv.Quote(q.source), f.Start, first, r.shellWord(),
+			resource(q.source).shellWord())
+		return t.recordRefusal(r, refusal{reply: errReply, source: q.source})
+	}
+	return errReply
 }
 
 // aggDiffersCmd implements AGG.DIFFERS aggregator source position.

@@ -225,7 +225,8 @@ class Aggregator(Generic[V]):
 
         It raises MismatchError if a source's counted events come again with other keys, as those of a rotated file do,
         or if its first event skips others although position was not called. So does each further add from that source,
-        until position is called.
+        until position is called. If events skip the one at which another reader has begun, as after a rebalance, they
+        are discarded when they are sent, and the next add or flush raises it.
 
         :param source: the name of the input, such as a file or a partition. Only one thread may add from each
         :param position: the event's place in the source: an integer or a stream id, which must increase. The event is
@@ -343,7 +344,7 @@ class Aggregator(Generic[V]):
     def position(self, source: str) -> Optional[Position]:
         """Flushes, and returns the position of a source's last counted event, or None if the source is new.
 
-        Read the source on from there. That also ends a MismatchError of add, and a SourceLostError unless this call is
+        Read the source on from there. That also ends the source's MismatchError or SourceLostError, unless this call is
         the first to raise it.
         """
         self._start()

@@ -232,6 +232,19 @@ class SkippingTest(SourceCase):
             self.count(lines("home", 5, 571))
         self.assertEqual(self.totals(), {"home": 566})
 
+    def test_reader_that_skips_the_unsent_events_of_another_is_refused_until_it_asks(self) -> None:
+        with mock.patch.dict(sender.LINGER, SOURCE=3600), self.storer() as views:
+            self.read(views, lines("home", 100))
+            views.flush()
+            self.read(self.adder(), lines("home", 100, 200))
+            self.read(views, lines("home", 200, 300))
+            views.add("other", {"n": 1})
+            self.assertRaisesRegex(phonond.MismatchError, "(?=.* 100)(?=.* 200).*read on from there", views.flush)
+            self.assertRaises(phonond.MismatchError, self.read, views, [(300, "home")])
+            self.assertEqual(views.position("log"), 99)
+            self.read(views, lines("home", 100, 200))
+        self.assertEqual(self.totals(), {"home": 200, "other": 1})
+
     def test_operator_lets_a_reader_skip_events_that_are_gone(self) -> None:
         self.count([])
         self.client.execute("AGG.BEGIN", self.name, "log", 0)

@@ -34,7 +34,8 @@ type Sample string
 
 var sampleForm = regexp.MustCompile(`^(-?\d{1,19}|\d{1,20}-\d{1,20}):[0-9a-f]{8}$`)
 
-func (s Sample) position() string {
+// Position returns that of the sampled event.
+func (s Sample) Position() string {
 	position, _, _ := strings.Cut(string(s), ":")
 	return position
 }
@@ -43,7 +44,7 @@ func (s Sample) position() string {
 type Fingerprint struct {
 	Head []Sample // of the first events, which are consecutive
 	Tail Sample   // of the last event counted, or empty
-	// Start is where the first reader began. It is empty once an event is counted.
+	// Start is where a reader has begun, as long as that event is not counted.
 	Start string
 }
 
@@ -88,8 +89,11 @@ func (f Fingerprint) At(position string) Fingerprint {
 	if position == "" {
 		return Fingerprint{Start: f.Start}
 	}
-	later := func(s Sample) bool { return s.position() != position && !Before(s.position(), position) }
+	later := func(s Sample) bool { return s.Position() != position && !Before(s.Position(), position) }
 	at := Fingerprint{Head: slices.DeleteFunc(slices.Clone(f.Head), later)}
+	if Before(position, f.Start) {
+		at.Start = f.Start
+	}
 	if !later(f.Tail) {
 		at.Tail = f.Tail
 	}
@@ -99,7 +103,7 @@ func (f Fingerprint) At(position string) Fingerprint {
 // Extended returns the fingerprint after a batch that follows the position previous.
 func (f Fingerprint) Extended(previous string, batch Fingerprint) Fingerprint {
 	head := f.At(previous).Head
-	if n := len(head); n == 0 || head[n-1].position() == previous {
+	if n := len(head); n == 0 || head[n-1].Position() == previous {
 		head = append(head, batch.Head...)
 	}
 	return Fingerprint{Head: head[:min(len(head), HeadSamples)], Tail: batch.Tail}
@@ -107,13 +111,13 @@ func (f Fingerprint) Extended(previous string, batch Fingerprint) Fingerprint {
 
 // Supplemented returns the fingerprint with those samples of a second reading that precede its head or follow its tail.
 func (f Fingerprint) Supplemented(reread Fingerprint) Fingerprint {
-	if len(reread.Head) > 0 && (len(f.Head) == 0 || Before(reread.Head[0].position(), f.Head[0].position())) {
-		last := reread.Head[len(reread.Head)-1].position()
-		covered := func(s Sample) bool { return !Before(last, s.position()) }
+	if len(reread.Head) > 0 && (len(f.Head) == 0 || Before(reread.Head[0].Position(), f.Head[0].Position())) {
+		last := reread.Head[len(reread.Head)-1].Position()
+		covered := func(s Sample) bool { return !Before(last, s.Position()) }
 		head := slices.Concat(reread.Head, slices.DeleteFunc(slices.Clone(f.Head), covered))
 		f.Head = head[:min(len(head), HeadSamples)]
 	}
-	if f.Tail == "" || Before(f.Tail.position(), reread.Tail.position()) {
+	if f.Tail == "" || Before(f.Tail.Position(), reread.Tail.Position()) {
 		f.Tail = reread.Tail
 	}
 	return f
@@ -122,7 +126,7 @@ func (f Fingerprint) Supplemented(reread Fingerprint) Fingerprint {
 // Contradicts reports whether the two sources have different keys at some position.
 func (f Fingerprint) Contradicts(other Fingerprint) bool {
 	for _, s := range append(slices.Clip(f.Head), f.Tail) {
-		differs := func(o Sample) bool { return o != s && o.position() == s.position() }
+		differs := func(o Sample) bool { return o != s && o.Position() == s.Position() }
 		if slices.ContainsFunc(other.Head, differs) || differs(other.Tail) {
 			return true
 		}

@@ -93,7 +93,7 @@ class Reader:
     def _check_first(self, order: int) -> None:
         counted = self.counted
         if counted is None or order > counted:
-            continues = counted is not None and (self.located or counted + 1 == order <= MAX_INTEGER)
+            continues = counted is not None and self.located
             if not continues and not self._begun:
                 self._blocking(partial(self._begin, order))
         elif not self._compared:

@@ -62,7 +62,7 @@ class Chain:
         self.acknowledged = acknowledged  # the position in the cluster, as far as is known
         self.acknowledged_at = now()
         self.order = order  # that of the last event that the sender has taken
-        self.unsampled = HEAD_EVENTS if kind == "SOURCE" else 0  # how many further events belong to the head
+        self.unsampled = HEAD_EVENTS if kind == "SOURCE" else 0  # how many further events are sampled for a head
         self.open: Optional[Batch] = None
         self.sealed: Deque[Batch] = deque()
         self.lost: Optional[PhononError] = None  # why the source's events are discarded
@@ -87,7 +87,7 @@ class Batch:
         self.rows: Dict[Key, Values] = {}
         self.overflowed: List[Tuple[Key, Values]] = []  # earlier rows, into which the next event did not fit
         self.counts: Dict[str, int] = {}  # further rows, from the events that are counts
-        self.head: List[Sample] = []  # of those events that are among the first of a source
+        self.head: List[Sample] = []  # of those events that are first in the batch, or among the reader's first
         self.last: Optional[Event] = None  # a source's newest event
         self.size = 0
         self.due = now() + linger
@@ -329,6 +329,8 @@ class Sender:
     def _open(self, chain: Chain) -> Batch:
         self._chains[chain] = None
         chain.open = Batch(LINGER[chain.kind])
+        if chain.kind == "SOURCE":  # the cluster checks where each batch begins
+            chain.unsampled = chain.unsampled or 1
         return chain.open
 
     def _seal(self, chain: Chain) -> None:
@@ -403,7 +405,9 @@ class Sender:
             if isinstance(reply, UnknownOutcomeError) and batch.doubtful_since is None:
                 batch.doubtful_since = began
             if is_source_limit(reply):
-                self._refuse(chain, reply)
+                self._refuse(chain, source_limit_error(schema.name, chain.name, reply))
+            elif is_reply(reply, "MISMATCH"):
+                self._refuse(chain, MismatchError(str(reply)))
             elif isinstance(reply, Exception):
                 failure = _classified(reply)
             elif not batch.ended:
@@ -452,9 +456,9 @@ class Sender:
         chain.lose(self._cluster.schema.name, position)
         self._discard(chain)
 
-    def _refuse(self, chain: Chain, reply: Exception) -> None:
-        """Discards the events of a source that the cluster has no room for, so that they hold up no others."""
-        chain.lost = source_limit_error(self._cluster.schema.name, chain.name, reply)
+    def _refuse(self, chain: Chain, refusal: PhononError) -> None:
+        """Discards the events of a source that skips some, or that the cluster has no room for: they hold up others."""
+        chain.lost = refusal
         self._discard(chain)
         self._cluster.report(chain.lost)
 
