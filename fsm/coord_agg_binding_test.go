@@ -395,6 +395,34 @@ func TestLogIsRecognizedUnderAnotherName(t *testing.T) {
 	w.wantRefused("aggregator views")
 }
 
+const logSource = "access.log:0123456789abcdef:1"
+
+// addSamples counts a new source, whose events are the samples, as one row with the key "a".
+func (w *boundWorker) addSamples(source string, samples ...string) {
+	w.t.Helper()
+	w.settle()
+	position, tail, _ := strings.Cut(samples[len(samples)-1], ":")
+	wantReply(w.t, w.do("AGG.ADD", w.name, "SOURCE", source, "", position, "SAMPLES", strings.Join(samples, ","), tail,
+		"FIELDS", "1", "n", "a", "1"), addedReply(true, position))
+}
+
+func TestLogSourceWithoutLinesIsNoOverlap(t *testing.T) {
+	blank, counted := []string{"0:00000000"}, []string{"0:00000000", "9000001:00000061"}
+	for _, tc := range []struct {
+		source       string
+		theirs, ours []string
+	}{
+		{logSource, blank, counted}, {logSource, counted, blank}, {logSource + ":gz-0123456789abcdef-9", blank, blank},
+	} {
+		w := newBoundWorker(t)
+		w.addSamples(tc.source, tc.theirs...)
+		w.wantStored("a=1")
+		w.name = "second"
+		w.addSamples(tc.source, tc.ours...)
+		w.wantStored("a=2")
+	}
+}
+
 func TestGuardWithoutABindingGetsOneAtFirstContact(t *testing.T) {
 	w := newBoundWorker(t)
 	guard := fmt.Sprint(w.db.guards["views"].guard)

@@ -56,7 +56,7 @@ func (q *bindingCheck) mayBeRival(b *aggregate.Binding) bool {
 func (q *bindingCheck) advancedSources() map[string]string {
 	advanced := map[string]string{}
 	for _, name := range slices.Sorted(maps.Keys(q.next.Sources)) {
-		if s := q.next.Sources[name]; s.Position != q.counted.Get(name) {
+		if s := q.next.Sources[name]; s.Position != q.counted.Get(name) && !s.IsBlank(name) {
 			advanced[name], advanced[s.Content(name)] = name, name
 		}
 	}
@@ -70,6 +70,9 @@ func (q *bindingCheck) overlap(advanced map[string]string, other *aggregate.Bind
 	}
 	for _, name := range slices.Sorted(maps.Keys(other.Sources)) {
 		theirs := other.Sources[name]
+		if theirs.IsBlank(name) {
+			continue
+		}
 		for _, key := range [...]string{theirs.Content(name), name} {
 			source, advances := advanced[key]
 			counted := q.counted.Get(source)

@@ -37,6 +37,12 @@ type Source struct {
 // logName matches the name of a source of the clients' log reader, and the hash of its first line.
 var logName = regexp.MustCompile(`:([0-9a-f]{16}):\d+$`)
 
+// readerName matches also the names of the log reader's receipts for compressed files.
+var readerName = regexp.MustCompile(`:[0-9a-f]{16}:\d+(:gz-[0-9a-f]{16}-\d+)?$`)
+
+// IsBlank reports whether a source with a name has only the event without rows with which the log reader begins it.
+func (s Source) IsBlank(name string) bool { return s.Position == "0" && readerName.MatchString(name) }
+
 // Content returns what identifies a source with a name. That of a log's file depends on how a reader came to it, but its
 // positions have checksums. So such a file is known by its first line and its first positions.
 func (s Source) Content(name string) string {
