@@ -71,7 +71,7 @@ func aggBindCmd(t *txn, args [][]byte) resp.Value {
 	if errReply := t.bind(a, destination, false); errReply.IsError() {
 		return errReply
 	}
-	return resp.Int64(destination.Key(string(a.resource)))
+	return resp.Int64(destination.Key())
 }
 
 // bind records a worker's destination, or refuses it. reached says whether the worker has found it in the database.

@@ -423,6 +423,59 @@ func TestLogSourceWithoutLinesIsNoOverlap(t *testing.T) {
 	}
 }
 
+func TestLogWithChangedKeysHasARivalIfOneLineHasTheSame(t *testing.T) {
+	for samples, refused := range map[string]bool{
+		"0:00000000,3000001:0000007a,6000001:00000062,9000001:00000000": true,
+		"0:00000000,3000001:0000007a,6000001:0000007a,9000001:00000000": false,
+		"0:00000000,3000001:00000061,6000002:00000062,9000002:00000000": false, // another file
+	} {
+		for _, source := range []string{logSource, "link:0123456789abcdef:2"} {
+			w := newBoundWorker(t)
+			w.addSamples(logSource, "0:00000000", "3000001:00000061", "6000001:00000062", "9000001:00000000")
+			w.wantStored("a=1")
+			w.name = "second"
+			w.addSamples(source, strings.Split(samples, ",")...)
+			if errText := w.settle(); strings.Contains(errText, "would count twice") != refused {
+				t.Errorf("%s with %s: got %q", source, samples, errText)
+			}
+		}
+	}
+}
+
+func TestLogWithOtherKeysHasARivalInANamesake(t *testing.T) {
+	w := newBoundWorker(t)
+	w.addSamples(logSource, "0:00000000", "3000001:00000061")
+	w.wantStored("a=1")
+	namesake, _ := aggregate.DecodeBinding(w.db.bindings["views"])
+	namesake.DB = 1
+
+	w = newBoundWorker(t)
+	w.db.bindings["namesake"] = namesake.Encode()
+	w.addSamples(logSource, "0:00000000", "3000001:0000007a")
+	w.wantRefused("aggregator views of database 1")
+}
+
+func TestRenamedFunctionHasARivalOnlyOnEvidence(t *testing.T) {
+	for samples, refused := range map[string]bool{
+		"1:00000061,2:00000062": true, "1:00000061,2:0000007a": false, "3:00000061": false, "": false,
+	} {
+		w := &boundWorker{newHarness(t), newBoundDatabase(), "views", "store", lineage.Cluster{ID: "a", Lineage: "a"}}
+		w.addSamples("log", "1:00000061", "2:00000062")
+		w.wantStored("a=1")
+		w.name = "pages"
+		w.settle()
+		wantReply(t, w.must("AGG.BIND pages store"), w.must("AGG.BIND views store"))
+		if samples == "" {
+			w.do("AGG.ADD", "pages", "SOURCE", "log", "", "2", "FIELDS", "1", "n", "a", "1")
+		} else {
+			w.addSamples("log", strings.Split(samples, ",")...)
+		}
+		if errText := w.settle(); strings.Contains(errText, "would count twice") != refused {
+			t.Errorf("with %q, got %q", samples, errText)
+		}
+	}
+}
+
 func TestGuardWithoutABindingGetsOneAtFirstContact(t *testing.T) {
 	w := newBoundWorker(t)
 	guard := fmt.Sprint(w.db.guards["views"].guard)

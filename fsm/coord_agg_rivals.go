@@ -77,7 +77,7 @@ func (q *bindingCheck) overlap(advanced map[string]string, other *aggregate.Bind
 			source, advances := advanced[key]
 			counted := q.counted.Get(source)
 			overlaps := counted == "" || aggregate.Before(counted, theirs.Position)
-			if advances && overlaps && theirs.MayBe(name, q.next.Sources[source]) {
+			if advances && overlaps && q.next.Repeats(q.next.Sources[source], other, name) {
 				return source, true
 			}
 		}

@@ -181,6 +181,13 @@ class SecondAggregatorTest(BindingCase):
     def test_renamed_aggregator_is_refused_until_it_continues_the_old_one(self) -> None:
         self.check_renamed_aggregator_is_refused_until_it_continues_the_old_one()
 
+    def test_renamed_aggregator_with_its_own_store_is_refused_until_it_continues_the_old_one(self) -> None:
+        self.count(10, **self.own_store())
+        self.name += ".new"
+        follow_advice(nodes()[0], self.refusal("would count twice", 15, **self.own_store()))
+        self.count(15, **self.own_store())
+        self.assertEqual(self.totals(), {"home": 15})
+
     def test_same_name_in_another_database_of_the_cluster_counts_no_source_twice(self) -> None:
         moved = phonond.Client(nodes(), db=0)
         self.addCleanup(moved.close)

@@ -47,15 +47,9 @@ func (s Source) IsBlank(name string) bool { return s.Position == "0" && readerNa
 // positions have checksums. So such a file is known by its first line and its first positions.
 func (s Source) Content(name string) string {
 	if match := logName.FindStringSubmatch(name); match != nil && len(s.Head) > 1 {
-		return match[1] + " " + s.HeadText()
+		return match[1] + " " + s.headPositions(len(s.Head))
 	}
 	return name
-}
-
-// MayBe reports whether a source with a name may be the same as another with that name or that [Source.Content].
-func (s Source) MayBe(name string, other Source) bool {
-	common := min(len(s.Head), len(other.Head))
-	return !s.Contradicts(other.Fingerprint) && (!logName.MatchString(name) || slices.Equal(s.Head[:common], other.Head[:common]))
 }
 
 // Deferral is a row that was moved from one generation to a later one, because the table could not take it.
@@ -83,9 +77,31 @@ func (b *Binding) Covers(other *Binding) bool {
 
 // SharesColumns reports whether two aggregators may add to the same column.
 func (b *Binding) SharesColumns(other *Binding) bool {
-	unknown := b.Destination == Store || other.Destination == Store
-	return (b.Destination.SameTable(other.Destination) || unknown && b.Name == other.Name) &&
+	functions := b.Destination == Store && other.Destination == Store
+	return (functions || b.sharesTable(other)) &&
 		slices.ContainsFunc(b.Fields, func(f Field) bool { return other.Fields.Index(f.Name) >= 0 })
+}
+
+// sharesTable reports whether two aggregators name one table, or are namesakes of which a function may write any.
+func (b *Binding) sharesTable(other *Binding) bool {
+	unknown := b.Destination == Store || other.Destination == Store
+	return b.Destination.SameTable(other.Destination) || unknown && b.Name == other.Name
+}
+
+// Repeats reports whether a source brings the events that another aggregator has counted into the same columns. That
+// one's source has the given name, and has the same name or the same [Source.Content] as ours.
+func (b *Binding) Repeats(ours Source, other *Binding, name string) bool {
+	theirs, isLog := other.Sources[name], logName.MatchString(name)
+	common := min(len(ours.Head), len(theirs.Head))
+	switch {
+	case isLog && ours.headPositions(common) != theirs.headPositions(common):
+		return false
+	case !b.sharesTable(other): // most functions write different tables, so the lack of samples must refuse nobody
+		return ours.SharesKeys(theirs.Fingerprint) && !ours.Contradicts(theirs.Fingerprint)
+	case isLog: // the positions prove that it is the same file, even if the program has changed its keys
+		return b.Name == other.Name || ours.SharesKeys(theirs.Fingerprint)
+	}
+	return !ours.Contradicts(theirs.Fingerprint)
 }
 
 const bindingVersion = "1:"

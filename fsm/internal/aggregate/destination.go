@@ -67,12 +67,12 @@ func (d Destination) SurelyConflicts(other Destination) bool {
 }
 
 // Key returns a number that is the same for all aggregators that may write one table. What a function writes is
-// unknown, so that is taken to depend on the aggregator's name.
-func (d Destination) Key(aggregator string) int64 {
-	name := aggregator
-	if d.IsTable() {
-		_, name = d.table()
+// unknown, so all functions have one number, which no table has.
+func (d Destination) Key() int64 {
+	if !d.IsTable() {
+		return 1 << 32
 	}
+	_, name := d.table()
 	return int64(crc32.ChecksumIEEE([]byte(name)))
 }
 

@@ -133,3 +133,20 @@ func (f Fingerprint) Contradicts(other Fingerprint) bool {
 	}
 	return false
 }
+
+// SharesKeys reports whether the two sources have the same keys at some position. An event without keys does not count.
+func (f Fingerprint) SharesKeys(other Fingerprint) bool {
+	return slices.ContainsFunc(append(slices.Clip(f.Head), f.Tail), func(s Sample) bool {
+		hasKeys := s != "" && !strings.HasSuffix(string(s), ":00000000")
+		return hasKeys && (s == other.Tail || slices.Contains(other.Head, s))
+	})
+}
+
+// headPositions returns the positions of the first n samples of the head, separated by commas.
+func (f Fingerprint) headPositions(n int) string {
+	positions := make([]string, n)
+	for i := range positions {
+		positions[i] = f.Head[i].Position()
+	}
+	return strings.Join(positions, ",")
+}

@@ -99,7 +99,7 @@ func (r *run) renameTable(s *site) {
 func (r *run) renameAggregator(s *site) {
 	a := pick(r, s.apps)
 	wrong := r.rightSetup(a)
-	if a.callback || r.coin() { // only its name says which table a function writes
+	if r.coin() {
 		wrong.db += 2
 	} else {
 		wrong.name = r.newName("app")
