@@ -31,16 +31,17 @@ type LogLine struct {
 // The log includes its rotated files, such as access.log.1 and access.log-20270101.gz, oldest first. A file is known by
 // its content. An unfinished last line waits.
 //
-// An error ends the sequence. It wraps [ErrConfig] for a rotated file that cannot be decompressed, and if a program has
-// counted the log under its own source names, [ErrRecord] for a line of more than 16 MiB, and [io/fs.ErrNotExist] if
-// the log has no file.
+// An error ends the sequence. It wraps [ErrConfig] for a rotated file that cannot be decompressed, for an unknown
+// one with a name such as access.1.log, and if a program has counted the log under its own source names. It wraps
+// [ErrRecord] for a line of more than 16 MiB, and [io/fs.ErrNotExist] if the log has no file.
 func (a *Aggregator[K, V]) ReadLog(ctx context.Context, path string) iter.Seq2[LogLine, error] {
 	return func(yield func(LogLine, error) bool) {
 		err := logfile.Read(ctx, logLedger[K, V]{a}, path, func(line logfile.Line) bool {
 			return yield(LogLine{Text: line.Text, Source: line.Source, Position: Offset(line.Position)}, nil)
 		})
 		switch {
-		case errors.Is(err, logfile.ErrUnreadable), errors.Is(err, logfile.ErrOtherReader):
+		case errors.Is(err, logfile.ErrUnreadable), errors.Is(err, logfile.ErrOtherReader),
+			errors.Is(err, logfile.ErrUnknownFile):
 			err = fmt.Errorf("%w: %w", ErrConfig, err)
 		case errors.Is(err, logfile.ErrLongLine):
 			err = fmt.Errorf("%w: %w", ErrRecord, err)

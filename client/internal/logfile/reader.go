@@ -26,6 +26,8 @@ var (
 	ErrUnreadable = errors.New("cannot read the log")
 	// ErrOtherReader is returned if a program has counted lines of the log under a source name of its own.
 	ErrOtherReader = errors.New("the log has another reader")
+	// ErrUnknownFile is returned for a file that may be a rotated one of the log, or another log.
+	ErrUnknownFile = errors.New("the log has an unknown file")
 	// ErrLongLine is returned for a line that exceeds the limit.
 	ErrLongLine = errors.New("line too long")
 	// ErrChanged means that a file or a source is no longer what it was when the file was recognized. It starts another

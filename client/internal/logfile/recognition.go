@@ -175,30 +175,55 @@ func (r *recognizer) recognize(c *content) (*match, error) {
 	return &match{source: fresh, continues: true}, nil
 }
 
-// recognizeStray only continues a source of this log. Another log may do so too, if only a header is counted.
+// recognizeStray only continues a source of this log. Another log may do so too, if at most a header is counted.
 func (r *recognizer) recognizeStray(c *content) (*match, error) {
 	first, err := c.firstLine()
 	if err != nil || len(first) == 0 {
 		return nil, err
 	}
 	m, err := r.bestMatch(c, digest(first))
-	if err != nil || m == nil || !m.continues || m.proof == 0 || m.source.base != r.base {
+	if err == nil && m == nil && c.file.suspect {
+		return nil, unknownFileError(c.file.path)
+	}
+	if err != nil || m == nil || !m.continues || m.source.base != r.base {
 		return nil, err
 	}
 	if more, err := c.read(offsetOf(m.proof), 1); err != nil || len(more) == 0 {
 		return m, err
 	}
-	contested, err := anyOther(c, r.files, func(other *content) (bool, error) {
-		if too, err := continues(other, m.source); err != nil || !too || !other.file.stray {
-			return too, err
-		}
-		agrees, err := c.agreesWith(other)
-		return !agrees, err
-	})
-	if contested {
-		return nil, nil
+	contested, err := anyOther(c, r.files, func(other *content) (bool, error) { return r.contends(other, c, m.source) })
+	switch {
+	case !contested:
+		return m, err
+	case c.file.suspect:
+		return nil, unknownFileError(c.file.path)
 	}
-	return m, err
+	return nil, nil
+}
+
+// contends reports whether another file may be the one of a source that a stray continues.
+func (r *recognizer) contends(other, stray *content, s *source) (bool, error) {
+	if stray.file.suspect && !other.file.rotated {
+		return false, nil
+	}
+	if too, err := continues(other, s); err != nil || !too {
+		return false, err
+	}
+	if stray.file.suspect { // earlier rotated files may have the same header, but have their own sources
+		if m, err := r.bestMatch(other, s.hash); err != nil || m != nil && m.source != s {
+			return false, err
+		}
+	}
+	if !other.file.stray {
+		return true, nil
+	}
+	agrees, err := stray.agreesWith(other)
+	return !agrees, err
+}
+
+func unknownFileError(path string) error {
+	return fmt.Errorf("%w: %s may be a rotated file whose lines are not counted; to count them, pass it to ReadLog "+
+		"once, or else move it away", ErrUnknownFile, path)
 }
 
 func (r *recognizer) bestMatch(c *content, hash string) (*match, error) {

@@ -19,6 +19,7 @@ var (
 	// What follows the log's name: a number, or a date. Before the extension, a number may be a process or a port.
 	rotationSuffix = regexp.MustCompile(`^(?:\.(\d{1,5})|[._-](\d{4}[-.\d_T]*\d))$`)
 	innerDate      = regexp.MustCompile(`^[._-](20\d\d[-._]?[01]\d[-._]?[0-3]\d[-.\d_T]*)$`)
+	innerNumber    = regexp.MustCompile(`^[._-]\d{1,3}$`)
 )
 
 // Closing a file drops the locks that the process has on it, so a database must never be opened.
@@ -32,6 +33,8 @@ type file struct {
 	info     fs.FileInfo
 	rotated  bool // it is not the current file
 	stray    bool // its name may be that of a rotated file, or of another log
+	numbered bool // it is a stray with a short number before the extension, as some libraries rotate
+	suspect  bool // it is numbered, and no newer than the current file, so it must not be skipped silently
 	replaced bool // the current file was created after this one's last write, so this is no copy of it
 	final    bool // nobody will finish its last line, neither here nor in the current file
 }
@@ -116,6 +119,7 @@ func date(files []file, current file) {
 			closed = !f.beingCompressed(files)
 		}
 		files[i].replaced = f.info.ModTime().Before(born)
+		files[i].suspect = f.numbered && !f.info.ModTime().After(born) // a rotation may take less than a clock's tick
 		files[i].final = files[i].replaced && closed
 	}
 }
@@ -171,6 +175,8 @@ func parseName(base, name string) (file, bool) {
 		return file{}, false
 	} else if parts := innerDate.FindStringSubmatch(inner); parts != nil {
 		return file{date: parts[1]}, true
+	} else if innerNumber.MatchString(inner) {
+		return file{stray: true, numbered: true}, !database.MatchString(rest)
 	}
 	return file{stray: true}, !database.MatchString(rest)
 }

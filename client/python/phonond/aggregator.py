@@ -364,8 +364,9 @@ class Aggregator(Generic[V]):
         The log includes its rotated files, such as access.log.1 and access.log-20270101.gz, oldest first. A file is
         known by its content. An unfinished last line waits. Invalid UTF-8 is replaced.
 
-        It raises ConfigError for a rotated file that it cannot decompress, and if a program has counted the log under
-        its own source names, TooLargeError for a line of more than 16 MiB, and FileNotFoundError if there is no file.
+        It raises ConfigError for a rotated file that it cannot decompress, for an unknown one with a name such as
+        access.1.log, and if a program has counted the log under its own source names. It raises TooLargeError for a
+        line of more than 16 MiB, and FileNotFoundError if there is no file.
         """
         return chain.from_iterable(self._log_blocks(path))
 

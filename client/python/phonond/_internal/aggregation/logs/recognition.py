@@ -119,17 +119,36 @@ class Recognizer:
         self._passed[file.path] = self._previous[source.hash] = source
 
     def _recognize_stray(self, content: Content) -> Optional[Match]:
-        """A stray only continues a source of this log. Another log may do so too, if only a header is counted."""
+        """A stray only continues a source of this log. Another log may do so too, if at most a header is counted."""
         first = content.first_line()
-        match = first and self._best_match(content, first[0])
-        if not match or not match.continues or not match.proof or match.source.base != self._base:
+        if first is None:
             return None
-        if content.read(offset_of(match.proof), 1):
-            for file in self._others(content):
-                with _skipping_unreadable(file), open_content(file) as other:
-                    if _continues(other, match.source) and not (file.stray and content.agrees_with(other)):
-                        return None
-        return match
+        match = self._best_match(content, first[0])
+        if match and (not match.continues or match.source.base != self._base):
+            return None
+        if match and not (content.read(offset_of(match.proof), 1) and self._is_contested(content, match.source)):
+            return match
+        if content.file.suspect:
+            raise ConfigError(f"{content.file.path} may be a rotated file whose lines are not counted. To count them, "
+                              "pass it to read_log once, or else move it away")
+        return None
+
+    def _is_contested(self, stray: Content, source: Source) -> bool:
+        for file in self._others(stray):
+            with _skipping_unreadable(file), open_content(file) as other:
+                if self._contends(other, stray, source):
+                    return True
+        return False
+
+    def _contends(self, other: Content, stray: Content, source: Source) -> bool:
+        """Whether another file may be the one of a source that a stray continues."""
+        if stray.file.suspect and not other.file.rotated or not _continues(other, source):
+            return False
+        if stray.file.suspect:  # earlier rotated files may have the same header, but have their own sources
+            match = self._best_match(other, source.hash)
+            if match and match.source is not source:
+                return False
+        return not (other.file.stray and stray.agrees_with(other))
 
     def _best_match(self, content: Content, line_hash: str) -> Optional[Match]:
         # In this order, a compressed file is read only forwards.

@@ -14,6 +14,7 @@ _COMPRESSION = re.compile(r"\.(gz|7z|br|bz2|lz|lz4|lzma|lzo|xz|Z|zip|zst)\Z")
 # What follows the log's name: a number, or a date. Before the extension, a number may be a process or a port.
 _ROTATION = re.compile(r"\.(\d{1,5})|[._-](\d{4}[-.\d_T]*\d)", re.ASCII)
 _INNER_DATE = re.compile(r"[._-](20\d\d[-._]?[01]\d[-._]?[0-3]\d[-.\d_T]*)", re.ASCII)
+_INNER_NUMBER = re.compile(r"[._-]\d{1,3}", re.ASCII)
 
 # Closing a file drops the locks that the process has on it, so a database must never be opened.
 _DATABASE = re.compile(r"\.(db|duckdb|sqlite)")
@@ -26,6 +27,8 @@ class File(NamedTuple):
     status: os.stat_result
     rotated: bool  # it is not the current file
     stray: bool  # its name may be that of a rotated file, or of another log
+    numbered: bool = False  # it has a short number before the extension, as some libraries rotate
+    suspect: bool = False  # it is numbered, and no newer than the current file, so it must not be skipped silently
     replaced: bool = False  # the current file was created after this one's last write, so this is no copy of it
     final: bool = False  # nobody will finish its last line, neither here nor in the current file
 
@@ -43,7 +46,7 @@ def list_files(path: str) -> List[File]:
         with suppress(FileNotFoundError if sure else OSError):
             file = _describe(each, rotated=True, stray=not sure)
             if each not in (link, target) and stat.S_ISREG(file.status.st_mode) and (sure or _may_read(file)):
-                files.append(file)
+                files.append(file._replace(numbered=_is_numbered(file, link) or _is_numbered(file, target)))
     try:
         current = _describe(target, rotated=False, stray=False)
     except FileNotFoundError:
@@ -69,7 +72,8 @@ def _date(files: List[File], current: File) -> Iterator[File]:
             closed = not is_being_compressed(file, files)
         else:
             closed = not file.stray and file.stem != files[-1].stem
-        yield file._replace(replaced=replaced, final=replaced and closed)
+        suspect = file.numbered and file.status.st_mtime_ns <= born  # a rotation may take less than a clock's tick
+        yield file._replace(suspect=suspect, replaced=replaced, final=replaced and closed)
 
 
 def _find_rotated(log: str) -> Iterator[Tuple[bool, str, int, str]]:
@@ -94,6 +98,13 @@ def _age(base: str, name: str) -> Optional[Tuple[bool, str, int]]:
     elif match := _INNER_DATE.fullmatch(name.removesuffix(extension), len(root)):
         return True, match[1], 0
     return None if _DATABASE.search(name, len(root)) else (False, "", 0)
+
+
+def _is_numbered(file: File, log: str) -> bool:
+    root, extension = os.path.splitext(log)
+    if not file.stem.startswith(root) or not file.stem.endswith(extension) or file.stem.startswith(log):
+        return False
+    return bool(_INNER_NUMBER.fullmatch(file.stem.removesuffix(extension), len(root)))
 
 
 def _may_read(file: File) -> bool:
