@@ -11,6 +11,8 @@ import (
 	"slices"
 	"sync/atomic"
 	"time"
+
+	"phonond/client/internal/logfile"
 )
 
 // An aggregator has two halves, which meet only in the cluster. The sender combines events into batches, which the
@@ -122,6 +124,8 @@ type Aggregator[K comparable, V any] struct {
 	changed     atomic.Bool // the incarnation has changed, and the sources have not been compared since
 	unchecked   atomic.Bool // the cluster has not answered the last check of the sources
 	closed      atomic.Bool // Close has checked the sources for the last time
+
+	reservations logfile.Reservations // those of ReadLog
 
 	// Only setEvent uses these.
 	current V             // the values being added; reflection on an argument would move it to the heap

@@ -82,8 +82,13 @@ func (l logLedger[K, V]) Added(source string) int64 {
 	s := l.a.sender
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.sources[source].counted.Offset()
+	if src := s.sources[source]; src != nil {
+		return src.counted.Offset()
+	}
+	return 0
 }
+
+func (l logLedger[K, V]) Reservations() *logfile.Reservations { return &l.a.reservations }
 
 func (l logLedger[K, V]) Mark(ctx context.Context, source string, position int64) error {
 	return l.a.AddManyFrom(ctx, source, Offset(position))

@@ -87,6 +87,10 @@ func (s logStep) run(t *testing.T, c *client.Client, name, directory string) {
 		if !slices.Equal(names, s.Names) {
 			t.Fatalf("sources = %q, want %q", names, s.Names)
 		}
+	case "collect":
+		if lines := collectLogs(t, c, name, path, to); !slices.Equal(lines, s.Lines) {
+			t.Fatalf("ReadLog(%s) and ReadLog(%s) = %q, want %q", s.File, s.To, lines, s.Lines)
+		}
 	default:
 		lines, err := countLog(t, c, name, path, s.Stop)
 		want := map[string]error{"config": client.ErrConfig, "missing": fs.ErrNotExist}[s.Error]
@@ -113,6 +117,26 @@ func countLog(t *testing.T, c *client.Client, name, path string, stop int) (line
 		}
 	}
 	return lines, nil
+}
+
+// collectLogs is like countLog, but adds no line before it has read all logs.
+func collectLogs(t *testing.T, c *client.Client, name string, paths ...string) (lines [][3]any) {
+	ctx := t.Context()
+	views := must(client.NewAggregator(ctx, c, name, client.AggregatorOptions[string, visit]{}))
+	var collected []client.LogLine
+	for _, path := range paths {
+		for line, err := range views.ReadLog(ctx, path) {
+			collected = append(collected, must(line, err))
+		}
+	}
+	for _, line := range collected {
+		if !strings.HasPrefix(line.Text, "#") {
+			check(views.AddFrom(ctx, line.Source, line.Position, line.Text, visit{N: 1}))
+		}
+		lines = append(lines, [3]any{line.Text, line.Source, json.Number(line.Position.String())})
+	}
+	check(views.Close(ctx))
+	return lines
 }
 
 func TestReadLogReadsALongLineOrRefusesItByName(t *testing.T) {

@@ -57,18 +57,22 @@ type Ledger interface {
 	Sources(ctx context.Context) ([]Listed, error)
 	// Resume flushes, and returns a source's position in the cluster, or [ErrChanged] if its events were lost.
 	Resume(ctx context.Context, source string) (position int64, counted bool, err error)
-	// Added returns the position up to which a resumed source is counted, or queued in this process.
+	// Added returns the position up to which a source is counted, or queued in this process, or 0 unless it is resumed.
 	Added(source string) int64
 	// Mark adds an event without rows.
 	Mark(ctx context.Context, source string, position int64) error
+	// Reservations returns those that all calls on the aggregator share.
+	Reservations() *Reservations
 }
 
 // reader serves one call of Read.
 type reader struct {
-	ledger Ledger
-	path   string
-	yield  func(Line) bool
-	runs   []run // one for each resumed source, in the order of reading
+	ledger   Ledger
+	path     string
+	absolute string
+	yield    func(Line) bool
+	runs     []run                   // one for each resumed source, in the order of reading
+	others   map[string]*reservation // those of other logs, when the pass began
 }
 
 // run is a source's latest lines, which follow start.
@@ -79,8 +83,12 @@ type run struct {
 
 // Read yields the lines of a log that are not counted yet, until yield returns false.
 func Read(ctx context.Context, ledger Ledger, path string, yield func(Line) bool) error {
-	r := &reader{ledger: ledger, path: path, yield: yield}
-	err := r.pass(ctx)
+	absolute, err := filepath.Abs(path)
+	if err != nil {
+		return err
+	}
+	r := &reader{ledger: ledger, path: path, absolute: absolute, yield: yield}
+	err = r.pass(ctx)
 	for n := 1; n < maxPasses && (errors.Is(err, ErrChanged) || errors.Is(err, fs.ErrNotExist)); n++ {
 		if errors.Is(err, fs.ErrNotExist) {
 			time.Sleep(missingPause)
@@ -96,7 +104,16 @@ func Read(ctx context.Context, ledger Ledger, path string, yield func(Line) bool
 	return err
 }
 
+// pass is repeated without a limit for a reserved source, because that means that another log has made progress.
 func (r *reader) pass(ctx context.Context) error {
+	for {
+		if err := r.readFiles(ctx); !errors.Is(err, errReserved) {
+			return err
+		}
+	}
+}
+
+func (r *reader) readFiles(ctx context.Context) error {
 	listed, err := r.ledger.Sources(ctx) // first, so that the files have all that it counts
 	if err != nil {
 		return err
@@ -108,7 +125,8 @@ func (r *reader) pass(ctx context.Context) error {
 	if err := checkOtherReaders(r.path, files, listed); err != nil {
 		return err
 	}
-	known := newRecognizer(r.path, files, listed, r.runs)
+	r.others = r.ledger.Reservations().ofOthers(r.absolute)
+	known := newRecognizer(r.path, files, listed, r.runs, r.uncounted(listed))
 	if err := checkCompressions(ctx, files, known); err != nil {
 		return err
 	}
@@ -124,6 +142,22 @@ func (r *reader) pass(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// uncounted returns the sources, as they were yielded, of which other logs have lines that may yet be added. One that
+// another process has moved may be any file's.
+func (r *reader) uncounted(listed []Listed) map[string]*source {
+	counted := map[string]int64{}
+	for _, each := range listed {
+		counted[each.Name] = each.Position
+	}
+	sources := map[string]*source{}
+	for name, other := range r.others {
+		if counted[name] < other.yielded.position && counted[name] <= max(other.start, r.ledger.Added(name)) {
+			sources[name] = &other.yielded
+		}
+	}
+	return sources
 }
 
 func (r *reader) readFile(ctx context.Context, c *content, known *recognizer) error {
@@ -160,12 +194,17 @@ func (r *reader) yieldLines(ctx context.Context, c *content, s *source) error {
 		if err != nil || len(texts) == 0 {
 			return err
 		}
+		next := &reservation{log: r.absolute, start: start, yielded: *s}
+		next.yielded.advance(positions)
+		if err := r.ledger.Reservations().reserve(next, r.others); err != nil {
+			return err
+		}
 		if s.position == start {
 			if err := r.beginRun(ctx, s); err != nil {
 				return err
 			}
 		}
-		s.advance(positions)
+		*s = next.yielded
 		for i, text := range texts {
 			if !r.yield(Line{Text: text, Source: name, Position: positions[i]}) {
 				return errStopped

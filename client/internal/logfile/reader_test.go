@@ -30,7 +30,12 @@ func must[T any](v T, err error) T {
 }
 
 // ledger has the sources of an aggregator and of its cluster.
-type ledger struct{ counted, queued map[string][]event }
+type ledger struct {
+	counted, queued map[string][]event
+	reservations    Reservations
+}
+
+func (l *ledger) Reservations() *Reservations { return &l.reservations }
 
 type event struct {
 	position int64
@@ -278,6 +283,55 @@ func TestLinesOfARefilledFileNeverGetItsOldSource(t *testing.T) {
 		t.Errorf("whether the new lines have another source = %v, want twice true", renamed)
 	}
 }
+
+// interrupted is a ledger that runs a function once, just after a pass has looked at the reservations.
+type interrupted struct {
+	*ledger
+	calls int
+	run   func()
+}
+
+func (l *interrupted) Reservations() *Reservations {
+	if l.calls++; l.calls == 2 {
+		l.run()
+	}
+	return l.ledger.Reservations()
+}
+
+func TestSourceThatAnotherLogReservesDuringAPassIsLeftToIt(t *testing.T) {
+	eu, us, l := filepath.Join(t.TempDir(), "access.log"), filepath.Join(t.TempDir(), "access.log"), newLedger()
+	write(eu, []byte("#page\n/eu\n"))
+	write(us, []byte("#page\n/us\n"))
+	sources := map[string]bool{}
+	note := func(line Line) bool {
+		sources[line.Source] = true
+		return true
+	}
+	other := func() { check(Read(t.Context(), l, eu, note)) }
+	check(Read(t.Context(), &interrupted{ledger: l, run: other}, us, note))
+	if len(sources) != 2 {
+		t.Errorf("sources = %v, want two", sources)
+	}
+}
+
+func TestReservedSourceThatAnotherProcessHasMovedIsRecognized(t *testing.T) {
+	eu, us, l := filepath.Join(t.TempDir(), "access.log"), filepath.Join(t.TempDir(), "access.log"), newLedger()
+	write(eu, []byte("#page\n#a long line\n"))
+	write(us, []byte("#page\n/us\n"))
+	check(Read(t.Context(), l, eu, l.add))
+	l.flush(nil)
+	other := &ledger{counted: l.counted, queued: l.queued}
+	check(Read(t.Context(), other, us, other.add))
+	check(Read(t.Context(), unmoved{l}, us, func(line Line) bool {
+		t.Errorf("%q comes again", line.Text)
+		return false
+	}))
+}
+
+// unmoved is the ledger of a process that has added no line.
+type unmoved struct{ *ledger }
+
+func (unmoved) Added(string) int64 { return 0 }
 
 func TestZerosOfAnyLengthAreSkipped(t *testing.T) {
 	path, l := filepath.Join(t.TempDir(), "access.log"), newLedger()

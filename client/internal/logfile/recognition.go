@@ -70,14 +70,18 @@ type recognizer struct {
 	byHash   map[string][]*source
 	files    []file
 	foreign  map[string]string  // by hash, the names that a program has chosen
+	reserved map[string]*source // by name, as they were yielded for other logs
 	receipts map[string]*source // by fingerprint
 	byPath   map[string]*source // those that were passed
 	previous map[string]*source // by hash, the last one that was passed
 }
 
 // newRecognizer prefers the sources that this call has read from, which may be ahead of the cluster.
-func newRecognizer(path string, files []file, listed []Listed, own []run) *recognizer {
+func newRecognizer(path string, files []file, listed []Listed, own []run, reserved map[string]*source) *recognizer {
 	sources := map[string]*source{}
+	for name, s := range reserved { // the cluster may not know them yet
+		sources[name] = &source{base: s.base, hash: s.hash, number: s.number}
+	}
 	for _, each := range listed {
 		if parts := sourceName.FindStringSubmatch(each.Name); parts != nil {
 			number, _ := strconv.Atoi(parts[3])
@@ -92,6 +96,7 @@ func newRecognizer(path string, files []file, listed []Listed, own []run) *recog
 	r := &recognizer{
 		base: baseOf(path), files: files, byHash: map[string][]*source{}, foreign: map[string]string{},
 		receipts: map[string]*source{}, byPath: map[string]*source{}, previous: map[string]*source{},
+		reserved: reserved,
 	}
 	for _, s := range sources {
 		r.byHash[s.hash] = append(r.byHash[s.hash], s)
@@ -251,6 +256,11 @@ func (r *recognizer) bestMatch(c *content, hash string) (*match, error) {
 }
 
 func (r *recognizer) fits(c *content, m *match) (bool, error) {
+	if yielded := r.reserved[m.source.name()]; yielded != nil {
+		if same, err := compare(c, yielded); err != nil || same == nil || !same.continues {
+			return false, err
+		}
+	}
 	switch {
 	case c.file.rotated && m.continues:
 		return true, nil

@@ -19,6 +19,7 @@ from ._internal.aggregation.cells import Key, Value
 from ._internal.aggregation.cluster import Cluster
 from ._internal.aggregation.kinds import Seen
 from ._internal.aggregation.logs.reader import LogLine, LogReader
+from ._internal.aggregation.logs.reservations import Reservations
 from ._internal.aggregation.positions import Position, order_of, position_of
 from ._internal.aggregation.reader import WouldBlock, block, refuse_to_block
 from ._internal.aggregation.rows import MAX_INTEGER, SHORT, Row, Rows, Schema
@@ -165,6 +166,7 @@ class Aggregator(Generic[V]):
         self._loop: Loop = None
         self._sources = Sources(self._cluster, lambda: self._verdicts,
                                 refuse_to_block if self._in_event_loop else block)
+        self._reservations = Reservations()
         self._closed = False
         self._forked()
         forks.watch(self)
@@ -189,6 +191,7 @@ class Aggregator(Generic[V]):
         self._totals = Totals(self._cluster, connect, table, self._verdicts) if connect and table else None
         self._started = False
         self._sources.inherit()
+        self._reservations.inherit()
 
     def _start(self) -> None:
         """Starts the threads at the first use in a process."""
@@ -450,7 +453,8 @@ class _Ledger:
         return self._aggregator.position(source)
 
     def added(self, source: str) -> int:
-        return self._aggregator._sources[source].counted or 0
+        known = self._aggregator._sources.get(source)
+        return known and known.counted or 0
 
     def mark(self, source: str, position: int) -> None:
         while True:
@@ -459,6 +463,10 @@ class _Ledger:
             except WouldBlock as blocked:  # the asyncio version reads in a thread, which may block
                 step = blocked.step
             step()
+
+    def reservations(self) -> Reservations:
+        forks.check()
+        return self._aggregator._reservations
 
     def _flush(self) -> None:
         self._aggregator._start()

@@ -76,6 +76,11 @@ class LogTest(Case):
                 views.add_many([], source=step["source"], position=0)
         elif step["do"] == "sources":
             self.assertEqual([each[0].decode() for each in self.client.execute("AGG.SOURCES", name)], step["names"])
+        elif step["do"] == "collect":
+            with phonond.Aggregator(name, {"n": "sum"}, client=self.app) as views:
+                lines = [*views.read_log(directory / step["file"]), *views.read_log(directory / step["to"])]
+                add(views, lines)
+            self.assertEqual([list(line) for line in lines], step["lines"])
         elif step["do"] != "read":
             change(directory, step)
         elif "error" in step:

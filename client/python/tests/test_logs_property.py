@@ -9,12 +9,13 @@ import unittest
 from collections import Counter
 from itertools import chain, islice
 from pathlib import Path
-from typing import Dict, Iterator, List, Optional, Set, Tuple
+from typing import Any, Dict, Iterator, List, Optional, Set, Tuple
 from unittest import mock
 
 from phonond import LogLine
 from phonond._internal.aggregation.logs.content import Compressed, Content
 from phonond._internal.aggregation.logs.reader import LogReader
+from phonond._internal.aggregation.logs.reservations import Reservations
 from phonond._internal.aggregation.logs.rotation import list_files
 from phonond._internal.aggregation.sources import Listed
 
@@ -27,6 +28,10 @@ class Ledger:
     def __init__(self) -> None:
         self.counted: Dict[str, List[Tuple[int, Optional[str]]]] = {}
         self.queued: Dict[str, List[Tuple[int, Optional[str]]]] = {}
+        self.reserved = Reservations()
+
+    def reservations(self) -> Reservations:
+        return self.reserved
 
     def sources(self) -> List[Listed]:
         self.flush()
@@ -198,6 +203,33 @@ class LogPropertyTest(unittest.TestCase):
                 mock.patch.object(Content, "read", autospec=True, side_effect=Content.read) as read:
             self.assertEqual(list(ledger.read(log)), [])
         self.assertLess(sum(call.args[2] for call in read.call_args_list), len(text) // 4)
+
+    def test_source_that_another_log_reserves_during_a_pass_is_left_to_it(self) -> None:
+        eu, us, ledger = self.directory() / "access.log", self.directory() / "access.log", Ledger()
+        eu.write_text("#page\n/eu\n")
+        us.write_text("#page\n/us\n")
+        lines: List[LogLine] = []
+
+        def interrupted(*args: Any) -> None:
+            patch.stop()
+            lines.extend(ledger.read(eu))
+            ledger.reserved.reserve(*args)
+
+        patch = mock.patch.object(ledger.reserved, "reserve", interrupted)
+        patch.start()
+        lines.extend(ledger.read(us))
+        self.assertEqual(len({line.source for line in lines}), 2)
+
+    def test_reserved_source_that_another_process_has_moved_is_recognized(self) -> None:
+        eu, us = self.directory() / "access.log", self.directory() / "access.log"
+        eu.write_text("#page\n#a long line\n")
+        us.write_text("#page\n/us\n")
+        ledger, other = Ledger(), Ledger()
+        other.counted = ledger.counted
+        ledger.count(eu)
+        other.count(us)
+        with mock.patch.object(ledger, "added", return_value=0):
+            self.assertEqual(list(ledger.read(us)), [])
 
     def test_zeros_of_any_length_are_skipped(self) -> None:
         log, ledger = self.directory() / "access.log", Ledger()

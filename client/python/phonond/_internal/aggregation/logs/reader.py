@@ -3,7 +3,7 @@
 import errno
 import os
 import time
-from contextlib import suppress
+from dataclasses import replace
 from itertools import repeat
 from typing import Dict, Iterator, List, NamedTuple, Optional, Protocol
 
@@ -12,6 +12,7 @@ from ..positions import Position
 from ..sources import Listed
 from .content import Changed, Content, Damaged, open_content
 from .recognition import Recognizer, Source, other_reader_error
+from .reservations import Reservation, Reservations, Reserved
 from .rotation import File, is_being_compressed, list_files
 
 # A call starts again if the log is rotated meanwhile. After this many passes, it leaves the rest to the next call.
@@ -39,37 +40,49 @@ class Ledger(Protocol):
         """Flushes, and returns a source's position in the cluster."""
 
     def added(self, source: str) -> int:
-        """Returns the position up to which a resumed source is counted, or queued in this process."""
+        """Returns the position up to which a source is counted, or queued in this process, or 0 unless resumed."""
 
     def mark(self, source: str, position: int) -> None:
         """Adds an event without rows."""
+
+    def reservations(self) -> Reservations:
+        """Returns those that all calls on the aggregator share."""
 
 
 class LogReader:
     def __init__(self, ledger: Ledger, path: str) -> None:
         self._ledger = ledger
         self._path = path
+        self._absolute = os.path.abspath(path)
+        self._others: Dict[str, Reservation] = {}  # those of other logs, when the pass began
         self._resumed: Dict[str, Source] = {}
         self._starts: Dict[str, int] = {}  # in the order of reading, the position before each source's latest lines
 
     def blocks(self) -> Iterator[List[LogLine]]:
-        for _ in range(_MAX_PASSES):
+        passes = 0
+        while passes < _MAX_PASSES:
+            passes += 1
             listed = self._ledger.sources()  # first, so that the files have all that it counts
             files = list_files(self._path)
             if not files:
                 time.sleep(_MISSING_PAUSE)
                 continue
             _check_other_readers(self._path, files, listed)
-            with suppress(Changed):
+            try:
                 yield from self._read_files(files, listed)
                 break
+            except Reserved:  # this needs no limit, because another log has made progress
+                passes -= 1
+            except Changed:
+                pass
         if not files:
             raise FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT), self._path)
         self._mark_passed_files()
 
     def _read_files(self, files: List[File], listed: List[Listed]) -> Iterator[List[LogLine]]:
         readable = [file for file in files if file.readable]
-        recognizer = Recognizer(self._path, readable, listed, self._resumed.values())
+        self._others = self._ledger.reservations().of_others(self._absolute)
+        recognizer = Recognizer(self._path, readable, listed, self._resumed.values(), self._uncounted(listed))
         _check_compressions(files, recognizer)
         for file in readable:
             try:
@@ -78,6 +91,15 @@ class LogReader:
             except Damaged:
                 if not is_being_compressed(file, files):
                     raise
+
+    def _uncounted(self, listed: List[Listed]) -> Dict[str, Source]:
+        """Returns the sources, as they were yielded, of which other logs have lines that may yet be added.
+
+        One that another process has moved may be any file's.
+        """
+        counted = {name: position for name, position, _ in listed if isinstance(position, int)}
+        return {name: yielded for name, (_, start, yielded) in self._others.items()
+                if yielded.position > counted.get(name, 0) <= max(start, self._ledger.added(name))}
 
     def _read_file(self, content: Content, recognizer: Recognizer) -> Iterator[List[LogLine]]:
         if finished := recognizer.finished(content):
@@ -88,6 +110,9 @@ class LogReader:
         source = match.source
         start = source.position
         for texts, positions in content.lines(start) if match.continues else ():
+            yielded = replace(source)
+            yielded.advance(positions)
+            self._ledger.reservations().reserve(Reservation(self._absolute, start, yielded), self._others)
             if source.position == start:
                 self._resume(source)
                 self._starts.pop(source.name, None)

@@ -58,16 +58,20 @@ class Recognizer:
 
     :param files: those that can be read
     :param own: the sources that this call has read from, which may be ahead of the cluster
+    :param reserved: by name, the sources as they were yielded for other logs. The cluster may not know them yet
     """
 
-    def __init__(self, path: str, files: List[File], listed: List[Listed], own: Iterable[Source]) -> None:
+    def __init__(
+        self, path: str, files: List[File], listed: List[Listed], own: Iterable[Source], reserved: Dict[str, Source],
+    ) -> None:
         self._base = re.sub(rb"[^\w.-]", b"_", os.fsencode(os.path.basename(path)))[:_MAX_BASE].decode()
         self._by_hash: Dict[str, List[Source]] = {}
         self._files = files
+        self._reserved = reserved
         self._passed: Dict[str, Source] = {}  # by path
         self._previous: Dict[str, Source] = {}  # by hash, the last one that was passed
         self._foreign = {parts[1]: name for name, _, _ in listed if (parts := _FOREIGN.fullmatch(name))}
-        sources = {}
+        sources = {name: Source(each.base, each.hash, each.number) for name, each in reserved.items()}
         for name, position, head in listed:
             if (parts := _NAME.fullmatch(name)) and not isinstance(position, str):
                 lines = [each for each in head if isinstance(each, int) and each > 0]
@@ -157,12 +161,19 @@ class Recognizer:
         matches.sort(key=lambda m: (-offset_of(m.proof), not m.continues, bool(self._owners(content, m.source)),
                                     m.source.number, m.source.base))
         for match in matches:
+            if self._is_reserved(content, match.source):
+                continue
             if content.file.rotated:
                 if match.continues or self._is_copy(content, match):
                     return match
             elif match.continues and not self._was_renamed(content, match.source):  # a file does not shrink
                 return match
         return None
+
+    def _is_reserved(self, content: Content, source: Source) -> bool:
+        """Whether another log has yielded lines of a source that this file lacks."""
+        yielded = self._reserved.get(source.name)
+        return yielded is not None and not ((match := _compare(content, yielded)) and match.continues)
 
     def _others(self, content: Content) -> List[File]:
         return [file for file in self._files if file.path != content.file.path]
