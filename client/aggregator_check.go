@@ -71,6 +71,7 @@ func (s *storer[K, V]) suspectsGuard(ctx context.Context) bool {
 	if err == nil && verdict == verdictStore {
 		s.cluster.verdicts.noteMatch(0)
 	}
+	s.cluster.verdicts.suspected.Store(err == nil && verdict == verdictSuspect)
 	s.start.done = err == nil
 	s.start.failure = err
 	s.start.next = time.Now().Add(startCheckInterval)

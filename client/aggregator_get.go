@@ -145,12 +145,20 @@ func (a *Aggregator[K, V]) readBoth(ctx context.Context, key string) (p pendingR
 func (a *Aggregator[K, V]) awaitVerdict(ctx context.Context, end time.Time) error {
 	v := &a.cluster.verdicts
 	v.hurry(ctx)
-	if !v.awaited() || v.refusal.Load() != nil || time.Now().Before(end) && pause(ctx, verdictInterval) {
+	if !v.awaited() || v.refusal.Load() != nil {
 		return nil
 	}
-	return a.cluster.withStoreFailure(ctx, endedBy(ctx, fmt.Errorf(
-		"%w: the totals are unknown until a worker that stores %s has checked the database's guard",
-		ErrNotApplied, a.cluster.schema.name)))
+	unknown := fmt.Errorf("%w: the totals are unknown until a worker that stores %s has checked the database's guard",
+		ErrNotApplied, a.cluster.schema.name)
+	if v.suspected.Load() { // other workers may win every claim, and get the verdict
+		if err := a.cluster.withStoreFailure(ctx, unknown); errors.Is(err, ErrMismatch) {
+			return err
+		}
+	}
+	if time.Now().Before(end) && pause(ctx, verdictInterval) {
+		return nil
+	}
+	return a.cluster.withStoreFailure(ctx, endedBy(ctx, unknown))
 }
 
 func generationOf(row []any) int64 {

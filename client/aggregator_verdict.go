@@ -21,11 +21,14 @@ const (
 )
 
 // verdicts are what the cluster has said to this process's storer about its database. Only these refuse a call at once:
-// an error that the cluster shows may be that of a program which has been corrected since.
+// an error that the cluster shows may be that of a program which has been corrected since. It counts only for a
+// guard that the storer's own start check has found suspect.
 type verdicts struct {
 	failure  atomic.Pointer[error] // why the last attempt to store has failed, or nil
 	refusal  atomic.Pointer[storeRefusal]
 	accepted atomic.Bool // the guard has matched, at some time
+	// suspected says that the start check has left the verdict to an attempt, which may be another worker's.
+	suspected atomic.Bool
 	// asks makes the storer begin a round at once, and close the received channel after it. Both channels are nil if the
 	// process does not store.
 	asks    chan chan struct{}

@@ -79,6 +79,26 @@ func TestGetHasTheGuardCheckedAlthoughNoRowsAreDue(t *testing.T) {
 	wantError(t, err, client.ErrMismatch, "another cluster")
 }
 
+func TestGetFailsAtOnceAlthoughAnotherWorkerHasTheClaim(t *testing.T) {
+	t.Parallel()
+	ctx, p := t.Context(), newProgram(newSQLite(t))
+	check(t, p.add(t, []string{"/"}))
+	p.addr = startCluster(t)
+	wantMismatch(t, p.add(t, []string{"/"}), "another cluster")
+	c := p.connect(t)
+	other, err := c.OpenProcess(ctx, client.ProcessOptions{})
+	check(t, err)
+	check(t, c.Redis().Do(ctx, "AGG.CLAIM", p.name, "other", "SESSION", other.ID(), "EVERY", 1, "LEAVE",
+		"FIELDS", 1, "n").Err())
+
+	began := time.Now()
+	_, _, err = p.open(t).Get(ctx, "/")
+	wantError(t, err, client.ErrMismatch, "another cluster")
+	if took := time.Since(began); took > client.DefaultTimeout/2 {
+		t.Errorf("the refusal took %v", took)
+	}
+}
+
 func TestGetFailsWhileTheOwnWorkerIsRefused(t *testing.T) {
 	ctx, p, lines := t.Context(), newProgram(newSQLite(t)), logOf("/", 10)
 	check(t, p.count(t, lines, 0))

@@ -262,6 +262,19 @@ class ClusterTest(BindingCase):
         self.assertRaisesRegex(phonond.MismatchError, "another cluster", views.get, "home")
         self.assertRaises(phonond.MismatchError, views.close)
 
+    def test_get_raises_at_once_although_another_worker_has_the_claim(self) -> None:
+        self.count(10)
+        client = OwnCluster(self).connect(db=1)
+        self.refusal("another cluster", 1, None, client=client)
+        session = client.execute("SESSION.OPEN", 60000)
+        client.execute("AGG.CLAIM", self.name, "other", "SESSION", session, "EVERY", 1, "LEAVE", "FIELDS", 1, "n")
+        views = self.table(client=client, every=3600)
+        began = time.monotonic()
+        self.assertRaisesRegex(phonond.MismatchError, "another cluster", views.get, "home")
+        self.assertLess(time.monotonic() - began, client.timeout / 2)
+        client.execute("SESSION.CLOSE", session)
+        self.assertRaises(phonond.MismatchError, views.close)
+
     def test_get_goes_on_as_soon_as_a_guard_that_is_ahead_is_accepted(self) -> None:
         with self.table(every=3600) as views:
             views.position("log")

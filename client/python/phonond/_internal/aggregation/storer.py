@@ -208,6 +208,8 @@ class Storer:
                     with self._destination.transaction(self._cluster, wait) as transaction:
                         if self._guard.check_at_start(transaction.begin()):
                             self.verdicts.note_match(0)
+                        else:
+                            self.verdicts.suspected = True
             except BaseException as error:  # no rows depend on it, and their attempts report the cause
                 self.verdicts.note_error(error, 0)
                 self._check_failure = f"{type(error).__name__}: {error}"

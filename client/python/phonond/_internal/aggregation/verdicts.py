@@ -1,6 +1,7 @@
 """What the cluster has said to this process's storer about its database.
 
-Only that refuses a call at once: an error that the cluster shows may be that of a program which has been corrected.
+Only that refuses a call at once: an error that the cluster shows may be that of a program which has been corrected. It
+counts only for a guard that the storer's own start check has found suspect.
 """
 
 from collections import deque
@@ -35,6 +36,7 @@ class Verdicts:
         self.failure = ""  # why storing fails, as last reported
         self.stores = wake is not None
         self.awaited = self.stores  # whether this process stores, and its guard has never matched
+        self.suspected = False  # whether the start check has left the verdict to an attempt, which may be another's
         self._cluster = cluster
         self._wake = wake
         self._refusal: Optional[_Refusal] = None

@@ -136,8 +136,11 @@ class Totals:
         if refusal := self._verdicts.refused():
             raise refusal
         if self._verdicts.awaited:
-            if now() >= end:
-                raise self._verdicts.explain("the totals are")
+            late = now() >= end
+            if late or self._verdicts.suspected:  # other workers may win every claim, and get the verdict
+                error = self._verdicts.explain("the totals are")
+                if late or isinstance(error, MismatchError):
+                    raise error
             time.sleep(_VERDICT_INTERVAL)
 
     def _read(self, key: Key, cell: bytes, reply: _Unstored, loop: Loop) -> _Answer:
