@@ -7,12 +7,21 @@ import (
 	"regexp"
 	"slices"
 	"time"
+
+	"phonond/scripts/harness/proctest"
 )
 
 // sendAll carries out a plan, and stops at the first failure.
 func (r *run) sendAll(ctx context.Context, plan []burst) error {
 	for i, b := range plan {
-		err := r.send(b)
+		err := proctest.Within(ctx, proctest.Timeout, func() error {
+			if err := r.send(b); errors.Is(err, errFull) {
+				return err
+			} else if err != nil {
+				return proctest.Final(err)
+			}
+			return nil
+		})
 		// A burst that is sent alone must succeed, so it needs intact fixtures.
 		needsFixtures := i+1 == len(plan) || plan[i+1].mode.name == alone.name
 		if err == nil && (needsFixtures || b.cost >= expensiveBytes) {
@@ -24,6 +33,10 @@ func (r *run) sendAll(ctx context.Context, plan []burst) error {
 	}
 	return nil
 }
+
+// errFull is returned for an input that a node must serve once it has room. A collection that began before the last
+// burst's keys were deleted still counts them, so a leader can be full again just after it has accepted a write.
+var errFull = errors.New("the node stays full")
 
 // send sends a burst, and checks the nodes.
 func (r *run) send(b burst) error {
@@ -48,6 +61,9 @@ func (r *run) send(b burst) error {
 		r.Logf("%v: %.40q after %v; peaks %v MiB", b, first.first, time.Since(began).Round(time.Millisecond), peaks)
 	}
 	if b.mode.name == alone.name && !b.oversized && (first.bytes == 0 || !b.command.accepted(first.reply())) {
+		if first.reply().HasPrefix("OOM") {
+			return errFull
+		}
 		return fmt.Errorf("got %q, but a node must serve it", first.first)
 	}
 	return nil
