@@ -16,6 +16,7 @@ type reading struct {
 	granted int64 // what the claim's hold has granted so far
 	ceiling int64 // the most that the batch may use up to the current call, or 0 for no limit
 	effort  int64 // the time that the batch has taken, in the unit of [meter.effort]
+	quick   int64 // the effort up to which it needs no turn
 	hasTurn bool
 }
 
@@ -31,7 +32,7 @@ var readings = sync.Pool{New: func() any { return new(reading) }}
 // newReading returns a reading for one call of [reading.run].
 func (m *machine) newReading(claim replybudget.Claim) *reading {
 	r := readings.Get().(*reading)
-	r.claim = claim
+	r.claim, r.quick = claim, quickReadFactor*m.cfg.ReadReplyBytes
 	r.meter.reading = r
 	r.view = view{untracked: m, meter: &r.meter}
 	return r
@@ -66,7 +67,7 @@ func (r *reading) spend(effort int64) bool {
 	switch {
 	case r.ceiling != 0 && r.effort > r.ceiling:
 		return false
-	case r.hasTurn || r.effort <= quickReadFactor*r.view.untracked.cfg.ReadReplyBytes:
+	case r.hasTurn || r.effort <= r.quick:
 		return true
 	}
 	r.hasTurn = r.claim.Hold.TakeTurn()
