@@ -5,7 +5,9 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
+	"time"
 
 	"phonond/cluster/config"
 	"phonond/cluster/internal/group"
@@ -94,29 +96,39 @@ func TestSmallestReplicaLimitsItsGroup(t *testing.T) {
 
 func TestGroupsShareTheMemoryOfTheirNodes(t *testing.T) {
 	t.Parallel()
-	withSmallNodes(t, func(t *testing.T, c *Cluster) {
-		east, west := c.Client("east-1"), c.Client("west-1")
-		defer east.Close()
-		defer west.Close()
-		c.Place(east, "PREFIX", "w:", "west")
-		c.WaitMigrated(east)
+	// A command needs its size in its group's half of the room. One group can fill the node before the other has seen
+	// that, and so still add its first half.
+	for _, most := range []int{10, 15} {
+		concurrent := most > 10
+		withSmallNodes(t, func(t *testing.T, c *Cluster) {
+			east, west := c.Client("east-1"), c.Client("west-1")
+			defer east.Close()
+			defer west.Close()
+			c.Place(east, "PREFIX", "w:", "west")
+			c.WaitMigrated(east)
 
-		done := make(chan []resp.Value)
-		go func() { done <- west.Pipeline(setMiBs("w:", 50)...) }()
-		replies := append(east.Pipeline(setMiBs("e:", 50)...), <-done...)
-		written := 0
-		for _, v := range replies {
-			if !v.IsError() {
-				written++
-			} else if !v.Is(resp.ErrNoMemory) {
-				t.Fatal(v.Str)
+			var westReplies []resp.Value
+			var writer sync.WaitGroup
+			writer.Go(func() { westReplies = west.Pipeline(setMiBs("w:", 50)...) })
+			if !concurrent {
+				writer.Wait()
+				time.Sleep(3 * time.Second) // until the replicas' earlier reports of their room have expired
 			}
-		}
-		// A command needs its size in its group's half of the room.
-		if written < 8 || written > 10 {
-			t.Errorf("the groups accepted %d MiB together, want 8 to 10", written)
-		}
-	}, twoByTwo...)
+			replies := east.Pipeline(setMiBs("e:", 50)...)
+			writer.Wait()
+			written := 0
+			for _, v := range append(replies, westReplies...) {
+				if !v.IsError() {
+					written++
+				} else if !v.Is(resp.ErrNoMemory) {
+					t.Fatal(v.Str)
+				}
+			}
+			if written < 8 || written > most {
+				t.Errorf("concurrent: %v; the groups accepted %d MiB together, want 8 to %d", concurrent, written, most)
+			}
+		}, twoByTwo...)
+	}
 }
 
 // Every replica keeps the reply to a write until its node acknowledges it, which an idle node must do too.
