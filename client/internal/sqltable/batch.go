@@ -72,7 +72,7 @@ func sqliteRows(columns []*column, rows []row) (query string, parameters []any) 
 // mysqlRows passes only text, because a union would convert values of different types.
 func mysqlRows(columns []*column, rows []row) (query string, parameters []any) {
 	parameters = slices.Concat(rows...)
-	longest := make([]int, len(columns))
+	longest, padded := make([]int, len(columns)), make([]bool, len(columns))
 	for i, parameter := range parameters {
 		if parameter == nil {
 			continue
@@ -85,10 +85,12 @@ func mysqlRows(columns []*column, rows []row) (query string, parameters []any) {
 		}
 		parameters[i] = text
 		longest[i%len(columns)] = max(longest[i%len(columns)], len(text))
+		padded[i%len(columns)] = padded[i%len(columns)] || strings.HasSuffix(text, " ")
 	}
 
+	// The first row decides the type of the whole column. MariaDB would take CHAR, which drops trailing spaces.
 	selects := []string{"0 AS i, " + list(longest, func(i, length int) string {
-		if length > mysqlParameter { // the first row widens the whole column
+		if length > mysqlParameter || padded[i] {
 			return fmt.Sprintf("CAST(? AS CHAR(%d)) AS c%d", length, i)
 		}
 		return fmt.Sprint("? AS c", i)
