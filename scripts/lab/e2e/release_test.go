@@ -293,10 +293,23 @@ func checkReplies(t *testing.T, n *proctest.Node, want []exchange) {
 	replies, err := conn.Inline(commands...)
 	must(t, err)
 	for i, e := range want {
-		if got := normalize(e.Command, replies[i]); !matches(e.Reply, got) {
+		if got := normalize(e.Command, withoutLaterElements(e, replies[i])); !matches(e.Reply, got) {
 			t.Errorf("%s: node %s replies\n%v\nbut the release replied\n%v", e.Command, n.ID, got, e.Reply)
 		}
 	}
+}
+
+// withoutLaterElements removes what later levels append to the reply of AGG.GET, as long as that is empty.
+func withoutLaterElements(e exchange, v resp.Value) resp.Value {
+	old, ok := e.Reply.([]any)
+	if !ok || !strings.HasPrefix(e.Command, "AGG.GET ") || len(v.Elems) <= len(old) {
+		return v
+	}
+	hasContent := func(later resp.Value) bool { return later.Str != "" || later.Int != 0 || len(later.Elems) > 0 }
+	if !slices.ContainsFunc(v.Elems[len(old):], hasContent) {
+		v.Elems = v.Elems[:len(old)]
+	}
+	return v
 }
 
 // matches reports whether two normalized replies are equal, except for fields that were added after the release.
