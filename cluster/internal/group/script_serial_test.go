@@ -16,6 +16,7 @@ import (
 	"phonond/cluster/internal/group/leadership"
 	"phonond/cluster/internal/group/scripts"
 	"phonond/fsm"
+	"phonond/fsm/lineage"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
@@ -121,7 +122,8 @@ type serialTest struct {
 func (s *serialTest) reset() {
 	s.cases++
 	s.names = strings.NewReplacer("SESSION", fmt.Sprint("s", s.cases, "@eu"), "INNER", innerScript, "OPTION", "SESSION",
-		"EMPTY", "", "PROCESS", fmt.Sprint("p", s.cases))
+		"EMPTY", "", "PROCESS", fmt.Sprint("p", s.cases),
+		"CLUSTER", lineage.Cluster{ID: lineage.Dev, Lineage: lineage.Dev}.String())
 	for _, c := range s.calls(serialSetup) {
 		if out := <-s.Send(s.Request(c), false); out.Err != nil || out.Replies[0].IsError() {
 			s.Harness.T.Fatalf("%q = %+v", c.Args, out)
@@ -188,6 +190,9 @@ var handWritten = map[string]string{
 	"agg.get":   "agg row FIELDS 1 n",
 	"agg.defer": "agg TOKEN error row",
 	"agg.check": "agg 0 TOKEN", "agg.peek": "agg FIELDS 1 n", "agg.incarnation": "agg", "agg.resolve": "agg REPLAY",
+	"agg.bind": "agg store", "agg.sources": "agg", "agg.begin": "agg log 2", "agg.differs": "agg log 1",
+	"agg.sample": "agg log 1 1:00000000 00000000", "agg.index": "agg u", "agg.guard": "agg 0 store 0 EMPTY CLUSTER",
+	"ref.guard": "KEY 1 0 EMPTY CLUSTER",
 }
 
 var optionalArgs = regexp.MustCompile(`\[[^\[\]]*\]`)
