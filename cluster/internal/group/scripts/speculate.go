@@ -153,7 +153,9 @@ func (t *speculation) record(c command.Call, try func(command.Call) resp.Value) 
 		t.add(t.loadOf([]byte(text)))
 	}
 
-	if !writes || reply.IsError() {
+	// Some commands record their own refusal in a key.
+	recorded := c.Spec.Scripting == command.NoScripting && t.fork.StateVersion() != before
+	if !writes || reply.IsError() && !recorded {
 		return reply
 	}
 	if t.fork.Wrote(before) || c.Spec.Scripting != command.NoScripting || c.Spec.Name == fsm.Publish {
