@@ -300,7 +300,7 @@ class ClusterTest(BindingCase):
         self.assertEqual(self.totals(), {"home": 20})
 
     def test_new_dev_cluster_continues_the_table_of_an_earlier_one(self) -> None:
-        self.count(10)
+        self.count(10, client=OwnCluster(self, dev=True).connect(db=1))
         client = OwnCluster(self, dev=True).connect(db=1)
         with self.table(client=client) as views:
             self.assertEqual(views.get("home"), {"n": 10})

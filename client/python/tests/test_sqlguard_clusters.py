@@ -13,9 +13,13 @@ from phonond import sqlguard
 from phonond._internal.transport import replies
 from phonond._internal.updates import outbox
 
-from .harness import Case, nodes, start_cluster, until
+from .clusters import OwnCluster
+from .harness import Case, nodes, until
 
-OTHER_CLUSTER = "UPDATE phonond_generations SET resource = replace(resource, '/dev', '/production') WHERE db = -1"
+# Renames the cluster in all marks. Its id is in the mark write/CLUSTER/LINEAGE.
+OTHER_CLUSTER = """UPDATE phonond_generations SET resource = replace(resource, (
+    SELECT substr(resource, 6, instr(substr(resource, 7), '/')) FROM phonond_generations WHERE resource LIKE 'write/%'
+), '/production') WHERE db = -1"""
 
 
 def add(cursor, update):
@@ -84,7 +88,7 @@ class ClustersTest(Case):
         self.sql(OTHER_CLUSTER)
         self.sql("INSERT INTO phonond_generations VALUES (1, 'from 0.7.0', 1)", "other")
         others = [f"other{i}" for i in range(10)]
-        with self.assertRaisesRegex(phonond.MismatchError, "production.*dev.*phononctl records resolve .* --accept"):
+        with self.assertRaisesRegex(phonond.MismatchError, "production, and.*phononctl records resolve .* --accept"):
             self.flush(process, "ann", "bob", *others, cache=cache)
         self.assertEqual((self.stored(), self.stored("other")), (["ann"], others))
         waiting = self.records()
@@ -179,12 +183,9 @@ class ClustersTest(Case):
         self.assertEqual(([row["state"] == b"dead" for row in self.records()], self.stored()), ([False], []))
 
     def test_next_dev_cluster_goes_on_and_the_earlier_one_is_then_refused(self):
-        earlier = self.worker()
+        earlier = self.worker(OwnCluster(self, dev=True).connect(db=1))
         self.flush(earlier, "ann")
-        cluster, port = start_cluster("a=1,b=1")
-        self.addCleanup(cluster.wait)
-        self.addCleanup(cluster.terminate)
-        with phonond.Client(f"localhost:{port}", db=1) as client, phonond.Process(client) as process:
+        with phonond.Process(OwnCluster(self, dev=True).connect(db=1)) as process:
             self.flush(process, "ann")
         self.assertRaisesRegex(phonond.MismatchError, "is at generation", self.flush, earlier, "ann")
         self.assertEqual(self.stored(), ["ann", "ann"])
