@@ -36,7 +36,7 @@ class DatabasesTest(AggregatorCase):
                 self.sql("DELETE FROM views")
                 options = {"connect": connect, "store": lambda cursor, rows: cursor.executemany(upsert, rows)}
                 with self.adder() as views:
-                    views.add_many(((key, {"n": 2}) for key in ("ann", *rejected, "bób")), source="log", position=7)
+                    views.add_many(((key, {"n": 2}) for key in ("ann", *rejected, "bób")), source=self.name, position=7)
                 self.store_without_reporting(options)
                 asyncio.run(self.store_rest(options))
                 self.assertEqual(self.totals(), {"ann": 2, "bób": 2})
@@ -52,7 +52,7 @@ class DatabasesTest(AggregatorCase):
 
     async def store_rest(self, options: Dict[str, Any]) -> None:
         async with phonond.asyncio.Aggregator(self.name, {"n": "sum"}, client=self.client, **options) as views:
-            self.assertEqual(await views.position("log"), 7)
+            self.assertEqual(await views.position(self.name), 7)
 
     def use(self, connect: Callable[[], Any]) -> None:
         def sql(statement: str) -> List[Any]:
