@@ -116,7 +116,12 @@ func TestScopesMayOverlap(t *testing.T) {
 func TestResyncDeletesMoreKeysThanItCollectsAtOnce(t *testing.T) {
 	t.Parallel()
 	n := newMirrored(t)
-	n.redis.do(1, "EVAL", fmt.Sprintf("for i = 1, %d do redis.call('SET', 'stale.' .. i, 1) end", 2*maxExtras+1), 0)
+	// In batches, because Redis answers BUSY once a script has run for 5 s.
+	const keys, batch = 2*maxExtras + 1, 1024
+	for first := 1; first <= keys; first += batch {
+		last := min(first+batch-1, keys)
+		n.redis.do(1, "EVAL", fmt.Sprintf("for i = %d, %d do redis.call('SET', 'stale.' .. i, 1) end", first, last), 0)
+	}
 	before := n.Status()[0].Resyncs
 	n.Resync()
 	n.awaitResyncs(before)
