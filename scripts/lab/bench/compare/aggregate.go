@@ -38,7 +38,8 @@ type counting struct {
 }
 
 // compareAggregators prints how many events a second reach the table through an aggregator and through two baselines,
-// and how long a live total takes. It fails if a table lacks an event, or has one twice.
+// and how long a live total takes. It fails if a table lacks an event, or has one twice. With -release, a further
+// column has the workers and the cluster of that release.
 //
 // The baseline "upserts" combines 1,000 events, and writes them in one statement. "Redis" sends pipelines of 1,000
 // HINCRBY, and moves the hash to the table once per interval of five seconds.
@@ -47,14 +48,15 @@ func (s *servers) compareAggregators(ctx context.Context, o options) error {
 	if err != nil {
 		return err
 	}
-	c := &counting{source: present.Source(), program: filepath.Join(s.dir, aggregating, "counter")}
-	if err := proctest.BuildFrom(ctx, filepath.Join(c.source, "scripts/lab"), "./bench/aggregate", c.program); err != nil {
+	postgres, err := proctest.StartPostgres(ctx, "-c", "fsync=on", "-B", "256MB", "--autovacuum=on")
+	if err != nil {
 		return err
 	}
-	if c.postgres, err = proctest.StartPostgres(ctx, "-c", "fsync=on", "-B", "256MB", "--autovacuum=on"); err != nil {
+	defer postgres.Close()
+	c, err := buildCounting(ctx, present, filepath.Join(s.dir, aggregating, "counter"), postgres)
+	if err != nil {
 		return err
 	}
-	defer c.postgres.Close()
 	leader, err := s.clusters[0].currentLeader(ctx)
 	if err != nil {
 		return err
@@ -62,29 +64,67 @@ func (s *servers) compareAggregators(ctx context.Context, o options) error {
 	if err := leader.AwaitLatestFeatures(ctx); err != nil {
 		return err
 	}
-	ways := []struct{ mode, addr string }{{"aggregator", leader.Addr()}, {"upserts", ""}, {"redis", s.redis.Addr}}
-	fmt.Println("| events/s until stored | aggregator | upserts | Redis |\n|---|--:|--:|--:|")
-	for _, client := range countingClients {
-		rounds := make([][]float64, len(ways))
-		for range o.rounds {
-			for i, way := range ways {
-				rate, err := c.measure(ctx, client, "-mode", way.mode, "-addr", way.addr, "-keys", zipfKeys,
-					"-seconds", fmt.Sprint(o.each.Seconds()))
-				if err != nil {
-					return fmt.Errorf("%s, %s: %w", client, way.mode, err)
-				}
-				rounds[i] = append(rounds[i], rate)
-			}
+	ways := []countingWay{{c, "aggregator", "aggregator", leader.Addr()}, {c, "upserts", "upserts", ""}, {c, "Redis", "redis", s.redis.Addr}}
+	if o.release != "" {
+		old, err := s.startRelease(ctx, o.release)
+		if err != nil {
+			return err
 		}
-		fmt.Printf("| %s | %.0f | %.0f | %.0f |\n", client, middle(rounds[0]), middle(rounds[1]), middle(rounds[2]))
+		defer old.cluster.cluster.Close()
+		released, err := buildCounting(ctx, old.version, c.program+"-released", postgres)
+		if err != nil {
+			return err
+		}
+		ways = append(ways, countingWay{released, "aggregator " + o.release, "aggregator", old.cluster.leader.Addr()})
 	}
-	fmt.Println()
+	if err := printCountingRates(ctx, o, ways); err != nil {
+		return err
+	}
 	for _, client := range countingClients {
 		if err := c.checkLargeGeneration(ctx, client, leader); err != nil {
 			return fmt.Errorf("%s, a generation of a million keys: %w", client, err)
 		}
 	}
 	return c.compareGets(ctx, o, leader)
+}
+
+func buildCounting(ctx context.Context, v *rig.Version, program string, postgres *proctest.Postgres) (*counting, error) {
+	err := proctest.BuildFrom(ctx, filepath.Join(v.Source(), "scripts/lab"), "./bench/aggregate", program)
+	return &counting{v.Source(), program, postgres}, err
+}
+
+// countingWay is a column of the table of rates.
+type countingWay struct {
+	*counting
+	title, mode, addr string
+}
+
+func printCountingRates(ctx context.Context, o options, ways []countingWay) error {
+	fmt.Print("| events/s until stored |")
+	for _, way := range ways {
+		fmt.Printf(" %s |", way.title)
+	}
+	fmt.Printf("\n|---%s|\n", strings.Repeat("|--:", len(ways)))
+	defer fmt.Println()
+	for _, client := range countingClients {
+		rounds := make([][]float64, len(ways))
+		for range o.rounds {
+			for i, way := range ways {
+				rate, err := way.measure(ctx, client, "-mode", way.mode, "-addr", way.addr, "-keys", zipfKeys,
+					"-seconds", fmt.Sprint(o.each.Seconds()))
+				if err != nil {
+					return fmt.Errorf("%s, %s: %w", client, way.title, err)
+				}
+				rounds[i] = append(rounds[i], rate)
+			}
+		}
+		fmt.Printf("| %s |", client)
+		for _, rates := range rounds {
+			fmt.Printf(" %.0f |", middle(rates))
+		}
+		fmt.Println()
+	}
+	return nil
 }
 
 // checkLargeGeneration has a Go worker add a million keys to one generation, and checks that a client stores them all.

@@ -132,18 +132,22 @@ func (c *connection) send() error {
 	return err
 }
 
-// receive reads a whole reply. It must not leave a part for later: epoll cannot see what TLS has buffered.
+// receive reads all replies to a request. It must not leave a part for later: epoll cannot see what TLS has buffered.
 func (c *connection) receive() error {
-	for replyLength(c.reply) == 0 {
-		c.reply = slices.Grow(c.reply, 4096)
-		n, err := c.stream.Read(c.reply[len(c.reply):cap(c.reply)])
-		if err != nil {
-			return fmt.Errorf("read the reply to %.80q: %w", c.sent, err)
+	at := 0
+	for _, want := range c.requests[c.next%len(c.requests)].replies {
+		for replyLength(c.reply[at:]) == 0 {
+			c.reply = slices.Grow(c.reply, 4096)
+			n, err := c.stream.Read(c.reply[len(c.reply):cap(c.reply)])
+			if err != nil {
+				return fmt.Errorf("read the reply to %.80q: %w", c.sent, err)
+			}
+			c.reply = c.reply[:len(c.reply)+n]
 		}
-		c.reply = c.reply[:len(c.reply)+n]
-	}
-	if !bytes.HasPrefix(c.reply, []byte(c.requests[c.next%len(c.requests)].reply)) {
-		return fmt.Errorf("unexpected reply to %.80q: %q", c.sent, c.reply)
+		if !bytes.HasPrefix(c.reply[at:], []byte(want)) {
+			return fmt.Errorf("unexpected reply to %.80q: %q", c.sent, c.reply[at:])
+		}
+		at += replyLength(c.reply[at:])
 	}
 	c.next++
 	return nil

@@ -75,7 +75,7 @@ func parse(args []string) (o options, err error) {
 	})
 	fs.BoolVar(&o.alone, "alone", false,
 		"measure throughput without redis-server and etcd; the ratios are then to the first -beside")
-	fs.StringVar(&o.release, "release", "", "the `release, commit or directory` whose clients the workloads flush and keys also measure")
+	fs.StringVar(&o.release, "release", "", "the `release, commit or directory` that the workloads flush, keys and aggregate also measure")
 	fs.StringVar(&o.config, "config", "", "`settings` for the phonond clusters, such as \"log_store: bolt\"")
 	fs.StringVar(&o.profile, "profile", "",
 		"`directory` for CPU profiles of the nodes; they cover the whole run, so select workloads with -work")
@@ -88,6 +88,7 @@ INCR (incr), GET (get), take and release references (cycle), contend for one loc
 kill the leader (kill), use keys of a far region (regions), use everywhere keys (everywhere),
 flush a cache of updates (flush), add updates under new keys (keys), store a million objects (memory),
 SET during snapshots (snapshots); also count events in PostgreSQL (aggregate),
+pipelines of 100 INCR (incrs) or GET (gets),
 SET (set), a small script (script), replication across regions (wan), the leader's serial CPU time (ceiling),
 memory of small collections (shapes), peak memory (peak), and one client beside the bare Raft library (limit).
 large-hset, large-agg, large-sadd and large-zadd compare the CPU time per new field at 2 million fields and at 100,000.

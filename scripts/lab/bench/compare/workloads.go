@@ -12,14 +12,27 @@ import (
 	"phonond/scripts/harness/respclient"
 )
 
-// request is an encoded command and the expected prefix of its reply.
+// request is one or more encoded commands, and the expected prefix of each reply.
 type request struct {
-	bytes []byte
-	reply string
+	bytes   []byte
+	replies []string
 }
 
 func newRequest(reply string, args ...string) request {
-	return request{bytes: respclient.AppendCommand(nil, args...), reply: reply}
+	return request{bytes: respclient.AppendCommand(nil, args...), replies: []string{reply}}
+}
+
+// pipelined returns a workload that sends 100 operations of w at once.
+func pipelined(w work) work {
+	return func(client int) []request {
+		var all request
+		for range 100 {
+			for _, r := range w(client) {
+				all.bytes, all.replies = append(all.bytes, r.bytes...), append(all.replies, r.replies...)
+			}
+		}
+		return []request{all}
+	}
 }
 
 // keys is how many keys INCR and GET use.
@@ -27,6 +40,9 @@ const keys = 100_000
 
 // work returns the sequence of requests that makes up one operation of a client.
 type work func(client int) []request
+
+func incr(int) []request { return []request{newRequest(":", "INCR", someKey("n"))} }
+func get(int) []request  { return []request{newRequest("$", "GET", someKey("n"))} }
 
 // workloads are the workloads that use the Redis protocol.
 var workloads = map[string]work{
@@ -38,9 +54,11 @@ var workloads = map[string]work{
 			newRequest(":1", "EVALSHA", releaseSHA, "1", key, token),
 		}
 	},
-	"incr":   func(int) []request { return []request{newRequest(":", "INCR", someKey("n"))} },
+	"incr":   incr,
+	"incrs":  pipelined(incr),
 	"set":    func(int) []request { return []request{newRequest("+OK", "SET", someKey("s"), "0123456789abcdef")} },
-	"get":    func(int) []request { return []request{newRequest("$", "GET", someKey("n"))} },
+	"get":    get,
+	"gets":   pipelined(get),
 	"script": func(int) []request { return []request{newRequest(":", "EVALSHA", smallScriptSHA, "1", someKey("n"))} },
 	// The commands with which a phonon client takes a reference, lists all references, and drops its own.
 	"cycle": func(client int) []request {
