@@ -58,7 +58,7 @@ func (s logStep) run(t *testing.T, c *client.Client, name, directory string) {
 		check(os.WriteFile(path, append(must(os.ReadFile(path)), content...), 0o600))
 	case "rename":
 		check(os.Rename(path, to))
-		time.Sleep(20 * time.Millisecond) // for the clock of the file system
+		awaitFileClock(t)
 	case "copy":
 		check(os.WriteFile(to, must(os.ReadFile(path)), 0o600))
 	case "link":
@@ -146,5 +146,17 @@ func TestReadLogReadsALongLineOrRefusesItByName(t *testing.T) {
 	lines, err := countLog(t, clientWith(t, client.Config{}), rand.Text(), path, 0)
 	if len(lines) != 2 || !errors.Is(err, client.ErrRecord) || !strings.Contains(err.Error(), "byte 1000004 of") {
 		t.Errorf("ReadLog = %d lines, %v", len(lines), err)
+	}
+}
+
+// awaitFileClock returns when the file system's coarse clock has advanced.
+func awaitFileClock(t *testing.T) {
+	probe := filepath.Join(t.TempDir(), "probe")
+	written := func() time.Time {
+		check(os.WriteFile(probe, []byte{0}, 0o600))
+		return must(os.Stat(probe)).ModTime()
+	}
+	for first := written(); !written().After(first); {
+		time.Sleep(time.Millisecond)
 	}
 }

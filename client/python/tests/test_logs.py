@@ -28,6 +28,15 @@ def add(views: Any, lines: Iterable[phonond.LogLine]) -> None:
             views.add(line.text, {"n": 1}, source=line.source, position=line.position)
 
 
+def await_file_clock() -> None:
+    """Returns when the file system's coarse clock has advanced."""
+    with tempfile.TemporaryFile(buffering=0) as probe:
+        first = os.fstat(probe.fileno()).st_mtime_ns
+        while os.fstat(probe.fileno()).st_mtime_ns == first:
+            time.sleep(0.001)
+            probe.write(b".")
+
+
 def change(directory: Path, step: Dict[str, Any]) -> None:
     path, to = directory / step["file"], directory / step.get("to", "")
     content = bytes.fromhex(step["hex"]) if "hex" in step else step.get("text", "").encode()
@@ -36,7 +45,7 @@ def change(directory: Path, step: Dict[str, Any]) -> None:
             file.write(content)
     elif step["do"] == "rename":
         path.rename(to)
-        time.sleep(0.02)  # for the clock of the file system
+        await_file_clock()
     elif step["do"] == "copy":
         to.write_bytes(path.read_bytes())
     elif step["do"] == "link":
