@@ -155,7 +155,7 @@ func (p *pipeline) run() []resp.Value {
 		}
 
 		p.deliverAll()
-		answered, failed := p.answered(), len(p.failed)
+		answered, failed, reopened := p.answered(), len(p.failed), len(p.reopened)
 		p.adaptWindow(answered)
 		p.pauseIfPostponed(answered > 0)
 		for _, q := range p.requests {
@@ -165,8 +165,9 @@ func (p *pipeline) run() []resp.Value {
 				p.handleResult(q)
 			}
 		}
-		// A group that does not answer must not cost another timeout for each round in which another group does.
-		if answered > 0 && len(p.failed) == failed && p.unfinished() {
+		// Only a final reply is progress. And a group that does not answer must not cost another timeout for each round
+		// in which another group does.
+		if final := answered - (len(p.reopened) - reopened); final > 0 && len(p.failed) == failed && p.unfinished() {
 			p.noteProgress()
 		}
 

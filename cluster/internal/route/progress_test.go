@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"phonond/fsm/errtext"
 	"phonond/redisproto/replybudget"
 	"phonond/redisproto/resp"
 )
@@ -128,6 +129,28 @@ func TestPipelineThatAdvancesSlowlyIsNotResentWhole(t *testing.T) {
 		got, _ := r.repeatCommand(nil, n, "INCR", r.keyIn("east", 0))
 		if most := int64(n * minWindow * callBytes); got != n || written.Load() > most {
 			r.t.Errorf("%d calls succeeded with %d bytes sent, want %d with at most %d", got, written.Load(), n, most)
+		}
+	})
+}
+
+func TestCallThatIsResentForItsSessionKeepsItsTimeout(t *testing.T) {
+	bubble(t, func(r *harness) {
+		r.fakeNode("w", func(byte) ([]byte, bool) { return okReply(resp.Int(1)), true }) // the sub-session is open
+		var asked atomic.Bool
+		r.fakeNode("e", func(kind byte) ([]byte, bool) {
+			switch {
+			case kind != frameWrite:
+				return okReply(), true
+			case asked.Swap(true):
+				return nil, true
+			}
+			time.Sleep(r.nodes["x"].cfg.Timeout / 4)
+			return okReply(errtext.NoSession), true
+		})
+		r.start("x")
+		_, took := r.repeatCommand(nil, 1, "REF.ACQUIRE", r.keyIn("east", 0), "me", "SESSION", "s@west")
+		if limit := r.nodes["x"].cfg.Timeout; !asked.Load() || took > limit+limit/10 {
+			r.t.Errorf("the call took %v, want its timeout of %v", took, limit)
 		}
 	})
 }
