@@ -127,6 +127,8 @@ type Config struct {
 	AdoptSession func(ctx context.Context, c *Client, id, permitted string) (owner string, errReply resp.Value)
 	// AuthorizeSession, if not nil, returns a session's user like AdoptSession, but only checks the client's permission.
 	AuthorizeSession func(c *Client, id string) (owner string, errReply resp.Value)
+	// RenewSession, if not nil, renews a session if the client may use it. It runs beside a blocked command of the client.
+	RenewSession func(ctx context.Context, c *Client, id string)
 	// SessionOf returns the session that a [command.SessionAware] call names, or "". AdoptSession requires it.
 	SessionOf func(command.Call) string
 	// ReplicaRole is called for READONLY, and must not block. It returns nil on a master, and otherwise a function that

@@ -59,8 +59,8 @@ func (c *Client) block(timeout time.Duration, f func(ctx context.Context)) (caus
 	c.blocked.Store(wait)
 	c.srv.clients.blocked.Add(1)
 	began := time.Now()
-	// Only a read reveals a disconnect, so keep reading in the background while f blocks.
-	stop := c.wire.ReadAhead(func() {
+	// Only a read reveals a disconnect or a keep-alive, so keep reading in the background while f blocks.
+	stop := c.wire.ReadAhead(c.renewEarly, func() {
 		wait.gone = errDisconnected
 		if time.Since(began) < halfCloseWindow {
 			wait.gone = errHalfClosed

@@ -26,6 +26,7 @@ type sessionState struct {
 	settled    map[string]context.Context // by id; see [Client.SettleSession]
 	settledFor *acl.User                  // the permissions under which they were settled
 	channels   sync.Map                   // a [channelGrant] by channel name; other goroutines read it
+	early      earlyRenewals
 }
 
 // maxSettled bounds the sessions that a connection remembers as settled.

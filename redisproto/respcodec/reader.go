@@ -117,6 +117,9 @@ func (r *Reader) Rewind() {
 // Empty reports whether all buffered input has been returned by Next.
 func (r *Reader) Empty() bool { return r.start == len(r.buf) }
 
+// Unparsed returns the input that Next has not returned.
+func (r *Reader) Unparsed() []byte { return r.buf[r.start:] }
+
 // Discard drops the buffered input.
 func (r *Reader) Discard() { *r = Reader{Limits: r.Limits, Authenticated: r.Authenticated} }
 

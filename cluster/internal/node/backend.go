@@ -271,6 +271,12 @@ func (b *backend) authorizeSession(c *redisproto.Client, id string) (owner strin
 	return r.Sessions.Authorize(c, id)
 }
 
+func (b *backend) renewSession(ctx context.Context, c *redisproto.Client, id string) {
+	if r, _ := b.serving(); r != nil {
+		r.Sessions.RenewEarly(ctx, c, id)
+	}
+}
+
 // rejectsOOM reports whether this node is out of memory and leads the group that owns the call's keys. If
 // another node leads the group, that node decides.
 func (b *backend) rejectsOOM(c command.Call) bool {

@@ -101,6 +101,7 @@ func (n *Node) respConfig() redisproto.Config {
 	rc.SessionOf = fsm.SessionOf
 	rc.AdoptSession = n.backend.adoptSession
 	rc.AuthorizeSession = n.backend.authorizeSession
+	rc.RenewSession = n.backend.renewSession
 	rc.ReplicaRole = n.commands.info.ReplicaRole
 	rc.ReportedTopics = n.commands.info.ReportedTopics
 	rc.FilterLocks = fsm.FilterLocks

@@ -82,3 +82,47 @@ func TestManyQuickSessionChecksDoNotTimeOutATransaction(t *testing.T) {
 		}
 	})
 }
+
+func TestKeepAliveTakesEffectBehindABlockedCommand(t *testing.T) {
+	t.Parallel()
+	virtualtime.Test(t, func(t *testing.T) {
+		c := New(t, Region{Name: "us", Nodes: 3})
+		defer c.Close()
+		c.StartAll()
+		only, other := c.Client("us-1"), c.Client("us-2")
+		defer only.Close()
+		defer other.Close()
+		other.MustRun("LOCK.ACQUIRE second bob 600000", "SESSION.OPEN 3000 ID foreign", "ACL SETUSER ann on >pw ~first ~second +@all")
+		only.MustRun("AUTH ann pw", "SESSION.OPEN 3000 ID s", "LOCK.ACQUIRE first ann 0 SESSION s@us")
+
+		only.Send(strings.Fields("LOCK.ACQUIRE second ann 0 SESSION s@us WAIT 20000")...)
+		only.Send("ECHO", strings.Repeat("x", 200_000))
+		const renewals = 15
+		for range renewals {
+			time.Sleep(time.Second)
+			only.Send("session.keepalive", "s@us")
+			only.Send("SESSION.KEEPALIVE", "foreign@us")
+		}
+		if v := other.Do("GET", "first"); v.Str != "ann" {
+			t.Fatalf("the first lock is %+v while its holder waits, want it held", v)
+		}
+		if v := other.Do("SESSION.INFO", "foreign@us"); !v.HasPrefix("NOSESSION") {
+			t.Errorf("another user's session is %+v, want it expired", v)
+		}
+
+		other.MustDo("DEL", "second")
+		next := func() resp.Value {
+			v, err := only.Next()
+			mustSucceed(t, err)
+			return v
+		}
+		if grant, echo := next(), next(); len(grant.Elems) != 3 || len(echo.Str) != 200_000 {
+			t.Fatalf("the first replies are %+v and %.20q, want the grant and the echo", grant, echo.Str)
+		}
+		for range renewals {
+			if own, foreign := next(), next(); len(own.Elems) != 2 || !foreign.IsError() {
+				t.Fatalf("the keep-alives got %+v and %+v", own, foreign)
+			}
+		}
+	})
+}

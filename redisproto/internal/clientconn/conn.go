@@ -45,6 +45,8 @@ type Conn struct {
 	batchHeld  atomic.Int64 // see ReserveBatch
 	unsentHeld atomic.Int64 // see ChargeUnsent
 	drainBy    atomic.Int64 // the read deadline set by Drain, in Unix nanoseconds; 0 if unset
+
+	skimmer *respcodec.Skimmer // has seen all input so far; nil if some has bypassed ReadAhead
 }
 
 // Proto returns the protocol version, 2 or 3. Any goroutine may call it.
@@ -128,6 +130,7 @@ func (c *Conn) advance(n int) {
 	c.t.Stats.InputBytes.Add(int64(n))
 	c.In.Advance(n)
 	c.unanswered += n
+	c.skimmer = nil
 }
 
 // A client that has sent minPipeline bytes is probably writing a pipeline, so a further read is worth its system call.
@@ -161,6 +164,7 @@ func (c *Conn) ReadInto(b []byte) (n int, more bool, err error) {
 		c.limitInput()
 		c.In.Reset(b[:n:n])
 		c.unanswered = n
+		c.skimmer = nil
 	}
 	return n, more, err
 }
@@ -265,7 +269,7 @@ func (c *Conn) PeerClosed() (closed bool) {
 	if closed, ok := hungUp(c.Descriptor()); ok {
 		return closed
 	}
-	stop := c.ReadAhead(func() { closed = true })
+	stop := c.readAhead(maxAhead, nil, func() { closed = true })
 	time.Sleep(time.Millisecond) // enough to read what has arrived
 	stop()
 	return closed

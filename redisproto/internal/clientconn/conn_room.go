@@ -4,6 +4,8 @@ import (
 	"errors"
 	"os"
 	"time"
+
+	"phonond/redisproto/respcodec"
 )
 
 // stallInterval is how often [Conn.AwaitRoom] reports that it is still waiting.
@@ -35,7 +37,7 @@ func (c *Conn) AwaitRoom(n int64, stalled func(waited time.Duration) bool) {
 		case <-tick.C:
 			if !reading {
 				reading = true
-				defer c.readAhead(c.t.Limits.Query.Load(), func() {})()
+				defer c.readAhead(c.t.Limits.Query.Load(), nil, func() {})()
 			}
 			if !stalled(stallInterval) {
 				tick.Stop()
@@ -50,9 +52,9 @@ const (
 	maxBlock = 64 << 10
 )
 
-// maxAhead limits the bytes read from a client while its command is blocked. Beyond that, a disconnect is noticed only
-// after the command returns.
-const maxAhead = 64 << 10
+// maxAhead limits the bytes read from a client while its command is blocked. Beyond that, a disconnect or a keep-alive
+// is noticed only after the command returns.
+const maxAhead = 1 << 20
 
 // inputQueue holds the bytes that were received while the connection's owner was waiting.
 type inputQueue struct {
@@ -99,12 +101,27 @@ func (c *Conn) aheadBlock() *[]byte {
 	return &in.blocks[len(in.blocks)-1]
 }
 
-// ReadAhead receives input in the background while a command is blocked, and calls gone if the client
-// disconnects. The caller must call stop, which waits for the goroutine. The idle timeout is suspended
-// meanwhile.
-func (c *Conn) ReadAhead(gone func()) (stop func()) { return c.readAhead(maxAhead, gone) }
+// ReadAhead receives input in the background while a command is blocked. It shows the short commands behind that one
+// to peek, most of them only once, and calls gone if the client disconnects. The caller must call stop, which waits for
+// the goroutine. The idle timeout is suspended meanwhile.
+func (c *Conn) ReadAhead(peek func(args [][]byte), gone func()) (stop func()) {
+	if c.skimmer == nil {
+		c.skimmer = new(respcodec.Skimmer)
+		c.skimmer.Skim(c.In.Unparsed(), peek)
+		from := c.ahead.read
+		for _, b := range c.ahead.blocks {
+			c.skimmer.Skim(b[from:], peek)
+			from = 0
+		}
+	}
+	return c.readAhead(maxAhead, peek, gone)
+}
 
-func (c *Conn) readAhead(limit int64, gone func()) (stop func()) {
+// readAhead receives input until it holds limit bytes. peek may be nil.
+func (c *Conn) readAhead(limit int64, peek func(args [][]byte), gone func()) (stop func()) {
+	if peek == nil {
+		c.skimmer = nil
+	}
 	c.readBy(time.Time{})
 	done := make(chan struct{})
 	c.t.Tasks.Go(func() {
@@ -116,6 +133,9 @@ func (c *Conn) readAhead(limit int64, gone func()) (stop func()) {
 			}
 			n, err := c.Conn.Read((*b)[len(*b):cap(*b)])
 			*b = (*b)[:len(*b)+n]
+			if peek != nil {
+				c.skimmer.Skim((*b)[len(*b)-n:], peek)
+			}
 			c.ahead.bytes += int64(n)
 			c.t.Stats.InputBytes.Add(int64(n))
 			if errors.Is(err, os.ErrDeadlineExceeded) {

@@ -99,7 +99,7 @@ func TestReadAheadKeepsInputAndNoticesDisconnect(t *testing.T) {
 	server.In.Args, server.In.Inline = 16, 256
 	server.t.Limits.Query.Store(256)
 	gone := make(chan struct{})
-	stop := server.ReadAhead(func() { close(gone) })
+	stop := server.ReadAhead(func([][]byte) {}, func() { close(gone) })
 	io.WriteString(client, "PING\r\n")
 	client.Close()
 	<-gone

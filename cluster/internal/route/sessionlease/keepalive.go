@@ -34,6 +34,20 @@ func (s *Sessions) KeepAlive(c Conn, args [][]byte) resp.Value {
 	return reply
 }
 
+// RenewEarly renews a session for a keep-alive that waits behind a blocked command of c.
+func (s *Sessions) RenewEarly(ctx context.Context, c Conn, id string) {
+	ctx, cancel := context.WithTimeout(ctx, s.cfg.Timeout)
+	defer cancel()
+	if h, errReply := s.authorizeUse(ctx, unlogged{c}, id, c.User()); !errReply.IsError() {
+		s.keepAlive(ctx, h)
+	}
+}
+
+// unlogged is a connection whose denials are not logged, because the command logs its own when it runs.
+type unlogged struct{ Conn }
+
+func (unlogged) DenySession(string) {}
+
 // keepAlive renews a session in its home group, and then its sub-sessions. reply is the list [ttl, losses]: the TTL in
 // ms, and the number of grants that the session has lost in all groups. current is as for [Sessions.renew].
 func (s *Sessions) keepAlive(ctx context.Context, h head) (current head, reply resp.Value) {
