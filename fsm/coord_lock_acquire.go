@@ -207,7 +207,7 @@ func (q *claim) check(v *view, key []byte) (l lock, own *holder.Holder, rejectio
 		}
 		return l, own, errtext.IsSemaphore, true
 	case q.semaphore:
-		rejection, rejected = q.checkSemaphore(&l, own, found)
+		rejection, rejected = q.checkSemaphore(v, &l, own, found)
 		return l, own, rejection, rejected
 	case !found:
 		l.mode = exclusive
@@ -316,7 +316,9 @@ func remaining(v *view, until int64) int64 {
 
 // checkSemaphore is [claim.check] for semaphores. A new owner is admitted if enough permits are free. If the
 // semaphore was not found, l is initialized from the request.
-func (q *claim) checkSemaphore(l *lock, own *holder.Holder, found bool) (rejection resp.Value, rejected bool) {
+//
+// Each request is judged by its own LIMIT, so that a rolling deployment can change it. That of SEM.LIMIT prevails.
+func (q *claim) checkSemaphore(v *view, l *lock, own *holder.Holder, found bool) (rejection resp.Value, rejected bool) {
 	if !found {
 		if q.limit == 0 {
 			return errtext.NoSemaphore, true
@@ -324,9 +326,15 @@ func (q *claim) checkSemaphore(l *lock, own *holder.Holder, found bool) (rejecti
 		l.mode = semaphore
 		l.limit = q.limit
 	}
+	if q.limit != 0 && q.limit != l.limit {
+		if v.legacyFixedLimit() {
+			return errtext.OtherLimit(l.limit, q.limit), true
+		}
+		if !l.permanent {
+			l.limit = q.limit
+		}
+	}
 	switch {
-	case q.limit != 0 && q.limit != l.limit:
-		return errtext.OtherLimit(l.limit, q.limit), true
 	case own != nil && own.Holds != q.permits:
 		return errtext.OtherPermits, true
 	case own != nil:

@@ -74,6 +74,24 @@ func TestSemaphoreAcquireRenewAndRelease(t *testing.T) {
 		name  string
 		steps []any
 	}{
+		{"a rolling deployment changes the limit", []any{
+			"SEM.ACQUIRE s old 1000 LIMIT 1", "*3 :#1 :1000 :1",
+			"SEM.ACQUIRE s new 1000 LIMIT 3", "*3 :#2 :1000 :1",
+			"SEM.ACQUIRE s old2 1000 LIMIT 1", "_",
+			"SEM.ACQUIRE s any 1000", "*3 :#3 :1000 :1",
+			"SEM.ACQUIRE s new2 1000 LIMIT 3", "_",
+			"SEM.ACQUIRE s old 1000 LIMIT 1", "*3 :#1 :1000 :1",
+			"SEM.RELEASE s #1", ":0",
+			"SEM.ACQUIRE s lower 1000 LIMIT 2", "_",
+			"SEM.RELEASE s #2", ":0",
+			"SEM.ACQUIRE s lower 1000 LIMIT 2", "*3 :#4 :1000 :1",
+		}},
+		{"the operator's limit prevails", []any{
+			"SEM.LIMIT s 2", ":1",
+			"SEM.ACQUIRE s a 1000 LIMIT 1", "*3 :#1 :1000 :1",
+			"SEM.ACQUIRE s b 1000 LIMIT 1", "*3 :#2 :1000 :1",
+			"SEM.ACQUIRE s c 1000 LIMIT 9", "_",
+		}},
 		{"a limit", []any{
 			"SEM.ACQUIRE s a 1000", "-ERR no such semaphore; pass LIMIT to create it",
 			"SEM.ACQUIRE s a 1000 LIMIT 3", "*3 :#1 :1000 :1",
@@ -82,8 +100,6 @@ func TestSemaphoreAcquireRenewAndRelease(t *testing.T) {
 			"SEM.ACQUIRE s a 1000", "*3 :#1 :1000 :1",
 			"SEM.ACQUIRE s a 1000 PERMITS 2",
 			"-ERR this owner already holds a different number of permits; release them first",
-			"SEM.ACQUIRE s c 1000 LIMIT 4",
-			"-ERR the semaphore's limit is 3, not 4; omit LIMIT, or change the limit with SEM.LIMIT",
 			"SEM.ACQUIRE s c 1000 PERMITS 4",
 			"-ERR PERMITS exceeds the semaphore's limit of 3; ask for fewer, or raise the limit with SEM.LIMIT",
 			"SEM.RELEASE s #2", ":0",

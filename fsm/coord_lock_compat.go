@@ -4,6 +4,7 @@ import (
 	"strconv"
 
 	"phonond/fsm/errtext"
+	"phonond/redisproto/feature"
 	"phonond/fsm/internal/cmddef"
 	"phonond/fsm/internal/holder"
 	"phonond/fsm/internal/oldlevel"
@@ -37,6 +38,9 @@ func (v *view) legacyMatchesExpiredReader() bool { return !v.hasLevel(oldlevel.O
 
 // Up to 0.5.0: the name of an expired reader stays the lock's value until the lock next changes.
 func (m *machine) legacyKeepsExpiredReader() bool { return m.level < oldlevel.Owners }
+
+// Up to 0.7.0: SEM.ACQUIRE fails if its LIMIT is not the semaphore's.
+func (v *view) legacyFixedLimit() bool { return !v.hasLevel(feature.ChangingLimits) }
 
 // Up to 0.2.1: entries have TOKEN.RAISE instead of [RaiseTokens].
 var legacyTokenCommands = cmddef.Group("lock",

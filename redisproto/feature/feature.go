@@ -41,6 +41,9 @@ const Patterns = Allowances
 // Bindings makes a guard name its cluster, table and sources, and the cluster know its guards.
 const Bindings = Allowances
 
+// ChangingLimits lets SEM.ACQUIRE pass another LIMIT than the holders did.
+const ChangingLimits = Allowances
+
 // releases holds the first release that supports each level. Only the highest level may lack one.
 var releases = map[int]string{
 	Deferrals: "0.7.0",
