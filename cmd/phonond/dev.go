@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"os"
 	"path/filepath"
 	"slices"
@@ -38,16 +37,11 @@ const devExamples = `  # Run four nodes in two regions
   # Simulate the distance between two regions
   $ phonond dev --topology east=3,west=2 --latency east:west=70ms
 
+  # Run one node on free ports, for a test
+  $ phonond dev --port 0 --topology test=1
+
   # Keep the data, and mirror payloads to a Redis
   $ phonond dev --dir data --mirror 127.0.0.1:6400`
-
-// Node i listens for RESP on port+i. Its other ports have the same offsets from that as the default ports.
-const (
-	clusterPorts  = 7379 - 6379
-	gossipPorts   = 7946 - 6379
-	httpPorts     = 8379 - 6379
-	sentinelPorts = 26379 - 6379
-)
 
 // electionRoundTrips is the minimum election timeout, in round trips between regions.
 const electionRoundTrips = 7
@@ -97,7 +91,7 @@ func devCommand() *cobra.Command {
 	topology := fs.String("topology", "us-east-1=2,us-west-1=2", "regions and their node counts, as `REGION=N,...`")
 	fs.IntVar(&d.port, "port", 6379,
 		"client `PORT` of the first node; node i uses PORT+i, and that plus 1000 for peers, 1567 for gossip, 2000 "+
-			"for HTTP and 20000 for Sentinel")
+			"for HTTP and 20000 for Sentinel; 0 picks free ports")
 	fs.StringVar(&d.dir, "dir", "", "`DIRECTORY` for the data; by default, data is kept in memory and lost on exit")
 	fs.StringVar(&d.goal, "goal", config.GoalNode, "failure to survive: any one `node|region`")
 	fs.StringVar(&d.keys, "default-placement", "",
@@ -230,7 +224,12 @@ func (d *devCluster) run(ctx context.Context, stdin io.Reader) error {
 		}
 		wg.Wait()
 	}()
-	confs := d.configs(dir)
+	ports := devPorts{first: d.port}
+	defer ports.release()
+	confs, err := d.configs(dir, &ports)
+	if err != nil {
+		return err
+	}
 	d.size = len(confs)
 	available := limitHeap(logger(confs[0].Log, d.stderr))
 	for _, conf := range confs {
@@ -239,6 +238,7 @@ func (d *devCluster) run(ctx context.Context, stdin io.Reader) error {
 		if d.dir == "" {
 			n.disk = new(launch.MemoryDisk)
 		}
+		ports.releaseNode(len(d.nodes))
 		if err := d.start(ctx, n); errors.Is(err, syscall.EADDRINUSE) {
 			return fmt.Errorf("%w: choose other ports with --port", err)
 		} else if err != nil {
@@ -283,10 +283,18 @@ func (d *devCluster) serve(ctx context.Context, stdin io.Reader) error {
 			return errors.New("all nodes have left the cluster")
 		}
 		if commands == nil && d.count(nodeStarting) == 0 {
-			fmt.Fprintln(d.stdout, "ready")
+			fmt.Fprintf(d.stdout, "url      %s\nready\n", d.url()) // tests wait for either line
 			commands = readLines(ctx, stdin)
 		}
 	}
+}
+
+func (d *devCluster) url() string {
+	var addrs []string
+	for _, n := range d.nodes {
+		addrs = append(addrs, n.conf.RESP.Listen)
+	}
+	return "redis://" + strings.Join(addrs, ",")
 }
 
 // printAddresses prints where clients reach the nodes, the console, Sentinel and the mirrors.
@@ -344,13 +352,12 @@ func (w quietLog) Write(line []byte) (int, error) {
 }
 
 // configs returns the configuration of every node.
-func (d *devCluster) configs(dir string) []*config.Config {
+func (d *devCluster) configs(dir string, ports *devPorts) ([]*config.Config, error) {
 	var regions config.Regions
 	var confs []*config.Config
 	for _, r := range d.topology {
 		region := config.Region{Name: r.name}
 		for i := range r.nodes {
-			at := len(confs)
 			c := config.Default()
 			c.Node = fmt.Sprintf("%s-%d", r.name, i+1)
 			c.Region = r.name
@@ -364,12 +371,10 @@ func (d *devCluster) configs(dir string) []*config.Config {
 				c.Raft.ElectionTimeout = max(c.Raft.ElectionTimeout, electionRoundTrips*rtt)
 			}
 
-			c.RESP.Listen = loopback(d.port + at)
+			if err := ports.assign(c, len(confs)); err != nil {
+				return nil, err
+			}
 			c.RESP.CloseOnOutage = d.closing
-			c.Cluster.Listen = loopback(d.port + at + clusterPorts)
-			c.Gossip.Listen = loopback(d.port + at + gossipPorts)
-			c.HTTP.Listen = loopback(d.port + at + httpPorts)
-			c.Sentinel.Listen = loopback(d.port + at + sentinelPorts)
 			c.Disk.Reserve = 0 // all nodes share one disk
 			c.Log.Level = "warn"
 			if d.verbose {
@@ -390,7 +395,5 @@ func (d *devCluster) configs(dir string) []*config.Config {
 		c.Mirror = mirrors
 		c.Normalize()
 	}
-	return confs
+	return confs, nil
 }
-
-func loopback(port int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(port)) }

@@ -108,6 +108,19 @@ func (d *devProcess) retry(args ...any) any {
 	}
 }
 
+func TestDevClustersOnPortZeroRunSideBySide(t *testing.T) {
+	for _, d := range []*devProcess{startDev(t, 0), startDev(t, 0)} {
+		d.await("^url ")
+		addrs := strings.Split(strings.TrimPrefix(d.output.Text(), "url      redis://"), ",")
+		d.client.Close()
+		d.client = redis.NewClient(&redis.Options{Addr: addrs[len(addrs)-1]})
+		defer d.client.Close()
+		if n := d.retry("INCR", "clusters"); n != int64(1) || len(addrs) != 3 {
+			t.Errorf("INCR = %v on one of %v, want 1 on one of three nodes", n, addrs)
+		}
+	}
+}
+
 func TestDevClusterHasTheLineageOfAllOthers(t *testing.T) {
 	d := startDev(t, freeDevPort(t), "--topology", "a=1")
 	d.await("^ready$")
